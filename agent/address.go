@@ -42,19 +42,19 @@ type addressWatch struct {
 
 // observeInterfaces takes the current interfaces. It returns the new address to advertise, nil if
 // unchanged, and the longest time until the next call.
-func (w *addressWatch) observeInterfaces(found []hostaddr.Interface, now time.Time) (next net.IP, recheckAfter time.Duration) {
-	has, rank := false, hostaddr.RankNone
-	for _, i := range found {
+func (w *addressWatch) observeInterfaces(interfaces []hostaddr.Interface, now time.Time) (next net.IP, recheckAfter time.Duration) {
+	present, rank := false, hostaddr.RankNone
+	for _, i := range interfaces {
 		if slices.ContainsFunc(i.Addrs, w.ip.Equal) {
-			has, rank, w.lastInterface = true, max(rank, i.Rank(w.ip)), i.Name
+			present, rank, w.lastInterface = true, max(rank, i.Rank(w.ip)), i.Name
 		}
 	}
 
 	// Keep the advertised address while an interface has it. The exception is an address on a bridge, which may be replaced
 	// by a better one. Also keep an address that no interface ever had, as behind NAT.
-	best, bestRank := hostaddr.Best(found)
-	if has && (!w.mayChange || rank > hostaddr.RankBridge || bestRank <= hostaddr.RankBridge) || !has && !w.everPresent {
-		w.everPresent, w.missingSince, w.gone = w.everPresent || has, time.Time{}, false
+	best, bestRank := hostaddr.Best(interfaces)
+	if present && (!w.mayChange || rank > hostaddr.RankBridge || bestRank <= hostaddr.RankBridge) || !present && !w.everPresent {
+		w.everPresent, w.missingSince, w.gone = w.everPresent || present, time.Time{}, false
 		return nil, pollInterval
 	}
 
@@ -62,7 +62,7 @@ func (w *addressWatch) observeInterfaces(found []hostaddr.Interface, now time.Ti
 		w.missingSince = now
 	}
 	grace := goneAfter
-	if !has && w.mayChange && w.isOnLastUsedInterface(found, best) {
+	if !present && w.mayChange && w.isOnLastUsedInterface(interfaces, best) {
 		grace = replacedAfter
 	}
 	if left := grace - now.Sub(w.missingSince); left > 0 {
@@ -78,8 +78,8 @@ func (w *addressWatch) observeInterfaces(found []hostaddr.Interface, now time.Ti
 }
 
 // isOnLastUsedInterface reports whether ip is on the interface that last had the advertised address.
-func (w *addressWatch) isOnLastUsedInterface(found []hostaddr.Interface, ip net.IP) bool {
-	return slices.ContainsFunc(found, func(i hostaddr.Interface) bool {
+func (w *addressWatch) isOnLastUsedInterface(interfaces []hostaddr.Interface, ip net.IP) bool {
+	return slices.ContainsFunc(interfaces, func(i hostaddr.Interface) bool {
 		return i.Name == w.lastInterface && slices.ContainsFunc(i.Addrs, ip.Equal)
 	})
 }
@@ -88,7 +88,7 @@ func (w *addressWatch) isOnLastUsedInterface(found []hostaddr.Interface, ip net.
 type advertisedAddressUpdater struct {
 	self     *mesh.Self
 	cfg      *Config
-	notes    *mesh.Notes
+	notes    *mesh.HostWarnings
 	reflexes *reflexer.Runtime
 	log      *slog.Logger
 
@@ -107,10 +107,10 @@ type addressSwitchRequest struct {
 
 // switchTo changes the advertised address to addr. Later automatic changes prefer addresses in the given network. It returns
 // once the new address is advertised or ctx has ended.
-func (f *advertisedAddressUpdater) switchTo(ctx context.Context, addr netip.Addr, network netip.Prefix) error {
+func (u *advertisedAddressUpdater) switchTo(ctx context.Context, addr netip.Addr, network netip.Prefix) error {
 	s := &addressSwitchRequest{addr: addr, network: network, done: make(chan struct{})}
 	select {
-	case f.requests <- s:
+	case u.requests <- s:
 		<-s.done
 		return nil
 	case <-ctx.Done():
@@ -119,8 +119,8 @@ func (f *advertisedAddressUpdater) switchTo(ctx context.Context, addr netip.Addr
 }
 
 // run advertises another address when the current one leaves this host's interfaces, until ctx ends.
-func (f *advertisedAddressUpdater) run(ctx context.Context) error {
-	if f.cfg.Seams.Network != nil {
+func (u *advertisedAddressUpdater) run(ctx context.Context) error {
+	if u.cfg.Seams.Network != nil {
 		return waitForContextEnd(ctx) // the addresses of a simulated network are on no interface
 	}
 
@@ -128,32 +128,32 @@ func (f *advertisedAddressUpdater) run(ctx context.Context) error {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	watching.Go(func() {
-		if err := (vip.Kernel{}).Watch(ctx, func() { wakeup.Send(changed); f.reflexes.Addresses().Recheck() }); err != nil {
-			f.log.Warn("cannot watch addresses; polling every minute instead", "error", err)
+		if err := (vip.AddressManager{}).Watch(ctx, func() { wakeup.Send(changed); u.reflexes.Addresses().ScheduleInterfaceCheck() }); err != nil {
+			u.log.Warn("cannot watch addresses; polling every minute instead", "error", err)
 		}
 	})
 
-	w := addressWatch{ip: net.ParseIP(f.self.IP()), mayChange: f.cfg.addressMayChange, everPresent: f.cfg.addressMayChange}
+	w := addressWatch{ip: net.ParseIP(u.self.IP()), mayChange: u.cfg.addressMayChange, everPresent: u.cfg.addressMayChange}
 	for {
 		recheckAfter := pollInterval
 		if found, err := hostaddr.Interfaces(); err != nil {
-			f.log.Warn("list the addresses of this host", "error", err)
+			u.log.Warn("list the addresses of this host", "error", err)
 		} else {
 			var next net.IP
-			next, recheckAfter = w.observeInterfaces(hostaddr.RestrictToNetwork(f.withoutFloatingAddresses(found), f.network), time.Now())
+			next, recheckAfter = w.observeInterfaces(hostaddr.RestrictToNetwork(u.withoutFloatingAddresses(found), u.network), time.Now())
 			if next != nil {
-				f.moveTo(next.String())
+				u.moveTo(next.String())
 			}
 		}
-		f.updateLostAddressNote(&w)
+		u.updateMissingIPWarning(&w)
 
 		timer := time.NewTimer(recheckAfter)
 		select {
 		case <-ctx.Done():
 		case <-timer.C:
-		case s := <-f.requests:
-			f.network, w.ip = s.network, s.addr.AsSlice()
-			f.moveTo(s.addr.String())
+		case s := <-u.requests:
+			u.network, w.ip = s.network, s.addr.AsSlice()
+			u.moveTo(s.addr.String())
 			close(s.done)
 		case <-changed:
 			sleep.For(ctx, coalesceDelay)
@@ -165,29 +165,29 @@ func (f *advertisedAddressUpdater) run(ctx context.Context) error {
 	}
 }
 
-// updateLostAddressNote shows a warning in this host's status while its advertised IP address is on none of its interfaces.
+// updateMissingIPWarning shows a warning in this host's status while its advertised IP address is on none of its interfaces.
 // Otherwise it clears the warning.
-func (f *advertisedAddressUpdater) updateLostAddressNote(w *addressWatch) {
+func (u *advertisedAddressUpdater) updateMissingIPWarning(w *addressWatch) {
 	switch {
 	case !w.gone:
-		f.notes.Set(health.HostNetwork, "address", "")
+		u.notes.Set(health.HostNetwork, "address", "")
 	case w.mayChange:
-		f.notes.Set(health.HostNetwork, "address", "its address "+w.ip.String()+" is gone and it has no other; connect it to a network")
+		u.notes.Set(health.HostNetwork, "address", "its address "+w.ip.String()+" is gone and it has no other; connect it to a network")
 	default:
-		f.notes.Set(health.HostNetwork, "address", "advertise or bind is "+w.ip.String()+", which this host no longer has; set advertise to another address or remove it, then restart the agent")
+		u.notes.Set(health.HostNetwork, "address", "advertise or bind is "+w.ip.String()+", which this host no longer has; set advertise to another address or remove it, then restart the agent")
 	}
 }
 
 // withoutFloatingAddresses strips floating IP addresses from the given interfaces, in place. A floating address moves
 // between hosts on failover, so it must not be advertised as this host's own.
-func (f *advertisedAddressUpdater) withoutFloatingAddresses(found []hostaddr.Interface) []hostaddr.Interface {
-	for i := range found {
-		found[i].Addrs = slices.DeleteFunc(found[i].Addrs, func(ip net.IP) bool {
+func (u *advertisedAddressUpdater) withoutFloatingAddresses(interfaces []hostaddr.Interface) []hostaddr.Interface {
+	for i := range interfaces {
+		interfaces[i].Addrs = slices.DeleteFunc(interfaces[i].Addrs, func(ip net.IP) bool {
 			a, ok := netip.AddrFromSlice(ip)
-			return ok && f.reflexes.Addresses().Has(a.Unmap())
+			return ok && u.reflexes.Addresses().Has(a.Unmap())
 		})
 	}
-	return found
+	return interfaces
 }
 
 // findAdvertiseIP returns the IP address to advertise. Unless the address is fixed, it chooses one again, because the host's

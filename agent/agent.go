@@ -42,16 +42,16 @@ type Agent struct {
 	store           *store
 	driver          hostDriver
 	local           net.Listener
-	monitor         *monitor          // serves metrics and health; nil if the setting http is off
+	monitor         *metricsServer    // serves metrics and health; nil if the setting http is off
 	storedAdmission *admittedIdentity // the identity that New found on disk; nil if there was none
 	clone           *clonedHost       // set if another machine uses the identity on this host's disk
 
-	configuredName string                 // the host name in the configuration, before any renaming
-	claim          membershipClaim        // lets only one init or join succeed
-	admit          chan admittedIdentity  // receives the one identity from init or join
-	member         atomic.Pointer[member] // this host's membership in its mesh; nil without a mesh
-	ready          chan struct{}          // closed when Run serves the socket
-	memberDecided  chan struct{}          // closed once member is set, or once it is certain that it will not be
+	configuredName string                     // the host name in the configuration, before any renaming
+	claim          membershipClaim            // lets only one init or join succeed
+	admit          chan admittedIdentity      // receives the one identity from init or join
+	member         atomic.Pointer[meshMember] // this host's membership in its mesh; nil without a mesh
+	ready          chan struct{}              // closed when Run serves the socket
+	memberDecided  chan struct{}              // closed once member is set, or once it is certain that it will not be
 }
 
 // admittedIdentity is the identity with which a host becomes a member.
@@ -70,12 +70,12 @@ func New(cfg Config) (_ *Agent, err error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	if err := checkMounted(cfg.DataDir, cfg.Seams.fstab()); err != nil {
+	if err := checkMounted(cfg.DataDir, cfg.Seams.fstabPath()); err != nil {
 		return nil, err
 	}
 
 	cfg.recentLog = new(debuginfo.Log)
-	cfg.Logger = cfg.recentLog.Keep(cfg.Logger)
+	cfg.Logger = cfg.recentLog.WrapLogger(cfg.Logger)
 	a := &Agent{cfg: cfg, admit: make(chan admittedIdentity, 1), ready: make(chan struct{}), memberDecided: make(chan struct{})}
 	if a.store, err = openStore(cfg.DataDir); err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (a *Agent) Run(ctx context.Context) error {
 			close(a.ready)
 			return serveHTTP(ctx, a.local, srv)
 		}},
-		{"removed data", a.expireKeptData},
+		{"removed data", a.deleteExpiredCopyData},
 		{"mesh", a.runMember},
 	}
 	if a.monitor != nil {
@@ -144,11 +144,11 @@ func (a *Agent) Run(ctx context.Context) error {
 		if err := netns.Remove(a.cfg.copyNetworksConfig(nil)); err != nil {
 			a.cfg.Logger.Warn("leave the mesh", "error", err)
 		}
-		if err := services.Remove(a.cfg.serviceAddressSettings()); err != nil {
+		if err := services.RemoveNetworkSetup(a.cfg.serviceAddressSettings()); err != nil {
 			a.cfg.Logger.Warn("remove service addresses", "error", err)
 		}
 		err = errors.Join(ErrLeft, a.store.leaveMesh())
-	case errors.Is(err, duplicate.ErrGaveWay), errors.Is(err, errRenamed):
+	case errors.Is(err, duplicate.ErrIdentityGivenUp), errors.Is(err, errRenamed):
 		err = ErrIdentity
 	}
 	return errors.Join(err, a.driver.close(), a.store.close())
@@ -159,7 +159,7 @@ func (a *Agent) runMember(ctx context.Context) error {
 	decided := sync.OnceFunc(func() { close(a.memberDecided) })
 	defer decided()
 	if a.clone != nil {
-		return a.clone.run(ctx)
+		return a.clone.announceUntilResolved(ctx)
 	}
 
 	adm, err := a.awaitIdentity(ctx)

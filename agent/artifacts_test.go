@@ -27,7 +27,7 @@ func makePackage(t *testing.T, files map[string]string) ([]byte, string) {
 			t.Fatal(err)
 		}
 	}
-	l, err := artifact.Prepare(t.Context(), dir)
+	l, err := artifact.PackPath(t.Context(), dir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,38 +24,38 @@ type assignmentStore struct {
 // directories. One file keeps the two consistent.
 type storedAssignments struct {
 	topology.HostAssignments
-	Kept copyDirs `json:"kept,omitempty"`
+	Kept appCreationIndexByCopy `json:"kept,omitempty"`
 
 	withVolumes map[string]bool // assigned apps with volumes, plus apps whose volumes an assigned app mounts
 }
 
 // restore loads the stored assignments, so that the host resumes its work without a leader.
 func (s *assignmentStore) restore() error {
-	var held storedAssignments
-	err := durable.ReadOrSetAside(s.store.path(fileAssignments), fileFormat, &held, s.log, "copies run on as they are, and none is started or stopped, until a leader says what this host is to run")
+	var stored storedAssignments
+	err := durable.ReadOrQuarantine(s.store.path(fileAssignments), fileFormat, &stored, s.log, "copies run on as they are, and none is started or stopped, until a leader says what this host is to run")
 	if err != nil {
 		return err
 	}
-	if held.MeshID != s.self.MeshID() {
+	if stored.MeshID != s.self.MeshID() {
 		return nil // no assignments are stored, or they belong to another mesh
 	}
-	held.Kept = held.Kept.withAssignedCopies(held.Assignments) // older agents did not store the list of copy directories
-	s.setCurrent(held)
+	stored.Kept = stored.Kept.withAssignedCopies(stored.Assignments) // older agents did not store the list of copy directories
+	s.setCurrent(stored)
 	return nil
 }
 
 // setCurrent replaces the current assignments in memory.
-func (s *assignmentStore) setCurrent(held storedAssignments) {
-	held.withVolumes = map[string]bool{}
-	for i := range held.Assignments {
-		if a := &held.Assignments[i]; a.Spec.KeepsData() {
-			held.withVolumes[a.Placement.App] = true
+func (s *assignmentStore) setCurrent(stored storedAssignments) {
+	stored.withVolumes = map[string]bool{}
+	for i := range stored.Assignments {
+		if a := &stored.Assignments[i]; a.Spec.KeepsData() {
+			stored.withVolumes[a.Placement.App] = true
 		}
-		for _, b := range held.Assignments[i].Borrowed {
-			held.withVolumes[b.Lender.App] = true
+		for _, b := range stored.Assignments[i].Borrowed {
+			stored.withVolumes[b.Lender.App] = true
 		}
 	}
-	s.cur.Store(&held)
+	s.cur.Store(&stored)
 }
 
 func (s *assignmentStore) Current() topology.HostAssignments {
@@ -71,12 +71,12 @@ func (s *assignmentStore) stored() storedAssignments {
 
 // save writes the assignments to disk before it makes them current. So after a crash, the host never goes back to
 // assignments older than those it has acted on. The caller holds mu.
-func (s *assignmentStore) save(held storedAssignments) error {
-	held.Kept = held.Kept.withAssignedCopies(held.Assignments)
-	if err := s.store.save(fileAssignments, held); err != nil {
+func (s *assignmentStore) save(stored storedAssignments) error {
+	stored.Kept = stored.Kept.withAssignedCopies(stored.Assignments)
+	if err := s.store.save(fileAssignments, stored); err != nil {
 		return err
 	}
-	s.setCurrent(held)
+	s.setCurrent(stored)
 	return nil
 }
 

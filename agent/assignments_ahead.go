@@ -20,7 +20,7 @@ const aheadNote = "its assignments are newer than the mesh's, so it ignores the 
 // log was restored from a backup. It checks only when the watchFailed flag shows that an update of the assignments has
 // failed. It asks the leader, because any other voter may lag.
 func (w *assignmentWatch) warnWhileAheadOfLeader(ctx context.Context, watchFailed *atomic.Bool) {
-	for sleep.For(ctx, sleep.Tick(aheadCheckInterval)) {
+	for sleep.For(ctx, sleep.UntilNextTick(aheadCheckInterval)) {
 		// Read the stored assignments before asking the leader. Otherwise an update that arrives between the two reads would
 		// make the leader's answer look outdated.
 		stored := w.assignments.Current()

@@ -28,14 +28,14 @@ const confirmTimeout = 5 * time.Second
 type assignmentWatch struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
-	waits       *mesh.AssignmentWaits
-	raft        *mesh.RaftSlot
+	waits       *mesh.AssignmentWatcher
+	raft        *mesh.LocalRaftServer
 	router      *mesh.Router
 	cfg         *Config
 	assignments *assignmentStore
 	leader      *leader.Leader
 	copies      *copies.Manager
-	notes       *mesh.Notes
+	notes       *mesh.HostWarnings
 	log         *slog.Logger
 
 	apply     func(now, before topology.HostAssignments) // carries out new assignments
@@ -49,7 +49,7 @@ func (w *assignmentWatch) run(ctx context.Context) error {
 	defer wg.Wait()
 	aloneCtx, stopAlone := context.WithCancel(ctx)
 	defer stopAlone()
-	wg.Go(func() { startUnconfirmedAfterTimeout(aloneCtx, w.isNameInUse, w.copies.Alone) })
+	wg.Go(func() { startCopiesAfterLeaderTimeout(aloneCtx, w.isNameInUse, w.copies.StartWithoutLeader) })
 	var failed atomic.Bool
 	wg.Go(func() { w.warnWhileAheadOfLeader(ctx, &failed) })
 
@@ -71,7 +71,7 @@ func (w *assignmentWatch) run(ctx context.Context) error {
 		if err == nil {
 			admitted = true
 			stopAlone()
-			w.copies.Confirm()
+			w.copies.ConfirmAssignments()
 			w.onConfirm()
 			next = w.awaitNewer
 			retry.Reset()
@@ -98,7 +98,7 @@ func (w *assignmentWatch) awaitGossipAdmission(ctx context.Context) error {
 		switch {
 		case duplicate.IsNameRefused(err):
 			return err
-		case joined || len(w.pool.Unmet()) == 0:
+		case joined || len(w.pool.PendingJoinAddrs()) == 0:
 			return nil
 		}
 		select {
@@ -118,13 +118,13 @@ func (w *assignmentWatch) isNameInUse() bool {
 	return duplicate.IsNameRefused(err)
 }
 
-// startUnconfirmedAfterTimeout lets a host start its copies when no leader is reachable. It calls startCopies after
+// startCopiesAfterLeaderTimeout lets a host start its copies when no leader is reachable. It calls startCopies after
 // confirmTimeout. The caller cancels ctx if the leader answers first. While another machine uses this host's name, the
 // timeout keeps restarting, so that the leader still gets the full time afterwards.
-func startUnconfirmedAfterTimeout(ctx context.Context, gossipRefuses func() bool, startCopies func()) {
+func startCopiesAfterLeaderTimeout(ctx context.Context, hasNameConflict func() bool, startCopies func()) {
 	since := time.Now()
 	for wait := confirmTimeout; sleep.For(ctx, wait); wait = time.Second {
-		if gossipRefuses() {
+		if hasNameConflict() {
 			since = time.Now()
 		} else if time.Since(since) >= confirmTimeout {
 			startCopies()
@@ -136,7 +136,7 @@ func startUnconfirmedAfterTimeout(ctx context.Context, gossipRefuses func() bool
 // readFromLeader reads the current assignments from the leader.
 func (w *assignmentWatch) readFromLeader(ctx context.Context) (topology.HostAssignments, error) {
 	if w.leader.Leading() {
-		return w.raft.SettledAssignments(ctx, w.self.Name)
+		return w.raft.LinearizableAssignments(ctx, w.self.Name)
 	}
 	return w.readFromVoters(ctx, url.Values{"confirm": {"true"}})
 }
@@ -147,13 +147,13 @@ func (w *assignmentWatch) awaitNewer(ctx context.Context) (topology.HostAssignme
 	n := w.raft.Node()
 	if n == nil || !w.leader.Leading() {
 		assigned, err := w.readFromVoters(ctx, url.Values{})
-		if err == nil || n == nil || !mesh.FreshVoter(n.Status()) {
+		if err == nil || n == nil || !mesh.HasRecentLeaderContact(n.Status()) {
 			return assigned, err
 		}
 	}
 	assigned := w.assignments.Current()
-	return w.waits.Await(ctx, n, mesh.AssignmentsRead{
-		Host: w.self.Name, HostID: w.self.ID(), After: mesh.Mark{Era: assigned.Era, Index: assigned.Index}, Wait: mesh.AssignmentsWait,
+	return w.waits.Await(ctx, n, mesh.AssignmentsRequest{
+		Host: w.self.Name, HostID: w.self.ID(), After: mesh.AssignmentsVersion{Era: assigned.Era, Index: assigned.Index}, Wait: mesh.AssignmentsWait,
 	})
 }
 
@@ -195,7 +195,7 @@ func (w *assignmentWatch) accept(assigned topology.HostAssignments) error {
 	}
 
 	dirs := w.assignments.stored().Kept
-	if topology.Recoveries(assigned.Index) > topology.Recoveries(cur.Index) {
+	if topology.RecoveryCountInLogIndex(assigned.Index) > topology.RecoveryCountInLogIndex(cur.Index) {
 		// The Raft log has been through disaster recovery and may have lost apps. Those apps would look deleted, and their
 		// data would be purged. Prevent that by forgetting the list of data directories.
 		dirs = nil

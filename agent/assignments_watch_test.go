@@ -21,7 +21,7 @@ func TestRefusedHostAsksBeforeItGoesOn(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
 				start, at := time.Now(), time.Duration(0)
-				startUnconfirmedAfterTimeout(ctx, func() bool { return time.Since(start) < c.refusedFor }, func() { at = time.Since(start) })
+				startCopiesAfterLeaderTimeout(ctx, func() bool { return time.Since(start) < c.refusedFor }, func() { at = time.Since(start) })
 				if at != c.want {
 					t.Errorf("the copies start after %s, want %s", at, c.want)
 				}

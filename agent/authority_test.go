@@ -411,7 +411,7 @@ func TestOlderLeaderEndsNoRaftServer(t *testing.T) {
 	h.init(t)
 	slot := h.agent.member.Load().raft
 	term := slot.Node().Term()
-	if err := slot.End(t.Context(), term-1); err == nil || slot.Node() == nil {
+	if err := slot.StopAndWipe(t.Context(), term-1); err == nil || slot.Node() == nil {
 		t.Errorf("ended: %v", err)
 	}
 }

@@ -78,7 +78,7 @@ func TestCheckOfATargetRemovesOldBackups(t *testing.T) {
 	var ids []string
 	for _, name := range []string{"db/0", "db/0", "gone/0"} {
 		made, err := repo.Backup(t.Context(), restic.Backup{
-			Subject: restic.Subject{Mesh: "test", Name: name}, Labels: restic.Labels{MeshID: mesh.ID}, Dir: files, Paths: []string{"state"},
+			BackupSource: restic.BackupSource{Mesh: "test", Name: name}, Labels: restic.Labels{MeshID: mesh.ID}, Dir: files, Paths: []string{"state"},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -180,7 +180,7 @@ func TestLostMeshReturnsFromItsBackup(t *testing.T) {
 	if n, err := c.RestorePackages(t.Context(), filepath.Join(saved, "packages")); n != 1 || err != nil {
 		t.Fatalf("%d packages, %v", n, err)
 	}
-	if _, err := c.Restore(t.Context(), api.RestoreRequest{Restore: b.State.Restoration(), SecretKeys: b.State.Trust().SecretKeys, NewMesh: true}); err != nil {
+	if _, err := c.Restore(t.Context(), api.RestoreRequest{Restore: b.State.ToRestoreCommand(), SecretKeys: b.State.Trust().SecretKeys, NewMesh: true}); err != nil {
 		t.Fatal(err)
 	}
 	h.awaitReady(t, "web", 1)

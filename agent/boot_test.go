@@ -55,7 +55,7 @@ func TestBlankRecordsAfterABoot(t *testing.T) {
 		st := h.agent.member.Load().store
 		h.stop(t)
 		if c.booted {
-			if err := st.save(fileBoot, bootFile{Boot: "an earlier boot"}); err != nil {
+			if err := st.save(fileBoot, lastBootRecord{Boot: "an earlier boot"}); err != nil {
 				t.Fatal(err)
 			}
 		}

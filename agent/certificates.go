@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func (m *member) certificatesConfig() certificates.Config {
+func (m *meshMember) certificatesConfig() certificates.Config {
 	return certificates.Config{
 		Host: m.self.Name, Vault: m.secrets.vault, Dialer: m.cfg.network(), Logger: m.log,
 		AllowRun: m.cfg.AllowRun, HookTag: fmt.Sprintf("dns-%.6x", sha256.Sum256([]byte(m.cfg.DataDir))),

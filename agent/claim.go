@@ -23,9 +23,9 @@ type membershipClaim struct {
 	taken bool
 }
 
-// take calls saveIdentity and marks the claim as taken. It returns errClaimed if the claim is already taken. If saveIdentity
+// becomeMemberOnce calls saveIdentity and marks the claim as taken. It returns errClaimed if the claim is already taken. If saveIdentity
 // fails, the claim stays free.
-func (c *membershipClaim) take(saveIdentity func() error) error {
+func (c *membershipClaim) becomeMemberOnce(saveIdentity func() error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.taken {
@@ -43,11 +43,11 @@ func (a *Agent) createMesh(name string, done chan error) (*trust.Identity, error
 	if err := checkClockAfterBuild(time.Now(), a.cfg.Built); err != nil {
 		return nil, err
 	}
-	id, founding, err := enrolment.NewMesh(name, a.cfg.Name, a.cfg.Seams.certificateLife())
+	id, founding, err := enrolment.NewMesh(name, a.cfg.Name, a.cfg.Seams.certificateLifetime())
 	if err != nil {
 		return nil, err
 	}
-	return id, a.claim.take(func() error {
+	return id, a.claim.becomeMemberOnce(func() error {
 		if err := a.store.save(fileFounding, founding); err != nil {
 			return err
 		}
@@ -68,7 +68,7 @@ func (a *Agent) join(ctx context.Context, seeds []string, token string, done cha
 		return nil, err
 	}
 
-	return id, a.claim.take(func() error {
+	return id, a.claim.becomeMemberOnce(func() error {
 		if err := a.store.save(filePeers, peers); err != nil {
 			return err
 		}
@@ -83,7 +83,7 @@ func (a *Agent) join(ctx context.Context, seeds []string, token string, done cha
 }
 
 // saveAndActivateIdentity writes the host's identity to disk and passes it to Agent.runMember. Call it only inside
-// membershipClaim.take. That limits it to one identity, which fits in the channel's buffer without blocking.
+// membershipClaim.becomeMemberOnce. That limits it to one identity, which fits in the channel's buffer without blocking.
 func (a *Agent) saveAndActivateIdentity(adm admittedIdentity) error {
 	if err := trust.SaveIdentity(a.store.path(dirIdentity), adm.id); err != nil {
 		return err
@@ -93,18 +93,18 @@ func (a *Agent) saveAndActivateIdentity(adm admittedIdentity) error {
 }
 
 // joinKey returns the key with which this host joins, and creates it on first use.
-func (a *Agent) joinKey() (enrolment.Key, error) {
+func (a *Agent) joinKey() (enrolment.HostKeyAndCSR, error) {
 	a.claim.mu.Lock()
 	defer a.claim.mu.Unlock()
-	var k enrolment.Key
+	var k enrolment.HostKeyAndCSR
 	if a.claim.taken {
 		return k, errClaimed
 	}
-	err := durable.ReadOrSetAside(a.store.path(fileJoinKey), fileFormat, &k, a.cfg.Logger, "this host enrols with a new key")
+	err := durable.ReadOrQuarantine(a.store.path(fileJoinKey), fileFormat, &k, a.cfg.Logger, "this host enrols with a new key")
 	if err != nil || len(k.Key) > 0 {
 		return k, err
 	}
-	if k, err = enrolment.NewKey(a.cfg.Name); err != nil {
+	if k, err = enrolment.NewHostKeyAndCSR(a.cfg.Name); err != nil {
 		return k, err
 	}
 	return k, a.store.save(fileJoinKey, k)

@@ -156,7 +156,7 @@ type Seams struct {
 	Reboot, Upgrade MaintenanceFunc
 }
 
-func (s *Seams) fstab() string { return cmp.Or(s.Fstab, "/etc/fstab") }
+func (s *Seams) fstabPath() string { return cmp.Or(s.Fstab, "/etc/fstab") }
 
 // DefaultPorts are the ports of a host that runs one agent.
 func DefaultPorts() Ports {
@@ -235,7 +235,7 @@ func (c *Config) validate() error {
 		return err
 	}
 
-	if err := reflexer.CheckRepairs(c.LocalRepairs); err != nil {
+	if err := reflexer.CheckLocalRepairsSetting(c.LocalRepairs); err != nil {
 		return err
 	}
 	if err := reflexer.CheckUnits(c.ReflexUnits); err != nil {

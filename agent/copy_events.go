@@ -36,7 +36,7 @@ func (c *copyEventRecorder) outputLineExplainingExit(id workload.CopyID) string 
 	if err != nil {
 		c.log.Debug("read the last output of a copy", "copy", id.String(), "error", err)
 	}
-	return workload.Cause(c.redact(id.App, last))
+	return workload.FindExitCauseInOutput(c.redact(id.App, last))
 }
 
 // writeRunMarker writes a marker for the start or the end of a run into the output of a copy.
@@ -50,29 +50,29 @@ func (c *copyEventRecorder) writeRunMarker(e copies.Event) {
 		if d.Code != nil {
 			exit = strconv.Itoa(*d.Code)
 		}
-		c.driver.outputs.Ended(e.Copy, exit)
+		c.driver.outputs.RecordExit(e.Copy, exit)
 	case events.AppFenced:
-		c.driver.outputs.Ended(e.Copy, "fenced")
+		c.driver.outputs.RecordExit(e.Copy, "fenced")
 	case events.AppStopped:
-		c.driver.outputs.Ended(e.Copy, "stopped")
+		c.driver.outputs.RecordExit(e.Copy, "stopped")
 	case events.AppStarted:
-		c.driver.outputs.Began(e.Copy, d.Start, e.Version)
+		c.driver.outputs.RecordStart(e.Copy, d.Start, e.Version)
 	case events.AppRestarted:
-		c.driver.outputs.Began(e.Copy, d.Start, e.Version)
+		c.driver.outputs.RecordStart(e.Copy, d.Start, e.Version)
 	}
 }
 
 // recordCopyEvent appends an event of a copy to the event log with one plain write, without notifying anyone. The caller
 // then calls the returned function to notify the publishers and the reflexes.
-func (c *copyEventRecorder) recordCopyEvent(e copies.Event) (id string, spread func()) {
+func (c *copyEventRecorder) recordCopyEvent(e copies.Event) (id string, notifyListeners func()) {
 	c.writeRunMarker(e)
 	d := events.New(events.AppSubject(e.Copy.App, strconv.Itoa(e.Copy.N)), e.Data)
-	chain, act := c.reflexes.Cause(e.Copy)
+	chain, act := c.reflexes.RecentActionOnCopy(e.Copy)
 	d = d.With(cmp.Or(e.Cause, act, c.causingEventID(e)), c.assignments.Current().Index).Along(chain)
 	recorded, err := c.events.recorder.AppendQuietly(d)
 	c.events.logRecordError(d, err)
 	return recorded.ID, func() {
-		c.reflexes.CopyEvent(e, recorded.ID)
+		c.reflexes.HandleCopyEvent(e, recorded.ID)
 		c.events.recorder.Announce()
 	}
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-func (m *member) newCordonKeeper() *cordon.Keeper {
+func (m *meshMember) newCordonManager() *cordon.Manager {
 	return cordon.New(cordon.Config{
 		Limits: func() (cordon.Limits, <-chan struct{}) {
 			changed := m.freeze.Changed()
-			return cordon.Limits{Off: m.assignments.Current().SelfCordonOff, Frozen: m.freeze.View().Whole()}, changed
+			return cordon.Limits{Off: m.assignments.Current().SelfCordonOff, Frozen: m.freeze.FreezeState().IsWholeMeshFrozen()}, changed
 		},
 		Changed: func(c api.Cordon) {
 			m.tags.Set(mesh.TagCordon, string(c.Cause))

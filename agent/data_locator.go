@@ -17,7 +17,7 @@ import (
 type dataLocator struct {
 	self  *mesh.Self
 	pool  *gossip.Pool
-	links *mesh.Links
+	links *mesh.HostConnections
 }
 
 // transferEndpoint returns the client and URL that fetch a transfer from another host.
@@ -34,7 +34,7 @@ func (l *dataLocator) mirrorSyncEndpoint(o topology.MirrorOrder) (*http.Client, 
 func (l *dataLocator) bulkTransferEndpoint(host, path string) (*http.Client, string, error) {
 	for _, h := range l.pool.Members() {
 		if addr := h.Tags[mesh.TagMesh]; h.Name == host && h.Status == gossip.StatusAlive && addr != "" {
-			return &http.Client{Transport: l.links.BulkTo(h)}, "https://" + addr + path, nil
+			return &http.Client{Transport: l.links.BulkTransportFor(h)}, "https://" + addr + path, nil
 		}
 	}
 	return nil, "", fmt.Errorf("host %s does not answer", host)

@@ -23,22 +23,22 @@ import (
 
 // hostDriver is the driver of this host with its stores and capabilities.
 type hostDriver struct {
-	name      string
-	driver    workload.Driver
-	outputs   *output.Store // nil: the driver keeps no output files
-	canUser   bool          // whether copies can run as other users
-	imageArch string        // the architecture of the images that the host can run; empty if it runs none
-	apps      string        // parent of the copies' directories (<app>/<n>); empty means data_dir/apps
-	removed   *removed.Store
-	dirs      workload.Dirs
-	run       func(ctx context.Context) error
-	close     func() error
+	name          string
+	driver        workload.Driver
+	outputs       *output.Store // nil: the driver keeps no output files
+	canSwitchUser bool          // whether copies can run as other users
+	imageArch     string        // the architecture of the images that the host can run; empty if it runs none
+	appsDir       string        // parent of the copies' directories (<app>/<n>); empty means data_dir/apps
+	removed       *removed.Store
+	dirs          workload.Dirs
+	run           func(ctx context.Context) error
+	close         func() error
 
-	setNeighbours func(container.Neighbours)
+	setNeighbours func(container.HostsEntriesFunc)
 }
 
-// realDriver is the common interface of the process and systemd drivers.
-type realDriver interface {
+// processOrSystemdDriver is the common interface of the process and systemd drivers.
+type processOrSystemdDriver interface {
 	workload.Driver
 	workload.Dirs
 	Run(ctx context.Context) error
@@ -46,7 +46,7 @@ type realDriver interface {
 	Output() *output.Store
 	AppsDir() string
 	Removed() *removed.Store
-	SetNeighbours(container.Neighbours)
+	SetNeighbours(container.HostsEntriesFunc)
 }
 
 // openDriver opens the configured driver. auto means systemd if that is PID 1 and the agent is
@@ -57,11 +57,11 @@ func openDriver(cfg *Config) (hostDriver, error) {
 		kept := removed.Open(apps)
 		dirs, ok := d.(workload.Dirs)
 		if !ok {
-			dirs = data.Plain{Apps: apps, Removed: kept}
+			dirs = data.DefaultDirLayout{Apps: apps, Removed: kept}
 		}
 		return hostDriver{
-			name: "test", driver: d, canUser: true, imageArch: runtime.GOARCH, run: waitForContextEnd, close: func() error { return nil },
-			removed: kept, dirs: dirs, setNeighbours: func(container.Neighbours) {},
+			name: "test", driver: d, canSwitchUser: true, imageArch: runtime.GOARCH, run: waitForContextEnd, close: func() error { return nil },
+			removed: kept, dirs: dirs, setNeighbours: func(container.HostsEntriesFunc) {},
 		}, nil
 	}
 
@@ -74,7 +74,7 @@ func openDriver(cfg *Config) (hostDriver, error) {
 		}
 	}
 
-	var d realDriver
+	var d processOrSystemdDriver
 	var err error
 	if name == "systemd" {
 		d, err = openSystemd(cfg)
@@ -89,7 +89,7 @@ func openDriver(cfg *Config) (hostDriver, error) {
 	}
 
 	h := hostDriver{
-		name: name, driver: d, outputs: d.Output(), canUser: root, apps: d.AppsDir(), removed: d.Removed(), dirs: d, run: d.Run, close: d.Close,
+		name: name, driver: d, outputs: d.Output(), canSwitchUser: root, appsDir: d.AppsDir(), removed: d.Removed(), dirs: d, run: d.Run, close: d.Close,
 		setNeighbours: d.SetNeighbours,
 	}
 	if container.Available() == nil {
@@ -98,7 +98,7 @@ func openDriver(cfg *Config) (hostDriver, error) {
 	return h, nil
 }
 
-func openSystemd(cfg *Config) (realDriver, error) {
+func openSystemd(cfg *Config) (processOrSystemdDriver, error) {
 	if !isPID1Systemd() {
 		return nil, errors.New("PID 1 of this host is not systemd; set driver to process")
 	}
@@ -126,8 +126,8 @@ func isPID1Systemd() bool {
 // appDirs returns the parent directories of the copies' directories, which are named <app>/<n> below them.
 func appDirs(st *store, host hostDriver) []string {
 	dirs := []string{st.path(dirApps)}
-	if host.apps != "" && !slices.Contains(dirs, host.apps) {
-		dirs = append(dirs, host.apps)
+	if host.appsDir != "" && !slices.Contains(dirs, host.appsDir) {
+		dirs = append(dirs, host.appsDir)
 	}
 	return dirs
 }

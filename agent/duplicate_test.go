@@ -85,11 +85,11 @@ func TestCloneGetsOnlyOneNewIdentity(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := &Agent{cfg: Config{Name: "h1", Logger: slog.New(slog.DiscardHandler)}}
-	c := &clonedHost{agent: a, id: id, links: mesh.NewLinks(id, mesh.TCP{}), changed: make(chan error, 1)}
+	c := &clonedHost{agent: a, id: id, links: mesh.NewHostConnections(id, mesh.TCP{}), exitErr: make(chan error, 1)}
 	if err := c.stopWithError(errRenamed); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.run(t.Context()); !errors.Is(err, errRenamed) {
+	if err := c.announceUntilResolved(t.Context()); !errors.Is(err, errRenamed) {
 		t.Fatalf("it ended with %v", err)
 	}
 	if _, err := c.join(t.Context(), api.JoinRequest{Name: "h5"}); !errors.Is(err, errClaimed) {

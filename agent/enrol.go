@@ -16,7 +16,7 @@ import (
 const maxJoinAddrs = 64
 
 // enrol exchanges a join token for an identity of the host that cfg describes.
-func enrol(ctx context.Context, cfg *Config, key enrolment.Key, seeds []string, token string) (*trust.Identity, []string, error) {
+func enrol(ctx context.Context, cfg *Config, key enrolment.HostKeyAndCSR, seeds []string, token string) (*trust.Identity, []string, error) {
 	host := enrolment.Config{Host: cfg.Name, Key: key, Dialer: cfg.network(), DefaultPort: DefaultPorts().Mesh}
 	host.Addrs, host.Advertise = cfg.addrsForJoinRequest()
 	return enrolment.Enrol(ctx, host, seeds, token)
@@ -24,15 +24,15 @@ func enrol(ctx context.Context, cfg *Config, key enrolment.Key, seeds []string, 
 
 // newJoinPort builds the server that handles join requests from new hosts. If a new host cannot reach this host's advertised
 // address, the server may switch to another one through addressUpdater.
-func (m *member) newJoinPort(follower *advertisedAddressUpdater) *enrolment.Port {
-	return enrolment.NewPort(enrolment.PortConfig{
+func (m *meshMember) newJoinPort(addressUpdater *advertisedAddressUpdater) *enrolment.JoinServer {
+	return enrolment.NewJoinServer(enrolment.JoinServerConfig{
 		Listener: m.mux.Listener(trust.ALPNJoin), Self: m.self, Links: m.links, Raft: m.raft, GossipPort: m.ports.Gossip, Logger: m.log,
 		AddressMayChange: m.cfg.addressMayChange,
 		SwitchAddress: func(ctx context.Context, addr netip.Addr, network netip.Prefix) error {
 			if err := m.store.save(fileNetwork, network); err != nil {
 				return err
 			}
-			return follower.switchTo(ctx, addr, network)
+			return addressUpdater.switchTo(ctx, addr, network)
 		},
 	})
 }
@@ -47,7 +47,7 @@ func (c *Config) addrsForJoinRequest() (addrs []netip.Addr, advertise netip.Addr
 		advertise = hostaddr.FromIP(net.ParseIP(c.Advertise))
 	}
 	found, _ := hostaddr.Interfaces() // on an error, no addresses are sent and the seed host skips its address check
-	addrs = hostaddr.WithMinRank(found, hostaddr.RankBridge)
+	addrs = hostaddr.AddrsRankedAtLeast(found, hostaddr.RankBridge)
 	return addrs[:min(len(addrs), maxJoinAddrs)], advertise
 }
 
@@ -58,7 +58,7 @@ func (c *Config) alternativeSeedAddrs(self *mesh.Self) (seeds []string) {
 		return nil
 	}
 	found, _ := hostaddr.Interfaces() // an error is harmless: hosts usually join through the advertised address
-	for _, addr := range hostaddr.WithMinRank(found, hostaddr.RankPrivate) {
+	for _, addr := range hostaddr.AddrsRankedAtLeast(found, hostaddr.RankPrivate) {
 		if addr.String() != self.IP() {
 			seeds = append(seeds, hostaddr.WithPort(addr.String(), self.Port))
 		}
@@ -68,7 +68,7 @@ func (c *Config) alternativeSeedAddrs(self *mesh.Self) (seeds []string) {
 
 // saveMeshNetwork records which local IP network leads to the mesh's existing members, so that this joining host advertises
 // an address in that network. It saves nothing if the default choice of address is already right.
-func (c *Config) saveMeshNetwork(st *store, peers []string) error {
+func (c *Config) saveMeshNetwork(st *store, memberAddrs []string) error {
 	if !c.addressMayChange {
 		return nil
 	}
@@ -77,7 +77,7 @@ func (c *Config) saveMeshNetwork(st *store, peers []string) error {
 		return fmt.Errorf("list addresses: %w; set advertise", err)
 	}
 	var sources []net.IP
-	for _, p := range peers {
+	for _, p := range memberAddrs {
 		if at, err := netip.ParseAddrPort(p); err == nil {
 			sources = append(sources, hostaddr.RouteSource(at.Addr()))
 		}

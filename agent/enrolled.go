@@ -77,14 +77,14 @@ func (a *Agent) checkIdentityName(id *trust.Identity) error {
 func (a *Agent) loadFoundingCommands(id *trust.Identity) (cmds []topology.Command, err error) {
 	path := a.store.path(fileFounding)
 	if err = durable.Read(path, fileFormat, &cmds); err == nil {
-		err = enrolment.CheckFounding(id, cmds)
+		err = enrolment.CheckBootstrapCommands(id, cmds)
 	}
 
 	if !errors.Is(err, durable.ErrDamaged) {
 		return cmds, err
 	}
-	if _, none := os.Stat(a.store.path(fileAssignments)); none == nil {
-		return nil, durable.SetAside(path, err, a.cfg.Logger, "this mesh was founded before")
+	if _, statErr := os.Stat(a.store.path(fileAssignments)); statErr == nil {
+		return nil, durable.QuarantineFile(path, err, a.cfg.Logger, "this mesh was founded before")
 	}
 	return nil, fmt.Errorf("%w; this mesh was not founded yet: run `rm -r %s %s %s`, start the agent, and run `ganglion init` again",
 		err, a.store.path(dirIdentity), a.store.path(dirRaft), path)

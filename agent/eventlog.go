@@ -12,12 +12,12 @@ import (
 // safe for concurrent use.
 type eventLog struct {
 	recorder  *events.Recorder
-	diskWatch *room.Watch
+	diskWatch *room.DiskMonitor
 	log       *slog.Logger
 }
 
 // emit records one event.
-func (l *eventLog) emit(d events.Draft) { l.record(d) }
+func (l *eventLog) emit(event events.Draft) { l.record(event) }
 
 // record is like emit, and returns the recorded event.
 func (l *eventLog) record(d events.Draft) events.Event {
@@ -34,8 +34,8 @@ func (l *eventLog) Append(d events.Draft) (events.Event, error) {
 
 // logRecordError logs why the event d could not be recorded. It does nothing if err is nil.
 func (l *eventLog) logRecordError(d events.Draft, err error) {
-	if durable.Refusal(err) != "" { // no warning here: diskStateChanged reports once that the disk refuses writes
-		l.diskWatch.Refused(err)
+	if durable.WriteFailureReason(err) != "" { // no warning here: diskStateChanged reports once that the disk refuses writes
+		l.diskWatch.ReportWriteError(err)
 		l.log.Debug("record event", "type", d.Type, "subject", d.Subject, "error", err)
 	} else if err != nil {
 		l.log.Warn("record event", "type", d.Type, "subject", d.Subject, "error", err)

@@ -18,7 +18,7 @@ func (l *eventLog) copyEventsToAgentLog(ctx context.Context, from uint64) error 
 	for {
 		err := l.recorder.Follow(ctx, from, func(e events.Event) bool {
 			if level, logged := logLevel(e); logged && l.log.Enabled(ctx, level) {
-				l.log.Log(debuginfo.Unkept(ctx), level, eventtext.Of(e).Sentence) // left out of debug reports, because the text may quote a copy's output
+				l.log.Log(debuginfo.WithoutLogCapture(ctx), level, eventtext.Of(e).Sentence) // left out of debug reports, because the text may quote a copy's output
 			}
 			return true
 		})

@@ -41,7 +41,7 @@ func RunHelper() {
 	case len(args) == 2 && args[1] == keeper.Command:
 		err = keeper.Run()
 	case len(args) == 2 && args[1] == pauses.Command:
-		err = pauses.RunGuard()
+		err = pauses.RunPauseHelper()
 	case len(args) == 3 && args[1] == container.Command:
 		os.Exit(container.RunLauncher(args[2], os.Stderr))
 	case len(args) == 3 && args[1] == forward.Command:
@@ -56,7 +56,7 @@ func RunHelper() {
 		resident.UnmapProgram()
 		err = output.RunCollector(args[2])
 	case len(args) == 3 && args[1] == upgrade.Command:
-		err = upgrade.RunGuard(args[2])
+		err = upgrade.SuperviseUpgrade(args[2])
 	default:
 		runsHelpers.Store(true)
 		return

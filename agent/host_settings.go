@@ -30,25 +30,25 @@ const settingsDelay = 2 * time.Second
 // hostBlockState records which parts of a Config come from agent.hcl, and which from central settings. Users declare central
 // settings in "host" blocks that they apply to the mesh.
 type hostBlockState struct {
-	ownConfig *Config // the Config before central settings were merged in; nil if they are disabled
-	source    hostconfig.Source
-	atStart   intent.Host // the result of Config.asHostBlock when the agent started
-	fault     string      // why a centrally declared setting could not be applied; empty if all were
+	localConfig *Config // the Config before central settings were merged in; nil if they are disabled
+	source      hostconfig.ConfigSources
+	atStart     intent.Host // the result of Config.asHostBlock when the agent started
+	applyError  string      // why a centrally declared setting could not be applied; empty if all were
 }
 
 // settingsReport returns what the leader needs to know of this host's settings: the revision in effect, and the keys that
 // are set locally. It returns nil if the host does not accept central settings.
-func (d hostBlockState) settingsReport(given uint64) *topology.SettingsReport {
-	if d.ownConfig == nil {
+func (s hostBlockState) settingsReport(appliedRevision uint64) *topology.SettingsReport {
+	if s.localConfig == nil {
 		return nil
 	}
-	return &topology.SettingsReport{Given: given, Own: d.source.Own}
+	return &topology.SettingsReport{Given: appliedRevision, Own: s.source.Own}
 }
 
 // withHostBlock returns the Config with the centrally declared settings merged in. Values that are set locally take
 // precedence.
 func (c Config) withHostBlock(h intent.Host) Config {
-	c.hostBlocks = hostBlockState{ownConfig: new(c), source: hostconfig.Source{Blocks: true}}
+	c.hostBlocks = hostBlockState{localConfig: new(c), source: hostconfig.ConfigSources{Blocks: true}}
 	on := func(b *bool) bool { return b != nil && *b }
 	if h.HTTP == "off" {
 		h.HTTP = ""
@@ -60,7 +60,7 @@ func (c Config) withHostBlock(h intent.Host) Config {
 	setUnlessConfiguredLocally(&c, "reflex_addresses", &c.ReflexAddresses, h.ReflexAddresses)
 	setUnlessConfiguredLocally(&c, "reflex_units", &c.ReflexUnits, h.ReflexUnits)
 	setUnlessConfiguredLocally(&c, "local_repairs", &c.LocalRepairs, h.LocalRepairs)
-	c.dropForbiddenLocalRepairs()
+	c.dropForbiddenRepairActions()
 	setUnlessConfiguredLocally(&c, "host_paths", &c.HostPaths, h.HostPaths)
 	setUnlessConfiguredLocally(&c, "http", &c.HTTP, h.HTTP)
 	setUnlessConfiguredLocally(&c, "nats_stream", &c.NATSStream, h.NATSStream)
@@ -70,22 +70,22 @@ func (c Config) withHostBlock(h intent.Host) Config {
 	return c
 }
 
-// dropForbiddenLocalRepairs keeps the central local_repairs setting from bypassing the host's own agent.hcl. It drops
+// dropForbiddenRepairActions keeps the central local_repairs setting from bypassing the host's own agent.hcl. It drops
 // commands if that file turns allow_run off. It drops systemd units if that file has a reflex_units list without them.
-func (c *Config) dropForbiddenLocalRepairs() {
-	own := c.hostBlocks.source.Own
-	if slices.Contains(own, "local_repairs") {
+func (c *Config) dropForbiddenRepairActions() {
+	localKeys := c.hostBlocks.source.Own
+	if slices.Contains(localKeys, "local_repairs") {
 		return
 	}
 	c.LocalRepairs = slices.DeleteFunc(slices.Clone(c.LocalRepairs), func(entry string) bool {
 		key, refused := "reflex_units", !slices.Contains(c.ReflexUnits, entry)
-		if hostconfig.IsCommand(entry) {
+		if hostconfig.IsCommandLine(entry) {
 			key, refused = "allow_run", !c.AllowRun
 		}
-		if !refused || !slices.Contains(own, key) {
+		if !refused || !slices.Contains(localKeys, key) {
 			return false
 		}
-		c.hostBlocks.fault = fmt.Sprintf("%s in agent.hcl refuses the local repair %q; to allow it, write local_repairs there too", key, entry)
+		c.hostBlocks.applyError = fmt.Sprintf("%s in agent.hcl refuses the local repair %q; to allow it, write local_repairs there too", key, entry)
 		return true
 	})
 }
@@ -111,17 +111,17 @@ func (c Config) asHostBlock() intent.Host {
 // assignments on disk, so they apply after a boot even without a leader.
 func (a *Agent) applyHostBlocks() {
 	if a.cfg.AllowHostBlocks {
-		var held storedAssignments
-		err := durable.Read(a.store.path(fileAssignments), fileFormat, &held)
-		if err != nil || a.storedAdmission == nil || held.MeshID != a.storedAdmission.id.Credentials().MeshID {
-			held.Settings = nil // use no central settings; assignmentStore.restore reports a damaged file
+		var stored storedAssignments
+		err := durable.Read(a.store.path(fileAssignments), fileFormat, &stored)
+		if err != nil || a.storedAdmission == nil || stored.MeshID != a.storedAdmission.id.Credentials().MeshID {
+			stored.Settings = nil // use no central settings; assignmentStore.restore reports a damaged file
 		}
-		a.cfg = a.cfg.withHostBlock(held.Settings.Get().Spec)
+		a.cfg = a.cfg.withHostBlock(stored.Settings.Get().Spec)
 		a.cfg.hostBlocks.atStart = a.cfg.asHostBlock()
 	}
 	// A central setting has enabled the NATS event stream, but its limits in agent.hcl are invalid. Run without the stream.
 	if err := a.cfg.checkEventStreamLimits(); err != nil {
-		a.cfg.NATSStream, a.cfg.hostBlocks.fault = false, err.Error()
+		a.cfg.NATSStream, a.cfg.hostBlocks.applyError = false, err.Error()
 	}
 }
 
@@ -132,15 +132,15 @@ func (a *Agent) openHTTP() (err error) {
 	if c.HTTP == "" {
 		return nil
 	}
-	isDeclared := c.hostBlocks.ownConfig != nil && c.hostBlocks.ownConfig.HTTP == ""
+	isDeclared := c.hostBlocks.localConfig != nil && c.hostBlocks.localConfig.HTTP == ""
 	port, _ := hostconfig.HTTPPort(c.HTTP) // it was validated
 	if p := c.Ports; isDeclared && slices.Contains([]int{p.Gossip, p.Mesh, p.NATS, p.NATSCluster}, port) {
 		err = fmt.Errorf("open http port: the agent needs port %d itself; set http to another", port)
 	} else {
-		a.monitor, err = openMonitor(c, &a.member)
+		a.monitor, err = openMetricsServer(c, &a.member)
 	}
 	if err != nil && isDeclared {
-		c.HTTP, c.hostBlocks.fault, err = "", err.Error(), nil
+		c.HTTP, c.hostBlocks.applyError, err = "", err.Error(), nil
 	}
 	return err
 }
@@ -153,27 +153,27 @@ type settingsWatch struct {
 	reportNow   chan<- struct{}
 	log         *slog.Logger
 
-	confirmed chan struct{} // signalled when the mesh has confirmed the assignments; capacity 1
-	given     atomic.Uint64
+	confirmed       chan struct{} // signalled when the mesh has confirmed the assignments; capacity 1
+	appliedRevision atomic.Uint64
 }
 
 func (w *settingsWatch) run(ctx context.Context) error {
-	for rest := settingsDelay; ; rest = 0 {
+	for delay := settingsDelay; ; delay = 0 {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-w.confirmed:
 		}
-		if !sleep.For(ctx, rest) {
+		if !sleep.For(ctx, delay) {
 			return nil
 		}
 		assigned := w.assignments.Current()
 		settings := assigned.Settings.Get()
-		if assigned.Gone == nil && !reflect.DeepEqual(w.hostBlocks.ownConfig.withHostBlock(settings.Spec).asHostBlock(), w.hostBlocks.atStart) {
+		if assigned.Gone == nil && !reflect.DeepEqual(w.hostBlocks.localConfig.withHostBlock(settings.Spec).asHostBlock(), w.hostBlocks.atStart) {
 			w.log.Info("the host blocks have changed; the agent restarts, and copies run on")
 			return ErrSettings
 		}
-		if w.given.Swap(settings.Given) != settings.Given {
+		if w.appliedRevision.Swap(settings.Given) != settings.Given {
 			wakeup.Send(w.reportNow)
 		}
 	}

@@ -25,8 +25,8 @@ func TestOwnKeysRefuseTheRepairsOfABlock(t *testing.T) {
 		},
 	} {
 		got := c.own.withHostBlock(block)
-		if !slices.Equal(got.LocalRepairs, c.want) || (got.hostBlocks.fault != "") != c.faulty {
-			t.Errorf("%s: repairs %q, fault %q", name, got.LocalRepairs, got.hostBlocks.fault)
+		if !slices.Equal(got.LocalRepairs, c.want) || (got.hostBlocks.applyError != "") != c.faulty {
+			t.Errorf("%s: repairs %q, fault %q", name, got.LocalRepairs, got.hostBlocks.applyError)
 		}
 	}
 }

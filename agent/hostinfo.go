@@ -21,9 +21,9 @@ type hostInfo struct {
 	prober       *mesh.PortProber
 	driver       hostDriver
 	decommission *leaving.Manager
-	guard        *duplicate.Guard
-	diskWatch    *room.Watch
-	nats         *natsserver.Slot
+	guard        *duplicate.CloneDetector
+	diskWatch    *room.DiskMonitor
+	nats         *natsserver.Manager
 	router       *mesh.Router
 }
 
@@ -37,16 +37,18 @@ func (h *hostInfo) Leave(ctx context.Context) error { return h.decommission.Leav
 
 func (h *hostInfo) ForceLeave(ctx context.Context) error { return h.decommission.ForceLeave(ctx) }
 
-func (h *hostInfo) NoteDuplicate(addr string, over bool) { h.guard.NoteDuplicate(addr, over) }
+func (h *hostInfo) NoteDuplicate(cloneAddr string, resolved bool) {
+	h.guard.NoteDuplicate(cloneAddr, resolved)
+}
 
 func (h *hostInfo) GivesWay() bool { return h.guard.GivesWay() }
 
 func (h *hostInfo) NoLeader() error {
-	if why := h.diskWatch.Why(); why != "" {
+	if why := h.diskWatch.WhyUnwritable(); why != "" {
 		return api.Errorf(api.CodeNoLeader, "find leader of mesh %s: none was elected within %s; on this host: %s. Nothing was changed; ganglion status, stop, start and logs work with --local",
 			h.self.MeshName(), mesh.LeaderTimeout, describeDiskFault(why, h.store.dir))
 	}
-	if err := h.self.Identity.CheckValidity(h.self.Identity.Now()); err != nil {
+	if err := h.self.Identity.CheckValidity(h.self.Identity.ExpiryCheckTime()); err != nil {
 		return api.Errorf(api.CodeNoLeader, "find leader of mesh %s: %v", h.self.MeshName(), err)
 	}
 	if h.router.QuorumGone() {

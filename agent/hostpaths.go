@@ -13,30 +13,30 @@ import (
 
 // newHostPathsGuard returns the guard of host_paths. The guard forbids mounts of the directories that hold keys, secrets and
 // the data of copies.
-func (m *member) newHostPathsGuard() *hostpaths.Guard {
-	closed := map[string]fs.FileMode{m.cfg.DataDir: 0, "/etc/ganglion": 0, filepath.Dir(defaultSocket): 0}
-	if m.driver.apps != "" {
-		closed[m.driver.apps] = 0
+func (m *meshMember) newHostPathsGuard() *hostpaths.Guard {
+	forbiddenDirs := map[string]fs.FileMode{m.cfg.DataDir: 0, "/etc/ganglion": 0, filepath.Dir(defaultSocket): 0}
+	if m.driver.appsDir != "" {
+		forbiddenDirs[m.driver.appsDir] = 0
 	}
 	if m.driver.name == "systemd" {
-		closed["/var/lib/private"], closed[systemd.PinsDir] = 0o700, 0o700
+		forbiddenDirs["/var/lib/private"], forbiddenDirs[systemd.BindStagingDir] = 0o700, 0o700
 	}
 	if d, ok := m.driver.driver.(workload.SecretsDriver); ok && m.cfg.Seams.Driver == nil {
 		if dir, err := d.SecretFiles().Dir(workload.CopyID{App: "app"}); err == nil {
 			// Forbid mounts of the directory tree that holds all secret files. The mode is used to create that directory if
 			// it is missing.
-			closed[filepath.Join(dir, "../../..")] = 0o755
+			forbiddenDirs[filepath.Join(dir, "../../..")] = 0o755
 		}
 	}
 
 	socket, _ := filepath.Abs(m.cfg.Socket) // the path is valid: the agent has already opened the socket
 	return hostpaths.New(hostpaths.Config{
-		Host: m.self.Name, Allowed: m.cfg.HostPaths, Settings: m.cfg.hostBlocks.settingsReport(0), Closed: closed, Socket: socket, Changed: func() { wakeup.Send(m.reportNow) },
+		Host: m.self.Name, Allowed: m.cfg.HostPaths, Settings: m.cfg.hostBlocks.settingsReport(0), Closed: forbiddenDirs, Socket: socket, Changed: func() { wakeup.Send(m.reportNow) },
 	})
 }
 
 // sharedVolumes implements copies.Volumes.
 type sharedVolumes struct {
 	workload.Dirs
-	*data.Keeper
+	*data.Manager
 }

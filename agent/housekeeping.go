@@ -31,12 +31,12 @@ const housekeepingEvery = 30 * time.Second
 type housekeeper struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
-	links       *mesh.Links
-	notes       *mesh.Notes
+	links       *mesh.HostConnections
+	notes       *mesh.HostWarnings
 	assignments *assignmentStore
 	copies      *copies.Manager
-	data        *data.Keeper
-	guard       *duplicate.Guard
+	data        *data.Manager
+	guard       *duplicate.CloneDetector
 	log         *slog.Logger
 }
 
@@ -51,20 +51,20 @@ func (h *housekeeper) run(ctx context.Context) error {
 				h.log.Warn("this host sees no other of its mesh", "why", hint)
 			}
 		}
-		h.guard.ExpireNote()
-		h.notes.Set(health.HostCertificate, "certificate", caExpiryWarning(h.self.Identity, h.self.Identity.Now()))
+		h.guard.ExpireCloneWarning()
+		h.notes.Set(health.HostCertificate, "certificate", caExpiryWarning(h.self.Identity, h.self.Identity.ExpiryCheckTime()))
 		h.purgeDeletedApps(ctx)
 	}
 	return nil
 }
 
-// certificateNotice is how far in advance a host warns that the mesh's CA will expire.
-const certificateNotice = 90 * 24 * time.Hour
+// caExpiryWarningPeriod is how far in advance a host warns that the mesh's CA will expire.
+const caExpiryWarningPeriod = 90 * 24 * time.Hour
 
-// caExpiryWarning returns a warning if the mesh's CA expires within certificateNotice, and "" otherwise. The host's own
+// caExpiryWarning returns a warning if the mesh's CA expires within caExpiryWarningPeriod, and "" otherwise. The host's own
 // certificate needs no warning, because it is renewed.
 func caExpiryWarning(id *trust.Identity, now time.Time) string {
-	expired, ok := errors.AsType[*trust.ExpiredError](id.CheckAuthority(now.Add(certificateNotice)))
+	expired, ok := errors.AsType[*trust.ExpiredError](id.CheckAuthority(now.Add(caExpiryWarningPeriod)))
 	if !ok {
 		return ""
 	}
@@ -73,7 +73,7 @@ func caExpiryWarning(id *trust.Identity, now time.Time) string {
 
 // purgeDeletedApps makes one pass over the files of deleted apps.
 func (h *housekeeper) purgeDeletedApps(ctx context.Context) {
-	ended, purged := map[string]uint64{}, copyDirs{}
+	ended, purged := map[string]uint64{}, appCreationIndexByCopy{}
 	for key, created := range h.unusedDirs() {
 		if _, asked := ended[key.App]; !asked {
 			ended[key.App] = h.fetchAppCreationIndex(ctx, key.App)
@@ -99,23 +99,23 @@ func (h *housekeeper) purgeDeletedApps(ctx context.Context) {
 }
 
 // unusedDirs returns the copy directories that may belong to a deleted app, because no copy of that app is on this host.
-func (h *housekeeper) unusedDirs() copyDirs {
-	held := h.assignments.stored()
-	left := maps.Clone(held.Kept)
-	here := map[string]uint64{} // Raft index at which each app on this host was declared; 0 if unknown
+func (h *housekeeper) unusedDirs() appCreationIndexByCopy {
+	stored := h.assignments.stored()
+	unused := maps.Clone(stored.Kept)
+	localApps := map[string]uint64{} // Raft index at which each app on this host was declared; 0 if unknown
 	for _, c := range h.copies.Reports() {
-		here[c.ID.App] = 0
+		localApps[c.ID.App] = 0
 	}
-	for _, a := range held.Assignments {
-		here[a.Placement.App] = a.Created
-		delete(left, a.Placement.Key())
+	for _, a := range stored.Assignments {
+		localApps[a.Placement.App] = a.Created
+		delete(unused, a.Placement.Key())
 	}
 
-	maps.DeleteFunc(left, func(key topology.CopyKey, _ uint64) bool {
-		created, ok := here[key.App]
-		return ok && !left.isFromDeletedApp(key, created)
+	maps.DeleteFunc(unused, func(key topology.CopyKey, _ uint64) bool {
+		created, ok := localApps[key.App]
+		return ok && !unused.isFromDeletedApp(key, created)
 	})
-	return left
+	return unused
 }
 
 // fetchAppCreationIndex asks the leader for the Raft index at which the current app of this name was declared. Any app of that

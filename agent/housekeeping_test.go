@@ -15,10 +15,10 @@ func TestCertificateNote(t *testing.T) {
 		t.Fatal(err)
 	}
 	ends := time.Now().Add(trust.LongLife)
-	if note := caExpiryWarning(id, ends.Add(-certificateNotice-time.Hour)); note != "" {
+	if note := caExpiryWarning(id, ends.Add(-caExpiryWarningPeriod-time.Hour)); note != "" {
 		t.Errorf("too early: %s", note)
 	}
-	note := caExpiryWarning(id, ends.Add(-certificateNotice+time.Hour))
+	note := caExpiryWarning(id, ends.Add(-caExpiryWarningPeriod+time.Hour))
 	if !strings.HasPrefix(note, "the certificate of mesh test ends on 20") || !strings.Contains(note, ": create a new mesh") {
 		t.Errorf("got %q", note)
 	}

@@ -199,7 +199,7 @@ func TestOnlyHostsThatRunImagesPrefetchThem(t *testing.T) {
 		{Artifact: noPackage, Kind: topology.PackageImage, Next: true}, {Artifact: layer, Kind: topology.PackageLayer},
 	}}
 	for runs, want := range map[bool][]packages.Ref{true: {{Digest: artifact.Digest(noPackage), Image: true}}, false: nil} {
-		w := packages.Wanted{Pinned: map[artifact.Digest]bool{}}
+		w := packages.DesiredPackages{Pinned: map[artifact.Digest]bool{}}
 		(&packageCache{runsImages: runs}).addAssignedPackages(&w, assigned)
 		if !slices.Equal(w.Unpacked, want) || !w.Pinned[artifact.Digest(layer)] {
 			t.Errorf("runs images: %v: %+v", runs, w)

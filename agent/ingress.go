@@ -11,7 +11,7 @@ import (
 )
 
 // newIngress builds the part that runs this host's ingress.
-func (m *member) newIngress(directory *services.Directory) *ingress.Keeper {
+func (m *meshMember) newIngress(directory *services.ServiceDirectory) *ingress.Manager {
 	cfg := ingress.Config{
 		Dir: m.store.path(dirIngress), Command: m.cfg.helpers.command(ingress.Command),
 		Services: directory, Secrets: m.secrets.cache, Traffic: m.cfg.Seams.Traffic, Logger: m.log,

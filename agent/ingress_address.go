@@ -9,10 +9,10 @@ import (
 
 // watchIngressReadiness notifies the keeper of floating addresses whether this host is ready to hold the ingress's floating
 // address, until ctx ends.
-func (m *member) watchIngressReadiness(ctx context.Context) error {
+func (m *meshMember) watchIngressReadiness(ctx context.Context) error {
 	for {
 		changed := m.ingress.Changed()
-		m.reflexes.Addresses().IngressReady(m.ingress.Ready() && !m.yieldsAddress.Load())
+		m.reflexes.Addresses().SetIngressReady(m.ingress.Ready() && !m.yieldsAddress.Load())
 		select {
 		case <-ctx.Done():
 			return nil
@@ -24,7 +24,7 @@ func (m *member) watchIngressReadiness(ctx context.Context) error {
 
 // addIngressAddressProblem adds to a report why this host cannot hold the address of the ingress.
 func (r *hostReportBuilder) addIngressAddressProblem(rep *api.Report) {
-	if why, own := r.reflexes.Addresses().IngressObstacle(); why != "" {
+	if why, own := r.reflexes.Addresses().IngressAddressProblem(); why != "" {
 		rep.Address = &api.AddressReport{Why: why, Own: own}
 		rep.KindedNotes = append(rep.KindedNotes, api.Note{Kind: health.HostIngress, Text: "cannot hold the address of the ingress: " + why})
 	}

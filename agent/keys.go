@@ -11,21 +11,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// newKeyKeeper builds the part that renews this host's certificate and follows rotations of the gossip key.
-func newKeyKeeper(m *member, onFinalAssignments func(topology.HostAssignments) error) *keys.Keeper {
+// newKeyManager builds the part that renews this host's certificate and follows rotations of the gossip key.
+func newKeyManager(m *meshMember, onHostRemoved func(topology.HostAssignments) error) *keys.Manager {
 	seeds := make([]string, len(m.cfg.Seeds))
 	for i, seed := range m.cfg.Seeds {
 		seeds[i] = hostaddr.WithPort(seed, DefaultPorts().Mesh)
 	}
 	return keys.New(keys.Config{
 		Mesh: m.membership(), Assignments: m.assignments, Notes: m.notes, Ring: m.ring, Invite: m.invite,
-		Dir: m.store.path(dirIdentity), Seeds: seeds, Life: m.cfg.Seams.certificateLife(), Now: m.cfg.Seams.now(),
-		Leading: m.leader.Leading, Farewell: onFinalAssignments, Changed: func() { wakeup.Send(m.reportNow) },
+		Dir: m.store.path(dirIdentity), Seeds: seeds, Life: m.cfg.Seams.certificateLifetime(), Now: m.cfg.Seams.now(),
+		Leading: m.leader.Leading, Farewell: onHostRemoved, Changed: func() { wakeup.Send(m.reportNow) },
 		Emit: m.events.emit, Logger: m.log,
 	})
 }
 
-func (s *Seams) certificateLife() time.Duration { return cmp.Or(s.CertificateLife, trust.HostLife) }
+func (s *Seams) certificateLifetime() time.Duration { return cmp.Or(s.CertificateLife, trust.HostLife) }
 
 // now returns the time on this host's wall clock.
 func (s *Seams) now() time.Time { return time.Now().Add(s.ClockError) }

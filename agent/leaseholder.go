@@ -21,7 +21,7 @@ import (
 // the address keeper. If a renewal fails, those parts and the kernel enforce the deadline.
 type leaseHolder struct {
 	self     *mesh.Self
-	links    *mesh.Links
+	links    *mesh.HostConnections
 	router   *mesh.Router
 	leader   *leader.Leader
 	reflexes *reflexer.Runtime
@@ -36,20 +36,20 @@ type leaseHolder struct {
 }
 
 // run renews the leases until ctx ends. A request that hangs does not delay the next.
-func (t *leaseHolder) run(ctx context.Context) error {
-	defer t.requests.Wait()
+func (h *leaseHolder) run(ctx context.Context) error {
+	defer h.requests.Wait()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		changed := t.copies.Changed()
+		changed := h.copies.Changed()
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-t.changed:
+		case <-h.changed:
 		case <-timer.C:
 		}
-		again, after := t.sendDueRenewals(ctx)
+		again, after := h.sendDueRenewals(ctx)
 		if timer.Stop(); again {
 			timer.Reset(after)
 		}
@@ -57,20 +57,20 @@ func (t *leaseHolder) run(ctx context.Context) error {
 }
 
 // wake makes run read the leases again. It never blocks.
-func (t *leaseHolder) wake() {
-	wakeup.Send(t.changed)
+func (h *leaseHolder) wake() {
+	wakeup.Send(h.changed)
 }
 
 // sendDueRenewals sends the lease renewals that are due. It returns whether it must be called again even if no lease changes, and
 // after what delay.
-func (t *leaseHolder) sendDueRenewals(ctx context.Context) (again bool, after time.Duration) {
-	held := append(t.copies.Leases(), t.reflexes.Addresses().Leases()...)
-	boot, now := t.self.Clock() // read the clock before sending, because lease deadlines count from this time
-	tick := t.tick(now, held)
+func (h *leaseHolder) sendDueRenewals(ctx context.Context) (again bool, after time.Duration) {
+	held := append(h.copies.Leases(), h.reflexes.Addresses().Leases()...)
+	boot, now := h.self.Clock() // read the clock before sending, because lease deadlines count from this time
+	tick := h.tick(now, held)
 	if tick.Paused {
-		t.log.Warn("this host or its agent stood still: singletons are killed, and addresses taken off, before their leases are asked for again")
-		t.reflexes.Addresses().Fence()
-		t.copies.Fence(ctx)
+		h.log.Warn("this host or its agent stood still: singletons are killed, and addresses taken off, before their leases are asked for again")
+		h.reflexes.Addresses().RemoveAddressesUntilRenewed()
+		h.copies.Fence(ctx)
 		return true, 0
 	}
 
@@ -78,72 +78,72 @@ func (t *leaseHolder) sendDueRenewals(ctx context.Context) (again bool, after ti
 		return tick.Next > 0, tick.Next
 	}
 
-	holds := make(map[topology.LeaseRef]time.Duration, len(held))
+	leaseDurations := make(map[topology.LeaseRef]time.Duration, len(held))
 	var longest time.Duration
 	for _, l := range held {
-		holds[topology.LeaseRef{App: l.App, Token: l.Token}] = l.Hold
+		leaseDurations[topology.LeaseRef{App: l.App, Token: l.Token}] = l.Hold
 		longest = max(longest, l.Hold)
 	}
-	t.requests.Go(func() {
+	h.requests.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, longest) // an answer after the longest lease duration could extend no lease
 		defer cancel()
-		t.renew(ctx, api.LeaseRequest{Host: t.self.Name, Boot: boot, Leases: tick.Ask}, tick.Sent, holds)
+		h.renew(ctx, api.LeaseRequest{Host: h.self.Name, Boot: boot, Leases: tick.Ask}, tick.Sent, leaseDurations)
 	})
 	return true, tick.Next
 }
 
-func (t *leaseHolder) tick(now time.Duration, held []topology.HeldLease) leases.Tick {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.holder.Tick(now, held)
+func (h *leaseHolder) tick(now time.Duration, held []topology.HeldLease) leases.RenewalPlan {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.holder.PlanRenewals(now, held)
 }
 
 // renew requests a renewal and extends the leases. A deadline counts from when the request was
 // sent, never from the answer.
-func (t *leaseHolder) renew(ctx context.Context, req api.LeaseRequest, sent leases.Sent, holds map[topology.LeaseRef]time.Duration) {
-	good, err := t.requestRenewal(ctx, req)
+func (h *leaseHolder) renew(ctx context.Context, req api.LeaseRequest, sentAt leases.RenewalAttempt, leaseDurations map[topology.LeaseRef]time.Duration) {
+	renewed, err := h.requestRenewal(ctx, req)
 	if err != nil {
-		t.log.Debug("renew leases", "error", err)
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		t.holder.Missed(sent, req.Leases)
+		h.log.Debug("renew leases", "error", err)
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.holder.RecordFailedRenewal(sentAt, req.Leases)
 		return
 	}
 
-	for _, ref := range good {
-		t.mu.Lock()
-		until, ok := t.holder.Deadline(sent, holds[ref])
-		t.mu.Unlock()
-		if !ok || holds[ref] == 0 {
+	for _, ref := range renewed {
+		h.mu.Lock()
+		until, ok := h.holder.Deadline(sentAt, leaseDurations[ref])
+		h.mu.Unlock()
+		if !ok || leaseDurations[ref] == 0 {
 			continue
 		}
-		if err := t.extend(ctx, ref, until); err != nil {
-			t.log.Debug("renew leases", "error", err)
+		if err := h.extend(ctx, ref, until); err != nil {
+			h.log.Debug("renew leases", "error", err)
 		}
 	}
 }
 
 // extend passes a lease's new deadline to the component that enforces it. That is the address manager for a floating IP
 // address, and the copy manager for a singleton.
-func (t *leaseHolder) extend(ctx context.Context, ref topology.LeaseRef, until time.Duration) error {
+func (h *leaseHolder) extend(ctx context.Context, ref topology.LeaseRef, until time.Duration) error {
 	if topology.IsAddress(ref.App) {
-		return t.reflexes.Addresses().Extend(ref.App, ref.Token, until)
+		return h.reflexes.Addresses().Extend(ref.App, ref.Token, until)
 	}
-	return t.copies.Extend(ctx, ref.App, ref.Token, until)
+	return h.copies.ExtendLease(ctx, ref.App, ref.Token, until)
 }
 
 // requestRenewal sends a renewal to the leader, through another voter if the leader is unreachable.
-func (t *leaseHolder) requestRenewal(ctx context.Context, req api.LeaseRequest) ([]topology.LeaseRef, error) {
-	if t.leader.Leading() {
-		return t.leader.RenewLeases(ctx, req, t.self.ID())
+func (h *leaseHolder) requestRenewal(ctx context.Context, req api.LeaseRequest) ([]topology.LeaseRef, error) {
+	if h.leader.Leading() {
+		return h.leader.RenewLeases(ctx, req, h.self.ID())
 	}
 	deadline, _ := ctx.Deadline()
 	err := errors.New("no voter is known yet")
-	for _, addr := range t.router.VoterAddrs() {
+	for _, addr := range h.router.VoterAddrs() {
 		var out api.LeaseResponse
 		// Each attempt gets a third of the time left, so that a hung leader leaves time for another voter.
-		each, cancel := context.WithTimeout(ctx, time.Until(deadline)/3)
-		err = t.links.Client(addr).Post(each, "/v1/lease", nil, req, &out)
+		attemptCtx, cancel := context.WithTimeout(ctx, time.Until(deadline)/3)
+		err = h.links.Client(addr).Post(attemptCtx, "/v1/lease", nil, req, &out)
 		cancel()
 		if err == nil {
 			return out.Leases, nil

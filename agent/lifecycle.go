@@ -55,7 +55,7 @@ func runServices(ctx context.Context, log *slog.Logger, services []service) erro
 	case <-ctx.Done():
 	case e := <-failed:
 		first = fmt.Errorf("%s: %w", e.name, e.err)
-		if errors.Is(e.err, leaving.ErrLeft) || errors.Is(e.err, duplicate.ErrGaveWay) || errors.Is(e.err, errRenamed) || errors.Is(e.err, ErrSettings) {
+		if errors.Is(e.err, leaving.ErrLeft) || errors.Is(e.err, duplicate.ErrIdentityGivenUp) || errors.Is(e.err, errRenamed) || errors.Is(e.err, ErrSettings) {
 			break
 		}
 		log.Error("a part of the agent cannot go on", "part", e.name, "error", e.err)

@@ -33,7 +33,7 @@ func TestBorrow(t *testing.T) {
 		return nil
 	})
 	loan, _, err := borrow(1) // with key 1
-	if err != nil || loan.Tokens != 1 || loan.ID == 0 || loan.TimeMS != topology.LoanTime.Milliseconds() {
+	if err != nil || loan.Tokens != 1 || loan.ID == 0 || loan.TimeMS != topology.BudgetTokenLifetime.Milliseconds() {
 		t.Fatalf("borrowed %+v, %v", loan, err)
 	}
 	if again, why, err := borrow(1); err != nil || again.Tokens != 0 || !strings.Contains(why, "1 of 1") {
@@ -54,7 +54,7 @@ func TestBorrow(t *testing.T) {
 	if permit, _, err := borrow(0); err != nil || permit.Tokens != 0 {
 		t.Errorf("a permit alone: %+v, %v", permit, err)
 	}
-	if got := m.raft.Node().State().Loans(); len(got) != 1 || got[0].ID != second.ID || got[0].Settled == 0 {
+	if got := m.raft.Node().State().ActionBudgetGrants(); len(got) != 1 || got[0].ID != second.ID || got[0].Settled == 0 {
 		t.Errorf("the log says %+v", got)
 	}
 }

@@ -20,7 +20,7 @@ type MaintenanceFunc func(context.Context, topology.MaintenanceOrder) error
 
 // newMaintenanceRunner builds the component that reboots or upgrades this host when the leader asks for it. The package
 // cache must be open.
-func (m *member) newMaintenanceRunner() *maintenance.Runner {
+func (m *meshMember) newMaintenanceRunner() *maintenance.Runner {
 	format := installedPackageFormat(m.cfg)
 	upgrader := maintenance.NewUpgrader(maintenance.UpgraderConfig{
 		Host: upgrade.Host{Dir: m.store.path(dirUpgrade), Root: m.cfg.HostRoot}, Format: format, Version: m.cfg.Version, Socket: m.cfg.Socket,
@@ -37,7 +37,7 @@ func (m *member) newMaintenanceRunner() *maintenance.Runner {
 // refusal is the same on all hosts, so that one line of output can list them all.
 func (c *Config) maintenanceStepIfAllowed(key string, allowed bool, step maintenance.Step) maintenance.Step {
 	if !allowed {
-		return maintenance.Step{Refusal: "the host has not consented; " + c.hostBlocks.source.Advice(intent.AllHosts, key, "true")}
+		return maintenance.Step{Refusal: "the host has not consented; " + c.hostBlocks.source.ExplainHowToSet(intent.AllHosts, key, "true")}
 	}
 	return step
 }
@@ -71,7 +71,7 @@ func rebootStep(cfg *Config) maintenance.Step {
 // host does not upgrade itself from a package.
 func installedPackageFormat(cfg *Config) string {
 	if cfg.Seams.Upgrade == nil && cfg.AllowUpgrade && os.Geteuid() == 0 && isPID1Systemd() {
-		return upgrade.Installed()
+		return upgrade.InstalledPackageFormat()
 	}
 	return ""
 }

@@ -59,23 +59,23 @@ const (
 	dirApps     = "apps"   // the directories of copies
 	dirOutput   = "output" // the output of copies
 
-	dirIngress    = "ingress"
-	dirArtifacts  = "artifacts"
-	dirUpgrade    = "upgrade"
-	dirRestic     = "restic"      // the cache of restic
-	dirMeshBackup = "mesh-backup" // a backup of the mesh, while restic reads it
-	dirLoads      = "loads"       // database dumps from backups, while they are imported into restored copies
+	dirIngress     = "ingress"
+	dirArtifacts   = "artifacts"
+	dirUpgrade     = "upgrade"
+	dirRestic      = "restic"      // the cache of restic
+	dirMeshBackup  = "mesh-backup" // a backup of the mesh, while restic reads it
+	dirDumpImports = "loads"       // database dumps from backups, while they are imported into restored copies
 	// This directory holds the container image for restore tests of apps that have no image of their own.
-	dirProofImage = "proof-image"
+	dirRestoreTestImage = "proof-image"
 )
 
-// member is this host as part of one mesh. It builds the parts of the agent, wires them together, and runs them until
+// meshMember is this host as part of one mesh. It builds the parts of the agent, wires them together, and runs them until
 // its context ends or the host leaves. No part refers back to member.
-type member struct {
+type meshMember struct {
 	cfg      *Config
 	store    *store
 	driver   hostDriver
-	monitor  *monitor           // serves metrics and health; nil if the setting http is off
+	monitor  *metricsServer     // serves metrics and health; nil if the setting http is off
 	founding []topology.Command // the commands that a new mesh must still commit
 	log      *slog.Logger
 
@@ -84,62 +84,62 @@ type member struct {
 	ports     Ports
 	network   netip.Prefix // preferred network for the advertised address, as read from fileNetwork at startup
 	mux       *trust.Mux
-	links     *mesh.Links
+	links     *mesh.HostConnections
 	pool      *gossip.Pool
 	invite    chan netip.AddrPort // gossip addresses to join through (gossip.Config.Invitations); capacity 1
 	ring      *gossip.Keyring
-	keys      *keys.Keeper // set by run
+	keys      *keys.Manager // set by run
 	tags      *mesh.Tags
 	raftPort  *mesh.RaftPort
-	raft      *mesh.RaftSlot
+	raft      *mesh.LocalRaftServer
 	router    *mesh.Router
-	waits     *mesh.AssignmentWaits
+	waits     *mesh.AssignmentWatcher
 	roster    *mesh.Roster
 	prober    *mesh.PortProber
 	load      overload.Meter
-	notes     *mesh.Notes
+	notes     *mesh.HostWarnings
 	panics    *panics.Guard
 	reportNow chan struct{} // triggers a report to the leader; capacity 1
 
 	// The parts that run this host's copies and manage their data and networking.
-	assignments  *assignmentStore
-	freeze       *freeze.Keeper
-	cache        *packageCache
-	secrets      hostSecrets
-	boot         *rebootDetector
-	data         *data.Keeper
-	mirrors      *mirrors.Keeper
-	prover       *proofs.Prover
-	loader       *loads.Loader
-	dataMeter    *data.Meter
-	paths        *hostpaths.Guard
-	copies       *copies.Manager
-	usage        usageMeter
-	scrapes      samples.Scrapes
-	names        *services.Replica
-	services     *services.Keeper
-	ingress      *ingress.Keeper
-	trials       *trials.Counter
-	failing      *failing.Watch
-	leaseHolder  *leaseHolder
-	decommission *leaving.Manager
-	maintainer   *maintenance.Runner
-	guard        *duplicate.Guard
+	assignments   *assignmentStore
+	freeze        *freeze.Manager
+	cache         *packageCache
+	secrets       hostSecrets
+	boot          *rebootDetector
+	data          *data.Manager
+	mirrors       *mirrors.Manager
+	restoreTester *proofs.RestoreTester
+	loader        *loads.DumpRestorer
+	dataMeter     *data.DiskUsageMeter
+	paths         *hostpaths.Guard
+	copies        *copies.Manager
+	usage         usageMeter
+	scrapes       samples.Scrapes
+	names         *services.NamesTableCache
+	services      *services.Manager
+	ingress       *ingress.Manager
+	trials        *trials.RolloutRequestCounter
+	failing       *failing.ErrorRateMonitor
+	leaseHolder   *leaseHolder
+	decommission  *leaving.Manager
+	maintainer    *maintenance.Runner
+	cloneGuard    *duplicate.CloneDetector
 
-	cordon        *cordon.Keeper
+	cordon        *cordon.Manager
 	yieldsAddress atomic.Bool   // whether the leader asks this host to give up the ingress's address; see api.ReportAck
 	yieldChanged  chan struct{} // signalled when yieldsAddress changes; capacity 1
 
 	// The events of this host.
 	events    *eventLog
 	publisher *events.Publisher
-	nats      *natsserver.Slot
+	nats      *natsserver.Manager
 	stream    *events.Stream // JetStream stream of events; nil if nats_stream is off
 
 	// The control plane: the leader's loop, the background services around it, and the API server.
 	leader   *leader.Leader
 	programs *programs.Runner
-	backups  *backups.Keeper
+	backups  *backups.Manager
 	notifier *notifier.Notifier
 	reflexes *reflexer.Runtime
 	api      *server.Server
@@ -147,8 +147,8 @@ type member struct {
 
 // newMember acquires everything a member needs and starts nothing. On error
 // nothing stays open.
-func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, monitor *monitor) (m *member, err error) {
-	m = &member{
+func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, monitor *metricsServer) (m *meshMember, err error) {
+	m = &meshMember{
 		cfg: cfg, store: st, driver: driver, monitor: monitor, founding: adm.founding, reportNow: make(chan struct{}, 1),
 		self: &mesh.Self{Name: cfg.Name, Identity: adm.id, Life: mesh.NewID(), Clock: cfg.bootClock()},
 		log:  cfg.Logger.With(slog.String("mesh", adm.id.Credentials().MeshName)),
@@ -156,10 +156,10 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 
 	boot, _ := m.self.Clock()
 	m.boot = newRebootDetector(st, boot)
-	m.notes = mesh.NewNotes(m.log, m.reportNow)
+	m.notes = mesh.NewHostWarnings(m.log, m.reportNow)
 	m.panics = &panics.Guard{Logger: m.log, Note: func(part, text string) { m.notes.Set(health.HostFault, part, text) }, Inject: cfg.Seams.Fault}
 	m.assignments = &assignmentStore{self: m.self, store: m.store, log: m.log}
-	m.cordon, m.yieldChanged = m.newCordonKeeper(), make(chan struct{}, 1)
+	m.cordon, m.yieldChanged = m.newCordonManager(), make(chan struct{}, 1)
 
 	var opened closers
 	defer func() {
@@ -167,7 +167,7 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 			opened.close()
 		}
 	}()
-	m.events = &eventLog{log: m.log, diskWatch: m.newDiskWatch()}
+	m.events = &eventLog{log: m.log, diskWatch: m.newDiskSpaceMonitor()}
 	m.events.recorder, err = events.OpenRecorder(events.RecorderConfig{Dir: st.path(dirEvents), Host: cfg.Name, Logger: m.log})
 	if err != nil {
 		return nil, err
@@ -182,14 +182,14 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 	// The freeze state, an operator's pause of automatic actions, must load before the assignments. The assignments revoke
 	// the keys of removed hosts. A stored freeze that such a host had signed would then be rejected, and so be lifted by
 	// accident.
-	for _, open := range []func() error{m.cache.open, m.loadFreezeState, m.assignments.restore, m.openEventStream, m.openWorkloadParts} {
+	for _, open := range []func() error{m.cache.open, m.loadFreezeState, m.assignments.restore, m.openEventStream, m.buildWorkloadComponents} {
 		if err := open(); err != nil {
 			return nil, err
 		}
 	}
 	opened.add(m.services.Close)
 
-	m.openAPI()
+	m.buildAPIServer()
 	m.publisher, err = events.NewPublisher(events.PublisherConfig{
 		Recorder: m.events.recorder, Mesh: m.self.MeshName(), Logger: m.log, Upstream: m.natsUpstream(),
 		Embedded: len(cfg.NATS) == 0, Trouble: func(note string) { m.notes.Set(health.HostEvents, "events", note) },
@@ -199,7 +199,7 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 	}
 
 	if len(m.founding) > 0 {
-		_, err = m.raft.Found()
+		_, err = m.raft.Bootstrap()
 		return m, err
 	}
 	m.raft.Reopen()
@@ -208,7 +208,7 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 
 // run starts all components that this host needs as a mesh member. It returns when ctx ends, a component fails, or the host
 // has left the mesh.
-func (m *member) run(ctx context.Context) error {
+func (m *meshMember) run(ctx context.Context) error {
 	api := &http.Server{
 		Handler:           m.api,
 		TLSConfig:         &tls.Config{NextProtos: []string{trust.ALPNH2}, MinVersion: tls.VersionTLS13},
@@ -226,22 +226,22 @@ func (m *member) run(ctx context.Context) error {
 		self: m.self, pool: m.pool, waits: m.waits, raft: m.raft, router: m.router, cfg: m.cfg, assignments: m.assignments,
 		leader: m.leader, copies: m.copies, notes: m.notes, log: m.log, apply: m.applyAssignments,
 		onConfirm: func() {
-			m.maintainer.AssignmentsConfirmed()
+			m.maintainer.WakeIfMaintenanceAssigned()
 			wakeup.Send(settings.confirmed)
 		},
 	}
-	m.keys = newKeyKeeper(m, watch.accept)
+	m.keys = newKeyManager(m, watch.accept)
 
-	down := &shutdownHandler{
-		cfg: m.cfg, assignments: m.assignments, copies: m.copies, addresses: m.reflexes.Addresses(), frozen: m.freezeOf, reportNow: m.reportNow, log: m.log,
+	shutdown := &shutdownHandler{
+		cfg: m.cfg, assignments: m.assignments, copies: m.copies, addresses: m.reflexes.Addresses(), frozen: m.automationFreezeForApp, reportNow: m.reportNow, log: m.log,
 		raft: m.raft, mirrors: m.mirrors,
 	}
-	reports := m.newReporter(down, settings)
+	reports := m.newReporter(shutdown, settings)
 	load := &overloadWatch{meter: &m.load, raft: m.raft, notes: m.notes, log: m.log}
 
 	unlogged := m.events.recorder.Last() + 1
 	m.boot.recordBoot(m.events, m.assignments.Current())
-	defer m.boot.save(true)
+	defer m.boot.saveBootRecord(true)
 
 	// The services start in this order, and stop in reverse.
 	parts := []service{
@@ -255,7 +255,7 @@ func (m *member) run(ctx context.Context) error {
 		{"copies", m.copies.Run},
 		{"data of copies", m.data.Run},
 		{"mirrors", m.mirrors.Run},
-		{"proofs of backups", m.prover.Run},
+		{"proofs of backups", m.restoreTester.Run},
 		{"loads of dumps", m.loader.Run},
 		{"mesh port", m.mux.Run},
 		{"gossip", m.pool.Run},
@@ -270,7 +270,7 @@ func (m *member) run(ctx context.Context) error {
 		{"overload", load.run},
 		{"joins", joins.Run},
 		{"keys of other hosts", func(ctx context.Context) error { return m.keys.Serve(ctx, m.mux.Listener(trust.ALPNKeys)) }},
-		{"nats through the mesh port", func(ctx context.Context) error { return m.nats.ServeMesh(ctx, m.mux.Listener(trust.ALPNNATS)) }},
+		{"nats through the mesh port", func(ctx context.Context) error { return m.nats.RelayRemoteClients(ctx, m.mux.Listener(trust.ALPNNATS)) }},
 		{"api", func(ctx context.Context) error { return serveHTTP(ctx, m.mux.Listener(trust.ALPNH2), api) }},
 		{"assignments", watch.run},
 		{"service addresses", m.services.Run},
@@ -281,7 +281,7 @@ func (m *member) run(ctx context.Context) error {
 		{"decommission", m.decommission.Run},
 		{"maintenance", m.maintainer.Run},
 		{"keys", m.keys.Run},
-		{"recoveries", m.keys.WatchRecoveries},
+		{"recoveries", m.keys.WatchForQuorumRecovery},
 		{"package cache", m.cache.run},
 		{"reports", reports.Run},
 		{"port probes", m.prober.Run},
@@ -292,7 +292,7 @@ func (m *member) run(ctx context.Context) error {
 		{"stored data", m.dataMeter.Run},
 		{"host paths", m.paths.Run},
 		{"version of restic", m.watchResticVersion},
-		{"identity", m.guard.Run},
+		{"identity", m.cloneGuard.Run},
 		{"leave", m.decommission.AwaitLeft},
 	}
 
@@ -300,7 +300,7 @@ func (m *member) run(ctx context.Context) error {
 		parts = append(parts, service{"room on the disk", m.events.diskWatch.Run})
 	}
 	if m.cfg.AllowHostBlocks {
-		m.notes.Set(health.HostFault, "host blocks", m.cfg.hostBlocks.fault)
+		m.notes.Set(health.HostFault, "host blocks", m.cfg.hostBlocks.applyError)
 		parts = append(parts, service{"host blocks", settings.run})
 	}
 	if !m.cfg.Seams.NoNATS {
@@ -314,15 +314,15 @@ func (m *member) run(ctx context.Context) error {
 		parts = append(parts, service{"founding", m.commitMeshCreation})
 	}
 
-	err := runServices(ctx, m.log, append(parts, service{"shutdown", down.run}))
-	joins.Wait()
+	err := runServices(ctx, m.log, append(parts, service{"shutdown", shutdown.run}))
+	joins.WaitForJoins()
 	m.router.Close()
 	return errors.Join(err, m.events.recorder.Close())
 }
 
 // commitMeshCreation commits the initial Raft commands of a mesh that this host has created. The commands are kept in a file
 // until all are committed, so a restarted agent tries again.
-func (m *member) commitMeshCreation(ctx context.Context) error {
+func (m *meshMember) commitMeshCreation(ctx context.Context) error {
 	var retry sleep.Backoff
 	for _, cmd := range m.founding {
 		for {
@@ -357,46 +357,46 @@ const partAssignments = "assignments"
 // applyAssignments passes new assignments to every component of the agent. Two steps come before any copy starts or stops.
 // Needed packages are protected from eviction. Self-healing rules are notified, so that they do not mistake the deployment
 // for a failure.
-func (m *member) applyAssignments(now, before topology.HostAssignments) {
-	_ = m.panics.Do(partAssignments, now, func() { // the guard reports a panic, and the next assignments are still applied
+func (m *meshMember) applyAssignments(assigned, previous topology.HostAssignments) {
+	_ = m.panics.Do(partAssignments, assigned, func() { // the guard reports a panic, and the next assignments are still applied
 		m.cache.updateWantedPackages()
-		m.secrets.cache.Want(now)
-		m.reflexes.Deploying(now)
-		m.mirrors.Set(now)
-		m.data.Set(now)
-		m.copies.Set(now)
-		m.prover.Set(now)
-		m.loader.Set(now)
+		m.secrets.cache.SetAssignments(assigned)
+		m.reflexes.MuteRulesDuringDeploy(assigned)
+		m.mirrors.SetAssignments(assigned)
+		m.data.SetAssignments(assigned)
+		m.copies.Set(assigned)
+		m.restoreTester.SetAssignments(assigned)
+		m.loader.SetAssignments(assigned)
 		m.services.Wake()
-		m.ingress.Set(now)
-		m.reflexes.Assigned(now)
+		m.ingress.SetAssignments(assigned)
+		m.reflexes.HandleNewAssignments(assigned)
 	})
 
 	m.decommission.Wake()
 	m.keys.Wake()
-	m.cordon.Wake()
-	if now.Drain != topology.DrainNone && before.Drain == topology.DrainNone && now.Gone == nil && now.Maintenance == nil {
-		m.log.Info("this host is being emptied: it gets no copies until ganglion undrain", "drain", now.Drain, "removing", now.Removing)
+	m.cordon.ReloadLimits()
+	if assigned.Drain != topology.DrainNone && previous.Drain == topology.DrainNone && assigned.Gone == nil && assigned.Maintenance == nil {
+		m.log.Info("this host is being emptied: it gets no copies until ganglion undrain", "drain", assigned.Drain, "removing", assigned.Removing)
 	}
 	m.leaseHolder.wake()
 	wakeup.Send(m.reportNow) // the leader waits for a report with the index of these assignments
 
-	if !slices.Equal(now.Revoked, before.Revoked) {
-		m.nats.HostsRemoved()
+	if !slices.Equal(assigned.Revoked, previous.Revoked) {
+		m.nats.DisconnectRemovedHosts()
 	}
-	if !slices.Equal(mesh.SensedEvents(now), mesh.SensedEvents(before)) {
-		m.nats.SensesChanged()
+	if !slices.Equal(mesh.SubscribedEventPatterns(assigned), mesh.SubscribedEventPatterns(previous)) {
+		m.nats.RefreshWorkerPermissions()
 	}
 }
 
 // advertiseIP advertises another IP address. Copies keep running.
-func (m *member) advertiseIP(ip string) {
+func (m *meshMember) advertiseIP(ip string) {
 	m.log.Info("this host has another address; advertising it", "from", m.self.IP(), "to", ip)
 	m.self.SetIP(ip) // NATS picks up the new address on its own
 	m.tags.Set(mesh.TagMesh, m.self.Addr())
 	m.router.Close() // connections from the old address hang
-	m.raft.Readdress()
-	m.pool.Move(ip)
+	m.raft.UpdateAdvertisedAddr()
+	m.pool.SetAdvertiseIP(ip)
 	m.publisher.Reconnect()
 	wakeup.Send(m.reportNow)
 }

@@ -21,7 +21,7 @@ import (
 const secretTimeout = 30 * time.Second
 
 // openDataAndMirrors builds the parts that manage the data of copies and their mirrors.
-func (m *member) openDataAndMirrors() (err error) {
+func (m *meshMember) openDataAndMirrors() (err error) {
 	locator := &dataLocator{self: m.self, pool: m.pool, links: m.links}
 	cfg := m.dataConfig(locator)
 	cfg.Mirrors = mirrors.Config{
@@ -30,9 +30,9 @@ func (m *member) openDataAndMirrors() (err error) {
 			return m.copies.Pause(ctx, ids, limit)
 		},
 		Ready:    func(id workload.CopyID) bool { return m.copies.Ready(id) },
-		Selected: func(id workload.CopyID, port string) bool { return m.copies.Selected(id, port) },
+		Selected: func(id workload.CopyID, port string) bool { return m.copies.IsSelectedForTraffic(id, port) },
 		Dump: func(ctx context.Context, id workload.CopyID, argv []string, w io.Writer) error {
-			return m.copies.Dump(ctx, id, argv, w)
+			return m.copies.RunBackupDumpCommand(ctx, id, argv, w)
 		},
 	}
 	if m.data, err = data.New(cfg); err == nil {
@@ -41,34 +41,36 @@ func (m *member) openDataAndMirrors() (err error) {
 	return err
 }
 
-func (m *member) newBackupProver() *proofs.Prover {
+func (m *meshMember) newRestoreTester() *proofs.RestoreTester {
 	return proofs.New(proofs.Config{
 		Mesh: m.self.MeshName(), MeshID: m.self.MeshID(),
-		AppDirs: appDirs(m.store, m.driver), CopyDir: m.driver.dirs.CopyDir, ImageDir: m.store.path(dirProofImage),
-		Repository: m.backupRepository, HostPath: m.paths.Bind, Hidden: m.paths.Hidden, Logger: m.log,
-		RunScratch:     func(ctx context.Context, req copies.Scratch) error { return m.copies.RunScratch(ctx, req) },
-		AwaitNoScratch: func(ctx context.Context, id workload.CopyID) error { return m.copies.AwaitNoScratch(ctx, id) },
-		Report:         m.reportProofOrLoadResult,
+		AppDirs: appDirs(m.store, m.driver), CopyDir: m.driver.dirs.CopyDir, ImageDir: m.store.path(dirRestoreTestImage),
+		Repository: m.backupRepository, HostPath: m.paths.Bind, Hidden: m.paths.DirsToHideInMount, Logger: m.log,
+		RunScratch:     func(ctx context.Context, req copies.RestoreTest) error { return m.copies.RunRestoreTest(ctx, req) },
+		AwaitNoScratch: func(ctx context.Context, id workload.CopyID) error { return m.copies.AwaitRestoreTestStopped(ctx, id) },
+		Report:         m.reportRestoreResult,
 	})
 }
 
-func (m *member) newDumpLoader() *loads.Loader {
+func (m *meshMember) newDumpLoader() *loads.DumpRestorer {
 	return loads.New(loads.Config{
-		Dir: m.store.path(dirLoads), Repository: m.backupRepository, Report: m.reportProofOrLoadResult, Logger: m.log,
-		Load: func(ctx context.Context, id workload.CopyID, dir string) error { return m.copies.Load(ctx, id, dir) },
+		Dir: m.store.path(dirDumpImports), Repository: m.backupRepository, Report: m.reportRestoreResult, Logger: m.log,
+		Load: func(ctx context.Context, id workload.CopyID, dir string) error {
+			return m.copies.ImportBackupDump(ctx, id, dir)
+		},
 	})
 }
 
-// reportProofOrLoadResult sends the leader the result of verifying a backup or of loading a dump.
-func (m *member) reportProofOrLoadResult(ctx context.Context, id uint64, result topology.ProofResult) error {
+// reportRestoreResult sends the leader the result of verifying a backup or of loading a dump.
+func (m *meshMember) reportRestoreResult(ctx context.Context, id uint64, result topology.ProofResult) error {
 	return m.links.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name, Result: &result}, nil)
 }
 
 // backupRepository returns the restic repository of a backup target, once this host has the target's secrets.
-func (m *member) backupRepository(ctx context.Context, o topology.TargetOrder) (restic.Repository, error) {
+func (m *meshMember) backupRepository(ctx context.Context, target topology.TargetOrder) (restic.Repository, error) {
 	ctx, cancel := context.WithTimeout(ctx, secretTimeout)
 	defer cancel()
-	return backups.Repository(o, func(name string, version int) ([]byte, error) {
+	return backups.Repository(target, func(name string, version int) ([]byte, error) {
 		for {
 			changed := m.secrets.cache.Changed()
 			if value, err := m.secrets.cache.Get(name, version); value != nil || err != nil {

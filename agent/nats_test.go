@@ -73,12 +73,12 @@ func TestNobodyIsAVoterByGossipAlone(t *testing.T) {
 		}
 		return nil
 	})
-	n := h1.newNATS()
+	n := h1.newEmbeddedNATSServer()
 	from := func(ip string) net.Addr { return &net.TCPAddr{IP: net.ParseIP(ip), Port: 1} }
-	if n.MayLead("h2", from("127.0.0.2")) {
+	if n.IsCurrentOrRecentVoter("h2", from("127.0.0.2")) {
 		t.Error("a host without a server passes for a voter")
 	}
-	if !n.MayLead("h2", from("127.0.0.1")) { // both hosts share this address here
+	if !n.IsCurrentOrRecentVoter("h2", from("127.0.0.1")) { // both hosts share this address here
 		t.Error("a voter is not known by its id and address")
 	}
 }

@@ -109,7 +109,7 @@ func TestExternalNATSWithAuthorityAndCredentials(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	p, err := events.NewPublisher(events.PublisherConfig{Recorder: r, Mesh: "main", Settle: -1, Upstream: (&member{cfg: cfg}).natsUpstream()})
+	p, err := events.NewPublisher(events.PublisherConfig{Recorder: r, Mesh: "main", Settle: -1, Upstream: (&meshMember{cfg: cfg}).natsUpstream()})
 	if err != nil {
 		t.Fatal(err)
 	}

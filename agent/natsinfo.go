@@ -8,19 +8,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func (h *hostInfo) NATS(has topology.Rights, dialled string) api.NATS {
-	out := api.NATS{Embedded: len(h.cfg.NATS) == 0, Patterns: natsserver.ScopeOf(has).Patterns(h.self.MeshName())}
+func (h *hostInfo) NATS(callerRights topology.Rights, dialledAddr string) api.NATS {
+	out := api.NATS{Embedded: len(h.cfg.NATS) == 0, Patterns: natsserver.ScopeOf(callerRights).Patterns(h.self.MeshName())}
 	if len(out.Patterns) > 0 {
 		out.Subjects = out.Patterns[0]
 	}
 	switch {
 	case !out.Embedded:
 		out.URLs, out.Note = h.cfg.describeNATS()
-		if dialled == "" {
+		if dialledAddr == "" {
 			out.CAFile, out.CredsFile = h.cfg.NATSCA, h.cfg.NATSCreds
 		}
-	case dialled != "":
-		out.URLs, out.Access = h.nats.OperatorURLs(dialled), api.NATSByCertificate
+	case dialledAddr != "":
+		out.URLs, out.Access = h.nats.OperatorURLs(dialledAddr), api.NATSByCertificate
 		out.Note = "the servers ask for the certificate of ganglion login; subscribers never publish"
 	default:
 		out.URLs = h.nats.URLs()

@@ -13,12 +13,12 @@ import (
 // reported as resolved.
 const fileAlerts = "alerts.json"
 
-func (m *member) newNotifier() *notifier.Notifier {
+func (m *meshMember) newNotifier() *notifier.Notifier {
 	return notifier.New(notifier.Config{
 		Mesh: m.membership(), Tags: m.tags, Dialer: m.cfg.network(), Secret: m.secrets.vault.Open, Guard: m.panics, Logger: m.log,
 		Read: m.healthInput,
 		Load: func() (own map[string][]topology.Alert) {
-			if err := durable.ReadOrSetAside(m.store.path(fileAlerts), fileFormat, &own, m.log, "a webhook may miss the end of a trouble"); err != nil {
+			if err := durable.ReadOrQuarantine(m.store.path(fileAlerts), fileFormat, &own, m.log, "a webhook may miss the end of a trouble"); err != nil {
 				return nil
 			}
 			return own
@@ -34,9 +34,9 @@ func (m *member) newNotifier() *notifier.Notifier {
 
 // healthInput returns the leader's view of the mesh, its hosts and its apps. The result ok is false if this host is not the
 // leader. It is also false just after an election, because every app looks degraded until the hosts have reported.
-func (m *member) healthInput(ctx context.Context, state *topology.State) (in health.Input, ok bool) {
+func (m *meshMember) healthInput(ctx context.Context, state *topology.State) (input health.Input, ok bool) {
 	if ok = m.leader.Leading() && m.leader.Observations(state).Settled; ok {
-		in.Mesh, in.Hosts, in.Apps = m.api.Describe(ctx, state)
+		input.Mesh, input.Hosts, input.Apps = m.api.MeshOverview(ctx, state)
 	}
-	return in, ok
+	return input, ok
 }

@@ -18,8 +18,8 @@ const overloadNote = "its agent lacks CPU time, so it reports and probes less of
 // read the factor themselves.
 type overloadWatch struct {
 	meter *overload.Meter
-	raft  *mesh.RaftSlot
-	notes *mesh.Notes
+	raft  *mesh.LocalRaftServer
+	notes *mesh.HostWarnings
 	log   *slog.Logger
 }
 
@@ -27,7 +27,7 @@ func (w *overloadWatch) run(ctx context.Context) error {
 	w.meter.Run(ctx, func(slowdown int) {
 		w.log.Info("pace changed by how late timers fire", "slowdown", slowdown)
 		if node := w.raft.Node(); node != nil {
-			node.Slowed()
+			node.RescaleTimeouts()
 		}
 		note := ""
 		if slowdown > 1 {
@@ -47,21 +47,21 @@ type voterOverloadWatch struct {
 	log       *slog.Logger
 }
 
-func newVoterOverloadWatch(m *member) voterOverloadWatch {
-	return voterOverloadWatch{meter: &m.load, hosts: m.pool.Size, hasLeader: m.router.Contact.Holds, log: m.log}
+func newVoterOverloadWatch(m *meshMember) voterOverloadWatch {
+	return voterOverloadWatch{meter: &m.load, hosts: m.pool.Size, hasLeader: m.router.Contact.IsRecent, log: m.log}
 }
 
 // observeHandshake treats a slow TLS handshake as a sign of overloaded voters, which makes this agent slow down its periodic
 // work. Handshakes are ignored while the leader answers. In that case the mesh works, and the delay more likely comes from a
 // single hung host.
 func (w voterOverloadWatch) observeHandshake(took time.Duration) {
-	if w.hosts() > gossip.SmallMesh && !w.hasLeader() && w.meter.Handshake(took) {
-		w.log.Info("pace changed by how late other hosts answer", "slowdown", w.meter.Slowdown())
+	if w.hosts() > gossip.SmallMesh && !w.hasLeader() && w.meter.RecordHandshake(took) {
+		w.log.Info("pace changed by how late other hosts answer", "slowdown", w.meter.SlowdownFactor())
 	}
 }
 
 func (w voterOverloadWatch) observeElection() {
-	if w.hosts() > gossip.SmallMesh && w.meter.Election() {
-		w.log.Info("pace changed because the leader has changed again", "slowdown", w.meter.Slowdown())
+	if w.hosts() > gossip.SmallMesh && w.meter.RecordElection() {
+		w.log.Info("pace changed because the leader has changed again", "slowdown", w.meter.SlowdownFactor())
 	}
 }

@@ -29,17 +29,17 @@ import (
 type packageCache struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
-	links       *mesh.Links
-	raft        *mesh.RaftSlot
+	links       *mesh.HostConnections
+	raft        *mesh.LocalRaftServer
 	cfg         *Config
 	store       *store
 	assignments *assignmentStore
-	notes       *mesh.Notes
+	notes       *mesh.HostWarnings
 	log         *slog.Logger
 	runsImages  bool
 
 	artifacts   *artifact.Store
-	packages    *packages.Keeper
+	packages    *packages.Manager
 	raftChanged chan struct{} // signalled when this host's Raft server starts or stops; capacity 1
 	updating    sync.Mutex    // serialises calls of updateWantedPackages
 
@@ -48,62 +48,62 @@ type packageCache struct {
 // maxPackageSources is how many hosts are asked for a package at once, besides the voters.
 const maxPackageSources = 24
 
-func (k *packageCache) open() error {
+func (pc *packageCache) open() error {
 	store, err := artifact.Open(artifact.Config{
-		Dir: k.store.path(dirArtifacts), Logger: k.log, MakeRoom: func(ctx context.Context, need int64) { k.packages.MakeRoom(ctx, need) },
+		Dir: pc.store.path(dirArtifacts), Logger: pc.log, MakeRoom: func(ctx context.Context, need int64) { pc.packages.EnsureFreeSpace(ctx, need) },
 	})
 	if err != nil {
 		return err
 	}
-	fetcher, err := artifact.NewFetcher(artifact.FetcherConfig{Store: store, Rate: k.cfg.ArtifactRate, Logger: k.log})
+	fetcher, err := artifact.NewFetcher(artifact.FetcherConfig{Store: store, Rate: pc.cfg.ArtifactRate, Logger: pc.log})
 	if err != nil {
 		return err
 	}
-	k.artifacts, k.raftChanged = store, make(chan struct{}, 1)
-	k.packages, err = packages.New(packages.Config{
-		Store: store, Fetcher: fetcher, Sources: k.packageSources, Bound: k.cfg.ArtifactCache, Admit: k.verifyBeforeUnpack,
-		Earlier: k.packagesOfEarlierVersions, Short: k.setDiskShortageNote, Logger: k.log,
+	pc.artifacts, pc.raftChanged = store, make(chan struct{}, 1)
+	pc.packages, err = packages.New(packages.Config{
+		Store: store, Fetcher: fetcher, Sources: pc.packageSources, Bound: pc.cfg.ArtifactCache, Admit: pc.verifyBeforeUnpack,
+		Earlier: pc.packagesOfEarlierVersions, Short: pc.setDiskShortageWarning, Logger: pc.log,
 	})
 	return err
 }
 
 // packagesOfEarlierVersions asks the leader for the packages that only earlier versions use.
-func (k *packageCache) packagesOfEarlierVersions(ctx context.Context) ([]packages.Earlier, error) {
+func (pc *packageCache) packagesOfEarlierVersions(ctx context.Context) ([]packages.OldVersionPackage, error) {
 	ctx, cancel := context.WithTimeout(ctx, mesh.LeaderTimeout)
 	defer cancel()
-	var list []topology.EarlierPackage
-	if err := k.links.Client(k.self.Addr()).Get(ctx, "/v1/artifacts/earlier", nil, &list); err != nil {
+	var list []topology.RollbackOnlyPackage
+	if err := pc.links.Client(pc.self.Addr()).Get(ctx, "/v1/artifacts/earlier", nil, &list); err != nil {
 		return nil, err
 	}
-	out := make([]packages.Earlier, len(list))
+	out := make([]packages.OldVersionPackage, len(list))
 	for i, p := range list {
-		out[i] = packages.Earlier{Digest: artifact.Digest(p.Digest), Applied: p.Applied, Previous: p.Previous}
+		out[i] = packages.OldVersionPackage{Digest: artifact.Digest(p.Digest), Applied: p.Applied, Previous: p.Previous}
 	}
 	return out, nil
 }
 
-func (k *packageCache) setDiskShortageNote(short bool) {
+func (pc *packageCache) setDiskShortageWarning(short bool) {
 	text := ""
 	if short {
-		text = "no space for a package below " + k.store.path(dirArtifacts) + ", and removing earlier versions does not make enough: free some room or enlarge the disk"
+		text = "no space for a package below " + pc.store.path(dirArtifacts) + ", and removing earlier versions does not make enough: free some room or enlarge the disk"
 	}
-	k.notes.Set(health.HostFault, "packages", text)
+	pc.notes.Set(health.HostFault, "packages", text)
 }
 
 // updateWantedPackages gives the package manager the list of packages that this host needs now. It runs before the copies
 // get new assignments, so that their packages cannot be evicted.
-func (k *packageCache) updateWantedPackages() {
-	k.updating.Lock()
-	defer k.updating.Unlock()
-	w := packages.Wanted{Pinned: map[artifact.Digest]bool{}}
-	k.addAssignedPackages(&w, k.assignments.Current())
+func (pc *packageCache) updateWantedPackages() {
+	pc.updating.Lock()
+	defer pc.updating.Unlock()
+	w := packages.DesiredPackages{Pinned: map[artifact.Digest]bool{}}
+	pc.addAssignedPackages(&w, pc.assignments.Current())
 	w.Assigned = maps.Clone(w.Pinned)
-	k.addVoterShareOfPackages(&w)
-	k.packages.Want(w)
+	pc.addPackagesToReplicate(&w)
+	pc.packages.SetDesiredPackages(w)
 }
 
 // addAssignedPackages adds the packages that this host's copies run from, or soon will.
-func (k *packageCache) addAssignedPackages(w *packages.Wanted, assigned topology.HostAssignments) {
+func (pc *packageCache) addAssignedPackages(w *packages.DesiredPackages, assigned topology.HostAssignments) {
 	add := func(run intent.Run, unpack bool) {
 		ref, ok, err := packages.RefOf(run)
 		if !ok || err != nil {
@@ -114,7 +114,7 @@ func (k *packageCache) addAssignedPackages(w *packages.Wanted, assigned topology
 			w.Unpacked = append(w.Unpacked, ref)
 		}
 	}
-	for _, a := range assigned.WithProofs() {
+	for _, a := range assigned.IncludingBackupTestCopies() {
 		add(a.Spec.Run, true)
 		for _, source := range a.Spec.Sources() {
 			add(topology.Package{Artifact: source}.Run(), true)
@@ -124,15 +124,15 @@ func (k *packageCache) addAssignedPackages(w *packages.Wanted, assigned topology
 		}
 	}
 	for _, p := range assigned.Packages {
-		add(p.Run(), p.Next && (p.Kind != topology.PackageImage || k.runsImages))
+		add(p.Run(), p.Next && (p.Kind != topology.PackageImage || pc.runsImages))
 	}
 }
 
-// addVoterShareOfPackages adds the packages that this host must store because it is a voter. Each package in use is
+// addPackagesToReplicate adds the packages that this host must store because it is a voter. Each package in use is
 // replicated on a subset of the voters. A voter does not download packages that are assigned to other voters, but protects
 // them from eviction if it already has them.
-func (k *packageCache) addVoterShareOfPackages(w *packages.Wanted) {
-	node := k.raft.Node()
+func (pc *packageCache) addPackagesToReplicate(w *packages.DesiredPackages) {
+	node := pc.raft.Node()
 	if node == nil || !mesh.InQuorum(node.Status()) {
 		return
 	}
@@ -158,7 +158,7 @@ func (k *packageCache) addVoterShareOfPackages(w *packages.Wanted) {
 			}
 		}
 	}
-	all = append(all, state.StandingPackages()...)
+	all = append(all, state.AlwaysRetainedPackages()...)
 
 	// The leader runs these user-supplied programs. Every voter stores their binaries, so that a new leader need not
 	// download them first.
@@ -177,7 +177,7 @@ func (k *packageCache) addVoterShareOfPackages(w *packages.Wanted) {
 	}
 
 	earlier := map[artifact.Digest]bool{}
-	for _, p := range topology.EarlierPackages(state, topology.Observations{}) {
+	for _, p := range topology.RollbackOnlyPackages(state, topology.Observations{}) {
 		earlier[artifact.Digest(p.Digest)] = true
 	}
 
@@ -187,7 +187,7 @@ func (k *packageCache) addVoterShareOfPackages(w *packages.Wanted) {
 			continue
 		}
 		w.Pinned[ref.Digest] = true
-		switch share := packages.Share(ref.Digest, voters); {
+		switch share := packages.RankHostsForPackage(ref.Digest, voters); {
 		case mirrored[p] && !earlier[ref.Digest]:
 			w.Stored = append(w.Stored, ref)
 		case !slices.Contains(share[:min(packages.Holders, len(share))], node.ServerID()):
@@ -202,7 +202,7 @@ func (k *packageCache) addVoterShareOfPackages(w *packages.Wanted) {
 // hasMirror reports whether an app, or a member of its group, has a mirror.
 func hasMirror(state *topology.State, app topology.App) bool {
 	members := []string{app.Spec.Name}
-	if group := state.Group(app.Spec.Name); group != nil {
+	if group := state.ColocationGroup(app.Spec.Name); group != nil {
 		members = group.Apps
 	}
 	return slices.ContainsFunc(members, func(name string) bool {
@@ -213,19 +213,19 @@ func hasMirror(state *topology.State, app topology.App) bool {
 }
 
 // run keeps the wanted packages up to date until ctx ends.
-func (k *packageCache) run(ctx context.Context) error {
-	const look = 30 * time.Second // polling interval, needed because a change of voters sends no signal
+func (pc *packageCache) run(ctx context.Context) error {
+	const recheckInterval = 30 * time.Second // polling interval, needed because a change of voters sends no signal
 	for {
-		var moved <-chan struct{}
-		if node := k.raft.Node(); node != nil {
-			moved = node.Changed(node.State().Revision())
+		var stateChanged <-chan struct{}
+		if node := pc.raft.Node(); node != nil {
+			stateChanged = node.Changed(node.State().Revision())
 		}
-		k.updateWantedPackages()
-		t := time.NewTimer(look)
+		pc.updateWantedPackages()
+		t := time.NewTimer(recheckInterval)
 		select {
 		case <-ctx.Done():
-		case <-k.raftChanged:
-		case <-moved:
+		case <-pc.raftChanged:
+		case <-stateChanged:
 			sleep.For(ctx, 100*time.Millisecond) // changes come in bursts
 		case <-t.C:
 		}
@@ -239,16 +239,16 @@ func (k *packageCache) run(ctx context.Context) error {
 // packageSources lists the hosts to ask for a package. First comes the host named in the argument, which is known to have
 // the package. Then come the hosts with a Raft server, which together hold all packages of apps, and then some others at
 // random.
-func (k *packageCache) packageSources(from string) []artifact.Source {
+func (pc *packageCache) packageSources(preferredHost string) []artifact.Source {
 	var first, voters, others []artifact.Source
-	for _, h := range k.pool.Members() {
-		if h.Status != gossip.StatusAlive || h.Name == k.self.Name || h.Tags[mesh.TagMesh] == "" {
+	for _, h := range pc.pool.Members() {
+		if h.Status != gossip.StatusAlive || h.Name == pc.self.Name || h.Tags[mesh.TagMesh] == "" {
 			continue
 		}
-		src := &meshPackageSource{name: h.Name, client: api.New("https://"+h.Tags[mesh.TagMesh], k.links.BulkTo(h), h.Tags[mesh.TagMesh])}
+		src := &meshPackageSource{name: h.Name, client: api.New("https://"+h.Tags[mesh.TagMesh], pc.links.BulkTransportFor(h), h.Tags[mesh.TagMesh])}
 		switch {
-		case k.self.Worker() && h.Tags[mesh.TagRaftID] == "": // only a Raft server knows which packages a worker may read
-		case h.Name == from:
+		case pc.self.Worker() && h.Tags[mesh.TagRaftID] == "": // only a Raft server knows which packages a worker may read
+		case h.Name == preferredHost:
 			first = append(first, src)
 		case h.Tags[mesh.TagRaftID] != "":
 			voters = append(voters, src)
@@ -268,8 +268,8 @@ type meshPackageSource struct {
 
 func (s *meshPackageSource) String() string { return s.name }
 
-func (s *meshPackageSource) Describe(ctx context.Context, d artifact.Digest) (artifact.Described, error) {
-	var out artifact.Described
+func (s *meshPackageSource) Describe(ctx context.Context, d artifact.Digest) (artifact.PackageDescription, error) {
+	var out artifact.PackageDescription
 	err := s.client.Get(ctx, "/v1/local/artifacts/"+string(d), nil, &out)
 	return out, mapNotFoundToAbsent(err)
 }
@@ -290,30 +290,30 @@ func mapNotFoundToAbsent(err error) error {
 // verifyBeforeUnpack verifies a downloaded package with the signature and public key that the leader sent in the
 // assignments. The leader checked the signature when the app was declared; this second check covers the bytes on this host.
 // It runs only before unpacking, so a failure never stops a running copy.
-func (k *packageCache) verifyBeforeUnpack(_ context.Context, d artifact.Digest) error {
-	sig, err := k.assignments.Current().Admission(string(d))
+func (pc *packageCache) verifyBeforeUnpack(_ context.Context, d artifact.Digest) error {
+	sig, err := pc.assignments.Current().SignatureToVerify(string(d))
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: %w", artifact.ErrRefused, err)
 	case sig == nil:
 		return nil
 	}
-	return k.verifySignature(d, *sig)
+	return pc.verifySignature(d, *sig)
 }
 
-func (k *packageCache) verifySignature(d artifact.Digest, kept topology.Signature) error {
-	key, err := signature.ParseKey(kept.Key)
+func (pc *packageCache) verifySignature(d artifact.Digest, recorded topology.Signature) error {
+	key, err := signature.ParseKey(recorded.Key)
 	if err != nil {
 		return fmt.Errorf("%w: the key that let in package %s: %w", artifact.ErrRefused, d.Short(), err)
 	}
-	sig, err := signature.Parse([]byte(kept.Text))
+	sig, err := signature.Parse([]byte(recorded.Text))
 	if err != nil {
 		return fmt.Errorf("%w: the signature that let in package %s: %w", artifact.ErrRefused, d.Short(), err)
 	}
-	c := packages.NewContent(k.artifacts, d)
+	c := packages.NewVerifyingReader(pc.artifacts, d)
 	err = sig.Check(key, string(d), c.Open)
 	switch {
-	case err == nil, errors.Is(err, signature.ErrBad) && !c.Whole():
+	case err == nil, errors.Is(err, signature.ErrBad) && !c.MatchesDigest():
 		return nil // a damaged file is detected on unpacking, and fetched again
 	case errors.Is(err, signature.ErrBad), errors.Is(err, signature.ErrOtherKey):
 		return fmt.Errorf("%w: package %s is not what key %s signed", artifact.ErrRefused, d.Short(), key.ID())

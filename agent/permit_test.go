@@ -40,8 +40,8 @@ func TestPermit(t *testing.T) {
 		err = m.links.Client(h.addr()).Post(t.Context(), "/v1/permit", nil, req, &permit)
 		return permit, err
 	}
-	if _, err := ask("1", "evict", "none"); api.CodeOf(err) != api.CodeRejected || len(m.raft.Node().State().Loans()) != 0 {
-		t.Fatalf("evict an app that is not there: %v; charged: %+v", err, m.raft.Node().State().Loans())
+	if _, err := ask("1", "evict", "none"); api.CodeOf(err) != api.CodeRejected || len(m.raft.Node().State().ActionBudgetGrants()) != 0 {
+		t.Fatalf("evict an app that is not there: %v; charged: %+v", err, m.raft.Node().State().ActionBudgetGrants())
 	}
 	for range 2 { // as if the first answer were lost
 		if permit, err := ask("2", "drain_self", ""); err != nil || permit.Denied != "" || permit.Hosts != 1 {
@@ -49,8 +49,8 @@ func TestPermit(t *testing.T) {
 		}
 	}
 	state := m.raft.Node().State()
-	if host, _ := state.Host("h1"); host.Drain == topology.DrainNone || len(state.Loans()) != 1 || state.Loans()[0].Used != 1 {
-		t.Errorf("host %+v, charged %+v", host, state.Loans())
+	if host, _ := state.Host("h1"); host.Drain == topology.DrainNone || len(state.ActionBudgetGrants()) != 1 || state.ActionBudgetGrants()[0].Used != 1 {
+		t.Errorf("host %+v, charged %+v", host, state.ActionBudgetGrants())
 	}
 	if permit, err := ask("3", api.ActNote, ""); err != nil || !strings.Contains(permit.Denied, "1 of 1") {
 		t.Errorf("with the budget spent: %+v, %v", permit, err)

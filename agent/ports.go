@@ -16,20 +16,20 @@ import (
 )
 
 // openPorts opens the mesh port and the gossip port, and chooses the NATS ports.
-func (m *member) openPorts(opened *closers) error {
+func (m *meshMember) openPorts(opened *closers) error {
 	if m.cfg.addressMayChange {
-		if err := durable.ReadOrSetAside(m.store.path(fileNetwork), fileFormat, &m.network, m.log, "the agent chooses among all addresses of this host; set advertise if other hosts do not reach it"); err != nil {
+		if err := durable.ReadOrQuarantine(m.store.path(fileNetwork), fileFormat, &m.network, m.log, "the agent chooses among all addresses of this host; set advertise if other hosts do not reach it"); err != nil {
 			return err
 		}
 	}
 	m.self.SetIP(m.cfg.findAdvertiseIP(m.network))
 
 	m.ports = m.cfg.Ports
-	kept := Ports{}
-	if err := durable.ReadOrSetAside(m.store.path(filePorts), fileFormat, &kept, m.log, "ports that are not configured are chosen anew, and the other hosts learn them by gossip"); err != nil {
+	saved := Ports{}
+	if err := durable.ReadOrQuarantine(m.store.path(filePorts), fileFormat, &saved, m.log, "ports that are not configured are chosen anew, and the other hosts learn them by gossip"); err != nil {
 		return err
 	}
-	m.ports.fillFromSaved(kept)
+	m.ports.fillFromSaved(saved)
 
 	l, err := m.cfg.network().Listen(net.JoinHostPort(m.cfg.Bind, strconv.Itoa(m.ports.Mesh)))
 	if err != nil {
@@ -41,13 +41,13 @@ func (m *member) openPorts(opened *closers) error {
 	}
 	m.mux, err = trust.NewMux(trust.MuxConfig{
 		Listener: l, TLS: m.self.Identity.ServerTLS(trust.ALPNRaftProved, trust.ALPNRaft, trust.ALPNH2, trust.ALPNNATS, trust.ALPNKeys, trust.ALPNJoin),
-		Logger: m.log, Slowdown: m.load.Slowdown,
+		Logger: m.log, Slowdown: m.load.SlowdownFactor,
 	})
 	if err != nil {
 		return err
 	}
-	m.self.Port, m.links = m.ports.Mesh, mesh.NewLinks(m.self.Identity, m.cfg.meshDialer(m.ports.Mesh))
-	m.links.Slowdown = m.load.Slowdown
+	m.self.Port, m.links = m.ports.Mesh, mesh.NewHostConnections(m.self.Identity, m.cfg.meshDialer(m.ports.Mesh))
+	m.links.Slowdown = m.load.SlowdownFactor
 
 	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(topology.Level)}
 	if m.cfg.Version != "" {
@@ -65,18 +65,18 @@ func (m *member) openPorts(opened *closers) error {
 		return fmt.Errorf("open gossip port: %w", err)
 	}
 	var seeds []string
-	if err := durable.ReadOrSetAside(m.store.path(filePeers), fileFormat, &seeds, m.log, "the mesh is found through the hosts met since, and through seeds"); err != nil {
+	if err := durable.ReadOrQuarantine(m.store.path(filePeers), fileFormat, &seeds, m.log, "the mesh is found through the hosts met since, and through seeds"); err != nil {
 		return err
 	}
-	held := m.self.Identity.GossipKeys()
-	if m.ring, err = gossip.NewKeyring(held.Primary, held.Other); err != nil {
+	gossipKeys := m.self.Identity.GossipKeys()
+	if m.ring, err = gossip.NewKeyring(gossipKeys.Primary, gossipKeys.Other); err != nil {
 		return fmt.Errorf("open gossip port: %w", err)
 	}
 	m.invite = make(chan netip.AddrPort, 1)
 	m.pool, err = gossip.New(gossip.Config{
 		Name: m.self.Name, MeshID: m.self.MeshID(), Bind: m.cfg.Bind, Port: m.ports.Gossip, Advertise: m.self.IP(),
 		Keyring: m.ring, Tags: m.tags.Snapshot(), Dir: m.store.path(dirSerf), Seeds: append(seeds, m.cfg.gossipSeeds()...),
-		Invitations: m.invite, Transport: m.cfg.Seams.Gossip, Slowdown: m.load.Slowdown, Logger: m.log,
+		Invitations: m.invite, Transport: m.cfg.Seams.Gossip, Slowdown: m.load.SlowdownFactor, Logger: m.log,
 	})
 	if err != nil {
 		return fmt.Errorf("open gossip port: %w", err)
@@ -90,7 +90,7 @@ func (m *member) openPorts(opened *closers) error {
 		}
 	}
 
-	if m.ports == kept {
+	if m.ports == saved {
 		return nil // skip the write, so that the agent also starts on a full disk
 	}
 	return m.store.save(filePorts, m.ports)

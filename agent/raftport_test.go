@@ -37,7 +37,7 @@ func onlyServersSpeakRaft(t *testing.T, hosts []*host) {
 	const unlisted = "00000000-0000-4000-8000-000000000000"
 	for _, c := range []struct {
 		name, proto, server string
-		from                *member
+		from                *meshMember
 		authority           trust.Authority
 		admitted            bool
 	}{
@@ -78,7 +78,7 @@ func onlyServersSpeakRaft(t *testing.T, hosts []*host) {
 	port := mesh.NewRaftPort(h1.mux, h1.links)
 	port.Roster = h1.roster
 	for server, want := range map[string]string{h1.raft.ServerID(): "belongs to another host", unlisted: "has not proved"} {
-		conn, err := port.Next().Dial(server, impostor.Addr().String(), 5*time.Second)
+		conn, err := port.NewStreamLayer().Dial(server, impostor.Addr().String(), 5*time.Second)
 		if err == nil {
 			conn.Close()
 		}

@@ -20,7 +20,7 @@ const (
 )
 
 // emitCopyDataRemoved logs and emits where the data of a removed copy was moved to, and until when it is kept.
-func (m *member) emitCopyDataRemoved(e removed.Entry) {
+func (m *meshMember) emitCopyDataRemoved(e removed.Entry) {
 	until := e.Until.UTC().Format(time.RFC3339)
 	m.log.Info("data was moved aside", "app", e.App, "copy", e.Part, "path", e.Path, "until", until)
 	if id, err := workload.ParseCopyID(e.App + "/" + e.Part); err == nil {
@@ -28,12 +28,12 @@ func (m *member) emitCopyDataRemoved(e removed.Entry) {
 	}
 }
 
-// expireKeptData deletes the data of removed copies once its retention time has passed, until ctx ends. It also runs on
+// deleteExpiredCopyData deletes the data of removed copies once its retention time has passed, until ctx ends. It also runs on
 // a host that has left its mesh.
-func (a *Agent) expireKeptData(ctx context.Context) error {
+func (a *Agent) deleteExpiredCopyData(ctx context.Context) error {
 	needed := func(e removed.Entry) bool {
 		m := a.member.Load()
-		return m != nil && m.data.Needs(e)
+		return m != nil && m.data.IsTrashEntryInUse(e)
 	}
 	for next := expireEvery; sleep.For(ctx, next); {
 		if next = expireEvery; data.Expire(a.driver.removed, needed, a.cfg.Logger) {

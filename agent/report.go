@@ -11,12 +11,12 @@ import (
 
 // newReporter builds the sender of this host's reports to the leader. It connects the parts of the agent that supply a
 // report's content, and those that act on the leader's answer.
-func (m *member) newReporter(down *shutdownHandler, settings *settingsWatch) *reporting.Reporter {
-	survey := &hostReportBuilder{
+func (m *meshMember) newReporter(shutdown *shutdownHandler, settings *settingsWatch) *reporting.Reporter {
+	builder := &hostReportBuilder{
 		self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
 		reflexes: m.reflexes, copies: m.copies, services: m.services, ingress: m.ingress, trials: m.trials, failing: m.failing,
 		data: m.data, mirrors: m.mirrors, dataMeter: m.dataMeter, paths: m.paths, driver: m.driver,
-		decommission: m.decommission, maintainer: m.maintainer, diskWatch: m.events.diskWatch, shutdown: down, settings: settings,
+		decommission: m.decommission, maintainer: m.maintainer, diskWatch: m.events.diskWatch, shutdown: shutdown, settings: settings,
 		memory: totalMemory(), cordon: m.cordon, started: time.Now(),
 	}
 	return reporting.New(reporting.Config{
@@ -26,22 +26,22 @@ func (m *member) newReporter(down *shutdownHandler, settings *settingsWatch) *re
 		Survey: func() (api.Report, func()) {
 			// Shutdown waits until the leader has received a report with this host's final state. Read the flag before
 			// building the report, so that an earlier report is not mistaken for that one.
-			leaving := down.leaving.Load()
-			return survey.report(), func() { down.reported.Store(leaving) }
+			leaving := shutdown.releasingAddresses.Load()
+			return builder.report(), func() { shutdown.releaseReported.Store(leaving) }
 		},
 	})
 }
 
 // applyReportAck passes the leader's answer to a report to the parts that it concerns.
-func (m *member) applyReportAck(ack api.ReportAck) {
-	m.guard.SetAcceptedMachine(ack.Holder)
+func (m *meshMember) applyReportAck(ack api.ReportAck) {
+	m.cloneGuard.SetIdentityOwnerIP(ack.Holder)
 	m.services.Probe(ack.Probe)
-	m.cordon.Judged(ack.Reached)
+	m.cordon.SetReachability(ack.Reached)
 	if m.yieldsAddress.Swap(ack.YieldAddress) != ack.YieldAddress {
 		wakeup.Send(m.yieldChanged)
 	}
-	m.mirrors.Fetch(ack.Rounds)
+	m.mirrors.TriggerFinalUpdates(ack.Rounds)
 	if ack.Paths != nil {
-		m.paths.Ask(*ack.Paths)
+		m.paths.SetPathsToCheck(*ack.Paths)
 	}
 }

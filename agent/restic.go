@@ -31,10 +31,10 @@ func (p *resticProbe) isInstalled(now time.Time) bool {
 
 // watchResticVersion shows a host warning while this host needs restic and the installed version is too old. It asks for the
 // version again only when the executable has changed.
-func (m *member) watchResticVersion(ctx context.Context) error {
+func (m *meshMember) watchResticVersion(ctx context.Context) error {
 	var asked os.FileInfo
 	var version restic.Version
-	for sleep.For(ctx, sleep.Tick(resticEvery)) {
+	for sleep.For(ctx, sleep.UntilNextTick(resticEvery)) {
 		var file os.FileInfo
 		if node := m.raft.Node(); len(m.assignments.Current().Targets) > 0 || node != nil && len(node.State().BackupTargets()) > 0 {
 			path, _ := exec.LookPath("restic") // a missing restic is reported elsewhere: by ganglion apply and by each backup

@@ -7,9 +7,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/samples"
 )
 
-// sampleForLivePrograms measures on this host the values that live programs read. A live program is a user's program that
+// sampleMetrics measures on this host the values that live programs read. A live program is a user's program that
 // the leader runs to compute declarations, like an autoscaler.
-func (m *member) sampleForLivePrograms(ctx context.Context, req api.SampleRequest) api.Samples {
+func (m *meshMember) sampleMetrics(ctx context.Context, req api.SampleRequest) api.Samples {
 	if m.cfg.Seams.Sample != nil {
 		return m.cfg.Seams.Sample(req)
 	}

@@ -40,7 +40,7 @@ func TestSecretsReachOnlyTheirUsers(t *testing.T) {
 		t.Errorf("values of h2: %v, %v", values, err)
 	}
 	state := h1.agent.member.Load().raft.Node().State()
-	proof, _ := h1.authority().Seal("secret keys", []byte(h2.agent.member.Load().self.ID())) // as a former voter could
+	proof, _ := h1.authority().SignPayload("secret keys", []byte(h2.agent.member.Load().self.ID())) // as a former voter could
 	ask := api.SecretKeysRequest{IDs: topology.SecretsOf(state).Keys(), Server: h1.agent.member.Load().raft.ServerID(), Proof: proof}
 	if err := asH2.Post(t.Context(), "/v1/secret-keys", nil, ask, nil); api.CodeOf(err) != api.CodeDenied {
 		t.Errorf("keys for a host without a Raft server: %v", err)

@@ -17,8 +17,8 @@ import (
 )
 
 // serviceAddressSettings returns the settings for this host's service addresses.
-func (c *Config) serviceAddressSettings() services.Host {
-	h := services.Host{
+func (c *Config) serviceAddressSettings() services.HostSettings {
+	h := services.HostSettings{
 		Dir: c.DataDir, Mode: c.Services, Loopback: net.ParseIP(c.Bind).IsLoopback(),
 		DNS: c.DNS != "off", HostsFile: filepath.Join("/", c.HostRoot, "etc/hosts"), Forwarder: c.helpers.command(forward.Command),
 		Firewall: firewall.Host{Dir: c.DataDir, Root: c.HostRoot, Forbidden: c.Firewall == "off"},
@@ -32,12 +32,12 @@ func (c *Config) serviceAddressSettings() services.Host {
 // copyNetworksConfig returns the settings for the networks of this host's copies.
 func (c *Config) copyNetworksConfig(log *slog.Logger) netns.Config {
 	return netns.Config{
-		Dir: netns.Dir(c.DataDir, c.Socket == defaultSocket), ForPID1: isPID1Systemd(), Simulated: c.Seams.Network != nil || c.Seams.Driver != nil, Logger: log,
+		Dir: netns.NamespaceMountDir(c.DataDir, c.Socket == defaultSocket), ForPID1: isPID1Systemd(), Simulated: c.Seams.Network != nil || c.Seams.Driver != nil, Logger: log,
 	}
 }
 
 // openServices builds the part that provides the service addresses on this host.
-func (m *member) openServices(replica *services.Replica, directory *services.Directory) {
+func (m *meshMember) openServices(replica *services.NamesTableCache, directory *services.ServiceDirectory) {
 	m.services = services.New(services.Config{
 		Host: m.cfg.serviceAddressSettings(), Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies,
 		Replica: replica, Fetch: m.fetchNamesTableUpdate, Directory: directory, Dialer: m.cfg.network(), SetNeighbours: m.driver.setNeighbours,
@@ -47,14 +47,14 @@ func (m *member) openServices(replica *services.Replica, directory *services.Dir
 
 // fetchNamesTableUpdate waits for changes of the names table. A voter forwards the request if this host
 // cannot reach the leader.
-func (m *member) fetchNamesTableUpdate(ctx context.Context, at names.Cursor) (u names.Update, err error) {
+func (m *meshMember) fetchNamesTableUpdate(ctx context.Context, cursor names.Cursor) (u names.Update, err error) {
 	if m.leader.Leading() {
-		return m.leader.Names().After(ctx, names.Read{At: at, Patch: true}, mesh.AssignmentsWait)
+		return m.leader.Names().After(ctx, names.ChangesRequest{At: cursor, Patch: true}, mesh.AssignmentsWait)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer m.raft.WhenElected(cancel)()
-	q := url.Values{"journal": {at.Journal}, "version": {strconv.FormatUint(at.Version, 10)}, "patch": {"true"}}
+	defer m.raft.OnLeaderChange(cancel)()
+	q := url.Values{"journal": {cursor.Journal}, "version": {strconv.FormatUint(cursor.Version, 10)}, "patch": {"true"}}
 	err = m.router.Read(ctx, "/v1/names", q, &u)
 	return u, err
 }

@@ -20,14 +20,14 @@ import (
 
 // The timeouts of an agent whose host shuts down. Together they stay below TimeoutStopSec of the agent's unit.
 const (
-	shutdownAsk    = 2 * time.Second  // how long to wait for PID 1 to say whether the host is shutting down
-	shutdownStop   = 20 * time.Second // how long to wait for singleton copies to stop
-	shutdownReport = 3 * time.Second  // how long to wait for the leader to take the leases back
-	// shutdownRound limits the wait for the stopped singletons' final data to reach their mirrors. That wait also ends once
-	// the whole shutdown has lasted for shutdownStop.
-	shutdownRound = 10 * time.Second
-	shutdownMove  = time.Second // how long to wait for floating addresses to move to other hosts
-	shutdownPoll  = 20 * time.Millisecond
+	systemdQueryTimeout  = 2 * time.Second  // how long to wait for PID 1 to say whether the host is shutting down
+	singletonStopTimeout = 20 * time.Second // how long to wait for singleton copies to stop
+	leaseReturnTimeout   = 3 * time.Second  // how long to wait for the leader to take the leases back
+	// finalMirrorSyncTimeout limits the wait for the stopped singletons' final data to reach their mirrors. That wait also ends once
+	// the whole shutdown has lasted for singletonStopTimeout.
+	finalMirrorSyncTimeout = 10 * time.Second
+	addressMoveTimeout     = time.Second // how long to wait for floating addresses to move to other hosts
+	shutdownPoll           = 20 * time.Millisecond
 )
 
 // shutdownHandler hands back this host's leases when the agent exits, so that other hosts can take over at once. If the host
@@ -37,17 +37,17 @@ const (
 type shutdownHandler struct {
 	cfg         *Config
 	assignments *assignmentStore
-	raft        *mesh.RaftSlot
+	raft        *mesh.LocalRaftServer
 	copies      *copies.Manager
-	addresses   *addresses.Keeper
-	mirrors     *mirrors.Keeper
+	addresses   *addresses.Manager
+	mirrors     *mirrors.Manager
 	frozen      func(app string) workload.Freeze
 	reportNow   chan struct{}
 	log         *slog.Logger
 
-	begun    atomic.Bool // the host's shutdown has begun, so it accepts no new lease
-	leaving  atomic.Bool // the host is giving up its floating addresses, and requests no more
-	reported atomic.Bool // the leader has learned that this host is giving up its floating addresses
+	begun              atomic.Bool // the host's shutdown has begun, so it accepts no new lease
+	releasingAddresses atomic.Bool // the host is giving up its floating addresses, and requests no more
+	releaseReported    atomic.Bool // the leader has learned that this host is giving up its floating addresses
 }
 
 // run waits until ctx ends, and then releases the leases. That needs host reports and lease renewals, so stop this service
@@ -56,28 +56,28 @@ func (s *shutdownHandler) run(ctx context.Context) error {
 	<-ctx.Done()
 	ctx = context.WithoutCancel(ctx)
 	assigned := func() []topology.HeldLease { return s.assignments.Current().Leases }
-	if len(assigned()) == 0 && !s.addresses.Any() {
+	if len(assigned()) == 0 && !s.addresses.HoldsOrWantsAddresses() {
 		return nil
 	}
 
 	switch {
-	case s.askSystemd(ctx, s.cfg.Seams.HostStops, pid1.Stopping):
+	case s.askSystemd(ctx, s.cfg.Seams.HostStops, pid1.IsHostShuttingDown):
 		begun := time.Now()
 		s.begun.Store(true)
 		s.giveUpFloatingAddresses()
 		s.copies.HaltSingletons()
 		inUse := func() []topology.HeldLease { return append(s.copies.Leases(), s.addresses.Leases()...) }
-		if s.awaitNoLeases(ctx, shutdownStop, inUse) && s.awaitNoLeases(ctx, shutdownReport, assigned) {
+		if s.awaitNoLeases(ctx, singletonStopTimeout, inUse) && s.awaitNoLeases(ctx, leaseReturnTimeout, assigned) {
 			s.log.Info("this host shuts down, and has given its leases back")
-			for until := min(time.Since(begun)+shutdownRound, shutdownStop); !s.mirrors.Sent() && time.Since(begun) < until; {
+			for until := min(time.Since(begun)+finalMirrorSyncTimeout, singletonStopTimeout); !s.mirrors.AllStoppedCopiesMirrored() && time.Since(begun) < until; {
 				sleep.For(ctx, shutdownPoll)
 			}
 		} else {
 			s.log.Warn("this host shuts down, and could not give all leases back: other hosts wait until they expire")
 		}
-	case s.addresses.Any() && !s.isAnyFreezeActive() && s.askSystemd(ctx, s.cfg.Seams.AgentStops, pid1.UnitStops):
+	case s.addresses.HoldsOrWantsAddresses() && !s.isAnyFreezeActive() && s.askSystemd(ctx, s.cfg.Seams.AgentStops, pid1.IsOwnUnitStopping):
 		s.giveUpFloatingAddresses()
-		s.awaitNoLeases(ctx, shutdownReport, func() []topology.HeldLease {
+		s.awaitNoLeases(ctx, leaseReturnTimeout, func() []topology.HeldLease {
 			return slices.DeleteFunc(slices.Clone(assigned()), func(l topology.HeldLease) bool { return !topology.IsAddress(l.App) })
 		})
 	default:
@@ -86,9 +86,9 @@ func (s *shutdownHandler) run(ctx context.Context) error {
 
 	// Keep running briefly, until the leader has learned that this host gives up its floating addresses, and they have moved
 	// to other hosts.
-	ctx, cancel := context.WithTimeout(ctx, shutdownMove)
+	ctx, cancel := context.WithTimeout(ctx, addressMoveTimeout)
 	defer cancel()
-	for !s.reported.Load() || s.isAddressMoving() {
+	for !s.releaseReported.Load() || s.isAddressMoving() {
 		if !sleep.For(ctx, shutdownPoll) {
 			break
 		}
@@ -106,7 +106,7 @@ func (s *shutdownHandler) isAnyFreezeActive() bool {
 
 func (s *shutdownHandler) giveUpFloatingAddresses() {
 	s.addresses.Halt()
-	s.leaving.Store(true)
+	s.releasingAddresses.Store(true)
 	wakeup.Send(s.reportNow)
 }
 
@@ -121,10 +121,10 @@ func (s *shutdownHandler) isAddressMoving() bool {
 
 // awaitNoLeases polls listLeases until no lease is left, and returns false on a timeout. It ignores the leases of frozen
 // apps, which are not released.
-func (s *shutdownHandler) awaitNoLeases(ctx context.Context, longest time.Duration, list func() []topology.HeldLease) bool {
-	ctx, cancel := context.WithTimeout(ctx, longest)
+func (s *shutdownHandler) awaitNoLeases(ctx context.Context, timeout time.Duration, listLeases func() []topology.HeldLease) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for slices.ContainsFunc(list(), func(l topology.HeldLease) bool { return topology.IsAddress(l.App) || !s.frozen(l.App).Frozen }) {
+	for slices.ContainsFunc(listLeases(), func(l topology.HeldLease) bool { return topology.IsAddress(l.App) || !s.frozen(l.App).Frozen }) {
 		if !sleep.For(ctx, shutdownPoll) {
 			return false
 		}
@@ -141,7 +141,7 @@ func (s *shutdownHandler) askSystemd(ctx context.Context, testOverride func() bo
 	if !isPID1Systemd() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, shutdownAsk)
+	ctx, cancel := context.WithTimeout(ctx, systemdQueryTimeout)
 	defer cancel()
 	stops, err := question(ctx)
 	if err != nil {

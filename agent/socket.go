@@ -147,7 +147,7 @@ func (a *Agent) postJoin(r *http.Request, body []byte) (any, error) {
 const joinTimeout = 30 * time.Second
 
 // awaitMember waits until the new identity has made this host a member.
-func (a *Agent) awaitMember(ctx context.Context, done <-chan error) (*member, error) {
+func (a *Agent) awaitMember(ctx context.Context, done <-chan error) (*meshMember, error) {
 	select {
 	case err := <-done:
 		if err != nil {
@@ -167,7 +167,7 @@ func (a *Agent) awaitMember(ctx context.Context, done <-chan error) (*member, er
 }
 
 // createFirstJoinToken makes the token that init prints, once the new mesh can commit.
-func (m *member) createFirstJoinToken(ctx context.Context) (api.Token, error) {
+func (m *meshMember) createFirstJoinToken(ctx context.Context) (api.Token, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	for {

@@ -122,22 +122,22 @@ func (s *store) leaveMesh() error {
 
 // hasOrphanedMeshData reports whether a host without an identity has the data of a mesh that it never left.
 func (s *store) hasOrphanedMeshData() bool {
-	there := func(name string) bool {
+	exists := func(name string) bool {
 		_, err := os.Lstat(s.path(name))
 		return err == nil
 	}
-	return !there(dirLeft) && (there(fileAssignments) || there(dirRaft))
+	return !exists(dirLeft) && (exists(fileAssignments) || exists(dirRaft))
 }
 
 // removeMeshFiles removes the remaining mesh state of a host without an identity.
 func (s *store) removeMeshFiles() error {
 	var errs []error
 	for _, name := range []string{
-		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, fileMasks, fileBoot, filePeers, fileNetwork, fileFreeze, fileAlerts, dirEvents, dirStream, dirRestic, dirMeshBackup, dirProofImage, dirLoads, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
+		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, fileMasks, fileBoot, filePeers, fileNetwork, fileFreeze, fileAlerts, dirEvents, dirStream, dirRestic, dirMeshBackup, dirRestoreTestImage, dirDumpImports, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
 	} {
 		errs = append(errs, os.RemoveAll(s.path(name)), os.RemoveAll(s.path(name+durable.DamagedSuffix)))
 	}
-	errs = append(errs, copies.Forget(s.dir), artifact.RemoveStore(s.path(dirArtifacts)))
+	errs = append(errs, copies.RemoveSavedState(s.dir), artifact.RemoveStore(s.path(dirArtifacts)))
 	if err := errors.Join(append(errs, durable.SyncDir(s.dir))...); err != nil {
 		return err
 	}

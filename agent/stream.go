@@ -22,15 +22,15 @@ func (c *Config) checkEventStreamLimits() error {
 
 // eventStreamReplicaConfig returns the settings for this host's replica of the event stream. It returns nil if the stream is
 // disabled or is stored on external NATS servers.
-func (m *member) eventStreamReplicaConfig() *natsserver.ReplicaConfig {
+func (m *meshMember) eventStreamReplicaConfig() *natsserver.ReplicaConfig {
 	if !m.cfg.NATSStream || len(m.cfg.NATS) > 0 {
 		return nil
 	}
-	return &natsserver.ReplicaConfig{Dir: m.store.path(dirStream), Bounds: m.cfg.NATSStreamBounds, DiskFull: func() bool { return m.events.diskWatch.Why() != "" }}
+	return &natsserver.ReplicaConfig{Dir: m.store.path(dirStream), Bounds: m.cfg.NATSStreamBounds, DiskFull: func() bool { return m.events.diskWatch.WhyUnwritable() != "" }}
 }
 
 // openEventStream builds the client of the event stream if nats_stream is on. It deletes a replica that is no longer used.
-func (m *member) openEventStream() (err error) {
+func (m *meshMember) openEventStream() (err error) {
 	external := len(m.cfg.NATS) > 0
 	// The stream can be enabled by central settings, which arrive with the assignments. Without stored assignments, it is
 	// unknown whether the stream is enabled, so keep the replica.
@@ -46,7 +46,7 @@ func (m *member) openEventStream() (err error) {
 	}
 	upstream := m.natsUpstream()
 	if !external {
-		upstream = m.nats.StreamUpstream(upstream)
+		upstream = m.nats.RestrictToJetStreamServers(upstream)
 	}
 	m.tags.Set(mesh.TagStream, "1")
 	m.stream, err = events.NewStream(events.StreamConfig{
@@ -56,7 +56,7 @@ func (m *member) openEventStream() (err error) {
 }
 
 // eventStreamServices returns the services of the event stream, or nil while the stream is off.
-func (m *member) eventStreamServices() []service {
+func (m *meshMember) eventStreamServices() []service {
 	if m.stream == nil {
 		return nil
 	}

@@ -17,7 +17,7 @@ const trafficTimeout = time.Second
 
 // readIngressTraffic reads the counts of this host's ingress, if it has one. It adds an empty entry for each
 // routed app without a request, so that readers can distinguish an idle app from an unknown one.
-func (m *member) readIngressTraffic(ctx context.Context) ([]api.Traffic, error) {
+func (m *meshMember) readIngressTraffic(ctx context.Context) ([]api.Traffic, error) {
 	order := m.assignments.Current().Ingress
 	if order == nil {
 		return nil, nil
@@ -57,24 +57,24 @@ func toAPITraffic(t proxy.Traffic) api.Traffic {
 	return out
 }
 
-// newTrialRequestCounter builds the counter of ingress requests by which a rollout judges a new app version. Pass
-// services.Directory.Changed, because the counter must wake up when either the service table or the assignments change.
-func (m *member) newTrialRequestCounter(changed func() <-chan struct{}) *trials.Counter {
-	return &trials.Counter{
+// newRolloutRequestCounter builds the counter of ingress requests by which a rollout judges a new app version. Pass
+// services.ServiceDirectory.Changed, because the counter must wake up when either the service table or the assignments change.
+func (m *meshMember) newRolloutRequestCounter(nextChange func() <-chan struct{}) *trials.RolloutRequestCounter {
+	return &trials.RolloutRequestCounter{
 		Apps: func() map[string]names.App {
 			if m.assignments.Current().Ingress == nil {
 				return nil
 			}
 			return m.names.Table().Apps
 		},
-		Changed: changed, Read: m.readIngressTraffic, Counted: func() { wakeup.Send(m.reportNow) },
+		Changed: nextChange, Read: m.readIngressTraffic, Counted: func() { wakeup.Send(m.reportNow) },
 		Every: func() time.Duration { return m.membership().Pace.Heartbeat() / 2 },
 	}
 }
 
 // newFailingAppWatch returns the watch that detects apps whose requests mostly fail.
-func (m *member) newFailingAppWatch() *failing.Watch {
-	return &failing.Watch{
+func (m *meshMember) newFailingAppWatch() *failing.ErrorRateMonitor {
+	return &failing.ErrorRateMonitor{
 		Routed: func() bool {
 			order := m.assignments.Current().Ingress
 			return order != nil && len(order.Routes) > 0

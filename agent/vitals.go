@@ -12,12 +12,12 @@ import (
 )
 
 // shareVitals samples this host's gauges and gossips them until ctx ends.
-func (m *member) shareVitals(ctx context.Context) error {
+func (m *meshMember) shareVitals(ctx context.Context) error {
 	sampler := gossip.NewSampler(m.store.dir)
 	emitted := time.Now()
 	for {
 		v := sampler.Sample(ctx)
-		if n := m.raft.Node(); m.events.diskWatch.Why() != "" || n != nil && n.Status().LowSpace {
+		if n := m.raft.Node(); m.events.diskWatch.WhyUnwritable() != "" || n != nil && n.Status().LowSpace {
 			v.Bits |= mesh.BitLowSpace
 		}
 		m.pool.PublishVitals(v)
@@ -30,7 +30,7 @@ func (m *member) shareVitals(ctx context.Context) error {
 			}))
 		}
 
-		interval := sleep.Tick(gossip.SampleInterval * time.Duration(m.load.Slowdown()))
+		interval := sleep.UntilNextTick(gossip.SampleInterval * time.Duration(m.load.SlowdownFactor()))
 		before := bootclock.Now()
 		if !sleep.For(ctx, interval) {
 			return nil

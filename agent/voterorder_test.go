@@ -28,7 +28,7 @@ func TestOnlyVotersOrderTheEndOfAServer(t *testing.T) {
 	elsewhere, _ := topology.New().Apply(1, foreign[0])
 	req := api.VoterRequest{Server: "s1", Term: 7}
 	order := func(s *topology.State, host string, change func(*api.VoterRequest)) api.VoterRequest {
-		sealed, err := mesh.SealOrder(s, host, req)
+		sealed, err := mesh.SignVoterRequest(s, host, req)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -36,7 +36,7 @@ func TestOnlyVotersOrderTheEndOfAServer(t *testing.T) {
 		return sealed
 	}
 	asIs := func(*api.VoterRequest) {}
-	if err := mesh.CheckOrder(id, "s1", order(state, "h1", asIs)); err != nil {
+	if err := mesh.VerifyVoterRequest(id, "s1", order(state, "h1", asIs)); err != nil {
 		t.Fatal(err)
 	}
 	sig, _, err := id.Sign("voter", []byte(`h1 false "s1" 7`))
@@ -51,11 +51,11 @@ func TestOnlyVotersOrderTheEndOfAServer(t *testing.T) {
 		"another term":        order(state, "h1", func(r *api.VoterRequest) { r.Term++ }),
 		"another wish":        order(state, "h1", func(r *api.VoterRequest) { r.Run = true }),
 	} {
-		if err := mesh.CheckOrder(id, "s1", bad); api.CodeOf(err) != api.CodeDenied {
+		if err := mesh.VerifyVoterRequest(id, "s1", bad); api.CodeOf(err) != api.CodeDenied {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := mesh.CheckOrder(id, "s2", order(state, "h1", asIs)); api.CodeOf(err) != api.CodeRejected {
+	if err := mesh.VerifyVoterRequest(id, "s2", order(state, "h1", asIs)); api.CodeOf(err) != api.CodeRejected {
 		t.Errorf("an order for a server that is gone ends the next one: %v", err)
 	}
 }

@@ -32,19 +32,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-func (m *member) membership() mesh.Membership {
+func (m *meshMember) membership() mesh.Membership {
 	return mesh.Membership{
 		Self: m.self, Pool: m.pool, Links: m.links, Raft: m.raft, Router: m.router, Roster: m.roster,
-		Pace: mesh.Pace{Hosts: m.pool.Size, Slowdown: m.load.Slowdown},
+		Pace: mesh.AdaptiveTiming{Hosts: m.pool.Size, Slowdown: m.load.SlowdownFactor},
 	}
 }
 
 // buildMeshClients builds the parts that talk to other hosts through the open ports.
-func (m *member) buildMeshClients() {
+func (m *meshMember) buildMeshClients() {
 	m.raftPort = mesh.NewRaftPort(m.mux, m.links)
-	m.raft = mesh.NewRaftSlot(mesh.RaftConfig{
+	m.raft = mesh.NewLocalRaftServer(mesh.RaftConfig{
 		Dir: m.store.path(dirRaft), Watermark: m.store.path(fileWatermark), Superseded: m.store.path(fileSuperseded),
-		Self: m.self, Pool: m.pool, Port: m.raftPort, Notes: m.notes, Committed: m.monitor.observeCommit, Slowdown: m.load.Own, Logger: m.log,
+		Self: m.self, Pool: m.pool, Port: m.raftPort, Notes: m.notes, Committed: m.monitor.observeCommit, Slowdown: m.load.LocalSlowdownFactor, Logger: m.log,
 		Moved: func() {
 			m.tags.Set(mesh.TagRaftID, m.raft.ServerID())
 			wakeup.Send(m.cache.raftChanged)
@@ -53,25 +53,25 @@ func (m *member) buildMeshClients() {
 
 	m.router = mesh.NewRouter(m.membership())
 	m.links.Handshake = newVoterOverloadWatch(m).observeHandshake
-	m.waits = mesh.NewAssignmentWaits(m.raft, m.membership().Pace)
+	m.waits = mesh.NewAssignmentWatcher(m.raft, m.membership().Pace)
 
 	m.roster = mesh.NewRoster(m.self, m.pool, m.raft, m.assignments, m.log)
-	m.links.Refuse, m.raftPort.Roster = m.roster.RevokedPeer, m.roster
-	m.prober = mesh.NewPortProber(m.membership(), m.reportNow, func(host string) { m.services.DoubtHost(host) }, m.log)
+	m.links.Refuse, m.raftPort.Roster = m.roster.CheckPeerNotRevoked, m.roster
+	m.prober = mesh.NewPortProber(m.membership(), m.reportNow, func(host string) { m.services.ScheduleHostProbe(host) }, m.log)
 	m.cache = &packageCache{
 		self: m.self, pool: m.pool, links: m.links, raft: m.raft,
 		cfg: m.cfg, store: m.store, assignments: m.assignments, notes: m.notes, log: m.log, runsImages: m.driver.imageArch != "",
 	}
-	m.nats = m.newNATS()
+	m.nats = m.newEmbeddedNATSServer()
 }
 
-// permitLiveProgramOutput checks declarations that a user's program has generated, such as an autoscaler. It returns an
+// checkGeneratedDeclarations checks declarations that a user's program has generated, such as an autoscaler. It returns an
 // error if the given operator would not be allowed to apply them by hand.
-func (m *member) permitLiveProgramOutput(op api.Operator, state *topology.State, in intent.Intents) error {
-	return cmp.Or(server.Permit(op, state, in), server.CheckPublished(state, m.pool.Members, in))
+func (m *meshMember) checkGeneratedDeclarations(op api.Operator, state *topology.State, declarations intent.Intents) error {
+	return cmp.Or(server.AuthorizeDeclarations(op, state, declarations), server.CheckPortAndAddressConflicts(state, m.pool.Members, declarations))
 }
 
-func (m *member) newNATS() *natsserver.Slot {
+func (m *meshMember) newEmbeddedNATSServer() *natsserver.Manager {
 	return natsserver.New(natsserver.Config{
 		Mesh: m.membership(), Tags: m.tags, Bind: m.cfg.Bind, Port: m.ports.NATS, ClusterPort: m.ports.NATSCluster,
 		Started: func() { m.publisher.Reconnect() }, Replica: m.eventStreamReplicaConfig(), Logger: m.log,
@@ -79,10 +79,10 @@ func (m *member) newNATS() *natsserver.Slot {
 	})
 }
 
-// openWorkloadParts builds the components that schedule and run apps, such as the leader's loop, the copy manager and
+// buildWorkloadComponents builds the components that schedule and run apps, such as the leader's loop, the copy manager and
 // service networking. It then passes them the assignments that were stored on disk.
-func (m *member) openWorkloadParts() error {
-	table, err := services.OpenReplica(m.store.path(fileNames), m.log)
+func (m *meshMember) buildWorkloadComponents() error {
+	table, err := services.OpenNamesTableCache(m.store.path(fileNames), m.log)
 	if err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func (m *member) openWorkloadParts() error {
 		return err
 	}
 	m.names = table
-	directory := services.NewDirectory()
+	directory := services.NewServiceDirectory()
 
 	m.leader = leader.New(leader.Config{
 		Mesh: m.membership(), Tags: m.tags, Dialer: m.cfg.network(), Freeze: m.freeze, Events: m.events,
@@ -98,16 +98,16 @@ func (m *member) openWorkloadParts() error {
 		Beside: func(ctx context.Context, node *consensus.Node) {
 			var chores sync.WaitGroup
 			defer chores.Wait()
-			chores.Go(func() { m.backups.Lead(ctx, node) })
-			chores.Go(func() { certificates.Lead(ctx, m.certificatesConfig(), node) })
-			chores.Go(func() { m.notifier.Lead(ctx, node) })
-			m.programs.Lead(ctx, node)
+			chores.Go(func() { m.backups.RunWhileLeader(ctx, node) })
+			chores.Go(func() { certificates.IssueAndRenew(ctx, m.certificatesConfig(), node) })
+			chores.Go(func() { m.notifier.RunAsLeader(ctx, node) })
+			m.programs.RunAsLeader(ctx, node)
 		},
 	})
 
 	m.programs = programs.New(programs.Config{
 		Mesh: m.membership(), Observe: m.leader.Observations, Reports: m.leader.Reports(), Artifacts: m.cache.artifacts, Packages: m.cache.packages,
-		Permit: m.permitLiveProgramOutput, Run: m.cfg.Seams.RunProgram, Logger: m.log,
+		Permit: m.checkGeneratedDeclarations, Run: m.cfg.Seams.RunProgram, Logger: m.log,
 	})
 	m.backups = backups.New(backups.Config{
 		Raft: m.raft, Observe: m.leader.Observations, Secret: m.secrets.vault.Open, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
@@ -117,17 +117,17 @@ func (m *member) openWorkloadParts() error {
 	m.notifier = m.newNotifier()
 	m.maintainer = m.newMaintenanceRunner()
 
-	m.driver.removed.Notify(m.emitCopyDataRemoved)
-	m.dataMeter = data.NewMeter(appDirs(m.store, m.driver), m.assignments.appHasVolumes, container.NewHost(m.cfg.DataDir).Written)
+	m.driver.removed.SetRemovalCallback(m.emitCopyDataRemoved)
+	m.dataMeter = data.NewDiskUsageMeter(appDirs(m.store, m.driver), m.assignments.appHasVolumes, container.NewHost(m.cfg.DataDir).OverlayUpperDirs)
 	if err := m.openDataAndMirrors(); err != nil {
 		return err
 	}
 	m.paths, m.ingress = m.newHostPathsGuard(), m.newIngress(directory)
-	m.prover, m.loader = m.newBackupProver(), m.newDumpLoader()
-	m.trials, m.failing = m.newTrialRequestCounter(directory.Changed), m.newFailingAppWatch()
+	m.restoreTester, m.loader = m.newRestoreTester(), m.newDumpLoader()
+	m.trials, m.failing = m.newRolloutRequestCounter(directory.Changed), m.newFailingAppWatch()
 
-	recorded := &copyEventRecorder{boot: m.boot, assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
-	if m.copies, err = copies.New(m.copiesConfig(recorded, directory)); err != nil {
+	copyEvents := &copyEventRecorder{boot: m.boot, assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
+	if m.copies, err = copies.New(m.copiesConfig(copyEvents, directory)); err != nil {
 		return err
 	}
 	m.dataMeter.Changed = m.copies.ChangedFiles
@@ -136,7 +136,7 @@ func (m *member) openWorkloadParts() error {
 		DataDir: m.cfg.DataDir, Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies, Freeze: m.freeze, Leader: m.leader,
 		NATS: m.natsUpstream(), Emit: m.monitor.countReflexEvents(m.events.record), Guard: m.panics, Logger: m.log,
 		Labels: m.cfg.Labels, AllowRun: m.cfg.AllowRun, Units: m.cfg.ReflexUnits, Networks: m.cfg.ReflexAddresses, Source: m.cfg.hostBlocks.source, ReportNow: m.reportNow,
-		Repairs: m.cfg.LocalRepairs, Cordon: m.cordon.RulesChanged, Output: m.driver.outputs, Traffic: m.readIngressTraffic, Interfaces: m.cfg.Seams.Interfaces,
+		Repairs: m.cfg.LocalRepairs, Cordon: m.cordon.SetCordoningRules, Output: m.driver.outputs, Traffic: m.readIngressTraffic, Interfaces: m.cfg.Seams.Interfaces,
 		AddressesChanged: func() {
 			m.leaseHolder.wake()
 			wakeup.Send(m.reportNow)
@@ -145,7 +145,7 @@ func (m *member) openWorkloadParts() error {
 	if err != nil {
 		return err
 	}
-	recorded.reflexes = m.reflexes
+	copyEvents.reflexes = m.reflexes
 
 	m.openServices(table, directory)
 	m.leaseHolder = &leaseHolder{
@@ -157,20 +157,20 @@ func (m *member) openWorkloadParts() error {
 	if stored := m.assignments.Current(); stored.MeshID != "" {
 		_ = m.panics.Do(partAssignments, stored, func() { // Do recovers and reports a panic, so the agent starts anyway
 			m.cache.updateWantedPackages()
-			m.secrets.cache.Want(stored)
-			m.mirrors.Set(stored)
-			m.data.Set(stored)
+			m.secrets.cache.SetAssignments(stored)
+			m.mirrors.SetAssignments(stored)
+			m.data.SetAssignments(stored)
 			m.copies.Resume(stored)
-			m.prover.Set(stored)
-			m.loader.Set(stored)
-			m.ingress.Set(stored)
+			m.restoreTester.SetAssignments(stored)
+			m.loader.SetAssignments(stored)
+			m.ingress.SetAssignments(stored)
 		})
 	}
 	return nil
 }
 
-// openAPI builds the server, and the parts that end this host's membership.
-func (m *member) openAPI() {
+// buildAPIServer builds the server, and the parts that end this host's membership.
+func (m *meshMember) buildAPIServer() {
 	host := &hostInfo{
 		self: m.self, cfg: m.cfg, store: m.store, prober: m.prober, driver: m.driver,
 		diskWatch: m.events.diskWatch, nats: m.nats, router: m.router,
@@ -180,90 +180,90 @@ func (m *member) openAPI() {
 		AppDirs: appDirs(m.store, m.driver), OutputDir: m.store.path(dirOutput),
 		Leading: m.leader.Leading, NoLeader: host.NoLeader, ReportNow: m.reportNow, Logger: m.log,
 	})
-	m.guard = duplicate.NewGuard(duplicate.Config{
+	m.cloneGuard = duplicate.NewCloneDetector(duplicate.Config{
 		Self: m.self, Pool: m.pool, Links: m.links, Notes: m.notes, Emit: m.events.emit, EndCopies: m.decommission.EndCopies,
-		Save: func(r duplicate.Record) error { return m.store.save(fileDuplicate, r) },
+		Save: func(r duplicate.IdentityConflict) error { return m.store.save(fileDuplicate, r) },
 	})
-	host.decommission, host.guard = m.decommission, m.guard
+	host.decommission, host.guard = m.decommission, m.cloneGuard
 
 	m.api = server.New(server.Config{
 		Mesh: m.membership(), Host: host, Notes: m.notes, Assignments: m.assignments, Waits: m.waits, Freeze: m.freeze,
 		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes, Programs: m.programs, Backups: m.backups,
 		Names: m.leader.Names(), Services: m.services, Targets: m.prometheusTargets, Dialer: m.cfg.network(),
-		Copies: m.copies, Usage: &m.usage, Traffic: m.readIngressTraffic, Sample: m.sampleForLivePrograms, Outputs: m.driver.outputs, Data: m.data, Mirrors: m.mirrors, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
+		Copies: m.copies, Usage: &m.usage, Traffic: m.readIngressTraffic, Sample: m.sampleMetrics, Outputs: m.driver.outputs, Data: m.data, Mirrors: m.mirrors, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Stream: m.stream, Emit: m.events.emit, Logger: m.log,
-		CertificateLife: m.cfg.Seams.certificateLife(), NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
+		CertificateLife: m.cfg.Seams.certificateLifetime(), NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
 		Log: m.cfg.recentLog, DataDir: m.store.dir, TestNotify: m.notifier.Test,
 		Quorum: quorum.New(quorum.Config{Mesh: m.membership(), Vault: m.secrets.vault, Timers: m.cfg.Lease, Local: m.stateForQuorumRecovery, Logger: m.log}),
 	})
 }
 
-func (m *member) housekeeper() *housekeeper {
+func (m *meshMember) housekeeper() *housekeeper {
 	return &housekeeper{
 		self: m.self, pool: m.pool, links: m.links, notes: m.notes,
-		assignments: m.assignments, copies: m.copies, data: m.data, guard: m.guard, log: m.log,
+		assignments: m.assignments, copies: m.copies, data: m.data, guard: m.cloneGuard, log: m.log,
 	}
 }
 
-// eventsWaitFrom is the slowdown factor at which an overloaded host stops connecting to other hosts' NATS servers,
+// deferEventsAtSlowdown is the slowdown factor at which an overloaded host stops connecting to other hosts' NATS servers,
 // because the handshakes would time out. Its events stay on disk meanwhile.
-const eventsWaitFrom = 8
+const deferEventsAtSlowdown = 8
 
 // natsUpstream returns the NATS servers of the mesh.
-func (m *member) natsUpstream() events.Upstream {
+func (m *meshMember) natsUpstream() events.Upstream {
 	if len(m.cfg.NATS) > 0 {
 		return events.Upstream{Servers: func() []string { return m.cfg.NATS }, TLS: m.cfg.natsTLS, Creds: m.cfg.NATSCreds}
 	}
 	servers := func() []string {
-		if m.load.Slowdown() >= eventsWaitFrom {
+		if m.load.SlowdownFactor() >= deferEventsAtSlowdown {
 			return nil
 		}
 		return m.nats.URLs()
 	}
-	return events.Upstream{Local: m.nats.Local, Servers: servers, TLS: m.self.Identity.ClientTLS(), Refuse: m.roster.RevokedPeer}
+	return events.Upstream{Local: m.nats.EmbeddedServer, Servers: servers, TLS: m.self.Identity.ClientTLS(), Refuse: m.roster.CheckPeerNotRevoked}
 }
 
-// starvedAbove is the pressure above which a health check that timed out says nothing about the copy. Pressure is the
+// starvationPressure is the pressure above which a health check that timed out says nothing about the copy. Pressure is the
 // share of time in which tasks of this host wait for CPU, memory or I/O.
-const starvedAbove = 0.6
+const starvationPressure = 0.6
 
-func (m *member) copiesConfig(recorded *copyEventRecorder, directory *services.Directory) copies.Config {
+func (m *meshMember) copiesConfig(copyEvents *copyEventRecorder, directory *services.ServiceDirectory) copies.Config {
 	d := m.driver.driver
 	return copies.Config{
 		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock, HostBoot: m.maintainer.BootID(),
-		Emit: recorded.recordCopyEvent, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: recorded.outputLineExplainingExit, Frozen: m.freezeOf,
-		Networks: netns.New(m.cfg.copyNetworksConfig(m.log)), Clear: m.data.Claim, Data: m.data.Settle, Flush: m.data.Flush,
+		Emit: copyEvents.recordCopyEvent, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: copyEvents.outputLineExplainingExit, Frozen: m.automationFreezeForApp,
+		Networks: netns.New(m.cfg.copyNetworksConfig(m.log)), Clear: m.data.ClearFilesOfDeletedApp, Data: m.data.PrepareCopyData, Flush: m.data.Flush,
 		Volumes: sharedVolumes{m.driver.dirs, m.data}, HostPath: m.paths.Bind, Ingress: m.ingress.Adopt,
 		EndOneOff: func(ctx context.Context, id uint64) error {
 			return m.links.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name}, nil)
 		},
 		Starved: func() bool {
 			v, _, ok := m.pool.Vitals(m.self.Name)
-			return ok && v.Pressure > starvedAbove || m.load.Own() > 1
+			return ok && v.Pressure > starvationPressure || m.load.LocalSlowdownFactor() > 1
 		},
 	}
 }
 
-// freezeOf returns the freeze that applies to an app's copies.
-func (m *member) freezeOf(app string) workload.Freeze {
-	frozen, hard := m.freeze.View().Holds(app)
+// automationFreezeForApp returns the freeze that applies to an app's copies.
+func (m *meshMember) automationFreezeForApp(app string) workload.Freeze {
+	frozen, hard := m.freeze.FreezeState().IsAppFrozen(app)
 	return workload.Freeze{Frozen: frozen, Hard: hard}
 }
 
 // dataConfig returns the configuration of the part that manages the copies' data. Incoming data is stored beside the copies'
 // directories, so that a rename moves it into place. Its path includes the mesh id, because transfer ids are unique only
 // within a mesh.
-func (m *member) dataConfig(locator *dataLocator) data.Config {
-	apps := m.driver.apps
+func (m *meshMember) dataConfig(locator *dataLocator) data.Config {
+	apps := m.driver.appsDir
 	if apps == "" {
 		apps = m.store.path(dirApps)
 	}
 	return data.Config{
 		Host: m.self.Name, Dir: filepath.Join(apps, data.DirName, m.self.MeshID()), Dirs: m.driver.dirs,
 		Source: locator.transferEndpoint, Where: locator.locateData, Changed: func() { wakeup.Send(m.reportNow) }, Logger: m.log,
-		Usage: m.dataMeter.Copy, Removed: m.driver.removed, Purge: m.driver.driver.Purge, Earlier: m.assignments.clearDirOfDeletedApp,
+		Usage: m.dataMeter.UsageOfCopy, Removed: m.driver.removed, Purge: m.driver.driver.Purge, Earlier: m.assignments.clearDirOfDeletedApp,
 		Runs: func(p topology.Placement) bool {
-			all, _ := m.copies.Survey()
+			all, _ := m.copies.ReportsWithIndex()
 			return slices.ContainsFunc(all, func(c copies.CopyReport) bool {
 				return topology.CopyKey(c.ID) == p.Key() && c.Generation == p.Generation && c.State == topology.CopyRunning
 			})

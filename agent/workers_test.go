@@ -108,7 +108,7 @@ func TestWorker(t *testing.T) {
 			t.Errorf("a permit in an operator's name: %v", err)
 		}
 		second, _ := gossip.Find(h1.agent.member.Load().pool.Members(), "w2")
-		if err := links.To(second).Post(t.Context(), "/v1/lease", nil, api.LeaseRequest{Host: "w2"}, nil); api.CodeOf(err) != api.CodeDenied {
+		if err := links.ClientForMember(second).Post(t.Context(), "/v1/lease", nil, api.LeaseRequest{Host: "w2"}, nil); api.CodeOf(err) != api.CodeDenied {
 			t.Errorf("through another worker: %v", err)
 		}
 	})
@@ -119,7 +119,7 @@ func TestWorker(t *testing.T) {
 			t.Errorf("as a voter: %v", err)
 		}
 		claimed := gossip.Member{Name: "w2", Tags: map[string]string{mesh.TagWorker: "1", mesh.TagMesh: w1.addr(), mesh.TagHostID: w1.agent.member.Load().self.ID()}}
-		if err := m.links.To(claimed).Get(t.Context(), "/v1/version", nil, nil); !strings.Contains(fmt.Sprint(err), "another host answers") {
+		if err := m.links.ClientForMember(claimed).Get(t.Context(), "/v1/version", nil, nil); !strings.Contains(fmt.Sprint(err), "another host answers") {
 			t.Errorf("as another worker: %v", err)
 		}
 		token := h1.token(t, api.TokenRequest{Role: trust.RoleWorker})

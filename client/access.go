@@ -16,13 +16,13 @@ func (c *Client) CreateToken(ctx context.Context, req api.TokenRequest) (api.Tok
 // Tokens lists the tokens, without their secrets.
 func (c *Client) Tokens(ctx context.Context) ([]api.TokenInfo, error) {
 	list, err := get[[]api.TokenInfo](ctx, c, "/v1/tokens", nil)
-	return list, explainUnknownMethod("list tokens", err)
+	return list, explainUnknownHTTPMethod("list tokens", err)
 }
 
 // RevokeToken invalidates a token immediately.
 func (c *Client) RevokeToken(ctx context.Context, id string) (api.TokenInfo, error) {
 	t, err := sendDelete[api.TokenInfo](ctx, c, "/v1/tokens/"+url.PathEscape(id))
-	return t, explainUnknownMethod("revoke token", err)
+	return t, explainUnknownHTTPMethod("revoke token", err)
 }
 
 // Operator returns the name and the rights of the operator whose token has this id.

@@ -84,7 +84,7 @@ func (s Selection) toQuery() url.Values {
 // Scale changes the count of an app.
 func (c *Client) Scale(ctx context.Context, app string, count int) (*Change[api.ApplyResponse], error) {
 	resp, err := postOnce[api.ApplyResponse](ctx, c, appPath(app, "scale"), api.ScaleRequest{Count: count})
-	return newChange(c, resp, explainUnknownRoute(err), rolloutGoal(resp.Versions, 2*time.Minute))
+	return newChange(c, resp, explainUnknownRoute(err), rolloutCondition(resp.Versions, 2*time.Minute))
 }
 
 // Rollback returns an app to a version from its history. An empty version means the last one that rolled out successfully.
@@ -99,8 +99,8 @@ func (c *Client) Rollback(ctx context.Context, app, version string) (*Change[api
 // app off from its files. Set req.PartVolumes to roll back anyway.
 func (c *Client) RollbackWith(ctx context.Context, app string, req api.RollbackRequest) (*Change[api.RollbackResponse], error) {
 	resp, err := postWithVolumeConsent[api.RollbackResponse](ctx, c, appPath(app, "rollback"), api.RollbackRequest{To: req.To}, req, req.PartVolumes)
-	g := rolloutGoal(resp.Versions, 2*time.Minute)
-	g.judge = func(_ context.Context, list []AppStatus) verdict {
+	g := rolloutCondition(resp.Versions, 2*time.Minute)
+	g.judge = func(_ context.Context, list []AppStatus) progressVerdict {
 		v := judgeRollout(resp.Versions, list)
 		v.shortfall = nil
 		return v
@@ -114,27 +114,27 @@ const deleteTimeout = 5 * time.Minute
 // ended, except those on lost hosts.
 func (c *Client) Delete(ctx context.Context, app string) (*Change[api.ApplyResponse], error) {
 	resp, err := sendDelete[api.ApplyResponse](ctx, c, "/v1/apps/"+url.PathEscape(app))
-	judge := func(ctx context.Context, list []AppStatus) verdict {
+	judge := func(ctx context.Context, list []AppStatus) progressVerdict {
 		if len(list) == 0 {
-			return verdict{done: true}
+			return progressVerdict{done: true}
 		}
-		return c.judgeWithHosts(judgeDeletion)(ctx, list)
+		return c.withFetchedHosts(judgeDeletion)(ctx, list)
 	}
-	return newChange(c, resp, err, waitGoal{app: app, judge: judge, limit: waitLimit{timeout: deleteTimeout}})
+	return newChange(c, resp, err, waitCondition{app: app, judge: judge, limit: waitLimit{timeout: deleteTimeout}})
 }
 
 // judgeDeletion checks whether all copies of a deleted app have ended. It ignores copies on lost hosts.
-func judgeDeletion(list []AppStatus, hosts []api.Host) verdict {
+func judgeDeletion(list []AppStatus, hosts []api.Host) progressVerdict {
 	st, isUp := list[0], map[string]bool{}
 	for _, h := range hosts {
 		isUp[h.Name] = h.Status == "alive" || h.Status == "suspect"
 	}
 	for _, cp := range st.Copies {
 		if isUp[cp.Host] {
-			return verdict{waitReason: statustext.Copy(cp)}
+			return progressVerdict{waitReason: statustext.Copy(cp)}
 		}
 	}
-	return verdict{done: len(st.Copies) > 0, waitReason: st.App + " is still there", result: Result{Lost: st.Copies}}
+	return progressVerdict{done: len(st.Copies) > 0, waitReason: st.App + " is still there", result: Result{Lost: st.Copies}}
 }
 
 // Reflexes lists the declared reflexes, which are self-healing rules.

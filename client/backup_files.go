@@ -40,12 +40,12 @@ func (c *Client) BackupFiles(ctx context.Context, from BackupPath, each func(api
 func (c *Client) CopyFromBackup(ctx context.Context, from BackupPath, dest string) (api.Backup, error) {
 	root, name, err := openLocalRoot(dest)
 	if err != nil {
-		return api.Backup{}, escapedError{err}
+		return api.Backup{}, terminalSafeError{err}
 	}
 	defer root.Close()
 	defer c.showProgress("")
 	return c.readBackup(ctx, api.BackupFilesStart{Backup: from.Backup, Path: from.Path}, func(r io.Reader) error {
-		return filecopy.Unpack(&readMeter{r: r, show: c.byteProgressFunc("copied")}, root, name, filecopy.Options{Name: filecopy.NameOf(from.Path)})
+		return filecopy.Unpack(&readMeter{r: r, show: c.byteProgressFunc("copied")}, root, name, filecopy.Options{Name: filecopy.FirstEntryName(from.Path)})
 	})
 }
 

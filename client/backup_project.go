@@ -17,9 +17,9 @@ import (
 // web app typically stores an upload first, and then records it in its database. Backing up the database first thus ensures
 // that every recorded upload is also in the backup of the files.
 
-// backupRanks returns the position of each app in the backup order. Lower ranks are backed up first.
-func backupRanks(apps []intent.App) map[string]int {
-	return topology.DataRanks(apps, func(a intent.App) bool { _, saved := a.Backup(); return saved })
+// backupOrderByApp returns the position of each app in the backup order. Lower ranks are backed up first.
+func backupOrderByApp(apps []intent.App) map[string]int {
+	return topology.RankAppsForBackup(apps, func(a intent.App) bool { _, saved := a.Backup(); return saved })
 }
 
 // backedUpCopy is a copy that has backups.
@@ -34,14 +34,14 @@ type backedUpCopy struct {
 
 // copiesWithBackups returns the selected apps' copies that have backups configured. They are sorted with dependencies, such
 // as databases, first.
-func (c *Client) copiesWithBackups(ctx context.Context, verb string, which Selection) (list []backedUpCopy, err error) {
-	in, err := c.Declared(ctx, which)
+func (c *Client) copiesWithBackups(ctx context.Context, verb string, selection Selection) (list []backedUpCopy, err error) {
+	declared, err := c.Declared(ctx, selection)
 	if err != nil {
 		return nil, err
 	}
 
-	ranks := backupRanks(in.Apps)
-	for _, app := range in.Apps {
+	ranks := backupOrderByApp(declared.Apps)
+	for _, app := range declared.Apps {
 		if _, saved := app.Backup(); !saved {
 			if app.KeepsData() {
 				c.notifyf(NoticeWarning, "%s has a volume without a backup, and is left out", app.Name)
@@ -63,7 +63,7 @@ func (c *Client) copiesWithBackups(ctx context.Context, verb string, which Selec
 	}
 
 	if len(list) == 0 {
-		return nil, api.Invalidf("%s %s: none of its copies has a backup; add backup { to = \"TARGET\" } to a volume", verb, cmp.Or(which.Name, "project "+which.Set))
+		return nil, api.Invalidf("%s %s: none of its copies has a backup; add backup { to = \"TARGET\" } to a volume", verb, cmp.Or(selection.Name, "project "+selection.Set))
 	}
 	slices.SortStableFunc(list, func(a, b backedUpCopy) int { return cmp.Compare(a.rank, b.rank) })
 	return list, nil
@@ -157,8 +157,8 @@ func (c *Client) PlanSetRestore(ctx context.Context, req SetRestoreRequest) (*Se
 }
 
 // candidateBackups returns the backups among which the plan chooses for a copy, oldest first.
-func (p *SetRestore) candidateBackups(cp backedUpCopy, all api.Backups) ([]api.Backup, error) {
-	target := cmp.Or(p.req.Target, cp.Backup.Target)
+func (r *SetRestore) candidateBackups(cp backedUpCopy, all api.Backups) ([]api.Backup, error) {
+	target := cmp.Or(r.req.Target, cp.Backup.Target)
 	for _, t := range all.Targets {
 		if t.Name == target && t.Error != "" {
 			return nil, api.Errorf(api.CodeRejected, "restore %s: backup target %s: %s", cp.Copy, t.Name, t.Error)
@@ -166,16 +166,16 @@ func (p *SetRestore) candidateBackups(cp backedUpCopy, all api.Backups) ([]api.B
 	}
 
 	list := slices.DeleteFunc(slices.Clone(all.Backups), func(b api.Backup) bool { return b.Copy != cp.Copy || b.Target != target })
-	series, doubt := api.ChooseSeries(list, cmp.Or(cp.Backup.Series, cp.Lineage), p.req.At)
+	series, doubt := api.ChooseSeries(list, cmp.Or(cp.Backup.Series, cp.Lineage), r.req.At)
 	switch {
 	case len(series) == 0:
-		return nil, api.Errorf(api.CodeNotFound, "restore %s: there is no such backup of %s (ganglion backup list %[2]s); restore the others one by one", cmp.Or(p.req.App, "project "+p.req.Set), cp.Copy)
-	case len(doubt.Others) == 0 || p.req.Choose == nil:
-		p.Warnings = append(p.Warnings, doubt.Warnings()...)
+		return nil, api.Errorf(api.CodeNotFound, "restore %s: there is no such backup of %s (ganglion backup list %[2]s); restore the others one by one", cmp.Or(r.req.App, "project "+r.req.Set), cp.Copy)
+	case len(doubt.Others) == 0 || r.req.Choose == nil:
+		r.Warnings = append(r.Warnings, doubt.Warnings()...)
 		return series, nil
 	}
 
-	last, err := p.req.Choose(series[len(series)-1], doubt)
+	last, err := r.req.Choose(series[len(series)-1], doubt)
 	if err != nil {
 		return nil, err
 	}
@@ -208,7 +208,7 @@ func chooseConsistentBackups(list []rankedSeries) (chosen []api.Backup, warnings
 			chosen[i] = last
 		case 0:
 			chosen[i] = s.backups[0]
-			warnings = append(warnings, inconsistencyWarning(last.Copy, bound.Copy))
+			warnings = append(warnings, backupMismatchWarning(last.Copy, bound.Copy))
 		default:
 			chosen[i] = s.backups[n-1]
 			warnings = append(warnings, fmt.Sprintf("%s has a backup of %s, which may name files that the backup of %s lacks; to take it anyway, run afterwards: ganglion backup restore %[1]s --id %[4]s",
@@ -218,32 +218,32 @@ func chooseConsistentBackups(list []rankedSeries) (chosen []api.Backup, warnings
 	return chosen, warnings
 }
 
-func inconsistencyWarning(rows, files string) string {
-	return fmt.Sprintf("the backup of %s is newer than that of %s, and may name files that are not there", rows, files)
+func backupMismatchWarning(newerCopyID, olderCopyID string) string {
+	return fmt.Sprintf("the backup of %s is newer than that of %s, and may name files that are not there", newerCopyID, olderCopyID)
 }
 
-func (p *SetRestore) recoverFromBackup(ctx context.Context, b api.Backup, dry bool) (*Change[api.RecoverResponse], error) {
-	return p.client.Recover(ctx, b.Copy, api.RecoverRequest{Host: p.req.Host, DryRun: dry, WithPeers: len(p.Stops) > 0, Backup: &api.BackupChoice{Target: b.Target, Mesh: p.req.Mesh, ID: b.ID}})
+func (r *SetRestore) recoverFromBackup(ctx context.Context, b api.Backup, dryRun bool) (*Change[api.RecoverResponse], error) {
+	return r.client.Recover(ctx, b.Copy, api.RecoverRequest{Host: r.req.Host, DryRun: dryRun, WithPeers: len(r.Stops) > 0, Backup: &api.BackupChoice{Target: b.Target, Mesh: r.req.Mesh, ID: b.ID}})
 }
 
 // Run restores the copies, and waits until they are ready. Even on failure, it returns the copies restored so far.
 // Dependencies such as databases are restored last, so that they never refer to files that a later step replaces.
-func (p *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api.RecoverResponse, err error) {
+func (r *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api.RecoverResponse, err error) {
 	// Stop clustered apps first, because a running member would overwrite a restored one. For the same reason they stay
 	// stopped after a failure.
-	if err := p.controlClusteredApps(ctx, Stop, timeout); err != nil {
+	if err := r.stopOrStartReplicatedApps(ctx, Stop, timeout); err != nil {
 		return nil, err
 	}
-	stopped := len(p.Stops) > 0
+	stopped := len(r.Stops) > 0
 	defer func() {
 		if err != nil && stopped {
-			err = fmt.Errorf("%w; %s stays stopped until a restore has succeeded and you run ganglion start", err, strings.Join(p.Stops, ", "))
+			err = fmt.Errorf("%w; %s stays stopped until a restore has succeeded and you run ganglion start", err, strings.Join(r.Stops, ", "))
 		}
 	}()
 
 	var changes []*Change[api.RecoverResponse]
-	for _, planned := range slices.Backward(p.Copies) {
-		change, err := p.recoverFromBackup(ctx, *planned.Backup, false)
+	for _, planned := range slices.Backward(r.Copies) {
+		change, err := r.recoverFromBackup(ctx, *planned.Backup, false)
 		if err != nil {
 			return done, err
 		}
@@ -252,7 +252,9 @@ func (p *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api
 		if changes = append(changes, change); change.Response.Waits == "" {
 			arrival := *change
 			if !change.Response.Live {
-				arrival.goal.judge = func(_ context.Context, list []AppStatus) verdict { return judgeDataArrival(change.Response, list) }
+				arrival.goal.judge = func(_ context.Context, list []AppStatus) progressVerdict {
+					return judgeDataArrival(change.Response, list)
+				}
 			}
 			if _, err := arrival.Wait(ctx, timeout); err != nil {
 				return done, fmt.Errorf("restore %s: %w", planned.Copy, err)
@@ -262,7 +264,7 @@ func (p *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api
 	}
 
 	stopped = false
-	if err := p.controlClusteredApps(ctx, Start, timeout); err != nil {
+	if err := r.stopOrStartReplicatedApps(ctx, Start, timeout); err != nil {
 		return done, err
 	}
 	for _, change := range slices.Backward(changes) {
@@ -273,11 +275,11 @@ func (p *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api
 	return done, nil
 }
 
-// controlClusteredApps stops or starts the apps whose copies replicate data among themselves, and waits until that is done.
-func (p *SetRestore) controlClusteredApps(ctx context.Context, verb Verb, timeout time.Duration) error {
+// stopOrStartReplicatedApps stops or starts the apps whose copies replicate data among themselves, and waits until that is done.
+func (r *SetRestore) stopOrStartReplicatedApps(ctx context.Context, verb Verb, timeout time.Duration) error {
 	var changes []*Change[api.ApplyResponse]
-	for _, app := range p.Stops {
-		change, err := p.client.Control(ctx, verb, app)
+	for _, app := range r.Stops {
+		change, err := r.client.Control(ctx, verb, app)
 		if err != nil {
 			return err
 		}
@@ -291,9 +293,9 @@ func (p *SetRestore) controlClusteredApps(ctx context.Context, verb Verb, timeou
 	return nil
 }
 
-// inconsistencyWarnings warns about restored backups that may not match each other. An example is a database whose backup is
+// backupMismatchWarnings warns about restored backups that may not match each other. An example is a database whose backup is
 // newer than that of the app using it, and may therefore refer to missing files.
-func inconsistencyWarnings(apps []topology.App, restored []api.Backup) (warnings []string) {
+func backupMismatchWarnings(apps []topology.App, restored []api.Backup) (warnings []string) {
 	sets, setOf := map[string][]intent.App{}, map[string]string{}
 	for _, a := range apps {
 		sets[a.Set], setOf[a.Spec.Name] = append(sets[a.Set], a.Spec), a.Set
@@ -306,13 +308,13 @@ func inconsistencyWarnings(apps []topology.App, restored []api.Backup) (warnings
 		if set == "" {
 			continue
 		} else if ranks[set] == nil {
-			ranks[set] = backupRanks(sets[set])
+			ranks[set] = backupOrderByApp(sets[set])
 		}
 		if i := slices.IndexFunc(restored, func(files api.Backup) bool {
 			other, _, _ := strings.Cut(files.Copy, "/")
 			return ranks[set][other] > ranks[set][app] && files.Taken.Before(b.Taken)
 		}); i >= 0 {
-			warnings = append(warnings, inconsistencyWarning(b.Copy, restored[i].Copy)+"; to go back to backups that fit together: ganglion backup restore "+set+"/")
+			warnings = append(warnings, backupMismatchWarning(b.Copy, restored[i].Copy)+"; to go back to backups that fit together: ganglion backup restore "+set+"/")
 		}
 	}
 	return warnings

@@ -22,12 +22,12 @@ func TestDatabaseRanksBeforeFiles(t *testing.T) {
 	} {
 		web.Name = "web"
 		apps := []intent.App{web, {Name: "migrate", After: []string{"db", "elsewhere"}}, {Name: "db", Volumes: saved}}
-		if ranks := backupRanks(apps); ranks["db"] >= ranks["web"] {
+		if ranks := backupOrderByApp(apps); ranks["db"] >= ranks["web"] {
 			t.Errorf("%s: %v", what, ranks)
 		}
 		stored := []topology.App{{Spec: apps[0], Set: "shop"}, {Spec: apps[1], Set: "shop"}, {Spec: apps[2], Set: "shop"}}
 		for dbTaken, want := range map[int64]int{1: 0, 3: 1} {
-			if got := inconsistencyWarnings(stored, []api.Backup{{Copy: "db/0", Taken: time.Unix(dbTaken, 0)}, {Copy: "web/0", Taken: time.Unix(2, 0)}}); len(got) != want {
+			if got := backupMismatchWarnings(stored, []api.Backup{{Copy: "db/0", Taken: time.Unix(dbTaken, 0)}, {Copy: "web/0", Taken: time.Unix(2, 0)}}); len(got) != want {
 				t.Errorf("%s: warnings %q, want %d", what, got, want)
 			}
 		}

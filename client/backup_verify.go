@@ -14,22 +14,22 @@ import (
 func (c *Client) VerifyBackup(ctx context.Context, target string) (*Change[api.VerifyResponse], error) {
 	app, query := splitTarget(target)
 	resp, err := post[api.VerifyResponse](ctx, c, appPath(app, "verify"), query, struct{}{})
-	judge := func(_ context.Context, list []AppStatus) verdict {
+	judge := func(_ context.Context, list []AppStatus) progressVerdict {
 		return judgeTestRestores(target, resp, list, time.Now())
 	}
-	return newChange(c, resp, explainUnknownRoute(err), waitGoal{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
+	return newChange(c, resp, explainUnknownRoute(err), waitCondition{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
 }
 
 // judgeTestRestores checks whether the requested restore tests have ended. A running test always counts as progress, because
 // its host limits the time of each step.
-func judgeTestRestores(target string, asked api.VerifyResponse, list []AppStatus, now time.Time) verdict {
+func judgeTestRestores(target string, resp api.VerifyResponse, list []AppStatus, now time.Time) progressVerdict {
 	if len(list) == 0 {
-		return deletedVerdict(target)
+		return verdictForDeletedApp(target)
 	}
 
 	var waits, failures []string
 	for _, d := range list[0].Data {
-		revision, ok := asked.Revisions[d.Copy]
+		revision, ok := resp.Revisions[d.Copy]
 		switch {
 		case !ok:
 		case d.Backup == nil:
@@ -45,9 +45,9 @@ func judgeTestRestores(target string, asked api.VerifyResponse, list []AppStatus
 
 	switch {
 	case len(waits) > 0:
-		return verdict{waitReason: strings.Join(waits, "; "), progressMark: fmt.Sprint(now.UnixNano())}
+		return progressVerdict{waitReason: strings.Join(waits, "; "), progressFingerprint: fmt.Sprint(now.UnixNano())}
 	case len(failures) > 0:
 		return failedVerdict(OutcomeFailed, list[0], "%s", strings.Join(failures, "; "))
 	}
-	return verdict{done: true}
+	return progressVerdict{done: true}
 }

@@ -16,7 +16,7 @@ type Change[R any] struct {
 	Response R // the leader's response to the request
 
 	client *Client
-	goal   waitGoal
+	goal   waitCondition
 }
 
 // Result describes the state of the mesh after a change has succeeded.
@@ -61,13 +61,13 @@ func (e *ChangeError) Error() string {
 // Unwrap returns the cause.
 func (e *ChangeError) Unwrap() error { return e.err }
 
-// waitGoal describes the state that Change.Wait waits for.
-type waitGoal struct {
+// waitCondition describes the state that Change.Wait waits for.
+type waitCondition struct {
 	app        string            // the app to watch; empty: all apps
 	host       string            // the host that is being drained, if any
 	resultApps map[string]string // its keys are the apps to put into the Result; nil: all watched apps
 	// judge decides from the latest app status whether the goal is reached. It gets a nil list if the app does not exist.
-	judge                 func(context.Context, []AppStatus) verdict
+	judge                 func(context.Context, []AppStatus) progressVerdict
 	progressResetsTimeout bool      // progress restarts the timeout, even one that the caller gave
 	limit                 waitLimit // applies if the caller gives no timeout
 }
@@ -81,10 +81,10 @@ type waitLimit struct {
 	pauses func(AppStatus) bool
 }
 
-// rolloutGoal returns the goal that each app in versions runs at the version given there.
-func rolloutGoal(versions map[string]string, timeout time.Duration) waitGoal {
-	g := waitGoal{resultApps: versions, progressResetsTimeout: true, limit: waitLimit{timeout: timeout}}
-	g.judge = func(_ context.Context, list []AppStatus) verdict { return judgeRollout(versions, list) }
+// rolloutCondition returns the goal that each app in versions runs at the version given there.
+func rolloutCondition(versions map[string]string, timeout time.Duration) waitCondition {
+	g := waitCondition{resultApps: versions, progressResetsTimeout: true, limit: waitLimit{timeout: timeout}}
+	g.judge = func(_ context.Context, list []AppStatus) progressVerdict { return judgeRollout(versions, list) }
 	for app := range versions {
 		if len(versions) == 1 {
 			g.app = app // watch only this app instead of listing all apps
@@ -94,7 +94,7 @@ func rolloutGoal(versions map[string]string, timeout time.Duration) waitGoal {
 }
 
 // newChange turns the response and error of a write into a Change, or into the error for the caller.
-func newChange[R any](c *Client, resp R, err error, g waitGoal) (*Change[R], error) {
+func newChange[R any](c *Client, resp R, err error, g waitCondition) (*Change[R], error) {
 	switch {
 	case isCode(err, api.CodeUnknown):
 		return nil, &ChangeError{Outcome: OutcomeUnknown, err: err}
@@ -115,11 +115,11 @@ func (ch *Change[R]) Wait(ctx context.Context, timeout time.Duration) (Result, e
 		bound = waitLimit{timeout: timeout}
 	}
 	bound.resetsOnProgress = bound.resetsOnProgress || ch.goal.progressResetsTimeout
-	return ch.client.awaitGoal(ctx, ch.goal, bound)
+	return ch.client.awaitCondition(ctx, ch.goal, bound)
 }
 
-// awaitGoal watches the status until the goal is reached, the goal has become unreachable, or the timeout has passed.
-func (c *Client) awaitGoal(ctx context.Context, g waitGoal, bound waitLimit) (Result, error) {
+// awaitCondition watches the status until the goal is reached, the goal has become unreachable, or the timeout has passed.
+func (c *Client) awaitCondition(ctx context.Context, g waitCondition, bound waitLimit) (Result, error) {
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
 	timer := newCountdown(bound.timeout, cancel)
@@ -127,7 +127,7 @@ func (c *Client) awaitGoal(ctx context.Context, g waitGoal, bound waitLimit) (Re
 	defer c.showProgress("")
 
 	w := &statusWatch{client: c, app: g.app}
-	last, noted := verdict{waitReason: "nothing is known yet"}, ""
+	last, noted := progressVerdict{waitReason: "nothing is known yet"}, ""
 	var since time.Time
 	for {
 		list, err := w.next(waiting)
@@ -145,8 +145,8 @@ func (c *Client) awaitGoal(ctx context.Context, g waitGoal, bound waitLimit) (Re
 			return Result{}, &ChangeError{Outcome: OutcomeUnknown, err: err}
 		}
 
-		before := last.progressMark
-		if last = g.judge(ctx, list).withMinReadyNote(g, list).requireStable(&since); bound.resetsOnProgress && last.progressMark != before {
+		before := last.progressFingerprint
+		if last = g.judge(ctx, list).withMinReadyNote(g, list).debounceSuccess(&since); bound.resetsOnProgress && last.progressFingerprint != before {
 			timer.reset(bound.timeout)
 		}
 		timer.pause(bound.pauses != nil && slices.ContainsFunc(list, bound.pauses))

@@ -49,7 +49,7 @@ func (c *Client) Control(ctx context.Context, verb Verb, target string) (*Change
 	if target != app {
 		a.copy = target
 	}
-	return newChange(c, resp, err, waitGoal{app: app, judge: a.judge, limit: waitLimit{timeout: 2 * time.Minute, pauses: a.pausesTimeout}})
+	return newChange(c, resp, err, waitCondition{app: app, judge: a.judgeCompletion, limit: waitLimit{timeout: 2 * time.Minute, pauses: a.shouldPauseTimeout}})
 }
 
 // controlAction is a committed stop, start or restart.
@@ -60,17 +60,17 @@ type controlAction struct {
 	revision uint64
 }
 
-// pausesTimeout reports whether the default timeout is paused. It is paused while a copy is stopping or sends its last
+// shouldPauseTimeout reports whether the default timeout is paused. It is paused while a copy is stopping or sends its last
 // writes to its mirror, and while a restarted job is running or waiting to retry.
-func (a controlAction) pausesTimeout(st AppStatus) bool {
+func (a controlAction) shouldPauseTimeout(st AppStatus) bool {
 	awaitsRun := a.verb == Restart && (st.Kind == intent.KindOnce || st.Kind == intent.KindSchedule)
 	return anyCopyInState(st, topology.CopyStopping) || a.finalMirrorSyncReason(st) != "" || awaitsRun && anyCopyInState(st, topology.CopyRunning, topology.CopyBackoff)
 }
 
-// judge checks whether the stop, start or restart has taken effect.
-func (a controlAction) judge(_ context.Context, list []AppStatus) verdict {
+// judgeCompletion checks whether the stop, start or restart has taken effect.
+func (a controlAction) judgeCompletion(_ context.Context, list []AppStatus) progressVerdict {
 	if len(list) == 0 {
-		return deletedVerdict(a.app)
+		return verdictForDeletedApp(a.app)
 	}
 	st := list[0]
 	// The app's rollout may be on hold after a failure. Starting the app or restarting one copy leaves it on hold. Keep
@@ -78,17 +78,17 @@ func (a controlAction) judge(_ context.Context, list []AppStatus) verdict {
 	held := st.State == topology.AppHeld && a.verb != Stop
 	unplaced := len(st.Copies) == 0 || slices.ContainsFunc(st.Copies, func(cp CopyStatus) bool { return cp.Host == "" || cp.NoPlace != "" })
 	if held && (a.verb == Restart && a.copy == "" || unplaced) {
-		return heldVerdict(st)
+		return rolloutOnHoldVerdict(st)
 	}
 
 	if a.verb != Stop && (st.Kind == intent.KindOnce || st.Kind == intent.KindSchedule) {
 		return a.judgeJob(st)
 	}
 	if err := a.startFailure(st); err != nil { // fail only if the failure persists, because it may predate the request
-		return verdict{done: true, stableFor: outcomeDelay, shortfall: err, waitReason: statustext.NotSteady(st)}
+		return progressVerdict{done: true, stableFor: outcomeDelay, shortfall: err, waitReason: statustext.NotSteady(st)}
 	}
 	if a.copy == "" && a.verb != Stop && !held {
-		return judgeSteady(st)
+		return judgeAppConverged(st)
 	}
 
 	for _, cp := range st.Copies {
@@ -96,18 +96,18 @@ func (a controlAction) judge(_ context.Context, list []AppStatus) verdict {
 			continue
 		}
 		if a.copy != "" && a.verb != Stop && cp.NoPlace != "" {
-			return failedVerdict(OutcomeNoPlace, st, "%s; the copy starts once it is placed", statustext.Waits(cp, nil))
+			return failedVerdict(OutcomeNoPlace, st, "%s; the copy starts once it is placed", statustext.WhyCopyIsUnplaced(cp, nil))
 		}
 		if a.verb == Stop && !isStoppedOrLost(cp) || a.verb != Stop && !cp.Ready && !cp.Done {
-			return verdict{waitReason: statustext.Copy(cp)}
+			return progressVerdict{waitReason: statustext.Copy(cp)}
 		}
 	}
 
 	if a.verb == Restart && st.State == topology.AppRolling {
-		return verdict{waitReason: statustext.NotSteady(st)}
+		return progressVerdict{waitReason: statustext.NotSteady(st)}
 	}
 	wait := a.finalMirrorSyncReason(st)
-	return verdict{done: wait == "", waitReason: wait}
+	return progressVerdict{done: wait == "", waitReason: wait}
 }
 
 // finalMirrorSyncReason returns a progress line while a stopped copy still sends its last writes to its mirror, or else
@@ -121,8 +121,8 @@ func (a controlAction) finalMirrorSyncReason(st AppStatus) string {
 	return ""
 }
 
-func heldVerdict(st AppStatus) verdict {
-	return failedVerdict(OutcomeHeld, st, "%s is held: %s", st.App, statustext.Held(st))
+func rolloutOnHoldVerdict(st AppStatus) progressVerdict {
+	return failedVerdict(OutcomeHeld, st, "%s is held: %s", st.App, statustext.WhyRolloutHalted(st))
 }
 
 // startFailure returns an error if a copy that was to start has failed.
@@ -131,7 +131,7 @@ func (a controlAction) startFailure(st AppStatus) error {
 		switch {
 		case a.verb == Stop || a.copy != "" && cp.ID != a.copy:
 		case st.State == topology.AppHeld && (cp.State == topology.CopyFailed || cp.State == topology.CopyBackoff):
-			return heldVerdict(st).fail
+			return rolloutOnHoldVerdict(st).fail
 		// Treat a failed copy as final only if the command affects no other copy. In a rolling restart, it may just be
 		// awaiting its turn.
 		case cp.State == topology.CopyFailed && (a.copy != "" || len(st.Copies) == 1):
@@ -142,7 +142,7 @@ func (a controlAction) startFailure(st AppStatus) error {
 }
 
 // judgeJob checks whether a started or restarted job has ended, or a schedule is active.
-func (a controlAction) judgeJob(st AppStatus) verdict {
+func (a controlAction) judgeJob(st AppStatus) progressVerdict {
 	switch {
 	case a.verb == Restart && st.Last != nil && st.Last.Index > a.revision:
 		return a.judgeRun(st)
@@ -151,38 +151,38 @@ func (a controlAction) judgeJob(st AppStatus) verdict {
 	case a.verb == Restart && st.Kind == intent.KindSchedule:
 		return a.judgeRun(st)
 	case st.Kind == intent.KindSchedule:
-		return verdict{done: isScheduleActive(st), waitReason: statustext.NotSteady(st)}
+		return progressVerdict{done: isScheduleActive(st), waitReason: statustext.NotSteady(st)}
 	case st.State == topology.AppDegraded:
 		return failedVerdict(OutcomeFailed, st, "%s has failed: %s", st.App, textfile.OneLine(st.Why))
 	}
-	return judgeSteady(st)
+	return judgeAppConverged(st)
 }
 
-// judgeSteady checks whether an app is as declared. Unplaced copies do not count: they must
+// judgeAppConverged checks whether an app is as declared. Unplaced copies do not count: they must
 // not fail a restart of the others.
-func judgeSteady(st AppStatus) verdict {
+func judgeAppConverged(st AppStatus) progressVerdict {
 	if v := judgePlacedCopies(st.Version, st); v.done {
-		return verdict{done: true, stableFor: v.stableFor, waitReason: statustext.NotSteady(st)}
+		return progressVerdict{done: true, stableFor: v.stableFor, waitReason: statustext.NotSteady(st)}
 	}
-	return verdict{done: st.State == topology.AppSteady, waitReason: statustext.NotSteady(st)}
+	return progressVerdict{done: st.State == topology.AppSteady, waitReason: statustext.NotSteady(st)}
 }
 
 // judgeRun checks the outcome of the run that a restart of a job began.
-func (a controlAction) judgeRun(st AppStatus) verdict {
+func (a controlAction) judgeRun(st AppStatus) progressVerdict {
 	last := st.Last
 	switch {
 	case last != nil && last.Index == 0: // a leader of an earlier release does not say which run it was
-		return verdict{done: isScheduleActive(st), waitReason: statustext.NotSteady(st)}
+		return progressVerdict{done: isScheduleActive(st), waitReason: statustext.NotSteady(st)}
 	case last == nil || last.Index <= a.revision:
 		wait := fmt.Sprintf("the run of %s is under way", st.App)
 		if len(st.Copies) > 0 {
 			wait += ": " + statustext.Copy(st.Copies[0])
 		}
-		return verdict{waitReason: wait}
+		return progressVerdict{waitReason: wait}
 	case last.Outcome != topology.RunDone:
 		return failedVerdict(OutcomeFailed, st, "its run has %s: %s", outcomeVerb(last.Outcome), cmp.Or(textfile.OneLine(last.Why), "-"))
 	}
-	return verdict{done: true, result: Result{Run: last}}
+	return progressVerdict{done: true, result: Result{Run: last}}
 }
 
 func outcomeVerb(o topology.RunOutcome) string {

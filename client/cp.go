@@ -38,11 +38,11 @@ func (c *Client) CopyFromWith(ctx context.Context, target, path, dest string, o 
 	}
 	root, name, err := openLocalRoot(dest)
 	if err != nil {
-		return escapedError{err}
+		return terminalSafeError{err}
 	}
 	defer root.Close()
 	return c.download(ctx, target, path, "copied", func(r io.Reader) error {
-		return filecopy.Unpack(r, root, name, filecopy.Options{Name: filecopy.NameOf(path), Owners: o.Owners})
+		return filecopy.Unpack(r, root, name, filecopy.Options{Name: filecopy.FirstEntryName(path), Owners: o.Owners})
 	})
 }
 
@@ -73,15 +73,15 @@ func (c *Client) CopyTo(ctx context.Context, source, target, path string) error 
 // CopyToWith is CopyTo with options.
 func (c *Client) CopyToWith(ctx context.Context, source, target, path string, o CopyOptions) error {
 	if _, err := os.Stat(source); err != nil {
-		return escapedError{err}
+		return terminalSafeError{err}
 	}
 	root, name, err := openLocalRoot(source)
 	if err != nil {
-		return escapedError{err}
+		return terminalSafeError{err}
 	}
 	defer root.Close()
 	end, err := c.upload(ctx, target, api.CpStart{Path: path, Into: true, Owners: o.Owners}, "copied", func(_ context.Context, w io.Writer) (int, error) {
-		return filecopy.Pack(w, root, name, filecopy.NameOf(source))
+		return filecopy.Pack(w, root, name, filecopy.FirstEntryName(source))
 	})
 	if err == nil && o.Owners && !end.Owners {
 		return errors.New("the files were copied without their owners: the agent of the copy's host is of an earlier release; upgrade it, and copy them again")
@@ -128,7 +128,7 @@ func (c *Client) upload(ctx context.Context, target string, start api.CpStart, l
 
 // openCpStream starts a file transfer to or from a copy, and returns the response stream. It sends the start frame, followed
 // by the body. The body is closed when ctx ends.
-func (c *Client) openCpStream(ctx context.Context, target string, start api.CpStart, rest io.ReadCloser) (io.ReadCloser, error) {
+func (c *Client) openCpStream(ctx context.Context, target string, start api.CpStart, body io.ReadCloser) (io.ReadCloser, error) {
 	agent, err := c.apiClient()
 	if err != nil {
 		return nil, err
@@ -141,7 +141,7 @@ func (c *Client) openCpStream(ctx context.Context, target string, start api.CpSt
 	answer, err := agent.Cp(ctx, app, n, struct {
 		io.Reader
 		io.Closer
-	}{io.MultiReader(&first, rest), rest})
+	}{io.MultiReader(&first, body), body})
 	if isUnknownRoute(err) {
 		return nil, api.Errorf(api.CodeNotFound, "this agent or that of the copy's host is of an earlier release; upgrade it (ganglion hosts shows the versions)")
 	}
@@ -155,7 +155,7 @@ func (c *Client) byteProgressFunc(label string) func(int64) {
 // finishFileCopy returns the final error of a file transfer. After a success it warns about skipped special files.
 func (c *Client) finishFileCopy(ctx context.Context, skipped int, err error) error {
 	if err != nil {
-		return cmp.Or[error](ctx.Err(), escapedError{err})
+		return cmp.Or[error](ctx.Err(), terminalSafeError{err})
 	}
 	if skipped > 0 {
 		c.notifyf(NoticeWarning, "sockets, pipes and devices were left out: %d", skipped)

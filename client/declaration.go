@@ -94,7 +94,7 @@ func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Decl
 	l := load.Loader{Stdin: c.cfg.Stdin, LookupEnv: c.cfg.LookupEnv, Vars: c.cfg.Vars, Note: func(text string) { c.notifyf(NoticeNote, "%s", text) }}
 	unchecked := api.Invalidf("%s was not loaded for this mesh; load it without Offline and From", path)
 	l.Set, l.Take, l.Project = o.Set, o.Take, o.Project
-	l.Mesh = func(ctx context.Context) (mesh *load.Mesh, _ error) {
+	l.Mesh = func(ctx context.Context) (mesh *load.DeployedState, _ error) {
 		switch {
 		case o.From != nil:
 			return meshFromState(o.From.State), nil
@@ -124,14 +124,14 @@ func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Decl
 // checkNotEmpty refuses an empty declaration: with Prune, a file that a failed generator left empty would remove the whole
 // set. An explicit empty list of apps is allowed to do that.
 func (d Declaration) checkNotEmpty(verb string) error {
-	in, what := d.Intents, strings.TrimSpace(verb+" "+d.Path)
+	intents, operation := d.Intents, strings.TrimSpace(verb+" "+d.Path)
 	switch {
-	case !in.Empty(), d.Prune && in.Apps != nil:
+	case !intents.Empty(), d.Prune && intents.Apps != nil:
 		return nil
 	case d.Prune:
-		return api.Invalidf(`%s: it declares nothing; to remove the whole set, give {"apps":[]} on standard input`, what)
+		return api.Invalidf(`%s: it declares nothing; to remove the whole set, give {"apps":[]} on standard input`, operation)
 	}
-	return api.Invalidf("%s: it declares nothing", what)
+	return api.Invalidf("%s: it declares nothing", operation)
 }
 
 // Validate runs the client-side checks of Apply, including those of local packages and image archives. It contacts no agent

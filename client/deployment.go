@@ -142,23 +142,23 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 	}
 	req.AwaitData = data.heldApps
 
-	agreed := req
-	agreed.PartVolumes = true
-	resp, err := postWithVolumeConsent[api.ApplyResponse](ctx, dep.client, "/v1/apply", req, agreed, dep.decl.PartVolumes)
+	forced := req
+	forced.PartVolumes = true
+	resp, err := postWithVolumeConsent[api.ApplyResponse](ctx, dep.client, "/v1/apply", req, forced, dep.decl.PartVolumes)
 	if err == nil {
 		err = dep.images.nameImportedImages(ctx)
 	}
 	if err == nil {
 		err = dep.copyData(ctx, data)
 	}
-	resp.KeptImages, resp.Changes = dep.images.keptImages(), append(resp.Changes, dep.committedChanges...)
-	return newChange(dep.client, resp, err, applyGoal(resp.Versions, longestDeadline(dep.decl.Intents)))
+	resp.KeptImages, resp.Changes = dep.images.imagesWithFailedPull(), append(resp.Changes, dep.committedChanges...)
+	return newChange(dep.client, resp, err, applyWaitCondition(resp.Versions, longestDeadline(dep.decl.Intents)))
 }
 
-// applyGoal returns the condition to wait for after an apply. The default timeout is sized for updating one copy, so it
+// applyWaitCondition returns the condition to wait for after an apply. The default timeout is sized for updating one copy, so it
 // starts over whenever the rollout advances.
-func applyGoal(versions map[string]string, deadline time.Duration) waitGoal {
-	g := rolloutGoal(versions, deadline)
+func applyWaitCondition(versions map[string]string, deadline time.Duration) waitCondition {
+	g := rolloutCondition(versions, deadline)
 	g.progressResetsTimeout, g.limit.resetsOnProgress = false, true
 	g.limit.pauses = func(st AppStatus) bool { return versions[st.App] != "" && anyCopyInState(st, topology.CopyStopping) }
 	return g
@@ -167,10 +167,10 @@ func applyGoal(versions map[string]string, deadline time.Duration) waitGoal {
 // postWithVolumeConsent posts a change that might detach an app from its volume data. If the leader refuses it for that
 // reason and the user has consented, it retries with the forced variant of the request. That variant is not sent first,
 // because older leaders reject its PartVolumes field.
-func postWithVolumeConsent[T any](ctx context.Context, c *Client, path string, plain, agreed any, agrees bool) (T, error) {
-	resp, err := postOnce[T](ctx, c, path, plain)
+func postWithVolumeConsent[T any](ctx context.Context, c *Client, path string, request, forcedRequest any, userConsented bool) (T, error) {
+	resp, err := postOnce[T](ctx, c, path, request)
 	refusal, ok := errors.AsType[*api.Error](err)
-	if !ok || len(refusal.Parted) == 0 || !agrees {
+	if !ok || len(refusal.Parted) == 0 || !userConsented {
 		return resp, err
 	}
 	for _, p := range refusal.Parted {
@@ -178,14 +178,14 @@ func postWithVolumeConsent[T any](ctx context.Context, c *Client, path string, p
 			c.notifyf(NoticeWarning, "app %s is parted from files of its volume %q; they stay on its hosts", p.App, p.Volume)
 		}
 	}
-	return postOnce[T](ctx, c, path, agreed)
+	return postOnce[T](ctx, c, path, forcedRequest)
 }
 
 // Intents returns the intents as Apply commits them: with digests, and with the defaults of images.
 func (dep *Deployment) Intents() intent.Intents { return dep.decl.Intents }
 
-func (dep *Deployment) applyRequest(what WhatIf) api.ApplyRequest {
-	req := api.ApplyRequest{Intents: dep.decl.Intents, Set: dep.decl.Set, Prune: dep.decl.Prune, Lose: what.Lose, Drain: what.Drain, Secrets: dep.decl.Secrets}
+func (dep *Deployment) applyRequest(scenario WhatIf) api.ApplyRequest {
+	req := api.ApplyRequest{Intents: dep.decl.Intents, Set: dep.decl.Set, Prune: dep.decl.Prune, Lose: scenario.Lose, Drain: scenario.Drain, Secrets: dep.decl.Secrets}
 	if req.Take = dep.decl.Take; req.Prune {
 		req.Keep = dep.decl.Keep
 	}
@@ -198,9 +198,9 @@ const outcomeDelay = 5 * time.Second
 
 // longestDeadline returns how long it may take until an updated copy of the slowest app has passed or failed. That is
 // update.deadline plus update.healthy_for, plus time for reporting.
-func longestDeadline(in intent.Intents) time.Duration {
+func longestDeadline(intents intent.Intents) time.Duration {
 	var d time.Duration
-	for _, app := range in.Normalize().Apps {
+	for _, app := range intents.Normalize().Apps {
 		d = max(d, app.Update.Deadline.Std()+app.Update.HealthyFor.Std())
 	}
 	return d + outcomeDelay

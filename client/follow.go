@@ -50,11 +50,11 @@ type follower[T any] struct {
 }
 
 // followStream is like streamLines, but resumes after a broken connection if the query has "follow" and the client uses https.
-func followStream[T any](ctx context.Context, c *Client, missing func([]string), f follower[T], start func() streamPosition[T]) iter.Seq2[T, error] {
+func followStream[T any](ctx context.Context, c *Client, onMissingHosts func([]string), f follower[T], start func() streamPosition[T]) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		conn, _ := c.connection() // streamLines reports the error
 		if conn.remote == nil || !f.query.Has("follow") {
-			streamLines(ctx, c, f.path, f.query, missing, f.parse)(yield)
+			streamLines(ctx, c, f.path, f.query, onMissingHosts, f.parse)(yield)
 			return
 		}
 		f := f
@@ -158,10 +158,10 @@ type highWaterMark struct {
 
 // advance moves the mark past an event or a log chunk, and reports whether that item is new. Logs pass their stdout and
 // stderr offsets. Events pass their sequence number and 0.
-func (m *highWaterMark) advance(a, b uint64, at time.Time) bool {
-	isNew := a > m.offsets[0] || b > m.offsets[1] || at.After(m.time)
-	if m.offsets = [2]uint64{max(a, m.offsets[0]), max(b, m.offsets[1])}; at.After(m.time) {
-		m.time = at
+func (m *highWaterMark) advance(offset, stderrOffset uint64, timestamp time.Time) bool {
+	isNew := offset > m.offsets[0] || stderrOffset > m.offsets[1] || timestamp.After(m.time)
+	if m.offsets = [2]uint64{max(offset, m.offsets[0]), max(stderrOffset, m.offsets[1])}; timestamp.After(m.time) {
+		m.time = timestamp
 	}
 	return isNew
 }

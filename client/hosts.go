@@ -37,33 +37,33 @@ func (c *Client) Drain(ctx context.Context, host string, req api.DrainRequest) (
 	}
 	_, err := postOnce[ignoredBody](ctx, c, hostPath(host, "drain"), body)
 	// Any app may have to move off the host, so the wait watches all apps.
-	judge := c.judgeWithHosts(func(list []AppStatus, hosts []api.Host) verdict {
+	judge := c.withFetchedHosts(func(list []AppStatus, hosts []api.Host) progressVerdict {
 		i := slices.IndexFunc(hosts, func(h api.Host) bool { return h.Name == host })
 		if i < 0 {
 			return failedVerdict(OutcomeSuperseded, AppStatus{}, "host %s is not in the mesh any more", host)
 		}
 		return drainVerdict(hosts[i], list, req.Stop)
 	})
-	return newChange(c, struct{}{}, err, waitGoal{host: host, judge: judge, progressResetsTimeout: req.MoveData, limit: waitLimit{timeout: 10 * time.Minute}})
+	return newChange(c, struct{}{}, err, waitCondition{host: host, judge: judge, progressResetsTimeout: req.MoveData, limit: waitLimit{timeout: 10 * time.Minute}})
 }
 
-// judgeWithHosts adapts a judge function that also needs the list of hosts: the result fetches that list on each check.
-func (c *Client) judgeWithHosts(judge func([]AppStatus, []api.Host) verdict) func(context.Context, []AppStatus) verdict {
-	return func(ctx context.Context, list []AppStatus) verdict {
+// withFetchedHosts adapts a judge function that also needs the list of hosts: the result fetches that list on each check.
+func (c *Client) withFetchedHosts(checkProgress func([]AppStatus, []api.Host) progressVerdict) func(context.Context, []AppStatus) progressVerdict {
+	return func(ctx context.Context, list []AppStatus) progressVerdict {
 		hosts, err := c.Hosts(ctx)
 		if err != nil {
-			return verdict{waitReason: err.Error()}
+			return progressVerdict{waitReason: err.Error()}
 		}
-		return judge(list, hosts)
+		return checkProgress(list, hosts)
 	}
 }
 
 // drainVerdict checks the progress of a drain. The drain counts as failed once the only remaining copies fit on no other
 // host, unless the user has allowed stopping them.
-func drainVerdict(h api.Host, list []AppStatus, mayStop bool) verdict {
+func drainVerdict(h api.Host, list []AppStatus, mayStop bool) progressVerdict {
 	switch h.Drain {
 	case topology.DrainDrained:
-		return verdict{done: true}
+		return progressVerdict{done: true}
 	case topology.DrainDraining:
 	default:
 		return failedVerdict(OutcomeSuperseded, AppStatus{}, "the drain was ended by somebody else (ganglion undrain)")
@@ -84,7 +84,7 @@ func drainVerdict(h api.Host, list []AppStatus, mayStop bool) verdict {
 			}
 			line := statustext.Copy(cp)
 			if d := data[cp.ID]; d.Moving != nil {
-				line = statustext.Moving(d)
+				line = statustext.DescribeDataMove(d)
 			}
 			if cp.Stays != "" {
 				line = cp.ID + " stays: " + textfile.OneLine(cp.Stays)
@@ -99,13 +99,13 @@ func drainVerdict(h api.Host, list []AppStatus, mayStop bool) verdict {
 	}
 
 	if len(stay) > 0 && !moving && !mayStop {
-		return verdict{done: true, shortfall: failedVerdict(OutcomeNoPlace, AppStatus{}, "%s. Nothing else is left to move. To stop it there: ganglion drain %s --yes; to take the host back: ganglion undrain %s", strings.Join(stay, "; "), h.Name, h.Name).fail}
+		return progressVerdict{done: true, shortfall: failedVerdict(OutcomeNoPlace, AppStatus{}, "%s. Nothing else is left to move. To stop it there: ganglion drain %s --yes; to take the host back: ganglion undrain %s", strings.Join(stay, "; "), h.Name, h.Name).fail}
 	}
 	wait := fmt.Sprintf("%d copies are still on it", h.Copies)
 	if first != "" {
 		wait += ": " + first
 	}
-	return verdict{waitReason: wait, progressMark: wait}
+	return progressVerdict{waitReason: wait, progressFingerprint: wait}
 }
 
 // Undrain allows copies on a drained host again.

@@ -30,18 +30,18 @@ type buildJob struct {
 
 // buildJobs returns the image builds that the apps need, in declaration order. Apps with identical build settings share one
 // job.
-func buildJobs(in *intent.Intents, path string) (jobs []*buildJob) {
-	for i := range in.Apps {
-		if in.Apps[i].Run.Build == nil {
+func buildJobs(intents *intent.Intents, path string) (jobs []*buildJob) {
+	for i := range intents.Apps {
+		if intents.Apps[i].Run.Build == nil {
 			continue
 		}
-		job := newBuildJob(*in.Apps[i].Run.Build, path)
+		job := newBuildJob(*intents.Apps[i].Run.Build, path)
 		if at := slices.IndexFunc(jobs, func(j *buildJob) bool { return j.tag() == job.tag() }); at >= 0 {
 			job = jobs[at]
 		} else {
 			jobs = append(jobs, job)
 		}
-		job.apps = append(job.apps, &in.Apps[i])
+		job.apps = append(job.apps, &intents.Apps[i])
 	}
 	return jobs
 }
@@ -91,7 +91,7 @@ func (j *buildJob) checkContext() error {
 	if j.hasRemoteContext() || load.IsDir(j.context) {
 		return nil
 	}
-	return api.Invalidf("app.%s.run.build.context: %s is not a directory", j.apps[0].Name, textfile.AsTyped(j.context))
+	return api.Invalidf("app.%s.run.build.context: %s is not a directory", j.apps[0].Name, textfile.QuoteArgForMessage(j.context))
 }
 
 // imageNameOf returns the name of an app's image.
@@ -99,8 +99,8 @@ func imageNameOf(app *intent.App) string { return cmp.Or(app.Run.Image, app.Name
 
 // runBuilds builds the images that the intents declare, and replaces each build block by the name of its result. If this
 // machine has no builder, an image of that name must have been pushed.
-func (s *imageSet) runBuilds(ctx context.Context, in *intent.Intents) error {
-	jobs := buildJobs(in, s.path)
+func (s *imageSet) runBuilds(ctx context.Context, intents *intent.Intents) error {
+	jobs := buildJobs(intents, s.path)
 	if len(jobs) == 0 {
 		return nil
 	}
@@ -205,9 +205,9 @@ func (s *imageSet) readBuiltImage(ctx context.Context, b imageBuilder, tag strin
 	if err := b.saveImage(ctx, tag, file); err != nil {
 		return nil, err
 	}
-	src, err := source.File(ctx, file, archs)
+	src, err := source.FromFile(ctx, file, archs)
 	if err != nil {
-		return nil, fmt.Errorf("read the image from %s: %w", b.name, escapedError{err})
+		return nil, fmt.Errorf("read the image from %s: %w", b.name, terminalSafeError{err})
 	}
 	return src, nil
 }
@@ -225,9 +225,9 @@ func (s *imageSet) builtImageFor(app intent.App) *resolvedImage {
 		return im.resolvedImage
 	}
 	i := slices.IndexFunc(s.built, func(b builtImage) bool { return b.app == app.Name })
-	if want, err := source.Name(app.Run.Image); i < 0 && err == nil && app.Run.Digest == "" {
+	if want, err := source.NormalizeImageName(app.Run.Image); i < 0 && err == nil && app.Run.Digest == "" {
 		i = slices.IndexFunc(s.built, func(b builtImage) bool {
-			name, _ := source.Name(b.name)
+			name, _ := source.NormalizeImageName(b.name)
 			return name == want
 		})
 	}

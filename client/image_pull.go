@@ -24,7 +24,7 @@ type MovedTag struct {
 
 // String describes the upgrade in one line.
 func (m MovedTag) String() string {
-	return fmt.Sprintf("the tag %s has moved to %s, which may migrate the data of %s", textfile.AsTyped(m.Name), artifact.Digest(m.Digest).Short(), strings.Join(m.Apps, ", "))
+	return fmt.Sprintf("the tag %s has moved to %s, which may migrate the data of %s", textfile.QuoteArgForMessage(m.Name), artifact.Digest(m.Digest).Short(), strings.Join(m.Apps, ", "))
 }
 
 // applyPullPolicy sets Run.Pull of each app according to Declaration.Pull.
@@ -35,7 +35,7 @@ func applyPullPolicy(apps []intent.App, pull []string) error {
 	forAll := len(pull) == 1 && slices.Contains([]string{intent.PullAlways, intent.PullMissing, intent.PullNever}, pull[0])
 	for _, name := range pull {
 		if !forAll && !slices.ContainsFunc(apps, func(a intent.App) bool { return a.Run.Image != "" && (a.Name == name || a.Service == name) }) {
-			return api.Invalidf("--pull %s: no service or app of that name has an image; name some, or give one of always, missing and never", textfile.AsTyped(name))
+			return api.Invalidf("--pull %s: no service or app of that name has an image; name some, or give one of always, missing and never", textfile.QuoteArgForMessage(name))
 		}
 	}
 	for i, a := range apps {
@@ -121,9 +121,9 @@ func (s *imageSet) skipRolledBackImages(ctx context.Context, apps []intent.App) 
 			continue
 		}
 
-		if s.projectRolledBack(ctx, app, im.digest) {
+		if s.wasRolledBackInProject(ctx, app, im.digest) {
 			s.client.notifyf(NoticeWarning, "%s keeps its image, because %s is still %s, which was rolled back; to try that again, add --pull %s",
-				app.Name, textfile.AsTyped(im.name), artifact.Digest(im.digest).Short(), cmp.Or(app.Service, app.Name))
+				app.Name, textfile.QuoteArgForMessage(im.name), artifact.Digest(im.digest).Short(), cmp.Or(app.Service, app.Name))
 			apps[i].Run.Pull = intent.PullMissing
 			s.dropImage(im.name, im.digest)
 		}
@@ -131,9 +131,9 @@ func (s *imageSet) skipRolledBackImages(ctx context.Context, apps []intent.App) 
 	return nil
 }
 
-// projectRolledBack reports whether the image with this digest was deployed and then rolled back. It checks the app's
+// wasRolledBackInProject reports whether the image with this digest was deployed and then rolled back. It checks the app's
 // history, and those of other apps in its Compose project that use the same image name.
-func (s *imageSet) projectRolledBack(ctx context.Context, app intent.App, digest string) bool {
+func (s *imageSet) wasRolledBackInProject(ctx context.Context, app intent.App, digest string) bool {
 	return slices.ContainsFunc(s.mesh.Images, func(im api.Image) bool {
 		if im.Name != app.Run.Image || !s.belongsToSameProject(im, app) {
 			return false

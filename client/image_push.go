@@ -51,9 +51,9 @@ func imageParts(im *resolvedImage) (parts []imagePart) {
 		}
 	}
 	for i := range parts {
-		parts[i].label = fmt.Sprintf("layer %d of %d of %s", i+1, len(parts), textfile.AsTyped(im.name))
+		parts[i].label = fmt.Sprintf("layer %d of %d of %s", i+1, len(parts), textfile.QuoteArgForMessage(im.name))
 	}
-	return append(parts, imagePart{image.Layer{Digest: im.digest, Size: int64(len(im.content))}, textfile.AsTyped(im.name)})
+	return append(parts, imagePart{image.Layer{Digest: im.digest, Size: int64(len(im.content))}, textfile.QuoteArgForMessage(im.name)})
 }
 
 // push pushes one image, and retries at another host if the connected host is lost.
@@ -95,18 +95,18 @@ func (p *imagePush) pushOnce(ctx context.Context, im *resolvedImage) error {
 	}
 
 	err = p.checkImage(ctx, im)
-	p.client.showProgress("waiting until enough hosts have " + textfile.AsTyped(im.name))
+	p.client.showProgress("waiting until enough hosts have " + textfile.QuoteArgForMessage(im.name))
 	if err := cmp.Or(<-spread, err); err != nil {
 		return err
 	}
-	p.client.notifyf(NoticePushed, "%s: %s, %s, of which %s were sent", textfile.AsTyped(im.name), im.digest, artifact.Bytes(size), artifact.Bytes(sent))
+	p.client.notifyf(NoticePushed, "%s: %s, %s, of which %s were sent", textfile.QuoteArgForMessage(im.name), im.digest, artifact.Bytes(size), artifact.Bytes(sent))
 	return nil
 }
 
 // sendParts uploads those layers of an image that the mesh lacks, and then the manifest. Each is announced on the channel as
 // soon as a host has it. The user gets a line per layer, unless no layer is missing. It returns the total size of the
 // layers, and how much of that was sent.
-func (p *imagePush) sendParts(ctx context.Context, im *resolvedImage, parts []imagePart, arrived chan<- imagePart) (size, sent int64, err error) {
+func (p *imagePush) sendParts(ctx context.Context, im *resolvedImage, parts []imagePart, uploaded chan<- imagePart) (size, sent int64, err error) {
 	if im.source != nil {
 		if err := p.listPackages(ctx); err != nil {
 			return 0, 0, err
@@ -123,7 +123,7 @@ func (p *imagePush) sendParts(ctx context.Context, im *resolvedImage, parts []im
 			}
 			p.inMesh[part.Digest], outcome, n = true, "sent", part.Size
 		}
-		if arrived <- part; part.Digest == im.digest {
+		if uploaded <- part; part.Digest == im.digest {
 			break
 		}
 		if size, sent = size+part.Size, sent+n; report {
@@ -163,9 +163,9 @@ func (p *imagePush) uploadPart(ctx context.Context, im *resolvedImage, part imag
 	if err != nil {
 		return err
 	}
-	l, what := part.Layer, part.label
+	l, label := part.Layer, part.label
 	show := func(n int64) {
-		p.client.showProgress(fmt.Sprintf("pushing %s: %s of %s", what, artifact.Bytes(n), artifact.Bytes(l.Size)))
+		p.client.showProgress(fmt.Sprintf("pushing %s: %s of %s", label, artifact.Bytes(n), artifact.Bytes(l.Size)))
 	}
 	show(0)
 
@@ -173,7 +173,7 @@ func (p *imagePush) uploadPart(ctx context.Context, im *resolvedImage, part imag
 	if l.Digest != im.digest {
 		name += ".layer"
 		if r, err = im.source.Open(ctx, l.Digest); err != nil {
-			return fmt.Errorf("read %s: %w", what, escapedError{err})
+			return fmt.Errorf("read %s: %w", label, terminalSafeError{err})
 		}
 	}
 	defer r.Close()
@@ -182,30 +182,30 @@ func (p *imagePush) uploadPart(ctx context.Context, im *resolvedImage, part imag
 	err = agent.PutArtifact(ctx, l.Digest, name, content, l.Size)
 	switch unread := content.failed.Load(); {
 	case err != nil && unread != nil:
-		return fmt.Errorf("read %s: %w; nothing was changed, try again", what, escapedError{*unread})
+		return fmt.Errorf("read %s: %w; nothing was changed, try again", label, terminalSafeError{*unread})
 	case err != nil && api.CodeOf(err) == api.CodeInvalid:
-		return fmt.Errorf("push %s: %w; nothing was changed, save or build the image again", what, err)
+		return fmt.Errorf("push %s: %w; nothing was changed, save or build the image again", label, err)
 	case err != nil:
-		return fmt.Errorf("push %s: %w; nothing was changed, try again", what, err)
+		return fmt.Errorf("push %s: %w; nothing was changed, try again", label, err)
 	}
 	return nil
 }
 
 // checkImage asks the agent to list the image's layers, and to verify that the apps' users and programs exist in them.
 func (p *imagePush) checkImage(ctx context.Context, im *resolvedImage) error {
-	p.client.showProgress("checking " + textfile.AsTyped(im.name))
+	p.client.showProgress("checking " + textfile.QuoteArgForMessage(im.name))
 	for lastProgress := time.Now(); ; sleep.For(ctx, 100*time.Millisecond) {
 		out, err := post[api.ImageChecked](ctx, p.client, "/v1/images/"+im.digest+"/check", nil, api.ImageCheck{Apps: im.apps})
 		switch {
 		case err != nil:
-			return fmt.Errorf("check %s: %w", textfile.AsTyped(im.name), err)
+			return fmt.Errorf("check %s: %w", textfile.QuoteArgForMessage(im.name), err)
 		case out.Waiting == "":
 			return nil
 		case !out.Stuck:
 			lastProgress = time.Now()
 		case time.Since(lastProgress) > stuckTimeout:
-			return fmt.Errorf("check %s: %s; nothing was changed", textfile.AsTyped(im.name), out.Waiting)
+			return fmt.Errorf("check %s: %s; nothing was changed", textfile.QuoteArgForMessage(im.name), out.Waiting)
 		}
-		p.client.showProgress("checking " + textfile.AsTyped(im.name) + ": " + out.Waiting)
+		p.client.showProgress("checking " + textfile.QuoteArgForMessage(im.name) + ": " + out.Waiting)
 	}
 }

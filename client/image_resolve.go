@@ -43,12 +43,12 @@ func newResolvedImage(name string, im image.Image, src *source.Source) (*resolve
 	return &resolvedImage{name: name, digest: fmt.Sprintf("sha256:%x", sha256.Sum256(content)), image: im, content: content, source: src}, err
 }
 
-// escapedError wraps an error that may quote untrusted text, such as from an image, and escapes the control characters in
+// terminalSafeError wraps an error that may quote untrusted text, such as from an image, and escapes the control characters in
 // its message.
-type escapedError struct{ error }
+type terminalSafeError struct{ error }
 
-func (e escapedError) Error() string { return textfile.Escaped(e.error.Error()) }
-func (e escapedError) Unwrap() error { return e.error }
+func (e terminalSafeError) Error() string { return textfile.Escaped(e.error.Error()) }
+func (e terminalSafeError) Unwrap() error { return e.error }
 
 // imageSet resolves the images that intents name.
 type imageSet struct {
@@ -66,33 +66,33 @@ type imageSet struct {
 }
 
 // hasImages reports whether any app runs an image.
-func hasImages(in intent.Intents) bool {
-	return slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Run.Image != "" || a.Run.Build != nil })
+func hasImages(intents intent.Intents) bool {
+	return slices.ContainsFunc(intents.Apps, func(a intent.App) bool { return a.Run.Image != "" || a.Run.Build != nil })
 }
 
 // resolveOnline resolves the images of the intents against the agent's mesh. It uploads nothing.
-func (s *imageSet) resolveOnline(ctx context.Context, in *intent.Intents) error {
-	if !hasImages(*in) {
+func (s *imageSet) resolveOnline(ctx context.Context, intents *intent.Intents) error {
+	if !hasImages(*intents) {
 		return nil
 	}
 	if err := s.loadMeshImages(ctx); err != nil {
 		return err
 	}
-	return s.resolveAll(ctx, in)
+	return s.resolveAll(ctx, intents)
 }
 
 // resolveAll runs the builds that the intents declare, and resolves all their images.
-func (s *imageSet) resolveAll(ctx context.Context, in *intent.Intents) error {
-	if err := s.runBuilds(ctx, in); err != nil {
+func (s *imageSet) resolveAll(ctx context.Context, intents *intent.Intents) error {
+	if err := s.runBuilds(ctx, intents); err != nil {
 		return err
 	}
-	if err := s.skipRolledBackImages(ctx, in.Apps); err != nil {
+	if err := s.skipRolledBackImages(ctx, intents.Apps); err != nil {
 		return err
 	}
-	if err := s.confirmMovedTags(ctx, in.Apps); err != nil {
+	if err := s.confirmMovedTags(ctx, intents.Apps); err != nil {
 		return err
 	}
-	return s.resolveApps(ctx, in, func(intent.Run) bool { return true })
+	return s.resolveApps(ctx, intents, func(intent.Run) bool { return true })
 }
 
 // loadMeshImages fetches the images and the host architectures of the mesh from the agent, once.
@@ -114,8 +114,8 @@ var errNoImageHosts = errors.New("no host of the mesh can run images: that needs
 
 // resolveApps sets the digest, the layers and the image defaults of each app that has an image and for which include returns
 // true.
-func (s *imageSet) resolveApps(ctx context.Context, in *intent.Intents, include func(intent.Run) bool) error {
-	for i, app := range in.Apps {
+func (s *imageSet) resolveApps(ctx context.Context, intents *intent.Intents, include func(intent.Run) bool) error {
+	for i, app := range intents.Apps {
 		if app.Run.Image == "" || !include(app.Run) {
 			continue
 		}
@@ -123,24 +123,24 @@ func (s *imageSet) resolveApps(ctx context.Context, in *intent.Intents, include 
 		if err != nil {
 			return imageError(app, err)
 		}
-		if in.Apps[i], err = s.applyImageDefaults(app, im); err != nil {
+		if intents.Apps[i], err = s.applyImageDefaults(app, im); err != nil {
 			return api.Invalidf("app.%s.%w", app.Name, err)
 		}
 		if before := s.currentImage(app); before.App == app.Name && before.Digest == im.digest {
 			// The content is unchanged, so keep the deployed image name. Otherwise merely moving an image archive would
 			// change the spec and trigger a rollout.
-			in.Apps[i].Run.Image = before.Name
+			intents.Apps[i].Run.Image = before.Name
 		}
-		im.apps = append(im.apps, in.Apps[i])
+		im.apps = append(im.apps, intents.Apps[i])
 	}
-	if err := in.Validate(); err != nil {
+	if err := intents.Validate(); err != nil {
 		return api.Invalidf("with the settings of the image: %w", err)
 	}
 	return nil
 }
 
 func imageError(app intent.App, err error) error {
-	return fmt.Errorf("app.%s.run.image: %s: %w", app.Name, textfile.AsTyped(app.Run.Image), escapedError{err})
+	return fmt.Errorf("app.%s.run.image: %s: %w", app.Name, textfile.QuoteArgForMessage(app.Run.Image), terminalSafeError{err})
 }
 
 // applyImageDefaults returns the app with the digest, the layers and the default settings of its image.
@@ -267,17 +267,17 @@ func (s *imageSet) hasLostLayer(ctx context.Context, im *resolvedImage) bool {
 // name, pushed holds its digest, and that image is used instead of the registry's.
 func (s *imageSet) loadFromSource(ctx context.Context, name, pushed string, before api.Image) (*resolvedImage, error) {
 	defer s.client.showProgress("")
-	s.client.showProgress("reading " + textfile.AsTyped(name))
+	s.client.showProgress("reading " + textfile.QuoteArgForMessage(name))
 	archs := s.archsFor(cmp.Or(before.Name, name))
 	var src *source.Source
 	var err error
 	if intent.IsImagePath(name) {
-		src, err = source.File(ctx, resolveRelativePath(s.path, name), archs)
+		src, err = source.FromFile(ctx, resolveRelativePath(s.path, name), archs)
 		err = api.Invalid(err)
 	} else if pushed != "" {
 		return s.loadFromMesh(ctx, name, pushed)
 	} else {
-		src, err = source.Registry(ctx, name, archs)
+		src, err = source.FromRegistry(ctx, name, archs)
 	}
 
 	if errors.Is(err, source.ErrUnreachable) && before.Digest != "" && s.online && !s.requireRegistry {
@@ -309,13 +309,13 @@ func (s *imageSet) fallBackToCurrentImage(ctx context.Context, name string, befo
 
 func (c *Client) warnOfMissingArchs(name string, src *source.Source) {
 	if len(src.Lacks) > 0 {
-		c.notifyf(NoticeWarning, "%s is not for %s, so the hosts of that architecture get no copies", textfile.AsTyped(name), strings.Join(src.Lacks, " or "))
+		c.notifyf(NoticeWarning, "%s is not for %s, so the hosts of that architecture get no copies", textfile.QuoteArgForMessage(name), strings.Join(src.Lacks, " or "))
 	}
 }
 
 // pushedDigest returns the digest of the image that was pushed under a name and that the app may use, or "".
 func (s *imageSet) pushedDigest(name, app string) string {
-	name, _ = source.Name(name)
+	name, _ = source.NormalizeImageName(name)
 	if apps, limited := s.mesh.For[name]; limited && !slices.Contains(apps, app) {
 		return ""
 	}
@@ -342,8 +342,8 @@ func (s *imageSet) loadFromMesh(ctx context.Context, name, digest string) (*reso
 	return &resolvedImage{name: name, digest: digest, image: im}, nil
 }
 
-// keptImages returns the images that were not updated because their registries were unavailable.
-func (s *imageSet) keptImages() (list []api.KeptImage) {
+// imagesWithFailedPull returns the images that were not updated because their registries were unavailable.
+func (s *imageSet) imagesWithFailedPull() (list []api.KeptImage) {
 	for _, im := range s.images {
 		if im.registryErr != nil {
 			list = append(list, api.KeptImage{Name: im.name, Digest: im.digest, Why: im.registryErr.Error()})
@@ -355,8 +355,8 @@ func (s *imageSet) keptImages() (list []api.KeptImage) {
 // reportChangedDigests emits one notice for each image name whose digest has changed. A second call repeats none.
 func (s *imageSet) reportChangedDigests() {
 	for _, im := range s.images {
-		for _, was := range im.previousDigests {
-			s.client.notifyf(NoticePushed, "%s is now %s, was %s", textfile.AsTyped(im.name), im.digest, was)
+		for _, oldDigest := range im.previousDigests {
+			s.client.notifyf(NoticePushed, "%s is now %s, was %s", textfile.QuoteArgForMessage(im.name), im.digest, oldDigest)
 		}
 		im.previousDigests = nil
 	}

@@ -34,9 +34,9 @@ func (c *Client) PushImage(ctx context.Context, name string) (pushed api.ImageNa
 	if len(mesh.Architectures) == 0 {
 		return pushed, errNoImageHosts
 	}
-	src, err := source.Stream(ctx, c.cfg.Stdin, name, mesh.Architectures)
+	src, err := source.FromReader(ctx, c.cfg.Stdin, name, mesh.Architectures)
 	if err != nil {
-		return pushed, api.Invalidf("read standard input: %w", escapedError{err})
+		return pushed, api.Invalidf("read standard input: %w", terminalSafeError{err})
 	}
 	defer src.Close()
 	c.warnOfMissingArchs(name, src)
@@ -63,7 +63,7 @@ func (c *Client) RemoveImage(ctx context.Context, name string) (string, error) {
 
 // normalizeImageName returns the name under which the mesh keeps an image.
 func normalizeImageName(typed string) (string, error) {
-	name, err := source.Name(typed)
+	name, err := source.NormalizeImageName(typed)
 	if err != nil || !intent.IsImageName(typed) {
 		return "", api.Invalidf("%q is not the name of an image, such as shop:1.2; the image itself comes through standard input", typed)
 	}

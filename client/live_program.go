@@ -41,7 +41,7 @@ type LiveProgram struct {
 	source *load.Program
 	local  *sandbox.Program
 
-	values   measurements
+	metrics  metricCache
 	pins     []topology.Pin
 	packages []*packageSet
 	images   *imageSet
@@ -51,7 +51,7 @@ type LiveProgram struct {
 // caller must close the result.
 func (l Live) Prepare(ctx context.Context, d LiveDeclaration) (_ *LiveProgram, err error) {
 	c := l.client
-	p := &LiveProgram{client: c, decl: d, values: measurements{live: l}, images: &imageSet{client: c, path: d.Path, requireRegistry: d.RequireRegistry}}
+	p := &LiveProgram{client: c, decl: d, metrics: metricCache{live: l}, images: &imageSet{client: c, path: d.Path, requireRegistry: d.RequireRegistry}}
 	if p.source, err = load.OpenProgram(d.Path); err != nil {
 		return nil, err
 	}
@@ -65,8 +65,8 @@ func (l Live) Prepare(ctx context.Context, d LiveDeclaration) (_ *LiveProgram, e
 		c.notifyf(NoticeWarning, "%s", line)
 	}
 	defer c.showProgress("")
-	c.showProgress("building " + textfile.AsTyped(d.Path))
-	path, err := p.source.Local(ctx)
+	c.showProgress("building " + textfile.QuoteArgForMessage(d.Path))
+	path, err := p.source.ExecutableForThisMachine(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func (p *LiveProgram) Close() {
 }
 
 func (p *LiveProgram) invalidError(err error) error {
-	return api.Invalidf("run live program %s: %w", textfile.AsTyped(p.decl.Path), err)
+	return api.Invalidf("run live program %s: %w", textfile.QuoteArgForMessage(p.decl.Path), err)
 }
 
 // localRunTimeout limits one local run of the user's controller. It is generous, because this machine may be busy compiling.
@@ -110,7 +110,7 @@ func (p *LiveProgram) Run(ctx context.Context, view intent.ViewData) (out intent
 	}
 	if err == nil {
 		if out, err = intent.ParseOutput(text); err != nil {
-			err = fmt.Errorf("its output is invalid: %w", escapedError{err})
+			err = fmt.Errorf("its output is invalid: %w", terminalSafeError{err})
 		}
 	}
 	if err != nil {
@@ -126,10 +126,10 @@ const maxProgramRuns = 20
 // So it fetches them, adds them to the input and runs again, until no new ones are requested.
 func (p *LiveProgram) runWithMeasurements(ctx context.Context, view *intent.ViewData) (out intent.Output, err error) {
 	for round, more := 0, true; more && err == nil && round < maxProgramRuns; round++ {
-		p.values.samples.AddTo(view)
-		live.SpreadCPU(*view)
+		p.metrics.samples.AddTo(view)
+		live.AverageCPUOverReadyCopies(*view)
 		if out, err = p.Run(ctx, *view); err == nil {
-			more, err = p.values.measureNew(ctx, out.Reads)
+			more, err = p.metrics.fetchUncached(ctx, out.Reads)
 		}
 	}
 	return out, err
@@ -138,7 +138,7 @@ func (p *LiveProgram) runWithMeasurements(ctx context.Context, view *intent.View
 // View returns the input that this controller would get now: the state of the mesh, and the metrics that the controller asks
 // for.
 func (p *LiveProgram) View(ctx context.Context) (intent.ViewData, error) {
-	step, err := p.client.Live().planStep(ctx, api.LivePlanRequest{})
+	step, err := p.client.Live().requestDryRunStep(ctx, api.LivePlanRequest{})
 	if err == nil {
 		_, err = p.runWithMeasurements(ctx, &step.View)
 	}
@@ -173,7 +173,7 @@ func (p *LiveProgram) PlanAt(ctx context.Context, what WhatIf, at time.Time) (pl
 	}
 
 	req := api.LivePlanRequest{Set: p.decl.Set, Lose: what.Lose, Drain: what.Drain, Partial: true}
-	step, err := p.client.Live().planStep(ctx, req)
+	step, err := p.client.Live().requestDryRunStep(ctx, req)
 	first := step.View
 	if !at.IsZero() {
 		first.Time = at.UTC().Truncate(time.Second)
@@ -198,37 +198,37 @@ func (p *LiveProgram) PlanAt(ctx context.Context, what WhatIf, at time.Time) (pl
 
 		// Stop once the user's controller returns specs that it has returned before. It has then either converged or entered
 		// a cycle.
-		sum := live.Sum(plan.output.Intents)
+		sum := live.HashDeclarations(plan.output.Intents)
 		if plan.Rests = len(seen) > 0 && seen[len(seen)-1] == sum; slices.Contains(seen, sum) || len(seen) == maxProgramRuns {
 			plan.Flips = intent.Diff(before, plan.output.Intents)
 			break
 		}
 		seen = append(seen, sum)
 		req.Intents, req.Partial, req.Limits = &plan.output.Intents, req.Partial && len(plan.output.Missing) > 0, plan.output.Limits
-		step, err = p.client.Live().planStep(ctx, req)
+		step, err = p.client.Live().requestDryRunStep(ctx, req)
 	}
 
 	plan.Preview, plan.Holds, plan.architectures = withNonNilLists(step.Preview), step.Holds, step.Architectures
 	plan.Runs, plan.Because = plan.Runs+1, plan.output.Because
 	for _, r := range plan.output.Missing {
-		kind, why := topology.HoldStarting, p.values.why[r]
-		if absent := (live.Record{View: step.View, Output: plan.output}).AbsentApp(r); absent != "" {
+		kind, why := topology.HoldStarting, p.metrics.missingReason[r]
+		if absent := (live.ProgramRun{View: step.View, Output: plan.output}).UnknownAppMessage(r); absent != "" {
 			kind, why = topology.HoldMissing, absent
 		} else if _, exists := first.Apps[r.App]; r.App != "" && !exists {
 			why = "the app does not run yet"
 		}
-		plan.Holds = append(plan.Holds, topology.Hold{Kind: kind, Why: live.MissingText(r, why)})
+		plan.Holds = append(plan.Holds, topology.Hold{Kind: kind, Why: live.DescribeMissingInput(r, why)})
 	}
 	return plan, err
 }
 
 // overlayIntents merges two collections of specs. Where both declare the same object, the second wins.
-func overlayIntents(earlier, partial intent.Intents) intent.Intents {
-	keys := topology.KeysOf(partial)
-	apps := slices.DeleteFunc(slices.Clone(earlier.Apps), func(a intent.App) bool { return slices.Contains(keys, a.Name) })
-	reflexes := slices.DeleteFunc(slices.Clone(earlier.Reflexes), func(r intent.Reflex) bool { return slices.Contains(keys, topology.ReflexKey(r.Name)) })
-	senses := slices.DeleteFunc(slices.Clone(earlier.Senses), func(s intent.Sense) bool { return slices.Contains(keys, topology.SenseKey(s.Name)) })
-	return intent.Intents{Apps: append(apps, partial.Apps...), Reflexes: append(reflexes, partial.Reflexes...), Senses: append(senses, partial.Senses...)}
+func overlayIntents(base, overrides intent.Intents) intent.Intents {
+	keys := topology.KeysOf(overrides)
+	apps := slices.DeleteFunc(slices.Clone(base.Apps), func(a intent.App) bool { return slices.Contains(keys, a.Name) })
+	reflexes := slices.DeleteFunc(slices.Clone(base.Reflexes), func(r intent.Reflex) bool { return slices.Contains(keys, topology.ReflexKey(r.Name)) })
+	senses := slices.DeleteFunc(slices.Clone(base.Senses), func(s intent.Sense) bool { return slices.Contains(keys, topology.SenseKey(s.Name)) })
+	return intent.Intents{Apps: append(apps, overrides.Apps...), Reflexes: append(reflexes, overrides.Reflexes...), Senses: append(senses, overrides.Senses...)}
 }
 
 // runAndPinDigests runs the user's controller, and pins the packages and images in the resulting specs to digests.
@@ -258,7 +258,7 @@ func (p *LiveProgram) runAndPinDigests(ctx context.Context, view *intent.ViewDat
 		}
 	}
 
-	out.Intents, err = live.Pinned(out.Intents, p.pins, func(digest string) (image.Image, error) { return p.imageByDigest(digest).image, nil })
+	out.Intents, err = live.ResolvePinnedDigests(out.Intents, p.pins, func(digest string) (image.Image, error) { return p.imageByDigest(digest).image, nil })
 	return out, api.Invalid(err)
 }
 
@@ -294,7 +294,7 @@ func (p *LiveProgram) pinPackageOrImageDigest(ctx context.Context, app intent.Ap
 		}
 		im, err := p.images.findImage(ctx, app)
 		if err != nil {
-			return fmt.Errorf("app.%s.run.image: %s: %w", app.Name, textfile.AsTyped(app.Run.Image), escapedError{err})
+			return fmt.Errorf("app.%s.run.image: %s: %w", app.Name, textfile.QuoteArgForMessage(app.Run.Image), terminalSafeError{err})
 		}
 		pin.Digest, pin.Layers = im.digest, im.image.Layers()
 	}
@@ -337,8 +337,8 @@ func (p *LiveProgram) Apply(ctx context.Context) (*LiveChange, error) {
 
 	req := api.LiveRequest{Binaries: map[string]string{}, Pins: p.pins, Limits: plan.output.Limits, Adopt: topology.KeysOf(plan.output.Intents)}
 	defer p.client.showProgress("")
-	p.client.showProgress("building " + textfile.AsTyped(p.decl.Path))
-	files, err := p.source.For(ctx, plan.architectures)
+	p.client.showProgress("building " + textfile.QuoteArgForMessage(p.decl.Path))
+	files, err := p.source.LinuxExecutablesByArch(ctx, plan.architectures)
 	if err != nil {
 		return nil, err
 	}
@@ -358,18 +358,18 @@ func (p *LiveProgram) Apply(ctx context.Context) (*LiveChange, error) {
 			im.apps = append(im.apps, app)
 		}
 	}
-	if err := p.push(ctx); err != nil {
+	if err := p.uploadPackagesAndImages(ctx); err != nil {
 		return nil, fmt.Errorf("apply: %w", err)
 	}
 
-	resp, err := postOnce[api.ApplyResponse](ctx, p.client, livePath(p.decl.Set, ""), req)
-	if _, err := newChange(p.client, resp, err, waitGoal{}); err != nil {
+	resp, err := postOnce[api.ApplyResponse](ctx, p.client, liveProgramURLPath(p.decl.Set, ""), req)
+	if _, err := newChange(p.client, resp, err, waitCondition{}); err != nil {
 		return nil, err
 	}
 	return &LiveChange{Set: p.decl.Set, Applied: resp.Revision, live: p.client.Live(), approve: p.decl.Approve}, nil
 }
 
-func (p *LiveProgram) push(ctx context.Context) error {
+func (p *LiveProgram) uploadPackagesAndImages(ctx context.Context) error {
 	for _, set := range p.packages {
 		if err := set.push(ctx); err != nil {
 			return err
@@ -380,27 +380,27 @@ func (p *LiveProgram) push(ctx context.Context) error {
 }
 
 // Waits reports whether any of the previewed changes would need manual approval.
-func (plan LivePreview) Waits() bool {
-	return slices.ContainsFunc(plan.Holds, func(h topology.Hold) bool { return h.Kind == topology.HoldApproval })
+func (p LivePreview) Waits() bool {
+	return slices.ContainsFunc(p.Holds, func(h topology.Hold) bool { return h.Kind == topology.HoldApproval })
 }
 
 // Check returns why the program would not work, or nil.
-func (plan LivePreview) Check() error {
-	for _, h := range plan.Holds {
+func (p LivePreview) Check() error {
+	for _, h := range p.Holds {
 		if h.Kind == topology.HoldFailed {
 			return api.Invalid(errors.New("the output of the program would be refused: " + h.Why))
 		}
 	}
-	if plan.Rests {
+	if p.Rests {
 		return nil
 	}
 	what := "its output"
-	if len(plan.Flips) > 0 {
-		c := plan.Flips[0]
+	if len(p.Flips) > 0 {
+		c := p.Flips[0]
 		what = c.Kind + " " + c.Name
 		if len(c.Fields) > 0 && c.Op == intent.OpChange {
 			what = textfile.Escaped(c.Fields[0].Path) + " of " + what
 		}
 	}
-	return api.Invalidf("the program never rests: after %d runs it still changes %s; its output must not depend on its own changes, on the clock or on chance", plan.Runs, what)
+	return api.Invalidf("the program never rests: after %d runs it still changes %s; its output must not depend on its own changes, on the clock or on chance", p.Runs, what)
 }

@@ -66,9 +66,9 @@ func (c *Client) Runs(ctx context.Context, target string, last int) (list []api.
 	return c.listRuns(ctx, "/v1/runs/", target, last)
 }
 
-func (c *Client) listRuns(ctx context.Context, route, target string, last int) ([]api.Run, []string, error) {
+func (c *Client) listRuns(ctx context.Context, route, target string, limit int) ([]api.Run, []string, error) {
 	app, query := splitTarget(target)
-	maps.Copy(query, queryOf("last", formatIfPositive(last)))
+	maps.Copy(query, queryOf("last", formatIfPositive(limit)))
 	list, head, err := getWithHeader[[]api.Run](ctx, c, route+url.PathEscape(app), query)
 	if isCode(err, api.CodeNotFound) {
 		err = fmt.Errorf("list the runs of %s: the agent is of an earlier release; upgrade it, or leave out --runs and --run", target)

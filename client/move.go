@@ -20,13 +20,13 @@ func (c *Client) Move(ctx context.Context, target string, req api.MoveRequest) (
 	if isUnknownRoute(err) {
 		err = fmt.Errorf("move %s: the agents of this mesh are of an earlier release, which moves no single copies: upgrade them, or drain the host", target)
 	}
-	judge := func(_ context.Context, list []AppStatus) verdict { return judgeMove(resp, list) }
-	return newChange(c, resp, err, waitGoal{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
+	judge := func(_ context.Context, list []AppStatus) progressVerdict { return judgeMove(resp, list) }
+	return newChange(c, resp, err, waitCondition{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
 }
 
 // judgeMove checks the progress of a move. A stateless copy may be replaced by one with a different number. In that case the
 // move is done once the original is gone and the target host has a ready copy.
-func judgeMove(m api.MoveResponse, list []AppStatus) verdict {
+func judgeMove(m api.MoveResponse, list []AppStatus) progressVerdict {
 	if len(list) == 0 {
 		return failedVerdict(OutcomeSuperseded, AppStatus{}, "its app was deleted meanwhile")
 	}
@@ -34,13 +34,13 @@ func judgeMove(m api.MoveResponse, list []AppStatus) verdict {
 		return judgeGroupMove(m, list[0])
 	}
 
-	var own, there *CopyStatus
+	var original, onTarget *CopyStatus
 	for i, cp := range list[0].Copies {
 		if cp.ID == m.Copy {
-			own = &list[0].Copies[i]
+			original = &list[0].Copies[i]
 		}
 		if cp.Host == m.To && (cp.Ready || cp.Done) && cp.Role == "" {
-			there = &list[0].Copies[i]
+			onTarget = &list[0].Copies[i]
 		}
 	}
 
@@ -49,7 +49,7 @@ func judgeMove(m api.MoveResponse, list []AppStatus) verdict {
 			continue
 		}
 		if d.Moving != nil {
-			return verdict{waitReason: statustext.Moving(d), progressMark: fmt.Sprint(d.Moving.Bytes, d.Moving.Stopped)}
+			return progressVerdict{waitReason: statustext.DescribeDataMove(d), progressFingerprint: fmt.Sprint(d.Moving.Bytes, d.Moving.Stopped)}
 		}
 		if d.Host != m.To {
 			return failedVerdict(OutcomeFailed, list[0], "it stays on %s: %s", d.Host, cmp.Or(d.Stayed, "the move was ended by somebody else"))
@@ -57,32 +57,32 @@ func judgeMove(m api.MoveResponse, list []AppStatus) verdict {
 	}
 
 	switch {
-	case own != nil && own.Host == m.To:
-		return verdict{done: own.Ready || own.State == topology.CopyStopped, waitReason: statustext.Copy(*own), result: Result{Moved: m.Copy}}
-	case own == nil && there != nil:
-		return verdict{done: true, result: Result{Moved: there.ID}}
-	case own != nil:
-		return verdict{waitReason: statustext.Copy(*own)}
+	case original != nil && original.Host == m.To:
+		return progressVerdict{done: original.Ready || original.State == topology.CopyStopped, waitReason: statustext.Copy(*original), result: Result{Moved: m.Copy}}
+	case original == nil && onTarget != nil:
+		return progressVerdict{done: true, result: Result{Moved: onTarget.ID}}
+	case original != nil:
+		return progressVerdict{waitReason: statustext.Copy(*original)}
 	}
-	return verdict{waitReason: statustext.NotSteady(list[0])}
+	return progressVerdict{waitReason: statustext.NotSteady(list[0])}
 }
 
 // judgeGroupMove checks the progress of moving several apps that must share a host. The move is complete once all their
 // copies have started on the target host, and the requested copy is ready.
-func judgeGroupMove(m api.MoveResponse, st AppStatus) verdict {
+func judgeGroupMove(m api.MoveResponse, st AppStatus) progressVerdict {
 	g := st.Group
 	switch {
 	case g.To != "":
-		return verdict{waitReason: statustext.Group(g), progressMark: fmt.Sprint(g.Bytes, g.Why)}
+		return progressVerdict{waitReason: statustext.Group(g), progressFingerprint: fmt.Sprint(g.Bytes, g.Why)}
 	case g.Host != m.To:
 		return failedVerdict(OutcomeFailed, st, "its group stays on %s: %s", g.Host, cmp.Or(g.Why, "the move was ended by somebody else"))
 	case g.Starting != "":
-		return verdict{waitReason: g.Starting + " starts on " + m.To}
+		return progressVerdict{waitReason: g.Starting + " starts on " + m.To}
 	}
 	for _, cp := range st.Copies {
 		if cp.ID == m.Copy && st.Kind != intent.KindOnce && st.Kind != intent.KindSchedule && st.State != topology.AppStopped && !cp.Ready && cp.State != topology.CopyStopped {
-			return verdict{waitReason: statustext.Copy(cp)}
+			return progressVerdict{waitReason: statustext.Copy(cp)}
 		}
 	}
-	return verdict{done: true, result: Result{Moved: m.Copy}}
+	return progressVerdict{done: true, result: Result{Moved: m.Copy}}
 }

@@ -21,12 +21,12 @@ func (ps *packageSet) diffPackages(ctx context.Context, changes []intent.Change)
 		if ch.Kind != intent.ChangeApp || i < 0 {
 			continue
 		}
-		was, ok := ps.listFiles(ctx, ch.Fields[i].From)
+		oldFiles, ok := ps.listFiles(ctx, ch.Fields[i].From)
 		if !ok {
 			continue
 		}
-		if is, ok := ps.listFiles(ctx, ch.Fields[i].To); ok {
-			list = append(list, compareFiles(ch.Name, was, is))
+		if newFiles, ok := ps.listFiles(ctx, ch.Fields[i].To); ok {
+			list = append(list, compareFiles(ch.Name, oldFiles, newFiles))
 		}
 	}
 	return append(list, ps.compareSources(ctx, changes)...)
@@ -40,7 +40,7 @@ func (ps *packageSet) listFiles(ctx context.Context, value any) (_ map[string]st
 	}
 	for _, l := range ps.local {
 		if string(l.Digest) == digest {
-			files, err := l.Files(ctx)
+			files, err := l.FileHashesByPath(ctx)
 			return files, err == nil
 		}
 	}
@@ -48,22 +48,22 @@ func (ps *packageSet) listFiles(ctx context.Context, value any) (_ map[string]st
 	return files, err == nil
 }
 
-func compareFiles(app string, was, is map[string]string) topology.PackageChange {
+func compareFiles(app string, oldFiles, newFiles map[string]string) topology.PackageChange {
 	out := topology.PackageChange{App: app, Files: []topology.FileChange{}}
 	both := map[string]string{}
-	maps.Copy(both, was)
-	maps.Copy(both, is)
+	maps.Copy(both, oldFiles)
+	maps.Copy(both, newFiles)
 	for _, path := range slices.Sorted(maps.Keys(both)) {
 		op := intent.OpChange
 		switch {
-		case was[path] == is[path]:
+		case oldFiles[path] == newFiles[path]:
 			continue
 		case len(out.Files) == maxFileChanges:
 			out.More++
 			continue
-		case was[path] == "":
+		case oldFiles[path] == "":
 			op = intent.OpAdd
-		case is[path] == "":
+		case newFiles[path] == "":
 			op = intent.OpRemove
 		}
 		out.Files = append(out.Files, topology.FileChange{Op: op, Path: path})

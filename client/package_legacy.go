@@ -11,7 +11,7 @@ import (
 
 // keepLegacyFormat repacks a local package in the format of the first release, if an app in the mesh still uses the same
 // content in that format. Otherwise the new digest would be a new version of the app, and would restart it.
-func (ps *packageSet) keepLegacyFormat(ctx context.Context, in *intent.Intents) error {
+func (ps *packageSet) keepLegacyFormat(ctx context.Context, intents *intent.Intents) error {
 	if len(ps.local) == len(ps.sources) {
 		return nil
 	}
@@ -20,14 +20,14 @@ func (ps *packageSet) keepLegacyFormat(ctx context.Context, in *intent.Intents) 
 		return nil // ignore the error: if the agent is unreachable, the next request fails too
 	}
 
-	needed := func(l *artifact.Local) bool {
+	needed := func(l *artifact.LocalPackage) bool {
 		return slices.ContainsFunc(known, func(a api.Artifact) bool { return a.Digest == string(l.Digest) && len(a.Apps) > 0 })
 	}
 	for i, l := range ps.local {
 		if needed(l) {
 			continue
 		}
-		earlier, err := l.Earlier(ctx)
+		earlier, err := l.RepackInLegacyFormat(ctx)
 		if err != nil {
 			return err
 		}
@@ -39,8 +39,8 @@ func (ps *packageSet) keepLegacyFormat(ctx context.Context, in *intent.Intents) 
 			continue
 		}
 
-		for j := range in.Apps {
-			if run := &in.Apps[j].Run; run.Artifact == string(l.Digest) {
+		for j := range intents.Apps {
+			if run := &intents.Apps[j].Run; run.Artifact == string(l.Digest) {
 				run.Artifact = string(earlier.Digest)
 			}
 		}

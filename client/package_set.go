@@ -23,11 +23,11 @@ import (
 // is committed.
 type packageSet struct {
 	client       *Client
-	local        []*artifact.Local // the packages made on this machine, without duplicates
-	pathByDigest map[string]string // the paths of the local packages, by digest
-	sources      map[string]string // local path to digest, for the content of apps' files and volumes
-	remote       []string          // digests of packages that are expected to be in the mesh already
-	urls         map[string]string // the URLs of packages on external servers, by digest
+	local        []*artifact.LocalPackage // the packages made on this machine, without duplicates
+	pathByDigest map[string]string        // the paths of the local packages, by digest
+	sources      map[string]string        // local path to digest, for the content of apps' files and volumes
+	remote       []string                 // digests of packages that are expected to be in the mesh already
+	urls         map[string]string        // the URLs of packages on external servers, by digest
 
 	policy  *api.Signing // the mesh's signing policy; nil until first read
 	signers []string     // the signers that the mesh reported for the last submitted signature
@@ -36,11 +36,11 @@ type packageSet struct {
 
 // packLocalPackages packs the local artifacts and sources of the intents, and replaces their paths by digests. Relative
 // paths are resolved against path. It uploads nothing.
-func (c *Client) packLocalPackages(ctx context.Context, in *intent.Intents, path string) (_ *packageSet, err error) {
-	b := &packageSet{client: c, pathByDigest: map[string]string{}, sources: map[string]string{}, urls: map[string]string{}}
+func (c *Client) packLocalPackages(ctx context.Context, intents *intent.Intents, path string) (_ *packageSet, err error) {
+	packages := &packageSet{client: c, pathByDigest: map[string]string{}, sources: map[string]string{}, urls: map[string]string{}}
 	defer func() {
 		if err != nil {
-			b.close()
+			packages.close()
 		}
 	}()
 	defer c.showProgress("")
@@ -49,41 +49,41 @@ func (c *Client) packLocalPackages(ctx context.Context, in *intent.Intents, path
 		file  string
 		whole bool
 	}
-	made := map[source]*artifact.Local{}
-	for i := range in.Apps {
-		b.remote = append(b.remote, slices.DeleteFunc(in.Apps[i].Sources(), intent.LocalSource)...)
-		in.Apps[i], err = in.Apps[i].WithSources(func(source string, directory bool) (string, error) {
-			return b.packSource(ctx, program.OnDisk(resolveRelativePath(path, source)), directory)
+	made := map[source]*artifact.LocalPackage{}
+	for i := range intents.Apps {
+		packages.remote = append(packages.remote, slices.DeleteFunc(intents.Apps[i].Sources(), intent.LocalSource)...)
+		intents.Apps[i], err = intents.Apps[i].WithSources(func(source string, directory bool) (string, error) {
+			return packages.packSource(ctx, program.ResolveUnicodePath(resolveRelativePath(path, source)), directory)
 		})
 		if err != nil {
-			return nil, api.Invalidf("app.%s.%w", in.Apps[i].Name, err)
+			return nil, api.Invalidf("app.%s.%w", intents.Apps[i].Name, err)
 		}
 
-		run := &in.Apps[i].Run
+		run := &intents.Apps[i].Run
 		switch {
 		case strings.HasPrefix(run.Artifact, "sha256:"):
-			b.remote = append(b.remote, run.Artifact)
+			packages.remote = append(packages.remote, run.Artifact)
 		case strings.HasPrefix(run.Artifact, "https://"):
-			b.urls[run.Digest] = run.Artifact
+			packages.urls[run.Digest] = run.Artifact
 		case run.LocalArtifact():
-			file := program.OnDisk(resolveRelativePath(path, run.Artifact))
-			src := source{file, mentionsPackageFileName(in.Apps[i], filepath.Base(file))}
+			file := program.ResolveUnicodePath(resolveRelativePath(path, run.Artifact))
+			src := source{file, mentionsPackageFileName(intents.Apps[i], filepath.Base(file))}
 			if made[src] == nil {
 				c.showProgress("packing " + file)
-				l, err := artifact.PrepareFor(ctx, file, src.whole)
+				l, err := artifact.PackPathWithZipOption(ctx, file, src.whole)
 				if err != nil {
-					return nil, api.Invalidf("app.%s.run.artifact: %w", in.Apps[i].Name, err)
+					return nil, api.Invalidf("app.%s.run.artifact: %w", intents.Apps[i].Name, err)
 				}
-				b.local = append(b.local, l)
-				made[src], b.pathByDigest[string(l.Digest)] = l, file
+				packages.local = append(packages.local, l)
+				made[src], packages.pathByDigest[string(l.Digest)] = l, file
 			}
-			if err := checkPackageContents(in.Apps[i], made[src]); err != nil {
-				return nil, api.Invalidf("app.%s.%w", in.Apps[i].Name, err)
+			if err := checkPackageContents(intents.Apps[i], made[src]); err != nil {
+				return nil, api.Invalidf("app.%s.%w", intents.Apps[i].Name, err)
 			}
 			run.Artifact = string(made[src].Digest)
 		}
 	}
-	return b, nil
+	return packages, nil
 }
 
 // resolveRelativePath resolves an artifact path against the applied file or directory. For
@@ -135,63 +135,63 @@ func (ps *packageSet) push(ctx context.Context) error {
 }
 
 // pushPackage pushes one package, and retries at another host if the connected host is lost.
-func (ps *packageSet) pushPackage(ctx context.Context, l *artifact.Local) (spread api.ArtifactSpread, err error) {
+func (ps *packageSet) pushPackage(ctx context.Context, pkg *artifact.LocalPackage) (replication api.ArtifactSpread, err error) {
 	err = ps.client.retryOnFailover(ctx, func() (err error) {
-		spread, err = ps.pushPackageOnce(ctx, l)
+		replication, err = ps.uploadAndReplicate(ctx, pkg)
 		return err
 	})
-	return spread, err
+	return replication, err
 }
 
-// pushPackageOnce uploads a package unless the agent has it, and waits until enough hosts have it. It is safe to repeat at any
+// uploadAndReplicate uploads a package unless the agent has it, and waits until enough hosts have it. It is safe to repeat at any
 // point.
-func (ps *packageSet) pushPackageOnce(ctx context.Context, l *artifact.Local) (api.ArtifactSpread, error) {
+func (ps *packageSet) uploadAndReplicate(ctx context.Context, pkg *artifact.LocalPackage) (api.ArtifactSpread, error) {
 	agent, err := ps.client.API()
 	if err != nil {
 		return api.ArtifactSpread{}, err
 	}
-	has, err := agent.HasArtifact(ctx, string(l.Digest))
+	has, err := agent.HasArtifact(ctx, string(pkg.Digest))
 	if err != nil {
-		return api.ArtifactSpread{}, fmt.Errorf("push %s: %w", l.Name, err)
+		return api.ArtifactSpread{}, fmt.Errorf("push %s: %w", pkg.Name, err)
 	}
 
 	if !has {
-		r, err := l.Reader()
+		r, err := pkg.Reader()
 		if err != nil {
-			return api.ArtifactSpread{}, fmt.Errorf("push %s: %w", l.Name, err)
+			return api.ArtifactSpread{}, fmt.Errorf("push %s: %w", pkg.Name, err)
 		}
-		err = agent.PutArtifact(ctx, string(l.Digest), l.Name, &readMeter{r: r, show: func(n int64) {
-			ps.client.showProgress(fmt.Sprintf("pushing %s: %s of %s", l.Name, artifact.Bytes(n), artifact.Bytes(l.Size)))
-		}}, l.Size)
+		err = agent.PutArtifact(ctx, string(pkg.Digest), pkg.Name, &readMeter{r: r, show: func(n int64) {
+			ps.client.showProgress(fmt.Sprintf("pushing %s: %s of %s", pkg.Name, artifact.Bytes(n), artifact.Bytes(pkg.Size)))
+		}}, pkg.Size)
 		ps.client.showProgress("")
 		if err != nil {
-			return api.ArtifactSpread{}, fmt.Errorf("push %s: %w; nothing was changed, try again", l.Name, err)
+			return api.ArtifactSpread{}, fmt.Errorf("push %s: %w; nothing was changed, try again", pkg.Name, err)
 		}
 	}
-	return ps.client.awaitReplication(ctx, string(l.Digest))
+	return ps.client.awaitReplication(ctx, string(pkg.Digest))
 }
 
 // readMeter is a reader that reports its progress every 4 MiB, and each second on a slow link.
 type readMeter struct {
-	r     io.Reader
-	n     int64
-	shown int64
-	at    time.Time // time of the last progress report
-	show  func(int64)
+	r       io.Reader
+	n       int64
+	shown   int64
+	shownAt time.Time // time of the last progress report
+	show    func(int64)
 
 	failed atomic.Pointer[error] // the read error of r; atomic because the transport reads on its own goroutine
 }
 
 func (m *readMeter) Read(p []byte) (int, error) {
-	if m.at.IsZero() {
-		m.at = time.Now()
+	if m.shownAt.IsZero() {
+		m.shownAt = time.Now()
 	}
 	n, err := m.r.Read(p)
 	if err != nil && err != io.EOF { //nolint:errorlint // as io.Reader defines it
 		m.failed.Store(&err)
 	}
-	if m.n += int64(n); m.n-m.shown >= 4<<20 || n > 0 && time.Since(m.at) >= time.Second {
-		m.shown, m.at = m.n, time.Now()
+	if m.n += int64(n); m.n-m.shown >= 4<<20 || n > 0 && time.Since(m.shownAt) >= time.Second {
+		m.shown, m.shownAt = m.n, time.Now()
 		m.show(m.n)
 	}
 	return n, err

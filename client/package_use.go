@@ -26,7 +26,7 @@ func mentionsPackageFileName(app intent.App, name string) bool {
 
 // checkPackageContents refuses an app whose programs or working directory are not usable in its
 // package. The error begins with the path of the field.
-func checkPackageContents(app intent.App, l *artifact.Local) error {
+func checkPackageContents(app intent.App, l *artifact.LocalPackage) error {
 	check := func(field string, command []string) error {
 		if len(command) == 0 || filepath.IsAbs(command[0]) || !strings.Contains(command[0], "/") || strings.Contains(command[0], "${") {
 			return nil

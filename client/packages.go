@@ -16,7 +16,7 @@ func (c *Client) Packages(ctx context.Context) ([]api.Artifact, error) {
 // PushPackage uploads an archive unchanged, or packs and uploads a directory or another file. It submits the signature
 // files next to path, and also the given signatures, which must be valid.
 func (c *Client) PushPackage(ctx context.Context, path string, signatures ...string) (api.Artifact, error) {
-	l, err := artifact.Prepare(ctx, path)
+	l, err := artifact.PackPath(ctx, path)
 	if err != nil {
 		return api.Artifact{}, api.Invalidf("push: %w", err)
 	}

@@ -41,7 +41,7 @@ func (dep *Deployment) Plan(ctx context.Context, what WhatIf) (Preview, error) {
 	if err == nil && len(p.Refused) > 0 {
 		var keys []signature.Key
 		if keys, err = dep.client.trustedSigningKeys(ctx); err == nil {
-			p.Refused, err = dep.packages.refusalsWithoutSignature(ctx, p.Refused, keys, true)
+			p.Refused, err = dep.packages.recheckUnsignedPackages(ctx, p.Refused, keys, true)
 		}
 	}
 	return withNonNilLists(p), err
@@ -77,11 +77,11 @@ func (c *Client) PlanFromBackup(ctx context.Context, b topology.Backup, d Declar
 	if err != nil {
 		return Preview{}, err
 	}
-	if why := b.State.CheckTaking(d.Set, in); why != nil && !d.Take {
+	if why := b.State.CheckNoOwnershipConflict(d.Set, in); why != nil && !d.Take {
 		return Preview{}, why
 	}
 
-	change, err := dep.applyRequest(what).WhatIf(b.State.ExplicitDays(in), b.Voters)
+	change, err := dep.applyRequest(what).WhatIf(b.State.DisambiguateCronDays(in), b.Voters)
 	if err != nil {
 		return Preview{}, err
 	}
@@ -103,10 +103,10 @@ func (c *Client) PlanFromBackup(ctx context.Context, b topology.Backup, d Declar
 
 	if len(p.Refused) > 0 {
 		var lines []string
-		for _, k := range b.State.Signing().Keys {
+		for _, k := range b.State.SigningPolicy().Keys {
 			lines = append(lines, k.Key)
 		}
-		p.Refused, err = dep.packages.refusalsWithoutSignature(ctx, p.Refused, parseTrustedKeys(lines), false)
+		p.Refused, err = dep.packages.recheckUnsignedPackages(ctx, p.Refused, parseTrustedKeys(lines), false)
 	}
 	return withNonNilLists(p), err
 }

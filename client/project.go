@@ -43,10 +43,10 @@ func (l Local) Sets(ctx context.Context) (api.Sets, error) {
 }
 
 // readMeshForProject reads the apps, secrets and capabilities of the mesh, for the conversion of a project.
-func (c *Client) readMeshForProject(ctx context.Context) (*load.Mesh, error) {
+func (c *Client) readMeshForProject(ctx context.Context) (*load.DeployedState, error) {
 	sets, err := get[api.Sets](ctx, c, "/v1/sets", queryOf("able", "true"))
 	if isUnknownRoute(err) {
-		return c.readMeshFromOldLeader(ctx)
+		return c.readMeshViaLegacyAPI(ctx)
 	} else if err != nil {
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func (c *Client) readMeshForProject(ctx context.Context) (*load.Mesh, error) {
 		return nil, err
 	}
 
-	mesh := &load.Mesh{Earlier: sets.Level < topology.RetentionLevel, NoNetworks: !sets.OwnNetworks, SecretSets: map[string]string{}}
+	mesh := &load.DeployedState{Earlier: sets.Level < topology.RetentionLevel, NoNetworks: !sets.OwnNetworks, SecretSets: map[string]string{}}
 	mesh.Dev, mesh.BelowLineage = sets.Dev, sets.Level < topology.LineageLevel
 	setOf := map[string]string{}
 	for _, a := range sets.Apps {
@@ -66,7 +66,7 @@ func (c *Client) readMeshForProject(ctx context.Context) (*load.Mesh, error) {
 		if !known { // the app was declared between the two reads, so start over
 			return c.readMeshForProject(ctx)
 		}
-		mesh.Add(set, spec)
+		mesh.AddApp(set, spec)
 	}
 
 	secrets, err := c.Secrets(ctx)
@@ -76,16 +76,16 @@ func (c *Client) readMeshForProject(ctx context.Context) (*load.Mesh, error) {
 	return mesh, err
 }
 
-// readMeshFromOldLeader is the fallback of readMeshForProject for a leader that runs an older release. Such a leader reveals
+// readMeshViaLegacyAPI is the fallback of readMeshForProject for a leader that runs an older release. Such a leader reveals
 // which project owns an app only in its snapshot. Without permission to read the snapshot, the apps are returned without
 // owners.
-func (c *Client) readMeshFromOldLeader(ctx context.Context) (*load.Mesh, error) {
+func (c *Client) readMeshViaLegacyAPI(ctx context.Context) (*load.DeployedState, error) {
 	snapshot, err := c.Snapshot(ctx)
 	if isCode(err, api.CodeDenied) {
-		mesh := &load.Mesh{Earlier: true}
+		mesh := &load.DeployedState{Earlier: true}
 		in, err := c.Declared(ctx, Selection{})
 		for _, spec := range in.Apps {
-			mesh.Add("", spec)
+			mesh.AddApp("", spec)
 		}
 		return mesh, err
 	} else if err != nil {
@@ -102,10 +102,10 @@ func (c *Client) readMeshFromOldLeader(ctx context.Context) (*load.Mesh, error) 
 
 // meshFromState reads the apps, secrets and supported features from a saved mesh state. They are needed to translate a
 // Compose project into apps.
-func meshFromState(state *topology.State) *load.Mesh {
-	mesh := &load.Mesh{SecretSets: map[string]string{}, BelowLineage: state.Level() < topology.LineageLevel}
+func meshFromState(state *topology.State) *load.DeployedState {
+	mesh := &load.DeployedState{SecretSets: map[string]string{}, BelowLineage: state.FeatureLevel() < topology.LineageLevel}
 	for _, a := range state.Apps() {
-		mesh.Add(a.Set, a.Spec)
+		mesh.AddApp(a.Set, a.Spec)
 	}
 	for _, x := range topology.SecretsOf(state).All() {
 		mesh.SecretSets[x.Name] = x.Owner()
@@ -119,14 +119,14 @@ func meshFromState(state *topology.State) *load.Mesh {
 func (c *Client) DeleteSet(ctx context.Context, set string) (*Change[api.ApplyResponse], error) {
 	resp, err := postOnce[api.ApplyResponse](ctx, c, "/v1/apply", api.ApplyRequest{Intents: intent.Intents{Apps: []intent.App{}}, Set: set, Prune: true})
 	c.warnOfLostProtection(resp)
-	judge := func(ctx context.Context, list []AppStatus) verdict {
-		all := verdict{done: true}
+	judge := func(ctx context.Context, list []AppStatus) progressVerdict {
+		all := progressVerdict{done: true}
 		for _, st := range list {
 			removed := func(ch intent.Change) bool { return ch.Kind == intent.ChangeApp && ch.Name == st.App }
 			if !slices.ContainsFunc(resp.Changes, removed) {
 				continue
 			}
-			v := c.judgeWithHosts(judgeDeletion)(ctx, []AppStatus{st})
+			v := c.withFetchedHosts(judgeDeletion)(ctx, []AppStatus{st})
 			if !v.done {
 				return v
 			}
@@ -134,7 +134,7 @@ func (c *Client) DeleteSet(ctx context.Context, set string) (*Change[api.ApplyRe
 		}
 		return all
 	}
-	return newChange(c, resp, err, waitGoal{resultApps: map[string]string{}, judge: judge, limit: waitLimit{timeout: deleteTimeout}})
+	return newChange(c, resp, err, waitCondition{resultApps: map[string]string{}, judge: judge, limit: waitLimit{timeout: deleteTimeout}})
 }
 
 func (c *Client) warnOfLostProtection(resp api.ApplyResponse) {

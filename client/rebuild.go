@@ -57,7 +57,7 @@ type Rebuild struct {
 
 	client     *Client
 	repo       repository
-	at         time.Time
+	cutoff     time.Time
 	savedState *topology.State
 	restore    topology.Restore
 }
@@ -90,7 +90,7 @@ func (c *Client) PlanRebuild(ctx context.Context, req RebuildRequest) (*Rebuild,
 	if err != nil {
 		return nil, err
 	}
-	r := &Rebuild{client: c, at: req.At, Creates: host.Mesh == ""}
+	r := &Rebuild{client: c, cutoff: req.At, Creates: host.Mesh == ""}
 	if r.repo, err = openRepository(req); err != nil {
 		return nil, err
 	}
@@ -123,7 +123,7 @@ func (c *Client) PlanRebuild(ctx context.Context, req RebuildRequest) (*Rebuild,
 
 	present := topology.New()
 	if !r.Creates {
-		if present, err = c.presentState(ctx); err != nil {
+		if present, err = c.fetchMeshState(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -132,7 +132,7 @@ func (c *Client) PlanRebuild(ctx context.Context, req RebuildRequest) (*Rebuild,
 
 // chooseMesh picks which of the backed-up meshes to rebuild, and returns its name. A name that the user requested comes
 // first. Without one, it takes the only mesh in the repository, or else the mesh that the agent is in.
-func chooseMesh(list []savedBackup, wanted, own string) (string, error) {
+func chooseMesh(list []savedBackup, requested, agentMesh string) (string, error) {
 	var meshes []string
 	for _, b := range list {
 		if b.subject == restic.MeshSubject && !slices.Contains(meshes, b.mesh) {
@@ -143,26 +143,26 @@ func chooseMesh(list []savedBackup, wanted, own string) (string, error) {
 	switch {
 	case len(meshes) == 0:
 		return "", api.Errorf(api.CodeNotFound, "recover: found no backup of a mesh; check the address, and that it is that of a backup target with a mesh block")
-	case slices.Contains(meshes, wanted):
-		return wanted, nil
-	case wanted != "":
-		return "", api.Errorf(api.CodeNotFound, "recover mesh %q: the repository has only backups of %q", wanted, meshes)
+	case slices.Contains(meshes, requested):
+		return requested, nil
+	case requested != "":
+		return "", api.Errorf(api.CodeNotFound, "recover mesh %q: the repository has only backups of %q", requested, meshes)
 	case len(meshes) == 1:
 		return meshes[0], nil
-	case slices.Contains(meshes, own):
-		return own, nil
+	case slices.Contains(meshes, agentMesh):
+		return agentMesh, nil
 	}
 	return "", &MeshChoiceError{meshes}
 }
 
 // lastBackups returns the newest backup of the mesh's state and of each copy, keyed by what was backed up. If a cutoff time
 // is given, later backups are ignored. Without a cutoff, a backup dated in the future is used only as a last resort.
-func lastBackups(list []savedBackup, mesh string, at time.Time) map[string]savedBackup {
+func lastBackups(list []savedBackup, mesh string, cutoff time.Time) map[string]savedBackup {
 	last, horizon := map[string]savedBackup{}, time.Now().Add(api.BackupSkew)
 	for _, b := range list {
 		earlier, found := last[b.subject]
-		tooNew := b.taken.Truncate(time.Second).After(at)
-		if at.IsZero() {
+		tooNew := b.taken.Truncate(time.Second).After(cutoff)
+		if cutoff.IsZero() {
 			tooNew = found && b.taken.After(horizon) && !earlier.taken.After(horizon)
 		}
 		if b.mesh == mesh && !tooNew {
@@ -175,7 +175,7 @@ func lastBackups(list []savedBackup, mesh string, at time.Time) map[string]saved
 // readMeshSnapshot reads the snapshot in a backup of the mesh into memory.
 func (r *Rebuild) readMeshSnapshot(ctx context.Context, b savedBackup) error {
 	if b.id == "" {
-		return api.Errorf(api.CodeNotFound, "recover mesh %q: all its backups are newer than %s; give a later time", r.Mesh, r.at.UTC().Format(time.RFC3339))
+		return api.Errorf(api.CodeNotFound, "recover mesh %q: all its backups are newer than %s; give a later time", r.Mesh, r.cutoff.UTC().Format(time.RFC3339))
 	}
 	var file bytes.Buffer
 	if err := r.repo.Dump(ctx, b.id, restic.MeshSnapshot, &file); err != nil {
@@ -189,7 +189,7 @@ func (r *Rebuild) readMeshSnapshot(ctx context.Context, b savedBackup) error {
 	return nil
 }
 
-func (c *Client) presentState(ctx context.Context) (*topology.State, error) {
+func (c *Client) fetchMeshState(ctx context.Context) (*topology.State, error) {
 	snap, err := c.Snapshot(ctx)
 	if err != nil {
 		return nil, err
@@ -201,20 +201,20 @@ func (c *Client) presentState(ctx context.Context) (*topology.State, error) {
 // planRestore works out which declarations and volumes still have to be restored. If the mesh already has declarations, they
 // must come from an interrupted rebuild, which is then resumed. Every restore increments the mesh's era counter. So a
 // non-empty mesh still in era 1 is in regular use, and is not overwritten.
-func (r *Rebuild) planRestore(present *topology.State, last map[string]savedBackup) error {
-	r.Resumes = len(topology.RestoreChanges(present, topology.Restore{})) > 0
-	if r.Resumes && present.Era() == 1 {
+func (r *Rebuild) planRestore(current *topology.State, latestBackups map[string]savedBackup) error {
+	r.Resumes = len(topology.RestoreChanges(current, topology.Restore{})) > 0
+	if r.Resumes && current.Era() == 1 {
 		return api.Errorf(api.CodeRejected, "recover mesh %s: it runs on this host and has declarations; use a host that is in no mesh, or take this mesh back with ganglion snapshot restore", r.Mesh)
 	}
 
-	apps := present.Apps()
+	apps := current.Apps()
 	if !r.Resumes {
-		r.restore = r.savedState.Restoration()
+		r.restore = r.savedState.ToRestoreCommand()
 		for i, a := range r.restore.Apps {
-			r.restore.Apps[i].Homes = assumedDataLocations(a, last)
+			r.restore.Apps[i].Homes = assumedDataLocations(a, latestBackups)
 		}
-		r.Changes, r.Secrets = topology.RestoreChanges(present, r.restore), len(topology.SecretsOf(r.savedState).OfUsers())
-		apps = r.restore.Into(present).Apps
+		r.Changes, r.Secrets = topology.RestoreChanges(current, r.restore), len(topology.SecretsOf(r.savedState).UserDefined())
+		apps = r.restore.AdaptedToMesh(current).Apps
 	}
 
 	for _, a := range apps {
@@ -224,16 +224,16 @@ func (r *Rebuild) planRestore(present *topology.State, last map[string]savedBack
 			backup.To, r.Clusters = "", append(r.Clusters, a.Spec.Name)
 		}
 		for _, h := range a.Homes {
-			if id := (topology.CopyKey{App: a.Spec.Name, N: h.N}).String(); h.Foreign() && !a.BeginsWithout(h) {
-				r.Copies = append(r.Copies, RebuildCopy{Copy: id, Target: backup.To, Taken: last[id].taken})
+			if id := (topology.CopyKey{App: a.Spec.Name, N: h.N}).String(); h.DataIsInOtherMesh() && !a.MayStartWithoutData(h) {
+				r.Copies = append(r.Copies, RebuildCopy{Copy: id, Target: backup.To, Taken: latestBackups[id].taken})
 			}
 		}
 	}
 
-	for _, subject := range slices.Sorted(maps.Keys(last)) {
+	for _, subject := range slices.Sorted(maps.Keys(latestBackups)) {
 		name, _, isCopy := strings.Cut(subject, "/")
 		if isCopy && !slices.ContainsFunc(apps, func(a topology.App) bool { return a.Spec.Name == name }) {
-			if r.Undeclared = append(r.Undeclared, subject); last[subject].taken.After(last[restic.MeshSubject].taken) {
+			if r.Undeclared = append(r.Undeclared, subject); latestBackups[subject].taken.After(latestBackups[restic.MeshSubject].taken) {
 				r.Missing = append(r.Missing, subject)
 			}
 		}
@@ -247,7 +247,7 @@ const unknownHome = "(unknown)"
 // assumedDataLocations returns a data record for every copy of an app that may have had data. It assumes that all their
 // volumes held files. The saved mesh state cannot settle that, because a copy may have been placed or written to after the
 // state was saved.
-func assumedDataLocations(a topology.App, last map[string]savedBackup) (homes []topology.Home) {
+func assumedDataLocations(a topology.App, latestBackups map[string]savedBackup) (homes []topology.Home) {
 	if !a.KeepsData() {
 		return nil
 	}
@@ -260,12 +260,12 @@ func assumedDataLocations(a topology.App, last map[string]savedBackup) (homes []
 	}
 
 	for n := range intent.MaxCopies {
-		h, had := a.Home(n)
+		h, had := a.DataLocation(n)
 		if !had {
 			h = topology.Home{N: n, Host: unknownHome}
 		}
-		backup := last[topology.CopyKey{App: a.Spec.Name, N: n}.String()]
-		if had || n < declared || backup.taken.After(last[restic.MeshSubject].taken) {
+		backup := latestBackups[topology.CopyKey{App: a.Spec.Name, N: n}.String()]
+		if had || n < declared || backup.taken.After(latestBackups[restic.MeshSubject].taken) {
 			h.Checkpoint.Filled = topology.DirSet(strings.Join(a.Spec.VolumeDirs(), " "))
 			homes = append(homes, h)
 		}

@@ -24,7 +24,7 @@ func openRepository(req RebuildRequest) (_ repository, err error) {
 			r.Env[name] = value
 		}
 	}
-	return resticRepository{r.WithLogin()}, nil
+	return resticRepository{r.WithCredentialsInURL()}, nil
 }
 
 func (r resticRepository) backups(ctx context.Context) (list []savedBackup, err error) {

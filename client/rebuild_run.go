@@ -54,9 +54,9 @@ func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildR
 	}
 
 	// Restore one copy at a time, because the choice of a host considers only the copies that are already placed.
-	var taken []api.Backup
+	var usedBackups []api.Backup
 	for _, cp := range r.Copies {
-		restored, err := r.restoreCopy(ctx, cp, timeout, &taken)
+		restored, err := r.restoreCopy(ctx, cp, timeout, &usedBackups)
 		switch {
 		case ctx.Err() != nil:
 			return done, ctx.Err()
@@ -67,11 +67,11 @@ func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildR
 		}
 	}
 
-	for _, line := range inconsistencyWarnings(r.savedState.Apps(), taken) {
+	for _, line := range backupMismatchWarnings(r.savedState.Apps(), usedBackups) {
 		r.client.notifyf(NoticeWarning, "%s", line)
 	}
 	done.Restored = slices.DeleteFunc(done.Restored, func(d topology.CopyData) bool {
-		err := r.awaitDumpLoad(ctx, d, timeout)
+		err := r.awaitDatabaseImport(ctx, d, timeout)
 		if err != nil {
 			done.Waiting = append(done.Waiting, WaitingCopy{d.Copy, err})
 		}
@@ -80,18 +80,18 @@ func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildR
 	return done, ctx.Err()
 }
 
-// awaitDumpLoad waits until a restored copy has imported its database dump, if it has one. Call it only after restoring all
+// awaitDatabaseImport waits until a restored copy has imported its database dump, if it has one. Call it only after restoring all
 // copies, because this one may be unable to start without the others.
-func (r *Rebuild) awaitDumpLoad(ctx context.Context, d topology.CopyData, timeout time.Duration) error {
+func (r *Rebuild) awaitDatabaseImport(ctx context.Context, d topology.CopyData, timeout time.Duration) error {
 	name, _ := splitTarget(d.Copy)
 	app, _ := r.savedState.App(name)
 	if b, _ := app.Spec.Backup(); b.Dump == nil {
 		return nil
 	}
-	judge := func(_ context.Context, list []AppStatus) verdict {
+	judge := func(_ context.Context, list []AppStatus) progressVerdict {
 		return judgeRecovery(api.RecoverResponse{Copy: d.Copy, To: d.Host, Backup: &api.Backup{Dump: true}}, list)
 	}
-	_, err := r.client.awaitGoal(ctx, waitGoal{app: name, judge: judge}, waitLimit{timeout: cmp.Or(timeout, 10*time.Minute), resetsOnProgress: true})
+	_, err := r.client.awaitCondition(ctx, waitCondition{app: name, judge: judge}, waitLimit{timeout: cmp.Or(timeout, 10*time.Minute), resetsOnProgress: true})
 	return err
 }
 
@@ -125,8 +125,8 @@ func (r *Rebuild) restoreMeshState(ctx context.Context) error {
 func (r *Rebuild) restoreSettings(ctx context.Context) error {
 	c, s := r.client, r.savedState
 	for _, setting := range []api.MeshSettings{
-		{Rebalance: s.Rebalance().String()}, {ReflexStage: s.ReflexStage().String()},
-		{ServiceRange: s.Services().Range().String()}, {ImageRoot: topology.ImagesOf(s).Root()},
+		{Rebalance: s.RebalanceSetting().String()}, {ReflexStage: s.RuleRolloutPolicy().String()},
+		{ServiceRange: s.Services().Range().String()}, {ImageRoot: topology.ImagesOf(s).RunAsRootSetting()},
 	} {
 		if _, err := c.SetMesh(ctx, setting); err != nil {
 			return err
@@ -143,18 +143,18 @@ func (r *Rebuild) restoreSettings(ctx context.Context) error {
 			return err
 		}
 	}
-	if b := topology.BoundariesOf(s); b != topology.BoundariesOf(topology.New()) {
+	if b := topology.TrustBoundariesOf(s); b != topology.TrustBoundariesOf(topology.New()) {
 		if _, err := c.SetMesh(ctx, api.MeshSettings{Boundaries: b}); err != nil {
 			return err
 		}
 	}
 
-	for _, k := range s.Signing().Keys {
+	for _, k := range s.SigningPolicy().Keys {
 		if _, err := c.Trust(ctx, api.TrustRequest{Name: k.Name, Key: k.Key}); err != nil {
 			return err
 		}
 	}
-	if !s.Signing().Required {
+	if !s.SigningPolicy().Required {
 		return nil
 	}
 	return c.SetSigning(ctx, api.SigningRequest{Required: true})
@@ -209,7 +209,7 @@ func (r *Rebuild) restorePackage(ctx context.Context, d artifact.Digest, content
 
 // restoreCopy restores a copy from its latest backup, which it appends to usedBackups. It waits for the data to arrive. It
 // does not wait for readiness, which may depend on copies that are not restored yet.
-func (r *Rebuild) restoreCopy(ctx context.Context, cp RebuildCopy, timeout time.Duration, taken *[]api.Backup) (topology.CopyData, error) {
+func (r *Rebuild) restoreCopy(ctx context.Context, cp RebuildCopy, timeout time.Duration, usedBackups *[]api.Backup) (topology.CopyData, error) {
 	c := r.client
 	if app, _ := splitTarget(cp.Copy); slices.Contains(r.Clusters, app) {
 		return topology.CopyData{}, api.Errorf(api.CodeNotFound, "its dump needs a running cluster; start each copy with ganglion move %s HOST --empty, and then run ganglion backup restore %s", cp.Copy, app)
@@ -223,8 +223,8 @@ func (r *Rebuild) restoreCopy(ctx context.Context, cp RebuildCopy, timeout time.
 	st, err := c.Status(ctx, app)
 	if d := dataOfCopy(st, cp.Copy); err == nil && d.Number == 0 && d.Moving == nil { // otherwise an earlier run has already begun to restore this copy
 		var change *Change[api.RecoverResponse]
-		if change, err = c.Recover(ctx, cp.Copy, api.RecoverRequest{Backup: &api.BackupChoice{At: r.at}}); err == nil {
-			*taken = append(*taken, *change.Response.Backup)
+		if change, err = c.Recover(ctx, cp.Copy, api.RecoverRequest{Backup: &api.BackupChoice{At: r.cutoff}}); err == nil {
+			*usedBackups = append(*usedBackups, *change.Response.Backup)
 			for _, line := range change.Response.Doubt.Warnings() {
 				c.notifyf(NoticeWarning, "%s", line)
 			}
@@ -234,11 +234,11 @@ func (r *Rebuild) restoreCopy(ctx context.Context, cp RebuildCopy, timeout time.
 		return topology.CopyData{}, err
 	}
 
-	judge := func(_ context.Context, list []AppStatus) verdict {
+	judge := func(_ context.Context, list []AppStatus) progressVerdict {
 		// Ask for the lowest possible revision, so that any completed restore counts, even one from an earlier attempt.
 		return judgeDataArrival(api.RecoverResponse{Copy: cp.Copy, Revision: 1}, list)
 	}
-	result, err := c.awaitGoal(ctx, waitGoal{app: app, judge: judge}, waitLimit{timeout: cmp.Or(timeout, 10*time.Minute), resetsOnProgress: true})
+	result, err := c.awaitCondition(ctx, waitCondition{app: app, judge: judge}, waitLimit{timeout: cmp.Or(timeout, 10*time.Minute), resetsOnProgress: true})
 	if err != nil {
 		return topology.CopyData{}, err
 	}

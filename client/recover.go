@@ -20,23 +20,25 @@ import (
 func (c *Client) Recover(ctx context.Context, target string, req api.RecoverRequest) (*Change[api.RecoverResponse], error) {
 	app, query := splitTarget(target)
 	resp, err := post[api.RecoverResponse](ctx, c, appPath(app, "recover"), query, req)
-	judge := func(_ context.Context, list []AppStatus) verdict { return judgeRecovery(resp, list) }
+	judge := func(_ context.Context, list []AppStatus) progressVerdict { return judgeRecovery(resp, list) }
 	if resp.Live {
-		judge = func(_ context.Context, list []AppStatus) verdict { return judgeDumpLoad(resp, list, time.Now()) }
+		judge = func(_ context.Context, list []AppStatus) progressVerdict {
+			return judgeDatabaseImport(resp, list, time.Now())
+		}
 	}
 	// Apps that share a host are recovered together. Watch the app named in the response, which may differ from the
 	// requested one.
 	if len(resp.Group) > 0 {
 		app, _ = splitTarget(resp.Copy)
 	}
-	return newChange(c, resp, explainUnknownRoute(err), waitGoal{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
+	return newChange(c, resp, explainUnknownRoute(err), waitCondition{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
 }
 
-// judgeDumpLoad checks whether a running copy has finished importing a database dump. The wait never times out while the
+// judgeDatabaseImport checks whether a running copy has finished importing a database dump. The wait never times out while the
 // import is running.
-func judgeDumpLoad(r api.RecoverResponse, list []AppStatus, now time.Time) verdict {
+func judgeDatabaseImport(r api.RecoverResponse, list []AppStatus, now time.Time) progressVerdict {
 	if len(list) == 0 {
-		return deletedVerdict(r.Copy)
+		return verdictForDeletedApp(r.Copy)
 	}
 	st := list[0]
 	var load topology.LoadStatus
@@ -45,48 +47,48 @@ func judgeDumpLoad(r api.RecoverResponse, list []AppStatus, now time.Time) verdi
 	}
 	switch {
 	case load.Number < r.Revision && load.RunsIn != "":
-		return verdict{waitReason: load.RunsIn + " loads the dump", progressMark: fmt.Sprint(now.UnixNano())}
+		return progressVerdict{waitReason: load.RunsIn + " loads the dump", progressFingerprint: fmt.Sprint(now.UnixNano())}
 	case load.Number < r.Revision:
 		return failedVerdict(OutcomeFailed, st, "%s has stopped or was lost meanwhile, so the dump may be loaded in part", r.Copy)
 	case load.Why != "":
 		return failedVerdict(OutcomeFailed, st, "%s", load.Why)
 	}
-	return verdict{done: true}
+	return progressVerdict{done: true}
 }
 
 // judgeDataArrival checks whether a copy has its new data.
-func judgeDataArrival(r api.RecoverResponse, list []AppStatus) verdict {
+func judgeDataArrival(r api.RecoverResponse, list []AppStatus) progressVerdict {
 	if len(list) == 0 {
-		return deletedVerdict(r.Copy)
+		return verdictForDeletedApp(r.Copy)
 	}
 	st := list[0]
 	for _, d := range st.Data {
 		switch {
 		case d.Copy != r.Copy:
 		case d.Moving != nil && st.Group != nil:
-			return verdict{waitReason: statustext.Group(st.Group), progressMark: fmt.Sprint(st.Group.Bytes, st.Group.Why)}
+			return progressVerdict{waitReason: statustext.Group(st.Group), progressFingerprint: fmt.Sprint(st.Group.Bytes, st.Group.Why)}
 		case d.Moving != nil:
-			return verdict{waitReason: statustext.Moving(d), progressMark: fmt.Sprint(d.Moving.Bytes)}
+			return progressVerdict{waitReason: statustext.DescribeDataMove(d), progressFingerprint: fmt.Sprint(d.Moving.Bytes)}
 		case d.Number < r.Revision:
 			return failedVerdict(OutcomeFailed, st, "it keeps its data on %s: %s", d.Host, cmp.Or(d.Stayed, "somebody else has ended the recovery"))
 		}
 	}
-	return verdict{done: true}
+	return progressVerdict{done: true}
 }
 
 // judgeRecovery checks whether a copy has received its recovered data and, if the copy is meant to run, whether it is ready.
-func judgeRecovery(r api.RecoverResponse, list []AppStatus) verdict {
+func judgeRecovery(r api.RecoverResponse, list []AppStatus) progressVerdict {
 	if v := judgeDataArrival(r, list); !v.done || len(list) == 0 {
 		return v
 	}
 	st := list[0]
 	for _, cp := range st.Copies {
 		if cp.ID == r.Copy && st.Kind != intent.KindOnce && st.Kind != intent.KindSchedule && st.State != topology.AppStopped {
-			v := verdict{done: cp.Host == r.To && (cp.Ready || cp.State == topology.CopyStopped), waitReason: statustext.Copy(cp)}
+			v := progressVerdict{done: cp.Host == r.To && (cp.Ready || cp.State == topology.CopyStopped), waitReason: statustext.Copy(cp)}
 			if r.Backup == nil || !r.Backup.Dump {
 				return v
 			}
-			v.progressMark = cp.Why // cp.Why shows how far the dump has been loaded
+			v.progressFingerprint = cp.Why // cp.Why shows how far the dump has been loaded
 			switch d := dataOfCopy(st, r.Copy); {
 			case d.Number > r.Revision && d.Stayed != "" && v.done:
 				return failedVerdict(OutcomeFailed, st, "it runs on its former data again, after the failed move %s", d.Stayed)
@@ -96,7 +98,7 @@ func judgeRecovery(r api.RecoverResponse, list []AppStatus) verdict {
 			return v
 		}
 	}
-	return verdict{done: true}
+	return progressVerdict{done: true}
 }
 
 // Kept lists the data that hosts keep and no copy uses. Agents of earlier releases report none.
@@ -117,14 +119,14 @@ func (c *Client) DeleteKept(ctx context.Context, id string) error {
 func (c *Client) BackUp(ctx context.Context, target string) (*Change[api.BackupResponse], error) {
 	app, query := splitTarget(target)
 	resp, err := post[api.BackupResponse](ctx, c, appPath(app, "backup"), query, struct{}{})
-	judge := func(_ context.Context, list []AppStatus) verdict { return judgeBackup(target, list) }
-	return newChange(c, resp, explainUnknownRoute(err), waitGoal{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
+	judge := func(_ context.Context, list []AppStatus) progressVerdict { return judgeBackup(target, list) }
+	return newChange(c, resp, explainUnknownRoute(err), waitCondition{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
 }
 
 // judgeBackup checks whether the requested backups of an app or copy have ended.
-func judgeBackup(target string, list []AppStatus) verdict {
+func judgeBackup(target string, list []AppStatus) progressVerdict {
 	if len(list) == 0 {
-		return deletedVerdict(target)
+		return verdictForDeletedApp(target)
 	}
 
 	var waits, failures []string
@@ -143,11 +145,11 @@ func judgeBackup(target string, list []AppStatus) verdict {
 
 	switch wait := strings.Join(waits, "; "); {
 	case wait != "":
-		return verdict{waitReason: wait, progressMark: wait}
+		return progressVerdict{waitReason: wait, progressFingerprint: wait}
 	case len(failures) > 0:
 		return failedVerdict(OutcomeFailed, list[0], "%s", strings.Join(failures, "; "))
 	}
-	return verdict{done: true}
+	return progressVerdict{done: true}
 }
 
 func pendingBackupText(d topology.CopyData) string {

@@ -18,7 +18,7 @@ import (
 // SecretsOfData returns a warning for each secret that the deployment changes or empties, if an app that writes data uses
 // it. Such a change is risky, because a database reads its password from a variable only at its first start.
 func (dep *Deployment) SecretsOfData(ctx context.Context) (lines []string, err error) {
-	if lines, err = dep.emptiedSecretWarnings(ctx); err != nil {
+	if lines, err = dep.warningsForBlankSecrets(ctx); err != nil {
 		return nil, err
 	}
 
@@ -46,14 +46,14 @@ func (dep *Deployment) SecretsOfData(ctx context.Context) (lines []string, err e
 	return lines, err
 }
 
-// emptiedSecretWarnings warns if a Compose deployment would replace a secret, such as a database password, with an empty
+// warningsForBlankSecrets warns if a Compose deployment would replace a secret, such as a database password, with an empty
 // string. Only stateful apps are checked. A plan does not list this as a changed secret, because empty values are not stored
 // as secrets.
-func (dep *Deployment) emptiedSecretWarnings(ctx context.Context) (lines []string, _ error) {
+func (dep *Deployment) warningsForBlankSecrets(ctx context.Context) (lines []string, _ error) {
 	if dep.decl.Project == nil || !slices.ContainsFunc(dep.decl.Intents.Apps, intent.App.WritesData) {
 		return nil, nil
 	}
-	mesh, err := dep.client.presentApps(ctx)
+	mesh, err := dep.client.fetchExistingApps(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (dep *Deployment) emptiedSecretWarnings(ctx context.Context) (lines []strin
 // emptiesSecret reports whether an environment variable of an app changes only by losing its reference to the named secret.
 func emptiesSecret(before, after intent.App, secret string) bool {
 	for name, value := range after.Run.Env {
-		if was := before.Run.Env[name]; was != value && strings.ReplaceAll(was, intent.SecretValue(secret), "") == value {
+		if oldValue := before.Run.Env[name]; oldValue != value && strings.ReplaceAll(oldValue, intent.SecretValue(secret), "") == value {
 			return true
 		}
 	}
@@ -88,7 +88,7 @@ func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duratio
 	if !d.Prune || d.Project == nil || d.CopyData {
 		return nil
 	}
-	mesh, err := dep.client.presentApps(ctx)
+	mesh, err := dep.client.fetchExistingApps(ctx)
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duratio
 
 	versions := maps.Clone(change.Response.Versions)
 	maps.DeleteFunc(versions, func(app, _ string) bool { return mesh.stopped[app] }) // do not wait for stopped apps; the caller starts them after Apply
-	if change, err = newChange(dep.client, change.Response, nil, applyGoal(versions, longestDeadline(d.Intents))); err == nil {
+	if change, err = newChange(dep.client, change.Response, nil, applyWaitCondition(versions, longestDeadline(d.Intents))); err == nil {
 		_, err = change.Wait(ctx, timeout)
 	}
 	if err != nil {
@@ -145,20 +145,20 @@ func (dep *Deployment) StartSuccessors(ctx context.Context, timeout time.Duratio
 // retiringApps returns the apps whose Compose service was removed while other apps still mount their volumes. They may keep
 // running until their replacements are ready. An app is left out if a replacement takes over a volume that it writes, since
 // both must not run at once.
-func retiringApps(apps []intent.App, mesh presentApps) (names []string) {
+func retiringApps(apps []intent.App, existing existingApps) (names []string) {
 	replaced := map[string]bool{}
 	for _, app := range apps {
 		for name, v := range app.Volumes { // order does not matter
 			lender, lent, borrows := v.Lender(name)
-			isNew := mesh.specs[app.Name].Volumes[name].From != v.From
-			if before := mesh.specs[lender].Volumes[lent]; borrows && isNew && (!before.ReadOnly || !before.Shared) {
+			isNew := existing.specs[app.Name].Volumes[name].From != v.From
+			if before := existing.specs[lender].Volumes[lent]; borrows && isNew && (!before.ReadOnly || !before.Shared) {
 				replaced[lender] = true
 			}
 		}
 	}
 
 	for _, app := range apps {
-		if lending.IsRetired(app) && !lending.IsRetired(mesh.specs[app.Name]) && !replaced[app.Name] {
+		if lending.ExistsOnlyForVolumes(app) && !lending.ExistsOnlyForVolumes(existing.specs[app.Name]) && !replaced[app.Name] {
 			names = append(names, app.Name)
 		}
 	}
@@ -166,16 +166,16 @@ func retiringApps(apps []intent.App, mesh presentApps) (names []string) {
 }
 
 // hasAppThatNeverWorked reports whether an app of the deployment is new, or has not worked since an earlier apply added it.
-func (dep *Deployment) hasAppThatNeverWorked(ctx context.Context, mesh presentApps) (bool, error) {
+func (dep *Deployment) hasAppThatNeverWorked(ctx context.Context, existing existingApps) (bool, error) {
 	for _, app := range dep.decl.Intents.Apps {
-		if mesh.isNewOrAwaitingData(app.Name) {
+		if existing.isNewOrAwaitingData(app.Name) {
 			return true, nil
 		}
 		history, err := dep.client.History(ctx, app.Name)
 		if err != nil {
 			return false, err
 		}
-		if !mesh.stopped[app.Name] && !slices.ContainsFunc(history, func(v api.AppVersion) bool { return v.Outcome == string(topology.OutcomeDone) }) {
+		if !existing.stopped[app.Name] && !slices.ContainsFunc(history, func(v api.AppVersion) bool { return v.Outcome == string(topology.OutcomeDone) }) {
 			return true, nil
 		}
 	}

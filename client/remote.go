@@ -30,7 +30,7 @@ func (cfg Config) dial() (connection, error) {
 		value, _ := cfg.LookupEnv(key)
 		return value
 	}
-	target, err := credentials.Choose(getenv, cfg.Addr, cfg.Login, credentials.IsHost())
+	target, err := credentials.Choose(getenv, cfg.Addr, cfg.Login, credentials.HasLocalAgent())
 	switch {
 	case err != nil:
 		return connection{}, api.Invalid(err)
@@ -44,7 +44,7 @@ func (cfg Config) dial() (connection, error) {
 	if target.Addr == "" {
 		login := *target.Login
 		remote.Hosts, remote.Last, remote.Learn = hostsOf(login), login.Last, loginUpdater(login)
-		remote.List = len(login.Hosts) < credentials.MaxHosts || login.ListIsOld() // listing the hosts of a large mesh is costly, so do it only if the saved list is old
+		remote.List = len(login.Hosts) < credentials.MaxHosts || login.HostListIsStale() // listing the hosts of a large mesh is costly, so do it only if the saved list is old
 		target.Addr = "of login " + login.Name
 	} else if remote.Hosts, err = parseHosts(target.Addr); err != nil {
 		return connection{}, err
@@ -55,7 +55,7 @@ func (cfg Config) dial() (connection, error) {
 
 	t := failover.New(remote)
 	if cfg.Root != nil {
-		return connection{api.New("https://mesh", failover.OrRoot{Transport: t, Root: cfg.Root}, target.Addr), t}, nil
+		return connection{api.New("https://mesh", failover.RootFallbackTransport{Transport: t, Root: cfg.Root}, target.Addr), t}, nil
 	}
 	return connection{api.New("https://mesh", t, target.Addr), t}, nil
 }
@@ -103,10 +103,10 @@ func loginUpdater(l credentials.Login) func(string, []api.Host) []failover.Host 
 	return func(addr string, listed []api.Host) []failover.Host {
 		var hosts []credentials.Host
 		if listed != nil {
-			hosts = failover.Worth(listed, l.Hosts, addr)
+			hosts = failover.SelectFailoverHosts(listed, l.Hosts, addr)
 			l.Hosts = hosts
 		}
-		_ = l.Remember(addr, hosts) // optional: the home directory may be read-only
+		_ = l.SaveKnownHosts(addr, hosts) // optional: the home directory may be read-only
 		return hostsOf(l)
 	}
 }
@@ -119,9 +119,9 @@ func (c *Client) retryOnFailover(ctx context.Context, step func() error) error {
 		return step()
 	}
 	for try := 1; ; try++ {
-		before := conn.remote.Changes()
+		before := conn.remote.AbandonedConnCount()
 		err := step()
-		if err == nil || try == 3 || ctx.Err() != nil || conn.remote.Changes() == before || isCode(err, api.CodeDenied) {
+		if err == nil || try == 3 || ctx.Err() != nil || conn.remote.AbandonedConnCount() == before || isCode(err, api.CodeDenied) {
 			return err
 		}
 	}

@@ -28,7 +28,7 @@ func (c *Client) AwaitRoutes(ctx context.Context, apps []AppStatus) (_ []AppStat
 	ctx, cancel := context.WithTimeout(ctx, routesTimeout)
 	defer cancel()
 	var hosts []api.Host
-	defer func() { c.warnOfOpenRoutes(apps, hosts) }()
+	defer func() { c.warnOfPubliclyExposedRoutes(apps, hosts) }()
 	defer c.showProgress("")
 
 	fault = errors.New("no ingress host is up (ganglion hosts)")
@@ -50,8 +50,8 @@ func (c *Client) AwaitRoutes(ctx context.Context, apps []AppStatus) (_ []AppStat
 	}
 }
 
-// warnOfOpenRoutes warns, once per app, about a route that has a private name but accepts any client at a public address.
-func (c *Client) warnOfOpenRoutes(apps []AppStatus, hosts []api.Host) {
+// warnOfPubliclyExposedRoutes warns, once per app, about a route that has a private name but accepts any client at a public address.
+func (c *Client) warnOfPubliclyExposedRoutes(apps []AppStatus, hosts []api.Host) {
 	at := slices.IndexFunc(hosts, func(h api.Host) bool { return h.Ingress != nil && h.Ingress.Public.IsValid() })
 	for _, st := range apps {
 		i := slices.IndexFunc(st.Routes, func(r topology.RouteStatus) bool { return r.Private() && r.Clients == "" && r.Redirect == "" })

@@ -20,7 +20,7 @@ func (c *Client) Secrets(ctx context.Context) ([]api.Secret, error) {
 // gets a new version.
 func (c *Client) SetSecret(ctx context.Context, name string, req api.SetSecretRequest) (*Change[api.SetSecretResponse], error) {
 	resp, err := postOnce[api.SetSecretResponse](ctx, c, "/v1/secrets/"+url.PathEscape(name), req)
-	return newChange(c, resp, explainUnknownRoute(err), secretRolloutGoal(resp.Versions))
+	return newChange(c, resp, explainUnknownRoute(err), secretRolloutCondition(resp.Versions))
 }
 
 // EarlierValues finds the secrets that should be rolled back along with the given apps. It maps each secret's name to the
@@ -61,17 +61,19 @@ func (c *Client) EarlierValues(ctx context.Context, set string, apps []string) (
 // calls with NoRollout, such as for a certificate and its key.
 func (c *Client) RollOutSecrets(ctx context.Context, names ...string) (*Change[api.ApplyResponse], error) {
 	resp, err := postOnce[api.ApplyResponse](ctx, c, "/v1/secret-rollout", api.SecretRolloutRequest{Names: names})
-	return newChange(c, resp, explainUnknownRoute(err), secretRolloutGoal(resp.Versions))
+	return newChange(c, resp, explainUnknownRoute(err), secretRolloutCondition(resp.Versions))
 }
 
-func secretRolloutGoal(versions map[string]string) waitGoal {
-	g := rolloutGoal(versions, 10*time.Minute)
-	g.judge = func(_ context.Context, list []AppStatus) verdict { return judgeSecretRollout(versions, list) }
+func secretRolloutCondition(versionByApp map[string]string) waitCondition {
+	g := rolloutCondition(versionByApp, 10*time.Minute)
+	g.judge = func(_ context.Context, list []AppStatus) progressVerdict {
+		return judgeSecretRollout(versionByApp, list)
+	}
 	return g
 }
 
 // judgeSecretRollout checks the rollout of a secret for the apps that run. A stopped app gets the value at its next start.
-func judgeSecretRollout(versions map[string]string, list []AppStatus) verdict {
+func judgeSecretRollout(versions map[string]string, list []AppStatus) progressVerdict {
 	running := map[string]string{}
 	for _, st := range list {
 		if version, ok := versions[st.App]; ok && st.State != topology.AppStopped {

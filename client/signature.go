@@ -87,7 +87,7 @@ func (ps *packageSet) submitSignaturesFromURL(ctx context.Context, address, dige
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if err := ps.offerSignature(ctx, artifact.PlainName(address)+ending, digest, text, address, err); err != nil {
+		if err := ps.offerSignature(ctx, artifact.FileNameFromURL(address)+ending, digest, text, address, err); err != nil {
 			return err
 		}
 	}
@@ -128,15 +128,15 @@ func (ps *packageSet) signingPolicy(ctx context.Context) (api.Signing, error) {
 
 // fetchSignature downloads the signature of a package. Its URL is the package's URL plus a suffix such as ".sig". It returns
 // fs.ErrNotExist if the server has no such file.
-func fetchSignature(ctx context.Context, client *http.Client, address, ending string) (string, error) {
-	if err := artifact.CheckURL(address); err != nil {
+func fetchSignature(ctx context.Context, client *http.Client, packageURL, suffix string) (string, error) {
+	if err := artifact.CheckURL(packageURL); err != nil {
 		return "", err
 	}
-	u, err := url.Parse(address)
+	u, err := url.Parse(packageURL)
 	if err != nil {
 		return "", err
 	}
-	u.Path, u.RawPath = u.Path+ending, u.EscapedPath()+ending // %2F must stay escaped
+	u.Path, u.RawPath = u.Path+suffix, u.EscapedPath()+suffix // %2F must stay escaped
 
 	ctx, cancel := context.WithTimeout(ctx, originTimeout)
 	defer cancel()

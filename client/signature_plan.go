@@ -16,10 +16,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
 
-// refusalsWithoutSignature rechecks the packages that a plan rejected as unsigned, and returns those that Apply would reject
+// recheckUnsignedPackages rechecks the packages that a plan rejected as unsigned, and returns those that Apply would reject
 // too. A package passes if a valid signature file lies next to it, because Apply uploads that file. If the file is invalid,
 // the reason is added to the rejection.
-func (ps *packageSet) refusalsWithoutSignature(ctx context.Context, refused []topology.Refusal, keys []signature.Key, online bool) ([]topology.Refusal, error) {
+func (ps *packageSet) recheckUnsignedPackages(ctx context.Context, refused []topology.Refusal, keys []signature.Key, online bool) ([]topology.Refusal, error) {
 	defer ps.client.showProgress("")
 	ps.client.showProgress("checking signatures")
 
@@ -51,7 +51,7 @@ func (ps *packageSet) refusalsWithoutSignature(ctx context.Context, refused []to
 // checkLocalSignature returns nil if a valid signature file lies next to a local package. Otherwise the error describes
 // the invalid signature, or has an empty text if there is no signature file.
 func (ps *packageSet) checkLocalSignature(digest string, keys []signature.Key) error {
-	i := slices.IndexFunc(ps.local, func(l *artifact.Local) bool { return string(l.Digest) == digest })
+	i := slices.IndexFunc(ps.local, func(l *artifact.LocalPackage) bool { return string(l.Digest) == digest })
 	found := errors.New("")
 	for _, ending := range signatureSuffixes {
 		name := filepath.Clean(ps.pathByDigest[digest]) + ending
@@ -88,7 +88,7 @@ func (ps *packageSet) checkRemoteSignature(ctx context.Context, digest string, k
 		if err == nil || errors.Is(err, signature.ErrNeedsContent) {
 			return nil
 		}
-		found = fmt.Errorf("%s is not accepted: %w", artifact.PlainName(ps.urls[digest])+ending, err)
+		found = fmt.Errorf("%s is not accepted: %w", artifact.FileNameFromURL(ps.urls[digest])+ending, err)
 	}
 	return found
 }

@@ -35,7 +35,7 @@ func (ps *packageSet) packSource(ctx context.Context, file string, directory boo
 	}
 	ps.client.showProgress("packing " + file)
 	abs, _ := filepath.Abs(file) // an error is harmless: the absolute path only names the package
-	l, err := artifact.PrepareTar(ctx, filepath.Base(abs), func(ctx context.Context, w io.Writer) error { return appfiles.Pack(ctx, w, file) })
+	l, err := artifact.PackTar(ctx, filepath.Base(abs), func(ctx context.Context, w io.Writer) error { return appfiles.Pack(ctx, w, file) })
 	if err != nil {
 		return "", fmt.Errorf("pack %s: %w", file, err)
 	}
@@ -55,8 +55,8 @@ func (ps *packageSet) compareSources(ctx context.Context, changes []intent.Chang
 		for _, f := range ch.Fields {
 			before, _ := f.From.(string)
 			after, _ := f.To.(string)
-			of, _, _ := strings.Cut(f.Path, ".")
-			if ch.Kind != intent.ChangeApp || of != "files" && of != "volumes" || !strings.HasSuffix(f.Path, ".source") || after == "" {
+			section, _, _ := strings.Cut(f.Path, ".")
+			if ch.Kind != intent.ChangeApp || section != "files" && section != "volumes" || !strings.HasSuffix(f.Path, ".source") || after == "" {
 				continue
 			}
 			if p, err := ps.compareSource(ctx, before, after); err == nil {
@@ -73,36 +73,36 @@ const maxDiffedFileSize = 256 << 10
 
 // compareSource diffs two versions of a file or directory that is shipped with an app. Each version is given by its package
 // digest. The old digest is empty if the content is newly added.
-func (ps *packageSet) compareSource(ctx context.Context, before, after string) (topology.PackageChange, error) {
-	was, errWas := ps.listEntries(ctx, before)
-	is, errIs := ps.listEntries(ctx, after)
-	if err := errors.Join(errWas, errIs); err != nil {
+func (ps *packageSet) compareSource(ctx context.Context, oldDigest, newDigest string) (topology.PackageChange, error) {
+	oldEntries, oldErr := ps.listEntries(ctx, oldDigest)
+	newEntries, newErr := ps.listEntries(ctx, newDigest)
+	if err := errors.Join(oldErr, newErr); err != nil {
 		return topology.PackageChange{}, err
 	}
-	out := compareFiles("", entryFingerprints(was, is), entryFingerprints(is, was))
+	out := compareFiles("", entryFingerprints(oldEntries, newEntries), entryFingerprints(newEntries, oldEntries))
 
 	var names []string
 	for i, f := range out.Files {
-		old, now := was[f.Path], is[f.Path]
-		if out.Files[i].Note = entryChangeNote(old, now); now.Kind != appfiles.File || old.Sum == now.Sum || before == "" && f.Path != "." {
+		old, now := oldEntries[f.Path], newEntries[f.Path]
+		if out.Files[i].Note = entryChangeNote(old, now); now.Kind != appfiles.File || old.Sum == now.Sum || oldDigest == "" && f.Path != "." {
 			continue
 		}
 		if why := cmp.Or(reasonToHideLines(old), reasonToHideLines(now)); why != "" {
 			out.Files[i].Note = why
 		} else {
-			names = append(names, now.Data())
+			names = append(names, now.PathInPackage())
 		}
 	}
 
-	oldTexts, errWas := ps.readTextFiles(ctx, before, names...)
-	newTexts, errIs := ps.readTextFiles(ctx, after, names...)
+	oldTexts, oldErr := ps.readTextFiles(ctx, oldDigest, names...)
+	newTexts, newErr := ps.readTextFiles(ctx, newDigest, names...)
 	for i, f := range out.Files {
-		name := is[f.Path].Data()
+		name := newEntries[f.Path].PathInPackage()
 		old, oldText := oldTexts[name]
 		now, nowText := newTexts[name]
 		switch {
-		case is[f.Path].Kind != appfiles.File || !slices.Contains(names, name):
-		case !nowText || !oldText && was[f.Path].Kind == appfiles.File:
+		case newEntries[f.Path].Kind != appfiles.File || !slices.Contains(names, name):
+		case !nowText || !oldText && oldEntries[f.Path].Kind == appfiles.File:
 			out.Files[i].Note = "binary"
 		case strings.Contains(old, "PRIVATE KEY") || strings.Contains(now, "PRIVATE KEY"):
 			out.Files[i].Note = notePrivate
@@ -110,7 +110,7 @@ func (ps *packageSet) compareSource(ctx context.Context, before, after string) (
 			out.Files[i].Lines = linediff.Lines(old, now)
 		}
 	}
-	return out, errors.Join(errWas, errIs)
+	return out, errors.Join(oldErr, newErr)
 }
 
 // entryFingerprints returns a fingerprint for each path in one of two file trees that are being diffed. A non-empty
@@ -173,8 +173,8 @@ func (ps *packageSet) readTextFiles(ctx context.Context, digest string, names ..
 	if _, err := artifact.ParseDigest(digest); err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(ps.local, func(l *artifact.Local) bool { return string(l.Digest) == digest }); i >= 0 {
-		return ps.local[i].Texts(ctx, names)
+	if i := slices.IndexFunc(ps.local, func(l *artifact.LocalPackage) bool { return string(l.Digest) == digest }); i >= 0 {
+		return ps.local[i].ReadTextFiles(ctx, names)
 	}
 	return get[map[string]string](ctx, ps.client, "/v1/artifacts/"+digest+"/files", url.Values{"text": names})
 }

@@ -24,15 +24,15 @@ type Stale struct {
 func (c *Client) Stale() *Stale { return &Stale{client: c} }
 
 func getStale[T any](ctx context.Context, s *Stale, path string, query url.Values) (T, error) {
-	answer, head, err := getWithHeader[T](ctx, s.client, path, s.withStaleParam(query))
+	answer, head, err := getWithHeader[T](ctx, s.client, path, s.allowLeaderlessRead(query))
 	if mark := api.LeaderlessIn(head); mark != nil {
 		s.Leaderless = mark
 	}
 	return answer, err
 }
 
-// withStaleParam adds the parameter that allows an answer without a leader.
-func (s *Stale) withStaleParam(query url.Values) url.Values {
+// allowLeaderlessRead adds the parameter that allows an answer without a leader.
+func (s *Stale) allowLeaderlessRead(query url.Values) url.Values {
 	if query.Set("stale", api.StaleAllowed); s.Leaderless != nil {
 		query.Set("stale", api.StaleNow)
 	}
@@ -42,7 +42,7 @@ func (s *Stale) withStaleParam(query url.Values) url.Values {
 // Apps returns the status of an app, or of all apps if app is empty, even when the mesh has no leader. The cursor is for
 // Client.StatusAfter, and is empty if no leader has answered.
 func (s *Stale) Apps(ctx context.Context, app string) (list []AppStatus, cursor string, err error) {
-	list, head, err := s.client.fetchStatus(ctx, s.withStaleParam(queryOf("app", app)))
+	list, head, err := s.client.fetchStatus(ctx, s.allowLeaderlessRead(queryOf("app", app)))
 	if mark := api.LeaderlessIn(head); mark != nil {
 		s.Leaderless = mark
 	}

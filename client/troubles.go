@@ -32,7 +32,7 @@ func (c *Client) Troubles(ctx context.Context, apps ...string) ([]Trouble, error
 		return nil, err
 	}
 
-	v := health.Find(in, time.Now())
+	v := health.Diagnose(in, time.Now())
 	if len(apps) == 0 || in.Fault != nil {
 		return v.Troubles, nil
 	}
@@ -43,5 +43,5 @@ func (c *Client) Troubles(ctx context.Context, apps ...string) ([]Trouble, error
 			return nil, api.Errorf(api.CodeNotFound, "find app %q: no such app in mesh %s (ganglion status)", app, in.Mesh.Name)
 		}
 	}
-	return v.OfApps(selected), nil
+	return v.TroublesOfApps(selected), nil
 }

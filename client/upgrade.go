@@ -26,14 +26,14 @@ func (c *Client) OpenRelease(ctx context.Context, paths ...string) (*Release, er
 	for _, path := range paths {
 		if err := r.addPackageFile(ctx, path); err != nil {
 			r.Close()
-			return nil, api.Invalidf("upgrade with %s: %w", textfile.AsTyped(path), err)
+			return nil, api.Invalidf("upgrade with %s: %w", textfile.QuoteArgForMessage(path), err)
 		}
 	}
 	return r, nil
 }
 
 func (r *Release) addPackageFile(ctx context.Context, path string) error {
-	file, err := artifact.Verbatim(ctx, path)
+	file, err := artifact.OpenFileAsPackage(ctx, path)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (r *Release) addPackageFile(ctx context.Context, path string) error {
 		return fmt.Errorf("it has version %s, and the files before it have %s; name the files of one release", info.Release(), r.Version)
 	}
 	if other, ok := topology.PackageFor(r.Packages, info.Format, info.Arch); ok {
-		return fmt.Errorf("%s is the %s for %s too; name one of them", textfile.AsTyped(r.files.pathByDigest[other.Digest]), info.Format, info.Arch)
+		return fmt.Errorf("%s is the %s for %s too; name one of them", textfile.QuoteArgForMessage(r.files.pathByDigest[other.Digest]), info.Format, info.Arch)
 	}
 
 	r.Version, r.files.pathByDigest[string(file.Digest)] = info.Release(), path

@@ -9,12 +9,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// verdict is the result of one check of an awaited condition.
-type verdict struct {
-	done         bool
-	fail         error  // the condition can no longer be met
-	waitReason   string // the reason to keep waiting, in one line
-	progressMark string // a fingerprint that differs between two checks if there was progress
+// progressVerdict is the result of one check of an awaited condition.
+type progressVerdict struct {
+	done                bool
+	fail                error  // the condition can no longer be met
+	waitReason          string // the reason to keep waiting, in one line
+	progressFingerprint string // a fingerprint that differs between two checks if there was progress
 
 	details   string        // extra progress text: indented lines, each preceded by a newline
 	stableFor time.Duration // how long the condition must stay met before the wait ends
@@ -25,23 +25,23 @@ type verdict struct {
 }
 
 // finalError returns the error with which the wait ends, if any.
-func (v verdict) finalError() error {
+func (v progressVerdict) finalError() error {
 	if v.fail != nil {
 		return v.fail
 	}
 	return v.shortfall
 }
 
-// requireStable debounces success: it reports a change as done only after it has looked done for v.stableFor without
+// debounceSuccess debounces success: it reports a change as done only after it has looked done for v.stableFor without
 // interruption. The pointer argument keeps the start of that period between calls.
-func (v verdict) requireStable(since *time.Time) verdict {
+func (v progressVerdict) debounceSuccess(doneSince *time.Time) progressVerdict {
 	switch {
 	case !v.done || v.stableFor == 0:
-		*since = time.Time{}
+		*doneSince = time.Time{}
 		return v
-	case since.IsZero():
-		*since = time.Now()
-	case time.Since(*since) >= v.stableFor:
+	case doneSince.IsZero():
+		*doneSince = time.Now()
+	case time.Since(*doneSince) >= v.stableFor:
 		return v
 	}
 	v.done = false
@@ -50,7 +50,7 @@ func (v verdict) requireStable(since *time.Time) verdict {
 
 // withMinReadyNote adds an explanation to the verdict if one of the awaited copies cannot be stopped because of
 // update.min_ready.
-func (v verdict) withMinReadyNote(g waitGoal, list []AppStatus) verdict {
+func (v progressVerdict) withMinReadyNote(g waitCondition, list []AppStatus) progressVerdict {
 	if v.fail != nil {
 		return v
 	}
@@ -70,11 +70,11 @@ func (v verdict) withMinReadyNote(g waitGoal, list []AppStatus) verdict {
 }
 
 // failedVerdict returns the verdict for a change that can no longer succeed.
-func failedVerdict(outcome Outcome, st AppStatus, format string, args ...any) verdict {
-	return verdict{fail: &ChangeError{Outcome: outcome, App: st, err: fmt.Errorf(format, args...)}}
+func failedVerdict(outcome Outcome, st AppStatus, format string, args ...any) progressVerdict {
+	return progressVerdict{fail: &ChangeError{Outcome: outcome, App: st, err: fmt.Errorf(format, args...)}}
 }
 
-// deletedVerdict returns the verdict for a change whose app was deleted meanwhile.
-func deletedVerdict(app string) verdict {
+// verdictForDeletedApp returns the verdict for a change whose app was deleted meanwhile.
+func verdictForDeletedApp(app string) progressVerdict {
 	return failedVerdict(OutcomeSuperseded, AppStatus{App: app}, "%s was deleted meanwhile", app)
 }

@@ -17,26 +17,26 @@ import (
 
 // judgeRollout judges whether all apps run at the versions that were committed. It fails at the
 // first app that can no longer reach its version.
-func judgeRollout(versions map[string]string, list []AppStatus) verdict {
+func judgeRollout(versions map[string]string, list []AppStatus) progressVerdict {
 	byName := map[string]AppStatus{}
 	for _, st := range list {
 		byName[st.App] = st
 	}
 	var missing, fetching []string
 	var marks strings.Builder
-	var all verdict
+	var all progressVerdict
 
 	for _, app := range slices.Sorted(maps.Keys(versions)) {
 		st, ok := byName[app]
 		if !ok {
-			return deletedVerdict(app)
+			return verdictForDeletedApp(app)
 		}
 
-		v := judgeAppRollout(versions[app], st).requireSelectedPorts(st)
+		v := judgeAppRollout(versions[app], st).requireRolePortBackends(st)
 		if job := st.AwaitedJob; v.fail != nil && st.Version == versions[app] && versions[job] != "" {
 			// This app is blocked by a job in the same deployment. Let the check of that job report the failure, since it
 			// knows the cause.
-			v = verdict{waitReason: statustext.NotSteady(st)}
+			v = progressVerdict{waitReason: statustext.NotSteady(st)}
 		}
 		if v.fail != nil {
 			return v.withBlockedApps(app, list)
@@ -45,7 +45,7 @@ func judgeRollout(versions map[string]string, list []AppStatus) verdict {
 		if !v.done {
 			missing = append(missing, v.waitReason)
 			fetching = append(fetching, fetchProgressLines(st)...)
-			marks.WriteString(app + v.progressMark)
+			marks.WriteString(app + v.progressFingerprint)
 		}
 		all.stableFor = max(all.stableFor, v.stableFor)
 		if all.shortfall == nil {
@@ -56,7 +56,7 @@ func judgeRollout(versions map[string]string, list []AppStatus) verdict {
 		}
 	}
 
-	all.done, all.waitReason, all.progressMark = len(missing) == 0, strings.Join(missing, "\n"), marks.String()
+	all.done, all.waitReason, all.progressFingerprint = len(missing) == 0, strings.Join(missing, "\n"), marks.String()
 	if len(fetching) > maxDetailLines {
 		fetching = append(fetching[:maxDetailLines-1], fmt.Sprintf("\n  and %d more", len(fetching)-maxDetailLines+1))
 	}
@@ -64,15 +64,15 @@ func judgeRollout(versions map[string]string, list []AppStatus) verdict {
 	return all
 }
 
-// requireSelectedPorts treats a rollout as unfinished while a role-specific port has no backend. An example is a database
+// requireRolePortBackends treats a rollout as unfinished while a role-specific port has no backend. An example is a database
 // whose copies are all ready but have not elected a primary yet.
-func (v verdict) requireSelectedPorts(st AppStatus) verdict {
-	ports := st.UnselectedPorts()
+func (v progressVerdict) requireRolePortBackends(st AppStatus) progressVerdict {
+	ports := st.PortsWithoutServingCopy()
 	if !v.done || v.shortfall != nil || len(ports) == 0 {
 		return v
 	}
-	return verdict{progressMark: "unselected", waitReason: fmt.Sprintf("%s runs, but no copy passes the check that selects %s %s (%s)",
-		st.App, phrase.Plural(len(ports), "port", "ports"), phrase.List(ports), phrase.Command("logs", st.App))}
+	return progressVerdict{progressFingerprint: "unselected", waitReason: fmt.Sprintf("%s runs, but no copy passes the check that selects %s %s (%s)",
+		st.App, phrase.Plural(len(ports), "port", "ports"), phrase.List(ports), phrase.FormatCommand("logs", st.App))}
 }
 
 // maxDetailLines is the most lines of details in a progress message.
@@ -90,7 +90,7 @@ func fetchProgressLines(st AppStatus) (lines []string) {
 }
 
 // withBlockedApps extends the error of a failed job by the apps whose rollouts wait for that job.
-func (v verdict) withBlockedApps(job string, list []AppStatus) verdict {
+func (v progressVerdict) withBlockedApps(job string, list []AppStatus) progressVerdict {
 	var held []string
 	for _, st := range list {
 		if st.AwaitedJob == job {
@@ -103,24 +103,24 @@ func (v verdict) withBlockedApps(job string, list []AppStatus) verdict {
 	return v
 }
 
-func judgeAppRollout(version string, st AppStatus) verdict {
+func judgeAppRollout(version string, st AppStatus) progressVerdict {
 	switch {
 	case st.Version != version:
 		return judgeVersionMismatch(version, st)
 	case st.State == topology.AppSteady, st.Kind == intent.KindSchedule && isScheduleActive(st):
-		return verdict{done: true}
+		return progressVerdict{done: true}
 	case st.Kind == intent.KindOnce && st.State == topology.AppDegraded:
 		return jobFailedVerdict(st, textfile.OneLine(st.Why))
 	case st.State == topology.AppHeld:
-		return failedVerdict(OutcomeHeld, st, "%s is held: %s; fix the cause and apply again", st.App, statustext.Held(st))
+		return failedVerdict(OutcomeHeld, st, "%s is held: %s; fix the cause and apply again", st.App, statustext.WhyRolloutHalted(st))
 	case st.Migrated:
-		return migratedDataVerdict(st)
+		return verdictForFailedRollback(st)
 	case st.AwaitsData:
 		return failedVerdict(OutcomeStopped, st, "%s is stopped: %s", st.App, textfile.OneLine(st.Why))
 	case st.State == topology.AppStopped:
 		return failedVerdict(OutcomeStopped, st, "%s is stopped: it was declared, but runs only after ganglion start %s, or apply --start", st.App, st.App)
 	case st.AwaitedJob != "":
-		return verdict{waitReason: st.App + ": " + textfile.OneLine(st.Why)}
+		return progressVerdict{waitReason: st.App + ": " + textfile.OneLine(st.Why)}
 	}
 
 	if v := judgePlacedCopies(version, st); v.done {
@@ -129,7 +129,7 @@ func judgeAppRollout(version string, st AppStatus) verdict {
 
 	// While the leader is still evaluating the new version, it handles failed copies itself, for example by rolling back.
 	// Otherwise a failed copy ends the wait.
-	if !st.Rollout.Trial() {
+	if !st.Rollout.IsDeployingNewVersion() {
 		for _, cp := range st.Copies {
 			if cp.State != topology.CopyFailed || cp.Version != version {
 				continue
@@ -141,41 +141,41 @@ func judgeAppRollout(version string, st AppStatus) verdict {
 		}
 	}
 
-	v := verdict{waitReason: statustext.NotSteady(st), progressMark: rolloutProgressMark(version, st)}
+	v := progressVerdict{waitReason: statustext.NotSteady(st), progressFingerprint: rolloutProgressFingerprint(version, st)}
 	if i := slices.IndexFunc(st.Copies, func(cp CopyStatus) bool { return cp.SlowStart }); i >= 0 {
-		v.progressMark += " slow" // count this as progress, so that a slow starter gets a fresh timeout
+		v.progressFingerprint += " slow" // count this as progress, so that a slow starter gets a fresh timeout
 		v.note = fmt.Sprintf("%s has not passed its checks yet; it may be migrating data, so it runs on, and the update ends by itself once they pass", st.Copies[i].ID)
 	}
 	return v
 }
 
-func jobFailedVerdict(st AppStatus, why string) verdict {
+func jobFailedVerdict(st AppStatus, why string) progressVerdict {
 	return failedVerdict(OutcomeFailed, st, "%s has failed: %s; fix the cause and apply again", st.App, why)
 }
 
 // judgeVersionMismatch judges an app that has another version than the one applied: it
 // was rolled back, or somebody else changed it.
-func judgeVersionMismatch(version string, st AppStatus) verdict {
+func judgeVersionMismatch(version string, st AppStatus) progressVerdict {
 	r := st.Rollout
 	if r.Failed != version {
 		return failedVerdict(OutcomeSuperseded, st, "%s was changed by another apply meanwhile: it is now version %s, not %s", st.App, st.Version, version)
 	}
 
 	back := fmt.Sprintf("%s is rolled back to version %s: %s", st.App, st.Version, textfile.OneLine(r.Reason))
-	var v verdict
+	var v progressVerdict
 	switch {
 	case st.Migrated:
-		v = migratedDataVerdict(st)
+		v = verdictForFailedRollback(st)
 	case r.Outcome == "":
-		v = verdict{waitReason: back + "; " + statustext.NotSteady(st), progressMark: rolloutProgressMark(st.Version, st)}
+		v = progressVerdict{waitReason: back + "; " + statustext.NotSteady(st), progressFingerprint: rolloutProgressFingerprint(st.Version, st)}
 	case r.Outcome == topology.OutcomeRolledBack:
-		runs := statustext.Steady(st.Kind)
+		runs := statustext.SuccessPhraseForKind(st.Kind)
 		if st.Ready < st.Want {
 			runs = fmt.Sprintf("runs, with %d of %d ready", st.Ready, st.Want)
 		}
 		v = failedVerdict(OutcomeRolledBack, st, "%s was rolled back to version %s, which %s: %s%s", st.App, st.Version, runs, textfile.OneLine(r.Reason), notRolledBackAppsSuffix(st))
 	default:
-		v = failedVerdict(OutcomeHeld, st, "%s goes back to version %s, and that does not work either: %s", st.App, st.Version, statustext.Held(st))
+		v = failedVerdict(OutcomeHeld, st, "%s goes back to version %s, and that does not work either: %s", st.App, st.Version, statustext.WhyRolloutHalted(st))
 	}
 
 	// Always set the rollback note, so that the output is the same even if the rollback began and ended between two reads.
@@ -183,10 +183,10 @@ func judgeVersionMismatch(version string, st AppStatus) verdict {
 	return v
 }
 
-// migratedDataVerdict reports that an app still fails after a rollback. The likely cause is that the newer version has
+// verdictForFailedRollback reports that an app still fails after a rollback. The likely cause is that the newer version has
 // already migrated its data.
-func migratedDataVerdict(st AppStatus) verdict {
-	return failedVerdict(OutcomeHeld, st, "%s does not work after its rollback: %s%s", st.App, statustext.Held(st), notRolledBackAppsSuffix(st))
+func verdictForFailedRollback(st AppStatus) progressVerdict {
+	return failedVerdict(OutcomeHeld, st, "%s does not work after its rollback: %s%s", st.App, statustext.WhyRolloutHalted(st), notRolledBackAppsSuffix(st))
 }
 
 // notRolledBackAppsSuffix returns extra text for a rollback message, or "" if none is needed. An automatic rollback can
@@ -195,11 +195,11 @@ func notRolledBackAppsSuffix(st AppStatus) string {
 	if len(st.Ahead) == 0 {
 		return ""
 	}
-	return "; " + textfile.OneLine(topology.AheadReason(st.Ahead)+"; "+phrase.Command("rollback", st.Set+"/")+" takes them back")
+	return "; " + textfile.OneLine(topology.DescribeAppsNotRolledBack(st.Ahead)+"; "+phrase.FormatCommand("rollback", st.Set+"/")+" takes them back")
 }
 
-// rolloutProgressMark returns a string that changes whenever the rollout makes progress.
-func rolloutProgressMark(version string, st AppStatus) string {
+// rolloutProgressFingerprint returns a string that changes whenever the rollout makes progress.
+func rolloutProgressFingerprint(version string, st AppStatus) string {
 	updated, ready := 0, 0
 	for _, cp := range st.Copies {
 		if cp.Version == version {
@@ -224,10 +224,10 @@ const unplacedGrace = 3 * time.Second
 // judgePlacedCopies ends the wait for an app that cannot be scheduled in full. If some copies run, it waits until they are
 // updated and ready. If none runs, it waits for unplacedGrace. An unscheduled copy is then an error, unless it has lost its
 // host or is waiting for a specific one.
-func judgePlacedCopies(version string, st AppStatus) (v verdict) {
-	without := statustext.Unplaced(st)
-	if len(without) == 0 {
-		return verdict{}
+func judgePlacedCopies(version string, st AppStatus) (v progressVerdict) {
+	unplaced := statustext.Unplaced(st)
+	if len(unplaced) == 0 {
+		return progressVerdict{}
 	}
 
 	runs := false
@@ -236,7 +236,7 @@ func judgePlacedCopies(version string, st AppStatus) (v verdict) {
 			continue
 		}
 		if runs = true; !cp.Ready || cp.Version != version {
-			return verdict{}
+			return progressVerdict{}
 		}
 	}
 
@@ -244,10 +244,10 @@ func judgePlacedCopies(version string, st AppStatus) (v verdict) {
 	case !runs:
 		v.stableFor = unplacedGrace
 	case st.Rollout.Outcome == "":
-		return verdict{}
+		return progressVerdict{}
 	}
 
-	for _, cp := range without {
+	for _, cp := range unplaced {
 		if cp.WaitsFor == "" && !cp.HadPlace {
 			v.shortfall = failedVerdict(OutcomeNoPlace, st, "%s", statustext.Placement(st, nil)).fail
 			break

@@ -19,10 +19,10 @@ const proposeTimeout = 10 * time.Second
 //
 // ErrUnknownOutcome means that the command may have been committed, so the caller must read the state before it
 // retries. With every other error nothing was proposed. *NotLeaderError: ask another server. ErrStopped: the node is
-// not running. *topology.AboveLevelError: some voter may not understand the command. ErrNoEncoding: the command can
+// not running. *topology.FeatureTooNewError: some voter may not understand the command. ErrNoEncoding: the command can
 // never be proposed. The error of ctx: the context ended first.
 func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result, error) {
-	cmd = n.State().Proposal(cmd)
+	cmd = n.State().FillInComputedFields(cmd)
 	if err := n.ensureFeatureLevel(ctx, cmd, time.Time{}, levelWait); err != nil {
 		return topology.Result{}, fmt.Errorf("apply: nothing was proposed: %w", err)
 	}
@@ -68,27 +68,27 @@ func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result
 // callRaft makes a blocking Raft call cancellable, because Raft's futures take no context. It runs the callback in a
 // goroutine, and stops waiting when ctx ends. The callback may then still be running, until the leader loop or Raft stops.
 // Its results are therefore safe to read only if callRaft returns nil.
-func (n *Node) callRaft(ctx context.Context, do func(*raft.Raft) error) error {
-	if !n.calls.enter() {
+func (n *Node) callRaft(ctx context.Context, call func(*raft.Raft) error) error {
+	if !n.calls.tryBeginCall() {
 		return ErrStopped
 	}
 	r := n.raft.Load()
 	if r == nil {
-		n.calls.leave()
+		n.calls.endCall()
 		return ErrStopped
 	}
 
 	done := make(chan error, 1)
-	ended := n.Working()
+	ended := n.TrackDiskOperation()
 	go func() {
-		err := do(r)
+		err := call(r)
 		if err != nil && r.State() == raft.Leader {
 			n.diskWork.recordFailure()
 		}
 		ended()
 		// Mark the call as finished before waking the caller. While any call is active, a consistent read must commit a log
 		// entry, which would slow down the caller's next read.
-		n.calls.leave()
+		n.calls.endCall()
 		done <- err
 	}()
 

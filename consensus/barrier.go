@@ -39,13 +39,15 @@ type barrierRound struct {
 	needsEntry bool  // a caller of Barrier has joined, so the round must commit a log entry
 }
 
-func newBarrier() *barrierBatcher { return &barrierBatcher{roundPending: make(chan struct{}, 1)} }
+func newBarrierBatcher() *barrierBatcher {
+	return &barrierBatcher{roundPending: make(chan struct{}, 1)}
+}
 
-func (b *barrierBatcher) joinNextRound(write bool) *barrierRound {
+func (b *barrierBatcher) joinNextRound(needsEntry bool) *barrierRound {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.ended {
-		return stoppedBarrierRound()
+		return barrierRoundWithErrStopped()
 	}
 	if b.next == nil {
 		b.next = &barrierRound{done: make(chan struct{})}
@@ -54,7 +56,7 @@ func (b *barrierBatcher) joinNextRound(write bool) *barrierRound {
 		default:
 		}
 	}
-	b.next.needsEntry = b.next.needsEntry || write
+	b.next.needsEntry = b.next.needsEntry || needsEntry
 	return b.next
 }
 
@@ -68,19 +70,19 @@ func (b *barrierBatcher) takeNextRound() *barrierRound {
 
 // Barrier returns once State contains every write that was acknowledged anywhere in the mesh before the call. It
 // commits an entry in the leader's own term, which a deposed leader cannot do. Calls within a few milliseconds share
-// one entry. Readers should call Settle, which avoids the disk write. The error is *NotLeaderError, ErrStopped, that of
+// one entry. Readers should call ReadBarrier, which avoids the disk write. The error is *NotLeaderError, ErrStopped, that of
 // ctx, or a timeout.
 func (n *Node) Barrier(ctx context.Context) error { return n.awaitBarrierRound(ctx, true) }
 
-// Settle gives the same guarantee and errors as Barrier. It writes no log entry if this leader has already passed a
+// ReadBarrier gives the same guarantee and errors as Barrier. It writes no log entry if this leader has already passed a
 // barrier in its term and has applied every proposal.
-func (n *Node) Settle(ctx context.Context) error { return n.awaitBarrierRound(ctx, false) }
+func (n *Node) ReadBarrier(ctx context.Context) error { return n.awaitBarrierRound(ctx, false) }
 
-func (n *Node) awaitBarrierRound(ctx context.Context, write bool) error {
+func (n *Node) awaitBarrierRound(ctx context.Context, needsEntry bool) error {
 	if n.raft.Load() == nil {
 		return fmt.Errorf("barrier: %w", ErrStopped)
 	}
-	r := n.barrier.joinNextRound(write)
+	r := n.barrier.joinNextRound(needsEntry)
 	select {
 	case <-r.done:
 		return r.err
@@ -125,7 +127,7 @@ func (b *barrierBatcher) shutDown() {
 	}
 }
 
-func stoppedBarrierRound() *barrierRound {
+func barrierRoundWithErrStopped() *barrierRound {
 	r := &barrierRound{done: make(chan struct{}), err: fmt.Errorf("barrier: %w", ErrStopped)}
 	close(r.done)
 	return r
@@ -141,13 +143,13 @@ func (n *Node) isCaughtUp() (term uint64, ok bool) {
 	return passed.term, r.LastIndex() <= max(passed.index, n.machine.index.Load(), n.machine.confIndex.Load())
 }
 
-func (n *Node) runBarrierRound(ctx context.Context, write bool) error {
+func (n *Node) runBarrierRound(ctx context.Context, needsEntry bool) error {
 	ctx, cancel := context.WithTimeout(ctx, barrierTimeout)
 	defer cancel()
 
 	// A read needs no log entry if a heartbeat can confirm the leadership.
-	if term, ok := n.isCaughtUp(); ok && !write {
-		if err := n.Confirm(ctx, term); !errors.Is(err, context.Canceled) {
+	if term, ok := n.isCaughtUp(); ok && !needsEntry {
+		if err := n.ConfirmLeadership(ctx, term); !errors.Is(err, context.Canceled) {
 			return err
 		}
 		return fmt.Errorf("barrier: %w", ErrStopped)

@@ -124,22 +124,22 @@ func (c *boltChecker) checkPage(page []byte, keys *boltKeyOrder) error {
 	return nil
 }
 
-func (c *boltChecker) checkElement(page []byte, at int, leaf bool, keys *boltKeyOrder) error {
-	word := func(i int) int { return int(boltOrder.Uint32(page[at+4*i:])) }
+func (c *boltChecker) checkElement(page []byte, offset int, leaf bool, keys *boltKeyOrder) error {
+	word := func(i int) int { return int(boltOrder.Uint32(page[offset+4*i:])) }
 	pos, keySize, valueSize := word(0), word(1), 0
 	if leaf {
 		pos, keySize, valueSize = word(1), word(2), word(3)
 	}
-	if at+pos+keySize+valueSize > len(page) {
+	if offset+pos+keySize+valueSize > len(page) {
 		return errors.New("has an entry that is too long")
 	}
 
-	key, value := page[at+pos:at+pos+keySize], page[at+pos+keySize:at+pos+keySize+valueSize]
+	key, value := page[offset+pos:offset+pos+keySize], page[offset+pos+keySize:offset+pos+keySize+valueSize]
 	switch {
 	case !keys.acceptIfAscending(key, leaf):
 		return errors.New("has keys out of order")
 	case !leaf:
-		return c.checkTree(boltOrder.Uint64(page[at+8:]), keys)
+		return c.checkTree(boltOrder.Uint64(page[offset+8:]), keys)
 	case word(0) == 0:
 		return nil
 	case word(0) != boltBucketFlag || len(value) < boltBucketHeader:

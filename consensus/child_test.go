@@ -114,7 +114,7 @@ func obey(ctx context.Context, n *Node, o order, begun func()) report {
 	case "bootstrap":
 		err = n.Bootstrap()
 	case "tend":
-		r.Plan, err = n.Tend(ctx, o.Cands)
+		r.Plan, err = n.ReconcileVoters(ctx, o.Cands)
 	}
 	if err != nil {
 		r.Err = err.Error()

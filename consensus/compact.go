@@ -37,7 +37,7 @@ func (n *Node) compactByAge(ctx context.Context, r *raft.Raft) {
 }
 
 // compact takes a snapshot and truncates the log, keeping the given number of most recent entries.
-func (n *Node) compact(r *raft.Raft, keep uint64) error {
+func (n *Node) compact(r *raft.Raft, entriesToKeep uint64) error {
 	setTrailingLogs := func(entries uint64) error {
 		n.timeoutScaler.mu.Lock() // timeoutScaler.apply reloads the configuration too
 		defer n.timeoutScaler.mu.Unlock()
@@ -45,5 +45,5 @@ func (n *Node) compact(r *raft.Raft, keep uint64) error {
 		rc.TrailingLogs = entries
 		return r.ReloadConfig(rc)
 	}
-	return errors.Join(setTrailingLogs(keep), r.Snapshot().Error(), setTrailingLogs(trailingLogs))
+	return errors.Join(setTrailingLogs(entriesToKeep), r.Snapshot().Error(), setTrailingLogs(trailingLogs))
 }

@@ -71,7 +71,7 @@ type Config struct {
 	// many goroutines; must not block.
 	Committed func(time.Duration)
 
-	// Slowdown returns the factor by which this server extends its timeouts because it lacks CPU time. Call Node.Slowed
+	// Slowdown returns the factor by which this server extends its timeouts because it lacks CPU time. Call Node.RescaleTimeouts
 	// when the factor changes. It may be nil, and must not block.
 	Slowdown func() int
 
@@ -146,7 +146,7 @@ func (c *Config) heartbeatInterval() time.Duration {
 func (c *Config) raftConfig(id string) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(id)
-	rc.HeartbeatTimeout, rc.ElectionTimeout = c.timeouts(1, false)
+	rc.HeartbeatTimeout, rc.ElectionTimeout = c.scaledRaftTimeouts(1, false)
 	rc.LeaderLeaseTimeout = rc.HeartbeatTimeout // the leader's lease must outlast the pauses that delayHeartbeat adds
 	// Use a long CommitTimeout to save CPU time. Raft sends an append to each follower at this interval even when idle, and
 	// the default of 50 ms would dominate an idle leader's load. A lagging follower need not wait this long:

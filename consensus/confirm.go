@@ -10,19 +10,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-// Confirm verifies that this server still leads in the given term: nil means that no newer leader was elected before the
+// ConfirmLeadership verifies that this server still leads in the given term: nil means that no newer leader was elected before the
 // call. It writes nothing to disk, and waits until a majority has answered a heartbeat sent after the call. Raft's own
 // VerifyLeader is not enough, because it also counts answers to older heartbeats, as after a pause of the process. Confirm
 // returns the same errors as Barrier.
-func (n *Node) Confirm(ctx context.Context, term uint64) error {
-	r, l := n.raft.Load(), n.transport.Load()
-	if r == nil || l == nil {
+func (n *Node) ConfirmLeadership(ctx context.Context, term uint64) error {
+	r, transport := n.raft.Load(), n.transport.Load()
+	if r == nil || transport == nil {
 		return fmt.Errorf("confirm leadership: %w", ErrStopped)
 	}
 
-	poll := l.polls.openPoll()
+	checkSeq := transport.leaderChecks.startCheck()
 	for {
-		role, answered := n.Leadership(), l.polls.answered.nextChange()
+		role, answered := n.Leadership(), transport.leaderChecks.answered.nextChange()
 		if err := n.fatal.get(); err != nil {
 			return fmt.Errorf("confirm leadership: %w: %w", ErrStopped, err)
 		}
@@ -30,12 +30,12 @@ func (n *Node) Confirm(ctx context.Context, term uint64) error {
 			return &NotLeaderError{Leader: n.otherLeaderAddr()}
 		}
 
-		won, ask := l.polls.tallyPoll(poll, term, l.id, r.GetConfiguration().Configuration().Servers)
-		if won {
+		confirmed, votersToAsk := transport.leaderChecks.countConfirmations(checkSeq, term, transport.id, r.GetConfiguration().Configuration().Servers)
+		if confirmed {
 			return nil
 		}
-		for _, s := range ask {
-			go l.sendConfirmHeartbeat(s, term) // the goroutine exits at the latest when its connection is closed
+		for _, s := range votersToAsk {
+			go transport.sendConfirmHeartbeat(s, term) // the goroutine exits at the latest when its connection is closed
 		}
 
 		select {
@@ -48,81 +48,81 @@ func (n *Node) Confirm(ctx context.Context, term uint64) error {
 	}
 }
 
-// sendConfirmHeartbeat sends an extra heartbeat for Confirm, outside of Raft. It does not record the answer in the
+// sendConfirmHeartbeat sends an extra heartbeat for ConfirmLeadership, outside of Raft. It does not record the answer in the
 // progress tracker, because delayHeartbeat would then hold back Raft's own heartbeats, and Raft would miss their
 // answers.
-func (l *trackingTransport) sendConfirmHeartbeat(s raft.Server, term uint64) {
-	defer l.polls.recordHeartbeatDone(s.ID)
-	if !l.closed.Load() {
-		req := &raft.AppendEntriesRequest{RPCHeader: l.header(), Term: term}
-		_ = l.sendAppend(s.ID, s.Address, req, &raft.AppendEntriesResponse{}) // on failure, Raft's next regular heartbeat can still confirm the leadership
+func (t *trackingTransport) sendConfirmHeartbeat(s raft.Server, term uint64) {
+	defer t.leaderChecks.recordHeartbeatDone(s.ID)
+	if !t.closed.Load() {
+		req := &raft.AppendEntriesRequest{RPCHeader: t.header(), Term: term}
+		_ = t.sendAppend(s.ID, s.Address, req, &raft.AppendEntriesResponse{}) // on failure, Raft's next regular heartbeat can still confirm the leadership
 	}
 }
 
-// sendAppend sends one append or heartbeat. A successful answer confirms the leadership for the Confirm calls that began
+// sendAppend sends one append or heartbeat. A successful answer confirms the leadership for the ConfirmLeadership calls that began
 // before the send.
-func (l *trackingTransport) sendAppend(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	poll := l.polls.latestPoll()
-	err := l.Transport.AppendEntries(id, l.route(id, to), req, resp)
+func (t *trackingTransport) sendAppend(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	checkSeq := t.leaderChecks.latestCheckSeq()
+	err := t.Transport.AppendEntries(id, t.route(id, to), req, resp)
 	switch {
 	case err != nil:
 	case resp.Term > req.Term:
 		// The follower has a newer term, so this leader must step down. Raft checks the term only in replies to appends, not
 		// in replies to heartbeats, so trigger an append.
-		wakeup.Send(l.followerLags)
+		wakeup.Send(t.followerLags)
 	case resp.Success:
-		l.polls.recordConfirmation(id, req.Term, poll)
+		t.leaderChecks.recordConfirmation(id, req.Term, checkSeq)
 	}
 	return err
 }
 
-// leadershipPolls tracks whether the followers still accept this server as their leader. Each leadership check gets a
+// leadershipCheckTracker tracks whether the followers still accept this server as their leader. Each leadership check gets a
 // sequence number. For each follower, it records the number of the latest check that the follower has confirmed.
-type leadershipPolls struct {
+type leadershipCheckTracker struct {
 	answered *changeNotifier
 
 	mu        sync.Mutex
-	opened    uint64
-	followers map[raft.ServerID]polledFollower
+	lastSeq   uint64
+	followers map[raft.ServerID]followerAckState
 }
 
-type polledFollower struct {
-	term, agreed uint64 // Raft term and number of the latest leadership check that the follower confirmed
-	asked        uint64 // number of the latest leadership check that sent this follower a heartbeat
-	asking       bool   // an extra heartbeat is in flight; at most one per follower
+type followerAckState struct {
+	term, confirmedSeq uint64 // Raft term and number of the latest leadership check that the follower confirmed
+	sentSeq            uint64 // number of the latest leadership check that sent this follower a heartbeat
+	inFlight           bool   // an extra heartbeat is in flight; at most one per follower
 }
 
-func newLeadershipPolls() *leadershipPolls {
-	return &leadershipPolls{answered: newChangeNotifier(), followers: map[raft.ServerID]polledFollower{}}
+func newLeadershipCheckTracker() *leadershipCheckTracker {
+	return &leadershipCheckTracker{answered: newChangeNotifier(), followers: map[raft.ServerID]followerAckState{}}
 }
 
-func (p *leadershipPolls) openPoll() uint64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.opened++
-	return p.opened
+func (t *leadershipCheckTracker) startCheck() uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.lastSeq++
+	return t.lastSeq
 }
 
-func (p *leadershipPolls) latestPoll() uint64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.opened
+func (t *leadershipCheckTracker) latestCheckSeq() uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.lastSeq
 }
 
-// tallyPoll reports whether a majority of voters has confirmed the leadership check with the given number. If not, it
+// countConfirmations reports whether a majority of voters has confirmed the leadership check with the given number. If not, it
 // returns the voters to which the caller must send a heartbeat.
-func (p *leadershipPolls) tallyPoll(poll, term uint64, self raft.ServerID, servers []raft.Server) (won bool, ask []raft.Server) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (t *leadershipCheckTracker) countConfirmations(checkSeq, term uint64, self raft.ServerID, servers []raft.Server) (hasMajority bool, votersToAsk []raft.Server) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	margin := 0 // voters that have confirmed, minus those that have not
 	for _, s := range servers {
-		switch f := p.followers[s.ID]; {
+		switch f := t.followers[s.ID]; {
 		case s.Suffrage != raft.Voter:
-		case s.ID == self || f.term == term && f.agreed >= poll:
+		case s.ID == self || f.term == term && f.confirmedSeq >= checkSeq:
 			margin++
 		default:
-			if margin--; !f.asking && f.asked < poll {
-				ask = append(ask, s)
+			if margin--; !f.inFlight && f.sentSeq < checkSeq {
+				votersToAsk = append(votersToAsk, s)
 			}
 		}
 	}
@@ -130,29 +130,29 @@ func (p *leadershipPolls) tallyPoll(poll, term uint64, self raft.ServerID, serve
 	if margin > 0 {
 		return true, nil
 	}
-	for _, s := range ask {
-		f := p.followers[s.ID]
-		f.asking, f.asked = true, p.opened
-		p.followers[s.ID] = f
+	for _, s := range votersToAsk {
+		f := t.followers[s.ID]
+		f.inFlight, f.sentSeq = true, t.lastSeq
+		t.followers[s.ID] = f
 	}
-	return false, ask
+	return false, votersToAsk
 }
 
-func (p *leadershipPolls) recordConfirmation(id raft.ServerID, term, poll uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if f := p.followers[id]; term > f.term || term == f.term && poll > f.agreed {
-		f.term, f.agreed = term, poll
-		p.followers[id] = f
-		p.answered.notifyAll()
+func (t *leadershipCheckTracker) recordConfirmation(id raft.ServerID, term, checkSeq uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if f := t.followers[id]; term > f.term || term == f.term && checkSeq > f.confirmedSeq {
+		f.term, f.confirmedSeq = term, checkSeq
+		t.followers[id] = f
+		t.answered.notifyAll()
 	}
 }
 
-func (p *leadershipPolls) recordHeartbeatDone(id raft.ServerID) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	f := p.followers[id]
-	f.asking = false
-	p.followers[id] = f
-	p.answered.notifyAll()
+func (t *leadershipCheckTracker) recordHeartbeatDone(id raft.ServerID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	f := t.followers[id]
+	f.inFlight = false
+	t.followers[id] = f
+	t.answered.notifyAll()
 }

@@ -24,13 +24,13 @@ func TestReadsWriteNothing(t *testing.T) {
 					break
 				}
 			}
-			if err := leader.node.Settle(t.Context()); err != nil {
+			if err := leader.node.ReadBarrier(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(5 * time.Second)
 			before := leader.node.Status()
 			for range 600 {
-				if err := within(t, 10*time.Millisecond, leader.node.Settle); err != nil {
+				if err := within(t, 10*time.Millisecond, leader.node.ReadBarrier); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(100 * time.Millisecond)
@@ -72,7 +72,7 @@ func TestOldAnswersConfirmNoLeader(t *testing.T) {
 		eventually(t, 8*time.Second, "another leader", func() bool { return r.hosts["h2"].node.Status().Leader || r.hosts["h3"].node.Status().Leader })
 
 		time.AfterFunc(time.Millisecond, func() { close(arrive) })
-		err := within(t, 500*time.Millisecond, func(ctx context.Context) error { return old.node.Confirm(ctx, term) })
+		err := within(t, 500*time.Millisecond, func(ctx context.Context) error { return old.node.ConfirmLeadership(ctx, term) })
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a deposed leader that still takes itself for one: %v, want no answer", err)
 		}
@@ -87,7 +87,7 @@ func TestReadWaitsForAWriteOfUnknownOutcome(t *testing.T) {
 		if err := within(t, time.Millisecond, func(ctx context.Context) error { return put(ctx, leader.node, "k", "v") }); !errors.Is(err, ErrUnknownOutcome) {
 			t.Fatal(err)
 		}
-		if err := leader.node.Settle(t.Context()); err != nil || get(leader.node, "k") != "v" {
+		if err := leader.node.ReadBarrier(t.Context()); err != nil || get(leader.node, "k") != "v" {
 			t.Errorf("read %q: %v", get(leader.node, "k"), err)
 		}
 	})

@@ -23,10 +23,10 @@ const (
 	pruneEvery            = time.Hour
 )
 
-// diskGuard watches the free space for the log. Below a threshold, this server gives up leadership. When a write fails for
+// diskSpaceMonitor watches the free space for the log. Below a threshold, this server gives up leadership. When a write fails for
 // lack of space, the monitor deletes its reserve file, so that the next start can open and extend the log. Service then
 // resumes by itself once space is free.
-type diskGuard struct {
+type diskSpaceMonitor struct {
 	dir          string
 	lowThreshold int64
 	reserve      int64
@@ -34,8 +34,8 @@ type diskGuard struct {
 	low          atomic.Bool
 }
 
-func newDiskGuard(dir string, mark, reserve int64) *diskGuard {
-	return &diskGuard{dir: dir, lowThreshold: mark, reserve: reserve, free: freeSpace}
+func newDiskSpaceMonitor(dir string, lowSpaceBytes, reserveBytes int64) *diskSpaceMonitor {
+	return &diskSpaceMonitor{dir: dir, lowThreshold: lowSpaceBytes, reserve: reserveBytes, free: freeSpace}
 }
 
 func freeSpace(dir string) (int64, error) {
@@ -49,45 +49,45 @@ func freeSpace(dir string) (int64, error) {
 	return int64(st.Bavail) * st.Bsize, nil
 }
 
-// HasRoom reports whether dir has enough free space to restart a server that stopped on a full disk. It also returns
+// HasFreeSpace reports whether dir has enough free space to restart a server that stopped on a full disk. It also returns
 // true if the space cannot be measured.
-func HasRoom(dir string) bool {
+func HasFreeSpace(dir string) bool {
 	free, err := freeSpace(dir)
 	return err != nil || free >= minFreeBytes
 }
 
 // check measures the free space, and recreates the reserve file when there is enough. To avoid flapping, low is cleared
 // only at 1.25 times the threshold.
-func (g *diskGuard) check() error {
-	free, err := g.free(g.dir)
+func (m *diskSpaceMonitor) check() error {
+	free, err := m.free(m.dir)
 	if err != nil {
 		return err
 	}
 	switch {
-	case free < g.lowThreshold:
-		g.low.Store(true)
-	case free >= g.lowThreshold+g.lowThreshold/4:
-		g.low.Store(false)
+	case free < m.lowThreshold:
+		m.low.Store(true)
+	case free >= m.lowThreshold+m.lowThreshold/4:
+		m.low.Store(false)
 	}
-	if g.reserve > 0 && free >= g.lowThreshold+2*g.reserve {
-		return g.createReserve()
+	if m.reserve > 0 && free >= m.lowThreshold+2*m.reserve {
+		return m.createReserve()
 	}
 	return nil
 }
 
 // createReserve creates the reserve file, with its blocks allocated.
-func (g *diskGuard) createReserve() error {
-	path := filepath.Join(g.dir, reserveName)
-	if st, err := os.Stat(path); err == nil && st.Size() >= g.reserve {
+func (m *diskSpaceMonitor) createReserve() error {
+	path := filepath.Join(m.dir, reserveName)
+	if st, err := os.Stat(path); err == nil && st.Size() >= m.reserve {
 		return nil
 	}
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, fileMode)
 	if err != nil {
 		return fmt.Errorf("make reserve: %w", err)
 	}
-	err = unix.Fallocate(int(f.Fd()), 0, 0, g.reserve)
+	err = unix.Fallocate(int(f.Fd()), 0, 0, m.reserve)
 	if errors.Is(err, unix.EOPNOTSUPP) {
-		_, err = f.Write(make([]byte, g.reserve))
+		_, err = f.Write(make([]byte, m.reserve))
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
 		return errors.Join(fmt.Errorf("make reserve: %w", err), os.Remove(path))
@@ -96,9 +96,9 @@ func (g *diskGuard) createReserve() error {
 }
 
 // releaseReserve deletes the reserve file, to free its space.
-func (g *diskGuard) releaseReserve() {
+func (m *diskSpaceMonitor) releaseReserve() {
 	// If the removal fails, the next failed write tries it again.
-	_ = os.Remove(filepath.Join(g.dir, reserveName))
+	_ = os.Remove(filepath.Join(m.dir, reserveName))
 }
 
 // watchDisk runs the periodic disk duties. It gives up leadership when space is low, writes the marker that this host
@@ -126,7 +126,7 @@ func (n *Node) watchDisk(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(sleep.Tick(diskTick)):
+		case <-time.After(sleep.UntilNextTick(diskTick)):
 		}
 	}
 }

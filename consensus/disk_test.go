@@ -16,7 +16,7 @@ import (
 func TestDiskGuard(t *testing.T) {
 	dir := t.TempDir()
 	free := int64(1 << 30)
-	g := newDiskGuard(dir, 100<<20, 1<<20)
+	g := newDiskSpaceMonitor(dir, 100<<20, 1<<20)
 	g.free = func(string) (int64, error) { return free, nil }
 	reserve := func() int64 {
 		st, err := os.Stat(filepath.Join(dir, reserveName))

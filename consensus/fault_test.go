@@ -24,7 +24,7 @@ func TestLeaderWithHungDiskGivesUp(t *testing.T) {
 			hung := time.Now()
 			defer leader.store.Hang()()
 			if i%2 == 0 {
-				defer leader.node.Working()()
+				defer leader.node.TrackDiskOperation()()
 			} else { // its client does not wait for long
 				_ = within(t, time.Millisecond, func(ctx context.Context) error { return put(ctx, leader.node, "k", "lost") })
 			}
@@ -42,7 +42,7 @@ func TestLeaderWithHungDiskGivesUp(t *testing.T) {
 			if took := time.Since(hung); took > 15*time.Second || took > noticed+heartbeatInterval {
 				t.Errorf("the leader gave up after %v, and changes went on only after %v", noticed, took)
 			}
-			if err := within(t, time.Second, old.Settle); !errors.Is(err, ErrStopped) {
+			if err := within(t, time.Second, old.ReadBarrier); !errors.Is(err, ErrStopped) {
 				t.Errorf("a read on the one that gave up: %v", err)
 			}
 		})

@@ -69,9 +69,9 @@ var _ raft.ConfigurationStore = (*fsm)(nil)
 // goroutine. A snapshot's Persist method may run concurrently, which is safe because the state is immutable.
 type fsm struct {
 	*publishedState
-	release topology.Release // describes which commands this server's release understands
-	halt    func(error)      // notifies the node of a fatal error; must not block
-	halted  error            // the error that halted the state machine; once set, Apply and Snapshot fail
+	release topology.SupportedFeatures // describes which commands this server's release understands
+	halt    func(error)                // notifies the node of a fatal error; must not block
+	halted  error                      // the error that halted the state machine; once set, Apply and Snapshot fail
 
 	applying sync.Mutex // keeps dryRun and Apply from building on one state at the same time
 }
@@ -111,7 +111,7 @@ func (f *fsm) stateAfter(index uint64, data []byte) (next *topology.State, resul
 	bug := panics.Catch(func() {
 		var cmd topology.Command
 		if cmd, err = topology.DecodeCommand(data); err == nil {
-			err = f.release.Fits(cmd, f.release.Level)
+			err = f.release.CheckCommand(cmd, f.release.Level)
 		}
 		if err == nil {
 			next, result = f.state.Load().Apply(index, cmd)
@@ -154,8 +154,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
 
-	if state.Level() > f.release.Level {
-		return fmt.Errorf("restore snapshot: the mesh is at level %d, this release understands %d: upgrade ganglion", state.Level(), f.release.Level)
+	if state.FeatureLevel() > f.release.Level {
+		return fmt.Errorf("restore snapshot: the mesh is at level %d, this release understands %d: upgrade ganglion", state.FeatureLevel(), f.release.Level)
 	}
 	f.publish(state, max(f.index.Load(), state.Revision()))
 	return nil

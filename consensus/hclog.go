@@ -24,7 +24,7 @@ const repeatAfter = 10 * time.Second
 // raftLogger implements hclog.Logger over slog. It lowers raft's levels by one: a raft
 // error, such as a peer that did not answer, is a warning here.
 type raftLogger struct {
-	to      *slog.Logger
+	logger  *slog.Logger
 	name    string
 	args    []any
 	limiter *logLimiter
@@ -32,8 +32,8 @@ type raftLogger struct {
 
 var _ hclog.Logger = (*raftLogger)(nil)
 
-func newRaftLogger(to *slog.Logger) *raftLogger {
-	return &raftLogger{to: to, name: "raft", limiter: &logLimiter{last: map[string]time.Time{}}}
+func newRaftLogger(logger *slog.Logger) *raftLogger {
+	return &raftLogger{logger: logger, name: "raft", limiter: &logLimiter{last: map[string]time.Time{}}}
 }
 
 // logLimiter rate-limits log messages by remembering when each was last written. Raft's messages are constants, so the
@@ -43,14 +43,14 @@ type logLimiter struct {
 	last map[string]time.Time
 }
 
-func (m *logLimiter) allow(msg string) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (l *logLimiter) allow(msg string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	now := time.Now()
-	if last, ok := m.last[msg]; ok && now.Sub(last) < repeatAfter {
+	if last, ok := l.last[msg]; ok && now.Sub(last) < repeatAfter {
 		return false
 	}
-	m.last[msg] = now
+	l.last[msg] = now
 	return true
 }
 
@@ -87,13 +87,13 @@ func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	if isRoutineMessage(level, msg, args) {
 		to = slog.LevelDebug
 	}
-	if !l.to.Enabled(context.Background(), to) {
+	if !l.logger.Enabled(context.Background(), to) {
 		return
 	}
 	if to > slog.LevelDebug && !l.limiter.allow(msg) {
 		to = slog.LevelDebug
 	}
-	l.to.Log(context.Background(), to, l.name+": "+msg, formatLazyArgs(args)...)
+	l.logger.Log(context.Background(), to, l.name+": "+msg, formatLazyArgs(args)...)
 }
 
 // formatLazyArgs turns hclog's lazily formatted values into strings.
@@ -112,7 +112,7 @@ func (l *raftLogger) Info(msg string, args ...any)  { l.Log(hclog.Info, msg, arg
 func (l *raftLogger) Warn(msg string, args ...any)  { l.Log(hclog.Warn, msg, args...) }
 func (l *raftLogger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
 func (l *raftLogger) enabled(level hclog.Level) bool {
-	return l.to.Enabled(context.Background(), slogLevel(level))
+	return l.logger.Enabled(context.Background(), slogLevel(level))
 }
 func (l *raftLogger) IsTrace() bool                    { return false }
 func (l *raftLogger) IsDebug() bool                    { return l.enabled(hclog.Debug) }
@@ -128,7 +128,7 @@ func (l *raftLogger) SetLevel(hclog.Level)             {}
 func (l *raftLogger) GetLevel() hclog.Level            { return hclog.NoLevel }
 
 func (l *raftLogger) derive(name string, args []any) hclog.Logger {
-	return &raftLogger{to: l.to.With(formatLazyArgs(args)...), name: name, args: append(l.args[:len(l.args):len(l.args)], args...), limiter: l.limiter}
+	return &raftLogger{logger: l.logger.With(formatLazyArgs(args)...), name: name, args: append(l.args[:len(l.args):len(l.args)], args...), limiter: l.limiter}
 }
 
 // StandardLogger returns an adapter for code that needs a *log.Logger.

@@ -118,8 +118,8 @@ func writeMembershipMarker(dir, id string) error {
 	return nil
 }
 
-// Exists reports whether dir holds a server from an earlier run of the agent.
-func Exists(dir string) (bool, error) {
+// HasServerData reports whether dir holds a server from an earlier run of the agent.
+func HasServerData(dir string) (bool, error) {
 	_, err := os.Stat(filepath.Join(dir, raftDirName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil

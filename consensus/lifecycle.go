@@ -15,17 +15,17 @@ type changeNotifier struct {
 
 func newChangeNotifier() *changeNotifier { return &changeNotifier{ch: make(chan struct{})} }
 
-func (s *changeNotifier) notifyAll() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	close(s.ch)
-	s.ch = make(chan struct{})
+func (n *changeNotifier) notifyAll() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	close(n.ch)
+	n.ch = make(chan struct{})
 }
 
-func (s *changeNotifier) nextChange() <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.ch
+func (n *changeNotifier) nextChange() <-chan struct{} {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.ch
 }
 
 // fatalError holds the first fatal error.
@@ -76,8 +76,8 @@ func newCallTracker() *callTracker {
 	return c
 }
 
-// open starts admitting calls. It returns false if the tracker has already been started or stopped.
-func (c *callTracker) open() bool {
+// startAdmitting starts admitting calls. It returns false if the tracker has already been started or stopped.
+func (c *callTracker) startAdmitting() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.phase != callsFresh {
@@ -87,8 +87,8 @@ func (c *callTracker) open() bool {
 	return true
 }
 
-// close stops admitting calls. It returns true if the tracker was still unused, that is, never started or stopped.
-func (c *callTracker) close() bool {
+// stopAdmitting stops admitting calls. It returns true if the tracker was still unused, that is, never started or stopped.
+func (c *callTracker) stopAdmitting() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	fresh := c.phase == callsFresh
@@ -96,7 +96,7 @@ func (c *callTracker) close() bool {
 	return fresh
 }
 
-func (c *callTracker) enter() bool {
+func (c *callTracker) tryBeginCall() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.phase != callsOpen {
@@ -109,7 +109,7 @@ func (c *callTracker) enter() bool {
 	return true
 }
 
-func (c *callTracker) leave() {
+func (c *callTracker) endCall() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.inProgress--; c.inProgress == 0 {

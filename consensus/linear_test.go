@@ -76,7 +76,7 @@ func client(ctx context.Context, id int, nodes []*Node, rng *rand.Rand, h *histo
 				h.add(id, in, "", call, math.MaxInt64)
 				id += 100
 			}
-		} else if n.Settle(opCtx) == nil {
+		} else if n.ReadBarrier(opCtx) == nil {
 			h.add(id, in, get(n, "r"), call, h.now())
 		}
 		cancel()

@@ -2,8 +2,8 @@
 // topology on a Raft log.
 //
 // A Node is one Raft server: a voter, a non-voter, or a server that is waiting to be added. Other hosts run no Node. To read
-// the local state, call Node.State. For a linearizable read, call Node.Settle first. On the leader, Node.Apply commits
-// changes, and Node.Tend maintains the right number of voters.
+// the local state, call Node.State. For a linearizable read, call Node.ReadBarrier first. On the leader, Node.Apply commits
+// changes, and Node.ReconcileVoters maintains the right number of voters.
 package consensus
 
 import (
@@ -34,21 +34,21 @@ type Node struct {
 	id  string
 	log *slog.Logger
 
-	store         *failStopStore
-	snaps         raft.SnapshotStore
-	machine       *fsm
-	progress      *followerTracker
-	barrier       *barrierBatcher
-	tending       *voterReconcileState
-	levels        featureLevelTracker
-	timeoutScaler timeoutScaler
-	disk          *diskGuard
-	changes       *changeNotifier
-	calls         *callTracker
-	diskWork      diskWorkTracker
+	store          *failStopStore
+	snaps          raft.SnapshotStore
+	machine        *fsm
+	progress       *followerTracker
+	barrier        *barrierBatcher
+	voterReconcile *voterReconcileState
+	levels         featureLevelTracker
+	timeoutScaler  timeoutScaler
+	disk           *diskSpaceMonitor
+	changes        *changeNotifier
+	calls          *callTracker
+	diskWork       diskWorkTracker
 
-	founded   *topology.State // the mesh's CA and feature level as read from the log at start; see Founded
-	watermark watermark       // log position saved in the watermark file; owned by saveWatermarkLoop during Run
+	bootstrapState *topology.State   // the mesh's CA and feature level as read from the log at start; see BootstrapState
+	watermark      logIndexWatermark // log position saved in the watermark file; owned by saveWatermarkLoop during Run
 
 	raft          atomic.Pointer[raft.Raft]         // nil unless the node is running
 	transport     atomic.Pointer[trackingTransport] // set while the node runs
@@ -62,9 +62,9 @@ func New(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{
-		cfg: cfg, log: cfg.Logger, progress: newFollowerTracker(), barrier: newBarrier(), tending: newTendState(),
+		cfg: cfg, log: cfg.Logger, progress: newFollowerTracker(), barrier: newBarrierBatcher(), voterReconcile: newVoterReconcileState(),
 		changes: newChangeNotifier(), calls: newCallTracker(), fatal: newFatalError(),
-		disk: newDiskGuard(cfg.Dir, cfg.LowSpace, cfg.Reserve),
+		disk: newDiskSpaceMonitor(cfg.Dir, cfg.LowSpace, cfg.Reserve),
 	}
 	n.advertiseAddr.Store(&cfg.Addr)
 	n.machine = &fsm{publishedState: newPublishedState(), release: topology.ThisRelease(), halt: n.fatal.set}
@@ -76,7 +76,7 @@ func New(cfg Config) (*Node, error) {
 
 // Close releases the resources of a node that was never run. After Run it does nothing.
 func (n *Node) Close() error {
-	if !n.calls.close() {
+	if !n.calls.stopAdmitting() {
 		return nil
 	}
 	if n.cfg.Streams != nil {
@@ -103,27 +103,27 @@ func (n *Node) SetAddr(addr string) {
 // Bootstrap creates a mesh with this server as its only voter. It fails on a host that was ever part of a mesh, even if the
 // host has lost its log since. It may be called before or during Run.
 func (n *Node) Bootstrap() error {
-	marker, err := readMembershipMarker(n.cfg.Dir)
+	previousID, err := readMembershipMarker(n.cfg.Dir)
 	if err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
 
 	// Refuse if the "was-member" file names another server id, because this host was then in a mesh with an earlier log. If
 	// it names the current id, a bootstrap may have been interrupted, and can be retried.
-	if marker != "" && marker != n.id {
+	if previousID != "" && previousID != n.id {
 		return fmt.Errorf("bootstrap: %w", ErrBootstrapped)
 	}
-	if marker == n.id {
+	if previousID == n.id {
 		err = n.undoBootstrap()
 	}
-	has := false
+	hasState := false
 	if err == nil {
-		has, err = raft.HasExistingState(n.store, n.store, n.snaps)
+		hasState, err = raft.HasExistingState(n.store, n.store, n.snaps)
 	}
 	if err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
-	if has {
+	if hasState {
 		return fmt.Errorf("bootstrap: %w", ErrBootstrapped)
 	}
 
@@ -175,11 +175,11 @@ func (n *Node) undoBootstrap() error {
 // runUntilStoreFailure lets the callback write to Raft's stable store while Raft is not running. After a failed write, the
 // store blocks its caller instead of returning an error, because Raft would panic on that error. The callback therefore runs
 // in its own goroutine. If a write fails, that goroutine is terminated and the failure is returned.
-func (n *Node) runUntilStoreFailure(do func() error) error {
+func (n *Node) runUntilStoreFailure(write func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		defer close(done)
-		done <- do()
+		done <- write()
 	}()
 	select {
 	case err := <-done:
@@ -197,7 +197,7 @@ func (n *Node) runUntilStoreFailure(do func() error) error {
 // returns, it hands leadership to another voter if it can, and waits for its goroutines. Only with ErrStuckDisk does it
 // leave goroutines behind; they close the log once the disk responds. Run may be called only once.
 func (n *Node) Run(ctx context.Context) error {
-	r, l, err := n.start()
+	r, transport, err := n.start()
 	if err != nil {
 		return err
 	}
@@ -206,7 +206,7 @@ func (n *Node) Run(ctx context.Context) error {
 	defer stop()
 	var wg sync.WaitGroup
 	wg.Go(func() { n.watchLeadership(loops, r) })
-	wg.Go(func() { n.runCommitWatchdog(loops, l) })
+	wg.Go(func() { n.runCommitWatchdog(loops, transport) })
 	wg.Go(func() { n.compactByAge(loops, r) })
 	for _, loop := range []func(context.Context){n.watchDisk, n.saveWatermarkLoop, n.serveBarriers} {
 		wg.Go(func() { loop(loops) })
@@ -215,23 +215,23 @@ func (n *Node) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		n.handOver()
-		n.calls.close()
+		n.calls.stopAdmitting()
 		n.calls.waitUntilIdle(drainTimeout)
 	case <-n.fatal.done:
-		n.calls.close()
-		n.triggerElection(r, l)
+		n.calls.stopAdmitting()
+		n.triggerElection(r, transport)
 	}
 	stop()
-	return n.teardown(r, l, &wg)
+	return n.teardown(r, transport, &wg)
 }
 
 func (n *Node) start() (*raft.Raft, *trackingTransport, error) {
-	if !n.calls.open() {
+	if !n.calls.startAdmitting() {
 		return nil, nil, fmt.Errorf("run consensus: %w: it runs only once", ErrStopped)
 	}
-	l, err := n.newTransport()
+	transport, err := n.newTransport()
 	if err != nil {
-		n.calls.close()
+		n.calls.stopAdmitting()
 		return nil, nil, errors.Join(err, n.store.Close())
 	}
 
@@ -239,32 +239,32 @@ func (n *Node) start() (*raft.Raft, *trackingTransport, error) {
 	logs, err := raft.NewLogCache(logCacheEntries, n.store)
 	if err == nil {
 		err = n.runUntilStoreFailure(func() (err error) {
-			r, err = raft.NewRaft(n.cfg.raftConfig(n.id), n.machine, logs, n.store, n.snaps, l)
+			r, err = raft.NewRaft(n.cfg.raftConfig(n.id), n.machine, logs, n.store, n.snaps, transport)
 			return err
 		})
 	}
 	if err != nil {
-		n.calls.close()
+		n.calls.stopAdmitting()
 		if errors.Is(err, syscall.ENOSPC) {
 			n.disk.releaseReserve() // so that the next start has free space
 		}
-		return nil, nil, errors.Join(fmt.Errorf("run consensus: %w", err), l.Close(), n.store.Close())
+		return nil, nil, errors.Join(fmt.Errorf("run consensus: %w", err), transport.Close(), n.store.Close())
 	}
 
-	n.transport.Store(l)
+	n.transport.Store(transport)
 	n.raft.Store(r)
 	n.changes.notifyAll()
-	return r, l, nil
+	return r, transport, nil
 }
 
 // teardown stops Raft and closes the files. It stops the heartbeats first, so that the other servers can elect a leader
 // even if a later step hangs.
-func (n *Node) teardown(r *raft.Raft, l *trackingTransport, wg *sync.WaitGroup) error {
+func (n *Node) teardown(r *raft.Raft, transport *trackingTransport, wg *sync.WaitGroup) error {
 	err := n.fatal.get()
 	n.raft.Store(nil)
 	future := r.Shutdown()
 	n.store.release()
-	if closeErr := l.Close(); closeErr != nil { // closing aborts the RPCs in flight, which lets Raft stop
+	if closeErr := transport.Close(); closeErr != nil { // closing aborts the RPCs in flight, which lets Raft stop
 		n.log.Debug("consensus: close connections", "error", closeErr)
 	}
 

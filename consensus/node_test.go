@@ -210,7 +210,7 @@ func TestStoppedNodeSaysSo(t *testing.T) {
 			"apply":    func(ctx context.Context) error { return put(ctx, n, "k", "w") },
 			"barrier":  n.Barrier,
 			"transfer": n.Transfer,
-			"tend":     func(ctx context.Context) error { _, err := n.Tend(ctx, nil); return err },
+			"tend":     func(ctx context.Context) error { _, err := n.ReconcileVoters(ctx, nil); return err },
 			"run":      n.Run,
 		} {
 			if err := within(t, time.Second, do); !errors.Is(err, ErrStopped) {

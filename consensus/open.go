@@ -70,16 +70,16 @@ func (n *Node) openServer() error {
 		err = dropEntriesBeforeRecovery(store, snaps)
 	}
 	if err == nil {
-		n.watermark, err = loadWatermark(n.cfg.Watermark, id, n.log)
+		n.watermark, err = loadLogIndexWatermark(n.cfg.Watermark, id, n.log)
 	}
 	if err == nil {
-		err = n.watermark.check(store, snaps)
+		err = n.watermark.checkLogNotRolledBack(store, snaps)
 	}
 	if err != nil {
 		return errors.Join(err, store.Close())
 	}
 
-	n.id, n.snaps, n.founded = id, snaps, readFoundingState(store)
+	n.id, n.snaps, n.bootstrapState = id, snaps, readBootstrapState(store)
 	closed := make(chan struct{})
 	n.store = &failStopStore{Store: store, failed: n.fatal.set, closed: closed, release: sync.OnceFunc(func() { close(closed) })}
 	return nil

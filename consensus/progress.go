@@ -30,37 +30,37 @@ func newFollowerTracker() *followerTracker {
 
 // beginTerm begins a leader's term and drops the progress of earlier terms, because a follower may have had to discard
 // entries of another leader.
-func (p *followerTracker) beginTerm(term uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.beginTermLocked(term)
+func (t *followerTracker) beginTerm(term uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.beginTermLocked(term)
 }
 
-func (p *followerTracker) beginTermLocked(term uint64) {
-	if term > p.term {
-		p.term, p.began = term, time.Now()
-		clear(p.peers)
+func (t *followerTracker) beginTermLocked(term uint64) {
+	if term > t.term {
+		t.term, t.began = term, time.Now()
+		clear(t.peers)
 	}
 }
 
-func (p *followerTracker) follower(id raft.ServerID, term uint64) *followerProgress {
-	p.beginTermLocked(term)
-	if term < p.term {
+func (t *followerTracker) follower(id raft.ServerID, term uint64) *followerProgress {
+	t.beginTermLocked(term)
+	if term < t.term {
 		return &followerProgress{} // a late answer from an earlier term
 	}
-	f := p.peers[id]
+	f := t.peers[id]
 	if f == nil {
 		f = &followerProgress{}
-		p.peers[id] = f
+		t.peers[id] = f
 	}
 	return f
 }
 
 // recordAnswer records a follower's answer to an append or a heartbeat.
-func (p *followerTracker) recordAnswer(id raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	f := p.follower(id, req.Term)
+func (t *followerTracker) recordAnswer(id raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	f := t.follower(id, req.Term)
 	f.recordContact()
 	f.term = resp.Term
 	if !resp.Success {
@@ -75,27 +75,27 @@ func (p *followerTracker) recordAnswer(id raft.ServerID, req *raft.AppendEntries
 
 // recordFailure records that a call to a follower failed. The follower then counts as behind, because it has missed
 // entries, or has restarted and knows no commit index.
-func (p *followerTracker) recordFailure(id raft.ServerID) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if f := p.peers[id]; f != nil {
+func (t *followerTracker) recordFailure(id raft.ServerID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if f := t.peers[id]; f != nil {
 		f.commit = 0
 	}
 }
 
 // isBehind reports whether a follower has yet to learn that the entry at index is committed.
-func (p *followerTracker) isBehind(id raft.ServerID, index uint64) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	f := p.peers[id]
+func (t *followerTracker) isBehind(id raft.ServerID, index uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	f := t.peers[id]
 	return f != nil && f.commit < index
 }
 
 // recordSnapshot records that a follower has installed a snapshot up to index.
-func (p *followerTracker) recordSnapshot(id raft.ServerID, term, index uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	f := p.follower(id, term)
+func (t *followerTracker) recordSnapshot(id raft.ServerID, term, index uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	f := t.follower(id, term)
 	f.recordContact()
 	f.match = max(f.match, index)
 }
@@ -110,17 +110,17 @@ func (f *followerProgress) recordContact() {
 
 // statusOf returns the replication status of one server. It takes the log indexes of the leader's last entry and of the
 // current Raft configuration.
-func (p *followerTracker) statusOf(id string, last, conf uint64) replicationStatus {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (t *followerTracker) statusOf(id string, lastIndex, configIndex uint64) replicationStatus {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	now := time.Now()
-	f := p.peers[raft.ServerID(id)]
+	f := t.peers[raft.ServerID(id)]
 	if f == nil || f.lastAnswer.IsZero() {
-		return replicationStatus{silence: now.Sub(p.began), lag: last}
+		return replicationStatus{silence: now.Sub(t.began), lag: lastIndex}
 	}
-	c := replicationStatus{silence: now.Sub(f.lastAnswer), synced: f.match >= conf}
-	if last > f.match {
-		c.lag = last - f.match
+	c := replicationStatus{silence: now.Sub(f.lastAnswer), synced: f.match >= configIndex}
+	if lastIndex > f.match {
+		c.lag = lastIndex - f.match
 	}
 	if c.silence <= freshContact {
 		c.steady = now.Sub(f.steadySince)
@@ -129,22 +129,22 @@ func (p *followerTracker) statusOf(id string, last, conf uint64) replicationStat
 }
 
 // sinceLastAnswer returns the time since a follower last answered this leader, or since the term began.
-func (p *followerTracker) sinceLastAnswer(id raft.ServerID) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if f := p.peers[id]; f != nil {
+func (t *followerTracker) sinceLastAnswer(id raft.ServerID) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if f := t.peers[id]; f != nil {
 		return time.Since(f.lastAnswer)
 	}
-	return time.Since(p.began)
+	return time.Since(t.began)
 }
 
 // mostUpToDateVoter returns the voter with the longest log among those that follow this server in term.
 // It returns false if there is none, or if any server has moved on to a later term.
-func (p *followerTracker) mostUpToDateVoter(servers []raft.Server, term uint64) (best raft.Server, ok bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (t *followerTracker) mostUpToDateVoter(servers []raft.Server, term uint64) (best raft.Server, ok bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
 	for _, s := range servers {
-		f := p.peers[s.ID]
+		f := t.peers[s.ID]
 		if f == nil {
 			continue
 		}
@@ -152,7 +152,7 @@ func (p *followerTracker) mostUpToDateVoter(servers []raft.Server, term uint64) 
 			return raft.Server{}, false
 		}
 		follows := s.Suffrage == raft.Voter && f.term == term && time.Since(f.lastAnswer) <= freshContact
-		if follows && (!ok || f.match > p.peers[best.ID].match) {
+		if follows && (!ok || f.match > t.peers[best.ID].match) {
 			best, ok = s, true
 		}
 	}
@@ -160,12 +160,12 @@ func (p *followerTracker) mostUpToDateVoter(servers []raft.Server, term uint64) 
 }
 
 // retainOnly forgets all followers whose id is not in ids.
-func (p *followerTracker) retainOnly(ids map[string]bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for id := range p.peers {
+func (t *followerTracker) retainOnly(ids map[string]bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id := range t.peers {
 		if !ids[string(id)] {
-			delete(p.peers, id)
+			delete(t.peers, id)
 		}
 	}
 }

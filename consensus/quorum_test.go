@@ -90,7 +90,7 @@ func TestFollowerNamesTheLeader(t *testing.T) {
 				"apply":    func(ctx context.Context) error { return put(ctx, h.node, "k", "v") },
 				"barrier":  h.node.Barrier,
 				"transfer": h.node.Transfer,
-				"tend":     func(ctx context.Context) error { _, err := h.node.Tend(ctx, r.candidates()); return err },
+				"tend":     func(ctx context.Context) error { _, err := h.node.ReconcileVoters(ctx, r.candidates()); return err },
 			} {
 				var notLeader *NotLeaderError
 				if err := within(t, time.Second, do); !errors.As(err, &notLeader) || notLeader.Leader != addrOf(leader.name) {
@@ -270,7 +270,7 @@ func TestDeadVoterStaysWithoutAReplacement(t *testing.T) {
 			}
 		}
 		for range 60 {
-			plan, err := leader.node.Tend(t.Context(), r.candidates())
+			plan, err := leader.node.ReconcileVoters(t.Context(), r.candidates())
 			if err != nil || plan.Step.Kind != StepNone || plan.Voters != 3 {
 				t.Fatalf("plan %+v, %v; want it to wait", plan, err)
 			}
@@ -292,7 +292,7 @@ func TestRemovedServerSaysSo(t *testing.T) {
 		}
 		only := []Candidate{{ID: leader.node.ServerID(), Addr: addrOf(leader.name), Host: leader.name, Alive: true, Since: leader.since}}
 		eventually(t, 2*time.Minute, "one voter", func() bool {
-			plan, err := leader.node.Tend(t.Context(), only)
+			plan, err := leader.node.ReconcileVoters(t.Context(), only)
 			return err == nil && plan.Voters == 1 && plan.Step.Kind == StepNone && len(leader.node.Status().Peers) == 1
 		})
 		mustPut(t, leader.node, "k", "alone")
@@ -385,7 +385,7 @@ func TestServerMovesToAnotherAddress(t *testing.T) {
 			return cs
 		}
 		eventually(t, 20*time.Second, "the new address is known", func() bool {
-			_, err := leader.node.Tend(t.Context(), moved())
+			_, err := leader.node.ReconcileVoters(t.Context(), moved())
 			peers := leader.node.Status().Peers
 			return err == nil && slices.ContainsFunc(peers, func(p Peer) bool { return p.ID == id && p.Addr == "elsewhere:1" && p.Healthy })
 		})

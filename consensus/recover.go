@@ -29,9 +29,9 @@ func (n *Node) LogEnd() (term, index uint64, err error) {
 	return last.Term, index, nil
 }
 
-// Logged replays the whole local log and returns the resulting state, for a recovery after the quorum is lost. It includes
+// ReplayLog replays the whole local log and returns the resulting state, for a recovery after the quorum is lost. It includes
 // entries that this server does not know to be committed, because the lost voters may have acknowledged them.
-func (n *Node) Logged() (*topology.State, error) {
+func (n *Node) ReplayLog() (*topology.State, error) {
 	machine := &fsm{publishedState: newPublishedState(), release: n.machine.release, halt: func(error) {}}
 	snaps, err := n.snaps.List()
 	if err != nil {
@@ -66,16 +66,16 @@ func (n *Node) Logged() (*topology.State, error) {
 	return machine.state.Load(), nil
 }
 
-// Recover replaces the log of a stopped server with the given state, which comes from topology.State.Recovered. Afterwards
+// Recover replaces the log of a stopped server with the given state, which comes from topology.State.RebuildAfterQuorumLoss. Afterwards
 // the server is the only voter, in a Raft term higher than the given one. The change is a single snapshot, so a crash leaves
 // either the old log or the new one.
 func (n *Node) Recover(state *topology.State, term uint64) error {
 	err := n.runUntilStoreFailure(func() error {
-		own, err := n.store.GetUint64(keyTerm)
+		storedTerm, err := n.store.GetUint64(keyTerm)
 		if err != nil && err.Error() != errNotFound {
 			return err
 		}
-		term = max(term, own) + 1
+		term = max(term, storedTerm) + 1
 		if err := n.store.SetUint64(keyTerm, term); err != nil {
 			return err
 		}
@@ -98,12 +98,12 @@ func (n *Node) Recover(state *topology.State, term uint64) error {
 // new servers.
 func dropEntriesBeforeRecovery(store Store, snaps *snapshotStore) error {
 	snapshot, _, err := snaps.newestIndexes()
-	if err != nil || topology.Recoveries(snapshot) == 0 {
+	if err != nil || topology.RecoveryCountInLogIndex(snapshot) == 0 {
 		return err
 	}
 	first, errFirst := store.FirstIndex()
 	last, errLast := store.LastIndex()
-	if err := errors.Join(errFirst, errLast); err != nil || last == 0 || topology.Recoveries(last) >= topology.Recoveries(snapshot) {
+	if err := errors.Join(errFirst, errLast); err != nil || last == 0 || topology.RecoveryCountInLogIndex(last) >= topology.RecoveryCountInLogIndex(snapshot) {
 		return err
 	}
 	return store.DeleteRange(first, last)

@@ -179,7 +179,7 @@ func (r *rig) tendUntil(limit time.Duration, what string, want func(VoterPlan) b
 				continue
 			}
 			ctx, cancel := context.WithTimeout(r.t.Context(), 5*time.Second)
-			plan, err := h.node.Tend(ctx, r.candidates())
+			plan, err := h.node.ReconcileVoters(ctx, r.candidates())
 			cancel()
 			if err == nil {
 				last = plan

@@ -51,14 +51,14 @@ func (s *snapshotStore) removeUnfinished() error {
 
 // newestIndexes returns the last log index of the newest intact snapshot, and the highest index in the name of any
 // snapshot directory, intact or not. Each is 0 if there is none.
-func (s *snapshotStore) newestIndexes() (intact, named uint64, err error) {
+func (s *snapshotStore) newestIndexes() (newestIntact, newestOnDisk uint64, err error) {
 	list, err := s.List()
 	if err != nil {
 		return 0, 0, fmt.Errorf("list snapshots: %w", err)
 	}
 	for _, meta := range list {
 		if _, content, err := s.Open(meta.ID); err == nil {
-			intact = meta.Index
+			newestIntact = meta.Index
 			if err := content.Close(); err != nil {
 				return 0, 0, fmt.Errorf("read snapshot: %w", err)
 			}
@@ -73,10 +73,10 @@ func (s *snapshotStore) newestIndexes() (intact, named uint64, err error) {
 	for _, e := range entries {
 		var term, index, at uint64
 		if n, _ := fmt.Sscanf(e.Name(), "%d-%d-%d", &term, &index, &at); n == 3 {
-			named = max(named, index)
+			newestOnDisk = max(newestOnDisk, index)
 		}
 	}
-	return intact, named, nil
+	return newestIntact, newestOnDisk, nil
 }
 
 // Create begins a snapshot.

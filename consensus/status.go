@@ -9,7 +9,7 @@ import (
 )
 
 // Status is a server's view of the quorum. It is local: a deposed leader may still believe
-// that it leads for a moment, so call Settle or Apply before acting on it.
+// that it leads for a moment, so call ReadBarrier or Apply before acting on it.
 type Status struct {
 	ID          string
 	Leader      bool // this server believes that it leads
@@ -80,8 +80,8 @@ func (n *Node) isResponsive(st Status, p Peer) bool {
 	}
 }
 
-// OtherVoters reports whether a server other than this one votes.
-func (st Status) OtherVoters() bool {
+// HasOtherVoters reports whether a server other than this one votes.
+func (st Status) HasOtherVoters() bool {
 	for _, p := range st.Peers {
 		if p.Voter && p.ID != st.ID {
 			return true
@@ -133,9 +133,9 @@ func (n *Node) handleRoleChange(r *raft.Raft) {
 	n.changes.notifyAll()
 }
 
-// Vacant returns the time of this server's last contact with another leader, or zero if there was none. As far as it knows,
+// LastLeaderContact returns the time of this server's last contact with another leader, or zero if there was none. As far as it knows,
 // no other server has led since then.
-func (n *Node) Vacant() time.Time {
+func (n *Node) LastLeaderContact() time.Time {
 	if r := n.raft.Load(); r != nil {
 		return r.LastContact()
 	}

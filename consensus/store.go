@@ -70,90 +70,90 @@ type failStopStore struct {
 	since time.Time // start of the current period with at least one write in progress
 }
 
-func (g *failStopStore) write(do func() error) error {
-	g.mu.Lock()
-	if err := g.err; err != nil {
-		g.mu.Unlock()
+func (s *failStopStore) write(op func() error) error {
+	s.mu.Lock()
+	if err := s.err; err != nil {
+		s.mu.Unlock()
 		return err
 	}
-	if g.busy++; g.busy == 1 {
-		g.since = time.Now()
+	if s.busy++; s.busy == 1 {
+		s.since = time.Now()
 	}
-	g.mu.Unlock()
+	s.mu.Unlock()
 
-	err := do()
+	err := op()
 
-	g.mu.Lock()
-	g.busy--
-	first := err != nil && g.err == nil
+	s.mu.Lock()
+	s.busy--
+	first := err != nil && s.err == nil
 	if first {
-		g.err = fmt.Errorf("%w: %w", ErrStore, err)
+		s.err = fmt.Errorf("%w: %w", ErrStore, err)
 	}
 	if err != nil {
-		err = g.err
+		err = s.err
 	}
-	g.mu.Unlock()
+	s.mu.Unlock()
 	if first {
-		g.failed(err)
+		s.failed(err)
 	}
 	return err
 }
 
 // writeDuration returns for how long writes have been in progress without a pause.
-func (g *failStopStore) writeDuration() time.Duration {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.busy == 0 {
+func (s *failStopStore) writeDuration() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.busy == 0 {
 		return 0
 	}
-	return time.Since(g.since)
+	return time.Since(s.since)
 }
 
 // writeValueOrExit writes one of Raft's durable values. On failure it never returns: it blocks until teardown, and then
 // exits the goroutine.
-func (g *failStopStore) writeValueOrExit(do func() error) error {
-	if g.write(do) == nil {
+func (s *failStopStore) writeValueOrExit(op func() error) error {
+	if s.write(op) == nil {
 		return nil
 	}
-	<-g.closed
+	<-s.closed
 	runtime.Goexit()
 	return nil
 }
 
 // StoreLog appends an entry.
-func (g *failStopStore) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
+func (s *failStopStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs appends entries.
-func (g *failStopStore) StoreLogs(ls []*raft.Log) error {
-	return g.write(func() error { return g.Store.StoreLogs(withChecksums(ls)) })
+func (s *failStopStore) StoreLogs(ls []*raft.Log) error {
+	return s.write(func() error { return s.Store.StoreLogs(withChecksums(ls)) })
 }
 
 // GetLog reads an entry. For a damaged entry it reports a fatal error and never returns, because Raft would panic.
-func (g *failStopStore) GetLog(index uint64, l *raft.Log) error {
-	err := g.Store.GetLog(index, l)
+func (s *failStopStore) GetLog(index uint64, l *raft.Log) error {
+	err := s.Store.GetLog(index, l)
 	if err == nil {
 		err = verifyAndStripChecksum(l)
 	}
 	if err == nil || errors.Is(err, raft.ErrLogNotFound) {
 		return err
 	}
-	g.failed(fmt.Errorf("%w: entry %d: %w", ErrStore, index, err))
-	<-g.closed
+	s.failed(fmt.Errorf("%w: entry %d: %w", ErrStore, index, err))
+	<-s.closed
 	runtime.Goexit()
 	return nil
 }
 
 // DeleteRange drops entries.
-func (g *failStopStore) DeleteRange(min, max uint64) error {
-	return g.write(func() error { return g.Store.DeleteRange(min, max) })
+func (s *failStopStore) DeleteRange(min, max uint64) error {
+	return s.write(func() error { return s.Store.DeleteRange(min, max) })
 }
 
 // Set stores a value.
-func (g *failStopStore) Set(key, val []byte) error {
-	return g.writeValueOrExit(func() error { return g.Store.Set(key, val) })
+func (s *failStopStore) Set(key, val []byte) error {
+	return s.writeValueOrExit(func() error { return s.Store.Set(key, val) })
 }
 
 // SetUint64 stores a number.
-func (g *failStopStore) SetUint64(key []byte, val uint64) error {
-	return g.writeValueOrExit(func() error { return g.Store.SetUint64(key, val) })
+func (s *failStopStore) SetUint64(key []byte, val uint64) error {
+	return s.writeValueOrExit(func() error { return s.Store.SetUint64(key, val) })
 }

@@ -74,7 +74,7 @@ func (n *Node) awaitSuccessor(ctx context.Context, id raft.ServerID) (raft.Serve
 // an election timeout.
 func (n *Node) handOver() {
 	st := n.Status()
-	if !st.Leader || !st.OtherVoters() {
+	if !st.Leader || !st.HasOtherVoters() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Duration(n.cfg.Timing)*time.Second)
@@ -87,14 +87,14 @@ func (n *Node) handOver() {
 // triggerElection tells the most up-to-date follower to start an election at once, after this leader has hit a fatal
 // error. It bypasses Raft, whose loop may hang in a write. An election is always safe, because only a server with a
 // complete log can win.
-func (n *Node) triggerElection(r *raft.Raft, l *trackingTransport) {
-	l.closed.Store(true) // stop heartbeats, so that the followers hold an election even if TimeoutNow fails
+func (n *Node) triggerElection(r *raft.Raft, transport *trackingTransport) {
+	transport.closed.Store(true) // stop heartbeats, so that the followers hold an election even if TimeoutNow fails
 	successor, ok := n.progress.mostUpToDateVoter(r.GetConfiguration().Configuration().Servers, r.CurrentTerm())
 	if !ok {
 		return
 	}
-	req := &raft.TimeoutNowRequest{RPCHeader: l.header()}
-	if err := l.TimeoutNow(successor.ID, successor.Address, req, &raft.TimeoutNowResponse{}); err != nil {
+	req := &raft.TimeoutNowRequest{RPCHeader: transport.header()}
+	if err := transport.TimeoutNow(successor.ID, successor.Address, req, &raft.TimeoutNowResponse{}); err != nil {
 		n.log.Warn("consensus: leadership was not handed over; the others will elect", "error", err)
 	}
 }

@@ -105,7 +105,7 @@ func TestCommitWatchdogTimesOutOnlyStuckLeader(t *testing.T) {
 			if _, gone := v.tick(7, tick%2 == 0, c.slow != nil && c.slow(tick)); gone {
 				over = tick
 			}
-			if v.proving && c.answer != nil {
+			if v.probeInFlight && c.answer != nil {
 				if err, ended := c.answer(tick); ended {
 					v.recordOutcome(err)
 				}

@@ -33,7 +33,7 @@ type trackingTransport struct {
 	applied           *publishedState
 	followerLags      chan struct{} // signals that a follower lags or has a newer term, and needs an append; capacity 1
 	sends             inFlightSends
-	polls             *leadershipPolls
+	leaderChecks      *leadershipCheckTracker
 	closed            atomic.Bool
 }
 
@@ -48,23 +48,23 @@ type idCheckingTransport interface{ Identify(raft.ServerID) }
 
 // newTransport builds the transport. A network transport starts to accept at once.
 func (n *Node) newTransport() (*trackingTransport, error) {
-	l := &trackingTransport{
+	transport := &trackingTransport{
 		id: raft.ServerID(n.id), addr: n.addr, progress: n.progress, route: n.resolve, heartbeatInterval: n.cfg.heartbeatInterval(),
-		applied: n.machine.publishedState, followerLags: make(chan struct{}, 1), polls: newLeadershipPolls(),
+		applied: n.machine.publishedState, followerLags: make(chan struct{}, 1), leaderChecks: newLeadershipCheckTracker(),
 	}
 
 	if n.cfg.Transport != nil {
-		l.Transport = n.cfg.Transport
+		transport.Transport = n.cfg.Transport
 		if t, ok := n.cfg.Transport.(idCheckingTransport); ok {
 			t.Identify(raft.ServerID(n.id))
 		}
 	} else {
-		l.route = func(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
+		transport.route = func(id raft.ServerID, addr raft.ServerAddress) raft.ServerAddress {
 			return raft.ServerAddress(string(id) + serverIDSeparator + string(n.resolve(id, addr)))
 		}
-		l.streams = &idCheckingStreams{StreamLayer: n.cfg.Streams, self: n.id}
-		l.Transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream:          l.streams,
+		transport.streams = &idCheckingStreams{StreamLayer: n.cfg.Streams, self: n.id}
+		transport.Transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+			Stream:          transport.streams,
 			MaxPool:         connectionsPooled,
 			MaxRPCsInFlight: 1,
 			Timeout:         ioTimeout,
@@ -73,10 +73,10 @@ func (n *Node) newTransport() (*trackingTransport, error) {
 	}
 
 	var ok bool
-	if l.preVote, ok = l.Transport.(raft.WithPreVote); !ok {
+	if transport.preVote, ok = transport.Transport.(raft.WithPreVote); !ok {
 		return nil, errors.New("run consensus: the transport has no pre-vote, and a returning server would depose leaders")
 	}
-	return l, nil
+	return transport, nil
 }
 
 // resolve returns the address that Config.Resolve knows for a server, or else addr.
@@ -91,60 +91,60 @@ func (n *Node) resolve(id raft.ServerID, addr raft.ServerAddress) raft.ServerAdd
 }
 
 // LocalAddr returns the address by which other servers reach this one, which may differ from the address it listens on.
-func (l *trackingTransport) LocalAddr() raft.ServerAddress { return raft.ServerAddress(l.addr()) }
+func (t *trackingTransport) LocalAddr() raft.ServerAddress { return raft.ServerAddress(t.addr()) }
 
 // EncodePeer encodes this server's current address: raft itself asks for LocalAddr only
 // once.
-func (l *trackingTransport) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
-	if id == l.id {
-		addr = l.LocalAddr()
+func (t *trackingTransport) EncodePeer(id raft.ServerID, addr raft.ServerAddress) []byte {
+	if id == t.id {
+		addr = t.LocalAddr()
 	}
-	return l.Transport.EncodePeer(id, addr)
+	return t.Transport.EncodePeer(id, addr)
 }
 
 // header returns the header of a call that bypasses raft.
-func (l *trackingTransport) header() raft.RPCHeader {
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(l.id), Addr: l.EncodePeer(l.id, l.LocalAddr())}
+func (t *trackingTransport) header() raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.id), Addr: t.EncodePeer(t.id, t.LocalAddr())}
 }
 
 // closeConnections closes all connections. The next calls make new ones.
-func (l *trackingTransport) closeConnections() {
-	if l.streams != nil {
-		l.streams.closeConnections() //nolint:errcheck // they are of no use any more
+func (t *trackingTransport) closeConnections() {
+	if t.streams != nil {
+		t.streams.closeConnections() //nolint:errcheck // they are of no use any more
 	}
-	if s, ok := l.Transport.(interface{ CloseStreams() }); ok {
+	if s, ok := t.Transport.(interface{ CloseStreams() }); ok {
 		s.CloseStreams()
 	}
 }
 
 // AppendEntriesPipeline is not supported.
-func (l *trackingTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+func (t *trackingTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
 // AppendEntries sends log entries or a heartbeat to a follower, and records the follower's progress.
-func (l *trackingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if l.closed.Load() {
+func (t *trackingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if t.closed.Load() {
 		return raft.ErrTransportShutdown
 	}
 	if isHeartbeat(req) {
-		l.delayHeartbeat(id)
+		t.delayHeartbeat(id)
 	}
 
 	size := 0
 	for _, e := range req.Entries {
 		size += len(e.Data)
 	}
-	defer l.sends.begin(int64(size))()
-	err := l.sendAppend(id, to, req, resp)
+	defer t.sends.begin(int64(size))()
+	err := t.sendAppend(id, to, req, resp)
 	if err != nil {
-		l.progress.recordFailure(id)
+		t.progress.recordFailure(id)
 		return err
 	}
 
-	l.progress.recordAnswer(id, req, resp)
-	if isHeartbeat(req) && resp.Success && l.progress.isBehind(id, l.applied.lastChange()) {
-		wakeup.Send(l.followerLags)
+	t.progress.recordAnswer(id, req, resp)
+	if isHeartbeat(req) && resp.Success && t.progress.isBehind(id, t.applied.lastChange()) {
+		wakeup.Send(t.followerLags)
 	}
 	return nil
 }
@@ -156,9 +156,9 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 
 // delayHeartbeat delays a heartbeat to a follower that has recently answered any call. Raft sends up to ten heartbeats
 // per follower timeout, regardless of other traffic, and they are most of an idle leader's work.
-func (l *trackingTransport) delayHeartbeat(id raft.ServerID) {
-	for !l.closed.Load() {
-		wait := l.heartbeatInterval - l.progress.sinceLastAnswer(id)
+func (t *trackingTransport) delayHeartbeat(id raft.ServerID) {
+	for !t.closed.Load() {
+		wait := t.heartbeatInterval - t.progress.sinceLastAnswer(id)
 		if wait <= 0 {
 			return
 		}
@@ -167,52 +167,52 @@ func (l *trackingTransport) delayHeartbeat(id raft.ServerID) {
 }
 
 // InstallSnapshot sends a snapshot, and notes the answer.
-func (l *trackingTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	defer l.sends.begin(req.Size)()
-	err := l.Transport.InstallSnapshot(id, l.route(id, to), req, resp, data)
+func (t *trackingTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	defer t.sends.begin(req.Size)()
+	err := t.Transport.InstallSnapshot(id, t.route(id, to), req, resp, data)
 	if err == nil && resp.Success {
-		l.progress.recordSnapshot(id, req.Term, req.LastLogIndex)
+		t.progress.recordSnapshot(id, req.Term, req.LastLogIndex)
 	}
 	return err
 }
 
 // RequestVote asks for a vote.
-func (l *trackingTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return l.Transport.RequestVote(id, l.route(id, to), req, resp)
+func (t *trackingTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	return t.Transport.RequestVote(id, t.route(id, to), req, resp)
 }
 
 // RequestPreVote asks whether a vote would be given.
-func (l *trackingTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return l.preVote.RequestPreVote(id, l.route(id, to), req, resp)
+func (t *trackingTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return t.preVote.RequestPreVote(id, t.route(id, to), req, resp)
 }
 
 // TimeoutNow hands leadership to a follower by asking it to start an election. Raft refuses writes during this call, so the
 // call gives up after about one election timeout. An unanswered RPC continues in the background until its connection is
 // closed.
-func (l *trackingTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+func (t *trackingTransport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	done := make(chan error, 1)
 	var answer raft.TimeoutNowResponse
-	go func() { done <- l.Transport.TimeoutNow(id, l.route(id, to), req, &answer) }()
-	timer := time.NewTimer(2 * l.heartbeatInterval)
+	go func() { done <- t.Transport.TimeoutNow(id, t.route(id, to), req, &answer) }()
+	timer := time.NewTimer(2 * t.heartbeatInterval)
 	defer timer.Stop()
 	select {
 	case err := <-done:
 		*resp = answer
 		return err
 	case <-timer.C:
-		return fmt.Errorf("hand leadership to %s: no answer within %v", to, 2*l.heartbeatInterval)
+		return fmt.Errorf("hand leadership to %s: no answer within %v", to, 2*t.heartbeatInterval)
 	}
 }
 
 // Close closes the underlying transport, and stops all appends and heartbeats. Raft's own
 // transport would keep dialling, and a leader with a hung loop would keep sending
 // heartbeats.
-func (l *trackingTransport) Close() error {
-	l.closed.Store(true)
-	if s, ok := l.Transport.(interface{ CloseStreams() }); ok {
+func (t *trackingTransport) Close() error {
+	t.closed.Store(true)
+	if s, ok := t.Transport.(interface{ CloseStreams() }); ok {
 		s.CloseStreams()
 	}
-	if c, ok := l.Transport.(raft.WithClose); ok {
+	if c, ok := t.Transport.(raft.WithClose); ok {
 		return c.Close()
 	}
 	return nil
@@ -348,25 +348,25 @@ type idCheckingConn struct {
 }
 
 // Read verifies the intended server id before it returns any data.
-func (a *idCheckingConn) Read(p []byte) (int, error) {
-	a.once.Do(func() { a.err = a.checkIntendedServer() })
-	if a.err != nil {
-		return 0, a.err
+func (c *idCheckingConn) Read(p []byte) (int, error) {
+	c.once.Do(func() { c.err = c.checkIntendedServer() })
+	if c.err != nil {
+		return 0, c.err
 	}
-	return a.Conn.Read(p)
+	return c.Conn.Read(p)
 }
 
-func (a *idCheckingConn) checkIntendedServer() error {
-	meant := make([]byte, len(a.self))
-	err := a.SetReadDeadline(time.Now().Add(ioTimeout))
+func (c *idCheckingConn) checkIntendedServer() error {
+	meant := make([]byte, len(c.self))
+	err := c.SetReadDeadline(time.Now().Add(ioTimeout))
 	if err == nil {
-		_, err = io.ReadFull(a.Conn, meant)
+		_, err = io.ReadFull(c.Conn, meant)
 	}
 	if err != nil {
 		return fmt.Errorf("accept server: %w", err)
 	}
-	if string(meant) != a.self {
-		return errors.Join(errors.New("accept server: the call is meant for another server"), a.Close())
+	if string(meant) != c.self {
+		return errors.Join(errors.New("accept server: the call is meant for another server"), c.Close())
 	}
-	return a.SetReadDeadline(time.Time{})
+	return c.SetReadDeadline(time.Time{})
 }

@@ -48,7 +48,7 @@ func TestThreeServersOverTCP(t *testing.T) {
 		t.Fatal(err)
 	}
 	waittest.Until(t, "three voters", func() bool {
-		p, err := first.Tend(t.Context(), cands)
+		p, err := first.ReconcileVoters(t.Context(), cands)
 		return err == nil && p.Voters == 3
 	})
 	mustPut(t, first, "k", "v")
@@ -194,7 +194,7 @@ func TestSilentPeersDoNotHoldUpTheEnd(t *testing.T) {
 		return Candidate{ID: id, Addr: l.Addr().String(), Host: id, Alive: true, Since: time.Now()}
 	}
 	waittest.Until(t, "a silent peer", func() bool {
-		_, err := n.Tend(t.Context(), []Candidate{self, silent("h2"), silent("h3")})
+		_, err := n.ReconcileVoters(t.Context(), []Candidate{self, silent("h2"), silent("h3")})
 		return err == nil && len(called) > 0
 	})
 	begun := time.Now()

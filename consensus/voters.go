@@ -56,8 +56,8 @@ const (
 	StepTransfer  StepKind = "transfer"  // leadership goes to another voter
 )
 
-// Step is one change of the Raft configuration.
-type Step struct {
+// MembershipStep is one change of the Raft configuration.
+type MembershipStep struct {
 	Kind    StepKind
 	Servers []string      // ids of the Raft servers that the step applies to
 	Addrs   []string      // the address of each entry in Servers; empty for a demotion or a removal
@@ -70,7 +70,7 @@ type Step struct {
 type VoterPlan struct {
 	Target int // desired number of voters for a mesh of this size
 	Voters int // voters now, dead ones included
-	Step   Step
+	Step   MembershipStep
 	Done   bool     // true if the membership change has been carried out
 	Start  []string // hosts that should start a server, to be added later
 	Stop   []string // hosts that should stop their Raft server, which is neither a member nor needed
@@ -85,11 +85,11 @@ type server struct {
 
 // replicationStatus is the leader's view of another server, based on replication traffic.
 type replicationStatus struct {
-	silence  time.Duration // time since the server's last answer, or since the term began
-	steady   time.Duration // how long the server has been answering without a gap
-	unlisted time.Duration // how long the server's id has belonged to no enrolled host
-	lag      uint64        // number of log entries by which the server is behind the leader
-	synced   bool          // the server has replicated the current Raft configuration
+	silence       time.Duration // time since the server's last answer, or since the term began
+	steady        time.Duration // how long the server has been answering without a gap
+	unenrolledFor time.Duration // how long the server's id has belonged to no enrolled host
+	lag           uint64        // number of log entries by which the server is behind the leader
+	synced        bool          // the server has replicated the current Raft configuration
 }
 
 // policyInput is the input of the voter policy.
@@ -127,7 +127,7 @@ func (m member) isPromotable(now time.Time) bool {
 // isLeaving reports whether the host has asked to leave.
 func (m member) isLeaving() bool { return m.candidate != nil && m.candidate.Leaving }
 
-func (m member) isDrained() bool { return m.candidate != nil && m.candidate.Drained }
+func (m member) isHostDrained() bool { return m.candidate != nil && m.candidate.Drained }
 
 // isUnreachable reports whether the host and the others cannot reach each other.
 func (m member) isUnreachable() bool { return m.candidate != nil && !m.candidate.Unreachable.IsZero() }
@@ -142,7 +142,7 @@ func (m member) unreachableFor(now time.Time, d time.Duration) bool {
 // silent to the leader. The leader never considers itself dead.
 func (m member) isLost(now time.Time, stability time.Duration) bool {
 	if m.candidate == nil {
-		return m.unlisted >= stability
+		return m.unenrolledFor >= stability
 	}
 	if m.candidate.Leaving {
 		return true
@@ -257,12 +257,12 @@ func planVoters(input policyInput) VoterPlan {
 	}
 
 	plan.Level = policy.commonFeatureLevel()
-	for _, rule := range []func() Step{policy.planHandOver, policy.planRemoveSuperseded, policy.planAddressChange, policy.planRemoveLeaving, policy.planDemotion, policy.planPromotion, policy.planReplacement, policy.planRemoveNonVoter, policy.planAddition} {
+	for _, rule := range []func() MembershipStep{policy.planHandOver, policy.planRemoveSuperseded, policy.planAddressChange, policy.planRemoveLeaving, policy.planDemotion, policy.planPromotion, policy.planReplacement, policy.planRemoveNonVoter, policy.planAddition} {
 		if plan.Step = rule(); plan.Step.Kind != StepNone {
 			break
 		}
 	}
-	plan.Start, plan.Stop = policy.hostsToStartAndStop()
+	plan.Start, plan.Stop = policy.raftServersToStartAndStop()
 	return plan
 }
 
@@ -283,33 +283,33 @@ func (policy *voterPolicy) hasSelf() bool {
 	return slices.ContainsFunc(policy.members, func(m member) bool { return m.self })
 }
 
-func (policy *voterPolicy) planHandOver() Step {
+func (policy *voterPolicy) planHandOver() MembershipStep {
 	i := slices.IndexFunc(policy.members, func(m member) bool { return m.self })
 	why := ""
 	switch self := policy.members[i]; {
 	case self.isLeaving():
 		why = "the leader's host leaves"
-	case self.isDrained():
+	case self.isHostDrained():
 		why = "the leader's host is drained or cordoned"
 	case self.isUnreachable():
 		why = "the leader's host and other hosts cannot reach each other"
-	case self.candidate == nil && self.unlisted >= policy.stability:
+	case self.candidate == nil && self.unenrolledFor >= policy.stability:
 		why = "the leader's host is no longer on the roster"
 	default:
-		return Step{}
+		return MembershipStep{}
 	}
 
 	for _, m := range policy.members {
-		if m.voter && !m.self && !m.isLeaving() && !m.isDrained() && !m.isUnreachable() && m.isResponsive() && m.aliveFor(policy.now, 0) {
-			return Step{Kind: StepTransfer, Servers: []string{m.id}, Addrs: []string{m.addr}, Why: why}
+		if m.voter && !m.self && !m.isLeaving() && !m.isHostDrained() && !m.isUnreachable() && m.isResponsive() && m.aliveFor(policy.now, 0) {
+			return MembershipStep{Kind: StepTransfer, Servers: []string{m.id}, Addrs: []string{m.addr}, Why: why}
 		}
 	}
-	return Step{}
+	return MembershipStep{}
 }
 
 // planRemoveSuperseded plans the removal of a server whose address now belongs to another server. That happens when a
 // wiped host returns with a new id at its old address, or when a new machine replaces a dead one.
-func (policy *voterPolicy) planRemoveSuperseded() Step {
+func (policy *voterPolicy) planRemoveSuperseded() MembershipStep {
 	for _, c := range policy.candidates {
 		if c.ID == "" || !c.Alive || policy.isMember(c.ID) {
 			continue
@@ -319,11 +319,11 @@ func (policy *voterPolicy) planRemoveSuperseded() Step {
 				continue
 			}
 			if !m.voter || policy.healthy >= quorum(policy.voters) {
-				return Step{Kind: StepRemove, Servers: []string{m.id}, Why: "its address belongs to server " + c.ID + " now"}
+				return MembershipStep{Kind: StepRemove, Servers: []string{m.id}, Why: "its address belongs to server " + c.ID + " now"}
 			}
 		}
 	}
-	return Step{}
+	return MembershipStep{}
 }
 
 func (policy *voterPolicy) isMember(id string) bool {
@@ -334,30 +334,30 @@ func (policy *voterPolicy) addrTaken(addr string) bool {
 	return slices.ContainsFunc(policy.members, func(m member) bool { return m.addr == addr })
 }
 
-func (policy *voterPolicy) planAddressChange() Step {
+func (policy *voterPolicy) planAddressChange() MembershipStep {
 	for _, m := range policy.members {
 		if m.candidate == nil || !m.candidate.Alive || m.candidate.Addr == "" || m.candidate.Addr == m.addr || policy.addrTaken(m.candidate.Addr) {
 			continue
 		}
-		return Step{Kind: StepReaddress, Servers: []string{m.id}, Addrs: []string{m.candidate.Addr}, Why: "its address was " + m.addr}
+		return MembershipStep{Kind: StepReaddress, Servers: []string{m.id}, Addrs: []string{m.candidate.Addr}, Why: "its address was " + m.addr}
 	}
-	return Step{}
+	return MembershipStep{}
 }
 
 // planRemoveLeaving plans the removal of a non-voter whose host is leaving. This rule comes before those whose steps
 // are delayed.
-func (policy *voterPolicy) planRemoveLeaving() Step {
+func (policy *voterPolicy) planRemoveLeaving() MembershipStep {
 	if m, ok := policy.find(func(m member) bool { return !m.voter && !m.self && m.isLeaving() }); ok {
-		return Step{Kind: StepRemove, Servers: []string{m.id}, Why: "it leaves, and has no vote"}
+		return MembershipStep{Kind: StepRemove, Servers: []string{m.id}, Why: "it leaves, and has no vote"}
 	}
-	return Step{}
+	return MembershipStep{}
 }
 
 // planDemotion plans the demotion of a surplus voter. If the number of voters is even, it demotes a lost voter even below
 // the target, because one voter fewer tolerates just as many failures.
-func (policy *voterPolicy) planDemotion() Step {
+func (policy *voterPolicy) planDemotion() MembershipStep {
 	if policy.voters <= policy.target && policy.voters%2 == 1 {
-		return Step{}
+		return MembershipStep{}
 	}
 
 	lost := func(m member) bool { return m.isLost(policy.now, policy.stability) }
@@ -373,15 +373,15 @@ func (policy *voterPolicy) planDemotion() Step {
 				continue
 			}
 			if lost(m) {
-				return Step{Kind: StepDemote, Servers: []string{m.id}, Hold: policy.demoteDelay(m), Why: "it is lost, unreachable or leaves, and the others are enough"}
+				return MembershipStep{Kind: StepDemote, Servers: []string{m.id}, Hold: policy.demoteDelay(m), Why: "it is lost, unreachable or leaves, and the others are enough"}
 			}
 			if policy.voters > policy.target {
-				return Step{Kind: StepDemote, Servers: []string{m.id}, Hold: policy.stability,
+				return MembershipStep{Kind: StepDemote, Servers: []string{m.id}, Hold: policy.stability,
 					Why: fmt.Sprintf("%d voters are enough for this number of hosts", policy.target)}
 			}
 		}
 	}
-	return Step{}
+	return MembershipStep{}
 }
 
 // demoteDelay returns how long to wait before demoting a voter that is being replaced. Normally there is no delay. The
@@ -418,12 +418,12 @@ func (policy *voterPolicy) find(ok func(member) bool) (member, bool) {
 
 // planPromotion plans the promotion of ready non-voters while there are fewer voters than the target. It promotes two
 // together if needed to keep the number odd.
-func (policy *voterPolicy) planPromotion() Step {
+func (policy *voterPolicy) planPromotion() MembershipStep {
 	if policy.voters >= policy.target {
-		return Step{}
+		return MembershipStep{}
 	}
 	need := 1 + policy.voters%2
-	step := Step{Kind: StepPromote, Why: fmt.Sprintf("caught up; %d of %d voters", policy.voters, policy.target)}
+	step := MembershipStep{Kind: StepPromote, Why: fmt.Sprintf("caught up; %d of %d voters", policy.voters, policy.target)}
 	for _, m := range policy.members {
 		if m.isPromotable(policy.now) && len(step.Servers) < need {
 			step.Servers = append(step.Servers, m.id)
@@ -431,39 +431,39 @@ func (policy *voterPolicy) planPromotion() Step {
 		}
 	}
 	if len(step.Servers) < need {
-		return Step{}
+		return MembershipStep{}
 	}
 	return step
 }
 
 // planReplacement plans the promotion of one server to replace a lost voter. A later step demotes the lost voter.
-func (policy *voterPolicy) planReplacement() Step {
+func (policy *voterPolicy) planReplacement() MembershipStep {
 	if policy.votersNotLost == policy.voters || policy.voters%2 == 0 {
-		return Step{}
+		return MembershipStep{}
 	}
 	for _, m := range policy.members {
 		if m.isPromotable(policy.now) && m.steady >= policy.requiredHostUptime() && m.aliveFor(policy.now, policy.requiredHostUptime()) {
-			return Step{Kind: StepPromote, Servers: []string{m.id}, Addrs: []string{m.addr}, Why: "replaces a voter that is lost, unreachable or leaves"}
+			return MembershipStep{Kind: StepPromote, Servers: []string{m.id}, Addrs: []string{m.addr}, Why: "replaces a voter that is lost, unreachable or leaves"}
 		}
 	}
-	return Step{}
+	return MembershipStep{}
 }
 
 // planRemoveNonVoter plans the removal of a non-voter that is lost or not needed.
-func (policy *voterPolicy) planRemoveNonVoter() Step {
+func (policy *voterPolicy) planRemoveNonVoter() MembershipStep {
 	if m, ok := policy.find(func(m member) bool { return !m.voter && !m.self && m.isLost(policy.now, policy.stability) }); ok {
-		return Step{Kind: StepRemove, Servers: []string{m.id}, Why: "it is lost and has no vote"}
+		return MembershipStep{Kind: StepRemove, Servers: []string{m.id}, Why: "it is lost and has no vote"}
 	}
 
 	if policy.nonVotersNotLost <= max(0, policy.target+policy.spare-policy.votersNotLost) {
-		return Step{}
+		return MembershipStep{}
 	}
 	for _, m := range slices.Backward(policy.members) {
 		if !m.voter && !m.self {
-			return Step{Kind: StepRemove, Servers: []string{m.id}, Hold: policy.stability, Why: "there are enough voters"}
+			return MembershipStep{Kind: StepRemove, Servers: []string{m.id}, Hold: policy.stability, Why: "there are enough voters"}
 		}
 	}
-	return Step{}
+	return MembershipStep{}
 }
 
 // requiredHostUptime returns how long a host must have been alive before it is added to Raft. There is no wait while the
@@ -490,20 +490,20 @@ func (policy *voterPolicy) canAdd(c Candidate) bool {
 	return c.ID != "" && policy.isEligible(c) && c.Addr != "" && !policy.addrTaken(c.Addr) && !policy.isMember(c.ID) && policy.now.Sub(c.Since) >= policy.requiredHostUptime()
 }
 
-func (policy *voterPolicy) planAddition() Step {
+func (policy *voterPolicy) planAddition() MembershipStep {
 	if policy.missingServers() <= 0 {
-		return Step{}
+		return MembershipStep{}
 	}
 	for _, c := range policy.candidates {
 		if policy.canAdd(c) {
-			return Step{Kind: StepAdd, Servers: []string{c.ID}, Addrs: []string{c.Addr}, Why: "to be caught up"}
+			return MembershipStep{Kind: StepAdd, Servers: []string{c.ID}, Addrs: []string{c.Addr}, Why: "to be caught up"}
 		}
 	}
-	return Step{}
+	return MembershipStep{}
 }
 
-// rankIdleServer scores a server that is not in the configuration. Servers that can be added next get the highest score.
-func (policy *voterPolicy) rankIdleServer(c Candidate) int {
+// priorityToAdd scores a server that is not in the configuration. Servers that can be added next get the highest score.
+func (policy *voterPolicy) priorityToAdd(c Candidate) int {
 	switch {
 	case policy.canAdd(c):
 		return 2
@@ -513,30 +513,30 @@ func (policy *voterPolicy) rankIdleServer(c Candidate) int {
 	return 0
 }
 
-// hostsToStartAndStop returns the hosts that should start a Raft server, and those whose Raft server is not needed.
-func (policy *voterPolicy) hostsToStartAndStop() (start, stop []string) {
+// raftServersToStartAndStop returns the hosts that should start a Raft server, and those whose Raft server is not needed.
+func (policy *voterPolicy) raftServersToStartAndStop() (startOnHosts, stopOnHosts []string) {
 	want := policy.missingServers()
-	var idle []Candidate // hosts that run a Raft server which is not in the configuration
+	var nonMembers []Candidate // hosts that run a Raft server which is not in the configuration
 	for _, c := range policy.candidates {
 		if c.ID != "" && !policy.isMember(c.ID) {
-			idle = append(idle, c)
+			nonMembers = append(nonMembers, c)
 		}
 	}
-	slices.SortStableFunc(idle, func(x, y Candidate) int { return policy.rankIdleServer(y) - policy.rankIdleServer(x) })
+	slices.SortStableFunc(nonMembers, func(x, y Candidate) int { return policy.priorityToAdd(y) - policy.priorityToAdd(x) })
 
-	for _, c := range idle {
+	for _, c := range nonMembers {
 		if want > 0 && policy.isEligible(c) {
 			want--
 		} else {
-			stop = append(stop, c.Host)
+			stopOnHosts = append(stopOnHosts, c.Host)
 		}
 	}
 
 	for _, c := range policy.candidates {
 		if want > 0 && c.ID == "" && policy.isEligible(c) && policy.now.Sub(c.Since) >= policy.requiredHostUptime() {
-			start = append(start, c.Host)
+			startOnHosts = append(startOnHosts, c.Host)
 			want--
 		}
 	}
-	return start, stop
+	return startOnHosts, stopOnHosts
 }

@@ -25,7 +25,7 @@ type world struct {
 	nextID int
 
 	unlisted map[string]time.Time
-	held     Step
+	held     MembershipStep
 	since    time.Time
 }
 
@@ -123,7 +123,7 @@ func (w *world) elect() bool {
 	if !w.up(w.leader) || !w.votes(w.leader) {
 		for _, s := range w.conf {
 			if s.voter && w.up(s.id) {
-				w.leader, w.held = s.id, Step{}
+				w.leader, w.held = s.id, MembershipStep{}
 				break
 			}
 		}
@@ -150,7 +150,7 @@ func (w *world) policyInput() policyInput {
 		if listed[s.id] {
 			delete(w.unlisted, s.id)
 		} else if since, ok := w.unlisted[s.id]; ok {
-			c.unlisted = w.now.Sub(since)
+			c.unenrolledFor = w.now.Sub(since)
 		} else {
 			w.unlisted[s.id] = w.now
 		}
@@ -166,7 +166,7 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// tend models Node.Tend, checks the rules at every step, and reports whether work remains.
+// tend models Node.ReconcileVoters, checks the rules at every step, and reports whether work remains.
 func (w *world) tend(t *rapid.T) bool {
 	if !w.elect() {
 		return true
@@ -189,7 +189,7 @@ func (w *world) tend(t *rapid.T) bool {
 		w.held, w.since = s, w.now
 	}
 	if w.now.Sub(w.since) >= s.Hold {
-		w.held = Step{}
+		w.held = MembershipStep{}
 		w.execute(t, e, plan)
 	}
 	return true
@@ -482,7 +482,7 @@ func (e policyInput) fresh(i int) policyInput {
 func shrunk() policyInput {
 	e := hostsOf(3, 3, 3).kill(2, 9*time.Second)
 	e.candidates = e.candidates[:2]
-	e.contacts["s3"] = replicationStatus{synced: true, steady: time.Hour, unlisted: 11 * time.Second}
+	e.contacts["s3"] = replicationStatus{synced: true, steady: time.Hour, unenrolledFor: 11 * time.Second}
 	return e
 }
 
@@ -589,7 +589,7 @@ func TestGossipAloneCostsNoVote(t *testing.T) {
 func TestLeaderOffTheRosterHandsOver(t *testing.T) {
 	e := hostsOf(4, 3, 3)
 	e.candidates = e.candidates[1:]
-	e.contacts["s1"] = replicationStatus{unlisted: time.Minute}
+	e.contacts["s1"] = replicationStatus{unenrolledFor: time.Minute}
 	if p := planVoters(e); p.Step.Kind != StepTransfer || p.Step.Servers[0] == "s1" {
 		t.Errorf("step %+v", p.Step)
 	}
@@ -602,7 +602,7 @@ func TestOnlyVoterOffTheRosterIsReplaced(t *testing.T) {
 	e := policyInput{
 		now: now, stability: stable, self: "s1",
 		servers:    []server{{id: "s1", addr: "a:1", voter: true}},
-		contacts:   map[string]replicationStatus{"s1": {unlisted: stable}},
+		contacts:   map[string]replicationStatus{"s1": {unenrolledFor: stable}},
 		candidates: []Candidate{{Addr: "b:1", Host: "h2", Alive: true, Since: now.Add(-time.Hour)}},
 	}
 	if p := planVoters(e); !slices.Equal(p.Start, []string{"h2"}) {

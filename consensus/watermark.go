@@ -18,34 +18,34 @@ const (
 	readmitVoters = 3
 )
 
-// watermark records the highest Raft log index that this server is known to have reached. It is stored outside the log, to
+// logIndexWatermark records the highest Raft log index that this server is known to have reached. It is stored outside the log, to
 // detect a log file that was rolled back, for example by restoring a backup.
 //
 // Index is always that of an entry that this server has applied. Such an entry is committed and on the local disk, so Raft
 // never truncates it and a power cut cannot lose it. An index learned from the leader would not be safe to use, because the
 // local log may lag behind it.
-type watermark struct {
+type logIndexWatermark struct {
 	Server string `json:"server"`
 	Index  uint64 `json:"index"`
 	Voters int    `json:"voters"`
 }
 
-// loadWatermark reads the file that records the highest log index that the server has reached. The result has index 0 if the
+// loadLogIndexWatermark reads the file that records the highest log index that the server has reached. The result has index 0 if the
 // file is missing, is damaged or belongs to another server.
-func loadWatermark(path, server string, log *slog.Logger) (w watermark, err error) {
+func loadLogIndexWatermark(path, serverID string, log *slog.Logger) (w logIndexWatermark, err error) {
 	if path != "" {
-		err = durable.ReadOrSetAside(path, watermarkFormat, &w, log, "the Raft log is taken to be current")
+		err = durable.ReadOrQuarantine(path, watermarkFormat, &w, log, "the Raft log is taken to be current")
 	}
-	if w.Server != server {
-		w = watermark{Server: server}
+	if w.Server != serverID {
+		w = logIndexWatermark{Server: serverID}
 	}
 	return w, err
 }
 
-// check returns errDamaged if the log ends before the saved index, which means that it was rolled back. The check is skipped
+// checkLogNotRolledBack returns errDamaged if the log ends before the saved index, which means that it was rolled back. The check is skipped
 // with fewer than three voters. Discarding a log would then break the quorum, so a log restored from a backup must be
 // accepted.
-func (w watermark) check(store Store, snaps *snapshotStore) error {
+func (w logIndexWatermark) checkLogNotRolledBack(store Store, snaps *snapshotStore) error {
 	if w.Voters < readmitVoters {
 		return nil
 	}
@@ -64,7 +64,7 @@ func (w watermark) check(store Store, snaps *snapshotStore) error {
 		errDamaged, max(last, snapshot), w.Index)
 }
 
-func (w watermark) save(path string) error {
+func (w logIndexWatermark) save(path string) error {
 	b, err := durable.Marshal(watermarkFormat, w)
 	if err != nil {
 		return err
@@ -79,14 +79,14 @@ func (n *Node) saveWatermarkLoop(ctx context.Context) {
 		return
 	}
 	for {
-		next := watermark{Server: n.id, Index: max(n.watermark.Index, n.State().Revision())}
+		next := logIndexWatermark{Server: n.id, Index: max(n.watermark.Index, n.State().Revision())}
 		next.Voters, _ = n.Status().Voters()
 		var changed <-chan struct{} // stays nil after a write, so that the next write waits a full interval
 		wait := watermarkEvery
 
 		// A new server that has applied nothing yet does not overwrite the previous server's watermark.
 		if next == n.watermark || next.Index == 0 || next.Voters == 0 {
-			changed, wait = n.Changed(next.Index), sleep.Tick(watermarkEvery)
+			changed, wait = n.Changed(next.Index), sleep.UntilNextTick(watermarkEvery)
 		} else if err := next.save(n.cfg.Watermark); err != nil {
 			n.log.Debug("consensus: save watermark", "error", err) // harmless: the previous watermark is still a valid lower bound
 		} else {

@@ -118,7 +118,7 @@ func TestSnapshotReachesTheWatermark(t *testing.T) {
 		snaps := n.snaps.(*snapshotStore)
 		end, _, _ := snaps.newestIndexes()
 		for index, older := range map[uint64]bool{end: false, end + 1: true} {
-			if err := (watermark{Index: index, Voters: 3}).check(n.store, snaps); (err != nil) != older {
+			if err := (logIndexWatermark{Index: index, Voters: 3}).checkLogNotRolledBack(n.store, snaps); (err != nil) != older {
 				t.Errorf("snapshot up to %d, watermark %d: %v", end, index, err)
 			}
 		}

@@ -166,23 +166,23 @@ func TestLedgerCreditsOnlyWhatHasArrived(t *testing.T) {
 		s := &deliveryTracker{ledger: &deliveryLedger{Taken: map[string]uint64{}}, connectedServer: "own"}
 		var (
 			sent     uint64
-			route    uint64            = 1
-			up, seen                   = true, true // the route; whether the own server lists it
-			has                        = map[uint64]bool{}
-			own, far []deliveryReceipt // under way
+			route    uint64        = 1
+			up, seen               = true, true // the route; whether the own server lists it
+			has                    = map[uint64]bool{}
+			own, far []deliveryAck // under way
 			filling  map[string]*serverDeliveryState
 		)
-		state := func(a receiptRequest) deliveryReceipt {
-			r := deliveryReceipt{Ask: a, Server: "own", Servers: 2, Routes: map[string]uint64{}}
+		state := func(a deliveryAckRequest) deliveryAck {
+			r := deliveryAck{Ask: a, Server: "own", Servers: 2, Routes: map[string]uint64{}}
 			if seen {
 				r.Routes["far"] = route
 			}
 			return r
 		}
-		deliver := func(queue *[]deliveryReceipt) func(*rapid.T) {
+		deliver := func(queue *[]deliveryAck) func(*rapid.T) {
 			return func(*rapid.T) {
 				if len(*queue) > 0 {
-					s.applyReceipt((*queue)[0], sent, time.Time{})
+					s.applyAck((*queue)[0], sent, time.Time{})
 					*queue = (*queue)[1:]
 				}
 			}
@@ -191,22 +191,22 @@ func TestLedgerCreditsOnlyWhatHasArrived(t *testing.T) {
 			"send":      func(*rapid.T) { sent++; has[sent] = up },
 			"break":     func(*rapid.T) { up = false },
 			"reconnect": func(*rapid.T) { route++; up, seen = true, false },
-			"mature":    func(*rapid.T) { seen = true; own = append(own, state(receiptRequest{})) },
+			"mature":    func(*rapid.T) { seen = true; own = append(own, state(deliveryAckRequest{})) },
 			"ask": func(*rapid.T) {
-				a := s.nextReceiptRequest(sent)
+				a := s.nextAckRequest(sent)
 				if own = append(own, state(a)); up {
-					far = append(far, deliveryReceipt{Ask: a, Server: "far"})
+					far = append(far, deliveryAck{Ask: a, Server: "far"})
 				}
 			},
 			"own receipt": deliver(&own),
 			"far receipt": deliver(&far),
 			"repeat": func(*rapid.T) {
 				if filling != nil {
-					s.markGapsFilled(filling)
+					s.markMissedEventsResent(filling)
 					filling = nil
 					return
 				}
-				filling = s.serversWithGaps()
+				filling = s.serversMissingEvents()
 				for name, p := range filling {
 					for seq := s.ledger.receivedUpTo(name) + 1; seq <= p.gapEnd; seq++ {
 						has[seq] = has[seq] || up
@@ -241,7 +241,7 @@ func TestRepeatIsBounded(t *testing.T) {
 			{time.Time{}, 3 * repeatMax, 2*repeatMax + 1},
 		} {
 			s := &eventSender{Publisher: publisherFor(t, r, to("x")), next: tc.end + 1}
-			s.repeater.tracker = &deliveryTracker{paths: map[string]*serverDeliveryState{"h2": {gapEnd: tc.end, started: tc.started}}}
+			s.repeater.tracker = &deliveryTracker{servers: map[string]*serverDeliveryState{"h2": {gapEnd: tc.end, started: tc.started}}}
 			if s.beginResend(); s.repeater.next != tc.want || s.repeater.last != tc.end {
 				t.Errorf("%+v: repeats %d to %d", tc, s.repeater.next, s.repeater.last)
 			}

@@ -110,8 +110,8 @@ func TestFailingSync(t *testing.T) {
 	if err := r.Sync(); err != nil {
 		t.Errorf("Sync of the new file: %v", err)
 	}
-	if r.synced.level() != 2 {
-		t.Errorf("the publisher may send up to %d, want 2", r.synced.level())
+	if r.synced.value() != 2 {
+		t.Errorf("the publisher may send up to %d, want 2", r.synced.value())
 	}
 	wantSeqs(t, all(t, r, 1), 1, 2)
 	if _, err := os.Stat(segmentPath(dir, 2)); err != nil {
@@ -129,7 +129,7 @@ func TestSyncPace(t *testing.T) {
 		for range 100 {
 			e := mustAppend(t, r, started(1))
 			time.Sleep(100 * time.Millisecond)
-			if got := r.synced.level(); got < e.Seq {
+			if got := r.synced.value(); got < e.Seq {
 				t.Fatalf("100 ms after event %d only %d is on disk", e.Seq, got)
 			}
 		}
@@ -149,8 +149,8 @@ func TestSyncPace(t *testing.T) {
 		}
 		mustAppend(t, r, started(1))
 		stop() // syncs once more
-		if r.synced.level() != r.Last() {
-			t.Errorf("stopped with %d of %d on disk", r.synced.level(), r.Last())
+		if r.synced.value() != r.Last() {
+			t.Errorf("stopped with %d of %d on disk", r.synced.value(), r.Last())
 		}
 	})
 }

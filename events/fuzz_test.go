@@ -86,7 +86,7 @@ func FuzzHear(f *testing.F) {
 	f.Add("", "", "")
 	l := &Listener{cfg: ListenerConfig{Mesh: "main", Logger: slog.New(slog.DiscardHandler)}, kinds: kindsByType()}
 	f.Fuzz(func(t *testing.T, subject, data, age string) {
-		h, ok := l.parseMessage(&nats.Msg{Subject: subject, Data: []byte(data), Header: nats.Header{headerAge: {age}}})
+		h, ok := l.parseEventMessage(&nats.Msg{Subject: subject, Data: []byte(data), Header: nats.Header{headerAge: {age}}})
 		if !ok {
 			return
 		}

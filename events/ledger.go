@@ -32,9 +32,9 @@ type deliveryLedger struct {
 func openLedger(dir string, cursor uint64, log *slog.Logger) *deliveryLedger {
 	path := filepath.Join(dir, ledgerFileName)
 	l := deliveryLedger{Floor: cursor}
-	const then = "events that a cut or a refusal has kept from NATS are not sent again"
-	if err := durable.ReadOrSetAside(path, ledgerFormat, &l, log, then); err != nil {
-		log.Warn("events: "+then, "err", err)
+	const consequence = "events that a cut or a refusal has kept from NATS are not sent again"
+	if err := durable.ReadOrQuarantine(path, ledgerFormat, &l, log, consequence); err != nil {
+		log.Warn("events: "+consequence, "err", err)
 	}
 	l.path, l.Floor = path, min(l.Floor, cursor)
 	if l.Taken == nil {
@@ -60,7 +60,7 @@ func (l *deliveryLedger) save() error {
 	if err != nil || bytes.Equal(b, l.saved) {
 		return err
 	}
-	write := durable.Swap
+	write := durable.ReplaceNoSync
 	if len(l.Held) > 0 {
 		write = durable.Replace
 	}

@@ -110,7 +110,7 @@ func (l *Listener) Listen(ctx context.Context, filters []Filter, ready func(), h
 		case <-conn.broken.Done():
 			return listenError(ctx, context.Cause(conn.broken))
 		case m := <-messages:
-			if h, ok := l.parseMessage(m); ok && (m.Header.Get(headerRepeat) == "" || h.Age < time.Since(began)) {
+			if h, ok := l.parseEventMessage(m); ok && (m.Header.Get(headerRepeat) == "" || h.Age < time.Since(began)) {
 				heard(h)
 			}
 		}
@@ -125,9 +125,9 @@ func listenError(ctx context.Context, err error) error {
 	return fmt.Errorf("listen on NATS: %w", err)
 }
 
-// parseMessage parses a NATS message as an event. It skips invalid messages, because anyone may publish on an external
+// parseEventMessage parses a NATS message as an event. It skips invalid messages, because anyone may publish on an external
 // server.
-func (l *Listener) parseMessage(m *nats.Msg) (Heard, bool) {
+func (l *Listener) parseEventMessage(m *nats.Msg) (Heard, bool) {
 	e, err := Parse(m.Data)
 	if err == nil {
 		err = l.validateEvent(e, m.Subject)
@@ -149,8 +149,8 @@ func (l *Listener) validateEvent(e Event, subject string) error {
 	if k, known := l.kinds[e.Kind()]; !known || !k.matchesSubject(e.Subject) {
 		return fmt.Errorf("there is no event %.80q of %.80q", e.Kind(), e.Subject)
 	}
-	if own := NATSSubject(l.cfg.Mesh, e); own != subject {
-		return fmt.Errorf("the event belongs on subject %s", own)
+	if expected := NATSSubject(l.cfg.Mesh, e); expected != subject {
+		return fmt.Errorf("the event belongs on subject %s", expected)
 	}
 	return CheckChain(e.Chain)
 }

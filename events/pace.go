@@ -25,7 +25,7 @@ func newBatchPacer(rtt time.Duration) batchPacer { return batchPacer{size: minBa
 
 // recordBatch adapts the batch size, given the size of the last batch and how long its confirmation took. It returns how
 // long to pause before the next batch.
-func (p *batchPacer) recordBatch(bytes int, took time.Duration) (rest time.Duration) {
+func (p *batchPacer) recordBatch(bytes int, took time.Duration) (pause time.Duration) {
 	p.rtt = min(p.rtt, took)
 	busy := took - p.rtt
 	fits := maxBatch

@@ -166,8 +166,8 @@ func (p *Publisher) Reconnect() {
 // backoff returns a jittered wait, so that the agents do not all reconnect at once when a
 // server comes back.
 func (p *Publisher) backoff(attempt int) time.Duration {
-	most := min(p.cfg.RetryMax, 500*time.Millisecond<<min(attempt, 10))
-	return most/4 + rand.N(most*3/4+1)
+	limit := min(p.cfg.RetryMax, 500*time.Millisecond<<min(attempt, 10))
+	return limit/4 + rand.N(limit*3/4+1)
 }
 
 // runSession connects once and publishes until the connection breaks.
@@ -199,7 +199,7 @@ func (p *Publisher) runSession(ctx context.Context) error {
 
 	s := &eventSender{Publisher: p, nc: nc, refused: refused, pacer: newBatchPacer(time.Since(began)), next: p.resumeSeq()}
 	defer p.saveCursor()
-	defer p.saveLedger()
+	defer p.saveDeliveryState()
 	p.inMinority = false
 	if len(p.ledger.Held) > 0 {
 		s.retrier.due.fireWithin(0)
@@ -208,7 +208,7 @@ func (p *Publisher) runSession(ctx context.Context) error {
 	}
 
 	if p.cfg.Embedded {
-		err = s.followReceipts(ctx)
+		err = s.subscribeToDeliveryAcks(ctx)
 	}
 	if err == nil {
 		err = s.run(ctx)
@@ -218,22 +218,22 @@ func (p *Publisher) runSession(ctx context.Context) error {
 
 // advanceCursor marks a batch of events as handled. Each of them must have been accepted by a server or noted for a retry.
 // The cursor is saved to disk at once, unless the batch held only routine host.vitals events.
-func (p *Publisher) advanceCursor(first, seq uint64, idle bool) {
-	p.overlap.addBatch(first, time.Now())
+func (p *Publisher) advanceCursor(firstSeq, lastSeq uint64, onlyVitals bool) {
+	p.overlap.addBatch(firstSeq, time.Now())
 	defer p.updateProgress()
 	if p.ledgerUnsaved {
-		p.saveLedger()
+		p.saveDeliveryState()
 	}
-	p.cursor.seq = max(p.cursor.seq, seq) // never move back, although a reconnection resends older events
-	if !idle || p.cursor.seq >= p.cursor.savedSeq+maxUnsavedVitals {
+	p.cursor.seq = max(p.cursor.seq, lastSeq) // never move back, although a reconnection resends older events
+	if !onlyVitals || p.cursor.seq >= p.cursor.savedSeq+maxUnsavedVitals {
 		p.saveCursor()
 	}
 }
 
-// canDeferLedgerSave reports whether new acknowledgements can stay in memory for now, which spares an idle host a disk
+// canSaveDeliveryStateLater reports whether new acknowledgements can stay in memory for now, which spares an idle host a disk
 // write. After a crash, everything past the saved cursor is sent again anyway. So the write can wait while the saved cursor
 // lags behind, provided that all earlier events are already saved as delivered.
-func (p *Publisher) canDeferLedgerSave() bool {
+func (p *Publisher) canSaveDeliveryStateLater() bool {
 	return p.cursor.savedSeq < p.cursor.seq && p.cursor.savedSeq <= p.savedFloor
 }
 
@@ -257,7 +257,7 @@ func (p *Publisher) updateProgress() {
 	p.confirmed.Store(seq)
 }
 
-func (p *Publisher) saveLedger() {
+func (p *Publisher) saveDeliveryState() {
 	// Mark everything as delivered. If the mesh later switches from external to embedded servers, old events are then not
 	// sent again.
 	if !p.cfg.Embedded {
@@ -281,9 +281,9 @@ func (p *Publisher) logFirstWriteError(failing *bool, err error) {
 
 // reportTrouble passes a problem with an external NATS server to the configured callback; "" clears it. It does nothing for
 // embedded servers, whose failures are reported by the mesh's own health checks.
-func (p *Publisher) reportTrouble(note string) {
+func (p *Publisher) reportTrouble(problem string) {
 	if p.cfg.Trouble != nil && !p.cfg.Embedded {
-		p.cfg.Trouble(note)
+		p.cfg.Trouble(problem)
 	}
 }
 

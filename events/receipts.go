@@ -30,20 +30,20 @@ const (
 	routeCheckCount = 15
 )
 
-// receiptRequest asks every NATS server to acknowledge the events sent so far. It follows those events on the same
+// deliveryAckRequest asks every NATS server to acknowledge the events sent so far. It follows those events on the same
 // connection, so it reaches each server after them.
-type receiptRequest struct {
+type deliveryAckRequest struct {
 	Number uint64 `json:"number"` // request counter of this connection; 0 if a server announces a change unasked
 	Seq    uint64 `json:"seq"`    // seq of the last event sent before the request
 }
 
-// deliveryReceipt is one NATS server's answer to a receiptRequest.
-type deliveryReceipt struct {
-	Ask      receiptRequest    `json:"ask"`
-	Server   string            `json:"server"`
-	UptimeMS int64             `json:"uptime_ms"`
-	Servers  int               `json:"servers"` // number of servers that the NATS cluster should have
-	Routes   map[string]uint64 `json:"routes"`  // the id of the connection to each other server
+// deliveryAck is one NATS server's answer to a deliveryAckRequest.
+type deliveryAck struct {
+	Ask      deliveryAckRequest `json:"ask"`
+	Server   string             `json:"server"`
+	UptimeMS int64              `json:"uptime_ms"`
+	Servers  int                `json:"servers"` // number of servers that the NATS cluster should have
+	Routes   map[string]uint64  `json:"routes"`  // the id of the connection to each other server
 }
 
 // GiveReceipts runs the service that acknowledges events to their publishers, so that they can resend what this server has
@@ -51,20 +51,20 @@ type deliveryReceipt struct {
 // size of the NATS cluster. Call GiveReceipts once the server is ready; it returns when ctx ends.
 func (s *Server) GiveReceipts(ctx context.Context, servers func() int) {
 	started := time.Now()
-	state := func() deliveryReceipt {
-		return deliveryReceipt{UptimeMS: time.Since(started).Milliseconds(), Servers: servers(), Routes: s.establishedRoutes()}
+	state := func() deliveryAck {
+		return deliveryAck{UptimeMS: time.Since(started).Milliseconds(), Servers: servers(), Routes: s.establishedRoutes()}
 	}
 	for retry := new(sleep.Backoff); ctx.Err() == nil; retry.Wait(ctx) {
-		s.cfg.Logger.Debug("events: the server gives no receipts", "err", s.answerReceiptRequests(ctx, state))
+		s.cfg.Logger.Debug("events: the server gives no receipts", "err", s.answerDeliveryAckRequests(ctx, state))
 	}
 }
 
-// answerReceiptRequests answers receipt requests on one in-process connection, until that connection breaks.
-func (s *Server) answerReceiptRequests(ctx context.Context, state func() deliveryReceipt) error {
+// answerDeliveryAckRequests answers receipt requests on one in-process connection, until that connection breaks.
+func (s *Server) answerDeliveryAckRequests(ctx context.Context, state func() deliveryAck) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	own := Upstream{Local: func() InProcess { return s }}
-	nc, err := own.connect(ctx, cancel, s.cfg.Name+" receipts", func(error) {}) // ignore errors: a dropped receipt request is sent again
+	local := Upstream{Local: func() InProcess { return s }}
+	nc, err := local.connect(ctx, cancel, s.cfg.Name+" receipts", func(error) {}) // ignore errors: a dropped receipt request is sent again
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (s *Server) answerReceiptRequests(ctx context.Context, state func() deliver
 		return err
 	}
 
-	send := func(subject string, r deliveryReceipt) {
+	send := func(subject string, r deliveryAck) {
 		r.Server = nc.ConnectedServerName()
 		b, _ := json.Marshal(r)    // numbers and names always encode
 		_ = nc.Publish(subject, b) // fails only if the connection has broken, which also ends ctx
@@ -100,7 +100,7 @@ func (s *Server) answerReceiptRequests(ctx context.Context, state func() deliver
 				send(subjectReceipt+strings.TrimPrefix(m.Subject, subjectReceiptRequest), r)
 			}
 		case <-s.peers.handshakes.notifyWhenAbove(handshakes):
-			handshakes, checksLeft = s.peers.handshakes.level(), routeCheckCount
+			handshakes, checksLeft = s.peers.handshakes.value(), routeCheckCount
 		case <-nextCheck:
 			nextCheck, checksLeft = nil, checksLeft-1
 			if r := state(); !maps.Equal(r.Routes, announced) {

@@ -53,7 +53,7 @@ func appendRecord(b []byte, seq uint64, unixNS int64, payload []byte) []byte {
 // accepts only rising seqs within (after, before), which excludes leftovers and foreign
 // records.
 type recordScanner struct {
-	in            *bufio.Reader
+	reader        *bufio.Reader
 	after, before uint64
 	pos           int64 // read position in the input, from where the scanner started
 	damaged       int64 // bytes stepped over before the last good record
@@ -62,8 +62,8 @@ type recordScanner struct {
 
 // newRecordScanner returns a scanner for the records whose seq lies strictly between the two bounds. The reader's buffer
 // must be large enough for a whole record.
-func newRecordScanner(in *bufio.Reader, after, before uint64) *recordScanner {
-	return &recordScanner{in: in, after: after, before: before}
+func newRecordScanner(reader *bufio.Reader, afterSeq, beforeSeq uint64) *recordScanner {
+	return &recordScanner{reader: reader, after: afterSeq, before: beforeSeq}
 }
 
 // next is the next good record, or io.EOF, or a read error.
@@ -87,7 +87,7 @@ func (s *recordScanner) next() (ringRecord, error) {
 
 // decodeAtPosition tries to decode the record that starts at the current position.
 func (s *recordScanner) decodeAtPosition() (ringRecord, bool, error) {
-	head, err := s.in.Peek(recordHeader)
+	head, err := s.reader.Peek(recordHeader)
 	if len(head) < recordHeader {
 		s.skipped += int64(len(head))
 		return ringRecord{}, false, eofOr(err)
@@ -99,7 +99,7 @@ func (s *recordScanner) decodeAtPosition() (ringRecord, bool, error) {
 		return ringRecord{}, false, nil
 	}
 
-	b, err := s.in.Peek(int(size))
+	b, err := s.reader.Peek(int(size))
 	if len(b) < int(size) {
 		if err != nil && err != io.EOF {
 			return ringRecord{}, false, err
@@ -115,24 +115,24 @@ func (s *recordScanner) decodeAtPosition() (ringRecord, bool, error) {
 		payload: b[recordHeader:], offset: s.pos, size: int(size),
 	}
 	// The bytes stay valid: Discard does not move the buffer, the next Peek may.
-	n, err := s.in.Discard(int(size))
+	n, err := s.reader.Discard(int(size))
 	s.pos += int64(n)
 	return rec, true, err
 }
 
 // resync moves to the next place that could be a record.
 func (s *recordScanner) resync() error {
-	if _, err := s.in.Discard(1); err != nil {
+	if _, err := s.reader.Discard(1); err != nil {
 		return eofOr(err)
 	}
 	s.pos++
 	s.skipped++
-	b, _ := s.in.Peek(max(s.in.Buffered(), recordHeader))
+	b, _ := s.reader.Peek(max(s.reader.Buffered(), recordHeader))
 	n := bytes.Index(b, []byte(recordMagic))
 	if n < 0 {
 		n = max(0, len(b)-len(recordMagic)+1) // the magic may straddle the buffer
 	}
-	n, err := s.in.Discard(n)
+	n, err := s.reader.Discard(n)
 	s.pos += int64(n)
 	s.skipped += int64(n)
 	return err

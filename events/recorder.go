@@ -79,8 +79,8 @@ type Recorder struct {
 
 	syncMu   sync.Mutex // one fsync at a time
 	dirty    chan struct{}
-	appended watermark // seq of the last appended event; readers wait for it to rise
-	synced   watermark // seq up to which all events are fsynced
+	appended waitableCounter // seq of the last appended event; readers wait for it to rise
+	synced   waitableCounter // seq up to which all events are fsynced
 }
 
 // OpenRecorder opens or creates the on-disk ring buffer in cfg.Dir, and continues its sequence numbers. It skips damaged
@@ -180,7 +180,7 @@ func (r *Recorder) AppendQuietly(d Draft) (Event, error) {
 func (r *Recorder) Announce() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.closed || r.last == r.appended.level() {
+	if r.closed || r.last == r.appended.value() {
 		return
 	}
 	r.appended.raise(r.last) // before markDirty, so that the fsync that it triggers covers the event
@@ -191,7 +191,7 @@ func (r *Recorder) Announce() {
 func (r *Recorder) First() uint64 { return r.ring.firstSeq() }
 
 // Last is the seq of the newest event; 0 before the first.
-func (r *Recorder) Last() uint64 { return r.appended.level() }
+func (r *Recorder) Last() uint64 { return r.appended.value() }
 
 // Changed returns a channel that is closed once another event has been appended. Call it before reading, so that no event is
 // missed.
@@ -207,10 +207,10 @@ func (r *Recorder) Read(from uint64, fn func(Event) bool) error {
 // Find calls fn for each event whose JSON contains one of the texts, in order. It scans the whole ring, at a few hundred
 // megabytes a second.
 func (r *Recorder) Find(texts []string, fn func(Event)) error {
-	has := func(json []byte) bool {
+	containsText := func(json []byte) bool {
 		return slices.ContainsFunc(texts, func(text string) bool { return bytes.Contains(json, []byte(text)) })
 	}
-	return r.read(0, has, func(e Event) bool { fn(e); return true })
+	return r.read(0, containsText, func(e Event) bool { fn(e); return true })
 }
 
 func (r *Recorder) read(from uint64, wanted func(json []byte) bool, fn func(Event) bool) error {

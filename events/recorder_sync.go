@@ -60,46 +60,46 @@ func (r *Recorder) markDirty() {
 	}
 }
 
-// watermark is a counter that only rises, and that goroutines can wait on. The zero value is at level 0.
-type watermark struct {
+// waitableCounter is a counter that only rises, and that goroutines can wait on. The zero value is at level 0.
+type waitableCounter struct {
 	mu      sync.Mutex
 	current uint64
 	raised  chan struct{} // closed at the next rise; nil while nobody waits
 }
 
-func (s *watermark) raise(to uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if to <= s.current {
+func (w *waitableCounter) raise(to uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if to <= w.current {
 		return
 	}
-	s.current = to
-	if s.raised != nil {
-		close(s.raised)
-		s.raised = nil
+	w.current = to
+	if w.raised != nil {
+		close(w.raised)
+		w.raised = nil
 	}
 }
 
-func (s *watermark) level() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.current
+func (w *waitableCounter) value() uint64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.current
 }
 
 // notifyWhenAbove returns a channel that is closed once the counter exceeds n. The channel may also be closed early, by a rise that
 // does not exceed n.
-func (s *watermark) notifyWhenAbove(n uint64) <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.current > n {
+func (w *waitableCounter) notifyWhenAbove(n uint64) <-chan struct{} {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.current > n {
 		c := make(chan struct{})
 		close(c)
 		return c
 	}
-	if s.raised == nil {
-		s.raised = make(chan struct{})
+	if w.raised == nil {
+		w.raised = make(chan struct{})
 	}
-	return s.raised
+	return w.raised
 }
 
 // eventIDSource generates ULIDs that increase with each call, even if the wall clock goes back.

@@ -17,37 +17,37 @@ import (
 type permissionErrorCollector struct {
 	mu    sync.Mutex
 	list  []error
-	added watermark
+	added waitableCounter
 	last  error // the last permission violation that takeViolations has returned
 }
 
 // add is the connection's error handler. It keeps permission violations and ignores other errors.
-func (r *permissionErrorCollector) add(err error) {
+func (c *permissionErrorCollector) add(err error) {
 	if !errors.Is(err, nats.ErrPermissionViolation) {
 		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.list = append(r.list, err)
-	r.added.raise(r.added.level() + 1)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.list = append(c.list, err)
+	c.added.raise(c.added.value() + 1)
 }
 
 // takeViolations returns the violations since its last call. Call it after a flush.
-func (r *permissionErrorCollector) takeViolations(ctx context.Context, nc *nats.Conn) ([]error, error) {
+func (c *permissionErrorCollector) takeViolations(ctx context.Context, nc *nats.Conn) ([]error, error) {
 	last := nc.LastError()
-	if !errors.Is(last, nats.ErrPermissionViolation) || errors.Is(last, r.last) {
+	if !errors.Is(last, nats.ErrPermissionViolation) || errors.Is(last, c.last) {
 		return nil, nil
 	}
 
 	// Wait until the error handler has caught up with the connection's last error.
 	for {
-		r.mu.Lock()
-		list, more := r.list, r.added.notifyWhenAbove(r.added.level())
+		c.mu.Lock()
+		list, more := c.list, c.added.notifyWhenAbove(c.added.value())
 		complete := slices.Contains(list, last)
 		if complete {
-			r.list, r.last = nil, last
+			c.list, c.last = nil, last
 		}
-		r.mu.Unlock()
+		c.mu.Unlock()
 		if complete {
 			return list, nil
 		}
@@ -61,8 +61,8 @@ func (r *permissionErrorCollector) takeViolations(ctx context.Context, nc *nats.
 
 // markRefused records the error on each event of a flushed batch whose subject the server has refused. A permission
 // violation that names no subject of the batch applies to all its events.
-func (r *permissionErrorCollector) markRefused(ctx context.Context, nc *nats.Conn, batch []outgoingEvent) error {
-	list, err := r.takeViolations(ctx, nc)
+func (c *permissionErrorCollector) markRefused(ctx context.Context, nc *nats.Conn, batch []outgoingEvent) error {
+	list, err := c.takeViolations(ctx, nc)
 	for _, refusal := range list {
 		named := func(o outgoingEvent) bool { return strings.Contains(refusal.Error(), strconv.Quote(o.subject)) }
 		some := slices.ContainsFunc(batch, named)
@@ -79,15 +79,15 @@ func (r *permissionErrorCollector) markRefused(ctx context.Context, nc *nats.Con
 // scans the local event log once. If the server refuses a subject again, the rest of that subject's events wait for the next
 // pass.
 type refusedEventRetrier struct {
-	due     alarm
+	due     deadlineTimer
 	next    uint64              // seq at which the scan for refused events continues; 0 if no scan is running
 	refused map[string]struct{} // subjects that were refused again in this pass
 }
 
-// holdRefusedSubjects holds back the subjects that an external server has refused in this batch, so that their events stay
+// queueRefusedEventsForRetry holds back the subjects that an external server has refused in this batch, so that their events stay
 // in order while other subjects continue. Events that an embedded server refuses are dropped: it refuses only events that
 // this host has no right to publish, such as those of a former leader.
-func (s *eventSender) holdRefusedSubjects(batch []outgoingEvent) {
+func (s *eventSender) queueRefusedEventsForRetry(batch []outgoingEvent) {
 	for _, o := range batch {
 		switch {
 		case o.refusal == nil || s.ledger.Held[o.subject] != 0:
@@ -104,10 +104,10 @@ func (s *eventSender) holdRefusedSubjects(batch []outgoingEvent) {
 	}
 }
 
-// retryHeldEvents resends one batch of the events that were held back after a refusal.
-func (s *eventSender) retryHeldEvents(ctx context.Context) error {
+// retryRefusedEvents resends one batch of the events that were held back after a refusal.
+func (s *eventSender) retryRefusedEvents(ctx context.Context) error {
 	r, held := &s.retrier, s.ledger.Held
-	r.due = alarm{}
+	r.due = deadlineTimer{}
 	if r.next == 0 {
 		r.next, r.refused = 1, map[string]struct{}{}
 	}
@@ -172,7 +172,7 @@ func (s *eventSender) endRetryPass() {
 		}
 	}
 	*r = refusedEventRetrier{}
-	s.saveLedger()
+	s.saveDeliveryState()
 	s.updateProgress()
 	if len(held) == 0 {
 		s.reportTrouble("")

@@ -242,9 +242,9 @@ func (r *segmentRing) sync() error {
 	return errors.Join(errs...)
 }
 
-func (r *segmentRing) warnOnError(what string, err error) {
+func (r *segmentRing) warnOnError(operation string, err error) {
 	if err != nil {
-		r.log.Warn("events: "+what, "dir", r.dir, "err", err)
+		r.log.Warn("events: "+operation, "dir", r.dir, "err", err)
 	}
 }
 

@@ -71,14 +71,14 @@ func (r *segmentRing) scan(v segmentView, fn func(ringRecord) bool) error {
 	}
 	defer f.Close()
 
-	in, _ := r.bufs.Get().(*bufio.Reader)
-	if in == nil {
-		in = bufio.NewReaderSize(nil, maxRecord)
+	reader, _ := r.bufs.Get().(*bufio.Reader)
+	if reader == nil {
+		reader = bufio.NewReaderSize(nil, maxRecord)
 	}
-	defer func() { in.Reset(nil); r.bufs.Put(in) }()
-	in.Reset(io.NewSectionReader(f, v.offset, v.size-v.offset))
+	defer func() { reader.Reset(nil); r.bufs.Put(reader) }()
+	reader.Reset(io.NewSectionReader(f, v.offset, v.size-v.offset))
 
-	s := newRecordScanner(in, v.after, v.before)
+	s := newRecordScanner(reader, v.after, v.before)
 	for {
 		rec, err := s.next()
 		if err != nil {
@@ -97,7 +97,7 @@ func (r *segmentRing) scan(v segmentView, fn func(ringRecord) bool) error {
 // firstSeqSince returns the seq of the first record written at or after a wall-clock time. If there is none, it returns
 // fallbackSeq. It assumes that the clock mostly ran forward: it finds the newest segment that starts earlier, and scans from
 // there.
-func (r *segmentRing) firstSeqSince(unixNS int64, next uint64) (uint64, error) {
+func (r *segmentRing) firstSeqSince(unixNS int64, fallbackSeq uint64) (uint64, error) {
 	vs := r.viewsFrom(0)
 	start := 0
 	for i := len(vs) - 1; i >= 0; i-- {
@@ -112,20 +112,20 @@ func (r *segmentRing) firstSeqSince(unixNS int64, next uint64) (uint64, error) {
 		}
 	}
 
-	found := next
+	found := fallbackSeq
 	for _, v := range vs[start:] {
 		err := r.scan(v, func(rec ringRecord) bool {
 			if rec.unixNS >= unixNS {
 				found = rec.seq
 			}
-			return found == next
+			return found == fallbackSeq
 		})
 		if err != nil && !isEvictedSegmentError(err) {
 			return 0, err
 		}
-		if found != next {
+		if found != fallbackSeq {
 			return found, nil
 		}
 	}
-	return next, nil
+	return fallbackSeq, nil
 }

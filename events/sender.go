@@ -49,13 +49,13 @@ func (s *eventSender) run(ctx context.Context) error {
 		case <-s.cfg.Recorder.synced.notifyWhenAbove(s.next - 1):
 			err = s.sendNewEvents(ctx)
 		case m := <-s.repeater.receipts:
-			s.handleReceipt(m)
+			s.handleDeliveryAck(m)
 		case <-s.repeater.requestDue.c:
-			err = s.requestReceipts()
+			err = s.requestDeliveryAcks()
 		case <-s.repeater.due.c:
 			err = s.resendMissedBatch(ctx)
 		case <-s.retrier.due.c:
-			err = s.retryHeldEvents(ctx)
+			err = s.retryRefusedEvents(ctx)
 		}
 		if err != nil {
 			return err
@@ -66,7 +66,7 @@ func (s *eventSender) run(ctx context.Context) error {
 
 // sendNewEvents sends one batch of the events that are new to this connection.
 func (s *eventSender) sendNewEvents(ctx context.Context) error {
-	last := s.cfg.Recorder.synced.level()
+	last := s.cfg.Recorder.synced.value()
 	if last < s.next {
 		return nil
 	}
@@ -74,8 +74,8 @@ func (s *eventSender) sendNewEvents(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.holdRefusedSubjects(batch)
-	s.scheduleReceiptRequest(batch)
+	s.queueRefusedEventsForRetry(batch)
+	s.scheduleDeliveryAckRequest(batch)
 	s.advanceCursor(s.next, last, hasOnlyVitalsEvents(batch))
 	s.next = last + 1
 	return nil
@@ -84,10 +84,10 @@ func (s *eventSender) sendNewEvents(ctx context.Context) error {
 // send publishes one batch from an inclusive range of sequence numbers. It reads about maxBytes of events, and skips those
 // that the callback rejects. It then waits for the server's confirmation, and pauses to limit the bandwidth used. It returns
 // the last seq that it has read, and the events that it has sent.
-func (s *eventSender) send(ctx context.Context, first, last uint64, size int, wanted func(outgoingEvent) bool) (done uint64, batch []outgoingEvent, err error) {
+func (s *eventSender) send(ctx context.Context, first, last uint64, maxBytes int, shouldSend func(outgoingEvent) bool) (lastReadSeq uint64, batch []outgoingEvent, err error) {
 	began, bytes := time.Now(), 0
 	var failed error
-	done = last // skip the whole range if all its events are damaged or evicted
+	lastReadSeq = last // skip the whole range if all its events are damaged or evicted
 	err = s.cfg.Recorder.ring.read(first, func(r ringRecord) bool {
 		if r.seq > last {
 			return false
@@ -95,24 +95,24 @@ func (s *eventSender) send(ctx context.Context, first, last uint64, size int, wa
 		if r.seq > first && bytes == 0 {
 			s.cfg.Logger.Warn("events: some were evicted or damaged before they could be published", "from", first, "to", r.seq-1)
 		}
-		done, bytes = r.seq, bytes+r.size
+		lastReadSeq, bytes = r.seq, bytes+r.size
 
 		e, err := Parse(r.payload)
 		if err != nil {
 			s.cfg.Logger.Warn("events: a record is not a valid event; it is not published", "seq", r.seq, "err", err)
-		} else if o := (outgoingEvent{seq: r.seq, subject: NATSSubject(s.cfg.Mesh, e), kind: e.Kind()}); wanted(o) {
+		} else if o := (outgoingEvent{seq: r.seq, subject: NATSSubject(s.cfg.Mesh, e), kind: e.Kind()}); shouldSend(o) {
 			if failed = s.publish(o, e, r.payload); errors.Is(failed, nats.ErrMaxPayload) || errors.Is(failed, nats.ErrBadSubject) {
 				o.refusal, failed = failed, nil
 			}
 			batch = append(batch, o)
 		}
-		return failed == nil && bytes < size
+		return failed == nil && bytes < maxBytes
 	})
 	if err = errors.Join(failed, err); err != nil {
 		return 0, nil, fmt.Errorf("publish events: %w", err)
 	}
 	if len(batch) == 0 {
-		return done, nil, nil
+		return lastReadSeq, nil, nil
 	}
 
 	if err = flushAndWait(ctx, s.nc); err == nil {
@@ -123,7 +123,7 @@ func (s *eventSender) send(ctx context.Context, first, last uint64, size int, wa
 	}
 
 	sleep.For(ctx, s.pacer.recordBatch(bytes, time.Since(began)))
-	return done, batch, nil
+	return lastReadSeq, batch, nil
 }
 
 // publish hands one event to the connection.
@@ -139,15 +139,15 @@ func (s *eventSender) publish(o outgoingEvent, e Event, payload []byte) error {
 	return s.nc.PublishMsg(msg)
 }
 
-// alarm is a timer for a sender's pending work. The zero value never fires.
-type alarm struct {
-	c  <-chan time.Time
-	at time.Time
+// deadlineTimer is a timer for a sender's pending work. The zero value never fires.
+type deadlineTimer struct {
+	c        <-chan time.Time
+	deadline time.Time
 }
 
 // fireWithin makes the alarm fire after d at the latest.
-func (a *alarm) fireWithin(d time.Duration) {
-	if at := time.Now().Add(d); a.c == nil || at.Before(a.at) {
-		*a = alarm{time.After(d), at}
+func (t *deadlineTimer) fireWithin(d time.Duration) {
+	if at := time.Now().Add(d); t.c == nil || at.Before(t.deadline) {
+		*t = deadlineTimer{time.After(d), at}
 	}
 }

@@ -112,7 +112,7 @@ type Server struct {
 	cfg   ServerConfig
 	log   *natsLog
 	ready chan struct{}
-	peers routePeers
+	peers knownPeerServers
 
 	replica *replicaManager // nil unless cfg.Replica is set
 

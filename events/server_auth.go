@@ -42,10 +42,10 @@ func (a *clientAuth) Check(c server.ClientAuthentication) bool {
 	case addr == nil:
 		return false
 	case addr.Network() == "pipe": // net.Pipe: only this process can connect that way
-		own := a.hostUser(a.cfg.Name, true)
-		own.Permissions.Publish.Allow = append(own.Permissions.Publish.Allow, receiptRoot+">")
-		own.Permissions.Subscribe.Allow = append(own.Permissions.Subscribe.Allow, receiptRoot+">")
-		c.RegisterUser(own)
+		user := a.hostUser(a.cfg.Name, true)
+		user.Permissions.Publish.Allow = append(user.Permissions.Publish.Allow, receiptRoot+">")
+		user.Permissions.Subscribe.Allow = append(user.Permissions.Subscribe.Allow, receiptRoot+">")
+		c.RegisterUser(user)
 		return true
 	default:
 		tcp, ok := addr.(*net.TCPAddr)
@@ -108,7 +108,7 @@ func publishRights(mesh, host string, voter bool) []string {
 // routeAuth lets only voters connect as servers, because a server can forge any event.
 type routeAuth struct {
 	cfg   *ServerConfig
-	peers *routePeers
+	peers *knownPeerServers
 }
 
 // Check implements server.Authentication.

@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// feedRoot is the prefix of the subjects on which hosts write events to JetStream: ganglion-stream.<mesh>.<host>.…. The
+	// uploadSubjectRoot is the prefix of the subjects on which hosts write events to JetStream: ganglion-stream.<mesh>.<host>.…. The
 	// separate prefix keeps ordinary subscribers from getting each event twice. The stream rewrites the subject to the
 	// event's normal one when it stores a message.
-	feedRoot = "ganglion-stream"
+	uploadSubjectRoot = "ganglion-stream"
 
 	// duplicateWindow is how long the JetStream stream remembers a message id in order to drop duplicates.
 	duplicateWindow = 10 * time.Minute
@@ -32,7 +32,7 @@ const (
 	codeNotFound    = uint16(server.JSStreamNotFoundErr)
 	codeNoReplicas  = uint16(server.JSStreamReplicasNotSupportedErr)
 	codeTooLarge    = uint16(server.JSStreamMessageExceedsMaximumErr)
-	codeForbidden   = 19001 // streamGate refuses the message, and retrying cannot help
+	codeForbidden   = 19001 // jetStreamFilterProxy refuses the message, and retrying cannot help
 )
 
 // StreamName returns the name of a mesh's JetStream stream.
@@ -78,7 +78,7 @@ type streamSpec struct {
 }
 
 func newStreamSpec(mesh string, b StreamBounds, replicas int) streamSpec {
-	feed := feedRoot + "." + mesh + ".*.>"
+	feed := uploadSubjectRoot + "." + mesh + ".*.>"
 	return streamSpec{
 		Name: StreamName(mesh), Subjects: []string{feed}, Transform: server.SubjectTransformConfig{Source: feed, Destination: subjectRoot + "." + mesh + ".>"},
 		Storage: "file", MaxAge: b.Age, MaxBytes: b.Bytes, Duplicates: min(duplicateWindow, b.Age), Replicas: replicas, AllowDirect: true,
@@ -102,9 +102,9 @@ type streamMeta struct {
 	Voters []string         `json:"voters"`         // hosts that have been voters while this stream or a predecessor existed
 }
 
-// maxLineage limits how many earlier incarnations the JetStream stream remembers. The stream is recreated whenever the set
+// maxStreamPredecessors limits how many earlier incarnations the JetStream stream remembers. The stream is recreated whenever the set
 // of voters changes. A host that last wrote to a forgotten incarnation sends all its events again.
-const maxLineage = 16
+const maxStreamPredecessors = 16
 
 // streamMetaOf returns the identity of a stream. A stream on external servers has no such metadata, and is identified by its
 // creation time.
@@ -124,7 +124,7 @@ func (m streamMeta) successor(epoch string, id, last uint64) streamMeta {
 		return next
 	}
 	next.From = []streamPosition{{m.ID, last}}
-	for _, p := range m.From[:min(len(m.From), maxLineage-1)] {
+	for _, p := range m.From[:min(len(m.From), maxStreamPredecessors-1)] {
 		next.From = append(next.From, streamPosition{p.Stream, min(p.Seq, last)})
 	}
 	return next
@@ -132,8 +132,8 @@ func (m streamMeta) successor(epoch string, id, last uint64) streamMeta {
 
 // contains reports whether the stream has all messages up to a saved position. The position may refer to an earlier
 // incarnation of the stream, provided that its messages were copied into this one.
-func (m streamMeta) contains(p streamPosition, last uint64) bool {
-	return p.Seq <= last && (p.Stream == m.ID || slices.ContainsFunc(m.From, func(from streamPosition) bool { return from.Stream == p.Stream && p.Seq <= from.Seq }))
+func (m streamMeta) contains(p streamPosition, lastSeq uint64) bool {
+	return p.Seq <= lastSeq && (p.Stream == m.ID || slices.ContainsFunc(m.From, func(from streamPosition) bool { return from.Stream == p.Stream && p.Seq <= from.Seq }))
 }
 
 // errNoAnswer is the error of a request to JetStream that got no answer.

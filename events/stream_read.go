@@ -86,14 +86,14 @@ func (s *Stream) withReader(ctx context.Context, read func(*streamReader) error)
 
 // scan calls fn for each stored event that matches a NATS subject pattern. The other arguments are those of Stream.Read.
 func (r *streamReader) scan(pattern string, since time.Time, skip func(string) bool, fn func(Event) bool) error {
-	ask := server.JSApiMsgGetRequest{Seq: 1, NextFor: subjectRoot + "." + r.mesh + "." + pattern, Batch: 2000, MaxBytes: 1 << 20}
+	request := server.JSApiMsgGetRequest{Seq: 1, NextFor: subjectRoot + "." + r.mesh + "." + pattern, Batch: 2000, MaxBytes: 1 << 20}
 	if !since.IsZero() {
-		ask.Seq, ask.StartTime = 0, new(since.Add(-clockSlack))
+		request.Seq, request.StartTime = 0, new(since.Add(-clockSlack))
 	}
 	for {
-		page, more, err := r.fetchPage(ask, 400*time.Millisecond)
+		page, more, err := r.fetchPage(request, 400*time.Millisecond)
 		for try := 2; errors.Is(err, errNoAnswer) && try <= readTries; try++ {
-			page, more, err = r.fetchPage(ask, time.Duration(try)*400*time.Millisecond)
+			page, more, err = r.fetchPage(request, time.Duration(try)*400*time.Millisecond)
 		}
 		if err != nil {
 			return err
@@ -112,22 +112,22 @@ func (r *streamReader) scan(pattern string, since time.Time, skip func(string) b
 			return nil
 		}
 		last, err := strconv.ParseUint(page[len(page)-1].Header.Get(server.JSSequence), 10, 64)
-		if err != nil || last < ask.Seq {
+		if err != nil || last < request.Seq {
 			return errors.New("JetStream sent a message without a valid sequence number")
 		}
-		ask.Seq, ask.StartTime = last+1, nil
+		request.Seq, request.StartTime = last+1, nil
 	}
 }
 
 // fetchPage returns the messages of one direct get, and whether the stream has more. The first message must arrive within
 // timeout.
-func (r *streamReader) fetchPage(ask server.JSApiMsgGetRequest, timeout time.Duration) (page []*nats.Msg, more bool, err error) {
+func (r *streamReader) fetchPage(request server.JSApiMsgGetRequest, timeout time.Duration) (page []*nats.Msg, more bool, err error) {
 	sub, err := r.nc.SubscribeSync(r.nc.NewInbox())
 	if err != nil {
 		return nil, false, err
 	}
 	defer sub.Unsubscribe() //nolint:errcheck // fails only if the connection is gone
-	body, err := json.Marshal(ask)
+	body, err := json.Marshal(request)
 	if err == nil {
 		err = r.nc.PublishRequest(streamAPISubject("DIRECT.GET", r.mesh), sub.Subject, body)
 	}
@@ -135,7 +135,7 @@ func (r *streamReader) fetchPage(ask server.JSApiMsgGetRequest, timeout time.Dur
 		return nil, false, err
 	}
 
-	for ; len(page) <= ask.Batch; timeout = apiTimeout {
+	for ; len(page) <= request.Batch; timeout = apiTimeout {
 		limited, cancel := context.WithTimeout(r.ctx, timeout)
 		m, err := sub.NextMsgWithContext(limited)
 		cancel()

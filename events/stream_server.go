@@ -42,7 +42,7 @@ func (r *ReplicaConfig) systemAccount() string { return "SYSTEM-" + r.Epoch }
 // addJetStream completes the options of a server that keeps a replica.
 func (c *ServerConfig) addJetStream(o *server.Options) (err error) {
 	r := c.Replica
-	o.JetStream, o.StoreDir, o.SyncAlways, o.DisableJetStreamBanner = true, replicaDir(r.Dir).currentStore(), true, true
+	o.JetStream, o.StoreDir, o.SyncAlways, o.DisableJetStreamBanner = true, replicaDir(r.Dir).currentStorePath(), true, true
 	// Set practically no storage limit, because the stream has its own. A limit based on free disk space could later make
 	// JetStream refuse the stream that is already stored.
 	o.JetStreamMaxStore, o.JetStreamMaxMemory = 1<<50, 64<<20
@@ -80,8 +80,8 @@ func (c *ServerConfig) accounts() ([]*server.Account, error) {
 	}
 	stream, clients := parsed.Accounts[0], server.NewAccount(server.DEFAULT_GLOBAL_ACCOUNT)
 	err := errors.Join(
-		clients.AddMapping("$JS.>", c.gateSubject(gateAPI)+">"),
-		clients.AddMapping(feedRoot+"."+c.Mesh+".>", c.gateSubject(gateFeed)+">"),
+		clients.AddMapping("$JS.>", c.proxySubjectPrefix(proxyAPIToken)+">"),
+		clients.AddMapping(uploadSubjectRoot+"."+c.Mesh+".>", c.proxySubjectPrefix(proxyUploadToken)+">"),
 	)
 	for _, back := range []string{inboxRoot + ".>", ackRoot + ".>"} {
 		err = errors.Join(err, stream.AddStreamExport(back, nil), clients.AddStreamImport(stream, back, ""))
@@ -93,7 +93,7 @@ func (c *ServerConfig) accounts() ([]*server.Account, error) {
 // may see all events.
 func (c *ServerConfig) allowConsumers(p *server.Permissions) *server.Permissions {
 	if c.Replica != nil {
-		p.Publish.Allow = append(p.Publish.Allow, c.gateSubject(gateAPI)+">")
+		p.Publish.Allow = append(p.Publish.Allow, c.proxySubjectPrefix(proxyAPIToken)+">")
 		p.Subscribe.Allow = append(p.Subscribe.Allow, inboxRoot+".>")
 	}
 	return p
@@ -102,7 +102,7 @@ func (c *ServerConfig) allowConsumers(p *server.Permissions) *server.Permissions
 // allowStreamPublishing lets a host feed the stream with its own events.
 func (c *ServerConfig) allowStreamPublishing(p *server.Permissions, host string) *server.Permissions {
 	if c.Replica != nil {
-		p.Publish.Allow = append(p.Publish.Allow, c.gateSubject(gateFeed)+host+".>")
+		p.Publish.Allow = append(p.Publish.Allow, c.proxySubjectPrefix(proxyUploadToken)+host+".>")
 		p.Subscribe.Allow = append(p.Subscribe.Allow, ackRoot+"."+host+".>")
 	}
 	return p
@@ -114,7 +114,7 @@ func (s *Server) StreamErr() error {
 	if s.replica == nil {
 		return nil
 	}
-	return *s.replica.trouble.Load()
+	return *s.replica.lastErr.Load()
 }
 
 // StopReplica ends JetStream on this server. Core NATS goes on.

@@ -170,7 +170,7 @@ func (h *fedHost) emit(t *testing.T, n int) (ids []string) {
 func (h *fedHost) awaitFed(t *testing.T) {
 	t.Helper()
 	waittest.For(t, "the feeder", func() error {
-		if seq := readFeedCursor(h.rec.dir).seq; seq != h.rec.Last() || h.Err() != nil {
+		if seq := readUploadCursor(h.rec.dir).seq; seq != h.rec.Last() || h.Err() != nil {
 			return fmt.Errorf("%s has fed %d of %d: %v", h.rec.host, seq, h.rec.Last(), h.Err())
 		}
 		return nil
@@ -237,7 +237,7 @@ func TestStreamFollowsTheVoters(t *testing.T) {
 		dies.stop()
 		waittest.For(t, "the replicas", func() error {
 			for host, s := range m.servers {
-				if local := s.replica.localReplicaInfo(); local == nil || local.State.LastSeq < readFeedCursor(dies.rec.dir).at.Seq {
+				if local := s.replica.localReplicaInfo(); local == nil || local.State.LastSeq < readUploadCursor(dies.rec.dir).position.Seq {
 					return errors.New(host + " lags")
 				}
 			}
@@ -251,7 +251,7 @@ func TestStreamFollowsTheVoters(t *testing.T) {
 			t.Errorf("voters %v: the consumer got %d events again", voters, again)
 		}
 		for host := range m.servers {
-			if pathExists(replicaDir(filepath.Join(m.dir, host)).oldStream("main")) {
+			if pathExists(replicaDir(filepath.Join(m.dir, host)).previousStreamPath("main")) {
 				t.Errorf("%s keeps its old replica", host)
 			}
 		}
@@ -334,7 +334,7 @@ func TestStreamOnALoneVoter(t *testing.T) {
 
 	t.Run("a host that lost its cursor adds no duplicates", func(t *testing.T) {
 		h.stop()
-		os.Remove(filepath.Join(h.rec.dir, feedCursorName))
+		os.Remove(filepath.Join(h.rec.dir, uploadCursorFileName))
 		again := startFeeding(t, "n1", StreamConfig{Recorder: h.rec, Upstream: m.upstream("n1")})
 		again.awaitFed(t)
 		if n := stored(); n != 30 {
@@ -410,7 +410,7 @@ func TestStreamOnALoneVoter(t *testing.T) {
 }
 
 func TestGateTakesOnlyAHostsOwnEvents(t *testing.T) {
-	g := streamGate{mesh: "main", isOrWasVoter: func(host string) bool { return host == "h1" }}
+	g := jetStreamFilterProxy{mesh: "main", isOrWasVoter: func(host string) bool { return host == "h1" }}
 	const id = "01M8396XKBRW36AF8DDA3MS09Q"
 	for _, c := range []struct{ host, source, subject, kind, on, id string }{
 		{"h1", "h1", "intent/web", "intent.applied", "intent.web.applied", id},
@@ -434,9 +434,9 @@ func FuzzGate(f *testing.F) {
 	e := Event{ID: "01M8396XKBRW36AF8DDA3MS09Q", Source: "/hosts/n1", Subject: "app/web/0", Type: TypePrefix + "app.started", Data: json.RawMessage("{}")}
 	f.Add("app.web.0.started", e.appendJSON(nil))
 	f.Add("API.CONSUMER.CREATE.ganglion-main", []byte(`{"config":{"deliver_subject":"_INBOX.a"}}`))
-	g := streamGate{mesh: "main", isOrWasVoter: func(string) bool { return false }}
+	g := jetStreamFilterProxy{mesh: "main", isOrWasVoter: func(string) bool { return false }}
 	f.Fuzz(func(t *testing.T, subject string, data []byte) {
-		if m, err := g.filterHostPublish("n1", subject, data); err == nil && subject != feedInfo {
+		if m, err := g.filterHostPublish("n1", subject, data); err == nil && subject != streamInfoSuffix {
 			if e, _ := Parse(m.Data); e.Host() != "n1" || !strings.HasPrefix(m.Subject, "ganglion-stream.main.n1.") {
 				t.Errorf("passed %s on %s", m.Data, m.Subject)
 			}
@@ -461,7 +461,7 @@ func TestChooseBuilder(t *testing.T) {
 		{[]replicaReport{empty, {Host: "b"}}, time.Hour, ""},
 		{[]replicaReport{long}, time.Hour, ""},
 	} {
-		if got, err := chooseStreamBuilder(c.ballots, 3, c.waited); got != c.want || (err == nil) != (got != "") {
+		if got, err := chooseVoterToCreateStream(c.ballots, 3, c.waited); got != c.want || (err == nil) != (got != "") {
 			t.Errorf("%+v: %q, %v", c, got, err)
 		}
 	}

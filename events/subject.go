@@ -41,7 +41,7 @@ func CompileFilter(pattern string) (Filter, error) {
 	}
 	for _, k := range Catalogue() {
 		form := append(strings.Split(k.Subject, "/"), k.What())
-		if canMatchSubjectForm(tokens, form) {
+		if patternCanMatchTemplate(tokens, form) {
 			return Filter{tokens: tokens}, nil
 		}
 	}
@@ -76,10 +76,10 @@ func matchSubjectTokens(pattern, tokens []string) bool {
 	return len(pattern) == len(tokens)
 }
 
-// canMatchSubjectForm reports whether the pattern matches at least one subject of the given form, in which "*" stands for
+// patternCanMatchTemplate reports whether the pattern matches at least one subject of the given form, in which "*" stands for
 // any name.
-func canMatchSubjectForm(pattern, form []string) bool {
-	filled := slices.Clone(form)
+func patternCanMatchTemplate(pattern, subjectTemplate []string) bool {
+	filled := slices.Clone(subjectTemplate)
 	for i, t := range filled {
 		if t == "*" && i < len(pattern) && isValidSubjectName(pattern[i]) {
 			filled[i] = pattern[i]

@@ -44,7 +44,7 @@ var errNoServer = errors.New("no NATS server is known yet")
 // connect opens one NATS connection, preferring the server in this process. Automatic reconnects are off, because the client
 // library's buffer and server list would go stale. The connection closes when ctx ends, and cancels ctx if it breaks.
 // Asynchronous errors, such as permission violations, are passed to onAsyncError.
-func (u *Upstream) connect(ctx context.Context, cancel context.CancelCauseFunc, host string, refused func(error)) (*nats.Conn, error) {
+func (u *Upstream) connect(ctx context.Context, cancel context.CancelCauseFunc, host string, onAsyncError func(error)) (*nats.Conn, error) {
 	dialer := &ctxDialer{ctx: ctx, refuse: u.Refuse}
 	opts := []nats.Option{
 		nats.Name("ganglion " + host),
@@ -57,7 +57,7 @@ func (u *Upstream) connect(ctx context.Context, cancel context.CancelCauseFunc, 
 		nats.SetCustomDialer(dialer),
 		nats.SkipHostLookup(), // the client's lookup ignores ctx; the dialer's honours it
 		nats.ClosedHandler(func(nc *nats.Conn) { cancel(closedErr(nc)) }),
-		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { refused(err) }),
+		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { onAsyncError(err) }),
 	}
 
 	urls, more := u.connectTarget(dialer)
@@ -144,7 +144,7 @@ func (d *ctxDialer) withServerCertCheck(c *tls.Config) *tls.Config {
 }
 
 // withExtraTLSVerification returns a copy of c that runs an additional check after c's own VerifyConnection.
-func withExtraTLSVerification(c *tls.Config, more func(tls.ConnectionState) error) *tls.Config {
+func withExtraTLSVerification(c *tls.Config, extraCheck func(tls.ConnectionState) error) *tls.Config {
 	c = c.Clone()
 	verify := c.VerifyConnection
 	c.VerifyConnection = func(cs tls.ConnectionState) error {
@@ -153,7 +153,7 @@ func withExtraTLSVerification(c *tls.Config, more func(tls.ConnectionState) erro
 				return err
 			}
 		}
-		return more(cs)
+		return extraCheck(cs)
 	}
 	return c
 }

@@ -14,13 +14,13 @@ func (a *clientAuth) admitWorker(c server.ClientAuthentication, state *tls.Conne
 	if a.cfg.Worker == nil || len(state.PeerCertificates) == 0 {
 		return false
 	}
-	host, hears, ok := a.cfg.Worker(*state)
+	host, allowedPatterns, ok := a.cfg.Worker(*state)
 	if !ok || !isValidSubjectName(host) {
 		return false
 	}
 
 	subscribe := []string{subjectReceipt + host, subjectRoutes + "*"}
-	for _, pattern := range hears {
+	for _, pattern := range allowedPatterns {
 		if f, err := CompileFilter(pattern); err == nil {
 			subscribe = append(subscribe, subjectRoot+"."+a.cfg.Mesh+"."+f.pattern())
 		}

@@ -30,7 +30,7 @@ func (e *ConflictError) Error() string {
 	return fmt.Sprintf("keep name %q: the host at %s claims it too and is refused; give that host another name", e.Name, e.Addr)
 }
 
-// admission decides which hosts this host accepts as members. Serf calls it for each host that it hears of by gossip.
+// memberAdmissionCheck decides which hosts this host accepts as members. Serf calls it for each host that it hears of by gossip.
 // Before a state exchange on joining is merged, serf calls it for all hosts in the exchange, and one refusal rejects
 // the whole exchange.
 //
@@ -41,7 +41,7 @@ func (e *ConflictError) Error() string {
 //
 // It is called under memberlist's node lock: it takes no lock of memberlist or
 // serf and does not block.
-type admission struct {
+type memberAdmissionCheck struct {
 	name, mesh  string
 	self        netip.AddrPort
 	former      []netip.AddrPort // this host's earlier addresses; until formerUntil they cause no name conflict
@@ -52,7 +52,7 @@ type admission struct {
 }
 
 // NotifyMerge implements serf.MergeDelegate.
-func (a *admission) NotifyMerge(hosts []*serf.Member) error {
+func (a *memberAdmissionCheck) NotifyMerge(hosts []*serf.Member) error {
 	for _, h := range hosts {
 		if err := a.checkMeshAndName(h); err != nil {
 			if a.onRefusedExchange != nil {
@@ -64,7 +64,7 @@ func (a *admission) NotifyMerge(hosts []*serf.Member) error {
 	return nil
 }
 
-func (a *admission) checkMeshAndName(h *serf.Member) error {
+func (a *memberAdmissionCheck) checkMeshAndName(h *serf.Member) error {
 	if !nameRule().MatchString(h.Name) {
 		return fmt.Errorf("refuse host: its name %.80q breaks the rules", h.Name)
 	}

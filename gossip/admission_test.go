@@ -61,10 +61,10 @@ func TestDuplicateNameIsRefusedAtTheNewcomer(t *testing.T) {
 		cfg := m.config(9, 1, 3) // one seed is the host with the same name
 		cfg.Name = "h3"
 		second := m.start(cfg)
-		m.within(time.Second, "the newcomer hears why", func() bool { return second.Conflict() != nil })
+		m.within(time.Second, "the newcomer hears why", func() bool { return second.NameConflict() != nil })
 
 		var c *ConflictError
-		if err := <-second.Conflicted(); !errors.As(err, &c) || !c.Refused || c.Addr != addr(3) {
+		if err := <-second.WatchNameConflicts(); !errors.As(err, &c) || !c.Refused || c.Addr != addr(3) {
 			t.Errorf("the newcomer hears %v", err)
 		}
 		if joined, err := second.JoinState(); joined || !errors.As(err, &c) {
@@ -79,7 +79,7 @@ func TestDuplicateNameIsRefusedAtTheNewcomer(t *testing.T) {
 		if after := hosts[0].Members(); after[2].Addr != "10.0.0.3" || !after[2].Since.Equal(before[2].Since) {
 			t.Errorf("h3 was %+v, is %+v", before[2], after[2])
 		}
-		if err := hosts[2].Conflict(); !errors.As(err, &c) || c.Refused || c.Addr != addr(9) {
+		if err := hosts[2].NameConflict(); !errors.As(err, &c) || c.Refused || c.Addr != addr(9) {
 			t.Errorf("the running host hears %v", err)
 		}
 
@@ -122,7 +122,7 @@ func TestNameIsTakenOverFromTheDead(t *testing.T) {
 // The label rejects foreign packets; the delegates keep foreign hosts out of the member list.
 func TestAdmission(t *testing.T) {
 	var conflict string
-	a := &admission{name: "h1", mesh: "mesh-a", self: addrPort(net.IPv4(10, 0, 0, 1), 7946), onConflict: func(s string) { conflict = s }}
+	a := &memberAdmissionCheck{name: "h1", mesh: "mesh-a", self: addrPort(net.IPv4(10, 0, 0, 1), 7946), onConflict: func(s string) { conflict = s }}
 	member := func(name, mesh, ip string, status serf.MemberStatus) *serf.Member {
 		return &serf.Member{Name: name, Addr: net.ParseIP(ip), Port: 7946, Tags: map[string]string{"mesh": mesh}, Status: status}
 	}

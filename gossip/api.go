@@ -102,20 +102,20 @@ func (p *Pool) JoinState() (joined bool, err error) {
 	return false, p.joinErr
 }
 
-// Unmet returns the addresses that this host is still trying to join: its seeds, or the hosts saved in an earlier run. While
+// PendingJoinAddrs returns the addresses that this host is still trying to join: its seeds, or the hosts saved in an earlier run. While
 // any remain, the member list is incomplete. The result is nil once this host has reached another host. To wait for that,
 // use [Pool.Changed].
-func (p *Pool) Unmet() []string {
+func (p *Pool) PendingJoinAddrs() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.joining && slices.ContainsFunc(p.members, func(m Member) bool { return m.Name != p.cfg.Name }) {
 		return nil // other hosts have joined this one
 	}
-	return slices.Clone(p.unmet)
+	return slices.Clone(p.pendingJoinAddrs)
 }
 
-// Conflict returns the *ConflictError about this host's name, if one was seen in the last two minutes, or nil.
-func (p *Pool) Conflict() error {
+// NameConflict returns the *ConflictError about this host's name, if one was seen in the last two minutes, or nil.
+func (p *Pool) NameConflict() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c := p.conflicts.current(time.Now()); c != nil {
@@ -124,18 +124,18 @@ func (p *Pool) Conflict() error {
 	return nil
 }
 
-// Listed returns the last member list that this host received and refused to merge, for example because another host in it
+// LastRefusedMemberList returns the last member list that this host received and refused to merge, for example because another host in it
 // has this host's name. The caller can ask the hosts in the list about such a conflict. They have not been added to
 // [Pool.Members].
-func (p *Pool) Listed() []Member {
+func (p *Pool) LastRefusedMemberList() []Member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.listed
+	return p.refusedMembers
 }
 
-// Conflicted delivers each new *ConflictError. It buffers only the newest, so an absent
+// WatchNameConflicts delivers each new *ConflictError. It buffers only the newest, so an absent
 // reader blocks nothing.
-func (p *Pool) Conflicted() <-chan error { return p.conflicts.ch }
+func (p *Pool) WatchNameConflicts() <-chan error { return p.conflicts.ch }
 
 // SetTags replaces this host's tags and broadcasts them. An error means that the tags were
 // rejected. A slow broadcast is not an error.
@@ -144,8 +144,8 @@ func (p *Pool) SetTags(tags map[string]string) error {
 		return err
 	}
 
-	p.tagsTurn <- struct{}{}
-	defer func() { <-p.tagsTurn }()
+	p.tagsSemaphore <- struct{}{}
+	defer func() { <-p.tagsSemaphore }()
 	p.mu.Lock()
 	same := maps.Equal(p.tags, tags)
 	p.tags = maps.Clone(tags)
@@ -230,7 +230,7 @@ func (p *Pool) recordJoinResult(err error) {
 	defer p.mu.Unlock()
 	p.joinErr = err
 	if err == nil {
-		p.unmet = nil
+		p.pendingJoinAddrs = nil
 		p.conflicts.clearRefusal()
 	}
 }
@@ -255,7 +255,7 @@ func (p *Pool) recordRefusedMembers(hosts []*serf.Member) {
 	listed, _ := reconcileMembers(nil, all, time.Now())
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.listed = listed
+	p.refusedMembers = listed
 }
 
 // recordNameConflict records that the host at addr uses this host's name. It is called under memberlist's lock.

@@ -57,8 +57,8 @@ func (d *delegate) dispatchMessage(b []byte) {
 		d.serf.NotifyMsg(b)
 	case vitalsMsg:
 		d.receiveVitals(b[1:], true)
-	case noteMsg:
-		d.table.notes.deliver(b[1:])
+	case sharedMsg:
+		d.table.sharedMessages.callReceiveHandler(b[1:])
 	case pendingMsg:
 		if err := d.table.pending.handleMessage(b[1:], d.table.self, time.Now()); err != nil {
 			d.log.Debug("pending actions not understood", "err", err)
@@ -88,7 +88,7 @@ func (d *delegate) GetBroadcasts(overhead, limit int) [][]byte {
 		limit -= len(m) + overhead
 	}
 
-	for _, q := range []*broadcastQueue{d.table.notes.queue, d.table.pending.queue} {
+	for _, q := range []*broadcastQueue{d.table.sharedMessages.queue, d.table.pending.queue} {
 		for _, m := range q.GetBroadcasts(overhead, limit) {
 			out = append(out, m)
 			limit -= len(m) + overhead
@@ -100,7 +100,7 @@ func (d *delegate) GetBroadcasts(overhead, limit int) [][]byte {
 		return out
 	}
 	head := appendBatchHeader([]byte{vitalsMsg})
-	if b := d.table.appendQueued(head, space, int64(limit) < empty); len(b) > len(head) {
+	if b := d.table.appendQueuedRecords(head, space, int64(limit) < empty); len(b) > len(head) {
 		out = append(out, b)
 	}
 	return out
@@ -111,7 +111,7 @@ func (d *delegate) GetBroadcasts(overhead, limit int) [][]byte {
 func (d *delegate) LocalState(join bool) []byte {
 	state := d.serf.LocalState(join)
 	b := append([]byte{stateMarker}, binary.BigEndian.AppendUint32(nil, uint32(len(state)))...)
-	b = d.table.notes.appendAll(append(b, state...))
+	b = d.table.sharedMessages.appendEncodedMessages(append(b, state...))
 	b = appendBatchHeader(b)
 	return d.table.appendAll(b, time.Now())
 }
@@ -136,7 +136,7 @@ func (d *delegate) mergeState(b []byte, join bool) {
 		d.serf.MergeRemoteState(b[header:header+size], join)
 	}
 
-	rest, ok := d.table.notes.decodeAndDeliverNotes(b[header+size:])
+	rest, ok := d.table.sharedMessages.receiveEncodedMessages(b[header+size:])
 	if !ok {
 		d.log.Debug("notes of another host not understood", "bytes", len(b))
 		return
@@ -176,10 +176,10 @@ type hookedTransport struct {
 	hosts     func() int
 }
 
-func (s *hookedTransport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
-	if !s.installed {
-		s.installed = true
-		s.install()
+func (t *hookedTransport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
+	if !t.installed {
+		t.installed = true
+		t.install()
 	}
-	return s.NodeAwareTransport.FinalAdvertiseAddr(ip, port)
+	return t.NodeAwareTransport.FinalAdvertiseAddr(ip, port)
 }

@@ -42,7 +42,7 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 		if p.isAlone() {
 			if !p.join(ctx, p.joinCandidates(ctx, known)) {
 				attempt++
-				sleepUntilInvited(ctx, p, fullJitter(attempt, p.cfg.Timing.JoinRetryMax)*time.Duration(p.cfg.Slowdown()))
+				waitBeforeJoinRetry(ctx, p, fullJitter(attempt, p.cfg.Timing.JoinRetryMax)*time.Duration(p.cfg.Slowdown()))
 				continue
 			}
 			p.resyncWithMembers(ctx)
@@ -56,18 +56,18 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 			after, fastRetries = fastSeedRetry, fastRetries-1
 		}
 		timer := time.NewTimer(after + rand.N(after))
-		why := p.waitWhileInMesh(ctx, timer.C)
-		for why == hostFailed {
+		wakeReason := p.waitWhileInMesh(ctx, timer.C)
+		for wakeReason == hostFailed {
 			p.resyncWithMembers(ctx)
-			why = p.waitWhileInMesh(ctx, timer.C)
+			wakeReason = p.waitWhileInMesh(ctx, timer.C)
 		}
 		timer.Stop()
-		if why != timeIsUp {
+		if wakeReason != timeIsUp {
 			continue
 		}
 
-		if strangers := p.joinCandidates(ctx, nil); len(strangers) > 0 {
-			p.join(ctx, strangers[:1])
+		if nonMemberSeeds := p.joinCandidates(ctx, nil); len(nonMemberSeeds) > 0 {
+			p.join(ctx, nonMemberSeeds[:1])
 		}
 		if moved && p.Size() <= SmallMesh && p.cfg.Slowdown() == 1 {
 			// Sync state to learn the new addresses of other hosts. Their announcements may have been ignored: memberlist
@@ -78,24 +78,24 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 	}
 }
 
-// sleepUntilInvited waits before the next join attempt. If a member's address arrives on Config.Invitations meanwhile, it
+// waitBeforeJoinRetry waits before the next join attempt. If a member's address arrives on Config.Invitations meanwhile, it
 // joins that member at once.
-func sleepUntilInvited(ctx context.Context, p *Pool, d time.Duration) {
+func waitBeforeJoinRetry(ctx context.Context, p *Pool, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-time.After(d):
 	case at := <-p.cfg.Invitations:
-		joinInvitingMember(ctx, p, at)
+		joinUnlessAlreadyMember(ctx, p, at)
 	}
 }
 
-// joinInvitingMember joins the member at an address from Config.Invitations, unless it is already listed as alive. This is
+// joinUnlessAlreadyMember joins the member at an address from Config.Invitations, unless it is already listed as alive. This is
 // needed even if this host has other peers. For example, hosts that were down during a key rotation can at first reach only
 // each other.
-func joinInvitingMember(ctx context.Context, p *Pool, at netip.AddrPort) {
+func joinUnlessAlreadyMember(ctx context.Context, p *Pool, addr netip.AddrPort) {
 	if !slices.ContainsFunc(p.Members(), func(m Member) bool {
-		return m.Status == StatusAlive && m.Addr == at.Addr().String() && m.Port == int(at.Port())
-	}) && p.join(ctx, []netip.AddrPort{at}) {
+		return m.Status == StatusAlive && m.Addr == addr.Addr().String() && m.Port == int(addr.Port())
+	}) && p.join(ctx, []netip.AddrPort{addr}) {
 		p.resyncWithMembers(ctx)
 	}
 }
@@ -150,7 +150,7 @@ func (p *Pool) waitWhileInMesh(ctx context.Context, timer <-chan time.Time) join
 		case <-timer:
 			return timeIsUp
 		case at := <-p.cfg.Invitations:
-			joinInvitingMember(ctx, p, at)
+			joinUnlessAlreadyMember(ctx, p, at)
 		case <-changed:
 		}
 	}
@@ -174,9 +174,9 @@ func (t *failureTracker) newlyFailed(members []Member) bool {
 
 // fullJitter returns a random delay whose upper bound doubles with each attempt, so that
 // many hosts do not all retry at once when their seed returns.
-func fullJitter(attempt int, most time.Duration) time.Duration {
+func fullJitter(attempt int, maxDelay time.Duration) time.Duration {
 	upper := firstRetryDelay << min(attempt, 16)
-	return rand.N(min(upper, most)) + 1
+	return rand.N(min(upper, maxDelay)) + 1
 }
 
 // join tries the addresses in turn until one answers, and reports whether one did. After a success, this host knows
@@ -186,7 +186,7 @@ func (p *Pool) join(ctx context.Context, hosts []netip.AddrPort) bool {
 	if s == nil || len(hosts) == 0 {
 		return false
 	}
-	first := p.isAlone() || p.membersAreFrozen()
+	first := p.isAlone() || p.memberUpdatesPaused()
 	if p.isAlone() {
 		p.setJoining(true)
 		defer p.setJoining(false)
@@ -233,9 +233,9 @@ func (p *Pool) joinCandidates(ctx context.Context, known []netip.AddrPort) []net
 		all = append(all, addrs...)
 	}
 
-	skip, held := map[netip.AddrPort]bool{p.advertisedAddr(): true}, p.membersAreFrozen()
+	skip, updatesPaused := map[netip.AddrPort]bool{p.advertisedAddr(): true}, p.memberUpdatesPaused()
 	for _, m := range p.Members() {
-		if ip, err := netip.ParseAddr(m.Addr); err == nil && m.Status == StatusAlive && !held {
+		if ip, err := netip.ParseAddr(m.Addr); err == nil && m.Status == StatusAlive && !updatesPaused {
 			skip[netip.AddrPortFrom(ip, uint16(m.Port))] = true
 		}
 	}
@@ -255,7 +255,7 @@ func (p *Pool) joinCandidates(ctx context.Context, known []netip.AddrPort) []net
 type resolver func(ctx context.Context, network, host string) ([]netip.Addr, error)
 
 // resolve returns the addresses of a seed. It looks the name up each time, because the address may change.
-func (lookup resolver) resolve(ctx context.Context, seed string) ([]netip.AddrPort, error) {
+func (r resolver) resolve(ctx context.Context, seed string) ([]netip.AddrPort, error) {
 	host, port, err := splitSeed(seed, DefaultPort)
 	if err != nil {
 		return nil, err
@@ -266,7 +266,7 @@ func (lookup resolver) resolve(ctx context.Context, seed string) ([]netip.AddrPo
 
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	ips, err := lookup(ctx, "ip", host)
+	ips, err := r(ctx, "ip", host)
 	var out []netip.AddrPort
 	for _, ip := range ips {
 		out = append(out, netip.AddrPortFrom(ip.Unmap(), port))

@@ -18,13 +18,13 @@ const (
 	maxLogged   = 256
 )
 
-// udpFailed is part of the message that memberlist logs at each probe of a host that answers only by TCP. It is logged
-// at debug level, because Pool.Answers detects the same problem.
-const udpFailed = "UDP probes failed"
+// udpFailedWarning is part of the message that memberlist logs at each probe of a host that answers only by TCP. It is logged
+// at debug level, because Pool.ProbeGossipPort detects the same problem.
+const udpFailedWarning = "UDP probes failed"
 
-// noLeave identifies a warning that serf logs whenever an agent stops. The warning is lowered to debug level, because a
+// noLeaveWarning identifies a warning that serf logs whenever an agent stops. The warning is lowered to debug level, because a
 // stopped agent is meant to stay a member.
-const noLeave = "Shutdown without a Leave"
+const noLeaveWarning = "Shutdown without a Leave"
 
 // logBridge converts the "[LEVEL] component: text" lines of serf and memberlist into slog records. It lowers each level
 // by one, because these libraries treat every lost packet as an error. It drops repeated lines, and truncates long ones
@@ -47,7 +47,7 @@ func (b *logBridge) Write(line []byte) (int, error) {
 			level, rest = l, after
 		}
 	}
-	if bytes.Contains(line, []byte(udpFailed)) || bytes.Contains(line, []byte(noLeave)) {
+	if bytes.Contains(line, []byte(udpFailedWarning)) || bytes.Contains(line, []byte(noLeaveWarning)) {
 		level = slog.LevelDebug
 	}
 	if !b.log.Enabled(context.Background(), level) {

@@ -52,32 +52,32 @@ func Find(members []Member, name string) (Member, bool) {
 // reconcileMembers converts serf's member list into the pool's, sorted by name, and reports whether it differs from the
 // previous list. A host whose status is unchanged keeps its Since timestamp. The function is pure and compares whole lists,
 // so missed events do not matter.
-func reconcileMembers(before []Member, now []serf.Member, at time.Time) (after []Member, changed bool) {
-	places := make(map[string]int, len(before))
-	for i, m := range before {
-		places[m.Name] = i
+func reconcileMembers(previous []Member, serfMembers []serf.Member, observedAt time.Time) (members []Member, changed bool) {
+	indexByName := make(map[string]int, len(previous))
+	for i, m := range previous {
+		indexByName[m.Name] = i
 	}
 
-	after, changed = make([]Member, len(before), max(len(before), len(now))), len(before) != len(now)
-	for _, m := range now {
+	members, changed = make([]Member, len(previous), max(len(previous), len(serfMembers))), len(previous) != len(serfMembers)
+	for _, m := range serfMembers {
 		next := Member{
 			Name: m.Name, Addr: addrPort(m.Addr, m.Port).Addr().String(), Port: int(m.Port),
-			Tags: m.Tags, Status: statusOf(m.Status), Since: at,
+			Tags: m.Tags, Status: statusOf(m.Status), Since: observedAt,
 		}
-		i, known := places[m.Name]
+		i, known := indexByName[m.Name]
 		if !known {
-			after, changed = append(after, next), true
+			members, changed = append(members, next), true
 			continue
 		}
-		if before[i].Status == next.Status {
-			next.Since = before[i].Since
+		if previous[i].Status == next.Status {
+			next.Since = previous[i].Since
 		}
-		after[i], changed = next, changed || !sameMember(before[i], next)
+		members[i], changed = next, changed || !sameMember(previous[i], next)
 	}
 
-	after = slices.DeleteFunc(after, func(m Member) bool { return m.Name == "" })
-	slices.SortFunc(after, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) }) // cheap, because the list is almost sorted
-	return slices.Clip(after), changed
+	members = slices.DeleteFunc(members, func(m Member) bool { return m.Name == "" })
+	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) }) // cheap, because the list is almost sorted
+	return slices.Clip(members), changed
 }
 
 func sameMember(a, b Member) bool {

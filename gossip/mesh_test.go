@@ -345,7 +345,7 @@ func TestTagsSpread(t *testing.T) {
 func TestStalledConsumerStallsNothing(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
-		_, _ = hosts[0].Changed(), hosts[0].Conflicted()
+		_, _ = hosts[0].Changed(), hosts[0].WatchNameConflicts()
 		for round := range 30 {
 			h := m.start(m.config(100+round, 1))
 			m.within(10*time.Second, "h1 sees it come", func() bool { return len(hosts[0].names(StatusAlive)) == 6 })

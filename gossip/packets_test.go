@@ -29,7 +29,7 @@ func TestPacketsFitATunnel(t *testing.T) {
 			keepers = append(keepers, keepNotes(m.start(cfg)))
 		}
 		pass(10 * time.Second) // the exchanges of a join would carry the notes too
-		longest := strings.Repeat("n", MaxNote)
+		longest := strings.Repeat("n", MaxSharedMessageSize)
 		keepers[0].add([]byte(longest))
 		m.within(time.Second, "the longest note arrives", func() bool { return keepers[1].knows(longest) })
 		for size := range 200 { // enough to fill packets to the last byte

@@ -36,7 +36,7 @@ const (
 
 // Pool is this host's membership in the mesh. Its methods can be called from any
 // goroutine, before, during and after Run, and none of them waits on the network except
-// Answers, Seek, Leave, Remove and SetTags.
+// Answers, ContactMissingHosts, Leave, Remove and SetTags.
 type Pool struct {
 	cfg           Config
 	transport     memberlist.NodeAwareTransport // replaced only by Run, when the address changes
@@ -52,26 +52,26 @@ type Pool struct {
 
 	leaving         sync.WaitGroup
 	backgroundCalls sync.WaitGroup      // goroutines started by runInBackground: port probes and joins
-	tagsTurn        chan struct{}       // semaphore for SetTags; a mutex held across network I/O would stall tests' virtual time
+	tagsSemaphore   chan struct{}       // semaphore for SetTags; a mutex held across network I/O would stall tests' virtual time
 	refreshMu       sync.Mutex          // serializes refreshMembers; held while serf's member list is read
 	unconfirmed     unconfirmedFailures // guarded by refreshMu
 
-	mu            sync.Mutex // guards the fields below; never held while calling serf or a callback
-	self          netip.AddrPort
-	former        []netip.AddrPort // addresses that this host advertised earlier
-	previousPeers []netip.AddrPort // addresses of other hosts that were known when serf was last started
-	membersFrozen bool             // the member list is frozen during a change of address; see Move
-	serf          *serf.Serf       // nil unless Run is running
-	tags          map[string]string
-	members       []Member            // shared with callers, so it is replaced and never modified in place
-	tagged        map[string][]Member // cached results of Tagged, by tag
-	changed       chan struct{}
-	left          bool
-	joining       bool     // an attempt to join is under way
-	unmet         []string // addresses through which this host is trying to join; nil once it has joined
-	joinErr       error
-	conflicts     conflictTracker
-	listed        []Member // the last member list from another host that this host refused to merge
+	mu               sync.Mutex // guards the fields below; never held while calling serf or a callback
+	self             netip.AddrPort
+	former           []netip.AddrPort // addresses that this host advertised earlier
+	previousPeers    []netip.AddrPort // addresses of other hosts that were known when serf was last started
+	membersFrozen    bool             // the member list is frozen during a change of address; see SetAdvertiseIP
+	serf             *serf.Serf       // nil unless Run is running
+	tags             map[string]string
+	members          []Member            // shared with callers, so it is replaced and never modified in place
+	tagged           map[string][]Member // cached results of Tagged, by tag
+	changed          chan struct{}
+	left             bool
+	joining          bool     // an attempt to join is under way
+	pendingJoinAddrs []string // addresses through which this host is trying to join; nil once it has joined
+	joinErr          error
+	conflicts        conflictTracker
+	refusedMembers   []Member // the last member list from another host that this host refused to merge
 }
 
 // New validates the config and binds the port. It starts no goroutine. A Pool that is never run must be closed.
@@ -84,7 +84,7 @@ func New(cfg Config) (*Pool, error) {
 		cfg: cfg, transport: cfg.Transport, tags: cfg.Tags, moveTo: make(chan string, 1),
 		lookup: net.DefaultResolver.LookupNetIP, tagged: map[string][]Member{},
 		refreshNeeded: make(chan struct{}, 1), saveNeeded: make(chan struct{}, 1), changed: make(chan struct{}),
-		conflicts: conflictTracker{ch: make(chan error, 1)}, tagsTurn: make(chan struct{}, 1),
+		conflicts: conflictTracker{ch: make(chan error, 1)}, tagsSemaphore: make(chan struct{}, 1),
 	}
 
 	p.table = newVitalsTable(cfg.Name, p.notifyChanged)
@@ -115,22 +115,22 @@ func (p *Pool) Run(ctx context.Context) error {
 		p.cfg.Logger.Warn("known peers not read", "err", err)
 	}
 	for {
-		to, err := p.runSerf(ctx, known)
+		newIP, err := p.runSerf(ctx, known)
 		if p.hasLeft() { // do not rejoin if Leave was called during the address change
 			<-ctx.Done()
 		}
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
-		if err := p.reopenTransport(to); err != nil {
-			return fmt.Errorf("move gossip to %s: %w", to, err)
+		if err := p.reopenTransport(newIP); err != nil {
+			return fmt.Errorf("move gossip to %s: %w", newIP, err)
 		}
 		known = p.otherHostAddrs()
 	}
 }
 
-// runSerf runs serf at one address until ctx ends, or until Move supplies a new address, which it returns.
-func (p *Pool) runSerf(ctx context.Context, known []netip.AddrPort) (to string, err error) {
+// runSerf runs serf at one address until ctx ends, or until SetAdvertiseIP supplies a new address, which it returns.
+func (p *Pool) runSerf(ctx context.Context, known []netip.AddrPort) (newIP string, err error) {
 	if t, ok := p.transport.(*netTransport); ok {
 		t.start()
 	}
@@ -144,8 +144,8 @@ func (p *Pool) runSerf(ctx context.Context, known []netip.AddrPort) (to string, 
 
 	p.mu.Lock()
 	p.serf, p.previousPeers = s, known
-	if p.unmet = p.cfg.Seeds; known != nil { // hosts known from an earlier join take the place of the seeds
-		p.unmet = addrStrings(known)
+	if p.pendingJoinAddrs = p.cfg.Seeds; known != nil { // hosts known from an earlier join take the place of the seeds
+		p.pendingJoinAddrs = addrStrings(known)
 	}
 	p.mu.Unlock()
 	p.refreshMembers()
@@ -157,7 +157,7 @@ func (p *Pool) runSerf(ctx context.Context, known []netip.AddrPort) (to string, 
 	work.Go(func() { p.refreshLoop(ctx) })
 	work.Go(func() { p.saveLoop(ctx) })
 	work.Go(func() { p.joinLoop(ctx, known) })
-	to, ended := p.awaitStopOrMove(ctx, s)
+	newIP, ended := p.awaitStopOrAddrChange(ctx, s)
 	cancel()
 
 	p.mu.Lock()
@@ -172,12 +172,12 @@ func (p *Pool) runSerf(ctx context.Context, known []netip.AddrPort) (to string, 
 	if err = errors.Join(ended, err); err != nil {
 		return "", fmt.Errorf("run gossip: %w", err)
 	}
-	return to, nil
+	return newIP, nil
 }
 
-// awaitStopOrMove waits until ctx ends, serf shuts down, or Move supplies a new address, which it returns. It ignores a
+// awaitStopOrAddrChange waits until ctx ends, serf shuts down, or SetAdvertiseIP supplies a new address, which it returns. It ignores a
 // move after the host has left, because the host would then join again.
-func (p *Pool) awaitStopOrMove(ctx context.Context, s *serf.Serf) (to string, err error) {
+func (p *Pool) awaitStopOrAddrChange(ctx context.Context, s *serf.Serf) (newIP string, err error) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -195,12 +195,12 @@ func (p *Pool) awaitStopOrMove(ctx context.Context, s *serf.Serf) (to string, er
 // publishMissedTags gives serf the tags that were set while it was being created. They would
 // otherwise be lost.
 func (p *Pool) publishMissedTags(s *serf.Serf) {
-	p.tagsTurn <- struct{}{}
-	defer func() { <-p.tagsTurn }()
+	p.tagsSemaphore <- struct{}{}
+	defer func() { <-p.tagsSemaphore }()
 	p.publishTags(s)
 }
 
-// publishTags gives serf the current tags. The caller holds tagsTurn. memberlist silently drops the update if a
+// publishTags gives serf the current tags. The caller holds tagsSemaphore. memberlist silently drops the update if a
 // refutation overtakes it, as after a restart, so publishTags checks the result and retries.
 func (p *Pool) publishTags(s *serf.Serf) {
 	const tries = 5
@@ -245,7 +245,7 @@ func (p *Pool) createSerf(ctx context.Context, events chan<- serf.Event) (*serf.
 	sc.BroadcastTimeout = 2 * time.Second
 	sc.MinQueueDepth = 4096
 	sc.EventBuffer, sc.QueryBuffer = 16, 16 // kept small: the buffers are unused, but sent in every state exchange
-	sc.Merge = &admission{name: p.cfg.Name, mesh: p.cfg.MeshID, self: p.advertisedAddr(), former: p.formerAddrs(), formerUntil: time.Now().Add(formerAddrGrace), onConflict: p.recordNameConflict, onRefusedExchange: p.recordRefusedMembers}
+	sc.Merge = &memberAdmissionCheck{name: p.cfg.Name, mesh: p.cfg.MeshID, self: p.advertisedAddr(), former: p.formerAddrs(), formerUntil: time.Now().Add(formerAddrGrace), onConflict: p.recordNameConflict, onRefusedExchange: p.recordRefusedMembers}
 
 	// Serf's snapshot file stays disabled, because its 500 ms ticker would keep waking an idle host. Nothing in it is
 	// needed: peerFile saves the addresses for rejoining, and serf's Lamport clock catches up at the first state sync.
@@ -329,7 +329,7 @@ func (p *Pool) refreshLoop(ctx context.Context) {
 			p.table.dropExpired(time.Now())
 			p.roundTrips.dropStale(time.Now())
 			notify(p.saveNeeded) // retry a failed save
-			timer.Reset(sleep.Tick(RefreshInterval(p.Size())))
+			timer.Reset(sleep.UntilNextTick(RefreshInterval(p.Size())))
 		}
 	}
 }
@@ -355,13 +355,13 @@ func (p *Pool) saveLoop(ctx context.Context) {
 }
 
 // refreshMembers updates the member list from serf. It reports whether some member's failure is still unconfirmed.
-func (p *Pool) refreshMembers() (unconfirmed bool) {
+func (p *Pool) refreshMembers() (hasUnconfirmedFailures bool) {
 	p.refreshMu.Lock()
 	defer p.refreshMu.Unlock()
 	p.mu.Lock()
-	s, before, held := p.serf, p.members, p.membersFrozen
+	s, before, updatesPaused := p.serf, p.members, p.membersFrozen
 	p.mu.Unlock()
-	if s == nil || held {
+	if s == nil || updatesPaused {
 		return false
 	}
 

@@ -19,8 +19,8 @@ const (
 	ageUnit      = 100 * time.Millisecond
 )
 
-// record is one host's vitals in the form that is identical on all hosts. It contains no timestamp.
-type record struct {
+// vitalsRecord is one host's vitals in the form that is identical on all hosts. It contains no timestamp.
+type vitalsRecord struct {
 	host   uint64
 	epoch  uint32
 	seq    uint32
@@ -32,7 +32,7 @@ type record struct {
 // entry is a vitals record with its creation time by this host's clock. Only the age is sent, so clocks are never
 // compared between hosts.
 type entry struct {
-	record
+	vitalsRecord
 	created time.Time
 }
 
@@ -82,7 +82,7 @@ func appendRecord(b []byte, e entry, now time.Time) []byte {
 }
 
 func decodeRecord(b []byte, now time.Time) entry {
-	e := entry{record: record{
+	e := entry{vitalsRecord: vitalsRecord{
 		host:   binary.BigEndian.Uint64(b),
 		epoch:  binary.BigEndian.Uint32(b[8:]),
 		seq:    binary.BigEndian.Uint32(b[12:]),

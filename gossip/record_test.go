@@ -13,7 +13,7 @@ var epoch0 = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 func genEntry(t *rapid.T, host uint64) entry {
 	small := rapid.IntRange(0, 2)
 	return entry{
-		record: record{
+		vitalsRecord: vitalsRecord{
 			host:  host,
 			epoch: uint32(small.Draw(t, "epoch")), seq: uint32(small.Draw(t, "seq")),
 			bits: uint32(small.Draw(t, "bits")), gauges: [4]uint8{uint8(small.Draw(t, "gauge"))},
@@ -42,7 +42,7 @@ func TestMergeIsASemilattice(t *testing.T) {
 		if m.epoch < max(a.epoch, b.epoch) || a.epoch == b.epoch && m.seq < max(a.seq, b.seq) {
 			t.Fatal("older replaced newer")
 		}
-		if a.record == b.record && m.created.After(a.created) {
+		if a.vitalsRecord == b.vitalsRecord && m.created.After(a.created) {
 			t.Fatal("a copy made a record younger")
 		}
 	})
@@ -84,7 +84,7 @@ func TestRecordSurvivesTheWire(t *testing.T) {
 		}
 		there := epoch0.AddDate(50, 0, 0) // another host, another clock
 		got, err := decodeBatch(b, there)
-		if err != nil || len(got) != 1 || got[0].record != e.record {
+		if err != nil || len(got) != 1 || got[0].vitalsRecord != e.vitalsRecord {
 			t.Fatalf("%+v became %+v, %v", e, got, err)
 		}
 		want := min(age.Truncate(ageUnit), 65535*ageUnit)
@@ -97,7 +97,7 @@ func TestRecordSurvivesTheWire(t *testing.T) {
 // Passing a record back and forth must not age it.
 func TestRelaysDoNotAge(t *testing.T) {
 	now := epoch0.Add(12345 * time.Millisecond)
-	e := entry{record: record{host: 1}, created: epoch0}
+	e := entry{vitalsRecord: vitalsRecord{host: 1}, created: epoch0}
 	for range 100 {
 		got, err := decodeBatch(appendRecord(appendBatchHeader(nil), e, now), now)
 		if err != nil {
@@ -112,7 +112,7 @@ func TestRelaysDoNotAge(t *testing.T) {
 
 // A later version may send longer records; their known fields are read.
 func TestLongerRecordsAreRead(t *testing.T) {
-	e := entry{record: record{host: 7, seq: 3}, created: epoch0}
+	e := entry{vitalsRecord: vitalsRecord{host: 7, seq: 3}, created: epoch0}
 	one := append(appendRecord(nil, e, epoch0), "more"...)
 	b := append([]byte{batchVersion + 1, recordSize + 4}, one...)
 	got, err := decodeBatch(append(b, one...), epoch0)
@@ -122,7 +122,7 @@ func TestLongerRecordsAreRead(t *testing.T) {
 }
 
 func FuzzDecodeBatch(f *testing.F) {
-	f.Add(appendRecord(appendBatchHeader(nil), entry{record: record{host: 1}, created: epoch0}, epoch0))
+	f.Add(appendRecord(appendBatchHeader(nil), entry{vitalsRecord: vitalsRecord{host: 1}, created: epoch0}, epoch0))
 	f.Add([]byte{1, 0})
 	f.Add([]byte{1, 34, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {

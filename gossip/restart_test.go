@@ -44,12 +44,12 @@ func TestRestartRejoinsWithoutSeeds(t *testing.T) {
 		again := m.restart(hosts[4], 5)
 		// The host may start or join between any two of these calls.
 		alone := func() bool { return len(again.Members()) == 1 }
-		if before, unmet := alone(), again.Unmet(); before && alone() && len(unmet) != 4 {
+		if before, unmet := alone(), again.PendingJoinAddrs(); before && alone() && len(unmet) != 4 {
 			t.Errorf("before it has met them it looks for %v", unmet)
 		}
 		m.within(5*time.Second, "it is back", func() bool {
 			joined, _ := again.JoinState()
-			return joined && again.Unmet() == nil && slices.Contains(hosts[1].names(StatusAlive), "h5")
+			return joined && again.PendingJoinAddrs() == nil && slices.Contains(hosts[1].names(StatusAlive), "h5")
 		})
 	})
 }

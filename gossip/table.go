@@ -17,10 +17,10 @@ const (
 	// was too low: in a five-host test, 1 update in 300 did not reach all hosts. With 6, all 600 did. Routine updates keep
 	// the default, because the next one follows soon.
 	urgentMult, routineMult = 6, 4
-	// probedByAll is the largest mesh that needs no routine broadcasts of health records, because probe replies carry the
+	// maxHostsForProbesOnly is the largest mesh that needs no routine broadcasts of health records, because probe replies carry the
 	// records often enough. With 7 hosts, each host probes every other one at least every 9 s. The record in a reply is at
 	// most 5 s old. Its age thus stays below the 15 s at which it would be stale.
-	probedByAll = 7
+	maxHostsForProbesOnly = 7
 	// SmallMesh is the largest mesh in which a host does extra work for each host that joins or
 	// fails. In a larger one that work would grow with the square of the size.
 	SmallMesh = 32
@@ -36,22 +36,22 @@ type vitalsTable struct {
 
 	mu        sync.Mutex
 	entries   map[uint64]entry
-	own       record // this host's last published record
-	published bool   // this host has published its vitals at least once
-	sampled   entry  // this host's latest sample; in a large mesh it may not be published yet
+	own       vitalsRecord // this host's last published record
+	published bool         // this host has published its vitals at least once
+	sampled   entry        // this host's latest sample; in a large mesh it may not be published yet
 
 	urgent, routine *recordQueue
-	notes           noteStore
+	sharedMessages  sharedMessageStore
 	pending         pendingActions
 }
 
-func newVitalsTable(name string, transition func()) *vitalsTable {
-	t := &vitalsTable{self: hostHash(name), onStateChange: transition, entries: make(map[uint64]entry)}
+func newVitalsTable(hostName string, onHealthChange func()) *vitalsTable {
+	t := &vitalsTable{self: hostHash(hostName), onStateChange: onHealthChange, entries: make(map[uint64]entry)}
 	t.own.epoch = 1
 	n := func() int { return int(t.hosts.Load()) }
 	t.urgent = newRecordQueue(n, urgentMult)
 	t.routine = newRecordQueue(n, routineMult)
-	t.notes.queue = newBroadcastQueue(n)
+	t.sharedMessages.queue = newBroadcastQueue(n)
 	t.pending.announced = map[uint64]map[uint64]time.Time{}
 	t.pending.queue = newBroadcastQueue(n)
 	return t
@@ -63,13 +63,13 @@ func (t *vitalsTable) publish(v Vitals, now time.Time) {
 	t.mu.Lock()
 	changed := !t.published || t.own.bits != v.Bits
 	v.Epoch, v.Seq = t.own.epoch, t.own.seq+1
-	t.sampled = entry{record: v.record(t.self), created: now}
+	t.sampled = entry{vitalsRecord: v.toWireRecord(t.self), created: now}
 	if every := RefreshInterval(int(t.hosts.Load())); !changed && every > SampleInterval && now.Sub(t.entries[t.self].created) < every {
 		t.mu.Unlock()
 		return
 	}
 
-	e := t.setOwnRecordLocked(t.sampled.record, now)
+	e := t.setOwnRecordLocked(t.sampled.vitalsRecord, now)
 	t.mu.Unlock()
 	t.enqueue(e, changed)
 	if changed {
@@ -77,8 +77,8 @@ func (t *vitalsTable) publish(v Vitals, now time.Time) {
 	}
 }
 
-func (t *vitalsTable) setOwnRecordLocked(r record, now time.Time) entry {
-	e := entry{record: r, created: now}
+func (t *vitalsTable) setOwnRecordLocked(r vitalsRecord, now time.Time) entry {
+	e := entry{vitalsRecord: r, created: now}
 	t.own, t.published = r, true
 	t.entries[t.self] = e
 	return e
@@ -97,11 +97,11 @@ func (t *vitalsTable) rebroadcastOwnVitals() {
 
 // receive merges health records from another host. A record that changes a host's health flags is always relayed. Other new
 // records are relayed only if relayAll is true. It is false for a full state sync, whose sender has already broadcast them.
-func (t *vitalsTable) receive(batch []entry, now time.Time, relay bool) {
+func (t *vitalsTable) receive(batch []entry, now time.Time, relayAll bool) {
 	transition := false
 	for _, e := range batch {
 		update, changed := t.mergeReceivedRecord(e, now)
-		if update.host != 0 && (relay || changed) {
+		if update.host != 0 && (relayAll || changed) {
 			t.enqueue(update, changed)
 		}
 		transition = transition || changed
@@ -135,7 +135,7 @@ func (t *vitalsTable) mergeReceivedRecord(e entry, now time.Time) (update entry,
 
 	best := mergeEntries(old, e)
 	t.entries[e.host] = best
-	if best.record == old.record {
+	if best.vitalsRecord == old.vitalsRecord {
 		return entry{}, false
 	}
 	return best, best.bits != old.bits
@@ -145,8 +145,8 @@ func (t *vitalsTable) mergeReceivedRecord(e entry, now time.Time) (update entry,
 // raises the epoch past that record, as SWIM does with incarnations, so a restarted host
 // needs neither a wall clock nor a file.
 func (t *vitalsTable) refuteRecordOfSelfLocked(e entry) entry {
-	mine := entry{record: t.own, created: e.created}
-	if e.record == t.own || compareEntries(e, mine) < 0 || e.epoch == math.MaxUint32 {
+	mine := entry{vitalsRecord: t.own, created: e.created}
+	if e.vitalsRecord == t.own || compareEntries(e, mine) < 0 || e.epoch == math.MaxUint32 {
 		return entry{}
 	}
 	t.own.epoch, t.own.seq = e.epoch+1, 0
@@ -203,11 +203,11 @@ func (t *vitalsTable) appendOwnRecord(b []byte, now time.Time) []byte {
 	return b
 }
 
-// appendQueued appends up to maxBytes of queued health records to b. Urgent records come first. Routine ones follow only if
+// appendQueuedRecords appends up to maxBytes of queued health records to b. Urgent records come first. Routine ones follow only if
 // includeRoutine is true.
-func (t *vitalsTable) appendQueued(b []byte, limit int, refreshes bool) []byte {
-	now, end := time.Now(), len(b)+limit
-	if b = t.urgent.appendTo(b, limit/recordSize, now); refreshes {
+func (t *vitalsTable) appendQueuedRecords(b []byte, maxBytes int, includeRoutine bool) []byte {
+	now, end := time.Now(), len(b)+maxBytes
+	if b = t.urgent.appendTo(b, maxBytes/recordSize, now); includeRoutine {
 		b = t.routine.appendTo(b, (end-len(b))/recordSize, now)
 	}
 	return b
@@ -219,7 +219,7 @@ func (t *vitalsTable) enqueue(e entry, urgent bool) {
 	switch {
 	case urgent:
 		t.urgent.add(e)
-	case t.hosts.Load() > probedByAll:
+	case t.hosts.Load() > maxHostsForProbesOnly:
 		t.routine.add(e)
 	}
 }

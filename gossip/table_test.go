@@ -18,13 +18,13 @@ func newTestTable() (*vitalsTable, *int) {
 }
 
 func heard(host uint64, seq, bits uint32, at time.Time) entry {
-	return entry{record: record{host: host, epoch: 1, seq: seq, bits: bits}, created: at}
+	return entry{vitalsRecord: vitalsRecord{host: host, epoch: 1, seq: seq, bits: bits}, created: at}
 }
 
 // queued returns the entries of one packet with room for that many records.
 func queued(t *testing.T, tab *vitalsTable, records int) []entry {
 	t.Helper()
-	got, err := decodeBatch(tab.appendQueued(appendBatchHeader(nil), records*recordSize, true), time.Now())
+	got, err := decodeBatch(tab.appendQueuedRecords(appendBatchHeader(nil), records*recordSize, true), time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func TestForgedOwnVitalsAreRefuted(t *testing.T) {
 	tab, _ := newTestTable()
 	now := time.Now()
 	tab.publish(Vitals{Bits: 1}, now)
-	forged := entry{record: record{host: tab.self, epoch: 41, seq: 7, bits: 99}, created: now}
+	forged := entry{vitalsRecord: vitalsRecord{host: tab.self, epoch: 41, seq: 7, bits: 99}, created: now}
 	tab.receive([]entry{forged}, now, true)
 	v, _, _ := tab.get(tab.self, now)
 	if v.Bits != 1 || v.Epoch != 42 {

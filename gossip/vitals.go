@@ -75,14 +75,14 @@ func unquantise(q uint8) float64 {
 	return float64(q) / gaugeTop
 }
 
-func (v Vitals) record(host uint64) record {
-	return record{
-		host: host, epoch: v.Epoch, seq: v.Seq, bits: v.Bits, detail: v.Detail,
+func (v Vitals) toWireRecord(hostID uint64) vitalsRecord {
+	return vitalsRecord{
+		host: hostID, epoch: v.Epoch, seq: v.Seq, bits: v.Bits, detail: v.Detail,
 		gauges: [4]uint8{quantise(v.CPU), quantise(v.Memory), quantise(v.Disk), quantise(v.Pressure)},
 	}
 }
 
-func (r record) vitals() Vitals {
+func (r vitalsRecord) vitals() Vitals {
 	return Vitals{
 		Epoch: r.epoch, Seq: r.seq, Bits: r.bits, Detail: r.detail,
 		CPU: unquantise(r.gauges[0]), Memory: unquantise(r.gauges[1]),

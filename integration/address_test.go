@@ -74,7 +74,7 @@ func startAddressMesh(t *testing.T, addr netip.Prefix, timers topology.Timers) *
 	awaitVoters(t, r, 3)
 	m := &addressMesh{Rig: r, t: t, addr: addr, user: all[3]}
 	m.eyes = openEyes(t, all, addr.Addr())
-	m.eyes.life = (timers.Hold - 250*time.Millisecond - vip.Late).Truncate(time.Second)
+	m.eyes.life = (timers.Hold - 250*time.Millisecond - vip.MaxExpiryDelay).Truncate(time.Second)
 	for _, h := range all[:3] {
 		h.IP("link", "add", "vip0", "type", "veth", "peer", "name", "far0")
 		h.IP("link", "set", "far0", "up")

@@ -88,7 +88,7 @@ func TestNetworksLeaveNothingBehind(t *testing.T) {
 		return nil
 	})
 	traces := func() string { // a namespace that has had a veth is in list-id until the kernel frees it
-		return paths.Sh(t, paths.Place{Name: h.Name, Netns: h.Netns()}, "pins="+netns.Dir(h.DataDir(), false)+`
+		return paths.Sh(t, paths.Place{Name: h.Name, Netns: h.Netns()}, "pins="+netns.NamespaceMountDir(h.DataDir(), false)+`
 			ip -o link | cut -d: -f2; ip -4 route show table all; ip rule; ip netns list-id; ls "$pins"; grep -c "$pins" /proc/self/mountinfo
 			nft -s list ruleset | sed '/set dns-alive/,/^\t}/d' | tr -s ' \t,{}' '\n' | sort`)
 	}

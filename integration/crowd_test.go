@@ -34,7 +34,7 @@ type crowd struct {
 	gossip crowdGossip
 	token  trust.Token
 	real   []string // the addresses of the real agents h1, h2 and so on
-	pace   mesh.Pace
+	pace   mesh.AdaptiveTiming
 	asked  *api.Client // of the last real agent, which has no vote and is not measured
 	lights []*memberlist.Memberlist
 	leader atomic.Pointer[string] // its mesh address
@@ -46,7 +46,7 @@ func runCrowd() {
 	ctx := context.Background()
 	c := &crowd{real: os.Args[4:], lost: make(chan struct{}, 1)}
 	c.gossip.addr, c.gossip.hosts, c.gossip.created = os.Args[1], must(strconv.Atoi(os.Args[2])), time.Now()
-	c.token, c.pace = must(trust.ParseToken(os.Args[3])), mesh.Pace{Hosts: func() int { return c.gossip.hosts }, Slowdown: func() int { return 1 }}
+	c.token, c.pace = must(trust.ParseToken(os.Args[3])), mesh.AdaptiveTiming{Hosts: func() int { return c.gossip.hosts }, Slowdown: func() int { return 1 }}
 	c.leader.Store(new(net.JoinHostPort(c.real[0], "7947")))
 	go func() { // the mesh port of all light hosts, for the probes of ports
 		for l := must(net.Listen("tcp", net.JoinHostPort(c.gossip.addr, strconv.Itoa(crowdFirstPort-1)))); ; {
@@ -177,7 +177,7 @@ func (h *lightHost) run(ctx context.Context) {
 			conn.Close()
 		}
 		wakeup.Send(h.crowd.lost)
-		<-time.After(h.crowd.pace.Retry(0) + rand.N(h.crowd.pace.PerHost(2*time.Millisecond)))
+		<-time.After(h.crowd.pace.RetryDelay(0) + rand.N(h.crowd.pace.ScaleByHostCount(2*time.Millisecond)))
 	}
 }
 
@@ -260,7 +260,7 @@ func (h *lightHost) report(ctx context.Context, leader *api.Client, seq *uint64)
 		case <-ctx.Done():
 			return
 		case <-h.changed:
-			<-time.After(h.crowd.pace.PerHost(100 * time.Microsecond))
+			<-time.After(h.crowd.pace.ScaleByHostCount(100 * time.Microsecond))
 		case <-time.After(time.Duration(ack.EveryMS) * time.Millisecond):
 		}
 	}

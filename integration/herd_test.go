@@ -297,7 +297,7 @@ func TestBudgetOnIslands(t *testing.T) {
 	list = h.permitted(list)
 	why, elections := sum(refused), h.elections()
 	t.Logf("%d acts, %d elections, %d rounds in %s; refused: %v", len(list), elections, h.rounds, time.Since(begun).Round(time.Second), why)
-	if most := topology.Budget(herdHosts); len(list) > most && list[most].at.Sub(list[0].at) < topology.BudgetWindow {
+	if most := topology.MaxActionsPerWindow(herdHosts); len(list) > most && list[most].at.Sub(list[0].at) < topology.BudgetWindow {
 		t.Errorf("%d acts, %d are allowed: %+v", len(list), most, list)
 	}
 	if elections < 4 || len(why) < 2 { // one at the start, and one for each leader that died

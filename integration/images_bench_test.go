@@ -66,7 +66,7 @@ func agentsCPU(b *testing.B, r *rig.Rig) (sum time.Duration) {
 // flush of the file system at the end, because an agent has its layers on disk before a copy starts.
 // The files stay until the benchmark ends, so that apply does not get their warm memory.
 func pipeToTar(b *testing.B, archive string, hosts int) (took, flushed time.Duration) {
-	src, err := source.File(b.Context(), archive, []string{runtime.GOARCH})
+	src, err := source.FromFile(b.Context(), archive, []string{runtime.GOARCH})
 	if err != nil {
 		b.Fatal(err)
 	}

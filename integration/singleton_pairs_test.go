@@ -176,12 +176,12 @@ func (c *campaign) awaitWhole(t *testing.T, r *rig.Rig) {
 // starved is the longest time that a process of the mesh waited for a CPU, which is near zero
 // on an idle machine.
 func (c *campaign) judge(t *testing.T, what string, b blow, gap, starved time.Duration) {
-	limit, class := c.timers.Window(), "one host lost"
+	limit, class := c.timers.FailoverTime(), "one host lost"
 	if b.leader {
 		limit, class = limit+topology.LeaderWindow, "the leader lost"
 	}
 	if !b.whole {
-		limit, class = c.timers.Window()+topology.LeaderWindow, "all hosts back"
+		limit, class = c.timers.FailoverTime()+topology.LeaderWindow, "all hosts back"
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

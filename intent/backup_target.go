@@ -76,8 +76,8 @@ func (t BackupTarget) withoutDefaults() BackupTarget {
 func (t BackupTarget) Validate() error { return asError(t.problems()) }
 
 func (t BackupTarget) problems() []Problem {
-	var sc problemCollector
-	f := sc.root()
+	var collector problemCollector
+	f := collector.rootFieldPath()
 	f.at("name").failIf(CheckName(t.Name))
 
 	checkRepository(f.at("repository"), t.Repository)
@@ -96,10 +96,10 @@ func (t BackupTarget) problems() []Problem {
 		if t.Mesh.Schedule != "" {
 			f.at("mesh.schedule").failIf(checkSchedule(t.Mesh.Schedule))
 		}
-		t.Mesh.Keep.check(f.at("mesh.keep"))
+		t.Mesh.Keep.checkRetentionCounts(f.at("mesh.keep"))
 	}
 
-	return sc.problems
+	return collector.problems
 }
 
 // checkSecretName validates the name of a secret. The message does not quote name, which may be the secret's value,

@@ -38,8 +38,8 @@ func (c Check) normalizeRequest() Check {
 // checkRequest validates the scheme, the headers and the status codes.
 func (c Check) checkRequest(f field, ports map[string]Port) {
 	if c.Type != CheckHTTP {
-		refuseIfSet := func(is bool, name string) {
-			if is {
+		refuseIfSet := func(isSet bool, name string) {
+			if isSet {
 				f.at(name).fail("only http checks have %s, not %s", name, c.Type)
 			}
 		}

@@ -138,9 +138,9 @@ func onlyPort(ports map[string]Port) string {
 	return ""
 }
 
-func setDefault[T comparable](v *T, otherwise T) {
+func setDefault[T comparable](v *T, defaultValue T) {
 	var zero T
 	if *v == zero {
-		*v = otherwise
+		*v = defaultValue
 	}
 }

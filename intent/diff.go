@@ -54,35 +54,35 @@ func Diff(old, new Intents) []Change {
 
 // diffDeclarationsByName compares two lists of declarations by name. For an added declaration it lists only the settings
 // that differ from the defaults, which the defaultsFor callback supplies.
-func diffDeclarationsByName[T any](kind string, old, new []T, name func(T) string, blank func(T) T) []Change {
-	was, is := make(map[string]T), make(map[string]T)
+func diffDeclarationsByName[T any](kind string, old, new []T, nameOf func(T) string, defaultsFor func(T) T) []Change {
+	oldByName, newByName := make(map[string]T), make(map[string]T)
 	for _, v := range old {
-		was[name(v)] = v
+		oldByName[nameOf(v)] = v
 	}
 	for _, v := range new {
-		is[name(v)] = v
+		newByName[nameOf(v)] = v
 	}
 
-	both := make(map[string]bool, len(was)+len(is))
-	for n := range was {
-		both[n] = true
+	allNames := make(map[string]bool, len(oldByName)+len(newByName))
+	for n := range oldByName {
+		allNames[n] = true
 	}
-	for n := range is {
-		both[n] = true
+	for n := range newByName {
+		allNames[n] = true
 	}
 
 	changes := []Change{}
-	for _, n := range sortedKeys(both) {
-		from, before := was[n]
-		to, after := is[n]
+	for _, n := range sortedKeys(allNames) {
+		from, inOld := oldByName[n]
+		to, inNew := newByName[n]
 		switch {
-		case !before:
-			fields := diffFields(blank(to), to)
+		case !inOld:
+			fields := diffFields(defaultsFor(to), to)
 			for i := range fields {
 				fields[i].From = nil
 			}
 			changes = append(changes, Change{OpAdd, kind, n, fields})
-		case !after:
+		case !inNew:
 			changes = append(changes, Change{OpRemove, kind, n, []FieldChange{}})
 		default:
 			if fields := diffFields(from, to); len(fields) > 0 {
@@ -94,22 +94,22 @@ func diffDeclarationsByName[T any](kind string, old, new []T, name func(T) strin
 }
 
 func diffFields(old, new any) []FieldChange {
-	was, is := make(map[string]any), make(map[string]any)
-	flatten(was, "", toGenericJSON(old))
-	flatten(is, "", toGenericJSON(new))
+	oldValues, newValues := make(map[string]any), make(map[string]any)
+	flatten(oldValues, "", toGenericJSON(old))
+	flatten(newValues, "", toGenericJSON(new))
 
-	both := make(map[string]bool, len(was)+len(is))
-	for p := range was {
-		both[p] = true
+	allPaths := make(map[string]bool, len(oldValues)+len(newValues))
+	for p := range oldValues {
+		allPaths[p] = true
 	}
-	for p := range is {
-		both[p] = true
+	for p := range newValues {
+		allPaths[p] = true
 	}
 
 	fields := []FieldChange{}
-	for _, p := range sortedKeys(both) {
-		if !reflect.DeepEqual(was[p], is[p]) && !strings.HasPrefix(p, "run.layers.") { // the layers follow from run.digest
-			fields = append(fields, FieldChange{Path: p, From: was[p], To: is[p]})
+	for _, p := range sortedKeys(allPaths) {
+		if !reflect.DeepEqual(oldValues[p], newValues[p]) && !strings.HasPrefix(p, "run.layers.") { // the layers follow from run.digest
+			fields = append(fields, FieldChange{Path: p, From: oldValues[p], To: newValues[p]})
 		}
 	}
 	return fields

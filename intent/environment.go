@@ -48,17 +48,17 @@ const (
 // WideForms reports whether the app uses a setting that older releases refuse: an unusual variable name or stop signal, a
 // large number of variables or secrets, or ${secret.NAME.value}.
 func (a App) WideForms() bool {
-	wide := func(name string) bool {
+	isUnusualName := func(name string) bool {
 		return !envForm().MatchString(name) || isSetByAgent(name) || name == SecretsDirEnv && len(a.Secrets) > 0
 	}
 
 	for name := range a.Run.Env { // order does not matter
-		if wide(name) {
+		if isUnusualName(name) {
 			return true
 		}
 	}
 	for _, s := range a.Secrets { // order does not matter
-		if s.Env != "" && wide(s.Env) {
+		if s.Env != "" && isUnusualName(s.Env) {
 			return true
 		}
 	}

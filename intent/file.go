@@ -38,18 +38,18 @@ const MaxContent = 128 << 10
 const PlaceholderFilesDir = "files.dir"
 
 // Permissions returns Mode as a number. ok is false if Mode is empty or invalid.
-func (f File) Permissions() (mode uint32, ok bool) {
-	n, err := strconv.ParseUint(f.Mode, 8, 32)
+func (file File) Permissions() (mode uint32, ok bool) {
+	n, err := strconv.ParseUint(file.Mode, 8, 32)
 	return uint32(n), err == nil && n <= 0o777
 }
 
 // IDs returns Owner as numbers; gid is -1 if Owner has none. ok is false if Owner is empty or invalid.
-func (f File) IDs() (uid, gid int, ok bool) {
+func (file File) IDs() (uid, gid int, ok bool) {
 	id := func(s string) (int, bool) {
 		n, err := strconv.ParseUint(s, 10, 32)
 		return int(n), err == nil && n <= math.MaxInt32
 	}
-	user, group, both := strings.Cut(f.Owner, ":")
+	user, group, both := strings.Cut(file.Owner, ":")
 	if uid, ok = id(user); !ok || !both {
 		return uid, -1, ok
 	}
@@ -58,8 +58,8 @@ func (f File) IDs() (uid, gid int, ok bool) {
 }
 
 // Secrets returns the names of the secrets whose values are inserted into Content.
-func (f File) Secrets() (names []string) {
-	all, _ := Placeholders(f.Content) // Validate reports the error
+func (file File) Secrets() (names []string) {
+	all, _ := Placeholders(file.Content) // Validate reports the error
 	for _, placeholder := range all {
 		if name, ok := ParseSecretValue(placeholder); ok {
 			names = append(names, name)
@@ -83,15 +83,15 @@ func (a App) Sources() (list []string) {
 	return slices.Compact(list)
 }
 
-func (a App) eachSource(found func(field, source string)) {
+func (a App) eachSource(visit func(field, source string)) {
 	for _, key := range sortedKeys(a.Files) {
 		if source := a.Files[key].Source; source != "" {
-			found("files."+FieldKey(key)+".source", source)
+			visit("files."+FieldKey(key)+".source", source)
 		}
 	}
 	for _, name := range sortedKeys(a.Volumes) {
 		if source := a.Volumes[name].Source; source != "" {
-			found("volumes."+FieldKey(name)+".source", source)
+			visit("volumes."+FieldKey(name)+".source", source)
 		}
 	}
 }

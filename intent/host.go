@@ -54,12 +54,12 @@ func CheckHostBlock(name string) error {
 func (h Host) Validate() error { return asError(h.problems()) }
 
 func (h Host) problems() []Problem {
-	var sc problemCollector
-	f := sc.root()
+	var collector problemCollector
+	f := collector.rootFieldPath()
 	f.at("name").failIf(CheckHostBlock(h.Name))
 	if n := max(len(h.Labels), len(h.ReflexAddresses), len(h.ReflexUnits)); n > maxHostEntries {
 		f.at("name").fail("labels, reflex_addresses and reflex_units may have %d entries each, and one has %d", maxHostEntries, n)
-		return sc.problems
+		return collector.problems
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(h.Labels)) {
@@ -71,7 +71,7 @@ func (h Host) problems() []Problem {
 
 	f.at("reflex_addresses").failIf(hostconfig.CheckAddresses(h.ReflexAddresses))
 	f.at("reflex_units").failIf(hostconfig.CheckUnits(h.ReflexUnits))
-	f.at("local_repairs").failIf(hostconfig.CheckRepairs(h.LocalRepairs))
+	f.at("local_repairs").failIf(hostconfig.CheckRepairAllowlist(h.LocalRepairs))
 	f.at("host_paths").failIf(hostconfig.CheckPaths(h.HostPaths))
 
 	if h.HTTP != "" && h.HTTP != "off" {
@@ -89,5 +89,5 @@ func (h Host) problems() []Problem {
 	case h.NATSStreamSize != 0 && h.NATSStreamSize < hostconfig.MinStreamSize:
 		f.at("nats_stream_size").fail("%d bytes: want at least 1MiB", int64(h.NATSStreamSize))
 	}
-	return sc.problems
+	return collector.problems
 }

@@ -112,7 +112,7 @@ func (in Ingress) Validate() error { return asError(in.problems()) }
 
 func (in Ingress) problems() []Problem {
 	var s problemCollector
-	f := s.root()
+	f := s.rootFieldPath()
 	if in = in.WithDefaults(); in.Address != "" {
 		_, err := ParseAddress(in.Address)
 		f.at("address").failIf(err)

@@ -21,34 +21,34 @@ var kinds = []declarationKind{
 	typedDeclarationKind[App]{
 		kind: ChangeApp, list: func(in *Intents) *[]App { return &in.Apps }, name: func(a App) string { return a.Name },
 		withDefaults: App.WithDefaults, withoutDefaults: App.withoutDefaults,
-		blank: func(a App) App {
+		diffBaseline: func(a App) App {
 			return App{Name: a.Name, PerHost: a.PerHost, Singleton: a.Singleton, Schedule: a.Schedule, Once: a.Once}
 		},
 	},
 	typedDeclarationKind[Reflex]{
 		kind: ChangeReflex, list: func(in *Intents) *[]Reflex { return &in.Reflexes }, name: func(r Reflex) string { return r.Name },
-		withDefaults: Reflex.withDefaults, withoutDefaults: Reflex.withoutDefaults, blank: func(r Reflex) Reflex { return Reflex{Name: r.Name} },
+		withDefaults: Reflex.withDefaults, withoutDefaults: Reflex.withoutDefaults, diffBaseline: func(r Reflex) Reflex { return Reflex{Name: r.Name} },
 	},
 	typedDeclarationKind[Sense]{
 		kind: ChangeSense, path: "senses", list: func(in *Intents) *[]Sense { return &in.Senses }, name: func(s Sense) string { return s.Name },
-		withDefaults: Sense.withDefaults, withoutDefaults: Sense.withoutDefaults, blank: func(s Sense) Sense { return Sense{Name: s.Name} }, check: Sense.problems,
+		withDefaults: Sense.withDefaults, withoutDefaults: Sense.withoutDefaults, diffBaseline: func(s Sense) Sense { return Sense{Name: s.Name} }, check: Sense.problems,
 	},
 	typedDeclarationKind[BackupTarget]{
 		kind: ChangeBackupTarget, path: "backup_targets", list: func(in *Intents) *[]BackupTarget { return &in.BackupTargets },
 		name: func(t BackupTarget) string { return t.Name }, withDefaults: BackupTarget.withDefaults, withoutDefaults: BackupTarget.withoutDefaults,
-		blank: func(t BackupTarget) BackupTarget { return BackupTarget{Name: t.Name} }, check: BackupTarget.problems,
+		diffBaseline: func(t BackupTarget) BackupTarget { return BackupTarget{Name: t.Name} }, check: BackupTarget.problems,
 	},
 	typedDeclarationKind[Notify]{
 		kind: ChangeNotify, path: "notifies", list: func(in *Intents) *[]Notify { return &in.Notifies }, name: func(n Notify) string { return n.Name },
-		withDefaults: Notify.withDefaults, withoutDefaults: Notify.withoutDefaults, blank: func(n Notify) Notify { return Notify{Name: n.Name} }, check: Notify.problems,
+		withDefaults: Notify.withDefaults, withoutDefaults: Notify.withoutDefaults, diffBaseline: func(n Notify) Notify { return Notify{Name: n.Name} }, check: Notify.problems,
 	},
 	typedDeclarationKind[Host]{
 		kind: ChangeHost, path: "hosts", list: func(in *Intents) *[]Host { return &in.Hosts }, name: func(h Host) string { return h.Name },
-		withDefaults: func(h Host) Host { return h }, withoutDefaults: func(h Host) Host { return h }, blank: func(h Host) Host { return Host{Name: h.Name} }, check: Host.problems,
+		withDefaults: func(h Host) Host { return h }, withoutDefaults: func(h Host) Host { return h }, diffBaseline: func(h Host) Host { return Host{Name: h.Name} }, check: Host.problems,
 	},
 	typedDeclarationKind[Ingress]{
 		kind: ChangeIngress, single: func(in *Intents) **Ingress { return &in.Ingress }, name: func(Ingress) string { return IngressName },
-		withDefaults: Ingress.WithDefaults, withoutDefaults: Ingress.withoutDefaults, blank: func(Ingress) Ingress { return Ingress{} }, check: Ingress.problems,
+		withDefaults: Ingress.WithDefaults, withoutDefaults: Ingress.withoutDefaults, diffBaseline: func(Ingress) Ingress { return Ingress{} }, check: Ingress.problems,
 	},
 }
 
@@ -62,7 +62,7 @@ type typedDeclarationKind[T any] struct {
 	name   func(T) string
 
 	withDefaults, withoutDefaults func(T) T // return T with its defaults filled in, or cleared
-	blank                         func(T) T // returns the baseline against which an added declaration is diffed
+	diffBaseline                  func(T) T // returns the baseline against which an added declaration is diffed
 	check                         func(T) []Problem
 }
 
@@ -100,7 +100,7 @@ func mapSlice[T any](list []T, f func(T) T) []T {
 }
 
 func (k typedDeclarationKind[T]) diff(old, new *Intents) []Change {
-	return diffDeclarationsByName(k.kind, mapSlice(k.all(old), k.withDefaults), mapSlice(k.all(new), k.withDefaults), k.name, func(v T) T { return k.withDefaults(k.blank(v)) })
+	return diffDeclarationsByName(k.kind, mapSlice(k.all(old), k.withDefaults), mapSlice(k.all(new), k.withDefaults), k.name, func(v T) T { return k.withDefaults(k.diffBaseline(v)) })
 }
 
 // problems validates each declaration, and finds duplicate names.

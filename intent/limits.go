@@ -58,9 +58,9 @@ func CheckName(s string) error {
 // quote quotes s for a message of one line, cut to a length that stays
 // readable.
 func quote(s string) string {
-	const most = 40
-	if len(s) > most {
-		return strconv.Quote(s[:most]) + "…"
+	const maxLen = 40
+	if len(s) > maxLen {
+		return strconv.Quote(s[:maxLen]) + "…"
 	}
 	return strconv.Quote(s)
 }

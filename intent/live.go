@@ -26,13 +26,13 @@ import (
 // Live reads a ViewData on the standard input and prints an Output. If the declarations are
 // invalid, it prints the problems on the standard error instead and exits with status 2.
 func Live(declare func(m *Mesh, now View)) {
-	if err := runLive(declare, os.Stdin, os.Stdout); err != nil {
+	if err := runLiveProgram(declare, os.Stdin, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(2)
 	}
 }
 
-func runLive(declare func(m *Mesh, now View), stdin io.Reader, stdout io.Writer) error {
+func runLiveProgram(declare func(m *Mesh, meshState View), stdin io.Reader, stdout io.Writer) error {
 	data, err := io.ReadAll(stdin)
 	if err != nil {
 		return fmt.Errorf("read view: %w", err)
@@ -60,9 +60,9 @@ var ErrMissing = errors.New("the view lacks a value")
 // declarations are invalid. If the callback reads a value that is absent from the state, Eval returns the partial output and
 // ErrMissing.
 func Eval(declare func(m *Mesh, now View), view ViewData) (Output, error) {
-	e := &liveEvaluation{view: view, seenReads: map[Read]bool{}, out: Output{Reads: []Read{}}}
+	e := &programEvaluation{view: view, seenReads: map[Read]bool{}, out: Output{Reads: []Read{}}}
 	e.mesh.live = e
-	e.run(declare)
+	e.callDeclareFunc(declare)
 
 	// If the callback read an unavailable value, later declarations may be wrong. In that case the output keeps only the
 	// earlier ones.
@@ -85,7 +85,7 @@ func Eval(declare func(m *Mesh, now View), view ViewData) (Output, error) {
 // the callback may need when the leader reruns it. The images and packages that the first run declares are uploaded anyway.
 func (m *Mesh) Pin(run Run) {
 	if m.live != nil {
-		m.live.pinImageOrPackage(run)
+		m.live.markImageOrPackageForUpload(run)
 	}
 }
 
@@ -93,7 +93,7 @@ func (m *Mesh) Pin(run Run) {
 // path as a File.Source or Volume.Source when the leader reruns it.
 func (m *Mesh) PinSource(source string) {
 	if m.live != nil {
-		m.live.pinLocalFileSource(source)
+		m.live.markLocalPathForUpload(source)
 	}
 }
 
@@ -105,21 +105,21 @@ func (m *Mesh) Limits(limits LiveLimits) {
 	}
 }
 
-// liveEvaluation tracks what the callback passed to [Live] reads and declares during one call.
-type liveEvaluation struct {
+// programEvaluation tracks what the callback passed to [Live] reads and declares during one call.
+type programEvaluation struct {
 	view      ViewData
 	mesh      Mesh
 	out       Output // the output so far; omits declarations made after an unavailable value was read
 	seenReads map[Read]bool
 
 	reasons             []string                       // texts such as "jobs_waiting was 912", for the next app's Output.Because entry
-	declaredSinceReason bool                           // whether an app was declared since the last call of recordReason
+	declaredSinceReason bool                           // whether an app was declared since the last call of addMetricToExplanation
 	senses              map[string]map[string][]Sample // samples by sense and host; built on first use
 }
 
-// run calls the program's function. It ignores a panic that follows a missing value, because the zero
+// callDeclareFunc calls the program's function. It ignores a panic that follows a missing value, because the zero
 // that replaced the value is the likely cause, as in a division by zero.
-func (e *liveEvaluation) run(declare func(m *Mesh, now View)) {
+func (e *programEvaluation) callDeclareFunc(declare func(m *Mesh, meshState View)) {
 	defer func() {
 		if len(e.out.Missing) > 0 {
 			_ = recover()
@@ -128,27 +128,27 @@ func (e *liveEvaluation) run(declare func(m *Mesh, now View)) {
 	declare(&e.mesh, View{e})
 }
 
-func (e *liveEvaluation) recordRead(r Read, known bool) {
-	if !e.seenReads[r] {
-		e.seenReads[r], e.out.Reads = true, append(e.out.Reads, r)
+func (e *programEvaluation) recordInputAccess(input Read, available bool) {
+	if !e.seenReads[input] {
+		e.seenReads[input], e.out.Reads = true, append(e.out.Reads, input)
 	}
-	if !known {
-		e.recordMissing(r)
+	if !available {
+		e.recordUnavailableInput(input)
 	}
 }
 
-func (e *liveEvaluation) recordMissing(r Read) {
+func (e *programEvaluation) recordUnavailableInput(input Read) {
 	if len(e.out.Missing) == 0 {
 		e.out.Intents = e.mesh.intents
 	}
-	if len(e.out.Missing) < MaxReasons && !slices.Contains(e.out.Missing, r) {
-		e.out.Missing = append(e.out.Missing, r)
+	if len(e.out.Missing) < MaxReasons && !slices.Contains(e.out.Missing, input) {
+		e.out.Missing = append(e.out.Missing, input)
 	}
 }
 
-// recordReason saves a text such as "jobs_waiting was 912", which shows the user why an app changed. The text goes into
+// addMetricToExplanation saves a text such as "jobs_waiting was 912", which shows the user why an app changed. The text goes into
 // Output.Because for the apps that are declared next. The first call after an app is declared discards the earlier texts.
-func (e *liveEvaluation) recordReason(name string, value float64) {
+func (e *programEvaluation) addMetricToExplanation(name string, value float64) {
 	if e.declaredSinceReason {
 		e.reasons, e.declaredSinceReason = nil, false
 	}
@@ -162,13 +162,13 @@ func (e *liveEvaluation) recordReason(name string, value float64) {
 	}
 }
 
-func (e *liveEvaluation) recordApp(a App) {
+func (e *programEvaluation) recordDeclaredApp(a App) {
 	e.declaredSinceReason = true
 	switch {
 	case len(e.out.Missing) > 0: // An input was unavailable, so Output.Intents omits this app. A later run may include it, so its image, package and files must still be uploaded.
-		e.pinImageOrPackage(a.Run)
+		e.markImageOrPackageForUpload(a.Run)
 		for _, source := range a.Sources() {
-			e.pinLocalFileSource(source)
+			e.markLocalPathForUpload(source)
 		}
 	case len(e.reasons) > 0:
 		if e.out.Because == nil {
@@ -178,19 +178,19 @@ func (e *liveEvaluation) recordApp(a App) {
 	}
 }
 
-func (e *liveEvaluation) pinImageOrPackage(run Run) {
+func (e *programEvaluation) markImageOrPackageForUpload(run Run) {
 	if run.Source() != "" && !slices.ContainsFunc(e.out.Pins, func(p Run) bool { return p.Source() == run.Source() }) {
 		e.out.Pins = append(e.out.Pins, run)
 	}
 }
 
-func (e *liveEvaluation) pinLocalFileSource(source string) {
+func (e *programEvaluation) markLocalPathForUpload(source string) {
 	if LocalSource(source) && !slices.Contains(e.out.Sources, source) {
 		e.out.Sources = append(e.out.Sources, source)
 	}
 }
 
-func (e *liveEvaluation) senseSamplesOfHost(name, host string) []Sample {
+func (e *programEvaluation) sensorSamplesOfHost(name, host string) []Sample {
 	if e.senses == nil {
 		e.senses = map[string]map[string][]Sample{}
 		for sense, samples := range e.view.Senses { // order does not matter

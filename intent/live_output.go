@@ -74,22 +74,22 @@ func ParseOutput(data []byte) (Output, error) {
 	return out, cmp.Or(out.Validate(), out.validate())
 }
 
-func (o Output) validate() error { return asError(o.problemsOutsideIntents()) }
+func (o Output) validate() error { return asError(o.validateMetadata()) }
 
-// problemsOutsideIntents validates all fields of the output except the intents.
-func (o Output) problemsOutsideIntents() []Problem {
-	var sc problemCollector
-	f := sc.root()
+// validateMetadata validates all fields of the output except the intents.
+func (o Output) validateMetadata() []Problem {
+	var collector problemCollector
+	f := collector.rootFieldPath()
 	if len(o.Reads)+len(o.Missing) > MaxReads || len(o.Pins)+len(o.Sources) > MaxPins {
 		f.fail("%d reads and %d pins; at most %d and %d are allowed", len(o.Reads)+len(o.Missing), len(o.Pins)+len(o.Sources), MaxReads, MaxPins)
-		return sc.problems
+		return collector.problems
 	}
 
 	for i, r := range o.Reads {
-		r.check(f.at("reads").item(i))
+		r.checkTopicAndSelectors(f.at("reads").item(i))
 	}
 	for i, r := range o.Missing {
-		r.check(f.at("missing").item(i))
+		r.checkTopicAndSelectors(f.at("missing").item(i))
 	}
 
 	for i, source := range o.Sources {
@@ -119,7 +119,7 @@ func (o Output) problemsOutsideIntents() []Problem {
 	if l := o.Limits; l.MaxRemoved < 0 || l.MaxRemoved > 100 {
 		limits.at("max_removed").fail("%d is out of bounds; want 1 to 100 percent", l.MaxRemoved)
 	}
-	return sc.problems
+	return collector.problems
 }
 
 const maxLiveChanges = 150

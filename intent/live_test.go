@@ -107,7 +107,7 @@ func TestPanicWithoutAMissingValueIsNotHidden(t *testing.T) {
 func TestLivePrintsWhatParseOutputReads(t *testing.T) {
 	view, _ := json.Marshal(someView())
 	var printed bytes.Buffer
-	err := runLive(func(m *Mesh, now View) {
+	err := runLiveProgram(func(m *Mesh, now View) {
 		m.Limits(LiveLimits{LowerAfter: Minute})
 		m.App(sleeping("fixed", 1))
 		m.App(sleeping("worker", int(now.App("queue").Metric("jobs").Sum()/100)))
@@ -121,11 +121,11 @@ func TestLivePrintsWhatParseOutputReads(t *testing.T) {
 }
 
 func TestLiveNamesTheLineOfAProblem(t *testing.T) {
-	err := runLive(func(m *Mesh, _ View) { m.App(sleeping("web", -1)) }, strings.NewReader("{}"), new(bytes.Buffer))
+	err := runLiveProgram(func(m *Mesh, _ View) { m.App(sleeping("web", -1)) }, strings.NewReader("{}"), new(bytes.Buffer))
 	if err == nil || !strings.HasPrefix(err.Error(), "live_test.go:") {
 		t.Errorf("got %v", err)
 	}
-	if err := runLive(nil, strings.NewReader(""), nil); err == nil || !strings.Contains(err.Error(), "apply --live") {
+	if err := runLiveProgram(nil, strings.NewReader(""), nil); err == nil || !strings.Contains(err.Error(), "apply --live") {
 		t.Errorf("without a view: %v", err)
 	}
 }

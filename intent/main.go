@@ -21,7 +21,7 @@ type Mesh struct {
 	intents         Intents
 	appPositions    []string // the source position of each app's declaration, as "file:line: "
 	reflexPositions []string
-	live            *liveEvaluation // nil outside of Live
+	live            *programEvaluation // nil outside of Live
 
 	vars          map[string]string // the values of --var, by name
 	requestedVars []string          // the names that Var was called with
@@ -32,7 +32,7 @@ func (m *Mesh) App(a App) AppRef {
 	m.intents.Apps = append(m.intents.Apps, a)
 	m.appPositions = append(m.appPositions, callerPosition())
 	if m.live != nil {
-		m.live.recordApp(a)
+		m.live.recordDeclaredApp(a)
 	}
 	return AppRef(a.Name)
 }
@@ -143,7 +143,7 @@ func ParseJSON(data []byte) (Intents, error) {
 
 // decodeStrictly decodes JSON into the target, by the rules of ParseJSON. The last argument must point to the Intents inside
 // the target.
-func decodeStrictly[T Intents | Output](data []byte, target *T, in *Intents) error {
+func decodeStrictly[T Intents | Output](data []byte, target *T, intents *Intents) error {
 	if len(data) > MaxIntents {
 		return fmt.Errorf("read intents: %d bytes; at most %d are allowed", len(data), MaxIntents)
 	}
@@ -157,15 +157,15 @@ func decodeStrictly[T Intents | Output](data []byte, target *T, in *Intents) err
 
 	// Accept input such as "env": {"PORT": 8080}, where a string is expected: quote the numbers and booleans, and decode
 	// again.
-	err := decodeJSON(data, target, in)
+	err := decodeJSON(data, target, intents)
 	if isStringTypeError(err) {
 		*target = *new(T)
-		err = decodeJSON(withQuotedScalars(data, reflect.TypeFor[T]()), target, in)
+		err = decodeJSON(withQuotedScalars(data, reflect.TypeFor[T]()), target, intents)
 	}
 	return err
 }
 
-func decodeJSON[T Intents | Output](data []byte, target *T, in *Intents) error {
+func decodeJSON[T Intents | Output](data []byte, target *T, intents *Intents) error {
 	data = withoutZeroFractions(data)
 	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.DisallowUnknownFields()
@@ -178,7 +178,7 @@ func decodeJSON[T Intents | Output](data []byte, target *T, in *Intents) error {
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return errors.New("read intents: there is more after the JSON value")
 	}
-	return rejectZerosWithDefaults(data, *in)
+	return rejectZerosWithDefaults(data, *intents)
 }
 
 // withoutZeroFractions rewrites JSON numbers such as 2.0, which Python prints for computed values, as 2. Spaces replace
@@ -236,8 +236,8 @@ func jsonErrorPosition(data []byte, err error) string {
 }
 
 // lineAndColumn returns the position at the end of the given text, formatted as " (line L, column C)".
-func lineAndColumn(before []byte) string {
-	line := bytes.Count(before, []byte("\n")) + 1
-	column := len(before) - bytes.LastIndexByte(before, '\n')
+func lineAndColumn(precedingText []byte) string {
+	line := bytes.Count(precedingText, []byte("\n")) + 1
+	column := len(precedingText) - bytes.LastIndexByte(precedingText, '\n')
 	return fmt.Sprintf(" (line %d, column %d)", line, column)
 }

@@ -222,7 +222,7 @@ func (b Backup) check(f field) {
 		f.at("to").failIf(CheckName(b.To))
 	}
 	f.at("schedule").failIf(checkSchedule(b.Schedule))
-	b.Keep.check(f.at("keep"))
+	b.Keep.checkRetentionCounts(f.at("keep"))
 }
 
 // WhyNoDump returns the reason why the app cannot be backed up with a dump command, or "".
@@ -276,7 +276,7 @@ func (a App) checkBackupCommand(f field, purpose string, argv []string) {
 	checkCommand(f, argv, a.Run.hasPackageOrImage(), nil)
 }
 
-func (k Keep) check(f field) {
+func (k Keep) checkRetentionCounts(f field) {
 	counts := []int{k.Last, k.Hourly, k.Daily, k.Weekly, k.Monthly, k.Yearly}
 	if slices.Min(counts) < 0 || slices.Max(counts) > maxKeep {
 		f.fail("a number is out of bounds; want 0 to %d", maxKeep)

@@ -27,16 +27,16 @@ func normalizeMounts(mounts map[string]Mount) map[string]Mount {
 	}
 
 	out := make(map[string]Mount, len(mounts))
-	for _, at := range sortedKeys(mounts) {
-		m := mounts[at]
+	for _, mountPath := range sortedKeys(mounts) {
+		m := mounts[mountPath]
 		if path.IsAbs(m.Host) {
 			m.Host = path.Clean(m.Host)
 		}
-		_, twice := mounts[path.Clean(at)] // two spellings of one path stay apart, so that checkMounts refuses them
-		if _, taken := out[path.Clean(at)]; path.IsAbs(at) && !twice && !taken {
-			at = path.Clean(at)
+		_, twice := mounts[path.Clean(mountPath)] // two spellings of one path stay apart, so that checkMounts refuses them
+		if _, taken := out[path.Clean(mountPath)]; path.IsAbs(mountPath) && !twice && !taken {
+			mountPath = path.Clean(mountPath)
 		}
-		out[at] = m
+		out[mountPath] = m
 	}
 	return out
 }
@@ -48,29 +48,29 @@ func (a App) checkMounts(f field) {
 		return
 	}
 
-	for _, at := range sortedKeys(a.Mounts) {
-		m, f := a.Mounts[at], f.key(at)
+	for _, mountPath := range sortedKeys(a.Mounts) {
+		m, f := a.Mounts[mountPath], f.key(mountPath)
 		if m.Host == "" {
 			f.at("host").fail("name the path on the host, as in host = \"/srv/music\"")
 		} else {
 			checkMountPath(f.at("host"), m.Host)
 		}
-		if !checkMountPath(f, at) {
+		if !checkMountPath(f, mountPath) {
 			continue
 		}
 
-		_, isFile := a.Files[at]
+		_, isFile := a.Files[mountPath]
 		switch {
-		case at != path.Clean(at):
-			f.fail("another mount has the path %s; remove one of them", quote(path.Clean(at)))
-		case at == "/":
+		case mountPath != path.Clean(mountPath):
+			f.fail("another mount has the path %s; remove one of them", quote(path.Clean(mountPath)))
+		case mountPath == "/":
 			f.fail("a mount cannot take the place of /; name a directory, as in /host")
-		case pathtree.Within(at, "/proc"):
+		case pathtree.Within(mountPath, "/proc"):
 			f.fail("each copy has a /proc of its own; name another path, as in /host/proc")
-		case a.Run.Image == "" && (pathtree.Within(at, "/sys") || pathtree.Within(at, "/dev")):
+		case a.Run.Image == "" && (pathtree.Within(mountPath, "/sys") || pathtree.Within(mountPath, "/dev")):
 			f.fail("a program without an image sees /dev and /sys of its host; remove the mount")
-		case isFile, slices.ContainsFunc(a.Run.Tmpfs, func(t Tmpfs) bool { return t.Path == at }),
-			slices.ContainsFunc(slices.Collect(maps.Values(a.Volumes)), func(v Volume) bool { return v.Path == at }):
+		case isFile, slices.ContainsFunc(a.Run.Tmpfs, func(t Tmpfs) bool { return t.Path == mountPath }),
+			slices.ContainsFunc(slices.Collect(maps.Values(a.Volumes)), func(v Volume) bool { return v.Path == mountPath }):
 			f.fail("a volume, a file or a tmpfs has the same path; remove one of them")
 		}
 	}

@@ -123,8 +123,8 @@ func (n Notify) withoutDefaults() Notify {
 func (n Notify) Validate() error { return asError(n.problems()) }
 
 func (n Notify) problems() []Problem {
-	var sc problemCollector
-	f := sc.root()
+	var collector problemCollector
+	f := collector.rootFieldPath()
 	f.at("name").failIf(CheckName(n.Name))
 
 	switch u, _ := url.Parse(n.URL); {
@@ -163,5 +163,5 @@ func (n Notify) problems() []Problem {
 		f.at("headers_secret").checkSecretName(n.HeadersSecret)
 	}
 	n.checkBody(f.at("body"))
-	return sc.problems
+	return collector.problems
 }

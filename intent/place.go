@@ -19,12 +19,12 @@ func (p Place) NamedHosts() []string {
 
 // HostRule returns Host or Hosts in short form for a message, or "" if neither is set.
 func (p Place) HostRule() string {
-	const most = 4
+	const maxShown = 4
 	switch {
 	case p.Host != "":
 		return "place.host = " + p.Host
-	case len(p.Hosts) > most:
-		return "place.hosts = " + strings.Join(p.Hosts[:most], ", ") + " and " + strconv.Itoa(len(p.Hosts)-most) + " more"
+	case len(p.Hosts) > maxShown:
+		return "place.hosts = " + strings.Join(p.Hosts[:maxShown], ", ") + " and " + strconv.Itoa(len(p.Hosts)-maxShown) + " more"
 	case len(p.Hosts) > 0:
 		return "place.hosts = " + strings.Join(p.Hosts, ", ")
 	}
@@ -33,9 +33,9 @@ func (p Place) HostRule() string {
 
 // checkHostAndAppNames validates the names of hosts and apps in p. app is the name of the app that p belongs to.
 func (p Place) checkHostAndAppNames(f field, app string) {
-	names := func(f field, list []string, most int) {
-		if len(list) > most {
-			f.fail("%d names; at most %d are allowed", len(list), most)
+	names := func(f field, list []string, maxCount int) {
+		if len(list) > maxCount {
+			f.fail("%d names; at most %d are allowed", len(list), maxCount)
 			return
 		}
 		for i, name := range list {

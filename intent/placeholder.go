@@ -48,7 +48,7 @@ func Expand(s string, value func(name string) (string, error)) (string, error) {
 	return expand(s, CheckPlaceholder, value)
 }
 
-func expand(s string, check func(name string) error, value func(name string) (string, error)) (string, error) {
+func expand(s string, check func(name string) error, lookup func(name string) (string, error)) (string, error) {
 	var out strings.Builder
 	for {
 		head, rest, found := strings.Cut(s, "${")
@@ -71,7 +71,7 @@ func expand(s string, check func(name string) error, value func(name string) (st
 			return "", err
 		}
 
-		v, err := value(name)
+		v, err := lookup(name)
 		if err != nil {
 			return "", fmt.Errorf("fill ${%s}: %w", name, err)
 		}

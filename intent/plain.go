@@ -75,9 +75,9 @@ func (r Reflex) withoutDefaults() Reflex {
 }
 
 // clearDefault sets *v to zero if it equals the default. It undoes setDefault.
-func clearDefault[T comparable](v *T, otherwise T) {
+func clearDefault[T comparable](v *T, defaultValue T) {
 	var zero T
-	if *v == otherwise {
+	if *v == defaultValue {
 		*v = zero
 	}
 }

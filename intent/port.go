@@ -65,10 +65,10 @@ func normalizePorts(ports map[string]Port) map[string]Port {
 // the publishing settings and the networks come from the given version too. Routes are adjusted to the new ports.
 func (a App) WithPortsOf(made App) App {
 	a.Ports = mapPorts(made.Ports, func(name string, p *Port) {
-		if now, ok := a.Ports[name]; ok {
-			p.Service, p.Scrape = now.Service, now.Scrape
+		if current, ok := a.Ports[name]; ok {
+			p.Service, p.Scrape = current.Service, current.Scrape
 			if a.Run.OwnNetwork() && made.Run.OwnNetwork() {
-				if p.Publish, p.Count, p.Local = now.Publish, now.Count, now.Local; p.Static == 0 || p.Static+p.Count > math.MaxUint16+1 {
+				if p.Publish, p.Count, p.Local = current.Publish, current.Count, current.Local; p.Static == 0 || p.Static+p.Count > math.MaxUint16+1 {
 					p.Count = 0
 				}
 			}

@@ -57,17 +57,17 @@ func ParseReference(name string) (ref Reference, part string, ok bool) {
 	}
 
 	app, rest, _ := strings.Cut(rest, ".")
-	port, part, parted := strings.Cut(rest, ".")
-	ofCopy := ""
-	if parted && isCopyNumber(port) && part != PartHost && part != PartPort { // In "app.db.0.pg", 0 is a copy number. In "app.db.0" and "app.db.0.host", it is the name of a port.
-		ofCopy = port + "."
-		port, part, parted = strings.Cut(part, ".")
+	port, part, hasPart := strings.Cut(rest, ".")
+	copyPrefix := ""
+	if hasPart && isCopyNumber(port) && part != PartHost && part != PartPort { // In "app.db.0.pg", 0 is a copy number. In "app.db.0" and "app.db.0.host", it is the name of a port.
+		copyPrefix = port + "."
+		port, part, hasPart = strings.Cut(part, ".")
 	}
 
-	if CheckName(app) != nil || CheckName(port) != nil || parted && part != PartHost && part != PartPort {
+	if CheckName(app) != nil || CheckName(port) != nil || hasPart && part != PartHost && part != PartPort {
 		return Reference{}, "", false
 	}
-	return Reference{app, ofCopy + port}, part, true
+	return Reference{app, copyPrefix + port}, part, true
 }
 
 // References returns the ${app.…} references in the app's command, environment, files and checks, sorted and without
@@ -80,17 +80,17 @@ func (a App) References() []Reference {
 }
 
 // eachReference passes each ${app.…} reference in the app to the callback, along with the field that contains it.
-func (a App) eachReference(found func(field, Reference), f field) {
-	a.eachPlaceholder(AppPlaceholder, f, func(at field, name string) {
+func (a App) eachReference(visit func(field, Reference), appField field) {
+	a.eachPlaceholder(AppPlaceholder, appField, func(at field, name string) {
 		if ref, _, ok := ParseReference(name); ok {
-			found(at, ref)
+			visit(at, ref)
 		}
 	})
 }
 
 // eachPlaceholder finds the app's placeholders whose names begin with the prefix. It passes each name to the callback, along
 // with the field that contains it.
-func (a App) eachPlaceholder(prefix string, f field, found func(at field, name string)) {
+func (a App) eachPlaceholder(prefix string, appField field, visit func(at field, name string)) {
 	opening := "${" + prefix
 	scan := func(s string, at func() field) {
 		if !strings.Contains(s, opening) {
@@ -99,31 +99,31 @@ func (a App) eachPlaceholder(prefix string, f field, found func(at field, name s
 		names, _ := Placeholders(s) // Validate reports the error
 		for _, name := range names {
 			if strings.HasPrefix(name, prefix) {
-				found(at(), name)
+				visit(at(), name)
 			}
 		}
 	}
 
 	for i, word := range a.Run.Command {
-		scan(word, func() field { return f.at("run.command").item(i) })
+		scan(word, func() field { return appField.at("run.command").item(i) })
 	}
 	for i, word := range a.Run.Args {
-		scan(word, func() field { return f.at("run.args").item(i) })
+		scan(word, func() field { return appField.at("run.args").item(i) })
 	}
 	for _, name := range sortedKeys(a.Run.Env) {
-		scan(a.Run.Env[name], func() field { return f.at("run.env").key(name) })
+		scan(a.Run.Env[name], func() field { return appField.at("run.env").key(name) })
 	}
 
 	for _, path := range sortedKeys(a.Files) {
-		scan(a.Files[path].Content, func() field { return f.at("files").key(path).at("content") })
+		scan(a.Files[path].Content, func() field { return appField.at("files").key(path).at("content") })
 	}
 	for i, c := range a.Checks {
-		scan(c.Path, func() field { return f.at("checks").item(i).at("path") })
+		scan(c.Path, func() field { return appField.at("checks").item(i).at("path") })
 		for _, name := range sortedKeys(c.Headers) {
-			scan(c.Headers[name], func() field { return f.at("checks").item(i).at("headers").key(name) })
+			scan(c.Headers[name], func() field { return appField.at("checks").item(i).at("headers").key(name) })
 		}
 		for j, word := range c.Command {
-			scan(word, func() field { return f.at("checks").item(i).at("command").item(j) })
+			scan(word, func() field { return appField.at("checks").item(i).at("command").item(j) })
 		}
 	}
 }
@@ -157,9 +157,9 @@ func (d *dependencyChecker) problems(a App) []Problem {
 	a.eachReference(func(f field, ref Reference) {
 		other, known := d.declared[ref.App]
 		_, port := ref.Split()
-		_, has := other.Ports[port]
+		_, hasPort := other.Ports[port]
 		switch {
-		case has:
+		case hasPort:
 			other.checkCopyReference(f, ref, a.Name)
 		case len(other.Ports) == 0 && other.Run.UnresolvedImage(): // the image may expose the port
 		case !known && d.hasAllApps:
@@ -170,10 +170,10 @@ func (d *dependencyChecker) problems(a App) []Problem {
 		default:
 			f.fail("%v: app %s has no port %s: %s", ref, ref.App, quote(port), allowedValuesHint(port, sortedKeys(other.Ports)))
 		}
-	}, s.root())
+	}, s.rootFieldPath())
 
 	for i, name := range a.After {
-		f := s.root().at("after").item(i)
+		f := s.rootFieldPath().at("after").item(i)
 		switch other, known := d.declared[name]; {
 		case !known && d.hasAllApps:
 			f.fail("%s", d.undeclaredMessage(name))
@@ -182,10 +182,10 @@ func (d *dependencyChecker) problems(a App) []Problem {
 		}
 	}
 
-	d.checkPartners(s.root(), a)
-	d.checkGroupMember(s.root(), a)
+	d.checkColocatedApps(s.rootFieldPath(), a)
+	d.checkGroupMember(s.rootFieldPath(), a)
 	if cycle := d.findCycle([]string{a.Name}); cycle != nil {
-		s.root().at("after").fail("the apps wait for each other (%s); remove one of them from after", strings.Join(cycle, " after "))
+		s.rootFieldPath().at("after").fail("the apps wait for each other (%s); remove one of them from after", strings.Join(cycle, " after "))
 	}
 	return s.problems
 }

@@ -89,9 +89,9 @@ func (r Route) withoutDefaults(onlyPort string) Route {
 
 // mapRoutes returns the result of the callback for each of the app's routes. The callback's second argument is the default
 // port: the name of the app's only port, or "".
-func (a App) mapRoutes(change func(Route, string) Route) (routes []Route) {
+func (a App) mapRoutes(transform func(Route, string) Route) (routes []Route) {
 	for _, r := range a.Routes {
-		routes = append(routes, change(r, onlyPort(a.Ports)))
+		routes = append(routes, transform(r, onlyPort(a.Ports)))
 	}
 	return routes
 }
@@ -99,15 +99,15 @@ func (a App) mapRoutes(change func(Route, string) Route) (routes []Route) {
 // routesAdaptedToPorts returns the app's routes, adjusted to work with another version of the app. A route keeps its port if
 // that version has a TCP port of the same name. Otherwise it takes the port of that version's matching route, or else that
 // version's only port. A route left without a port is dropped, unless it is a redirect.
-func (a App) routesAdaptedToPorts(source App) (routes []Route) {
+func (a App) routesAdaptedToPorts(otherVersion App) (routes []Route) {
 	for _, r := range a.Routes {
-		if p, ok := source.Ports[r.Port]; !ok || !p.TCP() {
-			r.Port = onlyPort(source.Ports)
-			if i := slices.IndexFunc(source.Routes, func(o Route) bool { return o.Compare(r) == 0 }); i >= 0 {
-				r.Port = source.Routes[i].Port
+		if p, ok := otherVersion.Ports[r.Port]; !ok || !p.TCP() {
+			r.Port = onlyPort(otherVersion.Ports)
+			if i := slices.IndexFunc(otherVersion.Routes, func(o Route) bool { return o.Compare(r) == 0 }); i >= 0 {
+				r.Port = otherVersion.Routes[i].Port
 			}
 		}
-		if p, ok := source.Ports[r.Port]; ok && p.TCP() || r.Redirect != "" {
+		if p, ok := otherVersion.Ports[r.Port]; ok && p.TCP() || r.Redirect != "" {
 			routes = append(routes, r)
 		}
 	}
@@ -189,7 +189,7 @@ func (r Route) check(f field, a App) {
 		f.at("tls").fail("want %q, %q, %q or the name of a secret", TLSAuto, TLSMesh, TLSOff)
 	}
 
-	r.Clients.check(f.at("clients"))
+	r.Clients.checkAllowedAddresses(f.at("clients"))
 	if r.Redirect != "" {
 		f.at("redirect").failIf(checkDNSName(r.Redirect))
 		if r.Redirect == r.Name {

@@ -52,10 +52,10 @@ func ParseSecretValue(placeholder string) (name string, ok bool) {
 }
 
 // mapSecrets clones the map and lets the callback modify each secret in the clone.
-func mapSecrets(secrets map[string]Secret, change func(*Secret)) map[string]Secret {
+func mapSecrets(secrets map[string]Secret, modify func(*Secret)) map[string]Secret {
 	out := maps.Clone(secrets)
 	for name, s := range out {
-		change(&s)
+		modify(&s)
 		out[name] = s
 	}
 	return out

@@ -37,12 +37,12 @@ const (
 func (s Sense) Validate() error { return asError(s.problems()) }
 
 func (s Sense) problems() []Problem {
-	var sc problemCollector
-	s.check(sc.root())
-	return sc.problems
+	var collector problemCollector
+	s.checkSensorDeclaration(collector.rootFieldPath())
+	return collector.problems
 }
 
-func (s Sense) check(f field) {
+func (s Sense) checkSensorDeclaration(f field) {
 	f.at("name").failIf(CheckName(s.Name))
 
 	kinds := 0
@@ -62,14 +62,14 @@ func (s Sense) check(f field) {
 	case s.Every != 0 || s.Timeout != 0 || s.User != "":
 		f.fail("files and events are reported as they happen: every, timeout and user belong to a command")
 	case len(s.Files) > 0:
-		s.checkFiles(f.at("files"))
+		s.checkWatchedPaths(f.at("files"))
 	default:
-		s.checkEvents(f.at("events"))
+		s.checkEventPatterns(f.at("events"))
 	}
 }
 
-// checkEvents validates the form of the patterns, but not whether such events exist.
-func (s Sense) checkEvents(f field) {
+// checkEventPatterns validates the form of the patterns, but not whether such events exist.
+func (s Sense) checkEventPatterns(f field) {
 	if len(s.Events) > maxSenseEvents {
 		f.fail("%d patterns; at most %d are allowed", len(s.Events), maxSenseEvents)
 		return
@@ -82,7 +82,7 @@ func (s Sense) checkEvents(f field) {
 	}
 }
 
-func (s Sense) checkFiles(files field) {
+func (s Sense) checkWatchedPaths(files field) {
 	if len(s.Files) > maxSenseFiles {
 		files.fail("%d paths; at most %d are allowed", len(s.Files), maxSenseFiles)
 		return

@@ -46,12 +46,12 @@ func warnIfStartFirstIgnored(f field, a App) {
 // checkMinReady validates Update.MinReady. A rollback keeps that setting but reverts others, such as the command. The check
 // must not depend on those, or a rollback could make the app invalid.
 func (a App) checkMinReady(f field) {
-	switch least := a.Update.MinReady; {
-	case least <= 0 || a.PerHost:
-		f.checkRange(least, 0, MaxCopies)
+	switch minReady := a.Update.MinReady; {
+	case minReady <= 0 || a.PerHost:
+		f.checkRange(minReady, 0, MaxCopies)
 	case a.Kind() != KindReplicated:
 		f.fail("an app with %s has no other copy to keep ready; remove min_ready", a.Kind())
-	case a.Copies() > 0 && least >= a.Copies():
-		f.fail("%d with a count of %d lets no copy stop for an update; keep min_ready below the count", least, a.Copies())
+	case a.Copies() > 0 && minReady >= a.Copies():
+		f.fail("%d with a count of %d lets no copy stop for an update; keep min_ready below the count", minReady, a.Copies())
 	}
 }

@@ -116,10 +116,10 @@ func (in Intents) problems() []locatedProblem {
 
 func (a App) problems() []Problem {
 	var s problemCollector
-	a.check(s.root())
+	a.check(s.rootFieldPath())
 	if len(s.problems) == 0 {
 		if n := jsonSize(a); n > MaxSpec {
-			s.root().fail("%d bytes of JSON; at most %d are allowed", n, MaxSpec)
+			s.rootFieldPath().fail("%d bytes of JSON; at most %d are allowed", n, MaxSpec)
 		}
 	}
 	return s.problems
@@ -127,7 +127,7 @@ func (a App) problems() []Problem {
 
 func (r Reflex) problems() []Problem {
 	var s problemCollector
-	r.check(s.root())
+	r.check(s.rootFieldPath())
 	return s.problems
 }
 
@@ -175,7 +175,7 @@ type field struct {
 	path      string
 }
 
-func (s *problemCollector) root() field { return field{collector: s} }
+func (c *problemCollector) rootFieldPath() field { return field{collector: c} }
 
 // at returns the child field of f with this name.
 func (f field) at(name string) field {

@@ -35,7 +35,7 @@ func (a App) check(f field) {
 	a.checkGroupSettings(f)
 	a.checkMounts(f.at("mounts"))
 	a.Resources.check(f.at("resources"))
-	a.Place.check(f.at("place"))
+	a.Place.checkPlacementRules(f.at("place"))
 	a.Place.checkHostAndAppNames(f.at("place"), a.Name)
 
 	checks := f.at("checks")
@@ -57,14 +57,14 @@ func (a App) check(f field) {
 }
 
 func (a App) checkScalingMode(f field) {
-	set := ""
-	kind := func(is bool, name string) {
+	firstMode := ""
+	kind := func(isSet bool, name string) {
 		switch {
-		case !is:
-		case set == "":
-			set = name
+		case !isSet:
+		case firstMode == "":
+			firstMode = name
 		default:
-			f.at(name).fail("%s and %s exclude each other; keep one of count, per_host, singleton, schedule and once", set, name)
+			f.at(name).fail("%s and %s exclude each other; keep one of count, per_host, singleton, schedule and once", firstMode, name)
 		}
 	}
 
@@ -170,7 +170,7 @@ func pathStaysInsideDir(p string) bool {
 	return clean != ".." && !strings.HasPrefix(clean, "../")
 }
 
-func (p Place) check(f field) {
+func (p Place) checkPlacementRules(f field) {
 	rules := func(f field, list []string) {
 		if len(list) > MaxRules {
 			f.fail("%d expressions; at most %d are allowed", len(list), MaxRules)

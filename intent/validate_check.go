@@ -77,8 +77,8 @@ func isInvalidPathRune(r rune) bool { return unicode.IsSpace(r) || unicode.IsCon
 
 // checkSmoke refuses the fields that apply only to repeated checks.
 func (c Check) checkSmoke(f field) {
-	refuseIfSet := func(is bool, name string) {
-		if is {
+	refuseIfSet := func(isSet bool, name string) {
+		if isSet {
 			f.at(name).fail("a smoke check runs once after a rollout and has no %s", name)
 		}
 	}

@@ -23,7 +23,7 @@ func (a App) checkGroupSettings(f field) {
 		v, at := a.Volumes[name], f.at("volumes").key(name)
 		switch {
 		case v.From != "":
-			a.checkBorrowedVolume(at, name)
+			a.checkSharedVolumeMount(at, name)
 		case v.Subdir != "":
 			at.at("subdir").fail("subdir names a directory in a shared volume; add from = \"APP:VOLUME\", or remove subdir")
 		case v.ReadOnly && v.Path == "":
@@ -46,8 +46,8 @@ func (a App) checkGroupSettings(f field) {
 	}
 }
 
-// checkBorrowedVolume validates a volume that mounts the files of another volume, which From names.
-func (a App) checkBorrowedVolume(f field, name string) {
+// checkSharedVolumeMount validates a volume that mounts the files of another volume, which From names.
+func (a App) checkSharedVolumeMount(f field, name string) {
 	v := a.Volumes[name]
 	app, volume, _ := v.Lender(name)
 	switch {
@@ -68,12 +68,12 @@ func (a App) checkBorrowedVolume(f field, name string) {
 		f.at("shared").fail("only a volume with files of its own can be shared; remove shared, and let other apps name the same volume in from")
 	}
 
-	for _, own := range []struct {
+	for _, setting := range []struct {
 		key string
 		set bool
 	}{{"mirror", v.Mirror != nil}, {"backup", v.Backup != nil}, {"source", v.Source != ""}, {"on_loss", v.OnLoss != OnLossWait}} {
-		if own.set {
-			f.at(own.key).fail("a volume with from has no files of its own; move %s to volume %s of app %s", own.key, quote(volume), quote(app))
+		if setting.set {
+			f.at(setting.key).fail("a volume with from has no files of its own; move %s to volume %s of app %s", setting.key, quote(volume), quote(app))
 		}
 	}
 
@@ -98,9 +98,9 @@ func checkVolumeShared(f field, owner App, volume string) {
 	}
 }
 
-// checkPartners validates an app against the apps that it must share a host with: those named in place.with, run.network or
+// checkColocatedApps validates an app against the apps that it must share a host with: those named in place.with, run.network or
 // a volume's "from" field.
-func (d *dependencyChecker) checkPartners(f field, a App) {
+func (d *dependencyChecker) checkColocatedApps(f field, a App) {
 	if !a.Grouped() {
 		return
 	}
@@ -135,16 +135,16 @@ func (d *dependencyChecker) checkPartners(f field, a App) {
 			continue
 		}
 		at := f.at("volumes").key(name).at("from")
-		lender, ok := partner(at, app)
+		volumeOwner, ok := partner(at, app)
 		if !ok {
 			continue
 		}
-		switch checkVolumeShared(at, lender, volume); {
-		case lender.Run.Image != "":
-		case lender.Run.User == "":
+		switch checkVolumeShared(at, volumeOwner, volume); {
+		case volumeOwner.Run.Image != "":
+		case volumeOwner.Run.User == "":
 			at.fail("apps that share files need a common user; add run.user to app %s", app)
-		case a.Run.Image == "" && a.Run.User != lender.Run.User:
-			at.fail("apps that share files need a common user; write run.user = %s, as app %s does", quote(lender.Run.User), app)
+		case a.Run.Image == "" && a.Run.User != volumeOwner.Run.User:
+			at.fail("apps that share files need a common user; write run.user = %s, as app %s does", quote(volumeOwner.Run.User), app)
 		}
 	}
 }
@@ -175,15 +175,15 @@ func (d *dependencyChecker) checkGroupMember(f field, a App) {
 		}
 	}
 
-	own := a.OwnVolumes()
-	if g.firstWithOnLossMirror != "" && !a.Singleton && !a.Once && a.Schedule == "" && a.writesBorrowedVolume() {
+	ownVolumes := a.OwnVolumes()
+	if g.firstWithOnLossMirror != "" && !a.Singleton && !a.Once && a.Schedule == "" && a.hasWritableSharedMount() {
 		f.at("singleton").fail("app %s of its group has on_loss = %q, and a host that is only cut off would still let this app write; add singleton = true", g.firstWithOnLossMirror, OnLossMirror)
 	}
 
-	if len(own) == 0 || g.firstMirrored == "" {
+	if len(ownVolumes) == 0 || g.firstMirrored == "" {
 		return
 	}
-	at := f.at("volumes").key(own[0])
+	at := f.at("volumes").key(ownVolumes[0])
 	first, _ := d.declared[g.firstMirrored].Mirror()
 	switch m, mirrored := a.Mirror(); {
 	case !mirrored && !a.BeginsEmpty():
@@ -195,7 +195,7 @@ func (d *dependencyChecker) checkGroupMember(f field, a App) {
 	}
 }
 
-func (a App) writesBorrowedVolume() bool {
+func (a App) hasWritableSharedMount() bool {
 	for _, v := range a.Volumes {
 		if v.From != "" && !v.ReadOnly {
 			return true
@@ -264,8 +264,8 @@ func (d *dependencyChecker) otherGroupMemberProblems(apps []App) (out []Problem)
 		for _, name := range g.apps {
 			if !named[name] {
 				var s problemCollector
-				d.checkPartners(s.root(), d.declared[name])
-				d.checkGroupMember(s.root(), d.declared[name])
+				d.checkColocatedApps(s.rootFieldPath(), d.declared[name])
+				d.checkGroupMember(s.rootFieldPath(), d.declared[name])
 				out = append(out, withPathPrefix("app."+name, s.problems)...)
 			}
 		}

@@ -15,12 +15,12 @@ import (
 // declares after reading such a value is discarded, and the mesh keeps its last good declarations.
 //
 // A View is not safe for concurrent use.
-type View struct{ eval *liveEvaluation }
+type View struct{ eval *programEvaluation }
 
 // Time returns the UTC time, rounded down to a multiple of the interval, which must be whole seconds. Unlike time.Now, it
 // also makes the leader rerun the [Live] callback at that interval.
 func (v View) Time(every time.Duration) time.Time {
-	v.eval.recordRead(Read{Topic: TopicTime, Every: Duration(every)}, !v.eval.view.Time.IsZero())
+	v.eval.recordInputAccess(Read{Topic: TopicTime, Every: Duration(every)}, !v.eval.view.Time.IsZero())
 	return v.eval.view.Time.UTC().Truncate(every)
 }
 
@@ -31,7 +31,7 @@ func (v View) Hosts() []HostView { return v.hosts(false) }
 func (v View) LostHosts() []HostView { return v.hosts(true) }
 
 func (v View) hosts(lost bool) (list []HostView) {
-	v.eval.recordRead(Read{Topic: TopicHosts}, true)
+	v.eval.recordInputAccess(Read{Topic: TopicHosts}, true)
 	for _, name := range sortedKeys(v.eval.view.Hosts) {
 		if (v.eval.view.Hosts[name].State == HostLost) == lost {
 			list = append(list, HostView{Name: name, eval: v.eval})
@@ -45,7 +45,7 @@ func (v View) Host(name string) HostView { return HostView{Name: name, eval: v.e
 
 // Apps returns all apps of the mesh, by name.
 func (v View) Apps() (list []AppView) {
-	v.eval.recordRead(Read{Topic: TopicApps}, true)
+	v.eval.recordInputAccess(Read{Topic: TopicApps}, true)
 	for _, name := range sortedKeys(v.eval.view.Apps) {
 		list = append(list, AppView{Name: name, eval: v.eval})
 	}
@@ -64,13 +64,13 @@ func (v View) Sense(name string) Metric {
 type HostView struct {
 	Name string
 
-	eval      *liveEvaluation
+	eval      *programEvaluation
 	readScope string // readScope is the host whose changes trigger a rerun. It is empty when the caller iterates over a list of hosts, so that a change to any host does.
 }
 
 // Exists reports whether the mesh has the host.
 func (h HostView) Exists() bool {
-	h.eval.recordRead(Read{Topic: TopicHosts, Host: h.readScope}, true)
+	h.eval.recordInputAccess(Read{Topic: TopicHosts, Host: h.readScope}, true)
 	_, ok := h.eval.view.Hosts[h.Name]
 	return ok
 }
@@ -104,14 +104,14 @@ func (h HostView) Vitals() Vitals {
 // Sense returns the reading of the named sensor on the host.
 func (h HostView) Sense(name string) Metric {
 	m := View{h.eval}.Sense(name)
-	m.read.Host, m.samples, m.selection = h.readScope, h.eval.senseSamplesOfHost(name, h.Name), " on "+h.Name
+	m.read.Host, m.samples, m.selection = h.readScope, h.eval.sensorSamplesOfHost(name, h.Name), " on "+h.Name
 	return m
 }
 
 func (h HostView) recordRead(topic Topic, name string, known bool) {
-	h.eval.recordRead(Read{Topic: topic, Host: h.readScope, Name: name}, true)
+	h.eval.recordInputAccess(Read{Topic: topic, Host: h.readScope, Name: name}, true)
 	if !known {
-		h.eval.recordMissing(Read{Topic: topic, Host: h.Name, Name: name})
+		h.eval.recordUnavailableInput(Read{Topic: topic, Host: h.Name, Name: name})
 	}
 }
 
@@ -119,13 +119,13 @@ func (h HostView) recordRead(topic Topic, name string, known bool) {
 type AppView struct {
 	Name string
 
-	eval      *liveEvaluation
+	eval      *programEvaluation
 	readScope string // readScope is the app whose changes trigger a rerun. It is empty when the caller iterates over View.Apps, so that a change to any app does.
 }
 
 // Exists reports whether the mesh has the app.
 func (a AppView) Exists() bool {
-	a.eval.recordRead(Read{Topic: TopicApps, App: a.readScope}, true)
+	a.eval.recordInputAccess(Read{Topic: TopicApps, App: a.readScope}, true)
 	_, ok := a.eval.view.Apps[a.Name]
 	return ok
 }
@@ -141,9 +141,9 @@ func (a AppView) Rollout() string { return a.data(TopicRollout).Rollout }
 
 func (a AppView) data(topic Topic) AppData {
 	data, ok := a.eval.view.Apps[a.Name]
-	a.eval.recordRead(Read{Topic: topic, App: a.readScope}, true)
+	a.eval.recordInputAccess(Read{Topic: topic, App: a.readScope}, true)
 	if !ok {
-		a.eval.recordMissing(Read{Topic: topic, App: a.Name})
+		a.eval.recordUnavailableInput(Read{Topic: topic, App: a.Name})
 	}
 	return data
 }
@@ -202,7 +202,7 @@ func (a AppView) Latency(p Percentile) Metric {
 
 // Metric is a list of measured values. An empty Metric counts as a missing value; see View.
 type Metric struct {
-	eval      *liveEvaluation
+	eval      *programEvaluation
 	read      Read
 	samples   []Sample
 	selection string // describes the selected host and labels, for Output.Because
@@ -211,7 +211,7 @@ type Metric struct {
 // Known reports whether the metric has a value. It does not count as reading a missing value, so a program can check
 // first and use a fallback.
 func (m Metric) Known() bool {
-	m.eval.recordRead(m.read, true)
+	m.eval.recordInputAccess(m.read, true)
 	return len(m.samples) > 0
 }
 
@@ -240,7 +240,7 @@ func (m Metric) Labels(label string) (list []string) {
 
 // Samples returns all values with their labels. Sample.Rate is always nil; use AppView.Rate to get rates.
 func (m Metric) Samples() []Sample {
-	m.eval.recordRead(m.read, len(m.samples) > 0)
+	m.eval.recordInputAccess(m.read, len(m.samples) > 0)
 	list := slices.Clone(m.samples)
 	for i := range list {
 		list[i].Rate = nil
@@ -269,7 +269,7 @@ func (m Metric) reduce(reasonPrefix string, reduce func([]float64) float64) floa
 			list = append(list, s.Value)
 		}
 	}
-	if m.eval.recordRead(m.read, len(list) > 0); len(list) == 0 {
+	if m.eval.recordInputAccess(m.read, len(list) > 0); len(list) == 0 {
 		return 0
 	}
 
@@ -285,7 +285,7 @@ func (m Metric) reduce(reasonPrefix string, reduce func([]float64) float64) floa
 	default:
 	}
 	result := reduce(list)
-	m.eval.recordReason(reasonPrefix+name+m.selection, result)
+	m.eval.addMetricToExplanation(reasonPrefix+name+m.selection, result)
 	return result
 }
 

@@ -143,7 +143,7 @@ func (r Read) Validate() error { return CheckReads([]Read{r}) }
 // CheckReads validates a list for Output.Reads: the pieces of mesh state that an output depends on.
 func CheckReads(reads []Read) error { return Output{Reads: reads}.validate() }
 
-func (r Read) check(f field) {
+func (r Read) checkTopicAndSelectors(f field) {
 	f.at("topic").checkOneOf(string(r.Topic), "time", "hosts", "state", "label", "vitals", "sense", "apps", "wanted", "ready", "rollout", "cpu", "memory", "metric", "rate", "requests", "latency")
 	if r.Host != "" {
 		f.at("host").failIf(CheckName(r.Host))

@@ -113,8 +113,8 @@ func (a App) WithVolumesOf(made App) App {
 	volumes := make(map[string]Volume)
 	for name, v := range a.Volumes {
 		if v.Path == "" {
-			if was := made.Volumes[name]; was.Path == "" {
-				v.Source = was.Source
+			if other := made.Volumes[name]; other.Path == "" {
+				v.Source = other.Source
 			}
 			volumes[name] = v
 		}
@@ -126,15 +126,15 @@ func (a App) WithVolumesOf(made App) App {
 		if v.Path == "" {
 			continue
 		}
-		if now, kept := a.Volumes[name]; (kept || mirrored || backedUp) && v.From == "" {
-			if v.Mirror, v.Backup = now.Mirror, now.Backup; v.OnLoss == OnLossMirror || now.OnLoss == OnLossMirror {
-				v.OnLoss = cmp.Or(now.OnLoss, OnLossWait)
+		if current, stillDeclared := a.Volumes[name]; (stillDeclared || mirrored || backedUp) && v.From == "" {
+			if v.Mirror, v.Backup = current.Mirror, current.Backup; v.OnLoss == OnLossMirror || current.OnLoss == OnLossMirror {
+				v.OnLoss = cmp.Or(current.OnLoss, OnLossWait)
 			}
-			if now.Source != "" {
-				v.KeepFirst = now.KeepFirst
+			if current.Source != "" {
+				v.KeepFirst = current.KeepFirst
 			}
-			if kept && made.Run.Image != "" {
-				v.Owner, v.Mode = now.Owner, now.Mode
+			if stillDeclared && made.Run.Image != "" {
+				v.Owner, v.Mode = current.Owner, current.Mode
 			}
 		}
 		volumes[name] = v
@@ -206,9 +206,9 @@ func (a App) checkVolumes(f field) {
 // checkContent validates the fields that describe the initial content of a volume.
 func (v Volume) checkContent(f field, a App) {
 	File{Owner: v.Owner, Mode: v.Mode}.checkModeAndOwner(f)
-	for _, own := range [][2]string{{"file", v.File}, {"owner", v.Owner}, {"mode", v.Mode}} {
-		if own[1] != "" && (a.Run.Image == "" || v.Path == "" || v.From != "") {
-			f.at(own[0]).fail("%s is for a volume of an image, with a path and without from; remove it", own[0])
+	for _, setting := range [][2]string{{"file", v.File}, {"owner", v.Owner}, {"mode", v.Mode}} {
+		if setting[1] != "" && (a.Run.Image == "" || v.Path == "" || v.From != "") {
+			f.at(setting[0]).fail("%s is for a volume of an image, with a path and without from; remove it", setting[0])
 		}
 	}
 	switch file := f.at("file"); {

@@ -5,10 +5,10 @@ func (in Intents) Warnings() []Problem {
 	var out []Problem
 	for i, a := range in.Apps {
 		var s problemCollector
-		warnIfGraceExceedsDeadline(s.root(), a.WithDefaults())
-		warnOfUnusableAddresses(s.root(), a)
-		warnIfErrorRateUnused(s.root(), a)
-		warnIfStartFirstIgnored(s.root(), a)
+		warnIfGraceExceedsDeadline(s.rootFieldPath(), a.WithDefaults())
+		warnOfUnusableAddresses(s.rootFieldPath(), a)
+		warnIfErrorRateUnused(s.rootFieldPath(), a)
+		warnIfStartFirstIgnored(s.rootFieldPath(), a)
 		out = append(out, withPathPrefix(appPath(i, a), s.problems)...)
 	}
 	return out

@@ -8,13 +8,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Class says how far an action's effects reach, and so which safeguards apply to it.
-type Class uint8
+// ActionClass says how far an action's effects reach, and so which safeguards apply to it.
+type ActionClass uint8
 
 // The classes. ClassTell only notifies. ClassA is a local action and needs only this
 // host's limits. ClassB is a mesh-wide action and needs all safeguards.
 const (
-	ClassTell Class = iota + 1
+	ClassTell ActionClass = iota + 1
 	ClassA
 	ClassB
 )
@@ -22,25 +22,25 @@ const (
 var classNames = [...]string{"", "tell", "A", "B"}
 
 // String returns "tell" for a notification, "A" for a local action, and "B" for a mesh-wide action.
-func (c Class) String() string { return classNames[min(int(c), len(classNames)-1)] }
+func (c ActionClass) String() string { return classNames[min(int(c), len(classNames)-1)] }
 
 // MarshalText implements encoding.TextMarshaler.
-func (c Class) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
+func (c ActionClass) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
-func (c *Class) UnmarshalText(b []byte) error {
+func (c *ActionClass) UnmarshalText(b []byte) error {
 	for i, n := range classNames {
 		if n == string(b) {
-			*c = Class(i)
+			*c = ActionClass(i)
 			return nil
 		}
 	}
 	return fmt.Errorf("class %.20q: want tell, A or B", b)
 }
 
-// operation holds the properties of one kind of action.
-type operation struct {
-	class Class
+// actionProperties holds the properties of one kind of action.
+type actionProperties struct {
+	class ActionClass
 	rank  uint8 // how disruptive the action is; on one target the lower rank goes first
 	// conflictsWith lists the operations that undo this one, or that this one undoes.
 	conflictsWith []string
@@ -53,10 +53,10 @@ type operation struct {
 	leased bool
 }
 
-var operations = map[string]operation{
+var operations = map[string]actionProperties{
 	"emit":       {class: ClassTell},
 	"webhook":    {class: ClassTell, rank: 1},
-	"cordon":     {class: ClassTell, rank: 1}, // disrupts nothing itself, since it only marks the host as unfit; see Engine.Cordons
+	"cordon":     {class: ClassTell, rank: 1}, // disrupts nothing itself, since it only marks the host as unfit; see Engine.CordoningRules
 	"signal":     {class: ClassA, rank: 2, onApp: true},
 	"throttle":   {class: ClassA, rank: 3, onApp: true},
 	"run":        {class: ClassA, rank: 4, durable: true},
@@ -72,7 +72,7 @@ var operations = map[string]operation{
 type Rung struct {
 	Tell []intent.Action
 	Do   intent.Action // the action that changes something; its Op is "" if the step only notifies
-	op   operation
+	op   actionProperties
 	text string
 	// restartsExitedCopy is set if the step restarts a copy that has exited; see Revives.
 	restartsExitedCopy bool
@@ -83,44 +83,44 @@ type Rung struct {
 }
 
 // Class returns how far this escalation step reaches: it only notifies, acts on this host, or acts mesh-wide.
-func (r *Rung) Class() Class { return r.op.class }
+func (r *Rung) Class() ActionClass { return r.op.class }
 
 // Leased reports whether this escalation step holds a resource under a lease, as claiming an IP address does. The resource
 // is held until the rule's condition clears or the lease is lost.
 func (r *Rung) Leased() bool { return r.op.leased }
 
-// needsExclusiveTarget reports whether no other action may run on the same target during this escalation step. That is true
+// locksTarget reports whether no other action may run on the same target during this escalation step. That is true
 // of all steps except notifications and address claims.
-func (r *Rung) needsExclusiveTarget() bool { return r.op.class != ClassTell && !r.op.leased }
+func (r *Rung) locksTarget() bool { return r.op.class != ClassTell && !r.op.leased }
 
 // String returns the actions of this escalation step as users write them, such as restart("web").
 func (r *Rung) String() string { return r.text }
 
-// groupIntoSteps splits a rule's actions into escalation steps. Each action that is more than a notification ends a step.
+// groupIntoEscalationSteps splits a rule's actions into escalation steps. Each action that is more than a notification ends a step.
 // For example, [emit, restart, evict, webhook] gives three steps: emit with restart, then evict, then webhook.
-func groupIntoSteps(list []intent.Action) []Rung {
+func groupIntoEscalationSteps(actions []intent.Action) []Rung {
 	var out []Rung
-	var tell []intent.Action
-	for _, a := range list {
+	var notifications []intent.Action
+	for _, a := range actions {
 		op := operations[a.Op]
 		if op.class == ClassTell {
-			tell = append(tell, a)
+			notifications = append(notifications, a)
 			continue
 		}
-		out = append(out, Rung{Tell: tell, Do: a, op: op})
-		tell = nil
+		out = append(out, Rung{Tell: notifications, Do: a, op: op})
+		notifications = nil
 	}
-	if tell != nil {
-		out = append(out, Rung{Tell: tell, op: operations["emit"]})
+	if notifications != nil {
+		out = append(out, Rung{Tell: notifications, op: operations["emit"]})
 	}
 
 	for i := range out {
-		out[i].text = out[i].describe()
+		out[i].text = out[i].formatActions()
 	}
 	return out
 }
 
-func (r *Rung) describe() string {
+func (r *Rung) formatActions() string {
 	var words []string
 	for _, a := range r.Tell {
 		words = append(words, actionText(a))
@@ -139,19 +139,19 @@ func actionText(a intent.Action) string {
 	return s + ")"
 }
 
-// targetFor returns the target of the step's action when the rule fires for t.
-func (r *Rung) targetFor(t Target) Target {
+// resolveActionTarget returns the target of the step's action when the rule fires for ruleTarget.
+func (r *Rung) resolveActionTarget(ruleTarget Target) Target {
 	switch {
 	case r.op.onHost:
 		return Host()
 	case r.unit != "":
 		return Target{ScopeUnit, r.unit}
 	case !r.op.onApp || r.app == "":
-		return t
+		return ruleTarget
 	case strings.Contains(r.app, "/"):
 		return Target{ScopeCopy, r.app}
-	case t.app() == r.app:
-		return t
+	case ruleTarget.app() == r.app:
+		return ruleTarget
 	}
 	return Target{ScopeApp, r.app}
 }
@@ -169,7 +169,7 @@ const (
 	refusalRepeatInterval   = time.Minute      // minimum time between two reports that an action is refused for the same reason
 	maxIneffectiveActions   = 2                // after this many ineffective tries of a step, the rule escalates or turns off
 	crashLoopThreshold      = 5                // exits of a copy in a row after which an operator is alerted
-	selfDoubtDuration       = time.Minute      // how long a host distrusts its view of other hosts after its own process has stalled
+	peerDistrustDuration    = time.Minute      // how long a host distrusts its view of other hosts after its own process has stalled
 	pauseThreshold          = 2 * time.Second  // a host that was paused for longer than this distrusts its view of other hosts
 	announcementWait        = 2 * time.Second  // how long a mesh-wide action waits to hear whether other hosts want the same
 	announceInterval        = 10 * time.Second // how often pending actions are announced to other hosts
@@ -179,7 +179,7 @@ const (
 
 // Rate limits: one per host for the disruptive actions of all rules together, and the defaults for a single rule.
 var (
-	hostLimit    = Limit{N: 20, Per: 10 * time.Minute}
-	defaultLimit = Limit{N: 5, Per: 10 * time.Minute}
-	notifyLimit  = Limit{N: 30, Per: time.Minute}
+	hostLimit    = RateLimit{N: 20, Per: 10 * time.Minute}
+	defaultLimit = RateLimit{N: 5, Per: 10 * time.Minute}
+	notifyLimit  = RateLimit{N: 30, Per: time.Minute}
 )

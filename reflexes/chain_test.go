@@ -27,12 +27,12 @@ func (h *hostUnderTest) hears(count int64, chain string) (acted []string, told [
 		cause = Cause{Kind: CauseChain, Chain: chain}
 	}
 	story := Target{ScopeSense, "story"}
-	firings, _ := h.e.Step(h.now, []Fact{
+	firings, _ := h.e.Step(h.now, []Reading{
 		{SenseSubject, story, Text("app.web.1.unhealthy"), h.now, cause},
 		{SenseCount, story, Int(count), h.now, cause},
 	})
 	for _, f := range firings {
-		if act, ok := h.e.Permit(h.now, f, Authority{}); ok {
+		if act, ok := h.e.Permit(h.now, f, SafeguardInputs{}); ok {
 			h.acts = append(h.acts, act)
 			acted = append(acted, act.Rule)
 			h.e.Done(h.now, act.ID, true, "")
@@ -90,15 +90,15 @@ func TestChainIsPassedOverQuietly(t *testing.T) {
 	}
 }
 
-// ParseStory reads chains in the form in which facts print them.
+// ParseReplayScript reads chains in the form in which facts print them.
 func TestParseStoryReadsChains(t *testing.T) {
 	const line = "sense:story sense.count = 3 by chain a,web/b"
-	story, err := ParseStory("1s  " + line)
+	story, err := ParseReplayScript("1s  " + line)
 	if err != nil || len(story) != 1 || story[0].Facts[0].String() != line || story[0].Facts[0].Cause != (Cause{Kind: CauseChain, Chain: "a,web/b"}) {
 		t.Errorf("%+v, %v", story, err)
 	}
 	for _, bad := range []string{"by chain", "by chain a b", "by act", "by act x"} {
-		if _, err := ParseStory("1s  sense:story sense.count = 3 " + bad); err == nil {
+		if _, err := ParseReplayScript("1s  sense:story sense.count = 3 " + bad); err == nil {
 			t.Errorf("%s is taken", bad)
 		}
 	}

@@ -16,12 +16,12 @@ import (
 type chatter struct {
 	t      *testing.T
 	rnd    *rand.Rand
-	now    Boot
+	now    Uptime
 	hosts  []*chatterer
 	rules  int
 	hears  [][]bool // by rule: the event kinds that it receives, numbered by said
 	flight []telling
-	told   map[Boot]int // emitted events, by second
+	told   map[Uptime]int // emitted events, by second
 	ids    int
 
 	acts, deep, own, tooDeep int
@@ -29,7 +29,7 @@ type chatter struct {
 
 // telling is one event on its way to one host.
 type telling struct {
-	at    Boot
+	at    Uptime
 	host  int
 	id    int
 	kind  int // rule and outcome, numbered by said; -1 for an external event
@@ -65,7 +65,7 @@ func btoi(b bool) int {
 
 func newChatter(t *testing.T, seed uint64) *chatter {
 	rnd := rand.New(rand.NewPCG(seed, 15))
-	c := &chatter{t: t, rnd: rnd, rules: 2 + rnd.IntN(4), told: map[Boot]int{}}
+	c := &chatter{t: t, rnd: rnd, rules: 2 + rnd.IntN(4), told: map[Uptime]int{}}
 	var text strings.Builder
 	for r := range c.rules {
 		when := []string{"sense.count > 0", "sense.count_1m >= 1", "sense.count_1m >= 2"}[rnd.IntN(3)]
@@ -110,7 +110,7 @@ func (c *chatter) step() {
 	})
 	c.rnd.Shuffle(len(due), func(i, j int) { due[i], due[j] = due[j], due[i] })
 	for h, host := range c.hosts {
-		var facts []Fact
+		var facts []Reading
 		for _, m := range due {
 			if m.host == h {
 				facts = append(facts, c.heard(host, m)...)
@@ -120,14 +120,14 @@ func (c *chatter) step() {
 	}
 }
 
-func (c *chatter) heard(host *chatterer, m telling) (facts []Fact) {
+func (c *chatter) heard(host *chatterer, m telling) (facts []Reading) {
 	for r := range c.rules {
 		if host.seen[r][m.id] || m.kind >= 0 && !c.hears[r][m.kind] {
 			continue
 		}
 		host.seen[r][m.id] = true
 		host.counts[r]++
-		f := Fact{Var: SenseCount, Target: Target{ScopeSense, fmt.Sprint("s", r)}, Value: Int(host.counts[r]), At: c.now}
+		f := Reading{Var: SenseCount, Target: Target{ScopeSense, fmt.Sprint("s", r)}, Value: Int(host.counts[r]), At: c.now}
 		if m.chain != "" {
 			f.Cause = Cause{Kind: CauseChain, Chain: m.chain}
 		}
@@ -136,10 +136,10 @@ func (c *chatter) heard(host *chatterer, m telling) (facts []Fact) {
 	return facts
 }
 
-func (c *chatter) act(host *chatterer, facts []Fact) {
+func (c *chatter) act(host *chatterer, facts []Reading) {
 	firings, _ := host.e.Step(c.now, facts)
 	for _, f := range firings {
-		act, ok := host.e.Permit(c.now, f, Authority{})
+		act, ok := host.e.Permit(c.now, f, SafeguardInputs{})
 		if !ok {
 			continue
 		}

@@ -21,7 +21,7 @@ const claimRule = `reflex "vip" {
 type claimant struct {
 	*Engine
 	t     *testing.T
-	now   Boot
+	now   Uptime
 	told  []Outcome
 	fails int // how many of the next actions fail
 }
@@ -36,10 +36,10 @@ var up0 = Target{ScopeLink, "up0"}
 
 // step advances one second with the link up or down, and runs the permitted actions. It
 // reports whether an action ran, and whether only the lease was missing.
-func (c *claimant) step(up bool, a Authority) (acted, unleased bool) {
+func (c *claimant) step(up bool, a SafeguardInputs) (acted, unleased bool) {
 	c.t.Helper()
 	c.now += time.Second
-	firings, _ := c.Step(c.now, []Fact{{Var: LinkUp, Target: up0, Value: Bool(up), At: c.now}})
+	firings, _ := c.Step(c.now, []Reading{{Var: LinkUp, Target: up0, Value: Bool(up), At: c.now}})
 	for _, f := range firings {
 		if act, ok := c.Permit(c.now, f, a); ok {
 			acted = true
@@ -49,7 +49,7 @@ func (c *claimant) step(up bool, a Authority) (acted, unleased bool) {
 			c.Done(c.now, act.ID, c.fails == 0, "")
 			c.fails = max(c.fails-1, 0)
 		}
-		unleased = unleased || c.Unleased()
+		unleased = unleased || c.TakeLeaseRequest()
 	}
 	c.told = append(c.told, c.TakeOutcomes()...)
 	return acted, unleased
@@ -58,7 +58,7 @@ func (c *claimant) step(up bool, a Authority) (acted, unleased bool) {
 func TestClaimNeedsItsLeaseAndNoToken(t *testing.T) {
 	c := newClaimant(t, claimRule)
 	for range 3 {
-		if acted, unleased := c.step(true, Authority{Asking: true}); acted || !unleased {
+		if acted, unleased := c.step(true, SafeguardInputs{Asking: true}); acted || !unleased {
 			t.Fatalf("acted %v, wants its lease %v", acted, unleased)
 		}
 	}
@@ -66,20 +66,20 @@ func TestClaimNeedsItsLeaseAndNoToken(t *testing.T) {
 		t.Errorf("while its lease is asked for: %+v", c.told)
 	}
 	for range 90 {
-		if acted, unleased := c.step(true, Authority{Lacks: "h2 has it"}); acted || !unleased {
+		if acted, unleased := c.step(true, SafeguardInputs{Lacks: "h2 has it"}); acted || !unleased {
 			t.Fatalf("acted %v, wants its lease %v", acted, unleased)
 		}
 	}
 	if len(c.told) != 1 || c.told[0].Reason != ReasonLease || c.told[0].Detail != "h2 has it" {
 		t.Errorf("a host that stands by says so once: %+v", c.told)
 	}
-	for what, a := range map[string]Authority{"frozen": {Frozen: true, Leased: true}} {
+	for what, a := range map[string]SafeguardInputs{"frozen": {Frozen: true, Leased: true}} {
 		if acted, unleased := c.step(true, a); acted || unleased {
 			t.Errorf("%s: acted %v, wants a lease %v", what, acted, unleased)
 		}
 	}
-	c.Leased(c.now, "vip", up0)
-	if acted, _ := c.step(true, Authority{Leased: true, SameRule: 5, GateShut: true}); !acted {
+	c.OnLeaseAcquired(c.now, "vip", up0)
+	if acted, _ := c.step(true, SafeguardInputs{Leased: true, SameRule: 5, GateShut: true}); !acted {
 		t.Fatal("with its lease it does not act")
 	}
 }
@@ -98,15 +98,15 @@ func TestRulesAboutPeers(t *testing.T) {
 }`
 	}
 	c := newClaimant(t, rule(`claim("10.0.0.10/24")`))
-	gw1 := Fact{Var: PeerState, Target: Target{ScopePeer, "gw1"}, Value: Text("failed")}
-	for _, a := range []Authority{{}, {Leased: true, GateShut: true}, {Leased: true}} {
+	gw1 := Reading{Var: PeerState, Target: Target{ScopePeer, "gw1"}, Value: Text("failed")}
+	for _, a := range []SafeguardInputs{{}, {Leased: true, GateShut: true}, {Leased: true}} {
 		c.now += 2 * time.Second
 		gw1.At = c.now
-		firings, _ := c.Step(c.now, []Fact{gw1})
+		firings, _ := c.Step(c.now, []Reading{gw1})
 		if len(firings) != 1 {
 			t.Fatalf("%d firings; told %+v", len(firings), c.TakeOutcomes())
 		}
-		if _, ok := c.Permit(c.now, firings[0], a); ok != (a.Leased && !a.GateShut) || c.Unleased() == a.Leased {
+		if _, ok := c.Permit(c.now, firings[0], a); ok != (a.Leased && !a.GateShut) || c.TakeLeaseRequest() == a.Leased {
 			t.Errorf("with the lease %v and the gate shut %v: acts %v", a.Leased, a.GateShut, ok)
 		}
 	}
@@ -129,7 +129,7 @@ func TestRulesAboutPeers(t *testing.T) {
 // A claim stays in force without an effect check until it is lost.
 func TestClaimLastsUntilItIsOverOrLost(t *testing.T) {
 	c := newClaimant(t, claimRule)
-	leased := Authority{Leased: true}
+	leased := SafeguardInputs{Leased: true}
 	if acted, _ := c.step(true, leased); !acted {
 		t.Fatal("it does not act")
 	}
@@ -152,7 +152,7 @@ func TestClaimLastsUntilItIsOverOrLost(t *testing.T) {
 			t.Fatal("another life of the agent acts again")
 		}
 	}
-	c.Lapsed(c.now, "vip", up0)
+	c.OnLeaseLost(c.now, "vip", up0)
 	if acted, _ := c.step(true, leased); !acted {
 		t.Error("it does not want back what it has lost")
 	}
@@ -173,17 +173,17 @@ func TestClaimLastsUntilItIsOverOrLost(t *testing.T) {
 func TestClaimOfTheJournalLasts(t *testing.T) {
 	for _, known := range []bool{true, false} {
 		c := newClaimant(t, claimRule)
-		c.step(false, Authority{Leased: true})
+		c.step(false, SafeguardInputs{Leased: true})
 		data, err := c.Snapshot()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if acted, _ := c.step(true, Authority{Leased: true}); !acted {
+		if acted, _ := c.step(true, SafeguardInputs{Leased: true}); !acted {
 			t.Fatal("it does not act")
 		}
 		journal := c.TakeRecords()
 		if !known {
-			journal = slices.DeleteFunc(journal, func(r Record) bool { return r.Kind == RecordResult })
+			journal = slices.DeleteFunc(journal, func(r JournalRecord) bool { return r.Kind == RecordResult })
 		}
 		next := &claimant{Engine: NewEngine(Config{Boot: "b", Seed: 1}), t: t, now: c.now}
 		if err := next.Restore(next.now, data, journal); err != nil {
@@ -192,7 +192,7 @@ func TestClaimOfTheJournalLasts(t *testing.T) {
 		next.SetRules(next.now, compile(t, claimRule))
 		again := 0
 		for range 120 {
-			if acted, _ := next.step(true, Authority{Leased: true}); acted {
+			if acted, _ := next.step(true, SafeguardInputs{Leased: true}); acted {
 				again++
 			}
 		}
@@ -222,7 +222,7 @@ func TestClaimNeedsAConditionThatLasts(t *testing.T) {
 // nothing, so the rule retries within its limit. A successful claim resets the count of
 // failures.
 func TestClaimThatFailsIsTriedAgain(t *testing.T) {
-	leased := Authority{Leased: true}
+	leased := SafeguardInputs{Leased: true}
 	c := newClaimant(t, claimRule)
 	c.fails = 2
 	acts := 0
@@ -239,7 +239,7 @@ func TestClaimThatFailsIsTriedAgain(t *testing.T) {
 			c.step(true, leased)
 		}
 		c.fails = 1
-		c.Lapsed(c.now, "vip", up0)
+		c.OnLeaseLost(c.now, "vip", up0)
 		c.step(true, leased)
 		if got := c.Explain(c.now, "vip")[0].Tries; got != 0 || c.fails != 0 {
 			t.Fatalf("one claim fails after long use: %d counted before it", got)
@@ -251,7 +251,7 @@ func TestClaimThatFailsIsTriedAgain(t *testing.T) {
 		}
 	}
 	c.fails = 1000
-	c.Lapsed(c.now, "vip", up0)
+	c.OnLeaseLost(c.now, "vip", up0)
 	for range 60 {
 		c.step(true, leased)
 	}
@@ -274,9 +274,9 @@ func TestClaimAfterABootNeedsOnlyItsLease(t *testing.T) {
 		}
 		c.SetRules(0, compile(t, claimRule))
 		if paused {
-			c.Step(0, []Fact{{Var: ClockGaps, Target: Host(), Value: Int(1)}})
+			c.Step(0, []Reading{{Var: ClockGaps, Target: Host(), Value: Int(1)}})
 		}
-		if acted, _ := c.step(true, Authority{Leased: true}); !acted {
+		if acted, _ := c.step(true, SafeguardInputs{Leased: true}); !acted {
 			t.Errorf("paused since the boot: %t; claimed: %t", paused, acted)
 		}
 	}

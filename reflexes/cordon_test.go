@@ -24,11 +24,11 @@ func TestCordonHoldsWhileItsRuleDoes(t *testing.T) {
 	} {
 		h := newHost(t, "1", compile(t, c.rule))
 		h.facts = memory(0.01)
-		if h.waitUnder(Authority{}, c.after); (len(h.e.Cordons(h.now)) > 0) != c.want {
-			t.Errorf("%s: the cordons are %v", name, h.e.Cordons(h.now))
+		if h.waitUnder(SafeguardInputs{}, c.after); (len(h.e.CordoningRules(h.now)) > 0) != c.want {
+			t.Errorf("%s: the cordons are %v", name, h.e.CordoningRules(h.now))
 		}
 		h.facts = memory(0.5)
-		if h.waitUnder(Authority{}, 70*time.Second); len(h.e.Cordons(h.now)) > 0 {
+		if h.waitUnder(SafeguardInputs{}, 70*time.Second); len(h.e.CordoningRules(h.now)) > 0 {
 			t.Errorf("%s: the cordon outlasts the incident", name)
 		}
 	}

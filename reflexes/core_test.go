@@ -13,10 +13,10 @@ import (
 type hostUnderTest struct {
 	t       *testing.T
 	e       *Engine
-	now     Boot
-	facts   []Fact
-	journal []Record
-	acts    []Act
+	now     Uptime
+	facts   []Reading
+	journal []JournalRecord
+	acts    []PermittedAction
 }
 
 func newHost(t *testing.T, boot string, rules []*Rule) *hostUnderTest {
@@ -27,7 +27,7 @@ func newHost(t *testing.T, boot string, rules []*Rule) *hostUnderTest {
 
 // pass advances by d, second by second, and runs all permitted actions. It repeats the
 // facts each second.
-func (h *hostUnderTest) pass(d time.Duration) (acts []Act) {
+func (h *hostUnderTest) pass(d time.Duration) (acts []PermittedAction) {
 	for end := h.now + d; h.now < end; {
 		h.now += time.Second
 		for i := range h.facts {
@@ -35,7 +35,7 @@ func (h *hostUnderTest) pass(d time.Duration) (acts []Act) {
 		}
 		firings, _ := h.e.Step(h.now, h.facts)
 		for _, f := range firings {
-			if act, ok := h.e.Permit(h.now, f, Authority{}); ok {
+			if act, ok := h.e.Permit(h.now, f, SafeguardInputs{}); ok {
 				acts = append(acts, act)
 				h.e.Done(h.now, act.ID, true, "")
 			}
@@ -54,8 +54,8 @@ const shedRule = `reflex "shed" {
   limit    = "2/10m"
 }`
 
-func memory(f float64) []Fact {
-	return []Fact{{Var: HostMemAvail, Target: Host(), Value: Float(f)}}
+func memory(f float64) []Reading {
+	return []Reading{{Var: HostMemAvail, Target: Host(), Value: Float(f)}}
 }
 
 // swing alternates low and sufficient memory, so that each action counts as effective.
@@ -123,11 +123,11 @@ func TestUnreadableSnapshot(t *testing.T) {
 			t.Errorf("%s: acted with a limit that nobody knows", name)
 		}
 		// An exited copy is still restarted, because that disrupts nothing.
-		firings, _ := h.e.Step(h.now, Exit{Copy: "web/1", Count: 1, At: h.now}.Facts(nil))
+		firings, _ := h.e.Step(h.now, Exit{Copy: "web/1", Count: 1, At: h.now}.AppendReadings(nil))
 		if len(firings) != 1 {
 			t.Fatalf("%s: %d firings for an exit", name, len(firings))
 		}
-		if _, ok := h.e.Permit(h.now, firings[0], Authority{}); !ok {
+		if _, ok := h.e.Permit(h.now, firings[0], SafeguardInputs{}); !ok {
 			t.Errorf("%s: a copy that has ended stays down", name)
 		}
 		// A rule that is declared later has spent nothing.
@@ -170,7 +170,7 @@ func TestSetRulesKeepsState(t *testing.T) {
 		h.e.SetRules(h.now, compile(t, shedRule))
 		h.swing(1)
 	}
-	if n := len(slices.DeleteFunc(slices.Clone(h.acts), func(a Act) bool { return a.Rule != "shed" })); n != 2 {
+	if n := len(slices.DeleteFunc(slices.Clone(h.acts), func(a PermittedAction) bool { return a.Rule != "shed" })); n != 2 {
 		t.Errorf("%d acts within the limit of 2: setting the same rules refills it", n)
 	}
 	h.e.SetRules(h.now, compile(t, strings.Replace(shedRule, "0.05", "0.06", 1)))
@@ -197,12 +197,12 @@ reflex "slow" {
   act   = [restart()]
 }`))
 	target := CopyTarget("web/1")
-	h.facts = []Fact{{Var: AppMemRatio, Target: target, Value: Float(0.95)}, {Var: AppPSIMemoryFull10s, Target: target, Value: Float(0.9)}}
+	h.facts = []Reading{{Var: AppMemRatio, Target: target, Value: Float(0.95)}, {Var: AppPSIMemoryFull10s, Target: target, Value: Float(0.9)}}
 	firings, _ := h.e.Step(time.Second, at(h.facts, time.Second))
 	if len(firings) != 1 || firings[0].Rule != "fat" {
 		t.Fatalf("both want to act, and these may: %v", firings)
 	}
-	act, ok := h.e.Permit(time.Second, firings[0], Authority{})
+	act, ok := h.e.Permit(time.Second, firings[0], SafeguardInputs{})
 	if !ok {
 		t.Fatal("the first was not permitted")
 	}
@@ -229,7 +229,7 @@ reflex "slow" {
 	}
 }
 
-func at(facts []Fact, now Boot) []Fact {
+func at(facts []Reading, now Uptime) []Reading {
 	out := slices.Clone(facts)
 	for i := range out {
 		out[i].At = now
@@ -243,15 +243,15 @@ func TestExitAllocatesNothing(t *testing.T) {
 	e := NewEngine(Config{Boot: "1", Seed: 1})
 	e.SetRules(0, compile(t, reviveRule))
 	now, count := time.Second, int64(0)
-	buf := make([]Fact, 0, 8)
+	buf := make([]Reading, 0, 8)
 	permitted := 0
 	exit := func() {
 		now += 10 * time.Minute // long enough to reset the target's back-off
 		count++
-		buf = Exit{Copy: "web/1", Count: count, Signal: "SIGKILL", Code: -1, At: now}.Facts(buf[:0])
+		buf = Exit{Copy: "web/1", Count: count, Signal: "SIGKILL", Code: -1, At: now}.AppendReadings(buf[:0])
 		firings, _ := e.Step(now, buf)
 		for _, f := range firings {
-			if act, ok := e.Permit(now, f, Authority{}); ok {
+			if act, ok := e.Permit(now, f, SafeguardInputs{}); ok {
 				permitted++
 				e.TakeRecords()
 				e.TakeOutcomes()
@@ -260,8 +260,8 @@ func TestExitAllocatesNothing(t *testing.T) {
 		}
 		e.TakeRecords()
 		e.TakeOutcomes()
-		for e.Wake() < now+9*time.Minute {
-			e.Step(e.Wake(), nil)
+		for e.NextWakeTime() < now+9*time.Minute {
+			e.Step(e.NextWakeTime(), nil)
 			e.TakeOutcomes()
 		}
 	}
@@ -283,24 +283,24 @@ func TestCrashLoopLeavesNeighboursAlone(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 50) {
 		e := NewEngine(Config{Boot: "1", Seed: seed})
 		e.SetRules(0, rules)
-		restarts, last, calls := 0, Boot(0), []Boot{}
+		restarts, last, calls := 0, Uptime(0), []Uptime{}
 		count, dbCount := int64(0), int64(0)
-		var pending []Fact
-		for now := Boot(0); now < time.Hour; {
+		var pending []Reading
+		for now := Uptime(0); now < time.Hour; {
 			facts := pending
 			pending = nil
 			if now == 0 {
 				count++
-				facts = Exit{Copy: "web/1", Count: count, At: now}.Facts(nil)
+				facts = Exit{Copy: "web/1", Count: count, At: now}.AppendReadings(nil)
 			}
 			if minute := int64(now / (7 * time.Minute)); minute > dbCount { // a neighbour ends now and then
 				dbCount = minute
-				facts = Exit{Copy: "db/1", Count: dbCount, At: now}.Facts(facts)
+				facts = Exit{Copy: "db/1", Count: dbCount, At: now}.AppendReadings(facts)
 			}
 			firings, wake := e.Step(now, facts)
 			dbFired := false
 			for _, f := range firings {
-				act, ok := e.Permit(now, f, Authority{})
+				act, ok := e.Permit(now, f, SafeguardInputs{})
 				if !ok {
 					t.Fatalf("seed %d at %s: %s is not permitted", seed, now, f.Rule)
 				}
@@ -311,7 +311,7 @@ func TestCrashLoopLeavesNeighboursAlone(t *testing.T) {
 				}
 				restarts, last = restarts+1, now
 				count++
-				pending = Exit{Copy: "web/1", Count: count, At: now + time.Millisecond}.Facts(nil)
+				pending = Exit{Copy: "web/1", Count: count, At: now + time.Millisecond}.AppendReadings(nil)
 			}
 			if len(facts) > 0 && facts[len(facts)-1].Target.Name == "db/1" && !dbFired {
 				t.Fatalf("seed %d at %s: the neighbour waits for the copy that loops", seed, now)

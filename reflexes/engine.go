@@ -8,16 +8,16 @@ import (
 )
 
 // never is a sentinel time that is later than any real time.
-const never Boot = math.MaxInt64
+const never Uptime = math.MaxInt64
 
 // unset is the value of a time that is not set.
-const unset Boot = -1
+const unset Uptime = -1
 
 // Bounds on the engine's memory.
 const (
-	maxCells   = 65536
-	maxTargets = 8192
-	maxHistory = 256
+	maxVariables = 65536
+	maxTargets   = 8192
+	maxHistory   = 256
 )
 
 // State is the state of a rule for one target.
@@ -62,11 +62,11 @@ type Config struct {
 type Engine struct {
 	config Config
 
-	cells      cellTable
+	variables  variableStore
 	rules      *ruleSet
-	targets    *targetTable
-	agenda     *evaluationAgenda
-	guard      *selfDoubtGuard
+	targets    *actionTargetTable
+	agenda     *evaluationQueue
+	guard      *falseAlarmGuard
 	machine    *stateMachine
 	safeguards *safeguards
 	running    runningActions
@@ -74,15 +74,15 @@ type Engine struct {
 	outbox     *outbox
 	restored   *restoredState // saved state of the agent's previous run; nil unless Restore was called
 
-	now               Boot
-	started           bool // Engine.Step has been called at least once
-	snapshotLost      bool // the saved state was unreadable, so all rate limits start exhausted
-	hasUnknownTargets bool // at least one target is still tracked although none of its variables has a value
-	fullReportedAt    Boot // when the engine last warned that it cannot track any more targets
+	now               Uptime
+	started           bool   // Engine.Step has been called at least once
+	snapshotLost      bool   // the saved state was unreadable, so all rate limits start exhausted
+	hasUnknownTargets bool   // at least one target is still tracked although none of its variables has a value
+	fullReportedAt    Uptime // when the engine last warned that it cannot track any more targets
 	firings           []Firing
-	changes           uint64 // sequence number of the latest change to any variable
-	proposals         uint64 // ID of the most recently proposed action
-	lastAction        ActID  // the most recently assigned action ID
+	lastChangeSeq     uint64   // sequence number of the latest change to any variable
+	lastProposalID    uint64   // ID of the most recently proposed action
+	lastActionID      ActionID // the most recently assigned action ID
 	stats             Stats
 }
 
@@ -95,19 +95,19 @@ type Stats struct {
 // NewEngine returns an engine without rules.
 func NewEngine(c Config) *Engine {
 	e := &Engine{
-		config: c, fullReportedAt: unset, cells: cellTable{}, journal: &journal{},
+		config: c, fullReportedAt: unset, variables: variableStore{}, journal: &journal{},
 		rules:  &ruleSet{instances: map[instanceKey]*ruleInstance{}},
-		agenda: &evaluationAgenda{nextStep: never},
+		agenda: &evaluationQueue{wakeAt: never},
 	}
 
-	e.targets = &targetTable{cells: e.cells, seed: c.Seed, known: map[Target]bool{Host(): true}, states: map[Target]*targetState{}}
-	e.guard = &selfDoubtGuard{cells: e.cells, agenda: e.agenda, doubtUntil: unset}
+	e.targets = &actionTargetTable{variables: e.variables, seed: c.Seed, known: map[Target]bool{Host(): true}, states: map[Target]*targetState{}}
+	e.guard = &falseAlarmGuard{variables: e.variables, queue: e.agenda, distrustPeersUntil: unset}
 	for i, id := range pressureVars {
-		e.guard.pressure[i] = e.cells.get(id, Host())
+		e.guard.pressure[i] = e.variables.getOrCreate(id, Host())
 	}
 
 	e.outbox = &outbox{rules: e.rules, journal: e.journal}
-	e.machine = &stateMachine{cells: e.cells, targets: e.targets, journal: e.journal, agenda: e.agenda, outbox: e.outbox}
+	e.machine = &stateMachine{variables: e.variables, targets: e.targets, journal: e.journal, queue: e.agenda, outbox: e.outbox}
 	e.safeguards = &safeguards{journal: e.journal, targets: e.targets, guard: e.guard, mutes: muteTable{}}
 	return e
 }
@@ -121,16 +121,16 @@ type Firing struct {
 	Target Target // the rule's target
 	On     Target // the action's target
 	Rung   *Rung
-	Class  Class
-	Facts  []Fact // the sensor readings that the rule's condition used
-	Sensed Boot   // when the newest of the rule's sensor readings was taken
-	Stage  uint64 // identifies the staged rollout of the rule's version (Staging.ID)
-	Dry    bool   // the action is only reported, not performed
+	Class  ActionClass
+	Facts  []Reading // the sensor readings that the rule's condition used
+	Sensed Uptime    // when the newest of the rule's sensor readings was taken
+	Stage  uint64    // identifies the staged rollout of the rule's version (Staging.ID)
+	Dry    bool      // the action is only reported, not performed
 	// Held is set while this host waits for other hosts to try the rule's action first. Meanwhile the caller should not use
 	// up any of the app's disruption budget, because those hosts may need it.
 	Held bool
 	// Awaited lists the hosts that try this action before this host may. If one of them becomes unreachable, the caller must
-	// report that to the engine, by listing the host in Authority.Others with PhaseLost.
+	// report that to the engine, by listing the host in SafeguardInputs.Others with PhaseLost.
 	Awaited []string
 
 	id   uint64
@@ -139,53 +139,53 @@ type Firing struct {
 
 // Step feeds new sensor readings to the rules, and returns the actions that they propose. It also returns when Step must be
 // called again if no readings arrive before then.
-func (e *Engine) Step(now Boot, facts []Fact) ([]Firing, Boot) {
+func (e *Engine) Step(now Uptime, readings []Reading) ([]Firing, Uptime) {
 	now = e.advanceClock(now)
 	e.firings = e.firings[:0]
-	e.detectPause(now)
+	e.detectAgentStall(now)
 
 	for len(e.agenda.heap) > 0 && e.agenda.heap[0].wakeAt <= now {
 		e.agenda.queueEvaluation(e.agenda.heap[0])
 		e.agenda.heap.set(e.agenda.heap[0], never)
 	}
 
-	for i := range facts {
-		e.applyFact(now, &facts[i])
-		if !facts[i].Value.Known() {
-			e.forgetTargetIfNoValues(facts[i].Target)
+	for i := range readings {
+		e.applyReading(now, &readings[i])
+		if !readings[i].Value.Known() {
+			e.forgetTargetIfNoValues(readings[i].Target)
 		}
 	}
 
 	e.evaluate(now)
 	e.proposeQueuedActions(now)
-	return e.firings, e.Wake()
+	return e.firings, e.NextWakeTime()
 }
 
-// Wake returns when Step must next be called if no readings arrive earlier. If that time has been reached, Step is due at
+// NextWakeTime returns when Step must next be called if no readings arrive earlier. If that time has been reached, Step is due at
 // once. Any other method of the engine may make the time earlier.
-func (e *Engine) Wake() Boot { return e.agenda.nextStep }
+func (e *Engine) NextWakeTime() Uptime { return e.agenda.wakeAt }
 
 // advanceClock moves the engine's time to now, but never backwards, and returns it.
-func (e *Engine) advanceClock(now Boot) Boot {
+func (e *Engine) advanceClock(now Uptime) Uptime {
 	e.now = max(e.now, now)
 	return e.now
 }
 
-// detectPause makes the host distrust its own view (see selfDoubtGuard) if Step is called much later than requested, which
+// detectAgentStall makes the host distrust its own view (see falseAlarmGuard) if Step is called much later than requested, which
 // means that the host or the agent was paused.
-func (e *Engine) detectPause(now Boot) {
-	if e.started && e.agenda.nextStep != never && now-e.agenda.nextStep > pauseThreshold {
-		e.guard.beginDistrustOfPeerFacts(now)
+func (e *Engine) detectAgentStall(now Uptime) {
+	if e.started && e.agenda.wakeAt != never && now-e.agenda.wakeAt > pauseThreshold {
+		e.guard.startIgnoringPeerReadings(now)
 	}
 	e.started = true
 }
 
-// Doubts returns until when this host ignores its readings about other hosts. It does so for a while after it has stalled,
+// DistrustsPeersUntil returns until when this host ignores its readings about other hosts. It does so for a while after it has stalled,
 // because the others then wrongly appear to have been silent. A time in the past means that the readings are trusted.
-func (e *Engine) Doubts() Boot { return e.guard.doubtUntil }
+func (e *Engine) DistrustsPeersUntil() Uptime { return e.guard.distrustPeersUntil }
 
 // evaluate evaluates all queued rule instances, and updates the time of the next Step.
-func (e *Engine) evaluate(now Boot) {
+func (e *Engine) evaluate(now Uptime) {
 	for len(e.agenda.toEvaluate) > 0 {
 		inst := e.agenda.toEvaluate[len(e.agenda.toEvaluate)-1]
 		e.agenda.toEvaluate = e.agenda.toEvaluate[:len(e.agenda.toEvaluate)-1]
@@ -197,14 +197,14 @@ func (e *Engine) evaluate(now Boot) {
 		e.machine.evaluate(now, inst)
 		e.agenda.schedule(now, inst)
 	}
-	e.agenda.updateNextStep(now)
+	e.agenda.updateWakeTime(now)
 }
 
 // proposeQueuedActions proposes the actions of the queued rule instances. Rules that belong to an app go before mesh-wide
 // rules, and within each group the least disruptive action goes first.
-func (e *Engine) proposeQueuedActions(now Boot) {
+func (e *Engine) proposeQueuedActions(now Uptime) {
 	if len(e.agenda.toPropose) > 1 {
-		slices.SortFunc(e.agenda.toPropose, compareProposals)
+		slices.SortFunc(e.agenda.toPropose, compareByActionPriority)
 	}
 	for _, inst := range e.agenda.toPropose {
 		inst.proposalQueued = false
@@ -212,10 +212,10 @@ func (e *Engine) proposeQueuedActions(now Boot) {
 		e.agenda.schedule(now, inst)
 	}
 	e.agenda.toPropose = e.agenda.toPropose[:0]
-	e.agenda.updateNextStep(now)
+	e.agenda.updateWakeTime(now)
 }
 
-func compareProposals(a, b *ruleInstance) int {
+func compareByActionPriority(a, b *ruleInstance) int {
 	return cmp.Or(
 		cmp.Compare(boolToInt(a.rule.App == ""), boolToInt(b.rule.App == "")),
 		cmp.Compare(a.currentStep().op.rank, b.currentStep().op.rank),
@@ -237,23 +237,23 @@ func (e *Engine) TakeOutcomes() []Outcome { return e.outbox.take() }
 
 // TakeRecords returns the journal records made since its last call, in order. A record of a permitted action shares its
 // slice of sensor readings with the engine, so use it before calling the engine again.
-func (e *Engine) TakeRecords() []Record { return e.journal.take() }
+func (e *Engine) TakeRecords() []JournalRecord { return e.journal.take() }
 
 // SetRules replaces the rules. A rule with the same name and hash keeps its state. The caller must still call Done for the
 // actions that are under way.
-func (e *Engine) SetRules(now Boot, rules []*Rule) {
+func (e *Engine) SetRules(now Uptime, rules []*Rule) {
 	now = e.advanceClock(now)
 	old := e.rules.list
 	e.rules.list = make([]*ruleState, 0, len(rules))
 	for _, r := range rules {
 		i := slices.IndexFunc(old, func(s *ruleState) bool { return s.rule.Name == r.Name && s.rule.Hash == r.Hash })
 		if i >= 0 {
-			e.updateRuleStaging(now, old[i], r.stage)
+			e.updateRuleRolloutState(now, old[i], r.rollout)
 			e.rules.list = append(e.rules.list, old[i])
 			old = slices.Delete(slices.Clone(old), i, i+1)
 			continue
 		}
-		s := &ruleState{rule: r, wantedAt: unset, announcedAt: unset, loadedAt: now, disabledReason: e.config.disabledReason(r), stage: r.stage, turn: turnState{queuedAt: unset}}
+		s := &ruleState{rule: r, wantedAt: unset, announcedAt: unset, loadedAt: now, disabledReason: e.config.disabledReason(r), rollout: r.rollout, turn: crossHostActionQueue{queuedAt: unset}}
 		e.restoreRule(s, now)
 		e.rules.list = append(e.rules.list, s)
 	}
@@ -295,13 +295,13 @@ func (c *Config) disabledReason(r *Rule) string {
 }
 
 // addInstance creates the instance of a rule for t, if the rule selects t.
-func (e *Engine) addInstance(now Boot, s *ruleState, t Target) {
+func (e *Engine) addInstance(now Uptime, s *ruleState, t Target) {
 	k := instanceKey{s.rule.Name, t}
 	if s.disabledReason != "" || !s.rule.selects(t) || e.rules.instances[k] != nil {
 		return
 	}
 	inst := &ruleInstance{
-		shared: s, rule: s.rule, target: t, view: conditionInput{rule: s.rule, guard: e.guard}, heapIndex: -1, wakeAt: never, evaluatedAt: now, stateSince: now,
+		shared: s, rule: s.rule, target: t, input: conditionInput{rule: s.rule, guard: e.guard}, heapIndex: -1, wakeAt: never, evaluatedAt: now, stateSince: now,
 		falseSince: unset, stableAt: unset, lastEdgeAt: unset, effectChecked: true, unknownSince: unset, lastAction: unset, reportedAt: unset, alertedAt: unset, skipReportedAt: unset,
 		blockedSince: unset,
 	}
@@ -309,13 +309,13 @@ func (e *Engine) addInstance(now Boot, s *ruleState, t Target) {
 
 	for _, id := range inst.rule.reads {
 		if id == OutputMatches {
-			inst.addInput(e.cells.get(id, inst.rule.OutputTarget(t)))
+			inst.addInput(e.variables.getOrCreate(id, inst.rule.LogMatchKey(t)))
 			continue
 		}
-		inst.addInput(e.cells.cellForRule(id, t))
+		inst.addInput(e.variables.variableForRule(id, t))
 		if isUnreliableUnderHostLoad(id) {
-			inst.addInput(e.cells.get(CheckTimeouts, t))
-			inst.addInput(e.cells.get(AppRunning, t))
+			inst.addInput(e.variables.getOrCreate(CheckTimeouts, t))
+			inst.addInput(e.variables.getOrCreate(AppRunning, t))
 			for _, c := range e.guard.pressure {
 				inst.addInput(c)
 			}
@@ -326,12 +326,12 @@ func (e *Engine) addInstance(now Boot, s *ruleState, t Target) {
 	}
 
 	for _, id := range inst.rule.edgeCounters {
-		c := e.cells.cellForRule(id, t)
+		c := e.variables.variableForRule(id, t)
 		inst.addInput(c)
 		c.edgeReaders = append(c.edgeReaders, inst)
 	}
 
-	inst.view.facts = make([]Fact, 0, len(inst.view.cells))
+	inst.input.readings = make([]Reading, 0, len(inst.input.variables))
 	e.restoreInstance(inst, now)
 	e.agenda.queueEvaluation(inst)
 }
@@ -341,16 +341,16 @@ func (e *Engine) dropInstance(k instanceKey, inst *ruleInstance) {
 	inst.dropped = true
 	if inst.onTrial && inst.currentStep().Do.Op == "evict" {
 		// The copy is gone, so the eviction worked. For a while, this host may repeat it without waiting for other hosts.
-		inst.shared.turn.provenUntil = e.now + turnExemption
+		inst.shared.turn.exemptUntil = e.now + turnExemption
 	}
 
 	e.agenda.heap.set(inst, never)
 	delete(e.rules.instances, k)
-	for _, c := range inst.view.cells {
+	for _, c := range inst.input.variables {
 		c.readers = slices.DeleteFunc(c.readers, func(o *ruleInstance) bool { return o == inst })
 		c.edgeReaders = slices.DeleteFunc(c.edgeReaders, func(o *ruleInstance) bool { return o == inst })
 		if c.id == OutputMatches && len(c.readers) == 0 {
-			delete(e.cells, cellKey{c.id, c.target})
+			delete(e.variables, variableKey{c.id, c.target})
 		}
 	}
 	e.guard.peerReaders = slices.DeleteFunc(e.guard.peerReaders, func(o *ruleInstance) bool { return o == inst })
@@ -370,9 +370,9 @@ func (e *Engine) dropInstance(k instanceKey, inst *ruleInstance) {
 }
 
 // timeSince returns the time that has passed since start. If start is unset, it returns the largest possible duration.
-func timeSince(now, at Boot) time.Duration {
-	if at == unset {
+func timeSince(now, start Uptime) time.Duration {
+	if start == unset {
 		return never
 	}
-	return now - at
+	return now - start
 }

@@ -24,22 +24,22 @@ func TestHourOfCrashLoop(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 200) {
 		e := NewEngine(Config{Seed: seed})
 		e.SetRules(0, rules)
-		var count, lastAct Boot
-		var buf []Fact
-		acts, shouts, facts := 0, 0, Exit{Copy: "web/1", Count: 1, At: 1}.Facts(nil)
+		var count, lastAct Uptime
+		var buf []Reading
+		acts, shouts, facts := 0, 0, Exit{Copy: "web/1", Count: 1, At: 1}.AppendReadings(nil)
 		count = 1
-		for now := Boot(1); now < time.Hour; {
+		for now := Uptime(1); now < time.Hour; {
 			firings, wake := e.Step(now, facts)
 			facts = nil
 			for _, f := range firings {
-				act, ok := e.Permit(now, f, Authority{})
+				act, ok := e.Permit(now, f, SafeguardInputs{})
 				if !ok {
 					t.Fatalf("seed %d: not permitted", seed)
 				}
 				acts, lastAct = acts+1, now
 				e.Done(now, act.ID, true, "")
 				count++
-				buf = Exit{Copy: "web/1", Count: int64(count), At: now + time.Millisecond}.Facts(buf[:0])
+				buf = Exit{Copy: "web/1", Count: int64(count), At: now + time.Millisecond}.AppendReadings(buf[:0])
 				facts = buf
 			}
 			for _, o := range e.TakeOutcomes() {
@@ -69,16 +69,16 @@ const (
 
 // live simulates a host with recurring low memory, random agent kills and delayed actions.
 // It returns the times of the actions, and whether one began during a freeze.
-func live(rules []*Rule, seed uint64, bug mutant) (acts []Boot, whileFrozen bool) {
+func live(rules []*Rule, seed uint64, bug mutant) (acts []Uptime, whileFrozen bool) {
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	e := NewEngine(Config{Seed: seed, Boot: "b"})
 	e.SetRules(0, rules)
-	var journal []Record
+	var journal []JournalRecord
 	var snap []byte
 	var queue []Firing
-	var auth, seen Authority
-	var due Boot
-	for now := Boot(0); now < time.Hour; now += 500 * time.Millisecond {
+	var auth, seen SafeguardInputs
+	var due Uptime
+	for now := Uptime(0); now < time.Hour; now += 500 * time.Millisecond {
 		if rnd.IntN(60) == 0 {
 			auth.Frozen = !auth.Frozen
 		}
@@ -86,7 +86,7 @@ func live(rules []*Rule, seed uint64, bug mutant) (acts []Boot, whileFrozen bool
 		if now/(10*time.Second)%8 == 1 { // far enough apart to be separate incidents
 			low = 0.01
 		}
-		firings, _ := e.Step(now, []Fact{{Var: HostMemAvail, Target: Host(), Value: Float(low), At: now}})
+		firings, _ := e.Step(now, []Reading{{Var: HostMemAvail, Target: Host(), Value: Float(low), At: now}})
 		if len(firings) > 0 {
 			queue, seen, due = append(queue[:0], firings...), auth, now+time.Duration(rnd.IntN(4))*500*time.Millisecond
 		}
@@ -125,7 +125,7 @@ func live(rules []*Rule, seed uint64, bug mutant) (acts []Boot, whileFrozen bool
 	return acts, whileFrozen
 }
 
-func overspent(acts []Boot, l Limit) bool {
+func overspent(acts []Uptime, l RateLimit) bool {
 	for i := l.N; i < len(acts); i++ {
 		if acts[i]-acts[i-l.N] < l.Per {
 			return true
@@ -141,7 +141,7 @@ func TestLimitAndFreezeHoldOverRestarts(t *testing.T) {
   cooldown = "1s"
   limit    = "3/10m"
 }`)
-	limit := Limit{3, 10 * time.Minute}
+	limit := RateLimit{3, 10 * time.Minute}
 	total := 0
 	for _, seed := range tiertest.Seeds(t, 100) {
 		acts, frozen := live(rules, seed, sound)
@@ -169,8 +169,8 @@ func FuzzRestore(f *testing.F) {
 	rules := compile(f, reviveRule)
 	e := NewEngine(Config{Boot: "b"})
 	e.SetRules(0, rules)
-	firings, _ := e.Step(1, Exit{Copy: "web/1", Count: 1, At: 1}.Facts(nil))
-	e.Permit(1, firings[0], Authority{})
+	firings, _ := e.Step(1, Exit{Copy: "web/1", Count: 1, At: 1}.AppendReadings(nil))
+	e.Permit(1, firings[0], SafeguardInputs{})
 	good, err := e.Snapshot()
 	if err != nil {
 		f.Fatal(err)
@@ -183,9 +183,9 @@ func FuzzRestore(f *testing.F) {
 		e.SetRules(time.Hour, rules)
 		for i := range int64(5) {
 			now := time.Hour + time.Duration(i)*time.Minute
-			firings, _ := e.Step(now, Exit{Copy: "web/1", Count: i + 1, At: now}.Facts(nil))
+			firings, _ := e.Step(now, Exit{Copy: "web/1", Count: i + 1, At: now}.AppendReadings(nil))
 			for _, f := range firings {
-				if act, ok := e.Permit(now, f, Authority{}); ok {
+				if act, ok := e.Permit(now, f, SafeguardInputs{}); ok {
 					e.Done(now, act.ID, true, "")
 				}
 			}
@@ -212,8 +212,8 @@ func BenchmarkThousandRules(b *testing.B) {
 	}
 	e := NewEngine(Config{})
 	e.SetRules(0, rules)
-	facts := make([]Fact, len(ids))
-	now, n := Boot(0), 0
+	facts := make([]Reading, len(ids))
+	now, n := Uptime(0), 0
 	b.ReportAllocs()
 	const life = 10 * time.Second // of a host, in one op
 	for b.Loop() {
@@ -221,7 +221,7 @@ func BenchmarkThousandRules(b *testing.B) {
 			n++
 			now += 100 * time.Millisecond
 			for i, id := range ids {
-				facts[i] = Fact{Var: id, Target: Host(), Value: Float(0.5 + float64(n%7)/100), At: now}
+				facts[i] = Reading{Var: id, Target: Host(), Value: Float(0.5 + float64(n%7)/100), At: now}
 			}
 			e.Step(now, facts)
 		}

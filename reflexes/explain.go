@@ -35,7 +35,7 @@ type Seen struct {
 }
 
 // Explain returns the state of a rule for each target, or of all rules if rule is "".
-func (e *Engine) Explain(now Boot, rule string) []Explanation {
+func (e *Engine) Explain(now Uptime, rule string) []Explanation {
 	now = max(now, e.now)
 	var out []Explanation
 	for _, s := range e.rules.list {
@@ -47,7 +47,7 @@ func (e *Engine) Explain(now Boot, rule string) []Explanation {
 	for _, inst := range e.rules.instances {
 		if rule == "" || rule == inst.rule.Name {
 			x := inst.explain(now)
-			if why, until := e.safeguards.mutes.find(e.now, inst, inst.target); why == ReasonMuted {
+			if why, until := e.safeguards.mutes.findActiveMute(e.now, inst, inst.target); why == ReasonMuted {
 				x.Muted = until - now
 			}
 			out = append(out, x)
@@ -60,8 +60,8 @@ func (e *Engine) Explain(now Boot, rule string) []Explanation {
 	return out
 }
 
-func (inst *ruleInstance) explain(now Boot) Explanation {
-	inst.view.captureFacts(now)
+func (inst *ruleInstance) explain(now Uptime) Explanation {
+	inst.input.captureReadings(now)
 	x := Explanation{
 		Rule: inst.rule.Name, Target: inst.target, State: inst.state.String(), For: now - inst.stateSince, Truth: inst.truth.String(),
 		Next: inst.currentStep().text, Rung: inst.step, Tries: inst.tries,
@@ -89,17 +89,17 @@ func (inst *ruleInstance) explain(now Boot) Explanation {
 	if l := inst.rule.limit; l.N > 0 {
 		x.Left, x.Limit = inst.shared.spent.remaining(l, now), l.String()
 	}
-	for _, f := range inst.view.facts {
+	for _, f := range inst.input.readings {
 		x.Facts = append(x.Facts, Seen{f.Var, f.Target, f.Value, now - f.At})
 	}
 	return x
 }
 
-// Known returns the values of a variable by target, as `reflex vars` shows them.
-func (e *Engine) Known(now Boot, id VarID) []Seen {
+// VariableValues returns the values of a variable by target, as `reflex vars` shows them.
+func (e *Engine) VariableValues(now Uptime, id VarID) []Seen {
 	now = max(now, e.now)
 	var out []Seen
-	for k, c := range e.cells {
+	for k, c := range e.variables {
 		if k.id != id || !c.value.Known() {
 			continue
 		}
@@ -110,7 +110,7 @@ func (e *Engine) Known(now Boot, id VarID) []Seen {
 		if c.isExpired(now) {
 			v = Value{}
 		}
-		out = append(out, Seen{id, targetWithoutOutputPattern(id, k.t), v, now - c.at})
+		out = append(out, Seen{id, stripLogPattern(id, k.target), v, now - c.observedAt})
 	}
 	slices.SortFunc(out, func(a, b Seen) int { return cmp.Compare(a.Target.Name, b.Target.Name) })
 	return out

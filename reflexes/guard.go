@@ -1,15 +1,15 @@
 package reflexes
 
-// selfDoubtGuard hides readings that may be caused by this host's own condition. A starved or stalled host sees timeouts and
+// falseAlarmGuard hides readings that may be caused by this host's own condition. A starved or stalled host sees timeouts and
 // silent peers although nothing else has failed. Rules see such readings as unknown. After a stall, the host also takes no
 // mesh-wide action for a while.
-type selfDoubtGuard struct {
-	cells  cellTable
-	agenda *evaluationAgenda
+type falseAlarmGuard struct {
+	variables variableStore
+	queue     *evaluationQueue
 
-	pressure    [len(pressureVars)]*varCell
-	peerReaders []*ruleInstance // instances that read variables about other hosts
-	doubtUntil  Boot
+	pressure           [len(pressureVars)]*variableState
+	peerReaders        []*ruleInstance // instances that read variables about other hosts
+	distrustPeersUntil Uptime
 }
 
 // Resource pressure (PSI) thresholds. Above any of them, timeouts of health checks are blamed on the host and ignored.
@@ -19,34 +19,34 @@ const (
 	ioPressureLimit     = 0.3
 )
 
-// beginDistrustOfPeerFacts begins or extends the period in which the host distrusts its view of other hosts.
-func (g *selfDoubtGuard) beginDistrustOfPeerFacts(now Boot) {
-	if g.doubtUntil <= now {
+// startIgnoringPeerReadings begins or extends the period in which the host distrusts its view of other hosts.
+func (g *falseAlarmGuard) startIgnoringPeerReadings(now Uptime) {
+	if g.distrustPeersUntil <= now {
 		for _, inst := range g.peerReaders {
-			g.agenda.queueEvaluation(inst)
+			g.queue.queueEvaluation(inst)
 		}
 	}
-	g.doubtUntil = now + selfDoubtDuration
+	g.distrustPeersUntil = now + peerDistrustDuration
 }
 
-// mistrusts reports whether the value of c may result from this host's own overload or pause.
-func (g *selfDoubtGuard) mistrusts(now Boot, c *varCell) bool {
+// isValueUnreliable reports whether the value of c may result from this host's own overload or pause.
+func (g *falseAlarmGuard) isValueUnreliable(now Uptime, c *variableState) bool {
 	switch c.id {
 	case CheckFailures, CheckTimeouts:
-		t := g.cells[cellKey{CheckTimeouts, c.target}]
-		return t != nil && t.value.AsInt() > 0 && g.underPressure(now)
+		t := g.variables[variableKey{CheckTimeouts, c.target}]
+		return t != nil && t.value.AsInt() > 0 && g.isHostUnderPressure(now)
 	case AppReady:
-		t := g.cells[cellKey{CheckTimeouts, c.target}]
-		return !c.value.AsBool() && t != nil && t.value.AsInt() > 0 && g.cells.isRunning(c.target) && g.underPressure(now)
+		t := g.variables[variableKey{CheckTimeouts, c.target}]
+		return !c.value.AsBool() && t != nil && t.value.AsInt() > 0 && g.variables.isRunning(c.target) && g.isHostUnderPressure(now)
 	case PeerState, PeerRTT, PeersFailed, PeersSick, PeersAlive, LeaderSilent, LeaderKnown:
-		return now < g.doubtUntil
+		return now < g.distrustPeersUntil
 	}
 	return false
 }
 
-// underPressure reports whether the host is starved of CPU, memory or I/O. Unknown pressure
+// isHostUnderPressure reports whether the host is starved of CPU, memory or I/O. Unknown pressure
 // counts as none.
-func (g *selfDoubtGuard) underPressure(now Boot) bool {
+func (g *falseAlarmGuard) isHostUnderPressure(now Uptime) bool {
 	for i, c := range g.pressure {
 		if !c.isExpired(now) && c.value.AsFloat() > pressureLimits[i] {
 			return true

@@ -12,52 +12,52 @@ type ruleInstance struct {
 	shared         *ruleState
 	rule           *Rule
 	target         Target
-	view           conditionInput
+	input          conditionInput
 	dirty          bool
 	proposalQueued bool
 	dropped        bool
-	wakeAt         Boot
+	wakeAt         Uptime
 	heapIndex      int // the index in the heap of deadlines; -1 if the instance is not in it
 
-	state         State
-	truth         expr.Truth // the last result of the rule's "when" condition
-	clearTruth    expr.Truth // the last result of the rule's "clear" condition
-	evaluatedAt   Boot       // time of the last evaluation
-	heldFor       time.Duration
-	clearHeldFor  time.Duration
-	stateSince    Boot // when the state was entered
-	incidentStart Boot // when the rule began to fire for the current problem
-	falseSince    Boot // start of the current period in which the condition is false; otherwise unset
-	everFalse     bool // the "when" condition has been false at least once since this engine started
-	stableAt      Boot // the latest time at which the condition had stayed false for stablePeriod; or unset
-	unknownSince  Boot // since when the condition cannot be evaluated; unset if it can
-	missingVar    VarID
-	undecided     bool     // a warning has been emitted that the condition cannot be evaluated
-	triggerCell   *varCell // the variable whose change is taken to have made the condition true
+	state             State
+	truth             expr.Truth // the last result of the rule's "when" condition
+	clearTruth        expr.Truth // the last result of the rule's "clear" condition
+	evaluatedAt       Uptime     // time of the last evaluation
+	heldFor           time.Duration
+	clearHeldFor      time.Duration
+	stateSince        Uptime // when the state was entered
+	incidentStart     Uptime // when the rule began to fire for the current problem
+	falseSince        Uptime // start of the current period in which the condition is false; otherwise unset
+	everFalse         bool   // the "when" condition has been false at least once since this engine started
+	stableAt          Uptime // the latest time at which the condition had stayed false for stablePeriod; or unset
+	unknownSince      Uptime // since when the condition cannot be evaluated; unset if it can
+	missingVar        VarID
+	undecidedReported bool           // a warning has been emitted that the condition cannot be evaluated
+	triggerVariable   *variableState // the variable whose change is taken to have made the condition true
 
-	pendingEdges   int64 // number of triggering events that the rule has not acted on yet
-	undecidedEdges int64 // number of events for which the condition is undecided, as a variable is unknown
-	edgeCause      Cause // the cause of the last event that triggered the rule
-	lastEdgeAt     Boot  // when the last triggering event arrived; unset if none did
-	step           int   // index of the current step
-	tries          int   // how often the current step has acted without improvement
-	effectChecked  bool  // the effect of the last action has been judged
-	actionLasts    bool  // the previous action stays in effect until the condition clears
-	lastAction     Boot  // when the last action ended, or was refused for good; unset if never
+	pendingEdges   int64  // number of triggering events that the rule has not acted on yet
+	undecidedEdges int64  // number of events for which the condition is undecided, as a variable is unknown
+	edgeCause      Cause  // the cause of the last event that triggered the rule
+	lastEdgeAt     Uptime // when the last triggering event arrived; unset if none did
+	step           int    // index of the current step
+	tries          int    // how often the current step has acted without improvement
+	effectChecked  bool   // the effect of the last action has been judged
+	actionPersists bool   // the previous action stays in effect until the condition clears
+	lastAction     Uptime // when the last action ended, or was refused for good; unset if never
 	actionTarget   *targetState
 	proposalID     uint64 // ID of the action that awaits Engine.Permit; 0 if there is none
-	proposedAt     Boot   // when the pending action was proposed to the engine's caller
+	proposedAt     Uptime // when the pending action was proposed to the engine's caller
 
 	refusal        Reason
-	retryAt        Boot   // when a refused action is tried again
+	retryAt        Uptime // when a refused action is tried again
 	refusalDetail  string // text that explains why the action was last refused
 	refusalCount   int    // number of refusals since the last one that was reported
-	reportedAt     Boot
-	alertedAt      Boot
+	reportedAt     Uptime
+	alertedAt      Uptime
 	lastDryRun     dryRun // the last action that was reported but not performed since the rule began to fire
-	skipReportedAt Boot   // when the rule last reported that it ignored an event to avoid a feedback loop
+	skipReportedAt Uptime // when the rule last reported that it ignored an event to avoid a feedback loop
 
-	blockedSince Boot   // since when the rule's action has been refused; unset if it is not blocked
+	blockedSince Uptime // since when the rule's action has been refused; unset if it is not blocked
 	blockedBy    Reason // the last reason for which the instance was blocked
 
 	onTrial      bool // this host has tried the action ahead of other hosts, and sees no improvement yet
@@ -73,21 +73,21 @@ type dryRun struct {
 }
 
 // addInput subscribes the rule to changes of a variable. It also records how old the rule allows the variable's value to be.
-func (inst *ruleInstance) addInput(c *varCell) {
-	if slices.Contains(inst.view.cells, c) {
+func (inst *ruleInstance) addInput(variable *variableState) {
+	if slices.Contains(inst.input.variables, variable) {
 		return
 	}
-	inst.view.cells = append(inst.view.cells, c)
-	c.readers = append(c.readers, inst)
-	if age := inst.view.maxAge(c); age > 0 && (c.minMaxAge == 0 || age < c.minMaxAge) {
-		c.minMaxAge = age
+	inst.input.variables = append(inst.input.variables, variable)
+	variable.readers = append(variable.readers, inst)
+	if age := inst.input.maxAge(variable); age > 0 && (variable.minMaxAge == 0 || age < variable.minMaxAge) {
+		variable.minMaxAge = age
 	}
 }
 
 func (inst *ruleInstance) currentStep() *Rung { return &inst.rule.Rungs[inst.step] }
 
 // enterState changes the instance's state, and notes the time of the change.
-func (inst *ruleInstance) enterState(now Boot, s State) {
+func (inst *ruleInstance) enterState(now Uptime, s State) {
 	if inst.state != s {
 		inst.state, inst.stateSince = s, now
 	}
@@ -106,12 +106,12 @@ func (inst *ruleInstance) wantsToAct() bool {
 
 func (inst *ruleInstance) conditionHolds() bool { return inst.truth == expr.True }
 
-// deadline returns when the instance must next be evaluated, even if no new readings arrive.
-func (inst *ruleInstance) deadline(now Boot) Boot {
-	at := never
-	sooner := func(t Boot) {
-		if t > now && t < at {
-			at = t
+// nextEvaluationTime returns when the instance must next be evaluated, even if no new readings arrive.
+func (inst *ruleInstance) nextEvaluationTime(now Uptime) Uptime {
+	earliest := never
+	sooner := func(t Uptime) {
+		if t > now && t < earliest {
+			earliest = t
 		}
 	}
 
@@ -131,23 +131,23 @@ func (inst *ruleInstance) deadline(now Boot) Boot {
 	case StateCooling:
 		sooner(inst.lastAction + inst.delayBeforeEffectCheck())
 		if len(inst.rule.edgeCounters) > 0 {
-			inst.visitStablePeriodDeadlines(now, sooner)
+			inst.visitRecoveryCheckTimes(now, sooner)
 		}
 	case StateOff:
 		sooner(inst.alertedAt + offRepeatInterval)
 		sooner(max(inst.lastAction, inst.lastEdgeAt) + offRepeatInterval)
-		inst.visitStablePeriodDeadlines(now, sooner)
+		inst.visitRecoveryCheckTimes(now, sooner)
 	}
 
-	if inst.unknownSince != unset && !inst.undecided {
+	if inst.unknownSince != unset && !inst.undecidedReported {
 		sooner(inst.unknownSince + 3*inst.toleratedUnknownDuration())
 	}
-	return at
+	return earliest
 }
 
-// visitStablePeriodDeadlines passes to the callback each time at which to check whether the target has recovered. A target
+// visitRecoveryCheckTimes passes to the callback each time at which to check whether the target has recovered. A target
 // counts as recovered once it has had no problem for stablePeriod.
-func (inst *ruleInstance) visitStablePeriodDeadlines(now Boot, visit func(Boot)) {
+func (inst *ruleInstance) visitRecoveryCheckTimes(now Uptime, visit func(Uptime)) {
 	visit(inst.lastAction + stablePeriod)
 	if inst.falseSince != unset {
 		visit(inst.falseSince + stablePeriod)
@@ -163,22 +163,22 @@ func (inst *ruleInstance) visitStablePeriodDeadlines(now Boot, visit func(Boot))
 
 // visitConditionDeadlines passes to the callback each time at which a level-triggered rule can change merely because time
 // passes. For example, a reading expires, or the rule's "for" duration ends.
-func (inst *ruleInstance) visitConditionDeadlines(now Boot, visit func(Boot)) {
+func (inst *ruleInstance) visitConditionDeadlines(now Uptime, visit func(Uptime)) {
 	if inst.state == StatePending && inst.truth == expr.True {
 		visit(inst.evaluatedAt + min(inst.rule.holdFor-inst.heldFor, evaluateInterval))
 	}
 	if inst.isActive() && inst.clearTruth == expr.True {
 		visit(inst.evaluatedAt + min(inst.rule.clearFor-inst.clearHeldFor, evaluateInterval))
 	}
-	for _, c := range inst.view.cells {
-		if age := inst.view.maxAge(c); age > 0 && c.value.Known() {
-			visit(c.at + age + 1)
+	for _, c := range inst.input.variables {
+		if age := inst.input.maxAge(c); age > 0 && c.value.Known() {
+			visit(c.observedAt + age + 1)
 		}
 		if c.window != nil {
 			visit(c.window.nextExpiry(now))
 		}
 		if isAboutOtherHosts(c.id) {
-			visit(inst.view.guard.doubtUntil)
+			visit(inst.input.guard.distrustPeersUntil)
 		}
 	}
 }
@@ -205,14 +205,14 @@ func (inst *ruleInstance) toleratedUnknownDuration() time.Duration {
 	return 20 * time.Second
 }
 
-// cause returns the cause of the instance's next action.
-func (inst *ruleInstance) cause(now Boot) Cause {
+// triggerCause returns the cause of the instance's next action.
+func (inst *ruleInstance) triggerCause(now Uptime) Cause {
 	if len(inst.rule.edgeCounters) > 0 {
 		return inst.edgeCause
 	}
 	// The cause is whatever changed the variable that triggered the rule. An earlier action counts as the cause only within
 	// stablePeriod of that change.
-	if c := inst.triggerCell; c != nil && (c.cause.Kind != CauseAct || now-c.at < stablePeriod && now-inst.incidentStart < stablePeriod) {
+	if c := inst.triggerVariable; c != nil && (c.cause.Kind != CauseAct || now-c.observedAt < stablePeriod && now-inst.incidentStart < stablePeriod) {
 		return c.cause
 	}
 	return Cause{}
@@ -221,7 +221,7 @@ func (inst *ruleInstance) cause(now Boot) Cause {
 // withdrawProposal cancels the action that the instance has proposed, and frees its target for other rules.
 func (inst *ruleInstance) withdrawProposal() {
 	inst.proposalID = 0
-	if ts := inst.actionTarget; ts != nil && ts.actor == inst && ts.activeAction == proposedActID {
+	if ts := inst.actionTarget; ts != nil && ts.actor == inst && ts.activeAction == proposedActionID {
 		ts.activeAction, ts.actor = 0, nil
 	}
 }
@@ -233,11 +233,11 @@ func (inst *ruleInstance) awaitsLeader() bool {
 }
 
 // recheckCondition returns a reason and a retry time if the condition has stopped holding since it fired.
-func (inst *ruleInstance) recheckCondition(now Boot) (Reason, Boot) {
+func (inst *ruleInstance) recheckCondition(now Uptime) (Reason, Uptime) {
 	if len(inst.rule.edgeCounters) > 0 {
 		return ReasonNone, 0
 	}
-	switch inst.view.eval(inst.rule.when, now).Truth {
+	switch inst.input.eval(inst.rule.when, now).Truth {
 	case expr.False:
 		return ReasonOver, now
 	case expr.Unknown:

@@ -10,80 +10,80 @@ var windowVarsByCounter = func() (out [len(varTable)][]VarID) {
 	return out
 }()
 
-// applyFact stores one sensor reading, and queues the rules that depend on it for evaluation.
-func (e *Engine) applyFact(now Boot, f *Fact) {
-	v := f.Var.Info()
-	value, fits := f.Value.Convert(v.Type)
-	if f.Var == 0 || int(f.Var) >= len(varTable) || v.Window > 0 || !fits || f.Target.Name == "" && v.Scope != ScopeHost || f.Target.Scope != v.Scope {
+// applyReading stores one sensor reading, and queues the rules that depend on it for evaluation.
+func (e *Engine) applyReading(now Uptime, reading *Reading) {
+	v := reading.Var.Info()
+	value, fits := reading.Value.Convert(v.Type)
+	if reading.Var == 0 || int(reading.Var) >= len(varTable) || v.Window > 0 || !fits || reading.Target.Name == "" && v.Scope != ScopeHost || reading.Target.Scope != v.Scope {
 		e.stats.Refused++
 		return
 	}
 
-	subject := targetWithoutOutputPattern(f.Var, f.Target)
+	subject := stripLogPattern(reading.Var, reading.Target)
 	if !value.Known() && !e.targets.known[subject] {
 		return // the target is already forgotten
 	}
-	at := min(f.At, now)
+	observedAt := min(reading.At, now)
 	e.addTarget(now, subject)
 
-	c := e.cells[cellKey{f.Var, f.Target}]
-	if c == nil {
-		if f.Var == OutputMatches {
+	variable := e.variables[variableKey{reading.Var, reading.Target}]
+	if variable == nil {
+		if reading.Var == OutputMatches {
 			return // no rule watches the copy's output for this pattern
 		}
-		if len(e.cells) >= maxCells {
+		if len(e.variables) >= maxVariables {
 			e.stats.Refused++
 			return
 		}
-		c = e.cells.get(f.Var, f.Target)
+		variable = e.variables.getOrCreate(reading.Var, reading.Target)
 	}
-	if at < c.at {
+	if observedAt < variable.observedAt {
 		return // a newer value is already known
 	}
 
 	if v.Edge {
-		e.applyCounterTotal(now, c, at, value, f.Cause)
+		e.applyCounterTotal(now, variable, observedAt, value, reading.Cause)
 		return
 	}
 
-	wasExpired := c.minMaxAge > 0 && now-c.at > c.minMaxAge
-	changed := value != c.value || f.Cause != c.cause
-	c.at = at
+	wasExpired := variable.minMaxAge > 0 && now-variable.observedAt > variable.minMaxAge
+	changed := value != variable.value || reading.Cause != variable.cause
+	variable.observedAt = observedAt
 	if changed {
-		e.targets.recordExternalRestart(now, c, f, value)
-		e.changes++
-		c.value, c.cause, c.change = value, f.Cause, e.changes
+		e.targets.recordExternalRestart(now, variable, reading, value)
+		e.lastChangeSeq++
+		variable.value, variable.cause, variable.changeSeq = value, reading.Cause, e.lastChangeSeq
 	}
 	if !changed && !wasExpired {
 		return
 	}
 	if v.With == 0 {
-		e.agenda.queueReadersOf(c)
+		e.agenda.queueReadersOf(variable)
 	}
-	e.targets.recordHealthChange(now, c)
+	e.targets.recordHealthChange(now, variable)
 }
 
 // applyCounterTotal stores the new total of an event counter, and passes its increments on to the windowed counts and the
 // rules that read it.
-func (e *Engine) applyCounterTotal(now Boot, c *varCell, at Boot, total Value, cause Cause) {
-	previous := c.value.AsInt()
+func (e *Engine) applyCounterTotal(now Uptime, counter *variableState, observedAt Uptime, total Value, cause Cause) {
+	previous := counter.value.AsInt()
 	if total.AsInt() < previous {
 		previous = 0 // the counter was reset
 	}
 	n := total.AsInt() - previous
-	e.changes++
-	c.value, c.at, c.cause, c.change = total, at, cause, e.changes
+	e.lastChangeSeq++
+	counter.value, counter.observedAt, counter.cause, counter.changeSeq = total, observedAt, cause, e.lastChangeSeq
 
-	for _, id := range windowVarsByCounter[c.id] {
-		w := e.cells.get(id, c.target)
-		w.at, w.value, w.change = at, Value{}, e.changes
+	for _, id := range windowVarsByCounter[counter.id] {
+		w := e.variables.getOrCreate(id, counter.target)
+		w.observedAt, w.value, w.changeSeq = observedAt, Value{}, e.lastChangeSeq
 		if total.Known() {
 			w.value = Int(0) // only marks the variable as known; the count itself is in w.window
 		}
 		// Count only events that rules may react to. In particular, skip an event that results from too many rules
 		// triggering one another. Counting it could trigger yet another rule, in an endless loop.
 		if n > 0 && (cause.Kind == CauseNone || cause.Kind == CauseChain && causeChainDepth(cause.Chain) < maxChainDepth) {
-			w.window.add(at, n)
+			w.window.add(observedAt, n)
 			w.cause = cause // pass on the event's cause, so that feedback loops are still detected
 		}
 		e.agenda.queueReadersOf(w)
@@ -92,10 +92,10 @@ func (e *Engine) applyCounterTotal(now Boot, c *varCell, at Boot, total Value, c
 	if n <= 0 {
 		return
 	}
-	if c.id == ClockGaps {
-		e.guard.beginDistrustOfPeerFacts(now)
+	if counter.id == ClockGaps {
+		e.guard.startIgnoringPeerReadings(now)
 	}
-	for _, inst := range c.edgeReaders {
+	for _, inst := range counter.edgeReaders {
 		e.machine.onCounterIncrements(now, inst, n)
 		e.agenda.queueEvaluation(inst)
 	}

@@ -151,10 +151,10 @@ func (l *linter) checkLimit() {
 
 // varChange is the change that an operation makes to a variable of its target.
 type varChange struct {
-	op    string
-	id    VarID
-	value Value // the variable's new value; the zero Value means "anything higher than before"
-	brief bool  // the variable keeps its new value only until the copy is healthy again
+	op        string
+	id        VarID
+	value     Value // the variable's new value; the zero Value means "anything higher than before"
+	temporary bool  // the variable keeps its new value only until the copy is healthy again
 }
 
 var varChangesByAction = []varChange{
@@ -180,11 +180,11 @@ func (l *linter) checkSelfTrigger() {
 	for i := range r.Rungs {
 		step := &r.Rungs[i]
 		for _, e := range varChangesByAction {
-			if e.op != step.Do.Op || e.brief && r.holdFor > 0 || !slices.Contains(r.reads, e.id) || !r.actsOnOwnTarget(step) || !l.canMakeTrue(r.when, e) {
+			if e.op != step.Do.Op || e.temporary && r.holdFor > 0 || !slices.Contains(r.reads, e.id) || !r.actsOnWatchedTarget(step) || !l.canMakeTrue(r.when, e) {
 				continue
 			}
 			fix := "read a variable that the action improves"
-			if e.brief {
+			if e.temporary {
 				fix = "give it for, longer than a start takes, as in for = \"30s\""
 			}
 			l.add(LintSelfTrigger, false, "when", fmt.Sprintf("%s itself changes %s so that it holds", step, e.id), fix)
@@ -192,8 +192,8 @@ func (l *linter) checkSelfTrigger() {
 	}
 }
 
-// actsOnOwnTarget reports whether a step acts on the rule's own target.
-func (r *Rule) actsOnOwnTarget(step *Rung) bool {
+// actsOnWatchedTarget reports whether a step acts on the rule's own target.
+func (r *Rule) actsOnWatchedTarget(step *Rung) bool {
 	if step.unit != "" {
 		return r.Scope == ScopeUnit && matchesPattern(r.pattern, step.unit)
 	}
@@ -207,20 +207,20 @@ func (l *linter) canMakeTrue(c *expr.Condition, e varChange) bool {
 		if t[0] != expr.False {
 			return true
 		}
-		was := v[e.id]
-		if !was.Known() {
+		original := v[e.id]
+		if !original.Known() {
 			return true
 		}
 
 		after := []Value{e.value}
 		if !e.value.Known() {
-			after = slices.DeleteFunc(sampleValues(e.id, c), func(p Value) bool { return p.AsFloat() <= was.AsFloat() })
+			after = slices.DeleteFunc(sampleValues(e.id, c), func(p Value) bool { return p.AsFloat() <= original.AsFloat() })
 		}
 		for _, p := range after {
 			v[e.id], _ = p.Convert(e.id.Info().Type)
 			found = found || c.Eval(v).Truth == expr.True
 		}
-		v[e.id] = was
+		v[e.id] = original
 		return !found
 	})
 	return found
@@ -232,7 +232,7 @@ func (l *linter) checkConflictingSteps() {
 	for i := range r.Rungs {
 		for j := range r.Rungs[:i] {
 			a, b := &r.Rungs[j], &r.Rungs[i]
-			if slices.Contains(a.op.conflictsWith, b.Do.Op) && mayShareTarget(r, a, r, b) && b.Do.Op != "evict" && b.Do.Op != "stop" {
+			if slices.Contains(a.op.conflictsWith, b.Do.Op) && stepsMayShareTarget(r, a, r, b) && b.Do.Op != "evict" && b.Do.Op != "stop" {
 				l.add(LintFight, false, r.fieldPathOfStep(b), fmt.Sprintf("%s undoes %s before it", b, a), "choose one of the two")
 			}
 		}
@@ -247,16 +247,16 @@ func (l *linter) checkConflictingRules(a, b *Rule) {
 			if x.op.leased || y.op.leased {
 				continue // no conflict: a draining host releases its leases and requests no new ones
 			}
-			if !slices.Contains(x.op.conflictsWith, y.Do.Op) && !slices.Contains(y.op.conflictsWith, x.Do.Op) || !mayShareTarget(a, x, b, y) {
+			if !slices.Contains(x.op.conflictsWith, y.Do.Op) && !slices.Contains(y.op.conflictsWith, x.Do.Op) || !stepsMayShareTarget(a, x, b, y) {
 				continue
 			}
-			how, may := l.conditionsCanBothHold(a, b)
-			if !may {
+			example, possible := l.conditionsCanBothHold(a, b)
+			if !possible {
 				continue
 			}
 			l.found = append(l.found, Finding{
 				Rule: a.Name, App: a.App, Other: b.Name, Kind: LintFight, Path: "when",
-				Why: fmt.Sprintf("%s fights reflex %s: %s and %s act on the same, and both can hold%s", x, b.Name, x, y, how),
+				Why: fmt.Sprintf("%s fights reflex %s: %s and %s act on the same, and both can hold%s", x, b.Name, x, y, example),
 				Fix: "make the conditions exclude each other, or make one reflex with both actions as steps",
 			})
 			return
@@ -265,33 +265,33 @@ func (l *linter) checkConflictingRules(a, b *Rule) {
 }
 
 // conditionsCanBothHold reports whether the conditions of two rules can hold at once, and describes example values.
-func (l *linter) conditionsCanBothHold(a, b *Rule) (how string, may bool) {
-	apart := map[VarID]bool{} // variables that the two rules read from different targets, so values may differ
+func (l *linter) conditionsCanBothHold(a, b *Rule) (example string, possible bool) {
+	independent := map[VarID]bool{} // variables that the two rules read from different targets, so values may differ
 	if a.Scope != b.Scope || a.pattern != b.pattern {
 		for _, id := range a.reads {
 			if id.Info().Scope != ScopeHost {
-				apart[id] = true
+				independent[id] = true
 			}
 		}
 	}
 
-	decided := l.tryCombinations([]*expr.Condition{a.when, b.when}, apart, func(t []expr.Truth, v *varAssignment) bool {
-		may = t[0] != expr.False && t[1] != expr.False
-		if may && t[0] == expr.True && t[1] == expr.True {
-			how = v.exampleText(apart, slices.Concat(a.reads, b.reads))
+	decided := l.tryCombinations([]*expr.Condition{a.when, b.when}, independent, func(t []expr.Truth, v *varAssignment) bool {
+		possible = t[0] != expr.False && t[1] != expr.False
+		if possible && t[0] == expr.True && t[1] == expr.True {
+			example = v.formatAsExample(independent, slices.Concat(a.reads, b.reads))
 		}
-		return !may
+		return !possible
 	})
-	return how, may || !decided
+	return example, possible || !decided
 }
 
-// mayShareTarget reports whether two steps can act on the same target.
-func mayShareTarget(a *Rule, x *Rung, b *Rule, y *Rung) bool {
-	if !x.op.onApp || !y.op.onApp {
-		return !x.op.onApp && !y.op.onApp
+// stepsMayShareTarget reports whether two steps can act on the same target.
+func stepsMayShareTarget(ruleA *Rule, stepA *Rung, ruleB *Rule, stepB *Rung) bool {
+	if !stepA.op.onApp || !stepB.op.onApp {
+		return !stepA.op.onApp && !stepB.op.onApp
 	}
-	p, unitX := a.targetPattern(x)
-	q, unitY := b.targetPattern(y)
+	p, unitX := ruleA.targetPatternOfStep(stepA)
+	q, unitY := ruleB.targetPatternOfStep(stepB)
 	if unitX != unitY {
 		return false
 	}
@@ -302,8 +302,8 @@ func mayShareTarget(a *Rule, x *Rung, b *Rule, y *Rung) bool {
 	return matchesPattern(p, q) || matchesPattern(q, p) || strings.Contains(p, "*") && strings.Contains(q, "*")
 }
 
-// targetPattern returns the name pattern of the targets that a step acts on, and whether they are systemd units.
-func (r *Rule) targetPattern(step *Rung) (pattern string, unit bool) {
+// targetPatternOfStep returns the name pattern of the targets that a step acts on, and whether they are systemd units.
+func (r *Rule) targetPatternOfStep(step *Rung) (pattern string, isSystemdUnit bool) {
 	if step.unit != "" {
 		return step.unit, true
 	}

@@ -10,34 +10,34 @@ import (
 // stateMachine moves rule instances through their states. It queues those that are ready to act, and reports their
 // transitions as outcomes.
 type stateMachine struct {
-	cells   cellTable
-	targets *targetTable
-	journal *journal
-	agenda  *evaluationAgenda
-	outbox  *outbox
+	variables variableStore
+	targets   *actionTargetTable
+	journal   *journal
+	queue     *evaluationQueue
+	outbox    *outbox
 }
 
 // evaluate advances the state of a rule instance, given the current sensor readings.
-func (m *stateMachine) evaluate(now Boot, inst *ruleInstance) {
+func (m *stateMachine) evaluate(now Uptime, inst *ruleInstance) {
 	if len(inst.rule.edgeCounters) > 0 {
-		m.evaluateEdgeRule(now, inst)
+		m.evaluateEdgeTriggeredRule(now, inst)
 	} else {
-		m.evaluateLevelRule(now, inst)
+		m.evaluateLevelTriggeredRule(now, inst)
 	}
 	m.advanceAction(now, inst)
 	inst.evaluatedAt = now
 }
 
-// evaluateLevelRule evaluates the conditions of a level-triggered rule. Only time in which a condition is known to hold
+// evaluateLevelTriggeredRule evaluates the conditions of a level-triggered rule. Only time in which a condition is known to hold
 // counts toward its required duration.
-func (m *stateMachine) evaluateLevelRule(now Boot, inst *ruleInstance) {
-	res := inst.view.eval(inst.rule.when, now)
+func (m *stateMachine) evaluateLevelTriggeredRule(now Uptime, inst *ruleInstance) {
+	res := inst.input.eval(inst.rule.when, now)
 	m.noteUnknownCondition(now, inst, res)
 	if inst.state == StatePending && inst.truth == expr.True && res.Truth != expr.False {
 		inst.heldFor += inst.timeSinceEvaluation(now)
 	}
 	if res.Truth == expr.True && inst.truth != expr.True {
-		inst.triggerCell = inst.view.lastChangedCell()
+		inst.triggerVariable = inst.input.lastChangedVariable()
 	}
 
 	inst.truth = res.Truth
@@ -58,7 +58,7 @@ func (m *stateMachine) evaluateLevelRule(now Boot, inst *ruleInstance) {
 
 // noteStablePeriod records that the problem is over, once the rule's condition has stayed false for stablePeriod. Some
 // targets, such as disks, have no health status that could reset their back-off. For those, the back-off is reset here.
-func (inst *ruleInstance) noteStablePeriod(now Boot) {
+func (inst *ruleInstance) noteStablePeriod(now Uptime) {
 	if inst.falseSince == unset || now-inst.falseSince < stablePeriod {
 		return
 	}
@@ -70,14 +70,14 @@ func (inst *ruleInstance) noteStablePeriod(now Boot) {
 
 // timeSinceEvaluation returns the time since the last evaluation, or 0 if the host was paused
 // meanwhile: a condition is not known to hold during a pause.
-func (inst *ruleInstance) timeSinceEvaluation(now Boot) time.Duration {
+func (inst *ruleInstance) timeSinceEvaluation(now Uptime) time.Duration {
 	if now-inst.evaluatedAt > evaluateInterval+pauseThreshold {
 		return 0
 	}
 	return now - inst.evaluatedAt
 }
 
-func (m *stateMachine) advanceInactive(now Boot, inst *ruleInstance) {
+func (m *stateMachine) advanceInactive(now Uptime, inst *ruleInstance) {
 	switch inst.truth {
 	case expr.False:
 		inst.enterState(now, StateInactive)
@@ -96,33 +96,33 @@ func (m *stateMachine) advanceInactive(now Boot, inst *ruleInstance) {
 // beginIncident starts firing a rule whose condition has become true. If the problem is back within stablePeriod, the
 // previous action counts as ineffective. A short improvement is not enough, because a restart resets many variables without
 // fixing anything.
-func (m *stateMachine) beginIncident(now Boot, inst *ruleInstance) {
+func (m *stateMachine) beginIncident(now Uptime, inst *ruleInstance) {
 	inst.enterState(now, StateFiring)
 	inst.incidentStart, inst.clearHeldFor = now, 0
 	inst.refusal, inst.refusalCount, inst.reportedAt, inst.retryAt = ReasonNone, 0, unset, 0
 	inst.lastDryRun = dryRun{}
 	m.countIneffectiveAction(now, inst)
 	if inst.state == StateFiring {
-		m.agenda.queueProposal(inst)
+		m.queue.markReadyToAct(inst)
 	}
 }
 
 // endIncidentIfCleared ends the incident once the rule's "clear" condition has held for clear_for. By default, "clear" is
 // the negation of the "when" condition.
-func (m *stateMachine) endIncidentIfCleared(now Boot, inst *ruleInstance) {
-	over := negate(inst.truth)
+func (m *stateMachine) endIncidentIfCleared(now Uptime, inst *ruleInstance) {
+	cleared := negate(inst.truth)
 	if inst.rule.clear != nil {
-		over = inst.view.eval(inst.rule.clear, now).Truth
+		cleared = inst.input.eval(inst.rule.clear, now).Truth
 	}
 
 	switch {
-	case over == expr.True && inst.clearTruth == expr.True:
+	case cleared == expr.True && inst.clearTruth == expr.True:
 		inst.clearHeldFor += inst.timeSinceEvaluation(now)
-	case over == expr.False:
+	case cleared == expr.False:
 		inst.clearHeldFor = 0
 	}
-	inst.clearTruth = over
-	if over == expr.True && inst.clearHeldFor >= inst.rule.clearFor && inst.state != StateActing && (inst.state != StateOff || m.isStable(now, inst)) {
+	inst.clearTruth = cleared
+	if cleared == expr.True && inst.clearHeldFor >= inst.rule.clearFor && inst.state != StateActing && (inst.state != StateOff || m.isStable(now, inst)) {
 		m.endIncident(now, inst)
 	}
 }
@@ -138,7 +138,7 @@ func negate(t expr.Truth) expr.Truth {
 }
 
 // endIncident emits the outcome Cleared, and returns the instance to StateInactive.
-func (m *stateMachine) endIncident(now Boot, inst *ruleInstance) {
+func (m *stateMachine) endIncident(now Uptime, inst *ruleInstance) {
 	inst.withdrawProposal()
 	m.outbox.emit(Outcome{Kind: Cleared, Rule: inst.rule.Name, Target: inst.target, At: now, Held: now - inst.incidentStart})
 	inst.enterState(now, StateInactive)
@@ -151,9 +151,9 @@ func (m *stateMachine) endIncident(now Boot, inst *ruleInstance) {
 
 // noteUnknownCondition tracks how long the condition has been unknown, and emits the outcome Undecided once if that lasts
 // too long.
-func (m *stateMachine) noteUnknownCondition(now Boot, inst *ruleInstance, res expr.Result) {
+func (m *stateMachine) noteUnknownCondition(now Uptime, inst *ruleInstance, res expr.Result) {
 	if res.Truth != expr.Unknown {
-		inst.unknownSince, inst.undecided, inst.missingVar = unset, false, 0
+		inst.unknownSince, inst.undecidedReported, inst.missingVar = unset, false, 0
 		return
 	}
 	if inst.unknownSince == unset {
@@ -162,8 +162,8 @@ func (m *stateMachine) noteUnknownCondition(now Boot, inst *ruleInstance, res ex
 	if res.Missing >= 0 {
 		inst.missingVar = varIDAtIndex(res.Missing)
 	}
-	if !inst.undecided && now-inst.unknownSince >= 3*inst.toleratedUnknownDuration() {
-		inst.undecided = true
+	if !inst.undecidedReported && now-inst.unknownSince >= 3*inst.toleratedUnknownDuration() {
+		inst.undecidedReported = true
 		o := Outcome{Kind: Undecided, Reason: ReasonUnknown, Rule: inst.rule.Name, Target: inst.target, At: now, Var: inst.missingVar}
 		if res.Err != nil {
 			o.Reason, o.Detail = ReasonMeaningless, res.Err.Error()
@@ -173,8 +173,8 @@ func (m *stateMachine) noteUnknownCondition(now Boot, inst *ruleInstance, res ex
 }
 
 // onCounterIncrements evaluates a rule for n new increments (edges) of its counter.
-func (m *stateMachine) onCounterIncrements(now Boot, inst *ruleInstance, n int64) {
-	res := inst.view.eval(inst.rule.when, now)
+func (m *stateMachine) onCounterIncrements(now Uptime, inst *ruleInstance, n int64) {
+	res := inst.input.eval(inst.rule.when, now)
 	m.noteUnknownCondition(now, inst, res)
 	inst.truth = res.Truth
 	switch res.Truth {
@@ -188,10 +188,10 @@ func (m *stateMachine) onCounterIncrements(now Boot, inst *ruleInstance, n int64
 
 	n += inst.undecidedEdges
 	inst.undecidedEdges = 0
-	c := m.cells.cellForRule(inst.rule.edgeCounters[0], inst.target)
-	inst.view.captureFacts(now)
+	c := m.variables.variableForRule(inst.rule.edgeCounters[0], inst.target)
+	inst.input.captureReadings(now)
 	if r := m.journal.checkCauseMayTriggerRule(inst, c.cause); r != ReasonNone {
-		m.skipCounterIncrement(now, inst, r, c.cause)
+		m.reportIgnoredEvent(now, inst, r, c.cause)
 		return
 	}
 
@@ -208,10 +208,10 @@ func (m *stateMachine) onCounterIncrements(now Boot, inst *ruleInstance, n int64
 	}
 }
 
-// skipCounterIncrement reports that a rule ignores an event because of its cause, such as an exit that a user requested.
+// reportIgnoredEvent reports that a rule ignores an event because of its cause, such as an exit that a user requested.
 // Such a report is itself an event that rules can react to. To prevent loops, events emitted by other rules are reported at
 // most once a minute, and the rule's own events not at all.
-func (m *stateMachine) skipCounterIncrement(now Boot, inst *ruleInstance, r Reason, c Cause) {
+func (m *stateMachine) reportIgnoredEvent(now Uptime, inst *ruleInstance, r Reason, c Cause) {
 	chain := m.journal.causeChain(c)
 	if c.Kind == CauseChain {
 		last := chain[strings.LastIndex(chain, chainSep)+1:]
@@ -220,18 +220,18 @@ func (m *stateMachine) skipCounterIncrement(now Boot, inst *ruleInstance, r Reas
 		}
 		inst.skipReportedAt = now
 	}
-	m.outbox.emit(Outcome{Kind: Suppressed, Reason: r, Rule: inst.rule.Name, Target: inst.target, At: now, Facts: inst.view.facts, Chain: appendToCauseChain(chain, inst.rule.Name)})
+	m.outbox.emit(Outcome{Kind: Suppressed, Reason: r, Rule: inst.rule.Name, Target: inst.target, At: now, Facts: inst.input.readings, Chain: appendToCauseChain(chain, inst.rule.Name)})
 }
 
-// evaluateEdgeRule advances an edge-triggered rule. It re-evaluates the events for which the condition was unknown, and ends
+// evaluateEdgeTriggeredRule advances an edge-triggered rule. It re-evaluates the events for which the condition was unknown, and ends
 // the incident after a quiet period.
-func (m *stateMachine) evaluateEdgeRule(now Boot, inst *ruleInstance) {
+func (m *stateMachine) evaluateEdgeTriggeredRule(now Uptime, inst *ruleInstance) {
 	if inst.undecidedEdges > 0 {
 		n := inst.undecidedEdges
 		inst.undecidedEdges = 0
-		wasUndecided := inst.undecided
+		wasUndecided := inst.undecidedReported
 		m.onCounterIncrements(now, inst, n)
-		if inst.undecided && !wasUndecided {
+		if inst.undecidedReported && !wasUndecided {
 			// The condition could not be evaluated for too long. Drop the waiting events, since it is too late to act on
 			// them.
 			inst.undecidedEdges = 0
@@ -250,7 +250,7 @@ func (m *stateMachine) evaluateEdgeRule(now Boot, inst *ruleInstance) {
 // isStable reports whether the problem has stayed away for stablePeriod since the last action, so that the next fault counts
 // as a new one. For a level-triggered rule, the condition must have been false for that long. If the rule acted on the same
 // object that it watches, that object must also have been healthy.
-func (m *stateMachine) isStable(now Boot, inst *ruleInstance) bool {
+func (m *stateMachine) isStable(now Uptime, inst *ruleInstance) bool {
 	if inst.lastAction == unset {
 		return true
 	}
@@ -275,10 +275,10 @@ func (inst *ruleInstance) resetSteps() { inst.step, inst.tries, inst.effectCheck
 
 // advanceAction does the next piece of work for an active rule. It queues an action that is due, checks whether a finished
 // action helped, or repeats an alert.
-func (m *stateMachine) advanceAction(now Boot, inst *ruleInstance) {
+func (m *stateMachine) advanceAction(now Uptime, inst *ruleInstance) {
 	switch inst.state {
 	case StateFiring, StateExhausted:
-		m.advanceFiring(now, inst)
+		m.queueActionIfDue(now, inst)
 	case StateCooling:
 		m.checkIfActionHelped(now, inst)
 	case StateOff:
@@ -288,7 +288,7 @@ func (m *stateMachine) advanceAction(now Boot, inst *ruleInstance) {
 	}
 }
 
-func (m *stateMachine) advanceFiring(now Boot, inst *ruleInstance) {
+func (m *stateMachine) queueActionIfDue(now Uptime, inst *ruleInstance) {
 	if inst.proposalID != 0 && now-inst.proposedAt >= proposalTimeout {
 		inst.withdrawProposal() // the caller never passed the proposed action to Engine.Permit
 	}
@@ -296,12 +296,12 @@ func (m *stateMachine) advanceFiring(now Boot, inst *ruleInstance) {
 		m.alertOperator(now, inst, Exhausted, inst.refusal)
 	}
 	if inst.proposalID == 0 && now >= inst.retryAt && (len(inst.rule.edgeCounters) > 0 || inst.truth == expr.True) {
-		m.agenda.queueProposal(inst)
+		m.queue.markReadyToAct(inst)
 	}
 }
 
 // checkIfActionHelped checks whether an action has helped, once the target has had time to settle.
-func (m *stateMachine) checkIfActionHelped(now Boot, inst *ruleInstance) {
+func (m *stateMachine) checkIfActionHelped(now Uptime, inst *ruleInstance) {
 	if inst.actionLastsWholeIncident() || now-inst.lastAction < inst.delayBeforeEffectCheck() {
 		return
 	}
@@ -311,7 +311,7 @@ func (m *stateMachine) checkIfActionHelped(now Boot, inst *ruleInstance) {
 		}
 		return
 	}
-	if inst.truth == expr.True && (inst.effectChecked || inst.view.isSampledSince(inst.lastAction)) {
+	if inst.truth == expr.True && (inst.effectChecked || inst.input.isSampledSince(inst.lastAction)) {
 		m.countIneffectiveAction(now, inst)
 		if inst.state == StateCooling {
 			m.fireAgain(now, inst)
@@ -322,7 +322,7 @@ func (m *stateMachine) checkIfActionHelped(now Boot, inst *ruleInstance) {
 // actionLastsWholeIncident reports whether the previous action stays in effect until the rule's condition clears, and so is
 // not repeated. This applies to address claims and to notifications.
 func (inst *ruleInstance) actionLastsWholeIncident() bool {
-	return inst.state == StateCooling && inst.actionLasts
+	return inst.state == StateCooling && inst.actionPersists
 }
 
 // onlyNotifies reports whether a level-triggered rule can currently do no more than send notifications. There are two cases.
@@ -331,20 +331,20 @@ func (inst *ruleInstance) onlyNotifies() bool {
 	return len(inst.rule.edgeCounters) == 0 && (inst.currentStep().op.class == ClassTell || inst.targetAbsent && inst.step == len(inst.rule.Rungs)-1)
 }
 
-func (m *stateMachine) fireAgain(now Boot, inst *ruleInstance) {
+func (m *stateMachine) fireAgain(now Uptime, inst *ruleInstance) {
 	inst.enterState(now, StateFiring)
 	inst.retryAt = 0
-	m.agenda.queueProposal(inst)
+	m.queue.markReadyToAct(inst)
 }
 
 // countIneffectiveAction counts an action that brought no improvement. After maxIneffectiveActions of them, the instance
 // escalates to the next step or turns off.
-func (m *stateMachine) countIneffectiveAction(now Boot, inst *ruleInstance) {
+func (m *stateMachine) countIneffectiveAction(now Uptime, inst *ruleInstance) {
 	if m.isStable(now, inst) {
 		inst.resetSteps()
 		return
 	}
-	if inst.effectChecked || inst.actionLasts {
+	if inst.effectChecked || inst.actionPersists {
 		return
 	}
 
@@ -368,19 +368,19 @@ func (m *stateMachine) countIneffectiveAction(now Boot, inst *ruleInstance) {
 }
 
 // alertOperator emits an outcome that needs an operator's attention.
-func (m *stateMachine) alertOperator(now Boot, inst *ruleInstance, k OutcomeKind, r Reason) {
+func (m *stateMachine) alertOperator(now Uptime, inst *ruleInstance, k OutcomeKind, r Reason) {
 	inst.alertedAt = now
-	inst.view.captureFacts(now)
-	m.outbox.emit(Outcome{Kind: k, Reason: r, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Retry: inst.retryAt, Facts: inst.view.facts, Since: inst.refusalCount})
+	inst.input.captureReadings(now)
+	m.outbox.emit(Outcome{Kind: k, Reason: r, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Retry: inst.retryAt, Facts: inst.input.readings, Since: inst.refusalCount})
 	inst.refusalCount = 0
 }
 
 // reset returns an instance to its initial state.
-func (m *stateMachine) reset(now Boot, inst *ruleInstance) {
+func (m *stateMachine) reset(now Uptime, inst *ruleInstance) {
 	inst.withdrawProposal()
 	inst.enterState(now, StateInactive)
 	inst.resetSteps()
 	inst.heldFor, inst.pendingEdges, inst.refusal, inst.lastAction = 0, 0, ReasonNone, unset
 	inst.onTrial, inst.shared.turn.awaited = false, nil
-	m.agenda.queueEvaluation(inst)
+	m.queue.queueEvaluation(inst)
 }

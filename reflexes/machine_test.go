@@ -12,9 +12,9 @@ const oomRule = `reflex "dump" {
 
 // kill delivers one more OOM kill at the given time, and reports whether the rule acted
 // within five seconds.
-func (h *hostUnderTest) kill(count int64, now Boot) bool {
+func (h *hostUnderTest) kill(count int64, now Uptime) bool {
 	h.pass(now - h.now)
-	h.facts = []Fact{{Var: HostOOMCount, Target: Host(), Value: Int(count)}}
+	h.facts = []Reading{{Var: HostOOMCount, Target: Host(), Value: Int(count)}}
 	return len(h.pass(5*time.Second)) > 0
 }
 
@@ -23,7 +23,7 @@ func (h *hostUnderTest) kill(count int64, now Boot) bool {
 func TestOffEndsAfterAQuietTime(t *testing.T) {
 	h := newHost(t, "1", compile(t, oomRule))
 	for n, want := range []bool{true, true, false, false, false} {
-		if acted := h.kill(int64(n+1), Boot(n)*10*time.Second+time.Second); acted != want {
+		if acted := h.kill(int64(n+1), Uptime(n)*10*time.Second+time.Second); acted != want {
 			t.Fatalf("kill %d: acted %v; %+v", n+1, acted, h.e.Explain(h.now, ""))
 		}
 	}
@@ -47,7 +47,7 @@ func TestSuspendedTimeDoesNotCount(t *testing.T) {
   }
 }`))
 	ready := func(is bool) {
-		h.e.Step(h.now, []Fact{{Var: AppReady, Target: CopyTarget("web/0"), Value: Bool(is), At: h.now}})
+		h.e.Step(h.now, []Reading{{Var: AppReady, Target: CopyTarget("web/0"), Value: Bool(is), At: h.now}})
 	}
 	ready(false)
 	h.pass(2 * time.Second)
@@ -106,19 +106,19 @@ func TestRestartsByOthersCount(t *testing.T) {
 	for by, want := range map[CauseKind]int{CauseNone: 0, CauseAct: 1} {
 		h := newHost(t, "1", compile(t, reviveRule))
 		web := CopyTarget("web/0")
-		tell := func(f ...Fact) int {
+		tell := func(f ...Reading) int {
 			h.facts = f
 			return len(h.pass(time.Second))
 		}
 		count, restarts := int64(0), int64(0)
 		for range 200 { // until the wait is a minute, and over
 			count++
-			tell(Fact{Var: AppRestarts, Target: web, Value: Int(restarts)}, Fact{Var: ExitCount, Target: web, Value: Int(count)})
+			tell(Reading{Var: AppRestarts, Target: web, Value: Int(restarts)}, Reading{Var: ExitCount, Target: web, Value: Int(count)})
 		}
 		h.pass(2*time.Minute + 10*time.Second)
 		restarts++
-		tell(Fact{Var: AppRestarts, Target: web, Value: Int(restarts), Cause: Cause{Kind: by}})
-		if got := tell(Fact{Var: ExitCount, Target: web, Value: Int(count + 1)}); got != want {
+		tell(Reading{Var: AppRestarts, Target: web, Value: Int(restarts), Cause: Cause{Kind: by}})
+		if got := tell(Reading{Var: ExitCount, Target: web, Value: Int(count + 1)}); got != want {
 			t.Errorf("restarted a second ago by cause %d: %d acts, want %d", by, got, want)
 		}
 	}

@@ -8,28 +8,28 @@ type muteKey struct {
 	deploying bool
 }
 
-type mute struct {
-	until Boot
-	why   Reason // ReasonMuted or ReasonDeploying
+type actionMute struct {
+	until  Uptime
+	reason Reason // ReasonMuted or ReasonDeploying
 }
 
 // muteTable holds the periods in which rules may not act, because of maintenance or a deploy. Some entries may have expired.
-type muteTable map[muteKey]mute
+type muteTable map[muteKey]actionMute
 
 // Mute suppresses actions until the given time. Pass a target to mute all actions on it, a rule name to mute that rule, or
 // neither to mute everything. Muting an app also mutes its copies, and muting the host mutes everything. A time in the past
 // ends the mute.
-func (e *Engine) Mute(now Boot, rule string, t Target, until Boot, deploying bool) {
+func (e *Engine) Mute(now Uptime, rule string, t Target, until Uptime, isForDeploy bool) {
 	now = e.advanceClock(now)
 	if t == Host() {
 		t = Target{}
 	}
-	m := mute{until: until, why: ReasonMuted}
-	if deploying {
-		m.why = ReasonDeploying
+	m := actionMute{until: until, reason: ReasonMuted}
+	if isForDeploy {
+		m.reason = ReasonDeploying
 	}
 
-	e.safeguards.mutes[muteKey{rule, t, deploying}] = m
+	e.safeguards.mutes[muteKey{rule, t, isForDeploy}] = m
 	for k, m := range e.safeguards.mutes {
 		if m.until <= now {
 			delete(e.safeguards.mutes, k)
@@ -45,15 +45,15 @@ func (e *Engine) Mute(now Boot, rule string, t Target, until Boot, deploying boo
 	e.evaluate(now)
 }
 
-// find checks whether a rule's action on t is muted. It returns the reason for the mute and its end time, or ReasonNone.
-func (ms muteTable) find(now Boot, inst *ruleInstance, t Target) (Reason, Boot) {
-	if len(ms) == 0 {
+// findActiveMute checks whether a rule's action on t is muted. It returns the reason for the mute and its end time, or ReasonNone.
+func (mt muteTable) findActiveMute(now Uptime, inst *ruleInstance, t Target) (Reason, Uptime) {
+	if len(mt) == 0 {
 		return ReasonNone, 0
 	}
-	var found mute
+	var found actionMute
 	consider := func(rule string, t Target) {
 		for _, deploying := range [2]bool{false, true} {
-			if m, ok := ms[muteKey{rule, t, deploying}]; ok && m.until > now && m.until > found.until {
+			if m, ok := mt[muteKey{rule, t, deploying}]; ok && m.until > now && m.until > found.until {
 				found = m
 			}
 		}
@@ -67,17 +67,17 @@ func (ms muteTable) find(now Boot, inst *ruleInstance, t Target) (Reason, Boot) 
 		case ScopeCopy:
 			consider("", Target{ScopeApp, x.app()})
 		case ScopeApp: // an action on an app affects each of its copies
-			for k := range ms {
+			for k := range mt {
 				if k.target.Scope == ScopeCopy && k.target.app() == x.Name {
 					consider("", k.target)
 				}
 			}
 		}
 	}
-	return found.why, found.until
+	return found.reason, found.until
 }
 
-func (ms muteTable) restore(now Boot, s snapshot, sameBoot bool) {
+func (mt muteTable) restore(now Uptime, s snapshot, sameBoot bool) {
 	for _, m := range s.Mutes {
 		until := m.Until
 		if !sameBoot {
@@ -86,6 +86,6 @@ func (ms muteTable) restore(now Boot, s snapshot, sameBoot bool) {
 		if m.Why != ReasonDeploying {
 			m.Why = ReasonMuted
 		}
-		ms[muteKey{m.Rule, m.Target, m.Why == ReasonDeploying}] = mute{until, m.Why}
+		mt[muteKey{m.Rule, m.Target, m.Why == ReasonDeploying}] = actionMute{until, m.Why}
 	}
 }

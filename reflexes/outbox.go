@@ -6,14 +6,14 @@ type outbox struct {
 	rules   *ruleSet
 	journal *journal
 
-	outcomes, taken   []Outcome
-	facts, takenFacts []Fact // reused storage for the sensor readings that are attached to the outcomes
+	outcomes, taken         []Outcome
+	readings, takenReadings []Reading // reused storage for the sensor readings that are attached to the outcomes
 }
 
 // take returns the queued outcomes, which are valid until the next take.
 func (b *outbox) take() []Outcome {
 	b.taken, b.outcomes = b.outcomes, b.taken[:0]
-	b.takenFacts, b.facts = b.facts, b.takenFacts[:0]
+	b.takenReadings, b.readings = b.readings, b.takenReadings[:0]
 	return b.taken
 }
 
@@ -22,33 +22,33 @@ func (b *outbox) take() []Outcome {
 func (b *outbox) emit(o Outcome) {
 	// A finished action keeps its original rollout ID, because the rule may have been replaced since it began.
 	if o.Kind != Finished {
-		o.Stage = b.rules.stagingIDOfRule(o.Rule)
+		o.Stage = b.rules.rolloutIDOfRule(o.Rule)
 	}
 	if o.Chain == "" {
 		o.Chain = b.causeChainOf(o)
 	}
-	from := len(b.facts)
-	b.facts = append(b.facts, o.Facts...)
-	o.Facts = b.facts[from:len(b.facts):len(b.facts)]
+	from := len(b.readings)
+	b.readings = append(b.readings, o.Facts...)
+	o.Facts = b.readings[from:len(b.readings):len(b.readings)]
 	b.outcomes = append(b.outcomes, o)
 }
 
 // emitResult emits the result of an action. It takes the details from the action's journal record, because the rule may be
 // gone by now, or the sensor readings may have changed.
-func (b *outbox) emitResult(f *runningAction, o Outcome) {
-	rec := &f.intent
-	o.Rule, o.Target, o.Action, o.Act, o.Chain = rec.Rule, rec.Target, rec.Action, rec.Act, rec.Through()
-	o.Facts, o.Sensed, o.Stage = rec.Facts, f.sensed, b.rules.stagingIDOfRecord(rec)
+func (b *outbox) emitResult(action *runningAction, o Outcome) {
+	rec := &action.startRecord
+	o.Rule, o.Target, o.Action, o.Act, o.Chain = rec.Rule, rec.Target, rec.Action, rec.Act, rec.CauseChainWithRule()
+	o.Facts, o.Sensed, o.Stage = rec.Facts, action.sensedAt, b.rules.rolloutIDOfRecord(rec)
 	b.emit(o)
 }
 
 // causeChainOf returns the value for o.Chain: the rules whose actions led to the outcome, followed by its own rule.
 func (b *outbox) causeChainOf(o Outcome) string {
-	if r := b.journal.findIntentRecord(o.Act); o.Act != 0 && r != nil {
-		return r.Through()
+	if r := b.journal.findActionStartRecord(o.Act); o.Act != 0 && r != nil {
+		return r.CauseChainWithRule()
 	}
-	if in := b.rules.instances[instanceKey{o.Rule, o.Target}]; in != nil {
-		return appendToCauseChain(b.journal.causeChain(in.cause(o.At)), o.Rule)
+	if inst := b.rules.instances[instanceKey{o.Rule, o.Target}]; inst != nil {
+		return appendToCauseChain(b.journal.causeChain(inst.triggerCause(o.At)), o.Rule)
 	}
 	return o.Rule
 }

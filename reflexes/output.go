@@ -10,15 +10,15 @@ import (
 // separator.
 const patternSeparator = "#"
 
-// OutputTarget returns the key for counting a copy's log lines that match this rule's pattern, such as "web/2#too many open
+// LogMatchKey returns the key for counting a copy's log lines that match this rule's pattern, such as "web/2#too many open
 // files".
-func (r *Rule) OutputTarget(copy Target) Target {
+func (r *Rule) LogMatchKey(copy Target) Target {
 	return Target{ScopeCopy, copy.Name + patternSeparator + r.source.Output}
 }
 
-// targetWithoutOutputPattern turns a key for counting log matches, such as "web/2#timeout", back into the copy, "web/2". For
+// stripLogPattern turns a key for counting log matches, such as "web/2#timeout", back into the copy, "web/2". For
 // all variables but OutputMatches it returns t unchanged.
-func targetWithoutOutputPattern(id VarID, t Target) Target {
+func stripLogPattern(id VarID, t Target) Target {
 	if id == OutputMatches {
 		t.Name, _, _ = strings.Cut(t.Name, patternSeparator)
 	}

@@ -116,18 +116,18 @@ type Outcome struct {
 	Kind   OutcomeKind
 	Reason Reason // why the action was blocked; in a dry run, why it would have been blocked
 	Rule   string
-	Target Target // the rule's target
-	Action string // the action as written, such as restart("web"); empty if there is none
-	Act    ActID  // the action's ID; set for Fired, Finished, and Suppressed with ReasonNotDone
-	At     Boot
-	Sensed Boot   // when the triggering sensor reading was taken; set if Kind is Fired
-	Held   Boot   // how long the rule was active; set if Kind is Cleared
-	Retry  Boot   // when a suppressed action is tried again; 0 if no time is known
-	Since  int    // how many times the action has been refused since the previous report
-	Facts  []Fact // the sensor readings that the rule's condition used
-	Var    VarID  // for Undecided: the unknown variable
-	OK     bool   // for Finished: the action succeeded
-	Lost   bool   // for Finished: the result is unknown
+	Target Target   // the rule's target
+	Action string   // the action as written, such as restart("web"); empty if there is none
+	Act    ActionID // the action's ID; set for Fired, Finished, and Suppressed with ReasonNotDone
+	At     Uptime
+	Sensed Uptime    // when the triggering sensor reading was taken; set if Kind is Fired
+	Held   Uptime    // how long the rule was active; set if Kind is Cleared
+	Retry  Uptime    // when a suppressed action is tried again; 0 if no time is known
+	Since  int       // how many times the action has been refused since the previous report
+	Facts  []Reading // the sensor readings that the rule's condition used
+	Var    VarID     // for Undecided: the unknown variable
+	OK     bool      // for Finished: the action succeeded
+	Lost   bool      // for Finished: the result is unknown
 	// Detail is explanatory text. For a failed action it is the error message. For a blocked action it says what is in the
 	// way, such as the name of a competing rule or the leader's answer.
 	Detail string

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// RecordKind classifies a Record.
+// RecordKind classifies a JournalRecord.
 type RecordKind string
 
 // The kinds of record.
@@ -14,31 +14,31 @@ const (
 	RecordResult RecordKind = "result" // an action has ended
 )
 
-// Record is one line of the action journal. Every automatic action has exactly one intent record, and one result
+// JournalRecord is one line of the action journal. Every automatic action has exactly one intent record, and one result
 // record unless the agent died during the action. The engine's caller writes the intent before the action, and flushes
 // it first if Durable is set. A journalled action is never repeated.
-type Record struct {
-	Kind    RecordKind `json:"kind"`
-	Act     ActID      `json:"act"`
-	At      Boot       `json:"at"` // time of the record, measured from the boot whose ID is in the Boot field
-	Boot    string     `json:"boot,omitempty"`
-	Rule    string     `json:"rule,omitempty"`
-	Hash    string     `json:"hash,omitempty"`
-	Target  Target     `json:"target,omitzero"` // the rule's target
-	On      Target     `json:"on,omitzero"`     // the action's target
-	Class   Class      `json:"class,omitempty"`
-	Action  string     `json:"action,omitempty"`
-	Rung    int        `json:"rung,omitempty"`
-	Chain   string     `json:"chain,omitempty"` // the rules whose actions led to this one; see Cause
-	Loan    uint64     `json:"loan,omitempty"`  // unused; only journals written by the first release have it
-	Durable bool       `json:"durable,omitempty"`
-	Revives bool       `json:"revives,omitempty"` // the action restarts an exited copy, and does not count against the host's limit
+type JournalRecord struct {
+	Kind    RecordKind  `json:"kind"`
+	Act     ActionID    `json:"act"`
+	At      Uptime      `json:"at"` // time of the record, measured from the boot whose ID is in the Boot field
+	Boot    string      `json:"boot,omitempty"`
+	Rule    string      `json:"rule,omitempty"`
+	Hash    string      `json:"hash,omitempty"`
+	Target  Target      `json:"target,omitzero"` // the rule's target
+	On      Target      `json:"on,omitzero"`     // the action's target
+	Class   ActionClass `json:"class,omitempty"`
+	Action  string      `json:"action,omitempty"`
+	Rung    int         `json:"rung,omitempty"`
+	Chain   string      `json:"chain,omitempty"` // the rules whose actions led to this one; see Cause
+	Loan    uint64      `json:"loan,omitempty"`  // unused; only journals written by the first release have it
+	Durable bool        `json:"durable,omitempty"`
+	Revives bool        `json:"revives,omitempty"` // the action restarts an exited copy, and does not count against the host's limit
 	// The action holds a lease, and counts against neither the host's limit nor the back-off.
-	Leased  bool   `json:"leased,omitempty"`
-	OK      bool   `json:"ok,omitempty"`       // in a result: the action succeeded
-	NotDone bool   `json:"not_done,omitempty"` // in a result: the action was blocked before it changed anything
-	Detail  string `json:"detail,omitempty"`
-	Facts   []Fact `json:"facts,omitempty"` // the sensor readings that the rule's condition used
+	Leased  bool      `json:"leased,omitempty"`
+	OK      bool      `json:"ok,omitempty"`       // in a result: the action succeeded
+	NotDone bool      `json:"not_done,omitempty"` // in a result: the action was blocked before it changed anything
+	Detail  string    `json:"detail,omitempty"`
+	Facts   []Reading `json:"facts,omitempty"` // the sensor readings that the rule's condition used
 }
 
 // chainSep separates the rule names in a chain of causes.
@@ -52,9 +52,9 @@ func causeChainDepth(chain string) int {
 	return 1 + strings.Count(chain, chainSep)
 }
 
-// Through returns the comma-separated rules that are responsible for this action's effects. If an action of rule a triggered
+// CauseChainWithRule returns the comma-separated rules that are responsible for this action's effects. If an action of rule a triggered
 // this action of rule b, the result is "a,b".
-func (r *Record) Through() string { return appendToCauseChain(r.Chain, r.Rule) }
+func (r *JournalRecord) CauseChainWithRule() string { return appendToCauseChain(r.Chain, r.Rule) }
 
 // appendToCauseChain appends a rule to a chain of causes.
 func appendToCauseChain(chain, rule string) string {
@@ -66,27 +66,27 @@ func appendToCauseChain(chain, rule string) string {
 
 // journal keeps the recent action records, and queues new ones for the engine's caller to write.
 type journal struct {
-	history []Record // ring buffer of the last maxHistory records
-	newest  int      // index of the newest record in history
-	records []Record // new records that the caller has not fetched with TakeRecords yet
-	taken   []Record
+	history []JournalRecord // ring buffer of the last maxHistory records
+	newest  int             // index of the newest record in history
+	records []JournalRecord // new records that the caller has not fetched with TakeRecords yet
+	taken   []JournalRecord
 }
 
 // take returns the queued records, which are valid until the next take.
-func (j *journal) take() []Record {
+func (j *journal) take() []JournalRecord {
 	j.taken, j.records = j.records, j.taken[:0]
 	return j.taken
 }
 
 // add queues a record for the engine's caller to write, and adds it to the history.
-func (j *journal) add(r Record) {
+func (j *journal) add(r JournalRecord) {
 	j.records = append(j.records, r)
 	j.addToHistory(r)
 }
 
 // addToHistory adds a record to the in-memory history, without its sensor readings. Those remain available in the emitted
 // events and in the journal on disk.
-func (j *journal) addToHistory(r Record) {
+func (j *journal) addToHistory(r JournalRecord) {
 	r.Facts = nil
 	if len(j.history) < maxHistory {
 		j.history = append(j.history, r)
@@ -97,17 +97,17 @@ func (j *journal) addToHistory(r Record) {
 	j.history[j.newest] = r
 }
 
-// drop removes an action from the history.
-func (j *journal) drop(act ActID) {
-	j.history = slices.DeleteFunc(j.historyOldestFirst(), func(r Record) bool { return r.Act == act })
+// removeFromHistory removes an action from the history.
+func (j *journal) removeFromHistory(actionID ActionID) {
+	j.history = slices.DeleteFunc(j.historyOldestFirst(), func(r JournalRecord) bool { return r.Act == actionID })
 	j.newest = len(j.history) - 1
 }
 
-// findIntentRecord returns the record that was made at the start of an action, or nil if the history does not have it.
-func (j *journal) findIntentRecord(act ActID) *Record {
+// findActionStartRecord returns the record that was made at the start of an action, or nil if the history does not have it.
+func (j *journal) findActionStartRecord(actionID ActionID) *JournalRecord {
 	for i := range j.history {
 		r := &j.history[(j.newest-i+2*len(j.history))%len(j.history)]
-		if r.Act == act && r.Kind == RecordIntent {
+		if r.Act == actionID && r.Kind == RecordIntent {
 			return r
 		}
 	}
@@ -115,7 +115,7 @@ func (j *journal) findIntentRecord(act ActID) *Record {
 }
 
 // historyOldestFirst returns the history, oldest first.
-func (j *journal) historyOldestFirst() []Record {
+func (j *journal) historyOldestFirst() []JournalRecord {
 	if len(j.history) < maxHistory {
 		return j.history
 	}
@@ -129,8 +129,8 @@ func (j *journal) causeChain(c Cause) string {
 	case CauseChain:
 		return c.Chain
 	case CauseAct:
-		if r := j.findIntentRecord(c.Act); r != nil {
-			return r.Through()
+		if r := j.findActionStartRecord(c.Act); r != nil {
+			return r.CauseChainWithRule()
 		}
 	}
 	return ""

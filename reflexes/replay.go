@@ -23,54 +23,54 @@ type ReplayOptions struct {
 
 // Replay runs rules against a script of timed sensor readings, with the same engine that hosts run. It returns one line for
 // each outcome, and is deterministic.
-func Replay(rules []*Rule, story []Moment, o ReplayOptions) (string, error) {
-	p := &replaySimulator{rules: rules, options: o, failing: map[string]bool{}, others: map[string]int{}}
-	if p.options.Takes == 0 {
-		p.options.Takes = 10 * time.Millisecond
+func Replay(rules []*Rule, script []ReplayEntry, o ReplayOptions) (string, error) {
+	sim := &replaySimulator{rules: rules, options: o, failing: map[string]bool{}, others: map[string]int{}}
+	if sim.options.Takes == 0 {
+		sim.options.Takes = 10 * time.Millisecond
 	}
-	if p.options.Boot == "" {
-		p.options.Boot = "1"
+	if sim.options.Boot == "" {
+		sim.options.Boot = "1"
 	}
 
 	end := time.Minute
 	if o.Tail > 0 {
 		end = o.Tail
 	}
-	if n := len(story); n > 0 {
-		end += story[n-1].At
-		if i := slices.IndexFunc(story, func(m Moment) bool { return m.Do == "end" }); i >= 0 {
-			end, story = story[i].At, story[:i]
+	if n := len(script); n > 0 {
+		end += script[n-1].At
+		if i := slices.IndexFunc(script, func(m ReplayEntry) bool { return m.Do == "end" }); i >= 0 {
+			end, script = script[i].At, script[:i]
 		}
 	}
 
-	p.start()
-	for i := 0; i < len(story); {
-		p.runUntil(story[i].At)
-		var facts []Fact
-		at := story[i].At
-		for ; i < len(story) && story[i].At == at && story[i].Do == ""; i++ {
-			facts = append(facts, story[i].Facts...)
+	sim.start()
+	for i := 0; i < len(script); {
+		sim.runUntil(script[i].At)
+		var facts []Reading
+		at := script[i].At
+		for ; i < len(script) && script[i].At == at && script[i].Do == ""; i++ {
+			facts = append(facts, script[i].Facts...)
 		}
 		if facts == nil {
-			if err := p.applyStoryLine(story[i]); err != nil {
-				return p.out.String(), err
+			if err := sim.runScriptCommand(script[i]); err != nil {
+				return sim.out.String(), err
 			}
 			i++
 		}
-		p.step(facts)
+		sim.step(facts)
 	}
 
-	p.runUntil(end)
-	p.printLine("end", p.engine.summary())
-	p.printPending()
-	return p.out.String(), nil
+	sim.runUntil(end)
+	sim.printLine("end", sim.engine.summary())
+	sim.printPending()
+	return sim.out.String(), nil
 }
 
 // printPending prints why each waiting rule has not fired yet.
-func (p *replaySimulator) printPending() {
-	for _, x := range p.engine.Explain(p.now-p.offset, "") {
-		inst := p.engine.rules.instances[instanceKey{x.Rule, x.Target}]
-		if inst == nil || inst.state != StatePending && (inst.state != StateInactive || inst.unknownSince == unset || inst.undecided || inst.incidentStart > 0) {
+func (sim *replaySimulator) printPending() {
+	for _, x := range sim.engine.Explain(sim.now-sim.bootedAt, "") {
+		inst := sim.engine.rules.instances[instanceKey{x.Rule, x.Target}]
+		if inst == nil || inst.state != StatePending && (inst.state != StateInactive || inst.unknownSince == unset || inst.undecidedReported || inst.incidentStart > 0) {
 			continue
 		}
 		var why []string
@@ -78,232 +78,232 @@ func (p *replaySimulator) printPending() {
 			why = append(why, fmt.Sprintf("its condition has held for %s of %s", inst.heldFor.Round(time.Millisecond), inst.rule.holdFor))
 		}
 		for _, f := range x.Facts {
-			if age := f.Var.Info().MaxAge; !f.Value.Known() && age > 0 && f.Age > age && f.Age < p.now {
+			if age := f.Var.Info().MaxAge; !f.Value.Known() && age > 0 && f.Age > age && f.Age < sim.now {
 				why = append(why, fmt.Sprintf("%s is not known any more: a value is good for %s, so say it again, as in 1s..2m every %s", f.Var, age, (age/3).Truncate(100*time.Millisecond)))
 			} else if !f.Value.Known() {
 				why = append(why, fmt.Sprintf("%s is not known", f.Var))
 			}
 		}
-		p.printLine(x.Rule+" "+x.Target.String(), "waits: "+strings.Join(why, "; "))
+		sim.printLine(x.Rule+" "+x.Target.String(), "waits: "+strings.Join(why, "; "))
 	}
 }
 
 // replaySimulator simulates a host, so that rules can be tested against a script of sensor readings.
 type replaySimulator struct {
-	rules    []*Rule
-	options  ReplayOptions
-	engine   *Engine
-	now      Boot
-	offset   Boot // when the simulated host last booted; subtracting it from now gives the uptime
-	out      strings.Builder
-	auth     Authority
-	leader   simulatedLeader
-	failing  map[string]bool
-	others   map[string]int
-	results  []scheduledResult
-	snapshot []byte
-	journal  []Record
+	rules           []*Rule
+	options         ReplayOptions
+	engine          *Engine
+	now             Uptime
+	bootedAt        Uptime // when the simulated host last booted; subtracting it from now gives the uptime
+	out             strings.Builder
+	safeguardInputs SafeguardInputs
+	leader          simulatedLeader
+	failing         map[string]bool
+	others          map[string]int
+	results         []scheduledResult
+	snapshot        []byte
+	journal         []JournalRecord
 }
 
-// storyPermitDuration is how long the simulated leader stays reachable after a "permit" line in a replay script.
-const storyPermitDuration = 10 * time.Minute
+// scriptedPermitDuration is how long the simulated leader stays reachable after a "permit" line in a replay script.
+const scriptedPermitDuration = 10 * time.Minute
 
 // simulatedLeader simulates the leader, with its action budget, during a replay.
 type simulatedLeader struct {
-	answersUntil Boot
-	grants       []tokenGrant // sorted by expiry, the earliest first
+	reachableUntil Uptime
+	grants         []actionBudgetGrant // sorted by expiry, the earliest first
 }
 
-// tokenGrant is a number of mesh-wide actions that the simulated leader allows until a given time. A replay script creates
+// actionBudgetGrant is a number of mesh-wide actions that the simulated leader allows until a given time. A replay script creates
 // one with its `lend` command.
-type tokenGrant struct {
+type actionBudgetGrant struct {
 	tokens int
-	until  Boot
+	until  Uptime
 }
 
-func (l *simulatedLeader) addTokens(tokens int, until Boot) {
-	l.grants = append(l.grants, tokenGrant{tokens, until})
-	slices.SortStableFunc(l.grants, func(a, b tokenGrant) int { return cmp.Compare(a.until, b.until) })
+func (l *simulatedLeader) addTokens(tokens int, until Uptime) {
+	l.grants = append(l.grants, actionBudgetGrant{tokens, until})
+	slices.SortStableFunc(l.grants, func(a, b actionBudgetGrant) int { return cmp.Compare(a.until, b.until) })
 }
 
-// permits reports whether an action would get a permit, and whether the leader answers at all.
-func (l *simulatedLeader) permits(now Boot) (permitted, answers bool) {
-	l.grants = slices.DeleteFunc(l.grants, func(g tokenGrant) bool { return g.tokens <= 0 || now >= g.until })
-	answers = now < l.answersUntil
-	return answers && len(l.grants) > 0, answers
+// wouldPermitAction reports whether an action would get a permit, and whether the leader answers at all.
+func (l *simulatedLeader) wouldPermitAction(now Uptime) (permitted, reachable bool) {
+	l.grants = slices.DeleteFunc(l.grants, func(g actionBudgetGrant) bool { return g.tokens <= 0 || now >= g.until })
+	reachable = now < l.reachableUntil
+	return reachable && len(l.grants) > 0, reachable
 }
 
 type scheduledResult struct {
-	at  Boot
-	act Act
+	at  Uptime
+	act PermittedAction
 }
 
-func (p *replaySimulator) start() {
-	p.engine = NewEngine(p.options.Config)
-	if p.snapshot != nil || p.journal != nil {
-		if err := p.engine.Restore(p.now-p.offset, p.snapshot, p.journal); err != nil {
-			p.printLine("agent", err.Error())
+func (sim *replaySimulator) start() {
+	sim.engine = NewEngine(sim.options.Config)
+	if sim.snapshot != nil || sim.journal != nil {
+		if err := sim.engine.Restore(sim.now-sim.bootedAt, sim.snapshot, sim.journal); err != nil {
+			sim.printLine("agent", err.Error())
 		}
 	}
-	p.engine.SetRules(p.now-p.offset, p.rules)
-	p.flush()
+	sim.engine.SetRules(sim.now-sim.bootedAt, sim.rules)
+	sim.flush()
 }
 
 // runUntil advances the simulation to the given time. On the way it wakes the engine and completes actions as they become
 // due.
-func (p *replaySimulator) runUntil(at Boot) {
+func (sim *replaySimulator) runUntil(endTime Uptime) {
 	for range 1 << 22 {
-		next := at
-		wake := p.engine.Wake()
+		next := endTime
+		wake := sim.engine.NextWakeTime()
 		if wake != never {
-			next = min(next, max(wake+p.offset, p.now))
+			next = min(next, max(wake+sim.bootedAt, sim.now))
 		}
-		if len(p.results) > 0 {
-			next = min(next, p.results[0].at)
+		if len(sim.results) > 0 {
+			next = min(next, sim.results[0].at)
 		}
-		if next >= at && (wake == never || wake+p.offset >= at) && (len(p.results) == 0 || p.results[0].at >= at) {
+		if next >= endTime && (wake == never || wake+sim.bootedAt >= endTime) && (len(sim.results) == 0 || sim.results[0].at >= endTime) {
 			break
 		}
 
-		p.now = next
-		if len(p.results) > 0 && p.results[0].at <= next {
-			e := p.results[0]
-			p.results = p.results[1:]
-			ok, why := !p.failing[e.act.Rule], ""
+		sim.now = next
+		if len(sim.results) > 0 && sim.results[0].at <= next {
+			e := sim.results[0]
+			sim.results = sim.results[1:]
+			ok, why := !sim.failing[e.act.Rule], ""
 			if !ok {
 				why = "it failed, as the story says"
 			}
-			p.engine.Done(next-p.offset, e.act.ID, ok, why)
-			p.flush()
+			sim.engine.Done(next-sim.bootedAt, e.act.ID, ok, why)
+			sim.flush()
 			continue
 		}
-		p.step(nil)
+		sim.step(nil)
 	}
-	p.now = at
+	sim.now = endTime
 }
 
 // step steps the engine and starts the permitted actions.
-func (p *replaySimulator) step(facts []Fact) {
-	now := p.now - p.offset
-	shifted := slices.Clone(facts)
+func (sim *replaySimulator) step(readings []Reading) {
+	now := sim.now - sim.bootedAt
+	shifted := slices.Clone(readings)
 	// A scripted number of matching log lines does not say which pattern matched. Apply it to every rule that has a log
 	// pattern.
-	for _, f := range facts {
-		for _, r := range p.rules {
+	for _, f := range readings {
+		for _, r := range sim.rules {
 			if f.Var == OutputMatches && r.source.Output != "" {
-				shifted = append(shifted, Fact{Var: f.Var, Target: r.OutputTarget(f.Target), Value: f.Value, At: f.At, Cause: f.Cause})
+				shifted = append(shifted, Reading{Var: f.Var, Target: r.LogMatchKey(f.Target), Value: f.Value, At: f.At, Cause: f.Cause})
 			}
 		}
 	}
 	for i := range shifted {
-		shifted[i].At -= p.offset
+		shifted[i].At -= sim.bootedAt
 	}
 
-	firings, _ := p.engine.Step(now, shifted)
+	firings, _ := sim.engine.Step(now, shifted)
 	for _, f := range firings {
-		a := p.auth
-		if a.SameRule = p.others[f.Rule]; a.SameRule >= minHostsForTurns {
-			a.Others = []HostPhase{{Host: "h2", Phase: PhaseFailed}}
+		a := sim.safeguardInputs
+		if a.SameRule = sim.others[f.Rule]; a.SameRule >= minHostsForTurns {
+			a.Others = []PeerActionProgress{{Host: "h2", Phase: PhaseFailed}}
 		}
-		a.Permitted, a.NoToken = p.leader.permits(p.now)
+		a.Permitted, a.NoToken = sim.leader.wouldPermitAction(sim.now)
 		a.Leased = true
-		if act, ok := p.engine.Permit(now, f, a); ok {
-			p.results = append(p.results, scheduledResult{p.now + p.options.Takes, act})
+		if act, ok := sim.engine.Permit(now, f, a); ok {
+			sim.results = append(sim.results, scheduledResult{sim.now + sim.options.Takes, act})
 			if f.Class == ClassB && !f.Rung.Leased() {
-				p.leader.grants[0].tokens--
+				sim.leader.grants[0].tokens--
 			}
 		}
 	}
-	p.flush()
+	sim.flush()
 }
 
-func (p *replaySimulator) flush() {
-	p.journal = append(p.journal, p.engine.TakeRecords()...)
-	for _, o := range p.engine.TakeOutcomes() {
-		p.printLine(o.Rule+" "+o.Target.String(), o.text())
+func (sim *replaySimulator) flush() {
+	sim.journal = append(sim.journal, sim.engine.TakeRecords()...)
+	for _, o := range sim.engine.TakeOutcomes() {
+		sim.printLine(o.Rule+" "+o.Target.String(), o.text())
 	}
 }
 
-func (p *replaySimulator) printLine(who, what string) {
-	fmt.Fprintf(&p.out, "%10s  %s: %s\n", clockText(p.now), who, what)
+func (sim *replaySimulator) printLine(subject, message string) {
+	fmt.Fprintf(&sim.out, "%10s  %s: %s\n", formatSeconds(sim.now), subject, message)
 }
 
-// clockText prints a time so that a column of them lines up.
-func clockText(at Boot) string {
-	return strconv.FormatFloat(at.Seconds(), 'f', 3, 64) + "s"
+// formatSeconds prints a time so that a column of them lines up.
+func formatSeconds(elapsed Uptime) string {
+	return strconv.FormatFloat(elapsed.Seconds(), 'f', 3, 64) + "s"
 }
 
-// applyStoryLine runs one command of a replay script, such as "freeze" or "reboot".
-func (p *replaySimulator) applyStoryLine(m Moment) error {
-	now := p.now - p.offset
-	switch m.Do {
+// runScriptCommand runs one command of a replay script, such as "freeze" or "reboot".
+func (sim *replaySimulator) runScriptCommand(entry ReplayEntry) error {
+	now := sim.now - sim.bootedAt
+	switch entry.Do {
 	case "freeze":
-		p.auth.Hard = slices.Contains(m.Args, "hard")
-		apps := slices.DeleteFunc(slices.Clone(m.Args), func(s string) bool { return s == "hard" })
-		p.auth.Frozen, p.auth.FrozenApps = len(apps) == 0, apps
+		sim.safeguardInputs.Hard = slices.Contains(entry.Args, "hard")
+		apps := slices.DeleteFunc(slices.Clone(entry.Args), func(s string) bool { return s == "hard" })
+		sim.safeguardInputs.Frozen, sim.safeguardInputs.FrozenApps = len(apps) == 0, apps
 	case "thaw":
-		p.auth.Frozen, p.auth.Hard, p.auth.FrozenApps = false, false, nil
+		sim.safeguardInputs.Frozen, sim.safeguardInputs.Hard, sim.safeguardInputs.FrozenApps = false, false, nil
 	case "gate":
-		p.auth.GateShut = m.Args[0] == "shut"
+		sim.safeguardInputs.GateShut = entry.Args[0] == "shut"
 	case "permit":
-		p.leader.answersUntil = p.now + storyPermitDuration
+		sim.leader.reachableUntil = sim.now + scriptedPermitDuration
 	case "failing", "working":
-		p.failing[m.Args[0]] = m.Do == "failing"
+		sim.failing[entry.Args[0]] = entry.Do == "failing"
 	case "restart-agent", "crash-agent", "reboot":
-		return p.restart(m.Do)
+		return sim.restart(entry.Do)
 	default:
-		return p.applyNumericStoryLine(now, m)
+		return sim.runCommandWithNumericArg(now, entry)
 	}
-	p.printLine("story", strings.Join(append([]string{m.Do}, m.Args...), " "))
+	sim.printLine("story", strings.Join(append([]string{entry.Do}, entry.Args...), " "))
 	return nil
 }
 
-// applyNumericStoryLine runs a replay script's command that takes a number or a duration as its argument.
-func (p *replaySimulator) applyNumericStoryLine(now Boot, m Moment) error {
-	n := len(m.Args)
-	d, err := intent.ParseDuration(m.Args[n-1])
-	switch m.Do {
+// runCommandWithNumericArg runs a replay script's command that takes a number or a duration as its argument.
+func (sim *replaySimulator) runCommandWithNumericArg(now Uptime, entry ReplayEntry) error {
+	n := len(entry.Args)
+	d, err := intent.ParseDuration(entry.Args[n-1])
+	switch entry.Do {
 	case "others":
-		p.others[m.Args[0]], err = strconv.Atoi(m.Args[1])
+		sim.others[entry.Args[0]], err = strconv.Atoi(entry.Args[1])
 	case "lend":
 		var tokens int
-		if tokens, err = strconv.Atoi(m.Args[0]); err == nil && d == 0 {
-			d, err = intent.ParseDuration(m.Args[2])
+		if tokens, err = strconv.Atoi(entry.Args[0]); err == nil && d == 0 {
+			d, err = intent.ParseDuration(entry.Args[2])
 		}
-		p.leader.addTokens(tokens, p.now+d)
+		sim.leader.addTokens(tokens, sim.now+d)
 	default:
 		var t Target
 		if n == 3 {
-			if t, err = ParseTarget(m.Args[0]); err == nil {
-				d, err = intent.ParseDuration(m.Args[2])
+			if t, err = ParseTarget(entry.Args[0]); err == nil {
+				d, err = intent.ParseDuration(entry.Args[2])
 			}
 		}
-		p.engine.Mute(now, "", t, now+d, m.Do == "deploying")
+		sim.engine.Mute(now, "", t, now+d, entry.Do == "deploying")
 	}
 	if err != nil {
-		return fmt.Errorf("%s %s: %w", m.Do, strings.Join(m.Args, " "), err)
+		return fmt.Errorf("%s %s: %w", entry.Do, strings.Join(entry.Args, " "), err)
 	}
-	p.printLine("story", strings.Join(append([]string{m.Do}, m.Args...), " "))
-	p.flush()
+	sim.printLine("story", strings.Join(append([]string{entry.Do}, entry.Args...), " "))
+	sim.flush()
 	return nil
 }
 
 // restart simulates a restart of the agent, a crash without a final snapshot, or a reboot.
-func (p *replaySimulator) restart(how string) error {
-	p.printLine("story", how)
-	if how == "restart-agent" {
-		s, err := p.engine.Snapshot()
+func (sim *replaySimulator) restart(command string) error {
+	sim.printLine("story", command)
+	if command == "restart-agent" {
+		s, err := sim.engine.Snapshot()
 		if err != nil {
 			return err
 		}
-		p.snapshot = s
+		sim.snapshot = s
 	}
-	p.results = nil
-	if how == "reboot" {
-		p.offset = p.now
-		p.options.Boot += "+"
+	sim.results = nil
+	if command == "reboot" {
+		sim.bootedAt = sim.now
+		sim.options.Boot += "+"
 	}
-	p.start()
+	sim.start()
 	return nil
 }
 
@@ -357,5 +357,5 @@ func (e *Engine) summary() string {
 			words = append(words, fmt.Sprintf("%d %s", counts[n], n))
 		}
 	}
-	return fmt.Sprintf("%d acts; %s", e.lastAction, strings.Join(words, ", "))
+	return fmt.Sprintf("%d acts; %s", e.lastActionID, strings.Join(words, ", "))
 }

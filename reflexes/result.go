@@ -23,22 +23,22 @@ const agentEndedDetail = "the agent ended before it was known"
 
 // runningAction is an action that has started and whose result is awaited.
 type runningAction struct {
-	intent Record
-	sensed Boot          // when the sensor reading that triggered the action was taken
-	inst   *ruleInstance // nil if the rule is gone, or an earlier run of the agent began the action
-	target *targetState  // nil if an earlier run of the agent began the action
-	before stateBeforeAction
+	startRecord JournalRecord
+	sensedAt    Uptime        // when the sensor reading that triggered the action was taken
+	inst        *ruleInstance // nil if the rule is gone, or an earlier run of the agent began the action
+	target      *targetState  // nil if an earlier run of the agent began the action
+	before      stateBeforeAction
 }
 
 // stateBeforeAction saves the counters and back-off that starting an action changes. They are rolled back if the leader
 // refuses the action.
 type stateBeforeAction struct {
-	edges                 int64
-	times                 int
-	refused               Reason
-	onTrial               bool
-	streak                int
-	ready, acted, healthy Boot
+	pendingEdges                          int64
+	refusalCount                          int
+	refusal                               Reason
+	onTrial                               bool
+	streak                                int
+	nextAllowed, lastAction, healthySince Uptime
 }
 
 // runningActions are the actions that are under way.
@@ -46,48 +46,48 @@ type runningActions []runningAction
 
 // add registers an action and returns its record. It copies the sensor readings, which may change while the action runs. The
 // copy reuses an earlier action's buffer.
-func (fs *runningActions) add(f runningAction) Record {
-	n := len(*fs)
-	*fs = slices.Grow(*fs, 1)[:n+1]
-	f.intent.Facts = append((*fs)[n].intent.Facts[:0], f.intent.Facts...)
-	(*fs)[n] = f
-	return f.intent
+func (actions *runningActions) add(action runningAction) JournalRecord {
+	n := len(*actions)
+	*actions = slices.Grow(*actions, 1)[:n+1]
+	action.startRecord.Facts = append((*actions)[n].startRecord.Facts[:0], action.startRecord.Facts...)
+	(*actions)[n] = action
+	return action.startRecord
 }
 
 // remove removes and returns an action, or nil if it is not under way. The result is
 // valid until the next add.
-func (fs *runningActions) remove(act ActID) *runningAction {
-	i := slices.IndexFunc(*fs, func(f runningAction) bool { return f.intent.Act == act })
+func (actions *runningActions) remove(actionID ActionID) *runningAction {
+	i := slices.IndexFunc(*actions, func(f runningAction) bool { return f.startRecord.Act == actionID })
 	if i < 0 {
 		return nil
 	}
-	last := len(*fs) - 1
-	f := &(*fs)[last]
-	(*fs)[i], *f = *f, (*fs)[i]
-	*fs = (*fs)[:last]
+	last := len(*actions) - 1
+	f := &(*actions)[last]
+	(*actions)[i], *f = *f, (*actions)[i]
+	*actions = (*actions)[:last]
 	return f
 }
 
 // Done records the end of an action that was attempted. If ok is false, detail says why it failed.
-func (e *Engine) Done(now Boot, act ActID, ok bool, detail string) {
+func (e *Engine) Done(now Uptime, actionID ActionID, ok bool, detail string) {
 	r := Failed
 	if ok {
 		r = Succeeded
 	}
-	e.End(now, act, r, detail)
+	e.RecordActionResult(now, actionID, r, detail)
 }
 
-// End records how an action ended. Unlike Done, it can also record that the action was blocked or that its result is
+// RecordActionResult records how an action ended. Unlike Done, it can also record that the action was blocked or that its result is
 // unknown. Sensor readings caused by the action may arrive before or after this call, since they carry the action's ID.
-func (e *Engine) End(now Boot, act ActID, r Result, detail string) {
+func (e *Engine) RecordActionResult(now Uptime, actionID ActionID, r Result, detail string) {
 	now = e.advanceClock(now)
-	e.endAction(now, act, r, detail)
+	e.endAction(now, actionID, r, detail)
 	e.evaluate(now)
 }
 
-func (e *Engine) endAction(now Boot, act ActID, r Result, detail string) {
-	f := e.running.remove(act)
-	if f == nil {
+func (e *Engine) endAction(now Uptime, actionID ActionID, r Result, detail string) {
+	action := e.running.remove(actionID)
+	if action == nil {
 		return // the action has already ended, or belongs to another run of the agent
 	}
 
@@ -95,18 +95,18 @@ func (e *Engine) endAction(now Boot, act ActID, r Result, detail string) {
 		detail = agentEndedDetail
 	}
 	ok := r == Succeeded
-	e.journal.add(Record{Kind: RecordResult, Act: act, At: now, Boot: e.config.Boot, OK: ok, NotDone: r >= NotDone, Detail: truncate(detail)})
-	if f.target != nil && f.target.activeAction == act {
-		f.target.activeAction, f.target.actor, f.target.lastAction = 0, nil, now
+	e.journal.add(JournalRecord{Kind: RecordResult, Act: actionID, At: now, Boot: e.config.Boot, OK: ok, NotDone: r >= NotDone, Detail: truncate(detail)})
+	if action.target != nil && action.target.activeAction == actionID {
+		action.target.activeAction, action.target.actor, action.target.lastAction = 0, nil, now
 	}
 
 	if r >= NotDone {
-		e.refundAction(now, f, r, detail)
+		e.refundAction(now, action, r, detail)
 		return
 	}
 
-	e.outbox.emitResult(f, Outcome{Kind: Finished, At: now, OK: ok, Lost: r == Lost, Detail: detail})
-	inst := f.inst
+	e.outbox.emitResult(action, Outcome{Kind: Finished, At: now, OK: ok, Lost: r == Lost, Detail: detail})
+	inst := action.inst
 	if inst == nil {
 		return
 	}
@@ -114,7 +114,7 @@ func (e *Engine) endAction(now Boot, act ActID, r Result, detail string) {
 	inst.lastAction, inst.lastFailed = now, r == Failed
 	inst.enterState(now, StateCooling)
 	// Claiming an address or sending a notification is not meant to fix the problem, so it never counts as ineffective.
-	if inst.actionLasts = ok && (inst.currentStep().op.leased || inst.onlyNotifies()); inst.actionLasts {
+	if inst.actionPersists = ok && (inst.currentStep().op.leased || inst.onlyNotifies()); inst.actionPersists {
 		inst.tries = 0
 	}
 	if r == Failed && len(inst.rule.edgeCounters) > 0 && inst.pendingEdges == 0 {
@@ -128,42 +128,42 @@ func (e *Engine) endAction(now Boot, act ActID, r Result, detail string) {
 
 // refundAction handles an action that was allowed but not performed. The action no longer counts against the rate limits.
 // Its rule retries at the pace of the target's back-off.
-func (e *Engine) refundAction(now Boot, f *runningAction, r Result, detail string) {
-	rec := &f.intent
+func (e *Engine) refundAction(now Uptime, action *runningAction, r Result, detail string) {
+	rec := &action.startRecord
 	if rec.Class != ClassTell && !rec.Leased && !rec.Revives {
 		e.safeguards.hostActions.refund(rec.At)
 	}
 
 	o := Outcome{Kind: Suppressed, Reason: ReasonNotDone, At: now, Detail: detail}
-	if inst := f.inst; inst != nil {
+	if inst := action.inst; inst != nil {
 		inst.shared.spent.refund(rec.At)
 		inst.enterState(now, StateFiring)
-		inst.effectChecked, inst.onTrial = true, f.before.onTrial
+		inst.effectChecked, inst.onTrial = true, action.before.onTrial
 		// The leader refused the action, so restore the state from before it. The refusal is reported when the rule next
 		// proposes the action.
 		if r == Denied {
-			b := f.before
-			inst.pendingEdges, inst.refusalCount, inst.refusal = max(inst.pendingEdges, b.edges), b.times, cmp.Or(b.refused, ReasonAsking)
-			f.target.streak, f.target.nextAllowed, f.target.lastAction = b.streak, b.ready, b.acted
-			if f.target.healthySince == rec.At {
-				f.target.healthySince = b.healthy
+			b := action.before
+			inst.pendingEdges, inst.refusalCount, inst.refusal = max(inst.pendingEdges, b.pendingEdges), b.refusalCount, cmp.Or(b.refusal, ReasonAsking)
+			action.target.streak, action.target.nextAllowed, action.target.lastAction = b.streak, b.nextAllowed, b.lastAction
+			if action.target.healthySince == rec.At {
+				action.target.healthySince = b.healthySince
 			}
-			e.journal.drop(rec.Act)
+			e.journal.removeFromHistory(rec.Act)
 			e.agenda.queueEvaluation(inst)
 			return
 		}
 		inst.refusal, inst.reportedAt = ReasonNotDone, now
 		inst.noteBlocked(now, ReasonNotDone)
-		inst.retryAt = max(now+settleTime, now+min(inst.rule.cooldown, maxBackoff), f.target.nextAllowed)
+		inst.retryAt = max(now+settleTime, now+min(inst.rule.cooldown, maxBackoff), action.target.nextAllowed)
 		o.Retry = inst.retryAt
 		e.agenda.queueEvaluation(inst)
 	}
-	e.outbox.emitResult(f, o)
+	e.outbox.emitResult(action, o)
 }
 
 // endInterruptedActions reports as lost the actions that were running when the agent last stopped. Call it after the rules
 // are loaded, because each report identifies the rollout of its rule.
-func (e *Engine) endInterruptedActions(now Boot) {
+func (e *Engine) endInterruptedActions(now Uptime) {
 	if e.restored == nil {
 		return
 	}

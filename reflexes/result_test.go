@@ -12,9 +12,9 @@ func (h *hostUnderTest) answered(d time.Duration, r Result) (acts int, told []Ou
 		h.now += time.Second
 		firings, _ := h.e.Step(h.now, at(h.facts, h.now))
 		for _, f := range firings {
-			if act, ok := h.e.Permit(h.now, f, Authority{Permitted: true}); ok {
+			if act, ok := h.e.Permit(h.now, f, SafeguardInputs{Permitted: true}); ok {
 				acts++
-				h.e.End(h.now, act.ID, r, "no room")
+				h.e.RecordActionResult(h.now, act.ID, r, "no room")
 			}
 		}
 		told = append(told, h.e.TakeOutcomes()...)
@@ -54,18 +54,18 @@ func TestEdgeStaysPendingAfterNotDoneAction(t *testing.T) {
 	h := newHost(t, "1", compile(t, reviveRule))
 	exit := func(n int64) []Firing {
 		h.now += time.Hour
-		firings, _ := h.e.Step(h.now, Exit{Copy: "web/1", Count: n, At: h.now}.Facts(nil))
+		firings, _ := h.e.Step(h.now, Exit{Copy: "web/1", Count: n, At: h.now}.AppendReadings(nil))
 		return firings
 	}
-	act, _ := h.e.Permit(h.now, exit(1)[0], Authority{})
-	h.e.End(h.now, act.ID, NotDone, "no room")
+	act, _ := h.e.Permit(h.now, exit(1)[0], SafeguardInputs{})
+	h.e.RecordActionResult(h.now, act.ID, NotDone, "no room")
 	if acts, _ := h.answered(time.Minute, Succeeded); acts != 1 {
 		t.Errorf("an exit is answered %d times", acts)
 	}
-	act, _ = h.e.Permit(h.now, exit(2)[0], Authority{})
+	act, _ = h.e.Permit(h.now, exit(2)[0], SafeguardInputs{})
 	h.e.SetRules(h.now, nil)
 	h.e.TakeOutcomes()
-	h.e.End(h.now, act.ID, NotDone, "no room")
+	h.e.RecordActionResult(h.now, act.ID, NotDone, "no room")
 	if told := h.e.TakeOutcomes(); len(told) != 1 || told[0].Reason != ReasonNotDone || told[0].Rule != "revive" {
 		t.Errorf("of a rule that is gone is told %+v", told)
 	}
@@ -85,9 +85,9 @@ func ended(told []Outcome) (out []Outcome) {
 // agent meanwhile. The next agent process reports it, even after a reboot and when the
 // target is gone.
 func TestEachActIsToldOnce(t *testing.T) {
-	exits := func(e *Engine, now Boot) Act {
-		firings, _ := e.Step(now, Exit{Copy: "web/1", Count: 1, At: now}.Facts(nil))
-		act, ok := e.Permit(now, firings[0], Authority{})
+	exits := func(e *Engine, now Uptime) PermittedAction {
+		firings, _ := e.Step(now, Exit{Copy: "web/1", Count: 1, At: now}.AppendReadings(nil))
+		act, ok := e.Permit(now, firings[0], SafeguardInputs{})
 		if !ok {
 			t.Fatal("not permitted")
 		}
@@ -135,7 +135,7 @@ func TestEachActIsToldOnce(t *testing.T) {
 				}
 				journal = append(journal, next.TakeRecords()...)
 				want = 0
-				next.Step(now, []Fact{{Var: AppReady, Target: CopyTarget("web/1"), Value: Bool(true), At: now}})
+				next.Step(now, []Reading{{Var: AppReady, Target: CopyTarget("web/1"), Value: Bool(true), At: now}})
 				if firings, _ := next.Step(now+10*time.Minute, nil); len(firings)+len(next.TakeRecords()) > 0 {
 					t.Errorf("life %d does it again", life)
 				}
@@ -161,15 +161,15 @@ func TestDeniedPermitCostsNothing(t *testing.T) {
   cooldown = "10m"
   limit    = "1/1h"
 }`)
-	e, now := NewEngine(Config{Boot: "1"}), Boot(0)
+	e, now := NewEngine(Config{Boot: "1"}), Uptime(0)
 	e.SetRules(now, rules)
 	run := func(d time.Duration, r Result) (started int) {
 		for end := now + d; now < end; now += time.Second {
-			firings, _ := e.Step(now, []Fact{{Var: DiskReadOnly, Target: Target{ScopeDisk, "/var"}, Value: Bool(true), At: now}})
+			firings, _ := e.Step(now, []Reading{{Var: DiskReadOnly, Target: Target{ScopeDisk, "/var"}, Value: Bool(true), At: now}})
 			for _, f := range firings {
-				if act, ok := e.Permit(now, f, Authority{Permitted: true}); ok {
+				if act, ok := e.Permit(now, f, SafeguardInputs{Permitted: true}); ok {
 					started++
-					e.End(now, act.ID, r, "")
+					e.RecordActionResult(now, act.ID, r, "")
 				}
 			}
 		}

@@ -33,18 +33,18 @@ type Rule struct {
 	clearFor     time.Duration
 	maxAge       time.Duration
 	cooldown     time.Duration
-	limit        Limit // rate limit of the rule's actions on one host; no limit if its N is 0
-	class        Class // the widest reach of any of the rule's actions: notify only, local, or mesh-wide
+	limit        RateLimit   // rate limit of the rule's actions on one host; no limit if its N is 0
+	class        ActionClass // the widest reach of any of the rule's actions: notify only, local, or mesh-wide
 	source       intent.Reflex
-	stage        Staging // state of the rule's staged rollout; changing it does not change Hash
+	rollout      RuleRolloutState // state of the rule's staged rollout; changing it does not change Hash
 }
 
-// Revives reports whether the step restarts a copy that has exited. Such a restart
+// RestartsExitedCopy reports whether the step restarts a copy that has exited. Such a restart
 // disrupts nothing, and does nothing if the copy already runs again.
-func (r *Rung) Revives() bool { return r.restartsExitedCopy }
+func (r *Rung) RestartsExitedCopy() bool { return r.restartsExitedCopy }
 
 // Class returns the widest reach of any of the rule's actions: notify only, local, or mesh-wide.
-func (r *Rule) Class() Class { return r.class }
+func (r *Rule) Class() ActionClass { return r.class }
 
 // Reads returns the variables that the rule reads. The caller must not modify the slice.
 func (r *Rule) Reads() []VarID { return r.reads }
@@ -54,7 +54,7 @@ func (r *Rule) Source() intent.Reflex { return r.source }
 
 // Limit returns how often the rule may act on one host. If its N is 0, the rule has no rate limit, and only the back-off of
 // its targets slows it.
-func (r *Rule) Limit() Limit { return r.limit }
+func (r *Rule) Limit() RateLimit { return r.limit }
 
 // Compiler compiles reflexes to rules. It is immutable and expensive to create.
 type Compiler struct {
@@ -82,7 +82,7 @@ func varIDAtIndex(index int) VarID { return VarID(index + 1) }
 // declaration.
 func (c *Compiler) Compile(r intent.Reflex, app string) (*Rule, error) {
 	b := ruleBuilder{rule: &Rule{
-		Name: r.Name, App: app, Observe: r.Mode == intent.ModeObserve, Rungs: groupIntoSteps(r.Act), source: r,
+		Name: r.Name, App: app, Observe: r.Mode == intent.ModeObserve, Rungs: groupIntoEscalationSteps(r.Act), source: r,
 		holdFor: r.For.Std(), clearFor: r.ClearFor.Std(), maxAge: r.MaxAge.Std(), cooldown: r.Cooldown.Std(),
 	}}
 	b.rule.when = b.compileCondition(c.vars, "when", r.When)
@@ -195,14 +195,14 @@ func (r *Rule) parseScope(s string) error {
 	return fmt.Errorf("%.60q is not a scope; want one such as %s", s, strings.Join(known, ", "))
 }
 
-// About reports whether the rule's scope selects target t.
-func (r *Rule) About(t Target) bool { return r.selects(t) }
+// AppliesTo reports whether the rule's scope selects target t.
+func (r *Rule) AppliesTo(t Target) bool { return r.selects(t) }
 
-// Only returns the rule's target if its scope names exactly one, as "link:eth0" does. It returns false if the scope can
+// SingleTarget returns the rule's target if its scope names exactly one, as "link:eth0" does. It returns false if the scope can
 // match several.
-func (r *Rule) Only() (Target, bool) {
-	whole := r.Scope == ScopeCopy && !strings.Contains(r.pattern, "/") // a pattern without "/" names an app, and so selects all its copies
-	return Target{r.Scope, r.pattern}, !whole && !strings.Contains(r.pattern, "*")
+func (r *Rule) SingleTarget() (Target, bool) {
+	wholeApp := r.Scope == ScopeCopy && !strings.Contains(r.pattern, "/") // a pattern without "/" names an app, and so selects all its copies
+	return Target{r.Scope, r.pattern}, !wholeApp && !strings.Contains(r.pattern, "*")
 }
 
 // selects reports whether the rule's scope selects target t.
@@ -268,9 +268,9 @@ func (b *ruleBuilder) findTriggerCounters() {
 	}
 }
 
-// UnitOf returns the systemd unit that a step acts on, or "": the one that the action names, or else
+// SystemdUnitOfStep returns the systemd unit that a step acts on, or "": the one that the action names, or else
 // the one that the rule is about.
-func (r *Rule) UnitOf(step *Rung) string {
+func (r *Rule) SystemdUnitOfStep(step *Rung) string {
 	if step.unit == "" && r.Scope == ScopeUnit && step.op.onApp && step.Do.Op != "evict" && step.Do.Target == "" {
 		return r.pattern
 	}
@@ -289,7 +289,7 @@ func (b *ruleBuilder) resolveSteps() {
 	for i := range r.Rungs {
 		step := &r.Rungs[i]
 		step.unit, _ = step.Do.Unit()
-		if unit := r.UnitOf(step); unit != "" {
+		if unit := r.SystemdUnitOfStep(step); unit != "" {
 			// An action on a systemd unit is mesh-wide, because the mesh does not know what depends on the unit.
 			step.op.class, step.op.durable = ClassB, true
 			if step.unit != "" {
@@ -312,9 +312,9 @@ func (b *ruleBuilder) resolveSteps() {
 		}
 		path := r.fieldPathOfStep(step) + ".target"
 		step.app = step.Do.Target
-		own := r.Scope == ScopeCopy || r.Scope == ScopeApp || r.Scope == ScopeUnit
+		scopeIsTarget := r.Scope == ScopeCopy || r.Scope == ScopeApp || r.Scope == ScopeUnit
 		switch {
-		case step.app == "" && !own:
+		case step.app == "" && !scopeIsTarget:
 			if step.app = r.App; step.app == "" {
 				b.fail(path, "%s needs an app here, as in %s(\"web\")", step.Do.Op, step.Do.Op)
 			}

@@ -9,8 +9,8 @@ import (
 // that run against the rate limits.
 type safeguards struct {
 	journal *journal
-	targets *targetTable
-	guard   *selfDoubtGuard
+	targets *actionTargetTable
+	guard   *falseAlarmGuard
 
 	mutes       muteTable
 	hostActions rateWindow // the recent actions that count against hostLimit
@@ -19,18 +19,18 @@ type safeguards struct {
 
 // pendingRequests lists the messages that the engine needs its caller to send, since the engine does no I/O itself.
 type pendingRequests struct {
-	announce bool // tell the other hosts which rules are firing here; see Engine.AnnounceDue
-	lease    bool // request a lease on the IP address that a rule needs to claim; see Engine.Unleased
+	announce bool // tell the other hosts which rules are firing here; see Engine.ShouldAnnounceFiringRules
+	lease    bool // request a lease on the IP address that a rule needs to claim; see Engine.TakeLeaseRequest
 }
 
 // checkLocalLimits checks an action against this host's own limits. It returns the reason of a
 // refusal and the time to retry.
-func (sg *safeguards) checkLocalLimits(now Boot, inst *ruleInstance, ts *targetState) (Reason, Boot) {
+func (sg *safeguards) checkLocalLimits(now Uptime, inst *ruleInstance, ts *targetState) (Reason, Uptime) {
 	step := inst.currentStep()
-	if r := sg.journal.checkCauseMayTriggerRule(inst, inst.cause(now)); r != ReasonNone {
+	if r := sg.journal.checkCauseMayTriggerRule(inst, inst.triggerCause(now)); r != ReasonNone {
 		return r, now + settleTime
 	}
-	if r, until := sg.mutes.find(now, inst, ts.target); r != ReasonNone {
+	if r, until := sg.mutes.findActiveMute(now, inst, ts.target); r != ReasonNone {
 		return r, until
 	}
 
@@ -38,20 +38,20 @@ func (sg *safeguards) checkLocalLimits(now Boot, inst *ruleInstance, ts *targetS
 		return ReasonCooldown, inst.lastAction + inst.rule.cooldown
 	}
 	if l := inst.rule.limit; l.N > 0 {
-		if at := inst.shared.spent.nextAllowed(l); at > now {
+		if at := inst.shared.spent.nextAllowedAt(l); at > now {
 			return ReasonLimit, at
 		}
 	}
 
 	// Notifications and address claims are harmless, so they skip the back-off and the per-host rate limit.
-	if !step.needsExclusiveTarget() {
+	if !step.locksTarget() {
 		return ReasonNone, 0
 	}
-	if r, until := sg.targets.checkBlocked(now, inst, ts); r != ReasonNone {
+	if r, until := sg.targets.checkActionBlocked(now, inst, ts); r != ReasonNone {
 		return r, until
 	}
 	if !step.restartsExitedCopy {
-		if at := sg.hostActions.nextAllowed(hostLimit); at > now {
+		if at := sg.hostActions.nextAllowedAt(hostLimit); at > now {
 			return ReasonHostLimit, at
 		}
 	}
@@ -59,37 +59,37 @@ func (sg *safeguards) checkLocalLimits(now Boot, inst *ruleInstance, ts *targetS
 }
 
 // checkMeshSafeguards checks an action against the safeguards of the mesh.
-func (sg *safeguards) checkMeshSafeguards(now Boot, inst *ruleInstance, a Authority) Reason {
+func (sg *safeguards) checkMeshSafeguards(now Uptime, inst *ruleInstance, inputs SafeguardInputs) Reason {
 	step := inst.currentStep()
 	if step.op.class == ClassTell {
 		return ReasonNone
 	}
-	frozen := a.Frozen || slices.Contains(a.FrozenApps, inst.actionTarget.target.app()) && inst.actionTarget.target.app() != ""
+	frozen := inputs.Frozen || slices.Contains(inputs.FrozenApps, inst.actionTarget.target.app()) && inst.actionTarget.target.app() != ""
 	switch {
-	case frozen && (a.Hard || !step.restartsExitedCopy):
+	case frozen && (inputs.Hard || !step.restartsExitedCopy):
 		return ReasonFrozen
 	case step.restartsExitedCopy:
 		return ReasonNone // restarting an exited copy disturbs nothing
 	case step.op.leased:
-		return sg.checkMeshWidePreconditions(now, inst, a)
+		return sg.checkMeshWidePreconditions(now, inst, inputs)
 	}
 
 	// A rule in observe mode reports what would block its action. It does not announce the action, so no other host waits
 	// for it.
 	turn := &inst.shared.turn
-	if !inst.rule.Observe && !a.Needless {
-		sg.noteDisruptiveActionWanted(now, inst.shared)
+	if !inst.rule.Observe && !inputs.Needless {
+		sg.announceIntentToAct(now, inst.shared)
 	}
-	turn.applyOtherHostsPhases(inst, a)
-	if why := turn.refuseIfFailedElsewhere(inst, a.Others); why != ReasonNone && !a.Needless {
+	turn.applyPeerProgress(inst, inputs)
+	if why := turn.refuseIfFailedElsewhere(inst, inputs.Others); why != ReasonNone && !inputs.Needless {
 		return why
 	}
 
-	if a.Scarce {
+	if inputs.Scarce {
 		return ReasonDisruption
 	}
 	if step.op.class == ClassB {
-		if why := sg.checkMeshWidePreconditions(now, inst, a); why != ReasonNone {
+		if why := sg.checkMeshWidePreconditions(now, inst, inputs); why != ReasonNone {
 			return why
 		}
 	}
@@ -97,10 +97,10 @@ func (sg *safeguards) checkMeshSafeguards(now Boot, inst *ruleInstance, a Author
 		return ReasonNone
 	}
 
-	if why := turn.joinQueueAndCheckTurn(now, inst, a); why != ReasonNone {
+	if why := turn.joinAndCheckMayAct(now, inst, inputs); why != ReasonNone {
 		return why
 	}
-	if a.Listening || step.op.class == ClassB && now < inst.shared.wantedSince+announcementWait {
+	if inputs.Listening || step.op.class == ClassB && now < inst.shared.wantedSince+announcementWait {
 		return ReasonListening
 	}
 	return ReasonNone
@@ -110,41 +110,41 @@ func (sg *safeguards) checkMeshSafeguards(now Boot, inst *ruleInstance, a Author
 // stalled recently. Not too many hosts may look unhealthy. The leader must approve the action, or grant the lease if the
 // action claims an address. Actions listed in local_repairs skip these checks, because they must work on a host that is cut
 // off.
-func (sg *safeguards) checkMeshWidePreconditions(now Boot, inst *ruleInstance, a Authority) Reason {
+func (sg *safeguards) checkMeshWidePreconditions(now Uptime, inst *ruleInstance, inputs SafeguardInputs) Reason {
 	switch {
-	case a.Repair:
+	case inputs.Repair:
 		return ReasonNone
-	case now < sg.guard.doubtUntil && !inst.needsOnlyLease():
+	case now < sg.guard.distrustPeersUntil && !inst.isExemptFromMeshHealthChecks():
 		return ReasonDoubt
-	case a.GateShut && !inst.needsOnlyLease():
+	case inputs.GateShut && !inst.isExemptFromMeshHealthChecks():
 		return ReasonGate
-	case a.Needless:
+	case inputs.Needless:
 		return ReasonNeedless
 	case inst.rule.Observe:
 		return ReasonNone // a dry run needs no permit
 	case inst.currentStep().op.leased:
-		return sg.checkLease(a)
+		return sg.checkLease(inputs)
 	case now < inst.shared.wantedSince+announcementWait:
 		return ReasonNone // The action must first wait to hear from other hosts anyway. Check the leader's approval only after that, since a leader may be reachable by then.
 	}
-	return checkPermit(a)
+	return checkLeaderApproval(inputs)
 }
 
-// needsOnlyLease reports whether the rule claims an IP address, and its condition reads nothing about other hosts. The lease
+// isExemptFromMeshHealthChecks reports whether the rule claims an IP address, and its condition reads nothing about other hosts. The lease
 // proves that the address is free. So such a claim is safe even after this host has stalled, or while many hosts look
 // unhealthy.
-func (inst *ruleInstance) needsOnlyLease() bool {
+func (inst *ruleInstance) isExemptFromMeshHealthChecks() bool {
 	return inst.currentStep().op.leased && !slices.ContainsFunc(inst.rule.reads, isAboutOtherHosts)
 }
 
 // checkLease checks that this host holds the lease on the address that an action claims. If not, it flags that the lease
 // must be requested. A claim needs no other approval from the leader. Run this check last, so that no lease is requested for
 // an action that is blocked anyway.
-func (sg *safeguards) checkLease(a Authority) Reason {
+func (sg *safeguards) checkLease(inputs SafeguardInputs) Reason {
 	switch {
-	case a.Leased:
+	case inputs.Leased:
 		return ReasonNone
-	case a.Asking:
+	case inputs.Asking:
 		sg.requests.lease = true
 		return ReasonAsking
 	}
@@ -152,19 +152,19 @@ func (sg *safeguards) checkLease(a Authority) Reason {
 	return ReasonLease
 }
 
-// checkPermit blocks a mesh-wide action if the leader is unreachable, or has recently refused it.
-func checkPermit(a Authority) Reason {
+// checkLeaderApproval blocks a mesh-wide action if the leader is unreachable, or has recently refused it.
+func checkLeaderApproval(inputs SafeguardInputs) Reason {
 	switch {
-	case a.Permitted:
+	case inputs.Permitted:
 		return ReasonNone
-	case a.NoToken:
+	case inputs.NoToken:
 		return ReasonTokens
 	}
 	return ReasonDeadMan
 }
 
-// noteDisruptiveActionWanted records that a rule wants a disruptive action.
-func (sg *safeguards) noteDisruptiveActionWanted(now Boot, s *ruleState) {
+// announceIntentToAct records that a rule wants a disruptive action.
+func (sg *safeguards) announceIntentToAct(now Uptime, s *ruleState) {
 	if s.wantedAt == unset || now-s.wantedAt >= time.Minute {
 		s.wantedSince = now
 	}
@@ -175,11 +175,11 @@ func (sg *safeguards) noteDisruptiveActionWanted(now Boot, s *ruleState) {
 }
 
 // countActionAgainstLimits counts an action against the rule's limit, the host's limit and the target's back-off.
-func (sg *safeguards) countActionAgainstLimits(now Boot, s *ruleState, ts *targetState, step *Rung) {
+func (sg *safeguards) countActionAgainstLimits(now Uptime, s *ruleState, ts *targetState, step *Rung) {
 	if s != nil && s.rule.limit.N > 0 {
 		s.spent.spend(s.rule.limit, now)
 	}
-	if !step.needsExclusiveTarget() {
+	if !step.locksTarget() {
 		return
 	}
 	if !step.restartsExitedCopy {

@@ -30,10 +30,10 @@ var web0 = CopyTarget("web/0")
 
 // holds makes a rule's condition true for a few seconds. It returns the reason that blocks
 // the action, or ReasonNone if the rule acts.
-func (h *hostUnderTest) holds(rule string, a Authority) (why Reason) {
+func (h *hostUnderTest) holds(rule string, a SafeguardInputs) (why Reason) {
 	h.facts = memory(0.01)
 	if rule == "fat" {
-		h.facts = []Fact{{Var: AppMemRatio, Target: web0, Value: Float(0.95)}}
+		h.facts = []Reading{{Var: AppMemRatio, Target: web0, Value: Float(0.95)}}
 	}
 	for range 4 {
 		h.now += time.Second
@@ -58,25 +58,25 @@ func (h *hostUnderTest) holds(rule string, a Authority) (why Reason) {
 // The state of the mesh and of this host blocks an action depending on whether it is local
 // or mesh-wide.
 func TestRailsOfTheMesh(t *testing.T) {
-	gap := []Fact{{Var: ClockGaps, Target: Host(), Value: Int(1)}}
+	gap := []Reading{{Var: ClockGaps, Target: Host(), Value: Int(1)}}
 	for _, c := range []struct {
 		what, rule string
-		facts      []Fact
-		a          Authority
+		facts      []Reading
+		a          SafeguardInputs
 		want       Reason
 	}{
-		{"nothing", "fat", nil, Authority{}, ReasonNone},
-		{"nothing", "flee", nil, Authority{}, ReasonNone},
-		{"a pause of this host", "flee", gap, Authority{}, ReasonDoubt},
-		{"a pause of this host", "fat", gap, Authority{}, ReasonNone},
-		{"two hosts with the same rule", "fat", nil, Authority{SameRule: 2}, ReasonNone},
-		{"three, of which this one is first", "fat", nil, Authority{SameRule: 3, Others: []HostPhase{{"h2", PhaseWaiting, false}}}, ReasonNone},
-		{"three, of which another is first", "fat", nil, Authority{SameRule: 3, Others: []HostPhase{{"h2", PhaseWaiting, true}}}, ReasonTurn},
-		{"three, and no help", "fat", nil, Authority{SameRule: 3, Others: []HostPhase{{"h2", PhaseFailed, true}}}, ReasonCorrelated},
-		{"three, and no help", "flee", nil, Authority{SameRule: 3, Others: []HostPhase{{"h2", PhaseFailed, true}}}, ReasonCorrelated},
-		{"too few ready copies", "fat", nil, Authority{Scarce: true}, ReasonDisruption},
-		{"a shut gate", "flee", nil, Authority{GateShut: true}, ReasonGate},
-		{"a shut gate", "fat", nil, Authority{GateShut: true}, ReasonNone},
+		{"nothing", "fat", nil, SafeguardInputs{}, ReasonNone},
+		{"nothing", "flee", nil, SafeguardInputs{}, ReasonNone},
+		{"a pause of this host", "flee", gap, SafeguardInputs{}, ReasonDoubt},
+		{"a pause of this host", "fat", gap, SafeguardInputs{}, ReasonNone},
+		{"two hosts with the same rule", "fat", nil, SafeguardInputs{SameRule: 2}, ReasonNone},
+		{"three, of which this one is first", "fat", nil, SafeguardInputs{SameRule: 3, Others: []PeerActionProgress{{"h2", PhaseWaiting, false}}}, ReasonNone},
+		{"three, of which another is first", "fat", nil, SafeguardInputs{SameRule: 3, Others: []PeerActionProgress{{"h2", PhaseWaiting, true}}}, ReasonTurn},
+		{"three, and no help", "fat", nil, SafeguardInputs{SameRule: 3, Others: []PeerActionProgress{{"h2", PhaseFailed, true}}}, ReasonCorrelated},
+		{"three, and no help", "flee", nil, SafeguardInputs{SameRule: 3, Others: []PeerActionProgress{{"h2", PhaseFailed, true}}}, ReasonCorrelated},
+		{"too few ready copies", "fat", nil, SafeguardInputs{Scarce: true}, ReasonDisruption},
+		{"a shut gate", "flee", nil, SafeguardInputs{GateShut: true}, ReasonGate},
+		{"a shut gate", "fat", nil, SafeguardInputs{GateShut: true}, ReasonNone},
 	} {
 		h := newHost(t, "1", compile(t, railRules))
 		h.e.Step(0, c.facts)
@@ -89,8 +89,8 @@ func TestRailsOfTheMesh(t *testing.T) {
 
 func TestSelfDoubtLastsAMinute(t *testing.T) {
 	h := newHost(t, "1", compile(t, railRules))
-	h.e.Step(0, []Fact{{Var: ClockGaps, Target: Host(), Value: Int(1)}})
-	if until := h.e.Doubts(); until != time.Minute {
+	h.e.Step(0, []Reading{{Var: ClockGaps, Target: Host(), Value: Int(1)}})
+	if until := h.e.DistrustsPeersUntil(); until != time.Minute {
 		t.Errorf("it lasts for %v", until)
 	}
 }
@@ -120,11 +120,11 @@ func TestMutes(t *testing.T) {
 			if !c.held {
 				want = ReasonNone
 			}
-			if got := h.holds(c.rule, Authority{}); got != want {
+			if got := h.holds(c.rule, SafeguardInputs{}); got != want {
 				t.Errorf("a mute of %s holds %s: %q, want %q", c.what, c.rule, got, want)
 			}
 			h.now = 10 * time.Second
-			if got := h.holds(c.rule, Authority{}); c.held && got != ReasonNone {
+			if got := h.holds(c.rule, SafeguardInputs{}); c.held && got != ReasonNone {
 				t.Errorf("a mute of %s that is over holds %s: %q", c.what, c.rule, got)
 			}
 		}
@@ -136,7 +136,7 @@ func TestMutes(t *testing.T) {
 func TestLimitOfTheHost(t *testing.T) {
 	h := newHost(t, "1", compile(t, railRules+"\n"+strings.ReplaceAll(reviveRule, "web", "db")))
 	for n := range hostLimit.N + 5 {
-		h.facts = append(h.facts, Fact{Var: AppMemRatio, Target: CopyTarget(fmt.Sprint("web/", n)), Value: Float(0.95)})
+		h.facts = append(h.facts, Reading{Var: AppMemRatio, Target: CopyTarget(fmt.Sprint("web/", n)), Value: Float(0.95)})
 	}
 	if acts := h.pass(30 * time.Second); len(acts) != hostLimit.N {
 		t.Errorf("%d acts", len(acts))
@@ -148,7 +148,7 @@ func TestLimitOfTheHost(t *testing.T) {
 	if told[ReasonHostLimit] != 5 {
 		t.Errorf("told %v", told)
 	}
-	h.facts = []Fact{{Var: ExitCount, Target: CopyTarget("db/0"), Value: Int(1)}}
+	h.facts = []Reading{{Var: ExitCount, Target: CopyTarget("db/0"), Value: Int(1)}}
 	if acts := h.pass(time.Second); len(acts) != 1 {
 		t.Error("a copy that has ended stays down for it")
 	}
@@ -159,18 +159,18 @@ func TestLimitOfTheHost(t *testing.T) {
 func TestAppsAndCopiesRestTogether(t *testing.T) {
 	for first, then := range map[string]string{"fat": "shed", "shed": "fat"} {
 		h := newHost(t, "1", compile(t, railRules))
-		h.e.Step(0, []Fact{{Var: AppRunning, Target: web0, Value: Bool(true)}})
-		if got := h.holds(first, Authority{}); got != ReasonNone {
+		h.e.Step(0, []Reading{{Var: AppRunning, Target: web0, Value: Bool(true)}})
+		if got := h.holds(first, SafeguardInputs{}); got != ReasonNone {
 			t.Fatalf("%s: %q", first, got)
 		}
-		if got := h.holds(then, Authority{}); got != ReasonBusy {
+		if got := h.holds(then, SafeguardInputs{}); got != ReasonBusy {
 			t.Errorf("%s during %s: %q", then, first, got)
 		}
 		h.e.Done(h.now, 1, true, "")
-		if got := h.holds(then, Authority{}); got != ReasonSettling {
+		if got := h.holds(then, SafeguardInputs{}); got != ReasonSettling {
 			t.Errorf("%s after %s: %q", then, first, got)
 		}
-		if got := h.holds(then, Authority{}); got != ReasonNone {
+		if got := h.holds(then, SafeguardInputs{}); got != ReasonNone {
 			t.Errorf("%s later: %q", then, got)
 		}
 	}
@@ -180,15 +180,15 @@ func TestAppsAndCopiesRestTogether(t *testing.T) {
 // several copies does not, so that one crashing copy cannot block help for the others.
 func TestBackoffOfCopiesHoldsTheirApp(t *testing.T) {
 	h := newHost(t, "1", compile(t, railRules))
-	h.e.Step(0, []Fact{{Var: AppRunning, Target: web0, Value: Bool(true)}})
+	h.e.Step(0, []Reading{{Var: AppRunning, Target: web0, Value: Bool(true)}})
 	h.e.targets.state(web0).nextAllowed = time.Hour
-	if got := h.holds("shed", Authority{}); got != ReasonBackoff {
+	if got := h.holds("shed", SafeguardInputs{}); got != ReasonBackoff {
 		t.Errorf("%q", got)
 	}
-	h.e.Step(h.now, []Fact{{Var: AppRunning, Target: CopyTarget("web/1"), Value: Bool(true), At: h.now}})
+	h.e.Step(h.now, []Reading{{Var: AppRunning, Target: CopyTarget("web/1"), Value: Bool(true), At: h.now}})
 	h.now = 2 * time.Hour
 	h.e.targets.state(web0).nextAllowed = 3 * time.Hour
-	if got := h.holds("shed", Authority{}); got != ReasonNone {
+	if got := h.holds("shed", SafeguardInputs{}); got != ReasonNone {
 		t.Errorf("beside another copy: %q", got)
 	}
 }

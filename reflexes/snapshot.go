@@ -13,30 +13,30 @@ import (
 type snapshot struct {
 	Format    int                `json:"format"`
 	Boot      string             `json:"boot"`
-	At        Boot               `json:"at"`
-	Acts      ActID              `json:"acts"`
-	Doubt     Boot               `json:"doubt,omitempty"`
-	Host      []Boot             `json:"host,omitempty"`
+	At        Uptime             `json:"at"`
+	Acts      ActionID           `json:"acts"`
+	Doubt     Uptime             `json:"doubt,omitempty"`
+	Host      []Uptime           `json:"host,omitempty"`
 	Rules     []ruleSnapshot     `json:"rules,omitempty"`
 	Targets   []targetSnapshot   `json:"targets,omitempty"`
 	Instances []instanceSnapshot `json:"instances,omitempty"`
 	Loans     json.RawMessage    `json:"loans,omitempty"` // unused; only snapshots written by the first release have it
 	Mutes     []muteSnapshot     `json:"mutes,omitempty"`
-	History   []Record           `json:"history,omitempty"`
-	Flights   []Record           `json:"flights,omitempty"` // the actions in flight, with the sensor readings that triggered them
+	History   []JournalRecord    `json:"history,omitempty"`
+	Flights   []JournalRecord    `json:"flights,omitempty"` // the actions in flight, with the sensor readings that triggered them
 }
 
 type ruleSnapshot struct {
-	Name  string `json:"name"`
-	Hash  string `json:"hash"`
-	Spent []Boot `json:"spent"`
+	Name  string   `json:"name"`
+	Hash  string   `json:"hash"`
+	Spent []Uptime `json:"spent"`
 }
 
 type targetSnapshot struct {
 	Target Target `json:"target"`
 	Streak int    `json:"streak"`
-	Acted  Boot   `json:"acted"`
-	Ready  Boot   `json:"ready"`
+	Acted  Uptime `json:"acted"`
+	Ready  Uptime `json:"ready"`
 }
 
 type instanceSnapshot struct {
@@ -44,13 +44,13 @@ type instanceSnapshot struct {
 	Hash    string `json:"hash"`
 	Target  Target `json:"target"`
 	State   State  `json:"state"`
-	Held    Boot   `json:"held,omitempty"`
-	Begun   Boot   `json:"begun,omitempty"`
+	Held    Uptime `json:"held,omitempty"`
+	Begun   Uptime `json:"begun,omitempty"`
 	Level   int    `json:"level,omitempty"`
 	Tries   int    `json:"tries,omitempty"`
 	Checked bool   `json:"checked,omitempty"`
 	Lasts   bool   `json:"lasts,omitempty"`
-	Acted   Boot   `json:"acted,omitempty"`
+	Acted   Uptime `json:"acted,omitempty"`
 	Edges   int64  `json:"edges,omitempty"`
 	Edge    Cause  `json:"edge,omitzero"`
 }
@@ -58,7 +58,7 @@ type instanceSnapshot struct {
 type muteSnapshot struct {
 	Rule   string `json:"rule,omitempty"`
 	Target Target `json:"target,omitzero"`
-	Until  Boot   `json:"until"`
+	Until  Uptime `json:"until"`
 	Why    Reason `json:"why"`
 }
 
@@ -67,13 +67,13 @@ const snapshotFormat = 1
 // Snapshot encodes the state of the engine.
 func (e *Engine) Snapshot() ([]byte, error) {
 	s := snapshot{
-		Format: snapshotFormat, Boot: e.config.Boot, At: e.now, Acts: e.lastAction, Doubt: e.guard.doubtUntil,
-		Host: e.safeguards.hostActions.at, History: e.journal.historyOldestFirst(),
+		Format: snapshotFormat, Boot: e.config.Boot, At: e.now, Acts: e.lastActionID, Doubt: e.guard.distrustPeersUntil,
+		Host: e.safeguards.hostActions.actionTimes, History: e.journal.historyOldestFirst(),
 	}
 
 	for _, r := range e.rules.list {
-		if len(r.spent.at) > 0 {
-			s.Rules = append(s.Rules, ruleSnapshot{r.rule.Name, r.rule.Hash, r.spent.at})
+		if len(r.spent.actionTimes) > 0 {
+			s.Rules = append(s.Rules, ruleSnapshot{r.rule.Name, r.rule.Hash, r.spent.actionTimes})
 		}
 	}
 	for t, ts := range e.targets.states {
@@ -82,7 +82,7 @@ func (e *Engine) Snapshot() ([]byte, error) {
 		}
 	}
 	for i := range e.running {
-		s.Flights = append(s.Flights, e.running[i].intent)
+		s.Flights = append(s.Flights, e.running[i].startRecord)
 	}
 
 	for k, inst := range e.rules.instances {
@@ -91,13 +91,13 @@ func (e *Engine) Snapshot() ([]byte, error) {
 		if inst.state != StateInactive || escalating && !e.machine.isStable(e.now, inst) {
 			s.Instances = append(s.Instances, instanceSnapshot{
 				Rule: k.rule, Hash: inst.rule.Hash, Target: k.target, State: inst.state, Held: inst.heldFor, Begun: inst.incidentStart, Level: inst.step,
-				Tries: inst.tries, Checked: inst.effectChecked, Lasts: inst.actionLasts, Acted: inst.lastAction, Edges: inst.pendingEdges, Edge: inst.edgeCause,
+				Tries: inst.tries, Checked: inst.effectChecked, Lasts: inst.actionPersists, Acted: inst.lastAction, Edges: inst.pendingEdges, Edge: inst.edgeCause,
 			})
 		}
 	}
 	for k, m := range e.safeguards.mutes {
 		if m.until > e.now {
-			s.Mutes = append(s.Mutes, muteSnapshot{k.rule, k.target, m.until, m.why})
+			s.Mutes = append(s.Mutes, muteSnapshot{k.rule, k.target, m.until, m.reason})
 		}
 	}
 
@@ -120,10 +120,10 @@ func (s *snapshot) sortLists() {
 // restoredState holds the state of an earlier run of the agent, until the rules are set and their targets appear again.
 type restoredState struct {
 	sameBoot  bool
-	at        Boot
+	at        Uptime
 	rules     map[string]*ruleSnapshot // saved rate limit usage, keyed by the rule's name and hash
 	instances map[instanceKey]instanceSnapshot
-	lost      []ActID // actions that the agent's restart interrupted, and that are not yet reported as lost
+	lost      []ActionID // actions that the agent's restart interrupted, and that are not yet reported as lost
 }
 
 // Restore loads the state of an earlier run into a new engine, before SetRules. data is
@@ -136,7 +136,7 @@ type restoredState struct {
 //
 // If the snapshot is unreadable, Restore returns an error. The engine still works, but the rules passed to the first call of
 // SetRules start with their rate limits exhausted.
-func (e *Engine) Restore(now Boot, data []byte, journal []Record) error {
+func (e *Engine) Restore(now Uptime, data []byte, journal []JournalRecord) error {
 	boot := e.config.Boot
 	e.now = max(e.now, now)
 	var s snapshot
@@ -145,14 +145,14 @@ func (e *Engine) Restore(now Boot, data []byte, journal []Record) error {
 		if failed = decodeSnapshot(data, &s); failed != nil {
 			s = snapshot{}
 			e.snapshotLost = true
-			e.safeguards.hostActions.exhaust(hostLimit, now)
-			e.guard.beginDistrustOfPeerFacts(now)
+			e.safeguards.hostActions.fillToLimit(hostLimit, now)
+			e.guard.startIgnoringPeerReadings(now)
 		}
 	}
 
 	sameBoot := boot != "" && s.Boot == boot
 	e.restored = &restoredState{sameBoot: sameBoot, at: s.At, rules: map[string]*ruleSnapshot{}, instances: map[instanceKey]instanceSnapshot{}}
-	e.lastAction = s.Acts
+	e.lastActionID = s.Acts
 	if len(s.Host) > 0 {
 		e.safeguards.hostActions.restore(s.Host, sameBoot, hostLimit, now)
 	}
@@ -167,7 +167,7 @@ func (e *Engine) Restore(now Boot, data []byte, journal []Record) error {
 	if sameBoot {
 		e.restoreSameBootState(now, s)
 	} else if data != nil {
-		e.guard.beginDistrustOfPeerFacts(now)
+		e.guard.startIgnoringPeerReadings(now)
 	}
 	e.replayJournal(now, s.Acts, journal, s.Flights)
 	return failed
@@ -186,8 +186,8 @@ func decodeSnapshot(data []byte, s *snapshot) error {
 }
 
 // restoreSameBootState restores the state that is valid only within one boot.
-func (e *Engine) restoreSameBootState(now Boot, s snapshot) {
-	e.guard.doubtUntil = min(s.Doubt, now+selfDoubtDuration)
+func (e *Engine) restoreSameBootState(now Uptime, s snapshot) {
+	e.guard.distrustPeersUntil = min(s.Doubt, now+peerDistrustDuration)
 	for _, t := range s.Targets {
 		if t.Streak < 0 || t.Streak > 1<<20 {
 			continue
@@ -205,36 +205,36 @@ func (e *Engine) restoreSameBootState(now Boot, s snapshot) {
 
 // replayJournal applies the journal records that are newer than the snapshot. Each new action is counted against the rate
 // limits. An action that started but has no recorded result is marked as lost.
-func (e *Engine) replayJournal(now Boot, known ActID, journal, begun []Record) {
-	results, notDone := map[ActID]Record{}, map[ActID]bool{}
+func (e *Engine) replayJournal(now Uptime, lastInSnapshot ActionID, journal, inFlight []JournalRecord) {
+	results, notDone := map[ActionID]JournalRecord{}, map[ActionID]bool{}
 	for _, r := range journal {
 		notDone[r.Act] = notDone[r.Act] || r.NotDone
 	}
 
 	for _, r := range journal {
-		open := slices.ContainsFunc(begun, func(b Record) bool { return b.Act == r.Act })
+		open := slices.ContainsFunc(inFlight, func(b JournalRecord) bool { return b.Act == r.Act })
 		switch {
-		case r.Kind == RecordIntent && r.Act > known && r.Class == ClassB && notDone[r.Act]:
-			e.lastAction = max(e.lastAction, r.Act)
+		case r.Kind == RecordIntent && r.Act > lastInSnapshot && r.Class == ClassB && notDone[r.Act]:
+			e.lastActionID = max(e.lastActionID, r.Act)
 			continue // the action was refused before it ran, so it does not count against the rate limits
-		case r.Kind == RecordIntent && r.Act > known && !open:
-			e.chargeJournalledAction(now, e.config.Boot, r)
-			begun = append(begun, r)
+		case r.Kind == RecordIntent && r.Act > lastInSnapshot && !open:
+			e.countRecordAgainstLimits(now, e.config.Boot, r)
+			inFlight = append(inFlight, r)
 		case r.Kind == RecordResult && open:
 			results[r.Act] = r
 		default:
 			continue // the snapshot already includes this record
 		}
-		e.lastAction = max(e.lastAction, r.Act)
+		e.lastActionID = max(e.lastActionID, r.Act)
 		e.journal.addToHistory(r)
 	}
 
-	for _, r := range begun {
+	for _, r := range inFlight {
 		result, ended := results[r.Act]
 		if !ended {
-			e.running.add(runningAction{intent: r})
+			e.running.add(runningAction{startRecord: r})
 			e.restored.lost = append(e.restored.lost, r.Act)
-			result = Record{At: now}
+			result = JournalRecord{At: now}
 		}
 		if r.Boot == e.config.Boot && r.Boot != "" {
 			e.restoreAction(r, result)
@@ -242,10 +242,10 @@ func (e *Engine) replayJournal(now Boot, known ActID, journal, begun []Record) {
 	}
 }
 
-// chargeJournalledAction counts an action from the journal against the limits and the target's back-off.
-func (e *Engine) chargeJournalledAction(now Boot, boot string, r Record) {
+// countRecordAgainstLimits counts an action from the journal against the limits and the target's back-off.
+func (e *Engine) countRecordAgainstLimits(now Uptime, bootID string, r JournalRecord) {
 	at := min(r.At, now)
-	sameBoot := r.Boot == boot && boot != ""
+	sameBoot := r.Boot == bootID && bootID != ""
 	if !sameBoot {
 		at = now
 	}
@@ -273,7 +273,7 @@ func (e *Engine) chargeJournalledAction(now Boot, boot string, r Record) {
 
 // restoreAction merges a journalled action and its result into the saved state of its rule instance. An action with an
 // unknown result is not repeated for the same trigger.
-func (e *Engine) restoreAction(r, result Record) {
+func (e *Engine) restoreAction(r, result JournalRecord) {
 	k := instanceKey{r.Rule, r.Target}
 	inst, known := e.restored.instances[k]
 	if !known || inst.Hash != r.Hash {
@@ -285,13 +285,13 @@ func (e *Engine) restoreAction(r, result Record) {
 }
 
 // restoreRule restores how much of its limit a rule has used.
-func (e *Engine) restoreRule(s *ruleState, now Boot) {
+func (e *Engine) restoreRule(s *ruleState, now Uptime) {
 	l := s.rule.limit
 	if l.N == 0 {
 		return
 	}
 	if e.snapshotLost {
-		s.spent.exhaust(l, now)
+		s.spent.fillToLimit(l, now)
 		return
 	}
 	if e.restored == nil {
@@ -305,7 +305,7 @@ func (e *Engine) restoreRule(s *ruleState, now Boot) {
 }
 
 // restoreInstance restores the state of an instance from the earlier run.
-func (e *Engine) restoreInstance(inst *ruleInstance, now Boot) {
+func (e *Engine) restoreInstance(inst *ruleInstance, now Uptime) {
 	if e.restored == nil {
 		return
 	}
@@ -316,17 +316,17 @@ func (e *Engine) restoreInstance(inst *ruleInstance, now Boot) {
 		return
 	}
 
-	past := func(b Boot) Boot { return max(min(b, now), unset) }
+	past := func(b Uptime) Uptime { return max(min(b, now), unset) }
 	inst.state, inst.step, inst.tries, inst.effectChecked = old.State, old.Level, min(max(old.Tries, 0), 1<<20), old.Checked
-	inst.actionLasts = old.Lasts
+	inst.actionPersists = old.Lasts
 	inst.heldFor, inst.incidentStart, inst.lastAction = max(old.Held, 0), max(past(old.Begun), 0), past(old.Acted)
 	inst.pendingEdges, inst.edgeCause = min(max(old.Edges, 0), 1<<40), old.Edge
 	if inst.isActive() || inst.lastAction != unset {
-		inst.actionTarget = e.targets.state(inst.currentStep().targetFor(inst.target))
+		inst.actionTarget = e.targets.state(inst.currentStep().resolveActionTarget(inst.target))
 	}
 
-	inst.resumed = inst.wantsToAct() && inst.currentStep().needsTurnAmongHosts()
-	inst.onTrial = inst.rule.Rungs[0].needsTurnAmongHosts() && !inst.isDryRun() && (!inst.effectChecked || inst.tries > 0 || inst.step > 0) && e.hasActed(inst)
+	inst.resumed = inst.wantsToAct() && inst.currentStep().isStaggeredAcrossHosts()
+	inst.onTrial = inst.rule.Rungs[0].isStaggeredAcrossHosts() && !inst.isDryRun() && (!inst.effectChecked || inst.tries > 0 || inst.step > 0) && e.hasActed(inst)
 	switch inst.state {
 	case StatePending:
 		inst.heldFor = min(inst.heldFor, inst.rule.holdFor)
@@ -334,7 +334,7 @@ func (e *Engine) restoreInstance(inst *ruleInstance, now Boot) {
 		// No action is running after a restart. A rule can still be marked as acting here only if the snapshot is damaged.
 		inst.state = StateCooling
 	}
-	if inst.state == StateCooling && inst.currentStep().needsExclusiveTarget() {
+	if inst.state == StateCooling && inst.currentStep().locksTarget() {
 		inst.actionTarget.lastAction = max(inst.actionTarget.lastAction, inst.lastAction)
 	}
 }
@@ -343,7 +343,7 @@ func (e *Engine) restoreInstance(inst *ruleInstance, now Boot) {
 // not prove that, because a rule also advances when it skips an action whose target is absent.
 func (e *Engine) hasActed(inst *ruleInstance) bool {
 	return inst.lastAction != unset && slices.ContainsFunc(inst.rule.Rungs[:inst.step+1], func(r Rung) bool {
-		target, known := e.targets.states[r.targetFor(inst.target)]
-		return r.needsTurnAmongHosts() && known && target.lastAction != unset
+		target, known := e.targets.states[r.resolveActionTarget(inst.target)]
+		return r.isStaggeredAcrossHosts() && known && target.lastAction != unset
 	})
 }

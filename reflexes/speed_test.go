@@ -33,9 +33,9 @@ func crowded(t testing.TB, others int) *Engine {
 // applies.
 type crash struct {
 	e     *Engine
-	now   Boot
+	now   Uptime
 	count int64
-	facts []Fact
+	facts []Reading
 	acts  int
 }
 
@@ -43,13 +43,13 @@ type crash struct {
 func (c *crash) answer() time.Duration {
 	c.now += 10 * time.Minute
 	c.count++
-	c.facts = Exit{Copy: "web/1", Count: c.count, Signal: "SIGKILL", Code: -1, At: c.now}.Facts(c.facts[:0])
+	c.facts = Exit{Copy: "web/1", Count: c.count, Signal: "SIGKILL", Code: -1, At: c.now}.AppendReadings(c.facts[:0])
 	begun := time.Now()
 	firings, _ := c.e.Step(c.now, c.facts)
-	var act Act
+	var act PermittedAction
 	var ok bool
 	for _, f := range firings {
-		act, ok = c.e.Permit(c.now, f, Authority{})
+		act, ok = c.e.Permit(c.now, f, SafeguardInputs{})
 	}
 	took := time.Since(begun)
 	if ok {
@@ -58,8 +58,8 @@ func (c *crash) answer() time.Duration {
 	}
 	c.e.TakeRecords()
 	c.e.TakeOutcomes()
-	for c.e.Wake() < c.now+9*time.Minute {
-		c.e.Step(c.e.Wake(), nil)
+	for c.e.NextWakeTime() < c.now+9*time.Minute {
+		c.e.Step(c.e.NextWakeTime(), nil)
 		c.e.TakeOutcomes()
 	}
 	return took

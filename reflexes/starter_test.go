@@ -42,7 +42,7 @@ func playStarter(t *testing.T, file string, rules []*Rule) {
 		t.Fatal(err)
 	}
 	events, _, _ := strings.Cut(string(b), "\n----\n")
-	story, err := ParseStory(events)
+	story, err := ParseReplayScript(events)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,11 +7,11 @@ import (
 
 // addTarget starts tracking a newly seen object, such as a copy or a disk. Each rule that applies to the object gets its own
 // state for it.
-func (e *Engine) addTarget(now Boot, t Target) {
+func (e *Engine) addTarget(now Uptime, t Target) {
 	if e.targets.known[t] {
 		return
 	}
-	if (len(e.targets.known) >= maxTargets || len(e.cells) >= maxCells) && !e.forgetUnknownTargets() {
+	if (len(e.targets.known) >= maxTargets || len(e.variables) >= maxVariables) && !e.forgetTargetsWithoutValues() {
 		e.reportTooManyTargets(now, t)
 		return
 	}
@@ -23,7 +23,7 @@ func (e *Engine) addTarget(now Boot, t Target) {
 
 // reportTooManyTargets emits an outcome saying that a rule ignores t because the engine tracks too many targets. It does so
 // at most once per offRepeatInterval.
-func (e *Engine) reportTooManyTargets(now Boot, t Target) {
+func (e *Engine) reportTooManyTargets(now Uptime, t Target) {
 	if timeSince(now, e.fullReportedAt) < offRepeatInterval {
 		return
 	}
@@ -37,16 +37,16 @@ func (e *Engine) reportTooManyTargets(now Boot, t Target) {
 }
 
 // Forget drops all state of a target that is gone, such as a copy that was moved away.
-func (e *Engine) Forget(now Boot, t Target) {
+func (e *Engine) Forget(now Uptime, t Target) {
 	now = e.advanceClock(now)
 	if t == Host() {
 		return
 	}
-	e.forget(t)
+	e.forgetTarget(t)
 	e.evaluate(now)
 }
 
-func (e *Engine) forget(t Target) {
+func (e *Engine) forgetTarget(t Target) {
 	delete(e.targets.known, t)
 	for _, s := range e.rules.list {
 		k := instanceKey{s.rule.Name, t}
@@ -55,10 +55,10 @@ func (e *Engine) forget(t Target) {
 		}
 	}
 	for id := range varTable {
-		k := cellKey{VarID(id), t}
+		k := variableKey{VarID(id), t}
 		// Delete only variables that no rule reads. An app's variables may still be read by the rules for its copies.
-		if c := e.cells[k]; c != nil && len(c.readers) == 0 {
-			delete(e.cells, k)
+		if c := e.variables[k]; c != nil && len(c.readers) == 0 {
+			delete(e.variables, k)
 		} else if c != nil {
 			c.value = Value{}
 		}
@@ -72,7 +72,7 @@ func (e *Engine) forget(t Target) {
 // exceptions. A target that a rule names explicitly is kept, so that the rule can report it as missing. A target with an
 // active rule or a back-off is kept too, because perhaps only its sensor has failed.
 func (e *Engine) forgetTargetIfNoValues(t Target) {
-	if t == Host() || !e.targets.known[t] || e.cells.hasKnownValue(t) {
+	if t == Host() || !e.targets.known[t] || e.variables.hasKnownValue(t) {
 		return
 	}
 	ts := e.targets.states[t]
@@ -85,20 +85,20 @@ func (e *Engine) forgetTargetIfNoValues(t Target) {
 		e.hasUnknownTargets = true
 		return
 	}
-	e.forget(t)
+	e.forgetTarget(t)
 }
 
-// forgetUnknownTargets frees memory by dropping the targets for which sensors no longer report anything. It keeps those with
+// forgetTargetsWithoutValues frees memory by dropping the targets for which sensors no longer report anything. It keeps those with
 // a running action. It reports whether it dropped any.
-func (e *Engine) forgetUnknownTargets() bool {
+func (e *Engine) forgetTargetsWithoutValues() bool {
 	if !e.hasUnknownTargets {
 		return false
 	}
 	e.hasUnknownTargets = false
 	before := len(e.targets.known)
 	for t := range e.targets.known {
-		if t != Host() && !e.cells.hasKnownValue(t) && !slices.ContainsFunc(e.running, func(f runningAction) bool { return f.inst != nil && f.inst.target == t }) {
-			e.forget(t)
+		if t != Host() && !e.variables.hasKnownValue(t) && !slices.ContainsFunc(e.running, func(f runningAction) bool { return f.inst != nil && f.inst.target == t }) {
+			e.forgetTarget(t)
 		}
 	}
 	return len(e.targets.known) < before

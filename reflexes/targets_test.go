@@ -7,12 +7,12 @@ import (
 )
 
 // unitFacts returns the facts of a unit. State "" means that the unit is gone.
-func unitFacts(name, state string, at Boot) []Fact {
+func unitFacts(name, state string, at Uptime) []Reading {
 	t := Target{ScopeUnit, name}
 	if state == "" {
-		return []Fact{{Var: UnitState, Target: t, At: at}, {Var: UnitFailures, Target: t, At: at}}
+		return []Reading{{Var: UnitState, Target: t, At: at}, {Var: UnitFailures, Target: t, At: at}}
 	}
-	return []Fact{{Var: UnitState, Target: t, Value: Text(state), At: at}, {Var: UnitFailures, Target: t, Value: Int(0), At: at}}
+	return []Reading{{Var: UnitState, Target: t, Value: Text(state), At: at}, {Var: UnitFailures, Target: t, Value: Int(0), At: at}}
 }
 
 const unitRules = `reflex "stuck" {
@@ -39,7 +39,7 @@ func TestWhatIsGoneIsForgotten(t *testing.T) {
 	if n := len(h.e.rules.instances); n != 0 {
 		t.Errorf("%d rules stand about units that are gone", n)
 	}
-	firings, _ := h.e.Step(h.now, Exit{Copy: "web/1", Count: 1, At: h.now}.Facts(nil))
+	firings, _ := h.e.Step(h.now, Exit{Copy: "web/1", Count: 1, At: h.now}.AppendReadings(nil))
 	if len(firings) != 1 {
 		t.Errorf("%d firings for a copy that came late", len(firings))
 	}
@@ -60,7 +60,7 @@ func TestFullTargetTableDropsUnknownTargets(t *testing.T) {
 		h.e.Step(h.now, unitFacts(name, "", h.now))
 		h.e.TakeOutcomes()
 	}
-	if firings, _ := h.e.Step(h.now, Exit{Copy: "web/1", Count: 1, At: h.now}.Facts(nil)); len(firings) == 0 || firings[0].Rule != "revive" {
+	if firings, _ := h.e.Step(h.now, Exit{Copy: "web/1", Count: 1, At: h.now}.AppendReadings(nil)); len(firings) == 0 || firings[0].Rule != "revive" {
 		t.Errorf("a copy that came late: %v", firings)
 	}
 }
@@ -72,7 +72,7 @@ func TestFullTargetTableIsReported(t *testing.T) {
 		h.e.Step(h.now, unitFacts(fmt.Sprintf("session-%d.scope", i), "active", h.now))
 	}
 	for n := range int64(3) {
-		h.e.Step(h.now, Exit{Copy: "web/1", Count: n + 1, At: h.now}.Facts(nil))
+		h.e.Step(h.now, Exit{Copy: "web/1", Count: n + 1, At: h.now}.AppendReadings(nil))
 	}
 	told := h.e.TakeOutcomes()
 	if len(told) != 1 || told[0].Rule != "revive" || told[0].Reason != ReasonIncapable || told[0].Target != CopyTarget("web/1") {
@@ -84,15 +84,15 @@ func TestFullTargetTableIsReported(t *testing.T) {
 func TestForgottenCopyStaysGone(t *testing.T) {
 	h := newHost(t, "1", compile(t, reviveRule))
 	web := CopyTarget("web/1")
-	h.e.Step(1, []Fact{{Var: AppReady, Target: web, Value: Bool(true), At: 1}})
+	h.e.Step(1, []Reading{{Var: AppReady, Target: web, Value: Bool(true), At: 1}})
 	h.e.Forget(2, web)
-	h.e.Step(3, []Fact{{Var: AppReady, Target: web, At: 2}, {Var: ExitCount, Target: web, At: 2}})
+	h.e.Step(3, []Reading{{Var: AppReady, Target: web, At: 2}, {Var: ExitCount, Target: web, At: 2}})
 	if x := h.e.Explain(4, ""); len(x) != 0 {
 		t.Errorf("a copy that has gone is there: %+v", x)
 	}
 	// Another sense emits a late value and then withdraws it.
-	h.e.Step(5, []Fact{{Var: AppMemBytes, Target: web, Value: Int(1), At: 4}})
-	h.e.Step(6, []Fact{{Var: AppMemBytes, Target: web, At: 5}})
+	h.e.Step(5, []Reading{{Var: AppMemBytes, Target: web, Value: Int(1), At: 4}})
+	h.e.Step(6, []Reading{{Var: AppMemBytes, Target: web, At: 5}})
 	if x := h.e.Explain(7, ""); len(x) != 0 {
 		t.Errorf("a copy that has gone came back: %+v", x)
 	}
@@ -102,12 +102,12 @@ func TestForgottenCopyStaysGone(t *testing.T) {
 func TestBackoffOutlivesASense(t *testing.T) {
 	h := newHost(t, "1", compile(t, railRules))
 	app := Target{ScopeApp, "web"}
-	h.e.Step(0, []Fact{{Var: AppReadyRatio, Target: app, Value: Float(0.5)}})
-	if got := h.holds("shed", Authority{}); got != ReasonNone {
+	h.e.Step(0, []Reading{{Var: AppReadyRatio, Target: app, Value: Float(0.5)}})
+	if got := h.holds("shed", SafeguardInputs{}); got != ReasonNone {
 		t.Fatalf("held: %s", got)
 	}
 	h.e.Done(h.now, 1, true, "")
-	h.e.Step(h.now, []Fact{{Var: AppReadyRatio, Target: app, At: h.now}})
+	h.e.Step(h.now, []Reading{{Var: AppReadyRatio, Target: app, At: h.now}})
 	if ts := h.e.targets.states[app]; ts == nil || ts.streak != 1 {
 		t.Errorf("what was done to the app is forgotten: %+v", ts)
 	}

@@ -33,9 +33,9 @@ func (s TroubleState) Compare(other TroubleState) int {
 	return slices.Index(rising, other) - slices.Index(rising, s)
 }
 
-// Trouble describes a rule that needs an operator's attention, for one target. Its texts contain no numbers that change
+// RuleTrouble describes a rule that needs an operator's attention, for one target. Its texts contain no numbers that change
 // while the problem lasts.
-type Trouble struct {
+type RuleTrouble struct {
 	Rule   string
 	Target Target
 	State  TroubleState
@@ -46,48 +46,48 @@ type Trouble struct {
 	Severity intent.Severity
 }
 
-// Troubles returns the rules that need an operator's attention, sorted by name and then with the most urgent target first.
+// RulesNeedingAttention returns the rules that need an operator's attention, sorted by name and then with the most urgent target first.
 // The second result is true if the list can change merely because time passes. The caller should then ask again later.
-func (e *Engine) Troubles(now Boot) (list []Trouble, again bool) {
+func (e *Engine) RulesNeedingAttention(now Uptime) (list []RuleTrouble, recheckLater bool) {
 	now = max(now, e.now)
 	for _, inst := range e.rules.instances {
-		again = again || inst.wantsToAct() || inst.unknownSince != unset && now-inst.unknownSince < unknownVarTroubleAfter
-		if muted, _ := e.safeguards.mutes.find(now, inst, inst.target); muted == ReasonMuted {
-			again = true
-		} else if t, found := e.troubleOf(now, inst); found {
+		recheckLater = recheckLater || inst.wantsToAct() || inst.unknownSince != unset && now-inst.unknownSince < unknownVarTroubleAfter
+		if muted, _ := e.safeguards.mutes.findActiveMute(now, inst, inst.target); muted == ReasonMuted {
+			recheckLater = true
+		} else if t, found := e.diagnoseRule(now, inst); found {
 			list = append(list, t)
 		}
 	}
 
 	for _, s := range e.rules.list {
-		target, named := s.rule.Only()
-		if !named || !targetsComeFromSenses(target.Scope) || s.rule.Observe || e.rules.instances[instanceKey{s.rule.Name, target}] != nil {
+		target, named := s.rule.SingleTarget()
+		if !named || !isDiscoveredBySensors(target.Scope) || s.rule.Observe || e.rules.instances[instanceKey{s.rule.Name, target}] != nil {
 			continue
 		}
 		if now-s.loadedAt < unknownVarTroubleAfter {
-			again = true
+			recheckLater = true
 			continue
 		}
-		list = append(list, Trouble{Rule: s.rule.Name, Target: target, State: TroubleUnable, Why: "nothing is known of " + target.String()})
+		list = append(list, RuleTrouble{Rule: s.rule.Name, Target: target, State: TroubleUnable, Why: "nothing is known of " + target.String()})
 	}
 
-	slices.SortFunc(list, func(a, b Trouble) int {
+	slices.SortFunc(list, func(a, b RuleTrouble) int {
 		return cmp.Or(cmp.Compare(a.Rule, b.Rule), a.Severity.Compare(b.Severity), a.State.Compare(b.State), cmp.Compare(a.Target.Name, b.Target.Name))
 	})
-	return list, again
+	return list, recheckLater
 }
 
-// targetsComeFromSenses reports whether objects of this kind are discovered by the host's sensors, as network links and
+// isDiscoveredBySensors reports whether objects of this kind are discovered by the host's sensors, as network links and
 // disks are. Other kinds, such as apps and peers, are known from the mesh.
-func targetsComeFromSenses(s Scope) bool {
+func isDiscoveredBySensors(s Scope) bool {
 	return s == ScopeLink || s == ScopeDisk || s == ScopeUnit || s == ScopeSense
 }
 
-func (e *Engine) troubleOf(now Boot, inst *ruleInstance) (t Trouble, found bool) {
+func (e *Engine) diagnoseRule(now Uptime, inst *ruleInstance) (t RuleTrouble, found bool) {
 	if inst.isDryRun() {
 		return t, false
 	}
-	t = Trouble{Rule: inst.rule.Name, Target: inst.target}
+	t = RuleTrouble{Rule: inst.rule.Name, Target: inst.target}
 	reached := inst.rule.Rungs
 
 	stuck := inst.blockedSince != unset && (len(inst.rule.edgeCounters) > 0 || inst.conditionHolds()) && inst.currentStep().op.class != ClassTell
@@ -99,12 +99,12 @@ func (e *Engine) troubleOf(now Boot, inst *ruleInstance) (t Trouble, found bool)
 	case stuck && (inst.state == StateExhausted || now-inst.blockedSince >= blockedTroubleAfter):
 		t.State, t.Why = TroubleBlocked, inst.currentStep().text+" is blocked: "+inst.blockedBy.String()
 	case inst.isActive():
-		t.State, t.Why, reached = TroubleEmitted, inst.rule.source.When, inst.stepsReached()
+		t.State, t.Why, reached = TroubleEmitted, inst.rule.source.When, inst.escalationStepsReached()
 	default:
 		reached = nil
 	}
 
-	t.Emit, t.Severity = mostUrgentEmit(reached)
+	t.Emit, t.Severity = mostSevereAlert(reached)
 	if t.State != "" && (t.State != TroubleEmitted || t.Severity != "") {
 		return t, true
 	}
@@ -116,10 +116,10 @@ func (e *Engine) troubleOf(now Boot, inst *ruleInstance) (t Trouble, found bool)
 	return t, e.isVariableMissingTooLong(now, inst)
 }
 
-// stepsReached returns the escalation steps that the rule has reached for the current problem. The alerts in those steps
+// escalationStepsReached returns the escalation steps that the rule has reached for the current problem. The alerts in those steps
 // determine the problem's severity. A step that is delayed only by the rule's cooldown or rate limit is included, so that
 // throttling does not hide its alert.
-func (inst *ruleInstance) stepsReached() []Rung {
+func (inst *ruleInstance) escalationStepsReached() []Rung {
 	paced := inst.refusal == ReasonCooldown || inst.refusal == ReasonLimit
 	if inst.wantsToAct() && inst.tries == 0 && !paced && (len(inst.rule.edgeCounters) == 0 || inst.lastAction < inst.incidentStart) {
 		return inst.rule.Rungs[:inst.step]
@@ -127,11 +127,11 @@ func (inst *ruleInstance) stepsReached() []Rung {
 	return inst.rule.Rungs[:inst.step+1]
 }
 
-func mostUrgentEmit(steps []Rung) (name string, severity intent.Severity) {
+func mostSevereAlert(steps []Rung) (name string, severity intent.Severity) {
 	for i := range steps {
-		for _, tell := range steps[i].Tell {
-			if tell.Severity().Compare(severity) < 0 {
-				name, severity = tell.Target, tell.Severity()
+		for _, notification := range steps[i].Tell {
+			if notification.Severity().Compare(severity) < 0 {
+				name, severity = notification.Target, notification.Severity()
 			}
 		}
 	}
@@ -140,18 +140,18 @@ func mostUrgentEmit(steps []Rung) (name string, severity intent.Severity) {
 
 // isVariableMissingTooLong reports whether a missing value has prevented the rule's evaluation for too long. It ignores
 // values that are expected to be missing, such as those of a stopped copy.
-func (e *Engine) isVariableMissingTooLong(now Boot, inst *ruleInstance) bool {
+func (e *Engine) isVariableMissingTooLong(now Uptime, inst *ruleInstance) bool {
 	if len(inst.rule.edgeCounters) > 0 || inst.unknownSince == unset || now-inst.unknownSince < unknownVarTroubleAfter {
 		return false
 	}
 	if inst.missingVar != 0 && (isUnreliableUnderHostLoad(inst.missingVar) || isAboutOtherHosts(inst.missingVar)) {
 		return false // the engine hides these variables on purpose after a stall or under heavy load
 	}
-	switch _, named := inst.rule.Only(); inst.target.Scope {
+	switch _, named := inst.rule.SingleTarget(); inst.target.Scope {
 	case ScopeHost, ScopeApp:
 		return true
 	case ScopeCopy:
-		return e.cells.isRunning(inst.target)
+		return e.variables.isRunning(inst.target)
 	case ScopePeer:
 		return false // it is normal for a failed host to report no values
 	default:
@@ -162,21 +162,21 @@ func (e *Engine) isVariableMissingTooLong(now Boot, inst *ruleInstance) bool {
 
 // noteBlocked records why and since when a rule's action is blocked, so that a long block can be reported. A routine reason,
 // such as a cooldown or maintenance, ends the block instead.
-func (inst *ruleInstance) noteBlocked(now Boot, why Reason) {
-	switch why {
+func (inst *ruleInstance) noteBlocked(now Uptime, reason Reason) {
+	switch reason {
 	case ReasonAsking, ReasonListening:
 	case ReasonRequested, ReasonDeploying, ReasonOwnAct, ReasonDepth, ReasonMuted, ReasonCooldown, ReasonNeedless, ReasonLease, ReasonOver:
 		inst.blockedSince = unset
 	default:
-		if inst.blockedBy = why; inst.blockedSince == unset {
+		if inst.blockedBy = reason; inst.blockedSince == unset {
 			inst.blockedSince = now
 		}
 	}
 }
 
-// Undecided reports whether it is too early after a restart to tell that earlier problems are gone. That is so while some
+// HasRulePendingSinceStart reports whether it is too early after a restart to tell that earlier problems are gone. That is so while some
 // rule's condition has been true ever since the engine started, but not yet long enough for the rule to fire.
-func (e *Engine) Undecided() bool {
+func (e *Engine) HasRulePendingSinceStart() bool {
 	for _, inst := range e.rules.instances {
 		if inst.state == StatePending && inst.conditionHolds() && !inst.everFalse {
 			return true

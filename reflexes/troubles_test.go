@@ -7,15 +7,15 @@ import (
 )
 
 func (h *hostUnderTest) troubles() (text string) {
-	list, _ := h.e.Troubles(h.now)
+	list, _ := h.e.RulesNeedingAttention(h.now)
 	for _, t := range list {
 		text += fmt.Sprintf("%s %s", t.State, t.Severity)
 	}
 	return text
 }
 
-// waitUnder is pass with an Authority.
-func (h *hostUnderTest) waitUnder(a Authority, d time.Duration) {
+// waitUnder is pass with an SafeguardInputs.
+func (h *hostUnderTest) waitUnder(a SafeguardInputs, d time.Duration) {
 	for end := h.now + d; h.now < end; {
 		h.now += time.Second
 		firings, _ := h.e.Step(h.now, at(h.facts, h.now))
@@ -32,28 +32,28 @@ func TestWhichRulesAreTroubles(t *testing.T) {
 	const meshWide = "\ncooldown = \"1m\"\nlimit = \"3/1h\""
 	for name, c := range map[string]struct {
 		rule  string
-		a     Authority
+		a     SafeguardInputs
 		after time.Duration
 		want  string
 	}{
-		"an emit":                  {short + `act = [emit("low", "critical")]`, Authority{}, time.Second, "emitted critical"},
-		"another spelling":         {short + `act = [emit("low", "Warn")]`, Authority{}, time.Hour, "emitted warning"},
-		"no severity":              {short + `act = [emit("low")]`, Authority{}, time.Hour, ""},
-		"an observing rule":        {short + `act = [emit("low", "critical")]` + "\nmode = \"observe\"", Authority{}, time.Hour, ""},
-		"an emit not yet reached":  {short + `act = [restart("cache"), emit("low", "critical")]`, Authority{}, 100 * time.Second, ""},
-		"an emit after two tries":  {short + `act = [restart("cache"), emit("low", "critical")]`, Authority{}, 130 * time.Second, "emitted critical"},
-		"no improvement":           {short + `act = [restart("cache")]`, Authority{}, 130 * time.Second, "gave-up "},
-		"nothing to act on":        {short + `act = [restart("cache")]`, Authority{Absent: true}, time.Hour, ""},
-		"an emit after a skip":     {short + `act = [restart("cache"), emit("low", "critical")]`, Authority{Absent: true}, 130 * time.Second, "emitted critical"},
-		"an emit with a skip":      {short + `act = [emit("low", "warning"), restart("cache")]`, Authority{Absent: true}, time.Hour, "emitted warning"},
-		"a short block":            {short + `act = [restart("cache")]`, Authority{Scarce: true}, 4 * time.Minute, ""},
-		"a long block":             {short + `act = [restart("cache")]`, Authority{Scarce: true}, 6 * time.Minute, "blocked "},
-		"a block before an emit":   {short + `act = [emit("low", "critical"), drain_self()]` + meshWide, Authority{}, 6 * time.Minute, "blocked critical"},
-		"a goal that is met":       {short + `act = [drain_self()]` + meshWide, Authority{Needless: true}, time.Hour, ""},
-		"a variable not yet known": {`when = "host.swap.used_ratio > 0.5"` + "\n" + `act = [emit("swap")]`, Authority{}, time.Minute, ""},
-		"a variable never known":   {`when = "host.swap.used_ratio > 0.5"` + "\n" + `act = [emit("swap")]`, Authority{}, 3 * time.Minute, "blind "},
-		"a missing sense":          {`when = "!sense.ok"` + "\nscope = \"sense:probe\"\n" + `act = [emit("probe")]`, Authority{}, 3 * time.Minute, "unable "},
-		"an app that is elsewhere": {`when = "!app.ready"` + "\nscope = \"copy:web/1\"\n" + `act = [emit("web")]`, Authority{}, 3 * time.Minute, ""},
+		"an emit":                  {short + `act = [emit("low", "critical")]`, SafeguardInputs{}, time.Second, "emitted critical"},
+		"another spelling":         {short + `act = [emit("low", "Warn")]`, SafeguardInputs{}, time.Hour, "emitted warning"},
+		"no severity":              {short + `act = [emit("low")]`, SafeguardInputs{}, time.Hour, ""},
+		"an observing rule":        {short + `act = [emit("low", "critical")]` + "\nmode = \"observe\"", SafeguardInputs{}, time.Hour, ""},
+		"an emit not yet reached":  {short + `act = [restart("cache"), emit("low", "critical")]`, SafeguardInputs{}, 100 * time.Second, ""},
+		"an emit after two tries":  {short + `act = [restart("cache"), emit("low", "critical")]`, SafeguardInputs{}, 130 * time.Second, "emitted critical"},
+		"no improvement":           {short + `act = [restart("cache")]`, SafeguardInputs{}, 130 * time.Second, "gave-up "},
+		"nothing to act on":        {short + `act = [restart("cache")]`, SafeguardInputs{Absent: true}, time.Hour, ""},
+		"an emit after a skip":     {short + `act = [restart("cache"), emit("low", "critical")]`, SafeguardInputs{Absent: true}, 130 * time.Second, "emitted critical"},
+		"an emit with a skip":      {short + `act = [emit("low", "warning"), restart("cache")]`, SafeguardInputs{Absent: true}, time.Hour, "emitted warning"},
+		"a short block":            {short + `act = [restart("cache")]`, SafeguardInputs{Scarce: true}, 4 * time.Minute, ""},
+		"a long block":             {short + `act = [restart("cache")]`, SafeguardInputs{Scarce: true}, 6 * time.Minute, "blocked "},
+		"a block before an emit":   {short + `act = [emit("low", "critical"), drain_self()]` + meshWide, SafeguardInputs{}, 6 * time.Minute, "blocked critical"},
+		"a goal that is met":       {short + `act = [drain_self()]` + meshWide, SafeguardInputs{Needless: true}, time.Hour, ""},
+		"a variable not yet known": {`when = "host.swap.used_ratio > 0.5"` + "\n" + `act = [emit("swap")]`, SafeguardInputs{}, time.Minute, ""},
+		"a variable never known":   {`when = "host.swap.used_ratio > 0.5"` + "\n" + `act = [emit("swap")]`, SafeguardInputs{}, 3 * time.Minute, "blind "},
+		"a missing sense":          {`when = "!sense.ok"` + "\nscope = \"sense:probe\"\n" + `act = [emit("probe")]`, SafeguardInputs{}, 3 * time.Minute, "unable "},
+		"an app that is elsewhere": {`when = "!app.ready"` + "\nscope = \"copy:web/1\"\n" + `act = [emit("web")]`, SafeguardInputs{}, 3 * time.Minute, ""},
 	} {
 		h := newHost(t, "1", compile(t, "reflex \"r\" {\n"+c.rule+"\n}"))
 		h.facts = memory(0.01)
@@ -91,15 +91,15 @@ func TestIncidentWithinTheCooldownIsATroubleToo(t *testing.T) {
 }
 
 func TestLocalRepairNeedsNoLeaderButKeepsToAFreeze(t *testing.T) {
-	gap := []Fact{{Var: ClockGaps, Target: Host(), Value: Int(1)}}
+	gap := []Reading{{Var: ClockGaps, Target: Host(), Value: Int(1)}}
 	for _, c := range []struct {
-		a    Authority
+		a    SafeguardInputs
 		want Reason
 	}{
-		{Authority{Repair: true, GateShut: true, NoToken: true}, ReasonNone},
-		{Authority{Repair: true, Frozen: true}, ReasonFrozen},
-		{Authority{Repair: true, SameRule: 3, Others: []HostPhase{{Host: "h2", Phase: PhaseTrying}}}, ReasonTurn},
-		{Authority{Permitted: true}, ReasonDoubt},
+		{SafeguardInputs{Repair: true, GateShut: true, NoToken: true}, ReasonNone},
+		{SafeguardInputs{Repair: true, Frozen: true}, ReasonFrozen},
+		{SafeguardInputs{Repair: true, SameRule: 3, Others: []PeerActionProgress{{Host: "h2", Phase: PhaseTrying}}}, ReasonTurn},
+		{SafeguardInputs{Permitted: true}, ReasonDoubt},
 	} {
 		h := newHost(t, "1", compile(t, `reflex "fix" {
   when     = "host.memory.available_ratio < 0.05"
@@ -128,15 +128,15 @@ reflex "timeouts" {
   act    = [emit("timeout")]
 }`)
 	h := newHost(t, "1", rules)
-	h.facts = []Fact{
-		{Var: OutputMatches, Target: rules[0].OutputTarget(web0), Value: Int(0)},
-		{Var: OutputMatches, Target: rules[1].OutputTarget(web0), Value: Int(2)},
+	h.facts = []Reading{
+		{Var: OutputMatches, Target: rules[0].LogMatchKey(web0), Value: Int(0)},
+		{Var: OutputMatches, Target: rules[1].LogMatchKey(web0), Value: Int(2)},
 	}
 	if acts := h.pass(time.Second); len(acts) != 1 || acts[0].Rule != rules[1].Name || acts[0].Target != web0 || acts[0].Facts[0].Target != web0 {
 		t.Errorf("acts: %+v", acts)
 	}
 	h.e.Forget(h.now, web0)
-	for key := range h.e.cells {
+	for key := range h.e.variables {
 		if key.id == OutputMatches {
 			t.Errorf("%v is left", key)
 		}

@@ -26,65 +26,65 @@ const (
 	queuePlaceExpiry = 3 * time.Second
 )
 
-// Phase is the progress of one rule on one host, while hosts take turns to act. The numeric values are sent between
+// ActionPhase is the progress of one rule on one host, while hosts take turns to act. The numeric values are sent between
 // hosts.
-type Phase uint8
+type ActionPhase uint8
 
 // The phases that a host goes through when several hosts take turns to run the same rule's action.
 const (
-	PhaseIdle     Phase = iota // the host has no need to run the rule's action
-	PhaseWaiting               // the host wants to act, and waits for its turn
-	PhaseRetrying              // the host is waiting to repeat the action, which it has already tried once
-	PhaseTrying                // the host has acted, and the effect is not known yet
-	PhaseHelped                // the action has fixed the problem on that host
-	PhaseFailed                // the action has not fixed the problem on that host
-	PhaseLost                  // set locally, never gossiped: the host became unreachable while its result was awaited
+	PhaseIdle     ActionPhase = iota // the host has no need to run the rule's action
+	PhaseWaiting                     // the host wants to act, and waits for its turn
+	PhaseRetrying                    // the host is waiting to repeat the action, which it has already tried once
+	PhaseTrying                      // the host has acted, and the effect is not known yet
+	PhaseHelped                      // the action has fixed the problem on that host
+	PhaseFailed                      // the action has not fixed the problem on that host
+	PhaseLost                        // set locally, never gossiped: the host became unreachable while its result was awaited
 )
 
-// HostPhase is another host's progress with a rule's action, such as waiting, trying or failed.
-type HostPhase struct {
+// PeerActionProgress is another host's progress with a rule's action, such as waiting, trying or failed.
+type PeerActionProgress struct {
 	Host   string
-	Phase  Phase
+	Phase  ActionPhase
 	Before bool // if both hosts are waiting to act, the other host goes before this one
 }
 
-// Announcement is a gossip message that tells the other hosts how far this host has got with one rule's action.
-type Announcement struct {
+// ActionProgressMessage is a gossip message that tells the other hosts how far this host has got with one rule's action.
+type ActionProgressMessage struct {
 	Version
-	Phase Phase
+	Phase ActionPhase
 	// Many reports that the rule is firing on many hosts. In that case, the other hosts hold back their action if it fails
 	// on this one.
 	Many bool
 }
 
-// turnState is this host's state for one rule while hosts take turns to act on that rule.
-type turnState struct {
+// crossHostActionQueue is this host's state for one rule while hosts take turns to act on that rule.
+type crossHostActionQueue struct {
 	joined  bool     // the rule has fired on many hosts, so this host must queue with them before acting
 	granted bool     // it is this host's turn to act
 	held    bool     // at the last check, other hosts were ahead in the queue or the action had failed elsewhere
 	awaited []string // hosts that try the rule's action before this one, and have not reported success yet
 
-	queuedSince, queuedAt Boot // when this host began waiting behind other hosts, and when it last renewed its place
-	provenUntil           Boot
+	queuedSince, queuedAt Uptime // when this host began waiting behind other hosts, and when it last renewed its place
+	exemptUntil           Uptime
 
-	// These flags summarize all of the rule's targets, and Engine.Announcements updates them. onTrial: an action was tried
+	// These flags summarize all of the rule's targets, and Engine.ActionProgressToGossip updates them. onTrial: an action was tried
 	// and has not fixed the problem so far. failed: an action is known to be ineffective. wanted: an action is waiting to
 	// run.
 	onTrial, failed, wanted bool
 
-	announced   Phase
-	announcedAt Boot
+	announced   ActionPhase
+	announcedAt Uptime
 	idleRepeats int // how many more times PhaseIdle is announced
 }
 
-func (r *Rung) needsTurnAmongHosts() bool { return r.needsExclusiveTarget() && !r.restartsExitedCopy }
+func (r *Rung) isStaggeredAcrossHosts() bool { return r.locksTarget() && !r.restartsExitedCopy }
 
-// applyOtherHostsPhases takes in the other hosts' progress with this rule's action. It works out whether enough hosts are
+// applyPeerProgress takes in the other hosts' progress with this rule's action. It works out whether enough hosts are
 // affected that they must take turns, and whose results this host has to wait for.
-func (t *turnState) applyOtherHostsPhases(inst *ruleInstance, a Authority) {
+func (q *crossHostActionQueue) applyPeerProgress(inst *ruleInstance, inputs SafeguardInputs) {
 	trying, helped := 0, 0
 	involved := 1
-	for _, other := range a.Others {
+	for _, other := range inputs.Others {
 		trying += boolToInt(other.Phase == PhaseTrying)
 		helped += boolToInt(other.Phase == PhaseHelped)
 		involved += boolToInt(other.Phase != PhaseIdle && other.Phase != PhaseHelped)
@@ -93,24 +93,24 @@ func (t *turnState) applyOtherHostsPhases(inst *ruleInstance, a Authority) {
 	// If the next host in the queue may start now, watch the hosts ahead of this one as if they had already acted. A harmful
 	// action could take a host off the network before it announces its attempt.
 	free := trying < maxHostsActingAtOnce(helped)
-	t.awaited = t.awaited[:0]
-	for _, other := range a.Others {
+	q.awaited = q.awaited[:0]
+	for _, other := range inputs.Others {
 		acted := other.Phase == PhaseTrying || other.Phase == PhaseFailed || other.Phase == PhaseLost
-		if !a.CutOff && (acted || free && other.getsTurnBeforeThisHost(t.onTrial || inst.onTrial)) {
-			t.awaited = append(t.awaited, other.Host)
+		if !inputs.CutOff && (acted || free && other.isQueuedAheadOfThisHost(q.onTrial || inst.onTrial)) {
+			q.awaited = append(q.awaited, other.Host)
 		}
 	}
 
 	// Queue with the other hosts if the rule fires on enough of them. Also queue if the agent restarted with this action
 	// pending and any other host is affected, because this host may have been in the queue before.
-	t.joined = t.joined || max(involved, a.SameRule) >= minHostsForTurns || inst.resumed && involved > 1
+	q.joined = q.joined || max(involved, inputs.SameRule) >= minHostsForTurns || inst.resumed && involved > 1
 }
 
 // refuseIfFailedElsewhere refuses an action that has already proved ineffective on another host. A host that was chosen to
 // try the action first is exempt. It continues with the rule's later actions, which may fix the problem or alert an
 // operator.
-func (t *turnState) refuseIfFailedElsewhere(inst *ruleInstance, others []HostPhase) Reason {
-	if !t.joined || t.granted && inst.onTrial {
+func (q *crossHostActionQueue) refuseIfFailedElsewhere(inst *ruleInstance, others []PeerActionProgress) Reason {
+	if !q.joined || q.granted && inst.onTrial {
 		return ReasonNone
 	}
 
@@ -123,40 +123,40 @@ func (t *turnState) refuseIfFailedElsewhere(inst *ruleInstance, others []HostPha
 			inst.refusalDetail = "host " + other.Host + " has acted first and is now unreachable"
 		}
 	}
-	if inst.refusalDetail == "" && t.failed && !inst.onTrial {
+	if inst.refusalDetail == "" && q.failed && !inst.onTrial {
 		inst.refusalDetail = "the action has not helped on this host"
 	}
 	if inst.refusalDetail == "" {
 		return ReasonNone
 	}
-	t.held = true
+	q.held = true
 	return ReasonCorrelated
 }
 
-// joinQueueAndCheckTurn keeps hosts with the same problem from all acting at once. It queues this host with the others, and
+// joinAndCheckMayAct keeps hosts with the same problem from all acting at once. It queues this host with the others, and
 // refuses the action until this host is next. Call it only if nothing else blocks the action, since a blocked host would
 // hold up those behind it.
-func (t *turnState) joinQueueAndCheckTurn(now Boot, inst *ruleInstance, a Authority) Reason {
-	if !t.isQueued(now) {
-		t.queuedSince = now
+func (q *crossHostActionQueue) joinAndCheckMayAct(now Uptime, inst *ruleInstance, inputs SafeguardInputs) Reason {
+	if !q.isQueued(now) {
+		q.queuedSince = now
 	}
-	t.queuedAt = now
+	q.queuedAt = now
 	if inst.onTrial {
-		t.provenUntil = 0 // the last action has not helped
+		q.exemptUntil = 0 // the last action has not helped
 	}
 
 	switch {
-	case inst.resumed && a.JustStarted:
+	case inst.resumed && inputs.JustStarted:
 		return ReasonListening
-	case !t.joined, t.granted, now < t.provenUntil:
-		t.held = false
+	case !q.joined, q.granted, now < q.exemptUntil:
+		q.held = false
 		return ReasonNone
-	case now < t.queuedSince+announcementWait:
+	case now < q.queuedSince+announcementWait:
 		return ReasonListening
 	}
 
-	ahead, helped := countHostsAheadInQueue(a.Others, t.onTrial || inst.onTrial)
-	if t.held = ahead >= maxHostsActingAtOnce(helped); !t.held {
+	ahead, helped := countHostsActingFirst(inputs.Others, q.onTrial || inst.onTrial)
+	if q.held = ahead >= maxHostsActingAtOnce(helped); !q.held {
 		return ReasonNone
 	}
 	if helped > 0 {
@@ -165,78 +165,80 @@ func (t *turnState) joinQueueAndCheckTurn(now Boot, inst *ruleInstance, a Author
 	return ReasonTurn
 }
 
-func (t *turnState) isQueued(now Boot) bool { return timeSince(now, t.queuedAt) < queuePlaceExpiry }
+func (q *crossHostActionQueue) isQueued(now Uptime) bool {
+	return timeSince(now, q.queuedAt) < queuePlaceExpiry
+}
 
 // maxHostsActingAtOnce returns how many hosts may try an action at the same time. It starts at one, and grows with each host
 // on which the action has fixed the problem.
-func maxHostsActingAtOnce(hostsHelped int) int { return min(1+hostsHelped, MaxBatch) }
+func maxHostsActingAtOnce(succeededHosts int) int { return min(1+succeededHosts, MaxBatch) }
 
-// countHostsAheadInQueue counts the hosts that are running the action now, or will run it before this host. It also counts
+// countHostsActingFirst counts the hosts that are running the action now, or will run it before this host. It also counts
 // the hosts on which the action has already worked.
-func countHostsAheadInQueue(others []HostPhase, retrying bool) (ahead, helped int) {
+func countHostsActingFirst(others []PeerActionProgress, retrying bool) (ahead, succeeded int) {
 	for _, other := range others {
 		switch {
 		case other.Phase == PhaseHelped:
-			helped++
-		case other.Phase == PhaseTrying, other.getsTurnBeforeThisHost(retrying):
+			succeeded++
+		case other.Phase == PhaseTrying, other.isQueuedAheadOfThisHost(retrying):
 			ahead++
 		}
 	}
-	return ahead, helped
+	return ahead, succeeded
 }
 
-// getsTurnBeforeThisHost reports whether another host is ahead of this one in the queue to run an action. Hosts that are
+// isQueuedAheadOfThisHost reports whether another host is ahead of this one in the queue to run an action. Hosts that are
 // retrying go before hosts that have not tried yet. If the action is harmful, it then hurts only hosts that have already run
 // it.
-func (h HostPhase) getsTurnBeforeThisHost(retrying bool) bool {
-	return h.Phase == PhaseRetrying && (h.Before || !retrying) || h.Phase == PhaseWaiting && h.Before && !retrying
+func (p PeerActionProgress) isQueuedAheadOfThisHost(retrying bool) bool {
+	return p.Phase == PhaseRetrying && (p.Before || !retrying) || p.Phase == PhaseWaiting && p.Before && !retrying
 }
 
-func (t *turnState) phase(now Boot) Phase {
+func (q *crossHostActionQueue) localPhase(now Uptime) ActionPhase {
 	switch {
-	case t.failed:
+	case q.failed:
 		return PhaseFailed
-	case now < t.provenUntil:
+	case now < q.exemptUntil:
 		return PhaseHelped
-	case t.onTrial && t.isQueued(now) && !t.granted:
+	case q.onTrial && q.isQueued(now) && !q.granted:
 		return PhaseRetrying
-	case t.onTrial:
+	case q.onTrial:
 		return PhaseTrying
-	case t.isQueued(now):
+	case q.isQueued(now):
 		return PhaseWaiting
 	}
 	return PhaseIdle
 }
 
-// shouldAnnounce reports whether to gossip this host's progress with a rule's action now. Progress is sent when it changes,
+// shouldGossipPhase reports whether to gossip this host's progress with a rule's action now. Progress is sent when it changes,
 // and then at each PhaseRepeat. The return to idle is repeated only twice, to make up for lost packets.
-func (t *turnState) shouldAnnounce(now Boot, phase Phase) bool {
+func (q *crossHostActionQueue) shouldGossipPhase(now Uptime, phase ActionPhase) bool {
 	switch {
-	case phase != t.announced:
-		t.idleRepeats = 2
-	case now-t.announcedAt < PhaseRepeat, phase == PhaseIdle && t.idleRepeats == 0:
+	case phase != q.announced:
+		q.idleRepeats = 2
+	case now-q.announcedAt < PhaseRepeat, phase == PhaseIdle && q.idleRepeats == 0:
 		return false
 	case phase == PhaseIdle:
-		t.idleRepeats--
+		q.idleRepeats--
 	}
-	t.announced, t.announcedAt = phase, now
+	q.announced, q.announcedAt = phase, now
 	return true
 }
 
-// Announcements returns the gossip messages that are due. They tell other hosts whether this host is waiting to act, and
+// ActionProgressToGossip returns the gossip messages that are due. They tell other hosts whether this host is waiting to act, and
 // whether its actions have worked. Call it soon after a rule fires or an action ends. Then call it each second for as long
 // as the second result is true.
-func (e *Engine) Announcements(now Boot) (due []Announcement, again bool) {
+func (e *Engine) ActionProgressToGossip(now Uptime) (due []ActionProgressMessage, recheckLater bool) {
 	now = e.advanceClock(now)
 	for _, s := range e.rules.list {
 		s.turn.onTrial, s.turn.failed, s.turn.wanted = false, false, false
 	}
 	for _, inst := range e.rules.instances {
 		t := &inst.shared.turn
-		e.machine.endActionTrialIfHelped(now, inst)
+		e.machine.recordIfActionWorked(now, inst)
 		t.wanted = t.wanted || inst.wantsToAct()
-		if muted, _ := e.safeguards.mutes.find(now, inst, inst.target); inst.onTrial && muted != ReasonMuted {
-			t.onTrial, t.failed = true, t.failed || inst.actionFailedToHelp(now)
+		if muted, _ := e.safeguards.mutes.findActiveMute(now, inst, inst.target); inst.onTrial && muted != ReasonMuted {
+			t.onTrial, t.failed = true, t.failed || inst.actionProvedIneffective(now)
 		}
 	}
 
@@ -244,29 +246,29 @@ func (e *Engine) Announcements(now Boot) (due []Announcement, again bool) {
 		t := &s.turn
 		t.granted = t.granted && t.onTrial
 		if t.failed {
-			t.provenUntil = 0
+			t.exemptUntil = 0
 		}
 		if !t.wanted && !t.onTrial {
 			t.joined, t.held, t.awaited = false, false, nil
 		}
-		phase := t.phase(now)
-		if t.shouldAnnounce(now, phase) {
-			due = append(due, Announcement{Version{s.rule.Name, s.stage.ID}, phase, t.joined})
+		phase := t.localPhase(now)
+		if t.shouldGossipPhase(now, phase) {
+			due = append(due, ActionProgressMessage{Version{s.rule.Name, s.rollout.ID}, phase, t.joined})
 		}
-		again = again || phase != PhaseIdle || t.idleRepeats > 0 || t.joined
+		recheckLater = recheckLater || phase != PhaseIdle || t.idleRepeats > 0 || t.joined
 	}
-	return due, again
+	return due, recheckLater
 }
 
-// endActionTrialIfHelped checks whether the rule's last action has fixed the problem. If so, this host may repeat the action
+// recordIfActionWorked checks whether the rule's last action has fixed the problem. If so, this host may repeat the action
 // for a while without waiting for other hosts.
-func (m *stateMachine) endActionTrialIfHelped(now Boot, inst *ruleInstance) {
-	if inst.onTrial && inst.state != StateActing && m.actionHelped(now, inst) {
-		inst.onTrial, inst.shared.turn.provenUntil = false, now+turnExemption
+func (m *stateMachine) recordIfActionWorked(now Uptime, inst *ruleInstance) {
+	if inst.onTrial && inst.state != StateActing && m.actionFixedProblem(now, inst) {
+		inst.onTrial, inst.shared.turn.exemptUntil = false, now+turnExemption
 	}
 }
 
-func (m *stateMachine) actionHelped(now Boot, inst *ruleInstance) bool {
+func (m *stateMachine) actionFixedProblem(now Uptime, inst *ruleInstance) bool {
 	switch {
 	case inst.rule.firesOnEachEvent():
 		// This rule fires on every outside event, such as a file change, so it has no condition that the action could clear.
@@ -280,12 +282,12 @@ func (m *stateMachine) actionHelped(now Boot, inst *ruleInstance) bool {
 	return m.isStable(now, inst)
 }
 
-// actionFailedToHelp reports whether to tell the other hosts that the rule's action does not work, which stops them from
+// actionProvedIneffective reports whether to tell the other hosts that the rule's action does not work, which stops them from
 // trying it. A host that was chosen to go first says so once its final disruptive action fails. Any other host waits until
 // it has no attempts left. Otherwise, hosts that happened to start together would stop each other halfway.
-func (inst *ruleInstance) actionFailedToHelp(now Boot) bool {
+func (inst *ruleInstance) actionProvedIneffective(now Uptime) bool {
 	stepsLeft := func(from int) bool {
-		return slices.ContainsFunc(inst.rule.Rungs[from:], func(r Rung) bool { return r.needsTurnAmongHosts() })
+		return slices.ContainsFunc(inst.rule.Rungs[from:], func(r Rung) bool { return r.isStaggeredAcrossHosts() })
 	}
 	switch {
 	case inst.state == StateOff, inst.state == StateExhausted, !stepsLeft(inst.step):

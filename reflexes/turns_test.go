@@ -34,20 +34,20 @@ const simTick = 250 * time.Millisecond
 type simHost struct {
 	name     string
 	engine   *Engine
-	started  Boot
-	sickFrom Boot // never while it is well
+	started  Uptime
+	sickFrom Uptime // never while it is well
 	dead     bool
 	cutOff   bool
 	absent   bool // it has nothing to act on
-	acted    []Boot
+	acted    []Uptime
 
-	wishes map[int]Boot // by host
+	wishes map[int]Uptime // by host
 	phases map[int]heardPhase
 }
 
 type heardPhase struct {
-	phase Phase
-	at    Boot
+	phase ActionPhase
+	at    Uptime
 }
 
 // simMesh runs one rule on some hosts. Gossip takes up to a second.
@@ -56,14 +56,14 @@ type simMesh struct {
 	rnd    *rand.Rand
 	rules  []*Rule
 	effect actionEffect
-	now    Boot
+	now    Uptime
 	hosts  []*simHost
-	due    map[Boot][]func()
+	due    map[Uptime][]func()
 }
 
 // newSimMesh returns hosts on all of which the condition begins within half a second.
 func newSimMesh(t *testing.T, rules []*Rule, seed uint64, hosts int, effect actionEffect) *simMesh {
-	m := &simMesh{t: t, rnd: rand.New(rand.NewPCG(seed, 1)), rules: rules, effect: effect, due: map[Boot][]func(){}}
+	m := &simMesh{t: t, rnd: rand.New(rand.NewPCG(seed, 1)), rules: rules, effect: effect, due: map[Uptime][]func(){}}
 	for i := range hosts {
 		h := &simHost{name: fmt.Sprint("h", i), sickFrom: 10*time.Second + m.within(time.Second/2)}
 		m.hosts = append(m.hosts, h)
@@ -80,7 +80,7 @@ func (m *simMesh) after(d time.Duration, do func()) { m.due[m.now+d] = append(m.
 
 func (m *simMesh) startAgent(h *simHost, snapshot []byte) {
 	h.engine, h.started = NewEngine(Config{Boot: "1", Seed: 1}), m.now
-	h.wishes, h.phases = map[int]Boot{}, map[int]heardPhase{}
+	h.wishes, h.phases = map[int]Uptime{}, map[int]heardPhase{}
 	if err := h.engine.Restore(m.now, snapshot, nil); err != nil {
 		m.t.Fatal(err)
 	}
@@ -111,8 +111,8 @@ func (m *simMesh) pass(d time.Duration) {
 }
 
 func (m *simMesh) step(i int, h *simHost) {
-	swap := Fact{Var: HostSwapUsed, Target: Host(), Value: Float(float64(boolToInt(m.now >= h.sickFrom))), At: m.now}
-	firings, _ := h.engine.Step(m.now, []Fact{swap})
+	swap := Reading{Var: HostSwapUsed, Target: Host(), Value: Float(float64(boolToInt(m.now >= h.sickFrom))), At: m.now}
+	firings, _ := h.engine.Step(m.now, []Reading{swap})
 	for _, f := range firings {
 		if act, ok := h.engine.Permit(m.now, f, m.authority(i, h, f)); ok {
 			h.engine.Done(m.now, act.ID, true, "")
@@ -125,10 +125,10 @@ func (m *simMesh) step(i int, h *simHost) {
 	h.engine.TakeRecords()
 
 	sent := m.now
-	if h.engine.AnnounceDue() {
+	if h.engine.ShouldAnnounceFiringRules() {
 		m.gossip(i, func(to *simHost) { to.wishes[i] = sent })
 	}
-	announcements, _ := h.engine.Announcements(m.now)
+	announcements, _ := h.engine.ActionProgressToGossip(m.now)
 	for _, a := range announcements {
 		m.gossip(i, func(to *simHost) {
 			if to.phases[i].at <= sent {
@@ -146,8 +146,8 @@ func (m *simMesh) gossip(from int, hear func(to *simHost)) {
 	}
 }
 
-func (m *simMesh) authority(self int, h *simHost, f Firing) Authority {
-	a := Authority{Repair: true, GateShut: true, SameRule: 1, JustStarted: m.now-h.started < PhaseRepeat+announcementWait}
+func (m *simMesh) authority(self int, h *simHost, f Firing) SafeguardInputs {
+	a := SafeguardInputs{Repair: true, GateShut: true, SameRule: 1, JustStarted: m.now-h.started < PhaseRepeat+announcementWait}
 	a.CutOff = h.cutOff
 	a.Absent = h.absent && f.Class != ClassTell
 	for i, other := range m.hosts {
@@ -155,9 +155,9 @@ func (m *simMesh) authority(self int, h *simHost, f Firing) Authority {
 			a.SameRule++
 		}
 		if heard, ok := h.phases[i]; ok && m.now-heard.at < PhaseExpiry {
-			a.Others = append(a.Others, HostPhase{other.name, heard.phase, i < self})
+			a.Others = append(a.Others, PeerActionProgress{other.name, heard.phase, i < self})
 		} else if (other.dead || h.cutOff) && slices.Contains(f.Awaited, other.name) {
-			a.Others = append(a.Others, HostPhase{Host: other.name, Phase: PhaseLost})
+			a.Others = append(a.Others, PeerActionProgress{Host: other.name, Phase: PhaseLost})
 		}
 	}
 	return a
@@ -178,7 +178,7 @@ func (m *simMesh) perform(h *simHost) {
 }
 
 // firstActions returns when each host first acted, in order.
-func (m *simMesh) firstActions() (times []Boot) {
+func (m *simMesh) firstActions() (times []Uptime) {
 	for _, h := range m.hosts {
 		if len(h.acted) > 0 {
 			times = append(times, h.acted[0])
@@ -187,8 +187,8 @@ func (m *simMesh) firstActions() (times []Boot) {
 	return slices.Sorted(slices.Values(times))
 }
 
-func (h *simHost) trouble(now Boot) (t Trouble) {
-	if list, _ := h.engine.Troubles(now); len(list) > 0 {
+func (h *simHost) trouble(now Uptime) (t RuleTrouble) {
+	if list, _ := h.engine.RulesNeedingAttention(now); len(list) > 0 {
 		return list[0]
 	}
 	return t
@@ -225,14 +225,14 @@ func TestHelpfulRuleActsEverywhere(t *testing.T) {
 			if h.absent != (len(h.acted) == 0) {
 				t.Errorf("%s acted at %v; it has nothing to act on: %v", h.name, h.acted, h.absent)
 			}
-			if trouble := h.trouble(m.now); !h.absent && trouble != (Trouble{}) {
+			if trouble := h.trouble(m.now); !h.absent && trouble != (RuleTrouble{}) {
 				t.Errorf("%s has %+v", h.name, trouble)
 			}
 		}
 
 		m.pass(turnExemption + time.Minute)
 		for _, h := range m.hosts {
-			if _, again := h.engine.Announcements(m.now); again {
+			if _, again := h.engine.ActionProgressToGossip(m.now); again {
 				t.Errorf("%s is not at rest: %+v", h.name, h.engine.rules.list[0].turn)
 			}
 		}

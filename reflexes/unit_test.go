@@ -40,10 +40,10 @@ func TestHookWithAUserIsMeshWide(t *testing.T) {
 		t.Fatal(err)
 	}
 	e.SetRules(0, []*Rule{rule})
-	for now := Boot(0); now < 5*time.Second; now += time.Second {
-		firings, _ := e.Step(now, []Fact{{Var: HostMemAvail, Target: Host(), Value: Float(0), At: now}})
+	for now := Uptime(0); now < 5*time.Second; now += time.Second {
+		firings, _ := e.Step(now, []Reading{{Var: HostMemAvail, Target: Host(), Value: Float(0), At: now}})
 		for _, f := range firings {
-			if _, ok := e.Permit(now, f, Authority{NoToken: true}); ok {
+			if _, ok := e.Permit(now, f, SafeguardInputs{NoToken: true}); ok {
 				t.Errorf("at %s it acts without a token", now)
 			}
 		}
@@ -71,7 +71,7 @@ func TestUnitsReachFurther(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if name := r.UnitOf(&r.Rungs[0]); r.Class() != ClassB || name != "nginx.service" || r.Rungs[0].Do.Op != "restart" || !r.Rungs[0].op.durable {
+	if name := r.SystemdUnitOfStep(&r.Rungs[0]); r.Class() != ClassB || name != "nginx.service" || r.Rungs[0].Do.Op != "restart" || !r.Rungs[0].op.durable {
 		t.Errorf("class %s, %s of unit %q, durable %v", r.Class(), &r.Rungs[0], name, r.Rungs[0].op.durable)
 	}
 	for _, do := range []intent.Action{{Op: "stop"}, {Op: "signal", Args: map[string]string{"signal": "SIGHUP"}}} {
@@ -79,15 +79,15 @@ func TestUnitsReachFurther(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if name := r.UnitOf(&r.Rungs[0]); r.Class() != ClassB || name != "nginx.service" || r.Rungs[0].Do.Op != do.Op || !r.Rungs[0].op.durable {
+		if name := r.SystemdUnitOfStep(&r.Rungs[0]); r.Class() != ClassB || name != "nginx.service" || r.Rungs[0].Do.Op != do.Op || !r.Rungs[0].op.durable {
 			t.Errorf("class %s, %s of unit %q", r.Class(), &r.Rungs[0], name)
 		}
 	}
-	if on := r.Rungs[0].targetFor(Target{ScopeUnit, "nginx.service"}); on.Scope != ScopeUnit || on.Name != "nginx.service" {
+	if on := r.Rungs[0].resolveActionTarget(Target{ScopeUnit, "nginx.service"}); on.Scope != ScopeUnit || on.Name != "nginx.service" {
 		t.Errorf("it acts on %s", on)
 	}
 	r, err = c.Compile(unit("unit:nginx.service", intent.Action{Op: "restart", Target: "web"}), "")
-	if name := r.UnitOf(&r.Rungs[0]); err != nil || r.Class() != ClassA || name != "" {
+	if name := r.SystemdUnitOfStep(&r.Rungs[0]); err != nil || r.Class() != ClassA || name != "" {
 		t.Errorf("the restart of an app because of a unit: %v, %+v", err, r)
 	}
 	bare := unit("unit:nginx.service", restart)

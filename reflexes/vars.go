@@ -23,7 +23,7 @@ type Var struct {
 	// MaxAge is the age after which a value is unknown, unless the rule overrides it. Zero means that values do not expire,
 	// because the sensor reports each change.
 	MaxAge time.Duration
-	// Edge marks a variable that counts single events, such as exits, and so only rises. See Fact.
+	// Edge marks a variable that counts single events, such as exits, and so only rises. See Reading.
 	Edge bool
 	// With links a variable that describes an event to the counter of such events. For example, exit.code is linked to
 	// exit.count. Rules can read both only while they evaluate a new event.

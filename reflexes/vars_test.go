@@ -101,11 +101,11 @@ func TestFactsReadBackAsWritten(t *testing.T) {
 
 // A full inbox loses no edge, because the counters include them all.
 func TestInboxKeepsEveryEdge(t *testing.T) {
-	b := NewInbox()
-	var buf [8]Fact
+	b := NewReadingBuffer()
+	var buf [8]Reading
 	for i := range int64(1000) {
-		b.Put(Exit{Copy: "web/1", Count: i + 1, Code: i, At: time.Duration(i)}.Facts(buf[:0])...)
-		b.Put(Fact{Var: HostMemAvail, Target: Host(), Value: Float(float64(i)), At: time.Duration(i)})
+		b.Put(Exit{Copy: "web/1", Count: i + 1, Code: i, At: time.Duration(i)}.AppendReadings(buf[:0])...)
+		b.Put(Reading{Var: HostMemAvail, Target: Host(), Value: Float(float64(i)), At: time.Duration(i)})
 	}
 	facts := b.Take()
 	if len(facts) > 1000*2 {
@@ -121,10 +121,10 @@ func TestInboxKeepsEveryEdge(t *testing.T) {
 		}
 		last[f.Var] = f.Value
 	}
-	if counts != maxEdges || last[ExitCount] != Int(1000) || last[HostMemAvail] != Float(999) || b.Folded != 1000-maxEdges {
+	if counts != maxBufferedEvents || last[ExitCount] != Int(1000) || last[HostMemAvail] != Float(999) || b.Folded != 1000-maxBufferedEvents {
 		t.Errorf("%d edges, the last %v, memory %v, folded %d", counts, last[ExitCount], last[HostMemAvail], b.Folded)
 	}
-	b.Put(Fact{Var: HostMemAvail, Target: Host(), Value: Float(1), At: 5}, Fact{Var: HostMemAvail, Target: Host(), Value: Float(2), At: 4})
+	b.Put(Reading{Var: HostMemAvail, Target: Host(), Value: Float(1), At: 5}, Reading{Var: HostMemAvail, Target: Host(), Value: Float(2), At: 4})
 	if got := b.Take(); len(got) != 1 || !reflect.DeepEqual(got[0].Value, Float(1)) {
 		t.Errorf("an older value replaced a newer one: %v", got)
 	}

@@ -31,10 +31,10 @@
 //
 // # Validity and clocks
 //
-// The certificate of a host is valid for [HostLife], or for [LongLife] if the host cannot renew it. Once the time that [Due]
+// The certificate of a host is valid for [HostLife], or for [LongLife] if the host cannot renew it. Once the time that [RenewalTime]
 // returns has come, a host that has the CA's key issues a new certificate for the same key ([Authority.Renew]).
 // [Identity.SetCertificate] then puts it into every TLS configuration of the identity.
 //
 // A certificate's NotBefore time is not enforced between hosts, because a host without a battery-backed clock boots with a
-// date in the past. Expiry is checked against [Identity.Now], on every protocol except [ALPNKeys].
+// date in the past. Expiry is checked against [Identity.ExpiryCheckTime], on every protocol except [ALPNKeys].
 package trust

@@ -91,7 +91,7 @@ type JoinRefused struct {
 	Retry bool // whether the same join may succeed later
 }
 
-func (e *JoinRefused) Error() string { return "join refused: " + e.Why }
+func (r *JoinRefused) Error() string { return "join refused: " + r.Why }
 
 // Join asks the agent at addr (host:port) to enrol this host. It talks only to a member of the mesh that the token
 // pins, and accepts only a certificate of that mesh for the requested key and name. It fills TokenID and Secret of req

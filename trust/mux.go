@@ -167,13 +167,13 @@ func (m *Mux) acceptLoop(ctx context.Context) error {
 
 // startHandshake starts the TLS handshake of a new connection, or closes the connection if a limit is reached.
 func (m *Mux) startHandshake(ctx context.Context, raw net.Conn) {
-	slot, why := m.limiter.take(connLimitAddrOf(raw.RemoteAddr()))
+	slot, reason := m.limiter.take(connLimitAddrOf(raw.RemoteAddr()))
 	if slot == nil {
 		_ = raw.Close()
-		m.cfg.Logger.Debug("connection refused", "remote", raw.RemoteAddr().String(), "why", why)
+		m.cfg.Logger.Debug("connection refused", "remote", raw.RemoteAddr().String(), "why", reason)
 		return
 	}
-	tracked := &slotConn{Conn: raw, slot: slot}
+	tracked := &limitedConn{Conn: raw, slot: slot}
 	m.handshake.Go(func() {
 		if err := m.handshakeAndDeliver(ctx, tracked); err != nil {
 			_ = tracked.Close()
@@ -184,7 +184,7 @@ func (m *Mux) startHandshake(ctx context.Context, raw net.Conn) {
 
 // handshakeAndDeliver performs the TLS handshake, and passes the connection to the listener of its protocol. On an
 // error the caller closes the connection.
-func (m *Mux) handshakeAndDeliver(ctx context.Context, raw *slotConn) error {
+func (m *Mux) handshakeAndDeliver(ctx context.Context, raw *limitedConn) error {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.HandshakeTimeout*time.Duration(m.cfg.Slowdown()))
 	defer cancel()
 	conn := tls.Server(raw, m.cfg.TLS)

@@ -17,7 +17,7 @@ import (
 func (m *Mux) counts() (conns, pending, addrs int) {
 	m.limiter.mu.Lock()
 	defer m.limiter.mu.Unlock()
-	return m.limiter.conns, m.limiter.pending, len(m.limiter.perIP)
+	return m.limiter.conns, m.limiter.unauthenticated, len(m.limiter.perIP)
 }
 
 // closedByPeer waits until the other side has closed c.
@@ -130,8 +130,8 @@ func TestConnLimiterEnforcesTotalLimits(t *testing.T) {
 		two.release()
 		three.release()
 	}
-	if s.conns != 0 || s.pending != 0 || len(s.perIP) != 0 {
-		t.Errorf("left: %d connections, %d pending, %d addresses", s.conns, s.pending, len(s.perIP))
+	if s.conns != 0 || s.unauthenticated != 0 || len(s.perIP) != 0 {
+		t.Errorf("left: %d connections, %d pending, %d addresses", s.conns, s.unauthenticated, len(s.perIP))
 	}
 }
 

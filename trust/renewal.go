@@ -26,11 +26,11 @@ const (
 type mutableIdentity struct {
 	mu      sync.Mutex // serializes writes to the field updated
 	updated atomic.Pointer[Identity]
-	clock   atomic.Pointer[clockReading]
+	clock   atomic.Pointer[clockOverride]
 }
 
-// clockReading holds the time that was passed to SetTime, and the monotonic time of that call.
-type clockReading struct{ shown, at time.Time }
+// clockOverride holds the time that was passed to SetExpiryCheckTime, and the monotonic time of that call.
+type clockOverride struct{ wallTime, setAt time.Time }
 
 // current returns the identity with the latest certificate and gossip keys.
 func (i *Identity) current() *Identity {
@@ -97,19 +97,19 @@ func sameCertAndGossipKeys(a, b Credentials) bool {
 	return bytes.Equal(a.CertPEM, b.CertPEM) && bytes.Equal(a.GossipKey, b.GossipKey) && a.GossipStep == b.GossipStep
 }
 
-// Now returns the time against which this identity checks the expiry of certificates. That is the wall clock, unless SetTime
+// ExpiryCheckTime returns the time against which this identity checks the expiry of certificates. That is the wall clock, unless SetExpiryCheckTime
 // has set another time.
-func (i *Identity) Now() time.Time {
+func (i *Identity) ExpiryCheckTime() time.Time {
 	if r := i.mutable.clock.Load(); r != nil {
-		return r.shown.Add(time.Since(r.at))
+		return r.wallTime.Add(time.Since(r.setAt))
 	}
 	return time.Now()
 }
 
-// SetTime sets the clock that is used to check the expiry of certificates (Identity.Now) to t. From there it advances with
+// SetExpiryCheckTime sets the clock that is used to check the expiry of certificates (Identity.ExpiryCheckTime) to t. From there it advances with
 // the monotonic clock.
-func (i *Identity) SetTime(t time.Time) {
-	i.mutable.clock.Store(&clockReading{shown: t.Round(0), at: time.Now()})
+func (i *Identity) SetExpiryCheckTime(t time.Time) {
+	i.mutable.clock.Store(&clockOverride{wallTime: t.Round(0), setAt: time.Now()})
 }
 
 // Certificate returns the present certificate. The caller must not change it.
@@ -118,9 +118,9 @@ func (i *Identity) Certificate() *x509.Certificate { return i.current().chain.Le
 // Life returns the time from the signing of a certificate to its expiry.
 func Life(cert *x509.Certificate) time.Duration { return cert.NotAfter.Sub(cert.NotBefore) - backdate }
 
-// Due returns when a certificate should be renewed. The time is derived from the random serial number, so hosts that
+// RenewalTime returns when a certificate should be renewed. The time is derived from the random serial number, so hosts that
 // joined together renew at different times, and a restart does not change it.
-func Due(cert *x509.Certificate) time.Time {
+func RenewalTime(cert *x509.Certificate) time.Time {
 	share := renewFrom + new(big.Int).Mod(cert.SerialNumber, big.NewInt(renewSpread)).Int64()
 	return cert.NotBefore.Add(backdate + Life(cert)/1000*time.Duration(share))
 }

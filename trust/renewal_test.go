@@ -29,7 +29,7 @@ func connect(t *testing.T, client, server *Identity, proto string) (c, s *tls.Co
 func TestExpiredCertificateOpensOnlyTheKeysProtocol(t *testing.T) {
 	a := newMesh(t, "mesh-a")
 	server, ended := a.identity(t, "h1", RoleAgent), a.identity(t, "h2", RoleAgent)
-	server.SetTime(time.Now().Add(2 * HostLife))
+	server.SetExpiryCheckTime(time.Now().Add(2 * HostLife))
 	renew := func(now time.Time) {
 		cert, err := a.auth.Renew(ended.Certificate(), now, HostLife)
 		must(t, errors.Join(err, ended.SetCertificate(cert)))
@@ -51,7 +51,7 @@ func TestExpiredCertificateOpensOnlyTheKeysProtocol(t *testing.T) {
 		}
 	}
 	made := ended.ClientTLS(ALPNH2)
-	renew(server.Now())
+	renew(server.ExpiryCheckTime())
 	if err := greeted(t, m, made); err != nil {
 		t.Errorf("a configuration from before the renewal: %v", err)
 	}
@@ -84,7 +84,7 @@ func TestRenewalsAreSpreadAndLeaveThirtyDays(t *testing.T) {
 	for range 50 {
 		cert, err := a.auth.Renew(id.Certificate(), time.Now(), HostLife)
 		must(t, errors.Join(err, id.SetCertificate(cert)))
-		left := id.Expires().Sub(Due(id.Certificate()))
+		left := id.Expires().Sub(RenewalTime(id.Certificate()))
 		if left > HostLife/2 || left <= 30*24*time.Hour {
 			t.Fatalf("renewed %s before the end", left)
 		}
@@ -116,7 +116,7 @@ func TestSealHoldsForOneConnectionAndPurpose(t *testing.T) {
 		must(t, err)
 		sent := make(chan error)
 		go func() { sent <- send(c) }()
-		sealed, err = h2.Receive(s, "test", new(int))
+		sealed, err = h2.ReceiveAndVerify(s, "test", new(int))
 		must(t, <-sent)
 		return sealed, err
 	}
@@ -126,7 +126,7 @@ func TestSealHoldsForOneConnectionAndPurpose(t *testing.T) {
 	var seal []byte
 	if sealed, err := receive(func(c *tls.Conn) error {
 		bound, _ := bindToConnection(c, []byte("1"))
-		seal, _ = a.auth.Seal("test", bound)
+		seal, _ = a.auth.SignPayload("test", bound)
 		return Send(c, a.auth, "test", 1)
 	}); !sealed || err != nil {
 		t.Errorf("with the key: %t, %v", sealed, err)

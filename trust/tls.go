@@ -62,7 +62,7 @@ func (a trustAnchor) verifyAt(leaf *x509.Certificate, usage x509.ExtKeyUsage, no
 // verifyPeer verifies the other end of a connection. Its certificate must be signed by the mesh's CA for the given usage,
 // belong to this mesh, and carry one of the allowed roles. An expired certificate is refused, except on ALPNKeys, the
 // protocol that renews certificates.
-func (a trustAnchor) verifyPeer(cs tls.ConnectionState, usage x509.ExtKeyUsage, roles []string, now time.Time) error {
+func (a trustAnchor) verifyPeer(cs tls.ConnectionState, usage x509.ExtKeyUsage, allowedRoles []string, now time.Time) error {
 	if cs.Version != tls.VersionTLS13 {
 		return errors.New("verify peer: not TLS 1.3")
 	}
@@ -95,7 +95,7 @@ func (a trustAnchor) verifyPeer(cs tls.ConnectionState, usage x509.ExtKeyUsage, 
 		return fmt.Errorf("verify peer: %s is of another mesh than %s", peer, a.meshID)
 	}
 	switch {
-	case slices.Contains(roles, peer.Role):
+	case slices.Contains(allowedRoles, peer.Role):
 		return nil
 	case peer.Role == RoleWorker && usage == x509.ExtKeyUsageServerAuth:
 		return fmt.Errorf("verify peer: host %s %w", peer.Host, ErrWorker)
@@ -141,7 +141,7 @@ func (i *Identity) ServerTLS(protos ...string) *tls.Config {
 			if proto == ALPNJoin && len(protos) > 0 {
 				return rejectClientCertOnJoin(cs)
 			}
-			return i.anchor.verifyPeer(cs, x509.ExtKeyUsageClientAuth, i.allowedCallerRoles(proto), i.Now())
+			return i.anchor.verifyPeer(cs, x509.ExtKeyUsageClientAuth, i.allowedCallerRoles(proto), i.ExpiryCheckTime())
 		},
 	}
 }
@@ -193,7 +193,7 @@ func (i *Identity) clientTLS(protos []string, role func(*x509.Certificate) strin
 			if len(cs.PeerCertificates) == 0 {
 				return ErrNoPeer
 			}
-			return i.anchor.verifyPeer(cs, x509.ExtKeyUsageServerAuth, []string{role(cs.PeerCertificates[0])}, i.Now())
+			return i.anchor.verifyPeer(cs, x509.ExtKeyUsageServerAuth, []string{role(cs.PeerCertificates[0])}, i.ExpiryCheckTime())
 		},
 	}
 }
@@ -216,8 +216,8 @@ func (i *Identity) PeerTLS() *tls.Config {
 			// for both usages, so it can require both.
 			roles := []string{RoleAgent}
 			return errors.Join(
-				i.anchor.verifyPeer(cs, x509.ExtKeyUsageServerAuth, roles, i.Now()),
-				i.anchor.verifyPeer(cs, x509.ExtKeyUsageClientAuth, roles, i.Now()))
+				i.anchor.verifyPeer(cs, x509.ExtKeyUsageServerAuth, roles, i.ExpiryCheckTime()),
+				i.anchor.verifyPeer(cs, x509.ExtKeyUsageClientAuth, roles, i.ExpiryCheckTime()))
 		},
 	}
 }

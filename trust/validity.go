@@ -40,12 +40,12 @@ func (i *Identity) CheckAuthority(now time.Time) error {
 	return nil
 }
 
-func checkNotExpired(leaf *x509.Certificate, of Peer, now time.Time) error {
+func checkNotExpired(leaf *x509.Certificate, owner Peer, now time.Time) error {
 	if !now.After(leaf.NotAfter) {
 		return nil
 	}
 	return &ExpiredError{
-		Whose: "host " + of.Host, Issued: leaf.NotBefore, Ended: leaf.NotAfter, Clock: now,
-		Remedy: "host " + of.Host + " renews it when it reaches a voter; if it runs an earlier release, upgrade it, or run ganglion leave there, then ganglion join",
+		Whose: "host " + owner.Host, Issued: leaf.NotBefore, Ended: leaf.NotAfter, Clock: now,
+		Remedy: "host " + owner.Host + " renews it when it reaches a voter; if it runs an earlier release, upgrade it, or run ganglion leave there, then ganglion join",
 	}
 }

@@ -18,10 +18,10 @@ type backoff struct {
 
 // recordRestart counts a restart at now. It returns how long that restart must wait, and whether the restart limit had
 // already been reached.
-func (b *backoff) recordRestart(now time.Time, p Policy, jitter float64) (wait time.Duration, over bool) {
-	over = b.isOverLimit(now, p)
+func (b *backoff) recordRestart(now time.Time, p Policy, jitter float64) (wait time.Duration, limitReached bool) {
+	limitReached = b.isOverLimit(now, p)
 	switch {
-	case over:
+	case limitReached:
 		wait = maxBackoff(p, jitter)
 	case b.streak > 0:
 		wait = exponentialBackoff(b.streak, p, jitter)
@@ -31,7 +31,7 @@ func (b *backoff) recordRestart(now time.Time, p Policy, jitter float64) (wait t
 	if n := len(b.history) - max(p.Limit, manyCrashes); n > 0 {
 		b.history = append(b.history[:0], b.history[n:]...)
 	}
-	return wait, over
+	return wait, limitReached
 }
 
 // isOverLimit reports whether p.Limit restarts lie within the window that ends now.
@@ -55,8 +55,8 @@ type Crashes struct {
 	Last  time.Time
 }
 
-// Repeated returns Count if the copy is crash-looping at now, and otherwise 0.
-func (c Crashes) Repeated(now time.Time) int {
+// CountIfCrashLooping returns Count if the copy is crash-looping at now, and otherwise 0.
+func (c Crashes) CountIfCrashLooping(now time.Time) int {
 	if c.Count < manyCrashes || now.Sub(c.Last) >= crashesExpire {
 		return 0
 	}

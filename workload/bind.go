@@ -36,18 +36,18 @@ func (b Bind) Equal(o Bind) bool {
 		b.Fill == o.Fill && b.Host == o.Host && slices.Equal(b.Hide, o.Hide)
 }
 
-// OnHost returns the path of the bind's files on the host.
-func (b Bind) OnHost() string { return path.Join(b.Source, b.Below) }
+// HostPath returns the path of the bind's files on the host.
+func (b Bind) HostPath() string { return path.Join(b.Source, b.Below) }
 
 // Covers reports whether p, a clean path in the copy, is at or below the bind's Path.
 func (b Bind) Covers(p string) bool { return strings.HasPrefix(p+"/", b.Path+"/") }
 
-// OnHost translates p, a clean path inside a copy that runs no image, through the copy's bind mounts to the path on the
+// ToHostPath translates p, a clean path inside a copy that runs no image, through the copy's bind mounts to the path on the
 // host.
-func (s Spec) OnHost(p string) string {
+func (s Spec) ToHostPath(p string) string {
 	for _, b := range slices.Backward(s.Binds) {
 		if b.Covers(p) {
-			return b.OnHost() + p[len(b.Path):]
+			return b.HostPath() + p[len(b.Path):]
 		}
 	}
 	return p

@@ -21,11 +21,11 @@ const (
 // wrotePrefix marks a line of output that may have nothing to do with the program's exit.
 const wrotePrefix = "it wrote: "
 
-// Cause picks the line of a program's last output that explains its exit: the error of a
+// FindExitCauseInOutput picks the line of a program's last output that explains its exit: the error of a
 // stack trace, or else the first line of the last block of errors. It strips dates,
 // colours and an interpreter's name. Without any error it returns the last line, prefixed
 // with "it wrote: ".
-func Cause(output string) string {
+func FindExitCauseInOutput(output string) string {
 	lines := cleanLines(output)
 	for _, find := range []func([]string) string{causeOfPanic, findPythonException, findErrorAboveStackFrames, findErrorNearUsageText, findStartOfLastErrorBlock} {
 		if cause := stripPrefixesAndTruncate(find(lines)); cause != "" {

@@ -14,7 +14,7 @@ func TestCause(t *testing.T) {
 	}
 	for _, one := range strings.Split("\n"+string(b), "\n== ")[1:] {
 		want, output, _ := strings.Cut(one, "\n")
-		if got := Cause(output); got != want {
+		if got := FindExitCauseInOutput(output); got != want {
 			t.Errorf("%q, want %q of\n%s", got, want, output)
 		}
 	}
@@ -22,7 +22,7 @@ func TestCause(t *testing.T) {
 		"": "", "\n \n": "", "\x1b[31mfatal: no\x1b[0m\r\n": "fatal: no", "10%\r100%\rerror: full": "error: full",
 		"\xff\xfe": "it wrote: ?", strings.Repeat("é", 300): "it wrote: " + strings.Repeat("é", maxCauseRunes-1) + "…",
 	} {
-		if got := Cause(output); got != want {
+		if got := FindExitCauseInOutput(output); got != want {
 			t.Errorf("%q: %q, want %q", output, got, want)
 		}
 	}
@@ -53,7 +53,7 @@ func FuzzCause(f *testing.F) {
 		f.Add(one)
 	}
 	f.Fuzz(func(t *testing.T, output string) {
-		if got := Cause(output); len([]rune(got)) > maxCauseRunes+len(wrotePrefix) || strings.ContainsAny(got, "\n\r\x1b") {
+		if got := FindExitCauseInOutput(output); len([]rune(got)) > maxCauseRunes+len(wrotePrefix) || strings.ContainsAny(got, "\n\r\x1b") {
 			t.Errorf("%q", got)
 		}
 	})

@@ -54,8 +54,8 @@ func (c *Container) OwnNetwork() bool {
 	return c != nil && !(intent.Run{Network: c.Network}).HostNetwork()
 }
 
-// Cleans reports whether the container's writable layer is to be deleted before it starts. c may be nil.
-func (c *Container) Cleans() bool { return c != nil && c.Clean }
+// DiscardsWritableLayer reports whether the container's writable layer is to be deleted before it starts. c may be nil.
+func (c *Container) DiscardsWritableLayer() bool { return c != nil && c.Clean }
 
 // Net is the network namespace that the agent has made for a copy.
 type Net struct {

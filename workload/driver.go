@@ -89,7 +89,7 @@ type Spec struct {
 	// variable GANGLION_EMPTY. It is set only if the app declares `peers = true`; see topology.EmptyCause.
 	Empty string `json:"empty,omitempty"`
 	// Once marks a job. If the job exits while no agent runs, the driver should keep its exit status for the next agent; see
-	// the interface Ends.
+	// the interface ExitStatusStore.
 	Once bool `json:"once,omitzero"`
 	// MayEnd marks a service that is done when it exits with 0. Neither the agent nor systemd may restart it then, and the
 	// driver should keep that exit status, as it does for a job.
@@ -116,9 +116,9 @@ type Volume struct {
 	Path string `json:"path"`
 }
 
-// LeaseNow returns s.Lease, updated with any renewal since the Spec was made. Drivers call it at the end of a start, because
+// CurrentLease returns s.Lease, updated with any renewal since the Spec was made. Drivers call it at the end of a start, because
 // a slow start can outlast the original deadline. s.Lease must not be nil.
-func (s Spec) LeaseNow() Lease {
+func (s Spec) CurrentLease() Lease {
 	lease := *s.Lease
 	if s.Renewed != nil {
 		lease.Deadline = max(lease.Deadline, s.Renewed())

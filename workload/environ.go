@@ -38,9 +38,9 @@ func (s Spec) Environ(host string, n int, stateDir string) []string {
 		"GANGLION_START="+strconv.Itoa(n),
 	)
 
-	own, declared := s.Env["STATE_DIR"]
+	userStateDir, declared := s.Env["STATE_DIR"]
 	if s.Container != nil && (declared || slices.ContainsFunc(s.Secrets, func(x Secret) bool { return x.Env == "STATE_DIR" })) {
-		env = append(env, "STATE_DIR="+own, StateDirVar+"="+stateDir)
+		env = append(env, "STATE_DIR="+userStateDir, StateDirVar+"="+stateDir)
 	} else {
 		env = append(env, "STATE_DIR="+stateDir)
 	}

@@ -18,7 +18,7 @@ func TestFencedExitsAreNotFailures(t *testing.T) {
 		w.inst = &next
 		w.step(Exited{Exit: Exit{Known: true, Signal: syscall.SIGTERM, At: w.now, Fenced: true, Successor: &next}})
 		w.run(100 * time.Millisecond)
-		if m := w.s.Memory(); !m.Up || m.Streak != 0 || len(m.Restarts) != 0 || m.Failed {
+		if m := w.s.StateToSave(); !m.Up || m.Streak != 0 || len(m.Restarts) != 0 || m.Failed {
 			t.Fatalf("after end %d: %+v", i+1, m)
 		}
 	}
@@ -40,7 +40,7 @@ func TestFencedWhileNoAgentRan(t *testing.T) {
 		if told := w.notes[len(w.notes)-2]; told.Kind != NoteFenced || told.Instance.Spec.Lease == nil || told.Instance.Spec.Lease.Token != 7 {
 			t.Fatalf("told %+v", told)
 		}
-		if m := w.s.Memory(); len(w.starts) != starts+1 || !m.Up || m.Streak != 0 || len(m.Restarts) != 0 {
+		if m := w.s.StateToSave(); len(w.starts) != starts+1 || !m.Up || m.Streak != 0 || len(m.Restarts) != 0 {
 			t.Fatalf("life %d: %d starts after %d, %+v", i+1, len(w.starts), starts, m)
 		}
 	}

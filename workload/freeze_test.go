@@ -24,14 +24,14 @@ func TestHardFreezeHoldsRestarts(t *testing.T) {
 		t.Fatalf("frozen hard, and %d starts more", got-starts)
 	}
 	starts = len(w.starts)
-	st, mem := w.s.Status(), w.s.Memory()
+	st, mem := w.s.Status(), w.s.StateToSave()
 	if st.Instance != nil || !strings.Contains(st.Why, "ganglion thaw") || !mem.Held {
 		t.Fatalf("held: %+v, %+v", st, mem)
 	}
 	next := NewSupervisor(half) // the agent was restarted
 	next.SetFreeze(Freeze{Frozen: true, Hard: true})
-	next.Step(w.now, Recalled{Memory: mem})
-	if out := next.Step(w.now, Want{Target: w.s.want}); len(out.Actions) > 0 || !out.Wake.IsZero() {
+	next.Step(w.now, SavedStateLoaded{Memory: mem})
+	if out := next.Step(w.now, DesiredStateChanged{Target: w.s.desired}); len(out.Actions) > 0 || !out.Wake.IsZero() {
 		t.Fatalf("a restart of the agent restarts the copy: %+v", out)
 	}
 	out := next.Step(w.now, RestartAsked{})
@@ -58,8 +58,8 @@ func TestFreezeBlocksRestartOfAnUnhealthyCopy(t *testing.T) {
 	}
 	p := testPolicy()
 	p.Checks = []CheckPolicy{{Name: "http /", Every: 5 * time.Second, Grace: 10 * time.Second, Failures: 3, Live: true}}
-	w.target = &Target{Version: "v1", Generation: 7, Policy: p}
-	w.step(Want{Target: w.target})
+	w.target = &DesiredState{Version: "v1", Generation: 7, Policy: p}
+	w.step(DesiredStateChanged{Target: w.target})
 	w.s.SetFreeze(Freeze{Frozen: true})
 	w.run(5 * time.Minute)
 	if len(w.starts) != 1 || w.s.Status().Ready {

@@ -25,9 +25,9 @@ const (
 	// maxInconclusive is how long a check's timeouts are ignored because the host is overloaded. After that they count as
 	// failures, since the copy itself may be causing the load.
 	maxInconclusive = time.Minute
-	// doubtAfter is how long a check may keep failing or timing out before traffic is steered away from the copy. It is just
+	// divertTrafficAfter is how long a check may keep failing or timing out before traffic is steered away from the copy. It is just
 	// under the default check interval of 5 s, so two bad probes in a row are enough.
-	doubtAfter = 4 * time.Second
+	divertTrafficAfter = 4 * time.Second
 )
 
 // healthTracker schedules the probes of one start of a copy, and derives its health from their results.
@@ -51,8 +51,8 @@ type checkState struct {
 	timeouts          int       // how many of the latest failures were timeouts
 	inconclusiveSince time.Time // start of the current run of inconclusive probes; zero if the last was conclusive
 	notPassedSince    time.Time // since when no probe has passed; zero if the last one did
-	doubtful          bool      // no probe has passed for doubtAfter
-	why               string
+	divertsTraffic    bool      // no probe has passed for divertTrafficAfter
+	reason            string
 }
 
 // newHealthTracker begins tracking the health of a copy that was just started or adopted. A newly started copy without
@@ -81,55 +81,55 @@ func (h *healthTracker) takeDueChecks(now time.Time) []int {
 }
 
 // recordProbeResult records the result of a probe, and schedules the check's next probe.
-func (h *healthTracker) recordProbeResult(now time.Time, in Probed) {
-	if in.Check < 0 || in.Check >= len(h.checks) {
+func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
+	if result.Check < 0 || result.Check >= len(h.checks) {
 		return
 	}
 
-	c, p := &h.checks[in.Check], h.policy.Checks[in.Check]
+	c, p := &h.checks[result.Check], h.policy.Checks[result.Check]
 	c.inFlight = false
 	c.tries++
 
-	if in.Outcome == Passed || p.Selects != "" {
+	if result.Outcome == Passed || p.Selects != "" {
 		c.notPassedSince = time.Time{}
 	} else if c.notPassedSince.IsZero() {
 		c.notPassedSince = now
 	}
-	c.doubtful = !c.notPassedSince.IsZero() && now.Sub(c.notPassedSince) >= doubtAfter
+	c.divertsTraffic = !c.notPassedSince.IsZero() && now.Sub(c.notPassedSince) >= divertTrafficAfter
 
 	// Probes that stay inconclusive for too long count as failed.
 	switch {
-	case in.Outcome != Unknown:
+	case result.Outcome != Unknown:
 		c.inconclusiveSince = time.Time{}
 	case c.inconclusiveSince.IsZero():
 		c.inconclusiveSince = now
 	case now.Sub(c.inconclusiveSince) >= maxInconclusive:
-		in.Outcome = Failed
+		result.Outcome = Failed
 	}
 
 	switch {
 	case p.Selects != "":
-		c.recordPortSelectorResult(in, p)
-	case in.Outcome == Passed:
-		c.passed, c.unhealthy, c.fails, c.timeouts, c.why = true, false, 0, 0, ""
-	case in.Outcome == Failed:
-		c.why = p.Name + ": " + in.Why
+		c.recordRoleCheckResult(result, p)
+	case result.Outcome == Passed:
+		c.passed, c.unhealthy, c.fails, c.timeouts, c.reason = true, false, 0, 0, ""
+	case result.Outcome == Failed:
+		c.reason = p.Name + ": " + result.Why
 		if now.Sub(h.began) >= p.Grace {
 			c.fails++
 			c.timeouts++
 		}
-		if !in.Timeout {
+		if !result.Timeout {
 			c.timeouts = 0
 		}
 		c.unhealthy = c.unhealthy || c.fails >= p.Failures
 		if c.unhealthy && !c.passed && !h.adopted {
-			c.why += fmt.Sprintf("; it has not passed since the start: if the program starts slowly, raise %s (%v)", cmp.Or(p.GraceKey, "check.grace"), intent.Duration(p.Grace))
+			c.reason += fmt.Sprintf("; it has not passed since the start: if the program starts slowly, raise %s (%v)", cmp.Or(p.GraceKey, "check.grace"), intent.Duration(p.Grace))
 		}
 	default:
 		// Explain why a new copy is not ready yet. Skip this for a copy adopted after an agent restart, because any such
 		// reason would take it out of load balancing.
 		if !c.passed && !h.adopted {
-			c.why = p.Name + ": " + in.Why + "; the host is busy"
+			c.reason = p.Name + ": " + result.Why + "; the host is busy"
 		}
 	}
 
@@ -155,7 +155,7 @@ func (h *healthTracker) isReady(now time.Time) bool {
 // has not passed lately. Even timeouts on an overloaded host count here, because diverting traffic restarts nothing.
 func (h *healthTracker) trafficDivertReason() string {
 	for i := range h.checks {
-		if h.checks[i].doubtful {
+		if h.checks[i].divertsTraffic {
 			return h.policy.Checks[i].Name + " has not passed lately, so other copies get its traffic"
 		}
 	}
@@ -175,7 +175,7 @@ func (h *healthTracker) failingCheck() (worst checkFailure, bad bool) {
 	for i := range h.checks {
 		c, p := &h.checks[i], h.policy.Checks[i]
 		if c.unhealthy && (!bad || p.Live && !worst.live) {
-			worst, bad = checkFailure{check: p.Name, failures: c.fails, why: c.why, live: p.Live}, true
+			worst, bad = checkFailure{check: p.Name, failures: c.fails, why: c.reason, live: p.Live}, true
 		}
 	}
 	return worst, bad
@@ -195,8 +195,8 @@ func (h *healthTracker) longestFailureStreak() (fails, timeouts int) {
 // notReadyReason returns the reason why the copy is not ready yet, or "".
 func (h *healthTracker) notReadyReason() string {
 	for i := range h.checks {
-		if c := &h.checks[i]; !c.passed && c.why != "" {
-			return c.why
+		if c := &h.checks[i]; !c.passed && c.reason != "" {
+			return c.reason
 		}
 	}
 	return ""

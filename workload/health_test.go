@@ -121,7 +121,7 @@ func TestCrashesThatRepeat(t *testing.T) {
 		w.want("v1", 1)
 		w.run(time.Hour + time.Minute)
 		crashes := w.s.Status().Crashes
-		if (crashes.Repeated(w.now) > 0) != repeated || crashes.Repeated(w.now.Add(crashesExpire)) > 0 {
+		if (crashes.CountIfCrashLooping(w.now) > 0) != repeated || crashes.CountIfCrashLooping(w.now.Add(crashesExpire)) > 0 {
 			t.Errorf("a crash every %v: %+v at %v", runs, crashes, w.now)
 		}
 	}
@@ -131,7 +131,7 @@ func TestExitsWithSuccessAreNoCrashes(t *testing.T) {
 	w := newWorld(t, half)
 	w.program = exitsAfter(3*time.Minute, 0)
 	w.want("v1", 1)
-	if w.run(time.Hour); len(w.starts) < 10 || w.s.Status().Crashes.Repeated(w.now) > 0 {
+	if w.run(time.Hour); len(w.starts) < 10 || w.s.Status().Crashes.CountIfCrashLooping(w.now) > 0 {
 		t.Errorf("%d starts, %+v", len(w.starts), w.s.Status().Crashes)
 	}
 }

@@ -16,28 +16,28 @@ const (
 	StateFailed   State = "failed"
 )
 
-// Target is the desired state of one copy.
-type Target struct {
+// DesiredState is the desired state of one copy.
+type DesiredState struct {
 	Version    string
 	Generation uint64
 	Policy     Policy
 	Stopped    string // why the copy should not run although it is placed here; empty if it should run
-	Continues  Continues
+	Continues  ReloadPolicy
 }
 
-// Input is an event that Supervisor.Step handles. It is one of Want, Adopted, Recalled, Started, StartFailed, Exited,
+// Input is an event that Supervisor.Step handles. It is one of DesiredStateChanged, Adopted, SavedStateLoaded, Started, StartFailed, Exited,
 // StopEnded, Reloaded, Probed, RestartAsked and Tick.
 type Input interface{ input() }
 
 type (
-	// Want sets the desired state of the copy. A nil Target means that this host should not have the copy.
-	Want struct{ Target *Target }
+	// DesiredStateChanged sets the desired state of the copy. A nil Target means that this host should not have the copy.
+	DesiredStateChanged struct{ Target *DesiredState }
 	// Adopted reports a copy that an earlier agent left running. It must be the supervisor's first input, apart from the one
 	// that restores the saved state.
 	Adopted struct{ Instance Instance }
-	// Recalled is the input that restores a supervisor's saved state after an agent restart. It must come before any other
+	// SavedStateLoaded is the input that restores a supervisor's saved state after an agent restart. It must come before any other
 	// input.
-	Recalled struct{ Memory Memory }
+	SavedStateLoaded struct{ Memory SavedState }
 	// Started reports that a Start action has succeeded.
 	Started struct{ Instance Instance }
 	// StartFailed reports that a Start action has failed.
@@ -72,17 +72,17 @@ type (
 	Tick struct{}
 )
 
-func (Want) input()         {}
-func (Adopted) input()      {}
-func (Recalled) input()     {}
-func (Started) input()      {}
-func (StartFailed) input()  {}
-func (Exited) input()       {}
-func (StopEnded) input()    {}
-func (Reloaded) input()     {}
-func (Probed) input()       {}
-func (RestartAsked) input() {}
-func (Tick) input()         {}
+func (DesiredStateChanged) input() {}
+func (Adopted) input()             {}
+func (SavedStateLoaded) input()    {}
+func (Started) input()             {}
+func (StartFailed) input()         {}
+func (Exited) input()              {}
+func (StopEnded) input()           {}
+func (Reloaded) input()            {}
+func (Probed) input()              {}
+func (RestartAsked) input()        {}
+func (Tick) input()                {}
 
 // Failure classifies why a copy did not start.
 type Failure int
@@ -111,11 +111,11 @@ type Output struct {
 }
 
 // Action is one thing to do for a copy. It is one of Emit, Start, Stop, Reload and Probe.
-type Action interface{ action() }
+type Action interface{ isSupervisorAction() }
 
 type (
 	// Emit asks the caller to record an event. If a Start action follows, the recording must not delay it.
-	Emit struct{ Note Note }
+	Emit struct{ Note CopyEvent }
 	// Start asks the caller to start the copy for the Nth time, and to answer with Started or StartFailed. If Fast is set,
 	// this is an immediate restart, and the caller must skip any slow pre-start checks. If Clean is set, the copy keeps
 	// failing, and the caller must first delete the files that it wrote outside its volumes.
@@ -134,39 +134,39 @@ type (
 	Probe struct{ Check int }
 )
 
-func (Emit) action()   {}
-func (Start) action()  {}
-func (Stop) action()   {}
-func (Reload) action() {}
-func (Probe) action()  {}
+func (Emit) isSupervisorAction()   {}
+func (Start) isSupervisorAction()  {}
+func (Stop) isSupervisorAction()   {}
+func (Reload) isSupervisorAction() {}
+func (Probe) isSupervisorAction()  {}
 
-// NoteKind names an event in the life of a copy.
-type NoteKind string
+// CopyEventKind names an event in the life of a copy.
+type CopyEventKind string
 
 // The events of a copy, named as on the wire.
 const (
-	NoteStarted    NoteKind = "started"
-	NoteReady      NoteKind = "ready"
-	NoteUnhealthy  NoteKind = "unhealthy"
-	NoteExited     NoteKind = "exited"
-	NoteFenced     NoteKind = "fenced"
-	NoteRestarted  NoteKind = "restarted"
-	NoteStopped    NoteKind = "stopped"
-	NoteNeedsHuman NoteKind = "needs_human"
-	NoteReloaded   NoteKind = "reloaded"
-	NoteSelected   NoteKind = "selected"
-	NoteDeselected NoteKind = "deselected"
+	NoteStarted    CopyEventKind = "started"
+	NoteReady      CopyEventKind = "ready"
+	NoteUnhealthy  CopyEventKind = "unhealthy"
+	NoteExited     CopyEventKind = "exited"
+	NoteFenced     CopyEventKind = "fenced"
+	NoteRestarted  CopyEventKind = "restarted"
+	NoteStopped    CopyEventKind = "stopped"
+	NoteNeedsHuman CopyEventKind = "needs_human"
+	NoteReloaded   CopyEventKind = "reloaded"
+	NoteSelected   CopyEventKind = "selected"
+	NoteDeselected CopyEventKind = "deselected"
 
-	NoteAfterTimeout NoteKind = "after_timeout" // the wait for the copy's dependencies timed out; recorded by the Supervisor's caller
-	NoteFilesKept    NoteKind = "files_kept"    // a volume update left some files as they were; recorded by the Supervisor's caller
+	NoteAfterTimeout CopyEventKind = "after_timeout" // the wait for the copy's dependencies timed out; recorded by the Supervisor's caller
+	NoteFilesKept    CopyEventKind = "files_kept"    // a volume update left some files as they were; recorded by the Supervisor's caller
 )
 
-// Note is an event in the life of a copy. Its Kind decides which fields are set.
-type Note struct {
-	Kind NoteKind
+// CopyEvent is an event in the life of a copy. Its Kind decides which fields are set.
+type CopyEvent struct {
+	Kind CopyEventKind
 	// Cause links this event to the most recent event of the given kind, as a restart is linked to the exit before it. It
 	// may be empty.
-	Cause    NoteKind
+	Cause    CopyEventKind
 	Instance Instance      // the new instance for started, ready and restarted events; otherwise the last one
 	Exit     Exit          // how the process ended; set for exited, fenced and stopped events
 	After    time.Duration // time from the start to a ready event, or from the last exit to a restarted event
@@ -180,4 +180,4 @@ type Note struct {
 	Port      string // the port whose traffic the copy now gets (NoteSelected) or has lost (NoteDeselected)
 }
 
-func (o *Output) emit(n Note) { o.Actions = append(o.Actions, Emit{Note: n}) }
+func (o *Output) emitEvent(event CopyEvent) { o.Actions = append(o.Actions, Emit{Note: event}) }

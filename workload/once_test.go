@@ -13,8 +13,8 @@ import (
 func (w *world) wantOnce(generation uint64) {
 	p := testPolicy()
 	p.Once = true
-	w.target = &Target{Version: "v1", Generation: generation, Policy: p}
-	w.step(Want{Target: w.target})
+	w.target = &DesiredState{Version: "v1", Generation: generation, Policy: p}
+	w.step(DesiredStateChanged{Target: w.target})
 }
 
 func TestOneShotIsDoneAtItsFirstSuccess(t *testing.T) {
@@ -87,7 +87,7 @@ func TestStoppedOneShotIsNotDone(t *testing.T) {
 	w.run(time.Second)
 	stopped := *w.target
 	stopped.Stopped = "stopped"
-	w.step(Want{Target: &stopped})
+	w.step(DesiredStateChanged{Target: &stopped})
 	w.run(time.Hour)
 	if st := w.s.Status(); st.Completed != 0 || st.State != StateStopped || len(w.starts) != 1 {
 		t.Fatalf("%d starts, %+v", len(w.starts), st)
@@ -96,16 +96,16 @@ func TestStoppedOneShotIsNotDone(t *testing.T) {
 
 // reborn restarts the agent. The running instance is adopted if found is set.
 func (w *world) reborn(found bool) {
-	m := w.s.Memory()
+	m := w.s.StateToSave()
 	w.s = NewSupervisor(w.s.jitter)
-	w.step(Recalled{Memory: m})
+	w.step(SavedStateLoaded{Memory: m})
 	if !found {
 		w.inst = nil
 	}
 	if w.inst != nil {
 		w.step(Adopted{Instance: *w.inst})
 	}
-	w.step(Want{Target: w.target})
+	w.step(DesiredStateChanged{Target: w.target})
 }
 
 // An agent that restarts at any moment, as often as it likes, changes neither
@@ -180,10 +180,10 @@ func TestMemoryOfADoneOneShot(t *testing.T) {
 	w.program = exitsAfter(time.Second, 1)
 	w.wantOnce(8)
 	w.run(2 * time.Second)
-	m := w.s.Memory()
+	m := w.s.StateToSave()
 	w.target.Generation = 9
 	w.reborn(true)
-	if m.Tries == 0 || w.s.Memory().Tries != 0 || w.s.Memory().Generation != 9 {
-		t.Fatalf("before %+v, after %+v", m, w.s.Memory())
+	if m.Tries == 0 || w.s.StateToSave().Tries != 0 || w.s.StateToSave().Generation != 9 {
+		t.Fatalf("before %+v, after %+v", m, w.s.StateToSave())
 	}
 }

@@ -16,21 +16,23 @@ func (id CopyID) OneOff(nth int) CopyID { return CopyID{App: id.App, N: id.N + n
 // IsOneOff reports whether id names a one-off.
 func (id CopyID) IsOneOff() bool { return id.N >= oneOffStep }
 
-// Owner returns the copy that a one-off command belongs to, and whose directory it uses. For any other id it returns id
+// ParentCopy returns the copy that a one-off command belongs to, and whose directory it uses. For any other id it returns id
 // itself.
-func (id CopyID) Owner() CopyID { return CopyID{App: id.App, N: id.N % oneOffStep} }
+func (id CopyID) ParentCopy() CopyID { return CopyID{App: id.App, N: id.N % oneOffStep} }
 
-// scratchOffset reserves a range of copy numbers for restore tests of backups. For example, the test of web/2 uses the
+// restoreTestOffset reserves a range of copy numbers for restore tests of backups. For example, the test of web/2 uses the
 // directory of web/500002. The range lies above all regular copies and below those of one-off commands.
-const scratchOffset = 500_000
+const restoreTestOffset = 500_000
 
-// Scratch returns the id of the temporary copy in which a backup of this copy is test-restored. Drivers run it like a
+// RestoreTestID returns the id of the temporary copy in which a backup of this copy is test-restored. Drivers run it like a
 // one-off command, but in a separate directory, so it cannot touch real data.
-func (id CopyID) Scratch() CopyID { return CopyID{App: id.App, N: id.N + scratchOffset}.OneOff(1) }
+func (id CopyID) RestoreTestID() CopyID {
+	return CopyID{App: id.App, N: id.N + restoreTestOffset}.OneOff(1)
+}
 
-// IsScratch reports whether id names a temporary copy for verifying a backup, or the directory of one.
-func (id CopyID) IsScratch() bool { return id.Owner().N >= scratchOffset }
+// IsRestoreTest reports whether id names a temporary copy for verifying a backup, or the directory of one.
+func (id CopyID) IsRestoreTest() bool { return id.ParentCopy().N >= restoreTestOffset }
 
 // Number returns the copy number as users know it, without the offsets that mark one-off commands and restore tests. For
 // example, it is 2 for both web/2 and web/1000002.
-func (id CopyID) Number() int { return id.N % scratchOffset }
+func (id CopyID) Number() int { return id.N % restoreTestOffset }

@@ -11,7 +11,7 @@ type Desired struct {
 	Version    string
 	Generation uint64
 	Stopped    bool // placed here, but asked not to run
-	Continues  Continues
+	Continues  ReloadPolicy
 }
 
 // Observed is a running copy, as a driver reports it. A crash of the agent can leave duplicates, so several may have the
@@ -65,12 +65,12 @@ func Plan(desired []Desired, observed []Observed) []Op {
 	}
 
 	slices.SortStableFunc(ops, func(a, b Op) int {
-		return cmp.Or(a.ID.Compare(b.ID), stopsFirstRank(a)-stopsFirstRank(b), a.Pid-b.Pid)
+		return cmp.Or(a.ID.Compare(b.ID), executionOrder(a)-executionOrder(b), a.Pid-b.Pid)
 	})
 	return ops
 }
 
-func stopsFirstRank(op Op) int {
+func executionOrder(op Op) int {
 	if op.Kind == OpStop {
 		return 0
 	}

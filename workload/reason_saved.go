@@ -17,9 +17,11 @@ func parseSavedReason(text string) reason {
 // Ended reports whether a Status.Why describes an exit.
 //
 // Deprecated: Use Status.WhyIsExit.
-func Ended(why string) bool { return parseSavedReason(why).isExit() }
+func Ended(statusText string) bool { return parseSavedReason(statusText).isExit() }
 
 // Reason adds a line of a program's output to a Status.Why.
 //
 // Deprecated: Use WithOutputLine.
-func Reason(line, why string) string { return WithOutputLine(why, line, Ended(why)) }
+func Reason(line, statusText string) string {
+	return WithOutputLine(statusText, line, Ended(statusText))
+}

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-func (w *world) wantReload(version string, generation uint64, c Continues) {
-	w.target = &Target{Version: version, Generation: generation, Policy: testPolicy(), Continues: c}
-	w.step(Want{Target: w.target})
+func (w *world) wantReload(version string, generation uint64, c ReloadPolicy) {
+	w.target = &DesiredState{Version: version, Generation: generation, Policy: testPolicy(), Continues: c}
+	w.step(DesiredStateChanged{Target: w.target})
 }
 
 // running returns a world whose copy has run as generation 5 for a minute.
@@ -25,12 +25,12 @@ func running(t *testing.T) *world {
 
 func TestReloadKeepsTheProcessAndJudgesItAnew(t *testing.T) {
 	w := running(t)
-	w.wantReload("v2", 8, Continues{Since: 5, Signal: 8})
+	w.wantReload("v2", 8, ReloadPolicy{Since: 5, Signal: 8})
 	if st := w.s.Status(); st.Ready || st.State != StateRunning || st.Instance.Spec.Generation != 8 || st.Instance.Spec.Version != "v2" {
 		t.Fatalf("at once: %+v", st)
 	}
 	w.run(time.Minute)
-	w.wantReload("v3", 9, Continues{Since: 5, Signal: 8}) // a secret with on_change = none
+	w.wantReload("v3", 9, ReloadPolicy{Since: 5, Signal: 8}) // a secret with on_change = none
 	w.run(time.Minute)
 	if got := w.kinds(); got != "reloaded ready reloaded ready" || !w.notes[0].Signalled || w.notes[2].Signalled || w.stops != 0 {
 		t.Fatalf("%q, %d stops: %+v", got, w.stops, w.notes)
@@ -48,7 +48,7 @@ func TestChecksWaitForAReloadToTakeEffect(t *testing.T) {
 		}
 		return Failed
 	}
-	w.step(Want{Target: &Target{Version: "v2", Generation: 8, Policy: policy, Continues: Continues{Since: 5, Signal: 8}}})
+	w.step(DesiredStateChanged{Target: &DesiredState{Version: "v2", Generation: 8, Policy: policy, Continues: ReloadPolicy{Since: 5, Signal: 8}}})
 	w.run(time.Minute)
 	if st := w.s.Status(); w.kinds() != "reloaded unhealthy" || !st.Failed {
 		t.Fatalf("%q: %+v", w.kinds(), st)
@@ -66,7 +66,7 @@ func TestRestartInPlaceOfAReload(t *testing.T) {
 	} {
 		w := running(t)
 		w.reloadErr = c.err
-		w.wantReload("v2", 8, Continues{Since: c.since})
+		w.wantReload("v2", 8, ReloadPolicy{Since: c.since})
 		if w.kinds() != "stopped started" || !strings.Contains(w.notes[0].Why, c.why) || w.inst.Spec.Generation != 8 {
 			t.Errorf("%s: %+v", name, w.notes)
 		}
@@ -76,15 +76,15 @@ func TestRestartInPlaceOfAReload(t *testing.T) {
 // Drivers know a reloaded copy by the generation of its start, and so does PID 1.
 func TestReloadOutlivesTheAgentAndTheProcess(t *testing.T) {
 	w := running(t)
-	w.wantReload("v2", 8, Continues{Since: 5, Signal: 8})
+	w.wantReload("v2", 8, ReloadPolicy{Since: 5, Signal: 8})
 	for _, remembered := range []bool{true, false} {
 		next := newWorld(t, half)
 		next.inst = w.inst
 		if remembered {
-			next.step(Recalled{Memory: w.s.Memory()})
+			next.step(SavedStateLoaded{Memory: w.s.StateToSave()})
 		}
 		next.step(Adopted{Instance: *w.inst})
-		next.wantReload("v2", 8, Continues{Since: 5, Signal: 8})
+		next.wantReload("v2", 8, ReloadPolicy{Since: 5, Signal: 8})
 		healed := *w.inst
 		healed.Pid, healed.Start = 999, 2
 		next.step(Exited{Exit: Exit{Known: true, Code: 1, Successor: &healed}})

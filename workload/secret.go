@@ -79,8 +79,8 @@ type SecretsDriver interface {
 	SecretFiles() SecretFiles
 }
 
-// FilesKeeper is an optional interface of SecretFiles, for an app's own files that have secrets embedded in them.
-type FilesKeeper interface {
+// SecretFilesDirReserver is an optional interface of SecretFiles, for an app's own files that have secrets embedded in them.
+type SecretFilesDirReserver interface {
 	// ReserveFiles returns the user of a copy, and the path of an in-memory directory for its files that contain
 	// secrets. The caller creates that directory. dir is empty if the host has no such place. The user and the path
 	// stay reserved until Remove.

@@ -9,11 +9,11 @@ var selecting = CheckPolicy{Name: "role", Every: time.Second, Failures: 3, Live:
 
 func TestCheckThatSelectsDoesNotJudgeHealth(t *testing.T) {
 	w := newWorld(t, half)
-	w.target = &Target{Version: "v1", Generation: 1, Policy: testPolicy()}
+	w.target = &DesiredState{Version: "v1", Generation: 1, Policy: testPolicy()}
 	w.target.Policy.Checks = []CheckPolicy{selecting}
 	outcome := Failed
 	w.probe = func(int, time.Duration) Outcome { return outcome }
-	w.step(Want{Target: w.target})
+	w.step(DesiredStateChanged{Target: w.target})
 	if w.s.Status().Ready {
 		t.Error("the copy is ready before it has settled")
 	}
@@ -36,11 +36,11 @@ func TestBusyCopyKeepsItsRole(t *testing.T) {
 		t.Error("an adopted copy is ready before its role is known, so its host would report that it has none")
 	}
 	for i, in := range []Probed{{Outcome: Passed}, timeout, {Outcome: Unknown}, timeout} {
-		if h.recordProbeResult(epoch, in); len(h.selectedPorts()) != 1 {
+		if h.recordProbeResult(epoch, in); len(h.portsPassingRoleCheck()) != 1 {
 			t.Fatalf("result %d ended the selection", i)
 		}
 	}
-	if h.recordProbeResult(epoch, timeout); len(h.selectedPorts()) != 0 || !h.isReady(epoch) {
+	if h.recordProbeResult(epoch, timeout); len(h.portsPassingRoleCheck()) != 0 || !h.isReady(epoch) {
 		t.Error("want a ready copy without the role after three timeouts")
 	}
 }

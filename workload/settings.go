@@ -19,8 +19,8 @@ const NoCoreLimit = 1
 // DefaultUmask hides a copy's files from all other users.
 const DefaultUmask = 0o077
 
-// Mask returns the umask as a number.
-func (s Settings) Mask() int {
+// UmaskBits returns the umask as a number.
+func (s Settings) UmaskBits() int {
 	mask, err := strconv.ParseUint(s.Umask, 8, 9)
 	if err != nil {
 		return DefaultUmask

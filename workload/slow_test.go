@@ -10,8 +10,8 @@ func TestAgeOfAGenerationExcludesTheStopOfThePrevious(t *testing.T) {
 	w := newWorld(t, half)
 	w.want("v1", 1)
 	w.run(time.Minute)
-	w.target = &Target{Version: "v2", Generation: 2, Policy: testPolicy()}
-	w.s.Step(w.now, Want{Target: w.target})
+	w.target = &DesiredState{Version: "v2", Generation: 2, Policy: testPolicy()}
+	w.s.Step(w.now, DesiredStateChanged{Target: w.target})
 	w.now, w.inst = w.now.Add(time.Hour), nil
 	w.step(StopEnded{})
 	if st := w.s.Status(); st.State != StateRunning || !st.Born.Equal(w.now) {
@@ -56,12 +56,12 @@ func TestSlowFirstStartIsToleratedIfPatient(t *testing.T) {
 		}
 		p := testPolicy()
 		p.Checks, p.Patient = oneCheck(3, 10*time.Second).Checks, true
-		w.target = &Target{Version: "v2", Generation: 2, Policy: p}
+		w.target = &DesiredState{Version: "v2", Generation: 2, Policy: p}
 		return w
 	}
 
 	w := start(func(age time.Duration) bool { return age > time.Hour && age < 2*time.Hour })
-	w.step(Want{Target: w.target})
+	w.step(DesiredStateChanged{Target: w.target})
 	w.run(59 * time.Minute)
 	if st := w.s.Status(); w.stops != 0 || st.Failed || !st.SlowStart {
 		t.Errorf("before the first pass: %d stops, %+v", w.stops, st)
@@ -77,7 +77,7 @@ func TestSlowFirstStartIsToleratedIfPatient(t *testing.T) {
 	for after, fails := range map[time.Duration]bool{time.Second: false, time.Minute: true} {
 		w = start(func(time.Duration) bool { return false })
 		w.program = exitsAfter(after, 1)
-		w.step(Want{Target: w.target})
+		w.step(DesiredStateChanged{Target: w.target})
 		if w.run(after + time.Second/2); w.s.Status().Failed != fails {
 			t.Errorf("one exit after %s: %+v", after, w.s.Status())
 		}

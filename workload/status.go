@@ -24,24 +24,24 @@ type Status struct {
 	Crashes   Crashes
 	// Lapse describes the copy's longest period of readiness that ended in a failure. It is zero if there was none. It is
 	// reset by a new generation or an agent restart.
-	Lapse     Lapse
+	Lapse     ReadinessLoss
 	Why       string // why the copy does not run, or is not ready; empty if it is ready
 	WhyIsExit bool   // Why describes how the program exited
 	OOM       OOM    // set if this generation's last run was OOM-killed; stays set during the next run
 }
 
-// Lapse records that a ready copy exited by itself or failed its checks.
-type Lapse struct {
+// ReadinessLoss records that a ready copy exited by itself or failed its checks.
+type ReadinessLoss struct {
 	After     time.Duration // how long the copy had been continuously ready
 	Why       string
 	WhyIsExit bool // Why describes how the program exited
 }
 
-// recordLossOfReadiness records that a copy has stopped being ready. Only the longest period of readiness is kept, so a
+// recordIfLongestReady records that a copy has stopped being ready. Only the longest period of readiness is kept, so a
 // shorter one is ignored.
-func (l *Lapse) recordLossOfReadiness(now, readySince time.Time, why reason) {
+func (l *ReadinessLoss) recordIfLongestReady(now, readySince time.Time, why reason) {
 	if after := now.Sub(readySince); !readySince.IsZero() && after >= l.After {
-		*l = Lapse{After: after, Why: why.text, WhyIsExit: why.isExit()}
+		*l = ReadinessLoss{After: after, Why: why.text, WhyIsExit: why.isExit()}
 	}
 }
 
@@ -56,10 +56,10 @@ func (s *Supervisor) Status() Status {
 		Ready:      !s.readySince.IsZero() && s.inFlight != StateStopping,
 		ReadySince: s.readySince,
 		Failed:     s.failure.generationFailed,
-		SlowStart:  s.isFailingChecksInSlowStart(),
+		SlowStart:  s.isUnhealthyDuringStartup(),
 		Completed:  s.completed,
 		PortTaken:  s.failure.portTaken,
-		Lapse:      s.lapse,
+		Lapse:      s.readinessLoss,
 		Why:        s.why.text,
 		WhyIsExit:  s.why.isExit(),
 		OOM:        s.oom,
@@ -71,15 +71,15 @@ func (s *Supervisor) Status() Status {
 		st.Doubt = s.health.trafficDivertReason()
 	}
 	if st.Ready {
-		st.Selected = s.health.selectedPorts()
+		st.Selected = s.health.portsPassingRoleCheck()
 	}
 
 	switch {
 	case s.inFlight == StateStopping:
 		st.Why, st.WhyIsExit = s.stopWhy, s.stopCause == NoteNeedsHuman // a job that is stopped at its timeout counts as exited
-	case s.want != nil && s.want.Stopped != "":
-		st.Why, st.WhyIsExit = s.want.Stopped, false
-	case s.hasCompleted() && s.want.Policy.MayEnd:
+	case s.desired != nil && s.desired.Stopped != "":
+		st.Why, st.WhyIsExit = s.desired.Stopped, false
+	case s.hasCompleted() && s.desired.Policy.MayEnd:
 		st.Why, st.WhyIsExit = "done: "+st.Why, false
 	case s.inst != nil && !st.Ready && st.Why == "":
 		st.Why = s.health.notReadyReason()
@@ -90,7 +90,7 @@ func (s *Supervisor) Status() Status {
 // Done reports whether the copy is neither wanted nor running, so that supervision can
 // end.
 func (s *Supervisor) Done() bool {
-	return s.hasTarget && s.want == nil && s.inst == nil && s.inFlight == ""
+	return s.hasDesiredState && s.desired == nil && s.inst == nil && s.inFlight == ""
 }
 
 func (s *Supervisor) state() State {
@@ -99,7 +99,7 @@ func (s *Supervisor) state() State {
 		return s.inFlight
 	case s.inst != nil:
 		return StateRunning
-	case s.want == nil || s.want.Stopped != "" || s.hasCompleted():
+	case s.desired == nil || s.desired.Stopped != "" || s.hasCompleted():
 		return StateStopped
 	case s.failure.state != "":
 		return s.failure.state
@@ -110,10 +110,10 @@ func (s *Supervisor) state() State {
 // nextWake returns when the next Step is due if no input arrives.
 func (s *Supervisor) nextWake(now time.Time) (at time.Time) {
 	switch {
-	case s.inFlight != "" || !s.hasTarget:
+	case s.inFlight != "" || !s.hasDesiredState:
 		return at
 	case s.inst == nil:
-		if s.want != nil && s.want.Stopped == "" && !s.hasCompletedOrGivenUp() && !s.heldByFreeze {
+		if s.desired != nil && s.desired.Stopped == "" && !s.hasCompletedOrGivenUp() && !s.heldByFreeze {
 			at = s.retryAt
 		}
 		return at
@@ -124,11 +124,11 @@ func (s *Supervisor) nextWake(now time.Time) (at time.Time) {
 	}
 
 	at = s.health.nextWake(now)
-	if s.want != nil {
-		at = earlier(at, s.run.deadline(s.want.Policy, s.freeze))
+	if s.desired != nil {
+		at = earlier(at, s.run.deadline(s.desired.Policy, s.freeze))
 	}
-	if s.want != nil && !s.readySince.IsZero() {
-		if stable := s.readySince.Add(s.want.Policy.Stable); stable.After(now) {
+	if s.desired != nil && !s.readySince.IsZero() {
+		if stable := s.readySince.Add(s.desired.Policy.Stable); stable.After(now) {
 			at = earlier(at, stable)
 		}
 	}

@@ -9,10 +9,10 @@ import (
 // retried after startRetryDelay. If a static port stays in use, that delay grows up to maxPortRetryDelay. A restart
 // requested within fastRestartWindow of an exit skips the slow pre-start checks.
 const (
-	retryStop    = time.Second
-	retryWaiting = 250 * time.Millisecond
-	retryTaken   = 5 * time.Second
-	fastWindow   = time.Second
+	stopRetryDelay    = time.Second
+	startRetryDelay   = 250 * time.Millisecond
+	maxPortRetryDelay = 5 * time.Second
+	fastRestartWindow = time.Second
 )
 
 // Supervisor decides when one copy starts, restarts and stops. It is a state machine
@@ -26,9 +26,9 @@ const (
 type Supervisor struct {
 	jitter func() float64
 
-	want      *Target
-	hasTarget bool     // the desired state (a Want input) has arrived; until then a running copy is left alone
-	stopRule  StopRule // how to stop the copy, from the last non-nil Target
+	desired         *DesiredState
+	hasDesiredState bool     // the desired state (a DesiredStateChanged input) has arrived; until then a running copy is left alone
+	stopRule        StopRule // how to stop the copy, from the last non-nil Target
 
 	inst     *Instance
 	inFlight State // action in flight: StateStarting, StateStopping, or StateRunning for a reload; or ""
@@ -41,39 +41,39 @@ type Supervisor struct {
 	starts          int       // start number of the last instance
 	run             jobTimeoutTimer
 	backoff         backoff
-	retryAt         time.Time // earliest time to start the copy again, or to retry a failed stop
-	fastRestart     bool      // the next start follows an exit immediately
-	wasStable       bool      // this generation has stayed ready for Policy.Stable at least once
-	wasReady        bool      // the generation has been ready at least once
-	exitAt          time.Time // the time of the last exit, to measure how long the restart takes
-	restartCause    NoteKind  // the event that causes the next start; empty: it is a first start
+	retryAt         time.Time     // earliest time to start the copy again, or to retry a failed stop
+	fastRestart     bool          // the next start follows an exit immediately
+	wasStable       bool          // this generation has stayed ready for Policy.Stable at least once
+	wasReady        bool          // the generation has been ready at least once
+	exitAt          time.Time     // the time of the last exit, to measure how long the restart takes
+	restartCause    CopyEventKind // the event that causes the next start; empty: it is a first start
 	failure         failureState
 	tries           int  // failed runs of a job
 	gaveUp          bool // the job is not tried again
-	lapse           Lapse
+	readinessLoss   ReadinessLoss
 	why             reason
 	oom             OOM // the OOM kill, if any, of the last run that ended
 
-	completed  uint64 // the last generation that ran to completion
-	recalled   Memory // state from before the agent's restart; ignored if the copy was updated meanwhile
-	earlyExits []exitBeforeDesiredState
+	completed     uint64     // the last generation that ran to completion
+	savedState    SavedState // state from before the agent's restart; ignored if the copy was updated meanwhile
+	deferredExits []deferredExit
 
 	freeze            Freeze
 	heldByFreeze      bool // a hard freeze blocks the restart
 	restartAsked      bool // a restart was requested, and has not begun yet
 	restartAskedWhy   string
 	stopWhy           string
-	stopCause         NoteKind
+	stopCause         CopyEventKind
 	readySince        time.Time // since when the copy has been ready; zero if it is not
 	emittedUnhealthy  bool
 	emittedNeedsHuman time.Time
 }
 
-// exitBeforeDesiredState is an exit that happened before the supervisor got the copy's desired state. It is handled once that
+// deferredExit is an exit that happened before the supervisor got the copy's desired state. It is handled once that
 // state is known.
-type exitBeforeDesiredState struct {
-	gone *Instance
-	exit Exit
+type deferredExit struct {
+	instance *Instance
+	exit     Exit
 }
 
 type failureState struct {
@@ -94,7 +94,7 @@ func NewSupervisor(jitter func() float64) *Supervisor {
 func (s *Supervisor) Step(now time.Time, in Input) Output {
 	var out Output
 	switch in := in.(type) {
-	case Want:
+	case DesiredStateChanged:
 		s.onDesiredState(now, in.Target, &out)
 	case Adopted:
 		s.onAdopted(now, in.Instance)
@@ -103,11 +103,11 @@ func (s *Supervisor) Step(now time.Time, in Input) Output {
 	case StartFailed:
 		s.onStartFailed(now, in, &out)
 	case Exited:
-		if s.hasTarget || s.inst == nil {
+		if s.hasDesiredState || s.inst == nil {
 			s.onExited(now, in.Exit, &out)
 			break
 		}
-		s.earlyExits = append(s.earlyExits, exitBeforeDesiredState{s.inst, in.Exit})
+		s.deferredExits = append(s.deferredExits, deferredExit{s.inst, in.Exit})
 		s.inst = replacementInstance(s.inst, in.Exit)
 	case StopEnded:
 		s.onStopEnded(now, in, &out)
@@ -116,30 +116,30 @@ func (s *Supervisor) Step(now time.Time, in Input) Output {
 	case Probed:
 		s.onProbed(now, in, &out)
 	case RestartAsked:
-		s.restartAsked = s.want != nil && s.want.Stopped == "" && !s.hasCompleted()
+		s.restartAsked = s.desired != nil && s.desired.Stopped == "" && !s.hasCompleted()
 		s.restartAskedWhy = in.Why
-		s.fastRestart = s.fastRestart || s.restartAsked && s.inst == nil && s.failure.state == StateBackoff && now.Sub(s.exitAt) < fastWindow
-	case Recalled:
-		s.recalled, s.completed = in.Memory, in.Memory.Completed
+		s.fastRestart = s.fastRestart || s.restartAsked && s.inst == nil && s.failure.state == StateBackoff && now.Sub(s.exitAt) < fastRestartWindow
+	case SavedStateLoaded:
+		s.savedState, s.completed = in.Memory, in.Memory.Completed
 	}
 
-	s.stepTowardsTarget(now, &out)
+	s.stepTowardsDesiredState(now, &out)
 	out.Wake = s.nextWake(now)
 	return out
 }
 
-func (s *Supervisor) onDesiredState(now time.Time, t *Target, out *Output) {
-	s.hasTarget, s.want = true, t
+func (s *Supervisor) onDesiredState(now time.Time, desired *DesiredState, out *Output) {
+	s.hasDesiredState, s.desired = true, desired
 
 	// Replay, in order, the exits that arrived before the desired state was known. The copy may have been restarted since,
 	// so first rewind s.inst to the process that exited first.
-	missed := s.earlyExits
-	if s.earlyExits = nil; len(missed) > 0 {
-		s.inst = missed[0].gone
+	missed := s.deferredExits
+	if s.deferredExits = nil; len(missed) > 0 {
+		s.inst = missed[0].instance
 	}
-	if t != nil {
-		s.stopRule = t.Policy.Stop
-		s.switchGeneration(now, t, out)
+	if desired != nil {
+		s.stopRule = desired.Policy.Stop
+		s.switchGeneration(now, desired, out)
 	}
 	for _, e := range missed {
 		s.onExited(now, e.exit, out)
@@ -147,7 +147,7 @@ func (s *Supervisor) onDesiredState(now time.Time, t *Target, out *Output) {
 }
 
 // switchGeneration begins t's generation, unless it is the current one.
-func (s *Supervisor) switchGeneration(now time.Time, t *Target, out *Output) {
+func (s *Supervisor) switchGeneration(now time.Time, t *DesiredState, out *Output) {
 	if s.generation == t.Generation && !s.generationBegan.IsZero() {
 		return
 	}
@@ -169,7 +169,7 @@ type Freeze struct {
 }
 
 // SetFreeze sets which automatic restarts an operator has suspended. It takes effect from the next call of Step.
-func (s *Supervisor) SetFreeze(b Freeze) { s.freeze = b }
+func (s *Supervisor) SetFreeze(freeze Freeze) { s.freeze = freeze }
 
 // resetForGeneration clears the state of the previous generation, and begins the given one.
 func (s *Supervisor) resetForGeneration(now time.Time, generation uint64) {
@@ -177,19 +177,19 @@ func (s *Supervisor) resetForGeneration(now time.Time, generation uint64) {
 	s.starts, s.backoff, s.retryAt = 0, backoff{}, time.Time{}
 	s.restartCause, s.failure, s.why, s.oom = "", failureState{}, reason{}, OOM{}
 	s.heldByFreeze, s.restartAsked, s.fastRestart, s.wasStable, s.emittedNeedsHuman = false, false, false, false, time.Time{}
-	s.tries, s.gaveUp, s.lapse, s.run, s.reload.failed = 0, false, Lapse{}, jobTimeoutTimer{}, ""
+	s.tries, s.gaveUp, s.readinessLoss, s.run, s.reload.failed = 0, false, ReadinessLoss{}, jobTimeoutTimer{}, ""
 	s.wasReady = false
 }
 
 // onAdopted records an adopted instance. Its health checks start once its policy is known.
 func (s *Supervisor) onAdopted(now time.Time, inst Instance) {
 	s.inst = &inst
-	if m := s.recalled; m.ReloadedFrom != 0 && m.ReloadedFrom == inst.Spec.Generation {
+	if m := s.savedState; m.ReloadedFrom != 0 && m.ReloadedFrom == inst.Spec.Generation {
 		s.inst, s.reload.from = withVersion(inst, m.Version, m.Generation), m.ReloadedFrom
 	}
-	if s.want != nil && s.want.Generation == s.inst.Spec.Generation {
+	if s.desired != nil && s.desired.Generation == s.inst.Spec.Generation {
 		s.starts = inst.Start
-		s.health = newHealthTracker(now, s.want.Policy, true)
+		s.health = newHealthTracker(now, s.desired.Policy, true)
 	}
 }
 
@@ -211,43 +211,43 @@ func (s *Supervisor) onStarted(now time.Time, inst Instance, out *Output) {
 	}
 	s.failure = failureState{generationFailed: s.failure.generationFailed}
 
-	if s.want != nil {
-		s.health = newHealthTracker(now, s.want.Policy, false)
+	if s.desired != nil {
+		s.health = newHealthTracker(now, s.desired.Policy, false)
 	}
 	s.emittedUnhealthy, s.readySince = false, time.Time{}
 
-	note := Note{Kind: NoteStarted, Instance: inst}
+	note := CopyEvent{Kind: NoteStarted, Instance: inst}
 	if s.restartCause != "" {
-		note = Note{Kind: NoteRestarted, Cause: s.restartCause, Instance: inst, After: now.Sub(s.exitAt), By: "agent"}
+		note = CopyEvent{Kind: NoteRestarted, Cause: s.restartCause, Instance: inst, After: now.Sub(s.exitAt), By: "agent"}
 		if ran := inst.Since.Sub(s.exitAt); ran > 0 { // measure up to the exec, because the driver returns some time after it
 			note.After = min(note.After, ran)
 		}
 	}
 	s.restartCause = note.Kind
-	out.emit(note)
+	out.emitEvent(note)
 }
 
-func (s *Supervisor) onStartFailed(now time.Time, in StartFailed, out *Output) {
+func (s *Supervisor) onStartFailed(now time.Time, result StartFailed, out *Output) {
 	s.inFlight, s.restartAsked, s.fastRestart = "", false, false
-	s.why, s.oom = reason{text: in.Why}, OOM{}
-	s.failure.portTaken = in.Kind == FailedPort
-	if in.Kind != FailedTaken {
+	s.why, s.oom = reason{text: result.Why}, OOM{}
+	s.failure.portTaken = result.Kind == FailedPort
+	if result.Kind != FailedTaken {
 		s.failure.staticPortTakenSince = time.Time{}
 	} else if s.failure.staticPortTakenSince.IsZero() {
 		s.failure.staticPortTakenSince = now
 	}
 
-	if s.want == nil {
+	if s.desired == nil {
 		return
 	}
-	p := s.want.Policy
-	switch in.Kind {
+	p := s.desired.Policy
+	switch result.Kind {
 	case FailedForGood, FailedTaken:
 		s.retryAt = now.Add(maxBackoff(p, s.jitter()))
-		if in.Kind == FailedTaken {
+		if result.Kind == FailedTaken {
 			waited := now.Sub(s.failure.staticPortTakenSince)
-			s.retryAt = now.Add(min(max(waited/20, retryWaiting), retryTaken))
-			if waited < in.Patience && s.failure.state != StateFailed {
+			s.retryAt = now.Add(min(max(waited/20, startRetryDelay), maxPortRetryDelay))
+			if waited < result.Patience && s.failure.state != StateFailed {
 				s.failure.state = StatePending
 				return
 			}
@@ -260,7 +260,7 @@ func (s *Supervisor) onStartFailed(now time.Time, in StartFailed, out *Output) {
 		s.retryAt = now.Add(exponentialBackoff(3, p, s.jitter()))
 	case FailedWaiting:
 		s.failure.state = StatePending
-		s.retryAt = now.Add(retryWaiting)
+		s.retryAt = now.Add(startRetryDelay)
 	default:
 		s.countFailure(now, out)
 	}
@@ -273,8 +273,8 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 		return
 	}
 
-	gone := *s.inst
-	s.exitAt, exit.Successor = now, replacementInstance(&gone, exit)
+	exited := *s.inst
+	s.exitAt, exit.Successor = now, replacementInstance(&exited, exit)
 	if !exit.At.IsZero() && exit.At.Before(now) {
 		s.exitAt = exit.At // use the earlier time at which the driver saw the exit
 	}
@@ -283,32 +283,32 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 	if exit.Fenced {
 		kind = NoteFenced
 	}
-	out.emit(Note{Kind: kind, Cause: s.restartCause, Instance: gone, Exit: exit})
+	out.emitEvent(CopyEvent{Kind: kind, Cause: s.restartCause, Instance: exited, Exit: exit})
 
-	wasReady, slow := s.readySince, s.isFailingChecksInSlowStart()
+	wasReady, slow := s.readySince, s.isUnhealthyDuringStartup()
 	s.inst, s.readySince, s.restartCause = nil, time.Time{}, kind
 
 	// The exit of an instance that is no longer wanted is no failure.
-	if s.want == nil || gone.Spec.Generation != s.want.Generation {
+	if s.desired == nil || exited.Spec.Generation != s.desired.Generation {
 		s.restartCause = ""
 		s.inst = exit.Successor
 		return
 	}
 
 	s.why, s.oom, s.backoff.lastExitClean = describeExit(exit), exit.OOM, exit.Succeeded()
-	if s.want.Policy.Once && exit.Succeeded() || s.want.Policy.MayEnd && exit.Succeeded() && exit.Successor == nil {
+	if s.desired.Policy.Once && exit.Succeeded() || s.desired.Policy.MayEnd && exit.Succeeded() && exit.Successor == nil {
 		s.completed, s.failure, s.restartCause = s.generation, failureState{}, ""
 		return
 	}
 
 	if exit.Fenced && exit.Successor == nil { // an expired lease is not the copy's failure
 		s.why, s.failure.state, s.fastRestart = reason{text: fencedReason}, StatePending, false
-		s.retryAt = now.Add(retryWaiting)
+		s.retryAt = now.Add(startRetryDelay)
 		return
 	}
 
 	if !exit.Fenced {
-		s.lapse.recordLossOfReadiness(s.exitAt, wasReady, s.why)
+		s.readinessLoss.recordIfLongestReady(s.exitAt, wasReady, s.why)
 		// Failing checks are tolerated while the copy is still starting up. If it exits in that state, count it as failed.
 		s.failure.generationFailed = s.failure.generationFailed || slow
 		s.countFailure(now, out)
@@ -318,20 +318,20 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 		return
 	}
 	s.inst, s.starts = exit.Successor, exit.Successor.Start
-	s.health, s.emittedUnhealthy = newHealthTracker(now, s.want.Policy, false), false
+	s.health, s.emittedUnhealthy = newHealthTracker(now, s.desired.Policy, false), false
 	s.retryAt, s.failure.state = time.Time{}, ""
 	s.restartCause = NoteRestarted
 	by := "pid1"
 	if s.inst.Spec.Lease != nil {
 		by = "keeper"
 	}
-	out.emit(Note{Kind: NoteRestarted, Cause: kind, Instance: *s.inst, After: now.Sub(exit.At), By: by})
+	out.emitEvent(CopyEvent{Kind: NoteRestarted, Cause: kind, Instance: *s.inst, After: now.Sub(exit.At), By: by})
 }
 
 // countFailure counts a failure, and schedules the restart after its back-off, or gives up a job that is over its limit.
 func (s *Supervisor) countFailure(now time.Time, out *Output) {
-	p := s.want.Policy
-	wait, over := s.backoff.recordRestart(now, p, s.jitter())
+	p := s.desired.Policy
+	wait, limitReached := s.backoff.recordRestart(now, p, s.jitter())
 	s.retryAt = now.Add(wait)
 	s.failure.state = StateBackoff
 	s.tries++
@@ -342,7 +342,7 @@ func (s *Supervisor) countFailure(now time.Time, out *Output) {
 		s.why = s.why.withTryCount(countWithNoun(s.tries, "start"))
 		s.emitNeedsHuman(now, out)
 	case p.Once:
-	case over:
+	case limitReached:
 		s.failure.generationFailed, s.failure.needsCleanStart = true, s.backoff.streak > p.Limit
 		s.why = s.why.withTryCount(countWithNoun(max(s.starts-1, p.Limit), "restart"))
 		s.emitNeedsHuman(now, out)
@@ -350,20 +350,20 @@ func (s *Supervisor) countFailure(now time.Time, out *Output) {
 	s.fastRestart = wait == 0
 }
 
-func (s *Supervisor) onStopEnded(now time.Time, in StopEnded, out *Output) {
+func (s *Supervisor) onStopEnded(now time.Time, result StopEnded, out *Output) {
 	s.inFlight = ""
 	if s.inst == nil {
 		return
 	}
 
-	if in.Err != nil {
-		s.why = reason{text: "stop: " + in.Err.Error()}
-		s.retryAt = now.Add(retryStop)
+	if result.Err != nil {
+		s.why = reason{text: "stop: " + result.Err.Error()}
+		s.retryAt = now.Add(stopRetryDelay)
 		return
 	}
 
-	out.emit(Note{Kind: NoteStopped, Cause: s.stopCause, Instance: *s.inst, Exit: in.Exit, Why: s.stopWhy})
-	current := s.want != nil && s.inst.Spec.Generation == s.want.Generation
+	out.emitEvent(CopyEvent{Kind: NoteStopped, Cause: s.stopCause, Instance: *s.inst, Exit: result.Exit, Why: s.stopWhy})
+	current := s.desired != nil && s.inst.Spec.Generation == s.desired.Generation
 	if !current {
 		// Start the rollout's deadline (update.deadline) only now, so that a slow shutdown of the old process does not count
 		// against the new one.
@@ -389,19 +389,19 @@ func (s *Supervisor) onStopEnded(now time.Time, in StopEnded, out *Output) {
 
 // hasCompleted reports whether the current generation has exited with success and must not be restarted.
 func (s *Supervisor) hasCompleted() bool {
-	return s.want != nil && (s.want.Policy.Once || s.want.Policy.MayEnd) && s.completed == s.generation && s.generation != 0
+	return s.desired != nil && (s.desired.Policy.Once || s.desired.Policy.MayEnd) && s.completed == s.generation && s.generation != 0
 }
 
 // hasCompletedOrGivenUp reports whether the copy gets no more automatic starts: it has completed, or the job has given up.
 func (s *Supervisor) hasCompletedOrGivenUp() bool { return s.hasCompleted() || s.gaveUp }
 
-// stepTowardsTarget issues the next action, if any, that brings the copy closer to its desired state.
-func (s *Supervisor) stepTowardsTarget(now time.Time, out *Output) {
+// stepTowardsDesiredState issues the next action, if any, that brings the copy closer to its desired state.
+func (s *Supervisor) stepTowardsDesiredState(now time.Time, out *Output) {
 	switch {
-	case s.inFlight != "" || !s.hasTarget:
+	case s.inFlight != "" || !s.hasDesiredState:
 	case s.inst != nil:
 		s.superviseRunning(now, out)
-	case s.want != nil && s.want.Stopped == "" && (s.restartAsked || !s.hasCompletedOrGivenUp() && !now.Before(s.retryAt)):
+	case s.desired != nil && s.desired.Stopped == "" && (s.restartAsked || !s.hasCompletedOrGivenUp() && !now.Before(s.retryAt)):
 		if s.heldByFreeze = s.freeze.Hard && s.restartCause != "" && !s.restartAsked; s.heldByFreeze {
 			s.why = reason{text: frozenReason}
 			return
@@ -414,9 +414,9 @@ func (s *Supervisor) stepTowardsTarget(now time.Time, out *Output) {
 // superviseRunning stops the running copy if it is not wanted, and otherwise watches its
 // health.
 func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
-	if s.reload.mayReload(s.inst, s.want) && !s.restartAsked {
+	if s.reload.mayReload(s.inst, s.desired) && !s.restartAsked {
 		s.inFlight = StateRunning
-		out.Actions = append(out.Actions, Reload{Signal: s.inst.Spec.Generation < s.want.Continues.Signal})
+		out.Actions = append(out.Actions, Reload{Signal: s.inst.Spec.Generation < s.desired.Continues.Signal})
 		return
 	}
 
@@ -424,7 +424,7 @@ func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
 		s.stop(now, why, "", out)
 		return
 	}
-	if why := s.run.overdueReason(now, s.want.Policy, s.freeze); why != "" {
+	if why := s.run.overdueReason(now, s.desired.Policy, s.freeze); why != "" {
 		s.why = exitReason(why)
 		s.emitNeedsHuman(now, out)
 		s.stop(now, why, NoteNeedsHuman, out)
@@ -434,18 +434,18 @@ func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
 	if s.readySince.IsZero() && s.health.isReady(now) {
 		s.readySince, s.emittedUnhealthy, s.wasReady = now, false, true
 		s.why = reason{}
-		out.emit(Note{Kind: NoteReady, Cause: s.restartCause, Instance: *s.inst, After: now.Sub(s.health.began)})
+		out.emitEvent(CopyEvent{Kind: NoteReady, Cause: s.restartCause, Instance: *s.inst, After: now.Sub(s.health.began)})
 	}
 
 	if failing, bad := s.health.failingCheck(); bad {
 		s.onUnhealthy(now, failing, out)
-		if failing.live && !s.freeze.Frozen && !s.mayStartSlowly() {
+		if failing.live && !s.freeze.Frozen && !s.isInStartupGrace() {
 			s.stop(now, "unhealthy: "+failing.why, NoteUnhealthy, out)
 			return
 		}
 	}
 
-	if !s.readySince.IsZero() && now.Sub(s.readySince) >= s.want.Policy.Stable {
+	if !s.readySince.IsZero() && now.Sub(s.readySince) >= s.desired.Policy.Stable {
 		s.backoff.resetStreak()
 		s.failure.generationFailed, s.failure.needsCleanStart, s.wasStable = false, false, true
 	}
@@ -455,16 +455,16 @@ func (s *Supervisor) superviseRunning(now time.Time, out *Output) {
 	}
 }
 
-// mayStartSlowly reports whether failing health checks are tolerated for now. They are if the copy's policy allows unlimited
+// isInStartupGrace reports whether failing health checks are tolerated for now. They are if the copy's policy allows unlimited
 // startup time, and the copy has not been ready yet.
-func (s *Supervisor) mayStartSlowly() bool {
-	return s.want != nil && s.want.Policy.Patient && !s.wasReady
+func (s *Supervisor) isInStartupGrace() bool {
+	return s.desired != nil && s.desired.Policy.Patient && !s.wasReady
 }
 
-// isFailingChecksInSlowStart reports whether the copy is failing its health checks, but is left running because it is still
+// isUnhealthyDuringStartup reports whether the copy is failing its health checks, but is left running because it is still
 // starting up.
-func (s *Supervisor) isFailingChecksInSlowStart() bool {
-	if s.inst == nil || s.inst.Spec.Generation != s.generation || !s.mayStartSlowly() {
+func (s *Supervisor) isUnhealthyDuringStartup() bool {
+	if s.inst == nil || s.inst.Spec.Generation != s.generation || !s.isInStartupGrace() {
 		return false
 	}
 	_, bad := s.health.failingCheck()
@@ -474,14 +474,14 @@ func (s *Supervisor) isFailingChecksInSlowStart() bool {
 // onUnhealthy handles a failing health check. If this generation of the copy has never run stably, it is marked as failed. A
 // copy that is still allowed time to start up is exempt.
 func (s *Supervisor) onUnhealthy(now time.Time, failing checkFailure, out *Output) {
-	s.lapse.recordLossOfReadiness(now, s.readySince, reason{text: failing.why})
+	s.readinessLoss.recordIfLongestReady(now, s.readySince, reason{text: failing.why})
 	s.readySince, s.why = time.Time{}, reason{text: failing.why}
 	if s.emittedUnhealthy {
 		return
 	}
 	s.emittedUnhealthy = true
-	s.failure.generationFailed = s.failure.generationFailed || !s.wasStable && !s.mayStartSlowly()
-	out.emit(Note{
+	s.failure.generationFailed = s.failure.generationFailed || !s.wasStable && !s.isInStartupGrace()
+	out.emitEvent(CopyEvent{
 		Kind: NoteUnhealthy, Cause: s.restartCause, Instance: *s.inst, Why: failing.why, Check: failing.check, Count: failing.failures,
 	})
 }
@@ -489,23 +489,23 @@ func (s *Supervisor) onUnhealthy(now time.Time, failing checkFailure, out *Outpu
 // stopReason returns why the running copy should be stopped, or "" if it should keep running.
 func (s *Supervisor) stopReason() string {
 	switch spec := s.inst.Spec; {
-	case s.want == nil:
+	case s.desired == nil:
 		return "the leader has moved or removed it"
-	case s.want.Stopped != "":
-		return s.want.Stopped
+	case s.desired.Stopped != "":
+		return s.desired.Stopped
 	case s.reload.failed != "":
-		return "replaced by version " + s.want.Version + ", because its reload failed: " + s.reload.failed
-	case spec.Version != s.want.Version:
-		return "replaced by version " + s.want.Version
+		return "replaced by version " + s.desired.Version + ", because its reload failed: " + s.reload.failed
+	case spec.Version != s.desired.Version:
+		return "replaced by version " + s.desired.Version
 	case s.restartAsked && s.restartAskedWhy != "":
 		return s.restartAskedWhy
-	case spec.Generation != s.want.Generation, s.restartAsked:
+	case spec.Generation != s.desired.Generation, s.restartAsked:
 		return "asked to restart"
 	}
 	return ""
 }
 
-func (s *Supervisor) stop(now time.Time, why string, cause NoteKind, out *Output) {
+func (s *Supervisor) stop(now time.Time, why string, cause CopyEventKind, out *Output) {
 	if now.Before(s.retryAt) {
 		return // a stop has just failed, and its retry is not due yet
 	}
@@ -520,12 +520,12 @@ func (s *Supervisor) stop(now time.Time, why string, cause NoteKind, out *Output
 
 // emitNeedsHuman emits the event needs_human, at most once in each restart window.
 func (s *Supervisor) emitNeedsHuman(now time.Time, out *Output) {
-	if !s.emittedNeedsHuman.IsZero() && now.Sub(s.emittedNeedsHuman) < s.want.Policy.Window {
+	if !s.emittedNeedsHuman.IsZero() && now.Sub(s.emittedNeedsHuman) < s.desired.Policy.Window {
 		return
 	}
 	s.emittedNeedsHuman = now
-	out.emit(Note{
+	out.emitEvent(CopyEvent{
 		Kind: NoteNeedsHuman, Cause: s.restartCause, Why: s.why.text, WhyIsExit: s.why.isExit(),
-		Count: min(len(s.backoff.history), s.want.Policy.Limit),
+		Count: min(len(s.backoff.history), s.desired.Policy.Limit),
 	})
 }

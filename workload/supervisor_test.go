@@ -217,8 +217,8 @@ func TestUnhealthyLiveCopyIsRestarted(t *testing.T) {
 	}
 	p := testPolicy()
 	p.Checks = []CheckPolicy{{Name: "http /", Every: 5 * time.Second, Grace: 10 * time.Second, Failures: 3, Live: true}}
-	w.target = &Target{Version: "v1", Generation: 1, Policy: p}
-	w.step(Want{Target: w.target})
+	w.target = &DesiredState{Version: "v1", Generation: 1, Policy: p}
+	w.step(DesiredStateChanged{Target: w.target})
 	w.run(400 * time.Millisecond)
 	if !w.s.Status().Ready {
 		t.Fatal("up after 300 ms and not ready after 400: probed too seldom at first")
@@ -252,8 +252,8 @@ func TestUnhealthyWithoutLiveKeepsRunning(t *testing.T) {
 	w.probe = func(int, time.Duration) Outcome { return Failed }
 	p := testPolicy()
 	p.Checks = []CheckPolicy{{Name: "tcp", Every: time.Second, Grace: 5 * time.Second, Failures: 2}}
-	w.target = &Target{Version: "v1", Generation: 1, Policy: p}
-	w.step(Want{Target: w.target})
+	w.target = &DesiredState{Version: "v1", Generation: 1, Policy: p}
+	w.step(DesiredStateChanged{Target: w.target})
 	w.run(time.Minute)
 	if st := w.s.Status(); w.stops != 0 || st.Ready || !st.Failed || w.count(NoteUnhealthy) != 1 || !strings.Contains(st.Why, "refused") {
 		t.Fatalf("%d stops, told %q, %+v", w.stops, w.kinds(), st)
@@ -298,7 +298,7 @@ func TestFailedStopIsTriedAgain(t *testing.T) {
 	w.want("v1", 1)
 	w.run(time.Second)
 	w.stopErr = errors.New("busy")
-	w.step(Want{})
+	w.step(DesiredStateChanged{})
 	w.run(10 * time.Second)
 	if w.s.Done() || w.stops < 9 || w.stops > 12 {
 		t.Fatalf("done %v after %d stops", w.s.Done(), w.stops)
@@ -339,10 +339,10 @@ func TestAnyOrderConverges(t *testing.T) {
 				if w.target != nil {
 					stopped := *w.target
 					stopped.Stopped = "asked to stop"
-					w.step(Want{Target: &stopped})
+					w.step(DesiredStateChanged{Target: &stopped})
 				}
 			},
-			"drop":    func(*rapid.T) { w.step(Want{}) },
+			"drop":    func(*rapid.T) { w.step(DesiredStateChanged{}) },
 			"restart": func(*rapid.T) { w.step(RestartAsked{}) },
 			"pass":    func(t *rapid.T) { w.run(time.Duration(rapid.Int64Range(0, int64(3*time.Minute)).Draw(t, "pass"))) },
 			"stopErr": func(t *rapid.T) {
@@ -359,7 +359,7 @@ func TestAnyOrderConverges(t *testing.T) {
 		if st := w.s.Status(); w.inst == nil || !st.Ready || st.Failed || st.Instance.Spec.Version != "last" {
 			t.Fatalf("did not converge: %+v", st)
 		}
-		w.step(Want{})
+		w.step(DesiredStateChanged{})
 		w.run(2 * time.Second)
 		if w.inst != nil || !w.s.Done() {
 			t.Fatal("did not end")
@@ -382,7 +382,7 @@ func TestLapses(t *testing.T) {
 	w.program = ends(20*time.Millisecond, 7*time.Second, 3*time.Second)
 	w.want("v1", 1)
 	w.run(time.Second)
-	if l := w.s.Status().Lapse; l != (Lapse{}) {
+	if l := w.s.Status().Lapse; l != (ReadinessLoss{}) {
 		t.Errorf("it had not been ready yet: %+v", l)
 	}
 	w.run(time.Minute)
@@ -392,19 +392,19 @@ func TestLapses(t *testing.T) {
 	}
 	w.program = ends()
 	w.want("v2", 2)
-	if l := w.s.Status().Lapse; l != (Lapse{}) {
+	if l := w.s.Status().Lapse; l != (ReadinessLoss{}) {
 		t.Errorf("of another generation: %+v", l)
 	}
 	w.run(time.Minute)
 	w.step(RestartAsked{})
 	w.run(time.Minute)
-	if st := w.s.Status(); !st.Ready || st.Lapse != (Lapse{}) {
+	if st := w.s.Status(); !st.Ready || st.Lapse != (ReadinessLoss{}) {
 		t.Errorf("a restart that was asked for: %+v", st)
 	}
 	w.target = nil
-	w.step(Want{})
+	w.step(DesiredStateChanged{})
 	w.run(time.Minute)
-	if st := w.s.Status(); st.Lapse != (Lapse{}) {
+	if st := w.s.Status(); st.Lapse != (ReadinessLoss{}) {
 		t.Errorf("a stop: %+v", st)
 	}
 }
@@ -421,8 +421,8 @@ func TestLapsesOfChecksAndLeases(t *testing.T) {
 	}
 	policy := testPolicy()
 	policy.Checks = []CheckPolicy{{Name: "http", Every: time.Second, Failures: 3}}
-	w.target = &Target{Version: "v1", Generation: 1, Policy: policy}
-	w.step(Want{Target: w.target})
+	w.target = &DesiredState{Version: "v1", Generation: 1, Policy: policy}
+	w.step(DesiredStateChanged{Target: w.target})
 	w.run(10 * time.Second)
 	sick = true
 	w.run(10 * time.Second)
@@ -441,7 +441,7 @@ func TestLapsesOfChecksAndLeases(t *testing.T) {
 	}
 	w.want("v1", 1)
 	w.run(2 * time.Minute)
-	if st := w.s.Status(); st.Starts != 2 || st.Lapse != (Lapse{}) {
+	if st := w.s.Status(); st.Starts != 2 || st.Lapse != (ReadinessLoss{}) {
 		t.Errorf("%+v", st)
 	}
 }
@@ -457,9 +457,9 @@ func TestRestartAskedJustAfterAnExitIsFast(t *testing.T) {
 			}
 			return -1, Exit{}
 		}
-		w.target = &Target{Version: "v1", Generation: 7, Policy: testPolicy()}
+		w.target = &DesiredState{Version: "v1", Generation: 7, Policy: testPolicy()}
 		w.target.Policy.Limit = 1 // only the first end is answered at once
-		w.step(Want{Target: w.target})
+		w.step(DesiredStateChanged{Target: w.target})
 		w.run(2*time.Second + waited)
 		if len(w.starts) != 2 {
 			t.Fatalf("%d starts before it was asked", len(w.starts))

@@ -10,7 +10,7 @@ func (w *world) limitTo(timeout time.Duration) {
 	target := *w.target
 	target.Policy.Timeout = timeout
 	w.target = &target
-	w.step(Want{Target: w.target})
+	w.step(DesiredStateChanged{Target: w.target})
 }
 
 func TestEachTryOfAJobHasTheWholeTimeout(t *testing.T) {

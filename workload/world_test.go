@@ -14,7 +14,7 @@ type world struct {
 	s      *Supervisor
 	now    time.Time
 	wake   time.Time
-	target *Target
+	target *DesiredState
 
 	// program says how start number n ends: after how long, or never (negative).
 	program func(n int) (time.Duration, Exit)
@@ -35,7 +35,7 @@ type world struct {
 	fast    int
 	cleaned []int // the numbers of the starts with Clean
 	stops   int
-	notes   []Note
+	notes   []CopyEvent
 	pid     int
 	refused int
 }
@@ -61,8 +61,8 @@ func testPolicy() Policy {
 }
 
 func (w *world) want(version string, generation uint64) {
-	w.target = &Target{Version: version, Generation: generation, Policy: testPolicy()}
-	w.step(Want{Target: w.target})
+	w.target = &DesiredState{Version: version, Generation: generation, Policy: testPolicy()}
+	w.step(DesiredStateChanged{Target: w.target})
 }
 
 func (w *world) step(in Input) {
@@ -177,7 +177,7 @@ func (w *world) kinds() string {
 	return strings.Join(out, " ")
 }
 
-func (w *world) count(kind NoteKind) (n int) {
+func (w *world) count(kind CopyEventKind) (n int) {
 	for _, note := range w.notes {
 		if note.Kind == kind {
 			n++

@@ -17,20 +17,20 @@ import (
 func newIngressHost(t *testing.T, address string) *host {
 	h := newHost(t)
 	for device, own := range map[string]string{"eth1": "192.0.2.1/24", "eth2": "2001:db8::1/128"} {
-		h.kernel.has[vip.Present{Device: device, Address: netip.MustParsePrefix(own)}] = 0
+		h.kernel.has[vip.InterfaceAddress{Device: device, Address: netip.MustParsePrefix(own)}] = 0
 	}
 	h.slice.Ingress = &topology.IngressOrder{Spec: intent.Ingress{Address: address}}
-	h.Set(h.slice)
-	h.IngressReady(true)
+	h.SetAssignments(h.slice)
+	h.SetIngressReady(true)
 	h.pass(firstClaimDelay)
 	return h
 }
 
 // pass lets time pass, with a leader that renews.
 func (h *host) pass(d time.Duration) {
-	for end := h.now + d; ; h.now += min(h.Step(), s, end-h.now) {
+	for end := h.now + d; ; h.now += min(h.Reconcile(), s, end-h.now) {
 		h.renew()
-		if h.Step(); h.now >= end {
+		if h.Reconcile(); h.now >= end {
 			return
 		}
 	}
@@ -39,12 +39,12 @@ func (h *host) pass(d time.Duration) {
 // serve grants the address of the ingress, and returns its interface.
 func (h *host) serve(token uint64) string {
 	h.slice.Leases = nil
-	for _, a := range h.Wants() {
+	for _, a := range h.WantedAddresses() {
 		h.slice.Leases = []topology.HeldLease{{App: a, Token: token, Boot: "boot", Hold: 10 * s}}
 	}
-	h.Set(h.slice)
+	h.SetAssignments(h.slice)
 	h.pass(0)
-	for _, held := range h.Of(ingressOwner) {
+	for _, held := range h.AddressesOwnedBy(ingressOwner) {
 		return held.Device
 	}
 	return ""
@@ -64,8 +64,8 @@ func TestIngressFindsItsInterface(t *testing.T) {
 		h := newIngressHost(t, address)
 		device := h.serve(7)
 		h.pass(time.Minute)
-		why, own := h.IngressObstacle()
-		if !strings.Contains(device+why, want) || (why == "") != (len(h.Of(ingressOwner)) == 1) || own != (address == "192.0.2.1/24") {
+		why, own := h.IngressAddressProblem()
+		if !strings.Contains(device+why, want) || (why == "") != (len(h.AddressesOwnedBy(ingressOwner)) == 1) || own != (address == "192.0.2.1/24") {
 			t.Errorf("%s: on %q, obstacle %q, own %t; want %s", address, device, why, own, want)
 		}
 	}
@@ -74,26 +74,26 @@ func TestIngressFindsItsInterface(t *testing.T) {
 func TestIngressKeepsItsAddressOverShortRestarts(t *testing.T) {
 	h := newIngressHost(t, shared.String())
 	h.serve(7)
-	h.Retain(func(Owner) bool { return false }) // concerns only rules
-	for _, restart := range []func(){h.begin, func() { h.IngressReady(false) }} {
+	h.RetainClaims(func(Owner) bool { return false }) // concerns only rules
+	for _, restart := range []func(){h.begin, func() { h.SetIngressReady(false) }} {
 		restart()
-		if h.pass(unreadyGrace - s); !h.on() || len(h.Ended()) > 0 {
+		if h.pass(unreadyGrace - s); !h.on() || len(h.ReleaseUnusedLeases()) > 0 {
 			t.Fatal("a short restart has cost the address")
 		}
-		h.IngressReady(true)
+		h.SetIngressReady(true)
 		h.pass(time.Minute)
 	}
 	h.frozen = true
-	h.IngressReady(false)
+	h.SetIngressReady(false)
 	if h.pass(time.Minute); !h.on() {
 		t.Error("a freeze has not kept the address")
 	}
 	h.frozen = false
-	if h.pass(0); h.on() || len(h.Ended()) != 1 {
-		t.Errorf("without an ingress: on %t, given back %v", h.on(), h.Ended())
+	if h.pass(0); h.on() || len(h.ReleaseUnusedLeases()) != 1 {
+		t.Errorf("without an ingress: on %t, given back %v", h.on(), h.ReleaseUnusedLeases())
 	}
 	h.frozen = true
-	h.IngressReady(true)
+	h.SetIngressReady(true)
 	if h.pass(time.Minute); h.serve(8) != "" {
 		t.Error("it is claimed in a freeze")
 	}
@@ -105,8 +105,8 @@ func TestIngressTriesAgainWithoutALimit(t *testing.T) {
 	h.full = errors.New("no space left on device")
 	for token := range uint64(100) {
 		h.serve(1 + token)
-		if why, _ := h.IngressObstacle(); !strings.Contains(why, "no space") || len(h.Wants()) > 0 {
-			t.Fatalf("after a failure: obstacle %q, wants %v", why, h.Wants())
+		if why, _ := h.IngressAddressProblem(); !strings.Contains(why, "no space") || len(h.WantedAddresses()) > 0 {
+			t.Fatalf("after a failure: obstacle %q, wants %v", why, h.WantedAddresses())
 		}
 		h.pass(retryAfter)
 	}
@@ -124,7 +124,7 @@ func TestAddressThatCannotBePutBackIsGivenUp(t *testing.T) {
 	if err := h.Extend("10.0.0.10", 7, h.now+11*s); err == nil {
 		t.Fatal("the renewal has put it back")
 	}
-	if h.pass(2 * s); len(h.Ended()) != 1 {
+	if h.pass(2 * s); len(h.ReleaseUnusedLeases()) != 1 {
 		t.Errorf("a host without the interface keeps the lease: %v", h.Leases())
 	}
 }
@@ -132,7 +132,7 @@ func TestAddressThatCannotBePutBackIsGivenUp(t *testing.T) {
 func TestAddressWaitsAMomentForOpenRequests(t *testing.T) {
 	drain := func(h *host) {
 		h.slice.Drain = topology.DrainDraining
-		h.Set(h.slice)
+		h.SetAssignments(h.slice)
 	}
 	for longest, leave := range map[time.Duration]func(*host){lingerAtDrain: drain, lingerAtShutdown: func(h *host) { h.Halt() }} {
 		for _, answered := range []bool{true, false} {
@@ -140,15 +140,15 @@ func TestAddressWaitsAMomentForOpenRequests(t *testing.T) {
 			h.serve(7)
 			h.kernel.busy = true
 			leave(h)
-			if h.pass(longest / 2); !h.on() || len(h.Ended()) > 0 {
-				t.Errorf("with an open request: on %t, given back %v", h.on(), h.Ended())
+			if h.pass(longest / 2); !h.on() || len(h.ReleaseUnusedLeases()) > 0 {
+				t.Errorf("with an open request: on %t, given back %v", h.on(), h.ReleaseUnusedLeases())
 			}
 			wait := longest / 2
 			if answered {
 				h.kernel.busy, wait = false, lingerPoll
 			}
-			if h.pass(wait); h.on() || len(h.Ended()) != 1 {
-				t.Errorf("answered %t, after %s more: on %t, given back %v", answered, wait, h.on(), h.Ended())
+			if h.pass(wait); h.on() || len(h.ReleaseUnusedLeases()) != 1 {
+				t.Errorf("answered %t, after %s more: on %t, given back %v", answered, wait, h.on(), h.ReleaseUnusedLeases())
 			}
 		}
 	}

@@ -34,7 +34,7 @@ type network struct {
 
 // listAddrs returns the IP addresses of this host. It retries once, so that a transient kernel error does not fail the
 // takeover of an address.
-func (n *network) listAddrs() (all []vip.Present, err error) {
+func (n *network) listAddrs() (all []vip.InterfaceAddress, err error) {
 	for range 2 {
 		if all, err = n.kernel.List(); err == nil {
 			return all, nil
@@ -46,19 +46,19 @@ func (n *network) listAddrs() (all []vip.Present, err error) {
 // checkAddressAssignable returns an error if a floating address cannot safely be added to an interface. The host must not
 // have the address already. An IPv4 address also must not become the primary address of its subnet, because removing a
 // primary address removes the secondary ones too. The isFloating callback identifies the addresses that ganglion has added.
-func (n *network) checkAddressAssignable(device string, a netip.Prefix, claimed func(netip.Addr) bool) error {
+func (n *network) checkAddressAssignable(device string, a netip.Prefix, isFloating func(netip.Addr) bool) error {
 	all, err := n.listAddrs()
 	if err != nil {
 		return fmt.Errorf("claim %s: %w", a, err)
 	}
-	second := !a.Addr().Is4() || a.Bits() == a.Addr().BitLen()
+	isSecondary := !a.Addr().Is4() || a.Bits() == a.Addr().BitLen()
 	for _, p := range all {
 		if p.Address.Addr() == a.Addr() {
 			return fmt.Errorf("claim %s: %w, on %s, and it is left alone", a, errAlreadyAssigned, p.Device)
 		}
-		second = second || p.Device == device && p.Address.Masked() == a.Masked() && !claimed(p.Address.Addr())
+		isSecondary = isSecondary || p.Device == device && p.Address.Masked() == a.Masked() && !isFloating(p.Address.Addr())
 	}
-	if !second {
+	if !isSecondary {
 		return fmt.Errorf("claim %s: %s has no address of its own in %s; give it one, or claim %s/32", a, device, a.Masked(), a.Addr())
 	}
 	return nil
@@ -66,14 +66,14 @@ func (n *network) checkAddressAssignable(device string, a netip.Prefix, claimed 
 
 // findDevice picks the interface for a floating address: one that has a regular, non-floating address in an overlapping
 // subnet. It prefers an exact match of the subnet.
-func (n *network) findDevice(a netip.Prefix, claimed func(netip.Addr) bool) (device string, err error) {
+func (n *network) findDevice(a netip.Prefix, isFloating func(netip.Addr) bool) (device string, err error) {
 	all, err := n.listAddrs()
 	if err != nil {
 		return "", fmt.Errorf("claim %s: %w", a, err)
 	}
 	for _, p := range all {
 		switch {
-		case claimed(p.Address.Addr()) || !p.Address.Overlaps(a):
+		case isFloating(p.Address.Addr()) || !p.Address.Overlaps(a):
 		case p.Address.Masked() == a.Masked():
 			return p.Device, nil
 		case device == "":
@@ -89,16 +89,16 @@ func (n *network) findDevice(a netip.Prefix, claimed func(netip.Addr) bool) (dev
 // isAbsent reports whether the kernel says that an address is not on this host.
 func (n *network) isAbsent(h *heldAddress) bool {
 	all, err := n.listAddrs()
-	return err == nil && !slices.ContainsFunc(all, func(p vip.Present) bool { return p.Address.Addr() == h.Address.Addr() })
+	return err == nil && !slices.ContainsFunc(all, func(p vip.InterfaceAddress) bool { return p.Address.Addr() == h.Address.Addr() })
 }
 
 // addAddressWithLifetime adds an address to its interface, with a kernel lifetime that ends before leaseExpiry. It returns
 // false if too little of the lease is left. The lifetime counts from the system call, so a stall before that call would let
 // the address outlive the lease. After a stall, the lifetime is therefore set again.
-func (n *network) addAddressWithLifetime(h *heldAddress, until time.Duration) (bool, error) {
+func (n *network) addAddressWithLifetime(h *heldAddress, leaseExpiry time.Duration) (bool, error) {
 	for range 3 {
 		_, now := n.clock()
-		life := vip.Lifetime(until - now - putMargin)
+		life := vip.SafeAddressLifetime(leaseExpiry - now - putMargin)
 		if life == 0 {
 			break
 		}
@@ -116,7 +116,7 @@ func (n *network) addAddressWithLifetime(h *heldAddress, until time.Duration) (b
 // next announcement, or 0 after the last.
 func (n *network) announce(h *heldAddress, now time.Duration) time.Duration {
 	for ; h.announced < len(announceAfter); h.announced++ {
-		if at := h.since + announceAfter[h.announced]; at > now {
+		if at := h.addedAt + announceAfter[h.announced]; at > now {
 			return at - now
 		}
 		if err := n.kernel.Announce(h.Device, h.Address.Addr()); err != nil {

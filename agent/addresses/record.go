@@ -33,7 +33,7 @@ func (s *state) load(read func() ([]byte, error), damaged func(error) error) err
 	boot, now := s.clock()
 	for _, h := range r.Held {
 		if h.Boot == boot && h.Address.IsValid() {
-			h.on, h.off, h.announced = true, now, len(announceAfter)
+			h.onInterface, h.offSince, h.announced = true, now, len(announceAfter)
 			s.held[h.Address.Addr()] = h
 		}
 	}

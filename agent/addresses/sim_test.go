@@ -46,7 +46,7 @@ type sim struct {
 	leader    *simHost // followed by a majority; nil during an election
 	office    time.Duration
 	elected   time.Duration // when the next leader may take office
-	book      leases.Book
+	book      leases.RenewalTracker
 	batch     []waiting
 	inherited uint64 // index of the renewal that the leader found when it took office
 	kicked    bool   // a decision is due
@@ -78,7 +78,7 @@ var owners = []Owner{{Rule: "vip", Target: reflexes.Host()}, {Rule: "vip2", Targ
 
 func newSim(seed uint64, bug mutant, timers topology.Timers) *sim {
 	s := &sim{rnd: rand.New(rand.NewPCG(seed, 7)), bug: bug, timers: timers, ingress: seed%4 >= 2, state: topology.New()}
-	s.commit(topology.Command{Found: &topology.Found{MeshID: "m", Name: "main"}})
+	s.commit(topology.Command{Found: &topology.InitializeMesh{MeshID: "m", Name: "main"}})
 	for i := range 4 {
 		h := newSimHost(s, fmt.Sprintf("h%d", i+1))
 		s.hosts = append(s.hosts, h)
@@ -229,7 +229,7 @@ func (s *sim) elect() {
 		}
 	}
 	s.batch, s.office = nil, s.now
-	s.book.TakeOffice()
+	s.book.BeginTerm()
 	if l, ok := s.lease(); ok {
 		s.inherited = l.Renewed
 	}
@@ -259,7 +259,7 @@ func (s *sim) renew() {
 	batch := s.batch
 	s.batch = nil
 	s.commit(topology.Command{RenewLeases: &topology.RenewLeases{Leases: refs(batch)}})
-	s.book.Look(s.state.Leases(), s.leader.clock())
+	s.book.ObserveAges(s.state.Leases(), s.leader.clock())
 	for _, r := range batch {
 		if l, ok := s.lease(); ok && l.Token == r.ref.Token {
 			r.ack()
@@ -304,7 +304,7 @@ func (s *sim) decide() {
 func (s *sim) observe() topology.Observations {
 	obs := topology.Observations{Settled: s.now-s.office > time.Second || s.bug == noWait, Hosts: map[string]topology.HostObs{}, Timers: s.timers}
 	obs.Freeze.All, obs.GateShut = s.leader.frozen, s.gateShut
-	obs.Leases = s.book.Look(s.state.Leases(), s.leader.clock())
+	obs.Leases = s.book.ObserveAges(s.state.Leases(), s.leader.clock())
 	l, ok := s.lease()
 	if o := obs.Leases[l.App]; ok && s.bug == noWait && o.Renewed == s.inherited {
 		o.Age = l.Timers.Grace

@@ -38,7 +38,7 @@ type simHost struct {
 	// state of the agent's current run
 	life    int
 	began   time.Duration
-	keeper  *Keeper
+	keeper  *Manager
 	holder  *leases.Holder
 	waiting []func() // run when the agent resumes
 	jobs    []func() // run one at a time under the Keeper's work lock
@@ -157,7 +157,7 @@ func (h *simHost) begin() {
 	if err != nil {
 		panic(err)
 	}
-	h.keeper.Set(h.slice)
+	h.keeper.SetAssignments(h.slice)
 	h.after(time.Duration(h.rnd.IntN(1000))*time.Millisecond, h.probe)
 	h.after(time.Duration(h.rnd.IntN(300))*time.Millisecond, h.reporting)
 	h.after(time.Duration(h.rnd.IntN(300))*time.Millisecond, h.evaluating)
@@ -186,7 +186,7 @@ func (h *simHost) reboot() {
 }
 
 // probe passes the readiness of the ingress to the Keeper.
-func (h *simHost) probe() { h.keeper.IngressReady(h.ingress && h.rules[0].matter) }
+func (h *simHost) probe() { h.keeper.SetIngressReady(h.ingress && h.rules[0].matter) }
 
 // shutDown reboots the host in order. The agent may not live to give its lease back.
 func (h *simHost) shutDown() {
@@ -208,7 +208,7 @@ func (h *simHost) heed() {
 	default:
 	}
 	select {
-	case <-h.keeper.Bell():
+	case <-h.keeper.ReconcileNeeded():
 		h.round()
 	default:
 	}
@@ -313,10 +313,10 @@ func (h *simHost) save(b []byte) error {
 }
 
 // List, Put, Remove and Announce are the host's kernel.
-func (h *simHost) List() ([]vip.Present, error) {
-	list := []vip.Present{{Device: "eth0", Address: netip.MustParsePrefix("10.0.0.1/24")}}
+func (h *simHost) List() ([]vip.InterfaceAddress, error) {
+	list := []vip.InterfaceAddress{{Device: "eth0", Address: netip.MustParsePrefix("10.0.0.1/24")}}
 	if h.has() {
-		list = append(list, vip.Present{Device: "eth0", Address: h.on})
+		list = append(list, vip.InterfaceAddress{Device: "eth0", Address: h.on})
 	}
 	h.step(forever)
 	return list, nil
@@ -343,7 +343,7 @@ func (h *simHost) Put(_ string, a netip.Prefix, life time.Duration) error {
 			h.mistake("%s has it, and %s for another %s", h.name, x.name, x.until-h.now)
 		}
 	}
-	late := vip.Late
+	late := vip.MaxExpiryDelay
 	if h.rnd.IntN(2) == 0 {
 		late = time.Duration(h.rnd.Int64N(int64(late)))
 	}
@@ -382,7 +382,7 @@ func (h *simHost) tick() {
 	h.ticking++
 	n := h.ticking
 	held := h.keeper.Leases()
-	t := h.holder.Tick(h.clock(), held)
+	t := h.holder.PlanRenewals(h.clock(), held)
 	again := func(d time.Duration) {
 		h.after(d, func() {
 			if h.ticking == n {
@@ -393,7 +393,7 @@ func (h *simHost) tick() {
 	if t.Paused {
 		h.figures.paused++
 		h.work(func() {
-			h.keeper.Fence()
+			h.keeper.RemoveAddressesUntilRenewed()
 			again(0)
 		})
 		return
@@ -406,14 +406,14 @@ func (h *simHost) tick() {
 	}
 }
 
-func (h *simHost) askFor(l topology.HeldLease, ref topology.LeaseRef, sent leases.Sent) {
+func (h *simHost) askFor(l topology.HeldLease, ref topology.LeaseRef, sent leases.RenewalAttempt) {
 	life, boot := h.life, h.boot
 	h.toLeader(h, func() {
 		now, ok := h.lease()
 		if !ok || now.Token != ref.Token || now.Host != h.name || now.Boot != boot {
 			return
 		}
-		h.batch = append(h.batch, waiting{ref: ref, inMemory: h.leader != nil && h.book.Extend(now, h.inherited, 0, h.leader.clock()), ack: func() {
+		h.batch = append(h.batch, waiting{ref: ref, inMemory: h.leader != nil && h.book.RenewInMemory(now, h.inherited, 0, h.leader.clock()), ack: func() {
 			d := h.delay()
 			if h.now < h.slow {
 				d += time.Duration(1500+h.rnd.IntN(5000)) * time.Millisecond
@@ -428,7 +428,7 @@ func (h *simHost) askFor(l topology.HeldLease, ref topology.LeaseRef, sent lease
 }
 
 // acked takes the answer to a renewal.
-func (h *simHost) acked(l topology.HeldLease, ref topology.LeaseRef, sent leases.Sent) {
+func (h *simHost) acked(l topology.HeldLease, ref topology.LeaseRef, sent leases.RenewalAttempt) {
 	until, ok := h.holder.Deadline(sent, l.Hold)
 	if h.bug == fromAnswer {
 		until = h.clock() + l.Hold
@@ -452,7 +452,7 @@ func (h *simHost) round() {
 			h.retain()
 			h.looked = h.clock()
 		}
-		h.after(h.keeper.Step(), func() {
+		h.after(h.keeper.Reconcile(), func() {
 			if h.loops == n {
 				h.round()
 			}
@@ -469,12 +469,12 @@ func (h *simHost) look() {
 
 func (h *simHost) retain() {
 	for i := range h.rules {
-		if r := &h.rules[i]; r.has && len(h.keeper.Of(owners[i])) == 0 {
+		if r := &h.rules[i]; r.has && len(h.keeper.AddressesOwnedBy(owners[i])) == 0 {
 			r.has = false
 		}
 	}
 	young := h.now-h.began < time.Second // a rule's target may not have been sensed yet
-	h.keeper.Retain(func(o Owner) bool {
+	h.keeper.RetainClaims(func(o Owner) bool {
 		r := h.rules[slices.Index(owners, o)]
 		return h.declared(o) && (r.matter || young || h.frozen || h.bug == deaf)
 	})
@@ -520,8 +520,8 @@ func (h *simHost) engine() {
 		if h.ingress && i == 0 || !r.matter || r.has || r.claiming || !h.declared(o) || h.now-h.began < 200*time.Millisecond || h.frozen || slices.Contains(h.absent, o.Rule) {
 			continue
 		}
-		if leased, _, _ := h.keeper.May(o, shared.Addr()); !leased {
-			h.keeper.Want(o, shared)
+		if leased, _, _ := h.keeper.LeaseStatus(o, shared.Addr()); !leased {
+			h.keeper.RequestLease(o, shared)
 			continue
 		}
 		r.claiming = true
@@ -564,7 +564,7 @@ func (h *simHost) fetch() {
 		h.awake(func() {
 			if slice.Index > h.slice.Index {
 				h.slice, h.fetching = slice, max(h.fetching, slice.Index) // on disk before it is acted on
-				h.keeper.Set(slice)
+				h.keeper.SetAssignments(slice)
 				h.tick()
 				h.look()
 			}
@@ -581,7 +581,7 @@ func (h *simHost) reporting() {
 // tell reports to the leader.
 func (h *simHost) tell() {
 	h.work(func() {
-		r := &simReport{life: h.life, boot: h.boot, slice: h.slice.Index, ended: h.keeper.Ended(), wants: h.keeper.Wants()}
+		r := &simReport{life: h.life, boot: h.boot, slice: h.slice.Index, ended: h.keeper.ReleaseUnusedLeases(), wants: h.keeper.WantedAddresses()}
 		h.figures.given += len(r.ended)
 		h.reports++
 		r.seq = h.reports

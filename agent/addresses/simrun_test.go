@@ -154,7 +154,7 @@ func (s *sim) heal() {
 // having is the host that has the address, and whose rule knows that it has.
 func (s *sim) having() *simHost {
 	for _, h := range s.hosts {
-		if h.has() && (h.rules[0].has || h.rules[1].has || len(h.keeper.Of(ingressOwner)) > 0) {
+		if h.has() && (h.rules[0].has || h.rules[1].has || len(h.keeper.AddressesOwnedBy(ingressOwner)) > 0) {
 			return h
 		}
 	}
@@ -185,7 +185,7 @@ func (s *sim) demand(what string, within time.Duration, cond func() bool) bool {
 	_, ok := s.pass(within, func() bool { return cond() || len(s.mistakes) > 0 })
 	if !ok {
 		for _, h := range s.hosts {
-			s.say("%s: frozen %v, %+v, wants %v, reported %+v, leases %+v", h.name, h.frozen, h.rules, h.keeper.Wants(), h.report, h.slice.Leases)
+			s.say("%s: frozen %v, %+v, wants %v, reported %+v, leases %+v", h.name, h.frozen, h.rules, h.keeper.WantedAddresses(), h.report, h.slice.Leases)
 		}
 		s.mistake("%s, not within %s", what, within)
 	}

@@ -16,24 +16,24 @@ type state struct {
 	write func([]byte) error // writes the encoded savedState to disk
 
 	mu             sync.Mutex
-	away           bool  // the host is draining, has left or shuts down
-	halted         bool  // the host shuts down
-	denied         error // why the kernel forbids this agent to add addresses; nil until it does
+	evacuating     bool  // the host is draining, has left or shuts down
+	shuttingDown   bool  // the host shuts down
+	permissionErr  error // why the kernel forbids this agent to add addresses; nil until it does
 	leases         map[netip.Addr]topology.HeldLease
 	expiry         map[netip.Addr]time.Duration // expiry of the current leases, on the boot clock
 	returnedTokens map[netip.Addr]uint64        // for each address, the highest lease token that was given back
 	pending        map[netip.Addr]map[Owner]*pendingClaim
 	held           map[netip.Addr]*heldAddress
-	ingress        ingressClaim
+	ingress        ingressAddressState
 }
 
 // pendingClaim is a request for a floating address that is waiting for the leader to grant the lease.
 type pendingClaim struct {
-	address netip.Prefix
-	since   time.Duration // when the address was first requested
-	at      time.Duration // when the address was last requested; the claim expires pendingTTL later
-	checked bool          // checkPendingClaims has tested whether this host can have the address
-	blocked string        // why this host cannot have the address; empty if it can
+	address        netip.Prefix
+	firstRequested time.Duration // when the address was first requested
+	lastRequested  time.Duration // when the address was last requested; the claim expires pendingTTL later
+	checked        bool          // checkPendingClaims has tested whether this host can have the address
+	blocked        string        // why this host cannot have the address; empty if it can
 }
 
 // heldAddress is an address that this host has claimed, even if it is temporarily off the interface. Its exported fields are
@@ -45,13 +45,13 @@ type heldAddress struct {
 	Boot    string       `json:"boot"`
 	Owners  []Owner      `json:"owners"`
 
-	on        bool          // whether the address is on the interface, as far as is known
-	off       time.Duration // when the address was taken off or its state became unknown; 0 while it is known to be on
-	since     time.Duration // when it was put on the interface
-	announced int           // number of announcements sent since the address was put on the interface
-	ending    bool          // removal failed: it is retried, and the lease is left to expire
-	missing   error         // error from putting the address back after it vanished from the interface
-	leaving   time.Duration // when the address began to wait for open requests before its removal; 0 if it stays
+	onInterface   bool          // whether the address is on the interface, as far as is known
+	offSince      time.Duration // when the address was taken off or its state became unknown; 0 while it is known to be on
+	addedAt       time.Duration // when it was put on the interface
+	announced     int           // number of announcements sent since the address was put on the interface
+	removalFailed bool          // removal failed: it is retried, and the lease is left to expire
+	restoreErr    error         // error from putting the address back after it vanished from the interface
+	drainingSince time.Duration // when the address began to wait for open requests before its removal; 0 if it stays
 }
 
 // usableLease returns the lease of an address, and whether this host may use it. The caller holds s.mu.
@@ -64,15 +64,15 @@ func (s *state) usableLease(addr netip.Addr) (topology.HeldLease, bool) {
 // isWanted reports whether there is an unexpired request for the address that this host is able to fulfil. The caller holds
 // s.mu.
 func (s *state) isWanted(addr netip.Addr, now time.Duration) bool {
-	for _, w := range s.pending[addr] {
-		if w.checked && w.blocked == "" && now-w.at < pendingTTL && !s.away {
+	for _, claim := range s.pending[addr] {
+		if claim.checked && claim.blocked == "" && now-claim.lastRequested < pendingTTL && !s.evacuating {
 			return true
 		}
 	}
 	return false
 }
 
-func (s *state) has(a netip.Addr) bool {
+func (s *state) holdsAddress(a netip.Addr) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.held[a] != nil

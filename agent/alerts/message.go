@@ -149,8 +149,8 @@ func summarizeOmittedAlerts(rest []alertText) string {
 	return fmt.Sprintf("%s%d resolved. See all apps: ganglion status", text, n[stateResolved])
 }
 
-// jsonTrouble is an alert as it appears in a message of the format "json".
-type jsonTrouble struct {
+// jsonAlert is an alert as it appears in a message of the format "json".
+type jsonAlert struct {
 	Key     string    `json:"key"`
 	State   string    `json:"state"` // critical, warning or resolved
 	Text    string    `json:"text"`
@@ -175,9 +175,9 @@ func encodeWebhookMessage(mesh string, spec intent.Notify, state, text string, d
 	case intent.NotifyDiscord:
 		body = map[string]any{"content": "```\n" + strings.ReplaceAll(text, "`", "'") + "\n```", "allowed_mentions": map[string]any{"parse": []string{}}}
 	case intent.NotifyJSON:
-		list := []jsonTrouble{}
+		list := []jsonAlert{}
 		for _, a := range due {
-			t := jsonTrouble{Key: a.Key, State: stateOf(a), Text: a.Text, Why: a.Why, Cause: a.Cause, Advice: a.Advice, Command: a.Command, Since: time.Unix(a.Since, 0).UTC()}
+			t := jsonAlert{Key: a.Key, State: stateOf(a), Text: a.Text, Why: a.Why, Cause: a.Cause, Advice: a.Advice, Command: a.Command, Since: time.Unix(a.Since, 0).UTC()}
 			if a.Until != 0 {
 				t.Until = time.Unix(a.Until, 0).UTC()
 			}

@@ -29,7 +29,7 @@ func TestMessageInEachFormat(t *testing.T) {
 	}
 	var body struct {
 		Text, Content string
-		Troubles      []jsonTrouble
+		Troubles      []jsonAlert
 	}
 	for _, format := range []intent.NotifyFormat{intent.NotifyJSON, intent.NotifyDiscord, intent.NotifySlack} {
 		if m := Message("shop", intent.Notify{Format: format}, due); json.Unmarshal(m.Body, &body) != nil || m.Type != "application/json" {
@@ -65,8 +65,8 @@ func TestEachTroubleIsSentAtItsLevel(t *testing.T) {
 		for _, level := range []health.Level{health.Critical, health.Warning} {
 			var tracker Tracker
 			var list []topology.Alert
-			for _, at := range []time.Time{now, now.Add(plannedHold)} {
-				list = tracker.Step(at, time.Minute, health.Find(in, now).Alarms(level), list)
+			for _, at := range []time.Time{now, now.Add(maintenanceAlertDelay)} {
+				list = tracker.Step(at, time.Minute, health.Diagnose(in, now).Alarms(level), list)
 			}
 			text := ""
 			if len(list) > 0 {

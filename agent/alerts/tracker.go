@@ -2,7 +2,7 @@
 //
 // The sending host, usually the leader, checks the mesh periodically. Each problem that a check finds is an alarm; one that
 // lasts long enough becomes an alert. The host stores the alerts from Tracker.Step, posts those that are due, and then
-// stores the result of Delivered. Because alerts are stored first, none is lost when another host takes over; only the
+// stores the result of MarkDelivered. Because alerts are stored first, none is lost when another host takes over; only the
 // debounce timers restart. A message is duplicated only if the old host stopped between posting it and storing the result.
 package alerts
 
@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// plannedHold is how long a problem must last to raise an alert, if a planned reboot or upgrade may have caused it.
-	plannedHold = 10 * time.Minute
+	// maintenanceAlertDelay is how long a problem must last to raise an alert, if a planned reboot or upgrade may have caused it.
+	maintenanceAlertDelay = 10 * time.Minute
 	// maxGap bounds the pause after a message, during which further alerts are collected for the next one.
 	maxGap = 30 * time.Second
 	// Bounds of the doubling delay after a failed post.
@@ -31,17 +31,17 @@ const (
 	moreKey = "more"
 )
 
-// Every returns how often to check the mesh's health, given how long a problem must last to raise an alert.
-func Every(after time.Duration) time.Duration {
-	return min(max(after/6, time.Second), 10*time.Second).Truncate(time.Second)
+// CheckInterval returns how often to check the mesh's health, given how long a problem must last to raise an alert.
+func CheckInterval(alertDelay time.Duration) time.Duration {
+	return min(max(alertDelay/6, time.Second), 10*time.Second).Truncate(time.Second)
 }
 
 // Tracker turns lasting problems into alerts for one webhook, and limits the rate of its messages. The zero value is ready
 // to use.
 type Tracker struct {
-	lastCheck time.Time
-	histories map[string]*troubleHistory // recent history of each problem, by key
-	pending   map[string]time.Time       // since when each problem has been neither confirmed nor ruled out, by key
+	lastCheck        time.Time
+	histories        map[string]*troubleHistory // recent history of each problem, by key
+	unconfirmedSince map[string]time.Time       // since when each problem has been neither confirmed nor ruled out, by key
 
 	nextPost      time.Time     // nothing is posted before this time
 	retry         time.Duration // the last pause after a failure; 0 after a success
@@ -52,9 +52,9 @@ type Tracker struct {
 type troubleCondition int
 
 const (
-	pending troubleCondition = iota // the problem is neither confirmed nor ruled out
-	critical
-	well
+	problemUnconfirmed troubleCondition = iota // the problem is neither confirmed nor ruled out
+	problemPresent
+	problemAbsent
 )
 
 // troubleHistory is the recent history of one problem.
@@ -63,15 +63,15 @@ type troubleHistory struct {
 	since time.Time
 	// activeTime decides when to raise the alert. It counts up while the problem is present, and down to zero while it is
 	// absent. So a crash loop reaches the threshold despite brief recoveries, but a single short fault does not.
-	held  time.Duration
-	quiet time.Duration // for how long the problem has been absent without a break
+	activeTime time.Duration
+	absentTime time.Duration // for how long the problem has been absent without a break
 	// notBefore is the earliest time to raise an alert. It gives a secondary problem time to clear once its root cause is
 	// fixed. For example, apps need a moment to become ready after their host returns.
 	notBefore time.Time
 
-	proved            bool     // the last check confirmed that the problem is gone
-	witnesses         []string // hosts whose reports showed the last alarm
-	endsWithWitnesses bool     // treat the problem as resolved if the hosts that reported it are lost
+	confirmedGone   bool     // the last check confirmed that the problem is gone
+	reportingHosts  []string // hosts whose reports showed the last alarm
+	endsIfHostsLost bool     // treat the problem as resolved if the hosts that reported it are lost
 	// The alert was loaded from stored state, as after a change of leader. That state does not say which hosts reported the
 	// problem.
 	inherited bool
@@ -79,118 +79,118 @@ type troubleHistory struct {
 
 // Step returns the updated alerts after one check of the mesh. A problem raises an alert once it has lasted for alertDelay.
 // The alert is resolved once the problem has been gone for half that time. The given slice is not modified.
-func (t *Tracker) Step(now time.Time, after time.Duration, seen health.Alarms, list []topology.Alert) []topology.Alert {
-	list = slices.Clone(list)
-	alarms := withOverflowAlarm(seen.List, list)
-	t.updateTroubleHistories(now, alarms, seen, list)
+func (t *Tracker) Step(now time.Time, alertDelay time.Duration, checkResult health.Alarms, alerts []topology.Alert) []topology.Alert {
+	alerts = slices.Clone(alerts)
+	alarms := addSummaryIfTooManyAlerts(checkResult.List, alerts)
+	t.updateTroubleHistories(now, alarms, checkResult, alerts)
 
 	// Resolve the alerts whose problems have been gone for long enough.
-	for i, a := range list {
-		if tr := t.histories[a.Key]; a.Until == 0 && tr.last == well && tr.quiet >= after/2 {
-			list[i].Until = max(now.Add(-tr.quiet).Unix(), a.Since, 1)
+	for i, a := range alerts {
+		if history := t.histories[a.Key]; a.Until == 0 && history.last == problemAbsent && history.absentTime >= alertDelay/2 {
+			alerts[i].Until = max(now.Add(-history.absentTime).Unix(), a.Since, 1)
 			delete(t.histories, a.Key)
 		}
 	}
 
-	ripe := map[string]bool{} // keys of the problems that have lasted long enough to raise an alert
+	dueByKey := map[string]bool{} // keys of the problems that have lasted long enough to raise an alert
 	for _, alarm := range alarms {
-		tr, hold := t.histories[alarm.Key], after
+		history, hold := t.histories[alarm.Key], alertDelay
 		if alarm.Planned {
-			hold = max(after, plannedHold)
+			hold = max(alertDelay, maintenanceAlertDelay)
 		}
-		if first, ok := t.pending[alarm.Key]; ok && !alarm.Since.IsZero() { // the problem is now confirmed, so also count the time that it was unconfirmed
-			tr.held += min(now.Sub(first), now.Sub(alarm.Since))
+		if first, ok := t.unconfirmedSince[alarm.Key]; ok && !alarm.Since.IsZero() { // the problem is now confirmed, so also count the time that it was unconfirmed
+			history.activeTime += min(now.Sub(first), now.Sub(alarm.Since))
 		}
-		if _, wasEffect := t.pending[alarm.Key]; wasEffect {
-			tr.notBefore = now.Add(alarm.Lingers())
+		if _, wasEffect := t.unconfirmedSince[alarm.Key]; wasEffect {
+			history.notBefore = now.Add(alarm.MaxResolveDelay())
 		}
-		if !alarm.Since.IsZero() && alarm.Since.Before(tr.since) {
-			tr.since = alarm.Since
+		if !alarm.Since.IsZero() && alarm.Since.Before(history.since) {
+			history.since = alarm.Since
 		}
-		tr.held = min(tr.held, hold)
-		ripe[alarm.Key] = tr.held == hold && !now.Before(tr.notBefore)
+		history.activeTime = min(history.activeTime, hold)
+		dueByKey[alarm.Key] = history.activeTime == hold && !now.Before(history.notBefore)
 	}
-	for _, alarm := range alarmsToRaise(alarms, ripe) {
-		list = raiseAlert(list, alarm, t.histories[alarm.Key].since)
+	for _, alarm := range alarmsToRaise(alarms, dueByKey) {
+		alerts = raiseAlert(alerts, alarm, t.histories[alarm.Key].since)
 	}
 
-	before, listed := t.pending, map[string]bool{}
+	before, listed := t.unconfirmedSince, map[string]bool{}
 	for _, alarm := range alarms {
 		listed[alarm.Key] = true
 	}
-	t.pending = map[string]time.Time{}
-	for key, is := range seen.Pending {
-		if is && !listed[key] {
-			t.pending[key] = cmp.Or(before[key], now)
+	t.unconfirmedSince = map[string]time.Time{}
+	for key, isPending := range checkResult.Pending {
+		if isPending && !listed[key] {
+			t.unconfirmedSince[key] = cmp.Or(before[key], now)
 		}
 	}
-	return list
+	return alerts
 }
 
 // alarmsToRaise selects the problems that should have an alert now. A root cause and its effects begin seconds apart, but
 // belong in one message. So a root cause is raised early if one of its effects is due. A root cause that is only a warning
 // waits for that moment, even if it is due itself.
-func alarmsToRaise(alarms []health.Alarm, ripe map[string]bool) []health.Alarm {
-	ripeEffect := map[string]bool{} // maps each root cause to whether a problem that it caused is due for an alert
+func alarmsToRaise(alarms []health.Alarm, dueByKey map[string]bool) []health.Alarm {
+	hasDueEffect := map[string]bool{} // maps each root cause to whether a problem that it caused is due for an alert
 	for _, a := range alarms {
-		ripeEffect[a.Under] = ripeEffect[a.Under] || ripe[a.Key]
+		hasDueEffect[a.Under] = hasDueEffect[a.Under] || dueByKey[a.Key]
 	}
 	return slices.DeleteFunc(slices.Clone(alarms), func(a health.Alarm) bool {
-		pulled, explains := ripeEffect[a.Key]
-		return !pulled && (!ripe[a.Key] || explains && a.Level == health.Warning)
+		effectDue, isCause := hasDueEffect[a.Key]
+		return !effectDue && (!dueByKey[a.Key] || isCause && a.Level == health.Warning)
 	})
 }
 
 // updateTroubleHistories advances the timers of each problem, assuming that its state has not changed since the previous
 // check. It then records what the current check found.
-func (t *Tracker) updateTroubleHistories(now time.Time, alarms []health.Alarm, seen health.Alarms, list []topology.Alert) {
-	tracks, passed := map[string]*troubleHistory{}, now.Sub(t.lastCheck)
-	for key, tr := range t.histories {
-		switch tr.last {
-		case critical:
-			tr.held += passed
-		case well:
-			tr.held, tr.quiet = max(tr.held-passed, 0), tr.quiet+passed
+func (t *Tracker) updateTroubleHistories(now time.Time, activeProblems []health.Alarm, checkResult health.Alarms, raisedAlerts []topology.Alert) {
+	histories, passed := map[string]*troubleHistory{}, now.Sub(t.lastCheck)
+	for key, history := range t.histories {
+		switch history.last {
+		case problemPresent:
+			history.activeTime += passed
+		case problemAbsent:
+			history.activeTime, history.absentTime = max(history.activeTime-passed, 0), history.absentTime+passed
 		}
-		if tr.held > 0 || isOpen(list, key) {
-			tracks[key] = tr
-		}
-	}
-
-	for _, a := range list {
-		if a.Until == 0 && tracks[a.Key] == nil { // an open alert from before a restart or a change of leader
-			tracks[a.Key] = &troubleHistory{since: now, inherited: true}
+		if history.activeTime > 0 || isOpen(raisedAlerts, key) {
+			histories[key] = history
 		}
 	}
 
-	for key, tr := range tracks {
+	for _, a := range raisedAlerts {
+		if a.Until == 0 && histories[a.Key] == nil { // an open alert from before a restart or a change of leader
+			histories[a.Key] = &troubleHistory{since: now, inherited: true}
+		}
+	}
+
+	for key, history := range histories {
 		// An open alert stays open until there is evidence that the problem is gone. A problem without an alert needs no
 		// such evidence: it counts as gone when it is no longer seen.
-		unknown := isOpen(list, key) && !tr.proved && (seen.Unproved[key] || tr.hasUnavailableReporter(key, seen))
-		if tr.last, tr.proved = well, true; seen.Pending[key] || unknown {
-			tr.last, tr.quiet, tr.proved = pending, 0, false
+		unknown := isOpen(raisedAlerts, key) && !history.confirmedGone && (checkResult.Unproved[key] || history.isReportingHostUnavailable(key, checkResult))
+		if history.last, history.confirmedGone = problemAbsent, true; checkResult.Pending[key] || unknown {
+			history.last, history.absentTime, history.confirmedGone = problemUnconfirmed, 0, false
 		}
 	}
 
-	for _, alarm := range alarms {
-		if tracks[alarm.Key] == nil {
-			tracks[alarm.Key] = &troubleHistory{since: now}
+	for _, alarm := range activeProblems {
+		if histories[alarm.Key] == nil {
+			histories[alarm.Key] = &troubleHistory{since: now}
 		}
-		tr := tracks[alarm.Key]
-		tr.last, tr.quiet, tr.proved = critical, 0, false
-		tr.witnesses, tr.endsWithWitnesses, tr.inherited = alarm.Witnesses, alarm.EndsWithWitnesses(), false
+		history := histories[alarm.Key]
+		history.last, history.absentTime, history.confirmedGone = problemPresent, 0, false
+		history.reportingHosts, history.endsIfHostsLost, history.inherited = alarm.Witnesses, alarm.ResolvesIfReportersAreLost(), false
 	}
-	t.histories, t.lastCheck = tracks, now
+	t.histories, t.lastCheck = histories, now
 }
 
-// hasUnavailableReporter reports whether a host that reported the problem is now silent or restarting. If so, the lack of
+// isReportingHostUnavailable reports whether a host that reported the problem is now silent or restarting. If so, the lack of
 // new reports does not prove that the problem is gone.
-func (tr *troubleHistory) hasUnavailableReporter(key string, seen health.Alarms) bool {
+func (tr *troubleHistory) isReportingHostUnavailable(key string, seen health.Alarms) bool {
 	if tr.inherited {
-		return len(seen.Starting) > 0 && health.HasWitnesses(key)
+		return len(seen.Starting) > 0 && health.IsHostReportedAlarm(key)
 	}
-	return slices.ContainsFunc(tr.witnesses, func(host string) bool {
-		return seen.Starting[host] || seen.Silent[host] && (!tr.endsWithWitnesses || !seen.Lost[host])
+	return slices.ContainsFunc(tr.reportingHosts, func(host string) bool {
+		return seen.Starting[host] || seen.Silent[host] && (!tr.endsIfHostsLost || !seen.Lost[host])
 	})
 }
 
@@ -211,19 +211,19 @@ func freeSlots(list []topology.Alert) int {
 	return topology.MaxAlerts - len(list) - 1
 }
 
-// withOverflowAlarm appends a summary entry, saying that there are more problems, if one alert for each problem would exceed
+// addSummaryIfTooManyAlerts appends a summary entry, saying that there are more problems, if one alert for each problem would exceed
 // topology.MaxAlerts.
-func withOverflowAlarm(alarms []health.Alarm, list []topology.Alert) []health.Alarm {
-	over := -freeSlots(list)
-	for _, alarm := range alarms {
-		if indexOf(list, alarm.Key) < 0 {
+func addSummaryIfTooManyAlerts(activeProblems []health.Alarm, raisedAlerts []topology.Alert) []health.Alarm {
+	over := -freeSlots(raisedAlerts)
+	for _, alarm := range activeProblems {
+		if indexOf(raisedAlerts, alarm.Key) < 0 {
 			over++
 		}
 	}
 	if over <= 0 {
-		return alarms
+		return activeProblems
 	}
-	return slices.Concat(alarms, []health.Alarm{{Trouble: health.Trouble{
+	return slices.Concat(activeProblems, []health.Alarm{{Trouble: health.Trouble{
 		Key: moreKey, Text: "There are more critical troubles than can be sent one by one.", Why: fmt.Sprintf("The messages leave out %d.", over),
 		Advice: "See all apps:", Command: "ganglion status",
 	}}})
@@ -255,37 +255,37 @@ func (t *Tracker) Due(now time.Time, list []topology.Alert) []topology.Alert {
 	return slices.DeleteFunc(slices.Clone(list), func(a topology.Alert) bool { return !a.Due() })
 }
 
-// Posted schedules the next post: after a short gap if this one was delivered, and otherwise with a backoff.
-func (t *Tracker) Posted(now time.Time, after time.Duration, delivered bool) {
+// ScheduleNextPost schedules the next post: after a short gap if this one was delivered, and otherwise with a backoff.
+func (t *Tracker) ScheduleNextPost(now time.Time, alertDelay time.Duration, delivered bool) {
 	if delivered {
-		t.retry, t.nextPost = 0, now.Add(min(after/2, maxGap))
+		t.retry, t.nextPost = 0, now.Add(min(alertDelay/2, maxGap))
 		return
 	}
 	t.retry = sleep.Doubled(t.retry, firstRetry, maxRetry)
 	t.nextPost = now.Add(t.retry)
 }
 
-// Beats reports whether a heartbeat is due now: its interval has passed, and list has no open alert. If so, it records the
+// RecordHeartbeatIfDue reports whether a heartbeat is due now: its interval has passed, and list has no open alert. If so, it records the
 // heartbeat as sent.
-func (t *Tracker) Beats(now time.Time, every time.Duration, list []topology.Alert) bool {
+func (t *Tracker) RecordHeartbeatIfDue(now time.Time, interval time.Duration, list []topology.Alert) bool {
 	if t.retry > 0 { // the last heartbeat failed, so retry sooner
-		every = min(every, t.retry)
+		interval = min(interval, t.retry)
 	}
-	if now.Sub(t.lastHeartbeat) < every-every/10 || slices.ContainsFunc(list, func(a topology.Alert) bool { return a.Until == 0 }) {
+	if now.Sub(t.lastHeartbeat) < interval-interval/10 || slices.ContainsFunc(list, func(a topology.Alert) bool { return a.Until == 0 }) {
 		return false
 	}
 	t.lastHeartbeat = now
 	return true
 }
 
-// Delivered updates the alerts after a successful post to the webhook. It marks the posted alerts as sent, removes those
+// MarkDelivered updates the alerts after a successful post to the webhook. It marks the posted alerts as sent, removes those
 // that were posted as resolved, and returns the new list.
-func Delivered(list, sent []topology.Alert) (rest []topology.Alert) {
-	for _, a := range list {
-		taken := slices.Contains(sent, a)
+func MarkDelivered(alerts, posted []topology.Alert) (updated []topology.Alert) {
+	for _, a := range alerts {
+		taken := slices.Contains(posted, a)
 		if a.Sent = a.Sent || taken; !taken || a.Until == 0 {
-			rest = append(rest, a)
+			updated = append(updated, a)
 		}
 	}
-	return rest
+	return updated
 }

@@ -33,24 +33,24 @@ type post struct {
 func newSender() *sender { return &sender{now: time.Unix(1e9, 0)} }
 
 func (s *sender) look(seen health.Alarms) {
-	s.now = s.now.Add(Every(after))
+	s.now = s.now.Add(CheckInterval(after))
 	s.stored = s.Step(s.now, after, seen, s.stored)
 	due := s.Due(s.now, s.stored)
 	if len(due) == 0 {
 		return
 	}
-	if s.Posted(s.now, after, !s.down); s.down {
+	if s.ScheduleNextPost(s.now, after, !s.down); s.down {
 		return
 	}
 	if s.got = append(s.got, post{s.now, due}); s.dies {
 		s.Tracker, s.dies = Tracker{}, false
 		return
 	}
-	s.stored = Delivered(s.stored, due)
+	s.stored = MarkDelivered(s.stored, due)
 }
 
 func (s *sender) run(d time.Duration, seen health.Alarms) {
-	for range d / Every(after) {
+	for range d / CheckInterval(after) {
 		s.look(seen)
 	}
 }
@@ -88,7 +88,7 @@ func TestRandomHistories(t *testing.T) {
 			down          bool
 		}
 		subjects, deaths := make([]subject, 1+rng.IntN(20)), seed%3 == 0
-		looks := func(d time.Duration) int { return int(d / Every(after)) }
+		looks := func(d time.Duration) int { return int(d / CheckInterval(after)) }
 		calm := 0 // looks until the next fault of the sender
 		for i := 0; i < 3000; i++ {
 			if calm--; calm == looks(3*after) {
@@ -198,7 +198,7 @@ func TestSurvivorsTakeTurns(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 300) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		type survivor struct {
-			Watch
+			NoLeaderTracker
 			own  []topology.Alert
 			mute bool
 		}
@@ -210,21 +210,21 @@ func TestSurvivorsTakeTurns(t *testing.T) {
 		hosts[first].mute = false
 		restarts, got := 20+rng.IntN(80), ""
 		for i := range 200 {
-			now := time.Unix(1e9, 0).Add(time.Duration(i) * Every(after))
+			now := time.Unix(1e9, 0).Add(time.Duration(i) * CheckInterval(after))
 			covered := slices.IndexFunc(hosts, func(h survivor) bool { return len(h.own) > 0 && h.own[0].Sent }) // gossip takes one look
 			for rank := range hosts {
 				h := &hosts[rank]
 				if i == restarts && rank == covered {
-					h.Watch = Watch{}
+					h.NoLeaderTracker = NoLeaderTracker{}
 				}
-				s := Sighting{Rank: rank, Covered: covered >= 0 && covered != rank}
+				s := LeaderStatus{Rank: rank, Covered: covered >= 0 && covered != rank}
 				if i < 100 {
 					s.Leaderless = &api.Leaderless{Host: fmt.Sprint("h", rank)}
 				}
 				h.own = h.Step(now, after, s, h.own)
 				if due := h.Due(now, h.own); len(due) > 0 {
-					if h.Posted(now, after, !h.mute); !h.mute {
-						got, h.own = got+fmt.Sprint(due[0].Until != 0, " "), Delivered(h.own, due)
+					if h.ScheduleNextPost(now, after, !h.mute); !h.mute {
+						got, h.own = got+fmt.Sprint(due[0].Until != 0, " "), MarkDelivered(h.own, due)
 					}
 				}
 			}

@@ -44,50 +44,50 @@ func ChooseSeries(list []Backup, present topology.Lineage, at time.Time) (chosen
 	}
 
 	horizon := time.Now().Add(BackupSkew)
-	candidates := restoreCandidates(list, horizon)
+	candidates := findRestoreCandidates(list, horizon)
 	best := candidates[0]
 	for _, b := range candidates {
-		if slices.Compare(restoreRank(b, present, horizon), restoreRank(best, present, horizon)) >= 0 {
+		if slices.Compare(rankBackupForRestore(b, present, horizon), rankBackupForRestore(best, present, horizon)) >= 0 {
 			best = b
 		}
 	}
 	chosen = LeadingUpTo(list, best)
 
 	for _, b := range candidates {
-		origin := b.Lineage.Origin()
+		origin := b.Lineage.FirstBranchID()
 		if b == best {
 			continue
 		}
 		doubt.Others = append(doubt.Others, b)
-		if origin == best.Lineage.Origin() {
+		if origin == best.Lineage.FirstBranchID() {
 			doubt.Forks = append(doubt.Forks, b.ID)
 			continue
 		}
 		// Warn if the chosen backup is the first of a new, possibly empty volume, while backups of older data exist. Backups
 		// without a recorded history do not count: they come from an earlier release, and usually hold the same data.
-		if at.IsZero() && len(chosen) == 1 && best.Lineage.Young() && origin != 0 && !b.Foreign && b.Taken.Before(best.Taken) {
+		if at.IsZero() && len(chosen) == 1 && best.Lineage.HasOnlyInitialBranches() && origin != 0 && !b.Foreign && b.Taken.Before(best.Taken) {
 			doubt.MayBeEmpty = true
 		}
 	}
 	return chosen, doubt
 }
 
-// restoreCandidates returns the newest backup of each branch of a copy's data history, in input order. This mesh's own
+// findRestoreCandidates returns the newest backup of each branch of a copy's data history, in input order. This mesh's own
 // newest backups always qualify. That matters after a recovery drill, in which a second mesh restores the data and adds
 // newer backups.
-func restoreCandidates(list []Backup, horizon time.Time) []Backup {
-	own := slices.DeleteFunc(slices.Clone(list), func(b Backup) bool { return b.Foreign })
-	last := slices.Concat(LastOfEachFork(own, horizon), LastOfEachFork(list, horizon))
-	return slices.DeleteFunc(slices.Clone(list), func(b Backup) bool { return !slices.Contains(last, b) })
+func findRestoreCandidates(backups []Backup, latestValidTime time.Time) []Backup {
+	fromThisMesh := slices.DeleteFunc(slices.Clone(backups), func(b Backup) bool { return b.Foreign })
+	last := slices.Concat(LastOfEachFork(fromThisMesh, latestValidTime), LastOfEachFork(backups, latestValidTime))
+	return slices.DeleteFunc(slices.Clone(backups), func(b Backup) bool { return !slices.Contains(last, b) })
 }
 
-// restoreRank ranks a backup as a candidate for a restore. Ranks compare element by element, and higher is better.
-func restoreRank(b Backup, present topology.Lineage, horizon time.Time) (rank []int) {
+// rankBackupForRestore ranks a backup as a candidate for a restore. Ranks compare element by element, and higher is better.
+func rankBackupForRestore(b Backup, currentHistory topology.Lineage, latestValidTime time.Time) (rank []int) {
 	for _, fits := range []bool{
-		present != "" && b.Lineage.Origin() == present.Origin(),
+		currentHistory != "" && b.Lineage.FirstBranchID() == currentHistory.FirstBranchID(),
 		!b.Foreign,
-		b.Lineage.Compare(present.Whole()).OneLine(),
-		!b.Taken.After(horizon),
+		b.Lineage.Compare(currentHistory.AtEndOfBranch()).IsLinearHistory(),
+		!b.Taken.After(latestValidTime),
 	} {
 		if fits {
 			rank = append(rank, 1)
@@ -108,7 +108,7 @@ func LastOfEachFork(list []Backup, horizon time.Time) (last []Backup) {
 	}
 
 	lastOf := map[topology.Lineage]int{}
-	for i, tip := range topology.Tips(lineages) {
+	for i, tip := range topology.MarkLatestDataVersions(lineages) {
 		_, seen := lastOf[lineages[i]]
 		if (tip || lineages[i] == "") && (!seen || !list[i].Taken.After(horizon)) {
 			lastOf[lineages[i]] = i
@@ -125,7 +125,7 @@ func LastOfEachFork(list []Backup, horizon time.Time) (last []Backup) {
 // LeadingUpTo returns the history of the given backup: the earlier backups of the same data, and then the backup itself.
 func LeadingUpTo(list []Backup, last Backup) (line []Backup) {
 	for _, b := range list {
-		if b != last && !b.Taken.After(last.Taken) && (b.Lineage == last.Lineage || last.Lineage.Includes(b.Lineage)) {
+		if b != last && !b.Taken.After(last.Taken) && (b.Lineage == last.Lineage || last.Lineage.HasAllWritesOf(b.Lineage)) {
 			line = append(line, b)
 		}
 	}
@@ -135,7 +135,7 @@ func LeadingUpTo(list []Backup, last Backup) (line []Backup) {
 // SeriesOf returns the backups in list that belong to the same series as the lineage l, that is, whose data has the same
 // origin.
 func SeriesOf(list []Backup, l topology.Lineage) []Backup {
-	return slices.DeleteFunc(slices.Clone(list), func(b Backup) bool { return b.Lineage.Origin() != l.Origin() })
+	return slices.DeleteFunc(slices.Clone(list), func(b Backup) bool { return b.Lineage.FirstBranchID() != l.FirstBranchID() })
 }
 
 // Warnings returns one warning for each alternative to the chosen backup, with a hint on how to restore that one instead.

@@ -9,8 +9,8 @@ import (
 )
 
 func TestChooseSeries(t *testing.T) {
-	old, fresh := topology.Lineage("").Anew(1).Fork(2), topology.Lineage("").Anew(3).Fork(4)
-	lineages := map[rune]topology.Lineage{'-': "", 'o': old, 'n': fresh, 'e': old.Anew(5).Fork(6), 'r': fresh.Fork(7).Fork(8)}
+	old, fresh := topology.Lineage("").RestartHistory(1).Fork(2), topology.Lineage("").RestartHistory(3).Fork(4)
+	lineages := map[rune]topology.Lineage{'-': "", 'o': old, 'n': fresh, 'e': old.RestartHistory(5).Fork(6), 'r': fresh.Fork(7).Fork(8)}
 	for _, c := range []struct {
 		what, backups string
 		present       topology.Lineage
@@ -49,7 +49,7 @@ func TestChooseSeries(t *testing.T) {
 }
 
 func TestRestoreGoesByLineageAndNamesForks(t *testing.T) {
-	base := topology.Lineage("").Anew(1).Fork(2)
+	base := topology.Lineage("").RestartHistory(1).Fork(2)
 	putBack, now := base.Fork(3), time.Now()
 	backups := map[rune]Backup{
 		'a': {Lineage: base, Taken: now.Add(-3 * time.Hour)},
@@ -59,7 +59,7 @@ func TestRestoreGoesByLineageAndNamesForks(t *testing.T) {
 		'p': {Lineage: base.Next().Next(), Taken: now.AddDate(-20, 0, 0)},
 		'u': {Lineage: base, Taken: now.AddDate(1, 0, 0)},
 		'v': {Lineage: base.Next(), Taken: now.AddDate(1, 0, 0)},
-		'x': {Lineage: topology.Lineage("").Anew(9), Taken: now, Foreign: true},
+		'x': {Lineage: topology.Lineage("").RestartHistory(9), Taken: now, Foreign: true},
 	}
 	for _, c := range []struct {
 		what, backups string
@@ -73,7 +73,7 @@ func TestRestoreGoesByLineageAndNamesForks(t *testing.T) {
 		{"so is one of the same data", "abv", base, "b []"},
 		{"the clock was set back", "pab", base, "p []"},
 		{"a drill has gone on from the last backup", "abd", base, "b [d]"},
-		{"another mesh, and new data", "abx", topology.Lineage("").Anew(5), "b []"},
+		{"another mesh, and new data", "abx", topology.Lineage("").RestartHistory(5), "b []"},
 	} {
 		var list []Backup
 		for _, r := range c.backups {

@@ -17,8 +17,8 @@ var databaseWord = lazyregexp.New(`(?i)(?:^|[^a-z])(postgres(?:ql)?|postgis|pgve
 	`influx(?:d|db)|clickhouse|elasticsearch|opensearch|couchdb|cassandra|cockroach(?:db)?|neo4j|prometheus|rabbitmq)(?:$|[^a-z])`)
 
 // unreliableBackupWarnings returns a warning for each app whose backup may be unable to restore its data.
-func unreliableBackupWarnings(in intent.Intents, state *topology.State, obs topology.Observations) (out []string) {
-	for _, a := range in.Apps {
+func unreliableBackupWarnings(declarations intent.Intents, state *topology.State, obs topology.Observations) (out []string) {
+	for _, a := range declarations.Apps {
 		b, _ := a.Backup()
 		if own := a.OwnVolumes(); b.Dump != nil && len(own) > 1 {
 			out = append(out, fmt.Sprintf("app %s has the volumes %s: its backup has only what the dump writes, and a restore empties them all", a.Name, strings.Join(own, ", ")))

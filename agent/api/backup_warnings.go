@@ -17,11 +17,11 @@ func BackupWarnings(in intent.Intents, state *topology.State, obs topology.Obser
 	}
 	for _, t := range in.BackupTargets {
 		old, had := state.BackupTarget(t.Name)
-		switch was := old.Spec.Mesh; {
-		case was == nil:
+		switch oldMeshBackup := old.Spec.Mesh; {
+		case oldMeshBackup == nil:
 		case t.Mesh == nil:
 			out = append(out, "backup target "+t.Name+" loses its mesh block: declarations and secrets are no longer backed up there")
-		case !t.Mesh.Keep.Covers(was.Keep):
+		case !t.Mesh.Keep.Covers(oldMeshBackup.Keep):
 			out = append(out, shorterRetentionWarning("the mesh", t.Name))
 		}
 
@@ -70,8 +70,8 @@ func ProtectionWarnings(was, next intent.App) (out []string) {
 	return out
 }
 
-func shorterRetentionWarning(of, target string) string {
-	return fmt.Sprintf("%s gets a shorter keep: the next check of %s removes the backups that it does not cover, for good", of, target)
+func shorterRetentionWarning(subject, target string) string {
+	return fmt.Sprintf("%s gets a shorter keep: the next check of %s removes the backups that it does not cover, for good", subject, target)
 }
 
 // PasswordWarnings returns the warnings for changing a secret that is the password of a backup target.

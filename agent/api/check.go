@@ -42,7 +42,7 @@ func CheckDeclared(in intent.Intents) error {
 	if err := checkTargetSchedules(in); err != nil {
 		return err
 	}
-	if err := checkReflexes(in); err != nil {
+	if err := validateReflexRules(in); err != nil {
 		return err
 	}
 
@@ -57,8 +57,8 @@ func CheckDeclared(in intent.Intents) error {
 }
 
 // checkTargetSchedules refuses a schedule of a backup target that is never due.
-func checkTargetSchedules(in intent.Intents) error {
-	for _, t := range (intent.Intents{BackupTargets: in.BackupTargets}).Normalize().BackupTargets {
+func checkTargetSchedules(declarations intent.Intents) error {
+	for _, t := range (intent.Intents{BackupTargets: declarations.BackupTargets}).Normalize().BackupTargets {
 		if _, err := cron.Parse(t.Check); err != nil {
 			return Errorf(CodeInvalid, "backup_target.%s.check: %v", t.Name, err)
 		}

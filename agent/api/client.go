@@ -90,8 +90,8 @@ func (c *Client) Delete(ctx context.Context, path string, out any) error {
 	return err
 }
 
-func (c *Client) do(ctx context.Context, method, path string, query url.Values, key string, in, out any) (http.Header, error) {
-	resp, err := c.send(ctx, method, path, query, key, in)
+func (c *Client) do(ctx context.Context, method, path string, query url.Values, idempotencyKey string, in, out any) (http.Header, error) {
+	resp, err := c.send(ctx, method, path, query, idempotencyKey, in)
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +152,7 @@ func accessErrorFromTrailer(resp *http.Response) error {
 	return nil
 }
 
-func (c *Client) send(ctx context.Context, method, path string, query url.Values, key string, in any) (*http.Response, error) {
+func (c *Client) send(ctx context.Context, method, path string, query url.Values, idempotencyKey string, in any) (*http.Response, error) {
 	var body io.Reader
 	if in != nil {
 		b, err := json.Marshal(in)
@@ -173,8 +173,8 @@ func (c *Client) send(ctx context.Context, method, path string, query url.Values
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}
-	if key != "" {
-		req.Header.Set(HeaderRequest, key)
+	if idempotencyKey != "" {
+		req.Header.Set(HeaderRequest, idempotencyKey)
 	}
 
 	resp, err := c.http.Do(req)

@@ -13,17 +13,17 @@ import (
 // UnknownLabels returns a warning for each label that the given apps refer to, but that no host has. Such a label counts as
 // empty, so a misspelt label in zone != 'c' allows every host.
 func UnknownLabels(in intent.Intents, obs topology.Observations) (out []string) {
-	has := map[string]bool{}
+	hostLabels := map[string]bool{}
 	for _, h := range obs.Hosts {
 		for name := range h.Labels {
-			has[name] = true
+			hostLabels[name] = true
 		}
 	}
-	known := slices.Sorted(maps.Keys(has))
+	known := slices.Sorted(maps.Keys(hostLabels))
 
 	warned := map[string]bool{}
 	warn := func(path, label, otherwise string) {
-		if has[label] || warned[label] {
+		if hostLabels[label] || warned[label] {
 			return
 		}
 		warned[label] = true

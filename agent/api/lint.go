@@ -26,7 +26,7 @@ func checkLintErrors(rule *reflexes.Rule) error {
 // Warnings returns the non-fatal lint findings for the reflexes that are being applied. It checks each reflex alone and
 // together with the mesh's other reflexes.
 func Warnings(in, mesh intent.Intents) ([]reflexes.Finding, error) {
-	if !hasReflexes(in) {
+	if !hasReflexRules(in) {
 		return nil, nil
 	}
 	j, err := NewJudge()
@@ -34,7 +34,7 @@ func Warnings(in, mesh intent.Intents) ([]reflexes.Finding, error) {
 		return nil, err
 	}
 
-	rules := j.compileAll(in)
+	rules := j.compileReflexRules(in)
 	mine := map[string]bool{}
 	for _, r := range rules {
 		mine[r.Name] = true
@@ -52,7 +52,7 @@ func Warnings(in, mesh intent.Intents) ([]reflexes.Finding, error) {
 		}
 	}
 
-	found := append(reflexes.Unknown(rules, declaredNames(in, mesh)), reflexes.Lint(append(rules, j.compileAll(rest)...))...)
+	found := append(reflexes.LintUndeclaredNames(rules, declaredNames(in, mesh)), reflexes.Lint(append(rules, j.compileReflexRules(rest)...))...)
 	return slices.DeleteFunc(found, func(f reflexes.Finding) bool { return f.Refuse || !mine[f.Rule] && !mine[f.Other] }), nil
 }
 
@@ -62,7 +62,7 @@ func WarningText(f reflexes.Finding) string {
 }
 
 // declaredNames lists the declared apps and sensors, to which reflex rules may refer.
-func declaredNames(all ...intent.Intents) (d reflexes.Declared) {
+func declaredNames(all ...intent.Intents) (d reflexes.DeclaredNames) {
 	for _, in := range all {
 		for _, a := range in.Apps {
 			d.Apps = append(d.Apps, a.Name)
@@ -74,8 +74,8 @@ func declaredNames(all ...intent.Intents) (d reflexes.Declared) {
 	return d
 }
 
-// compileAll compiles all reflexes in the given declarations. It skips those that this release does not understand.
-func (j *Judge) compileAll(in intent.Intents) (out []*reflexes.Rule) {
+// compileReflexRules compiles all reflexes in the given declarations. It skips those that this release does not understand.
+func (j *Judge) compileReflexRules(declarations intent.Intents) (out []*reflexes.Rule) {
 	add := func(list []intent.Reflex, app string) {
 		for _, r := range list {
 			if rule, err := j.Rule(r, app); err == nil {
@@ -83,8 +83,8 @@ func (j *Judge) compileAll(in intent.Intents) (out []*reflexes.Rule) {
 			}
 		}
 	}
-	add(in.Reflexes, "")
-	for _, a := range in.Apps {
+	add(declarations.Reflexes, "")
+	for _, a := range declarations.Apps {
 		add(a.Reflexes, a.Name)
 	}
 	return out

@@ -12,8 +12,8 @@ import (
 // Limits on how many problems of reflex rules one host may report, and on the length of each reason. Host reports are
 // untrusted input.
 const (
-	maxReflexTroubles = 64
-	maxReflexWhy      = 300
+	maxReflexTroubles  = 64
+	maxReflexReasonLen = 300
 )
 
 // ReflexTrouble describes a reflex on one host that needs an operator's attention.
@@ -39,7 +39,7 @@ func BoundReflexTroubles(all []ReflexTrouble) []ReflexTrouble {
 		t := &list[i]
 		t.Reflex, t.App, t.Target, t.Emit = clip.Text(t.Reflex), clip.Text(t.App), clip.Text(t.Target), clip.Text(t.Emit)
 		t.State, t.Severity = reflexes.TroubleState(clip.Text(string(t.State))), intent.Severity(clip.Text(string(t.Severity)))
-		t.Why = clip.To(t.Why, maxReflexWhy)
+		t.Why = clip.To(t.Why, maxReflexReasonLen)
 	}
 	return list
 }

@@ -63,21 +63,21 @@ func SplitRule(rule string) (reflex, app string) {
 	return rule, ""
 }
 
-// checkReflexes returns the error of the first invalid reflex.
-func checkReflexes(in intent.Intents) error {
-	if !hasReflexes(in) {
+// validateReflexRules returns the error of the first invalid reflex.
+func validateReflexRules(declarations intent.Intents) error {
+	if !hasReflexRules(declarations) {
 		return nil
 	}
 	j, err := NewJudge()
 	if err != nil {
 		return err
 	}
-	for _, r := range in.Reflexes {
+	for _, r := range declarations.Reflexes {
 		if err := j.Reflex(r, ""); err != nil {
 			return invalidDeclarationError("reflex."+r.Name, err)
 		}
 	}
-	for _, a := range in.Apps {
+	for _, a := range declarations.Apps {
 		for _, r := range a.Reflexes {
 			err := j.Reflex(r, a.Name)
 			if err == nil {
@@ -107,9 +107,9 @@ func checkEvictable(r intent.Reflex, a intent.App) error {
 	return bad
 }
 
-func hasReflexes(in intent.Intents) bool {
-	n := len(in.Reflexes)
-	for _, a := range in.Apps {
+func hasReflexRules(declarations intent.Intents) bool {
+	n := len(declarations.Reflexes)
+	for _, a := range declarations.Apps {
 		n += len(a.Reflexes)
 	}
 	return n > 0
@@ -118,14 +118,14 @@ func hasReflexes(in intent.Intents) bool {
 // Far lists the declared reflex rules whose actions can reach beyond their own host. Names are qualified with the app, as in
 // "web/restart".
 func Far(in intent.Intents) (out []string, err error) {
-	if !hasReflexes(in) {
+	if !hasReflexRules(in) {
 		return nil, nil
 	}
 	j, err := NewJudge()
 	if err != nil {
 		return nil, err
 	}
-	for _, r := range j.compileAll(in) {
+	for _, r := range j.compileReflexRules(in) {
 		if r.Class() == reflexes.ClassB && !r.Observe {
 			out = append(out, r.Name)
 		}

@@ -124,12 +124,12 @@ func sameTime(a, b *time.Time) bool { return a == b || a != nil && b != nil && a
 
 // diffByKey compares two versions of a list. It returns the elements that were added or changed, and the keys of those that
 // were removed.
-func diffByKey[T any, K comparable](before, now []T, key func(T) K, same func(old, now T) bool) (changed []T, gone []K) {
+func diffByKey[T any, K comparable](before, after []T, key func(T) K, same func(old, now T) bool) (changed []T, gone []K) {
 	left := make(map[K]int, len(before))
 	for i, old := range before {
 		left[key(old)] = i
 	}
-	for _, one := range now {
+	for _, one := range after {
 		if i, known := left[key(one)]; !known || !same(before[i], one) {
 			changed = append(changed, one)
 		}

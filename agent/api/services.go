@@ -96,8 +96,8 @@ func LinkNote(link string) string {
 
 // LinkWarnings returns the text of LinkNote as a warning if the given apps may send unencrypted traffic between hosts.
 func LinkWarnings(in intent.Intents, state *topology.State) []string {
-	own := slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Run.OwnNetwork() })
-	if link := state.Network().Link; own && link != topology.LinkWireGuard && len(state.Hosts()) > 1 {
+	usesOwnNetwork := slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Run.OwnNetwork() })
+	if link := state.Network().Link; usesOwnNetwork && link != topology.LinkWireGuard && len(state.Hosts()) > 1 {
 		return []string{LinkNote(link)}
 	}
 	return nil

@@ -27,10 +27,10 @@ const (
 
 // meshChangeTracker tracks whether the mesh's state has changed since its last backup to one target.
 type meshChangeTracker struct {
-	comparedRevision uint64    // latest revision of the mesh's state that was found to match the last backup
-	noticedAt        time.Time // when a revision after comparedRevision was first seen; zero if there is none
-	took             time.Duration
-	savedDigest      string // the digest of the last backup by this worker
+	comparedRevision   uint64    // latest revision of the mesh's state that was found to match the last backup
+	noticedAt          time.Time // when a revision after comparedRevision was first seen; zero if there is none
+	lastBackupDuration time.Duration
+	savedDigest        string // the digest of the last backup by this worker
 }
 
 // nextBackupDueAt returns when a change of the mesh's state should be backed up to the target. It returns zero if nothing
@@ -40,20 +40,20 @@ func (c *meshChangeTracker) nextBackupDueAt(state *topology.State, t topology.Ba
 	// Ignore changes while the backup is failing or has never succeeded, because the retry schedule applies instead. Also
 	// ignore them if the mesh's feature level is too low to store the hash of the backed-up state, since there is nothing to
 	// compare with.
-	if t.Mesh.Done == 0 || t.Mesh.Why != "" || state.Level() < topology.LineageLevel || state.Revision() == c.comparedRevision {
+	if t.Mesh.Done == 0 || t.Mesh.Why != "" || state.FeatureLevel() < topology.LineageLevel || state.Revision() == c.comparedRevision {
 		return time.Time{}
 	}
 
 	if c.noticedAt.IsZero() {
 		c.noticedAt = now
 	}
-	at := c.noticedAt.Add(settleTime)
-	if rested := fromUnix(t.Mesh.Done).Add(max(minBackupGap, backupGapFactor*c.took)); rested.After(at) {
-		at = rested
+	dueAt := c.noticedAt.Add(settleTime)
+	if earliest := fromUnix(t.Mesh.Done).Add(max(minBackupGap, backupGapFactor*c.lastBackupDuration)); earliest.After(dueAt) {
+		dueAt = earliest
 	}
 
-	if at.After(now) || stateDigest(state) != t.Mesh.Saved {
-		return at
+	if dueAt.After(now) || stateDigest(state) != t.Mesh.Saved {
+		return dueAt
 	}
 	c.comparedRevision, c.noticedAt = state.Revision(), time.Time{}
 	return time.Time{}
@@ -71,9 +71,9 @@ func stateDigest(state *topology.State) string {
 		add(p.Set, p.Applied, p.Paused)
 	}
 
-	for _, key := range topology.KeysOf(state.Declared("")) {
+	for _, key := range topology.KeysOf(state.DeclarationsInSet("")) {
 		if set, _ := state.SetOf(key); !live[set] {
-			add(key, state.ModifiedOf(key))
+			add(key, state.LastModifiedIndex(key))
 		}
 	}
 	for app := range state.AppEntries() {
@@ -81,8 +81,8 @@ func stateDigest(state *topology.State) string {
 			add(app.Spec.Name, app.Job.Run.Outcome) // a finished job must be backed up as finished, or a recovery would rerun it
 		}
 		for _, h := range app.Homes {
-			if app.BacksUp(h) {
-				add(app.Spec.Name, h.N, h.Lineage.Origin())
+			if app.CopyHasOwnBackups(h) {
+				add(app.Spec.Name, h.N, h.Lineage.FirstBranchID())
 			}
 		}
 	}
@@ -91,13 +91,13 @@ func stateDigest(state *topology.State) string {
 		v, _ := x.Value(x.Current)
 		add(x.Name, v.ID)
 	}
-	add(topology.ImagesOf(state), state.Signing(), state.Network(), state.Services().Range(), state.Rebalance(), state.ReflexStage(), topology.BoundariesOf(state))
+	add(topology.ImagesOf(state), state.SigningPolicy(), state.Network(), state.Services().Range(), state.RebalanceSetting(), state.RuleRolloutPolicy(), topology.TrustBoundariesOf(state))
 	return hex.EncodeToString(sum.Sum(nil)[:16])
 }
 
-// SaveMesh queues a backup of the mesh's state to a target, and does not wait for it. It returns the task's status, with
+// RequestMeshStateBackup queues a backup of the mesh's state to a target, and does not wait for it. It returns the task's status, with
 // Running set and the results of the previous run.
-func (k *Keeper) SaveMesh(state *topology.State, target string) (api.BackupChore, error) {
+func (mgr *Manager) RequestMeshStateBackup(state *topology.State, target string) (api.BackupChore, error) {
 	t, ok := state.BackupTarget(target)
 	switch {
 	case !ok:
@@ -105,26 +105,26 @@ func (k *Keeper) SaveMesh(state *topology.State, target string) (api.BackupChore
 	case t.Spec.Mesh == nil:
 		return api.BackupChore{}, api.Errorf(api.CodeRejected, "back up the mesh to %s: the target takes only volumes; add mesh {} to it", target)
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.meshRequests[target] = true
-	if w := k.workers[target]; w != nil {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	mgr.meshRequests[target] = true
+	if w := mgr.workers[target]; w != nil {
 		wakeup.Send(w.wake)
 	}
-	before := choresOf(t, time.Now())[1]
-	before.Running = true
-	return before, nil
+	status := maintenanceStatusOf(t, time.Now())[1]
+	status.Running = true
+	return status, nil
 }
 
-// nextDueChore returns the next maintenance task for a backup target: a repository check or a backup of the mesh's state. It
+// nextDueMaintenanceChore returns the next maintenance task for a backup target: a repository check or a backup of the mesh's state. It
 // considers the schedule, changes of the state, and users' requests for a backup.
-func (w *targetWorker) nextDueChore(state *topology.State, t topology.BackupTarget, now time.Time) api.BackupChore {
-	next, at := nextChore(t, w.locked, now), w.locked.delayUntilLockRetry(topology.ChoreMesh, w.changes.nextBackupDueAt(state, t, now))
-	w.k.mu.Lock()
-	defer w.k.mu.Unlock()
+func (w *targetWorker) nextDueMaintenanceChore(state *topology.State, t topology.BackupTarget, now time.Time) api.BackupChore {
+	next, at := earliestMaintenanceChore(t, w.locked, now), w.locked.earliestRunTime(topology.ChoreMesh, w.changes.nextBackupDueAt(state, t, now))
+	w.manager.mu.Lock()
+	defer w.manager.mu.Unlock()
 	if t.Spec.Mesh == nil {
-		delete(w.k.meshRequests, w.target)
-	} else if w.k.meshRequests[w.target] {
+		delete(w.manager.meshRequests, w.target)
+	} else if w.manager.meshRequests[w.target] {
 		at = now
 	}
 	if !at.IsZero() && next.Next.After(now) && at.Before(next.Next) {
@@ -133,16 +133,16 @@ func (w *targetWorker) nextDueChore(state *topology.State, t topology.BackupTarg
 	return next
 }
 
-// saveMesh backs up the mesh's state. An unscheduled backup is tagged as extra, and does not count towards the declared
+// runMeshStateBackup backs up the mesh's state. An unscheduled backup is tagged as extra, and does not count towards the declared
 // retention policy.
-func (w *targetWorker) saveMesh(ctx context.Context, t topology.BackupTarget, repo restic.Repository) error {
+func (w *targetWorker) runMeshStateBackup(ctx context.Context, t topology.BackupTarget, repo restic.Repository) error {
 	// Capture the state to hash before taking the backup. Otherwise a change made during the backup could be recorded as
 	// backed up when it is not.
 	began, state := time.Now(), w.node.State()
 	extra := t.Mesh.Done != 0 && nextScheduled(t.Spec.Mesh.Schedule, fromUnix(t.Mesh.Done)).After(began)
-	err := w.k.backUpMesh(ctx, repo, extra)
-	w.changes = meshChangeTracker{took: time.Since(began)}
-	if state.Level() >= topology.LineageLevel {
+	err := w.manager.backUpMesh(ctx, repo, extra)
+	w.changes = meshChangeTracker{lastBackupDuration: time.Since(began)}
+	if state.FeatureLevel() >= topology.LineageLevel {
 		w.changes.savedDigest = stateDigest(state)
 	}
 	return err

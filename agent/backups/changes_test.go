@@ -31,7 +31,7 @@ func TestWhenAChangeIsSaved(t *testing.T) {
 	due("a new app", 2*h, 2*h+settleTime)
 	w.Put(topologytest.NewApp("web", 2))
 	due("a further change delays nothing", 2*h+settleTime, 2*h+settleTime)
-	c = meshChangeTracker{took: h}
+	c = meshChangeTracker{lastBackupDuration: h}
 	due("after a slow backup", 3*h, backupGapFactor*h)
 }
 

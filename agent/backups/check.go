@@ -17,11 +17,11 @@ import (
 // checkParts is the number of checks that together read all data of a repository.
 const checkParts = 30
 
-// Checked returns the report of the last check of a target since this host became the leader.
-func (k *Keeper) Checked(target string) api.CheckReport {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if w := k.workers[target]; w != nil {
+// LastCheckReport returns the report of the last check of a target since this host became the leader.
+func (mgr *Manager) LastCheckReport(target string) api.CheckReport {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	if w := mgr.workers[target]; w != nil {
 		return w.lastReport
 	}
 	return api.CheckReport{}
@@ -31,16 +31,16 @@ func (k *Keeper) Checked(target string) api.CheckReport {
 // check, because in a damaged repository the old backups may be the only good ones.
 func (w *targetWorker) checkAndPruneRepository(ctx context.Context, repo restic.Repository, part, parts int) error {
 	select {
-	case w.k.checks <- struct{}{}:
-		defer func() { <-w.k.checks }()
+	case w.manager.checks <- struct{}{}:
+		defer func() { <-w.manager.checks }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 
 	report := api.CheckReport{Parts: parts}
 	defer func() {
-		w.k.mu.Lock()
-		defer w.k.mu.Unlock()
+		w.manager.mu.Lock()
+		defer w.manager.mu.Unlock()
 		w.lastReport = report
 	}()
 	if err := repo.Check(ctx, part, parts); err != nil {
@@ -49,7 +49,7 @@ func (w *targetWorker) checkAndPruneRepository(ctx context.Context, repo restic.
 
 	// Read the hosts' reports before listing the repository, so that every reported backup must be in the listing.
 	state := w.node.State()
-	reported := planner.LastBackups(state, w.k.cfg.Observe(state), w.target)
+	reported := planner.LastBackups(state, w.manager.cfg.Observe(state), w.target)
 	list, err := repo.Snapshots(ctx)
 	if err != nil {
 		return err
@@ -61,7 +61,7 @@ func (w *targetWorker) checkAndPruneRepository(ctx context.Context, repo restic.
 		return nil
 	}
 
-	if state, err = w.k.cfg.Raft.Settled(ctx); err != nil { // confirm leadership: a deposed leader must not apply an outdated retention policy
+	if state, err = w.manager.cfg.Raft.LinearizableState(ctx); err != nil { // confirm leadership: a deposed leader must not apply an outdated retention policy
 		return err
 	}
 	old := expiredSnapshots(state, w.target, list, time.Now())
@@ -75,9 +75,9 @@ func (w *targetWorker) checkAndPruneRepository(ctx context.Context, repo restic.
 // checkLastBackups returns an error if backups have vanished from the repository. For each copy, the snapshots must include
 // the last backup that its host reported, or a newer one. A newer one does not count if it is dated in the future. If the
 // mesh's own state was ever backed up here, at least one snapshot of it must exist.
-func checkLastBackups(state *topology.State, target string, reported map[topology.CopyKey]time.Time, list []restic.Snapshot, now time.Time) error {
+func checkLastBackups(state *topology.State, target string, reported map[topology.CopyKey]time.Time, snapshots []restic.Snapshot, now time.Time) error {
 	saved := map[string][]time.Time{}
-	for _, s := range list {
+	for _, s := range snapshots {
 		if s.Mesh == state.MeshName() && !isFromUnrelatedMesh(state, s) {
 			saved[s.Name] = append(saved[s.Name], s.Taken.Truncate(time.Millisecond)) // hosts report times in whole milliseconds
 		}

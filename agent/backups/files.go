@@ -19,9 +19,9 @@ import (
 )
 
 // ListFiles lists a backup's files at and below the path that the user gave. It writes one api.BackupFile per line, as JSON.
-func (k *Keeper) ListFiles(ctx context.Context, state *topology.State, b api.Backup, typed string, w io.Writer) error {
+func (mgr *Manager) ListFiles(ctx context.Context, state *topology.State, b api.Backup, userPath string, w io.Writer) error {
 	lines := json.NewEncoder(w)
-	return k.readFiles(ctx, state, b, typed, func(repo restic.Repository, stored string) (found bool, err error) {
+	return mgr.readFiles(ctx, state, b, userPath, func(repo restic.Repository, stored string) (found bool, err error) {
 		err = repo.Files(ctx, b.ID, stored, true, func(f restic.File) error {
 			name, shown := userVisiblePath(f.Path)
 			if found = true; !shown {
@@ -33,9 +33,9 @@ func (k *Keeper) ListFiles(ctx context.Context, state *topology.State, b api.Bac
 	})
 }
 
-// PackFiles extracts a file or directory from a backup, and writes it to w in the tar format of filecopy.Pack.
-func (k *Keeper) PackFiles(ctx context.Context, state *topology.State, b api.Backup, typed string, w io.Writer) error {
-	return k.readFiles(ctx, state, b, typed, func(repo restic.Repository, stored string) (found bool, err error) {
+// WriteFilesAsTar extracts a file or directory from a backup, and writes it to w in the tar format of filecopy.Pack.
+func (mgr *Manager) WriteFilesAsTar(ctx context.Context, state *topology.State, b api.Backup, userPath string, w io.Writer) error {
+	return mgr.readFiles(ctx, state, b, userPath, func(repo restic.Repository, stored string) (found bool, err error) {
 		var top restic.File
 		err = repo.Files(ctx, b.ID, stored, false, func(f restic.File) error {
 			if f.Path == stored {
@@ -46,52 +46,52 @@ func (k *Keeper) PackFiles(ctx context.Context, state *topology.State, b api.Bac
 		if err != nil || top.Path == "" {
 			return false, err
 		}
-		return true, writeTar(top, filecopy.NameOf(typed), w, func(w io.Writer) error { return repo.Dump(ctx, b.ID, stored, w) })
+		return true, writeTar(top, filecopy.FirstEntryName(userPath), w, func(w io.Writer) error { return repo.Dump(ctx, b.ID, stored, w) })
 	})
 }
 
-func (k *Keeper) readFiles(ctx context.Context, state *topology.State, b api.Backup, typed string, read func(repo restic.Repository, stored string) (found bool, err error)) error {
+func (mgr *Manager) readFiles(ctx context.Context, state *topology.State, b api.Backup, userPath string, read func(repo restic.Repository, stored string) (found bool, err error)) error {
 	select {
-	case k.reads <- struct{}{}:
-		defer func() { <-k.reads }()
+	case mgr.reads <- struct{}{}:
+		defer func() { <-mgr.reads }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	target, _ := state.BackupTarget(b.Target)
-	repo, err := k.openRepository(ctx, state, target)
+	repo, err := mgr.openRepository(ctx, state, target)
 	if err != nil {
 		return err
 	}
 
 	name, _, _ := strings.Cut(b.Copy, "/")
 	app, _ := state.App(name)
-	stored, found := pathInsideBackup(app.Spec, b, typed)
+	stored, found := pathInsideBackup(app.Spec, b, userPath)
 	if found {
 		found, err = read(repo, stored)
 	}
 	if err == nil && !found {
-		return api.Errorf(api.CodeNotFound, "backup %s has no %s (ganglion backup files %s --id %[1]s)", b.ID, clip.Text(typed), clip.Text(b.Copy))
+		return api.Errorf(api.CodeNotFound, "backup %s has no %s (ganglion backup files %s --id %[1]s)", b.ID, clip.Text(userPath), clip.Text(b.Copy))
 	}
 	return err
 }
 
 // pathInsideBackup converts a user's path to the path at which the backup stores the file. The user's path is either
 // VOLUME/PATH or an absolute path as the app sees it. For a deleted app, pass a zero intent.App.
-func pathInsideBackup(app intent.App, b api.Backup, typed string) (stored string, ok bool) {
-	if typed == "" {
+func pathInsideBackup(app intent.App, b api.Backup, userPath string) (backupPath string, ok bool) {
+	if userPath == "" {
 		return "", true
 	}
-	if typed = path.Clean(typed); path.IsAbs(typed) {
+	if userPath = path.Clean(userPath); path.IsAbs(userPath) {
 		mount := ""
 		for name, v := range app.Volumes { // choose the innermost volume that contains the path
-			if below, in := strings.CutPrefix(typed+"/", v.Path+"/"); in && len(v.Path) > len(mount) {
-				mount, stored = v.Path, path.Join(app.VolumeDir(name), v.File, below)
+			if below, inVolume := strings.CutPrefix(userPath+"/", v.Path+"/"); inVolume && len(v.Path) > len(mount) {
+				mount, backupPath = v.Path, path.Join(app.VolumeDir(name), v.File, below)
 			}
 		}
-		return stored, stored != ""
+		return backupPath, backupPath != ""
 	}
 
-	volume, below, _ := strings.Cut(typed, "/")
+	volume, below, _ := strings.Cut(userPath, "/")
 	dir := path.Join(workload.VolumesDir, volume)
 	if b.Dump || volume == "state" && app.Volumes[volume].Path == "" {
 		dir = volume
@@ -103,28 +103,28 @@ func pathInsideBackup(app intent.App, b api.Backup, typed string) (stored string
 
 // userVisiblePath converts a path inside a backup to the form that users type. It is the inverse of pathInsideBackup. It
 // returns false for ganglion's own metadata files, which are hidden from users.
-func userVisiblePath(stored string) (name string, shown bool) {
-	name = strings.TrimPrefix(stored, workload.VolumesDir+"/")
+func userVisiblePath(backupPath string) (name string, shown bool) {
+	name = strings.TrimPrefix(backupPath, workload.VolumesDir+"/")
 	record := !strings.Contains(name, "/") && strings.HasSuffix(name, workload.SourceRecord)
-	return name, stored != workload.VolumesDir && !record
+	return name, backupPath != workload.VolumesDir && !record
 }
 
 // writeTar writes one file or directory of a backup to w as a tar stream, under the given name. It gets the data from
 // writeContent, which must produce the raw bytes of a file, or a tar stream for a directory.
-func writeTar(top restic.File, name string, w io.Writer, dump func(io.Writer) error) error {
+func writeTar(root restic.File, name string, w io.Writer, writeContent func(io.Writer) error) error {
 	out := tar.NewWriter(w)
-	first := &tar.Header{Name: name, Typeflag: tar.TypeReg, Size: top.Size, Mode: int64(top.Mode.Perm()), ModTime: top.Modified}
+	first := &tar.Header{Name: name, Typeflag: tar.TypeReg, Size: root.Size, Mode: int64(root.Mode.Perm()), ModTime: root.Modified}
 	switch {
-	case top.Mode.IsDir():
+	case root.Mode.IsDir():
 		first.Typeflag, first.Size = tar.TypeDir, 0
-	case !top.Mode.IsRegular():
+	case !root.Mode.IsRegular():
 		return api.Errorf(api.CodeRejected, "%s is neither a file nor a directory; copy the directory that has it", clip.Text(name))
 	}
 	if err := out.WriteHeader(first); err != nil {
 		return err
 	}
-	if !top.Mode.IsDir() {
-		if err := dump(out); err != nil {
+	if !root.Mode.IsDir() {
+		if err := writeContent(out); err != nil {
 			return err
 		}
 		return out.Close()
@@ -134,9 +134,9 @@ func writeTar(top restic.File, name string, w io.Writer, dump func(io.Writer) er
 	dumped := make(chan struct{})
 	go func() {
 		defer close(dumped)
-		feed.CloseWithError(dump(feed))
+		feed.CloseWithError(writeContent(feed))
 	}()
-	err := copyTarEntriesRenamed(tar.NewReader(entries), out, top.Path, name)
+	err := copyTarEntriesRenamed(tar.NewReader(entries), out, root.Path, name)
 	if err == nil {
 		// Read on until restic exits. It writes a valid tar trailer even when it fails, so only its exit status shows
 		// whether the archive is complete.
@@ -150,7 +150,7 @@ func writeTar(top restic.File, name string, w io.Writer, dump func(io.Writer) er
 }
 
 // copyTarEntriesRenamed copies the tar entries below oldDir, and renames them to lie below newDir.
-func copyTarEntriesRenamed(in *tar.Reader, out *tar.Writer, from, to string) error {
+func copyTarEntriesRenamed(in *tar.Reader, out *tar.Writer, oldDir, newDir string) error {
 	for {
 		h, err := in.Next()
 		if errors.Is(err, io.EOF) {
@@ -159,11 +159,11 @@ func copyTarEntriesRenamed(in *tar.Reader, out *tar.Writer, from, to string) err
 		if err != nil {
 			return err
 		}
-		below, ok := strings.CutPrefix(path.Clean("/"+h.Name), "/"+from+"/")
+		below, ok := strings.CutPrefix(path.Clean("/"+h.Name), "/"+oldDir+"/")
 		if !ok {
 			continue
 		}
-		renamed := &tar.Header{Name: path.Join(to, below), Typeflag: h.Typeflag, Linkname: h.Linkname, Size: h.Size, Mode: h.Mode, ModTime: h.ModTime}
+		renamed := &tar.Header{Name: path.Join(newDir, below), Typeflag: h.Typeflag, Linkname: h.Linkname, Size: h.Size, Mode: h.Mode, ModTime: h.ModTime}
 		if err := out.WriteHeader(renamed); err != nil {
 			return err
 		}

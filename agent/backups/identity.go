@@ -8,25 +8,25 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// expectedRepository describes the repository that restic must find at a target's location.
-func expectedRepository(target, id string) *restic.Known {
-	return &restic.Known{ID: id, Renew: "ganglion backup init " + target}
+// expectedRepositoryIdentity describes the repository that restic must find at a target's location.
+func expectedRepositoryIdentity(target, id string) *restic.ExpectedRepository {
+	return &restic.ExpectedRepository{ID: id, Renew: "ganglion backup init " + target}
 }
 
 // needsRepositoryID reports whether the id of a target's repository should be recorded now. Earlier releases did not record
 // it. It is filled in once the repository is healthy and the mesh's feature level supports it.
 func needsRepositoryID(state *topology.State, t topology.BackupTarget) bool {
-	return t.RepositoryID == "" && t.Check.Done != 0 && t.Check.Why == "" && state.Level() >= topology.LineageLevel
+	return t.RepositoryID == "" && t.Check.Done != 0 && t.Check.Why == "" && state.FeatureLevel() >= topology.LineageLevel
 }
 
 // ensureRepositoryID records the id of a target's restic repository, so that a lost or swapped repository is noticed later.
 // For a new target, it first creates the repository if necessary. For a known target, a missing repository is an error. With
 // reinit, a known target is treated like a new one.
-func (w *targetWorker) ensureRepositoryID(ctx context.Context, t topology.BackupTarget, repo restic.Repository, renew bool) (restic.Repository, error) {
-	if t.RepositoryID != "" && !renew {
+func (w *targetWorker) ensureRepositoryID(ctx context.Context, t topology.BackupTarget, repo restic.Repository, reinit bool) (restic.Repository, error) {
+	if t.RepositoryID != "" && !reinit {
 		return repo, nil
 	}
-	if renew || repo.Known == nil {
+	if reinit || repo.Known == nil {
 		repo.Known = nil
 		if err := repo.Init(ctx); err != nil {
 			return repo, err
@@ -34,12 +34,12 @@ func (w *targetWorker) ensureRepositoryID(ctx context.Context, t topology.Backup
 	}
 
 	id, err := repo.Identify(ctx)
-	repo.Known = expectedRepository(w.target, id)
-	if err != nil || id == t.RepositoryID || w.node.State().Level() < topology.LineageLevel {
+	repo.Known = expectedRepositoryIdentity(w.target, id)
+	if err != nil || id == t.RepositoryID || w.node.State().FeatureLevel() < topology.LineageLevel {
 		return repo, err
 	}
 
-	res, err := w.node.Apply(ctx, topology.Command{RecordRepository: &topology.RecordRepository{Target: w.target, Repository: w.repository, ID: id}})
+	res, err := w.node.Apply(ctx, topology.Command{RecordRepository: &topology.SetBackupRepositoryID{Target: w.target, Repository: w.repository, ID: id}})
 	if err == nil && res.Err != nil {
 		err = res.Err
 	}

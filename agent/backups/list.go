@@ -20,7 +20,7 @@ const listTimeout = 35 * time.Second
 
 // List reads the backups from the repositories. A target that cannot be read has an Error in the result. Only an unknown
 // target fails the call, with an API error.
-func (k *Keeper) List(ctx context.Context, state *topology.State, q api.BackupQuery) (api.Backups, error) {
+func (mgr *Manager) List(ctx context.Context, state *topology.State, q api.BackupQuery) (api.Backups, error) {
 	if _, ok := state.BackupTarget(q.Target); q.Target != "" && !ok {
 		return api.Backups{}, mesh.Rejection(topology.UnknownBackupTarget("read", q.Target))
 	}
@@ -29,10 +29,10 @@ func (k *Keeper) List(ctx context.Context, state *topology.State, q api.BackupQu
 	}
 
 	out := api.Backups{Targets: []api.BackupTarget{}, Backups: []api.Backup{}}
-	chores := k.Chores()
+	chores := mgr.MaintenanceStatus()
 	for _, t := range state.BackupTargets() {
 		if q.Target == "" || q.Target == t.Spec.Name {
-			out.Targets = append(out.Targets, api.BackupTarget{Name: t.Spec.Name, Chores: filterChoresByTarget(chores, t.Spec.Name)})
+			out.Targets = append(out.Targets, api.BackupTarget{Name: t.Spec.Name, Chores: maintenanceChoresForTarget(chores, t.Spec.Name)})
 		}
 	}
 
@@ -41,7 +41,7 @@ func (k *Keeper) List(ctx context.Context, state *topology.State, q api.BackupQu
 	for i := range out.Targets {
 		reading.Go(func() {
 			t := &out.Targets[i]
-			list, err := k.listSnapshots(ctx, state, t.Name)
+			list, err := mgr.listSnapshots(ctx, state, t.Name)
 			if err != nil {
 				t.Error = err.Error()
 			}
@@ -55,17 +55,17 @@ func (k *Keeper) List(ctx context.Context, state *topology.State, q api.BackupQu
 	return out, nil
 }
 
-func (k *Keeper) listSnapshots(ctx context.Context, state *topology.State, target string) ([]restic.Snapshot, error) {
+func (mgr *Manager) listSnapshots(ctx context.Context, state *topology.State, target string) ([]restic.Snapshot, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, listTimeout, fmt.Errorf("no answer within %v; check the address, the network and the leader's load", listTimeout))
 	defer cancel()
 	select {
-	case k.lists <- struct{}{}:
-		defer func() { <-k.lists }()
+	case mgr.lists <- struct{}{}:
+		defer func() { <-mgr.lists }()
 	case <-ctx.Done():
 		return nil, fmt.Errorf("list snapshots in %s: the leader is busy with other lists; try again", target)
 	}
 	t, _ := state.BackupTarget(target)
-	repo, err := k.openRepository(ctx, state, t)
+	repo, err := mgr.openRepository(ctx, state, t)
 	if err != nil {
 		return nil, err
 	}
@@ -111,22 +111,22 @@ func snapshotsToBackups(state *topology.State, target string, list []restic.Snap
 	return backups
 }
 
-// Last returns the snapshot that a restore of a copy would use, given the history of the copy's current data. It skips
+// LatestRestorableSnapshot returns the snapshot that a restore of a copy would use, given the history of the copy's current data. It skips
 // snapshots of unrelated data. It also skips snapshots made by other meshes, unless the current data derives from them.
-func Last(list []restic.Snapshot, of restic.Subject, meshID string, present topology.Lineage) (restic.Snapshot, bool) {
-	own := slices.DeleteFunc(slices.Clone(list), func(s restic.Snapshot) bool {
+func LatestRestorableSnapshot(snapshots []restic.Snapshot, subject restic.BackupSource, meshID string, currentHistory topology.Lineage) (restic.Snapshot, bool) {
+	related := slices.DeleteFunc(slices.Clone(snapshots), func(s restic.Snapshot) bool {
 		saved := topology.Lineage(s.Lineage)
-		otherData := saved != "" && present != "" && saved.Origin() != present.Origin()
-		otherMesh := s.MeshID != "" && s.MeshID != meshID && !present.Includes(saved)
-		return s.Subject != of || otherData || otherMesh
+		otherData := saved != "" && currentHistory != "" && saved.FirstBranchID() != currentHistory.FirstBranchID()
+		otherMesh := s.MeshID != "" && s.MeshID != meshID && !currentHistory.HasAllWritesOf(saved)
+		return s.BackupSource != subject || otherData || otherMesh
 	})
-	candidates := make([]api.Backup, len(own))
-	for i, s := range own {
+	candidates := make([]api.Backup, len(related))
+	for i, s := range related {
 		candidates[i] = api.Backup{ID: s.ID, Taken: s.Taken, Lineage: topology.ParseLineage(s.Lineage)}
 	}
-	chosen, _ := api.ChooseSeries(candidates, present, time.Time{})
+	chosen, _ := api.ChooseSeries(candidates, currentHistory, time.Time{})
 	if len(chosen) == 0 {
 		return restic.Snapshot{}, false
 	}
-	return own[slices.IndexFunc(own, func(s restic.Snapshot) bool { return s.ID == chosen[len(chosen)-1].ID })], true
+	return related[slices.IndexFunc(related, func(s restic.Snapshot) bool { return s.ID == chosen[len(chosen)-1].ID })], true
 }

@@ -12,9 +12,9 @@ import (
 func TestQuerySelectsByMeshAppAndCopy(t *testing.T) {
 	var list []restic.Snapshot
 	for i, name := range []string{"db/1", "db/10", "db2/0", "mesh", "mesh/0"} {
-		list = append(list, restic.Snapshot{ID: fmt.Sprint(i), Subject: restic.Subject{Mesh: "ours", Name: name}})
+		list = append(list, restic.Snapshot{ID: fmt.Sprint(i), BackupSource: restic.BackupSource{Mesh: "ours", Name: name}})
 	}
-	list = append(list, restic.Snapshot{ID: "5", Subject: restic.Subject{Mesh: "old", Name: "db/10"}})
+	list = append(list, restic.Snapshot{ID: "5", BackupSource: restic.BackupSource{Mesh: "old", Name: "db/10"}})
 	for q, want := range map[api.BackupQuery]string{
 		{Mesh: "ours"}:             "01234[old]",
 		{Mesh: "ours", Of: "db"}:   "01[old]",
@@ -34,17 +34,17 @@ func TestQuerySelectsByMeshAppAndCopy(t *testing.T) {
 }
 
 func TestProofTakesNoBackupOfAnotherMesh(t *testing.T) {
-	db, saved := restic.Subject{Mesh: "main", Name: "db/0"}, topology.Lineage("").Anew(1).Next()
+	db, saved := restic.BackupSource{Mesh: "main", Name: "db/0"}, topology.Lineage("").RestartHistory(1).Next()
 	list := []restic.Snapshot{
-		{ID: "original", Subject: db, Lineage: string(saved), Labels: restic.Labels{MeshID: "first"}},
-		{ID: "drill", Subject: db, Lineage: string(saved.Fork(2)), Labels: restic.Labels{MeshID: "second"}},
+		{ID: "original", BackupSource: db, Lineage: string(saved), Labels: restic.Labels{MeshID: "first"}},
+		{ID: "drill", BackupSource: db, Lineage: string(saved.Fork(2)), Labels: restic.Labels{MeshID: "second"}},
 	}
-	for mesh, present := range map[string]topology.Lineage{"first": saved.Begun(), "just recovered": saved.Fork(3)} {
-		if got, _ := Last(list, db, mesh, present); got.ID != "original" {
+	for mesh, present := range map[string]topology.Lineage{"first": saved.AtStartOfBranch(), "just recovered": saved.Fork(3)} {
+		if got, _ := LatestRestorableSnapshot(list, db, mesh, present); got.ID != "original" {
 			t.Errorf("mesh %s proves the backup %q", mesh, got.ID)
 		}
 	}
-	if got, found := Last(list[1:], db, "first", saved.Begun()); found {
+	if got, found := LatestRestorableSnapshot(list[1:], db, "first", saved.AtStartOfBranch()); found {
 		t.Errorf("a mesh without a backup proves %q", got.ID)
 	}
 }

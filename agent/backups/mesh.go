@@ -22,12 +22,12 @@ const fetchTimeout = 30 * time.Minute
 
 // backUpMesh backs up the mesh's state and the packages in use. If a package cannot be fetched, it backs up everything else
 // and then returns an error.
-func (k *Keeper) backUpMesh(ctx context.Context, repo restic.Repository, extra bool) error {
-	b, err := k.cfg.Snapshot(ctx)
+func (mgr *Manager) backUpMesh(ctx context.Context, repo restic.Repository, unscheduled bool) error {
+	b, err := mgr.cfg.Snapshot(ctx)
 	if err != nil {
 		return fmt.Errorf("take the mesh's snapshot: %w", err)
 	}
-	dir, err := k.stageSnapshot(b)
+	dir, err := mgr.stageSnapshot(b)
 	defer os.RemoveAll(dir) //nolint:errcheck // the next agent removes the rest
 	if err != nil {
 		return fmt.Errorf("write the mesh's snapshot: %w; check the leader's data_dir", err)
@@ -37,19 +37,19 @@ func (k *Keeper) backUpMesh(ctx context.Context, repo restic.Repository, extra b
 	fetching, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	for d, p := range packagesInUse(b.State) {
-		if err := k.stagePackage(fetching, p, d, filepath.Join(dir, restic.MeshPackages, strings.TrimPrefix(string(d), "sha256:"))); err != nil {
+		if err := mgr.stagePackage(fetching, p, d, filepath.Join(dir, restic.MeshPackages, strings.TrimPrefix(string(d), "sha256:"))); err != nil {
 			missing = fmt.Errorf("the backup of the mesh lacks package %s: %w; push it again (ganglion artifact list)", d.Short(), err)
 		}
 	}
 
 	var former []string
-	for _, m := range b.State.FormerMeshes() {
+	for _, m := range b.State.MeshesRestoredFrom() {
 		former = append(former, m.ID)
 	}
 	_, err = repo.Backup(ctx, restic.Backup{
-		Labels:  restic.Labels{MeshID: b.State.MeshID(), FormerMeshes: strings.Join(former, " ")},
-		Subject: restic.Subject{Mesh: b.State.MeshName(), Name: restic.MeshSubject},
-		Dir:     dir, Paths: []string{restic.MeshSnapshot, restic.MeshPackages}, Taken: b.Saved, UID: os.Getuid(), GID: os.Getgid(), Extra: extra,
+		Labels:       restic.Labels{MeshID: b.State.MeshID(), FormerMeshes: strings.Join(former, " ")},
+		BackupSource: restic.BackupSource{Mesh: b.State.MeshName(), Name: restic.MeshSubject},
+		Dir:          dir, Paths: []string{restic.MeshSnapshot, restic.MeshPackages}, Taken: b.Saved, UID: os.Getuid(), GID: os.Getgid(), Extra: unscheduled,
 	})
 	if err != nil {
 		return err
@@ -58,11 +58,11 @@ func (k *Keeper) backUpMesh(ctx context.Context, repo restic.Repository, extra b
 }
 
 // stageSnapshot writes the mesh's snapshot into a new private directory, for restic to read.
-func (k *Keeper) stageSnapshot(b topology.Backup) (dir string, err error) {
-	if err := os.MkdirAll(k.cfg.StagingDir, 0o700); err != nil {
+func (mgr *Manager) stageSnapshot(b topology.Backup) (dir string, err error) {
+	if err := os.MkdirAll(mgr.cfg.StagingDir, 0o700); err != nil {
 		return "", err
 	}
-	if dir, err = os.MkdirTemp(k.cfg.StagingDir, ""); err != nil {
+	if dir, err = os.MkdirTemp(mgr.cfg.StagingDir, ""); err != nil {
 		return "", err
 	}
 	var file bytes.Buffer
@@ -78,7 +78,7 @@ func (k *Keeper) stageSnapshot(b topology.Backup) (dir string, err error) {
 // packagesInUse returns the packages that a backup of the mesh must contain: those of apps, pushed images and user programs
 // that run on the leader. It leaves out old versions that only a manual rollback would need.
 func packagesInUse(state *topology.State) map[artifact.Digest]topology.Package {
-	all := state.StandingPackages()
+	all := state.AlwaysRetainedPackages()
 	for _, app := range state.Apps() {
 		all = append(all, app.Packages()...)
 	}
@@ -88,17 +88,17 @@ func packagesInUse(state *topology.State) map[artifact.Digest]topology.Package {
 			inUse[ref.Digest] = p
 		}
 	}
-	for _, p := range topology.EarlierPackages(state, topology.Observations{}) {
+	for _, p := range topology.RollbackOnlyPackages(state, topology.Observations{}) {
 		delete(inUse, artifact.Digest(p.Digest))
 	}
 	return inUse
 }
 
 // stagePackage fetches a package if this host lacks it, and links it to path.
-func (k *Keeper) stagePackage(ctx context.Context, p topology.Package, d artifact.Digest, path string) error {
+func (mgr *Manager) stagePackage(ctx context.Context, p topology.Package, d artifact.Digest, path string) error {
 	for {
-		changed := k.cfg.Packages.Changed()
-		st := k.cfg.Packages.Store(p.Run())
+		changed := mgr.cfg.Packages.Changed()
+		st := mgr.cfg.Packages.EnsureDownloaded(p.Run())
 		if st.Ready {
 			break
 		}
@@ -112,7 +112,7 @@ func (k *Keeper) stagePackage(ctx context.Context, p topology.Package, d artifac
 		}
 	}
 
-	from, err := k.cfg.Artifacts.Open(d)
+	from, err := mgr.cfg.Artifacts.Open(d)
 	if err != nil {
 		return err
 	}

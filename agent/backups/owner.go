@@ -13,19 +13,19 @@ import (
 // from. A former mesh is excluded if it has made a backup since, because it is then still running, as during a recovery
 // drill.
 func prunableMeshIDs(state *topology.State, list []restic.Snapshot) map[string]bool {
-	own := map[string]bool{state.MeshID(): true}
-	for _, former := range state.FormerMeshes() {
-		own[former.ID] = !slices.ContainsFunc(list, func(s restic.Snapshot) bool {
+	prunable := map[string]bool{state.MeshID(): true}
+	for _, former := range state.MeshesRestoredFrom() {
+		prunable[former.ID] = !slices.ContainsFunc(list, func(s restic.Snapshot) bool {
 			return s.MeshID == former.ID && s.Taken.After(time.UnixMilli(former.Until))
 		})
 	}
-	return own
+	return prunable
 }
 
 // isFromUnrelatedMesh reports whether a snapshot certainly belongs to a mesh that is neither this one nor one that it was recovered
 // from.
 func isFromUnrelatedMesh(state *topology.State, s restic.Snapshot) bool {
-	former := slices.ContainsFunc(state.FormerMeshes(), func(m topology.FormerMesh) bool { return m.ID == s.MeshID })
+	former := slices.ContainsFunc(state.MeshesRestoredFrom(), func(m topology.FormerMesh) bool { return m.ID == s.MeshID })
 	return s.MeshID != "" && s.MeshID != state.MeshID() && !former
 }
 
@@ -34,18 +34,18 @@ func isFromUnrelatedMesh(state *topology.State, s restic.Snapshot) bool {
 //
 // Snapshots from earlier releases do not say which mesh made them. They count as this mesh's only under two conditions. Each
 // must be an earlier state of this mesh's data, and none of the given snapshots may carry another mesh's id.
-func ownSnapshots(state *topology.State, own map[string]bool, series []restic.Snapshot) []restic.Snapshot {
-	tagged := slices.DeleteFunc(slices.Clone(series), func(s restic.Snapshot) bool { return s.MeshID == "" || !own[s.MeshID] })
-	lines := []topology.Lineage{currentDataLineage(state, series[0].Name).Whole()}
+func ownSnapshots(state *topology.State, ownMeshIDs map[string]bool, series []restic.Snapshot) []restic.Snapshot {
+	tagged := slices.DeleteFunc(slices.Clone(series), func(s restic.Snapshot) bool { return s.MeshID == "" || !ownMeshIDs[s.MeshID] })
+	lines := []topology.Lineage{currentDataLineage(state, series[0].Name).AtEndOfBranch()}
 	for _, b := range api.LastOfEachFork(snapshotsToBackups(state, "", tagged), time.Time{}) {
 		lines = append(lines, b.Lineage)
 	}
 
 	doubtful := slices.ContainsFunc(series, func(s restic.Snapshot) bool {
 		if s.MeshID != "" {
-			return !own[s.MeshID]
+			return !ownMeshIDs[s.MeshID]
 		}
-		return !slices.ContainsFunc(lines, func(l topology.Lineage) bool { return l.Includes(topology.Lineage(s.Lineage)) })
+		return !slices.ContainsFunc(lines, func(l topology.Lineage) bool { return l.HasAllWritesOf(topology.Lineage(s.Lineage)) })
 	})
 	if doubtful {
 		return tagged
@@ -54,12 +54,12 @@ func ownSnapshots(state *topology.State, own map[string]bool, series []restic.Sn
 }
 
 // currentDataLineage returns the data history of a copy such as "db/0", or "" if this mesh has no such copy.
-func currentDataLineage(state *topology.State, subject string) topology.Lineage {
+func currentDataLineage(state *topology.State, copyID string) topology.Lineage {
 	var key topology.CopyKey
-	if key.UnmarshalText([]byte(subject)) != nil {
+	if key.UnmarshalText([]byte(copyID)) != nil {
 		return ""
 	}
 	app, _ := state.App(key.App)
-	home, _ := app.Home(key.N)
+	home, _ := app.DataLocation(key.N)
 	return home.Lineage
 }

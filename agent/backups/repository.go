@@ -12,31 +12,31 @@ import (
 
 // Repository builds the restic configuration for a backup target. It calls readSecret for the target's password and storage
 // credentials.
-func Repository(o topology.TargetOrder, secret func(name string, version int) ([]byte, error), cacheDir string) (restic.Repository, error) {
+func Repository(target topology.TargetOrder, readSecret func(name string, version int) ([]byte, error), cacheDir string) (restic.Repository, error) {
 	values := map[string]string{}
-	for _, ref := range o.Secrets {
-		value, err := secret(ref.Name, ref.Version)
+	for _, ref := range target.Secrets {
+		value, err := readSecret(ref.Name, ref.Version)
 		if err != nil {
-			return restic.Repository{}, fmt.Errorf("open backup target %s: %w", o.Spec.Name, err)
+			return restic.Repository{}, fmt.Errorf("open backup target %s: %w", target.Spec.Name, err)
 		}
 		values[ref.Name] = string(value)
 	}
 
 	r := restic.Repository{
-		Location: o.Spec.Repository, Password: values[o.Spec.Password], Env: map[string]string{},
-		SSHKey: values[o.Spec.SSHKey], KnownHosts: o.Spec.KnownHosts, CacheDir: cacheDir, AppendOnly: o.Spec.AppendOnly,
+		Location: target.Spec.Repository, Password: values[target.Spec.Password], Env: map[string]string{},
+		SSHKey: values[target.Spec.SSHKey], KnownHosts: target.Spec.KnownHosts, CacheDir: cacheDir, AppendOnly: target.Spec.AppendOnly,
 	}
-	if o.Opened {
-		r.Known = expectedRepository(o.Spec.Name, o.RepositoryID)
+	if target.Opened {
+		r.Known = expectedRepositoryIdentity(target.Spec.Name, target.RepositoryID)
 	}
-	maps.Copy(r.Env, o.Spec.Env)
-	for variable, name := range o.Spec.Secrets {
+	maps.Copy(r.Env, target.Spec.Env)
+	for variable, name := range target.Spec.Secrets {
 		r.Env[variable] = values[name]
 	}
-	return r.WithLogin(), nil
+	return r.WithCredentialsInURL(), nil
 }
 
-// Subject returns the restic.Subject that identifies the backups of a copy. mesh is the name of the copy's mesh.
-func Subject(mesh string, key topology.CopyKey) restic.Subject {
-	return restic.Subject{Mesh: mesh, Name: key.String()}
+// SnapshotSubjectForCopy returns the restic.BackupSource that identifies the backups of a copy. mesh is the name of the copy's mesh.
+func SnapshotSubjectForCopy(mesh string, key topology.CopyKey) restic.BackupSource {
+	return restic.BackupSource{Mesh: mesh, Name: key.String()}
 }

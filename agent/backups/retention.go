@@ -11,9 +11,9 @@ import (
 
 // seriesKey identifies a group of snapshots to which one retention policy applies.
 type seriesKey struct {
-	restic.Subject
-	origin uint64 // id of the backed-up data; it changes when the copy starts over with empty data
-	extra  bool
+	restic.BackupSource
+	origin      uint64 // id of the backed-up data; it changes when the copy starts over with empty data
+	unscheduled bool
 }
 
 // expiredSnapshots returns the snapshots that this mesh's retention policies no longer keep, oldest first. Snapshots without
@@ -21,17 +21,17 @@ type seriesKey struct {
 func expiredSnapshots(state *topology.State, target string, list []restic.Snapshot, now time.Time) (out []restic.Snapshot) {
 	all := map[seriesKey][]restic.Snapshot{}
 	for _, s := range list {
-		key := seriesKey{s.Subject, topology.Lineage(s.Lineage).Origin(), s.Extra}
+		key := seriesKey{s.BackupSource, topology.Lineage(s.Lineage).FirstBranchID(), s.Extra}
 		all[key] = append(all[key], s)
 	}
 
-	own := prunableMeshIDs(state, list)
+	ownMeshIDs := prunableMeshIDs(state, list)
 	for key, snapshots := range all {
-		keep := retentionPolicyOf(state, target, key.Subject)
-		if key.extra && keep != (restic.Keep{}) {
-			keep = restic.Keep{Last: 10, Hourly: 24}
+		keep := retentionPolicyOf(state, target, key.BackupSource)
+		if key.unscheduled && keep != (restic.RetentionPolicy{}) {
+			keep = restic.RetentionPolicy{Last: 10, Hourly: 24}
 		}
-		out = append(out, expiredInSeries(state, keep, ownSnapshots(state, own, snapshots), now)...)
+		out = append(out, expiredInSeries(state, keep, ownSnapshots(state, ownMeshIDs, snapshots), now)...)
 	}
 	slices.SortFunc(out, func(a, b restic.Snapshot) int { return a.Taken.Compare(b.Taken) })
 	return out
@@ -40,7 +40,7 @@ func expiredSnapshots(state *topology.State, target string, list []restic.Snapsh
 // expiredInSeries applies a retention policy to snapshots of the same data, and returns those to delete. A restore of an old
 // backup makes the data's history branch; the newest snapshot of every branch is always kept. Snapshots dated in the future
 // are also kept, and do not count against the policy.
-func expiredInSeries(state *topology.State, keep restic.Keep, series []restic.Snapshot, now time.Time) []restic.Snapshot {
+func expiredInSeries(state *topology.State, keep restic.RetentionPolicy, series []restic.Snapshot, now time.Time) []restic.Snapshot {
 	horizon, stays := now.Add(api.BackupSkew), map[string]bool{}
 	for _, b := range api.LastOfEachFork(snapshotsToBackups(state, "", series), horizon) {
 		stays[b.ID] = true
@@ -51,18 +51,18 @@ func expiredInSeries(state *topology.State, keep restic.Keep, series []restic.Sn
 
 // retentionPolicyOf returns the retention policy for the backups of a copy, or of the mesh's state, in the given target. If
 // none is declared, it returns the zero policy, which deletes nothing.
-func retentionPolicyOf(state *topology.State, target string, s restic.Subject) restic.Keep {
+func retentionPolicyOf(state *topology.State, target string, s restic.BackupSource) restic.RetentionPolicy {
 	t, _ := state.BackupTarget(target)
 	var key topology.CopyKey
 	switch {
 	case s.Mesh != state.MeshName():
 	case s.Name == restic.MeshSubject && t.Spec.Mesh != nil:
-		return restic.Keep(t.Spec.Mesh.Keep)
+		return restic.RetentionPolicy(t.Spec.Mesh.Keep)
 	case key.UnmarshalText([]byte(s.Name)) == nil:
 		app, _ := state.App(key.App)
 		if b, ok := app.Spec.Backup(); ok && b.To == target {
-			return restic.Keep(b.Keep)
+			return restic.RetentionPolicy(b.Keep)
 		}
 	}
-	return restic.Keep{}
+	return restic.RetentionPolicy{}
 }

@@ -24,7 +24,7 @@ func savedApp(name, to string, keep intent.Keep) intent.App {
 // targetWorld has the targets a and b. The last backup of the mesh stays in a.
 func targetWorld(t *testing.T, apps ...intent.App) *topologytest.World {
 	w := topologytest.NewWorld(t)
-	w.Must(topology.Command{SetLevel: &topology.SetLevel{Level: topology.Level}})
+	w.Must(topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}})
 	w.Must(topology.Command{PutSecret: new(topology.NewPutSecret(w.State, "pw", topology.SecretValue{Version: 1, ID: "id", Key: "key", Sealed: []byte("x")}))})
 	w.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{Apps: apps, BackupTargets: []intent.BackupTarget{
 		{Name: "a", Repository: "/a", Password: "pw", Mesh: &intent.MeshBackup{Keep: intent.Keep{Last: 1}}}, {Name: "b", Repository: "/b", Password: "pw"},
@@ -34,7 +34,7 @@ func targetWorld(t *testing.T, apps ...intent.App) *topologytest.World {
 
 // snapshotOf returns the nth snapshot that the mesh of a state has made under a name.
 func snapshotOf(state *topology.State, mesh, subject string, n int) restic.Snapshot {
-	return restic.Snapshot{ID: fmt.Sprint(n), Subject: restic.Subject{Mesh: mesh, Name: subject}, Taken: time.Unix(int64(n), 0), Labels: restic.Labels{MeshID: state.MeshID()}}
+	return restic.Snapshot{ID: fmt.Sprint(n), BackupSource: restic.BackupSource{Mesh: mesh, Name: subject}, Taken: time.Unix(int64(n), 0), Labels: restic.Labels{MeshID: state.MeshID()}}
 }
 
 var now = time.Unix(1e9, 0)
@@ -62,15 +62,15 @@ func TestKeepCountsForEachSeries(t *testing.T) {
 	w := targetWorld(t, savedApp("db", "a", intent.Keep{Last: 1}))
 	var list []restic.Snapshot
 	add := func(id, name string, l topology.Lineage, extra bool) {
-		list = append(list, restic.Snapshot{ID: id, Subject: restic.Subject{Mesh: "main", Name: name}, Taken: time.Unix(int64(len(list)), 0), Lineage: string(l), Extra: extra, Labels: restic.Labels{MeshID: w.State.MeshID()}})
+		list = append(list, restic.Snapshot{ID: id, BackupSource: restic.BackupSource{Mesh: "main", Name: name}, Taken: time.Unix(int64(len(list)), 0), Lineage: string(l), Extra: extra, Labels: restic.Labels{MeshID: w.State.MeshID()}})
 	}
-	first := topology.Lineage("").Anew(1)
+	first := topology.Lineage("").RestartHistory(1)
 	add("earlier-release", "db/0", "", false)
 	add("stays", "db/0", "", false)
 	add("before-failover", "db/0", first, false)
 	add("stays", "db/0", first.Fork(2).Next(), false)
-	add("stays", "db/0", first.Anew(3), false) // --empty
-	add("stays", "db/0", topology.Lineage("").Anew(4), false)
+	add("stays", "db/0", first.RestartHistory(3), false) // --empty
+	add("stays", "db/0", topology.Lineage("").RestartHistory(4), false)
 	add("stays", "mesh", "", false)
 	for i := range 11 {
 		add(fmt.Sprint("change-", i), "mesh", "", true)
@@ -86,11 +86,11 @@ func TestKeepCountsForEachSeries(t *testing.T) {
 
 func TestRetentionGoesByLineageAndOwner(t *testing.T) {
 	w := targetWorld(t, savedApp("db", "a", intent.Keep{Last: 1}))
-	restore := w.State.Restoration()
+	restore := w.State.ToRestoreCommand()
 	restore.FormerMeshes = []topology.FormerMesh{{ID: "former", Until: 100_000}}
 	w.Must(topology.Command{Restore: &restore})
 
-	first, own := topology.Lineage("").Anew(1).Fork(2), w.State.MeshID()
+	first, own := topology.Lineage("").RestartHistory(1).Fork(2), w.State.MeshID()
 	type saved struct {
 		mesh    string
 		lineage topology.Lineage
@@ -132,7 +132,7 @@ func TestRetentionRemovesNoWriteAndNothingThatKeepAloneCovers(t *testing.T) {
 	keep := intent.Keep{Last: 2, Hourly: 3, Daily: 2}
 	w := targetWorld(t, savedApp("db", "a", keep))
 	for _, seed := range tiertest.Seeds(t, 300) {
-		random, states := rand.New(rand.NewPCG(seed, 0)), []topology.Lineage{topology.Lineage("").Anew(1)}
+		random, states := rand.New(rand.NewPCG(seed, 0)), []topology.Lineage{topology.Lineage("").RestartHistory(1)}
 		var list []restic.Snapshot
 		for i := range 40 {
 			next := states[i].Next()
@@ -151,10 +151,10 @@ func TestRetentionRemovesNoWriteAndNothingThatKeepAloneCovers(t *testing.T) {
 		}
 		slices.SortStableFunc(list, func(a, b restic.Snapshot) int { return a.Taken.Compare(b.Taken) })
 
-		removed, byClock := expiredSnapshots(w.State, "a", list, now), restic.Keep(keep).Expired(list)
+		removed, byClock := expiredSnapshots(w.State, "a", list, now), restic.RetentionPolicy(keep).Expired(list)
 		for _, s := range removed {
 			included := slices.ContainsFunc(list, func(other restic.Snapshot) bool {
-				return !slices.Contains(removed, other) && topology.Lineage(other.Lineage).Includes(topology.Lineage(s.Lineage))
+				return !slices.Contains(removed, other) && topology.Lineage(other.Lineage).HasAllWritesOf(topology.Lineage(s.Lineage))
 			})
 			if !included || !slices.Contains(byClock, s) {
 				t.Fatalf("seed %d: %+v is removed; another has its writes: %t", seed, s, included)

@@ -19,9 +19,9 @@ const (
 	never = 5 * 365 * 24 * time.Hour
 )
 
-// choresOf returns the status of a target's maintenance tasks. The first entry is the repository check. The second, if
+// maintenanceStatusOf returns the status of a target's maintenance tasks. The first entry is the repository check. The second, if
 // configured, is the backup of the mesh's state.
-func choresOf(t topology.BackupTarget, now time.Time) (list []api.BackupChore) {
+func maintenanceStatusOf(t topology.BackupTarget, now time.Time) (list []api.BackupChore) {
 	for _, kind := range []topology.ChoreKind{topology.ChoreCheck, topology.ChoreMesh} {
 		c, schedule, ok := t.Chore(kind)
 		if !ok {
@@ -32,7 +32,7 @@ func choresOf(t topology.BackupTarget, now time.Time) (list []api.BackupChore) {
 			planned = nextScheduled(schedule, fromUnix(c.Done))
 		}
 		list = append(list, api.BackupChore{
-			Target: t.Spec.Name, Kind: kind, Done: fromUnix(c.Done), Tried: fromUnix(c.Tried), Next: nextRunTime(c, schedule, now),
+			Target: t.Spec.Name, Kind: kind, Done: fromUnix(c.Done), Tried: fromUnix(c.Tried), Next: nextMaintenanceTime(c, schedule, now),
 			Successes: c.Count, Failures: c.Failures, Why: c.Why, Late: now.Sub(planned) > lateAfter,
 		})
 		switch last := &list[len(list)-1]; {
@@ -45,30 +45,30 @@ func choresOf(t topology.BackupTarget, now time.Time) (list []api.BackupChore) {
 	return list
 }
 
-// nextRunTime returns when a maintenance task should next run. The time is in the past if the task is overdue.
-func nextRunTime(c topology.Chore, schedule string, now time.Time) time.Time {
-	tried := fromUnix(c.Tried)
+// nextMaintenanceTime returns when a maintenance task should next run. The time is in the past if the task is overdue.
+func nextMaintenanceTime(task topology.Chore, schedule string, now time.Time) time.Time {
+	tried := fromUnix(task.Tried)
 	switch {
-	case c.Tried == 0, tried.After(now): // never tried, or the clock was set back since
+	case task.Tried == 0, tried.After(now): // never tried, or the clock was set back since
 		return now
-	case c.Why == "":
+	case task.Why == "":
 		return nextScheduled(schedule, tried)
 	// The last run failed, but a change of the target or its secrets has reset the failure count. The change may be the fix,
 	// so retry at once.
-	case c.Failures == 0:
+	case task.Failures == 0:
 		return tried
 	}
-	retry := tried.Add(min(firstRetry<<min(c.Failures-1, 10), longestRetry))
+	retry := tried.Add(min(firstRetry<<min(task.Failures-1, 10), longestRetry))
 	return slices.MinFunc([]time.Time{retry, nextScheduled(schedule, tried)}, time.Time.Compare)
 }
 
-// repositoryLockWaits tracks which maintenance tasks are waiting for a restic lock. Each kind of task waits separately,
+// lockRetrySchedule tracks which maintenance tasks are waiting for a restic lock. Each kind of task waits separately,
 // because a check needs an exclusive lock and a backup only a shared one.
-type repositoryLockWaits map[topology.ChoreKind]struct{ since, retry time.Time }
+type lockRetrySchedule map[topology.ChoreKind]struct{ since, retry time.Time }
 
 // postpone schedules a retry of a task that found the repository locked. It returns false once the task has waited for
 // lockTimeout.
-func (l repositoryLockWaits) postpone(kind topology.ChoreKind, now time.Time) bool {
+func (l lockRetrySchedule) postpone(kind topology.ChoreKind, now time.Time) bool {
 	wait := l[kind]
 	if now.Sub(wait.retry) > lockTimeout { // the last retry was long ago, so this is another lock: restart the wait
 		wait.since = now
@@ -78,20 +78,20 @@ func (l repositoryLockWaits) postpone(kind topology.ChoreKind, now time.Time) bo
 	return now.Sub(wait.since) < lockTimeout
 }
 
-// delayUntilLockRetry returns when a task may run: at its due time, or at its next retry of a locked repository if that is
+// earliestRunTime returns when a task may run: at its due time, or at its next retry of a locked repository if that is
 // later. A zero due time stays zero.
-func (l repositoryLockWaits) delayUntilLockRetry(kind topology.ChoreKind, at time.Time) time.Time {
-	if retry := l[kind].retry; !at.IsZero() && retry.After(at) {
+func (l lockRetrySchedule) earliestRunTime(kind topology.ChoreKind, dueAt time.Time) time.Time {
+	if retry := l[kind].retry; !dueAt.IsZero() && retry.After(dueAt) {
 		return retry
 	}
-	return at
+	return dueAt
 }
 
-// nextChore returns whichever of a target's maintenance tasks has the earliest next run.
-func nextChore(t topology.BackupTarget, locked repositoryLockWaits, now time.Time) api.BackupChore {
-	list := choresOf(t, now)
+// earliestMaintenanceChore returns whichever of a target's maintenance tasks has the earliest next run.
+func earliestMaintenanceChore(t topology.BackupTarget, locked lockRetrySchedule, now time.Time) api.BackupChore {
+	list := maintenanceStatusOf(t, now)
 	for i, c := range list {
-		list[i].Next = locked.delayUntilLockRetry(c.Kind, c.Next)
+		list[i].Next = locked.earliestRunTime(c.Kind, c.Next)
 	}
 	return slices.MinFunc(list, func(a, b api.BackupChore) int { return a.Next.Compare(b.Next) })
 }

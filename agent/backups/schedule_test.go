@@ -30,7 +30,7 @@ func TestWhenAChoreIsDueAndLate(t *testing.T) {
 		"schedule is sooner": {topology.Chore{Done: at(0), Tried: at(23 * h), Why: "x", Failures: 99}, 23 * h, 24 * h, false},
 		"target was changed": {topology.Chore{Done: at(0), Tried: at(h), Why: "x"}, h, h, false},
 	} {
-		got := nextChore(topology.BackupTarget{Spec: intent.BackupTarget{Check: "@daily"}, Check: c.chore}, nil, midnight.Add(c.now))
+		got := earliestMaintenanceChore(topology.BackupTarget{Spec: intent.BackupTarget{Check: "@daily"}, Check: c.chore}, nil, midnight.Add(c.now))
 		if !got.Next.Equal(midnight.Add(c.next)) || got.Late != c.late {
 			t.Errorf("%s: next after %v, late %v; want %v, %v", name, got.Next.Sub(midnight), got.Late, c.next, c.late)
 		}
@@ -40,23 +40,23 @@ func TestWhenAChoreIsDueAndLate(t *testing.T) {
 func TestNewTargetIsOpenedBeforeTheMeshIsBackedUp(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	target := topology.BackupTarget{Spec: intent.BackupTarget{Check: "@daily", Mesh: &intent.MeshBackup{Schedule: "@daily"}}}
-	first := nextChore(target, nil, now).Kind
+	first := earliestMaintenanceChore(target, nil, now).Kind
 	target.Check = topology.Chore{Done: now.Unix(), Tried: now.Unix()}
-	if got := fmt.Sprint(first, " ", nextChore(target, nil, now).Kind); got != "check mesh" {
+	if got := fmt.Sprint(first, " ", earliestMaintenanceChore(target, nil, now).Kind); got != "check mesh" {
 		t.Errorf("the order is %s", got)
 	}
 }
 
 func TestChoreWaitsAnHourForEachLock(t *testing.T) {
-	locked, now := repositoryLockWaits{}, time.Now()
+	locked, now := lockRetrySchedule{}, time.Now()
 	for range 2 {
 		now = now.Add(24 * time.Hour)
 		begun := now
 		for locked.postpone(topology.ChoreCheck, now) {
-			if at := locked.delayUntilLockRetry(topology.ChoreMesh, begun); !at.Equal(begun) {
+			if at := locked.earliestRunTime(topology.ChoreMesh, begun); !at.Equal(begun) {
 				t.Fatal("the backup of the mesh waits too")
 			}
-			now = locked.delayUntilLockRetry(topology.ChoreCheck, begun)
+			now = locked.earliestRunTime(topology.ChoreCheck, begun)
 		}
 		if waited := now.Sub(begun); waited != time.Hour {
 			t.Errorf("it gave up after %v", waited)

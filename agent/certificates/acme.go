@@ -69,8 +69,8 @@ type limitedTransport struct{ *http.Transport }
 
 type retryAfterKey struct{}
 
-func (b limitedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	resp, err := b.Transport.RoundTrip(r)
+func (t limitedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := t.Transport.RoundTrip(r)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +94,7 @@ func (a *acmeCA) login(ctx context.Context, state *topology.State) (acme.Account
 	case a.accountLock <- struct{}{}:
 		defer func() { <-a.accountLock }()
 	case <-ctx.Done():
-		return acme.Account{}, attemptFailure{why: ctx.Err().Error()}
+		return acme.Account{}, attemptFailure{reason: ctx.Err().Error()}
 	}
 
 	if a.recheckAccount.Swap(false) {
@@ -109,10 +109,10 @@ func (a *acmeCA) login(ctx context.Context, state *topology.State) (acme.Account
 
 	key, err := a.cfg.decryptPrivateKey(ctx, state, a.key)
 	if err != nil {
-		return acme.Account{}, attemptFailure{why: err.Error()}
+		return acme.Account{}, attemptFailure{reason: err.Error()}
 	}
-	var limit time.Time
-	ctx = context.WithValue(ctx, retryAfterKey{}, &limit)
+	var retryAfter time.Time
+	ctx = context.WithValue(ctx, retryAfterKey{}, &retryAfter)
 	var contact []string
 	if a.spec.Email != "" {
 		contact = []string{"mailto:" + a.spec.Email}
@@ -126,10 +126,10 @@ func (a *acmeCA) login(ctx context.Context, state *topology.State) (acme.Account
 	case err == nil:
 		a.account = account
 	case ctx.Err() == nil:
-		a.refusal, a.refusedAt = explainOrderError(err, "", a.spec, limit), time.Now()
+		a.refusal, a.refusedAt = explainOrderError(err, "", a.spec, retryAfter), time.Now()
 		return acme.Account{}, a.refusal
 	default:
-		return acme.Account{}, attemptFailure{why: err.Error()}
+		return acme.Account{}, attemptFailure{reason: err.Error()}
 	}
 	return account, attemptFailure{}
 }
@@ -137,29 +137,29 @@ func (a *acmeCA) login(ctx context.Context, state *topology.State) (acme.Account
 // order gets a certificate for a DNS name; since is when the order became due. A wildcard is validated by the DNS hook. Any
 // other name is validated over HTTP first, with the DNS hook, if there is one, as a fallback.
 func (a *acmeCA) order(ctx context.Context, state *topology.State, n neededCertificate, c topology.Certificate, since time.Time) certificateJobResult {
-	o := certificateJobResult{neededCertificate: n}
+	result := certificateJobResult{neededCertificate: n}
 	if !n.isWildcard() {
-		if o.failure.why = a.awaitIngresses(ctx, state, n.name, since); o.failure.why != "" {
-			return o
+		if result.failure.reason = a.awaitIngresses(ctx, state, n.name, since); result.failure.reason != "" {
+			return result
 		}
-		if o = a.obtain(ctx, state, n, c, acme.ChallengeTypeHTTP01, ingressSolver{}); o.failure.validations == 0 || a.spec.DNSHook == nil {
-			return o
+		if result = a.obtain(ctx, state, n, c, acme.ChallengeTypeHTTP01, ingressSolver{}); result.failure.validations == 0 || a.spec.DNSHook == nil {
+			return result
 		}
 	}
-	spent := o.failure.validations
+	spent := result.failure.validations
 	if hook, err := a.cfg.newHook(ctx, state, a.spec.DNSHook); err != nil {
-		o.failure.why = err.Error()
+		result.failure.reason = err.Error()
 	} else {
-		o = a.obtain(ctx, state, n, c, acme.ChallengeTypeDNS01, hook)
-		o.failure.validations += spent
+		result = a.obtain(ctx, state, n, c, acme.ChallengeTypeDNS01, hook)
+		result.failure.validations += spent
 	}
-	return o
+	return result
 }
 
 // obtain places one ACME order, and solves its challenge of the given type with solver.
 func (a *acmeCA) obtain(ctx context.Context, state *topology.State, n neededCertificate, c topology.Certificate, challenge string, solver acmez.Solver) certificateJobResult {
 	account, refusal := a.login(ctx, state)
-	if refusal.why != "" {
+	if refusal.reason != "" {
 		return certificateJobResult{neededCertificate: n, failure: refusal}
 	}
 
@@ -167,13 +167,13 @@ func (a *acmeCA) obtain(ctx context.Context, state *topology.State, n neededCert
 	if hook := a.spec.DNSHook; hook != nil {
 		timeout += hook.Wait.Std()
 	}
-	var limit time.Time
-	ctx, cancel := context.WithTimeout(context.WithValue(ctx, retryAfterKey{}, &limit), timeout)
+	var retryAfter time.Time
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, retryAfterKey{}, &retryAfter), timeout)
 	defer cancel()
 	fail := func(err error) certificateJobResult {
-		f := explainOrderError(err, n.name, a.spec, limit)
-		if f.link != "" {
-			a.cfg.Logger.Warn("the CA has paused the orders; open the link to unpause them", "name", n.name, "link", f.link)
+		f := explainOrderError(err, n.name, a.spec, retryAfter)
+		if f.unpauseURL != "" {
+			a.cfg.Logger.Warn("the CA has paused the orders; open the link to unpause them", "name", n.name, "link", f.unpauseURL)
 		}
 		if f.validations == 0 && f.notBefore.IsZero() {
 			a.recheckAccount.Store(true)
@@ -205,11 +205,11 @@ func (a *acmeCA) obtain(ctx context.Context, state *topology.State, n neededCert
 		return fail(err)
 	}
 
-	o := checkIssuedCertificate(n, slices.Concat(chains[0].ChainPEM, []byte("\n"), keyPEM), time.Now())
-	if info := chains[0].RenewalInfo; o.pair != nil && info != nil && info.HasWindow() {
-		o.renew = advisedRenewalTime(info.SuggestedWindow.Start, info.SuggestedWindow.End, o.from, o.until)
+	result := checkIssuedCertificate(n, slices.Concat(chains[0].ChainPEM, []byte("\n"), keyPEM), time.Now())
+	if info := chains[0].RenewalInfo; result.pair != nil && info != nil && info.HasWindow() {
+		result.renew = advisedRenewalTime(info.SuggestedWindow.Start, info.SuggestedWindow.End, result.from, result.until)
 	}
-	return o
+	return result
 }
 
 func (a *acmeCA) loadLeaf(ctx context.Context, state *topology.State, c topology.Certificate) (*x509.Certificate, error) {
@@ -222,19 +222,19 @@ func (a *acmeCA) loadLeaf(ctx context.Context, state *topology.State, c topology
 
 // fetchRenewalInfo asks the CA when to renew a certificate (ARI). Without an answer, the recorded renewal time stays.
 func (a *acmeCA) fetchRenewalInfo(ctx context.Context, state *topology.State, n neededCertificate, c topology.Certificate) certificateJobResult {
-	o := certificateJobResult{neededCertificate: n, advice: c.Pair}
+	result := certificateJobResult{neededCertificate: n, renewalInfoFor: c.Pair}
 	leaf, err := a.loadLeaf(ctx, state, c)
-	if _, refusal := a.login(ctx, state); err != nil || refusal.why != "" {
-		return o
+	if _, refusal := a.login(ctx, state); err != nil || refusal.reason != "" {
+		return result
 	}
 	info, err := a.client.GetRenewalInfo(ctx, leaf)
 	switch {
 	case err == nil:
-		o.renew = advisedRenewalTime(info.SuggestedWindow.Start, info.SuggestedWindow.End, leaf.NotBefore, leaf.NotAfter)
+		result.renew = advisedRenewalTime(info.SuggestedWindow.Start, info.SuggestedWindow.End, leaf.NotBefore, leaf.NotAfter)
 	case !errors.Is(err, acme.ErrUnsupported):
 		a.recheckAccount.Store(true)
 	}
-	return o
+	return result
 }
 
 // ingressSolver is the solver for HTTP-01 challenges. It has nothing to do, because each ingress answers any token with the

@@ -29,8 +29,8 @@ var unpauseLink = lazyregexp.New(`https://[\w./-]+/unpause\?[\w.=&%-]+`)
 
 // explainOrderError turns the error of a certificate order into a cause with a remedy. retryAfter is the time from the CA's
 // Retry-After header, or zero.
-func explainOrderError(err error, name string, spec intent.Ingress, limit time.Time) attemptFailure {
-	f, authority := attemptFailure{notBefore: limit}, spec.Authority
+func explainOrderError(err error, name string, spec intent.Ingress, retryAfter time.Time) attemptFailure {
+	f, authority := attemptFailure{notBefore: retryAfter}, spec.Authority
 	if u, err := url.Parse(authority); err == nil {
 		authority = u.Host
 	}
@@ -49,20 +49,20 @@ func explainOrderError(err error, name string, spec intent.Ingress, limit time.T
 	byDNS := slices.ContainsFunc(authz.Challenges, func(c acme.Challenge) bool { return c.Error != nil && c.Type == acme.ChallengeTypeDNS01 })
 
 	say := func(quote, format string, args ...any) attemptFailure {
-		f.why = fmt.Sprintf(format, args...) + " (" + sanitizeLine(challengePath().ReplaceAllString(quote, "/…")) + ")"
+		f.reason = fmt.Sprintf(format, args...) + " (" + sanitizeLine(challengePath().ReplaceAllString(quote, "/…")) + ")"
 		return f
 	}
 	if h, ok := errors.AsType[hookError](err); ok {
-		return attemptFailure{why: h.Error()}
+		return attemptFailure{reason: h.Error()}
 	}
 	switch _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); {
 	case untrusted:
 		return say(innermostMessage(err), "the leader does not trust the TLS certificate of the CA %s; install the package ca-certificates, or set ingress.authority_root", authority)
 	case problem.Type == acme.ProblemTypeRateLimited && unpauseLink().MatchString(problem.Detail):
-		f.notBefore, f.link = time.Now().Add(time.Hour), unpauseLink().FindString(problem.Detail)
-		f.why = "the CA " + authority + " has paused the orders for " + name + " after many failures; fix their cause, and open the link in the leader's log: journalctl -u ganglion --grep unpause"
+		f.notBefore, f.unpauseURL = time.Now().Add(time.Hour), unpauseLink().FindString(problem.Detail)
+		f.reason = "the CA " + authority + " has paused the orders for " + name + " after many failures; fix their cause, and open the link in the leader's log: journalctl -u ganglion --grep unpause"
 		return f
-	case problem.Type == acme.ProblemTypeRateLimited && limit.IsZero():
+	case problem.Type == acme.ProblemTypeRateLimited && retryAfter.IsZero():
 		f.notBefore = time.Now().Add(time.Hour)
 		fallthrough
 	case problem.Type == acme.ProblemTypeRateLimited:

@@ -90,8 +90,8 @@ func (h *dnsHook) run(ctx context.Context, verb string, c acme.Challenge) error 
 		return nil
 	}
 	why := fmt.Sprintf("the DNS hook has failed at %s on %s: %s; it must work on all voters", verb, h.cfg.Host, sanitizeLine(err.Error()))
-	if said := sanitizeLine(maskSecrets(string(out), h.values)); said != "" && !errors.Is(err, hook.ErrTooMuch) { // in truncated output, a partial secret would not be masked
-		why += " (" + said + ")"
+	if output := sanitizeLine(maskSecrets(string(out), h.values)); output != "" && !errors.Is(err, hook.ErrTooMuch) { // in truncated output, a partial secret would not be masked
+		why += " (" + output + ")"
 	}
 	return hookError(why)
 }

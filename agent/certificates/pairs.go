@@ -120,7 +120,7 @@ func checkIssuedCertificate(n neededCertificate, pair []byte, now time.Time) cer
 		err = fmt.Errorf("it has %d bytes, the limit is %d", len(pair), topology.MaxPairBytes)
 	}
 	if err != nil {
-		return certificateJobResult{neededCertificate: n, failure: attemptFailure{why: "the CA's answer is unusable: " + err.Error() + "; check ingress.authority", notBefore: now.Add(time.Hour)}}
+		return certificateJobResult{neededCertificate: n, failure: attemptFailure{reason: "the CA's answer is unusable: " + err.Error() + "; check ingress.authority", notBefore: now.Add(time.Hour)}}
 	}
 	return certificateJobResult{neededCertificate: n, pair: pair, from: leaf.NotBefore, until: leaf.NotAfter, renew: defaultRenewalTime(leaf.NotBefore, leaf.NotAfter)}
 }
@@ -128,10 +128,10 @@ func checkIssuedCertificate(n neededCertificate, pair []byte, now time.Time) cer
 // checkUserCertificate validates a certificate and key that a user has supplied in a secret. A certificate close to expiry
 // is accepted. Its result then also has the failure field set, which is how the user gets warned.
 func checkUserCertificate(n neededCertificate, pair []byte, now time.Time) certificateJobResult {
-	o := certificateJobResult{neededCertificate: n}
+	result := certificateJobResult{neededCertificate: n}
 	fail := func(until time.Time, format string, args ...any) certificateJobResult {
-		o.failure = attemptFailure{why: fmt.Sprintf(format, args...) + "; run ganglion secret set " + n.secret.Name, notBefore: until}
-		return o
+		result.failure = attemptFailure{reason: fmt.Sprintf(format, args...) + "; run ganglion secret set " + n.secret.Name, notBefore: until}
+		return result
 	}
 
 	leaf, err := leafOf(pair, n.name)
@@ -141,15 +141,15 @@ func checkUserCertificate(n neededCertificate, pair []byte, now time.Time) certi
 	case now.After(leaf.NotAfter):
 		return fail(now.Add(maxRetryAfter), "the certificate in secret %v has ended at %s", n.secret, timeText(leaf.NotAfter))
 	case now.Before(leaf.NotBefore):
-		o.failure = attemptFailure{why: fmt.Sprintf("the certificate in secret %v begins only at %s", n.secret, timeText(leaf.NotBefore)), notBefore: leaf.NotBefore}
-		return o
+		result.failure = attemptFailure{reason: fmt.Sprintf("the certificate in secret %v begins only at %s", n.secret, timeText(leaf.NotBefore)), notBefore: leaf.NotBefore}
+		return result
 	}
 
-	o.from, o.until = leaf.NotBefore, leaf.NotAfter
-	if o.renew = o.until.Add(-min(warnBefore, o.until.Sub(o.from)/4)); !now.Before(o.renew) {
-		return fail(o.until, "the certificate in secret %v ends at %s", n.secret, timeText(o.until))
+	result.from, result.until = leaf.NotBefore, leaf.NotAfter
+	if result.renew = result.until.Add(-min(expiryWarningPeriod, result.until.Sub(result.from)/4)); !now.Before(result.renew) {
+		return fail(result.until, "the certificate in secret %v ends at %s", n.secret, timeText(result.until))
 	}
-	return o
+	return result
 }
 
 func timeText(t time.Time) string { return t.UTC().Format("2006-01-02 15:04") + " UTC" }

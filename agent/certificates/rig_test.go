@@ -45,7 +45,7 @@ type world struct {
 
 func newWorld(t *testing.T) *world {
 	base := topologytest.NewWorld(t)
-	base.Must(topology.Command{SetLevel: &topology.SetLevel{Level: topology.Level}})
+	base.Must(topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}})
 	return &world{t: t, state: base.State, index: 1000, changed: make(chan struct{}), key: "first", depose: func() {}, offline: true}
 }
 
@@ -75,7 +75,7 @@ func (w *world) elect() {
 		Sealer:    func(context.Context, *topology.State) (Seal, error) { return w.seal, nil },
 		Ingresses: func(*topology.State) []Ingress { return []Ingress{{IP: "127.0.0.1", Ready: w.offline}} },
 	}
-	running.Go(func() { Lead(ctx, cfg, w) })
+	running.Go(func() { IssueAndRenew(ctx, cfg, w) })
 	w.depose = func() { cancel(); running.Wait() }
 	w.t.Cleanup(w.depose)
 }
@@ -112,7 +112,7 @@ func (w *world) Changed(revision uint64) <-chan struct{} {
 func (w *world) Apply(ctx context.Context, c topology.Command) (res topology.Result, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	c = w.state.Proposal(c)
+	c = w.state.FillInComputedFields(c)
 	c.At = time.Now().UnixMilli()
 	if _, err := topology.EncodeCommand(c); err != nil || ctx.Err() != nil {
 		return res, errors.Join(err, ctx.Err())

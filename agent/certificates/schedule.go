@@ -21,8 +21,8 @@ const (
 	maxRetryAfter = 7 * 24 * time.Hour
 	// renewalInfoInterval is how often the CA is asked when to renew a certificate (ARI, RFC 9773).
 	renewalInfoInterval = 6 * time.Hour
-	// warnBefore is how far in advance the mesh warns that a user-supplied certificate will expire.
-	warnBefore = 14 * 24 * time.Hour
+	// expiryWarningPeriod is how far in advance the mesh warns that a user-supplied certificate will expire.
+	expiryWarningPeriod = 14 * 24 * time.Hour
 )
 
 // certSource says where a name gets its certificate from.
@@ -98,11 +98,11 @@ func (n neededCertificate) isMetBy(c topology.Certificate) bool {
 
 // nextAttempt returns when to next request a certificate for a DNS name; the zero time means now. Set keyLost if no voter
 // can decrypt the current certificate's private key.
-func nextAttempt(n neededCertificate, c topology.Certificate, lost bool, now time.Time) time.Time {
+func nextAttempt(n neededCertificate, c topology.Certificate, keyLost bool, now time.Time) time.Time {
 	switch f := c.Failure; {
 	case f.Settings == n.settings && time.Unix(f.Retry, 0).Sub(now) <= maxRetryAfter: // a retry time further ahead means that the clock was set back
 		return time.Unix(f.Retry, 0)
-	case f.Why != "" && n.source != fromACME, !n.isMetBy(c), lost:
+	case f.Why != "" && n.source != fromACME, !n.isMetBy(c), keyLost:
 		return time.Time{}
 	}
 	return time.Unix(c.Renew, 0)
@@ -145,10 +145,10 @@ func backoff(f topology.CertificateFailure, validated bool) time.Duration {
 
 // attemptFailure is the outcome of an attempt that brought no certificate.
 type attemptFailure struct {
-	why string
-	// link is set if Let's Encrypt has suspended issuance for the name. A person must open this URL to resume it. The URL is
+	reason string
+	// unpauseURL is set if Let's Encrypt has suspended issuance for the name. A person must open this URL to resume it. The URL is
 	// too long to include in the failure message.
-	link        string
+	unpauseURL  string
 	validations int       // number of validations that failed at the CA
 	notBefore   time.Time // the earliest time at which another attempt makes sense
 }
@@ -156,39 +156,39 @@ type attemptFailure struct {
 // certificateJobResult is the result of a job for one name.
 type certificateJobResult struct {
 	neededCertificate
-	at time.Time
+	finishedAt time.Time
 
 	pair               []byte // the newly issued certificate chain and its key, as PEM
 	from, until, renew time.Time
-	advice             topology.SecretRef // set if the job only asked when to renew; names the certificate that it asked about
+	renewalInfoFor     topology.SecretRef // set if the job only asked when to renew; names the certificate that it asked about
 	failure            attemptFailure
 }
 
 // applyOutcome returns a certificate's record after an outcome. It does not set the reference to a newly issued
 // certificate's secret.
-func applyOutcome(c topology.Certificate, o certificateJobResult) topology.Certificate {
-	c.Name = o.name
+func applyOutcome(c topology.Certificate, result certificateJobResult) topology.Certificate {
+	c.Name = result.name
 	switch {
-	case o.advice.ID != "":
-		if c.Pair == o.advice && c.Renew != 0 && c.Failure.Why == "" && !o.renew.IsZero() {
-			c.Renew = o.renew.Unix()
+	case result.renewalInfoFor.ID != "":
+		if c.Pair == result.renewalInfoFor && c.Renew != 0 && c.Failure.Why == "" && !result.renew.IsZero() {
+			c.Renew = result.renew.Unix()
 		}
 		return c
-	case !o.until.IsZero():
-		c.Pair, c.Issuer, c.From, c.Until = o.secret, o.issuer, o.from.Unix(), o.until.Unix()
-		c.Renew = max(o.renew.Unix(), o.at.Add(renewalInfoPeriod(c)).Unix())
+	case !result.until.IsZero():
+		c.Pair, c.Issuer, c.From, c.Until = result.secret, result.issuer, result.from.Unix(), result.until.Unix()
+		c.Renew = max(result.renew.Unix(), result.finishedAt.Add(renewalInfoPeriod(c)).Unix())
 	}
 
 	f := c.Failure
-	if c.Failure = (topology.CertificateFailure{}); o.failure.why == "" {
+	if c.Failure = (topology.CertificateFailure{}); result.failure.reason == "" {
 		return c
 	}
-	if f.Settings != o.settings {
-		f.Settings, f.Count, f.Validations = o.settings, 0, 0
+	if f.Settings != result.settings {
+		f.Settings, f.Count, f.Validations = result.settings, 0, 0
 	}
-	f.Why, f.Since, f.Count, f.Validations = o.failure.why, cmp.Or(f.Since, o.at.Unix()), f.Count+1, f.Validations+o.failure.validations
-	wait := max(backoff(f, o.failure.validations > 0), min(o.failure.notBefore.Sub(o.at), maxRetryAfter-time.Minute))
-	f.Retry = o.at.Add(wait).Unix() + 1 // rounded up to the next whole second
+	f.Why, f.Since, f.Count, f.Validations = result.failure.reason, cmp.Or(f.Since, result.finishedAt.Unix()), f.Count+1, f.Validations+result.failure.validations
+	wait := max(backoff(f, result.failure.validations > 0), min(result.failure.notBefore.Sub(result.finishedAt), maxRetryAfter-time.Minute))
+	f.Retry = result.finishedAt.Add(wait).Unix() + 1 // rounded up to the next whole second
 	c.Failure = f
 	return c
 }

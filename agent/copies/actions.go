@@ -12,11 +12,11 @@ import (
 
 // pendingAction is a restart or a signal that waits for a copy's runner.
 type pendingAction struct {
-	why      string
-	signal   syscall.Signal // the signal to send; 0: restart
-	revives  bool           // restart only if the copy does not run
-	precheck func() error   // called just before the action; an error cancels the action
-	done     chan error     // receives the action's result; capacity 1
+	reason       string
+	signal       syscall.Signal // the signal to send; 0: restart
+	onlyIfExited bool           // restart only if the copy does not run
+	precheck     func() error   // called just before the action; an error cancels the action
+	done         chan error     // receives the action's result; capacity 1
 }
 
 var errCopyGone = errors.New("the copy is no longer kept on this host")
@@ -24,8 +24,8 @@ var errCopyGone = errors.New("the copy is no longer kept on this host")
 // Restart restarts a copy now, ignoring any back-off, and returns nil once it runs again. It never starts a copy that is
 // meant to be stopped. With onlyIfExited, a running copy is left alone. The request may be queued for a while, so precheck
 // is called at the last moment and can cancel it.
-func (m *Manager) Restart(ctx context.Context, id workload.CopyID, why string, revives bool, precheck func() error) error {
-	return m.submitAction(ctx, id, pendingAction{why: why, revives: revives, precheck: precheck})
+func (m *Manager) Restart(ctx context.Context, id workload.CopyID, reason string, onlyIfExited bool, precheck func() error) error {
+	return m.submitAction(ctx, id, pendingAction{reason: reason, onlyIfExited: onlyIfExited, precheck: precheck})
 }
 
 // Signal sends a signal to a copy's main process. precheck is called just before, and can veto the signal.
@@ -65,8 +65,8 @@ func (r *runner) runActions(ctx context.Context) (wake time.Time, stepped bool) 
 		case err != nil:
 		case a.signal != 0:
 			err = r.signal(a.signal)
-		case !a.revives || r.handle == nil:
-			wake, err = r.restart(ctx, a.why)
+		case !a.onlyIfExited || r.handle == nil:
+			wake, err = r.restart(ctx, a.reason)
 			stepped = true
 		}
 		a.done <- err

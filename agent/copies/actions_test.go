@@ -17,7 +17,7 @@ func TestNoDiskWriteDelaysARequestedAction(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		memory := func() string {
-			b, err := os.ReadFile(filepath.Join(r.cfg.Dir, memoryDir, "web.0.json"))
+			b, err := os.ReadFile(filepath.Join(r.cfg.Dir, restartStateDir, "web.0.json"))
 			if err != nil {
 				t.Errorf("%v", err)
 			}

@@ -93,7 +93,7 @@ func (m *Manager) superviseAdoptedCopies(ctx context.Context, adopted []workload
 	for id, h := range main {
 		r := m.newRunner(id, h, duplicates[id])
 		if r.net.Namespace != "" {
-			m.claims[id] = r.net.netClaim
+			m.networksInUse[id] = r.net.netClaim
 		}
 		m.launchRunner(ctx, r)
 	}
@@ -101,10 +101,10 @@ func (m *Manager) superviseAdoptedCopies(ctx context.Context, adopted []workload
 
 // desiredCopies lists the copies that should be on this host. It is called with mu held.
 func (m *Manager) desiredCopies() (list []workload.Desired) {
-	for _, o := range m.orders {
-		o = m.effectiveOrder(o)
+	for _, assigned := range m.assignments {
+		assigned = m.effectiveAssignment(assigned)
 		list = append(list, workload.Desired{
-			ID: o.id, Version: o.target.Version, Generation: o.target.Generation, Stopped: o.target.Stopped != "", Continues: o.target.Continues,
+			ID: assigned.id, Version: assigned.target.Version, Generation: assigned.target.Generation, Stopped: assigned.target.Stopped != "", Continues: assigned.target.Continues,
 		})
 	}
 	return list

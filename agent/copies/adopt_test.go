@@ -20,7 +20,7 @@ func TestAssignmentsOlderThanRunningCopies(t *testing.T) {
 		r.kill()
 		r.boot()
 		r.m.Resume(topology.HostAssignments{MeshID: "m", Host: "h1", Index: 50, Assignments: []topology.Assignment{web, assign("gone", 0, 7)}})
-		r.m.Alone()
+		r.m.StartWithoutLeader()
 		pass(time.Minute)
 		if now := r.pids(); len(now) != 2 || !maps.Equal(before, now) {
 			t.Fatalf("by an old slice %v became %v", before, now)

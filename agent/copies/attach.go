@@ -17,15 +17,15 @@ import (
 // errCopyEnded ends a command whose copy has exited or restarted.
 var errCopyEnded = errors.New("the copy has ended, and the command with it")
 
-// Override holds the settings in which an attached command differs from the copy next to which it runs.
-type Override struct {
+// ExecOverrides holds the settings in which an attached command differs from the copy next to which it runs.
+type ExecOverrides struct {
 	Env  map[string]string // added to the copy's environment
 	User string            // user to run the command as; only for an app with a container image
 }
 
 // Attach runs a user's command in the environment of a running copy, like docker exec. It returns when the command, ctx or
 // the copy ends.
-func (m *Manager) Attach(ctx context.Context, id workload.CopyID, c workload.Command, o Override) (workload.Exit, error) {
+func (m *Manager) Attach(ctx context.Context, id workload.CopyID, c workload.Command, o ExecOverrides) (workload.Exit, error) {
 	driver, ok := m.cfg.Driver.(workload.Attacher)
 	if !ok {
 		return workload.Exit{}, errors.New("the driver of this host runs no commands beside copies")
@@ -70,13 +70,13 @@ func (m *Manager) Attach(ctx context.Context, id workload.CopyID, c workload.Com
 func (m *Manager) isRootForbidden(id workload.CopyID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := m.orders[id].spec.Container
+	c := m.assignments[id].spec.Container
 	return c == nil || c.NoRoot
 }
 
 // applyTo returns the copy's spec with the overriding user and environment variables. With rootForbidden, the command will
 // fail to start if the overriding user is root.
-func (o Override) applyTo(spec workload.Spec, rootForbidden bool) (workload.Spec, error) {
+func (o ExecOverrides) applyTo(spec workload.Spec, rootForbidden bool) (workload.Spec, error) {
 	if o.User != "" {
 		if spec.Container == nil {
 			return spec, errors.New("--user is for an app with an image")
@@ -133,8 +133,8 @@ func (m *Manager) runningInstance(id workload.CopyID) (inst *workload.Instance, 
 	if r == nil {
 		return nil, "", m.changed
 	}
-	if r.view.st.Why != "" {
-		why = ": " + r.view.st.Why
+	if r.published.st.Why != "" {
+		why = ": " + r.published.st.Why
 	}
-	return r.view.st.Instance, why, m.changed
+	return r.published.st.Instance, why, m.changed
 }

@@ -63,34 +63,34 @@ func (c *healthChecker) resetForNewInstance(ctx context.Context) {
 }
 
 // makeProbes builds a probe for each health check of the assigned app.
-func (c *healthChecker) makeProbes(o copyOrder) {
+func (c *healthChecker) makeProbes(assigned copyAssignment) {
 	c.probedAddr = c.cfg.HostAddr()
-	c.probes = make([]probe, 0, len(o.checks))
-	for i, check := range o.checks {
-		c.probes = append(c.probes, probe{app: o.id.App, run: c.probeOf(o, check), timeout: o.target.Policy.Checks[i].Timeout})
+	c.probes = make([]probe, 0, len(assigned.checks))
+	for i, check := range assigned.checks {
+		c.probes = append(c.probes, probe{app: assigned.id.App, run: c.probeOf(assigned, check), timeout: assigned.target.Policy.Checks[i].Timeout})
 	}
 }
 
 // probeOf makes the probe of one check. The probe of an invalid check always fails with
 // the reason.
-func (c *healthChecker) probeOf(o copyOrder, check intent.Check) senses.Probe {
-	spec, own := c.net.applyTo(o.spec), c.net.Net
+func (c *healthChecker) probeOf(assigned copyAssignment, check intent.Check) senses.Probe {
+	spec, copyNetwork := c.net.applyTo(assigned.spec), c.net.Net
 	spec.Binds = c.binds
 	target := senses.Target{
 		Addrs: slices.Compact([]string{c.probedAddr, "127.0.0.1", "::1"}),
-		Ports: o.ports,
+		Ports: assigned.ports,
 		Exec: func(ctx context.Context, argv []string) ([]byte, error) {
 			out, err := c.cfg.Driver.Exec(ctx, spec, argv)
-			return []byte(c.cfg.Secrets.Redact(o.id.App, string(out))), err
+			return []byte(c.cfg.Secrets.Redact(assigned.id.App, string(out))), err
 		},
 	}
 
-	if own.Namespace != "" {
-		target.Addrs = []string{cmp.Or(own.Addr, netip.AddrFrom4([4]byte{127, 0, 0, 1})).String()}
-		target.Dial = func(ctx context.Context, port string) (net.Conn, error) { return netns.Dial(ctx, own, port) }
+	if copyNetwork.Namespace != "" {
+		target.Addrs = []string{cmp.Or(copyNetwork.Addr, netip.AddrFrom4([4]byte{127, 0, 0, 1})).String()}
+		target.Dial = func(ctx context.Context, port string) (net.Conn, error) { return netns.Dial(ctx, copyNetwork, port) }
 	}
 
-	run, err := newProbe(o.spec, check, target)
+	run, err := newProbe(assigned.spec, check, target)
 	if err != nil {
 		return func(context.Context) error { return err }
 	}
@@ -98,45 +98,45 @@ func (c *healthChecker) probeOf(o copyOrder, check intent.Check) senses.Probe {
 }
 
 // beginProbe runs one check in the background and sends the result to results.
-func (c *healthChecker) beginProbe(o copyOrder, check int) {
-	if c.probes == nil && o.unfilled != "" {
+func (c *healthChecker) beginProbe(assigned copyAssignment, check int) {
+	if c.probes == nil && assigned.unfilledReason != "" {
 		c.deferred = append(c.deferred, check)
 	}
 	if check >= len(c.probes) {
 		return
 	}
-	if c.cfg.HostAddr() != c.probedAddr && o.unfilled == "" {
-		c.makeProbes(o)
+	if c.cfg.HostAddr() != c.probedAddr && assigned.unfilledReason == "" {
+		c.makeProbes(assigned)
 	}
 
-	life, p := c.instanceCtx, c.probes[check]
+	instanceCtx, p := c.instanceCtx, c.probes[check]
 	c.wg.Go(func() {
-		result := c.runProbe(life, p)
+		result := c.runProbe(instanceCtx, p)
 		result.Check = check
 		select {
-		case c.results <- probeResult{instanceCtx: life, result: result}:
-		case <-life.Done():
+		case c.results <- probeResult{instanceCtx: instanceCtx, result: result}:
+		case <-instanceCtx.Done():
 		}
 	})
 }
 
 // beginDeferredProbes starts the health checks that were waiting for another app's address or for a secret.
-func (c *healthChecker) beginDeferredProbes(o copyOrder) {
+func (c *healthChecker) beginDeferredProbes(assigned copyAssignment) {
 	for _, check := range c.deferred {
-		c.beginProbe(o, check)
+		c.beginProbe(assigned, check)
 	}
 	c.deferred = nil
 }
 
 // runProbe runs a health check. The agent sometimes suspends a copy briefly to snapshot its data. A check that fails during
 // that time is retried.
-func (c *healthChecker) runProbe(life context.Context, p probe) workload.Probed {
-	return c.pauses.probeWithRetryAfterPause(life, c.id, func() workload.Probed { return c.probeOnce(life, p) })
+func (c *healthChecker) runProbe(instanceCtx context.Context, p probe) workload.Probed {
+	return c.pauses.probeWithRetryAfterPause(instanceCtx, c.id, func() workload.Probed { return c.probeOnce(instanceCtx, p) })
 }
 
 // probeOnce runs a probe once. A timeout caused by a starved host or a paused agent has the outcome Unknown.
-func (c *healthChecker) probeOnce(life context.Context, p probe) workload.Probed {
-	ctx, cancel := context.WithTimeout(life, p.timeout)
+func (c *healthChecker) probeOnce(instanceCtx context.Context, p probe) workload.Probed {
+	ctx, cancel := context.WithTimeout(instanceCtx, p.timeout)
 	defer cancel()
 	begun := time.Now()
 	var err error

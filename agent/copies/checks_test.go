@@ -19,7 +19,7 @@ func TestChecksReachIPv6Loopback(t *testing.T) {
 	}
 	defer l.Close()
 	c := healthChecker{net: &copyNet{}, probedAddr: "127.0.0.1"}
-	o := copyOrder{ports: map[string]int{"http": l.Addr().(*net.TCPAddr).Port}}
+	o := copyAssignment{ports: map[string]int{"http": l.Addr().(*net.TCPAddr).Port}}
 	if err := c.probeOf(o, intent.Check{Type: intent.CheckTCP})(t.Context()); err != nil {
 		t.Error(err)
 	}
@@ -38,7 +38,7 @@ func TestTimeoutOfAProbeNamesItsField(t *testing.T) {
 func TestHeadersOfACheckAreFilled(t *testing.T) {
 	headers := map[string]string{"Host": "${host.name}:${port.http}"}
 	a := assign("web", 0, 1, port("http", 8080, false), check(intent.Check{Type: intent.CheckHTTP, Headers: headers}))
-	o := newOrder(&Config{Host: "h1"}, a)
+	o := newCopyAssignment(&Config{Host: "h1"}, a)
 	if got := o.checks[0].Headers["Host"]; got != "h1:8080" || headers["Host"] == got {
 		t.Errorf("Host is %q, and declared as %q", got, headers["Host"])
 	}

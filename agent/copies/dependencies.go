@@ -23,7 +23,7 @@ type Services interface {
 	Up(app string) bool
 	// Place returns the network settings for an app whose copies have their own network namespace, such as the subnet for
 	// their addresses. If the settings are not available yet, the second result gives the reason.
-	Place(app string, refers ...intent.Reference) (at netns.Place, waits string)
+	Place(app string, refers ...intent.Reference) (at netns.Subnet, waits string)
 	// Withdrawn returns how long a copy had been out of load balancing by the time its update to the given generation was
 	// ordered.
 	Withdrawn(id workload.CopyID, generation uint64) time.Duration
@@ -31,17 +31,19 @@ type Services interface {
 	Changed() <-chan struct{}
 }
 
-// noServices is the Services of a host that knows no other apps.
-type noServices struct{}
+// emptyServiceDirectory is the Services of a host that knows no other apps.
+type emptyServiceDirectory struct{}
 
-func (noServices) Addr(intent.Reference) (netip.AddrPort, bool) { return netip.AddrPort{}, false }
-func (noServices) Fault() error                                 { return nil }
-func (noServices) Up(string) bool                               { return false }
-func (noServices) Place(string, ...intent.Reference) (netns.Place, string) {
-	return netns.Place{}, "waits for a network"
+func (emptyServiceDirectory) Addr(intent.Reference) (netip.AddrPort, bool) {
+	return netip.AddrPort{}, false
 }
-func (noServices) Withdrawn(workload.CopyID, uint64) time.Duration { return 0 }
-func (noServices) Changed() <-chan struct{}                        { return nil }
+func (emptyServiceDirectory) Fault() error   { return nil }
+func (emptyServiceDirectory) Up(string) bool { return false }
+func (emptyServiceDirectory) Place(string, ...intent.Reference) (netns.Subnet, string) {
+	return netns.Subnet{}, "waits for a network"
+}
+func (emptyServiceDirectory) Withdrawn(workload.CopyID, uint64) time.Duration { return 0 }
+func (emptyServiceDirectory) Changed() <-chan struct{}                        { return nil }
 
 // dependencyWait delays a copy's start until the apps that it depends on are ready. Users list those apps under the key
 // "after". Each generation of the copy waits at most once. Only the runner's goroutine uses it.
@@ -55,38 +57,38 @@ type dependencyWait struct {
 
 // waitReason says which dependencies a copy is still waiting for, or returns "" if it may start. Only a first start waits.
 // It records an event if the wait times out.
-func (w *dependencyWait) waitReason(o copyOrder, first bool, others Services, out *eventOutbox) string {
-	generation := o.target.Generation
-	if len(o.app.After) == 0 {
+func (w *dependencyWait) waitReason(assigned copyAssignment, isFirstStart bool, services Services, out *eventOutbox) string {
+	generation := assigned.target.Generation
+	if len(assigned.app.After) == 0 {
 		return ""
 	}
 
 	if w.generation != generation {
 		*w = dependencyWait{generation: generation, since: time.Now()}
 	}
-	if w.done = w.done || !first; w.done {
+	if w.done = w.done || !isFirstStart; w.done {
 		return ""
 	}
 
 	var missing []string
-	for _, app := range o.app.After {
+	for _, app := range assigned.app.After {
 		if slices.Contains(w.readyApps, app) {
 			continue
 		}
-		if others.Up(app) {
+		if services.Up(app) {
 			w.readyApps = append(w.readyApps, app)
 		} else {
 			missing = append(missing, app)
 		}
 	}
 
-	limit, waited := o.app.AfterLimit(), time.Since(w.since)
+	limit, waited := assigned.app.AfterLimit(), time.Since(w.since)
 	if w.done = len(missing) == 0 || waited >= limit.Std(); !w.done {
 		w.expired = time.After(limit.Std() - waited)
 		return "waits for " + strings.Join(missing, " and ") + " to be ready, for at most " + limit.String()
 	}
 	if len(missing) > 0 {
-		out.record(workload.Note{Kind: workload.NoteAfterTimeout}, events.AppAfterTimeout{Apps: missing, WaitedMS: waited.Milliseconds()})
+		out.recordEvent(workload.CopyEvent{Kind: workload.NoteAfterTimeout}, events.AppAfterTimeout{Apps: missing, WaitedMS: waited.Milliseconds()})
 	}
 	return ""
 }

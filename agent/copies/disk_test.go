@@ -22,7 +22,7 @@ func TestNothingWaitsForTheDisk(t *testing.T) {
 		write func(m *Manager)
 	}{
 		{localFile, func(m *Manager) { _ = m.StopLocal(copyOf("web", 1)) }},
-		{leaseFile, func(m *Manager) { m.Ended() }},
+		{leaseFile, func(m *Manager) { m.ReleaseUnusedLeases() }},
 	} {
 		t.Run(c.file, func(t *testing.T) {
 			r := newRig(t) // in real time: blocked I/O would stop a bubble's clock
@@ -106,7 +106,7 @@ func TestLocalStopOnAFullDisk(t *testing.T) {
 		if rep := r.report(web); rep.State != topology.CopyStopped || rep.Pid != 0 {
 			t.Errorf("after a stop on a full disk: %+v", rep)
 		}
-		if err := r.m.SaveLocal(); err != nil {
+		if err := r.m.SaveLocallyStoppedCopies(); err != nil {
 			t.Fatal(err)
 		}
 		r.kill()

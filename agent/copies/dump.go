@@ -18,26 +18,26 @@ import (
 func (m *Manager) Ready(id workload.CopyID) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.runners[id] != nil && m.runners[id].view.st.Ready
+	return m.runners[id] != nil && m.runners[id].published.st.Ready
 }
 
-// Selected reports whether a copy is ready and passes the check that selects it to receive a port's traffic.
-func (m *Manager) Selected(id workload.CopyID, port string) bool {
+// IsSelectedForTraffic reports whether a copy is ready and passes the check that selects it to receive a port's traffic.
+func (m *Manager) IsSelectedForTraffic(id workload.CopyID, port string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := m.runners[id]
-	return r != nil && r.view.st.Ready && slices.Contains(r.view.st.Selected, port)
+	return r != nil && r.published.st.Ready && slices.Contains(r.published.st.Selected, port)
 }
 
-// Load feeds the dump in dir into a running copy, with the restore command that is stored with the dump. The copy keeps
-// running. See dump.Stage.
-func (m *Manager) Load(ctx context.Context, id workload.CopyID, dir string) error {
-	return loadDump(ctx, dir, nil, m.commandRunnerFor(id), func(string) {})
+// ImportBackupDump feeds the dump in dir into a running copy, with the restore command that is stored with the dump. The copy keeps
+// running. See dump.MarkForLoading.
+func (m *Manager) ImportBackupDump(ctx context.Context, id workload.CopyID, dir string) error {
+	return importDump(ctx, dir, nil, m.commandRunnerFor(id), func(string) {})
 }
 
-// Dump runs the command of an intent.Dump in the environment of a copy. It returns nil only if the command has exited with 0
+// RunBackupDumpCommand runs the command of an intent.Dump in the environment of a copy. It returns nil only if the command has exited with 0
 // and all its output is written to w.
-func (m *Manager) Dump(ctx context.Context, id workload.CopyID, argv []string, w io.Writer) error {
+func (m *Manager) RunBackupDumpCommand(ctx context.Context, id workload.CopyID, argv []string, w io.Writer) error {
 	return m.commandRunnerFor(id).runWithoutInput(ctx, argv, w)
 }
 
@@ -50,7 +50,7 @@ type commandRunner struct {
 func (m *Manager) commandRunnerFor(id workload.CopyID) commandRunner {
 	return commandRunner{
 		attach: func(ctx context.Context, c workload.Command) (workload.Exit, error) {
-			return m.Attach(ctx, id, c, Override{})
+			return m.Attach(ctx, id, c, ExecOverrides{})
 		},
 		redact: func(output string) string { return m.cfg.Secrets.Redact(id.App, output) },
 	}
@@ -90,7 +90,7 @@ func (run commandRunner) runBackupCommand(ctx context.Context, argv []string, st
 	if err != nil || exit.Succeeded() {
 		return err
 	}
-	return errors.New(workload.WithOutputLine(workload.Brief(exit), workload.Cause(run.redact(string(stderr))), true))
+	return errors.New(workload.WithOutputLine(workload.Brief(exit), workload.FindExitCauseInOutput(run.redact(string(stderr))), true))
 }
 
 // captureOutput calls run with the write end of a pipe, and copies everything written to it until run returns. It does not
@@ -140,8 +140,8 @@ func drainPipe(to io.Writer, pipe *os.File) error {
 type outputTail []byte
 
 func (t *outputTail) Write(p []byte) (int, error) {
-	const most = 16 << 10
+	const maxBytes = 16 << 10
 	*t = append(*t, p...)
-	*t = (*t)[max(len(*t)-most, 0):]
+	*t = (*t)[max(len(*t)-maxBytes, 0):]
 	return len(p), nil
 }

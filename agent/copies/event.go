@@ -11,7 +11,7 @@ import (
 
 // Event is something that happened to a copy of this host.
 type Event struct {
-	Type  string // a workload.NoteKind
+	Type  string // a workload.CopyEventKind
 	Copy  workload.CopyID
 	Cause string // id of the event that caused this one; empty if there is none
 	Data  events.Payload
@@ -22,7 +22,7 @@ type Event struct {
 
 // eventPayload converts a state change that the supervisor has reported, such as a start or an exit, to the payload of a
 // public event.
-func eventPayload(n workload.Note, ports map[string]int, took time.Duration) events.Payload {
+func eventPayload(n workload.CopyEvent, ports map[string]int, stopDuration time.Duration) events.Payload {
 	inst := n.Instance
 	switch n.Kind {
 	case workload.NoteStarted:
@@ -48,7 +48,7 @@ func eventPayload(n workload.Note, ports map[string]int, took time.Duration) eve
 		}
 		return d
 	case workload.NoteStopped:
-		return events.AppStopped{Reason: n.Why, Killed: n.Exit.Signal == syscall.SIGKILL, TookMS: took.Milliseconds()}
+		return events.AppStopped{Reason: n.Why, Killed: n.Exit.Signal == syscall.SIGKILL, TookMS: stopDuration.Milliseconds()}
 	}
 	return events.AppNeedsHuman{Reason: n.Why, Restarts: n.Count}
 }
@@ -78,27 +78,27 @@ func exitedEvent(pid int, e workload.Exit) events.AppExited {
 }
 
 // emitSupervisorEvent records the event for a note, which is the supervisor's report of something that happened to the copy.
-func (r *runner) emitSupervisorEvent(n workload.Note) {
+func (r *runner) emitSupervisorEvent(n workload.CopyEvent) {
 	if n.Kind == workload.NoteNeedsHuman { // no immediate restart follows, so reading the copy's output delays nothing
 		n.Why = workload.WithOutputLine(n.Why, r.history.lastOutput(r.sup.Status()), n.WhyIsExit)
 	}
-	r.outbox.record(n, eventPayload(n, r.heldPorts, r.stopDuration))
+	r.outbox.recordEvent(n, eventPayload(n, r.heldPorts, r.stopDuration))
 }
 
 // eventOutbox records the events of one copy at once, but delays waking their subscribers until flush.
 type eventOutbox struct {
 	id      workload.CopyID
 	emit    func(Event) (id string, announce func())
-	last    map[workload.NoteKind]string // id of the last event of each kind
-	pending []func()                     // functions that wake the subscribers of the events recorded since the last flush
+	last    map[workload.CopyEventKind]string // id of the last event of each kind
+	pending []func()                          // functions that wake the subscribers of the events recorded since the last flush
 }
 
-func (o *eventOutbox) record(n workload.Note, payload events.Payload) {
+func (o *eventOutbox) recordEvent(stateChange workload.CopyEvent, payload events.Payload) {
 	id, announce := o.emit(Event{
-		Type: string(n.Kind), Copy: o.id, Cause: o.last[n.Cause], Data: payload,
-		Generation: n.Instance.Spec.Generation, Version: n.Instance.Spec.Version,
+		Type: string(stateChange.Kind), Copy: o.id, Cause: o.last[stateChange.Cause], Data: payload,
+		Generation: stateChange.Instance.Spec.Generation, Version: stateChange.Instance.Spec.Version,
 	})
-	o.last[n.Kind] = id
+	o.last[stateChange.Kind] = id
 	o.pending = append(o.pending, announce)
 }
 

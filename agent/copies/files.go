@@ -28,8 +28,8 @@ const filesDir = "files"
 // maxFilledSize bounds the content of an app's file after its placeholders are filled.
 const maxFilledSize = 4 << 20
 
-func (c *Config) appFilesDir(id workload.CopyID) appfiles.Place {
-	return appfiles.Place(filepath.Join(c.Dir, filesDir, id.App+"."+strconv.Itoa(id.N)))
+func (c *Config) appFilesDir(id workload.CopyID) appfiles.FilesDir {
+	return appfiles.FilesDir(filepath.Join(c.Dir, filesDir, id.App+"."+strconv.Itoa(id.N)))
 }
 
 // sourceDownloadState returns the download state of the artifact that a file or volume has as its source.
@@ -39,9 +39,9 @@ func (c *Config) sourceDownloadState(digest string) packages.State {
 
 // packageDownloadState returns the download state of the artifact or image that a copy runs. The state is ready only once
 // the packages with the copy's files and initial volume contents have arrived too.
-func (c *Config) packageDownloadState(o *copyOrder) packages.State {
-	st, sources := c.Packages.Get(o.app.Run), o.app.Sources()
-	for _, s := range o.seeds {
+func (c *Config) packageDownloadState(assigned *copyAssignment) packages.State {
+	st, sources := c.Packages.Get(assigned.app.Run), assigned.app.Sources()
+	for _, s := range assigned.seeds {
 		if s.digest != "" {
 			sources = append(sources, s.digest)
 		}
@@ -56,10 +56,10 @@ func (c *Config) packageDownloadState(o *copyOrder) packages.State {
 
 // fillFiles fills the placeholders in the app's files. It must run after fillSecrets.
 func (f *placeholderFiller) fillFiles() {
-	o := f.o
-	o.contents = map[string]workload.Secret{}
-	for _, key := range slices.Sorted(maps.Keys(o.app.Files)) {
-		file, size := o.app.Files[key], 0
+	assigned := f.assignment
+	assigned.contents = map[string]workload.Secret{}
+	for _, key := range slices.Sorted(maps.Keys(assigned.app.Files)) {
+		file, size := assigned.app.Files[key], 0
 		text, err := intent.Expand(file.Content, func(name string) (string, error) {
 			secret, ok := intent.ParseSecretValue(name)
 			if !ok {
@@ -74,9 +74,9 @@ func (f *placeholderFiller) fillFiles() {
 		if err != nil {
 			f.err = cmp.Or(f.err, fmt.Errorf("file %s: %w", key, err))
 		}
-		o.contents[key] = workload.Secret{Name: key, Value: []byte(text)}
-		if file.Writable && !path.IsAbs(key) && o.spec.Container == nil {
-			o.spec.Settings.WritableFiles = f.cfg.appFilesDir(o.id).OpenDir()
+		assigned.contents[key] = workload.Secret{Name: key, Value: []byte(text)}
+		if file.Writable && !path.IsAbs(key) && assigned.spec.Container == nil {
+			assigned.spec.Settings.WritableFiles = f.cfg.appFilesDir(assigned.id).DirectAccessDir()
 		}
 	}
 }
@@ -90,7 +90,7 @@ type writtenFiles struct {
 // prepareFileBindMounts writes the files of a copy that is not running, and returns their bind mounts. A fast restart skips files that
 // are known to be up to date.
 func (r *runner) prepareFileBindMounts(ctx context.Context, fastRestart bool) ([]workload.Bind, error) {
-	if fastRestart && r.files.generation == r.order.spec.Generation && (r.secrets.exist || !r.secrets.reserved) {
+	if fastRestart && r.files.generation == r.assignment.spec.Generation && (r.secrets.exist || !r.secrets.reserved) {
 		return r.files.binds, nil
 	}
 	err := r.writeFiles(ctx, false)
@@ -100,10 +100,10 @@ func (r *runner) prepareFileBindMounts(ctx context.Context, fastRestart bool) ([
 // writeFiles writes the files that the app declares, such as configuration files. For a running copy, it fails if the files
 // would require new mounts.
 func (r *runner) writeFiles(ctx context.Context, running bool) error {
-	o, disk := &r.order, r.m.cfg.appFilesDir(r.id)
-	if r.files, r.secrets.reserved = (writtenFiles{}), false; len(o.app.Files) == 0 {
+	assigned, disk := &r.assignment, r.m.cfg.appFilesDir(r.id)
+	if r.files, r.secrets.reserved = (writtenFiles{}), false; len(assigned.app.Files) == 0 {
 		r.removeFiles()
-		r.files.generation = o.spec.Generation
+		r.files.generation = assigned.spec.Generation
 		return nil
 	}
 
@@ -113,23 +113,23 @@ func (r *runner) writeFiles(ctx context.Context, running bool) error {
 	}
 
 	// Files that hold a secret go to memory, and all others to the disk.
-	items, binds := map[appfiles.Place][]appfiles.Item{}, []workload.Bind{}
-	for _, key := range slices.Sorted(maps.Keys(o.app.Files)) {
-		it, err := r.fileItem(key, user)
+	items, binds := map[appfiles.FilesDir][]appfiles.DeclaredFile{}, []workload.Bind{}
+	for _, key := range slices.Sorted(maps.Keys(assigned.app.Files)) {
+		item, err := r.fileItem(key, user)
 		if err != nil {
 			return fmt.Errorf("write file %s: %w", key, err)
 		}
 		place := disk
-		if o.app.Files[key].Secrets() != nil {
+		if assigned.app.Files[key].Secrets() != nil {
 			if place = memory; memory == "" {
 				return &workload.StartError{ID: r.id, Err: fmt.Errorf("write file %s: it holds a secret, and %w", key, errNoSecrets)}
 			}
 		}
-		items[place] = append(items[place], it)
-		if !it.Open {
-			binds = append(binds, workload.Bind{Source: place.Path(it), Path: r.pathOfFile(key), ReadOnly: !it.Writable})
+		items[place] = append(items[place], item)
+		if !item.Open {
+			binds = append(binds, workload.Bind{Source: place.Path(item), Path: r.pathOfFile(key), ReadOnly: !item.Writable})
 		} else if place == memory {
-			items[disk] = append(items[disk], appfiles.Item{Key: key, Open: true, Link: memory.Path(it), Owner: user})
+			items[disk] = append(items[disk], appfiles.DeclaredFile{Key: key, Open: true, Link: memory.Path(item), Owner: user})
 		}
 	}
 
@@ -146,7 +146,7 @@ func (r *runner) writeFiles(ctx context.Context, running bool) error {
 		err = disk.Write(ctx, items[disk], user, running)
 	}
 	if err == nil {
-		r.files = writtenFiles{o.spec.Generation, binds}
+		r.files = writtenFiles{assigned.spec.Generation, binds}
 	}
 	return r.wrapMissingSourceError(err)
 }
@@ -161,13 +161,13 @@ func (r *runner) wrapMissingSourceError(err error) error {
 
 // reserveSecretFilesDir returns the in-memory directory for files that hold secrets, and the copy's user. The directory is
 // "" if the driver has none.
-func (r *runner) reserveSecretFilesDir(ctx context.Context) (appfiles.Place, appfiles.Owner, error) {
+func (r *runner) reserveSecretFilesDir(ctx context.Context) (appfiles.FilesDir, appfiles.Owner, error) {
 	if d, ok := r.m.cfg.Driver.(workload.SecretsDriver); ok {
-		if keeper, ok := d.SecretFiles().(workload.FilesKeeper); ok {
+		if keeper, ok := d.SecretFiles().(workload.SecretFilesDirReserver); ok {
 			r.secrets.exist = true
-			dir, uid, gid, err := keeper.ReserveFiles(ctx, r.order.spec)
+			dir, uid, gid, err := keeper.ReserveFiles(ctx, r.assignment.spec)
 			r.secrets.reserved = dir != ""
-			return appfiles.Place(dir), appfiles.Owner{UID: uid, GID: gid}, err
+			return appfiles.FilesDir(dir), appfiles.Owner{UID: uid, GID: gid}, err
 		}
 	}
 	return "", appfiles.Owner{UID: os.Geteuid(), GID: os.Getegid()}, nil
@@ -178,49 +178,51 @@ func (r *runner) pathOfFile(key string) string {
 	if path.IsAbs(key) {
 		return key
 	}
-	return path.Join(r.m.cfg.appFilesDir(r.id).OpenDir(), key)
+	return path.Join(r.m.cfg.appFilesDir(r.id).DirectAccessDir(), key)
 }
 
-func (r *runner) fileItem(key string, user appfiles.Owner) (appfiles.Item, error) {
-	o := &r.order
-	file := o.app.Files[key]
-	it := appfiles.Item{
-		Key: key, Open: o.isInFilesDir(key), Content: o.contents[key].Value,
-		Owner: user, Writable: file.Writable, Epoch: strconv.FormatUint(o.created, 10),
+func (r *runner) fileItem(key string, user appfiles.Owner) (appfiles.DeclaredFile, error) {
+	assigned := &r.assignment
+	file := assigned.app.Files[key]
+	item := appfiles.DeclaredFile{
+		Key: key, Open: assigned.isFileProvidedWithoutMount(key), Content: assigned.contents[key].Value,
+		Owner: user, Writable: file.Writable, Epoch: strconv.FormatUint(assigned.created, 10),
 	}
 	if file.Source != "" {
 		st := r.m.cfg.sourceDownloadState(file.Source)
-		if it.Source = st.Dir; !st.Ready {
-			return it, errors.New(st.Why)
+		if item.Source = st.Dir; !st.Ready {
+			return item, errors.New(st.Why)
 		}
 	}
 
 	if file.Writable {
-		it.Owner = r.expectedWriterOfPath(r.pathOfFile(key), user)
+		item.Owner = r.expectedWriterOfPath(r.pathOfFile(key), user)
 	} else { // Read-only files are written without fsync, so a power loss can corrupt them. Tag them with the boot id, which forces a check after each reboot.
 		boot, _ := r.m.cfg.BootClock()
-		it.Epoch, it.ForAll = boot, user.UID == 0 && file.Owner == "" // readable by all if the copy starts as root, since it may switch to any user
+		item.Epoch, item.ForAll = boot, user.UID == 0 && file.Owner == "" // readable by all if the copy starts as root, since it may switch to any user
 	}
-	it.Owner, it.Mode = ownerAndMode(file, it.Owner)
+	item.Owner, item.Mode = ownerAndMode(file, item.Owner)
 
 	// Record which other mounts of the copy lie below this path.
-	inside := append(slices.Collect(maps.Keys(o.app.Files)), o.app.Run.Dir)
-	for _, v := range o.app.Volumes {
+	inside := append(slices.Collect(maps.Keys(assigned.app.Files)), assigned.app.Run.Dir)
+	for _, v := range assigned.app.Volumes {
 		inside = append(inside, v.Path)
 	}
-	for _, t := range o.app.Run.Tmpfs {
+	for _, t := range assigned.app.Run.Tmpfs {
 		inside = append(inside, t.Path)
 	}
-	for _, p := range slices.AppendSeq(inside, maps.Keys(o.app.Mounts)) {
+	for _, p := range slices.AppendSeq(inside, maps.Keys(assigned.app.Mounts)) {
 		if below, ok := strings.CutPrefix(path.Clean(p), key+"/"); ok {
-			it.Covered = append(it.Covered, below)
+			item.Covered = append(item.Covered, below)
 		}
 	}
-	return it, nil
+	return item, nil
 }
 
-// isInFilesDir reports whether a file is placed in the copy's files directory instead of being mounted; see appfiles.Item.Open.
-func (o copyOrder) isInFilesDir(key string) bool { return !path.IsAbs(key) && o.spec.Container == nil }
+// isFileProvidedWithoutMount reports whether a file is placed in the copy's files directory instead of being mounted; see appfiles.DeclaredFile.Open.
+func (a copyAssignment) isFileProvidedWithoutMount(filePath string) bool {
+	return !path.IsAbs(filePath) && a.spec.Container == nil
+}
 
 // ownerAndMode returns the owner and mode that a file declares. The owner defaults to the given one, and the mode to nil.
 func ownerAndMode(file intent.File, owner appfiles.Owner) (_ appfiles.Owner, mode *fs.FileMode) {
@@ -237,12 +239,12 @@ func ownerAndMode(file intent.File, owner appfiles.Owner) (_ appfiles.Owner, mod
 
 // ChangedFiles returns, by app, the first writable file that a copy on this host has changed.
 func (m *Manager) ChangedFiles() map[string]string {
-	writable := map[workload.CopyID][]appfiles.Item{}
+	writable := map[workload.CopyID][]appfiles.DeclaredFile{}
 	m.mu.Lock()
-	for id, o := range m.orders {
+	for id, o := range m.assignments {
 		for key, file := range o.app.Files {
 			if file.Writable {
-				writable[id] = append(writable[id], appfiles.Item{Key: key, Open: o.isInFilesDir(key)})
+				writable[id] = append(writable[id], appfiles.DeclaredFile{Key: key, Open: o.isFileProvidedWithoutMount(key)})
 			}
 		}
 	}
@@ -250,7 +252,7 @@ func (m *Manager) ChangedFiles() map[string]string {
 	changed := map[string]string{}
 	for id, items := range writable {
 		for _, it := range items {
-			if first := changed[id.App]; (first == "" || it.Key < first) && m.cfg.appFilesDir(id).Changed(it) {
+			if first := changed[id.App]; (first == "" || it.Key < first) && m.cfg.appFilesDir(id).ModifiedSinceWrite(it) {
 				changed[id.App] = it.Key
 			}
 		}
@@ -261,8 +263,8 @@ func (m *Manager) ChangedFiles() map[string]string {
 // expectedWriterOfPath guesses which user will write to a path inside the copy. A container that starts as root often drops
 // privileges later. For such a container, the best guess is the path's owner in the image.
 func (r *runner) expectedWriterOfPath(copyPath string, user appfiles.Owner) appfiles.Owner {
-	if spec := r.order.spec; spec.Container != nil && user.UID == 0 {
-		if owner, err := appfiles.OwnerIn(filepath.Join(spec.Package, image.RootDir), copyPath); err == nil {
+	if spec := r.assignment.spec; spec.Container != nil && user.UID == 0 {
+		if owner, err := appfiles.FileOwnerInImage(filepath.Join(spec.Package, image.RootDir), copyPath); err == nil {
 			return owner
 		}
 	}
@@ -290,11 +292,11 @@ func (m *Manager) removeStrayFiles() {
 			m.removeFiles(id)
 		}
 	}
-	entries, _ = os.ReadDir(filepath.Join(m.cfg.Dir, memoryDir))
+	entries, _ = os.ReadDir(filepath.Join(m.cfg.Dir, restartStateDir))
 	for _, e := range entries {
 		name, _, _ := strings.Cut(strings.Replace(e.Name(), ".", "/", 1), ".")
 		if id, err := workload.ParseCopyID(name); err == nil && !m.hasCopy(id) {
-			_ = os.Remove(filepath.Join(m.cfg.Dir, memoryDir, e.Name())) // on failure, the next start of the agent tries again
+			_ = os.Remove(filepath.Join(m.cfg.Dir, restartStateDir, e.Name())) // on failure, the next start of the agent tries again
 		}
 	}
 }

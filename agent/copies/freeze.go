@@ -10,8 +10,8 @@ import (
 // freezeRetry is the retry delay after the driver has failed to disable or re-enable automatic restarts.
 const freezeRetry = time.Second
 
-// isFrozenHard reports whether a freeze forbids all restarts of an app's copies.
-func (m *Manager) isFrozenHard(app string) bool {
+// areRestartsFrozen reports whether a freeze forbids all restarts of an app's copies.
+func (m *Manager) areRestartsFrozen(app string) bool {
 	return app != workload.IngressApp && m.cfg.Frozen(app).Hard
 }
 
@@ -28,30 +28,30 @@ func (m *Manager) syncFreezeToDriver(ctx context.Context, d workload.Freezer) {
 		case <-m.freezeChanged:
 		case <-retry.C:
 		}
-		if err := d.Freeze(ctx, m.isFrozenHard); err != nil && ctx.Err() == nil {
+		if err := d.Freeze(ctx, m.areRestartsFrozen); err != nil && ctx.Err() == nil {
 			m.log.Warn("pass the freeze to the driver; trying again", "error", err)
 			retry.Reset(freezeRetry)
 		}
 	}
 }
 
-// keeperProcessFreezeState remembers whether a singleton's lease keeper was last told to suspend restarts. The lease keeper
+// restartFreezeState remembers whether a singleton's lease keeper was last told to suspend restarts. The lease keeper
 // is a helper process that restarts the copy, and kills it when its lease expires, even without the agent.
-type keeperProcessFreezeState struct {
-	known bool // whether the next field is valid; false if an earlier agent started the process
-	hard  bool
+type restartFreezeState struct {
+	known          bool // whether the next field is valid; false if an earlier agent started the process
+	restartsFrozen bool
 }
 
-// syncFreezeToKeeper disables or re-enables automatic restarts in the helper process that supervises a singleton. It does
+// setSingletonRestartsFrozen disables or re-enables automatic restarts in the helper process that supervises a singleton. It does
 // nothing for other copies.
-func (r *runner) syncFreezeToKeeper(ctx context.Context, hard bool) {
-	kept, ok := r.handle.(workload.Freezable)
-	if !ok || r.keeper.known && r.keeper.hard == hard {
+func (r *runner) setSingletonRestartsFrozen(ctx context.Context, frozen bool) {
+	freezable, ok := r.handle.(workload.Freezable)
+	if !ok || r.restartFreeze.known && r.restartFreeze.restartsFrozen == frozen {
 		return
 	}
-	if err := kept.Freeze(ctx, hard); err != nil {
+	if err := freezable.Freeze(ctx, frozen); err != nil {
 		r.m.log.Warn("pass the freeze to a keeper; trying again", "copy", r.id.String(), "error", err)
 		return
 	}
-	r.keeper = keeperProcessFreezeState{known: true, hard: hard}
+	r.restartFreeze = restartFreezeState{known: true, restartsFrozen: frozen}
 }

@@ -23,7 +23,7 @@ func TestHardFreezeHoldsKeepers(t *testing.T) {
 		r.boot()
 		freeze := func(on bool) {
 			hard.Store(on)
-			r.m.Look()
+			r.m.NotifyFreezeChanged()
 			pass(time.Millisecond)
 		}
 		db := copyOf("db", 0)
@@ -97,7 +97,7 @@ func TestHardFreezeIsToldToTheDriver(t *testing.T) {
 		}
 		r.boot()
 		look := func() {
-			r.m.Look()
+			r.m.NotifyFreezeChanged()
 			pass(time.Millisecond)
 		}
 		pass(time.Millisecond)

@@ -12,27 +12,27 @@ type instanceHistory struct {
 	id   workload.CopyID
 	read func(workload.CopyID) string // reads the copy's last line of output (Config.LastOutput); may be nil
 
-	best   time.Duration // longest time that the copy has stayed ready; reset for each new generation
-	bestOf uint64
+	longestReady time.Duration // longest time that the copy has stayed ready; reset for each new generation
+	generation   uint64
 
-	lastLine  string         // the last line of output of a generation that failed or lost its readiness
-	lapse     workload.Lapse // the readiness failure that the cached line of output explains
-	lastStart int            // the copy's count of starts when lastLine was read
+	lastLine  string                 // the last line of output of a generation that failed or lost its readiness
+	lapse     workload.ReadinessLoss // the readiness failure that the cached line of output explains
+	lastStart int                    // the copy's count of starts when lastLine was read
 }
 
 // longestReadyPeriod returns the longest time that the copy has stayed ready since it was last redeployed. A period counts
 // once it has ended, which is detected by comparing the previous status with the current one.
-func (h *instanceHistory) longestReadyPeriod(was, st workload.Status) time.Duration {
-	if h.bestOf != st.Generation {
-		h.best, h.bestOf = 0, st.Generation
+func (h *instanceHistory) longestReadyPeriod(previous, current workload.Status) time.Duration {
+	if h.generation != current.Generation {
+		h.longestReady, h.generation = 0, current.Generation
 	}
 
 	// A copy that is stopping is not ready, but keeps its ReadySince.
-	ended := was.Ready && (!st.Ready || !was.ReadySince.Equal(st.ReadySince))
-	if ended && was.Generation == st.Generation {
-		h.best = max(h.best, time.Since(was.ReadySince))
+	ended := previous.Ready && (!current.Ready || !previous.ReadySince.Equal(current.ReadySince))
+	if ended && previous.Generation == current.Generation {
+		h.longestReady = max(h.longestReady, time.Since(previous.ReadySince))
 	}
-	return h.best
+	return h.longestReady
 }
 
 // lastOutput returns the line of output that explains why a copy exited, failed or lost its readiness. It reads the line at
@@ -40,7 +40,7 @@ func (h *instanceHistory) longestReadyPeriod(was, st workload.Status) time.Durat
 func (h *instanceHistory) lastOutput(st workload.Status) string {
 	switch {
 	case !st.Failed && st.Lapse.After == 0 && (!st.WhyIsExit || st.Completed == st.Generation):
-		h.lastLine, h.lapse, h.lastStart = "", workload.Lapse{}, 0
+		h.lastLine, h.lapse, h.lastStart = "", workload.ReadinessLoss{}, 0
 	case st.State == workload.StateFailed && !st.WhyIsExit:
 		return "" // the program never started, so its output is unrelated
 	case h.read == nil || st.Starts == 0:

@@ -58,7 +58,7 @@ func TestOnlyFinishedJobsAreReleased(t *testing.T) {
 				pass(time.Minute)
 			}
 		}
-		r.m.Look()
+		r.m.NotifyFreezeChanged()
 		if synctest.Wait(); d.calls.Load() != 2 {
 			t.Errorf("%d releases after two runs", d.calls.Load())
 		}

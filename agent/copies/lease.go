@@ -27,27 +27,27 @@ const fenceTimeout = 5 * time.Second
 type heldLeases struct {
 	leases    map[string]topology.HeldLease // the leases in the current assignments, by app
 	deadlines map[string]time.Duration      // expiry of each current lease on the boot clock, by app
-	// ended is, for each app, the highest lease token that this host has given back. No copy starts under that token again.
+	// releasedTokens is, for each app, the highest lease token that this host has given back. No copy starts under that token again.
 	// It is saved before it is reported, because the leader may then give the app to another host.
-	ended   map[string]uint64
-	saved   map[string]uint64 // the contents of releasedTokens as last written to disk; guarded by Manager.diskMu
-	halted  bool              // the host shuts down
-	adopted bool              // the copies that earlier agents left running have been adopted
+	releasedTokens map[string]uint64
+	savedTokens    map[string]uint64 // the contents of releasedTokens as last written to disk; guarded by Manager.diskMu
+	halted         bool              // the host shuts down
+	adopted        bool              // the copies that earlier agents left running have been adopted
 }
 
 func loadHeldLeases(dir string, log *slog.Logger) (heldLeases, error) {
-	t := heldLeases{
+	held := heldLeases{
 		leases:    map[string]topology.HeldLease{},
-		deadlines: map[string]time.Duration{}, ended: map[string]uint64{},
+		deadlines: map[string]time.Duration{}, releasedTokens: map[string]uint64{},
 	}
 	// Losing the file is safe: a leader does not renew a lease that it has given to another
 	// host, so no copy starts under it.
-	err := durable.ReadOrSetAside(filepath.Join(dir, leaseFile), fileFormat, &t.ended, log, "this host asks again for the leases of its singletons")
+	err := durable.ReadOrQuarantine(filepath.Join(dir, leaseFile), fileFormat, &held.releasedTokens, log, "this host asks again for the leases of its singletons")
 	if err != nil {
-		return t, fmt.Errorf("load leases that were given back: %w", err)
+		return held, fmt.Errorf("load leases that were given back: %w", err)
 	}
-	t.saved = maps.Clone(t.ended)
-	return t, nil
+	held.savedTokens = maps.Clone(held.releasedTokens)
+	return held, nil
 }
 
 // replace takes over the singletons' leases from new assignments. Leases of floating IP addresses are skipped; see
@@ -74,7 +74,7 @@ func (h *heldLeases) replace(held []topology.HeldLease) {
 // validLease returns the lease of an app, and reports whether this host may still run the app under it in this boot.
 func (h *heldLeases) validLease(app, boot string) (topology.HeldLease, bool) {
 	l, ok := h.leases[app]
-	return l, ok && boot != "" && l.Boot == boot && l.Token > h.ended[app]
+	return l, ok && boot != "" && l.Boot == boot && l.Token > h.releasedTokens[app]
 }
 
 // Leases returns the leases that this host must renew: those of copies that should run or
@@ -92,8 +92,8 @@ func (m *Manager) Leases() []topology.HeldLease {
 	return list
 }
 
-// LeasesLeft returns, by app, the time until the deadline of each lease that has one.
-func (m *Manager) LeasesLeft() map[string]time.Duration {
+// LeaseTimeRemaining returns, by app, the time until the deadline of each lease that has one.
+func (m *Manager) LeaseTimeRemaining() map[string]time.Duration {
 	leases := m.Leases()
 	_, now := m.cfg.BootClock()
 	m.mu.Lock()
@@ -107,27 +107,29 @@ func (m *Manager) LeasesLeft() map[string]time.Duration {
 	return left
 }
 
-// Ended returns the leases of this host under which no copy runs or will run, so that the leader may give them to other
+// ReleaseUnusedLeases returns the leases of this host under which no copy runs or will run, so that the leader may give them to other
 // hosts at once.
-func (m *Manager) Ended() []topology.LeaseRef {
+func (m *Manager) ReleaseUnusedLeases() []topology.LeaseRef {
 	m.diskMu.Lock()
 	defer m.diskMu.Unlock()
-	list, ended := m.giveBackLeases()
-	unsaved := func(l topology.LeaseRef) bool { return ended[l.App] >= l.Token && m.leases.saved[l.App] < l.Token }
+	list, releasedTokens := m.markUnusedLeasesReleased()
+	unsaved := func(l topology.LeaseRef) bool {
+		return releasedTokens[l.App] >= l.Token && m.leases.savedTokens[l.App] < l.Token
+	}
 	if slices.ContainsFunc(list, unsaved) {
-		if err := writeFile(filepath.Join(m.cfg.Dir, leaseFile), ended); err != nil {
+		if err := writeFile(filepath.Join(m.cfg.Dir, leaseFile), releasedTokens); err != nil {
 			m.log.Warn("save ended leases: the leader must wait until they expire", "error", err)
 		} else {
-			m.leases.saved = ended
+			m.leases.savedTokens = releasedTokens
 		}
 	}
 	return slices.DeleteFunc(list, unsaved)
 }
 
-// giveBackLeases marks the leases that no copy needs as released, in memory. It returns the leases to hand back to the
+// markUnusedLeasesReleased marks the leases that no copy needs as released, in memory. It returns the leases to hand back to the
 // leader, and the highest released token of each app, for the caller to save. It forgets the tokens of leases that are no
 // longer assigned, since a token is never granted again.
-func (m *Manager) giveBackLeases() (list []topology.LeaseRef, ended map[string]uint64) {
+func (m *Manager) markUnusedLeasesReleased() (released []topology.LeaseRef, releasedTokenByApp map[string]uint64) {
 	boot, _ := m.cfg.BootClock()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -141,16 +143,16 @@ func (m *Manager) giveBackLeases() (list []topology.LeaseRef, ended map[string]u
 			continue
 		}
 		if good {
-			m.leases.ended[app] = l.Token
+			m.leases.releasedTokens[app] = l.Token
 		}
-		list = append(list, topology.LeaseRef{App: app, Token: l.Token})
+		released = append(released, topology.LeaseRef{App: app, Token: l.Token})
 	}
 
-	maps.DeleteFunc(m.leases.ended, func(app string, token uint64) bool {
+	maps.DeleteFunc(m.leases.releasedTokens, func(app string, token uint64) bool {
 		l, ok := m.leases.leases[app]
 		return !ok || l.Token > token
 	})
-	return list, maps.Clone(m.leases.ended)
+	return released, maps.Clone(m.leases.releasedTokens)
 }
 
 // wantsSingleton reports whether the mesh wants this host to run a singleton, regardless of local
@@ -159,7 +161,7 @@ func (m *Manager) wantsSingleton(app string) bool {
 	if m.isSingletonHalted(app) {
 		return false
 	}
-	for id, o := range m.orders {
+	for id, o := range m.assignments {
 		if id.App == app && o.singleton && o.target.Stopped == "" {
 			return true
 		}
@@ -178,9 +180,9 @@ func (m *Manager) hasCopyUnderLease(l topology.HeldLease) bool {
 	return false
 }
 
-// Extend moves the expiry of a singleton's lease to the given time since boot. A running singleton has a watchdog process
+// ExtendLease moves the expiry of a singleton's lease to the given time since boot. A running singleton has a watchdog process
 // that kills it at expiry. The call returns only after that process has received the new time.
-func (m *Manager) Extend(ctx context.Context, app string, token uint64, until time.Duration) error {
+func (m *Manager) ExtendLease(ctx context.Context, app string, token uint64, until time.Duration) error {
 	boot, _ := m.cfg.BootClock()
 	m.mu.Lock()
 	l, ok := m.leases.validLease(app, boot)
@@ -260,18 +262,18 @@ const (
 	reasonLeaseNotRenewed = "waiting for its lease to be renewed"
 )
 
-// stopOrderIfLeaseMissing marks a singleton's assignment as stopped if this host has no valid lease for it, or is shutting
+// markStoppedIfNoLease marks a singleton's assignment as stopped if this host has no valid lease for it, or is shutting
 // down. That also stops a copy that was started before its app became a singleton. The caller holds mu.
-func (m *Manager) stopOrderIfLeaseMissing(o copyOrder) copyOrder {
-	if !o.singleton || o.target.Stopped != "" {
-		return o
+func (m *Manager) markStoppedIfNoLease(assigned copyAssignment) copyAssignment {
+	if !assigned.singleton || assigned.target.Stopped != "" {
+		return assigned
 	}
 	boot, _ := m.cfg.BootClock()
-	if _, ok := m.leases.validLease(o.id.App, boot); !ok {
-		o.target.Stopped = reasonNoLease
+	if _, ok := m.leases.validLease(assigned.id.App, boot); !ok {
+		assigned.target.Stopped = reasonNoLease
 	}
-	if m.isSingletonHalted(o.id.App) {
-		o.target.Stopped = reasonShutdown
+	if m.isSingletonHalted(assigned.id.App) {
+		assigned.target.Stopped = reasonShutdown
 	}
-	return o
+	return assigned
 }

@@ -38,7 +38,7 @@ func (r *rig) give(token, generation uint64, edit ...func(*topology.Assignment))
 // renew acknowledges a renewal sent now.
 func (r *rig) renew(token uint64) {
 	r.t.Helper()
-	if err := r.m.Extend(r.t.Context(), "db", token, r.host.Now()+10*time.Second); err != nil {
+	if err := r.m.ExtendLease(r.t.Context(), "db", token, r.host.Now()+10*time.Second); err != nil {
 		r.t.Errorf("extend: %v", err)
 	}
 	pass(time.Second)
@@ -69,8 +69,8 @@ func TestSingletonRunsUnderItsLeaseAlone(t *testing.T) {
 		r.give(7, 7)
 		pass(time.Minute)
 		r.runs(false) // the lease has no deadline yet
-		if held := r.m.Leases(); len(held) != 1 || held[0].Token != 7 || len(r.m.Ended()) > 0 {
-			t.Errorf("to be renewed: %+v, ended %+v", held, r.m.Ended())
+		if held := r.m.Leases(); len(held) != 1 || held[0].Token != 7 || len(r.m.ReleaseUnusedLeases()) > 0 {
+			t.Errorf("to be renewed: %+v, ended %+v", held, r.m.ReleaseUnusedLeases())
 		}
 		r.renew(6) // the token of another lease
 		r.runs(false)
@@ -92,11 +92,11 @@ func TestSingletonRunsUnderItsLeaseAlone(t *testing.T) {
 func TestTimeLeftOfALease(t *testing.T) {
 	leased(t, func(t *testing.T, r *rig) {
 		r.give(7, 7)
-		if left := r.m.LeasesLeft(); len(left) > 0 {
+		if left := r.m.LeaseTimeRemaining(); len(left) > 0 {
 			t.Errorf("before the first renewal: %v", left)
 		}
 		r.renew(7)
-		if left := r.m.LeasesLeft()["db"]; left != 9*time.Second {
+		if left := r.m.LeaseTimeRemaining()["db"]; left != 9*time.Second {
 			t.Errorf("a second after a renewal: %s", left)
 		}
 	})
@@ -142,7 +142,7 @@ func (b *busy) Start(ctx context.Context, spec workload.Spec, n int) (workload.H
 		time.Sleep(b.takes / 2)
 		b.during()
 		time.Sleep(b.takes / 2)
-		lease := spec.LeaseNow()
+		lease := spec.CurrentLease()
 		spec.Lease = &lease
 		h, err := b.Driver.Start(ctx, spec, n)
 		b.during()
@@ -158,7 +158,7 @@ func TestLeaseIsRenewedDuringTheStart(t *testing.T) {
 		r.kill()
 		slow := &busy{Driver: workloadtest.NewMemory(r.host), takes: 12 * time.Second}
 		slow.during = func() {
-			if err := r.m.Extend(t.Context(), "db", 7, r.host.Now()+10*time.Second); err != nil {
+			if err := r.m.ExtendLease(t.Context(), "db", 7, r.host.Now()+10*time.Second); err != nil {
 				t.Errorf("extend: %v", err)
 			}
 		}
@@ -171,8 +171,8 @@ func TestLeaseIsRenewedDuringTheStart(t *testing.T) {
 		if left := inst.Spec.Lease.Deadline - r.host.Now(); left < 7*time.Second {
 			t.Errorf("started with %s of its lease left, it was renewed for 10s a moment ago", left)
 		}
-		if len(r.m.Ended()) > 0 || r.m.Reports()[0].Restarts != 0 {
-			t.Errorf("%+v, ended %+v", r.m.Reports(), r.m.Ended())
+		if len(r.m.ReleaseUnusedLeases()) > 0 || r.m.Reports()[0].Restarts != 0 {
+			t.Errorf("%+v, ended %+v", r.m.Reports(), r.m.ReleaseUnusedLeases())
 		}
 	})
 }
@@ -184,13 +184,13 @@ func TestReturnedLeaseIsNeverUsedAgain(t *testing.T) {
 		r.give(7, 7)
 		r.renew(7)
 		r.runs(true)
-		if len(r.m.Ended()) > 0 {
+		if len(r.m.ReleaseUnusedLeases()) > 0 {
 			t.Fatal("ended while it runs")
 		}
 		r.give(7, 8, stopped)
 		pass(time.Second)
 		r.runs(false)
-		ended := r.m.Ended()
+		ended := r.m.ReleaseUnusedLeases()
 		if len(ended) != 1 || ended[0] != (topology.LeaseRef{App: "db", Token: 7}) || len(r.m.Leases()) > 0 {
 			t.Fatalf("ended %+v, still renews %+v", ended, r.m.Leases())
 		}
@@ -199,7 +199,7 @@ func TestReturnedLeaseIsNeverUsedAgain(t *testing.T) {
 			r.renew(7)
 			pass(time.Minute)
 			r.runs(false)
-			if len(r.m.Ended()) != 1 {
+			if len(r.m.ReleaseUnusedLeases()) != 1 {
 				t.Error("it took back what it had given")
 			}
 			r.kill()
@@ -234,7 +234,7 @@ func TestVoluntaryStopTakesItsWholeGrace(t *testing.T) {
 		}
 		pass(5 * time.Second)
 		r.runs(false)
-		if len(r.m.Ended()) != 1 {
+		if len(r.m.ReleaseUnusedLeases()) != 1 {
 			t.Error("not given back after the stop")
 		}
 	})
@@ -266,12 +266,12 @@ func TestSingletonIsAdoptedWithItsLease(t *testing.T) {
 		first := r.runs(true)
 		r.kill()
 		r.boot()
-		if len(r.m.Ended()) > 0 {
+		if len(r.m.ReleaseUnusedLeases()) > 0 {
 			t.Error("ended before it is known what runs")
 		}
 		r.give(7, 7)
-		if held := r.m.Leases(); len(held) != 1 || len(r.m.Ended()) > 0 {
-			t.Errorf("to be renewed %+v, ended %+v", held, r.m.Ended())
+		if held := r.m.Leases(); len(held) != 1 || len(r.m.ReleaseUnusedLeases()) > 0 {
+			t.Errorf("to be renewed %+v, ended %+v", held, r.m.ReleaseUnusedLeases())
 		}
 		pass(4 * time.Second)
 		r.renew(7)
@@ -296,13 +296,13 @@ func TestLeaseOfAnotherBootIsNone(t *testing.T) {
 		r.cfg.BootClock = func() (string, time.Duration) { return "next", r.host.Now() }
 		r.boot()
 		r.give(7, 7)
-		if err := r.m.Extend(t.Context(), "db", 7, r.host.Now()+time.Hour); err != nil {
+		if err := r.m.ExtendLease(t.Context(), "db", 7, r.host.Now()+time.Hour); err != nil {
 			t.Error(err)
 		}
 		pass(time.Minute)
 		r.runs(false)
-		if len(r.m.Leases()) > 0 || len(r.m.Ended()) != 1 {
-			t.Errorf("renews %+v, ended %+v; want it given back", r.m.Leases(), r.m.Ended())
+		if len(r.m.Leases()) > 0 || len(r.m.ReleaseUnusedLeases()) != 1 {
+			t.Errorf("renews %+v, ended %+v; want it given back", r.m.Leases(), r.m.ReleaseUnusedLeases())
 		}
 	})
 }
@@ -350,7 +350,7 @@ func TestWaitingKeeperIsAdoptedByItsCopyAlone(t *testing.T) {
 		if pids := r.pids(); len(pids) != 1 || pids[copyOf("db", 0)] == 0 || len(r.m.Reports()) != 1 {
 			t.Fatalf("before anybody has confirmed the slice %v run, reported %+v", pids, r.m.Reports())
 		}
-		r.m.Confirm()
+		r.m.ConfirmAssignments()
 		r.renew(7)
 		if pids := r.pids(); len(pids) != 3 || r.startsOf(copyOf("db", 0)) != 1 {
 			t.Errorf("%v run", pids)
@@ -365,11 +365,11 @@ func TestAnotherMeshBeginsAnew(t *testing.T) {
 		r.renew(400_000)
 		r.give(400_000, 400_001, stopped)
 		pass(time.Second)
-		if len(r.m.Ended()) != 1 {
+		if len(r.m.ReleaseUnusedLeases()) != 1 {
 			t.Fatal("not given back")
 		}
 		r.kill()
-		if err := Forget(r.cfg.Dir); err != nil {
+		if err := RemoveSavedState(r.cfg.Dir); err != nil {
 			t.Fatal(err)
 		}
 		r.boot()

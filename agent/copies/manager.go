@@ -36,7 +36,7 @@ type Config struct {
 	Services Services
 	// Networks creates the network namespaces of copies that do not use the host's network. The Manager calls its Run
 	// method. If it is nil, the namespaces are simulated.
-	Networks *netns.Host
+	Networks *netns.Manager
 	// Secrets provides the values of secrets. Nil: there are none.
 	Secrets Secrets
 	// Clear empties a copy's directory if its files belong to a deleted app of the same name. The last argument identifies
@@ -63,7 +63,7 @@ type Config struct {
 	// timeout should not count against the copy. Nil: never.
 	Starved func() bool
 	// Frozen returns the freeze that currently applies to an app. It is called before each supervision step and must not
-	// block. If it is nil, no app is frozen. Call Manager.Look when a freeze changes.
+	// block. If it is nil, no app is frozen. Call Manager.NotifyFreezeChanged when a freeze changes.
 	Frozen func(app string) workload.Freeze
 	Jitter func() float64 // returns a value in [0,1) to vary the back-off; default: random
 	// BootClock returns the id of this boot, empty if unknown, and the uptime. The default
@@ -72,7 +72,7 @@ type Config struct {
 	HostBoot  string        // id of the current boot; shows whether a requested reboot has happened yet
 	Stable    time.Duration // being ready for this long resets the back-off; default workload.DefaultStable
 	// LastOutput returns the line of a copy's output that explains its exit (see
-	// workload.Cause). It becomes part of a failed copy's reason. Optional.
+	// workload.FindExitCauseInOutput). It becomes part of a failed copy's reason. Optional.
 	LastOutput func(workload.CopyID) string
 	// Ingress gets the adopted processes of workload.IngressApp, which are not copies. Optional.
 	Ingress func([]workload.Handle)
@@ -117,7 +117,7 @@ func (c *Config) validate() error {
 		c.Packages = noPackages{}
 	}
 	if c.Services == nil {
-		c.Services = noServices{}
+		c.Services = emptyServiceDirectory{}
 	}
 	if c.Networks == nil {
 		c.Networks = netns.New(netns.Config{Simulated: true})
@@ -193,12 +193,12 @@ type Manager struct {
 	displaced            map[workload.CopyID]copyOnOldDataDir // adopted copies that still write to a moved or replaced data_dir
 	secrets              map[workload.CopyID]bool             // adopted copies that have files of secrets
 	nets                 map[workload.Handle]workload.Net     // the network of each adopted copy; read-only
-	claims               map[workload.CopyID]netClaim         // the networks that copies hold
-	orders               map[workload.CopyID]copyOrder        // the desired state of each copy that is assigned to this host
+	networksInUse        map[workload.CopyID]netClaim         // the networks that copies hold
+	assignments          map[workload.CopyID]copyAssignment   // the desired state of each copy that is assigned to this host
 	restarts             map[workload.CopyID]bool             // requested restarts that are not yet passed to the runners
-	localStops           localStops
+	localStops           locallyStoppedCopies
 	leases               heldLeases
-	missedExits          map[workload.CopyID]workload.End // exits of jobs, not yet handed to a runner
+	missedExits          map[workload.CopyID]workload.StoredExit // exits of jobs, not yet handed to a runner
 	runners              map[workload.CopyID]*runner
 	oneOffs              map[uint64]*assignedOneOff
 	oneOffIDs            map[workload.CopyID]bool // ids of temporary copies, which run one-off commands or restore tests
@@ -210,10 +210,10 @@ func New(cfg Config) (*Manager, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(filepath.Join(cfg.Dir, memoryDir), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(cfg.Dir, restartStateDir), 0o700); err != nil {
 		return nil, fmt.Errorf("configure copies: %w", err)
 	}
-	local, err := loadLocalStops(cfg.Dir, cfg.Logger)
+	local, err := loadLocallyStoppedCopies(cfg.Dir, cfg.Logger)
 	if err != nil {
 		return nil, err
 	}
@@ -226,8 +226,8 @@ func New(cfg Config) (*Manager, error) {
 		wake:          make(chan struct{}, 1),
 		freezeChanged: make(chan struct{}, 1),
 		adopted:       make(chan struct{}),
-		orders:        map[workload.CopyID]copyOrder{},
-		claims:        map[workload.CopyID]netClaim{},
+		assignments:   map[workload.CopyID]copyAssignment{},
+		networksInUse: map[workload.CopyID]netClaim{},
 		restarts:      map[workload.CopyID]bool{},
 		runners:       map[workload.CopyID]*runner{},
 		changed:       make(chan struct{}),
@@ -236,19 +236,19 @@ func New(cfg Config) (*Manager, error) {
 	}, nil
 }
 
-// Forget removes the state in dir that refers to lease tokens and generations. Call it before joining another mesh, in which
+// RemoveSavedState removes the state in dir that refers to lease tokens and generations. Call it before joining another mesh, in which
 // these numbers start over.
-func Forget(dir string) error {
+func RemoveSavedState(dir string) error {
 	var errs []error
-	for _, name := range []string{localFile, leaseFile, memoryDir, filesDir} {
+	for _, name := range []string{localFile, leaseFile, restartStateDir, filesDir} {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, name)), os.RemoveAll(filepath.Join(dir, name+durable.DamagedSuffix)))
 	}
 	return errors.Join(errs...)
 }
 
-// Look makes the driver, and the runner (supervising goroutine) of every copy, read Config.Frozen again. Call it when a
+// NotifyFreezeChanged makes the driver, and the runner (supervising goroutine) of every copy, read Config.Frozen again. Call it when a
 // freeze changes.
-func (m *Manager) Look() {
+func (m *Manager) NotifyFreezeChanged() {
 	select {
 	case m.freezeChanged <- struct{}{}:
 	default:
@@ -295,7 +295,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	for tidied := false; ; {
 		if m.reconcile(ctx, adopted) {
 			adopted = nil
-			if !tidied && m.isConfirmed() {
+			if !tidied && m.areAssignmentsConfirmed() {
 				tidied = true
 				m.removeStrayFiles()
 				m.wg.Go(func() { m.cleanUpAfterAdoption(ctx) })
@@ -320,7 +320,7 @@ func (m *Manager) reconcile(ctx context.Context, adopted []workload.Handle) bool
 
 	m.superviseAdoptedCopies(ctx, adopted)
 	m.leases.adopted = true
-	for id, o := range m.orders {
+	for id, assigned := range m.assignments {
 		r := m.runners[id]
 		if r == nil && m.awaitingConfirmation {
 			continue
@@ -328,16 +328,16 @@ func (m *Manager) reconcile(ctx context.Context, adopted []workload.Handle) bool
 		if r == nil {
 			r = m.newRunner(id, nil, nil)
 			r.missedExit = m.takeMissedExit(id)
-			r.view = publishedRunnerState{version: o.target.Version, st: workload.Status{Generation: o.target.Generation, State: workload.StatePending}}
+			r.published = publishedRunnerState{version: assigned.target.Version, st: workload.Status{Generation: assigned.target.Generation, State: workload.StatePending}}
 			m.launchRunner(ctx, r)
 		}
-		o := m.effectiveOrder(o)
-		r.inbox.post(orderMessage{order: &o, restart: m.restarts[id]})
+		assigned := m.effectiveAssignment(assigned)
+		r.inbox.post(assignmentUpdate{assignment: &assigned, restart: m.restarts[id]})
 	}
 
 	for id, r := range m.runners {
-		if _, wanted := m.orders[id]; !wanted {
-			r.inbox.post(orderMessage{})
+		if _, wanted := m.assignments[id]; !wanted {
+			r.inbox.post(assignmentUpdate{})
 		}
 	}
 	m.dropMissedExits()
@@ -363,7 +363,7 @@ func (m *Manager) retireRunner(r *runner) bool {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if in := r.inbox.unread; in != nil && in.order != nil {
+	if update := r.inbox.unread; update != nil && update.assignment != nil {
 		return false
 	}
 	delete(m.runners, r.id)
@@ -374,7 +374,7 @@ func (m *Manager) retireRunner(r *runner) bool {
 // Purge removes the directory, state and output of a copy that this host no longer has.
 func (m *Manager) Purge(ctx context.Context, id workload.CopyID) error {
 	m.mu.Lock()
-	_, wanted := m.orders[id]
+	_, wanted := m.assignments[id]
 	_, runs := m.runners[id]
 	known := m.leases.adopted
 	m.mu.Unlock()

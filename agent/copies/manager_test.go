@@ -387,7 +387,7 @@ func TestAnOldSliceStartsNothingUntilItIsConfirmed(t *testing.T) {
 		if len(r.pids()) != 1 {
 			t.Fatalf("an unconfirmed slice started a copy: %v", r.pids())
 		}
-		r.m.Confirm()
+		r.m.ConfirmAssignments()
 		pass(time.Minute)
 		if len(r.pids()) != 3 {
 			t.Errorf("after it was confirmed: %v", r.pids())

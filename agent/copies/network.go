@@ -18,13 +18,13 @@ type copyNet struct {
 
 	netClaim                 // the network that the copy uses; zero if it has none
 	version  string          // the copy's version when it claimed the network
-	place    netns.Place     // the subnet and firewall group that were last applied to the network
+	place    netns.Subnet    // the subnet and firewall group that were last applied to the network
 	changed  <-chan struct{} // closed when the address block or a shared network may have changed; nil if irrelevant
 }
 
 // setClaim records which network namespace the copy now uses, and for which app version.
 func (c *copyNet) setClaim(claim netClaim, version string) {
-	c.netClaim, c.version, c.place, c.changed = claim, version, netns.Place{}, nil
+	c.netClaim, c.version, c.place, c.changed = claim, version, netns.Subnet{}, nil
 	// Signal a change right away, so that the runner rechecks the network. The host's subnet may already have changed, or
 	// the app that shares its namespace may have a new one.
 	if claim.Addr.IsValid() || c.isOwnedByOtherApp() {
@@ -44,70 +44,70 @@ func (c *copyNet) release() {
 }
 
 // matchesVersion reports whether the copy already has a network namespace that was set up for the assigned app version.
-func (c *copyNet) matchesVersion(o *copyOrder) bool {
-	return c.Namespace != "" && c.version == o.target.Version && !o.app.Run.HostNetwork()
+func (c *copyNet) matchesVersion(assigned *copyAssignment) bool {
+	return c.Namespace != "" && c.version == assigned.target.Version && !assigned.app.Run.HostNetwork()
 }
 
 // wantedNetwork describes the network namespace that a copy needs, with its subnet and firewall group. If these are not
 // available yet, the returned request has a waitReason.
-func (c *copyNet) wantedNetwork(o *copyOrder) (w netRequest, at netns.Place) {
-	w = netRequest{owner: workload.NetOwner{ID: o.id, Version: o.target.Version}, needsAddr: o.app.Run.OwnNetwork()}
-	if app := o.app.Run.NetworkApp(); app != "" {
-		w = c.m.networkToShareWith(o.id, app)
+func (c *copyNet) wantedNetwork(assigned *copyAssignment) (req netRequest, place netns.Subnet) {
+	req = netRequest{owner: workload.NetOwner{ID: assigned.id, Version: assigned.target.Version}, needsAddr: assigned.app.Run.OwnNetwork()}
+	if app := assigned.app.Run.NetworkApp(); app != "" {
+		req = c.m.networkToShareWith(assigned.id, app)
 	}
-	if w.needsAddr {
-		at, w.waits = c.m.cfg.Services.Place(w.owner.ID.App, o.app.References()...)
+	if req.needsAddr {
+		place, req.waitReason = c.m.cfg.Services.Place(req.owner.ID.App, assigned.app.References()...)
 	}
-	return w, at
+	return req, place
 }
 
 // waitReason returns why this host cannot give the copy a network yet, or "".
-func (c *copyNet) waitReason(o *copyOrder) string {
-	if c.matchesVersion(o) {
+func (c *copyNet) waitReason(assigned *copyAssignment) string {
+	if c.matchesVersion(assigned) {
 		return ""
 	}
-	w, _ := c.wantedNetwork(o)
-	return w.waits
+	w, _ := c.wantedNetwork(assigned)
+	return w.waitReason
 }
 
 // ensureNetwork sets up the network namespace for a copy that is about to start. A restart of the same version reuses the
 // old namespace, so it works even before the leader has sent the network settings.
-func (c *copyNet) ensureNetwork(o *copyOrder, fastRestart bool) *workload.StartFailed {
-	if o.app.Run.HostNetwork() {
+func (c *copyNet) ensureNetwork(assigned *copyAssignment, fastRestart bool) *workload.StartFailed {
+	if assigned.app.Run.HostNetwork() {
 		c.release()
 		return nil
 	}
-	if c.matchesVersion(o) && c.m.cfg.Networks.Usable(c.Net) && c.syncAddressBlockAndGroup(!fastRestart) == nil {
+	if c.matchesVersion(assigned) && c.m.cfg.Networks.Usable(c.Net) && c.syncNetworkSettings(!fastRestart) == nil {
 		return nil
 	}
 
 	c.release()
-	w, at := c.wantedNetwork(o)
-	if w.waits != "" {
-		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: w.waits}
+	req, place := c.wantedNetwork(assigned)
+	if req.waitReason != "" {
+		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: req.waitReason}
 	}
 
-	n, err := c.m.claimNet(o.id, w, at)
+	n, err := c.m.claimNet(assigned.id, req, place)
 	if _, full := errors.AsType[*netns.FullError](err); full {
 		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: "waits for an address: " + err.Error()}
 	}
 	if err != nil {
 		return new(startFailed(err))
 	}
-	c.setClaim(netClaim{n, w.owner}, o.target.Version)
-	c.place = at
+	c.setClaim(netClaim{n, req.owner}, assigned.target.Version)
+	c.place = place
 	return nil
 }
 
 var errOtherBlock = errors.New("its host has another block of addresses")
 
-// syncAddressBlockAndGroup brings the copy's network interface in line with the current settings. It updates the interface's
+// syncNetworkSettings brings the copy's network interface in line with the current settings. It updates the interface's
 // Linux device group, on which firewall rules match. With force, it does so even if nothing seems to have changed. It
 // returns an error if the namespace must be replaced, as when the host's subnet has changed.
-func (c *copyNet) syncAddressBlockAndGroup(force bool) error {
+func (c *copyNet) syncNetworkSettings(force bool) error {
 	if c.isOwnedByOtherApp() {
-		w := c.m.networkToShareWith(c.id, c.owner.ID.App)
-		if w.waits == "" && (w.owner != c.owner || w.held.Namespace != "" && w.held != c.Net) {
+		req := c.m.networkToShareWith(c.id, c.owner.ID.App)
+		if req.waitReason == "" && (req.owner != c.owner || req.existing.Namespace != "" && req.existing != c.Net) {
 			return fmt.Errorf("app %s has another one", c.owner.ID.App)
 		}
 	}
@@ -115,23 +115,23 @@ func (c *copyNet) syncAddressBlockAndGroup(force bool) error {
 	if !c.Addr.IsValid() {
 		return nil
 	}
-	at, why := c.m.cfg.Services.Place(c.owner.ID.App)
+	place, why := c.m.cfg.Services.Place(c.owner.ID.App)
 	switch {
 	case why != "":
 		return nil
-	case !at.Block.Contains(c.Addr):
+	case !place.Block.Contains(c.Addr):
 		return errOtherBlock
-	case at == c.place && !force:
+	case place == c.place && !force:
 		return nil
 	}
 
-	switch err := c.m.cfg.Networks.Regroup(c.Net, at.Group); {
+	switch err := c.m.cfg.Networks.SetVethDeviceGroup(c.Net, place.Group); {
 	case errors.Is(err, netns.ErrNoLink):
 		return err
 	case err != nil:
 		c.m.log.Warn("set the device group of a copy's link", "copy", c.id.String(), "error", err)
 	default:
-		c.place = at
+		c.place = place
 	}
 	return nil
 }
@@ -150,19 +150,19 @@ func (c *copyNet) applyTo(spec workload.Spec) workload.Spec {
 // restartIfNetworkStale restarts a running copy whose network namespace is outdated. That happens when the host's subnet
 // changes, or when a namespace shared with another app is replaced. A job in another app's namespace is left to finish. It
 // returns when the supervisor must run next; without a restart, that is the time passed in.
-func (r *runner) restartIfNetworkStale(ctx context.Context, wake time.Time) time.Time {
+func (r *runner) restartIfNetworkStale(ctx context.Context, nextStep time.Time) time.Time {
 	guest := r.net.isOwnedByOtherApp()
 	if r.net.changed = r.m.cfg.Services.Changed(); guest {
 		r.net.changed = r.m.Changed()
 	}
-	if err := r.net.syncAddressBlockAndGroup(false); err != nil && r.handle != nil && (!guest || !r.handle.Instance().Spec.Once) {
+	if err := r.net.syncNetworkSettings(false); err != nil && r.handle != nil && (!guest || !r.handle.Instance().Spec.Once) {
 		return r.step(ctx, workload.RestartAsked{Why: "it needs a new network: " + err.Error()})
 	}
-	return wake
+	return nextStep
 }
 
 // adoptNetworks returns the networks of the adopted copies, and has all others deleted.
-func adoptNetworks(host *netns.Host, adopted []workload.Handle) map[workload.Handle]workload.Net {
+func adoptNetworks(host *netns.Manager, adopted []workload.Handle) map[workload.Handle]workload.Net {
 	running := make([]workload.Instance, len(adopted))
 	for i, h := range adopted {
 		running[i] = h.Instance()

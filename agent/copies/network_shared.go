@@ -17,8 +17,8 @@ type netClaim struct {
 	owner workload.NetOwner
 }
 
-// netClaimOf works out which copy owns the network namespace of a process that was found running at startup.
-func netClaimOf(spec workload.Spec, n workload.Net) netClaim {
+// networkOwnershipOf works out which copy owns the network namespace of a process that was found running at startup.
+func networkOwnershipOf(spec workload.Spec, n workload.Net) netClaim {
 	if c := spec.Container; c != nil && c.NetOf.ID.App != "" {
 		return netClaim{n, c.NetOf}
 	}
@@ -27,10 +27,10 @@ func netClaimOf(spec workload.Spec, n workload.Net) netClaim {
 
 // netRequest describes the network that a copy should have.
 type netRequest struct {
-	owner     workload.NetOwner
-	needsAddr bool         // the network needs an IP address
-	held      workload.Net // when joining another app's network: that app's current namespace, if it has one
-	waits     string       // why the network is not available yet
+	owner      workload.NetOwner
+	needsAddr  bool         // the network needs an IP address
+	existing   workload.Net // when joining another app's network: that app's current namespace, if it has one
+	waitReason string       // why the network is not available yet
 }
 
 // networkToShareWith returns the network for guest, a copy that runs in the network of another app. Among several copies of
@@ -38,7 +38,7 @@ type netRequest struct {
 func (m *Manager) networkToShareWith(guest workload.CopyID, app string) netRequest {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	rank := func(o copyOrder) []int {
+	rank := func(o copyAssignment) []int {
 		r := []int{0, 1, o.id.N}
 		if o.target.Stopped != "" {
 			r[0] = 1
@@ -49,28 +49,28 @@ func (m *Manager) networkToShareWith(guest workload.CopyID, app string) netReque
 		return r
 	}
 
-	var best *copyOrder
-	for id := range m.orders {
-		if id.App == app && (best == nil || slices.Compare(rank(m.orders[id]), rank(*best)) < 0) {
-			best = new(m.orders[id])
+	var best *copyAssignment
+	for id := range m.assignments {
+		if id.App == app && (best == nil || slices.Compare(rank(m.assignments[id]), rank(*best)) < 0) {
+			best = new(m.assignments[id])
 		}
 	}
 
 	if best == nil {
-		return netRequest{waits: "waits for a copy of app " + app + " on this host, whose network it shares"}
+		return netRequest{waitReason: "waits for a copy of app " + app + " on this host, whose network it shares"}
 	}
-	if c, ok := m.claims[best.id]; ok {
-		return netRequest{owner: c.owner, needsAddr: c.Addr.IsValid(), held: c.Net}
+	if c, ok := m.networksInUse[best.id]; ok {
+		return netRequest{owner: c.owner, needsAddr: c.Addr.IsValid(), existing: c.Net}
 	}
 	if run := best.app.Run; run.HostNetwork() || run.NetworkApp() != "" {
-		return netRequest{waits: "waits for app " + app + ` to have network = "own", which it shares`}
+		return netRequest{waitReason: "waits for app " + app + ` to have network = "own", which it shares`}
 	}
 	return netRequest{owner: workload.NetOwner{ID: best.id, Version: best.target.Version}, needsAddr: best.app.Run.OwnNetwork()}
 }
 
 // claimNet gives the requested network to a copy that has none. It joins a usable network of another copy, and otherwise
 // creates one.
-func (m *Manager) claimNet(id workload.CopyID, req netRequest, at netns.Place) (workload.Net, error) {
+func (m *Manager) claimNet(id workload.CopyID, req netRequest, place netns.Subnet) (workload.Net, error) {
 	m.networkMu.Lock()
 	defer m.networkMu.Unlock()
 	for tried := []workload.Net{}; ; {
@@ -78,18 +78,18 @@ func (m *Manager) claimNet(id workload.CopyID, req netRequest, at netns.Place) (
 		if !ok {
 			break
 		}
-		if m.cfg.Networks.Usable(n) && (!n.Addr.IsValid() || at.Block.Contains(n.Addr) && !errors.Is(m.cfg.Networks.Regroup(n, at.Group), netns.ErrNoLink)) {
+		if m.cfg.Networks.Usable(n) && (!n.Addr.IsValid() || place.Block.Contains(n.Addr) && !errors.Is(m.cfg.Networks.SetVethDeviceGroup(n, place.Group), netns.ErrNoLink)) {
 			return n, nil
 		}
 		m.releaseNet(id, n)
 		tried = append(tried, n)
 	}
 
-	n, err := m.cfg.Networks.Make(req.owner.ID, req.owner.Version, at)
+	n, err := m.cfg.Networks.CreateNetwork(req.owner.ID, req.owner.Version, place)
 	if err == nil {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.claims[id] = netClaim{n, req.owner}
+		m.networksInUse[id] = netClaim{n, req.owner}
 	}
 	return n, err
 }
@@ -100,13 +100,13 @@ func (m *Manager) claimNet(id workload.CopyID, req netRequest, at netns.Place) (
 func (m *Manager) joinNet(id workload.CopyID, req netRequest, except []workload.Net) (n workload.Net, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for other, c := range m.claims {
+	for other, c := range m.networksInUse {
 		if c.owner == req.owner && !slices.Contains(except, c.Net) && (!ok || other == req.owner.ID) {
 			n, ok = c.Net, true
 		}
 	}
 	if ok {
-		m.claims[id] = netClaim{n, req.owner}
+		m.networksInUse[id] = netClaim{n, req.owner}
 	}
 	return n, ok
 }
@@ -118,10 +118,10 @@ func (m *Manager) releaseNet(id workload.CopyID, n workload.Net) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.claims[id].Net == n {
-		delete(m.claims, id)
+	if m.networksInUse[id].Net == n {
+		delete(m.networksInUse, id)
 	}
-	for _, c := range m.claims {
+	for _, c := range m.networksInUse {
 		if c.Net == n {
 			return
 		}

@@ -13,13 +13,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
-func (o *otherApps) Place(string, ...intent.Reference) (netns.Place, string) {
+func (o *otherApps) Place(string, ...intent.Reference) (netns.Subnet, string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !o.block.IsValid() {
-		return netns.Place{}, "waits for a block"
+		return netns.Subnet{}, "waits for a block"
 	}
-	return netns.Place{Block: o.block, Group: 1}, ""
+	return netns.Subnet{Block: o.block, Group: 1}, ""
 }
 
 func (o *otherApps) setBlock(block string) {

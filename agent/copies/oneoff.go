@@ -52,15 +52,15 @@ type assignedOneOff struct {
 // are no longer listed. The caller holds mu.
 func (m *Manager) setOneOffs(s topology.HostAssignments) {
 	for id, o := range m.oneOffs {
-		if !slices.ContainsFunc(s.OneOffs, func(now topology.OneOffOrder) bool { return now.ID == id }) {
+		if !slices.ContainsFunc(s.OneOffs, func(assigned topology.OneOffOrder) bool { return assigned.ID == id }) {
 			if delete(m.oneOffs, id); o.cancel != nil {
 				o.cancel(errOneOffEnded)
 			}
 		}
 	}
-	for _, now := range s.OneOffs {
-		if m.oneOffs[now.ID] == nil {
-			m.oneOffs[now.ID] = &assignedOneOff{assignment: now.Assignment, noRoot: s.ImageRootOff, due: time.Now().Add(oneOffClaimTimeout)}
+	for _, assigned := range s.OneOffs {
+		if m.oneOffs[assigned.ID] == nil {
+			m.oneOffs[assigned.ID] = &assignedOneOff{assignment: assigned.Assignment, noRoot: s.ImageRootOff, due: time.Now().Add(oneOffClaimTimeout)}
 			wakeup.Send(m.oneOffsChanged)
 		}
 	}
@@ -123,13 +123,13 @@ func (m *Manager) RunOneOff(ctx context.Context, req OneOff, c workload.Command)
 		return workload.Exit{}, err
 	}
 	a.Placement.N = r.id.N
-	r.order = newOrder(&m.cfg, a)
-	if r.order.spec.Streams = &c; r.order.spec.Container != nil {
-		r.order.spec.Container.NoRoot = o.noRoot
+	r.assignment = newCopyAssignment(&m.cfg, a)
+	if r.assignment.spec.Streams = &c; r.assignment.spec.Container != nil {
+		r.assignment.spec.Container.NoRoot = o.noRoot
 	}
 	makePipesOpenable(c)
 
-	req.Begins(r.id.Owner())
+	req.Begins(r.id.ParentCopy())
 	r.checks.instanceCtx, r.checks.endInstance = context.WithCancel(ctx)
 	defer r.cleanUpOneOff(ctx)
 	if err := r.startOneOff(ctx, req.Waits); err != nil {
@@ -193,7 +193,7 @@ func (m *Manager) OneOffNetworks() map[workload.Net]string {
 	defer m.mu.Unlock()
 	apps := map[workload.Net]string{}
 	for id := range m.oneOffIDs {
-		if c := m.claims[id]; c.Addr.IsValid() {
+		if c := m.networksInUse[id]; c.Addr.IsValid() {
 			apps[c.Net] = c.owner.ID.App
 		}
 	}
@@ -201,7 +201,7 @@ func (m *Manager) OneOffNetworks() map[workload.Net]string {
 }
 
 // asJob returns the app's declaration, changed into a job that runs the one-off command.
-func (req OneOff) asJob(app intent.App, c workload.Command) (intent.App, error) {
+func (o OneOff) asJob(app intent.App, c workload.Command) (intent.App, error) {
 	app.Once, app.Singleton, app.Schedule, app.Checks = true, false, "", nil
 	app.Restart.Never, app.Restart.On = false, ""
 	run, words := &app.Run, make([]string, len(c.Argv))
@@ -210,14 +210,14 @@ func (req OneOff) asJob(app intent.App, c workload.Command) (intent.App, error) 
 	}
 
 	switch {
-	case run.Image == "" && (req.User != "" || req.Entrypoint != nil):
+	case run.Image == "" && (o.User != "" || o.Entrypoint != nil):
 		return app, errors.New("--user and --entrypoint are for an app with an image")
-	case req.Entrypoint != nil && *req.Entrypoint != "":
-		run.Command, run.Args = []string{intent.Literal(*req.Entrypoint)}, words
-	case req.Entrypoint != nil && len(words) == 0:
+	case o.Entrypoint != nil && *o.Entrypoint != "":
+		run.Command, run.Args = []string{intent.Literal(*o.Entrypoint)}, words
+	case o.Entrypoint != nil && len(words) == 0:
 		return app, errors.New("without an entrypoint, name a command")
 	case len(words) == 0:
-	case run.Image == "" || req.Entrypoint != nil:
+	case run.Image == "" || o.Entrypoint != nil:
 		run.Command, run.Args = words, nil
 	case app.Service != "": // for a Compose service, Command holds the entrypoint, so keep it
 		run.Args = words
@@ -225,8 +225,8 @@ func (req OneOff) asJob(app intent.App, c workload.Command) (intent.App, error) 
 		run.Command, run.Args = nil, words
 	}
 
-	if req.User != "" {
-		run.User = req.User
+	if o.User != "" {
+		run.User = o.User
 	}
 
 	env := map[string]string{}
@@ -238,7 +238,7 @@ func (req OneOff) asJob(app intent.App, c workload.Command) (intent.App, error) 
 	}
 
 	app.Secrets = maps.Clone(app.Secrets)
-	for name, value := range req.Env {
+	for name, value := range o.Env {
 		if err := checkEnvVariable(name, value); err != nil {
 			return app, err
 		}
@@ -256,17 +256,17 @@ func (req OneOff) asJob(app intent.App, c workload.Command) (intent.App, error) 
 
 // startOneOff starts a one-off command as soon as its package, secrets and network are available. Until then, it reports the
 // reason for the delay to onWait.
-func (r *runner) startOneOff(ctx context.Context, waits func(why string)) error {
-	for noted, last := time.Now(), ""; ; r.order = r.order.withPlaceholdersFilled(&r.m.cfg) {
+func (r *runner) startOneOff(ctx context.Context, onWait func(why string)) error {
+	for noted, last := time.Now(), ""; ; r.assignment = r.assignment.withPlaceholdersFilled(&r.m.cfg) {
 		failed, ok := r.start(ctx, workload.Start{N: 1}).(workload.StartFailed)
 		switch {
 		case !ok:
 			return nil
-		case failed.Kind != workload.FailedWaiting || r.order.secretLost:
+		case failed.Kind != workload.FailedWaiting || r.assignment.secretLost:
 			return errors.New(r.m.cfg.Secrets.Redact(r.id.App, failed.Why))
 		case time.Since(noted) > oneOffNoticeEvery && failed.Why != last:
 			noted, last = time.Now(), failed.Why
-			waits(failed.Why)
+			onWait(failed.Why)
 		}
 		if !sleep.For(ctx, oneOffPoll) {
 			return context.Cause(ctx)
@@ -286,7 +286,7 @@ func (r *runner) cleanUpOneOff(ctx context.Context) {
 		r.flushData()
 	}
 	if err = errors.Join(err, r.m.cfg.Driver.Purge(ctx, r.id)); err != nil {
-		r.m.log.Warn("clean up after a one-off command", "copy", r.id.Owner().String(), "error", err)
+		r.m.log.Warn("clean up after a one-off command", "copy", r.id.ParentCopy().String(), "error", err)
 	}
 	r.secrets.remove(ctx)
 	r.removeFiles()

@@ -19,13 +19,13 @@ func (m *Manager) supervise(ctx context.Context, r *runner) {
 			return
 		}
 		m.log.Error("the supervisor of a copy has panicked; the others go on", "copy", r.id.String(), "error", err, "stack", panics.Stack(err))
-		tried, starting := r.reportPanic(err)
+		tried, wasStartingSingleton := r.reportPanic(err)
 		// The panic interrupted the start of a singleton, so a process may be running without our knowledge. A new runner
 		// might release the lease, and another host would start a second copy. Wait before going on.
-		if starting {
+		if wasStartingSingleton {
 			sleep.For(ctx, panics.LastRetry)
 		}
-		if !r.awaitNewOrderOrRestart(ctx, tried, wait) {
+		if !r.awaitNewAssignmentOrRestart(ctx, tried, wait) {
 			return
 		}
 		r = m.replaceRunner(r)
@@ -34,29 +34,29 @@ func (m *Manager) supervise(ctx context.Context, r *runner) {
 
 // reportPanic marks the copy as failed after its runner has panicked. It returns the assignment that was being applied, or
 // nil if the copy was being removed. It also reports whether the panic interrupted the start of a singleton.
-func (r *runner) reportPanic(err error) (tried *copyOrder, starting bool) {
+func (r *runner) reportPanic(err error) (failed *copyAssignment, wasStartingSingleton bool) {
 	r.m.mu.Lock()
 	defer r.m.mu.Unlock()
 	if r.inbox.taken != nil {
-		tried = r.inbox.taken.order
-	} else if o, wanted := r.m.orders[r.id]; wanted {
-		tried = new(r.m.effectiveOrder(o))
+		failed = r.inbox.taken.assignment
+	} else if o, wanted := r.m.assignments[r.id]; wanted {
+		failed = new(r.m.effectiveAssignment(o))
 	}
 	if r.handle == nil {
-		r.view.st.Instance, r.view.st.Ready = nil, false
+		r.published.st.Instance, r.published.st.Ready = nil, false
 	}
-	r.view.st.Why, r.view.st.WhyIsExit = err.Error(), false
-	if tried != nil {
-		r.view.pending, r.view.olderInForce = &waitingCopyOrder{order: *tried, since: time.Now(), state: packages.State{Failed: true, Why: err.Error()}}, r.handle != nil
+	r.published.st.Why, r.published.st.WhyIsExit = err.Error(), false
+	if failed != nil {
+		r.published.pending, r.published.hasPreviousVersion = &pendingAssignment{assignment: *failed, since: time.Now(), state: packages.State{Failed: true, Why: err.Error()}}, r.handle != nil
 	}
 	r.m.notifyChanged()
-	return tried, r.lease.token != 0 && r.handle == nil
+	return failed, r.lease.token != 0 && r.handle == nil
 }
 
-// awaitNewOrderOrRestart waits until the copy's assignment changes, a restart is requested, or the timeout passes. It
+// awaitNewAssignmentOrRestart waits until the copy's assignment changes, a restart is requested, or the timeout passes. It
 // returns false if ctx ends first.
-func (r *runner) awaitNewOrderOrRestart(ctx context.Context, tried *copyOrder, limit time.Duration) bool {
-	over := time.After(limit)
+func (r *runner) awaitNewAssignmentOrRestart(ctx context.Context, previous *copyAssignment, timeout time.Duration) bool {
+	over := time.After(timeout)
 	for {
 		select {
 		case <-ctx.Done():
@@ -65,16 +65,16 @@ func (r *runner) awaitNewOrderOrRestart(ctx context.Context, tried *copyOrder, l
 			return true
 		case <-r.inbox.wakeup:
 			r.inbox.failPendingActions()
-			if in := r.inbox.take(); in != nil && (in.restart || !isSameOrder(in.order, tried)) {
+			if update := r.inbox.take(); update != nil && (update.restart || !isSameAssignment(update.assignment, previous)) {
 				return true
 			}
 		}
 	}
 }
 
-// isSameOrder reports whether two assignments have the same generation and the same reason, if any, for being stopped. Two
+// isSameAssignment reports whether two assignments have the same generation and the same reason, if any, for being stopped. Two
 // nil assignments are the same.
-func isSameOrder(a, b *copyOrder) bool {
+func isSameAssignment(a, b *copyAssignment) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
@@ -87,7 +87,7 @@ func (m *Manager) replaceRunner(old *runner) *runner {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := m.newRunner(old.id, old.handle, old.duplicates)
-	r.view, r.missedExit, r.secrets, r.releaser = old.view, old.missedExit, old.secrets, old.releaser
+	r.published, r.missedExit, r.secrets, r.releaser = old.published, old.missedExit, old.secrets, old.releaser
 	r.net = old.net
 	m.runners[r.id] = r
 	m.triggerReconcile() // makes the Manager send the copy's assignment to the new runner

@@ -50,9 +50,9 @@ func (m *Manager) Pause(ctx context.Context, ids []workload.CopyID, limit time.D
 			_ = finish() // nothing is paused yet, so this only releases the locks
 			return p, fmt.Errorf("pause %s: wait for another pause or a check: %w", w, err)
 		}
-		lock.edges.Add(1)
+		lock.transitions.Add(1)
 		ends = append(ends, func() error {
-			lock.edges.Add(1)
+			lock.transitions.Add(1)
 			lock.unlock()
 			return nil
 		})
@@ -90,8 +90,8 @@ type pauseLocks struct{ locks sync.Map }
 // pauseLock serialises the pauses of one copy. A health check that is being retried also takes it, to keep the copy from
 // being paused again meanwhile.
 type pauseLock struct {
-	held  chan struct{} // channel of capacity 1 that is full while the lock is held
-	edges atomic.Uint64 // incremented when a pause begins and when it ends, so it is odd during a pause
+	held        chan struct{} // channel of capacity 1 that is full while the lock is held
+	transitions atomic.Uint64 // incremented when a pause begins and when it ends, so it is odd during a pause
 }
 
 func (p *pauseLocks) lockOf(id workload.CopyID) *pauseLock {
@@ -101,21 +101,21 @@ func (p *pauseLocks) lockOf(id workload.CopyID) *pauseLock {
 
 func (p *pauseLocks) pauseTransitionCount(id workload.CopyID) uint64 {
 	if t, ok := p.locks.Load(id); ok {
-		return t.(*pauseLock).edges.Load()
+		return t.(*pauseLock).transitions.Load()
 	}
 	return 0
 }
 
-func (t *pauseLock) lock(ctx context.Context) error {
+func (l *pauseLock) lock(ctx context.Context) error {
 	select {
-	case t.held <- struct{}{}:
+	case l.held <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (t *pauseLock) unlock() { <-t.held }
+func (l *pauseLock) unlock() { <-l.held }
 
 // probeWithRetryAfterPause returns the result of a probe that no pause has influenced. A probe that overlaps a pause and does not pass
 // is repeated, and the next pause waits for it. Frequent pauses therefore cannot hide a copy that hangs.

@@ -35,26 +35,26 @@ const (
 type takenPorts map[int]time.Time
 
 // current returns the ports that were taken within takenPortTTL.
-func (b takenPorts) current(now time.Time) []int {
-	maps.DeleteFunc(b, func(_ int, at time.Time) bool { return now.Sub(at) >= takenPortTTL })
-	return slices.Sorted(maps.Keys(b))
+func (t takenPorts) current(now time.Time) []int {
+	maps.DeleteFunc(t, func(_ int, at time.Time) bool { return now.Sub(at) >= takenPortTTL })
+	return slices.Sorted(maps.Keys(t))
 }
 
 // checkPortsFree tries to bind each port that is assigned to the copy. It returns nil if all are free.
-func (r *runner) checkPortsFree(o *copyOrder) *workload.StartFailed {
+func (r *runner) checkPortsFree(assigned *copyAssignment) *workload.StartFailed {
 	now := time.Now()
-	for _, name := range slices.Sorted(maps.Keys(o.ports)) {
-		port := o.ports[name]
-		if isPortFree(port, o.app.Ports[name]) {
+	for _, name := range slices.Sorted(maps.Keys(assigned.ports)) {
+		port := assigned.ports[name]
+		if isPortFree(port, assigned.app.Ports[name]) {
 			delete(r.takenPorts, port)
 			continue
 		}
 
-		if other, ok := r.m.copyAboutToReleasePort(port, o.id); ok {
+		if other, ok := r.m.copyAboutToReleasePort(port, assigned.id); ok {
 			return &workload.StartFailed{Kind: workload.FailedWaiting, Why: fmt.Sprintf("waits for port %d (%s), which %s is about to leave", port, name, other)}
 		}
-		if o.app.Ports[name].Static != 0 {
-			return staticPortInUseFailure(name, port, o.app.Ports[name])
+		if assigned.app.Ports[name].Static != 0 {
+			return staticPortInUseFailure(name, port, assigned.app.Ports[name])
 		}
 		r.takenPorts[port] = now
 		return &workload.StartFailed{Kind: workload.FailedPort, Why: fmt.Sprintf("port %d (%s) is taken on this host by something else; waits for another", port, name)}
@@ -121,10 +121,10 @@ func (m *Manager) copyAboutToReleasePort(port int, id workload.CopyID) (workload
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for other, r := range m.runners {
-		if other == id || r.view.net.Namespace != "" || !containsPort(r.view.heldPorts, port) {
+		if other == id || r.published.net.Namespace != "" || !containsPort(r.published.heldPorts, port) {
 			continue
 		}
-		if o, wanted := m.orders[other]; !wanted || !o.app.Run.HostNetwork() || !containsPort(o.ports, port) {
+		if o, wanted := m.assignments[other]; !wanted || !o.app.Run.HostNetwork() || !containsPort(o.ports, port) {
 			return other, true
 		}
 	}

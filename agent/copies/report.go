@@ -51,31 +51,31 @@ type publishedRunnerState struct {
 	loading    bool
 	loadFailed bool
 
-	pending      *waitingCopyOrder // a new assignment that is waiting for a package, a secret or the like; or nil
-	olderInForce bool              // the copy still follows its previous assignment while the new one waits
-	smoke        smokeRun
-	bestReady    time.Duration // longest completed period for which this generation was ready
-	lastOutput   string        // line of output that explains the copy's exit, failure or loss of readiness
+	pending            *pendingAssignment // a new assignment that is waiting for a package, a secret or the like; or nil
+	hasPreviousVersion bool               // the copy still follows its previous assignment while the new one waits
+	smoke              smokeRun
+	bestReady          time.Duration // longest completed period for which this generation was ready
+	lastOutput         string        // line of output that explains the copy's exit, failure or loss of readiness
 }
 
 // Reports returns all copies of this host, ordered by app and number.
 func (m *Manager) Reports() []CopyReport {
-	out, _ := m.Survey()
+	out, _ := m.ReportsWithIndex()
 	return out
 }
 
-// Survey returns the status of all copies, together with the Raft index of the assignments in effect. The pair is
+// ReportsWithIndex returns the status of all copies, together with the Raft index of the assignments in effect. The pair is
 // consistent, so it can prove that a copy is gone: a copy missing from both the list and those assignments is not running
 // here, and will not start without newer assignments. The index is 0 until the agent has taken over the running copies.
-func (m *Manager) Survey() (copies []CopyReport, index uint64) {
+func (m *Manager) ReportsWithIndex() (copies []CopyReport, assignmentsIndex uint64) {
 	now := time.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	out := make([]CopyReport, 0, len(m.runners))
 	for _, id := range slices.SortedFunc(maps.Keys(m.runners), workload.CopyID.Compare) {
 		r := m.runners[id]
-		rep := r.view.report(id, now)
-		r.viewAge.markNotReadyIfStale(&rep, now)
+		rep := r.published.report(id, now)
+		r.stallDetector.markNotReadyIfStale(&rep, now)
 		rep.Token = r.lease.token
 		if s := m.displaced[id]; s.why != "" && s.pid == rep.Pid && rep.Why == "" {
 			rep.Why = s.why
@@ -83,9 +83,9 @@ func (m *Manager) Survey() (copies []CopyReport, index uint64) {
 		out = append(out, rep)
 	}
 	if m.leases.adopted {
-		index = m.index
+		assignmentsIndex = m.index
 	}
-	return out, index
+	return out, assignmentsIndex
 }
 
 // Of returns the copies of an app on this host, by number.
@@ -93,7 +93,7 @@ func (m *Manager) Of(app string) (ids []workload.CopyID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for id, r := range m.runners {
-		if id.App == app && r.view.version != "" { // the same copies as in Reports
+		if id.App == app && r.published.version != "" { // the same copies as in Reports
 			ids = append(ids, id)
 		}
 	}
@@ -115,61 +115,61 @@ func (m *Manager) notifyChanged() {
 	m.changed = make(chan struct{})
 }
 
-func (v *publishedRunnerState) report(id workload.CopyID, now time.Time) CopyReport {
+func (s *publishedRunnerState) report(id workload.CopyID, now time.Time) CopyReport {
 	rep := CopyReport{
 		CopyObs: topology.CopyObs{
-			Version: v.version, Generation: v.st.Generation,
-			State: topology.CopyState(v.st.State), Ready: v.st.Ready,
-			Failed: v.st.Failed, SlowStart: v.st.SlowStart, Done: v.st.Completed, Why: v.st.Why, Restarts: max(v.st.Starts-1, 0),
-			BestReady: v.bestReady, Smoke: v.smoke.id, SmokeEnd: v.smoke.end, SmokeWhy: v.smoke.why,
-			OutOfMemory: v.st.OOM.Killed, MemoryLimit: v.st.OOM.Limit, Addr: v.net.Addr, Selected: topology.SelectionOf(v.st.Selected...),
+			Version: s.version, Generation: s.st.Generation,
+			State: topology.CopyState(s.st.State), Ready: s.st.Ready,
+			Failed: s.st.Failed, SlowStart: s.st.SlowStart, Done: s.st.Completed, Why: s.st.Why, Restarts: max(s.st.Starts-1, 0),
+			BestReady: s.bestReady, Smoke: s.smoke.id, SmokeEnd: s.smoke.end, SmokeWhy: s.smoke.why,
+			OutOfMemory: s.st.OOM.Killed, MemoryLimit: s.st.OOM.Limit, Addr: s.net.Addr, Selected: topology.SelectionOf(s.st.Selected...),
 		},
-		ID: id, Net: v.net.Net, NetApp: v.net.owner.ID.App, Ports: v.ports, Declared: v.declared, Selects: v.selects, Unchecked: v.unchecked, PortTaken: v.takenPorts, Failures: v.st.Failures, Timeouts: v.st.Timeouts,
+		ID: id, Net: s.net.Net, NetApp: s.net.owner.ID.App, Ports: s.ports, Declared: s.declared, Selects: s.selects, Unchecked: s.unchecked, PortTaken: s.takenPorts, Failures: s.st.Failures, Timeouts: s.st.Timeouts,
 	}
-	rep.LapsedAfter, rep.LapsedWhy = v.st.Lapse.After, v.st.Lapse.Why
-	rep.Crashes, rep.Doubtful = v.st.Crashes.Repeated(now), v.st.Doubt != ""
-	rep.Loading, rep.LoadFailed = v.loading, v.loadFailed && v.st.Failed
+	rep.LapsedAfter, rep.LapsedWhy = s.st.Lapse.After, s.st.Lapse.Why
+	rep.Crashes, rep.Doubtful = s.st.Crashes.CountIfCrashLooping(now), s.st.Doubt != ""
+	rep.Loading, rep.LoadFailed = s.loading, s.loadFailed && s.st.Failed
 
 	if rep.Ready && rep.Why == "" {
-		rep.Why = v.st.Doubt
+		rep.Why = s.st.Doubt
 	}
-	if rep.Failed || v.st.WhyIsExit {
-		rep.Why = workload.WithOutputLine(rep.Why, v.lastOutput, v.st.WhyIsExit)
+	if rep.Failed || s.st.WhyIsExit {
+		rep.Why = workload.WithOutputLine(rep.Why, s.lastOutput, s.st.WhyIsExit)
 	}
 	if rep.LapsedAfter > 0 {
-		rep.LapsedWhy = workload.WithOutputLine(rep.LapsedWhy, v.lastOutput, v.st.Lapse.WhyIsExit)
+		rep.LapsedWhy = workload.WithOutputLine(rep.LapsedWhy, s.lastOutput, s.st.Lapse.WhyIsExit)
 	}
 
-	if !v.st.Born.IsZero() {
-		rep.Age = now.Sub(v.st.Born)
+	if !s.st.Born.IsZero() {
+		rep.Age = now.Sub(s.st.Born)
 	}
-	if v.st.Ready {
-		rep.ReadyFor = now.Sub(v.st.ReadySince)
+	if s.st.Ready {
+		rep.ReadyFor = now.Sub(s.st.ReadySince)
 		rep.BestReady = max(rep.BestReady, rep.ReadyFor)
 	}
 
-	if inst := v.st.Instance; inst != nil {
+	if inst := s.st.Instance; inst != nil {
 		rep.Generation, rep.Pid, rep.Since = inst.Spec.Generation, inst.Pid, inst.Since
-		if inst.Spec.Generation != v.st.Generation {
+		if inst.Spec.Generation != s.st.Generation {
 			rep.Failed, rep.Restarts = false, max(inst.Start-1, 0)
 			rep.LapsedAfter, rep.LapsedWhy = 0, ""
 		}
 	}
-	if v.pending != nil {
-		v.pending.amendReport(&rep, v.olderInForce, now)
+	if s.pending != nil {
+		s.pending.addWaitReasonToReport(&rep, s.hasPreviousVersion, now)
 	}
 	return rep
 }
 
 // sameReportAs reports whether two runner states produce the same status report. It ignores durations that grow by
 // themselves, such as uptime.
-func (v *publishedRunnerState) sameReportAs(o *publishedRunnerState) bool {
-	a, b := v.report(workload.CopyID{}, time.Time{}), o.report(workload.CopyID{}, time.Time{})
+func (s *publishedRunnerState) sameReportAs(o *publishedRunnerState) bool {
+	a, b := s.report(workload.CopyID{}, time.Time{}), o.report(workload.CopyID{}, time.Time{})
 	return a.Version == b.Version && a.Generation == b.Generation && a.State == b.State && a.Ready == b.Ready && a.Selected == b.Selected &&
-		v.st.ReadySince.Equal(o.st.ReadySince) && v.st.Born.Equal(o.st.Born) && a.Failed == b.Failed && a.SlowStart == b.SlowStart && a.Done == b.Done && a.Why == b.Why && a.Pid == b.Pid &&
-		a.Restarts == b.Restarts && maps.Equal(v.heldPorts, o.heldPorts) && maps.Equal(a.Ports, b.Ports) && slices.Equal(a.PortTaken, b.PortTaken) &&
-		v.net == o.net && v.smoke == o.smoke && v.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter && a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked && a.Loading == b.Loading &&
-		a.Doubtful == b.Doubtful && v.st.Crashes == o.st.Crashes
+		s.st.ReadySince.Equal(o.st.ReadySince) && s.st.Born.Equal(o.st.Born) && a.Failed == b.Failed && a.SlowStart == b.SlowStart && a.Done == b.Done && a.Why == b.Why && a.Pid == b.Pid &&
+		a.Restarts == b.Restarts && maps.Equal(s.heldPorts, o.heldPorts) && maps.Equal(a.Ports, b.Ports) && slices.Equal(a.PortTaken, b.PortTaken) &&
+		s.net == o.net && s.smoke == o.smoke && s.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter && a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked && a.Loading == b.Loading &&
+		a.Doubtful == b.Doubtful && s.st.Crashes == o.st.Crashes
 }
 
 // portsFromEnv reads the ports of a running copy from its environment. It serves an adopted copy, whose assignment this host may
@@ -177,9 +177,9 @@ func (v *publishedRunnerState) sameReportAs(o *publishedRunnerState) bool {
 func portsFromEnv(spec workload.Spec) map[string]int {
 	var out map[string]int
 	for k, v := range spec.Env {
-		name, ok := strings.CutPrefix(strings.TrimPrefix(k, replacedPort), "PORT_")
+		name, ok := strings.CutPrefix(strings.TrimPrefix(k, shadowedPortEnvPrefix), "PORT_")
 		port, err := strconv.Atoi(v)
-		if !ok || err != nil || spec.Env[replacedPort+k] != "" {
+		if !ok || err != nil || spec.Env[shadowedPortEnvPrefix+k] != "" {
 			continue
 		}
 		if out == nil {
@@ -192,32 +192,32 @@ func portsFromEnv(spec workload.Spec) map[string]int {
 
 // publish makes the current state visible to Reports.
 func (r *runner) publish() {
-	st := r.load.notReadyUntilLoaded(r.sup.Status())
-	v := publishedRunnerState{version: r.order.target.Version, st: st, loading: r.load.pending, loadFailed: r.load.failure != nil, net: r.net.netClaim, heldPorts: r.heldPorts, ports: r.order.ports, takenPorts: r.takenPorts.current(time.Now())}
+	st := r.dumpImport.notReadyUntilLoaded(r.sup.Status())
+	v := publishedRunnerState{version: r.assignment.target.Version, st: st, loading: r.dumpImport.pending, loadFailed: r.dumpImport.failure != nil, net: r.net.netClaim, heldPorts: r.heldPorts, ports: r.assignment.ports, takenPorts: r.takenPorts.current(time.Now())}
 	if inst := st.Instance; inst != nil {
 		copied := *inst
 		v.st.Instance = &copied
-		if v.version = inst.Spec.Version; inst.Spec.Generation != r.order.target.Generation {
+		if v.version = inst.Spec.Version; inst.Spec.Generation != r.assignment.target.Generation {
 			v.ports = r.heldPorts
 		}
 	}
 
-	v.pending, v.selects = r.pending, r.order.app.SelectedPorts()
+	v.pending, v.selects = r.pending, r.assignment.app.SelectedPorts()
 	if v.version == "" && v.pending != nil {
-		v.version = v.pending.order.target.Version
+		v.version = v.pending.assignment.target.Version
 	} else if v.pending != nil {
-		v.olderInForce = st.Instance != nil || r.order.target.Stopped == ""
+		v.hasPreviousVersion = st.Instance != nil || r.assignment.target.Stopped == ""
 	}
 
-	was := r.view.st // no lock is needed: only this goroutine writes the published state
-	v.declared, v.unchecked = r.order.app.Ports, r.view.unchecked && !r.load.pending && r.handle != nil && !st.Ready && st.Why == "" && st.State != workload.StateStopping
-	v.smoke, v.bestReady, v.lastOutput = r.checks.smoke, r.history.longestReadyPeriod(was, st), r.history.lastOutput(st)
+	previous := r.published.st // no lock is needed: only this goroutine writes the published state
+	v.declared, v.unchecked = r.assignment.app.Ports, r.published.unchecked && !r.dumpImport.pending && r.handle != nil && !st.Ready && st.Why == "" && st.State != workload.StateStopping
+	v.smoke, v.bestReady, v.lastOutput = r.checks.smoke, r.history.longestReadyPeriod(previous, st), r.history.lastOutput(st)
 
 	r.m.mu.Lock()
 	defer r.m.mu.Unlock()
-	r.viewAge.notePublished()
-	if !v.sameReportAs(&r.view) {
-		r.view = v
+	r.stallDetector.markStatusPublished()
+	if !v.sameReportAs(&r.published) {
+		r.published = v
 		r.m.notifyChanged()
 	}
 }

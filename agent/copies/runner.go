@@ -18,28 +18,28 @@ type runner struct {
 	id workload.CopyID
 
 	// Shared with the Manager, under m.mu.
-	inbox mailbox
-	lease copyLease
-	view  publishedRunnerState
+	inbox     mailbox
+	lease     copyLease
+	published publishedRunnerState
 
-	viewAge reportStaleness // detects that the published state is outdated; has a lock of its own
+	stallDetector runnerStallDetector // detects that the published state is outdated; has a lock of its own
 
 	// The rest belongs to the runner's goroutine.
 	sup        *workload.Supervisor
 	checks     healthChecker
 	outbox     eventOutbox
 	history    instanceHistory
-	store      supervisionStore
+	store      restartStateStore
 	takenPorts takenPorts
 	releaser   resourceReleaser
 	secrets    secretFiles
 	files      writtenFiles
 	net        copyNet
-	load       dumpLoader
+	dumpImport dumpImporter
 
-	order             copyOrder
-	pending           *waitingCopyOrder  // a new assignment that is waiting for a package, a secret or the like; or nil
-	scratch           *scratchCopyConfig // set only for a temporary copy that tests a backup
+	assignment        copyAssignment
+	pending           *pendingAssignment // a new assignment that is waiting for a package, a secret or the like; or nil
+	restoreTest       *restoreTestConfig // set only for a temporary copy that tests a backup
 	waited            time.Duration      // how long the current assignment had to wait before it could be applied
 	dependencies      dependencyWait
 	servicesChanged   <-chan struct{} // closed when an awaited address or app may be available; nil if nothing is awaited
@@ -50,17 +50,17 @@ type runner struct {
 	seededGeneration  uint64          // the generation whose volumes have been filled from their sources
 	prepared          bool            // the assignment's spec already has the package directory
 
-	lenders []workload.CopyID // other copies that own a shared volume to which this copy writes
+	sharedVolumeOwners []workload.CopyID // other copies that own a shared volume to which this copy writes
 
-	handle       workload.Handle // nil: the copy does not run
-	exits        <-chan workload.Exit
-	heldPorts    map[string]int // ports of the running instance
-	keeper       keeperProcessFreezeState
-	stopDuration time.Duration // how long the last stop of the copy took
+	handle        workload.Handle // nil: the copy does not run
+	exits         <-chan workload.Exit
+	heldPorts     map[string]int // ports of the running instance
+	restartFreeze restartFreezeState
+	stopDuration  time.Duration // how long the last stop of the copy took
 
-	duplicates     []workload.Handle // duplicate instances, found at adoption
-	missedExit     *workload.End     // an exit that happened while no agent ran; nil: none
-	exitRecordKept bool              // the driver may still keep a record of the last exit
+	duplicates     []workload.Handle    // duplicate instances, found at adoption
+	missedExit     *workload.StoredExit // an exit that happened while no agent ran; nil: none
+	exitRecordKept bool                 // the driver may still keep a record of the last exit
 }
 
 // newRunner creates the runner of a copy. main and duplicates are the copy's adopted instances, if any. It is called with mu
@@ -68,14 +68,14 @@ type runner struct {
 func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates []workload.Handle) *runner {
 	leased, _ := main.(workload.Leased)
 	r := &runner{
-		m: m, id: id, duplicates: duplicates, handle: main, hasData: m.orders[id].data.ID != 0, lenders: m.orders[id].ownersOfWritableVolumes(),
+		m: m, id: id, duplicates: duplicates, handle: main, hasData: m.assignments[id].data.ID != 0, sharedVolumeOwners: m.assignments[id].ownersOfWritableVolumes(),
 		sup:        workload.NewSupervisor(m.cfg.Jitter),
 		inbox:      mailbox{mu: &m.mu, wakeup: make(chan struct{}, 1)},
 		lease:      copyLease{id: id, clock: m.cfg.BootClock, log: m.log, mu: &m.mu, held: &m.leases, leased: leased},
 		checks:     healthChecker{cfg: &m.cfg, id: id, pauses: &m.pauses, results: make(chan probeResult), smokeResults: make(chan smokeRun)},
-		outbox:     eventOutbox{id: id, emit: m.cfg.Emit, last: map[workload.NoteKind]string{}},
+		outbox:     eventOutbox{id: id, emit: m.cfg.Emit, last: map[workload.CopyEventKind]string{}},
 		history:    instanceHistory{id: id, read: m.cfg.LastOutput},
-		store:      newSupervisionStore(&m.cfg, id),
+		store:      newRestartStateStore(&m.cfg, id),
 		takenPorts: takenPorts{},
 		releaser:   resourceReleaser{cfg: &m.cfg},
 		secrets:    secretFiles{cfg: &m.cfg, id: id, exist: main != nil && m.secrets[id]},
@@ -91,8 +91,8 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 	if main != nil {
 		inst := main.Instance()
 		r.releaser.ranImage, r.checks.binds = inst.Spec.Container != nil, inst.Spec.Binds
-		r.net.setClaim(netClaimOf(inst.Spec, m.nets[main]), inst.Spec.Version)
-		r.view = publishedRunnerState{version: inst.Spec.Version, net: r.net.netClaim, st: workload.Status{Generation: inst.Spec.Generation, State: workload.StateRunning, Instance: &inst}, unchecked: true}
+		r.net.setClaim(networkOwnershipOf(inst.Spec, m.nets[main]), inst.Spec.Version)
+		r.published = publishedRunnerState{version: inst.Spec.Version, net: r.net.netClaim, st: workload.Status{Generation: inst.Spec.Generation, State: workload.StateRunning, Instance: &inst}, unchecked: true}
 	}
 	return r
 }
@@ -102,7 +102,7 @@ func (r *runner) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	r.checks.instanceCtx, r.checks.endInstance = context.WithCancel(ctx)
 	defer r.checks.wg.Wait()
-	defer r.load.stop()
+	defer r.dumpImport.stop()
 	defer r.inbox.failPendingActions()
 	defer cancel()
 
@@ -117,7 +117,7 @@ func (r *runner) run(ctx context.Context) {
 	r.replayMissedExit(ctx)
 	r.missedExit = nil
 	if r.handle != nil {
-		r.checkForPendingDump()
+		r.checkForBackupToImport()
 		r.exits = r.handle.Exited()
 		r.heldPorts = portsFromEnv(r.handle.Instance().Spec)
 		wake = r.step(ctx, workload.Adopted{Instance: r.handle.Instance()})
@@ -125,7 +125,7 @@ func (r *runner) run(ctx context.Context) {
 
 	for ctx.Err() == nil {
 		setTimer(timer, wake)
-		r.viewAge.endWork()
+		r.stallDetector.markRunnerIdle()
 		select {
 		case exit, ok := <-r.exits:
 			if !ok {
@@ -140,27 +140,27 @@ func (r *runner) run(ctx context.Context) {
 			wake = r.handleExit(ctx, exit)
 		case <-r.inbox.wakeup:
 			wake = r.handleInbox(ctx)
-		case <-r.pending.changed():
-			wake = r.acceptOrDeferOrder(ctx, r.pending.order)
+		case <-r.pending.packageStateChanged():
+			wake = r.applyOrDeferAssignment(ctx, r.pending.assignment)
 		case <-r.servicesChanged:
-			wake = r.acceptOrDeferOrder(ctx, r.pending.pendingOrCurrentOrder(r.order))
+			wake = r.applyOrDeferAssignment(ctx, r.pending.latestAssignment(r.assignment))
 		case <-r.secretsChanged:
-			wake = r.acceptOrDeferOrder(ctx, r.pending.pendingOrCurrentOrder(r.order))
+			wake = r.applyOrDeferAssignment(ctx, r.pending.latestAssignment(r.assignment))
 		case <-r.net.changed:
 			wake = r.restartIfNetworkStale(ctx, wake)
 		case <-r.dependencies.expired:
-			wake = r.acceptOrDeferOrder(ctx, r.pending.order)
+			wake = r.applyOrDeferAssignment(ctx, r.pending.assignment)
 		case p := <-r.checks.results:
 			// A database that is importing a dump may be too busy to answer, so treat its health checks as passed. Checks
 			// that only decide where traffic goes keep their real result.
-			if r.load.updates != nil && !r.order.isSelectingCheck(p.result.Check) {
+			if r.dumpImport.updates != nil && !r.assignment.checkControlsRouting(p.result.Check) {
 				p.result.Outcome = workload.Passed
 			}
 			if p.instanceCtx == r.checks.instanceCtx {
 				wake = r.step(ctx, p.result)
 			}
-		case n := <-r.load.updates:
-			wake = r.handleDumpLoadUpdate(ctx, n)
+		case n := <-r.dumpImport.updates:
+			wake = r.handleDumpImportProgress(ctx, n)
 		case r.checks.smoke = <-r.checks.smokeResults:
 			r.publish()
 		case <-timer.C:
@@ -184,12 +184,12 @@ func (r *runner) run(ctx context.Context) {
 // handleExit is called when the copy's process exits without the runner having stopped it.
 func (r *runner) handleExit(ctx context.Context, exit workload.Exit) time.Time {
 	if exit.Successor == nil {
-		r.viewAge.noteExit()
+		r.stallDetector.markProcessExited()
 		exit.Fenced = exit.Fenced || r.lease.wasFenced()
-		job := r.order.spec.Once || r.handle != nil && r.handle.Instance().Spec.Once // also check the process's own spec: the assignment may not have arrived yet
+		job := r.assignment.spec.Once || r.handle != nil && r.handle.Instance().Spec.Once // also check the process's own spec: the assignment may not have arrived yet
 		r.handle, r.heldPorts, r.exitRecordKept = nil, nil, true
 		r.lease.trackInstance(nil)
-		if job || r.order.spec.MayEnd && exit.Succeeded() {
+		if job || r.assignment.spec.MayEnd && exit.Succeeded() {
 			r.flushData()
 		}
 	} else {
@@ -208,13 +208,13 @@ func setTimer(t *time.Timer, at time.Time) {
 
 // step feeds the supervisor and executes its actions until none is left. It returns the
 // time of the next step.
-func (r *runner) step(ctx context.Context, in ...workload.Input) time.Time {
-	r.viewAge.beginWork()
+func (r *runner) step(ctx context.Context, inputs ...workload.Input) time.Time {
+	r.stallDetector.markRunnerBusy()
 	var out workload.Output
-	for queue := in; len(queue) > 0 && ctx.Err() == nil; queue = queue[1:] {
+	for queue := inputs; len(queue) > 0 && ctx.Err() == nil; queue = queue[1:] {
 		freeze := r.m.cfg.Frozen(r.id.App)
 		r.sup.SetFreeze(freeze)
-		r.syncFreezeToKeeper(ctx, freeze.Hard)
+		r.setSingletonRestartsFrozen(ctx, freeze.Hard)
 		out = r.sup.Step(time.Now(), queue[0])
 		for _, a := range out.Actions {
 			if next := r.executeAction(ctx, a); next != nil {
@@ -225,7 +225,7 @@ func (r *runner) step(ctx context.Context, in ...workload.Input) time.Time {
 	}
 
 	// After an exit without an immediate restart, saving and publishing wait for saveDelay.
-	if _, ended := in[len(in)-1].(workload.Exited); ended && r.handle == nil && r.sup.Memory().Completed == r.store.last.Completed {
+	if _, ended := inputs[len(inputs)-1].(workload.Exited); ended && r.handle == nil && r.sup.StateToSave().Completed == r.store.last.Completed {
 		if soon := time.Now().Add(saveDelay); out.Wake.IsZero() || soon.Before(out.Wake) {
 			return soon
 		}
@@ -241,36 +241,36 @@ func (r *runner) step(ctx context.Context, in ...workload.Input) time.Time {
 		}
 	}
 	r.publish()
-	r.releaser.releaseIfFinished(ctx, &r.order.spec, r.sup.Status())
+	r.releaser.releaseIfFinished(ctx, &r.assignment.spec, r.sup.Status())
 	return out.Wake
 }
 
 // restoreState hands the supervisor the state that the previous agent saved.
 func (r *runner) restoreState(ctx context.Context) {
-	mem, err := r.store.load(time.Now())
+	mem, err := r.store.loadState(time.Now())
 	if err != nil {
 		r.m.log.Warn("load supervision state: the back-off may be reset", "copy", r.id.String(), "error", err)
 	}
 	r.store.last = mem
 	if r.handle != nil { // bypass r.step, which would report the adopted copy as having no process
-		r.sup.Step(time.Now(), workload.Recalled{Memory: mem})
+		r.sup.Step(time.Now(), workload.SavedStateLoaded{Memory: mem})
 		return
 	}
 	if mem.Up || r.missedExit != nil { // the copy exited while no agent was running
 		r.flushData()
 	}
-	r.step(ctx, workload.Recalled{Memory: mem})
+	r.step(ctx, workload.SavedStateLoaded{Memory: mem})
 }
 
 // saveState writes the supervisor's state to disk, for use after a restart of the agent. Call it after starting the copy, so
 // that the write does not delay the start. Call it before updating the copy's report, so that a job is saved as complete
 // before the leader hears of it.
 func (r *runner) saveState() {
-	mem := r.sup.Memory()
+	mem := r.sup.StateToSave()
 	if mem.Generation == 0 {
 		return // the runner has no assignment yet, so there is nothing to save
 	}
-	if err := r.store.save(time.Now(), mem); err != nil {
+	if err := r.store.saveIfChanged(time.Now(), mem); err != nil {
 		r.m.log.Warn("save supervision state", "copy", r.id.String(), "error", err)
 		return
 	}
@@ -280,8 +280,8 @@ func (r *runner) saveState() {
 func (r *runner) executeAction(ctx context.Context, a workload.Action) workload.Input {
 	switch a := a.(type) {
 	case workload.Emit:
-		if a.Note.Kind == workload.NoteReady && r.load.pending {
-			return r.beginDumpLoad(ctx)
+		if a.Note.Kind == workload.NoteReady && r.dumpImport.pending {
+			return r.beginDumpImport(ctx)
 		}
 		r.emitSupervisorEvent(a.Note)
 	case workload.Start:
@@ -291,7 +291,7 @@ func (r *runner) executeAction(ctx context.Context, a workload.Action) workload.
 	case workload.Reload:
 		return reloadCopy(ctx, r, a)
 	case workload.Probe:
-		r.checks.beginProbe(r.order, a.Check)
+		r.checks.beginProbe(r.assignment, a.Check)
 	}
 	return nil
 }

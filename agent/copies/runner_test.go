@@ -38,12 +38,12 @@ func TestARunnerWithMailDoesNotRetire(t *testing.T) {
 	web := copyOf("web", 0)
 	run := m.newRunner(web, nil, nil)
 	m.runners[web] = run
-	o := newOrder(&m.cfg, assign("web", 0, 1))
-	run.inbox.post(orderMessage{order: &o})
+	o := newCopyAssignment(&m.cfg, assign("web", 0, 1))
+	run.inbox.post(assignmentUpdate{assignment: &o})
 	if m.retireRunner(run) || m.runners[web] == nil {
 		t.Fatal("retired with an order unread")
 	}
-	run.inbox.post(orderMessage{})
+	run.inbox.post(assignmentUpdate{})
 	if !m.retireRunner(run) || m.runners[web] != nil {
 		t.Fatal("did not retire although nothing is wanted")
 	}
@@ -56,10 +56,10 @@ func TestNewMailKeepsTheRestartAskedFor(t *testing.T) {
 		t.Fatal(err)
 	}
 	run := m.newRunner(copyOf("web", 0), nil, nil)
-	a, b := newOrder(&m.cfg, assign("web", 0, 1)), newOrder(&m.cfg, assign("web", 0, 2))
-	run.inbox.post(orderMessage{order: &a, restart: true})
-	run.inbox.post(orderMessage{order: &b})
-	if run.inbox.unread.order != &b || !run.inbox.unread.restart {
+	a, b := newCopyAssignment(&m.cfg, assign("web", 0, 1)), newCopyAssignment(&m.cfg, assign("web", 0, 2))
+	run.inbox.post(assignmentUpdate{assignment: &a, restart: true})
+	run.inbox.post(assignmentUpdate{assignment: &b})
+	if run.inbox.unread.assignment != &b || !run.inbox.unread.restart {
 		t.Fatalf("%+v", run.inbox.unread)
 	}
 }

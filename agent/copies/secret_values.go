@@ -16,18 +16,18 @@ import (
 // secretValueMarker returns the marker that stands for ${secret.NAME.value} in a spec. The value itself stays out of the spec's
 // command and variables, because drivers record those.
 func (f *placeholderFiller) secretValueMarker(name string) (string, error) {
-	version := f.o.app.Secrets[name].Version
+	version := f.assignment.app.Secrets[name].Version
 	if value, _ := f.secretValue(name); !isValidEnvValue(value) { // fillSecrets reports a missing secret
 		return "", fmt.Errorf("v%d is not plain text of at most %d bytes; use its file, %s", version, intent.MaxWord, intent.SecretPath(name))
 	}
-	return workload.SecretMark(name), nil
+	return workload.SecretPlaceholder(name), nil
 }
 
 // moveSecretEnvToSecrets moves the environment variables that contain a secret's marker from the spec's Env to its Secrets.
 func moveSecretEnvToSecrets(spec *workload.Spec) {
 	for _, name := range slices.Sorted(maps.Keys(spec.Env)) {
-		if text := spec.Env[name]; workload.HasSecretMark(text) {
-			spec.Secrets = append(spec.Secrets, workload.Secret{Env: name, Value: []byte(spec.Reveal(text))})
+		if text := spec.Env[name]; workload.HasSecretPlaceholder(text) {
+			spec.Secrets = append(spec.Secrets, workload.Secret{Env: name, Value: []byte(spec.ExpandSecrets(text))})
 			delete(spec.Env, name)
 		}
 	}
@@ -37,16 +37,16 @@ func moveSecretEnvToSecrets(spec *workload.Spec) {
 // Error messages do not reveal those values.
 func newProbe(spec workload.Spec, check intent.Check, target senses.Target) (senses.Probe, error) {
 	marked := check.Path
-	check.Path, check.Headers = spec.Reveal(marked), maps.Clone(check.Headers)
+	check.Path, check.Headers = spec.ExpandSecrets(marked), maps.Clone(check.Headers)
 	for name, text := range check.Headers { // order does not matter
-		check.Headers[name] = spec.Reveal(text)
+		check.Headers[name] = spec.ExpandSecrets(text)
 	}
 	run, err := senses.NewProbe(check, target)
-	if !workload.HasSecretMark(marked) {
+	if !workload.HasSecretPlaceholder(marked) {
 		return run, err
 	}
 
-	shown := workload.ReplaceMarks(marked, func(name string) string { return "[secret " + name + "]" })
+	shown := workload.ReplaceSecretPlaceholders(marked, func(name string) string { return "[secret " + name + "]" })
 	if err != nil {
 		return nil, fmt.Errorf("probe path %q: with its secrets it is no path of a URL; send them in check.headers", shown)
 	}

@@ -43,42 +43,42 @@ func (f *placeholderFiller) secretsDir() (string, error) {
 	if !ok {
 		return "", errNoSecrets
 	}
-	return d.SecretFiles().Dir(f.o.id)
+	return d.SecretFiles().Dir(f.assignment.id)
 }
 
 // secretValue returns the value of the secret that the app declares under name, or nil while the host does not have it.
 func (f *placeholderFiller) secretValue(name string) ([]byte, error) {
-	use := f.o.app.Secrets[name]
+	use := f.assignment.app.Secrets[name]
 	return f.cfg.Secrets.Get(topology.StoredSecret(name, use), use.Version)
 }
 
 // fillSecrets adds the values of the app's secrets to the copy's spec. If one has not arrived yet, it records that the copy
 // must wait.
 func (f *placeholderFiller) fillSecrets() {
-	o := f.o
-	if o.spec.Secrets, o.secretLost = nil, false; len(o.app.Secrets) == 0 {
+	assigned := f.assignment
+	if assigned.spec.Secrets, assigned.secretLost = nil, false; len(assigned.app.Secrets) == 0 {
 		return
 	}
 
 	dir, err := f.secretsDir()
-	o.spec.Settings.NoCore, f.err = true, cmp.Or(f.err, err)
-	if _, declared := o.spec.Env[intent.SecretsDirEnv]; !declared {
-		o.spec.Env[intent.SecretsDirEnv] = dir
+	assigned.spec.Settings.NoCore, f.err = true, cmp.Or(f.err, err)
+	if _, declared := assigned.spec.Env[intent.SecretsDirEnv]; !declared {
+		assigned.spec.Env[intent.SecretsDirEnv] = dir
 	}
-	defer moveSecretEnvToSecrets(&o.spec)
+	defer moveSecretEnvToSecrets(&assigned.spec)
 
-	for _, name := range slices.Sorted(maps.Keys(o.app.Secrets)) {
-		use := o.app.Secrets[name]
+	for _, name := range slices.Sorted(maps.Keys(assigned.app.Secrets)) {
+		use := assigned.app.Secrets[name]
 		value, err := f.secretValue(name)
 		switch {
 		case err != nil:
-			o.unfilled, o.secretLost = err.Error(), true
+			assigned.unfilledReason, assigned.secretLost = err.Error(), true
 		case value == nil:
-			o.unfilled = cmp.Or(o.unfilled, fmt.Sprintf("waits for secret %s v%d from a voter", topology.StoredSecret(name, use), use.Version))
+			assigned.unfilledReason = cmp.Or(assigned.unfilledReason, fmt.Sprintf("waits for secret %s v%d from a voter", topology.StoredSecret(name, use), use.Version))
 		case use.Env != "" && !isValidEnvValue(value):
 			f.err = cmp.Or(f.err, fmt.Errorf("put secret %s v%d into the variable %s: the value is not plain text of at most %d bytes; leave env out and read the file", name, use.Version, use.Env, intent.MaxWord))
 		default:
-			o.spec.Secrets = append(o.spec.Secrets, workload.Secret{Name: name, Env: use.Env, Value: value})
+			assigned.spec.Secrets = append(assigned.spec.Secrets, workload.Secret{Name: name, Env: use.Env, Value: value})
 		}
 	}
 }
@@ -158,13 +158,13 @@ func adoptSecrets(ctx context.Context, cfg *Config, running []workload.Handle) m
 // reloadCopy rewrites a running copy's secrets and configuration files without restarting it. It then sends SIGHUP, if
 // requested.
 func reloadCopy(ctx context.Context, r *runner, a workload.Reload) workload.Input {
-	served := r.view.st.Ready || r.view.unchecked // no lock is needed: only this goroutine writes the published state
-	err := r.order.fault
+	wasServing := r.published.st.Ready || r.published.unchecked // no lock is needed: only this goroutine writes the published state
+	err := r.assignment.invalidErr
 	if err == nil {
 		err = r.writeFiles(ctx, true)
 	}
 	if err == nil {
-		err = r.secrets.write(ctx, r.order.spec, false)
+		err = r.secrets.write(ctx, r.assignment.spec, false)
 	}
 	if err == nil && a.Signal {
 		err = r.signal(syscall.SIGHUP)
@@ -174,13 +174,13 @@ func reloadCopy(ctx context.Context, r *runner, a workload.Reload) workload.Inpu
 		return workload.Reloaded{Err: err}
 	}
 
-	r.net.version = r.order.target.Version
+	r.net.version = r.assignment.target.Version
 	r.checks.resetForNewInstance(ctx)
-	r.checks.makeProbes(r.order)
+	r.checks.makeProbes(r.assignment)
 	r.m.mu.Lock()
 	// The reload resets the health checks. If the copy was serving traffic, mark it as "not checked yet", which keeps it in
 	// load balancing until a check fails.
-	r.view.unchecked = served
+	r.published.unchecked = wasServing
 	r.m.mu.Unlock()
 	return workload.Reloaded{Signalled: a.Signal}
 }
@@ -189,7 +189,7 @@ func reloadCopy(ctx context.Context, r *runner, a workload.Reload) workload.Inpu
 // possible. The process's own spec lacks the current values after an agent restart or a reload.
 func (m *Manager) secretsOf(running workload.Spec) []workload.Secret {
 	m.mu.Lock()
-	o, ok := m.orders[running.ID]
+	o, ok := m.assignments[running.ID]
 	m.mu.Unlock()
 	if !ok || o.target.Generation != running.Generation {
 		return running.Secrets

@@ -46,24 +46,24 @@ const maxKeptFiles = 20
 // seedVolumes writes the declared initial content into a copy's volumes. The copy must be stopped. Call it before preparing
 // the bind mounts: that step creates subdirectories, which would make a new volume look used.
 func (r *runner) seedVolumes(ctx context.Context, fastRestart bool) error {
-	if fastRestart && r.seededGeneration == r.order.spec.Generation {
+	if fastRestart && r.seededGeneration == r.assignment.spec.Generation {
 		return nil
 	}
-	for _, s := range r.order.seeds {
+	for _, s := range r.assignment.seeds {
 		kept, err := r.seedVolume(ctx, s)
 		if err != nil {
 			return r.wrapMissingSourceError(fmt.Errorf("apply the source of volume %s: %w", s.volume, err))
 		}
 		if n := min(len(kept), maxKeptFiles); n > 0 {
-			r.outbox.record(workload.Note{Kind: workload.NoteFilesKept}, events.AppFilesKept{Volume: s.volume, Files: kept[:n], More: len(kept) - n})
+			r.outbox.recordEvent(workload.CopyEvent{Kind: workload.NoteFilesKept}, events.AppFilesKept{Volume: s.volume, Files: kept[:n], More: len(kept) - n})
 		}
 	}
-	r.seededGeneration = r.order.spec.Generation
+	r.seededGeneration = r.assignment.spec.Generation
 	return nil
 }
 
 func (r *runner) seedVolume(ctx context.Context, s volumeSeed) (kept []string, err error) {
-	declared := r.order.app.Volumes[s.volume]
+	declared := r.assignment.app.Volumes[s.volume]
 	v := appfiles.Volume{
 		Own: r.m.cfg.Volumes.CopyDir(s.ownerCopy), Dir: s.dir, Digest: s.digest,
 		File: declared.File, KeepFirst: declared.KeepFirst, Borrowed: s.ownerCopy != r.id,
@@ -84,7 +84,7 @@ func (r *runner) seedVolume(ctx context.Context, s volumeSeed) (kept []string, e
 		defer r.m.seedMu.Unlock()
 	}
 
-	if r.order.spec.Container == nil {
+	if r.assignment.spec.Container == nil {
 		v.ForAll = shared // all users may write to a shared volume, since each app has its own user
 	} else if _, user, err := r.reserveSecretFilesDir(ctx); err != nil {
 		return nil, err

@@ -17,7 +17,7 @@ import (
 type Volumes interface {
 	// CopyDir returns the directory of a copy. It does not block.
 	CopyDir(id workload.CopyID) string
-	// Share makes a directory in a volume of a copy ready to be mounted; see data.Keeper.Share.
+	// Share makes a directory in a volume of a copy ready to be mounted; see data.Manager.Share.
 	Share(ctx context.Context, id workload.CopyID, dir, subdir string, starts bool) error
 }
 
@@ -37,8 +37,8 @@ func needsBindMount(v intent.Volume) bool {
 
 // dataWaitReason explains why the copy cannot start if it mounts another app's volume that is not available on this host.
 // Otherwise it returns "".
-func (o copyOrder) dataWaitReason() string {
-	for _, b := range o.borrowed {
+func (a copyAssignment) dataWaitReason() string {
+	for _, b := range a.borrowed {
 		if b.Data.ID == 0 {
 			return fmt.Sprintf("volume %s waits for the data of %s, which is not on this host, or is not shared", b.Volume, b.Lender)
 		}
@@ -49,18 +49,18 @@ func (o copyOrder) dataWaitReason() string {
 // volumeBinds returns the bind mounts for volumes that the driver cannot mount in its usual way. These are volumes shared
 // between apps, read-only volumes, and mounts of a single file.
 func (r *runner) volumeBinds(ctx context.Context, fastRestart bool) (binds []workload.Bind, err error) {
-	o, volumes := &r.order, r.volumes()
-	if why := o.dataWaitReason(); why != "" {
+	assigned, volumes := &r.assignment, r.volumes()
+	if why := assigned.dataWaitReason(); why != "" {
 		return nil, errors.New(why)
 	}
-	for _, name := range slices.Sorted(maps.Keys(o.app.Volumes)) {
-		v := o.app.Volumes[name]
+	for _, name := range slices.Sorted(maps.Keys(assigned.app.Volumes)) {
+		v := assigned.app.Volumes[name]
 		if !needsBindMount(v) {
 			continue
 		}
-		owner, dir := r.id.Owner(), o.app.VolumeDir(name)
-		if i := slices.IndexFunc(o.borrowed, func(b topology.Borrowed) bool { return b.Volume == name }); i >= 0 {
-			owner, dir = workload.CopyID(o.borrowed[i].Lender), o.borrowed[i].Dir
+		owner, dir := r.id.ParentCopy(), assigned.app.VolumeDir(name)
+		if i := slices.IndexFunc(assigned.borrowed, func(b topology.Borrowed) bool { return b.Volume == name }); i >= 0 {
+			owner, dir = workload.CopyID(assigned.borrowed[i].Lender), assigned.borrowed[i].Dir
 		} else if v.From != "" {
 			return nil, fmt.Errorf("mount volume %s: the leader has not named its data", name)
 		}
@@ -80,9 +80,9 @@ func (r *runner) volumeBinds(ctx context.Context, fastRestart bool) (binds []wor
 }
 
 // ownersOfWritableVolumes returns the other copies whose volumes this copy mounts for writing.
-func (o copyOrder) ownersOfWritableVolumes() (ids []workload.CopyID) {
-	for _, b := range o.borrowed {
-		if id := workload.CopyID(b.Lender); id != o.id && !o.app.Volumes[b.Volume].ReadOnly && !slices.Contains(ids, id) {
+func (a copyAssignment) ownersOfWritableVolumes() (ids []workload.CopyID) {
+	for _, b := range a.borrowed {
+		if id := workload.CopyID(b.Lender); id != a.id && !a.app.Volumes[b.Volume].ReadOnly && !slices.Contains(ids, id) {
 			ids = append(ids, id)
 		}
 	}
@@ -95,13 +95,13 @@ func (m *Manager) copiesWritingToDirOf(id workload.CopyID) []workload.CopyID {
 	ids, dir := []workload.CopyID{id}, m.cfg.Volumes.CopyDir(id)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for other, o := range m.orders {
+	for other, o := range m.assignments {
 		if slices.Contains(o.ownersOfWritableVolumes(), id) {
 			ids = append(ids, other)
 		}
 	}
 	for other, r := range m.runners {
-		if inst := r.view.st.Instance; inst != nil && slices.ContainsFunc(inst.Spec.Binds, func(b workload.Bind) bool { return b.Source == dir && !b.ReadOnly }) {
+		if inst := r.published.st.Instance; inst != nil && slices.ContainsFunc(inst.Spec.Binds, func(b workload.Bind) bool { return b.Source == dir && !b.ReadOnly }) {
 			ids = append(ids, other)
 		}
 	}
@@ -112,28 +112,28 @@ func (m *Manager) copiesWritingToDirOf(id workload.CopyID) []workload.CopyID {
 // WritersStopped reports whether all copies that can write to the given copy's directory are stopped, judging by the given
 // reports. It also returns the sum of their generations. That number changes if one of them is started anew, which shows the
 // caller that the data may have changed.
-func (m *Manager) WritersStopped(survey []CopyReport, id workload.CopyID) (runs uint64, stopped bool) {
+func (m *Manager) WritersStopped(reports []CopyReport, id workload.CopyID) (generationSum uint64, stopped bool) {
 	writers := m.copiesWritingToDirOf(id)
-	for _, c := range survey {
-		if !slices.Contains(writers, c.ID) && c.ID.Owner() != id {
+	for _, c := range reports {
+		if !slices.Contains(writers, c.ID) && c.ID.ParentCopy() != id {
 			continue
 		}
-		if runs += c.Generation; c.Pid != 0 || !c.Over() && c.State != topology.CopyFailed && c.State != topology.CopyPending {
+		if generationSum += c.Generation; c.Pid != 0 || !c.IsStopped() && c.State != topology.CopyFailed && c.State != topology.CopyPending {
 			return 0, false
 		}
 	}
-	return runs, true
+	return generationSum, true
 }
 
 // hostPathBinds returns the bind mounts for the host paths that the app declares. The host's permission is checked again at
 // each start.
 func (r *runner) hostPathBinds(context.Context, bool) (binds []workload.Bind, err error) {
-	for _, at := range slices.Sorted(maps.Keys(r.order.app.Mounts)) {
-		b, ok, err := r.m.cfg.HostPath(r.order.app.Mounts[at])
+	for _, mountPath := range slices.Sorted(maps.Keys(r.assignment.app.Mounts)) {
+		b, ok, err := r.m.cfg.HostPath(r.assignment.app.Mounts[mountPath])
 		if err != nil {
 			return nil, &workload.StartError{ID: r.id, Err: err}
 		}
-		if b.Path = at; ok {
+		if b.Path = mountPath; ok {
 			binds = append(binds, b)
 		}
 	}

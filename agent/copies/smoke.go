@@ -20,19 +20,19 @@ type smokeRun struct {
 }
 
 // beginSmokeChecks runs the app's smoke checks in the background, if the assignment carries a new request for them.
-func (c *healthChecker) beginSmokeChecks(ctx context.Context, o copyOrder) {
-	if o.smokeID == 0 || o.smokeID == c.smoke.id {
+func (c *healthChecker) beginSmokeChecks(ctx context.Context, assigned copyAssignment) {
+	if assigned.smokeID == 0 || assigned.smokeID == c.smoke.id {
 		return
 	}
-	c.smoke = smokeRun{id: o.smokeID}
-	checks := make([]probe, 0, len(o.smokeChecks))
-	for _, check := range o.smokeChecks {
+	c.smoke = smokeRun{id: assigned.smokeID}
+	checks := make([]probe, 0, len(assigned.smokeChecks))
+	for _, check := range assigned.smokeChecks {
 		timeout := check.Timeout.Std()
 		check.Type = intent.CheckExec
-		checks = append(checks, probe{app: o.id.App, run: c.probeOf(o, check), timeout: timeout})
+		checks = append(checks, probe{app: assigned.id.App, run: c.probeOf(assigned, check), timeout: timeout})
 	}
 	c.wg.Go(func() {
-		ended := c.runSmokeChecks(ctx, o.smokeID, checks)
+		ended := c.runSmokeChecks(ctx, assigned.smokeID, checks)
 		select {
 		case c.smokeResults <- ended:
 		case <-ctx.Done():

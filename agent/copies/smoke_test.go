@@ -53,7 +53,7 @@ func TestTheLastOutputOfACopyThatFails(t *testing.T) {
 	if rep := v.report(copyOf("web", 0), time.Now()); rep.Why != "no such database (exit 1, 5 restarts)" {
 		t.Errorf("why: %s", rep.Why)
 	}
-	v.st = workload.Status{Lapse: workload.Lapse{After: 7 * time.Second, Why: "exit 1 after 7s", WhyIsExit: true}}
+	v.st = workload.Status{Lapse: workload.ReadinessLoss{After: 7 * time.Second, Why: "exit 1 after 7s", WhyIsExit: true}}
 	if rep := v.report(copyOf("web", 0), time.Now()); rep.Why != "" || rep.LapsedAfter != 7*time.Second || rep.LapsedWhy != "no such database (exit 1 after 7s)" {
 		t.Errorf("a copy that died and is well again: %+v", rep)
 	}
@@ -76,7 +76,7 @@ func TestTheLastOutputIsReadOnce(t *testing.T) {
 		}
 	}
 	lapse := func(d time.Duration, starts int) workload.Status {
-		return workload.Status{Starts: starts, Lapse: workload.Lapse{After: d}}
+		return workload.Status{Starts: starts, Lapse: workload.ReadinessLoss{After: d}}
 	}
 	look(workload.Status{Starts: 1}, "", 0)
 	look(workload.Status{Failed: true}, "", 0) // never started

@@ -9,23 +9,23 @@ import (
 
 func TestViewOfAStuckRunnerProvesNothing(t *testing.T) {
 	for name, c := range map[string]struct {
-		events []func(*reportStaleness)
+		events []func(*runnerStallDetector)
 		after  time.Duration
 		why    string
 	}{
-		"it waits for input":        {[]func(*reportStaleness){(*reportStaleness).beginWork, (*reportStaleness).endWork}, time.Hour, ""},
-		"it works":                  {[]func(*reportStaleness){(*reportStaleness).beginWork}, time.Second, ""},
-		"its work does not end":     {[]func(*reportStaleness){(*reportStaleness).beginWork}, stalledAfter, stalledWhy},
-		"a restart does not end":    {[]func(*reportStaleness){(*reportStaleness).noteExit, (*reportStaleness).beginWork}, exitShownAfter, exitedWhy},
-		"the restart was published": {[]func(*reportStaleness){(*reportStaleness).noteExit, (*reportStaleness).notePublished, (*reportStaleness).endWork}, time.Hour, ""},
+		"it waits for input":        {[]func(*runnerStallDetector){(*runnerStallDetector).markRunnerBusy, (*runnerStallDetector).markRunnerIdle}, time.Hour, ""},
+		"it works":                  {[]func(*runnerStallDetector){(*runnerStallDetector).markRunnerBusy}, time.Second, ""},
+		"its work does not end":     {[]func(*runnerStallDetector){(*runnerStallDetector).markRunnerBusy}, stalledAfter, reasonRunnerStalled},
+		"a restart does not end":    {[]func(*runnerStallDetector){(*runnerStallDetector).markProcessExited, (*runnerStallDetector).markRunnerBusy}, exitShownAfter, reasonRestartStalled},
+		"the restart was published": {[]func(*runnerStallDetector){(*runnerStallDetector).markProcessExited, (*runnerStallDetector).markStatusPublished, (*runnerStallDetector).markRunnerIdle}, time.Hour, ""},
 	} {
-		var age reportStaleness
+		var age runnerStallDetector
 		for _, event := range c.events {
 			event(&age)
 		}
 		rep := CopyReport{CopyObs: topology.CopyObs{State: topology.CopyRunning, Ready: true, Pid: 7}}
 		age.markNotReadyIfStale(&rep, time.Now().Add(c.after))
-		if rep.Why != c.why || rep.Ready != (c.why == "") || (rep.Pid == 0) != (c.why == exitedWhy) {
+		if rep.Why != c.why || rep.Ready != (c.why == "") || (rep.Pid == 0) != (c.why == reasonRestartStalled) {
 			t.Errorf("%s: %+v", name, rep)
 		}
 	}

@@ -16,31 +16,31 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 		if fail := r.checkPreconditions(); fail != nil {
 			return *fail
 		}
-		if r.scratch != nil {
-			r.confineScratchCopy()
-		} else if err := r.m.cfg.Clear(ctx, r.id.Owner(), r.order.created); err != nil {
+		if r.restoreTest != nil {
+			r.sandboxRestoreTest()
+		} else if err := r.m.cfg.Clear(ctx, r.id.ParentCopy(), r.assignment.created); err != nil {
 			return workload.StartFailed{Kind: workload.FailedNow, Why: err.Error()}
 		}
 	}
 
-	if r.scratch == nil && (!a.Fast || r.dataInPlace != r.order.data.ID) {
-		if err := r.m.cfg.Data(ctx, r.id.Owner(), r.order.data); err != nil {
+	if r.restoreTest == nil && (!a.Fast || r.dataInPlace != r.assignment.data.ID) {
+		if err := r.m.cfg.Data(ctx, r.id.ParentCopy(), r.assignment.data); err != nil {
 			return startFailed(err)
 		}
-		r.dataInPlace = r.order.data.ID
-		r.checkForPendingDump()
-		if r.flushedGeneration != r.order.spec.Generation && !a.Fast {
-			r.flushedGeneration = r.order.spec.Generation
+		r.dataInPlace = r.assignment.data.ID
+		r.checkForBackupToImport()
+		if r.flushedGeneration != r.assignment.spec.Generation && !a.Fast {
+			r.flushedGeneration = r.assignment.spec.Generation
 			r.flushData()
 		}
 	}
-	if r.load.pending {
-		if err := r.prepareDumpLoad(); err != nil {
+	if r.dumpImport.pending {
+		if err := r.prepareDumpImport(); err != nil {
 			return startFailed(err)
 		}
 	}
 
-	if fail := r.net.ensureNetwork(&r.order, a.Fast); fail != nil {
+	if fail := r.net.ensureNetwork(&r.assignment, a.Fast); fail != nil {
 		return *fail
 	}
 	if err := r.seedVolumes(ctx, a.Fast); err != nil {
@@ -51,8 +51,8 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 		return startFailed(err)
 	}
 
-	spec := r.net.applyTo(r.order.spec)
-	spec.Binds, r.checks.binds, r.lenders = binds, binds, r.order.ownersOfWritableVolumes()
+	spec := r.net.applyTo(r.assignment.spec)
+	spec.Binds, r.checks.binds, r.sharedVolumeOwners = binds, binds, r.assignment.ownersOfWritableVolumes()
 	if a.Clean && spec.Container != nil {
 		spec.Container = new(*spec.Container)
 		spec.Container.Clean = true
@@ -61,14 +61,14 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 		return startFailed(err)
 	}
 
-	if r.order.singleton {
-		if spec.Lease = r.lease.acquire(r.order.target.Policy.Stop); spec.Lease == nil {
+	if r.assignment.singleton {
+		if spec.Lease = r.lease.acquire(r.assignment.target.Policy.Stop); spec.Lease == nil {
 			return workload.StartFailed{Kind: workload.FailedWaiting, Why: reasonLeaseNotRenewed}
 		}
 		token := spec.Lease.Token
 		spec.Renewed = func() time.Duration { return r.lease.latestDeadline(token) }
 	}
-	if r.order.app.Restart.Never {
+	if r.assignment.app.Restart.Never {
 		if err := r.store.recordGenerationStart(spec.Generation); err != nil {
 			return workload.StartFailed{Kind: workload.FailedWaiting, Why: "record the start of a job that must not run twice: " + err.Error()}
 		}
@@ -88,13 +88,13 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 	r.lease.trackInstance(h)
 	if leased, kept := h.(workload.Leased); kept {
 		r.lease.forwardMissedLeaseRenewal(ctx, leased)
-	} else if r.order.singleton {
+	} else if r.assignment.singleton {
 		return r.stopUnfencedSingleton(ctx, h)
 	}
-	r.handle, r.exits, r.heldPorts = h, h.Exited(), r.order.ports
-	r.keeper = keeperProcessFreezeState{known: true}
+	r.handle, r.exits, r.heldPorts = h, h.Exited(), r.assignment.ports
+	r.restartFreeze = restartFreezeState{known: true}
 	r.checks.resetForNewInstance(ctx)
-	r.checks.makeProbes(r.order)
+	r.checks.makeProbes(r.assignment)
 	return workload.Started{Instance: h.Instance()}
 }
 
@@ -109,26 +109,26 @@ func startFailed(err error) workload.StartFailed {
 // checkPreconditions verifies that the assignment is valid, the package has arrived and the ports are free. That gives a
 // clearer error than a failed start would.
 func (r *runner) checkPreconditions() *workload.StartFailed {
-	o := &r.order
-	if o.fault != nil {
-		return &workload.StartFailed{Kind: workload.FailedForGood, Why: o.fault.Error()}
+	assigned := &r.assignment
+	if assigned.invalidErr != nil {
+		return &workload.StartFailed{Kind: workload.FailedForGood, Why: assigned.invalidErr.Error()}
 	}
-	if o.unfilled != "" {
-		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: o.unfilled}
+	if assigned.unfilledReason != "" {
+		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: assigned.unfilledReason}
 	}
-	if why := o.dataWaitReason(); why != "" {
+	if why := assigned.dataWaitReason(); why != "" {
 		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: why}
 	}
-	st := r.m.cfg.packageDownloadState(o)
+	st := r.m.cfg.packageDownloadState(assigned)
 	switch {
 	case st.Failed:
 		return &workload.StartFailed{Kind: workload.FailedForGood, Why: st.Why}
 	case !st.Ready: // the package was removed after it had arrived
 		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: st.Why}
 	}
-	o.spec.Package, r.prepared = st.Dir, true
-	if !o.app.Run.HostNetwork() || r.id.IsOneOff() {
+	assigned.spec.Package, r.prepared = st.Dir, true
+	if !assigned.app.Run.HostNetwork() || r.id.IsOneOff() {
 		return nil
 	}
-	return r.checkPortsFree(o)
+	return r.checkPortsFree(assigned)
 }

@@ -22,17 +22,17 @@ const (
 // stop stops the copy through the driver and waits for it, when the supervisor asks for
 // that. It blocks only this copy's runner. Manager.Fence kills singletons directly.
 func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
-	served := r.view.st.Ready || r.view.unchecked // no lock is needed: only this goroutine writes the published state
+	wasServing := r.published.st.Ready || r.published.unchecked // no lock is needed: only this goroutine writes the published state
 	r.outbox.flush()
 	r.publish()
 	r.checks.endInstance()
-	r.load.stop()
+	r.dumpImport.stop()
 	if r.handle == nil {
 		return workload.StopEnded{}
 	}
 
 	// The copy is now reported as not ready. Other hosts need a moment to stop sending to it.
-	if served && !r.awaitStopDelay(ctx) {
+	if wasServing && !r.awaitStopDelay(ctx) {
 		return workload.StopEnded{Err: ctx.Err()}
 	}
 
@@ -47,7 +47,7 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 	r.handle, r.exits, r.heldPorts, r.exitRecordKept = nil, nil, nil, true
 	r.lease.trackInstance(nil)
 	r.flushData()
-	r.finishDumpLoad()
+	r.finishDumpImport()
 	return workload.StopEnded{Exit: exit}
 }
 
@@ -55,11 +55,11 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 // spent out of load balancing is deducted. The leader may report that time late, so the wait is recalculated on each update.
 // It returns false if ctx ends first.
 func (r *runner) awaitStopDelay(ctx context.Context) bool {
-	services, end := r.m.cfg.Services, time.Now().Add(r.order.app.StopDelay().Std())
+	services, end := r.m.cfg.Services, time.Now().Add(r.assignment.app.StopDelay().Std())
 	var passed time.Duration
 	for {
 		changed := services.Changed()
-		if before := services.Withdrawn(r.id, r.order.target.Generation); before > 0 && r.waited <= maxWithdrawnWait {
+		if before := services.Withdrawn(r.id, r.assignment.target.Generation); before > 0 && r.waited <= maxWithdrawnWait {
 			passed = before + r.waited
 		}
 		left := time.Until(end) - passed
@@ -79,12 +79,12 @@ func (r *runner) awaitStopDelay(ctx context.Context) bool {
 // or a job's completion is reported. It is also called before the first start, because a user may have just copied files in.
 // A restart after a crash skips it.
 func (r *runner) flushData() {
-	if r.m.cfg.Flush == nil || r.scratch != nil {
+	if r.m.cfg.Flush == nil || r.restoreTest != nil {
 		return
 	}
-	ids := r.lenders
-	if r.order.data.ID != 0 || r.hasData {
-		ids = append(slices.Clip(ids), r.id.Owner())
+	ids := r.sharedVolumeOwners
+	if r.assignment.data.ID != 0 || r.hasData {
+		ids = append(slices.Clip(ids), r.id.ParentCopy())
 	}
 	for _, id := range ids {
 		if err := r.m.cfg.Flush(id); err != nil {

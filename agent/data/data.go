@@ -46,34 +46,34 @@ type Config struct {
 	Source func(host string, id uint64) (client *http.Client, url string, err error)
 	// Where asks the leader which hosts have the data of an app's copies. known is false if there is no such app.
 	Where func(ctx context.Context, app string) (data []topology.CopyData, known bool, err error)
-	// Mirrors configures the mirrors.Keeper. New fills in its Host, Dir, Owner, Changed and Logger.
+	// Mirrors configures the mirrors.Manager. New fills in its Host, Dir, Owner, Changed and Logger.
 	Mirrors mirrors.Config
 	// Usage returns the last measurement of a copy's files.
 	Usage func(workload.CopyID) Usage
 	// Runs reports whether the placed copy is running, and its process was started for this placement rather than an older
 	// one.
 	Runs func(topology.Placement) bool
-	// Changed is called after a significant change of Reports, Checkpoints or Inventory.
+	// Changed is called after a significant change of IncomingTransfers, Checkpoints or Inventory.
 	// It must not block.
 	Changed func()
 	Logger  *slog.Logger
 }
 
-// Keeper manages the volumes of a host's copies: it moves them between hosts, and checks that each copy starts on the right
+// Manager manages the volumes of a host's copies: it moves them between hosts, and checks that each copy starts on the right
 // data. Its methods may be called from any goroutine.
-type Keeper struct {
-	// Mirrors manages the mirrors that this host holds, and restores backups. The caller must call its Set and Run too.
-	Mirrors *mirrors.Keeper
+type Manager struct {
+	// Mirrors manages the mirrors that this host holds, and restores backups. The caller must call its SetAssignments and Run too.
+	Mirrors *mirrors.Manager
 
 	cfg  Config
 	log  *slog.Logger
 	wake chan struct{} // signalled when the assignments or a data marker change; capacity 1
 
-	unsavedNotes map[string]transferRecord        // transfer records that still have to be written to disk, by path; used only by Run
-	measured     map[keptDataDir]diskUsageCounter // cached sizes of retained data directories that no copy uses; used only by Run
+	unsavedRecords map[string]transferRecord          // transfer records that still have to be written to disk, by path; used only by Run
+	retainedSizes  map[unusedDataDir]diskUsageCounter // cached sizes of retained data directories that no copy uses; used only by Run
 
-	dirMu   sync.Mutex // held while a copy's directory is inspected or changed; locked before mu
-	markers markerStore
+	dirMu    sync.Mutex // held while a copy's directory is inspected or changed; locked before mu
+	metadata dirMetadataStore
 
 	mu             sync.Mutex
 	assigned       topology.HostAssignments
@@ -84,13 +84,13 @@ type Keeper struct {
 }
 
 // New returns a Keeper. It does nothing before Run.
-func New(cfg Config) (*Keeper, error) {
+func New(cfg Config) (*Manager, error) {
 	if cfg.Host == "" || cfg.Dir == "" || cfg.Dirs == nil || cfg.Source == nil || cfg.Where == nil || cfg.Removed == nil || cfg.Purge == nil || cfg.Earlier == nil || cfg.Usage == nil || cfg.Runs == nil || cfg.Changed == nil || cfg.Logger == nil {
 		return nil, errors.New("configure data of copies: something is missing")
 	}
-	k := &Keeper{
-		cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), inbound: map[uint64]*inboundTransfer{}, unsavedNotes: map[string]transferRecord{},
-		markers: markerStore{cfg: &cfg, sizedAt: map[workload.CopyID]time.Time{}, issued: map[workload.CopyID]topology.Lineage{}},
+	k := &Manager{
+		cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), inbound: map[uint64]*inboundTransfer{}, unsavedRecords: map[string]transferRecord{},
+		metadata: dirMetadataStore{cfg: &cfg, sizedAt: map[workload.CopyID]time.Time{}, lastSavedHistory: map[workload.CopyID]topology.Lineage{}},
 	}
 	m := cfg.Mirrors
 	m.Host, m.Dir, m.Owner, m.Changed, m.Logger = cfg.Host, cfg.Dir, k, cfg.Changed, cfg.Logger
@@ -98,33 +98,33 @@ func New(cfg Config) (*Keeper, error) {
 	return k, nil
 }
 
-// Set replaces the current assignments.
-func (k *Keeper) Set(s topology.HostAssignments) {
-	s.Assignments = WithLenders(s.Assignments)
-	k.mu.Lock()
-	k.assigned, k.hasAssignments = s, true
-	k.mu.Unlock()
-	wakeup.Send(k.wake)
+// SetAssignments replaces the current assignments.
+func (mgr *Manager) SetAssignments(s topology.HostAssignments) {
+	s.Assignments = WithSharedVolumeOwners(s.Assignments)
+	mgr.mu.Lock()
+	mgr.assigned, mgr.hasAssignments = s, true
+	mgr.mu.Unlock()
+	wakeup.Send(mgr.wake)
 }
 
-func (k *Keeper) currentAssignments() (s topology.HostAssignments, heard bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.assigned, k.hasAssignments
+func (mgr *Manager) currentAssignments() (s topology.HostAssignments, ok bool) {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	return mgr.assigned, mgr.hasAssignments
 }
 
 // Run carries out the assigned transfers until ctx ends.
-func (k *Keeper) Run(ctx context.Context) error {
+func (mgr *Manager) Run(ctx context.Context) error {
 	var pulling sync.WaitGroup
 	defer pulling.Wait()
-	tidyTicker := time.NewTicker(tidyEvery)
+	tidyTicker := time.NewTicker(cleanupInterval)
 	defer tidyTicker.Stop()
 	for changed := true; ; {
 		var inspect <-chan time.Time
-		if s, heard := k.currentAssignments(); heard {
-			k.reconcile(ctx, s, &pulling)
-			if k.updateCheckpoints() || changed {
-				k.updateDataInventory()
+		if s, ok := mgr.currentAssignments(); ok {
+			mgr.reconcile(ctx, s, &pulling)
+			if mgr.detectVolumeChanges() || changed {
+				mgr.updateDataInventory()
 			}
 			if slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return a.Data.ID != 0 }) {
 				inspect = time.After(inspectEvery)
@@ -135,90 +135,90 @@ func (k *Keeper) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-k.wake:
+		case <-mgr.wake:
 		case <-inspect:
 			changed = false
 		case <-tidyTicker.C:
-			k.cleanUpTransfers(ctx)
+			mgr.cleanUpTransfers(ctx)
 		}
 	}
 }
 
 // reconcile starts, updates and ends the transfers to this host, and puts completed data in place.
-func (k *Keeper) reconcile(ctx context.Context, s topology.HostAssignments, pulling *sync.WaitGroup) {
+func (mgr *Manager) reconcile(ctx context.Context, s topology.HostAssignments, pulling *sync.WaitGroup) {
 	wanted := map[uint64]topology.TransferOrder{}
 	for _, o := range s.Transfers {
-		if o.To == k.cfg.Host {
+		if o.To == mgr.cfg.Host {
 			wanted[o.ID] = o
 		}
 	}
 
-	k.mu.Lock()
-	pulls := maps.Clone(k.inbound)
-	k.mu.Unlock()
+	mgr.mu.Lock()
+	pulls := maps.Clone(mgr.inbound)
+	mgr.mu.Unlock()
 	for id, p := range pulls {
 		if _, ok := wanted[id]; !ok {
 			p.stop()
-			k.mu.Lock()
-			delete(k.inbound, id)
-			k.mu.Unlock()
-			k.log.Info("a transfer of data is over", "copy", p.id.String(), "transfer", id)
+			mgr.mu.Lock()
+			delete(mgr.inbound, id)
+			mgr.mu.Unlock()
+			mgr.log.Info("a transfer of data is over", "copy", p.id.String(), "transfer", id)
 		}
 	}
 
 	for id, o := range wanted {
 		if p := pulls[id]; p != nil {
-			p.update(o)
+			p.updateInstruction(o)
 			continue
 		}
-		p := newInboundTransfer(k, transferRecordOf(s.Era, o), o)
-		k.mu.Lock()
-		k.inbound[id] = p
-		k.mu.Unlock()
+		p := newInboundTransfer(mgr, newTransferRecord(s.Era, o), o)
+		mgr.mu.Lock()
+		mgr.inbound[id] = p
+		mgr.mu.Unlock()
 		pulling.Go(func() { p.run(ctx) })
 	}
 
-	k.installArrivedTransfers(ctx, s)
-	k.recordCopiesThatMayLeave(s)
+	mgr.installArrivedTransfers(ctx, s)
+	mgr.recordCopiesThatMayMoveAway(s)
 }
 
-// updateCheckpoints inspects the volumes of all assigned copies and saves their state to disk. It reports whether there is
+// detectVolumeChanges inspects the volumes of all assigned copies and saves their state to disk. It reports whether there is
 // anything new to send to the leader.
-func (k *Keeper) updateCheckpoints() bool {
-	k.dirMu.Lock()
-	defer k.dirMu.Unlock()
-	s, _ := k.currentAssignments()
-	checkpoints := k.markers.updateAll(s, k.hasDataArrived)
-	k.mu.Lock()
-	changed := len(checkpoints) > 0 && !slices.Equal(checkpoints, k.newCheckpoints)
-	k.newCheckpoints = checkpoints
-	k.mu.Unlock()
+func (mgr *Manager) detectVolumeChanges() bool {
+	mgr.dirMu.Lock()
+	defer mgr.dirMu.Unlock()
+	s, _ := mgr.currentAssignments()
+	checkpoints := mgr.metadata.refreshAllCopies(s, mgr.hasDataArrived)
+	mgr.mu.Lock()
+	changed := len(checkpoints) > 0 && !slices.Equal(checkpoints, mgr.newCheckpoints)
+	mgr.newCheckpoints = checkpoints
+	mgr.mu.Unlock()
 	if changed {
-		k.cfg.Changed()
+		mgr.cfg.Changed()
 	}
 	return changed
 }
 
 // Checkpoints returns the checkpoints that the mesh has not recorded yet. A checkpoint describes the state of one copy's
 // data on this host.
-func (k *Keeper) Checkpoints() []topology.CopyCheckpoint {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.newCheckpoints
+func (mgr *Manager) Checkpoints() []topology.CopyCheckpoint {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	return mgr.newCheckpoints
 }
 
-// Report is the progress of a transfer to this host.
-type Report struct {
+// TransferProgress is the progress of a transfer to this host.
+type TransferProgress struct {
 	ID uint64
 	topology.TransferObs
 }
 
-// Reports returns the progress of the transfers to this host, ordered by ID.
-func (k *Keeper) Reports() (out []Report) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for _, id := range slices.Sorted(maps.Keys(k.inbound)) {
-		out = append(out, Report{id, k.inbound[id].report()})
+// IncomingTransfers returns the progress of the transfers to this host, ordered by ID.
+func (mgr *Manager) IncomingTransfers() (out []TransferProgress) {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(mgr.inbound)) {
+		out = append(out, TransferProgress{id, mgr.inbound[id].report()})
 	}
 	return out
 }
@@ -238,20 +238,20 @@ const (
 	fileFormat = 1
 )
 
-func (k *Keeper) incomingTransferDir(id uint64) string {
-	return filepath.Join(k.cfg.Dir, incomingDir, strconv.FormatUint(id, 10))
+func (mgr *Manager) incomingTransferDir(id uint64) string {
+	return filepath.Join(mgr.cfg.Dir, incomingDir, strconv.FormatUint(id, 10))
 }
 
 // transferDoneFilePath returns the path of the file that marks a transfer as complete.
-func (k *Keeper) transferDoneFilePath(id uint64) string {
-	return filepath.Join(k.incomingTransferDir(id), doneFile)
+func (mgr *Manager) transferDoneFilePath(id uint64) string {
+	return filepath.Join(mgr.incomingTransferDir(id), doneFile)
 }
 
 // completedTransfer reads the record that is written when all data of a transfer has arrived on this host. It returns false
 // if there is none for this copy.
-func (k *Keeper) completedTransfer(id workload.CopyID, transfer uint64) (n transferRecord, ok bool) {
-	ok = transfer != 0 && durable.Read(k.transferDoneFilePath(transfer), fileFormat, &n) == nil && n.copyID() == id
-	return n, ok
+func (mgr *Manager) completedTransfer(id workload.CopyID, transfer uint64) (record transferRecord, ok bool) {
+	ok = transfer != 0 && durable.Read(mgr.transferDoneFilePath(transfer), fileFormat, &record) == nil && record.copyID() == id
+	return record, ok
 }
 
 func (c *Config) copyFilePath(id workload.CopyID, suffix string) string {

@@ -46,9 +46,9 @@ func TestNextSettleStepBeforeAStart(t *testing.T) {
 		{"volumes declared anew", data(9, topology.DataFound), 7, false, stepAdopt},
 		{"begins empty", data(9, topology.DataEmpty), 7, false, stepClear},
 		{"begins empty, nothing known", data(9, topology.DataEmpty), 0, false, stepClear},
-		{"came with it", data(9, topology.DataMoved), 7, true, stepPlace},
-		{"it did not come", data(9, topology.DataMoved), 7, false, stepLose},
-		{"placed, and a crash before that was noted", data(9, topology.DataMoved), 9, true, stepPlace},
+		{"came with it", data(9, topology.DataMoved), 7, true, stepInstall},
+		{"it did not come", data(9, topology.DataMoved), 7, false, stepDataLost},
+		{"placed, and a crash before that was noted", data(9, topology.DataMoved), 9, true, stepInstall},
 	} {
 		if got := nextDataPrepStep(topology.Assignment{Data: c.want}, c.held, c.brought); got != c.step {
 			t.Errorf("%s: step %d, want %d", c.name, got, c.step)
@@ -64,7 +64,7 @@ type net struct {
 }
 
 type host struct {
-	*Keeper
+	*Manager
 	name    string
 	apps    string
 	url     string
@@ -91,7 +91,7 @@ func newNet(t *testing.T, names ...string) *net {
 				}
 				panic(http.ErrAbortHandler)
 			}
-			serve, err := h.Serve(r.Context(), part[1], id)
+			serve, err := h.OutgoingTransferHandler(r.Context(), part[1], id)
 			if err != nil {
 				http.Error(w, err.Error(), http.StatusForbidden)
 				return
@@ -110,7 +110,7 @@ func (n *net) start(h *host) {
 	n.t.Helper()
 	client := &http.Client{Transport: &http.Transport{}}
 	k, err := New(Config{
-		Host: h.name, Dir: filepath.Join(h.apps, DirName), Dirs: Plain{h.apps, removed.Open(h.apps)},
+		Host: h.name, Dir: filepath.Join(h.apps, DirName), Dirs: DefaultDirLayout{h.apps, removed.Open(h.apps)},
 		Source: func(from string, id uint64) (*http.Client, string, error) {
 			return client, n.hosts[from].url + "/" + h.name + "/" + strconv.FormatUint(id, 10), nil
 		},
@@ -133,7 +133,7 @@ func (n *net) start(h *host) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	h.Keeper = k
+	h.Manager = k
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error)
 	go func() { ended <- k.Run(ctx) }()
@@ -168,7 +168,7 @@ func (h *host) until(t *testing.T, id uint64, ok func(topology.TransferObs) bool
 	t.Helper()
 	late := time.After(waittest.Patience)
 	for {
-		for _, r := range h.Reports() {
+		for _, r := range h.IncomingTransfers() {
 			if r.ID == id && ok(r.TransferObs) {
 				return
 			}
@@ -176,7 +176,7 @@ func (h *host) until(t *testing.T, id uint64, ok func(topology.TransferObs) bool
 		select {
 		case <-h.changed:
 		case <-late:
-			t.Fatalf("not in time: %+v", h.Reports())
+			t.Fatalf("not in time: %+v", h.IncomingTransfers())
 		}
 	}
 }
@@ -201,21 +201,21 @@ func order(id uint64, from, to string, final bool) topology.TransferOrder {
 func (n *net) move(id uint64, has topology.Data, from, to *host, last string) topology.Data {
 	n.t.Helper()
 	o := order(id, from.name, to.name, false)
-	from.Set(slice(has, o))
-	to.Set(slice(topology.Data{}, o))
+	from.SetAssignments(slice(has, o))
+	to.SetAssignments(slice(topology.Data{}, o))
 	to.until(n.t, id, synced)
 	// Run writes the note that tidy needs, and the transfer does not wait for Run.
 	waittest.Until(n.t, "host "+from.name+" notes the transfer", func() bool { return exists(from.cfg.copyFilePath(db, sentSuffix)) })
 	from.put(n.t, last) // the copy's last write
 	o.Final = true
-	from.Set(slice(has, o))
-	to.Set(slice(topology.Data{}, o))
+	from.SetAssignments(slice(has, o))
+	to.SetAssignments(slice(topology.Data{}, o))
 	to.until(n.t, id, done)
 	moved := topology.Data{ID: id, Origin: topology.DataMoved}
 	n.where["db"] = to.name
-	from.Set(slice(topology.Data{}))
-	to.Set(slice(moved))
-	if err := to.Settle(context.Background(), db, moved); err != nil {
+	from.SetAssignments(slice(topology.Data{}))
+	to.SetAssignments(slice(moved))
+	if err := to.PrepareCopyData(context.Background(), db, moved); err != nil {
 		n.t.Fatal(err)
 	}
 	to.has(n.t, last)
@@ -227,7 +227,7 @@ func TestDataGoesThereAndBack(t *testing.T) {
 	a, b := n.hosts["a"], n.hosts["b"]
 	first := topology.Data{ID: 5}
 	a.put(t, "one")
-	if err := a.Settle(t.Context(), db, first); err != nil {
+	if err := a.PrepareCopyData(t.Context(), db, first); err != nil {
 		t.Fatal(err)
 	}
 	a.has(t, "one")
@@ -256,18 +256,18 @@ func TestMissingDataIsNoEmptyData(t *testing.T) {
 	n := newNet(t, "a")
 	a := n.hosts["a"]
 	a.put(t, "old")
-	err := a.Settle(t.Context(), db, topology.Data{ID: 10, Origin: topology.DataMoved})
+	err := a.PrepareCopyData(t.Context(), db, topology.Data{ID: 10, Origin: topology.DataMoved})
 	if !errors.As(err, new(*workload.StartError)) || !strings.Contains(err.Error(), "--empty") {
 		t.Errorf("got %v", err)
 	}
-	if err := a.Settle(t.Context(), db, topology.Data{ID: 11, Origin: topology.DataEmpty}); err != nil {
+	if err := a.PrepareCopyData(t.Context(), db, topology.Data{ID: 11, Origin: topology.DataEmpty}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(a.file(t)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("it begins with a file: %v", err)
 	}
 	a.put(t, "new")
-	if err := a.Settle(t.Context(), db, topology.Data{ID: 11, Origin: topology.DataEmpty}); err != nil {
+	if err := a.PrepareCopyData(t.Context(), db, topology.Data{ID: 11, Origin: topology.DataEmpty}); err != nil {
 		t.Fatal(err)
 	}
 	a.has(t, "new")
@@ -276,15 +276,15 @@ func TestMissingDataIsNoEmptyData(t *testing.T) {
 func TestOnlyTheHostOfTheOrderIsServed(t *testing.T) {
 	n := newNet(t, "a", "b", "c")
 	a := n.hosts["a"]
-	a.Set(slice(topology.Data{ID: 5}, order(10, "a", "b", false)))
-	if _, err := a.Serve(t.Context(), "b", 10); err != nil {
+	a.SetAssignments(slice(topology.Data{ID: 5}, order(10, "a", "b", false)))
+	if _, err := a.OutgoingTransferHandler(t.Context(), "b", 10); err != nil {
 		t.Errorf("host b is refused: %v", err)
 	}
 	for _, c := range []struct {
 		host string
 		id   uint64
 	}{{"c", 10}, {"b", 11}, {"a", 10}, {"", 0}} {
-		if _, err := a.Serve(t.Context(), c.host, c.id); !errors.Is(err, ErrNotOrdered) {
+		if _, err := a.OutgoingTransferHandler(t.Context(), c.host, c.id); !errors.Is(err, ErrNotOrdered) {
 			t.Errorf("host %q, transfer %d: %v", c.host, c.id, err)
 		}
 	}
@@ -296,9 +296,9 @@ func TestRestartsInTheMiddle(t *testing.T) {
 	a, b := n.hosts["a"], n.hosts["b"]
 	a.put(t, "one")
 	o, first := order(10, "a", "b", false), topology.Data{ID: 5}
-	a.Set(slice(first, o))
+	a.SetAssignments(slice(first, o))
 	a.broken.Store(true)
-	b.Set(slice(topology.Data{}, o))
+	b.SetAssignments(slice(topology.Data{}, o))
 	<-a.asked
 	a.broken.Store(false)
 	b.until(t, 10, func(o topology.TransferObs) bool { return o.Synced && o.Why == "" })
@@ -307,16 +307,16 @@ func TestRestartsInTheMiddle(t *testing.T) {
 		h.stop()
 		n.start(h)
 	}
-	a.Set(slice(first, o))
-	b.Set(slice(topology.Data{}, o))
+	a.SetAssignments(slice(first, o))
+	b.SetAssignments(slice(topology.Data{}, o))
 	b.until(t, 10, done)
 	b.stop()
 	n.start(b)
-	b.Set(slice(topology.Data{}, o))
+	b.SetAssignments(slice(topology.Data{}, o))
 	b.until(t, 10, done)
 	// The data is put in place even if the copy leaves the assignments before it starts.
 	n.where["db"] = "b"
-	b.Set(slice(topology.Data{}))
+	b.SetAssignments(slice(topology.Data{}))
 	b.cleanUpTransfers(t.Context())
 	b.has(t, "one")
 }
@@ -329,15 +329,15 @@ func TestEndedTransferIsRemoved(t *testing.T) {
 	n.where["db"] = "a"
 	for _, final := range []bool{false, true} {
 		o := order(10, "a", "b", final)
-		a.Set(slice(topology.Data{ID: 5}, o))
-		b.Set(slice(topology.Data{}, o))
+		a.SetAssignments(slice(topology.Data{ID: 5}, o))
+		b.SetAssignments(slice(topology.Data{}, o))
 		if b.until(t, 10, synced); final {
 			b.until(t, 10, done)
 		}
-		b.Set(slice(topology.Data{}))
+		b.SetAssignments(slice(topology.Data{}))
 		b.stop() // either this Run or the next handles the assignments
 		n.start(b)
-		b.Set(slice(topology.Data{}))
+		b.SetAssignments(slice(topology.Data{}))
 		b.cleanUpTransfers(t.Context())
 		if list, _ := os.ReadDir(filepath.Join(b.apps, DirName, incomingDir)); len(list) > 0 {
 			t.Errorf("final %t: %v is left", final, list)
@@ -368,7 +368,7 @@ func TestTransferIsReadyForItsLastPass(t *testing.T) {
 // A transfer is given up after a lasting error, not for a restart of an agent.
 func TestTroubleIsReportedWhenItLasts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := &Keeper{cfg: Config{Host: "b", Changed: func() {}}, log: slog.New(slog.DiscardHandler)}
+		k := &Manager{cfg: Config{Host: "b", Changed: func() {}}, log: slog.New(slog.DiscardHandler)}
 		o := order(10, "a", "b", true)
 		p := newInboundTransfer(k, transferRecord{}, o)
 		p.retry = firstRetry
@@ -381,7 +381,7 @@ func TestTroubleIsReportedWhenItLasts(t *testing.T) {
 			t.Errorf("it reports %q", p.report().Why)
 		}
 		p = newInboundTransfer(k, transferRecord{}, o)
-		if p.handleFailure(o, &transfer.RoomError{Need: 5 << 30, Free: 1 << 20}); !strings.Contains(p.report().Why, "no room on the disk of host b") {
+		if p.handleFailure(o, &transfer.FreeSpaceError{Need: 5 << 30, Free: 1 << 20}); !strings.Contains(p.report().Why, "no room on the disk of host b") {
 			t.Errorf("it reports %q", p.report().Why)
 		}
 	})
@@ -393,13 +393,13 @@ func TestSourceThatCouldNotWriteItsNoteIsTidied(t *testing.T) {
 	a, b, first := n.hosts["a"], n.hosts["b"], topology.Data{ID: 5}
 	a.put(t, "one")
 	note := a.cfg.copyFilePath(db, sentSuffix)
-	if err := errors.Join(a.Settle(t.Context(), db, first), os.MkdirAll(note+"/x", 0o700)); err != nil {
+	if err := errors.Join(a.PrepareCopyData(t.Context(), db, first), os.MkdirAll(note+"/x", 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	n.move(10, first, a, b, "two")
 	waittest.For(t, "make room", func() error { return os.Rename(note, note+".gone") })
 	waittest.Until(t, "the old directory is gone", func() bool {
-		a.Set(slice(topology.Data{}))
+		a.SetAssignments(slice(topology.Data{}))
 		a.cleanUpTransfers(t.Context())
 		return !exists(a.file(t))
 	})
@@ -408,7 +408,7 @@ func TestSourceThatCouldNotWriteItsNoteIsTidied(t *testing.T) {
 func TestHostAdvisesNoRestoreOfAMember(t *testing.T) {
 	for _, peers := range []bool{false, true} {
 		member := topology.Assignment{Placement: topology.Placement{App: "db"}, Spec: intent.App{Ports: map[string]intent.Port{"pg": {Peers: peers}}}}
-		k := Keeper{assigned: topology.HostAssignments{Assignments: []topology.Assignment{member}, Backups: []topology.BackupOrder{{Copy: member.Placement.Key()}}}}
+		k := Manager{assigned: topology.HostAssignments{Assignments: []topology.Assignment{member}, Backups: []topology.BackupOrder{{Copy: member.Placement.Key()}}}}
 		if r := k.missingDataRemedies(workload.CopyID{App: "db"}); r.Backup == peers {
 			t.Errorf("peers = %t%s", peers, r)
 		}

@@ -60,11 +60,11 @@ func resolveVolumePath(app intent.App, p string) (dir, inside string, err error)
 }
 
 // localAssignment returns the assignment of a copy, and whether its data is moving.
-func (k *Keeper) localAssignment(id workload.CopyID) (a topology.Assignment, moving bool, err error) {
-	s, _ := k.currentAssignments()
+func (mgr *Manager) localAssignment(id workload.CopyID) (a topology.Assignment, moving bool, err error) {
+	s, _ := mgr.currentAssignments()
 	i := slices.IndexFunc(s.Assignments, func(a topology.Assignment) bool { return assignedCopyID(a) == id })
 	if i < 0 {
-		return a, false, fmt.Errorf("%s is not placed on host %s (ganglion status %s)", id, k.cfg.Host, id.App)
+		return a, false, fmt.Errorf("%s is not placed on host %s (ganglion status %s)", id, mgr.cfg.Host, id.App)
 	}
 	return s.Assignments[i], isCopyDataMoving(s, id), nil
 }
@@ -72,31 +72,31 @@ func (k *Keeper) localAssignment(id workload.CopyID) (a topology.Assignment, mov
 // prepareCopyDir readies a copy's directory before a user uploads or downloads files. It removes stale data and installs
 // newly transferred data, as starting the copy would. Otherwise a download could return the wrong data, and an upload could
 // be wiped by the next start.
-func (k *Keeper) prepareCopyDir(ctx context.Context, a topology.Assignment) error {
+func (mgr *Manager) prepareCopyDir(ctx context.Context, a topology.Assignment) error {
 	id := assignedCopyID(a)
-	if err := k.Claim(ctx, id, a.Created); err != nil {
+	if err := mgr.ClearFilesOfDeletedApp(ctx, id, a.Created); err != nil {
 		return err
 	}
-	k.dirMu.Lock()
-	defer k.dirMu.Unlock()
+	mgr.dirMu.Lock()
+	defer mgr.dirMu.Unlock()
 	settled := func() bool {
-		held, err := k.markers.read(a)
-		return err == nil && nextDataPrepStep(a, held.ID, k.hasDataArrived(id, a.Data)) == stepNone
+		saved, err := mgr.metadata.read(a)
+		return err == nil && nextDataPrepStep(a, saved.ID, mgr.hasDataArrived(id, a.Data)) == stepNone
 	}
 	if settled() {
 		return nil
 	}
 	// Ignore the error if the directory is the right one but has lost a volume. The user may be about to upload that
 	// volume's files.
-	if err := k.prepareCopyDataLocked(ctx, id, a.Data); err != nil && !settled() {
+	if err := mgr.prepareCopyDataLocked(ctx, id, a.Data); err != nil && !settled() {
 		return err
 	}
 	return nil
 }
 
 // ReadFiles writes the file or directory at the path p in a copy's volumes to w, in the format of filecopy.Pack.
-func (k *Keeper) ReadFiles(ctx context.Context, id workload.CopyID, p string, w io.Writer) (skipped int, err error) {
-	a, _, err := k.localAssignment(id)
+func (mgr *Manager) ReadFiles(ctx context.Context, id workload.CopyID, p string, w io.Writer) (skipped int, err error) {
+	a, _, err := mgr.localAssignment(id)
 	if err != nil {
 		return 0, err
 	}
@@ -105,36 +105,36 @@ func (k *Keeper) ReadFiles(ctx context.Context, id workload.CopyID, p string, w 
 		return 0, err
 	}
 
-	if b, ok := borrowedVolumeAt(a, dir); ok {
-		err = k.withBorrowedVolume(ctx, a, b, false, func(volume *os.Root) (err error) {
-			skipped, err = filecopy.Pack(w, volume, inside, filecopy.NameOf(p))
+	if b, ok := findVolumeOfOtherApp(a, dir); ok {
+		err = mgr.withVolumeOfOtherApp(ctx, a, b, false, func(volume *os.Root) (err error) {
+			skipped, err = filecopy.Pack(w, volume, inside, filecopy.FirstEntryName(p))
 			return err
 		})
 		return skipped, err
 	}
 
-	if err := k.prepareCopyDir(ctx, a); err != nil {
+	if err := mgr.prepareCopyDir(ctx, a); err != nil {
 		return 0, err
 	}
-	volume, err := k.openVolume(id, dir)
+	volume, err := mgr.openVolume(id, dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return 0, fmt.Errorf("the volume has no directory on host %s: %s has not started there, or its data is missing", k.cfg.Host, id)
+		return 0, fmt.Errorf("the volume has no directory on host %s: %s has not started there, or its data is missing", mgr.cfg.Host, id)
 	}
 	if err != nil {
 		return 0, err
 	}
 	defer volume.Close()
-	return filecopy.Pack(w, volume, inside, filecopy.NameOf(p))
+	return filecopy.Pack(w, volume, inside, filecopy.FirstEntryName(p))
 }
 
 // WriteFiles unpacks the stream r at the path p in a copy's volumes, as filecopy.Unpack does.
-func (k *Keeper) WriteFiles(ctx context.Context, id workload.CopyID, p string, r io.Reader) error {
-	return k.writeFiles(ctx, id, p, r, filecopy.Options{Inherit: true})
+func (mgr *Manager) WriteFiles(ctx context.Context, id workload.CopyID, p string, r io.Reader) error {
+	return mgr.writeFiles(ctx, id, p, r, filecopy.Options{Inherit: true})
 }
 
-// WriteOwnedFiles is like WriteFiles, but keeps the owners that the stream records. It fails for an app without an image.
-func (k *Keeper) WriteOwnedFiles(ctx context.Context, id workload.CopyID, p string, r io.Reader) error {
-	return k.writeFiles(ctx, id, p, r, filecopy.Options{Owners: true})
+// WriteFilesPreservingOwners is like WriteFiles, but keeps the owners that the stream records. It fails for an app without an image.
+func (mgr *Manager) WriteFilesPreservingOwners(ctx context.Context, id workload.CopyID, p string, r io.Reader) error {
+	return mgr.writeFiles(ctx, id, p, r, filecopy.Options{Owners: true})
 }
 
 // assignmentWait bounds how long FillVolume waits for the assignment of its copy.
@@ -145,21 +145,21 @@ var ErrVolumeExists = errors.New("the volume exists already")
 
 // FillVolume creates a volume of a copy from the stream r, which holds a directory. For an app with an image the files keep
 // their owners.
-func (k *Keeper) FillVolume(ctx context.Context, id workload.CopyID, volume string, r io.Reader) error {
+func (mgr *Manager) FillVolume(ctx context.Context, id workload.CopyID, volume string, r io.Reader) error {
 	if err := intent.CheckName(volume); err != nil {
 		return err
 	}
 	arrival, cancel := context.WithTimeout(ctx, assignmentWait)
 	defer cancel()
 	for { // wait for the assignment: the leader may have only just placed the copy
-		if _, _, err := k.localAssignment(id); err == nil || !sleep.For(arrival, 50*time.Millisecond) {
-			return k.writeFiles(ctx, id, volume, r, filecopy.Options{Whole: true})
+		if _, _, err := mgr.localAssignment(id); err == nil || !sleep.For(arrival, 50*time.Millisecond) {
+			return mgr.writeFiles(ctx, id, volume, r, filecopy.Options{Whole: true})
 		}
 	}
 }
 
-func (k *Keeper) writeFiles(ctx context.Context, id workload.CopyID, p string, r io.Reader, opt filecopy.Options) error {
-	a, moving, err := k.localAssignment(id)
+func (mgr *Manager) writeFiles(ctx context.Context, id workload.CopyID, p string, r io.Reader, opt filecopy.Options) error {
+	a, moving, err := mgr.localAssignment(id)
 	if err != nil {
 		return err
 	}
@@ -181,112 +181,112 @@ func (k *Keeper) writeFiles(ctx context.Context, id workload.CopyID, p string, r
 		defer volume.Close()
 		return filecopy.Unpack(r, volume, inside, opt)
 	}
-	if b, ok := borrowedVolumeAt(a, dir); ok {
-		return k.withBorrowedVolume(ctx, a, b, true, unpack)
+	if b, ok := findVolumeOfOtherApp(a, dir); ok {
+		return mgr.withVolumeOfOtherApp(ctx, a, b, true, unpack)
 	}
 
-	if err := k.prepareCopyDir(ctx, a); err != nil {
+	if err := mgr.prepareCopyDir(ctx, a); err != nil {
 		return err
 	}
-	volume, err := k.openVolume(id, dir)
+	volume, err := mgr.openVolume(id, dir)
 	if err == nil && opt.Whole {
 		volume.Close()
 		err = ErrVolumeExists
 	} else if err == nil {
 		err = unpack(volume)
 	} else if errors.Is(err, fs.ErrNotExist) {
-		err = k.makeVolume(a, dir, unpack)
+		err = mgr.makeVolume(a, dir, unpack)
 	}
 	if err != nil {
 		return err
 	}
-	return k.flushUploadedFiles(a, dir)
+	return mgr.flushUploadedFiles(a, dir)
 }
 
 // flushUploadedFiles syncs a volume's directory after an upload. Pass the copy's assignment from before the upload. It fails
 // if the copy's data has been moved or replaced since then.
-func (k *Keeper) flushUploadedFiles(a topology.Assignment, dir string) error {
+func (mgr *Manager) flushUploadedFiles(a topology.Assignment, dir string) error {
 	id := assignedCopyID(a)
-	if now, moving, err := k.localAssignment(id); err != nil || moving || now.Data != a.Data || now.Created != a.Created {
+	if current, moving, err := mgr.localAssignment(id); err != nil || moving || current.Data != a.Data || current.Created != a.Created {
 		return fmt.Errorf("the data of %s was moved or replaced meanwhile, and may lack the files; copy them again", id)
 	}
-	return flushDirAndParents(filepath.Join(k.cfg.Dirs.CopyDir(id), dir))
+	return flushDirAndParents(filepath.Join(mgr.cfg.Dirs.CopyDir(id), dir))
 }
 
 // openVolume opens a directory below a copy's directory. It cannot be led outside by symbolic links, which the copy may have
 // put anywhere there.
-func (k *Keeper) openVolume(id workload.CopyID, dir string) (*os.Root, error) {
-	own, err := os.OpenRoot(k.cfg.Dirs.CopyDir(id))
+func (mgr *Manager) openVolume(id workload.CopyID, dir string) (*os.Root, error) {
+	copyDir, err := os.OpenRoot(mgr.cfg.Dirs.CopyDir(id))
 	if err != nil {
 		return nil, err
 	}
-	defer own.Close()
-	return own.OpenRoot(dir + "/.")
+	defer copyDir.Close()
+	return copyDir.OpenRoot(dir + "/.")
 }
 
 // makeVolume creates the directory of a volume. The callback fill writes the content, and closes its argument. The directory
 // appears in one rename, so that a partly restored volume still counts as missing.
-func (k *Keeper) makeVolume(a topology.Assignment, dir string, fill func(*os.Root) error) error {
-	own, err := k.makeCopyDir(a)
+func (mgr *Manager) makeVolume(a topology.Assignment, dir string, fill func(*os.Root) error) error {
+	copyDir, err := mgr.makeCopyDir(a)
 	if err != nil {
 		return fmt.Errorf("make the directory of %s: %w", assignedCopyID(a), err)
 	}
-	defer own.Close()
+	defer copyDir.Close()
 
 	// Give the new volume the same owner as the state subdirectory. For a container, the copy's top directory does not
 	// belong to the app's user.
-	info, err := own.Lstat(stateDir)
+	info, err := copyDir.Lstat(stateDir)
 	if err != nil {
-		if info, err = own.Stat("."); err != nil {
+		if info, err = copyDir.Stat("."); err != nil {
 			return err
 		}
 	}
 	mkdir := func(name string) error {
-		if err := own.Mkdir(name, 0o700); err != nil || os.Geteuid() != 0 {
+		if err := copyDir.Mkdir(name, 0o700); err != nil || os.Geteuid() != 0 {
 			return err
 		}
 		owner := info.Sys().(*syscall.Stat_t)
-		return own.Lchown(name, int(owner.Uid), int(owner.Gid))
+		return copyDir.Lchown(name, int(owner.Uid), int(owner.Gid))
 	}
 	if err := mkdir(path.Dir(dir)); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 
 	temp := filecopy.TempName()
-	defer own.RemoveAll(temp) //nolint:errcheck // it is only there after another error
+	defer copyDir.RemoveAll(temp) //nolint:errcheck // it is only there after another error
 	if err := mkdir(temp); err != nil {
 		return err
 	}
 	if a.Spec.Volumes[path.Base(dir)].Shared { // the apps that share the volume may run as other users
-		if err := own.Chmod(temp, 0o755); err != nil {
+		if err := copyDir.Chmod(temp, 0o755); err != nil {
 			return err
 		}
 	}
 
-	volume, err := own.OpenRoot(temp + "/.")
+	volume, err := copyDir.OpenRoot(temp + "/.")
 	if err == nil {
 		err = fill(volume)
 	}
 	if err != nil {
 		return err
 	}
-	if _, err := own.Lstat(dir); err == nil { // never replace an existing directory: a copy may have mounted it
+	if _, err := copyDir.Lstat(dir); err == nil { // never replace an existing directory: a copy may have mounted it
 		return fmt.Errorf("%s has got a directory for the volume meanwhile; copy the files again", assignedCopyID(a))
 	}
-	return own.Rename(temp, dir)
+	return copyDir.Rename(temp, dir)
 }
 
 // makeCopyDir opens a copy's directory, creating it if necessary. The driver chooses the uid and gid of a new directory.
-func (k *Keeper) makeCopyDir(a topology.Assignment) (*os.Root, error) {
+func (mgr *Manager) makeCopyDir(a topology.Assignment) (*os.Root, error) {
 	spec := workload.Spec{ID: assignedCopyID(a), User: a.Spec.Run.User}
-	dir := k.cfg.Dirs.CopyDir(spec.ID)
+	dir := mgr.cfg.Dirs.CopyDir(spec.ID)
 	if exists(dir) {
 		return os.OpenRoot(dir)
 	}
 	if a.Spec.Run.Image != "" {
 		spec.Container = &workload.Container{}
 	}
-	uid, gid, err := k.cfg.Dirs.FilesOwner(spec)
+	uid, gid, err := mgr.cfg.Dirs.FilesOwner(spec)
 	if err != nil {
 		return nil, err
 	}

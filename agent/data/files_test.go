@@ -32,7 +32,7 @@ func TestUserPathResolvesToItsVolume(t *testing.T) {
 }
 
 // writeRows copies the file "rows" to db/0. The copy's directory is cleared by clearDir.
-func writeRows(t *testing.T, k *Keeper, clearDir func() error) error {
+func writeRows(t *testing.T, k *Manager, clearDir func() error) error {
 	t.Helper()
 	var stream bytes.Buffer
 	w := tar.NewWriter(&stream)
@@ -45,8 +45,8 @@ func writeRows(t *testing.T, k *Keeper, clearDir func() error) error {
 
 func TestWriteFilesOnlyWhereTheyStay(t *testing.T) {
 	apps := t.TempDir()
-	k := &Keeper{cfg: Config{Host: "h1", Dir: t.TempDir(), Dirs: Plain{Apps: apps}}}
-	k.markers.cfg = &k.cfg
+	k := &Manager{cfg: Config{Host: "h1", Dir: t.TempDir(), Dirs: DefaultDirLayout{Apps: apps}}}
+	k.metadata.cfg = &k.cfg
 	nothing := func() error { return nil }
 	refuses := func(err error, want string) {
 		t.Helper()
@@ -57,7 +57,7 @@ func TestWriteFilesOnlyWhereTheyStay(t *testing.T) {
 	refuses(writeRows(t, k, nothing), "not placed on host h1")
 
 	s := topology.HostAssignments{Assignments: []topology.Assignment{{Placement: topology.Placement{App: "db"}}}}
-	k.Set(s)
+	k.SetAssignments(s)
 	old := filepath.Join(apps, "db/0/state/of-a-deleted-app")
 	if err := errors.Join(os.MkdirAll(old, 0o700), writeRows(t, k, func() error { return os.RemoveAll(filepath.Join(apps, "db")) })); err != nil {
 		t.Fatal(err)
@@ -67,6 +67,6 @@ func TestWriteFilesOnlyWhereTheyStay(t *testing.T) {
 	}
 
 	s.Transfers = []topology.TransferOrder{{App: "db"}}
-	refuses(writeRows(t, k, func() error { k.Set(s); return nil }), "moved or replaced meanwhile")
+	refuses(writeRows(t, k, func() error { k.SetAssignments(s); return nil }), "moved or replaced meanwhile")
 	refuses(writeRows(t, k, nothing), "is moving to another host")
 }

@@ -19,8 +19,8 @@ import (
 const fewFiles = 64
 
 // Flush writes the files of a stopped copy to disk.
-func (k *Keeper) Flush(id workload.CopyID) error {
-	root, err := os.OpenRoot(k.cfg.Dirs.CopyDir(id))
+func (mgr *Manager) Flush(id workload.CopyID) error {
+	root, err := os.OpenRoot(mgr.cfg.Dirs.CopyDir(id))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -31,9 +31,9 @@ const (
 	maxVolumeMeasureInterval = 20 * time.Second
 )
 
-// Meter measures the disk usage of each app on this host. Only Run changes it; List and Copy may be called from any
+// DiskUsageMeter measures the disk usage of each app on this host. Only Run changes it; List and UsageOfCopy may be called from any
 // goroutine.
-type Meter struct {
+type DiskUsageMeter struct {
 	// Changed returns, by app, a writable file that a copy has changed. Set it before Run; it may be nil.
 	Changed func() map[string]string
 
@@ -45,10 +45,10 @@ type Meter struct {
 	copies      atomic.Pointer[map[workload.CopyID]Usage]
 }
 
-// NewMeter returns a Meter for the copies below the given directories. The scratchDirs callback returns where an app's
+// NewDiskUsageMeter returns a DiskUsageMeter for the copies below the given directories. The scratchDirs callback returns where an app's
 // containers store the files that they write outside volumes.
-func NewMeter(dirs []string, keeps func(app string) bool, scratch func(app string) []string) *Meter {
-	return &Meter{dirs: dirs, apps: map[string]*measuredApp{}, hasVolumes: keeps, scratchDirs: scratch}
+func NewDiskUsageMeter(dirs []string, hasVolumes func(app string) bool, scratchDirs func(app string) []string) *DiskUsageMeter {
+	return &DiskUsageMeter{dirs: dirs, apps: map[string]*measuredApp{}, hasVolumes: hasVolumes, scratchDirs: scratchDirs}
 }
 
 // Usage is the size of one copy's files, and the time of the last write.
@@ -65,16 +65,16 @@ type measuredApp struct {
 	interval time.Duration
 }
 
-// List returns the last measurement of each app that has files.
-func (m *Meter) List() []api.Stored {
+// UsageByApp returns the last measurement of each app that has files.
+func (m *DiskUsageMeter) UsageByApp() []api.Stored {
 	if l := m.result.Load(); l != nil {
 		return *l
 	}
 	return nil
 }
 
-// Copy returns the last measurement of a copy.
-func (m *Meter) Copy(id workload.CopyID) Usage {
+// UsageOfCopy returns the last measurement of a copy.
+func (m *DiskUsageMeter) UsageOfCopy(id workload.CopyID) Usage {
 	if l := m.copies.Load(); l != nil {
 		return (*l)[id]
 	}
@@ -82,33 +82,33 @@ func (m *Meter) Copy(id workload.CopyID) Usage {
 }
 
 // Run measures until ctx ends.
-func (m *Meter) Run(ctx context.Context) error {
-	for sleep.For(ctx, sleep.Tick(measureEvery)) {
+func (m *DiskUsageMeter) Run(ctx context.Context) error {
+	for sleep.For(ctx, sleep.UntilNextTick(measureEvery)) {
 		m.update(time.Now)
 	}
 	return nil
 }
 
 // appDirs returns the directories of each app.
-func (m *Meter) appDirs() map[string][]string {
-	there := map[string][]string{}
+func (m *DiskUsageMeter) appDirs() map[string][]string {
+	dirsByApp := map[string][]string{}
 	for _, dir := range m.dirs {
 		list, _ := os.ReadDir(dir) // the directory may not exist
 		for _, e := range list {
 			if !strings.HasPrefix(e.Name(), ".") {
-				there[e.Name()] = append(there[e.Name()], filepath.Join(dir, e.Name()))
+				dirsByApp[e.Name()] = append(dirsByApp[e.Name()], filepath.Join(dir, e.Name()))
 			}
 		}
 	}
-	return there
+	return dirsByApp
 }
 
 // update measures the apps that are due.
-func (m *Meter) update(clock func() time.Time) {
-	begun, there, budget := clock(), m.appDirs(), maxMeasuredFiles
-	maps.DeleteFunc(m.apps, func(app string, _ *measuredApp) bool { return there[app] == nil })
+func (m *DiskUsageMeter) update(clock func() time.Time) {
+	begun, dirsByApp, budget := clock(), m.appDirs(), maxMeasuredFiles
+	maps.DeleteFunc(m.apps, func(app string, _ *measuredApp) bool { return dirsByApp[app] == nil })
 
-	for app, dirs := range there {
+	for app, dirs := range dirsByApp {
 		a := m.apps[app]
 		if a == nil {
 			a = &measuredApp{Stored: api.Stored{App: app}, interval: measureEvery}
@@ -118,19 +118,19 @@ func (m *Meter) update(clock func() time.Time) {
 			continue
 		}
 
-		at := clock()
+		scanStart := clock()
 		t := measureCopies(dirs, maxMeasuredFiles)
 		a.Bytes, a.files, a.More, a.byCopy = t.Bytes, t.files, t.entriesLeft <= 0, t.byCopy
 		budget -= a.files
 		if m.scratchDirs != nil {
 			budget -= a.measureScratchFiles(m.scratchDirs(app))
 		}
-		now, most := clock(), maxMeasureInterval
+		now, maxInterval := clock(), maxMeasureInterval
 		if m.hasVolumes != nil && m.hasVolumes(app) {
-			most = maxVolumeMeasureInterval
+			maxInterval = maxVolumeMeasureInterval
 		}
-		a.nextDue = now.Add(max(min(a.interval, most), measureTimeShare*now.Sub(at)))
-		a.interval = min(2*a.interval, most)
+		a.nextDue = now.Add(max(min(a.interval, maxInterval), measureTimeShare*now.Sub(scanStart)))
+		a.interval = min(2*a.interval, maxInterval)
 		if budget <= 0 {
 			break
 		}
@@ -170,13 +170,13 @@ func (a *measuredApp) measureScratchFiles(dirs []string) int {
 
 // largestDir pinpoints where the disk space went. It returns the most specific directory that is at least 90% as big as the
 // biggest one. For example, it returns /var/log rather than /var if logs make up nearly all of /var.
-func (t *diskUsageCounter) largestDir() string {
-	most, best := t.Bytes/10, ""
-	for _, size := range t.bytesByDir {
+func (c *diskUsageCounter) largestDir() string {
+	most, best := c.Bytes/10, ""
+	for _, size := range c.bytesByDir {
 		most = max(most, size)
 	}
-	for _, dir := range slices.Sorted(maps.Keys(t.bytesByDir)) {
-		if t.bytesByDir[dir] >= most*9/10 && len(dir) > len(best) {
+	for _, dir := range slices.Sorted(maps.Keys(c.bytesByDir)) {
+		if c.bytesByDir[dir] >= most*9/10 && len(dir) > len(best) {
 			best = dir
 		}
 	}
@@ -214,42 +214,42 @@ func measureCopies(apps []string, limit int) diskUsageCounter {
 }
 
 // addCopy adds the files of one copy.
-func (t *diskUsageCounter) addCopy(dir string) {
+func (c *diskUsageCounter) addCopy(dir string) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return
 	}
 	defer root.Close()
-	for dirs := []string{"."}; len(dirs) > 0 && t.entriesLeft > 0; {
-		name, before := dirs[len(dirs)-1], t.Bytes
-		dirs = append(dirs[:len(dirs)-1], t.addDir(root, name)...)
-		for ; t.bytesByDir != nil && t.Bytes > before && name != "."; name = filepath.Dir(name) {
-			t.bytesByDir[name] += t.Bytes - before
+	for dirs := []string{"."}; len(dirs) > 0 && c.entriesLeft > 0; {
+		name, before := dirs[len(dirs)-1], c.Bytes
+		dirs = append(dirs[:len(dirs)-1], c.addDir(root, name)...)
+		for ; c.bytesByDir != nil && c.Bytes > before && name != "."; name = filepath.Dir(name) {
+			c.bytesByDir[name] += c.Bytes - before
 		}
 	}
 }
 
 // addDir adds the files of one directory and returns the directories in it.
-func (t *diskUsageCounter) addDir(root *os.Root, name string) (dirs []string) {
+func (c *diskUsageCounter) addDir(root *os.Root, name string) (dirs []string) {
 	dir, err := root.Open(name)
 	if err != nil {
 		return nil // the directory is gone, or an unprivileged agent may not read it
 	}
 	defer dir.Close()
-	for err == nil && t.entriesLeft > 0 {
+	for err == nil && c.entriesLeft > 0 {
 		var list []os.DirEntry
-		list, err = dir.ReadDir(min(256, t.entriesLeft))
-		t.entriesLeft -= len(list)
+		list, err = dir.ReadDir(min(256, c.entriesLeft))
+		c.entriesLeft -= len(list)
 		for _, e := range list {
 			if e.IsDir() {
 				dirs = append(dirs, filepath.Join(name, e.Name()))
 				continue
 			}
-			t.files++
+			c.files++
 			if info, err := e.Info(); err == nil {
-				t.Bytes += info.Size()
-				if info.Mode().IsRegular() && info.ModTime().After(t.Written) {
-					t.Written = info.ModTime()
+				c.Bytes += info.Size()
+				if info.Mode().IsRegular() && info.ModTime().After(c.Written) {
+					c.Written = info.ModTime()
 				}
 			}
 		}

@@ -27,9 +27,9 @@ func TestMeterMeasuresAppsAtGrowingIntervals(t *testing.T) {
 	if err := os.Symlink("/", filepath.Join(apps, "db/0/state/link")); err != nil {
 		t.Fatal(err)
 	}
-	m := &Meter{dirs: []string{apps}, apps: map[string]*measuredApp{}}
+	m := &DiskUsageMeter{dirs: []string{apps}, apps: map[string]*measuredApp{}}
 	now := time.Unix(1e9, 0)
-	look := func() string { m.update(func() time.Time { return now }); return fmt.Sprint(m.List()) }
+	look := func() string { m.update(func() time.Time { return now }); return fmt.Sprint(m.UsageByApp()) }
 	if got, want := look(), fmt.Sprint([]api.Stored{{App: "db", Bytes: 9}}); got != want {
 		t.Errorf("measured %s, want %s", got, want)
 	}
@@ -50,7 +50,7 @@ func TestMeterMeasuresAppsAtGrowingIntervals(t *testing.T) {
 	}
 	now = now.Add(time.Hour)
 	look()
-	if got := m.Copy(workload.CopyID{App: "db"}); got.Bytes != 9 || !got.Written.Equal(written) {
+	if got := m.UsageOfCopy(workload.CopyID{App: "db"}); got.Bytes != 9 || !got.Written.Equal(written) {
 		t.Errorf("copy 0 has %+v, want 9 bytes written at %v", got, written)
 	}
 	if err := os.RemoveAll(filepath.Join(apps, "db")); err != nil {

@@ -12,7 +12,7 @@ import (
 var mutants = flag.Bool("mutants", false, "build each seeded bug of the lineage and the owner, and see it caught")
 
 const (
-	lineageFile = "consensus/topology/lineage.go"
+	lineageFile = "consensus/topology/data_history.go"
 	ownerFile   = "agent/data/owner.go"
 )
 
@@ -21,19 +21,19 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "positions are not compared", File: lineageFile, Old: "t.id == last.id && t.position >= last.position", New: "t.id == last.id"},
 	{Name: "positions of two timelines are compared", File: lineageFile, Old: "t.id == last.id && t.position >= last.position", New: "t.position >= last.position"},
 	{Name: "a state is not its own ancestor", File: lineageFile, Old: "t.position >= last.position", New: "t.position > last.position"},
-	{Name: "a fork keeps its timeline", File: lineageFile, Old: "append(lines, lineageTimeline{id: id})", New: "lines"},
+	{Name: "a fork keeps its timeline", File: lineageFile, Old: "append(branches, dataHistoryBranch{id: branchID})", New: "branches"},
 	{Name: "a newer mirror is overwritten", File: ownerFile, Old: "r == topology.RelationOlder || r == topology.RelationSame", New: "r.OneLine()"},
 	{Name: "a forked mirror is overwritten", File: ownerFile, Old: "r == topology.RelationOlder || r == topology.RelationSame", New: "r != topology.RelationNewer"},
-	{Name: "a mirror of an earlier release is always overwritten", File: ownerFile, Old: "held.Taken.UnixMilli() >= o.LossAt", New: "o.LossAt >= 0"},
-	{Name: "data of the present app is purged", File: ownerFile, Old: ".ID >= before {", New: ".ID > before {"},
-	{Name: "data of a deleted app is adopted", File: ownerFile, Old: "m.ID != 0 && m.ID < created &&", New: "m.ID == 0 &&"},
-	{Name: "kept data has no lineage", File: ownerFile, Old: ", Lineage: string(k.markers.nextLineage(id, m))}", New: "}"},
-	{Name: "arriving data begins a new line", File: ownerFile, Old: "Lineage: n.Lineage.Fork(want.ID)}", New: "Lineage: n.Lineage.Anew(want.ID)}"},
-	{Name: "needed data is deleted", File: ownerFile, Old: "case k.Needs(e):", New: "case false:"},
-	{Name: "data in use counts as kept", File: "agent/data/kept.go", Old: "== kept && !inUse {", New: "== kept && (inUse || true) {"},
-	{Name: "a complete transfer is always deleted", File: "agent/data/tidy.go", Old: "at.Number != 0 && at.Number < n.ID:", New: "at.Number != 0:"},
-	{Name: "a new agent goes on with the old timeline", File: "agent/data/marker.go", Old: "if ms.issued[id] == m.Lineage {", New: "if true {"},
-	{Name: "a move takes only a part of the timeline", File: "agent/data/serve.go", Old: "own.Lineage.Whole()", New: "own.Lineage"},
+	{Name: "a mirror of an earlier release is always overwritten", File: ownerFile, Old: "existing.Taken.UnixMilli() >= o.LossAt", New: "o.LossAt >= 0"},
+	{Name: "data of the present app is purged", File: ownerFile, Old: ".ID >= raftIndex {", New: ".ID > raftIndex {"},
+	{Name: "data of a deleted app is adopted", File: ownerFile, Old: "m.ID != 0 && m.ID < appCreationIndex &&", New: "m.ID == 0 &&"},
+	{Name: "kept data has no lineage", File: ownerFile, Old: ", Lineage: string(mgr.metadata.nextDataVersion(id, m))}", New: "}"},
+	{Name: "arriving data begins a new line", File: ownerFile, Old: "Lineage: record.Lineage.Fork(want.ID)}", New: "Lineage: record.Lineage.Anew(want.ID)}"},
+	{Name: "needed data is deleted", File: ownerFile, Old: "case mgr.IsTrashEntryInUse(e):", New: "case false:"},
+	{Name: "data in use counts as kept", File: "agent/data/retained.go", Old: "== dataID && !inUse {", New: "== dataID && (inUse || true) {"},
+	{Name: "a complete transfer is always deleted", File: "agent/data/cleanup.go", Old: "location.Number != 0 && location.Number < record.ID:", New: "location.Number != 0:"},
+	{Name: "a new agent goes on with the old timeline", File: "agent/data/dir_metadata.go", Old: "if ms.lastSavedHistory[id] == m.Lineage {", New: "if true {"},
+	{Name: "a move takes only a part of the timeline", File: "agent/data/serve.go", Old: "forked.Lineage.AtEndOfBranch()", New: "forked.Lineage"},
 }
 
 func TestSeededBugsFit(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }

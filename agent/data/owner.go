@@ -28,62 +28,62 @@ import (
 
 // Overwrites reports whether an incoming update may replace a mirror's contents. That is safe if the update is the same
 // version of the data or a later one. Earlier releases recorded no data history. If only one side has a history, the mirror
-// is protected if it predates a loss of data on the source. It implements mirrors.Owner.
-func (k *Keeper) Overwrites(o topology.MirrorOrder, held transfer.MirrorState, arriving topology.Lineage) bool {
-	mirror := topology.ParseLineage(held.Label)
-	if mirror == "" || arriving == "" {
-		return mirror == arriving || held.Taken.UnixMilli() >= o.LossAt
+// is protected if it predates a loss of data on the source. It implements mirrors.DataManager.
+func (mgr *Manager) Overwrites(o topology.MirrorOrder, existing transfer.MirrorState, incomingHistory topology.Lineage) bool {
+	mirror := topology.ParseLineage(existing.Label)
+	if mirror == "" || incomingHistory == "" {
+		return mirror == incomingHistory || existing.Taken.UnixMilli() >= o.LossAt
 	}
-	r := mirror.Compare(arriving)
+	r := mirror.Compare(incomingHistory)
 	return r == topology.RelationOlder || r == topology.RelationSame
 }
 
-// mirrorPart is appended to the copy's number to name a mirror in the trash directory, as in "0-mirror".
-const mirrorPart = "-mirror"
+// mirrorTrashSuffix is appended to the copy's number to name a mirror in the trash directory, as in "0-mirror".
+const mirrorTrashSuffix = "-mirror"
 
-// SetMirrorAside moves a mirror's files to the trash directory. It implements mirrors.Owner. It must not lock dirMu, because
+// SetMirrorAside moves a mirror's files to the trash directory. It implements mirrors.DataManager. It must not lock dirMu, because
 // installTransferredData holds that lock while it waits for the mirror.
-func (k *Keeper) SetMirrorAside(id workload.CopyID, tree string, st transfer.MirrorState) error {
-	return k.moveTreeToRemoved(tree, id.App, strconv.Itoa(id.N)+mirrorPart, topology.ParseLineage(st.Label))
+func (mgr *Manager) SetMirrorAside(id workload.CopyID, tree string, st transfer.MirrorState) error {
+	return mgr.moveDirToTrash(tree, id.App, strconv.Itoa(id.N)+mirrorTrashSuffix, topology.ParseLineage(st.Label))
 }
 
-// moveTransferToRemoved disposes of data that arrived completely but was never used. The files go to the trash directory
+// moveTransferToTrash disposes of data that arrived completely but was never used. The files go to the trash directory
 // instead of being deleted, because they may have been the copy's latest data.
-func (k *Keeper) moveTransferToRemoved(n transferRecord) error {
-	if err := k.moveTreeToRemoved(filepath.Join(k.incomingTransferDir(n.ID), transfer.Data), n.App, strconv.Itoa(n.N), n.Lineage); err != nil {
+func (mgr *Manager) moveTransferToTrash(record transferRecord) error {
+	if err := mgr.moveDirToTrash(filepath.Join(mgr.incomingTransferDir(record.ID), transfer.Data), record.App, strconv.Itoa(record.N), record.Lineage); err != nil {
 		return err
 	}
-	return removeIncomingTransfer(k.incomingTransferDir(n.ID))
+	return removeIncomingTransfer(mgr.incomingTransferDir(record.ID))
 }
 
-func (k *Keeper) moveTreeToRemoved(tree, app, part string, l topology.Lineage) error {
-	defer wakeup.Send(k.wake)
-	root, err := os.OpenRoot(filepath.Dir(tree))
+func (mgr *Manager) moveDirToTrash(dir, app, entryName string, dataHistory topology.Lineage) error {
+	defer wakeup.Send(mgr.wake)
+	root, err := os.OpenRoot(filepath.Dir(dir))
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	return k.cfg.Removed.Labelling(app, part, removed.Label{Lineage: string(l)}, func() error { return k.cfg.Removed.Remove(root, filepath.Base(tree), app, part) })
+	return mgr.cfg.Removed.RemoveWithLabel(app, entryName, removed.Label{Lineage: string(dataHistory)}, func() error { return mgr.cfg.Removed.SoftDeleteDir(root, filepath.Base(dir), app, entryName) })
 }
 
-// moveCopyDirToRemoved moves a stopped copy's directory to the trash directory (removed/). The caller holds dirMu.
-func (k *Keeper) moveCopyDirToRemoved(ctx context.Context, id workload.CopyID) error {
-	return k.removeCopyData(id, func() error { return k.cfg.Dirs.ReplaceDir(ctx, id, "") })
+// moveCopyDirToTrash moves a stopped copy's directory to the trash directory (removed/). The caller holds dirMu.
+func (mgr *Manager) moveCopyDirToTrash(ctx context.Context, id workload.CopyID) error {
+	return mgr.removeCopyData(id, func() error { return mgr.cfg.Dirs.ReplaceDir(ctx, id, "") })
 }
 
 // removeCopyData runs a callback that moves a copy's directory to the trash. It labels the trash entry with the data's ID
 // and history, so that the data can be recovered. It then deletes the copy's metadata file.
-func (k *Keeper) removeCopyData(id workload.CopyID, remove func() error) error {
-	defer wakeup.Send(k.wake)
+func (mgr *Manager) removeCopyData(id workload.CopyID, moveToTrash func() error) error {
+	defer wakeup.Send(mgr.wake)
 	var label removed.Label
-	if m := k.markers.readFromDisk(id); m.ID != 0 {
-		label = removed.Label{ID: k.keptDataIDOfCopy(id, m), Lineage: string(k.markers.nextLineage(id, m))}
+	if m := mgr.metadata.readFromDisk(id); m.ID != 0 {
+		label = removed.Label{ID: mgr.retainedDataIDOfCopy(id, m), Lineage: string(mgr.metadata.nextDataVersion(id, m))}
 	}
-	if err := k.cfg.Removed.Labelling(id.App, strconv.Itoa(id.N), label, remove); err != nil {
+	if err := mgr.cfg.Removed.RemoveWithLabel(id.App, strconv.Itoa(id.N), label, moveToTrash); err != nil {
 		return err
 	}
-	delete(k.markers.issued, id)
-	if err := os.Remove(k.cfg.copyFilePath(id, idSuffix)); !errors.Is(err, fs.ErrNotExist) {
+	delete(mgr.metadata.lastSavedHistory, id)
+	if err := os.Remove(mgr.cfg.copyFilePath(id, idSuffix)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -94,60 +94,60 @@ var errTransferFilesGone = errors.New("the files of the transfer are gone")
 // installTransferredData replaces a stopped copy's directory with newly received data. It writes the transfer's ID to the
 // copy's metadata file before the final rename. A retry after a crash may find the received files gone. If the metadata has
 // that ID, they were installed; otherwise they are lost.
-func (k *Keeper) installTransferredData(ctx context.Context, id workload.CopyID, want topology.Data) (dataMarker, error) {
-	n, _ := k.completedTransfer(id, want.ID)
-	tree := filepath.Join(k.incomingTransferDir(want.ID), transfer.Data)
-	if err := k.moveMirrorOrKeptDataTo(ctx, n, tree); err != nil {
-		return dataMarker{}, err
+func (mgr *Manager) installTransferredData(ctx context.Context, id workload.CopyID, want topology.Data) (copyDirMetadata, error) {
+	record, _ := mgr.completedTransfer(id, want.ID)
+	tree := filepath.Join(mgr.incomingTransferDir(want.ID), transfer.Data)
+	if err := mgr.moveLocalTransferSource(ctx, record, tree); err != nil {
+		return copyDirMetadata{}, err
 	}
 	if !exists(tree) {
-		if m := k.markers.readFromDisk(id); m.ID == want.ID {
+		if m := mgr.metadata.readFromDisk(id); m.ID == want.ID {
 			return m, nil
 		}
-		return dataMarker{}, errTransferFilesGone
+		return copyDirMetadata{}, errTransferFilesGone
 	}
 
-	m := dataMarker{ID: want.ID, Lineage: n.Lineage.Fork(want.ID)}
-	if err := k.moveCopyDirToRemoved(ctx, id); err != nil {
+	m := copyDirMetadata{ID: want.ID, Lineage: record.Lineage.Fork(want.ID)}
+	if err := mgr.moveCopyDirToTrash(ctx, id); err != nil {
 		return m, err
 	}
-	if err := k.cfg.saveJSON(k.cfg.copyFilePath(id, idSuffix), m); err != nil {
+	if err := mgr.cfg.saveJSON(mgr.cfg.copyFilePath(id, idSuffix), m); err != nil {
 		return m, err
 	}
-	k.log.Info("data of a copy takes its place", "copy", id.String(), "transfer", want.ID)
-	return m, k.cfg.Dirs.ReplaceDir(ctx, id, tree)
+	mgr.log.Info("data of a copy takes its place", "copy", id.String(), "transfer", want.ID)
+	return m, mgr.cfg.Dirs.ReplaceDir(ctx, id, tree)
 }
 
-// moveMirrorOrKeptDataTo handles a transfer whose source is already on this host, either as a mirror or in the trash
+// moveLocalTransferSource handles a transfer whose source is already on this host, either as a mirror or in the trash
 // directory. It moves those files to destDir. For other transfers, or if the files were moved before, it does nothing.
-func (k *Keeper) moveMirrorOrKeptDataTo(ctx context.Context, n transferRecord, tree string) error {
-	if n.Mirror != 0 {
-		return k.Mirrors.Take(ctx, n.copyID(), n.Mirror, tree)
+func (mgr *Manager) moveLocalTransferSource(ctx context.Context, record transferRecord, destDir string) error {
+	if record.Mirror != 0 {
+		return mgr.Mirrors.PromoteMirror(ctx, record.copyID(), record.Mirror, destDir)
 	}
-	if n.Kept == "" || exists(tree) {
+	if record.Kept == "" || exists(destDir) {
 		return nil
 	}
-	e, ok := k.removedEntryByKeptID(n.Kept)
+	e, ok := mgr.trashEntryByID(record.Kept)
 	if !ok {
 		return nil
 	}
-	if err := program.MoveDir(e.Path, tree); err != nil {
+	if err := program.MoveDir(e.Path, destDir); err != nil {
 		return err
 	}
-	return k.cfg.Removed.Delete(e) // the files are gone from the trash, so this only removes their metadata
+	return mgr.cfg.Removed.Delete(e) // the files are gone from the trash, so this only removes their metadata
 }
 
-// Claim keeps a new app from inheriting the files of a deleted app of the same name, by moving them to the trash. The new
+// ClearFilesOfDeletedApp keeps a new app from inheriting the files of a deleted app of the same name, by moving them to the trash. The new
 // app is identified by the Raft index of its creation.
-func (k *Keeper) Claim(ctx context.Context, id workload.CopyID, created uint64) error {
-	k.dirMu.Lock()
-	defer k.dirMu.Unlock()
-	return k.claimCopyDirLocked(ctx, id, created)
+func (mgr *Manager) ClearFilesOfDeletedApp(ctx context.Context, id workload.CopyID, appCreationIndex uint64) error {
+	mgr.dirMu.Lock()
+	defer mgr.dirMu.Unlock()
+	return mgr.clearFilesOfDeletedAppLocked(ctx, id, appCreationIndex)
 }
 
-func (k *Keeper) claimCopyDirLocked(ctx context.Context, id workload.CopyID, created uint64) error {
+func (mgr *Manager) clearFilesOfDeletedAppLocked(ctx context.Context, id workload.CopyID, appCreationIndex uint64) error {
 	purge := func() error {
-		if err := k.purgeDataOlderThan(ctx, id, created, k.cfg.Purge); err != nil {
+		if err := mgr.purgeDataOlderThan(ctx, id, appCreationIndex, mgr.cfg.Purge); err != nil {
 			return fmt.Errorf("remove the files of a deleted app of this name: %w", err)
 		}
 		return nil
@@ -156,66 +156,66 @@ func (k *Keeper) claimCopyDirLocked(ctx context.Context, id workload.CopyID, cre
 	// Data that is older than the app belongs to a deleted app of the same name, so purge it. The exception is a disaster
 	// recovery in between, which can lose apps from the Raft log. A user who declares such an app again expects to get its
 	// data back.
-	if m := k.markers.readFromDisk(id); m.ID != 0 && m.ID < created && topology.Recoveries(m.ID) == topology.Recoveries(created) {
+	if m := mgr.metadata.readFromDisk(id); m.ID != 0 && m.ID < appCreationIndex && topology.RecoveryCountInLogIndex(m.ID) == topology.RecoveryCountInLogIndex(appCreationIndex) {
 		if err := purge(); err != nil {
 			return err
 		}
 	}
-	return k.cfg.Earlier(id, created, purge)
+	return mgr.cfg.Earlier(id, appCreationIndex, purge)
 }
 
 // Purge removes a copy's files by means of the given function, but only if the data is older than the given Raft index.
-func (k *Keeper) Purge(ctx context.Context, id workload.CopyID, before uint64, purge func(context.Context, workload.CopyID) error) error {
-	k.dirMu.Lock()
-	defer k.dirMu.Unlock()
-	return k.purgeDataOlderThan(ctx, id, before, purge)
+func (mgr *Manager) Purge(ctx context.Context, id workload.CopyID, olderThanIndex uint64, purge func(context.Context, workload.CopyID) error) error {
+	mgr.dirMu.Lock()
+	defer mgr.dirMu.Unlock()
+	return mgr.purgeDataOlderThan(ctx, id, olderThanIndex, purge)
 }
 
-func (k *Keeper) purgeDataOlderThan(ctx context.Context, id workload.CopyID, before uint64, purge func(context.Context, workload.CopyID) error) error {
-	if k.markers.readFromDisk(id).ID >= before {
+func (mgr *Manager) purgeDataOlderThan(ctx context.Context, id workload.CopyID, raftIndex uint64, purge func(context.Context, workload.CopyID) error) error {
+	if mgr.metadata.readFromDisk(id).ID >= raftIndex {
 		return nil
 	}
-	return k.removeCopyData(id, func() error { return purge(ctx, id) })
+	return mgr.removeCopyData(id, func() error { return purge(ctx, id) })
 }
 
 // Clear moves all remaining data of copies, mirrors and complete transfers to removed/, for a host that is being removed
 // from the mesh.
-func (k *Keeper) Clear(dirs []string) error {
-	k.dirMu.Lock()
-	defer k.dirMu.Unlock()
-	for _, path := range k.transferRecordPaths() {
-		var n transferRecord
-		if filepath.Base(path) == doneFile && durable.Read(path, fileFormat, &n) == nil {
-			if err := k.moveTransferToRemoved(n); err != nil {
+func (mgr *Manager) Clear(dirs []string) error {
+	mgr.dirMu.Lock()
+	defer mgr.dirMu.Unlock()
+	for _, path := range mgr.transferRecordPaths() {
+		var record transferRecord
+		if filepath.Base(path) == doneFile && durable.Read(path, fileFormat, &record) == nil {
+			if err := mgr.moveTransferToTrash(record); err != nil {
 				return err
 			}
 		}
 	}
 
-	if err := k.Mirrors.Clear(); err != nil {
+	if err := mgr.Mirrors.RemoveAllMirrors(); err != nil {
 		return err
 	}
-	errs := []error{transfer.Remove(k.cfg.Dir)}
+	errs := []error{transfer.Remove(mgr.cfg.Dir)}
 	for _, dir := range dirs {
-		errs = append(errs, k.cfg.Removed.Clear(dir))
+		errs = append(errs, mgr.cfg.Removed.SoftDeleteAllIn(dir))
 	}
 	return errors.Join(errs...)
 }
 
-// Delete permanently deletes an old data directory that this host has retained, given its ID. It fails if a copy still needs
+// DeleteRetainedData permanently deletes an old data directory that this host has retained, given its ID. It fails if a copy still needs
 // that data.
-func (k *Keeper) Delete(ctx context.Context, id string) error {
-	defer wakeup.Send(k.wake)
-	e, err := k.findKeptData(ctx, id)
+func (mgr *Manager) DeleteRetainedData(ctx context.Context, id string) error {
+	defer wakeup.Send(mgr.wake)
+	e, err := mgr.ensureDataInTrash(ctx, id)
 	switch {
-	case errors.Is(err, errNotKept):
+	case errors.Is(err, errNotRetained):
 		return nil
 	case err != nil:
 		return err
-	case k.Needs(e):
+	case mgr.IsTrashEntryInUse(e):
 		return errors.New("a copy is about to start on it, or has yet to load the dump that replaces it")
 	}
-	return k.cfg.Removed.Delete(e)
+	return mgr.cfg.Removed.Delete(e)
 }
 
 // Expire deletes the entries of removed/ that have been kept for long enough and are not needed. On a full disk it deletes
@@ -223,7 +223,7 @@ func (k *Keeper) Delete(ctx context.Context, id string) error {
 // no Keeper.
 func Expire(store *removed.Store, needed func(removed.Entry) bool, log *slog.Logger) (freedSpace bool) {
 	list := store.List()
-	full := len(list) > 0 && room.Full(list[0].Path)
+	full := len(list) > 0 && room.IsDiskFull(list[0].Path)
 	if len(expiredEntries(list, time.Now(), full)) == 0 {
 		return false
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 func TestOnlyAnAncestorIsOverwritten(t *testing.T) {
-	first := topology.Lineage("").Anew(1)
+	first := topology.Lineage("").RestartHistory(1)
 	for _, c := range []struct {
 		name             string
 		mirror, arriving topology.Lineage
@@ -29,13 +29,13 @@ func TestOnlyAnAncestorIsOverwritten(t *testing.T) {
 		{"newer", first.Next(), first, 0, false},
 		{"forked", first.Next(), first.Fork(2), 0, false},
 		{"on another timeline", first.Fork(2), first.Fork(3).Next(), 0, false},
-		{"unrelated", first.Fork(5), topology.Lineage("").Anew(2).Fork(5), 0, false},
+		{"unrelated", first.Fork(5), topology.Lineage("").RestartHistory(2).Fork(5), 0, false},
 		{"of an earlier release", "", first, 50, true},
 		{"of an earlier release, before a restore", "", first, 200, false},
 		{"restored on an earlier release", first, "", 200, false},
 	} {
 		held := transfer.MirrorState{Label: string(c.mirror), Taken: time.UnixMilli(100)}
-		if got := new(Keeper).Overwrites(topology.MirrorOrder{LossAt: c.lossAt}, held, c.arriving); got != c.want {
+		if got := new(Manager).Overwrites(topology.MirrorOrder{LossAt: c.lossAt}, held, c.arriving); got != c.want {
 			t.Errorf("%s: overwritten %t", c.name, got)
 		}
 	}
@@ -45,7 +45,7 @@ func TestOnlyAnAncestorIsOverwritten(t *testing.T) {
 func begun(t *testing.T, n *net, name string) *host {
 	h := n.hosts[name]
 	h.put(t, "first")
-	must(t, h.Settle(t.Context(), db, topology.Data{ID: 5}))
+	must(t, h.PrepareCopyData(t.Context(), db, topology.Data{ID: 5}))
 	return h
 }
 
@@ -56,7 +56,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func (h *host) lineage() topology.Lineage { return h.markers.readFromDisk(db).Lineage }
+func (h *host) lineage() topology.Lineage { return h.metadata.readFromDisk(db).Lineage }
 
 // keeps returns the only entry of removed/, and checks its content.
 func (h *host) keeps(t *testing.T, want string) removed.Entry {
@@ -73,7 +73,7 @@ func (h *host) keeps(t *testing.T, want string) removed.Entry {
 
 func TestOnlyDataOfADeletedAppIsPurged(t *testing.T) {
 	for name, purge := range map[string]func(h *host, created uint64) error{
-		"at a start":      func(h *host, created uint64) error { return h.Claim(t.Context(), db, created) },
+		"at a start":      func(h *host, created uint64) error { return h.ClearFilesOfDeletedApp(t.Context(), db, created) },
 		"by housekeeping": func(h *host, created uint64) error { return h.Purge(t.Context(), db, created, h.cfg.Purge) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -82,7 +82,7 @@ func TestOnlyDataOfADeletedAppIsPurged(t *testing.T) {
 			must(t, purge(a, 5))
 			a.has(t, "first")
 			must(t, purge(a, 6))
-			if r := had.Compare(a.lineageOf(a.keeps(t, "first"))); r != topology.RelationOlder || a.lineage() != "" {
+			if r := had.Compare(a.dataHistoryOfTrashEntry(a.keeps(t, "first"))); r != topology.RelationOlder || a.lineage() != "" {
 				t.Errorf("the last marker is %s to the kept data; the marker has %q", r, a.lineage())
 			}
 		})
@@ -94,7 +94,7 @@ func TestMoveContinuesTheLineage(t *testing.T) {
 	a, b := begun(t, n, "a"), n.hosts["b"]
 	n.move(10, topology.Data{ID: 5}, a, b, "second")
 	a.cleanUpTransfers(t.Context())
-	if r := a.lineageOf(a.keeps(t, "second")).Compare(b.lineage()); r != topology.RelationOlder {
+	if r := a.dataHistoryOfTrashEntry(a.keeps(t, "second")).Compare(b.lineage()); r != topology.RelationOlder {
 		t.Errorf("the data that stays behind is %s", r)
 	}
 }
@@ -118,7 +118,7 @@ func TestDiskThatWasPutBackForks(t *testing.T) {
 		must(t, os.WriteFile(a.cfg.copyFilePath(db, idSuffix), saved, 0o600))
 		n.start(a)
 		round(heard)
-		lost := a.markers.readFromDisk(db).Checkpoint.Loss.Why != ""
+		lost := a.metadata.readFromDisk(db).Checkpoint.Loss.Why != ""
 		if r := mirror.Compare(round("")); r != topology.RelationForked || lost != (heard != "") {
 			t.Errorf("heard %q: the mirror is %s; a loss is recorded: %t", heard, r, lost)
 		}
@@ -129,12 +129,12 @@ func TestCompleteTransferIsKeptIfItMayHaveBeenTheData(t *testing.T) {
 	for number, kept := range map[uint64]bool{5: false, 11: true} {
 		n := newNet(t, "a", "b")
 		a, b, o := begun(t, n, "a"), n.hosts["b"], order(10, "a", "b", true)
-		a.Set(slice(topology.Data{ID: 5}, o))
-		b.Set(slice(topology.Data{}, o))
+		a.SetAssignments(slice(topology.Data{ID: 5}, o))
+		b.SetAssignments(slice(topology.Data{}, o))
 		b.until(t, 10, done)
 		b.stop()
-		b.Set(slice(topology.Data{}))
-		must(t, b.cleanUpEndedTransfer(t.Context(), b.transferDoneFilePath(10), transferRecordOf(0, o), topology.CopyData{Host: "a", Number: number}))
+		b.SetAssignments(slice(topology.Data{}))
+		must(t, b.cleanUpEndedTransfer(t.Context(), b.transferDoneFilePath(10), newTransferRecord(0, o), topology.CopyData{Host: "a", Number: number}))
 		if exists(b.incomingTransferDir(10)) || (len(b.cfg.Removed.List()) == 1) != kept {
 			t.Errorf("the copy has data %d, and the host keeps %+v", number, b.cfg.Removed.List())
 		}
@@ -143,34 +143,34 @@ func TestCompleteTransferIsKeptIfItMayHaveBeenTheData(t *testing.T) {
 
 func TestKeptDataIsNotDeletedWhileACopyNeedsIt(t *testing.T) {
 	a, empty := begun(t, newNet(t, "a"), "a"), topology.Data{ID: 6, Origin: topology.DataEmpty}
-	must(t, a.Settle(t.Context(), db, empty))
+	must(t, a.PrepareCopyData(t.Context(), db, empty))
 	a.put(t, "second")
 	o := order(10, "a", "a", false)
-	o.Source = topology.Source{Holder: topology.Holder{Host: "a"}, Kept: a.keptDataIDOfEntry(a.keeps(t, "first"))}
+	o.Source = topology.Source{Holder: topology.Holder{Host: "a"}, Kept: a.trashEntryID(a.keeps(t, "first"))}
 	o.Spec.Volumes = map[string]intent.Volume{"data": {}}
-	a.Set(slice(empty, o))
+	a.SetAssignments(slice(empty, o))
 	a.until(t, 10, done)
-	if err := a.Delete(t.Context(), o.Source.Kept); err == nil {
+	if err := a.DeleteRetainedData(t.Context(), o.Source.Kept); err == nil {
 		t.Error("the source of a recovery was deleted")
 	}
-	if err := a.Delete(t.Context(), a.keptDataIDOfCopy(db, a.markers.readFromDisk(db))); err != nil {
+	if err := a.DeleteRetainedData(t.Context(), a.retainedDataIDOfCopy(db, a.metadata.readFromDisk(db))); err != nil {
 		t.Error(err)
 	}
 	a.has(t, "second")
 	restored := topology.Data{ID: 10, Origin: topology.DataMoved}
-	a.Set(slice(restored))
-	must(t, a.Settle(t.Context(), db, restored))
+	a.SetAssignments(slice(restored))
+	must(t, a.PrepareCopyData(t.Context(), db, restored))
 	a.has(t, "first")
-	must(t, a.Delete(t.Context(), a.keptDataIDOfEntry(a.keeps(t, "second"))))
+	must(t, a.DeleteRetainedData(t.Context(), a.trashEntryID(a.keeps(t, "second"))))
 	waittest.Until(t, "nothing is kept", func() bool { return len(a.Inventory().Kept) == 0 })
 }
 
 func TestRestoreChecksFreeSpaceFirst(t *testing.T) {
 	a, o := begun(t, newNet(t, "a"), "a"), order(10, "a", "a", false)
 	o.Source = topology.Source{Target: "vault", Snapshot: "1234", Bytes: 1 << 60}
-	a.Set(slice(topology.Data{ID: 5}, o))
+	a.SetAssignments(slice(topology.Data{ID: 5}, o))
 	a.until(t, 10, func(o topology.TransferObs) bool { return o.Why != "" })
-	if why := a.Reports()[0].Why; !strings.Contains(why, "no room on the disk of host a") {
+	if why := a.IncomingTransfers()[0].Why; !strings.Contains(why, "no room on the disk of host a") {
 		t.Error(why)
 	}
 }

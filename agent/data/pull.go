@@ -53,19 +53,19 @@ type transferRecord struct {
 	Lineage topology.Lineage `json:"lineage,omitempty"`
 }
 
-func transferRecordOf(era uint64, o topology.TransferOrder) transferRecord {
-	return transferRecord{App: o.App, N: o.N, Era: era, ID: o.ID, To: o.To}
+func newTransferRecord(meshEpoch uint64, instruction topology.TransferOrder) transferRecord {
+	return transferRecord{App: instruction.App, N: instruction.N, Era: meshEpoch, ID: instruction.ID, To: instruction.To}
 }
 
-func (n transferRecord) copyID() workload.CopyID { return workload.CopyID{App: n.App, N: n.N} }
+func (r transferRecord) copyID() workload.CopyID { return workload.CopyID{App: r.App, N: r.N} }
 
 // inboundTransfer fetches the data of one copy to this host. It works in passes, like repeated runs of rsync. The app is
 // stopped only for the last pass.
 type inboundTransfer struct {
-	k     *Keeper
-	note  transferRecord
-	id    workload.CopyID
-	ended chan struct{} // closed when run has returned
+	manager *Manager
+	record  transferRecord
+	id      workload.CopyID
+	ended   chan struct{} // closed when run has returned
 
 	// These fields belong to the transfer's own goroutine, and need no lock.
 	mirrorUnusable bool   // the copy's mirror on this host cannot be used for this transfer
@@ -75,83 +75,83 @@ type inboundTransfer struct {
 	retry          time.Duration
 	failingSince   time.Time // when passes began to fail; zero if the last pass succeeded
 
-	mu           sync.Mutex
-	order        topology.TransferOrder
-	orderChanged chan struct{} // closed when the leader's instruction changes
-	stopped      bool
-	obs          topology.TransferObs
-	receiver     *transfer.Receiver // the receiver of the running pass; nil between passes
+	mu                 sync.Mutex
+	instruction        topology.TransferOrder
+	instructionChanged chan struct{} // closed when the leader's instruction changes
+	stopped            bool
+	obs                topology.TransferObs
+	receiver           *transfer.Receiver // the receiver of the running pass; nil between passes
 }
 
-func newInboundTransfer(k *Keeper, n transferRecord, o topology.TransferOrder) *inboundTransfer {
-	return &inboundTransfer{k: k, note: n, id: n.copyID(), order: o, orderChanged: make(chan struct{}), ended: make(chan struct{})}
+func newInboundTransfer(k *Manager, record transferRecord, instruction topology.TransferOrder) *inboundTransfer {
+	return &inboundTransfer{manager: k, record: record, id: record.copyID(), instruction: instruction, instructionChanged: make(chan struct{}), ended: make(chan struct{})}
 }
 
-// update passes on the leader's latest instruction for the transfer. The only change that matters is whether the final sync
+// updateInstruction passes on the leader's latest instruction for the transfer. The only change that matters is whether the final sync
 // is requested.
-func (p *inboundTransfer) update(o topology.TransferOrder) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if o.Final != p.order.Final {
-		p.order = o
-		p.notifyOrderChanged()
+func (t *inboundTransfer) updateInstruction(instruction topology.TransferOrder) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if instruction.Final != t.instruction.Final {
+		t.instruction = instruction
+		t.notifyInstructionChanged()
 	}
 }
 
-// notifyOrderChanged wakes the transfer's goroutine after the leader's instruction has changed or the transfer was stopped.
+// notifyInstructionChanged wakes the transfer's goroutine after the leader's instruction has changed or the transfer was stopped.
 // The caller holds mu.
-func (p *inboundTransfer) notifyOrderChanged() {
-	close(p.orderChanged)
-	p.orderChanged = make(chan struct{})
+func (t *inboundTransfer) notifyInstructionChanged() {
+	close(t.instructionChanged)
+	t.instructionChanged = make(chan struct{})
 }
 
 // stop ends the transfer and waits for its goroutine.
-func (p *inboundTransfer) stop() {
-	p.mu.Lock()
-	p.stopped = true
-	p.notifyOrderChanged()
-	p.mu.Unlock()
-	<-p.ended
+func (t *inboundTransfer) stop() {
+	t.mu.Lock()
+	t.stopped = true
+	t.notifyInstructionChanged()
+	t.mu.Unlock()
+	<-t.ended
 }
 
-func (p *inboundTransfer) currentOrder() (o topology.TransferOrder, over bool, updated <-chan struct{}) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.order, p.stopped, p.orderChanged
+func (t *inboundTransfer) currentInstruction() (instruction topology.TransferOrder, stopped bool, updated <-chan struct{}) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.instruction, t.stopped, t.instructionChanged
 }
 
 // updateStatus applies change to the reported state, and calls Config.Changed if the state differs.
-func (p *inboundTransfer) updateStatus(change func(*topology.TransferObs)) {
-	p.mu.Lock()
-	before := p.obs
-	change(&p.obs)
-	changed := p.obs != before
-	p.mu.Unlock()
+func (t *inboundTransfer) updateStatus(change func(*topology.TransferObs)) {
+	t.mu.Lock()
+	before := t.obs
+	change(&t.obs)
+	changed := t.obs != before
+	t.mu.Unlock()
 	if changed {
-		p.k.cfg.Changed()
+		t.manager.cfg.Changed()
 	}
 }
 
-func (p *inboundTransfer) report() topology.TransferObs {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	obs := p.obs
-	if p.receiver != nil {
-		obs.Bytes, obs.Total = p.receiver.Progress()
+func (t *inboundTransfer) report() topology.TransferObs {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	obs := t.obs
+	if t.receiver != nil {
+		obs.Bytes, obs.Total = t.receiver.Progress()
 	}
 	return obs
 }
 
 // run fetches data until the transfer is stopped or ctx ends.
-func (p *inboundTransfer) run(ctx context.Context) {
-	defer close(p.ended)
-	p.retry, p.lastReceived = firstRetry, -1
+func (t *inboundTransfer) run(ctx context.Context) {
+	defer close(t.ended)
+	t.retry, t.lastReceived = firstRetry, -1
 	for ctx.Err() == nil {
-		order, over, updated := p.currentOrder()
-		if over {
+		instruction, stopped, updated := t.currentInstruction()
+		if stopped {
 			return
 		}
-		if delay := p.step(ctx, order, updated); delay > 0 {
+		if delay := t.step(ctx, instruction, updated); delay > 0 {
 			waitForUpdate(ctx, updated, delay)
 		}
 	}
@@ -159,44 +159,44 @@ func (p *inboundTransfer) run(ctx context.Context) {
 
 // step syncs the files from the source once, unless the transfer is already complete. It returns the delay before the next
 // sync.
-func (p *inboundTransfer) step(ctx context.Context, order topology.TransferOrder, updated <-chan struct{}) (delay time.Duration) {
-	if _, ok := p.k.completedTransfer(p.id, p.note.ID); ok {
-		p.updateStatus(func(o *topology.TransferObs) { o.Synced, o.Done, o.Why = true, true, "" })
+func (t *inboundTransfer) step(ctx context.Context, instruction topology.TransferOrder, updated <-chan struct{}) (delay time.Duration) {
+	if _, ok := t.manager.completedTransfer(t.id, t.record.ID); ok {
+		t.updateStatus(func(o *topology.TransferObs) { o.Synced, o.Done, o.Why = true, true, "" })
 		return time.Hour
 	}
 
 	begun := time.Now()
-	res, err := p.runPass(ctx, order, updated)
+	res, err := t.runPass(ctx, instruction, updated)
 	took := time.Since(begun)
-	neverHadData := errors.Is(err, transfer.ErrNoSource) && !order.Recovers()
-	order.Final = order.Final || order.Recovers() // one pass is enough for a recovery: nothing writes to a mirror or a backup
-	if neverHadData && order.Final {
-		err = p.completeWithoutData()
+	neverHadData := errors.Is(err, transfer.ErrNoSource) && !instruction.RestoresSavedData()
+	instruction.Final = instruction.Final || instruction.RestoresSavedData() // one pass is enough for a recovery: nothing writes to a mirror or a backup
+	if neverHadData && instruction.Final {
+		err = t.completeWithoutData()
 	}
 
 	switch {
-	case errors.Is(err, errOrderChanged) || ctx.Err() != nil:
+	case errors.Is(err, errInstructionChanged) || ctx.Err() != nil:
 		return 0
 	case err != nil && !neverHadData:
-		return p.handleFailure(order, err)
-	case order.Final && !neverHadData && !res.Exact:
-		return p.handleFailure(order, errors.New("something still writes to it"))
-	case order.Final && !neverHadData:
-		err = p.markComplete()
+		return t.handleFailure(instruction, err)
+	case instruction.Final && !neverHadData && !res.Exact:
+		return t.handleFailure(instruction, errors.New("something still writes to it"))
+	case instruction.Final && !neverHadData:
+		err = t.markComplete()
 	}
-	if order.Final {
+	if instruction.Final {
 		if err != nil {
-			return p.handleFailure(order, err)
+			return t.handleFailure(instruction, err)
 		}
-		p.k.log.Info("data of a copy is complete", "copy", p.id.String(), "from", order.From, "last", took, "not_copied", res.Skipped)
+		t.manager.log.Info("data of a copy is complete", "copy", t.id.String(), "from", instruction.From, "last", took, "not_copied", res.Skipped)
 		return 0
 	}
 
 	// The copy still runs at the source. Decide whether it may now be stopped for the last pass.
-	p.passes++
-	synced := neverHadData || isReadyForLastPass(p.passes, took, res.Received, p.lastReceived)
-	p.retry, p.lastReceived, p.failingSince = firstRetry, res.Received, time.Time{}
-	p.updateStatus(func(o *topology.TransferObs) { o.Synced, o.Why = o.Synced || synced, "" })
+	t.passes++
+	synced := neverHadData || isReadyForLastPass(t.passes, took, res.Received, t.lastReceived)
+	t.retry, t.lastReceived, t.failingSince = firstRetry, res.Received, time.Time{}
+	t.updateStatus(func(o *topology.TransferObs) { o.Synced, o.Why = o.Synced || synced, "" })
 	if !synced {
 		return 0
 	}
@@ -206,33 +206,33 @@ func (p *inboundTransfer) step(ctx context.Context, order topology.TransferOrder
 // handleFailure logs a failed sync and returns the retry delay. The leader aborts a transfer as soon as it hears of an
 // error. So a possibly transient error is reported only after failureGrace, which is long enough to ride out a restart of
 // the source's agent.
-func (p *inboundTransfer) handleFailure(order topology.TransferOrder, err error) (delay time.Duration) {
-	p.k.log.Info("fetch data of a copy", "copy", p.id.String(), "from", order.From, "error", err)
-	if p.failingSince.IsZero() {
-		p.failingSince = time.Now()
+func (t *inboundTransfer) handleFailure(instruction topology.TransferOrder, err error) (delay time.Duration) {
+	t.manager.log.Info("fetch data of a copy", "copy", t.id.String(), "from", instruction.From, "error", err)
+	if t.failingSince.IsZero() {
+		t.failingSince = time.Now()
 	}
-	if errors.As(err, new(*transfer.RoomError)) || order.Source.Snapshot != "" || time.Since(p.failingSince) >= failureGrace {
-		why := p.k.describeFailure(order, err)
-		p.updateStatus(func(o *topology.TransferObs) { o.Why = why })
+	if errors.As(err, new(*transfer.FreeSpaceError)) || instruction.Source.Snapshot != "" || time.Since(t.failingSince) >= failureGrace {
+		why := t.manager.describeFailure(instruction, err)
+		t.updateStatus(func(o *topology.TransferObs) { o.Why = why })
 	}
-	delay = p.retry
-	p.retry = min(2*p.retry, maxRetry)
+	delay = t.retry
+	t.retry = min(2*t.retry, maxRetry)
 	return delay
 }
 
 // completeWithoutData completes the transfer of a copy that never had data, with an empty directory.
-func (p *inboundTransfer) completeWithoutData() error {
-	tree := filepath.Join(p.k.incomingTransferDir(p.note.ID), transfer.Data)
+func (t *inboundTransfer) completeWithoutData() error {
+	tree := filepath.Join(t.manager.incomingTransferDir(t.record.ID), transfer.Data)
 	if err := errors.Join(transfer.Remove(tree), os.Mkdir(tree, 0o700)); err != nil {
 		return err
 	}
-	return p.markComplete()
+	return t.markComplete()
 }
 
 // isReadyForLastPass reports whether it is time to stop the app for the final sync: the next pass will be short, or passes
 // have stopped shrinking. previousBytes is -1 after the first pass.
-func isReadyForLastPass(passes int, took time.Duration, received, before int64) bool {
-	return took <= lastPassTarget || passes >= maxPasses || before >= 0 && received > before/2
+func isReadyForLastPass(passes int, took time.Duration, receivedBytes, previousBytes int64) bool {
+	return took <= lastPassTarget || passes >= maxPasses || previousBytes >= 0 && receivedBytes > previousBytes/2
 }
 
 // waitForUpdate waits until updated is closed, d has passed or ctx ends.
@@ -246,11 +246,11 @@ func waitForUpdate(ctx context.Context, updated <-chan struct{}, d time.Duration
 	}
 }
 
-// errOrderChanged cancels a running sync because the leader has sent a new instruction for the transfer.
-var errOrderChanged = errors.New("there is another order")
+// errInstructionChanged cancels a running sync because the leader has sent a new instruction for the transfer.
+var errInstructionChanged = errors.New("there is another order")
 
 // runPass syncs the files from the source once. It ends early if the leader sends a new instruction for the transfer.
-func (p *inboundTransfer) runPass(ctx context.Context, o topology.TransferOrder, updated <-chan struct{}) (transfer.Result, error) {
+func (t *inboundTransfer) runPass(ctx context.Context, o topology.TransferOrder, updated <-chan struct{}) (transfer.Result, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var watching sync.WaitGroup
@@ -259,85 +259,85 @@ func (p *inboundTransfer) runPass(ctx context.Context, o topology.TransferOrder,
 	watching.Go(func() {
 		select {
 		case <-updated:
-			cancel(errOrderChanged)
+			cancel(errInstructionChanged)
 		case <-ctx.Done():
 		}
 	})
 
-	res, err := p.fetch(ctx, o)
-	if cause := context.Cause(ctx); err != nil && errors.Is(cause, errOrderChanged) {
-		err = errOrderChanged
+	res, err := t.fetch(ctx, o)
+	if cause := context.Cause(ctx); err != nil && errors.Is(cause, errInstructionChanged) {
+		err = errInstructionChanged
 	}
 	return res, err
 }
 
 // receiveFromHost downloads the files that have changed on the source host since the previous sync.
-func (p *inboundTransfer) receiveFromHost(ctx context.Context, o topology.TransferOrder, from string) (transfer.Result, error) {
-	client, url, err := p.k.cfg.Source(from, o.ID)
+func (t *inboundTransfer) receiveFromHost(ctx context.Context, o topology.TransferOrder, sourceHost string) (transfer.Result, error) {
+	client, url, err := t.manager.cfg.Source(sourceHost, o.ID)
 	if err != nil {
 		return transfer.Result{}, err
 	}
 
-	spec := workload.Spec{ID: p.id, User: o.Spec.Run.User}
+	spec := workload.Spec{ID: t.id, User: o.Spec.Run.User}
 	if o.Spec.Run.Image != "" {
 		spec.Container = &workload.Container{}
 	}
-	uid, gid, err := p.k.cfg.Dirs.FilesOwner(spec)
+	uid, gid, err := t.manager.cfg.Dirs.FilesOwner(spec)
 	if err != nil {
 		return transfer.Result{}, err
 	}
 
-	answers := &lineageHeaderRecorder{RoundTripper: client.Transport}
+	answers := &dataVersionHeaderRecorder{RoundTripper: client.Transport}
 	r, err := transfer.Open(transfer.Config{
-		Dir: p.k.incomingTransferDir(o.ID), Client: &http.Client{Transport: answers}, URL: url, Owner: &transfer.Owner{UID: uid, GID: gid},
+		Dir: t.manager.incomingTransferDir(o.ID), Client: &http.Client{Transport: answers}, URL: url, Owner: &transfer.Owner{UID: uid, GID: gid},
 	})
 	if err != nil {
 		return transfer.Result{}, err
 	}
-	p.reportProgressFrom(r)
+	t.reportProgressFrom(r)
 	defer func() {
-		p.reportProgressFrom(nil)
+		t.reportProgressFrom(nil)
 		r.Close()
 	}()
 
-	res, err := r.Pass(ctx)
+	res, err := r.SyncOnce(ctx)
 	if label := answers.last.Load(); label != nil {
-		p.note.Lineage = topology.ParseLineage(*label)
+		t.record.Lineage = topology.ParseLineage(*label)
 	}
 	return res, err
 }
 
-// lineageHeaderRecorder is an http.RoundTripper that captures the response header in which the source host says which
+// dataVersionHeaderRecorder is an http.RoundTripper that captures the response header in which the source host says which
 // version of the data it is sending.
-type lineageHeaderRecorder struct {
+type dataVersionHeaderRecorder struct {
 	http.RoundTripper
 	last atomic.Pointer[string]
 }
 
-func (l *lineageHeaderRecorder) RoundTrip(req *http.Request) (*http.Response, error) {
-	resp, err := l.RoundTripper.RoundTrip(req)
+func (r *dataVersionHeaderRecorder) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := r.RoundTripper.RoundTrip(req)
 	if err == nil {
-		l.last.Store(new(resp.Header.Get(transfer.HeaderLabel)))
+		r.last.Store(new(resp.Header.Get(transfer.HeaderLabel)))
 	}
 	return resp, err
 }
 
 // reportProgressFrom sets the receiver whose progress is reported, and keeps the last figures of the previous one.
-func (p *inboundTransfer) reportProgressFrom(r *transfer.Receiver) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.receiver != nil {
-		p.obs.Bytes, p.obs.Total = p.receiver.Progress()
+func (t *inboundTransfer) reportProgressFrom(r *transfer.Receiver) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.receiver != nil {
+		t.obs.Bytes, t.obs.Total = t.receiver.Progress()
 	}
-	p.receiver = r
+	t.receiver = r
 }
 
 // describeFailure formats the error of a transfer for the user who waits for the copy.
-func (k *Keeper) describeFailure(o topology.TransferOrder, err error) string {
-	var noSpace *transfer.RoomError
+func (mgr *Manager) describeFailure(o topology.TransferOrder, err error) string {
+	var noSpace *transfer.FreeSpaceError
 	switch {
 	case errors.As(err, &noSpace):
-		return k.NoRoom(noSpace)
+		return mgr.NoRoom(noSpace)
 	case errors.Is(err, os.ErrPermission), o.Source.Snapshot != "":
 		return err.Error()
 	}

@@ -21,10 +21,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// WithLenders adds stub assignments so that all shared volumes in use on this host are tracked. A copy can mount a volume
+// WithSharedVolumeOwners adds stub assignments so that all shared volumes in use on this host are tracked. A copy can mount a volume
 // whose owner has no assignment at present, such as a job between two runs. Each such owner gets a stub that describes only
 // its data.
-func WithLenders(placed []topology.Assignment) []topology.Assignment {
+func WithSharedVolumeOwners(placed []topology.Assignment) []topology.Assignment {
 	all := slices.Clip(placed)
 	for i := range placed {
 		for _, b := range placed[i].Borrowed {
@@ -50,35 +50,35 @@ func WithLenders(placed []topology.Assignment) []topology.Assignment {
 // Share creates the directory to mount for a volume of the given copy. Other copies may mount it too. volumeDir is relative
 // to the copy's directory, and subdir is optional. It fails if this host lacks the copy's data. With copyIsStarting, it also
 // records that the data is about to change.
-func (k *Keeper) Share(ctx context.Context, id workload.CopyID, dir, subdir string, starts bool) error {
-	a, _, err := k.localAssignment(id)
+func (mgr *Manager) Share(ctx context.Context, id workload.CopyID, volumeDir, subdir string, copyIsStarting bool) error {
+	a, _, err := mgr.localAssignment(id)
 	if err != nil || a.Data.ID == 0 {
-		return fmt.Errorf("host %s does not have it", k.cfg.Host)
+		return fmt.Errorf("host %s does not have it", mgr.cfg.Host)
 	}
-	if err := k.prepareCopyDir(ctx, a); err != nil {
+	if err := mgr.prepareCopyDir(ctx, a); err != nil {
 		return err
 	}
 
-	k.dirMu.Lock()
-	defer k.dirMu.Unlock()
-	held, err := k.markers.read(a)
+	mgr.dirMu.Lock()
+	defer mgr.dirMu.Unlock()
+	metadata, err := mgr.metadata.read(a)
 	if err != nil {
 		return err
 	}
-	if held.ID != a.Data.ID {
+	if metadata.ID != a.Data.ID {
 		return errors.New("it is being replaced")
 	}
-	held, _ = k.markers.update(a, held, false) // ignore a failure to save the metadata: a full disk must not prevent a start
-	if err := k.checkMissingVolume(id, held); err != nil {
+	metadata, _ = mgr.metadata.refreshFromVolumes(a, metadata, false) // ignore a failure to save the metadata: a full disk must not prevent a start
+	if err := mgr.checkMissingVolume(id, metadata); err != nil {
 		return &workload.StartError{ID: id, Err: err}
 	}
 
-	if err := makeSharedVolumeDirs(k.cfg.Dirs.CopyDir(id), path.Join(dir, subdir)); err != nil {
+	if err := makeSharedVolumeDirs(mgr.cfg.Dirs.CopyDir(id), path.Join(volumeDir, subdir)); err != nil {
 		return &workload.StartError{ID: id, Err: err}
 	}
-	if starts {
-		_, _ = k.markers.update(a, held, true) // a full disk must not prevent a start
-		wakeup.Send(k.wake)
+	if copyIsStarting {
+		_, _ = mgr.metadata.refreshFromVolumes(a, metadata, true) // a full disk must not prevent a start
+		wakeup.Send(mgr.wake)
 	}
 	return nil
 }
@@ -128,9 +128,9 @@ func openOrCreateSubdir(parent *os.Root, name string) (*os.Root, error) {
 	return parent.OpenRoot(name)
 }
 
-// borrowedVolumeAt checks whether one of a copy's volumes really belongs to another app, and if so returns where it comes
+// findVolumeOfOtherApp checks whether one of a copy's volumes really belongs to another app, and if so returns where it comes
 // from. The volume is given by its directory, such as "volumes/media".
-func borrowedVolumeAt(a topology.Assignment, dir string) (topology.Borrowed, bool) {
+func findVolumeOfOtherApp(a topology.Assignment, dir string) (topology.Borrowed, bool) {
 	i := slices.IndexFunc(a.Borrowed, func(b topology.Borrowed) bool { return a.Spec.VolumeDir(b.Volume) == dir })
 	if i < 0 {
 		return topology.Borrowed{}, false
@@ -138,26 +138,26 @@ func borrowedVolumeAt(a topology.Assignment, dir string) (topology.Borrowed, boo
 	return a.Borrowed[i], true
 }
 
-// withBorrowedVolume gives the callback access to a shared volume that belongs to another app. The callback gets the same
+// withVolumeOfOtherApp gives the callback access to a shared volume that belongs to another app. The callback gets the same
 // directory that the copy mounts.
-func (k *Keeper) withBorrowedVolume(ctx context.Context, a topology.Assignment, b topology.Borrowed, writes bool, use func(*os.Root) error) error {
+func (mgr *Manager) withVolumeOfOtherApp(ctx context.Context, a topology.Assignment, b topology.Borrowed, forWriting bool, fn func(*os.Root) error) error {
 	id, v := workload.CopyID(b.Lender), a.Spec.Volumes[b.Volume]
-	before, moving, _ := k.localAssignment(id) // ignore the error: if the owner is not on this host, preparing the mount fails below
+	before, moving, _ := mgr.localAssignment(id) // ignore the error: if the owner is not on this host, preparing the mount fails below
 	switch {
-	case writes && v.ReadOnly:
+	case forWriting && v.ReadOnly:
 		return fmt.Errorf("volume %s is read-only for app %s; copy the files to %s:%s", b.Volume, a.Spec.Name, id, path.Join(path.Base(b.Dir), v.Subdir))
-	case writes && moving:
+	case forWriting && moving:
 		return fmt.Errorf("the data of %s is moving to another host; copy the files after the move", id)
 	}
 
-	if err := k.Share(ctx, id, b.Dir, v.Subdir, false); err != nil {
+	if err := mgr.Share(ctx, id, b.Dir, v.Subdir, false); err != nil {
 		if permanent, ok := errors.AsType[*workload.StartError](err); ok {
 			err = permanent.Err
 		}
 		return fmt.Errorf("volume %s has its files in the data of %s: %w", b.Volume, id, err)
 	}
 
-	volume, err := k.openVolume(id, b.Dir)
+	volume, err := mgr.openVolume(id, b.Dir)
 	if err != nil {
 		return err
 	}
@@ -168,8 +168,8 @@ func (k *Keeper) withBorrowedVolume(ctx context.Context, a topology.Assignment, 
 	}
 	defer dir.Close()
 
-	if err := use(dir); err != nil || !writes {
+	if err := fn(dir); err != nil || !forWriting {
 		return err
 	}
-	return k.flushUploadedFiles(before, b.Dir)
+	return mgr.flushUploadedFiles(before, b.Dir)
 }

@@ -56,7 +56,7 @@ func TestAdmittedFieldsExist(t *testing.T) {
 }
 
 func TestJSONOmitsWhatIsNotAdmitted(t *testing.T) {
-	got, err := JSON(struct {
+	got, err := RedactedJSON(struct {
 		Name  string
 		Key   []byte
 		Any   any
@@ -71,12 +71,12 @@ func TestJSONOmitsWhatIsNotAdmitted(t *testing.T) {
 
 func TestLogIsRedactedAndBounded(t *testing.T) {
 	var kept Log
-	log := kept.Keep(slog.New(slog.DiscardHandler)).With("mesh", "main")
+	log := kept.WrapLogger(slog.New(slog.DiscardHandler)).With("mesh", "main")
 	for i := range 10_000 {
 		log.Info("line", "n", i)
 	}
 	log.Debug("canary")
-	log.InfoContext(Unkept(t.Context()), "canary")
+	log.InfoContext(WithoutLogCapture(t.Context()), "canary")
 	log.Warn("reach nats://user:canary@host", "copy", "web/0", "why", "canary", "list", []string{"canary"},
 		"error", fmt.Errorf("canary: %w", &fs.PathError{Op: "open", Path: "canary", Err: syscall.ENOSPC}))
 	text := string(kept.Text())

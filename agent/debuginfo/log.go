@@ -48,16 +48,16 @@ type logLine struct {
 
 func (l logLine) size() int { return 96 + len(l.message) + len(l.unredacted) + len(l.redacted) }
 
-// Keep returns a logger that writes to next and to l.
-func (l *Log) Keep(next *slog.Logger) *slog.Logger {
+// WrapLogger returns a logger that writes to next and to l.
+func (l *Log) WrapLogger(next *slog.Logger) *slog.Logger {
 	return slog.New(slog.NewMultiHandler(next.Handler(), handler{log: l}))
 }
 
 type skipLogCaptureKey struct{}
 
-// Unkept returns a context that keeps log messages out of bug reports. Use it when a message is not a constant, and so may
+// WithoutLogCapture returns a context that keeps log messages out of bug reports. Use it when a message is not a constant, and so may
 // contain secrets.
-func Unkept(ctx context.Context) context.Context {
+func WithoutLogCapture(ctx context.Context) context.Context {
 	return context.WithValue(ctx, skipLogCaptureKey{}, true)
 }
 
@@ -110,18 +110,18 @@ func (h handler) WithAttrs(attrs []slog.Attr) slog.Handler {
 func (h handler) WithGroup(string) slog.Handler { return h }
 
 func (h handler) Handle(_ context.Context, r slog.Record) error {
-	var whole, sifted strings.Builder
+	var unredacted, redacted strings.Builder
 	add := func(a slog.Attr) bool {
 		v := a.Value.Resolve()
-		fmt.Fprintf(&whole, " %s=%.*q", a.Key, maxText, v)
-		fmt.Fprintf(&sifted, " %s=%.*q", a.Key, maxText, redactAttr(a.Key, v))
+		fmt.Fprintf(&unredacted, " %s=%.*q", a.Key, maxText, v)
+		fmt.Fprintf(&redacted, " %s=%.*q", a.Key, maxText, redactAttr(a.Key, v))
 		return true
 	}
 	for _, a := range h.attrs {
 		add(a)
 	}
 	r.Attrs(add)
-	h.log.add(logLine{r.Time, r.Level, r.PC, fmt.Sprintf("%.*s", maxText, r.Message), whole.String(), sifted.String()})
+	h.log.add(logLine{r.Time, r.Level, r.PC, fmt.Sprintf("%.*s", maxText, r.Message), unredacted.String(), redacted.String()})
 	return nil
 }
 

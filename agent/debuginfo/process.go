@@ -36,8 +36,8 @@ type Host struct {
 	Notes      []string  `json:"notes"`
 }
 
-// Describe returns a Host with the agent's version and notes, and the current facts about this process.
-func Describe(v api.Version, notes []string) Host {
+// CollectHostInfo returns a Host with the agent's version and notes, and the current facts about this process.
+func CollectHostInfo(v api.Version, notes []string) Host {
 	var name unix.Utsname
 	_ = unix.Uname(&name) // on an error, Kernel stays empty
 	var memory runtime.MemStats

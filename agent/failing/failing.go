@@ -19,18 +19,18 @@ import (
 
 const (
 	// readInterval is the normal time between two polls of the ingress's request counters. After a deployment changes the
-	// routing, they are polled every second; eagerFor is how long that lasts. The aim is to catch a broken version while
+	// routing, they are polled every second; fastPollPeriod is how long that lasts. The aim is to catch a broken version while
 	// "ganglion apply" is still waiting.
-	readInterval = 10 * time.Second
-	eagerFor     = 30 * time.Second
+	readInterval   = 10 * time.Second
+	fastPollPeriod = 30 * time.Second
 
 	// halfLife is the age at which a request has half its weight.
 	halfLife = 10 * time.Second
 	// minFailures is the number of failures below which nothing is reported.
 	minFailures = 5
-	// servedFor is how long an app is reported as working after a successful request. It spans at least two of the leader's
+	// successValidity is how long an app is reported as working after a successful request. It spans at least two of the leader's
 	// alert checks, so that they cannot miss the recovery.
-	servedFor = 45 * time.Second
+	successValidity = 45 * time.Second
 	// forgetAfter is how long a version must get no requests before its period of failures is forgotten. Its state is then
 	// unknown: it counts neither as failing nor as working.
 	forgetAfter = 10 * time.Minute
@@ -42,96 +42,96 @@ type appVersion struct{ app, version string }
 
 // versionHistory is the recent request history of one version of an app.
 type versionHistory struct {
-	bad, all float64   // recent failed and total requests, weighted by their age
-	seen     time.Time // time of the last reading that had new requests
-	served   time.Time // when a request was last seen to succeed; zero while the version is failing
+	bad, all    float64   // recent failed and total requests, weighted by their age
+	seen        time.Time // time of the last reading that had new requests
+	lastSuccess time.Time // when a request was last seen to succeed; zero while the version is failing
 
 	// The remaining fields describe the current period in which most requests have failed.
-	first, last time.Time // when the current streak of failures began and was last extended; zero start if none
-	counts      topology.Failing
-	hanging     uint64
+	failingSince, lastFailure time.Time // when the current streak of failures began and was last extended; zero start if none
+	counts                    topology.Failing
+	hanging                   uint64
 }
 
-// Tracker finds failing versions in a series of readings of the ingress's counts. The zero value is ready.
-type Tracker struct {
+// ErrorRateTracker finds failing versions in a series of readings of the ingress's counts. The zero value is ready.
+type ErrorRateTracker struct {
 	lastReading []api.Traffic
 	hasBaseline bool
-	tracks      map[appVersion]*versionHistory
+	histories   map[appVersion]*versionHistory
 }
 
 // Add records a reading of the ingress's counts. The first reading only sets the baseline.
-func (t *Tracker) Add(reading []api.Traffic, now time.Time) {
+func (t *ErrorRateTracker) Add(reading []api.Traffic, now time.Time) {
 	tracks := map[appVersion]*versionHistory{}
-	for _, more := range api.TrafficSince(t.lastReading, reading) {
-		if key := (appVersion{more.App, more.Version}); t.hasBaseline && more.Version != "" { // requests without a version reached no copy
-			tracks[key] = cmp.Or(t.tracks[key], &versionHistory{})
-			tracks[key].add(more, now)
+	for _, delta := range api.TrafficSince(t.lastReading, reading) {
+		if key := (appVersion{delta.App, delta.Version}); t.hasBaseline && delta.Version != "" { // requests without a version reached no copy
+			tracks[key] = cmp.Or(t.histories[key], &versionHistory{})
+			tracks[key].add(delta, now)
 		}
 	}
-	t.lastReading, t.hasBaseline, t.tracks = reading, true, tracks
+	t.lastReading, t.hasBaseline, t.histories = reading, true, tracks
 }
 
-func (t *versionHistory) add(more api.Traffic, now time.Time) {
-	stray := min(more.Stray, more.Errors())
-	bad, all := more.Errors()+more.Abandoned-stray, more.Requests()-stray
-	if t.hanging = more.Hanging; all+t.hanging == 0 {
-		if now.Sub(t.seen) > forgetAfter || t.counts.Failed == 0 {
-			*t = versionHistory{served: t.served}
+func (h *versionHistory) add(delta api.Traffic, now time.Time) {
+	stray := min(delta.Stray, delta.Errors())
+	bad, all := delta.Errors()+delta.Abandoned-stray, delta.Requests()-stray
+	if h.hanging = delta.Hanging; all+h.hanging == 0 {
+		if now.Sub(h.seen) > forgetAfter || h.counts.Failed == 0 {
+			*h = versionHistory{lastSuccess: h.lastSuccess}
 		}
 		return
 	}
 
-	weight := math.Exp2(-now.Sub(t.seen).Seconds() / halfLife.Seconds())
-	t.bad, t.all, t.seen = t.bad*weight+float64(bad), t.all*weight+float64(all), now
-	if 2*t.bad+float64(t.hanging) <= t.all {
-		t.first, t.counts = time.Time{}, topology.Failing{}
+	weight := math.Exp2(-now.Sub(h.seen).Seconds() / halfLife.Seconds())
+	h.bad, h.all, h.seen = h.bad*weight+float64(bad), h.all*weight+float64(all), now
+	if 2*h.bad+float64(h.hanging) <= h.all {
+		h.failingSince, h.counts = time.Time{}, topology.Failing{}
 		if all > bad {
-			t.served = now
+			h.lastSuccess = now
 		}
 		return
 	}
 
 	// The majority of the recent requests have failed, so start or extend the failing period.
-	if t.served = (time.Time{}); t.first.IsZero() {
-		t.first = now
+	if h.lastSuccess = (time.Time{}); h.failingSince.IsZero() {
+		h.failingSince = now
 	}
-	if t.hanging > 0 && now.Sub(t.first) < hangingAge {
-		t.first = now.Add(-hangingAge)
+	if h.hanging > 0 && now.Sub(h.failingSince) < hangingAge {
+		h.failingSince = now.Add(-hangingAge)
 	}
-	if bad+t.hanging > 0 {
-		t.last = now
+	if bad+h.hanging > 0 {
+		h.lastFailure = now
 	}
-	t.counts.Requests, t.counts.Failed, t.counts.Hung = t.counts.Requests+all, t.counts.Failed+bad, t.counts.Hung+more.Abandoned
+	h.counts.Requests, h.counts.Failed, h.counts.Hung = h.counts.Requests+all, h.counts.Failed+bad, h.counts.Hung+delta.Abandoned
 }
 
 // Reports returns the versions whose requests mostly fail, by app.
-func (t *Tracker) Reports() (list []api.FailingReport) {
-	for _, key := range slices.SortedFunc(maps.Keys(t.tracks), func(a, b appVersion) int {
+func (t *ErrorRateTracker) Reports() (list []api.FailingReport) {
+	for _, key := range slices.SortedFunc(maps.Keys(t.histories), func(a, b appVersion) int {
 		return cmp.Or(cmp.Compare(a.app, b.app), cmp.Compare(a.version, b.version))
 	}) {
-		tr := t.tracks[key]
+		tr := t.histories[key]
 		f := tr.counts
-		f.Version, f.Seconds = key.version, int(tr.last.Sub(tr.first).Seconds())
+		f.Version, f.Seconds = key.version, int(tr.lastFailure.Sub(tr.failingSince).Seconds())
 		f.Requests, f.Failed, f.Hung = f.Requests+tr.hanging, f.Failed+tr.hanging, f.Hung+tr.hanging
-		if !tr.first.IsZero() && f.Failed >= minFailures {
+		if !tr.failingSince.IsZero() && f.Failed >= minFailures {
 			list = append(list, api.FailingReport{App: key.app, Failing: f})
 		}
 	}
 	return list
 }
 
-// Findings are the failing versions, the served apps and the outlier copies that a host's ingress has seen, for api.Report.
-type Findings struct {
+// TrafficHealth are the failing versions, the served apps and the outlier copies that a host's ingress has seen, for api.Report.
+type TrafficHealth struct {
 	Failing          []api.FailingReport
 	Served, Outliers []string
 }
 
-// Findings summarises the latest request counts: which app versions are failing, which apps work, and which copies the
+// TrafficHealth summarises the latest request counts: which app versions are failing, which apps work, and which copies the
 // ingress has ejected. Pass the time at which those counts were read.
-func (t *Tracker) Findings(now time.Time) Findings {
-	f := Findings{Failing: t.Reports()}
-	for key, tr := range t.tracks {
-		if now.Sub(tr.served) < servedFor {
+func (t *ErrorRateTracker) TrafficHealth(now time.Time) TrafficHealth {
+	f := TrafficHealth{Failing: t.Reports()}
+	for key, tr := range t.histories {
+		if now.Sub(tr.lastSuccess) < successValidity {
 			f.Served = append(f.Served, key.app)
 		}
 	}
@@ -149,66 +149,66 @@ func (t *Tracker) Findings(now time.Time) Findings {
 	return f
 }
 
-// Watch runs a Tracker while this host has an ingress with routes. All exported fields are required.
+// ErrorRateMonitor runs a ErrorRateTracker while this host has an ingress with routes. All exported fields are required.
 // It is safe for concurrent use.
-type Watch struct {
+type ErrorRateMonitor struct {
 	Routed  func() bool
 	Changed chan struct{} // signals that the routes or their copies have changed; capacity 1
 	Read    func(context.Context) ([]api.Traffic, error)
 	Found   func() // called when the number of failing versions or the set of outliers has changed
 
-	mu       sync.Mutex
-	findings Findings
+	mu     sync.Mutex
+	health TrafficHealth
 }
 
 // Run reads the ingress's counts periodically until ctx ends.
-func (w *Watch) Run(ctx context.Context) error {
-	var t Tracker
+func (m *ErrorRateMonitor) Run(ctx context.Context) error {
+	var t ErrorRateTracker
 	var due <-chan time.Time
 	var eagerUntil time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-w.Changed:
+		case <-m.Changed:
 			wasEager := time.Now().Before(eagerUntil)
-			if eagerUntil = time.Now().Add(eagerFor); wasEager && due != nil {
+			if eagerUntil = time.Now().Add(fastPollPeriod); wasEager && due != nil {
 				continue
 			}
 		case <-due:
 		}
 
-		if !w.Routed() {
-			t, due = Tracker{}, nil
-			w.setFindings(Findings{})
+		if !m.Routed() {
+			t, due = ErrorRateTracker{}, nil
+			m.setTrafficHealth(TrafficHealth{})
 			continue
 		}
 
 		now, wait := time.Now(), readInterval
-		if reading, err := w.Read(ctx); err == nil { // an ingress that does not answer is reported elsewhere
+		if reading, err := m.Read(ctx); err == nil { // an ingress that does not answer is reported elsewhere
 			t.Add(reading, now)
-			w.setFindings(t.Findings(now))
+			m.setTrafficHealth(t.TrafficHealth(now))
 		}
 		if now.Before(eagerUntil) {
 			wait = time.Second
 		}
-		due = time.After(sleep.Tick(wait))
+		due = time.After(sleep.UntilNextTick(wait))
 	}
 }
 
-func (w *Watch) setFindings(next Findings) {
-	w.mu.Lock()
-	changed := len(next.Failing) != len(w.findings.Failing) || !slices.Equal(next.Outliers, w.findings.Outliers)
-	w.findings = next
-	w.mu.Unlock()
+func (m *ErrorRateMonitor) setTrafficHealth(next TrafficHealth) {
+	m.mu.Lock()
+	changed := len(next.Failing) != len(m.health.Failing) || !slices.Equal(next.Outliers, m.health.Outliers)
+	m.health = next
+	m.mu.Unlock()
 	if changed {
-		w.Found()
+		m.Found()
 	}
 }
 
-// Findings returns the last result of Tracker.Findings. The caller must not change it.
-func (w *Watch) Findings() Findings {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.findings
+// TrafficHealth returns the last result of ErrorRateTracker.TrafficHealth. The caller must not change it.
+func (m *ErrorRateMonitor) TrafficHealth() TrafficHealth {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.health
 }

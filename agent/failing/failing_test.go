@@ -40,7 +40,7 @@ func TestFailingPeriods(t *testing.T) {
 			{readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1},
 		}, 240},
 	} {
-		var tracker Tracker
+		var tracker ErrorRateTracker
 		now, sum := time.Unix(1e9, 0), api.Traffic{App: "web", Version: "v1", Codes: map[int]uint64{500: 1000}} // before the agent's start
 		tracker.Add([]api.Traffic{sum}, now)
 		for _, s := range c.steps {
@@ -62,12 +62,12 @@ func TestFailingPeriods(t *testing.T) {
 }
 
 func TestOnlyARecentSuccessShowsThatAnAppServes(t *testing.T) {
-	var tracker Tracker
+	var tracker ErrorRateTracker
 	now := time.Unix(1e9, 0)
 	serves := func(after time.Duration, good, bad uint64) bool {
 		now = now.Add(after)
 		tracker.Add([]api.Traffic{{App: "web", Version: "v1", Codes: map[int]uint64{200: good, 500: bad}}}, now)
-		return len(tracker.Findings(now).Served) > 0
+		return len(tracker.TrafficHealth(now).Served) > 0
 	}
 
 	switch {
@@ -81,7 +81,7 @@ func TestOnlyARecentSuccessShowsThatAnAppServes(t *testing.T) {
 		t.Error("it serves because its visitors have left")
 	case !serves(readInterval, 9, 50):
 		t.Error("it does not serve after the repair")
-	case serves(servedFor, 9, 50):
+	case serves(successValidity, 9, 50):
 		t.Error("an old success counts")
 	}
 }

@@ -52,7 +52,7 @@ func (m mesh) host(name string) *trust.Identity {
 	return id
 }
 
-// disk holds a Keeper's stored records and the changes that it reported.
+// disk holds a Manager's stored records and the changes that it reported.
 type disk struct {
 	records [][]byte
 	told    []string
@@ -60,7 +60,7 @@ type disk struct {
 	revoked bool
 }
 
-func (d *disk) keeper(t testing.TB, id *trust.Identity, file string) *Keeper {
+func (d *disk) keeper(t testing.TB, id *trust.Identity, file string) *Manager {
 	t.Helper()
 	k, err := New(d.config(id, file))
 	if err != nil {
@@ -82,20 +82,20 @@ func (d *disk) config(id *trust.Identity, file string) Config {
 		},
 		Revoked:  func([]byte) bool { return d.revoked },
 		Spread:   func([][]byte) {},
-		OnChange: func(_, after *View) { d.told = append(d.told, show(after)) },
+		OnChange: func(_, after *State) { d.told = append(d.told, show(after)) },
 	}
 }
 
-func show(v *View) string {
+func show(v *State) string {
 	if !v.Frozen() {
 		return fmt.Sprintf("thawed %d by %s", v.Thawed, v.By)
 	}
-	return fmt.Sprintf("frozen %d hard %v apps %v by %s", v.Epoch, v.Hard(), v.Apps(), v.By)
+	return fmt.Sprintf("frozen %d hard %v apps %v by %s", v.Epoch, v.AreAnyRestartsFrozen(), v.Apps(), v.By)
 }
 
 func (m mesh) thaw(t testing.TB, epoch uint64) []byte {
 	t.Helper()
-	b, err := SealThaw(m.Authority, epoch, "h9", "")
+	b, err := SignThawRecord(m.Authority, epoch, "h9", "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func TestFreezeAndThaw(t *testing.T) {
 	k := d.keeper(t, id, "")
 	expect := func(want string) {
 		t.Helper()
-		if got := show(k.View()); got != want {
+		if got := show(k.FreezeState()); got != want {
 			t.Fatalf("it is %s, want %s", got, want)
 		}
 	}
@@ -122,10 +122,10 @@ func TestFreezeAndThaw(t *testing.T) {
 	expect("thawed 0 by ")
 	freeze(false, "web")
 	expect("frozen 1 hard false apps [web] by h1")
-	if f, hard := k.View().Holds("web"); !f || hard {
+	if f, hard := k.FreezeState().IsAppFrozen("web"); !f || hard {
 		t.Error("web is not held")
 	}
-	if f, _ := k.View().Holds("db"); f {
+	if f, _ := k.FreezeState().IsAppFrozen("db"); f {
 		t.Error("db is held")
 	}
 	freeze(true, "db") // web stays frozen
@@ -138,7 +138,7 @@ func TestFreezeAndThaw(t *testing.T) {
 		if err := k.Merge([][]byte{m.thaw(t, epoch)}); err != nil {
 			t.Fatal(err)
 		}
-		if !k.View().Frozen() {
+		if !k.FreezeState().Frozen() {
 			t.Fatalf("a thaw of epoch %d ended a freeze of epoch 3", epoch)
 		}
 	}
@@ -161,7 +161,7 @@ func TestFreezeAndThaw(t *testing.T) {
 	expect("frozen 5 hard false apps [] by h1")
 }
 
-// TestFullDiskFreezes: a freeze, by command or by gossip, needs no room on the disk. The Keeper
+// TestFullDiskFreezes: a freeze, by command or by gossip, needs no room on the disk. The Manager
 // reports that the freeze is not stored, and stores it as soon as there is room.
 func TestFullDiskFreezes(t *testing.T) {
 	m := newMesh(t, "mesh-a")
@@ -174,16 +174,16 @@ func TestFullDiskFreezes(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
 		go func() { done <- k.Run(ctx) }()
-		if _, err := k.Freeze(nil, true); !errors.Is(err, errNotStored) || show(k.View()) != "frozen 1 hard true apps [] by h1" {
-			t.Errorf("by hand: %s, %v", show(k.View()), err)
+		if _, err := k.Freeze(nil, true); !errors.Is(err, errNotStored) || show(k.FreezeState()) != "frozen 1 hard true apps [] by h1" {
+			t.Errorf("by hand: %s, %v", show(k.FreezeState()), err)
 		}
 		o := far.keeper(t, other, "")
 		if err := errors.Join(o.Merge(k.Records())); err != nil {
 			t.Error(err)
 		}
-		k.Hear(m.thaw(t, 3))
+		k.EnqueueGossipRecord(m.thaw(t, 3))
 		synctest.Wait()
-		if !k.View().Frozen() {
+		if !k.FreezeState().Frozen() {
 			t.Error("thawed by what is not on disk")
 		}
 		if err := os.WriteFile(file, nil, 0o600); err != nil {
@@ -205,7 +205,7 @@ func TestFullDiskFreezes(t *testing.T) {
 			t.Error(err)
 		}
 		next := d.keeper(t, id, "")
-		if !next.View().Frozen() {
+		if !next.FreezeState().Frozen() {
 			t.Error("the next life knows nothing of it")
 		}
 	})
@@ -229,16 +229,16 @@ func TestForgedRecordsAreRefused(t *testing.T) {
 		return s.encode()
 	}
 	hostThaw := func() []byte { // signed by a host as if it were the authority
-		b, _ := SealThaw(other.Authority, 99, "h2", "")
-		s := &Signed{}
-		*s = Signed{body: b}
+		b, _ := SignThawRecord(other.Authority, 99, "h2", "")
+		s := &SignedRecord{}
+		*s = SignedRecord{body: b}
 		return s.encode()
 	}()
 	mine := k.Records()[0]
 	flipped := bytes.Clone(mine)
 	flipped[len(flipped)-1] ^= 1
 	foreign := record(other.host("h1"), Record{Epoch: 7})
-	strangerThaw, _ := SealThaw(other.Authority, 99, "h2", "")
+	strangerThaw, _ := SignThawRecord(other.Authority, 99, "h2", "")
 	for name, b := range map[string][]byte{
 		"nothing": nil, "noise": []byte("freeze!"), "one bit": flipped, "more after it": append(bytes.Clone(mine), 0),
 		"a freeze of another mesh": foreign, "a thaw of another mesh": strangerThaw, "a thaw by nobody": hostThaw,
@@ -246,9 +246,9 @@ func TestForgedRecordsAreRefused(t *testing.T) {
 		"a host's thaw": record(h2, Record{Epoch: 9, Thaw: true}), "apps out of order": record(h2, Record{Epoch: 9, Apps: []string{"b", "a"}}),
 		"too long": bytes.Repeat([]byte{0}, MaxRecord+1),
 	} {
-		before := show(k.View())
-		if err := k.Merge([][]byte{b}); err == nil || show(k.View()) != before {
-			t.Errorf("%s: taken: %v, %s", name, err, show(k.View()))
+		before := show(k.FreezeState())
+		if err := k.Merge([][]byte{b}); err == nil || show(k.FreezeState()) != before {
+			t.Errorf("%s: taken: %v, %s", name, err, show(k.FreezeState()))
 		}
 	}
 	d.revoked = true
@@ -265,17 +265,17 @@ func TestRecordSetsAgreeInAnyOrder(t *testing.T) {
 	apps := []string{"a", "b", "c"}
 	for _, seed := range tiertest.Seeds(t, 300) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
-		var all []*Signed
+		var all []*SignedRecord
 		var sets [3]recordSet
 		shown := make([]map[string]uint64, 3) // by app, the highest epoch at which it was shown frozen
 		for i := range shown {
 			shown[i] = map[string]uint64{}
 		}
-		take := func(i int, r *Signed) {
+		take := func(i int, r *SignedRecord) {
 			sets[i], _ = sets[i].with(r)
 			v := sets[i].view()
 			for _, app := range apps {
-				if f, _ := v.Holds(app); f {
+				if f, _ := v.IsAppFrozen(app); f {
 					for _, fr := range sets[i].freezes {
 						if len(fr.Record.Apps) == 0 || slices.Contains(fr.Record.Apps, app) {
 							shown[i][app] = max(shown[i][app], fr.Record.Epoch)
@@ -343,7 +343,7 @@ func TestRequestFileFreezesTheMesh(t *testing.T) {
 	id := m.host("h1")
 	write("")
 	k := d.keeper(t, id, file) // before anything acts
-	if got := show(k.View()); got != "frozen 1 hard false apps [] by h1" {
+	if got := show(k.FreezeState()); got != "frozen 1 hard false apps [] by h1" {
 		t.Fatal(got)
 	}
 	synctest.Test(t, func(t *testing.T) {
@@ -354,15 +354,15 @@ func TestRequestFileFreezesTheMesh(t *testing.T) {
 		go func() { done <- k.Run(ctx) }()
 		write("--hard\nweb\n")
 		time.Sleep(2 * pollEvery)
-		if got := show(k.View()); got != "frozen 1 hard true apps [web] by h1" {
+		if got := show(k.FreezeState()); got != "frozen 1 hard true apps [web] by h1" {
 			t.Error(got)
 		}
 		if _, err := os.Lstat(file); err == nil {
 			t.Error("the file is still there")
 		}
-		k.Hear(m.thaw(t, 8))
+		k.EnqueueGossipRecord(m.thaw(t, 8))
 		synctest.Wait()
-		if got := show(k.View()); got != "thawed 8 by h9" {
+		if got := show(k.FreezeState()); got != "thawed 8 by h9" {
 			t.Error(got)
 		}
 		cancel()
@@ -412,7 +412,7 @@ func TestFileIsWatched(t *testing.T) {
 					news <- struct{}{}
 					synctest.Wait()
 				}
-				if got := show(k.View()); got != "frozen 1 hard false apps [] by h1" {
+				if got := show(k.FreezeState()); got != "frozen 1 hard false apps [] by h1" {
 					t.Error(got)
 				}
 				cancel()
@@ -456,8 +456,8 @@ func TestDamagedRecord(t *testing.T) {
 	if err != nil || cause == nil {
 		t.Fatalf("%v; told %v", err, cause)
 	}
-	if frozen, _ := k.View().Holds("db"); !frozen || k.View().Whole() {
-		t.Errorf("frozen: %v", k.View().Apps())
+	if frozen, _ := k.FreezeState().IsAppFrozen("db"); !frozen || k.FreezeState().IsWholeMeshFrozen() {
+		t.Errorf("frozen: %v", k.FreezeState().Apps())
 	}
 	if !k.retrySave() || len(d.records) != whole {
 		t.Errorf("%d records are stored, want %d", len(d.records), whole)

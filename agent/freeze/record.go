@@ -36,9 +36,9 @@ type Record struct {
 	User string `cbor:"7,keyasint,omitempty"`
 }
 
-// Signed is an immutable Record with its signature. Any host may pause automatic actions, so such a record is signed with
+// SignedRecord is an immutable Record with its signature. Any host may pause automatic actions, so such a record is signed with
 // that host's key. Only the leader may resume them, so that record is signed by the mesh's CA.
-type Signed struct {
+type SignedRecord struct {
 	Record Record
 	body   []byte
 	cert   []byte // certificate of the signing host; empty if the mesh's CA signed the record
@@ -53,7 +53,7 @@ type wireRecord struct {
 	Sig  []byte `cbor:"3,keyasint"`
 }
 
-func (s *Signed) encode() []byte {
+func (s *SignedRecord) encode() []byte {
 	b, err := cbor.Marshal(wireRecord{s.body, s.cert, s.sig})
 	if err != nil {
 		return nil // byte strings always encode
@@ -62,7 +62,7 @@ func (s *Signed) encode() []byte {
 }
 
 // signFreeze signs a freeze as this host.
-func signFreeze(id *trust.Identity, r Record) (*Signed, error) {
+func signFreeze(id *trust.Identity, r Record) (*SignedRecord, error) {
 	r.By = id.Peer().Host
 	body, err := cbor.Marshal(r)
 	if err != nil {
@@ -72,7 +72,7 @@ func signFreeze(id *trust.Identity, r Record) (*Signed, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Signed{Record: r, body: body, cert: cert, sig: sig}
+	s := &SignedRecord{Record: r, body: body, cert: cert, sig: sig}
 	if n := len(s.encode()); n > MaxRecord {
 		if r.User != "" { // drop the user's name to make the record fit
 			r.User = ""
@@ -83,22 +83,22 @@ func signFreeze(id *trust.Identity, r Record) (*Signed, error) {
 	return s, nil
 }
 
-// SealThaw creates the command that resumes automatic actions, and signs it with the mesh's CA key. The command lifts all
+// SignThawRecord creates the command that resumes automatic actions, and signs it with the mesh's CA key. The command lifts all
 // freezes whose sequence number (epoch) is below the given one. The leader must have committed that number first.
-func SealThaw(a trust.Authority, epoch uint64, by, user string) ([]byte, error) {
-	body, err := cbor.Marshal(Record{Epoch: epoch, Thaw: true, By: by, User: user})
+func SignThawRecord(a trust.Authority, epoch uint64, host, user string) ([]byte, error) {
+	body, err := cbor.Marshal(Record{Epoch: epoch, Thaw: true, By: host, User: user})
 	if err != nil {
 		return nil, fmt.Errorf("thaw: %w", err)
 	}
-	sig, err := a.Seal(signingPurpose, body)
+	sig, err := a.SignPayload(signingPurpose, body)
 	if err != nil {
 		return nil, fmt.Errorf("thaw: %w", err)
 	}
-	return (&Signed{body: body, sig: sig}).encode(), nil
+	return (&SignedRecord{body: body, sig: sig}).encode(), nil
 }
 
 // decodeRecord decodes an untrusted record and verifies its signature.
-func decodeRecord(id *trust.Identity, b []byte) (*Signed, error) {
+func decodeRecord(id *trust.Identity, b []byte) (*SignedRecord, error) {
 	if len(b) > MaxRecord {
 		return nil, fmt.Errorf("read freeze: %d bytes, the limit is %d", len(b), MaxRecord)
 	}
@@ -107,7 +107,7 @@ func decodeRecord(id *trust.Identity, b []byte) (*Signed, error) {
 	if err := cbor.Unmarshal(b, &w); err != nil {
 		return nil, fmt.Errorf("read freeze: %w", err)
 	}
-	s := &Signed{body: w.Body, cert: w.Cert, sig: w.Sig}
+	s := &SignedRecord{body: w.Body, cert: w.Cert, sig: w.Sig}
 	if !bytes.Equal(s.encode(), b) {
 		return nil, errors.New("read freeze: the encoding is not canonical")
 	}
@@ -124,7 +124,7 @@ func decodeRecord(id *trust.Identity, b []byte) (*Signed, error) {
 		if len(r.Apps) > 0 || r.Hard || len(w.Cert) > 0 {
 			return nil, errors.New("read thaw: invalid fields")
 		}
-		return s, id.CheckSealed(signingPurpose, w.Body, w.Sig)
+		return s, id.VerifyCASignature(signingPurpose, w.Body, w.Sig)
 	}
 
 	peer, key, err := id.CheckSigned(signingPurpose, w.Body, w.Sig, w.Cert)

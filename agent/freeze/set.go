@@ -16,12 +16,12 @@ const maxFreezesPerHost = 4
 // recordSet holds the freeze commands that are still in effect, and the latest thaw command. It is an immutable CRDT: adding
 // records in any order, or repeatedly, gives the same result.
 type recordSet struct {
-	thaw    *Signed
-	freezes []*Signed // sorted by Signed.compare, the greatest first
+	thaw    *SignedRecord
+	freezes []*SignedRecord // sorted by SignedRecord.compare, the greatest first
 }
 
 // with returns s plus r, and reports whether that changed the set.
-func (s recordSet) with(r *Signed) (recordSet, bool) {
+func (s recordSet) with(r *SignedRecord) (recordSet, bool) {
 	next := recordSet{thaw: s.thaw, freezes: slices.Clone(s.freezes)}
 	if r.Record.Thaw {
 		if s.thaw != nil && s.thaw.Record.Epoch >= r.Record.Epoch {
@@ -41,17 +41,17 @@ func (s recordSet) with(r *Signed) (recordSet, bool) {
 
 // dropObsoleteFreezes removes freeze commands that have been lifted, or that add nothing to a broader one.
 func (s *recordSet) dropObsoleteFreezes() {
-	slices.SortFunc(s.freezes, func(a, b *Signed) int { return b.compare(a) })
-	s.freezes = slices.CompactFunc(s.freezes, func(a, b *Signed) bool { return a.compare(b) == 0 })
-	var kept []*Signed
-	of := map[string]int{}
+	slices.SortFunc(s.freezes, func(a, b *SignedRecord) int { return b.compare(a) })
+	s.freezes = slices.CompactFunc(s.freezes, func(a, b *SignedRecord) bool { return a.compare(b) == 0 })
+	var kept []*SignedRecord
+	countByHost := map[string]int{}
 	for _, r := range s.freezes { // newer and broader commands come first, so one pass finds the redundant ones
 		switch {
 		case s.thaw != nil && r.Record.Epoch < s.thaw.Record.Epoch:
-		case slices.ContainsFunc(kept, func(k *Signed) bool { return k.Record.covers(r.Record) }):
-		case of[r.Record.By] == maxFreezesPerHost:
+		case slices.ContainsFunc(kept, func(k *SignedRecord) bool { return k.Record.supersedes(r.Record) }):
+		case countByHost[r.Record.By] == maxFreezesPerHost:
 		default:
-			of[r.Record.By]++
+			countByHost[r.Record.By]++
 			kept = append(kept, r)
 		}
 	}
@@ -60,7 +60,7 @@ func (s *recordSet) dropObsoleteFreezes() {
 
 // compare orders freeze commands by sequence number, then by strictness, scope and expiry. If one command makes another
 // redundant, it is the greater of the two.
-func (s *Signed) compare(o *Signed) int {
+func (s *SignedRecord) compare(o *SignedRecord) int {
 	a, b := s.Record, o.Record
 	wide := func(r Record) int {
 		if len(r.Apps) == 0 {
@@ -84,8 +84,8 @@ func boolToInt(b bool) int {
 // endTime returns Until, or the latest possible time for a freeze without an end.
 func (r Record) endTime() int64 { return cmp.Or(r.Until, math.MaxInt64) }
 
-// covers reports whether r makes o redundant.
-func (r Record) covers(o Record) bool {
+// supersedes reports whether r makes o redundant.
+func (r Record) supersedes(o Record) bool {
 	if r.Epoch < o.Epoch || o.Hard && !r.Hard || r.endTime() < o.endTime() {
 		return false
 	}
@@ -101,11 +101,11 @@ func (s recordSet) epoch() uint64 {
 	return top
 }
 
-func (s recordSet) all() []*Signed {
+func (s recordSet) all() []*SignedRecord {
 	if s.thaw == nil {
 		return s.freezes
 	}
-	return append([]*Signed{s.thaw}, s.freezes...)
+	return append([]*SignedRecord{s.thaw}, s.freezes...)
 }
 
 // nextFreeze builds the command that pauses automatic actions for the given apps, or for the whole mesh if the list is
@@ -128,20 +128,20 @@ func (s recordSet) nextFreeze(apps []string, hard bool, until int64) Record {
 	return r
 }
 
-// View is the state of the freeze at one moment. It is immutable.
-type View struct {
-	Epoch  uint64          // the highest epoch of the current freezes; 0 if nothing is frozen
-	Thawed uint64          // epoch of the last thaw
-	By     string          // the host of the last freeze or thaw
-	User   string          // who requested the last freeze or thaw, if known
-	Until  time.Time       // when the last of the current freezes ends; zero if any has no time limit
-	whole  bool            // automatic actions are paused for the whole mesh
-	hard   bool            // automatic restarts of crashed copies are paused for the whole mesh too
-	apps   map[string]bool // apps whose automatic actions are paused; true if that includes restarts after a crash
+// State is the state of the freeze at one moment. It is immutable.
+type State struct {
+	Epoch          uint64          // the highest epoch of the current freezes; 0 if nothing is frozen
+	Thawed         uint64          // epoch of the last thaw
+	By             string          // the host of the last freeze or thaw
+	User           string          // who requested the last freeze or thaw, if known
+	Until          time.Time       // when the last of the current freezes ends; zero if any has no time limit
+	meshFrozen     bool            // automatic actions are paused for the whole mesh
+	restartsFrozen bool            // automatic restarts of crashed copies are paused for the whole mesh too
+	apps           map[string]bool // apps whose automatic actions are paused; true if that includes restarts after a crash
 }
 
-func (s recordSet) view() *View {
-	v := &View{apps: map[string]bool{}}
+func (s recordSet) view() *State {
+	v := &State{apps: map[string]bool{}}
 	if s.thaw != nil {
 		v.Thawed, v.By, v.User = s.thaw.Record.Epoch, s.thaw.Record.By, s.thaw.Record.User
 	}
@@ -151,7 +151,7 @@ func (s recordSet) view() *View {
 		end = max(end, r.endTime())
 		v.Epoch, v.By, v.User = r.Epoch, r.By, r.User // epochs rise during the loop, so the newest freeze wins
 		if len(r.Apps) == 0 {
-			v.whole, v.hard = true, v.hard || r.Hard
+			v.meshFrozen, v.restartsFrozen = true, v.restartsFrozen || r.Hard
 		}
 		for _, a := range r.Apps {
 			v.apps[a] = v.apps[a] || r.Hard
@@ -164,32 +164,32 @@ func (s recordSet) view() *View {
 }
 
 // Frozen reports whether anything is frozen.
-func (v *View) Frozen() bool { return v.whole || len(v.apps) > 0 }
+func (s *State) Frozen() bool { return s.meshFrozen || len(s.apps) > 0 }
 
-// Whole reports whether everything is frozen.
-func (v *View) Whole() bool { return v.whole }
+// IsWholeMeshFrozen reports whether everything is frozen.
+func (s *State) IsWholeMeshFrozen() bool { return s.meshFrozen }
 
-// Hard reports whether automatic restarts after a crash are disabled for at least one app.
-func (v *View) Hard() bool {
-	for _, hard := range v.apps {
+// AreAnyRestartsFrozen reports whether automatic restarts after a crash are disabled for at least one app.
+func (s *State) AreAnyRestartsFrozen() bool {
+	for _, hard := range s.apps {
 		if hard {
 			return true
 		}
 	}
-	return v.hard
+	return s.restartsFrozen
 }
 
 // Apps returns the frozen apps, sorted. It returns none if everything is frozen.
-func (v *View) Apps() []string {
-	if v.whole {
+func (s *State) Apps() []string {
+	if s.meshFrozen {
 		return nil
 	}
-	return slices.Sorted(maps.Keys(v.apps))
+	return slices.Sorted(maps.Keys(s.apps))
 }
 
-// Holds reports whether automatic actions are paused for an app. The second result is true if even restarts after a crash
+// IsAppFrozen reports whether automatic actions are paused for an app. The second result is true if even restarts after a crash
 // are disabled.
-func (v *View) Holds(app string) (frozen, hard bool) {
-	h, named := v.apps[app]
-	return v.whole || named, v.hard || h
+func (s *State) IsAppFrozen(app string) (frozen, restartsFrozen bool) {
+	h, named := s.apps[app]
+	return s.meshFrozen || named, s.restartsFrozen || h
 }

@@ -46,20 +46,20 @@ type Guard struct {
 	cfg  Config
 	wake chan struct{} // signalled when the paths to check have changed; capacity 1
 
-	mu    sync.Mutex
-	asked []string
-	found []topology.HostPath
+	mu           sync.Mutex
+	pathsToCheck []string
+	found        []topology.HostPath
 }
 
 // New returns a Guard. It reports nothing before Run.
 func New(cfg Config) *Guard { return &Guard{cfg: cfg, wake: make(chan struct{}, 1)} }
 
-// Ask sets the paths that the leader has asked about. Run checks them, and Report returns the results.
-func (g *Guard) Ask(paths []string) {
+// SetPathsToCheck sets the paths that the leader has asked about. Run checks them, and Report returns the results.
+func (g *Guard) SetPathsToCheck(paths []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !slices.Equal(paths, g.asked) {
-		g.asked = paths
+	if !slices.Equal(paths, g.pathsToCheck) {
+		g.pathsToCheck = paths
 		wakeup.Send(g.wake)
 	}
 }
@@ -83,13 +83,13 @@ func (g *Guard) Run(ctx context.Context) error {
 		}
 
 		g.mu.Lock()
-		asked := g.asked
+		asked := g.pathsToCheck
 		g.mu.Unlock()
 		var found []topology.HostPath
 		if recheck = nil; len(asked) > 0 {
 			rules := g.resolveRules()
 			for _, path := range asked {
-				found = append(found, rules.describePathForPlacement(path))
+				found = append(found, rules.inspectPathForScheduler(path))
 			}
 			recheck = time.After(recheckEvery)
 		}
@@ -123,27 +123,29 @@ func (g *Guard) Bind(m intent.Mount) (b workload.Bind, ok bool, err error) {
 	return b, err == nil, err
 }
 
-// Hidden returns the agent's directories that must be hidden in a mount of the given host path, in the form of
+// DirsToHideInMount returns the agent's directories that must be hidden in a mount of the given host path, in the form of
 // workload.Bind.Hide. The path must contain no symbolic links.
-func (g *Guard) Hidden(real string) ([]string, error) { return g.resolveRules().dirsToHide(real) }
+func (g *Guard) DirsToHideInMount(resolvedPath string) ([]string, error) {
+	return g.resolveRules().dirsToHide(resolvedPath)
+}
 
 // dirsToHide lists the agent's private directories that a mount of the given host path would expose, relative to that path.
 // A missing directory cannot be masked, so it is created if Config.Closed gives it a mode.
-func (r resolvedRules) dirsToHide(real string) (below []string, err error) {
-	for _, dir := range r.hiddenDirsBelow(real) {
+func (r resolvedRules) dirsToHide(resolvedPath string) (below []string, err error) {
+	for _, dir := range r.hiddenDirsBelow(resolvedPath) {
 		if mode := r.hidden[dir]; mode != 0 && os.Mkdir(dir, mode) == nil {
 			err = errors.Join(err, os.Chmod(dir, mode)) // the umask may have removed permission bits
 		}
-		below = append(below, strings.TrimPrefix(dir[len(real):], "/"))
+		below = append(below, strings.TrimPrefix(dir[len(resolvedPath):], "/"))
 	}
 	return below, err
 }
 
 // resolvedRules is the Guard's configuration with its symbolic links resolved.
 type resolvedRules struct {
-	declared, real topology.HostPaths
-	closed         []string               // paths that may not be mounted, nor anything below them
-	hidden         map[string]fs.FileMode // directories to hide in any mount that contains them
+	declared, resolved topology.HostPaths
+	forbidden          []string               // paths that may not be mounted, nor anything below them
+	hidden             map[string]fs.FileMode // directories to hide in any mount that contains them
 }
 
 // resolveRules resolves the symbolic links in the configuration. It drops an allowed path that leads through a link which a
@@ -160,18 +162,18 @@ func (g *Guard) resolveRules() resolvedRules {
 
 	for i, entry := range all {
 		if !slices.ContainsFunc(links[i], func(link string) bool { return all.Allows(filepath.Dir(link), false) }) {
-			r.real = append(r.real, entry)
+			r.resolved = append(r.resolved, entry)
 		}
 	}
 
 	for dir, mode := range g.cfg.Closed {
 		if real, _, err := resolveLinks(dir); err == nil || mode != 0 {
-			r.closed, r.hidden[real] = append(r.closed, real), mode
+			r.forbidden, r.hidden[real] = append(r.forbidden, real), mode
 		}
 	}
 	if g.cfg.Socket != "" {
 		socket, _, _ := resolveLinks(g.cfg.Socket)
-		r.closed = append(r.closed, socket)
+		r.forbidden = append(r.forbidden, socket)
 		if _, hidden := r.hidden[filepath.Dir(socket)]; !hidden {
 			r.hidden[filepath.Dir(socket)] = 0
 		}
@@ -179,9 +181,9 @@ func (g *Guard) resolveRules() resolvedRules {
 	return r
 }
 
-// describePathForPlacement inspects a path, and adds the facts that only placement needs: whether a device is missing, and whether a
+// inspectPathForScheduler inspects a path, and adds the facts that only placement needs: whether a device is missing, and whether a
 // directory is empty.
-func (r resolvedRules) describePathForPlacement(path string) topology.HostPath {
+func (r resolvedRules) inspectPathForScheduler(path string) topology.HostPath {
 	p, real := r.inspect(path)
 	switch {
 	case real == "" && topology.IsDevice(path):
@@ -207,24 +209,24 @@ func isEmptyDir(path string) bool {
 }
 
 // inspect describes a path for the leader, and returns it with its symbolic links resolved.
-func (r resolvedRules) inspect(path string) (p topology.HostPath, real string) {
+func (r resolvedRules) inspect(path string) (p topology.HostPath, resolvedPath string) {
 	if p.Path = path; !r.declared.Allows(path, true) { // so that nobody learns about paths that are not allowed
 		return p, ""
 	}
 
-	real, _, err := resolveLinks(path)
-	p.Missing, p.Readable, p.Writable = err != nil, r.real.Allows(real, true), r.real.Allows(real, false)
-	if real != path {
-		p.Real = real
+	resolvedPath, _, err := resolveLinks(path)
+	p.Missing, p.Readable, p.Writable = err != nil, r.resolved.Allows(resolvedPath, true), r.resolved.Allows(resolvedPath, false)
+	if resolvedPath != path {
+		p.Real = resolvedPath
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
 		p.Fault = err.Error()
 	}
 
-	_, p.Agents = r.hidden[real]
-	p.Agents = p.Agents || slices.ContainsFunc(r.closed, func(dir string) bool { return pathtree.Within(real, dir) })
-	p.AboveAgents = len(r.hiddenDirsBelow(real)) > 0
-	return p, real
+	_, p.Agents = r.hidden[resolvedPath]
+	p.Agents = p.Agents || slices.ContainsFunc(r.forbidden, func(dir string) bool { return pathtree.Within(resolvedPath, dir) })
+	p.AboveAgents = len(r.hiddenDirsBelow(resolvedPath)) > 0
+	return p, resolvedPath
 }
 
 func (r resolvedRules) hiddenDirsBelow(dir string) []string {
@@ -236,10 +238,10 @@ const maxLinks = 40
 
 // resolveLinks returns an absolute path with its symbolic links resolved, and the paths of the links that it has followed.
 // After an error the rest of the path is taken as it is.
-func resolveLinks(path string) (real string, links []string, err error) {
-	real = "/"
+func resolveLinks(path string) (resolved string, links []string, err error) {
+	resolved = "/"
 	for rest := strings.Split(path, "/"); len(rest) > 0; {
-		next := filepath.Join(real, rest[0])
+		next := filepath.Join(resolved, rest[0])
 		rest = rest[1:]
 		target, err := os.Readlink(next)
 		if err == nil && len(links) == maxLinks {
@@ -247,14 +249,14 @@ func resolveLinks(path string) (real string, links []string, err error) {
 		}
 		switch {
 		case errors.Is(err, syscall.EINVAL): // the path element is not a symbolic link
-			real = next
+			resolved = next
 		case err != nil:
 			return filepath.Join(append([]string{next}, rest...)...), links, err
 		default:
 			if links, rest = append(links, next), append(strings.Split(target, "/"), rest...); filepath.IsAbs(target) {
-				real = "/"
+				resolved = "/"
 			}
 		}
 	}
-	return real, links, nil
+	return resolved, links, nil
 }

@@ -65,7 +65,7 @@ func TestBindChecksAndResolvesMounts(t *testing.T) {
 		b, ok, err := g.Bind(intent.Mount{Host: top + path, ReadOnly: readOnly, Optional: optional})
 		got, want := "left out", strings.ReplaceAll(want, "@", top)
 		if ok {
-			got = strings.Join(append([]string{"bind", b.OnHost()}, b.Hide...), " ")
+			got = strings.Join(append([]string{"bind", b.HostPath()}, b.Hide...), " ")
 		}
 		if err == nil && got != want || err != nil && !strings.Contains(err.Error(), want) || ok && (b.ReadOnly != readOnly || !b.Host || b.Source != "/") {
 			t.Errorf("%s: %s (%+v, %v), want %s", mount, got, b, err, want)
@@ -80,7 +80,7 @@ func TestDescribeReportsEmptyAndMissingPaths(t *testing.T) {
 		top + "/srv/empty": {Empty: true}, top + "/srv/disk": {Empty: true}, top + "/srv/photos": {}, top + "/srv/absent": {Missing: true},
 		top + "/private": {}, top + "/absent": {}, "/dev/null": {}, "/dev/no-such-device": {Missing: true},
 	} {
-		if got := rules.describePathForPlacement(path); got.Empty != want.Empty || got.Missing != want.Missing {
+		if got := rules.inspectPathForScheduler(path); got.Empty != want.Empty || got.Missing != want.Missing {
 			t.Errorf("%s: %+v", path, got)
 		}
 	}

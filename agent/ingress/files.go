@@ -22,7 +22,7 @@ const (
 	certificatesFile = "certificates.json"
 )
 
-// storeTimeout is how long the Keeper waits for the routing table to be written to disk.
+// storeTimeout is how long the Manager waits for the routing table to be written to disk.
 const storeTimeout = time.Second
 
 // tableStore writes the latest routing table to disk in the background, so that a hanging disk does not keep newer tables
@@ -76,7 +76,7 @@ func writeTable(dir string, t proxy.Table) error {
 	path := filepath.Join(dir, tableFile)
 	b, err := durable.Marshal(tableFormat, t)
 	if err = errors.Join(err, os.MkdirAll(dir, 0o700)); err == nil {
-		err = durable.Swap(path, b, 0o600)
+		err = durable.ReplaceNoSync(path, b, 0o600)
 	}
 	if err != nil {
 		_ = os.Remove(path) // the old table's addresses may belong to other apps by now

@@ -19,10 +19,10 @@ import (
 
 // portOpener opens the listening sockets of an ingress process, or takes them over from its predecessor.
 type portOpener struct {
-	dir   string
-	other int // number (0 or 1) of the other ingress process, whose sockets may be taken over
-	bind  string
-	ports ports
+	dir          string
+	otherProcess int // number (0 or 1) of the other ingress process, whose sockets may be taken over
+	bind         string
+	ports        ports
 
 	socket, socketOwner string // cache: the socket that last blocked a port, and the process that has it
 }
@@ -30,7 +30,7 @@ type portOpener struct {
 // open returns a listener for each port, or none on an error. It shares the predecessor's sockets if possible, so that no
 // pending connection is lost.
 func (o *portOpener) open(ctx context.Context) ([]net.Listener, error) {
-	earlier, _ := callProcess(ctx, o.dir, o.other, controlRequest{Sockets: true}) // usually there is no predecessor
+	earlier, _ := callProcess(ctx, o.dir, o.otherProcess, controlRequest{Sockets: true}) // usually there is no predecessor
 	unused, out := earlier.sockets, []net.Listener{}
 	defer func() {
 		for _, l := range unused {

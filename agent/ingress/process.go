@@ -81,7 +81,7 @@ func Run(dir string) error {
 	defer controlLoop.Wait()
 	defer control.Close()
 	controlLoop.Go(func() { p.serveControl(control) })
-	return p.serve(ctx, &portOpener{dir: dir, other: 1 - slot, bind: os.Getenv(envBind), ports: ports{plain, secure}})
+	return p.serve(ctx, &portOpener{dir: dir, otherProcess: 1 - slot, bind: os.Getenv(envBind), ports: ports{plain, secure}})
 }
 
 // loadFiles loads the stored table and certificates, so that the process can serve while no agent runs.

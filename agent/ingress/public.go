@@ -15,9 +15,9 @@ var unroutedRanges = [...]netip.Prefix{netip.MustParsePrefix("100.64.0.0/10"), n
 // publicAddrToReport returns the host's public IP address. "ganglion apply" needs it only to warn that a private route
 // without client restrictions is exposed to the internet. The lookup is slow on a host with many interfaces. So it runs once
 // when the ingress starts, and is repeated only while such a route exists.
-func (s reportedIngressState) publicAddrToReport(routes []topology.AppRoute, find func() netip.Addr) netip.Addr {
+func (s reportedIngressState) publicAddrToReport(routes []topology.AppRoute, lookup func() netip.Addr) netip.Addr {
 	if !s.wanted || slices.ContainsFunc(routes, func(r topology.AppRoute) bool { return r.Private() && r.Clients == "" && r.Redirect == "" }) {
-		return find()
+		return lookup()
 	}
 	return s.public
 }

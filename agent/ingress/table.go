@@ -50,12 +50,12 @@ func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
 // certificates maps each DNS name to its certificate chain and private key, as PEM.
 type certificates map[string][]byte
 
-// pickCertificates returns the certificates that the leader has assigned to the ingress. A DNS name keeps its earlier
+// assignedCertificates returns the certificates that the leader has assigned to the ingress. A DNS name keeps its earlier
 // certificate until the new one has reached this host.
-func pickCertificates(o *topology.IngressOrder, earlier certificates, get func(name string, version int) ([]byte, error)) certificates {
+func assignedCertificates(assigned *topology.IngressOrder, earlier certificates, getSecret func(name string, version int) ([]byte, error)) certificates {
 	out := certificates{}
-	for name, ref := range o.Certificates {
-		if value, _ := get(ref.Name, ref.Version); value != nil { // treat an error like a value that has not arrived
+	for name, ref := range assigned.Certificates {
+		if value, _ := getSecret(ref.Name, ref.Version); value != nil { // treat an error like a value that has not arrived
 			out[name] = value
 		} else if earlier[name] != nil {
 			out[name] = earlier[name]
@@ -83,23 +83,23 @@ func portConflict(want ports, assigned []topology.Assignment, view names.View) s
 	return ""
 }
 
-// chooseSlot picks which of the two ingress processes, 0 or 1, should run the given version. It prefers one that already has
+// chooseProcessForVersion picks which of the two ingress processes, 0 or 1, should run the given version. It prefers one that already has
 // that version, then an unused one. Replacing a process that is serving traffic is the last resort.
-func chooseSlot(version string, slots [2]slotStatus) int {
-	rank := func(s slotStatus) int {
+func chooseProcessForVersion(version string, processes [2]processStatus) int {
+	rank := func(s processStatus) int {
 		switch {
-		case s.version == version && s.serves():
+		case s.version == version && s.acceptsConnections():
 			return 0
 		case s.version == version:
 			return 1
 		case !s.busy:
 			return 2
-		case !s.serves():
+		case !s.acceptsConnections():
 			return 3
 		}
 		return 4
 	}
-	if rank(slots[1]) < rank(slots[0]) {
+	if rank(processes[1]) < rank(processes[0]) {
 		return 1
 	}
 	return 0

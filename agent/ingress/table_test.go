@@ -41,7 +41,7 @@ func TestACertificateStaysUntilTheNextHasArrived(t *testing.T) {
 		"renewed": {Name: "arrived"}, "awaited": {Name: "missing"}, "lost": {Name: "lost"}, "first": {Name: "missing"},
 	}}
 	old := []byte("old")
-	got := pickCertificates(order, certificates{"renewed": old, "awaited": old, "lost": old, "gone": old}, func(name string, _ int) ([]byte, error) {
+	got := assignedCertificates(order, certificates{"renewed": old, "awaited": old, "lost": old, "gone": old}, func(name string, _ int) ([]byte, error) {
 		return map[string][]byte{"arrived": []byte("new")}[name], map[string]error{"lost": errors.New("lost")}[name]
 	})
 	if want := (certificates{"renewed": []byte("new"), "awaited": old, "lost": old}); !reflect.DeepEqual(got, want) {
@@ -73,12 +73,12 @@ func TestPortConflictWithAnApp(t *testing.T) {
 
 func TestChooseSparesTheProcessThatServes(t *testing.T) {
 	at := ports{80, 443}
-	worst := []slotStatus{
+	worst := []processStatus{
 		{busy: true, version: "new", ports: at}, {busy: true, version: "new"}, {}, {busy: true, version: "old"}, {busy: true, version: "old", ports: at},
 	}
 	for i, better := range worst {
 		for _, worse := range worst[i+1:] {
-			if chooseSlot("new", [2]slotStatus{better, worse}) != 0 || chooseSlot("new", [2]slotStatus{worse, better}) != 1 {
+			if chooseProcessForVersion("new", [2]processStatus{better, worse}) != 0 || chooseProcessForVersion("new", [2]processStatus{worse, better}) != 1 {
 				t.Errorf("%+v is chosen before %+v", worse, better)
 			}
 		}

@@ -31,16 +31,16 @@ func (c *meshClock) followLeader(t time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.differsSince = time.Time{}
-	c.id.SetTime(t)
+	c.id.SetExpiryCheckTime(t)
 }
 
-// observeMajority sets the mesh's clock to the time that most hosts' system clocks show. A jump larger than clockTolerance
+// followMajorityTime sets the mesh's clock to the time that most hosts' system clocks show. A jump larger than clockTolerance
 // is applied only once it has persisted for clockChangeDelay. Normally only the leader calls it. Other hosts do too if the
 // leader's release is too old to send the mesh's time.
-func (c *meshClock) observeMajority(t time.Time) {
+func (c *meshClock) followMajorityTime(t time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if t.Sub(c.id.Now()).Abs() > clockTolerance {
+	if t.Sub(c.id.ExpiryCheckTime()).Abs() > clockTolerance {
 		if c.differsSince.IsZero() {
 			c.differsSince = time.Now()
 		}
@@ -49,12 +49,12 @@ func (c *meshClock) observeMajority(t time.Time) {
 		}
 	}
 	c.differsSince = time.Time{}
-	c.id.SetTime(t)
+	c.id.SetExpiryCheckTime(t)
 }
 
 // shouldAdoptTime reports whether this host should take over a voter's time for validating certificates. A voter in contact
 // with the leader is always believed. Any other voter is believed only if that makes its seemingly expired certificate
 // valid, so that the two hosts can connect and elect a leader.
-func shouldAdoptTime(own, voterTime, expires time.Time, fresh bool) bool {
-	return fresh || own.After(expires) && !voterTime.After(expires)
+func shouldAdoptTime(localTime, voterTime, voterCertExpiry time.Time, voterHasLeader bool) bool {
+	return voterHasLeader || localTime.After(voterCertExpiry) && !voterTime.After(voterCertExpiry)
 }

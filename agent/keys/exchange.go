@@ -35,7 +35,7 @@ type keysAnswer struct {
 	Fresh bool  `json:"fresh,omitempty"` // the sender is in contact with the leader
 	Leads bool  `json:"leads,omitempty"` // the sender is the leader
 
-	Recoveries uint64 `json:"recoveries,omitempty"` // number of quorum recoveries in the sender's Raft log; see topology.Recoveries
+	Recoveries uint64 `json:"recoveries,omitempty"` // number of quorum recoveries in the sender's Raft log; see topology.RecoveryCountInLogIndex
 
 	GossipAddr string `json:"gossip_addr,omitempty"` // the sender's gossip address; set only if Fresh is true
 
@@ -46,10 +46,10 @@ type keysAnswer struct {
 }
 
 // requestKeysFrom requests keys from the host at addr, and may set this host's mesh time from the answer.
-func (k *Keeper) requestKeysFrom(ctx context.Context, addr string) (keysAnswer, error) {
-	ctx, cancel := context.WithTimeout(ctx, k.cfg.Mesh.Pace.Stretch(exchangeTimeout))
+func (mgr *Manager) requestKeysFrom(ctx context.Context, addr string) (keysAnswer, error) {
+	ctx, cancel := context.WithTimeout(ctx, mgr.cfg.Mesh.Pace.ScaleByLoad(exchangeTimeout))
 	defer cancel()
-	raw, err := k.cfg.Mesh.Links.Dial(ctx, addr, trust.ALPNKeys)
+	raw, err := mgr.cfg.Mesh.Links.Dial(ctx, addr, trust.ALPNKeys)
 	if err != nil {
 		return keysAnswer{}, err
 	}
@@ -57,86 +57,86 @@ func (k *Keeper) requestKeysFrom(ctx context.Context, addr string) (keysAnswer, 
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 
-	if err := trust.Send(conn, trust.Authority{}, purposeRequest, keysRequest{Renew: k.isRenewalDue()}); err != nil {
+	if err := trust.Send(conn, trust.Authority{}, purposeRequest, keysRequest{Renew: mgr.isRenewalDue()}); err != nil {
 		return keysAnswer{}, err
 	}
 
 	var a keysAnswer
-	sealed, err := k.id.Receive(conn, purposeAnswer, &a)
+	sealed, err := mgr.id.ReceiveAndVerify(conn, purposeAnswer, &a)
 	if err != nil || !sealed {
 		return keysAnswer{Voters: a.Voters}, err
 	}
-	if now := time.UnixMilli(a.Now); shouldAdoptTime(k.id.Now(), now, conn.ConnectionState().PeerCertificates[0].NotAfter, a.Fresh) {
-		k.id.SetTime(now)
+	if now := time.UnixMilli(a.Now); shouldAdoptTime(mgr.id.ExpiryCheckTime(), now, conn.ConnectionState().PeerCertificates[0].NotAfter, a.Fresh) {
+		mgr.id.SetExpiryCheckTime(now)
 	}
 	return a, nil
 }
 
 // Serve answers the requests that arrive at a listener of trust.ALPNKeys, until ctx ends.
-func (k *Keeper) Serve(ctx context.Context, l net.Listener) error {
+func (mgr *Manager) Serve(ctx context.Context, l net.Listener) error {
 	return mesh.Serve(ctx, l, func(conn *tls.Conn) {
 		defer conn.Close()
 		var req keysRequest
-		err := conn.SetDeadline(time.Now().Add(k.cfg.Mesh.Pace.Stretch(exchangeTimeout)))
+		err := conn.SetDeadline(time.Now().Add(mgr.cfg.Mesh.Pace.ScaleByLoad(exchangeTimeout)))
 		if err == nil {
-			_, err = k.id.Receive(conn, purposeRequest, &req)
+			_, err = mgr.id.ReceiveAndVerify(conn, purposeRequest, &req)
 		}
 		if err == nil {
-			a := k.issuer.answer(conn.ConnectionState().PeerCertificates[0], req.Renew)
-			err = trust.Send(conn, mesh.AuthorityOf(k.cfg.Mesh.Raft.Node()), purposeAnswer, a)
+			a := mgr.issuer.answer(conn.ConnectionState().PeerCertificates[0], req.Renew)
+			err = trust.Send(conn, mesh.AuthorityOf(mgr.cfg.Mesh.Raft.Node()), purposeAnswer, a)
 		}
 		if err != nil {
-			k.cfg.Logger.Debug("answer a request for certificate and gossip keys", "from", conn.RemoteAddr(), "error", err)
+			mgr.cfg.Logger.Debug("answer a request for certificate and gossip keys", "from", conn.RemoteAddr(), "error", err)
 		}
 	})
 }
 
 // issuer answers the requests of hosts for certificates and gossip keys.
 type issuer struct {
-	mesh        mesh.Membership
-	assignments mesh.Assignments
-	life        time.Duration
-	leading     func() bool
-	log         *slog.Logger
+	mesh         mesh.Membership
+	assignments  mesh.Assignments
+	certLifetime time.Duration
+	leading      func() bool
+	log          *slog.Logger
 }
 
 // answer builds the reply to a host that asks for gossip keys or a new certificate. The host's current certificate must have
 // been verified, but may have expired. A new certificate is issued only if this host is a voter in contact with the leader.
 // Without that contact, it might not know that the requester has been removed from the mesh.
-func (s *issuer) answer(cert *x509.Certificate, renew bool) keysAnswer {
-	id, node := s.mesh.Self.Identity, s.mesh.Raft.Node()
-	a := keysAnswer{Voters: voterAddrs(s.mesh)}
-	if node == nil || node.Founded().MeshID() == "" {
+func (i *issuer) answer(cert *x509.Certificate, renew bool) keysAnswer {
+	id, node := i.mesh.Self.Identity, i.mesh.Raft.Node()
+	a := keysAnswer{Voters: voterAddrs(i.mesh)}
+	if node == nil || node.BootstrapState().MeshID() == "" {
 		return a
 	}
 
 	// Check leadership before reading the state. A true result means that all earlier log entries have been applied, so the
 	// state read below is current.
-	leads := s.leading()
-	st, state, now, hostID := node.Status(), node.State(), id.Now(), mesh.CertID(cert)
-	a.Now, a.Recoveries = now.UnixMilli(), topology.Recoveries(st.LogEnd)
-	if gone, ok := state.Farewell(hostID); ok {
+	leads := i.leading()
+	st, state, now, hostID := node.Status(), node.State(), id.ExpiryCheckTime(), mesh.CertID(cert)
+	a.Now, a.Recoveries = now.UnixMilli(), topology.RecoveryCountInLogIndex(st.LogEnd)
+	if gone, ok := state.AssignmentsOfRemovedHost(hostID); ok {
 		gone.Term = st.Term
 		return keysAnswer{Now: a.Now, Recoveries: a.Recoveries, Gone: &gone, Refused: refusedRemoved}
 	}
-	if s.mesh.Roster.Revoked(hostID) {
+	if i.mesh.Roster.Revoked(hostID) {
 		return keysAnswer{Now: a.Now, Recoveries: a.Recoveries, Refused: refusedRemoved}
 	}
 
 	h, named := state.Host(cert.Subject.CommonName)
 	enrolled := named && h.ID == hostID
-	a.Gossip = gossipKeysFor(enrolled, leads, state, id.GossipKeys(), s.assignments.Current())
+	a.Gossip = gossipKeysFor(enrolled, leads, state, id.GossipKeys(), i.assignments.Current())
 	switch {
-	case !mesh.FreshVoter(st):
+	case !mesh.HasRecentLeaderContact(st):
 		return a
 	case !enrolled:
 		return keysAnswer{Now: a.Now, Recoveries: a.Recoveries, Voters: a.Voters, Refused: "the mesh does not list this host: run ganglion leave here, then join again"}
 	}
 
-	ip, port := s.mesh.Pool.LocalAddr()
+	ip, port := i.mesh.Pool.LocalAddr()
 	a.Fresh, a.Leads, a.GossipAddr = true, leads, net.JoinHostPort(ip, strconv.Itoa(port))
-	if renew || !now.Before(trust.Due(cert)) {
-		a.Cert, a.Refused = s.sign(cert)
+	if renew || !now.Before(trust.RenewalTime(cert)) {
+		a.Cert, a.Refused = i.sign(cert)
 	}
 	return a
 }
@@ -147,11 +147,11 @@ const refusedRemoved = "this host was removed from the mesh"
 // the Raft state. After a restart without a leader, that state can be older than this server's local keys. The local keys
 // are then handed out, provided that the stored assignments are as recent and list every removed host. The caller checks
 // that list, so a host removed before a key rotation never gets the new key.
-func gossipKeysFor(enrolled, leads bool, state *topology.State, own trust.GossipKeys, held topology.HostAssignments) *trust.GossipKeys {
+func gossipKeysFor(enrolled, isLeader bool, state *topology.State, localKeys trust.GossipKeys, assigned topology.HostAssignments) *trust.GossipKeys {
 	t := state.Trust()
 	switch {
-	case !leads && own.Step > t.Rotation.Step && own.Step <= held.GossipStep && len(held.Revoked) < topology.MaxRevoked:
-		return &own
+	case !isLeader && localKeys.Step > t.Rotation.Step && localKeys.Step <= assigned.GossipStep && len(assigned.Revoked) < topology.MaxRevoked:
+		return &localKeys
 	case enrolled:
 		return &trust.GossipKeys{Step: t.Rotation.Step, Primary: t.GossipKey, Other: t.Rotation.Other}
 	}
@@ -160,33 +160,33 @@ func gossipKeysFor(enrolled, leads bool, state *topology.State, own trust.Gossip
 
 // renewOwnCertificate lets a Raft server sign its own new certificate when it reaches no leader. This breaks a deadlock: if
 // all voters were down until their certificates expired, they need valid ones before they can elect a leader.
-func (s *issuer) renewOwnCertificate() (a keysAnswer) {
-	if node := s.mesh.Raft.Node(); node != nil && mesh.InQuorum(node.Status()) {
-		a.Cert, a.Refused = s.sign(s.mesh.Self.Identity.Certificate())
+func (i *issuer) renewOwnCertificate() (a keysAnswer) {
+	if node := i.mesh.Raft.Node(); node != nil && mesh.InQuorum(node.Status()) {
+		a.Cert, a.Refused = i.sign(i.mesh.Self.Identity.Certificate())
 	}
 	return a
 }
 
 // sign returns a new certificate, or why there is none.
-func (s *issuer) sign(old *x509.Certificate) (cert []byte, refused string) {
-	node := s.mesh.Raft.Node()
+func (i *issuer) sign(old *x509.Certificate) (cert []byte, refused string) {
+	node := i.mesh.Raft.Node()
 	if node == nil {
-		return nil, "the Raft server of host " + s.mesh.Self.Name + " has ended"
+		return nil, "the Raft server of host " + i.mesh.Self.Name + " has ended"
 	}
-	cert, err := mesh.AuthorityOf(node).Renew(old, s.mesh.Self.Identity.Now(), LifeIn(node.Founded(), s.life))
+	cert, err := mesh.AuthorityOf(node).Renew(old, i.mesh.Self.Identity.ExpiryCheckTime(), CertificateLifetime(node.BootstrapState(), i.certLifetime))
 	if err != nil {
-		s.log.Warn("renew certificate", "host", old.Subject.CommonName, "error", err)
-		return nil, "host " + s.mesh.Self.Name + " cannot sign; see its log"
+		i.log.Warn("renew certificate", "host", old.Subject.CommonName, "error", err)
+		return nil, "host " + i.mesh.Self.Name + " cannot sign; see its log"
 	}
 	return cert, ""
 }
 
-// LifeIn returns the lifetime to give a host certificate, normally the configured one. While the mesh's feature level is
+// CertificateLifetime returns the lifetime to give a host certificate, normally the configured one. While the mesh's feature level is
 // below topology.AccessLevel, it returns trust.LongLife instead. The voters could then still be downgraded to a release that
 // cannot renew certificates.
-func LifeIn(state *topology.State, life time.Duration) time.Duration {
-	if state.Level() < topology.AccessLevel {
+func CertificateLifetime(state *topology.State, configured time.Duration) time.Duration {
+	if state.FeatureLevel() < topology.AccessLevel {
 		return trust.LongLife
 	}
-	return life
+	return configured
 }

@@ -14,23 +14,23 @@ import (
 
 type reports map[string]*api.KeysReport
 
-func (r reports) Of(host string, _ time.Time) mesh.Reported {
+func (r reports) Of(host string, _ time.Time) mesh.LastReport {
 	keys, ok := r[host]
 	if !ok {
-		return mesh.Reported{}
+		return mesh.LastReport{}
 	}
-	return mesh.NewReported(api.Report{HostID: host, Keys: keys}, 0, 0)
+	return mesh.NewLastReport(api.Report{HostID: host, Keys: keys}, 0, 0)
 }
 
 // installing returns a mesh of the hosts a, b and c in the first phase of a rotation.
 func installing(t *testing.T) *topology.State {
 	state := topology.New()
 	for i, c := range []topology.Command{
-		{Found: &topology.Found{MeshID: "m", Name: "main", GossipKey: []byte("first")}},
+		{Found: &topology.InitializeMesh{MeshID: "m", Name: "main", GossipKey: []byte("first")}},
 		{EnrolHost: &topology.EnrolHost{Name: "a", ID: "a"}},
 		{EnrolHost: &topology.EnrolHost{Name: "b", ID: "b"}},
 		{EnrolHost: &topology.EnrolHost{Name: "c", ID: "c"}},
-		{RotateGossip: &topology.RotateGossip{Key: make([]byte, topology.GossipKeyBytes)}},
+		{RotateGossip: &topology.RotateGossipKey{Key: make([]byte, topology.GossipKeyBytes)}},
 	} {
 		var res topology.Result
 		if state, res = state.Apply(uint64(i+1), c); res.Err != nil {
@@ -65,7 +65,7 @@ func TestWhyARotationPhaseWaits(t *testing.T) {
 		if !strings.HasPrefix(st.Waiting, x.waiting) || (st.Waiting == "") != (x.waiting == "") {
 			t.Errorf("%s: waits for %q, want %q", x.name, st.Waiting, x.waiting)
 		}
-		if err := CheckReleases(st); x.refused != (err != nil) || err != nil && !strings.Contains(err.Error(), "runs on c;") {
+		if err := CheckHostsSupportRotation(st); x.refused != (err != nil) || err != nil && !strings.Contains(err.Error(), "runs on c;") {
 			t.Errorf("%s: %v; refused: want %t", x.name, err, x.refused)
 		}
 	}

@@ -14,13 +14,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// Reports holds the last report of each host at the leader.
-type Reports interface {
-	Of(host string, now time.Time) mesh.Reported
+// HostReports holds the last report of each host at the leader.
+type HostReports interface {
+	Of(host string, now time.Time) mesh.LastReport
 }
 
 // Status returns the keys of each host as the leader sees them, and the reason why a rotation waits.
-func Status(state *topology.State, members []gossip.Member, reports Reports, now time.Time) api.KeyStatus {
+func Status(state *topology.State, members []gossip.Member, reports HostReports, now time.Time) api.KeyStatus {
 	rotation, gossiped := state.Trust().Rotation, mesh.ByName(members)
 	st := api.KeyStatus{Generation: rotation.Generation(), Phase: rotation.Phase(), Hosts: []api.HostKeys{}}
 	for _, h := range state.Hosts() {
@@ -81,9 +81,9 @@ func listHosts(hosts []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(hosts[:most], ", "), len(hosts)-most)
 }
 
-// CheckReleases returns an error if a running host's release is too old to change its gossip key. A rotation would cut that
+// CheckHostsSupportRotation returns an error if a running host's release is too old to change its gossip key. A rotation would cut that
 // host off.
-func CheckReleases(st api.KeyStatus) error {
+func CheckHostsSupportRotation(st api.KeyStatus) error {
 	var old []string
 	for _, h := range st.Hosts {
 		if h.EarlierRelease && !h.Away {
@@ -96,9 +96,9 @@ func CheckReleases(st api.KeyStatus) error {
 	return api.Errorf(api.CodeRejected, "rotate gossip key: an earlier release, which cannot change its key, runs on %s; upgrade or remove these hosts first", listHosts(old))
 }
 
-// Advance ends the present phase of a rotation if it is complete. The leader calls it after each
+// AdvanceKeyRotation ends the present phase of a rotation if it is complete. The leader calls it after each
 // decision; without a rotation it does nothing.
-func Advance(ctx context.Context, node *consensus.Node, pool *gossip.Pool, reports Reports) error {
+func AdvanceKeyRotation(ctx context.Context, node *consensus.Node, pool *gossip.Pool, reports HostReports) error {
 	state := node.State()
 	rotation := state.Trust().Rotation
 	if rotation.Phase() == topology.GossipSteady || Status(state, pool.Members(), reports, time.Now()).Waiting != "" {
@@ -106,7 +106,7 @@ func Advance(ctx context.Context, node *consensus.Node, pool *gossip.Pool, repor
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	res, err := node.Apply(ctx, topology.Command{RotateGossip: &topology.RotateGossip{After: rotation.Step}})
+	res, err := node.Apply(ctx, topology.Command{RotateGossip: &topology.RotateGossipKey{After: rotation.Step}})
 	if err == nil && res.Err != nil {
 		return res.Err
 	}

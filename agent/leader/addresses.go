@@ -20,7 +20,7 @@ const maxObstacles = 3
 // claim. Each entry names the host that holds the address, or says why no host does. The result is nil while a new leader
 // still waits for host reports.
 func (l *Leader) Addresses(state *topology.State) (list []api.MeshAddress) {
-	claims, ingress := topology.ClaimsOf(state), topology.IngressAddress(state)
+	claims, ingress := topology.AllFloatingIPClaims(state), topology.IngressAddress(state)
 	if len(claims) == 0 && ingress == "" {
 		return nil
 	}
@@ -62,7 +62,7 @@ type floatingAddressView struct {
 
 func (v floatingAddressView) isReporting(host string) bool {
 	o := v.obs.Hosts[host]
-	return o.Reported && mesh.Reports(o.ReportAge)
+	return o.Reported && mesh.IsReportRecent(o.ReportAge)
 }
 
 // describe returns the status of a floating IP address according to its lease: which host holds it, or why no host does.
@@ -152,7 +152,7 @@ func (v floatingAddressView) whyHostCannotTakeAddress(host string) string {
 // unclaimedReason explains why no host has taken the floating IP address of a reflex rule. It returns "" if that is no
 // fault. An address is expected to be in use only if the rule's condition is just "app.ready" and the app should be running.
 // Rules with other conditions may simply be waiting for a failure.
-func (v floatingAddressView) unclaimedReason(c topology.Claim) string {
+func (v floatingAddressView) unclaimedReason(c topology.FloatingIPClaim) string {
 	_, appName, _ := strings.Cut(c.Rule.Scope, ":")
 	appName, _, _ = strings.Cut(cmp.Or(appName, c.App), "/")
 	app, ok := v.state.AppEntry(appName)

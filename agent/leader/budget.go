@@ -16,39 +16,39 @@ import (
 // actionBudget enforces the action budget (S7), a rate limit on mesh-wide automatic actions. Each action needs one token
 // from a fixed pool, and a spent token becomes available again after a while. It is safe for concurrent use.
 type actionBudget struct {
-	raft  *mesh.RaftSlot
+	raft  *mesh.LocalRaftServer
 	clock func() (boot string, up time.Duration)
 
-	mu   sync.Mutex
-	book leases.LoanBook
+	mu     sync.Mutex
+	grants leases.BudgetTokenTracker
 }
 
 // beginTerm treats every spent rate-limit token as spent just now, because a new leader cannot know its real age. Call it
 // after the Raft barrier.
-func (l *actionBudget) beginTerm() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.book.TakeOffice()
+func (b *actionBudget) beginTerm() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.grants.BeginTerm()
 }
 
-// freedCharges returns the IDs of earlier token grants that are old enough to no longer count against the rate limit.
-func (l *actionBudget) freedCharges(state *topology.State) []uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	_, now := l.clock() // read after the state, so that an age is never overestimated
-	return l.book.Look(state.Loans(), now)
+// expiredTokenGrants returns the IDs of earlier token grants that are old enough to no longer count against the rate limit.
+func (b *actionBudget) expiredTokenGrants(state *topology.State) []uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	_, now := b.clock() // read after the state, so that an age is never overestimated
+	return b.grants.ExpiredGrants(state.ActionBudgetGrants(), now)
 }
 
-// charge handles a host's request for rate-limit tokens, which it needs for mesh-wide automatic actions. It first records
+// grantTokens handles a host's request for rate-limit tokens, which it needs for mesh-wide automatic actions. It first records
 // how much of its earlier grants the host has used. Then it grants the new tokens, if enough are available.
-func (l *actionBudget) charge(ctx context.Context, req api.LoanRequest) (resp api.LoanResponse, err error) {
-	node := l.raft.Node()
+func (b *actionBudget) grantTokens(ctx context.Context, req api.LoanRequest) (resp api.LoanResponse, err error) {
+	node := b.raft.Node()
 	if node == nil {
 		return resp, &consensus.NotLeaderError{}
 	}
 
 	for _, s := range req.Settled {
-		if _, err := node.Apply(ctx, topology.Command{SettleLoan: &topology.SettleLoan{ID: s.ID, Host: req.Host, Spent: s.Spent}}); err != nil {
+		if _, err := node.Apply(ctx, topology.Command{SettleLoan: &topology.CloseActionBudgetGrant{ID: s.ID, Host: req.Host, Spent: s.Spent}}); err != nil {
 			return resp, err
 		}
 	}
@@ -58,7 +58,7 @@ func (l *actionBudget) charge(ctx context.Context, req api.LoanRequest) (resp ap
 		return resp, nil
 	}
 
-	cmd := topology.Command{Lend: &topology.Lend{Host: req.Host, Boot: req.Boot, Tokens: req.Tokens, Time: topology.LoanTime, Returned: l.freedCharges(state)}}
+	cmd := topology.Command{Lend: &topology.GrantActionBudget{Host: req.Host, Boot: req.Boot, Tokens: req.Tokens, Time: topology.BudgetTokenLifetime, Returned: b.expiredTokenGrants(state)}}
 	if req.Key != "" {
 		cmd.RequestID = "loan/" + req.Host + "/" + req.Key
 	}
@@ -73,12 +73,12 @@ func (l *actionBudget) charge(ctx context.Context, req api.LoanRequest) (resp ap
 	case err != nil:
 		return resp, err
 	case res.Err != nil && res.Err.Kind == topology.RejectLimit:
-		budget := topology.Budget(resp.Hosts)
+		budget := topology.MaxActionsPerWindow(resp.Hosts)
 		resp.Why = fmt.Sprintf("%d of %d tokens were spent within the last %s", budget, budget, topology.BudgetWindow)
 	case res.Err != nil:
 		return resp, mesh.Rejection(res.Err)
 	default:
-		resp.ID, resp.Tokens, resp.TimeMS = res.Loan, req.Tokens, topology.LoanTime.Milliseconds()
+		resp.ID, resp.Tokens, resp.TimeMS = res.Loan, req.Tokens, topology.BudgetTokenLifetime.Milliseconds()
 	}
 	return resp, nil
 }

@@ -29,7 +29,7 @@ func majorityTime(clocks []time.Time) (time.Time, bool) {
 
 // clockReading is the time that most hosts' clocks showed at one moment. The zero value means that there is no reading.
 type clockReading struct {
-	at       time.Time // when the reading was taken, by this host's clock
+	takenAt  time.Time // when the reading was taken, by this host's clock
 	majority time.Time
 	clocks   int // how many clocks were compared
 }
@@ -40,31 +40,31 @@ const clockReadingTTL = time.Second
 
 // majorityClock returns the majority time of the reporting hosts, so that schedules hold even if this
 // host's clock is wrong. Without a majority it returns now. The caller holds mu.
-func (o *HostReports) majorityClock(now time.Time) time.Time {
+func (hr *HostReports) majorityClock(now time.Time) time.Time {
 	var clocks []time.Time
-	for _, r := range o.byHost {
+	for _, r := range hr.byHost {
 		// Ages are monotonic: a step of this host's clock does not change them.
-		if age := now.Sub(r.at); r.Clock != 0 && mesh.Reports(mesh.Silence(age, r.every)) {
+		if age := now.Sub(r.receivedAt); r.Clock != 0 && mesh.IsReportRecent(mesh.NormalizeReportAge(age, r.interval)) {
 			clocks = append(clocks, time.UnixMilli(r.Clock).Add(age))
 		}
 	}
 	t, ok := majorityTime(clocks)
 	if !ok {
-		o.lastReading = clockReading{}
+		hr.lastReading = clockReading{}
 		return now
 	}
-	o.lastReading = clockReading{now, t, len(clocks)}
+	hr.lastReading = clockReading{now, t, len(clocks)}
 	return t
 }
 
 // cachedClockMillis returns the result of majorityClock in Unix milliseconds, comparing the hosts' clocks only about once a
 // second. It compares them sooner if the number of reporting hosts has doubled, because the old sample may then no longer
 // represent the majority.
-func (o *HostReports) cachedClockMillis(now time.Time) int64 {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if age := now.Sub(o.lastReading.at); age >= 0 && age < clockReadingTTL && len(o.byHost) < 2*o.lastReading.clocks {
-		return o.lastReading.majority.Add(age).UnixMilli()
+func (hr *HostReports) cachedClockMillis(now time.Time) int64 {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	if age := now.Sub(hr.lastReading.takenAt); age >= 0 && age < clockReadingTTL && len(hr.byHost) < 2*hr.lastReading.clocks {
+		return hr.lastReading.majority.Add(age).UnixMilli()
 	}
-	return o.majorityClock(now).UnixMilli()
+	return hr.majorityClock(now).UnixMilli()
 }

@@ -16,7 +16,7 @@ import (
 const (
 	reachQueryInterval = 3 * time.Second // the least time between two requests to one host
 	maxReachQueries    = 4               // the most hosts that one poll asks
-	reachAnswerTTL     = 15 * time.Second
+	portProbeReplyTTL  = 15 * time.Second
 )
 
 // closedPorts finds the ports of hosts that other hosts cannot reach. It reads the hosts' reports, and queries hosts
@@ -25,19 +25,19 @@ type closedPorts struct {
 	self    string
 	pool    *gossip.Pool
 	reports *HostReports
-	links   *mesh.Links
+	links   *mesh.HostConnections
 	calls   sync.WaitGroup
 
 	mu                sync.Mutex
 	asked             map[string]time.Time
-	answers           map[string]reachAnswer  // the answers of the hosts that were asked
-	partlyClosedSince map[reach.Try]time.Time // since when some hosts fail to reach a port that others do reach
-	mustReprobe       map[string]bool         // hosts to ask for a new probe, because hosts disagree on whether a port is open
+	answers           map[string]portProbeReply // the answers of the hosts that were asked
+	partlyClosedSince map[reach.Try]time.Time   // since when some hosts fail to reach a port that others do reach
+	mustReprobe       map[string]bool           // hosts to ask for a new probe, because hosts disagree on whether a port is open
 }
 
-type reachAnswer struct {
+type portProbeReply struct {
 	reach.Result
-	at time.Time
+	receivedAt time.Time
 }
 
 // poll fetches port probe results from a few hosts whose regular reports are not arriving. The requests run in the
@@ -55,27 +55,27 @@ func (c *closedPorts) poll(ctx context.Context, obs topology.Observations, membe
 			}
 			left--
 			c.asked[m.Name] = now
-			c.calls.Go(func() { c.ask(ctx, m) })
+			c.calls.Go(func() { c.fetchProbeResults(ctx, m) })
 		}
 	}
 }
 
-func (c *closedPorts) ask(ctx context.Context, m gossip.Member) {
+func (c *closedPorts) fetchProbeResults(ctx context.Context, m gossip.Member) {
 	ctx, cancel := context.WithTimeout(ctx, mesh.TryTimeout)
 	defer cancel()
 	var res reach.Result
-	if c.links.To(m).Get(ctx, "/v1/local/reach", nil, &res) != nil {
+	if c.links.ClientForMember(m).Get(ctx, "/v1/local/reach", nil, &res) != nil {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.answers[m.Name] = reachAnswer{res, time.Now()}
+	c.answers[m.Name] = portProbeReply{res, time.Now()}
 }
 
 // findings returns the closed ports of the hosts that are alive in gossip or report to the leader.
 func (c *closedPorts) findings(members []gossip.Member, now time.Time) []reach.Finding {
 	c.mu.Lock()
-	maps.DeleteFunc(c.answers, func(_ string, t reachAnswer) bool { return now.Sub(t.at) > reachAnswerTTL })
+	maps.DeleteFunc(c.answers, func(_ string, t portProbeReply) bool { return now.Sub(t.receivedAt) > portProbeReplyTTL })
 	results := c.reports.portProbeResults(now, len(c.answers) > 0)
 	for host, t := range c.answers {
 		if _, reports := results[host]; !reports {
@@ -88,7 +88,7 @@ func (c *closedPorts) findings(members []gossip.Member, now time.Time) []reach.F
 		return nil
 	}
 	known := mesh.ByName(members)
-	return slices.DeleteFunc(reach.Diagnose(mesh.RingOf(members, now), results), func(f reach.Finding) bool {
+	return slices.DeleteFunc(reach.Diagnose(mesh.BuildProbeRing(members, now), results), func(f reach.Finding) bool {
 		_, reports := results[f.Host]
 		return !reports && known[f.Host].Status != gossip.StatusAlive
 	})
@@ -105,7 +105,7 @@ func (c *closedPorts) scheduleReprobes(findings []reach.Finding, members []gossi
 		return
 	}
 
-	ring := mesh.RingOf(members, now)
+	ring := mesh.BuildProbeRing(members, now)
 	for _, f := range findings {
 		t := reach.Try{Host: f.Host, Port: f.Port}
 		if !f.Some {
@@ -115,7 +115,7 @@ func (c *closedPorts) scheduleReprobes(findings []reach.Finding, members []gossi
 			c.partlyClosedSince[t] = before[t]
 		}
 		if now.Sub(c.partlyClosedSince[t]) < mesh.RecheckGap {
-			for _, host := range ring.Triers(t) {
+			for _, host := range ring.HostsProbing(t) {
 				c.mustReprobe[host] = true
 			}
 		}
@@ -129,13 +129,13 @@ func (c *closedPorts) shouldReprobe(host string) bool {
 	return c.mustReprobe[host]
 }
 
-// notes describes the closed ports of each host.
-func (c *closedPorts) notes(members []gossip.Member, now time.Time) map[string][]string {
+// warningsByHost describes the closed ports of each host.
+func (c *closedPorts) warningsByHost(members []gossip.Member, now time.Time) map[string][]string {
 	known := mesh.ByName(members)
 	findings := slices.DeleteFunc(c.findings(members, now), func(f reach.Finding) bool {
 		return f.Some && f.Port == reach.GossipUDP // UDP probes that fail from only some hosts may be ordinary packet loss
 	})
-	return reach.Notes(findings, func(host string, p reach.Port) int { return mesh.PortNumber(known[host], p) })
+	return reach.BlockedPortWarnings(findings, func(host string, p reach.Port) int { return mesh.PortNumber(known[host], p) })
 }
 
 // hostsWithBlockedMeshPort returns the hosts that cannot be voters, because the mesh port is blocked to or from them. A

@@ -19,7 +19,7 @@ func cordonedHosts(state *topology.State, obs topology.Observations) (hosts []st
 			hosts = append(hosts, name)
 		}
 	}
-	if len(hosts) == 0 || obs.Freeze.All || planner.CordonsIgnored(state, obs) != "" {
+	if len(hosts) == 0 || obs.Freeze.All || planner.WhyCordonsAreIgnored(state, obs) != "" {
 		return nil
 	}
 	return hosts
@@ -44,7 +44,7 @@ func (t *publisher) emitCordons(obs topology.Observations, revision uint64, now 
 	changed := map[string]bool{}
 	for host, o := range obs.Hosts {
 		_, known := t.cordoned[host]
-		if begins := o.Cordon != "" && o.Cordon != topology.CordonReturning; !known && begins || known && o.Cordon == "" && o.Reports() {
+		if begins := o.Cordon != "" && o.Cordon != topology.CordonReturning; !known && begins || known && o.Cordon == "" && o.HasRecentReport() {
 			changed[host] = true
 		}
 	}

@@ -49,7 +49,7 @@ type Config struct {
 	Mesh   mesh.Membership
 	Tags   *mesh.Tags
 	Dialer mesh.Dialer // probes hosts that look dead
-	Freeze *freeze.Keeper
+	Freeze *freeze.Manager
 	Events Events
 	Lease  topology.Timers
 	Names  func() (names.Table, names.Cursor) // returns this host's copy of the names table
@@ -73,17 +73,17 @@ type Leader struct {
 	cfg Config
 	log *slog.Logger
 
-	reports      *HostReports
-	paths        mountPathsToReport
-	ports        *closedPorts
-	names        *NamesTable
-	leases       *leaseRenewer
-	budget       *actionBudget
-	ages         ageTracker
-	stopPermits  stopPermits
-	lastDecision atomic.Pointer[planner.Decision]     // the last decision of the current term
-	inquiry      atomic.Pointer[reachabilityVerdicts] // the last check of network paths in this term; nil until the hosts have reported
-	leadingTerm  atomic.Uint64                        // the term in which this host leads and has passed its Raft barrier; 0 if there is none
+	reports        *HostReports
+	paths          mountPathsToReport
+	ports          *closedPorts
+	names          *NamesTable
+	leases         *leaseRenewer
+	budget         *actionBudget
+	timers         plannerTimers
+	permittedStops permittedCopyStops
+	lastDecision   atomic.Pointer[planner.Decision]     // the last decision of the current term
+	reachability   atomic.Pointer[reachabilityVerdicts] // the last check of network paths in this term; nil until the hosts have reported
+	leadingTerm    atomic.Uint64                        // the term in which this host leads and has passed its Raft barrier; 0 if there is none
 
 	gateMu sync.Mutex
 	gate   mesh.FailureGate
@@ -93,7 +93,7 @@ type Leader struct {
 	probes    *hostProber
 	publisher *publisher
 	proposer  proposer
-	links     tunnelManager
+	tunnels   tunnelManager
 }
 
 // New returns a Leader that does nothing before Run.
@@ -105,16 +105,16 @@ func New(cfg Config) *Leader {
 	}
 	l.ports = &closedPorts{
 		self: m.Self.Name, pool: m.Pool, reports: l.reports, links: m.Links,
-		asked: map[string]time.Time{}, answers: map[string]reachAnswer{},
+		asked: map[string]time.Time{}, answers: map[string]portProbeReply{},
 	}
 	l.names = &NamesTable{reports: l.reports, pool: m.Pool, pace: m.Pace, stored: cfg.Names, guard: cfg.Guard, changed: make(chan struct{})}
-	l.stopPermits.requests = make(chan stopRequest)
+	l.permittedStops.requests = make(chan stopRequest)
 	l.leases = newLeaseRenewer(m.Raft, m.Self.Clock, cfg.Lease)
 	l.budget = &actionBudget{raft: m.Raft, clock: m.Self.Clock}
 	l.probes = &hostProber{net: cfg.Dialer, pace: m.Pace, reports: l.reports, asked: map[string]time.Time{}}
 	l.voters = &voterManager{
 		ports: l.ports, pool: m.Pool, tags: cfg.Tags, pace: m.Pace, reports: l.reports, links: m.Links, log: log,
-		asks: voterRequestBackoff{hosts: map[string]voterRequestRecord{}}, retiring: map[string]time.Time{},
+		backoff: voterRequestBackoff{hosts: map[string]raftStartStopAttempts{}}, retiring: map[string]time.Time{},
 	}
 	return l
 }
@@ -141,17 +141,17 @@ func (l *Leader) Run(ctx context.Context) error {
 			state := node.State()
 			decided = node.Changed(state.Revision())
 			_ = l.cfg.Guard.Do(partPlanner, state, func() { // the guard reports a panic
-				if l.trackAsFollower(state, members, time.Now()) {
+				if l.trackHostHealthAsFollower(state, members, time.Now()) {
 					arrived = time.After(arriveTime)
 				}
 			})
 			select { // limit the rate of this loop: each pass walks all hosts of the mesh
 			case <-ctx.Done():
 			case <-elected:
-			case <-time.After(l.cfg.Mesh.Pace.PerHost(idlePerItem)):
+			case <-time.After(l.cfg.Mesh.Pace.ScaleByHostCount(idlePerItem)):
 			}
 		} else {
-			l.cfg.Guard.Report(partPlanner, nil)
+			l.cfg.Guard.ReportResult(partPlanner, nil)
 			// Without a Raft server this host has no list of hosts, so it cannot detect a mass failure. Reset the failure
 			// gate, which pauses automatic moves during one.
 			l.updateFailureGate(false, false, nil, topology.Observations{}, time.Now())
@@ -169,17 +169,17 @@ func (l *Leader) Run(ctx context.Context) error {
 	return nil
 }
 
-// trackAsFollower keeps a follower ready to take over as leader. It tracks how long each host has been down, and whether so
+// trackHostHealthAsFollower keeps a follower ready to take over as leader. It tracks how long each host has been down, and whether so
 // many are down that automatic moves must pause (the failure gate). It returns true while a newly joined host has yet to
 // appear in gossip. The caller must then call it again after a delay, because no event fires if that host never appears.
-func (l *Leader) trackAsFollower(state *topology.State, members []gossip.Member, now time.Time) (again bool) {
-	l.ages.track(state, now)
-	obs, again := l.reports.observeAsFollower(state.Hosts(), members, now)
-	l.resetGateForRemovedHosts(state)
+func (l *Leader) trackHostHealthAsFollower(state *topology.State, members []gossip.Member, now time.Time) (needsRecheck bool) {
+	l.timers.startNewTimers(state, now)
+	obs, needsRecheck := l.reports.observeAsFollower(state.Hosts(), members, now)
+	l.forgetRemovedHostFailures(state)
 	obs.GateShut, obs.CalmFor = l.failureGateState(now)
-	shut, calm := planner.Gate(state, obs)
+	shut, calm := planner.DetectMassFailureByGossip(state, obs)
 	l.updateFailureGate(shut, calm, state, obs, now)
-	return again
+	return needsRecheck
 }
 
 // lead runs the leader's loop for one Raft term.
@@ -205,24 +205,24 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 
 	// The observations of earlier terms are void, and every timeout starts again.
 	l.reports.beginTerm(time.Now())
-	l.reports.setWithdrawn(nil)
+	l.reports.setCopiesOutOfRotation(nil)
 	l.reports.inherited.Store(node.State().Revision())
 	l.leases.beginTerm(term, node.Status().LogEnd)
 	l.budget.beginTerm()
-	l.ages.beginTerm()
-	l.stopPermits.beginTerm(time.Now())
+	l.timers.beginTerm()
+	l.permittedStops.beginTerm(time.Now())
 	beside.Go(func() { l.names.run(ctx, node) })
 	if l.cfg.Beside != nil {
 		beside.Go(func() { l.cfg.Beside(ctx, node) })
 	}
 
 	l.lastDecision.Store(nil)
-	l.inquiry.Store(nil)
+	l.reachability.Store(nil)
 	l.leadingTerm.Store(term)
 	defer l.leadingTerm.Store(0)
 	l.cfg.Tags.Set(mesh.TagLeader, strconv.FormatUint(term, 10))
 	defer l.cfg.Tags.Set(mesh.TagLeader, "")
-	if n := topology.Recoveries(node.State().Revision()); n > 0 {
+	if n := topology.RecoveryCountInLogIndex(node.State().Revision()); n > 0 {
 		l.cfg.Tags.Set(mesh.TagRecoveries, strconv.FormatUint(n, 10))
 		defer l.cfg.Tags.Set(mesh.TagRecoveries, "")
 	}
@@ -231,8 +231,8 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 		defer l.cfg.OnLead(false)
 	}
 
-	doneWorking := node.Working()
-	l.publisher.beginTerm(term, node.State().Revision(), node.Vacant())
+	doneWorking := node.TrackDiskOperation()
+	l.publisher.beginTerm(term, node.State().Revision(), node.LastLeaderContact())
 	l.log.Info("leading", "term", term)
 	doneWorking()
 
@@ -247,20 +247,20 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 
 		// Have the Raft node watch this iteration for a hung disk. Writing an event could block before any Raft write
 		// reveals the hang.
-		doneWorking = node.Working()
+		doneWorking = node.TrackDiskOperation()
 		membersChanged, reported, freezeChanged := l.cfg.Mesh.Pool.Changed(), l.reports.News(), l.cfg.Freeze.Changed()
 		state := node.State()
 		index := state.Revision()
-		wake, rest := leaderTick, leaderTick // these defaults apply if the call below panics; Guard.Do recovers and reports that
-		_ = l.cfg.Guard.Do(partPlanner, state, func() { wake, rest = l.step(ctx, node, state) })
+		maxWait, minPause := leaderTick, leaderTick // these defaults apply if the call below panics; Guard.Do recovers and reports that
+		_ = l.cfg.Guard.Do(partPlanner, state, func() { maxWait, minPause = l.runPlanner(ctx, node, state) })
 		l.voters.reconcile(ctx, node, term)
-		if err := keys.Advance(ctx, node, l.cfg.Mesh.Pool, l.reports); err != nil && ctx.Err() == nil {
+		if err := keys.AdvanceKeyRotation(ctx, node, l.cfg.Mesh.Pool, l.reports); err != nil && ctx.Err() == nil {
 			l.log.Warn("advance the rotation of the gossip key", "error", err)
 		}
 		doneWorking()
 
-		due := time.After(wake)
-		sleep.For(ctx, rest)
+		due := time.After(maxWait)
+		sleep.For(ctx, minPause)
 		select {
 		case <-ctx.Done():
 		case <-node.Changed(index):
@@ -269,15 +269,15 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 		case <-freezeChanged:
 		case <-membersChanged:
 		case <-due:
-		case ask := <-l.stopPermits.requests:
+		case ask := <-l.permittedStops.requests:
 			l.answerStopRequest(node.State(), ask)
 		}
 	}
 }
 
-// step runs the planner once and proposes the resulting commands. It returns the longest allowed wait until the next run,
+// runPlanner runs the planner once and proposes the resulting commands. It returns the longest allowed wait until the next run,
 // and the minimum pause that applies even if something changes.
-func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology.State) (wake, rest time.Duration) {
+func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, state *topology.State) (maxWait, minPause time.Duration) {
 	l.publishOutbox(ctx, node, state)
 	if err := l.PublishThaw(state); err != nil {
 		l.log.Error("publish thaw", "error", err)
@@ -287,12 +287,12 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	l.reports.resetIfLeaderStalled(now)
 	members := l.cfg.Mesh.Pool.Members()
 	l.publisher.emitMemberChanges(members, state)
-	frozen := l.cfg.Freeze.View()
-	l.resetGateForRemovedHosts(state)
+	frozen := l.cfg.Freeze.FreezeState()
+	l.forgetRemovedHostFailures(state)
 	obs := l.observe(state, members, frozen, now)
 	if obs.Settled {
-		l.inquiry.Store(l.reports.assessReachability(state, obs, now))
-		l.inquiry.Load().markUnreachable(obs)
+		l.reachability.Store(l.reports.assessReachability(state, obs, now))
+		l.reachability.Load().markUnreachable(obs)
 	}
 	l.voters.cordoned = cordonedHosts(state, obs)
 	if !frozen.Until.IsZero() && !obs.Now.Before(frozen.Until) {
@@ -302,12 +302,12 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	l.probes.probe(ctx, obs, members, now)
 	l.ports.poll(ctx, obs, members, now)
 	l.publisher.obs = obs
-	l.publisher.emitSuspects(obs, l.reports, state.Revision())
+	l.publisher.emitSilentHostEvents(obs, l.reports, state.Revision())
 	l.publisher.emitCordons(obs, state.Revision(), now)
 
-	setNetwork := l.links.step(state, &obs, l.reports, now)
+	setNetwork := l.tunnels.step(state, &obs, l.reports, now)
 	d := planner.Decide(state, obs)
-	l.reports.setWithdrawn(l.reports.Withdrawn().Next(d.Withdrawn, state, obs, now))
+	l.reports.setCopiesOutOfRotation(l.reports.Withdrawn().Next(d.Withdrawn, state, obs, now))
 	l.updateFailureGate(d.GateShut, d.Calm, state, obs, now)
 	// Every new leader waits until the hosts have reported; that wait needs no warning.
 	if before := l.lastDecision.Swap(&d); d.Held != "" && obs.Settled && (before == nil || before.Held != d.Held) {
@@ -320,7 +320,7 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	if set := planner.Maintain(state, obs).Set; set != nil {
 		commands = append([]topology.Command{{SetMaintenance: set}}, commands...)
 	}
-	if give := planner.RollSettings(state, obs, l.Voters).Give; give != nil {
+	if give := planner.PlanHostSettingsRollout(state, obs, l.Voters).Give; give != nil {
 		commands = append(commands, topology.Command{GiveSettings: give})
 	}
 	if setNetwork != nil { // propose it last, or it would change the revision that the planner's commands expect
@@ -328,7 +328,7 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	}
 
 	again, proposedAll := l.proposer.propose(commands, state.Revision(), func(cmd topology.Command) (topology.Result, error) {
-		if l.cfg.Freeze.View() != frozen {
+		if l.cfg.Freeze.FreezeState() != frozen {
 			return topology.Result{}, errFreezeChanged
 		}
 		l.publisher.setMoveCauses(cmd)
@@ -341,25 +341,25 @@ func (l *Leader) step(ctx context.Context, node *consensus.Node, state *topology
 	for _, h := range obs.Hosts {
 		items += len(h.Copies)
 	}
-	rest = min(l.cfg.Mesh.Pace.Stretch(restPerItem*time.Duration(items)), l.cfg.Mesh.Pace.Heartbeat()/2)
+	minPause = min(l.cfg.Mesh.Pace.ScaleByLoad(restPerItem*time.Duration(items)), l.cfg.Mesh.Pace.Heartbeat()/2)
 	if !proposedAll {
-		return again, rest
+		return again, minPause
 	}
 	l.publisher.emitUnplaced(d, state)
-	wake = min(max(l.cfg.Mesh.Pace.Stretch(again), idlePerItem*time.Duration(items)), l.cfg.Mesh.Pace.Heartbeat())
-	if wake == leaderTick {
-		wake = sleep.Tick(leaderTick)
+	maxWait = min(max(l.cfg.Mesh.Pace.ScaleByLoad(again), idlePerItem*time.Duration(items)), l.cfg.Mesh.Pace.Heartbeat())
+	if maxWait == leaderTick {
+		maxWait = sleep.UntilNextTick(leaderTick)
 	}
 	if d.Wake > 0 {
-		wake = min(wake, d.Wake)
+		maxWait = min(maxWait, d.Wake)
 	}
-	return wake, rest
+	return maxWait, minPause
 }
 
 // endExpiredFreezes commits a Raft entry that lifts the freezes whose time has run out. The hosts are notified in the next
 // iteration of the leader's loop.
-func (l *Leader) endExpiredFreezes(ctx context.Context, node *consensus.Node, state *topology.State, frozen *freeze.View) {
-	if state.Thawed().Epoch > frozen.Epoch {
+func (l *Leader) endExpiredFreezes(ctx context.Context, node *consensus.Node, state *topology.State, frozen *freeze.State) {
+	if state.LastThaw().Epoch > frozen.Epoch {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -392,11 +392,11 @@ func (l *Leader) RenewLeases(ctx context.Context, req api.LeaseRequest, hostID s
 // PublishThaw signs the last committed thaw (the end of a freeze) and spreads it to the hosts, unless this host knows
 // it already. Every leader does this, so that a thaw survives the leader that committed it.
 func (l *Leader) PublishThaw(state *topology.State) error {
-	t := state.Thawed()
-	if t.Epoch <= l.cfg.Freeze.View().Thawed {
+	t := state.LastThaw()
+	if t.Epoch <= l.cfg.Freeze.FreezeState().Thawed {
 		return nil
 	}
-	record, err := freeze.SealThaw(mesh.AuthorityIn(state), t.Epoch, t.By, t.User)
+	record, err := freeze.SignThawRecord(mesh.AuthorityIn(state), t.Epoch, t.By, t.User)
 	if err != nil {
 		return err
 	}

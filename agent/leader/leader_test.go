@@ -30,27 +30,27 @@ func TestFollowersTrackTheFailureGate(t *testing.T) {
 	pass := func(d time.Duration) {
 		for end := now.Add(d); now.Before(end); {
 			now = now.Add(leaderTick)
-			l.trackAsFollower(state, members, now)
+			l.trackHostHealthAsFollower(state, members, now)
 		}
 	}
 	pass(time.Minute)
-	if l.gate.Shut || l.gate.CalmFor(now) < time.Minute-leaderTick {
+	if l.gate.Shut || l.gate.HostsHealthyFor(now) < time.Minute-leaderTick {
 		t.Errorf("all well: %+v", l.gate)
 	}
 	turn(gossip.StatusFailed, 3, 4)
 	pass(30 * time.Second)
-	if !l.gate.Shut || l.gate.CalmFor(now) != 0 {
+	if !l.gate.Shut || l.gate.HostsHealthyFor(now) != 0 {
 		t.Errorf("two of five are gone: %+v", l.gate)
 	}
 	turn(gossip.StatusAlive, 3)
 	pass(time.Minute)
-	if !l.gate.Shut || l.gate.CalmFor(now) < time.Minute-leaderTick {
+	if !l.gate.Shut || l.gate.HostsHealthyFor(now) < time.Minute-leaderTick {
 		t.Errorf("a minute after one came back: %+v", l.gate)
 	}
 	// Taking office keeps the state of the failure gate, and the time since when a host is down.
 	l.reports.beginTerm(now)
 	obs := l.reports.observe(state.Hosts(), members, now)
-	obs.GateShut, obs.CalmFor = l.gate.Shut, l.gate.CalmFor(now)
+	obs.GateShut, obs.CalmFor = l.gate.Shut, l.gate.HostsHealthyFor(now)
 	if d := planner.Decide(state, obs); !d.GateShut || obs.Hosts["h4"].DownFor < time.Minute || obs.Hosts["h4"].ReportAge != 0 {
 		t.Errorf("in office: shut %v, %+v", d.GateShut, obs.Hosts["h4"])
 	}

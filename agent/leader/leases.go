@@ -23,16 +23,16 @@ const minRenewalEntryGap = 500 * time.Millisecond
 // only in memory. Some need a Raft entry, for example if they could race with a grant to another host, and those are
 // committed in batches. It does nothing on hosts that do not lead, and is safe for concurrent use.
 type leaseRenewer struct {
-	raft   *mesh.RaftSlot
+	raft   *mesh.LocalRaftServer
 	clock  func() (boot string, up time.Duration)
 	timers topology.Timers
 
-	mu        sync.Mutex
-	book      leases.Book
-	term      uint64        // the Raft term in which the in-memory renewals were recorded
-	inherited uint64        // index of the last Raft log entry when this leader's term began
-	openBatch *renewalBatch // the batch that has not been proposed yet; nil if there is none
-	kick      chan struct{}
+	mu             sync.Mutex
+	renewals       leases.RenewalTracker
+	term           uint64        // the Raft term in which the in-memory renewals were recorded
+	termStartIndex uint64        // index of the last Raft log entry when this leader's term began
+	openBatch      *renewalBatch // the batch that has not been proposed yet; nil if there is none
+	kick           chan struct{}
 }
 
 // renewalBatch is a batch of lease renewals that one log entry commits.
@@ -43,7 +43,7 @@ type renewalBatch struct {
 	err   error           // set if the commit failed
 }
 
-func newLeaseRenewer(raft *mesh.RaftSlot, clock func() (string, time.Duration), timers topology.Timers) *leaseRenewer {
+func newLeaseRenewer(raft *mesh.LocalRaftServer, clock func() (string, time.Duration), timers topology.Timers) *leaseRenewer {
 	return &leaseRenewer{raft: raft, clock: clock, timers: timers, kick: make(chan struct{}, 1)}
 }
 
@@ -51,22 +51,22 @@ func newLeaseRenewer(raft *mesh.RaftSlot, clock func() (string, time.Duration), 
 func (l *leaseRenewer) beginTerm(term, logEnd uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.book.TakeOffice()
-	l.term, l.inherited = term, logEnd
+	l.renewals.BeginTerm()
+	l.term, l.termStartIndex = term, logEnd
 }
 
-// ages returns the time since each lease was last renewed.
-func (l *leaseRenewer) ages(state *topology.State) map[string]topology.LeaseObs {
+// observeLeaseAges returns the time since each lease was last renewed.
+func (l *leaseRenewer) observeLeaseAges(state *topology.State) map[string]topology.LeaseObs {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, now := l.clock() // read after the state, so that an age is never overestimated
-	return l.book.Look(state.Leases(), now)
+	return l.renewals.ObserveAges(state.Leases(), now)
 }
 
 // observe adds the leases to obs.
 func (l *leaseRenewer) observe(obs *topology.Observations, state *topology.State, o *HostReports) {
 	obs.Timers = l.timers
-	obs.Leases = l.ages(state)
+	obs.Leases = l.observeLeaseAges(state)
 	for app, lo := range obs.Leases {
 		if lease, ok := state.Lease(app); ok && o.leaseReportedEnded(lease) {
 			lo.Ended = true
@@ -131,7 +131,7 @@ func (l *leaseRenewer) commit(ctx context.Context) {
 	defer cancel()
 	if _, r.err = node.Apply(ctx, topology.Command{RenewLeases: &cmd}); r.err == nil {
 		r.state = node.State()
-		l.ages(r.state)
+		l.observeLeaseAges(r.state)
 	}
 }
 
@@ -158,7 +158,7 @@ func (l *leaseRenewer) renew(ctx context.Context, req api.LeaseRequest, id strin
 
 	// A renewal in memory needs no log entry, only a confirmation of this leader's term.
 	if term, ok := l.renewInMemory(before, asked); ok && term == node.Term() {
-		if err := node.Confirm(ctx, term); err != nil {
+		if err := node.ConfirmLeadership(ctx, term); err != nil {
 			return nil, err
 		}
 		return validLeases(node.State(), asked), nil
@@ -194,7 +194,7 @@ func (l *leaseRenewer) renewInMemory(state *topology.State, refs []topology.Leas
 	_, now := l.clock()
 	for _, ref := range refs {
 		lease, _ := state.Lease(ref.App)
-		if !l.book.Extend(lease, l.inherited, planner.RenewedAtPrecision(state, ref.App), now) {
+		if !l.renewals.RenewInMemory(lease, l.termStartIndex, planner.LeaseTimestampTolerance(state, ref.App), now) {
 			return 0, false
 		}
 	}

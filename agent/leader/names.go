@@ -33,7 +33,7 @@ type NamesTable struct {
 	guard   *panics.Guard
 	reports *HostReports
 	pool    *gossip.Pool
-	pace    mesh.Pace
+	pace    mesh.AdaptiveTiming
 	stored  func() (names.Table, names.Cursor) // returns this host's own copy of the table
 
 	mu      sync.Mutex
@@ -47,11 +47,11 @@ type NamesTable struct {
 func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 	n.update(func() bool { n.leading = true; return true })
 	defer n.update(func() bool { n.leading, n.journal = false, nil; return true })
-	defer n.guard.Report(partNames, nil)
+	defer n.guard.ReportResult(partNames, nil)
 
 	stored, at := n.stored()
 	for !n.reports.observe(node.State().Hosts(), n.pool.Members(), time.Now()).Settled {
-		if !sleep.For(ctx, max(50*time.Millisecond, n.pace.PerHost(buildGap))) {
+		if !sleep.For(ctx, max(50*time.Millisecond, n.pace.ScaleByHostCount(buildGap))) {
 			return
 		}
 	}
@@ -60,10 +60,10 @@ func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 		reported, state, begun := n.reports.News(), node.State(), time.Now()
 		var silenceCheck <-chan time.Time
 		_ = n.guard.Do(partNames, state, func() { // if the build panics, keep serving the previous table
-			if table = names.Build(state, n.reports.readyCopies(state), table); table.DropSilent(n.silenceChecker(state)) {
+			if table = names.Build(state, n.reports.readyCopies(state), table); table.DropStaleRoleClaims(n.missedReportsPredicate(state)) {
 				silenceCheck = time.After(n.pace.Heartbeat()) // a host that falls silent sends no report, so a timer is needed
 			}
-			table.Withdraw(n.reports.Withdrawn())
+			table.TakeOutOfRotation(n.reports.Withdrawn())
 		})
 
 		changed := n.update(func() bool {
@@ -79,7 +79,7 @@ func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 		if changed {
 			gap = changeGap
 		}
-		sleep.For(ctx, max(n.pace.PerHost(gap), 2*time.Since(begun))) // this loop uses at most a third of a core
+		sleep.For(ctx, max(n.pace.ScaleByHostCount(gap), 2*time.Since(begun))) // this loop uses at most a third of a core
 		select {
 		case <-ctx.Done():
 			return
@@ -90,10 +90,10 @@ func (n *NamesTable) run(ctx context.Context, node *consensus.Node) {
 	}
 }
 
-// silenceChecker returns a function that reports whether a host has missed its reports.
-func (n *NamesTable) silenceChecker(state *topology.State) func(host string) bool {
+// missedReportsPredicate returns a function that reports whether a host has missed its reports.
+func (n *NamesTable) missedReportsPredicate(state *topology.State) func(host string) bool {
 	observe := sync.OnceValue(func() topology.Observations { return n.reports.observe(state.Hosts(), n.pool.Members(), time.Now()) })
-	return func(host string) bool { return !mesh.Reports(observe().Hosts[host].ReportAge) }
+	return func(host string) bool { return !mesh.IsReportRecent(observe().Hosts[host].ReportAge) }
 }
 
 // update runs change under the lock, and returns its result. If that is true, it wakes the readers.
@@ -110,15 +110,15 @@ func (n *NamesTable) update(change func() bool) bool {
 
 // After is a long poll for changes to the service discovery table since the request's cursor. It returns as soon as there is
 // a change, or when maxWait has passed. It fails with a *consensus.NotLeaderError as soon as this host is not the leader.
-func (n *NamesTable) After(ctx context.Context, read names.Read, wait time.Duration) (names.Update, error) {
-	timeout := time.NewTimer(wait)
+func (n *NamesTable) After(ctx context.Context, req names.ChangesRequest, maxWait time.Duration) (names.Update, error) {
+	timeout := time.NewTimer(maxWait)
 	defer timeout.Stop()
 	for late := false; ; {
 		n.mu.Lock()
 		leading, changed := n.leading, n.changed
-		if n.journal != nil && (late || n.journal.Cursor() != read.At) {
+		if n.journal != nil && (late || n.journal.Cursor() != req.At) {
 			defer n.mu.Unlock()
-			return n.journal.Answer(read), nil
+			return n.journal.ChangesFor(req), nil
 		}
 		n.mu.Unlock()
 		if !leading || late {
@@ -135,33 +135,33 @@ func (n *NamesTable) After(ctx context.Context, read names.Read, wait time.Durat
 }
 
 // Withdrawn returns the copies that get no new connections. The caller must not modify the result.
-func (o *HostReports) Withdrawn() names.Withdrawals {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.withdrawn
+func (hr *HostReports) Withdrawn() names.CopiesOutOfRotation {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	return hr.withdrawn
 }
 
-// setWithdrawn sets the copies that get no new connections. It signals a change as a new report would, so that the
+// setCopiesOutOfRotation sets the copies that get no new connections. It signals a change as a new report would, so that the
 // names table and the readers of endpoints are updated.
-func (o *HostReports) setWithdrawn(w names.Withdrawals) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if !maps.Equal(o.withdrawn, w) {
-		o.withdrawn = w
-		o.version++
-		close(o.changed)
-		o.changed = make(chan struct{})
+func (hr *HostReports) setCopiesOutOfRotation(w names.CopiesOutOfRotation) {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	if !maps.Equal(hr.withdrawn, w) {
+		hr.withdrawn = w
+		hr.version++
+		close(hr.changed)
+		hr.changed = make(chan struct{})
 	}
 }
 
 // readyCopies returns the ready copies of each host that has reported.
-func (o *HostReports) readyCopies(state *topology.State) map[string]names.Reported {
-	o.mu.Lock()
-	held := make([]api.Report, 0, len(o.byHost))
-	for _, r := range o.byHost {
+func (hr *HostReports) readyCopies(state *topology.State) map[string]names.Reported {
+	hr.mu.Lock()
+	held := make([]api.Report, 0, len(hr.byHost))
+	for _, r := range hr.byHost {
 		held = append(held, r.Report)
 	}
-	o.mu.Unlock()
+	hr.mu.Unlock()
 
 	out := make(map[string]names.Reported, len(held))
 	for _, r := range held {
@@ -172,15 +172,15 @@ func (o *HostReports) readyCopies(state *topology.State) map[string]names.Report
 		}
 		var reportedCopies names.Reported
 		if r.Services == nil {
-			reportedCopies = names.NewReported(addr.Unmap(), readyCopiesOfLegacyAgent(state, r))
+			reportedCopies = names.IndexReadyCopies(addr.Unmap(), readyCopiesOfLegacyAgent(state, r))
 		} else {
-			reportedCopies = names.NewReported(addr.Unmap(), r.Services.Ready)
+			reportedCopies = names.IndexReadyCopies(addr.Unmap(), r.Services.Ready)
 		}
 		// Workers are not trusted, so drop copies whose IP address is outside the worker's subnet. Network isolation
 		// identifies copies by address, and a false one could bypass it.
 		if h.Worker {
 			maps.DeleteFunc(reportedCopies.Ready, func(_ topology.CopyKey, l names.Listening) bool {
-				return l.Own.IsValid() && (h.Block == 0 || !state.Network().Block(h.Block).Contains(l.Own))
+				return l.Own.IsValid() && (h.Block == 0 || !state.Network().Subnet(h.Block).Contains(l.Own))
 			})
 		}
 		reportedCopies.Version = copyVersionLookup(r.Copies)
@@ -201,17 +201,17 @@ func copyVersionLookup(copies []api.CopyReport) func(topology.CopyKey) string {
 }
 
 // addCompletedCopies adds the copies of r that have ended with success.
-func addCompletedCopies(to names.Reported, state *topology.State, r api.Report) names.Reported {
+func addCompletedCopies(reported names.Reported, state *topology.State, r api.Report) names.Reported {
 	for _, c := range r.Copies {
 		if c.Done == 0 {
 			continue
 		}
 		id, _ := workload.ParseCopyID(c.ID)
 		if p, ok := state.Placement(topology.CopyKey(id)); ok && c.Obs(0).Completed(p.Generation) {
-			to.Done = append(to.Done, p.Key())
+			reported.Done = append(reported.Done, p.Key())
 		}
 	}
-	return to
+	return reported
 }
 
 // readyCopiesOfLegacyAgent returns the ready copies of an agent that reports no ports.

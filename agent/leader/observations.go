@@ -15,22 +15,22 @@ import (
 
 // Observations returns the input of planner.Decide, as of now.
 func (l *Leader) Observations(state *topology.State) topology.Observations {
-	return l.observe(state, l.cfg.Mesh.Pool.Members(), l.cfg.Freeze.View(), time.Now())
+	return l.observe(state, l.cfg.Mesh.Pool.Members(), l.cfg.Freeze.FreezeState(), time.Now())
 }
 
 // observe collects the planner's input that is not in the Raft state, such as host reports, gossip status and lease ages.
 // The leader's loop, status queries and dry runs all use it, so they agree.
-func (l *Leader) observe(state *topology.State, members []gossip.Member, frozen *freeze.View, now time.Time) topology.Observations {
+func (l *Leader) observe(state *topology.State, members []gossip.Member, frozen *freeze.State, now time.Time) topology.Observations {
 	obs := l.reports.observe(state.Hosts(), members, now)
-	l.inquiry.Load().markUnreachable(obs)
-	topology.DeclareLabels(state, obs)
-	topology.ConfineWorkers(state, obs)
+	l.reachability.Load().markUnreachable(obs)
+	topology.MergeDeclaredLabelsInto(state, obs)
+	topology.SanitizeWorkerReports(state, obs)
 	obs.GateShut, obs.CalmFor = l.failureGateState(now)
 	l.leases.observe(&obs, state, l.reports)
-	obs.Repaid = l.budget.freedCharges(state)
-	obs.Freeze, obs.Leader = topology.Freeze{All: frozen.Whole(), Apps: frozen.Apps()}, l.cfg.Mesh.Self.Name
-	l.ages.observe(&obs, state, now)
-	l.stopPermits.observe(&obs, now)
+	obs.Repaid = l.budget.expiredTokenGrants(state)
+	obs.Freeze, obs.Leader = topology.Freeze{All: frozen.IsWholeMeshFrozen(), Apps: frozen.Apps()}, l.cfg.Mesh.Self.Name
+	l.timers.addElapsedTimes(&obs, state, now)
+	l.permittedStops.addToObservations(&obs, now)
 	if state.Maintenance().Active() {
 		obs.Voters = l.Voters()
 	}
@@ -59,34 +59,34 @@ func (l *Leader) Voters() map[string]bool {
 	return voters
 }
 
-func (l *Leader) failureGateState(now time.Time) (shut bool, calmFor time.Duration) {
+func (l *Leader) failureGateState(now time.Time) (closed bool, healthyFor time.Duration) {
 	l.gateMu.Lock()
 	defer l.gateMu.Unlock()
-	return l.gate.Shut, l.gate.CalmFor(now)
+	return l.gate.Shut, l.gate.HostsHealthyFor(now)
 }
 
 // updateFailureGate stores the state of the failure gate, which closes to pause automatic moves while too many hosts are
 // unhealthy. While the gate is closed, it also records which hosts are unhealthy.
-func (l *Leader) updateFailureGate(shut, calm bool, state *topology.State, obs topology.Observations, now time.Time) {
+func (l *Leader) updateFailureGate(closed, enoughHostsHealthy bool, state *topology.State, obs topology.Observations, now time.Time) {
 	l.gateMu.Lock()
 	defer l.gateMu.Unlock()
-	if l.gate.Update(shut, calm, now); !shut {
+	if l.gate.Update(closed, enoughHostsHealthy, now); !closed {
 		return
 	}
 	for h := range state.EachHost() {
 		if planner.Unhealthy(obs.Hosts[h.Name]) {
-			l.gate.Blame(h.ID)
+			l.gate.RecordUnhealthyHost(h.ID)
 		}
 	}
 }
 
-// resetGateForRemovedHosts lets automatic moves resume if they were paused because of failed hosts that have since been
+// forgetRemovedHostFailures lets automatic moves resume if they were paused because of failed hosts that have since been
 // removed from the mesh.
-func (l *Leader) resetGateForRemovedHosts(state *topology.State) {
+func (l *Leader) forgetRemovedHostFailures(state *topology.State) {
 	l.gateMu.Lock()
 	defer l.gateMu.Unlock()
 	if l.gate.Shut {
-		l.gate.Pardon(len(state.Hosts()), func(id string) bool {
+		l.gate.ForgetRemovedHosts(len(state.Hosts()), func(id string) bool {
 			_, removed := state.Revoked(id)
 			return removed
 		})
@@ -124,15 +124,15 @@ func (l *Leader) Report(rep api.Report) api.ReportAck {
 
 	ack.Clock, ack.Freeze, ack.TryAgain = l.reports.cachedClockMillis(now), l.cfg.Freeze.Digest(), l.ports.shouldReprobe(rep.Host)
 	if node := l.cfg.Mesh.Raft.Node(); node != nil {
-		ack.GossipStep, ack.MeshTime = node.State().Trust().Rotation.Step, l.cfg.Mesh.Self.Identity.Now().UnixMilli()
+		ack.GossipStep, ack.MeshTime = node.State().Trust().Rotation.Step, l.cfg.Mesh.Self.Identity.ExpiryCheckTime().UnixMilli()
 		ack.Paths = l.paths.pathsFor(node.State(), rep, now)
 	}
 	if d := l.Decision(); d != nil {
 		ack.Rounds, ack.YieldAddress = d.Rounds[rep.Host], d.YieldsAddress == rep.Host
 	}
 	ack.Reached = reach.Undecided
-	if q := l.inquiry.Load(); q != nil {
-		ack.Probe, ack.Reached = q.Probes[rep.Host], q.OfHost(rep.Host)
+	if q := l.reachability.Load(); q != nil {
+		ack.Probe, ack.Reached = q.Probes[rep.Host], q.HostReachability(rep.Host)
 	}
 	if ack.Freeze != rep.Freeze {
 		ack.Freezes = l.cfg.Freeze.Records()
@@ -143,9 +143,9 @@ func (l *Leader) Report(rep api.Report) api.ReportAck {
 // ClosedPorts returns, by host, a sentence for each of its ports that is closed and for each broken network path to
 // it.
 func (l *Leader) ClosedPorts(members []gossip.Member, now time.Time) map[string][]string {
-	notes := l.ports.notes(members, now)
+	notes := l.ports.warningsByHost(members, now)
 	if node := l.cfg.Mesh.Raft.Node(); node != nil {
-		l.inquiry.Load().addNotes(notes, node.State().Network().Port)
+		l.reachability.Load().addBrokenPathWarnings(notes, node.State().Network().Port)
 	}
 	return notes
 }

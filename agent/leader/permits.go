@@ -28,7 +28,7 @@ func (l *Leader) Permit(ctx context.Context, req api.PermitRequest) (api.Permit,
 	}
 
 	hosts := len(state.Hosts())
-	if shut, _ := planner.HostGate(hosts, max(hosts-req.Alive, 0), false, 0); shut && req.Alive > 0 {
+	if shut, _ := planner.DetectMassFailureByCounts(hosts, max(hosts-req.Alive, 0), false, 0); shut && req.Alive > 0 {
 		denied = "too many hosts look unhealthy to host " + clip.Text(req.Action.Host)
 	}
 	if denied != "" {
@@ -38,8 +38,8 @@ func (l *Leader) Permit(ctx context.Context, req api.PermitRequest) (api.Permit,
 	if err := l.checkAction(state, req.Action); err != nil {
 		return api.Permit{}, err
 	}
-	permit, err := mesh.Charge(req,
-		func(r api.LoanRequest) (api.LoanResponse, error) { return l.budget.charge(ctx, r) },
+	permit, err := mesh.PermitWithinBudget(req,
+		func(r api.LoanRequest) (api.LoanResponse, error) { return l.budget.grantTokens(ctx, r) },
 		func(a api.ActRequest, key string) error { return l.commitAction(ctx, a, key) })
 	if api.CodeOf(err) == api.CodeNotFound { // hosts would read "not found" as a leader that lacks this API route
 		err = api.Errorf(api.CodeRejected, "%v", err)
@@ -54,21 +54,21 @@ func (l *Leader) Lend(ctx context.Context, req api.LoanRequest) (api.LoanRespons
 	if err != nil {
 		return api.LoanResponse{}, err
 	}
-	inForce := func(r topology.RuleRef) bool { return state.Refuses(r, req.Host) == "" }
+	inForce := func(r topology.RuleRef) bool { return state.WhyRuleMayNotAct(r, req.Host) == "" }
 	if denied == "" && len(req.For) > 0 && !slices.ContainsFunc(req.For, inForce) {
-		denied = state.Refuses(req.For[0], req.Host)
+		denied = state.WhyRuleMayNotAct(req.For[0], req.Host)
 	}
 	if denied != "" {
 		req.Tokens = 0 // grant no new tokens, but still record which earlier ones the host has used
 	}
-	resp, err := l.budget.charge(ctx, req)
+	resp, err := l.budget.grantTokens(ctx, req)
 	resp.Why = cmp.Or(denied, resp.Why)
 	return resp, err
 }
 
 // Act commits an automatic action, such as a drain or an eviction, for a host that already holds a rate-limit token for it.
 // It exists for agents of the first release. Newer agents use Permit, which also grants the token.
-func (l *Leader) Act(ctx context.Context, a api.ActRequest, key string) error {
+func (l *Leader) Act(ctx context.Context, a api.ActRequest, idempotencyKey string) error {
 	state, denied, err := l.checkMeshAllowsActions(ctx)
 	switch {
 	case err != nil:
@@ -82,17 +82,17 @@ func (l *Leader) Act(ctx context.Context, a api.ActRequest, key string) error {
 	if err := l.checkAction(state, a); err != nil {
 		return err
 	}
-	return l.commitAction(ctx, a, key)
+	return l.commitAction(ctx, a, idempotencyKey)
 }
 
 // checkMeshAllowsActions returns the current state, and why no mesh-wide action is permitted now, or "".
 func (l *Leader) checkMeshAllowsActions(ctx context.Context) (state *topology.State, denied string, err error) {
-	state, err = l.cfg.Mesh.Raft.Settled(ctx)
+	state, err = l.cfg.Mesh.Raft.LinearizableState(ctx)
 	switch d := l.Decision(); {
 	case err != nil:
 	case d == nil: // the planner has not run yet, so a mass failure of hosts cannot be ruled out
 		err = &consensus.NotLeaderError{}
-	case l.cfg.Freeze.View().Whole():
+	case l.cfg.Freeze.FreezeState().IsWholeMeshFrozen():
 		denied = "the mesh is frozen"
 	case d.GateShut:
 		denied = "too many hosts look unhealthy to the leader, or did a moment ago"
@@ -102,13 +102,13 @@ func (l *Leader) checkMeshAllowsActions(ctx context.Context) (state *topology.St
 
 // checkAction returns why one action is refused, or nil.
 func (l *Leader) checkAction(state *topology.State, a api.ActRequest) error {
-	if frozen, _ := l.cfg.Freeze.View().Holds(a.App); frozen {
+	if frozen, _ := l.cfg.Freeze.FreezeState().IsAppFrozen(a.App); frozen {
 		return refusalError(api.CodeRejected, a, "app "+clip.Text(a.App)+" is frozen")
 	}
 	if err := errors.Join(events.CheckChain(a.Chain), events.CheckID(a.Cause)); err != nil {
 		return refusalError(api.CodeInvalid, a, err.Error())
 	}
-	if why := state.Refuses(topology.RuleRef{Rule: a.Rule, Stage: a.Stage}, a.Host); why != "" {
+	if why := state.WhyRuleMayNotAct(topology.RuleRef{Rule: a.Rule, Stage: a.Stage}, a.Host); why != "" {
 		return refusalError(api.CodeRejected, a, why)
 	}
 
@@ -120,7 +120,7 @@ func (l *Leader) checkAction(state *topology.State, a api.ActRequest) error {
 	// for evicting it may be gone.
 	obs := l.Observations(state)
 	for _, key := range state.Evictable(a.App, a.N, a.Host) {
-		if why := planner.Elsewhere(state, obs, key); why != "" {
+		if why := planner.WhyNoOtherHostFits(state, obs, key); why != "" {
 			return api.Errorf(api.CodeRejected, "evict %s from host %s: no other host takes it: %s", key, a.Host, why)
 		}
 	}
@@ -129,7 +129,7 @@ func (l *Leader) checkAction(state *topology.State, a api.ActRequest) error {
 
 // commitAction writes an automatic action to the Raft log. A retry with the same idempotency key has no further effect. The
 // state machine also ensures that no rate-limit token is spent twice.
-func (l *Leader) commitAction(ctx context.Context, a api.ActRequest, key string) error {
+func (l *Leader) commitAction(ctx context.Context, a api.ActRequest, idempotencyKey string) error {
 	node := l.cfg.Mesh.Raft.Node()
 	if node == nil {
 		return &consensus.NotLeaderError{}
@@ -138,7 +138,7 @@ func (l *Leader) commitAction(ctx context.Context, a api.ActRequest, key string)
 	if err != nil {
 		return err
 	}
-	cmd.RequestID, cmd.By = key, strings.ToValidUTF8(clip.Text(a.Why), "")
+	cmd.RequestID, cmd.By = idempotencyKey, strings.ToValidUTF8(clip.Text(a.Why), "")
 	res, err := node.Apply(ctx, cmd)
 	if err == nil && res.Err != nil {
 		return mesh.Rejection(res.Err)
@@ -154,7 +154,7 @@ func actionCommand(a api.ActRequest) (cmd topology.Command, err error) {
 	case "evict":
 		cmd.Evict = &topology.Evict{App: a.App, N: a.N, Host: a.Host, Why: "evicted by " + a.Why, Loan: a.Loan, For: ref, Chain: a.Chain, Cause: a.Cause}
 	case api.ActNote:
-		cmd.NoteAct = &topology.NoteAct{Host: a.Host, What: a.Why, Loan: a.Loan, For: ref}
+		cmd.NoteAct = &topology.RecordReflexAction{Host: a.Host, What: a.Why, Loan: a.Loan, For: ref}
 	default:
 		err = refusalError(api.CodeInvalid, a, "the leader does not know this action")
 	}

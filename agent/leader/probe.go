@@ -20,7 +20,7 @@ const probeTimeout = time.Second
 // it.
 type hostProber struct {
 	net     mesh.Dialer
-	pace    mesh.Pace
+	pace    mesh.AdaptiveTiming
 	reports *HostReports
 	asked   map[string]time.Time
 	calls   sync.WaitGroup
@@ -47,7 +47,7 @@ func (p *hostProber) probe(ctx context.Context, obs topology.Observations, membe
 }
 
 func (p *hostProber) acceptsConnection(ctx context.Context, addr string) bool {
-	ctx, cancel := context.WithTimeout(ctx, p.pace.Stretch(probeTimeout))
+	ctx, cancel := context.WithTimeout(ctx, p.pace.ScaleByLoad(probeTimeout))
 	defer cancel()
 	conn, err := p.net.Dial(ctx, addr)
 	if err != nil {

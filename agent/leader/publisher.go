@@ -29,7 +29,7 @@ type publisher struct {
 	// skipped holds, for each job, the last run that was reported as blocking later runs, so that the event is emitted only
 	// once per run.
 	skipped      map[string]uint64
-	lastFact     topology.Fact         // the last outbox entry that this leader published as an event
+	lastEntry    topology.OutboxEvent  // the last outbox entry that this leader published as an event
 	publishedTo  uint64                // all outbox entries up to this log index are published
 	acked        uint64                // the last value of publishedTo that was committed to Raft
 	unackedSince time.Time             // when the oldest outbox entry that is not yet acknowledged was published
@@ -46,10 +46,10 @@ func newPublisher(host string, emit func(events.Draft) (events.Event, error)) *p
 
 // beginTerm resets the publisher for a new Raft term, and emits LeaderElected. Host failures from before the last contact
 // with the previous leader are not emitted, because that leader has already done so.
-func (t *publisher) beginTerm(term, revision uint64, vacant time.Time) {
-	t.lastMembers, t.lastLeaderHeard = nil, vacant
+func (t *publisher) beginTerm(term, revision uint64, lastLeaderContact time.Time) {
+	t.lastMembers, t.lastLeaderHeard = nil, lastLeaderContact
 	t.suspectSince, t.healthEventID = map[string]time.Time{}, map[string]string{}
-	t.lastFact, t.publishedTo, t.acked, t.unackedSince = topology.Fact{}, 0, 0, time.Time{}
+	t.lastEntry, t.publishedTo, t.acked, t.unackedSince = topology.OutboxEvent{}, 0, 0, time.Time{}
 	_, _ = t.emit(events.New(events.LeaderSubject(t.host), events.LeaderElected{Term: term}).With("", revision))
 }
 
@@ -58,13 +58,13 @@ func (t *publisher) emitLeaderLost(term uint64) {
 }
 
 // emitMemberChanges emits the failures and recoveries of hosts since the last call.
-func (t *publisher) emitMemberChanges(now []gossip.Member, state *topology.State) {
-	if t.lastMembers != nil && len(now) > 0 && len(now) == len(t.lastList) && &now[0] == &t.lastList[0] {
+func (t *publisher) emitMemberChanges(members []gossip.Member, state *topology.State) {
+	if t.lastMembers != nil && len(members) > 0 && len(members) == len(t.lastList) && &members[0] == &t.lastList[0] {
 		return // same slice as last time; gossip makes a new one whenever a member changes
 	}
 
-	next := mesh.ByName(now)
-	for _, m := range now {
+	next := mesh.ByName(members)
+	for _, m := range members {
 		before, known := t.lastMembers[m.Name]
 		unpublished := t.lastMembers != nil || m.Status == gossip.StatusFailed && m.Since.After(t.lastLeaderHeard)
 		if _, enrolled := state.Host(m.Name); !enrolled || !unpublished || known && before.Status == m.Status {
@@ -82,7 +82,7 @@ func (t *publisher) emitMemberChanges(now []gossip.Member, state *topology.State
 		}
 		t.emitHealth(m.Name, data, state.Revision())
 	}
-	t.lastMembers, t.lastList = next, now
+	t.lastMembers, t.lastList = next, members
 }
 
 // emitHealth emits a health event of a host, and keeps its id as the cause of later events.
@@ -103,9 +103,9 @@ func (t *publisher) setMoveCauses(c topology.Command) {
 	}
 }
 
-// emitSuspects emits an event when a host that is alive in gossip stops or resumes reporting. emitMemberChanges covers the
+// emitSilentHostEvents emits an event when a host that is alive in gossip stops or resumes reporting. emitMemberChanges covers the
 // hosts that gossip considers dead.
-func (t *publisher) emitSuspects(obs topology.Observations, reports *HostReports, revision uint64) {
+func (t *publisher) emitSilentHostEvents(obs topology.Observations, reports *HostReports, revision uint64) {
 	var hosts []string
 	for host, o := range obs.Hosts {
 		if _, wasSuspect := t.suspectSince[host]; wasSuspect || mesh.Suspect(o) {
@@ -154,7 +154,7 @@ func (t *publisher) unplacedCause(key topology.CopyKey, state *topology.State) s
 		return t.healthEventID[p.Host]
 	}
 	app, _ := state.App(key.App)
-	return outboxEventID(app.Told, state.MeshID())
+	return eventIDOfOutboxEntry(app.Told, state.MeshID())
 }
 
 func copySubject(key topology.CopyKey) string {

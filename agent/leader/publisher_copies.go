@@ -8,48 +8,48 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 )
 
-// copyEvent returns the event for a copy that was placed on a host, removed from one, or moved.
-func copyEvent(c topology.CopyFact) events.Payload {
+// placementChangeEvent returns the event for a copy that was placed on a host, removed from one, or moved.
+func placementChangeEvent(change topology.PlacementEvent) events.Payload {
 	switch {
-	case c.From == "":
-		return events.AppPlaced{Host: c.To, Version: c.Version, Ports: c.Ports, Reason: placedReason(c)}
-	case c.To == "":
-		return events.AppUnplaced{Host: c.From, Reason: unplacedReason(c)}
+	case change.From == "":
+		return events.AppPlaced{Host: change.To, Version: change.Version, Ports: change.Ports, Reason: placedReason(change)}
+	case change.To == "":
+		return events.AppUnplaced{Host: change.From, Reason: unplacedReason(change)}
 	}
-	moved := events.AppMoved{From: c.From, To: c.To, Reason: c.Why}
-	if c.As != nil {
-		moved.As = c.As.String()
+	moved := events.AppMoved{From: change.From, To: change.To, Reason: change.Why}
+	if change.As != nil {
+		moved.As = change.As.String()
 	}
 	return moved
 }
 
-func placedReason(c topology.CopyFact) string {
+func placedReason(change topology.PlacementEvent) string {
 	switch {
-	case c.Why != "":
-		return c.Why
-	case c.Relief != nil:
-		return fmt.Sprintf("takes over from %s/%d on %s once it is well: %s", c.App, c.Relief.N, c.Relief.From, c.Relief.Why)
-	case c.Surge:
+	case change.Why != "":
+		return change.Why
+	case change.Relief != nil:
+		return fmt.Sprintf("takes over from %s/%d on %s once it is well: %s", change.App, change.Relief.N, change.Relief.From, change.Relief.Why)
+	case change.Surge:
 		return "a rollout begins it beside the others"
-	case !c.Run:
+	case !change.Run:
 		return "it was wanted and had no host"
-	case c.Due == 0:
+	case change.Due == 0:
 		return "a run was asked for"
 	}
-	return "a run is due since " + time.Unix(c.Due, 0).UTC().Format(time.RFC3339)
+	return "a run is due since " + time.Unix(change.Due, 0).UTC().Format(time.RFC3339)
 }
 
-func unplacedReason(c topology.CopyFact) string {
+func unplacedReason(change topology.PlacementEvent) string {
 	switch {
-	case c.Gone == topology.GoneApp:
+	case change.Gone == topology.GoneApp:
 		return "its app was removed"
-	case c.Gone == topology.GoneHost:
+	case change.Gone == topology.GoneHost:
 		return "its host was removed from the mesh"
-	case c.Why != "":
-		return c.Why
-	case c.Relief != nil:
-		return fmt.Sprintf("it did not take over from %s/%d", c.App, c.Relief.N)
-	case c.Surge:
+	case change.Why != "":
+		return change.Why
+	case change.Relief != nil:
+		return fmt.Sprintf("it did not take over from %s/%d", change.App, change.Relief.N)
+	case change.Surge:
 		return "the rollout has finished with this surge copy"
 	}
 	return "it is not wanted any more"
@@ -57,18 +57,18 @@ func unplacedReason(c topology.CopyFact) string {
 
 // jobRunEvent returns the event for the end of a job's run, or for scheduled runs that were skipped. If one long run causes
 // several skips, only the first yields an event, and the others yield nil.
-func (t *publisher) jobRunEvent(r topology.RunFact) events.Payload {
+func (t *publisher) jobRunEvent(run topology.JobRunEvent) events.Payload {
 	switch {
-	case r.Outcome == topology.RunDone:
-		return events.AppStopped{Reason: "its run is done: " + r.Why, RunEnded: true}
-	case r.Outcome == topology.RunFailed && r.Again: // if Again is false, the job's host has already emitted AppNeedsHuman
-		return events.AppNeedsHuman{Reason: "its run has failed: " + r.Why, RunEnded: true}
-	case r.Outcome == topology.RunFailed:
-		return events.AppStopped{Reason: "its run has failed: " + r.Why, RunEnded: true}
-	case r.Overlap && t.skipped[r.App] == r.Of:
+	case run.Outcome == topology.RunDone:
+		return events.AppStopped{Reason: "its run is done: " + run.Why, RunEnded: true}
+	case run.Outcome == topology.RunFailed && run.Again: // if Again is false, the job's host has already emitted AppNeedsHuman
+		return events.AppNeedsHuman{Reason: "its run has failed: " + run.Why, RunEnded: true}
+	case run.Outcome == topology.RunFailed:
+		return events.AppStopped{Reason: "its run has failed: " + run.Why, RunEnded: true}
+	case run.Overlap && t.skipped[run.App] == run.Of:
 		return nil
-	case r.Overlap:
-		t.skipped[r.App] = r.Of
+	case run.Overlap:
+		t.skipped[run.App] = run.Of
 	}
-	return events.AppUnplaced{Reason: r.Passed}
+	return events.AppUnplaced{Reason: run.Passed}
 }

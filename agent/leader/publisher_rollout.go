@@ -6,17 +6,17 @@ import (
 )
 
 // rolloutEvent returns the event for one step of a rollout.
-func (t *publisher) rolloutEvent(f topology.Fact, state *topology.State) events.Payload {
-	r, begun := f.Rollout, "rollout/"+f.Rollout.App
+func (t *publisher) rolloutEvent(entry topology.OutboxEvent, state *topology.State) events.Payload {
+	r, begun := entry.Rollout, "rollout/"+entry.Rollout.App
 	switch r.What {
 	case topology.RolloutBegan:
-		t.begun[begun] = f.At
+		t.begun[begun] = entry.At
 		return events.RolloutStarted{Version: r.Version, Previous: r.Other, Copies: r.Want}
 	case topology.RolloutFailed:
 		return events.RolloutFailed{Version: r.Version, Reason: r.Why}
 	case topology.RolloutHeld:
 		advice := "; apply a version that works or this one again"
-		if a, _ := state.App(r.App); a.Earlier() != "" {
+		if a, _ := state.App(r.App); a.DefaultRollbackVersion() != "" {
 			advice += ", or go back: ganglion rollback " + r.App
 		}
 		return events.RolloutHeld{Version: r.Version, Reason: r.Why + advice}
@@ -24,13 +24,13 @@ func (t *publisher) rolloutEvent(f topology.Fact, state *topology.State) events.
 		delete(t.begun, begun)
 		return events.RolloutRolledback{Version: r.Version, To: r.Other, Reason: r.Why}
 	case topology.RolloutFinished:
-		return events.RolloutDone{Version: r.Version, TookMS: t.finishTimingMS(begun, f.At)}
+		return events.RolloutDone{Version: r.Version, TookMS: t.stopOperationTimerMS(begun, entry.At)}
 	}
 	return events.RolloutProgressed{Version: r.Version, Phase: string(r.Phase), Updated: r.Updated, Ready: t.countReady(*r, state), Want: r.Want}
 }
 
 // countReady counts the ready copies of the new version, according to the latest observations.
-func (t *publisher) countReady(r topology.RolloutFact, state *topology.State) (n int) {
+func (t *publisher) countReady(r topology.RolloutEvent, state *topology.State) (n int) {
 	for _, p := range state.PlacementsOf(r.App) {
 		c := t.obs.Hosts[p.Host].Copies[p.Key()]
 		if p.Version == r.Version && c.Ready && c.Generation == p.Generation {
@@ -40,13 +40,13 @@ func (t *publisher) countReady(r topology.RolloutFact, state *topology.State) (n
 	return min(n, r.Updated)
 }
 
-// finishTimingMS returns the milliseconds since a rollout or drain began, 0 if this leader did not
+// stopOperationTimerMS returns the milliseconds since a rollout or drain began, 0 if this leader did not
 // publish its start.
-func (t *publisher) finishTimingMS(what string, at int64) int64 {
-	began, ok := t.begun[what]
-	delete(t.begun, what)
+func (t *publisher) stopOperationTimerMS(operation string, endMS int64) int64 {
+	began, ok := t.begun[operation]
+	delete(t.begun, operation)
 	if !ok {
 		return 0
 	}
-	return max(0, at-began)
+	return max(0, endMS-began)
 }

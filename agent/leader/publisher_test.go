@@ -42,7 +42,7 @@ func TestSuspectHostsArePublished(t *testing.T) {
 	var e ear
 	tell := newPublisher("h1", e.emit)
 	see := func(alive bool, age time.Duration) {
-		tell.emitSuspects(topology.Observations{Hosts: map[string]topology.HostObs{"h2": {Alive: alive, Reported: true, ReportAge: age}}}, newHostReports(paceOf(5)), 1)
+		tell.emitSilentHostEvents(topology.Observations{Hosts: map[string]topology.HostObs{"h2": {Alive: alive, Reported: true, ReportAge: age}}}, newHostReports(paceOf(5)), 1)
 	}
 	see(true, time.Second)
 	e.take(t)
@@ -62,7 +62,7 @@ func TestSuspectHostsArePublished(t *testing.T) {
 func TestHostsThatFailedInAnElectionArePublished(t *testing.T) {
 	state := topology.New()
 	for i, c := range []topology.Command{
-		{Found: &topology.Found{MeshID: "id", Name: "main"}},
+		{Found: &topology.InitializeMesh{MeshID: "id", Name: "main"}},
 		{EnrolHost: &topology.EnrolHost{Name: "h2", ID: "2"}}, {EnrolHost: &topology.EnrolHost{Name: "h3", ID: "3"}},
 	} {
 		state, _ = state.Apply(uint64(i+1), c)
@@ -83,23 +83,23 @@ func TestJobRunsArePublished(t *testing.T) {
 	var e ear
 	tell := newPublisher("h1", e.emit)
 	index := uint64(8)
-	hear := func(runs ...topology.RunFact) {
-		var list []topology.Fact
+	hear := func(runs ...topology.JobRunEvent) {
+		var list []topology.OutboxEvent
 		index++
 		for i, r := range runs {
-			list = append(list, topology.Fact{Ref: topology.Ref{Index: index, Nth: i}, Run: &r})
+			list = append(list, topology.OutboxEvent{Ref: topology.Ref{Index: index, Nth: i}, Run: &r})
 		}
 		tell.emitOutboxEvents(list, topology.New())
 	}
-	hear(topology.RunFact{App: "a", Of: 3, Outcome: topology.RunDone},
-		topology.RunFact{App: "b", Of: 3, Outcome: topology.RunFailed, Again: true},
-		topology.RunFact{App: "c", Of: 3, Outcome: topology.RunFailed})
+	hear(topology.JobRunEvent{App: "a", Of: 3, Outcome: topology.RunDone},
+		topology.JobRunEvent{App: "b", Of: 3, Outcome: topology.RunFailed, Again: true},
+		topology.JobRunEvent{App: "c", Of: 3, Outcome: topology.RunFailed})
 	e.take(t, "app.stopped", "app.needs_human", "app.stopped")
 	for _, of := range []uint64{3, 3, 3, 7, 7} {
-		hear(topology.RunFact{App: "a", Of: of, Passed: "the one before it still runs", Overlap: true})
+		hear(topology.JobRunEvent{App: "a", Of: of, Passed: "the one before it still runs", Overlap: true})
 	}
 	e.take(t, "app.unplaced", "app.unplaced")
-	hear(topology.RunFact{App: "a", Of: 7, Passed: "missed"})
+	hear(topology.JobRunEvent{App: "a", Of: 7, Passed: "missed"})
 	e.take(t, "app.unplaced")
 }
 
@@ -108,13 +108,13 @@ func TestJobRunsArePublished(t *testing.T) {
 func TestFactsArePublishedOncePerLeader(t *testing.T) {
 	var e ear
 	tell, state := newPublisher("h1", e.emit), topology.New()
-	facts := []topology.Fact{
+	facts := []topology.OutboxEvent{
 		{Ref: topology.Ref{Index: 4}, Setting: &topology.SettingChange{Setting: topology.SettingRebalance, From: "off", To: "10/10m"}},
 		{Ref: topology.Ref{Index: 6}, Removed: &topology.Revocation{Name: "h2", ID: "id", Unproved: []string{mesh.ProvedFiles}}},
-		{Ref: topology.Ref{Index: 6, Nth: 1}, Copy: &topology.CopyFact{App: "web", From: "h2", Gone: topology.GoneHost}},
+		{Ref: topology.Ref{Index: 6, Nth: 1}, Copy: &topology.PlacementEvent{App: "web", From: "h2", Gone: topology.GoneHost}},
 		{Ref: topology.Ref{Index: 7}, Removed: &topology.Revocation{Name: "h3", ID: "id", Left: true}},
 	}
-	hear := func(list []topology.Fact, upTo uint64, want ...string) {
+	hear := func(list []topology.OutboxEvent, upTo uint64, want ...string) {
 		t.Helper()
 		if got := tell.emitOutboxEvents(list, state); got != upTo {
 			t.Errorf("told up to %d, want %d", got, upTo)
@@ -136,7 +136,7 @@ func TestFactsArePublishedOncePerLeader(t *testing.T) {
 	}
 	tell.beginTerm(3, 9, time.Time{})
 	e.take(t, "leader.elected")
-	missed := append([]topology.Fact{{Ref: topology.Ref{Index: 5}, Missed: 9}}, facts[1:]...)
+	missed := append([]topology.OutboxEvent{{Ref: topology.Ref{Index: 5}, Missed: 9}}, facts[1:]...)
 	hear(missed, 7, "mesh.missed", "host.removed", "app.unplaced", "host.left")
 }
 
@@ -144,9 +144,9 @@ func TestFactsArePublishedOncePerLeader(t *testing.T) {
 func TestFactsOfReflexesCarryTheirChain(t *testing.T) {
 	var told []events.Draft
 	tell := newPublisher("h1", func(d events.Draft) (events.Event, error) { told = append(told, d); return events.Event{}, nil })
-	tell.emitOutboxEvents([]topology.Fact{
-		{Ref: topology.Ref{Index: 4}, Copy: &topology.CopyFact{App: "web", From: "h2", To: "h3", Why: "evicted by reflex flee"}, Chain: "hot,web/flee"},
-		{Ref: topology.Ref{Index: 5}, Host: &topology.HostFact{Name: "h2", What: topology.HostDraining}},
+	tell.emitOutboxEvents([]topology.OutboxEvent{
+		{Ref: topology.Ref{Index: 4}, Copy: &topology.PlacementEvent{App: "web", From: "h2", To: "h3", Why: "evicted by reflex flee"}, Chain: "hot,web/flee"},
+		{Ref: topology.Ref{Index: 5}, Host: &topology.HostEvent{Name: "h2", What: topology.HostDraining}},
 	}, topology.New())
 	if len(told) != 2 || told[0].Chain != "hot,web/flee" || told[1].Chain != "" {
 		t.Errorf("told %+v", told)
@@ -157,7 +157,7 @@ func TestFactsOfReflexesCarryTheirChain(t *testing.T) {
 func TestFactWithoutAValidEventIsSkipped(t *testing.T) {
 	e := ear{deaf: fmt.Errorf("record: %w", events.ErrInvalid)}
 	tell := newPublisher("h1", e.emit)
-	if told := tell.emitOutboxEvents([]topology.Fact{{Ref: topology.Ref{Index: 4}, Host: &topology.HostFact{Name: "NO NAME", What: topology.HostJoined}}}, topology.New()); told != 4 {
+	if told := tell.emitOutboxEvents([]topology.OutboxEvent{{Ref: topology.Ref{Index: 4}, Host: &topology.HostEvent{Name: "NO NAME", What: topology.HostJoined}}}, topology.New()); told != 4 {
 		t.Errorf("told up to %d", told)
 	}
 }

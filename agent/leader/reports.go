@@ -32,7 +32,7 @@ const (
 // down. Only the leader receives reports. Followers track the downtimes too, so that these survive a change of leader. It is
 // safe for concurrent use.
 type HostReports struct {
-	pace mesh.Pace
+	pace mesh.AdaptiveTiming
 	// inherited is the revision at which this host's term as leader began. Hosts that were enrolled before then do not
 	// count as joining, even if this agent has only just seen them.
 	inherited atomic.Uint64
@@ -51,22 +51,22 @@ type HostReports struct {
 	version      uint64               // counts the reports that changed something
 	changed      chan struct{}        // closed at the next change
 
-	selected  lastSelectedByPort
-	withdrawn names.Withdrawals
+	selected  roleLastFilledByPort
+	withdrawn names.CopiesOutOfRotation
 }
 
 type receivedReport struct {
 	api.Report
-	paths   *topology.HostPathsObs // state of the host's mountable file paths, derived from Report
-	at      time.Time
-	since   time.Time          // since when the host has reported without a break
-	every   time.Duration      // the heartbeat interval that the host was given
-	unready map[string]Unready // copies that are not ready, by id
+	paths      *topology.HostPathsObs // state of the host's mountable file paths, derived from Report
+	receivedAt time.Time
+	since      time.Time              // since when the host has reported without a break
+	interval   time.Duration          // the heartbeat interval that the host was given
+	unready    map[string]UnreadyCopy // copies that are not ready, by id
 }
 
-// Unready records since when one generation of a copy has not been ready. The time that a ready copy takes to stop
+// UnreadyCopy records since when one generation of a copy has not been ready. The time that a ready copy takes to stop
 // does not count, so that a slow restart is not taken for a failure.
-type Unready struct {
+type UnreadyCopy struct {
 	generation uint64
 	stopping   bool // the copy went straight from ready to stopping, and has not exited yet
 	Since      time.Time
@@ -74,22 +74,22 @@ type Unready struct {
 
 // UnreadySince returns, by copy ID, when each unready copy in the report stopped being ready. The times are carried over
 // from the previous result where possible.
-func UnreadySince(last map[string]Unready, r api.Report, now time.Time) map[string]Unready {
-	out := map[string]Unready{}
+func UnreadySince(previous map[string]UnreadyCopy, r api.Report, now time.Time) map[string]UnreadyCopy {
+	out := map[string]UnreadyCopy{}
 	for _, c := range r.Copies {
 		if c.Ready {
 			continue
 		}
-		u, ok := last[c.ID]
+		u, ok := previous[c.ID]
 		if !ok || u.generation != c.Generation || u.stopping {
-			u = Unready{generation: c.Generation, stopping: c.State == topology.CopyStopping, Since: now}
+			u = UnreadyCopy{generation: c.Generation, stopping: c.State == topology.CopyStopping, Since: now}
 		}
 		out[c.ID] = u
 	}
 	return out
 }
 
-func newHostReports(pace mesh.Pace) *HostReports {
+func newHostReports(pace mesh.AdaptiveTiming) *HostReports {
 	return &HostReports{
 		pace:        pace,
 		previous:    map[string]receivedReport{},
@@ -100,77 +100,77 @@ func newHostReports(pace mesh.Pace) *HostReports {
 		firstSeenAt: map[string]time.Time{},
 		changed:     make(chan struct{}),
 
-		selected: lastSelectedByPort{},
+		selected: roleLastFilledByPort{},
 	}
 }
 
 // beginTerm sets aside the reports of earlier terms, and starts the period in which hosts have to report.
-func (o *HostReports) beginTerm(now time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.resetReports(now)
+func (hr *HostReports) beginTerm(now time.Time) {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	hr.resetReports(now)
 }
 
 // resetReports makes every host count as not having reported yet, and restarts the wait for reports. The old reports are
 // kept only as the base for incremental ones. The caller holds mu.
-func (o *HostReports) resetReports(now time.Time) {
-	maps.Copy(o.previous, o.byHost)
-	clear(o.byHost)
-	clear(o.acceptsTCP)
-	clear(o.selected)
-	o.waitingSince, o.lastRan, o.heartbeat = now, now, o.pace.Heartbeat()
+func (hr *HostReports) resetReports(now time.Time) {
+	maps.Copy(hr.previous, hr.byHost)
+	clear(hr.byHost)
+	clear(hr.acceptsTCP)
+	clear(hr.selected)
+	hr.waitingSince, hr.lastRan, hr.heartbeat = now, now, hr.pace.Heartbeat()
 }
 
 // stallLimit is how long the leader can stall before a host that reports on time may look silent. The value is for a small
-// mesh; mesh.Silence scales it with the heartbeat interval.
+// mesh; mesh.NormalizeReportAge scales it with the heartbeat interval.
 const stallLimit = mesh.MissedReport - mesh.ReportEvery
 
 // resetIfLeaderStalled detects that the leader itself was paused, and then gives all hosts time to report again. Otherwise
 // they would all look silent at once. That would be taken for a mass failure and stop automatic moves for minutes, even in a
 // later term. The leader must call it at least once per heartbeat interval.
-func (o *HostReports) resetIfLeaderStalled(now time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if mesh.Silence(now.Sub(o.lastRan), max(o.pace.Heartbeat(), o.heartbeat)) >= stallLimit {
-		o.resetReports(now)
+func (hr *HostReports) resetIfLeaderStalled(now time.Time) {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	if mesh.NormalizeReportAge(now.Sub(hr.lastRan), max(hr.pace.Heartbeat(), hr.heartbeat)) >= stallLimit {
+		hr.resetReports(now)
 	}
-	o.lastRan, o.heartbeat = now, o.pace.Heartbeat()
+	hr.lastRan, hr.heartbeat = now, hr.pace.Heartbeat()
 }
 
 // store stores r, and returns the interval after which its host's next report is due. It drops a report that is older
 // than the stored one from the same run of the agent.
-func (o *HostReports) store(r api.Report, now time.Time) (every time.Duration) {
-	every = max(o.pace.Heartbeat(), time.Duration(min(r.EveryMS, mesh.MaxHeartbeat.Milliseconds()))*time.Millisecond)
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	last, ok := o.byHost[r.Host]
+func (hr *HostReports) store(r api.Report, now time.Time) (every time.Duration) {
+	every = max(hr.pace.Heartbeat(), time.Duration(min(r.EveryMS, mesh.MaxHeartbeat.Milliseconds()))*time.Millisecond)
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	last, ok := hr.byHost[r.Host]
 	if ok && last.Boot == r.Boot && last.Seq >= r.Seq {
-		return last.every
+		return last.interval
 	}
 
-	delete(o.previous, r.Host)
+	delete(hr.previous, r.Host)
 	since := now
-	if mesh.Reports(o.silence(last, now)) {
-		o.selected.note(last.Copies, now) // assume that copies kept their role, such as primary, between the two reports
+	if mesh.IsReportRecent(hr.silence(last, now)) {
+		hr.selected.recordFilledRoles(last.Copies, now) // assume that copies kept their role, such as primary, between the two reports
 		if ok && last.Boot == r.Boot {
 			since = last.since
 		}
 	}
-	o.selected.note(r.Copies, now)
+	hr.selected.recordFilledRoles(r.Copies, now)
 
-	o.byHost[r.Host] = receivedReport{Report: r, paths: &topology.HostPathsObs{Allowed: r.HostPaths, Found: r.Paths, Settings: r.Settings}, at: now, since: since, every: every, unready: UnreadySince(last.unready, r, now)}
+	hr.byHost[r.Host] = receivedReport{Report: r, paths: &topology.HostPathsObs{Allowed: r.HostPaths, Found: r.Paths, Settings: r.Settings}, receivedAt: now, since: since, interval: every, unready: UnreadySince(last.unready, r, now)}
 	if !ok || !sameReport(last.Report, r) {
-		o.version++
-		close(o.changed)
-		o.changed = make(chan struct{})
+		hr.version++
+		close(hr.changed)
+		hr.changed = make(chan struct{})
 	}
 	return every
 }
 
 // duplicateHostAddr returns the address of another machine that currently reports with the identity of r,
 // empty if there is none.
-func (o *HostReports) duplicateHostAddr(r api.Report, now time.Time) string {
-	last, ok := o.Of(r.Host, now).Current()
+func (hr *HostReports) duplicateHostAddr(r api.Report, now time.Time) string {
+	last, ok := hr.Of(r.Host, now).Current()
 	if !ok || last.HostID != r.HostID || last.Boot == r.Boot || last.Addr == r.Addr || r.Addr == "" {
 		return ""
 	}
@@ -180,17 +180,17 @@ func (o *HostReports) duplicateHostAddr(r api.Report, now time.Time) string {
 // Complete rebuilds a host's full report by applying a diff to its last stored report, however old that is. It returns false
 // if the host must send a full report instead, normally because the diff has another base. It also does so after every
 // api.MaxReport bytes of diffs, so that a host cannot grow its stored report without limit.
-func (o *HostReports) Complete(c api.ReportChanges, hostID string, size int) (api.Report, bool) {
-	o.mu.Lock()
-	base, ok := o.byHost[c.Host]
+func (hr *HostReports) Complete(c api.ReportChanges, hostID string, size int) (api.Report, bool) {
+	hr.mu.Lock()
+	base, ok := hr.byHost[c.Host]
 	if !ok {
-		base, ok = o.previous[c.Host]
+		base, ok = hr.previous[c.Host]
 	}
-	if o.changeBytes[c.Host] += size; o.changeBytes[c.Host] > api.MaxReport {
+	if hr.changeBytes[c.Host] += size; hr.changeBytes[c.Host] > api.MaxReport {
 		ok = false
-		delete(o.changeBytes, c.Host)
+		delete(hr.changeBytes, c.Host)
 	}
-	o.mu.Unlock()
+	hr.mu.Unlock()
 	if !ok || base.HostID != hostID || base.Boot != c.Boot || base.Seq != c.Base {
 		return api.Report{}, false
 	}
@@ -200,8 +200,8 @@ func (o *HostReports) Complete(c api.ReportChanges, hostID string, size int) (ap
 // silence returns the time since a host's last report, normalized to the heartbeat interval of a small mesh so that fixed
 // thresholds apply. If the leader is overloaded and has lengthened its own interval, the host gets that allowance too,
 // because the delay may be the leader's.
-func (o *HostReports) silence(r receivedReport, now time.Time) time.Duration {
-	return mesh.Silence(now.Sub(r.at), max(r.every, o.heartbeat))
+func (hr *HostReports) silence(r receivedReport, now time.Time) time.Duration {
+	return mesh.NormalizeReportAge(now.Sub(r.receivedAt), max(r.interval, hr.heartbeat))
 }
 
 // sameReport reports whether b is the same report as a. Ages and byte counts, which change constantly, are
@@ -210,7 +210,7 @@ func sameReport(a, b api.Report) bool {
 	return a.Boot == b.Boot && a.SliceIndex == b.SliceIndex && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.PortsTaken, b.PortsTaken) &&
 		a.Kernel == b.Kernel && a.Disk == b.Disk && slices.Equal(a.Ended, b.Ended) && slices.Equal(a.Stages, b.Stages) && slices.Equal(a.Wants, b.Wants) &&
 		slices.EqualFunc(a.Transfers, b.Transfers, sameTransfer) && slices.Equal(a.Data, b.Data) && a.Addr == b.Addr && sameServices(a.Services, b.Services) &&
-		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) && slices.EqualFunc(a.Backups, b.Backups, sameBackup) && sameMaintenance(a.Maintenance, b.Maintenance) &&
+		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) && slices.EqualFunc(a.Backups, b.Backups, sameBackupStatus) && sameMaintenance(a.Maintenance, b.Maintenance) &&
 		(a.Settings == nil || b.Settings == nil || a.Settings.Given == b.Settings.Given) &&
 		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Lineages, b.Lineages) && slices.Equal(a.Rests, b.Rests) && len(a.Kept) == len(b.Kept) && len(a.Failing) == len(b.Failing) &&
 		slices.Equal(a.Reflexes, b.Reflexes) && a.Cordon == b.Cordon && slices.Equal(a.Outliers, b.Outliers) &&
@@ -243,75 +243,75 @@ func sameMirror(a, b topology.MirrorObs) bool {
 	return stableFields(a) == stableFields(b)
 }
 
-// sameBackup reports whether a and b differ only in their byte counts.
-func sameBackup(a, b topology.HomeBackup) bool {
+// sameBackupStatus reports whether a and b differ only in their byte counts.
+func sameBackupStatus(a, b topology.HomeBackup) bool {
 	a.Done, a.Total, b.Done, b.Total = 0, 0, 0, 0
 	return a == b
 }
 
 // Forget drops the records of a host that left the roster.
-func (o *HostReports) Forget(host string) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	delete(o.byHost, host)
-	delete(o.previous, host)
-	delete(o.changeBytes, host)
-	delete(o.downSince, host)
-	delete(o.acceptsTCP, host)
+func (hr *HostReports) Forget(host string) {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	delete(hr.byHost, host)
+	delete(hr.previous, host)
+	delete(hr.changeBytes, host)
+	delete(hr.downSince, host)
+	delete(hr.acceptsTCP, host)
 }
 
 // recordProbe records whether the kernel of a host that looks dead accepts connections.
-func (o *HostReports) recordProbe(host string, accepts bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if before, ok := o.acceptsTCP[host]; !ok || before != accepts {
-		o.acceptsTCP[host] = accepts
-		close(o.changed)
-		o.changed = make(chan struct{})
+func (hr *HostReports) recordProbe(host string, accepts bool) {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	if before, ok := hr.acceptsTCP[host]; !ok || before != accepts {
+		hr.acceptsTCP[host] = accepts
+		close(hr.changed)
+		hr.changed = make(chan struct{})
 	}
 }
 
 // News returns a channel that is closed when the next report with a change arrives.
-func (o *HostReports) News() <-chan struct{} {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.changed
+func (hr *HostReports) News() <-chan struct{} {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	return hr.changed
 }
 
 // Version counts the reports that contained a change.
-func (o *HostReports) Version() uint64 {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.version
+func (hr *HostReports) Version() uint64 {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	return hr.version
 }
 
 // Of returns the last report of a host.
-func (o *HostReports) Of(host string, now time.Time) mesh.Reported {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.lastReportLocked(host, now)
+func (hr *HostReports) Of(host string, now time.Time) mesh.LastReport {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	return hr.lastReportLocked(host, now)
 }
 
 // lastReportLocked returns the last report of a host, with its age. The caller holds mu.
-func (o *HostReports) lastReportLocked(host string, now time.Time) mesh.Reported {
-	r, ok := o.byHost[host]
+func (hr *HostReports) lastReportLocked(host string, now time.Time) mesh.LastReport {
+	r, ok := hr.byHost[host]
 	if !ok {
-		return mesh.Reported{Age: now.Sub(o.waitingSince)}
+		return mesh.LastReport{Age: now.Sub(hr.waitingSince)}
 	}
-	return mesh.NewReported(r.Report, now.Sub(r.at), o.silence(r, now))
+	return mesh.NewLastReport(r.Report, now.Sub(r.receivedAt), hr.silence(r, now))
 }
 
 // portProbeResults returns the results of each reporting host's port probes. To save work it returns none when no probe has
 // failed, unless evenIfAllOpen is true.
-func (o *HostReports) portProbeResults(now time.Time, always bool) map[string]reach.Result {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	out, missed := map[string]reach.Result{}, always
-	current := func(r receivedReport) bool { return r.Reach != nil && mesh.Reports(o.silence(r, now)) }
-	for _, r := range o.byHost {
+func (hr *HostReports) portProbeResults(now time.Time, evenIfAllOpen bool) map[string]reach.Result {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	out, missed := map[string]reach.Result{}, evenIfAllOpen
+	current := func(r receivedReport) bool { return r.Reach != nil && mesh.IsReportRecent(hr.silence(r, now)) }
+	for _, r := range hr.byHost {
 		missed = missed || current(r) && len(r.Reach.Missed) > 0
 	}
-	for host, r := range o.byHost {
+	for host, r := range hr.byHost {
 		if missed && current(r) {
 			out[host] = *r.Reach
 		}
@@ -320,70 +320,70 @@ func (o *HostReports) portProbeResults(now time.Time, always bool) map[string]re
 }
 
 // trackDownHosts records since when gossip has considered each host down.
-func (o *HostReports) trackDownHosts(members []gossip.Member, now time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
+func (hr *HostReports) trackDownHosts(members []gossip.Member, now time.Time) {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
 	for _, m := range members {
 		if m.Status == gossip.StatusAlive {
-			delete(o.downSince, m.Name)
-			delete(o.acceptsTCP, m.Name)
-		} else if _, ok := o.downSince[m.Name]; !ok {
-			o.downSince[m.Name] = now
+			delete(hr.downSince, m.Name)
+			delete(hr.acceptsTCP, m.Name)
+		} else if _, ok := hr.downSince[m.Name]; !ok {
+			hr.downSince[m.Name] = now
 		}
 	}
 }
 
 // observeAsFollower records and returns which hosts are alive in gossip, while another host leads. The boolean is true if a
 // newly joined host is not in gossip yet and is only assumed to be alive.
-func (o *HostReports) observeAsFollower(hosts []topology.Host, members []gossip.Member, now time.Time) (obs topology.Observations, early bool) {
-	o.trackDownHosts(members, now)
+func (hr *HostReports) observeAsFollower(hosts []topology.Host, members []gossip.Member, now time.Time) (obs topology.Observations, awaitingNewHost bool) {
+	hr.trackDownHosts(members, now)
 	all := mesh.ByName(members)
-	o.mu.Lock()
-	defer o.mu.Unlock()
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
 	obs.Hosts = make(map[string]topology.HostObs, len(hosts))
 	for _, h := range hosts {
-		o.noteFirstSeen(h, now)
+		hr.noteFirstSeen(h, now)
 		m := mesh.MemberOf(all, h)
-		alive := o.isAlive(h, m, now)
-		early = early || alive && m.Name == ""
+		alive := hr.isAlive(h, m, now)
+		awaitingNewHost = awaitingNewHost || alive && m.Name == ""
 		obs.Hosts[h.Name] = topology.HostObs{Alive: alive}
 	}
-	return obs, early
+	return obs, awaitingNewHost
 }
 
 // noteFirstSeen notes when a host was first seen in the roster.
-func (o *HostReports) noteFirstSeen(h topology.Host, now time.Time) {
-	if _, ok := o.firstSeenAt[h.ID]; !ok {
-		o.firstSeenAt[h.ID] = now
+func (hr *HostReports) noteFirstSeen(h topology.Host, now time.Time) {
+	if _, ok := hr.firstSeenAt[h.ID]; !ok {
+		hr.firstSeenAt[h.ID] = now
 	}
 }
 
 // isAlive reports whether a host is alive in gossip. A new host that gossip does not know yet counts as alive for
 // arriveTime. Otherwise several hosts joining at once would look like a mass failure, which pauses automatic moves.
-func (o *HostReports) isAlive(h topology.Host, m gossip.Member, now time.Time) bool {
+func (hr *HostReports) isAlive(h topology.Host, m gossip.Member, now time.Time) bool {
 	if m.Name == "" {
-		return o.isInJoinGracePeriod(h, now)
+		return hr.isInJoinGracePeriod(h, now)
 	}
 	return m.Status == gossip.StatusAlive
 }
 
-func (o *HostReports) isInJoinGracePeriod(h topology.Host, now time.Time) bool {
-	return mesh.Silence(now.Sub(o.firstSeenAt[h.ID]), o.pace.Heartbeat()) < arriveTime
+func (hr *HostReports) isInJoinGracePeriod(h topology.Host, now time.Time) bool {
+	return mesh.NormalizeReportAge(now.Sub(hr.firstSeenAt[h.ID]), hr.pace.Heartbeat()) < arriveTime
 }
 
 // observe combines the reports and the gossip state into observations for planner.Decide.
-func (o *HostReports) observe(hosts []topology.Host, members []gossip.Member, now time.Time) topology.Observations {
-	o.trackDownHosts(members, now)
+func (hr *HostReports) observe(hosts []topology.Host, members []gossip.Member, now time.Time) topology.Observations {
+	hr.trackDownHosts(members, now)
 	all := mesh.ByName(members)
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	obs := topology.Observations{Hosts: make(map[string]topology.HostObs, len(hosts)), Settled: true, Now: o.majorityClock(now)}
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	obs := topology.Observations{Hosts: make(map[string]topology.HostObs, len(hosts)), Settled: true, Now: hr.majorityClock(now)}
 	for _, h := range hosts {
-		o.noteFirstSeen(h, now)
+		hr.noteFirstSeen(h, now)
 		m := mesh.MemberOf(all, h)
-		ho := o.hostObs(h, m, now)
-		ho.Joining = h.Enrolled > o.inherited.Load() && ho.Alive && o.isInJoinGracePeriod(h, now) && (m.Name == "" || !ho.Reported)
-		if m.Status == gossip.StatusAlive && !ho.Reported && mesh.Silence(now.Sub(o.waitingSince), o.heartbeat) < settleTime {
+		ho := hr.hostObs(h, m, now)
+		ho.Joining = h.Enrolled > hr.inherited.Load() && ho.Alive && hr.isInJoinGracePeriod(h, now) && (m.Name == "" || !ho.Reported)
+		if m.Status == gossip.StatusAlive && !ho.Reported && mesh.NormalizeReportAge(now.Sub(hr.waitingSince), hr.heartbeat) < settleTime {
 			obs.Settled = false
 		}
 		obs.Hosts[h.Name] = ho
@@ -392,16 +392,16 @@ func (o *HostReports) observe(hosts []topology.Host, members []gossip.Member, no
 }
 
 // hostObs builds the observation of one host from its gossip member and its last report. The caller holds mu.
-func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) topology.HostObs {
+func (hr *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) topology.HostObs {
 	ho := topology.HostObs{
-		Alive:     o.isAlive(h, m, now),
+		Alive:     hr.isAlive(h, m, now),
 		Left:      m.Status == gossip.StatusLeft,
-		ReportAge: mesh.Silence(min(now.Sub(o.waitingSince), now.Sub(o.firstSeenAt[h.ID])), o.heartbeat),
+		ReportAge: mesh.NormalizeReportAge(min(now.Sub(hr.waitingSince), now.Sub(hr.firstSeenAt[h.ID])), hr.heartbeat),
 	}
-	if accepts, asked := o.acceptsTCP[h.Name]; !ho.Alive {
+	if accepts, asked := hr.acceptsTCP[h.Name]; !ho.Alive {
 		ho.Hung, ho.Asking = accepts, !asked
 	}
-	if at, ok := o.downSince[h.Name]; ok {
+	if at, ok := hr.downSince[h.Name]; ok {
 		ho.DownFor = now.Sub(at)
 	}
 	if m.Name == "" { // gossip does not know the host
@@ -412,18 +412,18 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 	}
 
 	// Everything below needs a report, except that a cordon may also come from gossip.
-	r, ok := o.byHost[h.Name]
+	r, ok := hr.byHost[h.Name]
 	// A report is more reliable than gossip. If this leader has none yet, wait until it is overdue before falling back on
 	// gossip.
-	if ok && r.HostID == h.ID || !ok && !mesh.Reports(ho.ReportAge) {
-		ho.Cordon = cordonOf(o.lastReportLocked(h.Name, now), m)
+	if ok && r.HostID == h.ID || !ok && !mesh.IsReportRecent(ho.ReportAge) {
+		ho.Cordon = cordonOf(hr.lastReportLocked(h.Name, now), m)
 	}
 	if !ok || r.HostID != h.ID {
 		return ho
 	}
 
-	age := now.Sub(r.at)
-	ho.Reported, ho.ReportAge = true, reportAge(age, max(r.every, o.heartbeat), ho.DownFor)
+	age := now.Sub(r.receivedAt)
+	ho.Reported, ho.ReportAge = true, reportAge(age, max(r.interval, hr.heartbeat), ho.DownFor)
 	ho.Labels, ho.CPU, ho.Memory = r.Labels, r.CPU, r.Memory
 	ho.OwnLabels, ho.Settings, ho.Misses = r.Labels, r.Settings, unreachedHosts(r.Report)
 	for i := 0; ho.Cordon != "" && i < len(r.Stored); i++ {
@@ -503,19 +503,19 @@ func (o *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) t
 // are set. A large mesh has a longer heartbeat interval. A host there is treated as failed after 2.5 intervals, or after
 // about one if gossip has also seen it down that long. An overdue report still counts as late without extra delay. So when
 // many hosts fail together, the planner sees them all as late before it acts on the first.
-func reportAge(age, every, downFor time.Duration) time.Duration {
-	extra := every - mesh.ReportEvery
+func reportAge(age, heartbeat, downFor time.Duration) time.Duration {
+	extra := heartbeat - mesh.ReportEvery
 	overdue := age - extra
 	if downFor < extra {
 		overdue = min(overdue, mesh.MissedReport-1)
 	}
-	return max(mesh.Silence(age, every), overdue)
+	return max(mesh.NormalizeReportAge(age, heartbeat), overdue)
 }
 
 // leaseReportedEnded reports whether the holder has reported a lease as ended for good.
-func (o *HostReports) leaseReportedEnded(l topology.Lease) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	r, ok := o.byHost[l.Host]
+func (hr *HostReports) leaseReportedEnded(l topology.Lease) bool {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	r, ok := hr.byHost[l.Host]
 	return ok && r.HostID == l.HostID && slices.Contains(r.Ended, topology.LeaseRef{App: l.App, Token: l.Token})
 }

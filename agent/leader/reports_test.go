@@ -114,7 +114,7 @@ func TestStalledLeaderMarksNoHostSilent(t *testing.T) {
 
 func TestSlowStopOfAReadyCopyIsNotUnreadyTime(t *testing.T) {
 	now := time.Now()
-	var unready map[string]Unready
+	var unready map[string]UnreadyCopy
 	for i, step := range []struct {
 		state topology.CopyState
 		want  time.Duration
@@ -156,8 +156,8 @@ func TestLevelOfAHostIsObserved(t *testing.T) {
 }
 
 // paceOf returns the pace of a mesh whose leader has CPU time.
-func paceOf(hosts int) mesh.Pace {
-	return mesh.Pace{Hosts: func() int { return hosts }, Slowdown: func() int { return 1 }}
+func paceOf(hosts int) mesh.AdaptiveTiming {
+	return mesh.AdaptiveTiming{Hosts: func() int { return hosts }, Slowdown: func() int { return 1 }}
 }
 
 func TestReportAgeWithASlowHeartbeat(t *testing.T) {

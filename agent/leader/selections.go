@@ -8,34 +8,34 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// lastSelectedByPort records when each app port last had a copy in the role that it routes to, such as a database's primary.
-type lastSelectedByPort map[appPort]time.Time
+// roleLastFilledByPort records when each app port last had a copy in the role that it routes to, such as a database's primary.
+type roleLastFilledByPort map[appPort]time.Time
 
 type appPort struct{ app, port string }
 
-// maxSelections caps the size of a lastSelectedByPort, because entries of deleted apps are never removed. A full map is
+// maxSelections caps the size of a roleLastFilledByPort, because entries of deleted apps are never removed. A full map is
 // cleared, and the next reports refill it.
 const maxSelections = 1 << 14
 
-func (s lastSelectedByPort) note(copies []api.CopyReport, now time.Time) {
+func (p roleLastFilledByPort) recordFilledRoles(copies []api.CopyReport, now time.Time) {
 	for i := range copies {
 		for _, port := range copies[i].Selected.Ports() {
-			if len(s) >= maxSelections {
-				clear(s)
+			if len(p) >= maxSelections {
+				clear(p)
 			}
 			app, _, _ := strings.Cut(copies[i].ID, "/")
-			s[appPort{strings.Clone(clip.Text(app)), strings.Clone(clip.Text(port))}] = now
+			p[appPort{strings.Clone(clip.Text(app)), strings.Clone(clip.Text(port))}] = now
 		}
 	}
 }
 
 // LastSelected returns when an app's port last had a copy in the role that it routes to, such as a database's primary. If
 // this leader has seen none, it returns when the leader began to wait for reports.
-func (o *HostReports) LastSelected(app, port string) time.Time {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if at, ok := o.selected[appPort{app, port}]; ok {
+func (hr *HostReports) LastSelected(app, port string) time.Time {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	if at, ok := hr.selected[appPort{app, port}]; ok {
 		return at
 	}
-	return o.waitingSince
+	return hr.waitingSince
 }

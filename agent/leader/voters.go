@@ -29,18 +29,18 @@ const retireRequestTTL = 30 * time.Second
 // voterManager applies the voter policy of package consensus: it supplies the candidate hosts, and sends them the
 // resulting orders to start or stop a Raft server. Only the leader's loop uses it.
 type voterManager struct {
-	pool      *gossip.Pool
-	tags      *mesh.Tags
-	pace      mesh.Pace
-	reports   *HostReports
-	links     *mesh.Links
-	log       *slog.Logger
-	nextCheck time.Time
-	calls     sync.WaitGroup // requests in flight
-	asks      voterRequestBackoff
-	ports     *closedPorts
-	cordoned  []string             // cordoned hosts, which do not lead if another host can
-	unfit     map[string]time.Time // since when the mesh port is blocked to or from a host
+	pool             *gossip.Pool
+	tags             *mesh.Tags
+	pace             mesh.AdaptiveTiming
+	reports          *HostReports
+	links            *mesh.HostConnections
+	log              *slog.Logger
+	nextCheck        time.Time
+	calls            sync.WaitGroup // requests in flight
+	backoff          voterRequestBackoff
+	ports            *closedPorts
+	cordoned         []string             // cordoned hosts, which do not lead if another host can
+	portBlockedSince map[string]time.Time // since when the mesh port is blocked to or from a host
 
 	mu       sync.Mutex
 	retiring map[string]time.Time // when each host last asked to leave; by ID, because a new host may take the name
@@ -48,61 +48,61 @@ type voterManager struct {
 
 // retire marks a host as leaving, so that it is removed from the voters at once. The mark is kept only in memory and expires
 // after retireRequestTTL. The host must therefore repeat its request until it has been removed.
-func (k *voterManager) retire(hostID string, now time.Time) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.retiring[hostID] = now
+func (v *voterManager) retire(hostID string, now time.Time) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.retiring[hostID] = now
 }
 
-func (k *voterManager) isRetiring(hostID string, now time.Time) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	at, ok := k.retiring[hostID]
+func (v *voterManager) isRetiring(hostID string, now time.Time) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	at, ok := v.retiring[hostID]
 	return ok && now.Sub(at) < retireRequestTTL
 }
 
 // reconcile makes at most one change to the set of voters. The caller must be the leader in the given Raft term. It does
 // nothing until voterCheckInterval has passed since the last check.
-func (k *voterManager) reconcile(ctx context.Context, node *consensus.Node, term uint64) {
+func (v *voterManager) reconcile(ctx context.Context, node *consensus.Node, term uint64) {
 	now := time.Now()
-	if now.Before(k.nextCheck) {
+	if now.Before(v.nextCheck) {
 		return
 	}
-	k.nextCheck = now.Add(max(k.pace.Stretch(voterCheckInterval), k.pace.PerHost(voterCheckPerHost)))
+	v.nextCheck = now.Add(max(v.pace.ScaleByLoad(voterCheckInterval), v.pace.ScaleByHostCount(voterCheckPerHost)))
 
 	state := node.State()
 	tctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	candidates := k.candidates(state, node.Status().Peers, now)
-	k.recordSecretReaders(tctx, node, state)
-	plan, err := node.Tend(tctx, candidates)
+	candidates := v.candidates(state, node.Status().Peers, now)
+	v.recordSecretReaders(tctx, node, state)
+	plan, err := node.ReconcileVoters(tctx, candidates)
 	if err != nil {
-		k.log.Warn("tend voters", "error", err)
+		v.log.Warn("tend voters", "error", err)
 		return
 	}
 
 	if plan.Done {
-		k.log.Info("voters changed", "step", plan.Step.Kind, "hosts", hostsOf(plan.Step.Servers, candidates), "why", plan.Step.Why, "target", plan.Target)
-		k.nextCheck = now
+		v.log.Info("voters changed", "step", plan.Step.Kind, "hosts", hostsOf(plan.Step.Servers, candidates), "why", plan.Step.Why, "target", plan.Target)
+		v.nextCheck = now
 	}
 	for _, host := range plan.Start {
-		k.sendOrder(ctx, state, host, api.VoterRequest{Run: true, Term: term}, now)
+		v.sendOrder(ctx, state, host, api.VoterRequest{Run: true, Term: term}, now)
 	}
 	for _, host := range plan.Stop {
-		k.sendOrder(ctx, state, host, api.VoterRequest{Run: false, Term: term}, now)
+		v.sendOrder(ctx, state, host, api.VoterRequest{Run: false, Term: term}, now)
 	}
 }
 
 // recordSecretReaders marks each host that runs a Raft server as having had access to all secrets. When such a host is later
 // removed, the operator can then be shown which secrets it could read.
-func (k *voterManager) recordSecretReaders(ctx context.Context, node *consensus.Node, state *topology.State) {
+func (v *voterManager) recordSecretReaders(ctx context.Context, node *consensus.Node, state *topology.State) {
 	if topology.SecretsOf(state).Len() == 0 {
 		return
 	}
-	for _, m := range k.pool.Tagged(mesh.TagRaftID) {
+	for _, m := range v.pool.Tagged(mesh.TagRaftID) {
 		if h, ok := state.Host(m.Name); ok && !h.HadSecretKey && !h.Worker {
 			if _, err := node.Apply(ctx, topology.Command{ShareSecrets: &topology.ShareSecrets{Host: h.Name}}); err != nil {
-				k.log.Debug("record a host that has the keys of secrets", "host", h.Name, "error", err)
+				v.log.Debug("record a host that has the keys of secrets", "host", h.Name, "error", err)
 			}
 		}
 	}
@@ -120,23 +120,23 @@ func hostsOf(servers []string, candidates []consensus.Candidate) string {
 }
 
 // candidates lists every host of the mesh that may run a Raft voter.
-func (k *voterManager) candidates(state *topology.State, servers []consensus.Peer, now time.Time) []consensus.Candidate {
-	all := k.pool.Members()
+func (v *voterManager) candidates(state *topology.State, servers []consensus.Peer, now time.Time) []consensus.Candidate {
+	all := v.pool.Members()
 	members := mesh.ByName(all)
-	k.unfit = updateFirstSeenTimes(k.unfit, k.ports.hostsWithBlockedMeshPort(all, now), now)
-	keys := k.tags.Snapshot()[mesh.TagSecretKeys]
+	v.portBlockedSince = updateFirstSeenTimes(v.portBlockedSince, v.ports.hostsWithBlockedMeshPort(all, now), now)
+	keys := v.tags.Snapshot()[mesh.TagSecretKeys]
 	maintenance := state.Maintenance()
 
 	var out []consensus.Candidate
 	for _, h := range state.Hosts() {
 		m, known := members[h.Name]
-		r, reported := k.reports.Of(h.Name, now).LastKnown()
+		r, reported := v.reports.Of(h.Name, now).LastKnown()
 		if h.Worker || reported && r.Voter == "never" {
 			continue
 		}
 		level, _ := strconv.ParseUint(m.Tags[mesh.TagLevel], 10, 32) // a host without the tag counts as having the lowest feature level
-		id := mesh.ServerOf(m, h.ID)
-		if state.Level() >= topology.AccessLevel && isUnlistedLegacyServer(id, servers) {
+		id := mesh.RaftServerIDOf(m, h.ID)
+		if state.FeatureLevel() >= topology.AccessLevel && isUnlistedLegacyServer(id, servers) {
 			// Pretend that the server runs the oldest release, so that the leader stops it. The host can then start a fresh
 			// one.
 			level = 0
@@ -146,12 +146,12 @@ func (k *voterManager) candidates(state *topology.State, servers []consensus.Pee
 			Addr:  m.Tags[mesh.TagMesh],
 			Host:  h.Name,
 			Alive: known && m.Status == gossip.StatusAlive && m.Tags[mesh.TagHostID] == h.ID && h.Drain == topology.DrainNone,
-			Since: m.Since, Leaving: k.isRetiring(h.ID, now), Level: uint(level), LacksKeys: m.Tags[mesh.TagSecretKeys] != keys,
-			Drained:     h.Drain != topology.DrainNone || maintenance.Vacates(h.Name) || slices.Contains(k.cordoned, h.Name),
-			Unreachable: earlier(k.asks.failingSince(h.Name, m.Tags[mesh.TagRaftID] != "", m.Since, now), k.unfit[h.Name]),
+			Since: m.Since, Leaving: v.isRetiring(h.ID, now), Level: uint(level), LacksKeys: m.Tags[mesh.TagSecretKeys] != keys,
+			Drained:     h.Drain != topology.DrainNone || maintenance.Vacates(h.Name) || slices.Contains(v.cordoned, h.Name),
+			Unreachable: earlier(v.backoff.failingSince(h.Name, m.Tags[mesh.TagRaftID] != "", m.Since, now), v.portBlockedSince[h.Name]),
 		})
 	}
-	k.asks.forget(func(host string) bool { return members[host].Name != "" })
+	v.backoff.forget(func(host string) bool { return members[host].Name != "" })
 	return out
 }
 
@@ -164,11 +164,11 @@ func isUnlistedLegacyServer(id string, servers []consensus.Peer) bool {
 
 // updateFirstSeenTimes returns a first-seen time for each of the given hosts. A host keeps its previous time if it has one,
 // and otherwise gets the current time.
-func updateFirstSeenTimes(since map[string]time.Time, set map[string]bool, now time.Time) map[string]time.Time {
-	out := make(map[string]time.Time, len(set))
-	for host := range set {
-		if out[host] = now; !since[host].IsZero() {
-			out[host] = since[host]
+func updateFirstSeenTimes(previous map[string]time.Time, hosts map[string]bool, now time.Time) map[string]time.Time {
+	out := make(map[string]time.Time, len(hosts))
+	for host := range hosts {
+		if out[host] = now; !previous[host].IsZero() {
+			out[host] = previous[host]
 		}
 	}
 	return out
@@ -183,29 +183,29 @@ func earlier(a, b time.Time) time.Time {
 }
 
 // sendOrder orders a host to start or stop its Raft server; the next reconcile sees the result. It runs in the background,
-// so that a hung host does not delay decisions. After ending ctx, the caller waits for k.calls.
-func (k *voterManager) sendOrder(ctx context.Context, state *topology.State, host string, req api.VoterRequest, now time.Time) {
-	m, ok := gossip.Find(k.pool.Members(), host)
-	if !ok || m.Status != gossip.StatusAlive || !k.asks.shouldAsk(host, req.Run, m.Since, now) {
+// so that a hung host does not delay decisions. After ending ctx, the caller waits for v.calls.
+func (v *voterManager) sendOrder(ctx context.Context, state *topology.State, host string, req api.VoterRequest, now time.Time) {
+	m, ok := gossip.Find(v.pool.Members(), host)
+	if !ok || m.Status != gossip.StatusAlive || !v.backoff.shouldSendRequest(host, req.Run, m.Since, now) {
 		return
 	}
 
 	if !req.Run {
 		req.Server = m.Tags[mesh.TagRaftID]
 	}
-	req, err := mesh.SealOrder(state, host, req)
+	req, err := mesh.SignVoterRequest(state, host, req)
 	if err != nil {
-		k.log.Error("ask host about its raft server", "host", host, "run", req.Run, "error", err)
+		v.log.Error("ask host about its raft server", "host", host, "run", req.Run, "error", err)
 		return
 	}
 
-	k.calls.Go(func() {
+	v.calls.Go(func() {
 		actx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		err := k.links.Client(m.Tags[mesh.TagMesh]).Post(actx, "/v1/voter", nil, req, nil)
-		k.asks.recordAnswer(host, err == nil || ctx.Err() != nil, time.Now())
+		err := v.links.Client(m.Tags[mesh.TagMesh]).Post(actx, "/v1/voter", nil, req, nil)
+		v.backoff.recordAnswer(host, err == nil || ctx.Err() != nil, time.Now())
 		if err != nil && ctx.Err() == nil {
-			k.log.Warn("ask host about its raft server", "host", host, "run", req.Run, "error", err)
+			v.log.Warn("ask host about its raft server", "host", host, "run", req.Run, "error", err)
 		}
 	})
 }

@@ -43,16 +43,16 @@ type actor struct {
 	gate    bool
 	e       *reflexes.Engine
 	snap    []byte
-	journal []reflexes.Record
+	journal []reflexes.JournalRecord
 	queue   []reflexes.Firing
-	with    reflexes.Authority // as it was when the queue was made
+	with    reflexes.SafeguardInputs // as it was when the queue was made
 	due     time.Duration
 	waits   *answer
 }
 
 // answer is a permit on its way to the action that waits for it.
 type answer struct {
-	act   reflexes.ActID
+	act   reflexes.ActionID
 	until time.Duration // on the host's clock
 	at    time.Duration
 }
@@ -69,7 +69,7 @@ type budgetMesh struct {
 	now    time.Duration
 	actors []*actor
 	leader *actor // nil: none
-	book   leases.LoanBook
+	book   leases.BudgetTokenTracker
 	acts   []time.Duration
 	broken string
 }
@@ -101,7 +101,7 @@ func newBudgetMesh(rule []*reflexes.Rule, seed uint64, b bug) *budgetMesh {
 }
 
 // begin starts an actor's agent.
-func (m *budgetMesh) begin(a *actor, snap []byte, journal []reflexes.Record) {
+func (m *budgetMesh) begin(a *actor, snap []byte, journal []reflexes.JournalRecord) {
 	a.e = reflexes.NewEngine(reflexes.Config{Boot: strconv.Itoa(a.boot), Seed: uint64(a.boot)})
 	a.queue, a.waits = nil, nil
 	now := a.local(m.now)
@@ -152,7 +152,7 @@ func (m *budgetMesh) elect() {
 	m.leader = nil
 	if a := m.actors[m.rnd.IntN(len(m.actors))]; size[a.island]*2 > len(m.actors) {
 		m.leader = a
-		m.book.TakeOffice()
+		m.book.BeginTerm()
 	}
 }
 
@@ -161,7 +161,7 @@ func (m *budgetMesh) live(a *actor) {
 	now := a.local(m.now)
 	var firings []reflexes.Firing
 	for range 100 { // wake the engine on time, or it would assume a pause
-		w := a.e.Wake()
+		w := a.e.NextWakeTime()
 		if w >= now {
 			break
 		}
@@ -169,10 +169,10 @@ func (m *budgetMesh) live(a *actor) {
 		firings = append(firings, woken...)
 	}
 	bad := m.rnd.IntN(3) > 0
-	fired, _ := a.e.Step(now, []reflexes.Fact{{Var: reflexes.DiskReadOnly, Target: reflexes.Target{Scope: reflexes.ScopeDisk, Name: "/var"}, Value: reflexes.Bool(bad), At: now}})
+	fired, _ := a.e.Step(now, []reflexes.Reading{{Var: reflexes.DiskReadOnly, Target: reflexes.Target{Scope: reflexes.ScopeDisk, Name: "/var"}, Value: reflexes.Bool(bad), At: now}})
 	firings = append(firings, fired...)
 	defer m.receive(a)
-	auth := reflexes.Authority{Frozen: a.frozen, GateShut: a.gate, Permitted: m.rnd.IntN(3) == 0, SameRule: 1}
+	auth := reflexes.SafeguardInputs{Frozen: a.frozen, GateShut: a.gate, Permitted: m.rnd.IntN(3) == 0, SameRule: 1}
 	if len(firings) > 0 {
 		a.queue, a.with, a.due = append(a.queue[:0], firings...), auth, m.now+time.Duration(m.rnd.IntN(3))*tick
 	}
@@ -207,7 +207,7 @@ func (m *budgetMesh) live(a *actor) {
 
 // request asks the leader for a permit. The leader performs some actions itself; for the
 // others its answer may be late, or lost.
-func (m *budgetMesh) request(a *actor, act reflexes.ActID) {
+func (m *budgetMesh) request(a *actor, act reflexes.ActionID) {
 	if m.leader == nil || m.leader.island != a.island {
 		if m.bug == unasked {
 			m.acts = append(m.acts, m.now)
@@ -217,7 +217,7 @@ func (m *budgetMesh) request(a *actor, act reflexes.ActID) {
 	}
 	op := []string{api.ActNote, "drain_self"}[m.rnd.IntN(2)]
 	req := api.PermitRequest{Action: api.ActRequest{Host: a.name, Op: op}, Boot: strconv.Itoa(a.boot)}
-	switch permit, err := mesh.Charge(req, m.lend, m.commit); {
+	switch permit, err := mesh.PermitWithinBudget(req, m.lend, m.commit); {
 	case err != nil:
 		m.end(a, act, reflexes.NotDone)
 	case permit.Denied != "" || m.rnd.IntN(6) == 0:
@@ -233,19 +233,19 @@ func (m *budgetMesh) request(a *actor, act reflexes.ActID) {
 // lend is the leader's charge of the budget.
 func (m *budgetMesh) lend(req api.LoanRequest) (api.LoanResponse, error) {
 	for _, s := range req.Settled {
-		m.apply(topology.Command{SettleLoan: &topology.SettleLoan{ID: s.ID, Host: req.Host, Spent: s.Spent}})
+		m.apply(topology.Command{SettleLoan: &topology.CloseActionBudgetGrant{ID: s.ID, Host: req.Host, Spent: s.Spent}})
 	}
-	free := m.book.Look(m.state.Loans(), m.leader.local(m.now))
+	free := m.book.ExpiredGrants(m.state.ActionBudgetGrants(), m.leader.local(m.now))
 	if m.bug == hasty && m.rnd.IntN(24) == 0 {
-		for _, l := range m.state.Loans() {
+		for _, l := range m.state.ActionBudgetGrants() {
 			free = append(free, l.ID)
 		}
 	}
-	lend := topology.Lend{Host: req.Host, Boot: req.Boot, Tokens: req.Tokens, Time: topology.LoanTime, Returned: free}
+	lend := topology.GrantActionBudget{Host: req.Host, Boot: req.Boot, Tokens: req.Tokens, Time: topology.BudgetTokenLifetime, Returned: free}
 	if res := m.apply(topology.Command{Lend: &lend}); res.Err != nil {
 		return api.LoanResponse{Why: res.Err.Error()}, nil
 	}
-	return api.LoanResponse{ID: m.index, Tokens: 1, TimeMS: topology.LoanTime.Milliseconds()}, nil
+	return api.LoanResponse{ID: m.index, Tokens: 1, TimeMS: topology.BudgetTokenLifetime.Milliseconds()}, nil
 }
 
 // commit is an action that the leader performs.
@@ -257,7 +257,7 @@ func (m *budgetMesh) commit(a api.ActRequest, _ string) error {
 	if refused {
 		return api.Errorf(api.CodeRejected, "refused")
 	}
-	if res := m.apply(topology.Command{NoteAct: &topology.NoteAct{Host: a.Host, What: a.Op, Loan: a.Loan}}); res.Err != nil {
+	if res := m.apply(topology.Command{NoteAct: &topology.RecordReflexAction{Host: a.Host, What: a.Op, Loan: a.Loan}}); res.Err != nil {
 		m.broken = res.Err.Error()
 	}
 	return nil
@@ -282,8 +282,8 @@ func (m *budgetMesh) receive(a *actor) {
 	m.end(a, w.act, reflexes.Succeeded)
 }
 
-func (m *budgetMesh) end(a *actor, act reflexes.ActID, r reflexes.Result) {
-	a.e.End(a.local(m.now), act, r, "")
+func (m *budgetMesh) end(a *actor, act reflexes.ActionID, r reflexes.Result) {
+	a.e.RecordActionResult(a.local(m.now), act, r, "")
 	a.journal = append(a.journal, a.e.TakeRecords()...)
 }
 
@@ -299,7 +299,7 @@ func (m *budgetMesh) run() string {
 			m.live(a)
 		}
 	}
-	allowed := topology.Budget(len(m.state.Hosts()))
+	allowed := topology.MaxActionsPerWindow(len(m.state.Hosts()))
 	for i := allowed; i < len(m.acts); i++ {
 		if m.acts[i]-m.acts[i-allowed] < topology.BudgetWindow {
 			return fmt.Sprintf("%d actions between %s and %s, %d are allowed", allowed+1, m.acts[i-allowed], m.acts[i], allowed)

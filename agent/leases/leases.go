@@ -11,59 +11,59 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Book records when a leader learned of each lease's last renewal. It is not safe for concurrent use.
+// RenewalTracker records when a leader learned of each lease's last renewal. It is not safe for concurrent use.
 //
-// A renewal in the Raft log is timestamped when Book.Look first sees it, which may be some time after it was applied. That
+// A renewal in the Raft log is timestamped when RenewalTracker.ObserveAges first sees it, which may be some time after it was applied. That
 // errs on the safe side: the leader only waits longer before it gives the lease to another host.
-type Book struct {
+type RenewalTracker struct {
 	seen map[string]renewal
 }
 
 type renewal struct {
 	token, index uint64
 	loggedAt     time.Duration // when the leader learned of the last renewal that is in the Raft log
-	at           time.Duration // time of the last renewal, whether it was logged in Raft or made only in memory
+	renewedAt    time.Duration // time of the last renewal, whether it was logged in Raft or made only in memory
 }
 
-// TakeOffice makes every lease count as just renewed, because a new leader does not know when its predecessors last renewed
+// BeginTerm makes every lease count as just renewed, because a new leader does not know when its predecessors last renewed
 // them. Call it after the new leader's first Raft barrier, before any other method.
-func (b *Book) TakeOffice() { b.seen = nil }
+func (t *RenewalTracker) BeginTerm() { t.seen = nil }
 
-// Look returns the time since each lease was last renewed, keyed by app. A renewal that it has not seen before counts as
+// ObserveAges returns the time since each lease was last renewed, keyed by app. A renewal that it has not seen before counts as
 // having happened just now.
-func (b *Book) Look(leases []topology.Lease, now time.Duration) map[string]topology.LeaseObs {
+func (t *RenewalTracker) ObserveAges(leases []topology.Lease, now time.Duration) map[string]topology.LeaseObs {
 	seen := make(map[string]renewal, len(leases))
 	obs := make(map[string]topology.LeaseObs, len(leases))
 	for _, l := range leases {
-		r, ok := b.seen[l.App]
+		r, ok := t.seen[l.App]
 		if !ok || r.token != l.Token || r.index < l.Renewed {
 			r = renewal{l.Token, l.Renewed, now, now}
 		}
 		seen[l.App] = r
-		obs[l.App] = topology.LeaseObs{Token: l.Token, Renewed: r.index, Age: now - r.at}
+		obs[l.App] = topology.LeaseObs{Token: l.Token, Renewed: r.index, Age: now - r.renewedAt}
 	}
-	b.seen = seen
+	t.seen = seen
 	return obs
 }
 
-// Extend renews a lease in the leader's memory, without a Raft entry. The leader must then confirm its leadership before it
+// RenewInMemory renews a lease in the leader's memory, without a Raft entry. The leader must then confirm its leadership before it
 // answers the holder. termStartIndex is the last log index of earlier terms, and shows whether this leader has logged a
 // renewal yet.
 //
 // It returns false if the renewal must go through Raft instead. That is the case for an expired lease and for this leader's
 // first renewal of a lease: a grant to another host might be in flight, and only a Raft entry can invalidate it. A non-zero
 // logEvery also forces an entry at that interval.
-func (b *Book) Extend(l topology.Lease, inherited uint64, logEvery, now time.Duration) bool {
-	r := b.seen[l.App]
-	if r.token != l.Token || r.index <= max(inherited, l.Token) || now-r.at >= l.Timers.Grace || logEvery > 0 && now-r.loggedAt >= logEvery {
+func (t *RenewalTracker) RenewInMemory(l topology.Lease, termStartIndex uint64, logEvery, now time.Duration) bool {
+	r := t.seen[l.App]
+	if r.token != l.Token || r.index <= max(termStartIndex, l.Token) || now-r.renewedAt >= l.Timers.Grace || logEvery > 0 && now-r.loggedAt >= logEvery {
 		return false
 	}
-	r.at = now
-	b.seen[l.App] = r
+	r.renewedAt = now
+	t.seen[l.App] = r
 	return true
 }
 
-// MaxGap is the longest allowed time between two calls of Holder.Tick. A longer gap means that the host or agent was
+// MaxGap is the longest allowed time between two calls of Holder.PlanRenewals. A longer gap means that the host or agent was
 // paused, which invalidates all lease deadlines of the holder.
 const MaxGap = 2 * time.Second
 
@@ -80,32 +80,32 @@ type Holder struct {
 }
 
 type renewalRequest struct {
-	token uint64
-	at    time.Duration
+	token  uint64
+	sentAt time.Duration
 }
 
-// Sent records when a renewal request was sent. The renewed lease's deadline is counted from that time.
-type Sent struct {
-	at     time.Duration
+// RenewalAttempt records when a renewal request was sent. The renewed lease's deadline is counted from that time.
+type RenewalAttempt struct {
+	sentAt time.Duration
 	pauses int
 }
 
-// Tick is the result of Holder.Tick: the things that the lease holder has to do next.
-type Tick struct {
+// RenewalPlan is the result of Holder.PlanRenewals: the things that the lease holder has to do next.
+type RenewalPlan struct {
 	// Paused is set if the host or its agent was paused. The caller must then kill every copy that runs under a lease,
 	// and forget its deadline, before it calls Tick again. The other fields are unset.
 	Paused bool
 	Ask    []topology.LeaseRef // the leases to renew now
-	Sent   Sent                // send time of this renewal; pass it to Holder.Deadline if the leader agrees
+	Sent   RenewalAttempt      // send time of this renewal; pass it to Holder.Deadline if the leader agrees
 	Next   time.Duration       // longest delay until the next call of Tick; 0 if none is needed until the leases change
 }
 
-// Tick decides which of the held leases to renew. Call it whenever the leases change, and after the delay that its last
+// PlanRenewals decides which of the held leases to renew. Call it whenever the leases change, and after the delay that its last
 // result asks for. Pass a fresh clock reading, and send the renewal request only after the call.
-func (h *Holder) Tick(now time.Duration, held []topology.HeldLease) Tick {
+func (h *Holder) PlanRenewals(now time.Duration, held []topology.HeldLease) RenewalPlan {
 	if len(held) == 0 { // nothing to renew, and no need to detect a suspended host or agent
 		h.started, h.requests = false, nil
-		return Tick{}
+		return RenewalPlan{}
 	}
 
 	gap := now - h.lastTick
@@ -114,15 +114,15 @@ func (h *Holder) Tick(now time.Duration, held []topology.HeldLease) Tick {
 	if paused {
 		h.pauses++
 		h.requests = nil
-		return Tick{Paused: true}
+		return RenewalPlan{Paused: true}
 	}
 
 	// All leases are renewed together once any of them is new or has used a third of its hold time.
-	out := Tick{Sent: Sent{now, h.pauses}, Next: maxTickInterval}
+	out := RenewalPlan{Sent: RenewalAttempt{now, h.pauses}, Next: maxTickInterval}
 	next := make(map[string]renewalRequest, len(held))
 	due := slices.ContainsFunc(held, func(l topology.HeldLease) bool {
 		a, ok := h.requests[l.App]
-		return !ok || a.token != l.Token || now-a.at >= l.Hold/3
+		return !ok || a.token != l.Token || now-a.sentAt >= l.Hold/3
 	})
 	for _, l := range held {
 		a := h.requests[l.App]
@@ -131,17 +131,17 @@ func (h *Holder) Tick(now time.Duration, held []topology.HeldLease) Tick {
 			out.Ask = append(out.Ask, topology.LeaseRef{App: l.App, Token: l.Token})
 		}
 		next[l.App] = a
-		out.Next = min(out.Next, a.at+l.Hold/3-now)
+		out.Next = min(out.Next, a.sentAt+l.Hold/3-now)
 	}
 	h.requests = next
 	return out
 }
 
-// Missed records that a renewal request got no answer, so that it is retried at the next tick. This matters after an agent
+// RecordFailedRenewal records that a renewal request got no answer, so that it is retried at the next tick. This matters after an agent
 // restart: the first request often fails because no leader is known yet, and the next regular renewal could come too late.
-func (h *Holder) Missed(s Sent, refs []topology.LeaseRef) {
+func (h *Holder) RecordFailedRenewal(attempt RenewalAttempt, refs []topology.LeaseRef) {
 	for _, ref := range refs {
-		if h.requests[ref.App] == (renewalRequest{ref.Token, s.at}) && s.pauses == h.pauses {
+		if h.requests[ref.App] == (renewalRequest{ref.Token, attempt.sentAt}) && attempt.pauses == h.pauses {
 			delete(h.requests, ref.App)
 		}
 	}
@@ -149,6 +149,6 @@ func (h *Holder) Missed(s Sent, refs []topology.LeaseRef) {
 
 // Deadline returns when a renewed lease expires, counted from when the request was sent. It returns false if the host or
 // agent has been suspended since then, which voids the renewal.
-func (h *Holder) Deadline(s Sent, hold time.Duration) (time.Duration, bool) {
-	return s.at + hold, s.pauses == h.pauses
+func (h *Holder) Deadline(attempt RenewalAttempt, leaseDuration time.Duration) (time.Duration, bool) {
+	return attempt.sentAt + leaseDuration, attempt.pauses == h.pauses
 }

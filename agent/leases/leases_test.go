@@ -10,11 +10,11 @@ import (
 const s = time.Second
 
 func TestBookCountsFromWhenARenewalWasSeen(t *testing.T) {
-	var b Book
+	var b RenewalTracker
 	lease := topology.Lease{App: "db", Token: 7, Renewed: 7}
 	look := func(at time.Duration) time.Duration {
 		t.Helper()
-		obs := b.Look([]topology.Lease{lease}, at)["db"]
+		obs := b.ObserveAges([]topology.Lease{lease}, at)["db"]
 		if obs.Token != lease.Token || obs.Renewed != lease.Renewed || obs.Ended {
 			t.Errorf("at %s: %+v of %+v", at, obs, lease)
 		}
@@ -31,7 +31,7 @@ func TestBookCountsFromWhenARenewalWasSeen(t *testing.T) {
 		{"renewed", func() { lease.Renewed = 9 }, 106 * s, 0},
 		{"not renewed again", func() {}, 116 * s, 10 * s},
 		{"granted anew", func() { lease.Token, lease.Renewed = 12, 12 }, 117 * s, 0},
-		{"a new office", b.TakeOffice, 130 * s, 0},
+		{"a new office", b.BeginTerm, 130 * s, 0},
 		{"in office", func() {}, 131 * s, s},
 	} {
 		c.change()
@@ -39,7 +39,7 @@ func TestBookCountsFromWhenARenewalWasSeen(t *testing.T) {
 			t.Errorf("%s: age %s, want %s", c.what, age, c.age)
 		}
 	}
-	if obs := b.Look(nil, 140*s); len(obs) > 0 {
+	if obs := b.ObserveAges(nil, 140*s); len(obs) > 0 {
 		t.Errorf("of no lease: %+v", obs)
 	}
 	if look(150*s) != 0 {
@@ -59,11 +59,11 @@ func TestWhichRenewalsNeedTheLog(t *testing.T) {
 		"after the grace":      {renewed: 9, inherited: 8, after: 20 * s},
 		"for a mirror":         {renewed: 9, inherited: 8, logEvery: 5 * s, after: 5 * s},
 	} {
-		var b Book
+		var b RenewalTracker
 		all := []topology.Lease{{App: "db", Token: 7, Renewed: c.renewed, Timers: topology.DefaultTimers()}}
-		b.Look(all, 100*s)
-		got := b.Extend(all[0], c.inherited, c.logEvery, 100*s+c.after)
-		if age := b.Look(all, 100*s+c.after)["db"].Age; got != c.inMemory || (age == 0) != got {
+		b.ObserveAges(all, 100*s)
+		got := b.RenewInMemory(all[0], c.inherited, c.logEvery, 100*s+c.after)
+		if age := b.ObserveAges(all, 100*s+c.after)["db"].Age; got != c.inMemory || (age == 0) != got {
 			t.Errorf("%s: renewed in memory: %v, and the age is %s", name, got, age)
 		}
 	}
@@ -74,7 +74,7 @@ func TestHolderRenewsThreeTimesAHold(t *testing.T) {
 	held := []topology.HeldLease{{App: "db", Token: 7, Hold: 3 * s}, {App: "mq", Token: 8, Hold: 30 * s}}
 	asked := map[string][]time.Duration{}
 	for now := 100 * s; now < 130*s; {
-		tick := h.Tick(now, held)
+		tick := h.PlanRenewals(now, held)
 		for _, ref := range tick.Ask {
 			asked[ref.App] = append(asked[ref.App], now)
 		}
@@ -87,7 +87,7 @@ func TestHolderRenewsThreeTimesAHold(t *testing.T) {
 		t.Errorf("in 30 s renewed %d and %d times, want both on the beat of the shorter hold", len(asked["db"]), len(asked["mq"]))
 	}
 	held[1].Token = 9 // granted anew
-	if tick := h.Tick(130*s, held); len(tick.Ask) < 1 || tick.Ask[len(tick.Ask)-1].Token != 9 {
+	if tick := h.PlanRenewals(130*s, held); len(tick.Ask) < 1 || tick.Ask[len(tick.Ask)-1].Token != 9 {
 		t.Errorf("a new lease is not asked for at once: %+v", tick)
 	}
 }
@@ -95,30 +95,30 @@ func TestHolderRenewsThreeTimesAHold(t *testing.T) {
 func TestPauseInvalidatesLeaseDeadlines(t *testing.T) {
 	var h Holder
 	held := []topology.HeldLease{{App: "db", Token: 7, Hold: 10 * s}}
-	before := h.Tick(500*s, held)
+	before := h.PlanRenewals(500*s, held)
 	if until, ok := h.Deadline(before.Sent, 10*s); !ok || until != 510*s {
 		t.Errorf("deadline %s %v, want that from before sending", until, ok)
 	}
-	if tick := h.Tick(502*s, held); tick.Paused {
+	if tick := h.PlanRenewals(502*s, held); tick.Paused {
 		t.Error("two seconds are no pause")
 	}
-	if tick := h.Tick(504*s+1, held); !tick.Paused || len(tick.Ask) > 0 {
+	if tick := h.PlanRenewals(504*s+1, held); !tick.Paused || len(tick.Ask) > 0 {
 		t.Errorf("after a gap: %+v, want to kill first and ask later", tick)
 	}
 	if _, ok := h.Deadline(before.Sent, 10*s); ok {
 		t.Error("an answer to what was sent before the pause counts")
 	}
-	tick := h.Tick(504*s+2, held)
+	tick := h.PlanRenewals(504*s+2, held)
 	if tick.Paused || len(tick.Ask) != 1 {
 		t.Errorf("then: %+v, want it to ask", tick)
 	}
 	if _, ok := h.Deadline(tick.Sent, 10*s); !ok {
 		t.Error("an answer to what was sent after the pause does not count")
 	}
-	if h.Tick(505*s, nil); h.Tick(600*s, held).Paused {
+	if h.PlanRenewals(505*s, nil); h.PlanRenewals(600*s, held).Paused {
 		t.Error("a host that had no lease for a while was not paused")
 	}
-	if !h.Tick(400*s, held).Paused {
+	if !h.PlanRenewals(400*s, held).Paused {
 		t.Error("a clock that went back is another boot's")
 	}
 }
@@ -126,17 +126,17 @@ func TestPauseInvalidatesLeaseDeadlines(t *testing.T) {
 func TestHolderRepeatsUnansweredRenewal(t *testing.T) {
 	var h Holder
 	held := []topology.HeldLease{{App: "db", Token: 7, Hold: 10 * s}}
-	first := h.Tick(100*s, held)
-	if tick := h.Tick(100*s+first.Next, held); len(tick.Ask) > 0 {
+	first := h.PlanRenewals(100*s, held)
+	if tick := h.PlanRenewals(100*s+first.Next, held); len(tick.Ask) > 0 {
 		t.Errorf("asks again before it has an answer: %+v", tick)
 	}
-	h.Missed(first.Sent, first.Ask)
-	second := h.Tick(101*s, held)
+	h.RecordFailedRenewal(first.Sent, first.Ask)
+	second := h.PlanRenewals(101*s, held)
 	if len(second.Ask) != 1 {
 		t.Errorf("nobody answered: %+v, want it to ask again", second)
 	}
-	h.Missed(first.Sent, first.Ask)
-	if tick := h.Tick(102*s, held); len(tick.Ask) > 0 {
+	h.RecordFailedRenewal(first.Sent, first.Ask)
+	if tick := h.PlanRenewals(102*s, held); len(tick.Ask) > 0 {
 		t.Errorf("a late failure of an earlier request: %+v", tick)
 	}
 }

@@ -23,7 +23,7 @@ const (
 
 // sim is a mesh in virtual time. The hosts' clocks run at different rates. An agent may stall or
 // die; a keeper never does. The network loses and delays messages, and the log commits for the
-// leader that a majority follows. The topology, Book and Holder are real.
+// leader that a majority follows. The topology, RenewalTracker and Holder are real.
 type sim struct {
 	rnd    *rand.Rand
 	bug    mutant
@@ -40,7 +40,7 @@ type sim struct {
 
 	leader    *host // followed by a majority; nil during an election
 	office    time.Duration
-	book      Book
+	book      RenewalTracker
 	elected   time.Duration // when the next leader takes office
 	batch     []waiting
 	inherited uint64 // index of the renewal that the leader found when it took office
@@ -103,7 +103,7 @@ type waiting struct {
 
 func newSim(seed uint64, bug mutant, timers topology.Timers) *sim {
 	s := &sim{rnd: rand.New(rand.NewPCG(seed, 4)), bug: bug, timers: timers, state: topology.New(), owners: map[uint64]*host{}}
-	s.commit(topology.Command{Found: &topology.Found{MeshID: "m", Name: "main"}})
+	s.commit(topology.Command{Found: &topology.InitializeMesh{MeshID: "m", Name: "main"}})
 	for i := range 5 {
 		h := &host{name: fmt.Sprintf("h%d", i+1), offset: time.Duration(s.rnd.IntN(1000)) * time.Second, rate: 0.9 + 0.2*s.rnd.Float64(), holder: &Holder{}}
 		if s.rnd.IntN(2) == 0 { // at the edge
@@ -229,8 +229,8 @@ func (s *sim) elect() {
 			break
 		}
 	}
-	s.batch, s.office, s.book = nil, s.now, Book{}
-	s.book.TakeOffice()
+	s.batch, s.office, s.book = nil, s.now, RenewalTracker{}
+	s.book.BeginTerm()
 	if l, ok := s.state.Lease("db"); ok {
 		s.inherited = l.Renewed
 	}
@@ -286,7 +286,7 @@ func (s *sim) decide() {
 
 func (s *sim) observe() topology.Observations {
 	obs := topology.Observations{Settled: s.now-s.office > time.Second || s.bug == noWait, Hosts: map[string]topology.HostObs{}, Timers: s.timers}
-	obs.Leases = s.book.Look(s.state.Leases(), s.clock(s.leader))
+	obs.Leases = s.book.ObserveAges(s.state.Leases(), s.clock(s.leader))
 	if o, ok := obs.Leases["db"]; ok && s.bug == noWait && o.Renewed == s.inherited {
 		o.Age = s.timers.Grace
 		obs.Leases["db"] = o
@@ -328,7 +328,7 @@ func (s *sim) keep(h *host) {
 	if c := h.starting; c != nil && s.now >= c.at {
 		h.starting = nil
 		// It never starts a copy without a live deadline.
-		if s.bug == noKeeper || (workload.Lease{Deadline: c.until, Fence: s.timers.Fence()}).Live(s.clock(h)) {
+		if s.bug == noKeeper || (workload.Lease{Deadline: c.until, Fence: s.timers.MaxShutdownTime()}).Live(s.clock(h)) {
 			h.run = c
 			s.started(h)
 		}
@@ -397,7 +397,7 @@ func (s *sim) work(h *host) {
 			held = append(held, l)
 		}
 	}
-	tick := h.holder.Tick(s.clock(h), held)
+	tick := h.holder.PlanRenewals(s.clock(h), held)
 	if tick.Paused { // kill the copy before any renewal
 		s.figures.paused++
 		h.run, h.starting, h.until, h.next = nil, nil, 0, s.now
@@ -418,7 +418,7 @@ func (s *sim) work(h *host) {
 	}
 }
 
-func (s *sim) askFor(h *host, l topology.HeldLease, ref topology.LeaseRef, sent Sent) {
+func (s *sim) askFor(h *host, l topology.HeldLease, ref topology.LeaseRef, sent RenewalAttempt) {
 	if h.cut {
 		return
 	}
@@ -428,14 +428,14 @@ func (s *sim) askFor(h *host, l topology.HeldLease, ref topology.LeaseRef, sent 
 		if !ok || now.Token != ref.Token || now.Host != h.name || now.Boot != boot {
 			return
 		}
-		s.batch = append(s.batch, waiting{ref: ref, inMemory: s.book.Extend(now, s.inherited, 0, s.clock(s.leader)), ack: func() {
+		s.batch = append(s.batch, waiting{ref: ref, inMemory: s.book.RenewInMemory(now, s.inherited, 0, s.clock(s.leader)), ack: func() {
 			s.msgs = append(s.msgs, message{at: s.now + s.delay(), to: h, do: func() { s.acked(h, life, l, sent) }})
 		}})
 	}})
 }
 
 // acked handles an acknowledgement, if it is for the agent's current run.
-func (s *sim) acked(h *host, life *Holder, l topology.HeldLease, sent Sent) {
+func (s *sim) acked(h *host, life *Holder, l topology.HeldLease, sent RenewalAttempt) {
 	until, ok := h.holder.Deadline(sent, l.Hold)
 	if s.bug == fromReceipt {
 		until = s.clock(h) + l.Hold
@@ -458,7 +458,7 @@ func (s *sim) reconcile(h *host) {
 	if c := h.run; c != nil && c.stopAt == 0 && (!wanted || c.generation != p.Generation) {
 		c.stopAt = s.now + time.Duration(100+s.rnd.IntN(1500))*time.Millisecond
 	}
-	live := workload.Lease{Deadline: h.until, Fence: s.timers.Fence()}.Live(s.clock(h))
+	live := workload.Lease{Deadline: h.until, Fence: s.timers.MaxShutdownTime()}.Live(s.clock(h))
 	if h.run == nil && h.starting == nil && wanted && h.token == l.Token && live {
 		slow := time.Duration(s.rnd.IntN(60)) * time.Millisecond
 		if s.rnd.IntN(20) == 0 && !s.calm {

@@ -120,7 +120,7 @@ func TestFailoverIsWithinItsWindow(t *testing.T) {
 				continue
 			}
 			lost.cut = true
-			within := c.timers.Window()
+			within := c.timers.FailoverTime()
 			if c.leader {
 				within += topology.LeaderWindow
 			}

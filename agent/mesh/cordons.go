@@ -6,7 +6,7 @@ import (
 )
 
 // Cordons returns the cordoned hosts among members. It returns none if so many hosts are out of service that the mesh
-// must ignore cordons; see topology.CordonsApply.
+// must ignore cordons; see topology.ShouldHonourCordons.
 func Cordons(members []gossip.Member) (cordons map[string]topology.Cordon) {
 	hosts, impaired := 0, 0
 	for _, m := range members {
@@ -25,7 +25,7 @@ func Cordons(members []gossip.Member) (cordons map[string]topology.Cordon) {
 		}
 	}
 
-	if !topology.CordonsApply(hosts, impaired) {
+	if !topology.ShouldHonourCordons(hosts, impaired) {
 		return nil
 	}
 	return cordons

@@ -13,7 +13,7 @@ import (
 func APIError(err error) error {
 	var already *api.Error
 	var moved *consensus.NotLeaderError
-	var above *topology.AboveLevelError
+	var above *topology.FeatureTooNewError
 	switch {
 	case errors.As(err, &above):
 		return api.Errorf(api.CodeRejected, "commit change: %v", above)

@@ -17,35 +17,35 @@ const (
 	MissedReport = topology.MissedReport
 )
 
-// Silence scales the age of a host's last report so that it can be compared with fixed thresholds. The thresholds assume the
+// NormalizeReportAge scales the age of a host's last report so that it can be compared with fixed thresholds. The thresholds assume the
 // report interval ReportEvery. If the host's interval is longer, the age is shortened in proportion.
-func Silence(age, every time.Duration) time.Duration {
-	if every <= ReportEvery {
+func NormalizeReportAge(age, reportInterval time.Duration) time.Duration {
+	if reportInterval <= ReportEvery {
 		return age
 	}
-	return time.Duration(float64(age) * float64(ReportEvery) / float64(every))
+	return time.Duration(float64(age) * float64(ReportEvery) / float64(reportInterval))
 }
 
-// Reports returns true if a host's last report is recent enough for the host to count as reporting. Pass the report's age
-// through Silence first.
-func Reports(silence time.Duration) bool { return silence < MissedReport }
+// IsReportRecent returns true if a host's last report is recent enough for the host to count as reporting. Pass the report's age
+// through NormalizeReportAge first.
+func IsReportRecent(normalizedAge time.Duration) bool { return normalizedAge < MissedReport }
 
 // Suspect reports whether a host has stopped reporting although gossip sees it alive. That stands in for memberlist's
 // own suspicion, which memberlist does not expose.
 func Suspect(o topology.HostObs) bool {
-	return o.Alive && !o.Left && !o.Joining && !Reports(o.ReportAge)
+	return o.Alive && !o.Left && !o.Joining && !IsReportRecent(o.ReportAge)
 }
 
 // FailureGate is a circuit breaker for failover. It shuts when too many hosts look unhealthy at once, which stops automatic
 // moves. It reopens after enough hosts have been healthy for a while. Its state is kept across Raft terms.
 type FailureGate struct {
-	Shut      bool
-	calmSince time.Time       // since when enough hosts have been healthy to resume failover; zero if too few are
-	unhealthy map[string]bool // IDs of the hosts that have looked unhealthy since failover was paused
+	Shut         bool
+	healthySince time.Time       // since when enough hosts have been healthy to resume failover; zero if too few are
+	unhealthy    map[string]bool // IDs of the hosts that have looked unhealthy since failover was paused
 }
 
-// Blame records that a host looks unhealthy. Call it after Update.
-func (g *FailureGate) Blame(hostID string) {
+// RecordUnhealthyHost records that a host looks unhealthy. Call it after Update.
+func (g *FailureGate) RecordUnhealthyHost(hostID string) {
 	if !g.Shut {
 		return
 	}
@@ -55,33 +55,33 @@ func (g *FailureGate) Blame(hostID string) {
 	g.unhealthy[hostID] = true
 }
 
-// Pardon stops counting unhealthy hosts that an operator has since removed from the mesh, because their loss is confirmed.
+// ForgetRemovedHosts stops counting unhealthy hosts that an operator has since removed from the mesh, because their loss is confirmed.
 // If the remaining failures are too few to pause failover, it resumes at once, without the usual wait.
-func (g *FailureGate) Pardon(hosts int, removed func(hostID string) bool) {
+func (g *FailureGate) ForgetRemovedHosts(hostCount int, removed func(hostID string) bool) {
 	before := len(g.unhealthy)
 	maps.DeleteFunc(g.unhealthy, func(id string, _ bool) bool { return removed(id) })
-	if len(g.unhealthy) < before && planner.Calm(hosts, len(g.unhealthy)) {
+	if len(g.unhealthy) < before && planner.EnoughHostsHealthy(hostCount, len(g.unhealthy)) {
 		g.Shut, g.unhealthy = false, nil
 	}
 }
 
-// CalmFor returns how long enough hosts have been healthy for failover to resume. It returns 0 while too many are unhealthy.
-func (g *FailureGate) CalmFor(now time.Time) time.Duration {
-	if g.calmSince.IsZero() {
+// HostsHealthyFor returns how long enough hosts have been healthy for failover to resume. It returns 0 while too many are unhealthy.
+func (g *FailureGate) HostsHealthyFor(now time.Time) time.Duration {
+	if g.healthySince.IsZero() {
 		return 0
 	}
-	return now.Sub(g.calmSince)
+	return now.Sub(g.healthySince)
 }
 
 // Update records whether failover is paused, and whether enough hosts are healthy right now for it to resume.
-func (g *FailureGate) Update(shut, calm bool, now time.Time) {
-	if g.Shut = shut; !shut {
+func (g *FailureGate) Update(failoverPaused, enoughHostsHealthy bool, now time.Time) {
+	if g.Shut = failoverPaused; !failoverPaused {
 		g.unhealthy = nil
 	}
 	switch {
-	case !calm:
-		g.calmSince = time.Time{}
-	case g.calmSince.IsZero():
-		g.calmSince = now
+	case !enoughHostsHealthy:
+		g.healthySince = time.Time{}
+	case g.healthySince.IsZero():
+		g.healthySince = now
 	}
 }

@@ -13,11 +13,11 @@ import (
 type Membership struct {
 	Self   *Self
 	Pool   *gossip.Pool
-	Links  *Links
-	Raft   *RaftSlot
+	Links  *HostConnections
+	Raft   *LocalRaftServer
 	Router *Router
 	Roster *Roster
-	Pace   Pace
+	Pace   AdaptiveTiming
 }
 
 // Assignments is the source of this host's assignments.

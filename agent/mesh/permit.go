@@ -7,34 +7,34 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Charge authorizes one automatic action under the mesh's rate limit. It obtains a token through the first callback, and
+// PermitWithinBudget authorizes one automatic action under the mesh's rate limit. It obtains a token through the first callback, and
 // commits the action through the second. If the action is refused, it gives the token back.
 //
 // Normally the leader runs this function, to serve POST /v1/permit. A leader of the oldest release lacks that route. The
 // requesting host then runs the function itself, with callbacks that call that leader's older routes.
-func Charge(req api.PermitRequest, lend func(api.LoanRequest) (api.LoanResponse, error), act func(a api.ActRequest, key string) error) (api.Permit, error) {
+func PermitWithinBudget(req api.PermitRequest, requestTokens func(api.LoanRequest) (api.LoanResponse, error), commitAction func(a api.ActRequest, key string) error) (api.Permit, error) {
 	a := req.Action
-	loan, err := lend(api.LoanRequest{Host: a.Host, Boot: req.Boot, Tokens: 1, Key: req.Key, For: []topology.RuleRef{{Rule: a.Rule, Stage: a.Stage}}})
+	grant, err := requestTokens(api.LoanRequest{Host: a.Host, Boot: req.Boot, Tokens: 1, Key: req.Key, For: []topology.RuleRef{{Rule: a.Rule, Stage: a.Stage}}})
 	if err != nil {
 		return api.Permit{}, err
 	}
-	if loan.Tokens == 0 {
-		return api.Permit{Denied: cmp.Or(loan.Why, "the leader has no token"), Hosts: loan.Hosts}, nil
+	if grant.Tokens == 0 {
+		return api.Permit{Denied: cmp.Or(grant.Why, "the leader has no token"), Hosts: grant.Hosts}, nil
 	}
 
-	permit := api.Permit{ValidMS: loan.TimeMS, Hosts: loan.Hosts}
+	permit := api.Permit{ValidMS: grant.TimeMS, Hosts: grant.Hosts}
 	// An action that the host performs itself normally needs no Raft entry. The exception is a rule in a staged rollout,
 	// where the log must show whether the action came before the rollout ended.
 	if a.Op == api.ActNote && a.Stage == 0 {
 		return permit, nil
 	}
 
-	a.Loan = loan.ID
-	if err = act(a, "act/"+a.Host+"/"+req.Key); err == nil {
+	a.Loan = grant.ID
+	if err = commitAction(a, "act/"+a.Host+"/"+req.Key); err == nil {
 		return permit, nil
 	}
 	if Refused(err) { // give the token back; if that call fails, the token is freed when it expires
-		_, _ = lend(api.LoanRequest{Host: a.Host, Boot: req.Boot, Settled: []api.SettledLoan{{ID: loan.ID}}})
+		_, _ = requestTokens(api.LoanRequest{Host: a.Host, Boot: req.Boot, Settled: []api.SettledLoan{{ID: grant.ID}}})
 	}
 	return api.Permit{}, err
 }

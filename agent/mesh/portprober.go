@@ -29,8 +29,8 @@ type PortProber struct {
 	name              string
 	pool              *gossip.Pool
 	net               Dialer
-	links             *Links
-	pace              Pace
+	links             *HostConnections
+	pace              AdaptiveTiming
 	log               *slog.Logger
 	changed           chan<- struct{}   // cap 1: signalled when the result changes
 	wake              chan struct{}     // capacity 1; signals Run that a probe may be due earlier
@@ -38,46 +38,46 @@ type PortProber struct {
 	calls             sync.WaitGroup
 
 	mu          sync.Mutex
-	book        reach.Book
+	schedule    reach.PortProbeTracker
 	lastRecheck time.Time
 }
 
 // NewPortProber returns a PortProber. It signals the channel whenever its result changes, and calls the callback after each
 // failed probe of a host's mesh port.
-func NewPortProber(m Membership, changed chan<- struct{}, missed func(host string), log *slog.Logger) *PortProber {
+func NewPortProber(m Membership, changed chan<- struct{}, onMeshPortFailure func(host string), log *slog.Logger) *PortProber {
 	return &PortProber{
 		name: m.Self.Name, pool: m.Pool, net: m.Links.net, links: m.Links, pace: m.Pace, log: log,
-		changed: changed, onMeshPortFailure: missed, wake: make(chan struct{}, 1),
+		changed: changed, onMeshPortFailure: onMeshPortFailure, wake: make(chan struct{}, 1),
 	}
 }
 
 // Run sends the probes that are due until ctx ends.
-func (r *PortProber) Run(ctx context.Context) error {
-	defer r.calls.Wait()
+func (p *PortProber) Run(ctx context.Context) error {
+	defer p.calls.Wait()
 	for {
-		gossiped, now := r.pool.Changed(), time.Now()
+		gossiped, now := p.pool.Changed(), time.Now()
 		var tries []reach.Try
-		if r.pace.Slowdown() == 1 { // an overloaded host's probes would time out on healthy ports
-			tries = RingOf(r.pool.Members(), now).Tries(r.name)
+		if p.pace.Slowdown() == 1 { // an overloaded host's probes would time out on healthy ports
+			tries = BuildProbeRing(p.pool.Members(), now).ProbeTargetsOf(p.name)
 		}
 
-		r.mu.Lock()
-		due := r.book.Due(tries, now)
-		next := r.book.Next(now)
-		r.mu.Unlock()
+		p.mu.Lock()
+		due := p.schedule.DueTargets(tries, now)
+		next := p.schedule.Next(now)
+		p.mu.Unlock()
 		for _, t := range due {
-			to, _ := gossip.Find(r.pool.Members(), t.Host)
-			r.calls.Go(func() { r.probe(ctx, t, to) })
+			to, _ := gossip.Find(p.pool.Members(), t.Host)
+			p.calls.Go(func() { p.probe(ctx, t, to) })
 		}
 
-		if !sleep.For(ctx, max(roundGap, r.pace.PerHost(roundGapPerHost))) {
+		if !sleep.For(ctx, max(roundGap, p.pace.ScaleByHostCount(roundGapPerHost))) {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-gossiped:
-		case <-r.wake:
+		case <-p.wake:
 		case <-time.After(time.Until(next)):
 		}
 	}
@@ -87,57 +87,57 @@ func (r *PortProber) Run(ctx context.Context) error {
 // returning.
 const probeFailedFor = time.Minute
 
-// RingOf returns the ring that decides which hosts probe each other. It has the hosts that gossip sees alive, and those
+// BuildProbeRing returns the ring that decides which hosts probe each other. It has the hosts that gossip sees alive, and those
 // that failed a moment ago.
-func RingOf(members []gossip.Member, now time.Time) reach.Ring {
+func BuildProbeRing(members []gossip.Member, now time.Time) reach.ProbeRing {
 	var hosts []reach.Host
 	for _, m := range members {
 		if m.Status == gossip.StatusAlive || m.Status == gossip.StatusFailed && now.Sub(m.Since) < probeFailedFor {
 			hosts = append(hosts, reach.Host{Name: m.Name, Server: m.Tags[TagNATS] != "" && m.Tags[TagTried] != ""})
 		}
 	}
-	return reach.NewRing(hosts)
+	return reach.NewProbeRing(hosts)
 }
 
-func (r *PortProber) probe(ctx context.Context, t reach.Try, to gossip.Member) {
+func (p *PortProber) probe(ctx context.Context, target reach.Try, member gossip.Member) {
 	var err error
-	switch t.Port {
+	switch target.Port {
 	case reach.Gossip, reach.GossipUDP:
-		err = r.pool.Answers(t.Host, t.Port == reach.GossipUDP, TryTimeout)
+		err = p.pool.ProbeGossipPort(target.Host, target.Port == reach.GossipUDP, TryTimeout)
 	default:
-		err = r.connect(ctx, portAddr(to, t.Port))
-		if t.Port == reach.Mesh && ctx.Err() == nil {
-			r.links.silent.record(portAddr(to, t.Port), err == nil, time.Now())
+		err = p.connect(ctx, portAddr(member, target.Port))
+		if target.Port == reach.Mesh && ctx.Err() == nil {
+			p.links.silent.record(portAddr(member, target.Port), err == nil, time.Now())
 		}
 	}
 	if ctx.Err() != nil {
 		return
 	}
 
-	r.mu.Lock()
-	changed, missed := r.book.Note(t, err == nil, time.Now())
-	r.mu.Unlock()
+	p.mu.Lock()
+	changed, missed := p.schedule.RecordProbeResult(target, err == nil, time.Now())
+	p.mu.Unlock()
 	if err != nil {
-		wakeup.Send(r.wake) // a failed probe is repeated soon, so Run must reschedule
+		wakeup.Send(p.wake) // a failed probe is repeated soon, so Run must reschedule
 	}
-	if err != nil && t.Port == reach.Mesh {
-		r.onMeshPortFailure(t.Host)
+	if err != nil && target.Port == reach.Mesh {
+		p.onMeshPortFailure(target.Host)
 	}
 
 	if !changed {
 		return
 	}
 	if missed {
-		r.log.Warn("another host cannot be reached", "host", t.Host, "port", PortNumber(to, t.Port), "kind", t.Port, "error", err)
+		p.log.Warn("another host cannot be reached", "host", target.Host, "port", PortNumber(member, target.Port), "kind", target.Port, "error", err)
 	}
-	wakeup.Send(r.changed)
+	wakeup.Send(p.changed)
 }
 
 // connect opens a connection and closes it.
-func (r *PortProber) connect(ctx context.Context, addr string) error {
+func (p *PortProber) connect(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, TryTimeout)
 	defer cancel()
-	conn, err := r.net.Dial(ctx, addr)
+	conn, err := p.net.Dial(ctx, addr)
 	if err != nil {
 		return err
 	}
@@ -146,22 +146,22 @@ func (r *PortProber) connect(ctx context.Context, addr string) error {
 
 // Recheck schedules an early probe of the ports that were last found open. Call it when a request to another host fails,
 // because one of them may just have been blocked.
-func (r *PortProber) Recheck() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if now := time.Now(); now.Sub(r.lastRecheck) >= RecheckGap {
-		r.lastRecheck = now
-		r.book.Doubt(now)
-		wakeup.Send(r.wake)
+func (p *PortProber) Recheck() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if now := time.Now(); now.Sub(p.lastRecheck) >= RecheckGap {
+		p.lastRecheck = now
+		p.schedule.ReprobeOpenPorts(now)
+		wakeup.Send(p.wake)
 	}
 }
 
 // Result returns the ports of other hosts that this host cannot reach.
-func (r *PortProber) Result() reach.Result {
-	r.mu.Lock()
-	res := r.book.Result()
-	r.mu.Unlock()
-	res.Deaf = len(res.Missed) > 0 && r.pool.Deaf()
+func (p *PortProber) Result() reach.Result {
+	p.mu.Lock()
+	res := p.schedule.Result()
+	p.mu.Unlock()
+	res.Deaf = len(res.Missed) > 0 && p.pool.ReceivesNoUDP()
 	return res
 }
 

@@ -19,9 +19,9 @@ func (r *Router) Servers() []api.Peer {
 
 // raftLogStateCache caches the result of replaying the local Raft log, together with the log's last index at that time.
 type raftLogStateCache struct {
-	node  *consensus.Node
-	end   uint64
-	state *topology.State
+	node      *consensus.Node
+	lastIndex uint64
+	state     *topology.State
 }
 
 // KnownState returns the state of the mesh according to this host's Raft server, or an empty state if there is no server. It
@@ -37,15 +37,15 @@ func (r *Router) KnownState() *topology.State {
 		return topology.New()
 	}
 
-	if st.Leader || !node.Vacant().IsZero() && node.State().MeshID() != "" {
+	if st.Leader || !node.LastLeaderContact().IsZero() && node.State().MeshID() != "" {
 		r.logged.Store(nil)
 		return node.State()
 	}
 
-	if last := r.logged.Load(); last != nil && last.node == node && last.end == st.LogEnd {
+	if last := r.logged.Load(); last != nil && last.node == node && last.lastIndex == st.LogEnd {
 		return last.state
 	}
-	state, err := node.Logged()
+	state, err := node.ReplayLog()
 	if err != nil {
 		return node.State()
 	}
@@ -122,11 +122,11 @@ func (r *Router) QuorumGone() bool {
 		if node.Status().LeaderAddr != "" {
 			return false
 		}
-	} else if r.Contact.Holds() || slices.ContainsFunc(r.pool.Tagged(TagRaftID), func(m gossip.Member) bool { return m.Name != r.self.Name }) {
+	} else if r.Contact.IsRecent() || slices.ContainsFunc(r.pool.Tagged(TagRaftID), func(m gossip.Member) bool { return m.Name != r.self.Name }) {
 		return false
 	}
 
 	servers, known := r.listServers(topology.New) // an empty state will do, because counting the voters needs no host names
-	_, silent := r.Hint.Heard()
+	_, silent := r.Hint.LastKnownLeader()
 	return quorumOf(servers).Gone() && (known || silent >= LeaderTimeout)
 }

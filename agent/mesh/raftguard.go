@@ -24,13 +24,13 @@ const (
 // raftHello is the handshake message in which each end of a Raft connection names its server.
 type raftHello struct {
 	Server     string `json:"server"`
-	Recoveries uint64 `json:"recoveries,omitempty"` // number of quorum recoveries in the sender's Raft log; see topology.Recoveries
+	Recoveries uint64 `json:"recoveries,omitempty"` // number of quorum recoveries in the sender's Raft log; see topology.RecoveryCountInLogIndex
 
 	// Alone is set by the dialling server if it is the only voter. Its log might then have been restored from a backup. A
 	// non-voter responds by describing the end of its own log in Tail, so that the voter can check whether the two logs have
 	// diverged.
-	Alone bool            `json:"alone,omitempty"`
-	Tail  *consensus.Tail `json:"tail,omitempty"`
+	Alone bool                      `json:"alone,omitempty"`
+	Tail  *consensus.LogFingerprint `json:"tail,omitempty"`
 }
 
 // raftPeer is the other end of a Raft connection.
@@ -78,7 +78,7 @@ func (v raftAdmissionView) checkPeer(p raftPeer) error {
 // excludesServer reports whether this host has the current Raft configuration, and server is not in it. It never excludes the
 // leader, because a follower that catches up may lack the entry that added that server.
 func (v raftAdmissionView) excludesServer(server string) bool {
-	return FreshVoter(v.status) && server != v.status.LeaderID &&
+	return HasRecentLeaderContact(v.status) && server != v.status.LeaderID &&
 		!slices.ContainsFunc(v.status.Peers, func(p consensus.Peer) bool { return p.ID == server })
 }
 
@@ -87,7 +87,7 @@ func AuthorityOf(node *consensus.Node) trust.Authority {
 	if node == nil {
 		return trust.Authority{}
 	}
-	return AuthorityIn(node.Founded())
+	return AuthorityIn(node.BootstrapState())
 }
 
 // AuthorityIn returns the mesh's CA from a state.
@@ -101,12 +101,12 @@ func (r *Roster) raftAdmissionView() raftAdmissionView {
 	held := r.assignments.Current()
 	v := raftAdmissionView{requiresProof: held.Level >= topology.AccessLevel, levelUnknown: held.MeshID == ""}
 	if node := r.raft.Node(); node != nil {
-		founded := node.Founded()
-		v.requiresProof = v.requiresProof || founded.Level() >= topology.AccessLevel
+		founded := node.BootstrapState()
+		v.requiresProof = v.requiresProof || founded.FeatureLevel() >= topology.AccessLevel
 		v.levelUnknown = v.levelUnknown && founded.MeshID() == ""
 		v.status = node.Status()
 	}
-	v.recoveries = topology.Recoveries(cmp.Or(v.status.LogEnd, held.Index))
+	v.recoveries = topology.RecoveryCountInLogIndex(cmp.Or(v.status.LogEnd, held.Index))
 	return v
 }
 
@@ -120,7 +120,7 @@ func (r *Roster) raftHello() raftHello {
 // admitted.
 func (r *Roster) handshakeInboundRaft(ctx context.Context, conn *tls.Conn) (p raftPeer, err error) {
 	cs := conn.ConnectionState()
-	if why := r.Stranger(cs); why != "" {
+	if why := r.WhyNotMember(cs); why != "" {
 		return p, errors.New(why)
 	}
 
@@ -130,7 +130,7 @@ func (r *Roster) handshakeInboundRaft(ctx context.Context, conn *tls.Conn) (p ra
 	}
 
 	var hello raftHello
-	if p.provedKey, err = r.self.Identity.Receive(conn, raftCall, &hello); err != nil {
+	if p.provedKey, err = r.self.Identity.ReceiveAndVerify(conn, raftCall, &hello); err != nil {
 		return p, err
 	}
 	p.server, p.recoveries = hello.Server, hello.Recoveries
@@ -141,7 +141,7 @@ func (r *Roster) handshakeInboundRaft(ctx context.Context, conn *tls.Conn) (p ra
 	node, answer := r.raft.Node(), r.raftHello()
 	if node != nil && hello.Alone {
 		if _, votes := node.Status().Voters(); !votes {
-			answer.Tail = new(node.Tail())
+			answer.Tail = new(node.LogFingerprint())
 		}
 	}
 	if err := trust.Send(conn, AuthorityOf(node), raftAnswer, answer); err != nil || answer.Tail == nil {
@@ -149,7 +149,7 @@ func (r *Roster) handshakeInboundRaft(ctx context.Context, conn *tls.Conn) (p ra
 	}
 
 	var diverged bool
-	if _, err := r.self.Identity.Receive(conn, raftVerdict, &diverged); err != nil || !diverged {
+	if _, err := r.self.Identity.ReceiveAndVerify(conn, raftVerdict, &diverged); err != nil || !diverged {
 		return p, err
 	}
 	return p, errors.Join(errDiverged, r.raft.discardServer(ctx, node, errDiverged.Error()))
@@ -167,7 +167,7 @@ func (r *Roster) handshakeOutboundRaft(conn *tls.Conn, server string) (p raftPee
 			return p, err
 		}
 		var hello raftHello
-		if p.provedKey, err = r.self.Identity.Receive(conn, raftAnswer, &hello); err != nil {
+		if p.provedKey, err = r.self.Identity.ReceiveAndVerify(conn, raftAnswer, &hello); err != nil {
 			return p, err
 		}
 		if hello.Server != server {
@@ -186,12 +186,12 @@ func (r *Roster) handshakeOutboundRaft(conn *tls.Conn, server string) (p raftPee
 
 // sendLogDivergenceVerdict tells a non-voter whether its log has diverged, if the non-voter has sent its tail. It returns
 // errDiverged if so.
-func (r *Roster) sendLogDivergenceVerdict(conn *tls.Conn, tail *consensus.Tail) error {
+func (r *Roster) sendLogDivergenceVerdict(conn *tls.Conn, tail *consensus.LogFingerprint) error {
 	node := r.raft.Node()
 	if tail == nil || node == nil {
 		return nil
 	}
-	diverged := node.Lacks(*tail)
+	diverged := node.LogDivergesFrom(*tail)
 	if err := trust.Send(conn, trust.Authority{}, raftVerdict, diverged); err != nil || !diverged {
 		return err
 	}

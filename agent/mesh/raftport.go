@@ -33,7 +33,7 @@ type RaftPort struct {
 	Roster *Roster
 
 	mux    *trust.Mux
-	links  *Links
+	links  *HostConnections
 	cur    atomic.Pointer[streamLayer]
 	opened chan struct{} // capacity 1; signals recheckPeers that a connection was opened
 
@@ -42,30 +42,30 @@ type RaftPort struct {
 }
 
 // NewRaftPort returns a RaftPort that accepts the Raft protocols of mux.
-func NewRaftPort(mux *trust.Mux, links *Links) *RaftPort {
+func NewRaftPort(mux *trust.Mux, links *HostConnections) *RaftPort {
 	return &RaftPort{mux: mux, links: links, opened: make(chan struct{}, 1), open: map[*raftConn]bool{}}
 }
 
-// Next returns a stream layer for a new Raft server, which gets all Raft connections from now on.
-func (d *RaftPort) Next() consensus.StreamLayer {
-	l := &streamLayer{owner: d, conns: make(chan net.Conn), closed: make(chan struct{})}
-	d.cur.Store(l)
+// NewStreamLayer returns a stream layer for a new Raft server, which gets all Raft connections from now on.
+func (p *RaftPort) NewStreamLayer() consensus.StreamLayer {
+	l := &streamLayer{owner: p, conns: make(chan net.Conn), closed: make(chan struct{})}
+	p.cur.Store(l)
 	return l
 }
 
 // Run passes incoming connections to the current Raft server until ctx ends. Without a server it closes them, and the
 // remote host tries again.
-func (d *RaftPort) Run(ctx context.Context) error {
+func (p *RaftPort) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var work sync.WaitGroup
 	var errs [2]error
 	for i, proto := range []string{trust.ALPNRaftProved, trust.ALPNRaft} {
 		work.Go(func() {
 			defer cancel()
-			errs[i] = Serve(ctx, d.mux.Listener(proto), func(conn *tls.Conn) { d.admit(ctx, conn) })
+			errs[i] = Serve(ctx, p.mux.Listener(proto), func(conn *tls.Conn) { p.admit(ctx, conn) })
 		})
 	}
-	d.recheckPeers(ctx)
+	p.recheckPeers(ctx)
 	cancel()
 	work.Wait()
 	return errors.Join(errs[:]...)
@@ -93,15 +93,15 @@ func Serve(ctx context.Context, l net.Listener, handle func(*tls.Conn)) error {
 }
 
 // admit hands an accepted connection to the Raft server, or closes it.
-func (d *RaftPort) admit(ctx context.Context, conn *tls.Conn) {
-	l := d.cur.Load()
+func (p *RaftPort) admit(ctx context.Context, conn *tls.Conn) {
+	l := p.cur.Load()
 	if l == nil {
 		conn.Close()
 		return
 	}
-	kept, err := d.handshake(conn, func(c *tls.Conn) (raftPeer, error) { return d.Roster.handshakeInboundRaft(ctx, c) })
+	kept, err := p.handshake(conn, func(c *tls.Conn) (raftPeer, error) { return p.Roster.handshakeInboundRaft(ctx, c) })
 	if err != nil {
-		d.Roster.log.Debug("raft connection refused", "from", conn.RemoteAddr(), "why", err)
+		p.Roster.log.Debug("raft connection refused", "from", conn.RemoteAddr(), "why", err)
 	} else if !l.offer(ctx, kept) {
 		kept.Close()
 	}
@@ -109,11 +109,11 @@ func (d *RaftPort) admit(ctx context.Context, conn *tls.Conn) {
 
 // handshake runs the given handshake function with a timeout. It registers the connection on success, and closes it
 // otherwise.
-func (d *RaftPort) handshake(conn *tls.Conn, opening func(*tls.Conn) (raftPeer, error)) (net.Conn, error) {
-	c := &raftConn{Conn: conn, port: d}
-	err := conn.SetDeadline(time.Now().Add(helloTimeout * time.Duration(d.links.Slowdown())))
+func (p *RaftPort) handshake(conn *tls.Conn, exchangeHellos func(*tls.Conn) (raftPeer, error)) (net.Conn, error) {
+	c := &raftConn{Conn: conn, port: p}
+	err := conn.SetDeadline(time.Now().Add(helloTimeout * time.Duration(p.links.Slowdown())))
 	if err == nil {
-		c.peer, err = opening(conn)
+		c.peer, err = exchangeHellos(conn)
 	}
 	if err == nil {
 		err = conn.SetDeadline(time.Time{})
@@ -123,31 +123,31 @@ func (d *RaftPort) handshake(conn *tls.Conn, opening func(*tls.Conn) (raftPeer, 
 		return nil, err
 	}
 
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.open[c] = true
-	wakeup.Send(d.opened)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.open[c] = true
+	wakeup.Send(p.opened)
 	return c, nil
 }
 
 // recheckPeers periodically closes the connections of peers that are no longer Raft servers, until ctx ends. A peer must fail
 // two checks in a row, so that the leader can still send a server the entry that removes it.
-func (d *RaftPort) recheckPeers(ctx context.Context) {
-	for sleep.For(ctx, sleep.Tick(recheckEvery)) {
-		d.mu.Lock()
-		open := slices.Collect(maps.Keys(d.open))
-		d.mu.Unlock()
+func (p *RaftPort) recheckPeers(ctx context.Context) {
+	for sleep.For(ctx, sleep.UntilNextTick(recheckEvery)) {
+		p.mu.Lock()
+		open := slices.Collect(maps.Keys(p.open))
+		p.mu.Unlock()
 		if len(open) == 0 {
 			select {
 			case <-ctx.Done():
-			case <-d.opened:
+			case <-p.opened:
 			}
 			continue
 		}
 
-		view := d.Roster.raftAdmissionView()
+		view := p.Roster.raftAdmissionView()
 		for _, c := range open {
-			refused := view.checkPeer(c.peer) != nil || d.Roster.Revoked(c.peer.hostID)
+			refused := view.checkPeer(c.peer) != nil || p.Roster.Revoked(c.peer.hostID)
 			if refused && c.refused {
 				c.Close()
 			}

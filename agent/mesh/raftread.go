@@ -14,37 +14,37 @@ import (
 
 const (
 	// AssignmentsWait is how long a voter holds a blocking read before it answers that
-	// nothing changed. It grows with the heartbeat; see Contact.ReadWait.
+	// nothing changed. It grows with the heartbeat; see Contact.LongPollTimeout.
 	AssignmentsWait = 30 * time.Second
 	// maxVoterStaleness is how long a voter may be out of contact with the leader and still serve assignments.
 	maxVoterStaleness = 2 * time.Second
 )
 
 // ServerID is the id of this host's Raft server, empty if it has none.
-func (s *RaftSlot) ServerID() string {
+func (s *LocalRaftServer) ServerID() string {
 	if n := s.Node(); n != nil {
 		return n.ServerID()
 	}
 	return ""
 }
 
-// Settled returns the state from a linearizable read. It fails unless this host leads.
-func (s *RaftSlot) Settled(ctx context.Context) (*topology.State, error) {
+// LinearizableState returns the state from a linearizable read. It fails unless this host leads.
+func (s *LocalRaftServer) LinearizableState(ctx context.Context) (*topology.State, error) {
 	node := s.Node()
 	if node == nil {
 		return nil, &consensus.NotLeaderError{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	if err := node.Settle(ctx); err != nil {
+	if err := node.ReadBarrier(ctx); err != nil {
 		return nil, err
 	}
 	return node.State(), nil
 }
 
-// SettledAssignments returns the assignments of host from a linearizable read. It fails unless this host leads.
-func (s *RaftSlot) SettledAssignments(ctx context.Context, host string) (topology.HostAssignments, error) {
-	state, err := s.Settled(ctx)
+// LinearizableAssignments returns the assignments of host from a linearizable read. It fails unless this host leads.
+func (s *LocalRaftServer) LinearizableAssignments(ctx context.Context, host string) (topology.HostAssignments, error) {
+	state, err := s.LinearizableState(ctx)
 	node := s.Node()
 	if err == nil && node == nil { // the Raft server has stopped since the read
 		err = &consensus.NotLeaderError{}
@@ -57,18 +57,18 @@ func (s *RaftSlot) SettledAssignments(ctx context.Context, host string) (topolog
 	return assigned, nil
 }
 
-// FreshVoter reports whether a Raft server is current enough to serve assignments.
-func FreshVoter(st consensus.Status) bool {
+// HasRecentLeaderContact reports whether a Raft server is current enough to serve assignments.
+func HasRecentLeaderContact(st consensus.Status) bool {
 	return InQuorum(st) && (st.Leader || st.LeaderAddr != "" && st.LastContact < maxVoterStaleness)
 }
 
-// Mark identifies a version of a host's assignments. Era rises when the mesh is restored from a backup, which can set the
+// AssignmentsVersion identifies a version of a host's assignments. Era rises when the mesh is restored from a backup, which can set the
 // Raft index back. Versions are therefore compared by Era first, and then by Index.
-type Mark struct{ Era, Index uint64 }
+type AssignmentsVersion struct{ Era, Index uint64 }
 
-// ParseMark reads a version of a host's assignments from the query parameters "era" and "index".
-func ParseMark(q url.Values) (Mark, error) {
-	var m Mark
+// ParseAssignmentsVersion reads a version of a host's assignments from the query parameters "era" and "index".
+func ParseAssignmentsVersion(q url.Values) (AssignmentsVersion, error) {
+	var m AssignmentsVersion
 	for name, n := range map[string]*uint64{"era": &m.Era, "index": &m.Index} {
 		var err error
 		if *n, err = strconv.ParseUint(q.Get(name), 10, 64); err != nil {
@@ -78,9 +78,9 @@ func ParseMark(q url.Values) (Mark, error) {
 	return m, nil
 }
 
-// before reports whether m is older than n.
-func (m Mark) before(n Mark) bool {
-	return m.Era < n.Era || m.Era == n.Era && m.Index < n.Index
+// before reports whether v is older than other.
+func (v AssignmentsVersion) before(other AssignmentsVersion) bool {
+	return v.Era < other.Era || v.Era == other.Era && v.Index < other.Index
 }
 
 // ParseWait returns how long to hold a blocking read, given its query. That is AssignmentsWait, unless the host asks for
@@ -90,10 +90,10 @@ func ParseWait(q url.Values) time.Duration {
 	return min(max(time.Duration(seconds)*time.Second, AssignmentsWait), AssignmentsWait/ReportEvery*MaxHeartbeat)
 }
 
-// WhenElected runs the callback as soon as this host's Raft server learns of a new leader. Use it to abort requests to the
+// OnLeaderChange runs the callback as soon as this host's Raft server learns of a new leader. Use it to abort requests to the
 // old leader, whose connection may be dead. The callback runs at most once, and never if this host has no Raft server. The
 // returned function ends the watch, and may be called more than once.
-func (s *RaftSlot) WhenElected(gone func()) (stop func()) {
+func (s *LocalRaftServer) OnLeaderChange(callback func()) (stop func()) {
 	node := s.Node()
 	if node == nil {
 		return func() {}
@@ -105,7 +105,7 @@ func (s *RaftSlot) WhenElected(gone func()) (stop func()) {
 		for {
 			moved := node.Leadership()
 			if now := node.Status().LeaderAddr; now != "" && now != known {
-				gone()
+				callback()
 				return
 			}
 			select {

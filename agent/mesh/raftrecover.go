@@ -14,7 +14,7 @@ import (
 
 // Recover makes this host's Raft server the only voter, and replaces its log with state. The server then has a Raft term
 // above the given one.
-func (s *RaftSlot) Recover(ctx context.Context, state *topology.State, term uint64) error {
+func (s *LocalRaftServer) Recover(ctx context.Context, state *topology.State, term uint64) error {
 	n := s.Node()
 	if n == nil {
 		return consensus.ErrStopped
@@ -31,22 +31,22 @@ func (s *RaftSlot) Recover(ctx context.Context, state *topology.State, term uint
 	}})
 }
 
-// Superseded reports whether this host's Raft log is obsolete because the quorum was recovered without it. The argument is
+// MissedQuorumRecovery reports whether this host's Raft log is obsolete because the quorum was recovered without it. The argument is
 // the number of quorum recoveries that the mesh has had.
-func (s *RaftSlot) Superseded(recoveries uint64) bool {
+func (s *LocalRaftServer) MissedQuorumRecovery(recoveryCount uint64) bool {
 	n := s.Node()
-	if n == nil || recoveries == 0 {
+	if n == nil || recoveryCount == 0 {
 		return false
 	}
 	end := n.Status().LogEnd
-	return end > 0 && topology.Recoveries(end) < recoveries
+	return end > 0 && topology.RecoveryCountInLogIndex(end) < recoveryCount
 }
 
-// GiveWay stops this host's Raft server and wipes its log if the quorum was recovered without it, even if the server is a
+// WipeIfSuperseded stops this host's Raft server and wipes its log if the quorum was recovered without it, even if the server is a
 // leader. The argument is the mesh's number of quorum recoveries. Take it only from a message signed by the mesh's CA.
-func (s *RaftSlot) GiveWay(ctx context.Context, recoveries uint64) error {
+func (s *LocalRaftServer) WipeIfSuperseded(ctx context.Context, recoveryCount uint64) error {
 	n := s.Node()
-	if !s.Superseded(recoveries) {
+	if !s.MissedQuorumRecovery(recoveryCount) {
 		return nil
 	}
 	return s.discardServer(ctx, n, "the mesh was recovered without it")
@@ -54,7 +54,7 @@ func (s *RaftSlot) GiveWay(ctx context.Context, recoveries uint64) error {
 
 // discardServer stops a server whose log the mesh no longer follows. It saves the log's state to a file, and then wipes
 // the log.
-func (s *RaftSlot) discardServer(ctx context.Context, n *consensus.Node, why string) error {
+func (s *LocalRaftServer) discardServer(ctx context.Context, n *consensus.Node, why string) error {
 	s.log.Warn("this host's Raft server ends", "why", why, "declarations_saved_to", s.supersededFile)
 	if err := s.saveSupersededLogState(n); err != nil { // wipe anyway: two diverging logs are worse than a missing file
 		s.log.Error("end superseded raft server", "error", err)
@@ -64,8 +64,8 @@ func (s *RaftSlot) discardServer(ctx context.Context, n *consensus.Node, why str
 
 // saveSupersededLogState saves the state in a Raft log to a snapshot file, before that log is replaced. The file has the
 // format of "ganglion snapshot save", and contains no keys.
-func (s *RaftSlot) saveSupersededLogState(n *consensus.Node) error {
-	state, err := n.Logged()
+func (s *LocalRaftServer) saveSupersededLogState(n *consensus.Node) error {
+	state, err := n.ReplayLog()
 	var file bytes.Buffer
 	if err == nil {
 		err = topology.Backup{State: state.WithoutSecrets(), Saved: time.Now(), By: "recover"}.Write(&file)

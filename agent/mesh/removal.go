@@ -14,16 +14,16 @@ const (
 	ProvedIdentity = "identity" // verified that the mesh no longer accepts the host's certificate
 )
 
-// Proofs splits the cleanup steps of a host's removal into those that were verified and those that could not be. Examples of
+// VerifiedRemovalSteps splits the cleanup steps of a host's removal into those that were verified and those that could not be. Examples of
 // steps are stopping its copies and deleting their files.
-func Proofs(r topology.Revocation) (proved, unproved []string) {
-	proved, unproved = []string{}, []string{}
+func VerifiedRemovalSteps(r topology.Revocation) (verified, unverified []string) {
+	verified, unverified = []string{}, []string{}
 	for _, p := range []string{ProvedCopies, ProvedFiles, ProvedPeer, ProvedIdentity} {
 		if slices.Contains(r.Unproved, p) {
-			unproved = append(unproved, p)
+			unverified = append(unverified, p)
 		} else {
-			proved = append(proved, p)
+			verified = append(verified, p)
 		}
 	}
-	return proved, unproved
+	return verified, unverified
 }

@@ -18,19 +18,19 @@ import (
 type Roster struct {
 	self        *Self
 	pool        *gossip.Pool
-	raft        *RaftSlot
+	raft        *LocalRaftServer
 	assignments Assignments
 	log         *slog.Logger
 }
 
 // NewRoster returns a Roster that reads this host's Raft state and assignments.
-func NewRoster(self *Self, pool *gossip.Pool, raft *RaftSlot, assignments Assignments, log *slog.Logger) *Roster {
+func NewRoster(self *Self, pool *gossip.Pool, raft *LocalRaftServer, assignments Assignments, log *slog.Logger) *Roster {
 	return &Roster{self: self, pool: pool, raft: raft, assignments: assignments, log: log}
 }
 
-// Stranger returns the reason to reject a peer that has a valid certificate but is no longer a host of this mesh. It returns
+// WhyNotMember returns the reason to reject a peer that has a valid certificate but is no longer a host of this mesh. It returns
 // "" for current hosts and for operators. If this host lacks the information to decide, it also returns "".
-func (r *Roster) Stranger(cs tls.ConnectionState) string {
+func (r *Roster) WhyNotMember(cs tls.ConnectionState) string {
 	peer, err := trust.PeerOf(cs)
 	if err != nil {
 		return err.Error()
@@ -41,7 +41,7 @@ func (r *Roster) Stranger(cs tls.ConnectionState) string {
 	if r.Revoked(CertID(cs.PeerCertificates[0])) {
 		return "host " + peer.Host + " is not in mesh " + r.self.MeshName() + " any more: it left or was removed"
 	}
-	return r.NotEnrolled(peer.Host, CertID(cs.PeerCertificates[0]))
+	return r.WhyNotEnrolled(peer.Host, CertID(cs.PeerCertificates[0]))
 }
 
 // Revoked reports whether the assignments list the host id as removed. It works on every host.
@@ -50,20 +50,20 @@ func (r *Roster) Revoked(id string) bool {
 	return found
 }
 
-// RevokedPeer returns an error if the peer of a connection is a removed host, which could otherwise still pose as a voter.
-func (r *Roster) RevokedPeer(cs tls.ConnectionState) error {
+// CheckPeerNotRevoked returns an error if the peer of a connection is a removed host, which could otherwise still pose as a voter.
+func (r *Roster) CheckPeerNotRevoked(cs tls.ConnectionState) error {
 	if r.Revoked(CertID(cs.PeerCertificates[0])) {
 		return errors.New("the host at that address was removed from the mesh")
 	}
 	return nil
 }
 
-// NotEnrolled returns why the named host is not a member of the mesh, or "". A non-empty id must match as well. The check is
+// WhyNotEnrolled returns why the named host is not a member of the mesh, or "". A non-empty id must match as well. The check is
 // skipped unless this host has a Raft server in contact with the leader. With a stale host list, it might reject the very
 // hosts that could bring it up to date.
-func (r *Roster) NotEnrolled(name, id string) string {
+func (r *Roster) WhyNotEnrolled(name, id string) string {
 	node := r.raft.Node()
-	if node == nil || !FreshVoter(node.Status()) {
+	if node == nil || !HasRecentLeaderContact(node.Status()) {
 		return ""
 	}
 	return whyNotEnrolled(node.State(), r.self.Name, name, id)
@@ -71,10 +71,10 @@ func (r *Roster) NotEnrolled(name, id string) string {
 
 // whyNotEnrolled returns why the state does not list a host with the given name and ID, or "" if it does. The local host is
 // also accepted while the list is empty, which happens only while that host is creating the mesh.
-func whyNotEnrolled(state *topology.State, self, name, id string) string {
+func whyNotEnrolled(state *topology.State, localHost, name, id string) string {
 	h, ok := state.Host(name)
 	switch {
-	case state.MeshID() == "" || name == self && (ok || len(state.Hosts()) == 0):
+	case state.MeshID() == "" || name == localHost && (ok || len(state.Hosts()) == 0):
 		return ""
 	case !ok:
 		return "host " + name + " is not in mesh " + state.MeshName() + " any more: it left or was removed; run ganglion leave there, then join again"
@@ -88,14 +88,14 @@ func whyNotEnrolled(state *topology.State, self, name, id string) string {
 // and not a worker.
 func (r *Roster) AuthorizeHost(cs tls.ConnectionState) (string, bool) {
 	peer, err := trust.PeerOf(cs)
-	return peer.Host, err == nil && peer.Role == trust.RoleAgent && r.Stranger(cs) == ""
+	return peer.Host, err == nil && peer.Role == trust.RoleAgent && r.WhyNotMember(cs) == ""
 }
 
 // PeerAt returns the Raft server that belongs to a calling host. Both the server ID that the host gossips and the call's
 // source IP must match the Raft configuration. A host could gossip any ID, but it cannot call from another server's address.
-func (r *Roster) PeerAt(host, from string) (consensus.Peer, bool) {
+func (r *Roster) PeerAt(host, remoteAddr string) (consensus.Peer, bool) {
 	node := r.raft.Node()
-	ip, _, err := net.SplitHostPort(from)
+	ip, _, err := net.SplitHostPort(remoteAddr)
 	if node == nil || err != nil {
 		return consensus.Peer{}, false
 	}

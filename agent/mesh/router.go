@@ -22,27 +22,27 @@ const LeaderTimeout = 12 * time.Second
 type Router struct {
 	self   *Self
 	pool   *gossip.Pool
-	raft   *RaftSlot
-	links  *Links
-	pace   Pace
+	raft   *LocalRaftServer
+	links  *HostConnections
+	pace   AdaptiveTiming
 	uplink *leaderUplink
 	logged atomic.Pointer[raftLogStateCache] // the state that KnownState last rebuilt from the Raft log
 
 	Hint    LeaderHint
-	Contact *Contact
+	Contact *LeaderContact
 }
 
 // NewRouter returns a Router that has heard of no leader yet.
 func NewRouter(m Membership) *Router {
 	return &Router{
 		self: m.Self, pool: m.Pool, raft: m.Raft, links: m.Links, pace: m.Pace, uplink: newLeaderUplink(m.Links),
-		Hint: LeaderHint{at: time.Now()}, Contact: newContact(m.Pace),
+		Hint: LeaderHint{lastAnswerAt: time.Now()}, Contact: newLeaderContact(m.Pace),
 	}
 }
 
-// Announced returns the address and the term of the leader that gossip names; "" if it names none.
+// LeaderFromGossip returns the address and the term of the leader that gossip names; "" if it names none.
 // Leaders of earlier releases do not announce themselves.
-func (r *Router) Announced() (addr string, term uint64) {
+func (r *Router) LeaderFromGossip() (addr string, term uint64) {
 	for _, m := range r.pool.Tagged(TagLeader) {
 		if t, _ := strconv.ParseUint(m.Tags[TagLeader], 10, 64); t > term {
 			addr, term = m.Tags[TagMesh], t
@@ -53,16 +53,16 @@ func (r *Router) Announced() (addr string, term uint64) {
 
 // Client returns the API client for sending host reports and long polls to addr, and the timeout to use for a long poll. If
 // gossip says that addr is the leader, the client uses the dedicated connection to the leader.
-func (r *Router) Client(addr string) (c *api.Client, wait time.Duration) {
-	if leader, _ := r.Announced(); addr != leader {
+func (r *Router) Client(addr string) (c *api.Client, longPollTimeout time.Duration) {
+	if leader, _ := r.LeaderFromGossip(); addr != leader {
 		return r.links.Client(addr), AssignmentsWait
 	}
-	return api.New("https://"+addr, r.uplink, addr), r.Contact.ReadWait()
+	return api.New("https://"+addr, r.uplink, addr), r.Contact.LongPollTimeout()
 }
 
 // Read does a blocking read of path. It tries each of VoterAddrs until one answers.
 func (r *Router) Read(ctx context.Context, path string, q url.Values, out any) error {
-	return r.InTurn(ctx, 2*r.Contact.ReadWait(), func(ctx context.Context, addr string) (bool, error) {
+	return r.TryEachVoter(ctx, 2*r.Contact.LongPollTimeout(), func(ctx context.Context, addr string) (bool, error) {
 		client, wait := r.Client(addr)
 		ctx, cancel := context.WithTimeout(ctx, wait+wait/6)
 		defer cancel()
@@ -72,20 +72,20 @@ func (r *Router) Read(ctx context.Context, path string, q url.Values, out any) e
 	})
 }
 
-// Leads records that the host at addr is the leader, because it has just accepted a report. A dedicated connection to any
+// ConfirmLeader records that the host at addr is the leader, because it has just accepted a report. A dedicated connection to any
 // earlier leader is closed, which aborts the long polls on it.
-func (r *Router) Leads(addr string) {
+func (r *Router) ConfirmLeader(addr string) {
 	r.Hint.Set(addr)
 	r.uplink.closeIf(func(c *uplinkConn) bool { return c.addr != addr })
 }
 
-// Missed records that a report sent to addr failed, or that the host there is not the leader. It closes the dedicated
+// RecordFailedReport records that a report sent to addr failed, or that the host there is not the leader. It closes the dedicated
 // connection to that address, unless the connection is probably fine. That is assumed if it is newer than the report, or if
 // this host is overloaded while gossip still names addr as the leader.
-func (r *Router) Missed(addr string, sent time.Time) {
-	r.Hint.Wrong(addr)
-	if leader, _ := r.Announced(); leader != addr || r.pace.Slowdown() == 1 {
-		r.uplink.closeIf(func(c *uplinkConn) bool { return c.addr == addr && c.isDialed() && !c.at.After(sent) })
+func (r *Router) RecordFailedReport(addr string, sentAt time.Time) {
+	r.Hint.MarkNotLeader(addr)
+	if leader, _ := r.LeaderFromGossip(); leader != addr || r.pace.Slowdown() == 1 {
+		r.uplink.closeIf(func(c *uplinkConn) bool { return c.addr == addr && c.isDialed() && !c.dialedAt.After(sentAt) })
 	}
 }
 
@@ -123,21 +123,21 @@ func (r *Router) VoterAddrs() []string {
 	return out
 }
 
-// InTurn sends a request to one voter after another, until the callback reports that it is done or ctx ends. It returns the
+// TryEachVoter sends a request to one voter after another, until the callback reports that it is done or ctx ends. It returns the
 // last error. Each attempt has its own timeout, so that a hung voter leaves time for the next.
 //
 // An overloaded host asks only the announced leader: its own slowness is the likelier cause of a timeout, and each other
 // voter would cost a TLS handshake.
-func (r *Router) InTurn(ctx context.Context, each time.Duration, ask func(ctx context.Context, addr string) (settled bool, err error)) error {
+func (r *Router) TryEachVoter(ctx context.Context, attemptTimeout time.Duration, send func(ctx context.Context, addr string) (settled bool, err error)) error {
 	err := errors.New("no voter is reachable")
 	addrs := r.VoterAddrs()
-	if leader, _ := r.Announced(); r.pace.Slowdown() > 1 && slices.Contains(addrs, leader) {
+	if leader, _ := r.LeaderFromGossip(); r.pace.Slowdown() > 1 && slices.Contains(addrs, leader) {
 		addrs = []string{leader}
 	}
 	for _, addr := range addrs {
 		var settled bool
-		one, cancel := context.WithTimeout(ctx, each)
-		settled, err = ask(one, addr)
+		attemptCtx, cancel := context.WithTimeout(ctx, attemptTimeout)
+		settled, err = send(attemptCtx, addr)
 		cancel()
 		if settled || ctx.Err() != nil {
 			break
@@ -149,46 +149,46 @@ func (r *Router) InTurn(ctx context.Context, each time.Duration, ask func(ctx co
 // LeaderHint records where the leader is likely to be. A wrong hint is harmless: a host that
 // does not lead says so, and the caller tries another.
 type LeaderHint struct {
-	mu     sync.Mutex
-	last   string               // mesh address that last answered as leader
-	at     time.Time            // when a leader last answered
-	misses map[string]time.Time // when each address last turned out not to be the leader
+	mu           sync.Mutex
+	last         string               // mesh address that last answered as leader
+	lastAnswerAt time.Time            // when a leader last answered
+	misses       map[string]time.Time // when each address last turned out not to be the leader
 }
 
 // Set records that addr has answered as the leader.
-func (c *LeaderHint) Set(addr string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.last, c.at = addr, time.Now()
-	delete(c.misses, addr)
+func (h *LeaderHint) Set(addr string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.last, h.lastAnswerAt = addr, time.Now()
+	delete(h.misses, addr)
 }
 
 // Announce records that gossip names addr as the leader.
-func (c *LeaderHint) Announce(addr string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.last = addr
+func (h *LeaderHint) Announce(addr string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.last = addr
 }
 
-// Heard returns the presumed leader, empty if there is none, and the time since a leader last
+// LastKnownLeader returns the presumed leader, empty if there is none, and the time since a leader last
 // answered or the agent started.
-func (c *LeaderHint) Heard() (addr string, silent time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.last, time.Since(c.at)
+func (h *LeaderHint) LastKnownLeader() (addr string, sinceLastAnswer time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.last, time.Since(h.lastAnswerAt)
 }
 
-// Wrong records that addr has turned out not to be the leader.
-func (c *LeaderHint) Wrong(addr string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.last == addr {
-		c.last = ""
+// MarkNotLeader records that addr has turned out not to be the leader.
+func (h *LeaderHint) MarkNotLeader(addr string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.last == addr {
+		h.last = ""
 	}
-	if c.misses == nil || len(c.misses) > maxMisses {
-		c.misses = map[string]time.Time{}
+	if h.misses == nil || len(h.misses) > maxMisses {
+		h.misses = map[string]time.Time{}
 	}
-	c.misses[addr] = time.Now()
+	h.misses[addr] = time.Now()
 }
 
 // maxMisses bounds LeaderHint.misses.
@@ -197,19 +197,19 @@ const maxMisses = 64
 // guessLeaders returns the addresses of possible leaders: the one that last answered, and then the live hosts with a Raft
 // server. The most recently failed comes last, so a hung leader, which gossip is slow to notice, is asked again only
 // after all others.
-func (c *LeaderHint) guessLeaders(members []gossip.Member, self string) []string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (h *LeaderHint) guessLeaders(members []gossip.Member, self string) []string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	var out []string
 	for _, m := range members {
 		addr := m.Tags[TagMesh]
-		if m.Tags[TagRaftID] != "" && m.Status == gossip.StatusAlive && addr != self && addr != c.last {
+		if m.Tags[TagRaftID] != "" && m.Status == gossip.StatusAlive && addr != self && addr != h.last {
 			out = append(out, addr)
 		}
 	}
-	slices.SortStableFunc(out, func(a, b string) int { return c.misses[a].Compare(c.misses[b]) })
-	if c.last != "" && c.last != self {
-		out = slices.Insert(out, 0, c.last)
+	slices.SortStableFunc(out, func(a, b string) int { return h.misses[a].Compare(h.misses[b]) })
+	if h.last != "" && h.last != self {
+		out = slices.Insert(out, 0, h.last)
 	}
 	return out
 }

@@ -23,16 +23,16 @@ func TestHangingLeaderIsAskedLast(t *testing.T) {
 	if got := c.guessLeaders(members, "h4:1"); !slices.Equal(got, []string{"h1:1", "h2:1", "h3:1"}) {
 		t.Errorf("h1 led: %v", got)
 	}
-	c.Wrong("h1:1")
+	c.MarkNotLeader("h1:1")
 	if got := c.guessLeaders(members, "h4:1"); !slices.Equal(got, []string{"h2:1", "h3:1", "h1:1"}) {
 		t.Errorf("h1 hangs: %v", got)
 	}
-	c.Wrong("h2:1")
+	c.MarkNotLeader("h2:1")
 	if got := c.guessLeaders(members, "h4:1"); !slices.Equal(got, []string{"h3:1", "h1:1", "h2:1"}) {
 		t.Errorf("h2 does not lead: %v", got)
 	}
 	c.Set("h1:1")
-	c.Wrong("h3:1")
+	c.MarkNotLeader("h3:1")
 	if got := c.guessLeaders(members, "h4:1"); !slices.Equal(got, []string{"h1:1", "h2:1", "h3:1"}) {
 		t.Errorf("h1 leads again: %v", got)
 	}

@@ -19,9 +19,9 @@ type Self struct {
 	// Clock returns the id of this boot of the kernel and the time since that boot.
 	Clock func() (boot string, up time.Duration)
 
-	mu    sync.Mutex
-	ip    string
-	moved chan struct{} // nil until Moved is called
+	mu        sync.Mutex
+	ip        string
+	ipChanged chan struct{} // nil until Moved is called
 }
 
 // ID returns the id of this host, which follows from its key.
@@ -54,19 +54,19 @@ func (s *Self) SetIP(ip string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ip = ip
-	if s.moved != nil {
-		close(s.moved)
-		s.moved = nil
+	if s.ipChanged != nil {
+		close(s.ipChanged)
+		s.ipChanged = nil
 	}
 }
 
-// Moved returns a channel that is closed when the advertised IP address next changes. To miss no change, get the channel
+// IPChanged returns a channel that is closed when the advertised IP address next changes. To miss no change, get the channel
 // before reading the address.
-func (s *Self) Moved() <-chan struct{} {
+func (s *Self) IPChanged() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.moved == nil {
-		s.moved = make(chan struct{})
+	if s.ipChanged == nil {
+		s.ipChanged = make(chan struct{})
 	}
-	return s.moved
+	return s.ipChanged
 }

@@ -16,7 +16,7 @@ const (
 	TagMesh       = "api"  // mesh port, host:port
 	TagRaftID     = "raft" // id of the host's Raft server, while it runs one
 	TagLeader     = "lead" // the Raft term; set only while the host is the leader
-	TagRecoveries = "rec"  // number of quorum recoveries (topology.Recoveries); set only by a leader, and if above 0
+	TagRecoveries = "rec"  // number of quorum recoveries (topology.RecoveryCountInLogIndex); set only by a leader, and if above 0
 	TagNATS       = "nats" // client port of the host's embedded NATS server
 	TagCluster    = "natsc"
 	TagStream     = "js"    // present if the setting nats_stream is on
@@ -57,35 +57,35 @@ func NewTags(tags map[string]string) *Tags {
 }
 
 // Set changes one tag; an empty value removes it.
-func (b *Tags) Set(key, value string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.tags[key] == value {
+func (t *Tags) Set(key, value string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.tags[key] == value {
 		return
 	}
 	if value == "" {
-		delete(b.tags, key)
+		delete(t.tags, key)
 	} else {
-		b.tags[key] = value
+		t.tags[key] = value
 	}
-	wakeup.Send(b.dirty)
+	wakeup.Send(t.dirty)
 }
 
 // Snapshot returns a copy of the tags.
-func (b *Tags) Snapshot() map[string]string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return maps.Clone(b.tags)
+func (t *Tags) Snapshot() map[string]string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return maps.Clone(t.tags)
 }
 
 // Run publishes changes of the tags to gossip until ctx ends.
-func (b *Tags) Run(ctx context.Context, pool *gossip.Pool, log *slog.Logger) error {
+func (t *Tags) Run(ctx context.Context, pool *gossip.Pool, log *slog.Logger) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-b.dirty:
-			if err := pool.SetTags(b.Snapshot()); err != nil {
+		case <-t.dirty:
+			if err := pool.SetTags(t.Snapshot()); err != nil {
 				log.Warn("set gossip tags", "error", err)
 			}
 		}

@@ -25,12 +25,12 @@ type uplinkConn struct {
 	cancel context.CancelFunc
 	dialed chan struct{} // closed once the fields below are set
 
-	conn *http.ClientConn
-	err  error
-	at   time.Time
+	conn     *http.ClientConn
+	err      error
+	dialedAt time.Time
 }
 
-func newLeaderUplink(links *Links) *leaderUplink {
+func newLeaderUplink(links *HostConnections) *leaderUplink {
 	t := links.newTransport()
 	t.HTTP2, t.IdleConnTimeout, t.ResponseHeaderTimeout = nil, 0, 0
 	return &leaderUplink{transport: t}
@@ -61,7 +61,7 @@ func (u *leaderUplink) connect(addr string) *uplinkConn {
 		go func() { // closeIf waits for this goroutine
 			defer close(c.dialed)
 			c.conn, c.err = u.transport.NewClientConn(ctx, "https", addr)
-			c.at = time.Now()
+			c.dialedAt = time.Now()
 		}()
 		u.cur = c
 	case u.cur.addr != addr:

@@ -17,7 +17,7 @@ import (
 )
 
 // IsWorker reports whether a member claims in its gossip tags to be a worker. A false claim is caught on connecting: a
-// client from Links.To checks it against the role in the member's certificate.
+// client from Links.ClientForMember checks it against the role in the member's certificate.
 func IsWorker(m gossip.Member) bool { return m.Tags[TagWorker] != "" }
 
 // Worker reports whether this host is a worker.
@@ -25,43 +25,43 @@ func (s *Self) Worker() bool { return s.Identity.Peer().Role == trust.RoleWorker
 
 // AuthorizeWorker returns the worker at the other end of a verified connection, and the patterns of the events that it
 // may subscribe to.
-func (r *Roster) AuthorizeWorker(cs tls.ConnectionState) (host string, hears []string, ok bool) {
+func (r *Roster) AuthorizeWorker(cs tls.ConnectionState) (host string, allowedEvents []string, ok bool) {
 	peer, err := trust.PeerOf(cs)
-	if err != nil || peer.Role != trust.RoleWorker || r.Stranger(cs) != "" {
+	if err != nil || peer.Role != trust.RoleWorker || r.WhyNotMember(cs) != "" {
 		return "", nil, false
 	}
-	return peer.Host, SensedEvents(r.assignments.Current()), true
+	return peer.Host, SubscribedEventPatterns(r.assignments.Current()), true
 }
 
-// SensedEvents returns the event patterns that the mesh's declared sensors subscribe to. The result is the same on every
+// SubscribedEventPatterns returns the event patterns that the mesh's declared sensors subscribe to. The result is the same on every
 // host.
-func SensedEvents(held topology.HostAssignments) (patterns []string) {
-	for _, s := range held.Senses {
+func SubscribedEventPatterns(assigned topology.HostAssignments) (patterns []string) {
+	for _, s := range assigned.Senses {
 		patterns = append(patterns, s.Events...)
 	}
 	return patterns
 }
 
-// To returns an API client for the host m. Unlike Client, it also connects to workers. Use it only for requests about that
+// ClientForMember returns an API client for the host m. Unlike Client, it also connects to workers. Use it only for requests about that
 // host.
-func (l *Links) To(m gossip.Member) *api.Client {
-	return api.New("https://"+m.Tags[TagMesh], l.HTTPTo(m), m.Tags[TagMesh])
+func (c *HostConnections) ClientForMember(m gossip.Member) *api.Client {
+	return api.New("https://"+m.Tags[TagMesh], c.TransportFor(m), m.Tags[TagMesh])
 }
 
-// HTTPTo returns the HTTP transport for requests to the host m, which may be a worker.
-func (l *Links) HTTPTo(m gossip.Member) http.RoundTripper {
+// TransportFor returns the HTTP transport for requests to the host m, which may be a worker.
+func (c *HostConnections) TransportFor(m gossip.Member) http.RoundTripper {
 	if IsWorker(m) {
-		return workerRoundTripper{l.workers, m}
+		return workerRoundTripper{c.workers, m}
 	}
-	return l.HTTP
+	return c.HTTP
 }
 
-// BulkTo is like HTTPTo, for large transfers that are not urgent.
-func (l *Links) BulkTo(m gossip.Member) http.RoundTripper {
+// BulkTransportFor is like TransportFor, for large transfers that are not urgent.
+func (c *HostConnections) BulkTransportFor(m gossip.Member) http.RoundTripper {
 	if IsWorker(m) {
-		return workerRoundTripper{l.workersBulk, m}
+		return workerRoundTripper{c.workersBulk, m}
 	}
-	return l.Bulk
+	return c.Bulk
 }
 
 // workerRoundTripper sends requests to one worker. http.Transport pools connections by URL host, so this type replaces that
@@ -81,13 +81,13 @@ func (t workerRoundTripper) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // transportForWorkers adapts t for workerRoundTripper: it dials the worker that the URL's host encodes, and verifies its
 // identity.
-func (l *Links) transportForWorkers(t *http.Transport) *http.Transport {
+func (c *HostConnections) transportForWorkers(t *http.Transport) *http.Transport {
 	t.DialTLSContext = func(ctx context.Context, _, target string) (net.Conn, error) {
 		encoded, _, _ := strings.Cut(target, ":")
 		decoded, _ := hex.DecodeString(encoded) // workerRoundTripper has encoded it
 		name, rest, _ := strings.Cut(string(decoded), " ")
 		addr, id, _ := strings.Cut(rest, " ")
-		conn, err := l.dial(ctx, addr, l.id.WorkerTLS())
+		conn, err := c.dial(ctx, addr, c.id.WorkerTLS())
 		if err != nil {
 			return nil, err
 		}

@@ -125,13 +125,13 @@ var families = [...]struct {
 // collector turns a Snapshot into metrics at each scrape. It keeps no series between scrapes, so those of a deleted app
 // disappear with it.
 type collector struct {
-	host    Host
+	host    HostStateSource
 	version string
 	firings *firingCounts
 	descs   [len(families)]*prometheus.Desc
 }
 
-func newCollector(host Host, version string, f *firingCounts) *collector {
+func newCollector(host HostStateSource, version string, f *firingCounts) *collector {
 	c := &collector{host: host, version: version, firings: f}
 	for i, family := range families {
 		c.descs[i] = prometheus.NewDesc(family.name, family.help, family.labels, nil)
@@ -236,7 +236,7 @@ func (c *collector) collectTraffic(ch chan<- prometheus.Metric, emit emitFunc, t
 	ch <- m
 }
 
-func collectMesh(emit emitFunc, m *Mesh) {
+func collectMesh(emit emitFunc, m *MeshSnapshot) {
 	for name, alive := range m.Hosts {
 		emit(hostAlive, boolToFloat(alive), name)
 	}
@@ -264,7 +264,7 @@ func collectMesh(emit emitFunc, m *Mesh) {
 		emit(appWanted, float64(a.Want), a.App)
 		emit(appReady, float64(a.Ready), a.App)
 		emit(appState, 1, a.App, string(a.State))
-		emit(appLevel, 1, a.App, string(m.Verdict.AppLevel(a)))
+		emit(appLevel, 1, a.App, string(m.Verdict.WorstSeverityOfApp(a)))
 		for _, d := range a.Data {
 			collectMirrorAndBackup(emit, d)
 		}

@@ -29,9 +29,9 @@ const (
 	idleTimeout    = 90 * time.Second // longer than the usual intervals of Prometheus
 )
 
-// Host is the agent that an Exporter describes. Its methods are called from many goroutines,
+// HostStateSource is the agent that an Exporter describes. Its methods are called from many goroutines,
 // and must wait for no other host.
-type Host interface {
+type HostStateSource interface {
 	// InMesh reports whether the host works as a member of a mesh.
 	InMesh() bool
 	// Snapshot returns the present state, or nil if the host is in no mesh.
@@ -42,7 +42,7 @@ type Host interface {
 
 // Exporter holds the registry of one agent. Its methods are safe for concurrent use.
 type Exporter struct {
-	host     Host
+	host     HostStateSource
 	log      *slog.Logger
 	registry *prometheus.Registry
 	commits  prometheus.Histogram
@@ -51,7 +51,7 @@ type Exporter struct {
 }
 
 // New returns the Exporter of an agent of the given release. It starts nothing.
-func New(host Host, version string, log *slog.Logger) *Exporter {
+func New(host HostStateSource, version string, log *slog.Logger) *Exporter {
 	e := &Exporter{
 		host: host, log: log, registry: prometheus.NewRegistry(), firings: &firingCounts{counts: map[Reflex]outcomeCounts{}},
 		commits:  newHistogram("ganglion_raft_commit_duration_seconds", "Time from the proposal of a Raft entry to its commit, while this host leads.", 250e-6),
@@ -73,8 +73,8 @@ func newHistogram(name, help string, lowest float64) prometheus.Histogram {
 	})
 }
 
-// Committed records the duration of one Raft commit.
-func (e *Exporter) Committed(took time.Duration) { e.commits.Observe(took.Seconds()) }
+// ObserveRaftCommit records the duration of one Raft commit.
+func (e *Exporter) ObserveRaftCommit(took time.Duration) { e.commits.Observe(took.Seconds()) }
 
 // ReflexEvent updates the metrics on self-healing rules when a rule has fired, been suppressed or matched in observe mode.
 // It ignores all other events.

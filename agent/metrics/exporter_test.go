@@ -47,7 +47,7 @@ func (h *fakeHost) Targets() []api.TargetGroup {
 // leading returns a snapshot from which every metric follows.
 func leading() *Snapshot {
 	s := unjudged()
-	s.Mesh.Verdict = health.Find(health.Input{Apps: s.Mesh.Apps}, time.Unix(0, 0))
+	s.Mesh.Verdict = health.Diagnose(health.Input{Apps: s.Mesh.Apps}, time.Unix(0, 0))
 	return s
 }
 
@@ -55,7 +55,7 @@ func unjudged() *Snapshot {
 	return &Snapshot{
 		Members:   []gossip.Member{{Status: gossip.StatusAlive}, {Status: gossip.StatusAlive}, {Status: gossip.StatusFailed}},
 		HasLeader: true, Leader: true, Voter: true,
-		Mesh: &Mesh{
+		Mesh: &MeshSnapshot{
 			Hosts: map[string]bool{"h1": true, "h3": false}, HealthyVoters: 2, UnhealthyVoters: 1, LiveHeld: map[string]bool{"infra": true},
 			Addresses:    []api.MeshAddress{{Address: "10.0.0.10", Host: "h1"}, {Address: "10.0.0.11"}},
 			BackupChores: []api.BackupChore{{Target: "nas", Kind: topology.ChoreCheck, Done: time.Unix(1000, 0)}, {Target: "nas", Kind: topology.ChoreMesh, Late: true}},
@@ -84,7 +84,9 @@ func unjudged() *Snapshot {
 	}
 }
 
-func newExporter(host Host) *Exporter { return New(host, "v1", slog.New(slog.DiscardHandler)) }
+func newExporter(host HostStateSource) *Exporter {
+	return New(host, "v1", slog.New(slog.DiscardHandler))
+}
 
 func request(h http.Handler, method, path string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
@@ -109,7 +111,7 @@ func FullScrape() string { return scrape(newExporter(&fakeHost{snapshot: leading
 
 func TestASnapshotBecomesSeries(t *testing.T) {
 	e := newExporter(&fakeHost{snapshot: leading()})
-	e.Committed(time.Millisecond)
+	e.ObserveRaftCommit(time.Millisecond)
 	for _, data := range []events.Payload{
 		events.ReflexFired{App: "web", Rule: "leak", Result: "ok", SensedToActedUS: 250}, events.ReflexFired{App: "web", Rule: "leak", Result: "no such copy"},
 		events.ReflexObserved{Rule: "disk"}, events.ReflexSuppressed{Rule: "disk"}, events.ReflexSuppressed{Rule: "disk"}, events.ReflexCleared{Rule: "disk"},
@@ -244,7 +246,7 @@ func BenchmarkCollector(b *testing.B) {
 
 func TestEachTroubleIsASeries(t *testing.T) {
 	healthtest.Each(t, time.Now(), func(t *testing.T, in health.Input, want health.Trouble) {
-		got := scrape(newExporter(&fakeHost{snapshot: &Snapshot{Mesh: &Mesh{Apps: in.Apps, Verdict: health.Find(in, time.Now())}}}))
+		got := scrape(newExporter(&fakeHost{snapshot: &Snapshot{Mesh: &MeshSnapshot{Apps: in.Apps, Verdict: health.Diagnose(in, time.Now())}}}))
 		if !strings.Contains(got, fmt.Sprintf(`ganglion_trouble{app=%q,kind=%q,level=%q,`, want.App, want.Kind, want.Level)) {
 			t.Errorf("no series:\n%s", got)
 		}

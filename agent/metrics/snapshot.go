@@ -15,7 +15,7 @@ type Snapshot struct {
 	HasLeader bool // a leader receives this host's reports
 	Leader    bool
 	Voter     bool
-	Mesh      *Mesh // mesh-wide metrics; set only on the leader, once the live hosts have reported
+	Mesh      *MeshSnapshot // mesh-wide metrics; set only on the leader, once the live hosts have reported
 
 	Copies   []Copy
 	Leases   map[string]time.Duration // time left on each lease that this host holds, by app
@@ -29,8 +29,8 @@ type Snapshot struct {
 	Slowdown     int
 }
 
-// Mesh is the leader's view of the whole mesh.
-type Mesh struct {
+// MeshSnapshot is the leader's view of the whole mesh.
+type MeshSnapshot struct {
 	Apps            []topology.AppStatus
 	Hosts           map[string]bool // whether each enrolled host is alive
 	HealthyVoters   int

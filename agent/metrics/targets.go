@@ -23,17 +23,17 @@ type Agent struct {
 
 // Targets builds the Prometheus service discovery list for a mesh. The list has the agents, and every port of a ready copy
 // for which the app declares a metrics path. It is never nil.
-func Targets(mesh, self string, agents []Agent, table names.Table) []api.TargetGroup {
+func Targets(mesh, localHost string, agents []Agent, table names.Table) []api.TargetGroup {
 	list := []api.TargetGroup{}
-	private := "" // this host's name if it serves the list on loopback, which means Prometheus is local
+	prometheusHost := "" // this host's name if it serves the list on loopback, which means Prometheus is local
 	for _, a := range agents {
 		at := a.HTTP
 		switch {
 		case at.Addr().IsUnspecified():
 			at = netip.AddrPortFrom(a.Addr, at.Port())
 		case !at.Addr().IsLoopback():
-		case a.Name == self:
-			private = self
+		case a.Name == localHost:
+			prometheusHost = localHost
 		case !a.Addr.IsLoopback():
 			continue // another host's loopback address would lead Prometheus to its own machine
 		}
@@ -46,7 +46,7 @@ func Targets(mesh, self string, agents []Agent, table names.Table) []api.TargetG
 		app := table.Apps[name]
 		for _, port := range slices.Sorted(maps.Keys(app.Scrape)) {
 			for _, c := range app.Copies {
-				if at, ok := copyAddr(c, port, private); ok {
+				if at, ok := copyAddr(c, port, prometheusHost); ok {
 					list = append(list, api.TargetGroup{Targets: []string{at.String()}, Labels: map[string]string{
 						"job": agentJob + "/" + name, "mesh": mesh, "host": c.Host, "app": name, "copy": strconv.Itoa(c.N),
 						"__metrics_path__": app.Scrape[port],
@@ -61,10 +61,10 @@ func Targets(mesh, self string, agents []Agent, table names.Table) []api.TargetG
 // copyAddr returns the address at which Prometheus scrapes a port of a ready copy. That is the copy's own IP address, or
 // else its host's. The loopback address is used only if the port listens nowhere else and the copy shares the network of the
 // host that runs Prometheus. prometheusHost is "" if that host is unknown.
-func copyAddr(c names.Copy, port, private string) (netip.AddrPort, bool) {
+func copyAddr(c names.Copy, port, prometheusHost string) (netip.AddrPort, bool) {
 	number, ok := c.Ports[port] // a copy of an earlier version may lack the port
 	addr := cmp.Or(c.Own, c.Addr)
-	if loopback, confined := c.Loopback[port]; confined && c.Host == private && !c.Own.IsValid() {
+	if loopback, confined := c.Loopback[port]; confined && c.Host == prometheusHost && !c.Own.IsValid() {
 		addr = loopback
 	}
 	return netip.AddrPortFrom(addr, uint16(number)), ok && c.Ready

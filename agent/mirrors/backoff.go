@@ -27,11 +27,11 @@ type backoff struct {
 //
 // The initial sync transfers all data and may take very long. Its duration does not lengthen the wait, because later updates
 // are incremental and the data is unprotected until one succeeds.
-func (b *backoff) nextWait(err error, first bool, took, every time.Duration) time.Duration {
-	if first = first && b.costly == 0; first {
-		took = min(took, every/2)
+func (b *backoff) nextWait(err error, initialSync bool, elapsed, interval time.Duration) time.Duration {
+	if initialSync = initialSync && b.costly == 0; initialSync {
+		elapsed = min(elapsed, interval/2)
 	}
-	usual := max(every-took, took)
+	usual := max(interval-elapsed, elapsed)
 
 	switch {
 	case err == nil:
@@ -39,16 +39,16 @@ func (b *backoff) nextWait(err error, first bool, took, every time.Duration) tim
 		return usual
 	case errors.As(err, new(*transfer.EmptiedError)): // the source volume was found empty before any transfer, so a retry costs little
 		return min(usual, retryLater)
-	case first && errors.As(err, new(*transfer.PauseError)):
+	case initialSync && errors.As(err, new(*transfer.PauseError)):
 		b.costly = retrySoon
 		return b.costly
 	case isPersistentFailure(err):
-		b.costly = sleep.Doubled(b.costly, max(retryLater, took), usual)
+		b.costly = sleep.Doubled(b.costly, max(retryLater, elapsed), usual)
 		return b.costly
-	case errors.Is(err, transfer.ErrAtHome):
+	case errors.Is(err, transfer.ErrOnSourceHost):
 		b.costly = sleep.Doubled(b.costly, retrySoon, usual)
 		return b.costly
 	}
 	b.cheap = sleep.Doubled(b.cheap, retrySoon, retryLater)
-	return min(b.cheap, every)
+	return min(b.cheap, interval)
 }

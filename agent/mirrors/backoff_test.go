@@ -19,9 +19,9 @@ func TestBackoffAfterFailedRounds(t *testing.T) {
 	}{
 		{&transfer.PauseError{}, 0, time.Hour, "[1m0s 2m0s 4m0s 8m0s 16m0s 32m0s 1h0m0s 1h0m0s]"},
 		{&transfer.PauseError{}, 3 * time.Second, 10 * time.Second, "[7s 7s 7s 7s 7s 7s 7s 7s]"},
-		{&transfer.RoomError{}, 5 * time.Minute, time.Minute, "[5m0s 5m0s 5m0s 5m0s 5m0s 5m0s 5m0s 5m0s]"},
+		{&transfer.FreeSpaceError{}, 5 * time.Minute, time.Minute, "[5m0s 5m0s 5m0s 5m0s 5m0s 5m0s 5m0s 5m0s]"},
 		{&transfer.EmptiedError{}, 0, time.Hour, "[1m0s 1m0s 1m0s 1m0s 1m0s 1m0s 1m0s 1m0s]"},
-		{transfer.ErrAtHome, 0, time.Hour, "[1s 2s 4s 8s 16s 32s 1m4s 2m8s]"},
+		{transfer.ErrOnSourceHost, 0, time.Hour, "[1s 2s 4s 8s 16s 32s 1m4s 2m8s]"},
 		{errors.New("no route"), 0, time.Hour, "[1s 2s 4s 8s 16s 32s 1m0s 1m0s]"},
 	} {
 		var b backoff

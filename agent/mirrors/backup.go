@@ -94,24 +94,24 @@ func (r backupRecord) toReport() topology.BackupObs {
 
 // backupSource supplies the data for the backups of a copy, either from its mirror or directly on the host that runs it.
 type backupSource interface {
-	// backupOrder returns the backup settings that the leader has assigned for this copy. Their target is empty while this
+	// backupAssignment returns the backup settings that the leader has assigned for this copy. Their target is empty while this
 	// host should make no backups.
-	backupOrder() topology.BackupOrder
-	setBackup(change func(*topology.BackupObs))
-	// awaitData reports whether the data is ready for a backup. If not, it waits for a change before it returns.
-	awaitData(ctx context.Context, requested bool) bool
-	// save makes a backup and returns a record of the snapshot. The caller fills in the repository and the scheduling
+	backupAssignment() topology.BackupOrder
+	updateBackupStatus(change func(*topology.BackupObs))
+	// awaitReadyForBackup reports whether the data is ready for a backup. If not, it waits for a change before it returns.
+	awaitReadyForBackup(ctx context.Context, requested bool) bool
+	// makeBackup makes a backup and returns a record of the snapshot. The caller fills in the repository and the scheduling
 	// fields. If the backup succeeded with a problem, save returns both a record and an error. Backups to one target run one
 	// at a time; save may call yield to let the next one begin early.
-	save(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, yield func()) (backupRecord, error)
+	makeBackup(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, yield func()) (backupRecord, error)
 }
 
 // backupSeries schedules and makes the backups of one copy.
 type backupSeries struct {
-	k      *Keeper
-	source backupSource
-	path   string          // file that stores the backupRecord of the last backup
-	wake   <-chan struct{} // signalled when the assignments change
+	manager *Manager
+	source  backupSource
+	path    string          // file that stores the backupRecord of the last backup
+	wake    <-chan struct{} // signalled when the assignments change
 }
 
 // loadLastBackupRecord reads the record of the last backup and adds it to the report. It returns the zero record if there is none, which
@@ -120,7 +120,7 @@ func (b backupSeries) loadLastBackupRecord() (last backupRecord) {
 	if durable.Read(b.path, backupFormat, &last) != nil {
 		return backupRecord{}
 	}
-	b.source.setBackup(func(obs *topology.BackupObs) { *obs = last.toReport() })
+	b.source.updateBackupStatus(func(obs *topology.BackupObs) { *obs = last.toReport() })
 	return last
 }
 
@@ -128,17 +128,17 @@ func (b backupSeries) loadLastBackupRecord() (last backupRecord) {
 func (b backupSeries) run(ctx context.Context, last backupRecord) {
 	var failed backupFailure
 	for served := last.Served; ctx.Err() == nil; {
-		o := b.source.backupOrder()
-		s, _ := b.k.currentAssignments()
+		o := b.source.backupAssignment()
+		s, _ := b.manager.currentAssignments()
 		target, _ := s.Target(o.Backup.To)
 		attempt, requested := fmt.Sprint(target, o.Requested, backupMethodID(o.Backup)), o.Requested > served
 
 		if last.RepositoryID != "" && target.Spec.Repository == last.Repository && target.RepositoryID != last.RepositoryID {
 			last = backupRecord{Served: last.Served} // the repository was replaced, so it lacks the recorded backup
-			b.source.setBackup(clearLastSnapshot)
+			b.source.updateBackupStatus(clearLastSnapshot)
 		}
 		if last.Repository != "" && target.Spec.Repository != "" && target.Spec.Repository != last.Repository {
-			b.source.setBackup(clearLastSnapshot)
+			b.source.updateBackupStatus(clearLastSnapshot)
 		}
 
 		due := last.dueIn(o, target.Spec.Repository, time.Now())
@@ -149,16 +149,16 @@ func (b backupSeries) run(ctx context.Context, last backupRecord) {
 			waitForSignal(ctx, b.wake, time.Until(failed.retryAt))
 		case due > 0 && failed.attempt == "":
 			waitForSignal(ctx, b.wake, due)
-		case b.source.awaitData(ctx, requested):
-			err := restic.AwaitLock(ctx, requested, func() error { return b.attemptBackup(ctx, o, target, &last) })
+		case b.source.awaitReadyForBackup(ctx, requested):
+			err := restic.RetryWhileLocked(ctx, requested, func() error { return b.attemptBackup(ctx, o, target, &last) })
 			if ctx.Err() != nil {
 				return
 			}
 			now := last.toReport()
 			served, now.Served, now.Why = o.Requested, o.Requested, failed.record(attempt, err, requested)
-			b.source.setBackup(func(obs *topology.BackupObs) { *obs = now })
+			b.source.updateBackupStatus(func(obs *topology.BackupObs) { *obs = now })
 			if now.Why != "" {
-				b.k.cfg.Logger.Warn("a backup has failed", "copy", o.Copy.String(), "why", now.Why)
+				b.manager.cfg.Logger.Warn("a backup has failed", "copy", o.Copy.String(), "why", now.Why)
 			}
 		}
 	}
@@ -197,9 +197,9 @@ func (b backupSeries) attemptBackup(ctx context.Context, o topology.BackupOrder,
 	if target.Spec.Name == "" {
 		return fmt.Errorf("there is no backup target %q; declare it", o.Backup.To)
 	}
-	b.source.setBackup(func(obs *topology.BackupObs) { obs.Running = true })
+	b.source.updateBackupStatus(func(obs *topology.BackupObs) { obs.Running = true })
 
-	lock := b.k.targetLock(target.Spec.Name)
+	lock := b.manager.targetLock(target.Spec.Name)
 	yield := sync.OnceFunc(func() { <-lock })
 	select {
 	case lock <- struct{}{}:
@@ -208,7 +208,7 @@ func (b backupSeries) attemptBackup(ctx context.Context, o topology.BackupOrder,
 		return ctx.Err()
 	}
 
-	repo, err := b.k.cfg.Repository(ctx, target)
+	repo, err := b.manager.cfg.Repository(ctx, target)
 	if err != nil {
 		return err
 	}
@@ -216,7 +216,7 @@ func (b backupSeries) attemptBackup(ctx context.Context, o topology.BackupOrder,
 	if before.Repository != target.Spec.Repository {
 		before = backupRecord{}
 	}
-	made, failure := b.source.save(ctx, o, repo, before, yield)
+	made, failure := b.source.makeBackup(ctx, o, repo, before, yield)
 	if made.Snapshot == "" {
 		return failure
 	}
@@ -230,7 +230,7 @@ func (b backupSeries) attemptBackup(ctx context.Context, o topology.BackupOrder,
 		err = errors.Join(durable.MkdirAll(filepath.Dir(b.path), 0o700), durable.Replace(b.path, data, 0o600))
 	}
 	if err != nil { // harmless: without the record, a restarted agent just repeats the backup
-		b.k.cfg.Logger.Warn("record a backup", "copy", o.Copy.String(), "error", err)
+		b.manager.cfg.Logger.Warn("record a backup", "copy", o.Copy.String(), "error", err)
 	}
 	return failure
 }
@@ -239,72 +239,74 @@ func backupRecordFromSnapshot(s restic.Snapshot) backupRecord {
 	return backupRecord{Snapshot: s.ID, Taken: s.Taken.UnixMilli(), Vanished: topology.Clip(s.Vanished.String())}
 }
 
-func (h *holder) backupSeries() backupSeries {
-	return backupSeries{k: h.k, source: h, path: filepath.Join(h.k.mirrorDir(h.key), backupFile), wake: h.wakeBackups}
+func (l *localMirror) backupSeries() backupSeries {
+	return backupSeries{manager: l.manager, source: l, path: filepath.Join(l.manager.mirrorDir(l.key), backupFile), wake: l.wakeBackups}
 }
 
-func (h *holder) backupOrder() topology.BackupOrder { return h.currentOrder().BackupOrder() }
-
-func (h *holder) setBackup(change func(*topology.BackupObs)) {
-	h.updateStatus(func(obs *topology.MirrorObs) { change(&obs.Backup) })
+func (l *localMirror) backupAssignment() topology.BackupOrder {
+	return l.currentAssignment().BackupOrder()
 }
 
-// awaitData lets a backup begin once the mirror has finished its initial sync, or at once if a user has requested the
+func (l *localMirror) updateBackupStatus(change func(*topology.BackupObs)) {
+	l.updateStatus(func(obs *topology.MirrorObs) { change(&obs.Backup) })
+}
+
+// awaitReadyForBackup lets a backup begin once the mirror has finished its initial sync, or at once if a user has requested the
 // backup.
-func (h *holder) awaitData(ctx context.Context, requested bool) bool {
-	if requested || h.report().Taken != 0 {
+func (l *localMirror) awaitReadyForBackup(ctx context.Context, userRequested bool) bool {
+	if userRequested || l.report().Taken != 0 {
 		return true
 	}
-	waitForSignal(ctx, h.wakeBackups, clockCheck)
+	waitForSignal(ctx, l.wakeBackups, clockCheck)
 	return false
 }
 
-// save updates the mirror and then backs it up. A failed update does not stop the backup: the source host may be lost,
+// makeBackup updates the mirror and then backs it up. A failed update does not stop the backup: the source host may be lost,
 // leaving the mirror as the only data. In that case save also returns an error, and it skips content that is already backed
 // up.
-func (h *holder) save(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, _ func()) (backupRecord, error) {
-	var old error
-	if err := h.runRound(ctx); err != nil {
-		old = fmt.Errorf("its mirror is old: %s", h.k.describeFailure(h.currentOrder(), err))
-		if taken := h.report().Taken; taken == 0 || taken == last.Taken {
-			return backupRecord{}, old
+func (l *localMirror) makeBackup(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, _ func()) (backupRecord, error) {
+	var staleErr error
+	if err := l.updateOnce(ctx); err != nil {
+		staleErr = fmt.Errorf("its mirror is old: %s", l.manager.describeUpdateFailure(l.currentAssignment(), err))
+		if taken := l.report().Taken; taken == 0 || taken == last.Taken {
+			return backupRecord{}, staleErr
 		}
 	}
-	snapshot, err := h.backUpMirror(ctx, o, repo)
-	return backupRecordFromSnapshot(snapshot), cmp.Or(err, old)
+	snapshot, err := l.backUpMirror(ctx, o, repo)
+	return backupRecordFromSnapshot(snapshot), cmp.Or(err, staleErr)
 }
 
 // backUpMirror runs restic on the volumes in the mirror, and keeps the mirror's tree unchanged meanwhile.
-func (h *holder) backUpMirror(ctx context.Context, o topology.BackupOrder, repo restic.Repository) (restic.Snapshot, error) {
+func (l *localMirror) backUpMirror(ctx context.Context, assignment topology.BackupOrder, repo restic.Repository) (restic.Snapshot, error) {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	h.mu.Lock()
-	h.endBackup = end
-	h.mu.Unlock()
+	l.mu.Lock()
+	l.endBackup = end
+	l.mu.Unlock()
 
-	tree, st, release, err := h.lockMirrorFiles(ctx)
+	tree, st, release, err := l.lockMirrorFiles(ctx)
 	if err != nil {
 		return restic.Snapshot{}, err
 	}
 	defer release()
-	paths, err := volumePaths(tree, o.Volumes)
+	paths, err := volumePaths(tree, assignment.Volumes)
 	if err != nil {
 		return restic.Snapshot{}, err
 	}
 
 	return repo.Backup(ctx, restic.Backup{
-		Subject: backups.Subject(h.k.cfg.Mesh, o.Copy), Labels: h.k.backupLabels(o),
+		BackupSource: backups.SnapshotSubjectForCopy(l.manager.cfg.Mesh, assignment.Copy), Labels: l.manager.backupLabels(assignment),
 		Dir: tree, Paths: paths, Taken: st.Taken, UID: os.Getuid(), GID: os.Getgid(), Lineage: st.Label, OnDisk: st.Bytes,
 		Progress: func(done, total int64) {
-			h.mu.Lock()
-			defer h.mu.Unlock()
-			h.obs.Backup.Done, h.obs.Backup.Total = done, total
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			l.obs.Backup.Done, l.obs.Backup.Total = done, total
 		},
 	})
 }
 
-func (k *Keeper) backupLabels(o topology.BackupOrder) restic.Labels {
-	l := restic.Labels{MeshID: k.cfg.MeshID}
+func (mgr *Manager) backupLabels(o topology.BackupOrder) restic.Labels {
+	l := restic.Labels{MeshID: mgr.cfg.MeshID}
 	if o.Backup.Dump == nil {
 		l.Volumes = strings.Join(o.Volumes, " ")
 	}
@@ -313,7 +315,7 @@ func (k *Keeper) backupLabels(o topology.BackupOrder) restic.Labels {
 
 // volumePaths returns the paths that a backup includes from a copy's directory, or from its mirror.
 func volumePaths(tree string, volumes []string) ([]string, error) {
-	if dump.Pending(tree) {
+	if dump.IsWaitingToLoad(tree) {
 		return nil, errors.New("the copy has yet to load its dump")
 	}
 	paths := slices.DeleteFunc(slices.Clone(volumes), func(dir string) bool { return !isRealDir(tree, dir) })
@@ -343,13 +345,13 @@ func isRealDir(tree, dir string) bool {
 
 // Restore downloads the requested backup into the empty directory dir. It fails if the volumes in the backup do not match
 // those that the app declares.
-func (k *Keeper) Restore(ctx context.Context, o topology.TransferOrder, dir string, progress func(done, total int64)) error {
-	s, _ := k.currentAssignments()
+func (mgr *Manager) Restore(ctx context.Context, o topology.TransferOrder, dir string, progress func(done, total int64)) error {
+	s, _ := mgr.currentAssignments()
 	target, ok := s.Target(o.Source.Target)
 	if !ok {
 		return fmt.Errorf("there is no backup target %q; declare it", o.Source.Target)
 	}
-	repo, err := k.cfg.Repository(ctx, target)
+	repo, err := mgr.cfg.Repository(ctx, target)
 	if err != nil {
 		return err
 	}
@@ -359,9 +361,9 @@ func (k *Keeper) Restore(ctx context.Context, o topology.TransferOrder, dir stri
 	}
 
 	if o.Source.Dump != "" {
-		return stageDump(dir, o)
+		return prepareRestoredDump(dir, o)
 	}
-	if err := MatchBackupVolumes(dir, o.Spec.VolumeDirs()); err != nil {
+	if err := AlignBackupVolumeDirs(dir, o.Spec.VolumeDirs()); err != nil {
 		return err
 	}
 
@@ -373,50 +375,52 @@ func (k *Keeper) Restore(ctx context.Context, o topology.TransferOrder, dir stri
 	return os.Chown(dir, o.Source.UID, o.Source.GID)
 }
 
-// stageDump prepares a restored dump for the copy's next start. It fails if less space is free than the dump takes, because
+// prepareRestoredDump prepares a restored dump for the copy's next start. It fails if less space is free than the dump takes, because
 // the loaded data is seldom smaller.
-func stageDump(dir string, o topology.TransferOrder) error {
+func prepareRestoredDump(dir string, o topology.TransferOrder) error {
 	if len(o.Load) == 0 {
 		return fmt.Errorf("app %s no longer declares backup.dump", o.Source.Dump)
 	}
-	size, err := dump.Stage(dir, restic.DumpName, o.Load)
-	if free := durable.Free(dir); err == nil && free < size {
-		return &transfer.RoomError{Dir: dir, Need: 2 * size, Free: free + size}
+	size, err := dump.MarkForLoading(dir, restic.DumpName, o.Load)
+	if free := durable.AvailableBytes(dir); err == nil && free < size {
+		return &transfer.FreeSpaceError{Dir: dir, Need: 2 * size, Free: free + size}
 	}
 	return err
 }
 
-// MatchVolumes checks that restored data in tree fits the volume directories that an app wants. If both the data and the app
+// AlignVolumeDirs checks that restored data in tree fits the volume directories that an app wants. If both the data and the app
 // have exactly one volume, it renames that directory to match.
-func MatchVolumes(tree string, wanted []string) error { return matchVolumes(tree, wanted, false) }
+func AlignVolumeDirs(tree string, wanted []string) error { return alignVolumeDirs(tree, wanted, false) }
 
-// MatchBackupVolumes is like MatchVolumes, for data restored from a backup. The difference concerns the "state" directory,
+// AlignBackupVolumeDirs is like AlignVolumeDirs, for data restored from a backup. The difference concerns the "state" directory,
 // which every copy has but which need not be a volume. A backup contains only volumes, so here it always counts as one.
-func MatchBackupVolumes(tree string, wanted []string) error { return matchVolumes(tree, wanted, true) }
+func AlignBackupVolumeDirs(tree string, wanted []string) error {
+	return alignVolumeDirs(tree, wanted, true)
+}
 
-func matchVolumes(tree string, wanted []string, stateIsVolume bool) error {
-	have := []string{"state"}
+func alignVolumeDirs(tree string, wanted []string, stateIsVolume bool) error {
+	present := []string{"state"}
 	entries, _ := os.ReadDir(filepath.Join(tree, "volumes")) // the volumes directory may not exist
 	for _, e := range entries {
-		have = append(have, filepath.Join("volumes", e.Name()))
+		present = append(present, filepath.Join("volumes", e.Name()))
 	}
-	have = slices.DeleteFunc(have, func(dir string) bool { return !isRealDir(tree, dir) })
-	if len(have) > 1 && have[0] == "state" && isEmptyDir(filepath.Join(tree, "state")) { // every copy has a state directory, which is usually empty
-		have = have[1:]
+	present = slices.DeleteFunc(present, func(dir string) bool { return !isRealDir(tree, dir) })
+	if len(present) > 1 && present[0] == "state" && isEmptyDir(filepath.Join(tree, "state")) { // every copy has a state directory, which is usually empty
+		present = present[1:]
 	}
 
 	// Detect a renamed volume: the app declares a volume that the data lacks, while the data has files in a directory that
 	// the app does not declare.
-	unseen := slices.DeleteFunc(slices.Clone(have), func(dir string) bool { return slices.Contains(wanted, dir) })
+	unseen := slices.DeleteFunc(slices.Clone(present), func(dir string) bool { return slices.Contains(wanted, dir) })
 	lacking := slices.ContainsFunc(wanted, func(dir string) bool { return !isRealDir(tree, dir) })
 	renamed := lacking && slices.ContainsFunc(unseen, func(dir string) bool {
 		return (dir != "state" || stateIsVolume) && !isEmptyDir(filepath.Join(tree, dir))
 	})
 	switch {
-	case len(unseen) < len(have) && !renamed:
+	case len(unseen) < len(present) && !renamed:
 		return nil
-	case len(have) != 1 || len(wanted) != 1:
-		return fmt.Errorf("the data has the directories %q, and the app's volumes are %q; give the volumes the names and paths that they had", have, wanted)
+	case len(present) != 1 || len(wanted) != 1:
+		return fmt.Errorf("the data has the directories %q, and the app's volumes are %q; give the volumes the names and paths that they had", present, wanted)
 	}
 
 	root, err := os.OpenRoot(tree)
@@ -425,8 +429,8 @@ func matchVolumes(tree string, wanted []string, stateIsVolume bool) error {
 	}
 	defer root.Close()
 	_ = root.Remove(wanted[0]) // an empty state directory may be in the way of the rename
-	err = errors.Join(root.MkdirAll(filepath.Dir(wanted[0]), 0o700), root.Rename(have[0], wanted[0]))
-	_ = root.Rename(have[0]+workload.SourceRecord, wanted[0]+workload.SourceRecord) // move the marker of a prefilled volume too; it usually does not exist
+	err = errors.Join(root.MkdirAll(filepath.Dir(wanted[0]), 0o700), root.Rename(present[0], wanted[0]))
+	_ = root.Rename(present[0]+workload.SourceRecord, wanted[0]+workload.SourceRecord) // move the marker of a prefilled volume too; it usually does not exist
 	return err
 }
 

@@ -71,7 +71,7 @@ func TestMatchVolumes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := MatchVolumes(tree, c.wanted); (err == nil) != c.fits || isRealDir(tree, c.wanted[0]+"/rows") != c.fits {
+		if err := AlignVolumeDirs(tree, c.wanted); (err == nil) != c.fits || isRealDir(tree, c.wanted[0]+"/rows") != c.fits {
 			t.Errorf("%q for %q: %v", c.have, c.wanted, err)
 		}
 	}
@@ -83,10 +83,10 @@ func TestBackupDoesNotFitAVolumeThatHasGotAPath(t *testing.T) {
 	if err := errors.Join(os.MkdirAll(tree+"/state/rows", 0o755), os.MkdirAll(tree+"/volumes/uploads/photos", 0o755)); err != nil {
 		t.Fatal(err)
 	}
-	if MatchBackupVolumes(tree, wanted) == nil {
+	if AlignBackupVolumeDirs(tree, wanted) == nil {
 		t.Error("the app would start without its rows")
 	}
-	if err := MatchVolumes(tree, wanted); err != nil {
+	if err := AlignVolumeDirs(tree, wanted); err != nil {
 		t.Errorf("kept data, whose state directory need not be a volume: %v", err)
 	}
 }

@@ -27,8 +27,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// Owner decides which data on this host is overwritten, kept or deleted. Package agent/data implements it.
-type Owner interface {
+// DataManager decides which data on this host is overwritten, kept or deleted. Package agent/data implements it.
+type DataManager interface {
 	// Source locates the data of a local copy, for a mirror update or a backup. It fails unless the data on disk is the
 	// expected one. The last argument is the data version that the receiving mirror currently has, if any.
 	Source(id workload.CopyID, want topology.Data, mirror topology.Lineage) (Source, error)
@@ -42,7 +42,7 @@ type Owner interface {
 	// Promised reports whether a copy is about to start on the files of a mirror, so that the mirror must be kept.
 	Promised(id workload.CopyID, mirror uint64) bool
 	// NoRoom describes a lack of disk space on this host to the user.
-	NoRoom(*transfer.RoomError) string
+	NoRoom(*transfer.FreeSpaceError) string
 }
 
 // Source describes the data of a local copy that is about to be mirrored or backed up.
@@ -53,13 +53,13 @@ type Source struct {
 	Bytes   int64  // size of the data when it was last measured; 0 if unknown
 }
 
-// Config configures a Keeper.
+// Config configures a Manager.
 type Config struct {
 	Host, Mesh, MeshID string
 	// Dir stores the mirrors and the backup records, and is created on demand. It must be on the same file system as the
 	// copies' directories.
 	Dir   string
-	Owner Owner
+	Owner DataManager
 	// Home returns the HTTP client and URL for fetching a mirror's updates from the host that has the original data.
 	Home func(topology.MirrorOrder) (client *http.Client, url string, err error)
 	// Pause suspends the processes that write to the data of the given local copies, so that a mirror gets a consistent
@@ -68,7 +68,7 @@ type Config struct {
 	// Ready reports whether a local copy is ready. Dump runs a command in the copy's environment, and writes its output to
 	// w.
 	Ready    func(workload.CopyID) bool
-	Selected func(id workload.CopyID, port string) bool // reports whether a local copy is selected to serve a port; see copies.Manager.Selected
+	Selected func(id workload.CopyID, port string) bool // reports whether a local copy is selected to serve a port; see copies.Manager.IsSelectedForTraffic
 	Dump     func(ctx context.Context, id workload.CopyID, argv []string, w io.Writer) error
 	// Repository returns the restic repository of a backup target, with its secrets.
 	Repository func(context.Context, topology.TargetOrder) (restic.Repository, error)
@@ -79,8 +79,8 @@ type Config struct {
 
 type pauseFunc = func(ctx context.Context, ids []workload.CopyID, limit time.Duration) (workload.Pause, error)
 
-// Keeper manages the mirrors and backups that a host makes. Its methods may be called from any goroutine.
-type Keeper struct {
+// Manager manages the mirrors and backups that a host makes. Its methods may be called from any goroutine.
+type Manager struct {
 	cfg  Config
 	wake chan struct{} // cap 1: the assignments have changed
 
@@ -89,11 +89,11 @@ type Keeper struct {
 	mu             sync.Mutex
 	assigned       topology.HostAssignments
 	hasAssignments bool // Set was called
-	holders        map[mirrorKey]*holder
-	homes          map[topology.CopyKey]*localCopyBackups
+	localMirrors   map[mirrorKey]*localMirror
+	localBackups   map[topology.CopyKey]*localCopyBackups
 	senders        map[string]dirSender // by senderName
-	captures       map[captureKey]*jointCapture
-	quietPeriods   map[topology.CopyKey]quietPeriod
+	groupSnapshots map[groupSnapshotKey]*groupSnapshot
+	quietPeriods   map[topology.CopyKey]periodWithoutWrites
 	targetLocks    map[string]chan struct{} // lets one backup run at a time, by name of the backup target
 }
 
@@ -103,83 +103,87 @@ type mirrorKey struct {
 	id   uint64 // the mirror's ID, from topology.Holder.ID
 }
 
-func keyOf(o topology.MirrorOrder) mirrorKey { return mirrorKey{workload.CopyID(o.Copy), o.Holder.ID} }
+func mirrorKeyOf(assignment topology.MirrorOrder) mirrorKey {
+	return mirrorKey{workload.CopyID(assignment.Copy), assignment.Holder.ID}
+}
 
-func (n mirrorKey) String() string { return fmt.Sprintf("%s.%d.%d", n.copy.App, n.copy.N, n.id) }
+func (k mirrorKey) String() string { return fmt.Sprintf("%s.%d.%d", k.copy.App, k.copy.N, k.id) }
 
-func parseMirrorKey(s string) (n mirrorKey, ok bool) {
+func parseMirrorKey(s string) (key mirrorKey, ok bool) {
 	app, numbers, _ := strings.Cut(s, ".")
-	n.copy.App = app
-	_, err := fmt.Sscanf(numbers, "%d.%d", &n.copy.N, &n.id)
-	return n, err == nil && n.String() == s
+	key.copy.App = app
+	_, err := fmt.Sscanf(numbers, "%d.%d", &key.copy.N, &key.id)
+	return key, err == nil && key.String() == s
 }
 
 // Directories in Config.Dir.
 const (
-	heldDir = "mirrors" // has one transfer.Mirror directory per mirror, named APP.N.ID
-	sentDir = "senders" // has the work directory of each transfer.Sender, named APP.N.ID.HOLDER
-	homeDir = "backups" // has the backupRecord of each local copy, named APP.N.json
+	mirrorsDir       = "mirrors" // has one transfer.Mirror directory per mirror, named APP.N.ID
+	sentDir          = "senders" // has the work directory of each transfer.Sender, named APP.N.ID.HOLDER
+	backupRecordsDir = "backups" // has the backupRecord of each local copy, named APP.N.json
 )
 
 // sweepRetry is the wait before another attempt to remove a directory that is no longer needed.
 const sweepRetry = 20 * time.Second
 
-// New returns a Keeper. It does nothing before Run.
-func New(cfg Config) *Keeper {
-	return &Keeper{
+// New returns a Manager. It does nothing before Run.
+func New(cfg Config) *Manager {
+	return &Manager{
 		cfg: cfg, wake: make(chan struct{}, 1), targetLocks: map[string]chan struct{}{},
-		holders: map[mirrorKey]*holder{}, homes: map[topology.CopyKey]*localCopyBackups{},
-		senders: map[string]dirSender{}, captures: map[captureKey]*jointCapture{},
+		localMirrors: map[mirrorKey]*localMirror{}, localBackups: map[topology.CopyKey]*localCopyBackups{},
+		senders: map[string]dirSender{}, groupSnapshots: map[groupSnapshotKey]*groupSnapshot{},
 	}
 }
 
-func (k *Keeper) mirrorDir(n mirrorKey) string { return filepath.Join(k.cfg.Dir, heldDir, n.String()) }
+func (mgr *Manager) mirrorDir(key mirrorKey) string {
+	return filepath.Join(mgr.cfg.Dir, mirrorsDir, key.String())
+}
 
-// Set replaces the current assignments. A host that is being removed from the mesh drops its mirrors and backups once it is
+// SetAssignments replaces the current assignments. A host that is being removed from the mesh drops its mirrors and backups once it is
 // drained.
-func (k *Keeper) Set(s topology.HostAssignments) {
+func (mgr *Manager) SetAssignments(s topology.HostAssignments) {
 	if s.Removing && s.Drain == topology.DrainDrained {
 		s.Mirrors, s.Backups = nil, nil
 	}
-	k.mu.Lock()
-	k.assigned, k.hasAssignments = s, true
-	k.mu.Unlock()
-	wakeup.Send(k.wake)
+	mgr.mu.Lock()
+	mgr.assigned, mgr.hasAssignments = s, true
+	mgr.mu.Unlock()
+	wakeup.Send(mgr.wake)
 }
 
-func (k *Keeper) currentAssignments() (s topology.HostAssignments, heard bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.assigned, k.hasAssignments
+func (mgr *Manager) currentAssignments() (s topology.HostAssignments, received bool) {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	return mgr.assigned, mgr.hasAssignments
 }
 
 // targetLock returns the lock, a channel of cap 1, that is held while a backup to a target runs. Each target has its own,
 // because one target's storage may stall.
-func (k *Keeper) targetLock(target string) chan struct{} {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.targetLocks[target] == nil {
-		k.targetLocks[target] = make(chan struct{}, 1)
+func (mgr *Manager) targetLock(target string) chan struct{} {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	if mgr.targetLocks[target] == nil {
+		mgr.targetLocks[target] = make(chan struct{}, 1)
 	}
-	return k.targetLocks[target]
+	return mgr.targetLocks[target]
 }
 
 // Run maintains the mirrors and backups that the assignments order, until ctx ends.
-func (k *Keeper) Run(ctx context.Context) error {
-	defer k.reconcile(ctx, topology.HostAssignments{})
+func (mgr *Manager) Run(ctx context.Context) error {
+	defer mgr.reconcile(ctx, topology.HostAssignments{})
 	for {
 		var retry <-chan time.Time
-		if s, heard := k.currentAssignments(); heard {
-			k.reconcile(ctx, s)
-			if err := k.removeUnassignedData(s); err != nil {
-				k.cfg.Logger.Debug("remove a mirror that is no longer ordered", "error", err)
+		if s, heard := mgr.currentAssignments(); heard {
+			mgr.reconcile(ctx, s)
+			if err := mgr.removeUnassignedData(s); err != nil {
+				mgr.cfg.Logger.Debug("remove a mirror that is no longer ordered", "error", err)
 				retry = time.After(sweepRetry)
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-k.wake:
+		case <-mgr.wake:
 		case <-retry:
 		}
 	}
@@ -187,110 +191,112 @@ func (k *Keeper) Run(ctx context.Context) error {
 
 // reconcile starts, updates and stops the goroutines that maintain mirrors and make backups, so that they match the
 // assignments.
-func (k *Keeper) reconcile(ctx context.Context, s topology.HostAssignments) {
-	k.reconcileLocalBackups(ctx, s.Backups)
+func (mgr *Manager) reconcile(ctx context.Context, s topology.HostAssignments) {
+	mgr.reconcileLocalBackups(ctx, s.Backups)
 
-	ended := k.allHolders()
+	ended := mgr.allLocalMirrors()
 	for _, o := range s.Mirrors {
-		n := keyOf(o)
-		if o.Holder.Host != k.cfg.Host {
+		n := mirrorKeyOf(o)
+		if o.Holder.Host != mgr.cfg.Host {
 			continue
 		}
 		if h := ended[n]; h != nil {
 			delete(ended, n)
-			h.update(o)
+			h.setAssignment(o)
 			continue
 		}
-		h := startHolder(ctx, k, o)
-		k.mu.Lock()
-		k.holders[n] = h
-		k.mu.Unlock()
+		h := startLocalMirror(ctx, mgr, o)
+		mgr.mu.Lock()
+		mgr.localMirrors[n] = h
+		mgr.mu.Unlock()
 	}
 
 	for n, h := range ended {
 		h.close()
-		k.mu.Lock()
-		delete(k.holders, n)
-		k.mu.Unlock()
+		mgr.mu.Lock()
+		delete(mgr.localMirrors, n)
+		mgr.mu.Unlock()
 	}
 }
 
-func (k *Keeper) allHolders() map[mirrorKey]*holder {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return maps.Clone(k.holders)
+func (mgr *Manager) allLocalMirrors() map[mirrorKey]*localMirror {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	return maps.Clone(mgr.localMirrors)
 }
 
 var errPromised = errors.New("a copy is to start on it")
 
 // removeUnassignedData cleans up the files of mirrors and backups that are no longer assigned to this host. A mirror's data
 // is moved to the removed/ directory rather than deleted, because it may be all that is left of a copy's data.
-func (k *Keeper) removeUnassignedData(s topology.HostAssignments) (err error) {
-	k.dirMu.Lock()
-	defer k.dirMu.Unlock()
+func (mgr *Manager) removeUnassignedData(s topology.HostAssignments) (err error) {
+	mgr.dirMu.Lock()
+	defer mgr.dirMu.Unlock()
 
-	sent, _ := os.ReadDir(filepath.Join(k.cfg.Dir, sentDir)) // the directory may not exist
+	sent, _ := os.ReadDir(filepath.Join(mgr.cfg.Dir, sentDir)) // the directory may not exist
 	for _, e := range sent {
-		if !slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return o.Home == k.cfg.Host && senderName(o) == e.Name() }) {
-			k.closeSender(e.Name())
-			err = errors.Join(err, os.RemoveAll(filepath.Join(k.cfg.Dir, sentDir, e.Name())))
+		if !slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return o.Home == mgr.cfg.Host && senderName(o) == e.Name() }) {
+			mgr.closeSender(e.Name())
+			err = errors.Join(err, os.RemoveAll(filepath.Join(mgr.cfg.Dir, sentDir, e.Name())))
 		}
 	}
 
-	records, _ := os.ReadDir(filepath.Join(k.cfg.Dir, homeDir))
+	records, _ := os.ReadDir(filepath.Join(mgr.cfg.Dir, backupRecordsDir))
 	for _, e := range records {
 		if !slices.ContainsFunc(s.Backups, func(o topology.BackupOrder) bool { return strings.HasPrefix(e.Name(), backupRecordFileName(o.Copy)) }) {
-			err = errors.Join(err, os.Remove(filepath.Join(k.cfg.Dir, homeDir, e.Name())))
+			err = errors.Join(err, os.Remove(filepath.Join(mgr.cfg.Dir, backupRecordsDir, e.Name())))
 		}
 	}
 
-	held, _ := os.ReadDir(filepath.Join(k.cfg.Dir, heldDir))
+	held, _ := os.ReadDir(filepath.Join(mgr.cfg.Dir, mirrorsDir))
 	for _, e := range held {
 		n, ok := parseMirrorKey(e.Name())
 		switch {
-		case !ok, slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return o.Holder.Host == k.cfg.Host && keyOf(o) == n }):
-		case k.cfg.Owner.Promised(n.copy, n.id):
+		case !ok, slices.ContainsFunc(s.Mirrors, func(o topology.MirrorOrder) bool { return o.Holder.Host == mgr.cfg.Host && mirrorKeyOf(o) == n }):
+		case mgr.cfg.Owner.Promised(n.copy, n.id):
 			err = errors.Join(err, errPromised)
 		default:
-			err = errors.Join(err, k.setAside(n))
+			err = errors.Join(err, mgr.moveMirrorToRemovedDir(n))
 		}
 	}
 	return err
 }
 
-// setAside discards a mirror that is no longer needed. The data of a complete mirror is retained in the removed/ directory.
+// moveMirrorToRemovedDir discards a mirror that is no longer needed. The data of a complete mirror is retained in the removed/ directory.
 // Everything else is deleted.
-func (k *Keeper) setAside(n mirrorKey) error {
-	return k.handOverAndDeleteMirror(context.Background(), n, func(tree string, st transfer.MirrorState) error { return k.cfg.Owner.SetMirrorAside(n.copy, tree, st) })
+func (mgr *Manager) moveMirrorToRemovedDir(key mirrorKey) error {
+	return mgr.handOverAndDeleteMirror(context.Background(), key, func(tree string, st transfer.MirrorState) error {
+		return mgr.cfg.Owner.SetMirrorAside(key.copy, tree, st)
+	})
 }
 
 // handOverAndDeleteMirror deletes the directory of a mirror that is no longer in use. If the mirror is complete, the
 // callback first gets the chance to move its files elsewhere.
-func (k *Keeper) handOverAndDeleteMirror(ctx context.Context, n mirrorKey, take func(tree string, st transfer.MirrorState) error) error {
-	m, err := transfer.OpenMirror(transfer.MirrorConfig{Dir: k.mirrorDir(n)})
+func (mgr *Manager) handOverAndDeleteMirror(ctx context.Context, key mirrorKey, moveFiles func(tree string, st transfer.MirrorState) error) error {
+	m, err := transfer.OpenMirror(transfer.MirrorConfig{Dir: mgr.mirrorDir(key)})
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(m.Surrender(ctx, take), m.Close()); err != nil {
+	if err := errors.Join(m.MoveDataOut(ctx, moveFiles), m.Close()); err != nil {
 		return err
 	}
-	return transfer.Remove(k.mirrorDir(n))
+	return transfer.Remove(mgr.mirrorDir(key))
 }
 
-// Clear stops all mirrors and moves them to removed/, for a host that is being removed from the mesh.
-func (k *Keeper) Clear() error {
-	for _, h := range k.allHolders() {
+// RemoveAllMirrors stops all mirrors and moves them to removed/, for a host that is being removed from the mesh.
+func (mgr *Manager) RemoveAllMirrors() error {
+	for _, h := range mgr.allLocalMirrors() {
 		h.close()
 	}
-	return k.removeUnassignedData(topology.HostAssignments{})
+	return mgr.removeUnassignedData(topology.HostAssignments{})
 }
 
 // Reports returns the state of the mirrors that this host holds, in the order of its assignments.
-func (k *Keeper) Reports() (list []topology.MirrorObs) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for _, o := range k.assigned.Mirrors {
-		if h := k.holders[keyOf(o)]; h != nil && o.Holder.Host == k.cfg.Host {
+func (mgr *Manager) Reports() (list []topology.MirrorObs) {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	for _, o := range mgr.assigned.Mirrors {
+		if h := mgr.localMirrors[mirrorKeyOf(o)]; h != nil && o.Holder.Host == mgr.cfg.Host {
 			list = append(list, h.report())
 		}
 	}

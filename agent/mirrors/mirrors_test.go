@@ -33,7 +33,7 @@ var db = workload.CopyID{App: "db"}
 // pair is the home and the holder of a mirror of db/0. It is the Owner of both.
 type pair struct {
 	t            *testing.T
-	home, holder *Keeper
+	home, holder *Manager
 	order        topology.MirrorOrder
 	dir          string // of the copy
 
@@ -46,19 +46,19 @@ type pair struct {
 
 // newPair returns a pair with a whole mirror of two volumes. Only a test begins further rounds.
 func newPair(t *testing.T) *pair {
-	p := &pair{t: t, dir: t.TempDir(), lineage: topology.Lineage("").Anew(1), order: topology.MirrorOrder{
+	p := &pair{t: t, dir: t.TempDir(), lineage: topology.Lineage("").RestartHistory(1), order: topology.MirrorOrder{
 		Copy: topology.CopyKey(db), Home: "home", Data: topology.Data{ID: 5}, Holder: topology.Holder{Host: "holder", ID: 7},
 		Mirror: intent.Mirror{Every: intent.Hour, MaxPause: intent.Minute}, Volumes: []string{"data", "spool"},
 	}}
 	p.write("data/row", "first")
 	p.write("spool/job", "job")
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if serve, err := p.home.Serve(p.order.Holder, db); err == nil {
+		if serve, err := p.home.MirrorUpdateHandler(p.order.Holder, db); err == nil {
 			serve.ServeHTTP(w, r)
 		}
 	}))
 	t.Cleanup(srv.Close)
-	start := func(host string) *Keeper {
+	start := func(host string) *Manager {
 		k := New(Config{
 			Host: host, Dir: t.TempDir(), Owner: p, Changed: func() {}, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 			Home: func(topology.MirrorOrder) (*http.Client, string, error) { return srv.Client(), srv.URL, nil },
@@ -67,7 +67,7 @@ func newPair(t *testing.T) *pair {
 				return pause, nil
 			},
 		})
-		k.Set(topology.HostAssignments{Mirrors: []topology.MirrorOrder{p.order}})
+		k.SetAssignments(topology.HostAssignments{Mirrors: []topology.MirrorOrder{p.order}})
 		var running sync.WaitGroup
 		running.Go(func() { _ = k.Run(t.Context()) })
 		t.Cleanup(running.Wait)
@@ -75,7 +75,7 @@ func newPair(t *testing.T) *pair {
 	}
 	p.home = start("home")
 	p.holder = start("holder")
-	waittest.Until(t, "a whole mirror", func() bool { return p.holder.Whole(db) != 0 })
+	waittest.Until(t, "a whole mirror", func() bool { return p.holder.FindCompleteMirror(db) != 0 })
 	return p
 }
 
@@ -96,7 +96,7 @@ func (p *pair) Advance(workload.CopyID, topology.Data) (l topology.Lineage, _ er
 }
 
 func (p *pair) Overwrites(_ topology.MirrorOrder, held transfer.MirrorState, arriving topology.Lineage) bool {
-	return topology.Lineage(held.Label).Compare(arriving).OneLine()
+	return topology.Lineage(held.Label).Compare(arriving).IsLinearHistory()
 }
 
 func (p *pair) SetMirrorAside(_ workload.CopyID, tree string, _ transfer.MirrorState) error {
@@ -111,7 +111,7 @@ func (p *pair) Promised(workload.CopyID, uint64) (is bool) {
 	return is
 }
 
-func (p *pair) NoRoom(*transfer.RoomError) string { return "no room" }
+func (p *pair) NoRoom(*transfer.FreeSpaceError) string { return "no room" }
 
 func (p *pair) setAside() (trees []string) {
 	p.locked(func() { trees = slices.Clone(p.aside) })
@@ -130,9 +130,13 @@ func (p *pair) must(err error) {
 	}
 }
 
-func (p *pair) round() error { return p.holder.allHolders()[keyOf(p.order)].runRound(p.t.Context()) }
+func (p *pair) round() error {
+	return p.holder.allLocalMirrors()[mirrorKeyOf(p.order)].updateOnce(p.t.Context())
+}
 
-func (p *pair) tree() string { return filepath.Join(p.holder.mirrorDir(keyOf(p.order)), transfer.Data) }
+func (p *pair) tree() string {
+	return filepath.Join(p.holder.mirrorDir(mirrorKeyOf(p.order)), transfer.Data)
+}
 
 func (p *pair) has(tree, name, want string) {
 	p.t.Helper()
@@ -155,7 +159,7 @@ func TestRoundOverwritesAnAncestor(t *testing.T) {
 func TestForkedMirrorIsSetAsideUnlessPromised(t *testing.T) {
 	p := newPair(t)
 	p.write("data/row", "restored")
-	p.locked(func() { p.lineage, p.promised = p.lineage.Anew(2), true })
+	p.locked(func() { p.lineage, p.promised = p.lineage.RestartHistory(2), true })
 	if err := p.round(); !errors.Is(err, errNoAncestor) {
 		t.Errorf("a round of a promised mirror: %v", err)
 	}
@@ -169,11 +173,11 @@ func TestForkedMirrorIsSetAsideUnlessPromised(t *testing.T) {
 func TestMirrorWithoutAnOrderIsSetAsideUnlessPromised(t *testing.T) {
 	p := newPair(t)
 	p.locked(func() { p.promised = true })
-	if err := p.holder.Clear(); !errors.Is(err, errPromised) {
+	if err := p.holder.RemoveAllMirrors(); !errors.Is(err, errPromised) {
 		t.Errorf("clear a promised mirror: %v", err)
 	}
 	p.locked(func() { p.promised = false })
-	p.holder.Set(topology.HostAssignments{})
+	p.holder.SetAssignments(topology.HostAssignments{})
 	waittest.Until(t, "the mirror is set aside", func() bool { return len(p.setAside()) > 0 })
 	p.has(p.setAside()[0], "data/row", "first")
 }
@@ -181,14 +185,14 @@ func TestMirrorWithoutAnOrderIsSetAsideUnlessPromised(t *testing.T) {
 func TestRecoveryStopsTheRoundsAndTakesTheTree(t *testing.T) {
 	p := newPair(t)
 	recovery := topology.TransferOrder{App: db.App, Transfer: topology.Transfer{Source: topology.Source{Holder: p.order.Holder}}}
-	p.holder.Set(topology.HostAssignments{Mirrors: []topology.MirrorOrder{p.order}, Transfers: []topology.TransferOrder{recovery}})
+	p.holder.SetAssignments(topology.HostAssignments{Mirrors: []topology.MirrorOrder{p.order}, Transfers: []topology.TransferOrder{recovery}})
 	p.write("data/row", "of a home that returns")
 	if err := p.round(); !errors.Is(err, errRecovering) {
 		t.Errorf("a round during a recovery: %v", err)
 	}
 	to := filepath.Join(t.TempDir(), "copy")
 	for range 2 { // as after a crash
-		p.must(p.holder.Take(t.Context(), db, p.order.Holder.ID, to))
+		p.must(p.holder.PromoteMirror(t.Context(), db, p.order.Holder.ID, to))
 		p.has(to, "data/row", "first")
 	}
 }
@@ -200,7 +204,7 @@ func TestEmptiedVolumeKeepsOnlyItsOwnFiles(t *testing.T) {
 	p.must(p.round())
 	p.has(p.tree(), "data/row", "the second")
 	p.has(p.tree(), "spool/job", "job")
-	if _, err := p.holder.Refresh(t.Context(), db, p.order.Holder.ID); !errors.Is(err, ErrUnfit) {
+	if _, err := p.holder.UpdateMirrorNow(t.Context(), db, p.order.Holder.ID); !errors.Is(err, ErrUnfit) {
 		t.Errorf("a move would bring the job back: %v", err)
 	}
 	p.must(os.Remove(filepath.Join(p.dir, "data/row")))
@@ -231,37 +235,39 @@ func TestLastRoundFollowsEachStop(t *testing.T) {
 		text := fmt.Sprint("the last write of run ", run)
 		p.write("data/row", text)
 		stopped := func(workload.CopyID) (uint64, bool) { return run, true }
-		rests := p.home.Rests(stopped)
-		if again := p.home.Rests(stopped); len(rests) != 1 || !slices.Equal(rests, again) || p.home.Sent() {
-			t.Fatalf("%v, then %v; sent: %t", rests, again, p.home.Sent())
+		rests := p.home.CopiesWithoutWriters(stopped)
+		if again := p.home.CopiesWithoutWriters(stopped); len(rests) != 1 || !slices.Equal(rests, again) || p.home.AllStoppedCopiesMirrored() {
+			t.Fatalf("%v, then %v; sent: %t", rests, again, p.home.AllStoppedCopiesMirrored())
 		}
 		rests[0].Since += int64(run) // both stops may fall into one millisecond
-		p.holder.Fetch(rests)
-		waittest.Until(t, "the last round", func() bool { return p.holder.Reports()[0].Served == rests[0].Since && p.home.Sent() })
+		p.holder.TriggerFinalUpdates(rests)
+		waittest.Until(t, "the last round", func() bool {
+			return p.holder.Reports()[0].Served == rests[0].Since && p.home.AllStoppedCopiesMirrored()
+		})
 		p.has(p.tree(), "data/row", text)
 	}
-	if rests := p.home.Rests(func(workload.CopyID) (uint64, bool) { return 0, false }); len(rests) > 0 {
+	if rests := p.home.CopiesWithoutWriters(func(workload.CopyID) (uint64, bool) { return 0, false }); len(rests) > 0 {
 		t.Errorf("a running copy rests: %v", rests)
 	}
 }
 
 func TestFailedLastRoundDoesNotCountAsSent(t *testing.T) {
 	p := newPair(t)
-	p.home.Rests(func(workload.CopyID) (uint64, bool) { return 1, true })
-	serve, err := p.home.Serve(topology.Holder{Host: "holder", ID: 7}, db)
+	p.home.CopiesWithoutWriters(func(workload.CopyID) (uint64, bool) { return 1, true })
+	serve, err := p.home.MirrorUpdateHandler(topology.Holder{Host: "holder", ID: 7}, db)
 	p.must(err)
 
 	answer := httptest.NewRecorder()
 	serve.ServeHTTP(answer, httptest.NewRequest(http.MethodPost, "/", nil)) // the holder's request is cut off
-	if answer.Code == http.StatusOK || p.home.Sent() {
-		t.Errorf("status %d; the home may shut down: %t", answer.Code, p.home.Sent())
+	if answer.Code == http.StatusOK || p.home.AllStoppedCopiesMirrored() {
+		t.Errorf("status %d; the home may shut down: %t", answer.Code, p.home.AllStoppedCopiesMirrored())
 	}
 }
 
 func TestOnlyTheOrderedHolderIsServed(t *testing.T) {
 	p := newPair(t)
 	for _, holder := range []topology.Holder{{Host: "other", ID: 7}, {Host: "holder", ID: 6}} {
-		if _, err := p.home.Serve(holder, db); !errors.Is(err, ErrNotOrdered) {
+		if _, err := p.home.MirrorUpdateHandler(holder, db); !errors.Is(err, ErrNotOrdered) {
 			t.Errorf("%v: %v", holder, err)
 		}
 	}

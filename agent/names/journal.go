@@ -18,8 +18,8 @@ type Cursor struct {
 // maxRecent bounds the earlier tables that a Journal keeps to make patches from.
 const maxRecent = 8
 
-// Read is a host's request for the changes of the names table after the cursor At.
-type Read struct {
+// ChangesRequest is a host's request for the changes of the names table after the cursor At.
+type ChangesRequest struct {
 	At    Cursor
 	Patch bool // the host understands Update.Gone
 }
@@ -35,7 +35,7 @@ type Update struct {
 	Gone map[string][]int `json:"gone,omitempty"`
 }
 
-// Apply returns t with an update applied. The update must be the answer to a Read at t's cursor.
+// Apply returns t with an update applied. The update must be the answer to a ChangesRequest at t's cursor.
 func (t Table) Apply(u Update) Table {
 	next := Table{Range: u.Range, Range6: u.Range6, Apps: map[string]App{}, Network: u.Network}
 	if !u.Whole {
@@ -57,56 +57,56 @@ func (t Table) Apply(u Update) Table {
 // Journal holds the leader's names table, and the version at which each entry last changed. It is not safe for concurrent
 // use.
 type Journal struct {
-	at               Cursor
+	cursor           Cursor
 	oldest           uint64 // the lowest version whose changes are known
 	table            Table
 	changedAt        map[string]uint64 // version of the last change of each app, including removed apps
 	networkChangedAt uint64            // the version at which Table.Network last changed
 
-	recent  []pastTable       // earlier tables from which patches can be made, oldest first
+	recent  []tableSnapshot   // earlier tables from which patches can be made, oldest first
 	patches map[Cursor]Update // cached updates for hosts that have one of the recent tables
 }
 
-// pastTable is an earlier names table that hosts may still have.
-type pastTable struct {
-	at    Cursor
-	table Table
+// tableSnapshot is an earlier names table that hosts may still have.
+type tableSnapshot struct {
+	cursor Cursor
+	table  Table
 }
 
 // NewJournal returns a journal of table. No other journal of the mesh may have the same id.
 func NewJournal(id string, table Table) *Journal {
-	return &Journal{at: Cursor{id, 1}, oldest: 1, table: table, changedAt: map[string]uint64{}, patches: map[Cursor]Update{}}
+	return &Journal{cursor: Cursor{id, 1}, oldest: 1, table: table, changedAt: map[string]uint64{}, patches: map[Cursor]Update{}}
 }
 
 // Remember stores an earlier version of the table, such as the previous leader's last one. Hosts that are still at that
 // version can then be sent a diff instead of the whole table.
-func (j *Journal) Remember(table Table, at Cursor) {
-	if at != (Cursor{}) {
-		j.recent = append(slices.Delete(j.recent, 0, max(len(j.recent)+1-maxRecent, 0)), pastTable{at, table})
+func (j *Journal) Remember(table Table, cursor Cursor) {
+	if cursor != (Cursor{}) {
+		j.recent = append(slices.Delete(j.recent, 0, max(len(j.recent)+1-maxRecent, 0)), tableSnapshot{cursor, table})
 	}
 }
 
-// Answer returns the changes that a host asks for.
-func (j *Journal) Answer(read Read) Update {
-	i := slices.IndexFunc(j.recent, func(e pastTable) bool { return e.at == read.At })
-	if !read.Patch || i < 0 || j.table.Network == nil && j.recent[i].table.Network != nil {
-		return j.Since(read.At)
+// ChangesFor returns the changes that a host asks for.
+func (j *Journal) ChangesFor(req ChangesRequest) Update {
+	i := slices.IndexFunc(j.recent, func(e tableSnapshot) bool { return e.cursor == req.At })
+	if !req.Patch || i < 0 || j.table.Network == nil && j.recent[i].table.Network != nil {
+		return j.Since(req.At)
 	}
-	u, known := j.patches[read.At]
+	u, known := j.patches[req.At]
 	if !known {
 		u = diffTables(j.recent[i].table, j.table)
-		u.Cursor = j.at
-		j.patches[read.At] = u
+		u.Cursor = j.cursor
+		j.patches[req.At] = u
 	}
 	return u
 }
 
 // Cursor returns the current position.
-func (j *Journal) Cursor() Cursor { return j.at }
+func (j *Journal) Cursor() Cursor { return j.cursor }
 
 // Set replaces the table, and reports whether it has changed.
 func (j *Journal) Set(next Table) bool {
-	version := j.at.Version + 1
+	version := j.cursor.Version + 1
 	changed := next.Range != j.table.Range
 	if !next.Network.Equal(j.table.Network) {
 		j.networkChangedAt, changed = version, true
@@ -125,9 +125,9 @@ func (j *Journal) Set(next Table) bool {
 	if !changed {
 		return false
 	}
-	j.Remember(j.table, j.at)
+	j.Remember(j.table, j.cursor)
 	clear(j.patches)
-	j.table, j.at.Version = next, version
+	j.table, j.cursor.Version = next, version
 	if len(j.changedAt) > len(next.Apps)+maxRemoved {
 		j.changedAt, j.oldest = map[string]uint64{}, version
 	}
@@ -137,9 +137,9 @@ func (j *Journal) Set(next Table) bool {
 // Since returns the changes after a cursor. For a cursor of another journal it returns the whole
 // table.
 func (j *Journal) Since(c Cursor) Update {
-	u := Update{Cursor: j.at, Table: j.table}
+	u := Update{Cursor: j.cursor, Table: j.table}
 	gone := j.table.Network == nil && j.networkChangedAt > c.Version // the network was removed, which only a whole table can express
-	if u.Whole = c.Journal != j.at.Journal || c.Version < j.oldest || c.Version > j.at.Version || gone; u.Whole {
+	if u.Whole = c.Journal != j.cursor.Journal || c.Version < j.oldest || c.Version > j.cursor.Version || gone; u.Whole {
 		return u
 	}
 

@@ -14,7 +14,7 @@ func TestHostsHearThatTheNetworkIsGone(t *testing.T) {
 	next.Remember(had, at)
 	for _, j := range []*Journal{same, next} {
 		for _, patch := range []bool{false, true} {
-			if got := had.Apply(j.Answer(Read{At: at, Patch: patch})); got.Network != nil {
+			if got := had.Apply(j.ChangesFor(ChangesRequest{At: at, Patch: patch})); got.Network != nil {
 				t.Errorf("journal %s, patch %v: the host keeps %v", j.Cursor().Journal, patch, got.Network)
 			}
 		}

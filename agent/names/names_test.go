@@ -26,8 +26,8 @@ type mesh struct {
 
 func newMesh(t testing.TB) *mesh {
 	m := &mesh{t, topology.New()}
-	m.apply(topology.Command{Found: &topology.Found{MeshID: "id", Name: "main"}})
-	m.apply(topology.Command{SetLevel: &topology.SetLevel{Level: topology.Level}})
+	m.apply(topology.Command{Found: &topology.InitializeMesh{MeshID: "id", Name: "main"}})
+	m.apply(topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}})
 	for _, h := range []string{"h1", "h2", "h3"} {
 		m.apply(topology.Command{EnrolHost: &topology.EnrolHost{Name: h, ID: h}})
 	}
@@ -56,7 +56,7 @@ func (m *mesh) declare(name string, change func(*intent.App), hosts ...string) {
 		put = append(put, topology.Placement{App: name, N: n, Host: h, Version: app.Version()})
 	}
 	if len(put) > 0 {
-		m.apply(topology.Command{Place: &topology.Place{Put: put}})
+		m.apply(topology.Command{Place: &topology.UpdatePlacements{Put: put}})
 	}
 }
 
@@ -68,14 +68,14 @@ func (m *mesh) reports(hosts ...string) map[string]Reported {
 		for _, p := range m.state.PlacementsOn(h) {
 			ready = append(ready, Ready{p.Key(), Listening{Ports: map[string]int{"http": 20000 + p.N}}})
 		}
-		out[h] = NewReported(addrOf(h), ready)
+		out[h] = IndexReadyCopies(addrOf(h), ready)
 	}
 	return out
 }
 
-func observer(name string, own Reported, down ...string) Observer {
+func observer(name string, own Reported, down ...string) LocalHostState {
 	own.Addr = addrOf(name)
-	return Observer{Name: name, Reported: own, Down: func(h string) bool { return slices.Contains(down, h) }}
+	return LocalHostState{Name: name, Reported: own, Down: func(h string) bool { return slices.Contains(down, h) }}
 }
 
 func backends(v View, app string) string {
@@ -95,12 +95,12 @@ func TestAHostCorrectsTheTable(t *testing.T) {
 	table := Build(m.state, reports, Table{})
 	unaware := Build(m.state, m.reports("h2", "h3"), Table{})
 	confined := maps.Clone(reports)
-	confined["h1"] = NewReported(addrOf("h1"), []Ready{{key("web", 0), Listening{
+	confined["h1"] = IndexReadyCopies(addrOf("h1"), []Ready{{key("web", 0), Listening{
 		Ports: map[string]int{"http": 20000}, Loopback: map[string]netip.Addr{"http": netip.MustParseAddr("127.0.0.1")},
 	}}})
 	for name, c := range map[string]struct {
 		table Table
-		from  Observer
+		from  LocalHostState
 		want  string
 	}{
 		"all are ready":                    {table, observer("h1", reports["h1"]), "[10.0.0.1:20000 10.0.0.2:20001 10.0.0.3:20002]"},
@@ -123,7 +123,7 @@ func TestAHostUsesItsOwnFamily(t *testing.T) {
 	m.declare("web", nil, "h1", "h2")
 	reports := m.reports("h1", "h2")
 	own := Reported{Addr: netip.MustParseAddr("fd00::1"), Ready: reports["h1"].Ready}
-	v := Build(m.state, reports, Table{}).View(Observer{Name: "h1", Reported: own, Down: func(string) bool { return false }})
+	v := Build(m.state, reports, Table{}).View(LocalHostState{Name: "h1", Reported: own, Down: func(string) bool { return false }})
 	if got := backends(v, "web"); got != "[[fd00::1]:20000]" || v.Foreign != "h2" || !m.state.Services().Range6().Contains(v.Services[0].Addr) {
 		t.Errorf("got %s of %+v", got, v)
 	}
@@ -135,12 +135,12 @@ func TestCopiesSurviveAnElection(t *testing.T) {
 	m.declare("shop", func(a *intent.App) { a.After = []string{"db"} })
 	from := observer("h1", Reported{})
 	before := Build(m.state, m.reports("h2"), Table{})
-	if !before.Up("db", from, true) || before.Up("db", from, false) || before.Up("db", observer("h1", Reported{}, "h2"), true) {
+	if !before.IsAppAvailable("db", from, true) || before.IsAppAvailable("db", from, false) || before.IsAppAvailable("db", observer("h1", Reported{}, "h2"), true) {
 		t.Error("db is up only by a current table, and while its host is")
 	}
 	silent := Build(m.state, nil, before)
-	if got := backends(silent.View(from), "db"); got != "[10.0.0.2:20000]" || silent.Up("db", from, true) {
-		t.Errorf("before h2 has reported to the new leader: %s, up %v", got, silent.Up("db", from, true))
+	if got := backends(silent.View(from), "db"); got != "[10.0.0.2:20000]" || silent.IsAppAvailable("db", from, true) {
+		t.Errorf("before h2 has reported to the new leader: %s, up %v", got, silent.IsAppAvailable("db", from, true))
 	}
 	if got := backends(Build(m.state, map[string]Reported{"h2": {}}, silent).View(from), "db"); got != "[]" {
 		t.Errorf("after h2 has reported no ready copy: %s", got)
@@ -151,7 +151,7 @@ func TestOnlyServingCopiesAreListed(t *testing.T) {
 	m := newMesh(t)
 	m.declare("web", func(a *intent.App) { a.Update.Strategy = intent.StrategyBlueGreen }, "h1", "h2", "h3")
 	web, _ := m.state.App("web")
-	m.apply(topology.Command{Place: &topology.Place{Put: []topology.Placement{
+	m.apply(topology.Command{Place: &topology.UpdatePlacements{Put: []topology.Placement{
 		{App: "web", N: 2, Host: "h3", Version: web.Version, Leaving: "drain"},
 		{App: "web", N: 3, Host: "h1", Version: web.Version, Surge: true},
 	}}})

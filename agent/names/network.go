@@ -75,7 +75,7 @@ func buildNetwork(state *topology.State, reports map[string]Reported, previous *
 		if h.Block == 0 {
 			continue
 		}
-		p := Peer{Block: settings.Block(h.Block), Key: h.LinkKey}
+		p := Peer{Block: settings.Subnet(h.Block), Key: h.LinkKey}
 		if r, ok := reports[h.Name]; ok && r.Addr.Is4() {
 			p.Addr = r.Addr
 		} else if old, _ := previous.Peer(h.Name); !ok && old.Block == p.Block {

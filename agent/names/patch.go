@@ -31,8 +31,8 @@ func diffTables(from, to Table) Update {
 }
 
 // diffCopies returns the new or changed copies, and the numbers of the removed ones. Both lists must be ordered by number.
-func diffCopies(before, now []Copy) (changed []Copy, gone []int) {
-	for _, c := range now {
+func diffCopies(before, after []Copy) (changed []Copy, gone []int) {
+	for _, c := range after {
 		for len(before) > 0 && before[0].N < c.N {
 			gone, before = append(gone, before[0].N), before[1:]
 		}

@@ -39,7 +39,7 @@ func TestPatchesLeadToTheLeadersTable(t *testing.T) {
 			"read": func(t *rapid.T) {
 				h := rapid.IntRange(0, 2).Draw(t, "host")
 				var u Update
-				b, _ := json.Marshal(journal.Answer(Read{At: at[h], Patch: h < 2}))
+				b, _ := json.Marshal(journal.ChangesFor(ChangesRequest{At: at[h], Patch: h < 2}))
 				if err := json.Unmarshal(b, &u); err != nil || h == 2 && len(u.Gone) > 0 {
 					t.Fatalf("host %d gets %s, %v", h, b, err)
 				}
@@ -63,7 +63,7 @@ func TestPatchHoldsOnlyTheChangedCopy(t *testing.T) {
 	journal := NewJournal("j", table("h1"))
 	at := journal.Cursor()
 	journal.Set(table("h2"))
-	if got := journal.Answer(Read{At: at, Patch: true}).Apps["web"].Copies; len(got) != 1 || got[0].Host != "h2" {
+	if got := journal.ChangesFor(ChangesRequest{At: at, Patch: true}).Apps["web"].Copies; len(got) != 1 || got[0].Host != "h2" {
 		t.Errorf("the patch has %d copies", len(got))
 	}
 }

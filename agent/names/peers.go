@@ -24,12 +24,14 @@ func addPerCopyAddresses(t Table, state *topology.State, a topology.App) {
 	}
 }
 
-// IsPeer reports whether a copy has a service address of its own, because its app has peers = true.
-func (t Table) IsPeer(key topology.CopyKey) bool { return t.Apps[topology.PeerService(key)].Slot != 0 }
+// HasPerCopyAddress reports whether a copy has a service address of its own, because its app has peers = true.
+func (t Table) HasPerCopyAddress(key topology.CopyKey) bool {
+	return t.Apps[topology.PeerService(key)].Slot != 0
+}
 
 // peerService returns the service for the fixed address of one copy. The address leads to the copy while it runs, ready or
 // not.
-func (t Table) peerService(v View, o Observer, name string, key topology.CopyKey) Service {
+func (t Table) peerService(v View, o LocalHostState, name string, key topology.CopyKey) Service {
 	entry, app := t.Apps[name], t.Apps[key.App]
 	s := Service{App: name, Addr: topology.ServiceAddr(v.Range, entry.Slot)}
 	var running []Copy
@@ -42,13 +44,13 @@ func (t Table) peerService(v View, o Observer, name string, key topology.CopyKey
 		s.Ports = append(s.Ports, o.portWithBackends(p, running))
 	}
 	if v.Network != nil {
-		s.Set, s.Networks, s.Others = app.Set, app.Joined(), o.undeclaredPortBackends(running)
+		s.Set, s.Networks, s.Others = app.Set, app.JoinedNetworks(), o.undeclaredPortBackends(running)
 	}
 	return s
 }
 
-// IsPeer reports whether s is the fixed address of a single copy (peers = true), rather than that of a whole app.
-func (s Service) IsPeer() bool {
+// IsPerCopyAddress reports whether s is the fixed address of a single copy (peers = true), rather than that of a whole app.
+func (s Service) IsPerCopyAddress() bool {
 	_, ok := topology.ParsePeerService(s.App)
 	return ok
 }

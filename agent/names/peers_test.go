@@ -15,7 +15,7 @@ func TestPeersKeepTheirAddresses(t *testing.T) {
 	m.declare("db", peers, "h1", "h2", "h3")
 	m.declare("db-x", nil, "h1")
 	reports := m.reports("h1", "h3")
-	reports["h2"] = NewReported(addrOf("h2"), []Ready{{key("db", 1), Listening{Ports: map[string]int{"http": 20001}, Unready: true}}})
+	reports["h2"] = IndexReadyCopies(addrOf("h2"), []Ready{{key("db", 1), Listening{Ports: map[string]int{"http": 20001}, Unready: true}}})
 	view := func() View { return Build(m.state, reports, Table{}).View(observer("h1", reports["h1"])) }
 	for service, want := range map[string]string{"db": "[10.0.0.1:20000 10.0.0.3:20002]", "db.0": "[10.0.0.1:20000]", "db.1": "[10.0.0.2:20001]"} {
 		if got := backends(view(), service); got != want {
@@ -47,7 +47,7 @@ func TestSelectedPortLeavesHostsThatCannotReport(t *testing.T) {
 	} {
 		reports := m.reports(c.selected...)
 		table := Build(m.state, reports, Table{})
-		table.DropSilent(func(host string) bool { return slices.Contains(c.silent, host) })
+		table.DropStaleRoleClaims(func(host string) bool { return slices.Contains(c.silent, host) })
 		if got := backends(table.View(observer("h3", Reported{}, c.down...)), "db"); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}

@@ -38,8 +38,8 @@ type NetworkID struct {
 	External bool   `json:"external,omitempty"`
 }
 
-// Joined returns the networks that the app is in, by name. There is at least one.
-func (r Reach) Joined() []NetworkID {
+// JoinedNetworks returns the networks that the app is in, by name. There is at least one.
+func (r Reach) JoinedNetworks() []NetworkID {
 	if len(r.Networks) == 0 {
 		return []NetworkID{{Name: intent.DefaultNetwork, Set: r.Set}}
 	}
@@ -65,8 +65,8 @@ func versionsInUse(state *topology.State, a topology.App) []intent.App {
 	return specs
 }
 
-// buildReach returns the network access and DNS settings of each app, keyed by app name.
-func buildReach(state *topology.State, apps []topology.App) map[string]Reach {
+// buildAppNetworkSettings returns the network access and DNS settings of each app, keyed by app name.
+func buildAppNetworkSettings(state *topology.State, apps []topology.App) map[string]Reach {
 	all := make(map[string]Reach, len(apps))
 	refers, hasGuests := map[string][]string{}, map[string]bool{}
 	for _, a := range apps {

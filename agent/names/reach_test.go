@@ -21,13 +21,13 @@ func TestUnreadyCopiesServeOnlyWithoutAReadyOne(t *testing.T) {
 				r.Ready[key] = l
 			}
 		}
-		table, o := Build(m.state, reports, Table{}), Observer{Name: "h1", Reported: reports["h1"], Down: func(string) bool { return false }}
+		table, o := Build(m.state, reports, Table{}), LocalHostState{Name: "h1", Reported: reports["h1"], Down: func(string) bool { return false }}
 		s, _ := table.View(o).Service("web")
 		got := ""
 		for _, b := range s.Ports[0].Backends {
 			got += b.Host + " "
 		}
-		if got += fmt.Sprint("up=", table.Up("web", o, true)); got != want || len(s.Own) != 2 {
+		if got += fmt.Sprint("up=", table.IsAppAvailable("web", o, true)); got != want || len(s.Own) != 2 {
 			t.Errorf("ready on %q: %s with the addresses %v, want %s", ready, got, s.Own, want)
 		}
 		for _, c := range table.Apps["web"].Copies { // hosts of earlier releases read only these fields

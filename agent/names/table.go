@@ -34,14 +34,14 @@ type App struct {
 	Scrape map[string]string      `json:"scrape,omitempty"` // HTTP path at which metrics are scraped, by port name
 	Routed bool                   `json:"routed,omitempty"` // the app has ingress routes, so Copy.Version is set for its copies
 	Asleep bool                   `json:"asleep,omitempty"` // the app has ingress routes but is scaled to zero copies
-	Trial  Trial                  `json:"trial,omitzero"`
+	Trial  MonitoredRollout       `json:"trial,omitzero"`
 
 	Reach
 }
 
-// Trial identifies a rollout whose requests the ingress hosts count, to detect a failing version. It is zero unless
-// topology.App.CountsErrors is true.
-type Trial struct {
+// MonitoredRollout identifies a rollout whose requests the ingress hosts count, to detect a failing version. It is zero unless
+// topology.App.RolloutWatchesErrorRate is true.
+type MonitoredRollout struct {
 	Version string `json:"version"`
 	Started uint64 `json:"started"` // the rollout's Started value, which tells repeated attempts apart
 }
@@ -59,8 +59,8 @@ type Copy struct {
 	// Withdrawn marks a healthy copy that has been taken out of load balancing because it is about to stop. It gets new
 	// connections only as a last resort. Ready is set to false as well, for the sake of older agents that do not know this
 	// field.
-	Withdrawn bool   `json:"withdrawn,omitempty"`
-	Credit    Credit `json:"credit,omitzero"`
+	Withdrawn bool            `json:"withdrawn,omitempty"`
+	Credit    StopDelayCredit `json:"credit,omitzero"`
 	Listening
 }
 
@@ -135,8 +135,8 @@ func (r Reported) versionOf(key topology.CopyKey) string {
 	return r.Version(key)
 }
 
-// NewReported indexes the ready copies of the host at addr.
-func NewReported(addr netip.Addr, ready []Ready) Reported {
+// IndexReadyCopies indexes the ready copies of the host at addr.
+func IndexReadyCopies(addr netip.Addr, ready []Ready) Reported {
 	r := Reported{Addr: addr, Ready: make(map[topology.CopyKey]Listening, len(ready))}
 	for _, c := range ready {
 		r.Ready[c.Copy] = c.Listening
@@ -158,7 +158,7 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 	t := Table{Range: state.Services().Range(), Range6: state.Services().Range6(), Apps: map[string]App{}}
 	var reach map[string]Reach
 	if t.Network = buildNetwork(state, reports, previous.Network); t.Network != nil {
-		reach = buildReach(state, apps)
+		reach = buildAppNetworkSettings(state, apps)
 	}
 
 	for _, a := range apps {
@@ -172,11 +172,11 @@ func Build(state *topology.State, reports map[string]Reported, previous Table) T
 		entry := App{Slot: service.Slot, Ports: service.Ports, Done: a.Spec.Once, Reach: reach[name]}
 		entry.Scrape, entry.Routed = scrapePaths(a), len(a.Spec.Routes) > 0
 		entry.Asleep = entry.Routed && a.Spec.Count != nil && *a.Spec.Count == 0
-		if a.CountsErrors() {
-			entry.Trial = Trial{a.Version, a.Rollout.Started}
+		if a.RolloutWatchesErrorRate() {
+			entry.Trial = MonitoredRollout{a.Version, a.Rollout.Started}
 		}
 		for _, p := range state.PlacementsOf(name) {
-			if !p.Stopped && p.Leaving == "" && !a.Standby(p) {
+			if !p.Stopped && p.Leaving == "" && !a.IsIdleBlueGreenCopy(p) {
 				entry.Copies = append(entry.Copies, copyEntry(p, entry.Routed, reports, previous))
 				r, reported := reports[p.Host]
 				entry.Done = entry.Done || slices.Contains(r.Done, p.Key()) || !reported && a.Spec.Restart.On != "" && previous.Apps[name].Done
@@ -215,7 +215,7 @@ func copyEntry(p topology.Placement, routed bool, reports map[string]Reported, p
 		return c
 	}
 	if c, ok := previous.Copy(p.Key(), p.Host); ok && (c.Ready || c.Withdrawn || c.Unready) && !reported {
-		c.Ready, c.Withdrawn, c.Credit = c.Ready || c.Withdrawn, false, Credit{}
+		c.Ready, c.Withdrawn, c.Credit = c.Ready || c.Withdrawn, false, StopDelayCredit{}
 		c.Assumed = true
 		return c
 	}

@@ -29,7 +29,7 @@ func TestABackendHasTheVersionOfItsProcess(t *testing.T) {
 	journal := NewJournal("j", before)
 	at := journal.Cursor()
 	journal.Set(Build(m.state, reports, before))
-	after := before.Apply(journal.Answer(Read{At: at, Patch: true}))
+	after := before.Apply(journal.ChangesFor(ChangesRequest{At: at, Patch: true}))
 	for name, c := range map[string]struct {
 		table     Table
 		own       Reported

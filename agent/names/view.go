@@ -17,9 +17,9 @@ import (
 // attribute. For a larger app, each host uses a different subset of the copies.
 const MaxBackends = 1024
 
-// Observer holds what one host knows first-hand: the state of its own copies, and which other hosts it can reach. When the
+// LocalHostState holds what one host knows first-hand: the state of its own copies, and which other hosts it can reach. When the
 // host chooses backends, this overrides the leader's service discovery table.
-type Observer struct {
+type LocalHostState struct {
 	Name string
 	Reported
 	// Down reports whether gossip considers another host failed or gone.
@@ -96,12 +96,12 @@ type Backend struct {
 // View computes the backends of every service for one host. For the copies that run on that host, its local knowledge
 // overrides the table. Each port gets the healthiest copies available, so even a doubtful copy is used if it is the last
 // one.
-func (t Table) View(o Observer) View {
+func (t Table) View(local LocalHostState) View {
 	v := View{Range: t.Range, Services: []Service{}}
-	if o.Addr.Is6() {
+	if local.Addr.Is6() {
 		v.Range = t.Range6
 	}
-	if self, ok := t.Network.Peer(o.Name); ok && o.Addr.Is4() {
+	if self, ok := t.Network.Peer(local.Name); ok && local.Addr.Is4() {
 		v.Network, v.Self = t.Network, self
 	}
 
@@ -111,24 +111,24 @@ func (t Table) View(o Observer) View {
 			continue
 		}
 		if key, ok := topology.ParsePeerService(name); ok {
-			v.Services = append(v.Services, t.peerService(v, o, name, key))
+			v.Services = append(v.Services, t.peerService(v, local, name, key))
 			continue
 		}
 
 		s := Service{App: name, Addr: topology.ServiceAddr(v.Range, a.Slot), Asleep: a.Asleep}
-		running := v.dropUnroutable(o.runningCopies(name, a))
+		running := v.dropUnroutable(local.runningCopies(name, a))
 		ready := servingCopies(a, running)
 		s.Unready = len(ready) > 0 && !ready[0].Ready
 		for _, p := range a.Ports {
 			if v.Network == nil {
 				p.Publish = netip.AddrPort{}
 			}
-			s.Ports = append(s.Ports, o.portWithBackends(p, ready))
+			s.Ports = append(s.Ports, local.portWithBackends(p, ready))
 		}
 		if v.Network != nil {
-			t.addNetwork(&s, o, running, ready)
+			t.addNetwork(&s, local, running, ready)
 		}
-		if i := slices.IndexFunc(ready, func(c Copy) bool { return !c.Own.IsValid() && c.Addr.Is4() != o.Addr.Is4() }); i >= 0 {
+		if i := slices.IndexFunc(ready, func(c Copy) bool { return !c.Own.IsValid() && c.Addr.Is4() != local.Addr.Is4() }); i >= 0 {
 			v.Foreign = ready[i].Host
 		}
 		v.Services = append(v.Services, s)
@@ -181,9 +181,9 @@ func servingCopies(a App, running []Copy) []Copy {
 
 // addNetwork fills in the overlay network fields of a service, such as the networks it has joined and the addresses of its
 // copies.
-func (t Table) addNetwork(s *Service, o Observer, running, ready []Copy) {
+func (t Table) addNetwork(s *Service, o LocalHostState, running, ready []Copy) {
 	a := t.Apps[s.App]
-	if s.Set, s.Networks = a.Set, a.Joined(); !a.Own {
+	if s.Set, s.Networks = a.Set, a.JoinedNetworks(); !a.Own {
 		return
 	}
 	s.Sender, s.Internal = a.Slot, intent.Internal(a.Networks)
@@ -196,14 +196,14 @@ func (t Table) addNetwork(s *Service, o Observer, running, ready []Copy) {
 }
 
 // undeclaredPortBackends returns the backends for ports that the app has not declared; see Service.Others.
-func (o Observer) undeclaredPortBackends(copies []Copy) []Backend {
-	best, _ := o.bestBackends(copies, topology.ServicePort{}, func(c Copy) netip.AddrPort { return netip.AddrPortFrom(c.Own, 0) })
+func (l LocalHostState) undeclaredPortBackends(copies []Copy) []Backend {
+	best, _ := l.bestBackends(copies, topology.ServicePort{}, func(c Copy) netip.AddrPort { return netip.AddrPortFrom(c.Own, 0) })
 	return best
 }
 
 // portWithBackends returns a port with its backends.
-func (o Observer) portWithBackends(p topology.ServicePort, copies []Copy) Port {
-	best, rank := o.bestBackends(copies, p, func(c Copy) netip.AddrPort { return o.portOf(c, p.Name) })
+func (l LocalHostState) portWithBackends(p topology.ServicePort, copies []Copy) Port {
+	best, rank := l.bestBackends(copies, p, func(c Copy) netip.AddrPort { return l.portOf(c, p.Name) })
 	port := Port{ServicePort: p, Backends: best, Unreachable: rank == unreachable}
 	switch {
 	case rank == hostDown && p.Selected:
@@ -217,17 +217,17 @@ func (o Observer) portWithBackends(p topology.ServicePort, copies []Copy) Port {
 // runningCopies returns the running copies of an app, ready or not. For copies on this host, it uses the local state. It
 // still ignores a local copy that the leader's table omits, because the leader may be keeping traffic away from that copy on
 // purpose.
-func (o Observer) runningCopies(name string, a App) []Copy {
+func (l LocalHostState) runningCopies(name string, a App) []Copy {
 	out := make([]Copy, 0, len(a.Copies))
 	for _, c := range a.Copies {
 		c.Ready = c.Ready || c.Withdrawn
-		if c.Host == o.Name {
+		if c.Host == l.Name {
 			key := topology.CopyKey{App: name, N: c.N}
-			c.Addr = o.Addr
-			c.Listening, c.Ready = o.Ready[key]
+			c.Addr = l.Addr
+			c.Listening, c.Ready = l.Ready[key]
 			c.Ready = c.Ready && !c.Unready
 			if a.Routed {
-				c.Version = cmp.Or(o.versionOf(key), c.Version) // a starting agent does not know its copies yet
+				c.Version = cmp.Or(l.versionOf(key), c.Version) // a starting agent does not know its copies yet
 			}
 		}
 		if c.Ready || c.Unready {
@@ -238,13 +238,13 @@ func (o Observer) runningCopies(name string, a App) []Copy {
 }
 
 // portOf returns the address at which this host reaches a port of a copy, or the zero value if it cannot.
-func (o Observer) portOf(c Copy, port string) netip.AddrPort {
+func (l LocalHostState) portOf(c Copy, port string) netip.AddrPort {
 	addr, number := cmp.Or(c.Own, c.Addr), c.Ports[port]
 	loopback, confined := c.Loopback[port]
 	if confined {
 		addr = loopback
 	}
-	if number < 1 || number > math.MaxUint16 || confined && (c.Host != o.Name || c.Own.IsValid()) || addr.Is4() != o.Addr.Is4() {
+	if number < 1 || number > math.MaxUint16 || confined && (c.Host != l.Name || c.Own.IsValid()) || addr.Is4() != l.Addr.Is4() {
 		return netip.AddrPort{}
 	}
 	return netip.AddrPortFrom(addr, uint16(number))
@@ -253,7 +253,7 @@ func (o Observer) portOf(c Copy, port string) netip.AddrPort {
 // bestBackends chooses the copies that get a port's new connections. It groups the copies by health, and returns the best
 // non-empty group and its rank. Copies without a valid address are skipped. If the port is published for host-local traffic
 // only, this host's copies are included even with a worse rank, because no others can serve it.
-func (o Observer) bestBackends(ready []Copy, p topology.ServicePort, address func(Copy) netip.AddrPort) (best []Backend, rank backendTier) {
+func (l LocalHostState) bestBackends(ready []Copy, p topology.ServicePort, address func(Copy) netip.AddrPort) (best []Backend, rank backendTier) {
 	var byTier [hostDown + 1][]Backend
 	byTier[inService] = make([]Backend, 0, len(ready))
 	var kept []Backend
@@ -262,38 +262,38 @@ func (o Observer) bestBackends(ready []Copy, p topology.ServicePort, address fun
 		if !b.Addr.IsValid() {
 			continue
 		}
-		s := o.tierOf(c, b.Addr, p.Selected)
-		if byTier[s] = append(byTier[s], b); p.Local && c.Host == o.Name && !c.Withdrawn {
+		s := l.rankBackend(c, b.Addr, p.Selected)
+		if byTier[s] = append(byTier[s], b); p.Local && c.Host == l.Name && !c.Withdrawn {
 			kept = append(kept, b)
 		}
 	}
 
 	rank = backendTier(max(slices.IndexFunc(byTier[:], func(list []Backend) bool { return len(list) > 0 }), 0))
 	best = byTier[rank]
-	if !slices.ContainsFunc(best, func(b Backend) bool { return b.Host == o.Name }) {
+	if !slices.ContainsFunc(best, func(b Backend) bool { return b.Host == l.Name }) {
 		best = append(best, kept...)
 	}
-	return o.subsetForHost(best), rank
+	return l.capBackendCount(best), rank
 }
 
-// subsetForHost returns all backends, or this host's subset of them if there are more than MaxBackends.
-func (o Observer) subsetForHost(all []Backend) []Backend {
+// capBackendCount returns all backends, or this host's subset of them if there are more than MaxBackends.
+func (l LocalHostState) capBackendCount(all []Backend) []Backend {
 	if len(all) <= MaxBackends {
 		return all
 	}
 	hash := fnv.New32a()
-	_, _ = hash.Write([]byte(o.Name)) // never fails
+	_, _ = hash.Write([]byte(l.Name)) // never fails
 	first := int(hash.Sum32() % uint32(len(all)))
 	return slices.Concat(all[first:], all[:first])[:MaxBackends]
 }
 
-// Up reports whether an app is available to the apps that depend on it. It is if it has completed, or has a copy that passes
+// IsAppAvailable reports whether an app is available to the apps that depend on it. It is if it has completed, or has a copy that passes
 // its checks on a live host. A table that was only loaded from disk may list remote copies that are long gone. Unless
 // tableIsCurrent is true, only local copies therefore count.
-func (t Table) Up(app string, o Observer, current bool) bool {
+func (t Table) IsAppAvailable(app string, local LocalHostState, tableIsCurrent bool) bool {
 	a := t.Apps[app]
-	return a.Done || slices.ContainsFunc(o.runningCopies(app, a), func(c Copy) bool {
-		return c.Ready && !c.Assumed && (c.Host == o.Name || current && !o.Down(c.Host))
+	return a.Done || slices.ContainsFunc(local.runningCopies(app, a), func(c Copy) bool {
+		return c.Ready && !c.Assumed && (c.Host == local.Name || tableIsCurrent && !local.Down(c.Host))
 	})
 }
 
@@ -310,18 +310,18 @@ func (v View) searchService(app string) (int, bool) {
 	return slices.BinarySearchFunc(v.Services, app, func(s Service, app string) int { return cmp.Compare(s.App, app) })
 }
 
-// Referred returns the service address and the port that a reference such as app:port names.
-func (v View) Referred(ref intent.Reference) (netip.Addr, Port, bool) {
+// ResolveReference returns the service address and the port that a reference such as app:port names.
+func (v View) ResolveReference(ref intent.Reference) (netip.Addr, Port, bool) {
 	service, _ := v.Service(topology.ServiceOf(ref))
 	_, name := ref.Split()
 	port, ok := service.Port(name)
 	return service.Addr, port, ok
 }
 
-// Published returns the copies that get new connections to a published port. It prefers this host's copies, because only
+// PublishedPortBackends returns the copies that get new connections to a published port. It prefers this host's copies, because only
 // they see the client's address. If there are none and p.Local is false, it returns all copies that have their own network
 // namespace.
-func (v View) Published(p Port) []Backend {
+func (v View) PublishedPortBackends(p Port) []Backend {
 	within := func(prefix netip.Prefix) []Backend {
 		return slices.DeleteFunc(slices.Clone(p.Backends), func(b Backend) bool { return !prefix.Contains(b.Addr.Addr()) })
 	}

@@ -12,41 +12,41 @@ import (
 // then starts over when it is stopped.
 const withdrawalTimeout = 3 * time.Second
 
-// Credit shortens the connection draining (stop.delay) before a copy is replaced. Passed is how long the copy has already
+// StopDelayCredit shortens the connection draining (stop.delay) before a copy is replaced. Passed is how long the copy has already
 // been out of load balancing. Generation identifies the placement change to which that applies.
-type Credit struct {
+type StopDelayCredit struct {
 	Generation uint64        `json:"generation"`
 	Passed     time.Duration `json:"passed"`
 }
 
-// Withdrawals holds the ready copies that get no new connections, because an update is about to replace them. A new leader
+// CopiesOutOfRotation holds the ready copies that get no new connections, because an update is about to replace them. A new leader
 // begins with none.
-type Withdrawals map[topology.CopyKey]withdrawal
+type CopiesOutOfRotation map[topology.CopyKey]outOfRotationCopy
 
-type withdrawal struct {
+type outOfRotationCopy struct {
 	since      time.Time
-	generation uint64 // placement generation of the process that is to be replaced
-	credit     Credit // connection draining time already served; zero until the copy's replacement is committed
+	generation uint64          // placement generation of the process that is to be replaced
+	credit     StopDelayCredit // connection draining time already served; zero until the copy's replacement is committed
 }
 
 // Next returns the new set of copies that are out of load balancing. It contains the copies that the planner asks for. It
 // also keeps each earlier copy whose replacement is under way, for at most withdrawalTimeout.
-func (w Withdrawals) Next(wanted []topology.CopyKey, state *topology.State, obs topology.Observations, now time.Time) Withdrawals {
-	next := Withdrawals{}
+func (r CopiesOutOfRotation) Next(wanted []topology.CopyKey, state *topology.State, obs topology.Observations, now time.Time) CopiesOutOfRotation {
+	next := CopiesOutOfRotation{}
 	for _, key := range wanted {
 		p, _ := state.Placement(key)
-		if next[key] = w[key]; w[key].generation != p.Generation {
-			next[key] = withdrawal{since: now, generation: p.Generation}
+		if next[key] = r[key]; r[key].generation != p.Generation {
+			next[key] = outOfRotationCopy{since: now, generation: p.Generation}
 		}
 	}
 
-	for key, x := range w {
+	for key, x := range r {
 		p, placed := state.Placement(key)
 		if !placed || p.Generation == x.generation || obs.Hosts[p.Host].Copies[key].Generation != x.generation {
 			continue
 		}
 		if x.credit.Generation == 0 {
-			x.credit = Credit{p.Generation, now.Sub(x.since)}
+			x.credit = StopDelayCredit{p.Generation, now.Sub(x.since)}
 		}
 		if now.Sub(x.since) < x.credit.Passed+withdrawalTimeout {
 			next[key] = x
@@ -55,9 +55,9 @@ func (w Withdrawals) Next(wanted []topology.CopyKey, state *topology.State, obs 
 	return next
 }
 
-// Withdraw takes the given copies out of load balancing. It skips apps with a loopback-only port, because local clients
+// TakeOutOfRotation takes the given copies out of load balancing. It skips apps with a loopback-only port, because local clients
 // could not switch to a copy on another host. The table is modified in place, so it must be fresh from Build.
-func (t Table) Withdraw(w Withdrawals) {
+func (t Table) TakeOutOfRotation(w CopiesOutOfRotation) {
 	for key, x := range w {
 		copies := t.Apps[key.App].Copies
 		i := slices.IndexFunc(copies, func(c Copy) bool { return c.N == key.N })

@@ -13,7 +13,7 @@ func TestAWithdrawnCopyIsTheLastResort(t *testing.T) {
 	m.declare("web", nil, "h1", "h2")
 	reports := m.reports("h1", "h2")
 	table := Build(m.state, reports, Table{})
-	table.Withdraw(Withdrawals{key("web", 0): {}})
+	table.TakeOutOfRotation(CopiesOutOfRotation{key("web", 0): {}})
 	for name, c := range map[string]struct {
 		view View
 		want string
@@ -34,11 +34,11 @@ func TestAWithdrawalEndsIfTheHostDoesNotStopTheCopy(t *testing.T) {
 	m.declare("web", nil, "h1")
 	p, _ := m.state.Placement(web)
 	obs := topology.Observations{Hosts: map[string]topology.HostObs{"h1": {Copies: map[topology.CopyKey]topology.CopyObs{web: {Generation: p.Generation}}}}}
-	w := Withdrawals{}.Next([]topology.CopyKey{web}, m.state, obs, begun)
+	w := CopiesOutOfRotation{}.Next([]topology.CopyKey{web}, m.state, obs, begun)
 	m.declare("web", func(a *intent.App) { a.Run.Command = []string{"next"} }, "h1")
 	p, _ = m.state.Placement(web)
 	for _, after := range []time.Duration{time.Second, 2 * time.Second} {
-		if w = w.Next(nil, m.state, obs, begun.Add(after)); w[web].credit != (Credit{p.Generation, time.Second}) {
+		if w = w.Next(nil, m.state, obs, begun.Add(after)); w[web].credit != (StopDelayCredit{p.Generation, time.Second}) {
 			t.Errorf("after %v: %+v", after, w)
 		}
 	}

@@ -51,14 +51,14 @@ func ScopeOf(r topology.Rights) events.Scope {
 
 // tokenScope returns the scope of an operator's token, if the token is valid at now. It uses this voter's own state, so that
 // subscribers stay connected while there is no leader.
-func (n *Slot) tokenScope(id string, now time.Time) (scope events.Scope, ok bool) {
-	node := n.raft.Node()
+func (mgr *Manager) tokenScope(id string, now time.Time) (scope events.Scope, ok bool) {
+	node := mgr.raft.Node()
 	if node == nil {
 		return scope, false
 	}
 	state := node.State()
 	t, ok := state.Token(id)
-	if !ok || !t.OfOperator() || t.Expired(now) {
+	if !ok || !t.IsOperatorToken() || t.Expired(now) {
 		return scope, false
 	}
 	return ScopeOf(topology.RightsOf(state, t)), true
@@ -66,13 +66,13 @@ func (n *Slot) tokenScope(id string, now time.Time) (scope events.Scope, ok bool
 
 // admitOperator decides by its certificate whether a user may connect to NATS, and returns the events that the user may
 // read. It implements events.ServerConfig.Operator.
-func (n *Slot) admitOperator(cs tls.ConnectionState) (events.Scope, bool) {
+func (mgr *Manager) admitOperator(cs tls.ConnectionState) (events.Scope, bool) {
 	peer, err := trust.PeerOf(cs)
 	if err != nil || peer.Role != trust.RoleToken {
 		return events.Scope{Whole: true}, err == nil && peer.Role == trust.RoleOperator
 	}
-	scope, ok := n.tokenScope(peer.Host, time.Now())
-	o := &n.operators
+	scope, ok := mgr.tokenScope(peer.Host, time.Now())
+	o := &mgr.operators
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if _, known := o.scopes[peer.Host]; ok && !known {
@@ -82,13 +82,13 @@ func (n *Slot) admitOperator(cs tls.ConnectionState) (events.Scope, bool) {
 	return scope, ok
 }
 
-// watchTokens makes the NATS server reauthorize its connections when an operator's token expires, is revoked or has its
+// watchOperatorTokens makes the NATS server reauthorize its connections when an operator's token expires, is revoked or has its
 // permissions changed. It is idle until an operator connects.
-func (n *Slot) watchTokens(ctx context.Context) {
-	o := &n.operators
+func (mgr *Manager) watchOperatorTokens(ctx context.Context) {
+	o := &mgr.operators
 	for !o.hasHeardLeader.Load() && ctx.Err() == nil {
-		node := n.raft.Node()
-		fresh := node != nil && mesh.FreshVoter(node.Status()) && node.State().MeshID() != ""
+		node := mgr.raft.Node()
+		fresh := node != nil && mesh.HasRecentLeaderContact(node.Status()) && node.State().MeshID() != ""
 		sleep.For(ctx, leaderPollInterval) // the pause also gives Raft time to apply the log
 		o.hasHeardLeader.Store(fresh)
 	}
@@ -97,7 +97,7 @@ func (n *Slot) watchTokens(ctx context.Context) {
 		var changed <-chan struct{}
 		var poll <-chan time.Time
 		o.mu.Lock()
-		if node := n.raft.Node(); len(o.scopes) > 0 {
+		if node := mgr.raft.Node(); len(o.scopes) > 0 {
 			poll = time.After(pollInterval) // poll for an expired token, and for a replaced Raft server
 			if node != nil {
 				changed = node.Changed(node.State().Revision())
@@ -106,11 +106,11 @@ func (n *Slot) watchTokens(ctx context.Context) {
 
 		before := len(o.scopes)
 		maps.DeleteFunc(o.scopes, func(id string, had events.Scope) bool {
-			has, ok := n.tokenScope(id, time.Now())
+			has, ok := mgr.tokenScope(id, time.Now())
 			return !ok || has.Whole != had.Whole || !slices.Equal(has.Apps, had.Apps)
 		})
 		if len(o.scopes) < before {
-			wakeup.Send(n.recheckDue)
+			wakeup.Send(mgr.recheckDue)
 		}
 		o.mu.Unlock()
 
@@ -125,20 +125,20 @@ func (n *Slot) watchTokens(ctx context.Context) {
 
 // clientPortTLS returns the TLS configuration of the client port. Its certificate names the addresses that operators dial,
 // so that standard NATS clients accept it.
-func (n *Slot) clientPortTLS() *tls.Config {
-	o := &n.operators
+func (mgr *Manager) clientPortTLS() *tls.Config {
+	o := &mgr.operators
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if err := durable.ReadOrSetAside(n.cfg.AliasFile, 1, &o.aliases, n.log, "ganglion nats finds them again"); err != nil {
-		n.log.Warn("read the addresses at which operators reach NATS", "error", err)
+	if err := durable.ReadOrQuarantine(mgr.cfg.AliasFile, 1, &o.aliases, mgr.log, "ganglion nats finds them again"); err != nil {
+		mgr.log.Warn("read the addresses at which operators reach NATS", "error", err)
 	}
 
-	authority := func() trust.Authority { return mesh.AuthorityOf(n.raft.Node()) }
-	c := n.self.Identity.StockTLS(authority, func() []net.IP {
+	authority := func() trust.Authority { return mesh.AuthorityOf(mgr.raft.Node()) }
+	c := mgr.self.Identity.ServerTLSForStandardClients(authority, func() []net.IP {
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		ips := slices.Clone(o.aliases)
-		if ip := net.ParseIP(n.self.IP()); ip != nil {
+		if ip := net.ParseIP(mgr.self.IP()); ip != nil {
 			ips = append(ips, ip)
 		}
 		return ips
@@ -158,24 +158,24 @@ func (n *Slot) clientPortTLS() *tls.Config {
 
 // OperatorURLs lists the NATS URLs to give to an operator. dialled is the name or address by which the operator reached this
 // host. If this host runs a NATS server, the URL with that name comes first, because the other addresses may be private.
-func (n *Slot) OperatorURLs(dialled string) []string {
+func (mgr *Manager) OperatorURLs(dialled string) []string {
 	var urls []string
-	if n.server.Load() != nil {
-		for _, host := range slices.Compact([]string{dialled, n.self.IP()}) {
-			urls = append(urls, "tls://"+net.JoinHostPort(host, strconv.Itoa(n.cfg.Port)))
+	if mgr.server.Load() != nil {
+		for _, host := range slices.Compact([]string{dialled, mgr.self.IP()}) {
+			urls = append(urls, "tls://"+net.JoinHostPort(host, strconv.Itoa(mgr.cfg.Port)))
 		}
-		if ip := net.ParseIP(dialled); ip != nil && dialled != n.self.IP() {
-			n.addCertificateIP(ip)
+		if ip := net.ParseIP(dialled); ip != nil && dialled != mgr.self.IP() {
+			mgr.addCertificateIP(ip)
 		}
 	}
-	return append(urls, n.otherServerAddrs(mesh.TagNATS, "tls://%s")...)
+	return append(urls, mgr.otherServerAddrs(mesh.TagNATS, "tls://%s")...)
 }
 
 // addCertificateIP adds an IP address to the NATS server's certificate, so that clients that connect to that address accept
 // it. This is needed for a public address in front of a NAT. The server cannot discover such an address, because TLS SNI
 // carries only host names.
-func (n *Slot) addCertificateIP(ip net.IP) {
-	o := &n.operators
+func (mgr *Manager) addCertificateIP(ip net.IP) {
+	o := &mgr.operators
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if slices.ContainsFunc(o.aliases, ip.Equal) {
@@ -184,20 +184,20 @@ func (n *Slot) addCertificateIP(ip net.IP) {
 	o.aliases = append(o.aliases[max(0, len(o.aliases)-maxAliases+1):], ip)
 	b, err := durable.Marshal(1, o.aliases)
 	if err == nil {
-		err = durable.Swap(n.cfg.AliasFile, b, 0o600)
+		err = durable.ReplaceNoSync(mgr.cfg.AliasFile, b, 0o600)
 	}
 	if err != nil {
-		n.log.Warn("save the addresses at which operators reach NATS; after a restart, ganglion nats finds them again", "error", err)
+		mgr.log.Warn("save the addresses at which operators reach NATS; after a restart, ganglion nats finds them again", "error", err)
 	}
 }
 
 // serveClients starts two background tasks for a ready server. One acknowledges the events that hosts publish, and the other
 // watches the operators' tokens. They run until stop is called.
-func (n *Slot) serveClients(ctx context.Context, srv *events.Server) (stop func()) {
+func (mgr *Manager) serveClients(ctx context.Context, srv *events.Server) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	running.Go(func() { srv.GiveReceipts(ctx, func() int { return len(n.voterIDs()) }) })
-	running.Go(func() { n.watchTokens(ctx) })
+	running.Go(func() { srv.GiveReceipts(ctx, func() int { return len(mgr.voterIDs()) }) })
+	running.Go(func() { mgr.watchOperatorTokens(ctx) })
 	return func() {
 		cancel()
 		running.Wait()

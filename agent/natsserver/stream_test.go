@@ -37,7 +37,7 @@ func TestStreamNote(t *testing.T) {
 		{[]gossip.Member{on}, false, true, nil, refused, "do not reach the stream"},
 		{nil, false, false, nil, refused, "your NATS servers: Permissions Violation"},
 	} {
-		if got := streamNote(c.members, c.votes, c.embedded, c.replica, c.feed); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		if got := eventStreamWarning(c.members, c.votes, c.embedded, c.replica, c.feed); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%+v: %q", c, got)
 		}
 	}

@@ -74,12 +74,12 @@ func (n *Notifier) Test(ctx context.Context, state *topology.State, name string)
 func (n *Notifier) deliver(ctx context.Context, state *topology.State, spec intent.Notify, t *alerts.Tracker, due []topology.Alert) error {
 	// Another notify block already sends these alerts to the same webhook. Mark them as sent, so that they are not repeated
 	// if that block is deleted.
-	if x, _ := topology.NotifyOf(state, spec.Name); x.Repeats(state) {
-		t.Posted(time.Now(), time.Duration(spec.After), true)
+	if x, _ := topology.NotifyOf(state, spec.Name); x.IsDuplicateWebhook(state) {
+		t.ScheduleNextPost(time.Now(), time.Duration(spec.After), true)
 		return nil
 	}
 	err := n.post(ctx, state, spec, func(spec intent.Notify) webhook.Message { return alerts.Message(state.MeshName(), spec, due) })
-	t.Posted(time.Now(), time.Duration(spec.After), err == nil)
+	t.ScheduleNextPost(time.Now(), time.Duration(spec.After), err == nil)
 	if err == nil {
 		n.cfg.Logger.Info("message sent to a webhook", "notify", spec.Name, "troubles", len(due))
 	} else if ctx.Err() == nil {
@@ -155,22 +155,22 @@ func describePostError(err error) string {
 	return "the connection has failed"
 }
 
-// checkInterval returns how often to look for problems in the mesh. It follows from the shortest alert delay or heartbeat
+// alertPollInterval returns how often to look for problems in the mesh. It follows from the shortest alert delay or heartbeat
 // interval among the given webhooks.
-func checkInterval(list []topology.Notify) time.Duration {
+func alertPollInterval(list []topology.Notify) time.Duration {
 	after := time.Hour
 	for _, x := range list {
 		after = min(after, x.Spec.After.Std(), cmp.Or(x.Spec.Heartbeat.Std(), after))
 	}
-	return alerts.Every(after)
+	return alerts.CheckInterval(after)
 }
 
 // keepEntryPerNotify returns a map with exactly one entry for each notify block, keyed by name. Existing entries are reused,
 // and missing ones are allocated.
-func keepEntryPerNotify[T any](known map[string]*T, list []topology.Notify) map[string]*T {
+func keepEntryPerNotify[T any](existing map[string]*T, list []topology.Notify) map[string]*T {
 	out := map[string]*T{}
 	for _, x := range list {
-		if out[x.Spec.Name] = known[x.Spec.Name]; out[x.Spec.Name] == nil {
+		if out[x.Spec.Name] = existing[x.Spec.Name]; out[x.Spec.Name] == nil {
 			out[x.Spec.Name] = new(T)
 		}
 	}

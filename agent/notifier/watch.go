@@ -22,9 +22,9 @@ const electionTime = 5 * time.Second
 // disk, because nothing can be committed without a leader.
 type leaderLossWatcher struct {
 	*Notifier
-	ownAlerts map[string][]topology.Alert // the alerts that this host has raised, by name of the notify declaration
-	watches   map[string]*alerts.Watch    // keyed by name of the notify declaration
-	state     *topology.State             // the last state that this host's Raft server had
+	ownAlerts map[string][]topology.Alert        // the alerts that this host has raised, by name of the notify declaration
+	watches   map[string]*alerts.NoLeaderTracker // keyed by name of the notify declaration
+	state     *topology.State                    // the last state that this host's Raft server had
 }
 
 // Run watches for the loss of the leader until ctx ends. It sleeps while this host has no Raft server, or that server has a
@@ -75,7 +75,7 @@ func (w *leaderLossWatcher) step(ctx context.Context) time.Duration {
 	} else if w.state == nil || w.state.MeshID() == "" {
 		// A leader is back, but this host is no longer a Raft server and so cannot look up the webhook URLs. Drop its alerts
 		// without sending the all-clear.
-		if m.Raft.Node() == nil && m.Router.Contact.Holds() {
+		if m.Raft.Node() == nil && m.Router.Contact.IsRecent() {
 			for name := range w.ownAlerts {
 				w.saveAlerts(name, nil)
 			}
@@ -94,22 +94,22 @@ func (w *leaderLossWatcher) step(ctx context.Context) time.Duration {
 	w.gossipAlertSent()
 	for _, x := range list {
 		name, watch := x.Spec.Name, w.watches[x.Spec.Name]
-		w.saveAlerts(name, watch.Step(time.Now(), time.Duration(x.Spec.After), w.observeLeader(known), w.ownAlerts[name]))
+		w.saveAlerts(name, watch.Step(time.Now(), time.Duration(x.Spec.After), w.leaderPresence(known), w.ownAlerts[name]))
 		if due := watch.Due(time.Now(), w.ownAlerts[name]); len(due) > 0 && w.deliver(ctx, w.state, x.Spec, &watch.Tracker, due) == nil {
-			w.saveAlerts(name, alerts.Delivered(w.ownAlerts[name], due))
+			w.saveAlerts(name, alerts.MarkDelivered(w.ownAlerts[name], due))
 		}
 	}
-	return checkInterval(list)
+	return alertPollInterval(list)
 }
 
-// observeLeader collects the input for deciding whether to send a "no leader" alert. The local Raft server's view is not
+// leaderPresence collects the input for deciding whether to send a "no leader" alert. The local Raft server's view is not
 // enough, because a single broken connection can mislead it. The leader still counts as present if gossip shows it alive, or
 // if this host's reports reach it.
-func (w *leaderLossWatcher) observeLeader(known *topology.State) alerts.Sighting {
+func (w *leaderLossWatcher) leaderPresence(known *topology.State) alerts.LeaderStatus {
 	m := w.cfg.Mesh
 	other := func(h gossip.Member) bool { return h.Name != m.Self.Name }
-	s := alerts.Sighting{Planned: known.Maintenance().Active(), Covered: !w.hasSentAlert() && slices.ContainsFunc(m.Pool.Tagged(mesh.TagNotified), other)}
-	if !w.lacksLeader() || slices.ContainsFunc(m.Pool.Tagged(mesh.TagLeader), other) || m.Router.Contact.Holds() {
+	s := alerts.LeaderStatus{Planned: known.Maintenance().Active(), Covered: !w.hasSentAlert() && slices.ContainsFunc(m.Pool.Tagged(mesh.TagNotified), other)}
+	if !w.lacksLeader() || slices.ContainsFunc(m.Pool.Tagged(mesh.TagLeader), other) || m.Router.Contact.IsRecent() {
 		return s
 	}
 	s.Leaderless = &api.Leaderless{Quorum: m.Router.Quorum(), Host: m.Self.Name}

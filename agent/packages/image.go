@@ -14,7 +14,7 @@ import (
 // unpackImage fetches and unpacks the layers of an image whose manifest package is already stored and admitted. That package
 // names the layers by digest, so its signature covers them.
 func (j *fetchJob) unpackImage(ctx context.Context) error {
-	s, d := j.k.cfg.Store.Images, j.ref.Digest
+	s, d := j.manager.cfg.Store.Images, j.ref.Digest
 	im, err := s.Read(d)
 	if err != nil {
 		return err
@@ -35,7 +35,7 @@ func (j *fetchJob) unpackImage(ctx context.Context) error {
 // unpackLayers unpacks each layer as soon as it is fetched and verified, and fetches the next ones meanwhile. While a fetch
 // runs, the job's state shows the progress of that fetch.
 func (j *fetchJob) unpackLayers(ctx context.Context, layers []image.Layer) error {
-	s := j.k.cfg.Store.Images
+	s := j.manager.cfg.Store.Images
 	var fetcher sync.WaitGroup
 	defer fetcher.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -47,7 +47,7 @@ func (j *fetchJob) unpackLayers(ctx context.Context, layers []image.Layer) error
 		defer fetching.Store(false)
 		for i, l := range layers {
 			var err error
-			if d := artifact.Digest(l.Digest); !s.UnpackedLayer(d) {
+			if d := artifact.Digest(l.Digest); !s.IsLayerUnpacked(d) {
 				err = j.fetch(ctx, d, func(done, _ int64, from string) {
 					fetching.Store(true)
 					j.setProgress("fetching " + imageProgress(j.ref.Digest, layers, i, done) + fromSourceSuffix(from))
@@ -78,12 +78,12 @@ func (j *fetchJob) unpackLayers(ctx context.Context, layers []image.Layer) error
 
 // imageProgress formats a progress message for an image, in bytes over all its layers. Earlier layers count as complete, and
 // doneBytes is the progress within the current one.
-func imageProgress(d artifact.Digest, layers []image.Layer, i int, done int64) string {
+func imageProgress(d artifact.Digest, layers []image.Layer, currentLayer int, doneBytes int64) string {
 	var size int64
 	for n, l := range layers {
-		if size += l.Size; n < i {
-			done += l.Size
+		if size += l.Size; n < currentLayer {
+			doneBytes += l.Size
 		}
 	}
-	return fmt.Sprintf("image %s, layer %d of %d: %s of %s", d.Short(), i+1, len(layers), artifact.Bytes(done), artifact.Bytes(size))
+	return fmt.Sprintf("image %s, layer %d of %d: %s of %s", d.Short(), currentLayer+1, len(layers), artifact.Bytes(doneBytes), artifact.Bytes(size))
 }

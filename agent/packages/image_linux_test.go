@@ -52,7 +52,7 @@ func TestLayersAreUnpackedDuringTheFetch(t *testing.T) {
 	r.await(run, "fetching", func(s State) bool {
 		return strings.HasPrefix(s.Why, "fetching image "+im.Short()+", layer ") && strings.Contains(s.Why, " of 18.0 MiB")
 	})
-	waittest.Until(t, "the lower layer is unpacked", func() bool { return r.store.Images.UnpackedLayer(lower) })
+	waittest.Until(t, "the lower layer is unpacked", func() bool { return r.store.Images.IsLayerUnpacked(lower) })
 	if r.k.Get(run).Ready {
 		t.Fatal("ready without its upper layer")
 	}

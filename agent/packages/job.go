@@ -12,15 +12,15 @@ import (
 
 // fetchJob fetches and unpacks one package, with retries. It ends on success, or when the package is no longer wanted.
 type fetchJob struct {
-	k      *Keeper
-	ref    Ref
-	from   string
-	cancel context.CancelFunc
+	manager    *Manager
+	ref        Ref
+	sourceHost string
+	cancel     context.CancelFunc
 
-	state   State // guarded by Keeper.mu
+	state   State // guarded by Manager.mu
 	updated time.Time
 
-	noSpace bool // the last try failed for lack of space; guarded by Keeper.mu
+	noSpace bool // the last try failed for lack of space; guarded by Manager.mu
 
 	failingSince time.Time // when the package was first found missing or corrupt at all sources; zero if it is not
 }
@@ -33,7 +33,7 @@ const (
 
 func (j *fetchJob) run(ctx context.Context) {
 	defer j.finish()
-	ctx = context.WithValue(ctx, jobKey{}, j)
+	ctx = context.WithValue(ctx, fetchJobContextKey{}, j)
 	wait := retryMin
 	for ctx.Err() == nil {
 		err := j.attempt(ctx)
@@ -41,9 +41,9 @@ func (j *fetchJob) run(ctx context.Context) {
 			return
 		}
 		if j.recordFailure(err) {
-			j.k.log.Debug("get package of an earlier version", "package", j.ref.Digest.Short(), "error", err)
+			j.manager.log.Debug("get package of an earlier version", "package", j.ref.Digest.Short(), "error", err)
 		} else {
-			j.k.log.Warn("get package", "package", j.ref.Digest.Short(), "error", err)
+			j.manager.log.Warn("get package", "package", j.ref.Digest.Short(), "error", err)
 		}
 		sleep.For(ctx, sleep.Jitter(wait))
 		wait = min(2*wait, retryMax)
@@ -53,28 +53,28 @@ func (j *fetchJob) run(ctx context.Context) {
 // finish removes the job from the running jobs, whether it succeeded or was cancelled. If its package is wanted again by
 // now, Run starts a new job.
 func (j *fetchJob) finish() {
-	j.k.mu.Lock()
-	defer j.k.mu.Unlock()
-	delete(j.k.running, j.ref)
-	if j.k.hasPackage(j.ref) {
-		delete(j.k.requests, j.ref)
-		j.k.shortage.need = 0 // this package has fitted on the disk, so the shortage may be over
+	j.manager.mu.Lock()
+	defer j.manager.mu.Unlock()
+	delete(j.manager.running, j.ref)
+	if j.manager.hasPackage(j.ref) {
+		delete(j.manager.requests, j.ref)
+		j.manager.shortage.need = 0 // this package has fitted on the disk, so the shortage may be over
 	}
-	j.k.clearShortageIfOver()
-	j.k.notifyChanged()
-	j.k.wakeRun()
+	j.manager.clearShortageIfOver()
+	j.manager.notifyChanged()
+	j.manager.wakeRun()
 }
 
 // attempt tries once to download the package, check that it is allowed to run, and unpack it.
 func (j *fetchJob) attempt(ctx context.Context) error {
 	select {
-	case j.k.slots <- struct{}{}:
-		defer func() { <-j.k.slots }()
+	case j.manager.slots <- struct{}{}:
+		defer func() { <-j.manager.slots }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 
-	if j.k.hasPackage(j.ref) {
+	if j.manager.hasPackage(j.ref) {
 		return nil
 	}
 	err := j.fetch(ctx, j.ref.Digest, func(done, size int64, from string) {
@@ -85,22 +85,22 @@ func (j *fetchJob) attempt(ctx context.Context) error {
 	}
 
 	j.setPhase("unpacking package " + j.ref.Digest.Short())
-	if err := j.k.cfg.Admit(ctx, j.ref.Digest); err != nil {
+	if err := j.manager.cfg.Admit(ctx, j.ref.Digest); err != nil {
 		return err
 	}
 	if j.ref.Image {
 		return j.unpackImage(ctx)
 	}
-	_, err = j.k.cfg.Store.Unpack(ctx, j.ref.Digest, j.ref.Plain)
+	_, err = j.manager.cfg.Store.Unpack(ctx, j.ref.Digest, j.ref.Plain)
 	return err
 }
 
 // fetch downloads the job's package, or one of its layers, unless the store already has it.
 func (j *fetchJob) fetch(ctx context.Context, d artifact.Digest, progress func(done, size int64, from string)) error {
-	if j.k.cfg.Store.Has(d) {
+	if j.manager.cfg.Store.Has(d) {
 		return nil
 	}
-	return j.k.cfg.Fetcher.Fetch(ctx, artifact.Request{Digest: d, Sources: j.k.cfg.Sources(j.from), URL: j.ref.URL, Progress: progress})
+	return j.manager.cfg.Fetcher.Fetch(ctx, artifact.Request{Digest: d, Sources: j.manager.cfg.Sources(j.sourceHost), URL: j.ref.URL, Progress: progress})
 }
 
 func fromSourceSuffix(source string) string {
@@ -111,28 +111,28 @@ func fromSourceSuffix(source string) string {
 }
 
 // setProgress shows a progress message in the job's state, at most once every progressEvery.
-func (j *fetchJob) setProgress(why string) {
-	j.k.mu.Lock()
-	defer j.k.mu.Unlock()
+func (j *fetchJob) setProgress(message string) {
+	j.manager.mu.Lock()
+	defer j.manager.mu.Unlock()
 	if time.Since(j.updated) < progressEvery {
 		return
 	}
 	j.updated = time.Now()
-	j.setState(State{Failed: j.state.Failed, Why: why})
+	j.setState(State{Failed: j.state.Failed, Why: message})
 }
 
-func (j *fetchJob) setPhase(why string) {
-	j.k.mu.Lock()
-	defer j.k.mu.Unlock()
+func (j *fetchJob) setPhase(message string) {
+	j.manager.mu.Lock()
+	defer j.manager.mu.Unlock()
 	j.updated = time.Time{} // a new step shows its first progress at once
-	j.setState(State{Failed: j.state.Failed, Why: why})
+	j.setState(State{Failed: j.state.Failed, Why: message})
 }
 
-// setState replaces the job's state, and notifies the callers of Changed if it differs. It is called with Keeper.mu held.
+// setState replaces the job's state, and notifies the callers of Changed if it differs. It is called with Manager.mu held.
 func (j *fetchJob) setState(st State) {
 	if j.state != st {
 		j.state = st
-		j.k.notifyChanged()
+		j.manager.notifyChanged()
 	}
 }
 
@@ -140,7 +140,7 @@ func (j *fetchJob) setState(st State) {
 // missing or corrupt for Config.Patience. Errors of this host or the network never do that. The result is true if the
 // package was only being prefetched for a possible rollback. Such a prefetch is suspended for a while if the package has
 // failed or does not fit.
-func (j *fetchJob) recordFailure(err error) (spare bool) {
+func (j *fetchJob) recordFailure(err error) (onlyForRollback bool) {
 	now := time.Now()
 	bad := false
 	switch {
@@ -150,27 +150,27 @@ func (j *fetchJob) recordFailure(err error) (spare bool) {
 		if j.failingSince.IsZero() {
 			j.failingSince = now
 		}
-		bad = now.Sub(j.failingSince) >= j.k.cfg.Patience
+		bad = now.Sub(j.failingSince) >= j.manager.cfg.Patience
 	default:
 		j.failingSince = time.Time{}
 	}
 
-	j.k.mu.Lock()
-	defer j.k.mu.Unlock()
+	j.manager.mu.Lock()
+	defer j.manager.mu.Unlock()
 	j.setState(State{Failed: bad, Stuck: true, Why: err.Error()})
 	j.noSpace = errors.As(err, new(*artifact.SpaceError))
-	spare = j.k.spare[j.ref] && !j.isRequired()
-	if spare && (bad || j.noSpace) {
-		j.k.givenUp[j.ref.Digest] = now
-		j.k.wakeRun()
+	onlyForRollback = j.manager.spare[j.ref] && !j.isRequired()
+	if onlyForRollback && (bad || j.noSpace) {
+		j.manager.givenUp[j.ref.Digest] = now
+		j.manager.wakeRun()
 	}
-	return spare
+	return onlyForRollback
 }
 
 // isRequired reports whether this download may evict other packages to make space. It may if the package is on this host's
-// list of needed packages, or is being uploaded to the mesh. A request through Keeper.Get does not count, because it stays
-// active for minutes after the copy has stopped needing the package. The caller holds Keeper.mu.
+// list of needed packages, or is being uploaded to the mesh. A request through Manager.Get does not count, because it stays
+// active for minutes after the copy has stopped needing the package. The caller holds Manager.mu.
 func (j *fetchJob) isRequired() bool {
-	_, asked := j.k.requests[j.ref]
-	return j.k.wanted[j.ref] || asked && j.ref.Plain == onlyStored
+	_, asked := j.manager.requests[j.ref]
+	return j.manager.wanted[j.ref] || asked && j.ref.Plain == onlyStored
 }

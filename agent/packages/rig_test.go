@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // rig is a host's keeper, and the store of another host that it may ask.
 type rig struct {
 	t     *testing.T
-	k     *Keeper
+	k     *Manager
 	store *artifact.Store
 	other *host
 }
@@ -34,7 +34,7 @@ func newRig(t *testing.T, edit ...func(*Config, *artifact.Config)) *rig {
 	for _, f := range edit {
 		f(&cfg, &stored)
 	}
-	stored.MakeRoom = func(ctx context.Context, need int64) { r.k.MakeRoom(ctx, need) }
+	stored.MakeRoom = func(ctx context.Context, need int64) { r.k.EnsureFreeSpace(ctx, need) }
 	r.store = open(t, stored)
 	cfg.Store = r.store
 	var err error
@@ -113,14 +113,14 @@ func (h *host) set(f func(*host)) {
 	f(h)
 }
 
-func (h *host) Describe(_ context.Context, d artifact.Digest) (artifact.Described, error) {
+func (h *host) Describe(_ context.Context, d artifact.Digest) (artifact.PackageDescription, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.deaf {
-		return artifact.Described{}, context.DeadlineExceeded
+		return artifact.PackageDescription{}, context.DeadlineExceeded
 	}
 	c, err := h.store.Chunks(d)
-	return artifact.Described{Chunks: c}, err
+	return artifact.PackageDescription{Chunks: c}, err
 }
 
 func (h *host) Read(_ context.Context, d artifact.Digest, off, n int64) (io.ReadCloser, error) {

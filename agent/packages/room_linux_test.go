@@ -49,29 +49,31 @@ func TestEarlierImagesGiveWay(t *testing.T) {
 		t.Skipf("no tmpfs here: %v", err)
 	}
 	t.Cleanup(func() { syscall.Unmount(dir, syscall.MNT_DETACH) })
-	var earlier atomic.Pointer[[]Earlier]
+	var earlier atomic.Pointer[[]OldVersionPackage]
 	var short atomic.Bool
 	r := newRig(t, func(c *Config, a *artifact.Config) {
 		a.Dir, a.Spare, c.Short = dir+"/artifacts", 10<<20, short.Store
-		c.Earlier = func(context.Context) ([]Earlier, error) { return append([]Earlier{}, *earlier.Load()...), nil }
+		c.Earlier = func(context.Context) ([]OldVersionPackage, error) {
+			return append([]OldVersionPackage{}, *earlier.Load()...), nil
+		}
 	})
-	var all []Earlier // image, layer, image, layer, …
+	var all []OldVersionPackage // image, layer, image, layer, …
 	want := func(letter string, stay int) intent.Run {
 		im, layer := imageOf(t, r.other.store, letter)
 		earlier.Store(new(all[:max(0, len(all)-2*stay)]))
 		at := uint64(len(all))
-		all = append(all, Earlier{Digest: im, Applied: at}, Earlier{Digest: layer, Applied: at})
+		all = append(all, OldVersionPackage{Digest: im, Applied: at}, OldVersionPackage{Digest: layer, Applied: at})
 		pinned := map[artifact.Digest]bool{}
 		for _, e := range all {
 			pinned[e.Digest] = true
 		}
-		r.k.Want(Wanted{Unpacked: []Ref{{Digest: im, Image: true}}, Pinned: pinned, Assigned: pinned})
+		r.k.SetDesiredPackages(DesiredPackages{Unpacked: []Ref{{Digest: im, Image: true}}, Pinned: pinned, Assigned: pinned})
 		return intent.Run{Image: "shop", Digest: string(im)}
 	}
 	has := func() (out string) {
 		for i := 1; i < len(all); i += 2 {
 			switch layer := all[i].Digest; {
-			case r.store.Images.UnpackedLayer(layer):
+			case r.store.Images.IsLayerUnpacked(layer):
 				out += "u"
 			case r.store.Has(layer):
 				out += "p"
@@ -99,19 +101,19 @@ func TestEarlierImagesGiveWay(t *testing.T) {
 }
 
 func TestLowDiskEvictsUnusedPackagesOldestFirst(t *testing.T) {
-	var earlier []Earlier
+	var earlier []OldVersionPackage
 	r := newRig(t, func(c *Config, _ *artifact.Config) {
 		c.Grace = time.Nanosecond
-		c.Earlier = func(context.Context) ([]Earlier, error) { return slices.Clone(earlier), nil }
+		c.Earlier = func(context.Context) ([]OldVersionPackage, error) { return slices.Clone(earlier), nil }
 	})
 	pinned := map[artifact.Digest]bool{}
 	var all []artifact.Digest // two earlier versions, the previous one and the current one
 	for _, letter := range "abcd" {
 		d := put(t, r.store, strings.Repeat(string(letter), 1000))
 		all, pinned[d] = append(all, d), true
-		r.k.Want(Wanted{Pinned: maps.Clone(pinned), Assigned: maps.Clone(pinned)})
+		r.k.SetDesiredPackages(DesiredPackages{Pinned: maps.Clone(pinned), Assigned: maps.Clone(pinned)})
 	}
-	earlier = []Earlier{{Digest: all[0], Applied: 1}, {Digest: all[1], Applied: 2}, {Digest: all[2], Applied: 3, Previous: true}}
+	earlier = []OldVersionPackage{{Digest: all[0], Applied: 1}, {Digest: all[1], Applied: 2}, {Digest: all[2], Applied: 3, Previous: true}}
 	kept := func() (n int) {
 		for i := len(all) - 1; i >= 0 && r.store.Has(all[i]); i-- {
 			n++
@@ -119,7 +121,7 @@ func TestLowDiskEvictsUnusedPackagesOldestFirst(t *testing.T) {
 		return n
 	}
 
-	r.k.FreeSpace(1)
+	r.k.NotifyLowDiskSpace(1)
 	waittest.Until(t, "the oldest has gone", func() bool { return kept() == 3 })
 	if r.k.freeSpaceForAppData(t.Context(), 1<<30); kept() != 2 {
 		t.Errorf("%d packages are kept, want the current and the previous one", kept())

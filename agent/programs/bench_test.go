@@ -51,7 +51,7 @@ func evaluation(b *testing.B, exe *executable, hosts int) func() time.Duration {
 	w, obs := topologytest.NewWorld(b), topology.Observations{Settled: true, Hosts: map[string]topology.HostObs{}}
 	web := topologytest.NewApp("web", hosts)
 	w.Put(web)
-	var place topology.Place
+	var place topology.UpdatePlacements
 	for n := range hosts {
 		name := fmt.Sprintf("h%04d", n)
 		w.Enrol(name)
@@ -59,19 +59,19 @@ func evaluation(b *testing.B, exe *executable, hosts int) func() time.Duration {
 		place.Put = append(place.Put, topology.Placement{App: "web", N: n, Host: name, Version: web.Version()})
 	}
 	for some := range slices.Chunk(place.Put, 100) {
-		w.Must(topology.Command{Place: &topology.Place{Put: some}})
+		w.Must(topology.Command{Place: &topology.UpdatePlacements{Put: some}})
 	}
-	src := live.Source{State: w.State, Obs: obs, Rights: topology.Rights{Can: topology.CanWrite}, Vitals: func(string) *intent.Vitals { return &intent.Vitals{CPU: 0.5} }}
+	src := live.MeshViewInputs{State: w.State, Obs: obs, Rights: topology.Rights{Can: topology.CanWrite}, Vitals: func(string) *intent.Vitals { return &intent.Vitals{CPU: 0.5} }}
 	program := topology.Program{ProgramSpec: topology.ProgramSpec{Set: "infra", Limits: intent.LiveLimits{}.WithDefaults()}}
 	return func() time.Duration {
-		begun, view := time.Now(), live.View(src)
+		begun, view := time.Now(), live.BuildMeshView(src)
 		out, err := exe.run(b.Context(), view)
 		if err != nil {
 			b.Fatal(err)
 		}
-		record := live.Record{View: live.Restrict(view, out.Reads), Output: out}
+		record := live.ProgramRun{View: live.Restrict(view, out.Reads), Output: out}
 		in, err := api.CheckIntents(out.Intents)
-		v := new(live.Governor).Decide(live.Input{State: w.State, Obs: obs, Program: program, Intents: in, Run: record}, begun)
+		v := new(live.ChangeLimiter).FilterChanges(live.ChangeRequest{State: w.State, Obs: obs, Program: program, Intents: in, Run: record}, begun)
 		if err != nil || v.Put == nil || v.Put.Intents.Apps[0].Copies() != hosts || live.Hash(record.View) == "" || record.Encode() == nil {
 			b.Fatalf("%+v, %v", v, err)
 		}

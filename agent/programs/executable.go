@@ -43,7 +43,7 @@ func (e *executable) load(pkg io.Reader) error {
 
 // run executes the program once, with a snapshot of the mesh's state as its input, and parses its output. Error texts are
 // meant to follow the program's name, as in "its output is invalid".
-func (e *executable) run(ctx context.Context, view intent.ViewData) (intent.Output, error) {
+func (e *executable) run(ctx context.Context, input intent.ViewData) (intent.Output, error) {
 	select {
 	case e.slots <- struct{}{}:
 		defer func() { <-e.slots }()
@@ -51,7 +51,7 @@ func (e *executable) run(ctx context.Context, view intent.ViewData) (intent.Outp
 		return intent.Output{}, ctx.Err()
 	}
 
-	text, err := json.Marshal(view)
+	text, err := json.Marshal(input)
 	if err != nil {
 		return intent.Output{}, fmt.Errorf("encode its view: %w", err)
 	}
@@ -75,7 +75,7 @@ func (e *executable) unenforcedSandboxLimits() []string {
 	if e.fake != nil {
 		return nil
 	}
-	return sandbox.Unenforced()
+	return sandbox.MissingProtections()
 }
 
 func (e *executable) close() {

@@ -32,9 +32,9 @@ import (
 type Config struct {
 	Mesh      mesh.Membership
 	Observe   func(*topology.State) topology.Observations
-	Reports   Reports
+	Reports   HostReportSource
 	Artifacts *artifact.Store
-	Packages  *packages.Keeper
+	Packages  *packages.Manager
 	// Permit returns an error for intents that an operator may not declare.
 	Permit func(api.Operator, *topology.State, intent.Intents) error
 	// Run replaces the sandbox, for tests in virtual time.
@@ -42,9 +42,9 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Reports holds the last report of each host.
-type Reports interface {
-	Of(host string, now time.Time) mesh.Reported
+// HostReportSource holds the last report of each host.
+type HostReportSource interface {
+	Of(host string, now time.Time) mesh.LastReport
 }
 
 // maxConcurrentRuns is how many programs run at the same time.
@@ -62,14 +62,14 @@ type Runner struct {
 	workers map[string]*programWorker // keyed by the group of apps that each program manages; empty unless this host leads
 }
 
-// New returns a Runner. It stays idle until Runner.Lead is called.
+// New returns a Runner. It stays idle until Runner.RunAsLeader is called.
 func New(cfg Config) *Runner {
 	return &Runner{cfg: cfg, slots: make(chan struct{}, maxConcurrentRuns), workers: map[string]*programWorker{}}
 }
 
-// Lead keeps the users' controller programs running until ctx ends. The caller cancels ctx when this host stops being the
+// RunAsLeader keeps the users' controller programs running until ctx ends. The caller cancels ctx when this host stops being the
 // leader.
-func (r *Runner) Lead(ctx context.Context, node *consensus.Node) {
+func (r *Runner) RunAsLeader(ctx context.Context, node *consensus.Node) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	for ctx.Err() == nil {
@@ -118,7 +118,7 @@ type Progress struct {
 	Holds      []topology.Hold
 	Pending    string
 	Runs       int
-	Last       *live.Record // input and output of the last successful run; nil before the first
+	Last       *live.ProgramRun // input and output of the last successful run; nil before the first
 	Unenforced []string
 }
 
@@ -130,31 +130,31 @@ func (r *Runner) Progress(p topology.Program) Progress {
 	if p.Paused {
 		return Progress{}
 	}
-	return startingProgress()
+	return statusBeforeFirstRun()
 }
 
-// Held returns, for each of the users' controller programs, whether a problem keeps its output from being applied. The key
+// BlockedPrograms returns, for each of the users' controller programs, whether a problem keeps its output from being applied. The key
 // is the group of apps that the program manages.
-func (r *Runner) Held(state *topology.State) map[string]bool {
+func (r *Runner) BlockedPrograms(state *topology.State) map[string]bool {
 	held := map[string]bool{}
 	for _, p := range state.Programs() {
-		held[p.Set] = slices.ContainsFunc(r.Progress(p).Holds, topology.Hold.Trouble)
+		held[p.Set] = slices.ContainsFunc(r.Progress(p).Holds, topology.Hold.NeedsAttention)
 	}
 	return held
 }
 
-func startingProgress() Progress {
+func statusBeforeFirstRun() Progress {
 	return Progress{Holds: []topology.Hold{{Kind: topology.HoldStarting, Why: "it has not run yet"}}}
 }
 
 // Approve applies a program's change that is waiting for a user's approval. The caller passes the ID of the pending change
 // that the user has reviewed. The approval fails if the program has proposed a different change since.
-func (r *Runner) Approve(ctx context.Context, p topology.Program, pending, by string) error {
+func (r *Runner) Approve(ctx context.Context, p topology.Program, changeID, approver string) error {
 	w := r.activeWorker(p)
 	if w == nil {
 		return api.Errorf(api.CodeRejected, "approve live program %s: it is paused, or has not run yet (ganglion live show %[1]s)", p.Set)
 	}
-	request := approvalRequest{pending, by, make(chan error, 1)}
+	request := approvalRequest{changeID, approver, make(chan error, 1)}
 	select {
 	case w.approvals <- request:
 		return <-request.done
@@ -166,14 +166,14 @@ func (r *Runner) Approve(ctx context.Context, p topology.Program, pending, by st
 }
 
 // Replay runs a user's program once on the given input and returns its output, without applying it.
-func (r *Runner) Replay(ctx context.Context, p topology.Program, view intent.ViewData) (intent.Output, error) {
+func (r *Runner) Replay(ctx context.Context, p topology.Program, input intent.ViewData) (intent.Output, error) {
 	r.replaying.Lock()
 	defer r.replaying.Unlock()
 	exe, err := r.load(ctx, p)
 	if err == nil {
 		defer exe.close()
 		var out intent.Output
-		if out, err = exe.run(ctx, view); err == nil {
+		if out, err = exe.run(ctx, input); err == nil {
 			return out, nil
 		}
 	}
@@ -190,7 +190,7 @@ func (r *Runner) load(ctx context.Context, p topology.Program) (*executable, err
 		return nil, err
 	}
 
-	content := packages.NewContent(r.cfg.Artifacts, artifact.Digest(digest))
+	content := packages.NewVerifyingReader(r.cfg.Artifacts, artifact.Digest(digest))
 	file, err := content.Open()
 	if err != nil {
 		return nil, err
@@ -199,7 +199,7 @@ func (r *Runner) load(ctx context.Context, p topology.Program) (*executable, err
 
 	exe := &executable{slots: r.slots, fake: r.cfg.Run}
 	err = exe.load(file)
-	if _, rest := io.Copy(io.Discard, file); rest != nil || !content.Whole() {
+	if _, rest := io.Copy(io.Discard, file); rest != nil || !content.MatchesDigest() {
 		err = fmt.Errorf("its package %s is damaged on host %s; apply it again", artifact.Digest(digest).Short(), r.cfg.Mesh.Self.Name)
 	}
 	if err != nil {
@@ -247,7 +247,7 @@ func (r *Runner) View(state *topology.State, obs topology.Observations, rights t
 	if wall.IsZero() {
 		wall = now
 	}
-	return live.View(live.Source{State: state, Obs: obs, Now: wall, Rights: rights, Vitals: func(host string) *intent.Vitals {
+	return live.BuildMeshView(live.MeshViewInputs{State: state, Obs: obs, Now: wall, Rights: rights, Vitals: func(host string) *intent.Vitals {
 		last := r.cfg.Reports.Of(host, now)
 		report, _ := last.LastKnown() // an old report will do, because the age of its resource gauges is checked below
 		v := mesh.FresherVitals(mesh.VitalsOf(r.cfg.Mesh.Pool, host), report.Vitals, last.Age)
@@ -260,7 +260,7 @@ func (r *Runner) View(state *topology.State, obs topology.Observations, rights t
 
 // roundToTwoDecimals coarsens a utilization figure, such as 0.4237 of the CPU. User programs are rerun whenever their input
 // changes, and noise should not cause that.
-func roundToTwoDecimals(share float64) float64 { return float64(int(share*100+0.5)) / 100 }
+func roundToTwoDecimals(fraction float64) float64 { return float64(int(fraction*100+0.5)) / 100 }
 
 // HasData returns a function that reports whether an app may have files on some host. That is so if a host has reported such
 // files, or has a copy of the app and has not reported to this leader yet.
@@ -288,7 +288,7 @@ func (r *Runner) newCollector() *samples.Collector {
 		if !ok {
 			return answer, fmt.Errorf("gossip does not know host %s", host)
 		}
-		err = r.cfg.Mesh.Links.To(members[i]).Post(ctx, "/v1/local/samples", nil, req, &answer)
+		err = r.cfg.Mesh.Links.ClientForMember(members[i]).Post(ctx, "/v1/local/samples", nil, req, &answer)
 		return answer, err
 	})
 }
@@ -305,13 +305,13 @@ func permittedReads(reads []intent.Read, rights topology.Rights) []intent.Read {
 // produced any yet.
 const measureTimeout = 3 * time.Second
 
-// Measure fetches the current values of the requested metrics from the hosts, for a dry run of a user's program.
-func (r *Runner) Measure(ctx context.Context, state *topology.State, reads []intent.Read, rights topology.Rights) []api.Measure {
-	collector, allowed := r.newCollector(), permittedReads(reads, rights)
+// CollectMetrics fetches the current values of the requested metrics from the hosts, for a dry run of a user's program.
+func (r *Runner) CollectMetrics(ctx context.Context, state *topology.State, queries []intent.Read, rights topology.Rights) []api.Measure {
+	collector, allowed := r.newCollector(), permittedReads(queries, rights)
 	for begun := time.Now(); ; {
 		values, why := collector.Collect(ctx, allowed, state, r.cfg.Observe(state))
 		list, whole := []api.Measure{}, true
-		for _, read := range reads {
+		for _, read := range queries {
 			list = append(list, api.Measure{Read: read, Samples: values[read], Why: why[read]})
 			_, exists := state.App(read.App)
 			rated := slices.ContainsFunc(values[read], func(s intent.Sample) bool { return s.Rate != nil || read.Topic != intent.TopicRate })

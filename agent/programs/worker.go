@@ -35,14 +35,14 @@ const (
 	commitTimeout = 5 * time.Second
 )
 
-// errFlips means that a user's program is not deterministic: two runs on the same input gave different output.
-var errFlips = errors.New("its output flips: two runs on the same view differ; take the time from now.Time, and use no random numbers")
+// errNotDeterministic means that a user's program is not deterministic: two runs on the same input gave different output.
+var errNotDeterministic = errors.New("its output flips: two runs on the same view differ; take the time from now.Time, and use no random numbers")
 
 // approvalRequest carries a user's approval of a change that a program has proposed. Ordinary polls use a request with an
 // empty changeID, which approves nothing.
 type approvalRequest struct {
-	pending, by string
-	done        chan error // capacity 1; receives the result of the approval
+	changeID, approver string
+	done               chan error // capacity 1; receives the result of the approval
 }
 
 // programWorker is the control loop of one user program: it reruns the program when its input changes, and applies the
@@ -60,16 +60,16 @@ type programWorker struct {
 	node      *consensus.Node
 	log       *slog.Logger
 	collector *samples.Collector
-	governor  live.Governor
+	governor  live.ChangeLimiter
 	exe       *executable
 	images    map[string]image.Image
 
 	runs               int
-	last               *live.Record   // the last good run
-	viewHash           string         // hash of the last run's input
-	intents            intent.Intents // the declarations output by the last run, validated and with images pinned by digest
-	missingSince       time.Time      // when some input of the program became unavailable; zero if none is
-	scrapeFailingSince time.Time      // since when a scrape has failed
+	last               *live.ProgramRun // the last good run
+	viewHash           string           // hash of the last run's input
+	intents            intent.Intents   // the declarations output by the last run, validated and with images pinned by digest
+	missingSince       time.Time        // when some input of the program became unavailable; zero if none is
+	scrapeFailingSince time.Time        // since when a scrape has failed
 	// firstRead maps each metric that the program uses to the time when the worker began to wait for its first sample. The
 	// time is reset to zero once a sample has arrived.
 	firstRead       map[intent.Read]time.Time
@@ -86,7 +86,7 @@ func newWorker(r *Runner, node *consensus.Node, p topology.Program, cancel conte
 		runner: r, node: node, log: r.cfg.Logger.With("program", p.Set), collector: r.newCollector(), images: map[string]image.Image{},
 		firstRead: map[intent.Read]time.Time{},
 	}
-	w.progress.Store(new(startingProgress()))
+	w.progress.Store(new(statusBeforeFirstRun()))
 	return w
 }
 
@@ -100,7 +100,7 @@ func (w *programWorker) run(ctx context.Context) {
 			if ctx.Err() != nil {
 				request.done <- &consensus.NotLeaderError{}
 			}
-		case <-time.After(max(pollInterval, w.runner.cfg.Mesh.Pace.PerHost(pollPerHost))):
+		case <-time.After(max(pollInterval, w.runner.cfg.Mesh.Pace.ScaleByHostCount(pollPerHost))):
 			request = approvalRequest{done: make(chan error, 1)}
 		}
 	}
@@ -116,9 +116,9 @@ func (w *programWorker) stepCatchingPanic(ctx context.Context, request approvalR
 	if bug == nil {
 		return err
 	}
-	w.governor.Forget()
+	w.governor.ResetScaleDownTimers()
 	w.decidedRevision = 0
-	w.publish(ctx, live.Verdict{Holds: []topology.Hold{failureHold(bug)}})
+	w.updateStatus(ctx, live.AllowedChanges{Holds: []topology.Hold{blockReasonFromError(bug)}})
 	return bug
 }
 
@@ -137,19 +137,19 @@ func (w *programWorker) step(ctx context.Context, request approvalRequest) error
 	if !obs.Settled {
 		return staleApprovalError(w.set)
 	}
-	if expire, ok := live.Expired(p, obs); ok {
+	if expire, ok := live.RateLimitExpiryCommand(p, obs); ok {
 		_ = w.commit(ctx, topology.Command{SetProgram: &expire}) // the next step tries again
 	}
 
 	op, err := operatorOf(state, p)
-	var why map[intent.Read]string
+	var missingInputReasons map[intent.Read]string
 	if err == nil {
-		why, err = w.evaluate(ctx, state, p, op.Rights)
+		missingInputReasons, err = w.rerunIfInputChanged(ctx, state, p, op.Rights)
 	}
 	if err != nil {
-		w.governor.Forget()
+		w.governor.ResetScaleDownTimers()
 		w.decidedRevision = 0
-		w.publish(ctx, live.Verdict{Holds: []topology.Hold{failureHold(err)}})
+		w.updateStatus(ctx, live.AllowedChanges{Holds: []topology.Hold{blockReasonFromError(err)}})
 		return staleApprovalError(w.set)
 	}
 
@@ -157,14 +157,14 @@ func (w *programWorker) step(ctx context.Context, request approvalRequest) error
 		_ = w.commit(ctx, topology.Command{RecordLabels: &labels}) // the next step tries again
 	}
 	if r, ok := w.inputAwaitingFirstValue(obs, op.Rights); ok {
-		w.governor.Forget()
-		w.publish(ctx, live.Verdict{Holds: []topology.Hold{{Kind: topology.HoldStarting, Why: live.MissingText(r, why[r])}}})
+		w.governor.ResetScaleDownTimers()
+		w.updateStatus(ctx, live.AllowedChanges{Holds: []topology.Hold{{Kind: topology.HoldStarting, Why: live.DescribeMissingInput(r, missingInputReasons[r])}}})
 		return staleApprovalError(w.set)
 	}
 
 	v, err := w.decideAndCommit(ctx, op, request)
-	v.Holds = w.addHoldIfScrapeFails(append(v.Holds, w.holdsForMissingValues(why)...))
-	w.publish(ctx, v)
+	v.Holds = w.appendScrapeFailure(append(v.Holds, w.missingInputBlockReasons(missingInputReasons)...))
+	w.updateStatus(ctx, v)
 	return err
 }
 
@@ -172,8 +172,8 @@ func staleApprovalError(set string) error {
 	return api.Errorf(api.CodeRejected, "approve live program %s: what waits has changed meanwhile; look at it again with ganglion live show %[1]s", set)
 }
 
-func failureHold(err error) topology.Hold {
-	if errors.Is(err, errFlips) {
+func blockReasonFromError(err error) topology.Hold {
+	if errors.Is(err, errNotDeterministic) {
 		return topology.Hold{Kind: topology.HoldFlips, Why: err.Error()}
 	}
 	return topology.Hold{Kind: topology.HoldFailed, Why: live.OneLine(err.Error())}
@@ -184,32 +184,32 @@ func operatorOf(state *topology.State, p topology.Program) (api.Operator, error)
 	if p.Token == "" {
 		return api.Operator{Rights: topology.Rights{Can: topology.CanWrite}}, nil
 	}
-	if t, ok := state.Token(p.Token); ok && t.OfOperator() && !t.Expired(time.Now()) {
+	if t, ok := state.Token(p.Token); ok && t.IsOperatorToken() && !t.Expired(time.Now()) {
 		return api.OperatorOf(state, t), nil
 	}
 	return api.Operator{}, fmt.Errorf("it acts with the rights of %s, whose token was revoked or has expired; apply the program again", p.By)
 }
 
-// maxRounds limits how often a program is run in one iteration. A second run is needed when the first one asks for metrics
+// maxRunsPerIteration limits how often a program is run in one iteration. A second run is needed when the first one asks for metrics
 // that have not been collected yet.
-const maxRounds = 2
+const maxRunsPerIteration = 2
 
-// evaluate collects the program's input, and reruns the program if that has changed. The output is stored in w.last. The
+// rerunIfInputChanged collects the program's input, and reruns the program if that has changed. The output is stored in w.last. The
 // returned map says why each unavailable metric is missing.
-func (w *programWorker) evaluate(ctx context.Context, state *topology.State, p topology.Program, rights topology.Rights) (why map[intent.Read]string, _ error) {
+func (w *programWorker) rerunIfInputChanged(ctx context.Context, state *topology.State, p topology.Program, rights topology.Rights) (missingInputReasons map[intent.Read]string, _ error) {
 	if w.failure != nil && time.Now().Before(w.retryAt) {
 		return nil, w.failure
 	}
-	for range maxRounds {
+	for range maxRunsPerIteration {
 		var reads []intent.Read
 		if w.last != nil {
 			reads = w.last.Output.Reads
 		}
 
-		var values live.Measured
-		values, why = w.collector.Collect(ctx, permittedReads(reads, rights), state, w.runner.cfg.Observe(state))
+		var values live.SamplesByQuery
+		values, missingInputReasons = w.collector.Collect(ctx, permittedReads(reads, rights), state, w.runner.cfg.Observe(state))
 		for r := range values {
-			if why[r] == "" {
+			if missingInputReasons[r] == "" {
 				w.firstRead[r] = time.Time{}
 			}
 		}
@@ -230,7 +230,7 @@ func (w *programWorker) evaluate(ctx context.Context, state *topology.State, p t
 			break
 		}
 	}
-	return why, nil
+	return missingInputReasons, nil
 }
 
 // runOnce runs the program, and keeps its output if that is good.
@@ -248,15 +248,15 @@ func (w *programWorker) runOnce(ctx context.Context, p topology.Program, view in
 	}
 
 	// New output is computed twice, to detect a program that is not deterministic.
-	if sum := live.Sum(out.Intents); w.last == nil || sum != live.Sum(w.last.Output.Intents) {
+	if sum := live.HashDeclarations(out.Intents); w.last == nil || sum != live.HashDeclarations(w.last.Output.Intents) {
 		second, err := w.exe.run(ctx, view)
-		if err == nil && live.Sum(second.Intents) != sum {
-			err = errFlips
+		if err == nil && live.HashDeclarations(second.Intents) != sum {
+			err = errNotDeterministic
 		}
 		if err != nil {
 			return err
 		}
-		in, err := live.Pinned(out.Intents, p.Pins, func(digest string) (image.Image, error) { return w.cachedImage(ctx, digest) })
+		in, err := live.ResolvePinnedDigests(out.Intents, p.Pins, func(digest string) (image.Image, error) { return w.cachedImage(ctx, digest) })
 		if err == nil {
 			in, err = api.CheckIntents(in)
 		}
@@ -267,7 +267,7 @@ func (w *programWorker) runOnce(ctx context.Context, p topology.Program, view in
 	}
 
 	out.Pins, out.Sources, w.decidedRevision = nil, nil, 0
-	w.last = &live.Record{View: live.Restrict(view, out.Reads), Output: out}
+	w.last = &live.ProgramRun{View: live.Restrict(view, out.Reads), Output: out}
 	w.viewHash = live.Hash(w.last.View)
 	return nil
 }
@@ -291,7 +291,7 @@ func (w *programWorker) inputAwaitingFirstValue(obs topology.Observations, right
 		apps := map[string]bool{}
 		for _, h := range obs.Hosts {
 			for key, c := range h.Copies {
-				apps[key.App] = apps[key.App] || c.Ready && h.Reports()
+				apps[key.App] = apps[key.App] || c.Ready && h.HasRecentReport()
 			}
 		}
 		return apps
@@ -315,9 +315,9 @@ func (w *programWorker) inputAwaitingFirstValue(obs topology.Observations, right
 	return read, found
 }
 
-// holdsForMissingValues returns a status entry for each metric that the program needed but did not get. The entries show the
+// missingInputBlockReasons returns a status entry for each metric that the program needed but did not get. The entries show the
 // user why the program's output is not applied.
-func (w *programWorker) holdsForMissingValues(why map[intent.Read]string) (holds []topology.Hold) {
+func (w *programWorker) missingInputBlockReasons(causes map[intent.Read]string) (reasons []topology.Hold) {
 	missing := w.last.Output.Missing
 	if len(missing) == 0 {
 		w.missingSince = time.Time{}
@@ -328,38 +328,38 @@ func (w *programWorker) holdsForMissingValues(why map[intent.Read]string) (holds
 		kind = topology.HoldMissing
 	}
 	for _, r := range missing[:min(len(missing), intent.MaxReasons)] {
-		holds = append(holds, topology.Hold{Kind: kind, Why: live.MissingText(r, cmp.Or(w.last.AbsentApp(r), why[r]))})
+		reasons = append(reasons, topology.Hold{Kind: kind, Why: live.DescribeMissingInput(r, cmp.Or(w.last.UnknownAppMessage(r), causes[r]))})
 	}
-	return holds
+	return reasons
 }
 
-// addHoldIfScrapeFails adds an entry to the program's status if scraping its metrics keeps failing. Without it, the failure
+// appendScrapeFailure adds an entry to the program's status if scraping its metrics keeps failing. Without it, the failure
 // would go unnoticed in a program that quietly tolerates missing values.
-func (w *programWorker) addHoldIfScrapeFails(holds []topology.Hold) []topology.Hold {
-	hold, fails := w.collector.FailedScrape()
+func (w *programWorker) appendScrapeFailure(blockReasons []topology.Hold) []topology.Hold {
+	hold, fails := w.collector.FindScrapeFailure()
 	if !fails {
 		w.scrapeFailingSince = time.Time{}
-		return holds
+		return blockReasons
 	}
 
 	w.scrapeFailingSince = cmp.Or(w.scrapeFailingSince, time.Now())
-	if time.Since(w.scrapeFailingSince) < missingGrace || slices.ContainsFunc(holds, func(h topology.Hold) bool { return h.Kind == topology.HoldMissing }) {
-		return holds
+	if time.Since(w.scrapeFailingSince) < missingGrace || slices.ContainsFunc(blockReasons, func(h topology.Hold) bool { return h.Kind == topology.HoldMissing }) {
+		return blockReasons
 	}
-	return append(holds, hold)
+	return append(blockReasons, hold)
 }
 
 // decideAndCommit checks the program's latest output against the safety limits, and commits the part that they allow.
-func (w *programWorker) decideAndCommit(ctx context.Context, op api.Operator, request approvalRequest) (live.Verdict, error) {
+func (w *programWorker) decideAndCommit(ctx context.Context, op api.Operator, request approvalRequest) (live.AllowedChanges, error) {
 	state := w.node.State()
 	p, ok := state.Program(w.set)
 	if !ok || p.Applied != w.applied || state.Revision() == w.decidedRevision {
-		return live.Verdict{}, staleApprovalError(w.set)
+		return live.AllowedChanges{}, staleApprovalError(w.set)
 	}
-	v := w.governor.Decide(live.Input{
+	v := w.governor.FilterChanges(live.ChangeRequest{
 		State: state, Obs: w.runner.cfg.Observe(state), Program: p, Intents: w.intents, Partial: len(w.last.Output.Missing) > 0,
-		Run: *w.last, HasData: w.runner.HasData(state), Understated: w.collector.Understated,
-		Approved: request.pending, By: request.by,
+		Run: *w.last, HasData: w.runner.HasData(state), Understated: w.collector.MayUnderstateLoad,
+		Approved: request.changeID, By: request.approver,
 	}, time.Now())
 
 	if v.Put == nil {
@@ -371,14 +371,14 @@ func (w *programWorker) decideAndCommit(ctx context.Context, op api.Operator, re
 
 	err := w.checkAndCommit(ctx, state, op, *v.Put)
 	if err == nil || errors.Is(err, consensus.ErrUnknownOutcome) {
-		w.governor.Committed(v, time.Now())
+		w.governor.RecordCommit(v, time.Now())
 	}
 	switch {
 	case err == nil && v.Put.Live.Decision.ApprovedBy == "":
 		err = staleApprovalError(w.set)
 	case err == nil:
 	case errors.As(err, new(*refusedError)):
-		v.Holds = append(v.Holds, failureHold(err))
+		v.Holds = append(v.Holds, blockReasonFromError(err))
 		err = api.Errorf(api.CodeRejected, "approve live program %s: %v", w.set, err)
 	default: // the state or the leader has changed
 		v.Holds = append(v.Holds, topology.Hold{Kind: topology.HoldPace, Why: "its change has yet to be committed"})
@@ -428,7 +428,7 @@ func (w *programWorker) commit(ctx context.Context, cmd topology.Command) error 
 	defer cancel()
 	res, err := w.node.Apply(ctx, cmd)
 	switch {
-	case errors.Is(err, consensus.ErrNoEncoding), errors.As(err, new(*topology.AboveLevelError)):
+	case errors.Is(err, consensus.ErrNoEncoding), errors.As(err, new(*topology.FeatureTooNewError)):
 		return &refusedError{err}
 	case err == nil && res.Err != nil:
 		return staleApprovalError(w.set)
@@ -436,9 +436,9 @@ func (w *programWorker) commit(ctx context.Context, cmd topology.Command) error 
 	return err
 }
 
-// publish updates the program's status, including any reasons why its output was not applied. It logs each problem when it
+// updateStatus updates the program's status, including any reasons why its output was not applied. It logs each problem when it
 // first appears.
-func (w *programWorker) publish(ctx context.Context, v live.Verdict) {
+func (w *programWorker) updateStatus(ctx context.Context, v live.AllowedChanges) {
 	next := Progress{Holds: v.Holds, Pending: v.Pending, Runs: w.runs, Last: w.last}
 	if w.exe != nil {
 		next.Unenforced = w.exe.unenforcedSandboxLimits()
@@ -446,7 +446,7 @@ func (w *programWorker) publish(ctx context.Context, v live.Verdict) {
 	before := w.progress.Swap(&next)
 	for _, h := range next.Holds {
 		known := slices.ContainsFunc(before.Holds, func(old topology.Hold) bool { return old.Kind == h.Kind && old.App == h.App })
-		if h.Trouble() && !known && ctx.Err() == nil {
+		if h.NeedsAttention() && !known && ctx.Err() == nil {
 			w.log.Warn("the output of a live program is held", "why", h.Why)
 		}
 	}

@@ -21,7 +21,7 @@ func (r *Recoverer) describePlan(before, after *topology.State, c topology.Quoru
 		plan.Lost = append(plan.Lost, h.Name)
 		for _, p := range before.PlacementsOn(h.Name) {
 			app, ok := after.App(p.App)
-			if _, placed := after.Placement(p.Key()); ok && !placed && !app.KeepsData() && !app.Spec.PerHost && !app.Spent(p) {
+			if _, placed := after.Placement(p.Key()); ok && !placed && !app.KeepsData() && !app.Spec.PerHost && !app.IsFinishedJobRun(p) {
 				plan.Replaced = append(plan.Replaced, p.Key())
 			}
 		}
@@ -30,11 +30,11 @@ func (r *Recoverer) describePlan(before, after *topology.State, c topology.Quoru
 	for _, app := range after.Apps() {
 		_, backup := app.Spec.Backup()
 		for _, h := range app.Homes {
-			if !after.Stranded(h) {
+			if !after.DataHostIsGone(h) {
 				continue
 			}
 			x := api.StrandedCopy{Copy: topology.CopyKey{App: app.Spec.Name, N: h.N}, Host: h.Host, Backup: backup}
-			x.Elsewhere = app.Spec.HasPeers() || app.DumpsAnotherApp(h)
+			x.Elsewhere = app.Spec.HasPeers() || app.BacksUpAnotherAppsData(h)
 			if len(h.Holders) > 0 {
 				x.Mirror = h.Holders[0].Host
 			}
@@ -48,7 +48,7 @@ func (r *Recoverer) describePlan(before, after *topology.State, c topology.Quoru
 		}
 	}
 
-	for _, x := range topology.SecretsOf(after).OfUsers() {
+	for _, x := range topology.SecretsOf(after).UserDefined() {
 		if v, _ := x.Value(x.Current); !r.cfg.Vault.Readable(v) {
 			plan.LostSecrets = append(plan.LostSecrets, x.Name)
 		}

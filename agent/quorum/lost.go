@@ -36,7 +36,7 @@ func (r *Recoverer) awaitHostsDownInGossip(ctx context.Context, names []string) 
 		return err
 	}
 
-	for late := time.After(m.Pace.Stretch(gossipFailureTime)); ; {
+	for late := time.After(m.Pace.ScaleByLoad(gossipFailureTime)); ; {
 		changed := m.Pool.Changed()
 		var left []string
 		for _, h := range living() {
@@ -61,7 +61,7 @@ func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged
 	lost, errs := make([]topology.Host, len(names)), make([]error, len(names))
 	forEachInParallel(len(names), func(i int) {
 		h, enrolled := logged.Host(names[i])
-		if gone, ok := logged.RevokedName(names[i]); !enrolled {
+		if gone, ok := logged.RevocationByHostName(names[i]); !enrolled {
 			h = topology.Host{Name: names[i], ID: members[names[i]].Tags[mesh.TagHostID]}
 			if ok && h.ID == "" {
 				h.ID = gone.ID
@@ -69,7 +69,7 @@ func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged
 		}
 		if h.ID == "" {
 			// This error is retryable: another survivor may yet turn up with a newer Raft log that does list the host.
-			errs[i] = incompleteSurveyError{refusalf("there is no host %s in mesh %s (ganglion hosts)", clip.Text(h.Name), logged.MeshName())}
+			errs[i] = retryableRecoveryError{refusalf("there is no host %s in mesh %s (ganglion hosts)", clip.Text(h.Name), logged.MeshName())}
 			return
 		}
 
@@ -84,7 +84,7 @@ func (r *Recoverer) confirmLost(ctx context.Context, st consensus.Status, logged
 
 // checkHostUnreachable refuses the recovery if h answers at addr.
 func (r *Recoverer) checkHostUnreachable(ctx context.Context, h topology.Host, addr string) error {
-	if h.ID != "" && addr != "" && r.cfg.Mesh.Links.IDAt(ctx, addr) == h.ID {
+	if h.ID != "" && addr != "" && r.cfg.Mesh.Links.HostIDAt(ctx, addr) == h.ID {
 		return refusalf("host %s answers at %s; leave it out of --lost, or switch it off", h.Name, addr)
 	}
 	return nil

@@ -1,5 +1,5 @@
 // Package quorum recovers a mesh that has permanently lost most of its voters. It surveys all hosts, and the host with
-// the most complete Raft log continues as the only voter. topology.State.Recovered merges the survey into the state. See
+// the most complete Raft log continues as the only voter. topology.State.RebuildAfterQuorumLoss merges the survey into the state. See
 // docs/decisions/0011-recovery-of-a-quorum.md.
 package quorum
 
@@ -38,10 +38,10 @@ type Recoverer struct {
 // New returns a Recoverer. It starts no goroutine.
 func New(cfg Config) *Recoverer { return &Recoverer{cfg: cfg, turn: make(chan struct{}, 1)} }
 
-// ElsewhereError says that another host has the most complete Raft log, and must serve the request.
-type ElsewhereError struct{ Host, Addr string }
+// NewerLogElsewhereError says that another host has the most complete Raft log, and must serve the request.
+type NewerLogElsewhereError struct{ Host, Addr string }
 
-func (e *ElsewhereError) Error() string {
+func (e *NewerLogElsewhereError) Error() string {
 	return "recover: host " + e.Host + " has a better log; try again"
 }
 
@@ -52,7 +52,7 @@ func refusalf(format string, args ...any) error {
 // Recover plans a quorum recovery. Unless the request asks only for the plan, it then carries it out and waits until this
 // host leads. The Raft log is replaced in a single write, and nothing changes before that, so Recover can be repeated after
 // any failure.
-func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by string) (api.QuorumPlan, error) {
+func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, requester string) (api.QuorumPlan, error) {
 	select {
 	case r.turn <- struct{}{}:
 		defer func() { <-r.turn }()
@@ -65,51 +65,51 @@ func (r *Recoverer) Recover(ctx context.Context, req api.QuorumRequest, by strin
 	if slices.Contains(req.Lost, m.Self.Name) {
 		return api.QuorumPlan{}, refusalf("host %s answers: it is this host", m.Self.Name)
 	}
-	for late := time.Now().Add(m.Pace.Stretch(findSurvivorsTimeout)); ; {
+	for deadline := time.Now().Add(m.Pace.ScaleByLoad(findSurvivorsTimeout)); ; {
 		// Wait until gossip sees the lost hosts as down, and only then query the survivors. Answers collected earlier could
 		// go stale during the wait, as the old leader steps down and copies start or stop.
 		if err := r.awaitHostsDownInGossip(ctx, req.Lost); err != nil {
 			return api.QuorumPlan{}, err
 		}
-		answers, err := r.surveyAll(ctx, req.Lost)
+		answers, err := r.querySurvivors(ctx, req.Lost)
 		if err != nil {
 			return api.QuorumPlan{}, err
 		}
 
-		plan, err := r.recoverFromSurvey(ctx, req, by, answers)
-		incomplete, ok := errors.AsType[incompleteSurveyError](err)
+		plan, err := r.attemptRecovery(ctx, req, requester, answers)
+		incomplete, ok := errors.AsType[retryableRecoveryError](err)
 		if !ok {
 			return plan, err
 		}
-		if time.Now().After(late) {
+		if time.Now().After(deadline) {
 			return plan, cmp.Or(r.checkLiveHostsAnswered(ctx, req.Lost, answers), incomplete.error)
 		}
-		if m.Pool.Seek(ctx); !sleep.For(ctx, m.Pace.Stretch(surveyPause)) {
+		if m.Pool.ContactMissingHosts(ctx); !sleep.For(ctx, m.Pace.ScaleByLoad(surveyPause)) {
 			return plan, ctx.Err()
 		}
 	}
 }
 
-// incompleteSurveyError marks a recovery error as temporary: a retry may succeed once more of the surviving hosts have
+// retryableRecoveryError marks a recovery error as temporary: a retry may succeed once more of the surviving hosts have
 // answered.
-type incompleteSurveyError struct{ error }
+type retryableRecoveryError struct{ error }
 
-// recoverFromSurvey makes one attempt at a quorum recovery, based on the state that the surviving hosts have just reported.
-func (r *Recoverer) recoverFromSurvey(ctx context.Context, req api.QuorumRequest, by string, answers []surveyAnswer) (api.QuorumPlan, error) {
+// attemptRecovery makes one attempt at a quorum recovery, based on the state that the surviving hosts have just reported.
+func (r *Recoverer) attemptRecovery(ctx context.Context, req api.QuorumRequest, requester string, answers []survivorReport) (api.QuorumPlan, error) {
 	m := r.cfg.Mesh
 	best, node := hostWithNewestLog(answers), m.Raft.Node()
 	switch {
 	case best.LogEnd == 0:
-		return api.QuorumPlan{}, incompleteSurveyError{refusalf("no host that answers has the Raft log open (ganglion hosts says if one cannot open it); bring a voter back, or run this command on one; only if all voters are gone for good, return from a backup: ganglion leave --force, then ganglion recover --from REPOSITORY")}
+		return api.QuorumPlan{}, retryableRecoveryError{refusalf("no host that answers has the Raft log open (ganglion hosts says if one cannot open it); bring a voter back, or run this command on one; only if all voters are gone for good, return from a backup: ganglion leave --force, then ganglion recover --from REPOSITORY")}
 	case best.Name != m.Self.Name || node == nil:
-		return api.QuorumPlan{}, &ElsewhereError{best.Name, best.addr}
+		return api.QuorumPlan{}, &NewerLogElsewhereError{best.Name, best.addr}
 	}
 
 	st := node.Status()
 	if best.Term == 0 || st.Term == 0 { // a starting Raft server lists no voters yet, which would look like a lost quorum
-		return api.QuorumPlan{}, incompleteSurveyError{refusalf("the Raft server of host %s is still starting; try again", m.Self.Name)}
+		return api.QuorumPlan{}, retryableRecoveryError{refusalf("the Raft server of host %s is still starting; try again", m.Self.Name)}
 	}
-	logged, err := node.Logged()
+	logged, err := node.ReplayLog()
 	if err != nil {
 		return api.QuorumPlan{}, fmt.Errorf("recover on host %s: %w", m.Self.Name, err)
 	}
@@ -117,7 +117,7 @@ func (r *Recoverer) recoverFromSurvey(ctx context.Context, req api.QuorumRequest
 		return api.QuorumPlan{Mesh: logged.MeshName(), Host: m.Self.Name, Earlier: true}, nil
 	}
 
-	c := topology.QuorumRecovery{Term: best.LogTerm, Index: best.LogEnd, Timers: r.cfg.Timers, By: by, At: time.Now().UnixMilli()}
+	c := topology.QuorumRecovery{Term: best.LogTerm, Index: best.LogEnd, Timers: r.cfg.Timers, By: requester, At: time.Now().UnixMilli()}
 	if c.Lost, err = r.confirmLost(ctx, st, logged, req.Lost); err != nil {
 		return api.QuorumPlan{}, err
 	}
@@ -130,17 +130,17 @@ func (r *Recoverer) recoverFromSurvey(ctx context.Context, req api.QuorumRequest
 // removeLostHosts recovers a mesh whose only voter has survived, as when the second of two hosts is lost. The log is
 // complete, so ordinary entries remove the lost hosts.
 func (r *Recoverer) removeLostHosts(ctx context.Context, node *consensus.Node, c topology.QuorumRecovery, planOnly bool) (api.QuorumPlan, error) {
-	if len(c.Lost) == 0 || node.Status().OtherVoters() {
+	if len(c.Lost) == 0 || node.Status().HasOtherVoters() {
 		return api.QuorumPlan{}, refusalf("most voters of mesh %s answer, so they can elect a leader; to drop a lost host, run ganglion remove HOST --force", r.cfg.Mesh.Self.MeshName())
 	}
-	before, err := r.cfg.Mesh.Raft.Settled(ctx)
+	before, err := r.cfg.Mesh.Raft.LinearizableState(ctx)
 	if err != nil {
-		return api.QuorumPlan{}, incompleteSurveyError{refusalf("host %s is the only voter, but does not lead (%v); see its log, and try again", r.cfg.Mesh.Self.Name, err)}
+		return api.QuorumPlan{}, retryableRecoveryError{refusalf("host %s is the only voter, but does not lead (%v); see its log, and try again", r.cfg.Mesh.Self.Name, err)}
 	}
 
 	after := before
 	for _, h := range c.Lost {
-		remove := topology.Command{RemoveHost: new(topology.RemoveLost(h)), By: c.By}
+		remove := topology.Command{RemoveHost: new(topology.NewRemoveLostHostCommand(h)), By: c.By}
 		if after, _ = after.Apply(after.Revision()+1, remove); planOnly {
 			continue
 		}
@@ -153,16 +153,16 @@ func (r *Recoverer) removeLostHosts(ctx context.Context, node *consensus.Node, c
 
 // replaceLog restarts Raft with this host as the only voter. The new state is that of the local Raft log, updated with the
 // copies and data that the surviving hosts have reported.
-func (r *Recoverer) replaceLog(ctx context.Context, logged *topology.State, c topology.QuorumRecovery, answers []surveyAnswer, planOnly bool) (api.QuorumPlan, error) {
+func (r *Recoverer) replaceLog(ctx context.Context, logged *topology.State, c topology.QuorumRecovery, answers []survivorReport, planOnly bool) (api.QuorumPlan, error) {
 	m := r.cfg.Mesh
 	var term uint64
 	for _, a := range answers {
 		c.Survivors, term = append(c.Survivors, a.Survivor), max(term, a.Term, a.Assignments.Term)
 	}
 
-	next, adopted, err := logged.Recovered(c)
+	next, adopted, err := logged.RebuildAfterQuorumLoss(c)
 	if why, ok := errors.AsType[*topology.Rejected](err); ok && why.Kind == topology.RejectConflict {
-		return api.QuorumPlan{}, incompleteSurveyError{refusalf("%v", err)}
+		return api.QuorumPlan{}, retryableRecoveryError{refusalf("%v", err)}
 	} else if err != nil {
 		return api.QuorumPlan{}, refusalf("%v", err)
 	}
@@ -188,33 +188,33 @@ func (r *Recoverer) replaceLog(ctx context.Context, logged *topology.State, c to
 func allRemovedByRecovery(s *topology.State, names []string) bool {
 	return len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool {
 		_, enrolled := s.Host(name)
-		r, _ := s.RevokedName(name)
-		return enrolled || !r.Lost()
+		r, _ := s.RevocationByHostName(name)
+		return enrolled || !r.HostWasDeclaredLost()
 	})
 }
 
 // hasQuorum reports whether the hosts that answer have a leader, or enough voters to elect one.
-func hasQuorum(st consensus.Status, answers []surveyAnswer) bool {
+func hasQuorum(st consensus.Status, answers []survivorReport) bool {
 	voters, present := 0, 0
 	for _, p := range st.Peers {
 		if p.Voter {
 			voters++
-			if slices.ContainsFunc(answers, func(a surveyAnswer) bool { return a.Server == p.ID }) {
+			if slices.ContainsFunc(answers, func(a survivorReport) bool { return a.Server == p.ID }) {
 				present++
 			}
 		}
 	}
-	return 2*present > voters || slices.ContainsFunc(answers, func(a surveyAnswer) bool {
-		return a.Leads && topology.Recoveries(a.LogEnd) == topology.Recoveries(st.LogEnd)
+	return 2*present > voters || slices.ContainsFunc(answers, func(a survivorReport) bool {
+		return a.Leads && topology.RecoveryCountInLogIndex(a.LogEnd) == topology.RecoveryCountInLogIndex(st.LogEnd)
 	})
 }
 
 // awaitLeadership waits until this host's Raft server leads and commits entries.
 func (r *Recoverer) awaitLeadership(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, r.cfg.Mesh.Pace.Stretch(mesh.LeaderTimeout))
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.Mesh.Pace.ScaleByLoad(mesh.LeaderTimeout))
 	defer cancel()
 	for {
-		_, err := r.cfg.Mesh.Raft.Settled(ctx)
+		_, err := r.cfg.Mesh.Raft.LinearizableState(ctx)
 		if err == nil {
 			return nil
 		}

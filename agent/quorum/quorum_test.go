@@ -21,12 +21,12 @@ import (
 // recovered is the first index after a recovery.
 const recovered = 1 << 32
 
-func logOf(name string, term, end uint64, leads bool) surveyAnswer {
-	return surveyAnswer{Survey: api.Survey{Survivor: topology.Survivor{Name: name}, Server: name, LogTerm: term, LogEnd: end, Leads: leads}}
+func logOf(name string, term, end uint64, leads bool) survivorReport {
+	return survivorReport{Survey: api.Survey{Survivor: topology.Survivor{Name: name}, Server: name, LogTerm: term, LogEnd: end, Leads: leads}}
 }
 
 func TestBestLog(t *testing.T) {
-	for why, answers := range map[string][]surveyAnswer{
+	for why, answers := range map[string][]survivorReport{
 		"it is longer":         {logOf("a", 2, 10, false), logOf("best", 2, 11, false)},
 		"its term is later":    {logOf("a", 2, 99, false), logOf("best", 3, 11, false)},
 		"it was recovered":     {logOf("a", 9, 99, true), logOf("best", 3, recovered, false)},
@@ -43,7 +43,7 @@ func TestBestLog(t *testing.T) {
 func TestHasQuorum(t *testing.T) {
 	st := consensus.Status{LogEnd: recovered, Peers: []consensus.Peer{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "c", Voter: true}, {ID: "d"}}}
 	for name, c := range map[string]struct {
-		other surveyAnswer
+		other survivorReport
 		want  bool
 	}{
 		"two voters of three":        {logOf("b", 1, recovered, false), true},
@@ -51,7 +51,7 @@ func TestHasQuorum(t *testing.T) {
 		"a leader that is not known": {logOf("e", 1, recovered+5, true), true},
 		"a leader of the lost log":   {logOf("e", 1, 5, true), false},
 	} {
-		if got := hasQuorum(st, []surveyAnswer{logOf("a", 1, recovered, false), c.other}); got != c.want {
+		if got := hasQuorum(st, []survivorReport{logOf("a", 1, recovered, false), c.other}); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}
@@ -79,7 +79,7 @@ func TestPlanOfARecovery(t *testing.T) {
 	}
 	lost, _ := w.State.Host("lost")
 	c := topology.QuorumRecovery{Lost: []topology.Host{lost}, Survivors: []topology.Survivor{{Name: "kept", ID: "id-kept"}}}
-	after, _, err := w.State.Recovered(c)
+	after, _, err := w.State.RebuildAfterQuorumLoss(c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestOwnHostCannotBeLost(t *testing.T) {
 	r := New(Config{Mesh: mesh.Membership{Self: &mesh.Self{Name: "h1"}}})
 	for range 2 { // a refusal ends its turn
 		_, err := r.Recover(t.Context(), api.QuorumRequest{Lost: []string{"h2", "h1"}}, "root")
-		if api.CodeOf(err) != api.CodeRejected || !strings.Contains(err.Error(), "it is this host; nothing was changed") || errors.As(err, new(incompleteSurveyError)) {
+		if api.CodeOf(err) != api.CodeRejected || !strings.Contains(err.Error(), "it is this host; nothing was changed") || errors.As(err, new(retryableRecoveryError)) {
 			t.Error(err)
 		}
 	}

@@ -22,8 +22,8 @@ const (
 	surveyPause          = time.Second           // pause between two surveys while surviving hosts are still missing
 )
 
-// Survey returns what a quorum recovery needs to know about this host: its copies, and the position of its Raft log.
-func (r *Recoverer) Survey() (api.Survey, error) {
+// LocalStateForRecovery returns what a quorum recovery needs to know about this host: its copies, and the position of its Raft log.
+func (r *Recoverer) LocalStateForRecovery() (api.Survey, error) {
 	self := r.cfg.Mesh.Self
 	s := api.Survey{Survivor: r.cfg.Local()}
 	s.Name, s.ID = self.Name, self.ID()
@@ -38,17 +38,17 @@ func (r *Recoverer) Survey() (api.Survey, error) {
 	return s, err
 }
 
-// surveyAnswer is the state that one surviving host reports for a quorum recovery, with that host's mesh address.
-type surveyAnswer struct {
+// survivorReport is the state that one surviving host reports for a quorum recovery, with that host's mesh address.
+type survivorReport struct {
 	api.Survey
 	addr string
 }
 
-// surveyAll surveys all hosts that gossip sees alive, except those in lost, and returns the answers sorted by name. It
+// querySurvivors surveys all hosts that gossip sees alive, except those in lost, and returns the answers sorted by name. It
 // omits hosts that do not answer.
-func (r *Recoverer) surveyAll(ctx context.Context, lost []string) ([]surveyAnswer, error) {
+func (r *Recoverer) querySurvivors(ctx context.Context, lost []string) ([]survivorReport, error) {
 	m := r.cfg.Mesh
-	own, err := r.Survey()
+	local, err := r.LocalStateForRecovery()
 	if err != nil {
 		return nil, err
 	}
@@ -56,12 +56,12 @@ func (r *Recoverer) surveyAll(ctx context.Context, lost []string) ([]surveyAnswe
 	others := slices.DeleteFunc(slices.Clone(m.Pool.Members()), func(h gossip.Member) bool {
 		return h.Status != gossip.StatusAlive || h.Name == m.Self.Name || slices.Contains(lost, h.Name)
 	})
-	answers, errs := make([]surveyAnswer, len(others)), make([]error, len(others))
+	answers, errs := make([]survivorReport, len(others)), make([]error, len(others))
 	forEachInParallel(len(others), func(i int) {
-		ctx, cancel := context.WithTimeout(ctx, m.Pace.Stretch(surveyTimeout))
+		ctx, cancel := context.WithTimeout(ctx, m.Pace.ScaleByLoad(surveyTimeout))
 		defer cancel()
-		a := surveyAnswer{addr: others[i].Tags[mesh.TagMesh]}
-		errs[i] = m.Links.To(others[i]).Get(ctx, "/v1/local/survey", nil, &a.Survey)
+		a := survivorReport{addr: others[i].Tags[mesh.TagMesh]}
+		errs[i] = m.Links.ClientForMember(others[i]).Get(ctx, "/v1/local/survey", nil, &a.Survey)
 		if mesh.IsWorker(others[i]) { // a worker has no Raft log; use the host ID that the connection has verified
 			a.Survey, errs[i] = api.Survey{Survivor: a.Survivor}, nil
 			a.Worker, a.ID, a.Assignments.Term = true, others[i].Tags[mesh.TagHostID], 0
@@ -77,19 +77,19 @@ func (r *Recoverer) surveyAll(ctx context.Context, lost []string) ([]surveyAnswe
 		}
 	}
 
-	answers = append(slices.DeleteFunc(answers, func(a surveyAnswer) bool { return a.Name == "" }), surveyAnswer{own, m.Self.Addr()})
-	slices.SortFunc(answers, func(a, b surveyAnswer) int { return cmp.Compare(a.Name, b.Name) })
+	answers = append(slices.DeleteFunc(answers, func(a survivorReport) bool { return a.Name == "" }), survivorReport{local, m.Self.Addr()})
+	slices.SortFunc(answers, func(a, b survivorReport) int { return cmp.Compare(a.Name, b.Name) })
 	return answers, ctx.Err()
 }
 
 // checkLiveHostsAnswered refuses the recovery if a running host has not answered the survey and is not named as lost. Its error takes
 // precedence over other refusals, which would wrongly advise giving up that host or its log.
-func (r *Recoverer) checkLiveHostsAnswered(ctx context.Context, lost []string, answers []surveyAnswer) error {
+func (r *Recoverer) checkLiveHostsAnswered(ctx context.Context, lost []string, answers []survivorReport) error {
 	members := r.cfg.Mesh.Pool.Members()
 	errs := make([]error, len(members))
 	forEachInParallel(len(members), func(i int) {
 		h := members[i]
-		if h.Status == gossip.StatusLeft || slices.Contains(lost, h.Name) || slices.ContainsFunc(answers, func(a surveyAnswer) bool { return a.Name == h.Name }) {
+		if h.Status == gossip.StatusLeft || slices.Contains(lost, h.Name) || slices.ContainsFunc(answers, func(a survivorReport) bool { return a.Name == h.Name }) {
 			return
 		}
 		if h.Status == gossip.StatusAlive || r.checkHostUnreachable(ctx, topology.Host{ID: h.Tags[mesh.TagHostID]}, h.Tags[mesh.TagMesh]) != nil {
@@ -115,8 +115,8 @@ func forEachInParallel(n int, do func(int)) {
 
 // hostWithNewestLog returns the host whose log is the most complete, by the rule of Raft's elections. Of
 // equal ones it returns the first.
-func hostWithNewestLog(answers []surveyAnswer) surveyAnswer {
-	end := func(a surveyAnswer) uint64 {
+func hostWithNewestLog(answers []survivorReport) survivorReport {
+	end := func(a survivorReport) uint64 {
 		// Always prefer a leader. A follower that answered a moment later could show a higher index, but the leader has
 		// those entries too.
 		if a.Leads {
@@ -124,9 +124,9 @@ func hostWithNewestLog(answers []surveyAnswer) surveyAnswer {
 		}
 		return a.LogEnd
 	}
-	return slices.MaxFunc(answers, func(a, b surveyAnswer) int {
+	return slices.MaxFunc(answers, func(a, b survivorReport) int {
 		return cmp.Or(
-			cmp.Compare(topology.Recoveries(a.LogEnd), topology.Recoveries(b.LogEnd)),
+			cmp.Compare(topology.RecoveryCountInLogIndex(a.LogEnd), topology.RecoveryCountInLogIndex(b.LogEnd)),
 			cmp.Compare(a.LogTerm, b.LogTerm), cmp.Compare(end(a), end(b)))
 	})
 }

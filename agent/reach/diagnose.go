@@ -18,7 +18,7 @@ type Finding struct {
 
 // Diagnose finds the fewest closed ports that explain the probe results of all hosts. A host without a result counts only as
 // a target of probes.
-func Diagnose(ring Ring, results map[string]Result) []Finding {
+func Diagnose(ring ProbeRing, results map[string]Result) []Finding {
 	if !slices.ContainsFunc(slices.Collect(maps.Values(results)), func(r Result) bool { return len(r.Missed) > 0 }) {
 		return nil
 	}
@@ -36,11 +36,11 @@ type probeAttempt struct {
 	missed   bool
 }
 
-func attemptsByPort(ring Ring, results map[string]Result) map[Port][]probeAttempt {
+func attemptsByPort(ring ProbeRing, results map[string]Result) map[Port][]probeAttempt {
 	out := map[Port][]probeAttempt{}
 	for _, from := range slices.Sorted(maps.Keys(results)) {
 		res := results[from]
-		for _, t := range ring.Tries(from) {
+		for _, t := range ring.ProbeTargetsOf(from) {
 			if !slices.Contains(res.Untried, t) {
 				out[t.Port] = append(out[t.Port], probeAttempt{from, t.Host, slices.Contains(res.Missed, t)})
 			}
@@ -55,13 +55,13 @@ type portFindings struct {
 	inward, outward map[string]*Finding
 }
 
-func (b *portFindings) add(outbound bool, host, other string) {
-	m := b.inward
+func (p *portFindings) add(outbound bool, host, other string) {
+	m := p.inward
 	if outbound {
-		m = b.outward
+		m = p.outward
 	}
 	if m[host] == nil {
-		m[host] = &Finding{Host: host, Port: b.port, Out: outbound}
+		m[host] = &Finding{Host: host, Port: p.port, Out: outbound}
 	}
 	if f := m[host]; !slices.Contains(f.From, other) {
 		f.From = append(f.From, other)
@@ -114,14 +114,14 @@ func firstIf(first bool, a, b string) string {
 
 // attributeToHostsWithoutUDP blames a failed UDP ping on its sender or target if that host reports that it receives no UDP
 // at all. It returns the remaining attempts.
-func (b *portFindings) attributeToHostsWithoutUDP(all []probeAttempt, results map[string]Result) (rest []probeAttempt) {
+func (p *portFindings) attributeToHostsWithoutUDP(all []probeAttempt, results map[string]Result) (rest []probeAttempt) {
 	for _, a := range all {
 		from, to := results[a.from].Deaf, results[a.to].Deaf
 		if a.missed && to {
-			b.add(false, a.to, a.from)
+			p.add(false, a.to, a.from)
 		}
 		if a.missed && from {
-			b.add(false, a.from, a.to)
+			p.add(false, a.from, a.to)
 		}
 		if !a.missed || !from && !to {
 			rest = append(rest, a)

@@ -18,8 +18,8 @@ type Path struct {
 	Port netip.AddrPort `json:"port,omitzero"`
 }
 
-// Whole returns p with its Port cleared, so that it refers to the destination host as a whole.
-func (p Path) Whole() Path { return Path{Host: p.Host, Link: p.Link} }
+// WithoutPort returns p with its Port cleared, so that it refers to the destination host as a whole.
+func (p Path) WithoutPort() Path { return Path{Host: p.Host, Link: p.Link} }
 
 // Compare orders paths by host.
 func (p Path) Compare(o Path) int {
@@ -44,8 +44,8 @@ const (
 	PathFlapping  PathState = "flapping"  // the path has just begun to answer again, after several outages in a row
 )
 
-// Fails reports whether the path has just failed a probe, or keeps failing.
-func (s PathState) Fails() bool { return s == PathDoubted || s == PathSilent || s == PathFlapping }
+// IsFailing reports whether the path has just failed a probe, or keeps failing.
+func (s PathState) IsFailing() bool { return s == PathDoubted || s == PathSilent || s == PathFlapping }
 
 // PathReport is the state of a path in the report of a host.
 type PathReport struct {
@@ -79,9 +79,9 @@ const (
 	leaderRequestTTL = 45 * time.Second
 )
 
-// Paths tracks the state of the paths that one host suspects, and decides when to probe them. It does no I/O. The zero value
+// PathMonitor tracks the state of the paths that one host suspects, and decides when to probe them. It does no I/O. The zero value
 // is ready.
-type Paths struct {
+type PathMonitor struct {
 	records map[Path]*pathRecord
 }
 
@@ -119,23 +119,23 @@ func (r *pathRecord) needsProbes(now time.Time) bool {
 	return r.wanted || r.misses > 0 || now.Before(r.usableAt)
 }
 
-// Doubt schedules a probe of a path, because something has failed on it.
-func (b *Paths) Doubt(p Path) {
-	if r := b.recordFor(p); r != nil {
+// ScheduleProbe schedules a probe of a path, because something has failed on it.
+func (m *PathMonitor) ScheduleProbe(p Path) {
+	if r := m.recordFor(p); r != nil {
 		r.wanted = true
 	}
 
 	// The tunnel runs over the direct path to the host, so probe that too. Otherwise a network partition would look like a
 	// blocked tunnel port.
 	if p.Link {
-		b.Doubt(Path{Host: p.Host})
+		m.ScheduleProbe(Path{Host: p.Host})
 	}
 }
 
-// Ask schedules a probe of the given destination because the leader wants a second opinion on it. Normally only failures are
+// ScheduleProbeForLeader schedules a probe of the given destination because the leader wants a second opinion on it. Normally only failures are
 // reported, but this result is reported even if the probe succeeds.
-func (b *Paths) Ask(p Path, now time.Time) {
-	r := b.recordFor(p)
+func (m *PathMonitor) ScheduleProbeForLeader(p Path, now time.Time) {
+	r := m.recordFor(p)
 	if r == nil {
 		return
 	}
@@ -145,21 +145,21 @@ func (b *Paths) Ask(p Path, now time.Time) {
 	r.wanted, r.asked = true, now
 }
 
-func (b *Paths) recordFor(p Path) *pathRecord {
-	if b.records == nil {
-		b.records = map[Path]*pathRecord{}
+func (m *PathMonitor) recordFor(p Path) *pathRecord {
+	if m.records == nil {
+		m.records = map[Path]*pathRecord{}
 	}
-	if b.records[p] == nil && len(b.records) < MaxPaths {
-		b.records[p] = &pathRecord{}
+	if m.records[p] == nil && len(m.records) < MaxPaths {
+		m.records[p] = &pathRecord{}
 	}
-	return b.records[p]
+	return m.records[p]
 }
 
 // Due returns the paths to probe now. The caller must pass each outcome to Note.
-func (b *Paths) Due(now time.Time) (due []Path) {
-	for p, r := range b.records {
+func (m *PathMonitor) Due(now time.Time) (due []Path) {
+	for p, r := range m.records {
 		// While the path to a whole host fails, probes of its single ports would add nothing.
-		whole := b.records[p.Whole()]
+		whole := m.records[p.WithoutPort()]
 		waits := whole != nil && whole != r && whole.misses > 0
 		if r.needsProbes(now) && !r.probing && !waits && now.Sub(r.begun) >= probeEvery-batchWindow {
 			r.wanted, r.probing, r.begun = false, true, now
@@ -170,9 +170,9 @@ func (b *Paths) Due(now time.Time) (due []Path) {
 	return due
 }
 
-// Note records the outcome of a probe.
-func (b *Paths) Note(p Path, answered bool, now time.Time) {
-	r := b.records[p]
+// RecordProbeResult records the outcome of a probe.
+func (m *PathMonitor) RecordProbeResult(p Path, answered bool, now time.Time) {
+	r := m.records[p]
 	if r == nil {
 		return
 	}
@@ -193,23 +193,23 @@ func (b *Paths) Note(p Path, answered bool, now time.Time) {
 	}
 }
 
-// Forget stops tracking the paths that have been healthy for a while. It also drops those that the callback declares
+// PrunePaths stops tracking the paths that have been healthy for a while. It also drops those that the callback declares
 // obsolete. The callback's second argument is true if the leader has recently requested a probe of the path.
-func (b *Paths) Forget(now time.Time, gone func(p Path, asked bool) bool) {
-	maps.DeleteFunc(b.records, func(p Path, r *pathRecord) bool {
+func (m *PathMonitor) PrunePaths(now time.Time, isObsolete func(p Path, leaderRequested bool) bool) {
+	maps.DeleteFunc(m.records, func(p Path, r *pathRecord) bool {
 		asked := now.Sub(r.asked) < leaderRequestTTL
 		over := !r.probing && !r.needsProbes(now) && !asked && now.Sub(r.usableAt) >= relapseWithin
-		return over || gone(p, asked)
+		return over || isObsolete(p, asked)
 	})
 }
 
 // Len returns the number of paths that have a record.
-func (b *Paths) Len() int { return len(b.records) }
+func (m *PathMonitor) Len() int { return len(m.records) }
 
 // Reports returns the path states to send to the leader, sorted by host. It includes the paths that are failing or
 // recovering, and healthy ones whose probe the leader has requested.
-func (b *Paths) Reports(now time.Time) (list []PathReport) {
-	for p, r := range b.records {
+func (m *PathMonitor) Reports(now time.Time) (list []PathReport) {
+	for p, r := range m.records {
 		state := r.state(now)
 		if state == PathOpen && now.Sub(r.asked) < leaderRequestTTL || state != PathOpen && state != "" {
 			list = append(list, PathReport{p, state, r.outages > 1 && state != PathOpen})

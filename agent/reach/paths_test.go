@@ -10,7 +10,7 @@ import (
 
 // prober is the shell of Paths, with one path and a clock.
 type prober struct {
-	Paths
+	PathMonitor
 	now    time.Time
 	path   Path
 	probes int
@@ -22,9 +22,9 @@ func newProber() *prober { return &prober{now: time.Unix(1e9, 0), path: Path{Hos
 func (p *prober) pass(d time.Duration, answered bool) {
 	for range d / probeEvery {
 		p.now = p.now.Add(probeEvery)
-		p.Forget(p.now, func(Path, bool) bool { return false })
+		p.PrunePaths(p.now, func(Path, bool) bool { return false })
 		for _, due := range p.Due(p.now) {
-			p.Note(due, answered, p.now)
+			p.RecordProbeResult(due, answered, p.now)
 			p.probes++
 		}
 	}
@@ -39,7 +39,7 @@ func (p *prober) state() PathState {
 
 func TestPathThatAnswersIsProbedOnce(t *testing.T) {
 	p := newProber()
-	p.Doubt(p.path)
+	p.ScheduleProbe(p.path)
 	if p.pass(time.Minute, true); p.probes != 1 || p.Len() != 0 {
 		t.Errorf("%d probes, %d records", p.probes, p.Len())
 	}
@@ -48,7 +48,7 @@ func TestPathThatAnswersIsProbedOnce(t *testing.T) {
 func TestPathHoldGrowsWithEachOutage(t *testing.T) {
 	p := newProber()
 	for i, hold := range []time.Duration{10, 20, 40, 80, 80} {
-		p.Doubt(p.path)
+		p.ScheduleProbe(p.path)
 		if p.pass(probeEvery, false); p.state() != PathDoubted {
 			t.Fatalf("outage %d: %q after one miss", i+1, p.state())
 		}
@@ -75,9 +75,9 @@ func TestPathHoldGrowsWithEachOutage(t *testing.T) {
 
 func TestPortsWaitForTheirWholePath(t *testing.T) {
 	p := newProber()
-	p.Doubt(p.path)
+	p.ScheduleProbe(p.path)
 	p.pass(probeEvery, false)
-	p.Doubt(Path{Host: "h2", Port: netip.MustParseAddrPort("10.0.0.2:80")})
+	p.ScheduleProbe(Path{Host: "h2", Port: netip.MustParseAddrPort("10.0.0.2:80")})
 	if p.pass(10*probeEvery, false); p.probes != 11 {
 		t.Errorf("%d probes, want 11 of the whole path", p.probes)
 	}
@@ -86,9 +86,9 @@ func TestPortsWaitForTheirWholePath(t *testing.T) {
 // An answer from before the leader's question is no evidence.
 func TestAskedPathIsReportedOpenAfterANewProbe(t *testing.T) {
 	p := newProber()
-	p.Doubt(p.path)
+	p.ScheduleProbe(p.path)
 	p.pass(probeEvery, true)
-	if p.Ask(p.path, p.now); p.state() != "" {
+	if p.ScheduleProbeForLeader(p.path, p.now); p.state() != "" {
 		t.Errorf("%q before the probe", p.state())
 	}
 	if p.pass(probeEvery, true); p.state() != PathOpen {
@@ -99,27 +99,27 @@ func TestAskedPathIsReportedOpenAfterANewProbe(t *testing.T) {
 func TestPathsAreBounded(t *testing.T) {
 	p := newProber()
 	for i := range 1000 {
-		p.Doubt(Path{Host: fmt.Sprint("h", i)})
+		p.ScheduleProbe(Path{Host: fmt.Sprint("h", i)})
 	}
 	if due := p.Due(p.now); len(due) != MaxPaths {
 		t.Errorf("%d probes are due", len(due))
 	}
 }
 
-func witnesses(n int) (list []Witness) {
+func witnesses(n int) (list []ProbingHost) {
 	for i := range n {
-		list = append(list, Witness{Name: fmt.Sprintf("h%04d", i)})
+		list = append(list, ProbingHost{Name: fmt.Sprintf("h%04d", i)})
 	}
 	return list
 }
 
 // inquire has the hosts that follow h0000 report the states of their paths to it.
-func inquire(hosts int, presence Presence, states ...PathState) Inquiry {
+func inquire(hosts int, presence HostReportingState, states ...PathState) Assessment {
 	all, reports := witnesses(hosts), map[string][]PathReport{}
 	for i, state := range states {
 		reports[all[i+1].Name] = []PathReport{{Path: Path{Host: all[0].Name}, State: state}}
 	}
-	return Inquire(all, reports, func(string) Presence { return presence })
+	return AssessReachability(all, reports, func(string) HostReportingState { return presence })
 }
 
 func TestVerdictOfWitnesses(t *testing.T) {
@@ -139,7 +139,7 @@ func TestVerdictOfWitnesses(t *testing.T) {
 		"three of many":            {1000, []PathState{PathSilent, PathSilent, PathSilent}, Unreachable},
 		"a fourth host reaches it": {1000, []PathState{PathSilent, PathSilent, PathSilent, PathOpen}, Reachable},
 	} {
-		if got := inquire(c.hosts, Present, c.states...).OfHost("h0000"); got != c.want {
+		if got := inquire(c.hosts, Present, c.states...).HostReachability("h0000"); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
@@ -161,7 +161,7 @@ func TestLargeMeshAsksThreeWitnesses(t *testing.T) {
 }
 
 func TestMissesWhileAHostWasDownAreNoVerdict(t *testing.T) {
-	if got := inquire(3, Unsteady, PathSilent, PathSilent).OfHost("h0000"); got != Undecided {
+	if got := inquire(3, Unsteady, PathSilent, PathSilent).HostReachability("h0000"); got != Undecided {
 		t.Errorf("the verdict is %q", got)
 	}
 }
@@ -173,12 +173,12 @@ func TestCutIsNotTakenForAClosedPortOfTheLink(t *testing.T) {
 		false: {{Path: host, State: PathSilent}, {Path: link, State: PathSilent}},
 		true:  {{Path: link, State: PathSilent}},
 	} {
-		var paths Paths
+		var paths PathMonitor
 		now := time.Now()
-		paths.Doubt(link)
+		paths.ScheduleProbe(link)
 		for range silentMisses {
 			for _, p := range paths.Due(now) {
-				paths.Note(p, p == host && hostAnswers, now)
+				paths.RecordProbeResult(p, p == host && hostAnswers, now)
 			}
 			now = now.Add(probeEvery)
 		}

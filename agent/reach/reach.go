@@ -45,40 +45,40 @@ const (
 	probedServers    = 4 // each NATS server probes all the others; a mesh has at most five
 )
 
-// Ring decides which host probes which. Each host probes its successors in an order that all hosts share, and each NATS
+// ProbeRing decides which host probes which. Each host probes its successors in an order that all hosts share, and each NATS
 // server also probes the next servers.
-type Ring struct{ hosts, servers hostCircle }
+type ProbeRing struct{ hosts, servers circularHostList }
 
-type hostCircle struct {
-	list []Host
-	at   map[string]int // index in list, by name
+type circularHostList struct {
+	list        []Host
+	indexByName map[string]int // index in list, by name
 }
 
-func newHostCircle(list []Host) hostCircle {
-	c := hostCircle{list, make(map[string]int, len(list))}
+func newCircularHostList(list []Host) circularHostList {
+	c := circularHostList{list, make(map[string]int, len(list))}
 	for i, h := range list {
-		c.at[h.Name] = i
+		c.indexByName[h.Name] = i
 	}
 	return c
 }
 
 // neighboursOf returns up to n hosts next to the named one, wrapping around the end of the list. The direction is 1 for its
 // successors and -1 for its predecessors.
-func (c hostCircle) neighboursOf(name string, n, step int) []Host {
-	at, ok := c.at[name]
+func (c circularHostList) neighboursOf(name string, n, direction int) []Host {
+	index, ok := c.indexByName[name]
 	if !ok {
 		return nil
 	}
 	size := len(c.list)
 	out := make([]Host, 0, n)
 	for i := 1; i <= n && i < size; i++ {
-		out = append(out, c.list[((at+i*step)%size+size)%size])
+		out = append(out, c.list[((index+i*direction)%size+size)%size])
 	}
 	return out
 }
 
-// NewRing returns the Ring of hosts, ordered by a hash of their names.
-func NewRing(hosts []Host) Ring {
+// NewProbeRing returns the ProbeRing of hosts, ordered by a hash of their names.
+func NewProbeRing(hosts []Host) ProbeRing {
 	sum := func(name string) uint64 {
 		h := fnv.New64a()
 		h.Write([]byte(name))
@@ -106,11 +106,11 @@ func NewRing(hosts []Host) Ring {
 			natsServers = append(natsServers, h.Host)
 		}
 	}
-	return Ring{newHostCircle(all), newHostCircle(natsServers)}
+	return ProbeRing{newCircularHostList(all), newCircularHostList(natsServers)}
 }
 
-// Tries lists the ports that the named host has to probe.
-func (r Ring) Tries(name string) []Try {
+// ProbeTargetsOf lists the ports that the named host has to probe.
+func (r ProbeRing) ProbeTargetsOf(name string) []Try {
 	var out []Try
 	add := func(host string, ports ...Port) {
 		for _, p := range ports {
@@ -132,11 +132,11 @@ func (r Ring) Tries(name string) []Try {
 	return out
 }
 
-// Triers lists the hosts that probe the port t.
-func (r Ring) Triers(t Try) []string {
+// HostsProbing lists the hosts that probe the port target.
+func (r ProbeRing) HostsProbing(target Try) []string {
 	var out []string
-	for _, h := range append(r.hosts.neighboursOf(t.Host, probedNeighbours, -1), r.servers.neighboursOf(t.Host, probedServers, -1)...) {
-		if !slices.Contains(out, h.Name) && slices.Contains(r.Tries(h.Name), t) {
+	for _, h := range append(r.hosts.neighboursOf(target.Host, probedNeighbours, -1), r.servers.neighboursOf(target.Host, probedServers, -1)...) {
+		if !slices.Contains(out, h.Name) && slices.Contains(r.ProbeTargetsOf(h.Name), target) {
 			out = append(out, h.Name)
 		}
 	}
@@ -154,19 +154,19 @@ const (
 	missLimitUDP = 3
 )
 
-// Book records the outcomes of one host's port probes, and schedules the next ones. The zero value is ready.
-type Book struct {
-	tries map[Try]probeRecord
-	round time.Time // when the ports that have answered are next probed, all at once
+// PortProbeTracker records the outcomes of one host's port probes, and schedules the next ones. The zero value is ready.
+type PortProbeTracker struct {
+	records map[Try]probeRecord
+	round   time.Time // when the ports that have answered are next probed, all at once
 }
 
 // nextProbeRoundTime returns when the open ports are next probed. They are all probed at the same time, so that an idle
 // agent wakes up less often.
-func (b *Book) nextProbeRoundTime(now time.Time) time.Time {
-	if !now.Add(batchWindow).Before(b.round) {
-		b.round = now.Add(probeInterval)
+func (p *PortProbeTracker) nextProbeRoundTime(now time.Time) time.Time {
+	if !now.Add(batchWindow).Before(p.round) {
+		p.round = now.Add(probeInterval)
 	}
-	return b.round
+	return p.round
 }
 
 type probeRecord struct {
@@ -182,27 +182,27 @@ func (r probeRecord) isClosed(p Port) bool {
 	return r.failed >= missLimit
 }
 
-// Due returns which of the given targets should be probed now, and forgets all targets that are not given. The caller must
-// run those probes and pass each result to Book.Note.
-func (b *Book) Due(list []Try, now time.Time) []Try {
-	kept := make(map[Try]probeRecord, len(list))
+// DueTargets returns which of the given targets should be probed now, and forgets all targets that are not given. The caller must
+// run those probes and pass each result to PortProbeTracker.RecordProbeResult.
+func (p *PortProbeTracker) DueTargets(targets []Try, now time.Time) []Try {
+	kept := make(map[Try]probeRecord, len(targets))
 	var due []Try
-	for _, t := range list {
-		r := b.tries[t]
+	for _, t := range targets {
+		r := p.records[t]
 		if !now.Add(batchWindow).Before(r.next) {
 			due = append(due, t)
 			r.next = now.Add(probeInterval)
 		}
 		kept[t] = r
 	}
-	b.tries = kept
+	p.records = kept
 	return due
 }
 
 // Next returns when the next probe is due.
-func (b *Book) Next(now time.Time) time.Time {
+func (p *PortProbeTracker) Next(now time.Time) time.Time {
 	at := now.Add(probeInterval)
-	for _, r := range b.tries {
+	for _, r := range p.records {
 		if r.next.Before(at) {
 			at = r.next
 		}
@@ -210,28 +210,28 @@ func (b *Book) Next(now time.Time) time.Time {
 	return at
 }
 
-// Note records the outcome of a probe. It reports whether Result has changed, and whether the port now counts as closed.
-func (b *Book) Note(t Try, ok bool, now time.Time) (changed, missed bool) {
-	before, kept := b.tries[t]
+// RecordProbeResult records the outcome of a probe. It reports whether Result has changed, and whether the port now counts as closed.
+func (p *PortProbeTracker) RecordProbeResult(target Try, ok bool, now time.Time) (changed, portClosed bool) {
+	before, kept := p.records[target]
 	if !kept {
 		return false, false
 	}
-	r := probeRecord{known: true, next: b.nextProbeRoundTime(now)}
+	r := probeRecord{known: true, next: p.nextProbeRoundTime(now)}
 	if !ok {
 		r.failed = before.failed + 1
-		r.known = before.known || r.isClosed(t.Port)
+		r.known = before.known || r.isClosed(target.Port)
 		r.next = now.Add(min(firstRetry<<min(before.failed, 8), maxRetry))
 	}
-	b.tries[t] = r
-	return r.isClosed(t.Port) != before.isClosed(t.Port) || r.known != before.known, r.isClosed(t.Port)
+	p.records[target] = r
+	return r.isClosed(target.Port) != before.isClosed(target.Port) || r.known != before.known, r.isClosed(target.Port)
 }
 
-// Doubt schedules an immediate probe of every port that is believed to be open. Call it when other traffic has failed.
-func (b *Book) Doubt(now time.Time) {
-	for t, r := range b.tries {
+// ReprobeOpenPorts schedules an immediate probe of every port that is believed to be open. Call it when other traffic has failed.
+func (p *PortProbeTracker) ReprobeOpenPorts(now time.Time) {
+	for t, r := range p.records {
 		if r.failed == 0 && r.next.After(now) {
 			r.next = now
-			b.tries[t] = r
+			p.records[t] = r
 		}
 	}
 }
@@ -244,9 +244,9 @@ type Result struct {
 }
 
 // Result returns the ports that were found closed and those whose state is still unknown, each sorted by host.
-func (b *Book) Result() Result {
+func (p *PortProbeTracker) Result() Result {
 	var res Result
-	for t, r := range b.tries {
+	for t, r := range p.records {
 		switch {
 		case !r.known:
 			res.Untried = append(res.Untried, t)

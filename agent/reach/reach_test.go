@@ -18,15 +18,15 @@ type world struct {
 	hosts []Host
 	in    map[Try]bool // ports that a host lets nothing in at
 	out   map[Try]bool // ports of others that a host lets nothing out to
-	books map[string]*Book
+	books map[string]*PortProbeTracker
 	tried int
 }
 
 func newWorld(hosts, servers int) *world {
-	w := &world{now: time.Unix(1000, 0), in: map[Try]bool{}, out: map[Try]bool{}, books: map[string]*Book{}}
+	w := &world{now: time.Unix(1000, 0), in: map[Try]bool{}, out: map[Try]bool{}, books: map[string]*PortProbeTracker{}}
 	for i := 1; i <= hosts; i++ {
 		h := Host{Name: fmt.Sprintf("h%d", i), Server: i <= servers}
-		w.hosts, w.books[h.Name] = append(w.hosts, h), &Book{}
+		w.hosts, w.books[h.Name] = append(w.hosts, h), &PortProbeTracker{}
 	}
 	return w
 }
@@ -47,13 +47,13 @@ func (w *world) deaf(host string) bool {
 
 // pass lets time go by.
 func (w *world) pass(d time.Duration) {
-	ring := NewRing(w.hosts)
+	ring := NewProbeRing(w.hosts)
 	for end := w.now.Add(d); w.now.Before(end); w.now = w.now.Add(time.Second) {
 		for _, h := range w.hosts {
 			b := w.books[h.Name]
-			for _, t := range b.Due(ring.Tries(h.Name), w.now) {
+			for _, t := range b.DueTargets(ring.ProbeTargetsOf(h.Name), w.now) {
 				w.tried++
-				b.Note(t, w.passes(h.Name, t.Host, t.Port), w.now)
+				b.RecordProbeResult(t, w.passes(h.Name, t.Host, t.Port), w.now)
 			}
 		}
 	}
@@ -66,7 +66,7 @@ func (w *world) diagnose() []Finding {
 		res.Deaf = w.deaf(h.Name)
 		results[h.Name] = res
 	}
-	return Diagnose(NewRing(w.hosts), results)
+	return Diagnose(NewProbeRing(w.hosts), results)
 }
 
 // TestOneClosedPort closes one port of one host in one direction, for any host of a mesh
@@ -143,12 +143,12 @@ func TestNobodyIsBlamedWithoutCause(t *testing.T) {
 func TestTriers(t *testing.T) {
 	for n := range 20 {
 		w := newWorld(n, 5)
-		ring := NewRing(w.hosts)
+		ring := NewProbeRing(w.hosts)
 		for _, to := range w.hosts {
 			for _, p := range allPorts {
-				triers := ring.Triers(Try{to.Name, p})
+				triers := ring.HostsProbing(Try{to.Name, p})
 				for _, from := range w.hosts {
-					if slices.Contains(triers, from.Name) != slices.Contains(ring.Tries(from.Name), Try{to.Name, p}) {
+					if slices.Contains(triers, from.Name) != slices.Contains(ring.ProbeTargetsOf(from.Name), Try{to.Name, p}) {
 						t.Fatalf("%d hosts: %s tries %s of %s, or not; triers: %v", n, from.Name, p, to.Name, triers)
 					}
 				}
@@ -186,7 +186,7 @@ func TestNotes(t *testing.T) {
 	number := func(_ string, p Port) int {
 		return map[Port]int{Mesh: 7947, Gossip: 7946, GossipUDP: 7946, NATS: 4222, Cluster: 6222}[p]
 	}
-	got := Notes([]Finding{
+	got := BlockedPortWarnings([]Finding{
 		{Host: "box2", Port: Mesh, From: []string{"box1", "box3"}},
 		{Host: "box2", Port: Gossip, From: []string{"box1"}},
 		{Host: "box2", Port: GossipUDP, From: []string{"box1"}},
@@ -208,7 +208,7 @@ func TestNotes(t *testing.T) {
 }
 
 func TestTriesThatSucceedShareOneRound(t *testing.T) {
-	var b Book
+	var b PortProbeTracker
 	var list []Try
 	var rounds []int
 	begun := time.Now()
@@ -216,9 +216,9 @@ func TestTriesThatSucceedShareOneRound(t *testing.T) {
 		if len(list) < 3 { // hosts join a second apart
 			list = append(list, Try{Host: fmt.Sprint("h", len(list)), Port: Mesh})
 		}
-		due := b.Due(list, now)
+		due := b.DueTargets(list, now)
 		for _, try := range due {
-			b.Note(try, true, now)
+			b.RecordProbeResult(try, true, now)
 		}
 		if len(due) > 0 {
 			rounds = append(rounds, len(due))

@@ -24,33 +24,33 @@ const (
 	fewestWitnesses = 2
 )
 
-// Witness is a host that the leader may ask to probe other hosts.
-type Witness struct {
+// ProbingHost is a host that the leader may ask to probe other hosts.
+type ProbingHost struct {
 	Name   string
 	Linked bool // the host is on the overlay link for copies with their own network
 }
 
-// Presence says whether a host has been reporting steadily to the leader.
-type Presence int
+// HostReportingState says whether a host has been reporting steadily to the leader.
+type HostReportingState int
 
-// The values of Presence.
+// The values of HostReportingState.
 const (
-	Gone     Presence = iota // the host has not reported for so long that probing it is pointless
-	Unsteady                 // the host is silent or has just returned, so a probe may have failed because it was down
+	Gone     HostReportingState = iota // the host has not reported for so long that probing it is pointless
+	Unsteady                           // the host is silent or has just returned, so a probe may have failed because it was down
 	Present
 )
 
-// Inquiry is the leader's conclusion from the connection failures that hosts have reported: which hosts are unreachable, and
+// Assessment is the leader's conclusion from the connection failures that hosts have reported: which hosts are unreachable, and
 // which further probes are needed. It is immutable.
-type Inquiry struct {
+type Assessment struct {
 	Probes   map[string][]Path // the paths that each host should probe
 	verdicts map[Path]Verdict  // reachability of each destination for which some host has reported a failure
 }
 
-// Inquire decides which hosts are unreachable. When one host reports that it cannot connect to another, a few hosts are
+// AssessReachability decides which hosts are unreachable. When one host reports that it cannot connect to another, a few hosts are
 // chosen to probe that destination too, and their results decide. Failures of single ports are ignored. The candidates for
 // probing must be sorted by name, and the reports are keyed by their sender.
-func Inquire(witnesses []Witness, reports map[string][]PathReport, presence func(host string) Presence) Inquiry {
+func AssessReachability(probers []ProbingHost, reports map[string][]PathReport, reportingState func(host string) HostReportingState) Assessment {
 	states := map[Path]map[string]PathState{} // state of each path, by the host that probed it
 	doubted := map[Path]bool{}
 	for witness, list := range reports {
@@ -62,38 +62,38 @@ func Inquire(witnesses []Witness, reports map[string][]PathReport, presence func
 				states[r.Path] = map[string]PathState{}
 			}
 			states[r.Path][witness] = r.State
-			if r.State != PathOpen && presence(r.Host) != Gone {
+			if r.State != PathOpen && reportingState(r.Host) != Gone {
 				doubted[r.Path] = true
 			}
 		}
 	}
 
-	q := Inquiry{Probes: map[string][]Path{}, verdicts: map[Path]Verdict{}}
+	q := Assessment{Probes: map[string][]Path{}, verdicts: map[Path]Verdict{}}
 	for _, p := range slices.SortedFunc(maps.Keys(doubted), Path.Compare) {
-		asked := witnessesOf(p, witnesses)
-		q.verdicts[p] = pathVerdict(asked, states[p], presence(p.Host))
+		asked := chooseProbers(p, probers)
+		q.verdicts[p] = judgeReachability(asked, states[p], reportingState(p.Host))
 		for _, witness := range asked {
-			q.addProbe(witness, p)
+			q.assignProbe(witness, p)
 			// Probe the reverse direction too. The planner must know whether the unreachable host can still make outgoing
 			// connections.
-			if states[p][witness].Fails() {
-				q.addProbe(p.Host, Path{Host: witness, Link: p.Link})
+			if states[p][witness].IsFailing() {
+				q.assignProbe(p.Host, Path{Host: witness, Link: p.Link})
 			}
 		}
 	}
 	return q
 }
 
-func (q Inquiry) addProbe(host string, p Path) {
-	if list := q.Probes[host]; len(list) < MaxPaths && !slices.Contains(list, p) {
-		q.Probes[host] = append(list, p)
+func (a Assessment) assignProbe(prober string, destination Path) {
+	if list := a.Probes[prober]; len(list) < MaxPaths && !slices.Contains(list, destination) {
+		a.Probes[prober] = append(list, destination)
 	}
 }
 
-// witnessesOf chooses the hosts that should probe a destination. It takes the next few after the destination host in name
+// chooseProbers chooses the hosts that should probe a destination. It takes the next few after the destination host in name
 // order, wrapping around at the end. The list must be sorted by name.
-func witnessesOf(p Path, all []Witness) (names []string) {
-	first, _ := slices.BinarySearchFunc(all, p.Host, func(w Witness, name string) int { return strings.Compare(w.Name, name) })
+func chooseProbers(p Path, all []ProbingHost) (names []string) {
+	first, _ := slices.BinarySearchFunc(all, p.Host, func(w ProbingHost, name string) int { return strings.Compare(w.Name, name) })
 	for i := 0; i < len(all) && len(names) < mostWitnesses; i++ {
 		if w := all[(first+i)%len(all)]; w.Name != p.Host && (w.Linked || !p.Link) {
 			names = append(names, w.Name)
@@ -102,21 +102,21 @@ func witnessesOf(p Path, all []Witness) (names []string) {
 	return names
 }
 
-// pathVerdict decides whether a destination is reachable, from the probe results of other hosts. A successful probe by any
+// judgeReachability decides whether a destination is reachable, from the probe results of other hosts. A successful probe by any
 // host proves that it is. It is declared unreachable only after all the chosen probers have answered.
-func pathVerdict(asked []string, states map[string]PathState, presence Presence) Verdict {
+func judgeReachability(probers []string, resultsByProber map[string]PathState, targetState HostReportingState) Verdict {
 	count := map[PathState]int{}
-	for _, state := range states {
+	for _, state := range resultsByProber {
 		count[state]++
 	}
-	waits := slices.ContainsFunc(asked, func(witness string) bool { return states[witness] == "" })
+	waits := slices.ContainsFunc(probers, func(witness string) bool { return resultsByProber[witness] == "" })
 
 	switch {
-	case count[PathOpen] > 0, len(asked) < fewestWitnesses && count[PathSilent] == 0:
+	case count[PathOpen] > 0, len(probers) < fewestWitnesses && count[PathSilent] == 0:
 		return Reachable
-	case waits, len(asked) < fewestWitnesses:
+	case waits, len(probers) < fewestWitnesses:
 		return Undecided
-	case count[PathFlapping] > 0, count[PathSilent] > 0 && count[PathReturning] == 0 && presence == Present:
+	case count[PathFlapping] > 0, count[PathSilent] > 0 && count[PathReturning] == 0 && targetState == Present:
 		return Unreachable
 	case count[PathReturning] > 0:
 		return Reachable
@@ -124,19 +124,19 @@ func pathVerdict(asked []string, states map[string]PathState, presence Presence)
 	return Undecided
 }
 
-// OfPath returns whether a destination host can be reached by one route, direct or tunnelled. The result is Reachable if no
+// PathReachability returns whether a destination host can be reached by one route, direct or tunnelled. The result is Reachable if no
 // failure has been reported. The path must not name a port.
-func (q Inquiry) OfPath(p Path) Verdict {
-	if verdict, doubted := q.verdicts[p]; doubted {
+func (a Assessment) PathReachability(p Path) Verdict {
+	if verdict, doubted := a.verdicts[p]; doubted {
 		return verdict
 	}
 	return Reachable
 }
 
-// OfHost returns whether other hosts can reach a host. It counts as reachable only if both its own address and its overlay
+// HostReachability returns whether other hosts can reach a host. It counts as reachable only if both its own address and its overlay
 // network tunnel work.
-func (q Inquiry) OfHost(host string) Verdict {
-	direct, link := q.OfPath(Path{Host: host}), q.OfPath(Path{Host: host, Link: true})
+func (a Assessment) HostReachability(host string) Verdict {
+	direct, link := a.PathReachability(Path{Host: host}), a.PathReachability(Path{Host: host, Link: true})
 	if direct == Reachable || link == Unreachable {
 		return link
 	}

@@ -28,7 +28,7 @@ const (
 
 // CheckAddresses validates the networks in which reflexes may claim addresses.
 func CheckAddresses(list map[string]string) error {
-	return hostconfig.Named("reflex_addresses", hostconfig.CheckAddresses(list))
+	return hostconfig.WrapErrorWithKey("reflex_addresses", hostconfig.CheckAddresses(list))
 }
 
 // addressClaims implements the "claim" action of reflex rules. It moves a floating IP address to this host when a rule
@@ -36,18 +36,18 @@ func CheckAddresses(list map[string]string) error {
 type addressClaims struct {
 	self        *mesh.Self
 	assignments mesh.Assignments
-	freeze      Freeze
-	loop        *loop
+	freeze      FreezeStateSource
+	loop        *engineLoop
 	rules       *ruleSet
 	staging     *ruleRolloutTracker
 	log         *slog.Logger
 
-	source    hostconfig.Source
+	source    hostconfig.ConfigSources
 	networks  map[string]string // the subnets in which rules may take over IP addresses, mapped to interface names
 	changed   func()            // called when the addresses that this host wants or holds have changed
-	startedAt reflexes.Boot     // when the agent started
+	startedAt reflexes.Uptime   // when the agent started
 	wake      chan struct{}     // cap 1: a claim may have ended
-	addresses *addresses.Keeper
+	addresses *addresses.Manager
 }
 
 // addressDevice returns the interface of the narrowest configured network that contains addr.
@@ -60,14 +60,14 @@ func (c *addressClaims) addressDevice(addr netip.Addr) (string, error) {
 	}
 	if device == "" {
 		return "", fmt.Errorf("this host does not let reflexes take over %s: no network of reflex_addresses has it; %s", addr,
-			c.source.Advice("*", "reflex_addresses", fmt.Sprintf(`{ "%s/%d" = "INTERFACE" }`, addr, addr.BitLen())))
+			c.source.ExplainHowToSet("*", "reflex_addresses", fmt.Sprintf(`{ "%s/%d" = "INTERFACE" }`, addr, addr.BitLen())))
 	}
 	return device, nil
 }
 
-// checkRuleStep returns an error if this host's configuration does not allow a rule to take over the IP address that the
+// checkStepAllowed returns an error if this host's configuration does not allow a rule to take over the IP address that the
 // step names.
-func (c *addressClaims) checkRuleStep(_ *reflexes.Rule, step *reflexes.Rung) error {
+func (c *addressClaims) checkStepAllowed(_ *reflexes.Rule, step *reflexes.Rung) error {
 	return c.checkClaim(step.Do)
 }
 
@@ -83,14 +83,14 @@ func (c *addressClaims) checkClaim(do intent.Action) error {
 // open loads the state file, so that this host keeps the floating IP addresses that it held before the agent restarted.
 func (c *addressClaims) open(file string, kernel addresses.Kernel) (err error) {
 	if kernel == nil {
-		kernel = vip.Kernel{}
+		kernel = vip.AddressManager{}
 	}
 
 	const then = "the kernel removes the addresses that reflexes took over when their leases end, unless they are claimed again"
 	c.addresses, err = addresses.New(addresses.Config{
 		Load: func() ([]byte, error) {
 			var data json.RawMessage
-			err := durable.ReadOrSetAside(file, fileFormat, &data, c.log, then)
+			err := durable.ReadOrQuarantine(file, fileFormat, &data, c.log, then)
 			return data, err
 		},
 		Save: func(data []byte) error {
@@ -98,52 +98,52 @@ func (c *addressClaims) open(file string, kernel addresses.Kernel) (err error) {
 			if err != nil {
 				return err
 			}
-			return durable.Swap(file, data, 0o600)
+			return durable.ReplaceNoSync(file, data, 0o600)
 		},
-		Damaged: func(cause error) error { return durable.SetAside(file, cause, c.log, then) },
+		Damaged: func(cause error) error { return durable.QuarantineFile(file, cause, c.log, then) },
 		Clock:   c.self.Clock, Kernel: kernel, Device: c.addressDevice,
-		Frozen: func() bool { return c.freeze.View().Whole() },
-		Leased: func(o addresses.Owner) { c.loop.Leased(o.Rule, o.Target) },
-		Lost:   func(o addresses.Owner) { c.loop.Lapsed(o.Rule, o.Target) },
+		Frozen: func() bool { return c.freeze.FreezeState().IsWholeMeshFrozen() },
+		Leased: func(o addresses.Owner) { c.loop.NotifyLeaseGranted(o.Rule, o.Target) },
+		Lost:   func(o addresses.Owner) { c.loop.NotifyLeaseLost(o.Rule, o.Target) },
 		Logger: c.log,
 	})
 
 	if err != nil {
 		return err
 	}
-	c.addresses.Set(c.assignments.Current())
+	c.addresses.SetAssignments(c.assignments.Current())
 	return nil
 }
 
-// checkSoon triggers an immediate check for floating IP addresses that are no longer needed. It never blocks.
-func (c *addressClaims) checkSoon() {
+// triggerReconcile triggers an immediate check for floating IP addresses that are no longer needed. It never blocks.
+func (c *addressClaims) triggerReconcile() {
 	wakeup.Send(c.wake)
 }
 
 // leaseState returns the state of the lease on the floating IP address that a triggered rule wants: whether this host holds
 // it, or has requested it. If the host lacks the lease, the string says why.
-func (c *addressClaims) leaseState(f reflexes.Firing) (leased, asking bool, why string) {
+func (c *addressClaims) leaseState(f reflexes.Firing) (held, requested bool, whyNotHeld string) {
 	a, err := f.Rung.Do.Address()
 	if err != nil {
 		return false, false, err.Error()
 	}
-	return c.addresses.May(addresses.Owner{Rule: f.Rule, Target: f.Target}, a.Addr())
+	return c.addresses.LeaseStatus(addresses.Owner{Rule: f.Rule, Target: f.Target}, a.Addr())
 }
 
 // requestLease asks the leader for the lease on the floating IP address that a triggered rule wants. It is called once all
 // other safety checks have passed.
 func (c *addressClaims) requestLease(f reflexes.Firing) {
 	if a, err := f.Rung.Do.Address(); err == nil {
-		c.addresses.Want(addresses.Owner{Rule: f.Rule, Target: f.Target}, a)
+		c.addresses.RequestLease(addresses.Owner{Rule: f.Rule, Target: f.Target}, a)
 	}
 }
 
 // claim moves a floating IP address to this host. The address stays until the rule's condition clears.
-func (c *addressClaims) claim(_ context.Context, o Order) (output string, err error) {
+func (c *addressClaims) claim(_ context.Context, o ApprovedAction) (output string, err error) {
 	if err := c.checkClaim(o.Do); err != nil {
 		return "", err
 	}
-	if err := c.staging.recheckFreezeAndStage(o, appOf(o.Target)); err != nil {
+	if err := c.staging.checkActionStillAllowed(o, appOf(o.Target)); err != nil {
 		return "", err
 	}
 
@@ -151,7 +151,7 @@ func (c *addressClaims) claim(_ context.Context, o Order) (output string, err er
 	if err != nil {
 		return "", err
 	}
-	defer c.checkSoon() // the rule's condition may have cleared meanwhile
+	defer c.triggerReconcile() // the rule's condition may have cleared meanwhile
 	return c.addresses.Claim(addresses.Owner{Rule: o.Rule, Target: o.Target}, a)
 }
 
@@ -161,16 +161,16 @@ func (c *addressClaims) claim(_ context.Context, o Order) (output string, err er
 func (c *addressClaims) run(ctx context.Context) {
 	var looked time.Time
 	for {
-		if (c.addresses.Any() || c.rules.hasAddressClaimRule()) && time.Since(looked) >= addressRecheck {
+		if (c.addresses.HoldsOrWantsAddresses() || c.rules.hasAddressClaimRule()) && time.Since(looked) >= addressRecheck {
 			c.reconcile(ctx)
 			looked = time.Now()
 		}
 
-		timer := time.NewTimer(min(c.addresses.Step(), sleep.Tick(addresses.LongestStep)))
+		timer := time.NewTimer(min(c.addresses.Reconcile(), sleep.UntilNextTick(addresses.LongestStep)))
 		select {
 		case <-ctx.Done():
 		case <-timer.C:
-		case <-c.addresses.Bell():
+		case <-c.addresses.ReconcileNeeded():
 		case <-c.wake:
 			looked = time.Time{}
 		case <-c.addresses.Changed():
@@ -192,14 +192,14 @@ func (c *addressClaims) reconcile(ctx context.Context) {
 	}
 	for _, x := range list {
 		o := addresses.Owner{Rule: x.Rule, Target: x.Target}
-		if x.State == "cooling" && len(c.addresses.Of(o)) == 0 {
-			c.loop.Lapsed(o.Rule, o.Target)
+		if x.State == "cooling" && len(c.addresses.AddressesOwnedBy(o)) == 0 {
+			c.loop.NotifyLeaseLost(o.Rule, o.Target)
 		}
 	}
 
 	active, rules := c.rules.openIncidents(list)
 	justStarted := c.self.Uptime()-c.startedAt < unseenTargetGrace
-	c.addresses.Retain(func(o addresses.Owner) bool {
+	c.addresses.RetainClaims(func(o addresses.Owner) bool {
 		wanted, there := active[ruleTarget{o.Rule, o.Target}]
 		// Keep an address while the condition of its rule has not cleared. Also keep it during a freeze, and just after the
 		// agent has started, when the rule may not have been evaluated yet.
@@ -210,7 +210,7 @@ func (c *addressClaims) reconcile(ctx context.Context) {
 // describe returns a status line for each floating IP address that this host holds because the given rule fired on the given
 // target.
 func (c *addressClaims) describe(rule string, target reflexes.Target) (out []string) {
-	for _, h := range c.addresses.Of(addresses.Owner{Rule: rule, Target: target}) {
+	for _, h := range c.addresses.AddressesOwnedBy(addresses.Owner{Rule: rule, Target: target}) {
 		out = append(out, h.String())
 	}
 	return out

@@ -16,11 +16,11 @@ import (
 // restart.
 const readyTimeout = 30 * time.Second
 
-// copyActions acts on the copies of this host.
-type copyActions struct {
+// localCopyActions acts on the copies of this host.
+type localCopyActions struct {
 	self      *mesh.Self
 	copies    Copies
-	freeze    Freeze
+	freeze    FreezeStateSource
 	history   *copyHistory
 	budget    *disruptionBudget
 	throttles *throttles
@@ -28,17 +28,17 @@ type copyActions struct {
 }
 
 // copyAction performs an action on one copy. It must call precheck just before it changes anything, and stop if that fails.
-type copyAction func(ctx context.Context, id workload.CopyID, o Order, precheck func() error) error
+type copyAction func(ctx context.Context, id workload.CopyID, o ApprovedAction, precheck func() error) error
 
 // forEachCopy adapts an action on a single copy, so that it can also be aimed at a whole app. It then runs on each of the
 // app's local copies.
-func (c *copyActions) forEachCopy(do copyAction) func(context.Context, Order) (string, error) {
-	return func(ctx context.Context, o Order) (string, error) { return c.actOnCopies(ctx, o, do) }
+func (c *localCopyActions) forEachCopy(do copyAction) func(context.Context, ApprovedAction) (string, error) {
+	return func(ctx context.Context, o ApprovedAction) (string, error) { return c.actOnCopies(ctx, o, do) }
 }
 
 // actOnCopies applies an action to the targeted copies on this host, one after another, through their supervisors. It begins
 // with unready copies, and disrupts a ready copy only within the disruption budget.
-func (c *copyActions) actOnCopies(ctx context.Context, o Order, do copyAction) (output string, err error) {
+func (c *localCopyActions) actOnCopies(ctx context.Context, o ApprovedAction, do copyAction) (output string, err error) {
 	ids := unreadyFirst(c.copies, localCopiesOf(c.copies, o.On))
 	if len(ids) == 0 {
 		return "", fmt.Errorf("nothing of %s is on this host", o.On)
@@ -63,7 +63,7 @@ func (c *copyActions) actOnCopies(ctx context.Context, o Order, do copyAction) (
 
 // actOnCopy applies an action to one copy. If the action would stop the copy, it must fit into the app's disruption budget.
 // For an app with update.min_ready, the leader must also agree.
-func (c *copyActions) actOnCopy(ctx context.Context, id workload.CopyID, o Order, do copyAction) error {
+func (c *localCopyActions) actOnCopy(ctx context.Context, id workload.CopyID, o ApprovedAction, do copyAction) error {
 	var permitted time.Time
 	if stopsProcesses(o.Do.Op, o.Revives) {
 		if err := c.budget.acquire(ctx, id); err != nil {
@@ -78,23 +78,23 @@ func (c *copyActions) actOnCopy(ctx context.Context, id workload.CopyID, o Order
 		}
 	}
 
-	c.history.beginAction(id.String(), o.ID, o.Do.Op, chainOfBaseRuleNames(o.Chain))
+	c.history.beginAction(id.String(), o.ID, o.Do.Op, stripVersionSuffixes(o.Chain))
 	defer func() { c.history.endAction(id.String(), o.ID, c.self.Uptime()) }()
 
 	precheck := func() error {
 		if !permitted.IsZero() && time.Since(permitted) > time.Second { // the leader allows for at most one second between its permit and the stop
-			return notDoneError{errPermitExpired}
+			return actionSkippedError{errPermitExpired}
 		}
 		return checkNotFrozen(c.freeze, id.App, o.Revives)
 	}
 	return do(ctx, id, o, precheck)
 }
 
-func (c *copyActions) restart(ctx context.Context, id workload.CopyID, o Order, precheck func() error) error {
+func (c *localCopyActions) restart(ctx context.Context, id workload.CopyID, o ApprovedAction, precheck func() error) error {
 	return c.copies.Restart(ctx, id, fmt.Sprintf("restarted by reflex %s (act %d)", o.Rule, o.ID), o.Revives, precheck)
 }
 
-func (c *copyActions) stop(ctx context.Context, id workload.CopyID, _ Order, precheck func() error) error {
+func (c *localCopyActions) stop(ctx context.Context, id workload.CopyID, _ ApprovedAction, precheck func() error) error {
 	if err := precheck(); err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (c *copyActions) stop(ctx context.Context, id workload.CopyID, _ Order, pre
 	return nil
 }
 
-func (c *copyActions) signal(ctx context.Context, id workload.CopyID, o Order, precheck func() error) error {
+func (c *localCopyActions) signal(ctx context.Context, id workload.CopyID, o ApprovedAction, precheck func() error) error {
 	sig, err := workload.ParseSignal(o.Do.Args["signal"])
 	if err != nil {
 		return err
@@ -113,19 +113,19 @@ func (c *copyActions) signal(ctx context.Context, id workload.CopyID, o Order, p
 	return c.copies.Signal(ctx, id, sig, precheck)
 }
 
-func (c *copyActions) throttle(ctx context.Context, id workload.CopyID, o Order, precheck func() error) error {
+func (c *localCopyActions) throttle(ctx context.Context, id workload.CopyID, o ApprovedAction, precheck func() error) error {
 	if err := precheck(); err != nil {
 		return err
 	}
 	return c.throttles.throttleCopy(ctx, id, o)
 }
 
-func (c *copyActions) checkThrottle(_ *reflexes.Rule, step *reflexes.Rung) error {
+func (c *localCopyActions) checkThrottleSupported(_ *reflexes.Rule, step *reflexes.Rung) error {
 	return checkThrottle(step.Do, c.copies.CanThrottle)
 }
 
 // awaitReady waits until a restarted copy is ready, so that the next copy is not restarted too early.
-func (c *copyActions) awaitReady(ctx context.Context, id workload.CopyID) error {
+func (c *localCopyActions) awaitReady(ctx context.Context, id workload.CopyID) error {
 	if !c.awaitReportedReadiness(ctx, id, true) {
 		return errors.New("it runs again but is not ready; the other copies are left as they are")
 	}
@@ -134,12 +134,12 @@ func (c *copyActions) awaitReady(ctx context.Context, id workload.CopyID) error 
 
 // awaitReportedReadiness waits until a copy has become ready or unready, as requested. It returns false if that does not
 // happen within readyTimeout.
-func (c *copyActions) awaitReportedReadiness(ctx context.Context, id workload.CopyID, ready bool) bool {
+func (c *localCopyActions) awaitReportedReadiness(ctx context.Context, id workload.CopyID, wantReady bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	for {
 		changed := c.copies.Changed()
-		if localReadiness(c.copies)[id] == ready {
+		if localReadiness(c.copies)[id] == wantReady {
 			return true
 		}
 		select {

@@ -31,17 +31,17 @@ const (
 )
 
 // runDisabledError returns the error of a host on which allow_run is off, with advice on how to turn it on.
-func runDisabledError(source hostconfig.Source) error {
-	return errors.New("this host runs no commands of reflexes: allow_run is off; " + source.Advice("*", "allow_run", "true"))
+func runDisabledError(source hostconfig.ConfigSources) error {
+	return errors.New("this host runs no commands of reflexes: allow_run is off; " + source.ExplainHowToSet("*", "allow_run", "true"))
 }
 
 // hookRunner implements the "run" action of reflex rules, which executes a user-defined command (a hook).
 type hookRunner struct {
 	self     *mesh.Self
-	freeze   Freeze
+	freeze   FreezeStateSource
 	allowRun bool
-	repairs  localRepairs
-	source   hostconfig.Source
+	repairs  leaderlessAllowlist
+	source   hostconfig.ConfigSources
 	hookTag  string
 	requests *leaderRequests
 
@@ -49,20 +49,20 @@ type hookRunner struct {
 
 }
 
-func (r *hookRunner) checkRuleStep(_ *reflexes.Rule, step *reflexes.Rung) error {
+func (r *hookRunner) checkStepAllowed(_ *reflexes.Rule, step *reflexes.Rung) error {
 	return r.checkCommand(step.Do)
 }
 
 // checkCommand returns why this host may not run a hook's command, or nil. A command in local_repairs needs no allow_run.
 func (r *hookRunner) checkCommand(do intent.Action) error {
-	if !r.allowRun && !r.repairs.includesCommand(do) {
+	if !r.allowRun && !r.repairs.allowsCommand(do) {
 		return runDisabledError(r.source)
 	}
 	return nil
 }
 
 // run executes a rule's hook command and returns its output. The caller has already logged the start of the action to disk.
-func (r *hookRunner) run(ctx context.Context, o Order) (output string, err error) {
+func (r *hookRunner) run(ctx context.Context, o ApprovedAction) (output string, err error) {
 	if err := r.checkCommand(o.Do); err != nil {
 		return "", err
 	}
@@ -75,9 +75,9 @@ func (r *hookRunner) run(ctx context.Context, o Order) (output string, err error
 	case r.slots <- struct{}{}:
 		defer func() { <-r.slots }()
 	case <-time.After(hookQueueTimeout):
-		return "", notDoneError{fmt.Errorf("%d other hooks are running", maxConcurrentHooks)}
+		return "", actionSkippedError{fmt.Errorf("%d other hooks are running", maxConcurrentHooks)}
 	case <-ctx.Done():
-		return "", notDoneError{ctx.Err()}
+		return "", actionSkippedError{ctx.Err()}
 	}
 
 	// Check for "ganglion freeze" and ask for the leader's permission only now. Earlier answers could have gone stale while
@@ -122,7 +122,7 @@ func hookFailure(err error) error {
 }
 
 // environment returns the environment variables of a hook.
-func (r *hookRunner) environment(o Order) []string {
+func (r *hookRunner) environment(o ApprovedAction) []string {
 	rule, app := api.SplitRule(o.Rule)
 	facts, _ := json.Marshal(factValuesByVariable(o.Facts)) // cannot fail, because the values were already JSON
 	env := []string{

@@ -17,7 +17,7 @@ func TestHookWaitsForItsTurn(t *testing.T) {
 		n := &hookRunner{allowRun: true, slots: make(chan struct{}, 1)}
 		n.slots <- struct{}{}
 		begun := time.Now()
-		o := Order{Act: reflexes.Act{Do: intent.Action{Op: "run", Target: "/bin/true"}}}
+		o := ApprovedAction{PermittedAction: reflexes.PermittedAction{Do: intent.Action{Op: "run", Target: "/bin/true"}}}
 		if _, err := n.run(t.Context(), o); !errors.Is(err, ErrNotDone) || time.Since(begun) != hookQueueTimeout {
 			t.Errorf("after %s: %v", time.Since(begun), err)
 		}

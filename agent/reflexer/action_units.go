@@ -20,7 +20,7 @@ const unitTimeout = 2 * time.Minute
 
 // CheckUnits validates reflex_units, the list of systemd units on which reflexes may act.
 func CheckUnits(units []string) error {
-	return hostconfig.Named("reflex_units", hostconfig.CheckUnits(units))
+	return hostconfig.WrapErrorWithKey("reflex_units", hostconfig.CheckUnits(units))
 }
 
 // systemdUnitActions acts on systemd units of this host that are not copies.
@@ -29,8 +29,8 @@ type systemdUnitActions struct {
 	throttles *throttles
 
 	allowed []string
-	repairs localRepairs
-	source  hostconfig.Source
+	repairs leaderlessAllowlist
+	source  hostconfig.ConfigSources
 }
 
 // checkUnitAction returns an error unless this host allows rules to apply the action to a systemd unit. Units in the setting
@@ -41,9 +41,9 @@ func (u *systemdUnitActions) checkUnitAction(do intent.Action, unit string) erro
 	switch _, named := do.Unit(); {
 	case slices.Contains(u.repairs, unit):
 	case named:
-		return fmt.Errorf("this host does not let reflexes %s %s: it is not in local_repairs; %s", op, unit, u.source.Advice("*", "local_repairs", list))
+		return fmt.Errorf("this host does not let reflexes %s %s: it is not in local_repairs; %s", op, unit, u.source.ExplainHowToSet("*", "local_repairs", list))
 	case !slices.Contains(u.allowed, unit):
-		return fmt.Errorf("this host does not let reflexes %s %s: it is not in reflex_units; %s", op, unit, u.source.Advice("*", "reflex_units", list))
+		return fmt.Errorf("this host does not let reflexes %s %s: it is not in reflex_units; %s", op, unit, u.source.ExplainHowToSet("*", "reflex_units", list))
 	}
 
 	if (op == "signal" || op == "throttle") && !strings.HasSuffix(unit, ".service") {
@@ -55,21 +55,21 @@ func (u *systemdUnitActions) checkUnitAction(do intent.Action, unit string) erro
 	return nil
 }
 
-func (u *systemdUnitActions) checkRuleStep(r *reflexes.Rule, step *reflexes.Rung) error {
-	return u.checkUnitAction(step.Do, r.UnitOf(step))
+func (u *systemdUnitActions) checkStepAllowed(r *reflexes.Rule, step *reflexes.Rung) error {
+	return u.checkUnitAction(step.Do, r.SystemdUnitOfStep(step))
 }
 
-func (u *systemdUnitActions) checkThrottle(r *reflexes.Rule, step *reflexes.Rung) error {
-	if err := u.checkRuleStep(r, step); err != nil {
+func (u *systemdUnitActions) checkThrottleSupported(r *reflexes.Rule, step *reflexes.Rung) error {
+	if err := u.checkStepAllowed(r, step); err != nil {
 		return err
 	}
 	return checkThrottle(step.Do, systemd.CanThrottle) // units always use systemd, whichever driver runs the copies
 }
 
-// withPermit adds authorization to an action on a systemd unit. This host's configuration must allow the action. The leader
+// withAuthorization adds authorization to an action on a systemd unit. This host's configuration must allow the action. The leader
 // must agree too, unless the unit is listed in the setting local_repairs.
-func (u *systemdUnitActions) withPermit(do func(context.Context, Order) error) func(context.Context, Order) (string, error) {
-	return func(ctx context.Context, o Order) (string, error) {
+func (u *systemdUnitActions) withAuthorization(do func(context.Context, ApprovedAction) error) func(context.Context, ApprovedAction) (string, error) {
+	return func(ctx context.Context, o ApprovedAction) (string, error) {
 		if err := u.checkUnitAction(o.Do, o.On.Name); err != nil {
 			return "", err
 		}
@@ -82,11 +82,13 @@ func (u *systemdUnitActions) withPermit(do func(context.Context, Order) error) f
 	}
 }
 
-func restartUnit(ctx context.Context, o Order) error { return systemd.RestartUnit(ctx, o.On.Name) }
+func restartUnit(ctx context.Context, o ApprovedAction) error {
+	return systemd.RestartUnit(ctx, o.On.Name)
+}
 
-func stopUnit(ctx context.Context, o Order) error { return systemd.StopUnit(ctx, o.On.Name) }
+func stopUnit(ctx context.Context, o ApprovedAction) error { return systemd.StopUnit(ctx, o.On.Name) }
 
-func signalUnit(ctx context.Context, o Order) error {
+func signalUnit(ctx context.Context, o ApprovedAction) error {
 	sig, err := workload.ParseSignal(o.Do.Args["signal"])
 	if err != nil {
 		return err
@@ -94,6 +96,6 @@ func signalUnit(ctx context.Context, o Order) error {
 	return systemd.SignalUnit(ctx, o.On.Name, sig)
 }
 
-func (u *systemdUnitActions) throttle(ctx context.Context, o Order) error {
+func (u *systemdUnitActions) throttle(ctx context.Context, o ApprovedAction) error {
 	return u.throttles.addUnitThrottle(ctx, o.On.Name, o)
 }

@@ -28,16 +28,16 @@ type compiledRule struct {
 // update brings the cache in line with the reflex rules in the assignments, compiling only those that have changed. The
 // callback is invoked once for each rule that cannot run on this host. The results are the runnable rules, a status entry
 // for every rule, and whether anything differs from the last call.
-func (b *ruleCache) update(assignments topology.HostAssignments, failed func(name string, why error)) (rules []*reflexes.Rule, shown []api.LocalReflex, changed bool) {
+func (r *ruleCache) update(assignments topology.HostAssignments, onError func(name string, why error)) (rules []*reflexes.Rule, shown []api.LocalReflex, changed bool) {
 	next := map[string]compiledRule{}
 	for _, d := range declaredReflexes(assignments) {
-		for _, v := range ruleVariants(d, assignments.Stages) {
+		for _, v := range ruleVersionsToLoad(d, assignments.Stages) {
 			if _, twice := next[v.name]; twice {
 				continue // another copy of the app has the same reflex
 			}
-			c, known := b.compile(v, d.app)
+			c, known := r.compile(v, d.app)
 			if changed = changed || !known; !known && c.err != nil {
-				failed(v.name, c.err)
+				onError(v.name, c.err)
 			}
 			next[v.name] = c
 
@@ -56,27 +56,27 @@ func (b *ruleCache) update(assignments topology.HostAssignments, failed func(nam
 		}
 	}
 
-	changed = changed || len(next) != len(b.rules) || !b.loaded
-	b.rules, b.loaded = next, true
+	changed = changed || len(next) != len(r.rules) || !r.loaded
+	r.rules, r.loaded = next, true
 	return rules, shown, changed
 }
 
 // compile returns the compiled rule for one version of a reflex, and reports whether it came from the cache.
-func (b *ruleCache) compile(v ruleVariant, app string) (c compiledRule, known bool) {
+func (r *ruleCache) compile(v ruleVersion, app string) (c compiledRule, known bool) {
 	text, _ := json.Marshal(struct {
 		Reflex intent.Reflex
-		Stage  reflexes.Staging
+		Stage  reflexes.RuleRolloutState
 	}{v.reflex, v.stage}) // cannot fail, because the values were decoded from JSON
-	if c, known = b.rules[v.name]; known && c.text == string(text) {
+	if c, known = r.rules[v.name]; known && c.text == string(text) {
 		return c, true
 	}
 
 	c = compiledRule{text: string(text)}
-	if c.rule, c.err = b.judge.Rule(v.reflex, app); c.err != nil {
+	if c.rule, c.err = r.judge.Rule(v.reflex, app); c.err != nil {
 		return c, false
 	}
-	if c.rule = c.rule.Named(v.name).Staged(v.stage); !c.rule.Observe && !v.stage.Whole {
-		c.err = b.checkRunnable(c.rule)
+	if c.rule = c.rule.WithName(v.name).WithRolloutState(v.stage); !c.rule.Observe && !v.stage.Whole {
+		c.err = r.checkRunnable(c.rule)
 	}
 	return c, false
 }

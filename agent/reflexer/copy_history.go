@@ -25,8 +25,8 @@ const (
 // can be attributed to that action.
 type copyHistory struct {
 	mu       sync.Mutex
-	copies   map[string]*copyRecord    // keyed by copy ID
-	eventIDs map[reflexes.ActID]string // the ids reserved for the events of running actions
+	copies   map[string]*copyRecord       // keyed by copy ID
+	eventIDs map[reflexes.ActionID]string // the ids reserved for the events of running actions
 }
 
 type copyRecord struct {
@@ -34,12 +34,12 @@ type copyRecord struct {
 	generation  uint64 // the copy's latest placement generation; 0 if none has been seen
 	deploying   bool   // the generation was placed since the agent started, and has not been ready yet
 	wasReady    bool   // the generation has been ready since the agent started
-	act         reflexes.ActID
-	op          string        // operation of the last action on the copy, such as "restart"
-	chain       string        // the chain of rules that led to the action, ending with the rule that acted
-	eventID     string        // id of the action's event
-	until       reflexes.Boot // changes until this time are attributed to the action; 0 while the action runs
-	lastEventID string        // id of the last exit or unhealthy event
+	actionID    reflexes.ActionID
+	op          string          // operation of the last action on the copy, such as "restart"
+	chain       string          // the chain of rules that led to the action, ending with the rule that acted
+	eventID     string          // id of the action's event
+	until       reflexes.Uptime // changes until this time are attributed to the action; 0 while the action runs
+	lastEventID string          // id of the last exit or unhealthy event
 }
 
 // recordOf returns the record of a copy, and creates it if necessary. The caller holds mu.
@@ -89,21 +89,21 @@ func (h *copyHistory) markFirstReady(copy string, generation uint64) bool {
 }
 
 // setEventID reserves the event id of an action that begins.
-func (h *copyHistory) setEventID(act reflexes.ActID, eventID string) {
+func (h *copyHistory) setEventID(act reflexes.ActionID, eventID string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.eventIDs[act] = eventID
 }
 
 // eventID returns the event id reserved for a running action.
-func (h *copyHistory) eventID(act reflexes.ActID) string {
+func (h *copyHistory) eventID(act reflexes.ActionID) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.eventIDs[act]
 }
 
 // takeEventID returns and forgets the event id of a finished action.
-func (h *copyHistory) takeEventID(act reflexes.ActID) string {
+func (h *copyHistory) takeEventID(act reflexes.ActionID) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	eventID := h.eventIDs[act]
@@ -112,42 +112,42 @@ func (h *copyHistory) takeEventID(act reflexes.ActID) string {
 }
 
 // beginAction records that an action on a copy starts, so that changes of the copy are attributed to it.
-func (h *copyHistory) beginAction(copy string, act reflexes.ActID, op, chain string) {
+func (h *copyHistory) beginAction(copy string, actionID reflexes.ActionID, operation, triggeringRules string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c := h.recordOf(copy)
-	c.act, c.op, c.chain, c.eventID, c.until = act, op, chain, h.eventIDs[act], 0
+	c.actionID, c.op, c.chain, c.eventID, c.until = actionID, operation, triggeringRules, h.eventIDs[actionID], 0
 }
 
 // endAction records that an action on a copy has ended. Changes are still attributed to the action for actionWindow.
-func (h *copyHistory) endAction(copy string, act reflexes.ActID, now reflexes.Boot) {
+func (h *copyHistory) endAction(copy string, actionID reflexes.ActionID, now reflexes.Uptime) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if c := h.recordOf(copy); c.act == act {
+	if c := h.recordOf(copy); c.actionID == actionID {
 		c.until = now + actionWindow
 	}
 }
 
 // causeOfChange returns the action, if any, to which a change of a copy is attributed.
-func (h *copyHistory) causeOfChange(copy string, now reflexes.Boot) reflexes.Cause {
+func (h *copyHistory) causeOfChange(copy string, now reflexes.Uptime) reflexes.Cause {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.recordOf(copy).causeAt(now)
+	return h.recordOf(copy).causeOfChangeAt(now)
 }
 
-func (c *copyRecord) causeAt(now reflexes.Boot) reflexes.Cause {
-	if c.act != 0 && (c.until == 0 || now < c.until) {
-		return reflexes.Cause{Kind: reflexes.CauseAct, Act: c.act}
+func (c *copyRecord) causeOfChangeAt(now reflexes.Uptime) reflexes.Cause {
+	if c.actionID != 0 && (c.until == 0 || now < c.until) {
+		return reflexes.Cause{Kind: reflexes.CauseAct, Act: c.actionID}
 	}
 	return reflexes.Cause{}
 }
 
 // recentAction looks for an automatic action on the copy that is running or has only just ended. It returns the names of the
 // rules that led to that action, and the ID of its event. Both are empty if there is none.
-func (h *copyHistory) recentAction(copy string, now reflexes.Boot) (chain, eventID string) {
+func (h *copyHistory) recentAction(copy string, now reflexes.Uptime) (triggeringRules, eventID string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if c := h.copies[copy]; c != nil && c.causeAt(now).Kind == reflexes.CauseAct {
+	if c := h.copies[copy]; c != nil && c.causeOfChangeAt(now).Kind == reflexes.CauseAct {
 		return c.chain, c.eventID
 	}
 	return "", ""
@@ -169,7 +169,7 @@ func (h *copyHistory) forget(copy string) {
 
 // recordEvent records an event of a copy with its id. If the event is an exit, it returns the engine's input for it and
 // true.
-func (h *copyHistory) recordEvent(e copies.Event, id string, now reflexes.Boot) (exit reflexes.Exit, ended bool) {
+func (h *copyHistory) recordEvent(e copies.Event, id string, now reflexes.Uptime) (exit reflexes.Exit, ended bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	c := h.recordOf(e.Copy.String())
@@ -182,11 +182,11 @@ func (h *copyHistory) recordEvent(e copies.Event, id string, now reflexes.Boot) 
 			exit.Code = int64(*d.Code)
 		}
 		if c.op == "signal" { // the action may have caused the exit
-			exit.Cause = c.causeAt(now)
+			exit.Cause = c.causeOfChangeAt(now)
 		}
 		c.lastEventID = id
 	case events.AppStopped:
-		switch cause := c.causeAt(now); {
+		switch cause := c.causeOfChangeAt(now); {
 		case cause.Kind == reflexes.CauseAct && (c.until == 0 || c.op != "restart"): // a restart that has finished cannot be the cause of a later stop
 			exit.Cause = cause
 		case c.deploying:

@@ -37,8 +37,8 @@ func TestExitsWithUnknownStatus(t *testing.T) {
 			}
 			e := reflexes.NewEngine(reflexes.Config{Boot: "test"})
 			e.SetRules(1, []*reflexes.Rule{rule})
-			e.Step(1, []reflexes.Fact{{Var: reflexes.ExitCount, Target: reflexes.CopyTarget("web/0"), Value: reflexes.Int(0), At: 1}})
-			if firings, _ := e.Step(time.Hour, exit.Facts(nil)); len(firings) > 0 != fires[i] {
+			e.Step(1, []reflexes.Reading{{Var: reflexes.ExitCount, Target: reflexes.CopyTarget("web/0"), Value: reflexes.Int(0), At: 1}})
+			if firings, _ := e.Step(time.Hour, exit.AppendReadings(nil)); len(firings) > 0 != fires[i] {
 				t.Errorf("%s, status %d: fires %t", when, i-1, !fires[i])
 			}
 		}
@@ -78,7 +78,7 @@ func TestWhatIsADeploy(t *testing.T) {
 // was reported just after it.
 func TestRecentOOMKillExplainsAnExit(t *testing.T) {
 	const ended = time.Hour
-	for killed, want := range map[reflexes.Boot]bool{
+	for killed, want := range map[reflexes.Uptime]bool{
 		ended - 100*time.Millisecond: true,
 		ended + 30*time.Millisecond:  true,
 		ended - time.Minute:          false, // of a child that it has outlived

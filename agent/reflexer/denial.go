@@ -26,15 +26,15 @@ func (e *permitDeniedError) Error() string { return e.why }
 // Is reports whether target is ErrNotDone.
 func (e *permitDeniedError) Is(target error) bool { return target == ErrNotDone }
 
-// permitDenialBackoff keeps this host from asking again too soon after it failed to get the leader's permission for a
+// deniedActionBackoff keeps this host from asking again too soon after it failed to get the leader's permission for a
 // mesh-wide action. The zero value means that no back-off is in force.
-type permitDenialBackoff struct {
+type deniedActionBackoff struct {
 	last  permitDeniedError
 	times int // number of consecutive denials
-	until reflexes.Boot
+	until reflexes.Uptime
 }
 
-func (d *permitDenialBackoff) add(err *permitDeniedError, now reflexes.Boot) {
+func (d *deniedActionBackoff) add(err *permitDeniedError, now reflexes.Uptime) {
 	if now < d.until {
 		return // another action was denied during the same back-off
 	}
@@ -49,11 +49,11 @@ func (d *permitDenialBackoff) add(err *permitDeniedError, now reflexes.Boot) {
 	d.times++
 }
 
-// restrict amends the results of a triggered rule's safety checks, so that the action is denied while the back-off lasts.
+// denyDuringBackoff amends the results of a triggered rule's safety checks, so that the action is denied while the back-off lasts.
 // Actions that are authorized by a lease, such as taking over an IP address, are exempt.
-func (d *permitDenialBackoff) restrict(f reflexes.Firing, a reflexes.Authority, now reflexes.Boot) reflexes.Authority {
+func (d *deniedActionBackoff) denyDuringBackoff(f reflexes.Firing, checks reflexes.SafeguardInputs, now reflexes.Uptime) reflexes.SafeguardInputs {
 	if now < d.until && !f.Rung.Leased() {
-		a.Permitted, a.NoToken, a.Lacks, a.AskAt = false, d.last.noToken, d.last.why, d.until
+		checks.Permitted, checks.NoToken, checks.Lacks, checks.AskAt = false, d.last.noToken, d.last.why, d.until
 	}
-	return a
+	return checks
 }

@@ -95,7 +95,7 @@ func TestNobodyToAsk(t *testing.T) {
 }
 
 func TestDenialBackoffDoubles(t *testing.T) {
-	var d permitDenialBackoff
+	var d deniedActionBackoff
 	for i, c := range []struct {
 		at, until time.Duration
 		noToken   bool

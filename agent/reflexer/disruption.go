@@ -40,17 +40,17 @@ type disruptionBudget struct {
 	copies      Copies
 	rules       *ruleSet
 
-	deciding sync.Mutex // makes checking the budget and reserving a copy one atomic step
-	mu       sync.Mutex
-	wants    map[string]budgetRequest // this host's pending requests to stop a copy, by app
-	taken    map[workload.CopyID]bool // an action is stopping these copies, though they may still be ready
+	deciding     sync.Mutex // makes checking the budget and reserving a copy one atomic step
+	mu           sync.Mutex
+	pendingStops map[string]pendingStopRequest // this host's pending requests to stop a copy, by app
+	reserved     map[workload.CopyID]bool      // an action is stopping these copies, though they may still be ready
 
 }
 
 // tryReserveCopy runs the given budget check and, if it passes, counts the copy as down until release is called. Calls are
 // serialized, so that two actions cannot both take the last free slot. A success uses up this host's gossiped request:
 // stopping another copy needs a new one.
-func (b *disruptionBudget) tryReserveCopy(id workload.CopyID, check func() (scarce, listening bool)) (scarce, listening bool) {
+func (b *disruptionBudget) tryReserveCopy(id workload.CopyID, check func() (overBudget, mustWait bool)) (scarce, listening bool) {
 	b.deciding.Lock()
 	defer b.deciding.Unlock()
 	if scarce, listening = check(); scarce || listening {
@@ -58,8 +58,8 @@ func (b *disruptionBudget) tryReserveCopy(id workload.CopyID, check func() (scar
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.taken[id] = true
-	delete(b.wants, id.App)
+	b.reserved[id] = true
+	delete(b.pendingStops, id.App)
 	return false, false
 }
 
@@ -67,67 +67,67 @@ func (b *disruptionBudget) tryReserveCopy(id workload.CopyID, check func() (scar
 func (b *disruptionBudget) release(id workload.CopyID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	delete(b.taken, id)
+	delete(b.reserved, id)
 }
 
 // isCopyReserved reports whether an action is stopping or restarting a copy.
 func (b *disruptionBudget) isCopyReserved(id workload.CopyID) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.taken[id]
+	return b.reserved[id]
 }
 
-type budgetRequest struct{ since, asked, announced time.Time }
+type pendingStopRequest struct{ firstRequestedAt, lastRequestedAt, lastGossipedAt time.Time }
 
 // recordStopRequest records that this host wants to stop a copy of an app. It reports whether the request is due to be
 // gossiped. It also reports whether the request is so new that competing ones from other hosts may not have arrived yet.
-func (b *disruptionBudget) recordStopRequest(app string, now time.Time) (send, listening bool) {
+func (b *disruptionBudget) recordStopRequest(app string, now time.Time) (shouldGossip, mustWait bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for a, w := range b.wants {
-		if now.Sub(w.asked) > budgetRepeat {
-			delete(b.wants, a)
+	for a, w := range b.pendingStops {
+		if now.Sub(w.lastRequestedAt) > budgetRepeat {
+			delete(b.pendingStops, a)
 		}
 	}
 
-	w, ok := b.wants[app]
+	w, ok := b.pendingStops[app]
 	if !ok {
-		w.since = now
+		w.firstRequestedAt = now
 	}
-	w.asked, listening = now, now.Sub(w.since) < budgetListen
-	if send = listening || now.Sub(w.announced) >= budgetRepeat; send {
-		w.announced = now
+	w.lastRequestedAt, mustWait = now, now.Sub(w.firstRequestedAt) < budgetListen
+	if shouldGossip = mustWait || now.Sub(w.lastGossipedAt) >= budgetRepeat; shouldGossip {
+		w.lastGossipedAt = now
 	}
-	b.wants[app] = w
-	return send, listening
+	b.pendingStops[app] = w
+	return shouldGossip, mustWait
 }
 
-// checkFiring checks the action of a triggered rule against the disruption budget. The action may proceed if both results
+// checkAction checks the action of a triggered rule against the disruption budget. The action may proceed if both results
 // are false. mustWait means that competing requests from other hosts may still arrive. Actions on unready copies always
 // pass.
-func (b *disruptionBudget) checkFiring(f reflexes.Firing) (scarce, listening bool) {
-	if !stopsProcesses(f.Rung.Do.Op, f.Rung.Revives()) || appOf(f.On) == "" {
+func (b *disruptionBudget) checkAction(f reflexes.Firing) (overBudget, mustWait bool) {
+	if !stopsProcesses(f.Rung.Do.Op, f.Rung.RestartsExitedCopy()) || appOf(f.On) == "" {
 		return false, false // skip the lookups below, so that an exited copy is restarted without delay
 	}
 	ids := unreadyFirst(b.copies, localCopiesOf(b.copies, f.On))
 	if len(ids) == 0 {
 		return false, false
 	}
-	scarce, listening = b.checkCopy(ids[0], !f.Dry && !f.Held)
+	overBudget, mustWait = b.checkCopyStop(ids[0], !f.Dry && !f.Held)
 	// While an action waits for its turn among the hosts, its stop request is not gossiped. So even if that wait ends now,
 	// the host cannot act before it has sent the request and given other hosts time to compete.
-	return scarce, listening || f.Held && localReadiness(b.copies)[ids[0]] && b.hasRemoteCopies(ids[0].App)
+	return overBudget, mustWait || f.Held && localReadiness(b.copies)[ids[0]] && b.hasRemoteCopies(ids[0].App)
 }
 
 // stopsProcesses reports whether an action ends running processes. Restarting a copy that has already exited does not.
-func stopsProcesses(op string, revives bool) bool {
-	return (op == "restart" || op == "stop") && !revives
+func stopsProcesses(op string, copyAlreadyExited bool) bool {
+	return (op == "restart" || op == "stop") && !copyAlreadyExited
 }
 
-// checkCopy reports whether stopping one copy would exceed the app's disruption budget. With announce = true, it also
+// checkCopyStop reports whether stopping one copy would exceed the app's disruption budget. With announce = true, it also
 // gossips this host's intention to stop the copy. mustWait is then true until competing requests from other hosts have had
 // time to arrive.
-func (b *disruptionBudget) checkCopy(id workload.CopyID, announce bool) (scarce, listening bool) {
+func (b *disruptionBudget) checkCopyStop(id workload.CopyID, announce bool) (overBudget, mustWait bool) {
 	limit := min(b.maxParallel(id.App), gossip.MaxPendingHosts)
 	down := 0
 	for _, r := range b.copies.Reports() {
@@ -145,19 +145,19 @@ func (b *disruptionBudget) checkCopy(id workload.CopyID, announce bool) (scarce,
 	}
 	if announce {
 		var send bool
-		if send, listening = b.recordStopRequest(id.App, time.Now()); send {
-			b.pool.AnnouncePending([]string{stopRequestGossipName(id.App)})
+		if send, mustWait = b.recordStopRequest(id.App, time.Now()); send {
+			b.pool.AnnouncePendingActions([]string{stopRequestGossipName(id.App)})
 		}
 	}
 
 	// So far only local copies are counted. Also count the unready copies on other hosts, and one for each host whose own
 	// stop request has priority over this one.
 	for i := range limit {
-		there, _ := b.pool.Queue(unreadyCopyGossipName(id.App, i+1), budgetExpiry)
+		there, _ := b.pool.PositionInActionQueue(unreadyCopyGossipName(id.App, i+1), budgetExpiry)
 		down += there
 	}
-	_, before := b.pool.Queue(stopRequestGossipName(id.App), budgetExpiry)
-	return down+before >= limit, listening
+	_, before := b.pool.PositionInActionQueue(stopRequestGossipName(id.App), budgetExpiry)
+	return down+before >= limit, mustWait
 }
 
 // hasRemoteCopies reports whether other hosts may run copies of an app that is assigned to this host.
@@ -179,11 +179,11 @@ func spansHosts(a intent.App) bool {
 // competing requests from other hosts. It fails if the budget is used up. After a success, the caller must call release.
 func (b *disruptionBudget) acquire(ctx context.Context, id workload.CopyID) error {
 	for {
-		scarce, listening := b.tryReserveCopy(id, func() (bool, bool) { return b.checkCopy(id, true) })
+		overBudget, mustWait := b.tryReserveCopy(id, func() (bool, bool) { return b.checkCopyStop(id, true) })
 		switch {
-		case scarce:
-			return notDoneError{errors.New(reflexes.ReasonDisruption.String())}
-		case !listening:
+		case overBudget:
+			return actionSkippedError{errors.New(reflexes.ReasonDisruption.String())}
+		case !mustWait:
 			return nil
 		case !sleep.For(ctx, budgetListen/4):
 			return ctx.Err()
@@ -200,7 +200,7 @@ func (b *disruptionBudget) run(ctx context.Context) {
 		if names := b.unreadyCopyGossipNames(); len(names) > 0 {
 			wait = budgetRepeat
 			if b.rules.mayStopCopies() {
-				b.pool.AnnouncePending(names)
+				b.pool.AnnouncePendingActions(names)
 			} else {
 				changed = nil // no rule can stop a copy, so there is no need to wake up when copies change
 			}

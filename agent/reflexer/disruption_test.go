@@ -27,7 +27,7 @@ func TestTakenCopyCountsAsDown(t *testing.T) {
 	budget := &disruptionBudget{
 		assignments: &assigned{},
 		copies:      stillReady{ids: []workload.CopyID{first, second}},
-		taken:       map[workload.CopyID]bool{},
+		reserved:    map[workload.CopyID]bool{},
 	}
 	if err := budget.acquire(t.Context(), first); err != nil {
 		t.Fatal(err)

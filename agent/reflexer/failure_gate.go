@@ -10,43 +10,43 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// rosterTTL is how long the mesh size that a leader reported is trusted. After that, only the hosts in gossip count.
-const rosterTTL = 10 * time.Minute
+// meshSizeTTL is how long the mesh size that a leader reported is trusted. After that, only the hosts in gossip count.
+const meshSizeTTL = 10 * time.Minute
 
-// failureGate blocks this host's mesh-wide actions while many other hosts look down, because it is then more likely that
+// massFailureGate blocks this host's mesh-wide actions while many other hosts look down, because it is then more likely that
 // this host is cut off. It compares the live hosts in gossip with the mesh size that a leader last reported. Gossip alone
 // would not do: an isolated host could take itself for the whole mesh. It is safe for concurrent use.
-type failureGate struct {
+type massFailureGate struct {
 	pool interface {
 		Members() []gossip.Member
 		Changed() <-chan struct{}
 	}
 	revoked func(hostID string) bool // reports whether a host was removed from the mesh
 
-	mu       sync.Mutex
-	gate     mesh.FailureGate
-	roster   int
-	removed  int // hosts in gossip that were removed from the mesh, at the last count
-	rosterAt time.Time
+	mu         sync.Mutex
+	gate       mesh.FailureGate
+	meshSize   int
+	removed    int // hosts in gossip that were removed from the mesh, at the last count
+	meshSizeAt time.Time
 }
 
-// setRosterSize records the number of hosts in the mesh, as a leader has reported it.
-func (g *failureGate) setRosterSize(roster int, now time.Time) {
+// setMeshSize records the number of hosts in the mesh, as a leader has reported it.
+func (g *massFailureGate) setMeshSize(hostCount int, now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.roster, g.rosterAt = roster, now
+	g.meshSize, g.meshSizeAt = hostCount, now
 }
 
 // blocksMeshWideActions recounts the failed hosts in gossip. It reports whether so many are down, or recently were, that
 // mesh-wide actions must wait.
-func (g *failureGate) blocksMeshWideActions(now time.Time) bool {
-	seen := g.countHosts()
+func (g *massFailureGate) blocksMeshWideActions(now time.Time) bool {
+	seen := g.countGossipMembers()
 	g.forgetRemovedHosts(seen)
-	shut := g.update(seen.alive, seen.alive+len(seen.failed), now)
+	shut := g.updateAndCheckBlocked(seen.alive, seen.alive+len(seen.failed), now)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, id := range seen.failed {
-		g.gate.Blame(id)
+		g.gate.RecordUnhealthyHost(id)
 	}
 	return shut
 }
@@ -58,7 +58,7 @@ type hostCounts struct {
 	removed int      // failed hosts that were removed from the mesh; gossip keeps them for a day
 }
 
-func (g *failureGate) countHosts() (seen hostCounts) {
+func (g *massFailureGate) countGossipMembers() (seen hostCounts) {
 	for _, m := range g.pool.Members() {
 		switch id := m.Tags[mesh.TagHostID]; {
 		case m.Status == gossip.StatusAlive:
@@ -75,30 +75,30 @@ func (g *failureGate) countHosts() (seen hostCounts) {
 
 // forgetRemovedHosts handles the hosts that were removed from the mesh since the last count. It lowers the known mesh size,
 // and stops counting them as unhealthy.
-func (g *failureGate) forgetRemovedHosts(seen hostCounts) {
+func (g *massFailureGate) forgetRemovedHosts(seen hostCounts) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.roster -= max(seen.removed-g.removed, 0)
+	g.meshSize -= max(seen.removed-g.removed, 0)
 	g.removed = seen.removed
-	g.gate.Pardon(seen.alive+len(seen.failed), g.revoked)
+	g.gate.ForgetRemovedHosts(seen.alive+len(seen.failed), g.revoked)
 }
 
-// update takes the current numbers of live and known hosts, and reports whether too many are down to allow mesh-wide
+// updateAndCheckBlocked takes the current numbers of live and known hosts, and reports whether too many are down to allow mesh-wide
 // actions.
-func (g *failureGate) update(alive, hosts int, now time.Time) bool {
+func (g *massFailureGate) updateAndCheckBlocked(aliveHosts, totalHosts int, now time.Time) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if now.Sub(g.rosterAt) < rosterTTL {
-		hosts = max(hosts, g.roster)
+	if now.Sub(g.meshSizeAt) < meshSizeTTL {
+		totalHosts = max(totalHosts, g.meshSize)
 	}
-	shut, calm := planner.HostGate(hosts, hosts-alive, g.gate.Shut, g.gate.CalmFor(now))
+	shut, calm := planner.DetectMassFailureByCounts(totalHosts, totalHosts-aliveHosts, g.gate.Shut, g.gate.HostsHealthyFor(now))
 	g.gate.Update(shut, calm, now)
 	return shut
 }
 
 // run recounts the failed hosts on each change in gossip, until ctx ends. That keeps track of how long the mesh has been
 // healthy, which decides when blocked actions may resume.
-func (g *failureGate) run(ctx context.Context) {
+func (g *massFailureGate) run(ctx context.Context) {
 	for {
 		changed := g.pool.Changed()
 		g.blocksMeshWideActions(time.Now())

@@ -11,13 +11,13 @@ import (
 // TestFailureGateFollowsTheShareOfLiveHosts: a host judges by the share of hosts that look alive whether the fault may be its
 // own. Its failure gate reopens only after a calm period.
 func TestFailureGateFollowsTheShareOfLiveHosts(t *testing.T) {
-	var c failureGate
+	var c massFailureGate
 	now := time.Now()
-	at := func(d time.Duration, alive, known int) bool { return c.update(alive, known, now.Add(d)) }
+	at := func(d time.Duration, alive, known int) bool { return c.updateAndCheckBlocked(alive, known, now.Add(d)) }
 	if at(0, 1, 1) {
 		t.Error("a mesh of one is shut")
 	}
-	c.setRosterSize(5, now)
+	c.setMeshSize(5, now)
 	for _, step := range []struct {
 		at           time.Duration
 		alive, known int
@@ -33,8 +33,8 @@ func TestFailureGateFollowsTheShareOfLiveHosts(t *testing.T) {
 		{239 * time.Second, 4, 5, true},
 		{241 * time.Second, 4, 5, false},
 		{250 * time.Second, 1, 1, true}, // restarted alone: the roster has five
-		{rosterTTL + time.Second, 1, 1, true},
-		{rosterTTL + 3*time.Minute, 1, 1, false}, // the roster is unknown; no permit is given either
+		{meshSizeTTL + time.Second, 1, 1, true},
+		{meshSizeTTL + 3*time.Minute, 1, 1, false}, // the roster is unknown; no permit is given either
 	} {
 		if got := at(step.at, step.alive, step.known); got != step.want {
 			t.Errorf("%s: %d of %d alive: shut %t", step.at, step.alive, step.known, got)
@@ -55,8 +55,8 @@ func TestRemovedHostsDoNotShutTheGate(t *testing.T) {
 	}
 	pool[0].Status, pool[1].Status = gossip.StatusAlive, gossip.StatusAlive
 	removed, now := map[string]bool{}, time.Now()
-	c := failureGate{pool: pool, revoked: func(id string) bool { return removed[id] }}
-	c.setRosterSize(5, now)
+	c := massFailureGate{pool: pool, revoked: func(id string) bool { return removed[id] }}
+	c.setMeshSize(5, now)
 	for _, id := range []string{"c", "d"} {
 		if !c.blocksMeshWideActions(now) {
 			t.Errorf("open before %s is removed", id)

@@ -30,7 +30,7 @@ func TestActIsRecordedOnAFullDisk(t *testing.T) {
 		t.Fatal("the disk is not full")
 	}
 	for act := range 100 {
-		file, err := j.append([]reflexes.Record{{Kind: reflexes.RecordIntent, Act: reflexes.ActID(act)}})
+		file, err := j.append([]reflexes.JournalRecord{{Kind: reflexes.RecordIntent, Act: reflexes.ActionID(act)}})
 		if err == nil {
 			err = j.sync(file)
 		}

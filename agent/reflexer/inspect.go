@@ -52,7 +52,7 @@ func (r *Runtime) Vars(ctx context.Context) ([]api.ReflexVar, error) {
 	ctx, cancel := context.WithTimeout(ctx, engineTimeout)
 	defer cancel()
 	ids := reflexes.Vars()
-	seen, ok := r.loop.Known(ctx, ids)
+	seen, ok := r.loop.CurrentValues(ctx, ids)
 	if !ok {
 		return nil, r.noAnswerError()
 	}
@@ -101,8 +101,8 @@ func (r *Runtime) Mute(req api.ReflexMute) error {
 }
 
 // Reset clears a reflex's back-off and any state that has turned it off, for one target or for all.
-func (r *Runtime) Reset(ctx context.Context, req api.ReflexAbout) error {
-	rules, on, err := r.resolveRules(req)
+func (r *Runtime) Reset(ctx context.Context, selector api.ReflexAbout) error {
+	rules, on, err := r.resolveRules(selector)
 	if err != nil {
 		return err
 	}
@@ -122,32 +122,32 @@ func (r *Runtime) Reset(ctx context.Context, req api.ReflexAbout) error {
 	}
 
 	if targets == 0 {
-		return api.Errorf(api.CodeRejected, "reset reflex %s on host %s: the reflex has no target here, or an action is running (ganglion reflex show %s)", req.Name, r.cfg.Mesh.Self.Name, req.Name)
+		return api.Errorf(api.CodeRejected, "reset reflex %s on host %s: the reflex has no target here, or an action is running (ganglion reflex show %s)", selector.Name, r.cfg.Mesh.Self.Name, selector.Name)
 	}
-	r.cfg.Logger.Info("reflex reset", "reflex", req.Name, "on", req.On)
+	r.cfg.Logger.Info("reflex reset", "reflex", selector.Name, "on", selector.On)
 	return nil
 }
 
 // resolveRules translates the rule name and the target in an API request into the rule engine's identifiers. One name can
 // match several rules.
-func (r *Runtime) resolveRules(about api.ReflexAbout) (rules []string, on reflexes.Target, err error) {
-	if about.On != "" {
-		if on, err = reflexes.ParseTarget(about.On); err != nil {
-			return nil, on, api.Errorf(api.CodeInvalid, "%v", err)
+func (r *Runtime) resolveRules(selector api.ReflexAbout) (rules []string, target reflexes.Target, err error) {
+	if selector.On != "" {
+		if target, err = reflexes.ParseTarget(selector.On); err != nil {
+			return nil, target, api.Errorf(api.CodeInvalid, "%v", err)
 		}
 	}
-	if about.Name == "" {
-		return nil, on, nil
+	if selector.Name == "" {
+		return nil, target, nil
 	}
-	found, err := r.findReflexes(about.Name)
+	found, err := r.findReflexes(selector.Name)
 	for _, l := range found {
 		rules = append(rules, api.RuleName(l.Name, l.App))
 	}
-	return rules, on, err
+	return rules, target, err
 }
 
 func (r *Runtime) findReflexes(name string) ([]api.LocalReflex, error) {
-	found := r.rules.findByName(name)
+	found := r.rules.findRulesByName(name)
 	if name != "" && len(found) == 0 {
 		return nil, api.Errorf(api.CodeNotFound, "find reflex %q on host %s: it has none of that name (ganglion reflex list)", clip.Text(name), r.cfg.Mesh.Self.Name)
 	}

@@ -75,7 +75,7 @@ func (j *actionJournal) open() error {
 		return err
 	}
 	// A rule that frees a full disk must be able to record its action on that disk.
-	if err := durable.Reserve(f.Name(), journalReserve); err != nil {
+	if err := durable.Preallocate(f.Name(), journalReserve); err != nil {
 		j.log.Debug("make a journal of reflexes", "error", err)
 	}
 	j.file = &journalFile{File: f}
@@ -106,7 +106,7 @@ func (j *actionJournal) fileNumbers() ([]uint64, error) {
 
 // append writes records and returns their file, nil if there were none. A crash can leave only
 // the last line incomplete.
-func (j *actionJournal) append(records []reflexes.Record) (*journalFile, error) {
+func (j *actionJournal) append(records []reflexes.JournalRecord) (*journalFile, error) {
 	if len(records) == 0 {
 		return nil, nil
 	}
@@ -196,7 +196,7 @@ func (j *actionJournal) rotate() (old *journalFile, last uint64) {
 
 // read returns the last snapshot, nil if there is none, and all records of earlier runs. It skips a line that cannot be
 // parsed, which was being written when the host died.
-func (j *actionJournal) read() (state []byte, records []reflexes.Record, err error) {
+func (j *actionJournal) read() (state []byte, records []reflexes.JournalRecord, err error) {
 	state, err = os.ReadFile(filepath.Join(j.dir, stateFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, err
@@ -214,7 +214,7 @@ func (j *actionJournal) read() (state []byte, records []reflexes.Record, err err
 		lines := bufio.NewScanner(bytes.NewReader(data))
 		lines.Buffer(nil, 1<<20)
 		for lines.Scan() {
-			var rec reflexes.Record
+			var rec reflexes.JournalRecord
 			if err := json.Unmarshal(lines.Bytes(), &rec); err != nil {
 				j.log.Warn("a record of reflexes is cut short", "file", j.path(n), "error", err)
 				continue
@@ -226,10 +226,10 @@ func (j *actionJournal) read() (state []byte, records []reflexes.Record, err err
 }
 
 // removeUpTo deletes the journal files that a snapshot has made obsolete, up to and including the given sequence number.
-func (j *actionJournal) removeUpTo(last uint64) error {
+func (j *actionJournal) removeUpTo(lastNumber uint64) error {
 	numbers, err := j.fileNumbers()
 	for _, n := range numbers {
-		if n <= last {
+		if n <= lastNumber {
 			err = errors.Join(err, os.Remove(j.path(n)))
 		}
 	}

@@ -26,17 +26,17 @@ var errPermitExpired = errors.New("the permit expired before the action began")
 // leaderRequests asks the leader to permit or perform the actions that affect the whole mesh.
 type leaderRequests struct {
 	self        *mesh.Self
-	links       *mesh.Links
+	links       *mesh.HostConnections
 	router      *mesh.Router
 	assignments mesh.Assignments
-	freeze      Freeze
+	freeze      FreezeStateSource
 	leader      Leader
 	history     *copyHistory
 	staging     *ruleRolloutTracker
-	gate        *failureGate
+	gate        *massFailureGate
 
 	mu         sync.Mutex
-	unanswered map[requestedAction]permitAttempt
+	unanswered map[requestedAction]idempotencyKey
 }
 
 // requestedAction identifies an action by its rule, operation and target, which all its attempts share.
@@ -45,66 +45,68 @@ type requestedAction struct {
 	on       reflexes.Target
 }
 
-// permitAttempt is the idempotency key of a permit request, with the time at which it was first sent.
-type permitAttempt struct {
-	key   string
-	asked reflexes.Boot
+// idempotencyKey is the idempotency key of a permit request, with the time at which it was first sent.
+type idempotencyKey struct {
+	key         string
+	firstSentAt reflexes.Uptime
 }
 
-// permitAttemptFor returns the idempotency key with which to ask the leader's permission for an action. If a recent request
+// idempotencyKeyFor returns the idempotency key with which to ask the leader's permission for an action. If a recent request
 // for the same action got no answer, its key is reused, so that the action is not counted twice against the rate limit.
-func (q *leaderRequests) permitAttemptFor(o Order, now reflexes.Boot) permitAttempt {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	maps.DeleteFunc(q.unanswered, func(_ requestedAction, a permitAttempt) bool { return now-a.asked > topology.LoanTime/2 })
-	of := requestedAction{o.Rule, o.Do.Op, o.On}
-	if _, ok := q.unanswered[of]; !ok {
-		q.unanswered[of] = permitAttempt{fmt.Sprintf("%s/%d", q.self.Life, o.ID), now}
+func (r *leaderRequests) idempotencyKeyFor(o ApprovedAction, now reflexes.Uptime) idempotencyKey {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.unanswered, func(_ requestedAction, a idempotencyKey) bool {
+		return now-a.firstSentAt > topology.BudgetTokenLifetime/2
+	})
+	actionID := requestedAction{o.Rule, o.Do.Op, o.On}
+	if _, ok := r.unanswered[actionID]; !ok {
+		r.unanswered[actionID] = idempotencyKey{fmt.Sprintf("%s/%d", r.self.Life, o.ID), now}
 	}
-	return q.unanswered[of]
+	return r.unanswered[actionID]
 }
 
-// forgetAttempt discards an action's idempotency key, so that the leader treats the next request for that action as a new
+// forgetIdempotencyKey discards an action's idempotency key, so that the leader treats the next request for that action as a new
 // one.
-func (q *leaderRequests) forgetAttempt(o Order) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	delete(q.unanswered, requestedAction{o.Rule, o.Do.Op, o.On})
+func (r *leaderRequests) forgetIdempotencyKey(o ApprovedAction) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.unanswered, requestedAction{o.Rule, o.Do.Op, o.On})
 }
 
-// actRequest builds the message that asks the leader to allow or perform an action.
-func (q *leaderRequests) actRequest(o Order) api.ActRequest {
+// newActionRequest builds the message that asks the leader to allow or perform an action.
+func (r *leaderRequests) newActionRequest(o ApprovedAction) api.ActRequest {
 	return api.ActRequest{
-		Host: q.self.Name, Op: o.Do.Op, Rule: o.Rule, Stage: o.Stage,
-		Why: fmt.Sprintf("reflex %s (act %d)", o.Rule, o.ID), Chain: chainOfBaseRuleNames(o.Chain), Cause: q.history.eventID(o.ID),
+		Host: r.self.Name, Op: o.Do.Op, Rule: o.Rule, Stage: o.Stage,
+		Why: fmt.Sprintf("reflex %s (act %d)", o.Rule, o.ID), Chain: stripVersionSuffixes(o.Chain), Cause: r.history.eventID(o.ID),
 	}
 }
 
-// drain has the leader drain this host. The action is done once the drain is committed.
-func (q *leaderRequests) drain(ctx context.Context, o Order) (string, error) {
-	return "", q.obtainPermit(ctx, o, q.actRequest(o))
+// requestHostDrain has the leader drain this host. The action is done once the drain is committed.
+func (r *leaderRequests) requestHostDrain(ctx context.Context, o ApprovedAction) (string, error) {
+	return "", r.obtainLeaderPermission(ctx, o, r.newActionRequest(o))
 }
 
 // isDraining reports whether this host is drained or being drained.
-func (q *leaderRequests) isDraining(reflexes.Target) bool {
-	return q.assignments.Current().Drain != topology.DrainNone
+func (r *leaderRequests) isDraining(reflexes.Target) bool {
+	return r.assignments.Current().Drain != topology.DrainNone
 }
 
-// evict has the leader move copies off this host. The action is done once that is committed.
-func (q *leaderRequests) evict(ctx context.Context, o Order) (string, error) {
-	req := q.actRequest(o)
+// requestEviction has the leader move copies off this host. The action is done once that is committed.
+func (r *leaderRequests) requestEviction(ctx context.Context, o ApprovedAction) (string, error) {
+	req := r.newActionRequest(o)
 	if req.App = appOf(o.On); req.App == "" {
 		return "", fmt.Errorf("evict %s: it is no copy and no app", o.On)
 	}
 	if id, err := workload.ParseCopyID(o.On.Name); err == nil {
 		req.N = &id.N
 	}
-	return "", q.obtainPermit(ctx, o, req)
+	return "", r.obtainLeaderPermission(ctx, o, req)
 }
 
 // isEvicted reports whether every local copy that a target selects is stopped or leaving this host.
-func (q *leaderRequests) isEvicted(on reflexes.Target) bool {
-	return !slices.ContainsFunc(q.assignments.Current().Assignments, func(a topology.Assignment) bool {
+func (r *leaderRequests) isEvicted(on reflexes.Target) bool {
+	return !slices.ContainsFunc(r.assignments.Current().Assignments, func(a topology.Assignment) bool {
 		p := a.Placement
 		return !p.Stopped && p.Leaving == "" && targetIncludes(on, workload.CopyID{App: p.App, N: p.N})
 	})
@@ -118,67 +120,67 @@ func targetIncludes(t reflexes.Target, id workload.CopyID) bool {
 // permitActionOnThisHost gets the leader's permission for an action that this host performs itself but that can affect the
 // mesh. The answer may take seconds, so the local safety checks are repeated afterwards. Actions listed in the setting
 // local_repairs need no permission.
-func (q *leaderRequests) permitActionOnThisHost(ctx context.Context, o Order) error {
+func (r *leaderRequests) permitActionOnThisHost(ctx context.Context, o ApprovedAction) error {
 	app := appOf(o.On)
-	if err := q.staging.recheckFreezeAndStage(o, app); err != nil || o.Repair {
+	if err := r.staging.checkActionStillAllowed(o, app); err != nil || o.Repair {
 		return err
 	}
 	why := fmt.Sprintf("%s of %s by reflex %s", o.Do.Op, cmp.Or(o.Do.Target, o.On.Name), o.Rule)
-	if err := q.obtainPermit(ctx, o, api.ActRequest{Host: q.self.Name, Op: api.ActNote, Rule: o.Rule, Stage: o.Stage, Why: why}); err != nil {
+	if err := r.obtainLeaderPermission(ctx, o, api.ActRequest{Host: r.self.Name, Op: api.ActNote, Rule: o.Rule, Stage: o.Stage, Why: why}); err != nil {
 		return err
 	}
-	if q.gate.blocksMeshWideActions(time.Now()) {
-		return notDoneError{errors.New(reflexes.ReasonGate.String())}
+	if r.gate.blocksMeshWideActions(time.Now()) {
+		return actionSkippedError{errors.New(reflexes.ReasonGate.String())}
 	}
-	return q.staging.recheckFreezeAndStage(o, app)
+	return r.staging.checkActionStillAllowed(o, app)
 }
 
 // hasMinReady reports whether an app of this host has update.min_ready.
-func (q *leaderRequests) hasMinReady(app string) bool {
-	return slices.ContainsFunc(q.assignments.Current().Assignments, func(a topology.Assignment) bool {
+func (r *leaderRequests) hasMinReady(app string) bool {
+	return slices.ContainsFunc(r.assignments.Current().Assignments, func(a topology.Assignment) bool {
 		return a.Placement.App == app && a.Spec.Update.MinReady > 0
 	})
 }
 
 // permitCopyStop gets the leader's permit to stop a ready copy of an app with update.min_ready. Only the leader knows all copies
 // of the app, and which of them are about to be stopped for other reasons.
-func (q *leaderRequests) permitCopyStop(ctx context.Context, o Order, id workload.CopyID) error {
-	req := q.actRequest(o)
+func (r *leaderRequests) permitCopyStop(ctx context.Context, o ApprovedAction, id workload.CopyID) error {
+	req := r.newActionRequest(o)
 	req.Op, req.App, req.N = api.ActTake, id.App, &id.N
-	err := q.obtainPermit(ctx, o, req)
+	err := r.obtainLeaderPermission(ctx, o, req)
 	// Convert the error. The back-off after a permitDeniedError applies only to mesh-wide actions, so this host-local action
 	// would be retried in a tight loop.
 	if denied, ok := errors.AsType[*permitDeniedError](err); ok {
-		return notDoneError{errors.New("update.min_ready needs the permit of a leader: " + denied.why)}
+		return actionSkippedError{errors.New("update.min_ready needs the permit of a leader: " + denied.why)}
 	}
 	return err
 }
 
-// obtainPermit asks the leader's permission for an action. It retries until a leader answers, requestTimeout expires, or a
+// obtainLeaderPermission asks the leader's permission for an action. It retries until a leader answers, requestTimeout expires, or a
 // user runs "ganglion freeze". Every error matches ErrNotDone.
-func (q *leaderRequests) obtainPermit(ctx context.Context, o Order, action api.ActRequest) error {
+func (r *leaderRequests) obtainLeaderPermission(ctx context.Context, o ApprovedAction, action api.ActRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	boot, now := q.self.Clock()
-	try := q.permitAttemptFor(o, now)
+	boot, now := r.self.Clock()
+	try := r.idempotencyKeyFor(o, now)
 	req := api.PermitRequest{Action: action, Boot: boot, Key: try.key}
-	req.Alive = q.gate.countHosts().alive
+	req.Alive = r.gate.countGossipMembers().alive
 
 	var permit api.Permit
-	unsure := false // a request may have arrived although its answer did not
+	outcomeUnknown := false // a request may have arrived although its answer did not
 	settled := func(p api.Permit, err error) (bool, error) {
-		permit, unsure = p, unsure || api.CodeOf(mesh.APIError(err)) == api.CodeUnknown
+		permit, outcomeUnknown = p, outcomeUnknown || api.CodeOf(mesh.APIError(err)) == api.CodeUnknown
 		return err == nil || mesh.Refused(err), err
 	}
-	err := retryUntilFinalResult(ctx, func() error { return checkNotFrozen(q.freeze, action.App, false) }, func() (bool, error) {
-		if q.leader.Leading() {
-			if ok, err := settled(q.leader.Permit(ctx, req)); ok {
+	err := retryUntilFinalResult(ctx, func() error { return checkNotFrozen(r.freeze, action.App, false) }, func() (bool, error) {
+		if r.leader.Leading() {
+			if ok, err := settled(r.leader.Permit(ctx, req)); ok {
 				return true, err
 			}
 		}
-		err := q.router.InTurn(ctx, requestTimeout/3, func(ctx context.Context, addr string) (bool, error) {
-			return settled(requestPermit(ctx, q.links.Client(addr), req))
+		err := r.router.TryEachVoter(ctx, requestTimeout/3, func(ctx context.Context, addr string) (bool, error) {
+			return settled(requestPermit(ctx, r.links.Client(addr), req))
 		})
 		return err == nil || mesh.Refused(err), err
 	})
@@ -187,28 +189,28 @@ func (q *leaderRequests) obtainPermit(ctx context.Context, o Order, action api.A
 	// final answer, and for stopping a copy, which takes no token. It is unsafe for a rule in a staged rollout: the action
 	// may already be logged in Raft, and a retry would run later than that entry says.
 	if err == nil || mesh.Refused(err) || action.Op == api.ActNote && o.Stage != 0 || action.Op == api.ActTake {
-		q.forgetAttempt(o)
+		r.forgetIdempotencyKey(o)
 	}
 	if err == nil {
-		q.gate.setRosterSize(permit.Hosts, time.Now())
+		r.gate.setMeshSize(permit.Hosts, time.Now())
 	}
-	return permitError(action, permit, err, unsure, q.self.Uptime()-try.asked)
+	return errorFromPermitReply(action, permit, err, outcomeUnknown, r.self.Uptime()-try.firstSentAt)
 }
 
-// permitError turns the result of a permit request into the reason why the action is not done, or nil if it is permitted.
-func permitError(action api.ActRequest, permit api.Permit, err error, unsure bool, took time.Duration) error {
+// errorFromPermitReply turns the result of a permit request into the reason why the action is not done, or nil if it is permitted.
+func errorFromPermitReply(action api.ActRequest, permit api.Permit, err error, outcomeUnknown bool, elapsed time.Duration) error {
 	local := action.Op == api.ActNote || action.Op == api.ActTake // this host performs these actions; the leader performs all others
 	switch {
-	case unsure && !local && (err != nil || permit.Denied != ""):
-		return notDoneError{fmt.Errorf("%w: %w", ErrUnanswered, cmp.Or(err, errors.New(permit.Denied)))}
+	case outcomeUnknown && !local && (err != nil || permit.Denied != ""):
+		return actionSkippedError{fmt.Errorf("%w: %w", ErrUnanswered, cmp.Or(err, errors.New(permit.Denied)))}
 	case mesh.Refused(err), errors.Is(err, ErrNotDone):
-		return notDoneError{err}
+		return actionSkippedError{err}
 	case err != nil:
 		return &permitDeniedError{why: err.Error()}
 	case permit.Denied != "":
 		return &permitDeniedError{why: permit.Denied, noToken: true}
-	case local && took >= time.Duration(permit.ValidMS)*time.Millisecond:
-		return notDoneError{errPermitExpired}
+	case local && elapsed >= time.Duration(permit.ValidMS)*time.Millisecond:
+		return actionSkippedError{errPermitExpired}
 	}
 	return nil
 }
@@ -219,7 +221,7 @@ func requestPermit(ctx context.Context, voter *api.Client, req api.PermitRequest
 	if err = voter.PostOnce(ctx, "/v1/permit", req.Key, req, &permit); api.CodeOf(err) != api.CodeNotFound {
 		return permit, err
 	}
-	return mesh.Charge(req, func(r api.LoanRequest) (loan api.LoanResponse, err error) {
+	return mesh.PermitWithinBudget(req, func(r api.LoanRequest) (loan api.LoanResponse, err error) {
 		err = voter.Post(ctx, "/v1/loan", nil, r, &loan)
 		return loan, err
 	}, func(a api.ActRequest, key string) error {

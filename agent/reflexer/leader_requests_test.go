@@ -22,7 +22,7 @@ type assigned struct{ sl topology.HostAssignments }
 
 func (a *assigned) Current() topology.HostAssignments { return a.sl }
 
-func newFreeze(t *testing.T) *freeze.Keeper {
+func newFreeze(t *testing.T) *freeze.Manager {
 	t.Helper()
 	ca, err := trust.NewAuthority("mesh-a", "main")
 	if err != nil {
@@ -42,7 +42,7 @@ func newFreeze(t *testing.T) *freeze.Keeper {
 	}
 	k, err := freeze.New(freeze.Config{
 		Identity: id, Load: func() ([][]byte, error) { return nil, nil }, Save: func([][]byte) error { return nil },
-		Revoked: func([]byte) bool { return false }, Spread: func([][]byte) {}, OnChange: func(_, _ *freeze.View) {},
+		Revoked: func([]byte) bool { return false }, Spread: func([][]byte) {}, OnChange: func(_, _ *freeze.State) {},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -87,14 +87,14 @@ func TestFreezeWhileALeaderIsAsked(t *testing.T) {
 	roster := 1
 	q := &leaderRequests{
 		self:   &mesh.Self{Name: "h1", Clock: func() (string, time.Duration) { return "boot", up }},
-		freeze: k, staging: &ruleRolloutTracker{assignments: &assigned{}, freeze: k}, gate: &failureGate{pool: alone{}}, unanswered: map[requestedAction]permitAttempt{},
+		freeze: k, staging: &ruleRolloutTracker{assignments: &assigned{}, freeze: k}, gate: &massFailureGate{pool: alone{}}, unanswered: map[requestedAction]idempotencyKey{},
 		leader: leaderFunc(func() (api.Permit, error) {
 			asked++
 			meanwhile()
 			return api.Permit{ValidMS: time.Minute.Milliseconds(), Hosts: roster}, nil
 		}),
 	}
-	o := Order{Act: reflexes.Act{Rule: "heal", On: unitTarget("nginx.service")}}
+	o := ApprovedAction{PermittedAction: reflexes.PermittedAction{Rule: "heal", On: unitTarget("nginx.service")}}
 	if err := q.permitActionOnThisHost(t.Context(), o); err != nil || asked != 1 {
 		t.Errorf("permitted: %v, asked %d times", err, asked)
 	}
@@ -106,7 +106,7 @@ func TestFreezeWhileALeaderIsAsked(t *testing.T) {
 	if err := q.permitActionOnThisHost(t.Context(), o); !errors.Is(err, ErrNotDone) || err.Error() != reflexes.ReasonGate.String() {
 		t.Errorf("it sees one host of five: %v", err)
 	}
-	roster, q.gate = 1, &failureGate{pool: alone{}}
+	roster, q.gate = 1, &massFailureGate{pool: alone{}}
 	meanwhile = func() { k.Freeze(nil, false) }
 	for i := range 2 {
 		if err := q.permitActionOnThisHost(t.Context(), o); !errors.Is(err, ErrNotDone) || !strings.Contains(err.Error(), "frozen meanwhile") || asked != 4 {
@@ -131,7 +131,7 @@ func TestPermitErrorForEachAnswer(t *testing.T) {
 		{"evict", "frozen", nil, true, reflexes.NotDone, reflexes.Lost},
 		{api.ActNote, "", lost, true, reflexes.Denied, reflexes.Denied},
 	} {
-		err := permitError(api.ActRequest{Op: c.op}, api.Permit{Denied: c.denied}, c.err, c.unsure, time.Second)
+		err := errorFromPermitReply(api.ActRequest{Op: c.op}, api.Permit{Denied: c.denied}, c.err, c.unsure, time.Second)
 		got, _ := classifyActionResult("", err, false)
 		if atEnd, _ := classifyActionResult("", err, true); got != c.want || atEnd != c.atEnd {
 			t.Errorf("%+v: %v and %v (%v)", c, got, atEnd, err)
@@ -148,14 +148,16 @@ func (alone) Changed() <-chan struct{} { return nil }
 
 // A lost answer does not cost a second token, and one permit never serves two actions.
 func TestUnansweredKeyIsRepeated(t *testing.T) {
-	q := &leaderRequests{self: &mesh.Self{}, unanswered: map[requestedAction]permitAttempt{}}
-	order := func(id reflexes.ActID) Order { return Order{Act: reflexes.Act{ID: id, Rule: "flee"}} }
-	first := q.permitAttemptFor(order(1), 0)
-	if again := q.permitAttemptFor(order(2), 20*time.Second); again != first {
+	q := &leaderRequests{self: &mesh.Self{}, unanswered: map[requestedAction]idempotencyKey{}}
+	order := func(id reflexes.ActionID) ApprovedAction {
+		return ApprovedAction{PermittedAction: reflexes.PermittedAction{ID: id, Rule: "flee"}}
+	}
+	first := q.idempotencyKeyFor(order(1), 0)
+	if again := q.idempotencyKeyFor(order(2), 20*time.Second); again != first {
 		t.Errorf("%v after %v", again, first)
 	}
-	q.forgetAttempt(order(2))
-	if next := q.permitAttemptFor(order(3), 30*time.Second); next.key == first.key || next == q.permitAttemptFor(order(4), 2*time.Minute) {
+	q.forgetIdempotencyKey(order(2))
+	if next := q.idempotencyKeyFor(order(3), 30*time.Second); next.key == first.key || next == q.idempotencyKeyFor(order(4), 2*time.Minute) {
 		t.Errorf("%v is repeated", next)
 	}
 }

@@ -15,30 +15,30 @@ import (
 
 // Run evaluates the rules until ctx ends. It then waits for the cancelled actions, and saves the state. A panic does not
 // crash the agent: the engine is replaced by a new one, restored from the state on disk.
-func (r *loop) Run(ctx context.Context) error {
-	defer close(r.done)
+func (l *engineLoop) Run(ctx context.Context) error {
+	defer close(l.done)
 	for {
-		r.loadState()
-		disk := newJournalFlusher(r.journal)
+		l.loadState()
+		disk := newJournalFlusher(l.journal)
 		err := panics.Catch(func() {
-			r.serve(ctx, disk)
-			r.waitForActions(ctx)
+			l.runEngine(ctx, disk)
+			l.waitForActions(ctx)
 		})
 		disk.close()
 
 		if err == nil {
-			if data, changed := r.snapshot(); changed {
+			if data, changed := l.snapshot(); changed {
 				disk.snapshotJob(data)()
 			}
-			return r.journal.close()
+			return l.journal.close()
 		}
 
-		r.cfg.Guard.Report(partEngine, err)
-		if r.backingOff && r.panicBackoff > 0 { // the engine panicked even with its rules unloaded; avoid a busy loop
+		l.cfg.Guard.ReportResult(partEngine, err)
+		if l.backingOff && l.panicBackoff > 0 { // the engine panicked even with its rules unloaded; avoid a busy loop
 			sleep.For(ctx, panics.FirstRetry)
 		}
-		r.engine, r.hasRules, r.backingOff, r.panicBackoff = newEngine(&r.cfg), false, r.rules != nil, panics.NextRetry(r.panicBackoff)
-		wakeup.Send(r.wake) // run the calls that are still queued
+		l.engine, l.hasRules, l.backingOff, l.panicBackoff = newEngine(&l.cfg), false, l.rules != nil, panics.NextRetry(l.panicBackoff)
+		wakeup.Send(l.wake) // run the calls that are still queued
 	}
 }
 
@@ -50,22 +50,22 @@ const (
 
 // loadState restores a new engine from the state on disk. If that state is damaged, past actions are unknown. To be safe,
 // the engine then starts as if all its rate limits had just been reached.
-func (r *loop) loadState() {
+func (l *engineLoop) loadState() {
 	var err error
-	if bug := panics.Catch(func() { err = r.restore() }); bug != nil {
-		r.engine = newEngine(&r.cfg)
-		err = errors.Join(bug, r.engine.Restore(r.now(), []byte{}, nil))
+	if bug := panics.Catch(func() { err = l.restore() }); bug != nil {
+		l.engine = newEngine(&l.cfg)
+		err = errors.Join(bug, l.engine.Restore(l.uptime(), []byte{}, nil))
 	}
 	if err != nil {
-		r.log.Error("the state of reflexes is damaged: their limits begin used up", "error", err)
+		l.log.Error("the state of reflexes is damaged: their limits begin used up", "error", err)
 	}
 }
 
-// serve drives the engine until ctx ends.
-func (r *loop) serve(ctx context.Context, disk *journalFlusher) {
+// runEngine drives the engine until ctx ends.
+func (l *engineLoop) runEngine(ctx context.Context, disk *journalFlusher) {
 	var rested <-chan time.Time
-	if r.backingOff {
-		rested = time.After(r.panicBackoff)
+	if l.backingOff {
+		rested = time.After(l.panicBackoff)
 	}
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -75,45 +75,45 @@ func (r *loop) serve(ctx context.Context, disk *journalFlusher) {
 	defer review.Stop()
 
 	for ctx.Err() == nil {
-		r.setTimer(timer)
-		if r.dirty && !r.snapshotScheduled {
-			r.snapshotScheduled = true
+		l.setTimer(timer)
+		if l.dirty && !l.snapshotScheduled {
+			l.snapshotScheduled = true
 			store.Reset(snapshotEvery)
 		}
-		if r.needsReview && !reviewIsSoon {
+		if l.needsReview && !reviewIsSoon {
 			reviewIsSoon = true
 			review.Reset(reviewDelay)
 		}
 
 		select {
 		case <-ctx.Done():
-		case <-r.wake:
-			r.runQueuedCalls()
-			r.step(ctx)
-		case <-r.cfg.Senses.Ready():
-			r.step(ctx)
-		case e := <-r.results:
-			r.finishAction(ctx, e)
+		case <-l.wake:
+			l.runQueuedCalls()
+			l.step(ctx)
+		case <-l.cfg.Senses.Ready():
+			l.step(ctx)
+		case e := <-l.results:
+			l.finishAction(ctx, e)
 			// Save the state at once. A snapshot taken while the request was in flight still counts the denied action
 			// against the rate limits.
 			if e.denied != nil {
-				r.snapshotScheduled = true
+				l.snapshotScheduled = true
 				store.Reset(0)
 			}
 		case <-rested:
-			r.installRules()
-			r.step(ctx)
+			l.installRules()
+			l.step(ctx)
 		case <-timer.C:
-			r.step(ctx)
+			l.step(ctx)
 		case <-review.C:
 			reviewIsSoon = false
-			r.publishRuleStates(review)
+			l.publishRuleStates(review)
 		case <-store.C:
-			r.dirty, r.snapshotScheduled = false, false
-			r.publishRuleStates(review) // also catches changes that raise no signal, such as a reading going stale
+			l.dirty, l.snapshotScheduled = false, false
+			l.publishRuleStates(review) // also catches changes that raise no signal, such as a reading going stale
 			reviewIsSoon = false
-			if data, changed := r.snapshot(); changed && disk.queueSnapshot(data) {
-				r.storedState = snapshotWithoutTime(data)
+			if data, changed := l.snapshot(); changed && disk.queueSnapshot(data) {
+				l.storedState = snapshotWithoutTime(data)
 			}
 		}
 	}
@@ -121,123 +121,123 @@ func (r *loop) serve(ctx context.Context, disk *journalFlusher) {
 
 // publishRuleStates informs the rest of the agent of each rule's progress, which rules need an operator, and which ones
 // cordon the host. It then sets the timer for its next run.
-func (r *loop) publishRuleStates(next *time.Timer) {
-	r.needsReview = false
-	if !r.hasRules {
+func (l *engineLoop) publishRuleStates(next *time.Timer) {
+	l.needsReview = false
+	if !l.hasRules {
 		return
 	}
 
-	due, takingTurns := r.engine.Announcements(r.now())
+	due, takingTurns := l.engine.ActionProgressToGossip(l.uptime())
 	for _, a := range due {
-		r.cfg.Phase(a)
+		l.cfg.Phase(a)
 	}
-	troubles, mayChange := r.engine.Troubles(r.now())
-	r.cfg.Troubles(troubles)
-	r.undecided.Store(r.engine.Undecided())
-	r.cfg.Cordons(r.engine.Cordons(r.now()))
+	troubles, mayChange := l.engine.RulesNeedingAttention(l.uptime())
+	l.cfg.Troubles(troubles)
+	l.undecided.Store(l.engine.HasRulePendingSinceStart())
+	l.cfg.Cordons(l.engine.CordoningRules(l.uptime()))
 
 	switch {
 	case takingTurns:
 		next.Reset(turnReviewInterval)
 	case mayChange:
-		next.Reset(sleep.Tick(snapshotEvery))
+		next.Reset(sleep.UntilNextTick(snapshotEvery))
 	default:
 		next.Stop()
 	}
 }
 
 // setTimer sets t to the engine's next deadline, or to one hour if that is sooner.
-func (r *loop) setTimer(t *time.Timer) {
-	wake := r.engine.Wake()
-	if !r.hasRules || wake-r.now() > time.Hour {
+func (l *engineLoop) setTimer(t *time.Timer) {
+	wake := l.engine.NextWakeTime()
+	if !l.hasRules || wake-l.uptime() > time.Hour {
 		t.Reset(time.Hour)
 		return
 	}
-	t.Reset(max(wake-r.now(), 0))
+	t.Reset(max(wake-l.uptime(), 0))
 }
 
 // restore loads the state of the agent's previous run.
-func (r *loop) restore() error {
-	state, records, err := r.journal.read()
+func (l *engineLoop) restore() error {
+	state, records, err := l.journal.read()
 	if err != nil {
-		return errors.Join(err, r.engine.Restore(r.now(), []byte{}, nil))
+		return errors.Join(err, l.engine.Restore(l.uptime(), []byte{}, nil))
 	}
 	if state == nil && records == nil {
 		return nil
 	}
-	r.storedState = snapshotWithoutTime(state)
-	return r.engine.Restore(r.now(), state, records)
+	l.storedState = snapshotWithoutTime(state)
+	return l.engine.Restore(l.uptime(), state, records)
 }
 
 // runQueuedCalls runs the queued calls.
-func (r *loop) runQueuedCalls() {
-	r.mu.Lock()
-	calls := len(r.queuedCalls)
-	r.mu.Unlock()
-	r.dirty, r.needsReview = true, true
+func (l *engineLoop) runQueuedCalls() {
+	l.mu.Lock()
+	calls := len(l.queuedCalls)
+	l.mu.Unlock()
+	l.dirty, l.needsReview = true, true
 	for range calls {
-		r.mu.Lock() // dequeue one call at a time, so that a panic does not lose the others
-		f := r.queuedCalls[0]
-		r.queuedCalls[0], r.queuedCalls = nil, r.queuedCalls[1:]
-		r.mu.Unlock()
-		f(r.engine, r.now())
-		r.flushOutcomes()
+		l.mu.Lock() // dequeue one call at a time, so that a panic does not lose the others
+		f := l.queuedCalls[0]
+		l.queuedCalls[0], l.queuedCalls = nil, l.queuedCalls[1:]
+		l.mu.Unlock()
+		f(l.engine, l.uptime())
+		l.journalAndEmitRuleOutcomes()
 	}
 }
 
 // step passes new sensor readings to the engine, and starts the actions of the rules that trigger. Readings stay queued
 // until the rules have been set.
-func (r *loop) step(ctx context.Context) {
-	if !r.hasRules {
+func (l *engineLoop) step(ctx context.Context) {
+	if !l.hasRules {
 		return
 	}
-	r.facts = r.cfg.Senses.Take(r.facts[:0])
-	r.dirty = true
-	firings, _ := r.engine.Step(r.now(), r.facts)
+	l.facts = l.cfg.Senses.Take(l.facts[:0])
+	l.dirty = true
+	firings, _ := l.engine.Step(l.uptime(), l.facts)
 	for _, f := range firings {
-		r.startFiring(ctx, f)
+		l.startFiring(ctx, f)
 	}
-	if r.engine.AnnounceDue() && r.cfg.Announce != nil {
-		r.cfg.Announce(r.engine.Wants(r.now()))
+	if l.engine.ShouldAnnounceFiringRules() && l.cfg.Announce != nil {
+		l.cfg.Announce(l.engine.RecentlyFiringRules(l.uptime()))
 	}
-	r.flushOutcomes()
+	l.journalAndEmitRuleOutcomes()
 }
 
 // startFiring permits, records and starts one action. To keep the reaction fast, it writes the journal record without
 // syncing it. Only an action marked Durable waits for the sync before it runs.
-func (r *loop) startFiring(ctx context.Context, f reflexes.Firing) {
-	now := r.now()
-	r.needsReview = true
-	authority := r.denial.restrict(f, r.cfg.Authority(f), now)
-	act, ok := r.engine.Permit(now, f, authority)
-	if unleased := r.engine.Unleased(); !ok {
-		if unleased && r.cfg.Lease != nil {
-			r.cfg.Lease(f)
+func (l *engineLoop) startFiring(ctx context.Context, f reflexes.Firing) {
+	now := l.uptime()
+	l.needsReview = true
+	authority := l.denial.denyDuringBackoff(f, l.cfg.Authority(f), now)
+	act, ok := l.engine.Permit(now, f, authority)
+	if unleased := l.engine.TakeLeaseRequest(); !ok {
+		if unleased && l.cfg.Lease != nil {
+			l.cfg.Lease(f)
 		}
 		return
 	}
 
-	order := Order{Act: act, Revives: f.Rung.Revives(), Repair: authority.Repair}
+	order := ApprovedAction{PermittedAction: act, Revives: f.Rung.RestartsExitedCopy(), Repair: authority.Repair}
 	order.Facts = slices.Clone(act.Facts) // clone the readings, because the engine reuses its slice
-	file, err := r.journal.append(r.engine.TakeRecords())
-	r.running[act.ID] = runningAction{acted: r.now(), tells: act.Tell}
+	file, err := l.journal.append(l.engine.TakeRecords())
+	l.running[act.ID] = runningAction{startedAt: l.uptime(), notifications: act.Tell}
 
-	r.acts.Go(func() {
+	l.acts.Go(func() {
 		if err == nil && act.Durable {
-			err = r.journal.sync(file)
+			err = l.journal.sync(file)
 		}
 		e := actionResult{act: act.ID, result: reflexes.NotDone, meshWide: f.Class == reflexes.ClassB && !f.Rung.Leased() && !order.Repair}
 		if err != nil {
 			e.detail = "its record could not be written: " + err.Error()
 		} else {
 			var output string
-			if bug := panics.Catch(func() { output, err = r.cfg.Act(ctx, order) }); bug != nil {
+			if bug := panics.Catch(func() { output, err = l.cfg.Act(ctx, order) }); bug != nil {
 				err = bug
 			}
 			e.result, e.detail = classifyActionResult(output, err, ctx.Err() != nil)
 			e.denied, _ = errors.AsType[*permitDeniedError](err)
 		}
-		r.results <- e
+		l.results <- e
 	})
 }
 
@@ -262,60 +262,60 @@ func classifyActionResult(output string, err error, shuttingDown bool) (reflexes
 
 // finishAction passes the result of an action to the engine. If the action did not get the leader's permission, it also
 // extends the back-off before the next request.
-func (r *loop) finishAction(ctx context.Context, e actionResult) {
+func (l *engineLoop) finishAction(ctx context.Context, e actionResult) {
 	if e.denied != nil {
-		r.denial.add(e.denied, r.now())
+		l.denial.add(e.denied, l.uptime())
 	} else if e.meshWide {
-		r.denial = permitDenialBackoff{}
+		l.denial = deniedActionBackoff{}
 	}
-	r.engine.End(r.now(), e.act, e.result, e.detail)
-	r.flushOutcomes()
-	delete(r.running, e.act)
+	l.engine.RecordActionResult(l.uptime(), e.act, e.result, e.detail)
+	l.journalAndEmitRuleOutcomes()
+	delete(l.running, e.act)
 	if ctx.Err() == nil {
-		r.step(ctx)
+		l.step(ctx)
 	}
 }
 
 // waitForActions waits for the actions that are under way.
-func (r *loop) waitForActions(ctx context.Context) {
+func (l *engineLoop) waitForActions(ctx context.Context) {
 	all := make(chan struct{})
 	go func() {
-		r.acts.Wait()
+		l.acts.Wait()
 		close(all)
 	}()
 	for {
 		select {
-		case e := <-r.results:
-			r.finishAction(ctx, e)
+		case e := <-l.results:
+			l.finishAction(ctx, e)
 		case <-all:
 			return
 		}
 	}
 }
 
-// flushOutcomes writes the engine's new records to the journal and emits its new outcomes.
-func (r *loop) flushOutcomes() {
-	if _, err := r.journal.append(r.engine.TakeRecords()); err != nil {
-		r.log.Warn("write the journal of reflexes", "error", err)
+// journalAndEmitRuleOutcomes writes the engine's new records to the journal and emits its new outcomes.
+func (l *engineLoop) journalAndEmitRuleOutcomes() {
+	if _, err := l.journal.append(l.engine.TakeRecords()); err != nil {
+		l.log.Warn("write the journal of reflexes", "error", err)
 	}
-	for _, o := range r.engine.TakeOutcomes() {
-		r.needsReview = true
-		f := r.running[o.Act]
-		r.cfg.Emit(ruleOutcome{Outcome: o, Acted: f.acted, Tells: f.tells})
+	for _, o := range l.engine.TakeOutcomes() {
+		l.needsReview = true
+		f := l.running[o.Act]
+		l.cfg.Emit(ruleOutcome{Outcome: o, Acted: f.startedAt, Tells: f.notifications})
 	}
 }
 
 // snapshot returns the engine's state, and reports whether it differs from the stored state.
-func (r *loop) snapshot() (data []byte, changed bool) {
-	if !r.hasRules {
+func (l *engineLoop) snapshot() (data []byte, changed bool) {
+	if !l.hasRules {
 		return nil, false // the restored state is incomplete until the rules are set
 	}
-	data, err := r.engine.Snapshot()
+	data, err := l.engine.Snapshot()
 	if err != nil {
-		r.log.Warn("store state of reflexes", "error", err)
+		l.log.Warn("store state of reflexes", "error", err)
 		return nil, false
 	}
-	return data, snapshotWithoutTime(data) != r.storedState
+	return data, snapshotWithoutTime(data) != l.storedState
 }
 
 // snapshotWithoutTime returns a snapshot without its timestamp.

@@ -12,7 +12,7 @@ type lastMinuteCounter struct {
 	seconds [59]struct{ at, n int64 }
 }
 
-func (c *lastMinuteCounter) add(now reflexes.Boot, n int64) {
+func (c *lastMinuteCounter) add(now reflexes.Uptime, n int64) {
 	at := int64(now / time.Second)
 	second := &c.seconds[at%int64(len(c.seconds))]
 	if second.at != at {
@@ -21,7 +21,7 @@ func (c *lastMinuteCounter) add(now reflexes.Boot, n int64) {
 	second.n += n
 }
 
-func (c *lastMinuteCounter) sum(now reflexes.Boot) (n int64) {
+func (c *lastMinuteCounter) sum(now reflexes.Uptime) (n int64) {
 	for _, second := range c.seconds {
 		if int64(now/time.Second)-second.at < int64(len(c.seconds)) {
 			n += second.n

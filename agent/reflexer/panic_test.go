@@ -17,7 +17,7 @@ func TestEngineSurvivesPanics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := begin(t, dir, time.Now(), heal("2/1h"))
 		defer l.end(t)
-		l.doing = func(context.Context, Order) error { panic("poison") }
+		l.doing = func(context.Context, ApprovedAction) error { panic("poison") }
 		l.sick(3)
 		if got := l.kinds(); !strings.Contains(got, "finished (a bug in ganglion (panic at reflexer/panic_test.go:") {
 			t.Errorf("told: %s", got)
@@ -31,7 +31,7 @@ func TestEngineSurvivesPanics(t *testing.T) {
 		}
 
 		l.SetRules(sound)
-		l.post(func(*reflexes.Engine, reflexes.Boot) { panic("once") }) // the rules come back by themselves
+		l.post(func(*reflexes.Engine, reflexes.Uptime) { panic("once") }) // the rules come back by themselves
 		for range 20 {
 			time.Sleep(time.Minute)
 			l.sick(0)

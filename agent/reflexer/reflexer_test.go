@@ -21,7 +21,7 @@ import (
 // box is a source of facts.
 type box struct {
 	mu    sync.Mutex
-	inbox *reflexes.Inbox
+	inbox *reflexes.ReadingBuffer
 	ready chan struct{}
 	rules []*reflexes.Rule
 	need  []reflexes.VarID // in addition to those that the rules read
@@ -29,7 +29,7 @@ type box struct {
 
 func (b *box) Ready() <-chan struct{} { return b.ready }
 
-func (b *box) Take(to []reflexes.Fact) []reflexes.Fact {
+func (b *box) Take(to []reflexes.Reading) []reflexes.Reading {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return append(to, b.inbox.Take()...)
@@ -41,7 +41,7 @@ func (b *box) NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID) {
 	b.rules, b.need = rules, vars
 }
 
-func (b *box) put(facts ...reflexes.Fact) {
+func (b *box) put(facts ...reflexes.Reading) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.inbox.Put(facts...)
@@ -53,16 +53,16 @@ func (b *box) put(facts ...reflexes.Fact) {
 
 // life is one run of an agent on a directory, in virtual time.
 type life struct {
-	*loop
+	*engineLoop
 	box    *box
 	cancel context.CancelFunc
 	done   chan error
 	begun  time.Time
 
 	mu    sync.Mutex
-	acts  []Order
+	acts  []ApprovedAction
 	told  []ruleOutcome
-	doing func(ctx context.Context, o Order) error
+	doing func(ctx context.Context, o ApprovedAction) error
 }
 
 func (l *life) clock() (string, time.Duration) { return "boot", time.Since(l.begun) }
@@ -76,12 +76,14 @@ func begin(t *testing.T, dir string, begun time.Time, rules ...intent.Reflex) *l
 // beginWith starts an agent that calls leader for each permit; nil: there is no leader.
 func beginWith(t *testing.T, dir string, begun time.Time, leader func(context.Context) error, rules ...intent.Reflex) *life {
 	t.Helper()
-	l := &life{box: &box{inbox: reflexes.NewInbox(), ready: make(chan struct{}, 1)}, done: make(chan error, 1), begun: begun}
+	l := &life{box: &box{inbox: reflexes.NewReadingBuffer(), ready: make(chan struct{}, 1)}, done: make(chan error, 1), begun: begun}
 	var err error
-	l.loop, err = newLoop(loopConfig{
+	l.engineLoop, err = newEngineLoop(engineLoopConfig{
 		Dir: dir, Host: "h1", Senses: l.box, Clock: l.clock,
-		Authority: func(reflexes.Firing) reflexes.Authority { return reflexes.Authority{Permitted: leader != nil} },
-		Act: func(ctx context.Context, o Order) (string, error) {
+		Authority: func(reflexes.Firing) reflexes.SafeguardInputs {
+			return reflexes.SafeguardInputs{Permitted: leader != nil}
+		},
+		Act: func(ctx context.Context, o ApprovedAction) (string, error) {
 			if o.Class == reflexes.ClassB {
 				if err := leader(ctx); err != nil {
 					return "", err
@@ -137,8 +139,8 @@ func (l *life) end(t *testing.T) {
 func (l *life) sick(failures int64) {
 	_, now := l.clock()
 	l.box.put(
-		reflexes.Fact{Var: reflexes.AppReady, Target: reflexes.CopyTarget("web/0"), Value: reflexes.Bool(failures == 0), At: now},
-		reflexes.Fact{Var: reflexes.CheckFailures, Target: reflexes.CopyTarget("web/0"), Value: reflexes.Int(failures), At: now})
+		reflexes.Reading{Var: reflexes.AppReady, Target: reflexes.CopyTarget("web/0"), Value: reflexes.Bool(failures == 0), At: now},
+		reflexes.Reading{Var: reflexes.CheckFailures, Target: reflexes.CopyTarget("web/0"), Value: reflexes.Int(failures), At: now})
 	synctest.Wait()
 }
 
@@ -149,7 +151,7 @@ func (l *life) acted() int {
 }
 
 // did returns the actions so far.
-func (l *life) did() []Order {
+func (l *life) did() []ApprovedAction {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.acts)
@@ -196,7 +198,7 @@ func eased() intent.Reflex {
 // killed sets the number of out-of-memory kills in the copy.
 func (l *life) killed(times int64) {
 	_, now := l.clock()
-	l.box.put(reflexes.Fact{Var: reflexes.OOMCount, Target: reflexes.CopyTarget("web/0"), Value: reflexes.Int(times), At: now})
+	l.box.put(reflexes.Reading{Var: reflexes.OOMCount, Target: reflexes.CopyTarget("web/0"), Value: reflexes.Int(times), At: now})
 	synctest.Wait()
 }
 
@@ -208,7 +210,7 @@ func TestActIsRecordedBeforeItIsDone(t *testing.T) {
 		l := begin(t, dir, time.Now(), heal("5/1h"))
 		defer l.end(t)
 		var at string
-		l.doing = func(context.Context, Order) error {
+		l.doing = func(context.Context, ApprovedAction) error {
 			files, _ := filepath.Glob(filepath.Join(dir, journalPrefix+"*"))
 			for _, f := range files {
 				b, _ := os.ReadFile(f)
@@ -239,7 +241,7 @@ func TestCrashDuringAnActionDoesNotRepeatIt(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			begun := time.Now()
 			l := begin(t, dir, begun, heal("1/1h"))
-			l.doing = func(ctx context.Context, _ Order) error { <-ctx.Done(); return ctx.Err() }
+			l.doing = func(ctx context.Context, _ ApprovedAction) error { <-ctx.Done(); return ctx.Err() }
 			l.sick(3)
 			if stored {
 				time.Sleep(snapshotEvery + time.Second)
@@ -279,15 +281,15 @@ func TestCrashDuringAnActionDoesNotRepeatIt(t *testing.T) {
 // TestEdgeIsAnsweredOnce: however the agent ends during an action, its next run does not repeat
 // the action for the same edge, even if the limit would allow it.
 func TestEdgeIsAnsweredOnce(t *testing.T) {
-	cut := func(ctx context.Context, _ Order) error { <-ctx.Done(); return ctx.Err() }
+	cut := func(ctx context.Context, _ ApprovedAction) error { <-ctx.Done(); return ctx.Err() }
 	for name, c := range map[string]struct {
-		doing  func(ctx context.Context, o Order) error
+		doing  func(ctx context.Context, o ApprovedAction) error
 		killed bool
 	}{
 		"kill -9":                        {cut, true},
 		"an orderly stop":                {cut, false},
-		"one that the act outlasts":      {func(ctx context.Context, _ Order) error { <-ctx.Done(); return nil }, false},
-		"one that ends the copies first": {func(context.Context, Order) error { return fmt.Errorf("restart web/0: %w", context.Canceled) }, false},
+		"one that the act outlasts":      {func(ctx context.Context, _ ApprovedAction) error { <-ctx.Done(); return nil }, false},
+		"one that ends the copies first": {func(context.Context, ApprovedAction) error { return fmt.Errorf("restart web/0: %w", context.Canceled) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, copied := t.TempDir(), t.TempDir()
@@ -331,7 +333,7 @@ func TestLongActIsOneAct(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := begin(t, dir, time.Now(), heal("100/1h"))
 		defer l.end(t)
-		l.doing = func(context.Context, Order) error { time.Sleep(20 * time.Minute); return nil }
+		l.doing = func(context.Context, ApprovedAction) error { time.Sleep(20 * time.Minute); return nil }
 		for range 19 {
 			l.sick(3)
 			time.Sleep(time.Minute)
@@ -477,7 +479,7 @@ func TestRecordIsFlushedAtOnce(t *testing.T) {
 		defer close(newJournalFlusher(j).jobs)
 		synctest.Wait()
 		before := flushes
-		_, err = j.append([]reflexes.Record{{}})
+		_, err = j.append([]reflexes.JournalRecord{{}})
 		if synctest.Wait(); err != nil || flushes == before {
 			t.Errorf("no flush: %v", err)
 		}
@@ -494,7 +496,7 @@ func TestRecordOfAFileThatWasEnded(t *testing.T) {
 	flushed := 0
 	j.flush = func(f *os.File) error { flushed++; return f.Sync() }
 	k := &journalFlusher{journal: j}
-	file, err := j.append([]reflexes.Record{{Kind: reflexes.RecordIntent, Act: 1}})
+	file, err := j.append([]reflexes.JournalRecord{{Kind: reflexes.RecordIntent, Act: 1}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -506,7 +508,7 @@ func TestRecordOfAFileThatWasEnded(t *testing.T) {
 	if err := j.sync(file); err != nil {
 		t.Errorf("the snapshot has it: %v", err)
 	}
-	if file, err = j.append([]reflexes.Record{{Kind: reflexes.RecordIntent, Act: 2}}); err != nil {
+	if file, err = j.append([]reflexes.JournalRecord{{Kind: reflexes.RecordIntent, Act: 2}}); err != nil {
 		t.Fatal(err)
 	}
 	store = k.snapshotJob([]byte("{}"))

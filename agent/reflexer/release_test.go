@@ -15,8 +15,8 @@ import (
 // TestReleaseUnits: throttles of this boot are released. One that cannot be released stays on
 // record.
 func TestReleaseUnits(t *testing.T) {
-	hold := systemd.UnitHold{"CPUQuota": {File: "f", Own: 7, Told: []uint64{5}}}
-	held := throttleState{Boot: "now", Units: map[string]systemd.UnitHold{"db.service": hold, "stuck.service": hold}}
+	hold := systemd.UnitThrottleState{"CPUQuota": {File: "f", Own: 7, Told: []uint64{5}}}
+	held := throttleState{Boot: "now", Units: map[string]systemd.UnitThrottleState{"db.service": hold, "stuck.service": hold}}
 	path := filepath.Join(t.TempDir(), ThrottlesFile)
 	data, err := durable.Marshal(fileFormat, held)
 	if err == nil {
@@ -26,7 +26,7 @@ func TestReleaseUnits(t *testing.T) {
 		t.Fatal(err)
 	}
 	ended := map[string]int{}
-	pid1 := func(_ context.Context, unit string, to workload.Throttle, was systemd.UnitHold, _ func(systemd.UnitHold) error) (systemd.UnitHold, error) {
+	pid1 := func(_ context.Context, unit string, to workload.Throttle, was systemd.UnitThrottleState, _ func(systemd.UnitThrottleState) error) (systemd.UnitThrottleState, error) {
 		if to != (workload.Throttle{}) || len(was) != 1 {
 			t.Errorf("%s was held to %+v, from %+v", unit, to, was)
 		}

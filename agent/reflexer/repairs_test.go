@@ -9,7 +9,7 @@ import (
 )
 
 func TestOnlyTheNamedCommandsAndUnitsAreRepairs(t *testing.T) {
-	repairs := localRepairs{"/usr/sbin/ip  link set eth0 up", "nginx.service"}
+	repairs := leaderlessAllowlist{"/usr/sbin/ip  link set eth0 up", "nginx.service"}
 	run := func(words ...string) intent.Action {
 		a := intent.Action{Op: "run", Target: words[0], Args: map[string]string{"user": "root"}}
 		for i, word := range words[1:] {
@@ -32,7 +32,7 @@ func TestOnlyTheNamedCommandsAndUnitsAreRepairs(t *testing.T) {
 		{intent.Action{Op: "restart"}, reflexes.Target{Scope: reflexes.ScopeUnit, Name: "ssh.service"}, false},
 		{intent.Action{Op: "drain_self"}, reflexes.Host(), false},
 	} {
-		if got := repairs.includesAction(c.do, c.on); got != c.want {
+		if got := repairs.allowsAction(c.do, c.on); got != c.want {
 			t.Errorf("%+v on %s: %v", c.do, c.on, got)
 		}
 	}

@@ -24,7 +24,7 @@ type copyRequests struct {
 // ingressReading is the last count of one ingress for a copy.
 type ingressReading struct {
 	api.CopyTraffic
-	at reflexes.Boot
+	readAt reflexes.Uptime
 }
 
 // ingressHostsWithRequests returns the hosts whose ingress has sent requests to a copy.
@@ -41,12 +41,12 @@ func (t *requestTally) ingressHostsWithRequests() map[string]bool {
 // add takes the latest request counters of each ingress host. For every monitored copy, it returns the number and the share
 // of failed requests in the last minute. The counts are reset when a copy's PID changes, so that they show whether a restart
 // has helped.
-func (t *requestTally) add(pids map[workload.CopyID]int, readings map[string][]api.Traffic, now reflexes.Boot) (facts []reflexes.Fact) {
+func (t *requestTally) add(pids map[workload.CopyID]int, readings map[string][]api.Traffic, now reflexes.Uptime) (facts []reflexes.Reading) {
 	report := func(id workload.CopyID, failed, ratio reflexes.Value) {
 		target := reflexes.CopyTarget(id.String())
 		facts = append(facts,
-			reflexes.Fact{Var: reflexes.RequestsFailed, Target: target, Value: failed, At: now},
-			reflexes.Fact{Var: reflexes.RequestsFailedRatio, Target: target, Value: ratio, At: now})
+			reflexes.Reading{Var: reflexes.RequestsFailed, Target: target, Value: failed, At: now},
+			reflexes.Reading{Var: reflexes.RequestsFailedRatio, Target: target, Value: ratio, At: now})
 	}
 	for id := range t.copies {
 		if _, stays := pids[id]; !stays {
@@ -72,21 +72,21 @@ func (t *requestTally) add(pids map[workload.CopyID]int, readings map[string][]a
 
 // addReadings counts the requests since the last reading of each ingress. It reports whether any ingress routes to the
 // copy's app.
-func (c *copyRequests) addReadings(id workload.CopyID, readings map[string][]api.Traffic, now reflexes.Boot) (known bool) {
+func (c *copyRequests) addReadings(id workload.CopyID, readings map[string][]api.Traffic, now reflexes.Uptime) (appHasRoute bool) {
 	for host, traffic := range readings {
 		counts, routed := api.TrafficOfCopy(traffic, id.App, id.N)
 		if !routed {
 			continue
 		}
-		known = true
+		appHasRoute = true
 
 		// The first reading only sets the baseline. So does a reading after a long gap, or after the counters were reset.
 		before, had := c.byHost[host]
 		c.byHost[host] = ingressReading{counts, now}
-		if had && now-before.at < time.Minute && counts.Requests >= before.Requests && counts.Failed >= before.Failed {
+		if had && now-before.readAt < time.Minute && counts.Requests >= before.Requests && counts.Failed >= before.Failed {
 			c.all.add(now, int64(counts.Requests-before.Requests))
 			c.failed.add(now, int64(counts.Failed-before.Failed))
 		}
 	}
-	return known
+	return appHasRoute
 }

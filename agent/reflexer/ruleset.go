@@ -21,18 +21,18 @@ const (
 // ruleSet holds the rules that the engine runs, and starts the sensors that those rules depend on. It is safe for concurrent
 // use.
 type ruleSet struct {
-	loop *loop
+	loop *engineLoop
 	set  *senses.Set
 
-	mu            sync.Mutex
-	hasRules      bool              // the engine was given rules
-	running       []*reflexes.Rule  // the rules that the engine runs
-	descriptions  []api.LocalReflex // API descriptions of all rules, including disabled ones, without runtime state
-	safeguardVars []reflexes.VarID  // variables that the engine's safeguards read, apart from those of the rules
-	watching      bool              // all sensors are running, because a user has asked to see their values
-	watchTimer    *time.Timer
+	mu             sync.Mutex
+	hasRules       bool              // the engine was given rules
+	running        []*reflexes.Rule  // the rules that the engine runs
+	descriptions   []api.LocalReflex // API descriptions of all rules, including disabled ones, without runtime state
+	safeguardVars  []reflexes.VarID  // variables that the engine's safeguards read, apart from those of the rules
+	userInspecting bool              // all sensors are running, because a user has asked to see their values
+	watchTimer     *time.Timer
 
-	requested map[string]senseRequest // user-defined sensors that are kept running for callers of Runtime.Sample, by name
+	requested map[string]senseKeepAlive // user-defined sensors that are kept running for callers of Runtime.Sample, by name
 }
 
 // replace gives the engine new rules.
@@ -43,8 +43,8 @@ func (s *ruleSet) replace(rules []*reflexes.Rule, shown []api.LocalReflex) {
 	s.descriptions, s.hasRules = shown, true
 }
 
-// findByName returns the rules with a name, which may be qualified by the name of their app. The name "" selects all rules.
-func (s *ruleSet) findByName(name string) []api.LocalReflex {
+// findRulesByName returns the rules with a name, which may be qualified by the name of their app. The name "" selects all rules.
+func (s *ruleSet) findRulesByName(name string) []api.LocalReflex {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := []api.LocalReflex{}
@@ -56,28 +56,28 @@ func (s *ruleSet) findByName(name string) []api.LocalReflex {
 	return out
 }
 
-// Ready implements factSource.
+// Ready implements readingSource.
 func (s *ruleSet) Ready() <-chan struct{} { return s.set.Ready() }
 
-// Take implements factSource.
-func (s *ruleSet) Take(to []reflexes.Fact) []reflexes.Fact { return s.set.Take(to) }
+// Take implements readingSource.
+func (s *ruleSet) Take(buf []reflexes.Reading) []reflexes.Reading { return s.set.Take(buf) }
 
-// NeedFor implements factSource.
-func (s *ruleSet) NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID) {
+// NeedFor implements readingSource.
+func (s *ruleSet) NeedFor(rules []*reflexes.Rule, extraVars []reflexes.VarID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.running, s.safeguardVars = rules, vars
-	s.updateSenses()
+	s.running, s.safeguardVars = rules, extraVars
+	s.enableNeededSenses()
 }
 
 // isVariableRead reports whether any rule reads the variable.
 func (s *ruleSet) isVariableRead(id reflexes.VarID) bool {
-	rules, _ := s.rulesReading(id)
+	rules, _ := s.rulesUsingVars(id)
 	return len(rules) > 0
 }
 
-// rulesReading returns the rules that read one of the variables, and reports whether a user is inspecting all variables.
-func (s *ruleSet) rulesReading(ids ...reflexes.VarID) (rules []*reflexes.Rule, watching bool) {
+// rulesUsingVars returns the rules that read one of the variables, and reports whether a user is inspecting all variables.
+func (s *ruleSet) rulesUsingVars(ids ...reflexes.VarID) (rules []*reflexes.Rule, userInspecting bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range s.running {
@@ -85,13 +85,13 @@ func (s *ruleSet) rulesReading(ids ...reflexes.VarID) (rules []*reflexes.Rule, w
 			rules = append(rules, r)
 		}
 	}
-	return rules, s.watching
+	return rules, s.userInspecting
 }
 
-// updateSenses starts and stops sensors, so that exactly the needed variables are measured. The caller holds mu.
-func (s *ruleSet) updateSenses() {
+// enableNeededSenses starts and stops sensors, so that exactly the needed variables are measured. The caller holds mu.
+func (s *ruleSet) enableNeededSenses() {
 	extraVars := s.safeguardVars
-	if s.watching {
+	if s.userInspecting {
 		extraVars = reflexes.Vars()
 	}
 	s.set.NeedFor(s.running, extraVars)
@@ -99,21 +99,21 @@ func (s *ruleSet) updateSenses() {
 
 // enableAllSensesBriefly runs all sensors for watchDuration, even those that no rule needs. It returns false if an earlier
 // call is still in effect.
-func (s *ruleSet) enableAllSensesBriefly() (began bool) {
+func (s *ruleSet) enableAllSensesBriefly() (justStarted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.watching {
+	if s.userInspecting {
 		s.watchTimer.Reset(watchDuration)
 		return false
 	}
-	s.watching = true
+	s.userInspecting = true
 	s.watchTimer = time.AfterFunc(watchDuration, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.watching = false
-		s.updateSenses()
+		s.userInspecting = false
+		s.enableNeededSenses()
 	})
-	s.updateSenses()
+	s.enableNeededSenses()
 	return true
 }
 
@@ -166,7 +166,7 @@ func (s *ruleSet) mayStopCopies() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(s.running, func(r *reflexes.Rule) bool {
-		return slices.ContainsFunc(r.Rungs, func(g reflexes.Rung) bool { return stopsProcesses(g.Do.Op, g.Revives()) })
+		return slices.ContainsFunc(r.Rungs, func(g reflexes.Rung) bool { return stopsProcesses(g.Do.Op, g.RestartsExitedCopy()) })
 	})
 }
 
@@ -174,5 +174,5 @@ func (s *ruleSet) mayStopCopies() bool {
 func (s *ruleSet) hasVersion(v reflexes.Version) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.running, func(r *reflexes.Rule) bool { return baseRuleName(r.Name) == v.Rule && r.Staging().ID == v.Stage })
+	return slices.ContainsFunc(s.running, func(r *reflexes.Rule) bool { return baseRuleName(r.Name) == v.Rule && r.RolloutState().ID == v.Stage })
 }

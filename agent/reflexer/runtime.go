@@ -45,7 +45,7 @@ type Config struct {
 	Mesh        mesh.Membership
 	Assignments mesh.Assignments
 	Copies      Copies
-	Freeze      Freeze
+	Freeze      FreezeStateSource
 	Leader      Leader
 	NATS        events.Upstream // NATS access for the sensors that subscribe to events
 	// Emit records an event with one write and no flush. It returns the zero Event on failure.
@@ -56,12 +56,12 @@ type Config struct {
 	Logger           *slog.Logger
 	Guard            *panics.Guard // optional
 
-	Labels   map[string]string // labels of this host
-	AllowRun bool              // whether rules and user-defined sensors may execute commands
-	Units    []string          // systemd units on which reflexes may act
-	Networks map[string]string // networks in which reflexes may claim addresses, each with its interface
-	Repairs  []string          // commands and systemd units that rules may use without asking the leader
-	Source   hostconfig.Source // where the five settings above come from
+	Labels   map[string]string        // labels of this host
+	AllowRun bool                     // whether rules and user-defined sensors may execute commands
+	Units    []string                 // systemd units on which reflexes may act
+	Networks map[string]string        // networks in which reflexes may claim addresses, each with its interface
+	Repairs  []string                 // commands and systemd units that rules may use without asking the leader
+	Source   hostconfig.ConfigSources // where the five settings above come from
 
 	// Cordon is called with the names of the rules that cordon this host, even if the list has not changed. It must not
 	// block.
@@ -89,8 +89,8 @@ type Copies interface {
 	Throttle(context.Context, workload.CopyID, workload.Throttle) error
 }
 
-// Freeze supplies the current freeze, which holds back automatic actions.
-type Freeze interface{ View() *freeze.View }
+// FreezeStateSource supplies the current freeze, which holds back automatic actions.
+type FreezeStateSource interface{ FreezeState() *freeze.State }
 
 // Leader is this host's leader role. While this host is the leader, permit requests go to it without the network.
 type Leader interface {
@@ -104,39 +104,39 @@ type Runtime struct {
 	cfg      Config
 	assigned chan struct{} // cap 1: the reflexes in the assignments may have changed
 
-	loop       *loop
+	loop       *engineLoop
 	rules      *ruleSet
 	history    *copyHistory
-	copySense  *copySense
-	userSenses *userSenses
+	copySense  *copyStatusSense
+	userSenses *userDefinedSenses
 	staging    *ruleRolloutTracker
 	throttles  *throttles
 	claims     *addressClaims
 	actions    *actionRunner
 	outcomes   *outcomeRecorder
-	turns      *ruleTurnTaking
+	turns      *crossHostCoordinator
 	troubles   *troubleList
 }
 
 // New returns a Runtime with the state of the agent's previous run. It starts no goroutine.
 func New(cfg Config) (_ *Runtime, err error) {
-	r := &Runtime{cfg: cfg, assigned: make(chan struct{}, 1), rules: &ruleSet{requested: map[string]senseRequest{}}}
-	r.history = &copyHistory{copies: map[string]*copyRecord{}, eventIDs: map[reflexes.ActID]string{}}
+	r := &Runtime{cfg: cfg, assigned: make(chan struct{}, 1), rules: &ruleSet{requested: map[string]senseKeepAlive{}}}
+	r.history = &copyHistory{copies: map[string]*copyRecord{}, eventIDs: map[reflexes.ActionID]string{}}
 	r.history.loadStoredGenerations(cfg.Assignments.Current().Assignments)
-	r.turns = &ruleTurnTaking{pool: cfg.Mesh.Pool, revoked: cfg.Mesh.Roster.Revoked, started: time.Now()}
+	r.turns = &crossHostCoordinator{pool: cfg.Mesh.Pool, revoked: cfg.Mesh.Roster.Revoked, started: time.Now()}
 	r.troubles = &troubleList{reportNow: cfg.ReportNow}
 
 	// These callbacks use parts that are created below. That is safe, because the loop calls them only once it runs.
-	r.loop, err = newLoop(loopConfig{
+	r.loop, err = newEngineLoop(engineLoopConfig{
 		Dir: filepath.Join(cfg.DataDir, Dir), Host: cfg.Mesh.Self.Name, Senses: r.rules, Clock: cfg.Mesh.Self.Clock, Guard: cfg.Guard, Logger: cfg.Logger,
-		Announce: r.turns.announceRulesWantingToAct, Troubles: r.troubles.replace, Cordons: r.reportCordons,
-		Phase: func(a reflexes.Announcement) {
-			r.turns.announcePhase(a)
+		Announce: r.turns.gossipPendingRules, Troubles: r.troubles.replace, Cordons: r.reportCordons,
+		Phase: func(a reflexes.ActionProgressMessage) {
+			r.turns.gossipRuleProgress(a)
 			r.staging.recordIfActionDidNotHelp(a)
 		},
-		Authority: func(f reflexes.Firing) reflexes.Authority { return r.actions.authorityFor(f) },
+		Authority: func(f reflexes.Firing) reflexes.SafeguardInputs { return r.actions.collectSafetyChecks(f) },
 		Lease:     func(f reflexes.Firing) { r.claims.requestLease(f) },
-		Act:       func(ctx context.Context, o Order) (string, error) { return r.actions.perform(ctx, o) },
+		Act:       func(ctx context.Context, o ApprovedAction) (string, error) { return r.actions.perform(ctx, o) },
 		Emit:      func(o ruleOutcome) { r.outcomes.record(o) },
 	})
 	if err != nil {
@@ -144,10 +144,10 @@ func New(cfg Config) (_ *Runtime, err error) {
 	}
 	r.rules.loop = r.loop
 
-	if err := r.openSenses(&cfg); err != nil {
+	if err := r.initSenses(&cfg); err != nil {
 		return nil, err
 	}
-	if err := r.openActions(&cfg); err != nil {
+	if err := r.initActions(&cfg); err != nil {
 		return nil, err
 	}
 
@@ -162,13 +162,13 @@ func New(cfg Config) (_ *Runtime, err error) {
 	return r, nil
 }
 
-func (r *Runtime) openSenses(cfg *Config) error {
-	self, watched := cfg.Mesh.Self, senses.NewCopies()
+func (r *Runtime) initSenses(cfg *Config) error {
+	self, watched := cfg.Mesh.Self, senses.NewMonitoredCopies()
 	list, err := senses.Standard(senses.StandardConfig{Now: self.Uptime, Copies: watched, Logger: cfg.Logger})
 	if err != nil {
 		return err
 	}
-	own, err := senses.NewOwn(senses.OwnConfig{Now: self.Uptime, Logger: cfg.Logger})
+	own, err := senses.NewUserSenses(senses.UserSensesConfig{Now: self.Uptime, Logger: cfg.Logger})
 	if err != nil {
 		return err
 	}
@@ -177,25 +177,25 @@ func (r *Runtime) openSenses(cfg *Config) error {
 		return err
 	}
 
-	r.userSenses = &userSenses{
+	r.userSenses = &userDefinedSenses{
 		self: cfg.Mesh.Self, allowRun: cfg.AllowRun, source: cfg.Source, hookTag: hookProcessTag(cfg.DataDir), log: cfg.Logger,
-		own: own, listener: listener, eventSenses: map[string]*senses.Events{},
+		runner: own, listener: listener, eventSenses: map[string]*senses.Events{},
 	}
-	r.copySense = &copySense{
+	r.copySense = &copyStatusSense{
 		self: cfg.Mesh.Self, copies: cfg.Copies, rules: r.rules, history: r.history,
 		watched: watched, assignments: cfg.Assignments, loop: r.loop,
 	}
 
 	list = append(list, r.copySense,
-		&outputSense{self: self, store: cfg.Output, copies: cfg.Copies, rules: r.rules, history: r.history},
-		&requestSense{self: self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, local: cfg.Traffic, copies: cfg.Copies, assignments: cfg.Assignments, rules: r.rules},
-		&meshSense{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, labels: cfg.Labels},
-		&peerSense{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool}, own)
+		&logPatternSense{self: self, store: cfg.Output, copies: cfg.Copies, rules: r.rules, history: r.history},
+		&httpErrorSense{self: self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, local: cfg.Traffic, copies: cfg.Copies, assignments: cfg.Assignments, rules: r.rules},
+		&meshStatusSense{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, labels: cfg.Labels},
+		&peerMetricsSense{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool}, own)
 	r.rules.set, err = senses.New(senses.Config{Senses: list, Now: self.Uptime, Logger: cfg.Logger})
 	return err
 }
 
-func (r *Runtime) openActions(cfg *Config) (err error) {
+func (r *Runtime) initActions(cfg *Config) (err error) {
 	r.staging = &ruleRolloutTracker{
 		reportNow:   cfg.ReportNow,
 		assignments: cfg.Assignments, freeze: cfg.Freeze, loop: r.loop, rules: r.rules,
@@ -215,17 +215,17 @@ func (r *Runtime) openActions(cfg *Config) (err error) {
 		return err
 	}
 
-	gate := &failureGate{pool: cfg.Mesh.Pool, revoked: cfg.Mesh.Roster.Revoked}
+	gate := &massFailureGate{pool: cfg.Mesh.Pool, revoked: cfg.Mesh.Roster.Revoked}
 	budget := &disruptionBudget{
 		pool: cfg.Mesh.Pool, assignments: cfg.Assignments, copies: cfg.Copies, rules: r.rules,
-		wants: map[string]budgetRequest{}, taken: map[workload.CopyID]bool{},
+		pendingStops: map[string]pendingStopRequest{}, reserved: map[workload.CopyID]bool{},
 	}
 	requests := &leaderRequests{
 		self: cfg.Mesh.Self, links: cfg.Mesh.Links, router: cfg.Mesh.Router, assignments: cfg.Assignments, freeze: cfg.Freeze,
-		leader: cfg.Leader, history: r.history, staging: r.staging, gate: gate, unanswered: map[requestedAction]permitAttempt{},
+		leader: cfg.Leader, history: r.history, staging: r.staging, gate: gate, unanswered: map[requestedAction]idempotencyKey{},
 	}
 
-	onCopies := &copyActions{
+	onCopies := &localCopyActions{
 		self: cfg.Mesh.Self, copies: cfg.Copies, freeze: cfg.Freeze, history: r.history, budget: budget, throttles: r.throttles, requests: requests,
 	}
 	onUnits := &systemdUnitActions{requests: requests, throttles: r.throttles, allowed: cfg.Units, repairs: cfg.Repairs, source: cfg.Source}
@@ -251,7 +251,7 @@ func (r *Runtime) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	book := &ruleCache{judge: judge, checkRunnable: r.actions.checkRule}
+	cache := &ruleCache{judge: judge, checkRunnable: r.actions.checkRule}
 
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -262,7 +262,7 @@ func (r *Runtime) Run(ctx context.Context) error {
 	all.Go(func() { r.actions.gate.run(ctx) })
 	all.Go(func() { r.actions.budget.run(ctx) })
 	all.Go(func() { r.staging.run(ctx) })
-	hook.Sweep(hookProcessTag(r.cfg.DataDir)) // end hooks left over from an agent that was killed
+	hook.RemoveStaleCgroups(hookProcessTag(r.cfg.DataDir)) // end hooks left over from an agent that was killed
 
 	for {
 		select {
@@ -270,7 +270,7 @@ func (r *Runtime) Run(ctx context.Context) error {
 			return nil
 		case <-r.assigned:
 			assignments := r.cfg.Assignments.Current()
-			_ = r.cfg.Guard.Do(partRules, assignments, func() { r.loadRules(book, assignments) }) // after a panic the previous rules stay
+			_ = r.cfg.Guard.Do(partRules, assignments, func() { r.loadRules(cache, assignments) }) // after a panic the previous rules stay
 		}
 	}
 }
@@ -283,15 +283,15 @@ func (r *Runtime) loadRules(cache *ruleCache, assignments topology.HostAssignmen
 		return
 	}
 	r.rules.replace(rules, shown)
-	r.throttles.checkSoon() // undo the effects of removed rules: lift their throttles and release their IPs
+	r.throttles.triggerReconcile() // undo the effects of removed rules: lift their throttles and release their IPs
 	wakeup.Send(r.staging.wake)
-	r.claims.checkSoon()
+	r.claims.triggerReconcile()
 }
 
-// Deploying suppresses automatic actions on the copies that the new assignments will start or replace. The suppression ends
+// MuteRulesDuringDeploy suppresses automatic actions on the copies that the new assignments will start or replace. The suppression ends
 // when the copy is ready or update.deadline has passed. Call it before the assignments are applied, so that no rule mistakes
 // the deploy for a failure.
-func (r *Runtime) Deploying(assignments topology.HostAssignments) {
+func (r *Runtime) MuteRulesDuringDeploy(assignments topology.HostAssignments) {
 	for _, a := range assignments.Assignments {
 		id := workload.CopyID{App: a.Placement.App, N: a.Placement.N}.String()
 		if !r.history.noteGeneration(id, a.Placement.Generation) {
@@ -305,29 +305,31 @@ func (r *Runtime) Deploying(assignments topology.HostAssignments) {
 	}
 }
 
-// Assigned schedules a reload of the rules from new assignments, without blocking. Call it after passing the same
+// HandleNewAssignments schedules a reload of the rules from new assignments, without blocking. Call it after passing the same
 // assignments to the copy manager.
-func (r *Runtime) Assigned(assignments topology.HostAssignments) {
-	r.claims.addresses.Set(assignments)
+func (r *Runtime) HandleNewAssignments(assignments topology.HostAssignments) {
+	r.claims.addresses.SetAssignments(assignments)
 	wakeup.Send(r.assigned)
 }
 
-// FreezeChanged must be called when the mesh is frozen or thawed. A freeze postpones the release of floating IP addresses,
+// HandleFreezeChange must be called when the mesh is frozen or thawed. A freeze postpones the release of floating IP addresses,
 // so this call triggers any releases that are now due. It never blocks.
-func (r *Runtime) FreezeChanged() { r.claims.checkSoon() }
+func (r *Runtime) HandleFreezeChange() { r.claims.triggerReconcile() }
 
-// CopyEvent passes a lifecycle event of a copy, such as an exit, to the rule engine. The event's ID is cited as the cause of
+// HandleCopyEvent passes a lifecycle event of a copy, such as an exit, to the rule engine. The event's ID is cited as the cause of
 // any action that follows.
-func (r *Runtime) CopyEvent(e copies.Event, id string) { r.copySense.handleEvent(e, id) }
+func (r *Runtime) HandleCopyEvent(e copies.Event, eventID string) {
+	r.copySense.handleEvent(e, eventID)
+}
 
-// Cause returns the chain of rules that has just acted on a copy, and the id of the event
+// RecentActionOnCopy returns the chain of rules that has just acted on a copy, and the id of the event
 // of that action. Both are empty if no rule has.
-func (r *Runtime) Cause(id workload.CopyID) (chain, event string) {
+func (r *Runtime) RecentActionOnCopy(id workload.CopyID) (triggeringRules, eventID string) {
 	return r.history.recentAction(id.String(), r.cfg.Mesh.Self.Uptime())
 }
 
-// Stages returns this host's report to the leader on the rules that are being rolled out in stages.
-func (r *Runtime) Stages() []topology.StageObs { return r.staging.report() }
+// RuleRolloutReports returns this host's report to the leader on the rules that are being rolled out in stages.
+func (r *Runtime) RuleRolloutReports() []topology.StageObs { return r.staging.report() }
 
 // Addresses returns the manager of the IP addresses that reflexes and the ingress have claimed on this host.
-func (r *Runtime) Addresses() *addresses.Keeper { return r.claims.addresses }
+func (r *Runtime) Addresses() *addresses.Manager { return r.claims.addresses }

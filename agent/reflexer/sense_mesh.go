@@ -13,21 +13,21 @@ import (
 // meshEvery is how often the state of the mesh is sampled. A change in gossip triggers an extra sample.
 const meshEvery = time.Second
 
-// meshSense is the sensor for this host's view of the mesh: which hosts are up, and whether there is a leader. It also
+// meshStatusSense is the sensor for this host's view of the mesh: which hosts are up, and whether there is a leader. It also
 // supplies this host's name and labels.
-type meshSense struct {
+type meshStatusSense struct {
 	self   *mesh.Self
 	pool   *gossip.Pool
-	raft   *mesh.RaftSlot
+	raft   *mesh.LocalRaftServer
 	router *mesh.Router
 	labels map[string]string
 }
 
 // Name implements senses.Sense.
-func (s *meshSense) Name() string { return "mesh" }
+func (s *meshStatusSense) Name() string { return "mesh" }
 
 // Vars implements senses.Sense.
-func (s *meshSense) Vars() []reflexes.VarID {
+func (s *meshStatusSense) Vars() []reflexes.VarID {
 	return []reflexes.VarID{
 		reflexes.HostName, reflexes.HostLabels,
 		reflexes.PeersAlive, reflexes.PeersFailed, reflexes.PeersSick, reflexes.PeerState, reflexes.PeerFailures,
@@ -36,9 +36,9 @@ func (s *meshSense) Vars() []reflexes.VarID {
 }
 
 // Run implements senses.Sense.
-func (s *meshSense) Run(ctx context.Context, emit senses.Emit) error {
-	collector := meshFacts{self: s.self.Name, known: map[meshFactKey]reflexes.Value{}, peers: map[string]peerHistory{}}
-	emit([]reflexes.Fact{
+func (s *meshStatusSense) Run(ctx context.Context, emit senses.Emit) error {
+	collector := meshReadingCollector{self: s.self.Name, known: map[peerVariableKey]reflexes.Value{}, peers: map[string]peerHistory{}}
+	emit([]reflexes.Reading{
 		{Var: reflexes.HostName, Target: reflexes.Host(), Value: reflexes.Text(s.self.Name), At: s.self.Uptime()},
 		{Var: reflexes.HostLabels, Target: reflexes.Host(), Value: reflexes.Labels(s.labels), At: s.self.Uptime()},
 	})
@@ -67,16 +67,16 @@ type leaderView struct {
 
 // currentLeader returns this host's view of the leader. A host without a Raft server goes by the leader that last answered
 // it.
-func (s *meshSense) currentLeader() leaderView {
+func (s *meshStatusSense) currentLeader() leaderView {
 	if node := s.raft.Node(); node != nil {
 		st := node.Status()
 		return leaderView{addr: st.LeaderAddr, self: st.Leader, silent: st.LastContact}
 	}
-	addr, silent := s.router.Hint.Heard()
-	return leaderView{addr: addr, silent: s.router.Contact.Overdue(silent)}
+	addr, silent := s.router.Hint.LastKnownLeader()
+	return leaderView{addr: addr, silent: s.router.Contact.DiscountReportInterval(silent)}
 }
 
-type meshFactKey struct {
+type peerVariableKey struct {
 	id   reflexes.VarID
 	peer string
 }
@@ -86,82 +86,82 @@ type peerHistory struct {
 	failures int64
 }
 
-// meshFacts converts this host's view of the mesh into readings for the rule engine. It emits a value only when it has
+// meshReadingCollector converts this host's view of the mesh into readings for the rule engine. It emits a value only when it has
 // changed, except for the time since the last contact with the leader.
-type meshFacts struct {
-	self    string
-	known   map[meshFactKey]reflexes.Value
-	peers   map[string]peerHistory
-	leader  string
-	changes int64
-	facts   []reflexes.Fact
-	now     reflexes.Boot
+type meshReadingCollector struct {
+	self     string
+	known    map[peerVariableKey]reflexes.Value
+	peers    map[string]peerHistory
+	leader   string
+	changes  int64
+	readings []reflexes.Reading
+	now      reflexes.Uptime
 }
 
-func (f *meshFacts) collect(members []gossip.Member, leader leaderView, now reflexes.Boot) []reflexes.Fact {
-	f.facts, f.now = f.facts[:0], now
+func (c *meshReadingCollector) collect(members []gossip.Member, leader leaderView, now reflexes.Uptime) []reflexes.Reading {
+	c.readings, c.now = c.readings[:0], now
 	count := map[gossip.Status]int{}
 	seen := map[string]bool{}
 	for _, m := range members {
 		count[m.Status]++
 		seen[m.Name] = true
-		if m.Name == f.self {
+		if m.Name == c.self {
 			continue
 		}
-		p := f.peers[m.Name]
+		p := c.peers[m.Name]
 		if m.Status == gossip.StatusFailed && p.status != m.Status && p.status != "" {
 			p.failures++
 		}
 		p.status = m.Status
-		f.peers[m.Name] = p
-		f.addIfChanged(reflexes.PeerState, m.Name, reflexes.Text(string(m.Status)))
-		f.addIfChanged(reflexes.PeerFailures, m.Name, reflexes.Int(p.failures))
+		c.peers[m.Name] = p
+		c.addIfChanged(reflexes.PeerState, m.Name, reflexes.Text(string(m.Status)))
+		c.addIfChanged(reflexes.PeerFailures, m.Name, reflexes.Int(p.failures))
 	}
 
-	for name := range f.peers {
+	for name := range c.peers {
 		if !seen[name] {
-			delete(f.peers, name)
-			f.addIfChanged(reflexes.PeerState, name, reflexes.Value{})
+			delete(c.peers, name)
+			c.addIfChanged(reflexes.PeerState, name, reflexes.Value{})
 		}
 	}
 
 	alive, failed := count[gossip.StatusAlive], count[gossip.StatusFailed]
-	f.addIfChanged(reflexes.PeersAlive, "", reflexes.Int(int64(alive)))
-	f.addIfChanged(reflexes.PeersFailed, "", reflexes.Int(int64(failed)))
+	c.addIfChanged(reflexes.PeersAlive, "", reflexes.Int(int64(alive)))
+	c.addIfChanged(reflexes.PeersFailed, "", reflexes.Int(int64(failed)))
 	if alive+failed > 0 {
-		f.addIfChanged(reflexes.PeersSick, "", reflexes.Float(float64(failed)/float64(alive+failed)))
+		c.addIfChanged(reflexes.PeersSick, "", reflexes.Float(float64(failed)/float64(alive+failed)))
 	}
-	f.addLeaderFacts(leader)
-	return f.facts
+	c.addLeaderReadings(leader)
+	return c.readings
 }
 
-func (f *meshFacts) addLeaderFacts(leader leaderView) {
-	if leader.addr != "" && leader.addr != f.leader {
-		if f.leader != "" {
-			f.changes++
+func (c *meshReadingCollector) addLeaderReadings(leader leaderView) {
+	if leader.addr != "" && leader.addr != c.leader {
+		if c.leader != "" {
+			c.changes++
 		}
-		f.leader = leader.addr
+		c.leader = leader.addr
 	}
-	f.addIfChanged(reflexes.LeaderKnown, "", reflexes.Bool(leader.addr != "" || leader.self))
-	f.addIfChanged(reflexes.LeaderSelf, "", reflexes.Bool(leader.self))
-	f.addIfChanged(reflexes.LeaderChanges, "", reflexes.Int(f.changes))
+	c.addIfChanged(reflexes.LeaderKnown, "", reflexes.Bool(leader.addr != "" || leader.self))
+	c.addIfChanged(reflexes.LeaderSelf, "", reflexes.Bool(leader.self))
+	c.addIfChanged(reflexes.LeaderChanges, "", reflexes.Int(c.changes))
 	silent := leader.silent
 	if leader.self {
 		silent = 0
 	}
-	f.facts = append(f.facts, reflexes.Fact{Var: reflexes.LeaderSilent, Target: reflexes.Host(), Value: reflexes.Float(min(silent, f.now).Seconds()), At: f.now})
+	c.readings = append(c.readings, reflexes.Reading{Var: reflexes.LeaderSilent, Target: reflexes.Host(), Value: reflexes.Float(min(silent, c.now).Seconds()), At: c.now})
 }
 
 // addIfChanged queues a reading of a variable, unless its value is the same as last time.
-func (f *meshFacts) addIfChanged(id reflexes.VarID, peer string, v reflexes.Value) {
-	key := meshFactKey{id, peer}
-	if was, ok := f.known[key]; ok && was == v {
+func (c *meshReadingCollector) addIfChanged(id reflexes.VarID, peer string, v reflexes.Value) {
+	key := peerVariableKey{id, peer}
+	if was, ok := c.known[key]; ok && was == v {
 		return
 	}
-	f.known[key] = v
+	c.known[key] = v
 	t := reflexes.Host()
 	if peer != "" {
 		t = reflexes.Target{Scope: reflexes.ScopePeer, Name: peer}
 	}
-	f.facts = append(f.facts, reflexes.Fact{Var: id, Target: t, Value: v, At: f.now})
+	c.readings = append(c.readings, reflexes.Reading{Var: id, Target: t, Value: v, At: c.now})
 }

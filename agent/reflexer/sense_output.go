@@ -18,9 +18,9 @@ import (
 // scanEvery is how often the new output of copies is matched against the rules' patterns.
 const scanEvery = 250 * time.Millisecond
 
-// outputSense is the sensor for log output. It counts how many of a copy's log lines match a rule's regular expression. It
+// logPatternSense is the sensor for log output. It counts how many of a copy's log lines match a rule's regular expression. It
 // reads the logs only of copies to which such a rule applies.
-type outputSense struct {
+type logPatternSense struct {
 	self    *mesh.Self
 	store   *output.Store // may be nil
 	copies  Copies
@@ -28,8 +28,8 @@ type outputSense struct {
 	history *copyHistory
 }
 
-// scannedCopy is a copy whose output is matched against the patterns of rules.
-type scannedCopy struct {
+// logScanState is a copy whose output is matched against the patterns of rules.
+type logScanState struct {
 	scanner  *output.Scanner
 	pid      int
 	patterns map[reflexes.Target]*linePattern // keyed by the rule engine's identifier for this combination of copy and pattern
@@ -41,27 +41,27 @@ type linePattern struct {
 }
 
 // Name implements senses.Sense.
-func (s *outputSense) Name() string { return "output" }
+func (s *logPatternSense) Name() string { return "output" }
 
 // Vars implements senses.Sense.
-func (s *outputSense) Vars() []reflexes.VarID { return []reflexes.VarID{reflexes.OutputMatches} }
+func (s *logPatternSense) Vars() []reflexes.VarID { return []reflexes.VarID{reflexes.OutputMatches} }
 
 // Run implements senses.Sense.
-func (s *outputSense) Run(ctx context.Context, emit senses.Emit) error {
+func (s *logPatternSense) Run(ctx context.Context, emit senses.Emit) error {
 	if s.store == nil {
 		return errors.New("the driver keeps no output of copies")
 	}
-	var scanned map[workload.CopyID]*scannedCopy
+	var scanned map[workload.CopyID]*logScanState
 	for {
-		rules, _ := s.rules.rulesReading(reflexes.OutputMatches)
-		next := map[workload.CopyID]*scannedCopy{}
+		rules, _ := s.rules.rulesUsingVars(reflexes.OutputMatches)
+		next := map[workload.CopyID]*logScanState{}
 		for _, report := range s.copies.Reports() {
 			if c := s.updatePatterns(scanned[report.ID], report, rules); c != nil {
 				next[report.ID] = c
-				s.scan(ctx, c, report)
+				s.countMatchingLines(ctx, c, report)
 			}
 		}
-		if facts := patternMatchFacts(scanned, next, s.self.Uptime()); len(facts) > 0 {
+		if facts := patternMatchReadings(scanned, next, s.self.Uptime()); len(facts) > 0 {
 			emit(facts)
 		}
 		scanned = next
@@ -75,14 +75,14 @@ func (s *outputSense) Run(ctx context.Context, emit senses.Emit) error {
 // updatePatterns collects the log patterns of all rules that apply to a copy, and returns the copy's new scan state. It
 // returns nil if no rule applies. The read position and the counts are carried over from the previous state, if there is
 // one.
-func (s *outputSense) updatePatterns(before *scannedCopy, report copies.CopyReport, rules []*reflexes.Rule) *scannedCopy {
+func (s *logPatternSense) updatePatterns(before *logScanState, report copies.CopyReport, rules []*reflexes.Rule) *logScanState {
 	target := reflexes.CopyTarget(report.ID.String())
 	patterns := map[reflexes.Target]*linePattern{}
 	for _, rule := range rules {
-		if !rule.About(target) {
+		if !rule.AppliesTo(target) {
 			continue
 		}
-		key := rule.OutputTarget(target)
+		key := rule.LogMatchKey(target)
 		if before != nil && before.patterns[key] != nil {
 			patterns[key] = before.patterns[key]
 		} else if expression, err := regexp.Compile(rule.Source().Output); err == nil { // the pattern was validated when the rule was applied
@@ -94,14 +94,14 @@ func (s *outputSense) updatePatterns(before *scannedCopy, report copies.CopyRepo
 	case len(patterns) == 0:
 		return nil
 	case before == nil:
-		return &scannedCopy{scanner: s.store.NewScanner(report.ID), pid: report.Pid, patterns: patterns}
+		return &logScanState{scanner: s.store.NewScanner(report.ID), pid: report.Pid, patterns: patterns}
 	}
-	return &scannedCopy{scanner: before.scanner, pid: before.pid, patterns: patterns}
+	return &logScanState{scanner: before.scanner, pid: before.pid, patterns: patterns}
 }
 
-// scan reads a copy's new log lines and counts those that match each pattern. If a rule has restarted the copy, the counts
+// countMatchingLines reads a copy's new log lines and counts those that match each pattern. If a rule has restarted the copy, the counts
 // are reset and the old process's lines are ignored, to show whether the restart has helped. A crash does not reset them.
-func (s *outputSense) scan(ctx context.Context, c *scannedCopy, report copies.CopyReport) {
+func (s *logPatternSense) countMatchingLines(ctx context.Context, c *logScanState, report copies.CopyReport) {
 	now := s.self.Uptime()
 	restarted := c.pid != report.Pid && s.history.causeOfChange(report.ID.String(), now).Kind == reflexes.CauseAct
 	if c.pid = report.Pid; restarted {
@@ -120,17 +120,17 @@ func (s *outputSense) scan(ctx context.Context, c *scannedCopy, report copies.Co
 	})
 }
 
-// patternMatchFacts returns the match counts of the current patterns, and marks those of removed patterns as unknown.
-func patternMatchFacts(before, now map[workload.CopyID]*scannedCopy, at reflexes.Boot) (facts []reflexes.Fact) {
-	for _, c := range now {
+// patternMatchReadings returns the match counts of the current patterns, and marks those of removed patterns as unknown.
+func patternMatchReadings(before, current map[workload.CopyID]*logScanState, at reflexes.Uptime) (facts []reflexes.Reading) {
+	for _, c := range current {
 		for target, pattern := range c.patterns {
-			facts = append(facts, reflexes.Fact{Var: reflexes.OutputMatches, Target: target, Value: reflexes.Int(pattern.matches.sum(at)), At: at})
+			facts = append(facts, reflexes.Reading{Var: reflexes.OutputMatches, Target: target, Value: reflexes.Int(pattern.matches.sum(at)), At: at})
 		}
 	}
 	for id, c := range before {
 		for target := range c.patterns {
-			if now[id] == nil || now[id].patterns[target] == nil {
-				facts = append(facts, reflexes.Fact{Var: reflexes.OutputMatches, Target: target, At: at})
+			if current[id] == nil || current[id].patterns[target] == nil {
+				facts = append(facts, reflexes.Reading{Var: reflexes.OutputMatches, Target: target, At: at})
 			}
 		}
 	}

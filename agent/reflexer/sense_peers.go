@@ -10,28 +10,28 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
 
-// peerSense is the sensor for other hosts' resource usage and round-trip times, as known from gossip. It runs only if a rule
+// peerMetricsSense is the sensor for other hosts' resource usage and round-trip times, as known from gossip. It runs only if a rule
 // needs it, because a large mesh yields many readings.
-type peerSense struct {
+type peerMetricsSense struct {
 	self *mesh.Self
 	pool *gossip.Pool
 }
 
 // Name implements senses.Sense.
-func (s *peerSense) Name() string { return "peers" }
+func (s *peerMetricsSense) Name() string { return "peers" }
 
 // Vars implements senses.Sense.
-func (s *peerSense) Vars() []reflexes.VarID {
+func (s *peerMetricsSense) Vars() []reflexes.VarID {
 	return []reflexes.VarID{reflexes.PeerCPU, reflexes.PeerMemory, reflexes.PeerDisk, reflexes.PeerPressure, reflexes.PeerRTT}
 }
 
 // Run implements senses.Sense.
-func (s *peerSense) Run(ctx context.Context, emit senses.Emit) error {
+func (s *peerMetricsSense) Run(ctx context.Context, emit senses.Emit) error {
 	tick := time.NewTicker(meshEvery)
 	defer tick.Stop()
-	emitted := map[string][2]reflexes.Boot{} // by host: the times of the vitals and round trip last emitted
+	emitted := map[string][2]reflexes.Uptime{} // by host: the times of the vitals and round trip last emitted
 	for {
-		if facts := s.sample(emitted); len(facts) > 0 {
+		if facts := s.collectNewReadings(emitted); len(facts) > 0 {
 			emit(facts)
 		}
 		select {
@@ -42,9 +42,9 @@ func (s *peerSense) Run(ctx context.Context, emit senses.Emit) error {
 	}
 }
 
-// sample returns the measurements of other hosts that have not been emitted yet. The map holds each host's last emitted
+// collectNewReadings returns the measurements of other hosts that have not been emitted yet. The map holds each host's last emitted
 // timestamps, and is updated in place.
-func (s *peerSense) sample(emitted map[string][2]reflexes.Boot) (facts []reflexes.Fact) {
+func (s *peerMetricsSense) collectNewReadings(lastEmittedAt map[string][2]reflexes.Uptime) (readings []reflexes.Reading) {
 	now := s.self.Uptime()
 	seen := map[string]bool{}
 	for _, m := range s.pool.Members() {
@@ -53,13 +53,13 @@ func (s *peerSense) sample(emitted map[string][2]reflexes.Boot) (facts []reflexe
 		}
 		seen[m.Name] = true
 
-		t, last := reflexes.Target{Scope: reflexes.ScopePeer, Name: m.Name}, emitted[m.Name]
-		add := func(id reflexes.VarID, v float64, at reflexes.Boot) {
+		t, last := reflexes.Target{Scope: reflexes.ScopePeer, Name: m.Name}, lastEmittedAt[m.Name]
+		add := func(id reflexes.VarID, v float64, at reflexes.Uptime) {
 			value := reflexes.Value{} // stays unknown if the other host could not measure the value (v < 0)
 			if v >= 0 {
 				value = reflexes.Float(v)
 			}
-			facts = append(facts, reflexes.Fact{Var: id, Target: t, Value: value, At: at})
+			readings = append(readings, reflexes.Reading{Var: id, Target: t, Value: value, At: at})
 		}
 		// Gossip gives only a sample's age, so the timestamp computed here varies slightly from call to call. Treat a sample
 		// as new only if it is more than half a second later than the last one.
@@ -74,23 +74,23 @@ func (s *peerSense) sample(emitted map[string][2]reflexes.Boot) (facts []reflexe
 			last[1] = now - age
 			add(reflexes.PeerRTT, took.Seconds(), last[1])
 		}
-		emitted[m.Name] = last
+		lastEmittedAt[m.Name] = last
 	}
 
-	for host := range emitted {
+	for host := range lastEmittedAt {
 		if !seen[host] {
-			delete(emitted, host)
-			facts = append(facts, unknownPeerFacts(host, now, s.Vars())...)
+			delete(lastEmittedAt, host)
+			readings = append(readings, emptyReadingsForPeer(host, now, s.Vars())...)
 		}
 	}
-	return facts
+	return readings
 }
 
-// unknownPeerFacts returns an empty reading for each given variable. That makes the rule engine discard its values for a
+// emptyReadingsForPeer returns an empty reading for each given variable. That makes the rule engine discard its values for a
 // host that is gone.
-func unknownPeerFacts(host string, now reflexes.Boot, ids []reflexes.VarID) (facts []reflexes.Fact) {
+func emptyReadingsForPeer(host string, now reflexes.Uptime, ids []reflexes.VarID) (readings []reflexes.Reading) {
 	for _, id := range ids {
-		facts = append(facts, reflexes.Fact{Var: id, Target: reflexes.Target{Scope: reflexes.ScopePeer, Name: host}, At: now})
+		readings = append(readings, reflexes.Reading{Var: id, Target: reflexes.Target{Scope: reflexes.ScopePeer, Name: host}, At: now})
 	}
-	return facts
+	return readings
 }

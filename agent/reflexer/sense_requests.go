@@ -24,12 +24,12 @@ const (
 	hostsPerRound = 16
 )
 
-// requestSense is the sensor for the HTTP error rate of this host's copies. A request may enter the mesh at any host, so the
+// httpErrorSense is the sensor for the HTTP error rate of this host's copies. A request may enter the mesh at any host, so the
 // sensor polls the ingress proxies of the other hosts as well as the local one. It needs no leader.
-type requestSense struct {
+type httpErrorSense struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
-	links       *mesh.Links
+	links       *mesh.HostConnections
 	local       func(context.Context) ([]api.Traffic, error)
 	copies      Copies
 	assignments mesh.Assignments
@@ -39,19 +39,19 @@ type requestSense struct {
 var requestVars = []reflexes.VarID{reflexes.RequestsFailed, reflexes.RequestsFailedRatio}
 
 // Name implements senses.Sense.
-func (s *requestSense) Name() string { return "requests" }
+func (s *httpErrorSense) Name() string { return "requests" }
 
 // Vars implements senses.Sense.
-func (s *requestSense) Vars() []reflexes.VarID { return requestVars }
+func (s *httpErrorSense) Vars() []reflexes.VarID { return requestVars }
 
 // Run implements senses.Sense.
-func (s *requestSense) Run(ctx context.Context, emit senses.Emit) error {
+func (s *httpErrorSense) Run(ctx context.Context, emit senses.Emit) error {
 	var tally requestTally
 	for round := 0; ; round++ {
 		pids := s.pidsOfRoutedCopies()
 		var readings map[string][]api.Traffic
 		if len(pids) > 0 {
-			readings = s.readTraffic(ctx, s.hostsToAsk(tally.ingressHostsWithRequests(), round))
+			readings = s.readTraffic(ctx, s.ingressHostsToPoll(tally.ingressHostsWithRequests(), round))
 		}
 		if facts := tally.add(pids, readings, s.self.Uptime()); len(facts) > 0 {
 			emit(facts)
@@ -64,25 +64,25 @@ func (s *requestSense) Run(ctx context.Context, emit senses.Emit) error {
 
 // pidsOfRoutedCopies returns the local copies whose HTTP errors should be counted, with their PIDs. A copy qualifies if the
 // ingress serves it and some rule needs its error rate. While a user inspects the variables, no rule is required.
-func (s *requestSense) pidsOfRoutedCopies() map[workload.CopyID]int {
+func (s *httpErrorSense) pidsOfRoutedCopies() map[workload.CopyID]int {
 	routed := map[string]bool{}
 	for _, a := range s.assignments.Current().Assignments {
 		routed[a.Placement.App] = len(a.Spec.Routes) > 0
 	}
 
-	rules, watching := s.rules.rulesReading(requestVars...)
+	rules, watching := s.rules.rulesUsingVars(requestVars...)
 	pids := map[workload.CopyID]int{}
 	for _, report := range s.copies.Reports() {
 		target := reflexes.CopyTarget(report.ID.String())
-		if routed[report.ID.App] && (watching || slices.ContainsFunc(rules, func(r *reflexes.Rule) bool { return r.About(target) })) {
+		if routed[report.ID.App] && (watching || slices.ContainsFunc(rules, func(r *reflexes.Rule) bool { return r.AppliesTo(target) })) {
 			pids[report.ID] = report.Pid
 		}
 	}
 	return pids
 }
 
-// hostsToAsk returns the other hosts whose ingress is polled in this round. In a small mesh that is all of them.
-func (s *requestSense) hostsToAsk(senders map[string]bool, round int) (hosts []gossip.Member) {
+// ingressHostsToPoll returns the other hosts whose ingress is polled in this round. In a small mesh that is all of them.
+func (s *httpErrorSense) ingressHostsToPoll(senders map[string]bool, round int) (hosts []gossip.Member) {
 	var others []gossip.Member
 	for _, m := range s.pool.Members() {
 		switch {
@@ -101,22 +101,22 @@ func (s *requestSense) hostsToAsk(senders map[string]bool, round int) (hosts []g
 
 // readTraffic returns the counts of this host's ingress and of the given hosts, by host. It leaves out those
 // that do not answer.
-func (s *requestSense) readTraffic(ctx context.Context, hosts []gossip.Member) map[string][]api.Traffic {
+func (s *httpErrorSense) readTraffic(ctx context.Context, hosts []gossip.Member) map[string][]api.Traffic {
 	ctx, cancel := context.WithTimeout(ctx, requestsTimeout)
 	defer cancel()
 	answers := make([]api.HostUsage, len(hosts))
 	var asking sync.WaitGroup
 	for i, m := range hosts {
 		asking.Go(func() {
-			if s.links.To(m).Get(ctx, "/v1/local/usage", nil, &answers[i]) != nil {
+			if s.links.ClientForMember(m).Get(ctx, "/v1/local/usage", nil, &answers[i]) != nil {
 				answers[i] = api.HostUsage{}
 			}
 		})
 	}
-	own, _ := s.local(ctx) // ignore the error: the health of the local ingress is monitored elsewhere
+	localTraffic, _ := s.local(ctx) // ignore the error: the health of the local ingress is monitored elsewhere
 	asking.Wait()
 
-	readings := map[string][]api.Traffic{s.self.Name: own}
+	readings := map[string][]api.Traffic{s.self.Name: localTraffic}
 	for i, m := range hosts {
 		if answers[i].Host == m.Name { // another host may have taken over the address
 			readings[m.Name] = answers[i].Traffic

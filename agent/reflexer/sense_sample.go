@@ -18,27 +18,27 @@ const maxKeep = 10 * time.Minute
 // Sample returns the latest readings of the named user-defined sensors. Only sensors that run a command are supported. It
 // starts them if necessary, and keeps them on for the given time even if no rule needs them. A sensor without a first
 // reading yet is left out.
-func (r *Runtime) Sample(names []string, keep time.Duration) map[string]api.SenseSample {
-	facts := map[string]map[reflexes.VarID]reflexes.Fact{}
+func (r *Runtime) Sample(names []string, keepRunningFor time.Duration) map[string]api.SenseSample {
+	facts := map[string]map[reflexes.VarID]reflexes.Reading{}
 	for _, name := range names {
-		facts[name] = map[reflexes.VarID]reflexes.Fact{}
+		facts[name] = map[reflexes.VarID]reflexes.Reading{}
 	}
-	for _, f := range r.rules.set.Known() {
-		if of := facts[f.Target.Name]; of != nil && f.Target.Scope == reflexes.ScopeSense {
-			of[f.Var] = f
+	for _, f := range r.rules.set.CurrentReadings() {
+		if readings := facts[f.Target.Name]; readings != nil && f.Target.Scope == reflexes.ScopeSense {
+			readings[f.Var] = f
 		}
 	}
 
 	out := map[string]api.SenseSample{}
 	now := r.cfg.Mesh.Self.Uptime()
 	for _, spec := range r.cfg.Assignments.Current().Senses {
-		switch of := facts[spec.Name]; {
-		case of == nil || len(spec.Command) == 0:
+		switch readings := facts[spec.Name]; {
+		case readings == nil || len(spec.Command) == 0:
 		case !r.cfg.AllowRun:
 			out[spec.Name] = api.SenseSample{Failed: runDisabledError(r.cfg.Source).Error()}
 		default:
-			began := r.rules.keepSenseRunning(r.userSenses.own, spec, now, min(keep, maxKeep))
-			if s, ok := commandSenseSample(spec, of, now, began); ok {
+			began := r.rules.keepSenseRunning(r.userSenses.runner, spec, now, min(keepRunningFor, maxKeep))
+			if s, ok := sampleFromCommandResult(spec, readings, now, began); ok {
 				out[spec.Name] = s
 			}
 		}
@@ -46,14 +46,14 @@ func (r *Runtime) Sample(names []string, keep time.Duration) map[string]api.Sens
 	return out
 }
 
-// commandSenseSample converts the latest result of a sensor's command into an API sample: a number, a text or a failure. It
+// sampleFromCommandResult converts the latest result of a sensor's command into an API sample: a number, a text or a failure. It
 // returns false if the sensor has only just started and has no result yet.
-func commandSenseSample(spec intent.Sense, facts map[reflexes.VarID]reflexes.Fact, now, began reflexes.Boot) (_ api.SenseSample, ok bool) {
-	status, value, text := facts[reflexes.SenseOK], facts[reflexes.SenseValue].Value, facts[reflexes.SenseText].Value
+func sampleFromCommandResult(spec intent.Sense, readings map[reflexes.VarID]reflexes.Reading, now, startedAt reflexes.Uptime) (_ api.SenseSample, ok bool) {
+	status, value, text := readings[reflexes.SenseOK], readings[reflexes.SenseValue].Value, readings[reflexes.SenseText].Value
 	timeout := spec.Timeout.Std() + firstReadingDelay
 	switch {
 	case !status.Value.Known():
-		return api.SenseSample{Failed: "its command cannot be started; see the agent's log"}, now-began > timeout
+		return api.SenseSample{Failed: "its command cannot be started; see the agent's log"}, now-startedAt > timeout
 	case now-status.At > 2*spec.Every.Std()+timeout:
 		return api.SenseSample{Failed: "its last reading is outdated"}, true
 	case status.Value != reflexes.Bool(true):
@@ -66,25 +66,25 @@ func commandSenseSample(spec intent.Sense, facts map[reflexes.VarID]reflexes.Fac
 	return api.SenseSample{Failed: "its command printed nothing"}, true
 }
 
-// senseRequest keeps a user-defined sensor running for a limited time, even if no rule needs it.
-type senseRequest struct {
+// senseKeepAlive keeps a user-defined sensor running for a limited time, even if no rule needs it.
+type senseKeepAlive struct {
 	spec         intent.Sense
-	began, until reflexes.Boot
+	began, until reflexes.Uptime
 	end          *time.Timer
 }
 
 // keepSenseRunning makes a user-defined sensor run for at least the given duration. The result is the time of the first such
 // request since the sensor's declaration last changed.
-func (s *ruleSet) keepSenseRunning(own *senses.Own, spec intent.Sense, now reflexes.Boot, keep time.Duration) (began reflexes.Boot) {
+func (s *ruleSet) keepSenseRunning(userDefined *senses.UserSenses, spec intent.Sense, now reflexes.Uptime, duration time.Duration) (startedAt reflexes.Uptime) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changed := func() {
-		own.Request(slices.Collect(maps.Keys(s.requested)))
-		s.updateSenses()
+		userDefined.KeepRunning(slices.Collect(maps.Keys(s.requested)))
+		s.enableNeededSenses()
 	}
 
 	last, running := s.requested[spec.Name]
-	next := senseRequest{spec: spec, began: now, until: max(last.until, now+keep)}
+	next := senseKeepAlive{spec: spec, began: now, until: max(last.until, now+duration)}
 	if reflect.DeepEqual(last.spec, spec) {
 		next.began = last.began
 	}

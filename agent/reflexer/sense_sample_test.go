@@ -16,18 +16,18 @@ import (
 func TestSenseRunsOnlyWhileItIsRequested(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		boot := time.Now()
-		now := func() reflexes.Boot { return time.Since(boot) }
+		now := func() reflexes.Uptime { return time.Since(boot) }
 		var heat, other atomic.Int32
-		counting := func(name string, runs *atomic.Int32) senses.Targeted {
+		counting := func(name string, runs *atomic.Int32) senses.SingleTargetSense {
 			c, _ := senses.NewCommand(senses.CommandConfig{Target: name, Interval: time.Second, Now: now, Run: func(context.Context) ([]byte, error) {
 				runs.Add(1)
 				return nil, nil
 			}})
 			return c
 		}
-		own, _ := senses.NewOwn(senses.OwnConfig{Now: now})
-		own.Set([]senses.Targeted{counting("heat", &heat), counting("other", &other)})
-		rules := &ruleSet{requested: map[string]senseRequest{}}
+		own, _ := senses.NewUserSenses(senses.UserSensesConfig{Now: now})
+		own.Set([]senses.SingleTargetSense{counting("heat", &heat), counting("other", &other)})
+		rules := &ruleSet{requested: map[string]senseKeepAlive{}}
 		rules.set, _ = senses.New(senses.Config{Senses: []senses.Sense{own}, Now: now})
 		go rules.set.Run(t.Context())
 
@@ -52,13 +52,13 @@ func TestSenseRunsOnlyWhileItIsRequested(t *testing.T) {
 
 func TestSampleOfASense(t *testing.T) {
 	spec := intent.Sense{Every: 10 * intent.Second, Timeout: 5 * intent.Second}
-	ran := map[reflexes.VarID]reflexes.Fact{reflexes.SenseOK: {Value: reflexes.Bool(true)}}
-	read := map[reflexes.VarID]reflexes.Fact{reflexes.SenseOK: {Value: reflexes.Bool(true)}, reflexes.SenseValue: {Value: reflexes.Float(3)}}
-	if s, ok := commandSenseSample(spec, nil, 5*time.Second, 0); ok {
+	ran := map[reflexes.VarID]reflexes.Reading{reflexes.SenseOK: {Value: reflexes.Bool(true)}}
+	read := map[reflexes.VarID]reflexes.Reading{reflexes.SenseOK: {Value: reflexes.Bool(true)}, reflexes.SenseValue: {Value: reflexes.Float(3)}}
+	if s, ok := sampleFromCommandResult(spec, nil, 5*time.Second, 0); ok {
 		t.Errorf("while the first run may last: %+v", s)
 	}
 	for _, c := range []struct {
-		facts map[reflexes.VarID]reflexes.Fact
+		facts map[reflexes.VarID]reflexes.Reading
 		now   time.Duration
 		want  api.SenseSample
 	}{
@@ -67,7 +67,7 @@ func TestSampleOfASense(t *testing.T) {
 		{read, 25 * time.Second, api.SenseSample{Value: 3}},
 		{read, 27 * time.Second, api.SenseSample{Failed: "its last reading is outdated"}},
 	} {
-		if got, ok := commandSenseSample(spec, c.facts, c.now, 0); !ok || got != c.want {
+		if got, ok := sampleFromCommandResult(spec, c.facts, c.now, 0); !ok || got != c.want {
 			t.Errorf("at %s: got %+v, %t, want %+v", c.now, got, ok, c.want)
 		}
 	}

@@ -20,16 +20,16 @@ import (
 // senseOutputLimit is the maximum number of bytes that the command of a user-defined sensor may print.
 const senseOutputLimit = 4 << 10
 
-// userSenses runs the sensors that users declare in "sense" blocks. Such a sensor runs a command, watches files or
+// userDefinedSenses runs the sensors that users declare in "sense" blocks. Such a sensor runs a command, watches files or
 // subscribes to events.
-type userSenses struct {
+type userDefinedSenses struct {
 	self     *mesh.Self
 	allowRun bool
-	source   hostconfig.Source
+	source   hostconfig.ConfigSources
 	hookTag  string
 	log      *slog.Logger
 
-	own            *senses.Own
+	runner         *senses.UserSenses
 	listener       *events.Listener
 	declaredSenses map[string]loadedSense // keyed by name; only the goroutine that calls load uses it
 
@@ -40,14 +40,14 @@ type userSenses struct {
 
 // loadedSense pairs a user-defined sensor with the declaration that it was built from.
 type loadedSense struct {
-	text  string          // the declaration, as JSON
-	sense senses.Targeted // nil: this host cannot run it
+	text  string                   // the declaration, as JSON
+	sense senses.SingleTargetSense // nil: this host cannot run it
 }
 
 // load replaces the user-defined sensors with those in the assignments. Only Runtime.Run calls it.
-func (u *userSenses) load(assignments topology.HostAssignments) {
+func (u *userDefinedSenses) load(assignments topology.HostAssignments) {
 	next := map[string]loadedSense{}
-	var list []senses.Targeted
+	var list []senses.SingleTargetSense
 	same := len(u.declaredSenses) == len(assignments.Senses)
 
 	for _, spec := range assignments.Senses {
@@ -71,13 +71,13 @@ func (u *userSenses) load(assignments topology.HostAssignments) {
 	u.declaredSenses = next
 	u.pruneEventSenses(next)
 	if !same {
-		u.own.Set(list)
+		u.runner.Set(list)
 	}
 }
 
 // newSense builds a file, event or command sensor from a user's declaration.
-func (u *userSenses) newSense(s intent.Sense) (senses.Targeted, error) {
-	now := func() reflexes.Boot { return u.self.Uptime() }
+func (u *userDefinedSenses) newSense(s intent.Sense) (senses.SingleTargetSense, error) {
+	now := func() reflexes.Uptime { return u.self.Uptime() }
 	if len(s.Files) > 0 {
 		f, err := senses.NewFiles(senses.FilesConfig{Target: s.Name, Paths: slices.Clone(s.Files), Now: now, Logger: u.log})
 		if err != nil {
@@ -107,7 +107,7 @@ func (u *userSenses) newSense(s intent.Sense) (senses.Targeted, error) {
 }
 
 // newEventSense builds a sensor that subscribes to events on NATS.
-func (u *userSenses) newEventSense(s intent.Sense) (*senses.Events, error) {
+func (u *userDefinedSenses) newEventSense(s intent.Sense) (*senses.Events, error) {
 	filters := make([]events.Filter, len(s.Events))
 	for i, p := range s.Events {
 		var err error
@@ -117,7 +117,7 @@ func (u *userSenses) newEventSense(s intent.Sense) (*senses.Events, error) {
 	}
 
 	sense, err := senses.NewEvents(senses.EventsConfig{
-		Target: s.Name, Now: func() reflexes.Boot { return u.self.Uptime() },
+		Target: s.Name, Now: func() reflexes.Uptime { return u.self.Uptime() },
 		Listen: func(ctx context.Context, ready func(), heard func(senses.Message)) error {
 			return u.listener.Listen(ctx, filters, ready, func(h events.Heard) {
 				heard(senses.Message{ID: h.Event.ID, Subject: h.Subject, Chain: h.Event.Chain, Age: h.Age})
@@ -135,11 +135,11 @@ func (u *userSenses) newEventSense(s intent.Sense) (*senses.Events, error) {
 }
 
 // pruneEventSenses forgets the event sensors whose declaration has been removed or replaced.
-func (u *userSenses) pruneEventSenses(declared map[string]loadedSense) {
+func (u *userDefinedSenses) pruneEventSenses(declared map[string]loadedSense) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for name, s := range u.eventSenses {
-		if declared[name].sense != senses.Targeted(s) {
+		if declared[name].sense != senses.SingleTargetSense(s) {
 			delete(u.eventSenses, name)
 		}
 	}
@@ -147,11 +147,11 @@ func (u *userSenses) pruneEventSenses(declared map[string]loadedSense) {
 
 // lastEventID returns the ID of the last event that the named event sensor received at or before the given time. A time of 0
 // means now.
-func (u *userSenses) lastEventID(name string, at reflexes.Boot) string {
+func (u *userDefinedSenses) lastEventID(name string, at reflexes.Uptime) string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if s := u.eventSenses[name]; s != nil {
-		return s.HeardAt(at)
+		return s.LastEventIDAsOf(at)
 	}
 	return ""
 }

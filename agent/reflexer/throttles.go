@@ -33,14 +33,14 @@ const (
 
 // throttle is the CPU or memory limit that one rule puts on one copy or systemd unit.
 type throttle struct {
-	On     reflexes.Target `json:"on"`
-	Rule   string          `json:"rule"`
-	Target reflexes.Target `json:"target"` // what triggered the rule, such as the host; not necessarily what is throttled
-	Act    reflexes.ActID  `json:"act"`
-	CPU    float64         `json:"cpu,omitempty"`    // cores
-	Memory int64           `json:"memory,omitempty"` // bytes
-	Boot   string          `json:"boot"`
-	Until  reflexes.Boot   `json:"until,omitempty"` // when the throttle expires; 0 means when the rule's condition clears
+	On     reflexes.Target   `json:"on"`
+	Rule   string            `json:"rule"`
+	Target reflexes.Target   `json:"target"` // what triggered the rule, such as the host; not necessarily what is throttled
+	Act    reflexes.ActionID `json:"act"`
+	CPU    float64           `json:"cpu,omitempty"`    // cores
+	Memory int64             `json:"memory,omitempty"` // bytes
+	Boot   string            `json:"boot"`
+	Until  reflexes.Uptime   `json:"until,omitempty"` // when the throttle expires; 0 means when the rule's condition clears
 	// Pid is the main process of a throttled copy. The throttle ends when that process exits. It is 0 for a systemd unit,
 	// whose throttle survives restarts.
 	Pid   int    `json:"pid,omitempty"`
@@ -65,29 +65,29 @@ type throttles struct {
 	self        *mesh.Self
 	assignments mesh.Assignments
 	copies      Copies
-	freeze      Freeze
+	freeze      FreezeStateSource
 	rules       *ruleSet
 	log         *slog.Logger
 
 	path      string
-	startedAt reflexes.Boot // the host's uptime when the agent started
-	wake      chan struct{} // cap 1: a throttle may have ended
+	startedAt reflexes.Uptime // the host's uptime when the agent started
+	wake      chan struct{}   // cap 1: a throttle may have ended
 	pid1      unitThrottler
 
 	mu             sync.Mutex
 	list           []throttle
-	units          map[string]systemd.UnitHold // the settings given to systemd, by unit
-	needsApply     map[reflexes.Target]string  // targets whose limits must be applied again, with the last error
-	fileStale      bool                        // the file lists throttles that have ended
-	unitsCheckedAt reflexes.Boot               // when the units were last checked
+	units          map[string]systemd.UnitThrottleState // the settings given to systemd, by unit
+	needsApply     map[reflexes.Target]string           // targets whose limits must be applied again, with the last error
+	fileStale      bool                                 // the file lists throttles that have ended
+	unitsCheckedAt reflexes.Uptime                      // when the units were last checked
 
 }
 
 // throttleState is the content of ThrottlesFile.
 type throttleState struct {
-	List  []throttle                  `json:"list"`
-	Boot  string                      `json:"boot"`
-	Units map[string]systemd.UnitHold `json:"units,omitempty"`
+	List  []throttle                           `json:"list"`
+	Boot  string                               `json:"boot"`
+	Units map[string]systemd.UnitThrottleState `json:"units,omitempty"`
 }
 
 // openThrottles loads the throttles of the agent's previous run.
@@ -95,10 +95,10 @@ func openThrottles(cfg *Config, rules *ruleSet) (*throttles, error) {
 	t := &throttles{
 		self: cfg.Mesh.Self, assignments: cfg.Assignments, copies: cfg.Copies, freeze: cfg.Freeze, rules: rules, log: cfg.Logger,
 		path: filepath.Join(cfg.DataDir, Dir, ThrottlesFile), startedAt: cfg.Mesh.Self.Uptime(), wake: make(chan struct{}, 1),
-		pid1: systemd.ThrottleUnit, units: map[string]systemd.UnitHold{}, needsApply: map[reflexes.Target]string{},
+		pid1: systemd.ThrottleUnit, units: map[string]systemd.UnitThrottleState{}, needsApply: map[reflexes.Target]string{},
 	}
 	var held throttleState
-	if err := durable.ReadOrSetAside(t.path, fileFormat, &held, t.log, "a copy that is still throttled is free after its next restart, a unit after systemctl revert or the next boot"); err != nil {
+	if err := durable.ReadOrQuarantine(t.path, fileFormat, &held, t.log, "a copy that is still throttled is free after its next restart, a unit after systemctl revert or the next boot"); err != nil {
 		return nil, err
 	}
 
@@ -114,17 +114,17 @@ func openThrottles(cfg *Config, rules *ruleSet) (*throttles, error) {
 	for unit := range t.units {
 		t.needsApply[unitTarget(unit)] = ""
 	}
-	t.checkSoon()
+	t.triggerReconcile()
 	return t, nil
 }
 
-// checkSoon makes run check the throttles without waiting for its timer. It never blocks.
-func (t *throttles) checkSoon() {
+// triggerReconcile makes run check the throttles without waiting for its timer. It never blocks.
+func (t *throttles) triggerReconcile() {
 	wakeup.Send(t.wake)
 }
 
 // throttleCopy throttles a copy.
-func (t *throttles) throttleCopy(ctx context.Context, id workload.CopyID, o Order) error {
+func (t *throttles) throttleCopy(ctx context.Context, id workload.CopyID, o ApprovedAction) error {
 	one := throttle{On: reflexes.CopyTarget(id.String())}
 	if one.Pid, one.Start = t.mainProcess(id); one.Pid == 0 {
 		return errors.New("it does not run")
@@ -134,32 +134,32 @@ func (t *throttles) throttleCopy(ctx context.Context, id workload.CopyID, o Orde
 
 // add fills in a throttle with the CPU and memory limits that the action specifies. It saves the throttle to disk, and then
 // applies it.
-func (t *throttles) add(ctx context.Context, one throttle, o Order) error {
+func (t *throttles) add(ctx context.Context, entry throttle, o ApprovedAction) error {
 	args, err := o.Do.Throttle()
 	if err != nil {
 		return err
 	}
 	boot, up := t.self.Clock()
-	one.Rule, one.Target, one.Act, one.CPU, one.Memory, one.Boot = o.Rule, o.Target, o.ID, args.CPU, int64(args.Memory), boot
+	entry.Rule, entry.Target, entry.Act, entry.CPU, entry.Memory, entry.Boot = o.Rule, o.Target, o.ID, args.CPU, int64(args.Memory), boot
 	if args.For > 0 {
-		one.Until = up + args.For.Std()
+		entry.Until = up + args.For.Std()
 	}
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	before := slices.Clone(t.list)
-	t.list = slices.DeleteFunc(t.list, func(x throttle) bool { return x.On == one.On && x.Rule == one.Rule && x.Target == one.Target })
-	t.list = append(t.list, one)
+	t.list = slices.DeleteFunc(t.list, func(x throttle) bool { return x.On == entry.On && x.Rule == entry.Rule && x.Target == entry.Target })
+	t.list = append(t.list, entry)
 	if err = t.save(); err == nil {
-		if err = t.apply(ctx, one.On); err == nil {
-			t.checkSoon() // the rule's condition may have cleared meanwhile
+		if err = t.apply(ctx, entry.On); err == nil {
+			t.triggerReconcile() // the rule's condition may have cleared meanwhile
 			return nil
 		}
 	}
 
 	// Saving or applying has failed: roll back.
 	t.list = before
-	return errors.Join(err, t.save(), t.apply(ctx, one.On))
+	return errors.Join(err, t.save(), t.apply(ctx, entry.On))
 }
 
 // mainProcess returns the pid and start time of a copy's main process, or zeros if the copy is not running.
@@ -181,7 +181,7 @@ func (t *throttles) save() error {
 	if err != nil {
 		return err
 	}
-	if err := durable.Swap(t.path, data, 0o600); err != nil {
+	if err := durable.ReplaceNoSync(t.path, data, 0o600); err != nil {
 		return fmt.Errorf("save throttle state: %w", err)
 	}
 	return nil
@@ -265,12 +265,12 @@ func (t *throttles) reconcile(ctx context.Context) time.Duration {
 	t.mu.Unlock()
 	list, known := t.rules.ruleStates(ctx)
 	active, rules := t.rules.openIncidents(list)
-	return t.expireAndApply(ctx, seen, func(one throttle, now reflexes.Boot) bool { return t.hasEnded(one, now, active, rules, known) })
+	return t.expireAndApply(ctx, seen, func(one throttle, now reflexes.Uptime) bool { return t.hasEnded(one, now, active, rules, known) })
 }
 
 // expireAndApply removes each candidate throttle that the callback reports as ended. It then applies all pending changes of
 // limits, and returns the time until the next check.
-func (t *throttles) expireAndApply(ctx context.Context, seen []throttle, over func(one throttle, now reflexes.Boot) bool) time.Duration {
+func (t *throttles) expireAndApply(ctx context.Context, candidates []throttle, hasEnded func(entry throttle, now reflexes.Uptime) bool) time.Duration {
 	now := t.self.Uptime()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -278,7 +278,7 @@ func (t *throttles) expireAndApply(ctx context.Context, seen []throttle, over fu
 	wake := throttleRecheck
 	var keep []throttle
 	for _, one := range t.list {
-		if slices.Contains(seen, one) && over(one, now) {
+		if slices.Contains(candidates, one) && hasEnded(one, now) {
 			t.needsApply[one.On], t.fileStale = "", true
 			t.log.Info("throttle ended", "reflex", one.Rule, "target", one.On.String())
 			continue
@@ -309,9 +309,9 @@ func (t *throttles) expireAndApply(ctx context.Context, seen []throttle, over fu
 
 // hasEnded reports whether a throttle should be lifted. It always should once its process has exited or its rule has been
 // deleted. It also ends when it expires or the rule's condition clears, but not while the mesh is frozen.
-func (t *throttles) hasEnded(one throttle, now reflexes.Boot, active map[ruleTarget]bool, rules map[string]bool, known bool) bool {
-	if one.On.Scope != reflexes.ScopeUnit {
-		if st, err := program.ReadStat(one.Pid); err != nil || st.Start != one.Start || !st.Running() {
+func (t *throttles) hasEnded(entry throttle, now reflexes.Uptime, active map[ruleTarget]bool, rules map[string]bool, known bool) bool {
+	if entry.On.Scope != reflexes.ScopeUnit {
+		if st, err := program.ReadStat(entry.Pid); err != nil || st.Start != entry.Start || !st.Running() {
 			return true
 		}
 	}
@@ -319,16 +319,16 @@ func (t *throttles) hasEnded(one throttle, now reflexes.Boot, active map[ruleTar
 	if !known {
 		return false
 	}
-	if !rules[one.Rule] {
+	if !rules[entry.Rule] {
 		return true
 	}
 
-	wanted, there := active[ruleTarget{one.Rule, one.Target}]
+	wanted, there := active[ruleTarget{entry.Rule, entry.Target}]
 	ends := !wanted && (there || now-t.startedAt > unseenTargetGrace)
-	if one.Until > 0 {
-		ends = now >= one.Until
+	if entry.Until > 0 {
+		ends = now >= entry.Until
 	}
-	return ends && checkNotFrozen(t.freeze, appOf(one.On), false) == nil
+	return ends && checkNotFrozen(t.freeze, appOf(entry.On), false) == nil
 }
 
 // isAssignedHere reports whether the target is a copy that is assigned to this host, or a systemd unit.
@@ -364,10 +364,10 @@ func (t *throttles) describe(rule string, target reflexes.Target) (out []string)
 
 // checkThrottle validates the CPU and memory limits of a throttle action. The callback checks that this host can enforce
 // them.
-func checkThrottle(do intent.Action, can func(workload.Throttle) error) error {
+func checkThrottle(do intent.Action, checkSupported func(workload.Throttle) error) error {
 	t, err := do.Throttle()
 	if err == nil {
-		err = can(workload.Throttle{CPU: t.CPU, Memory: int64(t.Memory)})
+		err = checkSupported(workload.Throttle{CPU: t.CPU, Memory: int64(t.Memory)})
 	}
 	if err != nil {
 		return fmt.Errorf("throttle: %w", err)

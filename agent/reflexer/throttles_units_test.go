@@ -23,7 +23,7 @@ type unitWorld struct {
 	t    *testing.T
 	dir  string
 	boot string
-	up   reflexes.Boot
+	up   reflexes.Uptime
 
 	is    map[string]workload.Throttle // the limits that PID 1 applies to units
 	told  int
@@ -57,16 +57,16 @@ func (w *unitWorld) begin() {
 }
 
 // throttleUnit fakes PID 1 and systemd.ThrottleUnit.
-func (w *unitWorld) throttleUnit(_ context.Context, unit string, most workload.Throttle, was systemd.UnitHold, note func(systemd.UnitHold) error) (systemd.UnitHold, error) {
+func (w *unitWorld) throttleUnit(_ context.Context, unit string, most workload.Throttle, was systemd.UnitThrottleState, note func(systemd.UnitThrottleState) error) (systemd.UnitThrottleState, error) {
 	if w.fails != nil {
 		return was, w.fails
 	}
 	w.told++
 	if most == (workload.Throttle{}) {
 		delete(w.is, unit)
-		return systemd.UnitHold{}, nil
+		return systemd.UnitThrottleState{}, nil
 	}
-	now := systemd.UnitHold{"CPUQuota": {File: unit, Told: []uint64{uint64(most.CPU * 100), uint64(most.Memory)}}}
+	now := systemd.UnitThrottleState{"CPUQuota": {File: unit, Told: []uint64{uint64(most.CPU * 100), uint64(most.Memory)}}}
 	if err := note(now); err != nil {
 		return was, err
 	}
@@ -88,15 +88,15 @@ func (w *unitWorld) throttle(rule, unit string, args map[string]string) (err err
 	}()
 	target := unitTarget(unit)
 	w.active[ruleTarget{rule, target}], w.rules[rule] = true, true
-	act := reflexes.Act{}
+	act := reflexes.PermittedAction{}
 	act.Rule, act.Target, act.On, act.Do = rule, target, target, intent.Action{Op: "throttle", Args: args}
-	return w.addUnitThrottle(w.t.Context(), unit, Order{Act: act})
+	return w.addUnitThrottle(w.t.Context(), unit, ApprovedAction{PermittedAction: act})
 }
 
 // look advances time and reconciles the throttles.
 func (w *unitWorld) look(d time.Duration) {
 	w.up += d
-	w.expireAndApply(w.t.Context(), slices.Clone(w.list), func(one throttle, now reflexes.Boot) bool {
+	w.expireAndApply(w.t.Context(), slices.Clone(w.list), func(one throttle, now reflexes.Uptime) bool {
 		return w.hasEnded(one, now, w.active, w.rules, true)
 	})
 }

@@ -18,7 +18,7 @@ type troubleList struct {
 }
 
 // replace replaces the list by the troubles that the engine reports now, and keeps only the most urgent one of each rule.
-func (l *troubleList) replace(troubles []reflexes.Trouble) {
+func (l *troubleList) replace(troubles []reflexes.RuleTrouble) {
 	var found []api.ReflexTrouble
 	for _, t := range troubles {
 		name, app := api.SplitRule(baseRuleName(t.Rule))
@@ -38,13 +38,13 @@ func (l *troubleList) replace(troubles []reflexes.Trouble) {
 	}
 }
 
-// Troubles returns the rules of this host that need an operator's attention, and the rules that this host cannot run.
-func (r *Runtime) Troubles() []api.ReflexTrouble {
+// RulesNeedingAttention returns the rules of this host that need an operator's attention, and the rules that this host cannot run.
+func (r *Runtime) RulesNeedingAttention() []api.ReflexTrouble {
 	r.troubles.mu.Lock()
 	list := slices.Clone(r.troubles.found)
 	r.troubles.mu.Unlock()
 
-	for _, rule := range r.rules.findByName("") {
+	for _, rule := range r.rules.findRulesByName("") {
 		if rule.Error != "" {
 			list = append(list, api.ReflexTrouble{Reflex: baseRuleName(rule.Name), App: rule.App, State: reflexes.TroubleUnable, Why: rule.Error})
 		}
@@ -64,6 +64,6 @@ func (r *Runtime) reportCordons(rules []string) {
 	r.cfg.Cordon(slices.Compact(rules))
 }
 
-// Undecided reports whether the list of rule problems may still be incomplete after an agent restart. That is the case until
+// HasUnconfirmedTroubles reports whether the list of rule problems may still be incomplete after an agent restart. That is the case until
 // the rules that had a problem before the restart have been evaluated again.
-func (r *Runtime) Undecided() bool { return r.loop.undecided.Load() }
+func (r *Runtime) HasUnconfirmedTroubles() bool { return r.loop.undecided.Load() }

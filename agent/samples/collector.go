@@ -27,13 +27,13 @@ const (
 // It runs on the leader. It is not safe for concurrent use, and starts no goroutine that outlives a call.
 type Collector struct {
 	ask      func(ctx context.Context, host string, req api.SampleRequest) (api.Samples, error)
-	readings map[source]*reading // only those that the last Collect needed
+	readings map[metricSource]*sourceHistory // only those that the last Collect needed
 
 	// These fields remember the last call of Collect: the queries, where each was answered from, and the cutoff time for
 	// stale data.
-	reads   []intent.Read
-	sources map[intent.Read][]source
-	oldest  time.Time
+	reads       []intent.Read
+	sources     map[intent.Read][]metricSource
+	staleBefore time.Time
 }
 
 // NewCollector returns a Collector that reaches hosts through ask, which it calls concurrently. An error with
@@ -47,18 +47,18 @@ func NewCollector(ask func(ctx context.Context, host string, req api.SampleReque
 //
 // The second result explains each metric that is unavailable. A rate needs two measurements, so until the second one
 // arrives, it appears in both maps. Sample.Rate is set only for metrics whose rate is queried.
-func (c *Collector) Collect(ctx context.Context, reads []intent.Read, state *topology.State, obs topology.Observations) (values map[intent.Read][]intent.Sample, why map[intent.Read]string) {
-	sources, why := findSources(reads, state, obs)
-	needed := map[source]bool{} // the sources to read; true if a source's rates are needed too
+func (c *Collector) Collect(ctx context.Context, queries []intent.Read, state *topology.State, obs topology.Observations) (values map[intent.Read][]intent.Sample, whyMissing map[intent.Read]string) {
+	sources, whyMissing := findMetricSources(queries, state, obs)
+	needed := map[metricSource]bool{} // the sources to read; true if a source's rates are needed too
 	for read, list := range sources {
 		for _, s := range list {
 			needed[s] = needed[s] || read.Topic == intent.TopicRate || read.Topic == intent.TopicCPU
 		}
 	}
 
-	readings, hosts := map[source]*reading{}, map[string][]*reading{}
+	readings, hosts := map[metricSource]*sourceHistory{}, map[string][]*sourceHistory{}
 	for s, rated := range needed {
-		r := cmp.Or(c.readings[s], &reading{source: s})
+		r := cmp.Or(c.readings[s], &sourceHistory{metricSource: s})
 		if rated && !r.needsRates {
 			r.askedAt = time.Time{}
 		}
@@ -71,24 +71,24 @@ func (c *Collector) Collect(ctx context.Context, reads []intent.Read, state *top
 	c.pollDueHosts(ctx, hosts, interval, validity)
 
 	values = map[intent.Read][]intent.Sample{}
-	c.reads, c.sources, c.oldest = reads, sources, time.Now().Add(-validity)
+	c.reads, c.sources, c.staleBefore = queries, sources, time.Now().Add(-validity)
 	for read, list := range sources {
-		samples, reason := combineReadings(read, list, readings, c.oldest)
+		samples, reason := combineReadings(read, list, readings, c.staleBefore)
 		if len(samples) > 0 {
 			values[read] = samples
 		}
 		if reason != "" {
-			why[read] = reason
+			whyMissing[read] = reason
 		}
 	}
-	return values, why
+	return values, whyMissing
 }
 
 // pollDueHosts polls each host that has an outdated value, beginning with those polled longest ago. A single request fetches
 // all the values needed from a host.
-func (c *Collector) pollDueHosts(ctx context.Context, hosts map[string][]*reading, interval, validity time.Duration) {
+func (c *Collector) pollDueHosts(ctx context.Context, hosts map[string][]*sourceHistory, interval, validity time.Duration) {
 	begun := time.Now()
-	var due []*reading // for each host, the reading that has waited longest
+	var due []*sourceHistory // for each host, the reading that has waited longest
 	for _, list := range hosts {
 		if r := slices.MinFunc(list, compareAskedAt); begun.Sub(r.askedAt) >= interval {
 			due = append(due, r)
@@ -118,11 +118,11 @@ func (c *Collector) pollDueHosts(ctx context.Context, hosts map[string][]*readin
 	}
 }
 
-func compareAskedAt(a, b *reading) int {
+func compareAskedAt(a, b *sourceHistory) int {
 	return cmp.Or(a.askedAt.Compare(b.askedAt), cmp.Compare(a.host, b.host))
 }
 
-func sampleRequest(list []*reading, keep time.Duration) api.SampleRequest {
+func sampleRequest(list []*sourceHistory, keep time.Duration) api.SampleRequest {
 	var reads []intent.Read
 	for _, r := range list {
 		reads = append(reads, r.read)
@@ -133,54 +133,54 @@ func sampleRequest(list []*reading, keep time.Duration) api.SampleRequest {
 	return api.SampleRequest{Reads: slices.Compact(reads), KeepMS: keep.Milliseconds()}
 }
 
-// findSources determines which hosts or copies must be polled for each metric query, in a fixed order. If a query has no
+// findMetricSources determines which hosts or copies must be polled for each metric query, in a fixed order. If a query has no
 // source, the second map says why.
-func findSources(reads []intent.Read, state *topology.State, obs topology.Observations) (sources map[intent.Read][]source, why map[intent.Read]string) {
-	sources, why = map[intent.Read][]source{}, map[intent.Read]string{}
-	ready := sync.OnceValue(func() map[string][]source { return readyCopies(state, obs) })
-	for _, read := range reads {
-		var list []source
+func findMetricSources(queries []intent.Read, state *topology.State, obs topology.Observations) (sources map[intent.Read][]metricSource, whyMissing map[intent.Read]string) {
+	sources, whyMissing = map[intent.Read][]metricSource{}, map[intent.Read]string{}
+	ready := sync.OnceValue(func() map[string][]metricSource { return readyCopies(state, obs) })
+	for _, read := range queries {
+		var list []metricSource
 		var reason string
 		switch {
 		case !read.Measured():
 			continue
 		case read.Topic == intent.TopicSense:
-			list, reason = senseSources(read, state, obs)
+			list, reason = hostsToPollForSense(read, state, obs)
 		case read.OfIngress():
 			list, reason = trafficSources(read, state, obs)
 		default:
-			list, reason = appSources(read, state, ready()[read.App])
+			list, reason = copiesToPoll(read, state, ready()[read.App])
 		}
 		if reason != "" {
-			why[read] = reason
+			whyMissing[read] = reason
 		} else {
 			sources[read] = list
 		}
 	}
-	return sources, why
+	return sources, whyMissing
 }
 
 // readyCopies returns the ready copies on hosts that report, by app. It leaves out copies that are no longer placed on their
 // host: a host that was cut off returns with copies that run elsewhere by now, and they would count twice.
-func readyCopies(state *topology.State, obs topology.Observations) map[string][]source {
-	ready := map[string][]source{}
+func readyCopies(state *topology.State, obs topology.Observations) map[string][]metricSource {
+	ready := map[string][]metricSource{}
 	for name, host := range obs.Hosts {
 		for key := range host.Copies {
 			c, _ := host.Runs(key)
 			if p, _ := state.Placement(key); c.Ready && p.Host == name {
-				ready[key.App] = append(ready[key.App], source{host: name, n: key.N, pid: c.Pid})
+				ready[key.App] = append(ready[key.App], metricSource{host: name, n: key.N, pid: c.Pid})
 			}
 		}
 	}
 	return ready
 }
 
-func appSources(read intent.Read, state *topology.State, ready []source) (list []source, why string) {
-	asked := intent.Read{Topic: read.Topic, App: read.App, Name: read.Name}
-	if read.Topic == intent.TopicRate {
+func copiesToPoll(query intent.Read, state *topology.State, ready []metricSource) (list []metricSource, whyNone string) {
+	asked := intent.Read{Topic: query.Topic, App: query.App, Name: query.Name}
+	if query.Topic == intent.TopicRate {
 		asked.Topic = intent.TopicMetric
 	}
-	app, ok := state.App(read.App)
+	app, ok := state.App(query.App)
 	scraped := false
 	for _, port := range app.Spec.Ports {
 		scraped = scraped || port.Scrape != ""
@@ -188,41 +188,41 @@ func appSources(read intent.Read, state *topology.State, ready []source) (list [
 
 	switch {
 	case !ok:
-		return nil, "there is no app " + read.App
+		return nil, "there is no app " + query.App
 	case asked.Topic == intent.TopicMetric && !scraped:
-		return nil, fmt.Sprintf("app %s has no port with scrape", read.App)
+		return nil, fmt.Sprintf("app %s has no port with scrape", query.App)
 	case len(ready) == 0:
-		return nil, fmt.Sprintf("no copy of %s is ready", read.App)
+		return nil, fmt.Sprintf("no copy of %s is ready", query.App)
 	}
 
 	for _, s := range ready {
 		s.read = asked
 		list = append(list, s)
 	}
-	slices.SortFunc(list, func(a, b source) int { return cmp.Or(cmp.Compare(a.n, b.n), cmp.Compare(a.host, b.host)) })
+	slices.SortFunc(list, func(a, b metricSource) int { return cmp.Or(cmp.Compare(a.n, b.n), cmp.Compare(a.host, b.host)) })
 	return list, ""
 }
 
-func senseSources(read intent.Read, state *topology.State, obs topology.Observations) (list []source, why string) {
-	asked := intent.Read{Topic: intent.TopicSense, Name: read.Name}
-	sense, declared := state.Sense(read.Name)
-	_, enrolled := state.Host(read.Host)
+func hostsToPollForSense(query intent.Read, state *topology.State, obs topology.Observations) (list []metricSource, whyNone string) {
+	asked := intent.Read{Topic: intent.TopicSense, Name: query.Name}
+	sense, declared := state.Sense(query.Name)
+	_, enrolled := state.Host(query.Host)
 	switch {
 	case !declared:
-		return nil, fmt.Sprintf("no sense %s is declared", read.Name)
+		return nil, fmt.Sprintf("no sense %s is declared", query.Name)
 	case len(sense.Spec.Command) == 0:
-		return nil, fmt.Sprintf("sense %s watches files or events; only a sense with a command has a value", read.Name)
-	case read.Host != "" && !enrolled:
-		return nil, "there is no host " + read.Host
-	case read.Host != "" && !obs.Hosts[read.Host].Alive:
-		return nil, fmt.Sprintf("host %s is not alive", read.Host)
-	case read.Host != "":
-		return []source{{read: asked, host: read.Host}}, ""
+		return nil, fmt.Sprintf("sense %s watches files or events; only a sense with a command has a value", query.Name)
+	case query.Host != "" && !enrolled:
+		return nil, "there is no host " + query.Host
+	case query.Host != "" && !obs.Hosts[query.Host].Alive:
+		return nil, fmt.Sprintf("host %s is not alive", query.Host)
+	case query.Host != "":
+		return []metricSource{{read: asked, host: query.Host}}, ""
 	}
 
 	for host := range state.EachHost() {
 		if obs.Hosts[host.Name].Alive {
-			list = append(list, source{read: asked, host: host.Name})
+			list = append(list, metricSource{read: asked, host: host.Name})
 		}
 	}
 	if len(list) == 0 {

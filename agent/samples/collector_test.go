@@ -75,7 +75,7 @@ func (r *rig) enrol(hosts ...string) {
 
 func (r *rig) ready(host string, n, pid int) {
 	p := topology.Placement{App: "queue", N: n, Host: host, Version: r.world.App("queue").Version, Ports: map[string]int{"http": 20000 + n}}
-	r.world.Must(topology.Command{Place: &topology.Place{Put: []topology.Placement{p}}})
+	r.world.Must(topology.Command{Place: &topology.UpdatePlacements{Put: []topology.Placement{p}}})
 	r.obs.Hosts[host].Copies[topology.CopyKey{App: "queue", N: n}] = topology.CopyObs{Ready: true, Pid: pid}
 }
 

@@ -126,7 +126,7 @@ type metricLines struct {
 }
 
 // readPage keeps those lines of a page of metrics that belong to a wanted metric.
-func (s wantedMetrics) readPage(page io.Reader) error {
+func (m wantedMetrics) readPage(page io.Reader) error {
 	r := bufio.NewReaderSize(page, maxLine)
 	for {
 		line, err := r.ReadSlice('\n')
@@ -135,7 +135,7 @@ func (s wantedMetrics) readPage(page io.Reader) error {
 		if end := bytes.IndexAny(line, "{ \t"); end >= 0 {
 			name = line[:end]
 		}
-		switch l := s[string(name)]; {
+		switch l := m[string(name)]; {
 		case l == nil:
 		case errors.Is(err, bufio.ErrBufferFull):
 			l.err = fmt.Errorf("a line is longer than %d KiB", maxLine>>10)

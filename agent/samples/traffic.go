@@ -13,7 +13,7 @@ import (
 
 // trafficSources lists the hosts to poll for an app's HTTP traffic: all those with a working ingress. Queries for the
 // request rate and for the latency use the same sources.
-func trafficSources(read intent.Read, state *topology.State, obs topology.Observations) (list []source, why string) {
+func trafficSources(read intent.Read, state *topology.State, obs topology.Observations) (list []metricSource, why string) {
 	switch app, ok := state.App(read.App); {
 	case !ok:
 		return nil, "there is no app " + read.App
@@ -22,7 +22,7 @@ func trafficSources(read intent.Read, state *topology.State, obs topology.Observ
 	}
 	for host := range state.EachHost() {
 		if o := obs.Hosts[host.Name]; o.Alive && o.Ingress {
-			list = append(list, source{read: intent.Read{Topic: intent.TopicRequests, App: read.App}, host: host.Name})
+			list = append(list, metricSource{read: intent.Read{Topic: intent.TopicRequests, App: read.App}, host: host.Name})
 		}
 	}
 	if len(list) == 0 {
@@ -33,62 +33,62 @@ func trafficSources(read intent.Read, state *topology.State, obs topology.Observ
 
 // trafficWindow holds the recent requests to an app through one host.
 type trafficWindow struct {
-	last  []api.Traffic
-	steps []trafficStep
+	last      []api.Traffic
+	intervals []trafficInterval
 }
 
 // sum adds up the request counts over the whole window. The counts of requests in flight are gauges, so for those it takes
 // the latest value.
 func (w trafficWindow) sum() (all api.Traffic) {
-	for _, step := range w.steps {
+	for _, step := range w.intervals {
 		all = all.Plus(step.Traffic)
 		all.Hanging, all.Open = step.Hanging, step.Open
 	}
 	return all
 }
 
-// trafficStep holds the requests between two readings.
-type trafficStep struct {
-	from time.Time
+// trafficInterval holds the requests between two readings.
+type trafficInterval struct {
+	start time.Time
 	api.Traffic
 }
 
 // recordTraffic takes an ingress's cumulative request counters, and appends their increase since the last poll to the
 // sliding window. It drops the intervals that began before windowStart.
-func (r *reading) recordTraffic(all []api.Traffic, now, oldest time.Time) {
-	var own []api.Traffic
-	for _, t := range all {
-		if t.App == r.read.App {
-			own = append(own, t)
+func (h *sourceHistory) recordTraffic(counters []api.Traffic, now, windowStart time.Time) {
+	var appTraffic []api.Traffic
+	for _, t := range counters {
+		if t.App == h.read.App {
+			appTraffic = append(appTraffic, t)
 		}
 	}
 
-	w, step := &r.traffic, trafficStep{from: r.at}
-	for _, t := range api.TrafficSince(w.last, own) {
+	w, step := &h.traffic, trafficInterval{start: h.measuredAt}
+	for _, t := range api.TrafficSince(w.last, appTraffic) {
 		step.Traffic = step.Plus(t)
 	}
-	w.last, w.steps, r.at = own, append(w.steps, step), now
-	for len(w.steps) > maxPoints || len(w.steps) > 0 && w.steps[0].from.Before(oldest) {
-		w.steps = w.steps[1:]
+	w.last, w.intervals, h.measuredAt = appTraffic, append(w.intervals, step), now
+	for len(w.intervals) > maxPoints || len(w.intervals) > 0 && w.intervals[0].start.Before(windowStart) {
+		w.intervals = w.intervals[1:]
 	}
 }
 
 // combineTraffic returns the request rates or the latency percentiles of an app over all ingress hosts, or why they are
 // missing.
-func combineTraffic(read intent.Read, sources []source, readings map[source]*reading, oldest time.Time) (list []intent.Sample, why string) {
+func combineTraffic(read intent.Read, sources []metricSource, readings map[metricSource]*sourceHistory, cutoff time.Time) (list []intent.Sample, why string) {
 	var all api.Traffic
 	var rates [6]float64 // by the first digit of the status
 	for _, from := range sources {
 		r := readings[from]
-		if r.at.Before(oldest) {
+		if r.measuredAt.Before(cutoff) {
 			return nil, cmp.Or(r.failure, fmt.Sprintf("host %s is yet to be asked", r.host))
 		}
-		if len(r.traffic.steps) == 0 {
+		if len(r.traffic.intervals) == 0 {
 			return nil, fmt.Sprintf("the ingress on %s needs a second reading", r.host)
 		}
 		one := r.traffic.sum()
 		for digit := range rates {
-			rates[digit] += float64(one.Class(digit)) / r.at.Sub(r.traffic.steps[0].from).Seconds()
+			rates[digit] += float64(one.Class(digit)) / r.measuredAt.Sub(r.traffic.intervals[0].start).Seconds()
 		}
 		all = all.Plus(one)
 	}

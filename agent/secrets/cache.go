@@ -41,15 +41,15 @@ type Cache struct {
 	key  key
 	wake chan struct{} // cap 1: the wanted values have changed
 
-	mu      sync.Mutex
-	wanted  []topology.SecretRef
-	values  map[topology.SecretRef][]byte
-	lost    map[topology.SecretRef]bool
-	unsaved bool                            // there are changes in memory that have not been written to disk yet
-	byApp   map[string][]topology.SecretRef // the wanted secrets, grouped by the app that declares them
-	specs   map[string]intent.App           // declarations of the apps in byApp
-	masks   map[string]*mask                // masks that hide secret values in each app's output, by app
-	changed chan struct{}
+	mu        sync.Mutex
+	wanted    []topology.SecretRef
+	values    map[topology.SecretRef][]byte
+	lost      map[topology.SecretRef]bool
+	unsaved   bool                            // there are changes in memory that have not been written to disk yet
+	byApp     map[string][]topology.SecretRef // the wanted secrets, grouped by the app that declares them
+	specs     map[string]intent.App           // declarations of the apps in byApp
+	redactors map[string]*redactor            // masks that hide secret values in each app's output, by app
+	changed   chan struct{}
 }
 
 type cacheFile struct {
@@ -70,11 +70,11 @@ func OpenCache(cfg CacheConfig) (*Cache, error) {
 
 	c := &Cache{
 		cfg: cfg, key: k, wake: make(chan struct{}, 1), changed: make(chan struct{}),
-		values: map[topology.SecretRef][]byte{}, lost: map[topology.SecretRef]bool{}, masks: map[string]*mask{},
+		values: map[topology.SecretRef][]byte{}, lost: map[topology.SecretRef]bool{}, redactors: map[string]*redactor{},
 	}
 
 	var file cacheFile
-	if err := durable.ReadOrSetAside(cfg.Path, fileFormat, &file, cfg.Logger, "copies with secrets start only after a voter has sent the values again"); err != nil {
+	if err := durable.ReadOrQuarantine(cfg.Path, fileFormat, &file, cfg.Logger, "copies with secrets start only after a voter has sent the values again"); err != nil {
 		return nil, err
 	}
 	for _, v := range file.Values {
@@ -83,7 +83,7 @@ func OpenCache(cfg CacheConfig) (*Cache, error) {
 		}
 	}
 	c.unsaved = len(c.values) < len(file.Values) // rewrite the file if some values were encrypted with an earlier host key
-	return c, c.loadMasks()
+	return c, c.loadRedactors()
 }
 
 // keep stores a value in memory. The caller holds mu.
@@ -93,13 +93,13 @@ func (c *Cache) keep(ref topology.SecretRef, value []byte) {
 	delete(c.lost, ref)
 }
 
-// Want updates the list of secrets to cache from the host's assignments. Missing values are fetched in the background, and
+// SetAssignments updates the list of secrets to cache from the host's assignments. Missing values are fetched in the background, and
 // values that are no longer needed are dropped.
-func (c *Cache) Want(s topology.HostAssignments) {
+func (c *Cache) SetAssignments(s topology.HostAssignments) {
 	refs, byApp, specs := s.Secrets, map[string][]topology.SecretRef{}, map[string]intent.App{}
 	for _, ref := range refs {
-		for _, a := range s.WithProofs() {
-			version, _ := topology.BoundSecret(a.Spec, ref.Name)
+		for _, a := range s.IncludingBackupTestCopies() {
+			version, _ := topology.PinnedSecretVersion(a.Spec, ref.Name)
 			if app := a.Placement.App; version == ref.Version && !slices.Contains(byApp[app], ref) {
 				byApp[app], specs[app] = append(byApp[app], ref), a.Spec
 			}
@@ -111,9 +111,9 @@ func (c *Cache) Want(s topology.HostAssignments) {
 	had := len(c.values)
 	c.wanted, c.specs = refs, specs
 	if !maps.EqualFunc(byApp, c.byApp, slices.Equal) {
-		c.dropMasks(byApp)
+		c.dropUnusedRedactors(byApp)
 		c.byApp = byApp
-		c.updateMasks()
+		c.updateRedactors()
 	}
 
 	maps.DeleteFunc(c.values, func(ref topology.SecretRef, _ []byte) bool { return !slices.Contains(refs, ref) })
@@ -210,18 +210,18 @@ func (c *Cache) storeFetched(got []api.SecretValue) {
 			c.unsaved = true
 		}
 	}
-	c.updateMasks()
+	c.updateRedactors()
 }
 
 func (c *Cache) save() error {
 	c.mu.Lock()
-	values, masks, unsaved := maps.Clone(c.values), maps.Clone(c.masks), c.unsaved
+	values, masks, unsaved := maps.Clone(c.values), maps.Clone(c.redactors), c.unsaved
 	c.unsaved = false
 	c.mu.Unlock()
 	if !unsaved {
 		return nil
 	}
-	err := errors.Join(c.writeMasks(masks), c.writeValues(values))
+	err := errors.Join(c.writeRedactors(masks), c.writeValues(values))
 	if err != nil {
 		c.mu.Lock()
 		c.unsaved = true
@@ -245,7 +245,7 @@ func (c *Cache) writeValues(values map[topology.SecretRef][]byte) error {
 	return writeCacheFile(c.cfg.Path, file)
 }
 
-func writeCacheFile[T cacheFile | masksFile](path string, file T) error {
+func writeCacheFile[T cacheFile | redactorsFile](path string, file T) error {
 	b, err := durable.Marshal(fileFormat, file)
 	if err != nil {
 		return err

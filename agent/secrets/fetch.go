@@ -15,7 +15,7 @@ func (v *Vault) FetchValues(ctx context.Context, wanted []topology.SecretRef) ([
 	if len(best) == len(wanted) {
 		return best, err
 	}
-	err = m.Router.InTurn(ctx, m.Pace.Stretch(2*askTimeout), func(ctx context.Context, addr string) (bool, error) {
+	err = m.Router.TryEachVoter(ctx, m.Pace.ScaleByLoad(2*askTimeout), func(ctx context.Context, addr string) (bool, error) {
 		var got []api.SecretValue
 		err := m.Links.Client(addr).Post(ctx, "/v1/secret-values", nil, api.SecretValuesRequest{Host: m.Self.Name, Wanted: wanted}, &got)
 		if err == nil && len(got) > len(best) {

@@ -25,15 +25,15 @@ type fingerprint struct {
 	Sum    uint64 `json:"sum"`
 }
 
-// mask hides the secret values of one app in its output, even after the host has dropped the values. It is immutable.
-type mask struct {
+// redactor hides the secret values of one app in its output, even after the host has dropped the values. It is immutable.
+type redactor struct {
 	salt    []byte
 	lines   []fingerprint      // fingerprints of the lines to mask, oldest first
 	buckets [256][]fingerprint // indexed by bucketOf; longest first, so a value that starts with another is masked whole
 }
 
-func newMask(salt []byte, lines []fingerprint) *mask {
-	m := &mask{salt: salt, lines: lines}
+func newRedactor(salt []byte, lines []fingerprint) *redactor {
+	m := &redactor{salt: salt, lines: lines}
 	for _, f := range slices.SortedStableFunc(slices.Values(lines), func(a, b fingerprint) int { return b.Length - a.Length }) {
 		if f.Length >= minMasked {
 			m.buckets[f.Bucket] = append(m.buckets[f.Bucket], f)
@@ -64,26 +64,26 @@ func fingerprints(salt []byte, name string, value []byte) (list []fingerprint) {
 	return list
 }
 
-// withCurrentFingerprints returns a redactor that hides the app's current secrets, given by their fingerprints. It still
+// withCurrentSecrets returns a redactor that hides the app's current secrets, given by their fingerprints. It still
 // hides earlier values too, up to the limit maxFormer. If nothing changes, it returns the receiver.
-func (m *mask) withCurrentFingerprints(current []fingerprint) *mask {
+func (r *redactor) withCurrentSecrets(current []fingerprint) *redactor {
 	isCurrent := make(map[fingerprint]bool, len(current))
 	for _, f := range current {
 		isCurrent[f] = true
 	}
-	former := slices.DeleteFunc(slices.Clone(m.lines), func(f fingerprint) bool { return isCurrent[f] })
-	if lines := append(former[max(0, len(former)-maxFormer):], current...); len(current) > 0 && !slices.Equal(lines, m.lines) {
-		return newMask(m.salt, lines)
+	former := slices.DeleteFunc(slices.Clone(r.lines), func(f fingerprint) bool { return isCurrent[f] })
+	if lines := append(former[max(0, len(former)-maxFormer):], current...); len(current) > 0 && !slices.Equal(lines, r.lines) {
+		return newRedactor(r.salt, lines)
 	}
-	return m
+	return r
 }
 
-func (m *mask) redact(text string) string {
+func (r *redactor) redact(text string) string {
 	var out strings.Builder
 	out.Grow(len(text))
 	for line := range strings.Lines(text) {
 		for i := 0; i+minMasked <= len(line); i++ {
-			if f, ok := m.match(line[i:]); ok {
+			if f, ok := r.match(line[i:]); ok {
 				out.WriteString(line[:i] + "[secret " + f.Name + "]")
 				line, i = line[i+f.Length:], -1
 			}
@@ -94,14 +94,14 @@ func (m *mask) redact(text string) string {
 }
 
 // match returns the fingerprint of the secret line with which text begins, if there is one.
-func (m *mask) match(text string) (fingerprint, bool) {
+func (r *redactor) match(text string) (fingerprint, bool) {
 	length, sum := 0, uint64(0)
-	for _, f := range m.buckets[bucketOf(text)] {
+	for _, f := range r.buckets[bucketOf(text)] {
 		if f.Length > len(text) {
 			continue
 		}
 		if f.Length != length {
-			length, sum = f.Length, saltedHash(m.salt, text[:f.Length])
+			length, sum = f.Length, saltedHash(r.salt, text[:f.Length])
 		}
 		if sum == f.Sum {
 			return f, true

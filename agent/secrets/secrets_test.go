@@ -86,7 +86,7 @@ func TestCache(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.Want(webWith(id))
+		c.SetAssignments(webWith(id))
 		return c
 	}
 	has := func(what string, c *Cache, want string) {
@@ -107,7 +107,7 @@ func TestCache(t *testing.T) {
 	has("on another host", open("other", "a", nil), "")
 	has("a new secret of the same name", open("host", "b", nil), "")
 
-	c.Want(webWith("b"))
+	c.SetAssignments(webWith("b"))
 	if err := c.update(t.Context()); !errors.Is(err, errMissing) {
 		t.Errorf("a lost value is not asked for again: %v", err)
 	}
@@ -146,7 +146,7 @@ func TestMaskEndsWithTheOutputOfItsApp(t *testing.T) {
 		output, masked bool
 	}{{webWith("a"), false, true}, {topology.HostAssignments{}, false, true}, {other, true, true}, {topology.HostAssignments{}, false, false}} {
 		hasOutput = step.output
-		c.Want(step.assigned)
+		c.SetAssignments(step.assigned)
 		if err := c.update(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -163,9 +163,9 @@ func webWith(id string) topology.HostAssignments {
 }
 
 func TestRedact(t *testing.T) {
-	m := newMask([]byte("salt"), nil)
+	m := newRedactor([]byte("salt"), nil)
 	for name, value := range map[string]string{"short": "12345", "pw": "hunter2", "longer": "hunter2-and-more", "pem": "first line\r\nsecond line\n\n"} {
-		m = m.withCurrentFingerprints(fingerprints(m.salt, name, []byte(value)))
+		m = m.withCurrentSecrets(fingerprints(m.salt, name, []byte(value)))
 	}
 	got := m.redact("pid 12345: hunter2, hunter2-and-more\nkey: second line\nhunter2hunter2")
 	if want := "pid 12345: [secret pw], [secret longer]\nkey: [secret pem]\n[secret pw][secret pw]"; got != want {
@@ -174,12 +174,12 @@ func TestRedact(t *testing.T) {
 }
 
 func TestADeclaredValueIsNotMasked(t *testing.T) {
-	c := &Cache{masks: map[string]*mask{}, values: map[topology.SecretRef][]byte{}}
+	c := &Cache{redactors: map[string]*redactor{}, values: map[topology.SecretRef][]byte{}}
 	for value, want := range map[string]string{"postgres": "postgres", "password": "[secret db]"} {
 		web := webWith(value)
 		web.Assignments[0].Spec.Run = intent.Run{Image: "postgres:17", Args: []string{intent.SecretValue("db-password")}}
 		c.values[web.Secrets[0]] = []byte(value)
-		if c.Want(web); c.Redact("web", value) != want {
+		if c.SetAssignments(web); c.Redact("web", value) != want {
 			t.Errorf("%s is shown as %s", value, c.Redact("web", value))
 		}
 	}

@@ -102,7 +102,7 @@ func (v *Vault) Reseal(s Sealer, saved [][]byte) topology.Reseal {
 // this voter cannot provide yet.
 func (v *Vault) Values(ctx context.Context, host string, wanted []topology.SecretRef) ([]api.SecretValue, error) {
 	node := v.cfg.Mesh.Raft.Node()
-	if node == nil || !mesh.FreshVoter(node.Status()) {
+	if node == nil || !mesh.HasRecentLeaderContact(node.Status()) {
 		return nil, api.Errorf(api.CodeNoLeader, "read secrets at %s: it is not a voter in contact with the leader", v.cfg.Mesh.Self.Name)
 	}
 

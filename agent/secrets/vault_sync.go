@@ -102,7 +102,7 @@ func (v *Vault) Fetch(ctx context.Context, ids []string) error {
 	}
 
 	m := v.cfg.Mesh
-	proof, err := mesh.AuthorityOf(m.Raft.Node()).Seal(keysPurpose, []byte(m.Self.ID()))
+	proof, err := mesh.AuthorityOf(m.Raft.Node()).SignPayload(keysPurpose, []byte(m.Self.ID()))
 	if err != nil {
 		return fmt.Errorf("fetch a key of secrets: %w", err)
 	}
@@ -138,7 +138,7 @@ const keysPurpose = "secret keys"
 func (v *Vault) Share(hostID string, req api.SecretKeysRequest) (api.SecretKeys, error) {
 	listed := slices.ContainsFunc(v.otherServers(), func(p consensus.Peer) bool { return p.ID == req.Server })
 	if owner := consensus.HostOf(req.Server); !listed || owner != "" && owner != hostID ||
-		v.cfg.Mesh.Self.Identity.CheckSealed(keysPurpose, []byte(hostID), req.Proof) != nil {
+		v.cfg.Mesh.Self.Identity.VerifyCASignature(keysPurpose, []byte(hostID), req.Proof) != nil {
 		return api.SecretKeys{}, api.Errorf(api.CodeDenied, "read the keys of secrets: only hosts with a Raft server may")
 	}
 	return api.SecretKeys{Keys: keyBytes(v.keysWithIDs(req.IDs))}, nil
@@ -146,14 +146,14 @@ func (v *Vault) Share(hostID string, req api.SecretKeysRequest) (api.SecretKeys,
 
 // askAll sends a request to all peers concurrently, and returns their errors. After each reply it calls isDone, and cancels
 // the outstanding requests if that returns true.
-func askAll(ctx context.Context, peers []consensus.Peer, enough func() bool, ask func(context.Context, consensus.Peer) error) []error {
+func askAll(ctx context.Context, peers []consensus.Peer, isDone func() bool, ask func(context.Context, consensus.Peer) error) []error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	errs := make([]error, len(peers))
 	var wg sync.WaitGroup
 	for i, p := range peers {
 		wg.Go(func() {
-			if errs[i] = ask(ctx, p); enough() {
+			if errs[i] = ask(ctx, p); isDone() {
 				cancel()
 			}
 		})
@@ -166,12 +166,12 @@ func askAll(ctx context.Context, peers []consensus.Peer, enough func() bool, ask
 // key is then as durable as the log.
 func (v *Vault) replicateKey(ctx context.Context, id string) error {
 	voters := slices.DeleteFunc(v.otherServers(), func(p consensus.Peer) bool { return !p.Voter })
-	have := make(chan struct{}, len(voters))
-	enough := func() bool { return 2*(len(have)+1) > len(voters)+1 }
+	acks := make(chan struct{}, len(voters))
+	enough := func() bool { return 2*(len(acks)+1) > len(voters)+1 }
 	errs := askAll(ctx, voters, enough, func(ctx context.Context, p consensus.Peer) error {
 		err := v.cfg.Mesh.Links.Client(p.Addr).Post(ctx, "/v1/secret-keys/fetch", nil, api.FetchSecretKeys{IDs: []string{id}}, nil)
 		if err == nil {
-			have <- struct{}{}
+			acks <- struct{}{}
 		}
 		return err
 	})
@@ -190,7 +190,7 @@ func (v *Vault) deleteKeysOnceReplicated(ctx context.Context) error {
 		return nil
 	}
 	m := v.cfg.Mesh
-	err := m.Router.InTurn(ctx, askTimeout, func(ctx context.Context, addr string) (bool, error) {
+	err := m.Router.TryEachVoter(ctx, askTimeout, func(ctx context.Context, addr string) (bool, error) {
 		err := m.Links.Client(addr).Post(ctx, "/v1/secret-keys/fetch", nil, api.FetchSecretKeys{}, nil)
 		return err == nil, err
 	})

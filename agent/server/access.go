@@ -88,25 +88,25 @@ func (c caller) isAdmin() bool {
 
 // accessControl decides which hosts may call the API, and on whose behalf.
 type accessControl struct {
-	raft   *mesh.RaftSlot
+	raft   *mesh.LocalRaftServer
 	roster *mesh.Roster
 }
 
 // authorize refuses removed hosts, whose certificates are still valid. It checks both the direct sender and the original
 // caller.
-func (s *accessControl) authorize(r *http.Request) error {
+func (a *accessControl) authorize(r *http.Request) error {
 	c, err := callerOf(r)
 	if err != nil || c.local {
 		return err
 	}
-	if _, removed := s.removedHostAssignments(r); removed {
+	if _, removed := a.removedHostAssignments(r); removed {
 		return nil
 	}
-	if why := s.roster.Stranger(*r.TLS); why != "" {
+	if why := a.roster.WhyNotMember(*r.TLS); why != "" {
 		return api.Errorf(api.CodeRemoved, "%s", why)
 	}
 	if role, name, _ := strings.Cut(c.via, "/"); role == trust.RoleAgent || role == trust.RoleWorker {
-		if why := s.roster.NotEnrolled(name, ""); why != "" {
+		if why := a.roster.WhyNotEnrolled(name, ""); why != "" {
 			return api.Errorf(api.CodeRemoved, "%s", why)
 		}
 	}
@@ -115,31 +115,31 @@ func (s *accessControl) authorize(r *http.Request) error {
 
 // removedHostAssignments returns the last assignments of a removed host, if r is that host's request for them. Removal is
 // permanent, so even a stale Raft server may answer.
-func (s *accessControl) removedHostAssignments(r *http.Request) (topology.HostAssignments, bool) {
-	node := s.raft.Node()
+func (a *accessControl) removedHostAssignments(r *http.Request) (topology.HostAssignments, bool) {
+	node := a.raft.Node()
 	if node == nil || r.TLS == nil || r.Method != http.MethodGet || r.URL.Path != "/v1/slice" {
 		return topology.HostAssignments{}, false
 	}
-	assigned, ok := node.State().Farewell(mesh.CertID(r.TLS.PeerCertificates[0]))
+	assigned, ok := node.State().AssignmentsOfRemovedHost(mesh.CertID(r.TLS.PeerCertificates[0]))
 	assigned.Term = node.Status().Term
 	return assigned, ok && assigned.Host == r.URL.Query().Get("host") && r.Header.Get(api.HeaderCaller) == ""
 }
 
 // requireHost returns the caller of r, with an error unless the caller is the named host's agent. A voter may have forwarded
 // the request. The name of the operation is used in the error message.
-func (s *accessControl) requireHost(r *http.Request, host, what string) (caller, error) {
+func (a *accessControl) requireHost(r *http.Request, host, operation string) (caller, error) {
 	c, err := callerOf(r)
-	if err == nil && !c.isHost(host) && !s.isForwardedByVoter(r, c, host) {
-		err = api.Errorf(api.CodeDenied, "%s for host %s: only its own agent may", what, clip.Text(host))
+	if err == nil && !c.isHost(host) && !a.isForwardedByVoter(r, c, host) {
+		err = api.Errorf(api.CodeDenied, "%s for host %s: only its own agent may", operation, clip.Text(host))
 	}
 	return c, err
 }
 
 // isForwardedByVoter reports whether a voter forwarded r for the named host.
-func (s *accessControl) isForwardedByVoter(r *http.Request, c caller, host string) bool {
+func (a *accessControl) isForwardedByVoter(r *http.Request, c caller, host string) bool {
 	if !c.forwardsFor(host) || forwardingHops(r) != 1 {
 		return false
 	}
-	p, ok := s.roster.PeerAt(c.peer.Host, r.RemoteAddr)
+	p, ok := a.roster.PeerAt(c.peer.Host, r.RemoteAddr)
 	return ok && p.Voter
 }

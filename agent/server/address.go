@@ -12,10 +12,10 @@ import (
 
 // checkIngressAddress rejects declarations that would make the ingress's floating IP address clash with another use. It must
 // not be a host's address, lie in one of the mesh's own address ranges, or be the floating IP of a reflex rule.
-func checkIngressAddress(state *topology.State, members func() []gossip.Member, in intent.Intents) error {
+func checkIngressAddress(state *topology.State, members func() []gossip.Member, intents intent.Intents) error {
 	declared := topology.IngressOf(state).Address
-	if in.Ingress != nil {
-		declared = in.Ingress.Address
+	if intents.Ingress != nil {
+		declared = intents.Ingress.Address
 	}
 	p, err := netip.ParsePrefix(declared)
 	if err != nil {
@@ -23,13 +23,13 @@ func checkIngressAddress(state *topology.State, members func() []gossip.Member, 
 	}
 
 	addr := p.Addr()
-	for _, c := range addressClaimsToCheck(state, in) {
+	for _, c := range addressClaimsToCheck(state, intents) {
 		if c.Address == addr.String() {
 			return api.Invalidf("ingress.address: reflex %s claims %s too; delete that reflex first, or give one of the two another address", c.Rule.Name, addr)
 		}
 	}
 
-	if in.Ingress == nil {
+	if intents.Ingress == nil {
 		return nil
 	}
 	for _, m := range members() {
@@ -49,18 +49,18 @@ func checkIngressAddress(state *topology.State, members func() []gossip.Member, 
 // addressClaimsToCheck lists the floating IP addresses of reflex rules that must be compared with the ingress address. Those
 // of the submitted rules are always included. If the ingress is submitted too, its address may be new, so those of the
 // existing rules are added.
-func addressClaimsToCheck(state *topology.State, in intent.Intents) []topology.Claim {
-	claims := topology.ClaimsIn("", in.Reflexes)
-	for _, app := range in.Apps {
-		claims = append(claims, topology.ClaimsIn(app.Name, app.Reflexes)...)
+func addressClaimsToCheck(state *topology.State, intents intent.Intents) []topology.FloatingIPClaim {
+	claims := topology.FloatingIPClaimsInRules("", intents.Reflexes)
+	for _, app := range intents.Apps {
+		claims = append(claims, topology.FloatingIPClaimsInRules(app.Name, app.Reflexes)...)
 	}
-	if in.Ingress == nil {
+	if intents.Ingress == nil {
 		return claims
 	}
-	return append(claims, slices.DeleteFunc(topology.ClaimsOf(state), func(c topology.Claim) bool {
+	return append(claims, slices.DeleteFunc(topology.AllFloatingIPClaims(state), func(c topology.FloatingIPClaim) bool {
 		if c.App != "" {
-			return slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Name == c.App })
+			return slices.ContainsFunc(intents.Apps, func(a intent.App) bool { return a.Name == c.App })
 		}
-		return slices.ContainsFunc(in.Reflexes, func(r intent.Reflex) bool { return r.Name == c.Rule.Name })
+		return slices.ContainsFunc(intents.Reflexes, func(r intent.Reflex) bool { return r.Name == c.Rule.Name })
 	})...)
 }

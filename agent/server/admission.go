@@ -16,64 +16,64 @@ import (
 type admittedRequest struct {
 	// intents holds the validated declarations. For a caller who is not an administrator, it omits host settings that merely
 	// repeat what someone else has declared.
-	in intent.Intents
+	intents intent.Intents
 	// awaitData lists the apps into which the caller is about to copy data.
 	awaitData []string
 	// withNewHostSettings is the mesh's state as it would be with the request's "host" declarations applied.
-	withBlocks *topology.State
+	withNewHostSettings *topology.State
 	// waited is true if the checks had to wait for answers from hosts. The caller should then refresh its observations.
 	waited bool
 	// adminOnlyErr is set if part of the request needs administrator rights that the caller lacks. A read-only caller, who
 	// can only make a dry run, sees it as a warning instead of an error.
-	forAdmins error
+	adminOnlyErr error
 }
 
 // admit runs all checks of a declaration that the Raft state machine does not make itself. Both plan and apply call it.
-func (s *appsAPI) admit(r *http.Request, state *topology.State, req api.ApplyRequest) (a admittedRequest, err error) {
-	if a.in, err = api.CheckIntents(req.Intents); err != nil {
+func (aa *appsAPI) admit(r *http.Request, state *topology.State, req api.ApplyRequest) (a admittedRequest, err error) {
+	if a.intents, err = api.CheckIntents(req.Intents); err != nil {
 		return a, err
 	}
-	if err := cmp.Or(checkDeclarationAccess(r, state, req, a.in), checkTakeFromOtherSet(state, req), CheckPublished(state, s.view.pool.Members, a.in)); err != nil {
+	if err := cmp.Or(checkDeclarationAccess(r, state, req, a.intents), checkProjectTakeover(state, req), CheckPortAndAddressConflicts(state, aa.view.pool.Members, a.intents)); err != nil {
 		return a, err
 	}
 
 	if !isAdmin(r) {
-		a.in.Hosts = topology.WithoutForeignBlocks(state, req.Set, a.in.Hosts)
+		a.intents.Hosts = topology.WithoutForeignBlocks(state, req.Set, a.intents.Hosts)
 	}
-	blocks := topology.PutIntents{Intents: intent.Intents{Hosts: a.in.Hosts}, Set: req.Set, Prune: req.Prune}
-	a.forAdmins = cmp.Or(checkMeshBackupAccess(r, state, a.in.BackupTargets), checkHostBlocks(r, topology.Changes(state, blocks)))
-	if a.forAdmins != nil && rightsOf(r).Allows(topology.CanWrite) {
-		return a, a.forAdmins
+	blocks := topology.PutIntents{Intents: intent.Intents{Hosts: a.intents.Hosts}, Set: req.Set, Prune: req.Prune}
+	a.adminOnlyErr = cmp.Or(checkMeshBackupAccess(r, state, a.intents.BackupTargets), checkHostSettingsAccess(r, topology.Changes(state, blocks)))
+	if a.adminOnlyErr != nil && rightsOf(r).Allows(topology.CanWrite) {
+		return a, a.adminOnlyErr
 	}
 
 	if name, foreign := forbiddenSecretValue(r, state, req.Secrets); foreign && rightsOf(r).Allows(topology.CanWrite) {
 		return a, outOfScopeError(r, "apply the value of secret "+clip.Text(name))
 	}
 
-	a.awaitData, a.withBlocks = req.AwaitData, stateWithNewHostBlocks(state, req, a.in)
-	a.waited, err = s.view.checkMounts(r.Context(), state, a.withBlocks, a.in)
+	a.awaitData, a.withNewHostSettings = req.AwaitData, stateWithNewHostSettings(state, req, a.intents)
+	a.waited, err = aa.view.checkMounts(r.Context(), state, a.withNewHostSettings, a.intents)
 	return a, err
 }
 
 // warnings returns a response that has only the warnings about the request. The planner adds those about worker hosts.
 func (a admittedRequest) warnings(r *http.Request, state *topology.State, obs topology.Observations) (w api.ApplyResponse, err error) {
-	obs = topology.SupposeSettings(a.withBlocks, obs)
-	w.HostWarnings = hostWarnings(r, a.in, a.withBlocks, obs)
-	if a.forAdmins != nil {
-		w.HostWarnings = append(w.HostWarnings, a.forAdmins.Error())
+	obs = topology.AssumeSettingsApplied(a.withNewHostSettings, obs)
+	w.HostWarnings = hostWarnings(r, a.intents, a.withNewHostSettings, obs)
+	if a.adminOnlyErr != nil {
+		w.HostWarnings = append(w.HostWarnings, a.adminOnlyErr.Error())
 	}
 
-	empty := slices.DeleteFunc(slices.Clone(a.in.Apps), func(app intent.App) bool { return slices.Contains(a.awaitData, app.Name) })
-	w.EarlierData = planner.EarlierData(state, obs, intent.Intents{Apps: empty})
-	w.BackupWarnings = api.BackupWarnings(a.in, state, obs)
-	w.LinkWarnings = api.LinkWarnings(a.in, state)
-	w.UpdateWarnings = append(planner.MemberWarnings(state, a.in), planner.GapWarnings(state, a.in)...)
+	empty := slices.DeleteFunc(slices.Clone(a.intents.Apps), func(app intent.App) bool { return slices.Contains(a.awaitData, app.Name) })
+	w.EarlierData = planner.LeftoverDataWarnings(state, obs, intent.Intents{Apps: empty})
+	w.BackupWarnings = api.BackupWarnings(a.intents, state, obs)
+	w.LinkWarnings = api.LinkWarnings(a.intents, state)
+	w.UpdateWarnings = append(planner.MemberWarnings(state, a.intents), planner.UpdateDowntimeWarnings(state, a.intents)...)
 
 	if obs.Settled { // until all hosts have reported, some labels are not known
-		w.UnknownLabels = api.UnknownLabels(a.in, obs)
+		w.UnknownLabels = api.UnknownLabels(a.intents, obs)
 	}
-	w.UnknownLabels = append(w.UnknownLabels, api.UnknownPlaces(a.in, state)...)
-	w.Warnings, err = api.Warnings(a.in, state.Declared(""))
+	w.UnknownLabels = append(w.UnknownLabels, api.UnknownPlaces(a.intents, state)...)
+	w.Warnings, err = api.Warnings(a.intents, state.DeclarationsInSet(""))
 	return w, err
 }
 

@@ -25,15 +25,15 @@ import (
 type agentsAPI struct {
 	self    *mesh.Self
 	pool    *gossip.Pool
-	links   *mesh.Links
-	raft    *mesh.RaftSlot
-	waits   *mesh.AssignmentWaits
+	links   *mesh.HostConnections
+	raft    *mesh.LocalRaftServer
+	waits   *mesh.AssignmentWatcher
 	host    Host
 	leader  Leader
 	reports HostReports
-	grants  Grants
-	data    *data.Keeper
-	mirrors *mirrors.Keeper
+	grants  AgentRequestHandler
+	data    *data.Manager
+	mirrors *mirrors.Manager
 	access  *accessControl
 	log     *slog.Logger
 
@@ -44,12 +44,12 @@ type agentsAPI struct {
 
 // postReport takes a host's report at the leader. Only the host itself may
 // report for it.
-func (s *agentsAPI) postReport(r *http.Request, body []byte) (any, error) {
+func (aa *agentsAPI) postReport(r *http.Request, body []byte) (any, error) {
 	var rep api.Report
 	if err := decodeFromAgent(body, &rep); err != nil {
 		return nil, err
 	}
-	c, err := s.access.requireHost(r, rep.Host, "report")
+	c, err := aa.access.requireHost(r, rep.Host, "report")
 	if err != nil {
 		return nil, err
 	}
@@ -57,15 +57,15 @@ func (s *agentsAPI) postReport(r *http.Request, body []byte) (any, error) {
 		rep.HostID = mesh.CertID(r.TLS.PeerCertificates[0])
 	}
 
-	if !s.leader.Leading() {
-		return s.relayReport(r, rep)
+	if !aa.leader.Leading() {
+		return aa.relayReport(r, rep)
 	}
-	return s.grants.Report(rep), nil
+	return aa.grants.Report(rep), nil
 }
 
 // postReportChanges receives a host's report in the form of a diff. Only the leader accepts it. Other hosts reject it
 // instead of relaying it, and the sender then sends a full report.
-func (s *agentsAPI) postReportChanges(r *http.Request, body []byte) (any, error) {
+func (aa *agentsAPI) postReportChanges(r *http.Request, body []byte) (any, error) {
 	var changes api.ReportChanges
 	if err := decodeFromAgent(body, &changes); err != nil {
 		return nil, err
@@ -77,24 +77,24 @@ func (s *agentsAPI) postReportChanges(r *http.Request, body []byte) (any, error)
 	if !c.isHost(changes.Host) {
 		return nil, api.Errorf(api.CodeDenied, "report changes of host %s: only its own agent may", clip.Text(changes.Host))
 	}
-	if s.leader.Leading() {
-		if rep, ok := s.reports.Complete(changes, mesh.CertID(r.TLS.PeerCertificates[0]), len(body)); ok {
-			return s.grants.Report(rep), nil
+	if aa.leader.Leading() {
+		if rep, ok := aa.reports.Complete(changes, mesh.CertID(r.TLS.PeerCertificates[0]), len(body)); ok {
+			return aa.grants.Report(rep), nil
 		}
 	}
-	return nil, api.Errorf(api.CodeRejected, "report changes to %s: it lacks report %d; send a complete one", s.self.Name, changes.Base)
+	return nil, api.Errorf(api.CodeRejected, "report changes to %s: it lacks report %d; send a complete one", aa.self.Name, changes.Base)
 }
 
 // relayReport forwards a report to the leader, for a host that cannot reach the leader directly. The leader does not see the
 // original sender's certificate, so it trusts only voters to relay reports.
-func (s *agentsAPI) relayReport(r *http.Request, rep api.Report) (any, error) {
-	errNotLeader := api.Errorf(api.CodeNoLeader, "report to %s: it does not lead", s.self.Name)
-	node := s.raft.Node()
+func (aa *agentsAPI) relayReport(r *http.Request, rep api.Report) (any, error) {
+	errNotLeader := api.Errorf(api.CodeNoLeader, "report to %s: it does not lead", aa.self.Name)
+	node := aa.raft.Node()
 	if node == nil || forwardingHops(r) > 0 {
 		return nil, errNotLeader
 	}
 	st := node.Status()
-	if !mesh.FreshVoter(st) || st.LeaderAddr == "" || st.LeaderAddr == s.self.Addr() {
+	if !mesh.HasRecentLeaderContact(st) || st.LeaderAddr == "" || st.LeaderAddr == aa.self.Addr() {
 		return nil, errNotLeader
 	}
 
@@ -106,7 +106,7 @@ func (s *agentsAPI) relayReport(r *http.Request, rep api.Report) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp, err := s.links.HTTP.RoundTrip(req)
+	resp, err := aa.links.HTTP.RoundTrip(req)
 	if err != nil {
 		return nil, errNotLeader
 	}
@@ -121,7 +121,7 @@ func (s *agentsAPI) relayReport(r *http.Request, rep api.Report) (any, error) {
 
 // getAssignments is the blocking read of a host's assignments, served by any voter in contact
 // with the leader.
-func (s *agentsAPI) getAssignments(r *http.Request, _ []byte) (any, error) {
+func (aa *agentsAPI) getAssignments(r *http.Request, _ []byte) (any, error) {
 	host := r.URL.Query().Get("host")
 	c, err := callerOf(r)
 	if err != nil {
@@ -131,41 +131,41 @@ func (s *agentsAPI) getAssignments(r *http.Request, _ []byte) (any, error) {
 		return nil, api.Errorf(api.CodeDenied, "read assignments of host %s: only its own agent may", host)
 	}
 
-	if s.serve != nil {
-		if assigned, ok := s.serve(host); ok {
+	if aa.serve != nil {
+		if assigned, ok := aa.serve(host); ok {
 			return assigned, nil
 		}
 	}
-	if gone, ok := s.access.removedHostAssignments(r); ok {
+	if gone, ok := aa.access.removedHostAssignments(r); ok {
 		return gone, nil
 	}
 
-	after, err := mesh.ParseMark(r.URL.Query())
+	after, err := mesh.ParseAssignmentsVersion(r.URL.Query())
 	if err != nil {
 		return nil, err
 	}
 	if r.URL.Query().Get("confirm") == "true" {
-		return s.raft.SettledAssignments(r.Context(), host)
+		return aa.raft.LinearizableAssignments(r.Context(), host)
 	}
 
-	node := s.raft.Node()
-	if node == nil || !mesh.FreshVoter(node.Status()) {
-		return nil, api.Errorf(api.CodeNoLeader, "read assignments at %s: it is not in contact with the leader", s.self.Name)
+	node := aa.raft.Node()
+	if node == nil || !mesh.HasRecentLeaderContact(node.Status()) {
+		return nil, api.Errorf(api.CodeNoLeader, "read assignments at %s: it is not in contact with the leader", aa.self.Name)
 	}
-	assigned, err := s.waits.Await(r.Context(), node, mesh.AssignmentsRead{
+	assigned, err := aa.waits.Await(r.Context(), node, mesh.AssignmentsRequest{
 		Host: host, HostID: mesh.CertID(r.TLS.PeerCertificates[0]), After: after, Wait: mesh.ParseWait(r.URL.Query()),
 	})
 
 	// If the host already has these assignments and has sent the current Raft term, answer with JSON null, which it reads as
 	// "nothing has changed".
-	if err == nil && assigned.Index > 0 && after == (mesh.Mark{Era: assigned.Era, Index: assigned.Index}) && r.URL.Query().Get("term") == strconv.FormatUint(assigned.Term, 10) {
+	if err == nil && assigned.Index > 0 && after == (mesh.AssignmentsVersion{Era: assigned.Era, Index: assigned.Index}) && r.URL.Query().Get("term") == strconv.FormatUint(assigned.Term, 10) {
 		return (*topology.HostAssignments)(nil), nil
 	}
 	return assigned, err
 }
 
-// postVoterOrder starts or stops this host's Raft server at the leader's request.
-func (s *agentsAPI) postVoterOrder(r *http.Request, body []byte) (any, error) {
+// postStartOrStopRaft starts or stops this host's Raft server at the leader's request.
+func (aa *agentsAPI) postStartOrStopRaft(r *http.Request, body []byte) (any, error) {
 	var req api.VoterRequest
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
@@ -178,24 +178,24 @@ func (s *agentsAPI) postVoterOrder(r *http.Request, body []byte) (any, error) {
 		return nil, api.Errorf(api.CodeDenied, "start or end a raft server: only the leader may")
 	}
 
-	if err := mesh.CheckOrder(s.self.Identity, s.raft.ServerID(), req); err != nil {
+	if err := mesh.VerifyVoterRequest(aa.self.Identity, aa.raft.ServerID(), req); err != nil {
 		return nil, err
 	}
 	if !req.Run {
-		return nil, s.raft.End(r.Context(), req.Term)
+		return nil, aa.raft.StopAndWipe(r.Context(), req.Term)
 	}
-	if s.self.Worker() {
-		return nil, api.Errorf(api.CodeRejected, "start raft server: host %s is a worker", s.self.Name)
+	if aa.self.Worker() {
+		return nil, api.Errorf(api.CodeRejected, "start raft server: host %s is a worker", aa.self.Name)
 	}
-	if s.neverVoter {
-		return nil, api.Errorf(api.CodeRejected, "start raft server: voter is set to never on host %s", s.self.Name)
+	if aa.neverVoter {
+		return nil, api.Errorf(api.CodeRejected, "start raft server: voter is set to never on host %s", aa.self.Name)
 	}
-	return nil, s.raft.Open()
+	return nil, aa.raft.Open()
 }
 
 // postDuplicateName answers a host that cannot join gossip because its name is taken. The host that has the name answers
 // with its identity; any other host forwards the request to that one.
-func (s *agentsAPI) postDuplicateName(r *http.Request, body []byte) (any, error) {
+func (aa *agentsAPI) postDuplicateName(r *http.Request, body []byte) (any, error) {
 	var req api.Duplicate
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
@@ -208,43 +208,43 @@ func (s *agentsAPI) postDuplicateName(r *http.Request, body []byte) (any, error)
 		return nil, api.Errorf(api.CodeDenied, "look for a duplicate of host %s: only agents may", clip.Text(req.Host))
 	}
 
-	if req.Host != s.self.Name {
-		return s.relayDuplicateName(r, c, req)
+	if req.Host != aa.self.Name {
+		return aa.relayDuplicateName(r, c, req)
 	}
-	if joined, err := s.pool.JoinState(); !joined && err != nil || s.host.GivesWay() {
-		return nil, api.Errorf(api.CodeRejected, "look for a duplicate of host %s: this one is not in the mesh either", s.self.Name)
+	if joined, err := aa.pool.JoinState(); !joined && err != nil || aa.host.GivesWay() {
+		return nil, api.Errorf(api.CodeRejected, "look for a duplicate of host %s: this one is not in the mesh either", aa.self.Name)
 	}
-	if at, err := netip.ParseAddrPort(req.Addr); err == nil && req.ID == s.self.ID() && req.Life != s.self.Life {
-		s.host.NoteDuplicate(at.String(), req.Over)
+	if at, err := netip.ParseAddrPort(req.Addr); err == nil && req.ID == aa.self.ID() && req.Life != aa.self.Life {
+		aa.host.NoteDuplicate(at.String(), req.Over)
 	}
-	return api.Duplicate{Host: s.self.Name, ID: s.self.ID(), Life: s.self.Life, Addr: s.self.Addr()}, nil
+	return api.Duplicate{Host: aa.self.Name, ID: aa.self.ID(), Life: aa.self.Life, Addr: aa.self.Addr()}, nil
 }
 
-func (s *agentsAPI) relayDuplicateName(r *http.Request, c caller, req api.Duplicate) (any, error) {
-	h, known := gossip.Find(s.pool.Members(), req.Host)
+func (aa *agentsAPI) relayDuplicateName(r *http.Request, c caller, req api.Duplicate) (any, error) {
+	h, known := gossip.Find(aa.pool.Members(), req.Host)
 	if !c.isHost(req.Host) || !known || h.Status != gossip.StatusAlive || h.Tags[mesh.TagMesh] == "" {
 		return nil, api.Errorf(api.CodeNotFound, "look for a duplicate of host %s: it is not alive", clip.Text(req.Host))
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
 	var a api.Duplicate
-	err := s.links.To(h).Post(ctx, "/v1/duplicate", nil, req, &a)
+	err := aa.links.ClientForMember(h).Post(ctx, "/v1/duplicate", nil, req, &a)
 	return a, err
 }
 
 // serveCopyData serves the data of a copy to the host that it moves to. Errors are plain text,
 // which the other host shows in its report.
-func (s *agentsAPI) serveCopyData(w http.ResponseWriter, r *http.Request) {
-	h, err := s.copyDataHandler(r)
+func (aa *agentsAPI) serveCopyData(w http.ResponseWriter, r *http.Request) {
+	h, err := aa.copyDataHandler(r)
 	if err != nil {
-		s.log.Debug("hand over data of a copy", "error", err)
+		aa.log.Debug("hand over data of a copy", "error", err)
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
 	}
 	h.ServeHTTP(w, r)
 }
 
-func (s *agentsAPI) copyDataHandler(r *http.Request) (http.Handler, error) {
+func (aa *agentsAPI) copyDataHandler(r *http.Request) (http.Handler, error) {
 	c, err := callerOf(r)
 	if err != nil {
 		return nil, err
@@ -256,17 +256,17 @@ func (s *agentsAPI) copyDataHandler(r *http.Request) (http.Handler, error) {
 	if c.local || !c.isHost(c.peer.Host) {
 		return nil, api.Errorf(api.CodeDenied, "read data of transfer %d: only the agent of the host that the copy moves to may", id)
 	}
-	h, err := s.data.Serve(r.Context(), c.peer.Host, id)
+	h, err := aa.data.OutgoingTransferHandler(r.Context(), c.peer.Host, id)
 	if errors.Is(err, data.ErrNotOrdered) {
-		return nil, api.Errorf(api.CodeDenied, "read data of transfer %d from host %s to host %s: %v", id, s.self.Name, c.peer.Host, err)
+		return nil, api.Errorf(api.CodeDenied, "read data of transfer %d from host %s to host %s: %v", id, aa.self.Name, c.peer.Host, err)
 	}
 	return h, err
 }
 
 // serveMirror sends one update of a copy's data to the host that holds its mirror. Errors are plain text, as in
 // serveCopyData.
-func (s *agentsAPI) serveMirror(w http.ResponseWriter, r *http.Request) {
-	h, err := s.mirrorHandler(r)
+func (aa *agentsAPI) serveMirror(w http.ResponseWriter, r *http.Request) {
+	h, err := aa.mirrorHandler(r)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
@@ -274,7 +274,7 @@ func (s *agentsAPI) serveMirror(w http.ResponseWriter, r *http.Request) {
 	h.ServeHTTP(w, r)
 }
 
-func (s *agentsAPI) mirrorHandler(r *http.Request) (http.Handler, error) {
+func (aa *agentsAPI) mirrorHandler(r *http.Request) (http.Handler, error) {
 	c, err := callerOf(r)
 	if err != nil {
 		return nil, err
@@ -284,5 +284,5 @@ func (s *agentsAPI) mirrorHandler(r *http.Request) (http.Handler, error) {
 	if err != nil || n == nil || badID != nil || c.local || !c.isHost(c.peer.Host) {
 		return nil, mirrors.ErrNotOrdered
 	}
-	return s.mirrors.Serve(topology.Holder{Host: c.peer.Host, ID: id}, workload.CopyID{App: r.PathValue("app"), N: *n})
+	return aa.mirrors.MirrorUpdateHandler(topology.Holder{Host: c.peer.Host, ID: id}, workload.CopyID{App: r.PathValue("app"), N: *n})
 }

@@ -11,7 +11,7 @@ import (
 
 // postLeaseRenewal renews leases for a host. Any agent may forward the request: a forged one can
 // only keep a lease from expiring.
-func (s *agentsAPI) postLeaseRenewal(r *http.Request, body []byte) (any, error) {
+func (aa *agentsAPI) postLeaseRenewal(r *http.Request, body []byte) (any, error) {
 	var req api.LeaseRequest
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
@@ -28,21 +28,21 @@ func (s *agentsAPI) postLeaseRenewal(r *http.Request, body []byte) (any, error) 
 	default:
 		return nil, api.Errorf(api.CodeDenied, "renew leases of host %s: only its own agent may", clip.Text(req.Host))
 	}
-	good, err := s.grants.RenewLeases(r.Context(), req, id)
+	good, err := aa.grants.RenewLeases(r.Context(), req, id)
 	if err != nil {
 		return nil, err
 	}
 	return api.LeaseResponse{Leases: good}, nil
 }
 
-// postReflexPermit answers a host that asks the leader's permission for an automatic action with mesh-wide effects, such as
+// postActionPermission answers a host that asks the leader's permission for an automatic action with mesh-wide effects, such as
 // draining itself. The request must come from that host, directly or through a voter.
-func (s *agentsAPI) postReflexPermit(r *http.Request, body []byte) (any, error) {
+func (aa *agentsAPI) postActionPermission(r *http.Request, body []byte) (any, error) {
 	var req api.PermitRequest
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
-	if _, err := s.access.requireHost(r, req.Action.Host, "request a permit"); err != nil {
+	if _, err := aa.access.requireHost(r, req.Action.Host, "request a permit"); err != nil {
 		return nil, err
 	}
 	// The field Why appears in events as the author of the change. Workers are not trusted, so they must not be able to put
@@ -53,18 +53,18 @@ func (s *agentsAPI) postReflexPermit(r *http.Request, body []byte) (any, error) 
 	if req.Key == "" || len(req.Key) > api.MaxLoanKey {
 		return nil, api.Errorf(api.CodeInvalid, "request a permit: want a key of 1 to %d bytes", api.MaxLoanKey)
 	}
-	return s.grants.Permit(r.Context(), req)
+	return aa.grants.Permit(r.Context(), req)
 }
 
-// postActionBudgetLoan is a legacy route, used by agents of the oldest release. It grants a host rate-limit tokens for
+// postLegacyTokenRequest is a legacy route, used by agents of the oldest release. It grants a host rate-limit tokens for
 // automatic actions, and takes back unused ones. The request must come from that host, directly or through a voter.
 // Otherwise any host could declare another's tokens unused and defeat the limit.
-func (s *agentsAPI) postActionBudgetLoan(r *http.Request, body []byte) (any, error) {
+func (aa *agentsAPI) postLegacyTokenRequest(r *http.Request, body []byte) (any, error) {
 	var req api.LoanRequest
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
-	if _, err := s.access.requireHost(r, req.Host, "borrow"); err != nil {
+	if _, err := aa.access.requireHost(r, req.Host, "borrow"); err != nil {
 		return nil, err
 	}
 	if len(req.Key) > api.MaxLoanKey {
@@ -76,18 +76,18 @@ func (s *agentsAPI) postActionBudgetLoan(r *http.Request, body []byte) (any, err
 	if len(req.Settled) > api.MaxSettled {
 		return nil, api.Errorf(api.CodeInvalid, "borrow: %d loans are settled at once, the limit is %d", len(req.Settled), api.MaxSettled)
 	}
-	return s.grants.Lend(r.Context(), req)
+	return aa.grants.Lend(r.Context(), req)
 }
 
-// postReflexAction is a legacy route, used by agents of the oldest release. It commits an automatic action, such as a drain,
+// postLegacyAction is a legacy route, used by agents of the oldest release. It commits an automatic action, such as a drain,
 // for which the host has already obtained a rate-limit token.
-func (s *agentsAPI) postReflexAction(r *http.Request, body []byte) (any, error) {
+func (aa *agentsAPI) postLegacyAction(r *http.Request, body []byte) (any, error) {
 	var req api.ActRequest
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
-	if _, err := s.access.requireHost(r, req.Host, "act"); err != nil {
+	if _, err := aa.access.requireHost(r, req.Host, "act"); err != nil {
 		return nil, err
 	}
-	return api.ApplyResponse{}, s.grants.Act(r.Context(), req, r.Header.Get(api.HeaderRequest))
+	return api.ApplyResponse{}, aa.grants.Act(r.Context(), req, r.Header.Get(api.HeaderRequest))
 }

@@ -13,15 +13,15 @@ import (
 )
 
 // getHistory lists the versions in an app's history, the newest first.
-func (s *appsAPI) getHistory(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+func (aa *appsAPI) getHistory(r *http.Request, _ []byte) (any, error) {
+	state, err := aa.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	name := r.PathValue("app")
 	app, ok := state.App(name)
 	if !ok {
-		return nil, api.Errorf(api.CodeNotFound, "find app %q: no such app in mesh %s (ganglion status)", name, s.self.MeshName())
+		return nil, api.Errorf(api.CodeNotFound, "find app %q: no such app in mesh %s (ganglion status)", name, aa.self.MeshName())
 	}
 	return versionHistory(app), nil
 }
@@ -53,12 +53,12 @@ func versionHistory(app topology.App) []api.AppVersion {
 
 // postRollback takes an app back to an earlier version. After an automatic rollback it does nothing unless the request
 // names a version, because a second rollback would remove the good version.
-func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
+func (aa *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	var req api.RollbackRequest
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	state, err := s.raft.Settled(r.Context())
+	state, err := aa.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -68,39 +68,39 @@ func (s *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	out := api.RollbackResponse{From: before.Version}
 	out.Revision, out.Changes, out.Versions = state.Revision(), []intent.Change{}, map[string]string{name: before.Version}
 	if req.To == "" {
-		if out.GivenUp, out.Why = before.GivenUp(); out.GivenUp != "" {
-			out.Earlier = before.Earlier()
+		if out.GivenUp, out.Why = before.RolledBackVersion(); out.GivenUp != "" {
+			out.Earlier = before.DefaultRollbackVersion()
 			return out, nil
 		}
 	}
 
-	target, kept := before.Versions[cmp.Or(req.To, before.Earlier())]
+	target, kept := before.Versions[cmp.Or(req.To, before.DefaultRollbackVersion())]
 	if err := cmp.Or(checkRollbackAccess(r, state, before, target), checkRollbackTargetAccess(r, state, before, target)); err != nil && kept {
 		return nil, err
 	}
-	if err := before.CheckRollback(cmp.Or(req.To, before.Earlier())); err != nil && kept {
+	if err := before.CheckRollback(cmp.Or(req.To, before.DefaultRollbackVersion())); err != nil && kept {
 		return nil, api.Errorf(api.CodeRejected, "%v", err)
 	}
-	if err := s.packages.checkRollbackPackages(r.Context(), before, cmp.Or(req.To, before.Earlier())); err != nil {
+	if err := aa.packages.checkRollbackPackages(r.Context(), before, cmp.Or(req.To, before.DefaultRollbackVersion())); err != nil {
 		return nil, err
 	}
-	if parted := planner.PartedBy(before, before.Spec.WithVolumesOf(target)); kept && len(parted) > 0 && !req.PartVolumes {
-		return nil, &api.Error{Code: api.CodeRejected, Parted: parted, Message: "roll back: " + parted[0].Loss() + "; the files stay on their hosts; to go on anyway, say --yes"}
+	if parted := planner.VolumesDetachedBySpec(before, before.Spec.WithVolumesOf(target)); kept && len(parted) > 0 && !req.PartVolumes {
+		return nil, &api.Error{Code: api.CodeRejected, Parted: parted, Message: "roll back: " + parted[0].DescribeHiddenFiles() + "; the files stay on their hosts; to go on anyway, say --yes"}
 	}
 
 	cmd := topology.Rollback{App: name, To: req.To, At: time.Now().Unix()}
 	// Pin the rollback to the version that was authorized above. A concurrent apply could change what "the previous version"
 	// means.
 	if rightsOf(r).Scoped() {
-		cmd.To = cmp.Or(req.To, before.Earlier())
+		cmd.To = cmp.Or(req.To, before.DefaultRollbackVersion())
 	}
-	res, err := commit(r, s.raft, topology.Command{Rollback: &cmd})
+	res, err := commit(r, aa.raft, topology.Command{Rollback: &cmd})
 	if err != nil {
 		return nil, err
 	}
 
 	out.Revision = res.Revision
-	if node := s.raft.Node(); node != nil {
+	if node := aa.raft.Node(); node != nil {
 		if app, ok := node.State().App(name); ok {
 			out.Versions[name], out.BackupWarnings = app.Version, api.ProtectionWarnings(before.Spec, app.Spec)
 			out.Changes = intent.Diff(intent.Intents{Apps: []intent.App{before.Spec}}, intent.Intents{Apps: []intent.App{app.Spec}})

@@ -11,7 +11,7 @@ import (
 )
 
 // postMove moves a copy to another host, with its data if the app has volumes.
-func (s *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
+func (aa *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 	app := r.PathValue("app")
 	n, err := copyNumber(r)
 	if err != nil {
@@ -22,7 +22,7 @@ func (s *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 
-	state, obs, err := s.view.observedState(r.Context())
+	state, obs, err := aa.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +36,7 @@ func (s *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 	if _, ok := state.Host(req.Host); !ok {
 		return nil, api.Errorf(api.CodeNotFound, "move %s: no host %q in mesh %s (ganglion hosts)", key, req.Host, state.MeshName())
 	}
-	if why := planner.MoveTo(state, obs, key, req.Host); why != "" {
+	if why := planner.WhyCopyCannotMoveTo(state, obs, key, req.Host); why != "" {
 		return nil, api.Errorf(api.CodeRejected, "move %s: host %s is ruled out: %s", key, req.Host, why)
 	}
 
@@ -44,41 +44,41 @@ func (s *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 	from, _ := state.Placement(key)
 	a, _ := state.App(app)
 	hasData := a.KeepsData()
-	if g := state.Group(app); g != nil {
-		if homes := state.HomesOf(g); len(homes) > 0 && !state.Stranded(homes[0].Home) {
+	if g := state.ColocationGroup(app); g != nil {
+		if homes := state.DataLocationsOf(g); len(homes) > 0 && !state.DataHostIsGone(homes[0].Home) {
 			hasData, from.Host = true, homes[0].Host
 		}
 	}
 	if hasData && !req.Empty && from.Host != "" && from.Host != req.Host && !obs.Hosts[from.Host].Alive {
-		remedies := planner.RemediesFor(state, obs, groupCopyWithMirror(state, key), req.Host)
+		remedies := planner.RemediesFor(state, obs, findMirroredCopyInGroup(state, key), req.Host)
 		return nil, api.Errorf(api.CodeRejected, "move %s: host %s has its data and is off; start that host%s", key, from.Host, remedies)
 	}
-	if h, ok := a.Home(key.N); ok && state.Stranded(h) && !req.Empty && !req.Restore {
+	if h, ok := a.DataLocation(key.N); ok && state.DataHostIsGone(h) && !req.Empty && !req.Restore {
 		return nil, api.Errorf(api.CodeRejected, "move %s: its data is on host %s, which is not in the mesh%s", key, h.Host, planner.RemediesFor(state, obs, key, req.Host))
 	}
 
-	left := slices.DeleteFunc(s.view.dataOutsideVolumes(state, app), func(d topology.AppData) bool { return d.Host != from.Host || d.Host == req.Host })
-	res, err := commit(r, s.raft, topology.Command{MoveCopy: &topology.MoveCopy{App: app, N: key.N, Host: req.Host, Empty: req.Empty, Restore: req.Restore}})
-	return api.MoveResponse{Revision: res.Revision, Copy: key.String(), From: from.Host, To: req.Host, Left: left, Group: appGroupMembers(state, app), Warning: planner.Crowding(state, obs, key, req.Host)}, err
+	left := slices.DeleteFunc(aa.view.dataOutsideVolumes(state, app), func(d topology.AppData) bool { return d.Host != from.Host || d.Host == req.Host })
+	res, err := commit(r, aa.raft, topology.Command{MoveCopy: &topology.MoveCopy{App: app, N: key.N, Host: req.Host, Empty: req.Empty, Restore: req.Restore}})
+	return api.MoveResponse{Revision: res.Revision, Copy: key.String(), From: from.Host, To: req.Host, Left: left, Group: appGroupMembers(state, app), Warning: planner.QuorumRiskWarningForMove(state, obs, key, req.Host)}, err
 }
 
 // appGroupMembers returns the apps in the group of an app, or nil.
 func appGroupMembers(state *topology.State, app string) []string {
-	if g := state.Group(app); g != nil {
+	if g := state.ColocationGroup(app); g != nil {
 		return g.Apps
 	}
 	return nil
 }
 
-// groupCopyWithMirror chooses a copy that has a mirror from among the apps that must run on the same host as the given copy.
+// findMirroredCopyInGroup chooses a copy that has a mirror from among the apps that must run on the same host as the given copy.
 // It prefers the given copy, and also falls back to it if none has a mirror.
-func groupCopyWithMirror(state *topology.State, key topology.CopyKey) topology.CopyKey {
-	g := state.Group(key.App)
+func findMirroredCopyInGroup(state *topology.State, key topology.CopyKey) topology.CopyKey {
+	g := state.ColocationGroup(key.App)
 	if g == nil {
 		return key
 	}
-	homes := slices.DeleteFunc(state.HomesOf(g), func(h topology.AppHome) bool { return len(h.Holders) == 0 })
-	if len(homes) == 0 || slices.ContainsFunc(homes, func(h topology.AppHome) bool { return h.Key() == key }) {
+	homes := slices.DeleteFunc(state.DataLocationsOf(g), func(h topology.CopyDataLocation) bool { return len(h.Holders) == 0 })
+	if len(homes) == 0 || slices.ContainsFunc(homes, func(h topology.CopyDataLocation) bool { return h.Key() == key }) {
 		return key
 	}
 	return homes[0].Key()
@@ -94,7 +94,7 @@ func copyToMove(state *topology.State, app string, n *int) (topology.CopyKey, er
 		return topology.CopyKey{App: app, N: *n}, nil
 	}
 
-	if state.Group(app) != nil { // the whole group moves together, so any copy of the app will do
+	if state.ColocationGroup(app) != nil { // the whole group moves together, so any copy of the app will do
 		for _, p := range state.PlacementsOf(app) {
 			if !p.Surge {
 				return p.Key(), nil
@@ -103,7 +103,7 @@ func copyToMove(state *topology.State, app string, n *int) (topology.CopyKey, er
 		return topology.CopyKey{App: app}, nil
 	}
 
-	if a.Spec.PerHost && !slices.ContainsFunc(a.Homes, state.Stranded) {
+	if a.Spec.PerHost && !slices.ContainsFunc(a.Homes, state.DataHostIsGone) {
 		return topology.CopyKey{}, api.Errorf(api.CodeInvalid, "move app %s: it has a copy on every host (per_host)", app)
 	}
 	numbers := map[int]bool{}
@@ -114,7 +114,7 @@ func copyToMove(state *topology.State, app string, n *int) (topology.CopyKey, er
 	}
 	if len(numbers) == 0 {
 		for _, h := range a.Homes { // no copy is placed, so consider those whose data is on a removed host
-			if !a.Spec.PerHost || state.Stranded(h) {
+			if !a.Spec.PerHost || state.DataHostIsGone(h) {
 				numbers[h.N] = true
 			}
 		}

@@ -19,27 +19,27 @@ import (
 )
 
 // postBackup asks for a backup of each copy of an app, or of one.
-func (s *appsAPI) postBackup(r *http.Request, _ []byte) (any, error) {
+func (aa *appsAPI) postBackup(r *http.Request, _ []byte) (any, error) {
 	n, err := copyNumber(r)
 	if err != nil {
 		return nil, err
 	}
-	res, err := commit(r, s.raft, topology.Command{Backup: &topology.RequestBackup{App: r.PathValue("app"), N: n}})
+	res, err := commit(r, aa.raft, topology.Command{Backup: &topology.RequestBackup{App: r.PathValue("app"), N: n}})
 	return api.BackupResponse{Revision: res.Revision}, err
 }
 
 // postVerifyBackup starts a test restore of the last backup of each copy of an app, or of one copy.
-func (s *appsAPI) postVerifyBackup(r *http.Request, _ []byte) (any, error) {
+func (aa *appsAPI) postVerifyBackup(r *http.Request, _ []byte) (any, error) {
 	n, err := copyNumber(r)
 	if err != nil {
 		return nil, err
 	}
-	state, obs, err := s.view.observedState(r.Context())
+	state, obs, err := aa.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	name := r.PathValue("app")
-	proofs, err := planner.ProofsOf(state, obs, name, n)
+	proofs, err := planner.PlanRestoreTests(state, obs, name, n)
 	if err != nil {
 		return nil, api.Errorf(api.CodeRejected, "verify %s: %v", clip.Text(name), err)
 	}
@@ -49,7 +49,7 @@ func (s *appsAPI) postVerifyBackup(r *http.Request, _ []byte) (any, error) {
 	r.Header.Del(api.HeaderRequest)
 	resp := api.VerifyResponse{Revisions: map[string]uint64{}}
 	for _, o := range proofs {
-		res, err := commit(r, s.raft, topology.Command{BeginOneOff: &o})
+		res, err := commit(r, aa.raft, topology.Command{BeginOneOff: &o})
 		if err != nil {
 			return nil, err
 		}
@@ -60,7 +60,7 @@ func (s *appsAPI) postVerifyBackup(r *http.Request, _ []byte) (any, error) {
 
 // postRecover restarts a copy with its data taken from a mirror, from a backup, or from an old data directory that a host
 // has retained.
-func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
+func (aa *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	n, err := copyNumber(r)
 	if err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	state, err := s.raft.Settled(r.Context())
+	state, err := aa.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -81,8 +81,8 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	}
 	// This is a recovery from mirrors, and the app must run on one host together with others. They are all recovered at
 	// once, so address the request to one that has a mirror.
-	if state.Group(name) != nil && req.Backup == nil && req.Kept == "" {
-		mirrored := groupCopyWithMirror(state, topology.CopyKey{App: name, N: *cmp.Or(n, new(0))})
+	if state.ColocationGroup(name) != nil && req.Backup == nil && req.Kept == "" {
+		mirrored := findMirroredCopyInGroup(state, topology.CopyKey{App: name, N: *cmp.Or(n, new(0))})
 		name, n = mirrored.App, &mirrored.N
 	}
 	into, _ := state.App(name)
@@ -100,20 +100,20 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 
 	// Find the source of its data.
 	resp, move := api.RecoverResponse{Copy: key.String()}, topology.MoveCopy{App: key.App, N: key.N, Host: req.Host}
-	if move.Source, err = s.findRestoreSource(r, state, key, req, &resp); err != nil {
+	if move.Source, err = aa.findRestoreSource(r, state, key, req, &resp); err != nil {
 		return nil, err
 	}
 	if oneDump && move.Source.Dump != "" {
-		return s.loadDumpIntoPeers(r, name, req, resp)
+		return aa.loadDumpIntoPeers(r, name, req, resp)
 	}
 
 	// Choose the host, from fresh observations.
-	s.awaitDataHostStatus(r.Context(), state, key)
-	state, obs, err := s.view.observedState(r.Context()) // read the state again, because the wait may have taken seconds
+	aa.awaitDataHostStatus(r.Context(), state, key)
+	state, obs, err := aa.view.observedState(r.Context()) // read the state again, because the wait may have taken seconds
 	if err != nil {
 		return nil, err
 	}
-	if move, err = planner.Recovery(state, obs, move); err != nil {
+	if move, err = planner.ResolveRecoveryRequest(state, obs, move); err != nil {
 		return nil, api.Errorf(api.CodeRejected, "recover %s: %v", key, err)
 	}
 	if err := checkRestoreHost(r, state, move, req.Host); err != nil {
@@ -125,16 +125,16 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 
 	// Describe the recovery, with its warnings.
 	app, _ := state.App(key.App)
-	home, _ := app.Home(key.N)
+	home, _ := app.DataLocation(key.N)
 	move.Source.Interrupts = move.Source.Dump != "" && home.Replaced != "" && obs.Hosts[home.Host].Copies[key].Loading
 	resp.From, resp.To, resp.Holder, resp.Taken = home.Host, move.Host, move.Source.Holder.Host, time.UnixMilli(move.Source.Taken).UTC()
-	resp.Group, resp.Waits = appGroupMembers(state, key.App), planner.RecoveryWaits(state, obs, move)
+	resp.Group, resp.Waits = appGroupMembers(state, key.App), planner.WhyRecoveryMustWait(state, obs, move)
 	resp.Warnings = append(planner.RecoveryWarnings(state, obs, move), resp.Doubt.Warnings()...)
 	if move.Source.Holder.ID != 0 && !req.WithProject {
-		resp.Warnings = append(resp.Warnings, planner.ProjectWarnings(state, obs, move)...)
+		resp.Warnings = append(resp.Warnings, planner.WarningsForComposeSiblings(state, obs, move)...)
 	}
 	if !req.WithPeers {
-		resp.Warnings = append(resp.Warnings, planner.PeerWarnings(state, obs, key, move.Source)...)
+		resp.Warnings = append(resp.Warnings, planner.ClusteredAppRestoreWarnings(state, obs, key, move.Source)...)
 	}
 	if k := resp.Kept; k != nil && k.Copy == key && k.Relation == topology.RelationUnrelated {
 		resp.Warnings = append(resp.Warnings, fmt.Sprintf("the kept data %s is unrelated to the present data of %s, and may be that of a deleted app", k.ID, key))
@@ -146,19 +146,19 @@ func (s *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	if req.DryRun {
 		return resp, nil
 	}
-	res, err := commit(r, s.raft, topology.Command{MoveCopy: &move})
+	res, err := commit(r, aa.raft, topology.Command{MoveCopy: &move})
 	resp.Revision = res.Revision
 	return resp, err
 }
 
 // loadDumpIntoPeers restores a database dump into a running, self-replicating app. The dump is fed to the copy that has the
 // primary role. resp.Backup must already identify the dump.
-func (s *appsAPI) loadDumpIntoPeers(r *http.Request, app string, req api.RecoverRequest, resp api.RecoverResponse) (any, error) {
-	state, obs, err := s.view.observedState(r.Context())
+func (aa *appsAPI) loadDumpIntoPeers(r *http.Request, app string, req api.RecoverRequest, resp api.RecoverResponse) (any, error) {
+	state, obs, err := aa.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	load, err := planner.LoadOf(state, obs, app, req.Host, topology.Load{Target: resp.Backup.Target, Snapshot: resp.Backup.ID})
+	load, err := planner.PlanDumpImport(state, obs, app, req.Host, topology.Load{Target: resp.Backup.Target, Snapshot: resp.Backup.ID})
 	if err != nil {
 		return nil, api.Errorf(api.CodeRejected, "restore %s: %v", app, err)
 	}
@@ -172,7 +172,7 @@ func (s *appsAPI) loadDumpIntoPeers(r *http.Request, app string, req api.Recover
 	if req.DryRun {
 		return resp, nil
 	}
-	res, err := commit(r, s.raft, topology.Command{BeginOneOff: &load})
+	res, err := commit(r, aa.raft, topology.Command{BeginOneOff: &load})
 	resp.Revision = res.Revision
 	return resp, err
 }
@@ -180,28 +180,28 @@ func (s *appsAPI) loadDumpIntoPeers(r *http.Request, app string, req api.Recover
 // passwordWarning warns that restored data may contain other passwords than the app expects. It does so if the app's secrets
 // or environment differ from those of the app that was backed up. Databases typically read such passwords only when they
 // first initialize their data.
-func passwordWarning(state *topology.State, b api.Backup, into intent.App) []string {
+func passwordWarning(state *topology.State, b api.Backup, destApp intent.App) []string {
 	name, _, _ := strings.Cut(b.Copy, "/")
 	from, _ := state.App(name)
-	if len(into.Secrets)+len(into.Run.Env) == 0 || maps.Equal(from.Spec.Secrets, into.Secrets) && maps.Equal(from.Spec.Run.Env, into.Run.Env) {
+	if len(destApp.Secrets)+len(destApp.Run.Env) == 0 || maps.Equal(from.Spec.Secrets, destApp.Secrets) && maps.Equal(from.Spec.Run.Env, destApp.Run.Env) {
 		return nil
 	}
-	return []string{fmt.Sprintf("the data keeps the users and passwords of %s; if %s has others, change them in the data after the restore", clip.Text(name), into.Name)}
+	return []string{fmt.Sprintf("the data keeps the users and passwords of %s; if %s has others, change them in the data after the restore", clip.Text(name), destApp.Name)}
 }
 
 // backupContentWarnings warns if a backup comes from another mesh, is a dump, or has directories for which the app has no
 // volume.
-func backupContentWarnings(b api.Backup, into intent.App) (warnings []string) {
+func backupContentWarnings(b api.Backup, destApp intent.App) (warnings []string) {
 	if b.Foreign {
 		warnings = append(warnings, "backup "+b.ID+" is of another mesh with the same name")
 	}
-	if b.Dump && len(into.Volumes) > 0 { // this warning does not apply to loadDumpIntoPeers, which passes an empty app
+	if b.Dump && len(destApp.Volumes) > 0 { // this warning does not apply to loadDumpIntoPeers, which passes an empty app
 		warnings = append(warnings, "backup "+b.ID+" is a dump, and is loaded into empty volumes; files beside the database stay with the former data")
 	}
 	saved := strings.Fields(string(b.Volumes))
 	for _, dir := range saved {
-		if len(saved) > 1 && !slices.Contains(into.VolumeDirs(), dir) {
-			warnings = append(warnings, fmt.Sprintf("backup %s has the directory %s, and %s has no such volume, so it will not see those files", b.ID, clip.Text(dir), into.Name))
+		if len(saved) > 1 && !slices.Contains(destApp.VolumeDirs(), dir) {
+			warnings = append(warnings, fmt.Sprintf("backup %s has the directory %s, and %s has no such volume, so it will not see those files", b.ID, clip.Text(dir), destApp.Name))
 		}
 	}
 	return warnings
@@ -209,12 +209,12 @@ func backupContentWarnings(b api.Backup, into intent.App) (warnings []string) {
 
 // findRestoreSource looks up the backup or the retained data directory that a recovery request names, and adds it to the
 // response. If the request names neither, it returns the zero Source, and the copy is recovered from a mirror.
-func (s *appsAPI) findRestoreSource(r *http.Request, state *topology.State, key topology.CopyKey, req api.RecoverRequest, resp *api.RecoverResponse) (topology.Source, error) {
+func (aa *appsAPI) findRestoreSource(r *http.Request, state *topology.State, key topology.CopyKey, req api.RecoverRequest, resp *api.RecoverResponse) (topology.Source, error) {
 	switch {
 	case req.Backup != nil && req.Kept != "":
 		return topology.Source{}, api.Errorf(api.CodeInvalid, "recover %s: name a backup or kept data, not both", key)
 	case req.Backup != nil:
-		series, doubt, err := s.findBackups(r, state, key, *req.Backup)
+		series, doubt, err := aa.findBackups(r, state, key, *req.Backup)
 		if err != nil {
 			return topology.Source{}, err
 		}
@@ -230,7 +230,7 @@ func (s *appsAPI) findRestoreSource(r *http.Request, state *topology.State, key 
 	case rightsOf(r).Scoped() || rightsOf(r).Confined: // an earlier app of that name may have belonged to another operator
 		return topology.Source{}, outOfScopeError(r, "restore kept data")
 	}
-	k, err := s.view.findKeptData(r.Context(), "restore", req.Kept)
+	k, err := aa.view.findRetainedData(r.Context(), "restore", req.Kept)
 	resp.Kept = &k
 	return topology.Source{Holder: topology.Holder{Host: k.Host}, Kept: k.ID, Taken: k.Written.UnixMilli(), Lineage: k.Lineage}, err
 }
@@ -252,19 +252,19 @@ func appThatLoadsDump(state *topology.State, key topology.CopyKey, b api.Backup)
 	return "", api.Errorf(api.CodeRejected, "restore %s: backup %s is a dump, and the app has no command that reads it; declare backup.dump, or take another backup with --id", key, b.ID)
 }
 
-// homeFailureTimeout is how long gossip may take to notice the death of a copy's home, the host that has its data.
-const homeFailureTimeout = 15 * time.Second
+// dataHostFailureTimeout is how long gossip may take to notice the death of a copy's home, the host that has its data.
+const dataHostFailureTimeout = 15 * time.Second
 
 // awaitDataHostStatus waits until the host that has a copy's data reports again, or gossip marks it as failed. A host that
 // has just died would otherwise still count as alive.
-func (s *appsAPI) awaitDataHostStatus(ctx context.Context, state *topology.State, key topology.CopyKey) {
-	ctx, cancel := context.WithTimeout(ctx, homeFailureTimeout)
+func (aa *appsAPI) awaitDataHostStatus(ctx context.Context, state *topology.State, key topology.CopyKey) {
+	ctx, cancel := context.WithTimeout(ctx, dataHostFailureTimeout)
 	defer cancel()
 	app, _ := state.App(key.App)
-	home, _ := app.Home(key.N)
+	home, _ := app.DataLocation(key.N)
 	const tick = 250 * time.Millisecond // polling interval; a report that arrives within the first tick may predate this call
-	for after := time.Now().Add(tick); s.view.leader.Observations(state).Hosts[home.Host].Alive && sleep.For(ctx, tick); {
-		if s.view.reports.Of(home.Host, time.Now()).Age < time.Since(after) {
+	for after := time.Now().Add(tick); aa.view.leader.Observations(state).Hosts[home.Host].Alive && sleep.For(ctx, tick); {
+		if aa.view.reports.Of(home.Host, time.Now()).Age < time.Since(after) {
 			return
 		}
 	}
@@ -273,13 +273,13 @@ func (s *appsAPI) awaitDataHostStatus(ctx context.Context, state *topology.State
 // checkRestoreHost guards against restoring a backup on a worker, which is a less trusted host. The worker would receive the
 // credentials for the whole backup repository. So the user must name the worker explicitly, and must have rights for the
 // whole mesh.
-func checkRestoreHost(r *http.Request, state *topology.State, move topology.MoveCopy, named string) error {
+func checkRestoreHost(r *http.Request, state *topology.State, move topology.MoveCopy, requestedHost string) error {
 	switch to, _ := state.Host(move.Host); {
 	case !to.Worker || move.Source.Target == "":
 		return nil
 	case rightsOf(r).Scoped():
 		return outOfScopeError(r, "restore a backup on the worker "+to.Name)
-	case named == "":
+	case requestedHost == "":
 		return api.Errorf(api.CodeRejected, "restore %s: host %s is a worker, and would get the credentials of backup target %s, which open all its backups; name another host with --host, or this one if you trust it",
 			topology.CopyKey{App: move.App, N: move.N}, to.Name, move.Source.Target)
 	}
@@ -306,58 +306,58 @@ func copyToRecover(state *topology.State, app string, n *int) (topology.CopyKey,
 
 // findBackups searches the backup repositories for the backup that the user has asked for. That backup is last in the
 // returned list, after its predecessors. The second result warns if the choice was not clear-cut.
-func (s *appsAPI) findBackups(r *http.Request, state *topology.State, key topology.CopyKey, want api.BackupChoice) (_ []api.Backup, none api.BackupDoubt, _ error) {
-	want.Of = cmp.Or(want.Of, key.String())
-	name, _, _ := strings.Cut(want.Of, "/")
+func (aa *appsAPI) findBackups(r *http.Request, state *topology.State, key topology.CopyKey, choice api.BackupChoice) (_ []api.Backup, ambiguity api.BackupDoubt, _ error) {
+	choice.Of = cmp.Or(choice.Of, key.String())
+	name, _, _ := strings.Cut(choice.Of, "/")
 	if err := checkCoveredByRights(r, "restore a backup of", name); err != nil {
-		return nil, none, err
+		return nil, ambiguity, err
 	}
 
 	app, _ := state.App(name)
 	declared, _ := app.Spec.Backup()
-	if rightsOf(r).Scoped() && (want.Mesh != "" || declared.To == "" || cmp.Or(want.Target, declared.To) != declared.To) {
-		return nil, none, outOfScopeError(r, "restore from another mesh, or from a target that the app does not declare")
+	if rightsOf(r).Scoped() && (choice.Mesh != "" || declared.To == "" || cmp.Or(choice.Target, declared.To) != declared.To) {
+		return nil, ambiguity, outOfScopeError(r, "restore from another mesh, or from a target that the app does not declare")
 	}
-	if into, _ := state.App(key.App); rightsOf(r).Confined && topology.MixesKinds(app.Spec, into.Spec) {
-		return nil, none, outOfScopeError(r, "restore files between an image and a program of the hosts")
+	if into, _ := state.App(key.App); rightsOf(r).Confined && topology.MixesContainerAndNative(app.Spec, into.Spec) {
+		return nil, ambiguity, outOfScopeError(r, "restore files between an image and a program of the hosts")
 	}
 
-	list, err := s.backups.List(r.Context(), state, api.BackupQuery{Target: cmp.Or(want.Target, declared.To), Of: want.Of, Mesh: want.Mesh})
+	list, err := aa.backups.List(r.Context(), state, api.BackupQuery{Target: cmp.Or(choice.Target, declared.To), Of: choice.Of, Mesh: choice.Mesh})
 	if err != nil {
-		return nil, none, err
+		return nil, ambiguity, err
 	}
 	for _, t := range list.Targets {
 		if t.Error != "" { // refuse, because the unreadable target may have a newer backup
-			return nil, none, api.Errorf(api.CodeRejected, "restore %s: backup target %s: %s", key, t.Name, backupTargetErrorText(r, t.Error))
+			return nil, ambiguity, api.Errorf(api.CodeRejected, "restore %s: backup target %s: %s", key, t.Name, backupTargetErrorText(r, t.Error))
 		}
 	}
 
 	if rightsOf(r).Scoped() {
 		list.Backups = slices.DeleteFunc(list.Backups, func(b api.Backup) bool { return b.Foreign })
 	}
-	return chooseBackups(state, list.Backups, key, want)
+	return chooseBackups(state, list.Backups, key, choice)
 }
 
 // chooseBackups picks the backup to restore, by the ID or time that the user has given. That backup is last in the returned
 // list, after the earlier backups of the same data.
-func chooseBackups(state *topology.State, list []api.Backup, key topology.CopyKey, want api.BackupChoice) (_ []api.Backup, none api.BackupDoubt, _ error) {
-	of := clip.Text(want.Of)
-	if want.ID != "" {
-		list = slices.DeleteFunc(list, func(b api.Backup) bool { return b.ID != want.ID })
+func chooseBackups(state *topology.State, list []api.Backup, key topology.CopyKey, choice api.BackupChoice) (_ []api.Backup, ambiguity api.BackupDoubt, _ error) {
+	subject := clip.Text(choice.Of)
+	if choice.ID != "" {
+		list = slices.DeleteFunc(list, func(b api.Backup) bool { return b.ID != choice.ID })
 	}
 	switch {
 	case len(list) == 0:
-		return nil, none, api.Errorf(api.CodeNotFound, "restore %s: there is no such backup of %s (ganglion backup list %[2]s)", key, of)
+		return nil, ambiguity, api.Errorf(api.CodeNotFound, "restore %s: there is no such backup of %s (ganglion backup list %[2]s)", key, subject)
 	case slices.ContainsFunc(list, func(b api.Backup) bool { return b.Copy != list[0].Copy }):
-		return nil, none, api.Errorf(api.CodeInvalid, "restore %s: several copies of %s have backups; name one, as in %s", key, of, clip.Text(list[0].Copy))
+		return nil, ambiguity, api.Errorf(api.CodeInvalid, "restore %s: several copies of %s have backups; name one, as in %s", key, subject, clip.Text(list[0].Copy))
 	}
 
 	var saved topology.CopyKey
 	_ = saved.UnmarshalText([]byte(list[0].Copy)) // if this is not a copy's name, the lookups below simply find nothing
 	app, _ := state.App(saved.App)
-	home, _ := app.Home(saved.N)
-	if series, doubt := api.ChooseSeries(list, cmp.Or(state.DumpSeries(app), home.Lineage), want.At); len(series) > 0 {
+	home, _ := app.DataLocation(saved.N)
+	if series, doubt := api.ChooseSeries(list, cmp.Or(state.HistoryIDForDumps(app), home.Lineage), choice.At); len(series) > 0 {
 		return series, doubt, nil
 	}
-	return nil, none, api.Errorf(api.CodeNotFound, "restore %s: the oldest backup of %s is of %s (ganglion backup list %[2]s)", key, of, list[0].Taken.UTC().Format(time.RFC3339))
+	return nil, ambiguity, api.Errorf(api.CodeNotFound, "restore %s: the oldest backup of %s is of %s (ganglion backup list %[2]s)", key, subject, list[0].Taken.UTC().Format(time.RFC3339))
 }

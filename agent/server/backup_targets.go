@@ -16,13 +16,13 @@ import (
 
 // backupTargetsAPI serves the backup targets, at the leader.
 type backupTargetsAPI struct {
-	raft   *mesh.RaftSlot
-	keeper *backups.Keeper
+	raft    *mesh.LocalRaftServer
+	backups *backups.Manager
 }
 
 // getBackups lists backups. An operator whose token is limited to some apps sees only their backups, and only of this mesh.
-func (s *backupTargetsAPI) getBackups(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+func (a *backupTargetsAPI) getBackups(r *http.Request, _ []byte) (any, error) {
+	state, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -39,7 +39,7 @@ func (s *backupTargetsAPI) getBackups(r *http.Request, _ []byte) (any, error) {
 		return nil, outOfScopeError(r, "list the backups of another mesh")
 	}
 
-	list, err := s.keeper.List(r.Context(), state, q)
+	list, err := a.backups.List(r.Context(), state, q)
 	if err != nil {
 		return nil, err
 	}
@@ -62,44 +62,44 @@ func backupTargetErrorText(r *http.Request, why string) string {
 }
 
 // postIntegrityCheck starts an integrity check of a backup target.
-func (s *backupTargetsAPI) postIntegrityCheck(r *http.Request, body []byte) (any, error) {
+func (a *backupTargetsAPI) postIntegrityCheck(r *http.Request, body []byte) (any, error) {
 	var req api.CheckRequest
 	if len(body) > 0 {
 		if err := Decode(body, &req); err != nil {
 			return nil, err
 		}
 	}
-	state, err := s.raft.Settled(r.Context())
+	state, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	if req.ReadAll {
-		return s.keeper.CheckAll(state, r.PathValue("name"))
+		return a.backups.RequestFullRepositoryCheck(state, r.PathValue("name"))
 	}
-	return s.keeper.Check(state, r.PathValue("name"))
+	return a.backups.RequestRepositoryCheck(state, r.PathValue("name"))
 }
 
 // getIntegrityCheck returns the report of the last check of a target.
-func (s *backupTargetsAPI) getIntegrityCheck(r *http.Request, _ []byte) (any, error) {
-	return s.keeper.Checked(r.PathValue("name")), nil
+func (a *backupTargetsAPI) getIntegrityCheck(r *http.Request, _ []byte) (any, error) {
+	return a.backups.LastCheckReport(r.PathValue("name")), nil
 }
 
 // postMeshBackup begins a backup of the mesh to a target.
-func (s *backupTargetsAPI) postMeshBackup(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+func (a *backupTargetsAPI) postMeshBackup(r *http.Request, _ []byte) (any, error) {
+	state, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	return s.keeper.SaveMesh(state, r.PathValue("name"))
+	return a.backups.RequestMeshStateBackup(state, r.PathValue("name"))
 }
 
 // postInitRepository makes a backup target adopt the repository at its location, or initialise a new one.
-func (s *backupTargetsAPI) postInitRepository(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+func (a *backupTargetsAPI) postInitRepository(r *http.Request, _ []byte) (any, error) {
+	state, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	return s.keeper.Init(state, r.PathValue("name"))
+	return a.backups.RequestRepositoryInit(state, r.PathValue("name"))
 }
 
 // checkMeshBackupAccess keeps users who logged in with a token from adding or changing a backup target that stores the
@@ -110,9 +110,9 @@ func checkMeshBackupAccess(r *http.Request, state *topology.State, targets []int
 	}
 	for _, t := range targets {
 		stored, _ := state.BackupTarget(t.Name)
-		is, _ := json.Marshal(t) // cannot fail, because a target has only strings and numbers
-		was, _ := json.Marshal(stored.Spec)
-		if t.Mesh != nil && !bytes.Equal(is, was) {
+		newSpec, _ := json.Marshal(t) // cannot fail, because a target has only strings and numbers
+		oldSpec, _ := json.Marshal(stored.Spec)
+		if t.Mesh != nil && !bytes.Equal(newSpec, oldSpec) {
 			return readKeys.deniedf("declare backup target %s: its mesh block sends it the keys of the mesh", clip.Text(t.Name))
 		}
 	}
@@ -120,16 +120,16 @@ func checkMeshBackupAccess(r *http.Request, state *topology.State, targets []int
 }
 
 // deleteTarget removes a target. Its repository stays as it is.
-func (s *backupTargetsAPI) deleteTarget(r *http.Request, _ []byte) (any, error) {
+func (a *backupTargetsAPI) deleteTarget(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
-	before, err := s.raft.Settled(r.Context())
+	before, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	res, err := commit(r, s.raft, topology.Command{DeleteTarget: &topology.DeleteTarget{Name: name}})
+	res, err := commit(r, a.raft, topology.Command{DeleteTarget: &topology.DeleteTarget{Name: name}})
 	if err != nil {
 		return nil, err
 	}
 	gone := intent.Change{Op: intent.OpRemove, Kind: intent.ChangeBackupTarget, Name: name}
-	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}, Unguarded: topology.Unguarded(before, []intent.Change{gone})}, nil
+	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}, Unguarded: topology.WarnIfAlertsOrBackupsEnd(before, []intent.Change{gone})}, nil
 }

@@ -13,11 +13,11 @@ import (
 
 // certificatesAPI serves the root certificate of the mesh's CA for routes, and requests to renew certificates.
 type certificatesAPI struct {
-	raft *mesh.RaftSlot
+	raft *mesh.LocalRaftServer
 }
 
-func (s *certificatesAPI) getCA(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+func (a *certificatesAPI) getCA(r *http.Request, _ []byte) (any, error) {
+	state, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func (s *certificatesAPI) getCA(r *http.Request, _ []byte) (any, error) {
 	return api.CA{Root: authority.Public, Zones: root.PermittedDNSDomains}, nil
 }
 
-func (s *certificatesAPI) postRenew(r *http.Request, body []byte) (any, error) {
+func (a *certificatesAPI) postRenew(r *http.Request, body []byte) (any, error) {
 	var req api.RenewRequest
 	if err := Decode(body, &req); err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func (s *certificatesAPI) postRenew(r *http.Request, body []byte) (any, error) {
 		return nil, api.Errorf(api.CodeInvalid, "renew certificates: %d names, the limit is %d", len(req.Names), topology.MaxRoutes)
 	}
 	for try := 1; ; try++ { // the leader may record a certificate between the read and the commit
-		state, err := s.raft.Settled(r.Context())
+		state, err := a.raft.LinearizableState(r.Context())
 		if err != nil {
 			return nil, err
 		}
@@ -50,7 +50,7 @@ func (s *certificatesAPI) postRenew(r *http.Request, body []byte) (any, error) {
 		if rejected != nil {
 			return nil, mesh.Rejection(rejected)
 		}
-		res, err := commit(r, s.raft, topology.Command{PutCertificates: &put})
+		res, err := commit(r, a.raft, topology.Command{PutCertificates: &put})
 		if res.Err == nil || res.Err.Kind != topology.RejectConflict || try == renewTries {
 			return api.ApplyResponse{Revision: res.Revision}, err
 		}

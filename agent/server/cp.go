@@ -19,12 +19,12 @@ import (
 // volumeFilesAPI copies files into and out of the volumes of copies.
 type volumeFilesAPI struct {
 	*outputAPI
-	data *data.Keeper
+	data *data.Manager
 }
 
 // postCp forwards the streaming request of ganglion cp, and its response, to the host of the copy.
-func (s *volumeFilesAPI) postCp(w http.ResponseWriter, r *http.Request) {
-	s.relay(w, r, "reach the files of", "/v1/local/cp/", requireSingleCopy)
+func (a *volumeFilesAPI) postCp(w http.ResponseWriter, r *http.Request) {
+	a.relay(w, r, "reach the files of", "/v1/local/cp/", requireSingleCopy)
 }
 
 // requireSingleCopy returns the single copy in the list if it has a host, or else the reason. It refuses a list of several
@@ -42,7 +42,7 @@ func requireSingleCopy(copies []topology.CopyStatus) (c topology.CopyStatus, why
 }
 
 // postLocalCp copies files into or out of a copy of this host; see api.CpStart.
-func (s *volumeFilesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
+func (a *volumeFilesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 	enableDuplex(w, r)
 	defer abortBodyReadsOnCancel(r.Context(), w)()
 	id, err := workload.ParseCopyID(r.PathValue("app") + "/" + r.PathValue("n"))
@@ -61,7 +61,7 @@ func (s *volumeFilesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 	if start.Into {
 		event.Direction = "into"
 	}
-	s.emit(events.New(events.AppSubject(id.App, r.PathValue("n")), event))
+	a.emit(events.New(events.AppSubject(id.App, r.PathValue("n")), event))
 
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.WriteHeader(http.StatusOK)
@@ -69,15 +69,15 @@ func (s *volumeFilesAPI) postLocalCp(w http.ResponseWriter, r *http.Request) {
 
 	end := api.CpEnd{Owners: start.Owners}
 	if start.Into && start.Fill != "" {
-		err = s.data.FillVolume(r.Context(), id, start.Fill, &api.CpReader{R: r.Body})
+		err = a.data.FillVolume(r.Context(), id, start.Fill, &api.CpReader{R: r.Body})
 		end.Exists = errors.Is(err, data.ErrVolumeExists)
 	} else if start.Into && start.Owners {
-		err = s.data.WriteOwnedFiles(r.Context(), id, start.Path, &api.CpReader{R: r.Body})
+		err = a.data.WriteFilesPreservingOwners(r.Context(), id, start.Path, &api.CpReader{R: r.Body})
 	} else if start.Into {
-		err = s.data.WriteFiles(r.Context(), id, start.Path, &api.CpReader{R: r.Body})
+		err = a.data.WriteFiles(r.Context(), id, start.Path, &api.CpReader{R: r.Body})
 	} else {
 		out := bufio.NewWriterSize(api.FrameWriter{W: contextWriter{r.Context(), w}, Kind: api.FrameStdout}, 128<<10)
-		if end.Skipped, err = s.data.ReadFiles(r.Context(), id, start.Path, out); err == nil {
+		if end.Skipped, err = a.data.ReadFiles(r.Context(), id, start.Path, out); err == nil {
 			err = out.Flush()
 		}
 	}
@@ -97,9 +97,9 @@ type contextWriter struct {
 	w   io.Writer
 }
 
-func (a contextWriter) Write(p []byte) (int, error) {
-	if err := context.Cause(a.ctx); err != nil {
+func (w contextWriter) Write(p []byte) (int, error) {
+	if err := context.Cause(w.ctx); err != nil {
 		return 0, err
 	}
-	return a.w.Write(p)
+	return w.w.Write(p)
 }

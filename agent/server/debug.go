@@ -37,10 +37,10 @@ type debugAPI struct {
 }
 
 // getHosts lists the hosts that gossip knows.
-func (s *debugAPI) getHosts(*http.Request, []byte) (any, error) {
+func (d *debugAPI) getHosts(*http.Request, []byte) (any, error) {
 	rank := func(m gossip.Member) int {
 		switch {
-		case m.Name == s.cfg.Mesh.Self.Name:
+		case m.Name == d.cfg.Mesh.Self.Name:
 			return 0
 		case m.Status != gossip.StatusAlive:
 			return 3
@@ -49,7 +49,7 @@ func (s *debugAPI) getHosts(*http.Request, []byte) (any, error) {
 		}
 		return 2
 	}
-	members := slices.Clone(s.cfg.Mesh.Pool.Members())
+	members := slices.Clone(d.cfg.Mesh.Pool.Members())
 	slices.SortStableFunc(members, func(a, b gossip.Member) int { return cmp.Compare(rank(a), rank(b)) })
 	out := []api.DebugHost{}
 	for _, m := range members {
@@ -61,21 +61,21 @@ func (s *debugAPI) getHosts(*http.Request, []byte) (any, error) {
 }
 
 // getHost answers with the debug files of the host in the path, and forwards the request if that is another host.
-func (s *debugAPI) getHost(w http.ResponseWriter, r *http.Request) {
-	if r.PathValue("host") == s.cfg.Mesh.Self.Name {
-		s.dispatcher.onThisHost(s.getFiles)(w, r)
-	} else if err := s.forward(w, r); err != nil {
+func (d *debugAPI) getHost(w http.ResponseWriter, r *http.Request) {
+	if r.PathValue("host") == d.cfg.Mesh.Self.Name {
+		d.dispatcher.onThisHost(d.getFiles)(w, r)
+	} else if err := d.forward(w, r); err != nil {
 		api.WriteError(w, err)
 	}
 }
 
 // forward passes the request on to the host that it names.
-func (s *debugAPI) forward(w http.ResponseWriter, r *http.Request) error {
+func (d *debugAPI) forward(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("host")
-	m, known := mesh.ByName(s.cfg.Mesh.Pool.Members())[name]
+	m, known := mesh.ByName(d.cfg.Mesh.Pool.Members())[name]
 	switch {
 	case forwardingHops(r) > 0:
-		return api.Errorf(api.CodeRejected, "ask host %s: host %s has its address now", clip.Text(name), s.cfg.Mesh.Self.Name)
+		return api.Errorf(api.CodeRejected, "ask host %s: host %s has its address now", clip.Text(name), d.cfg.Mesh.Self.Name)
 	case !known:
 		return api.Errorf(api.CodeNotFound, "find host %q: gossip does not know it (ganglion hosts)", clip.Text(name))
 	}
@@ -84,7 +84,7 @@ func (s *debugAPI) forward(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	resp, err := s.cfg.Mesh.Links.HTTPTo(m).RoundTrip(req)
+	resp, err := d.cfg.Mesh.Links.TransportFor(m).RoundTrip(req)
 	if err != nil {
 		return fmt.Errorf("ask host %s: %w", name, err)
 	}
@@ -100,7 +100,7 @@ func (s *debugAPI) forward(w http.ResponseWriter, r *http.Request) error {
 type debugFile func() ([]byte, error)
 
 // getFiles answers with the debug files of this host.
-func (s *debugAPI) getFiles(r *http.Request, _ []byte) (any, error) {
+func (d *debugAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 	q := r.URL.Query()
 	cpu, err := time.ParseDuration(cmp.Or(q.Get("cpu"), "0"))
 	if err != nil || cpu < 0 || cpu > api.MaxDebugCPU {
@@ -112,7 +112,7 @@ func (s *debugAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 	}
 
 	out := api.DebugFiles{Files: map[string][]byte{}, Missing: map[string]string{}}
-	collectDebugFiles(r.Context(), out, debugTimeout, s.fileProducers(last))
+	collectDebugFiles(r.Context(), out, debugTimeout, d.fileProducers(last))
 	if cpu > 0 { // profile the CPU last, so that collecting the other debug files does not distort it
 		collectDebugFiles(r.Context(), out, cpu+debugTimeout, map[string]debugFile{"cpu.pprof": func() ([]byte, error) { return debuginfo.CPU(r.Context(), cpu) }})
 	}
@@ -120,14 +120,16 @@ func (s *debugAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 }
 
 // fileProducers returns, by name, the functions that produce all debug files but the CPU profile.
-func (s *debugAPI) fileProducers(lastEvents uint64) map[string]debugFile {
-	c := s.cfg
+func (d *debugAPI) fileProducers(lastEvents uint64) map[string]debugFile {
+	c := d.cfg
 	files := map[string]debugFile{
-		"host.json":        func() ([]byte, error) { return debuginfo.JSON(debuginfo.Describe(c.Host.Version(), c.Notes.List())) },
-		"members.json":     func() ([]byte, error) { return debuginfo.JSON(s.members()) },
-		"assignments.json": func() ([]byte, error) { return debuginfo.JSON(c.Assignments.Current()) },
-		"copies.json":      func() ([]byte, error) { return debuginfo.JSON(c.Copies.Reports()) },
-		"events.ndjson":    func() ([]byte, error) { return s.events(lastEvents) },
+		"host.json": func() ([]byte, error) {
+			return debuginfo.RedactedJSON(debuginfo.CollectHostInfo(c.Host.Version(), c.Notes.List()))
+		},
+		"members.json":     func() ([]byte, error) { return debuginfo.RedactedJSON(d.members()) },
+		"assignments.json": func() ([]byte, error) { return debuginfo.RedactedJSON(c.Assignments.Current()) },
+		"copies.json":      func() ([]byte, error) { return debuginfo.RedactedJSON(c.Copies.Reports()) },
+		"events.ndjson":    func() ([]byte, error) { return d.events(lastEvents) },
 		"agent.log":        func() ([]byte, error) { return c.Log.Text(), nil },
 		"crash.txt":        func() ([]byte, error) { return debuginfo.LastCrash(c.DataDir) },
 		"goroutines.txt":   debuginfo.Goroutines,
@@ -139,10 +141,12 @@ func (s *debugAPI) fileProducers(lastEvents uint64) map[string]debugFile {
 		return files
 	}
 	state := node.State()
-	files["raft.json"] = func() ([]byte, error) { return debuginfo.JSON(node.Status()) }
-	files["state.json"] = func() ([]byte, error) { return debuginfo.JSON(stateForBugReport(state)) }
+	files["raft.json"] = func() ([]byte, error) { return debuginfo.RedactedJSON(node.Status()) }
+	files["state.json"] = func() ([]byte, error) { return debuginfo.RedactedJSON(stateForBugReport(state)) }
 	if c.Leader.Leading() {
-		files["status.json"] = func() ([]byte, error) { return debuginfo.JSON(planner.Status(state, c.Leader.Observations(state))) }
+		files["status.json"] = func() ([]byte, error) {
+			return debuginfo.RedactedJSON(planner.Status(state, c.Leader.Observations(state)))
+		}
 	}
 	return files
 }
@@ -150,16 +154,16 @@ func (s *debugAPI) fileProducers(lastEvents uint64) map[string]debugFile {
 // stateForBugReport selects the parts of the state that go into a bug report. It omits keys, tokens and secrets.
 func stateForBugReport(s *topology.State) map[string]any {
 	return map[string]any{
-		"era": s.Era(), "revision": s.Revision(), "level": s.Level(),
+		"era": s.Era(), "revision": s.Revision(), "level": s.FeatureLevel(),
 		"hosts": s.Hosts(), "apps": s.Apps(), "placements": s.Placements(), "leases": s.Leases(), "orphans": s.Orphans(), "transfers": s.Transfers(),
-		"reflexes": s.Reflexes(), "senses": s.Senses(), "stages": s.Stages(), "programs": s.Programs(), "backup_targets": s.BackupTargets(),
+		"reflexes": s.Reflexes(), "senses": s.Senses(), "stages": s.RuleRollouts(), "programs": s.Programs(), "backup_targets": s.BackupTargets(),
 		"ingress": topology.IngressOf(s), "notifies": topology.NotifiesOf(s), "host_blocks": topology.HostBlocksOf(s),
 	}
 }
 
 // members returns this host's view of gossip. In a large mesh it lists only the members that are not alive.
-func (s *debugAPI) members() []gossip.Member {
-	all := s.cfg.Mesh.Pool.Members()
+func (d *debugAPI) members() []gossip.Member {
+	all := d.cfg.Mesh.Pool.Members()
 	if len(all) <= maxDebugMembers {
 		return all
 	}
@@ -167,11 +171,11 @@ func (s *debugAPI) members() []gossip.Member {
 }
 
 // events returns the last n events of this host, one a line.
-func (s *debugAPI) events(n uint64) (out []byte, err error) {
-	last := s.cfg.Recorder.Last()
-	failed := s.cfg.Recorder.Read(last-min(last, n)+1, func(e events.Event) bool {
+func (d *debugAPI) events(n uint64) (out []byte, err error) {
+	last := d.cfg.Recorder.Last()
+	failed := d.cfg.Recorder.Read(last-min(last, n)+1, func(e events.Event) bool {
 		var line []byte
-		line, err = debuginfo.Event(e)
+		line, err = debuginfo.RedactedEventJSON(e)
 		out = append(append(out, line...), '\n')
 		return err == nil && e.Seq < last
 	})

@@ -32,8 +32,8 @@ const (
 
 // dispatcher runs a handler on this host, or forwards its request to the leader.
 type dispatcher struct {
-	links  *mesh.Links
-	raft   *mesh.RaftSlot
+	links  *mesh.HostConnections
+	raft   *mesh.LocalRaftServer
 	router *mesh.Router
 	host   Host
 	log    *slog.Logger
@@ -42,7 +42,7 @@ type dispatcher struct {
 }
 
 // onThisHost adapts a handler for requests that any agent answers by itself.
-func (s *dispatcher) onThisHost(h handler) http.HandlerFunc {
+func (d *dispatcher) onThisHost(h handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := ReadBody(r)
 		if err != nil {
@@ -50,13 +50,13 @@ func (s *dispatcher) onThisHost(h handler) http.HandlerFunc {
 			return
 		}
 		v, err := h(r, body)
-		s.respond(w, r, v, err)
+		d.respond(w, r, v, err)
 	}
 }
 
 // atLeader adapts a handler that must run on the leader: other hosts forward the request. During an election the request
 // waits. A request that a leader has begun to execute is never repeated.
-func (s *dispatcher) atLeader(h handler) http.HandlerFunc {
+func (d *dispatcher) atLeader(h handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := ReadBody(r)
 		if err != nil {
@@ -67,15 +67,15 @@ func (s *dispatcher) atLeader(h handler) http.HandlerFunc {
 		ctx, cancel := context.WithTimeout(r.Context(), mesh.LeaderTimeout)
 		defer cancel()
 		for {
-			done, gone := s.tryLeader(w, r, body, hops, h)
+			done, lostQuorum := d.tryLeader(w, r, body, hops, h)
 			if done {
 				return
 			}
 			if hops > 0 { // the forwarder retries, and may know a better host
 				cancel()
 			}
-			if !s.awaitLeader(ctx) {
-				api.WriteError(w, preferDeniedError(r, s.noLeaderError(gone)))
+			if !d.awaitLeader(ctx) {
+				api.WriteError(w, preferDeniedError(r, d.noLeaderError(lostQuorum)))
 				return
 			}
 		}
@@ -84,26 +84,26 @@ func (s *dispatcher) atLeader(h handler) http.HandlerFunc {
 
 // noLeaderError returns the error for a request that found no leader. If a Raft server has reported a lost quorum, the error
 // says so. A host without a Raft server cannot find that out by itself.
-func (s *dispatcher) noLeaderError(gone *api.Quorum) error {
-	if gone != nil {
-		return gone.Refusal()
+func (d *dispatcher) noLeaderError(lostQuorum *api.Quorum) error {
+	if lostQuorum != nil {
+		return lostQuorum.Refusal()
 	}
-	return s.host.NoLeader()
+	return d.host.NoLeader()
 }
 
 // awaitLeader pauses before a request looks for the leader again, and returns false if ctx ends. The pause grows with the
 // number of waiting requests, to cap the total retry rate. That number can be large: when a leader steps down, the long
 // polls of all hosts end up here.
-func (s *dispatcher) awaitLeader(ctx context.Context) bool {
-	defer s.waiting.Add(-1)
-	return sleep.For(ctx, max(leaderRetry, time.Duration(s.waiting.Add(1))*leaderRetryPerRequest))
+func (d *dispatcher) awaitLeader(ctx context.Context) bool {
+	defer d.waiting.Add(-1)
+	return sleep.For(ctx, max(leaderRetry, time.Duration(d.waiting.Add(1))*leaderRetryPerRequest))
 }
 
 // tryLeader makes one attempt to have the leader handle the request, and reports whether a response was written. The second
 // result is non-nil if some host has answered that the mesh has lost its quorum.
-func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []byte, hops int, h handler) (done bool, gone *api.Quorum) {
-	if node := s.raft.Node(); node != nil && node.Status().Leader {
-		if node.State().Founding() {
+func (d *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []byte, hops int, h handler) (done bool, lostQuorum *api.Quorum) {
+	if node := d.raft.Node(); node != nil && node.Status().Leader {
+		if node.State().IsBootstrapping() {
 			return false, nil
 		}
 		v, err := h(r, body)
@@ -111,12 +111,12 @@ func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []by
 		if errors.As(err, &moved) {
 			return false, nil // nothing was proposed: look for the new leader
 		}
-		s.respond(w, r, v, err)
+		d.respond(w, r, v, err)
 		return true, nil
 	}
 
 	if hops >= maxHops {
-		api.WriteError(w, s.host.NoLeader())
+		api.WriteError(w, d.host.NoLeader())
 		return true, nil
 	}
 
@@ -124,21 +124,21 @@ func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []by
 	defer cancel()
 	answered := func() {}
 	if isRepeatable(r) {
-		answered = s.raft.WhenElected(cancel) // start watching before choosing the addresses, so that no election is missed
+		answered = d.raft.OnLeaderChange(cancel) // start watching before choosing the addresses, so that no election is missed
 		defer answered()
 	}
 
-	addrs := s.router.LeaderAddrs()
+	addrs := d.router.LeaderAddrs()
 	if hops == 0 { // the leader may be cut off from this host alone: other voters forward
-		addrs = s.router.VoterAddrs()
+		addrs = d.router.VoterAddrs()
 	}
 	for _, addr := range addrs {
 		if ctx.Err() != nil {
 			return false, nil // a new leader was elected: ask it first
 		}
-		resp, err := s.forwardTo(ctx, r, body, addr, hops+1)
+		resp, err := d.forwardTo(ctx, r, body, addr, hops+1)
 		if refusal, ok := errors.AsType[*api.Error](err); ok && refusal.Quorum != nil {
-			gone = refusal.Quorum
+			lostQuorum = refusal.Quorum
 		} else if err != nil {
 			api.WriteError(w, err)
 			return true, nil
@@ -149,7 +149,7 @@ func (s *dispatcher) tryLeader(w http.ResponseWriter, r *http.Request, body []by
 			return true, nil
 		}
 	}
-	return false, gone
+	return false, lostQuorum
 }
 
 // forwardingHops returns how often agents have forwarded r.
@@ -170,21 +170,21 @@ func isRepeatable(r *http.Request) bool {
 // forwardTo forwards the request to the agent at addr and returns its response. A result of nil, nil means that the caller
 // can safely try another host, because this one is unreachable or knows no leader. The same is true of an api.Error that
 // reports a lost quorum.
-func (s *dispatcher) forwardTo(ctx context.Context, r *http.Request, body []byte, addr string, hops int) (*http.Response, error) {
+func (d *dispatcher) forwardTo(ctx context.Context, r *http.Request, body []byte, addr string, hops int) (*http.Response, error) {
 	req, err := newForwardedRequest(r, body, addr, hops)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := s.links.HTTP.RoundTrip(req.WithContext(ctx))
+	resp, err := d.links.HTTP.RoundTrip(req.WithContext(ctx))
 	if err == nil && resp.Header.Get(api.HeaderLeaderless) != "" { // the host answered without a leader, so leave the leader hint unchanged
 		return resp, nil
 	}
 	if err == nil && resp.StatusCode != http.StatusServiceUnavailable {
-		s.router.Hint.Set(addr)
+		d.router.Hint.Set(addr)
 		return resp, nil
 	}
 
-	s.router.Hint.Wrong(addr)
+	d.router.Hint.MarkNotLeader(addr)
 	switch {
 	case err == nil:
 		defer resp.Body.Close()
@@ -232,12 +232,12 @@ func newForwardedRequest(r *http.Request, body []byte, addr string, hops int) (*
 }
 
 // respond sends v or err.
-func (s *dispatcher) respond(w http.ResponseWriter, r *http.Request, v any, err error) {
+func (d *dispatcher) respond(w http.ResponseWriter, r *http.Request, v any, err error) {
 	switch {
 	case err == nil && v == nil:
 		w.WriteHeader(http.StatusNoContent)
 	case err == nil:
-		if c, ok := v.(valueWithCursor); ok {
+		if c, ok := v.(longPollResponse); ok {
 			w.Header().Set(headerCursor, c.cursor)
 			v = c.value
 		}
@@ -245,7 +245,7 @@ func (s *dispatcher) respond(w http.ResponseWriter, r *http.Request, v any, err 
 	default:
 		err = preferDeniedError(r, mesh.APIError(err))
 		if api.CodeOf(err) == api.CodeInternal && r.Context().Err() == nil {
-			s.log.Log(r.Context(), slog.LevelWarn, "request failed", "method", r.Method, "path", r.URL.Path, "error", err)
+			d.log.Log(r.Context(), slog.LevelWarn, "request failed", "method", r.Method, "path", r.URL.Path, "error", err)
 		}
 		api.WriteError(w, err)
 	}

@@ -22,7 +22,7 @@ import (
 // eventsAPI serves events from the recorders of this host and of the other hosts.
 type eventsAPI struct {
 	pool     *gossip.Pool
-	links    *mesh.Links
+	links    *mesh.HostConnections
 	recorder *events.Recorder
 	stream   *events.Stream // nil if nats_stream is off
 	log      *slog.Logger
@@ -67,55 +67,55 @@ func parseEventQuery(q url.Values) (eventQuery, error) {
 
 // getLocalEvents streams the events that this host records. HeaderSeq gives the starting position, so that a client can
 // resume even if the connection breaks before any event has arrived.
-func (s *eventsAPI) getLocalEvents(w http.ResponseWriter, r *http.Request) {
+func (a *eventsAPI) getLocalEvents(w http.ResponseWriter, r *http.Request) {
 	q, err := parseEventQuery(r.URL.Query())
 	if err != nil {
 		api.WriteError(w, err)
 		return
 	}
 
-	from := s.recorder.Last() + 1
+	from := a.recorder.Last() + 1
 	switch {
 	case q.resumes:
 		// Never start beyond the end: a recorder that lost its last events reuses their sequence numbers.
 		from = min(q.after+1, from)
 	case !q.since.IsZero() || !q.follow:
-		if from, err = s.recorder.Since(q.since); err != nil {
+		if from, err = a.recorder.Since(q.since); err != nil {
 			api.WriteError(w, err)
 			return
 		}
 	}
 
 	w.Header().Set(api.HeaderSeq, strconv.FormatUint(max(from, 1)-1, 10))
-	out, has := newLineWriter(w), rightsOf(r)
+	out, rights := newLineWriter(w), rightsOf(r)
 	yield := func(e events.Event) bool {
-		return !q.filter.Match(e) || !maySeeEvent(has, e) || out.putJSON(e)
+		return !q.filter.Match(e) || !maySeeEvent(rights, e) || out.putJSON(e)
 	}
 	if q.follow {
-		err = s.recorder.Follow(r.Context(), from, yield)
+		err = a.recorder.Follow(r.Context(), from, yield)
 	} else {
-		err = s.recorder.Read(from, yield)
+		err = a.recorder.Read(from, yield)
 	}
 	if err != nil && r.Context().Err() == nil {
-		s.log.Warn("stream events", "error", err)
+		a.log.Warn("stream events", "error", err)
 	}
 }
 
 // getEvents streams the events of the whole mesh from the recorders of all reachable hosts, so it needs neither a leader
 // nor NATS. Without follow, the events are merged by time, and each host's keep their order. The JetStream stream, if
 // there is one, adds the events of unreachable hosts.
-func (s *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
+func (a *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 	q, err := parseEventQuery(r.URL.Query())
 	if err != nil {
 		api.WriteError(w, err)
 		return
 	}
 	if q.follow {
-		s.followEvents(r, q, newLineWriter(w))
+		a.followEvents(r, q, newLineWriter(w))
 		return
 	}
 
-	for _, host := range s.awaitGossipMembers(r.Context()) {
+	for _, host := range a.awaitGossipMembers(r.Context()) {
 		w.Header().Add(api.HeaderMissing, host)
 	}
 	ctx, cancel := context.WithCancel(r.Context())
@@ -124,14 +124,14 @@ func (s *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 
 	var sources []*eventSource
-	for _, m := range s.pool.Members() {
+	for _, m := range a.pool.Members() {
 		if m.Status == gossip.StatusLeft {
 			continue
 		}
 		src := newEventSource(m.Name)
 		src.member = m
 		sources = append(sources, src)
-		reading.Go(func() { src.read(ctx, s.links.To(m), r.URL.Query()) })
+		reading.Go(func() { src.read(ctx, a.links.ClientForMember(m), r.URL.Query()) })
 	}
 	answers := map[string]bool{}
 	for _, src := range sources {
@@ -140,14 +140,14 @@ func (s *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 
-	if s.shouldReadStream(w.Header().Get(api.HeaderMissing) != "") {
+	if a.shouldReadStream(w.Header().Get(api.HeaderMissing) != "") {
 		src := newEventSource("")
 		sources = append(sources, src)
-		reading.Go(func() { src.readStream(ctx, s, q, answers) })
+		reading.Go(func() { src.readStream(ctx, a, q, answers) })
 	}
 
-	out, has := newLineWriter(w), rightsOf(r)
-	if mergeEvents(sources, func(e events.Event) bool { return !maySeeEvent(has, e) || out.putJSON(e) }) {
+	out, rights := newLineWriter(w), rightsOf(r)
+	if mergeEvents(sources, func(e events.Event) bool { return !maySeeEvent(rights, e) || out.putJSON(e) }) {
 		for _, src := range sources {
 			if src.broken {
 				w.Header().Add(http.TrailerPrefix+api.HeaderMissing, src.host)
@@ -161,12 +161,12 @@ const gossipJoinTimeout = 5 * time.Second
 
 // awaitGossipMembers waits up to gossipJoinTimeout for gossip to find the other hosts, and returns the addresses of
 // those still missing.
-func (s *eventsAPI) awaitGossipMembers(ctx context.Context) []string {
+func (a *eventsAPI) awaitGossipMembers(ctx context.Context) []string {
 	late := time.After(gossipJoinTimeout)
 	for {
-		changed := s.pool.Changed()
-		missing := s.pool.Unmet()
-		if len(missing) == 0 && len(s.pool.Members()) > 0 {
+		changed := a.pool.Changed()
+		missing := a.pool.PendingJoinAddrs()
+		if len(missing) == 0 && len(a.pool.Members()) > 0 {
 			return nil
 		}
 		select {
@@ -208,7 +208,7 @@ func (src *eventSource) read(ctx context.Context, client *api.Client, q url.Valu
 		}
 	}, func(line []byte) bool {
 		e, err := events.Parse(line)
-		if err != nil || !isCredibleEvent(src.member, e) {
+		if err != nil || !memberMaySendEvent(src.member, e) {
 			return true
 		}
 		select {
@@ -262,7 +262,7 @@ func mergeEvents(sources []*eventSource, yield func(events.Event) bool) bool {
 }
 
 // followEvents streams the new events of every host, also of hosts that join later, until the client disconnects.
-func (s *eventsAPI) followEvents(r *http.Request, asked eventQuery, out *lineWriter) {
+func (a *eventsAPI) followEvents(r *http.Request, asked eventQuery, out *lineWriter) {
 	ctx, cancel := context.WithCancel(r.Context())
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -286,15 +286,15 @@ func (s *eventsAPI) followEvents(r *http.Request, asked eventQuery, out *lineWri
 	sinceAsked := func() url.Values { return queryWith(r.URL.Query(), "since", time.Since(from).String()) }
 
 	for {
-		changed := s.pool.Changed()
-		for _, m := range s.pool.Members() {
+		changed := a.pool.Changed()
+		for _, m := range a.pool.Members() {
 			id := m.Tags[mesh.TagHostID]
 			if m.Status == gossip.StatusLeft || id == "" || followed[m.Name] == id {
 				continue
 			}
 			followed[m.Name] = id
 			q := q // q is reset below
-			wg.Go(func() { s.followHost(ctx, m, q, sinceAsked, yield) })
+			wg.Go(func() { a.followHost(ctx, m, q, sinceAsked, yield) })
 		}
 		q = nil
 		select {
@@ -308,17 +308,17 @@ func (s *eventsAPI) followEvents(r *http.Request, asked eventQuery, out *lineWri
 // followHost streams one host's events to yield until the host leaves the mesh. After an interruption it reconnects and
 // resumes at the last sequence number. If it has neither such a position nor an initial query, it calls catchUpQuery to
 // build one.
-func (s *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Values, late func() url.Values, yield func(line []byte) bool) {
+func (a *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Values, catchUpQuery func() url.Values, yield func(line []byte) bool) {
 	var retry sleep.Backoff
 	for ctx.Err() == nil {
-		m, known := gossip.Find(s.pool.Members(), host.Name)
+		m, known := gossip.Find(a.pool.Members(), host.Name)
 		if known && (m.Status == gossip.StatusLeft || m.Tags[mesh.TagHostID] != host.Tags[mesh.TagHostID]) {
 			return
 		}
 		if q == nil {
-			q = late()
+			q = catchUpQuery()
 		}
-		err := s.links.To(m).StreamWithHeader(ctx, "/v1/local/events", q, func(h http.Header) {
+		err := a.links.ClientForMember(m).StreamWithHeader(ctx, "/v1/local/events", q, func(h http.Header) {
 			if seq := h.Get(api.HeaderSeq); seq != "" {
 				q = queryWith(q, "after", seq)
 			}
@@ -328,10 +328,10 @@ func (s *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Va
 			if err == nil {
 				q = queryWith(q, "after", strconv.FormatUint(e.Seq, 10))
 			}
-			return !isCredibleEvent(m, e) || yield(slices.Clone(line))
+			return !memberMaySendEvent(m, e) || yield(slices.Clone(line))
 		})
 		if err != nil && ctx.Err() == nil {
-			s.log.Debug("follow events", "host", host.Name, "error", err)
+			a.log.Debug("follow events", "host", host.Name, "error", err)
 		}
 		if !q.Has("after") {
 			q = nil

@@ -27,9 +27,9 @@ const (
 	maxWhyAsked = 1024
 )
 
-// getWhy explains the state of an app, copy or host from the events of all hosts. It needs neither a leader nor NATS.
+// getEventCauseChain explains the state of an app, copy or host from the events of all hosts. It needs neither a leader nor NATS.
 // The JetStream stream, if there is one, supplies the events of hosts that do not answer.
-func (s *eventsAPI) getWhy(r *http.Request, _ []byte) (any, error) {
+func (a *eventsAPI) getEventCauseChain(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
 	if err := intent.CheckName(name); err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "why: %v", err)
@@ -49,12 +49,12 @@ func (s *eventsAPI) getWhy(r *http.Request, _ []byte) (any, error) {
 
 	q := events.NewInquiry(about...)
 	missing := map[string]bool{}
-	for _, host := range s.awaitGossipMembers(r.Context()) {
+	for _, host := range a.awaitGossipMembers(r.Context()) {
 		missing[host] = true
 	}
-	askStream := s.streamQueryFunc(r.Context(), q, missing)
+	askStream := a.streamQueryFunc(r.Context(), q, missing)
 	inquire := func(ask url.Values) {
-		s.queryHosts(r.Context(), q, ask, missing)
+		a.queryHosts(r.Context(), q, ask, missing)
 		askStream(ask)
 	}
 
@@ -77,8 +77,8 @@ func (s *eventsAPI) getWhy(r *http.Request, _ []byte) (any, error) {
 
 // queryHosts runs an event search on all hosts in parallel, and adds the results to q. It skips the hosts in the set
 // unreachable, and adds any host that fails to that set.
-func (s *eventsAPI) queryHosts(ctx context.Context, q *events.Inquiry, ask url.Values, missing map[string]bool) {
-	members := slices.DeleteFunc(slices.Clone(s.pool.Members()), func(m gossip.Member) bool { return m.Status == gossip.StatusLeft || missing[m.Name] })
+func (a *eventsAPI) queryHosts(ctx context.Context, q *events.Inquiry, query url.Values, unreachable map[string]bool) {
+	members := slices.DeleteFunc(slices.Clone(a.pool.Members()), func(m gossip.Member) bool { return m.Status == gossip.StatusLeft || unreachable[m.Name] })
 	var asking sync.WaitGroup
 	var mu sync.Mutex
 	for _, m := range members {
@@ -90,14 +90,14 @@ func (s *eventsAPI) queryHosts(ctx context.Context, q *events.Inquiry, ask url.V
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			var heard []events.Event
-			err := s.links.To(m).Get(ctx, "/v1/local/why", ask, &heard)
+			err := a.links.ClientForMember(m).Get(ctx, "/v1/local/why", query, &heard)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				missing[m.Name] = true
+				unreachable[m.Name] = true
 			}
 			for _, e := range heard {
-				if isCredibleEvent(m, e) {
+				if memberMaySendEvent(m, e) {
 					q.Hear(e)
 				}
 			}
@@ -106,15 +106,15 @@ func (s *eventsAPI) queryHosts(ctx context.Context, q *events.Inquiry, ask url.V
 	asking.Wait()
 }
 
-// getLocalWhy returns this host's last events about the subjects in ?about=, and the events with the ids in ?id=.
-func (s *eventsAPI) getLocalWhy(r *http.Request, _ []byte) (any, error) {
+// getLocalEventSearch returns this host's last events about the subjects in ?about=, and the events with the ids in ?id=.
+func (a *eventsAPI) getLocalEventSearch(r *http.Request, _ []byte) (any, error) {
 	ask := r.URL.Query()
 	if n := len(ask["about"]) + len(ask["id"]); n == 0 || n > maxWhyAsked {
 		return nil, api.Errorf(api.CodeInvalid, "why: %d subjects and ids: want 1 to %d", n, maxWhyAsked)
 	}
 	q := events.NewInquiry(ask["about"]...)
 	q.Ask(ask["id"]...)
-	if err := q.Of(s.recorder); err != nil {
+	if err := q.Of(a.recorder); err != nil {
 		return nil, err
 	}
 	return q.Heard(), nil

@@ -29,39 +29,39 @@ func enableDuplex(w http.ResponseWriter, r *http.Request) {
 }
 
 // postExec forwards the streaming request of ganglion exec, and its response, to the host of the copy.
-func (s *outputAPI) postExec(w http.ResponseWriter, r *http.Request) {
-	s.relay(w, r, "run a command in", "/v1/local/exec/", firstRunningCopy)
+func (a *outputAPI) postExec(w http.ResponseWriter, r *http.Request) {
+	a.relay(w, r, "run a command in", "/v1/local/exec/", firstRunningCopy)
 }
 
 // relay proxies a streaming request to the host that runs one of an app's copies. The callback chooses the copy, and that
 // copy's ID is appended to pathPrefix. The name of the operation is used in error messages.
-func (s *outputAPI) relay(w http.ResponseWriter, r *http.Request, op, route string, pick func([]topology.CopyStatus) (c topology.CopyStatus, why string)) {
+func (a *outputAPI) relay(w http.ResponseWriter, r *http.Request, operation, pathPrefix string, chooseCopy func([]topology.CopyStatus) (c topology.CopyStatus, why string)) {
 	enableDuplex(w, r)
 	defer abortBodyReads(w)
-	copies, _, err := s.locateCopies(r, "")
+	copies, _, err := a.locateCopies(r, "")
 	if err != nil {
 		api.WriteError(w, err)
 		return
 	}
-	c, why := pick(copies)
+	c, why := chooseCopy(copies)
 	if c.ID == "" {
-		api.WriteError(w, api.Errorf(api.CodeRejected, "%s %s: %s", op, r.PathValue("app"), why))
+		api.WriteError(w, api.Errorf(api.CodeRejected, "%s %s: %s", operation, r.PathValue("app"), why))
 		return
 	}
-	s.relayTo(w, r, op+" "+c.ID, c.Host, route+c.ID)
+	a.relayTo(w, r, operation+" "+c.ID, c.Host, pathPrefix+c.ID)
 }
 
 // relayTo proxies a streaming request, in both directions, to the given host and URL path. The name of the operation is used
 // in error messages.
-func (s *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, op, host, path string) {
+func (a *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, operation, host, path string) {
 	who, err := callerOf(r)
 	if err != nil {
 		api.WriteError(w, err)
 		return
 	}
-	m, ok := gossip.Find(s.pool.Members(), host)
+	m, ok := gossip.Find(a.pool.Members(), host)
 	if !ok {
-		api.WriteError(w, api.Errorf(api.CodeRejected, "%s: gossip does not know its host %s", op, clip.Text(host)))
+		api.WriteError(w, api.Errorf(api.CodeRejected, "%s: gossip does not know its host %s", operation, clip.Text(host)))
 		return
 	}
 
@@ -89,9 +89,9 @@ func (s *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, op, host, pa
 	}()
 	defer abortBodyReadsOnCancel(r.Context(), w)() // also abort the input when the client disconnects
 
-	resp, err := s.links.BulkTo(m).RoundTrip(req)
+	resp, err := a.links.BulkTransportFor(m).RoundTrip(req)
 	if err != nil {
-		api.WriteError(w, api.Errorf(api.CodeUnknown, "%s on host %s: %v", op, host, err))
+		api.WriteError(w, api.Errorf(api.CodeUnknown, "%s on host %s: %v", operation, host, err))
 		return
 	}
 	defer resp.Body.Close()
@@ -155,7 +155,7 @@ func (f flushingWriter) Write(b []byte) (int, error) {
 
 // postLocalExec runs a command beside a copy on this host. The request and the response consist of frames, see
 // api.ExecStart. The command ends when the client disconnects.
-func (s *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
+func (a *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
 	enableDuplex(w, r)
 	id, err := workload.ParseCopyID(r.PathValue("app") + "/" + r.PathValue("n"))
 	if err != nil {
@@ -171,8 +171,8 @@ func (s *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
 	}
 
 	by := requesterOf(r)
-	s.log.Info("a user runs a command beside a copy", "copy", id.String(), "by", by)
-	s.emit(events.New(events.AppSubject(id.App, r.PathValue("n")), events.AppExec{
+	a.log.Info("a user runs a command beside a copy", "copy", id.String(), "by", by)
+	a.emit(events.New(events.AppSubject(id.App, r.PathValue("n")), events.AppExec{
 		Command: commandText(start.Command), Terminal: start.Terminal, By: by,
 	}))
 
@@ -181,7 +181,7 @@ func (s *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
 	out := &syncFrameWriter{w: flushingWriter{w}}
 	_ = http.NewResponseController(w).Flush() // a flush error shows again at the next write
 	out.writeJSON(api.FrameEnd, runAttached(r.Context(), start.ExecStart, r.Body, func() { abortBodyReads(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
-		return s.copies.Attach(ctx, id, c, copies.Override{Env: start.Env, User: start.User})
+		return a.copies.Attach(ctx, id, c, copies.ExecOverrides{Env: start.Env, User: start.User})
 	}))
 }
 

@@ -35,11 +35,11 @@ func (f *syncFrameWriter) writeJSON(kind byte, v any) {
 
 // commandStreams holds both ends of a command's standard streams.
 type commandStreams struct {
-	commandEnds [3]*os.File // the command's standard input, output and error; one file if it has a terminal
-	in          *os.File
-	out         *os.File
-	err         *os.File // nil if the command has a terminal
-	terminal    string   // the path of the terminal; empty if there is none
+	childFiles [3]*os.File // the command's standard input, output and error; one file if it has a terminal
+	in         *os.File
+	out        *os.File
+	err        *os.File // nil if the command has a terminal
+	terminal   string   // the path of the terminal; empty if there is none
 }
 
 // openStreams opens a terminal or pipes.
@@ -50,17 +50,17 @@ func openStreams(start api.ExecStart) (s *commandStreams, err error) {
 		if err != nil {
 			return nil, err
 		}
-		s.in, s.out, s.commandEnds, s.terminal = ours, ours, [3]*os.File{theirs, theirs, theirs}, theirs.Name()
+		s.in, s.out, s.childFiles, s.terminal = ours, ours, [3]*os.File{theirs, theirs, theirs}, theirs.Name()
 		s.resize(start.ExecSize)
 		return s, nil
 	}
 	var errs [3]error
-	s.commandEnds[0], s.in, errs[0] = os.Pipe()
-	s.out, s.commandEnds[1], errs[1] = os.Pipe()
-	s.err, s.commandEnds[2], errs[2] = os.Pipe()
+	s.childFiles[0], s.in, errs[0] = os.Pipe()
+	s.out, s.childFiles[1], errs[1] = os.Pipe()
+	s.err, s.childFiles[2], errs[2] = os.Pipe()
 	if err = errors.Join(errs[:]...); err != nil {
-		s.closeCommandEnds()
-		s.closeAgentEnds()
+		s.closeChildFiles()
+		s.closeAgentFiles()
 	}
 	return s, err
 }
@@ -71,15 +71,15 @@ func (s *commandStreams) resize(size api.ExecSize) {
 	}
 }
 
-func (s *commandStreams) closeCommandEnds() {
-	for _, f := range s.commandEnds {
+func (s *commandStreams) closeChildFiles() {
+	for _, f := range s.childFiles {
 		if f != nil {
 			f.Close() // with a terminal all three are the same file; closing it again is harmless
 		}
 	}
 }
 
-func (s *commandStreams) closeAgentEnds() {
+func (s *commandStreams) closeAgentFiles() {
 	for _, f := range []*os.File{s.in, s.out, s.err} {
 		if f != nil {
 			f.Close()
@@ -96,26 +96,26 @@ func runAttached(ctx context.Context, start api.ExecStart, in io.Reader, endInpu
 	}
 
 	var reading sync.WaitGroup
-	over := make(chan struct{})
-	reading.Go(func() { copyOutput(std.out, over, func(b []byte) error { return out.write(api.FrameStdout, b) }) })
+	exited := make(chan struct{})
+	reading.Go(func() { copyOutput(std.out, exited, func(b []byte) error { return out.write(api.FrameStdout, b) }) })
 	if std.err != nil {
-		reading.Go(func() { copyOutput(std.err, over, func(b []byte) error { return out.write(api.FrameStderr, b) }) })
+		reading.Go(func() { copyOutput(std.err, exited, func(b []byte) error { return out.write(api.FrameStderr, b) }) })
 	}
 
-	ctx, gone := context.WithCancel(ctx)
-	reading.Go(func() { std.feedInput(in, gone) })
+	ctx, cancel := context.WithCancel(ctx)
+	reading.Go(func() { std.feedInput(in, cancel) })
 	exit, err := run(ctx, workload.Command{
 		Argv: start.Command, Term: start.Term, Terminal: std.terminal,
-		Stdin: std.commandEnds[0], Stdout: std.commandEnds[1], Stderr: std.commandEnds[2],
+		Stdin: std.childFiles[0], Stdout: std.childFiles[1], Stderr: std.childFiles[2],
 	})
 
-	std.closeCommandEnds()
-	close(over)
+	std.closeChildFiles()
+	close(exited)
 	endInput()
 	_ = std.in.SetWriteDeadline(time.Now()) // abort a blocked write to stdin, since the command has ended
 	reading.Wait()
-	gone()
-	std.closeAgentEnds()
+	cancel()
+	std.closeAgentFiles()
 
 	switch {
 	case err != nil:
@@ -129,8 +129,8 @@ func runAttached(ctx context.Context, start api.ExecStart, in io.Reader, endInpu
 }
 
 // feedInput passes the client's input to the command. It calls onDisconnect when the client's stream ends.
-func (s *commandStreams) feedInput(in io.Reader, gone func()) {
-	defer gone()
+func (s *commandStreams) feedInput(in io.Reader, onDisconnect func()) {
+	defer onDisconnect()
 	for {
 		kind, data, err := api.ReadFrame(in)
 		if err != nil {
@@ -154,12 +154,12 @@ func (s *commandStreams) feedInput(in io.Reader, gone func()) {
 
 // copyOutput reads a command's output until EOF, and hands each chunk to the callback. Once the command has exited, it also
 // stops after a brief silence, because a leftover child process may hold the pipe open for ever.
-func copyOutput(from *os.File, over <-chan struct{}, put func([]byte) error) {
+func copyOutput(from *os.File, exited <-chan struct{}, write func([]byte) error) {
 	ended := make(chan struct{})
 	defer close(ended)
 	go func() {
 		select {
-		case <-over:
+		case <-exited:
 			_ = from.SetReadDeadline(time.Now().Add(drainFor))
 		case <-ended:
 		}
@@ -171,7 +171,7 @@ func copyOutput(from *os.File, over <-chan struct{}, put func([]byte) error) {
 		n, err := from.Read(buf)
 		if n > 0 {
 			silent = false
-			if put(buf[:n]) != nil {
+			if write(buf[:n]) != nil {
 				return
 			}
 		}

@@ -25,7 +25,7 @@ func expiresSoon(from, until, now time.Time) bool {
 // state has only the dates of the current certificate, so the older one is read from its secret.
 func (s *statusAPI) addAppCertificateExpiry(ctx context.Context, state *topology.State, st topology.AppStatus) {
 	for i, route := range st.Routes {
-		pair, stale := topology.StalePair(state, st.App, route.Name)
+		pair, stale := topology.OldestCertificateInUse(state, st.App, route.Name)
 		if !stale {
 			continue
 		}
@@ -43,7 +43,7 @@ func (s *statusAPI) addAppCertificateExpiry(ctx context.Context, state *topology
 // same operator name. It skips tokens issued for less than a week, which are meant to expire.
 func expiringTokens(tokens []topology.PutToken, now time.Time) (list []api.ExpiringToken) {
 	for _, t := range tokens {
-		if !t.OfOperator() || t.Terms.Expires == 0 || t.Expired(now) || t.Terms.LastUsed == 0 && len(t.Terms.Keys) == 0 {
+		if !t.IsOperatorToken() || t.Terms.Expires == 0 || t.Expired(now) || t.Terms.LastUsed == 0 && len(t.Terms.Keys) == 0 {
 			continue
 		}
 		created, expires := time.UnixMilli(t.Terms.Created), time.UnixMilli(t.Terms.Expires).UTC()
@@ -52,7 +52,7 @@ func expiringTokens(tokens []topology.PutToken, now time.Time) (list []api.Expir
 		}
 
 		succeeds := func(o topology.PutToken) bool {
-			return o.OfOperator() && o.Terms.Operator == t.Terms.Operator && (o.Terms.Expires == 0 || o.Terms.Expires > t.Terms.Expires)
+			return o.IsOperatorToken() && o.Terms.Operator == t.Terms.Operator && (o.Terms.Expires == 0 || o.Terms.Expires > t.Terms.Expires)
 		}
 		if !slices.ContainsFunc(tokens, succeeds) {
 			list = append(list, api.ExpiringToken{Operator: t.Terms.Operator, Expires: expires})

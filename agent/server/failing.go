@@ -14,35 +14,35 @@ import (
 type appStatuses []topology.AppStatus
 
 // find returns the status of an app, or nil if the app is unknown.
-func (all appStatuses) find(app string) *topology.AppStatus {
-	i, ok := slices.BinarySearchFunc(all, app, func(st topology.AppStatus, app string) int { return strings.Compare(st.App, app) })
+func (s appStatuses) find(app string) *topology.AppStatus {
+	i, ok := slices.BinarySearchFunc(s, app, func(st topology.AppStatus, app string) int { return strings.Compare(st.App, app) })
 	if !ok {
 		return nil
 	}
-	return &all[i]
+	return &s[i]
 }
 
 // addIngressReports adds what the ingress proxies have observed to the status of the apps: which apps fail their requests,
 // which answer them, and which copies have been ejected as outliers.
-func (all appStatuses) addIngressReports(state *topology.State, obs topology.Observations, reports HostReports) {
+func (s appStatuses) addIngressReports(state *topology.State, obs topology.Observations, reports HostReports) {
 	now := time.Now()
 	for _, host := range topology.IngressHosts(state) {
 		r, _ := reports.Of(host, now).Current()
 		for _, f := range r.Failing {
-			addFailingAppReport(all.find(f.App), host, f)
+			addFailingAppReport(s.find(f.App), host, f)
 		}
 		for _, id := range r.Outliers {
-			all.addOutlier(id, host)
+			s.addOutlier(id, host)
 		}
 
 		for _, app := range r.Served {
-			if st := all.find(app); st != nil {
+			if st := s.find(app); st != nil {
 				st.Served = true
 			}
 		}
-		for i := 0; obs.Hosts[host].LevelsBehind > 0 && i < len(all); i++ {
+		for i := 0; obs.Hosts[host].LevelsBehind > 0 && i < len(s); i++ {
 			// An older agent reports only failing apps. Assume that its ingress gets successful responses from all apps.
-			all[i].Served = true
+			s[i].Served = true
 		}
 	}
 }
@@ -62,9 +62,9 @@ func addFailingAppReport(st *topology.AppStatus, host string, f api.FailingRepor
 	}
 }
 
-func (all appStatuses) addOutlier(copyID, host string) {
+func (s appStatuses) addOutlier(copyID, host string) {
 	id, _ := workload.ParseCopyID(copyID) // an invalid ID matches no app below
-	st := all.find(id.App)
+	st := s.find(id.App)
 	if st == nil {
 		return
 	}
@@ -73,8 +73,8 @@ func (all appStatuses) addOutlier(copyID, host string) {
 	}
 }
 
-// addUnreachableFrom sets AppStatus.UnreachableFrom. It ignores the reports of workers, which are not trusted.
-func (all appStatuses) addUnreachableFrom(state *topology.State, reports HostReports) {
+// addHostsThatCannotReachApp sets AppStatus.UnreachableFrom. It ignores the reports of workers, which are not trusted.
+func (s appStatuses) addHostsThatCannotReachApp(state *topology.State, reports HostReports) {
 	now := time.Now()
 	for h := range state.EachHost() {
 		r, _ := reports.Of(h.Name, now).Current()
@@ -82,7 +82,7 @@ func (all appStatuses) addUnreachableFrom(state *topology.State, reports HostRep
 			continue
 		}
 		for _, app := range r.Services.Unreached {
-			if st := all.find(app); st != nil && st.Ready > 0 {
+			if st := s.find(app); st != nil && st.Ready > 0 {
 				st.UnreachableFrom = append(st.UnreachableFrom, h.Name)
 			}
 		}

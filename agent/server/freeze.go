@@ -17,34 +17,34 @@ import (
 // freezeAPI freezes and thaws the mesh.
 type freezeAPI struct {
 	self   *mesh.Self
-	raft   *mesh.RaftSlot
+	raft   *mesh.LocalRaftServer
 	leader Leader
-	freeze *freeze.Keeper
+	freeze *freeze.Manager
 	log    *slog.Logger
 }
 
-// frozenView converts a freeze.View to its API form. It returns nil if nothing is frozen.
-func frozenView(v *freeze.View) *api.Frozen {
+// frozenView converts a freeze.State to its API form. It returns nil if nothing is frozen.
+func frozenView(v *freeze.State) *api.Frozen {
 	if !v.Frozen() {
 		return nil
 	}
-	return &api.Frozen{Epoch: v.Epoch, Hard: v.Hard(), Apps: append([]string{}, v.Apps()...), Until: v.Until.UTC()}
+	return &api.Frozen{Epoch: v.Epoch, Hard: v.AreAnyRestartsFrozen(), Apps: append([]string{}, v.Apps()...), Until: v.Until.UTC()}
 }
 
 // postFreeze suspends automatic actions, such as failover and self-healing, for the whole mesh or for the named apps. It
 // works without a leader.
-func (s *freezeAPI) postFreeze(r *http.Request, body []byte) (any, error) {
+func (a *freezeAPI) postFreeze(r *http.Request, body []byte) (any, error) {
 	var req api.FreezeRequest
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
 
-	node := s.raft.Node()
+	node := a.raft.Node()
 	for _, app := range req.Apps {
 		if err := intent.CheckName(app); err != nil {
 			return nil, api.Errorf(api.CodeInvalid, "freeze app %q: %v", clip.Text(app), err)
 		}
-		if node == nil || !mesh.FreshVoter(node.Status()) {
+		if node == nil || !mesh.HasRecentLeaderContact(node.Status()) {
 			continue // without current Raft state, this host cannot check that the app exists
 		}
 		if _, ok := node.State().App(app); !ok {
@@ -61,58 +61,58 @@ func (s *freezeAPI) postFreeze(r *http.Request, body []byte) (any, error) {
 		until = time.Now().Add(req.For.Std()).Unix() + 1
 	}
 
-	if _, err := s.freeze.FreezeUntil(slices.Compact(req.Apps), req.Hard, until, requesterOf(r)); err != nil {
+	if _, err := a.freeze.FreezeUntil(slices.Compact(req.Apps), req.Hard, until, requesterOf(r)); err != nil {
 		return nil, err
 	}
-	return s.getLocalFreeze(r, nil)
+	return a.getLocalFreeze(r, nil)
 }
 
 // getLocalFreeze returns this host's view of the freeze.
-func (s *freezeAPI) getLocalFreeze(r *http.Request, _ []byte) (any, error) {
-	v := s.freeze.View()
-	out := api.FreezeState{Host: s.self.Name, Frozen: visibleFreeze(r, frozenView(v)), By: v.By, Thawed: v.Thawed}
+func (a *freezeAPI) getLocalFreeze(r *http.Request, _ []byte) (any, error) {
+	v := a.freeze.FreezeState()
+	out := api.FreezeState{Host: a.self.Name, Frozen: visibleFreeze(r, frozenView(v)), By: v.By, Thawed: v.Thawed}
 	if !rightsOf(r).Scoped() { // the records name other apps, so hide them from callers limited to some apps
-		out.Records = s.freeze.Records()
+		out.Records = a.freeze.Records()
 	}
 	return out, nil
 }
 
 // postThaw resumes automatic actions after "ganglion freeze". A freeze can be issued on any host, so the leader may not have
 // heard of it yet. The request therefore carries the freezes known to the client's host, and those are lifted too.
-func (s *freezeAPI) postThaw(r *http.Request, body []byte) (any, error) {
+func (a *freezeAPI) postThaw(r *http.Request, body []byte) (any, error) {
 	var req api.ThawRequest
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	state, err := s.raft.Settled(r.Context())
+	state, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 
-	if err := s.freeze.Merge(req.Records); err != nil {
-		s.log.Warn("thaw: a freeze record of the asking host was refused", "error", err)
+	if err := a.freeze.Merge(req.Records); err != nil {
+		a.log.Warn("thaw: a freeze record of the asking host was refused", "error", err)
 	}
-	if !s.freeze.View().Frozen() {
-		return s.getLocalFreeze(r, nil)
+	if !a.freeze.FreezeState().Frozen() {
+		return a.getLocalFreeze(r, nil)
 	}
 
-	by := s.self.Name
+	by := a.self.Name
 	if c, err := callerOf(r); err == nil && (c.isAgent() || c.via == callerLocal) {
 		by = c.peer.Host
 	}
-	thaw := topology.Thaw{Epoch: max(s.freeze.Epoch(), state.Thawed().Epoch) + 1, By: by}
-	if state.Level() >= topology.AccessLevel {
+	thaw := topology.Thaw{Epoch: max(a.freeze.Epoch(), state.LastThaw().Epoch) + 1, By: by}
+	if state.FeatureLevel() >= topology.AccessLevel {
 		thaw.User = requesterOf(r)
 	}
-	if _, err := commit(r, s.raft, topology.Command{Thaw: &thaw}); err != nil {
+	if _, err := commit(r, a.raft, topology.Command{Thaw: &thaw}); err != nil {
 		return nil, err
 	}
 
-	if state, err = s.raft.Settled(r.Context()); err != nil {
+	if state, err = a.raft.LinearizableState(r.Context()); err != nil {
 		return nil, err
 	}
-	if err := s.leader.PublishThaw(state); err != nil {
+	if err := a.leader.PublishThaw(state); err != nil {
 		return nil, err
 	}
-	return s.getLocalFreeze(r, nil)
+	return a.getLocalFreeze(r, nil)
 }

@@ -12,35 +12,35 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-func isHostBlock(ch intent.Change) bool { return ch.Kind == intent.ChangeHost }
+func isHostSettingsChange(ch intent.Change) bool { return ch.Kind == intent.ChangeHost }
 
-// checkHostBlocks lets only administrators change "host" declarations, which configure the agents.
-func checkHostBlocks(r *http.Request, changes []intent.Change) error {
-	i := slices.IndexFunc(changes, isHostBlock)
+// checkHostSettingsAccess lets only administrators change "host" declarations, which configure the agents.
+func checkHostSettingsAccess(r *http.Request, changes []intent.Change) error {
+	i := slices.IndexFunc(changes, isHostSettingsChange)
 	if i < 0 || isAdmin(r) {
 		return nil
 	}
 	return asAdmin.deniedf("%s host block %q: only administrators may", changes[i].Op, clip.Text(changes[i].Name))
 }
 
-func (s *hostsAPI) deleteHostBlock(r *http.Request, _ []byte) (any, error) {
+func (a *hostsAPI) deleteHostSettings(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
-	res, err := commit(r, s.raft, topology.Command{DeleteHostBlock: &topology.DeleteHostBlock{Name: name}})
+	res, err := commit(r, a.raft, topology.Command{DeleteHostBlock: &topology.DeleteHostBlock{Name: name}})
 	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{{Op: intent.OpRemove, Kind: intent.ChangeHost, Name: name}}}, err
 }
 
-// stateWithNewHostBlocks returns the state as it would be if only the request's "host" declarations, which configure the
+// stateWithNewHostSettings returns the state as it would be if only the request's "host" declarations, which configure the
 // agents, were applied.
-func stateWithNewHostBlocks(state *topology.State, req api.ApplyRequest, in intent.Intents) *topology.State {
-	return topology.WithHostBlocks(state, topology.PutIntents{Intents: in, Set: req.Set, Prune: req.Prune})
+func stateWithNewHostSettings(state *topology.State, req api.ApplyRequest, intents intent.Intents) *topology.State {
+	return topology.WithHostBlocks(state, topology.PutIntents{Intents: intents, Set: req.Set, Prune: req.Prune})
 }
 
 // hostWarnings returns warnings about the host settings in a request: settings that some host will ignore, and apps that
 // will lose access to a mounted host path. The given state and observations must already reflect the new settings.
-func hostWarnings(r *http.Request, in intent.Intents, next *topology.State, obs topology.Observations) (out []string) {
-	for _, block := range in.Hosts {
-		hosts := next.Hosts
-		if h, ok := next.Host(block.Name); ok {
+func hostWarnings(r *http.Request, intents intent.Intents, newState *topology.State, obs topology.Observations) (out []string) {
+	for _, block := range intents.Hosts {
+		hosts := newState.Hosts
+		if h, ok := newState.Host(block.Name); ok {
 			hosts = func() []topology.Host { return []topology.Host{h} }
 		} else if block.Name != intent.AllHosts {
 			out = append(out, fmt.Sprintf("host %q: the mesh has no such host; the block takes effect when it joins", block.Name))
@@ -49,13 +49,13 @@ func hostWarnings(r *http.Request, in intent.Intents, next *topology.State, obs 
 		out = append(out, ignoredKeyWarnings(block, hosts(), obs)...)
 	}
 
-	for h := range next.EachHost() {
+	for h := range newState.EachHost() {
 		paths := obs.Hosts[h.Name].Paths
 		if paths == nil || !paths.Supposed {
 			continue
 		}
-		for p := range next.EachPlacementOn(h.Name) {
-			if app, _ := next.App(p.App); rightsOf(r).Covers(p.App) && paths.Refuses(h.Name, app.Versions[p.Version].Mounts).Forbidden {
+		for p := range newState.EachPlacementOn(h.Name) {
+			if app, _ := newState.App(p.App); rightsOf(r).Covers(p.App) && paths.Refuses(h.Name, app.Versions[p.Version].Mounts).Forbidden {
 				out = append(out, fmt.Sprintf("%s mounts a path that is no longer in host_paths of %s, so its present version cannot start there again", p.Key(), h.Name))
 			}
 		}
@@ -65,7 +65,7 @@ func hostWarnings(r *http.Request, in intent.Intents, next *topology.State, obs 
 
 func ignoredKeyWarnings(block intent.Host, hosts []topology.Host, obs topology.Observations) (out []string) {
 	var refusing []string
-	own, keys := map[string][]string{}, topology.KeysSetIn(block)
+	overriddenOn, keys := map[string][]string{}, topology.KeysSetIn(block)
 	for _, h := range hosts {
 		o := obs.Hosts[h.Name]
 		if o.Settings == nil {
@@ -76,17 +76,17 @@ func ignoredKeyWarnings(block intent.Host, hosts []topology.Host, obs topology.O
 		}
 		for _, key := range keys {
 			if slices.Contains(o.Settings.Own, key) {
-				own[key] = append(own[key], h.Name)
+				overriddenOn[key] = append(overriddenOn[key], h.Name)
 			}
 		}
 		for name, value := range block.Labels { // order does not matter
 			if has, ok := o.OwnLabels[name]; ok && has != value {
-				own["the label "+name] = append(own["the label "+name], h.Name)
+				overriddenOn["the label "+name] = append(overriddenOn["the label "+name], h.Name)
 			}
 		}
 	}
 
-	for key, names := range own {
+	for key, names := range overriddenOn {
 		out = append(out, fmt.Sprintf("host %q: agent.hcl sets %s on %s, and wins", block.Name, key, phrase.List(names)))
 	}
 	slices.Sort(out)
@@ -98,14 +98,14 @@ func ignoredKeyWarnings(block intent.Host, hosts []topology.Host, obs topology.O
 
 // describeHostSettings shows which of a host's settings are declared centrally, and which come from its local agent.hcl. It
 // returns nil for a host that does not accept central settings.
-func describeHostSettings(h topology.Host, o topology.HostObs, waits, turn string) *api.HostSettings {
-	if o.Settings == nil && waits == "" {
+func describeHostSettings(h topology.Host, o topology.HostObs, waitReason, hostBeingUpdated string) *api.HostSettings {
+	if o.Settings == nil && waitReason == "" {
 		return nil
 	}
-	own := topology.SourceOf(o.Settings).Own
-	declared := slices.DeleteFunc(topology.KeysSetIn(h.Settings.Get().Spec), func(key string) bool { return slices.Contains(own, key) })
+	localKeys := topology.SourceOf(o.Settings).Own
+	declared := slices.DeleteFunc(topology.KeysSetIn(h.Settings.Get().Spec), func(key string) bool { return slices.Contains(localKeys, key) })
 	if len(o.OwnLabels) > 0 {
-		own = append([]string{"labels"}, own...)
+		localKeys = append([]string{"labels"}, localKeys...)
 	}
-	return &api.HostSettings{Declared: declared, Own: own, Waits: waits, Turn: turn == h.Name}
+	return &api.HostSettings{Declared: declared, Own: localKeys, Waits: waitReason, Turn: hostBeingUpdated == h.Name}
 }

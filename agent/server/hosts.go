@@ -27,25 +27,25 @@ const (
 type hostsAPI struct {
 	self    *mesh.Self
 	pool    *gossip.Pool
-	raft    *mesh.RaftSlot
+	raft    *mesh.LocalRaftServer
 	leader  Leader
 	reports HostReports
 	view    *leaderView
 }
 
 // getHosts lists the hosts of the roster.
-func (s *hostsAPI) getHosts(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+func (a *hostsAPI) getHosts(r *http.Request, _ []byte) (any, error) {
+	state, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	return s.listHosts(r, state), nil
+	return a.listHosts(r, state), nil
 }
 
-func (s *hostsAPI) listHosts(r *http.Request, state *topology.State) []api.Host {
+func (a *hostsAPI) listHosts(r *http.Request, state *topology.State) []api.Host {
 	now := time.Now()
 	roles := map[string]string{}
-	for _, p := range s.view.raftServers() {
+	for _, p := range a.view.raftServers() {
 		switch {
 		case p.Leader:
 			roles[p.Name] = roleLeader
@@ -54,38 +54,38 @@ func (s *hostsAPI) listHosts(r *http.Request, state *topology.State) []api.Host 
 		}
 	}
 
-	all := s.pool.Members()
-	members, obs, closed := mesh.ByName(all), s.leader.Observations(state), s.leader.ClosedPorts(all, now)
+	all := a.pool.Members()
+	members, obs, closed := mesh.ByName(all), a.leader.Observations(state), a.leader.ClosedPorts(all, now)
 	maintenance := planner.DescribeMaintenance(state, obs)
-	waits := planner.RollSettings(state, obs, s.leader.Voters).Waits
-	cordonsIgnored := planner.CordonsIgnored(state, obs)
+	waits := planner.PlanHostSettingsRollout(state, obs, a.leader.Voters).Waits
+	cordonsIgnored := planner.WhyCordonsAreIgnored(state, obs)
 
 	out, ingress := []api.Host{}, topology.IngressHosts(state)
 	for _, h := range state.Hosts() {
-		line := s.describeHost(state, h, mesh.MemberOf(members, h), obs.Hosts[h.Name], roles[h.Name], now)
+		line := a.describeHost(state, h, mesh.MemberOf(members, h), obs.Hosts[h.Name], roles[h.Name], now)
 		if line.Status != statusJoining {
-			line.Notes = append(mesh.NotesOf(health.HostNetwork, closed[h.Name]...), line.Notes...)
+			line.Notes = append(mesh.WarningsFromTexts(health.HostNetwork, closed[h.Name]...), line.Notes...)
 		}
 		if line.Cordon != nil {
 			line.Cordon.Ignored = cordonsIgnored
 		}
-		line.Notes, line.Note = mesh.ShowNotes(line.Notes)
-		line.Reflexes = visibleReflexTroubles(r, line.Reflexes)
-		line.Settings = describeHostSettings(h, obs.Hosts[h.Name], waits[h.Name], topology.SettingsTurn(state))
+		line.Notes, line.Note = mesh.FormatWarnings(line.Notes)
+		line.Reflexes = filterRuleTroublesByAccess(r, line.Reflexes)
+		line.Settings = describeHostSettings(h, obs.Hosts[h.Name], waits[h.Name], topology.HostBeingConfigured(state))
 		if waits[h.Name] != "" && rightsOf(r).Scoped() {
 			// Use a generic text, because the real one may name apps that this caller is not allowed to see.
 			line.Settings.Waits = "it is not its turn, or its agent restarts"
 		}
-		if _, is := slices.BinarySearch(ingress, h.Name); is {
-			line.Ingress = s.ingressReportOf(h.Name, line.Status == statusJoining, now)
+		if _, runsIngress := slices.BinarySearch(ingress, h.Name); runsIngress {
+			line.Ingress = a.ingressReportOf(h.Name, line.Status == statusJoining, now)
 		}
-		if maintenance.Open() && maintenance.Host == h.Name {
+		if maintenance.IsActiveOrFailed() && maintenance.Host == h.Name {
 			if line.Maintenance = &maintenance; rightsOf(r).Scoped() {
 				maintenance.Why = "" // hide the reason, which may name apps outside the caller's rights
 			}
 		}
 		if r.URL.Query().Get("data") == "true" {
-			line.Data = visibleData(r, s.view.appDataOnHost(state, h, now))
+			line.Data = visibleData(r, a.view.appDataOnHost(state, h, now))
 		}
 		out = append(out, line)
 	}
@@ -93,8 +93,8 @@ func (s *hostsAPI) listHosts(r *http.Request, state *topology.State) []api.Host 
 }
 
 // ingressReportOf returns the state of the ingress on a host that should run it.
-func (s *hostsAPI) ingressReportOf(host string, joining bool, now time.Time) *api.IngressReport {
-	r, current := s.reports.Of(host, now).Current()
+func (a *hostsAPI) ingressReportOf(host string, joining bool, now time.Time) *api.IngressReport {
+	r, current := a.reports.Of(host, now).Current()
 	switch {
 	case joining:
 		return &api.IngressReport{Why: api.IngressStarts}
@@ -103,7 +103,7 @@ func (s *hostsAPI) ingressReportOf(host string, joining bool, now time.Time) *ap
 	case r.Ingress == nil:
 		return &api.IngressReport{Why: "the host runs no ingress: if that lasts, upgrade its agent"}
 	}
-	return &api.IngressReport{Ready: r.Ingress.Ready, Why: mesh.JoinNotes([]string{r.Ingress.Why}), Public: r.Ingress.Public.WithZone("")}
+	return &api.IngressReport{Ready: r.Ingress.Ready, Why: mesh.JoinWarnings([]string{r.Ingress.Why}), Public: r.Ingress.Public.WithZone("")}
 }
 
 // The values of api.Host.Status other than the member statuses of gossip.
@@ -127,17 +127,17 @@ func hostStatus(m gossip.Member, o topology.HostObs) string {
 // countCopiesOn counts the copies placed on a host, except finished runs of jobs.
 func countCopiesOn(state *topology.State, host string) (n int) {
 	for _, p := range state.PlacementsOn(host) {
-		if !state.Spent(p) {
+		if !state.IsFinishedJobRun(p) {
 			n++
 		}
 	}
 	return n
 }
 
-func (s *hostsAPI) describeHost(state *topology.State, h topology.Host, m gossip.Member, o topology.HostObs, role string, now time.Time) api.Host {
+func (a *hostsAPI) describeHost(state *topology.State, h topology.Host, m gossip.Member, o topology.HostObs, role string, now time.Time) api.Host {
 	line := api.Host{
 		Name: h.Name, Addr: m.Addr, Status: hostStatus(m, o), Drain: h.Drain, Role: role, Version: m.Tags[mesh.TagVersion],
-		Labels: map[string]string{}, Copies: countCopiesOn(state, h.Name), Vitals: mesh.VitalsOf(s.pool, h.Name), MeshAddr: m.Tags[mesh.TagMesh],
+		Labels: map[string]string{}, Copies: countCopiesOn(state, h.Name), Vitals: mesh.VitalsOf(a.pool, h.Name), MeshAddr: m.Tags[mesh.TagMesh],
 	}
 	if role == "" {
 		line.Role = roleAgent
@@ -145,13 +145,13 @@ func (s *hostsAPI) describeHost(state *topology.State, h topology.Host, m gossip
 	note := func(kind health.Kind, text string) { line.Notes = append(line.Notes, api.Note{Kind: kind, Text: text}) }
 
 	// Use the host's last report even if it is old, so that its problems stay visible while the host is silent.
-	last := s.reports.Of(h.Name, now)
+	last := a.reports.Of(h.Name, now)
 	r, ok := last.LastKnown()
 	_, line.Reporting = last.Current()
 	line.Starting, line.Disk, line.Vitals = r.Starting, o.Disk, mesh.FresherVitals(line.Vitals, r.Vitals, last.Age)
 	line.DiskFull = durable.LacksSpace(o.Disk)
 	if o.Cordon != "" {
-		line.Cordon = &api.Cordon{Cause: o.Cordon, Why: mesh.JoinNotes([]string{r.Cordon.Why})}
+		line.Cordon = &api.Cordon{Cause: o.Cordon, Why: mesh.JoinWarnings([]string{r.Cordon.Why})}
 	}
 	line.NeverVoter, line.Reflexes = r.Voter == "never", api.BoundReflexTroubles(r.Reflexes)
 	line.Addresses = floatingAddressesAt(h.Name, state.HeldAddresses(), r, line.Reporting)
@@ -178,13 +178,13 @@ func (s *hostsAPI) describeHost(state *topology.State, h topology.Host, m gossip
 		note(health.HostNetwork, fmt.Sprintf("reports to the leader, but gossip does not reach it: check port %d (TCP and UDP)", m.Port))
 	}
 	if line.Notes = append(line.Notes, r.KindedNotes...); len(r.KindedNotes) == 0 { // an agent of an earlier release sends its notes without a kind
-		line.Notes = append(line.Notes, mesh.NotesOf(health.HostFault, r.Notes...)...)
+		line.Notes = append(line.Notes, mesh.WarningsFromTexts(health.HostFault, r.Notes...)...)
 	}
 	return line
 }
 
 // postDrain starts or ends the drain of a host.
-func (s *hostsAPI) postDrain(r *http.Request, body []byte) (any, error) {
+func (a *hostsAPI) postDrain(r *http.Request, body []byte) (any, error) {
 	var req api.DrainRequest
 	if len(body) > 0 {
 		if err := Decode(body, &req); err != nil {
@@ -195,21 +195,21 @@ func (s *hostsAPI) postDrain(r *http.Request, body []byte) (any, error) {
 	if r.URL.Path == "/v1/hosts/"+set.Host+"/undrain" {
 		set.Drain, set.MayStop = topology.DrainNone, false
 	} else if req.MoveData {
-		if err := s.moveDataOffHost(r, set.Host); err != nil {
+		if err := a.moveDataOffHost(r, set.Host); err != nil {
 			return nil, err
 		}
 	}
-	return s.drain(r, set)
+	return a.drain(r, set)
 }
 
-func (s *hostsAPI) drain(r *http.Request, set topology.SetDrain) (any, error) {
-	res, err := commit(r, s.raft, topology.Command{SetDrain: &set})
+func (a *hostsAPI) drain(r *http.Request, set topology.SetDrain) (any, error) {
+	res, err := commit(r, a.raft, topology.Command{SetDrain: &set})
 	return api.ApplyResponse{Revision: res.Revision}, err
 }
 
 // moveDataOffHost starts moving the data off a host before its drain.
-func (s *hostsAPI) moveDataOffHost(r *http.Request, host string) error {
-	state, obs, err := s.view.observedState(r.Context())
+func (a *hostsAPI) moveDataOffHost(r *http.Request, host string) error {
+	state, obs, err := a.view.observedState(r.Context())
 	if err != nil {
 		return err
 	}
@@ -217,7 +217,7 @@ func (s *hostsAPI) moveDataOffHost(r *http.Request, host string) error {
 	if len(stay) > 0 {
 		return api.Errorf(api.CodeRejected, "move the data off host %s: no other host takes %s; nothing was changed", host, joinUnplacedReasons(stay))
 	}
-	return s.beginCopyMoves(r, moves)
+	return a.beginCopyMoves(r, moves)
 }
 
 func joinUnplacedReasons(stay []topology.Unplaced) string {
@@ -228,14 +228,14 @@ func joinUnplacedReasons(stay []topology.Unplaced) string {
 	return strings.Join(why, "; ")
 }
 
-func (s *hostsAPI) beginCopyMoves(r *http.Request, moves []topology.MoveCopy) error {
+func (a *hostsAPI) beginCopyMoves(r *http.Request, moves []topology.MoveCopy) error {
 	request := r.Header.Get(api.HeaderRequest)
 	defer r.Header.Set(api.HeaderRequest, request)
 	for _, m := range moves {
 		// The idempotency key can cover only one command, so save it for the drain that follows. The moves need none,
 		// because a retry skips those already in progress.
 		r.Header.Del(api.HeaderRequest)
-		if _, err := commit(r, s.raft, topology.Command{MoveCopy: &m}); err != nil {
+		if _, err := commit(r, a.raft, topology.Command{MoveCopy: &m}); err != nil {
 			return err
 		}
 	}

@@ -19,7 +19,7 @@ import (
 // postRemove advances the removal of a host by one step, and returns the reason for any wait.
 // The client repeats the request until the host is gone. Each step depends only on the log and
 // the host's reports, so a new leader can continue.
-func (s *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
+func (a *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
 	var req api.RemoveRequest
 	if len(body) > 0 {
 		if err := Decode(body, &req); err != nil {
@@ -28,7 +28,7 @@ func (s *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
 	}
 
 	name := r.PathValue("host")
-	state, err := s.raft.Settled(r.Context())
+	state, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func (s *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
 		return describePastRemoval(state, name)
 	}
 	if len(state.Hosts()) == 1 {
-		return nil, api.Errorf(api.CodeRejected, "remove host %s: it is the last host of mesh %s; run ganglion leave there to end the mesh", name, s.self.MeshName())
+		return nil, api.Errorf(api.CodeRejected, "remove host %s: it is the last host of mesh %s; run ganglion leave there to end the mesh", name, a.self.MeshName())
 	}
 	if allOthersAreWorkers(state, name) {
 		return nil, api.Errorf(api.CodeRejected, "remove host %s: all other hosts are workers, which cannot lead; add a host with ganglion token create first", name)
@@ -47,50 +47,50 @@ func (s *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
 	// --force.
 	out := api.Removal{Host: name, ID: h.ID, Proved: []string{}, Unproved: []string{}}
 	rm := topology.RemoveHost{Name: name, ID: h.ID}
-	if s.isReachable(h, time.Now()) && !(h.Worker && req.Force) { // with force, do not wait for a worker: it is untrusted and could stall its removal
+	if a.isReachable(h, time.Now()) && !(h.Worker && req.Force) { // with force, do not wait for a worker: it is untrusted and could stall its removal
 		rm.Drained = true
-		out.Waiting, err = s.emptyHost(r, state, h, req.Force, &out)
+		out.Waiting, err = a.advanceDrainAndCleanup(r, state, h, req.Force, &out)
 	} else if out.Unproved = []string{mesh.ProvedCopies, mesh.ProvedFiles}; !req.Force {
 		return nil, api.Errorf(api.CodeRejected, "remove host %s: it does not answer, so nobody can see whether its copies have ended and its files are gone; start it and try again, or remove it without that proof (--force)", name)
 	}
 
 	if err == nil && out.Waiting == "" {
-		out.Waiting, err = s.removeFromQuorum(r.Context(), h)
+		out.Waiting, err = a.removeFromQuorum(r.Context(), h)
 	}
 	if err != nil || out.Waiting != "" {
 		return out, err
 	}
 	rm.Unproved = out.Unproved
-	return s.unenrol(r, rm, out)
+	return a.unenrol(r, rm, out)
 }
 
 // isReachable reports whether a host can be asked to remove its copies and files: gossip sees it alive, or it reports to
 // the leader. A host that has only just gone silent still counts.
-func (s *hostsAPI) isReachable(h topology.Host, now time.Time) bool {
-	m, known := gossip.Find(s.pool.Members(), h.Name)
+func (a *hostsAPI) isReachable(h topology.Host, now time.Time) bool {
+	m, known := gossip.Find(a.pool.Members(), h.Name)
 	if known && m.Status != gossip.StatusFailed && m.Status != gossip.StatusLeft {
 		return true
 	}
-	r, ok := s.reports.Of(h.Name, now).Current()
+	r, ok := a.reports.Of(h.Name, now).Current()
 	return ok && r.HostID == h.ID
 }
 
-// emptyHost drains a host and checks that it has removed its files. It returns the reason to wait, or "" when done.
-func (s *hostsAPI) emptyHost(r *http.Request, state *topology.State, h topology.Host, force bool, out *api.Removal) (string, error) {
+// advanceDrainAndCleanup drains a host and checks that it has removed its files. It returns the reason to wait, or "" when done.
+func (a *hostsAPI) advanceDrainAndCleanup(r *http.Request, state *topology.State, h topology.Host, force bool, out *api.Removal) (string, error) {
 	if !h.Removing {
-		if waits, err := s.evacuateData(r, h, force); err != nil || waits != "" {
+		if waits, err := a.evacuateData(r, h, force); err != nil || waits != "" {
 			return waits, err
 		}
-		if _, err := s.drain(r, topology.SetDrain{Host: h.Name, Drain: topology.DrainDraining, Removing: true}); err != nil {
+		if _, err := a.drain(r, topology.SetDrain{Host: h.Name, Drain: topology.DrainDraining, Removing: true}); err != nil {
 			return "", err
 		}
 		return "it is being emptied", nil
 	}
 	if h.Drain != topology.DrainDrained {
-		return s.whyNotDrained(state, h.Name), nil
+		return a.whyNotDrained(state, h.Name), nil
 	}
 
-	rep, ok := s.reports.Of(h.Name, time.Now()).Current()
+	rep, ok := a.reports.Of(h.Name, time.Now()).Current()
 	switch {
 	case !ok || rep.HostID != h.ID || rep.SliceIndex < state.AssignmentsOf(h.Name).Index:
 		return "it has not yet reported its remaining copies and files", nil
@@ -110,12 +110,12 @@ func (s *hostsAPI) emptyHost(r *http.Request, state *topology.State, h topology.
 
 // evacuateData moves the data off a host that is to be removed, and drains it. It returns the reason to wait, or "" when
 // done. With force, data that cannot move does not stop the removal.
-func (s *hostsAPI) evacuateData(r *http.Request, h topology.Host, force bool) (string, error) {
-	state, obs, err := s.view.observedState(r.Context())
+func (a *hostsAPI) evacuateData(r *http.Request, h topology.Host, force bool) (string, error) {
+	state, obs, err := a.view.observedState(r.Context())
 	if _, ok := obs.Hosts[h.Name]; err != nil || !ok {
 		return "", err
 	}
-	plan := planner.Removal(state, obs, h.Name)
+	plan := planner.PlanDataEvacuation(state, obs, h.Name)
 	if len(plan.Stay) > 0 && !force {
 		again := "remove it again"
 		if h.Drain != topology.DrainNone {
@@ -123,20 +123,20 @@ func (s *hostsAPI) evacuateData(r *http.Request, h topology.Host, force bool) (s
 		}
 		return "", api.Errorf(api.CodeRejected, "remove host %s: the mesh would lose data of %s. Fix that, then %s; or give the data up with --force", h.Name, joinUnplacedReasons(plan.Stay), again)
 	}
-	if err = s.beginCopyMoves(r, plan.Moves); err == nil && plan.Waits != "" && h.Drain == topology.DrainNone {
-		_, err = s.drain(r, topology.SetDrain{Host: h.Name, Drain: topology.DrainDraining})
+	if err = a.beginCopyMoves(r, plan.Moves); err == nil && plan.Waits != "" && h.Drain == topology.DrainNone {
+		_, err = a.drain(r, topology.SetDrain{Host: h.Name, Drain: topology.DrainDraining})
 	}
 	return plan.Waits, err
 }
 
 // whyNotDrained explains why a host is not drained yet, with the reason for one copy if it is known.
-func (s *hostsAPI) whyNotDrained(state *topology.State, host string) string {
+func (a *hostsAPI) whyNotDrained(state *topology.State, host string) string {
 	placed := state.PlacementsOn(host)
 	if len(placed) == 0 {
 		return "its copies are being stopped"
 	}
 	text := fmt.Sprintf("%d copies are still placed on it", len(placed))
-	if d := s.leader.Decision(); d != nil {
+	if d := a.leader.Decision(); d != nil {
 		for _, u := range slices.Concat(d.Stays, d.Unplaced) {
 			if slices.ContainsFunc(placed, func(p topology.Placement) bool { return p.Key() == u.Copy }) {
 				return text + ": " + u.Copy.String() + ": " + u.Reason
@@ -148,23 +148,23 @@ func (s *hostsAPI) whyNotDrained(state *topology.State, host string) string {
 
 // removeFromQuorum takes a host's Raft server out of the quorum. It returns the reason to wait, or "" when done. If the
 // host is the leader, it transfers leadership first.
-func (s *hostsAPI) removeFromQuorum(ctx context.Context, h topology.Host) (string, error) {
-	if h.Name == s.self.Name {
-		node := s.raft.Node()
+func (a *hostsAPI) removeFromQuorum(ctx context.Context, h topology.Host) (string, error) {
+	if h.Name == a.self.Name {
+		node := a.raft.Node()
 		if node == nil {
 			return "", &consensus.NotLeaderError{}
 		}
 		// Mark this host as leaving before transferring leadership. If it is the only voter, that makes another host a
 		// voter.
-		s.leader.Retire(h.ID)
+		a.leader.Retire(h.ID)
 		if err := node.Transfer(ctx); err != nil && !errors.As(err, new(*consensus.NotLeaderError)) {
 			return fmt.Sprintf("it leads, and no other host can take over yet: %v", err), nil
 		}
 		return "it led; another leads now", nil
 	}
-	for _, p := range s.view.raftServers() {
+	for _, p := range a.view.raftServers() {
 		if p.Name == h.Name {
-			s.leader.Retire(h.ID)
+			a.leader.Retire(h.ID)
 			return "it is still in the quorum", nil
 		}
 	}
@@ -173,15 +173,15 @@ func (s *hostsAPI) removeFromQuorum(ctx context.Context, h topology.Host) (strin
 
 // unenrol takes the host off the roster, which revokes its identity. The leader's loop emits
 // the event.
-func (s *hostsAPI) unenrol(r *http.Request, rm topology.RemoveHost, out api.Removal) (any, error) {
-	res, err := commit(r, s.raft, topology.Command{RemoveHost: &rm})
+func (a *hostsAPI) unenrol(r *http.Request, rm topology.RemoveHost, out api.Removal) (any, error) {
+	res, err := commit(r, a.raft, topology.Command{RemoveHost: &rm})
 	if err != nil {
 		return nil, err
 	}
-	s.reports.Forget(rm.Name)
+	a.reports.Forget(rm.Name)
 	out.Done, out.Revision = true, res.Revision
 	out.Proved = append(out.Proved, mesh.ProvedPeer, mesh.ProvedIdentity)
-	if node := s.raft.Node(); node != nil {
+	if node := a.raft.Node(); node != nil {
 		addExposedSecrets(&out, node.State())
 		out.Tokens = tokensCreatedOnHost(node.State(), rm.Name, time.Now())
 	}
@@ -219,9 +219,9 @@ func addExposedSecrets(out *api.Removal, state *topology.State) {
 
 	for _, name := range r.Secrets {
 		switch x, ok := topology.SecretsOf(state).Get(name); {
-		case name == topology.PairSecrets:
+		case name == topology.CertificateSecretPrefix:
 			out.Certificates = true
-		case topology.OwnSecret(name):
+		case topology.IsInternalSecret(name):
 			out.CertificateKeys = true
 		case ok:
 			v, _ := x.Value(x.Current)
@@ -232,20 +232,20 @@ func addExposedSecrets(out *api.Removal, state *topology.State) {
 
 // describePastRemoval answers for a host that is already off the roster, so that asking twice is harmless.
 func describePastRemoval(state *topology.State, name string) (any, error) {
-	r, ok := state.RevokedName(name)
-	if !ok || r.Left && !r.Lost() {
+	r, ok := state.RevocationByHostName(name)
+	if !ok || r.Left && !r.HostWasDeclaredLost() {
 		return nil, api.Errorf(api.CodeNotFound, "remove host %s: there is no such host in mesh %s (ganglion hosts)", name, state.MeshName())
 	}
 	out := api.Removal{Host: name, ID: r.ID, Done: true, Revision: r.Index}
 	addExposedSecrets(&out, state)
 	out.Tokens = tokensCreatedOnHost(state, name, time.Now())
-	out.Proved, out.Unproved = mesh.Proofs(r)
+	out.Proved, out.Unproved = mesh.VerifiedRemovalSteps(r)
 	return out, nil
 }
 
 // postRetire takes a drained host off the roster at its own request, once it is out of the quorum. The leader cannot
 // retire itself, so it transfers leadership first.
-func (s *hostsAPI) postRetire(r *http.Request, _ []byte) (any, error) {
+func (a *hostsAPI) postRetire(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("host")
 	c, err := callerOf(r)
 	if err != nil {
@@ -255,7 +255,7 @@ func (s *hostsAPI) postRetire(r *http.Request, _ []byte) (any, error) {
 		return nil, api.Errorf(api.CodeDenied, "retire host %s: only its own agent may", name)
 	}
 
-	state, err := s.raft.Settled(r.Context())
+	state, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -266,15 +266,15 @@ func (s *hostsAPI) postRetire(r *http.Request, _ []byte) (any, error) {
 	if h.Drain != topology.DrainDrained {
 		return nil, api.Errorf(api.CodeRejected, "retire host %s: it is not drained", name)
 	}
-	if waiting, err := s.removeFromQuorum(r.Context(), h); err != nil || waiting != "" {
+	if waiting, err := a.removeFromQuorum(r.Context(), h); err != nil || waiting != "" {
 		if err == nil {
 			err = api.Errorf(api.CodeRejected, "retire host %s: %s", name, waiting)
 		}
 		return nil, err
 	}
-	if _, err := commit(r, s.raft, topology.Command{RemoveHost: &topology.RemoveHost{Name: name, ID: h.ID, Left: true}}); err != nil {
+	if _, err := commit(r, a.raft, topology.Command{RemoveHost: &topology.RemoveHost{Name: name, ID: h.ID, Left: true}}); err != nil {
 		return nil, err
 	}
-	s.reports.Forget(name) // no need to emit HostLeft here: the leader's loop does that
+	a.reports.Forget(name) // no need to emit HostLeft here: the leader's loop does that
 	return nil, nil
 }

@@ -20,15 +20,15 @@ import (
 
 // imagesAPI names, describes and checks container images. packagesAPI transfers their content.
 type imagesAPI struct {
-	raft     *mesh.RaftSlot
+	raft     *mesh.LocalRaftServer
 	leader   Leader
 	store    *artifact.Images
-	packages *packages.Keeper
+	packages *packages.Manager
 	checks   chan struct{} // cap 1: allows one check at a time, since the file tree of an image can take much memory
 }
 
-func (s *imagesAPI) getImages(r *http.Request, _ []byte) (any, error) {
-	state, obs, err := stateOnceHostsReported(r.Context(), s.raft, s.leader)
+func (a *imagesAPI) getImages(r *http.Request, _ []byte) (any, error) {
+	state, obs, err := awaitReportsAndReadState(r.Context(), a.raft, a.leader)
 	if err != nil {
 		return nil, err
 	}
@@ -38,10 +38,10 @@ func (s *imagesAPI) getImages(r *http.Request, _ []byte) (any, error) {
 // reportWait is how long a new leader waits for the first reports of its hosts.
 const reportWait = 2500 * time.Millisecond
 
-// stateOnceHostsReported returns the state and the observations, once all live hosts have reported or reportWait has passed.
-func stateOnceHostsReported(ctx context.Context, raft *mesh.RaftSlot, leader Leader) (*topology.State, topology.Observations, error) {
+// awaitReportsAndReadState returns the state and the observations, once all live hosts have reported or reportWait has passed.
+func awaitReportsAndReadState(ctx context.Context, raft *mesh.LocalRaftServer, leader Leader) (*topology.State, topology.Observations, error) {
 	for begun := time.Now(); ; sleep.For(ctx, 100*time.Millisecond) {
-		state, err := raft.Settled(ctx)
+		state, err := raft.LinearizableState(ctx)
 		if err != nil {
 			return nil, topology.Observations{}, err
 		}
@@ -54,7 +54,7 @@ func stateOnceHostsReported(ctx context.Context, raft *mesh.RaftSlot, leader Lea
 }
 
 // postImage gives a name to an image that the mesh has.
-func (s *imagesAPI) postImage(r *http.Request, body []byte) (any, error) {
+func (a *imagesAPI) postImage(r *http.Request, body []byte) (any, error) {
 	var req api.ImageName
 	if err := Decode(body, &req); err != nil {
 		return nil, err
@@ -63,38 +63,38 @@ func (s *imagesAPI) postImage(r *http.Request, body []byte) (any, error) {
 	if err != nil || !intent.IsImageName(req.Name) {
 		return nil, api.Errorf(api.CodeInvalid, "name image: want a name such as shop:1.2, and sha256: with 64 hex digits")
 	}
-	im, err := s.fetchImage(r.Context(), d)
+	im, err := a.fetchImage(r.Context(), d)
 	if err != nil {
 		return nil, err
 	}
-	return req, s.commitImageName(r, "push", topology.NamedImage{Name: req.Name, Digest: req.Digest, Layers: im.Layers()})
+	return req, a.commitImageName(r, "push", topology.NamedImage{Name: req.Name, Digest: req.Digest, Layers: im.Layers()})
 }
 
-func (s *imagesAPI) deleteImage(r *http.Request, _ []byte) (any, error) {
+func (a *imagesAPI) deleteImage(r *http.Request, _ []byte) (any, error) {
 	req := api.ImageName{Name: r.PathValue("name")}
-	return req, s.commitImageName(r, "remove", topology.NamedImage{Name: req.Name})
+	return req, a.commitImageName(r, "remove", topology.NamedImage{Name: req.Name})
 }
 
 // commitImageName commits a change of an image's name, with the caller as the name's owner.
-func (s *imagesAPI) commitImageName(r *http.Request, verb string, n topology.NamedImage) error {
-	state, err := s.raft.Settled(r.Context())
+func (a *imagesAPI) commitImageName(r *http.Request, verb string, n topology.NamedImage) error {
+	state, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return err
 	}
 	if n.Owner, err = checkImageNameAccess(r, state, verb, n.Name); err != nil {
 		return err
 	}
-	_, err = commit(r, s.raft, topology.Command{NameImage: &n})
+	_, err = commit(r, a.raft, topology.Command{NameImage: &n})
 	return err
 }
 
 // getImage returns the description of an image, and fetches it from another host if necessary.
-func (s *imagesAPI) getImage(r *http.Request, _ []byte) (any, error) {
+func (a *imagesAPI) getImage(r *http.Request, _ []byte) (any, error) {
 	d, err := digestInPath(r)
 	if err != nil {
 		return nil, err
 	}
-	im, err := s.fetchImage(r.Context(), d)
+	im, err := a.fetchImage(r.Context(), d)
 	if err != nil {
 		return nil, err
 	}
@@ -102,18 +102,18 @@ func (s *imagesAPI) getImage(r *http.Request, _ []byte) (any, error) {
 	return api.ImageContent{Image: b}, err
 }
 
-func (s *imagesAPI) fetchImage(ctx context.Context, d artifact.Digest) (image.Image, error) {
+func (a *imagesAPI) fetchImage(ctx context.Context, d artifact.Digest) (image.Image, error) {
 	ctx, cancel := context.WithTimeout(ctx, lastHostTimeout)
 	defer cancel()
-	if st := awaitPackage(ctx, s.packages, d, "", true); !st.Ready {
+	if st := awaitPackage(ctx, a.packages, d, "", true); !st.Ready {
 		return image.Image{}, api.Errorf(api.CodeNotFound, "get image %s: %s; push it again", d.Short(), st.Why)
 	}
-	im, err := s.store.Read(d)
+	im, err := a.store.Read(d)
 	return im, artifactError(err)
 }
 
 // postCheck refuses an image that no host could unpack, and apps that could not start from it.
-func (s *imagesAPI) postCheck(r *http.Request, body []byte) (any, error) {
+func (a *imagesAPI) postCheck(r *http.Request, body []byte) (any, error) {
 	var req api.ImageCheck
 	if err := Decode(body, &req); err != nil {
 		return nil, err
@@ -122,7 +122,7 @@ func (s *imagesAPI) postCheck(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	im, err := s.fetchImage(r.Context(), d)
+	im, err := a.fetchImage(r.Context(), d)
 	if err != nil {
 		return nil, err
 	}
@@ -130,21 +130,21 @@ func (s *imagesAPI) postCheck(r *http.Request, body []byte) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), fetchWait)
 	defer cancel()
 	for _, layer := range intent.ImageLayers(im.Layers()) {
-		if s.store.ListedLayer(artifact.Digest(layer)) {
+		if a.store.HasLayerFileList(artifact.Digest(layer)) {
 			continue
 		}
-		if st := awaitPackage(ctx, s.packages, artifact.Digest(layer), "", false); !st.Ready {
+		if st := awaitPackage(ctx, a.packages, artifact.Digest(layer), "", false); !st.Ready {
 			return api.ImageChecked{Waiting: st.Why, Stuck: st.Stuck}, nil
 		}
 	}
 
-	return api.ImageChecked{}, s.checkImageForApps(r.Context(), im, req.Apps)
+	return api.ImageChecked{}, a.checkImageForApps(r.Context(), im, req.Apps)
 }
 
-func (s *imagesAPI) checkImageForApps(ctx context.Context, im image.Image, apps []intent.App) error {
+func (a *imagesAPI) checkImageForApps(ctx context.Context, im image.Image, apps []intent.App) error {
 	select {
-	case s.checks <- struct{}{}:
-		defer func() { <-s.checks }()
+	case a.checks <- struct{}{}:
+		defer func() { <-a.checks }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -153,12 +153,12 @@ func (s *imagesAPI) checkImageForApps(ctx context.Context, im image.Image, apps 
 		if len(im.Platforms) > 1 {
 			on = " (on " + p.Arch + ")"
 		}
-		tree, err := s.store.List(ctx, p)
+		tree, err := a.store.FileTree(ctx, p)
 		if err != nil {
 			return artifactError(fmt.Errorf("%w%s", err, on))
 		}
 		for _, app := range apps {
-			if err := image.Check(app, p.Config, tree); err != nil {
+			if err := image.CheckAppCanStart(app, p.Config, tree); err != nil {
 				return api.Errorf(api.CodeInvalid, "app.%s.%v%s", app.Name, err, on)
 			}
 		}

@@ -11,8 +11,8 @@ import (
 )
 
 // deleteIngress resets the ingress to its defaults.
-func (s *appsAPI) deleteIngress(r *http.Request, _ []byte) (any, error) {
-	res, err := commit(r, s.raft, topology.Command{DeleteIngress: &topology.DeleteIngress{}})
+func (aa *appsAPI) deleteIngress(r *http.Request, _ []byte) (any, error) {
+	res, err := commit(r, aa.raft, topology.Command{DeleteIngress: &topology.DeleteIngress{}})
 	if err != nil {
 		return nil, err
 	}
@@ -20,9 +20,9 @@ func (s *appsAPI) deleteIngress(r *http.Request, _ []byte) (any, error) {
 	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}}, nil
 }
 
-// permitRoutes checks the new ingress routes of an app, for an operator who is limited to some apps. It refuses a route that
+// authorizeRoutes checks the new ingress routes of an app, for an operator who is limited to some apps. It refuses a route that
 // would take requests from another app, or that would serve a certificate stored in a secret.
-func permitRoutes(op api.Operator, state *topology.State, app intent.App) error {
+func authorizeRoutes(op api.Operator, state *topology.State, app intent.App) error {
 	for _, r := range app.Routes {
 		named := topology.RoutesNamed(state, r.Name)
 		if slices.ContainsFunc(named, func(o topology.AppRoute) bool { return o.App == app.Name && o.Path == r.Path && o.TLS == r.TLS }) {

@@ -19,13 +19,13 @@ import (
 type leaderlessAPI struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
-	links       *mesh.Links
+	links       *mesh.HostConnections
 	router      *mesh.Router
 	host        Host
-	notes       *mesh.Notes
+	notes       *mesh.HostWarnings
 	reflexes    Reflexes
 	assignments mesh.Assignments
-	freeze      *freeze.Keeper
+	freeze      *freeze.Manager
 	dispatcher  *dispatcher
 }
 
@@ -34,34 +34,34 @@ type staleHandler func(r *http.Request, state *topology.State) (any, error)
 
 // atLeaderOrStale returns a handler that serves a read at the leader. If there is no leader and the caller allows stale
 // data, the given staleHandler answers instead.
-func (s *leaderlessAPI) atLeaderOrStale(atLeader handler, stale staleHandler) http.HandlerFunc {
-	strict := s.dispatcher.atLeader(atLeader)
+func (a *leaderlessAPI) atLeaderOrStale(atLeader handler, stale staleHandler) http.HandlerFunc {
+	strict := a.dispatcher.atLeader(atLeader)
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch mode := r.URL.Query().Get("stale"); {
 		case mode == api.StaleNow:
-			s.answerStale(w, r, stale)
+			a.answerStale(w, r, stale)
 		case mode != api.StaleAllowed:
 			strict(w, r)
 		// An election may be in progress, so do not answer with stale data yet. The host that forwarded this request will
 		// retry until there is a leader.
-		case forwardingHops(r) > 0 && !s.router.QuorumGone():
+		case forwardingHops(r) > 0 && !a.router.QuorumGone():
 			strict(w, r)
-		case !s.tryAnswerAtLeader(w, r, atLeader):
-			s.answerStale(w, r, stale)
+		case !a.tryAnswerAtLeader(w, r, atLeader):
+			a.answerStale(w, r, stale)
 		}
 	}
 }
 
 // tryAnswerAtLeader waits for a leader, has it answer r, and reports whether that worked. It gives up when the quorum is lost
 // or after mesh.LeaderTimeout.
-func (s *leaderlessAPI) tryAnswerAtLeader(w http.ResponseWriter, r *http.Request, h handler) bool {
+func (a *leaderlessAPI) tryAnswerAtLeader(w http.ResponseWriter, r *http.Request, h handler) bool {
 	ctx, cancel := context.WithTimeout(r.Context(), mesh.LeaderTimeout)
 	defer cancel()
-	for !s.router.QuorumGone() {
-		if done, _ := s.dispatcher.tryLeader(w, r, nil, forwardingHops(r), h); done {
+	for !a.router.QuorumGone() {
+		if done, _ := a.dispatcher.tryLeader(w, r, nil, forwardingHops(r), h); done {
 			return true
 		}
-		if !s.dispatcher.awaitLeader(ctx) {
+		if !a.dispatcher.awaitLeader(ctx) {
 			break
 		}
 	}
@@ -70,16 +70,16 @@ func (s *leaderlessAPI) tryAnswerAtLeader(w http.ResponseWriter, r *http.Request
 
 // answerStale answers a read from the last known state, without a leader. If this host has no Raft state, it first tries to
 // forward the request to a host that does.
-func (s *leaderlessAPI) answerStale(w http.ResponseWriter, r *http.Request, h staleHandler) {
-	state := s.router.KnownState()
-	if state.MeshID() == "" && forwardingHops(r) == 0 && s.relayToRaftServer(w, r) {
+func (a *leaderlessAPI) answerStale(w http.ResponseWriter, r *http.Request, h staleHandler) {
+	state := a.router.KnownState()
+	if state.MeshID() == "" && forwardingHops(r) == 0 && a.relayToRaftServer(w, r) {
 		return
 	}
 
-	mark := api.Leaderless{Quorum: s.router.Quorum(), Host: s.self.Name, Revision: state.Revision()}
-	mark.Behind = mark.Revision > 0 && s.assignments.Current().Index > mark.Revision
+	mark := api.Leaderless{Quorum: a.router.Quorum(), Host: a.self.Name, Revision: state.Revision()}
+	mark.Behind = mark.Revision > 0 && a.assignments.Current().Index > mark.Revision
 	if !mark.Gone() {
-		mark.Why = s.host.NoLeader().Error()
+		mark.Why = a.host.NoLeader().Error()
 	}
 
 	v, err := h(r, state)
@@ -87,20 +87,20 @@ func (s *leaderlessAPI) answerStale(w http.ResponseWriter, r *http.Request, h st
 		err = api.Errorf(api.CodeNoLeader, "%v; %s", err, mark.Trouble())
 	}
 	mark.Mark(w.Header())
-	s.dispatcher.respond(w, r, v, err)
+	a.dispatcher.respond(w, r, v, err)
 }
 
 // relayToRaftServer forwards r to the hosts with a Raft server, passes on the first answer, and reports whether there was one.
-func (s *leaderlessAPI) relayToRaftServer(w http.ResponseWriter, r *http.Request) bool {
-	now := r.Clone(r.Context())
-	now.URL.RawQuery = queryWith(r.URL.Query(), "stale", api.StaleNow).Encode()
+func (a *leaderlessAPI) relayToRaftServer(w http.ResponseWriter, r *http.Request) bool {
+	staleReq := r.Clone(r.Context())
+	staleReq.URL.RawQuery = queryWith(r.URL.Query(), "stale", api.StaleNow).Encode()
 	ctx, cancel := context.WithTimeout(r.Context(), 2*askHostsTimeout)
 	defer cancel()
-	for _, m := range s.pool.Tagged(mesh.TagRaftID) {
-		if m.Name == s.self.Name {
+	for _, m := range a.pool.Tagged(mesh.TagRaftID) {
+		if m.Name == a.self.Name {
 			continue
 		}
-		if resp, _ := s.dispatcher.forwardTo(ctx, now, nil, m.Tags[mesh.TagMesh], 1); resp != nil {
+		if resp, _ := a.dispatcher.forwardTo(ctx, staleReq, nil, m.Tags[mesh.TagMesh], 1); resp != nil {
 			copyResponse(w, resp)
 			return true
 		}
@@ -109,9 +109,9 @@ func (s *leaderlessAPI) relayToRaftServer(w http.ResponseWriter, r *http.Request
 }
 
 // statuses asks all hosts for the status of their copies of app, or of all apps if app is empty.
-func (s *leaderlessAPI) statuses(ctx context.Context, state *topology.State, app string) []topology.AppStatus {
-	answers, _ := askHosts[[]topology.AppStatus](ctx, s.pool, s.links, "/v1/local/status", url.Values{"app": {app}})
-	for _, m := range s.pool.Members() {
+func (a *leaderlessAPI) statuses(ctx context.Context, state *topology.State, app string) []topology.AppStatus {
+	answers, _ := askHosts[[]topology.AppStatus](ctx, a.pool, a.links, "/v1/local/status", url.Values{"app": {app}})
+	for _, m := range a.pool.Members() {
 		if answer, ok := answers[m.Name]; ok && mesh.IsWorker(m) {
 			answers[m.Name] = dropCopiesNotPlacedOn(state, m.Name, answer)
 		}
@@ -119,27 +119,27 @@ func (s *leaderlessAPI) statuses(ctx context.Context, state *topology.State, app
 	return leaderlessAppStatuses(state, answers, time.Now())
 }
 
-func (s *leaderlessAPI) getStatus(r *http.Request, state *topology.State) (any, error) {
+func (a *leaderlessAPI) getStatus(r *http.Request, state *topology.State) (any, error) {
 	app := r.URL.Query().Get("app")
 	if app == "" {
-		return visibleStatus(r, s.statuses(r.Context(), state, "")), nil
+		return visibleStatus(r, a.statuses(r.Context(), state, "")), nil
 	}
 	if err := checkCoveredByRights(r, "read the status of", app); err != nil {
 		return nil, err
 	}
-	for _, st := range s.statuses(r.Context(), state, app) {
+	for _, st := range a.statuses(r.Context(), state, app) {
 		if st.App == app {
 			return st, nil
 		}
 	}
-	return nil, api.Errorf(api.CodeNotFound, "find app %q: no host that %s reaches knows it", app, s.self.Name)
+	return nil, api.Errorf(api.CodeNotFound, "find app %q: no host that %s reaches knows it", app, a.self.Name)
 }
 
-func (s *leaderlessAPI) getHosts(r *http.Request, state *topology.State) (any, error) {
-	hosts := leaderlessHostList(state, s.pool.Members(), s.router.Servers())
+func (a *leaderlessAPI) getHosts(r *http.Request, state *topology.State) (any, error) {
+	hosts := leaderlessHostList(state, a.pool.Members(), a.router.Servers())
 	running := map[string]int{}
 	if state.MeshID() == "" {
-		for _, st := range s.statuses(r.Context(), state, "") {
+		for _, st := range a.statuses(r.Context(), state, "") {
 			for _, c := range st.Copies {
 				running[c.Host]++
 			}
@@ -147,56 +147,56 @@ func (s *leaderlessAPI) getHosts(r *http.Request, state *topology.State) (any, e
 	}
 	for i := range hosts {
 		h := &hosts[i]
-		h.Vitals, h.Copies = mesh.VitalsOf(s.pool, h.Name), countCopiesOn(state, h.Name)+running[h.Name]
-		if h.Name == s.self.Name {
-			h.Notes, h.Note = mesh.ShowNotes(s.notes.All())
-			h.Reflexes = visibleReflexTroubles(r, s.reflexes.Troubles())
+		h.Vitals, h.Copies = mesh.VitalsOf(a.pool, h.Name), countCopiesOn(state, h.Name)+running[h.Name]
+		if h.Name == a.self.Name {
+			h.Notes, h.Note = mesh.FormatWarnings(a.notes.All())
+			h.Reflexes = filterRuleTroublesByAccess(r, a.reflexes.RulesNeedingAttention())
 		}
 	}
 	return visibleHosts(r, hosts), nil
 }
 
-func (s *leaderlessAPI) getPeers(*http.Request, *topology.State) (any, error) {
-	peers := s.router.Servers()
+func (a *leaderlessAPI) getPeers(*http.Request, *topology.State) (any, error) {
+	peers := a.router.Servers()
 	for i := range peers {
 		peers[i].Stale = true
 	}
 	return peers, nil
 }
 
-func (s *leaderlessAPI) getMesh(r *http.Request, state *topology.State) (any, error) {
-	m := api.Mesh{ID: s.self.MeshID(), Name: s.self.MeshName(), Voters: []string{}}
+func (a *leaderlessAPI) getMesh(r *http.Request, state *topology.State) (any, error) {
+	m := api.Mesh{ID: a.self.MeshID(), Name: a.self.MeshName(), Voters: []string{}}
 	if state.MeshID() != "" {
 		m = meshSettingsOf(state)
 	}
-	m.Voters = append(m.Voters, votersOf(s.router.Servers())...)
-	m.Frozen, m.Stale = visibleFreeze(r, frozenView(s.freeze.View())), true
+	m.Voters = append(m.Voters, votersOf(a.router.Servers())...)
+	m.Frozen, m.Stale = visibleFreeze(r, frozenView(a.freeze.FreezeState())), true
 	return m, nil
 }
 
-func (s *leaderlessAPI) getIntents(r *http.Request, state *topology.State) (any, error) {
+func (a *leaderlessAPI) getIntents(r *http.Request, state *topology.State) (any, error) {
 	if state.MeshID() == "" {
-		return nil, s.noStateError("read declarations")
+		return nil, a.noStateError("read declarations")
 	}
 	return intentsMatchingQuery(r, state)
 }
 
 // getSnapshot returns a snapshot of this host's state, without a leader. The observations in it say only which hosts
 // are alive.
-func (s *leaderlessAPI) getSnapshot(_ *http.Request, state *topology.State) (any, error) {
+func (a *leaderlessAPI) getSnapshot(_ *http.Request, state *topology.State) (any, error) {
 	if state.MeshID() == "" {
-		return nil, s.noStateError("save snapshot")
+		return nil, a.noStateError("save snapshot")
 	}
-	seen, members := topology.Observations{Hosts: map[string]topology.HostObs{}, Now: time.Now()}, mesh.ByName(s.pool.Members())
+	seen, members := topology.Observations{Hosts: map[string]topology.HostObs{}, Now: time.Now()}, mesh.ByName(a.pool.Members())
 	for h := range state.EachHost() {
 		seen.Hosts[h.Name] = topology.HostObs{Alive: mesh.MemberOf(members, *h).Status == gossip.StatusAlive}
 	}
-	b := topology.Backup{State: state.WithoutSecrets(), Seen: seen, Voters: votersOf(s.router.Servers()), Saved: time.Now(), By: s.host.Version().Version}
+	b := topology.Backup{State: state.WithoutSecrets(), Seen: seen, Voters: votersOf(a.router.Servers()), Saved: time.Now(), By: a.host.Version().Version}
 	var file bytes.Buffer
 	err := b.Write(&file)
 	return api.Snapshot{Data: file.Bytes()}, err
 }
 
-func (s *leaderlessAPI) noStateError(what string) error {
-	return api.Errorf(api.CodeNotFound, "%s: no host that %s reaches has the state of the mesh", what, s.self.Name)
+func (a *leaderlessAPI) noStateError(operation string) error {
+	return api.Errorf(api.CodeNotFound, "%s: no host that %s reaches has the state of the mesh", operation, a.self.Name)
 }

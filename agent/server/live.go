@@ -22,7 +22,7 @@ import (
 // liveProgramsAPI serves the routes that deploy, inspect and dry-run live programs. A live program is a user-written
 // controller, such as an autoscaler, that runs on the leader and generates app declarations.
 type liveProgramsAPI struct {
-	raft   *mesh.RaftSlot
+	raft   *mesh.LocalRaftServer
 	view   *leaderView
 	runner *programs.Runner
 }
@@ -30,21 +30,21 @@ type liveProgramsAPI struct {
 // mayAccessLiveProgram reports whether the caller may access the controller program that manages a group of apps. The caller
 // needs rights to all of those apps. The caller also needs at least the rights that the program runs with, because its
 // recorded input would otherwise leak data.
-func mayAccessLiveProgram(r *http.Request, state *topology.State, set string) bool {
-	has := rightsOf(r)
-	if !has.Scoped() {
+func mayAccessLiveProgram(r *http.Request, state *topology.State, appSet string) bool {
+	rights := rightsOf(r)
+	if !rights.Scoped() {
 		return true
 	}
-	p, ok := state.Program(set)
-	beyond := func(key string) bool { return !has.Covers(key) }
-	own := has.Set == "" || has.Set == set
-	return own && (!ok || tokenRights(r, state).Includes(p.Rights)) && !slices.ContainsFunc(topology.KeysOf(state.Declared(set)), beyond)
+	p, ok := state.Program(appSet)
+	beyond := func(key string) bool { return !rights.Covers(key) }
+	setAllowed := rights.Set == "" || rights.Set == appSet
+	return setAllowed && (!ok || tokenRights(r, state).Includes(p.Rights)) && !slices.ContainsFunc(topology.KeysOf(state.DeclarationsInSet(appSet)), beyond)
 }
 
-// programInPath returns the user's controller program that the URL names. It fails if the caller may not access it.
-func (s *liveProgramsAPI) programInPath(r *http.Request, verb string) (*topology.State, topology.Program, error) {
+// programFromURL returns the user's controller program that the URL names. It fails if the caller may not access it.
+func (l *liveProgramsAPI) programFromURL(r *http.Request, verb string) (*topology.State, topology.Program, error) {
 	set := r.PathValue("set")
-	state, err := s.raft.Settled(r.Context())
+	state, err := l.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, topology.Program{}, err
 	}
@@ -59,24 +59,24 @@ func (s *liveProgramsAPI) programInPath(r *http.Request, verb string) (*topology
 }
 
 // listPrograms returns the status of the programs that the caller may see.
-func (s *liveProgramsAPI) listPrograms(r *http.Request, state *topology.State) []api.LiveStatus {
+func (l *liveProgramsAPI) listPrograms(r *http.Request, state *topology.State) []api.LiveStatus {
 	list := []api.LiveStatus{}
 	for _, p := range state.Programs() {
 		if mayAccessLiveProgram(r, state, p.Set) {
-			list = append(list, s.status(state, p))
+			list = append(list, l.programStatus(state, p))
 		}
 	}
 	return list
 }
 
-func (s *liveProgramsAPI) status(state *topology.State, p topology.Program) api.LiveStatus {
-	progress := s.runner.Progress(p)
+func (l *liveProgramsAPI) programStatus(state *topology.State, p topology.Program) api.LiveStatus {
+	progress := l.runner.Progress(p)
 	st := api.LiveStatus{
 		Set: p.Set, Paused: p.Paused, By: p.By, Applied: p.Applied, Architectures: p.Architectures(), Limits: p.Limits, Versions: map[string]string{},
 		Holds: append([]topology.Hold{}, progress.Holds...), Pending: progress.Pending, Runs: progress.Runs, Unenforced: progress.Unenforced,
 	}
 
-	if t, ok := state.Token(p.Token); ok && t.OfOperator() {
+	if t, ok := state.Token(p.Token); ok && t.IsOperatorToken() {
 		st.Expires = timeFromUnixMilli(t.Terms.Expires)
 	}
 	if progress.Last != nil {
@@ -94,7 +94,7 @@ func (s *liveProgramsAPI) status(state *topology.State, p topology.Program) api.
 }
 
 // liveStatusOfApp returns the part of an app's status that concerns its live program, or nil if the app has none.
-func (s *liveProgramsAPI) liveStatusOfApp(r *http.Request, state *topology.State, app string) *topology.AppLive {
+func (l *liveProgramsAPI) liveStatusOfApp(r *http.Request, state *topology.State, app string) *topology.AppLive {
 	set, _ := state.SetOf(app)
 	p, ok := state.Program(set)
 	if !ok {
@@ -109,7 +109,7 @@ func (s *liveProgramsAPI) liveStatusOfApp(r *http.Request, state *topology.State
 	if !mayAccessLiveProgram(r, state, set) {
 		return out
 	}
-	for _, h := range s.runner.Progress(p).Holds {
+	for _, h := range l.runner.Progress(p).Holds {
 		if h.App == "" || h.App == app {
 			out.Holds = append(out.Holds, h)
 		}
@@ -118,25 +118,25 @@ func (s *liveProgramsAPI) liveStatusOfApp(r *http.Request, state *topology.State
 }
 
 // getPrograms lists the users' controller programs, such as autoscalers, with their status.
-func (s *liveProgramsAPI) getPrograms(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+func (l *liveProgramsAPI) getPrograms(r *http.Request, _ []byte) (any, error) {
+	state, err := l.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	return s.listPrograms(r, state), nil
+	return l.listPrograms(r, state), nil
 }
 
 // getProgram answers with the status of one live program.
-func (s *liveProgramsAPI) getProgram(r *http.Request, _ []byte) (any, error) {
-	state, p, err := s.programInPath(r, "show")
+func (l *liveProgramsAPI) getProgram(r *http.Request, _ []byte) (any, error) {
+	state, p, err := l.programFromURL(r, "show")
 	if err != nil {
 		return nil, err
 	}
-	return s.status(state, p), nil
+	return l.programStatus(state, p), nil
 }
 
 // postProgram deploys a user's controller program. The program will run with the caller's rights.
-func (s *liveProgramsAPI) postProgram(r *http.Request, body []byte) (any, error) {
+func (l *liveProgramsAPI) postProgram(r *http.Request, body []byte) (any, error) {
 	var req api.LiveRequest
 	if err := Decode(body, &req); err != nil {
 		return nil, err
@@ -146,7 +146,7 @@ func (s *liveProgramsAPI) postProgram(r *http.Request, body []byte) (any, error)
 		return nil, api.Errorf(api.CodeInvalid, "apply live program %s: %v", clip.Text(set), err)
 	}
 
-	state, err := s.raft.Settled(r.Context())
+	state, err := l.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -156,53 +156,53 @@ func (s *liveProgramsAPI) postProgram(r *http.Request, body []byte) (any, error)
 
 	spec := topology.ProgramSpec{Set: set, Binaries: req.Binaries, Pins: req.Pins, Limits: req.Limits.WithDefaults()}
 	if op, ok := operatorOf(r); ok {
-		if op.Confined && !ownsSet(op, state, set) {
+		if op.Confined && !ownsProject(op, state, set) {
 			return nil, deniedError(op, "apply live program "+clip.Text(set))
 		}
 		spec.Token, spec.Rights = op.ID, tokenRights(r, state)
 	}
 
-	res, err := commit(r, s.raft, topology.Command{PutProgram: &topology.PutProgram{Spec: spec, Adopt: req.Adopt}})
+	res, err := commit(r, l.raft, topology.Command{PutProgram: &topology.PutProgram{Spec: spec, Adopt: req.Adopt}})
 	return api.ApplyResponse{Revision: res.Revision}, err
 }
 
 // operationHandler returns the handler for one operation on a user's controller program: pause, resume or delete.
-func (s *liveProgramsAPI) operationHandler(op topology.ProgramOp) handler {
+func (l *liveProgramsAPI) operationHandler(op topology.LiveProgramOp) handler {
 	return func(r *http.Request, _ []byte) (any, error) {
-		_, p, err := s.programInPath(r, string(op))
+		_, p, err := l.programFromURL(r, string(op))
 		if err != nil {
 			return nil, err
 		}
-		res, err := commit(r, s.raft, topology.Command{SetProgram: &topology.SetProgram{Set: p.Set, Op: op}})
+		res, err := commit(r, l.raft, topology.Command{SetProgram: &topology.SetProgram{Set: p.Set, Op: op}})
 		return api.ApplyResponse{Revision: res.Revision}, err
 	}
 }
 
-// postApprove applies a change that a controller program has proposed and that the safety limits have blocked. The request
+// postApprovePendingChange applies a change that a controller program has proposed and that the safety limits have blocked. The request
 // names the exact change that the user has reviewed.
-func (s *liveProgramsAPI) postApprove(r *http.Request, body []byte) (any, error) {
+func (l *liveProgramsAPI) postApprovePendingChange(r *http.Request, body []byte) (any, error) {
 	var req api.LiveApproval
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	_, p, err := s.programInPath(r, "approve")
+	_, p, err := l.programFromURL(r, "approve")
 	if err == nil {
-		err = s.runner.Approve(r.Context(), p, req.Pending, requesterOf(r))
+		err = l.runner.Approve(r.Context(), p, req.Pending, requesterOf(r))
 	}
 	if err != nil {
 		return nil, err
 	}
-	return s.getProgram(r, nil)
+	return l.getProgram(r, nil)
 }
 
-// programRunInPath returns the recorded input and output of one run of a controller program. The URL selects the run:
+// recordedRunFromURL returns the recorded input and output of one run of a controller program. The URL selects the run:
 // "last", or the Raft index of the change that the run made.
-func (s *liveProgramsAPI) programRunInPath(r *http.Request) (p topology.Program, record live.Record, err error) {
-	if _, p, err = s.programInPath(r, "show"); err != nil {
+func (l *liveProgramsAPI) recordedRunFromURL(r *http.Request) (p topology.Program, record live.ProgramRun, err error) {
+	if _, p, err = l.programFromURL(r, "show"); err != nil {
 		return p, record, err
 	}
 	which := r.PathValue("run")
-	if last := s.runner.Progress(p).Last; which == "last" && last != nil {
+	if last := l.runner.Progress(p).Last; which == "last" && last != nil {
 		return p, *last, nil
 	}
 	if which == "last" {
@@ -213,31 +213,31 @@ func (s *liveProgramsAPI) programRunInPath(r *http.Request) (p topology.Program,
 	if i < 0 {
 		return p, record, api.Errorf(api.CodeNotFound, "find run %q of live program %s: it is not kept; ganglion live show %[2]s lists the decisions that are", clip.Text(which), p.Set)
 	}
-	if record, err = live.DecodeRecord(p.Decisions[i].Record); err != nil {
+	if record, err = live.DecodeProgramRun(p.Decisions[i].Record); err != nil {
 		err = api.Errorf(api.CodeNotFound, "find decision %s of live program %s: %v", which, p.Set, err)
 	}
 	return p, record, err
 }
 
 // getRun returns the recorded input and output of one run of a user's controller program.
-func (s *liveProgramsAPI) getRun(r *http.Request, _ []byte) (any, error) {
-	_, record, err := s.programRunInPath(r)
+func (l *liveProgramsAPI) getRun(r *http.Request, _ []byte) (any, error) {
+	_, record, err := l.recordedRunFromURL(r)
 	return api.LiveRun(record), err
 }
 
-// postReplay runs the current version of a user's controller program on the input of an earlier run. It returns the output
+// postReplayRecordedRun runs the current version of a user's controller program on the input of an earlier run. It returns the output
 // without applying it.
-func (s *liveProgramsAPI) postReplay(r *http.Request, _ []byte) (any, error) {
-	p, record, err := s.programRunInPath(r)
+func (l *liveProgramsAPI) postReplayRecordedRun(r *http.Request, _ []byte) (any, error) {
+	p, record, err := l.recordedRunFromURL(r)
 	if err == nil {
-		record.Output, err = s.runner.Replay(r.Context(), p, record.View)
+		record.Output, err = l.runner.Replay(r.Context(), p, record.View)
 	}
 	return api.LiveRun(record), err
 }
 
-// postMeasure collects the requested metrics from the hosts, once. Clients use it to dry-run a controller program with real
+// postCollectMetrics collects the requested metrics from the hosts, once. Clients use it to dry-run a controller program with real
 // values.
-func (s *liveProgramsAPI) postMeasure(r *http.Request, body []byte) (any, error) {
+func (l *liveProgramsAPI) postCollectMetrics(r *http.Request, body []byte) (any, error) {
 	var reads []intent.Read
 	if err := Decode(body, &reads); err != nil {
 		return nil, err
@@ -245,21 +245,21 @@ func (s *liveProgramsAPI) postMeasure(r *http.Request, body []byte) (any, error)
 	if err := intent.CheckReads(reads); err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "measure: %v", err)
 	}
-	state, _, err := s.view.observedState(r.Context())
+	state, _, err := l.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	return s.runner.Measure(r.Context(), state, reads, rightsOf(r)), nil
+	return l.runner.CollectMetrics(r.Context(), state, reads, rightsOf(r)), nil
 }
 
 // postPlan previews what would happen if the declarations generated by a controller program were applied. It can first
 // simulate the loss or drain of hosts.
-func (s *liveProgramsAPI) postPlan(r *http.Request, body []byte) (any, error) {
+func (l *liveProgramsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	var req api.LivePlanRequest
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	state, obs, err := s.view.observedState(r.Context())
+	state, obs, err := l.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -268,10 +268,10 @@ func (s *liveProgramsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 
-	what := topology.WhatIf{Lose: req.Lose, Drain: req.Drain, PutLast: len(req.Lose)+len(req.Drain) > 0, Voters: s.view.voterNames()}
-	end := planner.Rehearsal{State: state, Obs: obs}
-	if what.PutLast {
-		end = planner.Rehearse(state, obs, what)
+	scenario := topology.WhatIf{Lose: req.Lose, Drain: req.Drain, PutLast: len(req.Lose)+len(req.Drain) > 0, Voters: l.view.voterNames()}
+	end := planner.SimulationResult{State: state, Obs: obs}
+	if scenario.PutLast {
+		end = planner.SimulateChanges(state, obs, scenario)
 	}
 
 	out := api.LivePlan{Architectures: hostArchitectures(obs)}
@@ -280,41 +280,41 @@ func (s *liveProgramsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 		end.State, end.Obs = state, obs
 		out.Holds = []topology.Hold{{Kind: topology.HoldGate, Why: "it runs only on a leader"}}
 	case req.Intents != nil && end.Err == nil:
-		if what.Put, out.Holds, err = s.planOutput(r, state, end.Obs, req); err != nil {
+		if scenario.Put, out.Holds, err = l.previewProgramOutput(r, state, end.Obs, req); err != nil {
 			return nil, err
 		}
-		end = planner.Rehearse(state, obs, what)
-		end.Warnings = append(end.Warnings, planner.EarlierData(state, obs, what.Put.Intents)...)
+		end = planner.SimulateChanges(state, obs, scenario)
+		end.Warnings = append(end.Warnings, planner.LeftoverDataWarnings(state, obs, scenario.Put.Intents)...)
 	}
 	if end.Err != nil {
 		return nil, mesh.Rejection(end.Err)
 	}
 
-	end.Data = s.view.dataOfRemovedApps(state, end.Changes)
-	out.Preview, out.View = visiblePreview(r, end.Preview), s.runner.View(end.State, end.Obs, rightsOf(r))
+	end.Data = l.view.dataOfRemovedApps(state, end.Changes)
+	out.Preview, out.View = visiblePreview(r, end.Preview), l.runner.View(end.State, end.Obs, rightsOf(r))
 	return out, nil
 }
 
-// planOutput computes the declarations that a controller program's output would eventually lead to, ignoring waits such as a
+// previewProgramOutput computes the declarations that a controller program's output would eventually lead to, ignoring waits such as a
 // scale-down delay. It also returns the reasons why any part of the output would be blocked.
-func (s *liveProgramsAPI) planOutput(r *http.Request, state *topology.State, obs topology.Observations, req api.LivePlanRequest) (*topology.PutIntents, []topology.Hold, error) {
+func (l *liveProgramsAPI) previewProgramOutput(r *http.Request, state *topology.State, obs topology.Observations, req api.LivePlanRequest) (*topology.PutIntents, []topology.Hold, error) {
 	if err := cmp.Or(intent.CheckName(req.Set), req.Limits.Validate()); err != nil {
 		return nil, nil, api.Errorf(api.CodeInvalid, "plan live program: %v", err)
 	}
 	if !mayAccessLiveProgram(r, state, req.Set) {
 		return nil, nil, outOfScopeError(r, "plan live program "+req.Set)
 	}
-	in, err := api.CheckIntents(*req.Intents)
+	intents, err := api.CheckIntents(*req.Intents)
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := checkDeclarationAccess(r, state, api.ApplyRequest{Set: req.Set}, in); err != nil {
+	if err := checkDeclarationAccess(r, state, api.ApplyRequest{Set: req.Set}, intents); err != nil {
 		return nil, nil, err
 	}
 
-	v := new(live.Governor).Decide(live.Input{
+	v := new(live.ChangeLimiter).FilterChanges(live.ChangeRequest{
 		State: state, Obs: obs, Program: topology.Program{ProgramSpec: topology.ProgramSpec{Set: req.Set, Limits: req.Limits.WithDefaults()}},
-		Intents: in, Partial: req.Partial, HasData: s.runner.HasData(state), Rehearsal: true,
+		Intents: intents, Partial: req.Partial, HasData: l.runner.HasData(state), Rehearsal: true,
 	}, time.Now())
 	far, err := api.Far(v.Target)
 	return &topology.PutIntents{Intents: v.Target, Set: req.Set, Prune: true, Far: far}, v.Holds, err

@@ -24,34 +24,34 @@ type localAPI struct {
 	pool        *gossip.Pool
 	router      *mesh.Router
 	host        Host
-	notes       *mesh.Notes
+	notes       *mesh.HostWarnings
 	assignments mesh.Assignments
 	copies      Copies
 	targets     func() []api.TargetGroup
 }
 
 // getVersion describes this agent.
-func (s *localAPI) getVersion(*http.Request, []byte) (any, error) {
-	v := s.host.Version()
-	v.MeshID = s.self.MeshID()
+func (l *localAPI) getVersion(*http.Request, []byte) (any, error) {
+	v := l.host.Version()
+	v.MeshID = l.self.MeshID()
 	return v, nil
 }
 
 // refuseInitOrJoin refuses init and join, because this host already has a mesh.
-func (s *localAPI) refuseInitOrJoin(*http.Request, []byte) (any, error) {
-	if note := s.lostQuorumSuffix(); note != "" {
-		return nil, api.Errorf(api.CodeRejected, "host %s is in mesh %s already; to give that mesh up, run ganglion leave --force here first%s", s.self.Name, s.self.MeshName(), note)
+func (l *localAPI) refuseInitOrJoin(*http.Request, []byte) (any, error) {
+	if note := l.lostQuorumSuffix(); note != "" {
+		return nil, api.Errorf(api.CodeRejected, "host %s is in mesh %s already; to give that mesh up, run ganglion leave --force here first%s", l.self.Name, l.self.MeshName(), note)
 	}
-	return nil, api.Errorf(api.CodeRejected, "host %s is in mesh %s already; run ganglion leave here first", s.self.Name, s.self.MeshName())
+	return nil, api.Errorf(api.CodeRejected, "host %s is in mesh %s already; run ganglion leave here first", l.self.Name, l.self.MeshName())
 }
 
 // getLocalHosts lists the hosts as this one sees them, by gossip alone.
-func (s *localAPI) getLocalHosts(*http.Request, []byte) (any, error) {
+func (l *localAPI) getLocalHosts(*http.Request, []byte) (any, error) {
 	out := []api.Host{}
-	for _, m := range s.pool.Members() {
-		line := api.Host{Name: m.Name, Addr: m.Addr, Status: string(m.Status), Version: m.Tags[mesh.TagVersion], Vitals: mesh.VitalsOf(s.pool, m.Name)}
-		if m.Name == s.self.Name {
-			line.Notes, line.Note = mesh.ShowNotes(s.notes.All())
+	for _, m := range l.pool.Members() {
+		line := api.Host{Name: m.Name, Addr: m.Addr, Status: string(m.Status), Version: m.Tags[mesh.TagVersion], Vitals: mesh.VitalsOf(l.pool, m.Name)}
+		if m.Name == l.self.Name {
+			line.Notes, line.Note = mesh.FormatWarnings(l.notes.All())
 		}
 		if mesh.IsWorker(m) {
 			line = markedAsWorker(line)
@@ -62,44 +62,44 @@ func (s *localAPI) getLocalHosts(*http.Request, []byte) (any, error) {
 }
 
 // getNATS answers with the addresses and credentials that a NATS client needs.
-func (s *localAPI) getNATS(r *http.Request, _ []byte) (any, error) {
+func (l *localAPI) getNATS(r *http.Request, _ []byte) (any, error) {
 	dialled := ""
 	if r.TLS != nil {
-		dialled = cmp.Or((&url.URL{Host: r.Host}).Hostname(), s.self.IP())
+		dialled = cmp.Or((&url.URL{Host: r.Host}).Hostname(), l.self.IP())
 	}
-	return s.host.NATS(rightsOf(r), dialled), nil
+	return l.host.NATS(rightsOf(r), dialled), nil
 }
 
 // getPrometheusTargets answers with the target list for Prometheus.
-func (s *localAPI) getPrometheusTargets(*http.Request, []byte) (any, error) { return s.targets(), nil }
+func (l *localAPI) getPrometheusTargets(*http.Request, []byte) (any, error) { return l.targets(), nil }
 
 // getUnreachablePorts answers which ports of other hosts this host cannot reach.
-func (s *localAPI) getUnreachablePorts(*http.Request, []byte) (any, error) {
-	return s.host.Reach(), nil
+func (l *localAPI) getUnreachablePorts(*http.Request, []byte) (any, error) {
+	return l.host.Reach(), nil
 }
 
 // postLeave takes this host out of the mesh. The agent forgets its identity after the answer.
-func (s *localAPI) postLeave(r *http.Request, _ []byte) (any, error) {
+func (l *localAPI) postLeave(r *http.Request, _ []byte) (any, error) {
 	if r.URL.Query().Get("force") == "true" {
-		return api.Version{Host: s.self.Name}, s.host.ForceLeave(r.Context())
+		return api.Version{Host: l.self.Name}, l.host.ForceLeave(r.Context())
 	}
-	return api.Version{Host: s.self.Name}, s.host.Leave(r.Context())
+	return api.Version{Host: l.self.Name}, l.host.Leave(r.Context())
 }
 
 // getLocalStatus returns the copies of this host, without asking another.
-func (s *localAPI) getLocalStatus(r *http.Request, _ []byte) (any, error) {
-	return visibleStatus(r, s.localStatus(r.URL.Query().Get("app"))), nil
+func (l *localAPI) getLocalStatus(r *http.Request, _ []byte) (any, error) {
+	return visibleStatus(r, l.localStatus(r.URL.Query().Get("app"))), nil
 }
 
 // localStatus returns this host's own view of the copies of app, or of all if app is empty.
-func (s *localAPI) localStatus(app string) []topology.AppStatus {
+func (l *localAPI) localStatus(app string) []topology.AppStatus {
 	specs := map[string]topology.Assignment{}
-	for _, a := range s.assignments.Current().Assignments {
+	for _, a := range l.assignments.Current().Assignments {
 		specs[a.Placement.App] = a
 	}
 
 	out := []topology.AppStatus{}
-	for _, c := range s.copies.Reports() {
+	for _, c := range l.copies.Reports() {
 		if app != "" && c.ID.App != app {
 			continue
 		}
@@ -111,7 +111,7 @@ func (s *localAPI) localStatus(app string) []topology.AppStatus {
 		}
 
 		st := &out[len(out)-1]
-		cs := s.localCopyStatus(c)
+		cs := l.localCopyStatus(c)
 		spec := specs[c.ID.App].Spec
 		cs.Done = (spec.Restart.On != "" || spec.Once || spec.Schedule != "") && c.Completed(c.Generation)
 		if cs.Done && spec.Restart.On == "" { // a job is always stopped after its run, so that needs no explanation
@@ -131,32 +131,32 @@ func (s *localAPI) localStatus(app string) []topology.AppStatus {
 	return out
 }
 
-func (s *localAPI) localCopyStatus(c copies.CopyReport) topology.CopyStatus {
+func (l *localAPI) localCopyStatus(c copies.CopyReport) topology.CopyStatus {
 	cs := topology.CopyStatus{
-		ID: c.ID.String(), Host: s.self.Name, Version: c.Version, State: c.State,
-		Ready: c.Ready, Pid: c.Pid, Restarts: c.Restarts, Token: c.Token, Since: c.Since, Ports: c.Ports, Why: c.Why, HostNote: mesh.JoinNotes(s.notes.List()),
+		ID: c.ID.String(), Host: l.self.Name, Version: c.Version, State: c.State,
+		Ready: c.Ready, Pid: c.Pid, Restarts: c.Restarts, Token: c.Token, Since: c.Since, Ports: c.Ports, Why: c.Why, HostNote: mesh.JoinWarnings(l.notes.List()),
 		OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit, Selected: c.Selected.Ports(),
 	}
 	cs.SetOwnAddr(c.Addr)
-	cs.SetHostAddr(s.self.IP())
+	cs.SetHostAddr(l.self.IP())
 	return cs
 }
 
-// postLocalAppVerb stops, starts or restarts copies on this host, without a leader.
-func (s *localAPI) postLocalAppVerb(r *http.Request, _ []byte) (any, error) {
+// postLocalAppAction stops, starts or restarts copies on this host, without a leader.
+func (l *localAPI) postLocalAppAction(r *http.Request, _ []byte) (any, error) {
 	n, err := copyNumber(r)
 	if err != nil {
 		return nil, err
 	}
 	act := map[string]func(workload.CopyID) error{
-		"stop": s.copies.StopLocal, "start": s.copies.StartLocal, "restart": s.copies.RestartLocal,
+		"stop": l.copies.StopLocal, "start": l.copies.StartLocal, "restart": l.copies.RestartLocal,
 	}[r.PathValue("verb")]
 	if act == nil {
 		return nil, api.Errorf(api.CodeNotFound, "act on app %s: no such action %q", r.PathValue("app"), r.PathValue("verb"))
 	}
 
 	var before []copies.CopyReport
-	for _, c := range s.copies.Reports() {
+	for _, c := range l.copies.Reports() {
 		if c.ID.App != r.PathValue("app") || n != nil && c.ID.N != *n {
 			continue
 		}
@@ -166,15 +166,15 @@ func (s *localAPI) postLocalAppVerb(r *http.Request, _ []byte) (any, error) {
 		}
 	}
 	if len(before) == 0 {
-		return nil, api.Errorf(api.CodeNotFound, "find app %q on host %s: none of its copies are here (ganglion status --local)", r.PathValue("app"), s.self.Name)
+		return nil, api.Errorf(api.CodeNotFound, "find app %q on host %s: none of its copies are here (ganglion status --local)", r.PathValue("app"), l.self.Name)
 	}
 
 	if verb := r.PathValue("verb"); verb != "stop" {
-		if why := s.awaitCopyStart(r.Context(), before); why != "" {
-			return nil, api.Errorf(api.CodeRejected, "%s %s on host %s: nothing has started: %s%s", verb, r.PathValue("app"), s.self.Name, why, s.lostQuorumSuffix())
+		if why := l.awaitCopyStart(r.Context(), before); why != "" {
+			return nil, api.Errorf(api.CodeRejected, "%s %s on host %s: nothing has started: %s%s", verb, r.PathValue("app"), l.self.Name, why, l.lostQuorumSuffix())
 		}
 	}
-	return api.Version{Host: s.self.Name}, nil
+	return api.Version{Host: l.self.Name}, nil
 }
 
 // localStartTimeout is how long a start without a leader waits for a copy to run.
@@ -183,12 +183,12 @@ const localStartTimeout = 5 * time.Second
 // awaitCopyStart waits up to localStartTimeout for any of the given copies to start. The argument is their status prior to
 // the start request. If every copy is blocked for a known reason, it returns those reasons. Otherwise it returns "", also if
 // a copy is merely slow.
-func (s *localAPI) awaitCopyStart(ctx context.Context, before []copies.CopyReport) (why string) {
+func (l *localAPI) awaitCopyStart(ctx context.Context, before []copies.CopyReport) (why string) {
 	ctx, cancel := context.WithTimeout(ctx, localStartTimeout)
 	defer cancel()
 	for {
 		var reasons []string
-		for _, c := range s.copies.Reports() {
+		for _, c := range l.copies.Reports() {
 			i := slices.IndexFunc(before, func(b copies.CopyReport) bool { return b.ID == c.ID })
 			switch {
 			case i < 0, c.State == topology.CopyStopping:
@@ -210,9 +210,9 @@ func (s *localAPI) awaitCopyStart(ctx context.Context, before []copies.CopyRepor
 }
 
 // lostQuorumSuffix returns a suffix for an error if the quorum is gone.
-func (s *localAPI) lostQuorumSuffix() string {
-	if !s.router.QuorumGone() {
+func (l *localAPI) lostQuorumSuffix() string {
+	if !l.router.QuorumGone() {
 		return ""
 	}
-	return ". The mesh has " + api.Leaderless{Quorum: s.router.Quorum()}.Trouble()
+	return ". The mesh has " + api.Leaderless{Quorum: l.router.Quorum()}.Trouble()
 }

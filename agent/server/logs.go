@@ -34,7 +34,7 @@ import (
 type outputAPI struct {
 	self    *mesh.Self
 	pool    *gossip.Pool
-	links   *mesh.Links
+	links   *mesh.HostConnections
 	copies  Copies
 	outputs *output.Store
 	redact  func(app, text string) string
@@ -71,9 +71,9 @@ func logOptions(q url.Values) (opt output.ReadOptions, err error) {
 
 // parseLogCursor parses the log position in the named query parameter into the given cursor. It does nothing if the
 // parameter is absent.
-func parseLogCursor(q url.Values, key string, to *output.Cursor) error {
+func parseLogCursor(q url.Values, key string, cursor *output.Cursor) error {
 	if at := q.Get(key); at != "" {
-		if _, err := fmt.Sscanf(at, logCursorFormat, &to.Stdout, &to.Stderr); err != nil || to.Stdout < 0 || to.Stderr < 0 {
+		if _, err := fmt.Sscanf(at, logCursorFormat, &cursor.Stdout, &cursor.Stderr); err != nil || cursor.Stdout < 0 || cursor.Stderr < 0 {
 			return api.Errorf(api.CodeInvalid, "%s %q: want the next of a line, or the from or until of a run", key, clip.Text(at))
 		}
 	}
@@ -95,36 +95,36 @@ func logQueryForCopy(q url.Values, c topology.CopyStatus) url.Values {
 }
 
 // getLocalLogs streams the output of one copy that is or was on this host.
-func (s *outputAPI) getLocalLogs(w http.ResponseWriter, r *http.Request) {
+func (a *outputAPI) getLocalLogs(w http.ResponseWriter, r *http.Request) {
 	id, err := workload.ParseCopyID(r.PathValue("app") + "/" + r.PathValue("n"))
 	if err != nil {
 		api.WriteError(w, api.Errorf(api.CodeInvalid, "%v", err))
 		return
 	}
-	opt, err := logOptions(logQueryForCopy(r.URL.Query(), topology.CopyStatus{ID: id.String(), Host: s.self.Name}))
+	opt, err := logOptions(logQueryForCopy(r.URL.Query(), topology.CopyStatus{ID: id.String(), Host: a.self.Name}))
 	if err != nil {
 		api.WriteError(w, err)
 		return
 	}
 	out := newLineWriter(w)
 	out.replay = !opt.Follow
-	if err := s.readOutput(r.Context(), id, opt, func(c api.LogChunk) bool { return out.putJSON(c) }); err != nil {
-		s.log.Debug("stream logs", "copy", id, "error", err)
+	if err := a.readOutput(r.Context(), id, opt, func(c api.LogChunk) bool { return out.putJSON(c) }); err != nil {
+		a.log.Debug("stream logs", "copy", id, "error", err)
 	}
 }
 
 // readOutput passes the output of a local copy to yield, until that returns false.
-func (s *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt output.ReadOptions, yield func(api.LogChunk) bool) error {
-	if s.outputs == nil {
+func (a *outputAPI) readOutput(ctx context.Context, id workload.CopyID, opt output.ReadOptions, yield func(api.LogChunk) bool) error {
+	if a.outputs == nil {
 		return nil // this host's driver stores no output
 	}
-	var gaps output.Gaps
-	err := s.outputs.Read(ctx, id, opt, func(c output.Chunk) error {
-		if c.Data = gaps.Mark(c); len(c.Data) == 0 {
+	var gaps output.LostOutputFilter
+	err := a.outputs.Read(ctx, id, opt, func(c output.Chunk) error {
+		if c.Data = gaps.ReplaceNULsWithNotice(c); len(c.Data) == 0 {
 			return nil
 		}
 		if !yield(api.LogChunk{
-			Copy: id.String(), Host: s.self.Name, Stream: c.Stream, Data: s.redact(id.App, string(c.Data)), Next: formatLogCursor(c.Next),
+			Copy: id.String(), Host: a.self.Name, Stream: c.Stream, Data: a.redact(id.App, string(c.Data)), Next: formatLogCursor(c.Next),
 			Time: c.Time.UTC(), Start: c.Start, Version: c.Version, Began: c.Began.UTC(), Ended: c.Ended.UTC(), Exit: c.Exit,
 		}) {
 			return io.ErrClosedPipe
@@ -142,15 +142,15 @@ const locateEvery = time.Second
 
 // getLogs streams the output of an app's copies, or with ?copy=N of one. Past output comes first, from all hosts that have
 // some, merged by time. With ?follow=true the client then gets new output, also after a copy moves.
-func (s *outputAPI) getLogs(w http.ResponseWriter, r *http.Request) {
+func (a *outputAPI) getLogs(w http.ResponseWriter, r *http.Request) {
 	if _, err := logOptions(r.URL.Query()); err != nil {
 		api.WriteError(w, err)
 		return
 	}
-	copies, cursor, err := s.locateCopies(r, "")
+	copies, cursor, err := a.locateCopies(r, "")
 	var places []topology.CopyStatus
 	if err == nil {
-		places, err = s.logSourcesOf(r, copies)
+		places, err = a.logSourcesOf(r, copies)
 	}
 	if err != nil {
 		api.WriteError(w, err)
@@ -158,19 +158,19 @@ func (s *outputAPI) getLogs(w http.ResponseWriter, r *http.Request) {
 	}
 
 	out := newLineWriter(w)
-	past := s.pastLogs(r, places)
+	past := a.pastLogs(r, places)
 	out.replay = true
 	next, connected := past.write(r.Context(), out)
 	if out.flushAndStopBuffering() && past.follow && connected {
-		s.followLogs(r, copies, cursor, next, out)
+		a.followLogs(r, copies, cursor, next, out)
 	}
 }
 
 // logSourcesOf returns the pairs of copy and host whose past output a request wants.
-func (s *outputAPI) logSourcesOf(r *http.Request, copies []topology.CopyStatus) ([]topology.CopyStatus, error) {
+func (a *outputAPI) logSourcesOf(r *http.Request, copies []topology.CopyStatus) ([]topology.CopyStatus, error) {
 	app := r.PathValue("app")
 	n, _ := copyNumber(r) // locateCopies has already validated the copy number
-	places := s.withFormerLogHosts(r.Context(), app, n, copies)
+	places := a.withFormerLogHosts(r.Context(), app, n, copies)
 	if n != nil && len(places) == 0 {
 		return nil, api.Errorf(api.CodeNotFound, "find copy %s/%d: app %s has no such copy (ganglion status %s)", app, *n, app, app)
 	}
@@ -182,7 +182,7 @@ func (s *outputAPI) logSourcesOf(r *http.Request, copies []topology.CopyStatus) 
 
 // followLogs streams the new output of an app's copies, and follows copies that move. next holds the positions up to
 // which past output was sent.
-func (s *outputAPI) followLogs(r *http.Request, copies []topology.CopyStatus, cursor string, next map[string]string, out *lineWriter) {
+func (a *outputAPI) followLogs(r *http.Request, copies []topology.CopyStatus, cursor string, next map[string]string, out *lineWriter) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	var reading sync.WaitGroup
@@ -199,7 +199,7 @@ func (s *outputAPI) followLogs(r *http.Request, copies []topology.CopyStatus, cu
 			if at := next[place]; at != "" {
 				q = queryWith(q, "after", at)
 			}
-			reading.Go(func() { s.followCopy(ctx, c, q, out) })
+			reading.Go(func() { a.followCopy(ctx, c, q, out) })
 		}
 
 		wait := locateEvery
@@ -210,7 +210,7 @@ func (s *outputAPI) followLogs(r *http.Request, copies []topology.CopyStatus, cu
 		if !sleep.For(ctx, wait) {
 			return
 		}
-		if now, next, err := s.locateCopies(r, cursor); err == nil {
+		if now, next, err := a.locateCopies(r, cursor); err == nil {
 			copies, cursor = now, next
 		}
 	}
@@ -219,14 +219,14 @@ func (s *outputAPI) followLogs(r *http.Request, copies []topology.CopyStatus, cu
 func copyHostKey(c topology.CopyStatus) string { return c.ID + " " + c.Host }
 
 // followCopy forwards a copy's output from one host while that host is in the mesh. It reconnects after each interruption.
-func (s *outputAPI) followCopy(ctx context.Context, c topology.CopyStatus, q url.Values, out *lineWriter) {
+func (a *outputAPI) followCopy(ctx context.Context, c topology.CopyStatus, q url.Values, out *lineWriter) {
 	var retry sleep.Backoff
 	broken := false // true once the client has been notified of the current interruption
 	for {
-		m, ok := gossip.Find(s.pool.Members(), c.Host)
+		m, ok := gossip.Find(a.pool.Members(), c.Host)
 		err := errors.New("read output: gossip does not know host " + c.Host)
 		if ok {
-			err = streamOutput(ctx, s.links.To(m), c, q, func() {}, func(line []byte) bool {
+			err = streamOutput(ctx, a.links.ClientForMember(m), c, q, func() {}, func(line []byte) bool {
 				retry.Reset()
 				broken = false
 				var chunk api.LogChunk
@@ -254,7 +254,7 @@ const locateTimeout = 6 * time.Second
 // locateCopies asks the leader for the copies that a request names, and returns the status cursor of the answer. If
 // after is set, it waits for a change since that cursor, and fails on timeout. Without a leader the reachable hosts
 // answer, and the cursor is empty.
-func (s *outputAPI) locateCopies(r *http.Request, after string) (copies []topology.CopyStatus, cursor string, err error) {
+func (a *outputAPI) locateCopies(r *http.Request, after string) (copies []topology.CopyStatus, cursor string, err error) {
 	n, err := copyNumber(r)
 	if err != nil {
 		return nil, "", err
@@ -264,7 +264,7 @@ func (s *outputAPI) locateCopies(r *http.Request, after string) (copies []topolo
 	ctx, cancel := context.WithTimeout(r.Context(), locateTimeout)
 	defer cancel()
 	app := r.PathValue("app")
-	query, self := url.Values{"app": {app}, "stale": {api.StaleAllowed}}, s.links.Client(s.self.Addr())
+	query, self := url.Values{"app": {app}, "stale": {api.StaleAllowed}}, a.links.Client(a.self.Addr())
 	if after != "" {
 		query = url.Values{"app": {app}, "after": {after}}
 	}

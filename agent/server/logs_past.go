@@ -41,7 +41,7 @@ func (p *pastLogs) add(c topology.CopyStatus, read func(ctx context.Context, yie
 }
 
 // pastLogs prepares to read the past output of copies from their hosts.
-func (s *outputAPI) pastLogs(r *http.Request, copies []topology.CopyStatus) *pastLogs {
+func (a *outputAPI) pastLogs(r *http.Request, copies []topology.CopyStatus) *pastLogs {
 	q := r.URL.Query()
 	p := newPastLogs(q)
 	q.Del("follow")
@@ -50,7 +50,7 @@ func (s *outputAPI) pastLogs(r *http.Request, copies []topology.CopyStatus) *pas
 			continue
 		}
 		p.add(c, func(ctx context.Context, yield func(api.LogChunk) bool) error {
-			m, ok := gossip.Find(s.pool.Members(), c.Host)
+			m, ok := gossip.Find(a.pool.Members(), c.Host)
 			if !ok {
 				return errors.New("read output: gossip does not know host " + c.Host)
 			}
@@ -61,7 +61,7 @@ func (s *outputAPI) pastLogs(r *http.Request, copies []topology.CopyStatus) *pas
 				timeout = failedHostTimeout
 			}
 			late := time.AfterFunc(timeout, cancel) // limit the wait, because the merge needs the first chunk from every host
-			return streamOutput(ctx, s.links.To(m), c, logQueryForCopy(q, c), func() { late.Stop() }, func(line []byte) bool {
+			return streamOutput(ctx, a.links.ClientForMember(m), c, logQueryForCopy(q, c), func() { late.Stop() }, func(line []byte) bool {
 				var chunk api.LogChunk
 				return json.Unmarshal(line, &chunk) != nil || yield(chunk)
 			})
@@ -71,7 +71,7 @@ func (s *outputAPI) pastLogs(r *http.Request, copies []topology.CopyStatus) *pas
 }
 
 // getLocalAppLogs streams the stored logs of an app's copies on this host. It works without a leader.
-func (s *outputAPI) getLocalAppLogs(w http.ResponseWriter, r *http.Request) {
+func (a *outputAPI) getLocalAppLogs(w http.ResponseWriter, r *http.Request) {
 	opt, err := logOptions(r.URL.Query())
 	if err == nil && opt.Follow {
 		err = api.Errorf(api.CodeInvalid, "logs: on one host, only a single copy can be followed")
@@ -81,9 +81,9 @@ func (s *outputAPI) getLocalAppLogs(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	p := newPastLogs(r.URL.Query())
-	for _, id := range s.storedCopies(r.PathValue("app")) {
-		p.add(topology.CopyStatus{ID: id.String(), Host: s.self.Name}, func(ctx context.Context, yield func(api.LogChunk) bool) error {
-			return s.readOutput(ctx, id, opt, yield)
+	for _, id := range a.storedCopies(r.PathValue("app")) {
+		p.add(topology.CopyStatus{ID: id.String(), Host: a.self.Name}, func(ctx context.Context, yield func(api.LogChunk) bool) error {
+			return a.readOutput(ctx, id, opt, yield)
 		})
 	}
 	out := newLineWriter(w)
@@ -117,12 +117,12 @@ func (p *pastLogs) write(ctx context.Context, out *lineWriter) (next map[string]
 
 // writeLastLogLines writes only the given number of lines from the end of the log, like tail -n. Chunks that report an error
 // are always written.
-func writeLastLogLines(chunks []api.LogChunk, tail int, out *lineWriter) bool {
+func writeLastLogLines(chunks []api.LogChunk, lineCount int, out *lineWriter) bool {
 	pieces := make([][]byte, len(chunks))
 	for i, c := range chunks {
 		pieces[i] = []byte(c.Data)
 	}
-	first, skip := output.LastLines(pieces, tail)
+	first, skip := output.FindStartOfLastLines(pieces, lineCount)
 	for i, c := range chunks {
 		if i == first {
 			c.Data = c.Data[skip:]

@@ -46,21 +46,21 @@ func parseRunsQuery(r *http.Request) (q runsQuery, err error) {
 }
 
 // getLocalRuns lists the runs whose output this host has, also those of copies that have moved away.
-func (s *outputAPI) getLocalRuns(w http.ResponseWriter, r *http.Request) {
+func (a *outputAPI) getLocalRuns(w http.ResponseWriter, r *http.Request) {
 	q, err := parseRunsQuery(r)
 	if err != nil {
 		api.WriteError(w, err)
 		return
 	}
 	list := []api.Run{}
-	for _, id := range s.storedCopies(q.app) {
+	for _, id := range a.storedCopies(q.app) {
 		if q.copy != nil && id.N != *q.copy {
 			continue
 		}
-		runs := s.outputs.Runs(id)
+		runs := a.outputs.Runs(id)
 		for _, run := range runs[max(0, len(runs)-q.last):] {
 			list = append(list, api.Run{
-				Copy: id.String(), Host: s.self.Name, Version: run.Version, Starts: run.Starts,
+				Copy: id.String(), Host: a.self.Name, Version: run.Version, Starts: run.Starts,
 				Began: run.Began.UTC(), Ended: run.Ended.UTC(), Exit: run.Exit,
 				From: formatLogCursor(run.From), Until: formatLogCursor(run.Until),
 				Bytes: run.Until.Stdout + run.Until.Stderr - run.From.Stdout - run.From.Stderr,
@@ -71,11 +71,11 @@ func (s *outputAPI) getLocalRuns(w http.ResponseWriter, r *http.Request) {
 }
 
 // storedCopies lists the copies of an app whose output this host has.
-func (s *outputAPI) storedCopies(app string) []workload.CopyID {
-	if s.outputs == nil {
+func (a *outputAPI) storedCopies(app string) []workload.CopyID {
+	if a.outputs == nil {
 		return nil // this host's driver stores no output
 	}
-	return s.outputs.Copies(app)
+	return a.outputs.Copies(app)
 }
 
 func formatLogCursor(c output.Cursor) string { return fmt.Sprintf(logCursorFormat, c.Stdout, c.Stderr) }
@@ -89,7 +89,7 @@ func newestFirst(list []api.Run) []api.Run {
 
 // getRuns lists the recent runs of an app's copies, collected from all hosts. For a job, the result recorded in Raft fills
 // in for a host that has lost its record. It works without a leader.
-func (s *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
+func (a *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
 	q, err := parseRunsQuery(r)
 	if err != nil {
 		api.WriteError(w, err)
@@ -101,9 +101,9 @@ func (s *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
 	asking.Go(func() {
 		ctx, cancel := context.WithTimeout(r.Context(), askHostsTimeout)
 		defer cancel()
-		_ = s.links.Client(s.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {q.app}, "stale": {api.StaleAllowed}}, &st) // on an error, only the runs that the hosts report are listed
+		_ = a.links.Client(a.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {q.app}, "stale": {api.StaleAllowed}}, &st) // on an error, only the runs that the hosts report are listed
 	})
-	list, missing := s.runsOf(r.Context(), q)
+	list, missing := a.runsOf(r.Context(), q)
 	asking.Wait()
 
 	if q.copy == nil || *q.copy == 0 {
@@ -155,12 +155,12 @@ func withRecordedJobRun(list []api.Run, st topology.AppStatus) []api.Run {
 }
 
 // runsOf asks all hosts for the last runs of each copy, and names the hosts that give no list.
-func (s *outputAPI) runsOf(ctx context.Context, q runsQuery) (all []api.Run, missing []string) {
+func (a *outputAPI) runsOf(ctx context.Context, q runsQuery) (all []api.Run, missing []string) {
 	query := url.Values{"last": {strconv.Itoa(q.last)}}
 	if q.copy != nil {
 		query.Set("copy", strconv.Itoa(*q.copy))
 	}
-	lists, missing := askHosts[[]api.Run](ctx, s.pool, s.links, "/v1/local/runs/"+url.PathEscape(q.app), query)
+	lists, missing := askHosts[[]api.Run](ctx, a.pool, a.links, "/v1/local/runs/"+url.PathEscape(q.app), query)
 	all = []api.Run{}
 	for host, list := range lists {
 		all = append(all, slices.DeleteFunc(list, func(run api.Run) bool { return run.Host != host || !strings.HasPrefix(run.Copy, q.app+"/") })...)
@@ -170,8 +170,8 @@ func (s *outputAPI) runsOf(ctx context.Context, q runsQuery) (all []api.Run, mis
 
 // withFormerLogHosts extends the list of an app's current copies with the other places that still have its output: hosts
 // that a copy has left, and copies that no longer exist. If n is not nil, it adds only those of copy n.
-func (s *outputAPI) withFormerLogHosts(ctx context.Context, app string, n *int, copies []topology.CopyStatus) []topology.CopyStatus {
-	runs, _ := s.runsOf(ctx, runsQuery{app: app, copy: n, last: 1})
+func (a *outputAPI) withFormerLogHosts(ctx context.Context, app string, n *int, copies []topology.CopyStatus) []topology.CopyStatus {
+	runs, _ := a.runsOf(ctx, runsQuery{app: app, copy: n, last: 1})
 	known := map[string]bool{}
 	for _, c := range copies {
 		known[copyHostKey(c)] = true
@@ -190,7 +190,7 @@ const askHostsTimeout = 3 * time.Second
 
 // askHosts sends a GET to every host that gossip sees alive. It returns the answers by host, and the names of the
 // members that gave none.
-func askHosts[T any](ctx context.Context, pool *gossip.Pool, links *mesh.Links, path string, query url.Values) (answers map[string]T, missing []string) {
+func askHosts[T any](ctx context.Context, pool *gossip.Pool, links *mesh.HostConnections, path string, query url.Values) (answers map[string]T, missing []string) {
 	ctx, cancel := context.WithTimeout(ctx, askHostsTimeout)
 	defer cancel()
 	var mu sync.Mutex
@@ -203,7 +203,7 @@ func askHosts[T any](ctx context.Context, pool *gossip.Pool, links *mesh.Links, 
 		}
 		asking.Go(func() {
 			var answer T
-			if links.To(m).Get(ctx, path, query, &answer) == nil {
+			if links.ClientForMember(m).Get(ctx, path, query, &answer) == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				answers[m.Name] = answer

@@ -13,24 +13,24 @@ import (
 
 // maintenanceAPI begins, shows and cancels the reboot or upgrade of hosts, at the leader.
 type maintenanceAPI struct {
-	raft   *mesh.RaftSlot
+	raft   *mesh.LocalRaftServer
 	leader Leader
 	view   *leaderView
 }
 
-func (s *maintenanceAPI) getMaintenance(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+func (a *maintenanceAPI) getMaintenance(r *http.Request, _ []byte) (any, error) {
+	state, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	var obs topology.Observations
 	if state.Maintenance().Active() {
-		obs = s.leader.Observations(state)
+		obs = a.leader.Observations(state)
 	}
 	return planner.DescribeMaintenance(state, obs), nil
 }
 
-func (s *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, error) {
+func (a *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, error) {
 	var req api.MaintenanceRequest
 	if err := Decode(body, &req); err != nil {
 		return nil, err
@@ -38,7 +38,7 @@ func (s *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, err
 	if req.All && len(req.Hosts) > 0 {
 		return nil, api.Errorf(api.CodeInvalid, "maintain hosts: name hosts or all, not both")
 	}
-	state, obs, err := s.view.observedState(r.Context())
+	state, obs, err := a.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func (s *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, err
 		}
 	}
 
-	obs.Voters = s.leader.Voters()
+	obs.Voters = a.leader.Voters()
 	plan, refused := planner.PlanMaintenance(state, obs, begin)
 	repeated := !req.DryRun && state.Accepted(r.Header.Get(api.HeaderRequest)) // a retry of an accepted request; commit then returns the original result
 	if refused != nil && !repeated {
@@ -64,26 +64,26 @@ func (s *maintenanceAPI) postMaintenance(r *http.Request, body []byte) (any, err
 	}
 
 	for _, p := range begin.Packages {
-		if state.Signing().Required && len(state.SignedBy(p.Digest)) == 0 {
+		if state.SigningPolicy().Required && len(state.SignedBy(p.Digest)) == 0 {
 			return nil, api.Errorf(api.CodeRejected, "upgrade: the %s for %s is not signed by a key that this mesh trusts, and signatures are required; "+
 				"put its signature beside it, as FILE.minisig or FILE.sig", p.Format, p.Arch)
 		}
 	}
 
-	res, err := commit(r, s.raft, topology.Command{BeginMaintenance: &begin})
+	res, err := commit(r, a.raft, topology.Command{BeginMaintenance: &begin})
 	plan.ID = res.Revision
 	return plan, err
 }
 
-func (s *maintenanceAPI) postCancel(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+func (a *maintenanceAPI) postCancel(r *http.Request, _ []byte) (any, error) {
+	state, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 	if m := state.Maintenance(); m.Active() || m.Outcome == topology.MaintenanceFailed {
-		if _, err := commit(r, s.raft, topology.Command{SetMaintenance: &topology.SetMaintenance{ID: m.ID, Outcome: topology.MaintenanceCancelled}}); err != nil {
+		if _, err := commit(r, a.raft, topology.Command{SetMaintenance: &topology.SetMaintenance{ID: m.ID, Outcome: topology.MaintenanceCancelled}}); err != nil {
 			return nil, err
 		}
 	}
-	return s.getMaintenance(r, nil)
+	return a.getMaintenance(r, nil)
 }

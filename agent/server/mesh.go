@@ -21,31 +21,31 @@ type meshAPI struct {
 	live   *liveProgramsAPI
 	self   *mesh.Self
 	pool   *gossip.Pool
-	raft   *mesh.RaftSlot
+	raft   *mesh.LocalRaftServer
 	router *mesh.Router
 	host   Host
 	leader Leader
-	freeze *freeze.Keeper
+	freeze *freeze.Manager
 	view   *leaderView
 	log    *slog.Logger
 
 	certLife time.Duration // lifetime of a joining host's certificate, unless its release cannot renew it
 	secrets  *secretsAPI
-	backups  *backups.Keeper
+	backups  *backups.Manager
 }
 
 // getMesh returns the identity, settings and voters of the mesh.
-func (s *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+func (ma *meshAPI) getMesh(r *http.Request, _ []byte) (any, error) {
+	state, err := ma.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	return s.describe(r, state), nil
+	return ma.describe(r, state), nil
 }
 
-func (s *meshAPI) describe(r *http.Request, state *topology.State) api.Mesh {
+func (ma *meshAPI) describe(r *http.Request, state *topology.State) api.Mesh {
 	m := meshSettingsOf(state)
-	for _, p := range s.view.raftServers() {
+	for _, p := range ma.view.raftServers() {
 		if p.Leader {
 			m.Leader = p.Name
 		}
@@ -54,20 +54,20 @@ func (s *meshAPI) describe(r *http.Request, state *topology.State) api.Mesh {
 		}
 	}
 
-	m.Frozen = visibleFreeze(r, frozenView(s.freeze.View()))
-	for _, st := range s.live.listPrograms(r, state) {
+	m.Frozen = visibleFreeze(r, frozenView(ma.freeze.FreezeState()))
+	for _, st := range ma.live.listPrograms(r, state) {
 		st.Reads, st.Decisions = nil, nil
 		m.Live = append(m.Live, st)
 	}
-	if d := s.leader.Decision(); d != nil {
+	if d := ma.leader.Decision(); d != nil {
 		m.Held, m.GateShut, m.Balance = whyFailoverBlocked(*d), d.GateShut, d.Balance
 	}
 
-	if m.Addresses = s.leader.Addresses(state); rightsOf(r).Scoped() {
+	if m.Addresses = ma.leader.Addresses(state); rightsOf(r).Scoped() {
 		m.Balance = "" // hide the text, which may name a copy of another operator's app
 		m.Addresses = slices.DeleteFunc(m.Addresses, func(a api.MeshAddress) bool { return a.Rule != "" })
 	} else {
-		m.BackupChores, m.Notifies = s.backups.Chores(), notifyStatuses(state)
+		m.BackupChores, m.Notifies = ma.backups.MaintenanceStatus(), notifyStatuses(state)
 		m.ExpiringTokens = expiringTokens(state.Tokens(), time.Now())
 	}
 	return m
@@ -78,18 +78,18 @@ func meshSettingsOf(state *topology.State) api.Mesh {
 	network := state.Network()
 	return api.Mesh{
 		ID: state.MeshID(), Name: state.MeshName(), Revision: state.Revision(), Voters: []string{},
-		Rebalance: state.Rebalance().String(), ReflexStage: state.ReflexStage().String(), ServiceRange: state.Services().Range().String(),
-		ImageRoot: topology.ImagesOf(state).Root(), Signing: meshSigning(state.Signing()), Boundaries: topology.BoundariesOf(state),
+		Rebalance: state.RebalanceSetting().String(), ReflexStage: state.RuleRolloutPolicy().String(), ServiceRange: state.Services().Range().String(),
+		ImageRoot: topology.ImagesOf(state).RunAsRootSetting(), Signing: meshSigning(state.SigningPolicy()), Boundaries: topology.TrustBoundariesOf(state),
 		SelfCordon: state.SelfCordon().String(), CopyRange: network.Range, Link: network.Link, LinkPort: network.Port, LinkMTU: network.MTU,
 	}
 }
 
 // getPeers lists the Raft servers of the mesh.
-func (s *meshAPI) getPeers(r *http.Request, _ []byte) (any, error) {
-	if _, err := s.raft.Settled(r.Context()); err != nil {
+func (ma *meshAPI) getPeers(r *http.Request, _ []byte) (any, error) {
+	if _, err := ma.raft.LinearizableState(r.Context()); err != nil {
 		return nil, err
 	}
-	return s.view.raftServers(), nil
+	return ma.view.raftServers(), nil
 }
 
 // whyFailoverBlocked explains why the copies of lost hosts are not moved, or would not be. It returns "" if nothing prevents that.
@@ -107,7 +107,7 @@ func whyFailoverBlocked(d planner.Decision) string {
 }
 
 // postMesh changes settings of the mesh.
-func (s *meshAPI) postMesh(r *http.Request, body []byte) (any, error) {
+func (ma *meshAPI) postMesh(r *http.Request, body []byte) (any, error) {
 	var req api.MeshSettings
 	if err := Decode(body, &req); err != nil {
 		return nil, err
@@ -117,11 +117,11 @@ func (s *meshAPI) postMesh(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 	if req.Workers == topology.BoundaryOptIn {
-		state, err := s.raft.Settled(r.Context())
+		state, err := ma.raft.LinearizableState(r.Context())
 		if err != nil {
 			return nil, err
 		}
-		if why := topology.CheckOptIn(state); why != nil {
+		if why := topology.CheckCanRestrictWorkers(state); why != nil {
 			return nil, mesh.Rejection(why)
 		}
 	}
@@ -131,13 +131,13 @@ func (s *meshAPI) postMesh(r *http.Request, body []byte) (any, error) {
 		if i > 0 { // an idempotency key covers only one command
 			r.Header.Del(api.HeaderRequest)
 		}
-		res, err := commit(r, s.raft, cmd)
+		res, err := commit(r, ma.raft, cmd)
 		if err != nil {
 			return nil, err
 		}
 		out.Revision = res.Revision
 	}
-	s.log.Info("mesh setting changed", "setting", set, "revision", out.Revision)
+	ma.log.Info("mesh setting changed", "setting", set, "revision", out.Revision)
 	return out, nil
 }
 
@@ -151,11 +151,11 @@ func meshSettingsCommands(req api.MeshSettings) (cmds []topology.Command, set ap
 		cmds, set.Rebalance = append(cmds, topology.Command{Rebalance: &topology.SetRebalance{Rebalance: v}}), v.String()
 	}
 	if req.ReflexStage != "" {
-		v, err := topology.ParseReflexStage(req.ReflexStage)
+		v, err := topology.ParseRuleRolloutPolicy(req.ReflexStage)
 		if err != nil {
 			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
 		}
-		cmds, set.ReflexStage = append(cmds, topology.Command{ReflexStage: &topology.SetReflexStage{ReflexStage: v}}), v.String()
+		cmds, set.ReflexStage = append(cmds, topology.Command{ReflexStage: &topology.SetRuleRolloutPolicy{ReflexStage: v}}), v.String()
 	}
 	if req.ServiceRange != "" {
 		v, err := topology.ParseServiceRange(req.ServiceRange)
@@ -179,7 +179,7 @@ func meshSettingsCommands(req api.MeshSettings) (cmds []topology.Command, set ap
 		cmds, set.SelfCordon = append(cmds, topology.Command{SelfCordon: &v}), req.SelfCordon
 	}
 	if b := req.Boundaries; b != (topology.Boundaries{}) {
-		if err := topology.CheckBoundaries(b); err != nil {
+		if err := topology.ValidateTrustBoundaries(b); err != nil {
 			return nil, set, api.Errorf(api.CodeInvalid, "%v", err)
 		}
 		cmds, set.Boundaries = append(cmds, topology.Command{Boundaries: &b}), b

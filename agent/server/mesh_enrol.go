@@ -17,12 +17,12 @@ import (
 const maxSeeds = 16
 
 // postEnrol checks a token, and enrols its bearer as a host or logs them in as an operator.
-func (s *meshAPI) postEnrol(r *http.Request, body []byte) (any, error) {
+func (ma *meshAPI) postEnrol(r *http.Request, body []byte) (any, error) {
 	var req trust.JoinRequest
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
-	state, err := s.raft.Settled(r.Context())
+	state, err := ma.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -32,45 +32,45 @@ func (s *meshAPI) postEnrol(r *http.Request, body []byte) (any, error) {
 	}
 
 	if req.IsLogin() {
-		return login(r, s.raft, state, stored, req.CSR)
+		return login(r, ma.raft, state, stored, req.CSR)
 	}
 
 	// Host ids are public. Without this check, any bearer of a token could get a certificate for an enrolled host.
 	if id, err := mesh.CSRID(req.CSR); err != nil || id != req.HostID {
 		return nil, api.Errorf(api.CodeInvalid, "enrol host %s: its id is not that of its key", req.Host)
 	}
-	if why := stored.Refuses(req.Host, req.HostID); why != "" {
+	if why := stored.WhyNotValidFor(req.Host, req.HostID); why != "" {
 		return nil, api.Errorf(api.CodeDenied, "%s", why)
 	}
-	return s.enrol(r, state, stored, req)
+	return ma.enrol(r, state, stored, req)
 }
 
 // enrol makes the bearer of a valid join token a host of the mesh.
-func (s *meshAPI) enrol(r *http.Request, state *topology.State, stored topology.PutToken, req trust.JoinRequest) (any, error) {
-	if err := s.checkNameFree(state, req); err != nil {
+func (ma *meshAPI) enrol(r *http.Request, state *topology.State, stored topology.PutToken, req trust.JoinRequest) (any, error) {
+	if err := ma.checkNameFree(state, req); err != nil {
 		return nil, err
 	}
 	tr := state.Trust()
-	cert, err := s.signHostCertificate(state, req, stored.ForWorkers())
+	cert, err := ma.signHostCertificate(state, req, stored.ForWorkers())
 	if err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "%v", err)
 	}
 
 	cmd := topology.Command{EnrolHost: &topology.EnrolHost{Name: req.Host, ID: req.HostID, Worker: stored.ForWorkers()}}
-	if state.Level() >= topology.AccessLevel { // record which join token was used; older feature levels cannot store that
+	if state.FeatureLevel() >= topology.AccessLevel { // record which join token was used; older feature levels cannot store that
 		cmd.EnrolHost.Token, cmd.By = stored.ID, trust.RoleToken+"/"+stored.ID
 	}
-	if _, err := commit(r, s.raft, cmd); err != nil {
+	if _, err := commit(r, ma.raft, cmd); err != nil {
 		return nil, err
 	}
 	return trust.JoinResponse{
 		MeshID: state.MeshID(), MeshName: state.MeshName(), Role: stored.Role,
-		Cert: cert, CA: tr.CACert, GossipKey: tr.GossipKey, Seeds: s.gossipSeeds(),
+		Cert: cert, CA: tr.CACert, GossipKey: tr.GossipKey, Seeds: ma.gossipSeeds(),
 	}, nil
 }
 
 // checkNameFree refuses a joining host whose name another host already has, and suggests a remedy.
-func (s *meshAPI) checkNameFree(state *topology.State, req trust.JoinRequest) error {
+func (ma *meshAPI) checkNameFree(state *topology.State, req trust.JoinRequest) error {
 	h, ok := state.Host(req.Host)
 	if !ok || h.ID == req.HostID {
 		return nil
@@ -79,9 +79,9 @@ func (s *meshAPI) checkNameFree(state *topology.State, req trust.JoinRequest) er
 }
 
 // gossipSeeds lists the gossip addresses of live members, for a joining host.
-func (s *meshAPI) gossipSeeds() []string {
+func (ma *meshAPI) gossipSeeds() []string {
 	var out []string
-	for _, m := range s.pool.Members() {
+	for _, m := range ma.pool.Members() {
 		if m.Status == gossip.StatusAlive && len(out) < maxSeeds {
 			out = append(out, net.JoinHostPort(m.Addr, strconv.Itoa(m.Port)))
 		}

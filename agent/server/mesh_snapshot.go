@@ -18,8 +18,8 @@ import (
 
 // getSnapshot returns a consistent snapshot of the state and the observations. It omits the mesh's keys, because the
 // answer may pass through hosts that must not have them.
-func (s *meshAPI) getSnapshot(r *http.Request, _ []byte) (any, error) {
-	b, err := s.snapshot(r.Context())
+func (ma *meshAPI) getSnapshot(r *http.Request, _ []byte) (any, error) {
+	b, err := ma.snapshot(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -30,12 +30,12 @@ func (s *meshAPI) getSnapshot(r *http.Request, _ []byte) (any, error) {
 	return api.Snapshot{Data: file.Bytes()}, nil
 }
 
-func (s *meshAPI) snapshot(ctx context.Context) (topology.Backup, error) {
-	state, obs, err := s.view.observedState(ctx)
+func (ma *meshAPI) snapshot(ctx context.Context) (topology.Backup, error) {
+	state, obs, err := ma.view.observedState(ctx)
 	if err != nil {
 		return topology.Backup{}, err
 	}
-	return topology.Backup{State: state.WithoutSecrets(), Seen: obs, Voters: s.view.voterNames(), Saved: time.Now(), By: s.host.Version().Version}, nil
+	return topology.Backup{State: state.WithoutSecrets(), Seen: obs, Voters: ma.view.voterNames(), Saved: time.Now(), By: ma.host.Version().Version}, nil
 }
 
 // Snapshot returns the mesh's snapshot with its keys, while this host leads.
@@ -53,7 +53,7 @@ func (s *Server) Snapshot(ctx context.Context) (topology.Backup, error) {
 
 // getKeys returns the keys of the mesh from a voter's own state, to local root or an operator.
 // The request is never forwarded, because another host could not verify the caller.
-func (s *meshAPI) getKeys(r *http.Request, _ []byte) (any, error) {
+func (ma *meshAPI) getKeys(r *http.Request, _ []byte) (any, error) {
 	c, err := callerOf(r)
 	if err != nil {
 		return nil, err
@@ -61,35 +61,35 @@ func (s *meshAPI) getKeys(r *http.Request, _ []byte) (any, error) {
 	if !c.local && (c.peer.Role != trust.RoleOperator || c.via != "") {
 		return nil, api.Errorf(api.CodeDenied, "read the keys of the mesh: only through the socket of a voter, or as an operator")
 	}
-	keys, err := s.readKeys(r.Context())
+	keys, err := ma.readKeys(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	s.log.Warn("the keys of the mesh were read for a snapshot", "local", c.local, "operator", c.peer.Host)
+	ma.log.Warn("the keys of the mesh were read for a snapshot", "local", c.local, "operator", c.peer.Host)
 	return api.Keys{Keys: keys}, nil
 }
 
-func (s *meshAPI) readKeys(ctx context.Context) (topology.Trust, error) {
-	node := s.raft.Node()
+func (ma *meshAPI) readKeys(ctx context.Context) (topology.Trust, error) {
+	node := ma.raft.Node()
 	if node == nil || !mesh.InQuorum(node.Status()) {
-		return topology.Trust{}, api.Errorf(api.CodeRejected, "read the keys of mesh %s: host %s is no voter and has none; ask on a voter (ganglion peers)", s.self.MeshName(), s.self.Name)
+		return topology.Trust{}, api.Errorf(api.CodeRejected, "read the keys of mesh %s: host %s is no voter and has none; ask on a voter (ganglion peers)", ma.self.MeshName(), ma.self.Name)
 	}
-	state := s.router.KnownState()
+	state := ma.router.KnownState()
 	keys := state.Trust()
 	if len(keys.CAKey) == 0 {
-		return topology.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: host %s has not caught up with the leader yet", s.self.MeshName(), s.self.Name)
+		return topology.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: host %s has not caught up with the leader yet", ma.self.MeshName(), ma.self.Name)
 	}
 
 	needed := topology.SecretsOf(state).Keys()
-	if err := s.secrets.vault.Fetch(ctx, needed); err != nil && !secrets.IsLost(err) {
-		return topology.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: %v; try again, or ask on another voter", s.self.MeshName(), err)
+	if err := ma.secrets.vault.Fetch(ctx, needed); err != nil && !secrets.IsLost(err) {
+		return topology.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: %v; try again, or ask on another voter", ma.self.MeshName(), err)
 	}
-	keys.SecretKeys = s.secrets.vault.AllKeys()
+	keys.SecretKeys = ma.secrets.vault.AllKeys()
 	return keys, nil
 }
 
 // postRestore restores the declarations of a backup, or previews the changes.
-func (s *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
+func (ma *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
 	var req api.RestoreRequest
 	if err := Decode(body, &req); err != nil {
 		return nil, err
@@ -98,7 +98,7 @@ func (s *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 
-	state, obs, err := s.view.observedState(r.Context())
+	state, obs, err := ma.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -109,23 +109,23 @@ func (s *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
 	}
 
 	if req.NewMesh {
-		req.Restore = req.Restore.Into(state)
+		req.Restore = req.Restore.AdaptedToMesh(state)
 	}
 	resp := api.ApplyResponse{Revision: state.Revision(), Versions: map[string]string{}}
-	if req.Restore, resp.LostSecrets, err = s.secrets.restoreSecrets(r, state, req); err != nil {
+	if req.Restore, resp.LostSecrets, err = ma.secrets.restoreSecrets(r, state, req); err != nil {
 		return nil, err
 	}
-	cmd := topology.Command{Restore: new(req.Restore.Trimmed(state, obs))}
+	cmd := topology.Command{Restore: new(req.Restore.WithoutObsoletePlacements(state, obs))}
 
 	resp.Changes = append([]intent.Change{}, topology.RestoreChanges(state, req.Restore)...)
-	if err := checkHostBlocks(r, resp.Changes); err != nil {
+	if err := checkHostSettingsAccess(r, resp.Changes); err != nil {
 		return nil, err
 	}
-	resp.Data = s.view.dataOfRemovedApps(state, resp.Changes)
+	resp.Data = ma.view.dataOfRemovedApps(state, resp.Changes)
 	for _, a := range req.Restore.Apps {
 		resp.Versions[a.Spec.Name] = a.Version
 		present, _ := state.App(a.Spec.Name)
-		resp.Parted = append(resp.Parted, planner.PartedBy(present, a.Spec)...)
+		resp.Parted = append(resp.Parted, planner.VolumesDetachedBySpec(present, a.Spec)...)
 	}
 
 	if req.Check {
@@ -135,12 +135,12 @@ func (s *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
 		return resp, nil
 	}
 
-	cmd.Restore.Differs = topology.DiffersIn(resp.Changes)
-	res, err := commit(r, s.raft, cmd)
+	cmd.Restore.Differs = topology.ChangedFieldPaths(resp.Changes)
+	res, err := commit(r, ma.raft, cmd)
 	if err != nil {
 		return nil, err
 	}
-	s.log.Warn("the mesh was restored", "from_era", req.Restore.Era, "from_revision", req.Restore.Revision, "revision", res.Revision)
+	ma.log.Warn("the mesh was restored", "from_era", req.Restore.Era, "from_revision", req.Restore.Revision, "revision", res.Revision)
 	resp.Revision = res.Revision
 	return resp, nil
 }

@@ -19,10 +19,10 @@ const pathsTimeout = 4 * time.Second
 // checkMounts rejects apps that mount host paths which no host allows. It first asks the hosts to check any paths and
 // devices that are new, and reports whether it had to wait for their answers. The allowed paths are taken from newState,
 // because the same request may change them.
-func (s *leaderView) checkMounts(ctx context.Context, state, next *topology.State, in intent.Intents) (waited bool, err error) {
+func (v *leaderView) checkMounts(ctx context.Context, state, newState *topology.State, intents intent.Intents) (waited bool, err error) {
 	var apps []intent.App
 	var paths []string
-	for _, app := range in.Apps {
+	for _, app := range intents.Apps {
 		if len(app.Mounts)+len(app.Run.Devices) == 0 {
 			continue
 		}
@@ -34,18 +34,18 @@ func (s *leaderView) checkMounts(ctx context.Context, state, next *topology.Stat
 		return false, nil
 	}
 
-	s.leader.AskForPaths(paths)
+	v.leader.AskForPaths(paths)
 	ctx, cancel := context.WithTimeout(ctx, pathsTimeout)
 	defer cancel()
 	for ; ; waited = true {
-		changed := s.reports.News()
-		if obs := s.leader.Observations(state); !hasUnreportedMountPaths(obs, paths) {
-			return waited, checkMountsAllowed(topology.SupposeSettings(next, obs), apps)
+		changed := v.reports.News()
+		if obs := v.leader.Observations(state); !hasUnreportedMountPaths(obs, paths) {
+			return waited, checkMountsAllowed(topology.AssumeSettingsApplied(newState, obs), apps)
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done(): // decide without the hosts that have not answered
-			return true, checkMountsAllowed(topology.SupposeSettings(next, s.leader.Observations(state)), apps)
+			return true, checkMountsAllowed(topology.AssumeSettingsApplied(newState, v.leader.Observations(state)), apps)
 		}
 	}
 }
@@ -69,7 +69,7 @@ func hasUnreportedMountPaths(obs topology.Observations, paths []string) bool {
 // checkMountsAllowed returns an error if an app has mounts that no host allows. The error's advice for each host covers all
 // such apps.
 func checkMountsAllowed(obs topology.Observations, apps []intent.App) error {
-	const most = 5 // maximum number of hosts that the error names
+	const maxHostsListed = 5 // maximum number of hosts that the error names
 	hosts := slices.Sorted(maps.Keys(obs.Hosts))
 	var refused, causes []string
 	mounts := map[string]intent.Mount{}
@@ -87,34 +87,34 @@ func checkMountsAllowed(obs topology.Observations, apps []intent.App) error {
 		return nil
 	}
 
-	for _, host := range hosts[:min(len(hosts), most)] {
+	for _, host := range hosts[:min(len(hosts), maxHostsListed)] {
 		causes = append(causes, host+" is "+obs.Hosts[host].Paths.Refuses(host, mounts).Text)
 	}
-	if len(hosts) > most {
-		causes = append(causes, "and "+strconv.Itoa(len(hosts)-most)+" more hosts")
+	if len(hosts) > maxHostsListed {
+		causes = append(causes, "and "+strconv.Itoa(len(hosts)-maxHostsListed)+" more hosts")
 	}
 
-	what := "app " + refused[0] + ": no host allows its mounts"
+	summary := "app " + refused[0] + ": no host allows its mounts"
 	if len(refused) > 1 {
-		what = "apps " + strings.Join(refused, ", ") + ": no host allows their mounts"
+		summary = "apps " + strings.Join(refused, ", ") + ": no host allows their mounts"
 	}
-	return api.Errorf(api.CodeRejected, "%s: %s; also create the paths that are missing, because the mesh makes none", what, strings.Join(causes, "; "))
+	return api.Errorf(api.CodeRejected, "%s: %s; also create the paths that are missing, because the mesh makes none", summary, strings.Join(causes, "; "))
 }
 
 // findNewlyMountedPath returns a host path that an app's new spec mounts but its current and last stable specs do not. Such
 // a mount needs authorization, because it could expose the files of other apps.
-func findNewlyMountedPath(stored topology.App, next intent.App) (path string, ok bool) {
-	if len(next.Mounts) == 0 {
+func findNewlyMountedPath(stored topology.App, newSpec intent.App) (path string, ok bool) {
+	if len(newSpec.Mounts) == 0 {
 		return "", false
 	}
-	had := topology.HostPaths{}.WithDefaults()
+	existing := topology.HostPaths{}.WithDefaults()
 	for _, m := range slices.AppendSeq(slices.Collect(maps.Values(stored.Spec.Mounts)), maps.Values(stored.Versions[stored.Stable].Mounts)) {
-		had = append(had, topology.JoinHostPath(m.Host, m.ReadOnly))
+		existing = append(existing, topology.JoinHostPath(m.Host, m.ReadOnly))
 	}
-	for _, m := range next.Mounts {
+	for _, m := range newSpec.Mounts {
 		// Require an exact match. A subdirectory of an existing mount is not safe, because the app could have replaced it
 		// with a symbolic link to anywhere.
-		if !slices.Contains(had, topology.JoinHostPath(m.Host, m.ReadOnly)) && !slices.Contains(had, topology.JoinHostPath(m.Host, false)) {
+		if !slices.Contains(existing, topology.JoinHostPath(m.Host, m.ReadOnly)) && !slices.Contains(existing, topology.JoinHostPath(m.Host, false)) {
 			return m.Host, true
 		}
 	}

@@ -13,31 +13,31 @@ import (
 
 // notifyAPI tests and deletes the webhooks that receive the mesh's alerts. It runs on the leader.
 type notifyAPI struct {
-	raft *mesh.RaftSlot
+	raft *mesh.LocalRaftServer
 	test func(ctx context.Context, state *topology.State, name string) error
 }
 
 // postTest sends a test message to a webhook, and waits for the webhook's answer.
-func (s *notifyAPI) postTest(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+func (a *notifyAPI) postTest(r *http.Request, _ []byte) (any, error) {
+	state, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	return struct{}{}, s.test(r.Context(), state, r.PathValue("name"))
+	return struct{}{}, a.test(r.Context(), state, r.PathValue("name"))
 }
 
-func (s *notifyAPI) deleteNotify(r *http.Request, _ []byte) (any, error) {
+func (a *notifyAPI) deleteNotify(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
-	before, err := s.raft.Settled(r.Context())
+	before, err := a.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	res, err := commit(r, s.raft, topology.Command{DeleteNotify: &topology.DeleteNotify{Name: name}})
+	res, err := commit(r, a.raft, topology.Command{DeleteNotify: &topology.DeleteNotify{Name: name}})
 	if err != nil {
 		return nil, err
 	}
 	gone := intent.Change{Op: intent.OpRemove, Kind: intent.ChangeNotify, Name: name}
-	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}, Unguarded: topology.Unguarded(before, []intent.Change{gone})}, nil
+	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}, Unguarded: topology.WarnIfAlertsOrBackupsEnd(before, []intent.Change{gone})}, nil
 }
 
 func notifyStatuses(state *topology.State) (list []api.NotifyStatus) {
@@ -55,9 +55,9 @@ func notifyStatuses(state *topology.State) (list []api.NotifyStatus) {
 	return list
 }
 
-// Describe returns the status of the mesh, its hosts and its apps, as this leader would show it to an administrator. It
+// MeshOverview returns the status of the mesh, its hosts and its apps, as this leader would show it to an administrator. It
 // makes no linearizable read, so state may be out of date.
-func (s *Server) Describe(ctx context.Context, state *topology.State) (api.Mesh, []api.Host, []topology.AppStatus) {
+func (s *Server) MeshOverview(ctx context.Context, state *topology.State) (api.Mesh, []api.Host, []topology.AppStatus) {
 	r := (&http.Request{URL: &url.URL{}}).WithContext(ctx)
 	return s.mesh.describe(r, state), s.hosts.listHosts(r, state), s.status.listStatuses(r, state)
 }

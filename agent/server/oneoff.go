@@ -18,12 +18,12 @@ import (
 
 // postOneOff reserves a host for a one-off command of an app. The client then sends the command to that host in a second
 // request. The host releases the reservation afterwards, or if that request never comes.
-func (s *appsAPI) postOneOff(r *http.Request, _ []byte) (any, error) {
+func (aa *appsAPI) postOneOff(r *http.Request, _ []byte) (any, error) {
 	n, err := copyNumber(r)
 	if err != nil {
 		return nil, err
 	}
-	state, obs, err := s.view.observedState(r.Context())
+	state, obs, err := aa.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -35,34 +35,34 @@ func (s *appsAPI) postOneOff(r *http.Request, _ []byte) (any, error) {
 	if why != "" {
 		return nil, api.Errorf(api.CodeRejected, "%s", why)
 	}
-	res, err := commit(r, s.raft, topology.Command{BeginOneOff: new(o)})
+	res, err := commit(r, aa.raft, topology.Command{BeginOneOff: new(o)})
 	o.ID = res.Revision
 	return o, err
 }
 
 // postEndOneOff records that a one-off command on the calling host has ended.
-func (s *agentsAPI) postEndOneOff(r *http.Request, body []byte) (any, error) {
+func (aa *agentsAPI) postEndOneOff(r *http.Request, body []byte) (any, error) {
 	var req topology.EndOneOff
 	if err := decodeFromAgent(body, &req); err != nil {
 		return nil, err
 	}
-	if _, err := s.access.requireHost(r, req.Host, "end a one-off"); err != nil {
+	if _, err := aa.access.requireHost(r, req.Host, "end a one-off"); err != nil {
 		return nil, err
 	}
-	res, err := commit(r, s.raft, topology.Command{EndOneOff: &req})
+	res, err := commit(r, aa.raft, topology.Command{EndOneOff: &req})
 	return api.ApplyResponse{Revision: res.Revision}, err
 }
 
 // postRunOneOff forwards the streaming request of a one-off command, and its response, to the host that runs it.
-func (s *outputAPI) postRunOneOff(w http.ResponseWriter, r *http.Request) {
+func (a *outputAPI) postRunOneOff(w http.ResponseWriter, r *http.Request) {
 	enableDuplex(w, r)
 	defer abortBodyReads(w)
 	app := r.PathValue("app")
-	s.relayTo(w, r, "run a command of "+clip.Text(app), r.PathValue("host"), "/v1/local/one-offs/"+url.PathEscape(app)+"/"+url.PathEscape(r.PathValue("id")))
+	a.relayTo(w, r, "run a command of "+clip.Text(app), r.PathValue("host"), "/v1/local/one-offs/"+url.PathEscape(app)+"/"+url.PathEscape(r.PathValue("id")))
 }
 
 // postLocalRunOneOff runs a one-off command that is placed on this host. The command ends when the client disconnects.
-func (s *outputAPI) postLocalRunOneOff(w http.ResponseWriter, r *http.Request) {
+func (a *outputAPI) postLocalRunOneOff(w http.ResponseWriter, r *http.Request) {
 	enableDuplex(w, r)
 	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 	var start api.RunStart
@@ -82,14 +82,14 @@ func (s *outputAPI) postLocalRunOneOff(w http.ResponseWriter, r *http.Request) {
 		if start.Entrypoint != nil {
 			command = append([]string{*start.Entrypoint}, command...)
 		}
-		s.log.Info("a user runs a one-off command", "copy", owner.String(), "by", by)
-		s.emit(events.New(events.AppSubject(owner.App, strconv.Itoa(owner.N)), events.AppExec{
+		a.log.Info("a user runs a one-off command", "copy", owner.String(), "by", by)
+		a.emit(events.New(events.AppSubject(owner.App, strconv.Itoa(owner.N)), events.AppExec{
 			Command: commandText(command), Terminal: start.Terminal, OneOff: true, By: by,
 		}))
 	}
 	o.Waits = func(why string) { _ = out.write(api.FrameStderr, []byte("ganglion: "+why+"\r\n")) } // a write error only means that the client has disconnected
 
 	out.writeJSON(api.FrameEnd, runAttached(r.Context(), start.ExecStart, r.Body, func() { abortBodyReads(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
-		return s.copies.RunOneOff(ctx, o, c)
+		return a.copies.RunOneOff(ctx, o, c)
 	}))
 }

@@ -29,8 +29,8 @@ const (
 // so the leader is asked for its rights on each request.
 type operatorAuth struct {
 	self  *mesh.Self
-	raft  *mesh.RaftSlot
-	links *mesh.Links
+	raft  *mesh.LocalRaftServer
+	links *mesh.HostConnections
 }
 
 // operatorKey is the context key of a request's api.Operator.
@@ -46,7 +46,7 @@ func operatorOf(r *http.Request) (api.Operator, bool) {
 func operatorOfToken(state *topology.State, id string, now time.Time) (api.Operator, error) {
 	t, ok := state.Token(id)
 	switch {
-	case !ok || !t.OfOperator():
+	case !ok || !t.IsOperatorToken():
 		return api.Operator{}, api.Errorf(api.CodeDenied, "authorize operator: token %s was revoked or has expired; get a new token and run ganglion login", clip.Text(id))
 	case t.Expired(now):
 		return api.Operator{}, api.Errorf(api.CodeDenied, "authorize operator %s: token %s expired at %s; get a new token and run ganglion login", t.Terms.Operator, id, timeFromUnixMilli(t.Terms.Expires).Format(time.RFC3339))
@@ -71,7 +71,7 @@ func (o *operatorAuth) getOperator(r *http.Request, _ []byte) (any, error) {
 
 // readAtLeader returns the operator of a token from a linearizable read. It fails unless this host leads.
 func (o *operatorAuth) readAtLeader(ctx context.Context, id string) (api.Operator, error) {
-	state, err := o.raft.Settled(ctx)
+	state, err := o.raft.LinearizableState(ctx)
 	if err != nil {
 		return api.Operator{}, err
 	}
@@ -101,12 +101,12 @@ func (o *operatorAuth) awaitTokenInvalid(ctx context.Context, id string) {
 	}
 }
 
-// lookUp asks the leader which operator a token belongs to, and with which rights. If there is no leader, a voter authorizes
+// lookUpOperator asks the leader which operator a token belongs to, and with which rights. If there is no leader, a voter authorizes
 // read-only requests from its own state, so that users can still see events and logs during an outage. The query is passed
 // on to the leader's getOperator route.
-func (o *operatorAuth) lookUp(ctx context.Context, id string, need routeRight, query url.Values) (op api.Operator, err error) {
+func (o *operatorAuth) lookUpOperator(ctx context.Context, id string, required routePermission, query url.Values) (op api.Operator, err error) {
 	node := o.raft.Node()
-	stale := node != nil && need.tokenAccess() == topology.CanRead && mesh.InQuorum(node.Status()) && node.State().MeshID() != ""
+	stale := node != nil && required.requiredTokenAccess() == topology.CanRead && mesh.InQuorum(node.Status()) && node.State().MeshID() != ""
 	if stale && node.Status().LeaderAddr == "" {
 		return operatorOfToken(node.State(), id, time.Now())
 	}
@@ -129,13 +129,13 @@ func isLeader(node *consensus.Node) bool { return node != nil && node.Status().L
 
 // serve runs h if the caller's token grants the right that the route requires. It cancels the request if the token becomes
 // invalid meanwhile.
-func (o *operatorAuth) serve(w http.ResponseWriter, r *http.Request, c caller, need routeRight, h http.HandlerFunc) {
+func (o *operatorAuth) serve(w http.ResponseWriter, r *http.Request, c caller, required routePermission, h http.HandlerFunc) {
 	id, _ := c.token()
-	op, err := o.lookUp(r.Context(), id, need, nil)
-	if err == nil && !need.grantedBy(op.Rights, appInPath(r)) {
-		err = need.deniedf("%s: operator %s may only %s%s", describeRequest(r), op.Name, op.Rights, uncoveredAppClause(op))
-		if need.tokenAccess() == "" { // no token is allowed on this route, whatever its rights
-			err = need.deniedf("%s: operator %s is logged in with a token", describeRequest(r), op.Name)
+	op, err := o.lookUpOperator(r.Context(), id, required, nil)
+	if err == nil && !required.grantedBy(op.Rights, appInPath(r)) {
+		err = required.deniedf("%s: operator %s may only %s%s", describeRequest(r), op.Name, op.Rights, explainExcludedApp(op))
+		if required.requiredTokenAccess() == "" { // no token is allowed on this route, whatever its rights
+			err = required.deniedf("%s: operator %s is logged in with a token", describeRequest(r), op.Name)
 		}
 	}
 	if err != nil {
@@ -150,7 +150,7 @@ func (o *operatorAuth) serve(w http.ResponseWriter, r *http.Request, c caller, n
 	// Only the host that the client connected to watches for the token's revocation. Cancelling the request there also
 	// cancels any forwarded request.
 	if c.via == "" {
-		watching.Go(func() { end(o.watchToken(ctx, id, need)) })
+		watching.Go(func() { end(o.watchToken(ctx, id, required)) })
 	}
 
 	h(w, r.WithContext(ctx))
@@ -161,11 +161,11 @@ func (o *operatorAuth) serve(w http.ResponseWriter, r *http.Request, c caller, n
 
 // watchToken returns an error when a token has expired, was revoked, or was not confirmed for operatorGrace. It returns
 // nil when ctx ends.
-func (o *operatorAuth) watchToken(ctx context.Context, id string, need routeRight) error {
+func (o *operatorAuth) watchToken(ctx context.Context, id string, required routePermission) error {
 	deadline := time.Now().Add(operatorGrace)
 	for sleep.For(ctx, operatorPause) {
 		asking, cancel := context.WithDeadline(ctx, deadline)
-		_, err := o.lookUp(asking, id, need, url.Values{"wait": {"true"}})
+		_, err := o.lookUpOperator(asking, id, required, url.Values{"wait": {"true"}})
 		cancel()
 		switch {
 		case err == nil:

@@ -40,11 +40,11 @@ const (
 type packagesAPI struct {
 	self      *mesh.Self
 	pool      *gossip.Pool
-	links     *mesh.Links
-	raft      *mesh.RaftSlot
+	links     *mesh.HostConnections
+	raft      *mesh.LocalRaftServer
 	leader    Leader
 	artifacts *artifact.Store
-	packages  *packages.Keeper
+	packages  *packages.Manager
 	uploads   chan struct{} // a slot for each running upload or check of a signature
 	log       *slog.Logger
 
@@ -66,30 +66,30 @@ func acquireSlot(r *http.Request, slots chan struct{}) (release func(), err erro
 
 // putArtifact receives a package as a bounded stream. The package becomes visible only if it
 // matches its digest.
-func (s *packagesAPI) putArtifact(w http.ResponseWriter, r *http.Request) {
-	d, err := s.receivePackage(w, r)
+func (pa *packagesAPI) putArtifact(w http.ResponseWriter, r *http.Request) {
+	d, err := pa.receivePackage(w, r)
 	if err != nil {
 		err = artifactError(err)
-		s.log.Debug("take package", "error", err)
+		pa.log.Debug("take package", "error", err)
 		api.WriteError(w, err)
 		return
 	}
-	api.WriteJSON(w, http.StatusOK, api.ArtifactSpread{Digest: string(d), Hosts: []string{s.self.Name}})
+	api.WriteJSON(w, http.StatusOK, api.ArtifactSpread{Digest: string(d), Hosts: []string{pa.self.Name}})
 }
 
-func (s *packagesAPI) receivePackage(w http.ResponseWriter, r *http.Request) (artifact.Digest, error) {
+func (pa *packagesAPI) receivePackage(w http.ResponseWriter, r *http.Request) (artifact.Digest, error) {
 	d, err := digestInPath(r)
 	if err != nil {
 		return "", err
 	}
-	release, err := acquireSlot(r, s.uploads)
+	release, err := acquireSlot(r, pa.uploads)
 	if err != nil {
 		return "", err
 	}
 	defer release()
-	s.packages.Offer(d)
+	pa.packages.MarkRecentlyPushed(d)
 	opt := artifact.PutOptions{Want: d, Name: r.URL.Query().Get("name"), Size: r.ContentLength}
-	return s.artifacts.Put(r.Context(), &stallTimeoutReader{http.NewResponseController(w), r.Body}, opt)
+	return pa.artifacts.Put(r.Context(), &stallTimeoutReader{http.NewResponseController(w), r.Body}, opt)
 }
 
 // stallTimeoutReader reads a request body, and fails if no data arrives for bodyStallTimeout.
@@ -98,9 +98,9 @@ type stallTimeoutReader struct {
 	r  io.Reader
 }
 
-func (l *stallTimeoutReader) Read(p []byte) (int, error) {
-	l.rc.SetReadDeadline(time.Now().Add(bodyStallTimeout)) //nolint:errcheck // the deadline is best effort
-	return l.r.Read(p)
+func (r *stallTimeoutReader) Read(p []byte) (int, error) {
+	r.rc.SetReadDeadline(time.Now().Add(bodyStallTimeout)) //nolint:errcheck // the deadline is best effort
+	return r.r.Read(p)
 }
 
 func digestInPath(r *http.Request) (artifact.Digest, error) {
@@ -112,11 +112,11 @@ func digestInPath(r *http.Request) (artifact.Digest, error) {
 }
 
 // getArtifact serves a package that this host has, or a range of it.
-func (s *packagesAPI) getArtifact(w http.ResponseWriter, r *http.Request) {
+func (pa *packagesAPI) getArtifact(w http.ResponseWriter, r *http.Request) {
 	d, err := digestInPath(r)
 	var release func()
 	if err == nil {
-		release, err = acquireSlot(r, s.reads)
+		release, err = acquireSlot(r, pa.reads)
 	}
 	if err != nil {
 		api.WriteError(w, err)
@@ -124,7 +124,7 @@ func (s *packagesAPI) getArtifact(w http.ResponseWriter, r *http.Request) {
 	}
 	defer release()
 
-	f, err := s.artifacts.Open(d)
+	f, err := pa.artifacts.Open(d)
 	if err != nil {
 		api.WriteError(w, artifactError(err))
 		return
@@ -151,7 +151,7 @@ func isReadOnlyCaller(r *http.Request) bool { return !rightsOf(r).Allows(topolog
 func isSourceWithEnvFile(ctx context.Context, f *os.File) bool {
 	// An error means that the package is not a tar archive or is too large to list. Neither happens to an uploaded Compose
 	// directory, so it can be ignored.
-	files, _ := artifact.Files(ctx, f)
+	files, _ := artifact.FileHashesByPath(ctx, f)
 	_, source := files[appfiles.ListName]
 	return source && slices.ContainsFunc(slices.Collect(maps.Keys(files)), appfiles.IsEnvFile)
 }
@@ -173,7 +173,7 @@ const maxTexts = 100
 
 // getFiles lists the files in a package, or returns the content of those that ?text= names. If this host lacks the
 // package, it asks a host that has it, unless ?local=true.
-func (s *packagesAPI) getFiles(r *http.Request, _ []byte) (any, error) {
+func (pa *packagesAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 	d, err := digestInPath(r)
 	if err != nil {
 		return nil, err
@@ -186,54 +186,54 @@ func (s *packagesAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 		return nil, envFileDenied(d)
 	}
 
-	if !s.artifacts.Has(d) && r.URL.Query().Get("local") != "true" {
-		for host, list := range s.packagesByHost(r.Context()) {
-			m, _ := gossip.Find(s.pool.Members(), host)
+	if !pa.artifacts.Has(d) && r.URL.Query().Get("local") != "true" {
+		for host, list := range pa.packagesByHost(r.Context()) {
+			m, _ := gossip.Find(pa.pool.Members(), host)
 			if !mesh.IsWorker(m) && slices.ContainsFunc(list, func(l api.LocalArtifact) bool { return l.Digest == string(d) && l.Size > 0 }) {
 				var files map[string]string
-				err := s.links.Client(m.Tags[mesh.TagMesh]).Get(r.Context(), r.URL.Path, url.Values{"local": {"true"}, "text": texts}, &files)
+				err := pa.links.Client(m.Tags[mesh.TagMesh]).Get(r.Context(), r.URL.Path, url.Values{"local": {"true"}, "text": texts}, &files)
 				return files, err
 			}
 		}
 	}
 
-	release, err := acquireSlot(r, s.uploads)
+	release, err := acquireSlot(r, pa.uploads)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	f, err := s.artifacts.Open(d)
+	f, err := pa.artifacts.Open(d)
 	if err != nil {
 		return nil, artifactError(err)
 	}
 	defer f.Close()
 	if texts != nil {
-		files, err := artifact.Texts(r.Context(), f, texts)
+		files, err := artifact.ReadTextFiles(r.Context(), f, texts)
 		return files, artifactError(err)
 	}
-	files, err := artifact.Files(r.Context(), f)
+	files, err := artifact.FileHashesByPath(r.Context(), f)
 	return files, artifactError(err)
 }
 
 // getLocalArtifact describes a local package to a host that fetches it.
-func (s *packagesAPI) getLocalArtifact(r *http.Request, _ []byte) (any, error) {
+func (pa *packagesAPI) getLocalArtifact(r *http.Request, _ []byte) (any, error) {
 	d, err := digestInPath(r)
 	if err != nil {
 		return nil, err
 	}
-	c, err := s.artifacts.Chunks(d)
+	c, err := pa.artifacts.Chunks(d)
 	if err != nil {
 		return nil, artifactError(err)
 	}
-	return artifact.Described{Chunks: c, Name: s.artifacts.Name(d)}, nil
+	return artifact.PackageDescription{Chunks: c, Name: pa.artifacts.Name(d)}, nil
 }
 
 // getLocalArtifacts lists the packages on this host.
-func (s *packagesAPI) getLocalArtifacts(*http.Request, []byte) (any, error) {
+func (pa *packagesAPI) getLocalArtifacts(*http.Request, []byte) (any, error) {
 	out := []api.LocalArtifact{}
-	for _, i := range s.artifacts.List() {
+	for _, i := range pa.artifacts.List() {
 		out = append(out, api.LocalArtifact{
-			Digest: string(i.Digest), Name: i.Name, Size: i.Size, Unpacked: i.Unpacked, Pinned: s.packages.Pinned(i.Digest),
+			Digest: string(i.Digest), Name: i.Name, Size: i.Size, Unpacked: i.Unpacked, Pinned: pa.packages.Pinned(i.Digest),
 		})
 	}
 	return out, nil
@@ -244,23 +244,23 @@ func (s *packagesAPI) getLocalArtifacts(*http.Request, []byte) (any, error) {
 const fetchWait = 2 * time.Second
 
 // postFetch starts fetching a package to this host, and returns the progress.
-func (s *packagesAPI) postFetch(r *http.Request, _ []byte) (any, error) {
+func (pa *packagesAPI) postFetch(r *http.Request, _ []byte) (any, error) {
 	d, err := digestInPath(r)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), fetchWait)
 	defer cancel()
-	st := awaitPackage(ctx, s.packages, d, r.URL.Query().Get("from"), false)
+	st := awaitPackage(ctx, pa.packages, d, r.URL.Query().Get("from"), false)
 	return api.ArtifactFetch{Have: st.Ready, Failed: st.Failed, Stuck: st.Stuck, Why: st.Why}, nil
 }
 
 // awaitPackage fetches a package, and waits until it has arrived, the fetch has failed for good, or ctx ends. With failFast,
 // the first failed attempt ends the wait.
-func awaitPackage(ctx context.Context, k *packages.Keeper, d artifact.Digest, from string, once bool) packages.State {
+func awaitPackage(ctx context.Context, manager *packages.Manager, d artifact.Digest, sourceHost string, failFast bool) packages.State {
 	for {
-		changed := k.Changed()
-		if st := k.Fetch(d, from); st.Ready || st.Failed || once && st.Stuck || ctx.Err() != nil {
+		changed := manager.Changed()
+		if st := manager.Fetch(d, sourceHost); st.Ready || st.Failed || failFast && st.Stuck || ctx.Err() != nil {
 			return st
 		}
 		select {
@@ -271,15 +271,15 @@ func awaitPackage(ctx context.Context, k *packages.Keeper, d artifact.Digest, fr
 }
 
 // deleteLocalArtifact removes a package from this host, unless it is needed.
-func (s *packagesAPI) deleteLocalArtifact(r *http.Request, _ []byte) (any, error) {
+func (pa *packagesAPI) deleteLocalArtifact(r *http.Request, _ []byte) (any, error) {
 	d, err := digestInPath(r)
 	if err != nil {
 		return nil, err
 	}
-	if s.packages.Pinned(d) {
-		return nil, api.Errorf(api.CodeRejected, "remove package %s from host %s: an app needs it", d.Short(), s.self.Name)
+	if pa.packages.Pinned(d) {
+		return nil, api.Errorf(api.CodeRejected, "remove package %s from host %s: an app needs it", d.Short(), pa.self.Name)
 	}
-	return nil, artifactError(s.packages.Remove(d))
+	return nil, artifactError(pa.packages.Remove(d))
 }
 
 // artifactError converts an error about packages to an API error.

@@ -14,31 +14,31 @@ import (
 )
 
 // getEarlierVersionPackages lists the packages that only earlier app versions use, which a host may remove to free space.
-func (s *packagesAPI) getEarlierVersionPackages(r *http.Request, _ []byte) (any, error) {
-	state, obs, err := stateOnceHostsReported(r.Context(), s.raft, s.leader)
+func (pa *packagesAPI) getEarlierVersionPackages(r *http.Request, _ []byte) (any, error) {
+	state, obs, err := awaitReportsAndReadState(r.Context(), pa.raft, pa.leader)
 	if err != nil {
 		return nil, err
 	}
-	list := append([]topology.EarlierPackage{}, topology.EarlierPackages(state, obs)...)
+	list := append([]topology.RollbackOnlyPackage{}, topology.RollbackOnlyPackages(state, obs)...)
 	if name, ok := workerOf(r); ok {
 		own := state.AssignmentsOf(name)
-		list = slices.DeleteFunc(list, func(p topology.EarlierPackage) bool { return !own.NeedsPackage(p.Digest) })
+		list = slices.DeleteFunc(list, func(p topology.RollbackOnlyPackage) bool { return !own.NeedsPackage(p.Digest) })
 	}
 	return list, nil
 }
 
 // postPrune has every host remove the packages and unpacked files that no copy uses.
-func (s *packagesAPI) postPrune(r *http.Request, body []byte) (any, error) {
+func (pa *packagesAPI) postPrune(r *http.Request, body []byte) (any, error) {
 	var req api.ArtifactPrune
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	hosts := slices.DeleteFunc(slices.Clone(s.pool.Members()), func(h gossip.Member) bool { return h.Status != gossip.StatusAlive })
+	hosts := slices.DeleteFunc(slices.Clone(pa.pool.Members()), func(h gossip.Member) bool { return h.Status != gossip.StatusAlive })
 	out := make([]api.ArtifactPruned, len(hosts))
 	var asking sync.WaitGroup
 	for i, h := range hosts {
 		asking.Go(func() {
-			if err := s.links.To(h).Post(r.Context(), "/v1/local/artifacts/prune", nil, req, &out[i]); err != nil {
+			if err := pa.links.ClientForMember(h).Post(r.Context(), "/v1/local/artifacts/prune", nil, req, &out[i]); err != nil {
 				out[i].Error = err.Error()
 			}
 			out[i].Host = h.Name
@@ -49,13 +49,13 @@ func (s *packagesAPI) postPrune(r *http.Request, body []byte) (any, error) {
 	return out, nil
 }
 
-func (s *packagesAPI) postLocalPrune(r *http.Request, body []byte) (any, error) {
+func (pa *packagesAPI) postLocalPrune(r *http.Request, body []byte) (any, error) {
 	var req api.ArtifactPrune
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	freed, err := s.packages.Prune(r.Context(), req.All)
-	out := api.ArtifactPruned{Host: s.self.Name, Freed: freed}
+	freed, err := pa.packages.Prune(r.Context(), req.All)
+	out := api.ArtifactPruned{Host: pa.self.Name, Freed: freed}
 	if err != nil {
 		out.Error = err.Error()
 	}
@@ -63,20 +63,20 @@ func (s *packagesAPI) postLocalPrune(r *http.Request, body []byte) (any, error) 
 }
 
 // checkRollbackPackages refuses a rollback to an earlier version if one of that version's packages is on no host.
-func (s *packagesAPI) checkRollbackPackages(ctx context.Context, app topology.App, version string) error {
+func (pa *packagesAPI) checkRollbackPackages(ctx context.Context, app topology.App, version string) error {
 	run := app.Versions[version].Run
 	if version == app.Version || version == app.Stable {
 		return nil
 	}
 
 	missing := slices.DeleteFunc(topology.DigestsOf(app.Versions[version]), func(d string) bool {
-		return s.artifacts.Has(artifact.Digest(d)) || d == run.Digest && strings.HasPrefix(run.Artifact, "https://")
+		return pa.artifacts.Has(artifact.Digest(d)) || d == run.Digest && strings.HasPrefix(run.Artifact, "https://")
 	})
 	if len(missing) == 0 {
 		return nil
 	}
 
-	for _, list := range s.packagesByHost(ctx) {
+	for _, list := range pa.packagesByHost(ctx) {
 		for _, l := range list {
 			missing = slices.DeleteFunc(missing, func(d string) bool { return d == l.Digest && l.Size > 0 })
 		}

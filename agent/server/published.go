@@ -17,16 +17,16 @@ import (
 
 // agentPort is a port that ganglion uses on a host.
 type agentPort struct {
-	what string
-	port intent.Port // the port's address is in port.Publish
+	description string
+	port        intent.Port // the port's address is in port.Publish
 }
 
-// CheckPublished rejects declarations that conflict with the mesh's own networking. An app must not publish a port that
+// CheckPortAndAddressConflicts rejects declarations that conflict with the mesh's own networking. An app must not publish a port that
 // ganglion itself uses on any host; those ports are taken from gossip. The ingress must not be given an IP address that is
 // already in use.
-func CheckPublished(state *topology.State, members func() []gossip.Member, in intent.Intents) error {
+func CheckPortAndAddressConflicts(state *topology.State, members func() []gossip.Member, intents intent.Intents) error {
 	var used []agentPort
-	for _, app := range in.Apps {
+	for _, app := range intents.Apps {
 		ports := app.EffectivePorts()
 		for _, name := range slices.Sorted(maps.Keys(ports)) {
 			p := ports[name]
@@ -41,11 +41,11 @@ func CheckPublished(state *topology.State, members func() []gossip.Member, in in
 				if p.Count > 1 {
 					at = fmt.Sprintf("%d, in %s,", used[i].port.Published().Port(), p.PublishedText())
 				}
-				return api.Invalidf("app.%s.ports.%s.publish: %s is ganglion's %s; publish another port", app.Name, name, at, used[i].what)
+				return api.Invalidf("app.%s.ports.%s.publish: %s is ganglion's %s; publish another port", app.Name, name, at, used[i].description)
 			}
 		}
 	}
-	return checkIngressAddress(state, members, in)
+	return checkIngressAddress(state, members, intents)
 }
 
 // agentPorts lists the ports that ganglion itself uses, without duplicates. Each description names the first host found to

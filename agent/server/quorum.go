@@ -12,17 +12,17 @@ import (
 // quorumAPI serves the recovery of a lost quorum.
 type quorumAPI struct {
 	recoverer  *quorum.Recoverer
-	links      *mesh.Links
+	links      *mesh.HostConnections
 	dispatcher *dispatcher
 }
 
-func (s *quorumAPI) getRecoverySurvey(*http.Request, []byte) (any, error) {
-	return s.recoverer.Survey()
+func (a *quorumAPI) getRecoverySurvey(*http.Request, []byte) (any, error) {
+	return a.recoverer.LocalStateForRecovery()
 }
 
 // postRecover recovers a lost quorum on this host, or forwards the request to the host with the most complete Raft log.
 // That host may forward it again, if it finds a still better log.
-func (s *quorumAPI) postRecover(w http.ResponseWriter, r *http.Request) {
+func (a *quorumAPI) postRecover(w http.ResponseWriter, r *http.Request) {
 	var req api.QuorumRequest
 	body, err := ReadBody(r)
 	if err == nil {
@@ -33,17 +33,17 @@ func (s *quorumAPI) postRecover(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	plan, err := s.recoverer.Recover(r.Context(), req, requesterOf(r))
-	best, elsewhere := errors.AsType[*quorum.ElsewhereError](err)
+	plan, err := a.recoverer.Recover(r.Context(), req, requesterOf(r))
+	best, elsewhere := errors.AsType[*quorum.NewerLogElsewhereError](err)
 	if !elsewhere || forwardingHops(r) >= maxHops {
-		s.dispatcher.respond(w, r, plan, err)
+		a.dispatcher.respond(w, r, plan, err)
 		return
 	}
 
 	out, err := newForwardedRequest(r, body, best.Addr, forwardingHops(r)+1)
 	var resp *http.Response
 	if err == nil {
-		resp, err = s.links.HTTP.RoundTrip(out) //nolint:bodyclose // copyResponse closes it
+		resp, err = a.links.HTTP.RoundTrip(out) //nolint:bodyclose // copyResponse closes it
 	}
 	if err != nil {
 		api.WriteError(w, api.Errorf(api.CodeUnknown, "recover on host %s, which has the best log: %v; run the command again", best.Host, err))

@@ -13,14 +13,14 @@ import (
 // reflexesAPI serves the declared reflexes at the leader, and their state on this host.
 type reflexesAPI struct {
 	self     *mesh.Self
-	raft     *mesh.RaftSlot
+	raft     *mesh.LocalRaftServer
 	leader   Leader
 	reflexes Reflexes
 }
 
-// getReflexes lists all self-healing rules, both the standalone ones and those declared inside apps.
-func (s *reflexesAPI) getReflexes(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+// getReflexRules lists all self-healing rules, both the standalone ones and those declared inside apps.
+func (ra *reflexesAPI) getReflexRules(r *http.Request, _ []byte) (any, error) {
+	state, err := ra.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -43,8 +43,8 @@ func (s *reflexesAPI) getReflexes(r *http.Request, _ []byte) (any, error) {
 		if rule, err := judge.Rule(r.Declared, r.App); err == nil {
 			out[i].Describe(rule)
 		}
-		if st, ok := state.Stage(api.RuleName(r.Name, r.App)); ok {
-			out[i].Stage = st.String() + reflexRolloutWaitReason(s.leader.Decision(), st.Rule)
+		if st, ok := state.RuleRollout(api.RuleName(r.Name, r.App)); ok {
+			out[i].Stage = st.String() + reflexRolloutWaitReason(ra.leader.Decision(), st.Rule)
 		}
 	}
 	return filterVisible(r, out, func(x api.Reflex) string { return x.App }), nil
@@ -64,9 +64,9 @@ func reflexRolloutWaitReason(d *planner.Decision, rule string) string {
 }
 
 // deleteReflex removes a reflex that is declared outside of apps.
-func (s *reflexesAPI) deleteReflex(r *http.Request, _ []byte) (any, error) {
+func (ra *reflexesAPI) deleteReflex(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
-	res, err := commitDelete(r, s.raft, topology.ReflexKey(name), topology.Command{DeleteReflex: &topology.DeleteReflex{Name: name}})
+	res, err := commitDelete(r, ra.raft, topology.ReflexKey(name), topology.Command{DeleteReflex: &topology.DeleteReflex{Name: name}})
 	if err != nil {
 		return nil, err
 	}
@@ -74,10 +74,10 @@ func (s *reflexesAPI) deleteReflex(r *http.Request, _ []byte) (any, error) {
 	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}}, nil
 }
 
-// deleteSense removes a user-defined sensor, which is declared in a "sense" block.
-func (s *reflexesAPI) deleteSense(r *http.Request, _ []byte) (any, error) {
+// deleteSenseDeclaration removes a user-defined sensor, which is declared in a "sense" block.
+func (ra *reflexesAPI) deleteSenseDeclaration(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
-	res, err := commitDelete(r, s.raft, topology.SenseKey(name), topology.Command{DeleteSense: &topology.DeleteSense{Name: name}})
+	res, err := commitDelete(r, ra.raft, topology.SenseKey(name), topology.Command{DeleteSense: &topology.DeleteSense{Name: name}})
 	if err != nil {
 		return nil, err
 	}
@@ -87,30 +87,30 @@ func (s *reflexesAPI) deleteSense(r *http.Request, _ []byte) (any, error) {
 
 // getLocalReflexes returns the state of the self-healing rules on this host. The query parameter "name" selects a single
 // rule.
-func (s *reflexesAPI) getLocalReflexes(r *http.Request, _ []byte) (any, error) {
-	list, err := s.reflexes.Explain(r.Context(), r.URL.Query().Get("name"))
+func (ra *reflexesAPI) getLocalReflexes(r *http.Request, _ []byte) (any, error) {
+	list, err := ra.reflexes.Explain(r.Context(), r.URL.Query().Get("name"))
 	return filterVisible(r, list, func(x api.LocalReflex) string { return x.App }), err
 }
 
-// getLocalVars returns the current values of the variables that rules can use on this host.
-func (s *reflexesAPI) getLocalVars(r *http.Request, _ []byte) (any, error) {
-	return s.reflexes.Vars(r.Context())
+// getLocalRuleVariables returns the current values of the variables that rules can use on this host.
+func (ra *reflexesAPI) getLocalRuleVariables(r *http.Request, _ []byte) (any, error) {
+	return ra.reflexes.Vars(r.Context())
 }
 
 // postMute keeps reflexes of this host from acting for a while.
-func (s *reflexesAPI) postMute(_ *http.Request, body []byte) (any, error) {
+func (ra *reflexesAPI) postMute(_ *http.Request, body []byte) (any, error) {
 	var req api.ReflexMute
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	return api.Version{Host: s.self.Name}, s.reflexes.Mute(req)
+	return api.Version{Host: ra.self.Name}, ra.reflexes.Mute(req)
 }
 
 // postReset resets the action counters and the back-off of a self-healing rule on this host, so that it may act again.
-func (s *reflexesAPI) postReset(r *http.Request, body []byte) (any, error) {
+func (ra *reflexesAPI) postReset(r *http.Request, body []byte) (any, error) {
 	var req api.ReflexAbout
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	return api.Version{Host: s.self.Name}, s.reflexes.Reset(r.Context(), req)
+	return api.Version{Host: ra.self.Name}, ra.reflexes.Reset(r.Context(), req)
 }

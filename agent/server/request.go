@@ -61,7 +61,7 @@ func Decode(body []byte, v any) error {
 }
 
 // commit proposes cmd to Raft, and turns a rejection into an API error. It works only on the leader.
-func commit(r *http.Request, raft *mesh.RaftSlot, cmd topology.Command) (topology.Result, error) {
+func commit(r *http.Request, raft *mesh.LocalRaftServer, cmd topology.Command) (topology.Result, error) {
 	node := raft.Node()
 	if node == nil {
 		return topology.Result{}, &consensus.NotLeaderError{}
@@ -70,7 +70,7 @@ func commit(r *http.Request, raft *mesh.RaftSlot, cmd topology.Command) (topolog
 	if cmd.By == "" {
 		cmd.By = requesterOf(r)
 	}
-	if err := node.CheckLevel(r.Context(), cmd); err != nil {
+	if err := node.RequireFeatureLevel(r.Context(), cmd); err != nil {
 		return topology.Result{}, err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)

@@ -11,35 +11,35 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// routeRight is the permission that a route requires of its callers. SECURITY.md lists the right of each route.
-type routeRight string
+// routePermission is the permission that a route requires of its callers. SECURITY.md lists the right of each route.
+type routePermission string
 
 // These are the permissions that a route can require. By default, each admits the fully trusted callers: the local socket,
 // other agents, and certificates of the operator role. The read and write permissions also admit users who logged in with a
 // token, as noted on each line. A handler may refuse further callers. Workers are authorized separately, in workers.go.
 const (
-	readAny   routeRight = "read"       // any token; the handler must hide the apps that the token does not cover
-	readApp   routeRight = "read app"   // tokens that cover the {app} in the URL path
-	readMesh  routeRight = "read mesh"  // tokens that cover the whole mesh
-	writeAny  routeRight = "write"      // any token with write access; the handler must check which apps it covers
-	writeApp  routeRight = "write app"  // tokens with write access to the {app} in the URL path
-	writeMesh routeRight = "write mesh" // tokens with write access to the whole mesh
-	execApp   routeRight = "exec"       // like writeApp, but an agent may only forward a user's request, not make one
+	readAny   routePermission = "read"       // any token; the handler must hide the apps that the token does not cover
+	readApp   routePermission = "read app"   // tokens that cover the {app} in the URL path
+	readMesh  routePermission = "read mesh"  // tokens that cover the whole mesh
+	writeAny  routePermission = "write"      // any token with write access; the handler must check which apps it covers
+	writeApp  routePermission = "write app"  // tokens with write access to the {app} in the URL path
+	writeMesh routePermission = "write mesh" // tokens with write access to the whole mesh
+	execApp   routePermission = "exec"       // like writeApp, but an agent may only forward a user's request, not make one
 
 	// The permissions below are never available to users who logged in with a token.
 
-	asMember routeRight = "member"
-	asAdmin  routeRight = "admin"    // local root and operator certificates; an agent may only forward their requests
-	readKeys routeRight = "keys"     // local root and operators; refuses hosts and forwarded requests
-	atSocket routeRight = "socket"   // only the local socket
-	asAgent  routeRight = "agent"    // only hosts
-	asHost   routeRight = "on hosts" // hosts and the local socket
+	asMember routePermission = "member"
+	asAdmin  routePermission = "admin"    // local root and operator certificates; an agent may only forward their requests
+	readKeys routePermission = "keys"     // local root and operators; refuses hosts and forwarded requests
+	atSocket routePermission = "socket"   // only the local socket
+	asAgent  routePermission = "agent"    // only hosts
+	asHost   routePermission = "on hosts" // hosts and the local socket
 )
 
 // admits reports whether a caller has this permission. It also returns a description of the allowed callers, for an error
 // message. For users who logged in with a token, use grantedBy instead.
-func (need routeRight) admits(c caller) (who string, ok bool) {
-	switch need {
+func (p routePermission) admits(c caller) (allowedCallers string, ok bool) {
+	switch p {
 	case readAny, readApp, readMesh, writeAny, writeApp, writeMesh, asMember:
 		return "members of the mesh", true
 	case execApp, asAdmin:
@@ -56,10 +56,10 @@ func (need routeRight) admits(c caller) (who string, ok bool) {
 	return "callers with a known right", false
 }
 
-// tokenAccess returns the access level, read or write, that a token must have for this permission. It returns "" for a
+// requiredTokenAccess returns the access level, read or write, that a token must have for this permission. It returns "" for a
 // permission that tokens can never have.
-func (need routeRight) tokenAccess() topology.Can {
-	switch need {
+func (p routePermission) requiredTokenAccess() topology.Can {
+	switch p {
 	case readAny, readApp, readMesh:
 		return topology.CanRead
 	case writeAny, writeApp, writeMesh, execApp:
@@ -70,16 +70,16 @@ func (need routeRight) tokenAccess() topology.Can {
 
 // grantedBy reports whether a token with the given rights may use a route that requires this right. app is the app in the
 // URL path.
-func (need routeRight) grantedBy(has topology.Rights, app string) bool {
+func (p routePermission) grantedBy(rights topology.Rights, app string) bool {
 	switch {
-	case !has.Allows(need.tokenAccess()):
+	case !rights.Allows(p.requiredTokenAccess()):
 		return false
-	case need == readAny, need == writeAny:
+	case p == readAny, p == writeAny:
 		return true
-	case need == readMesh, need == writeMesh:
-		return !has.Scoped()
+	case p == readMesh, p == writeMesh:
+		return !rights.Scoped()
 	}
-	return has.Covers(app)
+	return rights.Covers(app)
 }
 
 // rightsOf returns which apps the caller may read or change. Only tokens carry such limits. For any other caller it returns
@@ -95,9 +95,9 @@ func rightsOf(r *http.Request) topology.Rights {
 func appInPath(r *http.Request) string { return cmp.Or(r.PathValue("app"), r.PathValue("name")) }
 
 // deniedf returns the error for an operator who lacks the right, with advice after the formatted message.
-func (need routeRight) deniedf(format string, args ...any) error {
+func (p routePermission) deniedf(format string, args ...any) error {
 	e := api.Errorf(api.CodeDenied, format, args...)
-	e.NeedsRoot = need.tokenAccess() == ""
+	e.NeedsRoot = p.requiredTokenAccess() == ""
 	if e.NeedsRoot {
 		e.Message += "; " + api.NoTokenAllows + ", so run it as root on a host"
 	} else {
@@ -114,12 +114,12 @@ type routeTable struct {
 	mux       *http.ServeMux
 	routes    []Route
 	operators *operatorAuth
-	workers   *workerGate
+	workers   *workerAuthorizer
 }
 
 // HandleFunc adds a route that serves only the callers who have the given right.
-func (t *routeTable) HandleFunc(pattern string, need routeRight, h http.HandlerFunc) {
-	t.routes = append(t.routes, Route{pattern, string(need)})
+func (t *routeTable) HandleFunc(pattern string, required routePermission, h http.HandlerFunc) {
+	t.routes = append(t.routes, Route{pattern, string(required)})
 	t.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		c, err := callerOf(r)
 		if err != nil {
@@ -128,13 +128,13 @@ func (t *routeTable) HandleFunc(pattern string, need routeRight, h http.HandlerF
 		}
 
 		if _, ok := c.token(); ok {
-			t.operators.serve(w, r, c, need, h)
+			t.operators.serve(w, r, c, required, h)
 			return
 		}
 
 		if name, ok := c.worker(); ok {
 			err = t.workers.checkWorker(pattern, name, r)
-		} else if who, ok := need.admits(c); !ok {
+		} else if who, ok := required.admits(c); !ok {
 			err = api.Errorf(api.CodeDenied, "%s: only %s may; the caller is %s", describeRequest(r), who, clip.Text(c.origin()))
 		} else if c.local {
 			err = t.workers.checkSocketRequest(pattern)

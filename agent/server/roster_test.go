@@ -30,7 +30,7 @@ func TestAddressIsShownOnlyAtAHostThatHasIt(t *testing.T) {
 }
 
 func TestRefusalOfAReinstalledHostNamesTheRemedy(t *testing.T) {
-	state, _ := topology.New().Apply(1, topology.Command{Found: &topology.Found{MeshID: "id", Name: "main"}})
+	state, _ := topology.New().Apply(1, topology.Command{Found: &topology.InitializeMesh{MeshID: "id", Name: "main"}})
 	state, _ = state.Apply(2, topology.Command{EnrolHost: &topology.EnrolHost{Name: "h2", ID: "old"}})
 	s, join := &meshAPI{}, trust.JoinRequest{Host: "h2", HostID: "new"}
 	if err := s.checkNameFree(state, join); err == nil || !strings.Contains(err.Error(), "ganglion remove h2 --force on a member") {

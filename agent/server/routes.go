@@ -5,7 +5,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/overload"
 )
 
-func (s *Server) routeLivePrograms(cfg *Config, dispatch *dispatcher, view *leaderView) *liveProgramsAPI {
+func (s *Server) addLiveProgramRoutes(cfg *Config, dispatch *dispatcher, view *leaderView) *liveProgramsAPI {
 	live := &liveProgramsAPI{raft: cfg.Mesh.Raft, view: view, runner: cfg.Programs}
 	s.mux.HandleFunc("GET /v1/live", readAny, dispatch.atLeader(live.getPrograms))
 	s.mux.HandleFunc("GET /v1/live/{set}", readAny, dispatch.atLeader(live.getProgram))
@@ -13,20 +13,20 @@ func (s *Server) routeLivePrograms(cfg *Config, dispatch *dispatcher, view *lead
 	s.mux.HandleFunc("DELETE /v1/live/{set}", writeAny, dispatch.atLeader(live.operationHandler(topology.ProgramDelete)))
 	s.mux.HandleFunc("POST /v1/live/{set}/pause", writeAny, dispatch.atLeader(live.operationHandler(topology.ProgramPause)))
 	s.mux.HandleFunc("POST /v1/live/{set}/resume", writeAny, dispatch.atLeader(live.operationHandler(topology.ProgramResume)))
-	s.mux.HandleFunc("POST /v1/live/{set}/approve", writeAny, dispatch.atLeader(live.postApprove))
+	s.mux.HandleFunc("POST /v1/live/{set}/approve", writeAny, dispatch.atLeader(live.postApprovePendingChange))
 	s.mux.HandleFunc("GET /v1/live/{set}/runs/{run}", readAny, dispatch.atLeader(live.getRun))
-	s.mux.HandleFunc("POST /v1/live/{set}/runs/{run}/replay", readAny, dispatch.atLeader(live.postReplay))
+	s.mux.HandleFunc("POST /v1/live/{set}/runs/{run}/replay", readAny, dispatch.atLeader(live.postReplayRecordedRun))
 	s.mux.HandleFunc("POST /v1/live-plan", readAny, dispatch.atLeader(live.postPlan))
-	s.mux.HandleFunc("POST /v1/measure", readAny, dispatch.atLeader(live.postMeasure))
+	s.mux.HandleFunc("POST /v1/measure", readAny, dispatch.atLeader(live.postCollectMetrics))
 	return live
 }
 
-func (s *Server) routeApps(cfg *Config, dispatch *dispatcher, view *leaderView, pkgs *packagesAPI, live *liveProgramsAPI) {
+func (s *Server) addAppRoutes(cfg *Config, dispatch *dispatcher, view *leaderView, pkgs *packagesAPI, live *liveProgramsAPI) {
 	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view, packages: pkgs, backups: cfg.Backups, secrets: newSecretsAPI(cfg)}
 	s.mux.HandleFunc("POST /v1/apply", writeAny, dispatch.atLeader(apps.postApply))
 	s.mux.HandleFunc("POST /v1/plan", readAny, dispatch.atLeader(apps.postPlan))
 	s.mux.HandleFunc("GET /v1/intents", readAny, s.stale.atLeaderOrStale(apps.getIntents, s.stale.getIntents))
-	s.mux.HandleFunc("GET /v1/sets", readAny, s.stale.atLeaderOrStale(apps.getSets, s.stale.getSets))
+	s.mux.HandleFunc("GET /v1/sets", readAny, s.stale.atLeaderOrStale(apps.getAppSets, s.stale.getAppSets))
 	s.mux.HandleFunc("DELETE /v1/apps/{app}", writeApp, dispatch.atLeader(apps.deleteApp))
 	s.mux.HandleFunc("DELETE /v1/ingress", writeMesh, dispatch.atLeader(apps.deleteIngress))
 	s.mux.HandleFunc("GET /v1/apps/{app}/history", readApp, dispatch.atLeader(apps.getHistory))
@@ -38,12 +38,12 @@ func (s *Server) routeApps(cfg *Config, dispatch *dispatcher, view *leaderView, 
 	s.mux.HandleFunc("POST /v1/one-offs/{app}", execApp, dispatch.atLeader(apps.postOneOff))
 	s.mux.HandleFunc("POST /v1/secret-rollout", writeMesh, dispatch.atLeader(apps.postSecretRollout))
 	s.mux.HandleFunc("POST /v1/apps/{app}/scale", writeApp, dispatch.atLeader(apps.postScale))
-	s.mux.HandleFunc("POST /v1/apps/{app}/{verb}", writeApp, dispatch.atLeader(apps.postAppVerb))
+	s.mux.HandleFunc("POST /v1/apps/{app}/{verb}", writeApp, dispatch.atLeader(apps.postAppAction))
 
-	kept := &keptDataAPI{view: view, links: cfg.Mesh.Links, data: cfg.Data}
-	s.mux.HandleFunc("GET /v1/kept", readAny, dispatch.atLeader(kept.getKeptData))
-	s.mux.HandleFunc("DELETE /v1/kept/{id}", writeMesh, dispatch.atLeader(kept.deleteKeptData))
-	s.mux.HandleFunc("DELETE /v1/local/kept/{id}", asAgent, dispatch.onThisHost(kept.deleteLocalKeptData))
+	kept := &retainedDataAPI{view: view, links: cfg.Mesh.Links, data: cfg.Data}
+	s.mux.HandleFunc("GET /v1/kept", readAny, dispatch.atLeader(kept.getRetainedData))
+	s.mux.HandleFunc("DELETE /v1/kept/{id}", writeMesh, dispatch.atLeader(kept.deleteRetainedData))
+	s.mux.HandleFunc("DELETE /v1/local/kept/{id}", asAgent, dispatch.onThisHost(kept.deleteLocalRetainedData))
 
 	status := &statusAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view, live: live, vault: cfg.Vault}
 	s.status = status
@@ -51,17 +51,17 @@ func (s *Server) routeApps(cfg *Config, dispatch *dispatcher, view *leaderView, 
 	s.mux.HandleFunc("GET /v1/endpoints/{app}", readApp, dispatch.atLeader(status.getEndpoints))
 
 	rules := &reflexesAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, leader: cfg.Leader, reflexes: cfg.Reflexes}
-	s.mux.HandleFunc("GET /v1/reflexes", readAny, dispatch.atLeader(rules.getReflexes))
+	s.mux.HandleFunc("GET /v1/reflexes", readAny, dispatch.atLeader(rules.getReflexRules))
 	s.mux.HandleFunc("DELETE /v1/reflexes/{name}", writeMesh, dispatch.atLeader(rules.deleteReflex))
-	s.mux.HandleFunc("DELETE /v1/senses/{name}", writeMesh, dispatch.atLeader(rules.deleteSense))
+	s.mux.HandleFunc("DELETE /v1/senses/{name}", writeMesh, dispatch.atLeader(rules.deleteSenseDeclaration))
 	s.mux.HandleFunc("GET /v1/local/reflexes", readAny, dispatch.onThisHost(rules.getLocalReflexes))
-	s.mux.HandleFunc("GET /v1/local/reflexes/vars", readMesh, dispatch.onThisHost(rules.getLocalVars))
+	s.mux.HandleFunc("GET /v1/local/reflexes/vars", readMesh, dispatch.onThisHost(rules.getLocalRuleVariables))
 	s.mux.HandleFunc("POST /v1/local/reflexes/mute", atSocket, dispatch.onThisHost(rules.postMute))
 	s.mux.HandleFunc("POST /v1/local/reflexes/reset", atSocket, dispatch.onThisHost(rules.postReset))
 }
 
-func (s *Server) routeBackupTargets(cfg *Config, dispatch *dispatcher) {
-	targets := &backupTargetsAPI{raft: cfg.Mesh.Raft, keeper: cfg.Backups}
+func (s *Server) addBackupTargetRoutes(cfg *Config, dispatch *dispatcher) {
+	targets := &backupTargetsAPI{raft: cfg.Mesh.Raft, backups: cfg.Backups}
 	s.mux.HandleFunc("GET /v1/backups", readAny, dispatch.atLeader(targets.getBackups))
 	s.mux.HandleFunc("POST /v1/backup-targets/{name}/check", writeMesh, dispatch.atLeader(targets.postIntegrityCheck))
 	s.mux.HandleFunc("GET /v1/backup-targets/{name}/check", readMesh, dispatch.atLeader(targets.getIntegrityCheck))
@@ -70,13 +70,13 @@ func (s *Server) routeBackupTargets(cfg *Config, dispatch *dispatcher) {
 	s.mux.HandleFunc("DELETE /v1/backup-targets/{name}", writeMesh, dispatch.atLeader(targets.deleteTarget))
 }
 
-func (s *Server) routeNotifies(cfg *Config, dispatch *dispatcher) {
+func (s *Server) addNotificationRoutes(cfg *Config, dispatch *dispatcher) {
 	notifies := &notifyAPI{raft: cfg.Mesh.Raft, test: cfg.TestNotify}
 	s.mux.HandleFunc("POST /v1/notifies/{name}/test", writeMesh, dispatch.atLeader(notifies.postTest))
 	s.mux.HandleFunc("DELETE /v1/notifies/{name}", writeMesh, dispatch.atLeader(notifies.deleteNotify))
 }
 
-func (s *Server) routeSecrets(cfg *Config, dispatch *dispatcher) *secretsAPI {
+func (s *Server) addSecretRoutes(cfg *Config, dispatch *dispatcher) *secretsAPI {
 	secrets := newSecretsAPI(cfg)
 	s.mux.HandleFunc("GET /v1/secrets", readAny, dispatch.atLeader(secrets.getSecrets))
 	s.mux.HandleFunc("POST /v1/secrets/{name}", writeMesh, dispatch.atLeader(secrets.postSecret))
@@ -90,7 +90,7 @@ func (s *Server) routeSecrets(cfg *Config, dispatch *dispatcher) *secretsAPI {
 	return secrets
 }
 
-func (s *Server) routeMesh(cfg *Config, dispatch *dispatcher, view *leaderView, secrets *secretsAPI, live *liveProgramsAPI) {
+func (s *Server) addMeshRoutes(cfg *Config, dispatch *dispatcher, view *leaderView, secrets *secretsAPI, live *liveProgramsAPI) {
 	settings := &meshAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, leader: cfg.Leader, freeze: cfg.Freeze,
 		view: view, secrets: secrets, live: live, backups: cfg.Backups, log: cfg.Logger, certLife: cfg.CertificateLife,
@@ -121,7 +121,7 @@ func (s *Server) routeMesh(cfg *Config, dispatch *dispatcher, view *leaderView, 
 	s.mux.HandleFunc("GET /v1/hosts", readAny, s.stale.atLeaderOrStale(hosts.getHosts, s.stale.getHosts))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/drain", writeMesh, dispatch.atLeader(hosts.postDrain))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/undrain", writeMesh, dispatch.atLeader(hosts.postDrain))
-	s.mux.HandleFunc("DELETE /v1/host-blocks/{name}", asAdmin, dispatch.atLeader(hosts.deleteHostBlock))
+	s.mux.HandleFunc("DELETE /v1/host-blocks/{name}", asAdmin, dispatch.atLeader(hosts.deleteHostSettings))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/remove", writeMesh, dispatch.atLeader(hosts.postRemove))
 	s.mux.HandleFunc("POST /v1/hosts/{host}/retire", asAgent, dispatch.onThisHost(hosts.postRetire))
 
@@ -140,7 +140,7 @@ func (s *Server) routeMesh(cfg *Config, dispatch *dispatcher, view *leaderView, 
 	s.mux.HandleFunc("GET /v1/local/freeze", readAny, dispatch.onThisHost(freezes.getLocalFreeze))
 }
 
-func (s *Server) routeHost(cfg *Config, dispatch *dispatcher) {
+func (s *Server) addHostRoutes(cfg *Config, dispatch *dispatcher) {
 	local := &localAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, host: cfg.Host, notes: cfg.Notes, assignments: cfg.Assignments,
 		copies: cfg.Copies, targets: cfg.Targets, router: cfg.Mesh.Router,
@@ -154,7 +154,7 @@ func (s *Server) routeHost(cfg *Config, dispatch *dispatcher) {
 	s.mux.HandleFunc("GET /v1/local/hosts", readAny, dispatch.onThisHost(local.getLocalHosts))
 	s.mux.HandleFunc("GET /v1/prometheus", readMesh, dispatch.onThisHost(local.getPrometheusTargets))
 	s.mux.HandleFunc("GET /v1/local/reach", readMesh, dispatch.onThisHost(local.getUnreachablePorts))
-	s.mux.HandleFunc("POST /v1/local/apps/{app}/{verb}", atSocket, dispatch.onThisHost(local.postLocalAppVerb))
+	s.mux.HandleFunc("POST /v1/local/apps/{app}/{verb}", atSocket, dispatch.onThisHost(local.postLocalAppAction))
 
 	usage := &usageAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, copies: cfg.Copies, usage: cfg.Usage, traffic: cfg.Traffic}
 	s.mux.HandleFunc("GET /v1/usage", readAny, usage.getUsage)
@@ -172,29 +172,29 @@ func (s *Server) routeHost(cfg *Config, dispatch *dispatcher) {
 	s.mux.HandleFunc("POST /v1/report/changes", asAgent, dispatch.onThisHost(agents.postReportChanges))
 	s.mux.HandleFunc("POST /v1/duplicate", asAgent, dispatch.onThisHost(agents.postDuplicateName))
 	s.mux.HandleFunc("POST /v1/lease", asAgent, dispatch.atLeader(agents.postLeaseRenewal))
-	s.mux.HandleFunc("POST /v1/permit", asAgent, dispatch.atLeader(agents.postReflexPermit))
-	s.mux.HandleFunc("POST /v1/loan", asAgent, dispatch.atLeader(agents.postActionBudgetLoan))
-	s.mux.HandleFunc("POST /v1/act", asAgent, dispatch.atLeader(agents.postReflexAction))
+	s.mux.HandleFunc("POST /v1/permit", asAgent, dispatch.atLeader(agents.postActionPermission))
+	s.mux.HandleFunc("POST /v1/loan", asAgent, dispatch.atLeader(agents.postLegacyTokenRequest))
+	s.mux.HandleFunc("POST /v1/act", asAgent, dispatch.atLeader(agents.postLegacyAction))
 	s.mux.HandleFunc("POST /v1/one-off-ends", asAgent, dispatch.atLeader(agents.postEndOneOff))
-	s.mux.HandleFunc("GET /v1/slice", asAgent, dispatch.onThisHost(withPacing(agents.getAssignments, overload.Backlog)))
-	s.mux.HandleFunc("POST /v1/voter", asAgent, dispatch.onThisHost(agents.postVoterOrder))
+	s.mux.HandleFunc("GET /v1/slice", asAgent, dispatch.onThisHost(withPacing(agents.getAssignments, overload.RunnableGoroutines)))
+	s.mux.HandleFunc("POST /v1/voter", asAgent, dispatch.onThisHost(agents.postStartOrStopRaft))
 }
 
-func (s *Server) routeServices(cfg *Config, dispatch *dispatcher) {
+func (s *Server) addServiceRoutes(cfg *Config, dispatch *dispatcher) {
 	services := &servicesAPI{pool: cfg.Mesh.Pool, dialer: cfg.Dialer, names: cfg.Names, services: cfg.Services}
-	s.mux.HandleFunc("GET /v1/names", readMesh, dispatch.atLeader(withPacing(services.getNamesTable, overload.Backlog)))
+	s.mux.HandleFunc("GET /v1/names", readMesh, dispatch.atLeader(withPacing(services.getNamesTable, overload.RunnableGoroutines)))
 	s.mux.HandleFunc("GET /v1/local/services", readMesh, dispatch.onThisHost(services.getLocalServices))
 	s.mux.HandleFunc("GET /v1/local/endpoints/{app}", readApp, dispatch.onThisHost(services.getLocalEndpoints))
 	s.mux.HandleFunc("POST /v1/try", asAgent, dispatch.onThisHost(services.postProbePorts))
 	s.mux.HandleFunc("POST /v1/try/link", asAgent, dispatch.onThisHost(services.postProbeOverlayLink))
 }
 
-func (s *Server) routeStreams(cfg *Config, dispatch *dispatcher) {
+func (s *Server) addStreamRoutes(cfg *Config, dispatch *dispatcher) {
 	recorded := &eventsAPI{pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, recorder: cfg.Recorder, stream: cfg.Stream, log: cfg.Logger}
 	s.mux.HandleFunc("GET /v1/events", readAny, recorded.getEvents)
 	s.mux.HandleFunc("GET /v1/local/events", readAny, recorded.getLocalEvents)
-	s.mux.HandleFunc("GET /v1/why/{name}", readApp, dispatch.onThisHost(recorded.getWhy))
-	s.mux.HandleFunc("GET /v1/local/why", readMesh, dispatch.onThisHost(recorded.getLocalWhy))
+	s.mux.HandleFunc("GET /v1/why/{name}", readApp, dispatch.onThisHost(recorded.getEventCauseChain))
+	s.mux.HandleFunc("GET /v1/local/why", readMesh, dispatch.onThisHost(recorded.getLocalEventSearch))
 
 	logs := &outputAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, copies: cfg.Copies,
@@ -219,13 +219,13 @@ func (s *Server) routeStreams(cfg *Config, dispatch *dispatcher) {
 	s.mux.HandleFunc("POST /v1/local/backup-files/{app}", execApp, saved.postLocalFiles)
 }
 
-func (s *Server) routeDebug(cfg *Config, dispatch *dispatcher) {
+func (s *Server) addDebugRoutes(cfg *Config, dispatch *dispatcher) {
 	report := &debugAPI{cfg: cfg, dispatcher: dispatch}
 	s.mux.HandleFunc("GET /v1/debug", asAdmin, dispatch.onThisHost(report.getHosts))
 	s.mux.HandleFunc("GET /v1/debug/{host}", asAdmin, report.getHost)
 }
 
-func (s *Server) routePackages(cfg *Config, dispatch *dispatcher) *packagesAPI {
+func (s *Server) addPackageRoutes(cfg *Config, dispatch *dispatcher) *packagesAPI {
 	uploads := make(chan struct{}, maxUploads)
 	pkgs := &packagesAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, artifacts: cfg.Artifacts,

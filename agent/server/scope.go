@@ -20,13 +20,13 @@ import (
 // filterVisible returns the elements of list that the caller of r may see. app returns an element's app, or the id of a copy
 // such as web/2.
 func filterVisible[T any](r *http.Request, list []T, app func(T) string) []T {
-	has := rightsOf(r)
-	if !has.Scoped() {
+	rights := rightsOf(r)
+	if !rights.Scoped() {
 		return list
 	}
 	return slices.DeleteFunc(slices.Clone(list), func(v T) bool {
 		name, _, _ := strings.Cut(app(v), "/")
-		return !has.Covers(name)
+		return !rights.Covers(name)
 	})
 }
 
@@ -39,47 +39,47 @@ func checkCoveredByRights(r *http.Request, verb, name string) error {
 	return outOfScopeError(r, verb+" "+clip.Text(name))
 }
 
-func outOfScopeError(r *http.Request, what string) error {
+func outOfScopeError(r *http.Request, operation string) error {
 	op, _ := operatorOf(r)
-	return deniedError(op, what)
+	return deniedError(op, operation)
 }
 
-func deniedError(op api.Operator, what string) error {
-	return api.Errorf(api.CodeDenied, "%s: operator %s may only %s%s; ask for a token with more rights", what, op.Name, op.Rights, uncoveredAppClause(op))
+func deniedError(op api.Operator, operation string) error {
+	return api.Errorf(api.CodeDenied, "%s: operator %s may only %s%s; ask for a token with more rights", operation, op.Name, op.Rights, explainExcludedApp(op))
 }
 
 // checkDeclarationAccess rejects an apply or a dry run that would affect anything beyond the caller's own apps. It expects
 // the request's declarations in validated form.
-func checkDeclarationAccess(r *http.Request, state *topology.State, req api.ApplyRequest, in intent.Intents) error {
-	op := operatorWithCurrentApps(r, state)
+func checkDeclarationAccess(r *http.Request, state *topology.State, req api.ApplyRequest, intents intent.Intents) error {
+	op := reloadOperatorRights(r, state)
 	switch {
 	case !op.Scoped():
 		return nil
-	case req.Prune && !mayPrune(op, state, req.Set, unchangedSharedIntentKeys(op, state, req.Set, in)):
+	case req.Prune && !mayPrune(op, state, req.Set, unchangedNonAppDeclarations(op, state, req.Set, intents)):
 		return deniedError(op, "prune a set")
 	case len(req.Lose)+len(req.Drain) > 0:
 		return deniedError(op, "plan the loss or drain of hosts")
 	}
-	return cmp.Or(permitIntents(op, state, req, in), checkSetMembershipAccess(op, state, req.Set, in.Apps), permitPrune(op, state, req, in))
+	return cmp.Or(authorizeApplyRequest(op, state, req, intents), authorizeProjectMembership(op, state, req.Set, intents.Apps), authorizePrune(op, state, req, intents))
 }
 
-// Permit refuses intents that affect more than the apps which an operator's token covers. The intents must have been validated.
-func Permit(op api.Operator, state *topology.State, in intent.Intents) error {
-	return permitIntents(op, state, api.ApplyRequest{}, in)
+// AuthorizeDeclarations refuses intents that affect more than the apps which an operator's token covers. The intents must have been validated.
+func AuthorizeDeclarations(op api.Operator, state *topology.State, intents intent.Intents) error {
+	return authorizeApplyRequest(op, state, api.ApplyRequest{}, intents)
 }
 
-// permitIntents rejects declarations that exceed the rights of a token that is limited to some apps. Unlike Permit, it also
+// authorizeApplyRequest rejects declarations that exceed the rights of a token that is limited to some apps. Unlike Permit, it also
 // considers the project that the request applies to, and the secret values that it carries.
-func permitIntents(op api.Operator, state *topology.State, req api.ApplyRequest, in intent.Intents) error {
-	op = withRightsForNewApps(op, state, in.Apps)
+func authorizeApplyRequest(op api.Operator, state *topology.State, req api.ApplyRequest, intents intent.Intents) error {
+	op = withRightsForNewApps(op, state, intents.Apps)
 	if !op.Scoped() {
 		return nil
 	}
 
 	// A token that is limited to some apps may change only apps. Other declarations, such as backup targets, are accepted
 	// only if they are identical to the stored ones.
-	same := unchangedSharedIntentKeys(op, state, req.Set, in)
-	for kind, name := range in.Names() {
+	same := unchangedNonAppDeclarations(op, state, req.Set, intents)
+	for kind, name := range intents.Names() {
 		if slices.Contains(same, topology.KeyOf(kind, name)) {
 			continue
 		}
@@ -94,7 +94,7 @@ func permitIntents(op api.Operator, state *topology.State, req api.ApplyRequest,
 		}
 	}
 
-	for _, app := range in.Apps {
+	for _, app := range intents.Apps {
 		stored, exists := state.App(app.Name)
 		switch {
 		case op.Covers(app.Name):
@@ -104,7 +104,7 @@ func permitIntents(op api.Operator, state *topology.State, req api.ApplyRequest,
 			return deniedError(op, "declare app "+clip.Text(app.Name))
 		}
 
-		if err := permitConfined(op, state, req.Set, app, in.Apps); err != nil {
+		if err := authorizeUnprivilegedApp(op, state, req.Set, app, intents.Apps); err != nil {
 			return err
 		}
 		if name, ok := findNewlyUsedSecret(stored, app, func(name string) bool { return ownsSecret(op, state, name, req.Secrets) }); ok {
@@ -125,17 +125,17 @@ func permitIntents(op api.Operator, state *topology.State, req api.ApplyRequest,
 			}
 		}
 
-		if err := permitRoutes(op, state, app); err != nil {
+		if err := authorizeRoutes(op, state, app); err != nil {
 			return err
 		}
 		if err := checkColocationAccess(op, state, app); err != nil {
 			return err
 		}
-		if err := permitBackup(op, stored, app); err != nil {
+		if err := authorizeBackup(op, stored, app); err != nil {
 			return err
 		}
 		for _, reflex := range app.Reflexes {
-			if !topology.StaysInApp(reflex, app.Name) && !hasReflex(stored.Spec, reflex) {
+			if !topology.RuleAffectsOnlyApp(reflex, app.Name) && !hasReflex(stored.Spec, reflex) {
 				return deniedError(op, "declare reflex "+api.RuleName(reflex.Name, app.Name)+", which reaches beyond its app")
 			}
 		}
@@ -166,8 +166,8 @@ func checkRollbackAccess(r *http.Request, state *topology.State, stored topology
 func findNewlyUsedSecret(stored topology.App, next intent.App, owns func(string) bool) (name string, ok bool) {
 	for name, use := range next.Secrets {
 		name = topology.StoredSecret(name, use)
-		_, declared := topology.BoundSecret(stored.Spec, name)
-		if _, stable := topology.BoundSecret(stored.Versions[stored.Stable], name); !declared && !stable && (topology.OwnSecret(name) || !owns(name)) {
+		_, declared := topology.PinnedSecretVersion(stored.Spec, name)
+		if _, stable := topology.PinnedSecretVersion(stored.Versions[stored.Stable], name); !declared && !stable && (topology.IsInternalSecret(name) || !owns(name)) {
 			return name, true
 		}
 	}
@@ -184,11 +184,11 @@ func hasReflex(app intent.App, reflex intent.Reflex) bool {
 	})
 }
 
-func visibleIntents(r *http.Request, in intent.Intents) intent.Intents {
+func visibleIntents(r *http.Request, intents intent.Intents) intent.Intents {
 	if !rightsOf(r).Scoped() {
-		return in
+		return intents
 	}
-	return intent.Intents{Apps: filterVisible(r, in.Apps, func(a intent.App) string { return a.Name })}
+	return intent.Intents{Apps: filterVisible(r, intents.Apps, func(a intent.App) string { return a.Name })}
 }
 
 func visibleStatus(r *http.Request, list []topology.AppStatus) []topology.AppStatus {
@@ -205,8 +205,8 @@ func visibleUsage(r *http.Request, u api.HostUsage) api.HostUsage {
 	return u
 }
 
-// visibleReflexTroubles filters a list of problems with self-healing rules down to the apps that the caller may see.
-func visibleReflexTroubles(r *http.Request, list []api.ReflexTrouble) []api.ReflexTrouble {
+// filterRuleTroublesByAccess filters a list of problems with self-healing rules down to the apps that the caller may see.
+func filterRuleTroublesByAccess(r *http.Request, list []api.ReflexTrouble) []api.ReflexTrouble {
 	return filterVisible(r, list, func(t api.ReflexTrouble) string { return t.App })
 }
 
@@ -215,11 +215,11 @@ func visibleFreeze(r *http.Request, f *api.Frozen) *api.Frozen {
 	if f == nil || len(f.Apps) == 0 {
 		return f
 	}
-	own := *f
-	if own.Apps = filterVisible(r, f.Apps, func(app string) string { return app }); len(own.Apps) == 0 {
+	visible := *f
+	if visible.Apps = filterVisible(r, f.Apps, func(app string) string { return app }); len(visible.Apps) == 0 {
 		return nil
 	}
-	return &own
+	return &visible
 }
 
 // visibleArtifacts returns the packages that the caller's apps use.
@@ -237,21 +237,21 @@ func visibleArtifacts(r *http.Request, list []api.Artifact) []api.Artifact {
 }
 
 func visiblePreview(r *http.Request, p topology.Preview) topology.Preview {
-	p.Rest, p.Data, p.Left = visiblePreviewRest(r, p.Rest), visibleData(r, p.Data), visibleData(r, p.Left)
+	p.Rest, p.Data, p.Left = filterPlanOutcomeByAccess(r, p.Rest), visibleData(r, p.Data), visibleData(r, p.Left)
 	p.Singletons = filterVisible(r, p.Singletons, func(f topology.Failover) string { return f.App })
 	if p.IfRemoved != nil {
-		p.IfRemoved = new(visiblePreviewRest(r, *p.IfRemoved))
+		p.IfRemoved = new(filterPlanOutcomeByAccess(r, *p.IfRemoved))
 	}
 	return p
 }
 
-func visiblePreviewRest(r *http.Request, p topology.Rest) topology.Rest {
+func filterPlanOutcomeByAccess(r *http.Request, outcome topology.Rest) topology.Rest {
 	placed, down := func(p topology.Placed) string { return p.Copy.App }, func(d topology.Down) string { return d.Copy.App }
-	p.Moves = filterVisible(r, p.Moves, func(m topology.Move) string { return m.Copy.App })
-	p.Unplaced = filterVisible(r, p.Unplaced, func(u topology.Unplaced) string { return u.Copy.App })
-	p.Placed, p.Ended = filterVisible(r, p.Placed, placed), filterVisible(r, p.Ended, placed)
-	p.Down, p.Stops = filterVisible(r, p.Down, down), filterVisible(r, p.Stops, down)
-	return p
+	outcome.Moves = filterVisible(r, outcome.Moves, func(m topology.Move) string { return m.Copy.App })
+	outcome.Unplaced = filterVisible(r, outcome.Unplaced, func(u topology.Unplaced) string { return u.Copy.App })
+	outcome.Placed, outcome.Ended = filterVisible(r, outcome.Placed, placed), filterVisible(r, outcome.Ended, placed)
+	outcome.Down, outcome.Stops = filterVisible(r, outcome.Down, down), filterVisible(r, outcome.Stops, down)
+	return outcome
 }
 
 // appOfEvent returns the app that an event is about; empty for an event of a host or the mesh.
@@ -272,24 +272,24 @@ func appOfEvent(e events.Event) string {
 }
 
 // maySeeEvent reports whether a caller with these rights may see an event.
-func maySeeEvent(has topology.Rights, e events.Event) bool {
-	return !has.Scoped() || has.Covers(appOfEvent(e))
+func maySeeEvent(rights topology.Rights, e events.Event) bool {
+	return !rights.Scoped() || rights.Covers(appOfEvent(e))
 }
 
 // maySeeEventLine is maySeeEvent for an encoded event.
-func maySeeEventLine(has topology.Rights, line []byte) bool {
-	if !has.Scoped() {
+func maySeeEventLine(rights topology.Rights, line []byte) bool {
+	if !rights.Scoped() {
 		return true
 	}
 	e, err := events.Parse(line)
-	return err == nil && maySeeEvent(has, e)
+	return err == nil && maySeeEvent(rights, e)
 }
 
 // visibleCauses filters the chain of events shown by "ganglion why" down to those that the caller may see. Events about
 // hosts stay, because they explain why copies have moved.
 func visibleCauses(r *http.Request, chain []events.Event) []events.Event {
-	has := rightsOf(r)
+	rights := rightsOf(r)
 	return slices.DeleteFunc(append([]events.Event{}, chain...), func(e events.Event) bool {
-		return !maySeeEvent(has, e) && !strings.HasPrefix(e.Subject, events.HostSubject(""))
+		return !maySeeEvent(rights, e) && !strings.HasPrefix(e.Subject, events.HostSubject(""))
 	})
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// permitConfined enforces the limits of a "confined" token, which may deploy only unprivileged apps. It rejects an app that
+// authorizeUnprivilegedApp enforces the limits of a "confined" token, which may deploy only unprivileged apps. It rejects an app that
 // would gain privileges on a host, or could intercept connections meant for other apps. For other tokens it returns nil.
-func permitConfined(op api.Operator, state *topology.State, set string, app intent.App, beside []intent.App) error {
+func authorizeUnprivilegedApp(op api.Operator, state *topology.State, project string, app intent.App, requestApps []intent.App) error {
 	if !op.Confined {
 		return nil
 	}
-	if err := checkConfinedTokenVersion(op, state, app, beside); err != nil {
+	if err := authorizeUnprivilegedSpec(op, state, app, requestApps); err != nil {
 		return err
 	}
 
@@ -26,36 +26,36 @@ func permitConfined(op api.Operator, state *topology.State, set string, app inte
 		p, had := app.Ports[name], stored.Spec.Ports[name]
 		same := p.Publish == had.Publish && p.Count == had.Count && p.Protocol == had.Protocol
 		if p.Publish != "" && p.Published().Port() < topology.FirstUnprivilegedPort && !same {
-			return confinedError(op, app, topology.HostRight{Field: "ports." + name + ".publish", Does: "takes a port below 1024 of the hosts", Way: "use a higher port, or a route"})
+			return hostPrivilegeDeniedError(op, app, topology.PrivilegedSetting{Field: "ports." + name + ".publish", Does: "takes a port below 1024 of the hosts", Way: "use a higher port, or a route"})
 		}
 	}
 
 	external := slices.ContainsFunc(slices.Collect(maps.Values(app.Networks)), func(n intent.Network) bool { return n.External })
-	if field := findAddedNetworkNameField(stored.Spec, app); field != "" && (external || !ownsSet(op, state, cmp.Or(set, stored.Set, op.Set))) {
-		return confinedError(op, app, topology.HostRight{Field: field, Does: "changes a name in a network with apps of others", Way: "apply the app in a set of its own"})
+	if field := fieldThatAddsDNSName(stored.Spec, app); field != "" && (external || !ownsProject(op, state, cmp.Or(project, stored.Set, op.Set))) {
+		return hostPrivilegeDeniedError(op, app, topology.PrivilegedSetting{Field: field, Does: "changes a name in a network with apps of others", Way: "apply the app in a set of its own"})
 	}
 	return nil
 }
 
-// checkConfinedTokenVersion rejects an app spec that needs privileges on a host, if the operator's token may deploy only
+// authorizeUnprivilegedSpec rejects an app spec that needs privileges on a host, if the operator's token may deploy only
 // unprivileged apps. It also checks the app's dependencies. Both apply and rollback use it.
-func checkConfinedTokenVersion(op api.Operator, state *topology.State, app intent.App, beside []intent.App) error {
+func authorizeUnprivilegedSpec(op api.Operator, state *topology.State, app intent.App, requestApps []intent.App) error {
 	if !op.Confined {
 		return nil
 	}
-	if right, has := topology.HostRightOf(state, app, beside); has {
-		return confinedError(op, app, right)
+	if right, has := topology.FindPrivilegedSetting(state, app, requestApps); has {
+		return hostPrivilegeDeniedError(op, app, right)
 	}
-	if stored, exists := state.App(app.Name); exists && topology.MixesKinds(stored.Spec, app) {
-		return confinedError(op, app, topology.HostRight{Field: "run.image", Does: "passes the app's files between an image and a program of the hosts", Way: "delete the app first"})
+	if stored, exists := state.App(app.Name); exists && topology.MixesContainerAndNative(stored.Spec, app) {
+		return hostPrivilegeDeniedError(op, app, topology.PrivilegedSetting{Field: "run.image", Does: "passes the app's files between an image and a program of the hosts", Way: "delete the app first"})
 	}
-	return permitAppDependencies(op, state, app)
+	return authorizeAppDependencies(op, state, app)
 }
 
-// permitAppDependencies rejects a new dependency on an app outside the operator's rights, if the mesh has the setting
+// authorizeAppDependencies rejects a new dependency on an app outside the operator's rights, if the mesh has the setting
 // confined_reach=own. Declaring a dependency opens network access to that app, so it would bypass the isolation.
-func permitAppDependencies(op api.Operator, state *topology.State, app intent.App) error {
-	if topology.BoundariesOf(state).ConfinedReach != topology.BoundaryOwn {
+func authorizeAppDependencies(op api.Operator, state *topology.State, app intent.App) error {
+	if topology.TrustBoundariesOf(state).ConfinedReach != topology.BoundaryOwn {
 		return nil
 	}
 	stored, _ := state.App(app.Name)
@@ -75,32 +75,32 @@ func referredApps(app intent.App) (names []string) {
 	return names
 }
 
-// findAddedNetworkNameField compares two specs of an app. It returns the name of a field that gives the app a new short DNS
+// fieldThatAddsDNSName compares two specs of an app. It returns the name of a field that gives the app a new short DNS
 // name or adds it to a network, or "" if there is none.
-func findAddedNetworkNameField(was, app intent.App) string {
-	if app.Service != was.Service && app.Service != "" {
+func fieldThatAddsDNSName(oldSpec, newSpec intent.App) string {
+	if newSpec.Service != oldSpec.Service && newSpec.Service != "" {
 		return "service"
 	}
-	if len(app.Networks) == 0 && len(was.Networks) > 0 {
+	if len(newSpec.Networks) == 0 && len(oldSpec.Networks) > 0 {
 		return "networks" // an app without networks joins the default network
 	}
-	for _, name := range slices.Sorted(maps.Keys(app.Networks)) {
-		had, joined := was.Networks[name]
-		if !joined || slices.ContainsFunc(app.Networks[name].Aliases, func(alias string) bool { return !slices.Contains(had.Aliases, alias) }) {
+	for _, name := range slices.Sorted(maps.Keys(newSpec.Networks)) {
+		had, joined := oldSpec.Networks[name]
+		if !joined || slices.ContainsFunc(newSpec.Networks[name].Aliases, func(alias string) bool { return !slices.Contains(had.Aliases, alias) }) {
 			return "networks." + name
 		}
 	}
 	return ""
 }
 
-func confinedError(op api.Operator, app intent.App, right topology.HostRight) error {
+func hostPrivilegeDeniedError(op api.Operator, app intent.App, right topology.PrivilegedSetting) error {
 	return api.Errorf(api.CodeDenied, "app.%s.%s: it %s, and the token of operator %s is confined; %s",
 		app.Name, clip.Text(right.Field), right.Does, op.Name, cmp.Or(right.Way, "remove it, or apply the app with more rights"))
 }
 
-// uncoveredAppClause returns an addition to an access error, such as ", but not app web, whose ...". It explains that a
+// explainExcludedApp returns an addition to an access error, such as ", but not app web, whose ...". It explains that a
 // token restricted to unprivileged apps has lost access to a privileged one. It returns "" if there is no such app.
-func uncoveredAppClause(op api.Operator) string {
+func explainExcludedApp(op api.Operator) string {
 	for _, app := range slices.Sorted(maps.Keys(op.Withheld)) {
 		return ", but not app " + app + ", whose " + op.Withheld[app]
 	}

@@ -17,7 +17,7 @@ import (
 
 func latestWorld(t *testing.T) *topologytest.World {
 	w := topologytest.NewWorld(t)
-	w.Must(topology.Command{SetLevel: &topology.SetLevel{Level: topology.Level}})
+	w.Must(topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}})
 	return w
 }
 
@@ -39,7 +39,7 @@ func putSet(w *topologytest.World, set string, apps ...intent.App) {
 			}
 		}
 	}
-	put.Intents = put.Bound(w.State)
+	put.Intents = put.WithSecretVersionsPinned(w.State)
 	w.Must(topology.Command{PutIntents: &put})
 }
 
@@ -130,14 +130,14 @@ func TestConfinedTokenLeavesOutAnAppUntilItsRootCopiesAreGone(t *testing.T) {
 	w, has := latestWorld(t), topology.Rights{Can: topology.CanWrite, Apps: []string{"web"}, Confined: true}
 	w.Enrol("h1")
 	w.Put(topologytest.NewApp("web", 1, asRoot))
-	w.Must(topology.Command{Place: &topology.Place{Put: []topology.Placement{{App: "web", Host: "h1", Version: w.App("web").Version}}}})
+	w.Must(topology.Command{Place: &topology.UpdatePlacements{Put: []topology.Placement{{App: "web", Host: "h1", Version: w.App("web").Version}}}})
 	w.Put(topologytest.NewApp("web", 1))
 	// Earlier releases know only the list of apps.
-	if now := (topology.Rights{Can: has.Can, Apps: has.In(w.State).Apps}); !now.Scoped() || now.Covers("web") {
+	if now := (topology.Rights{Can: has.Can, Apps: has.ResolveToAppList(w.State).Apps}); !now.Scoped() || now.Covers("web") {
 		t.Errorf("the rights are %+v", now)
 	}
 	w.Must(topology.Command{DeleteApp: &topology.DeleteApp{Name: "web"}})
-	if !has.In(w.State).Covers("web") {
+	if !has.ResolveToAppList(w.State).Covers("web") {
 		t.Error("the rights do not return")
 	}
 }
@@ -230,7 +230,7 @@ func TestConfinedReach(t *testing.T) {
 			}
 		}
 		declare := func(r *http.Request, apps ...intent.App) error { // as an apply and a live program do
-			return Permit(operatorWithCurrentApps(r, w.State), w.State, intent.Intents{Apps: apps})
+			return AuthorizeDeclarations(reloadOperatorRights(r, w.State), w.State, intent.Intents{Apps: apps})
 		}
 		check("a reference", true, declare(ci, app("shop", "pay")))
 		check("after", true, declare(ci, app("shop", "", "pay")))

@@ -70,7 +70,7 @@ func TestEveryFieldIsClassedForAConfinedToken(t *testing.T) {
 		for _, app := range apps {
 			in := intent.Intents{Apps: []intent.App{app()}}
 			setField(reflect.ValueOf(&in).Elem(), strings.Split(path, "."), value)
-			if Permit(op, w.State, in) != nil {
+			if AuthorizeDeclarations(op, w.State, in) != nil {
 				return true
 			}
 		}

@@ -13,21 +13,21 @@ import (
 
 // checkColocationAccess rejects a declaration by which an app would begin to share a volume, a network namespace or a host
 // with an app outside the operator's rights. Sharing that already exists stays allowed.
-func checkColocationAccess(op api.Operator, state *topology.State, next intent.App) error {
-	stored, _ := state.App(next.Name)
-	for _, partner := range newlyGroupedApps(stored, next) {
+func checkColocationAccess(op api.Operator, state *topology.State, newSpec intent.App) error {
+	stored, _ := state.App(newSpec.Name)
+	for _, partner := range newlyGroupedApps(stored, newSpec) {
 		if other := groupMemberOutsideRights(op.Rights, state, partner); other != "" {
-			return deniedError(op, "put app "+next.Name+" into a group with app "+clip.Text(other))
+			return deniedError(op, "put app "+newSpec.Name+" into a group with app "+clip.Text(other))
 		}
-		if other := groupMemberOutsideRights(op.Rights, state, next.Name); other != "" && !slices.Contains(state.Group(next.Name).Apps, partner) {
+		if other := groupMemberOutsideRights(op.Rights, state, newSpec.Name); other != "" && !slices.Contains(state.ColocationGroup(newSpec.Name).Apps, partner) {
 			return deniedError(op, "put app "+clip.Text(partner)+" into a group with app "+other)
 		}
 	}
 
-	was, is := stored.Spec.Place, next.Place
-	if !slices.Equal(was.Require, is.Require) || !slices.Equal(was.NamedHosts(), is.NamedHosts()) || was.Workers != is.Workers {
-		if other := groupMemberOutsideRights(op.Rights, state, next.Name); other != "" {
-			return deniedError(op, "change the hosts of app "+next.Name+", which would move app "+other+" of its group")
+	oldPlace, newPlace := stored.Spec.Place, newSpec.Place
+	if !slices.Equal(oldPlace.Require, newPlace.Require) || !slices.Equal(oldPlace.NamedHosts(), newPlace.NamedHosts()) || oldPlace.Workers != newPlace.Workers {
+		if other := groupMemberOutsideRights(op.Rights, state, newSpec.Name); other != "" {
+			return deniedError(op, "change the hosts of app "+newSpec.Name+", which would move app "+other+" of its group")
 		}
 	}
 	return nil
@@ -35,22 +35,22 @@ func checkColocationAccess(op api.Operator, state *topology.State, next intent.A
 
 // newlyGroupedApps lists the apps with which an app would begin to share a host, a network namespace or a volume. It
 // compares the new spec with the current and the last stable one.
-func newlyGroupedApps(stored topology.App, next intent.App) (apps []string) {
-	had := []intent.App{stored.Spec, stored.Versions[stored.Stable]}
-	for _, name := range next.Place.With {
+func newlyGroupedApps(stored topology.App, newSpec intent.App) (apps []string) {
+	oldSpecs := []intent.App{stored.Spec, stored.Versions[stored.Stable]}
+	for _, name := range newSpec.Place.With {
 		if !slices.Contains(stored.Spec.Place.With, name) {
 			apps = append(apps, name)
 		}
 	}
-	if owner := next.Run.NetworkApp(); owner != "" && !slices.ContainsFunc(had, func(a intent.App) bool { return a.Run.NetworkApp() == owner }) {
+	if owner := newSpec.Run.NetworkApp(); owner != "" && !slices.ContainsFunc(oldSpecs, func(a intent.App) bool { return a.Run.NetworkApp() == owner }) {
 		apps = append(apps, owner)
 	}
-	for name, v := range next.Volumes {
+	for name, v := range newSpec.Volumes {
 		same := func(a intent.App) bool {
 			old := a.Volumes[name]
 			return old.From == v.From && old.Subdir == v.Subdir && (v.ReadOnly || !old.ReadOnly)
 		}
-		if lender, _, ok := v.Lender(name); ok && lender != next.Name && !slices.ContainsFunc(had, same) {
+		if lender, _, ok := v.Lender(name); ok && lender != newSpec.Name && !slices.ContainsFunc(oldSpecs, same) {
 			apps = append(apps, lender)
 		}
 	}
@@ -60,9 +60,9 @@ func newlyGroupedApps(stored topology.App, next intent.App) (apps []string) {
 
 // groupMemberOutsideRights returns an app that the rights do not cover, among the given app and the apps that must run on the
 // same host (its group). It returns "" if the rights cover them all.
-func groupMemberOutsideRights(has topology.Rights, state *topology.State, app string) string {
-	members := cmp.Or(state.Group(app), &topology.Group{Apps: []string{app}}).Apps
-	if i := slices.IndexFunc(members, func(name string) bool { return !has.Covers(name) }); i >= 0 {
+func groupMemberOutsideRights(rights topology.Rights, state *topology.State, app string) string {
+	members := cmp.Or(state.ColocationGroup(app), &topology.ColocationGroup{Apps: []string{app}}).Apps
+	if i := slices.IndexFunc(members, func(name string) bool { return !rights.Covers(name) }); i >= 0 {
 		return members[i]
 	}
 	return ""
@@ -84,5 +84,5 @@ func checkRollbackTargetAccess(r *http.Request, state *topology.State, stored to
 		return nil
 	}
 	target.Name, target.Place, target.After = stored.Spec.Name, stored.Spec.Place, stored.Spec.After
-	return cmp.Or(checkColocationAccess(op, state, target), checkConfinedTokenVersion(op, state, target, nil), permitBackupChange(op, stored.Spec, stored.Spec.WithVolumesOf(target)))
+	return cmp.Or(checkColocationAccess(op, state, target), authorizeUnprivilegedSpec(op, state, target, nil), authorizeBackupChange(op, stored.Spec, stored.Spec.WithVolumesOf(target)))
 }

@@ -32,7 +32,7 @@ func TestScopedOperatorKeepsOutOfOtherGroups(t *testing.T) {
 		"draw an app in":        {app("web", 1, granted, func(a *intent.App) { a.Place.With = []string{"own"} }), false},
 		"move by a rule":        {app("web", 1, granted, func(a *intent.App) { a.Place.Host = "h2" }), false},
 	} {
-		if err := Permit(op, w.State, intent.Intents{Apps: []intent.App{c.app}}); (err == nil) != c.allowed {
+		if err := AuthorizeDeclarations(op, w.State, intent.Intents{Apps: []intent.App{c.app}}); (err == nil) != c.allowed {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

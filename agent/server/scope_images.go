@@ -11,8 +11,8 @@ import (
 
 // visibleImages returns the images that the caller's apps run, and the image names that apply to those apps.
 func visibleImages(r *http.Request, state *topology.State, all api.Images) api.Images {
-	has := tokenRights(r, state)
-	if !has.Scoped() {
+	rights := tokenRights(r, state)
+	if !rights.Scoped() {
 		return all
 	}
 	owners := imageOwners(state)
@@ -20,12 +20,12 @@ func visibleImages(r *http.Request, state *topology.State, all api.Images) api.I
 		if im.App != "" {
 			return !rightsOf(r).Covers(im.App)
 		}
-		return owners[im.Name].Scoped() && !has.Includes(owners[im.Name])
+		return owners[im.Name].Scoped() && !rights.Includes(owners[im.Name])
 	})
 	for name := range all.For {
 		// all.For lists the existing apps that may use an image. Hide that list for other users' images. Also drop it for
 		// the caller's own images, so that it does not exclude apps which the caller is about to create.
-		if owner := owners[name]; !has.Includes(owner) || owner.Includes(has) {
+		if owner := owners[name]; !rights.Includes(owner) || owner.Includes(rights) {
 			delete(all.For, name)
 		}
 	}
@@ -45,13 +45,13 @@ func imageOwners(state *topology.State) map[string]topology.Rights {
 // checkImageNameAccess lets a caller replace or remove an image name only with at least the rights of whoever pushed it. It
 // returns the caller's rights, to be stored with the name for later checks.
 func checkImageNameAccess(r *http.Request, state *topology.State, verb, name string) (topology.Rights, error) {
-	has := tokenRights(r, state)
-	if !has.Scoped() {
+	rights := tokenRights(r, state)
+	if !rights.Scoped() {
 		return topology.Rights{}, nil
 	}
-	if owner, taken := imageOwners(state)[name]; taken && !has.Includes(owner) {
+	if owner, taken := imageOwners(state)[name]; taken && !rights.Includes(owner) {
 		op, _ := operatorOf(r)
-		return has, api.Errorf(api.CodeDenied, "%s image %s: it was pushed with other rights than those of operator %s; choose another name or tag", verb, clip.Text(name), op.Name)
+		return rights, api.Errorf(api.CodeDenied, "%s image %s: it was pushed with other rights than those of operator %s; choose another name or tag", verb, clip.Text(name), op.Name)
 	}
-	return has, nil
+	return rights, nil
 }

@@ -17,7 +17,7 @@ func TestAvoidNeedsRightsOnBothApps(t *testing.T) {
 	w.Put(web("old"))
 	op := api.Operator{Name: "ann", Rights: topology.Rights{Can: topology.CanWrite, Apps: []string{"cache", "web"}}}
 	for other, allowed := range map[string]bool{"old": true, "cache": true, "db": false} {
-		if err := Permit(op, w.State, intent.Intents{Apps: []intent.App{web(other)}}); (err == nil) != allowed {
+		if err := AuthorizeDeclarations(op, w.State, intent.Intents{Apps: []intent.App{web(other)}}); (err == nil) != allowed {
 			t.Errorf("avoid %s: %v", other, err)
 		}
 	}
@@ -28,13 +28,13 @@ func TestOnlyAnOperatorOfAllAppsAddsAnExternalNetwork(t *testing.T) {
 		return topologytest.NewApp("web", 1, topologytest.OwnNetwork, func(a *intent.App) { a.Networks = map[string]intent.Network{network: {External: external}} })
 	}
 	w := topologytest.NewWorld(t)
-	w.Must(topology.Command{SetLevel: &topology.SetLevel{Level: topology.Level}})
+	w.Must(topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}})
 	w.Put(web("old", true))
 	op := api.Operator{Name: "ann", Rights: topology.Rights{Can: topology.CanWrite, Apps: []string{"web"}}}
-	if err := Permit(op, w.State, intent.Intents{Apps: []intent.App{web("old", true), web("new", false)}}); err != nil {
+	if err := AuthorizeDeclarations(op, w.State, intent.Intents{Apps: []intent.App{web("old", true), web("new", false)}}); err != nil {
 		t.Error(err)
 	}
-	if err := Permit(op, w.State, intent.Intents{Apps: []intent.App{web("new", true)}}); api.CodeOf(err) != api.CodeDenied {
+	if err := AuthorizeDeclarations(op, w.State, intent.Intents{Apps: []intent.App{web("new", true)}}); api.CodeOf(err) != api.CodeDenied {
 		t.Errorf("a new external network: %v", err)
 	}
 }

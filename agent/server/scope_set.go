@@ -17,25 +17,27 @@ import (
 // tokenRights returns the caller's rights as stored in its token, before Rights.In resolves them to the current apps.
 func tokenRights(r *http.Request, state *topology.State) topology.Rights {
 	op, _ := operatorOf(r)
-	if t, ok := state.Token(op.ID); ok && t.OfOperator() {
+	if t, ok := state.Token(op.ID); ok && t.IsOperatorToken() {
 		return t.Terms.Rights
 	}
 	return rightsOf(r)
 }
 
-// operatorWithCurrentApps returns the calling operator, with the list of permitted apps recomputed from the given state.
+// reloadOperatorRights returns the calling operator, with the list of permitted apps recomputed from the given state.
 // That list may have changed since the request was authorized, for example because an app has joined the token's project.
-func operatorWithCurrentApps(r *http.Request, state *topology.State) api.Operator {
+func reloadOperatorRights(r *http.Request, state *topology.State) api.Operator {
 	op, _ := operatorOf(r)
-	if t, ok := state.Token(op.ID); ok && t.OfOperator() {
+	if t, ok := state.Token(op.ID); ok && t.IsOperatorToken() {
 		return api.OperatorOf(state, t)
 	}
 	return op
 }
 
-// isNamedAfter reports whether a name follows a project's naming scheme. For the project "shop", both "shop" and "shop-db"
+// hasProjectPrefix reports whether a name follows a project's naming scheme. For the project "shop", both "shop" and "shop-db"
 // do.
-func isNamedAfter(set, name string) bool { return name == set || strings.HasPrefix(name, set+"-") }
+func hasProjectPrefix(project, name string) bool {
+	return name == project || strings.HasPrefix(name, project+"-")
+}
 
 // withRightsForNewApps extends a project's token to the apps that the request is about to create. Their names must start
 // with the project's name. Logs and events are stored by app name, so a freely chosen name could expose those of someone
@@ -43,33 +45,33 @@ func isNamedAfter(set, name string) bool { return name == set || strings.HasPref
 func withRightsForNewApps(op api.Operator, state *topology.State, apps []intent.App) api.Operator {
 	op.Apps = slices.Clone(op.Apps)
 	for _, app := range apps {
-		if _, exists := state.App(app.Name); op.Set != "" && !exists && isNamedAfter(op.Set, app.Name) {
+		if _, exists := state.App(app.Name); op.Set != "" && !exists && hasProjectPrefix(op.Set, app.Name) {
 			op.Apps = append(op.Apps, app.Name)
 		}
 	}
 	return op
 }
 
-// ownsSet reports whether a project, a group of apps that are applied together, belongs entirely to the operator. The
+// ownsProject reports whether a project, a group of apps that are applied together, belongs entirely to the operator. The
 // operator needs rights to every app in it. The token must also name the project, or an app with the project's name as its
 // prefix.
-func ownsSet(op api.Operator, state *topology.State, set string) bool {
-	named := op.Set == set || op.Set == "" && slices.ContainsFunc(op.Apps, func(app string) bool { return isNamedAfter(set, app) })
-	return set != "" && named && !slices.ContainsFunc(state.Declared(set).Apps, func(a intent.App) bool { return !op.Covers(a.Name) })
+func ownsProject(op api.Operator, state *topology.State, project string) bool {
+	named := op.Set == project || op.Set == "" && slices.ContainsFunc(op.Apps, func(app string) bool { return hasProjectPrefix(project, app) })
+	return project != "" && named && !slices.ContainsFunc(state.DeclarationsInSet(project).Apps, func(a intent.App) bool { return !op.Covers(a.Name) })
 }
 
-// checkSetMembershipAccess restricts which project an operator may put apps into. A token for one project cannot put them
+// authorizeProjectMembership restricts which project an operator may put apps into. A token for one project cannot put them
 // into another. A token restricted to unprivileged apps cannot add them to someone else's project, because the apps of a
 // project share a network.
-func checkSetMembershipAccess(op api.Operator, state *topology.State, set string, apps []intent.App) error {
+func authorizeProjectMembership(op api.Operator, state *topology.State, project string, apps []intent.App) error {
 	for _, app := range apps {
-		was, exists := state.SetOf(app.Name)
+		oldProject, exists := state.SetOf(app.Name)
 		switch {
-		case exists && (set == "" || set == was):
-		case op.Set != "" && set != op.Set:
+		case exists && (project == "" || project == oldProject):
+		case op.Set != "" && project != op.Set:
 			return api.Errorf(api.CodeDenied, "declare app %s: operator %s may only %s; say --set %s", app.Name, op.Name, op.Rights, op.Set)
-		case op.Set == "" && op.Confined && set != "" && !ownsSet(op, state, set):
-			return deniedError(op, "add app "+app.Name+" to the set "+clip.Text(set))
+		case op.Set == "" && op.Confined && project != "" && !ownsProject(op, state, project):
+			return deniedError(op, "add app "+app.Name+" to the set "+clip.Text(project))
 		}
 	}
 	return nil
@@ -78,33 +80,33 @@ func checkSetMembershipAccess(op api.Operator, state *topology.State, set string
 // mayPrune reports whether an operator with limited rights may prune a project, which deletes its declarations that the
 // request omits. The operator needs rights to all of its declarations except the kept ones. The token must be for the
 // project as a whole: with a token for named apps, someone else's app could join the project before the commit.
-func mayPrune(op api.Operator, state *topology.State, set string, stay []string) bool {
-	foreign := func(key string) bool { return !op.Covers(key) && !slices.Contains(stay, key) }
-	return op.Set != "" && set == op.Set && !slices.ContainsFunc(topology.KeysOf(state.Declared(set)), foreign)
+func mayPrune(op api.Operator, state *topology.State, project string, keptKeys []string) bool {
+	foreign := func(key string) bool { return !op.Covers(key) && !slices.Contains(keptKeys, key) }
+	return op.Set != "" && project == op.Set && !slices.ContainsFunc(topology.KeysOf(state.DeclarationsInSet(project)), foreign)
 }
 
-// unchangedSharedIntentKeys lists the backup targets, webhooks and host settings that a request contains but does not
+// unchangedNonAppDeclarations lists the backup targets, webhooks and host settings that a request contains but does not
 // change. A token limited to some apps may submit those, so that a CI pipeline can reapply a file that an administrator has
 // applied first. Backup targets and webhooks count only within the operator's own project.
-func unchangedSharedIntentKeys(op api.Operator, state *topology.State, set string, in intent.Intents) (keys []string) {
-	keys = topology.RepeatedHostBlocks(state, in)
-	if len(in.BackupTargets)+len(in.Notifies) == 0 || set != op.Set && !ownsSet(op, state, set) {
+func unchangedNonAppDeclarations(op api.Operator, state *topology.State, project string, intents intent.Intents) (keys []string) {
+	keys = topology.RepeatedHostBlocks(state, intents)
+	if len(intents.BackupTargets)+len(intents.Notifies) == 0 || project != op.Set && !ownsProject(op, state, project) {
 		return keys
 	}
 	add := func(one intent.Intents) {
 		key := topology.KeysOf(one)[0]
-		stored, _ := state.DeclaredAs(key)
-		is, _ := json.Marshal(one) // cannot fail, because these declarations have only strings and numbers
-		was, _ := json.Marshal(stored)
-		if owner, _ := state.SetOf(key); set != "" && owner == set && bytes.Equal(is, was) {
+		stored, _ := state.DeclarationByKey(key)
+		newJSON, _ := json.Marshal(one) // cannot fail, because these declarations have only strings and numbers
+		oldJSON, _ := json.Marshal(stored)
+		if owner, _ := state.SetOf(key); project != "" && owner == project && bytes.Equal(newJSON, oldJSON) {
 			keys = append(keys, key)
 		}
 	}
-	for i := range in.BackupTargets {
-		add(intent.Intents{BackupTargets: in.BackupTargets[i : i+1]})
+	for i := range intents.BackupTargets {
+		add(intent.Intents{BackupTargets: intents.BackupTargets[i : i+1]})
 	}
-	for i := range in.Notifies {
-		add(intent.Intents{Notifies: in.Notifies[i : i+1]})
+	for i := range intents.Notifies {
+		add(intent.Intents{Notifies: intents.Notifies[i : i+1]})
 	}
 	return keys
 }
@@ -117,7 +119,7 @@ func ownsSecret(op api.Operator, state *topology.State, name string, values map[
 	}
 	x, exists := topology.SecretsOf(state).Get(name)
 	if !exists {
-		return values[name] != nil && isNamedAfter(op.Set, name)
+		return values[name] != nil && hasProjectPrefix(op.Set, name)
 	}
 	foreign := func(use topology.SecretUse) bool { return !op.Covers(use.App) }
 	return x.Owner() == op.Set && !slices.ContainsFunc(topology.SecretUses(state)[name], foreign) && !topology.MeshUses(state, name)
@@ -129,7 +131,7 @@ func forbiddenSecretValue(r *http.Request, state *topology.State, values map[str
 	if writeMesh.grantedBy(rightsOf(r), "") {
 		return "", false
 	}
-	op := operatorWithCurrentApps(r, state)
+	op := reloadOperatorRights(r, state)
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if !ownsSecret(op, state, name, values) {
 			return name, true

@@ -18,7 +18,7 @@ import (
 // secretsAPI sets, lists and deletes secrets for users, and serves keys and values to agents.
 type secretsAPI struct {
 	self  *mesh.Self
-	raft  *mesh.RaftSlot
+	raft  *mesh.LocalRaftServer
 	vault *secrets.Vault
 }
 
@@ -28,13 +28,13 @@ func newSecretsAPI(cfg *Config) *secretsAPI {
 
 // getSecrets lists the secrets, without values. An operator who is limited to some apps sees only those that the apps use.
 func (s *secretsAPI) getSecrets(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+	state, err := s.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
 
 	rights, uses, out := rightsOf(r), topology.SecretUses(state), []api.Secret{}
-	for _, x := range topology.SecretsOf(state).OfUsers() {
+	for _, x := range topology.SecretsOf(state).UserDefined() {
 		v, _ := x.Value(x.Current)
 		line := api.Secret{Name: x.Name, Version: x.Current, Set: time.Unix(v.At, 0).UTC(), Generated: v.Generated, Lost: !s.vault.Readable(v), UsedBy: []api.SecretUse{}}
 		if line.OfSet = x.Owner(); x.Until != 0 {
@@ -51,7 +51,7 @@ func (s *secretsAPI) getSecrets(r *http.Request, _ []byte) (any, error) {
 			}
 		}
 		if !rights.Scoped() {
-			line.BackupTargets, line.DNSHook = topology.TargetsUsing(state, x.Name), topology.HookUses(state, x.Name)
+			line.BackupTargets, line.DNSHook = topology.TargetsUsing(state, x.Name), topology.DNSHookUsesSecret(state, x.Name)
 			line.Notifies = topology.NotifiesUsing(state, x.Name)
 		}
 		if !rights.Scoped() || len(line.UsedBy) > 0 {
@@ -68,7 +68,7 @@ func (s *secretsAPI) postSecret(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	state, err := s.raft.Settled(r.Context())
+	state, err := s.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +150,7 @@ func (s *secretsAPI) nextSecretValue(r *http.Request, state *topology.State, nam
 	if node := s.raft.Node(); node != nil && current.Generated {
 		// The current value was generated, so no user has a copy with which to undo this change. Try to raise the mesh to
 		// the feature level that retains replaced values.
-		_ = node.CheckLevel(r.Context(), topology.Command{PutSecret: &topology.PutSecret{Value: topology.SecretValue{Until: 1}}})
+		_ = node.RequireFeatureLevel(r.Context(), topology.Command{PutSecret: &topology.PutSecret{Value: topology.SecretValue{Until: 1}}})
 	}
 
 	sealer, err := s.sealer(r, state)
@@ -166,7 +166,7 @@ func (s *secretsAPI) nextSecretValue(r *http.Request, state *topology.State, nam
 // earlier release cannot store a key.
 func (s *secretsAPI) sealer(r *http.Request, state *topology.State) (secrets.Sealer, error) {
 	if node := s.raft.Node(); node != nil {
-		if err := node.CheckLevel(r.Context(), topology.Command{PutSecret: &topology.PutSecret{}}); err != nil {
+		if err := node.RequireFeatureLevel(r.Context(), topology.Command{PutSecret: &topology.PutSecret{}}); err != nil {
 			return secrets.Sealer{}, err
 		}
 	}
@@ -216,7 +216,7 @@ func (s *secretsAPI) postFetchKeys(r *http.Request, body []byte) (any, error) {
 	switch {
 	case len(req.IDs) > maxKeyIDs:
 		return nil, api.Errorf(api.CodeInvalid, "fetch the keys of secrets: %d keys, the limit is %d", len(req.IDs), maxKeyIDs)
-	case node == nil || !mesh.FreshVoter(node.Status()):
+	case node == nil || !mesh.HasRecentLeaderContact(node.Status()):
 		return nil, api.Errorf(api.CodeNoLeader, "fetch the keys of secrets at %s: it is not a voter in contact with the leader", s.self.Name)
 	case len(req.IDs) == 0:
 		req.IDs = topology.SecretsOf(node.State()).Keys()

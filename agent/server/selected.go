@@ -9,10 +9,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// setUnselectedSince records in an app's status since when none of its copies has had the role that one of its ports routes
+// setRoleVacantSince records in an app's status since when none of its copies has had the role that one of its ports routes
 // to, such as a database's primary. The time before the first copy was ready does not count.
-func setUnselectedSince(st topology.AppStatus, obs topology.Observations, reports HostReports) {
-	ports := st.UnselectedPorts()
+func setRoleVacantSince(st topology.AppStatus, obs topology.Observations, reports HostReports) {
+	ports := st.PortsWithoutServingCopy()
 	if len(ports) == 0 {
 		return
 	}
@@ -23,7 +23,7 @@ func setUnselectedSince(st topology.AppStatus, obs topology.Observations, report
 	}
 	for _, c := range st.Copies {
 		for key, o := range obs.Hosts[c.Host].Copies {
-			if key.App == st.App && obs.Hosts[c.Host].Reports() {
+			if key.App == st.App && obs.Hosts[c.Host].HasRecentReport() {
 				ready = max(ready, o.ReadyFor)
 			}
 		}

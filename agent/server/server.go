@@ -36,32 +36,32 @@ import (
 type Config struct {
 	Mesh        mesh.Membership
 	Host        Host
-	Notes       *mesh.Notes
+	Notes       *mesh.HostWarnings
 	Assignments mesh.Assignments
-	Waits       *mesh.AssignmentWaits
-	Freeze      *freeze.Keeper
+	Waits       *mesh.AssignmentWatcher
+	Freeze      *freeze.Manager
 
 	Leader   Leader
 	Reports  HostReports
-	Grants   Grants
+	Grants   AgentRequestHandler
 	Reflexes Reflexes
 	Programs *programs.Runner
-	Backups  *backups.Keeper
+	Backups  *backups.Manager
 	Quorum   *quorum.Recoverer
-	Names    Names
+	Names    DiscoveryTableSource
 	Services Services
 	Targets  func() []api.TargetGroup // returns the target list for Prometheus
 	Dialer   mesh.Dialer              // tries the ports of other hosts
 
 	Copies    Copies
-	Usage     Usage
+	Usage     ResourceUsageMeter
 	Traffic   func(context.Context) ([]api.Traffic, error)         // returns the request counters of this host's ingress
 	Sample    func(context.Context, api.SampleRequest) api.Samples // measures metrics on this host for users' controller programs
 	Outputs   *output.Store                                        // nil: the driver keeps no output
-	Data      *data.Keeper
-	Mirrors   *mirrors.Keeper
+	Data      *data.Manager
+	Mirrors   *mirrors.Manager
 	Artifacts *artifact.Store
-	Packages  *packages.Keeper
+	Packages  *packages.Manager
 	Vault     *secrets.Vault
 	Redact    func(app, text string) string // masks secrets in the output of copies
 
@@ -123,7 +123,7 @@ type Leader interface {
 
 // HostReports holds the last report of each host at the leader.
 type HostReports interface {
-	Of(host string, now time.Time) mesh.Reported
+	Of(host string, now time.Time) mesh.LastReport
 	// LastSelected returns when an app's port was last known to have a copy in the role that it routes to, such as a
 	// database's primary.
 	LastSelected(app, port string) time.Time
@@ -131,15 +131,15 @@ type HostReports interface {
 	// length in bytes. It returns false if the host must send a full report instead.
 	Complete(c api.ReportChanges, hostID string, size int) (api.Report, bool)
 	// Withdrawn returns the ready copies that get no new connections.
-	Withdrawn() names.Withdrawals
+	Withdrawn() names.CopiesOutOfRotation
 	// News returns a channel that is closed when Version rises.
 	News() <-chan struct{}
 	Version() uint64
 	Forget(host string)
 }
 
-// Grants answers the requests that agents send to the leader. The server has authorized them.
-type Grants interface {
+// AgentRequestHandler answers the requests that agents send to the leader. The server has authorized them.
+type AgentRequestHandler interface {
 	Report(api.Report) api.ReportAck
 	RenewLeases(ctx context.Context, req api.LeaseRequest, hostID string) ([]topology.LeaseRef, error)
 	Permit(context.Context, api.PermitRequest) (api.Permit, error)
@@ -153,16 +153,16 @@ type Reflexes interface {
 	// Explain returns the current state of the named rule, or of all rules if the name is empty.
 	Explain(ctx context.Context, name string) ([]api.LocalReflex, error)
 	Vars(context.Context) ([]api.ReflexVar, error)
-	// Troubles returns the reflexes of this host that need an operator's attention.
-	Troubles() []api.ReflexTrouble
+	// RulesNeedingAttention returns the reflexes of this host that need an operator's attention.
+	RulesNeedingAttention() []api.ReflexTrouble
 	Mute(api.ReflexMute) error
 	Reset(context.Context, api.ReflexAbout) error
 }
 
-// Names serves the names table at the leader.
-type Names interface {
+// DiscoveryTableSource serves the names table at the leader.
+type DiscoveryTableSource interface {
 	// After waits for the changes after a cursor. It fails if this host does not lead.
-	After(ctx context.Context, read names.Read, wait time.Duration) (names.Update, error)
+	After(ctx context.Context, read names.ChangesRequest, wait time.Duration) (names.Update, error)
 }
 
 // Services keeps the service addresses of this host.
@@ -181,12 +181,12 @@ type Copies interface {
 	StopLocal(workload.CopyID) error
 	StartLocal(workload.CopyID) error
 	RestartLocal(workload.CopyID) error
-	Attach(context.Context, workload.CopyID, workload.Command, copies.Override) (workload.Exit, error)
+	Attach(context.Context, workload.CopyID, workload.Command, copies.ExecOverrides) (workload.Exit, error)
 	RunOneOff(context.Context, copies.OneOff, workload.Command) (workload.Exit, error)
 }
 
-// Usage measures the copies of this host.
-type Usage interface {
+// ResourceUsageMeter measures the copies of this host.
+type ResourceUsageMeter interface {
 	// Measure returns the usage of those copies that run, in the same order.
 	Measure([]copies.CopyReport) []api.CopyUsage
 }
@@ -206,7 +206,7 @@ type Server struct {
 func New(cfg Config) *Server {
 	s := &Server{host: cfg.Mesh.Self.Name, mux: &routeTable{mux: http.NewServeMux()}}
 	s.mux.operators = &operatorAuth{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, links: cfg.Mesh.Links}
-	s.mux.workers = &workerGate{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft}
+	s.mux.workers = &workerAuthorizer{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft}
 	s.access = &accessControl{raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster}
 
 	dispatch := &dispatcher{links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
@@ -216,16 +216,16 @@ func New(cfg Config) *Server {
 		host: cfg.Host, notes: cfg.Notes, reflexes: cfg.Reflexes, assignments: cfg.Assignments, freeze: cfg.Freeze, dispatcher: dispatch,
 	}
 
-	pkgs := s.routePackages(&cfg, dispatch)
-	live := s.routeLivePrograms(&cfg, dispatch, view)
-	s.routeApps(&cfg, dispatch, view, pkgs, live)
-	s.routeMesh(&cfg, dispatch, view, s.routeSecrets(&cfg, dispatch), live)
-	s.routeBackupTargets(&cfg, dispatch)
-	s.routeNotifies(&cfg, dispatch)
-	s.routeHost(&cfg, dispatch)
-	s.routeServices(&cfg, dispatch)
-	s.routeStreams(&cfg, dispatch)
-	s.routeDebug(&cfg, dispatch)
+	pkgs := s.addPackageRoutes(&cfg, dispatch)
+	live := s.addLiveProgramRoutes(&cfg, dispatch, view)
+	s.addAppRoutes(&cfg, dispatch, view, pkgs, live)
+	s.addMeshRoutes(&cfg, dispatch, view, s.addSecretRoutes(&cfg, dispatch), live)
+	s.addBackupTargetRoutes(&cfg, dispatch)
+	s.addNotificationRoutes(&cfg, dispatch)
+	s.addHostRoutes(&cfg, dispatch)
+	s.addServiceRoutes(&cfg, dispatch)
+	s.addStreamRoutes(&cfg, dispatch)
+	s.addDebugRoutes(&cfg, dispatch)
 	return s
 }
 

@@ -37,7 +37,7 @@ const (
 type servicesAPI struct {
 	pool     *gossip.Pool
 	dialer   mesh.Dialer
-	names    Names
+	names    DiscoveryTableSource
 	services Services
 }
 
@@ -45,7 +45,7 @@ type servicesAPI struct {
 func (s *servicesAPI) getNamesTable(r *http.Request, _ []byte) (any, error) {
 	q := r.URL.Query()
 	version, _ := strconv.ParseUint(q.Get("version"), 10, 64) // without a cursor, the answer is the whole table
-	read := names.Read{At: names.Cursor{Journal: q.Get("journal"), Version: version}, Patch: q.Get("patch") == "true"}
+	read := names.ChangesRequest{At: names.Cursor{Journal: q.Get("journal"), Version: version}, Patch: q.Get("patch") == "true"}
 	return s.names.After(r.Context(), read, mesh.ParseWait(q))
 }
 
@@ -116,7 +116,7 @@ func (s *servicesAPI) postProbeOverlayLink(r *http.Request, body []byte) (any, e
 }
 
 // addEndpointReachability sets Endpoint.Reach. It asks the host of each endpoint to have the ports tested from another host.
-func addEndpointReachability(ctx context.Context, pool *gossip.Pool, links *mesh.Links, app string, list []api.Endpoint) {
+func addEndpointReachability(ctx context.Context, pool *gossip.Pool, links *mesh.HostConnections, app string, list []api.Endpoint) {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
 	onHost := map[string][]*api.Endpoint{}
@@ -134,7 +134,7 @@ func addEndpointReachability(ctx context.Context, pool *gossip.Pool, links *mesh
 			defer func() { <-turns }()
 			var found map[string]map[string]api.PortReach
 			why := "the copy has no service address yet"
-			if err := links.To(members[host]).Get(ctx, "/v1/local/endpoints/"+url.PathEscape(app), nil, &found); err != nil {
+			if err := links.ClientForMember(members[host]).Get(ctx, "/v1/local/endpoints/"+url.PathEscape(app), nil, &found); err != nil {
 				why = "host " + host + " does not answer, or is of an earlier release"
 			}
 			for _, e := range endpoints {
@@ -148,9 +148,9 @@ func addEndpointReachability(ctx context.Context, pool *gossip.Pool, links *mesh
 	asking.Wait()
 }
 
-// serviceNotes returns warnings about an app's connectivity, such as a port that listens only on loopback. Each warning
+// connectivityWarnings returns warnings about an app's connectivity, such as a port that listens only on loopback. Each warning
 // appears once, and names the first copy or host that is affected.
-func serviceNotes(state *topology.State, st topology.AppStatus, reports HostReports, alone bool) (notes []string) {
+func connectivityWarnings(state *topology.State, st topology.AppStatus, reports HostReports, singleHostMesh bool) (notes []string) {
 	app, _ := state.App(st.App)
 	refers, now, seen := len(app.Spec.References()) > 0, time.Now(), map[string]bool{}
 	note := func(key, text string) {
@@ -168,7 +168,7 @@ func serviceNotes(state *topology.State, st topology.AppStatus, reports HostRepo
 			note("why "+why, fmt.Sprintf("%s on %s reaches other apps through a forwarder on loopback, because %s: names do not resolve there, and traffic is slower", st.App, c.Host, why))
 		}
 		for _, ready := range r.Services.Ready {
-			if alone && !ready.Own.IsValid() || len(ready.Loopback) == 0 || ready.Copy.String() != c.ID {
+			if singleHostMesh && !ready.Own.IsValid() || len(ready.Loopback) == 0 || ready.Copy.String() != c.ID {
 				continue
 			}
 			for _, port := range slices.Sorted(maps.Keys(ready.Loopback)) {

@@ -25,29 +25,29 @@ const signWait = 5 * time.Second
 // signingAPI serves the signing policy and checks signatures, at the leader.
 type signingAPI struct {
 	self      *mesh.Self
-	raft      *mesh.RaftSlot
+	raft      *mesh.LocalRaftServer
 	artifacts *artifact.Store
-	packages  *packages.Keeper
+	packages  *packages.Manager
 	uploads   chan struct{} // a slot for each running upload or check of a signature
 	log       *slog.Logger
 }
 
 // setSigning commits a change of the policy.
-func (s *signingAPI) setSigning(r *http.Request, c topology.SetSigning, what string) error {
+func (s *signingAPI) setSigning(r *http.Request, c topology.SetSigning, description string) error {
 	if _, err := commit(r, s.raft, topology.Command{SetSigning: &c}); err != nil {
 		return err
 	}
-	s.log.Warn("the policy on signatures of packages was changed", "change", what, "by", requesterOf(r))
+	s.log.Warn("the policy on signatures of packages was changed", "change", description, "by", requesterOf(r))
 	return nil
 }
 
 // getSigning answers with the policy on package signatures.
 func (s *signingAPI) getSigning(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+	state, err := s.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	p := state.Signing()
+	p := state.SigningPolicy()
 	out := api.Signing{Required: p.Required, Keys: []api.SigningKey{}}
 	for _, k := range p.Keys {
 		line := api.SigningKey{Name: k.Name, Key: k.Key}
@@ -65,11 +65,11 @@ func (s *signingAPI) postSigning(r *http.Request, body []byte) (any, error) {
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	what := "make signatures optional"
+	description := "make signatures optional"
 	if req.Required {
-		what = "require signatures"
+		description = "require signatures"
 	}
-	return nil, s.setSigning(r, topology.SetSigning{Require: &req.Required}, what)
+	return nil, s.setSigning(r, topology.SetSigning{Require: &req.Required}, description)
 }
 
 // postSigningKey adds a key to those whose package signatures the mesh trusts.
@@ -91,7 +91,7 @@ func (s *signingAPI) postSigningKey(r *http.Request, body []byte) (any, error) {
 
 // deleteSigningKey removes a trusted signing key. Apps that were admitted with its signature keep running.
 func (s *signingAPI) deleteSigningKey(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+	state, err := s.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (s *signingAPI) deleteSigningKey(r *http.Request, _ []byte) (any, error) {
 	}
 	for _, app := range state.Apps() {
 		for _, key := range app.Signed { // order does not matter
-			if state.Signing().Name(key) == name {
+			if state.SigningPolicy().TrustedKeyName(key) == name {
 				out.Apps = append(out.Apps, app.Spec.Name)
 				break
 			}
@@ -126,11 +126,11 @@ func (s *signingAPI) postSignature(r *http.Request, body []byte) (any, error) {
 		return nil, api.Errorf(api.CodeInvalid, "sign package %s: %v", d.Short(), err)
 	}
 
-	state, err := s.raft.Settled(r.Context())
+	state, err := s.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	key, waiting, err := s.findSigner(r, state.Signing(), sig, d, req.URL)
+	key, waiting, err := s.findSigner(r, state.SigningPolicy(), sig, d, req.URL)
 	if err != nil || waiting.Why != "" {
 		return api.SignatureResponse{Digest: string(d), SignedBy: []string{}, Waiting: waiting.Why, Stuck: waiting.Stuck}, err
 	}
@@ -139,7 +139,7 @@ func (s *signingAPI) postSignature(r *http.Request, body []byte) (any, error) {
 	if _, err := commit(r, s.raft, topology.Command{PutSignature: &put}); err != nil {
 		return nil, err
 	}
-	s.log.Info("package is signed", "package", d.Short(), "key", state.Signing().Name(key))
+	s.log.Info("package is signed", "package", d.Short(), "key", state.SigningPolicy().TrustedKeyName(key))
 	if node := s.raft.Node(); node != nil {
 		state = node.State()
 	}
@@ -148,7 +148,7 @@ func (s *signingAPI) postSignature(r *http.Request, body []byte) (any, error) {
 
 // findSigner returns the trusted key that signed the package. If the check needs the package and this host is still
 // fetching it, findSigner returns the state of the fetch instead.
-func (s *signingAPI) findSigner(r *http.Request, p topology.Signing, sig signature.Signature, d artifact.Digest, url string) (string, packages.State, error) {
+func (s *signingAPI) findSigner(r *http.Request, p topology.SigningPolicy, sig signature.Signature, d artifact.Digest, url string) (string, packages.State, error) {
 	keys := keysMatching(p, sig)
 	if len(keys) == 0 {
 		return "", packages.State{}, api.Errorf(api.CodeRejected, "sign package %s: key %s has made this signature, and this mesh does not trust it (ganglion artifact policy)", d.Short(), sig.KeyID())
@@ -171,9 +171,9 @@ func (s *signingAPI) findSigner(r *http.Request, p topology.Signing, sig signatu
 	defer release()
 
 	for _, k := range keys {
-		c := packages.NewContent(s.artifacts, d)
+		c := packages.NewVerifyingReader(s.artifacts, d)
 		err = sig.Check(k, string(d), c.Open)
-		if (err == nil || errors.Is(err, signature.ErrBad)) && !c.Whole() {
+		if (err == nil || errors.Is(err, signature.ErrBad)) && !c.MatchesDigest() {
 			err = fmt.Errorf("%w: on host %s", artifact.ErrCorrupt, s.self.Name)
 		}
 		if err == nil {
@@ -189,7 +189,7 @@ func (s *signingAPI) findSigner(r *http.Request, p topology.Signing, sig signatu
 
 // keysMatching returns the trusted keys with the signature's key id. A minisign id proves nothing,
 // and two keys may share one.
-func keysMatching(p topology.Signing, sig signature.Signature) (list []signature.Key) {
+func keysMatching(p topology.SigningPolicy, sig signature.Signature) (list []signature.Key) {
 	for _, k := range p.Keys {
 		if key, err := signature.ParseKey(k.Key); err == nil && key.ID() == sig.KeyID() {
 			list = append(list, key)
@@ -208,7 +208,7 @@ func (s *signingAPI) fetchPackageToVerify(ctx context.Context, d artifact.Digest
 	}
 	for {
 		changed := s.packages.Changed()
-		st := s.packages.Store(run)
+		st := s.packages.EnsureDownloaded(run)
 		if st.Ready || st.Failed || st.Stuck || ctx.Err() != nil {
 			return st
 		}
@@ -220,7 +220,7 @@ func (s *signingAPI) fetchPackageToVerify(ctx context.Context, d artifact.Digest
 }
 
 // meshSigning summarises the policy for api.Mesh.
-func meshSigning(p topology.Signing) *api.MeshSigning {
+func meshSigning(p topology.SigningPolicy) *api.MeshSigning {
 	if len(p.Keys) == 0 {
 		return nil
 	}

@@ -22,8 +22,8 @@ const headerCursor = api.HeaderCursor
 // maxStatusWait bounds how long a blocking status read is held.
 const maxStatusWait = 25 * time.Second
 
-// valueWithCursor is an answer together with the cursor for the next blocking read.
-type valueWithCursor struct {
+// longPollResponse is an answer together with the cursor for the next blocking read.
+type longPollResponse struct {
 	value  any
 	cursor string
 }
@@ -32,8 +32,8 @@ type valueWithCursor struct {
 type statusAPI struct {
 	self    *mesh.Self
 	pool    *gossip.Pool
-	links   *mesh.Links
-	raft    *mesh.RaftSlot
+	links   *mesh.HostConnections
+	raft    *mesh.LocalRaftServer
 	leader  Leader
 	reports HostReports
 	view    *leaderView
@@ -51,29 +51,29 @@ func (s *statusAPI) getStatus(r *http.Request, _ []byte) (any, error) {
 	cursor := s.cursor()
 
 	if app := q.Get("app"); app != "" {
-		if err := checkCoveredByRights(r, "read the status of", app); err != nil && !s.isDeletedFromOwnSet(r, app) {
+		if err := checkCoveredByRights(r, "read the status of", app); err != nil && !s.isDeletedFromCallersProject(r, app) {
 			return nil, err
 		}
 		st, err := s.appStatus(r, app)
 		if _, ok := workerOf(r); ok {
 			return statusForWorker(st), err
 		}
-		return valueWithCursor{st, cursor}, err
+		return longPollResponse{st, cursor}, err
 	}
 
 	all, err := s.statuses(r)
 	hidden := func(st topology.AppStatus) bool {
-		return !rightsOf(r).Covers(st.App) && !s.isDeletedFromOwnSet(r, st.App)
+		return !rightsOf(r).Covers(st.App) && !s.isDeletedFromCallersProject(r, st.App)
 	}
-	return valueWithCursor{slices.DeleteFunc(slices.Clone(all), hidden), cursor}, err
+	return longPollResponse{slices.DeleteFunc(slices.Clone(all), hidden), cursor}, err
 }
 
-// isDeletedFromOwnSet reports whether an app has been deleted from the project that the caller's token is for. The
+// isDeletedFromCallersProject reports whether an app has been deleted from the project that the caller's token is for. The
 // declaration is gone, so it goes by the app's name prefix. The caller may still read such an app's status, to see when its
 // copies have stopped.
-func (s *statusAPI) isDeletedFromOwnSet(r *http.Request, app string) bool {
+func (s *statusAPI) isDeletedFromCallersProject(r *http.Request, app string) bool {
 	set, node := rightsOf(r).Set, s.raft.Node()
-	if set == "" || node == nil || !isNamedAfter(set, app) {
+	if set == "" || node == nil || !hasProjectPrefix(set, app) {
 		return false
 	}
 	_, exists := node.State().App(app)
@@ -91,7 +91,7 @@ func (s *statusAPI) cursor() string {
 
 // awaitChange blocks until the status may have changed since the response that had the given cursor, but at most
 // maxStatusWait.
-func (s *statusAPI) awaitChange(ctx context.Context, after string) {
+func (s *statusAPI) awaitChange(ctx context.Context, lastCursor string) {
 	ctx, cancel := context.WithTimeout(ctx, maxStatusWait)
 	defer cancel()
 	for ctx.Err() == nil {
@@ -101,7 +101,7 @@ func (s *statusAPI) awaitChange(ctx context.Context, after string) {
 			return
 		}
 		moved, revision := node.Leadership(), node.State().Revision()
-		if !node.Status().Leader || s.cursor() != after {
+		if !node.Status().Leader || s.cursor() != lastCursor {
 			return
 		}
 		select {
@@ -116,7 +116,7 @@ func (s *statusAPI) awaitChange(ctx context.Context, after string) {
 
 // statuses returns the status of every app from a linearizable read.
 func (s *statusAPI) statuses(r *http.Request) ([]topology.AppStatus, error) {
-	state, err := s.raft.Settled(r.Context())
+	state, err := s.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -127,15 +127,15 @@ func (s *statusAPI) listStatuses(r *http.Request, state *topology.State) []topol
 	obs := s.leader.Observations(state)
 	all := planner.Status(state, obs)
 	appStatuses(all).addIngressReports(state, obs, s.reports)
-	appStatuses(all).addUnreachableFrom(state, s.reports)
+	appStatuses(all).addHostsThatCannotReachApp(state, s.reports)
 	for i := range all {
 		s.addHostAddrsAndNotes(all[i].Copies)
-		setCopyIDsFromReasons(&all[i])
+		identifyFailingCopies(&all[i])
 		s.addAppCertificateExpiry(r.Context(), state, all[i])
-		setUnselectedSince(all[i], obs, s.reports)
+		setRoleVacantSince(all[i], obs, s.reports)
 		all[i].Live = s.live.liveStatusOfApp(r, state, all[i].App)
 		all[i].Undeclared = s.view.dataOutsideVolumes(state, all[i].App)
-		all[i].Notes = append(all[i].Notes, serviceNotes(state, all[i], s.reports, len(obs.Hosts) == 1)...)
+		all[i].Notes = append(all[i].Notes, connectivityWarnings(state, all[i], s.reports, len(obs.Hosts) == 1)...)
 	}
 	return append(all, s.deletedAppStatuses(state, obs)...)
 }
@@ -160,7 +160,7 @@ func (s *statusAPI) deletedAppStatuses(state *topology.State, obs topology.Obser
 	byApp := map[string]*topology.AppStatus{}
 	var order []string
 	for _, h := range state.Hosts() {
-		if ho := obs.Hosts[h.Name]; !ho.Alive && !mesh.Reports(ho.ReportAge) {
+		if ho := obs.Hosts[h.Name]; !ho.Alive && !mesh.IsReportRecent(ho.ReportAge) {
 			continue // a lost host's last report must not keep an app listed
 		}
 		for key, c := range obs.Hosts[h.Name].Copies {
@@ -186,9 +186,9 @@ func (s *statusAPI) deletedAppStatuses(state *topology.State, obs topology.Obser
 	return out
 }
 
-// setCopyIDsFromReasons sets FailedCopy and WhyCopy, the copies that a status's reasons are about. The state stores a failure
-// only as the text of topology.CopyReason. The leader parses that text, so that no client depends on its wording.
-func setCopyIDsFromReasons(st *topology.AppStatus) {
+// identifyFailingCopies sets FailedCopy and WhyCopy, the copies that a status's reasons are about. The state stores a failure
+// only as the text of topology.FormatCopyProblem. The leader parses that text, so that no client depends on its wording.
+func identifyFailingCopies(st *topology.AppStatus) {
 	key := topology.CopyKey{App: st.App}
 	if _, err := fmt.Sscanf(st.Rollout.Reason, st.App+"/%d", &key.N); err == nil {
 		st.FailedCopy = key.String()
@@ -196,7 +196,7 @@ func setCopyIDsFromReasons(st *topology.AppStatus) {
 
 	for _, cp := range st.Copies {
 		cause, _, _ := strings.Cut(cp.Why, " (") // cut off the retry count, which may differ from the one in st.Why
-		if cause != "" && strings.HasPrefix(st.Why, topology.CopyReason(cp.ID, cp.Host, cause)) {
+		if cause != "" && strings.HasPrefix(st.Why, topology.FormatCopyProblem(cp.ID, cp.Host, cause)) {
 			st.WhyCopy = cp.ID
 		}
 	}
@@ -208,7 +208,7 @@ func (s *statusAPI) addHostAddrsAndNotes(copies []topology.CopyStatus) {
 	for i, c := range copies {
 		if r, ok := s.reports.Of(c.Host, now).LastKnown(); ok {
 			copies[i].SetHostAddr(r.Addr)
-			copies[i].HostNote = mesh.JoinNotes(r.Notes)
+			copies[i].HostNote = mesh.JoinWarnings(r.Notes)
 		}
 	}
 }

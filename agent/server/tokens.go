@@ -23,10 +23,10 @@ const (
 )
 
 // tokensAPI makes, lists and revokes tokens, at the leader.
-type tokensAPI struct{ raft *mesh.RaftSlot }
+type tokensAPI struct{ raft *mesh.LocalRaftServer }
 
 // postToken makes a token. The mesh keeps only the hash of its secret.
-func (s *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
+func (ta *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 	var req api.TokenRequest
 	if len(body) > 0 {
 		if err := Decode(body, &req); err != nil {
@@ -37,7 +37,7 @@ func (s *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 		return nil, api.Errorf(api.CodeDenied, "create token for an operator: only local root may, no host by itself")
 	}
 
-	state, err := s.raft.Settled(r.Context())
+	state, err := ta.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func (s *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 	// Drop the idempotency key. A retried request generates a new secret, but Raft would skip its command as a duplicate.
 	// The client would then get a token that was never stored.
 	r.Header.Del(api.HeaderRequest)
-	if _, err := commit(r, s.raft, topology.Command{PutToken: &put}); err != nil {
+	if _, err := commit(r, ta.raft, topology.Command{PutToken: &put}); err != nil {
 		return nil, err
 	}
 	return made, nil
@@ -79,7 +79,7 @@ func NewToken(state *topology.State, req api.TokenRequest, now time.Time) (api.T
 	made := api.Token{Token: t.String(), Role: t.Role, ID: t.ID}
 	put := topology.PutToken{ID: t.ID, Role: t.Role, Hash: t.Hash()}
 	plain := req.Role == trust.RoleAgent && (req.TTL == "" || req.TTL == api.TTLNever) && req.Uses == 0 && req.Host == ""
-	if !plain || state.Level() >= topology.AccessLevel {
+	if !plain || state.FeatureLevel() >= topology.AccessLevel {
 		put.Terms, put.Ended, made.Expires = &terms, topology.EndedTokens(state, now), timeFromUnixMilli(terms.Expires)
 	}
 	return made, put, nil
@@ -120,8 +120,8 @@ func timeFromUnixMilli(unixMilli int64) *time.Time {
 }
 
 // getTokens lists the tokens, the oldest first.
-func (s *tokensAPI) getTokens(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+func (ta *tokensAPI) getTokens(r *http.Request, _ []byte) (any, error) {
+	state, err := ta.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +148,7 @@ func tokenInfo(t topology.PutToken, now time.Time) api.TokenInfo {
 	switch {
 	case t.Expired(now):
 		info.State = api.TokenExpired
-	case t.UsedUp() && !t.OfOperator():
+	case t.UsedUp() && !t.IsOperatorToken():
 		info.State = api.TokenUsedUp
 	}
 	return info
@@ -166,8 +166,8 @@ func tokensCreatedOnHost(state *topology.State, host string, now time.Time) (lis
 }
 
 // deleteToken revokes a token, and returns its last state.
-func (s *tokensAPI) deleteToken(r *http.Request, _ []byte) (any, error) {
-	state, err := s.raft.Settled(r.Context())
+func (ta *tokensAPI) deleteToken(r *http.Request, _ []byte) (any, error) {
+	state, err := ta.raft.LinearizableState(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -179,7 +179,7 @@ func (s *tokensAPI) deleteToken(r *http.Request, _ []byte) (any, error) {
 	if !ok {
 		return nil, api.Errorf(api.CodeNotFound, "revoke token %s: mesh %s has no such token (ganglion token list)", id, state.MeshName())
 	}
-	if _, err := commit(r, s.raft, topology.Command{DropToken: &topology.DropToken{ID: id}}); err != nil {
+	if _, err := commit(r, ta.raft, topology.Command{DropToken: &topology.DropToken{ID: id}}); err != nil {
 		return nil, err
 	}
 	return tokenInfo(t, time.Now()), nil
@@ -200,12 +200,12 @@ func verifyPresentedToken(state *topology.State, req trust.JoinRequest, now time
 
 // login exchanges an operator's token for a client certificate that names the token. The answer contains neither the
 // gossip key nor the addresses of members.
-func login(r *http.Request, raft *mesh.RaftSlot, state *topology.State, t topology.PutToken, csr []byte) (any, error) {
+func login(r *http.Request, raft *mesh.LocalRaftServer, state *topology.State, t topology.PutToken, csr []byte) (any, error) {
 	key, err := mesh.CSRID(csr)
 	if err != nil {
 		return nil, api.Errorf(api.CodeInvalid, "%v", err)
 	}
-	if why := t.Refuses("", key); why != "" {
+	if why := t.WhyNotValidFor("", key); why != "" {
 		return nil, api.Errorf(api.CodeDenied, "%s", why)
 	}
 

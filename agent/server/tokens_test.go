@@ -26,7 +26,7 @@ func TestNewTokenBelowAccessLevel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	state, res := topology.New().Apply(1, topology.Command{Found: &topology.Found{MeshID: "id", Name: "test", CACert: authority.CertPEM, CAKey: authority.KeyPEM, GossipKey: []byte("key")}})
+	state, res := topology.New().Apply(1, topology.Command{Found: &topology.InitializeMesh{MeshID: "id", Name: "test", CACert: authority.CertPEM, CAKey: authority.KeyPEM, GossipKey: []byte("key")}})
 	if res.Err != nil {
 		t.Fatal(res.Err)
 	}
@@ -39,7 +39,7 @@ func TestNewTokenBelowAccessLevel(t *testing.T) {
 		{api.TokenRequest{Role: "operator", Can: "read", TTL: "never"}, false},
 	} {
 		made, put, err := NewToken(state, c.req, time.Now())
-		above := topology.ThisRelease().Fits(topology.Command{PutToken: &put}, 0)
+		above := topology.ThisRelease().CheckCommand(topology.Command{PutToken: &put}, 0)
 		if err != nil || c.fits != (above == nil) || c.fits && made.Expires != nil {
 			t.Errorf("%+v: %v; expires %v; level: %v", c.req, err, made.Expires, above)
 		}
@@ -101,7 +101,7 @@ func TestReflexesThatStayInTheirApp(t *testing.T) {
 		{"host", "restart", "web", false}, {"app:*", "stop", "", false}, {"app:web2", "stop", "", false}, {"unit:web", "restart", "", false},
 		{"", "restart", "sshd.service", false}, {"", "run", "/bin/true", false}, {"", "drain_self", "", false}, {"", "later", "", false},
 	} {
-		if got := topology.StaysInApp(intent.Reflex{Scope: c.scope, Act: []intent.Action{{Op: c.op, Target: c.target}}}, "web"); got != c.stays {
+		if got := topology.RuleAffectsOnlyApp(intent.Reflex{Scope: c.scope, Act: []intent.Action{{Op: c.op, Target: c.target}}}, "web"); got != c.stays {
 			t.Errorf("%+v: %v", c, got)
 		}
 	}

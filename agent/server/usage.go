@@ -23,36 +23,36 @@ const (
 type usageAPI struct {
 	self    *mesh.Self
 	pool    *gossip.Pool
-	links   *mesh.Links
+	links   *mesh.HostConnections
 	copies  Copies
-	usage   Usage
+	usage   ResourceUsageMeter
 	traffic func(context.Context) ([]api.Traffic, error)
 }
 
-func (s *usageAPI) localUsage(ctx context.Context) api.HostUsage {
-	traffic, _ := s.traffic(ctx) // an ingress that does not answer is reported in the status instead
-	return api.HostUsage{Host: s.self.Name, Copies: s.usage.Measure(s.copies.Reports()), Traffic: traffic}
+func (ua *usageAPI) localUsage(ctx context.Context) api.HostUsage {
+	traffic, _ := ua.traffic(ctx) // an ingress that does not answer is reported in the status instead
+	return api.HostUsage{Host: ua.self.Name, Copies: ua.usage.Measure(ua.copies.Reports()), Traffic: traffic}
 }
 
 // getLocalUsage measures the copies of this host.
-func (s *usageAPI) getLocalUsage(r *http.Request, _ []byte) (any, error) {
-	return visibleUsage(r, s.localUsage(r.Context())), nil
+func (ua *usageAPI) getLocalUsage(r *http.Request, _ []byte) (any, error) {
+	return visibleUsage(r, ua.localUsage(r.Context())), nil
 }
 
 // getUsage collects the usage of copies from every host that gossip sees alive.
-func (s *usageAPI) getUsage(w http.ResponseWriter, r *http.Request) {
-	others := slices.DeleteFunc(slices.Clone(s.pool.Members()), func(m gossip.Member) bool {
-		return m.Status != gossip.StatusAlive || m.Name == s.self.Name
+func (ua *usageAPI) getUsage(w http.ResponseWriter, r *http.Request) {
+	others := slices.DeleteFunc(slices.Clone(ua.pool.Members()), func(m gossip.Member) bool {
+		return m.Status != gossip.StatusAlive || m.Name == ua.self.Name
 	})
 	all, missing := gatherUsage(r.Context(), others, func(ctx context.Context, m gossip.Member) (u api.HostUsage, err error) {
-		err = s.links.To(m).Get(ctx, "/v1/local/usage", nil, &u)
+		err = ua.links.ClientForMember(m).Get(ctx, "/v1/local/usage", nil, &u)
 		return u, err
 	})
 
 	for _, host := range missing {
 		w.Header().Add(api.HeaderMissing, host)
 	}
-	all = append(all, s.localUsage(r.Context()))
+	all = append(all, ua.localUsage(r.Context()))
 	for i, u := range all {
 		all[i] = visibleUsage(r, u)
 	}

@@ -21,21 +21,21 @@ import (
 type leaderView struct {
 	self    *mesh.Self
 	pool    *gossip.Pool
-	raft    *mesh.RaftSlot
+	raft    *mesh.LocalRaftServer
 	leader  Leader
 	reports HostReports
 }
 
 // observedState returns the current state with the leader's observations of the hosts. A new leader first waits for the
 // hosts' reports, because the hosts would otherwise look lost.
-func (s *leaderView) observedState(ctx context.Context) (*topology.State, topology.Observations, error) {
+func (v *leaderView) observedState(ctx context.Context) (*topology.State, topology.Observations, error) {
 	for {
-		changed := s.reports.News()
-		state, err := s.raft.Settled(ctx)
+		changed := v.reports.News()
+		state, err := v.raft.LinearizableState(ctx)
 		if err != nil {
 			return nil, topology.Observations{}, err
 		}
-		obs := s.leader.Observations(state)
+		obs := v.leader.Observations(state)
 		obs.Freeze = topology.Freeze{} // "ganglion freeze" pauses only automatic actions, not what users plan or request
 		if obs.Settled {
 			return state, obs, nil
@@ -50,7 +50,7 @@ func (s *leaderView) observedState(ctx context.Context) (*topology.State, topolo
 }
 
 // voterNames lists the hosts that vote.
-func (s *leaderView) voterNames() []string { return votersOf(s.raftServers()) }
+func (v *leaderView) voterNames() []string { return votersOf(v.raftServers()) }
 
 func votersOf(servers []api.Peer) (names []string) {
 	for _, p := range servers {
@@ -62,20 +62,20 @@ func votersOf(servers []api.Peer) (names []string) {
 }
 
 // raftServers lists the Raft servers, with the names of their hosts.
-func (s *leaderView) raftServers() []api.Peer {
-	node := s.raft.Node()
+func (v *leaderView) raftServers() []api.Peer {
+	node := v.raft.Node()
 	if node == nil {
 		return []api.Peer{}
 	}
 	hostOf := map[string]string{} // by Raft server id, or by host id if a broken disk has stopped the host's server
-	for _, m := range s.pool.Members() {
+	for _, m := range v.pool.Members() {
 		if id := m.Tags[mesh.TagRaftID]; id != "" {
 			hostOf[id] = m.Name
 		} else if id := m.Tags[mesh.TagHostID]; id != "" && m.Tags[mesh.TagCordon] != "" {
 			hostOf[id] = m.Name
 		}
 	}
-	hostOf[node.ServerID()] = s.self.Name
+	hostOf[node.ServerID()] = v.self.Name
 
 	out := []api.Peer{}
 	for _, p := range node.Status().Peers {
@@ -89,7 +89,7 @@ func (s *leaderView) raftServers() []api.Peer {
 }
 
 // dataOfRemovedApps lists, for each host, the data of the apps that the given changes would delete.
-func (s *leaderView) dataOfRemovedApps(state *topology.State, changes []intent.Change) (out []topology.AppData) {
+func (v *leaderView) dataOfRemovedApps(state *topology.State, changes []intent.Change) (out []topology.AppData) {
 	gone := func(d topology.AppData) bool {
 		return slices.ContainsFunc(changes, func(c intent.Change) bool {
 			return c.Op == intent.OpRemove && c.Kind == intent.ChangeApp && c.Name == d.App
@@ -101,7 +101,7 @@ func (s *leaderView) dataOfRemovedApps(state *topology.State, changes []intent.C
 
 	now := time.Now()
 	for _, h := range state.Hosts() {
-		for _, d := range s.appDataOnHost(state, h, now) {
+		for _, d := range v.appDataOnHost(state, h, now) {
 			if gone(d) {
 				out = append(out, d)
 			}
@@ -112,8 +112,8 @@ func (s *leaderView) dataOfRemovedApps(state *topology.State, changes []intent.C
 
 // appDataOnHost lists the data of apps on a host. It includes volumes that the host has not
 // reported, because they are new or the host is off.
-func (s *leaderView) appDataOnHost(state *topology.State, h topology.Host, now time.Time) []topology.AppData {
-	out := s.reportedData(state, h, now)
+func (v *leaderView) appDataOnHost(state *topology.State, h topology.Host, now time.Time) []topology.AppData {
+	out := v.appDataFromHostReport(state, h, now)
 	for _, a := range state.Apps() {
 		if !a.KeepsData() {
 			continue
@@ -127,10 +127,10 @@ func (s *leaderView) appDataOnHost(state *topology.State, h topology.Host, now t
 	return out
 }
 
-// reportedData lists the data of apps on a host, from its last report. For an agent that reports no
+// appDataFromHostReport lists the data of apps on a host, from its last report. For an agent that reports no
 // sizes, it lists the apps that have copies there.
-func (s *leaderView) reportedData(state *topology.State, h topology.Host, now time.Time) (out []topology.AppData) {
-	r, ok := s.reports.Of(h.Name, now).LastKnown()
+func (v *leaderView) appDataFromHostReport(state *topology.State, h topology.Host, now time.Time) (out []topology.AppData) {
+	r, ok := v.reports.Of(h.Name, now).LastKnown()
 	if !ok || r.HostID != h.ID {
 		return nil
 	}
@@ -158,7 +158,7 @@ func (s *leaderView) reportedData(state *topology.State, h topology.Host, now ti
 
 // dataOutsideVolumes finds data that an app has written outside its volumes, and that would be lost if a copy moved. It
 // looks for modified config files, a large container layer, and a large STATE_DIR in an app that has no volumes.
-func (s *leaderView) dataOutsideVolumes(state *topology.State, app string) (out []topology.AppData) {
+func (v *leaderView) dataOutsideVolumes(state *topology.State, app string) (out []topology.AppData) {
 	a, ok := state.App(app)
 	stays := a.KeepsData() || a.Spec.PerHost
 	if !ok || stays && a.Spec.Run.Image == "" && len(a.Spec.Files) == 0 {
@@ -167,7 +167,7 @@ func (s *leaderView) dataOutsideVolumes(state *topology.State, app string) (out 
 
 	now, seen := time.Now(), map[string]bool{}
 	for _, p := range state.PlacementsOf(app) {
-		r, ok := s.reports.Of(p.Host, now).LastKnown()
+		r, ok := v.reports.Of(p.Host, now).LastKnown()
 		if !ok || seen[p.Host] {
 			continue
 		}
@@ -189,7 +189,7 @@ func (s *leaderView) dataOutsideVolumes(state *topology.State, app string) (out 
 
 // dataLeftByPlan lists the data outside of volumes that a planned change puts at risk. It covers the copies that would move
 // and the apps that would be updated. An app's STATE_DIR is not listed for an update that changes its volumes.
-func (s *leaderView) dataLeftByPlan(state *topology.State, p topology.Preview) (out []topology.AppData) {
+func (v *leaderView) dataLeftByPlan(state *topology.State, p topology.Preview) (out []topology.AppData) {
 	moves := p.Moves
 	if p.IfRemoved != nil {
 		moves = slices.Concat(moves, p.IfRemoved.Moves)
@@ -201,7 +201,7 @@ func (s *leaderView) dataLeftByPlan(state *topology.State, p topology.Preview) (
 		if c.Kind != intent.ChangeApp || c.Op != intent.OpChange {
 			continue
 		}
-		for _, d := range s.dataOutsideVolumes(state, c.Name) {
+		for _, d := range v.dataOutsideVolumes(state, c.Name) {
 			if !addsVolume || d.Scratch+d.File != "" {
 				seen[d] = true
 				out = append(out, d)
@@ -210,7 +210,7 @@ func (s *leaderView) dataLeftByPlan(state *topology.State, p topology.Preview) (
 	}
 
 	for _, m := range moves {
-		for _, d := range s.dataOutsideVolumes(state, m.Copy.App) {
+		for _, d := range v.dataOutsideVolumes(state, m.Copy.App) {
 			if d.Host == m.From && !seen[d] {
 				seen[d] = true
 				out = append(out, d)

@@ -27,21 +27,21 @@ func workerOf(r *http.Request) (name string, ok bool) {
 	return c.worker()
 }
 
-// workerGate authorizes the requests that workers send, and the requests at the local socket of a worker.
-type workerGate struct {
+// workerAuthorizer authorizes the requests that workers send, and the requests at the local socket of a worker.
+type workerAuthorizer struct {
 	self *mesh.Self
-	raft *mesh.RaftSlot
+	raft *mesh.LocalRaftServer
 }
 
 // admits reports whether the named worker may call a route.
-func (g *workerGate) admits(pattern, name string, r *http.Request) bool {
+func (a *workerAuthorizer) admits(pattern, name string, r *http.Request) bool {
 	// These routes are safe for any worker, because their handlers serve only the caller's own affairs, such as a data
 	// transfer that the leader has assigned to it.
 	switch pattern {
 	case "POST /v1/local/data/{id}/{what}", "POST /v1/local/mirrors/{app}/{id}", "POST /v1/try", "POST /v1/try/link", "POST /v1/duplicate":
 		return true
 	}
-	if g.self.Worker() && name != g.self.Name { // a worker must not forward another worker's request, which would count as its own
+	if a.self.Worker() && name != a.self.Name { // a worker must not forward another worker's request, which would count as its own
 		return false
 	}
 	switch pattern {
@@ -59,15 +59,15 @@ func (g *workerGate) admits(pattern, name string, r *http.Request) bool {
 	case "POST /v1/hosts/{host}/drain": // a worker may drain itself in order to leave the mesh
 		return r.PathValue("host") == name
 	case "GET /v1/artifacts/{digest}", "GET /v1/local/artifacts/{digest}":
-		node := g.raft.Node()
+		node := a.raft.Node()
 		return node != nil && node.State().AssignmentsOf(name).NeedsPackage(r.PathValue("digest"))
 	}
 	return false
 }
 
 // checkWorker returns an error if the named worker may not call the route.
-func (g *workerGate) checkWorker(pattern, name string, r *http.Request) error {
-	if g.admits(pattern, name, r) {
+func (a *workerAuthorizer) checkWorker(pattern, name string, r *http.Request) error {
+	if a.admits(pattern, name, r) {
 		return nil
 	}
 	return api.Errorf(api.CodeDenied, "%s: host %s is a worker, and may only run its copies", describeRequest(r), name)
@@ -75,13 +75,13 @@ func (g *workerGate) checkWorker(pattern, name string, r *http.Request) error {
 
 // checkSocketRequest rejects a command entered on a worker if serving it would involve other hosts. They would deny the
 // worker's request anyway, but with a less helpful error.
-func (g *workerGate) checkSocketRequest(pattern string) error {
+func (a *workerAuthorizer) checkSocketRequest(pattern string) error {
 	local := []string{"GET /v1/version", "GET /v1/hosts", "GET /v1/prometheus", "GET /v1/debug", "GET /v1/debug/{host}", "POST /v1/init", "POST /v1/join", "POST /v1/leave"}
-	if !g.self.Worker() || strings.Contains(pattern, " /v1/local/") || slices.Contains(local, pattern) {
+	if !a.self.Worker() || strings.Contains(pattern, " /v1/local/") || slices.Contains(local, pattern) {
 		return nil
 	}
 	return api.Errorf(api.CodeDenied, "host %s is a worker, and may only run its copies; run this command on a host that is no worker, or use ganglion login. "+
-		"Here, status, logs, stop, start and restart work with --local", g.self.Name)
+		"Here, status, logs, stop, start and restart work with --local", a.self.Name)
 }
 
 // visibleHosts returns the hosts that the caller of r may see. A worker sees only itself.
@@ -91,9 +91,9 @@ func visibleHosts(r *http.Request, hosts []api.Host) []api.Host {
 }
 
 // markedAsWorker marks an entry in the list of hosts as a worker.
-func markedAsWorker(line api.Host) api.Host {
-	line.Role, line.Worker, line.NeverVoter = trust.RoleWorker, true, true
-	return line
+func markedAsWorker(host api.Host) api.Host {
+	host.Role, host.Worker, host.NeverVoter = trust.RoleWorker, true, true
+	return host
 }
 
 // statusForWorker reduces an app's status to the locations of its data, which a worker needs to remove the app's
@@ -106,9 +106,9 @@ func statusForWorker(st topology.AppStatus) topology.AppStatus {
 	return out
 }
 
-// isCredibleEvent reports whether to trust an event received from a member. Workers are less trusted, so their events are
+// memberMaySendEvent reports whether to trust an event received from a member. Workers are less trusted, so their events are
 // accepted only if they are of a kind that the worker itself could have emitted, and not, for example, a leader's decision.
-func isCredibleEvent(m gossip.Member, e events.Event) bool {
+func memberMaySendEvent(m gossip.Member, e events.Event) bool {
 	return !mesh.IsWorker(m) || events.WorkerRecords(m.Name, e)
 }
 

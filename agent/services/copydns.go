@@ -26,40 +26,40 @@ const (
 	copyReportTimeout = 2 * time.Second
 )
 
-// updateNeighbourNames computes the names by which apps in one network find each other, stores them in s.sets, and passes
+// updateCopyHostsEntries computes the names by which apps in one network find each other, stores them in s.sets, and passes
 // them to the workload driver if they have changed. It runs before snapshot s is published, so a copy that waited for that
 // snapshot starts with its names in place.
-func (k *Keeper) updateNeighbourNames(before, s *snapshot) {
+func (m *Manager) updateCopyHostsEntries(previous, s *servicesSnapshot) {
 	if s.view.Network == nil {
 		return
 	}
-	if s.sets = resolver.NewSets(k.namePublisher.zone, s.table, s.view); !s.sets.Equal(before.sets) {
-		k.cfg.SetNeighbours(s.sets.Neighbours)
+	if s.nameIndex = resolver.NewAppNameIndex(m.namePublisher.zone, s.table, s.view); !s.nameIndex.Equal(previous.nameIndex) {
+		m.cfg.SetNeighbours(s.nameIndex.HostsFileEntries)
 	}
 }
 
-// copyDNS runs the DNS server of the copies with a network of their own. It belongs to one goroutine.
-type copyDNS struct {
-	keeper        *Keeper
-	sources       dnsClientIndex
-	server        *resolver.CopyServer // nil: not listening
-	self          names.Peer           // this host in the overlay network; the server listens on its gateway address
-	replaced      int                  // how often the nftables table had been replaced at the last heartbeat
-	lastHeartbeat time.Time
+// dnsServerForCopies runs the DNS server of the copies with a network of their own. It belongs to one goroutine.
+type dnsServerForCopies struct {
+	manager           *Manager
+	sources           dnsClientIndex
+	server            *resolver.WorkloadDNSServer // nil: not listening
+	self              names.Peer                  // this host in the overlay network; the server listens on its gateway address
+	tableReplacements int                         // how often the nftables table had been replaced at the last heartbeat
+	lastHeartbeat     time.Time
 }
 
 // serveCopyDNS runs the copies' DNS server until ctx ends, and updates its records whenever the services change. Once it has
 // stopped, the kernel sends the copies' queries to the host's name server.
-func (k *Keeper) serveCopyDNS(ctx context.Context) {
-	c := &copyDNS{keeper: k, sources: dnsClientIndex{copies: k.cfg.Copies}}
+func (m *Manager) serveCopyDNS(ctx context.Context) {
+	c := &dnsServerForCopies{manager: m, sources: dnsClientIndex{copies: m.cfg.Copies}}
 	defer c.stop()
 	for {
-		s, changed := k.cfg.Directory.watch()
+		s, changed := m.cfg.Directory.watch()
 		note := ""
 		if err := c.applySnapshot(ctx, s); err != nil {
 			note = "copies with a network of their own find apps only in /etc/hosts: " + err.Error()
 		}
-		k.cfg.Notes.Set(health.HostNetwork, "names of copies", note)
+		m.cfg.Notes.Set(health.HostNetwork, "names of copies", note)
 		var renew <-chan time.Time
 		if c.server != nil {
 			renew = time.After(dnsHeartbeatInterval - time.Since(c.lastHeartbeat))
@@ -73,7 +73,7 @@ func (k *Keeper) serveCopyDNS(ctx context.Context) {
 	}
 }
 
-func (c *copyDNS) applySnapshot(ctx context.Context, s *snapshot) (err error) {
+func (c *dnsServerForCopies) applySnapshot(ctx context.Context, s *servicesSnapshot) (err error) {
 	if s.view.Self.Block != c.self.Block || s.mode != api.ServicesKernel {
 		c.stop()
 	}
@@ -81,44 +81,44 @@ func (c *copyDNS) applySnapshot(ctx context.Context, s *snapshot) (err error) {
 		return nil
 	}
 
-	zone := resolver.Zone{Name: c.keeper.namePublisher.zone, View: s.view, Hosts: s.hosts}
+	zone := resolver.Zone{Name: c.manager.namePublisher.zone, View: s.view, Hosts: s.hosts}
 	if c.server == nil {
 		c.self, c.lastHeartbeat = s.view.Self, time.Time{}
-		c.server, err = resolver.ListenForCopies(ctx, resolver.CopyConfig{
-			Addr: netip.AddrPortFrom(c.self.Gateway(), netns.DNSPort), Block: c.self.Block, AppAt: c.sources.appAt, DialFrom: c.sources.dialFrom, Upstream: c.keeper.provider.upstream,
-		}, zone, s.sets)
+		c.server, err = resolver.ListenForCopies(ctx, resolver.WorkloadDNSConfig{
+			Addr: netip.AddrPortFrom(c.self.Gateway(), netns.DNSPort), Block: c.self.Block, AppAt: c.sources.appAt, DialFrom: c.sources.dialFrom, Upstream: c.manager.dataPlane.upstream,
+		}, zone, s.nameIndex)
 		if err != nil {
 			return err
 		}
 	}
-	c.server.Set(zone, s.sets)
+	c.server.SetRecords(zone, s.nameIndex)
 
 	// The kernel sends queries to this server only while the server sends heartbeats. After a gap in the heartbeats, end the
 	// flows that went to the fallback name server, so that their clients return to this server.
 	since := time.Since(c.lastHeartbeat)
-	lapsed := since >= kernel.DNSLapse || s.replaced != c.replaced
+	lapsed := since >= kernel.DNSLapse || s.replaced != c.tableReplacements
 	if lapsed || since >= dnsHeartbeatInterval {
-		c.server.Signal([]byte(kernel.DNSAlive))
-		c.lastHeartbeat, c.replaced = time.Now(), s.replaced
+		c.server.SendHeartbeat([]byte(kernel.DNSAlive))
+		c.lastHeartbeat, c.tableReplacements = time.Now(), s.replaced
 	}
 	if lapsed {
-		c.endFlows(false)
+		c.flushDNSConntrack(false)
 	}
 	return nil
 }
 
-func (c *copyDNS) stop() {
+func (c *dnsServerForCopies) stop() {
 	if c.server != nil {
-		c.server.Signal([]byte(kernel.DNSGone))
+		c.server.SendHeartbeat([]byte(kernel.DNSGone))
 		c.server.Close()
 		c.server = nil
-		c.endFlows(true)
+		c.flushDNSConntrack(true)
 	}
 }
 
-func (c *copyDNS) endFlows(toAgent bool) {
-	if err := kernel.EndDNSFlows(c.self, toAgent); err != nil {
-		c.keeper.cfg.Logger.Warn("a copy that keeps its socket for DNS may not find names", "error", err)
+func (c *dnsServerForCopies) flushDNSConntrack(servedByAgent bool) {
+	if err := kernel.EndDNSFlows(c.self, servedByAgent); err != nil {
+		c.manager.cfg.Logger.Warn("a copy that keeps its socket for DNS may not find names", "error", err)
 	}
 }
 
@@ -140,18 +140,18 @@ type dnsClient struct {
 
 // dialFrom opens a connection from inside a copy's network namespace. The copy is identified by its IP address. This ensures
 // that an app's custom name servers (run.dns) work only if the copy itself may reach them.
-func (s *dnsClientIndex) dialFrom(ctx context.Context, from netip.Addr, network, to string) (conn net.Conn, err error) {
-	apps, _ := s.byAddr()
-	err = netns.Inside(apps[from].net, func() (err error) {
-		conn, err = new(net.Dialer).DialContext(ctx, network, to)
+func (i *dnsClientIndex) dialFrom(ctx context.Context, copyAddr netip.Addr, network, address string) (conn net.Conn, err error) {
+	apps, _ := i.byAddr()
+	err = netns.RunInNamespace(apps[copyAddr].net, func() (err error) {
+		conn, err = new(net.Dialer).DialContext(ctx, network, address)
 		return err
 	})
 	return conn, err
 }
 
-func (s *dnsClientIndex) appAt(ctx context.Context, addr netip.Addr) (app string, client, ok bool) {
+func (i *dnsClientIndex) appAt(ctx context.Context, addr netip.Addr) (app string, oneOff, ok bool) {
 	for timeout := time.After(copyReportTimeout); ; {
-		apps, stale := s.byAddr()
+		apps, stale := i.byAddr()
 		if found, ok := apps[addr]; ok {
 			return found.app, found.oneOff, true
 		}
@@ -165,21 +165,21 @@ func (s *dnsClientIndex) appAt(ctx context.Context, addr netip.Addr) (app string
 	}
 }
 
-func (s *dnsClientIndex) byAddr() (map[netip.Addr]dnsClient, <-chan struct{}) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if changed := s.copies.Changed(); changed != s.stale {
-		s.apps, s.stale = map[netip.Addr]dnsClient{}, changed
-		for _, c := range s.copies.Reports() {
+func (i *dnsClientIndex) byAddr() (map[netip.Addr]dnsClient, <-chan struct{}) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if changed := i.copies.Changed(); changed != i.stale {
+		i.apps, i.stale = map[netip.Addr]dnsClient{}, changed
+		for _, c := range i.copies.Reports() {
 			if c.Addr.IsValid() {
-				s.apps[c.Addr] = dnsClient{app: c.NetApp, net: c.Net}
+				i.apps[c.Addr] = dnsClient{app: c.NetApp, net: c.Net}
 			}
 		}
-		for n, app := range s.copies.OneOffNetworks() {
-			if _, shared := s.apps[n.Addr]; !shared {
-				s.apps[n.Addr] = dnsClient{app: app, net: n, oneOff: true}
+		for n, app := range i.copies.OneOffNetworks() {
+			if _, shared := i.apps[n.Addr]; !shared {
+				i.apps[n.Addr] = dnsClient{app: app, net: n, oneOff: true}
 			}
 		}
 	}
-	return s.apps, s.stale
+	return i.apps, i.stale
 }

@@ -14,35 +14,35 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// snapshot is this host's state of all service addresses, as one call of Keeper.step computed it. It is not modified once it
+// servicesSnapshot is this host's state of all service addresses, as one call of Manager.reconcileServices computed it. It is not modified once it
 // is published.
-type snapshot struct {
+type servicesSnapshot struct {
 	table     names.Table
 	current   bool
-	observer  names.Observer
+	observer  names.LocalHostState
 	view      names.View
 	unreached []string              // cached result of view.Unreached
 	hosts     map[string]netip.Addr // addresses of all hosts that gossip knows, by name
-	sets      resolver.Sets         // DNS names within the apps' own networks; empty if view.Network is nil
-	provision
+	nameIndex resolver.AppNameIndex // DNS names within the apps' own networks; empty if view.Network is nil
+	dataPlaneStatus
 
-	ports func() map[netip.AddrPort]reach.Path // lazily maps remote copies' ports to network paths; nil before the first Keeper.step
+	ports func() map[netip.AddrPort]reach.Path // lazily maps remote copies' ports to network paths; nil before the first Manager.reconcileServices
 }
 
-// Directory tells this host's copies where other apps are and whether they are up. It shows a new state only after the
+// ServiceDirectory tells this host's copies where other apps are and whether they are up. It shows a new state only after the
 // kernel or the forwarder has been updated. It is safe for concurrent use.
-type Directory struct {
+type ServiceDirectory struct {
 	mu      sync.Mutex
-	latest  *snapshot
+	latest  *servicesSnapshot
 	changed chan struct{}
 }
 
-// NewDirectory returns an empty Directory. Pass it to New in the Config to have it kept up to date.
-func NewDirectory() *Directory {
-	return &Directory{latest: &snapshot{}, changed: make(chan struct{})}
+// NewServiceDirectory returns an empty Directory. Pass it to New in the Config to have it kept up to date.
+func NewServiceDirectory() *ServiceDirectory {
+	return &ServiceDirectory{latest: &servicesSnapshot{}, changed: make(chan struct{})}
 }
 
-func (d *Directory) publish(s *snapshot) {
+func (d *ServiceDirectory) publish(s *servicesSnapshot) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.latest = s
@@ -51,51 +51,51 @@ func (d *Directory) publish(s *snapshot) {
 }
 
 // watch returns the current snapshot, and a channel that is closed when a newer snapshot is published.
-func (d *Directory) watch() (*snapshot, <-chan struct{}) {
+func (d *ServiceDirectory) watch() (*servicesSnapshot, <-chan struct{}) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.latest, d.changed
 }
 
 // View returns the services with their backends, or false if this host has no names table yet.
-func (d *Directory) View() (names.View, bool) {
+func (d *ServiceDirectory) View() (names.View, bool) {
 	s, _ := d.watch()
 	return s.view, s.view.Services != nil
 }
 
 // Changed returns a channel that is closed when View, Addr, Fault, Up or Withdrawn may answer differently.
-func (d *Directory) Changed() <-chan struct{} {
+func (d *ServiceDirectory) Changed() <-chan struct{} {
 	_, changed := d.watch()
 	return changed
 }
 
 // Addr returns the address at which copies of this host reach a port of an app. It returns false
 // while this host does not provide that address.
-func (d *Directory) Addr(ref intent.Reference) (netip.AddrPort, bool) {
+func (d *ServiceDirectory) Addr(ref intent.Reference) (netip.AddrPort, bool) {
 	s, _ := d.watch()
 	if s.mode != api.ServicesKernel {
 		addr, ok := s.forwarded[ref]
 		return addr, ok
 	}
-	addr, port, ok := s.view.Referred(ref)
+	addr, port, ok := s.view.ResolveReference(ref)
 	return netip.AddrPortFrom(addr, uint16(port.Number)), ok
 }
 
 // Fault returns the error that keeps this host from providing all addresses, or nil.
-func (d *Directory) Fault() error {
+func (d *ServiceDirectory) Fault() error {
 	s, _ := d.watch()
 	return s.err
 }
 
-// Up reports whether an app is up, so that the apps that wait for it may start; see names.Table.Up.
-func (d *Directory) Up(app string) bool {
+// Up reports whether an app is up, so that the apps that wait for it may start; see names.Table.IsAppAvailable.
+func (d *ServiceDirectory) Up(app string) bool {
 	s, _ := d.watch()
-	return s.table.Up(app, s.observer, s.current)
+	return s.table.IsAppAvailable(app, s.observer, s.current)
 }
 
 // Withdrawn returns how long a local copy was out of load balancing before its assignment changed to the given generation.
 // That time counts towards the copy's stop.delay. It returns 0 if the time is unknown.
-func (d *Directory) Withdrawn(id workload.CopyID, generation uint64) time.Duration {
+func (d *ServiceDirectory) Withdrawn(id workload.CopyID, generation uint64) time.Duration {
 	s, _ := d.watch()
 	if c, _ := s.table.Copy(topology.CopyKey(id), s.observer.Name); s.current && s.err == nil && c.Credit.Generation == generation {
 		return c.Credit.Passed

@@ -25,23 +25,23 @@ const (
 // firewallSyncer keeps the firewalls of other programs open for copies with a network of their own. It runs in its own
 // goroutine, because iptables may wait for a lock and firewalld may be slow.
 type firewallSyncer struct {
-	open         func(context.Context, firewall.Need) (firewall.Result, error)
+	open         func(context.Context, firewall.RequiredTraffic) (firewall.Result, error)
 	remove       func(context.Context) error
 	legacyDigest func() uint64 // returns a hash of the legacy iptables rules, to detect changes
-	notes        *mesh.Notes
+	notes        *mesh.HostWarnings
 	log          *slog.Logger
 	rulesChanged chan struct{} // cap 1: the host's ruleset has changed
 
-	noteCount int // number of firewall warnings currently shown for this host
+	warningCount int // number of firewall warnings currently shown for this host
 }
 
-func newFirewallSyncer(host firewall.Host, notes *mesh.Notes, log *slog.Logger) *firewallSyncer {
-	return &firewallSyncer{open: host.Open, remove: host.Remove, legacyDigest: firewall.LegacyDigest, notes: notes, log: log, rulesChanged: make(chan struct{}, 1)}
+func newFirewallSyncer(host firewall.Host, notes *mesh.HostWarnings, log *slog.Logger) *firewallSyncer {
+	return &firewallSyncer{open: host.AllowTraffic, remove: host.RemoveAgentRules, legacyDigest: firewall.HashLegacyIPTablesRules, notes: notes, log: log, rulesChanged: make(chan struct{}, 1)}
 }
 
 // run syncs the firewalls whenever the network or the host's rules change, until ctx ends. The rules stay afterwards. A sync
 // that changes nftables triggers one more sync, which finds nothing to do.
-func (f *firewallSyncer) run(ctx context.Context, d *Directory) {
+func (f *firewallSyncer) run(ctx context.Context, d *ServiceDirectory) {
 	var (
 		synced  *names.Network // the network of the last sync
 		digest  uint64
@@ -103,7 +103,7 @@ func (f *firewallSyncer) syncOnce(ctx context.Context, network *names.Network, s
 		err = f.remove(ctx)
 	} else {
 		failure = "a firewall may block copies with their own network: "
-		result, err = f.open(ctx, firewall.NeedOf(network, self))
+		result, err = f.open(ctx, firewall.RequiredTrafficFor(network, self))
 	}
 	if ctx.Err() != nil {
 		return true
@@ -121,13 +121,13 @@ func (f *firewallSyncer) syncOnce(ctx context.Context, network *names.Network, s
 	}
 
 	// If the previous sync raised more warnings than this one, clear the extra ones.
-	for i := range max(len(notes), f.noteCount) {
+	for i := range max(len(notes), f.warningCount) {
 		text := ""
 		if i < len(notes) {
 			text = notes[i]
 		}
 		f.notes.Set(health.HostNetwork, "firewall "+strconv.Itoa(i), text)
 	}
-	f.noteCount = len(notes)
+	f.warningCount = len(notes)
 	return err == nil
 }

@@ -33,8 +33,8 @@ func TestFirewallsAreReadOnlyAfterAChange(t *testing.T) {
 			return failure
 		}
 		log := slog.New(slog.DiscardHandler)
-		f, d := newFirewallSyncer(firewall.Host{}, mesh.NewNotes(log, make(chan struct{}, 1)), log), NewDirectory()
-		f.open = func(context.Context, firewall.Need) (firewall.Result, error) {
+		f, d := newFirewallSyncer(firewall.Host{}, mesh.NewHostWarnings(log, make(chan struct{}, 1)), log), NewServiceDirectory()
+		f.open = func(context.Context, firewall.RequiredTraffic) (firewall.Result, error) {
 			return firewall.Result{}, called("open")
 		}
 		f.remove = func(context.Context) error { return called("remove") }
@@ -54,7 +54,7 @@ func TestFirewallsAreReadOnlyAfterAChange(t *testing.T) {
 			}
 		}
 		publish := func(current, own bool) func() {
-			s := &snapshot{current: current, provision: provision{mode: api.ServicesKernel}}
+			s := &servicesSnapshot{current: current, dataPlaneStatus: dataPlaneStatus{mode: api.ServicesKernel}}
 			if own {
 				s.view.Network = &names.Network{Range: netip.MustParsePrefix("10.198.0.0/16")}
 			}

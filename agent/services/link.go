@@ -31,21 +31,21 @@ const (
 	linkKeyFile = "link.key"
 )
 
-// meshLink maintains this host's end of the overlay network, which connects copies across hosts over WireGuard or VXLAN.
-// Only its report method is safe for concurrent use. The other methods run in Keeper.Run.
-type meshLink struct {
+// overlayLink maintains this host's end of the overlay network, which connects copies across hosts over WireGuard or VXLAN.
+// Only its report method is safe for concurrent use. The other methods run in Manager.Run.
+type overlayLink struct {
 	cfg         Config
 	installed   bool
 	applied     link.Config
-	appliedAt   time.Time // when the link was last configured; if zero, the next Keeper.step configures it
+	appliedAt   time.Time // when the link was last configured; if zero, the next Manager.reconcileServices configures it
 	rangeUsable bool      // the copies' address range conflicts with nothing on this host
 	generation  uint64    // generation of the WireGuard key in applied.Key
 	status      atomic.Pointer[api.LinkReport]
 }
 
-func newMeshLink(cfg Config) *meshLink {
+func newOverlayLink(cfg Config) *overlayLink {
 	_, err := os.Lstat(filepath.Join(cfg.Host.Dir, linkFile))
-	l := &meshLink{cfg: cfg, installed: err == nil}
+	l := &overlayLink{cfg: cfg, installed: err == nil}
 	idle := l.idleStatus()
 	l.status.Store(&idle)
 	return l
@@ -53,7 +53,7 @@ func newMeshLink(cfg Config) *meshLink {
 
 // idleStatus returns the status to report while no app needs the overlay network. If setup is certain to fail on this host,
 // the status already gives the reason. Users are then warned even when they deploy the first app that needs the overlay.
-func (l *meshLink) idleStatus() api.LinkReport {
+func (l *overlayLink) idleStatus() api.LinkReport {
 	status, last := api.LinkReport{Idle: true}, l.status.Load()
 	if (last == nil || last.Why != "") && l.cfg.Host.Mode != ModeSimulated && netns.SysctlsReadOnly() {
 		status.Why = "its /proc/sys/net is read-only"
@@ -62,7 +62,7 @@ func (l *meshLink) idleStatus() api.LinkReport {
 }
 
 // report returns the status of the overlay link. It is empty unless this host uses nftables for service addresses.
-func (l *meshLink) report(mode string) api.LinkReport {
+func (l *overlayLink) report(mode string) api.LinkReport {
 	if mode != api.ServicesKernel {
 		return api.LinkReport{}
 	}
@@ -71,9 +71,9 @@ func (l *meshLink) report(mode string) api.LinkReport {
 
 // ensureNetwork sets up the network that the names table describes. It returns that network, or nil if this host cannot use the
 // network's address range.
-func (l *meshLink) ensureNetwork(s *snapshot, inKernel bool) *names.Network {
+func (l *overlayLink) ensureNetwork(s *servicesSnapshot, usesNftables bool) *names.Network {
 	next := link.Config{Network: s.table.Network, Host: s.observer.Name, Local: s.observer.Addr, Key: l.applied.Key}
-	if !inKernel {
+	if !usesNftables {
 		next.Network = nil
 	}
 	if !next.Network.Equal(l.applied.Network) || next.Local != l.applied.Local || time.Since(l.appliedAt) >= repairInterval/2 {
@@ -90,7 +90,7 @@ func (l *meshLink) ensureNetwork(s *snapshot, inKernel bool) *names.Network {
 	return s.table.Network
 }
 
-func (l *meshLink) apply(c *link.Config) api.LinkReport {
+func (l *overlayLink) apply(c *link.Config) api.LinkReport {
 	n, realHost := c.Network, l.cfg.Host.Mode != ModeSimulated
 	if n == nil {
 		l.uninstall()
@@ -109,8 +109,8 @@ func (l *meshLink) apply(c *link.Config) api.LinkReport {
 		// One of the host's networks may overlap the address range of the copies. If copies already use the range, only
 		// warn, so that they keep their addresses. The overlap is still an error if the range contains the host's own
 		// address.
-		if err = link.CheckFree(n); err != nil && l.isRangeInUse(n.Range) && !n.Range.Contains(c.Local) {
-			note, err = lateOverlapNote+err.Error(), nil
+		if err = link.CheckNoNetworkOverlap(n); err != nil && l.isRangeInUse(n.Range) && !n.Range.Contains(c.Local) {
+			note, err = overlapWarningPrefix+err.Error(), nil
 		}
 	}
 
@@ -132,7 +132,7 @@ func (l *meshLink) apply(c *link.Config) api.LinkReport {
 }
 
 // isRangeInUse reports whether this agent, or an earlier one since the boot, has set up the given range of copy addresses.
-func (l *meshLink) isRangeInUse(copies netip.Prefix) bool {
+func (l *overlayLink) isRangeInUse(copies netip.Prefix) bool {
 	return l.installed && (l.applied.Network != nil && l.applied.Network.Range == copies || kernel.InUse(copies))
 }
 
@@ -145,15 +145,15 @@ func checkCanJoinNetwork(c link.Config) error {
 	}
 	if _, ok := n.Peer(c.Host); !ok {
 		// The range is not exhausted. The host lacks an address block only because it has just joined or is leaving.
-		if len(n.Hosts) < n.Settings().Blocks() {
+		if len(n.Hosts) < n.Settings().SubnetCount() {
 			return errors.New("the mesh has given it no block of addresses")
 		}
-		return fmt.Errorf("copy_range %s has blocks for %d hosts, and all are taken; set a larger one with ganglion mesh set copy_range=NET", n.Range, n.Settings().Blocks())
+		return fmt.Errorf("copy_range %s has blocks for %d hosts, and all are taken; set a larger one with ganglion mesh set copy_range=NET", n.Range, n.Settings().SubnetCount())
 	}
 	return nil
 }
 
-func (l *meshLink) install(c link.Config) error {
+func (l *overlayLink) install(c link.Config) error {
 	if !l.installed {
 		l.installed = true
 		if err := os.WriteFile(filepath.Join(l.cfg.Host.Dir, linkFile), nil, 0o600); err != nil {
@@ -170,7 +170,7 @@ func (l *meshLink) install(c link.Config) error {
 	return errors.New("its kernel lacks VXLAN, the link of this mesh; install the module vxlan, or run ganglion mesh set link=wireguard")
 }
 
-func (l *meshLink) uninstall() {
+func (l *overlayLink) uninstall() {
 	if !l.installed {
 		return
 	}
@@ -182,7 +182,7 @@ func (l *meshLink) uninstall() {
 
 // loadKey loads this host's private WireGuard key, if the mesh may use WireGuard. It generates a new key if the file is
 // missing or damaged, or if the mesh has rotated its keys since.
-func (l *meshLink) loadKey(c *link.Config, wireGuard bool) error {
+func (l *overlayLink) loadKey(c *link.Config, wireGuard bool) error {
 	if !wireGuard || c.Network.Link == topology.LinkVXLAN || l.generation == c.Network.Generation && c.Key != (link.Key{}) {
 		return nil
 	}

@@ -18,8 +18,8 @@ import (
 // startLink returns the report of a new agent of h1, after a table with n.
 func startLink(dir string, n names.Network) api.LinkReport {
 	log := slog.New(slog.DiscardHandler)
-	l := newMeshLink(Config{Host: Host{Dir: dir, Mode: ModeSimulated}, Notes: mesh.NewNotes(log, nil), Logger: log})
-	l.ensureNetwork(&snapshot{table: names.Table{Network: &n}, observer: names.Observer{Name: "h1", Reported: names.Reported{Addr: netip.MustParseAddr("192.0.2.1")}}}, true)
+	l := newOverlayLink(Config{Host: HostSettings{Dir: dir, Mode: ModeSimulated}, Notes: mesh.NewHostWarnings(log, nil), Logger: log})
+	l.ensureNetwork(&servicesSnapshot{table: names.Table{Network: &n}, observer: names.LocalHostState{Name: "h1", Reported: names.Reported{Addr: netip.MustParseAddr("192.0.2.1")}}}, true)
 	return l.report(api.ServicesKernel)
 }
 
@@ -64,24 +64,24 @@ func TestProbeNotes(t *testing.T) {
 	for _, c := range []struct {
 		link             string
 		advertised, seen netip.Addr
-		arrived          link.Arrived
+		arrived          link.ProbeResult
 		want             string
 	}{
-		{topology.LinkVXLAN, own, own, link.Arrived{Port: true, Largest: 1420}, ""},
-		{topology.LinkVXLAN, outer, outer, link.Arrived{Port: true, Largest: 1420}, ""},
-		{topology.LinkVXLAN, own, own, link.Arrived{Largest: 1420}, ""},
-		{topology.LinkWireGuard, own, own, link.Arrived{Largest: 1420}, "UDP port 7949 of the link is closed to host h2"},
-		{topology.LinkVXLAN, own, own, link.Arrived{}, "for its own firewall, COMMAND"},
-		{topology.LinkVXLAN, own, outer, link.Arrived{}, "behind NAT: host h2 sees it as 203.0.113.7"},
-		{topology.LinkVXLAN, outer, outer, link.Arrived{}, "forward and open that port"},
-		{topology.LinkWireGuard, own, own, link.Arrived{Port: true}, "although UDP port 7949 is open"},
-		{topology.LinkVXLAN, own, own, link.Arrived{Port: true, Largest: 1350}, "ganglion mesh set link_mtu=1350"},
+		{topology.LinkVXLAN, own, own, link.ProbeResult{Port: true, Largest: 1420}, ""},
+		{topology.LinkVXLAN, outer, outer, link.ProbeResult{Port: true, Largest: 1420}, ""},
+		{topology.LinkVXLAN, own, own, link.ProbeResult{Largest: 1420}, ""},
+		{topology.LinkWireGuard, own, own, link.ProbeResult{Largest: 1420}, "UDP port 7949 of the link is closed to host h2"},
+		{topology.LinkVXLAN, own, own, link.ProbeResult{}, "for its own firewall, COMMAND"},
+		{topology.LinkVXLAN, own, outer, link.ProbeResult{}, "behind NAT: host h2 sees it as 203.0.113.7"},
+		{topology.LinkVXLAN, outer, outer, link.ProbeResult{}, "forward and open that port"},
+		{topology.LinkWireGuard, own, own, link.ProbeResult{Port: true}, "although UDP port 7949 is open"},
+		{topology.LinkVXLAN, own, own, link.ProbeResult{Port: true, Largest: 1350}, "ganglion mesh set link_mtu=1350"},
 	} {
 		o := probeOutcome{
 			peer: "h2", link: c.link, port: 7949, advertised: c.advertised, behindNAT: c.seen != own,
 			sent: api.TryLinkResponse{MTU: 1420, Caller: c.seen}, arrived: c.arrived,
 		}
-		if got := o.faultNote(func() string { return "COMMAND" }); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		if got := o.describeFault(func() string { return "COMMAND" }); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%+v: got %q", c, got)
 		}
 	}

@@ -89,7 +89,7 @@ func (p *linkProbe) run(ctx context.Context) {
 
 // pickProbeSenders returns up to maxHelperHosts hosts that can send a link probe to this host: the next ones in name order that
 // are alive and on the overlay link.
-func pickProbeSenders(s *snapshot) (peers []string) {
+func pickProbeSenders(s *servicesSnapshot) (peers []string) {
 	n := s.view.Network
 	if n == nil || s.mode != api.ServicesKernel || !n.Linked(s.view.Self) {
 		return nil
@@ -106,7 +106,7 @@ func pickProbeSenders(s *snapshot) (peers []string) {
 
 // probe asks peers in turn until one sends test datagrams to this host. It returns a warning that describes the fault, if
 // any. If varySizes is set, the peer sends datagrams of several sizes, to find the largest that arrives.
-func (p *linkProbe) probe(ctx context.Context, s *snapshot, peers []string, ladder bool) (note string, err error) {
+func (p *linkProbe) probe(ctx context.Context, s *servicesSnapshot, peers []string, varySizes bool) (warning string, err error) {
 	if len(peers) == 0 {
 		return "", nil
 	}
@@ -120,7 +120,7 @@ func (p *linkProbe) probe(ctx context.Context, s *snapshot, peers []string, ladd
 		o := probeOutcome{peer: name, port: s.view.Network.Port, link: s.view.Network.Link, advertised: s.view.Self.Addr}
 		peer, _ := gossip.Find(p.checker.mesh.Pool.Members(), name)
 		stepCtx, cancel := context.WithTimeout(ctx, mesh.TryTimeout)
-		err = p.checker.mesh.Links.To(peer).Post(stepCtx, "/v1/try/link", nil, api.TryLinkRequest{Nonce: l.Nonce, Ladder: ladder}, &o.sent)
+		err = p.checker.mesh.Links.ClientForMember(peer).Post(stepCtx, "/v1/try/link", nil, api.TryLinkRequest{Nonce: l.Nonce, Ladder: varySizes}, &o.sent)
 		if cancel(); err != nil {
 			continue
 		}
@@ -129,7 +129,7 @@ func (p *linkProbe) probe(ctx context.Context, s *snapshot, peers []string, ladd
 		o.arrived = l.Await(stepCtx, o.sent.MTU)
 		cancel()
 		o.behindNAT = !isLocalAddr(o.sent.Caller)
-		return o.faultNote(func() string { return p.checker.firewallRemedy(name) }), ctx.Err()
+		return o.describeFault(func() string { return p.checker.firewallRemedy(name) }), ctx.Err()
 	}
 	return "", err
 }
@@ -150,12 +150,12 @@ type probeOutcome struct {
 	advertised netip.Addr // the address that this host advertises
 	behindNAT  bool       // the peer sees this host at an address that this host does not have
 	sent       api.TryLinkResponse
-	arrived    link.Arrived
+	arrived    link.ProbeResult
 }
 
-// faultNote describes the link's fault and how to fix it, or returns "" if the link works. The callback supplies
+// describeFault describes the link's fault and how to fix it, or returns "" if the link works. The callback supplies
 // instructions for opening this host's firewall.
-func (o probeOutcome) faultNote(firewall func() string) string {
+func (o probeOutcome) describeFault(firewallAdvice func() string) string {
 	const effect = "copies with their own network on other hosts cannot reach those here"
 	// With WireGuard, report a closed port even if tunnel traffic arrives. That traffic may pass only because a stateful
 	// firewall treats it as a reply to this host's packets.
@@ -169,7 +169,7 @@ func (o probeOutcome) faultNote(firewall func() string) string {
 			o.advertised, o.port, o.peer, effect)
 	case closed:
 		return fmt.Sprintf("UDP port %d of the link is closed to host %s, so %s; open it in each firewall between them, or run ganglion mesh set link_port=PORT; for its own firewall, %s",
-			o.port, o.peer, effect, firewall())
+			o.port, o.peer, effect, firewallAdvice())
 	case o.arrived.Largest == 0:
 		return fmt.Sprintf("the link carries nothing from host %s, although UDP port %d is open; check that both hosts report to the leader, and that no firewall filters %s", o.peer, o.port, o.link)
 	case o.arrived.Largest >= o.sent.MTU:
@@ -183,11 +183,11 @@ func (o probeOutcome) faultNote(firewall func() string) string {
 
 // TryLink sends test datagrams to the named host, which has requested them to test its overlay link. It returns the link's
 // MTU.
-func (k *Keeper) TryLink(host string, req api.TryLinkRequest) (mtu int, err error) {
-	s, _ := k.cfg.Directory.watch()
+func (m *Manager) TryLink(host string, req api.TryLinkRequest) (mtu int, err error) {
+	s, _ := m.cfg.Directory.watch()
 	n := s.view.Network
-	if peer, _ := n.Peer(host); n != nil && n.Linked(peer) && s.mode == api.ServicesKernel && k.cfg.Host.Mode != ModeSimulated {
-		return link.Send(s.observer.Addr, peer, n.Port, req.Nonce, req.Ladder)
+	if peer, _ := n.Peer(host); n != nil && n.Linked(peer) && s.mode == api.ServicesKernel && m.cfg.Host.Mode != ModeSimulated {
+		return link.SendProbePackets(s.observer.Addr, peer, n.Port, req.Nonce, req.Ladder)
 	}
 	return 0, errors.New("this host has no link to it")
 }

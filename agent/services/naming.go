@@ -17,25 +17,25 @@ import (
 // namePublisher publishes the names of service addresses in /etc/hosts, DNS and systemd-resolved. It runs in its own
 // goroutine, because a disk or systemd-resolved may hang.
 type namePublisher struct {
-	host         Host
+	host         HostSettings
 	zone         string
-	notes        *mesh.Notes
+	notes        *mesh.HostWarnings
 	mayHaveNames bool // entries may exist in /etc/hosts or systemd-resolved, even from an earlier run
 
 	hosts    resolver.HostsFile
 	server   *resolver.Server // nil: not listening
-	resolved resolver.Resolved
+	resolved resolver.SystemdResolved
 
 	places atomic.Pointer[[]string] // where the names are published now, as api.Names* values
 }
 
-func newNamePublisher(host Host, zone string, notes *mesh.Notes) *namePublisher {
-	return &namePublisher{host: host, zone: zone, notes: notes, mayHaveNames: isInstalled(host.Dir), hosts: resolver.HostsFile{Path: host.HostsFile}}
+func newNamePublisher(host HostSettings, zone string, notes *mesh.HostWarnings) *namePublisher {
+	return &namePublisher{host: host, zone: zone, notes: notes, mayHaveNames: hasNetworkSetupMarker(host.Dir), hosts: resolver.HostsFile{Path: host.HostsFile}}
 }
 
 // run republishes the names whenever the services or the hosts file change, until ctx ends. It leaves the entries in
 // /etc/hosts when it stops.
-func (n *namePublisher) run(ctx context.Context, d *Directory) {
+func (n *namePublisher) run(ctx context.Context, d *ServiceDirectory) {
 	defer n.stopServer()
 	var watching sync.WaitGroup
 	defer watching.Wait()
@@ -73,7 +73,7 @@ func (n *namePublisher) run(ctx context.Context, d *Directory) {
 }
 
 // publish writes the names to the hosts file, the DNS server and systemd-resolved, and returns the first error.
-func (n *namePublisher) publish(ctx context.Context, s *snapshot) (first error) {
+func (n *namePublisher) publish(ctx context.Context, s *servicesSnapshot) (first error) {
 	n.mayHaveNames = true
 	zone, places := resolver.Zone{Name: n.zone, View: s.view, Hosts: s.hosts}, []string{}
 	defer n.places.Store(&places)
@@ -89,7 +89,7 @@ func (n *namePublisher) publish(ctx context.Context, s *snapshot) (first error) 
 	}
 	places = append(places, api.NamesDNS)
 
-	runs, err := n.resolved.Set(ctx, zone, topology.SpareAddr(s.table.Range))
+	runs, err := n.resolved.RegisterZone(ctx, zone, topology.ReservedLastAddr(s.table.Range))
 	if runs {
 		places = append(places, api.NamesResolved)
 	}

@@ -15,17 +15,17 @@ import (
 
 // portReservations holds a bound socket for each published port of this host. NAT would otherwise silently take a port from
 // a host program such as sshd. So a port is published only once it is bound, and a program that starts later finds it in
-// use. The sockets get no traffic. Only the Keeper's goroutine may use the map.
+// use. The sockets get no traffic. Only the Manager's goroutine may use the map.
 type portReservations map[hostPort]int
 
 type hostPort struct {
-	at   netip.AddrPort
+	addr netip.AddrPort
 	kind int // SOCK_STREAM or SOCK_DGRAM
 }
 
 // reserve binds the host ports that the services publish, and releases all others. If a port cannot be bound, reserve edits
 // the view so that the port is not published. It returns a warning for the first such port of each app.
-func (h portReservations) reserve(view names.View) (notes []api.Note) {
+func (r portReservations) reserve(view names.View) (notes []api.Note) {
 	wanted := map[hostPort]bool{}
 	for _, s := range view.Services {
 		for _, p := range s.Ports {
@@ -35,10 +35,10 @@ func (h portReservations) reserve(view names.View) (notes []api.Note) {
 		}
 	}
 
-	for port, fd := range h {
+	for port, fd := range r {
 		if !wanted[port] {
 			unix.Close(fd)
-			delete(h, port)
+			delete(r, port)
 		}
 	}
 
@@ -46,7 +46,7 @@ func (h portReservations) reserve(view names.View) (notes []api.Note) {
 	for _, s := range view.Services {
 		noted := false
 		for i, p := range s.Ports {
-			at, err := p.Publish, h.bind(hostPortsOf(p))
+			at, err := p.Publish, r.bind(hostPortsOf(p))
 			if busy := busyPorts(p, sockets); len(busy) > maxBusyPorts {
 				s.Ports[i].Publish, err = netip.AddrPort{}, fmt.Errorf("other programs have %d ports of the range; stop them, or publish another range", len(busy))
 			} else if len(busy) > 0 {
@@ -110,9 +110,9 @@ func hostPortsOf(p names.Port) (ports []hostPort) {
 	return ports
 }
 
-func (h portReservations) bind(ports []hostPort) error {
+func (r portReservations) bind(ports []hostPort) error {
 	for _, port := range ports {
-		if _, held := h[port]; held {
+		if _, held := r[port]; held {
 			continue
 		}
 		fd, err := unix.Socket(unix.AF_INET, port.kind|unix.SOCK_CLOEXEC, 0)
@@ -127,14 +127,14 @@ func (h portReservations) bind(ports []hostPort) error {
 		err = errors.Join(
 			unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_FREEBIND, 1), // allow binding an address that this host does not have yet
 			unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, reuse),
-			unix.Bind(fd, &unix.SockaddrInet4{Addr: port.at.Addr().As4(), Port: int(port.at.Port())}),
+			unix.Bind(fd, &unix.SockaddrInet4{Addr: port.addr.Addr().As4(), Port: int(port.addr.Port())}),
 			unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 0))
 
 		if err != nil {
 			unix.Close(fd)
 			return err
 		}
-		h[port] = fd
+		r[port] = fd
 	}
 	return nil
 }

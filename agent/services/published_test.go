@@ -22,7 +22,7 @@ func TestAPortIsPublishedOnlyWhileItIsHeld(t *testing.T) {
 	defer held.reserve(names.View{})
 	publish := func() (published bool, note string) {
 		ports := []names.Port{{ServicePort: topology.ServicePort{Name: "ssh", Publish: at}}}
-		_, note = mesh.ShowNotes(held.reserve(names.View{Services: []names.Service{{App: "git", Ports: ports}}}))
+		_, note = mesh.FormatWarnings(held.reserve(names.View{Services: []names.Service{{App: "git", Ports: ports}}}))
 		return ports[0].Publish.IsValid(), note
 	}
 	if published, note := publish(); published || !strings.Contains(note, "another program has that port") {

@@ -27,8 +27,8 @@ const deadHostTimeout = 400 * time.Millisecond
 // notice, so that they fail instead of hanging. This is repeated, because packets may be lost and the kernel rate-limits its
 // replies to them.
 const (
-	promptCount = 3
-	promptPause = time.Second
+	resetAttempts     = 3
+	resetAttemptPause = time.Second
 )
 
 // flowSweeper ends the conntrack flows to copies that are no longer backends, and the connections that broke while the
@@ -41,25 +41,25 @@ type flowSweeper struct {
 	spared []gossip.Member
 }
 
-func (w *flowSweeper) run(ctx context.Context, d *Directory) {
-	var nextPrompt <-chan time.Time
-	promptsLeft := 0 // remaining attempts to make broken connections fail
-	for last := (&snapshot{}); ; {
+func (f *flowSweeper) run(ctx context.Context, d *ServiceDirectory) {
+	var nextReset <-chan time.Time
+	resetsLeft := 0 // remaining attempts to make broken connections fail
+	for last := (&servicesSnapshot{}); ; {
 		s, changed := d.watch()
 		if s.mode == api.ServicesKernel && len(s.view.Services) > 0 && s.err == nil {
 			if s.replaced != last.replaced {
-				promptsLeft, nextPrompt = promptCount, nil
+				resetsLeft, nextReset = resetAttempts, nil
 			}
-			if promptsLeft > 0 && nextPrompt == nil {
-				promptsLeft, nextPrompt = promptsLeft-1, time.After(promptPause)
-				if err := kernel.Prompt(s.view.Range); err != nil && promptsLeft == 0 {
-					w.log.Warn("connections that broke while the nftables table was missing may hang", "error", err)
+			if resetsLeft > 0 && nextReset == nil {
+				resetsLeft, nextReset = resetsLeft-1, time.After(resetAttemptPause)
+				if err := kernel.ResetBrokenConnections(s.view.Range); err != nil && resetsLeft == 0 {
+					f.log.Warn("connections that broke while the nftables table was missing may hang", "error", err)
 				}
 			}
-			if needsSweep(last, s) {
-				w.sweep(ctx, s.view)
+			if mayLeaveStaleFlows(last, s) {
+				f.sweep(ctx, s.view)
 			}
-			w.endFlowsToDeadHosts(ctx, s.view)
+			f.endFlowsToDeadHosts(ctx, s.view)
 			last = s
 		}
 
@@ -67,33 +67,33 @@ func (w *flowSweeper) run(ctx context.Context, d *Directory) {
 		case <-ctx.Done():
 			return
 		case <-changed:
-		case <-nextPrompt:
-			nextPrompt = nil
+		case <-nextReset:
+			nextReset = nil
 		}
 	}
 }
 
-// needsSweep reports whether a change of the services may have left stale conntrack entries. Stopping a copy on a live host
+// mayLeaveStaleFlows reports whether a change of the services may have left stale conntrack entries. Stopping a copy on a live host
 // closes its TCP connections anyway. But a copy that only loses a role, such as primary, keeps them open.
-func needsSweep(before, now *snapshot) bool {
-	if before.replaced != now.replaced || before.observer.Down == nil {
+func mayLeaveStaleFlows(before, after *servicesSnapshot) bool {
+	if before.replaced != after.replaced || before.observer.Down == nil {
 		return true // flows that began while the nftables table was missing have no NAT
 	}
 
-	for host := range now.hosts {
-		if now.observer.Down(host) && !before.observer.Down(host) {
+	for host := range after.hosts {
+		if after.observer.Down(host) && !before.observer.Down(host) {
 			return true
 		}
 	}
 	// If a host became unreachable, pending connection attempts must be redirected to other backends.
-	for p, state := range now.observer.Paths {
+	for p, state := range after.observer.Paths {
 		if state == reach.PathSilent && before.observer.Paths[p] != state {
 			return true
 		}
 	}
 
 	for _, old := range before.view.Services {
-		service, _ := now.view.Service(old.App)
+		service, _ := after.view.Service(old.App)
 		if service.Equal(old) {
 			continue
 		}
@@ -106,7 +106,7 @@ func needsSweep(before, now *snapshot) bool {
 		for _, p := range old.Ports {
 			port, _ := service.Port(p.Name)
 			for _, b := range p.Backends {
-				if (p.Port().UDP() || p.Unreachable || now.observer.Down(b.Host)) && !slices.Contains(port.Backends, b) {
+				if (p.Port().UDP() || p.Unreachable || after.observer.Down(b.Host)) && !slices.Contains(port.Backends, b) {
 					return true
 				}
 			}
@@ -114,7 +114,7 @@ func needsSweep(before, now *snapshot) bool {
 	}
 
 	// A UDP flow that began before its port was published gets no NAT until its conntrack entry is deleted.
-	return slices.ContainsFunc(now.view.Services, func(s names.Service) bool {
+	return slices.ContainsFunc(after.view.Services, func(s names.Service) bool {
 		return slices.ContainsFunc(s.Ports, func(p names.Port) bool {
 			if !p.Publish.IsValid() || !p.Port().UDP() {
 				return false
@@ -128,12 +128,12 @@ func needsSweep(before, now *snapshot) bool {
 
 // sweep deletes stale conntrack entries, so that their traffic goes to current backends. It leaves established connections
 // to failed hosts alone, and remembers those hosts for endFlowsToDeadHosts.
-func (w *flowSweeper) sweep(ctx context.Context, view names.View) {
+func (f *flowSweeper) sweep(ctx context.Context, view names.View) {
 	left, err := kernel.EndFlows(view, nil)
 	if err != nil && ctx.Err() == nil {
-		w.log.Warn("connections to copies that are gone may hang", "error", err)
+		f.log.Warn("connections to copies that are gone may hang", "error", err)
 	}
-	w.spared = slices.DeleteFunc(slices.Clone(w.pool.Members()), func(m gossip.Member) bool {
+	f.spared = slices.DeleteFunc(slices.Clone(f.pool.Members()), func(m gossip.Member) bool {
 		return m.Status == gossip.StatusAlive || !slices.Contains(left, memberAddr(m))
 	})
 }
@@ -141,19 +141,19 @@ func (w *flowSweeper) sweep(ctx context.Context, view names.View) {
 // endFlowsToDeadHosts cuts the established connections to hosts that are really down. A host that gossip reports as failed
 // may have lost only its agent, while its copies still serve. So each host is dialed first, and counts as down only if it
 // does not respond at all.
-func (w *flowSweeper) endFlowsToDeadHosts(ctx context.Context, view names.View) {
-	if len(w.spared) == 0 {
+func (f *flowSweeper) endFlowsToDeadHosts(ctx context.Context, view names.View) {
+	if len(f.spared) == 0 {
 		return
 	}
-	now := mesh.ByName(w.pool.Members())
-	w.spared = slices.DeleteFunc(w.spared, func(m gossip.Member) bool { return now[m.Name].Status == gossip.StatusAlive })
+	now := mesh.ByName(f.pool.Members())
+	f.spared = slices.DeleteFunc(f.spared, func(m gossip.Member) bool { return now[m.Name].Status == gossip.StatusAlive })
 
 	var dead []netip.Addr
 	var mu sync.Mutex
 	var probes sync.WaitGroup
-	for _, m := range w.spared {
+	for _, m := range f.spared {
 		probes.Go(func() {
-			if !kernelAnswers(ctx, m.Tags[mesh.TagMesh]) {
+			if !respondsToTCPConnect(ctx, m.Tags[mesh.TagMesh]) {
 				mu.Lock()
 				defer mu.Unlock()
 				dead = append(dead, memberAddr(m))
@@ -166,13 +166,13 @@ func (w *flowSweeper) endFlowsToDeadHosts(ctx context.Context, view names.View) 
 	}
 	left, err := kernel.EndFlows(view, dead)
 	if err != nil {
-		w.log.Warn("connections to copies that are gone may hang", "error", err)
+		f.log.Warn("connections to copies that are gone may hang", "error", err)
 	}
-	w.spared = slices.DeleteFunc(w.spared, func(m gossip.Member) bool { return !slices.Contains(left, memberAddr(m)) })
+	f.spared = slices.DeleteFunc(f.spared, func(m gossip.Member) bool { return !slices.Contains(left, memberAddr(m)) })
 }
 
-// kernelAnswers reports whether a connection to addr is accepted or refused.
-func kernelAnswers(ctx context.Context, addr string) bool {
+// respondsToTCPConnect reports whether a connection to addr is accepted or refused.
+func respondsToTCPConnect(ctx context.Context, addr string) bool {
 	conn, err := (&net.Dialer{Timeout: deadHostTimeout}).DialContext(ctx, "tcp", addr)
 	if err == nil {
 		conn.Close()

@@ -11,8 +11,8 @@ import (
 )
 
 // viewOf returns a snapshot of one service with backends on some of the hosts a and b.
-func viewOf(protocol string, backends []string, down ...string) *snapshot {
-	s := &snapshot{hosts: map[string]netip.Addr{"a": netip.MustParseAddr("10.0.0.1"), "b": netip.MustParseAddr("10.0.0.2")}}
+func viewOf(protocol string, backends []string, down ...string) *servicesSnapshot {
+	s := &servicesSnapshot{hosts: map[string]netip.Addr{"a": netip.MustParseAddr("10.0.0.1"), "b": netip.MustParseAddr("10.0.0.2")}}
 	s.observer.Down = func(host string) bool { return slices.Contains(down, host) }
 	port := names.Port{ServicePort: topology.ServicePort{Name: "p", Number: 80, Protocol: protocol}}
 	for _, host := range backends {
@@ -29,10 +29,10 @@ func TestNeedsSweep(t *testing.T) {
 	restored.replaced++
 	for _, c := range []struct {
 		name        string
-		before, now *snapshot
+		before, now *servicesSnapshot
 		want        bool
 	}{
-		{"first step", &snapshot{}, viewOf(tcp, both), true},
+		{"first step", &servicesSnapshot{}, viewOf(tcp, both), true},
 		{"table restored", viewOf(tcp, both), restored, true},
 		{"no change", viewOf(udp, both), viewOf(udp, both), false},
 		{"UDP copy comes", viewOf(udp, one), viewOf(udp, both), false},
@@ -42,7 +42,7 @@ func TestNeedsSweep(t *testing.T) {
 		{"host stays failed", viewOf(tcp, one, "b"), viewOf(tcp, one, "b"), false},
 		{"last copy on a failed host is replaced", viewOf(tcp, []string{"b"}, "b"), viewOf(tcp, one, "b"), true},
 	} {
-		if got := needsSweep(c.before, c.now); got != c.want {
+		if got := mayLeaveStaleFlows(c.before, c.now); got != c.want {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
 	}

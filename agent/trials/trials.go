@@ -16,9 +16,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 )
 
-// Counter counts the HTTP requests and errors of app versions that are being rolled out. It polls the ingress only while a
+// RolloutRequestCounter counts the HTTP requests and errors of app versions that are being rolled out. It polls the ingress only while a
 // rollout needs these counts. All exported fields are required. It is safe for concurrent use.
-type Counter struct {
+type RolloutRequestCounter struct {
 	// Apps returns the service discovery entries of all apps, which say what versions to measure. It returns nil on a host
 	// without an ingress.
 	Apps func() map[string]names.App
@@ -29,24 +29,24 @@ type Counter struct {
 	Counted func()               // called when the result of Reports has changed
 
 	mu          sync.Mutex
-	trials      map[string]*trialCounts // counts for the version being rolled out, by app name
+	rollouts    map[string]*rolloutRequestCounts // counts for the version being rolled out, by app name
 	lastReading []api.Traffic
 }
 
-// trialCounts holds the requests and errors counted so far for the new version in one rollout.
-type trialCounts struct {
-	names.Trial
+// rolloutRequestCounts holds the requests and errors counted so far for the new version in one rollout.
+type rolloutRequestCounts struct {
+	names.MonitoredRollout
 	requests, errors uint64
 	first            time.Time // time of the first reading of the ingress's counters; zero before it
 	last             time.Time // time of the last reading; until then, when the rollout was first seen
 }
 
 // Run counts until ctx ends.
-func (c *Counter) Run(ctx context.Context) error {
+func (c *RolloutRequestCounter) Run(ctx context.Context) error {
 	var due <-chan time.Time
 	for elapsed := false; ; {
 		changed := c.Changed()
-		switch hasNew, hasTrials := c.syncTrials(c.Apps(), time.Now()); {
+		switch hasNew, hasTrials := c.syncTrackedRollouts(c.Apps(), time.Now()); {
 		case !hasTrials:
 			due = nil
 		case hasNew || elapsed:
@@ -69,50 +69,50 @@ func (c *Counter) Run(ctx context.Context) error {
 	}
 }
 
-// syncTrials starts counting for new rollouts and forgets finished ones. It reports whether a rollout was added, and whether
+// syncTrackedRollouts starts counting for new rollouts and forgets finished ones. It reports whether a rollout was added, and whether
 // any is being measured.
-func (c *Counter) syncTrials(apps map[string]names.App, now time.Time) (hasNew, hasTrials bool) {
+func (c *RolloutRequestCounter) syncTrackedRollouts(apps map[string]names.App, now time.Time) (hasNew, hasAny bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	before := c.trials
-	c.trials = map[string]*trialCounts{}
+	before := c.rollouts
+	c.rollouts = map[string]*rolloutRequestCounts{}
 	for name, a := range apps {
 		switch t := before[name]; {
-		case a.Trial == names.Trial{}:
-		case t != nil && t.Trial == a.Trial:
-			c.trials[name] = t
+		case a.Trial == names.MonitoredRollout{}:
+		case t != nil && t.MonitoredRollout == a.Trial:
+			c.rollouts[name] = t
 		default:
-			c.trials[name], hasNew = &trialCounts{Trial: a.Trial, last: now}, true
+			c.rollouts[name], hasNew = &rolloutRequestCounts{MonitoredRollout: a.Trial, last: now}, true
 		}
 	}
-	if len(c.trials) == 0 {
+	if len(c.rollouts) == 0 {
 		c.lastReading = nil
 	}
-	return hasNew, len(c.trials) > 0
+	return hasNew, len(c.rollouts) > 0
 }
 
-func (c *Counter) addReading(reading []api.Traffic, at time.Time) {
+func (c *RolloutRequestCounter) addReading(reading []api.Traffic, readAt time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, more := range api.TrafficSince(c.lastReading, reading) {
-		if t := c.trials[more.App]; t != nil && t.Version == more.Version && !t.first.IsZero() {
+		if t := c.rollouts[more.App]; t != nil && t.Version == more.Version && !t.first.IsZero() {
 			t.requests, t.errors = t.requests+more.Requests(), t.errors+more.Errors()
 		}
 	}
 	c.lastReading = reading
-	for _, t := range c.trials {
-		if t.last = at; t.first.IsZero() {
-			t.first = at
+	for _, t := range c.rollouts {
+		if t.last = readAt; t.first.IsZero() {
+			t.first = readAt
 		}
 	}
 }
 
 // Reports returns the request and error counts of each version being rolled out, sorted by app.
-func (c *Counter) Reports() (list []api.TrialReport) {
+func (c *RolloutRequestCounter) Reports() (list []api.TrialReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, app := range slices.Sorted(maps.Keys(c.trials)) {
-		t := c.trials[app]
+	for _, app := range slices.Sorted(maps.Keys(c.rollouts)) {
+		t := c.rollouts[app]
 		r := api.TrialReport{App: app, Started: t.Started, Requests: t.requests, Errors: t.errors, AgeMS: time.Since(t.last).Milliseconds()}
 		if !t.first.IsZero() {
 			r.CountedMS = t.last.Sub(t.first).Milliseconds()

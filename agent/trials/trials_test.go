@@ -16,7 +16,7 @@ import (
 func TestOnlyTheRequestsOfAnAttemptCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
-		var trial names.Trial
+		var trial names.MonitoredRollout
 		var failure error
 		changed, reads, counts := make(chan struct{}), 0, map[string][2]uint64{} // 200 and 500, by version
 		locked := func(f func()) {
@@ -24,7 +24,7 @@ func TestOnlyTheRequestsOfAnAttemptCount(t *testing.T) {
 			defer mu.Unlock()
 			f()
 		}
-		c := &Counter{
+		c := &RolloutRequestCounter{
 			Apps: func() (apps map[string]names.App) {
 				locked(func() { apps = map[string]names.App{"web": {Trial: trial}, "db": {}} })
 				return apps
@@ -59,14 +59,14 @@ func TestOnlyTheRequestsOfAnAttemptCount(t *testing.T) {
 			return api.TrialReport{App: "web", Started: started, Requests: requests, Errors: errors, CountedMS: counted, AgeMS: age}
 		}
 		after(time.Hour, func() { counts["new"] = [2]uint64{0, 100} })
-		after(0, func() { trial = names.Trial{Version: "new", Started: 7} }, report(7, 0, 0, 0, 0))
+		after(0, func() { trial = names.MonitoredRollout{Version: "new", Started: 7} }, report(7, 0, 0, 0, 0))
 		after(time.Second, func() {
 			counts["new"], counts["old"], counts[""] = [2]uint64{8, 102}, [2]uint64{0, 50}, [2]uint64{0, 50}
 		}, report(7, 10, 2, 1000, 0))
 		after(3*time.Second, func() { failure = errors.New("no answer") }, report(7, 10, 2, 1000, 3000))
 		after(time.Second, func() { failure, counts["new"] = nil, [2]uint64{4, 1} }, report(7, 15, 3, 5000, 0)) // the ingress has restarted
 		after(time.Second, func() { trial.Started = 9 }, report(9, 0, 0, 1000, 0))
-		after(time.Hour, func() { trial = names.Trial{} })
+		after(time.Hour, func() { trial = names.MonitoredRollout{} })
 		if reads != 8 {
 			t.Errorf("%d readings", reads)
 		}

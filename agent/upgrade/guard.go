@@ -16,123 +16,123 @@ import (
 
 // Limits for deciding whether the agent is healthy after an upgrade or a rollback.
 const (
-	startupTimeout = 90 * time.Second // the time that the agent has to become healthy
-	healthyFor     = 10 * time.Second // how long the agent must stay healthy without a restart
-	maxStarts      = 3                // this many starts mean that the agent keeps crashing
-	askTimeout     = 5 * time.Second
-	askEvery       = 500 * time.Millisecond
+	startupTimeout      = 90 * time.Second // the time that the agent has to become healthy
+	healthyFor          = 10 * time.Second // how long the agent must stay healthy without a restart
+	maxStarts           = 3                // this many starts mean that the agent keeps crashing
+	healthCheckTimeout  = 5 * time.Second
+	healthCheckInterval = 500 * time.Millisecond
 )
 
-// guard carries out an upgrade in a process of its own, and rolls it back if the new agent does not come up.
-type guard struct {
+// upgradeSupervisor carries out an upgrade in a process of its own, and rolls it back if the new agent does not come up.
+type upgradeSupervisor struct {
 	Host
 	Record
-	// ask reports whether the agent serves its socket, and returns an error if the agent is not healthy.
-	ask func(ctx context.Context, socket string) (answers bool, err error)
-	log io.Writer
+	// checkHealth reports whether the agent serves its socket, and returns an error if the agent is not healthy.
+	checkHealth func(ctx context.Context, socket string) (answers bool, err error)
+	log         io.Writer
 }
 
-// RunGuard continues the upgrade in dir until it has an outcome. It may be killed at any point
+// SuperviseUpgrade continues the upgrade in dir until it has an outcome. It may be killed at any point
 // and run again.
-func RunGuard(dir string) error {
-	g := &guard{Host: Host{Dir: dir}, ask: checkAgentHealth, log: os.Stderr}
+func SuperviseUpgrade(dir string) error {
+	g := &upgradeSupervisor{Host: Host{Dir: dir}, checkHealth: checkAgentHealth, log: os.Stderr}
 	return g.continueUpgrade(context.Background())
 }
 
-func (g *guard) continueUpgrade(ctx context.Context) (err error) {
-	if g.Record, err = g.Last(); err != nil {
+func (s *upgradeSupervisor) continueUpgrade(ctx context.Context) (err error) {
+	if s.Record, err = s.LastUpgrade(); err != nil {
 		return err
 	}
-	switch g.Phase {
+	switch s.Phase {
 	case Prepared:
-		err = g.installNew(ctx)
+		err = s.installNew(ctx)
 	case Installing:
-		err = g.enterPhase(Returning, "the installation was interrupted, as by a loss of power")
+		err = s.enterPhase(Returning, "the installation was interrupted, as by a loss of power")
 	}
-	if err == nil && g.Phase == Returning {
-		err = g.rollBack(ctx)
+	if err == nil && s.Phase == Returning {
+		err = s.rollBack(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("upgrade to %s: %w", g.Version, err)
+		return fmt.Errorf("upgrade to %s: %w", s.Version, err)
 	}
-	return g.cleanUp(ctx)
+	return s.cleanUp(ctx)
 }
 
-func (g *guard) enterPhase(p Phase, reason string) error {
-	g.Phase, g.Reason = p, reason
-	fmt.Fprintln(g.log, "upgrade to", g.Version+":", p, reason)
-	return g.save(g.Record)
+func (s *upgradeSupervisor) enterPhase(p Phase, reason string) error {
+	s.Phase, s.Reason = p, reason
+	fmt.Fprintln(s.log, "upgrade to", s.Version+":", p, reason)
+	return s.save(s.Record)
 }
 
-func (g *guard) installNew(ctx context.Context) error {
-	if err := g.saveEarlierRelease(ctx, g.Format); err != nil {
-		_ = os.RemoveAll(g.upgradePath(earlierDir)) // free the partial copy's space, because the disk may be full
-		return g.enterPhase(Failed, "keep a copy of the installed release: "+err.Error()+"; nothing was changed")
+func (s *upgradeSupervisor) installNew(ctx context.Context) error {
+	if err := s.saveEarlierRelease(ctx, s.Format); err != nil {
+		_ = os.RemoveAll(s.upgradePath(earlierDir)) // free the partial copy's space, because the disk may be full
+		return s.enterPhase(Failed, "keep a copy of the installed release: "+err.Error()+"; nothing was changed")
 	}
 
-	if err := g.enterPhase(Installing, ""); err != nil {
+	if err := s.enterPhase(Installing, ""); err != nil {
 		return err
 	}
-	before := g.lastStart(ctx).invocation
-	err := g.install(ctx, g.Format, g.packageFile(g.Format))
+	before := s.latestAgentInvocation(ctx).invocation
+	err := s.install(ctx, s.Format, s.packageFile(s.Format))
 	switch {
 	case errors.Is(err, errLocked):
-		return g.enterPhase(Failed, err.Error()+"; nothing was changed")
+		return s.enterPhase(Failed, err.Error()+"; nothing was changed")
 	case err != nil:
-		return g.enterPhase(Returning, "the package could not be installed: "+err.Error())
+		return s.enterPhase(Returning, "the package could not be installed: "+err.Error())
 	}
 
-	if g.Answered, err = g.awaitHealthyAgent(ctx, before); err != nil {
-		return g.enterPhase(Returning, "the new agent "+err.Error())
+	if s.Answered, err = s.awaitHealthyAgent(ctx, before); err != nil {
+		return s.enterPhase(Returning, "the new agent "+err.Error())
 	}
-	return g.enterPhase(Done, "")
+	return s.enterPhase(Done, "")
 }
 
 // rollBack reinstalls the earlier release. The new agent may already have migrated stored data to a format that the earlier
 // one cannot read. So if the new agent did start and the earlier one now cannot, rollBack installs the new release again.
-func (g *guard) rollBack(ctx context.Context) error {
-	before := g.lastStart(ctx).invocation
-	recorded, err := g.restoreEarlierRelease(ctx, g.Format)
+func (s *upgradeSupervisor) rollBack(ctx context.Context) error {
+	before := s.latestAgentInvocation(ctx).invocation
+	packageDBUpdated, err := s.restoreEarlierRelease(ctx, s.Format)
 	if err != nil {
 		return fmt.Errorf("restore the earlier release: %w", err) // systemd restarts this process, which then retries
 	}
 
-	now := "the earlier agent runs again"
-	switch answers, err := g.awaitHealthyAgent(ctx, before); {
+	outcome := "the earlier agent runs again"
+	switch answers, err := s.awaitHealthyAgent(ctx, before); {
 	case err == nil:
-	case g.Answered && (!answers || errors.Is(err, errCrashes)):
-		if installErr := g.install(ctx, g.Format, g.packageFile(g.Format)); installErr == nil {
-			return g.enterPhase(Failed, g.Reason+"; the earlier agent "+err.Error()+", so the new one is installed again")
+	case s.Answered && (!answers || errors.Is(err, errCrashes)):
+		if installErr := s.install(ctx, s.Format, s.packageFile(s.Format)); installErr == nil {
+			return s.enterPhase(Failed, s.Reason+"; the earlier agent "+err.Error()+", so the new one is installed again")
 		}
 		fallthrough
 	default:
-		now = "the earlier agent is back, but " + err.Error()
+		outcome = "the earlier agent is back, but " + err.Error()
 	}
 
-	if !recorded {
-		now += "; the package manager still lists " + g.Version + ": install a package to correct that"
+	if !packageDBUpdated {
+		outcome += "; the package manager still lists " + s.Version + ": install a package to correct that"
 	}
-	return g.enterPhase(Failed, g.Reason+"; "+now)
+	return s.enterPhase(Failed, s.Reason+"; "+outcome)
 }
 
-// agentStart is one start of the agent by systemd.
-type agentStart struct {
+// systemdInvocation is one start of the agent by systemd.
+type systemdInvocation struct {
 	invocation string // empty if systemd does not answer, or has never started the agent
 	pid        string
 }
 
-// lastStart returns the agent's current or most recent start.
-func (g *guard) lastStart(ctx context.Context) agentStart {
-	out, err := g.run(ctx, "systemctl", "show", "--property=InvocationID,ExecMainPID", agentUnit)
+// latestAgentInvocation returns the agent's current or most recent start.
+func (s *upgradeSupervisor) latestAgentInvocation(ctx context.Context) systemdInvocation {
+	out, err := s.run(ctx, "systemctl", "show", "--property=InvocationID,ExecMainPID", agentUnit)
 	if err != nil {
-		return agentStart{}
+		return systemdInvocation{}
 	}
 	properties := map[string]string{}
 	for line := range strings.Lines(out) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		properties[name] = value
 	}
-	return agentStart{invocation: properties["InvocationID"], pid: properties["ExecMainPID"]}
+	return systemdInvocation{invocation: properties["InvocationID"], pid: properties["ExecMainPID"]}
 }
 
 var errCrashes = errors.New("keeps ending")
@@ -140,20 +140,20 @@ var errCrashes = errors.New("keeps ending")
 // awaitHealthyAgent waits until the agent has restarted and has stayed healthy for a while. A restart shows as a new systemd
 // invocation ID. It reports whether the restarted agent answered at all. The error's text completes the sentence "the agent
 // …".
-func (g *guard) awaitHealthyAgent(ctx context.Context, before string) (answered bool, _ error) {
+func (s *upgradeSupervisor) awaitHealthyAgent(ctx context.Context, oldInvocationID string) (answered bool, _ error) {
 	begun := time.Now()
 	// If the old agent process is still running, restart it. The host's policy may forbid package scripts to restart
 	// services, and a rollback that only copies files restarts nothing.
-	if g.lastStart(ctx).invocation == before {
-		_, _ = g.run(ctx, "systemctl", "daemon-reload")
-		_, _ = g.run(ctx, "systemctl", "restart", "--no-block", agentUnit) // the loop below detects a failed restart
+	if s.latestAgentInvocation(ctx).invocation == oldInvocationID {
+		_, _ = s.run(ctx, "systemctl", "daemon-reload")
+		_, _ = s.run(ctx, "systemctl", "restart", "--no-block", agentUnit) // the loop below detects a failed restart
 	}
 
-	var starts []agentStart
-	for healthySince := begun; ; sleep.For(ctx, askEvery) {
-		latest := g.lastStart(ctx)
-		answers, err := g.ask(ctx, g.Socket)
-		if latest.invocation == before || latest.invocation == "" {
+	var starts []systemdInvocation
+	for healthySince := begun; ; sleep.For(ctx, healthCheckInterval) {
+		latest := s.latestAgentInvocation(ctx)
+		answers, err := s.checkHealth(ctx, s.Socket)
+		if latest.invocation == oldInvocationID || latest.invocation == "" {
 			answers, err = false, errors.New("systemd has not started it")
 		} else if len(starts) == 0 || starts[len(starts)-1].invocation != latest.invocation {
 			starts, healthySince = append(starts, latest), time.Now()
@@ -165,14 +165,14 @@ func (g *guard) awaitHealthyAgent(ctx context.Context, before string) (answered 
 		switch {
 		case len(starts) >= maxStarts:
 			// Skip the latest process: it may still be starting, so its last log line would not explain the crashes.
-			return answered, fmt.Errorf("%w%s", errCrashes, g.lastLogLine(ctx, starts[:len(starts)-1]))
+			return answered, fmt.Errorf("%w%s", errCrashes, s.lastLogLine(ctx, starts[:len(starts)-1]))
 		case time.Since(healthySince) >= healthyFor:
 			return true, nil
 		case err == nil || time.Since(begun) < startupTimeout && ctx.Err() == nil:
 		case answers:
 			return answered, fmt.Errorf("did not reach the mesh within %s: %s", startupTimeout, tailAsOneLine(err.Error()))
 		default:
-			return answered, fmt.Errorf("did not answer within %s%s", startupTimeout, g.lastLogLine(ctx, starts))
+			return answered, fmt.Errorf("did not answer within %s%s", startupTimeout, s.lastLogLine(ctx, starts))
 		}
 	}
 }
@@ -181,7 +181,7 @@ func (g *guard) awaitHealthyAgent(ctx context.Context, before string) (answered 
 //
 // It filters the journal by process ID. Filtering by unit is unreliable, because journald may fail to attribute the last
 // lines of a process that has exited. Filtering by time would also match lines of the earlier agent.
-func (g *guard) lastLogLine(ctx context.Context, starts []agentStart) string {
+func (s *upgradeSupervisor) lastLogLine(ctx context.Context, starts []systemdInvocation) string {
 	if len(starts) == 0 {
 		return ""
 	}
@@ -190,8 +190,8 @@ func (g *guard) lastLogLine(ctx context.Context, starts []agentStart) string {
 		read = append(read, "_PID="+start.pid)
 	}
 
-	_, _ = g.run(ctx, "journalctl", "--sync") // even if the sync fails, the journal may already have the line
-	out, err := g.run(ctx, read...)
+	_, _ = s.run(ctx, "journalctl", "--sync") // even if the sync fails, the journal may already have the line
+	out, err := s.run(ctx, read...)
 	if err != nil || out == "" {
 		return ""
 	}
@@ -201,7 +201,7 @@ func (g *guard) lastLogLine(ctx context.Context, starts []agentStart) string {
 // checkAgentHealth checks the agent's health, using only routes that every release has. An agent is healthy if the leader
 // answers through it, and lists this host as alive.
 func checkAgentHealth(ctx context.Context, socket string) (answers bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, healthCheckTimeout)
 	defer cancel()
 	c, err := api.Dial("unix:"+socket, nil)
 	if err != nil {

@@ -62,7 +62,7 @@ func (p Phase) Over() bool { return p == Done || p == Failed }
 
 // Record is the state of a host's last upgrade. The zero value means that there has been no upgrade.
 type Record struct {
-	ID      uint64 `json:"id"` // identifies the upgrade; chosen by the caller of Host.Begin
+	ID      uint64 `json:"id"` // identifies the upgrade; chosen by the caller of Host.BeginUpgrade
 	Format  string `json:"format"`
 	Version string `json:"version"` // the version of the new deb or rpm package
 	From    string `json:"from"`    // the version of the earlier agent
@@ -82,8 +82,8 @@ type Host struct {
 	Run func(ctx context.Context, argv ...string) (string, error)
 }
 
-// Installed returns the format (deb or rpm) of the package that the running program was installed from, or "".
-func Installed() string {
+// InstalledPackageFormat returns the format (deb or rpm) of the package that the running program was installed from, or "".
+func InstalledPackageFormat() string {
 	if self, _ := os.Executable(); self != programPath {
 		return ""
 	}
@@ -97,8 +97,8 @@ func Installed() string {
 	return ""
 }
 
-// Last returns the record of the last upgrade.
-func (h Host) Last() (r Record, err error) {
+// LastUpgrade returns the record of the last upgrade.
+func (h Host) LastUpgrade() (r Record, err error) {
 	err = durable.Read(h.upgradePath(recordFile), recordFormat, &r)
 	return r, err
 }
@@ -129,9 +129,9 @@ type Request struct {
 	Socket   string
 }
 
-// Begin checks the package and starts the guard process, which installs it. Call it only once for each req.ID, and only
-// while Host.Last returns a different ID.
-func (h Host) Begin(ctx context.Context, req Request) error {
+// BeginUpgrade checks the package and starts the guard process, which installs it. Call it only once for each req.ID, and only
+// while Host.LastUpgrade returns a different ID.
+func (h Host) BeginUpgrade(ctx context.Context, req Request) error {
 	if state, _ := h.run(ctx, "systemctl", "is-active", guardUnit); state == "active" || state == "activating" {
 		return errors.New("an earlier upgrade is still under way: see journalctl -u " + guardUnit)
 	}
@@ -140,7 +140,7 @@ func (h Host) Begin(ctx context.Context, req Request) error {
 		return fmt.Errorf("check the package: %w", err)
 	}
 	r := Record{ID: req.ID, Format: info.Format, Version: info.Version, From: req.From, To: req.To, Socket: req.Socket, Phase: Prepared}
-	if err := h.prepare(ctx, req, r); err != nil {
+	if err := h.stageAndStartUpgrade(ctx, req, r); err != nil {
 		r.Phase, r.Reason = Failed, "prepare the upgrade: "+err.Error()+"; nothing was changed"
 		return errors.Join(h.cleanUp(ctx), h.save(r))
 	}
@@ -163,9 +163,9 @@ func checkPackage(req Request) (syspackage.Info, error) {
 	return info, err
 }
 
-// prepare stages the package and starts the systemd unit that installs it. The new state file is saved only after everything
+// stageAndStartUpgrade stages the package and starts the systemd unit that installs it. The new state file is saved only after everything
 // else is in place. If the host reboots before that, the unit finds no pending upgrade and only cleans up.
-func (h Host) prepare(ctx context.Context, req Request, r Record) error {
+func (h Host) stageAndStartUpgrade(ctx context.Context, req Request, r Record) error {
 	if err := os.RemoveAll(h.upgradePath(workDir)); err != nil {
 		return err
 	}
@@ -189,12 +189,12 @@ func (h Host) prepare(ctx context.Context, req Request, r Record) error {
 	if err := h.save(r); err != nil {
 		return err
 	}
-	return h.Resume(ctx)
+	return h.ResumeUpgrade(ctx)
 }
 
-// Resume starts the systemd unit that carries out the upgrade, unless it is running. The agent calls it on finding an
+// ResumeUpgrade starts the systemd unit that carries out the upgrade, unless it is running. The agent calls it on finding an
 // unfinished upgrade, in case it crashed just before starting that unit.
-func (h Host) Resume(ctx context.Context) error {
+func (h Host) ResumeUpgrade(ctx context.Context) error {
 	_, err := h.run(ctx, "systemctl", "start", "--no-block", guardUnit)
 	return err
 }

@@ -165,7 +165,7 @@ func (m *machine) begin(content []byte) error {
 		m.t.Fatal(err)
 	}
 	defer f.Close()
-	return m.Begin(m.t.Context(), Request{ID: 7, Format: m.format, Package: f, Digest: fmt.Sprintf("sha256:%x", sha256.Sum256(content)), Self: m.hostPath(programPath)})
+	return m.BeginUpgrade(m.t.Context(), Request{ID: 7, Format: m.format, Package: f, Digest: fmt.Sprintf("sha256:%x", sha256.Sum256(content)), Self: m.hostPath(programPath)})
 }
 
 // guard runs the guard as systemd would, and reports whether it ended by itself.
@@ -179,7 +179,7 @@ func (m *machine) guard() (ended bool) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if err := (&guard{Host: m.Host, ask: m.ask, log: io.Discard}).continueUpgrade(m.t.Context()); err != nil {
+		if err := (&upgradeSupervisor{Host: m.Host, checkHealth: m.ask, log: io.Discard}).continueUpgrade(m.t.Context()); err != nil {
 			m.t.Error(err)
 		}
 		ended = true
@@ -196,7 +196,7 @@ func (m *machine) mustBegin() {
 
 // outcome checks that the upgrade is over and has left only its record.
 func (m *machine) outcome() Record {
-	r, err := m.Last()
+	r, err := m.LastUpgrade()
 	if err != nil || r.ID != 7 || !r.Phase.Over() {
 		m.t.Errorf("the record is %+v, %v", r, err)
 	}

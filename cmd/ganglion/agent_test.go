@@ -27,7 +27,7 @@ func startAgentCommand(t *testing.T, dir string, env []string, flags ...string) 
 		"--bind", "127.0.0.1", "--ports", "gossip=0,mesh=0,nats=0,nats_cluster=0", "--driver", "process"}, flags...)
 	cmd := exec.Command(rig.Binary(t), args...)
 	var log bytes.Buffer
-	cmd.Stdout, cmd.Stderr, cmd.Env = &log, &log, append(demo.PlainEnv(), env...)
+	cmd.Stdout, cmd.Stderr, cmd.Env = &log, &log, append(demo.EnvWithoutAgentSettings(), env...)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -7,9 +7,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
 )
 
-// runHelper checks whether the agent launched this binary as one of its subprocesses, such as the log collector or a demo
+// runIfAgentSubprocess checks whether the agent launched this binary as one of its subprocesses, such as the log collector or a demo
 // workload. If so, it runs that subprocess and never returns.
-func runHelper() {
+func runIfAgentSubprocess() {
 	agent.RunHelper()
 	demo.RunCopy()
 }

@@ -12,7 +12,7 @@ import (
 )
 
 func main() {
-	runHelper()
+	runIfAgentSubprocess()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	code := cli.Run(ctx, buildVersion(), os.Args[1:])
 	stop()

@@ -2,5 +2,5 @@
 
 package main
 
-// runHelper returns at once: no agent runs on this system.
-func runHelper() {}
+// runIfAgentSubprocess returns at once: no agent runs on this system.
+func runIfAgentSubprocess() {}

@@ -50,7 +50,7 @@ func commandWithInput(t *testing.T, env []string, input string, args ...string) 
 	cmd := exec.CommandContext(ctx, rig.Binary(t), args...)
 	var out, errs bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), &out, &errs
-	cmd.Env = append(demo.PlainEnv(), env...)
+	cmd.Env = append(demo.EnvWithoutAgentSettings(), env...)
 	cmd.Run()
 	return result{cmd.ProcessState.ExitCode(), out.String(), errs.String()}
 }
@@ -70,7 +70,7 @@ func TestDemo(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cmd := exec.CommandContext(t.Context(), rig.Binary(t), "demo")
 			cmd.Dir = "/"
-			cmd.Env = append(demo.PlainEnv(), "HOME=/proc/no-home", "TMPDIR=/tmp") // not even root can create it
+			cmd.Env = append(demo.EnvWithoutAgentSettings(), "HOME=/proc/no-home", "TMPDIR=/tmp") // not even root can create it
 			cmd.SysProcAttr = &syscall.SysProcAttr{Credential: who}
 			out, err := cmd.CombinedOutput()
 			if err != nil {
@@ -101,7 +101,7 @@ func TestDemo(t *testing.T) {
 // TestDemoInterrupted: ^C while copies run also leaves nothing behind.
 func TestDemoInterrupted(t *testing.T) {
 	cmd := exec.Command(rig.Binary(t), "demo")
-	cmd.Env = demo.PlainEnv()
+	cmd.Env = demo.EnvWithoutAgentSettings()
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -150,7 +150,7 @@ func startDev(t *testing.T, hosts int) (m devMesh) {
 	t.Helper()
 	dev := exec.Command(rig.Binary(t), "dev", "--hosts", strconv.Itoa(hosts))
 	var errs bytes.Buffer
-	dev.Stderr, dev.Env = &errs, demo.PlainEnv()
+	dev.Stderr, dev.Env = &errs, demo.EnvWithoutAgentSettings()
 	stdout, err := dev.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

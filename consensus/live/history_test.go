@@ -61,7 +61,7 @@ func TestLimitsHoldInRandomHistories(t *testing.T) {
 				if wanted = append(wanted, countsOf(d.output)); d.obs.Freeze.All {
 					wanted[len(wanted)-1] = nil
 				}
-				before := countsOf(d.State.Declared("infra"))
+				before := countsOf(d.State.DeclarationsInSet("infra"))
 				changed := d.step()
 				if slices.ContainsFunc(d.last.Holds, func(h topology.Hold) bool { return h.Kind == topology.HoldLimit }) {
 					limited++
@@ -70,7 +70,7 @@ func TestLimitsHoldInRandomHistories(t *testing.T) {
 					continue
 				}
 				changes = append(slices.DeleteFunc(changes, func(at time.Time) bool { return d.now.Sub(at) >= Window }), d.now)
-				lowered, why := broken(before, countsOf(d.State.Declared("infra")), wanted)
+				lowered, why := broken(before, countsOf(d.State.DeclarationsInSet("infra")), wanted)
 				if lowerings += lowered; why != "" || len(changes) > d.program().Limits.Changes || d.obs.Freeze.All {
 					t.Fatalf("seed %d, second %d: %s; %d changes in the window; frozen: %v", seed, len(wanted), why, len(changes), d.obs.Freeze.All)
 				}
@@ -92,7 +92,7 @@ func (d *desk) disturb(rng *rand.Rand, calm int) {
 		d.output = randomOutput(rng)
 	}
 	if rng.IntN(900) == 0 {
-		d.governor = new(Governor)
+		d.governor = new(ChangeLimiter)
 		if rng.IntN(2) == 0 { // the new leader has just started
 			clear(d.seen)
 		}

@@ -26,8 +26,8 @@ func lastReportedLabels(h *topology.Host, o topology.HostObs) map[string]string 
 
 // ChangedLabels builds the command that saves changed host labels in the Raft state. It returns false if no label has
 // changed, or if none of the given queries from users' programs asks for a label.
-func ChangedLabels(state *topology.State, obs topology.Observations, reads []intent.Read) (c topology.RecordLabels, ok bool) {
-	if state.Level() < topology.LineageLevel || !slices.ContainsFunc(reads, func(r intent.Read) bool { return r.Topic == intent.TopicLabel }) {
+func ChangedLabels(state *topology.State, obs topology.Observations, queries []intent.Read) (c topology.RecordLabels, ok bool) {
+	if state.FeatureLevel() < topology.LineageLevel || !slices.ContainsFunc(queries, func(r intent.Read) bool { return r.Topic == intent.TopicLabel }) {
 		return c, false
 	}
 	for h := range state.EachHost() {

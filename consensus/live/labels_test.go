@@ -11,7 +11,7 @@ import (
 
 func TestLabelsOutlastTheLeader(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
-	d.Must(topology.Command{SetLevel: &topology.SetLevel{Level: topology.Level}})
+	d.Must(topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}})
 	paris, reads := map[string]string{"site": "paris"}, []intent.Read{{Topic: intent.TopicLabel, Name: "site"}}
 	d.obs.Hosts["h1"] = topology.HostObs{Reported: true, Labels: paris}
 	d.obs.Hosts["h3"] = topology.HostObs{Reported: true, Labels: map[string]string{"site": strings.Repeat("x", maxLabelBytes)}}
@@ -25,7 +25,7 @@ func TestLabelsOutlastTheLeader(t *testing.T) {
 			t.Errorf("nothing has changed, and the command is %+v", c)
 		}
 	}
-	view := Restrict(View(Source{State: d.State}), reads)
+	view := Restrict(BuildMeshView(MeshViewInputs{State: d.State}), reads)
 	for host, want := range map[string]map[string]string{"h1": paris, "h2": {}, "h3": nil} {
 		if got := view.Hosts[host]; got.State != intent.HostLost || !reflect.DeepEqual(got.Labels, want) {
 			t.Errorf("%s is %#v, want the labels %#v", host, got, want)

@@ -27,18 +27,18 @@ func withEnv(value string) func(*intent.App) {
 type desk struct {
 	*topologytest.World
 	obs      topology.Observations
-	governor *Governor
+	governor *ChangeLimiter
 	now      time.Time
 	seen     map[uint64]time.Time // when this leader first saw each spent change
 
 	output   intent.Intents
 	partial  bool
 	approved string
-	last     Verdict
+	last     AllowedChanges
 }
 
 func newDesk(t testing.TB, limits intent.LiveLimits) *desk {
-	d := &desk{World: topologytest.NewWorld(t), governor: new(Governor), now: time.Unix(1e9, 0), seen: map[uint64]time.Time{}}
+	d := &desk{World: topologytest.NewWorld(t), governor: new(ChangeLimiter), now: time.Unix(1e9, 0), seen: map[uint64]time.Time{}}
 	d.Enrol("h1", "h2", "h3")
 	up := topology.HostObs{Alive: true, Reported: true}
 	d.obs = topology.Observations{Settled: true, Hosts: map[string]topology.HostObs{"h1": up, "h2": up, "h3": up}}
@@ -60,22 +60,22 @@ func (d *desk) program() topology.Program {
 func (d *desk) step() bool {
 	d.now = d.now.Add(time.Second)
 	d.obs.Spent = map[uint64]time.Duration{}
-	for _, index := range d.State.SpentChanges() {
+	for _, index := range d.State.RateLimitedChangeIndexes() {
 		if d.seen[index].IsZero() {
 			d.seen[index] = d.now
 		}
 		d.obs.Spent[index] = d.now.Sub(d.seen[index])
 	}
-	if c, ok := Expired(d.program(), d.obs); ok {
+	if c, ok := RateLimitExpiryCommand(d.program(), d.obs); ok {
 		d.Must(topology.Command{SetProgram: &c})
 	}
-	d.last = d.governor.Decide(Input{
+	d.last = d.governor.FilterChanges(ChangeRequest{
 		State: d.State, Obs: d.obs, Program: d.program(), Intents: d.output.Normalize(), Partial: d.partial,
 		HasData: func(app string) bool { return app == "files" }, Approved: d.approved, By: "ann",
 	}, d.now)
 	if d.approved = ""; d.last.Put != nil {
 		d.Must(topology.Command{PutIntents: d.last.Put})
-		d.governor.Committed(d.last, d.now)
+		d.governor.RecordCommit(d.last, d.now)
 	}
 	return d.last.Put != nil
 }
@@ -97,7 +97,7 @@ func (d *desk) approve() {
 func (d *desk) has(want string) {
 	d.T.Helper()
 	var words []string
-	for _, a := range d.State.Declared("infra").Apps {
+	for _, a := range d.State.DeclarationsInSet("infra").Apps {
 		words = append(words, fmt.Sprintf("%s=%d", a.Name, a.Copies()))
 	}
 	for i, h := range d.last.Holds {
@@ -221,7 +221,7 @@ func TestLimitOnChanges(t *testing.T) {
 		d.wants(moment, app("worker", n+1))
 	}
 	d.has("worker=10 | limit")
-	put := buildPutIntents(Input{State: d.State, Program: d.program()}, d.output, intent.Diff(d.State.Declared("infra"), d.output), "")
+	put := buildPutIntents(ChangeRequest{State: d.State, Program: d.program()}, d.output, intent.Diff(d.State.DeclarationsInSet("infra"), d.output), "")
 	if why := d.Refuse(topology.RejectConflict, topology.Command{PutIntents: put}); !strings.Contains(why, "10 changes") {
 		t.Errorf("a voter says: %s", why)
 	}
@@ -318,8 +318,8 @@ func TestProgramTakesNoAppOfOthers(t *testing.T) {
 
 func TestStaleDecisionIsRefused(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
-	in := Input{State: d.State, Obs: d.obs, Program: d.program(), Intents: intentsOf(app("old", 1))}
-	stale := topology.Command{PutIntents: new(Governor).Decide(in, d.now).Put}
+	in := ChangeRequest{State: d.State, Obs: d.obs, Program: d.program(), Intents: intentsOf(app("old", 1))}
+	stale := topology.Command{PutIntents: new(ChangeLimiter).FilterChanges(in, d.now).Put}
 	d.wants(moment, app("new", 1))
 	d.Refuse(topology.RejectConflict, stale)
 }
@@ -354,9 +354,9 @@ func TestDecisionsAreBounded(t *testing.T) {
 func TestRestoreBringsProgramsBack(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{Changes: 3})
 	d.wants(moment, app("worker", 1))
-	saved := d.State.Restoration()
+	saved := d.State.ToRestoreCommand()
 	d.Must(topology.Command{SetProgram: &topology.SetProgram{Set: "infra", Op: topology.ProgramDelete}})
-	without := d.State.Restoration()
+	without := d.State.ToRestoreCommand()
 	if changes := topology.RestoreChanges(d.State, saved); len(changes) != 1 || changes[0].Kind != intent.ChangeLive || changes[0].Op != intent.OpAdd {
 		t.Errorf("the restore would change %+v", changes)
 	}
@@ -364,7 +364,7 @@ func TestRestoreBringsProgramsBack(t *testing.T) {
 		MeshID: saved.MeshID, Programs: []topology.Program{{ProgramSpec: topology.ProgramSpec{Set: "infra", Binaries: saved.Programs[0].Binaries}}},
 	}})
 	d.Must(topology.Command{Restore: &saved})
-	if d.wants(moment, app("worker", 2)); d.program().Limits.Changes != 3 || len(d.State.StandingPackages()) != 1 {
+	if d.wants(moment, app("worker", 2)); d.program().Limits.Changes != 3 || len(d.State.AlwaysRetainedPackages()) != 1 {
 		t.Errorf("got %+v", d.program())
 	}
 	if d.Must(topology.Command{Restore: &without}); len(d.State.Programs()) != 0 {
@@ -412,7 +412,7 @@ func TestHoldsNameTheLimitsThatLiftThem(t *testing.T) {
 func TestApprovalSparesDataOnALostHost(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(moment, app("old", 1, withVolume), app("till", 1, withVolume))
-	d.Must(topology.Command{Place: &topology.Place{Put: []topology.Placement{{App: "till", Host: "h2", Version: d.App("till").Version}}}})
+	d.Must(topology.Command{Place: &topology.UpdatePlacements{Put: []topology.Placement{{App: "till", Host: "h2", Version: d.App("till").Version}}}})
 	d.obs.Hosts["h2"] = topology.HostObs{}
 	d.wants(moment)
 	d.has("old=1 till=1 | approval lost_host")

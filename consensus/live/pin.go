@@ -12,21 +12,21 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// Pinned prepares generated declarations in the same way as "ganglion apply". It sorts them by name, and replaces references
+// ResolvePinnedDigests prepares generated declarations in the same way as "ganglion apply". It sorts them by name, and replaces references
 // to images and packages by their pinned digests. It then fills in each image's default settings, which it gets from
 // loadImage.
-func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (image.Image, error)) (intent.Intents, error) {
-	for kind, name := range in.Names() {
+func ResolvePinnedDigests(decls intent.Intents, pins []topology.Pin, loadImage func(digest string) (image.Image, error)) (intent.Intents, error) {
+	for kind, name := range decls.Names() {
 		switch kind {
 		case intent.ChangeApp, intent.ChangeReflex, intent.ChangeSense:
 		case intent.ChangeIngress:
-			return in, errors.New("a live program can declare routes, but not the ingress; apply it from a file")
+			return decls, errors.New("a live program can declare routes, but not the ingress; apply it from a file")
 		default:
-			return in, fmt.Errorf("a live program cannot declare %s %s; apply it from a file", strings.ReplaceAll(kind, "_", " "), topology.Clip(name))
+			return decls, fmt.Errorf("a live program cannot declare %s %s; apply it from a file", strings.ReplaceAll(kind, "_", " "), topology.Clip(name))
 		}
 	}
 
-	in = sortedByName(in)
+	decls = sortedByName(decls)
 	source := func(source string, _ bool) (string, error) {
 		at := slices.IndexFunc(pins, func(p topology.Pin) bool { return p.Source == intent.SourcePin(source) })
 		if at < 0 {
@@ -35,51 +35,51 @@ func Pinned(in intent.Intents, pins []topology.Pin, read func(digest string) (im
 		return pins[at].Digest, nil
 	}
 
-	for i, app := range in.Apps {
+	for i, app := range decls.Apps {
 		if app.Run.Build != nil {
-			return in, fmt.Errorf("app %s has run.build, and a live program cannot build; push the image with ganglion image push, and name it in run.image", topology.Clip(app.Name))
+			return decls, fmt.Errorf("app %s has run.build, and a live program cannot build; push the image with ganglion image push, and name it in run.image", topology.Clip(app.Name))
 		}
 		app, err := app.WithSources(source)
 		if err != nil {
-			return in, fmt.Errorf("app.%s.%w", app.Name, err)
+			return decls, fmt.Errorf("app.%s.%w", app.Name, err)
 		}
-		in.Apps[i] = app
+		decls.Apps[i] = app
 
 		if app.Run.Image == "" && !app.Run.LocalArtifact() {
 			continue
 		}
 		at := slices.IndexFunc(pins, func(p topology.Pin) bool { return p.Source == app.Run.Source() })
 		if at < 0 {
-			return in, fmt.Errorf("app %s names the %s, which the program did not name when it was applied; name it with m.Pin, and apply the program again", app.Name, topology.Clip(app.Run.Source()))
+			return decls, fmt.Errorf("app %s names the %s, which the program did not name when it was applied; name it with m.Pin, and apply the program again", app.Name, topology.Clip(app.Run.Source()))
 		}
 		if app.Run.Image == "" {
-			in.Apps[i].Run.Artifact = pins[at].Digest
+			decls.Apps[i].Run.Artifact = pins[at].Digest
 			continue
 		}
 
 		app.Run.Pull = "" // a pull policy has no effect on an image that is pinned to a digest
-		im, err := read(pins[at].Digest)
+		im, err := loadImage(pins[at].Digest)
 		if err == nil {
 			app, _, err = image.Defaults(app, im.Platforms[0].Config)
 		}
 		if err != nil {
-			return in, fmt.Errorf("app %s: %w", app.Name, err)
+			return decls, fmt.Errorf("app %s: %w", app.Name, err)
 		}
 		app.Run.Digest, app.Run.Layers = pins[at].Digest, pins[at].Layers
-		in.Apps[i] = app
+		decls.Apps[i] = app
 	}
-	return in, nil
+	return decls, nil
 }
 
 // sortedByName returns the declarations sorted by name within each kind, without modifying its argument. The result contains
 // only Apps, Reflexes and Senses.
-func sortedByName(in intent.Intents) intent.Intents {
+func sortedByName(decls intent.Intents) intent.Intents {
 	return intent.Intents{
-		Apps:     slices.SortedFunc(slices.Values(in.Apps), func(a, b intent.App) int { return cmp.Compare(a.Name, b.Name) }),
-		Reflexes: slices.SortedFunc(slices.Values(in.Reflexes), func(a, b intent.Reflex) int { return cmp.Compare(a.Name, b.Name) }),
-		Senses:   slices.SortedFunc(slices.Values(in.Senses), func(a, b intent.Sense) int { return cmp.Compare(a.Name, b.Name) }),
+		Apps:     slices.SortedFunc(slices.Values(decls.Apps), func(a, b intent.App) int { return cmp.Compare(a.Name, b.Name) }),
+		Reflexes: slices.SortedFunc(slices.Values(decls.Reflexes), func(a, b intent.Reflex) int { return cmp.Compare(a.Name, b.Name) }),
+		Senses:   slices.SortedFunc(slices.Values(decls.Senses), func(a, b intent.Sense) int { return cmp.Compare(a.Name, b.Name) }),
 	}
 }
 
-// Sum returns a hash of the declarations that does not depend on their order.
-func Sum(in intent.Intents) string { return Hash(sortedByName(in)) }
+// HashDeclarations returns a hash of the declarations that does not depend on their order.
+func HashDeclarations(decls intent.Intents) string { return Hash(sortedByName(decls)) }

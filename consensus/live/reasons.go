@@ -14,39 +14,39 @@ import (
 // changeExplainer explains why a user's program, such as an autoscaler, made a change. It uses the program's own stated
 // reasons, and compares the program's inputs with those of its previous change.
 type changeExplainer struct {
-	before, now Record
-	first       bool     // the user's program has made no change since it was last deployed
-	others      []string // descriptions of how hosts and apps have changed since the previous decision
+	before, now  ProgramRun
+	first        bool     // the user's program has made no change since it was last deployed
+	inputChanges []string // descriptions of how hosts and apps have changed since the previous decision
 }
 
-func newChangeExplainer(in Input) changeExplainer {
-	r := changeExplainer{now: in.Run, first: true}
-	if n := len(in.Program.Decisions); n > 0 && in.Program.Decisions[n-1].Index > in.Program.Applied {
-		r.before, _ = DecodeRecord(in.Program.Decisions[n-1].Record) // if the record is unreadable, no differences are reported
+func newChangeExplainer(input ChangeRequest) changeExplainer {
+	r := changeExplainer{now: input.Run, first: true}
+	if n := len(input.Program.Decisions); n > 0 && input.Program.Decisions[n-1].Index > input.Program.Applied {
+		r.before, _ = DecodeProgramRun(input.Program.Decisions[n-1].Record) // if the record is unreadable, no differences are reported
 		r.first = false
 	}
-	was, is := r.before.View, r.now.View
-	r.others = slices.Concat(describeDifferences("host", was.Hosts, is.Hosts, describeHostChange), describeDifferences("app", was.Apps, is.Apps, describeAppChange))
-	r.others = r.others[:min(len(r.others), intent.MaxReasons)]
+	oldView, newView := r.before.View, r.now.View
+	r.inputChanges = slices.Concat(describeDifferences("host", oldView.Hosts, newView.Hosts, describeHostChange), describeDifferences("app", oldView.Apps, newView.Apps, describeAppChange))
+	r.inputChanges = r.inputChanges[:min(len(r.inputChanges), intent.MaxReasons)]
 	return r
 }
 
 // explain returns a one-line explanation of a change, normally a list of changed inputs such as "host h2 is lost". The
 // program's own stated reason is put at the front if it differs from last time. For a scale-down it is included even if
 // unchanged, because scale-downs are delayed and their reason may be old.
-func (r changeExplainer) explain(c topology.LiveChange) string {
-	key, list := topology.KeyOf(c.Kind, c.Name), r.others
-	own, was, is := r.now.Output.Because[key], r.before.View.Time, r.now.View.Time
+func (e changeExplainer) explain(c topology.LiveChange) string {
+	key, list := topology.KeyOf(c.Kind, c.Name), e.inputChanges
+	statedReason, oldTime, newTime := e.now.Output.Because[key], e.before.View.Time, e.now.View.Time
 	switch {
-	case own != "" && (own != r.before.Output.Because[key] || c.To < c.From):
-		list = append([]string{own}, list...)
+	case statedReason != "" && (statedReason != e.before.Output.Because[key] || c.To < c.From):
+		list = append([]string{statedReason}, list...)
 	case len(list) > 0:
-	case r.first:
+	case e.first:
 		return "the program was applied"
-	case !was.IsZero() && is.After(was):
-		return "the time was " + is.Format(time.TimeOnly) + " UTC"
+	case !oldTime.IsZero() && newTime.After(oldTime):
+		return "the time was " + newTime.Format(time.TimeOnly) + " UTC"
 	default:
-		list = []string{own}
+		list = []string{statedReason}
 	}
 	return OneLine(strings.Join(list, ", "))
 }
@@ -77,26 +77,26 @@ func describeDifferences[V any](kind string, before, after map[string]V, change 
 	return list
 }
 
-func describeHostChange(was, is intent.HostData) string {
+func describeHostChange(before, after intent.HostData) string {
 	switch {
-	case was.State != is.State && is.State == "":
+	case before.State != after.State && after.State == "":
 		return "is back"
-	case was.State != is.State:
-		return "is " + string(is.State)
-	case !maps.Equal(was.Labels, is.Labels):
+	case before.State != after.State:
+		return "is " + string(after.State)
+	case !maps.Equal(before.Labels, after.Labels):
 		return "has other labels"
 	}
 	return ""
 }
 
-func describeAppChange(was, is intent.AppData) string {
+func describeAppChange(before, after intent.AppData) string {
 	switch {
-	case was.Wanted != is.Wanted:
-		return fmt.Sprintf("has a count of %d", is.Wanted)
-	case was.Ready != is.Ready:
-		return fmt.Sprintf("has %d ready", is.Ready)
-	case was.Rollout != is.Rollout:
-		return "is " + is.Rollout
+	case before.Wanted != after.Wanted:
+		return fmt.Sprintf("has a count of %d", after.Wanted)
+	case before.Ready != after.Ready:
+		return fmt.Sprintf("has %d ready", after.Ready)
+	case before.Rollout != after.Rollout:
+		return "is " + after.Rollout
 	}
 	return ""
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Record holds the input and output of one run of a user's program, such as an autoscaler. The input includes only the
+// ProgramRun holds the input and output of one run of a user's program, such as an autoscaler. The input includes only the
 // values that the program actually read.
-type Record struct {
+type ProgramRun struct {
 	View   intent.ViewData `json:"view"`
 	Output intent.Output   `json:"output"`
 }
@@ -24,8 +24,8 @@ const maxRecordJSON = 16 << 20
 
 // Encode returns the record as gzipped JSON, for topology.LiveDecision.Record. It returns nil if the record is too
 // large.
-func (r Record) Encode() []byte {
-	text, err := json.Marshal(r)
+func (run ProgramRun) Encode() []byte {
+	text, err := json.Marshal(run)
 	var out bytes.Buffer
 	w := gzip.NewWriter(&out)
 	_, _ = w.Write(text) // a write to a memory buffer cannot fail
@@ -35,8 +35,8 @@ func (r Record) Encode() []byte {
 	return out.Bytes()
 }
 
-// DecodeRecord reads the result of Encode.
-func DecodeRecord(data []byte) (r Record, err error) {
+// DecodeProgramRun reads the result of Encode.
+func DecodeProgramRun(data []byte) (r ProgramRun, err error) {
 	if len(data) == 0 {
 		return r, errors.New("its view and output were too large to keep")
 	}
@@ -45,7 +45,7 @@ func DecodeRecord(data []byte) (r Record, err error) {
 		err = json.NewDecoder(io.LimitReader(text, maxRecordJSON)).Decode(&r)
 	}
 	if err != nil {
-		return Record{}, fmt.Errorf("read its record: %w", err)
+		return ProgramRun{}, fmt.Errorf("read its record: %w", err)
 	}
 	return r, nil
 }

@@ -15,11 +15,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Measured maps each metric query of a user's program to the samples that the hosts have collected for it.
-type Measured map[intent.Read][]intent.Sample
+// SamplesByQuery maps each metric query of a user's program to the samples that the hosts have collected for it.
+type SamplesByQuery map[intent.Read][]intent.Sample
 
-// Source holds the cluster data from which the input of a user's program is built.
-type Source struct {
+// MeshViewInputs holds the cluster data from which the input of a user's program is built.
+type MeshViewInputs struct {
 	State  *topology.State
 	Obs    topology.Observations
 	Now    time.Time
@@ -27,9 +27,9 @@ type Source struct {
 	Rights topology.Rights                  // the program's access rights; the view omits apps outside of them
 }
 
-// View builds the snapshot of hosts and apps that a user's program gets as its input. Metric samples are added separately,
-// by Measured.AddTo.
-func View(src Source) intent.ViewData {
+// BuildMeshView builds the snapshot of hosts and apps that a user's program gets as its input. Metric samples are added separately,
+// by SamplesByQuery.AddTo.
+func BuildMeshView(src MeshViewInputs) intent.ViewData {
 	view := intent.ViewData{
 		Time: src.Now.UTC().Truncate(time.Second), Hosts: make(map[string]intent.HostData, src.State.NumHosts()),
 		Apps: map[string]intent.AppData{},
@@ -37,7 +37,7 @@ func View(src Source) intent.ViewData {
 	for h := range src.State.EachHost() {
 		switch o := src.Obs.Hosts[h.Name]; {
 		case o.Joining && !o.Reported: // omit a joining host, whose labels are not known yet
-		case !planner.Present(o):
+		case !planner.IsHostUp(o):
 			view.Hosts[h.Name] = intent.HostData{State: intent.HostLost, Labels: lastReportedLabels(h, o)}
 		case h.Drain == topology.DrainNone:
 			view.Hosts[h.Name] = intent.HostData{State: intent.HostUp, Labels: o.Labels, Vitals: src.Vitals(h.Name)}
@@ -55,9 +55,9 @@ func View(src Source) intent.ViewData {
 
 // AddTo adds the samples to a program's input. It skips sensor readings from lost hosts. For an app without a ready copy, it
 // adds only the metrics that the ingress measures.
-func (m Measured) AddTo(view *intent.ViewData) {
+func (q SamplesByQuery) AddTo(view *intent.ViewData) {
 	view.Senses = map[string][]intent.Sample{}
-	for r, samples := range m { // order does not matter: queries for the same metric share their samples
+	for r, samples := range q { // order does not matter: queries for the same metric share their samples
 		addSamplesToView(view, r, samples)
 	}
 	for name, samples := range view.Senses { // remove duplicates, which occur if a value is read for one host and for all hosts
@@ -66,19 +66,19 @@ func (m Measured) AddTo(view *intent.ViewData) {
 	}
 }
 
-// MissingText returns the status message for a program that is waiting for an input value. The reason is appended if it is
+// DescribeMissingInput returns the status message for a program that is waiting for an input value. The reason is appended if it is
 // not empty.
-func MissingText(r intent.Read, why string) string {
-	return OneLine(strings.TrimSuffix("it waits for the "+r.String()+": "+why, ": "))
+func DescribeMissingInput(query intent.Read, reason string) string {
+	return OneLine(strings.TrimSuffix("it waits for the "+query.String()+": "+reason, ": "))
 }
 
-// AbsentApp detects a query that can never be answered, because it names an unknown app. An app is unknown if it is neither
+// UnknownAppMessage detects a query that can never be answered, because it names an unknown app. An app is unknown if it is neither
 // in the cluster nor in the recorded output. The result is a message for the user, or "" if the query is fine.
-func (run Record) AbsentApp(r intent.Read) string {
-	if _, exists := run.View.Apps[r.App]; exists || r.App == "" || slices.Contains(topology.KeysOf(run.Output.Intents), r.App) {
+func (run ProgramRun) UnknownAppMessage(query intent.Read) string {
+	if _, exists := run.View.Apps[query.App]; exists || query.App == "" || slices.Contains(topology.KeysOf(run.Output.Intents), query.App) {
 		return ""
 	}
-	return "there is no app " + r.App + "; declare the app before this read, or ask Exists() first"
+	return "there is no app " + query.App + "; declare the app before this read, or ask Exists() first"
 }
 
 func compareByHost(a, b intent.Sample) int {
@@ -117,9 +117,9 @@ func addSamplesToView(view *intent.ViewData, r intent.Read, samples []intent.Sam
 	view.Apps[r.App] = app
 }
 
-// SpreadCPU divides the total CPU load of each app evenly among its ready copies. A preview that simulates another number of
+// AverageCPUOverReadyCopies divides the total CPU load of each app evenly among its ready copies. A preview that simulates another number of
 // copies needs this, because more copies do not create more load.
-func SpreadCPU(view intent.ViewData) {
+func AverageCPUOverReadyCopies(view intent.ViewData) {
 	for name, app := range view.Apps {
 		if len(app.CPU) == 0 || len(app.CPU) == app.Ready {
 			continue
@@ -135,15 +135,15 @@ func SpreadCPU(view intent.ViewData) {
 
 // Restrict reduces a snapshot of the cluster to the values that the given queries ask for. A user's program depends only on
 // the values that it queried, so it needs to run again only when this result changes.
-func Restrict(view intent.ViewData, reads []intent.Read) intent.ViewData {
+func Restrict(view intent.ViewData, queries []intent.Read) intent.ViewData {
 	out := intent.ViewData{Hosts: map[string]intent.HostData{}, Apps: map[string]intent.AppData{}, Senses: map[string][]intent.Sample{}}
 	var every time.Duration
 	read := map[intent.Read]bool{}
-	for _, r := range reads {
+	for _, r := range queries {
 		read[r] = true
 	}
 
-	for _, r := range reads {
+	for _, r := range queries {
 		switch r.Topic {
 		case intent.TopicTime:
 			for step := r.Every.Std(); step > 0; { // Euclid's algorithm: the greatest common divisor of all requested intervals
@@ -152,7 +152,7 @@ func Restrict(view intent.ViewData, reads []intent.Read) intent.ViewData {
 			out.Time = view.Time.Truncate(every)
 		case intent.TopicHosts, intent.TopicState, intent.TopicLabel, intent.TopicVitals:
 			for name, h := range selectByName(view.Hosts, r.Host) {
-				out.Hosts[name] = copyRequestedHostField(out.Hosts[name], h, r)
+				out.Hosts[name] = withQueriedHostField(out.Hosts[name], h, r)
 			}
 		case intent.TopicSense:
 			out.Senses[r.Name] = slices.DeleteFunc(slices.Clone(view.Senses[r.Name]), func(s intent.Sample) bool {
@@ -160,7 +160,7 @@ func Restrict(view intent.ViewData, reads []intent.Read) intent.ViewData {
 			})
 		default:
 			for name, a := range selectByName(view.Apps, r.App) {
-				out.Apps[name] = copyRequestedAppField(out.Apps[name], a, r, read)
+				out.Apps[name] = withQueriedAppField(out.Apps[name], a, r, read)
 			}
 		}
 	}
@@ -178,54 +178,54 @@ func selectByName[V any](all map[string]V, name string) map[string]V {
 	return nil
 }
 
-func copyRequestedHostField(to, from intent.HostData, r intent.Read) intent.HostData {
-	if r.Topic == intent.TopicState || from.State == intent.HostLost {
-		to.State = from.State
+func withQueriedHostField(dst, src intent.HostData, query intent.Read) intent.HostData {
+	if query.Topic == intent.TopicState || src.State == intent.HostLost {
+		dst.State = src.State
 	}
-	if r.Topic == intent.TopicVitals {
-		to.Vitals = from.Vitals
+	if query.Topic == intent.TopicVitals {
+		dst.Vitals = src.Vitals
 	}
-	kept := from.State == intent.HostLost && from.Labels != nil // a lost host with known labels needs a non-nil map, because nil means unknown
-	if labels := selectByName(from.Labels, r.Name); r.Topic == intent.TopicLabel && (len(labels) > 0 || kept) {
-		if to.Labels == nil {
-			to.Labels = map[string]string{}
+	kept := src.State == intent.HostLost && src.Labels != nil // a lost host with known labels needs a non-nil map, because nil means unknown
+	if labels := selectByName(src.Labels, query.Name); query.Topic == intent.TopicLabel && (len(labels) > 0 || kept) {
+		if dst.Labels == nil {
+			dst.Labels = map[string]string{}
 		}
-		maps.Copy(to.Labels, labels)
+		maps.Copy(dst.Labels, labels)
 	}
-	return to
+	return dst
 }
 
-func copyRequestedAppField(to, from intent.AppData, r intent.Read, read map[intent.Read]bool) intent.AppData {
-	switch r.Topic {
+func withQueriedAppField(dst, src intent.AppData, query intent.Read, allQueries map[intent.Read]bool) intent.AppData {
+	switch query.Topic {
 	case intent.TopicWanted:
-		to.Wanted = from.Wanted
+		dst.Wanted = src.Wanted
 	case intent.TopicReady:
-		to.Ready = from.Ready
+		dst.Ready = src.Ready
 	case intent.TopicRollout:
-		to.Rollout = from.Rollout
+		dst.Rollout = src.Rollout
 	case intent.TopicCPU:
-		to.CPU = from.CPU
+		dst.CPU = src.CPU
 	case intent.TopicMemory:
-		to.Memory = from.Memory
+		dst.Memory = src.Memory
 	case intent.TopicRequests:
-		to.Requests = from.Requests
+		dst.Requests = src.Requests
 	case intent.TopicLatency:
-		to.Latency = from.Latency
+		dst.Latency = src.Latency
 	case intent.TopicMetric, intent.TopicRate:
-		samples := slices.Clone(from.Metrics[r.Name])
+		samples := slices.Clone(src.Metrics[query.Name])
 		for i := range samples {
-			if !read[intent.Read{Topic: intent.TopicMetric, App: r.App, Name: r.Name}] {
+			if !allQueries[intent.Read{Topic: intent.TopicMetric, App: query.App, Name: query.Name}] {
 				samples[i].Value = 0
 			}
-			if !read[intent.Read{Topic: intent.TopicRate, App: r.App, Name: r.Name}] {
+			if !allQueries[intent.Read{Topic: intent.TopicRate, App: query.App, Name: query.Name}] {
 				samples[i].Rate = nil
 			}
 		}
-		if to.Metrics == nil {
-			to.Metrics = map[string][]intent.Sample{}
+		if dst.Metrics == nil {
+			dst.Metrics = map[string][]intent.Sample{}
 		}
-		to.Metrics[r.Name] = samples
+		dst.Metrics[query.Name] = samples
 	default:
 	}
-	return to
+	return dst
 }

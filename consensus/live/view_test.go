@@ -20,12 +20,12 @@ func TestViewHasStatesAndKeepsToRights(t *testing.T) {
 	d.Must(topology.Command{SetDrain: &topology.SetDrain{Host: "h2", Drain: topology.DrainDraining}})
 	d.obs.Hosts["h3"] = topology.HostObs{Reported: true, ReportAge: time.Minute, Labels: map[string]string{"gpu": "a"}}
 	d.obs.Hosts["h4"] = topology.HostObs{Alive: true, Joining: true}
-	view := View(Source{
+	view := BuildMeshView(MeshViewInputs{
 		State: d.State, Obs: d.obs, Vitals: func(string) *intent.Vitals { return nil },
 		Rights: topology.Rights{Can: topology.CanWrite, Apps: []string{"mine"}},
 	})
 	on := func(host string) intent.Sample { return intent.Sample{Labels: map[string]string{"host": host}} }
-	Measured{
+	SamplesByQuery{
 		{Topic: intent.TopicSense, Name: "s"}:             {on("h1"), on("h3")},
 		{Topic: intent.TopicSense, Name: "s", Host: "h1"}: {on("h1")},
 		{Topic: intent.TopicCPU, App: "mine"}:             {on("h1")},
@@ -115,7 +115,7 @@ func TestRestrictedViewGivesTheSameOutput(t *testing.T) {
 		}
 		view := randomView(rng)
 		want, out := eval(view)
-		record, err := DecodeRecord(Record{View: Restrict(view, out.Reads)}.Encode())
+		record, err := DecodeProgramRun(ProgramRun{View: Restrict(view, out.Reads)}.Encode())
 		if got, _ := eval(record.View); err != nil || got != want {
 			t.Fatalf("seed %d, reads %v: got %s, want %s; %v", seed, out.Reads, got, want, err)
 		}
@@ -141,19 +141,19 @@ func TestRestrictedViewIgnoresTheRest(t *testing.T) {
 
 func TestSpreadCPUKeepsTheSum(t *testing.T) {
 	view := intent.ViewData{Apps: map[string]intent.AppData{"a": {Ready: 4, CPU: []intent.Sample{{Value: 1}, {Value: 2}}}}}
-	if SpreadCPU(view); len(view.Apps["a"].CPU) != 4 || view.Apps["a"].CPU[3].Value != 0.75 {
+	if AverageCPUOverReadyCopies(view); len(view.Apps["a"].CPU) != 4 || view.Apps["a"].CPU[3].Value != 0.75 {
 		t.Errorf("got %+v", view.Apps["a"].CPU)
 	}
 }
 
 func TestReasonsNameWhatHasChanged(t *testing.T) {
-	record := func(because string, minute int64, h2 intent.HostState) Record {
+	record := func(because string, minute int64, h2 intent.HostState) ProgramRun {
 		view := intent.ViewData{Time: time.Unix(60*minute, 0).UTC(), Hosts: map[string]intent.HostData{"h2": {State: h2}}}
-		return Record{View: view, Output: intent.Output{Because: map[string]string{"w": because}}}
+		return ProgramRun{View: view, Output: intent.Output{Because: map[string]string{"w": because}}}
 	}
 	p := topology.Program{Decisions: []topology.LiveDecision{{Index: 1, Record: record("jobs was 1", 0, "").Encode()}}}
 	for _, c := range []struct {
-		now  Record
+		now  ProgramRun
 		to   int
 		want string
 	}{
@@ -163,7 +163,7 @@ func TestReasonsNameWhatHasChanged(t *testing.T) {
 		{record("jobs was 1", 1, intent.HostLost), 9, "host h2 is lost"},
 		{record("a\x1b[2J\nb", 0, ""), 9, "a [2J b"},
 	} {
-		if got := newChangeExplainer(Input{Program: p, Run: c.now}).explain(topology.LiveChange{Kind: intent.ChangeApp, Name: "w", From: 5, To: c.to}); got != c.want {
+		if got := newChangeExplainer(ChangeRequest{Program: p, Run: c.now}).explain(topology.LiveChange{Kind: intent.ChangeApp, Name: "w", From: 5, To: c.to}); got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}
@@ -176,22 +176,22 @@ func TestPinnedReplacesSourcesWithDigests(t *testing.T) {
 		return image.Image{Platforms: []image.Platform{{Config: image.Config{User: "70"}}}}, nil
 	}
 	in := intent.Intents{Apps: []intent.App{{Name: "w", Run: intent.Run{Artifact: "./w"}}, {Name: "db", Run: intent.Run{Image: "db:1"}}}}
-	out, err := Pinned(in, pins, read)
+	out, err := ResolvePinnedDigests(in, pins, read)
 	if err != nil || len(out.LocalArtifacts()) > 0 || out.Apps[0].Run.User != "70" || in.Apps[0].Run.Artifact != "./w" {
 		t.Errorf("got %+v, %v", out, err)
 	}
-	if _, err := Pinned(intentsOf(intent.App{Name: "db", Run: intent.Run{Image: "db:2"}}), pins, read); err == nil || !strings.Contains(err.Error(), "m.Pin") {
+	if _, err := ResolvePinnedDigests(intentsOf(intent.App{Name: "db", Run: intent.Run{Image: "db:2"}}), pins, read); err == nil || !strings.Contains(err.Error(), "m.Pin") {
 		t.Errorf("an image without a pin: %v", err)
 	}
-	if _, err := Pinned(intent.Intents{BackupTargets: []intent.BackupTarget{{Name: "x"}}}, pins, read); err == nil {
+	if _, err := ResolvePinnedDigests(intent.Intents{BackupTargets: []intent.BackupTarget{{Name: "x"}}}, pins, read); err == nil {
 		t.Error("a live program has declared a backup target")
 	}
 }
 
 func FuzzDecodeRecord(f *testing.F) {
-	f.Add(Record{View: randomView(rand.New(rand.NewPCG(1, 0)))}.Encode())
+	f.Add(ProgramRun{View: randomView(rand.New(rand.NewPCG(1, 0)))}.Encode())
 	f.Fuzz(func(_ *testing.T, data []byte) {
-		if r, err := DecodeRecord(data); err == nil {
+		if r, err := DecodeProgramRun(data); err == nil {
 			Restrict(r.View, r.Output.Reads)
 		}
 	})

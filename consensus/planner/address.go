@@ -11,7 +11,7 @@ import (
 // floatingAddressPlanner decides which host gets the lease of each floating IP address.
 type floatingAddressPlanner struct {
 	view  *meshView
-	draft *draft
+	draft *decisionBuilder
 }
 
 // plan grants each unleased floating address to one of the hosts that want it. An unleased address is in use nowhere, so
@@ -37,7 +37,7 @@ func (p *floatingAddressPlanner) plan() {
 		}
 
 		h := chooseAddressHost(wanted[addr], l.Host)
-		p.draft.addresses = append(p.draft.addresses, topology.Grant{
+		p.draft.addresses = append(p.draft.addresses, topology.LeaseGrant{
 			App: addr, Host: h.Name, Boot: h.obs.Boot, Prev: l.Token, Renewed: l.Renewed, Timers: p.view.obs.Timers.OrDefault(),
 		})
 		p.draft.granted[addr] = true

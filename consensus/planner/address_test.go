@@ -178,27 +178,27 @@ func (l *leased) settleAll() {
 // Apply is the last guard: it refuses a grant that another grant has overtaken.
 func TestGrantsOfAddressesAreCompared(t *testing.T) {
 	l := claiming(t, "h1", "h2")
-	good := Grant{App: vip, Host: "h1", Boot: "boot-h1", Timers: DefaultTimers()}
-	change := func(f func(*Grant)) Command {
+	good := LeaseGrant{App: vip, Host: "h1", Boot: "boot-h1", Timers: DefaultTimers()}
+	change := func(f func(*LeaseGrant)) Command {
 		g := good
 		f(&g)
 		return Command{GrantAddress: &g}
 	}
 	for what, c := range map[string]Command{
-		"an app":          change(func(g *Grant) { g.App = "db" }),
-		"not as printed":  change(func(g *Grant) { g.App = "2001:DB8::1" }),
-		"a network":       change(func(g *Grant) { g.App = "10.0.0.0/24" }),
-		"no host":         change(func(g *Grant) { g.Host = "h9" }),
-		"no boot":         change(func(g *Grant) { g.Boot = "" }),
-		"hasty timers":    change(func(g *Grant) { g.Timers.Grace = g.Timers.Hold }),
-		"another's token": change(func(g *Grant) { g.Prev = 1 }),
+		"an app":          change(func(g *LeaseGrant) { g.App = "db" }),
+		"not as printed":  change(func(g *LeaseGrant) { g.App = "2001:DB8::1" }),
+		"a network":       change(func(g *LeaseGrant) { g.App = "10.0.0.0/24" }),
+		"no host":         change(func(g *LeaseGrant) { g.Host = "h9" }),
+		"no boot":         change(func(g *LeaseGrant) { g.Boot = "" }),
+		"hasty timers":    change(func(g *LeaseGrant) { g.Timers.Grace = g.Timers.Hold }),
+		"another's token": change(func(g *LeaseGrant) { g.Prev = 1 }),
 	} {
 		if _, r := l.State.Apply(l.Index+1, c); r.Err == nil {
 			t.Errorf("%s: accepted", what)
 		}
 	}
 	l.Must(Command{GrantAddress: &good})
-	if _, r := l.State.Apply(l.Index+1, change(func(g *Grant) { g.Host, g.Boot = "h2", "boot-h2" })); r.Err == nil || r.Err.Kind != RejectConflict {
+	if _, r := l.State.Apply(l.Index+1, change(func(g *LeaseGrant) { g.Host, g.Boot = "h2", "boot-h2" })); r.Err == nil || r.Err.Kind != RejectConflict {
 		t.Errorf("a second grant: %v", r.Err)
 	}
 	back, err := Read(bytes.NewReader(SnapshotOf(t, l.State)))

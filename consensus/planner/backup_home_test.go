@@ -12,7 +12,7 @@ import (
 
 func newSavedWorld(t *testing.T, v intent.Volume) *homeWorld {
 	w := newHomeWorld(t)
-	w.Must(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	w.Must(Command{PutSecret: new(NewPutSecret(w.State, "pw", SecretValue{Version: 1, ID: "id", Key: "key", Sealed: []byte("sealed")}))})
 	w.Must(Command{PutIntents: &PutIntents{Intents: intent.Intents{
 		BackupTargets: []intent.BackupTarget{{Name: "vault", Repository: "/vault", Password: "pw"}},

@@ -76,17 +76,17 @@ func BenchmarkDecideSteady(b *testing.B) {
 func BenchmarkRollSettingsSteady(b *testing.B) {
 	w := NewWorld(b)
 	obs := Observations{Settled: true, Hosts: map[string]HostObs{}}
-	w.Must(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	w.Must(Command{PutIntents: &PutIntents{Intents: intent.Intents{Hosts: []intent.Host{{Name: intent.AllHosts, Labels: map[string]string{"site": "lyon"}, HostPaths: []string{"/srv"}}}}}})
 	for i := range 1000 {
 		name := fmt.Sprintf("h%04d", i)
 		w.Enrol(name)
 		obs.Hosts[name] = HostObs{Alive: true, Reported: true, Settings: &SettingsReport{}}
-		w.Must(Command{GiveSettings: &GiveSettings{Host: name}})
-		w.Must(Command{GiveSettings: &GiveSettings{Host: name, Done: true}})
+		w.Must(Command{GiveSettings: &SendSettingsToHost{Host: name}})
+		w.Must(Command{GiveSettings: &SendSettingsToHost{Host: name, Done: true}})
 	}
 	for b.Loop() {
-		if d := RollSettings(w.State, obs, nil); d.Give != nil {
+		if d := PlanHostSettingsRollout(w.State, obs, nil); d.Give != nil {
 			b.Fatal("not steady")
 		}
 	}
@@ -135,7 +135,7 @@ func BenchmarkApplyPlace(b *testing.B) {
 	s, _ := bigMesh(b, 1000, 100, 50)
 	p := s.Placements()[0]
 	for b.Loop() {
-		_, r := s.Apply(s.Revision()+1, Command{Place: &Place{Put: []Placement{p}}})
+		_, r := s.Apply(s.Revision()+1, Command{Place: &UpdatePlacements{Put: []Placement{p}}})
 		if r.Err != nil {
 			b.Fatal(r.Err)
 		}

@@ -26,14 +26,14 @@ func (c *copyPlan) isStoppedByUser() bool { return c.Stopped && c.Leaving == "" 
 
 // isConfirmedStopped reports whether the host has received the instruction to stop the copy, and reports no process for it.
 func (c *copyPlan) isConfirmedStopped() bool {
-	return c.host.reporting && c.host.obs.Slice >= c.Generation && (!c.reported || c.obs.Over() || c.reportCurrent && c.obs.State == topology.CopyFailed)
+	return c.host.reporting && c.host.obs.Slice >= c.Generation && (!c.reported || c.obs.IsStopped() || c.reportCurrent && c.obs.State == topology.CopyFailed)
 }
 
 // failedAtCurrentVersion reports whether a copy has failed at the current version.
 func (c *copyPlan) failedAtCurrentVersion() bool {
 	// Ignore an old failure if the copy is ready again and was started before the app's last change. Otherwise the rollout
 	// would restart a working copy. The failure does count while a new version is still being tested.
-	if c.ready && c.obs.Version == c.Version && c.Generation < c.app.Modified && !c.app.OnTrial() {
+	if c.ready && c.obs.Version == c.Version && c.Generation < c.app.Modified && !c.app.NewVersionNotYetStable() {
 		return false
 	}
 	return c.Version == c.app.Version && (c.isFailing() || c.failedAfterHealthy())
@@ -42,7 +42,7 @@ func (c *copyPlan) failedAtCurrentVersion() bool {
 // failedAfterHealthy reports whether a copy became healthy during the rollout of a new version, and then exited or failed
 // its checks. The failure still counts after the copy has recovered, unless the app has on_failure = forward.
 func (c *copyPlan) failedAfterHealthy() bool {
-	if !c.reportCurrent || !c.host.reporting || c.Stopped || !c.app.OnTrial() || !c.app.isChanging() {
+	if !c.reportCurrent || !c.host.reporting || c.Stopped || !c.app.NewVersionNotYetStable() || !c.app.isChanging() {
 		return false
 	}
 	after := c.obs.LapsedAfter
@@ -72,9 +72,9 @@ func (c *copyPlan) unreadyFor() time.Duration {
 	return c.obs.Age
 }
 
-// wasProvedHealthy reports whether the copy has stayed ready for the required time (update.healthy_for), and has not failed
+// stayedReadyLongEnough reports whether the copy has stayed ready for the required time (update.healthy_for), and has not failed
 // since. It goes by the host's last report, however old. A copy that has completed successfully also passes.
-func (c *copyPlan) wasProvedHealthy() bool {
+func (c *copyPlan) stayedReadyLongEnough() bool {
 	return c.done || c.reportCurrent && max(c.obs.ReadyFor, c.obs.BestReady) >= c.app.healthyFor && c.obs.LapsedAfter == 0
 }
 
@@ -82,10 +82,10 @@ func (c *copyPlan) wasProvedHealthy() bool {
 // due for a restart, or had failed before the last apply. In an app that gives each copy its own address, it also applies if
 // the copy's index is outside 0 to count-1.
 func (c *copyPlan) isOutdated() bool {
-	return c.Version != c.app.Version || c.hasPeerNumberBeyondCount() || c.Generation < c.app.RestartAt && !c.changed && !c.Surge ||
+	return c.Version != c.app.Version || c.isPeerIndexOutOfRange() || c.Generation < c.app.RestartAt && !c.changed && !c.Surge ||
 		c.app.isChanging() && c.Generation < c.app.Modified && c.failedAtCurrentVersion()
 }
 
-// hasPeerNumberBeyondCount reports whether the app has peers = true and the copy's number is outside 0 to count-1. Only
+// isPeerIndexOutOfRange reports whether the app has peers = true and the copy's number is outside 0 to count-1. Only
 // numbers in that range have their own service address.
-func (c *copyPlan) hasPeerNumberBeyondCount() bool { return c.app.hasPeers && c.N >= c.app.want }
+func (c *copyPlan) isPeerIndexOutOfRange() bool { return c.app.hasPeers && c.N >= c.app.want }

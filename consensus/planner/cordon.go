@@ -12,10 +12,10 @@ const (
 	manyCordonsWhy = "too many hosts are out of service to do without it"
 )
 
-// CordonsIgnored returns why the mesh currently ignores cordons, or "" if it honours them. They are ignored if the feature
+// WhyCordonsAreIgnored returns why the mesh currently ignores cordons, or "" if it honours them. They are ignored if the feature
 // is off or too many hosts are impaired. This limit is separate from the pause after a mass failure, so that hosts with full
 // disks cannot block failover.
-func CordonsIgnored(s *topology.State, obs topology.Observations) string {
+func WhyCordonsAreIgnored(s *topology.State, obs topology.Observations) string {
 	if s.SelfCordon().Off {
 		return cordonsOffWhy
 	}
@@ -26,7 +26,7 @@ func CordonsIgnored(s *topology.State, obs topology.Observations) string {
 			impaired++
 		}
 	}
-	if !topology.CordonsApply(hosts, impaired) {
+	if !topology.ShouldHonourCordons(hosts, impaired) {
 		return manyCordonsWhy
 	}
 	return ""
@@ -34,12 +34,12 @@ func CordonsIgnored(s *topology.State, obs topology.Observations) string {
 
 // markCordons sets hostPlan.cordon, and lists the hosts that cannot reach all others.
 func (v *meshView) markCordons() {
-	v.hasCordons = slices.ContainsFunc(v.hosts, func(h *hostPlan) bool { return h.obs.Cordon != "" }) && CordonsIgnored(v.state, v.obs) == ""
+	v.hasCordons = slices.ContainsFunc(v.hosts, func(h *hostPlan) bool { return h.obs.Cordon != "" }) && WhyCordonsAreIgnored(v.state, v.obs) == ""
 	for _, h := range v.hosts {
 		if v.hasCordons {
 			h.cordon = h.obs.Cordon
 		}
-		if len(h.obs.Misses) == 0 || !h.obs.Reports() {
+		if len(h.obs.Misses) == 0 || !h.obs.HasRecentReport() {
 			continue
 		}
 		v.cutOffHosts = append(v.cutOffHosts, h)
@@ -53,8 +53,8 @@ func (v *meshView) markCordons() {
 
 // cordonAllows reports whether a host's cordon lets a copy be placed there. A copy with no other choice may use a
 // cordoned host, because a cordon must not cause an outage.
-func (n *placementNeed) cordonAllows(h *hostPlan) bool {
-	return h.cordon == "" || n.home != nil || n.group.isPinned() || n.mayStayOn == h || n.lastResort
+func (r *placementRequest) cordonAllows(h *hostPlan) bool {
+	return h.cordon == "" || r.dataLocation != nil || r.group.isPinned() || r.mayStayOn == h || r.lastResort
 }
 
 // hasDiskCordon reports whether a host is cordoned for a failing disk, and so may be unable to stop a copy.
@@ -82,11 +82,11 @@ func (c *copyPlan) mayLeaveCordonedHost() bool {
 	return a.replacesLost && !a.Spec.PerHost && !a.IsJob() && !a.KeepsData() && a.group == nil && !a.Stopped && !c.isStoppedByUser()
 }
 
-// needsStopFirstCordonMove reports whether a copy leaves its cordoned host by stopping before it starts elsewhere. This
+// mustStopToLeaveCordonedHost reports whether a copy leaves its cordoned host by stopping before it starts elsewhere. This
 // causes downtime, so it is normally done only to a copy that is not ready anyway. The exception is a copy that cannot
 // overlap with a replacement, such as a singleton. It may be stopped while ready if a rule or a network fault caused the
 // cordon.
-func (c *copyPlan) needsStopFirstCordonMove() bool {
+func (c *copyPlan) mustStopToLeaveCordonedHost() bool {
 	a := c.app
 	switch {
 	case !c.shouldLeaveCordonedHost():
@@ -99,8 +99,8 @@ func (c *copyPlan) needsStopFirstCordonMove() bool {
 		return true
 	}
 
-	alone := a.Spec.Singleton || a.hasPeers || a.stopsFirst() || usesCopyNumber(a.Versions[c.Version])
-	return alone && (c.host.cordon == topology.CordonRule || c.host.cordon == topology.CordonUnreachable && c.shouldMoveForReachability())
+	cannotOverlap := a.Spec.Singleton || a.hasPeers || a.stopsFirst() || usesCopyNumber(a.Versions[c.Version])
+	return cannotOverlap && (c.host.cordon == topology.CordonRule || c.host.cordon == topology.CordonUnreachable && c.shouldMoveForReachability())
 }
 
 // shouldMoveForReachability reports whether a ready copy should move because other hosts cannot reach it. Clients on its
@@ -156,7 +156,7 @@ func (a *appPlan) countActiveReplacements() (n int) {
 }
 
 // chooseHostAllowingCordoned returns the best host for a copy that runs nowhere. It takes a cordoned host if there is no other.
-func (sc *scheduler) chooseHostAllowingCordoned(n *placementNeed) *hostPlan {
+func (sc *scheduler) chooseHostAllowingCordoned(n *placementRequest) *hostPlan {
 	if h := sc.choose(n); h != nil || n.skippedBusyHost || !sc.view.hasCordons {
 		return h
 	}
@@ -167,16 +167,16 @@ func (sc *scheduler) chooseHostAllowingCordoned(n *placementNeed) *hostPlan {
 // cordonPlanner replaces the copies on cordoned hosts. Copies that must stop first are left to movePlanner.
 type cordonPlanner struct {
 	view         *meshView
-	gate         *failureGate
+	gate         *massFailureGate
 	scheduler    *scheduler
-	draft        *draft
+	draft        *decisionBuilder
 	replacements *replacementPlanner
 	moves        *movePlanner
 }
 
 func (p *cordonPlanner) plan(a *appPlan) {
 	for _, c := range slices.Clone(a.copies) {
-		if !c.mayLeaveCordonedHost() || c.needsStopFirstCordonMove() || c.changed || p.draft.isFull() || !c.host.obs.Alive && !c.host.obs.Reports() {
+		if !c.mayLeaveCordonedHost() || c.mustStopToLeaveCordonedHost() || c.changed || p.draft.reachedChangeLimit() || !c.host.obs.Alive && !c.host.obs.HasRecentReport() {
 			continue
 		}
 		if slices.ContainsFunc(a.replacements, func(r *copyPlan) bool { return r.Relief.N == c.N }) {
@@ -189,7 +189,7 @@ func (p *cordonPlanner) plan(a *appPlan) {
 		case a.frozen:
 			p.recordStayReason(c, frozenWhy)
 		case p.gate.shut:
-			p.recordStayReason(c, p.gate.reason())
+			p.recordStayReason(c, p.gate.whyMovesAreBlocked())
 		case p.gate.mayShut: // a mass failure is suspected; this resolves quickly, so record no reason
 		case a.usesStartFirstMoves():
 			p.startReplacement(a, c)
@@ -208,7 +208,7 @@ func (p *cordonPlanner) recordStayReason(c *copyPlan, why string) {
 func (a *appPlan) mayAddReplacement() bool { return len(a.replacements) < a.SurgeLimit(a.want) }
 
 func (p *cordonPlanner) startReplacement(a *appPlan, c *copyPlan) {
-	n, ok := p.replacements.needForReplacement(a)
+	n, ok := p.replacements.newPlacementRequest(a)
 	if !ok || len(a.replacements)+p.view.countOrphans(a) >= a.SurgeLimit(a.want) { // an old copy may still be stopping
 		return
 	}
@@ -216,7 +216,7 @@ func (p *cordonPlanner) startReplacement(a *appPlan, c *copyPlan) {
 	n.paced, n.avoidHosts = true, a.hostsClosedToReplacements()
 	switch to := p.scheduler.choose(n); {
 	case to != nil:
-		p.replacements.start(a, n, to, topology.Relief{N: c.N, From: c.Host, Why: c.host.cordonReason()}, nil)
+		p.replacements.startReplacement(a, n, to, topology.Relief{N: c.N, From: c.Host, Why: c.host.cordonReason()}, nil)
 		to.starting++
 	case n.skippedBusyHost:
 		p.draft.wakeAfter(startingPeriod / 10)
@@ -228,19 +228,19 @@ func (p *cordonPlanner) startReplacement(a *appPlan, c *copyPlan) {
 // abandonCopy reschedules a failing copy whose host cannot stop it, as if the host were lost. A singleton must never run
 // twice, so it is only told to stop. It starts elsewhere once its lease has ended.
 func (p *cordonPlanner) abandonCopy(a *appPlan, c *copyPlan) {
-	failing := a.grace // default for a copy that never started: treat the grace period as over
-	if !c.host.obs.Reports() {
-		failing = c.host.obs.ReportAge
+	failingFor := a.grace // default for a copy that never started: treat the grace period as over
+	if !c.host.obs.HasRecentReport() {
+		failingFor = c.host.obs.ReportAge
 	} else if c.reportCurrent {
-		failing = c.unreadyFor()
+		failingFor = c.unreadyFor()
 	}
-	if failing < a.grace {
-		p.draft.wakeAfter(a.grace - failing)
+	if failingFor < a.grace {
+		p.draft.wakeAfter(a.grace - failingFor)
 		return
 	}
 
 	version := c.versionAfterMove()
-	n := a.placementNeedFor(c.Key(), version, c.Ports)
+	n := a.placementRequestFor(c.Key(), version, c.Ports)
 	n.moving = true
 	switch to := p.scheduler.choose(n); {
 	case to == nil:
@@ -248,7 +248,7 @@ func (p *cordonPlanner) abandonCopy(a *appPlan, c *copyPlan) {
 	case a.Spec.Singleton:
 		p.moves.stopForMove(a, c, c.host.cordonReason(), c.Version)
 	default:
-		p.draft.put(a, c, n.placeOn(to, version), c.host.cordonReason())
+		p.draft.updatePlacement(a, c, n.buildPlacement(to, version), c.host.cordonReason())
 	}
 }
 

@@ -29,14 +29,14 @@ func Decide(s *topology.State, obs topology.Observations) Decision {
 type planner struct {
 	view      *meshView
 	scheduler *scheduler
-	draft     *draft
+	draft     *decisionBuilder
 
-	stages       *reflexStagePlanner
+	ruleRollouts *ruleRolloutPlanner
 	addresses    *floatingAddressPlanner
 	transfers    *transferPlanner
-	avoids       *antiAffinityPlanner
+	antiAffinity *antiAffinityPlanner
 	recoveries   *recoveryPlanner
-	proofs       *testRestorePlanner
+	restoreTests *restoreTestPlanner
 	mirrors      *mirrorPlanner
 	surge        *surgePlanner
 	replacements *replacementPlanner
@@ -53,17 +53,17 @@ type planner struct {
 
 func newPlanner(s *topology.State, obs topology.Observations) *planner {
 	view := newMeshView(s, obs)
-	gate := newFailureGate(view)
-	sc, d := &scheduler{view, gate}, newDraft(view, gate)
+	gate := newMassFailureGate(view)
+	sc, d := &scheduler{view, gate}, newDecisionBuilder(view, gate)
 	p := &planner{view: view, scheduler: sc, draft: d}
 
-	p.stages = &reflexStagePlanner{view, gate, d}
+	p.ruleRollouts = &ruleRolloutPlanner{view, gate, d}
 	p.addresses = &floatingAddressPlanner{view, d}
 	p.transfers = &transferPlanner{view, d}
-	p.avoids = &antiAffinityPlanner{view, sc, d}
+	p.antiAffinity = &antiAffinityPlanner{view, sc, d}
 	p.recoveries = &recoveryPlanner{view, gate, sc, d}
 	p.mirrors = &mirrorPlanner{view: view, gate: gate, draft: d}
-	p.proofs = &testRestorePlanner{view: view, draft: d}
+	p.restoreTests = &restoreTestPlanner{view: view, draft: d}
 	p.surge = &surgePlanner{view, gate, sc, d}
 	p.replacements = &replacementPlanner{view, gate, sc, d}
 	p.balance = &balancePlanner{view, gate, d, p.replacements}
@@ -87,10 +87,10 @@ func (p *planner) decide() Decision {
 		return p.draft.out
 	}
 
-	p.stages.plan()
-	p.avoids.plan()
+	p.ruleRollouts.plan()
+	p.antiAffinity.plan()
 	p.groups.plan()
-	p.proofs.plan()
+	p.restoreTests.plan()
 
 	// The first pass handles existing copies: failures, surplus copies, lost hosts and moves under way.
 	for _, a := range p.view.apps {
@@ -111,7 +111,7 @@ func (p *planner) decide() Decision {
 		}
 		p.placements.removeSurplus(a)
 		if !a.frozen {
-			p.surge.trim(a)
+			p.surge.removeObsoleteCopies(a)
 		}
 		p.transfers.plan(a)
 		p.lostHosts.replace(a)
@@ -133,10 +133,10 @@ func (p *planner) decide() Decision {
 		p.placements.placeMissing(a)
 		if !a.frozen {
 			p.placements.repairPorts(a)
-			p.surge.grow(a)
+			p.surge.addMissingCopies(a)
 		}
 		p.rollouts.step(a)
-		if a.mayContinueChange() {
+		if a.mayContinueRollout() {
 			p.rollouts.advance(a)
 			p.rollouts.awaitCapacity(a)
 		}
@@ -147,7 +147,7 @@ func (p *planner) decide() Decision {
 	p.draft.out.YieldsAddress = p.view.hostToReleaseIngressAddress()
 	p.leases.endLeases()
 	p.balance.plan()
-	return p.draft.decision()
+	return p.draft.build()
 }
 
 // Decision is the result of Decide: commands to propose in order, and reasons to report.
@@ -160,7 +160,7 @@ type Decision struct {
 	Stays    []topology.Unplaced // copies on draining hosts that no other host takes; they stay, or stop if a user agreed
 	Withheld []topology.Unplaced // copies that may not leave their lost hosts yet, each with the reason
 	Held     string              // why the copies of a seemingly lost host are not moved; empty if nothing blocks that
-	Stages   []StageWait         // why the staged rollouts of new reflex rules are waiting
+	Stages   []RuleRolloutWait   // why the staged rollouts of new reflex rules are waiting
 	Balance  string              // the current rebalancing move, or why that move waits; empty if there is none
 	GateShut bool                // automatic moves are paused after a mass failure; pass it back in Observations
 	Calm     bool                // enough hosts are healthy for paused automatic moves to resume after a delay

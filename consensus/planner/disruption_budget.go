@@ -10,7 +10,7 @@ import (
 type disruptionTally struct {
 	unhealthy        int // copies that are missing or not yet healthy; counts against update.parallel
 	changedUnhealthy int // copies that the rollout has already updated, and that are not healthy yet
-	exposed          int // copies that have or will get the current version and are not healthy
+	tryingNewVersion int // copies that have or will get the current version and are not healthy
 	outdated         int // copies still to be changed, except those that a user stopped
 	leaving          int // copies that are stopping for a move
 	healthySurge     int // healthy surge copies that serve
@@ -40,7 +40,7 @@ func (a *appPlan) countDisruptions() (t disruptionTally) {
 		}
 		// Count moving copies too, whatever their version, because they will restart with the current one.
 		if (c.Version == a.Version || c.Leaving != "") && !c.isExemptFromRolloutLimit() {
-			t.exposed++
+			t.tryingNewVersion++
 		}
 	}
 
@@ -49,17 +49,17 @@ func (a *appPlan) countDisruptions() (t disruptionTally) {
 		case c.healthy && !a.BlueGreen():
 			t.healthySurge++
 		case !c.healthy && c.Version == a.Version && !c.isIgnoredByBudget():
-			t.exposed++
+			t.tryingNewVersion++
 		}
 	}
 
 	// Recount for the canary limit, which includes healthy copies of the new version too. Copies that a user has stopped are
 	// left out.
 	if a.Rollout.Phase == topology.PhaseCanary {
-		t.exposed = 0
+		t.tryingNewVersion = 0
 		for _, c := range a.allCopies() {
 			if !c.isStoppedByUser() && !c.isExemptFromRolloutLimit() && (c.Version == a.Version || c.Leaving != "" && !c.healthy) {
-				t.exposed++
+				t.tryingNewVersion++
 			}
 		}
 	}
@@ -67,8 +67,8 @@ func (a *appPlan) countDisruptions() (t disruptionTally) {
 	return t
 }
 
-// maxCopiesOnUnprovedVersion returns how many copies a rollout may update before it must wait for them to become healthy.
-func (a *appPlan) maxCopiesOnUnprovedVersion() int {
+// rolloutBatchSize returns how many copies a rollout may update before it must wait for them to become healthy.
+func (a *appPlan) rolloutBatchSize() int {
 	if a.Rollout.Phase == topology.PhaseCanary {
 		return a.canaryCount()
 	}
@@ -114,11 +114,11 @@ func (a *appPlan) mayAssignCurrentVersion(c *copyPlan) bool {
 	if a.Stable == "" || a.Stable == a.Version {
 		return true
 	}
-	allowed := a.maxCopiesOnUnprovedVersion()
+	allowed := a.rolloutBatchSize()
 	if c != nil {
 		allowed++
 	}
-	return !a.halted && !a.inBlueGreenTrial() && a.countDisruptions().exposed < allowed
+	return !a.halted && !a.isAwaitingBlueGreenCutover() && a.countDisruptions().tryingNewVersion < allowed
 }
 
 // versionForNewCopy returns the version for a new copy, normally the current one. It falls back to the last stable version

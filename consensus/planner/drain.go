@@ -15,7 +15,7 @@ import (
 // their hosts. An app that reads its copy index would see a different one in the replacement. During a rollout, moves follow
 // the rollout's limits instead.
 func (a *appPlan) usesStartFirstMoves() bool {
-	return a.allowsReplacements() && a.replacesLost && len(a.StillUnfit()) < topology.MaxTried && !usesCopyNumber(a.Versions[a.Version])
+	return a.allowsReplacements() && a.replacesLost && len(a.HostsToAvoid()) < topology.MaxTried && !usesCopyNumber(a.Versions[a.Version])
 }
 
 // usesCopyNumber reports whether an app passes the copy number to its copies. A number in runtime_dir does not count,
@@ -50,14 +50,14 @@ func (p *replacementPlanner) startForDrain(a *appPlan, c *copyPlan, reason strin
 		return true
 	}
 
-	n, ok := p.needForReplacement(a)
+	n, ok := p.newPlacementRequest(a)
 	// No further replacement can be added, so stop the copy first. A replacement that was already started because of a
 	// cordon can cover the gap.
 	if !ok || !a.mayAddReplacement() {
 		return false
 	}
 
-	n.goal = c.Goal
+	n.requestedHost = c.Goal
 	_, avoid := a.moveReason(c)
 	to := p.scheduler.choose(n)
 	// Retry, now also allowing hosts on which other copies have failed. The fallback, stopping the copy first, would allow
@@ -70,7 +70,7 @@ func (p *replacementPlanner) startForDrain(a *appPlan, c *copyPlan, reason strin
 		return false
 	}
 
-	p.start(a, n, to, topology.Relief{N: c.N, From: c.Host, Why: reason}, avoid)
+	p.startReplacement(a, n, to, topology.Relief{N: c.N, From: c.Host, Why: reason}, avoid)
 	return true
 }
 
@@ -104,8 +104,8 @@ func (p *movePlanner) stopUnmovable() {
 			continue
 		}
 		for _, c := range stay[h] {
-			if !p.draft.isFull() && !p.draft.blockedByMinReady(c, "waits to leave "+c.Host) {
-				p.draft.drop(c.app, c)
+			if !p.draft.reachedChangeLimit() && !p.draft.blockedByMinReady(c, "waits to leave "+c.Host) {
+				p.draft.removePlacement(c.app, c)
 			}
 		}
 	}
@@ -127,7 +127,7 @@ func (v *meshView) isDrained(h *hostPlan) bool {
 		}
 	}
 	for _, o := range h.obs.Copies {
-		if !o.Over() {
+		if !o.IsStopped() {
 			return false
 		}
 	}

@@ -29,7 +29,7 @@ type newVersionTraffic struct {
 
 // newVersionTrafficOf returns the request counts of an app's current version, or nil if max_error_rate does not apply now.
 func (v *meshView) newVersionTrafficOf(a *appPlan) *newVersionTraffic {
-	if !a.CountsErrors() {
+	if !a.RolloutWatchesErrorRate() {
 		return nil
 	}
 

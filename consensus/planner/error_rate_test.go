@@ -92,7 +92,7 @@ func (r *errorRig) want(when, end string) {
 func (r *errorRig) serving() (list string) {
 	a := r.App("web")
 	for _, p := range r.State.PlacementsOf("web") {
-		if !a.Standby(p) {
+		if !a.IsIdleBlueGreenCopy(p) {
 			list += a.Versions[p.Version].Run.Env["V"]
 		}
 	}
@@ -203,7 +203,7 @@ func (in *simIngress) work(s *sim) {
 	app := s.App("web")
 	var requests, errors uint64
 	for _, p := range s.State.PlacementsOf("web") {
-		if x := s.hosts[p.Host].procs[p.Key()]; x != nil && x.ready(s.now) && x.p.Version == app.Version && !app.Standby(p) {
+		if x := s.hosts[p.Host].procs[p.Key()]; x != nil && x.ready(s.now) && x.p.Version == app.Version && !app.IsIdleBlueGreenCopy(p) {
 			if requests += 10; x.spec.Run.Env["GOES"] == "errs" {
 				errors += 3
 			}
@@ -212,7 +212,7 @@ func (in *simIngress) work(s *sim) {
 	for name, h := range s.hosts {
 		o := in.counted[name]
 		switch {
-		case !app.CountsErrors() || h.dead || h.mute:
+		case !app.RolloutWatchesErrorRate() || h.dead || h.mute:
 			o = TrialObs{}
 		case o.Started != app.Rollout.Started:
 			o = TrialObs{Started: app.Rollout.Started}

@@ -6,17 +6,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Elsewhere returns why no other host would take a copy now; empty if one would.
-func Elsewhere(s *topology.State, obs topology.Observations, key topology.CopyKey) string {
+// WhyNoOtherHostFits returns why no other host would take a copy now; empty if one would.
+func WhyNoOtherHostFits(s *topology.State, obs topology.Observations, key topology.CopyKey) string {
 	view := newMeshView(s, obs)
-	sc := &scheduler{view, newFailureGate(view)}
+	sc := &scheduler{view, newMassFailureGate(view)}
 	for _, a := range view.apps {
 		i, ok := findCopy(a.copies, key.N)
 		if a.Spec.Name != key.App || !ok {
 			continue
 		}
 		c := a.copies[i]
-		n := a.placementNeedFor(key, c.Version, nil)
+		n := a.placementRequestFor(key, c.Version, nil)
 		n.moving, n.avoidHosts = true, c.hostsToAvoid()
 		if sc.choose(n) == nil {
 			return sc.refusal(n)

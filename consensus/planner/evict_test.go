@@ -134,14 +134,14 @@ func TestEvictRefused(t *testing.T) {
 			t.Errorf("%+v was accepted", c)
 		}
 	}
-	if l := w.State.Loans(); l[0].Used != 0 {
+	if l := w.State.ActionBudgetGrants(); l[0].Used != 0 {
 		t.Errorf("spent: %+v", l)
 	}
-	if why := Elsewhere(w.State, obs, here.Key()); why != "" {
+	if why := WhyNoOtherHostFits(w.State, obs, here.Key()); why != "" {
 		t.Errorf("no elsewhere: %s", why)
 	}
 	w.Must(Command{SetDrain: &SetDrain{Host: other, Drain: DrainDraining}})
-	if why := Elsewhere(w.State, obs, here.Key()); !strings.Contains(why, "emptied") && !strings.Contains(why, "drain") {
+	if why := WhyNoOtherHostFits(w.State, obs, here.Key()); !strings.Contains(why, "emptied") && !strings.Contains(why, "drain") {
 		t.Errorf("the other host is drained: %q", why)
 	}
 	w.Must(Command{Evict: &Evict{App: "web", Host: here.Host, Why: "x", Loan: loan}})
@@ -172,7 +172,7 @@ func TestEvictionCarriesItsChainOfRules(t *testing.T) {
 			from, kinds := s.State.Revision()+1, map[string]int{}
 			do()
 			s.settle(t, 120)
-			for _, f := range s.State.Outbox(from) {
+			for _, f := range s.State.UnpublishedEvents(from) {
 				if f.Copy == nil && f.Host == nil || f.Index < from {
 					continue
 				}

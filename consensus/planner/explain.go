@@ -4,8 +4,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Verdict says whether one host can run a given copy, and why not.
-type Verdict struct {
+// HostFitResult says whether one host can run a given copy, and why not.
+type HostFitResult struct {
 	Host  string `json:"host"`
 	Fits  bool   `json:"fits"`
 	Why   string `json:"why,omitempty"`   // why the host does not fit
@@ -14,9 +14,9 @@ type Verdict struct {
 
 // Explain returns the scheduler's verdict on every host, sorted by name, as if one copy of an app had to be placed
 // now. It returns nil for an app that does not exist.
-func Explain(s *topology.State, obs topology.Observations, key topology.CopyKey) []Verdict {
+func Explain(s *topology.State, obs topology.Observations, key topology.CopyKey) []HostFitResult {
 	view := newMeshView(s, obs)
-	sc := &scheduler{view, newFailureGate(view)}
+	sc := &scheduler{view, newMassFailureGate(view)}
 	for _, a := range view.apps {
 		if a.Spec.Name == key.App {
 			return sc.explain(a, key)
@@ -25,7 +25,7 @@ func Explain(s *topology.State, obs topology.Observations, key topology.CopyKey)
 	return nil
 }
 
-func (sc *scheduler) explain(a *appPlan, key topology.CopyKey) []Verdict {
+func (sc *scheduler) explain(a *appPlan, key topology.CopyKey) []HostFitResult {
 	version, keep := a.Version, map[string]int(nil)
 	for _, c := range a.allCopies() {
 		if c.N == key.N {
@@ -34,12 +34,12 @@ func (sc *scheduler) explain(a *appPlan, key topology.CopyKey) []Verdict {
 		}
 	}
 
-	n := a.placementNeedFor(key, version, keep)
+	n := a.placementRequestFor(key, version, keep)
 	best := sc.choose(n)
-	list := make([]Verdict, 0, len(sc.view.hosts))
+	list := make([]HostFitResult, 0, len(sc.view.hosts))
 	for _, h := range sc.view.hosts {
 		why := h.refusal(n)
-		list = append(list, Verdict{Host: h.Name, Fits: why == "", Why: why, Chose: h == best})
+		list = append(list, HostFitResult{Host: h.Name, Fits: why == "", Why: why, Chose: h == best})
 	}
 	return list
 }

@@ -54,8 +54,8 @@ const budgetWhy = "the mesh's budget of automatic actions is spent for now"
 // mayMoveFailingCopies reports whether the budget of automatic actions allows moving failing copies off a host. Each host
 // costs one token, however many copies leave it. A planning pass spends at most one token.
 func (p *movePlanner) mayMoveFailingCopies(host string) bool {
-	if p.view.state.GaveUpOn(host, p.view.obs.Repaid) {
+	if p.view.state.MovedFailingCopiesFrom(host, p.view.obs.Repaid) {
 		return true
 	}
-	return p.draft.failingHost == host || p.draft.failingHost == "" && p.view.state.Free(p.view.obs.Repaid) > 0
+	return p.draft.failingHost == host || p.draft.failingHost == "" && p.view.state.RemainingActionBudget(p.view.obs.Repaid) > 0
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// failureGate is a circuit breaker that pauses automatic moves when many hosts look unhealthy at once. The fault is then
+// massFailureGate is a circuit breaker that pauses automatic moves when many hosts look unhealthy at once. The fault is then
 // more likely the observer's, so lost hosts keep their copies. The docs call this the failure gate (S9).
-type failureGate struct {
-	shut    bool
-	calm    bool // enough hosts are healthy for paused moves to resume after gateOpenDelay
-	mayShut bool // not yet a mass failure, but it would be one if the late-reporting hosts are down
+type massFailureGate struct {
+	shut          bool
+	enoughHealthy bool // enough hosts are healthy for paused moves to resume after gateOpenDelay
+	mayShut       bool // not yet a mass failure, but it would be one if the late-reporting hosts are down
 }
 
-func newFailureGate(view *meshView) *failureGate {
+func newMassFailureGate(view *meshView) *massFailureGate {
 	unhealthy, late := 0, 0
 	for _, h := range view.hosts {
 		if h.isUnhealthy() {
@@ -26,8 +26,8 @@ func newFailureGate(view *meshView) *failureGate {
 		}
 	}
 
-	g := &failureGate{}
-	g.shut, g.calm = evaluateFailureGate(len(view.hosts), unhealthy, view.obs)
+	g := &massFailureGate{}
+	g.shut, g.enoughHealthy = detectMassFailure(len(view.hosts), unhealthy, view.obs)
 	// Hosts that fail together are not detected at the same instant. If the hosts with overdue reports would make this a
 	// mass failure, delay moves until their health is known.
 	g.mayShut = !g.shut && (unhealthy+late)*10 > max(10, len(view.hosts)*3)
@@ -35,36 +35,36 @@ func newFailureGate(view *meshView) *failureGate {
 }
 
 // blocksMoves reports whether automatic moves have to wait.
-func (g *failureGate) blocksMoves() bool { return g.shut || g.mayShut }
+func (g *massFailureGate) blocksMoves() bool { return g.shut || g.mayShut }
 
 func (h *hostPlan) isUnhealthy() bool { return Unhealthy(h.obs) }
 
 // Unhealthy reports whether a host is down in gossip or has missed its report. Too many such hosts pause automatic moves.
 func Unhealthy(o topology.HostObs) bool { return !o.Alive || o.ReportAge >= topology.MissedReport }
 
-// Present reports whether a host has reported to this leader, and either gossip or its reports say
+// IsHostUp reports whether a host has reported to this leader, and either gossip or its reports say
 // that it is still there.
-func Present(o topology.HostObs) bool {
+func IsHostUp(o topology.HostObs) bool {
 	return o.Reported && (o.Alive || o.ReportAge < topology.MissedReport)
 }
 
-// Calm reports whether enough hosts are healthy to resume automatic moves after a mass failure. At most 20% may be
+// EnoughHostsHealthy reports whether enough hosts are healthy to resume automatic moves after a mass failure. At most 20% may be
 // unhealthy, and one unhealthy host is always tolerated.
-func Calm(hosts, unhealthy int) bool { return unhealthy*10 <= max(10, hosts*2) }
+func EnoughHostsHealthy(hosts, unhealthy int) bool { return unhealthy*10 <= max(10, hosts*2) }
 
-// evaluateFailureGate decides whether a mass failure pauses automatic moves. The pause begins when more than 30% of the
+// detectMassFailure decides whether a mass failure pauses automatic moves. The pause begins when more than 30% of the
 // hosts, and more than one, are unhealthy. It ends once enough hosts have been healthy for gateOpenDelay. The second result
 // reports whether enough are healthy right now.
-func evaluateFailureGate(hosts, unhealthy int, obs topology.Observations) (shut, calm bool) {
-	calm = Calm(hosts, unhealthy)
-	opens := calm && obs.CalmFor >= gateOpenDelay
-	return unhealthy*10 > max(10, hosts*3) || obs.GateShut && !opens, calm
+func detectMassFailure(hosts, unhealthy int, obs topology.Observations) (movesPaused, enoughHealthy bool) {
+	enoughHealthy = EnoughHostsHealthy(hosts, unhealthy)
+	opens := enoughHealthy && obs.CalmFor >= gateOpenDelay
+	return unhealthy*10 > max(10, hosts*3) || obs.GateShut && !opens, enoughHealthy
 }
 
-// Gate reports whether a mass failure pauses automatic moves, and whether enough hosts are healthy now for the pause to end
+// DetectMassFailureByGossip reports whether a mass failure pauses automatic moves, and whether enough hosts are healthy now for the pause to end
 // after a delay. Followers call it, so that a new leader knows how much of that delay has passed. They get no host reports,
 // so it judges hosts by gossip alone.
-func Gate(s *topology.State, obs topology.Observations) (shut, calm bool) {
+func DetectMassFailureByGossip(s *topology.State, obs topology.Observations) (movesPaused, enoughHealthy bool) {
 	hosts, unhealthy := 0, 0
 	for e := range s.EachHost() {
 		hosts++
@@ -72,13 +72,13 @@ func Gate(s *topology.State, obs topology.Observations) (shut, calm bool) {
 			unhealthy++
 		}
 	}
-	return evaluateFailureGate(hosts, unhealthy, obs)
+	return detectMassFailure(hosts, unhealthy, obs)
 }
 
-// HostGate decides from host counts alone whether a mass failure pauses automatic moves. It is for hosts that do not have
+// DetectMassFailureByCounts decides from host counts alone whether a mass failure pauses automatic moves. It is for hosts that do not have
 // the Raft state.
-func HostGate(hosts, unhealthy int, shutBefore bool, calmFor time.Duration) (shut, calm bool) {
-	return evaluateFailureGate(hosts, unhealthy, topology.Observations{GateShut: shutBefore, CalmFor: calmFor})
+func DetectMassFailureByCounts(hosts, unhealthy int, wasPaused bool, healthyFor time.Duration) (movesPaused, enoughHealthy bool) {
+	return detectMassFailure(hosts, unhealthy, topology.Observations{GateShut: wasPaused, CalmFor: healthyFor})
 }
 
 // The reasons shown for a copy that cannot move because too many hosts are, or just were, unhealthy.
@@ -87,19 +87,19 @@ const (
 	calmWhy = "too many hosts looked unhealthy a moment ago; the failure gate opens after two calm minutes (ganglion mesh shows the time left)"
 )
 
-func (g *failureGate) reason() string {
-	if g.calm {
+func (g *massFailureGate) whyMovesAreBlocked() string {
+	if g.enoughHealthy {
 		return calmWhy
 	}
 	return gateWhy
 }
 
-// recordBlockedByFailureGate records that a lost host's copies are not rescheduled, because too many hosts seem to have
+// recordBlockedByMassFailure records that a lost host's copies are not rescheduled, because too many hosts seem to have
 // failed at once.
-func (d *draft) recordBlockedByFailureGate(lost *hostPlan, copies ...*copyPlan) {
+func (d *decisionBuilder) recordBlockedByMassFailure(lostHost *hostPlan, copies ...*copyPlan) {
 	if d.gate.shut { // give each copy a reason only if the mass failure is confirmed, not just suspected
 		for _, c := range copies {
-			d.recordReplacementWithheld(c, d.gate.reason())
+			d.recordReplacementWithheld(c, d.gate.whyMovesAreBlocked())
 		}
 	}
 
@@ -114,8 +114,8 @@ func (d *draft) recordBlockedByFailureGate(lost *hostPlan, copies ...*copyPlan) 
 			down = append(down, h.Name)
 		}
 	}
-	if d.gate.shut && d.gate.calm {
-		d.out.Held = fmt.Sprintf("too many of %d hosts looked unhealthy a moment ago: the copies of %s stay until it has been calm for %s", len(d.view.hosts), lost.Name, gateOpenDelay)
+	if d.gate.shut && d.gate.enoughHealthy {
+		d.out.Held = fmt.Sprintf("too many of %d hosts looked unhealthy a moment ago: the copies of %s stay until it has been calm for %s", len(d.view.hosts), lostHost.Name, gateOpenDelay)
 		return
 	}
 

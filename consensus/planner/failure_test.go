@@ -38,7 +38,7 @@ func TestFailureIsHeededAtOnce(t *testing.T) {
 	if a := w.App("web"); !seen || a.Version != good || a.Rollout.Outcome != OutcomeRolledBack {
 		t.Errorf("placed %v, version %s, want %s: %+v", seen, a.Version, good, a.Rollout)
 	}
-	if v, why := w.App("web").GivenUp(); v != bad || !strings.Contains(why, "no such file") {
+	if v, why := w.App("web").RolledBackVersion(); v != bad || !strings.Contains(why, "no such file") {
 		t.Errorf("given up: %q, %q; want %s", v, why, bad)
 	}
 }
@@ -97,7 +97,7 @@ func TestFailingCopiesLeaveWithinTheBudget(t *testing.T) {
 		t.Error("a reflex got a token besides")
 	}
 	SnapshotOf(t, w.State)
-	obs.Repaid = []uint64{w.State.Loans()[0].ID}
+	obs.Repaid = []uint64{w.State.ActionBudgetGrants()[0].ID}
 	if hosts := left(); len(hosts) != 2 {
 		t.Errorf("a window later copies leave %v", hosts)
 	}

@@ -13,23 +13,23 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// placementNeed holds a copy's requirements for a host.
-type placementNeed struct {
+// placementRequest holds a copy's requirements for a host.
+type placementRequest struct {
 	app             *appPlan
 	key             topology.CopyKey
-	spec            intent.App     // the spec of the version to run
-	currentPorts    map[string]int // current ports, kept where possible
-	ports           []string       // sorted names of the spec's ports that need a port on the host
-	staticPortCount int            // how many of the needed host ports have a fixed number
-	moving          bool           // the copy stops on its current host first
-	avoidHosts      []string       // hosts to avoid, such as those where the copy kept failing
-	paced           bool           // skip hosts that are busy starting other copies
-	skippedBusyHost bool           // set by choose if it skipped a host that is busy with other starts
-	home            *topology.Home // the host that has the copy's data; nil if no data binds the copy
-	group           *groupPlan     // the group that the copy runs with; nil if there is none
-	goal            string         // the host to which a user moves the copy; empty if any host will do
-	mayStayOn       *hostPlan      // a host where the copy may stay despite place.avoid or a cordon; may be nil
-	ranking         *hostRanking   // presorted hosts, so that the scheduler need not scan all of them; may be nil
+	spec            intent.App       // the spec of the version to run
+	currentPorts    map[string]int   // current ports, kept where possible
+	ports           []string         // sorted names of the spec's ports that need a port on the host
+	staticPortCount int              // how many of the needed host ports have a fixed number
+	moving          bool             // the copy stops on its current host first
+	avoidHosts      []string         // hosts to avoid, such as those where the copy kept failing
+	paced           bool             // skip hosts that are busy starting other copies
+	skippedBusyHost bool             // set by choose if it skipped a host that is busy with other starts
+	dataLocation    *topology.Home   // the host that has the copy's data; nil if no data binds the copy
+	group           *colocationGroup // the group that the copy runs with; nil if there is none
+	requestedHost   string           // the host to which a user moves the copy; empty if any host will do
+	mayStayOn       *hostPlan        // a host where the copy may stay despite place.avoid or a cordon; may be nil
+	ranking         *hostRanking     // presorted hosts, so that the scheduler need not scan all of them; may be nil
 
 	lastResort bool // a cordoned host is acceptable
 
@@ -40,17 +40,17 @@ type placementNeed struct {
 // need not include the spec.
 type featureCacheKey struct {
 	levelsBehind uint
-	hasHome      bool
+	hasData      bool
 }
 
-// placementNeedFor returns the requirements of a copy at a version. currentPorts are reused where possible.
-func (a *appPlan) placementNeedFor(key topology.CopyKey, version string, currentPorts map[string]int) *placementNeed {
-	n := &placementNeed{app: a, key: key, spec: a.Versions[version], currentPorts: currentPorts, group: a.group}
-	if h, ok := a.Home(key.N); ok && a.KeepsData() {
-		n.home = &h
+// placementRequestFor returns the requirements of a copy at a version. currentPorts are reused where possible.
+func (a *appPlan) placementRequestFor(key topology.CopyKey, version string, currentPorts map[string]int) *placementRequest {
+	n := &placementRequest{app: a, key: key, spec: a.Versions[version], currentPorts: currentPorts, group: a.group}
+	if h, ok := a.DataLocation(key.N); ok && a.KeepsData() {
+		n.dataLocation = &h
 	}
 	if i, ok := findCopy(a.copies, key.N); ok {
-		n.goal = a.copies[i].Goal
+		n.requestedHost = a.copies[i].Goal
 	}
 	if n.spec.Run.HostNetwork() {
 		n.ports = slices.Sorted(maps.Keys(n.spec.ListenPorts()))
@@ -65,25 +65,25 @@ func (a *appPlan) placementNeedFor(key topology.CopyKey, version string, current
 
 // featureUnsupportedBy names a feature in the copy's spec that the host's older agent would ignore, or returns "". The check
 // serializes the whole spec, which is slow. Hosts with the same feature level therefore share a cached result.
-func (n *placementNeed) featureUnsupportedBy(h *hostPlan) string {
+func (r *placementRequest) featureUnsupportedBy(h *hostPlan) string {
 	if h.obs.LevelsBehind == 0 {
 		return ""
 	}
 
-	key := featureCacheKey{h.obs.LevelsBehind, n.home != nil}
-	name, ok := n.unknownFeatures[key]
+	key := featureCacheKey{h.obs.LevelsBehind, r.dataLocation != nil}
+	name, ok := r.unknownFeatures[key]
 	if !ok {
-		spec := n.spec
-		if spec.Volumes = n.app.Spec.Volumes; key.hasHome {
+		spec := r.spec
+		if spec.Volumes = r.app.Spec.Volumes; key.hasData {
 			// The copy already has data. Do not check its volume settings, so that an older agent cannot keep it from
 			// running where that data is.
 			spec.Volumes = nil
 		}
 		name = h.obs.UnknownFeature(spec)
-		if n.unknownFeatures == nil {
-			n.unknownFeatures = map[featureCacheKey]string{}
+		if r.unknownFeatures == nil {
+			r.unknownFeatures = map[featureCacheKey]string{}
 		}
-		n.unknownFeatures[key] = name
+		r.unknownFeatures[key] = name
 	}
 	return name
 }
@@ -91,46 +91,52 @@ func (n *placementNeed) featureUnsupportedBy(h *hostPlan) string {
 // filter is one condition that a host must meet to get a copy. check tests the condition, and explain describes its
 // failure in words that follow "2 of 3 hosts ".
 type filter struct {
-	check   func(*placementNeed, *hostPlan) bool
-	explain func(*placementNeed, *hostPlan) string
+	check   func(*placementRequest, *hostPlan) bool
+	explain func(*placementRequest, *hostPlan) string
 }
 
 // hostFilters check a host's state, and capacityFilters its free resources. Both lists are constant. Their order
 // decides which refusal a user sees.
 var hostFilters = []filter{
 	{
-		check:   (*placementNeed).dataLocationAllows,
-		explain: func(n *placementNeed, _ *hostPlan) string { return "without its data, which is on " + n.home.Host },
+		check: (*placementRequest).dataLocationAllows,
+		explain: func(n *placementRequest, _ *hostPlan) string {
+			return "without its data, which is on " + n.dataLocation.Host
+		},
 	}, {
-		check:   func(n *placementNeed, h *hostPlan) bool { return n.goal == "" || n.goal == h.Name },
-		explain: func(n *placementNeed, _ *hostPlan) string { return "not " + n.goal + ", to which a user moves it" },
+		check: func(n *placementRequest, h *hostPlan) bool { return n.requestedHost == "" || n.requestedHost == h.Name },
+		explain: func(n *placementRequest, _ *hostPlan) string {
+			return "not " + n.requestedHost + ", to which a user moves it"
+		},
 	}, {
-		check:   func(_ *placementNeed, h *hostPlan) bool { return h.obs.Alive },
-		explain: func(*placementNeed, *hostPlan) string { return "down" },
+		check:   func(_ *placementRequest, h *hostPlan) bool { return h.obs.Alive },
+		explain: func(*placementRequest, *hostPlan) string { return "down" },
 	}, {
-		check:   func(_ *placementNeed, h *hostPlan) bool { return h.reporting && !h.obs.Suspect },
-		explain: func(*placementNeed, *hostPlan) string { return "not heard from in time" },
+		check:   func(_ *placementRequest, h *hostPlan) bool { return h.reporting && !h.obs.Suspect },
+		explain: func(*placementRequest, *hostPlan) string { return "not heard from in time" },
 	}, {
-		check:   func(_ *placementNeed, h *hostPlan) bool { return h.Drain == topology.DrainNone },
-		explain: func(_ *placementNeed, h *hostPlan) string { return "being emptied (drain)" },
+		check:   func(_ *placementRequest, h *hostPlan) bool { return h.Drain == topology.DrainNone },
+		explain: func(_ *placementRequest, h *hostPlan) string { return "being emptied (drain)" },
 	}, {
-		check:   func(_ *placementNeed, h *hostPlan) bool { return h.obs.Disk == "" },
-		explain: func(_ *placementNeed, h *hostPlan) string { return "unable to write to its disk (" + h.obs.Disk + ")" },
+		check: func(_ *placementRequest, h *hostPlan) bool { return h.obs.Disk == "" },
+		explain: func(_ *placementRequest, h *hostPlan) string {
+			return "unable to write to its disk (" + h.obs.Disk + ")"
+		},
 	}, {
-		check:   (*placementNeed).cordonAllows,
-		explain: func(_ *placementNeed, h *hostPlan) string { return "cordoned (" + h.cordon.Describe() + ")" },
+		check:   (*placementRequest).cordonAllows,
+		explain: func(_ *placementRequest, h *hostPlan) string { return "cordoned (" + h.cordon.Describe() + ")" },
 	}, {
-		check:   (*placementNeed).leaseAllows,
-		explain: func(n *placementNeed, h *hostPlan) string { return n.leaseRefusal(h) },
+		check:   (*placementRequest).leaseAllows,
+		explain: func(n *placementRequest, h *hostPlan) string { return n.leaseRefusal(h) },
 	}, {
-		check:   func(n *placementNeed, h *hostPlan) bool { return !slices.Contains(n.avoidHosts, h.Name) },
-		explain: func(*placementNeed, *hostPlan) string { return "where it kept failing" },
+		check:   func(n *placementRequest, h *hostPlan) bool { return !slices.Contains(n.avoidHosts, h.Name) },
+		explain: func(*placementRequest, *hostPlan) string { return "where it kept failing" },
 	}, {
-		check:   func(n *placementNeed, h *hostPlan) bool { return n.app.fit(h).refused == "" },
-		explain: func(n *placementNeed, h *hostPlan) string { return "refused by " + n.app.fit(h).refused },
+		check:   func(n *placementRequest, h *hostPlan) bool { return n.app.fit(h).refused == "" },
+		explain: func(n *placementRequest, h *hostPlan) string { return "refused by " + n.app.fit(h).refused },
 	}, {
-		check: (*placementNeed).antiAffinityAllows,
-		explain: func(n *placementNeed, h *hostPlan) string {
+		check: (*placementRequest).antiAffinityAllows,
+		explain: func(n *placementRequest, h *hostPlan) string {
 			return "with " + n.app.antiAffinityConflictText(n.app.antiAffinityConflictOn(h), h)
 		},
 	},
@@ -138,73 +144,73 @@ var hostFilters = []filter{
 
 var capacityFilters = []filter{
 	{
-		check: func(n *placementNeed, h *hostPlan) bool {
-			if !h.Worker || n.home != nil && n.home.IsOn(h.Host) { // a copy may stay on a worker that already has its data
+		check: func(n *placementRequest, h *hostPlan) bool {
+			if !h.Worker || n.dataLocation != nil && n.dataLocation.IsOn(h.Host) { // a copy may stay on a worker that already has its data
 				return true
 			}
 			b, _ := n.app.Spec.Backup()
 			return !b.AtHome()
 		},
-		explain: func(*placementNeed, *hostPlan) string { return "a worker, which makes no backups" },
+		explain: func(*placementRequest, *hostPlan) string { return "a worker, which makes no backups" },
 	}, {
-		check:   func(n *placementNeed, h *hostPlan) bool { return imageRefusal(n.spec.Run, h.obs) == "" },
-		explain: func(n *placementNeed, h *hostPlan) string { return imageRefusal(n.spec.Run, h.obs) },
+		check:   func(n *placementRequest, h *hostPlan) bool { return imageRefusal(n.spec.Run, h.obs) == "" },
+		explain: func(n *placementRequest, h *hostPlan) string { return imageRefusal(n.spec.Run, h.obs) },
 	}, {
-		check: func(n *placementNeed, h *hostPlan) bool { return n.spec.Run.User == "" || h.obs.CanUser },
-		explain: func(n *placementNeed, _ *hostPlan) string {
+		check: func(n *placementRequest, h *hostPlan) bool { return n.spec.Run.User == "" || h.obs.CanUser },
+		explain: func(n *placementRequest, _ *hostPlan) string {
 			return "unable to run copies as user " + strconv.Quote(n.spec.Run.User)
 		},
 	}, {
-		check: func(n *placementNeed, h *hostPlan) bool {
+		check: func(n *placementRequest, h *hostPlan) bool {
 			return !h.obs.NoServices || len(n.app.Spec.After)+len(n.spec.References()) == 0
 		},
-		explain: func(*placementNeed, *hostPlan) string {
+		explain: func(*placementRequest, *hostPlan) string {
 			return `without service addresses (an agent of an earlier release, or services = "off")`
 		},
 	}, {
-		check: func(n *placementNeed, h *hostPlan) bool { return n.featureUnsupportedBy(h) == "" },
-		explain: func(n *placementNeed, h *hostPlan) string {
+		check: func(n *placementRequest, h *hostPlan) bool { return n.featureUnsupportedBy(h) == "" },
+		explain: func(n *placementRequest, h *hostPlan) string {
 			return "with an agent of an earlier release, which knows no " + n.featureUnsupportedBy(h)
 		},
 	}, {
-		check:   func(n *placementNeed, h *hostPlan) bool { return h.mountRefusal(n) == "" },
-		explain: func(n *placementNeed, h *hostPlan) string { return h.mountRefusal(n) },
+		check:   func(n *placementRequest, h *hostPlan) bool { return h.mountRefusal(n) == "" },
+		explain: func(n *placementRequest, h *hostPlan) string { return h.mountRefusal(n) },
 	}, {
-		check:   func(n *placementNeed, h *hostPlan) bool { return h.deviceRefusal(n) == "" },
-		explain: func(n *placementNeed, h *hostPlan) string { return h.deviceRefusal(n) },
+		check:   func(n *placementRequest, h *hostPlan) bool { return h.deviceRefusal(n) == "" },
+		explain: func(n *placementRequest, h *hostPlan) string { return h.deviceRefusal(n) },
 	}, {
-		check: func(n *placementNeed, h *hostPlan) bool { return h.canProvideNetwork(n) },
-		explain: func(_ *placementNeed, h *hostPlan) string {
+		check: func(n *placementRequest, h *hostPlan) bool { return h.canProvideNetwork(n) },
+		explain: func(_ *placementRequest, h *hostPlan) string {
 			return "unable to give a copy its own network (" + string(h.networkRefusal()) + ")"
 		},
 	}, {
-		check:   func(n *placementNeed, h *hostPlan) bool { return h.staticPortRefusal(n) == "" },
-		explain: func(n *placementNeed, h *hostPlan) string { return h.staticPortRefusal(n) },
+		check:   func(n *placementRequest, h *hostPlan) bool { return h.staticPortRefusal(n) == "" },
+		explain: func(n *placementRequest, h *hostPlan) string { return h.staticPortRefusal(n) },
 	}, {
-		check: func(n *placementNeed, h *hostPlan) bool {
+		check: func(n *placementRequest, h *hostPlan) bool {
 			return n.spec.Resources.CPU == 0 || n.spec.Resources.CPU <= h.freeCPU()
 		},
-		explain: func(n *placementNeed, h *hostPlan) string {
+		explain: func(n *placementRequest, h *hostPlan) string {
 			return fmt.Sprintf("without enough CPU (needs %s, %s free)", formatCores(n.spec.Resources.CPU), formatCores(max(0, h.freeCPU())))
 		},
 	}, {
-		check: func(n *placementNeed, h *hostPlan) bool {
+		check: func(n *placementRequest, h *hostPlan) bool {
 			return n.spec.Resources.Memory == 0 || int64(n.spec.Resources.Memory) <= h.freeMemoryFor(n.key)
 		},
-		explain: func(n *placementNeed, h *hostPlan) string {
+		explain: func(n *placementRequest, h *hostPlan) string {
 			return fmt.Sprintf("without enough memory (needs %s, %s free)", formatBytes(int64(n.spec.Resources.Memory)), formatBytes(h.freeMemoryFor(n.key)))
 		},
 	}, {
-		check:   func(n *placementNeed, h *hostPlan) bool { return h.canAssignPorts(n) },
-		explain: func(*placementNeed, *hostPlan) string { return "without enough free ports" },
+		check:   func(n *placementRequest, h *hostPlan) bool { return h.canAssignPorts(n) },
+		explain: func(*placementRequest, *hostPlan) string { return "without enough free ports" },
 	},
 }
 
-func (h *hostPlan) canProvideNetwork(n *placementNeed) bool {
+func (h *hostPlan) canProvideNetwork(n *placementRequest) bool {
 	return !n.spec.Run.OwnNetwork() || h.networkRefusal() == ""
 }
 
-func (h *hostPlan) mountRefusal(n *placementNeed) string {
+func (h *hostPlan) mountRefusal(n *placementRequest) string {
 	if len(n.spec.Mounts) > 0 && h.obs.Paths != nil && !h.obs.CanUser {
 		return "unable to mount paths (its agent is not root)"
 	}
@@ -214,7 +220,7 @@ func (h *hostPlan) mountRefusal(n *placementNeed) string {
 // deviceRefusal returns why a host cannot give a copy its devices, or "". A host must normally have reported that each
 // device exists. If it already runs the app, it is accepted while that report is pending. A host with an older agent is
 // assumed to have every device.
-func (h *hostPlan) deviceRefusal(n *placementNeed) string {
+func (h *hostPlan) deviceRefusal(n *placementRequest) string {
 	if h.obs.Paths == nil || h.obs.LevelsBehind > 0 {
 		return ""
 	}
@@ -239,7 +245,7 @@ func (h *hostPlan) networkRefusal() topology.NoNetwork {
 }
 
 // refusal returns why a host cannot have the copy, or "".
-func (h *hostPlan) refusal(n *placementNeed) string {
+func (h *hostPlan) refusal(n *placementRequest) string {
 	if why := firstRefusal(hostFilters, n, h); why != "" {
 		return why
 	}
@@ -249,7 +255,7 @@ func (h *hostPlan) refusal(n *placementNeed) string {
 	return firstRefusal(capacityFilters, n, h)
 }
 
-func firstRefusal(list []filter, n *placementNeed, h *hostPlan) string {
+func firstRefusal(list []filter, n *placementRequest, h *hostPlan) string {
 	for i := range list {
 		if !list[i].check(n, h) {
 			return list[i].explain(n, h)
@@ -259,7 +265,7 @@ func firstRefusal(list []filter, n *placementNeed, h *hostPlan) string {
 }
 
 // accepts reports whether a host passes all filters.
-func (h *hostPlan) accepts(n *placementNeed) bool {
+func (h *hostPlan) accepts(n *placementRequest) bool {
 	for i := range hostFilters {
 		if !hostFilters[i].check(n, h) {
 			return false
@@ -271,7 +277,7 @@ func (h *hostPlan) accepts(n *placementNeed) bool {
 // hasCapacityFor reports whether a host has the capacity for the copy, whatever the host's health. If the app must run
 // together with others, only their shared host qualifies. Rollouts use this check for in-place updates, and must not keep
 // such a copy on the wrong host.
-func (h *hostPlan) hasCapacityFor(n *placementNeed) bool {
+func (h *hostPlan) hasCapacityFor(n *placementRequest) bool {
 	if !n.groupAllows(h) {
 		return false
 	}
@@ -293,15 +299,15 @@ func (h *hostPlan) freeMemory() int64 { return max(0, h.obs.Memory-h.memory-h.or
 // freeMemoryFor returns the host's memory that is available to a copy. That includes the memory still reserved for an
 // earlier process of the same copy (its orphan).
 func (h *hostPlan) freeMemoryFor(key topology.CopyKey) int64 {
-	own := int64(0)
+	orphanBytes := int64(0)
 	if m := h.reservingOrphans[key]; m != nil {
-		own = m.Memory
+		orphanBytes = m.Memory
 	}
-	return max(0, h.obs.Memory-h.memory-h.orphanMemory+own)
+	return max(0, h.obs.Memory-h.memory-h.orphanMemory+orphanBytes)
 }
 
 // staticPortRefusal returns why a static port of the copy is not free on the host, or "".
-func (h *hostPlan) staticPortRefusal(n *placementNeed) string {
+func (h *hostPlan) staticPortRefusal(n *placementRequest) string {
 	if n.staticPortCount == 0 {
 		return ""
 	}
@@ -325,21 +331,21 @@ func (h *hostPlan) staticPortRefusal(n *placementNeed) string {
 
 // refusal sums up why no host can have the copy: "no host will do: of 3, 2 refused by
 // zone != 'c'; 1 down".
-func (sc *scheduler) refusal(n *placementNeed) string {
+func (sc *scheduler) refusal(n *placementRequest) string {
 	if len(sc.view.hosts) == 0 {
 		return "the mesh has no hosts"
 	}
 	if n.group.isPinned() {
 		return sc.groupWaitReason(n)
 	}
-	if n.home != nil {
+	if n.dataLocation != nil {
 		return sc.dataWaitReason(n)
 	}
 	return "no host will do: " + sc.whyOtherHostsRefuse(n, nil)
 }
 
 // currentHostRefusal returns why a copy's current host does not meet the given requirements.
-func currentHostRefusal(a *appPlan, c *copyPlan, n *placementNeed) string {
+func currentHostRefusal(a *appPlan, c *copyPlan, n *placementRequest) string {
 	c.host.release(a, c.Placement)
 	why := c.host.refusal(n)
 	c.host.reserve(a, c.Placement)
@@ -347,21 +353,21 @@ func currentHostRefusal(a *appPlan, c *copyPlan, n *placementNeed) string {
 }
 
 // whyOtherHostsRefuse summarizes why the hosts refuse a copy. It leaves out the copy's current host, which may be nil.
-func (sc *scheduler) whyOtherHostsRefuse(n *placementNeed, own *hostPlan) string {
-	return sc.summarizeRefusals(own, func(h *hostPlan) string { return h.refusal(n) })
+func (sc *scheduler) whyOtherHostsRefuse(n *placementRequest, currentHost *hostPlan) string {
+	return sc.summarizeRefusals(currentHost, func(h *hostPlan) string { return h.refusal(n) })
 }
 
 // summarizeRefusals counts the hosts by their reason for refusing, and formats the counts as one phrase. It leaves out the
 // current host, if one is given.
-func (sc *scheduler) summarizeRefusals(own *hostPlan, refuses func(*hostPlan) string) string {
+func (sc *scheduler) summarizeRefusals(currentHost *hostPlan, reasonFor func(*hostPlan) string) string {
 	var order []string
 	times, asked := map[string]int{}, 0
 	for _, h := range sc.view.hosts {
-		if h == own {
+		if h == currentHost {
 			continue
 		}
 		asked++
-		why := refuses(h)
+		why := reasonFor(h)
 		if times[why] == 0 {
 			order = append(order, why)
 		}
@@ -374,7 +380,7 @@ func (sc *scheduler) summarizeRefusals(own *hostPlan, refuses func(*hostPlan) st
 	case 0:
 		return "there is no other host"
 	case 1:
-		return singleHostRefusalText(order[0], own != nil)
+		return singleHostRefusalText(order[0], currentHost != nil)
 	}
 
 	fmt.Fprintf(&b, "of %d, ", asked)
@@ -393,15 +399,15 @@ func (sc *scheduler) summarizeRefusals(own *hostPlan, refuses func(*hostPlan) st
 
 // singleHostRefusalText words a refusal when there is just one candidate host. For example, it turns "down" into "the only
 // host is down".
-func singleHostRefusalText(why string, other bool) string {
+func singleHostRefusalText(reason string, excludesCurrentHost bool) string {
 	subject := "the only host"
-	if other {
+	if excludesCurrentHost {
 		subject = "the only other host"
 	}
-	if what, ok := strings.CutPrefix(why, "with "); ok {
+	if what, ok := strings.CutPrefix(reason, "with "); ok {
 		return subject + " has " + what
 	}
-	return subject + " is " + why
+	return subject + " is " + reason
 }
 
 func formatCores(n float64) string { return strconv.FormatFloat(math.Round(n*1e6)/1e6, 'f', -1, 64) }

@@ -9,13 +9,13 @@ import (
 // frozenWhy is the reason shown for a change that a freeze blocks.
 const frozenWhy = "frozen: ganglion thaw lets it go on"
 
-// mayContinueChange reports whether an app's rollout may continue. A freeze allows restarts and first placements, but no
+// mayContinueRollout reports whether an app's rollout may continue. A freeze allows restarts and first placements, but no
 // change of version.
-func (a *appPlan) mayContinueChange() bool {
+func (a *appPlan) mayContinueRollout() bool {
 	if a.awaitedJob != nil {
 		return false
 	}
-	return !a.frozen || !a.OnTrial() && !a.isRollingBack() &&
+	return !a.frozen || !a.NewVersionNotYetStable() && !a.isRollingBack() &&
 		!slices.ContainsFunc(a.allCopies(), func(c *copyPlan) bool { return c.Version != a.Version })
 }
 

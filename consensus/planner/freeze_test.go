@@ -17,7 +17,7 @@ func (s *sim) checkFrozen(d Decision) (held int) {
 	for _, c := range d.Commands {
 		if r := c.SetRollout; r != nil {
 			a := s.App(r.App)
-			if r.Flip || r.Revert || a.OnTrial() || a.Stable != "" && r.Rollout.Phase != a.Rollout.Phase {
+			if r.Flip || r.Revert || a.NewVersionNotYetStable() || a.Stable != "" && r.Rollout.Phase != a.Rollout.Phase {
 				s.mistake("frozen, and a rollout goes on: %s", describe(c))
 			}
 		}
@@ -30,7 +30,7 @@ func (s *sim) checkFrozen(d Decision) (held int) {
 			case !ok && !p.Surge:
 			case ok && (old.Leaving != "" || old.Generation < a.RestartAt && old.Host == p.Host && old.Version == p.Version):
 			case ok && old.Stopped && old.Host == p.Host: // nothing runs
-			case ok && old.Surge && !p.Surge && old.RunsAs(p): // a user's count made the surge copy a regular one
+			case ok && old.Surge && !p.Surge && old.SameHostVersionAndPorts(p): // a user's count made the surge copy a regular one
 			case ok && a.Spec.Kind() != intent.KindReplicated: // numbers of per-host copies come and go with hosts
 			default:
 				s.mistake("frozen, and %s", describe(c))

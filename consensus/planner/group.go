@@ -9,25 +9,25 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// groupPlan is a group of apps that must run on the same host. Normal scheduling keeps their copies on that host. Only
+// colocationGroup is a group of apps that must run on the same host. Normal scheduling keeps their copies on that host. Only
 // groupPlanner moves them, all together.
-type groupPlan struct {
-	*topology.Group
-	apps  []*appPlan
-	homes []topology.AppHome
-	moves []topology.AppTransfer
+type colocationGroup struct {
+	*topology.ColocationGroup
+	apps          []*appPlan
+	dataLocations []topology.CopyDataLocation
+	moves         []topology.AppTransfer
 	// currentHost is the host of the group's data, or else of its copies. It is nil while the group has neither, and if the
 	// host of its data was removed.
-	site *hostPlan
-	goal *hostPlan // the destination that a user asked for; set only if the apps have no data
+	currentHost   *hostPlan
+	requestedHost *hostPlan // the destination that a user asked for; set only if the apps have no data
 
-	to          *hostPlan // the host to which the group is moving
+	targetHost  *hostPlan // the host to which the group is moving
 	waitReason  string    // the current step of the move, or why a due move cannot begin
 	aboutToStop bool      // the group is about to stop, so no job run begins
 	stopping    bool      // the group is stopping for a move, so no other planner changes its copies
 
-	fits    map[*hostPlan]groupFit // by host: the cached reason why the host cannot take the group
-	holders []string               // the hosts of the group's mirrors; see mirrorPlanner.groupMirrorHosts
+	fits        map[*hostPlan]groupFit // by host: the cached reason why the host cannot take the group
+	mirrorHosts []string               // the hosts of the group's mirrors; see mirrorPlanner.groupMirrorHosts
 }
 
 // groupFit caches why a group of co-located apps does not fit on a host. It stays valid while the host's resource use
@@ -39,16 +39,16 @@ type groupFit struct {
 	why    string
 }
 
-// findGroups collects the apps that must share a host into groups, and finds each group's current host.
-func (v *meshView) findGroups() {
-	plans := map[*topology.Group]*groupPlan{}
+// findColocationGroups collects the apps that must share a host into groups, and finds each group's current host.
+func (v *meshView) findColocationGroups() {
+	plans := map[*topology.ColocationGroup]*colocationGroup{}
 	for _, a := range v.apps {
-		group := v.state.Group(a.Spec.Name)
+		group := v.state.ColocationGroup(a.Spec.Name)
 		if group == nil {
 			continue
 		}
 		if plans[group] == nil {
-			plans[group] = &groupPlan{Group: group, homes: v.state.HomesOf(group), moves: v.state.TransfersOf(group)}
+			plans[group] = &colocationGroup{ColocationGroup: group, dataLocations: v.state.DataLocationsOf(group), moves: v.state.TransfersOf(group)}
 			v.groups = append(v.groups, plans[group])
 		}
 		a.group = plans[group]
@@ -66,20 +66,20 @@ func (v *meshView) findGroups() {
 
 		// A user's move of one member applies to the whole group.
 		for _, c := range g.copies() {
-			if len(g.homes) == 0 {
-				g.goal = cmp.Or(g.goal, v.byName[c.Goal])
+			if len(g.dataLocations) == 0 {
+				g.requestedHost = cmp.Or(g.requestedHost, v.byName[c.Goal])
 			}
 			c.Goal, c.returnsAfterReboot = "", false
 		}
-		g.site = g.findCurrentHost(v)
+		g.currentHost = g.findCurrentHost(v)
 	}
 }
 
 // findCurrentHost returns the host on which a group runs. Apps without data that have only just formed a group may still run
 // on several hosts. Of those, it prefers a host that fits the whole group, and then the one with the most copies.
-func (g *groupPlan) findCurrentHost(v *meshView) *hostPlan {
-	if len(g.homes) > 0 {
-		return v.homeHost(&g.homes[0].Home)
+func (g *colocationGroup) findCurrentHost(v *meshView) *hostPlan {
+	if len(g.dataLocations) > 0 {
+		return v.hostStoringData(&g.dataLocations[0].Home)
 	}
 
 	var hosts []*hostPlan
@@ -95,11 +95,11 @@ func (g *groupPlan) findCurrentHost(v *meshView) *hostPlan {
 	}
 
 	return slices.MinFunc(hosts, func(x, y *hostPlan) int {
-		return cmp.Or(cmp.Compare(countIf(g.refusal(x) != ""), countIf(g.refusal(y) != "")), cmp.Compare(copies[y], copies[x]), cmp.Compare(x.Name, y.Name))
+		return cmp.Or(cmp.Compare(countIf(g.whyDoesNotFitOnCached(x) != ""), countIf(g.whyDoesNotFitOnCached(y) != "")), cmp.Compare(copies[y], copies[x]), cmp.Compare(x.Name, y.Name))
 	})
 }
 
-func (g *groupPlan) member(name string) *appPlan {
+func (g *colocationGroup) member(name string) *appPlan {
 	if i, ok := slices.BinarySearch(g.Apps, name); ok {
 		return g.apps[i]
 	}
@@ -107,7 +107,7 @@ func (g *groupPlan) member(name string) *appPlan {
 }
 
 // copies returns the copies of all members, except finished runs.
-func (g *groupPlan) copies() (list []*copyPlan) {
+func (g *colocationGroup) copies() (list []*copyPlan) {
 	for _, a := range g.apps {
 		list = append(list, slices.DeleteFunc(a.allCopies(), func(c *copyPlan) bool { return c.runEnded })...)
 	}
@@ -116,7 +116,7 @@ func (g *groupPlan) copies() (list []*copyPlan) {
 
 // Surges reports whether the app may have surge copies. An app whose network namespace other apps share may not, because
 // they would stay in the old copy's namespace.
-func (a *appPlan) Surges() bool { return !a.ownsNamespace && a.App.Surges() }
+func (a *appPlan) Surges() bool { return !a.ownsNamespace && a.App.AllowsSurgeCopies() }
 
 // BlueGreen reports whether the app is updated blue-green: a full second set of copies tests the new version before it takes
 // over.
@@ -127,36 +127,36 @@ func (a *appPlan) isGroupStopping() bool { return a.group != nil && a.group.stop
 
 // isGroupMoving reports whether the app's group is moving to another host.
 func (a *appPlan) isGroupMoving() bool {
-	return a.group != nil && (a.group.to != nil || len(a.group.moves) > 0)
+	return a.group != nil && (a.group.targetHost != nil || len(a.group.moves) > 0)
 }
 
-// isAwayFromGroup reports whether a copy runs on a different host from the apps that it must be co-located with. This
+// isApartFromColocatedApps reports whether a copy runs on a different host from the apps that it must be co-located with. This
 // happens when the requirement is added to a running app.
-func (c *copyPlan) isAwayFromGroup() bool {
+func (c *copyPlan) isApartFromColocatedApps() bool {
 	g := c.app.group
-	return g != nil && g.site != nil && g.site != c.host
+	return g != nil && g.currentHost != nil && g.currentHost != c.host
 }
 
 // groupAllows reports whether a host is the one where the copy's group runs, or could become that host.
-func (n *placementNeed) groupAllows(h *hostPlan) bool {
-	g := n.group
-	return g == nil || g.site == h || g.site == nil && len(g.homes) == 0 && g.refusal(h) == ""
+func (r *placementRequest) groupAllows(h *hostPlan) bool {
+	g := r.group
+	return g == nil || g.currentHost == h || g.currentHost == nil && len(g.dataLocations) == 0 && g.whyDoesNotFitOnCached(h) == ""
 }
 
 // groupRefusal returns why groupAllows refuses a host.
-func (n *placementNeed) groupRefusal(h *hostPlan) string {
-	switch g := n.group; {
-	case len(g.homes) > 0:
-		return "without the data of its " + g.String() + ", which is on " + g.homes[0].Host
-	case g.site != nil:
-		return "not " + g.site.Name + ", where its " + g.String() + " runs"
+func (r *placementRequest) groupRefusal(h *hostPlan) string {
+	switch g := r.group; {
+	case len(g.dataLocations) > 0:
+		return "without the data of its " + g.String() + ", which is on " + g.dataLocations[0].Host
+	case g.currentHost != nil:
+		return "not " + g.currentHost.Name + ", where its " + g.String() + " runs"
 	}
-	return n.group.refusal(h)
+	return r.group.whyDoesNotFitOnCached(h)
 }
 
-// refusal returns why a host cannot take all copies of the group, or "". The text is worded like that of filter.explain.
+// whyDoesNotFitOnCached returns why a host cannot take all copies of the group, or "". The text is worded like that of filter.explain.
 // Every member app checks every host, so the result is cached until the host's resource use changes.
-func (g *groupPlan) refusal(h *hostPlan) string {
+func (g *colocationGroup) whyDoesNotFitOnCached(h *hostPlan) string {
 	fit, ok := g.fits[h]
 	if now := (groupFit{h.copies, h.cpu, h.memory, fit.why}); !ok || fit != now {
 		if now.why = g.whyDoesNotFitOn(h, true); g.fits == nil {
@@ -169,13 +169,13 @@ func (g *groupPlan) refusal(h *hostPlan) string {
 
 // whyDoesNotFitOn returns why a host cannot have the group's placed copies, or "". If includeUnplaced is set, the copies
 // that are not placed yet must fit too.
-func (g *groupPlan) whyDoesNotFitOn(h *hostPlan, includeUnplaced bool) string {
+func (g *colocationGroup) whyDoesNotFitOn(h *hostPlan, includeUnplaced bool) string {
 	trial := *h
 	trial.copiesByApp, trial.ports = map[string]int{}, maps.Clone(h.ports)
 
 	for _, a := range g.apps {
 		forMember := " for " + a.Spec.Name + " of " + g.String()
-		n := a.placementNeedForGroupMove(0, a.Version, nil)
+		n := a.placementRequestForGroupMove(0, a.Version, nil)
 		if why := firstRefusal(hostFilters, n, h); why != "" {
 			if a.fit(h).refused != "" {
 				why += forMember
@@ -198,11 +198,11 @@ func (g *groupPlan) whyDoesNotFitOn(h *hostPlan, includeUnplaced bool) string {
 		// Reserve each copy's resources on the scratch clone of the host, so that the next copy is checked against what is
 		// left.
 		for _, p := range coming {
-			n := a.placementNeedForGroupMove(p.N, p.Version, p.Ports)
+			n := a.placementRequestForGroupMove(p.N, p.Version, p.Ports)
 			if why := firstRefusal(capacityFilters, n, &trial); why != "" {
 				return why + forMember
 			}
-			trial.reserve(a, n.placeOn(&trial, p.Version))
+			trial.reserve(a, n.buildPlacement(&trial, p.Version))
 		}
 	}
 	return ""
@@ -221,22 +221,22 @@ func (a *appPlan) copiesToPlace() []int {
 	return nil
 }
 
-// placementNeedForGroupMove returns a copy's requirements for a new host, when its app moves together with its co-located
+// placementRequestForGroupMove returns a copy's requirements for a new host, when its app moves together with its co-located
 // apps. It drops the constraints that pin the copy to one host, such as the location of its data.
-func (a *appPlan) placementNeedForGroupMove(number int, version string, currentPorts map[string]int) *placementNeed {
-	n := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: number}, version, currentPorts)
-	n.group, n.home, n.goal, n.moving = nil, nil, "", true
+func (a *appPlan) placementRequestForGroupMove(number int, version string, currentPorts map[string]int) *placementRequest {
+	n := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: number}, version, currentPorts)
+	n.group, n.dataLocation, n.requestedHost, n.moving = nil, nil, "", true
 	return n
 }
 
 // score returns the score of a host for the whole group.
-func (g *groupPlan) score(h *hostPlan) score {
+func (g *colocationGroup) score(h *hostPlan) score {
 	s := score{load: h.load(), name: h.Name}
 	for _, a := range g.apps {
 		s.emptyMounts, s.copiesHere = s.emptyMounts+a.countEmptyMounts(h), s.copiesHere-a.fit(h).prefer
 	}
 	s.copiesHere /= float64(len(g.apps))
-	if i := slices.IndexFunc(g.apps, func(a *appPlan) bool { return a.neighbours != nil }); i >= 0 {
+	if i := slices.IndexFunc(g.apps, func(a *appPlan) bool { return a.composeSiblings != nil }); i >= 0 {
 		s.separatedNeighbours = g.apps[i].countProjectAppsElsewhere(h)
 	}
 	return s
@@ -244,12 +244,12 @@ func (g *groupPlan) score(h *hostPlan) score {
 
 // bestOtherHost returns the best host for a group other than its current one, or nil. If no host has room for the group's
 // unplaced copies too, it settles for one that fits the placed copies.
-func (sc *scheduler) bestOtherHost(g *groupPlan) (best *hostPlan) {
+func (sc *scheduler) bestOtherHost(g *colocationGroup) (best *hostPlan) {
 	for _, whole := range []bool{true, false} {
 		var least score
 		for _, h := range sc.view.hosts {
 			s := g.score(h)
-			if h != g.site && (best == nil || s.compare(least) < 0) && g.whyDoesNotFitOn(h, whole) == "" {
+			if h != g.currentHost && (best == nil || s.compare(least) < 0) && g.whyDoesNotFitOn(h, whole) == "" {
 				best, least = h, s
 			}
 		}
@@ -261,57 +261,61 @@ func (sc *scheduler) bestOtherHost(g *groupPlan) (best *hostPlan) {
 }
 
 // whyOtherHostsRefuseGroup summarizes why bestOtherHost has found no host.
-func (sc *scheduler) whyOtherHostsRefuseGroup(g *groupPlan) string {
-	return sc.summarizeRefusals(g.site, func(h *hostPlan) string { return g.whyDoesNotFitOn(h, false) })
+func (sc *scheduler) whyOtherHostsRefuseGroup(g *colocationGroup) string {
+	return sc.summarizeRefusals(g.currentHost, func(h *hostPlan) string { return g.whyDoesNotFitOn(h, false) })
 }
 
 // groupWaitReason returns why a copy waits for the host of its group.
-func (sc *scheduler) groupWaitReason(n *placementNeed) string {
+func (sc *scheduler) groupWaitReason(n *placementRequest) string {
 	g := n.group
 	switch {
-	case g.site == nil || len(g.homes) > 0 && !g.site.obs.Alive:
-		if n.home == nil {
-			n = g.member(g.homes[0].App).placementNeedFor(g.homes[0].Key(), g.member(g.homes[0].App).Version, nil)
+	case g.currentHost == nil || len(g.dataLocations) > 0 && !g.currentHost.obs.Alive:
+		if n.dataLocation == nil {
+			n = g.member(g.dataLocations[0].App).placementRequestFor(g.dataLocations[0].Key(), g.member(g.dataLocations[0].App).Version, nil)
 			return "needs the data of " + n.key.String() + " in its " + g.String() + ", and " + sc.dataWaitReason(n)
 		}
 		return sc.dataWaitReason(n)
 	case g.waitReason != "":
 		return "its " + g.String() + " " + g.waitReason
 	}
-	return "needs " + g.site.Name + ", where its " + g.String() + " runs; that host is ruled out: " + cmp.Or(g.site.refusal(n), "the copy is to leave it")
+	return "needs " + g.currentHost.Name + ", where its " + g.String() + " runs; that host is ruled out: " + cmp.Or(g.currentHost.refusal(n), "the copy is to leave it")
 }
 
 // isPinned reports whether a group is bound to a host: it runs there, or waits for its data there. g may be nil.
-func (g *groupPlan) isPinned() bool { return g != nil && (g.site != nil || len(g.homes) > 0) }
+func (g *colocationGroup) isPinned() bool {
+	return g != nil && (g.currentHost != nil || len(g.dataLocations) > 0)
+}
 
 // mayRestartWithoutData reports whether all members with data may restart without that data when their host is lost.
-func (g *groupPlan) mayRestartWithoutData() bool {
-	return !slices.ContainsFunc(g.homes, func(h topology.AppHome) bool { return !g.member(h.App).BeginsWithout(h.Home) })
+func (g *colocationGroup) mayRestartWithoutData() bool {
+	return !slices.ContainsFunc(g.dataLocations, func(h topology.CopyDataLocation) bool { return !g.member(h.App).MayStartWithoutData(h.Home) })
 }
 
 // groupStayReason returns why a group cannot leave its host without a user's request, or "" if it can.
-func (sc *scheduler) groupStayReason(g *groupPlan) string {
-	alive := g.site != nil && g.site.obs.Alive
+func (sc *scheduler) groupStayReason(g *colocationGroup) string {
+	alive := g.currentHost != nil && g.currentHost.obs.Alive
 	switch {
-	case len(g.homes) > 0 && alive:
-		return "the data of its " + g.String() + " is there; ganglion move " + g.homes[0].App + " HOST takes all"
+	case len(g.dataLocations) > 0 && alive:
+		return "the data of its " + g.String() + " is there; ganglion move " + g.dataLocations[0].App + " HOST takes all"
 	case !g.mayRestartWithoutData():
 		return "the data of its " + g.String() + " is there"
 	}
 	for _, a := range g.apps {
-		if !a.replacesLost && !a.Spec.Singleton && !alive && g.site != nil {
+		if !a.replacesLost && !a.Spec.Singleton && !alive && g.currentHost != nil {
 			return "app " + a.Spec.Name + " of its group says disconnect = keep, so the group waits for its host"
 		}
 	}
-	if slices.ContainsFunc(sc.view.hosts, func(h *hostPlan) bool { return h != g.site && (g.whyDoesNotFitOn(h, false) == "" || g.mayFitSoon(h)) }) {
+	if slices.ContainsFunc(sc.view.hosts, func(h *hostPlan) bool {
+		return h != g.currentHost && (g.whyDoesNotFitOn(h, false) == "" || g.mayFitSoon(h))
+	}) {
 		return ""
 	}
 	return sc.whyOtherHostsRefuseGroup(g)
 }
 
 // mayFitSoon reports whether the co-located apps may shortly fit on a host that cannot take them now.
-func (g *groupPlan) mayFitSoon(h *hostPlan) bool {
-	return !slices.ContainsFunc(g.apps, func(a *appPlan) bool { return !h.mayAcceptSoon(a.placementNeedForGroupMove(0, a.Version, nil)) })
+func (g *colocationGroup) mayFitSoon(h *hostPlan) bool {
+	return !slices.ContainsFunc(g.apps, func(a *appPlan) bool { return !h.mayAcceptSoon(a.placementRequestForGroupMove(0, a.Version, nil)) })
 }
 
 // sortGroupsTogether reorders apps so that the members of each group follow its first member. One group then reserves all
@@ -320,7 +324,7 @@ func (v *meshView) sortGroupsTogether(apps []*appPlan) []*appPlan {
 	if len(v.groups) == 0 {
 		return apps
 	}
-	order, seen := make([]*appPlan, 0, len(apps)), map[*groupPlan]bool{}
+	order, seen := make([]*appPlan, 0, len(apps)), map[*colocationGroup]bool{}
 	for _, a := range apps {
 		if a.group == nil {
 			order = append(order, a)
@@ -348,9 +352,9 @@ func (v *meshView) rollbackRefusal(a *appPlan) string {
 
 // groupMemberNames returns the member names of each group that one of apps belongs to. It omits groups of a single app.
 func groupMemberNames(s *topology.State, apps []intent.App) (list [][]string) {
-	seen := map[*topology.Group]bool{nil: true}
+	seen := map[*topology.ColocationGroup]bool{nil: true}
 	for _, a := range apps {
-		if g := s.Group(a.Name); !seen[g] && len(g.Apps) > 1 {
+		if g := s.ColocationGroup(a.Name); !seen[g] && len(g.Apps) > 1 {
 			seen[g], list = true, append(list, g.Apps)
 		}
 	}

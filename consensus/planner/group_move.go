@@ -11,9 +11,9 @@ import (
 // their data to the new host. If a move is aborted before that, the other planners restart the copies where they are.
 type groupPlanner struct {
 	view      *meshView
-	gate      *failureGate
+	gate      *massFailureGate
 	scheduler *scheduler
-	draft     *draft
+	draft     *decisionBuilder
 	jobs      *jobPlanner
 }
 
@@ -24,13 +24,13 @@ func (p *groupPlanner) plan() {
 		} else if why := p.moveWithData(g); why != "" {
 			x := g.moves[0]
 			g.stopping = true // keep the other planners off the group until its transfers have ended
-			p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: x.Key(), ID: x.ID, Ended: topology.Clip(why)})
+			p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: x.Key(), ID: x.ID, Ended: topology.Clip(why)})
 		}
 	}
 }
 
 // moveWithoutData moves a group without transferring data: the group has none, or restarts without it.
-func (p *groupPlanner) moveWithoutData(g *groupPlan) {
+func (p *groupPlanner) moveWithoutData(g *colocationGroup) {
 	reason, to := p.leaveReason(g)
 	if reason == "" {
 		return
@@ -42,50 +42,50 @@ func (p *groupPlanner) moveWithoutData(g *groupPlan) {
 		g.waitReason = "finds no other host: " + p.scheduler.whyOtherHostsRefuseGroup(g)
 		return
 	}
-	if g.to = to; p.stopCopies(g, reason) {
+	if g.targetHost = to; p.stopCopies(g, reason) {
 		p.placeOnTarget(g, reason)
 	}
 }
 
 // leaveReason returns why a group of co-located apps must leave its host, or "" if it can stay. It considers only moves that
 // transfer no data. The target is nil if any host will do.
-func (p *groupPlanner) leaveReason(g *groupPlan) (reason string, to *hostPlan) {
-	site := g.site
+func (p *groupPlanner) leaveReason(g *colocationGroup) (reason string, target *hostPlan) {
+	current := g.currentHost
 	switch {
 	case !g.isPinned():
 		return "", nil
 	case slices.ContainsFunc(g.apps, func(a *appPlan) bool { return a.frozen }):
 		return "", nil
-	case g.goal != nil && g.whyDoesNotFitOn(g.goal, false) == "" && (site.obs.Alive || p.isHostLost(g, site)):
-		return "a user moves its group to host " + g.goal.Name, g.goal
-	case site == nil || !site.obs.Alive:
+	case g.requestedHost != nil && g.whyDoesNotFitOn(g.requestedHost, false) == "" && (current.obs.Alive || p.isHostLost(g, current)):
+		return "a user moves its group to host " + g.requestedHost.Name, g.requestedHost
+	case current == nil || !current.obs.Alive:
 		return p.hostLossMoveReason(g), nil
-	case len(g.homes) > 0 || !site.reporting:
+	case len(g.dataLocations) > 0 || !current.reporting:
 		return "", nil
-	case site.drainsForReboot:
-		return "host " + site.Name + " is about to reboot", nil
-	case site.Drain != topology.DrainNone:
-		return "host " + site.Name + " is being emptied", nil
+	case current.drainsForReboot:
+		return "host " + current.Name + " is about to reboot", nil
+	case current.Drain != topology.DrainNone:
+		return "host " + current.Name + " is being emptied", nil
 	}
 
 	for _, a := range g.apps {
-		if rule := a.fit(site).refused; rule != "" {
-			return "host " + site.Name + " does not satisfy " + rule + " of app " + a.Spec.Name, nil
+		if rule := a.fit(current).refused; rule != "" {
+			return "host " + current.Name + " does not satisfy " + rule + " of app " + a.Spec.Name, nil
 		}
 	}
 
 	// Apps that have only just been told to share a host may still run on several. If none of those hosts can take them all,
 	// move them to one that can.
-	if slices.ContainsFunc(g.copies(), (*copyPlan).isAwayFromGroup) && g.refusal(site) != "" {
-		if to = p.scheduler.bestOtherHost(g); to != nil && g.refusal(to) == "" {
-			return "none of its hosts takes its whole group", to
+	if slices.ContainsFunc(g.copies(), (*copyPlan).isApartFromColocatedApps) && g.whyDoesNotFitOnCached(current) != "" {
+		if target = p.scheduler.bestOtherHost(g); target != nil && g.whyDoesNotFitOnCached(target) == "" {
+			return "none of its hosts takes its whole group", target
 		}
 	}
 	return "", nil
 }
 
 // hostLossMoveReason returns why a group whose host is down or removed restarts on another host, or "" if the group waits.
-func (p *groupPlanner) hostLossMoveReason(g *groupPlan) string {
+func (p *groupPlanner) hostLossMoveReason(g *colocationGroup) string {
 	runs := func(a *appPlan) bool {
 		return !a.Stopped && (len(a.copiesToPlace()) > 0 || slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.isStoppedByUser() }))
 	}
@@ -93,17 +93,17 @@ func (p *groupPlanner) hostLossMoveReason(g *groupPlan) string {
 	switch {
 	case !g.mayRestartWithoutData() || !slices.ContainsFunc(g.apps, runs):
 		return ""
-	case g.site != nil && (slices.ContainsFunc(g.apps, keeps) || !p.isHostLost(g, g.site) || p.gate.blocksMoves()):
+	case g.currentHost != nil && (slices.ContainsFunc(g.apps, keeps) || !p.isHostLost(g, g.currentHost) || p.gate.blocksMoves()):
 		return ""
-	case len(g.homes) > 0:
-		return topology.EmptyReason(g.homes[0].Host)
+	case len(g.dataLocations) > 0:
+		return topology.DescribeStartWithoutData(g.dataLocations[0].Host)
 	}
-	return "host " + g.site.Name + " is lost"
+	return "host " + g.currentHost.Name + " is lost"
 }
 
 // isHostLost reports whether a host has been down for longer than the grace period of every app in the group. If a grace
 // period is still running, it schedules the planner to run again when that period ends.
-func (p *groupPlanner) isHostLost(g *groupPlan, h *hostPlan) bool {
+func (p *groupPlanner) isHostLost(g *colocationGroup, h *hostPlan) bool {
 	if h.obs.Alive {
 		return false
 	}
@@ -118,7 +118,7 @@ func (p *groupPlanner) isHostLost(g *groupPlan, h *hostPlan) bool {
 
 // stopCopies stops the copies of a group, and reports whether all have stopped. A job run that is in progress finishes
 // first.
-func (p *groupPlanner) stopCopies(g *groupPlan, reason string) bool {
+func (p *groupPlanner) stopCopies(g *colocationGroup, reason string) bool {
 	if p.blockedByMinReady(g) {
 		return false
 	}
@@ -126,7 +126,7 @@ func (p *groupPlanner) stopCopies(g *groupPlan, reason string) bool {
 	copies := g.copies()
 	g.aboutToStop = true
 	for _, c := range copies {
-		if a := c.app; a.IsJob() && !c.Stopped && !p.isHostLost(g, c.host) && (!c.reportCurrent || c.isJobWorking() || a.Spec.Restart.Never) {
+		if a := c.app; a.IsJob() && !c.Stopped && !p.isHostLost(g, c.host) && (!c.reportCurrent || c.isJobExecuting() || a.Spec.Restart.Never) {
 			if g.waitReason = "waits until " + c.Key().String() + " has finished its run"; g.stopping && a.currentRunCopy() == c {
 				p.jobs.recordRunEnd(a, c)
 			}
@@ -135,7 +135,7 @@ func (p *groupPlanner) stopCopies(g *groupPlan, reason string) bool {
 	}
 
 	g.stopping, g.waitReason = true, "stops"
-	if p.draft.isFull() {
+	if p.draft.reachedChangeLimit() {
 		return false
 	}
 
@@ -144,21 +144,21 @@ func (p *groupPlanner) stopCopies(g *groupPlan, reason string) bool {
 		a, lost := c.app, p.isHostLost(g, c.host)
 		switch {
 		case c.Surge:
-			p.draft.drop(a, c)
+			p.draft.removePlacement(a, c)
 		case a.IsJob() && a.currentRunCopy() == c && p.endRun(c, lost):
 			stopped = false
 		case c.Leaving == "" && (!lost || len(g.moves) > 0):
 			next := c.Placement
 			next.Leaving, stopped = topology.Clip(reason), false
-			if g.goal != nil && g.goal != c.host {
-				next.Goal = g.goal.Name
+			if g.requestedHost != nil && g.requestedHost != c.host {
+				next.Goal = g.requestedHost.Name
 			}
-			p.draft.put(a, c, next, "")
+			p.draft.updatePlacement(a, c, next, "")
 		case !lost && !c.isConfirmedStopped():
 			stopped = false
 		}
 	}
-	p.draft.markOpsAtomic()
+	p.draft.markChangesSoFarAtomic()
 
 	// A singleton counts as possibly running until its lease has ended.
 	for _, a := range g.apps {
@@ -172,8 +172,8 @@ func (p *groupPlanner) stopCopies(g *groupPlan, reason string) bool {
 
 // blockedByMinReady reports whether stopping the co-located apps would violate the update.min_ready setting of any of them,
 // and records why. A move that restores lost data is never blocked.
-func (p *groupPlanner) blockedByMinReady(g *groupPlan) bool {
-	if len(g.moves) > 0 && g.templateTransfer().Recovers() {
+func (p *groupPlanner) blockedByMinReady(g *colocationGroup) bool {
+	if len(g.moves) > 0 && g.representativeTransfer().RestoresSavedData() {
 		return false
 	}
 	for _, a := range g.apps {
@@ -188,26 +188,26 @@ func (p *groupPlanner) blockedByMinReady(g *groupPlan) bool {
 
 // endRun records the outcome of a job's run if it is over, and reports whether it is. Normally the host reports the outcome.
 // If the host is lost and the job must not be retried, the run is recorded as failed.
-func (p *groupPlanner) endRun(c *copyPlan, lost bool) bool {
+func (p *groupPlanner) endRun(c *copyPlan, hostLost bool) bool {
 	a := c.app
 	if p.jobs.recordRunEnd(a, c) {
 		return true
 	}
-	if lost && a.Spec.Restart.Never {
+	if hostLost && a.Spec.Restart.Never {
 		p.draft.runs = append(p.draft.runs, topology.RunRecord{
 			App: a.Spec.Name, Of: a.Job.Run.Index, At: p.jobs.unixNow(), Host: c.Host, Outcome: topology.RunFailed, Why: noRetryReason(c),
 		})
 	}
-	return lost && a.Spec.Restart.Never
+	return hostLost && a.Spec.Restart.Never
 }
 
 // hasOrphans reports whether any app in the group may still have a process running for a copy that was removed. Processes of
 // deleted apps on the group's host count too, because they may still write to the group's volumes.
-func (p *groupPlanner) hasOrphans(g *groupPlan) bool {
+func (p *groupPlanner) hasOrphans(g *colocationGroup) bool {
 	for key, hosts := range p.view.orphans { // order does not matter
 		member := g.member(key.App) != nil
 		_, declared := p.view.state.AppEntry(key.App)
-		if (member || !declared && len(g.moves) > 0) && slices.ContainsFunc(hosts, func(h *hostPlan) bool { return (member || h == g.site) && !p.isHostLost(g, h) }) {
+		if (member || !declared && len(g.moves) > 0) && slices.ContainsFunc(hosts, func(h *hostPlan) bool { return (member || h == g.currentHost) && !p.isHostLost(g, h) }) {
 			return true
 		}
 	}
@@ -216,7 +216,7 @@ func (p *groupPlanner) hasOrphans(g *groupPlan) bool {
 
 // placeOnTarget places all copies of a stopped group on the destination host, and records that host as the location of their
 // data.
-func (p *groupPlanner) placeOnTarget(g *groupPlan, reason string) {
+func (p *groupPlanner) placeOnTarget(g *colocationGroup, reason string) {
 	transfers, placed := map[topology.CopyKey]uint64{}, map[topology.CopyKey]bool{}
 	for _, x := range g.moves {
 		transfers[x.Key()] = x.ID
@@ -225,39 +225,39 @@ func (p *groupPlanner) placeOnTarget(g *groupPlan, reason string) {
 	for _, a := range g.apps {
 		for _, c := range slices.Clone(a.copies) {
 			if c.runEnded {
-				if c.host != g.to {
-					p.draft.drop(a, c)
+				if c.host != g.targetHost {
+					p.draft.removePlacement(a, c)
 				}
 				continue
 			}
 			c.host.release(a, c.Placement)
-			next := a.placementNeedForGroupMove(c.N, c.Version, c.Ports).placeOn(g.to, c.Version)
+			next := a.placementRequestForGroupMove(c.N, c.Version, c.Ports).buildPlacement(g.targetHost, c.Version)
 			c.host.reserve(a, c.Placement)
-			p.draft.put(a, c, next, reason)
+			p.draft.updatePlacement(a, c, next, reason)
 			p.draft.ops[len(p.draft.ops)-1].transfer, placed[c.Key()] = transfers[c.Key()], true
 		}
 	}
 
 	// The data of copies without a placement moves too.
-	for _, h := range g.homes {
-		if id := transfers[h.Key()]; !placed[h.Key()] && (id != 0 || !h.IsOn(g.to.Host)) {
-			p.draft.homes = append(p.draft.homes, topology.Rehomed{Copy: h.Key(), Transfer: id, Host: g.to.Name})
+	for _, h := range g.dataLocations {
+		if id := transfers[h.Key()]; !placed[h.Key()] && (id != 0 || !h.IsOn(g.targetHost.Host)) {
+			p.draft.dataHostChanges = append(p.draft.dataHostChanges, topology.DataRelocation{Copy: h.Key(), Transfer: id, Host: g.targetHost.Name})
 		}
 	}
 
-	p.draft.markOpsAtomic()
-	g.site = g.to
+	p.draft.markChangesSoFarAtomic()
+	g.currentHost = g.targetHost
 }
 
 // moveWithData advances the move of co-located apps and their data. An initial sync transfers the data while the apps still
 // run. Then they all stop, and a final sync transfers the last writes. It returns a reason if the move must be aborted.
-func (p *groupPlanner) moveWithData(g *groupPlan) (ended string) {
-	to := p.view.byName[g.moves[0].To]
-	g.to, g.waitReason = to, "copies its data"
-	g.stopping = slices.ContainsFunc(g.copies(), func(c *copyPlan) bool { return c.Leaving != "" && !c.isAwayFromGroup() }) ||
-		slices.ContainsFunc(g.moves, func(x topology.AppTransfer) bool { return x.Final })
-	if why := p.abortReason(g); why != "" || !to.reporting || to.obs.Suspect {
-		g.waitReason = "waits for host " + to.Name
+func (p *groupPlanner) moveWithData(g *colocationGroup) (abortReason string) {
+	target := p.view.byName[g.moves[0].To]
+	g.targetHost, g.waitReason = target, "copies its data"
+	g.stopping = slices.ContainsFunc(g.copies(), func(c *copyPlan) bool { return c.Leaving != "" && !c.isApartFromColocatedApps() }) ||
+		slices.ContainsFunc(g.moves, func(transfer topology.AppTransfer) bool { return transfer.Final })
+	if why := p.abortReason(g); why != "" || !target.reporting || target.obs.Suspect {
+		g.waitReason = "waits for host " + target.Name
 		return why
 	}
 
@@ -265,26 +265,26 @@ func (p *groupPlanner) moveWithData(g *groupPlan) (ended string) {
 	if !p.beginMissingTransfers(g) {
 		return ""
 	}
-	for _, x := range g.moves {
-		if got := to.obs.Transfers[x.ID]; !x.Empty && (x.Recovers() && !got.Done || !x.Recovers() && !got.Synced && !got.Done) {
+	for _, transfer := range g.moves {
+		if got := target.obs.Transfers[transfer.ID]; !transfer.Empty && (transfer.RestoresSavedData() && !got.Done || !transfer.RestoresSavedData() && !got.Synced && !got.Done) {
 			g.waitReason = cmp.Or(got.Why, g.waitReason)
 			return ""
 		}
 	}
 
 	reason := g.moveReason()
-	if g.site != nil && !g.site.reporting && !p.isHostLost(g, g.site) || !p.stopCopies(g, reason) {
+	if g.currentHost != nil && !g.currentHost.reporting && !p.isHostLost(g, g.currentHost) || !p.stopCopies(g, reason) {
 		return ""
 	}
 
 	// All apps have stopped, so the final sync can transfer their last writes.
 	done := true
-	for _, x := range g.moves {
-		if x.Empty || x.Recovers() {
+	for _, transfer := range g.moves {
+		if transfer.Empty || transfer.RestoresSavedData() {
 			continue
 		}
-		if done = done && x.Final && to.obs.Transfers[x.ID].Done; !x.Final {
-			p.draft.transfers = append(p.draft.transfers, topology.SetTransfer{Copy: x.Key(), ID: x.ID, Final: true})
+		if done = done && transfer.Final && target.obs.Transfers[transfer.ID].Done; !transfer.Final {
+			p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: transfer.Key(), ID: transfer.ID, Final: true})
 		}
 	}
 	if g.waitReason = "has stopped, and copies its last writes"; done {
@@ -293,46 +293,46 @@ func (p *groupPlanner) moveWithData(g *groupPlan) (ended string) {
 	return ""
 }
 
-// templateTransfer returns the transfer that serves as the template for those of the other group members: the first recovery if
+// representativeTransfer returns the transfer that serves as the template for those of the other group members: the first recovery if
 // there is one, or else the first transfer.
-func (g *groupPlan) templateTransfer() topology.AppTransfer {
-	return g.moves[max(0, slices.IndexFunc(g.moves, topology.AppTransfer.Recovers))]
+func (g *colocationGroup) representativeTransfer() topology.AppTransfer {
+	return g.moves[max(0, slices.IndexFunc(g.moves, topology.AppTransfer.RestoresSavedData))]
 }
 
-func (g *groupPlan) moveReason() string {
-	switch x := g.templateTransfer(); {
-	case x.Recovers():
+func (g *colocationGroup) moveReason() string {
+	switch x := g.representativeTransfer(); {
+	case x.RestoresSavedData():
 		return x.Key().String() + " of its group starts from " + x.Source.String()
 	case x.Empty:
 		return "a user moves its group to host " + x.To + " without the data, which is on " + x.From
 	}
-	return "a user moves its group to host " + g.to.Name
+	return "a user moves its group to host " + g.targetHost.Name
 }
 
 // abortReason returns why the data transfers of a group cannot succeed, or "".
-func (p *groupPlanner) abortReason(g *groupPlan) string {
-	to := g.to
+func (p *groupPlanner) abortReason(g *colocationGroup) string {
+	to := g.targetHost
 	if p.isHostLost(g, to) {
 		return "host " + to.Name + " is lost"
 	}
 
-	for _, x := range g.moves {
-		got, from, holder := to.obs.Transfers[x.ID], p.view.byName[x.From], p.view.byName[x.Source.Holder.Host]
+	for _, transfer := range g.moves {
+		progress, from, mirrorHost := to.obs.Transfers[transfer.ID], p.view.byName[transfer.From], p.view.byName[transfer.Source.Holder.Host]
 		gone := from == nil || p.isHostLost(g, from)
 		switch {
-		case x.To != to.Name:
-			return x.Key().String() + " of its group moves to host " + x.To
-		case x.Empty:
-		case x.Source.Auto && g.site != nil && g.site.obs.Alive, x.Source.Holder.ID != 0 && p.view.isAllDataAvailable(g):
-			return "host " + x.From + " has returned"
-		case holder != nil && !got.Done && p.isHostLost(g, holder):
-			return "host " + holder.Name + ", which has the mirror of " + x.Key().String() + ", is lost"
-		case !x.Recovers() && gone && !(x.Final && got.Done) && (from == nil || g.stopping || g.templateTransfer().Recovers() || g.mayStartElsewhere()):
-			return "host " + x.From + " is lost"
-		case !x.Recovers() && !got.Done && g.member(x.App).lacksData(x.N):
-			return "the data of " + x.Key().String() + " is missing on " + x.From
-		case got.Why != "" && !got.Done && to.reporting && (x.Recovers() && !x.Source.Auto || x.Final && from != nil && from.reporting):
-			return x.Key().String() + ": " + got.Why
+		case transfer.To != to.Name:
+			return transfer.Key().String() + " of its group moves to host " + transfer.To
+		case transfer.Empty:
+		case transfer.Source.Auto && g.currentHost != nil && g.currentHost.obs.Alive, transfer.Source.Holder.ID != 0 && p.view.isAllDataAvailable(g):
+			return "host " + transfer.From + " has returned"
+		case mirrorHost != nil && !progress.Done && p.isHostLost(g, mirrorHost):
+			return "host " + mirrorHost.Name + ", which has the mirror of " + transfer.Key().String() + ", is lost"
+		case !transfer.RestoresSavedData() && gone && !(transfer.Final && progress.Done) && (from == nil || g.stopping || g.representativeTransfer().RestoresSavedData() || g.mayStartElsewhere()):
+			return "host " + transfer.From + " is lost"
+		case !transfer.RestoresSavedData() && !progress.Done && g.member(transfer.App).lacksData(transfer.N):
+			return "the data of " + transfer.Key().String() + " is missing on " + transfer.From
+		case progress.Why != "" && !progress.Done && to.reporting && (transfer.RestoresSavedData() && !transfer.Source.Auto || transfer.Final && from != nil && from.reporting):
+			return transfer.Key().String() + ": " + progress.Why
 		}
 	}
 
@@ -345,8 +345,8 @@ func (p *groupPlanner) abortReason(g *groupPlan) string {
 }
 
 // isAllDataAvailable reports whether the data of every group member is present on a host that is alive.
-func (v *meshView) isAllDataAvailable(g *groupPlan) bool {
-	for _, h := range g.homes {
+func (v *meshView) isAllDataAvailable(g *colocationGroup) bool {
+	for _, h := range g.dataLocations {
 		if !v.isDataAvailable(h.Home) {
 			return false
 		}
@@ -356,17 +356,17 @@ func (v *meshView) isAllDataAvailable(g *groupPlan) bool {
 
 // mayStartElsewhere reports whether the on_loss settings let a group restart on another host automatically, either empty or
 // from a mirror.
-func (g *groupPlan) mayStartElsewhere() bool {
+func (g *colocationGroup) mayStartElsewhere() bool {
 	return g.mayRestartWithoutData() || slices.ContainsFunc(g.apps, func(a *appPlan) bool { return a.Spec.BeginsFromMirror() })
 }
 
 // recoveryRefusal returns why the co-located apps and their data cannot be moved or restored to a host, or "". The capacity
 // check is skipped if they already run on that host and it is alive.
-func (g *groupPlan) recoveryRefusal(to *hostPlan) string {
+func (g *colocationGroup) recoveryRefusal(to *hostPlan) string {
 	switch {
 	case !to.supportsMirrors():
 		return "with an agent of an earlier release, which knows no groups"
-	case to == g.site && to.obs.Alive:
+	case to == g.currentHost && to.obs.Alive:
 		return ""
 	}
 	return g.whyDoesNotFitOn(to, false)
@@ -374,24 +374,24 @@ func (g *groupPlan) recoveryRefusal(to *hostPlan) string {
 
 // beginMissingTransfers begins a data transfer for each copy in the group that still needs one. It returns true if none was
 // missing.
-func (p *groupPlanner) beginMissingTransfers(g *groupPlan) (complete bool) {
-	lead := g.templateTransfer()
+func (p *groupPlanner) beginMissingTransfers(g *colocationGroup) (complete bool) {
+	lead := g.representativeTransfer()
 	complete = true
-	for _, h := range g.homes {
-		if _, moves := p.view.state.Transfer(h.Key()); moves || h.IsOn(g.to.Host) {
+	for _, h := range g.dataLocations {
+		if _, moves := p.view.state.Transfer(h.Key()); moves || h.IsOn(g.targetHost.Host) {
 			continue
 		}
 
 		complete = false
 		move, why := topology.MoveCopy{Empty: lead.Empty}, ""
-		if lead.Recovers() {
+		if lead.RestoresSavedData() {
 			move, why = p.view.recoverySource(g.member(h.App), h.Home)
 			move.Source.Auto = lead.Source.Auto && move.Source.Holder.ID != 0
 		}
 		if why != "" {
-			g.waitReason = p.view.noRecoverySourceReason(h, why, g.to.Name)
+			g.waitReason = p.view.noRecoverySourceReason(h, why, g.targetHost.Name)
 		} else if len(p.draft.mirrors) < maxOps {
-			move.App, move.N, move.Host, move.With = h.App, h.N, g.to.Name, lead.ID
+			move.App, move.N, move.Host, move.With = h.App, h.N, g.targetHost.Name, lead.ID
 			p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &move})
 		}
 	}
@@ -406,10 +406,10 @@ func (v *meshView) recoverySource(a *appPlan, h topology.Home) (move topology.Mo
 	switch {
 	case v.isDataAvailable(h):
 	case newest.Taken != 0:
-		move.Source = v.mirrorSource(holder, newest)
+		move.Source = v.restoreSourceFromMirror(holder, newest)
 	case slices.ContainsFunc(h.Holders, func(x topology.Holder) bool { return x.Host != h.Host && !v.byName[x.Host].reporting }):
 		why = noMirrorReason(v, h)
-	case a.BeginsWithout(h), !a.HasFiles(h):
+	case a.MayStartWithoutData(h), !a.CopyStoresVolumes(h):
 		move.Empty = true
 	default:
 		why = noMirrorReason(v, h)
@@ -419,9 +419,9 @@ func (v *meshView) recoverySource(a *appPlan, h topology.Home) (move topology.Mo
 
 // groupRecoveryBlocker returns why a group cannot follow a recovered copy to its new host, or "". The reason names a member
 // whose data is available from no source.
-func (v *meshView) groupRecoveryBlocker(g *groupPlan, recovered topology.CopyKey, to string) string {
-	for _, h := range g.homes {
-		if x, ok := v.state.Transfer(h.Key()); h.Key() == recovered || ok && x.To == to && x.Recovers() {
+func (v *meshView) groupRecoveryBlocker(g *colocationGroup, recovered topology.CopyKey, to string) string {
+	for _, h := range g.dataLocations {
+		if x, ok := v.state.Transfer(h.Key()); h.Key() == recovered || ok && x.To == to && x.RestoresSavedData() {
 			continue
 		}
 		if _, why := v.recoverySource(g.member(h.App), h.Home); why != "" {
@@ -431,7 +431,7 @@ func (v *meshView) groupRecoveryBlocker(g *groupPlan, recovered topology.CopyKey
 	return ""
 }
 
-func (v *meshView) noRecoverySourceReason(h topology.AppHome, why, to string) string {
+func (v *meshView) noRecoverySourceReason(h topology.CopyDataLocation, why, to string) string {
 	r := v.dataLossRemedies(v.app(h.App), h.Home, to)
 	// Clearing this flag removes --restore from the suggested fixes. That option would affect all co-located apps, not just
 	// this one.
@@ -439,16 +439,16 @@ func (v *meshView) noRecoverySourceReason(h topology.AppHome, why, to string) st
 	return "waits for the data of " + h.Key().String() + ": " + why + r.String()
 }
 
-// RecoveryWaits checks a planned restore of a copy on another host. Co-located apps must move there too, so the restore has
+// WhyRecoveryMustWait checks a planned restore of a copy on another host. Co-located apps must move there too, so the restore has
 // to wait if their data is unavailable. It returns the reason for that wait, or "".
-func RecoveryWaits(s *topology.State, obs topology.Observations, c topology.MoveCopy) string {
-	if s.Group(c.App) == nil {
+func WhyRecoveryMustWait(s *topology.State, obs topology.Observations, move topology.MoveCopy) string {
+	if s.ColocationGroup(move.App) == nil {
 		return ""
 	}
 	view := newMeshView(s, obs)
 	for _, g := range view.groups {
-		if g.member(c.App) != nil && (g.site == nil || g.site.Name != c.Host) {
-			return view.groupRecoveryBlocker(g, topology.CopyKey{App: c.App, N: c.N}, c.Host)
+		if g.member(move.App) != nil && (g.currentHost == nil || g.currentHost.Name != move.Host) {
+			return view.groupRecoveryBlocker(g, topology.CopyKey{App: move.App, N: move.N}, move.Host)
 		}
 	}
 	return ""
@@ -456,37 +456,37 @@ func RecoveryWaits(s *topology.State, obs topology.Observations, c topology.Move
 
 // groupMayFailOver reports whether an app's co-located apps can move with it when it fails over to its mirror automatically.
 // None of them may be frozen. Each needs a source for its data, or permission to start with empty volumes.
-func (v *meshView) groupMayFailOver(g *groupPlan, a *appPlan) bool {
+func (v *meshView) groupMayFailOver(g *colocationGroup, a *appPlan) bool {
 	return !slices.ContainsFunc(g.apps, func(a *appPlan) bool { return a.frozen }) && v.groupRecoveryBlocker(g, topology.CopyKey{App: a.Spec.Name}, "") == ""
 }
 
 // groupStatus returns the status of each group of co-located apps. The current view supplies their locations. The view after
 // a planning pass supplies pending moves and the reasons for waiting.
-func groupStatus(decided, view *meshView) map[*topology.Group]*topology.GroupStatus {
-	list := map[*topology.Group]*topology.GroupStatus{}
-	for i, g := range view.groups {
+func groupStatus(afterPlanning, current *meshView) map[*topology.ColocationGroup]*topology.GroupStatus {
+	list := map[*topology.ColocationGroup]*topology.GroupStatus{}
+	for i, g := range current.groups {
 		st := &topology.GroupStatus{Apps: g.Apps}
-		list[g.Group] = st
-		if g.site != nil {
-			st.Host = g.site.Name
+		list[g.ColocationGroup] = st
+		if g.currentHost != nil {
+			st.Host = g.currentHost.Name
 		}
-		for _, h := range g.homes {
+		for _, h := range g.dataLocations {
 			if st.Host = cmp.Or(st.Host, h.Host); h.Stayed != "" {
 				st.Why = "its last move failed, " + h.Stayed
 			}
 		}
 
-		if to := cmp.Or(decided.groups[i].to, g.goal); to != nil {
+		if to := cmp.Or(afterPlanning.groups[i].targetHost, g.requestedHost); to != nil {
 			st.To, st.Why = to.Name, ""
 		}
 		for _, x := range g.moves {
-			got := view.byName[x.To].obs.Transfers[x.ID]
+			got := current.byName[x.To].obs.Transfers[x.ID]
 			st.To, st.Why, st.Bytes, st.Total = x.To, "", st.Bytes+got.Bytes, st.Total+got.Total
 		}
-		if g.goal != nil && decided.groups[i].to == nil {
-			st.Why = g.whyDoesNotFitOn(g.goal, false)
+		if g.requestedHost != nil && afterPlanning.groups[i].targetHost == nil {
+			st.Why = g.whyDoesNotFitOn(g.requestedHost, false)
 		}
-		st.Why = cmp.Or(decided.groups[i].waitReason, st.Why)
+		st.Why = cmp.Or(afterPlanning.groups[i].waitReason, st.Why)
 
 		for _, c := range g.copies() {
 			if st.Starting == "" && !c.ready && !c.isStoppedByUser() && !c.app.IsJob() && !c.isFailing() && !(c.reportCurrent && c.obs.Restarts > 0) {

@@ -33,7 +33,7 @@ func groupHistory(t *testing.T, seed int, updates bool) *groupWatch {
 	s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(uint64(seed), 3)), hosts: map[string]*simHost{}, excused: map[string]bool{}, groups: w}
 	s.Apply(Command{Rebalance: &SetRebalance{Rebalance: []Rebalance{{}, tenIn10m}[seed%2]}})
 	if updates {
-		s.Apply(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+		s.Apply(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	}
 	for i, zone := range []string{"a", "b", "c", "a", "b"}[:3+s.rnd.IntN(3)] {
 		s.addHost("h"+string(rune('1'+i)), zone)
@@ -136,7 +136,7 @@ func (w *groupWatch) work(s *sim) {
 				continue
 			}
 			in := &simIncoming{TransferObs: TransferObs{Synced: true, Done: x.Final}}
-			if home, _ := s.App("db").Home(0); x.N == 0 && home.Host == x.From {
+			if home, _ := s.App("db").DataLocation(0); x.N == 0 && home.Host == x.From {
 				in.written = w.open(s, from, home.Data).written
 			}
 			h.incoming[x.ID] = in
@@ -163,13 +163,13 @@ func (w *groupWatch) open(s *sim, h *simHost, data Data) *simDir {
 // checkDecision: a copy changes its host only to join its group, or together with the whole group.
 func (w *groupWatch) checkDecision(s *sim, d Decision) {
 	for _, m := range d.Moves {
-		g := s.State.Group(m.Copy.App)
+		g := s.State.ColocationGroup(m.Copy.App)
 		if g == nil {
 			continue
 		}
 		after, _ := s.State.Apply(s.Index+1, d.Commands[0])
 		hosts, before := hostsOf(after, g), hostsOf(s.State, g)
-		switch homes := s.State.HomesOf(g); {
+		switch homes := s.State.DataLocationsOf(g); {
 		case m.As != nil:
 			s.mistake("%s of a group is replaced by %s", m.Copy, m.As)
 		case slices.Contains(before, m.To) || len(homes) > 0 && homes[0].Host == m.To:
@@ -206,7 +206,7 @@ func copyKeyOf(id string) (key CopyKey) {
 }
 
 // hostsOf returns the hosts of a group's copies, sorted.
-func hostsOf(s *State, g *Group) (hosts []string) {
+func hostsOf(s *State, g *ColocationGroup) (hosts []string) {
 	for _, name := range g.Apps {
 		for _, p := range s.PlacementsOf(name) {
 			hosts = append(hosts, p.Host)
@@ -218,5 +218,5 @@ func hostsOf(s *State, g *Group) (hosts []string) {
 
 // stopsGroup reports whether a placement stops a copy for the move of its whole group.
 func stopsGroup(s *State, p Placement) bool {
-	return s.Group(p.App) != nil && p.Leaving != "" && !strings.HasPrefix(p.Leaving, "its group")
+	return s.ColocationGroup(p.App) != nil && p.Leaving != "" && !strings.HasPrefix(p.Leaving, "its group")
 }

@@ -39,9 +39,9 @@ func put(apps ...intent.App) Command {
 // together returns the one host of all copies and homes in the group of an app. All copies run.
 func (w *homeWorld) together(app string) string {
 	w.T.Helper()
-	g := w.State.Group(app)
+	g := w.State.ColocationGroup(app)
 	hosts := hostsOf(w.State, g)
-	for _, h := range w.State.HomesOf(g) {
+	for _, h := range w.State.DataLocationsOf(g) {
 		hosts = append(hosts, h.Host)
 	}
 	for _, name := range g.Apps {
@@ -133,7 +133,7 @@ func TestGroupStaysAndMovesWithItsData(t *testing.T) {
 	}
 	w.Must(Command{MoveCopy: &moves[0]})
 	w.expectGroup("web", "box2")
-	home, _ := w.App("files").Home(0)
+	home, _ := w.App("files").DataLocation(0)
 	for _, a := range w.State.AssignmentsOf("box2").Assignments {
 		if a.Placement.App == "web" && (home.Data.Origin != DataMoved || len(a.Borrowed) != 1 || a.Borrowed[0].Data != home.Data || a.Borrowed[0].Dir != "volumes/up") {
 			t.Errorf("%s borrows %+v; the lender has %+v", a.Placement.Key(), a.Borrowed, home)
@@ -143,7 +143,7 @@ func TestGroupStaysAndMovesWithItsData(t *testing.T) {
 	w.lose("box2")
 	w.Must(Command{MoveCopy: &MoveCopy{App: "web", Host: "box3", Empty: true}})
 	w.expectGroup("web", "box3")
-	for _, h := range w.State.HomesOf(w.State.Group("web")) {
+	for _, h := range w.State.DataLocationsOf(w.State.ColocationGroup("web")) {
 		if h.Data.Origin != DataEmpty || h.Older.Host != "box2" {
 			t.Errorf("%s has %+v", h.Key(), h.Home)
 		}
@@ -224,15 +224,15 @@ func TestGroupIsRestoredTogether(t *testing.T) {
 	restore := func(app, host string) {
 		w.Must(Command{MoveCopy: &MoveCopy{App: app, Host: host, Source: Source{Target: "offsite", Snapshot: "1a2b"}}})
 	}
-	before, _ := w.App("db").Home(0)
+	before, _ := w.App("db").DataLocation(0)
 	restore("files", "box1")
 	w.round()
 	if web, _ := w.State.Placement(CopyKey{App: "web"}); !web.Stopped || len(w.State.Transfers()) != 1 {
 		t.Fatalf("during the restore the borrower is %+v", web)
 	}
 	w.expectGroup("web", "box1")
-	files, _ := w.App("files").Home(0)
-	if after, _ := w.App("db").Home(0); after.Data != before.Data || files.Data.Origin != DataMoved {
+	files, _ := w.App("files").DataLocation(0)
+	if after, _ := w.App("db").DataLocation(0); after.Data != before.Data || files.Data.Origin != DataMoved {
 		t.Errorf("db has %+v, and files %+v", after.Data, files.Data)
 	}
 
@@ -250,7 +250,7 @@ func TestMirrorsOfAGroupHaveTheSameHolders(t *testing.T) {
 	w.Put(NewApp("a", 1, with("m"), mirrored))
 	for _, want := range []string{"box2", "box3"} {
 		w.settle()
-		for _, h := range w.State.HomesOf(w.State.Group("m")) {
+		for _, h := range w.State.DataLocationsOf(w.State.ColocationGroup("m")) {
 			if len(h.Holders) == 0 || h.Holders[0].Host != want {
 				t.Fatalf("%s has the holders %+v, want %s", h.Key(), h.Holders, want)
 			}
@@ -264,8 +264,8 @@ func TestMirrorsOfAGroupHaveTheSameHolders(t *testing.T) {
 func TestMissingDataDoesNotChooseTheHoldersOfItsGroup(t *testing.T) {
 	mirrored := ownVolume(intent.Volume{Mirror: &intent.Mirror{}})
 	w := newHomeWorld(t, NewApp("a", 1, mirrored), NewApp("z", 1, with("a"), mirrored))
-	gone, _ := w.App("a").Home(0)
-	w.Must(Command{RecordData: &RecordData{Checkpoints: []CopyCheckpoint{
+	gone, _ := w.App("a").DataLocation(0)
+	w.Must(Command{RecordData: &StoreDataCheckpoints{Checkpoints: []CopyCheckpoint{
 		{Copy: CopyKey{App: "a"}, Data: gone.Data.ID, Checkpoint: Checkpoint{Serial: gone.Checkpoint.Serial + 1, Filled: "volumes/own", Missing: "volumes/own"}},
 	}}})
 	first := gone.Holders[0].Host
@@ -273,7 +273,7 @@ func TestMissingDataDoesNotChooseTheHoldersOfItsGroup(t *testing.T) {
 	w.settle()
 	w.revive(first)
 	w.settle()
-	if h, _ := w.App("z").Home(0); h.Holders[0].Host == first {
+	if h, _ := w.App("z").DataLocation(0); h.Holders[0].Host == first {
 		t.Errorf("z has gone back to %s: %+v", first, h.Holders)
 	}
 }
@@ -293,9 +293,9 @@ func TestJoiningAGroup(t *testing.T) {
 
 	web, _ := w.State.Placement(CopyKey{App: "web"})
 	web.Host = "box3"
-	expectText(t, w.Refuse(RejectConflict, Command{Place: &Place{Put: []Placement{web}}}), "web/0 would run on host box3, and the data is on box2")
+	expectText(t, w.Refuse(RejectConflict, Command{Place: &UpdatePlacements{Put: []Placement{web}}}), "web/0 would run on host box3, and the data is on box2")
 	w.Put(NewApp("web", 3, onHost("box3")), NewApp("db", 1, own))
-	if w.settle(); !slices.Equal(hostsOf(w.State, &Group{Apps: []string{"web"}}), []string{"box3"}) || w.State.Group("web") != nil {
+	if w.settle(); !slices.Equal(hostsOf(w.State, &ColocationGroup{Apps: []string{"web"}}), []string{"box3"}) || w.State.ColocationGroup("web") != nil {
 		t.Errorf("after it has left its group, web has %+v", w.State.PlacementsOf("web"))
 	}
 }
@@ -330,7 +330,7 @@ func TestVolumeOwnerOutlivesAppsThatMountIt(t *testing.T) {
 	for _, c := range []Command{{DeleteApp: &DeleteApp{Name: "files"}}, {Rollback: &Rollback{App: "files"}}, inSet("shop", true, web), inSet("shop", false, NewApp("files", 1, unshared))} {
 		expectText(t, w.Refuse(RejectConflict, c), `app web needs volume "up" of app files`)
 	}
-	if w.Must(inSet("shop", true)); len(w.State.Apps()) > 0 || w.State.Group("web") != nil {
+	if w.Must(inSet("shop", true)); len(w.State.Apps()) > 0 || w.State.ColocationGroup("web") != nil {
 		t.Errorf("left are %+v", w.State.Apps())
 	}
 }
@@ -356,7 +356,7 @@ func TestSharingPartsAnAppFromItsFormerFiles(t *testing.T) {
 		"[app web would see the files of files in /up, and no longer its own]": borrows("files"),
 		"[web/1 would see the files of web/0 in /up, and no longer its own]":   lends,
 	} {
-		expectText(t, fmt.Sprint(PartedBy(a, NewApp("web", 2, next))), want)
+		expectText(t, fmt.Sprint(VolumesDetachedBySpec(a, NewApp("web", 2, next))), want)
 	}
 }
 

@@ -20,7 +20,7 @@ func TestRollbackKnowsVolumes(t *testing.T) {
 		})
 	}
 	w := newHomeWorld(t, at("/srv/one", "1"))
-	before, _ := w.App("db").Home(0)
+	before, _ := w.App("db").DataLocation(0)
 	w.Put(at("/srv/two", "2"))
 	w.settle()
 	if a := w.State.AssignmentsOf(before.Host).Assignments[0]; a.Spec.Volumes["data"].Path != "/srv/two" || a.Data != before.Data {
@@ -28,7 +28,7 @@ func TestRollbackKnowsVolumes(t *testing.T) {
 	}
 	w.Must(Command{Rollback: &Rollback{App: "db"}})
 	w.settle()
-	now, _ := w.App("db").Home(0)
+	now, _ := w.App("db").DataLocation(0)
 	if a := w.State.AssignmentsOf(before.Host).Assignments[0]; a.Spec.Volumes["data"].Path != "/srv/one" || !reflect.DeepEqual(now, before) {
 		t.Errorf("after the rollback: %+v, its data on %+v, before on %+v", a, now, before)
 	}
@@ -104,7 +104,7 @@ func TestOldAgentsGetNoVolumes(t *testing.T) {
 			t.Errorf("%s is on %s, whose agent knows no volumes", p.Key(), p.Host)
 		}
 	}
-	if why := MoveTo(w.State, w.obs, CopyKey{App: "log", N: 0}, home); !strings.Contains(why, "knows no volumes") {
+	if why := WhyCopyCannotMoveTo(w.State, w.obs, CopyKey{App: "log", N: 0}, home); !strings.Contains(why, "knows no volumes") {
 		t.Errorf("a move there is refused by %q", why)
 	}
 }
@@ -150,14 +150,14 @@ func TestRestoredPerHostAppBeginsEmptyOnlyWithConsent(t *testing.T) {
 	for onLoss, waits := range map[string]bool{intent.OnLossWait: true, intent.OnLossEmpty: false} {
 		old := newHomeWorld(t, NewApp("agent", 1, withData(onLoss), func(a *intent.App) { a.Count, a.PerHost = nil, true }))
 		recordFiles(old.World, "agent")
-		saved := old.State.Restoration()
+		saved := old.State.ToRestoreCommand()
 		saved.MeshID, saved.Apps[0].Homes = "another", slices.Clone(saved.Apps[0].Homes)
 		for i := range saved.Apps[0].Homes {
 			saved.Apps[0].Homes[i].HostID = "of another mesh"
 		}
 		w := newHomeWorld(t)
-		w.Must(Command{SetLevel: &SetLevel{Level: Level}})
-		w.Must(Command{Restore: new(saved.Into(w.State))})
+		w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: Level}})
+		w.Must(Command{Restore: new(saved.AdaptedToMesh(w.State))})
 		w.Must(Command{RemoveHost: &RemoveHost{Name: "box1", ID: "id-box1"}})
 		w.settle()
 		if why, st := w.why("agent"); waits != (st.Ready == 0 && len(st.Copies) == 3 && st.State != AppSteady && strings.Contains(why, "move agent/0 HOST --empty")) {
@@ -215,9 +215,9 @@ func TestSmallerCountKeepsTheFirstCopyWithData(t *testing.T) {
 
 func TestSmallerCountKeepsAFirstCopyThatHasNoPlacement(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 2, withData(intent.OnLossWait)))
-	w.Must(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	w.Must(Command{SetRunning: &SetRunning{App: "db", Stopped: true}})
-	w.Must(Command{Place: &Place{Remove: []CopyKey{db0}}})
+	w.Must(Command{Place: &UpdatePlacements{Remove: []CopyKey{db0}}})
 	w.Put(NewApp("db", 1, withData(intent.OnLossWait)))
 	w.Must(Command{SetRunning: &SetRunning{App: "db"}})
 	w.expectOnlyCopy(0)
@@ -226,7 +226,7 @@ func TestSmallerCountKeepsAFirstCopyThatHasNoPlacement(t *testing.T) {
 // A copy that an earlier count ended does not return in place of one that runs.
 func TestSmallerCountIgnoresTheHomeOfAnEndedCopy(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 3, withData(intent.OnLossEmpty)))
-	w.Must(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	w.lose(w.hostOf("db"))
 	w.Put(NewApp("db", 2, withData(intent.OnLossEmpty)))
 	w.settle()
@@ -237,7 +237,7 @@ func TestSmallerCountIgnoresTheHomeOfAnEndedCopy(t *testing.T) {
 
 func TestSmallerCountKeepsAFirstCopyOfARemovedHost(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 2, withData(intent.OnLossWait)))
-	w.Must(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	home := w.hostOf("db")
 	w.Must(Command{RemoveHost: &RemoveHost{Name: home, ID: "id-" + home}})
 	w.Put(NewApp("db", 1, withData(intent.OnLossWait)))

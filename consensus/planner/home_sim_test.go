@@ -207,7 +207,7 @@ func (d *dataWatch) found(s *sim, h *simHost, key CopyKey) *simDir {
 		dir = &simDir{}
 		h.dirs[key] = dir
 	}
-	if home, ok := s.App(key.App).Home(key.N); ok && home.Host == h.name && dir.id != home.Data.ID && home.Data.Origin == DataFound {
+	if home, ok := s.App(key.App).DataLocation(key.N); ok && home.Host == h.name && dir.id != home.Data.ID && home.Data.Origin == DataFound {
 		dir.id = home.Data.ID
 		d.known[opened{key, home.Data}], d.truth[key] = true, dir.written
 	}
@@ -227,7 +227,7 @@ func (h *simHost) transfers() map[uint64]TransferObs {
 func (d *dataWatch) check(s *sim) {
 	for _, a := range s.State.Apps() {
 		for _, p := range s.State.PlacementsOf(a.Spec.Name) {
-			h, ok := a.Home(p.N)
+			h, ok := a.DataLocation(p.N)
 			if a.KeepsData() && !p.Surge && (!ok || h.Host != p.Host) {
 				s.mistake("%s is placed on %s, and its data is on %q", p.Key(), p.Host, h.Host)
 			}

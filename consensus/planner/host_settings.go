@@ -7,59 +7,59 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// SettingsDecision is the result of RollSettings.
+// SettingsDecision is the result of PlanHostSettingsRollout.
 type SettingsDecision struct {
-	Give  *topology.GiveSettings // the command to commit now, or nil
-	Waits map[string]string      // why each host that has yet to apply its changed settings is waiting
+	Give  *topology.SendSettingsToHost // the command to commit now, or nil
+	Waits map[string]string            // why each host that has yet to apply its changed settings is waiting
 }
 
-// RollSettings decides which host applies its changed agent settings next. That restarts the agent, so hosts go one at a
+// PlanHostSettingsRollout decides which host applies its changed agent settings next. That restarts the agent, so hosts go one at a
 // time: first the followers, then the leader, then the workers. If a host does not come back, the rollout stops there, so
 // that bad settings cannot spread. Workers are not trusted, so a stuck worker blocks only other workers.
 //
 // The callback returns the Raft voters and whether each is responsive. It is called only while some host's settings are
 // pending or being applied.
-func RollSettings(s *topology.State, obs topology.Observations, voters func() map[string]bool) (d SettingsDecision) {
-	turn := topology.SettingsTurn(s)
+func PlanHostSettingsRollout(s *topology.State, obs topology.Observations, getVoters func() map[string]bool) (d SettingsDecision) {
+	activeHost := topology.HostBeingConfigured(s)
 	var due []string
 	for h := range s.EachHost() {
 		o := obs.Hosts[h.Name]
-		if takes := o.Settings != nil || !o.Reported && (h.Settings != nil || o.Joining || !obs.Settled); takes && topology.SettingsDue(s, h) {
+		if takes := o.Settings != nil || !o.Reported && (h.Settings != nil || o.Joining || !obs.Settled); takes && topology.HostSettingsOutdated(s, h) {
 			due = append(due, h.Name)
 		}
 	}
-	if turn == "" && len(due) == 0 {
+	if activeHost == "" && len(due) == 0 {
 		return d
 	}
 
-	obs.Voters, d.Waits = voters(), map[string]string{}
+	obs.Voters, d.Waits = getVoters(), map[string]string{}
 	view := newMeshView(s, obs)
-	held := view.settingsBlockedReason()
+	blockedReason := view.settingsBlockedReason()
 
 	// A host's turn to apply its settings ends once its agent has restarted.
-	if h := view.byName[turn]; h != nil {
-		dueAgain, why := slices.Contains(due, turn), view.restartPendingReason(h)
+	if h := view.byName[activeHost]; h != nil {
+		dueAgain, why := slices.Contains(due, activeHost), view.restartPendingReason(h)
 		// If the host has not come back and its settings were changed again, assign the new ones without waiting. They may
 		// fix the problem.
 		if obs.Settled && (why == "" || dueAgain && !h.reporting) {
-			d.Give = &topology.GiveSettings{Host: turn, Done: why == ""}
+			d.Give = &topology.SendSettingsToHost{Host: activeHost, Done: why == ""}
 		}
-		d.Waits[turn] = cmp.Or(why, "it is done")
+		d.Waits[activeHost] = cmp.Or(why, "it is done")
 	}
 
 	rank := func(name string) int { return 2*countIf(view.byName[name].Worker) + countIf(name == obs.Leader) }
 	slices.SortStableFunc(due, func(a, b string) int { return rank(a) - rank(b) })
 	for _, name := range due {
-		h, why := view.byName[name], cmp.Or(d.Waits[name], held)
+		h, why := view.byName[name], cmp.Or(d.Waits[name], blockedReason)
 		switch {
 		case why != "":
-		case turn != "" && (h.Worker || !view.byName[turn].Worker):
-			why = "it is the turn of " + turn
+		case activeHost != "" && (h.Worker || !view.byName[activeHost].Worker):
+			why = "it is the turn of " + activeHost
 		default:
 			why = view.agentRestartRisk(h)
 		}
 		if d.Waits[name] = cmp.Or(why, "it is next"); why == "" {
-			d.Give, turn = &topology.GiveSettings{Host: name}, name
+			d.Give, activeHost = &topology.SendSettingsToHost{Host: name}, name
 		}
 	}
 	return d

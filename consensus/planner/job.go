@@ -18,9 +18,9 @@ const maxRunLateness = 24 * time.Hour
 // jobPlanner begins, places and concludes the runs of jobs.
 type jobPlanner struct {
 	view       *meshView
-	gate       *failureGate
+	gate       *massFailureGate
 	scheduler  *scheduler
-	draft      *draft
+	draft      *decisionBuilder
 	moves      *movePlanner
 	placements *placementPlanner
 	lostHosts  *lostHostPlanner
@@ -32,7 +32,7 @@ type jobPlanner struct {
 func (p *jobPlanner) watchRun(a *appPlan) {
 	for _, c := range a.allCopies() {
 		if c.N != 0 || c.Surge || c.Stopped && (a.Stopped || c.Leaving == "") && c.host.Drain != topology.DrainNone && !c.host.drainsForReboot && (c.isConfirmedStopped() || !c.host.obs.Alive) {
-			p.draft.drop(a, c) // left over from before the app became a job, or no longer needed
+			p.draft.removePlacement(a, c) // left over from before the app became a job, or no longer needed
 		}
 	}
 
@@ -44,13 +44,13 @@ func (p *jobPlanner) watchRun(a *appPlan) {
 		return
 	}
 	p.lostHosts.replace(a)
-	p.finishRunMove(a, c)
+	p.finishMovingJob(a, c)
 }
 
 // currentRunCopy returns the copy of the job's current run, or nil if no run is active and placed.
 func (a *appPlan) currentRunCopy() *copyPlan {
 	for _, c := range a.copies {
-		if c.N == 0 && a.Job.Active() && a.Job.InRun(c.Placement) {
+		if c.N == 0 && a.Job.Active() && a.Job.LatestRunIncludes(c.Placement) {
 			return c
 		}
 	}
@@ -88,24 +88,24 @@ func (p *jobPlanner) unixNow() int64 {
 	return p.view.obs.Now.Unix()
 }
 
-// finishRunMove continues the move of a job that was told to leave its host. Once the job has stopped there, it starts on a
+// finishMovingJob continues the move of a job that was told to leave its host. Once the job has stopped there, it starts on a
 // new host. If the move has become unnecessary or impossible, the job restarts where it was.
-func (p *jobPlanner) finishRunMove(a *appPlan, c *copyPlan) {
+func (p *jobPlanner) finishMovingJob(a *appPlan, c *copyPlan) {
 	switch {
-	case c.Leaving == "" || c.changed || !c.host.reporting || p.draft.isFull():
+	case c.Leaving == "" || c.changed || !c.host.reporting || p.draft.reachedChangeLimit():
 	case c.leaveReason() == "" && c.fitsInPlace(c.Version):
 		p.draft.restartInPlace(a, c, c.Version)
 	case c.isConfirmedStopped() && !p.moves.placeOnNewHost(a, c, c.Version):
-		p.moves.restartOnOldHost(a, c, a.placementNeedFor(c.Key(), c.Version, c.Ports))
+		p.moves.restartOnOldHost(a, c, a.placementRequestFor(c.Key(), c.Version, c.Ports))
 	}
 }
 
 // beginOrPlaceRun begins a run that is due or requested, and places or moves the current run.
 func (p *jobPlanner) beginOrPlaceRun(a *appPlan) {
-	if a.AwaitsData && !a.hasCopyNumber(0) && !p.draft.isFull() { // place a stopped copy, so that apply --copy-data can fill its volumes
-		n := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name}, a.Version, nil)
+	if a.AwaitsData && !a.hasCopyNumber(0) && !p.draft.reachedChangeLimit() { // place a stopped copy, so that apply --copy-data can fill its volumes
+		n := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name}, a.Version, nil)
 		if target, why := p.placements.chooseHost(n); target != nil {
-			p.draft.add(a, n.placeOn(target, a.Version))
+			p.draft.addPlacement(a, n.buildPlacement(target, a.Version))
 		} else {
 			p.draft.recordUnplaced(n.key, why)
 		}
@@ -133,10 +133,10 @@ func (p *jobPlanner) beginOrPlaceRun(a *appPlan) {
 	// The run is placed; it moves only if it cannot stay on its host.
 	p.placements.repairPorts(a)
 	reason := c.leaveReason()
-	if c.changed || c.Leaving != "" || !c.host.reporting || !c.reportCurrent || reason == "" || p.draft.isFull() {
+	if c.changed || c.Leaving != "" || !c.host.reporting || !c.reportCurrent || reason == "" || p.draft.reachedChangeLimit() {
 		return
 	}
-	if a.Spec.Restart.Never || c.host.Drain != topology.DrainNone && c.isJobWorking() {
+	if a.Spec.Restart.Never || c.host.Drain != topology.DrainNone && c.isJobExecuting() {
 		p.draft.recordUnplaced(c.Key(), "finishes its run on "+c.Host+" although "+reason+"; ganglion restart "+a.Spec.Name+" begins it anew elsewhere")
 		return
 	}
@@ -144,7 +144,7 @@ func (p *jobPlanner) beginOrPlaceRun(a *appPlan) {
 		if c.host.Drain != topology.DrainNone {
 			c.stayReason = p.scheduler.noOtherHostReason(a, c)
 		}
-		p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(a.placementNeedFor(c.Key(), c.Version, c.Ports)))
+		p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(a.placementRequestFor(c.Key(), c.Version, c.Ports)))
 	}
 }
 
@@ -262,14 +262,14 @@ func previousRunActiveReason(a *appPlan) string {
 		return ""
 	case !c.reportCurrent || !c.host.reporting:
 		return "the one before it may still run on " + c.Host
-	case !c.isJobWorking():
+	case !c.isJobExecuting():
 		return ""
 	}
 	return "the one before it still runs on " + c.Host
 }
 
-// isJobWorking reports whether a job's copy is at work: it is not pending, in back-off or failed.
-func (c *copyPlan) isJobWorking() bool {
+// isJobExecuting reports whether a job's copy is at work: it is not pending, in back-off or failed.
+func (c *copyPlan) isJobExecuting() bool {
 	return c.obs.State != topology.CopyBackoff && c.obs.State != topology.CopyFailed && c.obs.State != topology.CopyPending
 }
 
@@ -289,7 +289,7 @@ func (p *jobPlanner) placeRun(a *appPlan) {
 		return
 	}
 	if g := a.group; g != nil && g.aboutToStop {
-		p.draft.recordUnplaced(key, "its "+g.String()+" moves to host "+g.to.Name)
+		p.draft.recordUnplaced(key, "its "+g.String()+" moves to host "+g.targetHost.Name)
 		return
 	}
 
@@ -304,18 +304,18 @@ func (p *jobPlanner) placeRun(a *appPlan) {
 		p.draft.recordUnplaced(key, "waiting for "+old.Host+" to stop the run before it")
 		return
 	}
-	if p.draft.isFull() {
+	if p.draft.reachedChangeLimit() {
 		return
 	}
 
-	n := a.placementNeedFor(key, a.Job.Run.Version, keep)
+	n := a.placementRequestFor(key, a.Job.Run.Version, keep)
 	target, why := p.placements.chooseHost(n)
 	if target == nil {
 		p.draft.recordUnplaced(key, why)
 		return
 	}
 	a.copies = slices.DeleteFunc(a.copies, func(c *copyPlan) bool { return c == old })
-	p.draft.add(a, n.placeOn(target, a.Job.Run.Version))
+	p.draft.addPlacement(a, n.buildPlacement(target, a.Job.Run.Version))
 }
 
 // hasRunStopped reports whether a job's previous run can be treated as stopped. If its host is reachable, the host must
@@ -326,7 +326,7 @@ func (p *jobPlanner) hasRunStopped(a *appPlan, c *copyPlan) bool {
 	switch {
 	case c.host.reporting:
 		return c.isConfirmedStopped()
-	case c.reported && (c.obs.Over() || c.obs.State == topology.CopyFailed):
+	case c.reported && (c.obs.IsStopped() || c.obs.State == topology.CopyFailed):
 		return true
 	case last.Outcome == topology.RunDone || last.Outcome == topology.RunFailed:
 		if c.Generation > last.Index {

@@ -51,7 +51,7 @@ func TestUserOvertakesTheDeletionOfAFinishedJob(t *testing.T) {
 		w.done("job")
 		w.now = noon.Add(intent.Hour.Std())
 		decided := Decide(w.State, w.observations()).Commands[0]
-		if !errors.As(ThisRelease().Fits(decided, 3), new(*AboveLevelError)) {
+		if !errors.As(ThisRelease().CheckCommand(decided, 3), new(*FeatureTooNewError)) {
 			t.Errorf("%+v fits level 3", decided)
 		}
 		overtake(w)

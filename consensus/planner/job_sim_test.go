@@ -115,7 +115,7 @@ func (s *jobSim) start(h *jobHost, a Assignment, before *jobProc) {
 	x.ends = s.now + len(a.Spec.Run.Env["TAKES"])
 	h.procs[a.Placement.Key()] = x
 	s.say("%s starts %s of generation %d, alone %v", h.name, a.Placement.Key(), x.p.Generation, x.alone)
-	if app, ok := s.State.App(a.Spec.Name); h.reachable() && (!ok || app.Spent(x.p)) {
+	if app, ok := s.State.App(a.Spec.Name); h.reachable() && (!ok || app.IsFinishedJobRun(x.p)) {
 		s.mistake("%s starts %s, whose run is over", h.name, a.Placement.Key())
 	}
 }

@@ -21,23 +21,23 @@ func runStatus(r topology.Run) *topology.RunStatus {
 
 // jobStatus returns the status of a job. The desired count is one during a run, and zero otherwise. Between runs, the status
 // still lists the last run's copy, so that users can find its logs.
-func (sb *statusBuilder) jobStatus(a *appPlan, reasons []topology.Unplaced, held string) topology.AppStatus {
+func (sb *statusBuilder) jobStatus(a *appPlan, reasons []topology.Unplaced, failoverBlockedReason string) topology.AppStatus {
 	st := topology.AppStatus{App: a.Spec.Name, Kind: a.Spec.Kind(), Version: a.Version, Copies: []topology.CopyStatus{}, Last: runStatus(a.Job.Last)}
 	why := ""
 	for _, u := range reasons {
 		why = u.Reason
 	}
 
-	now := a.currentRunCopy()
+	current := a.currentRunCopy()
 	switch {
 	case a.Stopped || !a.Job.Active():
-	case now == nil:
+	case current == nil:
 		st.Want = 1
 		st.Copies = append(st.Copies, topology.CopyStatus{
 			ID: topology.CopyKey{App: a.Spec.Name}.String(), Version: a.Job.Run.Version, State: topology.CopyPending,
-			Ports: map[string]int{}, Why: cmp.Or(why, cmp.Or(held, "waiting to be placed")),
+			Ports: map[string]int{}, Why: cmp.Or(why, cmp.Or(failoverBlockedReason, "waiting to be placed")),
 		})
-		n := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name}, a.Job.Run.Version, nil)
+		n := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name}, a.Job.Run.Version, nil)
 		if cs := &st.Copies[0]; len(sb.view.orphans[n.key]) == 0 {
 			if cs.NoPlace = sb.scheduler.noHostReason(n, nil); cs.NoPlace != "" {
 				cs.WaitsFor = sb.scheduler.suitableUnavailableHost(n)
@@ -45,9 +45,9 @@ func (sb *statusBuilder) jobStatus(a *appPlan, reasons []topology.Unplaced, held
 		}
 	default:
 		st.Want = 1
-		cs := a.copyStatus(now, why)
-		if cs.Why == "" && held != "" && !now.host.obs.Alive {
-			cs.Why = held
+		cs := a.copyStatus(current, why)
+		if cs.Why == "" && failoverBlockedReason != "" && !current.host.obs.Alive {
+			cs.Why = failoverBlockedReason
 		}
 		st.Copies = append(st.Copies, cs)
 	}
@@ -132,7 +132,7 @@ func skippedRunsText(st topology.AppStatus, now time.Time) string {
 // finishedRunStatus returns the status of a job's copy whose run has ended or was stopped by a user.
 func (a *appPlan) finishedRunStatus(c *copyPlan) topology.CopyStatus {
 	cs := a.copyStatus(c, "")
-	if !a.Job.InRun(c.Placement) || a.Job.Run.Outcome == "" || c.reported && !c.isConfirmedStopped() && c.host.reporting {
+	if !a.Job.LatestRunIncludes(c.Placement) || a.Job.Run.Outcome == "" || c.reported && !c.isConfirmedStopped() && c.host.reporting {
 		return cs
 	}
 	cs.State, cs.Ready, cs.Why = topology.CopyStopped, false, runSummary(a.Job.Run)
@@ -162,7 +162,7 @@ func (a *appPlan) hasPendingRun() bool {
 // jobState returns a job's state and the reason for it. A one-shot job is steady once it has succeeded. A cron job is
 // normally steady. It is degraded if its last run failed, if no host can run it, or if a run lasts so long that later ones
 // are skipped.
-func (a *appPlan) jobState(st topology.AppStatus, unplaced string, now time.Time) (topology.AppState, string) {
+func (a *appPlan) jobState(st topology.AppStatus, noHostReason string, now time.Time) (topology.AppState, string) {
 	run, active := a.Job.Run, a.Job.Active()
 	failed := !active && run.Outcome == topology.RunFailed && run.Version == a.Version || active && a.Job.Last.Outcome == topology.RunFailed && a.Job.Last.Version == a.Version
 	switch {
@@ -187,8 +187,8 @@ func (a *appPlan) jobState(st topology.AppStatus, unplaced string, now time.Time
 		next = "next due at " + formatTime(st.Next)
 	}
 	switch {
-	case active && a.currentRunCopy() == nil && unplaced != "":
-		return topology.AppDegraded, fmt.Sprintf("its run has no place: %s; %s", unplaced, next)
+	case active && a.currentRunCopy() == nil && noHostReason != "":
+		return topology.AppDegraded, fmt.Sprintf("its run has no place: %s; %s", noHostReason, next)
 	case st.Skipped > 0:
 		return topology.AppDegraded, skippedRunsText(st, now) + "; " + next
 	case failed:

@@ -565,7 +565,7 @@ func TestRecordRunsRefused(t *testing.T) {
 
 func TestFailedRunsAreCountedInARow(t *testing.T) {
 	w := newJobWorld(t, "h1")
-	w.Must(Command{SetLevel: &SetLevel{Level: Level}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: Level}})
 	w.Put(scheduled("job", "@hourly"))
 	w.settle()
 	for i, want := range []int{1, 2, 0, 1} {

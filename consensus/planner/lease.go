@@ -55,28 +55,28 @@ func (c *copyPlan) lacksLease() bool {
 
 // leaseAllows reports whether leases allow the copy on a host. A move ignores the current
 // lease, which is released first.
-func (n *placementNeed) leaseAllows(h *hostPlan) bool {
-	a := n.app
+func (r *placementRequest) leaseAllows(h *hostPlan) bool {
+	a := r.app
 	if !a.Spec.Singleton {
 		return true
 	}
-	return h.obs.Boot != "" && (n.moving || !a.lease.live || a.holdsLease(h))
+	return h.obs.Boot != "" && (r.moving || !a.lease.live || a.holdsLease(h))
 }
 
 // leaseRefusal returns why leaseAllows refuses a host.
-func (n *placementNeed) leaseRefusal(h *hostPlan) string {
+func (r *placementRequest) leaseRefusal(h *hostPlan) string {
 	if h.obs.Boot == "" {
 		return "unable to hold a lease"
 	}
-	return leaseWaitReason(n.app)
+	return leaseWaitReason(r.app)
 }
 
 // leasePlanner grants the leases of singletons, and ends leases that are over.
 type leasePlanner struct {
 	view      *meshView
-	gate      *failureGate
+	gate      *massFailureGate
 	scheduler *scheduler
-	draft     *draft
+	draft     *decisionBuilder
 	moves     *movePlanner
 }
 
@@ -87,23 +87,23 @@ func (p *leasePlanner) plan(a *appPlan) {
 		return
 	}
 	for _, c := range slices.Clone(a.copies) {
-		if c.changed || c.isStoppedByUser() || p.draft.isFull() || c.Leaving != "" && p.view.isTransferring(c) {
+		if c.changed || c.isStoppedByUser() || p.draft.reachedChangeLimit() || c.Leaving != "" && p.view.isTransferring(c) {
 			continue
 		}
 		switch why := p.waitReason(a, c); {
 		case why == "":
 			p.regrant(a, c)
-		case why != noLeaseNeeded:
+		case why != noLeaseAction:
 			p.draft.recordUnplaced(c.Key(), why)
 		}
 	}
 }
 
-// noLeaseNeeded is a sentinel result of waitReason. It means that the caller has nothing to grant and nothing to report. Its
+// noLeaseAction is a sentinel result of waitReason. It means that the caller has nothing to grant and nothing to report. Its
 // text is never shown.
-const noLeaseNeeded = "healthy"
+const noLeaseAction = "healthy"
 
-// waitReason returns why a copy cannot get a new lease yet, or "" if it can. It returns noLeaseNeeded if the copy has a
+// waitReason returns why a copy cannot get a new lease yet, or "" if it can. It returns noLeaseAction if the copy has a
 // valid lease, or if the reason has already been recorded.
 func (p *leasePlanner) waitReason(a *appPlan, c *copyPlan) string {
 	l := &a.lease
@@ -111,7 +111,7 @@ func (p *leasePlanner) waitReason(a *appPlan, c *copyPlan) string {
 	case l.live:
 		p.draft.wakeAfter(l.left)
 		if a.holdsLease(c.host) && c.host.reporting && c.Leaving == "" {
-			return noLeaseNeeded
+			return noLeaseAction
 		}
 		if !c.host.obs.Alive && a.KeepsData() && !a.Spec.BeginsEmpty() && !p.view.isTransferring(c) {
 			return "waits for " + c.Host + ", " + hasDataText // the copy cannot move even after the lease ends, so name the data as the reason
@@ -123,10 +123,10 @@ func (p *leasePlanner) waitReason(a *appPlan, c *copyPlan) string {
 		return why
 	case l.expired && a.frozen && !c.host.obs.Alive:
 		p.draft.recordBlockedByFreeze(c)
-		return noLeaseNeeded // the reason was just recorded, so the caller has nothing more to do
+		return noLeaseAction // the reason was just recorded, so the caller has nothing more to do
 	case l.expired && p.gate.blocksMoves():
-		p.draft.recordBlockedByFailureGate(c.host, c)
-		return noLeaseNeeded // the reason was just recorded, so the caller has nothing more to do
+		p.draft.recordBlockedByMassFailure(c.host, c)
+		return noLeaseAction // the reason was just recorded, so the caller has nothing more to do
 	case !l.exists && !(c.host.reporting && c.host.upToDate && c.isConfirmedStopped()):
 		return "waiting for " + c.Host + " to stop what it runs without a lease"
 	case !l.exists:
@@ -149,7 +149,7 @@ func leaseWaitReason(a *appPlan) string {
 func (p *leasePlanner) orphanWaitReason(a *appPlan) string {
 	for _, h := range p.view.hosts {
 		for key, o := range h.obs.Copies {
-			if _, placed := findCopyOnHost(a, key.N, h); key.App == a.Spec.Name && !placed && !o.Over() {
+			if _, placed := findCopyOnHost(a, key.N, h); key.App == a.Spec.Name && !placed && !o.IsStopped() {
 				return "waiting for " + h.Name + " to stop what it runs without a lease"
 			}
 		}
@@ -173,8 +173,8 @@ func findCopyOnHost(a *appPlan, n int, h *hostPlan) (*copyPlan, bool) {
 // regrant grants a new lease for a copy on the best host. A leaving copy that no other host
 // takes restarts on its old host.
 func (p *leasePlanner) regrant(a *appPlan, c *copyPlan) {
-	n := a.placementNeedFor(c.Key(), c.Version, c.Ports)
-	if p.scheduler.allowEmptyStartIfHostLost(n); c.Leaving != "" {
+	n := a.placementRequestFor(c.Key(), c.Version, c.Ports)
+	if p.scheduler.unpinIfDataHostLost(n); c.Leaving != "" {
 		n.avoidHosts = c.Tried
 	} else if !c.mustLeaveForAntiAffinity() {
 		n.mayStayOn = c.host
@@ -185,7 +185,7 @@ func (p *leasePlanner) regrant(a *appPlan, c *copyPlan) {
 	c.host.reserve(a, c.Placement)
 	switch {
 	case target != nil:
-		p.draft.put(a, c, n.placeOn(target, c.Version), leaseMoveReason(a, c))
+		p.draft.updatePlacement(a, c, n.buildPlacement(target, c.Version), leaseMoveReason(a, c))
 	case c.Leaving != "" && c.host.reporting && c.host.obs.Boot != "":
 		p.moves.restartOnOldHost(a, c, n)
 	default:
@@ -212,9 +212,9 @@ func (p *leasePlanner) placementWaitReason(a *appPlan) string {
 		return leaseWaitReason(a)
 	case l.expired && p.gate.blocksMoves():
 		if h := p.view.byName[l.Host]; h != nil {
-			p.draft.recordBlockedByFailureGate(h)
+			p.draft.recordBlockedByMassFailure(h)
 		}
-		if p.gate.shut && p.gate.calm {
+		if p.gate.shut && p.gate.enoughHealthy {
 			return "the lease of " + l.Host + " is over, but " + calmWhy
 		}
 		return "the lease of " + l.Host + " is over, but too many hosts look unhealthy to move what they ran"

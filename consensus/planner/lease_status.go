@@ -15,19 +15,19 @@ func (a *appPlan) addLeaseToStatus(cs *topology.CopyStatus) {
 
 // failoverTimes returns the failover times of each singleton in the planned state, sorted by name. It uses the timers of
 // the current lease, or else those that the next lease would get.
-func failoverTimes(now, planned *topology.State, obs topology.Observations) []topology.Failover {
+func failoverTimes(current, planned *topology.State, obs topology.Observations) []topology.Failover {
 	var list []topology.Failover
 	for e := range planned.AppEntries() {
 		if !e.Spec.Singleton {
 			continue
 		}
 		t := obs.Timers.OrDefault()
-		if l, ok := now.Lease(e.Spec.Name); ok && !l.Over {
+		if l, ok := current.Lease(e.Spec.Name); ok && !l.Over {
 			t = l.Timers
 		}
 		list = append(list, topology.Failover{
-			App: e.Spec.Name, WindowMS: t.Window().Milliseconds(), LeaderMS: topology.LeaderWindow.Milliseconds(),
-			HoldMS: t.Hold.Milliseconds(), FenceMS: min(t.Fence(), durationOr(e.Spec.Stop.Grace.Std(), 10*time.Second)).Milliseconds(),
+			App: e.Spec.Name, WindowMS: t.FailoverTime().Milliseconds(), LeaderMS: topology.LeaderWindow.Milliseconds(),
+			HoldMS: t.Hold.Milliseconds(), FenceMS: min(t.MaxShutdownTime(), durationOr(e.Spec.Stop.Grace.Std(), 10*time.Second)).Milliseconds(),
 			WaitsForData: e.KeepsData() && !e.Spec.BeginsEmpty(),
 		})
 		if m, ok := e.Spec.Mirror(); ok && e.Spec.BeginsFromMirror() {

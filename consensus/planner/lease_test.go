@@ -116,24 +116,24 @@ func TestPlaceRefusesASingletonWithoutItsLease(t *testing.T) {
 	other := map[string]string{"a": "b", "b": "a"}[lease.Host]
 	version := l.App("db").Version
 	there := Placement{App: "db", Host: other, Version: version}
-	grant := Grant{App: "db", Host: other, Boot: "boot", Prev: lease.Token, Renewed: lease.Renewed, Timers: DefaultTimers()}
-	bad := func(change func(*Grant)) Grant {
+	grant := LeaseGrant{App: "db", Host: other, Boot: "boot", Prev: lease.Token, Renewed: lease.Renewed, Timers: DefaultTimers()}
+	bad := func(change func(*LeaseGrant)) LeaseGrant {
 		g := grant
 		change(&g)
 		return g
 	}
 	for what, c := range map[string]struct {
 		kind RejectKind
-		p    Place
+		p    UpdatePlacements
 	}{
-		"elsewhere":         {RejectConflict, Place{Put: []Placement{there}}},
-		"a second copy":     {RejectConflict, Place{Put: []Placement{{App: "db", N: 1, Host: lease.Host, Version: version}}}},
-		"unknown token":     {RejectConflict, Place{Put: []Placement{there}, Grant: []Grant{bad(func(g *Grant) { g.Prev = 0 })}}},
-		"renewed since":     {RejectConflict, Place{Put: []Placement{there}, Grant: []Grant{bad(func(g *Grant) { g.Renewed-- })}}},
-		"no copy with it":   {RejectInvalid, Place{Grant: []Grant{grant}}},
-		"unknown host":      {RejectUnknown, Place{Put: []Placement{there}, Grant: []Grant{bad(func(g *Grant) { g.Host = "z" })}}},
-		"no boot":           {RejectInvalid, Place{Put: []Placement{there}, Grant: []Grant{bad(func(g *Grant) { g.Boot = "" })}}},
-		"too short a grace": {RejectInvalid, Place{Put: []Placement{there}, Grant: []Grant{bad(func(g *Grant) { g.Timers.Grace = g.Timers.Hold })}}},
+		"elsewhere":         {RejectConflict, UpdatePlacements{Put: []Placement{there}}},
+		"a second copy":     {RejectConflict, UpdatePlacements{Put: []Placement{{App: "db", N: 1, Host: lease.Host, Version: version}}}},
+		"unknown token":     {RejectConflict, UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{bad(func(g *LeaseGrant) { g.Prev = 0 })}}},
+		"renewed since":     {RejectConflict, UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{bad(func(g *LeaseGrant) { g.Renewed-- })}}},
+		"no copy with it":   {RejectInvalid, UpdatePlacements{Grant: []LeaseGrant{grant}}},
+		"unknown host":      {RejectUnknown, UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{bad(func(g *LeaseGrant) { g.Host = "z" })}}},
+		"no boot":           {RejectInvalid, UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{bad(func(g *LeaseGrant) { g.Boot = "" })}}},
+		"too short a grace": {RejectInvalid, UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{bad(func(g *LeaseGrant) { g.Timers.Grace = g.Timers.Hold })}}},
 	} {
 		if r := l.Apply(Command{Place: &c.p}); r.Err == nil || r.Err.Kind != c.kind {
 			t.Errorf("%s: %v, want a rejection of kind %s", what, r.Err, c.kind)
@@ -142,7 +142,7 @@ func TestPlaceRefusesASingletonWithoutItsLease(t *testing.T) {
 	if l.lease() != lease || l.host() != lease.Host {
 		t.Error("a rejected grant changed something")
 	}
-	l.Must(Command{Place: &Place{Put: []Placement{there}, Grant: []Grant{grant}}})
+	l.Must(Command{Place: &UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{grant}}})
 	if now := l.lease(); now.Token <= lease.Token || now.Host != other {
 		t.Errorf("after the grant: %+v", now)
 	}

@@ -39,7 +39,7 @@ func (a *appPlan) unreachableHostReason(h *hostPlan) string {
 	switch {
 	case h.maintenanceGrace > 0 && !a.isHostLost(h):
 		return why + "; it is being rebooted or upgraded, and keeps its copies"
-	case h.obs.Reports() && h.obs.DownFor >= topology.MissedReport:
+	case h.obs.HasRecentReport() && h.obs.DownFor >= topology.MissedReport:
 		return "gossip does not reach host " + h.Name + ", but it reports to the leader, and so is not lost"
 	case a.Spec.PerHost || a.Stopped:
 		return why
@@ -59,9 +59,9 @@ func (a *appPlan) unreachableHostReason(h *hostPlan) string {
 
 // lostHostPlanner moves the copies of lost hosts to other hosts.
 type lostHostPlanner struct {
-	gate       *failureGate
+	gate       *massFailureGate
 	scheduler  *scheduler
-	draft      *draft
+	draft      *decisionBuilder
 	leases     *leasePlanner
 	placements *placementPlanner
 }
@@ -87,7 +87,7 @@ func (p *lostHostPlanner) replace(a *appPlan) {
 		}
 
 		if a.KeepsData() && !a.Spec.BeginsEmpty() {
-			p.draft.recordUnplaced(c.Key(), p.scheduler.dataWaitReason(a.placementNeedFor(c.Key(), c.Version, c.Ports)))
+			p.draft.recordUnplaced(c.Key(), p.scheduler.dataWaitReason(a.placementRequestFor(c.Key(), c.Version, c.Ports)))
 			continue
 		}
 		if a.frozen {
@@ -95,20 +95,20 @@ func (p *lostHostPlanner) replace(a *appPlan) {
 			continue
 		}
 		if p.gate.blocksMoves() {
-			p.draft.recordBlockedByFailureGate(c.host, c)
+			p.draft.recordBlockedByMassFailure(c.host, c)
 			continue
 		}
-		if p.draft.isFull() {
+		if p.draft.reachedChangeLimit() {
 			return
 		}
 
 		version := c.versionAfterMove()
-		n := a.placementNeedFor(c.Key(), version, c.Ports)
+		n := a.placementRequestFor(c.Key(), version, c.Ports)
 		n.paced = true
 		target, why := p.placements.chooseHost(n)
 		switch {
 		case target != nil:
-			p.draft.put(a, c, n.placeOn(target, version), "host "+c.Host+" is lost")
+			p.draft.updatePlacement(a, c, n.buildPlacement(target, version), "host "+c.Host+" is lost")
 			target.starting++
 		case n.skippedBusyHost:
 			p.draft.wakeAfter(startingPeriod / 10)

@@ -72,7 +72,7 @@ func TestFollowersEvaluateTheFailureGate(t *testing.T) {
 			}
 		}
 		d := Decide(s, obs)
-		if shut, calm := Gate(s, obs); shut != d.GateShut || calm != d.Calm {
+		if shut, calm := DetectMassFailureByGossip(s, obs); shut != d.GateShut || calm != d.Calm {
 			t.Fatalf("shut %v, calm %v; Decide says %v, %v", shut, calm, d.GateShut, d.Calm)
 		}
 	})

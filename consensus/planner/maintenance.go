@@ -32,9 +32,9 @@ func Maintain(s *topology.State, obs topology.Observations) MaintenanceDecision 
 	if !obs.Settled {
 		return MaintenanceDecision{Host: name, Waits: "the hosts have yet to report to the new leader"}
 	}
-	p := &maintenancePlanner{view: view, scheduler: &scheduler{view, newFailureGate(view)}, m: m, host: view.byName[name]}
+	p := &maintenancePlanner{view: view, scheduler: &scheduler{view, newMassFailureGate(view)}, maintenance: m, host: view.byName[name]}
 	p.scheduler.markCopiesWithNoHost()
-	p.m.Host = name
+	p.maintenance.Host = name
 	return p.plan()
 }
 
@@ -45,37 +45,37 @@ func MaintenanceSequence(hosts []string, leader string) []string {
 
 // maintenancePlanner holds the state of one Maintain call.
 type maintenancePlanner struct {
-	view      *meshView
-	scheduler *scheduler
-	m         topology.Maintenance
-	host      *hostPlan // nil if the host was removed from the mesh
+	view        *meshView
+	scheduler   *scheduler
+	maintenance topology.Maintenance
+	host        *hostPlan // nil if the host was removed from the mesh
 }
 
 func (p *maintenancePlanner) plan() MaintenanceDecision {
 	if p.host == nil {
-		return p.fail("it was removed from the mesh")
+		return p.decideToFail("it was removed from the mesh")
 	}
 	report := p.host.obs.Maintenance
-	switch phase := p.m.Phase; {
-	case report != nil && report.Failed == p.m.ID:
-		return p.fail(report.Why)
+	switch phase := p.maintenance.Phase; {
+	case report != nil && report.Failed == p.maintenance.ID:
+		return p.decideToFail(report.Why)
 	case phase == topology.HostReturning:
 		return p.awaitHealthy()
 	case p.isStepDone() && phase == "":
-		return p.advance(topology.HostFinished)
+		return p.decideToAdvance(topology.HostFinished)
 	case p.isStepDone() && p.host.reporting:
-		return p.advance(topology.HostReturning)
+		return p.decideToAdvance(topology.HostReturning)
 	case phase == topology.HostOrdered:
-		return p.wait(p.stepPendingReason())
+		return p.decideToWait(p.stepPendingReason())
 	case phase == topology.HostStopping:
 		return p.stopApps()
 	case p.view.obs.Freeze.All:
-		return MaintenanceDecision{Host: p.m.Host, Waits: "the mesh is frozen (ganglion thaw)"}
+		return MaintenanceDecision{Host: p.maintenance.Host, Waits: "the mesh is frozen (ganglion thaw)"}
 	case phase == topology.HostMoving:
-		if why := cmp.Or(p.unsafeReason(), p.minReadyRefusal(), p.notVacatedReason(), p.leadershipWaitReason()); why != "" {
-			return p.wait(why)
+		if why := cmp.Or(p.unsafeReason(), p.minReadyRefusal(), p.drainPendingReason(), p.leadershipWaitReason()); why != "" {
+			return p.decideToWait(why)
 		}
-		return p.advance(topology.HostStopping)
+		return p.decideToAdvance(topology.HostStopping)
 	}
 	return p.begin()
 }
@@ -83,10 +83,10 @@ func (p *maintenancePlanner) plan() MaintenanceDecision {
 // isStepDone reports whether the host has rebooted, by whatever cause, or runs the new version.
 func (p *maintenancePlanner) isStepDone() bool {
 	o := p.host.obs
-	if p.m.Step == topology.StepUpgrade {
-		return o.Maintenance != nil && o.Maintenance.Version == p.m.Version
+	if p.maintenance.Step == topology.StepUpgrade {
+		return o.Maintenance != nil && o.Maintenance.Version == p.maintenance.Version
 	}
-	return p.m.Boot != "" && p.bootID() != "" && p.bootID() != p.m.Boot
+	return p.maintenance.Boot != "" && p.bootID() != "" && p.bootID() != p.maintenance.Boot
 }
 
 // bootID returns the id of the host's present boot, or "".
@@ -101,39 +101,39 @@ func (p *maintenancePlanner) stepPendingReason() string {
 	switch {
 	case !p.host.reporting:
 		return "it has not returned"
-	case p.m.Step == topology.StepReboot:
+	case p.maintenance.Step == topology.StepReboot:
 		return "it has not gone down"
 	}
-	return "it does not run version " + p.m.Version
+	return "it does not run version " + p.maintenance.Version
 }
 
 func (p *maintenancePlanner) begin() MaintenanceDecision {
 	if why := cmp.Or(p.unsafeReason(), p.conflictingChange()); why != "" {
-		return p.wait(why)
+		return p.decideToWait(why)
 	}
-	if why := p.host.obs.Maintenance.Refusal(p.m.Step); why != "" {
-		return p.fail(why)
+	if why := p.host.obs.Maintenance.Refusal(p.maintenance.Step); why != "" {
+		return p.decideToFail(why)
 	}
 
 	// Count the host's ready copies now, so that awaitHealthy can wait for the same number after the reboot or upgrade.
-	p.m.Ready = map[string]int{}
+	p.maintenance.Ready = map[string]int{}
 	for _, c := range p.view.copiesOn(p.host) {
 		if c.ready && !c.Surge && !c.app.IsJob() {
-			p.m.Ready[c.App]++
+			p.maintenance.Ready[c.App]++
 		}
 	}
 
-	if p.m.Step == topology.StepUpgrade {
-		return p.advance(topology.HostOrdered)
+	if p.maintenance.Step == topology.StepUpgrade {
+		return p.decideToAdvance(topology.HostOrdered)
 	}
-	if p.m.Boot = p.bootID(); p.m.Boot == "" {
-		return p.fail("it reports no boot id, so its reboot could not be verified")
+	if p.maintenance.Boot = p.bootID(); p.maintenance.Boot == "" {
+		return p.decideToFail("it reports no boot id, so its reboot could not be verified")
 	}
 	if why := p.minReadyRefusal(); why != "" {
-		return p.wait(why)
+		return p.decideToWait(why)
 	}
-	p.m.Selected = p.view.selectedPorts(p.m.Ready, true)
-	return p.advance(topology.HostMoving)
+	p.maintenance.Selected = p.view.portsRoutedByRole(p.maintenance.Ready, true)
+	return p.decideToAdvance(topology.HostMoving)
 }
 
 // unsafeReason returns why the host must not go down now, or "".
@@ -144,7 +144,7 @@ func (p *maintenancePlanner) unsafeReason() string {
 	case p.scheduler.gate.blocksMoves():
 		return "too many hosts look unhealthy, or did a moment ago"
 	}
-	return p.view.quorumRisk(p.m.Host)
+	return p.view.quorumRisk(p.maintenance.Host)
 }
 
 // quorumRisk returns a message if taking the host down would break the Raft quorum, and "" otherwise. A mesh with a single
@@ -174,10 +174,10 @@ func (v *meshView) activeTransferWaitReason(host string) string {
 
 // conflictingChange names an ongoing change that the reboot or upgrade would disturb, or returns "".
 func (p *maintenancePlanner) conflictingChange() string {
-	if why := p.view.activeTransferWaitReason(p.m.Host); why != "" {
+	if why := p.view.activeTransferWaitReason(p.maintenance.Host); why != "" {
 		return why
 	}
-	if h := p.view.byName[topology.SettingsTurn(p.view.state)]; h != nil && h.reporting && !h.Worker {
+	if h := p.view.byName[topology.HostBeingConfigured(p.view.state)]; h != nil && h.reporting && !h.Worker {
 		return "the agent of " + h.Name + " restarts for its host blocks"
 	}
 	for _, c := range p.view.copiesOn(p.host) {
@@ -213,16 +213,16 @@ func (p *maintenancePlanner) minReadyRefusal() string {
 	return ""
 }
 
-// notVacatedReason returns why the drain before a reboot is not finished, or "". It is finished when all movable copies have
+// drainPendingReason returns why the drain before a reboot is not finished, or "". It is finished when all movable copies have
 // left, and the remaining ones can safely be stopped.
-func (p *maintenancePlanner) notVacatedReason() string {
+func (p *maintenancePlanner) drainPendingReason() string {
 	if !p.host.upToDate {
 		return "it has yet to report on its assignments"
 	}
 	for _, c := range p.view.copiesOn(p.host) {
 		switch a := c.app; {
 		case c.isStoppedByUser():
-		case a.IsJob() && c.isJobWorking():
+		case a.IsJob() && c.isJobExecuting():
 			return c.Key().String() + " has not finished its run"
 		case a.frozen:
 			return "app " + c.App + " is frozen (ganglion thaw)"
@@ -239,7 +239,7 @@ func (p *maintenancePlanner) notVacatedReason() string {
 		}
 	}
 	for _, a := range p.view.state.HeldAddresses() {
-		if a.Host == p.m.Host {
+		if a.Host == p.maintenance.Host {
 			return "it has not released the address " + a.Address
 		}
 	}
@@ -261,7 +261,7 @@ func (c *copyPlan) mustKeepRunning() bool {
 
 // leadershipWaitReason returns a reason while the host is the leader and another voter could take over, and "" otherwise.
 func (p *maintenancePlanner) leadershipWaitReason() string {
-	if p.view.obs.Leader == p.m.Host && slices.ContainsFunc(p.view.hosts, func(h *hostPlan) bool {
+	if p.view.obs.Leader == p.maintenance.Host && slices.ContainsFunc(p.view.hosts, func(h *hostPlan) bool {
 		return p.view.obs.Voters[h.Name] && h.Drain == topology.DrainNone
 	}) {
 		return "it has not handed over leadership"
@@ -272,32 +272,32 @@ func (p *maintenancePlanner) leadershipWaitReason() string {
 // stopApps stops the apps on the host, dependents before their dependencies. When all have stopped, it requests the reboot.
 func (p *maintenancePlanner) stopApps() MaintenanceDecision {
 	if !p.host.upToDate {
-		return p.wait("it has yet to report on its assignments")
+		return p.decideToWait("it has yet to report on its assignments")
 	}
 
 	var running []*appPlan
 	for _, c := range p.view.copiesOn(p.host) {
-		switch ordered := slices.Contains(p.m.Stop, c.App); {
+		switch ordered := slices.Contains(p.maintenance.Stop, c.App); {
 		case ordered && !c.isConfirmedStopped():
-			return p.wait(c.Key().String() + " has not stopped yet")
+			return p.decideToWait(c.Key().String() + " has not stopped yet")
 		case !ordered && !slices.Contains(running, c.app):
 			running = append(running, c.app)
 		}
 	}
 
 	if why := cmp.Or(p.unsafeReason(), p.minReadyRefusal(), p.leadershipWaitReason()); why != "" {
-		p.m.Timeout = min(p.m.Timeout, unsafeRebootTimeout)
-		return p.wait(why)
+		p.maintenance.Timeout = min(p.maintenance.Timeout, unsafeRebootTimeout)
+		return p.decideToWait(why)
 	}
 
 	if len(running) == 0 {
 		if why := p.view.finalMirrorSyncWaitReason(p.host); why != "" {
-			return p.wait(why)
+			return p.decideToWait(why)
 		}
-		return p.advance(topology.HostOrdered)
+		return p.decideToAdvance(topology.HostOrdered)
 	}
-	p.m.Stop = slices.Concat(p.m.Stop, p.view.nextAppsToStop(running))
-	return p.advance(topology.HostStopping)
+	p.maintenance.Stop = slices.Concat(p.maintenance.Stop, p.view.nextAppsToStop(running))
+	return p.decideToAdvance(topology.HostStopping)
 }
 
 // awaitHealthy ends a host's maintenance once everything has recovered: the host is healthy, its copies are ready, and the
@@ -307,11 +307,11 @@ func (p *maintenancePlanner) awaitHealthy() MaintenanceDecision {
 	answers, votes := p.view.obs.Voters[h.Name]
 	switch {
 	case !h.reporting || !h.upToDate || h.obs.WellFor < requiredHealthyTime:
-		return p.wait("it has not been well for " + requiredHealthyTime.String())
+		return p.decideToWait("it has not been well for " + requiredHealthyTime.String())
 	case !p.isStepDone():
-		return p.wait(p.stepPendingReason())
+		return p.decideToWait(p.stepPendingReason())
 	case votes && (!answers || h.obs.Maintenance != nil && h.obs.Maintenance.Behind):
-		return p.wait("its Raft server has not caught up")
+		return p.decideToWait("its Raft server has not caught up")
 	}
 
 	healthy, here := map[string]int{}, p.view.copiesOn(h)
@@ -319,14 +319,14 @@ func (p *maintenancePlanner) awaitHealthy() MaintenanceDecision {
 		healthy[c.App] += countIf(c.healthy)
 	}
 	for _, c := range here {
-		if !c.Surge && !c.healthy && !c.isStoppedByUser() && healthy[c.App] < p.m.Ready[c.App] {
-			return p.wait(c.Key().String() + " is not well yet")
+		if !c.Surge && !c.healthy && !c.isStoppedByUser() && healthy[c.App] < p.maintenance.Ready[c.App] {
+			return p.decideToWait(c.Key().String() + " is not well yet")
 		}
 	}
 
-	for _, port := range p.view.selectedPorts(p.m.Ready, false) {
-		if slices.Contains(p.m.Selected, port) {
-			return p.wait("port " + port + " has no selected copy yet")
+	for _, port := range p.view.portsRoutedByRole(p.maintenance.Ready, false) {
+		if slices.Contains(p.maintenance.Selected, port) {
+			return p.decideToWait("port " + port + " has no selected copy yet")
 		}
 	}
 
@@ -334,30 +334,32 @@ func (p *maintenancePlanner) awaitHealthy() MaintenanceDecision {
 		// Wait for evacuated copies to return, but only until the timeout. The host itself is healthy, so the maintenance
 		// succeeds either way.
 		if i := slices.IndexFunc(a.copies, func(c *copyPlan) bool { return c.returnsAfterReboot }); i >= 0 && !p.isOverdue() {
-			return p.wait(a.copies[i].Key().String() + " has not moved back yet")
+			return p.decideToWait(a.copies[i].Key().String() + " has not moved back yet")
 		}
 	}
-	return p.advance(topology.HostFinished)
+	return p.decideToAdvance(topology.HostFinished)
 }
 
-func (p *maintenancePlanner) isOverdue() bool { return p.view.obs.Maintained >= p.m.Timeout.Std() }
+func (p *maintenancePlanner) isOverdue() bool {
+	return p.view.obs.Maintained >= p.maintenance.Timeout.Std()
+}
 
-// wait returns a decision to do nothing yet, with an explanation. If the timeout has passed, it fails the maintenance
+// decideToWait returns a decision to do nothing yet, with an explanation. If the timeout has passed, it fails the maintenance
 // instead.
-func (p *maintenancePlanner) wait(why string) MaintenanceDecision {
+func (p *maintenancePlanner) decideToWait(why string) MaintenanceDecision {
 	if p.isOverdue() {
-		return p.fail(fmt.Sprintf("after %s, %s", p.m.Timeout, why))
+		return p.decideToFail(fmt.Sprintf("after %s, %s", p.maintenance.Timeout, why))
 	}
-	return MaintenanceDecision{Host: p.m.Host, Waits: why}
+	return MaintenanceDecision{Host: p.maintenance.Host, Waits: why}
 }
 
-func (p *maintenancePlanner) advance(to topology.HostPhase) MaintenanceDecision {
-	p.m.Phase = to
-	return MaintenanceDecision{Host: p.m.Host, Set: &topology.SetMaintenance{ID: p.m.ID, Expect: p.view.state.Revision(), Progress: p.m.HostProgress}}
+func (p *maintenancePlanner) decideToAdvance(nextPhase topology.HostPhase) MaintenanceDecision {
+	p.maintenance.Phase = nextPhase
+	return MaintenanceDecision{Host: p.maintenance.Host, Set: &topology.SetMaintenance{ID: p.maintenance.ID, Expect: p.view.state.Revision(), Progress: p.maintenance.HostProgress}}
 }
 
-func (p *maintenancePlanner) fail(why string) MaintenanceDecision {
-	d := p.advance(p.m.Phase)
+func (p *maintenancePlanner) decideToFail(why string) MaintenanceDecision {
+	d := p.decideToAdvance(p.maintenance.Phase)
 	d.Set.Outcome, d.Set.Why = topology.MaintenanceFailed, topology.Clip(why)
 	return d
 }

@@ -62,7 +62,7 @@ func (a *appPlan) markCopiesToMoveBack(h *hostPlan, countBeforeReboot int) {
 	slices.SortStableFunc(away, func(x, y *copyPlan) int {
 		return cmp.Or(cmp.Compare(y.host.copiesByApp[y.App], x.host.copiesByApp[x.App]), cmp.Compare(x.roleRank, y.roleRank), cmp.Compare(y.Generation, x.Generation))
 	})
-	if h.accepts(a.placementNeedForMove(away[0])) {
+	if h.accepts(a.placementRequestForMove(away[0])) {
 		for _, c := range away[:min(countBeforeReboot, a.parallel, len(away))] {
 			c.Goal, c.returnsAfterReboot = h.Name, true
 		}
@@ -105,15 +105,15 @@ func (v *meshView) nextAppsToStop(running []*appPlan) []string {
 }
 
 // addDependencies adds the apps that an app starts after or refers to, directly or through others.
-func (v *meshView) addDependencies(to map[string]bool, a *topology.AppEntry) {
+func (v *meshView) addDependencies(dependencies map[string]bool, a *topology.AppEntry) {
 	names := slices.Clone(a.Spec.After)
 	for _, ref := range a.Spec.References() {
 		names = append(names, ref.App)
 	}
 	for _, name := range names {
-		if next, ok := v.state.AppEntry(name); ok && !to[name] {
-			to[name] = true
-			v.addDependencies(to, next)
+		if next, ok := v.state.AppEntry(name); ok && !dependencies[name] {
+			dependencies[name] = true
+			v.addDependencies(dependencies, next)
 		}
 	}
 }

@@ -16,7 +16,7 @@ func PlanMaintenance(s *topology.State, obs topology.Observations, c topology.Be
 	}
 
 	view := newMeshView(s, obs)
-	sc := &scheduler{view, newFailureGate(view)}
+	sc := &scheduler{view, newMassFailureGate(view)}
 	var reasons []string
 	refused := map[string][]string{}
 	for _, name := range view.maintenanceOrder(c.Step, c.Hosts) {

@@ -160,7 +160,7 @@ func (s *rebootSim) work(h *rebootHost) {
 	}
 	wanted := map[CopyKey]Placement{}
 	for _, a := range h.seen.Assignments {
-		if p := a.Placement; !p.Stopped && !h.seen.Maintenance.Stops(p.App, h.boot()) {
+		if p := a.Placement; !p.Stopped && !h.seen.Maintenance.KeepsAppStopped(p.App, h.boot()) {
 			wanted[p.Key()] = p
 		}
 	}
@@ -180,7 +180,7 @@ func (s *rebootSim) work(h *rebootHost) {
 			h.copies[key] = &rebootCopy{Placement: wanted[key], readyAt: s.now + 1 + s.rnd.IntN(8)}
 		}
 	}
-	if h.seen.Maintenance.Due(h.boot(), "") {
+	if h.seen.Maintenance.MustRebootOrUpgradeNow(h.boot(), "") {
 		s.reboot(h)
 	}
 }
@@ -315,7 +315,7 @@ func TestRebootEndsEarly(t *testing.T) {
 		},
 		"a freeze": {func(s *rebootSim) { s.freeze.All = true }, 0, "reboot of h2 (1 of 3): the mesh is frozen (ganglion thaw)"},
 		"a restore": {
-			func(s *rebootSim) { s.run(2 * time.Second); s.Must(Command{Restore: new(s.State.Restoration())}) }, 0,
+			func(s *rebootSim) { s.run(2 * time.Second); s.Must(Command{Restore: new(s.State.ToRestoreCommand())}) }, 0,
 			"reboot of h2 (1 of 3) was cancelled: the mesh was restored or recovered",
 		},
 	} {

@@ -16,7 +16,7 @@ import (
 func (c *copyPlan) mayBeMigrating() bool {
 	o := c.obs
 	return c.app.supportsMigration && c.reportCurrent && c.Version == c.app.Version && o.State == topology.CopyRunning && !o.Failed &&
-		o.Restarts < c.app.Spec.Restart.Limit && o.LapsedAfter == 0 && o.BestReady <= o.ReadyFor && c.app.MayMigrate(c.Placement)
+		o.Restarts < c.app.Spec.Restart.Limit && o.LapsedAfter == 0 && o.BestReady <= o.ReadyFor && c.app.MayRunDataMigration(c.Placement)
 }
 
 // isOverdueButMayBeMigrating reports whether a copy has missed its readiness deadline, but is given more time because it may be migrating
@@ -41,27 +41,27 @@ func (a *appPlan) addMigrationHint(st *topology.AppStatus) {
 	if st.State != topology.AppDegraded || !a.isRollingBack() || !slices.ContainsFunc(a.copies, (*copyPlan).failedAtCurrentVersion) {
 		return
 	}
-	if _, kept := a.Versions[failed]; !kept || !a.MayMigrate(topology.Placement{Version: failed}) {
+	if _, kept := a.Versions[failed]; !kept || !a.MayRunDataMigration(topology.Placement{Version: failed}) {
 		return
 	}
 
 	st.Migrated = true
-	st.Why += "; version " + failed + " may have migrated the data; to go forward, fix it and apply it again, or run " + phrase.Command("rollback", st.App, "--to", failed)
+	st.Why += "; version " + failed + " may have migrated the data; to go forward, fix it and apply it again, or run " + phrase.FormatCommand("rollback", st.App, "--to", failed)
 	if _, saved := a.Spec.Backup(); !saved {
 		st.Why += "; the app declares no backup"
 		return
 	}
 
-	if a.Spec.HasPeers() && st.Ready >= max(a.Spec.Quorum(), 1) || slices.ContainsFunc(a.Homes, a.DumpsAnotherApp) {
+	if a.Spec.HasPeers() && st.Ready >= max(a.Spec.Quorum(), 1) || slices.ContainsFunc(a.Homes, a.BacksUpAnotherAppsData) {
 		return // suggest no restore: it would erase recent writes of a database that still works
 	}
 
 	st.Why += "; for the data from before the update, without the later writes, run "
 	for _, h := range slices.Backward(a.History) {
 		if h.Version == failed && h.At > 0 {
-			st.Why += phrase.Command("backup", "restore", st.App, "--at", time.Unix(h.At, 0).UTC().Format(time.RFC3339))
+			st.Why += phrase.FormatCommand("backup", "restore", st.App, "--at", time.Unix(h.At, 0).UTC().Format(time.RFC3339))
 			return
 		}
 	}
-	st.Why += phrase.Command("backup", "list", st.App)
+	st.Why += phrase.FormatCommand("backup", "list", st.App)
 }

@@ -30,7 +30,7 @@ func (s *sim) checkOrderAndPatience(c Command) {
 		a := s.App(r.App)
 		for _, p := range s.State.PlacementsOf(r.App) {
 			x := s.hosts[p.Host].procs[p.Key()]
-			if x != nil && x.migrates && !x.gone && a.OnTrial() && a.Rollout.Reason == "" && strings.HasPrefix(r.Rollout.Reason, p.Key().String()+" ") {
+			if x != nil && x.migrates && !x.gone && a.NewVersionNotYetStable() && a.Rollout.Reason == "" && strings.HasPrefix(r.Rollout.Reason, p.Key().String()+" ") {
 				s.mistake("%s fails in its migration: %s", p.Key(), r.Rollout.Reason)
 			}
 		}
@@ -65,7 +65,7 @@ func TestRolloutsOnSharedData(t *testing.T) {
 	ends := map[string]int{}
 	for _, seed := range seeds(t, 40) {
 		tr := newTrial(t, seed, ends)
-		tr.Apply(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+		tr.Apply(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 		a := &tr.spec
 		a.Count, a.PerHost, a.Ports = new(1+seed%2), false, map[string]intent.Port{"http": {}}
 		a.Volumes = map[string]intent.Volume{"up": {Path: "/up", Shared: true}}

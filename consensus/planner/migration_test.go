@@ -53,8 +53,8 @@ func TestWhichVersionsMayMigrateOrSurge(t *testing.T) {
 		next := NewApp("web", 1, c.to)
 		next.Update.Order = intent.OrderStartFirst
 		a := App{Spec: next, Version: "v2", Stable: "v1", Versions: map[string]intent.App{"v1": NewApp("web", 1, c.from), "v2": next}}
-		if migrates := a.MayMigrate(Placement{Version: "v2"}); migrates != c.migrates || a.Surges() != c.surges {
-			t.Errorf("%s: migrates %v, surges %v", name, migrates, a.Surges())
+		if migrates := a.MayRunDataMigration(Placement{Version: "v2"}); migrates != c.migrates || a.AllowsSurgeCopies() != c.surges {
+			t.Errorf("%s: migrates %v, surges %v", name, migrates, a.AllowsSurgeCopies())
 		}
 	}
 }

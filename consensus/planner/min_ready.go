@@ -68,17 +68,17 @@ func (c *copyPlan) minReadyRemedy() string {
 
 // blockedByMinReady reports whether update.min_ready forbids stopping a copy, and records why. Call it just before each
 // stop. It accounts for the stops already planned in this pass, so several stops cannot add up to a violation.
-func (d *draft) blockedByMinReady(c *copyPlan, waitsTo string) bool {
+func (d *decisionBuilder) blockedByMinReady(c *copyPlan, messagePrefix string) bool {
 	why := d.view.minReadyRefusal(c)
 	if why != "" {
-		d.recordMinReadyWait(c, waitsTo, why)
+		d.recordMinReadyWait(c, messagePrefix, why)
 	}
 	return why != ""
 }
 
 // recordMinReadyWait records that a copy waits for update.min_ready. This reason replaces the copy's other reasons.
-func (d *draft) recordMinReadyWait(c *copyPlan, waitsTo, why string) {
-	c.minReadyWait = waitsTo + ": " + why
+func (d *decisionBuilder) recordMinReadyWait(c *copyPlan, messagePrefix, reason string) {
+	c.minReadyWait = messagePrefix + ": " + reason
 	d.out.Unplaced = slices.DeleteFunc(d.out.Unplaced, func(u topology.Unplaced) bool { return u.Copy == c.Key() })
 	d.out.updateWaits = slices.DeleteFunc(d.out.updateWaits, func(key topology.CopyKey) bool { return key == c.Key() })
 	d.recordUnplaced(c.Key(), c.minReadyWait)
@@ -96,16 +96,16 @@ func (a *appPlan) addMinReadyToStatus(st *topology.AppStatus) {
 			st.Copies[i].Needed = c.minReadyWait
 		}
 	}
-	if why := st.Needed(); why != "" && st.Why != "" {
+	if why := st.WhyBlockedByMinReady(); why != "" && st.Why != "" {
 		st.Why += "; " + why
 	} else if why != "" {
 		st.Why = why
 	}
 }
 
-// Needed returns why update.min_ready forbids stopping a copy, or "". It treats the copy as ready, because a host asks only
+// WhyMinReadyBlocksStop returns why update.min_ready forbids stopping a copy, or "". It treats the copy as ready, because a host asks only
 // about its ready copies.
-func Needed(s *topology.State, obs topology.Observations, key topology.CopyKey) string {
+func WhyMinReadyBlocksStop(s *topology.State, obs topology.Observations, key topology.CopyKey) string {
 	view := newMeshView(s, obs)
 	for _, a := range view.apps {
 		if c := a.copyByNumber(key.N); a.Spec.Name == key.App && c != nil {

@@ -79,7 +79,7 @@ func (s *quorumSim) status() AppStatus { return Status(s.State, s.observe())[0] 
 // end demands a steady app, whose copies have the numbers 0 to count-1 if it has peers.
 func (s *quorumSim) end(name any) {
 	s.T.Helper()
-	if st := s.status(); st.State != AppSteady || st.Needed() != "" {
+	if st := s.status(); st.State != AppSteady || st.WhyBlockedByMinReady() != "" {
 		s.mistake("db is %s: %s", st.State, st.Why)
 	}
 	for i, p := range s.State.PlacementsOf("db") {
@@ -93,7 +93,7 @@ func (s *quorumSim) end(name any) {
 }
 
 // checkMinReady: no decision takes the ready copies below update.min_ready, or gives peers a surge copy.
-func (s *sim) checkMinReady(c *Place, obs Observations) {
+func (s *sim) checkMinReady(c *UpdatePlacements, obs Observations) {
 	for a := range s.State.AppEntries() {
 		if a.Spec.Update.MinReady == 0 {
 			continue
@@ -237,7 +237,7 @@ func TestMinReadyHoldsAGroup(t *testing.T) {
 	s := newQuorumSim(t, 1, 2, replicas(2, 1, "first", shared))
 	s.Must(Command{MoveCopy: &MoveCopy{App: "db", Host: "h2"}})
 	s.wait(20)
-	if st := s.status(); st.Ready != 2 || st.Group.Host != "h1" || !strings.Contains(st.Needed(), "its group stops as a whole") {
+	if st := s.status(); st.Ready != 2 || st.Group.Host != "h1" || !strings.Contains(st.WhyBlockedByMinReady(), "its group stops as a whole") {
 		t.Errorf("%+v", st)
 	}
 }
@@ -300,7 +300,7 @@ func TestRebootsKeepQuorumAndRole(t *testing.T) {
 				s.Must(Command{RestartApp: &RestartApp{App: "db"}})
 				phase = HostFinished
 				for _, p := range s.State.PlacementsOf("db") {
-					if app.KeepsData() && p.Host != before.Host && Needed(s.State, s.observe(), p.Key()) == "" {
+					if app.KeepsData() && p.Host != before.Host && WhyMinReadyBlocksStop(s.State, s.observe(), p.Key()) == "" {
 						s.fatalf("seed %d: a reflex may take %s while %s goes down", seed, p.Key(), before.Host)
 					}
 				}

@@ -13,17 +13,17 @@ import (
 // mirrorPlanner chooses the hosts that keep the mirrors of each copy's data.
 type mirrorPlanner struct {
 	view  *meshView
-	gate  *failureGate
-	draft *draft
+	gate  *massFailureGate
+	draft *decisionBuilder
 
 	mirrorCounts map[string]int // number of mirrors by host; nil until countMirrors has run
 	// mirrorsByAppSet records the source and destination hosts of existing mirrors, for apps that were deployed together. It
 	// lets the planner keep their mirrors on the same host. It is nil until countMirrors has run.
-	setHolders map[appSetMirrorKey]bool
+	mirrorsByAppSet map[appSetMirrorKey]bool
 }
 
 // appSetMirrorKey identifies mirroring from one host to another, for a group of apps that were deployed together.
-type appSetMirrorKey struct{ set, home, holder string }
+type appSetMirrorKey struct{ appSet, dataHost, mirrorHost string }
 
 // plan chooses the hosts that mirror each copy of an app. It changes nothing while the host with the copy's data does not
 // report, because a mirror may then be all that is left of the data.
@@ -35,45 +35,45 @@ func (p *mirrorPlanner) plan(a *appPlan) {
 	for _, h := range a.Homes {
 		key := topology.CopyKey{App: a.Spec.Name, N: h.N}
 		_, moves := p.view.state.Transfer(key)
-		if home := p.view.homeHost(&h); home == nil || !home.reporting || moves || h.Checkpoint.Missing != "" || len(p.draft.mirrors) >= maxOps {
+		if home := p.view.hostStoringData(&h); home == nil || !home.reporting || moves || h.Checkpoint.Missing != "" || len(p.draft.mirrors) >= maxOps {
 			continue
 		}
 		hosts := p.desiredMirrorHosts(a, h, m)
 		if !slices.EqualFunc(hosts, h.Holders, func(host string, x topology.Holder) bool { return host == x.Host }) {
-			p.draft.mirrors = append(p.draft.mirrors, topology.Command{SetHolders: &topology.SetHolders{Copy: key, Data: h.Data.ID, Hosts: hosts}})
+			p.draft.mirrors = append(p.draft.mirrors, topology.Command{SetHolders: &topology.SetMirrorHosts{Copy: key, Data: h.Data.ID, Hosts: hosts}})
 		}
 	}
 }
 
 // desiredMirrorHosts returns the hosts that are to hold the mirrors of a copy. A host that is being replaced stays at the
 // end of the list until the others have complete mirrors.
-func (p *mirrorPlanner) desiredMirrorHosts(a *appPlan, h topology.Home, m intent.Mirror) []string {
+func (p *mirrorPlanner) desiredMirrorHosts(a *appPlan, dataLocation topology.Home, m intent.Mirror) []string {
 	var preferred, outgoing []string
 	if a.group != nil {
 		preferred = slices.Clone(p.groupMirrorHosts(a.group))
 	} else {
-		preferred = p.preferredMirrorHosts(a, h, m)
+		preferred = p.preferredMirrorHosts(a, dataLocation, m)
 	}
-	for _, x := range h.Holders {
+	for _, x := range dataLocation.Holders {
 		if !slices.Contains(preferred, x.Host) && a.trustsHostWithMirror(p.view.byName[x.Host]) {
 			outgoing = append(outgoing, x.Host)
 		}
 	}
 
-	isHome := func(host string) bool { return host == h.Host }
+	isDataHost := func(host string) bool { return host == dataLocation.Host }
 	switch {
 	// Backups are made from a mirror. With no other host available, the host that has the data keeps the mirror itself.
-	case len(preferred) == 0 && a.backsUpMirror() && !p.view.byName[h.Host].Worker:
-		preferred, outgoing = []string{h.Host}, slices.DeleteFunc(outgoing, isHome)
-	case slices.ContainsFunc(preferred, func(host string) bool { return p.view.mirrorReportFrom(host, a, h).Taken == 0 }):
+	case len(preferred) == 0 && a.takesBackupsFromMirror() && !p.view.byName[dataLocation.Host].Worker:
+		preferred, outgoing = []string{dataLocation.Host}, slices.DeleteFunc(outgoing, isDataHost)
+	case slices.ContainsFunc(preferred, func(host string) bool { return p.view.mirrorReportFrom(host, a, dataLocation).Taken == 0 }):
 		outgoing = slices.DeleteFunc(outgoing, func(host string) bool { // do not wait for a copy that has never run: its mirrors never become complete
-			held := p.view.mirrorReportFrom(host, a, h)
-			return h.Checkpoint.Filled == "" && held.ID != 0 && held.Taken == 0
+			held := p.view.mirrorReportFrom(host, a, dataLocation)
+			return dataLocation.Checkpoint.Filled == "" && held.ID != 0 && held.Taken == 0
 		})
 	case len(preferred) >= m.Hosts:
 		outgoing = nil
 	default:
-		outgoing = slices.DeleteFunc(outgoing, isHome)
+		outgoing = slices.DeleteFunc(outgoing, isDataHost)
 	}
 
 	all := append(preferred, outgoing...)
@@ -83,13 +83,15 @@ func (p *mirrorPlanner) desiredMirrorHosts(a *appPlan, h topology.Home, m intent
 // preferredMirrorHosts returns the hosts that should mirror a copy: the current ones that can stay, plus new ones up to the
 // declared number. A host without free space is the last choice. It is still better than none, because it reports why the
 // mirror fails.
-func (p *mirrorPlanner) preferredMirrorHosts(a *appPlan, h topology.Home, m intent.Mirror) (preferred []string) {
+func (p *mirrorPlanner) preferredMirrorHosts(a *appPlan, dataLocation topology.Home, m intent.Mirror) (preferred []string) {
 	var taken, full []string
-	for _, x := range h.Holders {
+	for _, x := range dataLocation.Holders {
 		host := p.view.byName[x.Host]
 		switch taken = append(taken, x.Host); {
-		case x.Host == h.Host, !a.allowsMirrorOn(host), p.shouldReplaceMirrorHost(a, host, m):
-		case host.obs.Disk != "" || slices.ContainsFunc(a.dataMirroredTogether(h), func(o topology.AppHome) bool { return p.view.mirrorReportFrom(x.Host, p.view.app(o.App), o.Home).Full }):
+		case x.Host == dataLocation.Host, !a.allowsMirrorOn(host), p.shouldReplaceMirrorHost(a, host, m):
+		case host.obs.Disk != "" || slices.ContainsFunc(a.dataMirroredTogether(dataLocation), func(o topology.CopyDataLocation) bool {
+			return p.view.mirrorReportFrom(x.Host, p.view.app(o.App), o.Home).Full
+		}):
 			full = append(full, x.Host)
 		default:
 			preferred = append(preferred, x.Host)
@@ -97,7 +99,7 @@ func (p *mirrorPlanner) preferredMirrorHosts(a *appPlan, h topology.Home, m inte
 	}
 
 	for len(preferred) < m.Hosts {
-		next, fits := p.chooseMirrorHost(a, h, slices.Concat(preferred, taken))
+		next, fits := p.chooseMirrorHost(a, dataLocation, slices.Concat(preferred, taken))
 		switch {
 		case len(full) > 0 && (!fits || a.frozen):
 			preferred, full = append(preferred, full[0]), full[1:]
@@ -106,7 +108,7 @@ func (p *mirrorPlanner) preferredMirrorHosts(a *appPlan, h topology.Home, m inte
 		default:
 			preferred = append(preferred, next.Name)
 			p.mirrorCounts[next.Name]++
-			p.setHolders[appSetMirrorKey{a.Set, h.Host, next.Name}] = a.Set != ""
+			p.mirrorsByAppSet[appSetMirrorKey{a.Set, dataLocation.Host, next.Name}] = a.Set != ""
 		}
 	}
 	return preferred[:m.Hosts]
@@ -114,11 +116,11 @@ func (p *mirrorPlanner) preferredMirrorHosts(a *appPlan, h topology.Home, m inte
 
 // dataMirroredTogether returns the data that must be mirrored on the same hosts as the given data. That is the data of all
 // co-located apps, or just the given data if there are none.
-func (a *appPlan) dataMirroredTogether(h topology.Home) []topology.AppHome {
+func (a *appPlan) dataMirroredTogether(dataLocation topology.Home) []topology.CopyDataLocation {
 	if a.group != nil {
-		return a.group.homes
+		return a.group.dataLocations
 	}
-	return []topology.AppHome{{App: a.Spec.Name, Home: h}}
+	return []topology.CopyDataLocation{{App: a.Spec.Name, Home: dataLocation}}
 }
 
 // groupMembers returns all apps in this app's group, or only this app if it is in no group.
@@ -131,11 +133,11 @@ func (a *appPlan) groupMembers() []*appPlan {
 
 // groupMirrorHosts returns the hosts that mirror the data of a group of co-located apps. All members use the same hosts.
 // They are chosen for one reference copy, the one that has had its first mirror host the longest.
-func (p *mirrorPlanner) groupMirrorHosts(g *groupPlan) []string {
-	if g.holders != nil {
-		return g.holders
+func (p *mirrorPlanner) groupMirrorHosts(g *colocationGroup) []string {
+	if g.mirrorHosts != nil {
+		return g.mirrorHosts
 	}
-	since := func(h topology.AppHome) uint64 {
+	since := func(h topology.CopyDataLocation) uint64 {
 		// Avoid using a copy with missing data as the reference. Its list of mirror hosts is no longer updated, so the whole
 		// group would keep reverting to that stale list.
 		if _, ok := g.member(h.App).Spec.Mirror(); !ok || h.Checkpoint.Missing != "" {
@@ -146,11 +148,11 @@ func (p *mirrorPlanner) groupMirrorHosts(g *groupPlan) []string {
 		}
 		return h.Holders[0].ID
 	}
-	first := slices.MinFunc(g.homes, func(x, y topology.AppHome) int { return cmp.Compare(since(x), since(y)) })
+	first := slices.MinFunc(g.dataLocations, func(x, y topology.CopyDataLocation) int { return cmp.Compare(since(x), since(y)) })
 	a := g.member(first.App)
 	m, _ := a.Spec.Mirror()
-	g.holders = append([]string{}, p.preferredMirrorHosts(a, first.Home, m)...)
-	return g.holders
+	g.mirrorHosts = append([]string{}, p.preferredMirrorHosts(a, first.Home, m)...)
+	return g.mirrorHosts
 }
 
 // shouldReplaceMirrorHost reports whether a mirror needs a new host, because its host is being removed or has been off for
@@ -161,7 +163,7 @@ func (p *mirrorPlanner) shouldReplaceMirrorHost(a *appPlan, h *hostPlan, m inten
 
 // isDownPastMirrorTimeout reports whether a host has been down for at least the mirror's LostAfter timeout. If the timeout
 // is still running, it schedules the planner to run again when it expires.
-func (d *draft) isDownPastMirrorTimeout(a *appPlan, h *hostPlan, m intent.Mirror) bool {
+func (d *decisionBuilder) isDownPastMirrorTimeout(a *appPlan, h *hostPlan, m intent.Mirror) bool {
 	if h.obs.Alive {
 		return false
 	}
@@ -177,35 +179,35 @@ const mirrorReserve = 64 << 20
 // space. Enough space matters most, followed by having restic if backups need it. Next it prefers hosts that suit a
 // failover: those that may run the app, then those that already mirror apps deployed with it. Remaining ties go to a
 // different failure domain, and then to the most free space per mirror.
-func (p *mirrorPlanner) chooseMirrorHost(a *appPlan, home topology.Home, taken []string) (best *hostPlan, fits bool) {
-	saved := slices.ContainsFunc(a.groupMembers(), (*appPlan).backsUpMirror)
+func (p *mirrorPlanner) chooseMirrorHost(a *appPlan, dataLocation topology.Home, taken []string) (best *hostPlan, fits bool) {
+	needsRestic := slices.ContainsFunc(a.groupMembers(), (*appPlan).takesBackupsFromMirror)
 	spread, need := a.Spec.Place.Spread, int64(mirrorReserve)
-	for _, h := range a.dataMirroredTogether(home) {
-		size, _ := dataUsage(p.view.homeHost(&h.Home), h.Key(), h.Checkpoint)
+	for _, h := range a.dataMirroredTogether(dataLocation) {
+		size, _ := dataUsage(p.view.hostStoringData(&h.Home), h.Key(), h.Checkpoint)
 		if _, o := p.view.newestMirror(p.view.app(h.App), h.Home); o.Taken != 0 {
 			size = o.Bytes // a mirror's size includes all files, but not the holes of sparse files
 		}
 		need += size
 	}
 
-	var least [7]int
+	var bestScore [7]int
 	for _, h := range p.view.hosts {
-		if !h.mayHoldMirror() || !a.allowsMirrorOn(h) || h.Name == home.Host || slices.Contains(taken, h.Name) {
+		if !h.mayHoldMirror() || !a.allowsMirrorOn(h) || h.Name == dataLocation.Host || slices.Contains(taken, h.Name) {
 			continue
 		}
 		p.countMirrors()
 		score := [7]int{
-			countIf(h.obs.Free != 0 && h.obs.Free < need), countIf(saved && !h.obs.Restic),
+			countIf(h.obs.Free != 0 && h.obs.Free < need), countIf(needsRestic && !h.obs.Restic),
 			countIf(slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool { return a.fit(h).refused != "" })),
-			countIf(!p.setHolders[appSetMirrorKey{a.Set, home.Host, h.Name}]),
-			countIf(spread != "" && h.obs.Labels[spread] == p.view.byName[home.Host].obs.Labels[spread]),
+			countIf(!p.mirrorsByAppSet[appSetMirrorKey{a.Set, dataLocation.Host, h.Name}]),
+			countIf(spread != "" && h.obs.Labels[spread] == p.view.byName[dataLocation.Host].obs.Labels[spread]),
 			-bits.Len64(uint64(h.obs.Free) / uint64(p.mirrorCounts[h.Name]+1)), p.mirrorCounts[h.Name],
 		}
-		if best == nil || slices.Compare(score[:], least[:]) < 0 {
-			best, least = h, score
+		if best == nil || slices.Compare(score[:], bestScore[:]) < 0 {
+			best, bestScore = h, score
 		}
 	}
-	return best, best != nil && least[0] == 0
+	return best, best != nil && bestScore[0] == 0
 }
 
 // allowsMirrorOn reports whether a host may store mirrors of the app's data. The host must be trusted with that data. If the
@@ -220,12 +222,12 @@ func (a *appPlan) allowsMirrorOn(h *hostPlan) bool {
 // restricted: the app must name them explicitly. Even then, a worker is refused if backups are made from the mirror. It
 // would need the backup credentials, which give access to the backups of all apps.
 func (a *appPlan) trustsHostWithMirror(h *hostPlan) bool {
-	return !h.Worker || !slices.ContainsFunc(a.groupMembers(), (*appPlan).backsUpMirror) &&
+	return !h.Worker || !slices.ContainsFunc(a.groupMembers(), (*appPlan).takesBackupsFromMirror) &&
 		slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool { return placementNamesHost(a.Spec, h.Name) })
 }
 
-// backsUpMirror reports whether the app's backups are made from its mirror, by the first host that keeps one.
-func (a *appPlan) backsUpMirror() bool {
+// takesBackupsFromMirror reports whether the app's backups are made from its mirror, by the first host that keeps one.
+func (a *appPlan) takesBackupsFromMirror() bool {
 	b, saved := a.Spec.Backup()
 	return saved && !b.AtHome()
 }
@@ -251,12 +253,12 @@ func (p *mirrorPlanner) countMirrors() {
 	if p.mirrorCounts != nil {
 		return
 	}
-	p.mirrorCounts, p.setHolders = map[string]int{}, map[appSetMirrorKey]bool{}
+	p.mirrorCounts, p.mirrorsByAppSet = map[string]int{}, map[appSetMirrorKey]bool{}
 	for _, a := range p.view.apps {
 		for _, h := range a.Homes {
 			for _, x := range h.Holders {
 				p.mirrorCounts[x.Host]++
-				p.setHolders[appSetMirrorKey{a.Set, h.Host, x.Host}] = a.Set != ""
+				p.mirrorsByAppSet[appSetMirrorKey{a.Set, h.Host, x.Host}] = a.Set != ""
 			}
 		}
 	}
@@ -270,9 +272,9 @@ func countIf(yes bool) int {
 }
 
 // mirrorReportFrom returns a host's last report on its mirror of a copy; zero if it has none.
-func (v *meshView) mirrorReportFrom(host string, a *appPlan, h topology.Home) topology.MirrorObs {
-	holder, ok := h.Holder(host)
-	if o := v.obs.Hosts[host].Mirrors[topology.CopyKey{App: a.Spec.Name, N: h.N}]; ok && o.ID == holder.ID {
+func (v *meshView) mirrorReportFrom(mirrorHost string, a *appPlan, dataLocation topology.Home) topology.MirrorObs {
+	holder, ok := dataLocation.MirrorOnHost(mirrorHost)
+	if o := v.obs.Hosts[mirrorHost].Mirrors[topology.CopyKey{App: a.Spec.Name, N: dataLocation.N}]; ok && o.ID == holder.ID {
 		return o
 	}
 	return topology.MirrorObs{}

@@ -26,15 +26,15 @@ const (
 
 // addMirrorStatus adds the state of a copy's mirror and backup to its data status. If either is overdue and the app is
 // otherwise healthy, it also adds a warning to the app's status.
-func (sb *statusBuilder) addMirrorStatus(a *appPlan, h topology.Home, d *topology.CopyData, st *topology.AppStatus) {
+func (sb *statusBuilder) addMirrorStatus(a *appPlan, dataLocation topology.Home, d *topology.CopyData, st *topology.AppStatus) {
 	if m, ok := a.Spec.Mirror(); ok {
-		d.Mirror = sb.mirrorStatus(a, h, m)
+		d.Mirror = sb.mirrorStatus(a, dataLocation, m)
 	}
-	if b, _ := a.Spec.Backup(); a.BacksUp(h) {
-		d.Backup = sb.backupStatus(a, h, b)
-		d.Backup.Proof = sb.view.testRestoreStatus(a, h)
-		d.Backup.Series, d.Backup.Load = sb.view.state.DumpSeries(a.App), sb.view.dumpLoadStatus(a)
-		d.Backup.Overwrites = a.restoreOverwritesOthers(h)
+	if b, _ := a.Spec.Backup(); a.CopyHasOwnBackups(dataLocation) {
+		d.Backup = sb.backupStatus(a, dataLocation, b)
+		d.Backup.Proof = sb.view.statusOfRestoreTest(a, dataLocation)
+		d.Backup.Series, d.Backup.Load = sb.view.state.HistoryIDForDumps(a.App), sb.view.dumpImportStatus(a)
+		d.Backup.Overwrites = a.restoreAffectsOtherCopies(dataLocation)
 	}
 
 	before := st.Why
@@ -48,22 +48,22 @@ func (sb *statusBuilder) addMirrorStatus(a *appPlan, h topology.Home, d *topolog
 	st.Why = strings.TrimPrefix(st.Why, "; ")
 }
 
-func (sb *statusBuilder) mirrorStatus(a *appPlan, h topology.Home, m intent.Mirror) *topology.MirrorStatus {
+func (sb *statusBuilder) mirrorStatus(a *appPlan, dataLocation topology.Home, m intent.Mirror) *topology.MirrorStatus {
 	st, now := &topology.MirrorStatus{}, sb.view.obs.Now
-	if holder, o := sb.view.newestMirror(a, h); o.Taken != 0 {
+	if holder, o := sb.view.newestMirror(a, dataLocation); o.Taken != 0 {
 		st.Taken, st.Host, st.Emptied = timeFromMillis(o.Taken), holder.Host, o.Emptied
 		st.MayLoseMS = max(now.Sub(st.Taken).Milliseconds(), max(m.Every.Std().Milliseconds(), o.TookMS)+o.TookMS)
 	}
 
 	others := 0
-	for i, x := range h.Holders {
-		host, o := sb.view.byName[x.Host], sb.view.mirrorReportFrom(x.Host, a, h)
+	for i, x := range dataLocation.Holders {
+		host, o := sb.view.byName[x.Host], sb.view.mirrorReportFrom(x.Host, a, dataLocation)
 		holderStatus := topology.HolderStatus{Host: x.Host, Taken: timeFromMillis(o.Taken), Bytes: o.Bytes, PauseMS: o.PauseMS, Done: o.Done, Total: o.Total, Why: o.Why}
 		if !host.obs.Alive {
 			holderStatus.Why = "host " + x.Host + ", which holds it, does not answer"
 		}
 		st.Holders = append(st.Holders, holderStatus)
-		if x.Host != h.Host {
+		if x.Host != dataLocation.Host {
 			others++
 		}
 		if i >= m.Hosts { // a mirror host beyond the declared number is being replaced
@@ -80,12 +80,12 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, h topology.Home, m intent.Mirr
 		st.Why = cmp.Or(st.Why, holderStatus.Why)
 	}
 
-	if holders, rest := sb.view.hostsNeedingFinalMirrorSync(a, h); rest.Since != 0 {
+	if holders, rest := sb.view.hostsNeedingFinalMirrorSync(a, dataLocation); rest.Since != 0 {
 		st.LastRound, st.Behind = len(holders) > 0, others > 0 && !st.Taken.After(timeFromMillis(rest.Since))
 	}
 
-	if !st.Late && others < m.Hosts && sb.lacksMirrorHolder(a, h) {
-		st.Late, st.Short, st.Why = true, true, fmt.Sprintf("it needs %s beside %s, and has %d", countText(m.Hosts, "host", "hosts"), h.Host, others)
+	if !st.Late && others < m.Hosts && sb.noMirrorHostAvailable(a, dataLocation) {
+		st.Late, st.Short, st.Why = true, true, fmt.Sprintf("it needs %s beside %s, and has %d", countText(m.Hosts, "host", "hosts"), dataLocation.Host, others)
 		if slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return !a.trustsHostWithMirror(host) }) {
 			st.Why += "; a worker holds only mirrors of apps that name it in place.hosts and have no backup"
 		}
@@ -97,12 +97,12 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, h topology.Home, m intent.Mirr
 }
 
 // mirrorLateSince returns the time at which a host's mirror became overdue.
-func (sb *statusBuilder) mirrorLateSince(holder *hostPlan, m intent.Mirror, o topology.MirrorObs) time.Time {
+func (sb *statusBuilder) mirrorLateSince(mirrorHost *hostPlan, m intent.Mirror, o topology.MirrorObs) time.Time {
 	switch {
 	case o.Taken != 0:
 		return timeFromMillis(o.Taken).Add(mirrorOverdueThreshold(m, o))
-	case !holder.obs.Alive:
-		return sb.view.obs.Now.Add(-holder.obs.DownFor).Truncate(time.Minute)
+	case !mirrorHost.obs.Alive:
+		return sb.view.obs.Now.Add(-mirrorHost.obs.DownFor).Truncate(time.Minute)
 	}
 	return timeFromMillis(o.Failing)
 }
@@ -120,38 +120,38 @@ func mirrorOverdueThreshold(m intent.Mirror, o topology.MirrorObs) time.Duration
 	return 2*(m.Every.Std()+time.Duration(o.TookMS)*time.Millisecond) + mirrorSlack
 }
 
-// lacksMirrorHolder reports whether the mesh has run out of hosts that could take another mirror of a copy. It returns false
+// noMirrorHostAvailable reports whether the mesh has run out of hosts that could take another mirror of a copy. It returns false
 // on a single-host mesh, not counting workers, if the mirror feeds backups. A local mirror is the expected setup there.
-func (sb *statusBuilder) lacksMirrorHolder(a *appPlan, h topology.Home) bool {
-	alone := !slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return host.Name != h.Host && !host.Worker })
-	if a.backsUpMirror() && alone || !sb.view.obs.Settled {
+func (sb *statusBuilder) noMirrorHostAvailable(a *appPlan, dataLocation topology.Home) bool {
+	alone := !slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return host.Name != dataLocation.Host && !host.Worker })
+	if a.takesBackupsFromMirror() && alone || !sb.view.obs.Settled {
 		return false
 	}
 	for _, host := range sb.view.hosts {
-		if _, holds := h.Holder(host.Name); !holds && host.Name != h.Host && host.mayHoldMirror() && a.allowsMirrorOn(host) {
+		if _, holds := dataLocation.MirrorOnHost(host.Name); !holds && host.Name != dataLocation.Host && host.mayHoldMirror() && a.allowsMirrorOn(host) {
 			return false
 		}
 	}
 	return true
 }
 
-func (sb *statusBuilder) backupStatus(a *appPlan, h topology.Home, b intent.Backup) *topology.BackupStatus {
-	st := &topology.BackupStatus{Target: b.To, Pending: h.Requested != 0}
+func (sb *statusBuilder) backupStatus(a *appPlan, dataLocation topology.Home, b intent.Backup) *topology.BackupStatus {
+	st := &topology.BackupStatus{Target: b.To, Pending: dataLocation.Requested != 0}
 	var o topology.BackupObs
-	switch home := sb.view.homeHost(&h); {
+	switch dataHost := sb.view.hostStoringData(&dataLocation); {
 	case a.Spec.DumpPort() != "":
-		h, o = sb.view.dumpSourceAndReport(a)
-		st.Host = h.Host
-	case b.AtHome() && home != nil:
-		st.Host, o = h.Host, home.localBackupReport(a.copyKey(h))
-	case !b.AtHome() && len(h.Holders) > 0:
-		st.Host = h.Holders[0].Host
-		o = sb.view.mirrorReportFrom(st.Host, a, h).Backup
+		dataLocation, o = sb.view.databaseDumpStatus(a)
+		st.Host = dataLocation.Host
+	case b.AtHome() && dataHost != nil:
+		st.Host, o = dataLocation.Host, dataHost.localBackupReport(a.copyKey(dataLocation))
+	case !b.AtHome() && len(dataLocation.Holders) > 0:
+		st.Host = dataLocation.Holders[0].Host
+		o = sb.view.mirrorReportFrom(st.Host, a, dataLocation).Backup
 	default:
 		return st
 	}
 
-	st.Snapshot, st.Taken, st.Pending = o.Snapshot, timeFromMillis(o.Taken), o.Served < h.Requested
+	st.Snapshot, st.Taken, st.Pending = o.Snapshot, timeFromMillis(o.Taken), o.Served < dataLocation.Requested
 	st.Running, st.Done, st.Total, st.Why, st.Late = o.Running, o.Done, o.Total, o.Why, o.Why != ""
 	st.LateSince, st.Database, st.Vanished = timeFromMillis(o.Failing), o.Database, o.Vanished
 	if st.Host != "" && !sb.view.byName[st.Host].obs.Alive {
@@ -167,7 +167,7 @@ func (sb *statusBuilder) backupStatus(a *appPlan, h topology.Home, b intent.Back
 		}
 	}
 
-	if c := a.copyByNumber(h.N); b.Dump != nil && (a.Stopped || st.Host == "" || c == nil || c.Stopped) { // a copy that does not run cannot be dumped, so its backup is not late
+	if c := a.copyByNumber(dataLocation.N); b.Dump != nil && (a.Stopped || st.Host == "" || c == nil || c.Stopped) { // a copy that does not run cannot be dumped, so its backup is not late
 		st.Late, st.LateSince = false, time.Time{}
 	}
 	return st
@@ -198,16 +198,16 @@ func timeFromMillis(ms int64) time.Time {
 
 // lostDataHostHint returns a status suffix for a copy whose data is on an unavailable host. It says when the copy will fail
 // over, or what a user can do.
-func (sb *statusBuilder) lostDataHostHint(a *appPlan, h topology.Home) (hint string) {
-	if holder, newest := sb.view.newestMirror(a, h); newest.Taken != 0 && a.Spec.BeginsFromMirror() {
+func (sb *statusBuilder) lostDataHostHint(a *appPlan, dataLocation topology.Home) (hint string) {
+	if holder, newest := sb.view.newestMirror(a, dataLocation); newest.Taken != 0 && a.Spec.BeginsFromMirror() {
 		m, _ := a.Spec.Mirror()
-		why := sb.view.failoverRefusal(a, h)
+		why := sb.view.failoverRefusal(a, dataLocation)
 		if why == "" {
-			return fmt.Sprintf("; it starts from its mirror on %s once %s has been off for %s", holder.Host, h.Host, m.LostAfter)
+			return fmt.Sprintf("; it starts from its mirror on %s once %s has been off for %s", holder.Host, dataLocation.Host, m.LostAfter)
 		}
 		hint = "; on_loss waits for you, because " + why
 	}
-	r := sb.scheduler.dataLossRemedies(a, h)
+	r := sb.scheduler.dataLossRemedies(a, dataLocation)
 	if r.Empty = false; r.Stranded { // dataWaitReason already lists the remedies
 		return hint
 	}
@@ -221,7 +221,7 @@ func LastBackups(s *topology.State, obs topology.Observations, target string) ma
 	for _, a := range sb.view.apps {
 		b, _ := a.Spec.Backup()
 		for _, h := range a.Homes {
-			if b.To != target || !a.BacksUp(h) {
+			if b.To != target || !a.CopyHasOwnBackups(h) {
 				continue
 			}
 			if st := sb.backupStatus(a, h, b); !st.Taken.IsZero() {

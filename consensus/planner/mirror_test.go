@@ -19,7 +19,7 @@ func withMirror(onLoss string, hosts int) func(*intent.App) {
 }
 
 func (w *homeWorld) holders() (hosts []string) {
-	h, _ := w.App("db").Home(0)
+	h, _ := w.App("db").DataLocation(0)
 	for _, x := range h.Holders {
 		hosts = append(hosts, x.Host)
 	}
@@ -29,8 +29,8 @@ func (w *homeWorld) holders() (hosts []string) {
 // mirror has a holder report a whole mirror of db/0.
 func (w *homeWorld) mirror(host string, position uint64, age time.Duration) {
 	w.obs.Now = time.Unix(1_800_000_000, 0)
-	h, _ := w.App("db").Home(0)
-	holder, _ := h.Holder(host)
+	h, _ := w.App("db").DataLocation(0)
+	holder, _ := h.MirrorOnHost(host)
 	o, key := w.obs.Hosts[host], CopyKey{App: "db"}
 	o.Mirrors = map[CopyKey]MirrorObs{key: {Copy: key, ID: holder.ID, Lineage: Lineage(fmt.Sprintf("1:1.%x", position)), Taken: w.obs.Now.Add(-age).UnixMilli()}}
 	w.obs.Hosts[host] = o
@@ -68,12 +68,12 @@ func TestRecoveryTakesTheLatestState(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 2)))
 	holders := w.holders()
 	w.lose(w.hostOf("db"))
-	if _, err := Recovery(w.State, w.obs, MoveCopy{App: "db"}); err == nil || !strings.Contains(err.Error(), "no other host has a whole mirror") {
+	if _, err := ResolveRecoveryRequest(w.State, w.obs, MoveCopy{App: "db"}); err == nil || !strings.Contains(err.Error(), "no other host has a whole mirror") {
 		t.Errorf("without a whole mirror: %v", err)
 	}
 	w.mirror(holders[0], 4, 0)
 	w.mirror(holders[1], 5, time.Hour)
-	if c, err := Recovery(w.State, w.obs, MoveCopy{App: "db"}); err != nil || c.Source.Holder.Host != holders[1] || c.Host != holders[1] {
+	if c, err := ResolveRecoveryRequest(w.State, w.obs, MoveCopy{App: "db"}); err != nil || c.Source.Holder.Host != holders[1] || c.Host != holders[1] {
 		t.Errorf("%+v, %v; want the mirror on %s", c, err, holders[1])
 	}
 }

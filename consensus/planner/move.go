@@ -9,9 +9,9 @@ import (
 // movePlanner moves copies stop-first: a copy stops on its host and is then placed on another.
 type movePlanner struct {
 	view         *meshView
-	gate         *failureGate
+	gate         *massFailureGate
 	scheduler    *scheduler
-	draft        *draft
+	draft        *decisionBuilder
 	replacements *replacementPlanner
 }
 
@@ -22,11 +22,11 @@ func (p *movePlanner) startMoves(a *appPlan, t *disruptionTally) {
 		return
 	}
 	for _, c := range a.sortPrimariesLast(a.copies) {
-		if c.changed || c.Leaving != "" || !c.host.reporting || p.draft.isFull() {
+		if c.changed || c.Leaving != "" || !c.host.reporting || p.draft.reachedChangeLimit() {
 			continue
 		}
 
-		reason, tried := a.moveReason(c)
+		reason, excludedHosts := a.moveReason(c)
 		if reason == "" || p.postponeIfBlocked(a, c, reason) {
 			continue
 		}
@@ -49,23 +49,23 @@ func (p *movePlanner) startMoves(a *appPlan, t *disruptionTally) {
 		}
 
 		// The copy has to stop first, so update.min_ready and the disruption budget apply.
-		if p.draft.blockedByMinReady(c, "waits to leave "+c.Host) || c.mustWaitForSecondaries(nil) {
+		if p.draft.blockedByMinReady(c, "waits to leave "+c.Host) || c.mustDelayStoppingPrimary(nil) {
 			continue
 		}
 		if !c.reportCurrent || t.leaving+a.countActiveReplacements() >= a.parallel || c.ready && !a.mayStopReadyCopy(t) {
 			continue
 		}
 
-		settled := c.healthy
-		if !p.stopForMove(a, c, reason, c.Version, tried...) {
-			p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(a.placementNeedFor(c.Key(), c.Version, c.Ports)))
+		wasHealthy := c.healthy
+		if !p.stopForMove(a, c, reason, c.Version, excludedHosts...) {
+			p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(a.placementRequestFor(c.Key(), c.Version, c.Ports)))
 			continue
 		}
-		if c.Evicted == "" && c.GivenUp() && !p.view.state.GaveUpOn(c.Host, p.view.obs.Repaid) {
+		if c.Evicted == "" && c.IsLeavingAfterFailures() && !p.view.state.MovedFailingCopiesFrom(c.Host, p.view.obs.Repaid) {
 			p.draft.failingHost = c.Host
 		}
 		t.leaving++
-		if settled {
+		if wasHealthy {
 			t.unhealthy++
 		}
 	}
@@ -78,10 +78,10 @@ func (p *movePlanner) postponeIfBlocked(a *appPlan, c *copyPlan, reason string) 
 	switch {
 	case a.frozen:
 		why = frozenWhy
-	case c.host.Drain != topology.DrainNone || a.fit(c.host).refused != "" || c.Goal != "" || c.mustLeaveForAntiAffinity() || c.isAwayFromGroup():
+	case c.host.Drain != topology.DrainNone || a.fit(c.host).refused != "" || c.Goal != "" || c.mustLeaveForAntiAffinity() || c.isApartFromColocatedApps():
 		return false // a user requested the move
 	case p.gate.shut:
-		why = p.gate.reason()
+		why = p.gate.whyMovesAreBlocked()
 	case p.gate.mayShut:
 		return true // a mass failure is suspected; this resolves quickly, so record no reason
 	// Only moves of failing copies need the rate limit check here. An eviction was counted when it was requested, and moves
@@ -97,15 +97,15 @@ func (p *movePlanner) postponeIfBlocked(a *appPlan, c *copyPlan, reason string) 
 
 // stopForMove stops a copy so that it can be placed on another host, avoiding the excluded ones. It returns false and
 // changes nothing if no host would take the copy.
-func (p *movePlanner) stopForMove(a *appPlan, c *copyPlan, reason, version string, tried ...string) bool {
-	n := a.placementNeedFor(c.Key(), version, c.Ports)
-	n.moving, n.avoidHosts = true, tried
+func (p *movePlanner) stopForMove(a *appPlan, c *copyPlan, reason, version string, excludedHosts ...string) bool {
+	n := a.placementRequestFor(c.Key(), version, c.Ports)
+	n.moving, n.avoidHosts = true, excludedHosts
 	if p.scheduler.choose(n) == nil {
 		return false
 	}
 	next := c.Placement
-	next.Leaving, next.Tried = topology.Clip(reason), tried
-	p.draft.put(a, c, next, "")
+	next.Leaving, next.Tried = topology.Clip(reason), excludedHosts
+	p.draft.updatePlacement(a, c, next, "")
 	return true
 }
 
@@ -114,9 +114,9 @@ func (p *movePlanner) moveStoppedCopy(a *appPlan, c *copyPlan, version, reason s
 	if a.Spec.PerHost || !c.isConfirmedStopped() {
 		return
 	}
-	n := a.placementNeedFor(c.Key(), version, c.Ports)
+	n := a.placementRequestFor(c.Key(), version, c.Ports)
 	if target := p.scheduler.choose(n); target != nil {
-		p.draft.put(a, c, n.placeOn(target, version), reason)
+		p.draft.updatePlacement(a, c, n.buildPlacement(target, version), reason)
 	} else {
 		p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+" although "+reason+"; "+p.scheduler.refusal(n))
 	}
@@ -129,7 +129,7 @@ func (p *movePlanner) finishMoves(a *appPlan) {
 		return // leasePlanner places a singleton's copy once its old lease has ended
 	}
 	for _, c := range slices.Clone(a.copies) {
-		if c.Leaving == "" || c.changed || !c.host.reporting || p.draft.isFull() || p.view.isTransferring(c) {
+		if c.Leaving == "" || c.changed || !c.host.reporting || p.draft.reachedChangeLimit() || p.view.isTransferring(c) {
 			continue
 		}
 
@@ -145,42 +145,42 @@ func (p *movePlanner) finishMoves(a *appPlan) {
 			continue
 		}
 		if !p.placeOnNewHost(a, c, version) && (version == c.Version || !p.placeOnNewHost(a, c, c.Version)) {
-			p.restartOnOldHost(a, c, a.placementNeedFor(c.Key(), version, c.Ports))
+			p.restartOnOldHost(a, c, a.placementRequestFor(c.Key(), version, c.Ports))
 		}
 	}
 }
 
 // placeOnNewHost places a copy that has left its host on another.
 func (p *movePlanner) placeOnNewHost(a *appPlan, c *copyPlan, version string) bool {
-	n := a.placementNeedFor(c.Key(), version, c.Ports)
+	n := a.placementRequestFor(c.Key(), version, c.Ports)
 	if version == c.Version {
 		n.avoidHosts = c.Tried
 	}
 	target := p.scheduler.choose(n)
 	if target != nil {
-		p.draft.put(a, c, n.placeOn(target, version), c.Leaving)
+		p.draft.updatePlacement(a, c, n.buildPlacement(target, version), c.Leaving)
 	}
 	return target != nil
 }
 
 // restartOnOldHost restarts a leaving copy on its old host, because no other host takes it.
-func (p *movePlanner) restartOnOldHost(a *appPlan, c *copyPlan, n *placementNeed) {
+func (p *movePlanner) restartOnOldHost(a *appPlan, c *copyPlan, n *placementRequest) {
 	p.draft.recordUnplaced(c.Key(), "stays on "+c.Host+", which it should leave ("+c.Leaving+"); "+p.scheduler.refusal(n))
 	p.draft.restartInPlace(a, c, c.Version)
 }
 
 // moveReason returns why a copy must leave its host, or "", and the hosts that it must avoid.
-func (a *appPlan) moveReason(c *copyPlan) (reason string, tried []string) {
+func (a *appPlan) moveReason(c *copyPlan) (reason string, excludedHosts []string) {
 	if c.Evicted != "" {
-		tried = c.hostsToAvoid()
+		excludedHosts = c.hostsToAvoid()
 	}
 	if reason = c.leaveReason(); reason != "" || c.isStoppedByUser() {
-		return reason, tried
+		return reason, excludedHosts
 	}
 	if reason = a.failingCopyMoveReason(c); reason != "" {
-		tried = append(slices.Clone(c.failedHosts()), c.Host)
+		excludedHosts = append(slices.Clone(c.failedHosts()), c.Host)
 	}
-	return reason, tried
+	return reason, excludedHosts
 }
 
 // leaveReason returns why a copy cannot stay on its host, or "".
@@ -194,7 +194,7 @@ func (c *copyPlan) leaveReason() string {
 	if c.Evicted != "" {
 		return c.Evicted
 	}
-	if c.GivenUp() {
+	if c.IsLeavingAfterFailures() {
 		return keepsFailingReason(c.Host)
 	}
 	if c.returnsAfterReboot {
@@ -209,13 +209,13 @@ func (c *copyPlan) leaveReason() string {
 			return "host " + c.Host + " does not satisfy " + src
 		}
 	}
-	if c.isAwayFromGroup() {
-		return "its " + c.app.group.String() + " runs on host " + c.app.group.site.Name
+	if c.isApartFromColocatedApps() {
+		return "its " + c.app.group.String() + " runs on host " + c.app.group.currentHost.Name
 	}
 	if c.mustLeaveForAntiAffinity() {
 		return "host " + c.Host + " has " + c.app.antiAffinityConflictText(c.yieldsTo, c.host)
 	}
-	if c.needsStopFirstCordonMove() {
+	if c.mustStopToLeaveCordonedHost() {
 		return c.host.cordonReason()
 	}
 	return ""

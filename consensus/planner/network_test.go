@@ -54,7 +54,7 @@ func (s *sim) checkNetworks() {
 func TestHistoriesWithNetworks(t *testing.T) {
 	for _, seed := range seeds(t, histories/4) {
 		s := &sim{networks: true, World: NewWorld(t), rnd: rand.New(rand.NewPCG(uint64(seed), 2)), hosts: map[string]*simHost{}, excused: map[string]bool{}}
-		s.Must(Command{SetLevel: &SetLevel{Level: Level}})
+		s.Must(Command{SetLevel: &RaiseFeatureLevel{Level: Level}})
 		s.Put(NewApp("edge", 0, OwnNetwork, Declaring(map[string]intent.Port{"http": {Publish: "20007"}})))
 		s.history(seed)
 	}

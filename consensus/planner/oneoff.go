@@ -36,7 +36,7 @@ func PlaceOneOff(s *topology.State, obs topology.Observations, app topology.App,
 
 	for _, o := range known {
 		switch h := obs.Hosts[o.Host]; {
-		case topology.Barred(s, o.App, o.Host):
+		case topology.BlockedByWorkerPolicy(s, o.App, o.Host):
 			why = fmt.Sprintf("host %s is refused by %s", o.Host, optInRule)
 		case !h.Alive:
 			why = fmt.Sprintf("host %s of copy %d does not answer", o.Host, o.N)
@@ -55,7 +55,7 @@ func chooseOneOffHost(s *topology.State, obs topology.Observations, app topology
 	o.App = app.Spec.Name
 	for _, name := range app.Spec.Partners() {
 		partner, _ := s.App(name)
-		if h, ok := partner.Home(0); ok && partner.KeepsData() {
+		if h, ok := partner.DataLocation(0); ok && partner.KeepsData() {
 			o.Host = h.Host
 		} else if p, ok := s.Placement(topology.CopyKey{App: name}); ok {
 			o.Host = p.Host
@@ -66,12 +66,12 @@ func chooseOneOffHost(s *topology.State, obs topology.Observations, app topology
 	}
 
 	view := newMeshView(s, obs)
-	sc := &scheduler{view, newFailureGate(view)}
+	sc := &scheduler{view, newMassFailureGate(view)}
 	for _, a := range view.apps {
 		if a.Spec.Name != o.App {
 			continue
 		}
-		n := a.placementNeedFor(topology.CopyKey{App: o.App}, a.Version, nil)
+		n := a.placementRequestFor(topology.CopyKey{App: o.App}, a.Version, nil)
 		n.ports, n.staticPortCount = nil, 0 // a one-off takes no ports
 		if h := sc.choose(n); h != nil {
 			o.Host = h.Name

@@ -12,7 +12,7 @@ func (h *hostPlan) mayStillRun(orphan *topology.Orphan) bool {
 		return true
 	}
 	o, known := h.obs.Copies[orphan.Key()]
-	return known && !o.Over()
+	return known && !o.IsStopped()
 }
 
 // findRecordedOrphans adds the orphans (removed copies that may still run) from the state to those that hosts report.
@@ -46,11 +46,11 @@ func (h *hostPlan) reserveForOrphan(orphan *topology.Orphan) {
 
 // orphanWithPort finds a removed copy whose process may still be using a port. It ignores an earlier process of the copy
 // that is being placed, because a copy may reuse its own ports.
-func (h *hostPlan) orphanWithPort(port int, incoming topology.CopyKey) (by topology.CopyKey, kept bool) {
+func (h *hostPlan) orphanWithPort(port int, incoming topology.CopyKey) (owner topology.CopyKey, found bool) {
 	for key, orphan := range h.reservingOrphans { // the lowest key wins, so that map order does not matter
-		if key != incoming && slices.Contains(orphan.Ports, port) && (!kept || topology.CompareKeys(key, by) < 0) {
-			by, kept = key, true
+		if key != incoming && slices.Contains(orphan.Ports, port) && (!found || topology.CompareKeys(key, owner) < 0) {
+			owner, found = key, true
 		}
 	}
-	return by, kept
+	return owner, found
 }

@@ -12,43 +12,43 @@ import (
 // These are the copies that pass the role check of the dump port, typically just the primary. One dump covers the whole
 // database, even if there are several primaries.
 func (a *appPlan) copiesSelectedForDump() ([]*copyPlan, error) {
-	selected := a.selectedCopies(a.Spec.DumpPort())
+	selected := a.copiesPassingRoleCheck(a.Spec.DumpPort())
 	if len(selected) == 0 {
 		return nil, fmt.Errorf("no copy of %s is selected for port %s", a.Spec.Name, a.Spec.DumpPort())
 	}
 	return selected, nil
 }
 
-// dumpSourceAndReport returns the backup status of a clustered database, and the data location of the copy that makes its
+// databaseDumpStatus returns the backup status of a clustered database, and the data location of the copy that makes its
 // dumps. That role can pass from one copy to another, so the hosts of all copies are searched for the latest snapshot.
-func (v *meshView) dumpSourceAndReport(a *appPlan) (home topology.Home, o topology.BackupObs) {
+func (v *meshView) databaseDumpStatus(a *appPlan) (sourceLocation topology.Home, report topology.BackupObs) {
 	if selected, err := a.copiesSelectedForDump(); err != nil {
-		o = topology.BackupObs{Served: math.MaxUint64, Why: err.Error()}
+		report = topology.BackupObs{Served: math.MaxUint64, Why: err.Error()}
 	} else {
 		c := selected[0]
-		home, _ = a.Home(c.N)
-		o = c.host.localBackupReport(c.Key())
+		sourceLocation, _ = a.DataLocation(c.N)
+		report = c.host.localBackupReport(c.Key())
 	}
 	for _, h := range a.Homes {
-		if host := v.homeHost(&h); host != nil && host.obs.Backups[a.copyKey(h)].Taken > o.Taken {
+		if host := v.hostStoringData(&h); host != nil && host.obs.Backups[a.copyKey(h)].Taken > report.Taken {
 			last := host.obs.Backups[a.copyKey(h)]
-			o.Snapshot, o.Taken = last.Snapshot, last.Taken
+			report.Snapshot, report.Taken = last.Snapshot, last.Taken
 		}
 	}
-	return home, o
+	return sourceLocation, report
 }
 
-func (v *meshView) dumpLoadStatus(a *appPlan) topology.LoadStatus {
+func (v *meshView) dumpImportStatus(a *appPlan) topology.LoadStatus {
 	st := topology.LoadStatus{LoadResult: a.Loaded}
-	if o, runs := v.state.RunningLoad(a.Spec.Name); runs {
+	if o, runs := v.state.RunningDumpImport(a.Spec.Name); runs {
 		st.RunsIn = topology.CopyKey{App: o.App, N: o.N}.String()
 	}
 	return st
 }
 
-// LoadOf builds the task that imports a dump into a running clustered database. The task runs beside the copy that passes
+// PlanDumpImport builds the task that imports a dump into a running clustered database. The task runs beside the copy that passes
 // the role check, normally the primary. If there are several such copies, the caller must choose one by naming its host.
-func LoadOf(s *topology.State, obs topology.Observations, app, host string, dump topology.Load) (topology.OneOff, error) {
+func PlanDumpImport(s *topology.State, obs topology.Observations, app, host string, dump topology.Load) (topology.OneOff, error) {
 	selected, err := newMeshView(s, obs).app(app).copiesSelectedForDump()
 	if err != nil {
 		return topology.OneOff{}, fmt.Errorf("%w, and a dump is loaded into the running cluster (ganglion status %s)", err, app)
@@ -66,10 +66,10 @@ func LoadOf(s *topology.State, obs topology.Observations, app, host string, dump
 	return topology.OneOff{App: app, N: c.N, Host: c.Host, Load: dump}, nil
 }
 
-// endDumpLoadsOnDeadHosts aborts imports of database dumps that were running on hosts that are now down.
-func (p *testRestorePlanner) endDumpLoadsOnDeadHosts() {
+// abortDumpImportsOnDeadHosts aborts imports of database dumps that were running on hosts that are now down.
+func (p *restoreTestPlanner) abortDumpImportsOnDeadHosts() {
 	for _, a := range p.view.apps {
-		if o, runs := p.view.state.RunningLoad(a.Spec.Name); runs && !p.view.byName[o.Host].obs.Alive {
+		if o, runs := p.view.state.RunningDumpImport(a.Spec.Name); runs && !p.view.byName[o.Host].obs.Alive {
 			p.draft.mirrors = append(p.draft.mirrors, topology.Command{EndOneOff: &topology.EndOneOff{ID: o.ID, Host: o.Host}})
 		}
 	}

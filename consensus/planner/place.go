@@ -13,7 +13,7 @@ import (
 type placementPlanner struct {
 	view      *meshView
 	scheduler *scheduler
-	draft     *draft
+	draft     *decisionBuilder
 	surge     *surgePlanner
 	leases    *leasePlanner
 }
@@ -27,8 +27,8 @@ func (p *placementPlanner) removeSurplus(a *appPlan) {
 	if a.hasPeers {
 		for _, c := range slices.Clone(a.copies) {
 			// Remove stopped copies whose index is outside 0 to count-1. Running ones are left for the rollout to replace.
-			if c.hasPeerNumberBeyondCount() && c.isStoppedByUser() {
-				p.draft.drop(a, c)
+			if c.isPeerIndexOutOfRange() && c.isStoppedByUser() {
+				p.draft.removePlacement(a, c)
 			}
 		}
 	}
@@ -37,7 +37,7 @@ func (p *placementPlanner) removeSurplus(a *appPlan) {
 	}
 	for _, c := range slices.Backward(a.scaleDownOrder()[a.want:]) {
 		if !p.draft.blockedByMinReady(c, "waits to be removed") {
-			p.draft.drop(a, c)
+			p.draft.removePlacement(a, c)
 		}
 	}
 }
@@ -54,7 +54,7 @@ func (a *appPlan) scaleDownOrder() []*copyPlan {
 	crowd := map[*copyPlan]float64{}
 	sort := func() {
 		slices.SortStableFunc(order, func(x, y *copyPlan) int {
-			return cmp.Or(cmp.Compare(y.keepPriority(), x.keepPriority()), cmp.Compare(y.roleRank, x.roleRank), cmp.Compare(crowd[x], crowd[y]))
+			return cmp.Or(cmp.Compare(y.scaleDownRank(), x.scaleDownRank()), cmp.Compare(y.roleRank, x.roleRank), cmp.Compare(crowd[x], crowd[y]))
 		})
 	}
 	if sort(); a.KeepsData() || usesCopyNumber(a.Spec) {
@@ -77,9 +77,9 @@ func (a *appPlan) scaleDownOrder() []*copyPlan {
 	return order
 }
 
-// keepPriority ranks a copy for a scale-down. Copies are removed in this order: on a dead host, on a draining host, not
+// scaleDownRank ranks a copy for a scale-down. Copies are removed in this order: on a dead host, on a draining host, not
 // ready, ready.
-func (c *copyPlan) keepPriority() int {
+func (c *copyPlan) scaleDownRank() int {
 	switch {
 	case !c.host.obs.Alive:
 		return 0
@@ -101,7 +101,7 @@ func (p *placementPlanner) removeSurplusPerHostCopies(a *appPlan) {
 		unwanted := h.reporting && (a.fit(h).refused != "" || c.mustLeaveForAntiAffinity()) || h.Drain != topology.DrainNone && !h.drainsForReboot && h.movableCopies == 0
 		switch {
 		case seen[h], unwanted && !a.frozen && !p.draft.blockedByMinReady(c, "waits to stop"):
-			p.draft.drop(a, c)
+			p.draft.removePlacement(a, c)
 		default:
 			seen[h] = true
 		}
@@ -112,8 +112,8 @@ func (p *placementPlanner) removeSurplusPerHostCopies(a *appPlan) {
 // chooseHost chooses a host for a copy that has none or whose host is lost, or returns why there is none. If an earlier
 // process of the copy may still run (an orphan), only that host qualifies: a second process must not start before the
 // first has ended.
-func (p *placementPlanner) chooseHost(n *placementNeed) (*hostPlan, string) {
-	p.scheduler.allowEmptyStartIfHostLost(n)
+func (p *placementPlanner) chooseHost(n *placementRequest) (*hostPlan, string) {
+	p.scheduler.unpinIfDataHostLost(n)
 	if n.app.Spec.Singleton {
 		if why := p.leases.placementWaitReason(n.app); why != "" {
 			return nil, why
@@ -124,25 +124,25 @@ func (p *placementPlanner) chooseHost(n *placementNeed) (*hostPlan, string) {
 		return nil, p.scheduler.refusal(n)
 	}
 
-	var holders []*hostPlan
+	var orphanHosts []*hostPlan
 	for _, h := range p.view.orphans[n.key] {
 		if !n.app.replacesLost || !n.app.isHostLost(h) {
-			holders = append(holders, h)
+			orphanHosts = append(orphanHosts, h)
 		}
 	}
-	switch len(holders) {
+	switch len(orphanHosts) {
 	case 0:
 		if h := p.scheduler.chooseHostAllowingCordoned(n); h != nil {
 			return h, ""
 		}
 		return nil, p.scheduler.refusal(n)
 	case 1:
-		if n.lastResort = true; holders[0].accepts(n) {
-			return holders[0], ""
+		if n.lastResort = true; orphanHosts[0].accepts(n) {
+			return orphanHosts[0], ""
 		}
 		fallthrough
 	default:
-		return nil, "waiting for " + holders[0].Name + " to stop it"
+		return nil, "waiting for " + orphanHosts[0].Name + " to stop it"
 	}
 }
 
@@ -150,7 +150,7 @@ func (p *placementPlanner) chooseHost(n *placementNeed) (*hostPlan, string) {
 // enough capacity, even if the host has shrunk since.
 func (c *copyPlan) fitsInPlace(version string) bool {
 	c.host.release(c.app, c.Placement)
-	n := c.app.placementNeedFor(c.Key(), version, c.Ports)
+	n := c.app.placementRequestFor(c.Key(), version, c.Ports)
 	ok := version == c.Version && c.host.canAssignPorts(n) || c.host.hasCapacityFor(n)
 	c.host.reserve(c.app, c.Placement)
 	return ok
@@ -175,7 +175,7 @@ func (p *placementPlanner) placeMissing(a *appPlan) {
 	var ranks *hostRanking
 	vacant := a.missingCopyNumbers()
 	for i, n := range vacant {
-		if p.draft.isFull() {
+		if p.draft.reachedChangeLimit() {
 			return
 		}
 		rest := vacant[i+1:]
@@ -187,13 +187,13 @@ func (p *placementPlanner) placeMissing(a *appPlan) {
 			ranks = newRanking(p.view, a, version)
 		}
 
-		need := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: n}, version, nil)
+		need := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: n}, version, nil)
 		need.ranking = ranks
 		target, why := p.chooseHost(need)
 		if target == nil && p.surge.promote(a) {
 			continue
 		}
-		if target == nil && need.home != nil {
+		if target == nil && need.dataLocation != nil {
 			p.draft.recordUnplaced(need.key, why)
 			continue // the other copies may have their data on other hosts
 		}
@@ -210,7 +210,7 @@ func (p *placementPlanner) placeMissing(a *appPlan) {
 			continue
 		}
 
-		p.draft.add(a, need.placeOn(target, version))
+		p.draft.addPlacement(a, need.buildPlacement(target, version))
 		if ranks != nil {
 			ranks.recordPlacement(target)
 		}
@@ -251,53 +251,53 @@ func (p *placementPlanner) recordAllUnplaced(a *appPlan, numbers []int, why stri
 }
 
 func (p *placementPlanner) placeMissingPerHostCopies(a *appPlan) {
-	has := map[*hostPlan]bool{}
+	hasCopy := map[*hostPlan]bool{}
 	for _, c := range a.copies {
-		has[c.host] = true
+		hasCopy[c.host] = true
 	}
 
 	next, stranded, waits := 0, p.view.copiesWithDataOnRemovedHost(a), false
 	for _, h := range p.view.hosts {
-		if has[h] || !h.reporting || h.Drain != topology.DrainNone || a.fit(h).refused != "" {
+		if hasCopy[h] || !h.reporting || h.Drain != topology.DrainNone || a.fit(h).refused != "" {
 			continue
 		}
 
 		// A host that has the data of a copy gets that copy's number. Any other host gets the next unused number.
-		number, kept := p.copyNumberWithDataOn(a, h)
-		if !kept && a.antiAffinityConflictOn(h) != nil {
+		number, hasData := p.copyNumberWithDataOn(a, h)
+		if !hasData && a.antiAffinityConflictOn(h) != nil {
 			continue
 		}
-		if !kept && len(stranded) > 0 {
+		if !hasData && len(stranded) > 0 {
 			// A removed host's copy has yet to be restored, and the user may want it on this host. Do not start an empty
 			// copy here meanwhile.
 			waits = true
 			continue
 		}
-		for !kept && (a.hasCopyNumber(next) || a.hasDataForCopy(next) || p.view.hasOrphanElsewhere(topology.CopyKey{App: a.Spec.Name, N: next}, h)) {
+		for !hasData && (a.hasCopyNumber(next) || a.hasDataForCopy(next) || p.view.hasOrphanElsewhere(topology.CopyKey{App: a.Spec.Name, N: next}, h)) {
 			next++
 		}
-		if !kept {
+		if !hasData {
 			number = next
 		}
-		if p.draft.isFull() || number >= intent.MaxCopies {
+		if p.draft.reachedChangeLimit() || number >= intent.MaxCopies {
 			return
 		}
 
 		version := a.versionForNewCopy()
-		need := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: number}, version, nil)
+		need := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: number}, version, nil)
 		a.want++ // every eligible host adds to the desired count, even if the copy does not fit there
 		if why := h.refusal(need); why != "" {
 			p.draft.recordUnplaced(need.key, "on "+h.Name+": "+why)
-			if !kept {
+			if !hasData {
 				next++
 			}
 			continue
 		}
-		p.draft.add(a, need.placeOn(h, version))
+		p.draft.addPlacement(a, need.buildPlacement(h, version))
 	}
 
 	for i := 0; waits && i < len(stranded); i++ {
-		p.draft.recordUnplaced(stranded[i], p.scheduler.dataWaitReason(a.placementNeedFor(stranded[i], a.Version, nil)))
+		p.draft.recordUnplaced(stranded[i], p.scheduler.dataWaitReason(a.placementRequestFor(stranded[i], a.Version, nil)))
 	}
 }
 
@@ -316,14 +316,14 @@ func (p *placementPlanner) copyNumberWithDataOn(a *appPlan, host *hostPlan) (n i
 
 // hasDataForCopy reports whether some host has the data of copy n.
 func (a *appPlan) hasDataForCopy(n int) bool {
-	_, ok := a.Home(n)
+	_, ok := a.DataLocation(n)
 	return ok && a.KeepsData()
 }
 
 // repairPorts restarts a copy with another port if its host found one of its dynamic ports taken by another program.
 func (p *placementPlanner) repairPorts(a *appPlan) {
 	for _, c := range a.copies {
-		if c.ready || c.changed || !c.host.reporting || c.Stopped || !c.reportCurrent || len(c.host.obs.Ports) == 0 || c.lacksLease() || p.draft.isFull() {
+		if c.ready || c.changed || !c.host.reporting || c.Stopped || !c.reportCurrent || len(c.host.obs.Ports) == 0 || c.lacksLease() || p.draft.reachedChangeLimit() {
 			continue
 		}
 		spec := a.Versions[c.Version]

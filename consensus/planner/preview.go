@@ -12,35 +12,35 @@ import (
 // Plan previews the effect of hypothetical changes, without modifying the state or the observations. It runs Decide until
 // nothing is left to do. It assumes that live hosts follow their assignments at once and that new copies are healthy.
 func Plan(s *topology.State, obs topology.Observations, w topology.WhatIf) topology.Preview {
-	return Rehearse(s, obs, w).Preview
+	return SimulateChanges(s, obs, w).Preview
 }
 
-// Rehearsal is a preview together with the simulated state of the mesh at its end.
-type Rehearsal struct {
+// SimulationResult is a preview together with the simulated state of the mesh at its end.
+type SimulationResult struct {
 	topology.Preview
 	State    *topology.State // the simulated final state; nil if Err or NoLeader is set
 	Obs      topology.Observations
 	NoLeader bool // the simulated loss of hosts leaves no quorum
 }
 
-// Rehearse is like Plan, but also returns the resulting state and observations.
-func Rehearse(s *topology.State, obs topology.Observations, w topology.WhatIf) Rehearsal {
-	preview := Rehearsal{Preview: topology.Preview{Changes: []intent.Change{}}}
+// SimulateChanges is like Plan, but also returns the resulting state and observations.
+func SimulateChanges(s *topology.State, obs topology.Observations, w topology.WhatIf) SimulationResult {
+	preview := SimulationResult{Preview: topology.Preview{Changes: []intent.Change{}}}
 	if w.Put != nil {
 		w.Put = new(*w.Put)
-		w.Put.Intents = w.Put.Bound(s)
+		w.Put.Intents = w.Put.WithSecretVersionsPinned(s)
 		if preview.Err = topology.CheckDependencies(s, *w.Put); preview.Err != nil {
 			return preview
 		}
 		preview.Changes = append(preview.Changes, topology.Changes(s, *w.Put)...)
 		preview.Refused = s.Refusals(*w.Put)
-		preview.Parted, preview.Warnings = PartedVolumes(s, w.Put.Intents), fileWarnings(s, w.Put.Intents)
+		preview.Parted, preview.Warnings = VolumesDetachedByApply(s, w.Put.Intents), fileWarnings(s, w.Put.Intents)
 		preview.Warnings = append(preview.Warnings, topology.WorkerWarnings(s, obs, w.Put.Intents, preview.Changes)...)
-		preview.Staged, preview.Ready = reflexesToStage(s, *w.Put), StayReady(s, obs, w)
+		preview.Staged, preview.Ready = rulesNeedingStagedRollout(s, *w.Put), EstimateUpdateAvailability(s, obs, w)
 	}
 
 	if why := noQuorumReason(obs, w); why != "" {
-		return Rehearsal{Preview: previewWithoutLeader(preview.Preview, s, obs, w, why), NoLeader: true}
+		return SimulationResult{Preview: previewWithoutLeader(preview.Preview, s, obs, w, why), NoLeader: true}
 	}
 
 	sim, err := simulate(s, obs, w, nil)
@@ -49,7 +49,7 @@ func Rehearse(s *topology.State, obs topology.Observations, w topology.WhatIf) R
 		return preview
 	}
 
-	preview.Rest, preview.Held = sim.outcome(s), sim.last.Held
+	preview.Rest, preview.Held = sim.summarizeFinalState(s), sim.last.Held
 	preview.Singletons, preview.State, preview.Obs = failoverTimes(s, sim.state, obs), sim.state, sim.obs
 	if w.Put != nil && len(preview.Changes) > 0 {
 		preview.Groups = groupMemberNames(sim.state, w.Put.Intents.Apps)
@@ -61,7 +61,7 @@ func Rehearse(s *topology.State, obs topology.Observations, w topology.WhatIf) R
 	// If copies stay on the lost hosts, the preview also shows the effect of removing those hosts.
 	if preview.Held != "" && len(w.Lose) > 0 {
 		if sim, err := simulate(s, obs, w, w.Lose); err == nil {
-			removed := sim.outcome(s)
+			removed := sim.summarizeFinalState(s)
 			preview.IfRemoved = &removed
 		}
 	}
@@ -92,7 +92,7 @@ func previewWithoutLeader(p topology.Preview, s *topology.State, obs topology.Ob
 		return p
 	}
 	sim.converged, sim.paced, sim.last.Held = true, true, why
-	p.Rest, p.Held, p.Singletons = sim.outcome(s), why, failoverTimes(s, s, obs)
+	p.Rest, p.Held, p.Singletons = sim.summarizeFinalState(s), why, failoverTimes(s, s, obs)
 	for _, l := range s.Leases() {
 		c, ok := s.Placement(topology.CopyKey{App: l.App})
 		if ok && !l.Over && !c.Stopped && c.Host == l.Host && sim.obs.Hosts[l.Host].Alive {
@@ -102,8 +102,8 @@ func previewWithoutLeader(p topology.Preview, s *topology.State, obs topology.Ob
 	return p
 }
 
-// outcome compares the final state of the simulation with the initial one.
-func (sim *simulation) outcome(initial *topology.State) topology.Rest {
+// summarizeFinalState compares the final state of the simulation with the initial one.
+func (sim *simulation) summarizeFinalState(initial *topology.State) topology.Rest {
 	out := topology.Rest{
 		Moves: []topology.Move{}, Unplaced: append([]topology.Unplaced{}, sim.last.Unplaced...), Placed: []topology.Placed{}, Ended: []topology.Placed{}, Down: []topology.Down{},
 		Converged: sim.converged, Steps: sim.steps, Paced: sim.paced,
@@ -121,14 +121,14 @@ func (sim *simulation) outcome(initial *topology.State) topology.Rest {
 	for _, before := range initial.Placements() {
 		key := before.Key()
 		now, ok := sim.state.Placement(key)
-		if app, _ := initial.AppEntry(before.App); app.Spent(before) {
+		if app, _ := initial.AppEntry(before.App); app.IsFinishedJobRun(before) {
 			continue // a finished run; the next run gets its own placement
 		}
-		as, replaced := renamed[key]
+		replacement, replaced := renamed[key]
 		switch {
 		case replaced:
-			name := as.Key()
-			out.Moves = append(out.Moves, topology.Move{Copy: key, From: before.Host, To: as.Host, Reason: sim.moveReason(key, before.Host), As: &name})
+			name := replacement.Key()
+			out.Moves = append(out.Moves, topology.Move{Copy: key, From: before.Host, To: replacement.Host, Reason: sim.moveReason(key, before.Host), As: &name})
 		case ok && now.Host != before.Host:
 			out.Moves = append(out.Moves, topology.Move{Copy: key, From: before.Host, To: now.Host, Reason: sim.moveReason(key, before.Host)})
 		case !ok && !missed[key]:
@@ -144,7 +144,7 @@ func (sim *simulation) outcome(initial *topology.State) topology.Rest {
 	}
 
 	out.Down = append(out.Down, sim.copiesLeftOnDeadHosts(missed)...)
-	out.Stops = sim.stoppedByDrain(initial)
+	out.Stops = sim.copiesStoppedByDrain(initial)
 	out.Capacity = sim.capacity(initial)
 	return out
 }
@@ -153,7 +153,7 @@ func (sim *simulation) outcome(initial *topology.State) topology.Rest {
 // (Preview.RecoverOn).
 func (sim *simulation) recoveryHosts(lost []string) map[string]string {
 	view, hosts := newMeshView(sim.state, sim.obs), map[string]string{}
-	sc := &scheduler{view, newFailureGate(view)}
+	sc := &scheduler{view, newMassFailureGate(view)}
 	for _, a := range view.apps {
 		for _, h := range a.Homes {
 			if !slices.Contains(lost, h.Host) {
@@ -183,24 +183,24 @@ func (sim *simulation) stuckOnDrainingHosts(missed map[topology.CopyKey]bool) (l
 	return list
 }
 
-// stoppedByDrain lists the copies that a drain stops because no other host takes them.
-func (sim *simulation) stoppedByDrain(initial *topology.State) (list []topology.Down) {
+// copiesStoppedByDrain lists the copies that a drain stops because no other host takes them.
+func (sim *simulation) copiesStoppedByDrain(initial *topology.State) (stoppedCopies []topology.Down) {
 	for _, h := range sim.state.Hosts() {
 		if before, ok := initial.Host(h.Name); h.Drain == topology.DrainNone || !ok || before.Drain == topology.DrainDrained {
 			continue
 		}
 		for p := range initial.EachPlacementOn(h.Name) {
 			if app, ok := sim.state.AppEntry(p.App); ok && app.Spec.PerHost && !p.Surge && !p.Stopped {
-				list = append(list, topology.Down{Copy: p.Key(), Host: h.Name, Reason: "it is the copy of host " + h.Name + " (per_host)"})
+				stoppedCopies = append(stoppedCopies, topology.Down{Copy: p.Key(), Host: h.Name, Reason: "it is the copy of host " + h.Name + " (per_host)"})
 			}
 		}
 		for _, u := range sim.last.Stays {
 			if p, ok := sim.state.Placement(u.Copy); ok && p.Host == h.Name && !p.Stopped {
-				list = append(list, topology.Down{Copy: u.Copy, Host: h.Name, Reason: u.Reason})
+				stoppedCopies = append(stoppedCopies, topology.Down{Copy: u.Copy, Host: h.Name, Reason: u.Reason})
 			}
 		}
 	}
-	return list
+	return stoppedCopies
 }
 
 func (sim *simulation) moveReason(key topology.CopyKey, from string) string {
@@ -252,7 +252,7 @@ func (sim *simulation) capacity(initial *topology.State) []topology.Capacity {
 			CPU: host.obs.CPU, Memory: host.obs.Memory, Ports: max(0, last-first+1),
 		}
 		for p := range initial.EachPlacementOn(host.Name) {
-			if app, _ := initial.AppEntry(p.App); !app.Spent(*p) {
+			if app, _ := initial.AppEntry(p.App); !app.IsFinishedJobRun(*p) {
 				c.Before++
 			}
 		}
@@ -290,12 +290,12 @@ func (h *hostPlan) capacityState() string {
 	}
 }
 
-// reflexesToStage returns the reflex rules that the PutIntents command would roll out in stages.
-func reflexesToStage(s *topology.State, c topology.PutIntents) (rules []string) {
+// rulesNeedingStagedRollout returns the reflex rules that the PutIntents command would roll out in stages.
+func rulesNeedingStagedRollout(s *topology.State, c topology.PutIntents) (rules []string) {
 	index := s.Revision() + 1
 	c.Expect = nil
 	next, _ := s.Apply(index, topology.Command{PutIntents: &c})
-	for _, st := range next.Stages() {
+	for _, st := range next.RuleRollouts() {
 		if st.Begun == index {
 			rules = append(rules, st.Rule)
 		}

@@ -35,7 +35,7 @@ func newSimulation(s *topology.State, obs topology.Observations) *simulation {
 		applied: map[string]uint64{}, removed: map[string]bool{}, reasons: map[topology.CopyKey]string{}, origin: map[topology.CopyKey]topology.CopyKey{},
 	}
 
-	sim.state = s.WithoutPolicies()                  // skip the policies, because the packages may not be pushed or signed yet
+	sim.state = s.WithoutAdmissionPolicies()         // skip the policies, because the packages may not be pushed or signed yet
 	sim.obs.Settled, sim.obs.Now = true, time.Time{} // leave the clock unset, so that no cron job becomes due
 	sim.obs.CalmFor = longAgo                        // skip the delay before automatic moves resume after a mass failure
 	sim.obs.Taken, sim.obs.TakenUnknown = nil, false
@@ -101,7 +101,7 @@ func (sim *simulation) apply(c topology.Command) *topology.Rejected {
 	sim.index++
 	next, result := sim.state.Apply(sim.index, c)
 	if sim.state = next; c.PutIntents != nil {
-		sim.obs = topology.SupposeSettings(next, sim.obs)
+		sim.obs = topology.AssumeSettingsApplied(next, sim.obs)
 	}
 	return result.Err
 }
@@ -121,14 +121,14 @@ func simulate(s *topology.State, obs topology.Observations, w topology.WhatIf, r
 		}
 
 		if sim.paced = paced; !paced {
-			sim.state = sim.state.Unpaced()
+			sim.state = sim.state.WithFullyParallelUpdates()
 		}
 		if sim.run(); sim.converged && w.Put != nil && w.PutLast {
 			if err := sim.apply(topology.Command{PutIntents: w.Put}); err != nil {
 				return sim, err
 			}
 			if sim.converged, sim.steps = false, 0; !paced {
-				sim.state = sim.state.Unpaced()
+				sim.state = sim.state.WithFullyParallelUpdates()
 			}
 			sim.run()
 		}
@@ -222,7 +222,7 @@ func (sim *simulation) applyAssignments() {
 		old := o.Copies
 		o.Copies = map[topology.CopyKey]topology.CopyObs{}
 		for p := range sim.state.EachPlacementOn(e.Name) {
-			report := idealReport(p, old[p.Key()])
+			report := simulatedCopyReport(p, old[p.Key()])
 			if app, ok := sim.state.App(p.App); ok && app.Rollout.RunsSmoke(p.N) {
 				report.Smoke, report.SmokeEnd = app.Rollout.SmokeID, topology.SmokePassed
 			}
@@ -237,14 +237,14 @@ func simulatedTransferReports(transfers []topology.AppTransfer, host string) map
 	out := map[uint64]topology.TransferObs{}
 	for _, x := range transfers {
 		if x.To == host {
-			out[x.ID] = topology.TransferObs{Synced: true, Done: x.Final || x.Recovers()}
+			out[x.ID] = topology.TransferObs{Synced: true, Done: x.Final || x.RestoresSavedData()}
 		}
 	}
 	return out
 }
 
-// idealReport returns the simulated status of a copy, assuming that it starts or stops instantly when told to.
-func idealReport(p *topology.Placement, before topology.CopyObs) topology.CopyObs {
+// simulatedCopyReport returns the simulated status of a copy, assuming that it starts or stops instantly when told to.
+func simulatedCopyReport(p *topology.Placement, before topology.CopyObs) topology.CopyObs {
 	if p.Stopped {
 		return topology.CopyObs{Version: p.Version, Generation: p.Generation, State: topology.CopyStopped}
 	}

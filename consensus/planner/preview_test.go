@@ -302,10 +302,10 @@ func TestPlanGivesUp(t *testing.T) {
 		if p.Host == "" {
 			p.Host = "h0"
 		}
-		return Decision{Commands: []Command{{Place: &Place{Put: []Placement{p}}}}}
+		return Decision{Commands: []Command{{Place: &UpdatePlacements{Put: []Placement{p}}}}}
 	}
 	r.run()
-	if out := r.outcome(w.State); out.Converged || out.Steps < 100 || out.Steps > 200 {
+	if out := r.summarizeFinalState(w.State); out.Converged || out.Steps < 100 || out.Steps > 200 {
 		t.Errorf("%+v", out)
 	}
 }

@@ -56,9 +56,9 @@ func (a *appPlan) quorumRiskText(host string) string {
 	return fmt.Sprintf("host %s would have more copies of %s than it can lose, with min_ready = %d of %d", host, a.Spec.Name, a.minReady, a.want)
 }
 
-// Crowding returns a warning if a user's move would put so many copies on one host that its loss breaks the app's
+// QuorumRiskWarningForMove returns a warning if a user's move would put so many copies on one host that its loss breaks the app's
 // quorum, or "".
-func Crowding(s *topology.State, obs topology.Observations, key topology.CopyKey, host string) string {
+func QuorumRiskWarningForMove(s *topology.State, obs topology.Observations, key topology.CopyKey, host string) string {
 	view := newMeshView(s, obs)
 	a, to := view.app(key.App), view.byName[host]
 	if a == nil || to == nil || a.copyByNumber(key.N) != nil && a.copyByNumber(key.N).host == to || !a.risksQuorumOn(key.N, to) {
@@ -70,8 +70,8 @@ func Crowding(s *topology.State, obs topology.Observations, key topology.CopyKey
 // quorumSafeHost returns a host that could take copy n, and whose failure would then not break the app's quorum. It returns
 // "" if there is none.
 func (sc *scheduler) quorumSafeHost(a *appPlan, n int) string {
-	need := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
-	need.home, need.goal, need.moving = nil, "", true
+	need := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
+	need.dataLocation, need.requestedHost, need.moving = nil, "", true
 	if to := sc.choose(need); to != nil && !a.risksQuorumOn(n, to) {
 		return to.Name
 	}
@@ -108,26 +108,26 @@ func (sb *statusBuilder) quorumStatus(a *appPlan) *topology.QuorumStatus {
 
 // MemberWarnings warns when an apply would scale a clustered app (peers = true) up or down. The mesh only starts and stops
 // copies. The user must update the app's own member list.
-func MemberWarnings(s *topology.State, in intent.Intents) (warnings []string) {
-	for _, spec := range in.Apps {
+func MemberWarnings(s *topology.State, decls intent.Intents) (warnings []string) {
+	for _, spec := range decls.Apps {
 		app, _ := s.App(spec.Name)
-		was, now := app.Spec.Copies(), spec.Copies()
+		oldCount, newCount := app.Spec.Copies(), spec.Copies()
 		switch {
-		case !app.Spec.HasPeers() || !spec.HasPeers() || was == 0 || now == 0:
-		case now > was:
-			warnings = append(warnings, fmt.Sprintf("%s grows from %d to %d copies, and the mesh does not add them to its cluster; its start script or you must (GANGLION_EMPTY=added)", spec.Name, was, now))
-		case now < was:
-			warnings = append(warnings, fmt.Sprintf("%s shrinks from %d to %d copies, and its cluster goes on counting %[2]d; remove the highest numbers with its own commands, or it may lose its quorum", spec.Name, was, now))
+		case !app.Spec.HasPeers() || !spec.HasPeers() || oldCount == 0 || newCount == 0:
+		case newCount > oldCount:
+			warnings = append(warnings, fmt.Sprintf("%s grows from %d to %d copies, and the mesh does not add them to its cluster; its start script or you must (GANGLION_EMPTY=added)", spec.Name, oldCount, newCount))
+		case newCount < oldCount:
+			warnings = append(warnings, fmt.Sprintf("%s shrinks from %d to %d copies, and its cluster goes on counting %[2]d; remove the highest numbers with its own commands, or it may lose its quorum", spec.Name, oldCount, newCount))
 		}
 	}
 	return warnings
 }
 
-// losesNothingIfEmptied reports whether a copy can safely restart elsewhere with empty volumes. That holds for a backup
+// canSafelyDiscardVolumes reports whether a copy can safely restart elsewhere with empty volumes. That holds for a backup
 // client, which stores nothing itself and only dumps another app's database. It must not be co-located with apps that have
 // data, because they would lose theirs.
-func (a *appPlan) losesNothingIfEmptied(h topology.Home) bool {
-	return a.DumpsAnotherApp(h) && (a.group == nil || len(a.group.homes) == 1)
+func (a *appPlan) canSafelyDiscardVolumes(dataLocation topology.Home) bool {
+	return a.BacksUpAnotherAppsData(dataLocation) && (a.group == nil || len(a.group.dataLocations) == 1)
 }
 
 // hasReadyPeer reports whether the app is clustered (peers = true) and has a ready copy besides the given one.
@@ -135,9 +135,9 @@ func (a *appPlan) hasReadyPeer(n int) bool {
 	return a.Spec.HasPeers() && slices.ContainsFunc(a.copies, func(peer *copyPlan) bool { return peer.N != n && peer.ready })
 }
 
-// restoreOverwritesOthers reports whether a restore of a copy's backup would replace more than the copy's own data. For
+// restoreAffectsOtherCopies reports whether a restore of a copy's backup would replace more than the copy's own data. For
 // example, a clustered app replicates a restored dump to its other copies like any other write.
-func (a *appPlan) restoreOverwritesOthers(h topology.Home) bool {
+func (a *appPlan) restoreAffectsOtherCopies(dataLocation topology.Home) bool {
 	b, _ := a.Spec.Backup()
-	return b.Dump != nil && (a.Spec.DumpPort() != "" || a.hasReadyPeer(h.N) || a.DumpsAnotherApp(h))
+	return b.Dump != nil && (a.Spec.DumpPort() != "" || a.hasReadyPeer(dataLocation.N) || a.BacksUpAnotherAppsData(dataLocation))
 }

@@ -20,7 +20,7 @@ func TestDrainPutsNoQuorumOnOneHost(t *testing.T) {
 	}
 
 	key := stay[0].Copy
-	if Crowding(s.State, s.observe(), key, "h1") == "" || Crowding(s.State, s.observe(), key, "h3") != "" {
+	if QuorumRiskWarningForMove(s.State, s.observe(), key, "h1") == "" || QuorumRiskWarningForMove(s.State, s.observe(), key, "h3") != "" {
 		t.Error("only a move to the host of a peer needs a warning")
 	}
 	s.Must(Command{MoveCopy: &MoveCopy{App: "db", N: key.N, Host: "h1"}})
@@ -39,8 +39,8 @@ func TestPreferenceDoesNotCrowdAQuorum(t *testing.T) {
 
 func TestLostMemberRejoinsEmptyOnASpareHost(t *testing.T) {
 	s := newQuorumSim(t, 1, 3, replicas(3, 2, "1", ownData))
-	s.Must(Command{SetLevel: &SetLevel{Level: RepairLevel}})
-	lost, _ := s.App("db").Home(2)
+	s.Must(Command{SetLevel: &RaiseFeatureLevel{Level: RepairLevel}})
+	lost, _ := s.App("db").DataLocation(2)
 	s.kill(s.hosts[lost.Host])
 	s.addHost("h4", "a")
 	s.wait(60)
@@ -52,7 +52,7 @@ func TestLostMemberRejoinsEmptyOnASpareHost(t *testing.T) {
 	s.Put(replicas(4, 2, "1", ownData))
 	s.wait(60)
 	for n, want := range []EmptyCause{"", "", EmptyReplaced, EmptyAdded} {
-		if h, ok := s.App("db").Home(n); !ok || h.Began != want {
+		if h, ok := s.App("db").DataLocation(n); !ok || h.Began != want {
 			t.Errorf("the home of copy %d is %+v, want the cause %q", n, h, want)
 		}
 	}
@@ -75,7 +75,7 @@ func TestDrainCountsAMemberThatIsOnItsWay(t *testing.T) {
 
 func TestReplacedMemberFoundsNoClusterBeforeTheLevelRises(t *testing.T) {
 	w := newHomeWorld(t)
-	w.Must(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	w.Put(replicas(2, 1, "1", ownData))
 	w.settle()
 	w.lose(w.hostOf("db"))
@@ -83,7 +83,7 @@ func TestReplacedMemberFoundsNoClusterBeforeTheLevelRises(t *testing.T) {
 	w.settle()
 
 	for host, want := range map[string]EmptyCause{"box2": EmptyFirst, "box3": EmptyReplaced} {
-		if got := w.State.AssignmentsOf(host).Assignments[0].EmptyCause(); got != want {
+		if got := w.State.AssignmentsOf(host).Assignments[0].WhyVolumesAreEmpty(); got != want {
 			t.Errorf("the copy on %s is told %q, want %q", host, got, want)
 		}
 	}
@@ -92,11 +92,11 @@ func TestReplacedMemberFoundsNoClusterBeforeTheLevelRises(t *testing.T) {
 func TestFirstMembersOfAnOlderAppFoundTheCluster(t *testing.T) {
 	for name, before := range map[string]intent.App{"no copies": replicas(0, 0, "1", ownData), "no volume": replicas(3, 2, "1")} {
 		s := newQuorumSim(t, 1, 3, before)
-		s.Must(Command{SetLevel: &SetLevel{Level: RepairLevel}})
+		s.Must(Command{SetLevel: &RaiseFeatureLevel{Level: RepairLevel}})
 		s.Put(replicas(3, 2, "1", ownData))
 		s.wait(90)
 		for n := range 3 {
-			if h, ok := s.App("db").Home(n); !ok || h.Began != "" {
+			if h, ok := s.App("db").DataLocation(n); !ok || h.Began != "" {
 				t.Errorf("%s: the home of copy %d is %+v", name, n, h)
 			}
 		}

@@ -15,7 +15,7 @@ const minCopiesForRanking = 3
 // recordPlacement.
 type hostRanking struct {
 	version  string
-	typical  *placementNeed                // the requirements of a copy that has no data and has run nowhere
+	typical  *placementRequest             // the requirements of a copy that has no data and has run nowhere
 	reported map[topology.CopyKey]bool     // copies that a host still reports; the scheduler prefers that host
 	groups   map[string]*spreadDomainHosts // hosts by their value of the place.spread label; one group "" if that is unset
 }
@@ -29,7 +29,7 @@ type spreadDomainHosts struct {
 
 func newRanking(v *meshView, a *appPlan, version string) *hostRanking {
 	r := &hostRanking{
-		version: version, typical: a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: -1}, version, nil),
+		version: version, typical: a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: -1}, version, nil),
 		reported: map[topology.CopyKey]bool{}, groups: map[string]*spreadDomainHosts{},
 	}
 	for _, h := range v.hosts {
@@ -61,8 +61,8 @@ func (r *hostRanking) groupOf(h *hostPlan) *spreadDomainHosts {
 
 // isValidFor reports whether the presorted hosts can be used to place a copy. They cannot if the copy is tied to a
 // particular host by its data or by an earlier process. The receiver may be nil.
-func (r *hostRanking) isValidFor(v *meshView, n *placementNeed) bool {
-	return r != nil && n.home == nil && !r.reported[n.key] && len(v.orphans[n.key]) == 0
+func (r *hostRanking) isValidFor(v *meshView, n *placementRequest) bool {
+	return r != nil && n.dataLocation == nil && !r.reported[n.key] && len(v.orphans[n.key]) == 0
 }
 
 // best returns the name of the best host, or "" if none accepts a copy.

@@ -55,7 +55,7 @@ func TestRankingChoosesAsTheScheduler(t *testing.T) {
 				if n == first {
 					ranks = newRanking(p.view, a, a.Version)
 				}
-				need := a.placementNeedFor(CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
+				need := a.placementRequestFor(CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
 				want := p.scheduler.choose(need)
 				if ranks.isValidFor(p.view, need) {
 					if compared++; p.view.byName[ranks.best()] != want {
@@ -65,7 +65,7 @@ func TestRankingChoosesAsTheScheduler(t *testing.T) {
 				if want == nil {
 					break
 				}
-				if p.draft.add(a, need.placeOn(want, a.Version)); ranks != nil {
+				if p.draft.addPlacement(a, need.buildPlacement(want, a.Version)); ranks != nil {
 					ranks.recordPlacement(want)
 				}
 			}

@@ -33,20 +33,20 @@ const (
 
 // balanceMove is a candidate move for rebalancing.
 type balanceMove struct {
-	app     *appPlan
-	copy    *copyPlan
-	need    *placementNeed
-	to      *hostPlan
-	rank    balanceCriterion
-	gain    float64 // how much the move improves its balance criterion
-	loadGap float64 // difference in load between the two hosts; breaks ties
+	app       *appPlan
+	copy      *copyPlan
+	need      *placementRequest
+	to        *hostPlan
+	criterion balanceCriterion
+	gain      float64 // how much the move improves its balance criterion
+	loadGap   float64 // difference in load between the two hosts; breaks ties
 }
 
 // balancePlanner moves healthy copies to even out the hosts.
 type balancePlanner struct {
 	view         *meshView
-	gate         *failureGate
-	draft        *draft
+	gate         *massFailureGate
+	draft        *decisionBuilder
 	replacements *replacementPlanner
 }
 
@@ -54,32 +54,32 @@ type balancePlanner struct {
 // decided, all hosts have been healthy for requiredHealthyTime, no other such move is under way, and the
 // rebalance budget allows it.
 func (p *balancePlanner) plan() {
-	set := p.view.state.Rebalance()
-	if set.Moves == 0 || p.view.obs.Freeze.All || len(p.draft.ops)+len(p.draft.rollouts)+len(p.draft.runs)+len(p.draft.leaseEnds) > 0 {
+	settings := p.view.state.RebalanceSetting()
+	if settings.Moves == 0 || p.view.obs.Freeze.All || len(p.draft.ops)+len(p.draft.rollouts)+len(p.draft.runs)+len(p.draft.leaseEnds) > 0 {
 		return
 	}
 	if p.draft.out.Balance = p.currentMoveText(); p.draft.out.Balance != "" {
 		return
 	}
 
-	s := p.bestMove()
-	if s == nil {
+	move := p.bestMove()
+	if move == nil {
 		return
 	}
 
 	if p.draft.out.Balance = p.waitReason(); p.draft.out.Balance != "" {
 		return
 	}
-	left, next := p.remainingBudget(set)
+	left, next := p.remainingBudget(settings)
 	if left <= 0 {
-		p.draft.out.Balance = fmt.Sprintf("%s should move off %s, but the budget of %s is spent", s.copy.Key(), s.copy.Host, set)
+		p.draft.out.Balance = fmt.Sprintf("%s should move off %s, but the budget of %s is spent", move.copy.Key(), move.copy.Host, settings)
 		p.draft.wakeAfter(next)
 		return
 	}
 
-	why := s.reason()
-	p.draft.out.Balance = fmt.Sprintf("%s moves off %s: %s", s.copy.Key(), s.copy.Host, why)
-	p.replacements.start(s.app, s.need, s.to, topology.Relief{N: s.copy.N, From: s.copy.Host, Why: "moved to balance: " + why, Balance: true}, s.copy.failedHosts())
+	why := move.reason()
+	p.draft.out.Balance = fmt.Sprintf("%s moves off %s: %s", move.copy.Key(), move.copy.Host, why)
+	p.replacements.startReplacement(move.app, move.need, move.to, topology.Relief{N: move.copy.N, From: move.copy.Host, Why: "moved to balance: " + why, Balance: true}, move.copy.failedHosts())
 }
 
 // currentMoveText describes the rebalancing move that is under way, or returns "".
@@ -117,13 +117,13 @@ func (p *balancePlanner) waitReason() string {
 
 // remainingBudget returns how many more rebalancing moves the rate limit allows now, and the time until it allows another.
 // It also marks past moves that have left the limit's time window for removal from the state.
-func (p *balancePlanner) remainingBudget(set topology.Rebalance) (left int, next time.Duration) {
-	left, p.draft.expiredBalanceEntries = set.Moves, nil
-	for _, index := range p.view.state.Rebalanced() {
-		if age := p.view.obs.Moved[index]; age >= set.Window.Std() {
+func (p *balancePlanner) remainingBudget(settings topology.Rebalance) (left int, next time.Duration) {
+	left, p.draft.expiredBalanceEntries = settings.Moves, nil
+	for _, index := range p.view.state.RebalanceMoveIndexes() {
+		if age := p.view.obs.Moved[index]; age >= settings.Window.Std() {
 			p.draft.expiredBalanceEntries = append(p.draft.expiredBalanceEntries, index)
-		} else if left--; next == 0 || set.Window.Std()-age < next {
-			next = set.Window.Std() - age
+		} else if left--; next == 0 || settings.Window.Std()-age < next {
+			next = settings.Window.Std() - age
 		}
 	}
 	return left, next
@@ -134,10 +134,10 @@ func (p *balancePlanner) bestMove() *balanceMove {
 	var best *balanceMove
 	uneven := p.areHostsUneven()
 	for _, a := range p.view.apps {
-		if !a.mayRebalance() || !uneven && !a.mayBeUneven() {
+		if !a.mayRebalance() || !uneven && !a.copiesMayBeUnevenlySpread() {
 			continue
 		}
-		n, ok := p.replacements.needForReplacement(a)
+		n, ok := p.replacements.newPlacementRequest(a)
 		if !ok {
 			continue
 		}
@@ -146,7 +146,7 @@ func (p *balancePlanner) bestMove() *balanceMove {
 				continue
 			}
 			for _, c := range a.copies {
-				if s := a.balanceMoveTo(c, n, to, uneven); s != nil && s.isBetterThan(best) {
+				if s := a.evaluateRebalanceMove(c, n, to, uneven); s != nil && s.isBetterThan(best) {
 					best = s
 				}
 			}
@@ -158,12 +158,12 @@ func (p *balancePlanner) bestMove() *balanceMove {
 // hostWithAllCopies returns the host that runs all copies of an app, or "". It names the host only if rebalancing is off, and
 // turning it on would move one of the copies.
 func (v *meshView) hostWithAllCopies(a *appPlan) string {
-	if len(a.copies) < 2 || a.copies[0].host.copiesByApp[a.Spec.Name] < len(a.copies) || v.state.Rebalance().Moves > 0 || !a.mayRebalance() {
+	if len(a.copies) < 2 || a.copies[0].host.copiesByApp[a.Spec.Name] < len(a.copies) || v.state.RebalanceSetting().Moves > 0 || !a.mayRebalance() {
 		return ""
 	}
 	c := a.copies[0]
-	n := a.placementNeedForMove(c)
-	if slices.ContainsFunc(v.hosts, func(to *hostPlan) bool { return to.accepts(n) && a.balanceMoveTo(c, n, to, false) != nil }) {
+	n := a.placementRequestForMove(c)
+	if slices.ContainsFunc(v.hosts, func(to *hostPlan) bool { return to.accepts(n) && a.evaluateRebalanceMove(c, n, to, false) != nil }) {
 		return c.Host
 	}
 	return ""
@@ -194,47 +194,47 @@ func (p *balancePlanner) areHostsUneven() bool {
 		slices.MaxFunc(up, byFullness).fullness()-slices.MinFunc(up, byFullness).fullness() >= minFullnessGap
 }
 
-// mayBeUneven is a quick check of whether this app's copies could be distributed better. That is possible if the app has
+// copiesMayBeUnevenlySpread is a quick check of whether this app's copies could be distributed better. That is possible if the app has
 // spread or preference rules, or if two of its copies share a host.
-func (a *appPlan) mayBeUneven() bool {
+func (a *appPlan) copiesMayBeUnevenlySpread() bool {
 	if a.Spec.Place.Spread != "" || len(a.Spec.Place.Prefer) > 0 {
 		return true
 	}
 	return slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return c.host.copiesByApp[a.Spec.Name] > 1 })
 }
 
-// balanceMoveTo returns the move of a copy to a host that accepts it, or nil if the move improves
+// evaluateRebalanceMove returns the move of a copy to a host that accepts it, or nil if the move improves
 // nothing.
-func (a *appPlan) balanceMoveTo(c *copyPlan, n *placementNeed, to *hostPlan, across bool) *balanceMove {
+func (a *appPlan) evaluateRebalanceMove(c *copyPlan, n *placementRequest, to *hostPlan, considerHostLoad bool) *balanceMove {
 	if c.host == to || a.countEmptyMounts(to) > a.countEmptyMounts(c.host) {
 		return nil
 	}
-	s := &balanceMove{app: a, copy: c, need: n, to: to, loadGap: c.host.load() - to.load()}
-	s.rank, s.gain = a.balanceGain(c.host, to, across)
-	if s.rank == notBetter {
+	move := &balanceMove{app: a, copy: c, need: n, to: to, loadGap: c.host.load() - to.load()}
+	move.criterion, move.gain = a.balanceGain(c.host, to, considerHostLoad)
+	if move.criterion == notBetter {
 		return nil
 	}
-	return s
+	return move
 }
 
 // isBetterThan reports whether this move improves the balance more than the other one. On a tie the oldest placement moves,
 // so that a copy rarely moves twice.
-func (s *balanceMove) isBetterThan(o *balanceMove) bool {
+func (m *balanceMove) isBetterThan(other *balanceMove) bool {
 	switch {
-	case o == nil || s.rank != o.rank:
-		return o == nil || s.rank > o.rank
-	case s.gain != o.gain:
-		return s.gain > o.gain
-	case s.loadGap != o.loadGap:
-		return s.loadGap > o.loadGap
+	case other == nil || m.criterion != other.criterion:
+		return other == nil || m.criterion > other.criterion
+	case m.gain != other.gain:
+		return m.gain > other.gain
+	case m.loadGap != other.loadGap:
+		return m.loadGap > other.loadGap
 	}
-	return s.copy.Generation < o.copy.Generation
+	return m.copy.Generation < other.copy.Generation
 }
 
 // balanceGain returns the balance criterion that moving a copy improves, and by how much. Criteria are ordered as in the
 // scheduler. A move must improve its criterion by at least one copy and worsen no higher one, so no move is ever
 // undone.
-func (a *appPlan) balanceGain(from, to *hostPlan, across bool) (balanceCriterion, float64) {
+func (a *appPlan) balanceGain(from, to *hostPlan, considerHostLoad bool) (balanceCriterion, float64) {
 	if label := a.Spec.Place.Spread; label != "" && from.obs.Labels[label] != to.obs.Labels[label] {
 		more := a.copiesBySpreadDomain()[from.obs.Labels[label]] - a.copiesBySpreadDomain()[to.obs.Labels[label]]
 		switch {
@@ -250,7 +250,7 @@ func (a *appPlan) balanceGain(from, to *hostPlan, across bool) (balanceCriterion
 	switch {
 	case more >= 1-epsilon:
 		return byHost, more
-	case more < -epsilon || !across:
+	case more < -epsilon || !considerHostLoad:
 		return notBetter, 0
 	}
 	return a.balanceGainAcrossApps(from, to)
@@ -286,15 +286,15 @@ func (h *hostPlan) fullnessWith(cpu float64, memory int64) (full float64) {
 }
 
 // reason returns the reason for the move.
-func (s *balanceMove) reason() string {
-	from, to, app := s.copy.host, s.to, s.app.Spec.Name
-	label := s.app.Spec.Place.Spread
-	switch s.rank {
+func (m *balanceMove) reason() string {
+	from, to, app := m.copy.host, m.to, m.app.Spec.Name
+	label := m.app.Spec.Place.Spread
+	switch m.criterion {
 	case bySpread:
 		x, y := from.obs.Labels[label], to.obs.Labels[label]
-		return fmt.Sprintf("%s %q has %d copies of %s, %q of host %s has %d", label, x, s.app.copiesBySpreadDomain()[x], app, y, to.Name, s.app.copiesBySpreadDomain()[y])
+		return fmt.Sprintf("%s %q has %d copies of %s, %q of host %s has %d", label, x, m.app.copiesBySpreadDomain()[x], app, y, to.Name, m.app.copiesBySpreadDomain()[y])
 	case byHost:
-		if s.app.fit(to).prefer != s.app.fit(from).prefer {
+		if m.app.fit(to).prefer != m.app.fit(from).prefer {
 			return fmt.Sprintf("%s prefers host %s", app, to.Name)
 		}
 		return fmt.Sprintf("host %s has %d copies of %s, %s has %d", from.Name, from.copiesByApp[app], app, to.Name, to.copiesByApp[app])

@@ -81,7 +81,7 @@ func (f *field) anyApp(i int) intent.App {
 func (f *field) second() Decision {
 	f.now++
 	f.obs.Moved = map[uint64]time.Duration{}
-	for _, index := range f.State.Rebalanced() {
+	for _, index := range f.State.RebalanceMoveIndexes() {
 		if _, ok := f.seen[index]; !ok {
 			f.seen[index] = f.now
 		}
@@ -119,7 +119,7 @@ func (f *field) second() Decision {
 }
 
 // check asserts that a decision only begins or ends one move.
-func (f *field) check(c *Place) {
+func (f *field) check(c *UpdatePlacements) {
 	f.T.Helper()
 	if c == nil || len(c.Put) != 1 || len(c.Remove) > 1 {
 		f.fail("a decision that is no move: %+v", c)
@@ -137,7 +137,7 @@ func (f *field) check(c *Place) {
 		if a := f.App(p.App); a.Spec.Kind() != intent.KindReplicated || a.Spec.Disconnect.Policy == intent.DisconnectKeep {
 			f.fail("%s is not to be moved", p.Key())
 		}
-	case had && old.Relief != nil && p.Relief == nil && !p.Surge && old.RunsAs(p) && slices.Equal(c.Remove, []CopyKey{{App: p.App, N: old.Relief.N}}):
+	case had && old.Relief != nil && p.Relief == nil && !p.Surge && old.SameHostVersionAndPorts(p) && slices.Equal(c.Remove, []CopyKey{{App: p.App, N: old.Relief.N}}):
 		if o := f.obs.Hosts[p.Host].Copies[p.Key()]; !o.Ready || o.ReadyFor < 2*time.Second {
 			f.fail("%s takes over before it is well", p.Key())
 		}

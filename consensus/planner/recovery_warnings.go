@@ -11,30 +11,30 @@ import (
 
 // RecoveryWarnings lists the risks of a planned restore, such as newer data existing elsewhere. The request's source and
 // destination must already be filled in.
-func RecoveryWarnings(s *topology.State, obs topology.Observations, c topology.MoveCopy) (out []string) {
+func RecoveryWarnings(s *topology.State, obs topology.Observations, request topology.MoveCopy) (out []string) {
 	view := newMeshView(s, obs)
-	a := view.app(c.App)
-	h, _ := a.Home(c.N)
+	a := view.app(request.App)
+	h, _ := a.DataLocation(request.N)
 	key := a.copyKey(h)
 	if view.mayStillWriteOnOldHost(a, h) {
 		out = append(out, fmt.Sprintf("if %s is only cut off, %s runs on there, and there are two writers; switch %[1]s off first", h.Host, key))
 	}
-	if cp := a.copyByNumber(h.N); c.Source.Dump != "" && (a.Stopped || slices.Contains(a.StoppedCopies, h.N) || cp == nil && view.isDataAvailable(h)) {
+	if cp := a.copyByNumber(h.N); request.Source.Dump != "" && (a.Stopped || slices.Contains(a.StoppedCopies, h.N) || cp == nil && view.isDataAvailable(h)) {
 		out = append(out, key.String()+" does not run, and loads the dump at its next start")
 	}
-	if c.Source.Dump != "" && a.DumpsAnotherApp(h) {
+	if request.Source.Dump != "" && a.BacksUpAnotherAppsData(h) {
 		out = append(out, key.String()+" has no data of its own, so its dump overwrites the data of the app that it connects to, and nothing keeps that data")
 	}
 
 	holder, newest := view.newestMirror(a, h)
-	if c.Source.Holder.ID != 0 {
+	if request.Source.Holder.ID != 0 {
 		out = append(out, view.mirrorWarnings(a, h, newest)...)
-	} else if !view.isDataAvailable(h) && newest.Taken > c.Source.Taken {
-		fromMirror := startFromNewerDataRemedy(fmt.Sprintf("ganglion move %s %s --from-mirror", key, c.Host), timeFromMillis(newest.Taken))
-		out = append(out, fmt.Sprintf("%s is newer; %s", view.mirrorSource(holder, newest), fromMirror))
+	} else if !view.isDataAvailable(h) && newest.Taken > request.Source.Taken {
+		fromMirror := startFromNewerDataRemedy(fmt.Sprintf("ganglion move %s %s --from-mirror", key, request.Host), timeFromMillis(newest.Taken))
+		out = append(out, fmt.Sprintf("%s is newer; %s", view.restoreSourceFromMirror(holder, newest), fromMirror))
 	}
-	if k := bestKeptData(view.keptDataOf(a.Spec, h.N)); !view.isDataAvailable(h) && k.ID != c.Source.Kept && k.Relation != topology.RelationUnrelated &&
-		cmp.Or(compareLineages(k.Lineage, c.Source.Lineage), k.Written.Compare(timeFromMillis(c.Source.Taken))) > 0 {
+	if k := pickDataToRestore(view.restorableLeftoverData(a.Spec, h.N)); !view.isDataAvailable(h) && k.ID != request.Source.Kept && k.Relation != topology.RelationUnrelated &&
+		cmp.Or(compareDataHistories(k.Lineage, request.Source.Lineage), k.Written.Compare(timeFromMillis(request.Source.Taken))) > 0 {
 		out = append(out, fmt.Sprintf("%s keeps newer data; %s", k.Host, startFromNewerDataRemedy(k.RestoreCommand(), k.Written)))
 	}
 	return out
@@ -48,55 +48,55 @@ func startFromNewerDataRemedy(command string, taken time.Time) topology.Remedy {
 
 // mayStillWriteOnOldHost reports whether a copy or its group may still be writing to the old data, on a host that the mesh
 // cannot reach.
-func (v *meshView) mayStillWriteOnOldHost(a *appPlan, h topology.Home) bool {
-	gone, _ := v.state.Revoked(h.HostID)
-	home := v.homeHost(&h)
-	return (home != nil && !home.reporting || len(gone.Unproved) > 0) && slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool { return !a.Spec.Singleton })
+func (v *meshView) mayStillWriteOnOldHost(a *appPlan, dataLocation topology.Home) bool {
+	gone, _ := v.state.Revoked(dataLocation.HostID)
+	dataHost := v.hostStoringData(&dataLocation)
+	return (dataHost != nil && !dataHost.reporting || len(gone.Unproved) > 0) && slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool { return !a.Spec.Singleton })
 }
 
-func (v *meshView) mirrorWarnings(a *appPlan, h topology.Home, o topology.MirrorObs) (out []string) {
-	if h.Checkpoint.Missing == "" && !v.isMirrorOfCurrentData(a, h, o) {
-		out = append(out, "the mirror has data that "+a.copyKey(h).String()+" has since replaced")
+func (v *meshView) mirrorWarnings(a *appPlan, dataLocation topology.Home, mirror topology.MirrorObs) (out []string) {
+	if dataLocation.Checkpoint.Missing == "" && !v.isMirrorOfCurrentData(a, dataLocation, mirror) {
+		out = append(out, "the mirror has data that "+a.copyKey(dataLocation).String()+" has since replaced")
 	}
-	if o.Emptied != "" {
-		out = append(out, fmt.Sprintf("the mirror has older files of %s, which was empty on %s", o.Emptied, h.Host))
+	if mirror.Emptied != "" {
+		out = append(out, fmt.Sprintf("the mirror has older files of %s, which was empty on %s", mirror.Emptied, dataLocation.Host))
 	}
-	for _, x := range h.Holders {
-		if x.Host != h.Host && !v.byName[x.Host].reporting {
+	for _, x := range dataLocation.Holders {
+		if x.Host != dataLocation.Host && !v.byName[x.Host].reporting {
 			out = append(out, "host "+x.Host+" does not answer, and may have a newer mirror")
 		}
 	}
 	return out
 }
 
-// PeerWarnings returns a warning if one copy of a clustered app is to be restored to older data while its other copies are
+// ClusteredAppRestoreWarnings returns a warning if one copy of a clustered app is to be restored to older data while its other copies are
 // ready.
-func PeerWarnings(s *topology.State, obs topology.Observations, key topology.CopyKey, from topology.Source) []string {
+func ClusteredAppRestoreWarnings(s *topology.State, obs topology.Observations, key topology.CopyKey, restoreSource topology.Source) []string {
 	a := newMeshView(s, obs).app(key.App)
 	if !a.hasReadyPeer(key.N) {
 		return nil
 	}
-	if from.Dump != "" {
+	if restoreSource.Dump != "" {
 		return []string{fmt.Sprintf("the peers of %s are ready, and may replicate the load of its dump; the whole cluster then lacks the later writes", key)}
 	}
 	restoreAll := topology.Remedy{Does: "take the whole cluster back to its backup", Command: "ganglion backup restore " + key.App, Harm: topology.HarmWrites}
 	return []string{fmt.Sprintf("the peers of %s are ready, and will overwrite or refuse older data; %s", key, restoreAll)}
 }
 
-// ProjectWarnings is used when a Compose service is restored from its mirror. It warns about other services of the project
+// WarningsForComposeSiblings is used when a Compose service is restored from its mirror. It warns about other services of the project
 // that lost their data on the same host and also have mirrors. The user probably wants to restore them together.
-func ProjectWarnings(s *topology.State, obs topology.Observations, c topology.MoveCopy) (out []string) {
+func WarningsForComposeSiblings(s *topology.State, obs topology.Observations, recovery topology.MoveCopy) (out []string) {
 	view := newMeshView(s, obs)
-	a := view.app(c.App)
-	own, _ := a.Home(c.N)
+	a := view.app(recovery.App)
+	dataLocation, _ := a.DataLocation(recovery.N)
 	for _, other := range view.apps {
 		if a.Spec.Service == "" || other.Set != a.Set || slices.Contains(a.groupMembers(), other) {
 			continue
 		}
 		for _, h := range other.Homes {
-			if _, newest := view.newestMirror(other, h); h.Host == own.Host && newest.Taken != 0 && !view.isDataAvailable(h) {
-				apart := timeFromMillis(newest.Taken).Sub(timeFromMillis(c.Source.Taken)).Abs().Round(time.Second)
-				out = append(out, fmt.Sprintf("%s of the same project waits for %s too, and its mirror is %s apart; to start both: ganglion move %s/ %s --from-mirror", other.copyKey(h), h.Host, apart, a.Set, c.Host))
+			if _, newest := view.newestMirror(other, h); h.Host == dataLocation.Host && newest.Taken != 0 && !view.isDataAvailable(h) {
+				apart := timeFromMillis(newest.Taken).Sub(timeFromMillis(recovery.Source.Taken)).Abs().Round(time.Second)
+				out = append(out, fmt.Sprintf("%s of the same project waits for %s too, and its mirror is %s apart; to start both: ganglion move %s/ %s --from-mirror", other.copyKey(h), h.Host, apart, a.Set, recovery.Host))
 			}
 		}
 	}

@@ -11,9 +11,9 @@ import (
 // is healthy.
 type replacementPlanner struct {
 	view      *meshView
-	gate      *failureGate
+	gate      *massFailureGate
 	scheduler *scheduler
-	draft     *draft
+	draft     *decisionBuilder
 }
 
 // plan lets healthy replacements take over, and drops those that fail or are obsolete.
@@ -24,17 +24,17 @@ func (p *replacementPlanner) plan(a *appPlan) {
 		}
 		old := a.replacedCopy(c)
 		switch {
-		case old == nil && canBecomeRegular(a, c):
-			p.makeRegular(a, c)
+		case old == nil && canFillInForMissingCopy(a, c):
+			p.promoteToPermanentCopy(a, c)
 		case old == nil || c.Stopped || !p.stillWanted(c, old):
-			p.draft.drop(a, c)
+			p.draft.removePlacement(a, c)
 		case c.host.Drain != topology.DrainNone, c.host.reporting && a.fit(c.host).refused != "", c.hasPortConflict():
-			p.draft.drop(a, c)
+			p.draft.removePlacement(a, c)
 		case !c.host.obs.Alive:
 			p.dropIfLost(a, c)
 		case c.isFailing():
 			p.draft.unfit = append(p.draft.unfit, topology.UnfitHost{App: a.Spec.Name, Host: c.Host})
-			p.draft.drop(a, c)
+			p.draft.removePlacement(a, c)
 		case p.mayTakeOver(a, c, old):
 			p.takeOver(a, c, old)
 		case c.ready && !c.healthy:
@@ -49,7 +49,7 @@ func (p *replacementPlanner) plan(a *appPlan) {
 // an eviction, a user's move or a cordon.
 func (p *replacementPlanner) stillWanted(c, old *copyPlan) bool {
 	if c.Relief.Balance {
-		return p.view.state.Rebalance().Moves > 0
+		return p.view.state.RebalanceSetting().Moves > 0
 	}
 	// Check the cordon that the host reports, even if the mesh now ignores cordons: the old copy may still be unusable.
 	return old.isAskedToLeave() || old.host.obs.Cordon != "" || old.host.obs.Unreachable
@@ -90,9 +90,9 @@ func (p *replacementPlanner) dropIfLost(a *appPlan, c *copyPlan) {
 	case !a.isHostLost(c.host):
 		p.draft.wakeAfter(a.timeUntilLost(c.host))
 	case p.gate.blocksMoves():
-		p.draft.recordBlockedByFailureGate(c.host, c)
+		p.draft.recordBlockedByMassFailure(c.host, c)
 	default:
-		p.draft.drop(a, c)
+		p.draft.removePlacement(a, c)
 	}
 }
 
@@ -116,15 +116,15 @@ func (p *replacementPlanner) mayTakeOver(a *appPlan, c, old *copyPlan) bool {
 	}) && (c.countsForMinReady() || p.view.minReadyRefusal(old) == "")
 }
 
-// canBecomeRegular reports whether a surge copy can be kept although the move that it was started for is obsolete. It can if
+// canFillInForMissingCopy reports whether a surge copy can be kept although the move that it was started for is obsolete. It can if
 // it is ready and the app is below its desired count.
-func canBecomeRegular(a *appPlan, c *copyPlan) bool {
-	return c.ready && c.host.Drain == topology.DrainNone && c.Version == a.Version && a.Stable == a.Version &&
+func canFillInForMissingCopy(a *appPlan, replacement *copyPlan) bool {
+	return replacement.ready && replacement.host.Drain == topology.DrainNone && replacement.Version == a.Version && a.Stable == a.Version &&
 		!a.Stopped && !a.halted && a.Surges() && !a.Spec.PerHost && len(a.copies) < a.want
 }
 
-// makeRegular turns a temporary replacement into a permanent copy that counts toward the app's desired count.
-func (p *replacementPlanner) makeRegular(a *appPlan, c *copyPlan) {
+// promoteToPermanentCopy turns a temporary replacement into a permanent copy that counts toward the app's desired count.
+func (p *replacementPlanner) promoteToPermanentCopy(a *appPlan, c *copyPlan) {
 	a.replacements = slices.DeleteFunc(a.replacements, func(x *copyPlan) bool { return x == c })
 	at, _ := findCopy(a.copies, c.N)
 	a.copies = slices.Insert(a.copies, at, c)
@@ -137,23 +137,23 @@ func (p *replacementPlanner) makeRegular(a *appPlan, c *copyPlan) {
 func (p *replacementPlanner) takeOver(a *appPlan, c, old *copyPlan) {
 	key := c.Key()
 	move := &topology.Move{Copy: old.Key(), From: old.Host, To: c.Host, Reason: c.Relief.Why, As: &key}
-	p.draft.drop(a, old)
-	p.makeRegular(a, c)
+	p.draft.removePlacement(a, old)
+	p.promoteToPermanentCopy(a, c)
 	p.draft.ops[len(p.draft.ops)-1].move = move
 }
 
-// start places a replacement copy on the target host. The new copy remembers hostsToAvoid, so that it is not moved to those
+// startReplacement places a replacement copy on the target host. The new copy remembers hostsToAvoid, so that it is not moved to those
 // hosts for a while.
-func (p *replacementPlanner) start(a *appPlan, n *placementNeed, to *hostPlan, r topology.Relief, avoid []string) {
-	next := n.placeOn(to, a.Version)
-	r.Why = topology.Clip(r.Why)
-	next.Surge, next.Relief, next.Tried = true, &r, avoid
-	p.draft.add(a, next)
+func (p *replacementPlanner) startReplacement(a *appPlan, n *placementRequest, target *hostPlan, replaces topology.Relief, hostsToAvoid []string) {
+	next := n.buildPlacement(target, a.Version)
+	replaces.Why = topology.Clip(replaces.Why)
+	next.Surge, next.Relief, next.Tried = true, &replaces, hostsToAvoid
+	p.draft.addPlacement(a, next)
 }
 
-// freeNumber returns the lowest copy number that is unused, even by a leftover process (an orphan). Taking the lowest keeps
+// findUnusedCopyNumber returns the lowest copy number that is unused, even by a leftover process (an orphan). Taking the lowest keeps
 // numbers from rising with every move.
-func (p *replacementPlanner) freeNumber(a *appPlan) (int, bool) {
+func (p *replacementPlanner) findUnusedCopyNumber(a *appPlan) (int, bool) {
 	for n := range intent.MaxCopies {
 		if _, stopped := slices.BinarySearch(a.StoppedCopies, n); !stopped && !a.hasCopyNumber(n) && len(p.view.orphans[topology.CopyKey{App: a.Spec.Name, N: n}]) == 0 {
 			return n, true
@@ -176,7 +176,7 @@ func (a *appPlan) excludedHosts() []string {
 // failed there or copies are being evicted from there.
 func (a *appPlan) hostsClosedToReplacements() []string {
 	var hosts []string
-	for _, u := range a.StillUnfit() {
+	for _, u := range a.HostsToAvoid() {
 		hosts = append(hosts, u.Host)
 	}
 	for _, c := range a.copies {
@@ -187,13 +187,13 @@ func (a *appPlan) hostsClosedToReplacements() []string {
 	return hosts
 }
 
-// needForReplacement returns the requirements of a new replacement, and false if no copy number is free.
-func (p *replacementPlanner) needForReplacement(a *appPlan) (*placementNeed, bool) {
-	number, ok := p.freeNumber(a)
+// newPlacementRequest returns the requirements of a new replacement, and false if no copy number is free.
+func (p *replacementPlanner) newPlacementRequest(a *appPlan) (*placementRequest, bool) {
+	number, ok := p.findUnusedCopyNumber(a)
 	if !ok {
 		return nil, false
 	}
-	n := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: number}, a.Version, nil)
+	n := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: number}, a.Version, nil)
 	n.avoidHosts = a.excludedHosts()
 	return n, true
 }

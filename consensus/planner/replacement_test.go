@@ -159,13 +159,13 @@ func TestReliefsThatFailAreNotTriedForEver(t *testing.T) {
 			}
 		}
 	}
-	if len(tried) != MaxTried || len(w.State.Rebalanced()) != MaxTried || len(w.State.PlacementsOf("web")) != 2 || len(w.App("web").Unfit) != MaxTried {
-		t.Errorf("tried on %v, spent %v, %+v", tried, w.State.Rebalanced(), w.App("web").Unfit)
+	if len(tried) != MaxTried || len(w.State.RebalanceMoveIndexes()) != MaxTried || len(w.State.PlacementsOf("web")) != 2 || len(w.App("web").Unfit) != MaxTried {
+		t.Errorf("tried on %v, spent %v, %+v", tried, w.State.RebalanceMoveIndexes(), w.App("web").Unfit)
 	}
 	again := NewApp("web", 2, func(a *intent.App) { a.Update.Parallel = 2 })
 	w.Put(again)
 	converge(w, obs)
-	if n := w.App("web").StillUnfit(); len(n) != 0 || len(w.State.PlacementsOn("h1")) != 1 {
+	if n := w.App("web").HostsToAvoid(); len(n) != 0 || len(w.State.PlacementsOn("h1")) != 1 {
 		t.Errorf("after an apply: %+v, %d copies left", n, len(w.State.PlacementsOn("h1")))
 	}
 }
@@ -176,23 +176,23 @@ func TestBudgetIsKeptByApply(t *testing.T) {
 	p := begin(t, w, obs)
 	another := p
 	another.N, another.Relief = p.N+5, &Relief{N: 1 - p.Relief.N, From: "h1", Why: "x", Balance: true}
-	w.Must(Command{Place: &Place{Remove: []CopyKey{p.Key()}}})
+	w.Must(Command{Place: &UpdatePlacements{Remove: []CopyKey{p.Key()}}})
 	w.Must(Command{Rebalance: &SetRebalance{}})
 	w.Must(Command{Rebalance: &SetRebalance{Rebalance: Rebalance{Moves: 1, Window: intent.Minute}}})
-	w.Refuse(RejectConflict, Command{Place: &Place{Put: []Placement{another}}})
-	if len(w.State.Rebalanced()) != 1 {
-		t.Errorf("spent: %v", w.State.Rebalanced())
+	w.Refuse(RejectConflict, Command{Place: &UpdatePlacements{Put: []Placement{another}}})
+	if len(w.State.RebalanceMoveIndexes()) != 1 {
+		t.Errorf("spent: %v", w.State.RebalanceMoveIndexes())
 	}
 	back, err := Read(bytes.NewReader(SnapshotOf(t, w.State)))
-	if err != nil || back.Rebalance() != w.State.Rebalance() || len(back.Rebalanced()) != 1 {
-		t.Errorf("a snapshot has %s, %v (%v)", back.Rebalance(), back.Rebalanced(), err)
+	if err != nil || back.RebalanceSetting() != w.State.RebalanceSetting() || len(back.RebalanceMoveIndexes()) != 1 {
+		t.Errorf("a snapshot has %s, %v (%v)", back.RebalanceSetting(), back.RebalanceMoveIndexes(), err)
 	}
-	w.Must(Command{Place: &Place{Put: []Placement{another}, Returned: w.State.Rebalanced()}})
+	w.Must(Command{Place: &UpdatePlacements{Put: []Placement{another}, Returned: w.State.RebalanceMoveIndexes()}})
 	w.Refuse(RejectInvalid, Command{Rebalance: &SetRebalance{Rebalance: Rebalance{Moves: -1, Window: intent.Minute}}})
 	w.Refuse(RejectInvalid, Command{Rebalance: &SetRebalance{Rebalance: Rebalance{Moves: 5}}})
 	own := another
 	own.Relief = &Relief{N: own.N}
-	w.Refuse(RejectInvalid, Command{Place: &Place{Put: []Placement{own}}})
+	w.Refuse(RejectInvalid, Command{Place: &UpdatePlacements{Put: []Placement{own}}})
 }
 
 // A plan lists the copies that would move, by their current names.

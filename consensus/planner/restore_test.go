@@ -45,7 +45,7 @@ func TestRestoreBringsBack(t *testing.T) {
 	converge(w, obs)
 	same := w.State.PlacementsOf("same")
 
-	c := saved.Restoration().Trimmed(w.State, obs)
+	c := saved.ToRestoreCommand().WithoutObsoletePlacements(w.State, obs)
 	if len(c.Placements) != 6 {
 		t.Fatalf("%d placements travel", len(c.Placements))
 	}
@@ -97,8 +97,8 @@ func TestRestoreKeepsWhatIsTaken(t *testing.T) {
 	saved := w.State
 	host := saved.PlacementsOf("gone")[0].Host
 	w.Must(Command{DeleteApp: &DeleteApp{Name: "gone"}})
-	w.Must(Command{Place: &Place{Put: []Placement{{App: "web", N: 0, Host: host, Version: w.App("web").Version, Ports: map[string]int{"x": 80}}}}})
-	c := saved.Restoration().Trimmed(w.State, obs)
+	w.Must(Command{Place: &UpdatePlacements{Put: []Placement{{App: "web", N: 0, Host: host, Version: w.App("web").Version, Ports: map[string]int{"x": 80}}}}})
+	c := saved.ToRestoreCommand().WithoutObsoletePlacements(w.State, obs)
 	w.Must(Command{Restore: &c})
 	if back := w.State.PlacementsOf("gone"); len(back) != 0 {
 		t.Errorf("its port is taken: %+v", back)
@@ -143,7 +143,7 @@ func TestRestoreDuringFaultsConverges(t *testing.T) {
 			s.tick()
 		}
 		s.say("restore")
-		c := saved.Restoration().Trimmed(s.State, s.observe())
+		c := saved.ToRestoreCommand().WithoutObsoletePlacements(s.State, s.observe())
 		s.Must(Command{Restore: &c})
 		for _, name := range simApps {
 			s.excused[name] = true // a halted rollout may be tried again
@@ -207,7 +207,7 @@ func TestRestoreWaitsOutLeases(t *testing.T) {
 	}
 	l.Must(Command{DeleteApp: &DeleteApp{Name: "db"}})
 	lose(l.obs, time.Minute, granted.Host)
-	c := saved.Restoration().Trimmed(l.State, l.obs)
+	c := saved.ToRestoreCommand().WithoutObsoletePlacements(l.State, l.obs)
 	l.Must(Command{Restore: &c})
 	if now := l.lease(); now != granted {
 		t.Fatalf("the restore made %+v of %+v", now, granted)
@@ -240,7 +240,7 @@ func TestRestoreRunsNothingTwice(t *testing.T) {
 	saved := w.State
 	w.Must(Command{DeleteApp: &DeleteApp{Name: "once"}})
 	converge(w, obs)
-	c := saved.Restoration().Trimmed(w.State, obs)
+	c := saved.ToRestoreCommand().WithoutObsoletePlacements(w.State, obs)
 	w.Must(Command{Restore: &c})
 	converge(w, obs)
 	if a := w.App("once"); a.Job.Active() || a.Job.Run.Outcome != RunDone {

@@ -15,22 +15,24 @@ import (
 func (a *appPlan) isChanging() bool { return a.Rollout.Outcome == "" }
 
 // isTestingNewVersion reports whether a rollout is testing a new version, and has not been halted.
-func (a *appPlan) isTestingNewVersion() bool { return a.isChanging() && !a.halted && a.OnTrial() }
+func (a *appPlan) isTestingNewVersion() bool {
+	return a.isChanging() && !a.halted && a.NewVersionNotYetStable()
+}
 
 // isRollingBack reports whether the app is returning to the version that was stable before.
 func (a *appPlan) isRollingBack() bool {
 	return a.isChanging() && a.Rollout.Back && a.Stable == a.Version
 }
 
-// inBlueGreenTrial reports whether a blue-green update is testing the new version in a second set of copies. The first
+// isAwaitingBlueGreenCutover reports whether a blue-green update is testing the new version in a second set of copies. The first
 // set then stays unchanged.
-func (a *appPlan) inBlueGreenTrial() bool { return a.isTestingNewVersion() && a.BlueGreen() }
+func (a *appPlan) isAwaitingBlueGreenCutover() bool { return a.isTestingNewVersion() && a.BlueGreen() }
 
 // rolloutPlanner takes a rollout through its phases and handles its failure.
 type rolloutPlanner struct {
 	view      *meshView
 	scheduler *scheduler
-	draft     *draft
+	draft     *decisionBuilder
 	surge     *surgePlanner
 	moves     *movePlanner
 }
@@ -100,7 +102,7 @@ func (p *rolloutPlanner) checkForFailure(a *appPlan) {
 	}
 
 	unseen := slices.ContainsFunc(a.allCopies(), func(c *copyPlan) bool {
-		return c.Version == a.Version && (!c.reportCurrent || !c.host.reporting || !c.host.obs.Alive) && !c.wasProvedHealthy()
+		return c.Version == a.Version && (!c.reportCurrent || !c.host.reporting || !c.host.obs.Alive) && !c.stayedReadyLongEnough()
 	})
 	if !failing && !unseen && a.Rollout.Reason != "" && a.Rollout.Phase != topology.PhaseSmoke && a.Rollout.Waits == 0 {
 		r := a.Rollout
@@ -114,7 +116,7 @@ func (p *rolloutPlanner) checkForFailure(a *appPlan) {
 // failed smoke check, which can fail even when all copies are healthy.
 func (p *rolloutPlanner) resumeIfHealthy(a *appPlan) {
 	r := a.Rollout
-	if r.Outcome != topology.OutcomeHeld || r.Phase == topology.PhaseSmoke || r.Failed != "" || a.Stopped || a.OnTrial() {
+	if r.Outcome != topology.OutcomeHeld || r.Phase == topology.PhaseSmoke || r.Failed != "" || a.Stopped || a.NewVersionNotYetStable() {
 		return
 	}
 	healthy := slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return c.healthy })
@@ -143,7 +145,7 @@ func (a *appPlan) failureReason(c *copyPlan) string {
 			why = c.obs.Why + "; " + why
 		}
 	}
-	return topology.CopyReason(c.Key().String(), c.Host, cmp.Or(why, "its host does not say why"))
+	return topology.FormatCopyProblem(c.Key().String(), c.Host, cmp.Or(why, "its host does not say why"))
 }
 
 // deadlineSettingName returns the name of the setting with which a user raises the app's update deadline.
@@ -162,20 +164,20 @@ func (p *rolloutPlanner) fail(a *appPlan, reason string) {
 		r.Reason = topology.Clip(reason)
 	}
 
-	on := a.Spec.Update.OnFailure
-	if a.OnTrial() && on != intent.OnFailureHold && on != intent.OnFailureForward {
+	onFailure := a.Spec.Update.OnFailure
+	if a.NewVersionNotYetStable() && onFailure != intent.OnFailureHold && onFailure != intent.OnFailureForward {
 		if why := p.view.rollbackRefusal(a); why != "" {
-			on, r.Reason = intent.OnFailureHold, topology.Clip(r.Reason)+topology.Clip("; cannot "+why)
+			onFailure, r.Reason = intent.OnFailureHold, topology.Clip(r.Reason)+topology.Clip("; cannot "+why)
 		}
 	}
 
 	switch {
-	case on == intent.OnFailureForward:
+	case onFailure == intent.OnFailureForward:
 		if r != a.Rollout {
 			p.draft.setRollout(a, topology.SetRollout{Rollout: r})
 		}
 		return
-	case a.OnTrial() && on != intent.OnFailureHold:
+	case a.NewVersionNotYetStable() && onFailure != intent.OnFailureHold:
 		r.Reason = topology.Clip(r.Reason) + filesLeftByRollbackText(a.App)
 		p.draft.setRollout(a, topology.SetRollout{Rollout: r, Revert: true})
 	default:
@@ -196,7 +198,7 @@ func (p *rolloutPlanner) advance(a *appPlan) {
 
 	switch a.Rollout.Phase {
 	case topology.PhaseCanary:
-		if a.canariesProved() {
+		if a.canariesHealthy() {
 			p.setPhase(a, topology.PhaseRolling)
 		}
 	case topology.PhaseBeside:
@@ -231,9 +233,9 @@ func (p *rolloutPlanner) continueAfterAllHealthy(a *appPlan) {
 		return
 	}
 	switch {
-	case !a.inBlueGreenTrial():
+	case !a.isAwaitingBlueGreenCutover():
 		p.end(a)
-	case a.LimitsErrors():
+	case a.HasErrorRateLimit():
 		p.setPhase(a, topology.PhaseServing)
 	default:
 		p.switchBlueGreenSets(a)
@@ -253,7 +255,7 @@ func (p *rolloutPlanner) switchBlueGreenSets(a *appPlan) {
 func (p *rolloutPlanner) end(a *appPlan) {
 	if len(a.surge) > 0 {
 		for _, c := range slices.Clone(a.surge) {
-			p.draft.drop(a, c)
+			p.draft.removePlacement(a, c)
 		}
 		return
 	}
@@ -265,8 +267,8 @@ func (p *rolloutPlanner) end(a *appPlan) {
 	p.draft.setRollout(a, topology.SetRollout{Rollout: r})
 }
 
-// canariesProved reports whether enough canaries have the version and are healthy.
-func (a *appPlan) canariesProved() bool {
+// canariesHealthy reports whether enough canaries have the version and are healthy.
+func (a *appPlan) canariesHealthy() bool {
 	proved := 0
 	for _, c := range a.allCopies() {
 		switch {
@@ -307,7 +309,7 @@ func (a *appPlan) greenSetHealthy() bool {
 // allCopiesUpdatedAndHealthy reports whether every copy has the current version and is healthy. Dead hosts do
 // not block a per-host app, but at least one copy must have proved the version.
 func (a *appPlan) allCopiesUpdatedAndHealthy() bool {
-	if t := a.countDisruptions(); t.unhealthy > 0 || t.leaving > 0 || t.exposed > 0 {
+	if t := a.countDisruptions(); t.unhealthy > 0 || t.leaving > 0 || t.tryingNewVersion > 0 {
 		return false
 	}
 	if !a.Spec.PerHost && len(a.copies) > a.want { // update.min_ready keeps a surplus copy running

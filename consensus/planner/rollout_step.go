@@ -11,7 +11,7 @@ import (
 func (p *rolloutPlanner) step(a *appPlan) {
 	t := a.countDisruptions()
 	p.moves.startMoves(a, &t)
-	if !a.mayContinueChange() || a.halted || a.Stopped || a.inBlueGreenTrial() {
+	if !a.mayContinueRollout() || a.halted || a.Stopped || a.isAwaitingBlueGreenCutover() {
 		return
 	}
 
@@ -25,9 +25,9 @@ func (p *rolloutPlanner) step(a *appPlan) {
 	}
 
 	// Copies that a user has stopped are updated last, once all others are healthy at the new version.
-	if t.exposed == 0 && t.unhealthy == 0 && t.outdated == 0 {
+	if t.tryingNewVersion == 0 && t.unhealthy == 0 && t.outdated == 0 {
 		for _, c := range a.copies {
-			if !c.isStoppedByUser() || !c.canChange() || p.draft.isFull() {
+			if !c.isStoppedByUser() || !c.canChange() || p.draft.reachedChangeLimit() {
 				continue
 			}
 			if c.fitsInPlace(a.Version) {
@@ -77,8 +77,8 @@ func (c *copyPlan) canChange() bool {
 // else by a move.
 func (p *rolloutPlanner) changeCopy(a *appPlan, c *copyPlan, t *disruptionTally) {
 	versionChanges := c.Version != a.Version
-	if versionChanges && t.exposed >= a.maxCopiesOnUnprovedVersion() && len(a.lostOnTrial) > 1 {
-		a.capacityWaitReason = "hosts " + strings.Join(a.lostOnTrial, ", ") + " were lost with it before it had proved itself there"
+	if versionChanges && t.tryingNewVersion >= a.rolloutBatchSize() && len(a.hostsLostDuringRollout) > 1 {
+		a.capacityWaitReason = "hosts " + strings.Join(a.hostsLostDuringRollout, ", ") + " were lost with it before it had proved itself there"
 		p.draft.recordUnplaced(c.Key(), "not changed to version "+a.Version+": "+a.capacityWaitReason)
 		return
 	}
@@ -90,26 +90,26 @@ func (p *rolloutPlanner) changeCopy(a *appPlan, c *copyPlan, t *disruptionTally)
 		}
 		return
 	}
-	if c.mustWaitForSecondaries((*copyPlan).isOutdated) {
+	if c.mustDelayStoppingPrimary((*copyPlan).isOutdated) {
 		return
 	}
 
 	// Reverting a broken copy to the stable version ignores the limit on concurrent updates. Other copies may be unhealthy
 	// only because this one is broken, so waiting for them could deadlock.
 	repairs := c.changePriority() == priorityBroken && a.Version == a.Stable
-	if !repairs && (t.changedUnhealthy >= a.parallel || versionChanges && t.exposed >= a.maxCopiesOnUnprovedVersion()) || p.draft.isFull() || c.ready && !a.mayStopReadyCopy(t) {
+	if !repairs && (t.changedUnhealthy >= a.parallel || versionChanges && t.tryingNewVersion >= a.rolloutBatchSize()) || p.draft.reachedChangeLimit() || c.ready && !a.mayStopReadyCopy(t) {
 		return
 	}
 
-	settled := c.healthy
-	if c.hasPeerNumberBeyondCount() {
-		p.draft.drop(a, c) // placeMissing adds a copy with a free number
+	wasHealthy := c.healthy
+	if c.isPeerIndexOutOfRange() {
+		p.draft.removePlacement(a, c) // placeMissing adds a copy with a free number
 	} else if c.fitsInPlace(a.Version) {
 		p.draft.restartInPlace(a, c, a.Version)
 	} else if p.surge.switchToInPlace(a, c.host) {
 		return
 	} else if a.Spec.PerHost || !p.moves.stopForMove(a, c, cannotTakeVersionReason(a, c), a.Version) {
-		n := a.placementNeedFor(c.Key(), a.Version, c.Ports)
+		n := a.placementRequestFor(c.Key(), a.Version, c.Ports)
 		p.draft.recordNoCapacity(a, n, "cannot be changed to version "+a.Version+" on "+c.Host+": "+currentHostRefusal(a, c, n)+"; no other host will do: "+p.scheduler.whyOtherHostsRefuse(n, c.host))
 		return
 	} else {
@@ -117,10 +117,10 @@ func (p *rolloutPlanner) changeCopy(a *appPlan, c *copyPlan, t *disruptionTally)
 	}
 
 	t.changedUnhealthy++
-	if versionChanges || settled {
-		t.exposed++
+	if versionChanges || wasHealthy {
+		t.tryingNewVersion++
 	}
-	if settled {
+	if wasHealthy {
 		t.unhealthy++
 	}
 }

@@ -36,7 +36,7 @@ func (p *rolloutPlanner) awaitCapacity(a *appPlan) {
 		p.draft.setRollout(a, topology.SetRollout{Rollout: r, Wait: true})
 	case waited < timeout:
 		p.draft.wakeAfter(timeout - waited)
-	case len(a.lostOnTrial) > 1:
+	case len(a.hostsLostDuringRollout) > 1:
 		p.fail(a, a.capacityWaitReason)
 	default:
 		p.fail(a, fmt.Sprintf("it found no room within %s: %s", timeout, a.capacityWaitReason))
@@ -44,7 +44,7 @@ func (p *rolloutPlanner) awaitCapacity(a *appPlan) {
 }
 
 // neverFits reports whether no live host would take a copy, even after all pending stops.
-func (v *meshView) neverFits(n *placementNeed) bool {
+func (v *meshView) neverFits(n *placementRequest) bool {
 	for _, a := range v.apps {
 		if a != n.app && a.isChanging() {
 			return false // the other app may free the needed resources
@@ -57,7 +57,7 @@ func (v *meshView) neverFits(n *placementNeed) bool {
 
 // couldEverFitOn reports whether a host is large enough for a copy, and none of the copy's static
 // ports is permanently taken there.
-func (v *meshView) couldEverFitOn(h *hostPlan, n *placementNeed) bool {
+func (v *meshView) couldEverFitOn(h *hostPlan, n *placementRequest) bool {
 	res := n.spec.Resources
 	if imageRefusal(n.spec.Run, h.obs) != "" || !h.canProvideNetwork(n) || n.spec.Run.User != "" && !h.obs.CanUser || res.CPU > h.obs.CPU+cpuTolerance || int64(res.Memory) > h.obs.Memory {
 		return false

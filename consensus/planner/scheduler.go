@@ -20,21 +20,21 @@ type score struct {
 	name                string
 }
 
-func (x score) compare(y score) int {
+func (s score) compare(y score) int {
 	return cmp.Or(
-		cmp.Compare(x.quorumRisk, y.quorumRisk), cmp.Compare(x.leaseExpired, y.leaseExpired), cmp.Compare(x.spread, y.spread), cmp.Compare(x.emptyMounts, y.emptyMounts), cmp.Compare(x.copiesHere, y.copiesHere),
-		cmp.Compare(x.newHere, y.newHere), cmp.Compare(x.separatedNeighbours, y.separatedNeighbours), cmp.Compare(x.load, y.load), cmp.Compare(x.name, y.name),
+		cmp.Compare(s.quorumRisk, y.quorumRisk), cmp.Compare(s.leaseExpired, y.leaseExpired), cmp.Compare(s.spread, y.spread), cmp.Compare(s.emptyMounts, y.emptyMounts), cmp.Compare(s.copiesHere, y.copiesHere),
+		cmp.Compare(s.newHere, y.newHere), cmp.Compare(s.separatedNeighbours, y.separatedNeighbours), cmp.Compare(s.load, y.load), cmp.Compare(s.name, y.name),
 	)
 }
 
 // scheduler chooses a host for a copy, or explains why there is none. It changes no placement.
 type scheduler struct {
 	view *meshView
-	gate *failureGate
+	gate *massFailureGate
 }
 
 // choose returns the best host for a copy, or nil.
-func (sc *scheduler) choose(n *placementNeed) *hostPlan {
+func (sc *scheduler) choose(n *placementRequest) *hostPlan {
 	if n.ranking.isValidFor(sc.view, n) {
 		return sc.view.byName[n.ranking.best()]
 	}
@@ -62,20 +62,20 @@ func (sc *scheduler) choose(n *placementNeed) *hostPlan {
 	return best
 }
 
-func (a *appPlan) score(n *placementNeed, h *hostPlan) score {
+func (a *appPlan) score(n *placementRequest, h *hostPlan) score {
 	s := a.localScore(n, h)
 	s.spread = a.copiesInSpreadDomainOf(h)
 	return s
 }
 
 // localScore returns the part of a host's score that does not depend on other hosts.
-func (a *appPlan) localScore(n *placementNeed, h *hostPlan) score {
+func (a *appPlan) localScore(n *placementRequest, h *hostPlan) score {
 	s := score{
 		copiesHere: float64(h.copiesByApp[a.Spec.Name]) - a.fit(h).prefer,
 		load:       h.load(), name: h.Name, newHere: 1, quorumRisk: countIf(a.risksQuorumOn(n.key.N, h)),
 	}
 	switch {
-	case n.group.isPinned(), n.home != nil: // the copy is bound to one host, so preferences do not matter
+	case n.group.isPinned(), n.dataLocation != nil: // the copy is bound to one host, so preferences do not matter
 	case n.group != nil:
 		g := n.group.score(h)
 		s.emptyMounts, s.copiesHere, s.separatedNeighbours = g.emptyMounts, g.copiesHere, g.separatedNeighbours
@@ -104,7 +104,7 @@ func (a *appPlan) copiesInSpreadDomainOf(h *hostPlan) int {
 	return a.copiesBySpreadDomain()[h.obs.Labels[a.Spec.Place.Spread]]
 }
 
-// copiesBySpreadDomain counts the copies under each value of the spread label. draft.put and draft.drop
+// copiesBySpreadDomain counts the copies under each value of the spread label. draft.updatePlacement and draft.removePlacement
 // reset the cached result.
 func (a *appPlan) copiesBySpreadDomain() map[string]int {
 	if a.spreadCache == nil {
@@ -131,7 +131,7 @@ func (h *hostPlan) load() float64 {
 
 // canAssignPorts reports whether assignPorts would succeed. It first tries a cheap count of free ports, because it is
 // called for every host.
-func (h *hostPlan) canAssignPorts(n *placementNeed) bool {
+func (h *hostPlan) canAssignPorts(n *placementRequest) bool {
 	if len(n.ports) == 0 {
 		return true
 	}
@@ -151,7 +151,7 @@ func (h *hostPlan) canAssignPorts(n *placementNeed) bool {
 // assignPorts chooses the ports of a copy. Static ports are as declared. A dynamic port is kept if
 // it is free; otherwise the search of the host's range starts at a hash of the copy's name, so
 // that a released port is rarely reused at once.
-func (h *hostPlan) assignPorts(n *placementNeed) (map[string]int, bool) {
+func (h *hostPlan) assignPorts(n *placementRequest) (map[string]int, bool) {
 	if len(n.ports) == 0 {
 		return nil, true
 	}
@@ -218,11 +218,11 @@ func containsPort(ports map[string]int, port int) bool {
 
 func (h *hostPlan) portTaken(port int) bool { return slices.Contains(h.obs.Ports, port) }
 
-// placeOn returns the placement of a copy on a host that accepts it.
-func (n *placementNeed) placeOn(h *hostPlan, version string) topology.Placement {
-	ports, _ := h.assignPorts(n)
-	if !n.spec.Run.HostNetwork() {
-		ports = topology.OwnPorts(n.spec)
+// buildPlacement returns the placement of a copy on a host that accepts it.
+func (r *placementRequest) buildPlacement(h *hostPlan, version string) topology.Placement {
+	ports, _ := h.assignPorts(r)
+	if !r.spec.Run.HostNetwork() {
+		ports = topology.PortsInsideNetNamespace(r.spec)
 	}
-	return topology.Placement{App: n.key.App, N: n.key.N, Host: h.Name, Version: version, Ports: ports, Tried: n.avoidHosts}
+	return topology.Placement{App: r.key.App, N: r.key.N, Host: h.Name, Version: version, Ports: ports, Tried: r.avoidHosts}
 }

@@ -33,7 +33,7 @@ func (b *balanceWatch) wellFor(s *sim, host string, o HostObs) time.Duration {
 
 func (b *balanceWatch) ages(s *sim) map[uint64]time.Duration {
 	out := map[uint64]time.Duration{}
-	for _, index := range s.State.Rebalanced() {
+	for _, index := range s.State.RebalanceMoveIndexes() {
 		if _, ok := b.seen[index]; !ok {
 			b.seen[index] = s.now
 		}
@@ -43,8 +43,8 @@ func (b *balanceWatch) ages(s *sim) map[uint64]time.Duration {
 }
 
 // check verifies every replacement that starts or takes over.
-func (b *balanceWatch) check(s *sim, c *Place, obs Observations, gate bool) {
-	set := s.State.Rebalance()
+func (b *balanceWatch) check(s *sim, c *UpdatePlacements, obs Observations, gate bool) {
+	set := s.State.RebalanceSetting()
 	for _, p := range c.Put {
 		old, had := s.State.Placement(p.Key())
 		switch {

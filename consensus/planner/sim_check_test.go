@@ -83,7 +83,7 @@ func (s *sim) checkFlip(a App, obs Observations) {
 // checkUpdates: deliberate stops keep the disruption budget (S5), as far as the leader can
 // know. Replacements are not counted. They are surge until they take over, one ready copy for
 // another, or until a higher count includes them.
-func (s *sim) checkUpdates(c *Place, obs Observations) {
+func (s *sim) checkUpdates(c *UpdatePlacements, obs Observations) {
 	serves := func(p Placement) bool {
 		h := obs.Hosts[p.Host]
 		o := h.Copies[p.Key()]
@@ -101,23 +101,23 @@ func (s *sim) checkUpdates(c *Place, obs Observations) {
 			}
 		}
 	}
-	over, gained, stopped := map[CopyKey]bool{}, map[string]int{}, map[*Group]bool{}
+	over, gained, stopped := map[CopyKey]bool{}, map[string]int{}, map[*ColocationGroup]bool{}
 	for _, p := range c.Put {
 		old, ok := s.State.Placement(p.Key())
-		if ok && old.Relief != nil && p.Relief == nil && old.RunsAs(p) && !slices.Contains(c.Remove, p.Key()) {
+		if ok && old.Relief != nil && p.Relief == nil && old.SameHostVersionAndPorts(p) && !slices.Contains(c.Remove, p.Key()) {
 			over[CopyKey{App: p.App, N: old.Relief.N}] = true
 			gained[p.App]++
 		}
 	}
 	for _, p := range c.Put {
-		if old, ok := s.State.Placement(p.Key()); ok && old.Surge && !p.Surge && old.RunsAs(p) {
+		if old, ok := s.State.Placement(p.Key()); ok && old.Surge && !p.Surge && old.SameHostVersionAndPorts(p) {
 			continue // it continues unchanged; the replaced copy is removed
 		}
 		if x, ok := s.State.Transfer(p.Key()); ok && !x.Paced && strings.HasPrefix(p.Leaving, "a user moves it") {
 			continue // a user's request named this copy
 		}
 		if stopsGroup(s.State, p) {
-			stopped[s.State.Group(p.App)] = true
+			stopped[s.State.ColocationGroup(p.App)] = true
 		}
 		take(p.Key())
 	}
@@ -143,7 +143,7 @@ func (s *sim) checkUpdates(c *Place, obs Observations) {
 		if !a.Spec.PerHost && asked > a.Spec.Copies() {
 			continue // a user wanted fewer
 		}
-		if stopped[s.State.Group(name)] {
+		if stopped[s.State.ColocationGroup(name)] {
 			continue // a group stops as a whole
 		}
 		if parallel := max(1, a.Spec.Update.Parallel); ready-n < want-parallel && ready-n < want-parallel-s.placeless(a, obs) {
@@ -156,7 +156,7 @@ func (s *sim) checkUpdates(c *Place, obs Observations) {
 // waits for them.
 func (s *sim) placeless(a App, obs Observations) (n int) {
 	fits := func(key CopyKey) bool {
-		return slices.ContainsFunc(Explain(s.State, obs, key), func(v Verdict) bool { return v.Fits })
+		return slices.ContainsFunc(Explain(s.State, obs, key), func(v HostFitResult) bool { return v.Fits })
 	}
 	asked, free := 0, CopyKey{App: a.Spec.Name, N: 0}
 	for _, p := range s.State.PlacementsOf(a.Spec.Name) {
@@ -208,10 +208,10 @@ func (s *sim) exposedTo(version string, has map[CopyKey]bool, hosts map[CopyKey]
 }
 
 // checkBadVersions: a failing version reaches only a few copies (contained rollout, S6).
-func (s *sim) checkBadVersions(c *Place) {
+func (s *sim) checkBadVersions(c *UpdatePlacements) {
 	for _, name := range simApps {
 		a, ok := s.State.App(name)
-		if !ok || !a.OnTrial() || s.excused[name] || len(a.StoppedCopies) > 0 {
+		if !ok || !a.NewVersionNotYetStable() || s.excused[name] || len(a.StoppedCopies) > 0 {
 			continue
 		}
 		has, on := map[CopyKey]bool{}, map[CopyKey]string{}
@@ -254,7 +254,7 @@ func (s *sim) checkBadVersions(c *Place) {
 
 // checkStops: a drain stops no copy that another host takes, or whose place is held by
 // the gate or a freeze.
-func (s *sim) checkStops(c *Place, obs Observations) {
+func (s *sim) checkStops(c *UpdatePlacements, obs Observations) {
 	goes := map[string]bool{} // apps of which other copies change hosts as well: they may take the room
 	for _, p := range c.Put {
 		goes[p.App] = true
@@ -283,7 +283,7 @@ func (s *sim) checkStops(c *Place, obs Observations) {
 
 // checkLeaving: while the failure gate (S9) is closed or the app is frozen, copies stop only
 // at a user's request.
-func (s *sim) checkLeaving(c *Place, shut bool) {
+func (s *sim) checkLeaving(c *UpdatePlacements, shut bool) {
 	for _, p := range c.Put {
 		old, ok := s.State.Placement(p.Key())
 		byItself := strings.Contains(p.Leaving, "keeps failing") || strings.HasPrefix(p.Leaving, "evicted by")
@@ -321,7 +321,7 @@ func (s *sim) checkMove(m Move, obs Observations) {
 	a := s.App(m.Copy.App)
 	refused := len(a.Spec.Place.Require) > 0 && from.Labels["zone"] == "c" ||
 		strings.Contains(m.Reason, "place.hosts") || strings.Contains(m.Reason, "avoids")
-	if g := s.State.Group(m.Copy.App); g != nil {
+	if g := s.State.ColocationGroup(m.Copy.App); g != nil {
 		refused = refused || strings.Contains(m.Reason, "group") || strings.Contains(m.Reason, "does not satisfy")
 	}
 	if host.Drain == DrainNone && !refused && !strings.Contains(m.Reason, "cannot take version") && !strings.Contains(m.Reason, "keeps failing") && !strings.HasPrefix(m.Reason, "evicted by") {
@@ -431,7 +431,7 @@ func (s *sim) heal() {
 		}) || strings.Contains(st.Why, "host will do") || strings.Contains(st.Why, "the second set waits for it") {
 			continue // the app requests more than the mesh has, and its status shows that
 		}
-		if a.Spec.Run.Env["GOES"] == "dies" && !a.OnTrial() {
+		if a.Spec.Run.Env["GOES"] == "dies" && !a.NewVersionNotYetStable() {
 			continue // never converges: on a real host the restart limit ends it
 		}
 		switch {

@@ -201,7 +201,7 @@ func (tr *trial) checkAfterFailure(a intent.App, before *State, obs Observations
 // recovers.
 func (tr *trial) checkLapses(a intent.App, before *State) {
 	app, _ := before.App("web")
-	if !app.OnTrial() || app.Version != a.Version() || app.Rollout.Outcome != "" || a.Update.OnFailure == intent.OnFailureForward || tr.now-tr.office < 3 {
+	if !app.NewVersionNotYetStable() || app.Version != a.Version() || app.Rollout.Outcome != "" || a.Update.OnFailure == intent.OnFailureForward || tr.now-tr.office < 3 {
 		return
 	}
 	for _, p := range before.PlacementsOf("web") {
@@ -224,7 +224,7 @@ func (tr *trial) checkLapses(a intent.App, before *State) {
 // know, a version reaches no other copy.
 func (tr *trial) checkCanary(a intent.App) {
 	app := tr.App("web")
-	if a.Update.Canary == 0 || a.Update.Strategy != intent.StrategyRolling || !app.OnTrial() || app.Version != a.Version() {
+	if a.Update.Canary == 0 || a.Update.Strategy != intent.StrategyRolling || !app.NewVersionNotYetStable() || app.Version != a.Version() {
 		return
 	}
 	all := tr.State.PlacementsOf("web")
@@ -288,7 +288,7 @@ func (tr *trial) judge(a intent.App, goes, smoke string, first bool) {
 	case !fit && outcome == string(OutcomeRolledBack) && now.Version == a.Version():
 		tr.mistake("it was rolled back and is still version %s", now.Version)
 	}
-	if gone, _ := now.GivenUp(); outcome == string(OutcomeRolledBack) && (gone == "" || gone == now.Version) {
+	if gone, _ := now.RolledBackVersion(); outcome == string(OutcomeRolledBack) && (gone == "" || gone == now.Version) {
 		tr.mistake("a rollback would undo version %s, which is good: %+v", now.Version, now.History)
 	}
 	if dies := goes == "late" || goes == "dies"; tr.calm && tr.roomy && !dies && tr.least < a.Copies() {

@@ -263,7 +263,7 @@ func (s *sim) observe() Observations {
 	}
 	obs.Moved = s.balance.ages(s)
 	obs.Waited = map[uint64]time.Duration{}
-	for _, index := range s.State.Waits() {
+	for _, index := range s.State.CapacityWaitStartIndexes() {
 		if _, ok := s.waits[index]; !ok {
 			if s.waits == nil {
 				s.waits = map[uint64]int{}

@@ -11,7 +11,7 @@ import (
 // lost, it picks another.
 func (p *rolloutPlanner) runSmokeChecks(a *appPlan) {
 	set := a.copies
-	if a.inBlueGreenTrial() {
+	if a.isAwaitingBlueGreenCutover() {
 		set = a.surge
 	}
 
@@ -24,7 +24,7 @@ func (p *rolloutPlanner) runSmokeChecks(a *appPlan) {
 		switch {
 		case c.obs.SmokeEnd == topology.SmokeFailed:
 			p.fail(a, "the smoke check failed, run beside "+c.Key().String()+" on "+c.Host+": "+c.smokeFailure())
-		case c.obs.SmokeEnd == topology.SmokePassed && (a.inBlueGreenTrial() && a.greenSetHealthy() || !a.inBlueGreenTrial() && a.allCopiesUpdatedAndHealthy()):
+		case c.obs.SmokeEnd == topology.SmokePassed && (a.isAwaitingBlueGreenCutover() && a.greenSetHealthy() || !a.isAwaitingBlueGreenCutover() && a.allCopiesUpdatedAndHealthy()):
 			p.continueAfterAllHealthy(a)
 		}
 		return

@@ -23,7 +23,7 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 
 	// Deciding has modified the planner's view of the mesh, so build the statuses from a fresh view.
 	view := newMeshView(s, obs)
-	sc := &scheduler{view, newFailureGate(view)}
+	sc := &scheduler{view, newMassFailureGate(view)}
 	sb := statusBuilder{view, sc}
 	sc.markCopiesWithNoHost()
 	sb.markCopiesUnableToLeave(decision)
@@ -52,8 +52,8 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 		a.addMigrationHint(st)
 		decided.view.apps[i].addMinReadyToStatus(st)
 		view.listAppsNotRolledBack(a, st)
-		st.OneHost, st.Group = view.hostWithAllCopies(a), groups[s.Group(st.App)]
-		st.Service, st.Notes = s.ServiceStatus(a.Spec), topology.Dangling(s, a.Spec)
+		st.OneHost, st.Group = view.hostWithAllCopies(a), groups[s.ColocationGroup(st.App)]
+		st.Service, st.Notes = s.ServiceStatus(a.Spec), topology.MissingDependencyWarnings(s, a.Spec)
 		st.Needs, st.Routes = slices.Clone(a.Spec.After), topology.RouteStatuses(s, a.Spec)
 		for _, ref := range a.Spec.References() {
 			if ref.App != st.App && !slices.Contains(st.Needs, ref.App) {
@@ -71,7 +71,7 @@ type statusBuilder struct {
 	scheduler *scheduler
 }
 
-func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, held string) topology.AppStatus {
+func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, failoverBlockedReason string) topology.AppStatus {
 	st := topology.AppStatus{App: a.Spec.Name, Kind: a.Spec.Kind(), Version: a.Version, Want: a.want, Copies: []topology.CopyStatus{}, Rollout: a.Rollout}
 	st.Peers, st.Quorum = a.Spec.HasPeers(), sb.quorumStatus(a)
 
@@ -81,8 +81,8 @@ func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, held st
 	}
 	for _, c := range a.allCopies() {
 		cs := a.copyStatus(c, why[c.N])
-		if cs.Why == "" && held != "" && !c.host.obs.Alive {
-			cs.Why = held
+		if cs.Why == "" && failoverBlockedReason != "" && !c.host.obs.Alive {
+			cs.Why = failoverBlockedReason
 		}
 		if a.addLeaseToStatus(&cs); cs.Ready && cs.Role != topology.RoleStandby {
 			st.Ready++
@@ -109,14 +109,14 @@ func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, held st
 		}
 		cs := topology.CopyStatus{
 			ID: key.String(), Version: a.Version, State: topology.CopyPending,
-			Ports: map[string]int{}, Why: cmp.Or(why[key.N], cmp.Or(held, "waiting to be placed")), NoPlace: a.unplaceableWhy,
+			Ports: map[string]int{}, Why: cmp.Or(why[key.N], cmp.Or(failoverBlockedReason, "waiting to be placed")), NoPlace: a.unplaceableWhy,
 		}
 		if a.unplaceable > 0 && a.KeepsData() || slices.Contains(stranded, key) {
 			cs.NoPlace = sb.scheduler.unplacedReason(a, key.N)
 		}
 		if cs.NoPlace != "" {
 			cs.HadPlace = a.Placed >= a.want && !a.Spec.PerHost
-			cs.WaitsFor = sb.scheduler.suitableUnavailableHost(a.placementNeedFor(key, a.provedVersion(), nil))
+			cs.WaitsFor = sb.scheduler.suitableUnavailableHost(a.placementRequestFor(key, a.stableOrCurrentVersion(), nil))
 		}
 		a.addLeaseToStatus(&cs)
 		st.Copies = append(st.Copies, cs)
@@ -128,7 +128,7 @@ func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, held st
 	st.State, st.Why = appState(a, st)
 	a.markFrozen(&st)
 	for _, u := range reasons {
-		if st.State == topology.AppRolling && a.inBlueGreenTrial() && !a.hasCopyNumber(u.Copy.N) {
+		if st.State == topology.AppRolling && a.isAwaitingBlueGreenCutover() && !a.hasCopyNumber(u.Copy.N) {
 			st.Why += "; " + u.Copy.String() + ": " + u.Reason
 			break
 		}
@@ -168,7 +168,7 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 	case c.Relief != nil:
 		cs.Role = topology.RoleSurge
 		cs.Why = cmp.Or(cs.Why, fmt.Sprintf("takes over from %s/%d on %s once it is well: %s", c.App, c.Relief.N, c.Relief.From, c.Relief.Why))
-	case a.Standby(c.Placement):
+	case a.IsIdleBlueGreenCopy(c.Placement):
 		cs.Role = topology.RoleStandby
 	case c.Surge:
 		cs.Role = topology.RoleSurge
@@ -180,7 +180,7 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 	if c.reported {
 		o := c.obs
 		cs.State, cs.Restarts, cs.Since, cs.Crashes = o.State, o.Restarts, o.Since, o.Crashes
-		if c.host.obs.Reports() { // show no pid from a stale report, because that process may have ended
+		if c.host.obs.HasRecentReport() { // show no pid from a stale report, because that process may have ended
 			cs.Pid = o.Pid
 		}
 		cs.OutOfMemory, cs.MemoryLimit = o.OutOfMemory, o.MemoryLimit
@@ -192,7 +192,7 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 		if cs.Ready && c.host.obs.Alive {
 			cs.Selected = o.Selected.Ports()
 		}
-		if cs.Why = cmp.Or(cs.Why, o.Why); o.Why != "" && why != "" && (c.GivenUp() || a.failingCopyMoveReason(c) != "") {
+		if cs.Why = cmp.Or(cs.Why, o.Why); o.Why != "" && why != "" && (c.IsLeavingAfterFailures() || a.failingCopyMoveReason(c) != "") {
 			cs.Why = o.Why + "; " + why // show why the copy fails first, and then why it cannot move
 		}
 	}

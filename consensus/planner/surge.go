@@ -15,22 +15,22 @@ import (
 // surgePlanner adds and removes the surge copies of rollouts.
 type surgePlanner struct {
 	view      *meshView
-	gate      *failureGate
+	gate      *massFailureGate
 	scheduler *scheduler
-	draft     *draft
+	draft     *decisionBuilder
 }
 
-// trim drops the surge copies that are obsolete or cannot stay.
-func (p *surgePlanner) trim(a *appPlan) {
+// removeObsoleteCopies drops the surge copies that are obsolete or cannot stay.
+func (p *surgePlanner) removeObsoleteCopies(a *appPlan) {
 	if a.Stopped {
 		return
 	}
 	for _, c := range slices.Clone(a.surge) {
-		if p.draft.isFull() {
+		if p.draft.reachedChangeLimit() {
 			return
 		}
 		if p.cannotStay(a, c) || !a.halted && isSurgeObsolete(a, c) {
-			p.draft.drop(a, c)
+			p.draft.removePlacement(a, c)
 		}
 	}
 }
@@ -50,7 +50,7 @@ func (p *surgePlanner) cannotStay(a *appPlan, c *copyPlan) bool {
 			return false
 		}
 		if p.gate.blocksMoves() {
-			p.draft.recordBlockedByFailureGate(c.host, c)
+			p.draft.recordBlockedByMassFailure(c.host, c)
 			return false
 		}
 		return true
@@ -66,7 +66,7 @@ func isSurgeObsolete(a *appPlan, c *copyPlan) bool {
 	switch {
 	case !a.isChanging():
 		return true
-	case a.BlueGreen() && (!a.OnTrial() || old || c.isOutdated()):
+	case a.BlueGreen() && (!a.NewVersionNotYetStable() || old || c.isOutdated()):
 		return true // the copy is of the replaced (blue) set, or of a green set that is now outdated
 	case a.BlueGreen():
 		return len(a.surge) > a.greenSetSize() || a.Spec.PerHost && !a.needsGreenCopyOn(c.host) || c.hasPortConflict()
@@ -106,16 +106,16 @@ func (c *copyPlan) hasPortConflict() bool {
 	return false
 }
 
-// grow starts as many surge copies as the rollout needs.
-func (p *surgePlanner) grow(a *appPlan) {
+// addMissingCopies starts as many surge copies as the rollout needs.
+func (p *surgePlanner) addMissingCopies(a *appPlan) {
 	switch {
 	case !a.isTestingNewVersion() || a.Stopped || a.awaitedJob != nil:
-	case a.inBlueGreenTrial() && a.Spec.PerHost:
+	case a.isAwaitingBlueGreenCutover() && a.Spec.PerHost:
 		p.addPerHostGreenCopies(a)
-	case a.inBlueGreenTrial():
-		p.growTo(a, a.greenSetSize(), true)
+	case a.isAwaitingBlueGreenCutover():
+		p.addCopiesUpTo(a, a.greenSetSize(), true)
 	case !a.Spec.PerHost && a.Surges() && !a.Rollout.InPlace:
-		p.growTo(a, a.wantedSurgeCopies(), false)
+		p.addCopiesUpTo(a, a.wantedSurgeCopies(), false)
 	}
 }
 
@@ -148,26 +148,26 @@ func (a *appPlan) wantedSurgeCopies() int {
 	return min(a.parallel, ready)
 }
 
-// growTo adds surge copies until the app has targetCount of them. A rolling update stops early when its current batch is
+// addCopiesUpTo adds surge copies until the app has targetCount of them. A rolling update stops early when its current batch is
 // full. A blue-green update sets needAll, which ignores the batch size and reports any lack of capacity.
-func (p *surgePlanner) growTo(a *appPlan, limit int, required bool) {
-	for len(a.surge) < limit && !p.draft.isFull() {
-		if !required && a.countDisruptions().exposed >= a.maxCopiesOnUnprovedVersion() {
+func (p *surgePlanner) addCopiesUpTo(a *appPlan, targetCount int, needAll bool) {
+	for len(a.surge) < targetCount && !p.draft.reachedChangeLimit() {
+		if !needAll && a.countDisruptions().tryingNewVersion >= a.rolloutBatchSize() {
 			return
 		}
 
-		n, ok := p.freeNumber(a)
+		n, ok := p.findUnusedCopyNumber(a)
 		if !ok {
 			a.noSurgeCapacity = true
 			return
 		}
-		need := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
+		need := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
 		h := p.scheduler.choose(need)
 		if h == nil {
 			a.noSurgeCapacity = true
 			// If some old (blue) copies have no host either, tolerate the same shortfall among the new (green) ones. Report
 			// only a larger one.
-			if required && limit-len(a.surge) > a.countCopiesWithNoHost() {
+			if needAll && targetCount-len(a.surge) > a.countCopiesWithNoHost() {
 				p.draft.recordNoCapacity(a, need, "the second set waits for it; "+p.scheduler.refusal(need))
 			}
 			return
@@ -176,16 +176,16 @@ func (p *surgePlanner) growTo(a *appPlan, limit int, required bool) {
 	}
 }
 
-func (p *surgePlanner) add(a *appPlan, n *placementNeed, h *hostPlan) {
-	next := n.placeOn(h, a.Version)
+func (p *surgePlanner) add(a *appPlan, n *placementRequest, h *hostPlan) {
+	next := n.buildPlacement(h, a.Version)
 	next.Surge = true
-	p.draft.add(a, next)
+	p.draft.addPlacement(a, next)
 }
 
-// freeNumber returns an unused index for a new surge copy. It skips indexes whose previous process may still be running. A
+// findUnusedCopyNumber returns an unused index for a new surge copy. It skips indexes whose previous process may still be running. A
 // blue-green update takes the lowest free index. A rolling update starts searching after the highest index of the app's
 // permanent copies.
-func (p *surgePlanner) freeNumber(a *appPlan) (int, bool) {
+func (p *surgePlanner) findUnusedCopyNumber(a *appPlan) (int, bool) {
 	n := 0
 	if k := len(a.copies); k > 0 && !a.BlueGreen() {
 		n = a.copies[k-1].N + 1
@@ -224,19 +224,19 @@ func (a *appPlan) needsGreenCopyOn(h *hostPlan) bool {
 
 // addPerHostGreenCopies adds the new (green) copies for the blue-green update of a per-host app, one on each host.
 func (p *surgePlanner) addPerHostGreenCopies(a *appPlan) {
-	has := map[*hostPlan]bool{}
+	hasGreenCopy := map[*hostPlan]bool{}
 	for _, c := range a.surge {
-		has[c.host] = true
+		hasGreenCopy[c.host] = true
 	}
 	for _, h := range p.view.hosts {
-		if has[h] || !h.reporting || !a.needsGreenCopyOn(h) {
+		if hasGreenCopy[h] || !h.reporting || !a.needsGreenCopyOn(h) {
 			continue
 		}
-		n, ok := p.freeNumber(a)
-		if !ok || p.draft.isFull() {
+		n, ok := p.findUnusedCopyNumber(a)
+		if !ok || p.draft.reachedChangeLimit() {
 			return
 		}
-		need := a.placementNeedFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
+		need := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
 		if why := h.refusal(need); why != "" {
 			p.draft.recordNoCapacity(a, need, "the second set waits for it; on "+h.Name+": "+why)
 			continue

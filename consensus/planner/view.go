@@ -27,7 +27,7 @@ type meshView struct {
 	byName      map[string]*hostPlan
 	apps        []*appPlan                       // sorted by name
 	orphans     map[topology.CopyKey][]*hostPlan // hosts that may still run a copy that is not placed there
-	groups      []*groupPlan                     // sorted by the name of their first member
+	groups      []*colocationGroup               // sorted by the name of their first member
 	cutOffHosts []*hostPlan                      // hosts that cannot connect to some others
 	goneOrphans []topology.Orphan                // removed copies whose processes have exited, according to their hosts
 
@@ -88,10 +88,10 @@ type appPlan struct {
 	missingCertificate string // the DNS name whose certificate the version lacks
 	afterListChecked   bool   // findAwaitedJob has already checked this app's dependencies
 
-	unplaceable    int               // number of missing copies that cannot be scheduled on any host
-	unplaceableWhy string            // why the missing copies cannot be scheduled
-	noHostReasons  map[string]string // cached reasons why a copy cannot fail over, keyed by app version
-	lostOnTrial    []string          // hosts that were lost before the new version became healthy on them
+	unplaceable            int               // number of missing copies that cannot be scheduled on any host
+	unplaceableWhy         string            // why the missing copies cannot be scheduled
+	noHostReasons          map[string]string // cached reasons why a copy cannot fail over, keyed by app version
+	hostsLostDuringRollout []string          // hosts that were lost before the new version became healthy on them
 
 	parallel int
 	// update.healthy_for and update.deadline
@@ -107,11 +107,11 @@ type appPlan struct {
 	workerFit      *hostFit // placement result that rejects worker hosts; nil if the app may run on them
 	antiAffinityState
 
-	group         *groupPlan // nil if the app is in no group
-	ownsNamespace bool       // another app runs in this app's network namespace
+	group         *colocationGroup // nil if the app is in no group
+	ownsNamespace bool             // another app runs in this app's network namespace
 
-	neighbours []*appPlan // stateful services in the same Compose project, preferably kept on one host
-	dataTarget *hostPlan  // the host to which the app's data is about to move
+	composeSiblings []*appPlan // stateful services in the same Compose project, preferably kept on one host
+	dataTarget      *hostPlan  // the host to which the app's data is about to move
 
 	memberTargets map[int]*hostPlan // destination hosts of data transfers, by copy number; nil if the app has no quorum
 }
@@ -138,7 +138,7 @@ func (a *appPlan) fit(h *hostPlan) *hostFit {
 		a.fits = append(a.fits, nil)
 	}
 	if a.fits[h.labelSet] == nil {
-		a.fits[h.labelSet] = &hostFit{a.RefusedBy(h.obs.Labels), a.Preferred(h.obs.Labels)}
+		a.fits[h.labelSet] = &hostFit{a.FirstUnmetConstraint(h.obs.Labels), a.PreferenceScore(h.obs.Labels)}
 	}
 	return a.fits[h.labelSet]
 }
@@ -181,7 +181,7 @@ type copyPlan struct {
 	yieldsTo           *appPlan // the app for which the copy must leave its host (place.avoid)
 	returnsAfterReboot bool     // the copy is to move back to a host that has rebooted, named in Goal
 
-	roleRank      int    // importance of the copy's role, such as primary; 0 if it has none; see rankRoles
+	roleRank      int    // importance of the copy's role, such as primary; 0 if it has none; see rankPrimariesAboveReplicas
 	stopPermitted bool   // the leader has allowed a host's self-healing rule to stop the copy
 	minReadyWait  string // why update.min_ready keeps the copy running
 }
@@ -196,7 +196,7 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 			o.Boot = "" // a lease grant with so long a boot id would get the whole Place command rejected
 		}
 		h := &hostPlan{
-			Host: *e, obs: o, reporting: o.Alive && o.Reports(),
+			Host: *e, obs: o, reporting: o.Alive && o.HasRecentReport(),
 			upToDate: o.Reported && o.Slice >= index, copiesByApp: map[string]int{}, ports: map[int]topology.CopyKey{}, published: published,
 		}
 		v.hosts = append(v.hosts, h)
@@ -217,8 +217,8 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 	v.findReportedOrphans()
 	v.findRecordedOrphans()
 	v.applyMaintenance()
-	v.findGroups()
-	v.findProjectNeighbours()
+	v.findColocationGroups()
+	v.linkStatefulComposeServices()
 	return v
 }
 
@@ -230,7 +230,7 @@ func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 		deadline:          durationOr(e.Spec.Update.Deadline.Std(), 2*time.Minute),
 		grace:             durationOr(e.Spec.Disconnect.Grace.Std(), 5*time.Second),
 		replacesLost:      e.Spec.Disconnect.Policy != intent.DisconnectKeep,
-		supportsMigration: v.state.Level() >= topology.LineageLevel,
+		supportsMigration: v.state.FeatureLevel() >= topology.LineageLevel,
 	}
 
 	a.frozen, a.traffic = v.obs.Freeze.Covers(e.Spec.Name), v.newVersionTrafficOf(a)
@@ -259,7 +259,7 @@ func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 		if goal := v.byName[c.Goal]; goal == nil || goal.Drain != topology.DrainNone {
 			c.Goal = "" // ignore a requested destination that was removed or is being drained
 		}
-		if c.runEnded = a.Spent(c.Placement); !c.runEnded {
+		if c.runEnded = a.IsFinishedJobRun(c.Placement); !c.runEnded {
 			c.host.reserve(a, c.Placement)
 		}
 		c.applyReport()
@@ -270,7 +270,7 @@ func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 		*list = append(*list, c)
 	}
 
-	a.rankRoles()
+	a.rankPrimariesAboveReplicas()
 	a.memberTargets = v.quorumMemberDestinations(a)
 	return a
 }
@@ -295,7 +295,7 @@ func (v *meshView) findReportedOrphans() {
 	for _, h := range v.hosts {
 		for key, o := range h.obs.Copies {
 			placed, ok := v.state.Placement(key)
-			if (!ok || placed.Host != h.Name) && !o.Over() {
+			if (!ok || placed.Host != h.Name) && !o.IsStopped() {
 				v.orphans[key] = append(v.orphans[key], h)
 			}
 		}

@@ -10,48 +10,48 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// PartedVolumes returns the non-empty volumes whose files the apps would no longer see after the given declarations are
+// VolumesDetachedByApply returns the non-empty volumes whose files the apps would no longer see after the given declarations are
 // applied. It omits a volume that only moves to another path, because the declaration asks for that explicitly.
-func PartedVolumes(s *topology.State, in intent.Intents) (list []topology.PartedVolume) {
-	for _, next := range in.Apps {
+func VolumesDetachedByApply(s *topology.State, decls intent.Intents) (list []topology.PartedVolume) {
+	for _, next := range decls.Apps {
 		a, _ := s.App(next.Name)
-		list = append(list, PartedBy(a, next)...)
+		list = append(list, VolumesDetachedBySpec(a, next)...)
 	}
 	return slices.DeleteFunc(list, func(p topology.PartedVolume) bool { return p.MovedTo != "" })
 }
 
-// PartedBy returns the app's non-empty volumes whose files would no longer appear at their current paths under the new spec.
-func PartedBy(a topology.App, next intent.App) (list []topology.PartedVolume) {
-	dirs := next.VolumeDirs()
-	_, hasFirst := a.Home(0)
+// VolumesDetachedBySpec returns the app's non-empty volumes whose files would no longer appear at their current paths under the new spec.
+func VolumesDetachedBySpec(a topology.App, newSpec intent.App) (list []topology.PartedVolume) {
+	dirs := newSpec.VolumeDirs()
+	_, hasFirst := a.DataLocation(0)
 	for _, name := range nonEmptyVolumes(a) {
-		parted := topology.PartedVolume{App: next.Name, Volume: name, Path: a.Spec.Volumes[name].Path}
-		covered := pathsHiddenByNewVolumes(parted, a.Spec, next)
+		detached := topology.PartedVolume{App: newSpec.Name, Volume: name, Path: a.Spec.Volumes[name].Path}
+		covered := pathsHiddenByNewVolumes(detached, a.Spec, newSpec)
 		switch {
-		case next.Volumes[name].From != "":
-			parted.From, _, _ = next.Volumes[name].Lender(name)
-			parted.Path = next.Volumes[name].Path
-		case next.Volumes[name].Shared && !a.Spec.Volumes[name].Shared && parted.Path != "" && firstNonzeroCopyWithFiles(a, name) > 0:
-			parted.Copy = topology.CopyKey{App: next.Name, N: firstNonzeroCopyWithFiles(a, name)}.String()
-			parted.From = topology.CopyKey{App: next.Name}.String()
+		case newSpec.Volumes[name].From != "":
+			detached.From, _, _ = newSpec.Volumes[name].Lender(name)
+			detached.Path = newSpec.Volumes[name].Path
+		case newSpec.Volumes[name].Shared && !a.Spec.Volumes[name].Shared && detached.Path != "" && findCopyWithFilesExceptFirst(a, name) > 0:
+			detached.Copy = topology.CopyKey{App: newSpec.Name, N: findCopyWithFilesExceptFirst(a, name)}.String()
+			detached.From = topology.CopyKey{App: newSpec.Name}.String()
 		// The new spec drops this volume. A volume without a mount path is special: it stands for the app's state directory,
 		// which is kept as long as any volume remains.
-		case !slices.Contains(dirs, a.Spec.VolumeDir(name)) && (parted.Path != "" || len(dirs) == 0):
-		case (next.Once || next.Schedule != "") && !a.IsJob() && !hasFirst:
-			parted.Copy = topology.CopyKey{App: next.Name, N: a.Homes[0].N}.String()
-		case len(covered) == 0 && parted.Path != "" && next.Volumes[name].Path != parted.Path:
-			parted.MovedTo = next.Volumes[name].Path
+		case !slices.Contains(dirs, a.Spec.VolumeDir(name)) && (detached.Path != "" || len(dirs) == 0):
+		case (newSpec.Once || newSpec.Schedule != "") && !a.IsJob() && !hasFirst:
+			detached.Copy = topology.CopyKey{App: newSpec.Name, N: a.Homes[0].N}.String()
+		case len(covered) == 0 && detached.Path != "" && newSpec.Volumes[name].Path != detached.Path:
+			detached.MovedTo = newSpec.Volumes[name].Path
 		default:
 			list = append(list, covered...)
 			continue
 		}
-		list = append(list, parted)
+		list = append(list, detached)
 	}
 	return list
 }
 
-// firstNonzeroCopyWithFiles returns the lowest copy number above 0 that has files in the given volume, or 0 if there is none.
-func firstNonzeroCopyWithFiles(a topology.App, volume string) int {
+// findCopyWithFilesExceptFirst returns the lowest copy number above 0 that has files in the given volume, or 0 if there is none.
+func findCopyWithFilesExceptFirst(a topology.App, volume string) int {
 	for _, h := range a.Homes {
 		if h.N > 0 && h.Checkpoint.Filled.Has(a.Spec.VolumeDir(volume)) {
 			return h.N
@@ -62,16 +62,16 @@ func firstNonzeroCopyWithFiles(a topology.App, volume string) int {
 
 // pathsHiddenByNewVolumes returns the paths at which new volumes would hide the files of an existing one. That happens if
 // they are mounted inside it, or at its former path.
-func pathsHiddenByNewVolumes(v topology.PartedVolume, before, next intent.App) (list []topology.PartedVolume) {
-	outer := next.Volumes[v.Volume].Path
-	for _, other := range slices.Sorted(maps.Keys(next.Volumes)) {
-		inner, was := next.Volumes[other].Path, before.Volumes[other].Path
-		inside := outer != "" && next.Volumes[other].File == "" && strings.HasPrefix(inner, outer+"/") && was != v.Path+inner[len(outer):]
-		if inside || v.Path != "" && inner == v.Path && was == "" {
-			list = append(list, topology.PartedVolume{App: v.App, Volume: v.Volume, Path: inner, CoveredBy: other})
+func pathsHiddenByNewVolumes(existing topology.PartedVolume, oldSpec, newSpec intent.App) (hidden []topology.PartedVolume) {
+	outer := newSpec.Volumes[existing.Volume].Path
+	for _, other := range slices.Sorted(maps.Keys(newSpec.Volumes)) {
+		inner, oldPath := newSpec.Volumes[other].Path, oldSpec.Volumes[other].Path
+		inside := outer != "" && newSpec.Volumes[other].File == "" && strings.HasPrefix(inner, outer+"/") && oldPath != existing.Path+inner[len(outer):]
+		if inside || existing.Path != "" && inner == existing.Path && oldPath == "" {
+			hidden = append(hidden, topology.PartedVolume{App: existing.App, Volume: existing.Volume, Path: inner, CoveredBy: other})
 		}
 	}
-	return list
+	return hidden
 }
 
 // filesLeftByRollbackText returns a note for the message of an automatic rollback, or "". The failed version may have added
@@ -79,7 +79,7 @@ func pathsHiddenByNewVolumes(v topology.PartedVolume, before, next intent.App) (
 // rollback, because the old version never needed them.
 func filesLeftByRollbackText(a topology.App) string {
 	var left []string
-	for _, p := range PartedBy(a, a.Spec.WithVolumesOf(a.Versions[a.Stable])) {
+	for _, p := range VolumesDetachedBySpec(a, a.Spec.WithVolumesOf(a.Versions[a.Stable])) {
 		for _, h := range a.Homes {
 			if dir := a.Spec.VolumeDir(p.Volume); p.MovedTo == "" && p.CoveredBy == "" && h.Checkpoint.Filled.Has(dir) {
 				left = append(left, fmt.Sprintf("apps/%s/%d/%s on %s", p.App, h.N, dir, h.Host))
@@ -101,8 +101,8 @@ func nonEmptyVolumes(a topology.App) []string {
 
 // fileWarnings warns of two changes that affect an app's files. Running the app as a different Unix user changes their
 // owner. Adding a volume hides the host's files at its mount path.
-func fileWarnings(s *topology.State, in intent.Intents) (lines []string) {
-	for _, next := range in.Apps {
+func fileWarnings(s *topology.State, decls intent.Intents) (lines []string) {
+	for _, next := range decls.Apps {
 		a, exists := s.App(next.Name)
 		if a.Spec.Run.User != next.Run.User && len(nonEmptyVolumes(a)) > 0 {
 			lines = append(lines, fmt.Sprintf("app %s gets another user, who becomes the owner of the former user's files in its volumes", next.Name))

@@ -35,10 +35,10 @@ func TestPartedVolumes(t *testing.T) {
 		w := NewWorld(t)
 		w.Enrol("h1")
 		w.Put(db(c.before))
-		w.Must(Command{Place: &Place{Put: []Placement{{App: "db", Host: "h1", Version: w.App("db").Version}}}})
+		w.Must(Command{Place: &UpdatePlacements{Put: []Placement{{App: "db", Host: "h1", Version: w.App("db").Version}}}})
 		filled := CopyCheckpoint{Copy: CopyKey{App: "db"}, Data: w.App("db").Homes[0].Data.ID, Checkpoint: Checkpoint{Serial: 1, Filled: "state volumes/data"}}
-		w.Must(Command{RecordData: &RecordData{Checkpoints: []CopyCheckpoint{filled}}})
-		if got := fmt.Sprint(PartedVolumes(w.State, intent.Intents{Apps: []intent.App{db(c.after)}})); !strings.Contains(got, c.want) {
+		w.Must(Command{RecordData: &StoreDataCheckpoints{Checkpoints: []CopyCheckpoint{filled}}})
+		if got := fmt.Sprint(VolumesDetachedByApply(w.State, intent.Intents{Apps: []intent.App{db(c.after)}})); !strings.Contains(got, c.want) {
 			t.Errorf("from %q to %q: %s, want %s", c.before, c.after, got, c.want)
 		}
 	}
@@ -50,10 +50,10 @@ func TestJobIsPartedFromTheFilesOfAnotherCopy(t *testing.T) {
 		w.Enrol("h1")
 		db := NewApp("db", 1, withData(intent.OnLossWait))
 		w.Put(db)
-		w.Must(Command{Place: &Place{Put: []Placement{{App: "db", N: n, Host: "h1", Version: w.App("db").Version}}}})
+		w.Must(Command{Place: &UpdatePlacements{Put: []Placement{{App: "db", N: n, Host: "h1", Version: w.App("db").Version}}}})
 		recordFiles(w, "db")
 		db.Count, db.Once = nil, true
-		if got := fmt.Sprint(PartedVolumes(w.State, intent.Intents{Apps: []intent.App{db}})); !strings.Contains(got, want) {
+		if got := fmt.Sprint(VolumesDetachedByApply(w.State, intent.Intents{Apps: []intent.App{db}})); !strings.Contains(got, want) {
 			t.Errorf("copy %d: %s, want %s", n, got, want)
 		}
 	}
@@ -63,6 +63,6 @@ func TestJobIsPartedFromTheFilesOfAnotherCopy(t *testing.T) {
 func recordFiles(w *World, app string) {
 	for _, h := range w.App(app).Homes {
 		filled := CopyCheckpoint{Copy: CopyKey{App: app, N: h.N}, Data: h.Data.ID, Checkpoint: Checkpoint{Serial: 1, Filled: "state"}}
-		w.Must(Command{RecordData: &RecordData{Checkpoints: []CopyCheckpoint{filled}}})
+		w.Must(Command{RecordData: &StoreDataCheckpoints{Checkpoints: []CopyCheckpoint{filled}}})
 	}
 }

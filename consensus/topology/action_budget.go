@@ -11,24 +11,24 @@ import (
 // can therefore waste tokens, but cannot break the limit.
 const (
 	BudgetWindow = 10 * time.Minute
-	// LoanTime is how long granted tokens stay valid. The host counts this time on its uptime clock, starting just before it
+	// BudgetTokenLifetime is how long granted tokens stay valid. The host counts this time on its uptime clock, starting just before it
 	// asks for the tokens.
-	LoanTime = 2 * time.Minute
-	// maxLoanTime is the upper limit on the validity period of a grant. Commands that ask for more are rejected.
-	maxLoanTime = time.Hour
+	BudgetTokenLifetime = 2 * time.Minute
+	// maxBudgetTokenLifetime is the upper limit on the validity period of a grant. Commands that ask for more are rejected.
+	maxBudgetTokenLifetime = time.Hour
 )
 
-// Budget returns how many automatic mesh-wide actions are allowed per BudgetWindow: one for every 20 hosts, and at least
+// MaxActionsPerWindow returns how many automatic mesh-wide actions are allowed per BudgetWindow: one for every 20 hosts, and at least
 // one.
-func Budget(hosts int) int { return max(1, hosts/20) }
+func MaxActionsPerWindow(hosts int) int { return max(1, hosts/20) }
 
-// Loan records that the leader has allowed a host a number of rate-limited automatic actions. Each token allows one action.
-type Loan struct {
+// ActionBudgetGrant records that the leader has allowed a host a number of rate-limited automatic actions. Each token allows one action.
+type ActionBudgetGrant struct {
 	ID     uint64        `json:"id"` // log index of the grant
 	Host   string        `json:"host"`
 	Boot   string        `json:"boot"` // the host's boot id, since a reboot voids the grant; empty for the leader's own actions
 	Tokens int           `json:"tokens"`
-	Time   time.Duration `json:"time"` // how long the tokens stay valid; see LoanTime
+	Time   time.Duration `json:"time"` // how long the tokens stay valid; see BudgetTokenLifetime
 	// Used counts the tokens that committed commands, such as a drain or an eviction, have consumed so far.
 	Used int `json:"used,omitempty"`
 	// Settled is the log index at which the grant was closed, or 0 while it is open. A grant closes when the host asks for
@@ -36,10 +36,10 @@ type Loan struct {
 	Settled uint64 `json:"settled,omitempty"`
 }
 
-// Lend is the command that gives a host tokens for rate-limited automatic actions. It is rejected if too few tokens are
+// GrantActionBudget is the command that gives a host tokens for rate-limited automatic actions. It is rejected if too few tokens are
 // free. The Returned field holds the ids of earlier grants that have aged out of the rate limit's window. The leader
 // supplies them, because only it tracks the age of grants.
-type Lend struct {
+type GrantActionBudget struct {
 	Host     string        `json:"host"`
 	Boot     string        `json:"boot"`
 	Tokens   int           `json:"tokens"`
@@ -47,83 +47,89 @@ type Lend struct {
 	Returned []uint64      `json:"returned,omitempty"`
 }
 
-// SettleLoan is the command by which a host reports how many of its granted tokens it has spent, and gives up the rest.
+// CloseActionBudgetGrant is the command by which a host reports how many of its granted tokens it has spent, and gives up the rest.
 // Other hosts can have the unspent tokens at once.
-type SettleLoan struct {
+type CloseActionBudgetGrant struct {
 	ID    uint64 `json:"id"`
 	Host  string `json:"host"`
 	Spent int    `json:"spent"`
 }
 
-// Loans returns the token grants that still count against the rate limit on automatic actions, ordered by id. Grants can
+// ActionBudgetGrants returns the token grants that still count against the rate limit on automatic actions, ordered by id. Grants can
 // change while the state's revision stays the same. Such a change sends no new assignments to hosts.
-func (s *State) Loans() []Loan { return s.loans }
+func (s *State) ActionBudgetGrants() []ActionBudgetGrant { return s.budgetGrants }
 
-// budgetLedger lists the token grants that count against the rate limit on automatic actions, ordered by id. It is
+// actionBudgetLedger lists the token grants that count against the rate limit on automatic actions, ordered by id. It is
 // copy-on-write, because older State values share the slice.
-type budgetLedger []Loan
+type actionBudgetLedger []ActionBudgetGrant
 
 // tokensInUse returns the number of budget tokens that are granted or spent, and not yet free again.
-func (ledger budgetLedger) tokensInUse() (n int) {
-	for _, l := range ledger {
-		n += l.Tokens
+func (ledger actionBudgetLedger) tokensInUse() (n int) {
+	for _, grant := range ledger {
+		n += grant.Tokens
 	}
 	return n
 }
 
-// withoutLoans returns a new list that omits the grants with the given ids.
-func (ledger budgetLedger) withoutLoans(ids []uint64) budgetLedger {
-	return slices.DeleteFunc(slices.Clone(ledger), func(l Loan) bool { return slices.Contains(ids, l.ID) })
+// withoutGrants returns a new list that omits the grants with the given ids.
+func (ledger actionBudgetLedger) withoutGrants(ids []uint64) actionBudgetLedger {
+	return slices.DeleteFunc(slices.Clone(ledger), func(grant ActionBudgetGrant) bool { return slices.Contains(ids, grant.ID) })
 }
 
-func (ledger *budgetLedger) settleLoan(c SettleLoan, index uint64) {
-	i := slices.IndexFunc(*ledger, func(l Loan) bool { return l.ID == c.ID && l.Host == c.Host && l.Settled == 0 })
+func (ledger *actionBudgetLedger) closeGrant(c CloseActionBudgetGrant, index uint64) {
+	i := slices.IndexFunc(*ledger, func(grant ActionBudgetGrant) bool {
+		return grant.ID == c.ID && grant.Host == c.Host && grant.Settled == 0
+	})
 	if i < 0 {
 		return // the grant is already closed or has aged out
 	}
 
-	loans := slices.Clone(*ledger)
-	if loans[i].Tokens = min(loans[i].Tokens, max(c.Spent, loans[i].Used)); loans[i].Tokens <= 0 {
-		*ledger = slices.Delete(loans, i, i+1)
+	grants := slices.Clone(*ledger)
+	if grants[i].Tokens = min(grants[i].Tokens, max(c.Spent, grants[i].Used)); grants[i].Tokens <= 0 {
+		*ledger = slices.Delete(grants, i, i+1)
 		return
 	}
-	loans[i].Settled = index
-	*ledger = loans
+	grants[i].Settled = index
+	*ledger = grants
 }
 
 // spendToken consumes one token of a host's grant. It fails if the grant is unknown, closed or used up. The operation string
 // is the prefix of the error message.
-func (ledger *budgetLedger) spendToken(what string, id uint64, host string, index uint64) *Rejected {
-	i := slices.IndexFunc(*ledger, func(l Loan) bool { return l.ID == id && l.Host == host && l.Settled == 0 && l.Used < l.Tokens })
+func (ledger *actionBudgetLedger) spendToken(operation string, grantID uint64, host string, index uint64) *Rejected {
+	i := slices.IndexFunc(*ledger, func(grant ActionBudgetGrant) bool {
+		return grant.ID == grantID && grant.Host == host && grant.Settled == 0 && grant.Used < grant.Tokens
+	})
 	if i < 0 {
-		return reject(RejectConflict, "%s: loan %d of host %s has no token to pay with", what, id, host)
+		return reject(RejectConflict, "%s: loan %d of host %s has no token to pay with", operation, grantID, host)
 	}
 
-	loans := slices.Clone(*ledger)
-	if loans[i].Used++; loans[i].Used == loans[i].Tokens {
-		loans[i].Settled = index
+	grants := slices.Clone(*ledger)
+	if grants[i].Used++; grants[i].Used == grants[i].Tokens {
+		grants[i].Settled = index
 	}
-	*ledger = loans
+	*ledger = grants
 	return nil
 }
 
-// GaveUpOn reports whether the leader recently spent a token of the action budget to move failing copies off a host. Grants
+// MovedFailingCopiesFrom reports whether the leader recently spent a token of the action budget to move failing copies off a host. Grants
 // listed in expiredIDs are too old to count.
-func (s *State) GaveUpOn(host string, repaid []uint64) bool {
-	return slices.ContainsFunc(s.loans, func(l Loan) bool { return l.Boot == "" && l.Host == host && !slices.Contains(repaid, l.ID) })
+func (s *State) MovedFailingCopiesFrom(host string, expiredIDs []uint64) bool {
+	return slices.ContainsFunc(s.budgetGrants, func(grant ActionBudgetGrant) bool {
+		return grant.Boot == "" && grant.Host == host && !slices.Contains(expiredIDs, grant.ID)
+	})
 }
 
-// Free returns how many tokens of the action budget can still be granted. Grants listed in expiredIDs have aged out and do
+// RemainingActionBudget returns how many tokens of the action budget can still be granted. Grants listed in expiredIDs have aged out and do
 // not count against the budget.
-func (s *State) Free(returned []uint64) int {
-	left := s.loans.withoutLoans(returned)
-	return Budget(s.hosts.Len()) - left.tokensInUse()
+func (s *State) RemainingActionBudget(expiredIDs []uint64) int {
+	left := s.budgetGrants.withoutGrants(expiredIDs)
+	return MaxActionsPerWindow(s.hosts.Len()) - left.tokensInUse()
 }
 
-// NoteAct is the command that a host commits before it runs a mesh-wide action of a reflex rule that is still being rolled
+// RecordReflexAction is the command that a host commits before it runs a mesh-wide action of a reflex rule that is still being rolled
 // out in stages. It records the action and charges it to the action budget. Drains and evictions do not need it, because
 // their own commands do both.
-type NoteAct struct {
+type RecordReflexAction struct {
 	Host string  `json:"host"`
 	What string  `json:"what"` // description of the action, such as "restart of nginx.service"
 	Loan uint64  `json:"loan"`
@@ -134,48 +140,48 @@ type NoteAct struct {
 type actionBudgetEditor struct {
 	state  *State
 	tx     *txn
-	stages *reflexStageEditor
+	stages *ruleRolloutEditor
 }
 
-func (ed *actionBudgetEditor) grantBudgetTokens(c Lend) *Rejected {
+func (ed *actionBudgetEditor) grantBudgetTokens(c GrantActionBudget) *Rejected {
 	if _, ok := ed.state.hosts.Get([]byte(c.Host)); !ok {
 		return reject(RejectUnknown, "lend to host %q: it is not in the mesh", Clip(c.Host))
 	}
-	if c.Tokens < 1 || c.Tokens > MaxHosts || c.Time <= 0 || c.Time > maxLoanTime || c.Boot == "" || len(c.Boot) > MaxID {
+	if c.Tokens < 1 || c.Tokens > MaxHosts || c.Time <= 0 || c.Time > maxBudgetTokenLifetime || c.Boot == "" || len(c.Boot) > MaxID {
 		return reject(RejectInvalid, "lend %d tokens to host %s for %s: out of bounds", c.Tokens, c.Host, c.Time)
 	}
 
-	left := ed.state.loans.withoutLoans(c.Returned)
-	if total := Budget(ed.state.hosts.Len()); left.tokensInUse()+c.Tokens > total {
+	left := ed.state.budgetGrants.withoutGrants(c.Returned)
+	if total := MaxActionsPerWindow(ed.state.hosts.Len()); left.tokensInUse()+c.Tokens > total {
 		return reject(RejectLimit, "lend %d tokens to host %s: %d of %d are lent, or spent within the last %s", c.Tokens, c.Host, left.tokensInUse(), total, BudgetWindow)
 	}
-	ed.state.loans = append(left, Loan{ID: ed.tx.index, Host: c.Host, Boot: c.Boot, Tokens: c.Tokens, Time: c.Time})
+	ed.state.budgetGrants = append(left, ActionBudgetGrant{ID: ed.tx.index, Host: c.Host, Boot: c.Boot, Tokens: c.Tokens, Time: c.Time})
 	return nil
 }
 
-// chargeAction checks that the reflex rule is in force on the host, and consumes one of the tokens granted to that host. The
+// spendTokenOnAction checks that the reflex rule is in force on the host, and consumes one of the tokens granted to that host. The
 // operation string is the prefix of the error message.
-func (ed *actionBudgetEditor) chargeAction(what string, rule RuleRef, host string, loanID uint64) *Rejected {
+func (ed *actionBudgetEditor) spendTokenOnAction(operation string, rule RuleRef, host string, grantID uint64) *Rejected {
 	if r := ed.stages.recordAction(rule, host); r != nil {
 		return r
 	}
-	return ed.state.loans.spendToken(what, loanID, host, ed.tx.index)
+	return ed.state.budgetGrants.spendToken(operation, grantID, host, ed.tx.index)
 }
 
-func (ed *actionBudgetEditor) chargeStagedReflexAction(c NoteAct) *Rejected {
-	return ed.chargeAction(Clip(c.What), c.For, c.Host, c.Loan)
+func (ed *actionBudgetEditor) recordReflexAction(c RecordReflexAction) *Rejected {
+	return ed.spendTokenOnAction(Clip(c.What), c.For, c.Host, c.Loan)
 }
 
-// chargeFailingCopyMove spends one budget token if a Place command moves failing copies off a host. It enforces the action
+// limitMovesOfFailingCopies spends one budget token if a Place command moves failing copies off a host. It enforces the action
 // budget independently of the planner.
-func (ed *actionBudgetEditor) chargeFailingCopyMove(c Place) *Rejected {
+func (ed *actionBudgetEditor) limitMovesOfFailingCopies(c UpdatePlacements) *Rejected {
 	// Find the host that the failing copies leave. Skip hosts that were already charged for recently. A command that would
 	// need a charge for two hosts is rejected.
 	host := ""
 	for _, p := range c.Put {
 		old, ok := ed.state.copies.Get(copyKey(p.Key()))
 		switch {
-		case !ok || old.Leaving != "" || old.Evicted != "" || !p.GivenUp() || p.Host == host || ed.state.GaveUpOn(p.Host, c.Repaid):
+		case !ok || old.Leaving != "" || old.Evicted != "" || !p.IsLeavingAfterFailures() || p.Host == host || ed.state.MovedFailingCopiesFrom(p.Host, c.Repaid):
 		case host != "":
 			return reject(RejectConflict, "place: copies would be taken off %s and %s at once, because they keep failing there", host, p.Host)
 		default:
@@ -186,10 +192,10 @@ func (ed *actionBudgetEditor) chargeFailingCopyMove(c Place) *Rejected {
 		return nil
 	}
 
-	if ed.state.Free(c.Repaid) < 1 {
+	if ed.state.RemainingActionBudget(c.Repaid) < 1 {
 		return reject(RejectConflict, "place: the budget of automatic actions is spent, and copies would be taken off %s", host)
 	}
-	left := ed.state.loans.withoutLoans(c.Repaid)
-	ed.state.loans = append(left, Loan{ID: ed.tx.index, Host: host, Tokens: 1, Used: 1, Settled: ed.tx.index})
+	left := ed.state.budgetGrants.withoutGrants(c.Repaid)
+	ed.state.budgetGrants = append(left, ActionBudgetGrant{ID: ed.tx.index, Host: host, Tokens: 1, Used: 1, Settled: ed.tx.index})
 	return nil
 }

@@ -17,7 +17,7 @@ const MaxAddresses = 1000
 // their reflex rules claims it.
 
 // IsAddress reports whether a lease name is an address rather than a singleton.
-func IsAddress(leased string) bool { return strings.ContainsAny(leased, ".:") }
+func IsAddress(leaseName string) bool { return strings.ContainsAny(leaseName, ".:") }
 
 // HeldAddress is an address that is leased to a host.
 type HeldAddress struct {
@@ -44,34 +44,34 @@ func IngressAddress(s *State) string {
 	return ""
 }
 
-// Claim pairs a floating IP address with the reflex rule that asks for it.
-type Claim struct {
+// FloatingIPClaim pairs a floating IP address with the reflex rule that asks for it.
+type FloatingIPClaim struct {
 	Address string // the IP address without a prefix length, such as "10.0.0.5"
 	App     string // the app that declares the reflex; empty for a reflex outside of apps
 	Rule    intent.Reflex
 }
 
-// ClaimsIn lists the floating IP addresses that the given reflex rules ask for. Pass an empty app name for rules that are
+// FloatingIPClaimsInRules lists the floating IP addresses that the given reflex rules ask for. Pass an empty app name for rules that are
 // declared outside of an app.
-func ClaimsIn(app string, rules []intent.Reflex) (list []Claim) {
+func FloatingIPClaimsInRules(app string, rules []intent.Reflex) (list []FloatingIPClaim) {
 	for _, r := range rules {
 		for _, a := range r.Act {
 			if a.Op != "claim" {
 				continue
 			}
 			if p, err := a.Address(); err == nil {
-				list = append(list, Claim{p.Addr().String(), app, r})
+				list = append(list, FloatingIPClaim{p.Addr().String(), app, r})
 			}
 		}
 	}
 	return list
 }
 
-// ClaimsOf lists every floating IP address that a reflex rule of the mesh asks for, each with its rule.
-func ClaimsOf(s *State) []Claim {
-	list := ClaimsIn("", reflexSpecs(s.reflexes))
+// AllFloatingIPClaims lists every floating IP address that a reflex rule of the mesh asks for, each with its rule.
+func AllFloatingIPClaims(s *State) []FloatingIPClaim {
+	list := FloatingIPClaimsInRules("", reflexSpecs(s.reflexes))
 	for e := range radix.Values(s.apps) {
-		list = append(list, ClaimsIn(e.Spec.Name, e.Spec.Reflexes)...)
+		list = append(list, FloatingIPClaimsInRules(e.Spec.Name, e.Spec.Reflexes)...)
 	}
 	return list
 }
@@ -82,7 +82,7 @@ func (s *State) ClaimedAddresses() map[string]bool {
 	if addr := IngressAddress(s); addr != "" {
 		claimed[addr] = true
 	}
-	for _, c := range ClaimsOf(s) {
+	for _, c := range AllFloatingIPClaims(s) {
 		claimed[c.Address] = true
 	}
 	return claimed

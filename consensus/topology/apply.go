@@ -87,8 +87,8 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 	}
 
 	t := newTxn(s, index, c)
-	editors := newEditors(t)
-	if r := editors.dispatch(c); r != nil {
+	dispatcher := newCommandDispatcher(t)
+	if r := dispatcher.dispatch(c); r != nil {
 		return refuse(r)
 	}
 
@@ -97,32 +97,32 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 	if r := checkGroups(t, s, c); r != nil {
 		return refuse(r)
 	}
-	if r := editors.services.updateServices(s); r != nil {
+	if r := dispatcher.services.updateServices(s); r != nil {
 		return refuse(r)
 	}
 	if r := checkPublishedPorts(t, s, c); r != nil {
 		return refuse(r)
 	}
-	if r := editors.network.assignAddressBlocks(s); r != nil {
+	if r := dispatcher.network.assignAddressBlocks(s); r != nil {
 		return refuse(r)
 	}
-	if r := editors.ingress.updateAndCheckRoutes(s, c); r != nil {
+	if r := dispatcher.ingress.updateAndCheckRoutes(s, c); r != nil {
 		return refuse(r)
 	}
-	editors.certificates.expireUnusedRecords(c)
-	editors.oneOffs.endInvalidOneOffs()
+	dispatcher.certificates.expireUnusedRecords(c)
+	dispatcher.oneOffs.endInvalidOneOffs()
 
 	// Work out which events to publish by comparing the old and the new state. No command handler can then forget one.
 	if t.changed {
-		facts := factBuilder{before: s, state: t.state, tx: t}
-		facts.recordFacts(c)
-		facts.linkCauses()
-		t.state.outbox.add(t.facts, index)
+		facts := eventBuilder{before: s, state: t.state, tx: t}
+		facts.recordEvents(c)
+		facts.storeCausingEventRefs()
+		t.state.outbox.add(t.events, index)
 	}
 
-	editors.transfers.endObsoleteTransfers()
-	editors.secrets.retireUnusedValues()
-	if r := editors.secrets.checkLimits(); r != nil {
+	dispatcher.transfers.endObsoleteTransfers()
+	dispatcher.secrets.retireUnusedValues()
+	if r := dispatcher.secrets.checkLimits(); r != nil {
 		return refuse(r)
 	}
 
@@ -134,9 +134,9 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 	return next, res
 }
 
-// editors holds the command handlers of Apply, one for each area of the state, such as hosts or secrets. All of them write
+// commandDispatcher holds the command handlers of Apply, one for each area of the state, such as hosts or secrets. All of them write
 // to the same draft state. Each one refers only to the other handlers that it calls.
-type editors struct {
+type commandDispatcher struct {
 	state *State
 	tx    *txn
 
@@ -150,7 +150,7 @@ type editors struct {
 	senses     *senseEditor
 	targets    *backupTargetEditor
 	ingress    *ingressEditor
-	stages     *reflexStageEditor
+	stages     *ruleRolloutEditor
 	reflexes   *reflexEditor
 	actions    *actionBudgetEditor
 	transfers  *transferEditor
@@ -169,8 +169,8 @@ type editors struct {
 	certificates *certificateEditor
 }
 
-func newEditors(t *txn) *editors {
-	ed := &editors{state: t.state, tx: t}
+func newCommandDispatcher(t *txn) *commandDispatcher {
+	ed := &commandDispatcher{state: t.state, tx: t}
 	ed.settings = &settingsEditor{t.state, t}
 	ed.signing = &signingEditor{t.state, t}
 	ed.services = &serviceEditor{t.state, t}
@@ -183,7 +183,7 @@ func newEditors(t *txn) *editors {
 	ed.targets = &backupTargetEditor{t.state, t}
 	ed.certificates = &certificateEditor{t.state, t}
 	ed.ingress = &ingressEditor{t.state, t}
-	ed.stages = &reflexStageEditor{t.state, t}
+	ed.stages = &ruleRolloutEditor{t.state, t}
 	ed.reflexes = &reflexEditor{t.state, t, ed.stages}
 	ed.actions = &actionBudgetEditor{t.state, t, ed.stages}
 	ed.transfers = &transferEditor{t.state, t, ed.homes}
@@ -199,152 +199,152 @@ func newEditors(t *txn) *editors {
 	return ed
 }
 
-func (ed *editors) dispatch(c Command) *Rejected {
+func (d *commandDispatcher) dispatch(c Command) *Rejected {
 	switch {
 	case c.Found != nil:
-		return ed.settings.initializeMesh(*c.Found)
+		return d.settings.initializeMesh(*c.Found)
 	case c.PutIntents != nil && c.PutIntents.Live != nil:
-		return ed.programs.applyDecision(*c.PutIntents)
+		return d.programs.applyProgramOutput(*c.PutIntents)
 	case c.PutIntents != nil:
-		if r := ed.secrets.storeAppliedSecrets(*c.PutIntents); r != nil {
+		if r := d.secrets.storeAppliedSecrets(*c.PutIntents); r != nil {
 			return r
 		}
-		return ed.apps.putIntents(*c.PutIntents)
+		return d.apps.putIntents(*c.PutIntents)
 	case c.DeleteApp != nil:
-		return ed.apps.delete(*c.DeleteApp)
+		return d.apps.delete(*c.DeleteApp)
 	case c.DeleteReflex != nil:
-		return ed.reflexes.delete(*c.DeleteReflex)
+		return d.reflexes.delete(*c.DeleteReflex)
 	case c.DeleteSense != nil:
-		return ed.senses.delete(*c.DeleteSense)
+		return d.senses.delete(*c.DeleteSense)
 	case c.SetRunning != nil:
-		return ed.apps.setRunning(*c.SetRunning)
+		return d.apps.setRunning(*c.SetRunning)
 	case c.RestartApp != nil:
-		return ed.apps.restart(*c.RestartApp)
+		return d.apps.restart(*c.RestartApp)
 	case c.EnrolHost != nil:
-		return ed.hosts.enrol(*c.EnrolHost)
+		return d.hosts.enrol(*c.EnrolHost)
 	case c.RemoveHost != nil:
-		return ed.hosts.remove(*c.RemoveHost)
+		return d.hosts.remove(*c.RemoveHost)
 	case c.SetDrain != nil:
-		return ed.hosts.setDrain(*c.SetDrain)
+		return d.hosts.setDrain(*c.SetDrain)
 	case c.PutToken != nil:
-		return ed.tokens.put(*c.PutToken)
+		return d.tokens.put(*c.PutToken)
 	case c.DropToken != nil:
-		return ed.tokens.drop(*c.DropToken)
+		return d.tokens.drop(*c.DropToken)
 	case c.UseToken != nil:
-		return ed.tokens.use(*c.UseToken)
+		return d.tokens.use(*c.UseToken)
 	case c.Place != nil:
-		return ed.placements.place(*c.Place)
+		return d.placements.place(*c.Place)
 	case c.SetRollout != nil:
-		return ed.rollouts.recordProgress(*c.SetRollout)
+		return d.rollouts.recordProgress(*c.SetRollout)
 	case c.RenewLeases != nil:
-		return ed.leases.renew(*c.RenewLeases)
+		return d.leases.renew(*c.RenewLeases)
 	case c.EndLease != nil:
-		return ed.leases.end(*c.EndLease)
+		return d.leases.end(*c.EndLease)
 	case c.GrantAddress != nil:
-		return ed.leases.grantAddress(*c.GrantAddress)
+		return d.leases.grantAddress(*c.GrantAddress)
 	case c.RecordRuns != nil:
-		return ed.jobs.recordRuns(*c.RecordRuns)
+		return d.jobs.recordRuns(*c.RecordRuns)
 	case c.Restore != nil:
-		return ed.restorer.restore(*c.Restore)
+		return d.restorer.restore(*c.Restore)
 	case c.SetSigning != nil:
-		return ed.signing.setPolicy(*c.SetSigning)
+		return d.signing.setPolicy(*c.SetSigning)
 	case c.PutSignature != nil:
-		return ed.signing.putSignature(*c.PutSignature)
+		return d.signing.putSignature(*c.PutSignature)
 	case c.Rollback != nil:
-		return ed.rollouts.rollback(*c.Rollback)
+		return d.rollouts.rollback(*c.Rollback)
 	case c.Dismiss != nil:
-		return ed.rollouts.dismissNotices(*c.Dismiss)
+		return d.rollouts.dismissNotices(*c.Dismiss)
 	case c.Rebalance != nil:
-		return ed.settings.setRebalance(*c.Rebalance)
+		return d.settings.setRebalance(*c.Rebalance)
 	case c.Told != nil:
-		ed.state.outbox.acknowledge(*c.Told)
+		d.state.outbox.acknowledge(*c.Told)
 		return nil
 	case c.Sweep != nil:
-		ed.state.orphans.deleteConfirmedGone(*c.Sweep)
+		d.state.orphans.deleteConfirmedGone(*c.Sweep)
 		return nil
 	case c.Thaw != nil:
-		return ed.settings.thaw(*c.Thaw)
+		return d.settings.thaw(*c.Thaw)
 	case c.Lend != nil:
-		return ed.actions.grantBudgetTokens(*c.Lend)
+		return d.actions.grantBudgetTokens(*c.Lend)
 	case c.SettleLoan != nil:
-		ed.state.loans.settleLoan(*c.SettleLoan, ed.tx.index)
+		d.state.budgetGrants.closeGrant(*c.SettleLoan, d.tx.index)
 		return nil
 	case c.Evict != nil:
-		return ed.actions.evictCopies(*c.Evict)
+		return d.actions.evictCopies(*c.Evict)
 	case c.ReflexStage != nil:
-		return ed.settings.setReflexStage(*c.ReflexStage)
+		return d.settings.setRuleRolloutPolicy(*c.ReflexStage)
 	case c.SetStage != nil:
-		return ed.stages.advanceStage(*c.SetStage)
+		return d.stages.advanceRollout(*c.SetStage)
 	case c.NoteAct != nil:
-		return ed.actions.chargeStagedReflexAction(*c.NoteAct)
+		return d.actions.recordReflexAction(*c.NoteAct)
 	case c.MoveCopy != nil:
-		return ed.transfers.moveCopy(*c.MoveCopy)
+		return d.transfers.moveCopy(*c.MoveCopy)
 	case c.SetTransfer != nil:
-		return ed.transfers.advanceTransfer(*c.SetTransfer)
+		return d.transfers.advanceTransfer(*c.SetTransfer)
 	case c.RecordData != nil:
-		ed.homes.recordCheckpointsAndLineages(*c.RecordData)
+		d.homes.storeCheckpointsAndHistory(*c.RecordData)
 		return nil
 	case c.SetHolders != nil:
-		return ed.homes.setMirrorHosts(*c.SetHolders)
+		return d.homes.setMirrorHosts(*c.SetHolders)
 	case c.Backup != nil:
-		return ed.homes.requestBackup(*c.Backup)
+		return d.homes.requestBackup(*c.Backup)
 	case c.ServiceRange != nil:
-		return ed.services.setRange(*c.ServiceRange)
+		return d.services.setRange(*c.ServiceRange)
 	case c.SetNetwork != nil:
-		return ed.network.set(*c.SetNetwork)
+		return d.network.set(*c.SetNetwork)
 	case c.RotateGossip != nil:
-		return ed.settings.rotateGossip(*c.RotateGossip)
+		return d.settings.rotateGossipKey(*c.RotateGossip)
 	case c.PutSecret != nil:
-		return ed.secrets.put(*c.PutSecret)
+		return d.secrets.put(*c.PutSecret)
 	case c.DeleteSecret != nil:
-		return ed.secrets.delete(*c.DeleteSecret)
+		return d.secrets.delete(*c.DeleteSecret)
 	case c.ShareSecrets != nil:
-		return ed.secrets.markHostHasWrappingKey(*c.ShareSecrets)
+		return d.secrets.markHostHasWrappingKey(*c.ShareSecrets)
 	case c.Boundaries != nil:
-		return ed.settings.setBoundaries(*c.Boundaries)
+		return d.settings.setTrustBoundaries(*c.Boundaries)
 	case c.SelfCordon != nil:
-		return ed.settings.setSelfCordon(*c.SelfCordon)
+		return d.settings.setSelfCordon(*c.SelfCordon)
 	case c.ImageRoot != nil:
-		return ed.settings.setImageRoot(*c.ImageRoot)
+		return d.settings.setRunAsRootPolicy(*c.ImageRoot)
 	case c.NameImage != nil:
-		return ed.settings.nameImage(*c.NameImage)
+		return d.settings.nameImage(*c.NameImage)
 	case c.PutProgram != nil:
-		return ed.programs.put(*c.PutProgram)
+		return d.programs.installOrReplace(*c.PutProgram)
 	case c.SetProgram != nil:
-		return ed.programs.set(*c.SetProgram)
+		return d.programs.applyOperation(*c.SetProgram)
 	case c.DeleteTarget != nil:
-		return ed.targets.delete(*c.DeleteTarget)
+		return d.targets.delete(*c.DeleteTarget)
 	case c.PutCertificates != nil && c.PutCertificates.Rollout != nil:
-		return cmp.Or(ed.apps.checkUnchanged(c.PutCertificates.Rollout.Expect), ed.secrets.rollOut(*c.PutCertificates.Rollout))
+		return cmp.Or(d.apps.checkUnchanged(c.PutCertificates.Rollout.Expect), d.secrets.rollOut(*c.PutCertificates.Rollout))
 	case c.PutCertificates != nil:
-		return ed.certificates.put(*c.PutCertificates)
+		return d.certificates.put(*c.PutCertificates)
 	case c.DeleteIngress != nil:
-		return ed.ingress.delete()
+		return d.ingress.delete()
 	case c.DeleteNotify != nil:
-		return notifyEditor{ed.state, ed.tx}.delete(*c.DeleteNotify)
+		return notifyEditor{d.state, d.tx}.delete(*c.DeleteNotify)
 	case c.RecordAlerts != nil:
-		return notifyEditor{ed.state, ed.tx}.recordAlerts(*c.RecordAlerts)
+		return notifyEditor{d.state, d.tx}.recordAlerts(*c.RecordAlerts)
 	case c.RecordChore != nil:
-		return ed.targets.recordTaskOutcome(*c.RecordChore)
+		return d.targets.recordTaskOutcome(*c.RecordChore)
 	case c.RecordLabels != nil:
-		return ed.hosts.recordLabels(*c.RecordLabels)
+		return d.hosts.recordLabels(*c.RecordLabels)
 	case c.DeleteHostBlock != nil:
-		return hostBlockEditor{ed.state, ed.tx}.delete(c.DeleteHostBlock.Name)
+		return hostBlockEditor{d.state, d.tx}.delete(c.DeleteHostBlock.Name)
 	case c.GiveSettings != nil:
-		return ed.hosts.giveSettingsToHost(*c.GiveSettings)
+		return d.hosts.sendSettingsToHost(*c.GiveSettings)
 	case c.RecordRepository != nil:
-		return ed.targets.recordRepository(*c.RecordRepository)
+		return d.targets.recordRepository(*c.RecordRepository)
 	case c.BeginMaintenance != nil:
-		return ed.maintenance.begin(*c.BeginMaintenance)
+		return d.maintenance.begin(*c.BeginMaintenance)
 	case c.SetMaintenance != nil:
-		return ed.maintenance.set(*c.SetMaintenance)
+		return d.maintenance.set(*c.SetMaintenance)
 	case c.BeginOneOff != nil:
-		return ed.oneOffs.begin(*c.BeginOneOff)
+		return d.oneOffs.begin(*c.BeginOneOff)
 	case c.EndOneOff != nil:
-		ed.oneOffs.finishOneOff(*c.EndOneOff)
+		d.oneOffs.finishOneOff(*c.EndOneOff)
 		return nil
 	case c.SetLevel != nil:
-		return ed.settings.setLevel(*c.SetLevel)
+		return d.settings.raiseFeatureLevel(*c.SetLevel)
 	default:
 		return nil // only the Heartbeat command is left, and it changes nothing
 	}

@@ -19,7 +19,7 @@ type appEditor struct {
 	senses   *senseEditor
 	targets  *backupTargetEditor
 	ingress  *ingressEditor
-	stages   *reflexStageEditor
+	stages   *ruleRolloutEditor
 	reflexes *reflexEditor
 }
 
@@ -45,7 +45,7 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 		}
 	}
 
-	apps, reflexes := ed.state.apps, ed.state.reflexes // kept so that beginStages can see what changed
+	apps, reflexes := ed.state.apps, ed.state.reflexes // kept so that beginRuleRollouts can see what changed
 	if r := ed.storeApps(c); r != nil {
 		return r
 	}
@@ -64,8 +64,8 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 	if r := ed.reflexes.store(c); r != nil {
 		return r
 	}
-	ed.ingress.store(c)
-	ed.stages.beginStages(apps, reflexes, c)
+	ed.ingress.storeOrPruneIngress(c)
+	ed.stages.beginRuleRollouts(apps, reflexes, c)
 	return nil
 }
 
@@ -73,7 +73,7 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 // declaration to the Modified index that the writer saw.
 func (ed *appEditor) checkUnchanged(expect map[string]uint64) *Rejected {
 	for _, name := range slices.Sorted(maps.Keys(expect)) {
-		if modified, want := ed.state.ModifiedOf(name), expect[name]; want != modified {
+		if modified, want := ed.state.LastModifiedIndex(name), expect[name]; want != modified {
 			kind := "app "
 			if strings.Contains(name, "/") {
 				kind = ""
@@ -96,7 +96,7 @@ func (ed *appEditor) storeApps(c PutIntents) *Rejected {
 	if c.Prune {
 		var services []*AppEntry
 		for e := range radix.Values(ed.state.apps) {
-			if !c.Prunes(e.Set, e.Spec.Name) || named[e.Spec.Name] {
+			if !c.MayPruneApp(e.Set, e.Spec.Name) || named[e.Spec.Name] {
 				continue
 			}
 			ed.dropApp(e.Spec.Name)
@@ -143,10 +143,10 @@ func checkPutIntents(c PutIntents) *Rejected {
 	if len(c.Set) > MaxID {
 		return reject(RejectInvalid, "apply: the name of the set has %d bytes, the limit is %d", len(c.Set), MaxID)
 	}
-	if r := checkReflexes(c.Intents.Reflexes); r != nil {
+	if r := checkReflexNames(c.Intents.Reflexes); r != nil {
 		return r
 	}
-	if r := checkSenses(c.Intents.Senses); r != nil {
+	if r := checkSenseNames(c.Intents.Senses); r != nil {
 		return r
 	}
 
@@ -179,7 +179,7 @@ func checkPutIntents(c PutIntents) *Rejected {
 // halted by a failure, or a run-once job that failed.
 func (ed *appEditor) putApp(spec intent.App, c PutIntents) {
 	version := c.Versions[spec.Name]
-	if version == "" { // happens only in a preview, where Proposal has not filled in c.Versions
+	if version == "" { // happens only in a preview, where FillInComputedFields has not filled in c.Versions
 		version = ed.state.VersionOf(spec)
 	}
 
@@ -191,7 +191,7 @@ func (ed *appEditor) putApp(spec intent.App, c PutIntents) {
 			Rollout:  Rollout{Version: version, Started: ed.tx.index},
 			History:  []Applied{{Version: version, Index: ed.tx.index, At: c.At, By: ed.tx.requesterForHistory()}},
 		}
-		created.Signed = ed.state.keyring.withSignerOfVersion(created, version)
+		created.Signed = ed.state.keyring.updatedSignersByVersion(created, version)
 		ed.tx.setApp(created)
 		return
 	}
@@ -206,22 +206,22 @@ func (ed *appEditor) putApp(spec intent.App, c PutIntents) {
 	next.Spec, next.Version, next.Modified = spec, version, ed.tx.index
 	next.Versions = maps.Clone(e.Versions)
 	next.Versions[version] = spec
-	next.Signed = ed.state.keyring.withSignerOfVersion(next, version)
+	next.Signed = ed.state.keyring.updatedSignersByVersion(next, version)
 
 	switch {
 	case version != e.Version:
 		next.Rollout = Rollout{Version: version, Started: ed.tx.index}
 		next.History = withHistoryEntry(e.History, Applied{Version: version, Index: ed.tx.index, At: c.At, By: ed.tx.requesterForHistory()})
 	case e.Rollout.Outcome != "" || e.Spec.Update.Strategy != spec.Update.Strategy || e.Spec.Update.Canary != spec.Update.Canary:
-		next.Rollout = Rollout{Version: version, Started: ed.tx.index, Back: e.Rollout.Back && e.OnTrial()}
+		next.Rollout = Rollout{Version: version, Started: ed.tx.index, Back: e.Rollout.Back && e.NewVersionNotYetStable()}
 		next.History = withHistoryOutcome(e.History, version, "", "")
 	}
 
 	next.resetJobAfterApply(e.App)
-	ed.homes.updateHomesForSpec(&next, e.App)
+	ed.homes.updateAfterSpecChange(&next, e.App)
 	ed.tx.setApp(next)
 	if next.IsJob() || e.IsJob() {
-		ed.tx.syncPlacementsStopped(next)
+		ed.tx.applyStoppedStateToCopies(next)
 	}
 
 	// Some settings, such as how to stop the app, can change without creating a new version. Send them to the hosts that run
@@ -242,7 +242,7 @@ func (ed *appEditor) delete(c DeleteApp) *Rejected {
 		return reject(RejectConflict, "delete finished job %s: it was changed or restarted after index %d", c.Name, c.DecidedAt)
 	}
 	ed.dropApp(c.Name)
-	ed.stages.dropObsoleteStages()
+	ed.stages.dropRolloutsOfRemovedRules()
 	return nil
 }
 
@@ -287,7 +287,7 @@ func (ed *appEditor) setRunning(c SetRunning) *Rejected {
 	}
 	next.Modified = ed.tx.index
 	ed.tx.setApp(next)
-	ed.tx.syncPlacementsStopped(next)
+	ed.tx.applyStoppedStateToCopies(next)
 	return nil
 }
 
@@ -298,7 +298,7 @@ func (ed *appEditor) restart(c RestartApp) *Rejected {
 	}
 
 	if c.N == nil || e.IsJob() && *c.N == 0 {
-		if e.Rollout.Outcome == OutcomeHeld && e.OnTrial() {
+		if e.Rollout.Outcome == OutcomeHeld && e.NewVersionNotYetStable() {
 			return reject(RejectConflict, "restart app %s: its change to version %s is held (%s); apply again, roll back, or restart single copies", c.App, e.Version, e.Rollout.Reason)
 		}
 		next := e.App

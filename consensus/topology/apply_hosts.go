@@ -86,7 +86,7 @@ func (ed *hostEditor) remove(c RemoveHost) *Rejected {
 
 	revoked := Revocation{ID: e.ID, Name: e.Name, Index: ed.tx.index, Left: c.Left, Worker: e.Worker, Unproved: c.Unproved, Secrets: ed.state.secrets.namesReadableBy(e.Host)}
 	ed.revokeIdentity(revoked)
-	ed.tx.addFact(Fact{Removed: &revoked})
+	ed.tx.queueEvent(OutboxEvent{Removed: &revoked})
 	ed.tx.changed = true
 	return nil
 }
@@ -114,7 +114,7 @@ func (ed *hostEditor) setDrain(c SetDrain) *Rejected {
 	}
 
 	if c.Loan != 0 {
-		if r := ed.actions.chargeAction("drain host "+c.Host, c.For, c.Host, c.Loan); r != nil {
+		if r := ed.actions.spendTokenOnAction("drain host "+c.Host, c.For, c.Host, c.Loan); r != nil {
 			return r
 		}
 	}

@@ -17,12 +17,12 @@ type placementEditor struct {
 	actions *actionBudgetEditor
 }
 
-func (ed *placementEditor) place(c Place) *Rejected {
+func (ed *placementEditor) place(c UpdatePlacements) *Rejected {
 	if c.Expect != 0 && c.Expect != ed.state.revision {
 		return reject(RejectConflict, "place: decided at revision %d, it is now %d; decide again", c.Expect, ed.state.revision)
 	}
 
-	was := *ed.state
+	oldState := *ed.state
 	for _, key := range c.Remove {
 		if key.N < 0 || key.N >= intent.MaxCopies || !ed.tx.isPlaced(key) {
 			continue // already removed
@@ -42,11 +42,11 @@ func (ed *placementEditor) place(c Place) *Rejected {
 	if r := ed.chargeRebalanceBudget(c); r != nil {
 		return r
 	}
-	if r := ed.actions.chargeFailingCopyMove(c); r != nil {
+	if r := ed.actions.limitMovesOfFailingCopies(c); r != nil {
 		return r
 	}
 	ed.markUnfitHosts(c.Unfit)
-	if r := ed.homes.relocateUnplacedData(c.Rehomed); r != nil {
+	if r := ed.homes.relocateDataOfIdleCopies(c.Rehomed); r != nil {
 		return r
 	}
 
@@ -74,7 +74,7 @@ func (ed *placementEditor) place(c Place) *Rejected {
 	for _, p := range c.Put {
 		ed.homes.assignHostToVolumeOwners(p)
 	}
-	if r := checkGroupsStayTogether(ed.state, &was, c); r != nil {
+	if r := checkAppsStayColocated(ed.state, &oldState, c); r != nil {
 		return r
 	}
 	return ed.checkCountsAndPorts(before, c.Put)
@@ -152,18 +152,18 @@ func (ed *placementEditor) checkCountsAndPorts(before radix.Tree[*Placement], pu
 // After its count was lowered, an app may keep the excess copies until they are removed.
 func (ed *placementEditor) checkCopyCountLimits(before radix.Tree[*Placement], name string) *Rejected {
 	app, _ := ed.state.apps.Get([]byte(name))
-	limit := app.maxRegularCopies()
+	limit := app.maxCopiesWithoutSurge()
 	if app.Spec.PerHost {
 		limit = ed.state.hosts.Len()
 	}
 
-	have, surge := countCopies(ed.state.copies, name)
-	had, surgeBefore := countCopies(before, name)
-	if have > limit && have > had {
-		return reject(RejectConflict, "place app %s: it would have %d copies, it asks for %d", name, have, limit)
+	regular, surge := countCopies(ed.state.copies, name)
+	regularBefore, surgeBefore := countCopies(before, name)
+	if regular > limit && regular > regularBefore {
+		return reject(RejectConflict, "place app %s: it would have %d copies, it asks for %d", name, regular, limit)
 	}
-	if most := app.SurgeLimit(limit); surge > most && surge > surgeBefore {
-		return reject(RejectConflict, "place app %s: it would have %d surge copies, its update allows %d", name, surge, most)
+	if surgeLimit := app.SurgeLimit(limit); surge > surgeLimit && surge > surgeBefore {
+		return reject(RejectConflict, "place app %s: it would have %d surge copies, its update allows %d", name, surge, surgeLimit)
 	}
 	return nil
 }
@@ -211,16 +211,16 @@ func (s *State) hostPorts(p Placement) []int {
 	return slices.Sorted(maps.Values(ports))
 }
 
-// RunsAs reports whether two placements of a copy have the same host, version and ports, and neither is leaving.
-func (p Placement) RunsAs(o Placement) bool {
-	return p.Host == o.Host && p.Version == o.Version && p.Leaving == "" && o.Leaving == "" && maps.Equal(p.Ports, o.Ports)
+// SameHostVersionAndPorts reports whether two placements of a copy have the same host, version and ports, and neither is leaving.
+func (p Placement) SameHostVersionAndPorts(other Placement) bool {
+	return p.Host == other.Host && p.Version == other.Version && p.Leaving == "" && other.Leaving == "" && maps.Equal(p.Ports, other.Ports)
 }
 
-// Stops reports whether the host must keep a copy stopped: because a user stopped it, because it is moving to another
+// WantsCopyStopped reports whether the host must keep a copy stopped: because a user stopped it, because it is moving to another
 // host, or because its job run is over.
-func (a App) Stops(p Placement) bool {
+func (a App) WantsCopyStopped(p Placement) bool {
 	_, one := slices.BinarySearch(a.StoppedCopies, p.N)
-	return a.Stopped || one || p.Leaving != "" || a.Spent(p)
+	return a.Stopped || one || p.Leaving != "" || a.IsFinishedJobRun(p)
 }
 
 // clearStoppedMark removes a copy's number from App.StoppedCopies, so that a later copy with that number starts.
@@ -239,7 +239,7 @@ func (ed *placementEditor) clearStoppedMark(k CopyKey) {
 // chargeRebalanceBudget enforces the rate limit on rebalancing, independently of the planner. It records each move that the
 // command starts, and rejects the command if there are too many. Moves listed in c.Returned have aged out of the limit; only
 // the leader tracks their age.
-func (ed *placementEditor) chargeRebalanceBudget(c Place) *Rejected {
+func (ed *placementEditor) chargeRebalanceBudget(c UpdatePlacements) *Rejected {
 	begun := 0
 	for _, p := range c.Put {
 		if old, ok := ed.state.copies.Get(copyKey(p.Key())); p.Relief != nil && p.Relief.Balance && (!ok || old.Relief == nil) {
@@ -269,7 +269,7 @@ func (ed *placementEditor) markUnfitHosts(list []UnfitHost) {
 			continue
 		}
 		next := e.App
-		next.Unfit = append(next.StillUnfit(), Unfit{Host: u.Host, Version: next.Version, Index: ed.tx.index})
+		next.Unfit = append(next.HostsToAvoid(), Unfit{Host: u.Host, Version: next.Version, Index: ed.tx.index})
 		next.Unfit = next.Unfit[max(0, len(next.Unfit)-MaxTried):]
 		ed.tx.setApp(next)
 	}

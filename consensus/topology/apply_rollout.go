@@ -27,7 +27,7 @@ func (ed *rolloutEditor) recordProgress(c SetRollout) *Rejected {
 		return reject(RejectConflict, "record rollout of app %s: the rollout of index %d is over, another began at %d", c.App, c.Rollout.Started, e.Rollout.Started)
 	case len(c.Rollout.Reason) > MaxReason:
 		return reject(RejectInvalid, "record rollout of app %s: its reason is longer than %d bytes", c.App, MaxReason)
-	case c.Revert && !e.OnTrial():
+	case c.Revert && !e.NewVersionNotYetStable():
 		return reject(RejectConflict, "revert app %s: it has no other version that was proved", c.App)
 	case c.Rollout == e.Rollout && !c.Flip && !c.Revert && !c.Wait && (c.Rollout.Outcome != OutcomeDone || e.Stable == e.Version):
 		return nil
@@ -41,7 +41,7 @@ func (ed *rolloutEditor) recordProgress(c SetRollout) *Rejected {
 	case c.Revert:
 		next = next.revertedToStable(ed.tx.index, c.Rollout.Reason)
 		next.History = withHistoryOutcome(e.History, e.Version, OutcomeRolledBack, c.Rollout.Reason)
-		ed.homes.updateHomesForSpec(&next, e.App)
+		ed.homes.updateAfterSpecChange(&next, e.App)
 	case c.Flip:
 		next.Stable = e.Version
 		ed.swapSurgeCopies(c.App)
@@ -64,7 +64,7 @@ func (ed *rolloutEditor) recordProgress(c SetRollout) *Rejected {
 func (ed *rolloutEditor) swapSurgeCopies(app string) {
 	for _, p := range collectPlacements(entriesOfAppOrHost(ed.state.copies, app)) {
 		if p.Relief == nil {
-			ed.tx.toggleSurge(p)
+			ed.tx.promoteOrDemoteSurgeCopy(p)
 		}
 	}
 }
@@ -102,55 +102,55 @@ func (ed *rolloutEditor) rollback(c Rollback) *Rejected {
 		return unknownApp("roll back", c.App)
 	}
 
-	to := c.To
-	if to == "" {
-		to = e.Earlier()
+	target := c.To
+	if target == "" {
+		target = e.DefaultRollbackVersion()
 	}
-	switch _, kept := e.Versions[to]; {
-	case to == "":
+	switch _, kept := e.Versions[target]; {
+	case target == "":
 		return reject(RejectConflict, "roll back app %s: it has no earlier version that was proved; see its history", c.App)
-	case to == e.Version && e.Rollout.Back && e.Rollout.Outcome == "":
+	case target == e.Version && e.Rollout.Back && e.Rollout.Outcome == "":
 		return nil // that rollback is under way
-	case to == e.Version:
-		return reject(RejectConflict, "roll back app %s: version %s is the present one; see its history for others", c.App, to)
+	case target == e.Version:
+		return reject(RejectConflict, "roll back app %s: version %s is the present one; see its history for others", c.App, target)
 	case !kept:
-		return reject(RejectUnknown, "roll back app %s: version %q is not kept; see its history for those that are", c.App, to)
+		return reject(RejectUnknown, "roll back app %s: version %q is not kept; see its history for those that are", c.App, target)
 	}
 
-	next, to, r := ed.state.secrets.resolveRollbackVersion(e.App, to, c.As)
+	next, target, r := ed.state.secrets.resolveRollbackVersion(e.App, target, c.As)
 	if r != nil {
 		return r
 	}
 
 	// Aborting an unfinished rollout needs no signature, because the stable version is still running.
-	if r := checkRunPolicies(ed.state, "roll back app "+c.App+" to version "+to, next.Versions[to]); r != nil && !(e.OnTrial() && to == e.Stable) {
+	if r := checkRunPolicies(ed.state, "roll back app "+c.App+" to version "+target, next.Versions[target]); r != nil && !(e.NewVersionNotYetStable() && target == e.Stable) {
 		return r
 	}
-	next.Signed = ed.state.keyring.withSignerOfVersion(next, to)
+	next.Signed = ed.state.keyring.updatedSignersByVersion(next, target)
 
-	if e.OnTrial() && to == e.Stable {
+	if e.NewVersionNotYetStable() && target == e.Stable {
 		const reason = "a user asked for it"
 		next = next.revertedToStable(ed.tx.index, reason)
 		next.History = withHistoryOutcome(e.History, e.Version, OutcomeRolledBack, reason)
 	} else {
-		next = next.withVersion(to, ed.tx.index)
+		next = next.withVersion(target, ed.tx.index)
 		if r := checkCertificatesHaveRoutes("roll back", next.Spec); r != nil {
 			return r
 		}
-		next.Rollout = Rollout{Version: to, Started: ed.tx.index, Back: true}
+		next.Rollout = Rollout{Version: target, Started: ed.tx.index, Back: true}
 	}
 
-	next.History = withHistoryEntry(next.History, Applied{Version: to, Index: ed.tx.index, At: c.At, By: ed.tx.requesterForHistory(), Back: true})
-	ed.homes.updateHomesForSpec(&next, e.App)
+	next.History = withHistoryEntry(next.History, Applied{Version: target, Index: ed.tx.index, At: c.At, By: ed.tx.requesterForHistory(), Back: true})
+	ed.homes.updateAfterSpecChange(&next, e.App)
 	ed.tx.setApp(next)
 	return nil
 }
 
-// Earlier returns the version that a rollback goes to by default, or "" if there is none. Until the current version has
+// DefaultRollbackVersion returns the version that a rollback goes to by default, or "" if there is none. Until the current version has
 // rolled out successfully, that is the stable version. Afterwards it is the previous successful version. Versions whose only
 // difference is a renewed certificate are skipped.
-func (a App) Earlier() string {
-	if a.OnTrial() {
+func (a App) DefaultRollbackVersion() string {
+	if a.NewVersionNotYetStable() {
 		return a.Stable
 	}
 	for _, h := range slices.Backward(a.History) {
@@ -161,9 +161,9 @@ func (a App) Earlier() string {
 	return ""
 }
 
-// GivenUp returns the version that failed and why, if the app's last change was rolled back or is being rolled back. Callers
+// RolledBackVersion returns the version that failed and why, if the app's last change was rolled back or is being rolled back. Callers
 // use it to avoid rolling back twice. Both results are empty if the rollback has failed too.
-func (a App) GivenUp() (version, why string) {
+func (a App) RolledBackVersion() (version, why string) {
 	n := len(a.History)
 	if n == 0 || a.Rollout.Outcome == OutcomeHeld {
 		return "", ""
@@ -204,12 +204,12 @@ func withHistoryOutcome(history []Applied, version string, outcome Outcome, reas
 }
 
 // SurgeLimit returns the maximum number of surge copies for an app that asks for the given number of regular copies.
-func (a App) SurgeLimit(asked int) int {
+func (a App) SurgeLimit(desiredCopies int) int {
 	switch {
-	case !a.Surges():
+	case !a.AllowsSurgeCopies():
 		return 0
 	case a.BlueGreen():
-		return asked
+		return desiredCopies
 	}
 	return max(1, a.Spec.Update.Parallel, a.Spec.Update.Canary)
 }

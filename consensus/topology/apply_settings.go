@@ -10,25 +10,25 @@ type settingsEditor struct {
 	tx    *txn
 }
 
-func (ed *settingsEditor) initializeMesh(f Found) *Rejected {
+func (ed *settingsEditor) initializeMesh(c InitializeMesh) *Rejected {
 	switch {
 	case ed.state.meshID != "":
-		return reject(RejectConflict, "found mesh %q: this is already mesh %q (%s)", f.Name, ed.state.meshName, ed.state.meshID)
-	case f.MeshID == "" || len(f.MeshID) > MaxID:
-		return reject(RejectInvalid, "found mesh %q: mesh id must have 1 to %d bytes", f.Name, MaxID)
-	case len(f.CACert) > maxKeyBytes || len(f.CAKey) > maxKeyBytes || len(f.GossipKey) > maxKeyBytes:
-		return reject(RejectLimit, "found mesh %q: a key has more than %d bytes", f.Name, maxKeyBytes)
+		return reject(RejectConflict, "found mesh %q: this is already mesh %q (%s)", c.Name, ed.state.meshName, ed.state.meshID)
+	case c.MeshID == "" || len(c.MeshID) > MaxID:
+		return reject(RejectInvalid, "found mesh %q: mesh id must have 1 to %d bytes", c.Name, MaxID)
+	case len(c.CACert) > maxKeyBytes || len(c.CAKey) > maxKeyBytes || len(c.GossipKey) > maxKeyBytes:
+		return reject(RejectLimit, "found mesh %q: a key has more than %d bytes", c.Name, maxKeyBytes)
 	}
-	if err := intent.CheckName(f.Name); err != nil {
+	if err := intent.CheckName(c.Name); err != nil {
 		return reject(RejectInvalid, "found mesh: %v", err)
 	}
-	ed.state.era, ed.state.meshID, ed.state.meshName = 1, f.MeshID, f.Name
-	ed.state.trust = Trust{CACert: f.CACert, CAKey: f.CAKey, GossipKey: f.GossipKey}
+	ed.state.era, ed.state.meshID, ed.state.meshName = 1, c.MeshID, c.Name
+	ed.state.trust = Trust{CACert: c.CACert, CAKey: c.CAKey, GossipKey: c.GossipKey}
 	ed.tx.markAllHostsChanged() // assignments include the mesh id
 	return nil
 }
 
-func (ed *settingsEditor) setLevel(c SetLevel) *Rejected {
+func (ed *settingsEditor) raiseFeatureLevel(c RaiseFeatureLevel) *Rejected {
 	if c.Level > ed.state.level {
 		if c.Level >= AccessLevel {
 			ed.tx.markAllHostsChanged() // hosts learn the mesh's feature level from their assignments
@@ -61,19 +61,19 @@ func (ed *settingsEditor) setRebalance(c SetRebalance) *Rejected {
 		return reject(RejectInvalid, "set rebalance: %s", why)
 	}
 	if c.Rebalance != ed.state.rebalance {
-		ed.tx.addSettingFact(SettingRebalance, ed.state.rebalance.String(), c.Rebalance.String())
+		ed.tx.queueSettingChangeEvent(SettingRebalance, ed.state.rebalance.String(), c.Rebalance.String())
 		ed.state.rebalance, ed.tx.changed = c.Rebalance, true
 	}
 	return nil
 }
 
-func (ed *settingsEditor) setReflexStage(c SetReflexStage) *Rejected {
+func (ed *settingsEditor) setRuleRolloutPolicy(c SetRuleRolloutPolicy) *Rejected {
 	if why := c.ReflexStage.whyInvalid(); why != "" {
 		return reject(RejectInvalid, "set reflex_stage: %s", why)
 	}
-	if c.ReflexStage != ed.state.reflexStage {
-		ed.tx.addSettingFact(SettingReflexStage, ed.state.reflexStage.String(), c.ReflexStage.String())
-		ed.state.reflexStage, ed.tx.changed = c.ReflexStage, true
+	if c.ReflexStage != ed.state.ruleRolloutPolicy {
+		ed.tx.queueSettingChangeEvent(SettingReflexStage, ed.state.ruleRolloutPolicy.String(), c.ReflexStage.String())
+		ed.state.ruleRolloutPolicy, ed.tx.changed = c.ReflexStage, true
 	}
 	return nil
 }

@@ -42,16 +42,16 @@ func (ed *signingEditor) setPolicy(c SetSigning) *Rejected {
 }
 
 // recordPolicyChanges queues an event for each difference between the old and the new signing policy.
-func (ed *signingEditor) recordPolicyChanges(before, after Signing) {
-	ed.tx.addSettingFact(SettingSignatures, before.requirementText(), after.requirementText())
+func (ed *signingEditor) recordPolicyChanges(before, after SigningPolicy) {
+	ed.tx.queueSettingChangeEvent(SettingSignatures, before.requirementText(), after.requirementText())
 	for _, k := range after.Keys {
-		if before.Name(k.Key) != k.Name {
-			ed.tx.addSettingFact(SettingKeys, "", k.Name+" "+k.Key)
+		if before.TrustedKeyName(k.Key) != k.Name {
+			ed.tx.queueSettingChangeEvent(SettingKeys, "", k.Name+" "+k.Key)
 		}
 	}
 	for _, k := range before.Keys {
-		if after.Name(k.Key) != k.Name {
-			ed.tx.addSettingFact(SettingKeys, k.Name+" "+k.Key, "")
+		if after.TrustedKeyName(k.Key) != k.Name {
+			ed.tx.queueSettingChangeEvent(SettingKeys, k.Name+" "+k.Key, "")
 		}
 	}
 }
@@ -62,7 +62,7 @@ func (ed *signingEditor) putSignature(c PutSignature) *Rejected {
 		return reject(RejectInvalid, "sign package %.80q: not a valid digest", c.Digest)
 	case c.Text == "" || len(c.Text) > maxSignature:
 		return reject(RejectInvalid, "sign package %s: the signature must have 1 to %d bytes", shortDigest(c.Digest), maxSignature)
-	case ed.state.keyring.policy.Name(c.Key) == "":
+	case ed.state.keyring.policy.TrustedKeyName(c.Key) == "":
 		return reject(RejectConflict, "sign package %s: the key that signed it is not trusted any more (ganglion artifact policy)", shortDigest(c.Digest))
 	}
 
@@ -89,7 +89,7 @@ func (ed *signingEditor) dropOldestUnusedSignature() bool {
 			}
 		}
 	}
-	for _, p := range ed.state.StandingPackages() {
+	for _, p := range ed.state.AlwaysRetainedPackages() {
 		named[packageDigest(p.Run())] = true
 	}
 
@@ -107,14 +107,14 @@ func (ed *signingEditor) dropOldestUnusedSignature() bool {
 }
 
 // requirementText returns "required" or "optional", as users write the policy.
-func (p Signing) requirementText() string {
+func (p SigningPolicy) requirementText() string {
 	if p.Required {
 		return "required"
 	}
 	return "optional"
 }
 
-func (p *Signing) setRequired(required bool) *Rejected {
+func (p *SigningPolicy) setRequired(required bool) *Rejected {
 	if required && len(p.Keys) == 0 {
 		return reject(RejectConflict, "require signatures: this mesh trusts no key yet, so that nothing could be applied; first ganglion artifact trust NAME KEY")
 	}
@@ -122,7 +122,7 @@ func (p *Signing) setRequired(required bool) *Rejected {
 	return nil
 }
 
-func (p *Signing) addTrustedKey(k SigningKey) *Rejected {
+func (p *SigningPolicy) addTrustedKey(k SigningKey) *Rejected {
 	if err := intent.CheckName(k.Name); err != nil {
 		return reject(RejectInvalid, "trust key: %v", err)
 	}
@@ -149,7 +149,7 @@ func (p *Signing) addTrustedKey(k SigningKey) *Rejected {
 	return nil
 }
 
-func (p *Signing) removeTrustedKey(name string) *Rejected {
+func (p *SigningPolicy) removeTrustedKey(name string) *Rejected {
 	i := slices.IndexFunc(p.Keys, func(k SigningKey) bool { return k.Name == name })
 	switch {
 	case i < 0:

@@ -11,7 +11,7 @@ import (
 )
 
 func place(w *world, a string, n int, host string) Command {
-	return Command{Place: &Place{Put: []Placement{{App: a, N: n, Host: host, Version: w.App(a).Version}}}}
+	return Command{Place: &UpdatePlacements{Put: []Placement{{App: a, N: n, Host: host, Version: w.App(a).Version}}}}
 }
 
 func TestFoundOnlyOnce(t *testing.T) {
@@ -19,7 +19,7 @@ func TestFoundOnlyOnce(t *testing.T) {
 	if w.State.Era() != 1 || w.State.MeshID() != "mesh-id" || w.State.MeshName() != "main" || string(w.State.Trust().CAKey) != "key" {
 		t.Fatalf("founded state is %+v", w.State)
 	}
-	w.Refuse(RejectConflict, Command{Found: &Found{MeshID: "other", Name: "main"}})
+	w.Refuse(RejectConflict, Command{Found: &InitializeMesh{MeshID: "other", Name: "main"}})
 	if w.State.MeshID() != "mesh-id" {
 		t.Fatal("a second Found changed the mesh")
 	}
@@ -35,7 +35,7 @@ func TestRevisionMovesOnlyWithChanges(t *testing.T) {
 		{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("web", 1)}}}},
 		{SetRunning: &SetRunning{App: "web"}},
 		{SetDrain: &SetDrain{Host: "h1", Drain: DrainNone}},
-		{Place: &Place{Remove: []CopyKey{{"web", 7}}}},
+		{Place: &UpdatePlacements{Remove: []CopyKey{{"web", 7}}}},
 	}
 	for _, c := range still {
 		before := w.State
@@ -134,7 +134,7 @@ func TestApplyRejectsInvalidCommands(t *testing.T) {
 	w.Must(place(w, "web", 0, "h1"))
 	minus, one, big := -1, 1, 100_000
 	version := w.App("web").Version
-	put := func(p ...Placement) Command { return Command{Place: &Place{Put: p}} }
+	put := func(p ...Placement) Command { return Command{Place: &UpdatePlacements{Put: p}} }
 	for _, tc := range []struct {
 		kind RejectKind
 		c    Command
@@ -171,7 +171,7 @@ func TestApplyRejectsInvalidCommands(t *testing.T) {
 		{RejectInvalid, put(Placement{App: "web", N: 1, Host: "h1", Version: version}, Placement{App: "web", N: 1, Host: "h2", Version: version})},
 		{RejectConflict, put(Placement{App: "web", N: 1, Host: "h1", Version: version, Ports: map[string]int{"p": 80, "q": 80}})},
 		{RejectConflict, put(Placement{App: "web", N: 1, Host: "h1", Version: version}, Placement{App: "web", N: 2, Host: "h1", Version: version})},
-		{RejectConflict, Command{Place: &Place{Expect: 1}}},
+		{RejectConflict, Command{Place: &UpdatePlacements{Expect: 1}}},
 	} {
 		w.Refuse(tc.kind, tc.c)
 	}
@@ -208,7 +208,7 @@ func TestAssignmentsIndexRisesOnlyOnChange(t *testing.T) {
 		{"restart one copy", Command{RestartApp: &RestartApp{App: "web", N: &zero}}, "h1"},
 		{"restart the app", Command{RestartApp: &RestartApp{App: "web"}}, ""},
 		{"drain", Command{SetDrain: &SetDrain{Host: "h3", Drain: DrainDraining}}, "h3"},
-		{"move", Command{Place: &Place{Put: []Placement{{App: "web", N: 0, Host: "h3", Version: w.App("web").Version}}}}, "h1 h3"},
+		{"move", Command{Place: &UpdatePlacements{Put: []Placement{{App: "web", N: 0, Host: "h3", Version: w.App("web").Version}}}}, "h1 h3"},
 		{"token", Command{PutToken: &PutToken{ID: "t"}}, ""},
 		{"delete", Command{DeleteApp: &DeleteApp{Name: "web"}}, "h2 h3"},
 	} {
@@ -315,7 +315,7 @@ func TestStoppedCopies(t *testing.T) {
 		t.Errorf("start is not a new generation: %d at %d", g, w.Index)
 	}
 	w.Must(Command{SetRunning: &SetRunning{App: "web", N: &one, Stopped: true}})
-	w.Must(Command{Place: &Place{Remove: []CopyKey{{"web", 1}}}})
+	w.Must(Command{Place: &UpdatePlacements{Remove: []CopyKey{{"web", 1}}}})
 	w.Must(place(w, "web", 1, "h2"))
 	if got := stopped(); got[1] {
 		t.Errorf("a number that was removed and placed anew is stopped: %v", got)
@@ -366,7 +366,7 @@ func TestGivenUpNamesRolledBackVersion(t *testing.T) {
 	}
 	expect := func(when, version string) {
 		t.Helper()
-		if got, _ := w.App("web").GivenUp(); got != version {
+		if got, _ := w.App("web").RolledBackVersion(); got != version {
 			t.Errorf("%s: %q was given up, want %q of %v", when, got, version, versions)
 		}
 	}

@@ -30,7 +30,7 @@ type Assignment struct {
 	// Standby is set if the host must not start this copy. The assignment then only provides the environment for a one-off
 	// command.
 	Standby bool `json:"standby,omitempty"`
-	// MayMigrate is set if the copy's first start may migrate data and must not be cut short; see App.MayMigrate. It is
+	// MayMigrate is set if the copy's first start may migrate data and must not be cut short; see App.MayRunDataMigration. It is
 	// always false below feature level LineageLevel.
 	MayMigrate bool `json:"may_migrate,omitempty"`
 }
@@ -92,33 +92,33 @@ type Slice = HostAssignments
 
 // AssignmentsOf returns the assignments of a host. For a host that is not enrolled they are empty, with Index 0.
 func (s *State) AssignmentsOf(host string) HostAssignments {
-	share := hostAssignmentBuilder{s, host}
+	builder := hostAssignmentBuilder{s, host}
 	out := HostAssignments{MeshID: s.meshID, Host: host, Era: s.era, Drain: DrainNone}
 	if e, ok := s.hosts.Get([]byte(host)); ok {
 		out.Index, out.Drain, out.Removing, out.Revoked = e.assignmentsIndex, e.Drain, e.Removing, revokedIDs(s.revoked)
-		out.Reflexes, out.Senses, out.Stages = reflexSpecs(s.reflexes), senseSpecs(s.senses), share.stagedReflexes()
+		out.Reflexes, out.Senses, out.Stages = reflexSpecs(s.reflexes), senseSpecs(s.senses), builder.rulesBeingRolledOut()
 		out.Settings = e.Settings
 	}
 
 	m := s.Maintenance()
-	if out.Maintenance = m.orderFor(host); m.Vacates(host) && out.Drain == DrainNone {
+	if out.Maintenance = m.instructionsFor(host); m.Vacates(host) && out.Drain == DrainNone {
 		out.Drain = DrainDraining // the host releases its addresses
 	}
 	if s.level >= AccessLevel {
 		out.Level, out.GossipStep = s.level, s.trust.Rotation.Step
 	}
-	out.Leases, out.ImageRootOff, out.SelfCordonOff = share.heldLeases(), s.images.RootOff, s.selfCordonOff
+	out.Leases, out.ImageRootOff, out.SelfCordonOff = builder.heldLeases(), s.images.RootOff, s.selfCordonOff
 
 	for p := range entriesOfAppOrHost(s.copiesByHost, host) {
 		app, _ := s.apps.Get([]byte(p.App))
-		as := app.assignmentFor(*p)
-		as.Borrowed, as.MayMigrate = s.borrowedVolumes(as), s.level >= LineageLevel && app.MayMigrate(*p)
-		out.Assignments = append(out.Assignments, as)
+		assignment := app.assignmentFor(*p)
+		assignment.Borrowed, assignment.MayMigrate = s.volumesOwnedByOtherCopies(assignment), s.level >= LineageLevel && app.MayRunDataMigration(*p)
+		out.Assignments = append(out.Assignments, assignment)
 	}
 
-	out.Packages, out.Transfers, out.Secrets = share.neededPackages(), share.transferOrders(), AssignedSecrets(s, host)
-	out.Mirrors, out.Targets, out.Ingress = share.mirrorOrders(), share.backupTargetsInUse(), share.ingressOrder()
-	out.Backups = share.backupOrders()
+	out.Packages, out.Transfers, out.Secrets = builder.neededPackages(), builder.assignedDataTransfers(), AssignedSecrets(s, host)
+	out.Mirrors, out.Targets, out.Ingress = builder.assignedMirrors(), builder.backupTargetsInUse(), builder.ingressConfig()
+	out.Backups = builder.assignedBackups()
 	s.addOneOffs(&out)
 	out.SignaturesRequired, out.Signatures = s.keyring.policy.Required, s.keyring.signaturesFor(out.Packages)
 	return out
@@ -133,10 +133,10 @@ func AssignmentsIndex(s *State, host string) (era, index uint64) {
 	return s.era, index
 }
 
-// Farewell returns the final assignments of a removed host. They are empty, have Gone set, and
+// AssignmentsOfRemovedHost returns the final assignments of a removed host. They are empty, have Gone set, and
 // are newer than all earlier ones.
-func (s *State) Farewell(id string) (HostAssignments, bool) {
-	r, ok := s.Revoked(id)
+func (s *State) AssignmentsOfRemovedHost(hostID string) (HostAssignments, bool) {
+	r, ok := s.Revoked(hostID)
 	return HostAssignments{MeshID: s.meshID, Host: r.Name, Era: s.era, Index: r.Index, Drain: DrainDrained, Gone: &r}, ok
 }
 
@@ -150,7 +150,7 @@ type hostAssignmentBuilder struct {
 func (h hostAssignmentBuilder) heldLeases() (list []HeldLease) {
 	for l := range radix.Values(h.state.leases) {
 		if l.Host == h.host && !l.Over {
-			list = append(list, HeldLease{App: l.App, Token: l.Token, Boot: l.Boot, Hold: l.Timers.Hold, Fence: l.Timers.Fence()})
+			list = append(list, HeldLease{App: l.App, Token: l.Token, Boot: l.Boot, Hold: l.Timers.Hold, Fence: l.Timers.MaxShutdownTime()})
 		}
 	}
 	return list
@@ -172,18 +172,18 @@ func (h hostAssignmentBuilder) neededPackages() []Package {
 	return list
 }
 
-// transferOrders lists the transfers that a host takes part in.
-func (h hostAssignmentBuilder) transferOrders() (list []TransferOrder) {
-	for x := range radix.Values(h.state.transfers) {
-		if x.Empty || x.From != h.host && x.To != h.host && x.Source.Holder.Host != h.host {
+// assignedDataTransfers lists the transfers that a host takes part in.
+func (h hostAssignmentBuilder) assignedDataTransfers() (list []TransferOrder) {
+	for transfer := range radix.Values(h.state.transfers) {
+		if transfer.Empty || transfer.From != h.host && transfer.To != h.host && transfer.Source.Holder.Host != h.host {
 			continue
 		}
-		app, _ := h.state.apps.Get([]byte(x.App))
-		o := TransferOrder{App: x.App, Transfer: x.Transfer, Spec: app.specForHost(app.Version), Created: app.Created}
-		if home, _ := app.Home(x.N); (h.state.groups[x.App] != nil || x.Unplaced) && x.From == h.host {
+		app, _ := h.state.apps.Get([]byte(transfer.App))
+		o := TransferOrder{App: transfer.App, Transfer: transfer.Transfer, Spec: app.specForHost(app.Version), Created: app.Created}
+		if home, _ := app.DataLocation(transfer.N); (h.state.groups[transfer.App] != nil || transfer.Unplaced) && transfer.From == h.host {
 			o.Data, o.Checkpoint = home.Data, home.Checkpoint
 		}
-		reader, _ := h.state.App(x.Source.Dump)
+		reader, _ := h.state.App(transfer.Source.Dump)
 		if b, _ := reader.Spec.Backup(); b.Dump != nil {
 			o.Load = b.Dump.Restore
 		}
@@ -205,7 +205,7 @@ func (h hostAssignmentBuilder) backupTargetsInUse() (list []TargetOrder) {
 		// backups.
 		used[o.Backup.To] = used[o.Backup.To] || o.Holder.Host == h.host && !host.Worker
 	}
-	for _, o := range h.backupOrders() {
+	for _, o := range h.assignedBackups() {
 		used[o.Backup.To] = true
 	}
 	for x := range radix.Values(h.state.transfers) {
@@ -229,8 +229,8 @@ func (h hostAssignmentBuilder) backupTargetsInUse() (list []TargetOrder) {
 }
 
 // Target returns a backup target that the host uses.
-func (s HostAssignments) Target(name string) (TargetOrder, bool) {
-	for _, o := range s.Targets {
+func (h HostAssignments) Target(name string) (TargetOrder, bool) {
+	for _, o := range h.Targets {
 		if o.Spec.Name == name {
 			return o, true
 		}
@@ -238,14 +238,14 @@ func (s HostAssignments) Target(name string) (TargetOrder, bool) {
 	return TargetOrder{}, false
 }
 
-// stagedReflexes returns, for each reflex whose new version is being rolled out in stages, which version is in force on
+// rulesBeingRolledOut returns, for each reflex whose new version is being rolled out in stages, which version is in force on
 // this host. It leaves out the reflexes of apps that have no copy on the host.
-func (h hostAssignmentBuilder) stagedReflexes() (list []RuleStage) {
-	for st := range radix.Values(h.state.stages) {
+func (h hostAssignmentBuilder) rulesBeingRolledOut() (list []RuleStage) {
+	for st := range radix.Values(h.state.ruleRollouts) {
 		if app, _, inApp := strings.Cut(st.Rule, "/"); inApp && !h.hasApp(app) {
 			continue
 		}
-		one := RuleStage{Rule: st.Rule, Begun: st.Begun, InForce: st.InForce(h.host), Why: st.String()}
+		one := RuleStage{Rule: st.Rule, Begun: st.Begun, InForce: st.NewRuleEnabledOn(h.host), Why: st.String()}
 		if !one.InForce {
 			one.Former = st.Former
 		}
@@ -266,14 +266,14 @@ func (h hostAssignmentBuilder) hasApp(app string) bool {
 // assignmentFor returns a placement as its host receives it, without the fields that only the leader uses.
 func (a App) assignmentFor(p Placement) Assignment {
 	p.Surge, p.Relief, p.Tried, p.Evicted, p.EvictedChain, p.EvictedBy, p.Goal = false, nil, nil, "", "", "", ""
-	as := Assignment{Placement: p, Spec: a.specForHost(p.Version), Created: a.Created}
-	if h, ok := a.Home(p.N); ok {
-		as.Data, as.Checkpoint, as.Lineage, as.Began = h.Data, h.Checkpoint, h.Lineage, h.Began
+	assignment := Assignment{Placement: p, Spec: a.specForHost(p.Version), Created: a.Created}
+	if h, ok := a.DataLocation(p.N); ok {
+		assignment.Data, assignment.Checkpoint, assignment.Lineage, assignment.Began = h.Data, h.Checkpoint, h.Lineage, h.Began
 	}
 	if a.Rollout.RunsSmoke(p.N) {
-		as.Smoke = a.Rollout.SmokeID
+		assignment.Smoke = a.Rollout.SmokeID
 	}
-	return as
+	return assignment
 }
 
 // specForHost returns the spec that hosts get for one version of the app. Unversioned settings, such as the stop timeout,

@@ -29,18 +29,18 @@ type HomeBackup struct {
 	BackupObs
 }
 
-// backupOrders lists the backups that the host must make of its own copies. Worker hosts make none. They are less trusted,
+// assignedBackups lists the backups that the host must make of its own copies. Worker hosts make none. They are less trusted,
 // and the repository's credentials would let them read every app's backups.
-func (h hostAssignmentBuilder) backupOrders() (list []BackupOrder) {
+func (h hostAssignmentBuilder) assignedBackups() (list []BackupOrder) {
 	host, _ := h.state.Host(h.host)
 	for o := range entriesOfAppOrHost(h.state.mirrors.tree, h.host) {
 		if !o.Backup.AtHome() || host.Worker {
 			continue
 		}
 		app, _ := h.state.App(o.Copy.App)
-		if home, _ := app.Home(o.Copy.N); home.IsOn(host) && app.HasFiles(home) {
+		if home, _ := app.DataLocation(o.Copy.N); home.IsOn(host) && app.CopyStoresVolumes(home) {
 			order := o.BackupOrder()
-			order.Port, order.Series, order.Rank = app.Spec.DumpPort(), h.state.DumpSeries(app), h.state.backupOrderPositionOf(app).Rank
+			order.Port, order.Series, order.Rank = app.Spec.DumpPort(), h.state.HistoryIDForDumps(app), h.state.placeInBackupSequence(app).Rank
 			list = append(list, order)
 		}
 	}

@@ -66,8 +66,8 @@ func (t BackupTarget) Chore(kind ChoreKind) (_ Chore, schedule string, ok bool) 
 // awaitsRepositoryInit reports whether backups must wait for the leader to initialise the repository. They wait until the
 // leader has tried the current location and credentials once. In meshes below feature level LineageLevel, backups to a local
 // directory do not wait, because hosts initialise it themselves under a lock.
-func (t BackupTarget) awaitsRepositoryInit(level uint) bool {
-	return (!t.Spec.Local() || level >= LineageLevel) && t.RepositoryID == "" && t.Check.Done == 0 && t.Check.Failures == 0
+func (t BackupTarget) awaitsRepositoryInit(featureLevel uint) bool {
+	return (!t.Spec.Local() || featureLevel >= LineageLevel) && t.RepositoryID == "" && t.Check.Done == 0 && t.Check.Failures == 0
 }
 
 // DeleteTarget removes a target that no app uses. The repository stays as it is.
@@ -86,9 +86,9 @@ type RecordChore struct {
 	Saved      string    `json:"saved,omitempty"` // digest of the declarations and secrets in a backup of the mesh
 }
 
-// RecordRepository is the command that stores restic's id for a backup repository. The Repository field is the location from
+// SetBackupRepositoryID is the command that stores restic's id for a backup repository. The Repository field is the location from
 // which the id was read. The command is rejected if the backup target now points elsewhere.
-type RecordRepository struct {
+type SetBackupRepositoryID struct {
 	Target     string `json:"target"`
 	Repository string `json:"repository"`
 	ID         string `json:"id"`
@@ -120,8 +120,10 @@ func (s *State) BackupTargets() (list []BackupTarget) {
 // BackupTarget returns a backup target by its name.
 func (s *State) BackupTarget(name string) (BackupTarget, bool) { return lookupValue(s.targets, name) }
 
-// TargetOrderOf returns the settings and secrets of a backup target, for the leader's own use.
-func TargetOrderOf(s *State, name string) (TargetOrder, bool) { return s.backupTargetSettings(name) }
+// BackupTargetSettings returns the settings and secrets of a backup target, for the leader's own use.
+func BackupTargetSettings(s *State, name string) (TargetOrder, bool) {
+	return s.backupTargetSettings(name)
+}
 
 func (s *State) backupTargetSettings(name string) (TargetOrder, bool) {
 	t, ok := s.BackupTarget(name)
@@ -159,9 +161,9 @@ type backupTargetEditor struct {
 // storeTargets stores the backup targets of a PutIntents command. With c.Prune it also deletes the targets of c.Set that the
 // command does not name. The apps of c must be stored already.
 func (ed *backupTargetEditor) storeTargets(c PutIntents) *Rejected {
-	named := map[string]bool{}
+	seenNames := map[string]bool{}
 	for _, spec := range c.Intents.BackupTargets {
-		if r := ed.putTarget(spec, c.Set, named); r != nil {
+		if r := ed.putTarget(spec, c.Set, seenNames); r != nil {
 			return r
 		}
 		if r := checkPasswordNotGenerated(ed.state, spec); r != nil {
@@ -170,7 +172,7 @@ func (ed *backupTargetEditor) storeTargets(c PutIntents) *Rejected {
 	}
 
 	for _, t := range ed.state.BackupTargets() {
-		if c.Prune && t.Set == c.Set && !named[t.Spec.Name] {
+		if c.Prune && t.Set == c.Set && !seenNames[t.Spec.Name] {
 			if r := ed.delete(DeleteTarget{t.Spec.Name}); r != nil {
 				return r
 			}
@@ -206,32 +208,32 @@ func checkPasswordNotGenerated(s *State, spec intent.BackupTarget) *Rejected {
 
 // putTarget creates or updates one backup target; an unchanged target is a no-op. The seenNames map collects the names
 // within one command, so that duplicates are rejected.
-func (ed *backupTargetEditor) putTarget(spec intent.BackupTarget, set string, named map[string]bool) *Rejected {
+func (ed *backupTargetEditor) putTarget(spec intent.BackupTarget, setName string, seenNames map[string]bool) *Rejected {
 	if err := intent.CheckName(spec.Name); err != nil {
 		return reject(RejectInvalid, "declare backup target: %v", err)
 	}
-	if named[spec.Name] {
+	if seenNames[spec.Name] {
 		return reject(RejectInvalid, "declare backup target %s: it is declared twice", spec.Name)
 	}
-	named[spec.Name] = true
+	seenNames[spec.Name] = true
 	for _, name := range spec.SecretNames() {
 		if _, ok := ed.state.secrets.Get(name); !ok {
 			return reject(RejectUnknown, "declare backup target %s: there is no secret %q; run ganglion secret set %[2]s", spec.Name, Clip(name))
 		}
 	}
 
-	old, had := ed.state.BackupTarget(spec.Name)
+	old, existed := ed.state.BackupTarget(spec.Name)
 	next := old
-	if set != "" {
-		next.Set = set
+	if setName != "" {
+		next.Set = setName
 	}
-	same := had && sameEncoding(old.Spec, spec)
+	same := existed && sameEncoding(old.Spec, spec)
 	if same && next.Set == old.Set {
 		return nil
 	}
 
 	next.Spec, next.Modified = spec, ed.tx.index
-	fresh, moved := Chore{Since: ed.tx.at / 1000}, !had || old.Spec.Repository != spec.Repository
+	fresh, moved := Chore{Since: ed.tx.proposedAtMS / 1000}, !existed || old.Spec.Repository != spec.Repository
 	if moved {
 		next.Check, next.RepositoryID, next.Existed = fresh, "", false
 	}
@@ -284,9 +286,9 @@ func (ed *backupTargetEditor) handleSecretChange(secret string) {
 	}
 }
 
-// checkSecretIfPassword rejects an auto-generated value if the secret is a backup repository's password. Users cannot read
+// rejectGeneratedPassword rejects an auto-generated value if the secret is a backup repository's password. Users cannot read
 // generated values, so they could not open the backups after losing the mesh.
-func (ed *backupTargetEditor) checkSecretIfPassword(secret string) *Rejected {
+func (ed *backupTargetEditor) rejectGeneratedPassword(secret string) *Rejected {
 	for t := range radix.Values(ed.state.targets) {
 		if t.Spec.Password == secret {
 			return checkPasswordNotGenerated(ed.state, t.Spec)
@@ -318,13 +320,13 @@ func (ed *backupTargetEditor) recordTaskOutcome(c RecordChore) *Rejected {
 	return nil
 }
 
-func (ed *backupTargetEditor) recordRepository(c RecordRepository) *Rejected {
+func (ed *backupTargetEditor) recordRepository(c SetBackupRepositoryID) *Rejected {
 	t, ok := ed.state.BackupTarget(c.Target)
 	if !ok || t.Spec.Repository != c.Repository {
 		return reject(RejectConflict, "record the repository of backup target %s: the target has changed meanwhile", Clip(c.Target))
 	}
 	if t.RepositoryID != "" && t.RepositoryID != c.ID && t.Spec.Mesh != nil { // the new repository has no backup of the mesh yet
-		t.Mesh = Chore{Since: ed.tx.at / 1000}
+		t.Mesh = Chore{Since: ed.tx.proposedAtMS / 1000}
 	}
 	t.RepositoryID = c.ID
 	ed.save(t)
@@ -335,32 +337,32 @@ func (ed *backupTargetEditor) recordRepository(c RecordRepository) *Rejected {
 // restore replaces the backup targets with those of a snapshot. If a target's location is unchanged, its current repository
 // id and maintenance history are kept, since they are more recent than the snapshot's.
 func (ed *backupTargetEditor) restore(saved []BackupTarget) *Rejected {
-	named := map[string]bool{}
+	seenNames := map[string]bool{}
 	for _, t := range saved {
-		if r := ed.putTarget(t.Spec, t.Set, named); r != nil {
+		if r := ed.putTarget(t.Spec, t.Set, seenNames); r != nil {
 			return r
 		}
-		if now, _ := ed.state.BackupTarget(t.Spec.Name); now.RepositoryID == "" && ed.state.level >= LineageLevel {
-			now.RepositoryID = t.RepositoryID
-			now.Existed = t.RepositoryID == "" && (now.Existed || t.Existed || t.Check.Done != 0)
-			ed.save(now)
+		if current, _ := ed.state.BackupTarget(t.Spec.Name); current.RepositoryID == "" && ed.state.level >= LineageLevel {
+			current.RepositoryID = t.RepositoryID
+			current.Existed = t.RepositoryID == "" && (current.Existed || t.Existed || t.Check.Done != 0)
+			ed.save(current)
 		}
 	}
 
 	for _, t := range ed.state.BackupTargets() {
-		if !named[t.Spec.Name] {
+		if !seenNames[t.Spec.Name] {
 			ed.drop(t.Spec.Name)
 		}
 	}
 	return ed.checkCount()
 }
 
-// checkTargets verifies the invariants of backup targets.
-func (im image) checkTargets(s *State) error {
-	if s.targets.Len() != len(im.BackupTargets) {
+// checkBackupTargets verifies the invariants of backup targets.
+func (ss stateSnapshot) checkBackupTargets(s *State) error {
+	if s.targets.Len() != len(ss.BackupTargets) {
 		return errors.New("two backup targets have the same name")
 	}
-	for _, t := range im.BackupTargets {
+	for _, t := range ss.BackupTargets {
 		if err := intent.CheckName(t.Spec.Name); err != nil {
 			return fmt.Errorf("backup target: %w", err)
 		}

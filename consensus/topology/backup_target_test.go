@@ -97,7 +97,7 @@ func TestHostsFollowABackupTarget(t *testing.T) {
 			t.Errorf("%s: want a change of the assignments: %v", step.what, step.reaches)
 		}
 	}
-	o, ok := TargetOrderOf(w.State, "offsite")
+	o, ok := BackupTargetSettings(w.State, "offsite")
 	if !ok || o.Spec.Repository != "/b" || len(o.Secrets) != 2 || o.Secrets[0].String() != "key v2" || o.Secrets[1].String() != "pw v1" || o.Secrets[0].ID == "" {
 		t.Errorf("order: %+v", o)
 	}
@@ -136,37 +136,37 @@ func TestBackupTargetsAreKept(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(again.BackupTargets(), w.State.BackupTargets()) {
 		t.Fatalf("read %+v, %v", again, err)
 	}
-	saved, want := w.State.Restoration(), w.State.Declared("ops").BackupTargets
+	saved, want := w.State.ToRestoreCommand(), w.State.DeclarationsInSet("ops").BackupTargets
 	w.Must(Command{PutIntents: &PutIntents{Set: "ops", Prune: true}})
 	if got := RestoreChanges(w.State, saved); len(got) != 2 {
 		t.Errorf("changes of a restore: %+v", got)
 	}
 	w.Must(Command{Restore: &saved})
-	if got := w.State.Declared("ops").BackupTargets; len(got) != 1 || !reflect.DeepEqual(got, want) {
+	if got := w.State.DeclarationsInSet("ops").BackupTargets; len(got) != 1 || !reflect.DeepEqual(got, want) {
 		t.Errorf("after the restore: %+v", got)
 	}
-	if err := ThisRelease().Fits(putTarget("", "/a"), RetentionLevel-1); err == nil || !strings.Contains(err.Error(), "a backup target needs a later release") {
+	if err := ThisRelease().CheckCommand(putTarget("", "/a"), RetentionLevel-1); err == nil || !strings.Contains(err.Error(), "a backup target needs a later release") {
 		t.Errorf("with an earlier voter: %v", err)
 	}
 }
 
 func TestTargetKeepsTheIDOfItsRepository(t *testing.T) {
 	w := withTargetSecrets(t)
-	w.Must(Command{SetLevel: &SetLevel{Level: LineageLevel}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	record := func(id string) Command {
-		return Command{RecordRepository: &RecordRepository{Target: "offsite", Repository: "/a", ID: id}}
+		return Command{RecordRepository: &SetBackupRepositoryID{Target: "offsite", Repository: "/a", ID: id}}
 	}
 	after := func(what string, c Command, id string) {
 		t.Helper()
 		before := w.State.AssignmentsOf("h1").Index
 		w.Must(c)
-		if o, _ := TargetOrderOf(w.State, "offsite"); o.RepositoryID != id || o.Opened != (id != "") || o.Opening != (id == "") || w.State.AssignmentsOf("h1").Index == before {
+		if o, _ := BackupTargetSettings(w.State, "offsite"); o.RepositoryID != id || o.Opened != (id != "") || o.Opening != (id == "") || w.State.AssignmentsOf("h1").Index == before {
 			t.Errorf("after %s: %+v, want the id %q on all hosts", what, o, id)
 		}
 	}
 	after("the declaration", putTarget("", "/a"), "")
 	after("the first opening", record("one"), "one")
-	saved := w.State.Restoration()
+	saved := w.State.ToRestoreCommand()
 	after("a new secret", w.nextValue("key"), "one")
 	w.Must(Command{RecordChore: &RecordChore{Target: "offsite", Repository: "/a", Kind: ChoreMesh, At: 1}})
 	after("backup init", record("two"), "two")
@@ -178,13 +178,13 @@ func TestTargetKeepsTheIDOfItsRepository(t *testing.T) {
 	w.Refuse(RejectConflict, record("late"))
 	after("a restore of the former location", Command{Restore: &saved}, "one")
 	w = withTargetSecrets(t)
-	w.Must(Command{SetLevel: &SetLevel{Level: LineageLevel}})
-	after("a restore into a new mesh", Command{Restore: new(saved.Into(w.State))}, "one")
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
+	after("a restore into a new mesh", Command{Restore: new(saved.AdaptedToMesh(w.State))}, "one")
 
 	after("another location", putTarget("", "/b"), "")
 	saved.BackupTargets[0].RepositoryID, saved.BackupTargets[0].Check.Done = "", 1
-	w.Must(Command{Restore: new(saved.Into(w.State))})
-	if o, _ := TargetOrderOf(w.State, "offsite"); !o.Opened {
+	w.Must(Command{Restore: new(saved.AdaptedToMesh(w.State))})
+	if o, _ := BackupTargetSettings(w.State, "offsite"); !o.Opened {
 		t.Error("after a restore from an earlier level, a missing repository would be initialised")
 	}
 	after("a new location", putTarget("", "/b"), "")
@@ -202,7 +202,7 @@ func TestBackupsWaitUntilTheLeaderHasOpenedRemoteStorage(t *testing.T) {
 	}{{putTarget("", "/a"), false}, {putTarget("", repository), true}, {checked("denied"), false}, {w.nextValue("key"), true}, {checked(""), false}} {
 		before := w.State.AssignmentsOf("h1").Index
 		w.Must(step.c)
-		if o, _ := TargetOrderOf(w.State, "offsite"); o.Opening != step.opening || w.State.AssignmentsOf("h1").Index == before {
+		if o, _ := BackupTargetSettings(w.State, "offsite"); o.Opening != step.opening || w.State.AssignmentsOf("h1").Index == before {
 			t.Errorf("step %d: opening is %v, or hosts do not learn of it", i, o.Opening)
 		}
 	}

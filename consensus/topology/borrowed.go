@@ -22,19 +22,19 @@ type Borrowed struct {
 	Volumes    []string   `json:"volumes,omitempty"` // directories of all volumes of the owning copy
 }
 
-// borrowedVolumes returns the volumes that a copy mounts but another copy owns, sorted by name.
-func (s *State) borrowedVolumes(as Assignment) (list []Borrowed) {
-	if !as.Spec.Grouped() {
+// volumesOwnedByOtherCopies returns the volumes that a copy mounts but another copy owns, sorted by name.
+func (s *State) volumesOwnedByOtherCopies(assignment Assignment) (list []Borrowed) {
+	if !assignment.Spec.Grouped() {
 		return nil
 	}
-	host, _ := s.Host(as.Placement.Host)
-	own, _ := s.App(as.Placement.App)
+	host, _ := s.Host(assignment.Placement.Host)
+	borrower, _ := s.App(assignment.Placement.App)
 
-	for _, name := range slices.Sorted(maps.Keys(as.Spec.Volumes)) {
-		v := as.Spec.Volumes[name]
+	for _, name := range slices.Sorted(maps.Keys(assignment.Spec.Volumes)) {
+		v := assignment.Spec.Volumes[name]
 		app, volume, ok := v.Lender(name)
-		if v.Shared && as.Placement.N > 0 && v.Path != "" {
-			app, volume, ok = as.Placement.App, name, true
+		if v.Shared && assignment.Placement.N > 0 && v.Path != "" {
+			app, volume, ok = assignment.Placement.App, name, true
 		}
 		if !ok {
 			continue
@@ -42,11 +42,11 @@ func (s *State) borrowedVolumes(as Assignment) (list []Borrowed) {
 
 		lender, _ := s.App(app)
 		spec := lender.Spec
-		if app == as.Placement.App {
-			spec = as.Spec
+		if app == assignment.Placement.App {
+			spec = assignment.Spec
 		}
 		b := Borrowed{Volume: name, Lender: CopyKey{App: app}, Dir: spec.VolumeDir(volume)}
-		if h, ok := lender.Home(0); ok && h.IsOn(host) && lender.Set == own.Set && spec.Volumes[volume].Shared {
+		if h, ok := lender.DataLocation(0); ok && h.IsOn(host) && lender.Set == borrower.Set && spec.Volumes[volume].Shared {
 			b.Created, b.Data, b.Checkpoint, b.Volumes = lender.Created, h.Data, h.Checkpoint, spec.VolumeDirs()
 			lent := spec.Volumes[volume]
 			b.Source, b.Owner, b.Mode = lent.Source, lent.Owner, lent.Mode
@@ -60,18 +60,18 @@ func (s *State) borrowedVolumes(as Assignment) (list []Borrowed) {
 // any host yet, its data is assigned to the new copy's host.
 func (ed *dataLocationEditor) assignHostToVolumeOwners(p Placement) {
 	app, _ := ed.state.apps.Get([]byte(p.App))
-	made := app.Versions[p.Version]
-	if !made.Grouped() {
+	spec := app.Versions[p.Version]
+	if !spec.Grouped() {
 		return
 	}
-	for _, b := range ed.state.borrowedVolumes(Assignment{Placement: p, Spec: made}) {
+	for _, b := range ed.state.volumesOwnedByOtherCopies(Assignment{Placement: p, Spec: spec}) {
 		lender, ok := ed.state.apps.Get([]byte(b.Lender.App))
 		if !ok || !lender.KeepsData() || ed.state.groups[b.Lender.App] != ed.state.groups[p.App] {
 			continue
 		}
-		if _, has := lender.Home(0); !has {
+		if _, has := lender.DataLocation(0); !has {
 			host, _ := ed.state.Host(p.Host)
-			ed.setHomes(lender, lender.withHome(Home{Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}}))
+			ed.setDataLocations(lender, lender.withDataLocation(Home{Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}}))
 		}
 	}
 }

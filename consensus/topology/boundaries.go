@@ -27,46 +27,46 @@ type Boundaries struct {
 	ConfinedReach Boundary `json:"confined_reach,omitempty"`
 }
 
-// BoundariesOf returns the mesh's restrictions on worker hosts and on app-scoped tokens, with defaults filled in.
-func BoundariesOf(s *State) Boundaries {
-	return s.boundaries.withFallback(Boundaries{Workers: BoundaryAny, ConfinedReach: BoundaryAny})
+// TrustBoundariesOf returns the mesh's restrictions on worker hosts and on app-scoped tokens, with defaults filled in.
+func TrustBoundariesOf(s *State) Boundaries {
+	return s.boundaries.fillUnsetFrom(Boundaries{Workers: BoundaryAny, ConfinedReach: BoundaryAny})
 }
 
-func (b Boundaries) withFallback(base Boundaries) Boundaries {
+func (b Boundaries) fillUnsetFrom(base Boundaries) Boundaries {
 	return Boundaries{Workers: cmp.Or(b.Workers, base.Workers), ConfinedReach: cmp.Or(b.ConfinedReach, base.ConfinedReach)}
 }
 
-// CheckBoundaries validates the fields that are set.
-func CheckBoundaries(b Boundaries) error {
-	return cmp.Or(b.Workers.check(SettingWorkers, BoundaryOptIn), b.ConfinedReach.check(SettingConfinedReach, BoundaryOwn))
+// ValidateTrustBoundaries validates the fields that are set.
+func ValidateTrustBoundaries(b Boundaries) error {
+	return cmp.Or(b.Workers.validateSettingValue(SettingWorkers, BoundaryOptIn), b.ConfinedReach.validateSettingValue(SettingConfinedReach, BoundaryOwn))
 }
 
-func (b Boundary) check(setting string, restrictive Boundary) error {
+func (b Boundary) validateSettingValue(setting string, restrictive Boundary) error {
 	if b != "" && b != BoundaryAny && b != restrictive {
 		return fmt.Errorf("set %s: %.40q is neither %s nor %s", setting, b, BoundaryAny, restrictive)
 	}
 	return nil
 }
 
-func (ed *settingsEditor) setBoundaries(c Boundaries) *Rejected {
-	if err := CheckBoundaries(c); err != nil {
+func (ed *settingsEditor) setTrustBoundaries(c Boundaries) *Rejected {
+	if err := ValidateTrustBoundaries(c); err != nil {
 		return reject(RejectInvalid, "%v", err)
 	}
-	before := BoundariesOf(ed.state)
-	next := c.withFallback(before)
+	before := TrustBoundariesOf(ed.state)
+	next := c.fillUnsetFrom(before)
 	if next == before {
 		return nil
 	}
 	ed.state.boundaries, ed.tx.changed = next, true
-	ed.tx.addSettingFact(SettingWorkers, string(before.Workers), string(next.Workers))
-	ed.tx.addSettingFact(SettingConfinedReach, string(before.ConfinedReach), string(next.ConfinedReach))
+	ed.tx.queueSettingChangeEvent(SettingWorkers, string(before.Workers), string(next.Workers))
+	ed.tx.queueSettingChangeEvent(SettingConfinedReach, string(before.ConfinedReach), string(next.ConfinedReach))
 	return nil
 }
 
-// CheckOptIn checks that the mesh can switch to workers=opt-in. It fails if an app that has not opted in has a copy on a
+// CheckCanRestrictWorkers checks that the mesh can switch to workers=opt-in. It fails if an app that has not opted in has a copy on a
 // worker host. After the switch, such a copy would be stuck there with its data, or be moved or stopped without warning.
 // Call it before proposing the command: Apply cannot, because it does not compile placement expressions.
-func CheckOptIn(s *State) *Rejected {
+func CheckCanRestrictWorkers(s *State) *Rejected {
 	next := *s
 	next.boundaries.Workers = BoundaryOptIn
 	if apps := appsOnForbiddenWorkers(&next); len(apps) > 0 && s.boundaries != next.boundaries {
@@ -79,12 +79,12 @@ func CheckOptIn(s *State) *Rejected {
 // setting forbids it.
 func appsOnForbiddenWorkers(s *State) (apps []string) {
 	for p := range radix.Values(s.copies) {
-		if Barred(s, p.App, p.Host) {
+		if BlockedByWorkerPolicy(s, p.App, p.Host) {
 			apps = append(apps, p.App)
 		}
 	}
 	for x := range radix.Values(s.transfers) {
-		if Barred(s, x.App, x.To) {
+		if BlockedByWorkerPolicy(s, x.App, x.To) {
 			apps = append(apps, x.App)
 		}
 	}

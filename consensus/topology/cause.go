@@ -21,32 +21,32 @@ type Cause struct {
 
 // causeOfAppChange returns the event that explains a change to an app's copies. That is the app's latest apply or rollout
 // event, whether it comes from this command or an earlier one.
-func (fb *factBuilder) causeOfAppChange(app string) Cause {
-	for i := len(fb.tx.facts) - 1; i >= 0; i-- {
-		if fb.tx.facts[i].causesAppChanges(app) {
-			return Cause{Fact: fb.tx.facts[i].Ref}
+func (eb *eventBuilder) causeOfAppChange(app string) Cause {
+	for i := len(eb.tx.events) - 1; i >= 0; i-- {
+		if eb.tx.events[i].causesAppChanges(app) {
+			return Cause{Fact: eb.tx.events[i].Ref}
 		}
 	}
-	e, _ := fb.before.App(app)
+	e, _ := eb.before.App(app)
 	return Cause{Fact: e.Told}
 }
 
 // causesAppChanges reports whether this event can explain later changes to the app's copies. An apply can, and so can a
 // rollout event other than a routine step.
-func (f Fact) causesAppChanges(app string) bool {
+func (e OutboxEvent) causesAppChanges(app string) bool {
 	switch {
-	case f.Intent != nil:
-		return f.Intent.Kind == intent.ChangeApp && f.Intent.Name == app
-	case f.Rollout != nil:
-		return f.Rollout.App == app && f.Rollout.What != RolloutStepped
+	case e.Intent != nil:
+		return e.Intent.Kind == intent.ChangeApp && e.Intent.Name == app
+	case e.Rollout != nil:
+		return e.Rollout.App == app && e.Rollout.What != RolloutStepped
 	}
 	return false
 }
 
 // hostRemovalCause returns a reference to the "host removed" event if the current command removed the host. Otherwise it
 // returns the zero Cause.
-func (fb *factBuilder) hostRemovalCause(host string) Cause {
-	for _, f := range fb.tx.facts {
+func (eb *eventBuilder) hostRemovalCause(host string) Cause {
+	for _, f := range eb.tx.events {
 		if f.Removed != nil && f.Removed.Name == host {
 			return Cause{Fact: f.Ref}
 		}
@@ -67,44 +67,44 @@ func causeOfLeavingHost(s *State, p Placement) (Cause, string) {
 	return Cause{Fact: host.Told}, host.DrainChain
 }
 
-// linkCauses makes each changed app, host and placement remember the event behind its change. Later events cite it as their
+// storeCausingEventRefs makes each changed app, host and placement remember the event behind its change. Later events cite it as their
 // cause, for "ganglion why". Scheduling never reads these references.
-func (fb *factBuilder) linkCauses() {
+func (eb *eventBuilder) storeCausingEventRefs() {
 	placed := map[CopyKey]Cause{}
-	for _, f := range fb.tx.facts {
+	for _, f := range eb.tx.events {
 		switch {
 		case f.Copy != nil && f.Copy.To != "":
 			placed[f.Copy.Key()] = Cause{Fact: f.Ref}
 		case f.Host != nil:
-			host, _ := fb.state.hosts.Get([]byte(f.Host.Name))
+			host, _ := eb.state.hosts.Get([]byte(f.Host.Name))
 			next := *host
 			next.Told = f.Ref
-			fb.state.hosts = insert(fb.state.hosts, f.Host.Name, &next)
+			eb.state.hosts = insert(eb.state.hosts, f.Host.Name, &next)
 		case f.Intent != nil && f.causesAppChanges(f.Intent.Name):
-			fb.setLatestAppFact(f.Intent.Name, f.Ref)
+			eb.setLatestAppEvent(f.Intent.Name, f.Ref)
 		case f.Rollout != nil && f.causesAppChanges(f.Rollout.App):
-			fb.setLatestAppFact(f.Rollout.App, f.Ref)
+			eb.setLatestAppEvent(f.Rollout.App, f.Ref)
 		}
 	}
 
-	for key := range fb.tx.changedCopies { // order does not matter
-		p, ok := fb.state.Placement(key)
-		if !ok || p.Generation != fb.tx.index {
+	for key := range eb.tx.changedCopies { // order does not matter
+		p, ok := eb.state.Placement(key)
+		if !ok || p.Generation != eb.tx.index {
 			continue
 		}
 		if p.Cause = placed[key]; p.Leaving != "" {
-			p.Cause, _ = causeOfLeavingHost(fb.state, p)
+			p.Cause, _ = causeOfLeavingHost(eb.state, p)
 		} else if p.Cause == (Cause{}) {
-			p.Cause = fb.causeOfAppChange(key.App)
+			p.Cause = eb.causeOfAppChange(key.App)
 		}
-		fb.tx.storeLeaderOnlyFields(p)
+		eb.tx.storeWithoutNotifyingHost(p)
 	}
 }
 
-func (fb *factBuilder) setLatestAppFact(name string, to Ref) {
-	if e, ok := fb.state.apps.Get([]byte(name)); ok {
+func (eb *eventBuilder) setLatestAppEvent(name string, eventRef Ref) {
+	if e, ok := eb.state.apps.Get([]byte(name)); ok {
 		next := e.App
-		next.Told = to
-		fb.state.apps = insert(fb.state.apps, name, newAppEntry(next, e))
+		next.Told = eventRef
+		eb.state.apps = insert(eb.state.apps, name, newAppEntry(next, e))
 	}
 }

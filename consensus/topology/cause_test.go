@@ -40,7 +40,7 @@ func TestFactsNameTheirCause(t *testing.T) {
 	w.Enrol("h1", "h2", "h3")
 	want := func(chain string) {
 		t.Helper()
-		list := w.State.Outbox(w.Index)
+		list := w.State.UnpublishedEvents(w.Index)
 		if len(list) == 0 {
 			t.Fatalf("nothing is told, want %s", chain)
 		}
@@ -56,7 +56,7 @@ func TestFactsNameTheirCause(t *testing.T) {
 		}
 	}
 	place := func(host, version string, moves ...Move) {
-		w.Must(Command{Place: &Place{Put: []Placement{{App: "web", Host: host, Version: version}}, Moves: moves}})
+		w.Must(Command{Place: &UpdatePlacements{Put: []Placement{{App: "web", Host: host, Version: version}}, Moves: moves}})
 	}
 	web := intent.App{Name: "web", Run: intent.Run{Command: []string{"/bin/web"}}}
 	w.Put(web)
@@ -81,7 +81,7 @@ func TestFactsNameTheirCause(t *testing.T) {
 	begun("web/0 h1>h2 < event 01EVENT")
 
 	w.Must(Command{SetDrain: &SetDrain{Host: "h2", Drain: DrainDraining}})
-	w.Must(Command{Place: &Place{Put: []Placement{{App: "web", Host: "h2", Version: v2, Leaving: "host h2 is drained"}}}})
+	w.Must(Command{Place: &UpdatePlacements{Put: []Placement{{App: "web", Host: "h2", Version: v2, Leaving: "host h2 is drained"}}}})
 	begun("draining h2")
 	place("h3", v2)
 	begun("web/0 h2>h3 < draining h2")

@@ -14,9 +14,9 @@ import (
 const (
 	AccountSecret   = "ingress/account"   // the key of the ACME account
 	AuthoritySecret = "ingress/authority" // the key of the mesh's CA for routes
-	// PairSecrets is the name prefix of the secrets that hold a TLS certificate and its key. In the list of secrets that a
+	// CertificateSecretPrefix is the name prefix of the secrets that hold a TLS certificate and its key. In the list of secrets that a
 	// removed host could read, the bare prefix means "all certificates".
-	PairSecrets = "certificate/"
+	CertificateSecretPrefix = "certificate/"
 )
 
 // MaxPairBytes limits the size of an issued certificate chain with its key.
@@ -26,11 +26,11 @@ const MaxPairBytes = 16 << 10
 // removed. Above this limit it is deleted at once.
 const maxCertificates = MaxRoutes + 1024
 
-// PairSecret returns the name of the secret that holds the certificate chain and private key issued for a DNS name.
-func PairSecret(name string) string { return PairSecrets + name }
+// CertificateSecretName returns the name of the secret that holds the certificate chain and private key issued for a DNS name.
+func CertificateSecretName(dnsName string) string { return CertificateSecretPrefix + dnsName }
 
-// OwnSecret reports whether a secret is one that the mesh keeps for itself.
-func OwnSecret(name string) bool { return strings.Contains(name, "/") }
+// IsInternalSecret reports whether a secret is one that the mesh keeps for itself.
+func IsInternalSecret(name string) bool { return strings.Contains(name, "/") }
 
 // Certificate records the TLS certificate of one DNS name that routes serve. Times are Unix seconds by a leader's
 // clock.
@@ -38,7 +38,7 @@ type Certificate struct {
 	Name     string `json:"name"`
 	Modified uint64 `json:"modified"` // log index of the last PutCertificates command that changed the record
 
-	// Pair refers to the secret with the served certificate chain and key: the PairSecret, or a validated version of a
+	// Pair refers to the secret with the served certificate chain and key: the CertificateSecretName, or a validated version of a
 	// user's secret. It is zero until there is a certificate.
 	Pair   SecretRef `json:"pair,omitzero"`
 	Issuer string    `json:"issuer,omitempty"` // who issued or supplied the certificate
@@ -127,8 +127,8 @@ func (set certificateSet) servedSecretsByDNSName() (pairs map[string]SecretRef) 
 }
 
 // checkCertificates verifies the invariants of certificates.
-func (im image) checkCertificates(s *State) error {
-	if im.Certificates != nil && s.certificates.tree.Len() != len(im.Certificates.List) {
+func (ss stateSnapshot) checkCertificates(s *State) error {
+	if ss.Certificates != nil && s.certificates.tree.Len() != len(ss.Certificates.List) {
 		return errors.New("two certificates have the same name")
 	}
 	return nil
@@ -141,30 +141,30 @@ func addRouteSecretUses(s *State, uses map[string][]SecretUse) {
 		if x, ok := s.secrets.Get(r.Secret()); ok {
 			uses[x.Name] = append(uses[x.Name], SecretUse{r.App, x.Current})
 		}
-		if c, _ := CertificateOf(s, r.Name); c.Pair.ID != "" && !OwnSecret(c.Pair.Name) {
+		if c, _ := CertificateOf(s, r.Name); c.Pair.ID != "" && !IsInternalSecret(c.Pair.Name) {
 			uses[c.Pair.Name] = append(uses[c.Pair.Name], SecretUse{r.App, c.Pair.Version})
 		}
 	}
 }
 
-// HookUses reports whether the DNS hook of the ingress uses a secret.
-func HookUses(s *State, secret string) bool {
+// DNSHookUsesSecret reports whether the DNS hook of the ingress uses a secret.
+func DNSHookUsesSecret(s *State, secret string) bool {
 	return s.ingress != nil && slices.Contains(s.ingress.Spec.SecretNames(), secret)
 }
 
 // servedSecrets returns the secrets of all certificates that the ingress serves, without duplicates. User-supplied
 // certificates come in the first list, and automatically issued ones in the second.
-func (set certificateSet) servedSecrets() (users, own []SecretRef) {
+func (set certificateSet) servedSecrets() (userSupplied, autoIssued []SecretRef) {
 	for c := range radix.Values(set.tree) {
 		switch {
 		case !c.isServed():
-		case OwnSecret(c.Pair.Name):
-			own = append(own, c.Pair)
-		case !slices.Contains(users, c.Pair):
-			users = append(users, c.Pair)
+		case IsInternalSecret(c.Pair.Name):
+			autoIssued = append(autoIssued, c.Pair)
+		case !slices.Contains(userSupplied, c.Pair):
+			userSupplied = append(userSupplied, c.Pair)
 		}
 	}
-	return users, own
+	return userSupplied, autoIssued
 }
 
 // withCertificate returns the route status with the expiry and the last failure of its certificate filled in.

@@ -17,7 +17,7 @@ type PutCertificates struct {
 	List      []PutCertificate   `json:"list,omitempty"`
 	Account   *PutCertificateKey `json:"account,omitempty"`
 	Authority *PutCertificateKey `json:"authority,omitempty"`
-	// Rollout switches apps to an already stored version of a certificate's secret; see NextPairRollout. If it is set, the
+	// Rollout switches apps to an already stored version of a certificate's secret; see NextCertificateUpdate. If it is set, the
 	// other fields are ignored.
 	Rollout *PutSecret `json:"rollout,omitempty"`
 }
@@ -26,7 +26,7 @@ type PutCertificates struct {
 type PutCertificate struct {
 	Record Certificate `json:"record"`
 	// Value, if set, is a new certificate chain with its private key. It is stored as the next version of the
-	// certificate's secret (see PairSecret), and Record.Pair is set to refer to that version.
+	// certificate's secret (see CertificateSecretName), and Record.Pair is set to refer to that version.
 	Value *SecretValue `json:"value,omitempty"`
 }
 
@@ -40,28 +40,28 @@ type PutCertificateKey struct {
 
 // NewRenewal builds the command that forces an immediate renewal of certificates. It covers the given DNS names, or all
 // certificates if the list is empty. With rotateKeys, the ACME account and the mesh's CA are replaced too.
-func NewRenewal(s *State, names []string, keys bool) (put PutCertificates, _ *Rejected) {
-	for _, name := range names {
+func NewRenewal(s *State, dnsNames []string, rotateKeys bool) (put PutCertificates, _ *Rejected) {
+	for _, name := range dnsNames {
 		if routes := RoutesNamed(s, name); len(routes) == 0 || routes[0].TLS == intent.TLSOff {
 			return put, reject(RejectUnknown, "renew the certificate of %q: no route with TLS has this name (ganglion routes)", Clip(name))
 		}
 	}
 	for c := range radix.Values(s.certificates.tree) {
-		if len(names) == 0 || slices.Contains(names, c.Name) {
+		if len(dnsNames) == 0 || slices.Contains(dnsNames, c.Name) {
 			next := *c
 			next.Renew, next.Failure.Retry = 0, 0
 			put.List = append(put.List, PutCertificate{Record: next})
 		}
 	}
-	if keys {
+	if rotateKeys {
 		put.Account, put.Authority = &PutCertificateKey{Expect: s.certificates.account.Secret}, &PutCertificateKey{Expect: s.certificates.ca.Secret}
 	}
 	return put, nil
 }
 
-// CertificateFact records that a DNS name has got a new certificate or, if Why is set, that obtaining one has failed
+// CertificateEvent records that a DNS name has got a new certificate or, if Why is set, that obtaining one has failed
 // for a new reason.
-type CertificateFact struct {
+type CertificateEvent struct {
 	Name   string `json:"name"`
 	Issuer string `json:"issuer,omitempty"`
 	Until  int64  `json:"until,omitempty"`
@@ -85,7 +85,7 @@ func (ed *certificateEditor) put(c PutCertificates) *Rejected {
 	if r := cmp.Or(ed.putKey(&set.account, AccountSecret, c.Account), ed.putKey(&set.ca, AuthoritySecret, c.Authority)); r != nil {
 		return r
 	}
-	ed.tx.addSettingFact(SettingAuthority, before.ca.fingerprint(), set.ca.fingerprint())
+	ed.tx.queueSettingChangeEvent(SettingAuthority, before.ca.fingerprint(), set.ca.fingerprint())
 
 	ingressChanged := set.account != before.account
 	for _, p := range c.List {
@@ -97,11 +97,11 @@ func (ed *certificateEditor) put(c PutCertificates) *Rejected {
 
 		if p.Value != nil {
 			var r *Rejected
-			if next.Pair, r = ed.putSecret(PairSecret(next.Name), *p.Value); r != nil {
+			if next.Pair, r = ed.putSecret(CertificateSecretName(next.Name), *p.Value); r != nil {
 				return r
 			}
 		}
-		if next.Pair != (SecretRef{}) && (!ed.state.secrets.hasValue(next.Pair) || OwnSecret(next.Pair.Name) && next.Pair.Name != PairSecret(next.Name)) {
+		if next.Pair != (SecretRef{}) && (!ed.state.secrets.hasValue(next.Pair) || IsInternalSecret(next.Pair.Name) && next.Pair.Name != CertificateSecretName(next.Name)) {
 			return reject(RejectConflict, "record the certificate of %s: its secret was changed meanwhile; try again", Clip(next.Name))
 		}
 
@@ -110,10 +110,10 @@ func (ed *certificateEditor) put(c PutCertificates) *Rejected {
 		if next.Pair != old.Pair {
 			ingressChanged = true
 			ed.markHostsAwaitingCert(next)
-			ed.tx.addFact(Fact{Certificate: &CertificateFact{Name: next.Name, Issuer: next.Issuer, Until: next.Until}})
+			ed.tx.queueEvent(OutboxEvent{Certificate: &CertificateEvent{Name: next.Name, Issuer: next.Issuer, Until: next.Until}})
 		}
 		if f := next.Failure; f.Why != "" && f.Why != old.Failure.Why {
-			ed.tx.addFact(Fact{Certificate: &CertificateFact{Name: next.Name, Until: next.Until, Why: f.Why}})
+			ed.tx.queueEvent(OutboxEvent{Certificate: &CertificateEvent{Name: next.Name, Until: next.Until, Why: f.Why}})
 		}
 	}
 
@@ -158,7 +158,7 @@ func (ed *certificateEditor) putSecret(name string, v SecretValue) (SecretRef, *
 		return SecretRef{}, reject(RejectConflict, "set secret %s: it was changed meanwhile; try again", Clip(name))
 	}
 	x := Secret{Name: name, Current: v.Version, Last: v.Version, Values: []SecretValue{v}}
-	if old, _ := ed.state.secrets.Get(name); strings.HasPrefix(name, PairSecrets) {
+	if old, _ := ed.state.secrets.Get(name); strings.HasPrefix(name, CertificateSecretPrefix) {
 		x.Values = slices.Concat(old.Values, x.Values)
 	}
 	if err := x.check(); err != nil {
@@ -180,14 +180,14 @@ func (ed *certificateEditor) expireUnusedRecords(c Command) {
 		return
 	}
 
-	now := ed.tx.at / 1000
+	now := ed.tx.proposedAtMS / 1000
 	for c := range radix.Values(set.tree) {
 		next, routes := *c, RoutesNamed(ed.state, c.Name)
 		if next.Forget = 0; len(routes) == 0 || routes[0].TLS == intent.TLSOff {
 			next.Forget = cmp.Or(c.Forget, now+retiredSeconds)
 		}
 		switch {
-		case next.Forget != 0 && (next.Forget <= now || !OwnSecret(c.Pair.Name) || set.tree.Len() > maxCertificates):
+		case next.Forget != 0 && (next.Forget <= now || !IsInternalSecret(c.Pair.Name) || set.tree.Len() > maxCertificates):
 			set.tree = remove(set.tree, c.Name)
 		case next.Forget != c.Forget:
 			ed.save(next)
@@ -199,8 +199,8 @@ func (ed *certificateEditor) expireUnusedRecords(c Command) {
 // deleteUnusedCertSecrets deletes the issued certificates that no certificate record and no app uses.
 func (ed *certificateEditor) deleteUnusedCertSecrets() {
 	uses := sync.OnceValue(func() map[string][]SecretUse { return SecretUses(ed.state) })
-	for x := range radix.WithPrefix(ed.state.secrets.tree, []byte(PairSecrets)) {
-		switch c, _ := CertificateOf(ed.state, strings.TrimPrefix(x.Name, PairSecrets)); {
+	for x := range radix.WithPrefix(ed.state.secrets.tree, []byte(CertificateSecretPrefix)) {
+		switch c, _ := CertificateOf(ed.state, strings.TrimPrefix(x.Name, CertificateSecretPrefix)); {
 		case c.Pair.Name != x.Name && len(uses()[x.Name]) == 0:
 			ed.state.secrets.tree = remove(ed.state.secrets.tree, x.Name)
 		case len(x.Values) > 1:
@@ -218,7 +218,7 @@ func (ed *certificateEditor) deleteUnusedCertSecrets() {
 func (ed *certificateEditor) markHostsAwaitingCert(c Certificate) {
 	for _, r := range RoutesNamed(ed.state, c.Name) {
 		a, _ := ed.state.App(r.App)
-		if version, ok := BoundSecret(a.Spec, PairSecret(c.Name)); ok && version == c.Pair.Version {
+		if version, ok := PinnedSecretVersion(a.Spec, CertificateSecretName(c.Name)); ok && version == c.Pair.Version {
 			for p := range entriesOfAppOrHost(ed.state.copies, r.App) {
 				ed.tx.changedHosts[p.Host] = true
 			}
@@ -229,10 +229,10 @@ func (ed *certificateEditor) markHostsAwaitingCert(c Certificate) {
 // restore merges the certificates of a snapshot into the state. It must run after the secrets are restored. Current
 // records and keys stay unless their secrets are gone, and the snapshot supplies the missing ones.
 func (ed *certificateEditor) restore(saved *Certificates) {
-	set, old, keeps := &ed.state.certificates, loadCertificates(saved), ed.state.secrets.hasValue
+	set, old, secretExists := &ed.state.certificates, loadCertificates(saved), ed.state.secrets.hasValue
 	restoreKey := func(key *CertificateKey, from CertificateKey) {
-		if !keeps(key.Secret) {
-			if *key = (CertificateKey{}); keeps(from.Secret) {
+		if !secretExists(key.Secret) {
+			if *key = (CertificateKey{}); secretExists(from.Secret) {
 				*key = from
 			}
 		}
@@ -241,12 +241,12 @@ func (ed *certificateEditor) restore(saved *Certificates) {
 	restoreKey(&set.ca, old.ca)
 
 	for c := range radix.Values(set.tree) {
-		if !keeps(c.Pair) {
+		if !secretExists(c.Pair) {
 			set.tree = remove(set.tree, c.Name)
 		}
 	}
 	for c := range radix.Values(old.tree) {
-		if _, has := CertificateOf(ed.state, c.Name); !has && keeps(c.Pair) {
+		if _, has := CertificateOf(ed.state, c.Name); !has && secretExists(c.Pair) {
 			next := *c
 			next.Modified, next.Failure = ed.tx.index, CertificateFailure{}
 			ed.save(next)

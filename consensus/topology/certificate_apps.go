@@ -16,14 +16,14 @@ const renewalDelay = 24 * 60 * 60
 // StoredSecret returns the name under which the state stores the secret for an entry of intent.App.Secrets.
 func StoredSecret(key string, use intent.Secret) string {
 	if use.Certificate != "" {
-		return PairSecret(use.Certificate)
+		return CertificateSecretName(use.Certificate)
 	}
 	return key
 }
 
-// BoundSecret returns the version of a secret that an app's spec pins, and whether the app uses the secret at all. If the
+// PinnedSecretVersion returns the version of a secret that an app's spec pins, and whether the app uses the secret at all. If the
 // spec refers to the secret more than once, the lowest version is returned.
-func BoundSecret(spec intent.App, name string) (version int, ok bool) {
+func PinnedSecretVersion(spec intent.App, name string) (version int, ok bool) {
 	for key, use := range spec.Secrets { // order does not matter
 		if StoredSecret(key, use) == name && (!ok || use.Version < version) {
 			version, ok = use.Version, true
@@ -43,11 +43,11 @@ func declaredCertificates(spec intent.App) (names []string) {
 	return names
 }
 
-// LackedCertificate checks that the TLS certificates which an app needs as secrets are available. It returns the DNS name of
+// FirstMissingCertificate checks that the TLS certificates which an app needs as secrets are available. It returns the DNS name of
 // the first missing one, or "" if none is missing.
-func LackedCertificate(s *State, spec intent.App) string {
+func FirstMissingCertificate(s *State, spec intent.App) string {
 	for _, name := range declaredCertificates(spec) {
-		if version, _ := BoundSecret(spec, PairSecret(name)); !s.secrets.isCurrentOrInUse(PairSecret(name), version) {
+		if version, _ := PinnedSecretVersion(spec, CertificateSecretName(name)); !s.secrets.isCurrentOrInUse(CertificateSecretName(name), version) {
 			return name
 		}
 	}
@@ -68,18 +68,18 @@ func checkCertificatesHaveRoutes(verb string, spec intent.App) *Rejected {
 	return nil
 }
 
-// NextPairRollout returns the command that gives one app the renewed certificate and key of its route, or nil if no app is
+// NextCertificateUpdate returns the command that gives one app the renewed certificate and key of its route, or nil if no app is
 // due. now is in Unix seconds.
-func NextPairRollout(s *State, now int64) *PutSecret {
+func NextCertificateUpdate(s *State, now int64) *PutSecret {
 	for _, r := range s.routes {
 		e, _ := s.apps.Get([]byte(r.App))
 		c, _ := CertificateOf(s, r.Name)
-		has, declared := BoundSecret(e.Spec, c.Pair.Name)
-		if !declared || !OwnSecret(c.Pair.Name) || has == c.Pair.Version {
+		pinnedVersion, declared := PinnedSecretVersion(e.Spec, c.Pair.Name)
+		if !declared || !IsInternalSecret(c.Pair.Name) || pinnedVersion == c.Pair.Version {
 			continue
 		}
 		put := PutSecret{Name: c.Pair.Name, Value: SecretValue{Version: c.Pair.Version}, Expect: map[string]uint64{r.App: e.Modified}}
-		if version := s.VersionOf(put.withNewValue(e.Spec)); !s.secrets.isCurrentOrInUse(put.Name, has) || e.canRollOutRenewedCert(version, now) {
+		if version := s.VersionOf(put.withNewValue(e.Spec)); !s.secrets.isCurrentOrInUse(put.Name, pinnedVersion) || e.canRollOutRenewedCert(version, now) {
 			put.Apps = map[string]string{r.App: version}
 			return &put
 		}
@@ -91,7 +91,7 @@ func NextPairRollout(s *State, now int64) *PutSecret {
 // version blocks it until a user intervenes. A rollout in progress postpones it by up to renewalDelay. So does an earlier
 // attempt that was rolled back.
 func (a App) canRollOutRenewedCert(version string, now int64) bool {
-	if a.OnTrial() && a.Rollout.Outcome == OutcomeHeld {
+	if a.NewVersionNotYetStable() && a.Rollout.Outcome == OutcomeHeld {
 		return false
 	}
 	return !slices.ContainsFunc(a.History, func(h Applied) bool {
@@ -101,28 +101,28 @@ func (a App) canRollOutRenewedCert(version string, now int64) bool {
 
 // isCertificateRenewalOf reports whether the app's current version differs from the given one only in renewed certificates.
 func (a App) isCertificateRenewalOf(version string) bool {
-	return len(declaredCertificates(a.Spec)) > 0 && sameEncoding(a.specAtVersion(a.Version), withSecretVersions(a.specAtVersion(version), func(name string, had int) int {
-		if has, _ := BoundSecret(a.Spec, name); OwnSecret(name) {
-			return has
+	return len(declaredCertificates(a.Spec)) > 0 && sameEncoding(a.specAtVersion(a.Version), withSecretVersions(a.specAtVersion(version), func(name string, oldVersion int) int {
+		if currentVersion, _ := PinnedSecretVersion(a.Spec, name); IsInternalSecret(name) {
+			return currentVersion
 		}
-		return had
+		return oldVersion
 	}))
 }
 
-// StalePair finds out whether an app still runs with an outdated certificate of a route. It returns the oldest version that
+// OldestCertificateInUse finds out whether an app still runs with an outdated certificate of a route. It returns the oldest version that
 // any of its copies uses, and whether a newer one has been issued. Stopped copies are ignored.
-func StalePair(s *State, app, route string) (pair SecretRef, stale bool) {
+func OldestCertificateInUse(s *State, app, route string) (cert SecretRef, stale bool) {
 	e, declared := s.apps.Get([]byte(app))
 	c, _ := CertificateOf(s, route)
-	if !declared || !OwnSecret(c.Pair.Name) {
-		return pair, false
+	if !declared || !IsInternalSecret(c.Pair.Name) {
+		return cert, false
 	}
 
-	pair = SecretRef{Name: c.Pair.Name, Version: c.Pair.Version}
+	cert = SecretRef{Name: c.Pair.Name, Version: c.Pair.Version}
 	for p := range s.EachPlacementOf(app) {
-		if has, binds := BoundSecret(e.Versions[p.Version], pair.Name); binds && !p.Stopped {
-			pair.Version = min(pair.Version, has)
+		if pinnedVersion, binds := PinnedSecretVersion(e.Versions[p.Version], cert.Name); binds && !p.Stopped {
+			cert.Version = min(cert.Version, pinnedVersion)
 		}
 	}
-	return pair, pair.Version != c.Pair.Version
+	return cert, cert.Version != c.Pair.Version
 }

@@ -22,7 +22,7 @@ func newPairWorld(t *testing.T) pairWorld {
 func (w pairWorld) declaring(tls, certificate, release string) Command {
 	a := certifiedApp(tls)
 	a.Run.Env, a.Secrets = map[string]string{"RELEASE": release}, map[string]intent.Secret{"tls": {Certificate: certificate}}
-	return w.State.Proposal(Command{PutIntents: &PutIntents{Intents: SecretsOf(w.State).Bind(intent.Intents{Apps: []intent.App{a}})}})
+	return w.State.FillInComputedFields(Command{PutIntents: &PutIntents{Intents: SecretsOf(w.State).PinCurrentVersions(intent.Intents{Apps: []intent.App{a}})}})
 }
 
 func (w pairWorld) end(outcome Outcome) {
@@ -37,11 +37,11 @@ func (w pairWorld) end(outcome Outcome) {
 // expectOn begins the rollout that is due on a day, and checks the app's pair and the kept ones.
 func (w pairWorld) expectOn(day int64, bound int, kept ...int) {
 	w.T.Helper()
-	if put := NextPairRollout(w.State, day*86400); put != nil {
+	if put := NextCertificateUpdate(w.State, day*86400); put != nil {
 		w.Must(Command{At: day * 86400e3, PutCertificates: &PutCertificates{Rollout: put}})
 	}
 	var versions []int
-	x, _ := SecretsOf(w.State).Get(PairSecret(certified))
+	x, _ := SecretsOf(w.State).Get(CertificateSecretName(certified))
 	for _, v := range x.Values {
 		versions = append(versions, v.Version)
 	}
@@ -71,7 +71,7 @@ func TestRenewalWaitsForAnUpdateAndOutlastsARollback(t *testing.T) {
 	w.end(OutcomeDone)
 	w.expectOn(9, 2, 1, 2)
 	w.end(OutcomeDone)
-	w.Must(w.State.Proposal(Command{Rollback: &Rollback{App: "web"}}))
+	w.Must(w.State.FillInComputedFields(Command{Rollback: &Rollback{App: "web"}}))
 	if spec := w.App("web").Spec; spec.Run.Env["RELEASE"] != "one" || spec.Secrets["tls"].Version != 2 {
 		t.Errorf("the rollback has led to %v with %v", spec.Run.Env, spec.Secrets)
 	}
@@ -97,7 +97,7 @@ func TestPairNeedsItsRoute(t *testing.T) {
 	w.Put(certifiedApp(""))
 	w.end(OutcomeDone)
 	w.expectOn(9, 0, 2)
-	w.Refuse(RejectInvalid, w.State.Proposal(Command{Rollback: &Rollback{App: "web"}}))
+	w.Refuse(RejectInvalid, w.State.FillInComputedFields(Command{Rollback: &Rollback{App: "web"}}))
 }
 
 func TestRestoredAppGetsANewPairForALostOne(t *testing.T) {
@@ -105,8 +105,8 @@ func TestRestoredAppGetsANewPairForALostOne(t *testing.T) {
 	saved.Must(putPair(saved.State, "second"))
 	saved.expectOn(0, 2, 1, 2)
 	w := pairWorld{NewWorld(t)}
-	w.Must(Command{SetLevel: &SetLevel{Level: Level}})
-	restore, _ := saved.State.Restoration().WithSecrets(w.State, nil, func(string, SecretValue) SecretValue { return SecretValue{} })
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: Level}})
+	restore, _ := saved.State.ToRestoreCommand().WithSecrets(w.State, nil, func(string, SecretValue) SecretValue { return SecretValue{} })
 	w.Must(Command{Restore: &restore})
 	w.Must(putPair(w.State, "new"))
 	w.expectOn(0, 1, 1)
@@ -116,20 +116,20 @@ func TestCopyKeepsAStalePairUntilItIsUpdated(t *testing.T) {
 	w := newPairWorld(t)
 	w.Enrol("h1")
 	place := func() {
-		w.Must(Command{Place: &Place{Put: []Placement{{App: "web", Host: "h1", Version: w.App("web").Version}}}})
+		w.Must(Command{Place: &UpdatePlacements{Put: []Placement{{App: "web", Host: "h1", Version: w.App("web").Version}}}})
 	}
 	place()
-	if pair, stale := StalePair(w.State, "web", certified); stale {
+	if pair, stale := OldestCertificateInUse(w.State, "web", certified); stale {
 		t.Errorf("before a renewal: %+v", pair)
 	}
 
 	w.Must(putPair(w.State, "second"))
 	w.expectOn(60, 2, 1, 2)
-	if pair, stale := StalePair(w.State, "web", certified); !stale || pair.Version != 1 {
+	if pair, stale := OldestCertificateInUse(w.State, "web", certified); !stale || pair.Version != 1 {
 		t.Errorf("after a renewal: %+v, %v", pair, stale)
 	}
 	place()
-	if pair, stale := StalePair(w.State, "web", certified); stale {
+	if pair, stale := OldestCertificateInUse(w.State, "web", certified); stale {
 		t.Errorf("after the update: %+v", pair)
 	}
 }

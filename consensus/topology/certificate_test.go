@@ -28,13 +28,13 @@ func nextValue(s *State, secret, id string) *SecretValue {
 func putPair(s *State, id string) Command {
 	c, _ := CertificateOf(s, certified)
 	c.Name, c.Until = certified, 1e9
-	return Command{PutCertificates: &PutCertificates{List: []PutCertificate{{Record: c, Value: nextValue(s, PairSecret(certified), id)}}}}
+	return Command{PutCertificates: &PutCertificates{List: []PutCertificate{{Record: c, Value: nextValue(s, CertificateSecretName(certified), id)}}}}
 }
 
 // certifiedWorld has the ingress host in, the host out, and a route with a pair and both keys.
 func certifiedWorld(t *testing.T) *World {
 	w := NewWorld(t)
-	w.Must(Command{SetLevel: &SetLevel{Level: Level}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: Level}})
 	w.Enrol("in", "out")
 	w.Must(Command{PutIntents: &PutIntents{Intents: intent.Intents{Ingress: &intent.Ingress{Hosts: []string{"in"}}}}})
 	w.Put(certifiedApp(intent.TLSAuto))
@@ -51,7 +51,7 @@ func TestOnlyIngressHostsGetPairs(t *testing.T) {
 	in, out, stale := w.State.AssignmentsOf("in"), w.State.AssignmentsOf("out"), putPair(w.State, "late")
 	w.Must(putPair(w.State, "second"))
 	w.Refuse(RejectConflict, stale)
-	now, want := w.State.AssignmentsOf("in"), SecretRef{Name: PairSecret(certified), Version: 2, ID: "second"}
+	now, want := w.State.AssignmentsOf("in"), SecretRef{Name: CertificateSecretName(certified), Version: 2, ID: "second"}
 	if now.Index <= in.Index || now.Ingress.Thumbprint != "thumb" || now.Ingress.Certificates[certified] != want || !slices.Equal(now.Secrets, []SecretRef{want}) {
 		t.Errorf("the ingress host has %+v and %v", now.Ingress, now.Secrets)
 	}
@@ -66,14 +66,14 @@ func TestOnlyIngressHostsGetPairs(t *testing.T) {
 
 func TestUsersCannotReachOwnSecrets(t *testing.T) {
 	w := certifiedWorld(t)
-	for _, name := range []string{PairSecret(certified), AccountSecret, AuthoritySecret} {
+	for _, name := range []string{CertificateSecretName(certified), AccountSecret, AuthoritySecret} {
 		w.Refuse(RejectInvalid, Command{PutSecret: &PutSecret{Name: name, Value: *nextValue(w.State, name, "x")}})
 		w.Refuse(RejectUnknown, Command{DeleteSecret: &DeleteSecret{Name: name}})
 		thief := NewApp("thief", 1)
 		thief.Secrets = map[string]intent.Secret{name: {Version: 1}}
-		w.Refuse(RejectUnknown, w.State.Proposal(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{thief}}}}))
+		w.Refuse(RejectUnknown, w.State.FillInComputedFields(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{thief}}}}))
 	}
-	if list := SecretsOf(w.State).OfUsers(); len(list) > 0 {
+	if list := SecretsOf(w.State).UserDefined(); len(list) > 0 {
 		t.Errorf("users see %v", list)
 	}
 }
@@ -81,8 +81,8 @@ func TestUsersCannotReachOwnSecrets(t *testing.T) {
 func TestRemovedRouteKeepsItsPairForAWeek(t *testing.T) {
 	w := certifiedWorld(t)
 	putOnDay := func(day int64, a intent.App) (kept bool) {
-		w.Must(w.State.Proposal(Command{At: day * 86400e3, PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{a}}}}))
-		_, kept = SecretsOf(w.State).Get(PairSecret(certified))
+		w.Must(w.State.FillInComputedFields(Command{At: day * 86400e3, PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{a}}}}))
+		_, kept = SecretsOf(w.State).Get(CertificateSecretName(certified))
 		return kept
 	}
 	if !putOnDay(1, certifiedApp(intent.TLSOff)) || len(w.State.AssignmentsOf("in").Secrets) > 0 {
@@ -109,7 +109,7 @@ func TestSecretsOfTheIngressCannotBeDeleted(t *testing.T) {
 			t.Errorf("%q does not name %s", why, user)
 		}
 	}
-	if list := w.State.AssignmentsOf("in").Secrets; len(list) != 1 || !OwnSecret(list[0].Name) {
+	if list := w.State.AssignmentsOf("in").Secrets; len(list) != 1 || !IsInternalSecret(list[0].Name) {
 		t.Errorf("the ingress host has %v; want neither the token nor a value that the leader has not checked", list)
 	}
 }
@@ -125,11 +125,11 @@ func TestRestoreFillsTheGapsOfCertificates(t *testing.T) {
 		"without keys, nothing":   {true, false, "", ""},
 	} {
 		w := NewWorld(t)
-		if w.Must(Command{SetLevel: &SetLevel{Level: Level}}); !c.fresh {
+		if w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: Level}}); !c.fresh {
 			w = certifiedWorld(t)
 			w.Must(putPair(w.State, "second"))
 		}
-		restore, lost := saved.Restoration().Into(w.State).WithSecrets(w.State, func(SecretValue) bool { return true }, func(_ string, v SecretValue) SecretValue {
+		restore, lost := saved.ToRestoreCommand().AdaptedToMesh(w.State).WithSecrets(w.State, func(SecretValue) bool { return true }, func(_ string, v SecretValue) SecretValue {
 			if !c.withKeys {
 				v.Key, v.Sealed = "", nil
 			}

@@ -46,8 +46,8 @@ type CopyCheckpoint struct {
 	Checkpoint Checkpoint `json:"checkpoint"`
 }
 
-// RecordData stores checkpoints that hosts have reported. Outdated ones are ignored.
-type RecordData struct {
+// StoreDataCheckpoints stores checkpoints that hosts have reported. Outdated ones are ignored.
+type StoreDataCheckpoints struct {
 	Checkpoints []CopyCheckpoint `json:"checkpoints"`
 	Lineages    []CopyLineage    `json:"lineages,omitempty"`
 }
@@ -55,31 +55,31 @@ type RecordData struct {
 // maxCheckpointText limits the combined length of a checkpoint's string fields, in bytes.
 const maxCheckpointText = 4 << 10
 
-// Advances reports whether a checkpoint sent by a host should replace the stored one. It must be within the size limit,
+// IsNewerThanStored reports whether a checkpoint sent by a host should replace the stored one. It must be within the size limit,
 // refer to the copy's current data, and have a higher serial number. The first result is the record in which the checkpoint
 // belongs.
-func (c CopyCheckpoint) Advances(s *State) (Home, bool) {
+func (c CopyCheckpoint) IsNewerThanStored(s *State) (Home, bool) {
 	app, ok := s.apps.Get([]byte(c.Copy.App))
 	if cp := c.Checkpoint; !ok || len(cp.Filled)+len(cp.Missing)+len(cp.Loss.Why) > maxCheckpointText {
 		return Home{}, false
 	}
-	h, ok := app.Home(c.Copy.N)
+	h, ok := app.DataLocation(c.Copy.N)
 	return h, ok && h.Data.ID == c.Data && h.Checkpoint.Serial < c.Checkpoint.Serial
 }
 
-func (ed *dataLocationEditor) recordCheckpointsAndLineages(c RecordData) {
-	ed.recordLineages(c.Lineages)
-	for _, one := range c.Checkpoints {
-		h, ok := one.Advances(ed.state)
+func (ed *dataLocationEditor) storeCheckpointsAndHistory(c StoreDataCheckpoints) {
+	ed.recordDataHistories(c.Lineages)
+	for _, reported := range c.Checkpoints {
+		h, ok := reported.IsNewerThanStored(ed.state)
 		if !ok {
 			continue
 		}
-		if one.Checkpoint.Loss != h.Checkpoint.Loss {
-			h.LossAt = ed.tx.at
+		if reported.Checkpoint.Loss != h.Checkpoint.Loss {
+			h.LossAt = ed.tx.proposedAtMS
 		}
-		h.Checkpoint = one.Checkpoint
-		app, _ := ed.state.apps.Get([]byte(one.Copy.App))
-		ed.setHomes(app, app.withHome(h))
+		h.Checkpoint = reported.Checkpoint
+		app, _ := ed.state.apps.Get([]byte(reported.Copy.App))
+		ed.setDataLocations(app, app.withDataLocation(h))
 		ed.tx.changedHosts[h.Host] = true
 	}
 }

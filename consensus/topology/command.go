@@ -7,74 +7,74 @@ import (
 // Command is one change of the topology: exactly one pointer is set. The leader proposes it
 // and every voter applies it.
 type Command struct {
-	Found        *Found           `json:"found,omitempty"`
-	PutIntents   *PutIntents      `json:"put_intents,omitempty"`
-	DeleteApp    *DeleteApp       `json:"delete_app,omitempty"`
-	DeleteReflex *DeleteReflex    `json:"delete_reflex,omitempty"`
-	DeleteSense  *DeleteSense     `json:"delete_sense,omitempty"`
-	SetRunning   *SetRunning      `json:"set_running,omitempty"`
-	RestartApp   *RestartApp      `json:"restart_app,omitempty"`
-	EnrolHost    *EnrolHost       `json:"enrol_host,omitempty"`
-	RemoveHost   *RemoveHost      `json:"remove_host,omitempty"`
-	SetDrain     *SetDrain        `json:"set_drain,omitempty"`
-	PutToken     *PutToken        `json:"put_token,omitempty"`
-	DropToken    *DropToken       `json:"drop_token,omitempty"`
-	UseToken     *UseToken        `json:"use_token,omitempty"`
-	Place        *Place           `json:"place,omitempty"`
-	SetRollout   *SetRollout      `json:"set_rollout,omitempty"`
-	Rollback     *Rollback        `json:"rollback,omitempty"`
-	RenewLeases  *RenewLeases     `json:"renew_leases,omitempty"`
-	EndLease     *EndLease        `json:"end_lease,omitempty"`
-	GrantAddress *Grant           `json:"grant_address,omitempty"`
-	RecordRuns   *RecordRuns      `json:"record_runs,omitempty"`
-	Restore      *Restore         `json:"restore,omitempty"`
-	Rebalance    *SetRebalance    `json:"set_rebalance,omitempty"`
-	SetSigning   *SetSigning      `json:"set_signing,omitempty"`
-	PutSignature *PutSignature    `json:"put_signature,omitempty"`
-	Told         *Told            `json:"told,omitempty"`
-	Sweep        *Sweep           `json:"sweep,omitempty"`
-	Thaw         *Thaw            `json:"thaw,omitempty"`
-	Lend         *Lend            `json:"lend,omitempty"`
-	SettleLoan   *SettleLoan      `json:"settle_loan,omitempty"`
-	Evict        *Evict           `json:"evict,omitempty"`
-	ReflexStage  *SetReflexStage  `json:"set_reflex_stage,omitempty"`
-	SetStage     *SetStage        `json:"set_stage,omitempty"`
-	NoteAct      *NoteAct         `json:"note_act,omitempty"`
-	SetLevel     *SetLevel        `json:"set_level,omitempty"`
-	MoveCopy     *MoveCopy        `json:"move_copy,omitempty"`
-	SetTransfer  *SetTransfer     `json:"set_transfer,omitempty"`
-	RecordData   *RecordData      `json:"record_data,omitempty"`
-	SetHolders   *SetHolders      `json:"set_holders,omitempty"`
-	Backup       *RequestBackup   `json:"request_backup,omitempty"`
-	ServiceRange *SetServiceRange `json:"set_service_range,omitempty"`
-	RotateGossip *RotateGossip    `json:"rotate_gossip,omitempty"`
-	PutSecret    *PutSecret       `json:"put_secret,omitempty"`
-	DeleteSecret *DeleteSecret    `json:"delete_secret,omitempty"`
-	ShareSecrets *ShareSecrets    `json:"share_secrets,omitempty"`
-	ImageRoot    *SetImageRoot    `json:"set_image_root,omitempty"`
-	NameImage    *NamedImage      `json:"name_image,omitempty"`
-	PutProgram   *PutProgram      `json:"put_program,omitempty"`
-	SetProgram   *SetProgram      `json:"set_program,omitempty"`
-	DeleteTarget *DeleteTarget    `json:"delete_backup_target,omitempty"`
-	RecordChore  *RecordChore     `json:"record_chore,omitempty"`
-	Heartbeat    *Heartbeat       `json:"heartbeat,omitempty"` // proves that the log commits; changes nothing
+	Found        *InitializeMesh         `json:"found,omitempty"`
+	PutIntents   *PutIntents             `json:"put_intents,omitempty"`
+	DeleteApp    *DeleteApp              `json:"delete_app,omitempty"`
+	DeleteReflex *DeleteReflex           `json:"delete_reflex,omitempty"`
+	DeleteSense  *DeleteSense            `json:"delete_sense,omitempty"`
+	SetRunning   *SetRunning             `json:"set_running,omitempty"`
+	RestartApp   *RestartApp             `json:"restart_app,omitempty"`
+	EnrolHost    *EnrolHost              `json:"enrol_host,omitempty"`
+	RemoveHost   *RemoveHost             `json:"remove_host,omitempty"`
+	SetDrain     *SetDrain               `json:"set_drain,omitempty"`
+	PutToken     *PutToken               `json:"put_token,omitempty"`
+	DropToken    *DropToken              `json:"drop_token,omitempty"`
+	UseToken     *UseToken               `json:"use_token,omitempty"`
+	Place        *UpdatePlacements       `json:"place,omitempty"`
+	SetRollout   *SetRollout             `json:"set_rollout,omitempty"`
+	Rollback     *Rollback               `json:"rollback,omitempty"`
+	RenewLeases  *RenewLeases            `json:"renew_leases,omitempty"`
+	EndLease     *EndLease               `json:"end_lease,omitempty"`
+	GrantAddress *LeaseGrant             `json:"grant_address,omitempty"`
+	RecordRuns   *RecordRuns             `json:"record_runs,omitempty"`
+	Restore      *Restore                `json:"restore,omitempty"`
+	Rebalance    *SetRebalance           `json:"set_rebalance,omitempty"`
+	SetSigning   *SetSigning             `json:"set_signing,omitempty"`
+	PutSignature *PutSignature           `json:"put_signature,omitempty"`
+	Told         *AckPublishedEvents     `json:"told,omitempty"`
+	Sweep        *ForgetStoppedOrphans   `json:"sweep,omitempty"`
+	Thaw         *Thaw                   `json:"thaw,omitempty"`
+	Lend         *GrantActionBudget      `json:"lend,omitempty"`
+	SettleLoan   *CloseActionBudgetGrant `json:"settle_loan,omitempty"`
+	Evict        *Evict                  `json:"evict,omitempty"`
+	ReflexStage  *SetRuleRolloutPolicy   `json:"set_reflex_stage,omitempty"`
+	SetStage     *AdvanceRuleRollout     `json:"set_stage,omitempty"`
+	NoteAct      *RecordReflexAction     `json:"note_act,omitempty"`
+	SetLevel     *RaiseFeatureLevel      `json:"set_level,omitempty"`
+	MoveCopy     *MoveCopy               `json:"move_copy,omitempty"`
+	SetTransfer  *AdvanceTransfer        `json:"set_transfer,omitempty"`
+	RecordData   *StoreDataCheckpoints   `json:"record_data,omitempty"`
+	SetHolders   *SetMirrorHosts         `json:"set_holders,omitempty"`
+	Backup       *RequestBackup          `json:"request_backup,omitempty"`
+	ServiceRange *SetServiceRange        `json:"set_service_range,omitempty"`
+	RotateGossip *RotateGossipKey        `json:"rotate_gossip,omitempty"`
+	PutSecret    *PutSecret              `json:"put_secret,omitempty"`
+	DeleteSecret *DeleteSecret           `json:"delete_secret,omitempty"`
+	ShareSecrets *ShareSecrets           `json:"share_secrets,omitempty"`
+	ImageRoot    *SetRunAsRootPolicy     `json:"set_image_root,omitempty"`
+	NameImage    *NamedImage             `json:"name_image,omitempty"`
+	PutProgram   *PutProgram             `json:"put_program,omitempty"`
+	SetProgram   *SetProgram             `json:"set_program,omitempty"`
+	DeleteTarget *DeleteTarget           `json:"delete_backup_target,omitempty"`
+	RecordChore  *RecordChore            `json:"record_chore,omitempty"`
+	Heartbeat    *Heartbeat              `json:"heartbeat,omitempty"` // proves that the log commits; changes nothing
 
-	BeginMaintenance *BeginMaintenance `json:"begin_maintenance,omitempty"`
-	SetMaintenance   *SetMaintenance   `json:"set_maintenance,omitempty"`
-	SetNetwork       *SetNetwork       `json:"set_network,omitempty"`
-	BeginOneOff      *OneOff           `json:"begin_one_off,omitempty"`
-	EndOneOff        *EndOneOff        `json:"end_one_off,omitempty"`
-	DeleteIngress    *DeleteIngress    `json:"delete_ingress,omitempty"`
-	PutCertificates  *PutCertificates  `json:"put_certificates,omitempty"`
-	DeleteNotify     *DeleteNotify     `json:"delete_notify,omitempty"`
-	RecordAlerts     *RecordAlerts     `json:"record_alerts,omitempty"`
-	RecordRepository *RecordRepository `json:"record_repository,omitempty"`
-	RecordLabels     *RecordLabels     `json:"record_labels,omitempty"`
-	DeleteHostBlock  *DeleteHostBlock  `json:"delete_host_block,omitempty"`
-	GiveSettings     *GiveSettings     `json:"give_settings,omitempty"`
-	Boundaries       *Boundaries       `json:"set_boundaries,omitempty"`
-	SelfCordon       *SetSelfCordon    `json:"set_self_cordon,omitempty"`
-	Dismiss          *Dismiss          `json:"dismiss,omitempty"`
+	BeginMaintenance *BeginMaintenance      `json:"begin_maintenance,omitempty"`
+	SetMaintenance   *SetMaintenance        `json:"set_maintenance,omitempty"`
+	SetNetwork       *SetNetwork            `json:"set_network,omitempty"`
+	BeginOneOff      *OneOff                `json:"begin_one_off,omitempty"`
+	EndOneOff        *EndOneOff             `json:"end_one_off,omitempty"`
+	DeleteIngress    *DeleteIngress         `json:"delete_ingress,omitempty"`
+	PutCertificates  *PutCertificates       `json:"put_certificates,omitempty"`
+	DeleteNotify     *DeleteNotify          `json:"delete_notify,omitempty"`
+	RecordAlerts     *RecordAlerts          `json:"record_alerts,omitempty"`
+	RecordRepository *SetBackupRepositoryID `json:"record_repository,omitempty"`
+	RecordLabels     *RecordLabels          `json:"record_labels,omitempty"`
+	DeleteHostBlock  *DeleteHostBlock       `json:"delete_host_block,omitempty"`
+	GiveSettings     *SendSettingsToHost    `json:"give_settings,omitempty"`
+	Boundaries       *Boundaries            `json:"set_boundaries,omitempty"`
+	SelfCordon       *SelfCordonSetting     `json:"set_self_cordon,omitempty"`
+	Dismiss          *DismissAppWarnings    `json:"dismiss,omitempty"`
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
 	// an accepted one changes nothing and returns the first result. The last MaxRequests keys
@@ -87,8 +87,8 @@ type Command struct {
 	At int64  `json:"at,omitempty"`
 }
 
-// Found is the command that founds a mesh: it sets the id, the name, the CA and the gossip key. It is applied once.
-type Found struct {
+// InitializeMesh is the command that founds a mesh: it sets the id, the name, the CA and the gossip key. It is applied once.
+type InitializeMesh struct {
 	MeshID    string `json:"mesh_id"`
 	Name      string `json:"name"`
 	CACert    []byte `json:"ca_cert"` // PEM
@@ -125,7 +125,7 @@ type PutIntents struct {
 	// Each flag below says that the command uses syntax which older releases cannot parse. The command is then allowed only
 	// once the mesh has reached the feature level that introduced this syntax.
 	Literal bool `json:"literal,omitempty"` // the escape sequence intent.LiteralOpen is used
-	Cron    bool `json:"cron,omitempty"`    // a schedule uses extended cron syntax; see cron.Extended
+	Cron    bool `json:"cron,omitempty"`    // a schedule uses extended cron syntax; see cron.UsesExtendedSyntax
 	Labels  bool `json:"labels,omitempty"`  // a placement expression uses the syntax labels["name"]
 	Bodies  bool `json:"bodies,omitempty"`  // an action of a reflex has a request body; see intent.Reflex.HasBody
 	Wide    bool `json:"wide,omitempty"`    // an app has variables, secrets or a stop signal that older releases refuse
@@ -220,15 +220,15 @@ type DropToken struct {
 	ID string `json:"id"`
 }
 
-// Place is the command that assigns copies to hosts and removes them. Removals are applied first. Each entry in the Put list
+// UpdatePlacements is the command that assigns copies to hosts and removes them. Removals are applied first. Each entry in the Put list
 // starts or restarts its copy, even if the placement is unchanged. Only promoting a surge copy to a regular one avoids the
 // restart. If the Expect field is not 0, it must equal the state's current revision, so that stale scheduling decisions are
 // rejected.
-type Place struct {
-	Expect uint64      `json:"expect,omitempty"`
-	Put    []Placement `json:"put,omitempty"`
-	Remove []CopyKey   `json:"remove,omitempty"`
-	Grant  []Grant     `json:"grant,omitempty"` // new leases for the singleton copies in Put
+type UpdatePlacements struct {
+	Expect uint64       `json:"expect,omitempty"`
+	Put    []Placement  `json:"put,omitempty"`
+	Remove []CopyKey    `json:"remove,omitempty"`
+	Grant  []LeaseGrant `json:"grant,omitempty"` // new leases for the singleton copies in Put
 	// Unfit names hosts to avoid from now on, because a replacement copy failed there. The Returned field holds the log
 	// indexes of past rebalancing moves that have aged out of the rate limit.
 	Unfit    []UnfitHost `json:"unfit,omitempty"`
@@ -237,7 +237,7 @@ type Place struct {
 	// when the command moves failing copies off a host, which counts against that limit.
 	Repaid []uint64 `json:"repaid,omitempty"`
 	// Rehomed lists the copies in Put that start on a host other than the one that had their data.
-	Rehomed []Rehomed `json:"rehomed,omitempty"`
+	Rehomed []DataRelocation `json:"rehomed,omitempty"`
 	// Moves gives the reasons for the changes of host in Put. It is used only in events.
 	Moves []Move `json:"moves,omitempty"`
 }

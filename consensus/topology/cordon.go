@@ -32,28 +32,28 @@ func (c Cordon) Describe() string {
 	return "its agent finds it unfit" // a cause that only a later release knows
 }
 
-// CordonsApply reports whether few enough hosts are cordoned or unhealthy for cordons to be honoured. The limit is 30% of
+// ShouldHonourCordons reports whether few enough hosts are cordoned or unhealthy for cordons to be honoured. The limit is 30% of
 // the hosts, or one host in a small mesh, and at least one host must remain. Beyond it, the remaining hosts could not take
 // over the work. The failure gate (S9) uses the same limit.
-func CordonsApply(hosts, impaired int) bool {
-	return impaired < hosts && impaired*10 <= max(10, hosts*3)
+func ShouldHonourCordons(totalHosts, unavailableHosts int) bool {
+	return unavailableHosts < totalHosts && unavailableHosts*10 <= max(10, totalHosts*3)
 }
 
-// SetSelfCordon sets whether hosts may cordon themselves.
-type SetSelfCordon struct {
+// SelfCordonSetting sets whether hosts may cordon themselves.
+type SelfCordonSetting struct {
 	Off bool `json:"off,omitempty"`
 }
 
 // ParseSelfCordon reads the value of the setting self_cordon.
-func ParseSelfCordon(value string) (SetSelfCordon, error) {
+func ParseSelfCordon(value string) (SelfCordonSetting, error) {
 	if value != "on" && value != "off" {
-		return SetSelfCordon{}, fmt.Errorf("set self_cordon: %.40q is neither on nor off", value)
+		return SelfCordonSetting{}, fmt.Errorf("set self_cordon: %.40q is neither on nor off", value)
 	}
-	return SetSelfCordon{Off: value == "off"}, nil
+	return SelfCordonSetting{Off: value == "off"}, nil
 }
 
 // String returns the setting as users write it.
-func (c SetSelfCordon) String() string {
+func (c SelfCordonSetting) String() string {
 	if c.Off {
 		return "off"
 	}
@@ -61,11 +61,11 @@ func (c SetSelfCordon) String() string {
 }
 
 // SelfCordon returns the setting that says whether unhealthy hosts may cordon themselves.
-func (s *State) SelfCordon() SetSelfCordon { return SetSelfCordon{Off: s.selfCordonOff} }
+func (s *State) SelfCordon() SelfCordonSetting { return SelfCordonSetting{Off: s.selfCordonOff} }
 
-func (ed *settingsEditor) setSelfCordon(c SetSelfCordon) *Rejected {
+func (ed *settingsEditor) setSelfCordon(c SelfCordonSetting) *Rejected {
 	if before := ed.state.SelfCordon(); before != c {
-		ed.tx.addSettingFact(SettingSelfCordon, before.String(), c.String())
+		ed.tx.queueSettingChangeEvent(SettingSelfCordon, before.String(), c.String())
 		ed.state.selfCordonOff, ed.tx.changed = c.Off, true
 		ed.tx.markAllHostsChanged() // assignments include the setting
 	}

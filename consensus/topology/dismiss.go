@@ -2,13 +2,13 @@ package topology
 
 import "slices"
 
-// Dismiss is the command by which a user acknowledges an app's warnings about past incidents: possibly lost writes, a failed
+// DismissAppWarnings is the command by which a user acknowledges an app's warnings about past incidents: possibly lost writes, a failed
 // restore, or a rollback. The warnings disappear until such an incident happens again.
-type Dismiss struct {
+type DismissAppWarnings struct {
 	App string `json:"app"`
 }
 
-func (ed *rolloutEditor) dismissNotices(c Dismiss) *Rejected {
+func (ed *rolloutEditor) dismissNotices(c DismissAppWarnings) *Rejected {
 	e, ok := ed.state.apps.Get([]byte(c.App))
 	if !ok {
 		return unknownApp("dismiss notices of", c.App)
@@ -26,5 +26,5 @@ func (ed *rolloutEditor) dismissNotices(c Dismiss) *Rejected {
 	return nil
 }
 
-// LossIsDismissed reports whether a user has dismissed the notice about the latest loss of writes.
-func (h Home) LossIsDismissed() bool { return h.DismissedLoss != 0 && h.DismissedLoss == h.LossAt }
+// DataLossAcknowledged reports whether a user has dismissed the notice about the latest loss of writes.
+func (h Home) DataLossAcknowledged() bool { return h.DismissedLoss != 0 && h.DismissedLoss == h.LossAt }

@@ -48,12 +48,12 @@ func (ed *actionBudgetEditor) evictCopies(c Evict) *Rejected {
 		return reject(RejectConflict, "evict app %s: host %s has no running copy that is not leaving already", c.App, c.Host)
 	}
 
-	if r := ed.chargeAction("evict app "+c.App, c.For, c.Host, c.Loan); r != nil {
+	if r := ed.spendTokenOnAction("evict app "+c.App, c.For, c.Host, c.Loan); r != nil {
 		return r
 	}
 	for _, p := range leave {
 		p.Evicted, p.EvictedChain, p.EvictedBy = c.Why, c.Chain, c.Cause
-		ed.tx.storeLeaderOnlyFields(p)
+		ed.tx.storeWithoutNotifyingHost(p)
 	}
 	return nil
 }

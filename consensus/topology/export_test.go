@@ -12,7 +12,7 @@ const (
 	FirstServicePort = firstServicePort
 	ServicePortCount = servicePortCount
 	MaxAllSealed     = maxTotalCiphertextBytes
-	MaxLoanTime      = maxLoanTime
+	MaxLoanTime      = maxBudgetTokenLifetime
 	MaxOutbox        = maxOutbox
 	MaxSignature     = maxSignature
 	SnapshotHeader   = snapshotHeader
@@ -20,8 +20,8 @@ const (
 )
 
 type (
-	Image     = image
-	HostImage = hostImage
+	Image     = stateSnapshot
+	HostImage = hostSnapshot
 )
 
 var (
@@ -33,16 +33,16 @@ var (
 func SameStored[T any](a, b T) bool { return sameEncoding(a, b) }
 
 func FitsLevel(v any, level uint) error {
-	return ThisRelease().fieldsAboveLevel(level).rejectUsedFeatures(reflect.ValueOf(v), level)
+	return ThisRelease().fieldsAddedAfter(level).rejectUsedFeatures(reflect.ValueOf(v), level)
 }
 
-func (im image) State() (*State, error)  { return im.buildState() }
-func (im image) Write(w io.Writer) error { return stateFormat.write(w, im) }
+func (im stateSnapshot) State() (*State, error)  { return im.buildState() }
+func (im stateSnapshot) Write(w io.Writer) error { return stateFormat.write(w, im) }
 
 func (p ServicePort) Collides(o ServicePort) bool { return p.collidesWith(o) }
 
 func (s *State) Image() Image                      { return s.toSerializedForm() }
-func (s *State) Lent() int                         { return s.loans.tokensInUse() }
+func (s *State) Lent() int                         { return s.budgetGrants.tokensInUse() }
 func (s *State) AdmittingKey(digest string) string { return s.keyring.trustedKeyThatSignedAll(digest) }
 func (s *State) Remembered() (byID, byIndex int)   { return s.requests.Len(), s.requestIDsByIndex.Len() }
 func (s *State) AddToken(t PutToken)               { s.tokens = insert(s.tokens, t.ID, t) }

@@ -63,9 +63,9 @@ func (r placementRule) matches(labels map[string]string) bool {
 	return err == nil && ok
 }
 
-// RefusedBy returns the first required expression that labels do not satisfy,
+// FirstUnmetConstraint returns the first required expression that labels do not satisfy,
 // or "".
-func (e *AppEntry) RefusedBy(labels map[string]string) string {
+func (e *AppEntry) FirstUnmetConstraint(labels map[string]string) string {
 	for _, r := range e.ensureCompiled().require {
 		if !r.matches(labels) {
 			return r.source
@@ -74,8 +74,8 @@ func (e *AppEntry) RefusedBy(labels map[string]string) string {
 	return ""
 }
 
-// Preferred returns the fraction of the app's preferred expressions that labels satisfy, from 0 to 1.
-func (e *AppEntry) Preferred(labels map[string]string) float64 {
+// PreferenceScore returns the fraction of the app's preferred expressions that labels satisfy, from 0 to 1.
+func (e *AppEntry) PreferenceScore(labels map[string]string) float64 {
 	prefer := e.ensureCompiled().prefer
 	if len(prefer) == 0 {
 		return 0

@@ -51,7 +51,7 @@ func TestSourcesAreSignedAndKeptAsPackages(t *testing.T) {
 	w.sign(digestOf("2"), "key r")
 	w.Must(put)
 	w.roll("web", "h1")
-	if sig, err := w.State.AssignmentsOf("h1").Admission(digestOf("2")); err != nil || sig == nil || sig.Key != "key r" {
+	if sig, err := w.State.AssignmentsOf("h1").SignatureToVerify(digestOf("2")); err != nil || sig == nil || sig.Key != "key r" {
 		t.Errorf("the host admits the source by %+v: %v", sig, err)
 	}
 }

@@ -27,5 +27,5 @@ type Thaw struct {
 	User  string `json:"user,omitempty"` // the requester, as in Command.By
 }
 
-// Thawed returns the last applied Thaw command. Its Epoch is 0 if there was none.
-func (s *State) Thawed() Thaw { return s.lastThaw }
+// LastThaw returns the last applied Thaw command. Its Epoch is 0 if there was none.
+func (s *State) LastThaw() Thaw { return s.lastThaw }

@@ -13,7 +13,7 @@ func TestThawOnlyRises(t *testing.T) {
 		if r := w.Apply(Command{Thaw: &Thaw{Epoch: c.epoch, By: "h1"}}); r.Err != nil {
 			t.Fatal(r.Err)
 		}
-		if got := w.State.Thawed(); got.Epoch != c.want {
+		if got := w.State.LastThaw(); got.Epoch != c.want {
 			t.Errorf("after a thaw of epoch %d it is %d, want %d", c.epoch, got.Epoch, c.want)
 		}
 	}
@@ -24,7 +24,7 @@ func TestThawOnlyRises(t *testing.T) {
 	if err := w.State.Write(&b); err != nil {
 		t.Fatal(err)
 	}
-	if s, err := Read(&b); err != nil || s.Thawed() != (Thaw{Epoch: 7, By: "h1"}) {
-		t.Errorf("read back: %v, %v", s.Thawed(), err)
+	if s, err := Read(&b); err != nil || s.LastThaw() != (Thaw{Epoch: 7, By: "h1"}) {
+		t.Errorf("read back: %v, %v", s.LastThaw(), err)
 	}
 }

@@ -32,18 +32,18 @@ func (r GossipRotation) Phase() GossipPhase {
 // Generation returns the number of the newest key. The first key of a mesh is 1.
 func (r GossipRotation) Generation() uint64 { return (r.Step+2)/3 + 1 }
 
-// RotateGossip is the command that drives a rotation of the gossip encryption key. With a new key, it starts a rotation.
+// RotateGossipKey is the command that drives a rotation of the gossip encryption key. With a new key, it starts a rotation.
 // Without one, it moves the running rotation to its next phase. The After field must then equal GossipRotation.Step, so that
 // a duplicate command cannot advance twice.
-type RotateGossip struct {
+type RotateGossipKey struct {
 	Key   []byte `json:"key,omitempty"`
 	After uint64 `json:"after,omitempty"`
 }
 
-func (ed *settingsEditor) rotateGossip(c RotateGossip) *Rejected {
+func (ed *settingsEditor) rotateGossipKey(c RotateGossipKey) *Rejected {
 	t := ed.state.trust
 	phase, generation := t.Rotation.Phase(), t.Rotation.Generation()
-	var did string
+	var description string
 	switch begins := len(c.Key) > 0; {
 	case ed.state.meshID == "":
 		return reject(RejectConflict, "rotate gossip key: there is no mesh yet")
@@ -52,18 +52,18 @@ func (ed *settingsEditor) rotateGossip(c RotateGossip) *Rejected {
 	case begins && (len(c.Key) != GossipKeyBytes || bytes.Equal(c.Key, t.GossipKey)):
 		return reject(RejectInvalid, "rotate gossip key: want a new key of %d bytes", GossipKeyBytes)
 	case begins:
-		t.Rotation.Other, did = c.Key, fmt.Sprintf("install key %d", generation+1)
+		t.Rotation.Other, description = c.Key, fmt.Sprintf("install key %d", generation+1)
 	case phase == GossipSteady || c.After != t.Rotation.Step:
 		return reject(RejectConflict, "rotate gossip key: step %d is not under way", c.After)
 	case phase == GossipInstall:
-		t.GossipKey, t.Rotation.Other, did = t.Rotation.Other, t.GossipKey, fmt.Sprintf("use key %d", generation)
+		t.GossipKey, t.Rotation.Other, description = t.Rotation.Other, t.GossipKey, fmt.Sprintf("use key %d", generation)
 	default:
-		t.Rotation.Other, did = nil, fmt.Sprintf("retire key %d", generation-1)
+		t.Rotation.Other, description = nil, fmt.Sprintf("retire key %d", generation-1)
 	}
 
 	t.Rotation.Step++
 	ed.state.trust = t
-	ed.tx.addSettingFact(SettingGossipKey, "", did)
+	ed.tx.queueSettingChangeEvent(SettingGossipKey, "", description)
 	ed.tx.markAllHostsChanged() // hosts learn the rotation's progress from their assignments
 	return nil
 }

@@ -13,24 +13,24 @@ func TestRotationOfTheGossipKey(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	old, key := w.State.Trust().GossipKey, bytes.Repeat([]byte{7}, GossipKeyBytes)
-	begin := Command{RotateGossip: &RotateGossip{Key: key}}
-	if ThisRelease().Fits(begin, AccessLevel-1) == nil {
+	begin := Command{RotateGossip: &RotateGossipKey{Key: key}}
+	if ThisRelease().CheckCommand(begin, AccessLevel-1) == nil {
 		t.Error("a rotation is proposed below its level")
 	}
-	w.Must(Command{SetLevel: &SetLevel{Level: AccessLevel}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: AccessLevel}})
 	if a := w.State.AssignmentsOf("h1"); a.Level != AccessLevel || a.Index != w.Index {
 		t.Errorf("the host does not learn the level: %+v", a)
 	}
-	w.Refuse(RejectInvalid, Command{RotateGossip: &RotateGossip{Key: key[1:]}})
-	w.Refuse(RejectConflict, Command{RotateGossip: &RotateGossip{}})
+	w.Refuse(RejectInvalid, Command{RotateGossip: &RotateGossipKey{Key: key[1:]}})
+	w.Refuse(RejectConflict, Command{RotateGossip: &RotateGossipKey{}})
 	for i, step := range []struct {
 		cmd            Command
 		phase          GossipPhase
 		primary, other []byte
 	}{
 		{begin, GossipInstall, old, key},
-		{Command{RotateGossip: &RotateGossip{After: 1}}, GossipUse, key, old},
-		{Command{RotateGossip: &RotateGossip{After: 2}}, GossipSteady, key, nil},
+		{Command{RotateGossip: &RotateGossipKey{After: 1}}, GossipUse, key, old},
+		{Command{RotateGossip: &RotateGossipKey{After: 2}}, GossipSteady, key, nil},
 	} {
 		w.Must(step.cmd)
 		w.Refuse(RejectConflict, step.cmd) // as by a second leader
@@ -51,7 +51,7 @@ func TestRotationOfTheGossipKey(t *testing.T) {
 		}
 	}
 	before := w.State.Trust()
-	w.Must(Command{Restore: new(newWorld(t).State.Restoration())})
+	w.Must(Command{Restore: new(newWorld(t).State.ToRestoreCommand())})
 	if !reflect.DeepEqual(before, w.State.Trust()) {
 		t.Error("a restore takes the gossip key back")
 	}

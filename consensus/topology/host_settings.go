@@ -17,9 +17,9 @@ type HostSettings struct {
 	Given uint64      `json:"given"` // log index of the GiveSettings command that sent these settings
 }
 
-// GiveSettings is the command that sends a host its declared settings. Hosts are configured one at a time: the command
+// SendSettingsToHost is the command that sends a host its declared settings. Hosts are configured one at a time: the command
 // begins this host's turn or, if Done is set, ends it.
-type GiveSettings struct {
+type SendSettingsToHost struct {
 	Host string `json:"host"`
 	Done bool   `json:"done,omitempty"`
 }
@@ -33,11 +33,11 @@ type SettingsReport struct {
 
 // SourceOf says which of a host's settings are declared centrally and which come from its local agent.hcl. The report may be
 // nil.
-func SourceOf(r *SettingsReport) hostconfig.Source {
+func SourceOf(r *SettingsReport) hostconfig.ConfigSources {
 	if r == nil {
-		return hostconfig.Source{}
+		return hostconfig.ConfigSources{}
 	}
-	return hostconfig.Source{Blocks: true, Own: r.Own}
+	return hostconfig.ConfigSources{Blocks: true, Own: r.Own}
 }
 
 // Get returns the settings. s may be nil.
@@ -52,12 +52,12 @@ func (s *HostSettings) Get() HostSettings {
 func DeclaredSettings(s *State, host string) intent.Host {
 	common, _ := hostBlockOf(s, intent.AllHosts)
 	named, _ := hostBlockOf(s, host)
-	h, own := common.Spec, named.Spec
-	h.Name, h.HTTP = "", cmp.Or(own.HTTP, h.HTTP)
-	h.AllowRun, h.AllowReboot, h.AllowUpgrade = cmp.Or(own.AllowRun, h.AllowRun), cmp.Or(own.AllowReboot, h.AllowReboot), cmp.Or(own.AllowUpgrade, h.AllowUpgrade)
-	h.Labels, h.ReflexAddresses = Overlaid(h.Labels, own.Labels), Overlaid(h.ReflexAddresses, own.ReflexAddresses)
-	h.HostPaths, h.ReflexUnits = sortedUnion(h.HostPaths, own.HostPaths), sortedUnion(h.ReflexUnits, own.ReflexUnits)
-	h.LocalRepairs = sortedUnion(h.LocalRepairs, own.LocalRepairs)
+	h, specific := common.Spec, named.Spec
+	h.Name, h.HTTP = "", cmp.Or(specific.HTTP, h.HTTP)
+	h.AllowRun, h.AllowReboot, h.AllowUpgrade = cmp.Or(specific.AllowRun, h.AllowRun), cmp.Or(specific.AllowReboot, h.AllowReboot), cmp.Or(specific.AllowUpgrade, h.AllowUpgrade)
+	h.Labels, h.ReflexAddresses = Overlaid(h.Labels, specific.Labels), Overlaid(h.ReflexAddresses, specific.ReflexAddresses)
+	h.HostPaths, h.ReflexUnits = sortedUnion(h.HostPaths, specific.HostPaths), sortedUnion(h.ReflexUnits, specific.ReflexUnits)
+	h.LocalRepairs = sortedUnion(h.LocalRepairs, specific.LocalRepairs)
 	return h
 }
 
@@ -88,26 +88,26 @@ func KeysSetIn(h intent.Host) (keys []string) {
 	return keys
 }
 
-// SettingsDue reports whether the declared settings of a host differ from those last sent to it.
-func SettingsDue(s *State, h *Host) bool {
+// HostSettingsOutdated reports whether the declared settings of a host differ from those last sent to it.
+func HostSettingsOutdated(s *State, h *Host) bool {
 	if h.Settings == nil && s.hostBlocks.Len() == 0 {
 		return false
 	}
 	return !sameEncoding(DeclaredSettings(s, h.Name), h.Settings.Get().Spec)
 }
 
-// SettingsTurn returns the host that has received new settings and has yet to prove healthy with them, or "".
-func SettingsTurn(s *State) string {
-	if h, _ := s.Host(s.settingsTurn); h.Settings == nil { // no host is being configured, or that host has since been removed
+// HostBeingConfigured returns the host that has received new settings and has yet to prove healthy with them, or "".
+func HostBeingConfigured(s *State) string {
+	if h, _ := s.Host(s.hostBeingConfigured); h.Settings == nil { // no host is being configured, or that host has since been removed
 		return ""
 	}
-	return s.settingsTurn
+	return s.hostBeingConfigured
 }
 
-// DeclareLabels merges the centrally declared host labels into the observations, in place. Unlike other host settings,
+// MergeDeclaredLabelsInto merges the centrally declared host labels into the observations, in place. Unlike other host settings,
 // labels take effect on all hosts at once. Otherwise, renaming a label would push copies onto the hosts that still had the
 // old name.
-func DeclareLabels(s *State, obs Observations) {
+func MergeDeclaredLabelsInto(s *State, obs Observations) {
 	common, _ := hostBlockOf(s, intent.AllHosts)
 	for name, o := range obs.Hosts { // each host is updated independently, so map order cannot affect the result
 		if o.Settings == nil {
@@ -122,11 +122,11 @@ func DeclareLabels(s *State, obs Observations) {
 	}
 }
 
-// SupposeSettings predicts what the hosts will report once they have applied their declared settings. It returns a clone of
+// AssumeSettingsApplied predicts what the hosts will report once they have applied their declared settings. It returns a clone of
 // the observations with updated labels and host_paths.
-func SupposeSettings(s *State, obs Observations) Observations {
+func AssumeSettingsApplied(s *State, obs Observations) Observations {
 	obs.Hosts = maps.Clone(obs.Hosts)
-	DeclareLabels(s, obs)
+	MergeDeclaredLabelsInto(s, obs)
 	for name, o := range obs.Hosts { // order does not matter
 		if o.Settings == nil || o.Paths == nil || slices.Contains(o.Settings.Own, "host_paths") {
 			continue
@@ -139,20 +139,20 @@ func SupposeSettings(s *State, obs Observations) Observations {
 	return obs
 }
 
-func (ed *hostEditor) giveSettingsToHost(c GiveSettings) *Rejected {
+func (ed *hostEditor) sendSettingsToHost(c SendSettingsToHost) *Rejected {
 	e, ok := lookupValue(ed.state.hosts, c.Host)
-	turn := SettingsTurn(ed.state)
+	turn := HostBeingConfigured(ed.state)
 	switch holder, _ := ed.state.Host(turn); {
 	case !ok:
 		return UnknownHost("configure", c.Host)
 	case turn != c.Host && (turn != "" && !holder.Worker || c.Done):
 		return reject(RejectConflict, "configure host %s: it is not its turn", c.Host)
 	case c.Done:
-		ed.state.settingsTurn = ""
-		ed.tx.addFact(Fact{Host: &HostFact{Name: c.Host, What: HostConfigured}})
+		ed.state.hostBeingConfigured = ""
+		ed.tx.queueEvent(OutboxEvent{Host: &HostEvent{Name: c.Host, What: HostConfigured}})
 	default:
 		e.Settings = &HostSettings{Spec: DeclaredSettings(ed.state, c.Host), Given: ed.tx.index}
-		ed.state.hosts, ed.state.settingsTurn, ed.tx.changedHosts[c.Host] = insert(ed.state.hosts, c.Host, &e), c.Host, true
+		ed.state.hosts, ed.state.hostBeingConfigured, ed.tx.changedHosts[c.Host] = insert(ed.state.hosts, c.Host, &e), c.Host, true
 	}
 	ed.tx.changed = true
 	return nil

@@ -41,7 +41,9 @@ func JoinHostPath(dir string, readOnly bool) string {
 }
 
 // Check returns why an agent cannot use h, or nil.
-func (h HostPaths) Check() error { return hostconfig.Named("host_paths", hostconfig.CheckPaths(h)) }
+func (h HostPaths) Check() error {
+	return hostconfig.WrapErrorWithKey("host_paths", hostconfig.CheckPaths(h))
+}
 
 // WithDefaults returns h with the paths that every host allows.
 func (h HostPaths) WithDefaults() HostPaths {
@@ -117,18 +119,18 @@ func (o *HostPathsObs) Refuses(host string, mounts map[string]intent.Mount) (why
 		return why
 	}
 
-	var add HostPaths
+	var neededEntries HostPaths
 	var denied string // the first mount that host_paths forbids
 	var missing []string
 	allowed := o.Allowed.WithDefaults()
 	deny := func(what, dir string, readOnly bool) {
-		if denied = cmp.Or(denied, what); !add.Allows(dir, readOnly) {
-			add = append(add, JoinHostPath(dir, readOnly))
+		if denied = cmp.Or(denied, what); !neededEntries.Allows(dir, readOnly) {
+			neededEntries = append(neededEntries, JoinHostPath(dir, readOnly))
 		}
 	}
 
-	for _, at := range slices.Sorted(maps.Keys(mounts)) {
-		m := mounts[at]
+	for _, mountPoint := range slices.Sorted(maps.Keys(mounts)) {
+		m := mounts[mountPoint]
 		switch p, known := o.Find(m.Host); {
 		case p.Agents:
 			return MountRefusal{Text: fmt.Sprintf("not allowed to mount %s (it has files of the agent of %s; mount another path)", m.Host, host), Forbidden: true}
@@ -152,8 +154,8 @@ func (o *HostPathsObs) Refuses(host string, mounts map[string]intent.Mount) (why
 	}
 
 	switch {
-	case len(add) > 0:
-		return MountRefusal{Forbidden: true, Text: fmt.Sprintf("not allowed to mount %s (%s)", denied, SourceOf(o.Settings).Advice(host, "host_paths", slices.Concat(o.Allowed, add).formatHCL()))}
+	case len(neededEntries) > 0:
+		return MountRefusal{Forbidden: true, Text: fmt.Sprintf("not allowed to mount %s (%s)", denied, SourceOf(o.Settings).ExplainHowToSet(host, "host_paths", slices.Concat(o.Allowed, neededEntries).formatHCL()))}
 	case why.Text != "", len(missing) == 0:
 		return why
 	case len(missing) == 1:

@@ -15,8 +15,8 @@ const ImageLevel = 6
 // MaxNamedImages is how many images a mesh keeps by name.
 const MaxNamedImages = 256
 
-// Images holds the mesh's policy on container images, and the images that were pushed under a name.
-type Images struct {
+// ImagePolicyAndCatalog holds the mesh's policy on container images, and the images that were pushed under a name.
+type ImagePolicyAndCatalog struct {
 	RootOff bool         `json:"root_off,omitempty"` // no copy of an image gets the rights of root
 	Named   []NamedImage `json:"named,omitempty"`    // pushed images, sorted by name
 }
@@ -32,16 +32,16 @@ type NamedImage struct {
 	Owner Rights `json:"owner,omitzero"`
 }
 
-// SetImageRoot is the command that allows or forbids running containers with root privileges.
-type SetImageRoot struct {
+// SetRunAsRootPolicy is the command that allows or forbids running containers with root privileges.
+type SetRunAsRootPolicy struct {
 	Off bool `json:"off,omitempty"`
 }
 
 // ImagesOf returns the policy on images and the named images.
-func ImagesOf(s *State) Images { return s.images }
+func ImagesOf(s *State) ImagePolicyAndCatalog { return s.images }
 
-// Root returns the setting image_root as users write it.
-func (im Images) Root() string {
+// RunAsRootSetting returns the setting image_root as users write it.
+func (im ImagePolicyAndCatalog) RunAsRootSetting() string {
 	if im.RootOff {
 		return "off"
 	}
@@ -49,11 +49,11 @@ func (im Images) Root() string {
 }
 
 // ParseImageRoot reads the value of the setting image_root.
-func ParseImageRoot(value string) (SetImageRoot, error) {
+func ParseImageRoot(value string) (SetRunAsRootPolicy, error) {
 	if value != "on" && value != "off" {
-		return SetImageRoot{}, fmt.Errorf("set image_root: %.40q is neither on nor off", value)
+		return SetRunAsRootPolicy{}, fmt.Errorf("set image_root: %.40q is neither on nor off", value)
 	}
-	return SetImageRoot{Off: value == "off"}, nil
+	return SetRunAsRootPolicy{Off: value == "off"}, nil
 }
 
 // Packages returns the packages that the image consists of.
@@ -65,8 +65,8 @@ func (n NamedImage) isValid() bool {
 	return intent.IsImageName(n.Name) && isDigest(n.Digest) && len(n.Layers) > 0 && intent.ValidLayers(n.Layers)
 }
 
-// check verifies the named images of a snapshot.
-func (im Images) check() error {
+// validateNamedImages verifies the named images of a snapshot.
+func (im ImagePolicyAndCatalog) validateNamedImages() error {
 	for i, n := range im.Named {
 		if !n.isValid() || i > 0 && n.Name <= im.Named[i-1].Name {
 			return fmt.Errorf("image %.80q is invalid or out of order", n.Name)
@@ -83,7 +83,7 @@ func layerPackages(layers map[string][]string) (list []Package) {
 }
 
 // Forbidden returns why the image_root setting forbids the given run block, or "" if it is allowed.
-func (im Images) Forbidden(run intent.Run) string {
+func (im ImagePolicyAndCatalog) Forbidden(run intent.Run) string {
 	switch field := run.RootField(); {
 	case !im.RootOff || field == "":
 		return ""
@@ -96,29 +96,29 @@ func (im Images) Forbidden(run intent.Run) string {
 
 // checkRunPolicies rejects an app version that lacks a required signature, or that runs a container as root where this is
 // forbidden. The operation string is the prefix of the error message.
-func checkRunPolicies(s *State, what string, spec intent.App) *Rejected {
+func checkRunPolicies(s *State, operation string, spec intent.App) *Rejected {
 	why := s.images.Forbidden(spec.Run)
 	for _, r := range s.keyring.refuseUnsigned(spec) {
 		why = cmp.Or(why, r.Reason)
 	}
 	if why != "" {
-		return reject(RejectConflict, "%s: %s; nothing was changed", what, why)
+		return reject(RejectConflict, "%s: %s; nothing was changed", operation, why)
 	}
 	return nil
 }
 
 // checkRestorable rejects restoring an app whose container needs root privileges, if the mesh has image_root=off.
-func (im Images) checkRestorable(app string, run intent.Run) *Rejected {
+func (im ImagePolicyAndCatalog) checkRestorable(app string, run intent.Run) *Rejected {
 	if why := im.Forbidden(run); why != "" {
 		return reject(RejectConflict, "restore app %s: %s; or run ganglion mesh set image_root=on; nothing was changed", app, why)
 	}
 	return nil
 }
 
-// setImageRoot changes the setting image_root. It rejects "off" while the declared, stable or placed version of any app
+// setRunAsRootPolicy changes the setting image_root. It rejects "off" while the declared, stable or placed version of any app
 // needs root, because hosts would refuse the next start of such a copy.
-func (ed *settingsEditor) setImageRoot(c SetImageRoot) *Rejected {
-	before, next := ed.state.images, Images{RootOff: c.Off, Named: ed.state.images.Named}
+func (ed *settingsEditor) setRunAsRootPolicy(c SetRunAsRootPolicy) *Rejected {
+	before, next := ed.state.images, ImagePolicyAndCatalog{RootOff: c.Off, Named: ed.state.images.Named}
 	if before.RootOff == c.Off {
 		return nil
 	}
@@ -137,7 +137,7 @@ func (ed *settingsEditor) setImageRoot(c SetImageRoot) *Rejected {
 		return reject(RejectConflict, "set image_root=off: these apps run an image with rights of root: %s; change or delete them first", strings.Join(apps, ", "))
 	}
 
-	ed.tx.addSettingFact(SettingImageRoot, before.Root(), next.Root())
+	ed.tx.queueSettingChangeEvent(SettingImageRoot, before.RunAsRootSetting(), next.RunAsRootSetting())
 	ed.state.images, ed.tx.changed = next, true
 	ed.tx.markAllHostsChanged() // assignments include the setting
 	return nil
@@ -146,9 +146,9 @@ func (ed *settingsEditor) setImageRoot(c SetImageRoot) *Rejected {
 func (ed *settingsEditor) nameImage(c NamedImage) *Rejected {
 	named := slices.Clone(ed.state.images.Named)
 	i, found := slices.BinarySearchFunc(named, c.Name, func(n NamedImage, name string) int { return strings.Compare(n.Name, name) })
-	was := ""
+	oldDigest := ""
 	if found {
-		was = named[i].Digest
+		oldDigest = named[i].Digest
 	}
 
 	switch {
@@ -156,7 +156,7 @@ func (ed *settingsEditor) nameImage(c NamedImage) *Rejected {
 		return reject(RejectUnknown, "remove image %q: no image was pushed under that name (ganglion image list)", c.Name)
 	case c.Digest != "" && !c.isValid():
 		return reject(RejectInvalid, "push image %.80q: its name, its digest or its list of layers is not valid", c.Name)
-	case c.Digest == was && c.Owner.String() == named[i].Owner.String():
+	case c.Digest == oldDigest && c.Owner.String() == named[i].Owner.String():
 		return nil
 	case c.Digest == "":
 		if named = slices.Delete(named, i, i+1); len(named) == 0 {
@@ -170,7 +170,7 @@ func (ed *settingsEditor) nameImage(c NamedImage) *Rejected {
 		named = slices.Insert(named, i, c)
 	}
 
-	ed.tx.addSettingFact(SettingImage, c.Name+" "+cmp.Or(was, "none"), c.Name+" "+cmp.Or(c.Digest, "none"))
+	ed.tx.queueSettingChangeEvent(SettingImage, c.Name+" "+cmp.Or(oldDigest, "none"), c.Name+" "+cmp.Or(c.Digest, "none"))
 	ed.state.images.Named, ed.tx.changed = named, true
 	return nil
 }

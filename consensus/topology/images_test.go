@@ -30,12 +30,12 @@ func naming(name, id string) Command {
 	return Command{NameImage: &NamedImage{Name: name, Digest: digestOf(id), Layers: layersOf(id)}}
 }
 
-func imageRoot(on bool) Command { return Command{ImageRoot: &SetImageRoot{Off: !on}} }
+func imageRoot(on bool) Command { return Command{ImageRoot: &SetRunAsRootPolicy{Off: !on}} }
 
 // placeOn places copy 0 of an app's declared version.
 func (w *world) placeOn(name, host string) {
 	w.T.Helper()
-	w.Must(Command{Place: &Place{Put: []Placement{{App: name, Host: host, Version: w.App(name).Version}}}})
+	w.Must(Command{Place: &UpdatePlacements{Put: []Placement{{App: name, Host: host, Version: w.App(name).Version}}}})
 }
 
 func mustSay(t *testing.T, text string, parts ...string) {
@@ -107,7 +107,7 @@ func TestImagesOutliveSnapshots(t *testing.T) {
 	}
 	w.Must(naming("old:1", "1"))
 	w.Put(NewApp("shop", 1, imaged("1", "app")))
-	saved, packages := w.State.Restoration(), w.App("shop").Packages()
+	saved, packages := w.State.ToRestoreCommand(), w.App("shop").Packages()
 	for _, c := range []Command{{DeleteApp: &DeleteApp{Name: "shop"}}, {NameImage: &NamedImage{Name: "old:1"}}, naming("new:1", "2"), imageRoot(false)} {
 		w.Must(c)
 	}
@@ -126,11 +126,11 @@ func TestImagesNeedTheirLevel(t *testing.T) {
 	w, shop := newWorld(t), NewApp("shop", 1, imaged("1", ""), func(a *intent.App) { a.Run.Args, a.Run.Privileged = []string{"-v"}, true })
 	w.Put(shop)
 	w.Put(NewApp("shop", 1)) // only its history has the image
-	for _, c := range []Command{putting(shop), naming("shop:1", "1"), imageRoot(false), {Restore: new(w.State.Restoration())}} {
-		if err := ThisRelease().Fits(c, ImageLevel); err != nil {
+	for _, c := range []Command{putting(shop), naming("shop:1", "1"), imageRoot(false), {Restore: new(w.State.ToRestoreCommand())}} {
+		if err := ThisRelease().CheckCommand(c, ImageLevel); err != nil {
 			t.Error(err)
 		}
-		mustSay(t, fmt.Sprint(ThisRelease().Fits(c, ImageLevel-1)), "image", "needs a later release", "upgrade the agents of all voters")
+		mustSay(t, fmt.Sprint(ThisRelease().CheckCommand(c, ImageLevel-1)), "image", "needs a later release", "upgrade the agents of all voters")
 	}
 }
 
@@ -171,9 +171,9 @@ func TestImageRootOffAndEarlierVersions(t *testing.T) {
 	mustSay(t, w.Refuse(RejectConflict, imageRoot(false)), "shop")
 	w.placeOn("shop", "h1")
 	w.Must(w.ends("shop", OutcomeDone))
-	declared := w.State.Restoration()
+	declared := w.State.ToRestoreCommand()
 	w.Put(NewApp("shop", 1, imaged("1", "app")))
-	stable := w.State.Restoration()
+	stable := w.State.ToRestoreCommand()
 	w.placeOn("shop", "h1")
 	w.Refuse(RejectConflict, imageRoot(false)) // a failed trial would return to root
 	w.Must(w.ends("shop", OutcomeDone))
@@ -193,7 +193,7 @@ func TestImageRootOffAndCopiesOfAnAbandonedVersion(t *testing.T) {
 	w.Put(NewApp("shop", 1, imaged("1", "root")))
 	w.placeOn("shop", "h1")
 	w.Put(NewApp("shop", 1, imaged("1", "app")))
-	saved := w.State.Restoration()
+	saved := w.State.ToRestoreCommand()
 	mustSay(t, w.Refuse(RejectConflict, imageRoot(false)), "shop")
 	w.Must(Command{DeleteApp: &DeleteApp{Name: "shop"}})
 	w.Must(imageRoot(false))
@@ -278,7 +278,7 @@ func TestPackagesOfImages(t *testing.T) {
 	if list := slices.SortedFunc(slices.Values(got.Packages), func(a, b Package) int { return strings.Compare(a.Artifact, b.Artifact) }); !slices.Equal(list, want) {
 		t.Errorf("%+v", list)
 	}
-	if sig, err := got.Admission(digestOf("2")); err != nil || sig == nil || sig.Digest != digestOf("2") {
+	if sig, err := got.SignatureToVerify(digestOf("2")); err != nil || sig == nil || sig.Digest != digestOf("2") {
 		t.Errorf("%+v, %v", sig, err)
 	}
 	w.trust("second", "key s")

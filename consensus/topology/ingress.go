@@ -117,8 +117,8 @@ func routeStatus(s *State, r intent.Route) RouteStatus {
 	return RouteStatus{Route: r, URL: scheme + "://" + host + strings.TrimSuffix(r.Path, "/")}.withCertificate(s)
 }
 
-// ingressOrder returns the ingress configuration for the host, or nil if the host does not run the ingress.
-func (h hostAssignmentBuilder) ingressOrder() *IngressOrder {
+// ingressConfig returns the ingress configuration for the host, or nil if the host does not run the ingress.
+func (h hostAssignmentBuilder) ingressConfig() *IngressOrder {
 	if !h.runsIngress() {
 		return nil
 	}
@@ -136,23 +136,23 @@ func (h hostAssignmentBuilder) runsIngress() bool {
 
 // runsOn reports whether a host runs the ingress. A worker runs it only if ingress.hosts names the worker, because the
 // ingress has the private keys of all certificates.
-func (in *Ingress) runsOn(h *Host) bool {
+func (ingress *Ingress) runsOn(h *Host) bool {
 	if h.Worker {
-		return in.listsHost(h.Name)
+		return ingress.listsHost(h.Name)
 	}
-	return in == nil || in.Spec.RunsOn(h.Name)
+	return ingress == nil || ingress.Spec.RunsOn(h.Name)
 }
 
-func (in *Ingress) listsHost(host string) bool {
-	return in != nil && slices.Contains(in.Spec.Hosts, host)
+func (ingress *Ingress) listsHost(host string) bool {
+	return ingress != nil && slices.Contains(ingress.Spec.Hosts, host)
 }
 
 // spec returns the declaration, or nil if there is none.
-func (in *Ingress) spec() *intent.Ingress {
-	if in == nil {
+func (ingress *Ingress) spec() *intent.Ingress {
+	if ingress == nil {
 		return nil
 	}
-	return new(in.Spec)
+	return new(ingress.Spec)
 }
 
 // findRoutes collects the routes of all apps, sorted by name and path, for State.routes.

@@ -14,9 +14,9 @@ type ingressEditor struct {
 	tx    *txn
 }
 
-// store saves the ingress declaration of an apply. With pruning, it deletes a declaration that the same project made earlier
+// storeOrPruneIngress saves the ingress declaration of an apply. With pruning, it deletes a declaration that the same project made earlier
 // and now omits.
-func (ed *ingressEditor) store(c PutIntents) {
+func (ed *ingressEditor) storeOrPruneIngress(c PutIntents) {
 	switch old := ed.state.ingress; {
 	case c.Intents.Ingress != nil:
 		ed.put(*c.Intents.Ingress, c.Set)
@@ -58,9 +58,9 @@ func (ed *ingressEditor) restore(saved *Ingress) {
 func (ed *ingressEditor) updateAndCheckRoutes(before *State, c Command) *Rejected {
 	changed := ed.state.ingress != before.ingress
 	for name := range ed.tx.changedApps { // order does not matter
-		was, _ := before.App(name)
-		is, _ := ed.state.App(name)
-		changed = changed || !slices.Equal(was.Spec.Routes, is.Spec.Routes)
+		oldApp, _ := before.App(name)
+		newApp, _ := ed.state.App(name)
+		changed = changed || !slices.Equal(oldApp.Spec.Routes, newApp.Spec.Routes)
 	}
 	if changed {
 		ed.state.routes = ed.state.findRoutes()
@@ -140,7 +140,7 @@ func checkIngressPorts(s, before *State) *Rejected {
 	}
 	spec, fresh := IngressOf(s), len(before.routes) == 0 || s.ingress != before.ingress
 	for e := range radix.Values(s.apps) {
-		if !fresh && e.Modified == before.ModifiedOf(e.Spec.Name) {
+		if !fresh && e.Modified == before.LastModifiedIndex(e.Spec.Name) {
 			continue
 		}
 		for _, c := range declaredPortClaims(&e.App) {

@@ -102,7 +102,7 @@ func TestIngressHostsGetTheRoutes(t *testing.T) {
 	if web, _ := w.State.App("web"); RouteStatuses(w.State, web.Spec)[0].URL != "https://a.example.com:8443" {
 		t.Errorf("routes: %+v", RouteStatuses(w.State, web.Spec))
 	}
-	backup := w.State.Restoration()
+	backup := w.State.ToRestoreCommand()
 	expect(Command{DeleteIngress: &DeleteIngress{}}, 2, 2)
 	expect(Command{DeleteApp: &DeleteApp{Name: "web"}}, 0, 0)
 	expect(Command{Restore: &backup}, 0, 2)

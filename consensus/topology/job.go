@@ -80,20 +80,22 @@ func (a App) IsJob() bool {
 // Active reports whether a run is under way.
 func (j Job) Active() bool { return j.Run.Index != 0 && j.Run.Outcome == "" }
 
-// InRun reports whether a placement belongs to the latest run. Generation 0 marks a placement
+// LatestRunIncludes reports whether a placement belongs to the latest run. Generation 0 marks a placement
 // that is not stored yet.
-func (j Job) InRun(p Placement) bool { return p.Generation == 0 || p.Generation > j.Run.Index }
-
-// Spent reports whether a placement belongs to a job run that is over. Such a placement is kept only to locate the
-// run's output. It reserves no resources and is never started again.
-func (a App) Spent(p Placement) bool {
-	return a.IsJob() && a.Job.Run.Index != 0 && (!a.Job.Active() || !a.Job.InRun(p))
+func (j Job) LatestRunIncludes(p Placement) bool {
+	return p.Generation == 0 || p.Generation > j.Run.Index
 }
 
-// Spent reports whether a placement belongs to a run that is over.
-func (s *State) Spent(p Placement) bool {
+// IsFinishedJobRun reports whether a placement belongs to a job run that is over. Such a placement is kept only to locate the
+// run's output. It reserves no resources and is never started again.
+func (a App) IsFinishedJobRun(p Placement) bool {
+	return a.IsJob() && a.Job.Run.Index != 0 && (!a.Job.Active() || !a.Job.LatestRunIncludes(p))
+}
+
+// IsFinishedJobRun reports whether a placement belongs to a run that is over.
+func (s *State) IsFinishedJobRun(p Placement) bool {
 	e, ok := s.apps.Get([]byte(p.App))
-	return ok && e.Spent(p)
+	return ok && e.IsFinishedJobRun(p)
 }
 
 // TriesAgain reports whether applying the unchanged app would retry a failed rollout or run.
@@ -101,9 +103,9 @@ func (a App) TriesAgain() bool {
 	return a.Rollout.Outcome == OutcomeHeld || a.Spec.Once && a.Job.Run.Outcome == RunFailed
 }
 
-// maxRegularCopies returns how many copies an app may have, not counting the temporary extra ones of a rollout or move. It
+// maxCopiesWithoutSurge returns how many copies an app may have, not counting the temporary extra ones of a rollout or move. It
 // does not apply to per-host apps.
-func (a App) maxRegularCopies() int {
+func (a App) maxCopiesWithoutSurge() int {
 	if a.IsJob() {
 		return 1
 	}
@@ -182,7 +184,7 @@ func (ed *jobEditor) recordRun(a App, r RunRecord) {
 		a.Job.Run = Run{Index: ed.tx.index, Version: r.Ver, Due: r.Due, Began: r.At}
 	}
 	ed.tx.setApp(a)
-	ed.tx.syncPlacementsStopped(a)
+	ed.tx.applyStoppedStateToCopies(a)
 }
 
 // failureCountAfter returns the new value of Job.Failures after run has ended.

@@ -57,9 +57,9 @@ func DefaultTimers() Timers {
 // The bounds of timers. With shorter ones a busy host loses its leases needlessly; with longer
 // ones a failover takes too long.
 const (
-	minHold  = 500 * time.Millisecond
-	maxGrace = time.Hour
-	maxFence = 3 * time.Second
+	minHold         = 500 * time.Millisecond
+	maxGrace        = time.Hour
+	shutdownTimeCap = 3 * time.Second
 )
 
 // Check rejects timers that would let two hosts run the same singleton at once. It assumes that each clock runs within
@@ -69,7 +69,7 @@ func (t Timers) Check() error {
 		return fmt.Errorf("lease timers: hold %s, kill %s, grace %s: want hold of at least %s, kill above 0 and grace of at most %s", t.Hold, t.Kill, t.Grace, minHold, maxGrace)
 	}
 	var errs []error
-	if fence := t.Fence(); fence+2*t.Hold/3 >= t.Hold {
+	if fence := t.MaxShutdownTime(); fence+2*t.Hold/3 >= t.Hold {
 		errs = append(errs, fmt.Errorf("lease timers: fence %s + 2/3 of hold %s is not below hold: one lost renewal would end the lease; make hold longer", fence, t.Hold))
 	}
 	// Require Grace >= (1+r)/(1-r)*Hold + (1+r)*Kill, where r = 0.1 is the clock drift. Both sides are multiplied by 90 to
@@ -81,16 +81,16 @@ func (t Timers) Check() error {
 	return errors.Join(errs...)
 }
 
-// Fence returns the most time that a copy gets to shut down gracefully before its lease expires. That is 30% of the lease's
+// MaxShutdownTime returns the most time that a copy gets to shut down gracefully before its lease expires. That is 30% of the lease's
 // duration, capped at 3 seconds.
-func (t Timers) Fence() time.Duration { return min(maxFence, t.Hold*3/10) }
+func (t Timers) MaxShutdownTime() time.Duration { return min(shutdownTimeCap, t.Hold*3/10) }
 
-// Renew returns the interval at which a holder renews its lease.
-func (t Timers) Renew() time.Duration { return t.Hold / 3 }
+// RenewInterval returns the interval at which a holder renews its lease.
+func (t Timers) RenewInterval() time.Duration { return t.Hold / 3 }
 
-// Window returns how long a singleton may have no running copy after its host is lost. Add LeaderWindow if the leader
+// FailoverTime returns how long a singleton may have no running copy after its host is lost. Add LeaderWindow if the leader
 // is lost at the same time.
-func (t Timers) Window() time.Duration { return t.Grace + 2*time.Second }
+func (t Timers) FailoverTime() time.Duration { return t.Grace + 2*time.Second }
 
 // LeaderWindow is the time that losing the leader adds to a failover. A new leader restarts the grace period of all
 // leases when its term begins.
@@ -104,10 +104,10 @@ func (t Timers) OrDefault() Timers {
 	return t
 }
 
-// Grant gives a host a lease. As a command of its own, it leases a floating IP. For a singleton app, it is part of the
+// LeaseGrant gives a host a lease. As a command of its own, it leases a floating IP. For a singleton app, it is part of the
 // command that places the copy on that host. It works like a compare-and-swap: the Prev and Renewed fields must hold the
 // previous lease's fencing token and last renewal index. Both are zero if there was no lease.
-type Grant struct {
+type LeaseGrant struct {
 	App     string `json:"app"`
 	Host    string `json:"host"`
 	Boot    string `json:"boot"`
@@ -158,7 +158,7 @@ type leaseEditor struct {
 }
 
 // grant gives a host the lease of a singleton. The caller checks and stores the placement.
-func (ed *leaseEditor) grant(g Grant, put []Placement) *Rejected {
+func (ed *leaseEditor) grant(g LeaseGrant, put []Placement) *Rejected {
 	app, ok := ed.state.apps.Get([]byte(g.App))
 	if !ok || !app.Spec.Singleton {
 		return reject(RejectConflict, "grant lease of %s: there is no such singleton", g.App)
@@ -176,7 +176,7 @@ func (ed *leaseEditor) grant(g Grant, put []Placement) *Rejected {
 }
 
 // checkGrant rejects a stale or unsafe grant, of a singleton or of an address.
-func (ed *leaseEditor) checkGrant(g Grant) *Rejected {
+func (ed *leaseEditor) checkGrant(g LeaseGrant) *Rejected {
 	if _, ok := ed.state.hosts.Get([]byte(g.Host)); !ok {
 		return reject(RejectUnknown, "grant lease of %s: there is no host %q", g.App, Clip(g.Host))
 	}
@@ -187,18 +187,18 @@ func (ed *leaseEditor) checkGrant(g Grant) *Rejected {
 		return reject(RejectInvalid, "grant lease of %s: boot id of host %s must have 1 to %d bytes", g.App, g.Host, MaxID)
 	}
 
-	var now Lease
+	var current Lease
 	if old, ok := ed.state.leases.Get([]byte(g.App)); ok {
-		now = *old
+		current = *old
 	}
-	if now.Token != g.Prev || now.Renewed != g.Renewed {
-		return reject(RejectConflict, "grant lease of %s: its token is %d, renewed at %d, not %d and %d; decide again", g.App, now.Token, now.Renewed, g.Prev, g.Renewed)
+	if current.Token != g.Prev || current.Renewed != g.Renewed {
+		return reject(RejectConflict, "grant lease of %s: its token is %d, renewed at %d, not %d and %d; decide again", g.App, current.Token, current.Renewed, g.Prev, g.Renewed)
 	}
 	return nil
 }
 
 // storeLease stores the lease of a checked grant.
-func (ed *leaseEditor) storeLease(g Grant) {
+func (ed *leaseEditor) storeLease(g LeaseGrant) {
 	if old, ok := ed.state.leases.Get([]byte(g.App)); ok {
 		ed.tx.changedHosts[old.Host] = true
 	}
@@ -214,14 +214,14 @@ func (ed *leaseEditor) renewalTime() int64 {
 	if ed.state.level < LineageLevel {
 		return 0
 	}
-	return ed.tx.at
+	return ed.tx.proposedAtMS
 }
 
 // checkPlacement enforces one copy of a singleton (S4) independently of the planner: the copy
 // runs only on the lease holder.
 func (ed *leaseEditor) checkPlacement(p Placement) *Rejected {
 	app, _ := ed.state.apps.Get([]byte(p.App))
-	if !app.Spec.Singleton || app.Stops(p) {
+	if !app.Spec.Singleton || app.WantsCopyStopped(p) {
 		return nil
 	}
 	if l, ok := ed.state.leases.Get([]byte(p.App)); !ok || l.Over || l.Host != p.Host {
@@ -267,7 +267,7 @@ func (ed *leaseEditor) end(c EndLease) *Rejected {
 }
 
 // grantAddress gives a host the lease of an address.
-func (ed *leaseEditor) grantAddress(g Grant) *Rejected {
+func (ed *leaseEditor) grantAddress(g LeaseGrant) *Rejected {
 	if a, err := netip.ParseAddr(g.App); err != nil || a.String() != g.App || a.Zone() != "" {
 		return reject(RejectInvalid, "grant lease of %s: not a valid IP address", Clip(g.App))
 	}

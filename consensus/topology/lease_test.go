@@ -28,11 +28,11 @@ func TestTimersKeepTheirRelations(t *testing.T) {
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%+v: %v, want %q", c.t, err, c.want)
 		}
-		if f := c.t.Fence(); err == nil && (f <= 0 || f+2*c.t.Renew() >= c.t.Hold || f > 3*s) {
+		if f := c.t.MaxShutdownTime(); err == nil && (f <= 0 || f+2*c.t.RenewInterval() >= c.t.Hold || f > 3*s) {
 			t.Errorf("%+v: a fence of %s and one lost renewal do not fit into hold", c.t, f)
 		}
 	}
-	if f := DefaultTimers().Fence(); f != 3*s {
+	if f := DefaultTimers().MaxShutdownTime(); f != 3*s {
 		t.Errorf("fence is %s by default, want 3 s", f)
 	}
 }

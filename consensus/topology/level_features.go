@@ -22,8 +22,8 @@ type Feature struct {
 	// usedBy reports whether an app uses the feature, so that the app can be kept off hosts with older agents. It is nil if
 	// only the voters need to support the feature. nameInHostError, if set, replaces Name in the message that explains why
 	// such a host was ruled out.
-	usedBy func(intent.App) bool
-	onHost string
+	usedBy          func(intent.App) bool
+	nameInHostError string
 }
 
 const httpCheckFields = "scheme, headers or status of a check"
@@ -33,13 +33,13 @@ const httpCheckFields = "scheme, headers or status of a check"
 var features = []Feature{
 	{
 		Level: 1, Name: "a volume of an app", Fields: []string{"intent.App.Volumes"},
-		usedBy: func(a intent.App) bool { return len(a.Volumes) > 0 }, onHost: "volumes",
+		usedBy: func(a intent.App) bool { return len(a.Volumes) > 0 }, nameInHostError: "volumes",
 	},
 	{Level: 1, Name: "to move a copy", Fields: []string{"topology.Command.MoveCopy"}},
 	{Level: 1, Name: "a drain that stops copies", Fields: []string{"topology.SetDrain.MayStop"}},
 	{Level: 1, Fields: []string{
-		"topology.App.Homes", "topology.App.Placed", "topology.Place.Rehomed", "topology.Placement.Goal", "topology.Host.MayStop",
-		"topology.Command.SetTransfer", "topology.Command.RecordData", "topology.image.Transfers",
+		"topology.App.Homes", "topology.App.Placed", "topology.UpdatePlacements.Rehomed", "topology.Placement.Goal", "topology.Host.MayStop",
+		"topology.Command.SetTransfer", "topology.Command.RecordData", "topology.stateSnapshot.Transfers",
 	}},
 
 	// These entries have no check of the host's release. Even an up-to-date host may lack support for service addresses, so
@@ -50,7 +50,7 @@ var features = []Feature{
 	{Level: ServiceLevel, Name: "the protocol of a port", Fields: []string{"intent.Port.Protocol"}},
 	{Level: ServiceLevel, Name: "stop.delay", Fields: []string{"intent.Stop.Delay"}},
 	{Level: ServiceLevel, Name: "service_range", Fields: []string{"topology.Command.ServiceRange"}},
-	{Level: ServiceLevel, Fields: []string{"intent.App.AfterTimeout", "topology.image.Services", "topology.image.ServiceRange"}},
+	{Level: ServiceLevel, Fields: []string{"intent.App.AfterTimeout", "topology.stateSnapshot.Services", "topology.stateSnapshot.ServiceRange"}},
 
 	{Level: 3, Name: "scrape on a port", Fields: []string{"intent.Port.Scrape"}},
 
@@ -72,15 +72,15 @@ var features = []Feature{
 	},
 	{
 		Level: 4, Name: "the scheme of a check", Fields: []string{"intent.Check.Scheme"},
-		usedBy: anyCheckPredicate(func(c intent.Check) bool { return c.Scheme != "" }), onHost: httpCheckFields,
+		usedBy: anyCheckPredicate(func(c intent.Check) bool { return c.Scheme != "" }), nameInHostError: httpCheckFields,
 	},
 	{
 		Level: 4, Name: "a header of a check", Fields: []string{"intent.Check.Headers"},
-		usedBy: anyCheckPredicate(func(c intent.Check) bool { return len(c.Headers) > 0 }), onHost: httpCheckFields,
+		usedBy: anyCheckPredicate(func(c intent.Check) bool { return len(c.Headers) > 0 }), nameInHostError: httpCheckFields,
 	},
 	{
 		Level: 4, Name: "the status of a check", Fields: []string{"intent.Check.Status"},
-		usedBy: anyCheckPredicate(func(c intent.Check) bool { return len(c.Status) > 0 }), onHost: httpCheckFields,
+		usedBy: anyCheckPredicate(func(c intent.Check) bool { return len(c.Status) > 0 }), nameInHostError: httpCheckFields,
 	},
 	{
 		Level: 4, Name: "restart.limit = 0", Fields: []string{"intent.Restart.Never"},
@@ -88,7 +88,7 @@ var features = []Feature{
 	},
 	{
 		Level: 4, Name: "a literal ${", Fields: []string{"topology.PutIntents.Literal"},
-		usedBy: intent.App.HasLiteral, onHost: "literal ${",
+		usedBy: intent.App.HasLiteral, nameInHostError: "literal ${",
 	},
 	{Level: 4, Name: "labels['NAME']", Fields: []string{"topology.PutIntents.Labels"}},
 	{Level: 4, Name: "this form of a schedule", Fields: []string{"topology.PutIntents.Cron"}},
@@ -99,13 +99,13 @@ var features = []Feature{
 	{
 		Level: AccessLevel, Name: "a secret",
 		Fields: []string{"intent.App.Secrets", "topology.Command.PutSecret", "topology.Command.DeleteSecret", "topology.Restore.Secrets"},
-		usedBy: func(a intent.App) bool { return len(a.Secrets) > 0 }, onHost: "secrets",
+		usedBy: func(a intent.App) bool { return len(a.Secrets) > 0 }, nameInHostError: "secrets",
 	},
 	{Level: AccessLevel, Name: "a token with bounds or for an operator", Fields: []string{"topology.PutToken.Terms"}},
 	{Level: AccessLevel, Name: "to rotate the gossip key", Fields: []string{"topology.Command.RotateGossip"}},
 	{Level: AccessLevel, Fields: []string{
 		"topology.Command.ShareSecrets", "topology.Rollback.As", "topology.Placement.Reload", "topology.Host.Secrets",
-		"topology.Host.HadSecretKey", "topology.Revocation.Secrets", "topology.Trust.SecretKeys", "topology.image.Secrets",
+		"topology.Host.HadSecretKey", "topology.Revocation.Secrets", "topology.Trust.SecretKeys", "topology.stateSnapshot.Secrets",
 		"topology.PutToken.Ended", "topology.EnrolHost.Token", "topology.Command.UseToken", "topology.Applied.By", "topology.Thaw.User",
 		"topology.Trust.Rotation",
 	}},
@@ -116,7 +116,7 @@ var features = []Feature{
 	{Level: ImageLevel, Name: "image_root", Fields: []string{"topology.Command.ImageRoot"}},
 	{Level: ImageLevel, Fields: []string{
 		"intent.Run.Args", "intent.Run.Capabilities", "intent.Run.Devices", "intent.Run.Privileged", "intent.Run.PID",
-		"intent.Run.NoExpose", "intent.Run.Layers", "topology.image.Images",
+		"intent.Run.NoExpose", "intent.Run.Layers", "topology.stateSnapshot.Images",
 	}},
 
 	{Level: RetentionLevel, Name: "an earlier value of a secret", Fields: []string{"topology.SecretValue.Until"}},
@@ -132,18 +132,18 @@ var features = []Feature{
 	{Level: RetentionLevel, Name: "move --restore", Fields: []string{"topology.MoveCopy.Restore"}},
 	{
 		Level: RetentionLevel, Name: "a mirror or backup of a volume", Fields: []string{"intent.Volume.Mirror", "intent.Volume.Backup"},
-		usedBy: func(a intent.App) bool { _, ok := a.Mirror(); return ok }, onHost: "mirrors",
+		usedBy: func(a intent.App) bool { _, ok := a.Mirror(); return ok }, nameInHostError: "mirrors",
 	},
 	{Level: RetentionLevel, Name: "a backup target", Fields: []string{
-		"intent.Intents.BackupTargets", "topology.Restore.BackupTargets", "topology.Command.DeleteTarget", "topology.Command.RecordChore", "topology.image.BackupTargets",
+		"intent.Intents.BackupTargets", "topology.Restore.BackupTargets", "topology.Command.DeleteTarget", "topology.Command.RecordChore", "topology.stateSnapshot.BackupTargets",
 	}},
 	{Level: RetentionLevel, Name: "a start from a mirror or backup", Fields: []string{"topology.MoveCopy.Source"}},
 	{Level: RetentionLevel, Fields: []string{
 		"topology.Command.SetHolders", "topology.Command.Backup", "topology.Home.Holders", "topology.Home.Requested",
-		"topology.Transfer.Source", "topology.SetTransfer.Arrived",
+		"topology.Transfer.Source", "topology.AdvanceTransfer.Arrived",
 	}},
 	{Level: RetentionLevel, Name: "to reboot or upgrade hosts", Fields: []string{"topology.Command.BeginMaintenance"}},
-	{Level: RetentionLevel, Fields: []string{"topology.Command.SetMaintenance", "topology.Fact.Maintenance", "topology.image.Maintenance"}},
+	{Level: RetentionLevel, Fields: []string{"topology.Command.SetMaintenance", "topology.OutboxEvent.Maintenance", "topology.stateSnapshot.Maintenance"}},
 	{
 		Level: RetentionLevel, Name: "run.network", Fields: []string{"intent.Run.Network", "intent.Port.Publish", "topology.ServicePort.Publish"},
 		usedBy: func(a intent.App) bool { return !a.Run.HostNetwork() },
@@ -178,22 +178,22 @@ var features = []Feature{
 	},
 	{
 		Level: RetentionLevel, Name: "a file of an app", Fields: []string{"intent.App.Files"},
-		usedBy: func(a intent.App) bool { return len(a.Files) > 0 }, onHost: "files",
+		usedBy: func(a intent.App) bool { return len(a.Files) > 0 }, nameInHostError: "files",
 	},
 	{
 		Level: RetentionLevel, Name: "the source of a volume", Fields: []string{"intent.Volume.Source"},
-		usedBy: anyVolumePredicate(func(v intent.Volume) bool { return v.Source != "" }), onHost: "source of a volume",
+		usedBy: anyVolumePredicate(func(v intent.Volume) bool { return v.Source != "" }), nameInHostError: "source of a volume",
 	},
 	{
 		Level: RetentionLevel, Name: "a mount", Fields: []string{"intent.App.Mounts"},
-		usedBy: func(a intent.App) bool { return len(a.Mounts) > 0 }, onHost: "mounts",
+		usedBy: func(a intent.App) bool { return len(a.Mounts) > 0 }, nameInHostError: "mounts",
 	},
 	{
 		Level: RetentionLevel, Name: "a shared or read-only volume",
 		Fields: []string{"intent.Volume.Shared", "intent.Volume.From", "intent.Volume.Subdir", "intent.Volume.ReadOnly"},
-		usedBy: anyVolumePredicate(func(v intent.Volume) bool { return v.Shared || v.From != "" || v.ReadOnly }), onHost: "shared or read-only volumes",
+		usedBy: anyVolumePredicate(func(v intent.Volume) bool { return v.Shared || v.From != "" || v.ReadOnly }), nameInHostError: "shared or read-only volumes",
 	},
-	{Level: RetentionLevel, Fields: []string{"topology.MoveCopy.With", "topology.Rehomed.Host"}},
+	{Level: RetentionLevel, Fields: []string{"topology.MoveCopy.With", "topology.DataRelocation.Host"}},
 	{Level: RetentionLevel, Name: "place.with", Fields: []string{"intent.Place.With"}},
 	{Level: RetentionLevel, Name: "the service name of an app", Fields: []string{"intent.App.Service"}},
 	{Level: RetentionLevel, Name: "--prune beside services of an inactive profile", Fields: []string{"topology.PutIntents.Keep"}},
@@ -220,26 +220,26 @@ var features = []Feature{
 		usedBy: func(a intent.App) bool { return a.Restart.On != "" },
 	},
 	{Level: RetentionLevel, Fields: []string{"intent.Run.Build"}},
-	{Level: RetentionLevel, Name: "a one-off command", Fields: []string{"topology.Command.BeginOneOff", "topology.Command.EndOneOff", "topology.image.OneOffs"}},
+	{Level: RetentionLevel, Name: "a one-off command", Fields: []string{"topology.Command.BeginOneOff", "topology.Command.EndOneOff", "topology.stateSnapshot.OneOffs"}},
 	{Level: RetentionLevel, Name: "a setting of the network of copies", Fields: []string{"topology.Command.SetNetwork"}},
-	{Level: RetentionLevel, Fields: []string{"topology.Host.Block", "topology.Host.LinkKey", "topology.image.Network", "topology.image.LastBlock"}},
+	{Level: RetentionLevel, Fields: []string{"topology.Host.Block", "topology.Host.LinkKey", "topology.stateSnapshot.Network", "topology.stateSnapshot.LastBlock"}},
 	{Level: RetentionLevel, Name: "a route", Fields: []string{"intent.App.Routes"}},
 	{Level: RetentionLevel, Name: "update.max_error_rate", Fields: []string{"intent.Update.MaxErrorRate"}},
 	{Level: RetentionLevel, Name: "a certificate of a route", Fields: []string{
-		"topology.Command.PutCertificates", "topology.Restore.Certificates", "topology.image.Certificates", "topology.Fact.Certificate", "topology.Host.HadPairs",
+		"topology.Command.PutCertificates", "topology.Restore.Certificates", "topology.stateSnapshot.Certificates", "topology.OutboxEvent.Certificate", "topology.Host.HadPairs",
 	}},
 	{Level: RetentionLevel, Name: "notify", Fields: []string{
-		"intent.Intents.Notifies", "topology.Restore.Notifies", "topology.Command.DeleteNotify", "topology.Command.RecordAlerts", "topology.image.Notifies",
+		"intent.Intents.Notifies", "topology.Restore.Notifies", "topology.Command.DeleteNotify", "topology.Command.RecordAlerts", "topology.stateSnapshot.Notifies",
 	}},
 	{Level: RetentionLevel, Name: "the ingress", Fields: []string{
-		"intent.Intents.Ingress", "topology.Restore.Ingress", "topology.Command.DeleteIngress", "topology.image.Ingress",
+		"intent.Intents.Ingress", "topology.Restore.Ingress", "topology.Command.DeleteIngress", "topology.stateSnapshot.Ingress",
 	}},
 	{Level: RetentionLevel, Name: "a worker", Fields: []string{"topology.TokenTerms.Worker", "topology.EnrolHost.Worker"}},
 	{Level: RetentionLevel, Fields: []string{"topology.Host.Worker", "topology.Revocation.Worker"}},
 	{Level: RetentionLevel, Name: "a token for a set, or a confined one", Fields: []string{"topology.Rights.Set", "topology.Rights.Confined"}},
 	{Level: RetentionLevel, Name: "an image that an operator of some apps pushes", Fields: []string{"topology.NamedImage.Owner"}},
 	{Level: RetentionLevel, Name: "a live program", Fields: []string{"topology.Command.PutProgram", "topology.Restore.Programs"}},
-	{Level: RetentionLevel, Fields: []string{"topology.Command.SetProgram", "topology.PutIntents.Live", "topology.IntentFact.Reason", "topology.image.Programs"}},
+	{Level: RetentionLevel, Fields: []string{"topology.Command.SetProgram", "topology.PutIntents.Live", "topology.DeclarationEvent.Reason", "topology.stateSnapshot.Programs"}},
 
 	{Level: LineageLevel, Name: "mirror.max_age", Fields: []string{"intent.Mirror.MaxAge"}},
 	{
@@ -259,18 +259,18 @@ var features = []Feature{
 	{Level: LineageLevel, Name: "update.order", Fields: []string{"intent.Update.Order"}},
 	{
 		Level: LineageLevel, Name: "update.min_ready", Fields: []string{"intent.Update.MinReady"},
-		usedBy: func(a intent.App) bool { return a.Update.MinReady > 0 }, onHost: "update.min_ready",
+		usedBy: func(a intent.App) bool { return a.Update.MinReady > 0 }, nameInHostError: "update.min_ready",
 	},
 	{Level: LineageLevel, Name: "a reboot that waits for a selected copy", Fields: []string{"topology.HostProgress.Selected"}},
 	{
-		Level: LineageLevel, Name: "peers of a port", Fields: []string{"intent.Port.Peers"}, onHost: "addresses of copies",
+		Level: LineageLevel, Name: "peers of a port", Fields: []string{"intent.Port.Peers"}, nameInHostError: "addresses of copies",
 		usedBy: func(a intent.App) bool {
 			return a.HasPeers() || slices.ContainsFunc(a.References(), func(r intent.Reference) bool { return ServiceOf(r) != r.App })
 		},
 	},
 	{
 		Level: LineageLevel, Name: "a check that selects", Fields: []string{"intent.Check.Selects", "intent.Port.Of", "topology.ServicePort.Selected"},
-		usedBy: anyCheckPredicate(func(c intent.Check) bool { return c.Selects != "" }), onHost: "checks that select",
+		usedBy: anyCheckPredicate(func(c intent.Check) bool { return c.Selects != "" }), nameInHostError: "checks that select",
 	},
 	{Level: LineageLevel, Name: "clients, redirect or sticky of a route", Fields: []string{"intent.Route.Clients", "intent.Route.Redirect", "intent.Route.Sticky"}},
 	{Level: LineageLevel, Name: "public_port, health_path, default_certificate, proxy_protocol or access_log", Fields: []string{
@@ -292,14 +292,14 @@ var features = []Feature{
 	{Level: LineageLevel, Fields: []string{"topology.Command.RecordLabels", "topology.Host.Labels"}},
 	{Level: LineageLevel, Name: "a host block", Fields: []string{
 		"intent.Intents.Hosts", "topology.Restore.HostBlocks", "topology.Command.DeleteHostBlock", "topology.Command.GiveSettings",
-		"topology.image.HostBlocks", "topology.image.SettingsTurn", "topology.Host.Settings",
+		"topology.stateSnapshot.HostBlocks", "topology.stateSnapshot.SettingsTurn", "topology.Host.Settings",
 	}},
 	{Level: LineageLevel, Name: "place.workers", Fields: []string{"intent.Place.Workers"}},
-	{Level: LineageLevel, Name: "the setting workers or confined_reach", Fields: []string{"topology.Command.Boundaries", "topology.image.Boundaries"}},
+	{Level: LineageLevel, Name: "the setting workers or confined_reach", Fields: []string{"topology.Command.Boundaries", "topology.stateSnapshot.Boundaries"}},
 	{Level: LineageLevel, Name: "volume restore", Fields: []string{"topology.Source.Kept"}},
 	{Level: LineageLevel, Name: "to move the data of a copy that runs nowhere", Fields: []string{"topology.MoveCopy.Unplaced"}},
 	{Level: LineageLevel, Fields: []string{
-		"topology.Home.Lineage", "topology.RecordData.Lineages", "topology.Source.Lineage", "topology.Source.Bytes",
+		"topology.Home.Lineage", "topology.StoreDataCheckpoints.Lineages", "topology.Source.Lineage", "topology.Source.Bytes",
 		"topology.Transfer.Unplaced", "topology.Lease.RenewedAt", "topology.Alert.Warning", "topology.Alert.Cause",
 	}},
 
@@ -308,10 +308,10 @@ var features = []Feature{
 	{Level: RepairLevel, Name: "an action that names a unit", Fields: []string{"topology.PutIntents.Units"}},
 	{Level: RepairLevel, Name: "a size or requests in the condition of a reflex", Fields: []string{"topology.PutIntents.Conditions"}},
 	{Level: RepairLevel, Name: "the action cordon()", Fields: []string{"topology.PutIntents.Cordons"}},
-	{Level: RepairLevel, Name: "the setting self_cordon", Fields: []string{"topology.Command.SelfCordon", "topology.image.SelfCordonOff"}},
+	{Level: RepairLevel, Name: "the setting self_cordon", Fields: []string{"topology.Command.SelfCordon", "topology.stateSnapshot.SelfCordonOff"}},
 	{Level: RepairLevel, Name: "ganglion dismiss", Fields: []string{"topology.Command.Dismiss", "topology.Rollout.Dismissed", "topology.Home.DismissedLoss"}},
 	{Level: RepairLevel, Fields: []string{"topology.Job.Failures"}},
-	{Level: RepairLevel, Fields: []string{"topology.Restore.FormerMeshes", "topology.image.FormerMeshes", "topology.Source.Undoes", "topology.Source.Interrupts", "topology.Home.Replaced"}},
+	{Level: RepairLevel, Fields: []string{"topology.Restore.FormerMeshes", "topology.stateSnapshot.FormerMeshes", "topology.Source.Undoes", "topology.Source.Interrupts", "topology.Home.Replaced"}},
 	{Level: RepairLevel, Fields: []string{"topology.Home.RestoreFailed", "topology.Applied.Pruned"}},
 	{Level: RepairLevel, Name: "headers_secret or only_set of a notify", Fields: []string{"intent.Notify.HeadersSecret", "intent.Notify.OnlySet"}},
 	{Level: RepairLevel, Fields: []string{"topology.Home.Began"}},
@@ -332,7 +332,7 @@ func anyVolumePredicate(uses func(intent.Volume) bool) func(intent.App) bool {
 func (o HostObs) UnknownFeature(spec intent.App) string {
 	for _, f := range features {
 		if f.usedBy != nil && f.Level+o.LevelsBehind > Level && f.usedBy(spec) {
-			return cmp.Or(f.onHost, f.Name)
+			return cmp.Or(f.nameInHostError, f.Name)
 		}
 	}
 	return ""

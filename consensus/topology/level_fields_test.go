@@ -26,7 +26,7 @@ type storedField struct {
 // StoredFields returns the fields of log entries and snapshots, by "package.Type.Field". It
 // also passes each field to the functions in visit.
 func StoredFields(t *testing.T, visit ...func(name string, f reflect.StructField)) map[string]storedField {
-	own, fields := ThisRelease().fieldsAboveLevel(0), map[string]storedField{}
+	own, fields := ThisRelease().fieldsAddedAfter(0), map[string]storedField{}
 	var walk func(typ reflect.Type, outer uint)
 	walk = func(typ reflect.Type, outer uint) {
 		switch typ.Kind() {
@@ -56,7 +56,7 @@ func StoredFields(t *testing.T, visit ...func(name string, f reflect.StructField
 			}
 		}
 	}
-	for _, root := range []reflect.Type{reflect.TypeFor[envelope](), reflect.TypeFor[Command](), reflect.TypeFor[image]()} {
+	for _, root := range []reflect.Type{reflect.TypeFor[envelope](), reflect.TypeFor[Command](), reflect.TypeFor[stateSnapshot]()} {
 		walk(root, 0)
 	}
 	return fields

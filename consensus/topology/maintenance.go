@@ -148,8 +148,8 @@ type MaintenanceReport struct {
 	Behind bool `json:"behind,omitempty"`
 }
 
-// MaintenanceFact is the event that a host's reboot or upgrade has entered a new phase or has ended.
-type MaintenanceFact struct {
+// MaintenanceEvent is the event that a host's reboot or upgrade has entered a new phase or has ended.
+type MaintenanceEvent struct {
 	Step    MaintenanceStep    `json:"step"`
 	Host    string             `json:"host"`
 	Phase   HostPhase          `json:"phase,omitempty"`
@@ -184,25 +184,25 @@ func (m Maintenance) Vacates(host string) bool {
 	return m.Active() && m.Step == StepReboot && m.Host == host && m.Phase != HostReturning
 }
 
-func (m Maintenance) orderFor(host string) *MaintenanceOrder {
+func (m Maintenance) instructionsFor(host string) *MaintenanceOrder {
 	if !m.Active() || m.Host != host {
 		return nil
 	}
 	return &MaintenanceOrder{ID: m.ID, Step: m.Step, Phase: m.Phase, Boot: m.Boot, Stop: m.Stop, Version: m.Version, Packages: m.Packages}
 }
 
-// Stops reports whether an app's copies must stay stopped because their host is about to reboot. Once the host has a new
+// KeepsAppStopped reports whether an app's copies must stay stopped because their host is about to reboot. Once the host has a new
 // boot id, they may run again. The receiver may be nil.
-func (o *MaintenanceOrder) Stops(app, boot string) bool {
-	return o != nil && o.Boot == boot && slices.Contains(o.Stop, app)
+func (o *MaintenanceOrder) KeepsAppStopped(app, bootID string) bool {
+	return o != nil && o.Boot == bootID && slices.Contains(o.Stop, app)
 }
 
-// Due reports whether the host must reboot or upgrade now, given its boot id and its agent's version. o may be nil.
-func (o *MaintenanceOrder) Due(boot, version string) bool {
+// MustRebootOrUpgradeNow reports whether the host must reboot or upgrade now, given its boot id and its agent's version. o may be nil.
+func (o *MaintenanceOrder) MustRebootOrUpgradeNow(bootID, agentVersion string) bool {
 	if o == nil || o.Phase != HostOrdered {
 		return false
 	}
-	return o.Step == StepReboot && boot != "" && o.Boot == boot || o.Step == StepUpgrade && o.Version != version
+	return o.Step == StepReboot && bootID != "" && o.Boot == bootID || o.Step == StepUpgrade && o.Version != agentVersion
 }
 
 // Refusal returns why the host refuses a step, or "". r is nil for an agent of an earlier release.
@@ -217,21 +217,21 @@ func (r *MaintenanceReport) Refusal(step MaintenanceStep) string {
 }
 
 // Check validates the parts of the command that do not depend on the state.
-func (c BeginMaintenance) Check() *Rejected {
+func (m BeginMaintenance) Check() *Rejected {
 	tooLong := func(p AgentPackage) bool { return max(len(p.Format), len(p.Arch), len(p.Digest)) > MaxID }
-	switch upgrade := c.Step == StepUpgrade; {
-	case c.Step != StepReboot && !upgrade:
-		return reject(RejectInvalid, "maintain hosts: the step is %q; want reboot or upgrade", Clip(string(c.Step)))
-	case len(c.Hosts) == 0:
-		return reject(RejectInvalid, "%s: no host is named", c.Step)
-	case len(slices.Compact(slices.Sorted(slices.Values(c.Hosts)))) != len(c.Hosts):
-		return reject(RejectInvalid, "%s: a host is named twice", c.Step)
-	case c.Timeout.Std() < minMaintenanceTimeout || c.Timeout.Std() > maxMaintenanceTimeout:
-		return reject(RejectInvalid, "%s: the timeout is %s; want 30s to 24h", c.Step, c.Timeout)
-	case upgrade != (c.Version != "") || upgrade != (len(c.Packages) > 0):
-		return reject(RejectInvalid, "%s: an upgrade needs a version and packages, and a reboot takes neither", c.Step)
-	case len(c.Version) > MaxID || len(c.Packages) > maxAgentPackages || slices.ContainsFunc(c.Packages, tooLong):
-		return reject(RejectInvalid, "%s: want at most %d packages, and at most %d bytes in a version, format, architecture or digest", c.Step, maxAgentPackages, MaxID)
+	switch upgrade := m.Step == StepUpgrade; {
+	case m.Step != StepReboot && !upgrade:
+		return reject(RejectInvalid, "maintain hosts: the step is %q; want reboot or upgrade", Clip(string(m.Step)))
+	case len(m.Hosts) == 0:
+		return reject(RejectInvalid, "%s: no host is named", m.Step)
+	case len(slices.Compact(slices.Sorted(slices.Values(m.Hosts)))) != len(m.Hosts):
+		return reject(RejectInvalid, "%s: a host is named twice", m.Step)
+	case m.Timeout.Std() < minMaintenanceTimeout || m.Timeout.Std() > maxMaintenanceTimeout:
+		return reject(RejectInvalid, "%s: the timeout is %s; want 30s to 24h", m.Step, m.Timeout)
+	case upgrade != (m.Version != "") || upgrade != (len(m.Packages) > 0):
+		return reject(RejectInvalid, "%s: an upgrade needs a version and packages, and a reboot takes neither", m.Step)
+	case len(m.Version) > MaxID || len(m.Packages) > maxAgentPackages || slices.ContainsFunc(m.Packages, tooLong):
+		return reject(RejectInvalid, "%s: want at most %d packages, and at most %d bytes in a version, format, architecture or digest", m.Step, maxAgentPackages, MaxID)
 	}
 	return nil
 }
@@ -254,16 +254,16 @@ func (ed *maintenanceEditor) begin(c BeginMaintenance) *Rejected {
 			return UnknownHost(string(c.Step), host)
 		}
 	}
-	ed.store(Maintenance{BeginMaintenance: c, ID: ed.tx.index, Era: ed.state.era, By: ed.tx.by})
+	ed.store(Maintenance{BeginMaintenance: c, ID: ed.tx.index, Era: ed.state.era, By: ed.tx.requester})
 	return nil
 }
 
 func (ed *maintenanceEditor) set(c SetMaintenance) *Rejected {
-	m, to := ed.state.Maintenance(), c.Progress
+	m, progress := ed.state.Maintenance(), c.Progress
 	switch {
 	case c.Expect != 0 && c.Expect != ed.state.revision:
 		return reject(RejectConflict, "maintain hosts: decided at revision %d, it is now %d; decide again", c.Expect, ed.state.revision)
-	case len(c.Why) > MaxReason || len(to.Boot) > MaxID:
+	case len(c.Why) > MaxReason || len(progress.Boot) > MaxID:
 		return reject(RejectInvalid, "maintain hosts: the reason or the boot id is too long")
 	case m.ID != c.ID || !m.Active() && (m.Outcome != MaintenanceFailed || c.Outcome != MaintenanceCancelled):
 		return reject(RejectConflict, "maintain hosts: the reboot or upgrade has ended")
@@ -272,19 +272,19 @@ func (ed *maintenanceEditor) set(c SetMaintenance) *Rejected {
 		if m.Host == "" {
 			m.Host = m.Pending()[0] // the cancellation event must name a host
 		}
-	case !slices.Contains(m.Pending(), to.Host) || m.Host != "" && m.Host != to.Host:
-		return reject(RejectConflict, "%s host %s: it is not its turn", m.Step, Clip(to.Host))
+	case !slices.Contains(m.Pending(), progress.Host) || m.Host != "" && m.Host != progress.Host:
+		return reject(RejectConflict, "%s host %s: it is not its turn", m.Step, Clip(progress.Host))
 	case c.Outcome == MaintenanceFailed:
-		m.Host, m.Outcome, m.Why = to.Host, c.Outcome, c.Why
-	case c.Outcome != "" || !m.canAdvanceTo(to):
-		return reject(RejectInvalid, "%s host %s: the phase %q cannot follow %q", m.Step, to.Host, Clip(string(to.Phase)), m.Phase)
+		m.Host, m.Outcome, m.Why = progress.Host, c.Outcome, c.Why
+	case c.Outcome != "" || !m.canAdvanceTo(progress):
+		return reject(RejectInvalid, "%s host %s: the phase %q cannot follow %q", m.Step, progress.Host, Clip(string(progress.Phase)), m.Phase)
 	default:
-		m.HostProgress = to
+		m.HostProgress = progress
 	}
 
 	if m.Outcome != "" || m.Phase != ed.state.maintenance.Phase {
-		ed.tx.addFact(Fact{Maintenance: &MaintenanceFact{Step: m.Step, Host: m.Host, Phase: m.Phase, Outcome: m.Outcome, Why: c.Why}})
-		ed.tx.facts[len(ed.tx.facts)-1].By = cmp.Or(ed.tx.by, m.By)
+		ed.tx.queueEvent(OutboxEvent{Maintenance: &MaintenanceEvent{Step: m.Step, Host: m.Host, Phase: m.Phase, Outcome: m.Outcome, Why: c.Why}})
+		ed.tx.events[len(ed.tx.events)-1].By = cmp.Or(ed.tx.requester, m.By)
 	}
 
 	ed.tx.changedHosts[m.Host] = true
@@ -300,10 +300,10 @@ func (ed *maintenanceEditor) set(c SetMaintenance) *Rejected {
 
 // canAdvanceTo reports whether the given progress may follow the current host's stored progress. The phase must not go back,
 // and the boot id must not change.
-func (m Maintenance) canAdvanceTo(to HostProgress) bool {
+func (m Maintenance) canAdvanceTo(progress HostProgress) bool {
 	order := []HostPhase{HostMoving, HostStopping, HostOrdered, HostReturning, HostFinished}
-	next := slices.Index(order, to.Phase)
-	return next >= 0 && next >= slices.Index(order, m.Phase) && (m.Phase == "" || m.Boot == to.Boot)
+	next := slices.Index(order, progress.Phase)
+	return next >= 0 && next >= slices.Index(order, m.Phase) && (m.Phase == "" || m.Boot == progress.Boot)
 }
 
 func (ed *maintenanceEditor) store(m Maintenance) {

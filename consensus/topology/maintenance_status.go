@@ -36,8 +36,10 @@ type MaintenanceStatus struct {
 // Active reports whether the maintenance is under way.
 func (m MaintenanceStatus) Active() bool { return m.ID != 0 && m.Outcome == "" }
 
-// Open reports whether the maintenance is under way, or has failed and was not dismissed.
-func (m MaintenanceStatus) Open() bool { return m.Active() || m.Outcome == MaintenanceFailed }
+// IsActiveOrFailed reports whether the maintenance is under way, or has failed and was not dismissed.
+func (m MaintenanceStatus) IsActiveOrFailed() bool {
+	return m.Active() || m.Outcome == MaintenanceFailed
+}
 
 // String describes the status, as in "reboot of h2 (2 of 3): web/1 has not moved yet".
 func (m MaintenanceStatus) String() string {

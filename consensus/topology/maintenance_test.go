@@ -35,7 +35,7 @@ func TestInvalidMaintenanceIsRejected(t *testing.T) {
 		}
 	}
 	w.Refuse(RejectUnknown, rebootOf("h2"))
-	if ThisRelease().Fits(rebootOf("h1"), RetentionLevel-1) == nil {
+	if ThisRelease().CheckCommand(rebootOf("h1"), RetentionLevel-1) == nil {
 		t.Error("voters of an earlier release would get the command")
 	}
 }
@@ -50,7 +50,7 @@ func TestMaintenanceOrdersOneHostOnce(t *testing.T) {
 	w.Must(w.reaches("h1", HostOrdered, "a"))
 	w.Refuse(RejectConflict, w.reaches("h2", HostOrdered, "a"))
 	w.Refuse(RejectInvalid, w.reaches("h1", HostOrdered, "b"))
-	if got := w.State.AssignmentsOf("h1"); !got.Maintenance.Due("a", "") || got.Maintenance.Due("b", "") || got.Drain != DrainDraining || got.Index != w.State.Revision() {
+	if got := w.State.AssignmentsOf("h1"); !got.Maintenance.MustRebootOrUpgradeNow("a", "") || got.Maintenance.MustRebootOrUpgradeNow("b", "") || got.Drain != DrainDraining || got.Index != w.State.Revision() {
 		t.Errorf("h1 gets %+v", got)
 	}
 	if got := w.State.AssignmentsOf("h2"); got.Maintenance != nil || got.Drain != DrainNone {
@@ -64,7 +64,7 @@ func TestMaintenanceOrdersOneHostOnce(t *testing.T) {
 	w.Refuse(RejectInvalid, w.reaches("h1", HostOrdered, "a"))
 	w.Must(w.reaches("h1", HostFinished, "a"))
 	w.Refuse(RejectConflict, w.reaches("h1", HostOrdered, "b"))
-	w.Must(Command{Restore: new(back.Restoration())})
+	w.Must(Command{Restore: new(back.ToRestoreCommand())})
 	if got := w.State.AssignmentsOf("h1"); got.Maintenance != nil || got.Drain != DrainNone {
 		t.Errorf("after a restore, h1 gets %+v", got)
 	}

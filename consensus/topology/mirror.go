@@ -18,8 +18,8 @@ type Holder struct {
 // MaxHolders limits how many hosts may keep a mirror of one copy's data, including hosts that are being replaced.
 const MaxHolders = 2*intent.MaxMirrors + 1
 
-// SetHolders sets which hosts keep a mirror of a copy's data. A listed host that already has a mirror keeps it.
-type SetHolders struct {
+// SetMirrorHosts sets which hosts keep a mirror of a copy's data. A listed host that already has a mirror keeps it.
+type SetMirrorHosts struct {
 	Copy  CopyKey  `json:"copy"`
 	Data  uint64   `json:"data"` // the copy's expected Data.ID; the command is rejected if the data has moved since
 	Hosts []string `json:"hosts,omitempty"`
@@ -108,9 +108,9 @@ type BackupObs struct {
 	Vanished string `json:"vanished,omitempty"`
 }
 
-// mirrorOrders lists the mirroring work that the app needs, with one entry for each mirror of each copy. A backup that is
+// mirrorAssignments lists the mirroring work that the app needs, with one entry for each mirror of each copy. A backup that is
 // made directly on the copy's host also gets an entry, which names no mirror host.
-func (a App) mirrorOrders() (list []MirrorOrder) {
+func (a App) mirrorAssignments() (list []MirrorOrder) {
 	mirror, mirrored := a.Spec.Mirror()
 	backup, saved := a.Spec.Backup()
 	if !mirrored && !saved {
@@ -146,57 +146,57 @@ func (o MirrorOrder) indexKeys() [2][]byte {
 	return [2][]byte{append(hostKey(o.Home, o.Copy), o.Holder.Host...), append(hostKey(cmp.Or(o.Holder.Host, o.Home), o.Copy), o.Holder.Host...)}
 }
 
-func (x *mirrorIndex) replace(old, now []MirrorOrder) {
+func (i *mirrorIndex) replaceEntries(old, current []MirrorOrder) {
 	for _, o := range old {
 		for _, key := range o.indexKeys() {
-			x.tree = x.tree.Delete(key)
+			i.tree = i.tree.Delete(key)
 		}
 	}
-	for _, o := range now {
+	for _, o := range current {
 		for _, key := range o.indexKeys() {
-			x.tree = x.tree.Insert(key, &o)
+			i.tree = i.tree.Insert(key, &o)
 		}
 	}
 }
 
-// ordersOf returns the mirrors that a host has to send or to hold.
-func (x mirrorIndex) ordersOf(host string) (list []MirrorOrder) {
-	for o := range entriesOfAppOrHost(x.tree, host) {
+// mirrorsInvolving returns the mirrors that a host has to send or to hold.
+func (i mirrorIndex) mirrorsInvolving(host string) (list []MirrorOrder) {
+	for o := range entriesOfAppOrHost(i.tree, host) {
 		list = append(list, *o)
 	}
 	return list
 }
 
-// BacksUp reports whether the given copy gets backups of its own. Data that all copies have in common is backed up only
+// CopyHasOwnBackups reports whether the given copy gets backups of its own. Data that all copies have in common is backed up only
 // once, under copy 0. That applies to shared volumes, and to the dump of a replicated database.
-func (a App) BacksUp(h Home) bool {
+func (a App) CopyHasOwnBackups(location Home) bool {
 	_, saved := a.Spec.Backup()
-	return saved && a.HasFiles(h) && (h.N == 0 || a.Spec.DumpPort() == "")
+	return saved && a.CopyStoresVolumes(location) && (location.N == 0 || a.Spec.DumpPort() == "")
 }
 
-// HasFiles reports whether the given copy stores any volume itself. Shared volumes are stored by copy 0, so the other copies
+// CopyStoresVolumes reports whether the given copy stores any volume itself. Shared volumes are stored by copy 0, so the other copies
 // have files only if the app also has an unshared volume.
-func (a App) HasFiles(h Home) bool {
-	return h.N == 0 || slices.ContainsFunc(a.Spec.OwnVolumes(), func(name string) bool { return !a.Spec.Volumes[name].Shared })
+func (a App) CopyStoresVolumes(location Home) bool {
+	return location.N == 0 || slices.ContainsFunc(a.Spec.OwnVolumes(), func(name string) bool { return !a.Spec.Volumes[name].Shared })
 }
 
-// mirrorOrders lists the mirrors that the host must send or keep. Fields newer than feature level 7 are filled in here, and
+// assignedMirrors lists the mirrors that the host must send or keep. Fields newer than feature level 7 are filled in here, and
 // must stay out of mirrorIndex. A change in that index bumps the version of a host's assignments, so old and new voters
 // would compute different states.
-func (h hostAssignmentBuilder) mirrorOrders() []MirrorOrder {
-	list := slices.DeleteFunc(h.state.mirrors.ordersOf(h.host), func(o MirrorOrder) bool { return o.Holder == Holder{} })
+func (h hostAssignmentBuilder) assignedMirrors() []MirrorOrder {
+	list := slices.DeleteFunc(h.state.mirrors.mirrorsInvolving(h.host), func(o MirrorOrder) bool { return o.Holder == Holder{} })
 	if len(list) == 0 {
 		return nil
 	}
 
 	for i, o := range list {
 		app, _ := h.state.App(o.Copy.App)
-		home, _ := app.Home(o.Copy.N)
-		list[i].LossAt, list[i].Place = home.LossAt, h.state.backupOrderPositionOf(app)
+		home, _ := app.DataLocation(o.Copy.N)
+		list[i].LossAt, list[i].Place = home.LossAt, h.state.placeInBackupSequence(app)
 		for _, v := range app.Spec.Volumes { // order does not matter
 			list[i].Borrows = list[i].Borrows || v.From != "" || v.Shared && home.N > 0
 		}
-		if !app.BacksUp(home) {
+		if !app.CopyHasOwnBackups(home) {
 			list[i].Backup, list[i].Requested = intent.Backup{}, 0
 		}
 	}
@@ -206,24 +206,24 @@ func (h hostAssignmentBuilder) mirrorOrders() []MirrorOrder {
 // updateMirrorIndex reindexes an app's mirrors and backups if the transaction has changed them. All hosts involved, before
 // or after the change, then get new assignments.
 func (t *txn) updateMirrorIndex(before *State, name string) {
-	was, _ := before.App(name)
-	is, _ := t.state.App(name)
-	old, now := was.mirrorOrders(), is.mirrorOrders()
-	if len(old)+len(now) == 0 || sameEncoding(old, now) {
+	oldApp, _ := before.App(name)
+	newApp, _ := t.state.App(name)
+	old, current := oldApp.mirrorAssignments(), newApp.mirrorAssignments()
+	if len(old)+len(current) == 0 || sameEncoding(old, current) {
 		return
 	}
-	t.state.mirrors.replace(old, now)
-	for _, o := range slices.Concat(old, now) {
+	t.state.mirrors.replaceEntries(old, current)
+	for _, o := range slices.Concat(old, current) {
 		t.changedHosts[o.Home], t.changedHosts[o.Holder.Host] = true, true
 	}
 }
 
-func (ed *dataLocationEditor) setMirrorHosts(c SetHolders) *Rejected {
+func (ed *dataLocationEditor) setMirrorHosts(c SetMirrorHosts) *Rejected {
 	e, ok := ed.state.apps.Get([]byte(c.Copy.App))
 	if !ok {
 		return unknownApp("mirror", c.Copy.App)
 	}
-	h, ok := e.Home(c.Copy.N)
+	h, ok := e.DataLocation(c.Copy.N)
 	if !ok || h.Data.ID != c.Data {
 		return reject(RejectConflict, "mirror copy %s: its data has moved; decide again", c.Copy)
 	}
@@ -236,7 +236,7 @@ func (ed *dataLocationEditor) setMirrorHosts(c SetHolders) *Rejected {
 		if _, ok := ed.state.Host(host); !ok || slices.Contains(c.Hosts[:i], host) {
 			return reject(RejectConflict, "mirror copy %s: host %q is not in the mesh, or is named twice", c.Copy, Clip(host))
 		}
-		holder, ok := h.Holder(host)
+		holder, ok := h.MirrorOnHost(host)
 		if !ok {
 			holder = Holder{Host: host, ID: ed.tx.index}
 		}
@@ -245,13 +245,13 @@ func (ed *dataLocationEditor) setMirrorHosts(c SetHolders) *Rejected {
 
 	if !slices.Equal(holders, h.Holders) {
 		h.Holders = holders
-		ed.setHomes(e, e.withHome(h))
+		ed.setDataLocations(e, e.withDataLocation(h))
 	}
 	return nil
 }
 
-// Holder returns the copy's mirror holder on the given host, if there is one.
-func (h Home) Holder(host string) (Holder, bool) {
+// MirrorOnHost returns the copy's mirror holder on the given host, if there is one.
+func (h Home) MirrorOnHost(host string) (Holder, bool) {
 	i := slices.IndexFunc(h.Holders, func(x Holder) bool { return x.Host == host })
 	if i < 0 {
 		return Holder{}, false
@@ -270,21 +270,21 @@ func (h Home) mirrorHostsExcept(host string) (list []Holder) {
 }
 
 // withoutMirrorHosts returns a copy of homes in which each list of mirror hosts is cleared.
-func withoutMirrorHosts(homes []Home) []Home {
-	homes = slices.Clone(homes)
-	for i := range homes {
-		homes[i].Holders = nil
+func withoutMirrorHosts(dataLocations []Home) []Home {
+	dataLocations = slices.Clone(dataLocations)
+	for i := range dataLocations {
+		dataLocations[i].Holders = nil
 	}
-	return homes
+	return dataLocations
 }
 
 // forgetMirrorHost drops a removed host from every copy's list of mirror hosts.
 func (ed *dataLocationEditor) forgetMirrorHost(host string) {
-	for _, o := range ed.state.mirrors.ordersOf(host) {
+	for _, o := range ed.state.mirrors.mirrorsInvolving(host) {
 		e, _ := ed.state.apps.Get([]byte(o.Copy.App))
-		if h, ok := e.Home(o.Copy.N); ok && o.Holder.Host == host {
+		if h, ok := e.DataLocation(o.Copy.N); ok && o.Holder.Host == host {
 			h.Holders = h.mirrorHostsExcept(host)
-			ed.setHomes(e, e.withHome(h))
+			ed.setDataLocations(e, e.withDataLocation(h))
 		}
 	}
 }
@@ -307,6 +307,6 @@ func (ed *dataLocationEditor) requestBackup(c RequestBackup) *Rejected {
 	if !found {
 		return reject(RejectUnknown, "back up app %s: no such copy has data yet (ganglion volume list)", c.App)
 	}
-	ed.setHomes(e, homes)
+	ed.setDataLocations(e, homes)
 	return nil
 }

@@ -212,5 +212,7 @@ type Unplaced struct {
 // MaxTried is the maximum number of hosts that a copy is moved away from because it keeps failing.
 const MaxTried = 2
 
-// GivenUp reports whether a copy was taken off its host because it kept failing.
-func (p Placement) GivenUp() bool { return p.Leaving != "" && slices.Contains(p.Tried, p.Host) }
+// IsLeavingAfterFailures reports whether a copy was taken off its host because it kept failing.
+func (p Placement) IsLeavingAfterFailures() bool {
+	return p.Leaving != "" && slices.Contains(p.Tried, p.Host)
+}

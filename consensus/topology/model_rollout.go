@@ -77,12 +77,14 @@ type Applied struct {
 // maxPruned bounds Applied.Pruned.
 const maxPruned = 16
 
-// Trial reports whether the rollout is under way and tests a new version, as opposed to rolling back a failed one.
-func (r Rollout) Trial() bool { return r.Outcome == "" && r.Phase != "" && r.Failed == "" }
+// IsDeployingNewVersion reports whether the rollout is under way and tests a new version, as opposed to rolling back a failed one.
+func (r Rollout) IsDeployingNewVersion() bool {
+	return r.Outcome == "" && r.Phase != "" && r.Failed == ""
+}
 
-// OnTrial reports whether the app has been changed to a new version that has not rolled out successfully yet. It is false
+// NewVersionNotYetStable reports whether the app has been changed to a new version that has not rolled out successfully yet. It is false
 // for a first deployment, which has no stable version to fall back to.
-func (a App) OnTrial() bool {
+func (a App) NewVersionNotYetStable() bool {
 	return a.Stable != "" && a.Stable != a.Version
 }
 
@@ -94,13 +96,13 @@ func (r Rollout) RunsSmoke(n int) bool {
 // BlueGreen reports whether the app tests new versions in a second set of copies. A singleton or an app with data never
 // does.
 func (a App) BlueGreen() bool {
-	return a.Spec.Update.Strategy == intent.StrategyBlueGreen && !a.KeepsData() && a.Surges()
+	return a.Spec.Update.Strategy == intent.StrategyBlueGreen && !a.KeepsData() && a.AllowsSurgeCopies()
 }
 
-// Surges reports whether a new copy may start before the old one has stopped. Singletons, jobs and apps that ask for
+// AllowsSurgeCopies reports whether a new copy may start before the old one has stopped. Singletons, jobs and apps that ask for
 // stop-first updates never allow that. Nor do apps whose copies need exclusive use of something: their volumes, a per-copy
 // address, or a runtime directory.
-func (a App) Surges() bool {
+func (a App) AllowsSurgeCopies() bool {
 	return !a.Spec.Singleton && !a.IsJob() && a.Spec.Update.Order != intent.OrderStopFirst &&
 		(!a.KeepsData() || a.canShareVolumesWithSurge()) && !a.Spec.Run.SharesRuntimeDir(a.Spec.Ports) && !a.Spec.HasPeers()
 }
@@ -119,10 +121,10 @@ func (a App) canShareVolumesWithSurge() bool {
 	})
 }
 
-// MayMigrate reports whether a copy might run a data migration when it starts, and so must not be interrupted. That is
+// MayRunDataMigration reports whether a copy might run a data migration when it starts, and so must not be interrupted. That is
 // assumed when a new version starts on data that the stable version wrote. It returns false if the copy only reloads its
 // configuration, or if only secrets have changed.
-func (a App) MayMigrate(p Placement) bool {
+func (a App) MayRunDataMigration(p Placement) bool {
 	if a.Stable == "" || p.Version == a.Stable || p.Reload.Since != 0 || a.IsJob() || !a.Spec.WritesData() {
 		return false
 	}
@@ -131,8 +133,8 @@ func (a App) MayMigrate(p Placement) bool {
 	return stable.WritesData() && next.WritesData() && !sameEncoding(stable, next)
 }
 
-// Waits returns the log indexes at which the unfinished rollouts began to wait for free capacity.
-func (s *State) Waits() (list []uint64) {
+// CapacityWaitStartIndexes returns the log indexes at which the unfinished rollouts began to wait for free capacity.
+func (s *State) CapacityWaitStartIndexes() (list []uint64) {
 	for e := range radix.Values(s.apps) {
 		if r := e.Rollout; r.Waits != 0 && r.Outcome == "" {
 			list = append(list, r.Waits)

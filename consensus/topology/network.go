@@ -44,12 +44,12 @@ type SetNetwork struct {
 	Settings NetworkSettings `json:"settings,omitzero"`
 	// First is the tunnel type, WireGuard or VXLAN, that the leader picks as a default. It is ignored if a tunnel type has
 	// already been set.
-	First string    `json:"first,omitempty"`
-	Keys  []LinkKey `json:"keys,omitempty"`
+	First string             `json:"first,omitempty"`
+	Keys  []HostWireGuardKey `json:"keys,omitempty"`
 }
 
-// LinkKey is the public WireGuard key of a host.
-type LinkKey struct {
+// HostWireGuardKey is the public WireGuard key of a host.
+type HostWireGuardKey struct {
 	Host string `json:"host"`
 	ID   string `json:"id"`
 	Key  string `json:"key"` // base64
@@ -63,7 +63,7 @@ func (s *State) Network() NetworkSettings {
 // NetworkInUse reports whether hosts must set up the overlay network between copies. They must if any app uses network =
 // "own", even in an old version that is stored only for rollback.
 func (s *State) NetworkInUse() bool {
-	if s.lastBlock == 0 {
+	if s.lastAssignedSubnet == 0 {
 		return false
 	}
 	for e := range radix.Values(s.apps) {
@@ -93,11 +93,11 @@ func (n NetworkSettings) Prefix() netip.Prefix {
 	return prefix
 }
 
-// Blocks returns the number of address blocks in the range. Each host needs one block.
-func (n NetworkSettings) Blocks() int { return 1 << (blockBits - n.Prefix().Bits()) }
+// SubnetCount returns the number of address blocks in the range. Each host needs one block.
+func (n NetworkSettings) SubnetCount() int { return 1 << (blockBits - n.Prefix().Bits()) }
 
-// Block returns the /24 subnet with the given number, counted from 1 as in Host.Block.
-func (n NetworkSettings) Block(number int) netip.Prefix {
+// Subnet returns the /24 subnet with the given number, counted from 1 as in Host.Block.
+func (n NetworkSettings) Subnet(number int) netip.Prefix {
 	return netip.PrefixFrom(ServiceAddr(n.Prefix(), (number-1)<<(32-blockBits)), blockBits)
 }
 
@@ -142,10 +142,10 @@ func (ed *networkEditor) set(c SetNetwork) *Rejected {
 		if r := ed.checkRangeChange(old, next); r != nil {
 			return r
 		}
-		ed.tx.addSettingFact(SettingCopyRange, old.Range, next.Range)
-		ed.tx.addSettingFact(SettingLink, old.Link, next.Link)
-		ed.tx.addSettingFact(SettingLinkPort, strconv.Itoa(old.Port), strconv.Itoa(next.Port))
-		ed.tx.addSettingFact(SettingLinkMTU, strconv.Itoa(old.MTU), strconv.Itoa(next.MTU))
+		ed.tx.queueSettingChangeEvent(SettingCopyRange, old.Range, next.Range)
+		ed.tx.queueSettingChangeEvent(SettingLink, old.Link, next.Link)
+		ed.tx.queueSettingChangeEvent(SettingLinkPort, strconv.Itoa(old.Port), strconv.Itoa(next.Port))
+		ed.tx.queueSettingChangeEvent(SettingLinkMTU, strconv.Itoa(old.MTU), strconv.Itoa(next.MTU))
 		ed.state.network, ed.tx.changed = stored, true
 	}
 
@@ -190,18 +190,18 @@ func (ed *networkEditor) checkRangeChange(old, next NetworkSettings) *Rejected {
 // its own network is declared. Hosts keep their blocks after the last such app is deleted.
 func (ed *networkEditor) assignAddressBlocks(before *State) *Rejected {
 	s := ed.state
-	if s.lastBlock == 0 && !ed.changedAppNeedsNetwork() {
+	if s.lastAssignedSubnet == 0 && !ed.changedAppNeedsNetwork() {
 		return nil
 	}
-	if s.lastBlock != 0 && s.hosts.Len() == before.hosts.Len() && s.network == before.network && s.serviceRange == before.serviceRange && s.era == before.era {
+	if s.lastAssignedSubnet != 0 && s.hosts.Len() == before.hosts.Len() && s.network == before.network && s.serviceRange == before.serviceRange && s.era == before.era {
 		return nil
 	}
 	if copies, services := s.Network().Prefix(), s.Services().Range(); copies.Overlaps(services) {
 		return reject(RejectConflict, "service_range %s overlaps copy_range %s, which apps with network = \"own\" need; change one of them with ganglion mesh set", services, copies)
 	}
 
-	blocks, taken := s.Network().Blocks(), map[int]bool{}
-	s.lastBlock = cmp.Or(s.lastBlock, blocks)
+	blocks, taken := s.Network().SubnetCount(), map[int]bool{}
+	s.lastAssignedSubnet = cmp.Or(s.lastAssignedSubnet, blocks)
 	for e := range radix.Values(s.hosts) {
 		if e.Block > 0 && e.Block <= blocks {
 			taken[e.Block] = true
@@ -214,8 +214,8 @@ func (ed *networkEditor) assignAddressBlocks(before *State) *Rejected {
 		}
 		// Hand out the /24 subnets round-robin, so that a removed host's subnet is reused last.
 		for e.Block = 0; e.Block == 0 && len(taken) < blocks; {
-			if s.lastBlock = s.lastBlock%blocks + 1; !taken[s.lastBlock] {
-				e.Block, taken[s.lastBlock] = s.lastBlock, true
+			if s.lastAssignedSubnet = s.lastAssignedSubnet%blocks + 1; !taken[s.lastAssignedSubnet] {
+				e.Block, taken[s.lastAssignedSubnet] = s.lastAssignedSubnet, true
 			}
 		}
 		s.hosts = insert(s.hosts, e.Name, &e)
@@ -234,13 +234,13 @@ func (ed *networkEditor) changedAppNeedsNetwork() bool {
 }
 
 // checkNetwork validates a snapshot's network settings, and checks that no two hosts have the same subnet.
-func (im image) checkNetwork(s *State) error {
-	if err := im.Network.Check(); err != nil || im.LastBlock < 0 {
+func (ss stateSnapshot) checkNetwork(s *State) error {
+	if err := ss.Network.Check(); err != nil || ss.LastBlock < 0 {
 		return errors.New("the settings of the network are invalid")
 	}
 	taken := map[int]bool{}
 	for e := range radix.Values(s.hosts) {
-		if e.Block < 0 || e.Block > s.Network().Blocks() || taken[e.Block] || e.LinkKey != "" && !ValidLinkKey(e.LinkKey) {
+		if e.Block < 0 || e.Block > s.Network().SubnetCount() || taken[e.Block] || e.LinkKey != "" && !ValidLinkKey(e.LinkKey) {
 			return fmt.Errorf("host %s: its block %d or its WireGuard key is invalid", e.Name, e.Block)
 		}
 		taken[e.Block] = e.Block != 0
@@ -256,12 +256,12 @@ type SurvivingNetwork struct {
 
 // adoptNetwork adopts the link type and the address blocks that surviving hosts use, so that running copies keep their
 // addresses. The leader stores the WireGuard keys again later.
-func (ad *survivorStateMerger) adoptNetwork(survivors []Survivor) {
-	s := ad.state
+func (m *quorumRecoveryMerger) adoptNetwork(survivors []Survivor) {
+	s := m.state
 	for _, h := range survivors {
 		switch n := h.Network; {
 		case n == nil || n.Settings.Check() != nil:
-		case ad.logState.lastBlock == 0: // the recovered Raft log predates the overlay network, so trust the host's settings
+		case m.logState.lastAssignedSubnet == 0: // the recovered Raft log predates the overlay network, so trust the host's settings
 			s.network = n.Settings.withFallback(s.network)
 		default:
 			s.network.Link = cmp.Or(s.network.Link, n.Settings.Link)
@@ -270,12 +270,12 @@ func (ad *survivorStateMerger) adoptNetwork(survivors []Survivor) {
 
 	// Let each surviving host keep the subnet that it reports, unless that subnet is assigned to another host.
 	settings, free := s.Network(), map[netip.Prefix]int{}
-	for number := 1; number <= settings.Blocks(); number++ {
-		free[settings.Block(number)] = number
+	for number := 1; number <= settings.SubnetCount(); number++ {
+		free[settings.Subnet(number)] = number
 	}
 	for e := range radix.Values(s.hosts) {
 		if e.Block != 0 {
-			delete(free, settings.Block(e.Block))
+			delete(free, settings.Subnet(e.Block))
 		}
 	}
 
@@ -283,7 +283,7 @@ func (ad *survivorStateMerger) adoptNetwork(survivors []Survivor) {
 		if e, ok := lookupValue(s.hosts, h.Name); ok && e.ID == h.ID && e.Block == 0 && h.Network != nil && free[h.Network.Block] != 0 {
 			e.Block = free[h.Network.Block]
 			delete(free, h.Network.Block)
-			s.hosts, s.lastBlock = insert(s.hosts, h.Name, &e), max(s.lastBlock, e.Block)
+			s.hosts, s.lastAssignedSubnet = insert(s.hosts, h.Name, &e), max(s.lastAssignedSubnet, e.Block)
 		}
 	}
 }

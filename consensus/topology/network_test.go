@@ -17,7 +17,7 @@ import (
 
 func networkWorld(t testing.TB, hosts ...string) *world {
 	w := newWorld(t)
-	w.Must(Command{SetLevel: &SetLevel{Level: Level}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: Level}})
 	w.Enrol(hosts...)
 	return w
 }
@@ -32,7 +32,7 @@ func blocksOf(s *State) map[string]string {
 	out := map[string]string{}
 	for _, h := range s.Hosts() {
 		if h.Block != 0 {
-			out[h.Name] = s.Network().Block(h.Block).String()
+			out[h.Name] = s.Network().Subnet(h.Block).String()
 		}
 	}
 	return out
@@ -96,7 +96,7 @@ func TestCopyRangeIsRefused(t *testing.T) {
 	w.Put(ownApp("web"))
 	refused(RejectConflict, Command{ServiceRange: &SetServiceRange{Range: "10.198.0.0/20"}}, "overlaps copy_range")
 
-	w.Must(Command{Place: &Place{Put: []Placement{{App: "web", Host: "h1", Version: w.App("web").Version}}}})
+	w.Must(Command{Place: &UpdatePlacements{Put: []Placement{{App: "web", Host: "h1", Version: w.App("web").Version}}}})
 	refused(RejectConflict, setNetwork(NetworkSettings{Range: "10.9.0.0/16"}), "the copies of web")
 	w.Must(setNetwork(NetworkSettings{Range: "10.198.0.0/15"}))
 	w.wantBlocks(map[string]string{"h1": "10.198.0.0/24"})
@@ -120,9 +120,9 @@ func TestLinkKeyIsOfOneIdentity(t *testing.T) {
 	w := networkWorld(t, "h1")
 	h, _ := w.State.Host("h1")
 	key := base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{7}, 32))
-	w.Refuse(RejectInvalid, Command{SetNetwork: &SetNetwork{Keys: []LinkKey{{Host: "h1", ID: h.ID, Key: key + "\n"}}}})
+	w.Refuse(RejectInvalid, Command{SetNetwork: &SetNetwork{Keys: []HostWireGuardKey{{Host: "h1", ID: h.ID, Key: key + "\n"}}}})
 	for _, c := range []struct{ id, want string }{{"former", ""}, {h.ID, key}} {
-		w.Must(Command{SetNetwork: &SetNetwork{Keys: []LinkKey{{Host: "h1", ID: c.id, Key: key}}}})
+		w.Must(Command{SetNetwork: &SetNetwork{Keys: []HostWireGuardKey{{Host: "h1", ID: c.id, Key: key}}}})
 		if got, _ := w.State.Host("h1"); got.LinkKey != c.want {
 			t.Errorf("after a key of id %s the host has %q, want %q", c.id, got.LinkKey, c.want)
 		}
@@ -155,7 +155,7 @@ func TestBlocksOverAnyHistory(t *testing.T) {
 			}
 			s = stored
 			now := blocksOf(s)
-			if want := min(len(s.Hosts()), s.Network().Blocks()); len(now) != want {
+			if want := min(len(s.Hosts()), s.Network().SubnetCount()); len(now) != want {
 				rt.Fatalf("the blocks are %v, want %d", now, want)
 			}
 			for host, block := range before {
@@ -178,11 +178,11 @@ func TestRecoveredKeepsBlocksAndLink(t *testing.T) {
 	var c QuorumRecovery
 	for _, h := range w.State.Hosts() {
 		x := survivorOf(w.State, h)
-		x.Network = &SurvivingNetwork{Settings: w.State.Network(), Block: w.State.Network().Block(h.Block)}
+		x.Network = &SurvivingNetwork{Settings: w.State.Network(), Block: w.State.Network().Subnet(h.Block)}
 		c.Survivors = append(c.Survivors, x)
 	}
 	for _, log := range []*State{beforeAll, beforeJoins, w.State} {
-		next, _, err := log.Recovered(c)
+		next, _, err := log.RebuildAfterQuorumLoss(c)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -66,19 +66,19 @@ func NotifyKey(name string) string { return KeyOf(intent.ChangeNotify, name) }
 // modified.
 type notifyDeclarations []Notify
 
-func (set notifyDeclarations) find(name string) (int, bool) {
-	return slices.BinarySearchFunc(set, name, func(n Notify, name string) int { return cmp.Compare(n.Spec.Name, name) })
+func (d notifyDeclarations) find(name string) (int, bool) {
+	return slices.BinarySearchFunc(d, name, func(n Notify, name string) int { return cmp.Compare(n.Spec.Name, name) })
 }
 
 func matchAnyNotify(Notify) bool { return true }
 
 // check verifies that the notify declarations read from a snapshot have valid names and are sorted.
-func (set notifyDeclarations) check() error {
-	for i, n := range set {
+func (d notifyDeclarations) check() error {
+	for i, n := range d {
 		if err := intent.CheckName(n.Spec.Name); err != nil {
 			return fmt.Errorf("notify: %w", err)
 		}
-		if i > 0 && set[i-1].Spec.Name >= n.Spec.Name {
+		if i > 0 && d[i-1].Spec.Name >= n.Spec.Name {
 			return errors.New("the notify declarations are not in order")
 		}
 	}
@@ -106,9 +106,9 @@ func NotifiesUsing(s *State, secret string) (names []string) {
 	return names
 }
 
-// Repeats reports whether another notify declaration, whose name sorts earlier, sends the same messages to the same webhook.
+// IsDuplicateWebhook reports whether another notify declaration, whose name sorts earlier, sends the same messages to the same webhook.
 // In that case only the other declaration sends them.
-func (n Notify) Repeats(s *State) bool {
+func (n Notify) IsDuplicateWebhook(s *State) bool {
 	return slices.ContainsFunc(s.notifies, func(other Notify) bool {
 		spec := other.Spec
 		spec.Name = n.Spec.Name
@@ -116,28 +116,28 @@ func (n Notify) Repeats(s *State) bool {
 	})
 }
 
-// Unguarded returns a warning if the given changes remove the last mesh-wide notify declaration, and another if they remove
+// WarnIfAlertsOrBackupsEnd returns a warning if the given changes remove the last mesh-wide notify declaration, and another if they remove
 // the last target that backs up the mesh itself.
-func Unguarded(s *State, changes []intent.Change) (warnings []string) {
+func WarnIfAlertsOrBackupsEnd(s *State, changes []intent.Change) (warnings []string) {
 	var notifies, backups struct{ goes, stays bool }
-	has := func(op, kind, name string) bool {
+	hasChange := func(op, kind, name string) bool {
 		return slices.ContainsFunc(changes, func(c intent.Change) bool { return c.Op == op && c.Kind == kind && (name == "" || c.Name == name) })
 	}
 	for _, n := range s.notifies {
-		if goes := has(intent.OpRemove, intent.ChangeNotify, n.Spec.Name); !n.Spec.OnlySet {
+		if goes := hasChange(intent.OpRemove, intent.ChangeNotify, n.Spec.Name); !n.Spec.OnlySet {
 			notifies.goes, notifies.stays = notifies.goes || goes, notifies.stays || !goes
 		}
 	}
 	for _, t := range s.BackupTargets() {
-		if goes := has(intent.OpRemove, intent.ChangeBackupTarget, t.Spec.Name); t.Spec.Mesh != nil {
+		if goes := hasChange(intent.OpRemove, intent.ChangeBackupTarget, t.Spec.Name); t.Spec.Mesh != nil {
 			backups.goes, backups.stays = backups.goes || goes, backups.stays || !goes
 		}
 	}
 
-	if notifies.goes && !notifies.stays && !has(intent.OpAdd, intent.ChangeNotify, "") {
+	if notifies.goes && !notifies.stays && !hasChange(intent.OpAdd, intent.ChangeNotify, "") {
 		warnings = append(warnings, "that is the last notify for the whole mesh, so nobody hears of its troubles; declare one in a file of its own")
 	}
-	if backups.goes && !backups.stays && !has(intent.OpAdd, intent.ChangeBackupTarget, "") {
+	if backups.goes && !backups.stays && !hasChange(intent.OpAdd, intent.ChangeBackupTarget, "") {
 		warnings = append(warnings, "that is the last backup of the mesh, so its declarations and secrets are no longer saved; declare a target with mesh {} in a file of its own")
 	}
 	return warnings
@@ -208,11 +208,11 @@ func (ed notifyEditor) put(spec intent.Notify, set string) *Rejected {
 		}
 	}
 
-	n, had := NotifyOf(ed.state, spec.Name)
+	n, existed := NotifyOf(ed.state, spec.Name)
 	if spec.OnlySet && cmp.Or(set, n.Set) == "" {
 		return reject(RejectInvalid, "declare notify %s: only_set needs a set; apply it with --set", spec.Name)
 	}
-	if set = cmp.Or(set, n.Set); had && n.Spec == spec && n.Set == set {
+	if set = cmp.Or(set, n.Set); existed && n.Spec == spec && n.Set == set {
 		return nil
 	}
 
@@ -232,9 +232,9 @@ func (ed notifyEditor) put(spec intent.Notify, set string) *Rejected {
 }
 
 func (ed notifyEditor) save(n Notify) {
-	i, had := ed.state.notifies.find(n.Spec.Name)
+	i, existed := ed.state.notifies.find(n.Spec.Name)
 	end := i
-	if n.Recorded = ed.tx.index; had {
+	if n.Recorded = ed.tx.index; existed {
 		end++
 	}
 	ed.state.notifies = slices.Replace(slices.Clone(ed.state.notifies), i, end, n)

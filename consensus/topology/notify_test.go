@@ -50,7 +50,7 @@ func TestAlertsDescribeThePresentMesh(t *testing.T) {
 	w := newWorld(t)
 	ops := intent.Notify{Name: "ops", URL: "https://example.org/a"}
 	w.Must(putNotify("", ops))
-	saved, revision := w.State.Restoration(), w.State.Revision()
+	saved, revision := w.State.ToRestoreCommand(), w.State.Revision()
 	sent := Alert{Key: "app/web", Text: "App web is down.", Since: 1, Sent: true}
 	record := w.recordAlerts("ops", sent)
 	w.Must(record)

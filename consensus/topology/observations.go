@@ -130,7 +130,7 @@ type HostObs struct {
 	// Ingress reports whether the host's ingress answers requests.
 	Ingress bool `json:"-"`
 	// Trials holds the request counts of the host's ingress, for each app whose rollout is judged by its error rate; see
-	// App.CountsErrors.
+	// App.RolloutWatchesErrorRate.
 	Trials map[string]TrialObs `json:"-"`
 	// WellFor is how long this leader has seen the host healthy without a break. It restarts
 	// with each new leader.
@@ -145,13 +145,13 @@ type HostObs struct {
 	Copies map[CopyKey]CopyObs
 }
 
-// Reports returns true if the host's last status report is recent enough to rely on.
-func (o HostObs) Reports() bool { return o.Reported && o.ReportAge < MissedReport }
+// HasRecentReport returns true if the host's last status report is recent enough to rely on.
+func (o HostObs) HasRecentReport() bool { return o.Reported && o.ReportAge < MissedReport }
 
 // Runs returns the current state of a copy on the host. The second result is false if the host lacks the copy, or if the
 // host is not alive and reporting, so that its last report may be stale.
 func (o HostObs) Runs(key CopyKey) (CopyObs, bool) {
-	if c, ok := o.Copies[key]; ok && o.Alive && o.Reports() {
+	if c, ok := o.Copies[key]; ok && o.Alive && o.HasRecentReport() {
 		return c, true
 	}
 	return CopyObs{}, false
@@ -243,12 +243,12 @@ const (
 	CopyLost     CopyState = "lost"
 )
 
-// Over reports whether a copy has stopped for good. A failed copy may still be retried.
-func (o CopyObs) Over() bool { return o.State == CopyStopped }
+// IsStopped reports whether a copy has stopped for good. A failed copy may still be retried.
+func (o CopyObs) IsStopped() bool { return o.State == CopyStopped }
 
 // Completed reports whether a generation of the copy has ended with success, and is not started again.
 func (o CopyObs) Completed(generation uint64) bool {
-	return o.Over() && o.Done != 0 && o.Done == generation && o.Generation == generation
+	return o.IsStopped() && o.Done != 0 && o.Done == generation && o.Generation == generation
 }
 
 // StageObs is a host's report on a new or changed self-healing rule (a reflex) during its gradual rollout.

@@ -76,16 +76,16 @@ func (ed *oneOffEditor) begin(o OneOff) *Rejected {
 func (s *State) checkOneOff(o OneOff) *Rejected {
 	app, declared := s.App(o.App)
 	host, enrolled := s.Host(o.Host)
-	switch home, has := app.Home(o.N); {
+	switch home, hasData := app.DataLocation(o.N); {
 	case !declared || app.Created > o.ID || o.N < 0 || o.N >= intent.MaxCopies:
 		return reject(RejectUnknown, "there is no copy %s", Clip(o.copyKey().String()))
 	case !enrolled || host.Drain != DrainNone:
 		return reject(RejectConflict, "host %s is drained or removed; undrain it, or move %s", Clip(o.Host), o.copyKey())
 	case o.Proof:
-		return checkTestRestore(o, app, host)
-	case o.Loads():
-		return s.checkDumpLoad(o, app, host)
-	case has && app.KeepsData() && !home.IsOn(host):
+		return checkCanVerifyBackup(o, app, host)
+	case o.IsDumpImport():
+		return s.checkCanImportDump(o, app, host)
+	case hasData && app.KeepsData() && !home.IsOn(host):
 		return reject(RejectConflict, "the data of %s is on host %s", o.copyKey(), home.Host)
 	}
 
@@ -121,7 +121,7 @@ func (ed *oneOffEditor) endMatching(matches func(OneOff) bool) {
 // one-off's ID.
 func (s *State) oneOffsOn(host string) (list []Placement) {
 	for _, o := range s.oneOffs {
-		if _, ok := s.apps.Get([]byte(o.App)); ok && o.Host == host && !o.Loads() {
+		if _, ok := s.apps.Get([]byte(o.App)); ok && o.Host == host && !o.IsDumpImport() {
 			list = append(list, s.placementFor(o))
 		}
 	}
@@ -147,23 +147,23 @@ func (s *State) placementFor(o OneOff) Placement {
 
 // addOneOffs adds the one-offs of a host to its assignments.
 func (s *State) addOneOffs(out *HostAssignments) {
-	s.addTestRestores(out)
-	s.addDumpLoads(out)
+	s.addBackupVerifications(out)
+	s.addDumpImportTasks(out)
 	for _, p := range s.oneOffsOn(out.Host) {
 		if slices.ContainsFunc(out.Proofs, func(o ProofOrder) bool { return o.ID == p.Generation }) {
 			continue
 		}
 
 		app, _ := s.App(p.App)
-		as := app.assignmentFor(p)
-		as.Borrowed, as.Smoke, as.Spec.Reflexes = s.borrowedVolumes(as), 0, nil
-		out.OneOffs = append(out.OneOffs, OneOffOrder{ID: p.Generation, Assignment: as})
+		assignment := app.assignmentFor(p)
+		assignment.Borrowed, assignment.Smoke, assignment.Spec.Reflexes = s.volumesOwnedByOtherCopies(assignment), 0, nil
+		out.OneOffs = append(out.OneOffs, OneOffOrder{ID: p.Generation, Assignment: assignment})
 		if !slices.ContainsFunc(out.Assignments, func(a Assignment) bool { return a.Placement.App == p.App }) {
 			out.Packages = append(out.Packages, app.Packages()...)
 		}
 		if !slices.ContainsFunc(out.Assignments, func(a Assignment) bool { return a.Placement.Key() == p.Key() }) {
-			as.Standby, as.Placement.Stopped = true, true
-			out.Assignments = append(out.Assignments, as)
+			assignment.Standby, assignment.Placement.Stopped = true, true
+			out.Assignments = append(out.Assignments, assignment)
 		}
 	}
 }

@@ -19,7 +19,7 @@ func TestOneOffEnds(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := NewWorld(t)
-			w.Must(Command{SetLevel: &SetLevel{Level: Level}})
+			w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: Level}})
 			w.Enrol("h1", "h2")
 			db := NewApp("db", 0, func(a *intent.App) { a.Volumes = map[string]intent.Volume{"data": {}} })
 			w.Put(db)
@@ -36,7 +36,7 @@ func TestOneOffEnds(t *testing.T) {
 			}
 			db.Count = new(1)
 			w.Put(db)
-			w.Must(Command{Place: &Place{Expect: w.State.Revision(), Put: []Placement{{App: "db", Host: "h1", Version: w.App("db").Version}}}})
+			w.Must(Command{Place: &UpdatePlacements{Expect: w.State.Revision(), Put: []Placement{{App: "db", Host: "h1", Version: w.App("db").Version}}}})
 			if got := w.State.AssignmentsOf("h1"); len(got.OneOffs) != 1 || len(got.Assignments) != 1 || got.Assignments[0].Standby {
 				t.Fatalf("assignments with a placed copy: %+v", got)
 			}

@@ -31,9 +31,9 @@ type Orphan struct {
 // Key names the copy.
 func (orphan Orphan) Key() CopyKey { return CopyKey{App: orphan.App, N: orphan.N} }
 
-// Sweep deletes the orphans that their hosts have reported gone. It leaves the revision unchanged, because the planner
+// ForgetStoppedOrphans deletes the orphans that their hosts have reported gone. It leaves the revision unchanged, because the planner
 // already knows this from the reports.
-type Sweep struct {
+type ForgetStoppedOrphans struct {
 	Orphans []Orphan `json:"remnants"`
 }
 
@@ -57,7 +57,7 @@ func (o *orphanedCopySet) dropForReturningCopy(p Placement) {
 	o.tree = o.tree.Delete(orphanKey(p.Key(), p.Host))
 }
 
-func (o *orphanedCopySet) deleteConfirmedGone(c Sweep) {
+func (o *orphanedCopySet) deleteConfirmedGone(c ForgetStoppedOrphans) {
 	for _, orphan := range c.Orphans {
 		o.forget(orphan)
 	}
@@ -70,7 +70,7 @@ func (o *orphanedCopySet) forget(orphan Orphan) {
 		return
 	}
 	key := orphanKey(orphan.Key(), orphan.Host)
-	if now, ok := o.tree.Get(key); ok && now.Index == orphan.Index {
+	if stored, ok := o.tree.Get(key); ok && stored.Index == orphan.Index {
 		o.tree = o.tree.Delete(key)
 	}
 }

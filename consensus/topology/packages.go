@@ -68,8 +68,8 @@ func (a App) Packages() []Package {
 	return list
 }
 
-// EarlierPackage is a package that only a user's rollback can need.
-type EarlierPackage struct {
+// RollbackOnlyPackage is a package that only a user's rollback can need.
+type RollbackOnlyPackage struct {
 	Digest string `json:"digest"`
 	// Applied is the index at which the newest version that uses the package was applied.
 	Applied uint64 `json:"applied"`
@@ -77,9 +77,9 @@ type EarlierPackage struct {
 	Previous bool `json:"previous,omitempty"`
 }
 
-// EarlierPackages lists the packages that would be needed only if a user rolled an app back, oldest first. It leaves out
+// RollbackOnlyPackages lists the packages that would be needed only if a user rolled an app back, oldest first. It leaves out
 // every package that is in use, that an automatic rollback could need, or that the mesh keeps for other purposes.
-func EarlierPackages(s *State, obs Observations) []EarlierPackage {
+func RollbackOnlyPackages(s *State, obs Observations) []RollbackOnlyPackage {
 	running := map[string][]string{} // a copy keeps running its old version while the next package is fetched
 	for _, h := range obs.Hosts {
 		for key, c := range h.Copies {
@@ -89,27 +89,27 @@ func EarlierPackages(s *State, obs Observations) []EarlierPackage {
 		}
 	}
 
-	earlier := map[string]EarlierPackage{}
+	earlier := map[string]RollbackOnlyPackage{}
 	var needed []string
 	for _, a := range s.Apps() {
 		for _, version := range append(runnableVersions(s, a), running[a.Spec.Name]...) {
 			needed = append(needed, DigestsOf(a.Versions[version])...)
 		}
-		previous := a.Earlier()
+		previous := a.DefaultRollbackVersion()
 		for _, h := range a.History {
 			for _, d := range DigestsOf(a.Versions[h.Version]) {
-				earlier[d] = EarlierPackage{d, max(earlier[d].Applied, h.Index), earlier[d].Previous || h.Version == previous}
+				earlier[d] = RollbackOnlyPackage{d, max(earlier[d].Applied, h.Index), earlier[d].Previous || h.Version == previous}
 			}
 		}
 	}
 
-	for _, p := range s.StandingPackages() {
+	for _, p := range s.AlwaysRetainedPackages() {
 		needed = append(needed, packageDigest(p.Run()))
 	}
 	for _, d := range needed {
 		delete(earlier, d)
 	}
-	return slices.SortedFunc(maps.Values(earlier), func(a, b EarlierPackage) int {
+	return slices.SortedFunc(maps.Values(earlier), func(a, b RollbackOnlyPackage) int {
 		return cmp.Or(cmp.Compare(a.Applied, b.Applied), cmp.Compare(a.Digest, b.Digest))
 	})
 }
@@ -137,7 +137,7 @@ func runnableVersions(s *State, a App) []string {
 		live = append(live, a.Job.Run.Version)
 	}
 	for p := range entriesOfAppOrHost(s.copies, a.Spec.Name) {
-		if !a.Spent(*p) && !slices.Contains(live, p.Version) {
+		if !a.IsFinishedJobRun(*p) && !slices.Contains(live, p.Version) {
 			live = append(live, p.Version)
 		}
 	}

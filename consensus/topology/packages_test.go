@@ -28,7 +28,7 @@ func TestEarlierPackages(t *testing.T) {
 		for _, id := range ids {
 			want = append(want, digestOf(id), digestOf("a"+id))
 		}
-		for _, p := range EarlierPackages(w.State, obs) {
+		for _, p := range RollbackOnlyPackages(w.State, obs) {
 			if got = append(got, p.Digest); p.Previous != (p.Digest == digestOf(previous) || p.Digest == digestOf("a"+previous)) {
 				t.Errorf("%+v; the previous version is %s", p, previous)
 			}
@@ -45,7 +45,7 @@ func TestEarlierPackages(t *testing.T) {
 	expect(Observations{}, "1", "4", "3", "2") // the rollout would go back to 1
 	running := Observations{Hosts: map[string]HostObs{"h1": {Copies: map[CopyKey]CopyObs{{App: "shop"}: {Version: versions["3"]}}}}}
 	expect(running, "1", "4", "2")
-	w.Must(Command{Place: &Place{Put: []Placement{{App: "shop", Host: "h1", Version: versions["2"]}}}})
+	w.Must(Command{Place: &UpdatePlacements{Put: []Placement{{App: "shop", Host: "h1", Version: versions["2"]}}}})
 	w.Must(Command{NameImage: &NamedImage{Name: "old:1", Digest: digestOf("4"), Layers: map[string][]string{"amd64": {digestOf("a4")}}}})
 	expect(Observations{}, "1", "3")
 }

@@ -34,15 +34,15 @@ const (
 	EmptyReplaced EmptyCause = "replaced" // the copy replaces one whose data is lost
 )
 
-// emptyVolumesCause works out why a member of a clustered app starts with empty volumes. The second argument says where its
+// whyCopyStartsEmpty works out why a member of a clustered app starts with empty volumes. The second argument says where its
 // data was before, and is zero for a new copy. An empty result leaves the default in force.
-func (ed *dataLocationEditor) emptyVolumesCause(app App, old Home) EmptyCause {
+func (ed *dataLocationEditor) whyCopyStartsEmpty(app App, oldDataLocation Home) EmptyCause {
 	isEarlier := func(h Home) bool { return h.Data.ID < ed.tx.index }
 	switch {
 	case ed.state.level < RepairLevel || !app.Spec.HasPeers():
-	case old.Host != "" && old.Foreign():
+	case oldDataLocation.Host != "" && oldDataLocation.DataIsInOtherMesh():
 		return EmptyFirst
-	case old.Host != "":
+	case oldDataLocation.Host != "":
 		return EmptyReplaced
 	case app.Versions[app.Stable].KeepsData() && slices.ContainsFunc(app.Homes, isEarlier):
 		return EmptyAdded
@@ -50,10 +50,10 @@ func (ed *dataLocationEditor) emptyVolumesCause(app App, old Home) EmptyCause {
 	return ""
 }
 
-// EmptyCause returns why a member of a clustered app started with empty volumes. Older meshes record no cause, so it is
+// WhyVolumesAreEmpty returns why a member of a clustered app started with empty volumes. Older meshes record no cause, so it is
 // inferred if missing. A member that has lost its data must never be told "first", because it would bootstrap a second
 // cluster.
-func (a Assignment) EmptyCause() EmptyCause {
+func (a Assignment) WhyVolumesAreEmpty() EmptyCause {
 	switch {
 	case a.Began != "":
 		return a.Began
@@ -63,20 +63,20 @@ func (a Assignment) EmptyCause() EmptyCause {
 	return EmptyFirst
 }
 
-// DumpsAnotherApp reports whether a copy has no data of its own, and its backup dumps the data of another app that it
+// BacksUpAnotherAppsData reports whether a copy has no data of its own, and its backup dumps the data of another app that it
 // connects to. A restore of that dump would overwrite the other app's data.
-func (a App) DumpsAnotherApp(h Home) bool {
+func (a App) BacksUpAnotherAppsData(location Home) bool {
 	b, _ := a.Spec.Backup()
-	return b.Dump != nil && h.Checkpoint.Filled == "" && slices.ContainsFunc(a.Spec.References(), func(ref intent.Reference) bool { return ref.App != a.Spec.Name })
+	return b.Dump != nil && location.Checkpoint.Filled == "" && slices.ContainsFunc(a.Spec.References(), func(ref intent.Reference) bool { return ref.App != a.Spec.Name })
 }
 
-// DumpSeries returns the id under which the dumps of a clustered database (peers = true) are filed in the backup repository.
+// HistoryIDForDumps returns the id under which the dumps of a clustered database (peers = true) are filed in the backup repository.
 // It is "" for other apps. The id stays the same when copies are replaced, but changes if the app or the mesh is recreated.
-func (s *State) DumpSeries(app App) Lineage {
+func (s *State) HistoryIDForDumps(app App) Lineage {
 	if app.Spec.DumpPort() == "" {
 		return ""
 	}
 	id := fnv.New64a()
 	id.Write([]byte(s.meshID + "/" + strconv.FormatUint(app.Created, 10)))
-	return Lineage("").Anew(id.Sum64())
+	return Lineage("").RestartHistory(id.Sum64())
 }

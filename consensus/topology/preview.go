@@ -113,8 +113,8 @@ type PartedVolume struct {
 	From string `json:"from,omitempty"` // another app or copy whose volume the change would mount in place of this one
 }
 
-// Loss returns a sentence about the files that the app would no longer see.
-func (p PartedVolume) Loss() string {
+// DescribeHiddenFiles returns a sentence about the files that the app would no longer see.
+func (p PartedVolume) DescribeHiddenFiles() string {
 	switch {
 	case p.CoveredBy != "":
 		return fmt.Sprintf("app %s: volume %q would cover %s, and hide the files that volume %q has there", p.App, p.CoveredBy, p.Path, p.Volume)
@@ -135,11 +135,11 @@ func (p PartedVolume) Loss() string {
 func (p PartedVolume) String() string {
 	switch {
 	case p.CoveredBy != "" || p.MovedTo != "" || p.Copy != "" || p.From != "":
-		return p.Loss()
+		return p.DescribeHiddenFiles()
 	case p.Path == "":
-		return fmt.Sprintf("%s; keep volume %q {} in the app", p.Loss(), p.Volume)
+		return fmt.Sprintf("%s; keep volume %q {} in the app", p.DescribeHiddenFiles(), p.Volume)
 	}
-	return fmt.Sprintf("%s; keep volume %q { path = %q } in the app", p.Loss(), p.Volume, p.Path)
+	return fmt.Sprintf("%s; keep volume %q { path = %q } in the app", p.DescribeHiddenFiles(), p.Volume, p.Path)
 }
 
 // AppData is the data that an app's copies have stored on one host.
@@ -232,9 +232,9 @@ func Changes(s *State, put PutIntents) []intent.Change {
 	for _, key := range KeysOf(put.Intents) {
 		named[key] = true
 	}
-	old := s.intentsMatching(func(d declaration) bool {
+	old := s.intentsMatching(func(d declaredResource) bool {
 		if d.kind == intent.ChangeApp {
-			return named[d.name] || put.Prunes(d.set, d.name)
+			return named[d.name] || put.MayPruneApp(d.set, d.name)
 		}
 		return named[KeyOf(d.kind, d.name)] || put.Prune && put.Set != "" && d.set == put.Set
 	})
@@ -272,19 +272,19 @@ type Failover struct {
 	MirrorAfterMS int64 `json:"mirror_after_ms,omitempty"`
 }
 
-// WithoutPolicies returns a clone of the state for simulations, with three safeguards turned off: required signatures, the
+// WithoutAdmissionPolicies returns a clone of the state for simulations, with three safeguards turned off: required signatures, the
 // ban on root in containers, and the gradual rollout of rules. None of them affects placement. The result must not be
 // stored.
-func (s *State) WithoutPolicies() *State {
+func (s *State) WithoutAdmissionPolicies() *State {
 	open := *s
 	open.keyring.policy.Required, open.images.RootOff = false, false
-	open.stages, open.reflexStage = New().stages, ReflexStage{Off: true}
+	open.ruleRollouts, open.ruleRolloutPolicy = New().ruleRollouts, RuleRolloutPolicy{Off: true}
 	return &open
 }
 
-// Unpaced returns the state with every app free to update all its copies at once. The result is
+// WithFullyParallelUpdates returns the state with every app free to update all its copies at once. The result is
 // for previews, and is never stored.
-func (s *State) Unpaced() *State {
+func (s *State) WithFullyParallelUpdates() *State {
 	unpaced := *s
 	for e := range radix.Values(s.apps) {
 		next := *e

@@ -64,7 +64,7 @@ func drawCommand(t *rapid.T) Command {
 	c := Command{RequestID: rapid.SampledFrom([]string{"", "", "r1", "r2"}).Draw(t, "request")}
 	switch rapid.IntRange(0, 29).Draw(t, "kind") {
 	case 0:
-		c.Found = &Found{MeshID: texts.Draw(t, "id"), Name: names.Draw(t, "name")}
+		c.Found = &InitializeMesh{MeshID: texts.Draw(t, "id"), Name: names.Draw(t, "name")}
 	case 1, 2, 3:
 		c.PutIntents = &PutIntents{
 			Intents: intent.Intents{Apps: rapid.SliceOfN(rapid.Custom(drawApp), 0, 2).Draw(t, "apps")},
@@ -88,7 +88,7 @@ func drawCommand(t *rapid.T) Command {
 	case 11:
 		c.PutToken = &PutToken{ID: texts.Draw(t, "id"), Hash: rapid.SliceOfN(rapid.Byte(), 0, 4).Draw(t, "hash")}
 	case 12:
-		c.Place = &Place{
+		c.Place = &UpdatePlacements{
 			Put:    rapid.SliceOfN(rapid.Custom(drawPlacement), 0, 3).Draw(t, "put"),
 			Remove: []CopyKey{{names.Draw(t, "app"), numbers.Draw(t, "n")}},
 		}
@@ -107,18 +107,18 @@ func drawCommand(t *rapid.T) Command {
 	case 17:
 		c.Rebalance = &SetRebalance{Rebalance: rapid.SampledFrom([]Rebalance{{}, DefaultRebalance(), {Moves: -1}}).Draw(t, "rebalance")}
 	case 18:
-		c.Told = &Told{Index: rapid.Uint64Range(0, 30).Draw(t, "told")}
+		c.Told = &AckPublishedEvents{Index: rapid.Uint64Range(0, 30).Draw(t, "told")}
 	case 19:
 		c.Thaw = &Thaw{Epoch: rapid.Uint64Range(0, 9).Draw(t, "epoch"), By: names.Draw(t, "by")}
 	case 20:
-		c.Lend = &Lend{
+		c.Lend = &GrantActionBudget{
 			Host: names.Draw(t, "host"), Boot: texts.Draw(t, "boot"), Tokens: rapid.IntRange(-1, 2).Draw(t, "tokens"), Time: time.Duration(rapid.Int64Range(-1, 2).Draw(t, "time")) * time.Minute,
 			Returned: rapid.SliceOfN(rapid.Uint64Range(0, 30), 0, 2).Draw(t, "returned"),
 		}
 	case 23:
-		c.Sweep = &Sweep{Orphans: []Orphan{{App: names.Draw(t, "app"), N: numbers.Draw(t, "n"), Host: names.Draw(t, "host"), Index: rapid.Uint64Range(0, 30).Draw(t, "index")}}}
+		c.Sweep = &ForgetStoppedOrphans{Orphans: []Orphan{{App: names.Draw(t, "app"), N: numbers.Draw(t, "n"), Host: names.Draw(t, "host"), Index: rapid.Uint64Range(0, 30).Draw(t, "index")}}}
 	case 21:
-		c.SettleLoan = &SettleLoan{ID: rapid.Uint64Range(0, 30).Draw(t, "id"), Host: names.Draw(t, "host"), Spent: rapid.IntRange(-1, 2).Draw(t, "spent")}
+		c.SettleLoan = &CloseActionBudgetGrant{ID: rapid.Uint64Range(0, 30).Draw(t, "id"), Host: names.Draw(t, "host"), Spent: rapid.IntRange(-1, 2).Draw(t, "spent")}
 	case 22:
 		c.Evict = &Evict{App: names.Draw(t, "app"), N: optionalN.Draw(t, "n"), Host: names.Draw(t, "host"), Why: texts.Draw(t, "why"), Loan: loans.Draw(t, "loan")}
 	case 24:
@@ -127,16 +127,16 @@ func drawCommand(t *rapid.T) Command {
 		}), 0, 2).Draw(t, "reflexes")
 		c.PutIntents = &PutIntents{Intents: intent.Intents{Reflexes: list}, Far: []string{"a", "b"}}
 	case 25:
-		c.SetStage = &SetStage{
+		c.SetStage = &AdvanceRuleRollout{
 			Rule: names.Draw(t, "rule"), Expect: rapid.Uint64Range(0, 30).Draw(t, "step"), Why: texts.Draw(t, "why"), Hosts: rapid.SliceOfN(names, 0, 2).Draw(t, "hosts"),
 			Reach: rapid.SampledFrom([]Reach{ReachNone, ReachHost, ReachPart, ReachAll, ReachTaken, ReachDone, "odd"}).Draw(t, "reach"),
 		}
 	case 26:
-		c.NoteAct = &NoteAct{Host: names.Draw(t, "host"), Loan: loans.Draw(t, "loan"), For: RuleRef{names.Draw(t, "rule"), rapid.Uint64Range(0, 30).Draw(t, "begun")}}
+		c.NoteAct = &RecordReflexAction{Host: names.Draw(t, "host"), Loan: loans.Draw(t, "loan"), For: RuleRef{names.Draw(t, "rule"), rapid.Uint64Range(0, 30).Draw(t, "begun")}}
 	case 27:
 		c.NameImage = &NamedImage{Name: names.Draw(t, "name"), Digest: packageNames.Draw(t, "digest"), Layers: layersOf("1")}
 	case 28:
-		c.ImageRoot = &SetImageRoot{Off: rapid.Bool().Draw(t, "off")}
+		c.ImageRoot = &SetRunAsRootPolicy{Off: rapid.Bool().Draw(t, "off")}
 	case 29:
 		c.Rollback = &Rollback{App: names.Draw(t, "app")}
 	case 13:
@@ -197,7 +197,7 @@ func TestRandomCommandsKeepInvariants(t *testing.T) {
 				t.Fatalf("%+v: revision %d → %d at %d", r, s.Revision(), next.Revision(), index)
 			}
 			if s, twin = next, other; r.Changed {
-				told.Read(s.Outbox(index))
+				told.Read(s.UnpublishedEvents(index))
 			}
 			if why := told.Differs(s); why != "" {
 				t.Fatalf("what is told of %+v: %s", c, why)
@@ -310,7 +310,7 @@ func checkInvariants(t *rapid.T, s *State) {
 			if why := ImagesOf(s).Forbidden(a.Versions[p.Version].Run); why != "" {
 				t.Fatalf("%+v: %s", p, why)
 			}
-			if p.Stopped != a.Stops(p) {
+			if p.Stopped != a.WantsCopyStopped(p) {
 				t.Fatalf("%+v of %+v: stopped", p, a)
 			}
 		}

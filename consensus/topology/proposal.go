@@ -12,27 +12,27 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lending"
 )
 
-// Proposal fills in the fields of c that must be computed once, before the command enters the log. Voters of different
+// FillInComputedFields fills in the fields of c that must be computed once, before the command enters the log. Voters of different
 // releases might compute them differently, and would then diverge.
-func (s *State) Proposal(c Command) Command {
+func (s *State) FillInComputedFields(c Command) Command {
 	switch {
 	case c.PutIntents != nil:
-		c.PutIntents = new(withVersionsAndSyntaxFlags(s, *c.PutIntents))
+		c.PutIntents = new(withVersionsAndFeaturesUsed(s, *c.PutIntents))
 	case c.Rollback != nil:
 		c.Rollback = new(withRollbackVersionName(s, *c.Rollback))
 	}
 	return c
 }
 
-func withVersionsAndSyntaxFlags(s *State, put PutIntents) PutIntents {
+func withVersionsAndFeaturesUsed(s *State, put PutIntents) PutIntents {
 	put.Versions = make(map[string]string, len(put.Intents.Apps))
 	for _, spec := range put.Intents.Apps {
 		put.Versions[spec.Name] = s.VersionOf(spec)
 		put.Refers = put.Refers || len(spec.References()) > 0
 		put.Literal = put.Literal || spec.HasLiteral()
 		put.Wide = put.Wide || spec.WideForms()
-		put.Cron = put.Cron || cron.Extended(spec.Schedule)
-		put.Labels = put.Labels || slices.ContainsFunc(slices.Concat(spec.Place.Require, spec.Place.Prefer), expr.IndexesLabels)
+		put.Cron = put.Cron || cron.UsesExtendedSyntax(spec.Schedule)
+		put.Labels = put.Labels || slices.ContainsFunc(slices.Concat(spec.Place.Require, spec.Place.Prefer), expr.UsesLabelIndexSyntax)
 		put.Bodies = put.Bodies || slices.ContainsFunc(spec.Reflexes, intent.Reflex.HasBody)
 		put.Units = put.Units || slices.ContainsFunc(spec.Reflexes, intent.Reflex.NamesUnit)
 		put.Conditions = put.Conditions || slices.ContainsFunc(spec.Reflexes, conditionUsesSizeOrRequests)
@@ -49,23 +49,23 @@ func withVersionsAndSyntaxFlags(s *State, put PutIntents) PutIntents {
 // one of the "requests.*" variables.
 func conditionUsesSizeOrRequests(r intent.Reflex) bool {
 	return slices.ContainsFunc([]string{r.When, r.Clear}, func(condition string) bool {
-		return expr.HasSize(condition) || expr.ReadsGroup(condition, "requests")
+		return expr.HasSize(condition) || expr.UsesVariablePrefix(condition, "requests")
 	})
 }
 
-// explicitDaysLevel is the first feature level at which all voters can parse the schedules that cron.Explicit writes.
+// explicitDaysLevel is the first feature level at which all voters can parse the schedules that cron.WithDebianDayMatching writes.
 const explicitDaysLevel = 4
 
-// ExplicitDays returns a user's intents with each schedule rewritten by cron.Explicit. It leaves the schedules
+// DisambiguateCronDays returns a user's intents with each schedule rewritten by cron.WithDebianDayMatching. It leaves the schedules
 // unchanged while some voter cannot parse that form.
-func (s *State) ExplicitDays(in intent.Intents) intent.Intents {
+func (s *State) DisambiguateCronDays(intents intent.Intents) intent.Intents {
 	if s.level >= explicitDaysLevel {
-		in.Apps = slices.Clone(in.Apps)
-		for i := range in.Apps {
-			in.Apps[i].Schedule = cron.Explicit(in.Apps[i].Schedule)
+		intents.Apps = slices.Clone(intents.Apps)
+		for i := range intents.Apps {
+			intents.Apps[i].Schedule = cron.WithDebianDayMatching(intents.Apps[i].Schedule)
 		}
 	}
-	return in
+	return intents
 }
 
 // VersionOf returns the version name for a spec, which is normally the spec's hash. A new ganglion release may hash the same
@@ -92,7 +92,7 @@ func (a App) CheckRollback(version string) error {
 	// A service that was removed from a Compose file can remain as a stub, because other services still mount its volumes.
 	// The stub has no arguments or network and must never run. A rollback to it would start it, since the current count is
 	// kept.
-	if lending.IsRetired(a.Versions[version]) && a.Spec.Copies() > 0 {
+	if lending.ExistsOnlyForVolumes(a.Versions[version]) && a.Spec.Copies() > 0 {
 		return fmt.Errorf("roll back app %s: version %s only lent its volumes to other services; apply the earlier files with --prune instead", a.Spec.Name, version)
 	}
 

@@ -22,11 +22,11 @@ func TestNewFormsOfTextNeedTheirLevel(t *testing.T) {
 		{intent.App{Place: intent.Place{Require: []string{"labels == 'a'"}}}, false},
 		{intent.App{Place: intent.Place{Prefer: []string{"labels['a-b'] == 'a'"}}}, true},
 	} {
-		put := New().Proposal(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{c.app}}}})
-		if err := ThisRelease().Fits(put, 3); errors.As(err, new(*AboveLevelError)) != c.new {
+		put := New().FillInComputedFields(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{c.app}}}})
+		if err := ThisRelease().CheckCommand(put, 3); errors.As(err, new(*FeatureTooNewError)) != c.new {
 			t.Errorf("%+v at level 3: %v", c.app, err)
 		}
-		if err := ThisRelease().Fits(put, 4); err != nil {
+		if err := ThisRelease().CheckCommand(put, 4); err != nil {
 			t.Errorf("%+v at level 4: %v", c.app, err)
 		}
 	}
@@ -46,11 +46,11 @@ func TestNewFormsOfReflexesNeedTheirLevel(t *testing.T) {
 	} {
 		reflexes := []intent.Reflex{c.reflex}
 		for _, in := range []intent.Intents{{Reflexes: reflexes}, {Apps: []intent.App{{Reflexes: reflexes}}}} {
-			put := New().Proposal(Command{PutIntents: &PutIntents{Intents: in}})
-			if err := ThisRelease().Fits(put, RepairLevel-1); errors.As(err, new(*AboveLevelError)) != c.new {
+			put := New().FillInComputedFields(Command{PutIntents: &PutIntents{Intents: in}})
+			if err := ThisRelease().CheckCommand(put, RepairLevel-1); errors.As(err, new(*FeatureTooNewError)) != c.new {
 				t.Errorf("%+v below its level: %v", c.reflex, err)
 			}
-			if err := ThisRelease().Fits(put, RepairLevel); err != nil {
+			if err := ThisRelease().CheckCommand(put, RepairLevel); err != nil {
 				t.Errorf("%+v: %v", c.reflex, err)
 			}
 		}
@@ -61,8 +61,8 @@ func TestDaysBecomeExplicitWithTheirLevel(t *testing.T) {
 	in := intent.Intents{Apps: []intent.App{{Schedule: "0 0 */2 * MON"}}}
 	for level, want := range map[uint]string{3: "0 0 */2 * MON", 4: "0 0 */2 * &MON"} {
 		w := newWorld(t)
-		w.Must(Command{SetLevel: &SetLevel{Level: level}})
-		if got := w.State.ExplicitDays(in).Apps[0].Schedule; got != want {
+		w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: level}})
+		if got := w.State.DisambiguateCronDays(in).Apps[0].Schedule; got != want {
 			t.Errorf("level %d: %s", level, got)
 		}
 	}

@@ -58,7 +58,7 @@ func (c portClaim) String() string {
 // ports stay reserved too, in case of a rollback.
 func declaredPortClaims(a *App) (claims []portClaim) {
 	specs := []intent.App{a.Spec}
-	if a.OnTrial() {
+	if a.NewVersionNotYetStable() {
 		specs = append(specs, a.specForHost(a.Stable))
 	}
 	for _, spec := range specs {
@@ -125,7 +125,7 @@ func checkPublishedPorts(t *txn, before *State, c Command) *Rejected {
 	if c.PutIntents == nil && c.Rollback == nil && c.Restore == nil {
 		return nil
 	}
-	changed := func(c portClaim) bool { return t.state.ModifiedOf(c.app) != before.ModifiedOf(c.app) }
+	changed := func(c portClaim) bool { return t.state.LastModifiedIndex(c.app) != before.LastModifiedIndex(c.app) }
 
 	claims := portClaims(t.state)
 	for i, first := range claims {

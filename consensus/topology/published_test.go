@@ -57,7 +57,7 @@ func TestAPublishedPortHasOneApp(t *testing.T) {
 	w := serviceWorld(t)
 	w.Enrol("h1")
 	w.Put(publishing("web", intent.Port{Publish: "80"}), onHostPort("db", 5432), onHostPort("free", 0))
-	w.Must(Command{Place: &Place{Put: []Placement{{App: "free", Host: "h1", Version: w.App("free").Version, Ports: map[string]int{"main": 20001}}}}})
+	w.Must(Command{Place: &UpdatePlacements{Put: []Placement{{App: "free", Host: "h1", Version: w.App("free").Version, Ports: map[string]int{"main": 20001}}}}})
 	refused := func(c Command, parts ...string) { t.Helper(); mustSay(t, w.Refuse(RejectConflict, c), parts...) }
 	refused(putApps(publishing("new", intent.Port{Publish: "127.0.0.1:80"})), "app new publishes", "app web publishes its port main at 80")
 	refused(putApps(onHostPort("new", 80)), "app web publishes", "app new has the static port 80")

@@ -79,9 +79,9 @@ type SetRebalance struct {
 	Rebalance Rebalance `json:"rebalance"`
 }
 
-// Rebalance returns the mesh's "rebalance" setting.
-func (s *State) Rebalance() Rebalance { return s.rebalance }
+// RebalanceSetting returns the mesh's "rebalance" setting.
+func (s *State) RebalanceSetting() Rebalance { return s.rebalance }
 
-// Rebalanced returns the log indexes at which the recent rebalancing moves began, oldest first. Each counts against the rate
+// RebalanceMoveIndexes returns the log indexes at which the recent rebalancing moves began, oldest first. Each counts against the rate
 // limit on rebalancing. Expired entries are removed when the next move begins.
-func (s *State) Rebalanced() []uint64 { return s.rebalanceMoves }
+func (s *State) RebalanceMoveIndexes() []uint64 { return s.rebalanceMoves }

@@ -45,7 +45,7 @@ func reflexSpecs(reflexes radix.Tree[*Reflex]) []intent.Reflex {
 type reflexEditor struct {
 	state  *State
 	tx     *txn
-	stages *reflexStageEditor
+	stages *ruleRolloutEditor
 }
 
 // store stores the already validated reflexes of a PutIntents command. With c.Prune it also deletes the reflexes of c.Set
@@ -69,7 +69,7 @@ func (ed *reflexEditor) store(c PutIntents) *Rejected {
 	return nil
 }
 
-func checkReflexes(list []intent.Reflex) *Rejected {
+func checkReflexNames(list []intent.Reflex) *Rejected {
 	return checkNames(intent.ChangeReflex, list, func(r intent.Reflex) string { return r.Name })
 }
 
@@ -98,7 +98,7 @@ func (ed *reflexEditor) delete(c DeleteReflex) *Rejected {
 		return reject(RejectUnknown, "delete reflex %q: there is no such reflex outside of apps; one of an app goes when the app is applied without it", c.Name)
 	}
 	ed.drop(c.Name)
-	ed.stages.dropObsoleteStages()
+	ed.stages.dropRolloutsOfRemovedRules()
 	return nil
 }
 
@@ -114,7 +114,7 @@ func (ed *reflexEditor) restore(saved []Reflex) *Rejected {
 	for _, r := range saved {
 		specs, named[r.Spec.Name] = append(specs, r.Spec), true
 	}
-	if r := checkReflexes(specs); r != nil {
+	if r := checkReflexNames(specs); r != nil {
 		return r
 	}
 

@@ -83,7 +83,7 @@ func TestReflexesAreKept(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(again.Reflexes(), w.State.Reflexes()) {
 		t.Errorf("read %+v, %v", again.Reflexes(), err)
 	}
-	saved := w.State.Restoration()
+	saved := w.State.ToRestoreCommand()
 	want := w.State.Reflexes()[0].Spec
 	other := shed("x")
 	other.Name = "other"

@@ -24,12 +24,12 @@ func TestHistoriesOfDeclarationsAreAsReleased(t *testing.T) {
 	var got []string
 	for seed := range uint64(100) {
 		h := declarer{World: NewWorld(t), Rand: rand.New(rand.NewPCG(seed, 0)), sum: sha256.New()}
-		h.Must(Command{SetLevel: &SetLevel{Level: 7}})
+		h.Must(Command{SetLevel: &RaiseFeatureLevel{Level: 7}})
 		h.Must(Command{PutSecret: &PutSecret{Name: "a", Value: SecretValue{Version: 1, ID: "id", Key: "key", Sealed: []byte("sealed")}}})
-		saved := h.State.Restoration()
+		saved := h.State.ToRestoreCommand()
 		for range 60 {
 			if h.step(saved); h.IntN(10) == 0 {
-				saved = h.State.Restoration()
+				saved = h.State.ToRestoreCommand()
 			}
 		}
 		got = append(got, fmt.Sprintf("%d: %d changed, %d rejected, %.8x", seed, h.changed, h.rejected, h.sum.Sum(nil)))
@@ -103,10 +103,10 @@ func (h *declarer) step(saved Restore) {
 	put := PutIntents{Intents: h.intents(), Set: h.pick("", "one", "two"), Prune: h.IntN(4) == 0, Expect: map[string]uint64{}}
 	for _, key := range KeysOf(put.Intents) {
 		set, exists := h.State.SetOf(key)
-		put.Expect[key] = h.State.ModifiedOf(key) + uint64(h.IntN(40)/39)
+		put.Expect[key] = h.State.LastModifiedIndex(key) + uint64(h.IntN(40)/39)
 		h.note(key, set, exists)
 	}
-	h.note(Changes(h.State, put), RestoreChanges(h.State, saved), h.State.Declared(put.Set))
+	h.note(Changes(h.State, put), RestoreChanges(h.State, saved), h.State.DeclarationsInSet(put.Set))
 	c, name := Command{PutIntents: &put}, h.name()
 	if others := []Command{
 		{DeleteApp: &DeleteApp{Name: name}}, {DeleteReflex: &DeleteReflex{Name: name}}, {DeleteSense: &DeleteSense{Name: name}},

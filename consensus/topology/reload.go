@@ -21,8 +21,8 @@ type Reload struct {
 // planInPlaceReload returns how a running copy can switch from the old placement to the next one without a restart. The result is
 // zero if the copy has to restart.
 func planInPlaceReload(a App, old, next Placement) Reload {
-	to := a.Versions[next.Version]
-	if len(to.Secrets)+len(to.Files) == 0 || old.Version == next.Version || a.IsJob() || old.Stopped || next.Stopped ||
+	newSpec := a.Versions[next.Version]
+	if len(newSpec.Secrets)+len(newSpec.Files) == 0 || old.Version == next.Version || a.IsJob() || old.Stopped || next.Stopped ||
 		old.Host != next.Host || old.Generation < a.RestartAt || !maps.Equal(old.Ports, next.Ports) {
 		return Reload{}
 	}
@@ -32,21 +32,21 @@ func planInPlaceReload(a App, old, next Placement) Reload {
 	r := Reload{Since: cmp.Or(old.Reload.Since, old.Generation), Signal: old.Reload.Signal}
 	reloaded := a.specForHost(old.Version)
 	reloaded.Secrets = maps.Clone(reloaded.Secrets)
-	for name, was := range reloaded.Secrets { // order does not matter
-		use := to.Secrets[name]
+	for name, oldSecret := range reloaded.Secrets { // order does not matter
+		use := newSpec.Secrets[name]
 		switch {
-		case use.Version == was.Version || use.OnChange == intent.OnChangeRestart:
+		case use.Version == oldSecret.Version || use.OnChange == intent.OnChangeRestart:
 			continue
-		case use.OnChange == intent.OnChangeSignal || secretTriggersFileSignal(to.Files, name):
+		case use.OnChange == intent.OnChangeSignal || secretChangeNeedsSIGHUP(newSpec.Files, name):
 			r.Signal = next.Generation
 		}
-		was.Version = use.Version
-		reloaded.Secrets[name] = was
+		oldSecret.Version = use.Version
+		reloaded.Secrets[name] = oldSecret
 	}
 
 	reloaded.Files = maps.Clone(reloaded.Files)
 	for key, was := range reloaded.Files { // order does not matter
-		f := to.Files[key]
+		f := newSpec.Files[key]
 		if f.OnChange != intent.OnChangeSignal && f.OnChange != intent.OnChangeNone || f.Writable != was.Writable {
 			continue
 		}
@@ -62,8 +62,8 @@ func planInPlaceReload(a App, old, next Placement) Reload {
 	return r
 }
 
-// secretTriggersFileSignal reports whether a file with on_change = signal holds the value of a secret.
-func secretTriggersFileSignal(files map[string]intent.File, secret string) bool {
+// secretChangeNeedsSIGHUP reports whether a file with on_change = signal holds the value of a secret.
+func secretChangeNeedsSIGHUP(files map[string]intent.File, secret string) bool {
 	for _, f := range files { // order does not matter
 		if f.OnChange == intent.OnChangeSignal && slices.Contains(f.Secrets(), secret) {
 			return true

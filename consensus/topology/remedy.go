@@ -37,13 +37,13 @@ func SortRemedies(list []Remedy) {
 }
 
 // String formats the advice as "to EFFECT: COMMAND". It omits the precondition, which the caller must have printed already.
-func (r Remedy) String() string { return "to " + r.Effect() + ": " + r.Command }
+func (r Remedy) String() string { return "to " + r.DescribeEffect() + ": " + r.Command }
 
-// WithPrecondition returns the precondition, the effect and the command.
-func (r Remedy) WithPrecondition() string { return "only if " + r.If + ", " + r.String() }
+// FullAdviceText returns the precondition, the effect and the command.
+func (r Remedy) FullAdviceText() string { return "only if " + r.If + ", " + r.String() }
 
-// Effect describes the remedy, and the outage or the loss of writes that it causes. The text does not change as time passes.
-func (r Remedy) Effect() string {
+// DescribeEffect describes the remedy, and the outage or the loss of writes that it causes. The text does not change as time passes.
+func (r Remedy) DescribeEffect() string {
 	switch {
 	case r.Harm == HarmOutage:
 		return r.Does + ", with an outage"
@@ -55,13 +55,13 @@ func (r Remedy) Effect() string {
 	return r.Does + ", without the writes since " + r.Since.UTC().Format(time.DateTime) + " UTC"
 }
 
-// EffectAt describes the remedy as Effect does. If the remedy restores a mirror or backup, it adds how old that is at the
+// DescribeWithDataAge describes the remedy as DescribeEffect does. If the remedy restores a mirror or backup, it adds how old that is at the
 // given time.
-func (r Remedy) EffectAt(now time.Time) string {
+func (r Remedy) DescribeWithDataAge(now time.Time) string {
 	if r.Since.IsZero() {
-		return r.Effect()
+		return r.DescribeEffect()
 	}
-	return r.Effect() + " (" + Ago(now.Sub(r.Since)) + ")"
+	return r.DescribeEffect() + " (" + Ago(now.Sub(r.Since)) + ")"
 }
 
 // Remedies holds the facts that decide how a copy with missing or unreachable data can be started.
@@ -118,7 +118,7 @@ func (r Remedies) Ordered() (list []Remedy) {
 	kept, fromKept := r.Kept.Written, "start from data that "+r.Kept.Host+" keeps"
 	// This data has diverged from the current data. It may lack writes from before its timestamp, so do not promise that
 	// only later ones are lost.
-	if !r.Kept.Relation.OneLine() && !kept.IsZero() {
+	if !r.Kept.Relation.IsLinearHistory() && !kept.IsZero() {
 		fromKept += " (" + DataSize(r.Kept.Bytes) + ", of a fork that ended " + kept.UTC().Format(time.DateTime) + " UTC)"
 		kept = unknown
 	}

@@ -41,7 +41,7 @@ func TestRemediesComeByTheirHarm(t *testing.T) {
 	}
 
 	const want = "start from its backup, without the writes since 2027-01-01 11:59:00 UTC"
-	if first := all.Ordered()[0]; first.Effect() != want || first.EffectAt(noon) != want+" ("+Ago(time.Minute)+")" {
-		t.Errorf("the first remedy says %q", first.EffectAt(noon))
+	if first := all.Ordered()[0]; first.DescribeEffect() != want || first.DescribeWithDataAge(noon) != want+" ("+Ago(time.Minute)+")" {
+		t.Errorf("the first remedy says %q", first.DescribeWithDataAge(noon))
 	}
 }

@@ -35,9 +35,9 @@ type UnfitHost struct {
 	Host string `json:"host"`
 }
 
-// StillUnfit returns the hosts to avoid because a replacement copy of the app failed there. Failures are forgotten when the
+// HostsToAvoid returns the hosts to avoid because a replacement copy of the app failed there. Failures are forgotten when the
 // app's version changes or a user modifies the app.
-func (a App) StillUnfit() []Unfit {
+func (a App) HostsToAvoid() []Unfit {
 	return slices.DeleteFunc(slices.Clone(a.Unfit), func(u Unfit) bool { return u.Version != a.Version || u.Index < a.Modified })
 }
 

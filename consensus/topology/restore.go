@@ -42,59 +42,59 @@ type Restore struct {
 	FormerMeshes  []FormerMesh   `json:"former_meshes,omitempty"`
 }
 
-// Restoration returns the command that takes a mesh back to s.
-func (s *State) Restoration() Restore {
-	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.Stages(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress, Certificates: s.certificates.snapshotForm(), Notifies: s.notifies, HostBlocks: HostBlocksOf(s), FormerMeshes: s.FormerMeshes()}
+// ToRestoreCommand returns the command that takes a mesh back to s.
+func (s *State) ToRestoreCommand() Restore {
+	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.RuleRollouts(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress, Certificates: s.certificates.snapshotForm(), Notifies: s.notifies, HostBlocks: HostBlocksOf(s), FormerMeshes: s.MeshesRestoredFrom()}
 }
 
-// Trimmed removes from a restore command the placements that must not be restored. Apps that still exist keep their current
+// WithoutObsoletePlacements removes from a restore command the placements that must not be restored. Apps that still exist keep their current
 // placements, so their saved ones are dropped. So is the placement of any copy that is still running on a different host.
-func (c Restore) Trimmed(present *State, obs Observations) Restore {
+func (r Restore) WithoutObsoletePlacements(present *State, obs Observations) Restore {
 	elsewhere := func(p Placement) bool {
 		for name, o := range obs.Hosts { // order does not matter
-			if seen, ok := o.Copies[p.Key()]; ok && name != p.Host && !seen.Over() {
+			if seen, ok := o.Copies[p.Key()]; ok && name != p.Host && !seen.IsStopped() {
 				return true
 			}
 		}
 		return false
 	}
 	var kept []Placement
-	for _, p := range c.Placements {
+	for _, p := range r.Placements {
 		if _, ok := present.apps.Get([]byte(p.App)); !ok && !elsewhere(p) {
 			kept = append(kept, p)
 		}
 	}
-	c.Placements, c.Apps = kept, slices.Clone(c.Apps)
-	for i := range c.Apps {
-		c.Apps[i].Placed = 0 // reset, because the hosts may have changed since the snapshot
-		c.Apps[i].Proofs, c.Apps[i].Loaded = nil, LoadResult{}
+	r.Placements, r.Apps = kept, slices.Clone(r.Apps)
+	for i := range r.Apps {
+		r.Apps[i].Placed = 0 // reset, because the hosts may have changed since the snapshot
+		r.Apps[i].Proofs, r.Apps[i].Loaded = nil, LoadResult{}
 	}
-	return c
+	return r
 }
 
-// Into prepares a snapshot of one mesh for being restored into another. It drops all placements, because their hosts do not
+// AdaptedToMesh prepares a snapshot of one mesh for being restored into another. It drops all placements, because their hosts do not
 // exist here. A copy that had data is marked as waiting for that data, as if its host had been removed. A snapshot of the
 // same mesh is returned unchanged.
-func (c Restore) Into(present *State) Restore {
-	if c.MeshID == present.meshID {
-		return c
+func (r Restore) AdaptedToMesh(target *State) Restore {
+	if r.MeshID == target.meshID {
+		return r
 	}
-	c.FormerMeshes = append(slices.Clone(c.FormerMeshes), FormerMesh{ID: c.MeshID})
-	if present.level < RepairLevel {
-		c.FormerMeshes = nil
+	r.FormerMeshes = append(slices.Clone(r.FormerMeshes), FormerMesh{ID: r.MeshID})
+	if target.level < RepairLevel {
+		r.FormerMeshes = nil
 	}
 
-	c.MeshID, c.Era, c.Placements, c.Apps = present.meshID, 0, nil, slices.Clone(c.Apps)
-	for i, a := range c.Apps {
-		c.Apps[i].Homes, c.Apps[i].Created = nil, present.revision
+	r.MeshID, r.Era, r.Placements, r.Apps = target.meshID, 0, nil, slices.Clone(r.Apps)
+	for i, a := range r.Apps {
+		r.Apps[i].Homes, r.Apps[i].Created = nil, target.revision
 		for _, h := range a.Homes {
 			h.Data.ID, h.Requested = 0, 0 // these are indexes of the other mesh's log, which mean nothing here
-			if h.Checkpoint.Filled != "" && !(a.Spec.PerHost && a.BeginsWithout(h)) {
-				c.Apps[i].Homes = append(c.Apps[i].Homes, h)
+			if h.Checkpoint.Filled != "" && !(a.Spec.PerHost && a.MayStartWithoutData(h)) {
+				r.Apps[i].Homes = append(r.Apps[i].Homes, h)
 			}
 		}
 	}
-	return c
+	return r
 }
 
 // RestoreChanges returns the differences between c and the declared intents.
@@ -105,7 +105,7 @@ func RestoreChanges(s *State, c Restore) []intent.Change {
 			d.addTo(&saved)
 		}
 	}
-	return append(intent.Diff(s.Declared(""), saved), programChanges(s, c.Programs)...)
+	return append(intent.Diff(s.DeclarationsInSet(""), saved), programChanges(s, c.Programs)...)
 }
 
 // restorer applies a Restore command, using the same editors as an ordinary apply.
@@ -114,7 +114,7 @@ type restorer struct {
 	tx         *txn
 	homes      *dataLocationEditor
 	senses     *senseEditor
-	stages     *reflexStageEditor
+	stages     *ruleRolloutEditor
 	reflexes   *reflexEditor
 	apps       *appEditor
 	placements *placementEditor
@@ -213,7 +213,7 @@ func checkSavedApp(a App) *Rejected {
 	if _, ok := a.Versions[a.Stable]; a.Stable != "" && !ok {
 		return reject(RejectInvalid, "restore app %s: its version %q is missing", a.Spec.Name, a.Stable)
 	}
-	if err := a.checkHomes(); err != nil {
+	if err := a.checkDataLocations(); err != nil {
 		return reject(RejectInvalid, "restore app %s: %v", a.Spec.Name, err)
 	}
 	if !slices.IsSorted(a.StoppedCopies) || len(slices.Compact(slices.Clone(a.StoppedCopies))) != len(a.StoppedCopies) {
@@ -232,18 +232,18 @@ func (ed *restorer) restoreExisting(e *AppEntry, saved App) *Rejected {
 		}
 	}
 
-	now, _ := ed.state.apps.Get([]byte(name))
-	next := now.App
+	current, _ := ed.state.apps.Get([]byte(name))
+	next := current.App
 	next.Set, next.Stopped, next.StoppedCopies = saved.Set, saved.Stopped, saved.StoppedCopies
 	next.AwaitsData = next.AwaitsData && next.Stopped
-	if next.Set == now.Set && next.Stopped == now.Stopped && slices.Equal(next.StoppedCopies, now.StoppedCopies) {
+	if next.Set == current.Set && next.Stopped == current.Stopped && slices.Equal(next.StoppedCopies, current.StoppedCopies) {
 		return nil
 	}
 
 	next.Modified = ed.tx.index
 	ed.tx.setApp(next)
 	for _, p := range collectPlacements(entriesOfAppOrHost(ed.state.copies, name)) {
-		if next.Stops(p) != p.Stopped {
+		if next.WantsCopyStopped(p) != p.Stopped {
 			ed.tx.putPlacement(p)
 		}
 	}
@@ -259,8 +259,8 @@ func (ed *restorer) restoreDeleted(saved App) *Rejected {
 		return r
 	}
 
-	now, _ := ed.state.apps.Get([]byte(saved.Spec.Name))
-	next := now.App
+	current, _ := ed.state.apps.Get([]byte(saved.Spec.Name))
+	next := current.App
 	next.Created = saved.Created                 // it is the same app: hosts may have its data still
 	next.Homes = withoutMirrorHosts(saved.Homes) // the mirrors were given up when the app was deleted
 	next.Stopped, next.StoppedCopies = saved.Stopped, saved.StoppedCopies
@@ -270,7 +270,7 @@ func (ed *restorer) restoreDeleted(saved App) *Rejected {
 	}
 	next.Versions[next.Version] = saved.Spec
 	next.Stable, next.Signed = saved.Stable, ed.state.keyring.versionsWithStoredSignature(saved)
-	next.Signed = ed.state.keyring.withSignerOfVersion(next, next.Version)
+	next.Signed = ed.state.keyring.updatedSignersByVersion(next, next.Version)
 
 	if n := len(saved.History); n > 0 && saved.History[n-1].Version == next.Version && n <= MaxHistory {
 		next.History = slices.DeleteFunc(slices.Clone(saved.History), func(h Applied) bool { return next.Versions[h.Version].Name == "" })
@@ -296,7 +296,7 @@ func (ed *restorer) declareSavedApp(saved App) *Rejected {
 // restorePlacements puts the copies of recreated apps back on their former hosts. Copies that cannot go there are left for
 // the planner to place.
 func (ed *restorer) restorePlacements(saved []Placement, recreated map[string]bool) {
-	groups := ed.state.findGroups() // grouped apps are skipped, because the rest of their group may have moved
+	groups := ed.state.findColocationGroups() // grouped apps are skipped, because the rest of their group may have moved
 	for _, p := range saved {
 		if !recreated[p.App] || groups[p.App] != nil || ed.state.orphans.hasOrphanElsewhere(p) || p.Leaving != "" || p.Surge || ed.tx.isPlaced(p.Key()) || ed.placements.checkPlacement(p) != nil || ed.homes.checkPlacement(p, nil) != nil {
 			continue
@@ -314,12 +314,12 @@ func (ed *restorer) restorePlacements(saved []Placement, recreated map[string]bo
 			continue // leave it to the planner, which checks whether the app allows workers
 		}
 
-		was := *ed.state
+		oldState := *ed.state
 		before := ed.state.copies
 		ed.tx.putPlacement(Placement{App: p.App, N: p.N, Host: p.Host, Version: p.Version, Ports: p.Ports})
 		if ed.placements.checkCountsAndPorts(before, []Placement{p}) != nil {
 			// Undo the placement. The host stays flagged as changed, which only costs it a redundant update.
-			ed.state.copies, ed.state.copiesByHost, ed.state.orphans = was.copies, was.copiesByHost, was.orphans
+			ed.state.copies, ed.state.copiesByHost, ed.state.orphans = oldState.copies, oldState.copiesByHost, oldState.orphans
 			continue
 		}
 		ed.homes.recordDataHost(p, nil)

@@ -78,7 +78,7 @@ func TestRestoreGoesForward(t *testing.T) {
 			mem.look(t, s)
 			return r
 		}
-		apply(Command{Found: &Found{MeshID: "m", Name: "main"}})
+		apply(Command{Found: &InitializeMesh{MeshID: "m", Name: "main"}})
 		for _, host := range []string{"a", "b", "c"} {
 			apply(Command{EnrolHost: &EnrolHost{Name: host, ID: "id-" + host}})
 		}
@@ -91,7 +91,7 @@ func TestRestoreGoesForward(t *testing.T) {
 				if len(saved) == 0 {
 					continue
 				}
-				c := rapid.SampledFrom(saved).Draw(t, "backup").Restoration()
+				c := rapid.SampledFrom(saved).Draw(t, "backup").ToRestoreCommand()
 				if rapid.IntRange(0, 9).Draw(t, "foreign") == 0 {
 					c.MeshID = "other"
 				}
@@ -160,14 +160,14 @@ func TestCopyOfAnotherMeshStartsFromItsBackup(t *testing.T) {
 	spec := NewApp("db", 1, func(a *intent.App) { a.Volumes = map[string]intent.Volume{"data": {}} })
 	home := Home{Host: "h1", HostID: "former", Data: Data{ID: 1 << 20}, Requested: 1 << 20, Checkpoint: Checkpoint{Filled: "state"}}
 	saved := Restore{MeshID: "other", Apps: []App{{Spec: spec, Version: w.State.VersionOf(spec), Homes: []Home{home}}}}
-	w.Must(Command{Restore: new(saved.Into(w.State))})
+	w.Must(Command{Restore: new(saved.AdaptedToMesh(w.State))})
 	w.Must(Command{MoveCopy: &MoveCopy{App: "db", Host: "h1", Source: Source{Target: "disk", Snapshot: "0123abcd"}}})
 	x, ok := w.State.Transfer(CopyKey{App: "db"})
 	if !ok {
 		t.Fatal("the recovery has ended at once")
 	}
-	w.Must(Command{SetTransfer: &SetTransfer{Copy: CopyKey{App: "db"}, ID: x.ID, Arrived: true}})
-	if h, _ := w.App("db").Home(0); h.Foreign() || w.State.Stranded(h) || h.Requested > x.ID {
+	w.Must(Command{SetTransfer: &AdvanceTransfer{Copy: CopyKey{App: "db"}, ID: x.ID, Arrived: true}})
+	if h, _ := w.App("db").DataLocation(0); h.DataIsInOtherMesh() || w.State.DataHostIsGone(h) || h.Requested > x.ID {
 		t.Errorf("the home is %+v", h)
 	}
 }
@@ -210,7 +210,7 @@ func FuzzReadBackup(f *testing.F) {
 			return
 		}
 		planner.Plan(b.State, b.Seen, WhatIf{})
-		c := b.State.Restoration()
+		c := b.State.ToRestoreCommand()
 		c.MeshID = s.MeshID()
 		next, _ := s.Apply(s.Revision()+1, Command{Restore: &c})
 		if _, err := Read(bytes.NewReader(SnapshotOf(t, next))); err != nil {

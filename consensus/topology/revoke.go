@@ -25,8 +25,8 @@ type Revocation struct {
 // Revoked returns the revocation of a host id, if it was removed.
 func (s *State) Revoked(id string) (Revocation, bool) { return s.revoked.Get([]byte(id)) }
 
-// RevokedName returns the latest revocation of a host of that name.
-func (s *State) RevokedName(name string) (latest Revocation, ok bool) {
+// RevocationByHostName returns the latest revocation of a host of that name.
+func (s *State) RevocationByHostName(name string) (latest Revocation, ok bool) {
 	for r := range radix.Values(s.revoked) {
 		if r.Name == name && r.Index > latest.Index {
 			latest, ok = r, true

@@ -33,7 +33,7 @@ func TestRemovedHostIsRevoked(t *testing.T) {
 	if sl := w.State.AssignmentsOf("h1"); sl.Index <= other.Index || !reflect.DeepEqual(sl.Revoked, []string{"id-h2"}) {
 		t.Errorf("the other host is not told: %+v", sl)
 	}
-	gone, ok := w.State.Farewell("id-h2")
+	gone, ok := w.State.AssignmentsOfRemovedHost("id-h2")
 	if !ok || gone.Index <= last.Index || gone.Host != "h2" || gone.Gone == nil || len(gone.Assignments) > 0 || gone.Gone.Left {
 		t.Errorf("farewell %+v, %v", gone, ok)
 	}

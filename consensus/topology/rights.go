@@ -35,15 +35,15 @@ const noApp = "none/"
 
 // RightsOf returns the effective permissions of an operator's token. If the token is limited to a project, that is expanded
 // into the project's current apps.
-func RightsOf(s *State, t PutToken) Rights { return t.terms().Rights.In(s) }
+func RightsOf(s *State, t PutToken) Rights { return t.limitsAndUsage().Rights.ResolveToAppList(s) }
 
-// In resolves the permissions to an explicit list of the apps that they currently cover. An empty list would mean "all
+// ResolveToAppList resolves the permissions to an explicit list of the apps that they currently cover. An empty list would mean "all
 // apps". So if no app is covered, the list holds one dummy entry that cannot match any app.
-func (r Rights) In(s *State) Rights {
+func (r Rights) ResolveToAppList(s *State) Rights {
 	if !r.Scoped() {
 		return r
 	}
-	withheld := r.Withheld(s)
+	withheld := r.ExcludedPrivilegedApps(s)
 	r.Apps = slices.DeleteFunc(r.listedApps(s), func(app string) bool { return withheld[app] != "" })
 	if len(r.Apps) == 0 {
 		r.Apps = []string{noApp}
@@ -64,38 +64,38 @@ func (r Rights) listedApps(s *State) []string {
 	return apps
 }
 
-// Withheld returns the apps that are in a confined token's scope, but are off limits because they are privileged. It maps
+// ExcludedPrivilegedApps returns the apps that are in a confined token's scope, but are off limits because they are privileged. It maps
 // each app's name to the privileged setting. Anyone who can deploy such an app, or run a command in it, gains its access to
 // the host.
-func (r Rights) Withheld(s *State) (causes map[string]string) {
+func (r Rights) ExcludedPrivilegedApps(s *State) (reasonByApp map[string]string) {
 	if !r.Confined {
 		return nil
 	}
-	causes = map[string]string{}
+	reasonByApp = map[string]string{}
 	for _, name := range r.listedApps(s) {
 		a, _ := s.App(name)
 		for _, version := range runnableVersions(s, a) {
 			if spec, kept := a.Versions[version]; kept {
 				spec.Name, spec.Reflexes = name, a.Spec.Reflexes // reflex rules are not versioned, so check the app's current ones
-				if right, has := HostRightOf(s, spec, nil); has {
-					causes[name] = cmp.Or(causes[name], right.String())
+				if right, privileged := FindPrivilegedSetting(s, spec, nil); privileged {
+					reasonByApp[name] = cmp.Or(reasonByApp[name], right.String())
 				}
 			}
 		}
 	}
-	return causes
+	return reasonByApp
 }
 
 // Allows reports whether the rights grant the needed access level on the apps that they cover.
-func (r Rights) Allows(need Can) bool {
-	return r.Can == CanWrite && need != "" || r.Can == CanRead && need == CanRead
+func (r Rights) Allows(accessLevel Can) bool {
+	return r.Can == CanWrite && accessLevel != "" || r.Can == CanRead && accessLevel == CanRead
 }
 
 // Scoped reports whether the rights cover only some apps.
 func (r Rights) Scoped() bool { return len(r.Apps) > 0 || r.Set != "" }
 
 // Covers reports whether the permissions apply to an app. It looks only at the list of app names. For a token that is
-// limited to a project, call Rights.In first to fill that list.
+// limited to a project, call Rights.ResolveToAppList first to fill that list.
 func (r Rights) Covers(app string) bool {
 	return r.Can != "" && (!r.Scoped() || app != noApp && slices.Contains(r.Apps, app))
 }
@@ -127,17 +127,17 @@ func (r Rights) check() error {
 
 // String returns the rights as in "read the whole mesh", "write web, db" or "write set shop (confined)".
 func (r Rights) String() string {
-	what := strings.Join(r.Apps, ", ")
+	scope := strings.Join(r.Apps, ", ")
 	switch {
 	case r.Set != "":
-		what = "set " + r.Set
-	case what == "":
-		what = "the whole mesh"
-	case what == noApp:
-		what = "no app at present"
+		scope = "set " + r.Set
+	case scope == "":
+		scope = "the whole mesh"
+	case scope == noApp:
+		scope = "no app at present"
 	}
 	if r.Confined {
-		what += " (confined)"
+		scope += " (confined)"
 	}
-	return string(r.Can) + " " + what
+	return string(r.Can) + " " + scope
 }

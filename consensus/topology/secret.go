@@ -103,7 +103,7 @@ func (secret Secret) Previous() int {
 
 // check verifies the invariants of a secret.
 func (secret Secret) check() error {
-	if err := intent.CheckName(secret.Name); err != nil && !OwnSecret(secret.Name) {
+	if err := intent.CheckName(secret.Name); err != nil && !IsInternalSecret(secret.Name) {
 		return err
 	}
 	last := 0
@@ -136,9 +136,9 @@ func (secrets Secrets) Len() int { return secrets.tree.Len() }
 // All returns all secrets, sorted by name.
 func (secrets Secrets) All() []Secret { return listValues(secrets.tree) }
 
-// OfUsers returns the users' secrets sorted by name, without those that the mesh keeps for itself.
-func (secrets Secrets) OfUsers() []Secret {
-	return slices.DeleteFunc(secrets.All(), func(secret Secret) bool { return OwnSecret(secret.Name) })
+// UserDefined returns the users' secrets sorted by name, without those that the mesh keeps for itself.
+func (secrets Secrets) UserDefined() []Secret {
+	return slices.DeleteFunc(secrets.All(), func(secret Secret) bool { return IsInternalSecret(secret.Name) })
 }
 
 // Get returns a secret by name.
@@ -163,20 +163,20 @@ func (secrets Secrets) Keys() (ids []string) {
 	return ids
 }
 
-// Bind returns the intents with every secret of every app set to its current version.
-func (secrets Secrets) Bind(in intent.Intents) intent.Intents {
-	in.Apps = slices.Clone(in.Apps)
-	for i, spec := range in.Apps {
-		in.Apps[i] = withSecretVersions(spec, func(name string, _ int) int { return secrets.versionForNextApply(name) })
+// PinCurrentVersions returns the intents with every secret of every app set to its current version.
+func (secrets Secrets) PinCurrentVersions(intents intent.Intents) intent.Intents {
+	intents.Apps = slices.Clone(intents.Apps)
+	for i, spec := range intents.Apps {
+		intents.Apps[i] = withSecretVersions(spec, func(name string, _ int) int { return secrets.versionForNextApply(name) })
 	}
-	return in
+	return intents
 }
 
 // versionForNextApply returns the version of a secret that apps get when they are applied: the current one. For a certificate that
 // is not issued yet it returns the version that the certificate will have, so that its arrival changes no app.
 func (secrets Secrets) versionForNextApply(name string) int {
 	secret, ok := secrets.Get(name)
-	if !ok && strings.HasPrefix(name, PairSecrets) {
+	if !ok && strings.HasPrefix(name, CertificateSecretPrefix) {
 		return secrets.NextVersion(name)
 	}
 	return secret.Current
@@ -184,21 +184,21 @@ func (secrets Secrets) versionForNextApply(name string) int {
 
 // WithCurrentSecrets returns the apps that use an old version of any of the named secrets, updated to the current
 // versions.
-func WithCurrentSecrets(s *State, names []string) (in intent.Intents, _ *Rejected) {
+func WithCurrentSecrets(s *State, names []string) (intents intent.Intents, _ *Rejected) {
 	current := map[string]int{}
 	for _, name := range names {
 		x, ok := s.secrets.Get(name)
-		if !ok || OwnSecret(name) {
-			return in, reject(RejectUnknown, "roll out secret %q: there is no such secret (ganglion secret list)", Clip(name))
+		if !ok || IsInternalSecret(name) {
+			return intents, reject(RejectUnknown, "roll out secret %q: there is no such secret (ganglion secret list)", Clip(name))
 		}
 		current[name] = x.Current
 	}
 	for e := range radix.Values(s.apps) {
 		if spec := withSecretVersions(e.Spec, func(name string, version int) int { return cmp.Or(current[name], version) }); !maps.Equal(spec.Secrets, e.Spec.Secrets) {
-			in.Apps = append(in.Apps, spec)
+			intents.Apps = append(intents.Apps, spec)
 		}
 	}
-	return in, nil
+	return intents, nil
 }
 
 // withSecretVersions returns spec with the version of each secret replaced by the result of versionFor. versionFor
@@ -219,7 +219,7 @@ func (secrets Secrets) checkVersionsExist(spec intent.App) *Rejected {
 			continue
 		}
 		secret, ok := secrets.Get(name)
-		if !ok || OwnSecret(name) {
+		if !ok || IsInternalSecret(name) {
 			return reject(RejectUnknown, "declare app %s: there is no secret %q; run ganglion secret set %s, or ganglion secret generate %s", spec.Name, name, name, name)
 		}
 		if version := spec.Secrets[name].Version; version != secret.Current && !secrets.isCurrentOrInUse(name, version) {
@@ -236,9 +236,9 @@ func (secrets Secrets) namesReadableBy(h Host) (names []string) {
 		seen := h.HadSecretKey || slices.ContainsFunc(h.Secrets, func(r SecretRef) bool {
 			return r.Name == secret.Name && secrets.hasValue(r) && secrets.isCurrentOrInUse(r.Name, r.Version)
 		})
-		if strings.HasPrefix(secret.Name, PairSecrets) {
-			if (seen || h.HadPairs) && !slices.Contains(names, PairSecrets) {
-				names = append(names, PairSecrets)
+		if strings.HasPrefix(secret.Name, CertificateSecretPrefix) {
+			if (seen || h.HadPairs) && !slices.Contains(names, CertificateSecretPrefix) {
+				names = append(names, CertificateSecretPrefix)
 			}
 		} else if seen {
 			names = append(names, secret.Name)
@@ -260,11 +260,11 @@ func (secrets Secrets) hasValue(r SecretRef) bool {
 
 // AssignedSecrets returns the sorted secret values that the copies, the backups and the ingress on a host use.
 func AssignedSecrets(s *State, host string) []SecretRef {
-	var users, own []SecretRef
+	var userSupplied, autoIssued []SecretRef
 	if (hostAssignmentBuilder{s, host}).runsIngress() {
-		users, own = s.certificates.servedSecrets()
+		userSupplied, autoIssued = s.certificates.servedSecrets()
 	}
-	return appendAssignedSecrets(s, host, append(users, own...))
+	return appendAssignedSecrets(s, host, append(userSupplied, autoIssued...))
 }
 
 // appendAssignedSecrets adds to list the secret values that a host's copies, one-offs and backups use, and sorts the
@@ -277,7 +277,7 @@ func appendAssignedSecrets(s *State, host string, list []SecretRef) []SecretRef 
 		app, _ := s.apps.Get([]byte(p.App))
 		for name, use := range app.Versions[p.Version].Secrets {
 			name = StoredSecret(name, use)
-			if v, ok := s.secrets.Value(name, use.Version); ok && !app.Spent(*p) {
+			if v, ok := s.secrets.Value(name, use.Version); ok && !app.IsFinishedJobRun(*p) {
 				list = append(list, SecretRef{name, v.Version, v.ID})
 			}
 		}
@@ -290,9 +290,9 @@ func appendAssignedSecrets(s *State, host string, list []SecretRef) []SecretRef 
 	return slices.Compact(list)
 }
 
-// withReceivedSecretsUpdated returns h with Secrets updated: the values now assigned to the host are added, and
+// trackSecretsSentToHost returns h with Secrets updated: the values now assigned to the host are added, and
 // deleted values are dropped. servedCertSecrets returns the result of certificateSet.servedSecrets.
-func withReceivedSecretsUpdated(s *State, h Host, servedCertSecrets func() (users, own []SecretRef)) Host {
+func trackSecretsSentToHost(s *State, h Host, servedCertSecrets func() (userSupplied, autoIssued []SecretRef)) Host {
 	var users, own []SecretRef
 	if (hostAssignmentBuilder{s, h.Name}).runsIngress() {
 		users, own = servedCertSecrets()
@@ -354,11 +354,11 @@ func anyVersionUsesSecrets(versions map[string]intent.App) bool {
 }
 
 // checkSecrets verifies the invariants of secrets.
-func (im image) checkSecrets(s *State) error {
-	if s.secrets.Len() != len(im.Secrets) {
+func (ss stateSnapshot) checkSecrets(s *State) error {
+	if s.secrets.Len() != len(ss.Secrets) {
 		return errors.New("two secrets have the same name")
 	}
-	for _, x := range im.Secrets {
+	for _, x := range ss.Secrets {
 		if err := x.check(); err != nil {
 			return fmt.Errorf("secret %s: %w", x.Name, err)
 		}

@@ -28,39 +28,39 @@ type PutSecret struct {
 func NewPutSecret(s *State, name string, value SecretValue) PutSecret {
 	c := PutSecret{Name: name, Value: value, Apps: map[string]string{}, Expect: map[string]uint64{}}
 	for e := range radix.Values(s.apps) {
-		if version, ok := BoundSecret(e.Spec, name); ok && version != value.Version {
+		if version, ok := PinnedSecretVersion(e.Spec, name); ok && version != value.Version {
 			c.Apps[e.Spec.Name], c.Expect[e.Spec.Name] = s.VersionOf(c.withNewValue(e.Spec)), e.Modified
 		}
 	}
 	return c
 }
 
-// withNewValue returns spec with the secret c.Name set to the version c.Value.Version.
-func (c PutSecret) withNewValue(spec intent.App) intent.App {
+// withNewValue returns spec with the secret p.Name set to the version p.Value.Version.
+func (p PutSecret) withNewValue(spec intent.App) intent.App {
 	return withSecretVersions(spec, func(name string, version int) int {
-		if name == c.Name {
-			return c.Value.Version
+		if name == p.Name {
+			return p.Value.Version
 		}
 		return version
 	})
 }
 
 // Changes returns the changes that the command would make to the apps in s.
-func (c PutSecret) Changes(s *State) []intent.Change {
+func (p PutSecret) Changes(s *State) []intent.Change {
 	var put PutIntents
-	for _, name := range sortedKeys(c.Apps) {
+	for _, name := range sortedKeys(p.Apps) {
 		a, _ := s.App(name)
-		put.Intents.Apps = append(put.Intents.Apps, c.withNewValue(a.Spec))
+		put.Intents.Apps = append(put.Intents.Apps, p.withNewValue(a.Spec))
 	}
 	return Changes(s, put)
 }
 
 // changedFields describes the update for the event log. For every affected app, the one changed field is
 // "secrets.NAME.version".
-func (c PutSecret) changedFields() Differs {
+func (p PutSecret) changedFields() Differs {
 	out := Differs{}
-	for app := range c.Apps { // order does not matter
-		out[intent.ChangeApp+"/"+app] = []string{"secrets." + c.Name + ".version"}
+	for app := range p.Apps { // order does not matter
+		out[intent.ChangeApp+"/"+app] = []string{"secrets." + p.Name + ".version"}
 	}
 	return out
 }
@@ -97,7 +97,7 @@ func (ed *secretEditor) put(c PutSecret) *Rejected {
 	}
 
 	next.Name, next.Current = c.Name, c.Value.Version
-	if r := cmp.Or(ed.apps.checkUnchanged(c.Expect), ed.store(next), ed.targets.checkSecretIfPassword(c.Name)); r != nil {
+	if r := cmp.Or(ed.apps.checkUnchanged(c.Expect), ed.store(next), ed.targets.rejectGeneratedPassword(c.Name)); r != nil {
 		return r
 	}
 	return ed.rollOut(c)
@@ -110,7 +110,7 @@ func (ed *secretEditor) rollOut(c PutSecret) *Rejected {
 		if version := c.Apps[name]; !ok || version == "" || len(version) > MaxID {
 			return reject(RejectInvalid, "set secret %s: app %q does not exist, or its version has no valid name", c.Name, name)
 		}
-		ed.apps.putApp(c.withNewValue(e.Spec), PutIntents{Versions: c.Apps, At: ed.tx.at / 1000})
+		ed.apps.putApp(c.withNewValue(e.Spec), PutIntents{Versions: c.Apps, At: ed.tx.proposedAtMS / 1000})
 		ed.inheritSignature(e.App)
 	}
 	return nil
@@ -135,8 +135,8 @@ func (ed *secretEditor) store(x Secret) *Rejected {
 	}
 	before, _ := ed.state.secrets.Get(x.Name)
 	ed.state.secrets.tree = insert(ed.state.secrets.tree, x.Name, &x)
-	if !OwnSecret(x.Name) {
-		ed.tx.addSettingFact(SettingSecret, before.describeCurrent(), x.describeCurrent())
+	if !IsInternalSecret(x.Name) {
+		ed.tx.queueSettingChangeEvent(SettingSecret, before.describeCurrent(), x.describeCurrent())
 	}
 	ed.tx.changed, ed.tx.secretsChanged = true, true
 	ed.targets.handleSecretChange(x.Name)
@@ -149,7 +149,7 @@ func (ed *secretEditor) checkLimits() *Rejected {
 	if !ed.tx.secretsChanged {
 		return nil
 	}
-	if n, size := len(ed.state.secrets.OfUsers()), ed.state.secrets.ciphertextBytes(); n > MaxSecrets || size > maxTotalCiphertextBytes {
+	if n, size := len(ed.state.secrets.UserDefined()), ed.state.secrets.ciphertextBytes(); n > MaxSecrets || size > maxTotalCiphertextBytes {
 		return reject(RejectLimit, "set secret: the mesh would have %d secrets of %d bytes, the limits are %d and %d; delete some", n, size, MaxSecrets, maxTotalCiphertextBytes)
 	}
 	return nil
@@ -157,7 +157,7 @@ func (ed *secretEditor) checkLimits() *Rejected {
 
 func (ed *secretEditor) delete(c DeleteSecret) *Rejected {
 	x, ok := ed.state.secrets.Get(c.Name)
-	if !ok || OwnSecret(c.Name) {
+	if !ok || IsInternalSecret(c.Name) {
 		return reject(RejectUnknown, "delete secret %q: there is no such secret (ganglion secret list)", Clip(c.Name))
 	}
 
@@ -174,12 +174,12 @@ func (ed *secretEditor) delete(c DeleteSecret) *Rejected {
 	if r := checkSecretUnusedByWebhooks(ed.state, c.Name); r != nil {
 		return r
 	}
-	if HookUses(ed.state, c.Name) {
+	if DNSHookUsesSecret(ed.state, c.Name) {
 		return reject(RejectConflict, "delete secret %s: it is used by the DNS hook; change the ingress first", c.Name)
 	}
 
 	ed.state.secrets.tree = remove(ed.state.secrets.tree, c.Name)
-	ed.tx.addSettingFact(SettingSecret, x.describeCurrent(), "")
+	ed.tx.queueSettingChangeEvent(SettingSecret, x.describeCurrent(), "")
 	ed.tx.changed = true
 	return nil
 }
@@ -206,8 +206,8 @@ func (ed *secretEditor) retireUnusedValues() {
 	}
 
 	uses := sync.OnceValue(func() map[string][]SecretUse { return SecretUses(ed.state) })
-	now, full := ed.tx.at/1000, ed.tx.secretsChanged && ed.state.secrets.ciphertextBytes() > maxTotalCiphertextBytes
-	ed.deleteUnusedAppliedSecrets(now, uses)
+	now, full := ed.tx.proposedAtMS/1000, ed.tx.secretsChanged && ed.state.secrets.ciphertextBytes() > maxTotalCiphertextBytes
+	ed.expireUnusedProjectSecrets(now, uses)
 	for x := range radix.Values(ed.state.secrets.tree) {
 		due := slices.ContainsFunc(x.Values, func(v SecretValue) bool { return v.Version != x.Current && (!v.isRetired() || v.Until <= now) })
 		if len(x.Values) == 1 || !due && !ed.tx.secretsChanged {
@@ -235,7 +235,7 @@ func (ed *secretEditor) retireUnusedValues() {
 func (secrets Secrets) ciphertextBytes() (n int) {
 	for secret := range radix.Values(secrets.tree) {
 		for _, v := range secret.Values {
-			if !OwnSecret(secret.Name) {
+			if !IsInternalSecret(secret.Name) {
 				n += len(v.Sealed)
 			}
 		}
@@ -270,7 +270,7 @@ func (secrets Secrets) firstRetiredSecretName(spec intent.App) string {
 // versionInUse returns the version of a secret that the app's specification uses, or else the secret's current version.
 // The two differ after the rollout of a new value has failed.
 func (secrets Secrets) versionInUse(a App, name string) int {
-	version, _ := BoundSecret(a.Spec, name)
+	version, _ := PinnedSecretVersion(a.Spec, name)
 	return cmp.Or(version, secrets.versionForNextApply(name))
 }
 
@@ -278,7 +278,7 @@ func (secrets Secrets) versionInUse(a App, name string) int {
 // version with the present values. This function computes that version's name and stores it in the command.
 func withRollbackVersionName(s *State, c Rollback) Rollback {
 	a, _ := s.App(c.App)
-	if spec, replaced := s.secrets.replaceRetiredValues(a, cmp.Or(c.To, a.Earlier())); replaced {
+	if spec, replaced := s.secrets.replaceRetiredValues(a, cmp.Or(c.To, a.DefaultRollbackVersion())); replaced {
 		c.As = s.VersionOf(spec)
 	}
 	return c
@@ -287,23 +287,23 @@ func withRollbackVersionName(s *State, c Rollback) Rollback {
 // resolveRollbackVersion returns the name of the version that a rollback will really run, which is normally the requested
 // one. If that one uses obsolete secret values, a variant with the current values is used instead. The variant is added to
 // the returned app under substituteVersion.
-func (secrets Secrets) resolveRollbackVersion(a App, to, as string) (App, string, *Rejected) {
-	spec, replaced := secrets.replaceRetiredValues(a, to)
+func (secrets Secrets) resolveRollbackVersion(a App, requestedVersion, substituteVersion string) (App, string, *Rejected) {
+	spec, replaced := secrets.replaceRetiredValues(a, requestedVersion)
 	if !replaced {
-		return a, to, nil
+		return a, requestedVersion, nil
 	}
 	if r := secrets.checkVersionsExist(spec); r != nil {
-		return a, to, r
+		return a, requestedVersion, r
 	}
 	switch {
-	case as == "" || len(as) > MaxID:
-		return a, to, reject(RejectConflict, "roll back app %s: its secrets have changed meanwhile; try again", a.Spec.Name)
-	case as == a.Version:
-		return a, to, reject(RejectConflict, "roll back app %s: version %s differs only in an old value of a secret; run ganglion secret rollback %s, set that value again, or name another version (ganglion history %[1]s)",
-			a.Spec.Name, to, secrets.firstRetiredSecretName(a.Versions[to]))
+	case substituteVersion == "" || len(substituteVersion) > MaxID:
+		return a, requestedVersion, reject(RejectConflict, "roll back app %s: its secrets have changed meanwhile; try again", a.Spec.Name)
+	case substituteVersion == a.Version:
+		return a, requestedVersion, reject(RejectConflict, "roll back app %s: version %s differs only in an old value of a secret; run ganglion secret rollback %s, set that value again, or name another version (ganglion history %[1]s)",
+			a.Spec.Name, requestedVersion, secrets.firstRetiredSecretName(a.Versions[requestedVersion]))
 	}
 
 	a.Versions = maps.Clone(a.Versions)
-	a.Versions[as] = spec
-	return a, as, nil
+	a.Versions[substituteVersion] = spec
+	return a, substituteVersion, nil
 }

@@ -15,12 +15,12 @@ type Reseal func(name string, saved SecretValue) SecretValue
 //
 // Every other secret keeps its current value, and the restored apps are pointed at that value. An old password would not
 // work, because the database that accepts it is not rolled back with the snapshot.
-func (c Restore) WithSecrets(present *State, readable func(SecretValue) bool, reseal Reseal) (_ Restore, lost []string) {
-	saved, restored := c.Secrets, map[string]bool{}
-	c.Secrets = nil
+func (r Restore) WithSecrets(current *State, canDecrypt func(SecretValue) bool, reseal Reseal) (_ Restore, lost []string) {
+	saved, restored := r.Secrets, map[string]bool{}
+	r.Secrets = nil
 	for _, x := range saved {
-		have, ok := present.secrets.Get(x.Name)
-		if v, _ := have.Value(have.Current); ok && readable(v) {
+		existing, ok := current.secrets.Get(x.Name)
+		if v, _ := existing.Value(existing.Current); ok && canDecrypt(v) {
 			continue
 		}
 		x.Values = slices.Clone(x.Values)
@@ -28,33 +28,33 @@ func (c Restore) WithSecrets(present *State, readable func(SecretValue) bool, re
 			x.Values[i] = reseal(x.Name, v)
 		}
 		if v, _ := x.Value(x.Current); v.Key == "" {
-			if OwnSecret(x.Name) { // the leader replaces a lost certificate or key of the mesh by itself
+			if IsInternalSecret(x.Name) { // the leader replaces a lost certificate or key of the mesh by itself
 				continue
 			}
 			if lost = append(lost, x.Name); ok {
 				continue
 			}
 		}
-		c.Secrets, restored[x.Name] = append(c.Secrets, x), true
+		r.Secrets, restored[x.Name] = append(r.Secrets, x), true
 	}
 
-	c.Apps = slices.Clone(c.Apps)
-	for i, a := range c.Apps {
-		c.Apps[i] = withPresentSecretVersions(present, a, restored)
+	r.Apps = slices.Clone(r.Apps)
+	for i, a := range r.Apps {
+		r.Apps[i] = withCurrentSecretVersions(current, a, restored)
 	}
-	return c, lost
+	return r, lost
 }
 
-// withPresentSecretVersions changes an app from a snapshot to use the present state's versions of its secrets. Secrets that are
+// withCurrentSecretVersions changes an app from a snapshot to use the present state's versions of its secrets. Secrets that are
 // themselves being restored keep their saved versions.
-func withPresentSecretVersions(present *State, a App, restored map[string]bool) App {
-	now, _ := present.App(a.Spec.Name)
+func withCurrentSecretVersions(current *State, a App, restoredSecrets map[string]bool) App {
+	currentApp, _ := current.App(a.Spec.Name)
 	differs := false
 	rebind := func(name string, version int) int {
-		if restored[name] {
+		if restoredSecrets[name] {
 			return version
 		}
-		to := present.secrets.versionInUse(now, name)
+		to := current.secrets.versionInUse(currentApp, name)
 		differs = differs || to != version
 		return to
 	}
@@ -67,7 +67,7 @@ func withPresentSecretVersions(present *State, a App, restored map[string]bool) 
 	}
 
 	a.Spec = withSecretVersions(a.Spec, rebind)
-	version := present.VersionOf(a.Spec)
+	version := current.VersionOf(a.Spec)
 	if a.Job.Run.Version == a.Version { // a one-shot that has run does not run again
 		a.Job.Run.Version = version
 	}
@@ -79,8 +79,8 @@ func withPresentSecretVersions(present *State, a App, restored map[string]bool) 
 // restore stores the secrets that a Restore command carries.
 func (ed *secretEditor) restore(saved []Secret) *Rejected {
 	for _, x := range saved {
-		have, _ := ed.state.secrets.Get(x.Name)
-		x.Last = max(x.Last, have.Last)
+		existing, _ := ed.state.secrets.Get(x.Name)
+		x.Last = max(x.Last, existing.Last)
 		if r := ed.store(x); r != nil {
 			return r
 		}

@@ -20,14 +20,14 @@ func (secret Secret) Owner() string {
 	return ""
 }
 
-// Bound returns the command's declarations, with every secret of every app set to the version that will be current once the
+// WithSecretVersionsPinned returns the command's declarations, with every secret of every app set to the version that will be current once the
 // command is applied.
-func (c PutIntents) Bound(s *State) intent.Intents {
-	in := s.secrets.Bind(c.Intents)
-	for i, spec := range in.Apps {
-		in.Apps[i] = withSecretVersions(spec, func(name string, version int) int { return cmp.Or(c.Secrets[name].Version, version) })
+func (p PutIntents) WithSecretVersionsPinned(s *State) intent.Intents {
+	intents := s.secrets.PinCurrentVersions(p.Intents)
+	for i, spec := range intents.Apps {
+		intents.Apps[i] = withSecretVersions(spec, func(name string, version int) int { return cmp.Or(p.Secrets[name].Version, version) })
 	}
-	return in
+	return intents
 }
 
 // secretChanges returns a change for each secret that the command adds or gives a new value.
@@ -77,12 +77,12 @@ func (ed *secretEditor) storeAppliedSecrets(c PutIntents) *Rejected {
 
 // MeshUses reports whether an intent other than an app uses a secret.
 func MeshUses(s *State, secret string) bool {
-	return len(TargetsUsing(s, secret))+len(NotifiesUsing(s, secret)) > 0 || HookUses(s, secret)
+	return len(TargetsUsing(s, secret))+len(NotifiesUsing(s, secret)) > 0 || DNSHookUsesSecret(s, secret)
 }
 
-// deleteUnusedAppliedSecrets garbage-collects the secrets that came with an apply, as opposed to being set by hand. A secret
+// expireUnusedProjectSecrets garbage-collects the secrets that came with an apply, as opposed to being set by hand. A secret
 // is deleted after a week without use. The delay exists because the retained data of a deleted app may still need it.
-func (ed *secretEditor) deleteUnusedAppliedSecrets(now int64, uses func() map[string][]SecretUse) {
+func (ed *secretEditor) expireUnusedProjectSecrets(now int64, uses func() map[string][]SecretUse) {
 	for x := range radix.Values(ed.state.secrets.tree) {
 		next := *x
 		if next.Until = 0; x.Owner() != "" && len(uses()[x.Name]) == 0 && !MeshUses(ed.state, x.Name) {

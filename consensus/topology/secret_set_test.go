@@ -18,7 +18,7 @@ func TestTheSecretOfASetOutlivesItsLastAppByAWeek(t *testing.T) {
 	}
 	put := func(secrets map[string]SecretValue, apps ...intent.App) Command {
 		c := PutIntents{Intents: intent.Intents{Apps: apps}, Set: "shop", Prune: true, Secrets: secrets}
-		c.Intents = c.Bound(w.State)
+		c.Intents = c.WithSecretVersionsPinned(w.State)
 		return Command{PutIntents: &c}
 	}
 	db, value := NewApp("db", 1, uses("pw", ""), uses("own", "")), SecretValue{Version: 1, ID: "id", Key: "key"}

@@ -35,13 +35,13 @@ func (w *world) nextValue(name string) Command {
 
 func (w *world) putBound(apps ...intent.App) {
 	w.T.Helper()
-	w.Put(SecretsOf(w.State).Bind(intent.Intents{Apps: apps}).Apps...)
+	w.Put(SecretsOf(w.State).PinCurrentVersions(intent.Intents{Apps: apps}).Apps...)
 }
 
 // roll places copy 0 of an app on a host at the app's version, and returns the placement.
 func (w *world) roll(name, host string) Placement {
 	w.T.Helper()
-	w.Must(Command{Place: &Place{Put: []Placement{{App: name, Host: host, Version: w.App(name).Version}}}})
+	w.Must(Command{Place: &UpdatePlacements{Put: []Placement{{App: name, Host: host, Version: w.App(name).Version}}}})
 	p, _ := w.State.Placement(CopyKey{App: name})
 	return p
 }
@@ -81,7 +81,7 @@ func TestAnOldValueIsKeptUntilTheNewOneIsProved(t *testing.T) {
 	w := withSecret(t, "")
 	first := w.App("db").Version
 	w.Must(w.nextValue("pw"))
-	if a := w.App("db"); a.Version == first || !a.OnTrial() || a.Spec.Secrets["pw"].Version != 2 {
+	if a := w.App("db"); a.Version == first || !a.NewVersionNotYetStable() || a.Spec.Secrets["pw"].Version != 2 {
 		t.Fatalf("after a new value: %+v", a)
 	}
 	w.roll("db", "h1")
@@ -120,7 +120,7 @@ func TestPutSecretRejectsAStaleView(t *testing.T) {
 
 func TestSecretsAreBounded(t *testing.T) {
 	w := newWorld(t)
-	w.Must(Command{SetLevel: &SetLevel{Level: RetentionLevel}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: RetentionLevel}})
 	large := func(name string) Command {
 		c := w.nextValue(name)
 		c.PutSecret.Value.Sealed = make([]byte, MaxSecretBytes)
@@ -146,7 +146,7 @@ func TestDeleteSecretNamesItsApps(t *testing.T) {
 	w.prove("db", "h1")
 	w.Must(del)
 	w.Refuse(RejectUnknown, del)
-	if why := w.Refuse(RejectUnknown, w.State.Proposal(Command{Rollback: &Rollback{App: "db"}})); !strings.Contains(why, `no secret "pw"`) {
+	if why := w.Refuse(RejectUnknown, w.State.FillInComputedFields(Command{Rollback: &Rollback{App: "db"}})); !strings.Contains(why, `no secret "pw"`) {
 		t.Error(why)
 	}
 }
@@ -158,11 +158,11 @@ func TestRollbackKeepsTheValueThatTheAppHas(t *testing.T) {
 	w.prove("db", "h1")
 	w.Must(w.nextValue("pw"))
 	w.prove("db", "h1")
-	if why := w.Refuse(RejectConflict, w.State.Proposal(Command{Rollback: &Rollback{App: "db"}})); !strings.Contains(why, "differs only in an old value") {
+	if why := w.Refuse(RejectConflict, w.State.FillInComputedFields(Command{Rollback: &Rollback{App: "db"}})); !strings.Contains(why, "differs only in an old value") {
 		t.Error(why)
 	}
 	w.Must(Command{PutSecret: &PutSecret{Name: "pw", Value: w.nextValue("pw").PutSecret.Value}}) // without a rollout
-	w.Must(w.State.Proposal(Command{Rollback: &Rollback{App: "db", To: first}}))
+	w.Must(w.State.FillInComputedFields(Command{Rollback: &Rollback{App: "db", To: first}}))
 	if a := w.App("db"); a.Spec.Run.Command[0] != "/bin/db" || a.Spec.Secrets["pw"].Version != 2 || a.Version != a.Spec.Version() {
 		t.Fatalf("%+v", a)
 	}
@@ -219,7 +219,7 @@ func TestRemovalListsTheSecretsThatAHostCouldRead(t *testing.T) {
 	w.roll("db", "h4") // h2 has no copy now, and has had the current value; h1 has had a deleted one
 	for host, want := range map[string][]string{"h1": nil, "h2": {"pw"}, "h3": {"pw", "unused"}} {
 		w.Must(Command{RemoveHost: &RemoveHost{Name: host, ID: "id-" + host}})
-		if r, _ := w.State.RevokedName(host); !slices.Equal(r.Secrets, want) {
+		if r, _ := w.State.RevocationByHostName(host); !slices.Equal(r.Secrets, want) {
 			t.Errorf("%s: %v, want %v", host, r.Secrets, want)
 		}
 	}
@@ -227,9 +227,9 @@ func TestRemovalListsTheSecretsThatAHostCouldRead(t *testing.T) {
 
 func TestRestoreOfSecrets(t *testing.T) {
 	w := withSecret(t, "")
-	saved := w.State.Restoration()
+	saved := w.State.ToRestoreCommand()
 	restore := func(w *world, opens bool) []string {
-		c, lost := saved.Into(w.State).WithSecrets(w.State, func(v SecretValue) bool { return v.Key != "" }, func(_ string, v SecretValue) SecretValue {
+		c, lost := saved.AdaptedToMesh(w.State).WithSecrets(w.State, func(v SecretValue) bool { return v.Key != "" }, func(_ string, v SecretValue) SecretValue {
 			if !opens {
 				v.Key, v.Sealed = "", nil
 			}
@@ -251,7 +251,7 @@ func TestRestoreOfSecrets(t *testing.T) {
 	}
 
 	other := &world{&World{T: t, State: New()}}
-	other.Must(Command{Found: &Found{MeshID: "other", Name: "new", CACert: []byte("c"), CAKey: []byte("k"), GossipKey: []byte("g")}})
+	other.Must(Command{Found: &InitializeMesh{MeshID: "other", Name: "new", CACert: []byte("c"), CAKey: []byte("k"), GossipKey: []byte("g")}})
 	if lost := restore(other, false); !slices.Equal(lost, []string{"pw"}) {
 		t.Errorf("without keys: lost %v", lost)
 	}
@@ -264,7 +264,7 @@ func TestRestoreOfSecrets(t *testing.T) {
 func TestSecretsNeedTheirLevel(t *testing.T) {
 	w := newWorld(t)
 	for _, c := range []Command{w.nextValue("pw"), {PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("db", 1, uses("pw", ""))}}}}} {
-		if err := ThisRelease().Fits(c, AccessLevel-1); err == nil || !strings.HasPrefix(err.Error(), "a secret needs a later release") {
+		if err := ThisRelease().CheckCommand(c, AccessLevel-1); err == nil || !strings.HasPrefix(err.Error(), "a secret needs a later release") {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
@@ -279,7 +279,7 @@ func TestSecretsNeedTheirLevel(t *testing.T) {
 
 func TestRetiredValuesAreKeptForSevenDays(t *testing.T) {
 	w := withSecret(t, "")
-	w.Must(Command{SetLevel: &SetLevel{Level: RetentionLevel}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: RetentionLevel}})
 	onDay := func(day int64, c Command) {
 		c.At = day * 24 * time.Hour.Milliseconds()
 		w.Must(c)
@@ -292,7 +292,7 @@ func TestRetiredValuesAreKeptForSevenDays(t *testing.T) {
 	change(10, w.nextValue("pw")) // the days count from the last use
 	change(12, w.nextValue("pw"))
 	w.keeps("pw", 1, 2, 3)
-	w.Refuse(RejectConflict, w.State.Proposal(Command{Rollback: &Rollback{App: "db"}}))
+	w.Refuse(RejectConflict, w.State.FillInComputedFields(Command{Rollback: &Rollback{App: "db"}}))
 	if x, _ := SecretsOf(w.State).Get("pw"); x.Previous() != 2 {
 		t.Errorf("a rollback of the secret goes to v%d", x.Previous())
 	}

@@ -61,27 +61,27 @@ func (ed *senseEditor) store(c PutIntents) *Rejected {
 			}
 		}
 	}
-	return ed.checkCount("apply")
+	return ed.checkNotTooMany("apply")
 }
 
-func (ed *senseEditor) checkCount(verb string) *Rejected {
+func (ed *senseEditor) checkNotTooMany(operation string) *Rejected {
 	if n := ed.state.senses.Len(); n > MaxSenses {
-		return reject(RejectLimit, "%s: the mesh would have %d senses, the limit is %d", verb, n, MaxSenses)
+		return reject(RejectLimit, "%s: the mesh would have %d senses, the limit is %d", operation, n, MaxSenses)
 	}
 	return nil
 }
 
-func checkSenses(list []intent.Sense) *Rejected {
+func checkSenseNames(list []intent.Sense) *Rejected {
 	return checkNames(intent.ChangeSense, list, func(x intent.Sense) string { return x.Name })
 }
 
 // put creates or updates one sensor. An unchanged sensor is a no-op.
-func (ed *senseEditor) put(spec intent.Sense, set string) {
-	next := Sense{Spec: spec, Set: set, Created: ed.tx.index, Modified: ed.tx.index}
+func (ed *senseEditor) put(spec intent.Sense, setName string) {
+	next := Sense{Spec: spec, Set: setName, Created: ed.tx.index, Modified: ed.tx.index}
 	old, ok := ed.state.senses.Get([]byte(spec.Name))
 	if ok {
 		next.Created = old.Created
-		if set == "" {
+		if setName == "" {
 			next.Set = old.Set
 		}
 	}
@@ -115,7 +115,7 @@ func (ed *senseEditor) restore(saved []Sense) *Rejected {
 	for _, x := range saved {
 		specs, named[x.Spec.Name] = append(specs, x.Spec), true
 	}
-	if r := checkSenses(specs); r != nil {
+	if r := checkSenseNames(specs); r != nil {
 		return r
 	}
 
@@ -127,5 +127,5 @@ func (ed *senseEditor) restore(saved []Sense) *Rejected {
 	for _, x := range saved {
 		ed.put(x.Spec, x.Set)
 	}
-	return ed.checkCount("restore")
+	return ed.checkNotTooMany("restore")
 }

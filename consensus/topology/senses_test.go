@@ -86,7 +86,7 @@ func TestSensesAreKept(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(again.Senses(), w.State.Senses()) {
 		t.Errorf("read %+v, %v", again.Senses(), err)
 	}
-	saved := w.State.Restoration()
+	saved := w.State.ToRestoreCommand()
 	want := w.State.Senses()[0].Spec
 	w.Must(putSenses("", warmth("warm", "/b"), warmth("other", "/x")))
 	if got := RestoreChanges(w.State, saved); len(got) != 2 {

@@ -186,7 +186,7 @@ func (ed *serviceEditor) setRange(c SetServiceRange) *Rejected {
 	if prefix == old {
 		return nil
 	}
-	if users := runningAppsWithReferences(ed.state); len(users) > 0 {
+	if users := runningAppsUsingServiceIPs(ed.state); len(users) > 0 {
 		return reject(RejectConflict, "set service_range: the copies of %s hold addresses of %s; stop these apps, set the range, and start them again", Clip(strings.Join(users, ", ")), old)
 	}
 
@@ -203,7 +203,7 @@ func (ed *serviceEditor) setRange(c SetServiceRange) *Rejected {
 		}
 	}
 
-	ed.tx.addSettingFact(SettingServiceRange, old.String(), prefix.String())
+	ed.tx.queueSettingChangeEvent(SettingServiceRange, old.String(), prefix.String())
 	ed.state.serviceRange, ed.tx.changed = prefix.String(), true
 	return nil
 }
@@ -267,10 +267,10 @@ func servicePorts(spec intent.App, previous []ServicePort) []ServicePort {
 	return out
 }
 
-// OwnPorts returns the port numbers that a copy listens on inside its own network namespace. They are the same for all
+// PortsInsideNetNamespace returns the port numbers that a copy listens on inside its own network namespace. They are the same for all
 // copies of a version. A port without a static number gets one derived from a hash of the app's and the port's name, just as
 // service ports do.
-func OwnPorts(spec intent.App) map[string]int {
+func PortsInsideNetNamespace(spec intent.App) map[string]int {
 	if len(spec.Ports) == 0 {
 		return nil
 	}
@@ -328,11 +328,11 @@ func (s *State) ServiceStatus(spec intent.App) *ServiceStatus {
 			}
 			st.Counts[name] = p.Count
 		}
-		if at := p.Published(); at.IsValid() {
+		if published := p.Published(); published.IsValid() {
 			if st.Published == nil {
 				st.Published = map[string]netip.AddrPort{}
 			}
-			st.Published[name] = at
+			st.Published[name] = published
 		}
 	}
 	return st

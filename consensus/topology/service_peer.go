@@ -97,11 +97,11 @@ func (s *State) peerStatus(spec intent.App) (peers []PeerStatus) {
 type Selection string
 
 // SelectionOf encodes a set of port names as one sorted, space-separated string.
-func SelectionOf(ports ...string) Selection {
-	if len(ports) == 0 {
+func SelectionOf(portNames ...string) Selection {
+	if len(portNames) == 0 {
 		return ""
 	}
-	return Selection(strings.Join(slices.Sorted(slices.Values(ports)), " "))
+	return Selection(strings.Join(slices.Sorted(slices.Values(portNames)), " "))
 }
 
 // Ports returns the names of the ports, sorted.

@@ -40,20 +40,22 @@ func (s Services) Range6() netip.Prefix {
 }
 
 // ServiceAddr returns the address of a slot in a service range of either family.
-func ServiceAddr(in netip.Prefix, slot int) netip.Addr {
-	b := in.Addr().AsSlice()
+func ServiceAddr(serviceRange netip.Prefix, slot int) netip.Addr {
+	b := serviceRange.Addr().AsSlice()
 	last := b[len(b)-4:]
 	binary.BigEndian.PutUint32(last, binary.BigEndian.Uint32(last)+uint32(slot))
 	addr, _ := netip.AddrFromSlice(b)
 	return addr
 }
 
-// SpareAddr returns the address of an IPv4 service range that is never given to an app: the last one before the
+// ReservedLastAddr returns the address of an IPv4 service range that is never given to an app: the last one before the
 // broadcast address.
-func SpareAddr(in netip.Prefix) netip.Addr { return ServiceAddr(in, serviceAddressCount(in)+1) }
+func ReservedLastAddr(serviceRange netip.Prefix) netip.Addr {
+	return ServiceAddr(serviceRange, serviceAddressCount(serviceRange)+1)
+}
 
 // serviceAddressCount returns how many service addresses fit into an IPv4 range.
-func serviceAddressCount(in netip.Prefix) int { return 1<<(32-in.Bits()) - 3 }
+func serviceAddressCount(serviceRange netip.Prefix) int { return 1<<(32-serviceRange.Bits()) - 3 }
 
 // ParseServiceRange parses the value of the setting service_range.
 func ParseServiceRange(s string) (netip.Prefix, error) {

@@ -22,7 +22,7 @@ func CheckDependencies(s *State, put PutIntents) *Rejected {
 
 	declared := map[string]intent.App{}
 	for e := range radix.Values(s.apps) {
-		if !put.Prunes(e.Set, e.Spec.Name) {
+		if !put.MayPruneApp(e.Set, e.Spec.Name) {
 			declared[e.Spec.Name] = e.Spec
 		}
 	}
@@ -39,8 +39,8 @@ func CheckDependencies(s *State, put PutIntents) *Rejected {
 // dependsOnOthers reports whether an app refers to other apps or starts after them.
 func dependsOnOthers(spec intent.App) bool { return len(spec.After) > 0 || len(spec.References()) > 0 }
 
-// Dangling returns a warning for each app or port that spec depends on and that is no longer declared.
-func Dangling(s *State, spec intent.App) (out []string) {
+// MissingDependencyWarnings returns a warning for each app or port that spec depends on and that is no longer declared.
+func MissingDependencyWarnings(s *State, spec intent.App) (out []string) {
 	for _, ref := range spec.References() {
 		other, _ := s.App(ref.App)
 		if !other.Spec.Provides(ref) {
@@ -55,9 +55,9 @@ func Dangling(s *State, spec intent.App) (out []string) {
 	return out
 }
 
-// runningAppsWithReferences returns the running apps that have another app's service address in their configuration, through
+// runningAppsUsingServiceIPs returns the running apps that have another app's service address in their configuration, through
 // a placeholder such as ${app.db.port}.
-func runningAppsWithReferences(s *State) []string {
+func runningAppsUsingServiceIPs(s *State) []string {
 	refers := map[string]bool{}
 	for e := range radix.Values(s.apps) {
 		if !e.Stopped && len(e.Spec.References()) > 0 {
@@ -72,9 +72,9 @@ func runningAppsWithReferences(s *State) []string {
 	return slices.Sorted(maps.Keys(refers))
 }
 
-// Standby reports whether a copy belongs to the idle set of a blue-green update, which gets no
+// IsIdleBlueGreenCopy reports whether a copy belongs to the idle set of a blue-green update, which gets no
 // requests.
-func (a App) Standby(p Placement) bool {
+func (a App) IsIdleBlueGreenCopy(p Placement) bool {
 	secondServes := a.Rollout.Phase == PhaseServing && a.Rollout.Outcome == ""
 	return p.Surge != secondServes && p.Relief == nil && a.BlueGreen()
 }

@@ -20,7 +20,7 @@ import (
 
 func serviceWorld(t testing.TB) *world {
 	w := newWorld(t)
-	w.Must(Command{SetLevel: &SetLevel{Level: ServiceLevel}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: ServiceLevel}})
 	return w
 }
 
@@ -50,16 +50,16 @@ func TestServicePortNumbers(t *testing.T) {
 // nothing that a voter of the earlier release could not read.
 func TestServicesBeginWithTheirLevel(t *testing.T) {
 	w := newWorld(t)
-	w.Must(Command{SetLevel: &SetLevel{Level: ServiceLevel - 1}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: ServiceLevel - 1}})
 	w.Put(NewApp("web", 1, Declaring(map[string]intent.Port{"http": {}})), NewApp("idle", 1))
 	if err := FitsLevel(w.State.Image().Apps, ServiceLevel-1); err != nil || bytes.Contains(SnapshotOf(t, w.State), []byte("service")) {
 		t.Fatalf("the snapshot is above its level: %v", err)
 	}
-	refers := w.State.Proposal(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("shop", 1, Referring("${app.web.http}"))}}}})
-	if err := ThisRelease().Fits(refers, ServiceLevel-1); !errors.As(err, new(*AboveLevelError)) {
+	refers := w.State.FillInComputedFields(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("shop", 1, Referring("${app.web.http}"))}}}})
+	if err := ThisRelease().CheckCommand(refers, ServiceLevel-1); !errors.As(err, new(*FeatureTooNewError)) {
 		t.Errorf("a reference at the level before: %v", err)
 	}
-	w.Must(Command{SetLevel: &SetLevel{Level: ServiceLevel}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: ServiceLevel}})
 	if _, has := w.State.Services().Of("idle"); has || w.service("web").Addr != "198.19.0.1" {
 		t.Errorf("services: %+v", w.State.Image().Services)
 	}
@@ -130,7 +130,7 @@ func TestServiceRange(t *testing.T) {
 		w.Must(Command{DeleteApp: &DeleteApp{Name: name}})
 	}
 	w.Must(set("10.9.8.0/24"))
-	if got := w.service("a254").Addr; got != "10.9.8.253" || SpareAddr(w.State.Services().Range()).String() != "10.9.8.254" {
+	if got := w.service("a254").Addr; got != "10.9.8.253" || ReservedLastAddr(w.State.Services().Range()).String() != "10.9.8.254" {
 		t.Errorf("the last address is %s", got)
 	}
 	w.Refuse(RejectLimit, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("more", 0, http)}}}})
@@ -161,13 +161,13 @@ func TestPlanRefusesUndeclaredDependencies(t *testing.T) {
 		t.Errorf("without db: %v", err)
 	}
 	w.Must(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("db", 1, Declaring(map[string]intent.Port{"pg": {}}))}}, Set: "s"}})
-	if err := plan(); err != nil || Dangling(w.State, shop) != nil {
-		t.Errorf("with db: %v, %q", err, Dangling(w.State, shop))
+	if err := plan(); err != nil || MissingDependencyWarnings(w.State, shop) != nil {
+		t.Errorf("with db: %v, %q", err, MissingDependencyWarnings(w.State, shop))
 	}
 	if put.Prune = true; plan() == nil {
 		t.Error("the apply may prune db")
 	}
-	if w.Must(Command{DeleteApp: &DeleteApp{Name: "db"}}); len(Dangling(w.State, shop)) != 1 {
-		t.Errorf("after the delete: %q", Dangling(w.State, shop))
+	if w.Must(Command{DeleteApp: &DeleteApp{Name: "db"}}); len(MissingDependencyWarnings(w.State, shop)) != 1 {
+		t.Errorf("after the delete: %q", MissingDependencyWarnings(w.State, shop))
 	}
 }

@@ -19,10 +19,10 @@ const (
 	maxSignature  = 8 << 10 // bytes of a signature
 )
 
-// Signing is the mesh's policy on package signatures. It is checked when an apply adds or
+// SigningPolicy is the mesh's policy on package signatures. It is checked when an apply adds or
 // changes an app, and on a rollback to a version other than the stable one. An admitted
 // package stays admitted: restarts, moves, recovery and automatic rollbacks are not checked.
-type Signing struct {
+type SigningPolicy struct {
 	Required bool         `json:"required,omitempty"` // a package must be signed by one of Keys
 	Keys     []SigningKey `json:"keys,omitempty"`     // the currently trusted keys, sorted by name
 }
@@ -56,11 +56,11 @@ type PutSignature struct {
 	Text   string `json:"text"`
 }
 
-// Signing returns the policy on signatures of packages.
-func (s *State) Signing() Signing { return s.keyring.policy }
+// SigningPolicy returns the policy on signatures of packages.
+func (s *State) SigningPolicy() SigningPolicy { return s.keyring.policy }
 
-// Name returns the name of a trusted key, or "" if the key is not trusted.
-func (p Signing) Name(key string) string {
+// TrustedKeyName returns the name of a trusted key, or "" if the key is not trusted.
+func (p SigningPolicy) TrustedKeyName(key string) string {
 	for _, k := range p.Keys {
 		if k.Key == key {
 			return k.Name
@@ -70,7 +70,7 @@ func (p Signing) Name(key string) string {
 }
 
 // keyNames returns the names of the trusted keys, separated by commas.
-func (p Signing) keyNames() string {
+func (p SigningPolicy) keyNames() string {
 	var list []string
 	for _, k := range p.Keys {
 		list = append(list, k.Name)
@@ -82,7 +82,7 @@ func (p Signing) keyNames() string {
 func (s *State) SignedBy(digest string) []string {
 	var list []string
 	for sig := range entriesOfAppOrHost(s.keyring.signatures, digest) {
-		if name := s.keyring.policy.Name(sig.Key); name != "" {
+		if name := s.keyring.policy.TrustedKeyName(sig.Key); name != "" {
 			list = append(list, name)
 		}
 	}
@@ -93,7 +93,7 @@ func (s *State) SignedBy(digest string) []string {
 // SignaturesOf returns the signatures of a package by the keys that are trusted now.
 func SignaturesOf(s *State, digest string) (texts []string) {
 	for sig := range entriesOfAppOrHost(s.keyring.signatures, digest) {
-		if s.keyring.policy.Name(sig.Key) != "" {
+		if s.keyring.policy.TrustedKeyName(sig.Key) != "" {
 			texts = append(texts, sig.Text)
 		}
 	}
@@ -102,7 +102,7 @@ func SignaturesOf(s *State, digest string) (texts []string) {
 
 // keyring holds the signing policy and the signatures, and decides which packages are admitted.
 type keyring struct {
-	policy     Signing
+	policy     SigningPolicy
 	signatures radix.Tree[*Signature] // by signatureKey
 }
 
@@ -162,9 +162,9 @@ func (s *State) needsPolicyCheck(spec intent.App) bool {
 	return !ok || !sameEncoding(e.Spec, spec) || e.TriesAgain()
 }
 
-// withSignerOfVersion returns the map a.Signed, plus an entry for the trusted key that has signed the given version. It returns
+// updatedSignersByVersion returns the map a.Signed, plus an entry for the trusted key that has signed the given version. It returns
 // the map unchanged if signatures are optional or there is no such key.
-func (kr *keyring) withSignerOfVersion(a App, version string) map[string]string {
+func (kr *keyring) updatedSignersByVersion(a App, version string) map[string]string {
 	key := ""
 	if kr.policy.Required {
 		key = kr.trustedKeyThatSignedAll(packagesNeedingSignature(a.Versions[version])...)
@@ -198,12 +198,12 @@ func (kr *keyring) signaturesFor(packages []Package) []Signature {
 	return list
 }
 
-// Admission tells a host which signature to verify before it runs a package. The result is nil if the app was deployed while
+// SignatureToVerify tells a host which signature to verify before it runs a package. The result is nil if the app was deployed while
 // signatures were optional. An error means that the package must not run. Either its signature is missing, or signatures are
 // required and no app on this host uses the package.
-func (s HostAssignments) Admission(digest string) (*Signature, error) {
+func (h HostAssignments) SignatureToVerify(digest string) (*Signature, error) {
 	named := false
-	for _, p := range s.Packages {
+	for _, p := range h.Packages {
 		if packageDigest(p.Run()) != digest {
 			continue
 		}
@@ -211,15 +211,15 @@ func (s HostAssignments) Admission(digest string) (*Signature, error) {
 		if p.Key == "" {
 			continue
 		}
-		for _, sig := range s.Signatures {
+		for _, sig := range h.Signatures {
 			if sig.Digest == digest && sig.Key == p.Key {
 				return &sig, nil
 			}
 		}
-		return nil, fmt.Errorf("package %s was admitted by a signature that host %s has not received", shortDigest(digest), s.Host)
+		return nil, fmt.Errorf("package %s was admitted by a signature that host %s has not received", shortDigest(digest), h.Host)
 	}
-	if !named && s.SignaturesRequired {
-		return nil, fmt.Errorf("package %s: signatures are required, and no app on host %s names it", shortDigest(digest), s.Host)
+	if !named && h.SignaturesRequired {
+		return nil, fmt.Errorf("package %s: signatures are required, and no app on host %s names it", shortDigest(digest), h.Host)
 	}
 	return nil, nil
 }

@@ -87,7 +87,7 @@ func TestAdmittedPackageSurvivesPolicyChange(t *testing.T) {
 	w.Enrol("h1")
 	old := NewApp("old", 1, packaged(digestOf("1")))
 	w.Put(old)
-	w.Must(Command{Place: &Place{Put: []Placement{{App: "old", N: 0, Host: "h1", Version: w.App("old").Version}}}})
+	w.Must(Command{Place: &UpdatePlacements{Put: []Placement{{App: "old", N: 0, Host: "h1", Version: w.App("old").Version}}}})
 	w.trust("release", "key r")
 	w.trust("second", "key s")
 	w.require(true)
@@ -245,21 +245,21 @@ func TestSigningOutlivesSnapshots(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if p := s.Signing(); !p.Required || p.Name("key r") != "release" || s.AdmittingKey(digestOf("1")) != "key r" {
+	if p := s.SigningPolicy(); !p.Required || p.TrustedKeyName("key r") != "release" || s.AdmittingKey(digestOf("1")) != "key r" {
 		t.Errorf("%+v", p)
 	}
 	w.State = s
 	w.trust("second", "key s")
 	w.Must(Command{SetSigning: &SetSigning{Distrust: "release"}})
 	w.Must(Command{DeleteApp: &DeleteApp{Name: "web"}})
-	back := before.Restoration()
+	back := before.ToRestoreCommand()
 	w.Must(Command{Restore: &back})
-	if a := w.App("web"); a.Signed[a.Version] != "key r" || !w.State.Signing().Required || w.State.Signing().Name("key r") != "" {
-		t.Errorf("%+v, %+v", a, w.State.Signing())
+	if a := w.App("web"); a.Signed[a.Version] != "key r" || !w.State.SigningPolicy().Required || w.State.SigningPolicy().TrustedKeyName("key r") != "" {
+		t.Errorf("%+v, %+v", a, w.State.SigningPolicy())
 	}
 	for _, bad := range []func(*Image){
 		func(im *Image) { im.Signatures = append(im.Signatures, im.Signatures...) },
-		func(im *Image) { im.Signing = Signing{Required: true} },
+		func(im *Image) { im.Signing = SigningPolicy{Required: true} },
 		func(im *Image) { im.Apps[0].Signed = map[string]string{"none": "key r"} },
 	} {
 		im := before.Image()
@@ -303,7 +303,7 @@ func TestAdmission(t *testing.T) {
 			digestOf("4"): {bad: true},     // its signature is missing
 			digestOf("5"): {bad: required}, // no app names it
 		} {
-			sig, err := sl.Admission(digest)
+			sig, err := sl.SignatureToVerify(digest)
 			if (err != nil) != want.bad || (sig != nil) != (want.text != "") || sig != nil && sig.Text != want.text {
 				t.Errorf("required %v, %s: %+v, %v", required, digest, sig, err)
 			}

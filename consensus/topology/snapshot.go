@@ -24,43 +24,43 @@ const (
 // snapshotCodec encodes and decodes snapshots. It is never modified.
 var snapshotCodec = newCodec(1 << 27)
 
-// image is the serialized form of a State. Strings in level_features.go contain this type's name, so update them if you
+// stateSnapshot is the serialized form of a State. Strings in level_features.go contain this type's name, so update them if you
 // rename it.
-type image struct {
-	Revision   uint64                `json:"revision"`
-	Era        uint64                `json:"era"`
-	Level      uint                  `json:"level,omitempty"`
-	MeshID     string                `json:"mesh_id"`
-	MeshName   string                `json:"mesh_name"`
-	Trust      Trust                 `json:"trust"`
-	Apps       []App                 `json:"apps"`
-	Hosts      []hostImage           `json:"hosts"`
-	Placements []Placement           `json:"placements"`
-	Tokens     []PutToken            `json:"tokens"`
-	Leases     []Lease               `json:"leases,omitempty"`
-	Requests   map[string]remembered `json:"requests"`
-	Revoked    []Revocation          `json:"revoked,omitempty"`
-	Reflexes   []Reflex              `json:"reflexes,omitempty"`
-	Senses     []Sense               `json:"senses,omitempty"`
-	Signing    Signing               `json:"signing,omitzero"`
-	Signatures []Signature           `json:"signatures,omitempty"`
-	Rebalance  Rebalance             `json:"rebalance,omitzero"`
-	Moved      []uint64              `json:"moved,omitempty"`
-	Untold     []Fact                `json:"untold,omitempty"`
-	Missed     droppedFacts          `json:"missed,omitzero"`
-	Thawed     Thaw                  `json:"thawed,omitzero"`
-	Loans      []Loan                `json:"loans,omitempty"`
-	Orphans    []Orphan              `json:"remnants,omitempty"`
-	Transfers  []AppTransfer         `json:"transfers,omitempty"`
+type stateSnapshot struct {
+	Revision   uint64                       `json:"revision"`
+	Era        uint64                       `json:"era"`
+	Level      uint                         `json:"level,omitempty"`
+	MeshID     string                       `json:"mesh_id"`
+	MeshName   string                       `json:"mesh_name"`
+	Trust      Trust                        `json:"trust"`
+	Apps       []App                        `json:"apps"`
+	Hosts      []hostSnapshot               `json:"hosts"`
+	Placements []Placement                  `json:"placements"`
+	Tokens     []PutToken                   `json:"tokens"`
+	Leases     []Lease                      `json:"leases,omitempty"`
+	Requests   map[string]idempotencyRecord `json:"requests"`
+	Revoked    []Revocation                 `json:"revoked,omitempty"`
+	Reflexes   []Reflex                     `json:"reflexes,omitempty"`
+	Senses     []Sense                      `json:"senses,omitempty"`
+	Signing    SigningPolicy                `json:"signing,omitzero"`
+	Signatures []Signature                  `json:"signatures,omitempty"`
+	Rebalance  Rebalance                    `json:"rebalance,omitzero"`
+	Moved      []uint64                     `json:"moved,omitempty"`
+	Untold     []OutboxEvent                `json:"untold,omitempty"`
+	Missed     droppedEvents                `json:"missed,omitzero"`
+	Thawed     Thaw                         `json:"thawed,omitzero"`
+	Loans      []ActionBudgetGrant          `json:"loans,omitempty"`
+	Orphans    []Orphan                     `json:"remnants,omitempty"`
+	Transfers  []AppTransfer                `json:"transfers,omitempty"`
 
-	ReflexStage ReflexStage `json:"reflex_stage,omitzero"`
-	Stages      []Stage     `json:"stages,omitempty"`
+	ReflexStage RuleRolloutPolicy `json:"reflex_stage,omitzero"`
+	Stages      []Stage           `json:"stages,omitempty"`
 
 	ServiceRange string    `json:"service_range,omitempty"`
 	Services     []Service `json:"services,omitempty"`
 
-	Secrets []Secret `json:"secrets,omitempty"`
-	Images  Images   `json:"images,omitzero"`
+	Secrets []Secret              `json:"secrets,omitempty"`
+	Images  ImagePolicyAndCatalog `json:"images,omitzero"`
 
 	Programs []Program `json:"programs,omitempty"`
 
@@ -82,7 +82,7 @@ type image struct {
 	OneOffs []OneOff `json:"one_offs,omitempty"`
 }
 
-type hostImage struct {
+type hostSnapshot struct {
 	Host  Host   `json:"host"`
 	Slice uint64 `json:"slice"`
 }
@@ -124,28 +124,28 @@ func (f fileFormat) write(w io.Writer, content any) error {
 	return err
 }
 
-func (s *State) toSerializedForm() image {
-	im := image{
+func (s *State) toSerializedForm() stateSnapshot {
+	saved := stateSnapshot{
 		Revision: s.revision, Era: s.era, Level: s.level, MeshID: s.meshID, MeshName: s.meshName, Trust: s.trust,
 		Apps: s.Apps(), Placements: s.Placements(), Tokens: s.Tokens(), Leases: s.Leases(), Revoked: slices.Collect(radix.Values(s.revoked)),
 		Reflexes: s.Reflexes(), Senses: s.Senses(),
 		Signing: s.keyring.policy, Signatures: s.keyring.all(),
-		Rebalance: s.rebalance, Moved: s.rebalanceMoves, Untold: s.outbox.all(), Missed: s.outbox.missed, Thawed: s.lastThaw, Loans: s.loans, Orphans: s.Orphans(), Transfers: s.Transfers(),
-		ReflexStage: s.reflexStage, Stages: s.Stages(), ServiceRange: s.serviceRange, Services: listValues(s.services),
+		Rebalance: s.rebalance, Moved: s.rebalanceMoves, Untold: s.outbox.all(), Missed: s.outbox.dropped, Thawed: s.lastThaw, Loans: s.budgetGrants, Orphans: s.Orphans(), Transfers: s.Transfers(),
+		ReflexStage: s.ruleRolloutPolicy, Stages: s.RuleRollouts(), ServiceRange: s.serviceRange, Services: listValues(s.services),
 		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(), Maintenance: s.maintenance,
-		Network: s.network, LastBlock: s.lastBlock, OneOffs: s.oneOffs, Ingress: s.ingress, Certificates: s.certificates.snapshotForm(),
-		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), SettingsTurn: s.settingsTurn, Boundaries: s.boundaries, SelfCordonOff: s.selfCordonOff,
+		Network: s.network, LastBlock: s.lastAssignedSubnet, OneOffs: s.oneOffs, Ingress: s.ingress, Certificates: s.certificates.snapshotForm(),
+		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), SettingsTurn: s.hostBeingConfigured, Boundaries: s.boundaries, SelfCordonOff: s.selfCordonOff,
 		FormerMeshes: s.formerMeshes,
-		Requests:     make(map[string]remembered, s.requests.Len()),
+		Requests:     make(map[string]idempotencyRecord, s.requests.Len()),
 	}
 
 	for e := range radix.Values(s.hosts) {
-		im.Hosts = append(im.Hosts, hostImage{e.Host, e.assignmentsIndex})
+		saved.Hosts = append(saved.Hosts, hostSnapshot{e.Host, e.assignmentsIndex})
 	}
 	for id := range radix.Values(s.requestIDsByIndex) {
-		im.Requests[id], _ = s.requests.Get([]byte(id))
+		saved.Requests[id], _ = s.requests.Get([]byte(id))
 	}
-	return im
+	return saved
 }
 
 // Read reads the output of Write. It rejects a snapshot that is truncated, altered,
@@ -155,11 +155,11 @@ func Read(r io.Reader) (*State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
-	var im image
-	if err := snapshotCodec.dec.Unmarshal(body, &im); err != nil {
+	var saved stateSnapshot
+	if err := snapshotCodec.dec.Unmarshal(body, &saved); err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
-	s, err := im.buildState()
+	s, err := saved.buildState()
 	if err != nil {
 		return nil, fmt.Errorf("read snapshot: %w", err)
 	}
@@ -212,85 +212,85 @@ func (f fileFormat) read(r io.Reader) ([]byte, error) {
 	return body.Bytes(), nil
 }
 
-func (im image) buildState() (*State, error) {
+func (ss stateSnapshot) buildState() (*State, error) {
 	s := New()
-	s.revision, s.era, s.level = im.Revision, im.Era, im.Level
-	s.meshID, s.meshName, s.trust = im.MeshID, im.MeshName, im.Trust
-	s.rebalance, s.rebalanceMoves, s.lastThaw, s.loans = im.Rebalance, im.Moved, im.Thawed, im.Loans
+	s.revision, s.era, s.level = ss.Revision, ss.Era, ss.Level
+	s.meshID, s.meshName, s.trust = ss.MeshID, ss.MeshName, ss.Trust
+	s.rebalance, s.rebalanceMoves, s.lastThaw, s.budgetGrants = ss.Rebalance, ss.Moved, ss.Thawed, ss.Loans
 
-	for _, h := range im.Hosts {
+	for _, h := range ss.Hosts {
 		s.hosts = insert(s.hosts, h.Host.Name, &hostEntry{Host: h.Host, assignmentsIndex: h.Slice})
 	}
-	for _, a := range im.Apps {
+	for _, a := range ss.Apps {
 		s.apps = insert(s.apps, a.Spec.Name, newAppEntry(a, nil))
-		s.mirrors.replace(nil, a.mirrorOrders())
+		s.mirrors.replaceEntries(nil, a.mirrorAssignments())
 	}
-	s.groups, s.routes, s.ingress = s.findGroups(), s.findRoutes(), im.Ingress
+	s.groups, s.routes, s.ingress = s.findColocationGroups(), s.findRoutes(), ss.Ingress
 
-	for _, t := range im.Tokens {
+	for _, t := range ss.Tokens {
 		s.tokens = insert(s.tokens, t.ID, t)
 	}
-	for _, l := range im.Leases {
+	for _, l := range ss.Leases {
 		s.leases = insert(s.leases, l.App, &l)
 	}
-	for _, r := range im.Revoked {
+	for _, r := range ss.Revoked {
 		s.revoked = insert(s.revoked, r.ID, r)
 	}
-	for _, r := range im.Reflexes {
+	for _, r := range ss.Reflexes {
 		s.reflexes = insert(s.reflexes, r.Spec.Name, &r)
 	}
-	for _, x := range im.Senses {
+	for _, x := range ss.Senses {
 		s.senses = insert(s.senses, x.Spec.Name, &x)
 	}
 
-	s.reflexStage, s.images, s.maintenance, s.oneOffs = im.ReflexStage, im.Images, im.Maintenance, im.OneOffs
-	for _, st := range im.Stages {
-		s.stages = insert(s.stages, st.Rule, &st)
+	s.ruleRolloutPolicy, s.images, s.maintenance, s.oneOffs = ss.ReflexStage, ss.Images, ss.Maintenance, ss.OneOffs
+	for _, st := range ss.Stages {
+		s.ruleRollouts = insert(s.ruleRollouts, st.Rule, &st)
 	}
-	s.serviceRange, s.network, s.lastBlock = im.ServiceRange, im.Network, im.LastBlock
-	for _, x := range im.Services {
+	s.serviceRange, s.network, s.lastAssignedSubnet = ss.ServiceRange, ss.Network, ss.LastBlock
+	for _, x := range ss.Services {
 		s.services = insert(s.services, x.App, &x)
 	}
 
-	for _, x := range im.Secrets {
+	for _, x := range ss.Secrets {
 		s.secrets.tree = insert(s.secrets.tree, x.Name, &x)
 	}
-	for _, p := range im.Programs {
+	for _, p := range ss.Programs {
 		if r := p.check(); r != nil {
 			return nil, r
 		}
 		s.programs = insert(s.programs, p.Set, &p)
 	}
-	for _, t := range im.BackupTargets {
+	for _, t := range ss.BackupTargets {
 		s.targets = insert(s.targets, t.Spec.Name, &t)
 	}
 
-	s.certificates, s.notifies = loadCertificates(im.Certificates), im.Notifies
-	s.settingsTurn, s.boundaries, s.selfCordonOff = im.SettingsTurn, im.Boundaries, im.SelfCordonOff
-	s.formerMeshes = im.FormerMeshes
-	for _, b := range im.HostBlocks {
+	s.certificates, s.notifies = loadCertificates(ss.Certificates), ss.Notifies
+	s.hostBeingConfigured, s.boundaries, s.selfCordonOff = ss.SettingsTurn, ss.Boundaries, ss.SelfCordonOff
+	s.formerMeshes = ss.FormerMeshes
+	for _, b := range ss.HostBlocks {
 		s.hostBlocks = insert(s.hostBlocks, b.Spec.Name, &b)
 	}
-	s.keyring.policy = im.Signing
-	for _, sig := range im.Signatures {
+	s.keyring.policy = ss.Signing
+	for _, sig := range ss.Signatures {
 		s.keyring.signatures = s.keyring.signatures.Insert(signatureKey(sig.Digest, sig.Key), &sig)
 	}
 
-	for id, r := range im.Requests {
+	for id, r := range ss.Requests {
 		s.requests = insert(s.requests, id, r)
 		s.requestIDsByIndex = s.requestIDsByIndex.Insert(indexKey(r.Index), id)
 	}
 
-	for _, p := range im.Placements {
+	for _, p := range ss.Placements {
 		s.copies = s.copies.Insert(copyKey(p.Key()), &p)
 		s.copiesByHost = s.copiesByHost.Insert(hostKey(p.Host, p.Key()), &p)
 	}
-	for _, m := range im.Orphans {
+	for _, m := range ss.Orphans {
 		s.orphans.add(m)
 	}
-	for _, x := range im.Transfers {
+	for _, x := range ss.Transfers {
 		s.transfers = s.transfers.Insert(copyKey(x.Key()), &x)
 	}
 
-	return s, errors.Join(s.outbox.load(im.Untold, im.Missed, s.revision), im.check(s), s.notifies.check())
+	return s, errors.Join(s.outbox.load(ss.Untold, ss.Missed, s.revision), ss.checkInvariants(s), s.notifies.check())
 }

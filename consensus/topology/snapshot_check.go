@@ -10,30 +10,30 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// check verifies the invariants of a state that has just been built from this snapshot.
-func (im image) check(s *State) error {
-	if s.hosts.Len() != len(im.Hosts) || s.apps.Len() != len(im.Apps) || s.copies.Len() != len(im.Placements) ||
-		s.tokens.Len() != len(im.Tokens) || s.revoked.Len() != len(im.Revoked) || s.reflexes.Len() != len(im.Reflexes) || s.senses.Len() != len(im.Senses) || s.stages.Len() != len(im.Stages) || s.keyring.signatures.Len() != len(im.Signatures) || s.requestIDsByIndex.Len() != len(im.Requests) {
+// checkInvariants verifies the invariants of a state that has just been built from this snapshot.
+func (ss stateSnapshot) checkInvariants(s *State) error {
+	if s.hosts.Len() != len(ss.Hosts) || s.apps.Len() != len(ss.Apps) || s.copies.Len() != len(ss.Placements) ||
+		s.tokens.Len() != len(ss.Tokens) || s.revoked.Len() != len(ss.Revoked) || s.reflexes.Len() != len(ss.Reflexes) || s.senses.Len() != len(ss.Senses) || s.ruleRollouts.Len() != len(ss.Stages) || s.keyring.signatures.Len() != len(ss.Signatures) || s.requestIDsByIndex.Len() != len(ss.Requests) {
 		return errors.New("two entries have the same name")
 	}
 
-	for _, h := range im.Hosts {
+	for _, h := range ss.Hosts {
 		if err := intent.CheckName(h.Host.Name); err != nil {
 			return fmt.Errorf("host: %w", err)
 		}
 	}
-	for _, r := range im.Reflexes {
+	for _, r := range ss.Reflexes {
 		if err := intent.CheckName(r.Spec.Name); err != nil {
 			return fmt.Errorf("reflex: %w", err)
 		}
 	}
-	for _, x := range im.Senses {
+	for _, x := range ss.Senses {
 		if err := intent.CheckName(x.Spec.Name); err != nil {
 			return fmt.Errorf("sense: %w", err)
 		}
 	}
 
-	for _, a := range im.Apps {
+	for _, a := range ss.Apps {
 		if err := intent.CheckName(a.Spec.Name); err != nil {
 			return fmt.Errorf("app: %w", err)
 		}
@@ -48,12 +48,12 @@ func (im image) check(s *State) error {
 		if !slices.IsSorted(a.StoppedCopies) {
 			return fmt.Errorf("app %s: its stopped copies are not in order", a.Spec.Name)
 		}
-		if err := a.checkHomes(); err != nil {
+		if err := a.checkDataLocations(); err != nil {
 			return fmt.Errorf("app %s: %w", a.Spec.Name, err)
 		}
 	}
 
-	for _, p := range im.Placements {
+	for _, p := range ss.Placements {
 		if err := checkStoredPlacement(s, p); err != nil {
 			return fmt.Errorf("copy %s: %w", p.Key(), err)
 		}
@@ -65,13 +65,13 @@ func (im image) check(s *State) error {
 	if why := s.rebalance.whyInvalid(); why != "" || len(s.rebalanceMoves) > MaxRebalanceMoves || !slices.IsSorted(s.rebalanceMoves) {
 		return fmt.Errorf("setting rebalance: %s", cmp.Or(why, "the spent budget is out of bounds"))
 	}
-	for i, l := range s.loans {
-		if l.ID == 0 || l.Tokens < 1 || l.Tokens > MaxHosts || l.Used < 0 || l.Used > l.Tokens || i > 0 && l.ID <= s.loans[i-1].ID {
+	for i, l := range s.budgetGrants {
+		if l.ID == 0 || l.Tokens < 1 || l.Tokens > MaxHosts || l.Used < 0 || l.Used > l.Tokens || i > 0 && l.ID <= s.budgetGrants[i-1].ID {
 			return fmt.Errorf("loan %d is invalid", l.ID)
 		}
 	}
 
-	return errors.Join(im.checkLeases(s), im.checkOrphans(s), im.checkTransfers(s), checkStages(s), im.checkServices(s), im.checkNetwork(s), im.checkSecrets(s), im.checkTargets(s), im.checkCertificates(s), im.Images.check(), im.Maintenance.check())
+	return errors.Join(ss.checkLeases(s), ss.checkOrphans(s), ss.checkTransfers(s), checkRuleRollouts(s), ss.checkServices(s), ss.checkNetwork(s), ss.checkSecrets(s), ss.checkBackupTargets(s), ss.checkCertificates(s), ss.Images.validateNamedImages(), ss.Maintenance.check())
 }
 
 func checkStoredPlacement(s *State, p Placement) error {
@@ -95,11 +95,11 @@ func checkStoredPlacement(s *State, p Placement) error {
 }
 
 // checkLeases verifies the invariants of leases.
-func (im image) checkLeases(s *State) error {
-	if s.leases.Len() != len(im.Leases) {
+func (ss stateSnapshot) checkLeases(s *State) error {
+	if s.leases.Len() != len(ss.Leases) {
 		return errors.New("an app has two leases")
 	}
-	for _, l := range im.Leases {
+	for _, l := range ss.Leases {
 		if l.Token == 0 || l.Renewed < l.Token || l.Host == "" {
 			return fmt.Errorf("lease of %s: token %d, renewed at %d on %q is invalid", l.App, l.Token, l.Renewed, l.Host)
 		}
@@ -111,11 +111,11 @@ func (im image) checkLeases(s *State) error {
 }
 
 // checkOrphans validates the snapshot's records of copies that were unassigned from a host but may still be running there.
-func (im image) checkOrphans(s *State) error {
-	if s.orphans.tree.Len() != len(im.Orphans) || len(im.Orphans) > MaxOrphans {
+func (ss stateSnapshot) checkOrphans(s *State) error {
+	if s.orphans.tree.Len() != len(ss.Orphans) || len(ss.Orphans) > MaxOrphans {
 		return errors.New("orphans are duplicated or too many")
 	}
-	for _, m := range im.Orphans {
+	for _, m := range ss.Orphans {
 		if _, ok := s.hosts.Get([]byte(m.Host)); !ok {
 			return fmt.Errorf("orphan of copy %s: its host %q is missing", m.Key(), m.Host)
 		}
@@ -130,13 +130,13 @@ func (im image) checkOrphans(s *State) error {
 }
 
 // checkTransfers verifies the invariants of transfers.
-func (im image) checkTransfers(s *State) error {
-	if s.transfers.Len() != len(im.Transfers) {
+func (ss stateSnapshot) checkTransfers(s *State) error {
+	if s.transfers.Len() != len(ss.Transfers) {
 		return errors.New("a copy has two transfers")
 	}
-	for _, x := range im.Transfers {
+	for _, x := range ss.Transfers {
 		p, ok := s.copies.Get(copyKey(x.Key()))
-		if ok = ok && p.Host == x.From || s.isMoveValid(x); x.Recovers() {
+		if ok = ok && p.Host == x.From || s.isMoveValid(x); x.RestoresSavedData() {
 			ok = s.isRecoveryValid(x)
 		}
 		if _, known := s.hosts.Get([]byte(x.To)); !ok || !known || x.ID == 0 || x.ID > s.revision {
@@ -146,9 +146,9 @@ func (im image) checkTransfers(s *State) error {
 	return nil
 }
 
-// checkStages validates the progress records of the reflex rules that are being rolled out in stages.
-func checkStages(s *State) error {
-	for _, st := range s.Stages() {
+// checkRuleRollouts validates the progress records of the reflex rules that are being rolled out in stages.
+func checkRuleRollouts(s *State) error {
+	for _, st := range s.RuleRollouts() {
 		if _, ok := s.reflexByKey(st.Rule); !ok || st.Begun == 0 || st.Step < st.Begun || !slices.IsSorted(st.Hosts) {
 			return fmt.Errorf("stage of reflex %s is invalid", st.Rule)
 		}
@@ -158,13 +158,13 @@ func checkStages(s *State) error {
 
 // checkServices validates the snapshot's service IPs. They must fit into service_range, and be numbered 1, 2, 3 and so on
 // without gaps or duplicates.
-func (im image) checkServices(s *State) error {
-	prefix, err := ParseServiceRange(cmp.Or(im.ServiceRange, DefaultServiceRange))
-	if err != nil || prefix != s.Services().Range() || s.services.Len() != len(im.Services) || len(im.Services) > serviceAddressCount(prefix) {
+func (ss stateSnapshot) checkServices(s *State) error {
+	prefix, err := ParseServiceRange(cmp.Or(ss.ServiceRange, DefaultServiceRange))
+	if err != nil || prefix != s.Services().Range() || s.services.Len() != len(ss.Services) || len(ss.Services) > serviceAddressCount(prefix) {
 		return errors.New("the service range is invalid, or its services are duplicated or too many")
 	}
-	taken := make([]bool, len(im.Services)+1)
-	for _, x := range im.Services {
+	taken := make([]bool, len(ss.Services)+1)
+	for _, x := range ss.Services {
 		if x.Slot < 1 || x.Slot >= len(taken) || taken[x.Slot] {
 			return fmt.Errorf("service of app %s: its slot %d is invalid", x.App, x.Slot)
 		}

@@ -26,21 +26,21 @@ func emptiedLists() map[string][]Command {
 	return map[string][]Command{
 		"topology.Host.Labels":       noLabels,
 		"topology.HostLabels.Labels": noLabels,
-		"topology.image.Images": {
+		"topology.stateSnapshot.Images": {
 			{NameImage: &NamedImage{Name: "web", Digest: digest, Layers: map[string][]string{"amd64": {digest}}}},
 			{NameImage: &NamedImage{Name: "web"}},
 		},
 		"topology.NamedImage.Owner": {
 			{NameImage: &NamedImage{Name: "web", Digest: digest, Layers: map[string][]string{"amd64": {digest}}, Owner: Rights{Apps: []string{}}}},
 		},
-		"topology.image.Signing": {
+		"topology.stateSnapshot.Signing": {
 			{SetSigning: &SetSigning{Trust: &SigningKey{Name: "a", Key: "key"}}},
 			{SetSigning: &SetSigning{Distrust: "a"}},
 		},
 		"topology.Trust.Rotation": {
-			{RotateGossip: &RotateGossip{Key: make([]byte, GossipKeyBytes)}},
-			{RotateGossip: &RotateGossip{After: 1}},
-			{RotateGossip: &RotateGossip{After: 2}},
+			{RotateGossip: &RotateGossipKey{Key: make([]byte, GossipKeyBytes)}},
+			{RotateGossip: &RotateGossipKey{After: 1}},
+			{RotateGossip: &RotateGossipKey{After: 2}},
 		},
 		"topology.TokenTerms.Rights": {
 			{PutToken: &PutToken{ID: "t", Role: "host", Hash: []byte{1}, Terms: &TokenTerms{Uses: 1, Rights: Rights{Apps: []string{}}}}},
@@ -48,7 +48,7 @@ func emptiedLists() map[string][]Command {
 		"topology.ProgramSpec.Rights": {
 			{PutProgram: &PutProgram{Spec: ProgramSpec{Set: "infra", Binaries: map[string]string{"amd64": digest}, Limits: intent.LiveLimits{}.WithDefaults(), Rights: Rights{Apps: []string{}}}}},
 		},
-		"topology.image.Maintenance": {
+		"topology.stateSnapshot.Maintenance": {
 			{EnrolHost: &EnrolHost{Name: "last", ID: "id-last"}},
 			{BeginMaintenance: &BeginMaintenance{Step: StepReboot, Hosts: []string{"last"}, Timeout: intent.Minute, Packages: []AgentPackage{}}},
 		},

@@ -26,10 +26,10 @@ type State struct {
 	rebalanceMoves []uint64 // log indexes of recent rebalancing moves, for their rate limit
 	lastThaw       Thaw
 
-	reflexStage ReflexStage
-	stages      radix.Tree[*Stage] // by RuleKey
+	ruleRolloutPolicy RuleRolloutPolicy
+	ruleRollouts      radix.Tree[*Stage] // by RuleKey
 
-	loans budgetLedger
+	budgetGrants actionBudgetLedger
 
 	maintenance Maintenance
 	oneOffs     []OneOff // by ID
@@ -37,8 +37,8 @@ type State struct {
 	serviceRange string               // empty: DefaultServiceRange
 	services     radix.Tree[*Service] // by app
 
-	network   NetworkSettings
-	lastBlock int // number of the address block last assigned to a host; 0 if no app has needed one
+	network            NetworkSettings
+	lastAssignedSubnet int // number of the address block last assigned to a host; 0 if no app has needed one
 
 	apps         radix.Tree[*AppEntry]
 	hosts        radix.Tree[*hostEntry]
@@ -47,7 +47,7 @@ type State struct {
 	orphans      orphanedCopySet
 	transfers    radix.Tree[*AppTransfer] // by copyKey
 	mirrors      mirrorIndex
-	groups       map[string]*Group // the group of each grouped app; the map is replaced, never modified
+	groups       map[string]*ColocationGroup // the group of each grouped app; the map is replaced, never modified
 	tokens       radix.Tree[PutToken]
 	leases       radix.Tree[*Lease]     // by app
 	revoked      radix.Tree[Revocation] // by host id
@@ -65,18 +65,18 @@ type State struct {
 	certificates certificateSet
 	notifies     notifyDeclarations
 
-	hostBlocks   radix.Tree[*HostBlock]
-	settingsTurn string
-	boundaries   Boundaries
+	hostBlocks          radix.Tree[*HostBlock]
+	hostBeingConfigured string
+	boundaries          Boundaries
 
 	selfCordonOff bool
 	formerMeshes  []FormerMesh
 
 	keyring keyring
 	secrets Secrets
-	images  Images
+	images  ImagePolicyAndCatalog
 
-	requests          radix.Tree[remembered]
+	requests          radix.Tree[idempotencyRecord]
 	requestIDsByIndex radix.Tree[string] // request ids by the index they were accepted at
 }
 
@@ -93,8 +93,8 @@ type hostEntry struct {
 	assignmentsIndex uint64
 }
 
-// remembered is the stored result of an accepted request, by which a repeat of the request is answered.
-type remembered struct {
+// idempotencyRecord is the stored result of an accepted request, by which a repeat of the request is answered.
+type idempotencyRecord struct {
 	Kind     string `json:"kind"`
 	Index    uint64 `json:"index"`
 	Revision uint64 `json:"revision"`
@@ -116,8 +116,8 @@ func (s *State) MeshID() string { return s.meshID }
 // MeshName returns the mesh's name; empty before the mesh is founded.
 func (s *State) MeshName() string { return s.meshName }
 
-// Founding reports whether the creation of the mesh is incomplete. The enrolment of the first host is its last step.
-func (s *State) Founding() bool { return s.hosts.Len()+s.revoked.Len() == 0 }
+// IsBootstrapping reports whether the creation of the mesh is incomplete. The enrolment of the first host is its last step.
+func (s *State) IsBootstrapping() bool { return s.hosts.Len()+s.revoked.Len() == 0 }
 
 // Accepted reports whether a command with this request id is remembered.
 func (s *State) Accepted(requestID string) bool {

@@ -122,9 +122,9 @@ func (st AppStatus) AllDone() bool {
 	return len(st.Copies) > 0 && !slices.ContainsFunc(st.Copies, func(c CopyStatus) bool { return !c.Done })
 }
 
-// Needed returns a message about the first copy that cannot be stopped without violating update.min_ready. It returns "" if
+// WhyBlockedByMinReady returns a message about the first copy that cannot be stopped without violating update.min_ready. It returns "" if
 // there is no such copy.
-func (st AppStatus) Needed() string {
+func (st AppStatus) WhyBlockedByMinReady() string {
 	for _, c := range st.Copies {
 		if c.Needed != "" {
 			return c.ID + " " + c.Needed
@@ -174,8 +174,8 @@ const (
 	HoldRolledBack HoldKind = "rolled_back" // the rollout of the controller's change failed, and was rolled back or halted
 )
 
-// Trouble reports whether the controller is blocked for a reason that needs a person's attention.
-func (h Hold) Trouble() bool {
+// NeedsAttention reports whether the controller is blocked for a reason that needs a person's attention.
+func (h Hold) NeedsAttention() bool {
 	return h.Kind == HoldFailed || h.Kind == HoldMissing || h.Kind == HoldFlips || h.Kind == HoldLimit || h.Kind == HoldApproval || h.Kind == HoldRolledBack
 }
 
@@ -206,9 +206,9 @@ type ServiceStatus struct {
 	UnselectedSince time.Time `json:"unselected_since,omitzero"`
 }
 
-// UnselectedPorts returns the ports that nobody serves because no copy passes their role check, as when a database has no
+// PortsWithoutServingCopy returns the ports that nobody serves because no copy passes their role check, as when a database has no
 // primary. It returns nil if no copy is ready at all.
-func (st AppStatus) UnselectedPorts() []string {
+func (st AppStatus) PortsWithoutServingCopy() []string {
 	if st.Service == nil || st.Ready == 0 || st.Want == 0 || st.State == AppStopped {
 		return nil
 	}
@@ -291,12 +291,12 @@ func (s *ServiceStatus) PublishedAt(c CopyStatus, port string) netip.AddrPort {
 	if s == nil || c.Network != intent.NetworkOwn {
 		return netip.AddrPort{}
 	}
-	at := s.Published[port]
-	if at.Addr().IsUnspecified() {
+	published := s.Published[port]
+	if published.Addr().IsUnspecified() {
 		host, _ := netip.ParseAddr(c.HostAddr)
-		return netip.AddrPortFrom(host, at.Port())
+		return netip.AddrPortFrom(host, published.Port())
 	}
-	return at
+	return published
 }
 
 // CopyRole is the purpose of an extra copy that an app has during an update.
@@ -308,9 +308,9 @@ const (
 	RoleStandby CopyRole = "standby" // in the idle set of a blue-green update
 )
 
-// CopyReason formats a copy's name, host and problem as one line, for rollouts and statuses alike. The format of the
+// FormatCopyProblem formats a copy's name, host and problem as one line, for rollouts and statuses alike. The format of the
 // line's beginning must not change: Rollout.Reason stores it, and is the state's only record of which copy failed.
-func CopyReason(id, host, why string) string {
+func FormatCopyProblem(id, host, why string) string {
 	if host == "" {
 		return id + ": " + why
 	}
@@ -376,8 +376,8 @@ type RunStatus struct {
 	Index   uint64     `json:"index,omitempty"` // log index at which the run began, which is later than that of its request
 }
 
-// AheadReason formats the warning shown after one app was rolled back, while other apps that were deployed with it stay on
+// DescribeAppsNotRolledBack formats the warning shown after one app was rolled back, while other apps that were deployed with it stay on
 // their new versions.
-func AheadReason(apps []string) string {
+func DescribeAppsNotRolledBack(apps []string) string {
 	return "these apps of the same apply keep their new versions: " + strings.Join(apps, ", ")
 }

@@ -51,60 +51,60 @@ type UseToken struct {
 	Key string `json:"key"` // id of the public key
 }
 
-// terms returns the terms of a token; all are zero if it has none.
-func (t PutToken) terms() TokenTerms {
-	if t.Terms == nil {
+// limitsAndUsage returns the terms of a token; all are zero if it has none.
+func (token PutToken) limitsAndUsage() TokenTerms {
+	if token.Terms == nil {
 		return TokenTerms{}
 	}
-	return *t.Terms
+	return *token.Terms
 }
 
 // Expired reports whether the token has expired at the time now.
-func (t PutToken) Expired(now time.Time) bool {
-	end := t.terms().Expires
+func (token PutToken) Expired(now time.Time) bool {
+	end := token.limitsAndUsage().Expires
 	return end != 0 && now.UnixMilli() >= end
 }
 
 // UsedUp reports whether the token has reached its maximum number of joins or logins.
-func (t PutToken) UsedUp() bool {
-	terms := t.terms()
+func (token PutToken) UsedUp() bool {
+	terms := token.limitsAndUsage()
 	return terms.Uses > 0 && len(terms.Keys) >= terms.Uses
 }
 
-// OfOperator reports whether the token is an operator's.
-func (t PutToken) OfOperator() bool { return t.terms().Operator != "" }
+// IsOperatorToken reports whether the token is an operator's.
+func (token PutToken) IsOperatorToken() bool { return token.limitsAndUsage().Operator != "" }
 
 // ForWorkers reports whether the hosts that the token admits are workers.
-func (t PutToken) ForWorkers() bool { return t.terms().Worker }
+func (token PutToken) ForWorkers() bool { return token.limitsAndUsage().Worker }
 
-// Refuses returns why the token does not admit a key, or "". host is the name of a joining
+// WhyNotValidFor returns why the token does not admit a key, or "". host is the name of a joining
 // host, and empty for an operator. Expiry needs a clock and is not checked.
-func (t PutToken) Refuses(host, key string) string {
-	switch terms := t.terms(); {
-	case t.OfOperator() && host != "":
-		return "token " + t.ID + " is for an operator and admits no host; use it with ganglion login"
-	case !t.OfOperator() && host == "":
-		return "token " + t.ID + " is for hosts; make one with ganglion token create --role operator"
+func (token PutToken) WhyNotValidFor(host, key string) string {
+	switch terms := token.limitsAndUsage(); {
+	case token.IsOperatorToken() && host != "":
+		return "token " + token.ID + " is for an operator and admits no host; use it with ganglion login"
+	case !token.IsOperatorToken() && host == "":
+		return "token " + token.ID + " is for hosts; make one with ganglion token create --role operator"
 	case terms.Host != "" && terms.Host != host:
-		return fmt.Sprintf("token %s is for host %s, not for %s; make another with ganglion token create", t.ID, terms.Host, host)
-	case t.UsedUp() && !slices.Contains(terms.Keys, key):
-		return fmt.Sprintf("token %s is used up (%d of %d uses); make another with ganglion token create", t.ID, len(terms.Keys), terms.Uses)
+		return fmt.Sprintf("token %s is for host %s, not for %s; make another with ganglion token create", token.ID, terms.Host, host)
+	case token.UsedUp() && !slices.Contains(terms.Keys, key):
+		return fmt.Sprintf("token %s is used up (%d of %d uses); make another with ganglion token create", token.ID, len(terms.Keys), terms.Uses)
 	}
 	return ""
 }
 
 // describe names a token and its terms in an event.
-func (t PutToken) describe() string {
-	terms, text := t.terms(), t.ID+" for hosts"
+func (token PutToken) describe() string {
+	terms, text := token.limitsAndUsage(), token.ID+" for hosts"
 	switch {
-	case t.OfOperator():
-		text = fmt.Sprintf("%s for operator %s (%s)", t.ID, terms.Operator, terms.Rights)
+	case token.IsOperatorToken():
+		text = fmt.Sprintf("%s for operator %s (%s)", token.ID, terms.Operator, terms.Rights)
 	case terms.Worker && terms.Host != "":
-		text = t.ID + " for worker " + terms.Host
+		text = token.ID + " for worker " + terms.Host
 	case terms.Worker:
-		text = t.ID + " for workers"
+		text = token.ID + " for workers"
 	case terms.Host != "":
-		text = t.ID + " for host " + terms.Host
+		text = token.ID + " for host " + terms.Host
 	}
 	if terms.Uses > 0 {
 		text += fmt.Sprintf(", %d of %d uses", len(terms.Keys), terms.Uses)
@@ -120,8 +120,8 @@ func (t PutToken) describe() string {
 func EndedTokens(s *State, now time.Time) (ids []string) {
 	full := s.tokens.Len() >= MaxTokens
 	for t := range radix.Values(s.tokens) {
-		old := now.Sub(time.UnixMilli(t.terms().LastUsed)) >= usedUpRetention
-		if t.Expired(now) || t.UsedUp() && !t.OfOperator() && (old || full) {
+		old := now.Sub(time.UnixMilli(t.limitsAndUsage().LastUsed)) >= usedUpRetention
+		if t.Expired(now) || t.UsedUp() && !t.IsOperatorToken() && (old || full) {
 			ids = append(ids, t.ID)
 		}
 	}
@@ -165,7 +165,7 @@ func (ed *tokenEditor) put(c PutToken) *Rejected {
 		if err := terms.Check(); err != nil {
 			return reject(RejectInvalid, "put token %s: %v", c.ID, err)
 		}
-		terms.Created, terms.By, terms.Keys, terms.LastUsed = ed.tx.at, ed.tx.by, nil, 0
+		terms.Created, terms.By, terms.Keys, terms.LastUsed = ed.tx.proposedAtMS, ed.tx.requester, nil, 0
 		c.Terms = &terms
 	}
 
@@ -195,7 +195,7 @@ func (ed *tokenEditor) drop(c DropToken) *Rejected {
 // below feature level AccessLevel get no such event.
 func (ed *tokenEditor) recordTokenChange(oldDescription, newDescription string) {
 	if ed.tx.changed = true; ed.state.level >= AccessLevel {
-		ed.tx.addSettingFact(SettingTokens, oldDescription, newDescription)
+		ed.tx.queueSettingChangeEvent(SettingTokens, oldDescription, newDescription)
 	}
 }
 
@@ -208,23 +208,23 @@ func (ed *tokenEditor) use(c UseToken) *Rejected {
 
 // consumeTokenUse counts one use of a token by a key. host is the name of the joining host, or "" for an operator.
 func (ed *tokenEditor) consumeTokenUse(id, host, key string) *Rejected {
-	was, ok := ed.state.Token(id)
+	token, ok := ed.state.Token(id)
 	if !ok {
 		return reject(RejectConflict, "token %s was revoked; make another with ganglion token create", id)
 	}
-	if why := was.Refuses(host, key); why != "" {
+	if why := token.WhyNotValidFor(host, key); why != "" {
 		return reject(RejectConflict, "%s", why)
 	}
 
-	terms := was.terms()
+	terms := token.limitsAndUsage()
 	if terms.Uses == 0 || slices.Contains(terms.Keys, key) {
 		return nil
 	}
-	terms.Keys, terms.LastUsed = append(slices.Clone(terms.Keys), key), ed.tx.at
-	next := was
+	terms.Keys, terms.LastUsed = append(slices.Clone(terms.Keys), key), ed.tx.proposedAtMS
+	next := token
 	next.Terms = &terms
 	ed.state.tokens = insert(ed.state.tokens, id, next)
-	ed.recordTokenChange(was.describe(), next.describe())
+	ed.recordTokenChange(token.describe(), next.describe())
 	return nil
 }
 
@@ -234,5 +234,5 @@ func (t *txn) requesterForHistory() string {
 	if t.state.level < AccessLevel {
 		return ""
 	}
-	return t.by
+	return t.requester
 }

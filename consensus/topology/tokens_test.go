@@ -17,7 +17,7 @@ import (
 
 func accessWorld(t *testing.T) *world {
 	w := newWorld(t)
-	w.Must(Command{SetLevel: &SetLevel{Level: AccessLevel}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: AccessLevel}})
 	return w
 }
 
@@ -61,7 +61,7 @@ func TestALoginSpendsOneUse(t *testing.T) {
 	w.Refuse(RejectConflict, Command{UseToken: &UseToken{ID: "ann", Key: "k2"}})
 
 	before := w.State.Tokens()
-	w.Must(Command{Restore: new(accessWorld(t).State.Restoration())})
+	w.Must(Command{Restore: new(accessWorld(t).State.ToRestoreCommand())})
 	back, err := Read(bytes.NewReader(SnapshotOf(t, w.State)))
 	if err != nil || !reflect.DeepEqual(back.Tokens(), before) || len(back.WithoutSecrets().Tokens()) > 0 {
 		t.Errorf("after a restore and a snapshot: %+v, %v", back.Tokens(), err)
@@ -111,14 +111,14 @@ func TestExpiredTokensAreDeletedAtTheLimit(t *testing.T) {
 func TestAccessChangesNothingBelowItsLevel(t *testing.T) {
 	for _, level := range []uint{AccessLevel - 1, AccessLevel} {
 		w := newWorld(t)
-		w.Must(Command{SetLevel: &SetLevel{Level: level}})
+		w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: level}})
 		w.Enrol("h1")
 		w.Must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining}})
-		facts := len(w.State.Outbox(0))
+		facts := len(w.State.UnpublishedEvents(0))
 		w.Must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainNone}})
 		w.Must(Command{PutToken: &PutToken{ID: "t"}})
 		w.Must(Command{DropToken: &DropToken{ID: "t"}})
-		facts = len(w.State.Outbox(0)) - facts
+		facts = len(w.State.UnpublishedEvents(0)) - facts
 		w.Must(Command{By: "operator/ann", PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{{Name: "web"}}}}})
 		app, _ := w.State.App("web")
 		if by := app.History[0].By; level < AccessLevel && (facts != 0 || by != "") || level == AccessLevel && (facts != 3 || by != "operator/ann") {
@@ -126,7 +126,7 @@ func TestAccessChangesNothingBelowItsLevel(t *testing.T) {
 		}
 	}
 	for _, c := range []Command{putToken("t", TokenTerms{}), joinOf("h1", "t"), {UseToken: &UseToken{}}, {Thaw: &Thaw{User: "ann"}}, {PutToken: &PutToken{Ended: []string{"t"}}}} {
-		if err := ThisRelease().Fits(c, AccessLevel-1); !errors.As(err, new(*AboveLevelError)) {
+		if err := ThisRelease().CheckCommand(c, AccessLevel-1); !errors.As(err, new(*FeatureTooNewError)) {
 			t.Errorf("%+v fits the level before: %v", c, err)
 		}
 	}

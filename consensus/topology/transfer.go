@@ -55,9 +55,9 @@ type TransferObs struct {
 	Why    string // why the transfer is stalled
 }
 
-// Rehomed accompanies a placement that changes where a copy's data is, after a move or a restore. The Transfer field is the
+// DataRelocation accompanies a placement that changes where a copy's data is, after a move or a restore. The Transfer field is the
 // id of the transfer that delivered the data. If it is 0, the old host is lost and the copy starts with empty volumes.
-type Rehomed struct {
+type DataRelocation struct {
 	Copy     CopyKey `json:"copy"`
 	Transfer uint64  `json:"transfer,omitempty"`
 	// Host is the data's new location, if the copy itself is not being started. That happens when an idle app's data follows
@@ -84,9 +84,9 @@ type MoveCopy struct {
 	Source Source `json:"source,omitzero"`
 }
 
-// SetTransfer is the command that advances or cancels a data transfer. Final = true starts the last sync pass, once the copy
+// AdvanceTransfer is the command that advances or cancels a data transfer. Final = true starts the last sync pass, once the copy
 // has stopped on the source host. A non-empty Ended field cancels the transfer and holds the reason.
-type SetTransfer struct {
+type AdvanceTransfer struct {
 	Copy  CopyKey `json:"copy"`
 	ID    uint64  `json:"id"`
 	Final bool    `json:"final,omitempty"`
@@ -159,11 +159,11 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 	case !e.KeepsData():
 		next := *p
 		next.Goal = c.Host
-		ed.tx.storeLeaderOnlyFields(next)
+		ed.tx.storeWithoutNotifyingHost(next)
 		return nil
 	}
 
-	if transfer, ok := ed.state.Transfer(key); ok && transfer.To == c.Host && transfer.Empty == c.Empty && !transfer.Recovers() {
+	if transfer, ok := ed.state.Transfer(key); ok && transfer.To == c.Host && transfer.Empty == c.Empty && !transfer.RestoresSavedData() {
 		return nil
 	}
 	ed.end(key)
@@ -177,20 +177,20 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 // already has a copy, the old data is simply forgotten.
 func (ed *transferEditor) movePerHostCopy(e *AppEntry, host Host, c MoveCopy) *Rejected {
 	key := CopyKey{c.App, c.N}
-	old, had := e.Home(c.N)
-	own := slices.IndexFunc(e.Homes, func(h Home) bool { return h.IsOn(host) })
+	old, hadData := e.DataLocation(c.N)
+	indexOnTarget := slices.IndexFunc(e.Homes, func(h Home) bool { return h.IsOn(host) })
 	switch {
 	case ed.state.level < RetentionLevel: // rejected below, because earlier releases never move a per-host copy
-	case had && old.IsOn(host) && c.Empty:
+	case hadData && old.IsOn(host) && c.Empty:
 		ed.startEmptyIfDataMissing(e, key)
 		return nil
-	case !had || !ed.state.Stranded(old):
-	case c.Restore && own >= 0:
-		return reject(RejectConflict, "move copy %s: host %s has %s, and takes only one copy of the app; choose another host", key, host.Name, CopyKey{c.App, e.Homes[own].N})
+	case !hadData || !ed.state.DataHostIsGone(old):
+	case c.Restore && indexOnTarget >= 0:
+		return reject(RejectConflict, "move copy %s: host %s has %s, and takes only one copy of the app; choose another host", key, host.Name, CopyKey{c.App, e.Homes[indexOnTarget].N})
 	case c.Restore:
 		return ed.reassignForManualRestore(e, host, key)
-	case c.Empty && own >= 0:
-		ed.homes.setHomes(e, slices.DeleteFunc(slices.Clone(e.Homes), func(h Home) bool { return h.N == c.N }))
+	case c.Empty && indexOnTarget >= 0:
+		ed.homes.setDataLocations(e, slices.DeleteFunc(slices.Clone(e.Homes), func(h Home) bool { return h.N == c.N }))
 		return nil
 	default:
 		return ed.moveUnplaced(e, host, c)
@@ -201,14 +201,14 @@ func (ed *transferEditor) movePerHostCopy(e *AppEntry, host Host, c MoveCopy) *R
 // startEmptyIfDataMissing lets a copy whose data is missing start with empty volumes on the same host. It never discards
 // intact data.
 func (ed *transferEditor) startEmptyIfDataMissing(e *AppEntry, key CopyKey) {
-	h, _ := e.Home(key.N)
+	h, _ := e.DataLocation(key.N)
 	if h.Checkpoint.Missing == "" {
 		return
 	}
-	h.Began = ed.homes.emptyVolumesCause(e.App, h)
+	h.Began = ed.homes.whyCopyStartsEmpty(e.App, h)
 	h.Data, h.Checkpoint = Data{ID: ed.tx.index, Origin: DataEmpty}, Checkpoint{Loss: h.Checkpoint.Loss}
 	h.Holders = nil // drop the mirrors, so that their hosts retain the old data instead of overwriting it
-	ed.homes.setHomes(e, e.withHome(h))
+	ed.homes.setDataLocations(e, e.withDataLocation(h))
 	if p, ok := ed.state.Placement(key); ok {
 		ed.tx.putPlacement(p)
 	}
@@ -219,22 +219,22 @@ func (ed *transferEditor) startEmptyIfDataMissing(e *AppEntry, key CopyKey) {
 func (ed *transferEditor) cancelMove(p Placement) {
 	if ed.end(p.Key()); p.Goal != "" {
 		p.Goal = ""
-		ed.tx.storeLeaderOnlyFields(p)
+		ed.tx.storeWithoutNotifyingHost(p)
 	}
 }
 
 // reassignForManualRestore gives a copy a new host after its old one has left the mesh. The volumes are recorded as missing,
 // so the copy does not start until a user has put the files back.
 func (ed *transferEditor) reassignForManualRestore(e *AppEntry, host Host, key CopyKey) *Rejected {
-	old, ok := e.Home(key.N)
+	old, ok := e.DataLocation(key.N)
 	if !ok {
 		return reject(RejectInvalid, "move copy %s: it has no data to restore", key)
 	}
-	if !ed.state.Stranded(old) {
+	if !ed.state.DataHostIsGone(old) {
 		return reject(RejectConflict, "move copy %s: its data is on host %s, which is in the mesh; leave --restore out, or remove that host first", key, old.Host)
 	}
 	missing := Checkpoint{Filled: old.Checkpoint.Filled, Missing: old.Checkpoint.Filled}
-	ed.homes.setHomes(e, e.withHome(Home{N: key.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}, Checkpoint: missing, Lineage: old.Lineage}))
+	ed.homes.setDataLocations(e, e.withDataLocation(Home{N: key.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}, Checkpoint: missing, Lineage: old.Lineage}))
 	return nil
 }
 
@@ -242,11 +242,11 @@ func (ed *transferEditor) reassignForManualRestore(e *AppEntry, host Host, key C
 // behind.
 func (ed *transferEditor) moveUnplaced(e *AppEntry, host Host, c MoveCopy) *Rejected {
 	key := CopyKey{c.App, c.N}
-	old, ok := e.Home(c.N)
+	old, ok := e.DataLocation(c.N)
 	switch {
 	case !ok:
 		return unknownCopy("move", key)
-	case c.Unplaced && !ed.state.Stranded(old) && !old.IsOn(host):
+	case c.Unplaced && !ed.state.DataHostIsGone(old) && !old.IsOn(host):
 		ed.end(key)
 		ed.setMoveFailureReason(key, "")
 		ed.put(AppTransfer{c.App, Transfer{ID: ed.tx.index, N: c.N, From: old.Host, To: host.Name, Unplaced: true}})
@@ -254,14 +254,14 @@ func (ed *transferEditor) moveUnplaced(e *AppEntry, host Host, c MoveCopy) *Reje
 	case !c.Empty:
 		return reject(RejectConflict, "move copy %s: it runs nowhere, and its data is on host %s; bring that host back first, or start the copy without the data (--empty) or, if that host was removed, with a backup of it (--restore)", key, old.Host)
 	}
-	ed.homes.setHomes(e, e.withHome(Home{
-		N: c.N, Host: host.Name, HostID: host.ID, Lineage: old.Lineage, Began: ed.homes.emptyVolumesCause(e.App, old),
-		Data: Data{ID: ed.tx.index, Origin: DataEmpty}, Older: &Older{Host: old.Host, Index: ed.tx.index, At: ed.tx.at},
+	ed.homes.setDataLocations(e, e.withDataLocation(Home{
+		N: c.N, Host: host.Name, HostID: host.ID, Lineage: old.Lineage, Began: ed.homes.whyCopyStartsEmpty(e.App, old),
+		Data: Data{ID: ed.tx.index, Origin: DataEmpty}, Older: &Older{Host: old.Host, Index: ed.tx.index, At: ed.tx.proposedAtMS},
 	}))
 	return nil
 }
 
-func (ed *transferEditor) advanceTransfer(c SetTransfer) *Rejected {
+func (ed *transferEditor) advanceTransfer(c AdvanceTransfer) *Rejected {
 	transfer, ok := ed.state.Transfer(c.Copy)
 	switch {
 	case c.Ended != "" && (!ok || transfer.ID != c.ID):
@@ -300,18 +300,18 @@ func (ed *transferEditor) advanceTransfer(c SetTransfer) *Rejected {
 // setMoveFailureReason records why a copy's last move did not take place, in Home.Stayed.
 func (ed *transferEditor) setMoveFailureReason(key CopyKey, why string) {
 	e, _ := ed.state.apps.Get([]byte(key.App))
-	if h, ok := e.Home(key.N); ok && h.Stayed != why {
+	if h, ok := e.DataLocation(key.N); ok && h.Stayed != why {
 		h.Stayed, h.RestoreFailed = why, false
-		ed.homes.setHomes(e, e.withHome(h))
+		ed.homes.setDataLocations(e, e.withDataLocation(h))
 	}
 }
 
 // recordFailedRestore notes that a copy's last failed move was an attempt to restore a backup. Call it after setMoveFailureReason.
 func (ed *transferEditor) recordFailedRestore(key CopyKey) {
 	e, _ := ed.state.apps.Get([]byte(key.App))
-	if h, ok := e.Home(key.N); ok && ed.state.level >= RepairLevel {
+	if h, ok := e.DataLocation(key.N); ok && ed.state.level >= RepairLevel {
 		h.RestoreFailed = true
-		ed.homes.setHomes(e, e.withHome(h))
+		ed.homes.setDataLocations(e, e.withDataLocation(h))
 	}
 }
 
@@ -339,7 +339,7 @@ func (ed *transferEditor) endObsoleteTransfers() {
 	for _, transfer := range ed.state.Transfers() {
 		_, targetExists := ed.state.hosts.Get([]byte(transfer.To))
 		valid := ed.state.isMoveValid(transfer)
-		if transfer.Recovers() {
+		if transfer.RestoresSavedData() {
 			valid = ed.state.isRecoveryValid(transfer)
 		}
 		if !valid || !targetExists {

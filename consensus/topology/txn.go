@@ -14,21 +14,21 @@ import (
 type txn struct {
 	state         *State // the draft of the next state
 	index         uint64
-	by            string // who requested the command
-	at            int64  // when the command was proposed, in Unix milliseconds
+	requester     string // who requested the command
+	proposedAtMS  int64  // when the command was proposed, in Unix milliseconds
 	changed       bool
 	changedHosts  map[string]bool  // hosts whose assignments changed
 	changedApps   map[string]bool  // apps that changed, or whose placements changed
 	changedCopies map[CopyKey]bool // copies whose placements changed
 	changedHomes  map[string]bool  // apps whose data locations (App.Homes) changed
-	facts         []Fact           // events that the command has produced, to be added to the outbox
+	events        []OutboxEvent    // events that the command has produced, to be added to the outbox
 
 	secretsChanged bool // a secret was stored
 }
 
 func newTxn(s *State, index uint64, c Command) *txn {
 	draft := *s
-	return &txn{state: &draft, index: index, by: c.By, at: c.At, changedHosts: map[string]bool{}, changedApps: map[string]bool{}, changedCopies: map[CopyKey]bool{}, changedHomes: map[string]bool{}}
+	return &txn{state: &draft, index: index, requester: c.By, proposedAtMS: c.At, changedHosts: map[string]bool{}, changedApps: map[string]bool{}, changedCopies: map[CopyKey]bool{}, changedHomes: map[string]bool{}}
 }
 
 // commit finishes the new state and returns it. It drops unused app versions, and stores the request's idempotency key.
@@ -44,10 +44,10 @@ func (t *txn) commit(before *State, kind, requestID string) *State {
 		t.updateMirrorIndex(before, name)
 	}
 
-	pairs := sync.OnceValues(t.state.certificates.servedSecrets)
+	servedCertSecrets := sync.OnceValues(t.state.certificates.servedSecrets)
 	for name := range t.changedHosts {
 		if e, ok := t.state.hosts.Get([]byte(name)); ok {
-			t.state.hosts = insert(t.state.hosts, name, &hostEntry{Host: withReceivedSecretsUpdated(t.state, e.Host, pairs), assignmentsIndex: t.index})
+			t.state.hosts = insert(t.state.hosts, name, &hostEntry{Host: trackSecretsSentToHost(t.state, e.Host, servedCertSecrets), assignmentsIndex: t.index})
 		}
 	}
 
@@ -62,7 +62,7 @@ func (t *txn) commit(before *State, kind, requestID string) *State {
 }
 
 func (t *txn) rememberRequest(kind, id string) {
-	t.state.requests = insert(t.state.requests, id, remembered{Kind: kind, Index: t.index, Revision: t.state.revision})
+	t.state.requests = insert(t.state.requests, id, idempotencyRecord{Kind: kind, Index: t.index, Revision: t.state.revision})
 	t.state.requestIDsByIndex = t.state.requestIDsByIndex.Insert(indexKey(t.index), id)
 	for t.state.requestIDsByIndex.Len() > MaxRequests {
 		key, oldest := radix.First(t.state.requestIDsByIndex)
@@ -81,7 +81,7 @@ func (t *txn) setApp(a App) {
 		return
 	}
 	for p := range entriesOfAppOrHost(t.state.copies, a.Spec.Name) {
-		if old.MayMigrate(*p) != a.MayMigrate(*p) {
+		if old.MayRunDataMigration(*p) != a.MayRunDataMigration(*p) {
 			t.changedHosts[p.Host] = true
 		}
 	}
@@ -96,16 +96,16 @@ func (t *txn) isPlaced(k CopyKey) bool {
 // promoting a surge copy to a permanent one causes no restart. The app must exist.
 func (t *txn) putPlacement(p Placement) {
 	app, _ := t.state.apps.Get([]byte(p.App))
-	old, had := t.state.copies.Get(copyKey(p.Key()))
-	if had && old.Surge && !p.Surge && old.RunsAs(p) {
-		t.toggleSurge(*old)
+	old, wasPlaced := t.state.copies.Get(copyKey(p.Key()))
+	if wasPlaced && old.Surge && !p.Surge && old.SameHostVersionAndPorts(p) {
+		t.promoteOrDemoteSurgeCopy(*old)
 		return
 	}
-	if had && old.Host != p.Host {
+	if wasPlaced && old.Host != p.Host {
 		t.unplace(p.Key())
 	}
-	p.Generation, p.Stopped, p.Reload = t.index, app.Stops(p), Reload{}
-	if had {
+	p.Generation, p.Stopped, p.Reload = t.index, app.WantsCopyStopped(p), Reload{}
+	if wasPlaced {
 		p.Reload = planInPlaceReload(app.App, *old, p)
 	}
 	t.storePlacement(p)
@@ -119,16 +119,16 @@ func (t *txn) storePlacement(p Placement) {
 	t.markPlacementChanged(p)
 }
 
-// toggleSurge turns a regular copy into a surge copy, or the reverse. The copy does not
+// promoteOrDemoteSurgeCopy turns a regular copy into a surge copy, or the reverse. The copy does not
 // restart, and its host is not notified.
-func (t *txn) toggleSurge(p Placement) {
+func (t *txn) promoteOrDemoteSurgeCopy(p Placement) {
 	p.Surge, p.Relief = !p.Surge, nil
-	t.storeLeaderOnlyFields(p)
+	t.storeWithoutNotifyingHost(p)
 }
 
-// storeLeaderOnlyFields stores fields of a placement that only the leader uses. The copy does not restart,
+// storeWithoutNotifyingHost stores fields of a placement that only the leader uses. The copy does not restart,
 // and its host is not notified.
-func (t *txn) storeLeaderOnlyFields(p Placement) {
+func (t *txn) storeWithoutNotifyingHost(p Placement) {
 	t.state.copies = t.state.copies.Insert(copyKey(p.Key()), &p)
 	t.state.copiesByHost = t.state.copiesByHost.Insert(hostKey(p.Host, p.Key()), &p)
 	t.changedApps[p.App], t.changed = true, true
@@ -149,15 +149,15 @@ func (t *txn) markPlacementChanged(p Placement) {
 	t.changedHosts[p.Host], t.changedApps[p.App], t.changedCopies[p.Key()], t.changed = true, true, true, true
 }
 
-// syncPlacementsStopped updates Stopped in an app's placements. The placements of a finished job run also release their
+// applyStoppedStateToCopies updates Stopped in an app's placements. The placements of a finished job run also release their
 // ports. They keep their generation, so that their host continues to report the outcome.
-func (t *txn) syncPlacementsStopped(a App) {
+func (t *txn) applyStoppedStateToCopies(a App) {
 	for _, p := range collectPlacements(entriesOfAppOrHost(t.state.copies, a.Spec.Name)) {
 		switch {
-		case a.Spent(p) && (!p.Stopped || len(p.Ports) > 0 || p.Leaving != ""):
+		case a.IsFinishedJobRun(p) && (!p.Stopped || len(p.Ports) > 0 || p.Leaving != ""):
 			p.Stopped, p.Ports, p.Leaving = true, nil, ""
 			t.storePlacement(p)
-		case a.Stops(p) != p.Stopped:
+		case a.WantsCopyStopped(p) != p.Stopped:
 			t.putPlacement(p)
 		}
 	}
@@ -171,11 +171,11 @@ func (t *txn) recordOrphan(p Placement) {
 			return
 		}
 	}
-	m := Orphan{App: p.App, N: p.N, Host: p.Host, Index: t.index, Ports: t.state.hostPorts(p)}
-	if app, ok := t.state.apps.Get([]byte(p.App)); ok && !app.Spent(p) {
-		m.Memory = int64(app.Versions[p.Version].Resources.Memory)
+	orphan := Orphan{App: p.App, N: p.N, Host: p.Host, Index: t.index, Ports: t.state.hostPorts(p)}
+	if app, ok := t.state.apps.Get([]byte(p.App)); ok && !app.IsFinishedJobRun(p) {
+		orphan.Memory = int64(app.Versions[p.Version].Resources.Memory)
 	}
-	t.state.orphans.add(m)
+	t.state.orphans.add(orphan)
 }
 
 // markAllHostsChanged marks the assignments of every host as changed.
@@ -186,16 +186,16 @@ func (t *txn) markAllHostsChanged() {
 	t.changed = true
 }
 
-// addFact queues an event for publication. It fills in the event's identity, and who requested the command.
-func (t *txn) addFact(f Fact) {
-	f.Ref, f.By = Ref{Era: t.state.era, Index: t.index, Nth: len(t.facts), At: t.at}, t.by
-	t.facts = append(t.facts, f)
+// queueEvent queues an event for publication. It fills in the event's identity, and who requested the command.
+func (t *txn) queueEvent(event OutboxEvent) {
+	event.Ref, event.By = Ref{Era: t.state.era, Index: t.index, Nth: len(t.events), At: t.proposedAtMS}, t.requester
+	t.events = append(t.events, event)
 }
 
-// addSettingFact queues a "setting changed" event, unless the old and the new value are equal.
-func (t *txn) addSettingFact(setting, from, to string) {
+// queueSettingChangeEvent queues a "setting changed" event, unless the old and the new value are equal.
+func (t *txn) queueSettingChangeEvent(setting, from, to string) {
 	if from != to {
-		t.addFact(Fact{Setting: &SettingChange{setting, from, to}})
+		t.queueEvent(OutboxEvent{Setting: &SettingChange{setting, from, to}})
 	}
 }
 
@@ -250,8 +250,8 @@ func (t *txn) updatePlacedCount(name string) {
 // changed.
 func (t *txn) markHostsIfPackagesChanged(before *State, name string) {
 	e, ok := t.state.apps.Get([]byte(name))
-	old, was := before.apps.Get([]byte(name))
-	if !ok || !was || sameVersions(old.App, e.App) || slices.Equal(old.Packages(), e.Packages()) {
+	old, existed := before.apps.Get([]byte(name))
+	if !ok || !existed || sameVersions(old.App, e.App) || slices.Equal(old.Packages(), e.Packages()) {
 		return // Either no package has changed, or the app was created or deleted. In the latter case, its hosts are notified when copies are placed or removed.
 	}
 	for p := range entriesOfAppOrHost(t.state.copies, name) {

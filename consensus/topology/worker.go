@@ -22,13 +22,13 @@ func describeHostKind(worker bool) string {
 // It may use such a name only if its token was issued for exactly that name.
 func checkWorkerEnrolment(s *State, c EnrolHost) *Rejected {
 	t, ok := s.Token(c.Token)
-	former, removed := s.RevokedName(c.Name)
+	former, removed := s.RevocationByHostName(c.Name)
 	const remedy = "set another name, or make a token for this one: ganglion token create --role worker --host"
 	switch {
-	case !ok || t.OfOperator(): // consumeTokenUse rejects such a token later
+	case !ok || t.IsOperatorToken(): // consumeTokenUse rejects such a token later
 	case t.ForWorkers() != c.Worker:
 		return reject(RejectInvalid, "enrol host %s: token %s is for %s", c.Name, t.ID, describeHostKind(t.ForWorkers()))
-	case !c.Worker || t.terms().Host != "":
+	case !c.Worker || t.limitsAndUsage().Host != "":
 	case s.ingress.listsHost(c.Name):
 		return reject(RejectConflict, "enrol worker %s: ingress.hosts has this name; %s %s", c.Name, remedy, c.Name)
 	case removed && !former.Worker:
@@ -37,9 +37,9 @@ func checkWorkerEnrolment(s *State, c EnrolHost) *Rejected {
 	return nil
 }
 
-// ConfineWorkers removes from obs whatever a worker reports about copies, addresses or an ingress that it was not assigned.
+// SanitizeWorkerReports removes from obs whatever a worker reports about copies, addresses or an ingress that it was not assigned.
 // It replaces the maps and slices of a HostObs rather than modifying them, because the hosts' reports share those.
-func ConfineWorkers(s *State, obs Observations) {
+func SanitizeWorkerReports(s *State, obs Observations) {
 	for e := range radix.Values(s.hosts) {
 		if !e.Worker {
 			continue
@@ -76,30 +76,30 @@ func MayRun(s *State, host string, key CopyKey) bool {
 // mayClaimFloatingAddress reports whether the host is entitled to a floating IP. The ingress's IP may go to any ingress
 // host. Other IPs need a rule that asks for them, either mesh-wide or in an app that this host runs.
 func (h hostAssignmentBuilder) mayClaimFloatingAddress(addr string) bool {
-	return addr == IngressAddress(h.state) && h.runsIngress() || slices.ContainsFunc(ClaimsOf(h.state), func(c Claim) bool {
+	return addr == IngressAddress(h.state) && h.runsIngress() || slices.ContainsFunc(AllFloatingIPClaims(h.state), func(c FloatingIPClaim) bool {
 		return c.Address == addr && (c.App == "" || h.hasApp(c.App))
 	})
 }
 
 // NeedsPackage reports whether the assignments name a package.
-func (s HostAssignments) NeedsPackage(digest string) bool {
+func (h HostAssignments) NeedsPackage(digest string) bool {
 	inAssignment := func(a Assignment) bool {
 		return slices.Contains(DigestsOf(a.Spec), digest) || slices.ContainsFunc(a.Borrowed, func(b Borrowed) bool { return b.Source == digest })
 	}
-	return slices.ContainsFunc(s.Packages, func(p Package) bool { return p.Artifact == digest || p.Digest == digest }) ||
-		slices.ContainsFunc(s.Assignments, inAssignment) ||
-		slices.ContainsFunc(s.OneOffs, func(o OneOffOrder) bool { return inAssignment(o.Assignment) }) ||
-		slices.ContainsFunc(s.Transfers, func(o TransferOrder) bool { return o.To == s.Host && slices.Contains(DigestsOf(o.Spec), digest) }) ||
-		s.Maintenance != nil && slices.ContainsFunc(s.Maintenance.Packages, func(p AgentPackage) bool { return p.Digest == digest })
+	return slices.ContainsFunc(h.Packages, func(p Package) bool { return p.Artifact == digest || p.Digest == digest }) ||
+		slices.ContainsFunc(h.Assignments, inAssignment) ||
+		slices.ContainsFunc(h.OneOffs, func(o OneOffOrder) bool { return inAssignment(o.Assignment) }) ||
+		slices.ContainsFunc(h.Transfers, func(o TransferOrder) bool { return o.To == h.Host && slices.Contains(DigestsOf(o.Spec), digest) }) ||
+		h.Maintenance != nil && slices.ContainsFunc(h.Maintenance.Packages, func(p AgentPackage) bool { return p.Digest == digest })
 }
 
 // withVerifiedWorkerReports sanitises the input of a quorum recovery. Workers are not trusted, so only what the Raft log
 // confirms is kept from their reports. Otherwise a worker could inject apps and rules for all hosts. Workers are also moved
 // to the front of the list, because later entries win conflicts over leases. The second result lists the copies that the log
 // places on a worker, but that the worker says have since been taken away.
-func (c QuorumRecovery) withVerifiedWorkerReports(s *State) (_ QuorumRecovery, dropped []Placement) {
+func (r QuorumRecovery) withVerifiedWorkerReports(s *State) (_ QuorumRecovery, dropped []Placement) {
 	var workers, others []Survivor
-	for _, h := range c.Survivors {
+	for _, h := range r.Survivors {
 		if !h.Worker {
 			others = append(others, h)
 			continue
@@ -120,6 +120,6 @@ func (c QuorumRecovery) withVerifiedWorkerReports(s *State) (_ QuorumRecovery, d
 			Assignments: HostAssignments{Leases: leases, Transfers: logged.Transfers},
 		})
 	}
-	c.Survivors = append(workers, others...)
-	return c, dropped
+	r.Survivors = append(workers, others...)
+	return r, dropped
 }

@@ -17,7 +17,7 @@ func workerJoin(name, token string) Command {
 // workerWorld has the host h1, the worker w1, and the tokens all and workers.
 func workerWorld(t *testing.T) *world {
 	w := newWorld(t)
-	w.Must(Command{SetLevel: &SetLevel{Level: Level}})
+	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: Level}})
 	w.Must(putToken("all", TokenTerms{}))
 	w.Must(putToken("workers", TokenTerms{Worker: true}))
 	w.Must(joinOf("h1", "all"))
@@ -35,12 +35,12 @@ func TestTheKindOfAHostLasts(t *testing.T) {
 	w.Refuse(RejectConflict, joinOf("w1", "all"))
 	w.Refuse(RejectConflict, workerJoin("h1", "workers"))
 	w.Refuse(RejectInvalid, joinOf("w2", "workers"))
-	w.Must(Command{Restore: new(w.State.Restoration())})
+	w.Must(Command{Restore: new(w.State.ToRestoreCommand())})
 	if h, _ := w.State.Host("w1"); !h.Worker {
 		t.Errorf("after a restore: %+v", h)
 	}
 	for _, c := range []Command{putToken("x", TokenTerms{Worker: true}), workerJoin("w2", "workers")} {
-		if ThisRelease().Fits(c, RetentionLevel-1) == nil {
+		if ThisRelease().CheckCommand(c, RetentionLevel-1) == nil {
 			t.Errorf("a voter of an earlier release would get %+v", c)
 		}
 	}
@@ -85,7 +85,7 @@ func TestReportsOfWorkersAreConfined(t *testing.T) {
 		Ingress: true, OwnsAddress: true, Trials: map[string]TrialObs{"other": {}}, Wants: []string{"192.0.2.1"},
 	}
 	obs := Observations{Hosts: map[string]HostObs{"h1": said, "w1": said}}
-	ConfineWorkers(w.State, obs)
+	SanitizeWorkerReports(w.State, obs)
 	o := obs.Hosts["w1"]
 	if _, other := o.Copies[CopyKey{App: "other"}]; other || len(o.Copies) != 2 || o.Labels[LabelWorker] != "true" || o.Ingress || o.OwnsAddress || len(o.Trials)+len(o.Wants) > 0 {
 		t.Errorf("the worker: %+v", o)
@@ -113,7 +113,7 @@ func TestRecoveryDoubtsWorkers(t *testing.T) {
 		said.Worker, said.Assignments.Revoked, said.Assignments.Reflexes = true, []string{h1.ID}, []intent.Reflex{{Name: "unknown"}}
 		c.Survivors = append(c.Survivors, said)
 	}
-	s, _, err := log.Recovered(c)
+	s, _, err := log.RebuildAfterQuorumLoss(c)
 	if err != nil {
 		t.Fatal(err)
 	}

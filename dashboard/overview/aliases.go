@@ -44,16 +44,16 @@ const (
 )
 
 // Judge assesses the health of a mesh and returns its problems. It skips the checks that need the current time.
-func Judge(in Input) Verdicts { return health.Find(in.healthInput(), time.Time{}) }
+func Judge(in Input) Verdicts { return health.Diagnose(in.healthInput(), time.Time{}) }
 
 // AppLevel returns the severity of an app's worst problem, based only on the app's own status.
 func AppLevel(st topology.AppStatus) Level {
-	return Judge(Input{Apps: []topology.AppStatus{st}}).AppLevel(st)
+	return Judge(Input{Apps: []topology.AppStatus{st}}).WorstSeverityOfApp(st)
 }
 
 // AlarmsOf returns the critical troubles.
 func AlarmsOf(in Input, now time.Time) Alarms {
-	return health.Find(in.healthInput(), now).Alarms(Critical)
+	return health.Diagnose(in.healthInput(), now).Alarms(Critical)
 }
 
 // AddressTroubles returns a trouble for each claimed address that some host should hold and none does.
@@ -73,7 +73,7 @@ func LeaderAlarm(l api.Leaderless) Alarm { return health.LeaderAlarm(l) }
 func FailureOf(st topology.AppStatus) (Failure, bool) { return health.FailureOf(st) }
 
 // LiveLine returns one line of text about the last change that an app's controller, such as an autoscaler, made to it.
-func LiveLine(live *topology.AppLive) string { return health.LiveLine(live) }
+func LiveLine(live *topology.AppLive) string { return health.DescribeLastProgramChange(live) }
 
 // MaintenanceAdvice returns advice on what to do after a reboot or an upgrade of hosts has stopped early.
 func MaintenanceAdvice(m topology.MaintenanceStatus) string { return health.MaintenanceAdvice(m) }

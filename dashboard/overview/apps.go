@@ -38,13 +38,13 @@ type App struct {
 
 // Copy is one copy of an App.
 type Copy struct {
-	ID      string    `json:"id"`
-	Host    string    `json:"host,omitempty"`
-	Mark    Mark      `json:"mark"`
-	State   string    `json:"state"`
-	Version string    `json:"version"`
-	Why     string    `json:"why,omitempty"`
-	Since   time.Time `json:"since,omitzero"`
+	ID      string        `json:"id"`
+	Host    string        `json:"host,omitempty"`
+	Mark    CopyCondition `json:"mark"`
+	State   string        `json:"state"`
+	Version string        `json:"version"`
+	Why     string        `json:"why,omitempty"`
+	Since   time.Time     `json:"since,omitzero"`
 	Usage
 	Address Address `json:"address,omitzero"`
 	OwnAddr string  `json:"own_addr,omitempty"` // the copy's IP address, if it has a network of its own
@@ -54,15 +54,15 @@ type Copy struct {
 	Restarts []int `json:"restarts,omitempty"`
 }
 
-// Mark is the condition of a copy, which the dashboard shows as a coloured square.
-type Mark string
+// CopyCondition is the condition of a copy, which the dashboard shows as a coloured square.
+type CopyCondition string
 
 // The values of Mark.
 const (
-	MarkReady   Mark = "ready"
-	MarkWaiting Mark = "waiting" // starting, stopping or unhealthy
-	MarkFailed  Mark = "failed"  // failing, lost or without a host
-	MarkStopped Mark = "stopped"
+	MarkReady   CopyCondition = "ready"
+	MarkWaiting CopyCondition = "waiting" // starting, stopping or unhealthy
+	MarkFailed  CopyCondition = "failed"  // failing, lost or without a host
+	MarkStopped CopyCondition = "stopped"
 )
 
 // Address is the address of a copy's main port, as text and as a link.
@@ -75,7 +75,7 @@ func buildApps(in Input, v health.Verdict, now time.Time) []App {
 	out := make([]App, 0, len(in.Apps))
 	for _, st := range in.Apps {
 		a := App{
-			Name: st.App, Project: st.Set, Kind: st.Kind, Version: st.Version, State: string(st.State), Level: v.AppLevel(st), Why: v.Reason(st),
+			Name: st.App, Project: st.Set, Kind: st.Kind, Version: st.Version, State: string(st.State), Level: v.WorstSeverityOfApp(st), Why: v.Reason(st),
 			Ready: st.Ready, Want: st.Want, Copies: make([]Copy, 0, len(st.Copies)),
 		}
 		if st.State == topology.AppRolling && st.Rollout.Phase != "" && st.Rollout.Phase != topology.PhaseRolling {
@@ -92,17 +92,17 @@ func buildApps(in Input, v health.Verdict, now time.Time) []App {
 				a.Address.URL = st.Routes[0].URL
 			}
 		}
-		a.Traffic, a.Roles = in.Traffic[st.App], statustext.Selected(st)
+		a.Traffic, a.Roles = in.Traffic[st.App], statustext.DescribeCopiesByRole(st)
 
 		for _, cs := range st.Copies {
 			c := newCopy(cs)
 			if cs.Network == intent.NetworkOwn {
-				c.OwnAddr, c.Address = cs.Addr, addressForOwnNetwork(cs, st.Service)
+				c.OwnAddr, c.Address = cs.Addr, addressOfNamespacedCopy(cs, st.Service)
 			}
 			c.Restarts = in.History.restartsByMinute(cs.ID, now)
 			c.Mirror, c.Backup = describeMirrorAndBackup(health.DataOf(st, cs.ID), now)
 			if cs.Pid != 0 && cs.State != topology.CopyLost {
-				c.Usage = in.Usage[Place{cs.Host, cs.ID}]
+				c.Usage = in.Usage[CopyOnHost{cs.Host, cs.ID}]
 			}
 			if a.Address.Text == "" && cs.Ready && cs.Role != topology.RoleStandby {
 				a.Address = c.Address
@@ -179,26 +179,26 @@ func addressOf(cs topology.CopyStatus) Address {
 	return addressWithLink(port, netip.AddrPortFrom(ip.WithZone(""), uint16(cs.Ports[port])))
 }
 
-// addressForOwnNetwork returns the address to show for a copy with a network of its own: a published port if there is one. Only a
+// addressOfNamespacedCopy returns the address to show for a copy with a network of its own: a published port if there is one. Only a
 // port that is reachable from outside the hosts gets a link.
-func addressForOwnNetwork(cs topology.CopyStatus, s *topology.ServiceStatus) Address {
+func addressOfNamespacedCopy(cs topology.CopyStatus, s *topology.ServiceStatus) Address {
 	if s == nil || len(s.Published) == 0 {
 		return Address{Text: addressOf(cs).Text}
 	}
 	port := mainPort(s.Published)
-	switch at := s.PublishedAt(cs, port); {
-	case !at.IsValid():
+	switch published := s.PublishedAt(cs, port); {
+	case !published.IsValid():
 		return Address{}
-	case at.Addr().IsLoopback():
-		return Address{Text: at.String()}
+	case published.Addr().IsLoopback():
+		return Address{Text: published.String()}
 	default:
-		return addressWithLink(port, at)
+		return addressWithLink(port, published)
 	}
 }
 
 // addressWithLink formats an IP address and port as an Address, with a URL if the port is named http or https.
-func addressWithLink(port string, at netip.AddrPort) Address {
-	a := Address{Text: at.String()}
+func addressWithLink(port string, addr netip.AddrPort) Address {
+	a := Address{Text: addr.String()}
 	if port == "http" || port == "https" {
 		a.URL = port + "://" + a.Text + "/"
 	}
@@ -209,26 +209,26 @@ func addressWithLink(port string, at netip.AddrPort) Address {
 func Restart(target string) Action {
 	a := Action{Label: "Restart", Question: "Restart " + target + "?"}
 	app, n, one := strings.Cut(target, "/")
-	if a.Path = health.AppPath(app, "restart"); one {
+	if a.Path = health.AppActionURLPath(app, "restart"); one {
 		a.Path += "?copy=" + n
 	}
 	return a
 }
 
-// Rates returns the CPU and memory usage of each copy, computed from two readings and the time between them.
-func Rates(before, now []api.HostUsage, apart time.Duration) map[Place]Usage {
-	used := map[Place]float64{}
+// ResourceUsageByCopy returns the CPU and memory usage of each copy, computed from two readings and the time between them.
+func ResourceUsageByCopy(before, after []api.HostUsage, interval time.Duration) map[CopyOnHost]Usage {
+	used := map[CopyOnHost]float64{}
 	for _, h := range before {
 		for _, c := range h.Copies {
-			used[Place{h.Host, c.ID}] = c.CPUSeconds
+			used[CopyOnHost{h.Host, c.ID}] = c.CPUSeconds
 		}
 	}
-	out := map[Place]Usage{}
-	for _, h := range now {
+	out := map[CopyOnHost]Usage{}
+	for _, h := range after {
 		for _, c := range h.Copies {
-			place, u := Place{h.Host, c.ID}, Usage{Memory: c.Memory}
-			if earlier, ok := used[place]; ok && earlier <= c.CPUSeconds && apart > 0 {
-				u.CPU = new((c.CPUSeconds - earlier) / apart.Seconds())
+			place, u := CopyOnHost{h.Host, c.ID}, Usage{Memory: c.Memory}
+			if earlier, ok := used[place]; ok && earlier <= c.CPUSeconds && interval > 0 {
+				u.CPU = new((c.CPUSeconds - earlier) / interval.Seconds())
 			}
 			out[place] = u
 		}

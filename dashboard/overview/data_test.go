@@ -63,9 +63,9 @@ func TestDataLosses(t *testing.T) {
 		if tc.change != nil {
 			tc.change(d, &p)
 		}
-		w, got := Lose(in.Apps, strings.Fields(tc.lost), p, now), ""
+		w, got := DescribeHostLoss(in.Apps, strings.Fields(tc.lost), p, now), ""
 		for _, l := range w.Losses {
-			got += phrase.Sentences(l.Text, l.Command)
+			got += phrase.JoinSentences(l.Text, l.Command)
 		}
 		if got != tc.want || (w.Level == Well) != (got == "") {
 			t.Errorf("%s: %s: %q, want %q", name, w.Level, got, tc.want)
@@ -92,7 +92,7 @@ func TestLateMirrorAndBackup(t *testing.T) {
 		"db/0: backup: in nas, 2 hours ago; late: the password is wrong",
 	}
 	for _, target := range []string{"db", "db/0"} {
-		if got := Answer(in, target, now); !slices.Equal(got, want) {
+		if got := DescribeStatus(in, target, now); !slices.Equal(got, want) {
 			t.Errorf("why %s:\n%s", target, strings.Join(got, "\n"))
 		}
 	}
@@ -105,7 +105,7 @@ func TestLateMirrorAndBackup(t *testing.T) {
 	if got := words(Build(in, now)); !strings.Contains(got, mirrors) {
 		t.Error(got)
 	}
-	if got := Answer(in, "db/1", now); len(got) != 6 || !strings.HasPrefix(got[3], "Also: The backups") || !strings.Contains(got[1], "mirror of db/1") {
+	if got := DescribeStatus(in, "db/1", now); len(got) != 6 || !strings.HasPrefix(got[3], "Also: The backups") || !strings.Contains(got[1], "mirror of db/1") {
 		t.Errorf("why db/1: %q", got)
 	}
 }

@@ -14,7 +14,7 @@ type appCounts struct{ well, unwell, changing, stopped int }
 func countApps(apps []topology.AppStatus, v health.Verdict) (n appCounts) {
 	for _, st := range apps {
 		switch {
-		case v.AppLevel(st) != Well:
+		case v.WorstSeverityOfApp(st) != Well:
 			n.unwell++
 		case st.State == topology.AppSteady:
 			n.well++
@@ -70,6 +70,6 @@ func everyAppPhrase(n int) string {
 	return fmt.Sprintf("All %d apps are", n)
 }
 
-func someAppsPhrase(n, of int) string {
-	return fmt.Sprintf("%d of %d apps %s", n, of, phrase.Plural(n, "is", "are"))
+func someAppsPhrase(n, total int) string {
+	return fmt.Sprintf("%d of %d apps %s", n, total, phrase.Plural(n, "is", "are"))
 }

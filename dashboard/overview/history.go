@@ -25,13 +25,13 @@ const (
 // History holds the recent events of a mesh: their descriptions (the Story), the vitals of hosts and the restarts of copies.
 // Each host's events must arrive in order; the hosts may be interleaved in any way.
 type History struct {
-	lines    []*Line // sorted by time, unless unsorted is set
+	lines    []*EventSummary // sorted by time, unless unsorted is set
 	unsorted bool
 	seen     map[string]bool // ids of the recorded events, to skip those that a new leader repeats
 	vitals   map[string]*[historyMinutes]vitalsSample
-	restarts map[string][]health.Restart // by copy
-	exits    map[string]string           // the last exit of each copy, until its restart
-	boots    map[string]health.Boot      // the last boot of each host
+	restarts map[string][]health.Restart      // by copy
+	exits    map[string]string                // the last exit of each copy, until its restart
+	boots    map[string]health.HostBootRecord // the last boot of each host
 }
 
 // vitalsSample is the CPU, memory and disk usage of a host in one minute of Unix time.
@@ -43,7 +43,7 @@ type vitalsSample struct {
 // NewHistory returns an empty History.
 func NewHistory() *History {
 	return &History{
-		seen: map[string]bool{}, vitals: map[string]*[historyMinutes]vitalsSample{}, restarts: map[string][]health.Restart{}, exits: map[string]string{}, boots: map[string]health.Boot{},
+		seen: map[string]bool{}, vitals: map[string]*[historyMinutes]vitalsSample{}, restarts: map[string][]health.Restart{}, exits: map[string]string{}, boots: map[string]health.HostBootRecord{},
 	}
 }
 
@@ -57,7 +57,7 @@ func (h *History) Add(e events.Event) {
 		return
 	}
 
-	line := NewLine(e)
+	line := NewEventSummary(e)
 	h.seen[e.ID], h.lines, h.unsorted = true, append(h.lines, &line), true
 	if len(h.lines) >= 2*MaxStory {
 		h.sortAndTrim()
@@ -79,7 +79,7 @@ func (h *History) Add(e events.Event) {
 	case "host.booted":
 		var b events.HostBooted
 		if json.Unmarshal(e.Data, &b) == nil && e.Time.After(h.boots[e.Host()].At) {
-			h.boots[e.Host()] = health.Boot{At: e.Time, Clean: b.Clean}
+			h.boots[e.Host()] = health.HostBootRecord{At: e.Time, Clean: b.Clean}
 		}
 	}
 }
@@ -102,7 +102,7 @@ func minuteOf(t time.Time) int64 { return t.Unix() / 60 }
 // one.
 func (h *History) sortAndTrim() {
 	lines := slices.Clone(h.lines)
-	slices.SortStableFunc(lines, func(a, b *Line) int { return a.Time.Compare(b.Time) })
+	slices.SortStableFunc(lines, func(a, b *EventSummary) int { return a.Time.Compare(b.Time) })
 	extra := max(0, len(lines)-MaxStory)
 	for _, l := range lines[:extra] {
 		delete(h.seen, l.ID)
@@ -117,7 +117,7 @@ func (h *History) Forget(now time.Time) {
 			delete(h.restarts, id)
 		}
 	}
-	maps.DeleteFunc(h.boots, func(_ string, b health.Boot) bool { return now.Sub(b.At) > Past })
+	maps.DeleteFunc(h.boots, func(_ string, b health.HostBootRecord) bool { return now.Sub(b.At) > Past })
 	for host, ring := range h.vitals {
 		if !slices.ContainsFunc(ring[:], func(s vitalsSample) bool { return s.minute > minuteOf(now.Add(-Past)) }) {
 			delete(h.vitals, host)
@@ -125,7 +125,7 @@ func (h *History) Forget(now time.Time) {
 	}
 }
 
-func (h *History) sortedEventLines() Story {
+func (h *History) sortedEventLines() EventLog {
 	if h.unsorted {
 		h.sortAndTrim()
 	}

@@ -91,7 +91,7 @@ func FuzzLine(f *testing.F) {
 	f.Add("host.vitals", "", `{"cpu":-1e9}`)
 	f.Fuzz(func(t *testing.T, kind, subject, data string) {
 		NewHistory().Add(event(0, "h1", kind, subject, data))
-		line := NewLine(event(0, "h1", kind, subject, data)).Text
+		line := NewEventSummary(event(0, "h1", kind, subject, data)).Text
 		if len(line) > eventtext.Max+len("….") {
 			t.Errorf("%d bytes", len(line))
 		}

@@ -38,8 +38,8 @@ const Unknown = -1
 
 // HostCopy is a copy that a Host runs.
 type HostCopy struct {
-	ID   string `json:"id"`
-	Mark Mark   `json:"mark"`
+	ID   string        `json:"id"`
+	Mark CopyCondition `json:"mark"`
 }
 
 func buildHosts(in Input, v health.Verdict, now time.Time) []Host {
@@ -55,7 +55,7 @@ func buildHosts(in Input, v health.Verdict, now time.Time) []Host {
 	out := make([]Host, 0, len(in.Hosts))
 	for _, from := range in.Hosts {
 		h := Host{Name: from.Name, Addr: from.Addr, Role: from.Role, Note: from.Note, Labels: []string{}, Copies: append([]HostCopy{}, copies[from.Name]...)}
-		h.State, h.Level = hostState(from), v.HostLevel(from.Name)
+		h.State, h.Level = hostState(from), v.WorstSeverityOfHost(from.Name)
 		for key, value := range from.Labels {
 			h.Labels = append(h.Labels, key+"="+value)
 		}

@@ -20,7 +20,7 @@ type Input struct {
 	// Fault is set if the last read failed. The fields above then hold older or local answers.
 	Fault *Fault
 
-	Usage   map[Place]Usage
+	Usage   map[CopyOnHost]Usage
 	Traffic map[string]string    // by app; see TrafficRates
 	Outputs map[Failure][]string // the last lines of output
 	Risks   *Risks               // nil: not known yet
@@ -31,7 +31,7 @@ type Input struct {
 func (in Input) healthInput() health.Input {
 	out := health.Input{Mesh: in.Mesh, Hosts: in.Hosts, Apps: in.Apps, Fault: in.Fault, Outputs: in.Outputs}
 	if in.History != nil {
-		out.Past = health.Past{Boots: in.History.boots, Restarts: in.History.restarts}
+		out.Past = health.BootAndRestartHistory{Boots: in.History.boots, Restarts: in.History.restarts}
 	}
 	return out
 }
@@ -45,8 +45,8 @@ func (in Input) leaderlessDetails() *api.Leaderless {
 	return in.Fault.Leaderless
 }
 
-// Place identifies a copy on a host.
-type Place struct{ Host, Copy string }
+// CopyOnHost identifies a copy on a host.
+type CopyOnHost struct{ Host, Copy string }
 
 // Usage is the consumption of a copy or of an app.
 type Usage struct {
@@ -59,7 +59,7 @@ type Overview struct {
 	Summary
 	Apps  []App  // the unwell ones first, then by name
 	Hosts []Host // the unwell ones first, then by name
-	Story Story
+	Story EventLog
 }
 
 // Summary is the part of an Overview that answers whether all is well.
@@ -79,7 +79,7 @@ func Build(in Input, now time.Time) Overview {
 	if in.History == nil {
 		in.History = NewHistory()
 	}
-	v := health.Find(in.healthInput(), now)
+	v := health.Diagnose(in.healthInput(), now)
 	o := Overview{
 		Summary: Summary{
 			Mesh: in.Agent.Mesh, Agent: in.Agent.Host, Headline: headline(in, v), Level: health.Worst(v.Troubles), Troubles: v.Troubles,
@@ -87,25 +87,25 @@ func Build(in Input, now time.Time) Overview {
 		},
 		Apps: buildApps(in, v, now), Hosts: buildHosts(in, v, now), Story: in.History.sortedEventLines(),
 	}
-	if in.isCalm(v) && in.Risks.Cover(in) {
+	if in.isHealthyAndStable(v) && in.Risks.StillValidFor(in) {
 		o.Headline += " " + in.Risks.sentence()
 	}
 	return o
 }
 
-// Answer describes the state of an app, a copy or a host in sentences; see health.Answer.
-func Answer(in Input, target string, now time.Time) []string {
-	return health.Answer(in.healthInput(), target, now)
+// DescribeStatus describes the state of an app, a copy or a host in sentences; see health.ExplainHealth.
+func DescribeStatus(in Input, target string, now time.Time) []string {
+	return health.ExplainHealth(in.healthInput(), target, now)
 }
 
-// Calm reports whether the state is current, and no host or app is unwell or changing. Only then does the headline say which
+// IsHealthyAndStable reports whether the state is current, and no host or app is unwell or changing. Only then does the headline say which
 // hosts the mesh could afford to lose.
-func (in Input) Calm() bool {
+func (in Input) IsHealthyAndStable() bool {
 	in.History, in.Outputs = nil, nil // ignore both: they only add detail, and another goroutine may change them
-	return in.isCalm(Judge(in))
+	return in.isHealthyAndStable(Judge(in))
 }
 
-func (in Input) isCalm(v health.Verdict) bool {
+func (in Input) isHealthyAndStable(v health.Verdict) bool {
 	for _, h := range in.Hosts {
 		if h.Status == hostFailed || h.Status == hostSuspect {
 			return false

@@ -129,8 +129,8 @@ warning: App a0 is below its count: 1 of 2 copies is ready. a0/1 on h2: exit 1. 
 		}, `2 of 3 apps are well; 1 is stopped. Any one host may be lost.
 notice: App a0 may not work. It needs a1, which is stopped. Start it: ganglion start a1`},
 		"power cut": {func(in *Input) {
-			in.History.boots["h1"], in.History.boots["h2"] = health.Boot{At: now.Add(-time.Minute)}, health.Boot{At: now, Clean: true}
-			in.History.boots["h3"] = health.Boot{At: now.Add(-5 * time.Minute)}
+			in.History.boots["h1"], in.History.boots["h2"] = health.HostBootRecord{At: now.Add(-time.Minute)}, health.HostBootRecord{At: now, Clean: true}
+			in.History.boots["h3"] = health.HostBootRecord{At: now.Add(-5 * time.Minute)}
 		}, `All 3 apps are well. Any one host may be lost.
 notice: Host h1 booted in the last 5 minutes. No orderly shutdown came before the boot, so writes that were not flushed may be lost. See the events: ganglion why h1`},
 		"lost voter": {func(in *Input) {
@@ -169,7 +169,7 @@ warning: Host x';$(reboot) is lost. No copy waits for it. Bring it back. If it i
 		t.Run(name, func(t *testing.T) {
 			in := wellMesh(10, 3)
 			tc.change(&in)
-			risks, _ := Candidates(in)
+			risks, _ := PossiblyEssentialHosts(in)
 			in.Risks = &risks
 			if got := words(Build(in, now)); got != tc.want {
 				t.Errorf("got\n%s\nwant\n%s", got, tc.want)
@@ -230,7 +230,7 @@ func TestUsageAndAddresses(t *testing.T) {
 		}
 	}
 	in := wellMesh(2, 1)
-	in.Usage = Rates(reading(1, 9), reading(2, 1), 4*time.Second) // a0/1 has restarted
+	in.Usage = ResourceUsageByCopy(reading(1, 9), reading(2, 1), 4*time.Second) // a0/1 has restarted
 	in.Apps[0].Copies[0].Addr, in.Apps[0].Copies[0].Ports = "javascript:alert(1)//", map[string]int{"http": 80}
 	in.Apps[0].Copies[1].Addr, in.Apps[0].Copies[1].Ports = "fd00::2", map[string]int{"admin": 1, "https": 8443}
 	a := Build(in, now).Apps[0]
@@ -264,11 +264,11 @@ func TestAddressesOfOwnNetworks(t *testing.T) {
 func TestLoseDescribesLostHosts(t *testing.T) {
 	in := wellMesh(3, 3) // a0 on h1 and h2, a1 on h2 and h3, a2 on h3 and h1
 	key := func(app string, n int) topology.CopyKey { return topology.CopyKey{App: app, N: n} }
-	w := Lose(in.Apps, []string{"h1", "h2"}, topology.Preview{Rest: topology.Rest{
+	w := DescribeHostLoss(in.Apps, []string{"h1", "h2"}, topology.Preview{Rest: topology.Rest{
 		Moves: []topology.Move{{Copy: key("a1", 0), From: "h2", To: "h3"}},
 		Down:  []topology.Down{{Copy: key("a0", 0), Reason: "it has data"}},
 	}}, now)
-	want := []Fate{{"a0/0", "h1", "", "it has data"}, {"a0/1", "h2", "", ""}, {"a1/0", "h2", "h3", ""}, {"a2/1", "h1", "", ""}}
+	want := []PredictedCopyOutcome{{"a0/0", "h1", "", "it has data"}, {"a0/1", "h2", "", ""}, {"a1/0", "h2", "h3", ""}, {"a2/1", "h1", "", ""}}
 	if w.Text != "Without h1 and h2, 1 copy would move and 3 would be down. App a0 would stop." || w.Level != Critical || !slices.Equal(w.Fates, want) {
 		t.Errorf("got %+v", w)
 	}
@@ -277,7 +277,7 @@ func TestLoseDescribesLostHosts(t *testing.T) {
 func TestRisksHoldForOneLayout(t *testing.T) {
 	in := wellMesh(4, 2)
 	in.Apps[1].Copies[1].Host = "h2"
-	risks, hosts := Candidates(in)
+	risks, hosts := PossiblyEssentialHosts(in)
 	if !slices.Equal(hosts, []string{"h2"}) {
 		t.Fatalf("hosts to plan for: %v", hosts)
 	}

@@ -9,14 +9,14 @@ import (
 
 // TrafficRates summarises each app's ingress traffic between two readings of the counters, as in "120/s, 0.4% 5xx, p95
 // 35ms". A host is included only if it appears in both readings.
-func TrafficRates(before, now []api.HostUsage, apart time.Duration) map[string]string {
+func TrafficRates(before, after []api.HostUsage, interval time.Duration) map[string]string {
 	earlier := map[string][]api.Traffic{}
 	for _, h := range before {
 		earlier[h.Host] = h.Traffic
 	}
 	sums := map[string]api.Traffic{}
-	for _, h := range now {
-		if len(earlier[h.Host]) == 0 || apart <= 0 {
+	for _, h := range after {
+		if len(earlier[h.Host]) == 0 || interval <= 0 {
 			continue
 		}
 		for _, t := range api.TrafficSince(earlier[h.Host], h.Traffic) {
@@ -27,7 +27,7 @@ func TrafficRates(before, now []api.HostUsage, apart time.Duration) map[string]s
 	out := make(map[string]string, len(sums))
 	for app, sum := range sums {
 		n := float64(sum.Requests())
-		if out[app] = formatNumber(n/apart.Seconds()) + "/s"; n > 0 {
+		if out[app] = formatNumber(n/interval.Seconds()) + "/s"; n > 0 {
 			out[app] += ", " + formatNumber(100*float64(sum.Errors())/n) + "% 5xx"
 		}
 		if unanswered := float64(sum.Abandoned + sum.Hanging); unanswered > 0 {

@@ -36,7 +36,7 @@ func TestWhyNamesTheIngressOfARoutedApp(t *testing.T) {
 	db := topology.AppStatus{App: "db", State: topology.AppSteady, Want: 1, Ready: 1}
 	in := Input{Hosts: []api.Host{{Name: "h1", Status: hostAlive, Ingress: &api.IngressReport{Why: "port 80 is taken"}}}, Apps: []topology.AppStatus{db, web}}
 	for app, named := range map[string]bool{"web": true, "db": false} {
-		if lines := Answer(in, app, time.Time{}); strings.Contains(strings.Join(lines, " "), "port 80 is taken") != named {
+		if lines := DescribeStatus(in, app, time.Time{}); strings.Contains(strings.Join(lines, " "), "port 80 is taken") != named {
 			t.Errorf("why %s: %q", app, lines)
 		}
 	}

@@ -14,27 +14,27 @@ import (
 
 // WhatIf describes what would happen if some hosts were lost.
 type WhatIf struct {
-	Text  string   `json:"text"`
-	Level Level    `json:"level"`
-	Held  string   `json:"held,omitempty"` // why nothing would move
-	Fates []Fate   `json:"fates"`          // what would happen to each affected copy
-	Down  []string `json:"down"`           // the apps that would have no copy left, or no quorum
+	Text  string                 `json:"text"`
+	Level Level                  `json:"level"`
+	Held  string                 `json:"held,omitempty"` // why nothing would move
+	Fates []PredictedCopyOutcome `json:"fates"`          // what would happen to each affected copy
+	Down  []string               `json:"down"`           // the apps that would have no copy left, or no quorum
 
 	Losses []DataLoss `json:"losses,omitempty"`
 }
 
-// Fate is what would become of one copy.
-type Fate struct {
+// PredictedCopyOutcome is what would become of one copy.
+type PredictedCopyOutcome struct {
 	Copy string `json:"copy"`
 	From string `json:"from"`
 	To   string `json:"to,omitempty"` // the copy's new host; empty if the copy would be down
 	Why  string `json:"why,omitempty"`
 }
 
-// Lose describes what would happen if the given hosts were lost, according to the leader's preview p.
-func Lose(apps []topology.AppStatus, lost []string, p topology.Preview, now time.Time) WhatIf {
+// DescribeHostLoss describes what would happen if the given hosts were lost, according to the leader's preview p.
+func DescribeHostLoss(apps []topology.AppStatus, lost []string, p topology.Preview, now time.Time) WhatIf {
 	planned := plannedOutcomesByCopy(p)
-	w := WhatIf{Level: Well, Held: phrase.Sentence(p.Held), Fates: []Fate{}, Down: []string{}}
+	w := WhatIf{Level: Well, Held: phrase.FormatAsSentence(p.Held), Fates: []PredictedCopyOutcome{}, Down: []string{}}
 	if w.Losses = dataLosses(apps, lost, p, planned, now); len(w.Losses) > 0 {
 		w.Level = Warning
 	}
@@ -108,22 +108,22 @@ func readyCopies(st topology.AppStatus) []topology.CopyStatus {
 }
 
 // plannedOutcomesByCopy returns, for each copy that the preview affects, its new host or the reason why it would be down.
-func plannedOutcomesByCopy(p topology.Preview) map[string]Fate {
+func plannedOutcomesByCopy(p topology.Preview) map[string]PredictedCopyOutcome {
 	gaps := map[string]string{}
 	for _, s := range p.Singletons {
 		if !s.WaitsForData {
 			gaps[s.App] = "down for at most " + (time.Duration(s.WindowMS) * time.Millisecond).String()
 		}
 	}
-	out := map[string]Fate{}
+	out := map[string]PredictedCopyOutcome{}
 	for _, m := range p.Moves {
-		out[m.Copy.String()] = Fate{To: m.To, Why: gaps[m.Copy.App]}
+		out[m.Copy.String()] = PredictedCopyOutcome{To: m.To, Why: gaps[m.Copy.App]}
 	}
 	for _, u := range p.Unplaced {
-		out[u.Copy.String()] = Fate{Why: u.Reason}
+		out[u.Copy.String()] = PredictedCopyOutcome{Why: u.Reason}
 	}
 	for _, d := range p.Down {
-		out[d.Copy.String()] = Fate{Why: d.Reason}
+		out[d.Copy.String()] = PredictedCopyOutcome{Why: d.Reason}
 	}
 	return out
 }
@@ -136,14 +136,14 @@ type Risks struct {
 	layout string // placementFingerprint of the hosts and copies for which the risks were computed
 }
 
-// Cover reports whether this analysis of single points of failure is still valid, that is, whether hosts and copies are
+// StillValidFor reports whether this analysis of single points of failure is still valid, that is, whether hosts and copies are
 // unchanged since it was made.
-func (r *Risks) Cover(in Input) bool { return r != nil && r.layout == placementFingerprint(in) }
+func (r *Risks) StillValidFor(in Input) bool { return r != nil && r.layout == placementFingerprint(in) }
 
-// Candidates is the cheap first step in finding single points of failure. Its first result is a partial analysis, which
+// PossiblyEssentialHosts is the cheap first step in finding single points of failure. Its first result is a partial analysis, which
 // names the hosts that the Raft quorum depends on. The second lists the hosts that might be essential to an app; the caller
 // must have the leader simulate the loss of each. Any other host is safe to lose.
-func Candidates(in Input) (r Risks, hosts []string) {
+func PossiblyEssentialHosts(in Input) (r Risks, hosts []string) {
 	r.Stops, r.layout = map[string][]string{}, placementFingerprint(in)
 	if len(in.Mesh.Voters) < 3 {
 		r.Voter = in.Mesh.Voters

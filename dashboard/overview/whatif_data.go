@@ -30,25 +30,25 @@ type DataLoss struct {
 
 // dataLosses lists the copies that would lose their home (the host with their data), and then those that would lose their
 // last mirror.
-func dataLosses(apps []topology.AppStatus, lost []string, p topology.Preview, planned map[string]Fate, now time.Time) []DataLoss {
-	off := slices.Clone(lost)
+func dataLosses(apps []topology.AppStatus, lost []string, p topology.Preview, planned map[string]PredictedCopyOutcome, now time.Time) []DataLoss {
+	unavailableHosts := slices.Clone(lost)
 	for _, h := range p.Capacity {
 		if h.State == topology.CapacityLost {
-			off = append(off, h.Host)
+			unavailableHosts = append(unavailableHosts, h.Host)
 		}
 	}
 
 	var homes, mirrors []DataLoss
 	for _, st := range apps {
 		for _, d := range st.Data {
-			left, gone := mirrorsAfterHostLoss(d, lost, off)
+			left, gone := mirrorsAfterHostLoss(d, lost, unavailableHosts)
 			switch {
 			case slices.Contains(lost, d.Host) && (d.Client || st.Quorum != nil && countReadyOutsideHosts(st, lost...) >= st.Quorum.MinReady):
 				homes = append(homes, describeRedundantCopyLoss(st, d, p))
 			case slices.Contains(lost, d.Host):
 				homes = append(homes, describeDataHostLoss(d, left, gone, planned[d.Copy].To, p, now))
 			case len(gone) > 0 && left.Host == "":
-				text := fmt.Sprintf("%s %s of %s.", phrase.Hosts(gone), phrase.Plural(len(gone), "holds the only mirror", "hold the only mirrors"), d.Copy)
+				text := fmt.Sprintf("%s %s of %s.", phrase.FormatHostList(gone), phrase.Plural(len(gone), "holds the only mirror", "hold the only mirrors"), d.Copy)
 				mirrors = append(mirrors, DataLoss{Copy: d.Copy, Home: d.Host, Backup: lastBackup(d), Text: text})
 			}
 		}
@@ -59,16 +59,16 @@ func dataLosses(apps []topology.AppStatus, lost []string, p topology.Preview, pl
 // mirrorsAfterHostLoss works out what the failure of some hosts would do to a copy's mirrors. It returns the newest complete
 // mirror that would survive, and the hosts whose mirrors would be lost. The unavailableHosts list must hold the failing
 // hosts plus those that are down already. A mirror on the copy's own host is ignored.
-func mirrorsAfterHostLoss(d topology.CopyData, lost, off []string) (newest topology.HolderStatus, gone []string) {
+func mirrorsAfterHostLoss(d topology.CopyData, failingHosts, unavailableHosts []string) (newest topology.HolderStatus, gone []string) {
 	if d.Mirror == nil {
 		return newest, nil
 	}
 	for _, h := range d.Mirror.Holders {
 		switch {
 		case h.Taken.IsZero() || h.Host == d.Host:
-		case slices.Contains(lost, h.Host):
+		case slices.Contains(failingHosts, h.Host):
 			gone = append(gone, h.Host)
-		case !slices.Contains(off, h.Host) && h.Taken.After(newest.Taken):
+		case !slices.Contains(unavailableHosts, h.Host) && h.Taken.After(newest.Taken):
 			newest = h
 		}
 	}
@@ -77,11 +77,11 @@ func mirrorsAfterHostLoss(d topology.CopyData, lost, off []string) (newest topol
 
 // startFromMirrorCommand returns the CLI command that would start a copy from its mirror after the simulated failure. If the
 // chosen host would be drained, the command undrains it first.
-func startFromMirrorCommand(p topology.Preview, id, holder string) string {
-	host := cmp.Or(p.RecoverOn[id], holder)
-	move := phrase.Command("move", id, host, "--from-mirror")
+func startFromMirrorCommand(p topology.Preview, id, mirrorHost string) string {
+	host := cmp.Or(p.RecoverOn[id], mirrorHost)
+	move := phrase.FormatCommand("move", id, host, "--from-mirror")
 	if slices.ContainsFunc(p.Capacity, func(c topology.Capacity) bool { return c.Host == host && c.State == topology.CapacityDrain }) {
-		return phrase.Command("undrain", host) + " && " + move
+		return phrase.FormatCommand("undrain", host) + " && " + move
 	}
 	return move
 }
@@ -93,39 +93,39 @@ func describeRedundantCopyLoss(st topology.AppStatus, d topology.CopyData, p top
 	best := known.Ordered()[0]
 	return DataLoss{
 		Copy: d.Copy, Home: d.Host, HomeLost: true, Backup: lastBackup(d), Command: best.Command,
-		Text: d.Copy + " would wait for " + d.Host + ", and no write would be lost. To let it " + best.Effect() + ":",
+		Text: d.Copy + " would wait for " + d.Host + ", and no write would be lost. To let it " + best.DescribeEffect() + ":",
 	}
 }
 
 // describeDataHostLoss describes a copy that would lose the host with its data. newHost is where the copy would be restarted
 // automatically, or empty if it would not be.
-func describeDataHostLoss(d topology.CopyData, left topology.HolderStatus, gone []string, to string, p topology.Preview, now time.Time) DataLoss {
-	l := DataLoss{Copy: d.Copy, Home: d.Host, HomeLost: true, Holder: left.Host, Backup: lastBackup(d)}
+func describeDataHostLoss(d topology.CopyData, survivingMirror topology.HolderStatus, lostMirrorHosts []string, newHost string, p topology.Preview, now time.Time) DataLoss {
+	l := DataLoss{Copy: d.Copy, Home: d.Host, HomeLost: true, Holder: survivingMirror.Host, Backup: lastBackup(d)}
 	known := topology.Remedies{
-		Mirror: left.Host != "", MirrorTaken: left.Taken,
+		Mirror: survivingMirror.Host != "", MirrorTaken: survivingMirror.Taken,
 		Backup: !l.Backup.IsZero() && !d.Backup.Overwrites, BackupTaken: l.Backup,
 	}
 	if known.Mirror {
-		l.MayLoseMS = d.Mirror.MayLoseMS + max(0, d.Mirror.Taken.Sub(left.Taken).Milliseconds())
+		l.MayLoseMS = d.Mirror.MayLoseMS + max(0, d.Mirror.Taken.Sub(survivingMirror.Taken).Milliseconds())
 	}
 
-	if known.Mirror && (to != "" || known.Ordered()[0].Since.Equal(left.Taken)) {
+	if known.Mirror && (newHost != "" || known.Ordered()[0].Since.Equal(survivingMirror.Taken)) {
 		l.Text = d.Copy + " would lose up to " + formatRoundedUp(l.MayLoseMS) + " of writes. "
-		if l.StartsOn = to; to != "" {
-			l.Text += "It would start by itself on " + to + ", from its mirror, after lost_after."
+		if l.StartsOn = newHost; newHost != "" {
+			l.Text += "It would start by itself on " + newHost + ", from its mirror, after lost_after."
 		} else {
-			l.Text, l.Command = l.Text+"It would wait for "+d.Host+". To start it from its mirror:", startFromMirrorCommand(p, d.Copy, left.Host)
+			l.Text, l.Command = l.Text+"It would wait for "+d.Host+". To start it from its mirror:", startFromMirrorCommand(p, d.Copy, survivingMirror.Host)
 		}
 		return l
 	}
 
 	switch {
 	case known.Mirror:
-		l.Text = d.Copy + " would wait for " + d.Host + ", and its mirror on " + left.Host + " is older than its backup."
+		l.Text = d.Copy + " would wait for " + d.Host + ", and its mirror on " + survivingMirror.Host + " is older than its backup."
 	case d.Mirror == nil:
 		l.Text = d.Copy + " has no mirror: its data is only on " + d.Host + "."
-	case len(gone) > 0:
-		l.Text = d.Copy + " would lose its data on " + d.Host + " and its " + phrase.Plural(len(gone), "mirror", "mirrors") + " on " + phrase.List(gone) + "."
+	case len(lostMirrorHosts) > 0:
+		l.Text = d.Copy + " would lose its data on " + d.Host + " and its " + phrase.Plural(len(lostMirrorHosts), "mirror", "mirrors") + " on " + phrase.List(lostMirrorHosts) + "."
 	default:
 		l.Text = d.Copy + " has no mirror on another host that answers."
 	}
@@ -134,7 +134,7 @@ func describeDataHostLoss(d topology.CopyData, left topology.HolderStatus, gone 
 	case d.Backup != nil && d.Backup.Overwrites:
 	case known.Backup:
 		l.Text += " Its last backup in " + d.Backup.Target + " was taken " + topology.Ago(now.Sub(l.Backup)) + ". To restore it, without the later writes:"
-		l.Command = phrase.Command("backup", "restore", d.Copy)
+		l.Command = phrase.FormatCommand("backup", "restore", d.Copy)
 	case d.Backup != nil:
 		l.Text += " No backup of it in " + d.Backup.Target + " is known."
 	}

@@ -16,15 +16,15 @@ func TestAppBelowItsQuorumWouldStop(t *testing.T) {
 	}
 	apps := []topology.AppStatus{st}
 
-	if w := Lose(apps, []string{"h1"}, topology.Preview{}, time.Now()); !slices.Equal(w.Down, []string{"kv"}) {
+	if w := DescribeHostLoss(apps, []string{"h1"}, topology.Preview{}, time.Now()); !slices.Equal(w.Down, []string{"kv"}) {
 		t.Errorf("without two members: %s", w.Text)
 	}
-	if w := Lose(apps, []string{"h2"}, topology.Preview{}, time.Now()); len(w.Down) > 0 || w.Losses[0].Command != "ganglion move kv/2 HOST --empty" {
+	if w := DescribeHostLoss(apps, []string{"h2"}, topology.Preview{}, time.Now()); len(w.Down) > 0 || w.Losses[0].Command != "ganglion move kv/2 HOST --empty" {
 		t.Errorf("without one member: %+v", w)
 	}
 	in := Input{Apps: apps}
 	in.Mesh.Voters = []string{"h1", "h2", "h3"}
-	if _, hosts := Candidates(in); !slices.Equal(hosts, []string{"h1"}) {
+	if _, hosts := PossiblyEssentialHosts(in); !slices.Equal(hosts, []string{"h1"}) {
 		t.Errorf("the hosts that may stop an app are %q", hosts)
 	}
 }

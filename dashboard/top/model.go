@@ -11,10 +11,10 @@ import (
 
 // agentRequests are the requests that a key press can make to the agent. No method blocks.
 type agentRequests interface {
-	logs(p *pager, target string)
-	why(p *pager, target string)
+	showLogs(p *pager, target string)
+	showCausingEvents(p *pager, target string)
 	closePager()
-	act(overview.Action)
+	runAction(overview.Action)
 }
 
 // actionResult is the result of an action, as a sentence for the footer.
@@ -84,7 +84,7 @@ func (m *model) handleKey(key string) (quit bool) {
 	case m.question != nil:
 		if m.message = "Nothing was changed."; key == "y" || key == "Y" {
 			m.message = "Asking the leader..."
-			m.agent.act(*m.question)
+			m.agent.runAction(*m.question)
 		}
 		m.question = nil
 	case m.pager != nil && (key == "q" || key == "esc"):
@@ -127,15 +127,15 @@ func (m *model) handleKeyOnRow(r row, key string) {
 		}
 		m.rebuildRows()
 	case key == "l" && r.target != "":
-		m.pager = &pager{title: "Output of " + r.target, follows: true}
-		m.agent.logs(m.pager, r.target)
+		m.pager = &pager{title: "Output of " + r.target, followEnd: true}
+		m.agent.showLogs(m.pager, r.target)
 	case key == "w" && about != "":
-		m.pager = &pager{title: "Why " + about, follows: true}
-		m.agent.why(m.pager, about)
+		m.pager = &pager{title: "Why " + about, followEnd: true}
+		m.agent.showCausingEvents(m.pager, about)
 	case key == "e":
 		lines := m.mesh.Story.Last(maxPagerLines, r.app(), r.host)
 		slices.Reverse(lines)
-		m.pager = &pager{title: "Events of " + cmp.Or(r.app(), r.host, "the mesh"), lines: formatEventLines(lines), follows: true}
+		m.pager = &pager{title: "Events of " + cmp.Or(r.app(), r.host, "the mesh"), lines: formatEventLines(lines), followEnd: true}
 	case key == "r" && r.target != "":
 		m.question = new(overview.Restart(r.target))
 	case key == "a" && r.action != nil:

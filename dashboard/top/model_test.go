@@ -22,13 +22,13 @@ import (
 // recorder notes the paths of actions.
 type recorder struct{ acts []string }
 
-func (*recorder) logs(*pager, string)     {}
-func (*recorder) why(*pager, string)      {}
-func (*recorder) closePager()             {}
-func (r *recorder) act(a overview.Action) { r.acts = append(r.acts, a.Path) }
+func (*recorder) showLogs(*pager, string)          {}
+func (*recorder) showCausingEvents(*pager, string) {}
+func (*recorder) closePager()                      {}
+func (r *recorder) runAction(a overview.Action)    { r.acts = append(r.acts, a.Path) }
 
 func meshOf(text string, troubles int, apps ...string) overview.Overview {
-	o := overview.Overview{Summary: overview.Summary{Headline: text}, Story: overview.Story{{Text: text}}}
+	o := overview.Overview{Summary: overview.Summary{Headline: text}, Story: overview.EventLog{{Text: text}}}
 	for i := range troubles {
 		o.Troubles = append(o.Troubles, overview.Trouble{Level: overview.Warning, Text: fmt.Sprint(i, text), Why: text, App: "a0"})
 	}
@@ -95,7 +95,7 @@ func TestAQuestionKeepsItsSubjectWhileRowsMove(t *testing.T) {
 }
 
 func TestThePagerStaysWhereItWasScrolled(t *testing.T) {
-	p := &pager{follows: true}
+	p := &pager{followEnd: true}
 	p.add(strings.Fields("1 2 3 4"))
 	p.scroll(-1, 80, 2)
 	p.add([]string{"5"})
@@ -114,7 +114,7 @@ func TestProjectsHaveHeadings(t *testing.T) {
 	m.Update(tea.WindowSizeMsg{Width: 80, Height: 30})
 	m.Update(o)
 	var got []string
-	for _, l := range m.tableBlock(sectionApps, appColumns).lines {
+	for _, l := range m.renderTableSection(sectionApps, appColumns).lines {
 		got = append(got, strings.Fields(strings.TrimPrefix(l.text, ">"))[0])
 	}
 	if want := []string{"[project", "db", "web", "[no", "mail"}; !slices.Equal(got, want) {

@@ -12,10 +12,10 @@ const maxPagerLines = 2000
 
 // pager shows a text that may grow. It wraps long lines, and scrolls by whole lines of the text.
 type pager struct {
-	title   string
-	lines   []string
-	first   int  // index of the top visible line; ignored while the pager follows the end
-	follows bool // the pager stays at the end as lines are added
+	title     string
+	lines     []string
+	first     int  // index of the top visible line; ignored while the pager follows the end
+	followEnd bool // the pager stays at the end as lines are added
 }
 
 // pagerLines is a message with more lines for a pager. It names the pager, because lines may still arrive for a closed one.
@@ -42,16 +42,16 @@ func (p *pager) firstLineOfLastPage(width, height int) int {
 
 func (p *pager) scroll(by, width, height int) {
 	last := p.firstLineOfLastPage(width, height)
-	if p.follows {
+	if p.followEnd {
 		p.first = last
 	}
 	p.first = min(max(p.first+by, 0), last)
-	p.follows = p.first == last
+	p.followEnd = p.first == last
 }
 
 func (p *pager) view(width, height int) (rows []string) {
 	first := p.first
-	if p.follows {
+	if p.followEnd {
 		first = p.firstLineOfLastPage(width, height)
 	}
 	for _, line := range p.lines[first:] {

@@ -15,7 +15,7 @@ const (
 	sectionTroubles = iota
 	sectionApps
 	sectionHosts
-	sectionStory
+	sectionEvents
 	sectionCount
 )
 
@@ -132,7 +132,7 @@ func hostRow(h overview.Host) row {
 	}
 }
 
-var marks = map[overview.Mark]string{overview.MarkReady: "#", overview.MarkWaiting: "~", overview.MarkFailed: "x", overview.MarkStopped: "."}
+var marks = map[overview.CopyCondition]string{overview.MarkReady: "#", overview.MarkWaiting: "~", overview.MarkFailed: "x", overview.MarkStopped: "."}
 
 const maxMarks = 12
 
@@ -192,7 +192,7 @@ func sparkline(values []int) string {
 	return string(out)
 }
 
-func formatEventLines(lines []overview.Line) []string {
+func formatEventLines(lines []overview.EventSummary) []string {
 	texts := make([]string, len(lines))
 	for i, l := range lines {
 		layout := time.TimeOnly

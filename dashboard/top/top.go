@@ -54,7 +54,7 @@ func (a *agent) streamToPager(p *pager, read func(ctx context.Context, send func
 
 func (a *agent) closePager() { a.endPager() }
 
-func (a *agent) logs(p *pager, target string) {
+func (a *agent) showLogs(p *pager, target string) {
 	a.streamToPager(p, func(ctx context.Context, send func(...string)) error {
 		return watch.Output(ctx, a.client, target, client.LogOptions{Follow: true, Tail: 200}, func(lines []watch.OutputLine) bool {
 			texts := make([]string, len(lines))
@@ -69,7 +69,7 @@ func (a *agent) logs(p *pager, target string) {
 	})
 }
 
-func (a *agent) why(p *pager, target string) {
+func (a *agent) showCausingEvents(p *pager, target string) {
 	a.streamToPager(p, func(ctx context.Context, send func(...string)) error {
 		lines, err := watch.Why(ctx, a.client, target)
 		if err == nil && len(lines) == 0 {
@@ -80,10 +80,10 @@ func (a *agent) why(p *pager, target string) {
 	})
 }
 
-func (a *agent) act(action overview.Action) {
+func (a *agent) runAction(action overview.Action) {
 	a.calls.Go(func() {
 		result := actionResult(action.Label + ": the mesh has accepted it.")
-		if err := watch.Act(a.ctx, a.client, action.Path, action.Body, nil); err != nil {
+		if err := watch.PostAction(a.ctx, a.client, action.Path, action.Body, nil); err != nil {
 			result = actionResult(action.Label + " failed: " + err.Error())
 		}
 		a.program.Send(result)

@@ -87,9 +87,9 @@ func (m *model) overviewLines() []line {
 		lines = append(lines, line{text: text, style: bold})
 	}
 
-	blocks := [sectionCount]block{m.troublesBlock(), m.tableBlock(sectionApps, appColumns), m.tableBlock(sectionHosts, hostColumns), {head: []line{{text: "  EVENTS", style: bold}}}}
+	blocks := [sectionCount]block{m.renderTroublesSection(), m.renderTableSection(sectionApps, appColumns), m.renderTableSection(sectionHosts, hostColumns), {head: []line{{text: "  EVENTS", style: bold}}}}
 	for _, text := range formatEventLines(o.Story.Last(m.height, "", "")) {
-		blocks[sectionStory].lines = append(blocks[sectionStory].lines, line{text: "  " + text})
+		blocks[sectionEvents].lines = append(blocks[sectionEvents].lines, line{text: "  " + text})
 	}
 
 	freeLines := m.height - 1 - len(lines)
@@ -100,7 +100,7 @@ func (m *model) overviewLines() []line {
 		freeLines -= len(blocks[i].head)
 	}
 	for i, height := range distributeHeight(freeLines, blocks) {
-		lines = slices.Concat(lines, blocks[i].head, visibleLines(blocks[i].lines, height, i != sectionStory))
+		lines = slices.Concat(lines, blocks[i].head, visibleLines(blocks[i].lines, height, i != sectionEvents))
 	}
 	return lines
 }
@@ -109,7 +109,7 @@ func (m *model) overviewLines() []line {
 func distributeHeight(freeLines int, blocks [sectionCount]block) (heights [sectionCount]int) {
 	for before := 0; before != freeLines; {
 		before = freeLines
-		for _, i := range []int{sectionTroubles, sectionApps, sectionHosts, sectionStory, sectionTroubles, sectionApps} {
+		for _, i := range []int{sectionTroubles, sectionApps, sectionHosts, sectionEvents, sectionTroubles, sectionApps} {
 			if freeLines > 0 && heights[i] < len(blocks[i].lines) {
 				heights[i], freeLines = heights[i]+1, freeLines-1
 			}
@@ -120,12 +120,12 @@ func distributeHeight(freeLines int, blocks [sectionCount]block) (heights [secti
 
 // visibleLines returns at most height lines, scrolled so that the selected ones show. With showHiddenCount, the last line
 // says how many are left out.
-func visibleLines(lines []line, height int, counted bool) []line {
+func visibleLines(lines []line, height int, showHiddenCount bool) []line {
 	if len(lines) <= height {
 		return lines
 	}
 	var note []line
-	if counted && height > 1 {
+	if showHiddenCount && height > 1 {
 		height--
 		note = []line{{text: fmt.Sprintf("  ... %d more lines; the arrow keys scroll", len(lines)-height)}}
 	}
@@ -146,7 +146,7 @@ func (m *model) lineOf(r row, text string) line {
 	return line{text: "  " + text, style: levels[r.level].style}
 }
 
-func (m *model) troublesBlock() (b block) {
+func (m *model) renderTroublesSection() (b block) {
 	for _, r := range m.rows {
 		if r.section != sectionTroubles {
 			break
@@ -163,7 +163,7 @@ func (m *model) troublesBlock() (b block) {
 // maxName bounds the width of the first column, so that one long name leaves space for the other columns.
 const maxName = 28
 
-func (m *model) tableBlock(section int, columns []string) (b block) {
+func (m *model) renderTableSection(section int, columns []string) (b block) {
 	rows := slices.DeleteFunc(slices.Clone(m.rows), func(r row) bool { return r.section != section })
 	widths := columnWidths(columns, rows, m.width)
 	b.head = []line{{text: "  " + padCells(columns, widths), style: bold}}

@@ -25,7 +25,7 @@ func (w *watcher) followEvents(ctx context.Context) {
 				continue
 			}
 			retry.Reset()
-			if had := last[e.Source]; e.Seq <= had.Seq && !e.Time.After(had.Time) { // compare times too, because a host that rejoins restarts its seq at 1
+			if latest := last[e.Source]; e.Seq <= latest.Seq && !e.Time.After(latest.Time) { // compare times too, because a host that rejoins restarts its seq at 1
 				continue
 			}
 			last[e.Source] = e.Event
@@ -44,15 +44,15 @@ func (w *watcher) followEvents(ctx context.Context) {
 // because a rate needs two.
 func (w *watcher) followUsage(ctx context.Context) {
 	var before []api.HostUsage
-	var then time.Time
+	var previousTime time.Time
 	for wait := time.Second; ; wait = pollInterval(w.input()) {
 		reading, cancel := context.WithTimeout(ctx, readTimeout)
-		at := time.Now()
-		now, _ := w.client.Usage(reading) // ignore errors: older agents lack this API, and then no usage is shown
+		readTime := time.Now()
+		current, _ := w.client.Usage(reading) // ignore errors: older agents lack this API, and then no usage is shown
 		cancel()
-		rates, traffic := overview.Rates(before, now, at.Sub(then)), overview.TrafficRates(before, now, at.Sub(then))
+		rates, traffic := overview.ResourceUsageByCopy(before, current, readTime.Sub(previousTime)), overview.TrafficRates(before, current, readTime.Sub(previousTime))
 		w.update(func(in *overview.Input) { in.Usage, in.Traffic = rates, traffic })
-		if before, then = now, at; !sleep.For(ctx, wait) {
+		if before, previousTime = current, readTime; !sleep.For(ctx, wait) {
 			return
 		}
 	}

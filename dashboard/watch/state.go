@@ -84,7 +84,7 @@ func (w *watcher) readState(ctx context.Context, s *appsStatus) (cursor string) 
 	var late sync.WaitGroup
 	late.Go(func() {
 		for sleep.For(waiting, slowReadAfter) {
-			w.readLocal(waiting)
+			w.readHostsWithoutLeader(waiting)
 		}
 	})
 
@@ -106,7 +106,7 @@ func (w *watcher) readState(ctx context.Context, s *appsStatus) (cursor string) 
 	answered()
 	late.Wait()
 	if err != nil {
-		w.readLocal(ctx)
+		w.readHostsWithoutLeader(ctx)
 		return ""
 	}
 
@@ -123,9 +123,9 @@ func (w *watcher) readState(ctx context.Context, s *appsStatus) (cursor string) 
 
 func isLeaderless(in overview.Input) bool { return in.Fault != nil && in.Fault.Leaderless != nil }
 
-// readLocal records what the agent knows without a leader, or that it does not answer. The apps
+// readHostsWithoutLeader records what the agent knows without a leader, or that it does not answer. The apps
 // stay as they were last read.
-func (w *watcher) readLocal(ctx context.Context) {
+func (w *watcher) readHostsWithoutLeader(ctx context.Context) {
 	reading, cancel := context.WithTimeout(ctx, slowReadAfter)
 	defer cancel()
 	var hosts []api.Host

@@ -20,7 +20,7 @@ const buildEvery = 100 * time.Millisecond
 // show runs on the calling goroutine; overviews that arise while it blocks are merged into one.
 func Run(ctx context.Context, mesh *client.Client, show func(overview.Overview)) {
 	w := &watcher{
-		client: mesh, in: overview.Input{History: overview.NewHistory()},
+		client: mesh, latestInput: overview.Input{History: overview.NewHistory()},
 		changed: make(chan struct{}, 1), stale: make(chan struct{}, 1),
 		readRisks: make(chan struct{}, 1), readOutputs: make(chan struct{}, 1),
 	}
@@ -30,7 +30,7 @@ func Run(ctx context.Context, mesh *client.Client, show func(overview.Overview))
 	for first := true; awaitSignal(ctx, w.changed); first = false {
 		show(w.build())
 		if first { // the replay of events must not delay the first overview
-			for _, part := range []func(context.Context){w.followEvents, w.followUsage, w.followFailedVersionLogs, w.followRisks} {
+			for _, part := range []func(context.Context){w.followEvents, w.followUsage, w.followFailedVersionLogs, w.followSinglePointsOfFailure} {
 				parts.Go(func() { part(ctx) })
 			}
 		}
@@ -43,19 +43,19 @@ func Run(ctx context.Context, mesh *client.Client, show func(overview.Overview))
 type watcher struct {
 	client *client.Client
 
-	mu sync.Mutex
-	in overview.Input // its slices and maps are replaced, never changed
+	mu          sync.Mutex
+	latestInput overview.Input // its slices and maps are replaced, never changed
 
 	changed     chan struct{} // signalled when the input has changed
 	stale       chan struct{} // signalled when an event shows that the hosts or the mesh must be read again
-	readRisks   chan struct{} // wakes followRisks after each read of the state
+	readRisks   chan struct{} // wakes followSinglePointsOfFailure after each read of the state
 	readOutputs chan struct{} // wakes followFailedVersionLogs after each read of the state
 }
 
 func (w *watcher) update(change func(in *overview.Input)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	change(&w.in)
+	change(&w.latestInput)
 	wakeup.Send(w.changed)
 }
 
@@ -63,15 +63,15 @@ func (w *watcher) update(change func(in *overview.Input)) {
 func (w *watcher) input() overview.Input {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.in
+	return w.latestInput
 }
 
 func (w *watcher) build() overview.Overview {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	w.in.History.Forget(now)
-	return overview.Build(w.in, now)
+	w.latestInput.History.Forget(now)
+	return overview.Build(w.latestInput, now)
 }
 
 // minRequestInterval returns the minimum time between two requests whose cost grows with the mesh.

@@ -19,18 +19,18 @@ type agentProxyHandlers struct {
 	write  bool
 }
 
-func (a *agentProxyHandlers) why(w http.ResponseWriter, r *http.Request) {
+func (a *agentProxyHandlers) serveCausingEvents(w http.ResponseWriter, r *http.Request) {
 	lines, err := watch.Why(r.Context(), a.client, r.FormValue("target"))
 	writeResult(w, lines, err)
 }
 
-func (a *agentProxyHandlers) whatIf(w http.ResponseWriter, r *http.Request) {
+func (a *agentProxyHandlers) serveHostLossPreview(w http.ResponseWriter, r *http.Request) {
 	result, err := watch.WhatIf(r.Context(), a.client, r.URL.Query()["lose"])
 	writeResult(w, result, err)
 }
 
-// output streams the last lines of a copy, and then each new one.
-func (a *agentProxyHandlers) output(w http.ResponseWriter, r *http.Request) {
+// serveLogs streams the last lines of a copy, and then each new one.
+func (a *agentProxyHandlers) serveLogs(w http.ResponseWriter, r *http.Request) {
 	out := newJSONStream(w)
 	defer out.Close()
 	err := watch.Output(r.Context(), a.client, r.FormValue("target"), client.LogOptions{Follow: true, Tail: 200},
@@ -51,7 +51,7 @@ func (a *agentProxyHandlers) forwardAction(w http.ResponseWriter, r *http.Reques
 		api.WriteError(w, api.Errorf(api.CodeInvalid, "read request: %v", err))
 		return
 	}
-	err := watch.Act(r.Context(), a.client, r.URL.RequestURI(), in, &out)
+	err := watch.PostAction(r.Context(), a.client, r.URL.RequestURI(), in, &out)
 	writeResult(w, out, err)
 }
 

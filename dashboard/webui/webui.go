@@ -33,7 +33,7 @@ type Config struct {
 // Server serves the dashboard.
 type Server struct {
 	listener net.Listener
-	guard    *guard
+	auth     *browserAuthenticator
 	feed     *feed
 	routes   *http.ServeMux
 }
@@ -46,36 +46,36 @@ func New(cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("listen on %s: %w", addr, errors.Unwrap(err))
 	}
 
-	s := &Server{listener: l, guard: newGuard(l.Addr().(*net.TCPAddr), cfg.Used), feed: newFeed(cfg.Client, cfg.Write), routes: http.NewServeMux()}
+	s := &Server{listener: l, auth: newBrowserAuthenticator(l.Addr().(*net.TCPAddr), cfg.Used), feed: newFeed(cfg.Client, cfg.Write), routes: http.NewServeMux()}
 	files, _ := fs.Sub(assets, "assets") // cannot fail, because "assets" is a valid path
 	s.routes.Handle("GET /", http.FileServerFS(files))
-	s.routes.HandleFunc("POST /session", s.guard.openSession)
+	s.routes.HandleFunc("POST /session", s.auth.openSession)
 
-	to := &agentProxyHandlers{client: cfg.Client, write: cfg.Write}
+	proxy := &agentProxyHandlers{client: cfg.Client, write: cfg.Write}
 	for pattern, handler := range map[string]http.HandlerFunc{
 		"GET /live":                    s.feed.serve,
-		"GET /why":                     to.why,
-		"GET /output":                  to.output,
-		"GET /whatif":                  to.whatIf,
-		"POST /v1/apps/{app}/restart":  to.forwardAction,
-		"POST /v1/apps/{app}/stop":     to.forwardAction,
-		"POST /v1/apps/{app}/start":    to.forwardAction,
-		"POST /v1/apps/{app}/rollback": to.forwardAction,
-		"POST /v1/thaw":                to.forwardAction,
+		"GET /why":                     proxy.serveCausingEvents,
+		"GET /output":                  proxy.serveLogs,
+		"GET /whatif":                  proxy.serveHostLossPreview,
+		"POST /v1/apps/{app}/restart":  proxy.forwardAction,
+		"POST /v1/apps/{app}/stop":     proxy.forwardAction,
+		"POST /v1/apps/{app}/start":    proxy.forwardAction,
+		"POST /v1/apps/{app}/rollback": proxy.forwardAction,
+		"POST /v1/thaw":                proxy.forwardAction,
 	} {
-		s.routes.HandleFunc(pattern, s.guard.requireSession(handler))
+		s.routes.HandleFunc(pattern, s.auth.requireSession(handler))
 	}
 	return s, nil
 }
 
 // URL returns the dashboard's address, with the one-time code that logs a browser in.
-func (s *Server) URL() string { return s.guard.url() }
+func (s *Server) URL() string { return s.auth.url() }
 
 // Run serves until ctx ends, and closes the port.
 func (s *Server) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	srv := &http.Server{
-		Handler: s.guard.requireOwnOrigin(s.routes), ReadHeaderTimeout: 10 * time.Second,
+		Handler: s.auth.requireOwnOrigin(s.routes), ReadHeaderTimeout: 10 * time.Second,
 		BaseContext: func(net.Listener) context.Context { return ctx }, // so that streaming responses end when ctx does
 	}
 

@@ -212,7 +212,7 @@ func awaitNoIngress(t *testing.T, h *rig.Host) {
 }
 
 func certificateDirs(h *rig.Host) (dirs []string) {
-	for _, root := range secretfiles.Roots(h.DataDir(), false) {
+	for _, root := range secretfiles.CandidateSecretDirs(h.DataDir(), false) {
 		dirs = append(dirs, root+"/_ingress")
 	}
 	return dirs

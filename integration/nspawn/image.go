@@ -41,7 +41,7 @@ const mirror = "http://deb.debian.org/debian"
 // Unavailable is why this machine cannot boot hosts.
 type Unavailable struct{ Why string }
 
-func (e *Unavailable) Error() string { return "boot a host: " + e.Why }
+func (u *Unavailable) Error() string { return "boot a host: " + u.Why }
 
 // Image returns the directory of the image, making it first if there is none:
 // then it takes a minute. Concurrent callers, also in other processes, wait for

@@ -193,7 +193,7 @@ func TestEachAdviceIsFollowedOrExcused(t *testing.T) {
 
 	// A detector may name another command than its row, so the example of each kind counts too.
 	healthtest.Each(t, time.Now(), func(t *testing.T, _ health.Input, example health.Trouble) {
-		row := health.Table[slices.IndexFunc(health.Table, func(row health.Row) bool { return row.Kind == example.Kind })]
+		row := health.Table[slices.IndexFunc(health.Table, func(row health.TroubleDefinition) bool { return row.Kind == example.Kind })]
 		for _, advised := range []string{row.Command, strings.TrimPrefix(example.Command, "ganglion ")} {
 			reads := slices.ContainsFunc(readingCommands, func(command string) bool { return strings.HasPrefix(advised+" ", command+" ") })
 			if advised != "" && !reads && !slices.Contains(covered, row.Kind) {

@@ -54,7 +54,7 @@ func TestHealthyMeshSendsNothing(t *testing.T) {
 		}))
 		h.await("all hosts have rebooted", func() error {
 			return h.at(h.entry(), time.Minute, func(ctx context.Context, c *client.Client) error {
-				if st, err := c.Maintenance(ctx); err != nil || st.Open() {
+				if st, err := c.Maintenance(ctx); err != nil || st.IsActiveOrFailed() {
 					return fmt.Errorf("%+v, %w", st, err)
 				}
 				return nil

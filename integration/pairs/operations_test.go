@@ -304,7 +304,7 @@ func (h *history) restoreSnapshot() error {
 	saved, err := topology.ReadBackup(bytes.NewReader(h.snapshot))
 	must(h.t, err)
 	return h.command("snapshot restore", func(ctx context.Context, c *client.Client) error {
-		plan, err := c.Restore(ctx, api.RestoreRequest{Restore: saved.State.Restoration(), Check: true})
+		plan, err := c.Restore(ctx, api.RestoreRequest{Restore: saved.State.ToRestoreCommand(), Check: true})
 		if err != nil {
 			return err
 		}
@@ -313,7 +313,7 @@ func (h *history) restoreSnapshot() error {
 				h.permit(permit{kind: anyData, copy: change.Name}, nil)
 			}
 		}
-		return errOf(c.Restore(ctx, api.RestoreRequest{Restore: saved.State.Restoration()}))
+		return errOf(c.Restore(ctx, api.RestoreRequest{Restore: saved.State.ToRestoreCommand()}))
 	})
 }
 

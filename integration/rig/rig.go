@@ -181,7 +181,7 @@ func (r *Rig) close() {
 		if r.t.Failed() {
 			r.t.Logf("agent of %s logged (the end):\n%s", h.Name, tail(h.logPath(), 12<<10))
 		}
-		netns.Inside(workload.Net{Namespace: h.Netns()}, func() error { return netns.Remove(netns.Config{Dir: h.pins()}) })
+		netns.RunInNamespace(workload.Net{Namespace: h.Netns()}, func() error { return netns.Remove(netns.Config{Dir: h.pins()}) })
 		exec.Command("ip", "netns", "del", h.ns).Run()
 		secretfiles.RemoveAll(h.DataDir())
 	}
@@ -487,7 +487,7 @@ func (h *Host) killAll() {
 }
 
 // pins is the directory with the network namespaces of the host's copies.
-func (h *Host) pins() string { return netns.Dir(h.DataDir(), false) }
+func (h *Host) pins() string { return netns.NamespaceMountDir(h.DataDir(), false) }
 
 // Pids lists every process in the network namespaces of the host and its copies, the agent included.
 // It reads /proc itself, because faults call it many times a second.

@@ -21,7 +21,7 @@ import (
 // calls during the shutdown have no effect, as if the process were gone.
 type lifeDriver struct {
 	workload.Driver
-	data.Plain
+	data.DefaultDirLayout
 	kernel     *workloadtest.Host
 	program    func([]string) []string      // as Config.Program
 	entrypoint func(workload.Spec) []string // as Config.Entrypoint
@@ -33,7 +33,7 @@ type lifeDriver struct {
 }
 
 func newLifeDriver(h *workloadtest.Host, apps string) *lifeDriver {
-	return &lifeDriver{Driver: workloadtest.NewMemory(h), Plain: data.Plain{Apps: apps, Removed: removed.Open(apps)}, kernel: h, gone: make(chan struct{})}
+	return &lifeDriver{Driver: workloadtest.NewMemory(h), DefaultDirLayout: data.DefaultDirLayout{Apps: apps, Removed: removed.Open(apps)}, kernel: h, gone: make(chan struct{})}
 }
 
 func (d *lifeDriver) sever() { d.once.Do(func() { close(d.gone) }) }
@@ -122,7 +122,7 @@ func (d *lifeDriver) ReplaceDir(ctx context.Context, id workload.CopyID, with st
 	if slices.ContainsFunc(d.kernel.Running(), func(i workload.Instance) bool { return i.Spec.ID == id }) {
 		return fmt.Errorf("replace the directory of %s: the copy is running", id)
 	}
-	return d.Plain.ReplaceDir(ctx, id, with)
+	return d.DefaultDirLayout.ReplaceDir(ctx, id, with)
 }
 
 // Pause implements workload.Pauser.
@@ -159,7 +159,7 @@ func (s lifeSecrets) Remove(ctx context.Context, id workload.CopyID) error {
 	return errors.Join(os.RemoveAll(filepath.Join(s.d.memory, id.String())), s.SecretFiles.Remove(ctx, id))
 }
 
-// ReserveFiles implements workload.FilesKeeper.
+// ReserveFiles implements workload.SecretFilesDirReserver.
 func (s lifeSecrets) ReserveFiles(ctx context.Context, spec workload.Spec) (dir string, uid, gid int, err error) {
 	return filepath.Join(s.d.memory, spec.ID.String()), os.Geteuid(), os.Getegid(), s.d.alive(ctx)
 }
@@ -181,11 +181,11 @@ type lifeLeased struct {
 }
 
 // Extend implements workload.Leased.
-func (h *lifeLeased) Extend(ctx context.Context, token uint64, deadline time.Duration) error {
-	if err := h.d.alive(ctx); err != nil {
+func (l *lifeLeased) Extend(ctx context.Context, token uint64, deadline time.Duration) error {
+	if err := l.d.alive(ctx); err != nil {
 		return err
 	}
-	return h.Leased.Extend(ctx, token, deadline)
+	return l.Leased.Extend(ctx, token, deadline)
 }
 
 type lifeHandle struct {

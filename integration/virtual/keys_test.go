@@ -361,7 +361,7 @@ func TestRemovedHostGetsNoKeysAndLearnsOfItsRemoval(t *testing.T) {
 		var answer map[string]any
 		err := trust.Send(conn, trust.Authority{}, "keys request", map[string]bool{"renew": true})
 		if err == nil {
-			_, err = h.identity().Receive(conn, "keys answer", &answer)
+			_, err = h.identity().ReceiveAndVerify(conn, "keys answer", &answer)
 		}
 		if err != nil || answer["cert"] != nil || answer["gossip"] != nil || answer["refused"] == nil {
 			t.Errorf("the removed host gets %v, %v", answer, err)

@@ -45,7 +45,7 @@ func applyLive(t *testing.T, m *Mesh, limits intent.LiveLimits) {
 	if err := os.WriteFile(path, []byte("program"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	pkg, err := artifact.Prepare(t.Context(), path)
+	pkg, err := artifact.PackPath(t.Context(), path)
 	if err != nil {
 		t.Fatal(err)
 	}

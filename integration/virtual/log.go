@@ -33,46 +33,46 @@ func newLogbook() *logbook {
 }
 
 // of returns the logger of a host. Times are since the mesh began.
-func (b *logbook) of(host string) *slog.Logger {
+func (l *logbook) of(host string) *slog.Logger {
 	since := func(_ []string, a slog.Attr) slog.Attr {
 		if a.Key == slog.TimeKey && a.Value.Kind() == slog.KindTime {
-			return slog.Duration("at", a.Value.Time().Sub(b.begun))
+			return slog.Duration("at", a.Value.Time().Sub(l.begun))
 		}
 		return a
 	}
-	return slog.New(slog.NewTextHandler(b, &slog.HandlerOptions{Level: b.level, ReplaceAttr: since})).With("host", host)
+	return slog.New(slog.NewTextHandler(l, &slog.HandlerOptions{Level: l.level, ReplaceAttr: since})).With("host", host)
 }
 
 // note adds a line of the test itself.
-func (b *logbook) note(msg string, args ...any) {
-	b.of("-").Log(context.Background(), slog.LevelWarn, msg, args...)
+func (l *logbook) note(msg string, args ...any) {
+	l.of("-").Log(context.Background(), slog.LevelWarn, msg, args...)
 }
 
 // Write implements io.Writer for the handlers.
-func (b *logbook) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.lines = append(b.lines, string(bytes.TrimSpace(p)))
-	if len(b.lines) > 2*logKept {
-		b.lines = append([]string(nil), b.lines[logKept:]...)
+func (l *logbook) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lines = append(l.lines, string(bytes.TrimSpace(p)))
+	if len(l.lines) > 2*logKept {
+		l.lines = append([]string(nil), l.lines[logKept:]...)
 	}
 	return len(p), nil
 }
 
 // stacks logs the stacks of all goroutines if debugging is on.
-func (b *logbook) stacks() {
-	if b.level > slog.LevelDebug {
+func (l *logbook) stacks() {
+	if l.level > slog.LevelDebug {
 		return
 	}
 	buf := make([]byte, 16<<20)
-	b.Write(buf[:runtime.Stack(buf, true)]) //nolint:errcheck // it never fails
+	l.Write(buf[:runtime.Stack(buf, true)]) //nolint:errcheck // it never fails
 }
 
-func (b *logbook) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	lines := b.lines
-	if b.level > slog.LevelDebug && len(lines) > logKept {
+func (l *logbook) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	lines := l.lines
+	if l.level > slog.LevelDebug && len(lines) > logKept {
 		lines = lines[len(lines)-logKept:]
 	}
 	return strings.Join(lines, "\n")

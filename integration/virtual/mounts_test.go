@@ -66,7 +66,7 @@ func TestMountNeedsAHostThatAllowsAndHasIt(t *testing.T) {
 		}
 		m.AwaitReady(time.Minute, "player", 1)
 		run := m.Host("h2").Kernel().Running()
-		if len(run) != 1 || len(run[0].Spec.Binds) != 1 || run[0].Spec.Binds[0].OnHost() != top+"/srv/music" || !run[0].Spec.Binds[0].ReadOnly {
+		if len(run) != 1 || len(run[0].Spec.Binds) != 1 || run[0].Spec.Binds[0].HostPath() != top+"/srv/music" || !run[0].Spec.Binds[0].ReadOnly {
 			t.Fatalf("h2 runs %+v", run)
 		}
 
@@ -94,7 +94,7 @@ func TestBorrowerNeedsTheDataButNotTheLender(t *testing.T) {
 		m.Apply(web, worker)
 		m.AwaitReady(time.Minute, "worker", 1)
 		volume, spec := h.CopyDir("web/0")+"/volumes/up", h.Kernel().Running()[0].Spec
-		if len(spec.Volumes) != 0 || len(spec.Binds) != 1 || spec.Binds[0].OnHost() != volume+"/img/small" {
+		if len(spec.Volumes) != 0 || len(spec.Binds) != 1 || spec.Binds[0].HostPath() != volume+"/img/small" {
 			t.Fatalf("the borrower has %+v and %+v", spec.Volumes, spec.Binds)
 		}
 		if err := os.WriteFile(volume+"/img/small/cat", []byte("cat"), 0o644); err != nil {

@@ -44,7 +44,7 @@ func TestReplacedServerLosesItsRaftConnections(t *testing.T) {
 		defer conn.Close()
 		err := trust.Send(conn, trust.Authority{CertPEM: k.Keys.CACert, KeyPEM: k.Keys.CAKey}, "raft call", map[string]string{"server": serverOf(former)})
 		if err == nil {
-			_, err = former.identity().Receive(conn, "raft answer", new(any))
+			_, err = former.identity().ReceiveAndVerify(conn, "raft answer", new(any))
 		}
 		if err == nil {
 			_, err = conn.Write([]byte(serverOf(leader)))

@@ -122,7 +122,7 @@ func whenEnded(list []act, deaths map[string][]time.Time) []act {
 // withinBudget checks actions against the action budget (S7).
 func withinBudget(t *testing.T, list []act, hosts int) {
 	t.Helper()
-	most := topology.Budget(hosts)
+	most := topology.MaxActionsPerWindow(hosts)
 	for i := most; i < len(list); i++ {
 		if list[i].at.Sub(list[i-most].at) < topology.BudgetWindow {
 			t.Errorf("%d acts within %s, %d are allowed: %+v to %+v", most+1, list[i].at.Sub(list[i-most].at), most, list[i-most], list[i])

@@ -143,7 +143,7 @@ func TestTargetOfAnEarlierLevelGetsItsID(t *testing.T) {
 			b, err := topology.ReadBackup(strings.NewReader(string(snap.Data)))
 			m.must("snapshot", err)
 			target, _ = b.State.BackupTarget("nas")
-			return b.State.Level(), target
+			return b.State.FeatureLevel(), target
 		}
 		mount := n.unmount()
 		n.list("there is no repository")

@@ -85,15 +85,15 @@ type lifeInterfaces struct {
 }
 
 // List implements addresses.Kernel.
-func (l lifeInterfaces) List() (list []vip.Present, err error) {
+func (l lifeInterfaces) List() (list []vip.InterfaceAddress, err error) {
 	l.segment.mu.Lock()
 	defer l.segment.mu.Unlock()
 	for _, a := range l.own {
-		list = append(list, vip.Present{Device: "eth0", Address: a})
+		list = append(list, vip.InterfaceAddress{Device: "eth0", Address: a})
 	}
 	for a, until := range l.claimed {
 		if time.Now().Before(until) {
-			list = append(list, vip.Present{Device: "eth0", Address: a})
+			list = append(list, vip.InterfaceAddress{Device: "eth0", Address: a})
 		}
 	}
 	return list, nil
@@ -107,7 +107,7 @@ func (l lifeInterfaces) Put(_ string, a netip.Prefix, life time.Duration) error 
 				l.segment.twice = append(l.segment.twice, fmt.Sprintf("%s added %s, which %s had", l.host, a, name))
 			}
 		}
-		l.claimed[a] = time.Now().Add(life + vip.Late)
+		l.claimed[a] = time.Now().Add(life + vip.MaxExpiryDelay)
 	})
 }
 

@@ -70,7 +70,7 @@ func TestSingletonFailsOver(t *testing.T) {
 				t.Fatalf("with nothing wrong it was not left alone: %v", run)
 			}
 			holder := m.Host(m.History().Running("db")[0].Host)
-			window := topology.DefaultTimers().Window()
+			window := topology.DefaultTimers().FailoverTime()
 			lead := m.Leader() == holder
 			if lead {
 				window += topology.LeaderWindow
@@ -98,8 +98,8 @@ func TestSingletonFailsOver(t *testing.T) {
 			alone(t, m.History(), "db")
 		})
 	})
-	alonePlain.hold(t, "singleton elsewhere", topology.DefaultTimers().Window())
-	withLeader.hold(t, "singleton elsewhere, its host having led", topology.DefaultTimers().Window()+topology.LeaderWindow)
+	alonePlain.hold(t, "singleton elsewhere", topology.DefaultTimers().FailoverTime())
+	withLeader.hold(t, "singleton elsewhere, its host having led", topology.DefaultTimers().FailoverTime()+topology.LeaderWindow)
 }
 
 // An agent restart, a drain, an upgrade and a change of leader interrupt a singleton only
@@ -176,7 +176,7 @@ func TestSingletonIsKeptOverRestartsOfItsAgent(t *testing.T) {
 		m.AwaitReady(20*time.Second, "db", 1)
 		before := m.History().Running("db")[0]
 		holder := m.Host(before.Host)
-		renew := topology.DefaultTimers().Renew()
+		renew := topology.DefaultTimers().RenewInterval()
 		for after := time.Duration(0); after < renew; after += renew / 8 {
 			Sleep(renew + after)
 			holder.Kill()

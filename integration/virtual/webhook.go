@@ -32,31 +32,31 @@ func (m *Mesh) Webhook() *Webhook {
 }
 
 // ServeHTTP records the body of a post, or else the method.
-func (k *Webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (webhook *Webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	if r.Method != http.MethodPost {
 		body = []byte(r.Method)
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.down || r.URL.Path != "/topic" {
+	webhook.mu.Lock()
+	defer webhook.mu.Unlock()
+	if webhook.down || r.URL.Path != "/topic" {
 		http.Error(w, "cannot post to "+r.URL.Path, http.StatusServiceUnavailable)
 		return
 	}
-	k.messages = append(k.messages, string(body))
+	webhook.messages = append(webhook.messages, string(body))
 }
 
 // SetDown makes the receiver refuse all requests, or take them again.
-func (k *Webhook) SetDown(down bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.down = down
+func (webhook *Webhook) SetDown(down bool) {
+	webhook.mu.Lock()
+	defer webhook.mu.Unlock()
+	webhook.down = down
 }
 
 // Take returns the messages since the last call.
-func (k *Webhook) Take() (messages []string) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	messages, k.messages = k.messages, nil
+func (webhook *Webhook) Take() (messages []string) {
+	webhook.mu.Lock()
+	defer webhook.mu.Unlock()
+	messages, webhook.messages = webhook.messages, nil
 	return messages
 }

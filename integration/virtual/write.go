@@ -68,7 +68,7 @@ type writeGuard struct {
 }
 
 func (g writeGuard) RoundTrip(req *http.Request) (*http.Response, error) {
-	if !failover.Harmless(req) {
+	if !failover.IsAlwaysSafeToResend(req) {
 		stack := debug.Stack() // a condition need not use the context of its wait
 		for _, wait := range []string{"virtual.(*Mesh).TryAwait(", "virtual.(*Mesh).Ask(", "/waittest."} {
 			if bytes.Contains(stack, []byte(wait)) {

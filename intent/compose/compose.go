@@ -44,7 +44,7 @@ type Options struct {
 	// AllMounts makes Result.Mounts describe all mounts, including those that are already deployed in the same form.
 	AllMounts bool
 
-	Apps       []Declared        // the apps that are already deployed in the mesh
+	Apps       []DeployedApp     // the apps that are already deployed in the mesh
 	SecretSets map[string]string // maps each secret in the mesh to the project that owns it; nil if unknown
 
 	// Dir and Home are the absolute paths of the project's directory and of the user's home directory.
@@ -52,11 +52,11 @@ type Options struct {
 	// ReadFile and Examine take a path that is absolute or relative to Dir. For a missing file, they
 	// return an error that wraps fs.ErrNotExist.
 	ReadFile func(path string) ([]byte, error)
-	Examine  func(path string) (Entry, error)
+	Examine  func(path string) (LocalPathInfo, error)
 }
 
-// Declared is an app that the mesh already has, with the name of its set.
-type Declared struct {
+// DeployedApp is an app that the mesh already has, with the name of its set.
+type DeployedApp struct {
 	Set  string
 	Spec intent.App
 }
@@ -66,14 +66,14 @@ type Result struct {
 	HCL     []byte // the declarations, with the notes as comments
 	Intents intent.Intents
 	Secrets map[string][]byte // the values of the project's own secrets, by name
-	Data    []Data
+	Data    []LocalDataImport
 	Named   []NamedVolume
 	Notes   []Note // first the notes about the project, then those of each app; sorted by line
 	Mounts  []Note // explains what each new mount was converted to, and the consequences
 }
 
-// Data is a local directory whose files must be copied into a volume.
-type Data struct{ App, Volume, Source string }
+// LocalDataImport is a local directory whose files must be copied into a volume.
+type LocalDataImport struct{ App, Volume, Source string }
 
 // project is the state of one conversion.
 type project struct {
@@ -83,10 +83,10 @@ type project struct {
 	services       []*service
 	serviceByName  map[string]*service   // by the service's name in the Compose file
 	servicesByHost map[string][]*service // the services, by each hostname that other containers can use for them
-	passwords      map[model.Part]bool
+	passwords      map[model.TextSegment]bool
 	secrets        map[string][]byte
 	numberedNames  map[string]bool // words in the Compose files that look like container names (shop-db-1); built lazily
-	data           []Data
+	data           []LocalDataImport
 	otherIntents   intent.Intents // the declarations other than apps
 	searchedBytes  int            // bytes of commands and variables that were searched for names of services
 }
@@ -111,7 +111,7 @@ type service struct {
 // Apps converts a project. The error is an *Error.
 func Apps(m *model.Project, o Options) (Result, error) {
 	if o.Set == "" {
-		o.Set = SetName(m.Name)
+		o.Set = AppSetNameForProject(m.Name)
 	}
 	o.HostNetwork = o.HostNetwork || o.Earlier
 	p := &project{Options: o, model: m, serviceByName: map[string]*service{}, servicesByHost: map[string][]*service{}, secrets: map[string][]byte{}}
@@ -137,8 +137,8 @@ func Apps(m *model.Project, o Options) (Result, error) {
 	p.runSteps(declareServiceNetworks, readRoutes, readSecretBlocks)
 	p.readProjectExtension()
 	p.declareMirrorsAndBackups()
-	p.runSteps(readUpdate, readUpdateOrder, readPlace, readReflexes)
-	p.groupOnHostNetwork()
+	p.runSteps(readUpdate, readUpdateOrder, readPlacementExtension, readReflexes)
+	p.colocateHostNetworkServices()
 
 	if p.searchedBytes > intent.MaxSpec {
 		return Result{}, tooLargeError()
@@ -191,12 +191,12 @@ func (p *project) reportProjectFindings() {
 // an error instead.
 func (p *project) finish() (Result, error) {
 	if p.hasTooManyFindings() {
-		return Result{}, refuse(model.Pos{}, "more than %d entries have no equivalent; split the project", maxNotes)
+		return Result{}, refuse(model.Pos{}, "more than %d entries have no equivalent; split the project", maxFindings)
 	}
 
 	p.refuseUnsetPasswords()
-	p.noteSecrets()
-	p.noteDifferences()
+	p.addPasswordWarnings()
+	p.noteDifferencesFromDocker()
 	if p.HostNetwork {
 		p.noteOpenPorts()
 	}

@@ -39,7 +39,9 @@ func try(src string, files map[string]string, o Options) (Result, error) {
 	}
 	o.Dir, o.Home = "/srv/My Shop", "/home/me"
 	o.ReadFile = func(name string) ([]byte, error) { return fs.ReadFile(disk, strings.TrimLeft(path.Clean(name), "/")) }
-	o.Examine = func(name string) (Entry, error) { return Examine(disk, strings.TrimLeft(path.Clean(name), "/")) }
+	o.Examine = func(name string) (LocalPathInfo, error) {
+		return InspectLocalPath(disk, strings.TrimLeft(path.Clean(name), "/"))
+	}
 	m, err := model.Load(model.Input{Dir: o.Dir, ReadFile: o.ReadFile})
 	if err != nil {
 		return Result{}, err
@@ -98,9 +100,9 @@ func printed(t *testing.T, apps ...intent.App) (text string) {
 }
 
 // deployed returns the apps of a result as the mesh has them.
-func deployed(set string, r Result) (apps []Declared) {
+func deployed(set string, r Result) (apps []DeployedApp) {
 	for _, a := range r.Intents.Apps {
-		apps = append(apps, Declared{set, a.WithDefaults()})
+		apps = append(apps, DeployedApp{set, a.WithDefaults()})
 	}
 	return apps
 }
@@ -160,9 +162,9 @@ services:
 func TestProjectsShareNoName(t *testing.T) {
 	const service = `{image: x, environment: {PW: $DB_PASSWORD}}`
 	mesh := Options{Direct: true, SecretSets: map[string]string{"a-b-db-password": ""}}
-	mesh.Apps = []Declared{{"", intent.App{Name: "a-b-db"}}}
+	mesh.Apps = []DeployedApp{{"", intent.App{Name: "a-b-db"}}}
 	for _, project := range [][2]string{{"a", "b-db"}, {"a-b", "db"}, {"a_b", "db"}, {strings.Repeat("x", 70), "db"}, {strings.Repeat("x", 71), "db"}} {
-		src, set := fmt.Sprintf("{name: %s, services: {%s: %s}}", project[0], project[1], service), SetName(project[0])
+		src, set := fmt.Sprintf("{name: %s, services: {%s: %s}}", project[0], project[1], service), AppSetNameForProject(project[0])
 		first := must(t, src, mesh)
 		for _, d := range mesh.Apps {
 			if d.Spec.Name == first.Intents.Apps[0].Name || d.Set == set {
@@ -266,7 +268,7 @@ func TestLimits(t *testing.T) {
 		"no services":                    "services: {}",
 		"turn one on with --profile":     "services: {a: {image: x, profiles: [p]}}",
 		"at most 1000 are allowed":       "services: {" + repeat(intent.MaxApps+1, "s%d: {image: x},") + "}",
-		"entries have no equivalent":     "services: {a: {image: x, security_opt: [" + repeat(maxNotes+1, "x%d,") + "]}}",
+		"entries have no equivalent":     "services: {a: {image: x, security_opt: [" + repeat(maxFindings+1, "x%d,") + "]}}",
 		"mounts; at most 2000":           "services: {a: {image: x, volumes: [" + repeat(maxMounts+1, "/%d,") + "]}}",
 		"variables; at most 1024":        "services: {a: {image: x, environment: [" + repeat(intent.MaxEnv+1, "A%d=1,") + "]}}",
 		"the volume at \"/99\" cannot b": "services: {a: {image: x, volumes: [" + repeat(intent.MaxVolumes, "/%d,") + "/99]}}",

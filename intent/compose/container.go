@@ -29,12 +29,12 @@ func readCapabilities(s *service, list *model.Node) {
 		}
 	}
 	for _, name := range names {
-		s.changeOrReport(list.Pos, list.Key, func(a *intent.App) { a.Run.Capabilities = append(a.Run.Capabilities, name) })
+		s.updateAppOrReportKey(list.Pos, list.Key, func(a *intent.App) { a.Run.Capabilities = append(a.Run.Capabilities, name) })
 	}
 }
 
 func readDroppedCapabilities(s *service, n *model.Node) {
-	s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Run.DropCapabilities = capabilityNames(n) })
+	s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Run.DropCapabilities = capabilityNames(n) })
 }
 
 func readSecurityOptions(s *service, list *model.Node) {
@@ -61,7 +61,7 @@ func readDevices(s *service, list *model.Node) {
 		} else if path.Clean(inside) != device {
 			device += ":" + path.Clean(inside)
 		}
-		declared := s.changeOrReport(n.Pos, list.Key, func(a *intent.App) { a.Run.Devices = append(a.Run.Devices, device) })
+		declared := s.updateAppOrReportKey(n.Pos, list.Key, func(a *intent.App) { a.Run.Devices = append(a.Run.Devices, device) })
 		if declared && !(strings.Contains(permissions, "r") && strings.Contains(permissions, "w")) {
 			s.reportDifference(n.Pos, "devices.permissions", "the permissions %s cannot be honoured: a copy may read and write its devices", quote(permissions))
 		}
@@ -85,12 +85,12 @@ func readUlimits(s *service, list *model.Node) {
 		switch {
 		case n.Key != "nofile":
 			limit := strings.ReplaceAll(strings.Join(slices.Compact([]string{soft.Text, hard.Text}), ":"), "-1", "unlimited")
-			skipInLegacyConversion(fieldReader(func(a *intent.App, n *model.Node) { put(&a.Run.Ulimits, n.Key, limit) }))(s, n)
+			skipInLegacyConversion(handlerThatSetsAppField(func(a *intent.App, n *model.Node) { put(&a.Run.Ulimits, n.Key, limit) }))(s, n)
 		case hard.Text == "-1":
 			s.app.Run.OpenFiles = maxOpenFiles
 		default: // nofile takes the hard limit, since a program may raise its soft limit that far
 			if count, ok := s.parseNumber(hard); ok {
-				s.changeOrReport(n.Pos, "ulimits.nofile", func(a *intent.App) { a.Run.OpenFiles = min(count, maxOpenFiles) })
+				s.updateAppOrReportKey(n.Pos, "ulimits.nofile", func(a *intent.App) { a.Run.OpenFiles = min(count, maxOpenFiles) })
 			}
 		}
 	}
@@ -98,13 +98,13 @@ func readUlimits(s *service, list *model.Node) {
 
 func readSysctls(s *service, list *model.Node) {
 	for _, n := range list.Entries {
-		s.changeOrReport(n.Pos, list.Key, func(a *intent.App) { put(&a.Run.Sysctls, n.Key, n.Text) })
+		s.updateAppOrReportKey(n.Pos, list.Key, func(a *intent.App) { put(&a.Run.Sysctls, n.Key, n.Text) })
 	}
 }
 
 func readShmSize(s *service, n *model.Node) {
 	if size, ok := s.parseSize(n.Pos, n.Key, n.Text); ok {
-		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Run.ShmSize = size })
+		s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Run.ShmSize = size })
 	}
 }
 
@@ -116,7 +116,7 @@ func readTmpfs(s *service, list *model.Node) {
 	}
 }
 
-func addTmpfs(s *service, at model.Pos, target string, options []string) {
+func addTmpfs(s *service, pos model.Pos, target string, options []string) {
 	t := intent.Tmpfs{Path: cleanPath(target)}
 	for _, option := range options {
 		switch name, value, _ := strings.Cut(option, "="); {
@@ -124,7 +124,7 @@ func addTmpfs(s *service, at model.Pos, target string, options []string) {
 			t.Exec = true
 		case value == "":
 		case name == "size":
-			t.Size, _ = s.parseSize(at, "tmpfs", value)
+			t.Size, _ = s.parseSize(pos, "tmpfs", value)
 		case name == "mode":
 			t.Mode = fileMode(value)
 		default:
@@ -136,7 +136,7 @@ func addTmpfs(s *service, at model.Pos, target string, options []string) {
 		t.Mode = "" // uid and gid cannot be honoured: the tmpfs belongs to root, so let all users write
 	}
 
-	s.changeOrReport(at, "tmpfs", func(a *intent.App) {
+	s.updateAppOrReportKey(pos, "tmpfs", func(a *intent.App) {
 		if t.Path == "/dev/shm" {
 			a.Run.ShmSize = t.Size
 		} else {
@@ -150,7 +150,7 @@ var signalNumbers = map[string]string{"1": "HUP", "2": "INT", "3": "QUIT", "6": 
 
 func readStopSignal(s *service, n *model.Node) {
 	name := strings.TrimPrefix(strings.ToUpper(cmp.Or(signalNumbers[n.Text], n.Text)), "SIG")
-	s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Stop.Signal = "SIG" + name })
+	s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Stop.Signal = "SIG" + name })
 }
 
 func readStopGrace(s *service, n *model.Node) {

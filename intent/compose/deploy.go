@@ -14,15 +14,15 @@ import (
 )
 
 func readDeploy(s *service, n *model.Node) {
-	s.readKeys(n, "deploy.", keyReaders{
+	s.readKeys(n, "deploy.", composeKeyHandlers{
 		"mode": readMode, "replicas": readReplicas,
-		"resources": mappingReader("deploy.resources.", keyReaders{
-			"limits":       mappingReader("deploy.resources.limits.", keyReaders{"cpus": readCPUs, "memory": readMemory}),
-			"reservations": mappingReader("deploy.resources.reservations.", nil),
+		"resources": nestedKeysHandler("deploy.resources.", composeKeyHandlers{
+			"limits":       nestedKeysHandler("deploy.resources.limits.", composeKeyHandlers{"cpus": readCPUs, "memory": readMemory}),
+			"reservations": nestedKeysHandler("deploy.resources.reservations.", nil),
 		}),
-		"placement":      mappingReader("deploy.placement.", keyReaders{"constraints": readConstraints, "preferences": readPreferences}),
-		"restart_policy": mappingReader("deploy.restart_policy.", keyReaders{"condition": nil}), // read by setRestartAndDeadlines
-		"update_config": mappingReader("deploy.update_config.", keyReaders{
+		"placement":      nestedKeysHandler("deploy.placement.", composeKeyHandlers{"constraints": readConstraints, "preferences": readPreferences}),
+		"restart_policy": nestedKeysHandler("deploy.restart_policy.", composeKeyHandlers{"condition": nil}), // read by setRestartAndDeadlines
+		"update_config": nestedKeysHandler("deploy.update_config.", composeKeyHandlers{
 			"parallelism": readParallelism, "monitor": readUpdateMonitorPeriod, "failure_action": readFailureAction,
 			"order": nil, // read by readUpdateOrder
 		}),
@@ -33,7 +33,7 @@ func readMode(s *service, n *model.Node) {
 	switch n.Text {
 	case "replicated":
 	case "global":
-		s.changeOrReport(n.Pos, "deploy.mode", func(a *intent.App) { a.PerHost = true })
+		s.updateAppOrReportKey(n.Pos, "deploy.mode", func(a *intent.App) { a.PerHost = true })
 	case "replicated-job":
 		s.mustComplete = true
 	default:
@@ -43,7 +43,7 @@ func readMode(s *service, n *model.Node) {
 
 func readReplicas(s *service, n *model.Node) {
 	if count, ok := s.parseNumber(n); ok && count != 1 {
-		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Count = &count })
+		s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Count = &count })
 	}
 }
 
@@ -55,9 +55,9 @@ func readCPUs(s *service, n *model.Node) {
 	case err != nil:
 		s.reportDifference(n.Pos, n.Key, "%s: %s is not a number of cores such as 0.5", n.Key, quote(n.Text))
 	case s.project.Earlier:
-		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Resources.CPU = cores })
+		s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Resources.CPU = cores })
 	default:
-		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Resources.CPULimit = cores })
+		s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Resources.CPULimit = cores })
 	}
 }
 
@@ -65,9 +65,9 @@ func readMemory(s *service, n *model.Node) {
 	switch size, ok := s.parseSize(n.Pos, n.Key, n.Text); {
 	case !ok:
 	case s.project.Earlier:
-		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Resources.Memory = size })
+		s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Resources.Memory = size })
 	default:
-		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Resources.MemoryLimit = size })
+		s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Resources.MemoryLimit = size })
 	}
 }
 
@@ -82,11 +82,11 @@ func readConstraints(s *service, list *model.Node) {
 		compiled, err := expr.CompilePlacement(rule)
 		switch {
 		case isLabel && err == nil && slices.Equal(compiled.Labels(), []string{label}):
-			s.changeOrReport(n.Pos, key, func(a *intent.App) { a.Place.Require = append(a.Place.Require, rule) })
+			s.updateAppOrReportKey(n.Pos, key, func(a *intent.App) { a.Place.Require = append(a.Place.Require, rule) })
 		case m[1] == "node.role", m[1] == "node.platform.os":
 			s.noteIgnored(m[1])
 		case m[1] == "node.hostname" && m[2] == "==" && !s.project.Earlier:
-			s.changeOrReport(n.Pos, key, func(a *intent.App) { a.Place.Host = m[3] })
+			s.updateAppOrReportKey(n.Pos, key, func(a *intent.App) { a.Place.Host = m[3] })
 		default:
 			s.reportDifference(n.Pos, key, "constraint %s cannot be honoured: give the hosts a label in agent.hcl, and write node.labels.NAME == VALUE", quote(n.Text))
 		}
@@ -96,7 +96,7 @@ func readConstraints(s *service, list *model.Node) {
 func readPreferences(s *service, list *model.Node) {
 	for _, n := range list.All() {
 		label, isLabel := strings.CutPrefix(cmp.Or(n.Get("spread"), n).Text, "node.labels.")
-		if !isLabel || s.app.Place.Spread != "" || s.changeIfValid(func(a *intent.App) { a.Place.Spread = label }) != nil {
+		if !isLabel || s.app.Place.Spread != "" || s.updateAppIfValid(func(a *intent.App) { a.Place.Spread = label }) != nil {
 			s.noteIgnored("deploy.placement.preferences")
 		}
 	}
@@ -104,13 +104,13 @@ func readPreferences(s *service, list *model.Node) {
 
 func readParallelism(s *service, n *model.Node) {
 	if count, ok := s.parseNumber(n); ok {
-		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Update.Parallel = cmp.Or(count, intent.MaxCopies) }) // 0: all at once
+		s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Update.Parallel = cmp.Or(count, intent.MaxCopies) }) // 0: all at once
 	}
 }
 
 func readUpdateMonitorPeriod(s *service, n *model.Node) {
 	if d, ok := s.parseDuration(n); ok {
-		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) {
+		s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) {
 			if a.Update.HealthyFor = d; d > intent.Minute {
 				a.Update.Deadline = d + 2*intent.Minute
 			}
@@ -140,7 +140,7 @@ func readUpdateOrder(s *service) {
 
 	// By default, an app without its own volumes starts the new copy before it stops the old one. On a volume taken over
 	// from another app, that would run two databases on the same files.
-	if order == "" && s.app.Update.Order == "" && !s.app.KeepsData() && s.writesHandedOverVolume() {
+	if order == "" && s.app.Update.Order == "" && !s.app.KeepsData() && s.writesVolumeOfPreviousApp() {
 		order = intent.OrderStopFirst
 		if s.deployed.Update.Order != order {
 			s.note(s.source.Pos, "each update stops the service first, because it has taken over a volume; if two copies may use that at once, set update.order to start-first")
@@ -151,7 +151,7 @@ func readUpdateOrder(s *service) {
 		return
 	}
 	known := !s.project.Earlier && !s.project.BelowLineage
-	if (!known || s.changeIfValid(func(a *intent.App) { a.Update.Order = order }) != nil) && !n.Empty() {
+	if (!known || s.updateAppIfValid(func(a *intent.App) { a.Update.Order = order }) != nil) && !n.Empty() {
 		s.noteIgnored("deploy.update_config.order")
 	}
 }

@@ -58,8 +58,8 @@ func (s *service) containerName() string {
 	return name
 }
 
-// noteDifferences notes how new services will behave differently than under Docker, where no Compose key is the cause.
-func (p *project) noteDifferences() {
+// noteDifferencesFromDocker notes how new services will behave differently than under Docker, where no Compose key is the cause.
+func (p *project) noteDifferencesFromDocker() {
 	added := slices.DeleteFunc(slices.Clone(p.services), func(s *service) bool { return s.deployed.Name != "" })
 	if p.SecretSets == nil || p.Earlier || len(added) == 0 { // SecretSets is nil without a mesh, and every service would then look new
 		return

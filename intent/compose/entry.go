@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// Entry describes a local file or directory.
-type Entry struct {
+// LocalPathInfo describes a local file or directory.
+type LocalPathInfo struct {
 	Dir   bool
 	Files int  // the number of files, without markers such as .gitkeep; a lower bound if Large or Data is set
 	Large bool // the entry exceeds the limits for files that are uploaded with an app
@@ -37,11 +37,11 @@ var (
 	markerFile = lazyregexp.New(`^\.(gitkeep|keep|gitignore|DS_Store)$`)
 )
 
-// Examine describes a file or directory of a file system, for Options.Examine.
-func Examine(files fs.FS, name string) (e Entry, err error) {
+// InspectLocalPath describes a file or directory of a file system, for Options.Examine.
+func InspectLocalPath(files fs.FS, name string) (e LocalPathInfo, err error) {
 	info, err := fs.Stat(files, name)
 	if err != nil {
-		return Entry{}, err
+		return LocalPathInfo{}, err
 	}
 
 	owner := func(fs.FileInfo) string { return "" }
@@ -53,18 +53,18 @@ func Examine(files fs.FS, name string) (e Entry, err error) {
 		e.Files, e.Large, e.Data = 1, info.Size() > maxSentBytes, dataFile().MatchString(path.Base(name))
 		return e, nil
 	case !info.IsDir():
-		return Entry{}, errors.New("it is neither a regular file nor a directory")
+		return LocalPathInfo{}, errors.New("it is neither a regular file nor a directory")
 	}
 
 	var size int64
 	e.Dir = true
-	err = fs.WalkDir(files, name, func(at string, d fs.DirEntry, err error) error {
+	err = fs.WalkDir(files, name, func(entryPath string, d fs.DirEntry, err error) error {
 		if err != nil {
 			e.Files, e.Data = e.Files+1, true
 			return nil
 		}
 		info, err := d.Info()
-		if err == nil && at != name && d.Type() != fs.ModeSymlink {
+		if err == nil && entryPath != name && d.Type() != fs.ModeSymlink {
 			e.Mixed = e.Mixed || owner(info) != e.Owner || info.Mode()&0o002 != 0
 		}
 

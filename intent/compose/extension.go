@@ -13,37 +13,37 @@ import (
 // readProjectExtension converts the project-level x-ganglion keys: backup_target, notify, reflex, host and ingress. Names
 // under the first three are prefixed with the project's name, so that one file can serve several projects.
 func (p *project) readProjectExtension() {
-	own := p.model.Root.Get(model.Extension)
-	for _, n := range own.Get("backup_target").All() {
+	extension := p.model.Root.Get(model.Extension)
+	for _, n := range extension.Get("backup_target").All() {
 		if t := (intent.BackupTarget{}); decodeBlock(p, n, &t) {
-			t.Name = p.declaredName(n.Key)
+			t.Name = p.withProjectPrefix(n.Key)
 			p.otherIntents.BackupTargets = append(p.otherIntents.BackupTargets, t)
 			p.failIf(n, t.Validate())
 		}
 	}
 
-	for _, n := range own.Get("notify").All() {
+	for _, n := range extension.Get("notify").All() {
 		if hook := (intent.Notify{}); decodeBlock(p, n, &hook) {
-			hook.Name = p.declaredName(n.Key)
+			hook.Name = p.withProjectPrefix(n.Key)
 			p.otherIntents.Notifies = append(p.otherIntents.Notifies, hook)
 			p.failIf(n, hook.Validate())
 		}
 	}
 
-	for _, n := range own.Get("reflex").All() {
+	for _, n := range extension.Get("reflex").All() {
 		if rule, ok := p.readReflex(n); ok {
-			rule.Name = p.declaredName(n.Key)
+			rule.Name = p.withProjectPrefix(n.Key)
 			p.otherIntents.Reflexes = append(p.otherIntents.Reflexes, rule)
 			p.failIf(n, intent.Intents{Reflexes: []intent.Reflex{rule}}.Validate())
 		}
 	}
 
-	if n, ingress := own.Get("ingress"), new(intent.Ingress); n != nil && decodeBlock(p, n, ingress) {
+	if n, ingress := extension.Get("ingress"), new(intent.Ingress); n != nil && decodeBlock(p, n, ingress) {
 		p.otherIntents.Ingress = ingress
 		p.failIf(n, intent.Intents{Ingress: ingress}.Validate())
 	}
 
-	for _, n := range own.Get("host").All() {
+	for _, n := range extension.Get("host").All() {
 		if h := (intent.Host{}); decodeBlock(p, n, &h) {
 			h.Name = n.Key
 			p.otherIntents.Hosts = append(p.otherIntents.Hosts, h)
@@ -74,18 +74,18 @@ func (p *project) readReflex(n *model.Node) (rule intent.Reflex, ok bool) {
 func readReflexes(s *service) {
 	for _, n := range s.source.Get(model.Extension, "reflex").All() {
 		if rule, ok := s.project.readReflex(n); ok {
-			s.changeOrRefuse(n, func(a *intent.App) { a.Reflexes = append(slices.Clip(a.Reflexes), rule) })
+			s.updateAppOrRecordError(n, func(a *intent.App) { a.Reflexes = append(slices.Clip(a.Reflexes), rule) })
 		}
 	}
 }
 
-func (p *project) declaredName(key string) string {
+func (p *project) withProjectPrefix(key string) string {
 	return p.meshWideName(key, func(string) bool { return false })
 }
 
 // fail records a fatal finding about a value below x-ganglion, so that the project is refused.
-func (p *project) fail(at model.Pos, format string, args ...any) {
-	p.addFinding(finding{Note: Note{Pos: at}, fatal: true}, model.Extension+": "+format, args...)
+func (p *project) fail(pos model.Pos, format string, args ...any) {
+	p.addFinding(finding{Note: Note{Pos: pos}, fatal: true}, model.Extension+": "+format, args...)
 }
 
 // failIf records each validation problem in err as a fatal finding, at the line of its key within n.
@@ -106,27 +106,27 @@ func (p *project) failIf(n *model.Node, err error) {
 // mergedExtensionBlock returns the service's x-ganglion block with this key, completed by the entries of the project's block.
 // It returns nil if neither has the block.
 func (s *service) mergedExtensionBlock(key string) *model.Node {
-	own, common := s.source.Get(model.Extension, key), s.project.model.Root.Get(model.Extension, key)
+	serviceBlock, projectBlock := s.source.Get(model.Extension, key), s.project.model.Root.Get(model.Extension, key)
 	switch {
-	case own == nil:
-		return common
-	case common == nil:
-		return own
+	case serviceBlock == nil:
+		return projectBlock
+	case projectBlock == nil:
+		return serviceBlock
 	}
-	return &model.Node{Pos: own.Pos, Key: key, Entries: slices.Concat(own.Entries, common.Entries)} // Get returns the first match, so the service's entries win
+	return &model.Node{Pos: serviceBlock.Pos, Key: key, Entries: slices.Concat(serviceBlock.Entries, projectBlock.Entries)} // Get returns the first match, so the service's entries win
 }
 
 // readUpdate applies x-ganglion.update on top of the update settings from the standard Compose keys.
 func readUpdate(s *service) {
 	n, update := s.mergedExtensionBlock("update"), s.app.Update
 	if n != nil && decodeBlock(s.project, n, &update) {
-		s.changeOrRefuse(n, func(a *intent.App) { a.Update = update })
+		s.updateAppOrRecordError(n, func(a *intent.App) { a.Update = update })
 	}
 }
 
-// readPlace adds x-ganglion.place to the placement constraints of a service. A name in place.with or place.avoid means the
+// readPlacementExtension adds x-ganglion.place to the placement constraints of a service. A name in place.with or place.avoid means the
 // service of that name if there is one, and otherwise an app.
-func readPlace(s *service) {
+func readPlacementExtension(s *service) {
 	n, place := s.mergedExtensionBlock("place"), s.app.Place
 	for _, list := range []*[]string{&place.Require, &place.Prefer, &place.Hosts, &place.Avoid, &place.With, &place.Holders} {
 		*list = slices.Clone(*list)
@@ -154,22 +154,22 @@ func readPlace(s *service) {
 		}
 		*list = apps
 	}
-	s.changeOrRefuse(n, func(a *intent.App) { a.Place = place })
+	s.updateAppOrRecordError(n, func(a *intent.App) { a.Place = place })
 }
 
 // readSecretBlocks converts the service's x-ganglion.secret blocks.
 func readSecretBlocks(s *service) {
 	for _, n := range s.source.Get(model.Extension, "secret").All() {
 		if use := s.app.Secrets[n.Key]; decodeBlock(s.project, n, &use) {
-			s.changeOrRefuse(n, func(a *intent.App) { put(&a.Secrets, n.Key, use) })
+			s.updateAppOrRecordError(n, func(a *intent.App) { put(&a.Secrets, n.Key, use) })
 		}
 	}
 }
 
-// changeOrRefuse applies the change that the x-ganglion block n asks for. If the app would be invalid, it refuses the
+// updateAppOrRecordError applies the change that the x-ganglion block n asks for. If the app would be invalid, it refuses the
 // project.
-func (s *service) changeOrRefuse(n *model.Node, change func(*intent.App)) {
-	if invalid, ok := errors.AsType[*intent.ValidationError](s.changeIfValid(change)); ok {
+func (s *service) updateAppOrRecordError(n *model.Node, change func(*intent.App)) {
+	if invalid, ok := errors.AsType[*intent.ValidationError](s.updateAppIfValid(change)); ok {
 		s.reportFatal(n.Pos, "%s: %s", model.Extension, invalid.Problems[0].String())
 	}
 }

@@ -65,30 +65,30 @@ func passwordAdvice(key string) string {
 	return "store it with ganglion secret set NAME, and write the name of that secret"
 }
 
-func (b *generatedHCL) addLine(from *model.Node, text string) {
-	b.lines, b.sources = append(b.lines, text), append(b.sources, from)
+func (h *generatedHCL) addLine(from *model.Node, text string) {
+	h.lines, h.sources = append(h.lines, text), append(h.sources, from)
 }
 
 // addEntries appends one HCL attribute or block for each entry of a YAML mapping. The struct type determines the syntax. The
 // keys and value types were already validated when the Compose file was loaded.
-func (b *generatedHCL) addEntries(n *model.Node, t reflect.Type) {
-	for _, f := range fields.Of(t) {
+func (h *generatedHCL) addEntries(n *model.Node, structType reflect.Type) {
+	for _, f := range fields.Of(structType) {
 		e := n.Get(f.Key)
 		switch {
 		case e == nil, f.Label:
-		case t == reflect.TypeFor[intent.Reflex]() && f.Key == "act":
-			b.addLine(e, f.Key+" = "+actionList(e))
+		case structType == reflect.TypeFor[intent.Reflex]() && f.Key == "act":
+			h.addLine(e, f.Key+" = "+actionList(e))
 		case f.Block != nil:
 			header := &model.Node{Pos: e.Pos, Key: e.Key}
-			b.addLine(header, f.Key+" {")
-			b.addEntries(e, f.Block)
-			b.addLine(header, "}")
-		case t == reflect.TypeFor[intent.Notify]() && f.Key == "body": // the body may have placeholders, which must not be escaped
-			b.addLine(e, f.Key+" = "+strings.ReplaceAll(hclString(e.Text), "$${", "${"))
-		case t.Field(f.Index).Type == reflect.TypeFor[*bool]():
-			b.addLine(e, f.Key+" = "+hclValue(e, reflect.Bool))
+			h.addLine(header, f.Key+" {")
+			h.addEntries(e, f.Block)
+			h.addLine(header, "}")
+		case structType == reflect.TypeFor[intent.Notify]() && f.Key == "body": // the body may have placeholders, which must not be escaped
+			h.addLine(e, f.Key+" = "+strings.ReplaceAll(hclString(e.Text), "$${", "${"))
+		case structType.Field(f.Index).Type == reflect.TypeFor[*bool]():
+			h.addLine(e, f.Key+" = "+hclValue(e, reflect.Bool))
 		default:
-			b.addLine(e, f.Key+" = "+hclValue(e, t.Field(f.Index).Type.Kind()))
+			h.addLine(e, f.Key+" = "+hclValue(e, structType.Field(f.Index).Type.Kind()))
 		}
 	}
 }

@@ -37,7 +37,7 @@ func readPortsAndChecks(s *service) {
 	}
 
 	if ok {
-		s.changeOrRefuse(cmp.Or(ports, checks), func(a *intent.App) { a.Ports, a.Checks = declared, list })
+		s.updateAppOrRecordError(cmp.Or(ports, checks), func(a *intent.App) { a.Ports, a.Checks = declared, list })
 	}
 }
 

@@ -39,7 +39,7 @@ services:
 func deployedAs(r Result) Options {
 	o := Options{Direct: true}
 	for _, a := range r.Intents.Normalize().Apps {
-		o.Apps = append(o.Apps, Declared{"shop", a})
+		o.Apps = append(o.Apps, DeployedApp{"shop", a})
 	}
 	return o
 }

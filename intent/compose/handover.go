@@ -16,26 +16,26 @@ import (
 // mount from that service to another one. The first app then goes on storing the data and shares it with the second. No file
 // is copied, and the mirror and the backups stay as they are.
 
-// wasHandedOver reports whether a deployed volume was taken over from another app. That app still stores the data, but has
+// isVolumeOfPreviousApp reports whether a deployed volume was taken over from another app. That app still stores the data, but has
 // stopped using it.
-func (p *project) wasHandedOver(name string, v intent.Volume) bool {
+func (p *project) isVolumeOfPreviousApp(name string, v intent.Volume) bool {
 	app, lent, borrows := v.Lender(name)
-	return borrows && slices.ContainsFunc(p.Apps, func(d Declared) bool { return d.Spec.Name == app && lending.IsOnlyLent(d.Spec.Volumes[lent]) })
+	return borrows && slices.ContainsFunc(p.Apps, func(d DeployedApp) bool { return d.Spec.Name == app && lending.IsUnusedByOwner(d.Spec.Volumes[lent]) })
 }
 
-// writesHandedOverVolume reports whether the service writes to a volume that it has taken over from another app. That app
+// writesVolumeOfPreviousApp reports whether the service writes to a volume that it has taken over from another app. That app
 // still stores the data, but has stopped using it.
-func (s *service) writesHandedOverVolume() bool {
+func (s *service) writesVolumeOfPreviousApp() bool {
 	for _, v := range s.app.Volumes { // order does not matter
-		if owner, name := s.volumeOwnerAt(v.Path); owner != nil && !v.ReadOnly && lending.IsOnlyLent(owner.app.Volumes[name]) {
+		if owner, name := s.volumeOwnerAt(v.Path); owner != nil && !v.ReadOnly && lending.IsUnusedByOwner(owner.app.Volumes[name]) {
 			return true
 		}
 	}
 	return false
 }
 
-// ownedVolume identifies the deployed app and volume in which some data is stored.
-type ownedVolume struct {
+// deployedVolumeRef identifies the deployed app and volume in which some data is stored.
+type deployedVolumeRef struct {
 	app  intent.App
 	name string
 }
@@ -44,35 +44,35 @@ type ownedVolume struct {
 // with the old service's app. The result is an extra mount for each such volume, which makes that app retain the data and
 // share it.
 func (p *project) mountsKeptForOtherApps(mounts []*mount) (extra []*mount) {
-	users := map[string][]*mount{} // the mounts of each named volume, by the volume's name
+	mountsByVolume := map[string][]*mount{} // the mounts of each named volume, by the volume's name
 	for _, m := range mounts {
 		if name, _, _ := strings.Cut(m.source, "/"); m.kind == kindVolume && name != "" {
-			users[name] = append(users[name], m)
+			mountsByVolume[name] = append(mountsByVolume[name], m)
 		}
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(users)) {
-		if slices.ContainsFunc(users[name], (*mount).hasDeployedData) {
+	for _, name := range slices.Sorted(maps.Keys(mountsByVolume)) {
+		if slices.ContainsFunc(mountsByVolume[name], (*mount).ownsExistingVolume) {
 			continue
 		}
-		owned, found := p.findOwnedVolume(name, users[name], mounts)
+		owned, found := p.findDeployedVolumeData(name, mountsByVolume[name], mounts)
 		if !found {
 			continue
 		}
-		if s := p.serviceHoldingVolume(owned, users[name][0]); s != nil {
-			m := &mount{service: s, at: users[name][0].at, kind: kindVolume, source: name, store: "volume:" + name, readOnly: true}
-			m.lentVolume, m.target = owned.name, path.Join(lending.Dir, owned.name)
+		if s := p.serviceHoldingVolume(owned, mountsByVolume[name][0]); s != nil {
+			m := &mount{service: s, pos: mountsByVolume[name][0].pos, kind: kindVolume, source: name, store: "volume:" + name, readOnly: true}
+			m.retainedVolume, m.target = owned.name, path.Join(lending.Dir, owned.name)
 			extra = append(extra, m)
 		}
 	}
 	return extra
 }
 
-// findOwnedVolume finds where the data of a Compose named volume is stored now. If one of its mounts is already deployed
+// findDeployedVolumeData finds where the data of a Compose named volume is stored now. If one of its mounts is already deployed
 // with Volume.From, that reference gives the answer. Otherwise the project must have exactly one deployed volume of the same
 // name that its app has stopped mounting.
-func (p *project) findOwnedVolume(volume string, users, mounts []*mount) (_ ownedVolume, found bool) {
-	var candidates []ownedVolume
+func (p *project) findDeployedVolumeData(volume string, mountsOfVolume, allMounts []*mount) (_ deployedVolumeRef, found bool) {
+	var candidates []deployedVolumeRef
 	for _, d := range p.Apps {
 		for _, name := range d.Spec.OwnVolumes() {
 			borrows := func(m *mount) bool {
@@ -81,17 +81,17 @@ func (p *project) findOwnedVolume(volume string, users, mounts []*mount) (_ owne
 			}
 			mounted := func(m *mount) bool { return m.service.deployed.Name == d.Spec.Name && m.deployedVolumeName() == name }
 			switch v := d.Spec.Volumes[name]; {
-			case d.Set != p.Set || slices.ContainsFunc(mounts, mounted):
-			case slices.ContainsFunc(users, borrows):
-				return ownedVolume{d.Spec, name}, true
+			case d.Set != p.Set || slices.ContainsFunc(allMounts, mounted):
+			case slices.ContainsFunc(mountsOfVolume, borrows):
+				return deployedVolumeRef{d.Spec, name}, true
 			case name == sanitizeName(volume) && v.Path != "" && v.Source == "" && v.File == "" && !p.isInactive(d.Spec):
-				candidates = append(candidates, ownedVolume{d.Spec, name})
+				candidates = append(candidates, deployedVolumeRef{d.Spec, name})
 			}
 		}
 	}
 
 	if len(candidates) != 1 {
-		return ownedVolume{}, false
+		return deployedVolumeRef{}, false
 	}
 	return candidates[0], true
 }
@@ -103,21 +103,21 @@ func (p *project) isInactive(a intent.App) bool {
 // serviceHoldingVolume returns the service that stores the data which a mount needs. If that service was removed from the
 // Compose files, a placeholder service with zero copies is added to retain the data. The result is nil if the removed
 // service's app should keep running unchanged.
-func (p *project) serviceHoldingVolume(owned ownedVolume, user *mount) *service {
-	app, volume := owned.app, owned.app.Volumes[owned.name]
+func (p *project) serviceHoldingVolume(ref deployedVolumeRef, neededBy *mount) *service {
+	app, volume := ref.app, ref.app.Volumes[ref.name]
 	if i := slices.IndexFunc(p.services, func(s *service) bool { return s.deployed.Name == app.Name }); i >= 0 {
-		if !lending.IsOnlyLent(volume) {
-			user.service.note(user.at, "%s keeps its files, mirror and backups, which stay with app %s", quote(user.source), app.Name)
+		if !lending.IsUnusedByOwner(volume) {
+			neededBy.service.note(neededBy.pos, "%s keeps its files, mirror and backups, which stay with app %s", quote(neededBy.source), app.Name)
 		}
 		return p.services[i]
 	}
 
-	switch retired := app.Copies() == 0 && lending.IsOnlyLent(volume); {
+	switch retired := app.Copies() == 0 && lending.IsUnusedByOwner(volume); {
 	case retired:
 	case p.Prune && !p.isInactive(app):
-		user.service.note(user.at, "app %s stays without copies, because it has the files of %s", app.Name, quote(user.source))
-	case user.deployedVolume().From == "":
-		user.service.reportFatal(user.at, "%s has its files in app %s, whose service the project no longer has; apply --prune stops that service, and hands the files over", quote(user.source), app.Name)
+		neededBy.service.note(neededBy.pos, "app %s stays without copies, because it has the files of %s", app.Name, quote(neededBy.source))
+	case neededBy.deployedVolume().From == "":
+		neededBy.service.reportFatal(neededBy.pos, "%s has its files in app %s, whose service the project no longer has; apply --prune stops that service, and hands the files over", quote(neededBy.source), app.Name)
 		return nil
 	default:
 		return nil
@@ -127,7 +127,7 @@ func (p *project) serviceHoldingVolume(owned ownedVolume, user *mount) *service 
 	// apply falls back to a deployed image with that tag, and it must not pick this outdated one.
 	run := intent.Run{Image: cmp.Or(app.Run.Digest, app.Run.Image), Digest: app.Run.Digest, Layers: app.Run.Layers, Command: app.Run.Command[:min(len(app.Run.Command), 1)], User: app.Run.User, Network: intent.NetworkNone}
 	s := &service{
-		project: p, source: &model.Node{Pos: user.at, Key: app.Service}, deployed: app, onlyHoldsVolume: true,
+		project: p, source: &model.Node{Pos: neededBy.pos, Key: app.Service}, deployed: app, onlyHoldsVolume: true,
 		app: intent.App{Name: app.Name, Service: app.Service, Count: new(0), Run: run},
 	}
 	p.services = append(p.services, s)

@@ -30,14 +30,14 @@ func readHealthcheck(s *service, n *model.Node) {
 	}
 	check.Command = append(check.Command, s.convertWords(test[1:])...)
 
-	span := func(into *intent.Duration) keyReader {
+	span := func(into *intent.Duration) composeKeyHandler {
 		return func(s *service, n *model.Node) {
 			if d, ok := s.parseDuration(n); ok && d > intent.Millisecond { // 0s selects the default in Compose too
 				*into = d
 			}
 		}
 	}
-	s.readKeys(n, "healthcheck.", keyReaders{
+	s.readKeys(n, "healthcheck.", composeKeyHandlers{
 		"test": nil, "disable": nil,
 		"interval": span(&check.Every), "timeout": span(&check.Timeout), "start_period": span(&check.Grace),
 		"retries": func(s *service, n *model.Node) {
@@ -47,5 +47,5 @@ func readHealthcheck(s *service, n *model.Node) {
 		},
 	})
 
-	s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Checks = []intent.Check{check} })
+	s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Checks = []intent.Check{check} })
 }

@@ -39,10 +39,10 @@ func (s *service) deployedWithHostAccess() bool {
 	return s.hadHostNetwork() || usesHostGateway(s.deployed)
 }
 
-// groupOnHostNetwork places services on one host if they rely on being on the same machine. Services with network_mode: host
+// colocateHostNetworkServices places services on one host if they rely on being on the same machine. Services with network_mode: host
 // connect to each other at 127.0.0.1, and other services connect to those through host-gateway. An app that is already
 // deployed separately is left alone, so that it does not have to move.
-func (p *project) groupOnHostNetwork() {
+func (p *project) colocateHostNetworkServices() {
 	members := slices.DeleteFunc(slices.Clone(p.services), func(s *service) bool {
 		return s.app.PerHost || s.hasNoCopies() || !usesHostGateway(s.app) && !s.wantsHostNetwork() || s.wantsHostNetwork() && s.app.Copies() > 1
 	})
@@ -50,19 +50,19 @@ func (p *project) groupOnHostNetwork() {
 		return
 	}
 
-	first := choosePlacementAnchor(members)
-	var before []intent.App
+	anchor := choosePlacementAnchor(members)
+	var deployedApps []intent.App
 	for _, d := range p.Apps {
-		before = append(before, d.Spec)
+		deployedApps = append(deployedApps, d.Spec)
 	}
 
-	together, joined := groupOf(first.app.Name, before), []*service{first}
+	together, joined := groupOf(anchor.app.Name, deployedApps), []*service{anchor}
 	for _, s := range members {
-		if s == first || s.deployedWithHostAccess() && !slices.Contains(together, s.app.Name) || slices.ContainsFunc(joined, s.cannotShareHostWith) {
+		if s == anchor || s.deployedWithHostAccess() && !slices.Contains(together, s.app.Name) || slices.ContainsFunc(joined, s.cannotShareHostWith) {
 			continue
 		}
-		if joined = append(joined, s); !slices.Contains(s.app.Partners(), first.app.Name) && !slices.Contains(first.app.Partners(), s.app.Name) {
-			s.changeOrReport(s.source.Pos, "network_mode", func(a *intent.App) { a.Place.With = append(slices.Clone(a.Place.With), first.app.Name) })
+		if joined = append(joined, s); !slices.Contains(s.app.Partners(), anchor.app.Name) && !slices.Contains(anchor.app.Partners(), s.app.Name) {
+			s.updateAppOrReportKey(s.source.Pos, "network_mode", func(a *intent.App) { a.Place.With = append(slices.Clone(a.Place.With), anchor.app.Name) })
 		}
 	}
 

@@ -18,39 +18,39 @@ const maxHostRange = 32
 // because the program listens on those numbers.
 func declareHostPorts(s *service, m portMapping) {
 	if m.count > maxHostRange {
-		s.note(m.at, "the ports from %d on are open, but not reserved: a range has at most %d ports", m.target, maxHostRange)
+		s.note(m.pos, "the ports from %d on are open, but not reserved: a range has at most %d ports", m.target, maxHostRange)
 		return
 	}
 	for number := m.target; number < m.target+m.count; number++ {
-		addHostPort(s, m.at, intent.Port{Static: number, Protocol: m.protocol}, m.label)
+		addHostPort(s, m.pos, intent.Port{Static: number, Protocol: m.protocol}, m.label)
 	}
 
 	if !s.project.HostNetwork { // the service chose network_mode: host, where Docker maps no ports either
 		return
 	}
 	if m.published != "" && portNumber(m.published) != m.target {
-		s.note(m.at, "host port %s is left out: no port is translated, so clients use %d", quote(m.published), m.target)
+		s.note(m.pos, "host port %s is left out: no port is translated, so clients use %d", quote(m.published), m.target)
 	}
 	if !slices.Contains([]string{"", "0.0.0.0", "::", "[::]"}, m.hostIP) {
-		s.reportDifference(m.at, "ports.host_ip", "the address %s cannot be honoured on the host's network: the port is open on all addresses", quote(m.hostIP))
+		s.reportDifference(m.pos, "ports.host_ip", "the address %s cannot be honoured on the host's network: the port is open on all addresses", quote(m.hostIP))
 	}
 }
 
 // addHostPort declares a port, or adds a protocol to it. It returns the name, or "" if the port is
 // left out.
-func addHostPort(s *service, at model.Pos, port intent.Port, label string) string {
+func addHostPort(s *service, pos model.Pos, port intent.Port, label string) string {
 	name := portNameOf(s, port.Static)
-	if had, ok := s.app.Ports[name]; !ok {
+	if existing, ok := s.app.Ports[name]; !ok {
 		name = newPortName(s, portMapping{label: label, target: port.Static})
-	} else if had.SharesProtocol(port) {
+	} else if existing.SharesProtocol(port) {
 		return name
 	} else {
 		port.Protocol = intent.ProtocolBoth
 	}
-	if !s.changeOrReport(at, "ports", func(a *intent.App) { put(&a.Ports, name, port) }) {
+	if !s.updateAppOrReportKey(pos, "ports", func(a *intent.App) { put(&a.Ports, name, port) }) {
 		return ""
 	}
-	s.portLines[name] = cmp.Or(s.portLines[name], at)
+	s.portLines[name] = cmp.Or(s.portLines[name], pos)
 	return name
 }
 

@@ -66,8 +66,8 @@ func shouldPullInsteadOfBuild(s *service, build *model.Node) bool {
 
 func readBuild(s *service, n *model.Node) {
 	b := intent.Build{Context: "."}
-	text := func(into *string) keyReader { return func(_ *service, n *model.Node) { *into = n.Text } }
-	flag := func(option string) keyReader {
+	text := func(into *string) composeKeyHandler { return func(_ *service, n *model.Node) { *into = n.Text } }
+	flag := func(option string) composeKeyHandler {
 		return func(_ *service, n *model.Node) {
 			if n.True() {
 				b.Options = append(b.Options, option)
@@ -75,7 +75,7 @@ func readBuild(s *service, n *model.Node) {
 		}
 	}
 	// perValue returns a reader that repeats a builder option for each value of the key, as in --label=a=1 --label=b=2.
-	perValue := func(option string) keyReader {
+	perValue := func(option string) composeKeyHandler {
 		return func(_ *service, n *model.Node) {
 			if n.Scalar {
 				b.Options = append(b.Options, option+"="+n.Text)
@@ -86,7 +86,7 @@ func readBuild(s *service, n *model.Node) {
 		}
 	}
 
-	s.readKeys(n, "build.", keyReaders{
+	s.readKeys(n, "build.", composeKeyHandlers{
 		"context": text(&b.Context), "dockerfile": text(&b.Dockerfile), "dockerfile_inline": text(&b.Inline), "target": text(&b.Target),
 		"no_cache": flag("--no-cache"), "pull": flag("--pull"),
 		"network": perValue("--network"), "shm_size": perValue("--shm-size"), "labels": perValue("--label"), "ssh": perValue("--ssh"),
@@ -102,7 +102,7 @@ func readBuild(s *service, n *model.Node) {
 	if b.Context = s.project.localPath(b.Context); b.Dockerfile == "Dockerfile" || b.Inline != "" {
 		b.Dockerfile = ""
 	}
-	if err := s.changeIfValid(func(a *intent.App) { a.Run.Build = &b }); err != nil {
+	if err := s.updateAppIfValid(func(a *intent.App) { a.Run.Build = &b }); err != nil {
 		s.reportFatal(n.Pos, "build cannot be used: %s", firstReason(err))
 	}
 }
@@ -124,7 +124,7 @@ func readPullPolicy(s *service, n *model.Node) {
 	switch {
 	case s.app.Run.Build != nil && n.Text == "build":
 	case s.app.Run.Build == nil && slices.Contains([]string{intent.PullAlways, intent.PullMissing, intent.PullNever}, n.Text):
-		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Run.Pull = n.Text })
+		s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Run.Pull = n.Text })
 	case pullPolicy().MatchString(n.Text):
 		s.noteIgnored(n.Key)
 	default:

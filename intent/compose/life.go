@@ -25,7 +25,7 @@ func readDependencies(s *service) {
 			s.reportDifference(n.Pos, "depends_on", "the dependency on %s cannot be honoured: the project has no such service", quote(n.Key))
 		case other == s, s.isNeeded && other.startsAfter(s, map[*service]bool{}):
 			s.reportDifference(n.Pos, "depends_on", "the dependency on %s cannot be honoured: the services would wait for each other", quote(n.Key))
-		case s.changeOrReport(n.Pos, "depends_on", func(a *intent.App) { a.After = append(a.After, other.app.Name) }):
+		case s.updateAppOrReportKey(n.Pos, "depends_on", func(a *intent.App) { a.After = append(a.After, other.app.Name) }):
 			s.after, other.isNeeded = append(s.after, other), true
 			switch n.Get("condition").String() {
 			case "service_completed_successfully":
@@ -85,10 +85,10 @@ func readRestart(s *service) {
 	at := cmp.Or(n, s.source).Pos
 	policy, retries, _ := strings.Cut(n.String(), ":")
 	if s.mustComplete || s.project.Earlier && looksLikeJob(s, policy) {
-		s.changeOrReport(at, "restart", func(a *intent.App) { a.Once = true })
+		s.updateAppOrReportKey(at, "restart", func(a *intent.App) { a.Once = true })
 	}
 	if when := s.source.Get(model.Extension, "schedule"); when != nil {
-		s.changeOrRefuse(when, func(a *intent.App) { a.Schedule = when.Text })
+		s.updateAppOrRecordError(when, func(a *intent.App) { a.Schedule = when.Text })
 	}
 
 	job := s.app.Once || s.app.Schedule != ""
@@ -97,12 +97,12 @@ func readRestart(s *service) {
 	case policy != "" && policy != "on-failure" && !slices.Contains(neverPolicies, policy):
 		s.reportDifference(at, "restart", "restart %s is not a policy; write always, unless-stopped, on-failure or no", quote(n.Text))
 	case !job && !s.project.Earlier:
-		s.changeOrReport(at, "restart", func(a *intent.App) { a.Restart.On = intent.RestartOnFailure })
+		s.updateAppOrReportKey(at, "restart", func(a *intent.App) { a.Restart.On = intent.RestartOnFailure })
 	case !job:
 	case slices.Contains(neverPolicies, policy):
 		s.app.Restart.Never = true
 	case limit > 0:
-		s.changeOrReport(at, "restart", func(a *intent.App) { a.Restart.Limit = limit })
+		s.updateAppOrReportKey(at, "restart", func(a *intent.App) { a.Restart.Limit = limit })
 	}
 }
 

@@ -33,7 +33,7 @@ var hostOption = lazyregexp.New(`(?i)(?:(?:^|\s)(?:-h|--[a-z-]*host)\s+|host=)$`
 
 // findAddresses finds the hostnames of services in a text, except within paths and longer words. For a command argument,
 // previousArg lets it recognize forms such as "-h db".
-func findAddresses(p *project, before, text string) (found []serviceAddress) {
+func findAddresses(p *project, previousArg, text string) (found []serviceAddress) {
 	if p.searchedBytes += len(text); p.searchedBytes > intent.MaxSpec {
 		return nil // too much text to search; the conversion fails later with a size error
 	}
@@ -48,7 +48,7 @@ func findAddresses(p *project, before, text string) (found []serviceAddress) {
 			a.scheme, _, _ = strings.Cut(strings.ToLower(text[m[2]:m[3]]), "+")
 		}
 		if a.from == 0 {
-			a.afterHostOption = hostOption().MatchString(before + " ")
+			a.afterHostOption = hostOption().MatchString(previousArg + " ")
 		} else {
 			a.afterHostOption = hostOption().MatchString(text[max(0, a.from-40):a.from])
 		}
@@ -89,19 +89,19 @@ func meshDNSName(s *service) string { return s.app.Name + ".main.internal" }
 // rewriteServiceAddresses replaces addresses of other services, such as db:5432, with placeholders such as ${app.db.pg}.
 // Where it is unsure, it leaves the text alone and warns the user. fieldName is the Compose key or variable that holds the
 // text. previousArg is the preceding command argument, if any.
-func rewriteServiceAddresses(s *service, at model.Pos, field, before, text string) string {
+func rewriteServiceAddresses(s *service, pos model.Pos, fieldName, previousArg, text string) string {
 	var out strings.Builder
 	done := 0
-	for _, a := range findAddresses(s.project, before, text) {
+	for _, a := range findAddresses(s.project, previousArg, text) {
 		other := s.project.servicesByHost[a.host][0]
-		switch link := referenceForAddress(s, at, field, a); {
+		switch link := referenceForAddress(s, pos, fieldName, a); {
 		case link != "":
 			out.WriteString(text[done:a.from] + link)
 			done = a.to
-		case other == s && (a.inURL || a.afterHostOption || a.port > 0 || hostVariable().MatchString(field)):
-			s.note(at, "%s has the service's own name %s, which does not resolve. Write 0.0.0.0 to listen, or %s to connect", clip.Quoted(field), quote(a.host), meshDNSName(s))
-		case other != s && (a.inURL || a.port > 0 || !otherVariable().MatchString(field) && !secretVariable().MatchString(field)):
-			s.note(at, "%s has the name %s, which does not resolve. If it is a host, write %s", clip.Quoted(field), quote(a.host), meshDNSName(other))
+		case other == s && (a.inURL || a.afterHostOption || a.port > 0 || hostVariable().MatchString(fieldName)):
+			s.note(pos, "%s has the service's own name %s, which does not resolve. Write 0.0.0.0 to listen, or %s to connect", clip.Quoted(fieldName), quote(a.host), meshDNSName(s))
+		case other != s && (a.inURL || a.port > 0 || !otherVariable().MatchString(fieldName) && !secretVariable().MatchString(fieldName)):
+			s.note(pos, "%s has the name %s, which does not resolve. If it is a host, write %s", clip.Quoted(fieldName), quote(a.host), meshDNSName(other))
 		}
 	}
 	return out.String() + text[done:]
@@ -109,16 +109,16 @@ func rewriteServiceAddresses(s *service, at model.Pos, field, before, text strin
 
 // referenceForAddress returns the reference that replaces an address, or "" if it is not certain that the address means another
 // service.
-func referenceForAddress(s *service, at model.Pos, field string, a serviceAddress) string {
+func referenceForAddress(s *service, pos model.Pos, field string, a serviceAddress) string {
 	owners := s.project.servicesByHost[a.host]
 	other, number := owners[0], cmp.Or(a.port, schemePorts[a.scheme])
 	switch {
 	case len(owners) > 1 || other == s || slices.Contains(tlsSchemes, a.scheme): // a TLS address keeps its hostname, which the certificate must match
 	case number == 0 && (a.inURL || a.afterHostOption):
-		return ensureHostReference(s, other, at, field)
+		return ensureHostReference(s, other, pos, field)
 	case number == 0:
 	case a.inURL || a.afterHostOption || servicePort(other, number) != "" || number == imagePort(other) || addressVariable().MatchString(field): // NAME:NUMBER alone is not enough, because "redis:7" may be an image
-		if port := ensureServicePort(s, other, at, number); port != "" {
+		if port := ensureServicePort(s, other, pos, number); port != "" {
 			return intent.AppRef(other.app.Name).Addr(port)
 		}
 	}
@@ -128,30 +128,30 @@ func referenceForAddress(s *service, at model.Pos, field string, a serviceAddres
 // ensureHostReference returns the replacement for a service's hostname that appears without a port, as in DB_HOST=db. This
 // is usually a placeholder for that service's IP address. A client that connects to a default port still works, because the
 // service's fixed port numbers are also valid at that address.
-func ensureHostReference(s, other *service, at model.Pos, field string) string {
+func ensureHostReference(s, other *service, pos model.Pos, field string) string {
 	other.isNeeded, other.isReached = true, true
 	if number := imagePort(other); number > 0 && len(other.app.Ports) == 0 {
-		ensureServicePort(s, other, at, number)
+		ensureServicePort(s, other, pos, number)
 	}
 	if len(other.app.Ports) == 0 {
-		s.note(at, "%s gets the name %s, which resolves if the mesh is named main and the image exposes a port. To be sure, list the port of %s in expose", clip.Quoted(field), meshDNSName(other), other.app.Name)
+		s.note(pos, "%s gets the name %s, which resolves if the mesh is named main and the image exposes a port. To be sure, list the port of %s in expose", clip.Quoted(field), meshDNSName(other), other.app.Name)
 		return meshDNSName(other)
 	}
 	ref, port := intent.AppRef(other.app.Name), slices.Min(slices.Collect(maps.Keys(other.app.Ports)))
-	s.note(at, "%s names app %s without a port: pass the port too, because it differs on a host without nftables", clip.Quoted(field), other.app.Name)
+	s.note(pos, "%s names app %s without a port: pass the port too, because it differs on a host without nftables", clip.Quoted(field), other.app.Name)
 	return ref.Host(port)
 }
 
 // ensureServicePort records that s connects to the other service at a port number, and returns the name of that port, or "". Under
 // Docker, containers also reach ports that the file does not list, so ensureServicePort declares a missing one.
-func ensureServicePort(s, other *service, at model.Pos, number int) string {
+func ensureServicePort(s, other *service, pos model.Pos, number int) string {
 	other.isNeeded, other.isReached = true, true
 	if name := servicePort(other, number); name != "" {
 		return name
 	}
-	name := addHostPort(other, at, intent.Port{Static: number}, "")
+	name := addHostPort(other, pos, intent.Port{Static: number}, "")
 	if name != "" && number != imagePort(other) {
-		other.note(at, "port %d is added as TCP, because app %s connects to it", number, s.app.Name)
+		other.note(pos, "port %d is added as TCP, because app %s connects to it", number, s.app.Name)
 	}
 	return name
 }
@@ -210,7 +210,7 @@ func rewriteAddressesInEnv(s *service, env map[string]string, places map[string]
 }
 
 // rewriteHostAndPortVars converts a pair of variables such as DB_HOST=db and DB_PORT to references, and reports whether it did.
-func rewriteHostAndPortVars(s *service, at model.Pos, name string, env map[string]string) bool {
+func rewriteHostAndPortVars(s *service, pos model.Pos, name string, env map[string]string) bool {
 	m, owners := hostVariable().FindStringSubmatch(name), s.project.servicesByHost[env[name]]
 	if m == nil || len(owners) != 1 || owners[0] == s {
 		return false
@@ -220,12 +220,12 @@ func rewriteHostAndPortVars(s *service, at model.Pos, name string, env map[strin
 	ref := intent.AppRef(other.app.Name)
 	// PORT without a prefix is usually the port of the program itself.
 	if number := portNumber(env[portVariable]); number > 0 && m[1] != "" {
-		port := ensureServicePort(s, other, at, number)
+		port := ensureServicePort(s, other, pos, number)
 		if port != "" {
 			env[name], env[portVariable] = ref.Host(port), ref.Port(port)
 		}
 		return port != ""
 	}
-	env[name] = ensureHostReference(s, other, at, name)
+	env[name] = ensureHostReference(s, other, pos, name)
 	return true
 }

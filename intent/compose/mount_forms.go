@@ -30,16 +30,16 @@ func propagateMountOverrides(all []*mount) {
 	for _, m := range slices.DeleteFunc(slices.Clone(all), func(m *mount) bool { return m.chosenForm == "" }) {
 		switch {
 		case !slices.Contains([]string{asData, asSource, asFile, asBind}, m.chosenForm):
-			m.service.reportFatal(m.at, "x-ganglion.as: %s is not data, source, file or bind", quote(m.chosenForm))
+			m.service.reportFatal(m.pos, "x-ganglion.as: %s is not data, source, file or bind", quote(m.chosenForm))
 		case m.kind != kindBind && m.chosenForm != asData:
-			m.service.reportFatal(m.at, "x-ganglion.as: only a mount of type bind can be a %s; remove the key", m.chosenForm)
+			m.service.reportFatal(m.pos, "x-ganglion.as: only a mount of type bind can be a %s; remove the key", m.chosenForm)
 		case m.service.project.Earlier:
-			m.service.note(m.at, "x-ganglion.as is left out: %s", convertFirstHint)
+			m.service.note(m.pos, "x-ganglion.as is left out: %s", convertFirstHint)
 		}
 
 		for _, o := range all {
 			if o.store == m.store && o.chosenForm != "" && o.chosenForm != m.chosenForm {
-				m.service.reportFatal(m.at, "x-ganglion.as: another mount of %s has another form; choose one", quote(m.source))
+				m.service.reportFatal(m.pos, "x-ganglion.as: another mount of %s has another form; choose one", quote(m.source))
 			} else if o.store == m.store || m.chosenForm == asBind && pathtree.Within(o.store, m.store) {
 				o.chosenForm = cmp.Or(o.chosenForm, m.chosenForm)
 			}
@@ -61,7 +61,7 @@ func (m *mount) becomesSingleFileVolume(all []*mount) bool {
 		return alone && m.isWritable() && !isFile && !s.project.BelowLineage && len(s.mounts) <= intent.MaxVolumes/2 &&
 			m.local.Mode&0o111 == 0 && !settingsPath().MatchString(m.target)
 	case !alone:
-		s.reportFatal(m.at, "x-ganglion.as: several copies cannot share the file %s as a volume; mount its directory, or choose as: bind", quote(m.source))
+		s.reportFatal(m.pos, "x-ganglion.as: several copies cannot share the file %s as a volume; mount its directory, or choose as: bind", quote(m.source))
 	default:
 		return true
 	}
@@ -120,14 +120,14 @@ func (p *project) describeMounts() (notes []Note) {
 		var forms []string
 		for _, m := range s.mounts {
 			form, losesWrites := describeMountAt(s.app, m.target, m.kind == kindBind)
-			if was, _ := describeMountAt(s.deployed, m.target, m.kind == kindBind); p.Earlier || form == "" || form == was && !p.AllMounts {
+			if deployedForm, _ := describeMountAt(s.deployed, m.target, m.kind == kindBind); p.Earlier || form == "" || form == deployedForm && !p.AllMounts {
 				continue
 			}
 			if forms = append(forms, m.displayName()+" is "+form); losesWrites {
 				unreached[m.displayName()] = true
 			}
-			if other, ok := p.sharedUnderDocker(m); ok {
-				addNote(Note{Pos: m.at, App: s.app.Name}, "%s is not shared with %s; to share files, mount one path of the host in both, with x-ganglion: {as: bind}", m.displayName(), other)
+			if other, ok := p.losesCrossProjectSharing(m); ok {
+				addNote(Note{Pos: m.pos, App: s.app.Name}, "%s is not shared with %s; to share files, mount one path of the host in both, with x-ganglion: {as: bind}", m.displayName(), other)
 			}
 		}
 		if len(forms) > 0 {
@@ -144,15 +144,15 @@ func (p *project) describeMounts() (notes []Note) {
 
 // displayName returns the mount's name for a note, or "…" if its line has a secret.
 func (m *mount) displayName() string {
-	if m.service.project.secretLines[m.at] {
+	if m.service.project.secretLines[m.pos] {
 		return "…"
 	}
 	return clip.Quoted(cmp.Or(m.source, m.target))
 }
 
-// sharedUnderDocker detects a mount that Docker could share between projects, but that has become a volume private to this
+// losesCrossProjectSharing detects a mount that Docker could share between projects, but that has become a volume private to this
 // one. It also returns a phrase for the warning, such as "other projects that name it".
-func (p *project) sharedUnderDocker(m *mount) (other string, ok bool) {
+func (p *project) losesCrossProjectSharing(m *mount) (sharedWith string, ok bool) {
 	if m.kind == kindVolume && !m.isGloballyNamed || m.kind == kindBind && pathtree.Within(m.store, "bind:"+p.Dir) {
 		return "", false
 	}

@@ -29,7 +29,7 @@ var usedCheckout = checkout{owner: "1000:1000", MapFS: fstest.MapFS{
 func (c checkout) convert(t *testing.T, services string, o Options) (Result, error) {
 	t.Helper()
 	o.Dir, o.Direct = "/srv/p", true
-	o.Examine = func(name string) (Entry, error) { return Examine(c, strings.TrimLeft(name, "./")) }
+	o.Examine = func(name string) (LocalPathInfo, error) { return InspectLocalPath(c, strings.TrimLeft(name, "./")) }
 	src := "{name: p, volumes: {up: , media: {name: media}}, services: {" + strings.ReplaceAll(services, ": [", ": {image: x, volumes: [") + "}}"
 	m, err := model.Load(model.Input{Dir: o.Dir, Files: []string{"compose.yaml"}, ReadFile: fstest.MapFS{"compose.yaml": {Data: []byte(src)}}.ReadFile})
 	if err != nil {
@@ -126,7 +126,7 @@ func TestAnotherCheckoutChangesNoMount(t *testing.T) {
 
 func TestCopyDataBringsTheFilesOfASource(t *testing.T) {
 	r := usedCheckout.must(t, `a: ["./site:/s", "./settings.json:/j", `+chosen("./data", "/d", "source")+`]}`, Options{CopyData: true})
-	if want := []Data{{"p-a", "site", "./site"}}; fmt.Sprint(r.Data) != fmt.Sprint(want) {
+	if want := []LocalDataImport{{"p-a", "site", "./site"}}; fmt.Sprint(r.Data) != fmt.Sprint(want) {
 		t.Errorf("%v", r.Data)
 	}
 }

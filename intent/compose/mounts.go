@@ -24,7 +24,7 @@ const (
 // mount is one entry in the volumes list of a Compose service.
 type mount struct {
 	service  *service
-	at       model.Pos
+	pos      model.Pos
 	kind     string
 	source   string // volume name and subpath, or the path of a bind mount; empty for an anonymous volume
 	target   string
@@ -32,7 +32,7 @@ type mount struct {
 	// store is a key that is equal for all mounts of the same files, in any service: "volume:NAME" or "bind:PATH". The key
 	// of a subdirectory begins with the key of its parent directory.
 	store string
-	local Entry // describes the local path of a bind mount
+	local LocalPathInfo // describes the local path of a bind mount
 
 	chosenForm      string // the value of x-ganglion.as, or ""
 	noCopy          bool
@@ -40,7 +40,7 @@ type mount struct {
 	isGloballyNamed bool // the volume is external or explicitly named, so other projects can use it
 	// retainedVolume names a deployed volume that the app must retain because other apps use its data. Only
 	// mountsKeptForOtherApps sets it.
-	lentVolume string
+	retainedVolume string
 }
 
 func cleanPath(p string) string {
@@ -65,7 +65,7 @@ func (p *project) localPath(source string) string {
 func readVolumes(s *service, list *model.Node) {
 	for _, n := range list.All() {
 		m := &mount{
-			service: s, at: n.Pos, kind: n.Get("type").String(), source: n.Get("source").String(),
+			service: s, pos: n.Pos, kind: n.Get("type").String(), source: n.Get("source").String(),
 			target: cleanPath(n.Get("target").String()), readOnly: n.Get("read_only").True(),
 			chosenForm: n.Get(model.Extension, "as").String(), noCopy: n.Get("volume", "nocopy").True(),
 		}
@@ -158,7 +158,7 @@ func (p *project) declareMounts() {
 		all = append(all, s.mounts...)
 	}
 	if len(all) > maxMounts {
-		all[0].service.reportFatal(all[0].at, "the project has %d mounts; at most %d are allowed", len(all), maxMounts)
+		all[0].service.reportFatal(all[0].pos, "the project has %d mounts; at most %d are allowed", len(all), maxMounts)
 		return
 	}
 
@@ -178,7 +178,7 @@ func (p *project) declareMounts() {
 				volumes = append(volumes, m)
 			}
 		case !m.readOnly && m.service.deployed.Volumes[m.deployedVolumeName()].Path == m.target:
-			m.service.note(m.at, "%s stays a volume, because the app has its data there; to mount the host's directory, give it another name", quote(m.source))
+			m.service.note(m.pos, "%s stays a volume, because the app has its data there; to mount the host's directory, give it another name", quote(m.source))
 			volumes = append(volumes, m)
 		case declareHostPath(m, path.Clean(m.source)):
 			hosts = append(hosts, m)
@@ -220,20 +220,20 @@ func declareLocalBindMount(m *mount, all []*mount) (volume bool) {
 
 	switch key := m.source; {
 	case (m.chosenForm == asSource || m.chosenForm == asFile) && (missing || m.local.Large):
-		s.reportFatal(m.at, "%s cannot be a %s, because it is missing or too large to travel with the app; choose as: data or as: bind", quote(m.source), m.chosenForm)
+		s.reportFatal(m.pos, "%s cannot be a %s, because it is missing or too large to travel with the app; choose as: data or as: bind", quote(m.source), m.chosenForm)
 	case written && m.deployedVolumeName() != "":
 		m.isSingleFile = m.deployedVolume().File != "" && !m.local.Dir
 		return true
 	case missing && m.isNamedLikeFile():
-		s.reportDifference(m.at, key, "the file %s does not exist", quote(m.source))
+		s.reportDifference(m.pos, key, "the file %s does not exist", quote(m.source))
 	case missing, m.local.Dir && (written || m.local.Files == 0 && m.chosenForm != asFile):
 		return true
 	case err != nil:
-		s.reportDifference(m.at, key, "%s cannot travel with the app: %v", quote(m.source), err)
+		s.reportDifference(m.pos, key, "%s cannot travel with the app: %v", quote(m.source), err)
 	case m.local.Large:
-		s.reportDifference(m.at, key, "%s is too large to travel with the app; put it on a host, and mount it by its absolute path", quote(m.source))
+		s.reportDifference(m.pos, key, "%s is too large to travel with the app; put it on a host, and mount it by its absolute path", quote(m.source))
 	case written && m.local.Data && !chosen:
-		s.reportDifference(m.at, key, "the file %s holds data, which would travel with the app, where all its readers see it; mount its directory", quote(m.source))
+		s.reportDifference(m.pos, key, "the file %s holds data, which would travel with the app, where all its readers see it; mount its directory", quote(m.source))
 		fallthrough
 	default:
 		if m.isSingleFile = m.becomesSingleFileVolume(all); !m.isSingleFile {
@@ -247,14 +247,14 @@ func declareLocalBindMount(m *mount, all []*mount) (volume bool) {
 // mode of its first apply, so that applying from another checkout does not create a new version.
 func declareFile(m *mount, source string) {
 	s, f := m.service, intent.File{Source: source, Writable: m.isWritable()}
-	if was, ok := s.deployed.Files[m.target]; ok && f.Writable {
-		f.Owner, f.Mode = was.Owner, was.Mode
+	if deployed, ok := s.deployed.Files[m.target]; ok && f.Writable {
+		f.Owner, f.Mode = deployed.Owner, deployed.Mode
 	} else if f.Writable && !m.local.Dir {
 		if f.Mode = m.modeIfWidelyWritable(); s.app.Run.User == "" {
 			f.Owner = m.local.Owner
 		}
 	}
-	s.changeOrReport(m.at, "volumes", func(a *intent.App) { put(&a.Files, m.target, f) })
+	s.updateAppOrReportKey(m.pos, "volumes", func(a *intent.App) { put(&a.Files, m.target, f) })
 }
 
 const noEngineReason = "no Docker engine runs the copies, so the program would not find them there"
@@ -275,12 +275,12 @@ func declareHostPath(m *mount, source string) bool {
 		if !strings.HasSuffix(source, ".sock") {
 			key = source
 		}
-		s.reportDifference(m.at, key, "%s needs Docker: %s", quote(source), noEngineReason)
+		s.reportDifference(m.pos, key, "%s needs Docker: %s", quote(source), noEngineReason)
 		return false
 	}
 
 	zone := slices.Contains(timeZoneFiles, source)
-	declared := s.changeOrReport(m.at, "volumes", func(a *intent.App) {
+	declared := s.updateAppOrReportKey(m.pos, "volumes", func(a *intent.App) {
 		put(&a.Mounts, m.target, intent.Mount{Host: source, ReadOnly: m.readOnly || zone, Optional: zone})
 	})
 	return declared && !zone && !systemPath().MatchString(source) && !s.app.PerHost
@@ -296,13 +296,13 @@ func pinAppsUsingHostPaths(mounts []*mount) {
 			continue
 		}
 		if len(writer.app.VolumeDirs()) == 0 {
-			writer.changeOrReport(w.at, "volumes", func(a *intent.App) { put(&a.Volumes, newVolumeName(writer, "state"), intent.Volume{}) })
+			writer.updateAppOrReportKey(w.pos, "volumes", func(a *intent.App) { put(&a.Volumes, newVolumeName(writer, "state"), intent.Volume{}) })
 		}
 		for _, m := range mounts {
 			s, name := m.service, writer.app.Name
 			joined := slices.Contains(s.app.Place.With, name) || slices.Contains(writer.app.Place.With, s.app.Name)
 			if s != writer && !joined && (pathtree.Within(m.store, w.store) || pathtree.Within(w.store, m.store)) {
-				s.changeOrReport(m.at, "volumes", func(a *intent.App) { a.Place.With = append(slices.Clone(a.Place.With), name) })
+				s.updateAppOrReportKey(m.pos, "volumes", func(a *intent.App) { a.Place.With = append(slices.Clone(a.Place.With), name) })
 			}
 		}
 	}
@@ -321,8 +321,8 @@ func declareLegacyMount(m *mount) {
 			(build == nil || path.Clean(build.Text) != source) && (err == nil && entry.Dir || err != nil && !m.isNamedLikeFile())
 	}
 	if !volume {
-		s.note(m.at, "the mount at %s is left out: %s", quote(m.target), convertFirstHint)
-	} else if err := s.changeIfValid(func(a *intent.App) { put(&a.Volumes, newVolumeName(s, m.baseName()), intent.Volume{Path: m.target}) }); err != nil {
-		s.note(m.at, "the mount at %s is left out: %s", quote(m.target), firstReason(err))
+		s.note(m.pos, "the mount at %s is left out: %s", quote(m.target), convertFirstHint)
+	} else if err := s.updateAppIfValid(func(a *intent.App) { put(&a.Volumes, newVolumeName(s, m.baseName()), intent.Volume{Path: m.target}) }); err != nil {
+		s.note(m.pos, "the mount at %s is left out: %s", quote(m.target), firstReason(err))
 	}
 }

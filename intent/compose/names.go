@@ -13,9 +13,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// SetName returns the name under which a project's apps are applied together: the project's name, shortened if it is too
+// AppSetNameForProject returns the name under which a project's apps are applied together: the project's name, shortened if it is too
 // long.
-func SetName(project string) string {
+func AppSetNameForProject(project string) string {
 	if len(project) > intent.MaxName {
 		return withHashSuffix(project, project)
 	}
@@ -31,10 +31,10 @@ func sanitizeName(text string) string {
 
 // withHashSuffix appends a short hash to a base name, as in shop-db-3fa9c1. The base is sanitized and shortened so that the
 // result is a valid name.
-func withHashSuffix(name, identity string) string {
-	sum := sha256.Sum256([]byte(identity))
-	name = sanitizeName(name)
-	return strings.Trim(name[:min(len(name), intent.MaxName-7)]+"-"+hex.EncodeToString(sum[:3]), "-")
+func withHashSuffix(base, hashInput string) string {
+	sum := sha256.Sum256([]byte(hashInput))
+	base = sanitizeName(base)
+	return strings.Trim(base[:min(len(base), intent.MaxName-7)]+"-"+hex.EncodeToString(sum[:3]), "-")
 }
 
 // uniqueValidName converts name to a valid name that is not taken, by appending a number if needed. fallback replaces a name
@@ -103,7 +103,7 @@ func (p *project) createServices(list []*model.Node) {
 			s.app.Name = p.meshWideName(s.source.Key, func(name string) bool { return taken[name] })
 		}
 		taken[s.app.Name] = true
-		s.changeOrReport(s.source.Pos, "name", func(a *intent.App) { a.Service = s.source.Key })
+		s.updateAppOrReportKey(s.source.Pos, "name", func(a *intent.App) { a.Service = s.source.Key })
 		if former != "" {
 			s.note(s.source.Pos, "service %s has the volume of the former service %s, so it takes over that app with its data", quote(s.source.Key), former)
 		}
@@ -122,7 +122,7 @@ func (s *service) adoptAppOfRenamedService(orphans map[string]intent.App) (forme
 		if a.Service != "" && slices.ContainsFunc(s.source.Get("volumes").All(), func(m *model.Node) bool {
 			name := sanitizeName(m.Get("source").String())
 			v, ok := a.Volumes[name]
-			hasData := v.From == "" || s.project.wasHandedOver(name, v)
+			hasData := v.From == "" || s.project.isVolumeOfPreviousApp(name, v)
 			return ok && m.Get("type").String() == kindVolume && hasData && v.Path == cleanPath(m.Get("target").String())
 		}) {
 			found = append(found, key)

@@ -43,7 +43,7 @@ func readNetworkMode(s *service) {
 	default:
 		s.reportDifference(n.Pos, n.Key, "network_mode %s cannot be honoured: write host, none, or service: with a service of the project", quote(n.Text))
 	}
-	s.changeOrReport(cmp.Or(n, s.source).Pos, "network_mode", func(a *intent.App) { a.Run.Network = network })
+	s.updateAppOrReportKey(cmp.Or(n, s.source).Pos, "network_mode", func(a *intent.App) { a.Run.Network = network })
 }
 
 // findContainer returns the service that service:NAME or container:NAME refers to, or nil.
@@ -60,14 +60,14 @@ func readHostname(s *service, n *model.Node) {
 	if strings.Contains(n.Text, "{{") || s.app.Run.NetworkApp() != "" { // "{{" marks a Swarm template, which Compose does not expand either
 		s.noteIgnored(n.Key)
 	} else if n.Text != "" {
-		s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { a.Run.Hostname = n.Text })
+		s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { a.Run.Hostname = n.Text })
 	}
 }
 
 func readExtraHosts(s *service, list *model.Node) {
 	for _, n := range list.Entries {
 		addr := append(itemTexts(n), n.Text)[0]
-		s.changeOrReport(n.Pos, list.Key, func(a *intent.App) { put(&a.Run.ExtraHosts, n.Key, addr) })
+		s.updateAppOrReportKey(n.Pos, list.Key, func(a *intent.App) { put(&a.Run.ExtraHosts, n.Key, addr) })
 	}
 }
 
@@ -94,7 +94,7 @@ func declareServiceNetworks(s *service) {
 	if d, has := networks[intent.DefaultNetwork]; has && len(networks) == 1 && len(d.Aliases) == 0 && !d.Internal && !d.External {
 		return
 	}
-	s.changeOrReport(list[0].Pos, "networks", func(a *intent.App) { a.Networks = networks })
+	s.updateAppOrReportKey(list[0].Pos, "networks", func(a *intent.App) { a.Networks = networks })
 }
 
 // readNetwork converts a service's membership of one network. An external or explicitly named network becomes
@@ -114,7 +114,7 @@ func readNetwork(s *service, n *model.Node) (name string, network intent.Network
 			s.noteIgnored("networks." + key)
 		}
 	}
-	s.readKeys(n, "networks.", keyReaders{"aliases": nil, "ipv4_address": readFixedAddress, "ipv6_address": readFixedAddress})
+	s.readKeys(n, "networks.", composeKeyHandlers{"aliases": nil, "ipv4_address": readFixedAddress, "ipv6_address": readFixedAddress})
 
 	aliases := append(itemTexts(n.Get("aliases")), s.source.Get("container_name").String(), s.containerName(), s.app.Run.Hostname)
 	for _, other := range p.services {

@@ -16,11 +16,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// maxNotes is the number of warnings and errors after which the conversion gives up. maxCauses is the number of them that an
+// maxFindings is the number of warnings and errors after which the conversion gives up. maxCauses is the number of them that an
 // Error prints.
 const (
-	maxNotes  = 3000
-	maxCauses = 20
+	maxFindings = 3000
+	maxCauses   = 20
 )
 
 // Note reports a part of the project that was left out or needs the user's attention.
@@ -67,8 +67,8 @@ func (e *Error) Error() string {
 // shellSafeKeys matches a list of keys that needs no quoting in a shell.
 var shellSafeKeys = lazyregexp.New(`^[\w./][\w./,-]{0,200}$`)
 
-func refuse(at model.Pos, format string, args ...any) error {
-	return &Error{Causes: []Note{{Pos: at, Text: textfile.Escaped(fmt.Sprintf(format, args...))}}}
+func refuse(pos model.Pos, format string, args ...any) error {
+	return &Error{Causes: []Note{{Pos: pos, Text: textfile.Escaped(fmt.Sprintf(format, args...))}}}
 }
 
 // finding is a warning or an error from the conversion. It adds to the message whether the problem blocks the apply.
@@ -85,7 +85,7 @@ type report struct {
 	secretLines map[model.Pos]bool // the lines with a value that looks like a secret
 }
 
-func (r *report) hasTooManyFindings() bool { return len(r.findings) > maxNotes }
+func (r *report) hasTooManyFindings() bool { return len(r.findings) > maxFindings }
 
 var quotedString = lazyregexp.New(`"(?:[^"\\]|\\.)*"`)
 
@@ -103,18 +103,18 @@ func (r *report) addFinding(f finding, format string, args ...any) {
 }
 
 // note records a finding that only informs the user.
-func (s *service) note(at model.Pos, format string, args ...any) {
-	s.project.addFinding(finding{Note: Note{Pos: at, App: s.app.Name}}, format, args...)
+func (s *service) note(pos model.Pos, format string, args ...any) {
+	s.project.addFinding(finding{Note: Note{Pos: pos, App: s.app.Name}}, format, args...)
 }
 
 // reportDifference records a key that affects the behaviour and cannot be honoured. The user has to accept it.
-func (s *service) reportDifference(at model.Pos, key, format string, args ...any) {
-	s.project.addFinding(finding{Note: Note{Pos: at, App: s.app.Name}, key: key}, format, args...)
+func (s *service) reportDifference(pos model.Pos, key, format string, args ...any) {
+	s.project.addFinding(finding{Note: Note{Pos: pos, App: s.app.Name}, key: key}, format, args...)
 }
 
 // reportFatal records a finding that keeps the app from running, such as a missing image. The user cannot accept it.
-func (s *service) reportFatal(at model.Pos, format string, args ...any) {
-	s.project.addFinding(finding{Note: Note{Pos: at, App: s.app.Name}, fatal: true}, format, args...)
+func (s *service) reportFatal(pos model.Pos, format string, args ...any) {
+	s.project.addFinding(finding{Note: Note{Pos: pos, App: s.app.Name}, fatal: true}, format, args...)
 }
 
 // noteIgnored records a key that is left out without a consequence.

@@ -16,7 +16,7 @@ import (
 
 // portMapping is an entry of ports or expose: one port, or a range of them.
 type portMapping struct {
-	at                       model.Pos
+	pos                      model.Pos
 	hostIP, published, label string
 	protocol                 string // empty for TCP
 	target, count            int
@@ -26,7 +26,7 @@ type portMapping struct {
 // isContinuedBy reports whether next is the following port of the same range entry.
 func (m portMapping) isContinuedBy(next portMapping) bool {
 	first := portNumber(m.published)
-	return m.at == next.at && m.hostIP == next.hostIP && m.protocol == next.protocol && next.target == m.target+m.count &&
+	return m.pos == next.pos && m.hostIP == next.hostIP && m.protocol == next.protocol && next.target == m.target+m.count &&
 		(m.published == "" && next.published == "" || first > 0 && portNumber(next.published) == first+m.count)
 }
 
@@ -43,7 +43,7 @@ func readPorts(s *service, list *model.Node) {
 	var all []portMapping
 	for _, n := range list.All() {
 		m := portMapping{
-			at: n.Pos, hostIP: n.Get("host_ip").String(), published: n.Get("published").String(), label: n.Get("name").String(),
+			pos: n.Pos, hostIP: n.Get("host_ip").String(), published: n.Get("published").String(), label: n.Get("name").String(),
 			protocol: protocolOf(n.Get("protocol").String()), target: portNumber(n.Get("target").String()), count: 1,
 			local: n.Get("mode").String() == "host",
 		}
@@ -57,7 +57,7 @@ func readPorts(s *service, list *model.Node) {
 	for _, m := range all {
 		switch {
 		case m.target == 0:
-			s.reportDifference(m.at, list.Key, "a port cannot be used: want a number from 1 to 65535")
+			s.reportDifference(m.pos, list.Key, "a port cannot be used: want a number from 1 to 65535")
 		case s.app.Run.HostNetwork():
 			declareHostPorts(s, m)
 		case s.app.Run.Network == intent.NetworkNone:
@@ -74,7 +74,7 @@ func readExpose(s *service, list *model.Node) {
 	for _, n := range list.All() {
 		numbers, protocol, _ := strings.Cut(n.Text, "/")
 		first, last, _ := strings.Cut(numbers, "-")
-		m := portMapping{at: n.Pos, protocol: protocolOf(protocol), target: portNumber(first)}
+		m := portMapping{pos: n.Pos, protocol: protocolOf(protocol), target: portNumber(first)}
 		m.count = portNumber(cmp.Or(last, first)) - m.target + 1
 		published := slices.ContainsFunc(s.source.Get("ports").All(), func(p *model.Node) bool { return p.Get("target").String() == first })
 		switch {
@@ -83,7 +83,7 @@ func readExpose(s *service, list *model.Node) {
 		case s.app.Run.HostNetwork():
 			declareHostPorts(s, m)
 		case published || portNameOf(s, m.target) != "":
-		case m.count > 1 || s.changeIfValid(func(a *intent.App) {
+		case m.count > 1 || s.updateAppIfValid(func(a *intent.App) {
 			put(&a.Ports, newPortName(s, m), intent.Port{Static: m.target, Protocol: m.protocol})
 		}) != nil:
 			s.noteIgnored(list.Key)
@@ -97,12 +97,12 @@ func declarePublishedPort(s *service, m portMapping) {
 	if m.hostIP != "" {
 		var err error
 		if addr, err = netip.ParseAddr(strings.Trim(m.hostIP, "[]")); err != nil {
-			s.reportDifference(m.at, "ports", "%s is not an IP address", quote(m.hostIP))
+			s.reportDifference(m.pos, "ports", "%s is not an IP address", quote(m.hostIP))
 			return
 		}
 	}
 	if addr.Is6() {
-		s.reportDifference(m.at, "ports.ipv6", "the address %s cannot be honoured: ports are published over IPv4 only", quote(m.hostIP))
+		s.reportDifference(m.pos, "ports.ipv6", "the address %s cannot be honoured: ports are published over IPv4 only", quote(m.hostIP))
 		return
 	}
 
@@ -117,23 +117,23 @@ func declarePublishedPort(s *service, m portMapping) {
 	}
 	port.Publish = intent.HostPortOf(netip.AddrPortFrom(addr, uint16(number)))
 	if port.Local = m.local && !s.project.BelowLineage; m.local && !port.Local {
-		s.note(m.at, "mode: host is left out until all voters are upgraded: every host publishes port %d, and those without a copy hide the client's address", number)
+		s.note(m.pos, "mode: host is left out until all voters are upgraded: every host publishes port %d, and those without a copy hide the client's address", number)
 	}
 
 	// Entries that differ only in their protocol become one port.
-	for other, had := range s.app.Ports {
-		if shared := had.SharesProtocol(port); had.Static == port.Static && had.Publish == port.Publish && had.Count == port.Count {
-			port.Local = port.Local || had.Local
-			if name, port.Protocol = other, had.Protocol; !shared {
+	for other, existing := range s.app.Ports {
+		if shared := existing.SharesProtocol(port); existing.Static == port.Static && existing.Publish == port.Publish && existing.Count == port.Count {
+			port.Local = port.Local || existing.Local
+			if name, port.Protocol = other, existing.Protocol; !shared {
 				port.Protocol = intent.ProtocolBoth
 			}
 		}
 	}
 
-	if had := s.deployed.Ports[name]; port.Local && had.Publish != "" && !had.Local {
-		s.note(m.at, "with mode: host, port %d now answers only on the hosts that run a copy", number)
+	if existing := s.deployed.Ports[name]; port.Local && existing.Publish != "" && !existing.Local {
+		s.note(m.pos, "with mode: host, port %d now answers only on the hosts that run a copy", number)
 	}
-	s.changeOrReport(m.at, "ports", func(a *intent.App) { put(&a.Ports, name, port) })
+	s.updateAppOrReportKey(m.pos, "ports", func(a *intent.App) { put(&a.Ports, name, port) })
 }
 
 // The range from which chooseHostPort picks. It ends below Linux's ephemeral ports.
@@ -144,8 +144,8 @@ const (
 
 // chooseHostPort picks a host port for an entry that names none. A deployed port keeps its number.
 func chooseHostPort(s *service, name string, port intent.Port) int {
-	if had := s.deployed.Ports[name].Published(); had.IsValid() {
-		return int(had.Port())
+	if deployed := s.deployed.Ports[name].Published(); deployed.IsValid() {
+		return int(deployed.Port())
 	}
 
 	var others []intent.Port

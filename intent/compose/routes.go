@@ -76,7 +76,7 @@ func readRoute(s *service, n *model.Node) {
 		}
 	}
 
-	if err := s.changeIfValid(func(a *intent.App) { r.addTo(s, a) }); err != nil {
+	if err := s.updateAppIfValid(func(a *intent.App) { r.addTo(s, a) }); err != nil {
 		s.reportFatal(n.Pos, "%s: %s", routeKey, firstReason(err))
 	}
 }

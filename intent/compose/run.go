@@ -41,7 +41,7 @@ func readCommand(s *service) {
 	if len(command)+len(args) == 0 {
 		return
 	}
-	if err := s.changeIfValid(func(a *intent.App) { a.Run.Command, a.Run.Args = command, args }); err != nil {
+	if err := s.updateAppIfValid(func(a *intent.App) { a.Run.Command, a.Run.Args = command, args }); err != nil {
 		s.app.Run.Command = []string{Blank} // without a command, the image's default would run, which is another program
 		s.reportFatal(cmp.Or(entrypointNode, commandNode).Pos, "the command cannot be used: %s", firstReason(err))
 	}
@@ -97,7 +97,7 @@ func readEnvironment(s *service) {
 	if s.project.HostNetwork {
 		rewriteAddressesInEnv(s, env, places)
 	}
-	if err := s.changeIfValid(func(a *intent.App) { a.Run.Env = env }); err != nil {
+	if err := s.updateAppIfValid(func(a *intent.App) { a.Run.Env = env }); err != nil {
 		s.reportFatal(list.Pos, "the environment cannot be used: %s", firstReason(err))
 	}
 }

@@ -39,25 +39,25 @@ func looksSecret(name, value string) bool {
 
 // findPasswords walks the YAML tree and records in p.passwords each interpolated value that looks like a password.
 // previousArg is the preceding command-line option, if any, so that "--password $X" is recognized.
-func (p *project) findPasswords(n *model.Node, before string) {
+func (p *project) findPasswords(n *model.Node, previousArg string) {
 	for _, part := range n.Parts {
 		if part.Variable != "" && part.Text != "" && !p.passwords[part] &&
-			(part.Text == KeptValue || looksSecret(part.Variable, part.Text) || looksSecret(n.Key, part.Text) || beforePassword().MatchString(before[max(0, len(before)-200):])) {
+			(part.Text == ReuseSecretMarker || looksSecret(part.Variable, part.Text) || looksSecret(n.Key, part.Text) || beforePassword().MatchString(previousArg[max(0, len(previousArg)-200):])) {
 			put(&p.passwords, part, true)
 		}
-		before += part.Text
+		previousArg += part.Text
 	}
-	before = ""
+	previousArg = ""
 	for _, child := range n.All() {
-		p.findPasswords(child, before)
-		if before = ""; strings.HasPrefix(child.Text, "-") && child.Key == "" {
-			before = child.Text + " "
+		p.findPasswords(child, previousArg)
+		if previousArg = ""; strings.HasPrefix(child.Text, "-") && child.Key == "" {
+			previousArg = child.Text + " "
 		}
 	}
 }
 
 func (p *project) hasPassword(n *model.Node) bool {
-	return slices.ContainsFunc(n.Parts, func(part model.Part) bool { return p.passwords[part] })
+	return slices.ContainsFunc(n.Parts, func(part model.TextSegment) bool { return p.passwords[part] })
 }
 
 // markPasswordLines records which source lines contain a password, so that warnings about those lines do not print it. The
@@ -96,15 +96,15 @@ func (s *service) textWithSecrets(n *model.Node) string {
 
 // addProjectSecret stores value as a secret of the project, declares the secret in the app, and returns the placeholder
 // of its value.
-func (s *service) addProjectSecret(at model.Pos, label string, value []byte) string {
+func (s *service) addProjectSecret(pos model.Pos, label string, value []byte) string {
 	p := s.project
 	hasOtherValue := func(name string) bool {
 		had, ok := p.secrets[name]
 		return ok && !bytes.Equal(had, value)
 	}
 	deployed := p.secretOfVariable(s.deployed, label)
-	if string(value) == KeptValue {
-		return s.useSecret(at, cmp.Or(deployed, p.secretName(label, func(string) bool { return false })))
+	if string(value) == ReuseSecretMarker {
+		return s.useSecret(pos, cmp.Or(deployed, p.secretName(label, func(string) bool { return false })))
 	}
 
 	// Two services may give one variable different values in their env files. The second secret then gets the service's name
@@ -114,23 +114,23 @@ func (s *service) addProjectSecret(at model.Pos, label string, value []byte) str
 		name = p.secretName(s.source.Key+"-"+label, hasOtherValue)
 	}
 	p.secrets[name] = value
-	return s.useSecret(at, name)
+	return s.useSecret(pos, name)
 }
 
 // useSecret declares a secret of the mesh, and returns the placeholder of its value.
-func (s *service) useSecret(at model.Pos, name string) string {
+func (s *service) useSecret(pos model.Pos, name string) string {
 	if _, has := s.app.Secrets[name]; !has {
-		if err := s.changeIfValid(func(a *intent.App) { put(&a.Secrets, name, intent.Secret{}) }); err != nil {
-			s.reportFatal(at, "secret %s: %s", name, firstReason(err))
+		if err := s.updateAppIfValid(func(a *intent.App) { put(&a.Secrets, name, intent.Secret{}) }); err != nil {
+			s.reportFatal(pos, "secret %s: %s", name, firstReason(err))
 			return Blank
 		}
 	}
 	return intent.SecretValue(name)
 }
 
-// noteSecrets tells the user how passwords were handled. If the printed HCL refers to secrets, it lists those that must be
+// addPasswordWarnings tells the user how passwords were handled. If the printed HCL refers to secrets, it lists those that must be
 // set before applying. If passwords were left in plain text, it warns of that.
-func (p *project) noteSecrets() {
+func (p *project) addPasswordWarnings() {
 	switch {
 	case !p.Direct && len(p.secrets) > 0:
 		p.addFinding(finding{}, "before apply, set these secrets with ganglion secret set NAME: %s", strings.Join(slices.Sorted(maps.Keys(p.secrets)), ", "))
@@ -153,31 +153,31 @@ func readSecrets(s *service, list *model.Node) {
 	}
 }
 
-func secretContent(s *service, at model.Pos, name string) (string, bool) {
+func secretContent(s *service, pos model.Pos, name string) (string, bool) {
 	p, declared := s.project, s.project.model.Root.Get("secrets", name)
 	value := []byte(declared.Get("content").String())
 	switch file := declared.Get("file").String(); {
 	case declared.Get("external").True():
 		name = sanitizeName(cmp.Or(declared.Get("name").String(), name))
 		if _, exists := p.SecretSets[name]; !exists && p.SecretSets != nil {
-			s.reportFatal(at, "the external secret %s does not exist; run: ganglion secret set %[1]s", name)
+			s.reportFatal(pos, "the external secret %s does not exist; run: ganglion secret set %[1]s", name)
 		}
-		return s.useSecret(at, name), true
+		return s.useSecret(pos, name), true
 	case file != "":
 		var err error
 		if value, err = p.ReadFile(p.localPath(file)); err != nil {
-			s.reportFatal(at, "read the file %s of secret %s: %v", quote(file), quote(name), err)
+			s.reportFatal(pos, "read the file %s of secret %s: %v", quote(file), quote(name), err)
 			return "", false
 		}
 	case declared.Get("content") == nil:
-		s.reportFatal(at, "secret %s has no value; give it a file, or set the variable of its environment", quote(name))
+		s.reportFatal(pos, "secret %s has no value; give it a file, or set the variable of its environment", quote(name))
 		return "", false
 	}
 
 	if len(value) == 0 {
 		return "", true
 	}
-	return s.addProjectSecret(at, name, value), true
+	return s.addProjectSecret(pos, name, value), true
 }
 
 // readConfigs converts each config of a service to a file.
@@ -209,5 +209,5 @@ func addFile(s *service, n *model.Node, key, dir string, f intent.File) {
 	if gid := n.Get("gid").String(); gid != "" {
 		f.Owner = cmp.Or(f.Owner, "0") + ":" + gid
 	}
-	s.changeOrReport(n.Pos, key, func(a *intent.App) { put(&a.Files, path.Clean(target), f) })
+	s.updateAppOrReportKey(n.Pos, key, func(a *intent.App) { put(&a.Files, path.Clean(target), f) })
 }

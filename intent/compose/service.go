@@ -14,17 +14,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// keyReader is a function that converts one Compose key, and stores the result in the service's app.
-type keyReader func(*service, *model.Node)
+// composeKeyHandler is a function that converts one Compose key, and stores the result in the service's app.
+type composeKeyHandler func(*service, *model.Node)
 
-// keyReaders maps Compose keys to their conversion functions. nil marks a key that is converted elsewhere.
-type keyReaders map[string]keyReader
+// composeKeyHandlers maps Compose keys to their conversion functions. nil marks a key that is converted elsewhere.
+type composeKeyHandlers map[string]composeKeyHandler
 
 // readKeys converts the entries of a YAML mapping, and reports keys that have no conversion function as unsupported. prefix
 // is the path of the mapping.
-func (s *service) readKeys(n *model.Node, prefix string, known keyReaders) {
+func (s *service) readKeys(n *model.Node, prefix string, handlers composeKeyHandlers) {
 	for _, e := range n.All() {
-		switch read, ok := known[e.Key]; {
+		switch read, ok := handlers[e.Key]; {
 		case e.Empty(), strings.HasPrefix(e.Key, "x-"):
 		case !ok:
 			s.reportUnsupported(e, prefix)
@@ -34,14 +34,14 @@ func (s *service) readKeys(n *model.Node, prefix string, known keyReaders) {
 	}
 }
 
-// mappingReader returns a function that converts a nested YAML mapping, such as deploy.resources, key by key.
-func mappingReader(prefix string, known keyReaders) keyReader {
-	return func(s *service, n *model.Node) { s.readKeys(n, prefix, known) }
+// nestedKeysHandler returns a function that converts a nested YAML mapping, such as deploy.resources, key by key.
+func nestedKeysHandler(prefix string, handlers composeKeyHandlers) composeKeyHandler {
+	return func(s *service, n *model.Node) { s.readKeys(n, prefix, handlers) }
 }
 
 // skipInLegacyConversion wraps the conversion of a key that older releases ignored. For a project that such a release
 // deployed (Options.Earlier), the key is still ignored, with a warning.
-func skipInLegacyConversion(read keyReader) keyReader {
+func skipInLegacyConversion(read composeKeyHandler) composeKeyHandler {
 	return func(s *service, n *model.Node) {
 		if s.project.Earlier {
 			s.note(n.Pos, "%s is left out: %s", n.Key, convertFirstHint)
@@ -53,15 +53,17 @@ func skipInLegacyConversion(read keyReader) keyReader {
 
 const convertFirstHint = "an earlier release deployed the project; apply --convert adds it"
 
-// fieldReader returns a function that converts a Compose key by setting a field of the app. A value that makes the app
+// handlerThatSetsAppField returns a function that converts a Compose key by setting a field of the app. A value that makes the app
 // invalid is reported instead.
-func fieldReader(change func(a *intent.App, n *model.Node)) keyReader {
-	return func(s *service, n *model.Node) { s.changeOrReport(n.Pos, n.Key, func(a *intent.App) { change(a, n) }) }
+func handlerThatSetsAppField(setField func(a *intent.App, n *model.Node)) composeKeyHandler {
+	return func(s *service, n *model.Node) {
+		s.updateAppOrReportKey(n.Pos, n.Key, func(a *intent.App) { setField(a, n) })
+	}
 }
 
 // acceptOnly handles a Compose key that ganglion cannot configure, such as runtime. The listed values match what ganglion
 // does anyway, and pass silently. Any other value is reported as unsupported.
-func acceptOnly(values ...string) keyReader {
+func acceptOnly(values ...string) composeKeyHandler {
 	return func(s *service, n *model.Node) {
 		if !slices.Contains(values, n.Text) && n.Text != "" {
 			s.reportUnsupported(n, "")
@@ -71,7 +73,7 @@ func acceptOnly(values ...string) keyReader {
 
 // readService converts the keys that do not depend on other services.
 func readService(s *service) {
-	s.readKeys(s.source, "", keyReaders{
+	s.readKeys(s.source, "", composeKeyHandlers{
 		"image": nil, "build": nil, // converted by readImage
 		"command": nil, "entrypoint": nil, "environment": nil, "env_file": nil, // converted by readCommandAndEnv
 		"network_mode": nil, "networks": nil, "links": nil, "container_name": nil, // converted by readNetworkMode and declareServiceNetworks
@@ -81,17 +83,17 @@ func readService(s *service) {
 		"deploy": readDeploy, "scale": readReplicas, "cpus": readCPUs, "mem_limit": readMemory,
 		"stop_signal": readStopSignal, "stop_grace_period": readStopGrace,
 		"cap_add": readCapabilities, "devices": readDevices, "pid": readPID, "ulimits": readUlimits,
-		"user":        fieldReader(func(a *intent.App, n *model.Node) { a.Run.User = strings.TrimSuffix(n.Text, ":") }),
-		"working_dir": fieldReader(func(a *intent.App, n *model.Node) { a.Run.Dir = n.Text }),
-		"privileged":  fieldReader(func(a *intent.App, n *model.Node) { a.Run.Privileged = n.True() }),
+		"user":        handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.User = strings.TrimSuffix(n.Text, ":") }),
+		"working_dir": handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.Dir = n.Text }),
+		"privileged":  handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.Privileged = n.True() }),
 
 		"secrets": skipInLegacyConversion(readSecrets), "configs": skipInLegacyConversion(readConfigs), "tmpfs": skipInLegacyConversion(readTmpfs), "shm_size": skipInLegacyConversion(readShmSize),
 		"hostname": skipInLegacyConversion(readHostname), "extra_hosts": skipInLegacyConversion(readExtraHosts), "sysctls": skipInLegacyConversion(readSysctls),
 		"cap_drop": skipInLegacyConversion(readDroppedCapabilities), "security_opt": skipInLegacyConversion(readSecurityOptions),
-		"init":      skipInLegacyConversion(fieldReader(func(a *intent.App, n *model.Node) { a.Run.Init = n.True() })),
-		"read_only": skipInLegacyConversion(fieldReader(func(a *intent.App, n *model.Node) { a.Run.ReadOnly = n.True() })),
-		"group_add": skipInLegacyConversion(fieldReader(func(a *intent.App, n *model.Node) { a.Run.Groups = itemTexts(n) })),
-		"dns":       skipInLegacyConversion(fieldReader(func(a *intent.App, n *model.Node) { a.Run.DNS = itemTexts(n) })),
+		"init":      skipInLegacyConversion(handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.Init = n.True() })),
+		"read_only": skipInLegacyConversion(handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.ReadOnly = n.True() })),
+		"group_add": skipInLegacyConversion(handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.Groups = itemTexts(n) })),
+		"dns":       skipInLegacyConversion(handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.DNS = itemTexts(n) })),
 
 		"tty": readTerminal, "stdin_open": readTerminal, "domainname": readDomainName, "pull_policy": readPullPolicy,
 
@@ -135,18 +137,18 @@ func (s *service) reportUnsupported(n *model.Node, prefix string) {
 	}
 }
 
-// changeOrReport applies a change to the app if the app stays valid, and reports whether it did. Otherwise it records
+// updateAppOrReportKey applies a change to the app if the app stays valid, and reports whether it did. Otherwise it records
 // that the key cannot be honoured.
-func (s *service) changeOrReport(at model.Pos, key string, change func(*intent.App)) bool {
-	err := s.changeIfValid(change)
+func (s *service) updateAppOrReportKey(pos model.Pos, key string, change func(*intent.App)) bool {
+	err := s.updateAppIfValid(change)
 	if err != nil {
-		s.reportDifference(at, key, "%s cannot be honoured: %s", key, firstReason(err))
+		s.reportDifference(pos, key, "%s cannot be honoured: %s", key, firstReason(err))
 	}
 	return err == nil
 }
 
-// changeIfValid applies a change to the app. If the app would be invalid, it leaves the app unchanged and returns the error.
-func (s *service) changeIfValid(change func(*intent.App)) error {
+// updateAppIfValid applies a change to the app. If the app would be invalid, it leaves the app unchanged and returns the error.
+func (s *service) updateAppIfValid(change func(*intent.App)) error {
 	if s.project.hasTooManyFindings() {
 		return nil // the project is refused anyway
 	}
@@ -206,13 +208,13 @@ func (s *service) parseDuration(n *model.Node) (intent.Duration, bool) {
 var sizeForm = lazyregexp.New(`^([0-9.]+) ?(?:([kmgt])i?)?b?$`)
 
 // parseSize parses a Compose size, whose units are all powers of 1024.
-func (s *service) parseSize(at model.Pos, key, text string) (size intent.Bytes, ok bool) {
+func (s *service) parseSize(pos model.Pos, key, text string) (size intent.Bytes, ok bool) {
 	m := sizeForm().FindStringSubmatch(strings.ToLower(text))
 	if m != nil && m[2] != "" {
 		m[1] += strings.ToUpper(m[2]) + "iB"
 	}
 	if m == nil || size.UnmarshalText([]byte(m[1])) != nil {
-		s.reportDifference(at, key, "%s: %s is not a size such as 512m or 2g", key, quote(text))
+		s.reportDifference(pos, key, "%s: %s is not a size such as 512m or 2g", key, quote(text))
 		return 0, false
 	}
 	return size, true

@@ -29,8 +29,8 @@ func newVolumeName(s *service, base string) string {
 // deployedVolumeName returns the name of the deployed volume that corresponds to this mount, or "". Volume names are derived
 // from the mount's source. Where that gave several, such as data and data-2, the mount path decides.
 func (m *mount) deployedVolumeName() string {
-	if m.lentVolume != "" {
-		return m.lentVolume
+	if m.retainedVolume != "" {
+		return m.retainedVolume
 	}
 
 	base, volumes := uniqueValidName(m.baseName(), "data", func(string) bool { return false }), m.service.deployed.Volumes
@@ -43,11 +43,11 @@ func (m *mount) deployedVolumeName() string {
 	// Nothing matches by both name and path. The user may have changed the mount path, so match by name alone. Give up if
 	// the deployed volume could belong to another mount: one with the same name, or one at the volume's old path. For a
 	// Compose named volume, only the name counts.
-	rival := func(o *mount) bool {
+	alsoMatches := func(o *mount) bool {
 		isOtherVolume := m.kind == kindVolume && m.source != "" && sanitizeName(o.baseName()) != sanitizeName(m.baseName())
 		return o != m && (o.target == volumes[base].Path && !isOtherVolume || o.baseName() == m.baseName())
 	}
-	if volumes[base].Path == "" || slices.ContainsFunc(m.service.mounts, rival) {
+	if volumes[base].Path == "" || slices.ContainsFunc(m.service.mounts, alsoMatches) {
 		return ""
 	}
 	return base // same volume name, new mount path
@@ -64,7 +64,7 @@ func (m *mount) deployedVolume() intent.Volume {
 // app's volume, it returns that volume's source.
 func (m *mount) deployedSource() string {
 	app, volume, borrows := m.deployedVolume().Lender(m.deployedVolumeName())
-	if i := slices.IndexFunc(m.service.project.Apps, func(d Declared) bool { return d.Spec.Name == app }); borrows && i >= 0 {
+	if i := slices.IndexFunc(m.service.project.Apps, func(d DeployedApp) bool { return d.Spec.Name == app }); borrows && i >= 0 {
 		return m.service.project.Apps[i].Spec.Volumes[volume].Source
 	}
 	return m.deployedVolume().Source
@@ -75,9 +75,9 @@ func (m *mount) keepsDeployedSource() bool {
 	return m.kind == kindBind && m.local.Files == 0 && m.deployedSource() != "" && (m.chosenForm == "" || m.isSingleFile)
 }
 
-// hasDeployedData reports whether this mount is already deployed as a volume that holds its own data, as opposed to mounting
+// ownsExistingVolume reports whether this mount is already deployed as a volume that holds its own data, as opposed to mounting
 // another volume.
-func (m *mount) hasDeployedData() bool {
+func (m *mount) ownsExistingVolume() bool {
 	name := m.deployedVolumeName()
 	return name != "" && m.service.deployed.Volumes[name].From == ""
 }
@@ -85,9 +85,9 @@ func (m *mount) hasDeployedData() bool {
 // dataName matches the names that people give to directories of data.
 var dataName = lazyregexp.New(`(?i)(data|(^|[-_.])(db|database|storage|uploads?|media|backups?|logs?|cache|letsencrypt))($|[-_.0-9])`)
 
-// isSentWithApp reports whether the mount's local files are packed and sent with the app, as its volume's source. That
+// shouldUploadLocalFiles reports whether the mount's local files are packed and sent with the app, as its volume's source. That
 // suits files of the project, such as a site or a configuration, but not data.
-func (m *mount) isSentWithApp() bool {
+func (m *mount) shouldUploadLocalFiles() bool {
 	switch {
 	case m.kind != kindBind:
 		return false
@@ -108,11 +108,11 @@ func (p *project) declareVolumes(mounts []*mount) {
 	names := nameVolumes(mounts)
 	sentWithApp, keepsOwnVolume := map[string]bool{}, map[string]bool{}
 	for _, m := range mounts {
-		was, seen := sentWithApp[m.store]
-		sentWithApp[m.store], keepsOwnVolume[m.store] = m.isSentWithApp() && (was || !seen), keepsOwnVolume[m.store] || m.hasDeployedData()
+		allSentSoFar, seen := sentWithApp[m.store]
+		sentWithApp[m.store], keepsOwnVolume[m.store] = m.shouldUploadLocalFiles() && (allSentSoFar || !seen), keepsOwnVolume[m.store] || m.ownsExistingVolume()
 	}
 
-	users := map[string][]*mount{}
+	mountsByRoot := map[string][]*mount{}
 	for _, m := range mounts {
 		if m.isSingleFile {
 			p.declareVolumesForSource(m.store, []*mount{m}, true, names)
@@ -124,11 +124,11 @@ func (p *project) declareVolumes(mounts []*mount) {
 				root = outer.store
 			}
 		}
-		users[root] = append(users[root], m)
+		mountsByRoot[root] = append(mountsByRoot[root], m)
 	}
 
-	for _, root := range slices.Sorted(maps.Keys(users)) {
-		p.declareVolumesForSource(root, users[root], sentWithApp[root], names)
+	for _, root := range slices.Sorted(maps.Keys(mountsByRoot)) {
+		p.declareVolumesForSource(root, mountsByRoot[root], sentWithApp[root], names)
 	}
 }
 
@@ -158,43 +158,43 @@ func nameVolumes(mounts []*mount) map[*mount]string {
 // chooseOwningMount decides which of several mounts of the same files stores the data. The others then refer to its volume.
 // If one of them already stores the data, it keeps that role. Otherwise the first writable mount of a long-running service
 // is preferred.
-func chooseOwningMount(root string, users []*mount) *mount {
+func chooseOwningMount(root string, mounts []*mount) *mount {
 	rank := func(m *mount) (n int) {
 		shared := m.service.deployed.Volumes[m.deployedVolumeName()].Shared
-		for _, better := range []bool{m.store == root, shared, m.hasDeployedData(), !m.service.app.Once, !m.readOnly, !m.service.hasNoCopies(), m.service.app.Restart.On == ""} {
+		for _, better := range []bool{m.store == root, shared, m.ownsExistingVolume(), !m.service.app.Once, !m.readOnly, !m.service.hasNoCopies(), m.service.app.Restart.On == ""} {
 			if n *= 2; better {
 				n++
 			}
 		}
 		return n
 	}
-	return slices.MaxFunc(users, func(a, b *mount) int { return rank(a) - rank(b) })
+	return slices.MaxFunc(mounts, func(a, b *mount) int { return rank(a) - rank(b) })
 }
 
 // declareVolumesForSource declares the volumes for all mounts of the same files. One mount's volume holds the data, and the others
 // refer to it through Volume.From.
-func (p *project) declareVolumesForSource(root string, users []*mount, sentWithApp bool, names map[*mount]string) {
-	owner := chooseOwningMount(root, users)
+func (p *project) declareVolumesForSource(root string, mounts []*mount, sentWithApp bool, names map[*mount]string) {
+	owner := chooseOwningMount(root, mounts)
 	from, present := owner.service.app.Name+":"+names[owner], owner.service.deployed.Volumes[owner.deployedVolumeName()]
 	if app, volume, borrows := present.Lender(names[owner]); borrows && !slices.ContainsFunc(p.services, func(s *service) bool { return s.app.Name == app }) {
-		owner.service.note(owner.at, "the files of %s stay with app %s, whose service the project no longer has", quote(owner.source), app)
+		owner.service.note(owner.pos, "the files of %s stay with app %s, whose service the project no longer has", quote(owner.source), app)
 		from, owner = app+":"+volume, nil
 	}
 
-	for _, m := range users {
+	for _, m := range mounts {
 		v := intent.Volume{Path: m.target, ReadOnly: m.readOnly}
 		if m == owner {
-			v.Shared = m.needsSharing(len(users))
+			v.Shared = m.needsSharing(len(mounts))
 			p.setInitialFiles(&v, m, names[m], sentWithApp)
-			p.setOwnerAndMode(&v, m, users)
+			p.setOwnerAndMode(&v, m, mounts)
 		} else {
 			v.From, v.Subdir = strings.TrimSuffix(from, ":"+names[m]), strings.TrimPrefix(m.store[len(root):], "/")
 		}
 		if (v.Shared || v.From != "") && m.service.app.HasPeers() && m.service.app.Copies() > 1 {
-			m.service.reportDifference(m.at, "peers", "%s has several mounts, so all peers would share its files and run on one host; mount it once", quote(m.source))
+			m.service.reportDifference(m.pos, "peers", "%s has several mounts, so all peers would share its files and run on one host; mount it once", quote(m.source))
 		}
-		if err := m.service.changeIfValid(func(a *intent.App) { put(&a.Volumes, names[m], v) }); err != nil {
-			m.service.reportFatal(m.at, "the volume at %s cannot be used: %s", quote(m.target), firstReason(err))
+		if err := m.service.updateAppIfValid(func(a *intent.App) { put(&a.Volumes, names[m], v) }); err != nil {
+			m.service.reportFatal(m.pos, "the volume at %s cannot be used: %s", quote(m.target), firstReason(err))
 		}
 	}
 }
@@ -202,12 +202,12 @@ func (p *project) declareVolumesForSource(root string, users []*mount, sentWithA
 // needsSharing reports whether this mount's volume must set Volume.Shared. Replicas share a volume, as under Docker, unless
 // the app uses Port.Peers. If turning sharing on or off would cut deployed replicas off from their files, the user must
 // confirm with --accept.
-func (m *mount) needsSharing(users int) bool {
-	s, was := m.service, m.deployedVolume().Shared
+func (m *mount) needsSharing(mountCount int) bool {
+	s, wasShared := m.service, m.deployedVolume().Shared
 	replicas := s.app.Copies() > 1
-	shared := users > 1 || !s.app.HasPeers() && (was || m.source != "" && replicas && !m.isSingleFile)
-	if replicas && shared != was && m.hasDeployedData() && s.deployed.Copies() > 1 && (s.app.HasPeers() || s.deployed.HasPeers()) {
-		s.reportDifference(m.at, "peers", "only replica 0 keeps its files at %s: peers have a volume each, and other replicas share one", quote(m.target))
+	shared := mountCount > 1 || !s.app.HasPeers() && (wasShared || m.source != "" && replicas && !m.isSingleFile)
+	if replicas && shared != wasShared && m.ownsExistingVolume() && s.deployed.Copies() > 1 && (s.app.HasPeers() || s.deployed.HasPeers()) {
+		s.reportDifference(m.pos, "peers", "only replica 0 keeps its files at %s: peers have a volume each, and other replicas share one", quote(m.target))
 	}
 	return shared
 }
@@ -222,7 +222,7 @@ func (p *project) setInitialFiles(v *intent.Volume, m *mount, name string, sentW
 	}
 	if sentWithApp && m.keepsDeployedSource() {
 		v.Source = m.deployedSource()
-		m.service.note(m.at, "%s is missing or empty here; the volume keeps its files", quote(m.source))
+		m.service.note(m.pos, "%s is missing or empty here; the volume keeps its files", quote(m.source))
 	}
 
 	switch {
@@ -230,28 +230,28 @@ func (p *project) setInitialFiles(v *intent.Volume, m *mount, name string, sentW
 		v.File = cmp.Or(m.deployedVolume().File, singleFileName(m.target))
 	case m.local.Files == 0, sentWithApp && (m.chosenForm == asSource || m.service.hasNoCopies()):
 	case p.CopyData:
-		p.data = append(p.data, Data{m.service.app.Name, name, source})
-	case m.hasDeployedData():
+		p.data = append(p.data, LocalDataImport{m.service.app.Name, name, source})
+	case m.ownsExistingVolume():
 	case !sentWithApp:
-		m.service.reportDifference(m.at, m.source, "%s becomes a volume, which would start without its files; stop the program that writes them, and bring them along with apply --copy-data", quote(m.source))
+		m.service.reportDifference(m.pos, m.source, "%s becomes a volume, which would start without its files; stop the program that writes them, and bring them along with apply --copy-data", quote(m.source))
 	case m.local.Mixed:
-		m.service.note(m.at, "the files in %s get the owner of that directory, and only the owner may write them; a first apply with --copy-data keeps all owners and modes", quote(m.source))
+		m.service.note(m.pos, "the files in %s get the owner of that directory, and only the owner may write them; a first apply with --copy-data keeps all owners and modes", quote(m.source))
 	}
 }
 
 // setOwnerAndMode gives a new volume the owner and the mode of its local path. A deployed volume keeps its declared
 // ones, so that applying from another checkout changes nothing.
-func (p *project) setOwnerAndMode(v *intent.Volume, m *mount, users []*mount) {
+func (p *project) setOwnerAndMode(v *intent.Volume, m *mount, mounts []*mount) {
 	noCopy := func(o *mount) bool { return o.noCopy }
 	switch {
-	case m.hasDeployedData():
+	case m.ownsExistingVolume():
 		v.Owner, v.Mode = m.deployedVolume().Owner, m.deployedVolume().Mode
-	case slices.ContainsFunc(users, noCopy) && (p.BelowLineage || slices.ContainsFunc(users, func(o *mount) bool { return !o.noCopy })):
-		m.service.note(m.at, "nocopy has no effect on %s, because another mount lacks it or a voter is of an earlier release: the volume begins with the files of an image", quote(m.target))
+	case slices.ContainsFunc(mounts, noCopy) && (p.BelowLineage || slices.ContainsFunc(mounts, func(o *mount) bool { return !o.noCopy })):
+		m.service.note(m.pos, "nocopy has no effect on %s, because another mount lacks it or a voter is of an earlier release: the volume begins with the files of an image", quote(m.target))
 	case p.BelowLineage:
 	case m.noCopy:
 		v.Mode = "0755"
-	case !slices.ContainsFunc(users, (*mount).isWritable):
+	case !slices.ContainsFunc(mounts, (*mount).isWritable):
 	case v.Source != "":
 		v.Owner, v.Mode = m.local.Owner, m.modeIfWidelyWritable()
 	case m.local.Dir:

@@ -80,7 +80,7 @@ func TestLocalDataIsAskedForOnce(t *testing.T) {
 		t.Errorf("without a choice: %v", err)
 	}
 	first := must(t, src, Options{Direct: true, CopyData: true})
-	if want := []Data{{"p-b", "pg", "./pg"}}; !slices.Equal(first.Data, want) {
+	if want := []LocalDataImport{{"p-b", "pg", "./pg"}}; !slices.Equal(first.Data, want) {
 		t.Errorf("%v", first.Data)
 	}
 	if again := must(t, src, Options{Direct: true, Apps: deployed("p", first)}); len(again.Data)+len(again.Notes) > 0 {

@@ -17,8 +17,8 @@ import (
 
 // Schedule is a parsed schedule, which says when a job's runs are due. It is immutable.
 type Schedule struct {
-	every time.Duration // for "@every": a run is due at each multiple of this interval since 1970
-	wall  *wallSchedule // set for a cron expression; nil for an "@every" schedule
+	every time.Duration      // for "@every": a run is due at each multiple of this interval since 1970
+	wall  *localTimeSchedule // set for a cron expression; nil for an "@every" schedule
 }
 
 // Parse reads a schedule that intent.App.Validate accepts. It refuses one that
@@ -33,7 +33,7 @@ func Parse(s string) (Schedule, error) {
 		return Schedule{every: d}, nil
 	}
 
-	wall, err := newWallSchedule(zone, rewriteSunday7(strings.Replace(rest, " "+bothDaysMark, " ", 1)), strings.Contains(rest, " "+bothDaysMark))
+	wall, err := newLocalTimeSchedule(zone, rewriteSunday7(strings.Replace(rest, " "+bothDaysMark, " ", 1)), strings.Contains(rest, " "+bothDaysMark))
 	if err != nil {
 		return Schedule{}, fmt.Errorf("parse schedule %q: %w", s, err)
 	}
@@ -101,7 +101,7 @@ func expandDayRange(part string) []string {
 }
 
 // Next returns the first due time after t, in UTC, or zero if there is none within five years. When a time zone changes
-// its clock, the due times are those of Debian's cron: see wallSchedule. "@every D" is due at each multiple of D since
+// its clock, the due times are those of Debian's cron: see localTimeSchedule. "@every D" is due at each multiple of D since
 // 1970, so that all hosts agree.
 func (s Schedule) Next(t time.Time) time.Time {
 	if s.every > 0 {

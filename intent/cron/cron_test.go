@@ -79,7 +79,7 @@ func TestExplicit(t *testing.T) {
 		"0 0 */2 * MON": "0 0 */2 * &MON", "TZ=UTC 0 0 1-7 * */7": "TZ=UTC 0 0 1-7 * &*/7",
 		"0 0 */2 * &MON": "", "0 0 */2 * *": "", "0 0 ? * */2": "", "0 0 1 * MON": "", "@daily": "",
 	} {
-		if got := cron.Explicit(s); got != cmp.Or(want, s) {
+		if got := cron.WithDebianDayMatching(s); got != cmp.Or(want, s) {
 			t.Errorf("%s: %s", s, got)
 		}
 	}
@@ -105,8 +105,8 @@ func FuzzParse(f *testing.F) {
 		if valid && err != nil && sched != (cron.Schedule{}) {
 			t.Fatalf("%q: %v, and a schedule", s, err)
 		}
-		cron.Extended(s)
-		if _, err := cron.Parse(cron.Explicit(s)); valid && s != "" && err != nil && !strings.Contains(err.Error(), "never comes") {
+		cron.UsesExtendedSyntax(s)
+		if _, err := cron.Parse(cron.WithDebianDayMatching(s)); valid && s != "" && err != nil && !strings.Contains(err.Error(), "never comes") {
 			t.Fatalf("%q is valid: %v", s, err)
 		}
 		if err != nil {

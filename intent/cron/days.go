@@ -10,19 +10,19 @@ import (
 // the week. Without it, matching one of the two is enough, unless one of the fields is a wildcard.
 const bothDaysMark = "&"
 
-// Explicit rewrites a schedule so that it runs on the same days as under Debian's cron. There, if either day field begins
+// WithDebianDayMatching rewrites a schedule so that it runs on the same days as under Debian's cron. There, if either day field begins
 // with *, a date must match both fields. This package requires the prefix "&" for that, so "0 0 */2 * MON" becomes "0 0 */2
 // * &MON". Parse does not add the prefix itself, because that would change when already stored schedules run.
-func Explicit(s string) string {
-	fields := strings.Fields(s)
+func WithDebianDayMatching(schedule string) string {
+	fields := strings.Fields(schedule)
 	if len(fields) < 5 {
-		return s
+		return schedule
 	}
-	month, week := fields[len(fields)-3], fields[len(fields)-1]
-	if isEveryDay(month) || isEveryDay(week) || month[0] != '*' && week[0] != '*' || strings.HasPrefix(week, bothDaysMark) {
-		return s
+	dayOfMonth, dayOfWeek := fields[len(fields)-3], fields[len(fields)-1]
+	if isEveryDay(dayOfMonth) || isEveryDay(dayOfWeek) || dayOfMonth[0] != '*' && dayOfWeek[0] != '*' || strings.HasPrefix(dayOfWeek, bothDaysMark) {
+		return schedule
 	}
-	fields[len(fields)-1] = bothDaysMark + week
+	fields[len(fields)-1] = bothDaysMark + dayOfWeek
 	return strings.Join(fields, " ")
 }
 
@@ -30,15 +30,15 @@ func isEveryDay(field string) bool {
 	return slices.ContainsFunc(strings.Split(field, ","), func(part string) bool { return part == "*" || part == "*/1" || part == "?" })
 }
 
-// Extended reports whether the schedule s uses syntax that releases before the mesh's feature level 4 cannot parse.
-func Extended(s string) bool {
-	fields := strings.Fields(s)
+// UsesExtendedSyntax reports whether the schedule schedule uses syntax that releases before the mesh's feature level 4 cannot parse.
+func UsesExtendedSyntax(schedule string) bool {
+	fields := strings.Fields(schedule)
 	if len(fields) == 0 {
 		return false
 	}
-	_, rest := splitZone(s)
+	_, rest := splitZone(schedule)
 	week := fields[len(fields)-1]
-	tabbed := strings.Contains(fields[0], "TZ=") && !strings.Contains(s, fields[0]+" ") || strings.HasPrefix(rest, "@every ") && !strings.Contains(s, "@every ")
+	tabbed := strings.Contains(fields[0], "TZ=") && !strings.Contains(schedule, fields[0]+" ") || strings.HasPrefix(rest, "@every ") && !strings.Contains(schedule, "@every ")
 	return tabbed || strings.HasPrefix(week, bothDaysMark) || slices.ContainsFunc(strings.Split(week, ","), wrapsToSunday)
 }
 

@@ -13,7 +13,7 @@ var parser = robfig.NewParser(robfig.Minute | robfig.Hour | robfig.Dom | robfig.
 // allHours is the bit set of an hour field that matches every hour.
 const allHours = 1<<24 - 1
 
-// wallSchedule is a cron expression, with the time zone whose wall clock it follows.
+// localTimeSchedule is a cron expression, with the time zone whose wall clock it follows.
 //
 // At a clock change, such as for daylight saving time, the rules are those of Debian's cron. A schedule with specific hours
 // runs once for each of its times: a skipped time is due at the moment of the change, and a repeated time only at its first
@@ -21,7 +21,7 @@ const allHours = 1<<24 - 1
 //
 // The parser's own handling of time zones loses whole days, because it assumes that midnight exists and that clocks
 // change by whole hours. So it gets UTC only: wall-clock times are passed as if they were UTC.
-type wallSchedule struct {
+type localTimeSchedule struct {
 	spec   robfig.Schedule
 	zone   *time.Location
 	hourly bool // the hour field of the expression matches all 24 hours
@@ -31,7 +31,7 @@ type wallSchedule struct {
 // fields.
 const starBit = 1 << 63
 
-func newWallSchedule(zone, expression string, bothDays bool) (*wallSchedule, error) {
+func newLocalTimeSchedule(zone, expression string, matchBothDayFields bool) (*localTimeSchedule, error) {
 	loc, err := time.LoadLocation(zone)
 	if err != nil {
 		return nil, fmt.Errorf("time zone %q: %w", zone, err)
@@ -44,27 +44,27 @@ func newWallSchedule(zone, expression string, bothDays bool) (*wallSchedule, err
 	}
 
 	spec, ok := parsed.(*robfig.SpecSchedule)
-	if ok && bothDays {
+	if ok && matchBothDayFields {
 		spec.Dom |= starBit
 	}
-	return &wallSchedule{spec: parsed, zone: loc, hourly: ok && spec.Hour&allHours == allHours}, nil
+	return &localTimeSchedule{spec: parsed, zone: loc, hourly: ok && spec.Hour&allHours == allHours}, nil
 }
 
 // next returns the first due time after t, in UTC, or zero.
-func (s *wallSchedule) next(t time.Time) time.Time {
+func (s *localTimeSchedule) next(t time.Time) time.Time {
 	t = t.In(s.zone)
 	if s.hourly {
 		return s.nextWallMatch(t)
 	}
 
 	// Walk the zone's periods of constant offset until one contains the due time.
-	due := s.spec.Next(latestWallTime(t))
+	due := s.spec.Next(highestClockReadingUpTo(t))
 	if due.IsZero() {
 		return due
 	}
 	for {
 		start, end := t.ZoneBounds()
-		at := fromWall(due, t)
+		at := localClockToInstant(due, t)
 		if at.Before(start) {
 			at = start // a clock change skipped the due time, so run at the moment of the change
 		}
@@ -76,42 +76,44 @@ func (s *wallSchedule) next(t time.Time) time.Time {
 }
 
 // nextWallMatch returns the first time after t at which the wall clock shows a due time.
-func (s *wallSchedule) nextWallMatch(t time.Time) time.Time {
-	after := toWall(t)
+func (s *localTimeSchedule) nextWallMatch(t time.Time) time.Time {
+	after := instantToLocalClock(t)
 	for {
 		due := s.spec.Next(after)
 		if due.IsZero() {
 			return due
 		}
 		_, end := t.ZoneBounds()
-		if at := fromWall(due, t); end.IsZero() || at.Before(end) {
+		if at := localClockToInstant(due, t); end.IsZero() || at.Before(end) {
 			return at.UTC()
 		}
-		t, after = end, toWall(end).Add(-1)
+		t, after = end, instantToLocalClock(end).Add(-1)
 	}
 }
 
 // longestChange is longer than the largest clock change of any time zone.
 const longestChange = 25 * time.Hour
 
-// latestWallTime returns the latest time that the wall clock has shown up to t. That is later than its time at t if the
+// highestClockReadingUpTo returns the latest time that the wall clock has shown up to t. That is later than its time at t if the
 // clock was recently set back.
-func latestWallTime(t time.Time) time.Time {
-	latest := toWall(t)
+func highestClockReadingUpTo(t time.Time) time.Time {
+	latest := instantToLocalClock(t)
 	for start, _ := t.ZoneBounds(); !start.IsZero() && t.Sub(start) < longestChange; start, _ = start.Add(-1).ZoneBounds() {
-		if before := toWall(start.Add(-1)); before.After(latest) {
+		if before := instantToLocalClock(start.Add(-1)); before.After(latest) {
 			latest = before
 		}
 	}
 	return latest
 }
 
-// toWall returns the wall-clock time at t, written as UTC.
-func toWall(t time.Time) time.Time { return t.UTC().Add(zoneOffset(t)) }
+// instantToLocalClock returns the wall-clock time at t, written as UTC.
+func instantToLocalClock(t time.Time) time.Time { return t.UTC().Add(zoneOffset(t)) }
 
-// fromWall converts a wall-clock time, written as UTC, to a real instant. It uses the zone offset in effect at the reference
+// localClockToInstant converts a wall-clock time, written as UTC, to a real instant. It uses the zone offset in effect at the reference
 // time.
-func fromWall(due, t time.Time) time.Time { return due.Add(-zoneOffset(t)) }
+func localClockToInstant(clockTime, zoneReference time.Time) time.Time {
+	return clockTime.Add(-zoneOffset(zoneReference))
+}
 
 func zoneOffset(t time.Time) time.Duration {
 	_, seconds := t.Zone()

@@ -132,14 +132,14 @@ func (v *Vars) checkNames(src string, parsed *cel.Ast) error {
 		}
 	}
 
-	inner := map[int64]bool{} // the parts of dotted names that were already checked as a whole
+	visitedIDs := map[int64]bool{} // the parts of dotted names that were already checked as a whole
 	ast.PreOrderVisit(parsed.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		switch e.Kind() {
 		case ast.IdentKind, ast.SelectKind:
-			if inner[e.ID()] {
+			if visitedIDs[e.ID()] {
 				return
 			}
-			if name, root := dottedName(e, inner); root != nil && !v.isKnown(name) {
+			if name, root := dottedName(e, visitedIDs); root != nil && !v.isKnown(name) {
 				refuse(root, "there is no variable %s%s", clip.To(name, 60), v.suggestName(name))
 			} else if label, ok := strings.CutPrefix(name, HostLabels+"."); ok {
 				refuse(root, "write %s['%s']", HostLabels, clip.To(label, 60))
@@ -160,12 +160,12 @@ func (v *Vars) checkNames(src string, parsed *cel.Ast) error {
 
 // dottedName returns the dotted name that an expression spells, such as host.cpu, and the node of its first identifier. That
 // node is nil if the expression does not begin with an identifier. The ids of all nested nodes are added to visitedIDs.
-func dottedName(e ast.Expr, inner map[int64]bool) (string, ast.Expr) {
+func dottedName(e ast.Expr, visitedIDs map[int64]bool) (string, ast.Expr) {
 	var words []string
 	for e.Kind() == ast.SelectKind {
 		words = append(words, e.AsSelect().FieldName())
 		e = e.AsSelect().Operand()
-		inner[e.ID()] = true
+		visitedIDs[e.ID()] = true
 	}
 	if e.Kind() != ast.IdentKind {
 		return "", nil

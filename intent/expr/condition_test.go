@@ -107,10 +107,10 @@ func TestConditionReads(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if consts, all := c.Compared(5); !reflect.DeepEqual(consts, []Value{Int(0), Int(3)}) || all {
+	if consts, all := c.ConstantsComparedWith(5); !reflect.DeepEqual(consts, []Value{Int(0), Int(3)}) || all {
 		t.Errorf("exit.code is compared with %v, %v", consts, all)
 	}
-	if consts, all := c.Compared(6); len(consts) != 2 || !all {
+	if consts, all := c.ConstantsComparedWith(6); len(consts) != 2 || !all {
 		t.Errorf("unit.state is compared with %v, %v", consts, all)
 	}
 }
@@ -329,7 +329,7 @@ func TestDirectAllocatesNothing(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var in Source = &given{Float(0.01), Int(3), String("SIGKILL")}
+	var in VariableValues = &given{Float(0.01), Int(3), String("SIGKILL")}
 	if n := testing.AllocsPerRun(100, func() { c.Eval(in) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
@@ -337,7 +337,7 @@ func TestDirectAllocatesNothing(t *testing.T) {
 
 func BenchmarkCondition(b *testing.B) {
 	vars := newVars(b)
-	var in Source = &given{Float(0.01), Int(4), String("SIGKILL"), Bool(true), Float(0.3), Int(1), String("failed")}
+	var in VariableValues = &given{Float(0.01), Int(4), String("SIGKILL"), Bool(true), Float(0.3), Int(1), String("failed")}
 	for _, c := range []struct{ name, src string }{
 		{"small", "host.memory.available_ratio < 0.05 && app.restarts > 3"},
 		{"big", "host.memory.available_ratio < 0.05 && app.restarts > 3 && exit.signal.startsWith('SIG') && unit.state in ['failed', 'x'] && host.psi.memory.full_10s > 0.2"},

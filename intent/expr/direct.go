@@ -134,12 +134,12 @@ func literalValues(e ast.Expr) []Value {
 }
 
 // evalValue returns the value of a leaf or a boolean node. It stores the index of the first unknown variable in missing.
-func (n *fastEvalNode) evalValue(in Source, missing *int) Value {
+func (n *fastEvalNode) evalValue(values VariableValues, missing *int) Value {
 	switch n.op {
 	case "const":
 		return n.value
 	case "var":
-		v, ok := in.Value(n.index).Convert(n.valueType)
+		v, ok := values.Value(n.index).Convert(n.valueType)
 		if !ok || !v.Known() || len(v.text) > MaxText {
 			if *missing < 0 {
 				*missing = n.index
@@ -148,7 +148,7 @@ func (n *fastEvalNode) evalValue(in Source, missing *int) Value {
 		}
 		return v
 	}
-	switch n.evalTruth(in, missing) {
+	switch n.evalTruth(values, missing) {
 	case True:
 		return Bool(true)
 	case False:
@@ -158,36 +158,36 @@ func (n *fastEvalNode) evalValue(in Source, missing *int) Value {
 }
 
 // evalTruth evaluates a boolean node by three-valued logic.
-func (n *fastEvalNode) evalTruth(in Source, missing *int) Truth {
+func (n *fastEvalNode) evalTruth(values VariableValues, missing *int) Truth {
 	switch n.op {
 	case operators.LogicalNot:
-		return not(n.args[0].evalTruth(in, missing))
+		return not(n.args[0].evalTruth(values, missing))
 	case operators.LogicalAnd, operators.LogicalOr:
 		decides := False
 		if n.op == operators.LogicalOr {
 			decides = True
 		}
-		a := n.args[0].evalTruth(in, missing)
+		a := n.args[0].evalTruth(values, missing)
 		if a == decides {
 			return a
 		}
-		b := n.args[1].evalTruth(in, missing)
+		b := n.args[1].evalTruth(values, missing)
 		if b == decides || a != Unknown {
 			return b
 		}
 		return Unknown
 	case operators.In:
-		return n.evalIn(in, missing)
+		return n.evalIn(values, missing)
 	}
 
-	a := n.evalFirstOperand(in, missing)
+	a := n.evalFirstOperand(values, missing)
 	if n.op == "var" || n.op == "const" {
 		if !a.Known() {
 			return Unknown
 		}
 		return truthOf(a.AsBool())
 	}
-	b := n.args[1].evalValue(in, missing)
+	b := n.args[1].evalValue(values, missing)
 	if !a.Known() || !b.Known() {
 		return Unknown
 	}
@@ -195,15 +195,15 @@ func (n *fastEvalNode) evalTruth(in Source, missing *int) Truth {
 }
 
 // evalFirstOperand returns the value of an operator's first argument, or of n itself if n is a leaf.
-func (n *fastEvalNode) evalFirstOperand(in Source, missing *int) Value {
+func (n *fastEvalNode) evalFirstOperand(values VariableValues, missing *int) Value {
 	if len(n.args) == 0 {
-		return n.evalValue(in, missing)
+		return n.evalValue(values, missing)
 	}
-	return n.args[0].evalValue(in, missing)
+	return n.args[0].evalValue(values, missing)
 }
 
-func (n *fastEvalNode) evalIn(in Source, missing *int) Truth {
-	v := n.args[0].evalValue(in, missing)
+func (n *fastEvalNode) evalIn(values VariableValues, missing *int) Truth {
+	v := n.args[0].evalValue(values, missing)
 	if !v.Known() {
 		return Unknown
 	}
@@ -293,19 +293,19 @@ func truthOf(b bool) Truth {
 	return False
 }
 
-// Compared returns the distinct constants that the condition compares a variable with, in source order. The boolean reports
+// ConstantsComparedWith returns the distinct constants that the condition compares a variable with, in source order. The boolean reports
 // whether the variable is used only in those comparisons. If so, all values between two neighbouring constants give the same
 // result.
-func (c *Condition) Compared(i int) (consts []Value, all bool) {
+func (c *Condition) ConstantsComparedWith(varIndex int) (consts []Value, noOtherUses bool) {
 	if c.direct == nil {
-		return nil, !slices.Contains(c.reads, i)
+		return nil, !slices.Contains(c.reads, varIndex)
 	}
-	all = true
-	c.direct.collectComparedConstants(i, &consts, &all)
-	return consts, all
+	noOtherUses = true
+	c.direct.collectComparedConstants(varIndex, &consts, &noOtherUses)
+	return consts, noOtherUses
 }
 
-func (n *fastEvalNode) collectComparedConstants(i int, consts *[]Value, all *bool) {
+func (n *fastEvalNode) collectComparedConstants(varIndex int, consts *[]Value, noOtherUses *bool) {
 	add := func(v Value) {
 		if !slices.Contains(*consts, v) {
 			*consts = append(*consts, v)
@@ -313,8 +313,8 @@ func (n *fastEvalNode) collectComparedConstants(i int, consts *[]Value, all *boo
 	}
 	mentions := false
 	for _, a := range n.args {
-		mentions = mentions || a.op == "var" && a.index == i
-		a.collectComparedConstants(i, consts, all)
+		mentions = mentions || a.op == "var" && a.index == varIndex
+		a.collectComparedConstants(varIndex, consts, noOtherUses)
 	}
 	if !mentions {
 		return
@@ -326,12 +326,12 @@ func (n *fastEvalNode) collectComparedConstants(i int, consts *[]Value, all *boo
 		switch {
 		case a.op == "const":
 			add(a.value)
-		case len(n.args) == 2 && n.comparesValues() && !(a.op == "var" && a.index == i):
-			*all = false // compared with another variable
+		case len(n.args) == 2 && n.comparesValues() && !(a.op == "var" && a.index == varIndex):
+			*noOtherUses = false // compared with another variable
 		}
 	}
 	if n.op == "startsWith" || n.op == "endsWith" {
-		*all = false
+		*noOtherUses = false
 	}
 }
 

@@ -31,8 +31,8 @@ func (t Truth) String() string {
 	return "unknown"
 }
 
-// Source returns the value of a variable by its index, or the zero Value if it is unknown.
-type Source interface {
+// VariableValues returns the value of a variable by its index, or the zero Value if it is unknown.
+type VariableValues interface {
 	Value(i int) Value
 }
 
@@ -47,22 +47,22 @@ type Result struct {
 
 // Eval evaluates the condition. Unknown variables do not matter if the known ones decide
 // the result. A condition made of comparisons, && and || does not allocate.
-func (c *Condition) Eval(in Source) Result {
+func (c *Condition) Eval(values VariableValues) Result {
 	if c.direct != nil {
 		missing := -1
-		t := c.direct.evalTruth(in, &missing)
+		t := c.direct.evalTruth(values, &missing)
 		if t != Unknown {
 			missing = -1
 		}
 		return Result{Truth: t, Missing: missing}
 	}
-	return c.evalWithCEL(in)
+	return c.evalWithCEL(values)
 }
 
 // evalWithCEL evaluates the condition with cel. A variable without a value resolves to cel's Unknown, which && and ||
 // ignore if their other operand decides the result.
-func (c *Condition) evalWithCEL(in Source) Result {
-	out, _, err := c.program.Eval(&activation{vars: c.vars, in: in})
+func (c *Condition) evalWithCEL(values VariableValues) Result {
+	out, _, err := c.program.Eval(&activation{vars: c.vars, values: values})
 	if u, ok := out.(*types.Unknown); ok {
 		return Result{Missing: int(u.IDs()[0])}
 	}
@@ -80,8 +80,8 @@ func (c *Condition) evalWithCEL(in Source) Result {
 
 // activation lets cel read variables.
 type activation struct {
-	vars *Vars
-	in   Source
+	vars   *Vars
+	values VariableValues
 }
 
 // ResolveName implements interpreter.Activation.
@@ -90,7 +90,7 @@ func (a *activation) ResolveName(name string) (any, bool) {
 	if !ok {
 		return nil, false
 	}
-	v, ok := a.in.Value(i).Convert(a.vars.list[i].Type)
+	v, ok := a.values.Value(i).Convert(a.vars.list[i].Type)
 	if !ok || !v.Known() || len(v.text) > MaxText {
 		return types.NewUnknown(int64(i), types.NewAttributeTrail(name)), true
 	}

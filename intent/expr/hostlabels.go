@@ -34,10 +34,10 @@ func JoinLabels(labels map[string]string) string {
 	return strings.Join(pairs, ",")
 }
 
-// lookupJoinedLabel returns the value of a label in the result of JoinLabels, empty if there is none.
-func lookupJoinedLabel(joined, name string) string {
+// findLabelValue returns the value of a label in the result of JoinLabels, empty if there is none.
+func findLabelValue(encodedLabels, name string) string {
 	const comma = "\x00" // NUL can stand in for an escaped comma, because no label contains it
-	for pair := range strings.SplitSeq(strings.ReplaceAll(joined, ",,", comma), ",") {
+	for pair := range strings.SplitSeq(strings.ReplaceAll(encodedLabels, ",,", comma), ",") {
 		if value, ok := strings.CutPrefix(pair, name+"="); ok {
 			return strings.ReplaceAll(value, comma, ",")
 		}
@@ -48,7 +48,7 @@ func lookupJoinedLabel(joined, name string) string {
 func labelFunction() cel.EnvOption {
 	return cel.Function(labelLookupFunc, cel.Overload("label", []*cel.Type{cel.StringType, cel.StringType}, cel.StringType,
 		cel.BinaryBinding(func(joined, name ref.Val) ref.Val {
-			return types.String(lookupJoinedLabel(string(joined.(types.String)), string(name.(types.String))))
+			return types.String(findLabelValue(string(joined.(types.String)), string(name.(types.String))))
 		})))
 }
 

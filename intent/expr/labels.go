@@ -30,8 +30,8 @@ func labelIndexesToVariables(parsed *cel.Ast) {
 	}))
 }
 
-// IndexesLabels reports whether src is a valid placement expression that uses the syntax labels['NAME'].
-func IndexesLabels(src string) bool {
+// UsesLabelIndexSyntax reports whether src is a valid placement expression that uses the syntax labels['NAME'].
+func UsesLabelIndexSyntax(src string) bool {
 	if !strings.Contains(src, "labels") {
 		return false // skip the cost of compiling
 	}

@@ -21,7 +21,7 @@ func TestLabelsOfAnyName(t *testing.T) {
 			t.Errorf("%s: %v", src, err)
 			continue
 		}
-		if got, err := p.Matches(host); err != nil || got != want || !IndexesLabels(src) {
+		if got, err := p.Matches(host); err != nil || got != want || !UsesLabelIndexSyntax(src) {
 			t.Errorf("%s: %v, %v", src, got, err)
 		}
 	}

@@ -73,19 +73,19 @@ func newBoundedProgram(env *cel.Env, checked *cel.Ast) (cel.Program, error) {
 // never evaluated.
 type maxTextEstimator uint64
 
-func (most maxTextEstimator) EstimateSize(node cost.AstNode) *cost.SizeEstimate {
+func (e maxTextEstimator) EstimateSize(node cost.AstNode) *cost.SizeEstimate {
 	if len(node.Path()) != 1 {
 		return nil
 	}
-	size := cost.RangedSizeEstimate(0, uint64(most))
+	size := cost.RangedSizeEstimate(0, uint64(e))
 	return &size
 }
 
-func (most maxTextEstimator) EstimateCallCost(function, _ string, _ *cost.AstNode, _ []cost.AstNode) *cost.CallEstimate {
+func (e maxTextEstimator) EstimateCallCost(function, _ string, _ *cost.AstNode, _ []cost.AstNode) *cost.CallEstimate {
 	if function != labelLookupFunc {
 		return nil
 	}
-	size := cost.RangedSizeEstimate(0, uint64(most))
+	size := cost.RangedSizeEstimate(0, uint64(e))
 	return &cost.CallEstimate{CostEstimate: size.MultiplyByCostFactor(0.1), ResultSize: &size}
 }
 

@@ -22,10 +22,10 @@ func HasSize(src string) bool {
 	return slices.ContainsFunc(sizeOrText().FindAllStringSubmatch(src, -1), func(match []string) bool { return match[1] != "" })
 }
 
-// ReadsGroup reports whether a condition uses a variable with the given prefix. The prefix is the part of the name before
+// UsesVariablePrefix reports whether a condition uses a variable with the given prefix. The prefix is the part of the name before
 // the first dot, such as "requests".
-func ReadsGroup(src, group string) bool {
-	return slices.Contains(sizeOrText().FindAllString(src, -1), group)
+func UsesVariablePrefix(src, prefix string) bool {
+	return slices.Contains(sizeOrText().FindAllString(src, -1), prefix)
 }
 
 // parseWithSizeLiterals parses a condition that may contain size literals such as 2GiB, which CEL lacks. For parsing, each

@@ -82,8 +82,8 @@ func (b *block) newChild(raw *hcl.Block, path string) *block {
 	return c
 }
 
-// decodeSingle decodes the child block of this type, if there is one, and refuses a second.
-func (b *block) decodeSingle(kind string, decode func(*block, hcl.Body)) {
+// decodeSingleBlock decodes the child block of this type, if there is one, and refuses a second.
+func (b *block) decodeSingleBlock(kind string, decode func(*block, hcl.Body)) {
 	var first *hcl.Block
 	for _, raw := range b.children.OfType(kind) {
 		if first != nil {
@@ -95,9 +95,9 @@ func (b *block) decodeSingle(kind string, decode func(*block, hcl.Body)) {
 	}
 }
 
-// decodeKeyed decodes the child blocks of one type, whose labels are unique keys within the named field. It refuses a
+// decodeBlocksByLabel decodes the child blocks of one type, whose labels are unique keys within the named field. It refuses a
 // duplicate label.
-func (b *block) decodeKeyed(kind, field string, decode func(*block, hcl.Body)) {
+func (b *block) decodeBlocksByLabel(kind, field string, decode func(*block, hcl.Body)) {
 	seen := make(map[string]hcl.Range)
 	for _, raw := range b.children.OfType(kind) {
 		c := b.newChild(raw, b.fieldPath(field)+"."+intent.FieldKey(raw.Labels[0]))
@@ -106,8 +106,8 @@ func (b *block) decodeKeyed(kind, field string, decode func(*block, hcl.Body)) {
 	}
 }
 
-// decodeListed decodes the child blocks of one type, which become the elements of the list field.
-func (b *block) decodeListed(kind, field string, decode func(*block, hcl.Body)) {
+// decodeRepeatedBlocks decodes the child blocks of one type, which become the elements of the list field.
+func (b *block) decodeRepeatedBlocks(kind, field string, decode func(*block, hcl.Body)) {
 	for i, raw := range b.children.OfType(kind) {
 		decode(b.newChild(raw, b.fieldPath(field)+"["+strconv.Itoa(i)+"]"), raw.Body)
 	}

@@ -83,28 +83,28 @@ func (b *block) decodeBlocks(f fields.Field, into reflect.Value) {
 	}
 	switch {
 	case into.Kind() == reflect.Map || f.Keyed:
-		b.decodeKeyed(f.Key, f.Path, each)
+		b.decodeBlocksByLabel(f.Key, f.Path, each)
 	case into.Kind() == reflect.Slice:
-		b.decodeListed(f.Key, f.Path, each)
+		b.decodeRepeatedBlocks(f.Key, f.Path, each)
 	default:
-		b.decodeSingle(f.Key, each)
+		b.decodeSingleBlock(f.Key, each)
 	}
 }
 
 // storeBlock stores a decoded block in the destination field, which is a struct, a pointer, a slice or a map. In a map, the
 // block's label is the key.
-func storeBlock(into reflect.Value, label string, v reflect.Value) {
-	switch into.Kind() {
+func storeBlock(dest reflect.Value, label string, decoded reflect.Value) {
+	switch dest.Kind() {
 	case reflect.Map:
-		if into.IsNil() {
-			into.Set(reflect.MakeMap(into.Type()))
+		if dest.IsNil() {
+			dest.Set(reflect.MakeMap(dest.Type()))
 		}
-		into.SetMapIndex(reflect.ValueOf(label), v)
+		dest.SetMapIndex(reflect.ValueOf(label), decoded)
 	case reflect.Slice:
-		into.Set(reflect.Append(into, v))
+		dest.Set(reflect.Append(dest, decoded))
 	case reflect.Pointer:
-		into.Set(v.Addr())
+		dest.Set(decoded.Addr())
 	default:
-		into.Set(v)
+		dest.Set(decoded)
 	}
 }

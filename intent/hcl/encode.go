@@ -12,72 +12,72 @@ import (
 )
 
 // encode writes the fields of a struct as HCL. It is the inverse of block.decode.
-func (s blockWriter) encode(v reflect.Value) {
+func (bw blockWriter) encode(v reflect.Value) {
 	attrs, blocks := splitFields(v.Type(), keyOrders[v.Type()].printed)
 	for _, f := range attrs {
 		if h := hooks[hookKey{v.Type(), f.Key}]; h.write != nil {
-			h.write(s, v)
+			h.write(bw, v)
 		} else {
-			s.encodeAttribute(f, v.Field(f.Index))
+			bw.encodeAttribute(f, v.Field(f.Index))
 		}
 	}
 	for _, f := range blocks {
-		s.encodeBlocks(f, v.Field(f.Index))
+		bw.encodeBlocks(f, v.Field(f.Index))
 	}
 }
 
-func (s blockWriter) encodeAttribute(f fields.Field, v reflect.Value) {
+func (bw blockWriter) encodeAttribute(f fields.Field, v reflect.Value) {
 	switch value := v.Interface().(type) {
 	case intent.Duration:
-		s.writeDuration(f.Key, value)
+		bw.writeDuration(f.Key, value)
 	case intent.Bytes:
-		s.writeSize(f.Key, value)
+		bw.writeSize(f.Key, value)
 	case int:
-		s.writeInt(f.Key, value)
+		bw.writeInt(f.Key, value)
 	case *int:
 		if value != nil {
-			s.body.SetAttributeValue(f.Key, cty.NumberIntVal(int64(*value)))
+			bw.body.SetAttributeValue(f.Key, cty.NumberIntVal(int64(*value)))
 		}
 	case float64:
-		s.writeFloat(f.Key, value)
+		bw.writeFloat(f.Key, value)
 	case bool:
-		s.writeFlag(f.Key, value)
+		bw.writeFlag(f.Key, value)
 	case *bool:
 		if value != nil {
-			s.body.SetAttributeValue(f.Key, cty.BoolVal(*value))
+			bw.body.SetAttributeValue(f.Key, cty.BoolVal(*value))
 		}
 	case map[string]string:
-		s.writeObject(f.Key, value)
+		bw.writeObject(f.Key, value)
 	case []string:
 		if f.Expr {
 			value = mapStrings(value, intent.Literal)
 		}
-		s.writeList(f.Key, value)
+		bw.writeList(f.Key, value)
 	default: // string, or a named string type
 		if f.Expr {
-			s.writeString(f.Key, intent.Literal(v.String()))
+			bw.writeString(f.Key, intent.Literal(v.String()))
 		} else {
-			s.writeString(f.Key, v.String())
+			bw.writeString(f.Key, v.String())
 		}
 	}
 }
 
-func (s blockWriter) encodeBlocks(f fields.Field, v reflect.Value) {
+func (bw blockWriter) encodeBlocks(f fields.Field, v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Map:
 		for _, key := range slices.SortedFunc(v.Seq(), func(a, b reflect.Value) int { return strings.Compare(a.String(), b.String()) }) {
-			s.writeLabelledBlock(f.Key, key.String(), func(s blockWriter) { s.encode(v.MapIndex(key)) })
+			bw.writeLabelledBlock(f.Key, key.String(), func(s blockWriter) { s.encode(v.MapIndex(key)) })
 		}
 	case reflect.Slice:
 		for _, one := range v.Seq2() {
-			s.writeLabelledBlock(f.Key, labelOf(one).String(), func(s blockWriter) { s.encode(one) })
+			bw.writeLabelledBlock(f.Key, labelOf(one).String(), func(s blockWriter) { s.encode(one) })
 		}
 	case reflect.Pointer:
 		if !v.IsNil() { // an empty block is written too
-			s.separateDeclarations()
-			blockWriter{body: s.body.AppendNewBlock(f.Key, nil).Body()}.encode(v.Elem())
+			bw.separateDeclarations()
+			blockWriter{body: bw.body.AppendNewBlock(f.Key, nil).Body()}.encode(v.Elem())
 		}
 	default:
-		s.writeBlock(f.Key, func(s blockWriter) { s.encode(v) })
+		bw.writeBlock(f.Key, func(s blockWriter) { s.encode(v) })
 	}
 }

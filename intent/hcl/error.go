@@ -49,9 +49,9 @@ func (e *Error) Error() string {
 
 // sourceFile is the text of one HCL file, with the problems found in it so far.
 type sourceFile struct {
-	src      []byte
-	problems []Problem
-	judge    Judge // validates reflexes; if nil, their conditions are not compiled
+	src            []byte
+	problems       []Problem
+	validateReflex Judge // validates reflexes; if nil, their conditions are not compiled
 	// checkPlaceholder overrides intent.CheckPlaceholder if it is not nil. It is set while a webhook's message template is
 	// decoded, because such templates have their own placeholders.
 	checkPlaceholder func(name string) error
@@ -94,11 +94,11 @@ func (f *sourceFile) sortedError() error {
 // maxWhy limits the characters of one message, since it may quote the user's text.
 const maxWhy = 300
 
-func truncate(s string, most int) string {
-	if utf8.RuneCountInString(s) <= most {
+func truncate(s string, maxRunes int) string {
+	if utf8.RuneCountInString(s) <= maxRunes {
 		return s
 	}
-	return string([]rune(s)[:most]) + "…"
+	return string([]rune(s)[:maxRunes]) + "…"
 }
 
 func oneLine(s string) string {

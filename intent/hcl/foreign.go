@@ -16,19 +16,19 @@ import (
 var foreignAdvice = map[string]func(written string) string{
 	"image": fixedAdvice("an image is named in the run block: run { image = \"redis:7\" }"),
 
-	"environment": runBlockAdvice("env = { KEY = \"value\" }"),
-	"env":         runBlockAdvice("env = { KEY = \"value\" }"),
-	"command":     runBlockAdvice("command = [\"/usr/bin/PROGRAM\", \"ARGUMENT\"]"),
-	"entrypoint":  runBlockAdvice("command = [\"/usr/bin/PROGRAM\", \"ARGUMENT\"]"),
+	"environment": suggestMovingToRunBlock("env = { KEY = \"value\" }"),
+	"env":         suggestMovingToRunBlock("env = { KEY = \"value\" }"),
+	"command":     suggestMovingToRunBlock("command = [\"/usr/bin/PROGRAM\", \"ARGUMENT\"]"),
+	"entrypoint":  suggestMovingToRunBlock("command = [\"/usr/bin/PROGRAM\", \"ARGUMENT\"]"),
 	"args":        fixedAdvice("arguments follow the program: run { command = [\"/usr/bin/PROGRAM\", \"ARGUMENT\"] }"),
-	"artifact":    runBlockAdvice("artifact = \"./PACKAGE.tar.gz\""),
-	"user":        runBlockAdvice("user = \"NAME\""),
-	"working_dir": runBlockAdvice("dir = \"/PATH\""),
+	"artifact":    suggestMovingToRunBlock("artifact = \"./PACKAGE.tar.gz\""),
+	"user":        suggestMovingToRunBlock("user = \"NAME\""),
+	"working_dir": suggestMovingToRunBlock("dir = \"/PATH\""),
 
-	"umask": runBlockAdvice("umask = \"0027\""), "UMask": fixedAdvice("write run { umask = \"0027\" }"),
-	"open_files": runBlockAdvice("open_files = 65536"), "limits": fixedAdvice(openFilesAdvice), "ulimit": fixedAdvice(openFilesAdvice), "ulimits": fixedAdvice(openFilesAdvice),
+	"umask": suggestMovingToRunBlock("umask = \"0027\""), "UMask": fixedAdvice("write run { umask = \"0027\" }"),
+	"open_files": suggestMovingToRunBlock("open_files = 65536"), "limits": fixedAdvice(openFilesAdvice), "ulimit": fixedAdvice(openFilesAdvice), "ulimits": fixedAdvice(openFilesAdvice),
 	"nofile": fixedAdvice(openFilesAdvice), "LimitNOFILE": fixedAdvice(openFilesAdvice),
-	"runtime_dir": runBlockAdvice("runtime_dir = \"NAME\""), "runtime_directory": fixedAdvice(runtimeDirAdvice), "RuntimeDirectory": fixedAdvice(runtimeDirAdvice),
+	"runtime_dir": suggestMovingToRunBlock("runtime_dir = \"NAME\""), "runtime_directory": fixedAdvice(runtimeDirAdvice), "RuntimeDirectory": fixedAdvice(runtimeDirAdvice),
 	"cap_add": fixedAdvice(capabilitiesAdvice), "AmbientCapabilities": fixedAdvice(capabilitiesAdvice),
 
 	"cron":      func(v string) string { return "write schedule = " + orElse(v, `"0 3 * * *"`) },
@@ -51,9 +51,9 @@ var foreignAdvice = map[string]func(written string) string{
 	"network_mode": fixedAdvice(networkAdvice),
 	"publish":      fixedAdvice("it stands in a port: port \"http\" { publish = \"8080\" }"),
 
-	"hostname": runBlockAdvice("hostname = \"NAME\""), "init": runBlockAdvice("init = true"), "read_only": runBlockAdvice("read_only = true"),
-	"shm_size": runBlockAdvice("shm_size = \"256MiB\""), "sysctls": runBlockAdvice("sysctls = { \"net.core.somaxconn\" = 1024 }"),
-	"seccomp": runBlockAdvice("seccomp = \"unconfined\""), "security_opt": fixedAdvice("write run { seccomp = \"unconfined\" } to turn the filter off"),
+	"hostname": suggestMovingToRunBlock("hostname = \"NAME\""), "init": suggestMovingToRunBlock("init = true"), "read_only": suggestMovingToRunBlock("read_only = true"),
+	"shm_size": suggestMovingToRunBlock("shm_size = \"256MiB\""), "sysctls": suggestMovingToRunBlock("sysctls = { \"net.core.somaxconn\" = 1024 }"),
+	"seccomp": suggestMovingToRunBlock("seccomp = \"unconfined\""), "security_opt": fixedAdvice("write run { seccomp = \"unconfined\" } to turn the filter off"),
 	"tmpfs": fixedAdvice("write a block for each directory in run: tmpfs \"/run\" { size = \"64MiB\" }"),
 
 	"service": fixedAdvice(servicesAdvice), "services": fixedAdvice(servicesAdvice),
@@ -90,8 +90,8 @@ const oneProgramAdvice = "an app runs one program: run { command = [\"/usr/bin/P
 
 func fixedAdvice(text string) func(string) string { return func(string) string { return text } }
 
-func runBlockAdvice(text string) func(string) string {
-	return fixedAdvice("it stands in run: run { " + text + " }")
+func suggestMovingToRunBlock(example string) func(string) string {
+	return fixedAdvice("it stands in run: run { " + example + " }")
 }
 
 func appAdvice(label string) string {

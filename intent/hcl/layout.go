@@ -22,8 +22,8 @@ var keyOrders = map[reflect.Type]struct{ listed, printed string }{
 
 // splitFields returns the fields of a struct that are HCL attributes, and those that are blocks. The second argument lists,
 // separated by spaces, the keys to put at the front.
-func splitFields(t reflect.Type, first string) (attrs, blocks []fields.Field) {
-	keys := strings.Fields(first)
+func splitFields(t reflect.Type, leadingKeys string) (attrs, blocks []fields.Field) {
+	keys := strings.Fields(leadingKeys)
 	place := func(f fields.Field) int {
 		if i := slices.Index(keys, f.Key); i >= 0 {
 			return i

@@ -53,7 +53,7 @@ type Options struct {
 
 // Parse is like the package-level Parse, with these options.
 func (o Options) Parse(filename string, src []byte) (intent.Intents, error) {
-	f := &sourceFile{src: src, judge: o.Judge}
+	f := &sourceFile{src: src, validateReflex: o.Judge}
 	return o.decode([]parsedFile{{sourceFile: f, body: parseSyntax(f, filename)}})
 }
 
@@ -79,7 +79,7 @@ func (o Options) ParsePath(path string) (intent.Intents, error) {
 		if err != nil {
 			return intent.Intents{}, err
 		}
-		f := &sourceFile{src: src, judge: o.Judge}
+		f := &sourceFile{src: src, validateReflex: o.Judge}
 		files = append(files, parsedFile{sourceFile: f, body: parseSyntax(f, name)})
 	}
 
@@ -192,12 +192,12 @@ func readFile(name string) ([]byte, error) {
 }
 
 // claimName records where a name is first declared. It reports an error if the name is a duplicate.
-func claimName(f *sourceFile, seen map[string]hcl.Range, kind, name string, at hcl.Range) {
-	if first, ok := seen[name]; ok && name != "" {
-		f.addf(at, "%s %q is declared twice, first at %s:%d", kind, name, first.Filename, first.Start.Line)
+func claimName(f *sourceFile, declaredAt map[string]hcl.Range, kind, name string, pos hcl.Range) {
+	if first, ok := declaredAt[name]; ok && name != "" {
+		f.addf(pos, "%s %q is declared twice, first at %s:%d", kind, name, first.Filename, first.Start.Line)
 		return
 	}
-	seen[name] = at
+	declaredAt[name] = pos
 }
 
 // parseSyntax returns the syntax tree of a file, or nil.
@@ -209,7 +209,7 @@ func parseSyntax(f *sourceFile, filename string) *hclsyntax.Body {
 		return nil
 	}
 
-	f.src = trimHeredocOpeners(textfile.Decode(f.src))
+	f.src = trimSpaceAfterHeredocTag(textfile.Decode(f.src))
 	if !checkTokens(f, filename) {
 		return nil
 	}
@@ -227,8 +227,8 @@ func parseSyntax(f *sourceFile, filename string) *hclsyntax.Body {
 	return file.Body.(*hclsyntax.Body)
 }
 
-// trimHeredocOpeners removes trailing spaces after <<NAME, which would keep the lexer from recognizing a heredoc.
-func trimHeredocOpeners(src []byte) []byte {
+// trimSpaceAfterHeredocTag removes trailing spaces after <<NAME, which would keep the lexer from recognizing a heredoc.
+func trimSpaceAfterHeredocTag(src []byte) []byte {
 	trimmed := textfile.TrimHeredocs(src)
 	if len(trimmed) == len(src) {
 		return src
@@ -244,12 +244,12 @@ func trimHeredocOpeners(src []byte) []byte {
 // seen has the positions of earlier declarations, by kind and name. renamed maps the labels of apps to their names.
 func decodeFile(file parsedFile, all *intent.Intents, seen map[string]map[string]hcl.Range, renamed map[string]string) {
 	f, start := file.sourceFile, hcl.Range{Filename: file.body.SrcRange.Filename, Start: hcl.InitialPos, End: hcl.InitialPos}
-	root, in := &block{sourceFile: f, fieldRanges: map[string]hcl.Range{}, header: start}, reflect.ValueOf(all).Elem()
+	root, intents := &block{sourceFile: f, fieldRanges: map[string]hcl.Range{}, header: start}, reflect.ValueOf(all).Elem()
 
-	_, kinds := splitFields(in.Type(), "")
+	_, kinds := splitFields(intents.Type(), "")
 	var named, single []string
 	for _, kind := range kinds {
-		if isLabelled(in.Field(kind.Index)) {
+		if isLabelled(intents.Field(kind.Index)) {
 			named = append(named, kind.Key)
 		} else {
 			single = append(single, kind.Key)
@@ -269,7 +269,7 @@ func decodeFile(file parsedFile, all *intent.Intents, seen map[string]map[string
 			}
 			claimName(f, seen[kind.Key], kind.Key, name, b.label)
 			checkDeclaration(b.block, v.Addr().Interface().(declaration), renamed)
-			storeBlock(in.Field(kind.Index), name, v)
+			storeBlock(intents.Field(kind.Index), name, v)
 		}
 	}
 }
@@ -322,11 +322,11 @@ func reportValidation(b *block, err error, expressions []intent.Expression) {
 // checkReflex type-checks an automation rule with the caller's validator (Options.Judge), and records the errors. prefix is
 // the rule's field path within the block. A block that already has errors is skipped.
 func checkReflex(b *block, prefix string, r intent.Reflex, app string) {
-	if b.judge == nil || b.hasFailed() {
+	if b.validateReflex == nil || b.hasFailed() {
 		return
 	}
 	var invalid *intent.ValidationError
-	if err := b.judge(r, app); errors.As(err, &invalid) {
+	if err := b.validateReflex(r, app); errors.As(err, &invalid) {
 		for _, p := range invalid.Problems {
 			b.addf(b.rangeOf(prefix+p.Path), "%s%s", fieldPrefix(prefix+p.Path), p.Why)
 		}
@@ -378,7 +378,7 @@ func checkTokens(f *sourceFile, filename string) bool {
 		case hclsyntax.TokenOQuote:
 			quote = t.Range
 		case hclsyntax.TokenInvalid, hclsyntax.TokenBadUTF8:
-			if why := textfile.Unexpected(f.src[t.Range.Start.Byte:]); why != "" {
+			if why := textfile.DescribeUnexpectedChar(f.src[t.Range.Start.Byte:]); why != "" {
 				f.addf(t.Range, "%s", why)
 				return false
 			}

@@ -54,16 +54,16 @@ type blockWriter struct {
 }
 
 // separateDeclarations writes an empty line before each top-level block but the first.
-func (s blockWriter) separateDeclarations() {
-	if s.root && len(s.body.Blocks()) > 0 {
-		s.body.AppendNewline()
+func (bw blockWriter) separateDeclarations() {
+	if bw.root && len(bw.body.Blocks()) > 0 {
+		bw.body.AppendNewline()
 	}
 }
 
 // writeLabelledBlock appends a block with a label, even if the block is empty.
-func (s blockWriter) writeLabelledBlock(kind, label string, fill func(blockWriter)) {
-	s.separateDeclarations()
-	b := s.body.AppendNewBlock(kind, []string{label})
+func (bw blockWriter) writeLabelledBlock(kind, label string, fill func(blockWriter)) {
+	bw.separateDeclarations()
+	b := bw.body.AppendNewBlock(kind, []string{label})
 	for _, token := range b.BuildTokens(nil) {
 		if token.Type == hclsyntax.TokenQuotedLit {
 			token.Bytes = escapeLiteral(label)
@@ -73,53 +73,53 @@ func (s blockWriter) writeLabelledBlock(kind, label string, fill func(blockWrite
 }
 
 // writeBlock appends a block without a label, unless fill leaves it empty.
-func (s blockWriter) writeBlock(kind string, fill func(blockWriter)) {
+func (bw blockWriter) writeBlock(kind string, fill func(blockWriter)) {
 	b := hclwrite.NewBlock(kind, nil)
 	if fill(blockWriter{body: b.Body()}); len(b.Body().Attributes())+len(b.Body().Blocks()) > 0 {
-		s.body.AppendBlock(b)
+		bw.body.AppendBlock(b)
 	}
 }
 
-func (s blockWriter) writeString(name, v string) {
+func (bw blockWriter) writeString(name, v string) {
 	if v != "" {
-		s.body.SetAttributeRaw(name, quotedTokens(v))
+		bw.body.SetAttributeRaw(name, quotedTokens(v))
 	}
 }
 
-func (s blockWriter) writeDuration(name string, d intent.Duration) {
+func (bw blockWriter) writeDuration(name string, d intent.Duration) {
 	if d != 0 {
-		s.writeString(name, d.String())
+		bw.writeString(name, d.String())
 	}
 }
 
-func (s blockWriter) writeSize(name string, n intent.Bytes) {
+func (bw blockWriter) writeSize(name string, n intent.Bytes) {
 	if n != 0 {
-		s.writeString(name, n.String())
+		bw.writeString(name, n.String())
 	}
 }
 
-func (s blockWriter) writeInt(name string, n int) {
+func (bw blockWriter) writeInt(name string, n int) {
 	if n != 0 {
-		s.body.SetAttributeValue(name, cty.NumberIntVal(int64(n)))
+		bw.body.SetAttributeValue(name, cty.NumberIntVal(int64(n)))
 	}
 }
 
-func (s blockWriter) writeFloat(name string, n float64) {
+func (bw blockWriter) writeFloat(name string, n float64) {
 	if n != 0 {
-		s.body.SetAttributeValue(name, cty.NumberFloatVal(n))
+		bw.body.SetAttributeValue(name, cty.NumberFloatVal(n))
 	}
 }
 
-func (s blockWriter) writeFlag(name string, on bool) {
+func (bw blockWriter) writeFlag(name string, on bool) {
 	if on {
-		s.body.SetAttributeValue(name, cty.True)
+		bw.body.SetAttributeValue(name, cty.True)
 	}
 }
 
 // maxInlineList is the most bytes of a list that are printed on one line.
 const maxInlineList = 100
 
-func (s blockWriter) writeList(name string, words []string) {
+func (bw blockWriter) writeList(name string, words []string) {
 	if len(words) == 0 {
 		return
 	}
@@ -131,7 +131,7 @@ func (s blockWriter) writeList(name string, words []string) {
 		elements, size = append(elements, q), size+len(q.Bytes())+2
 	}
 	if size <= maxInlineList {
-		s.body.SetAttributeRaw(name, hclwrite.TokensForTuple(elements))
+		bw.body.SetAttributeRaw(name, hclwrite.TokensForTuple(elements))
 		return
 	}
 
@@ -139,10 +139,10 @@ func (s blockWriter) writeList(name string, words []string) {
 	for _, e := range elements {
 		tokens = append(append(tokens, e...), newToken(hclsyntax.TokenComma, ","), newToken(hclsyntax.TokenNewline, "\n"))
 	}
-	s.body.SetAttributeRaw(name, append(tokens, newToken(hclsyntax.TokenCBrack, "]")))
+	bw.body.SetAttributeRaw(name, append(tokens, newToken(hclsyntax.TokenCBrack, "]")))
 }
 
-func (s blockWriter) writeObject(name string, entries map[string]string) {
+func (bw blockWriter) writeObject(name string, entries map[string]string) {
 	if len(entries) == 0 {
 		return
 	}
@@ -150,7 +150,7 @@ func (s blockWriter) writeObject(name string, entries map[string]string) {
 	for _, k := range slices.Sorted(maps.Keys(entries)) {
 		attrs = append(attrs, hclwrite.ObjectAttrTokens{Name: objectKey(k), Value: quotedTokens(entries[k])})
 	}
-	s.body.SetAttributeRaw(name, hclwrite.TokensForObject(attrs))
+	bw.body.SetAttributeRaw(name, hclwrite.TokensForObject(attrs))
 }
 
 // objectKey returns the tokens for a key of an object. It quotes "for", which HCL would take for the beginning of a loop.

@@ -32,7 +32,7 @@ func (b *block) decodeStatusCodes(name string, into *[]int) {
 }
 
 // writeStatusCodes writes a list of HTTP status codes.
-func (s blockWriter) writeStatusCodes(name string, codes []int) {
+func (bw blockWriter) writeStatusCodes(name string, codes []int) {
 	if len(codes) == 0 {
 		return
 	}
@@ -40,5 +40,5 @@ func (s blockWriter) writeStatusCodes(name string, codes []int) {
 	for i, code := range codes {
 		values[i] = cty.NumberIntVal(int64(code))
 	}
-	s.body.SetAttributeValue(name, cty.TupleVal(values))
+	bw.body.SetAttributeValue(name, cty.TupleVal(values))
 }

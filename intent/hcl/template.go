@@ -67,22 +67,22 @@ var placeholderOpening = lazyregexp.New(`\$\{(?:[a-z0-9.-]+\})?`)
 // that the host does not fill it in.
 func escape(text string) string {
 	return placeholderOpening().ReplaceAllStringFunc(text, func(match string) string {
-		if isPlaceholderDespiteEscape(strings.TrimSuffix(match[len("${"):], "}")) {
+		if mustExpandEvenIfEscaped(strings.TrimSuffix(match[len("${"):], "}")) {
 			return match
 		}
 		return intent.Literal(match)
 	})
 }
 
-// isPlaceholderDespiteEscape reports whether $${name}, which normally means literal text, must be read as a placeholder.
+// mustExpandEvenIfEscaped reports whether $${name}, which normally means literal text, must be read as a placeholder.
 // There are two such cases. HCL cannot parse names such as port.8080x, so they can only be written escaped. And files
 // printed by older releases contain $${state.dir}.
-func isPlaceholderDespiteEscape(name string) bool {
-	ref, _, ok := intent.ParseReference(name)
+func mustExpandEvenIfEscaped(placeholder string) bool {
+	ref, _, ok := intent.ParseReference(placeholder)
 	if _, port := ref.Split(); ok && port[0] <= '9' {
 		return true // parsablePlaceholder would mistake the port in app.db.80.host for a copy number
 	}
-	return intent.CheckPlaceholder(name) == nil && (name == intent.PlaceholderStateDir || !parsablePlaceholder().MatchString("${"+name+"}"))
+	return intent.CheckPlaceholder(placeholder) == nil && (placeholder == intent.PlaceholderStateDir || !parsablePlaceholder().MatchString("${"+placeholder+"}"))
 }
 
 // unescape turns each intent.LiteralOpen back into "${". It is used for text such as CEL expressions, in which placeholders
@@ -90,9 +90,9 @@ func isPlaceholderDespiteEscape(name string) bool {
 func unescape(s string) string { return strings.ReplaceAll(s, intent.LiteralOpen, "${") }
 
 // mapStrings returns a new list with the callback's result for each element.
-func mapStrings(list []string, change func(string) string) (out []string) {
+func mapStrings(list []string, transform func(string) string) (out []string) {
 	for _, s := range list {
-		out = append(out, change(s))
+		out = append(out, transform(s))
 	}
 	return out
 }

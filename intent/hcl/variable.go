@@ -203,79 +203,79 @@ type variableFiller struct {
 var renamableBlocks = []string{"app", "reflex", "sense", "backup_target", "notify", "host", "secret", "route"}
 
 // renameBlocks handles computed names, as in app "web" { name = "web-${var.env}" }. It replaces the block's label with the
-// computed name. The mapping is saved in r.renamed, so that references to the label can be updated later.
-func (r *variableFiller) renameBlocks(body *hclsyntax.Body) {
+// computed name. The mapping is saved in f.renamed, so that references to the label can be updated later.
+func (f *variableFiller) renameBlocks(body *hclsyntax.Body) {
 	for _, b := range body.Blocks {
 		a := b.Body.Attributes["name"]
 		if a == nil || len(b.Labels) != 1 || !slices.Contains(renamableBlocks, b.Type) {
 			continue
 		}
 
-		r.usedVariable = false
-		if a.Expr = r.fill(a.Expr); !r.usedVariable {
+		f.usedVariable = false
+		if a.Expr = f.fill(a.Expr); !f.usedVariable {
 			continue // a constant name belongs in the label; leave it for the decoder to reject
 		}
 
 		delete(b.Body.Attributes, "name")
-		name, ok := r.scalarText(a.Expr)
-		if _, twice := r.renamed[b.Type][b.Labels[0]]; twice {
-			r.addf(b.LabelRanges[0], "a second %s block has the label %s; choose another label", b.Type, quoteForMessage(b.Labels[0]))
+		name, ok := f.scalarText(a.Expr)
+		if _, twice := f.renamed[b.Type][b.Labels[0]]; twice {
+			f.addf(b.LabelRanges[0], "a second %s block has the label %s; choose another label", b.Type, quoteForMessage(b.Labels[0]))
 		} else if ok {
-			names := r.renamed[b.Type]
+			names := f.renamed[b.Type]
 			put(&names, b.Labels[0], name)
-			r.renamed[b.Type], b.Labels[0], b.LabelRanges[0] = names, name, a.Expr.Range()
+			f.renamed[b.Type], b.Labels[0], b.LabelRanges[0] = names, name, a.Expr.Range()
 		}
 	}
 }
 
 // fillBody fills the variables into the attributes of a body, and of the blocks in it.
-func (r *variableFiller) fillBody(body *hclsyntax.Body) {
+func (f *variableFiller) fillBody(body *hclsyntax.Body) {
 	for _, name := range slices.Sorted(maps.Keys(body.Attributes)) {
-		body.Attributes[name].Expr = r.fill(body.Attributes[name].Expr)
+		body.Attributes[name].Expr = f.fill(body.Attributes[name].Expr)
 	}
 	for _, b := range body.Blocks {
 		if b.Type == "app" {
-			delete(r.renamed, "secret") // secret and route labels are local to an app, so reset their mappings
-			delete(r.renamed, "route")
-			r.renameBlocks(b.Body)
+			delete(f.renamed, "secret") // secret and route labels are local to an app, so reset their mappings
+			delete(f.renamed, "route")
+			f.renameBlocks(b.Body)
 		}
 		if b.Type != "variable" {
-			r.fillBody(b.Body)
+			f.fillBody(b.Body)
 		}
 	}
 }
 
-func (r *variableFiller) fill(e hclsyntax.Expression) hclsyntax.Expression {
+func (f *variableFiller) fill(e hclsyntax.Expression) hclsyntax.Expression {
 	switch e := e.(type) {
 	case *hclsyntax.ScopeTraversalExpr:
-		if v, ok := r.lookup(e); ok {
+		if v, ok := f.lookup(e); ok {
 			return v.expression(e.Range())
 		}
 	case *hclsyntax.TemplateExpr:
 		for i, part := range e.Parts {
-			e.Parts[i] = r.fillPart(part)
+			e.Parts[i] = f.fillPart(part)
 		}
 	case *hclsyntax.TemplateWrapExpr:
-		e.Wrapped = r.fillPart(e.Wrapped)
+		e.Wrapped = f.fillPart(e.Wrapped)
 	case *hclsyntax.TupleConsExpr:
-		e.Exprs = r.fillList(e.Exprs)
+		e.Exprs = f.fillList(e.Exprs)
 	case *hclsyntax.FunctionCallExpr:
-		e.Args = r.fillList(e.Args)
+		e.Args = f.fillList(e.Args)
 	case *hclsyntax.ObjectConsExpr:
 		for i, item := range e.Items {
 			if key, ok := item.KeyExpr.(*hclsyntax.ObjectConsKeyExpr); ok {
-				key.Wrapped = r.fill(key.Wrapped)
+				key.Wrapped = f.fill(key.Wrapped)
 			}
-			e.Items[i].ValueExpr = r.fill(item.ValueExpr)
+			e.Items[i].ValueExpr = f.fill(item.ValueExpr)
 		}
 	}
 	return e
 }
 
 // fillList fills the variables into a list. A list variable is replaced by its items.
-func (r *variableFiller) fillList(list []hclsyntax.Expression) (out []hclsyntax.Expression) {
+func (f *variableFiller) fillList(list []hclsyntax.Expression) (out []hclsyntax.Expression) {
 	for _, e := range list {
-		filled := r.fill(e)
+		filled := f.fill(e)
 		if items, ok := filled.(*hclsyntax.TupleConsExpr); ok && filled != e {
 			out = append(out, items.Exprs...)
 		} else {
@@ -287,19 +287,19 @@ func (r *variableFiller) fillList(list []hclsyntax.Expression) (out []hclsyntax.
 
 // fillPart substitutes a variable in one part of a quoted string. It also updates placeholders that refer to an app or a
 // secret with a computed name. For example, ${app.web.http} may become ${app.web-staging.http}.
-func (r *variableFiller) fillPart(part hclsyntax.Expression) hclsyntax.Expression {
+func (f *variableFiller) fillPart(part hclsyntax.Expression) hclsyntax.Expression {
 	e, ok := part.(*hclsyntax.ScopeTraversalExpr)
 	if !ok {
 		return part
 	}
-	if v, ok := r.lookup(e); ok {
+	if v, ok := f.lookup(e); ok {
 		if !v.isScalar() {
-			r.addf(e.Range(), "%s is %s, and cannot stand in a string", r.traversalText(e.Traversal), v.kind)
+			f.addf(e.Range(), "%s is %s, and cannot stand in a string", f.traversalText(e.Traversal), v.kind)
 		}
 		return newVariableTextExpr(v.text, e.Range())
 	}
 	if step, ok := attributeAfterRoot(e); ok {
-		if name, ok := r.renamed[e.Traversal.RootName()][step.Name]; ok {
+		if name, ok := f.renamed[e.Traversal.RootName()][step.Name]; ok {
 			e.Traversal[1] = hcl.TraverseAttr{Name: name, SrcRange: step.SrcRange}
 		}
 	}
@@ -314,28 +314,28 @@ func attributeAfterRoot(e *hclsyntax.ScopeTraversalExpr) (step hcl.TraverseAttr,
 }
 
 // lookup returns the value of var.NAME. ok is false for any other name.
-func (r *variableFiller) lookup(e *hclsyntax.ScopeTraversalExpr) (v variableValue, ok bool) {
+func (f *variableFiller) lookup(e *hclsyntax.ScopeTraversalExpr) (v variableValue, ok bool) {
 	step, named := attributeAfterRoot(e)
 	if !named || e.Traversal.RootName() != "var" {
 		return v, false
 	}
 
-	r.usedVariable = true
-	v, has := r.vars.values[step.Name]
-	switch _, declared := r.vars.declared[step.Name]; {
+	f.usedVariable = true
+	v, has := f.vars.values[step.Name]
+	switch _, declared := f.vars.declared[step.Name]; {
 	case len(e.Traversal) > 2:
-		r.addf(e.Range(), "a variable is used as a whole: var.%s", step.Name)
+		f.addf(e.Range(), "a variable is used as a whole: var.%s", step.Name)
 	case !declared:
-		r.addf(e.Range(), "var.%s: %s", step.Name, undeclaredMessage(step.Name, slices.Sorted(maps.Keys(r.vars.declared))))
-	case !has || r.vars.bytesLeft < 0: // the invalid value or the exceeded size limit was already reported
+		f.addf(e.Range(), "var.%s: %s", step.Name, undeclaredMessage(step.Name, slices.Sorted(maps.Keys(f.vars.declared))))
+	case !has || f.vars.bytesLeft < 0: // the invalid value or the exceeded size limit was already reported
 	default:
 		const node = 32 // overhead in bytes that each list or map item counts against the size limit
-		if r.vars.bytesLeft -= len(v.text) + node*len(v.items); r.vars.bytesLeft >= 0 {
+		if f.vars.bytesLeft -= len(v.text) + node*len(v.items); f.vars.bytesLeft >= 0 {
 			return v, true
 		}
-		r.addf(e.Range(), "the variables add more than %d bytes; use shorter values, or fewer", maxFile)
+		f.addf(e.Range(), "the variables add more than %d bytes; use shorter values, or fewer", maxFile)
 	}
-	r.hasUnfilled = true
+	f.hasUnfilled = true
 	return variableValue{kind: kindText}, true
 }
 
@@ -367,23 +367,23 @@ func newVariableTextExpr(text string, at hcl.Range) variableTextExpr {
 
 // replaceAppLabels updates references to apps whose names are computed from variables. For example, after = ["db"] may
 // become after = ["db-staging"]. The map leads from each block label to the computed name.
-func replaceAppLabels(a *intent.App, names map[string]string) {
-	if len(names) == 0 {
+func replaceAppLabels(a *intent.App, nameByLabel map[string]string) {
+	if len(nameByLabel) == 0 {
 		return
 	}
-	follow := func(s string) string {
+	resolve := func(s string) string {
 		label, _, _ := strings.Cut(s, ":") // APP or APP:VOLUME
-		if name, ok := names[label]; ok {
+		if name, ok := nameByLabel[label]; ok {
 			return name + s[len(label):]
 		}
 		return s
 	}
-	a.After, a.Place.With, a.Place.Avoid = mapStrings(a.After, follow), mapStrings(a.Place.With, follow), mapStrings(a.Place.Avoid, follow)
+	a.After, a.Place.With, a.Place.Avoid = mapStrings(a.After, resolve), mapStrings(a.Place.With, resolve), mapStrings(a.Place.Avoid, resolve)
 	if app := a.Run.NetworkApp(); app != "" {
-		a.Run.Network = intent.NetworkOfApp + follow(app)
+		a.Run.Network = intent.NetworkOfApp + resolve(app)
 	}
 	for name, v := range a.Volumes {
-		v.From = follow(v.From)
+		v.From = resolve(v.From)
 		a.Volumes[name] = v
 	}
 }

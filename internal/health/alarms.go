@@ -45,47 +45,47 @@ const warningKeyPrefix = "warning/"
 // Alarms returns the problems to send to a webhook, given its minimum severity. Each critical problem is a separate alarm,
 // so that it can be resolved separately. A warning that results from another problem gets no alarm of its own.
 func (v Verdict) Alarms(level Level) Alarms {
-	out, listed, planned := Alarms{Pending: v.alarmKeysStillStarting(), Unproved: v.alarmKeysWithoutTraffic()}, map[string]bool{}, v.appsUnderMaintenance()
+	out, listed, planned := Alarms{Pending: v.alarmKeysAwaitingStartup(), Unproved: v.alarmKeysWithoutTraffic()}, map[string]bool{}, v.appsUnderMaintenance()
 	out.Silent, out.Starting, out.Lost = v.hostsUnableToReport()
 
 	for _, cause := range v.Troubles {
-		under := ""
-		for i, t := range append([]Trouble{v.withoutEffects(cause)}, cause.Effects...) {
+		causeKey := ""
+		for i, t := range append([]Trouble{v.withoutFollowOnProblems(cause)}, cause.Effects...) {
 			switch key := t.Key; {
 			case isTooRecentToBeCritical(t, v.now), t.Level == Warning && i > 0:
 				out.Pending[warningKeyPrefix+key] = true
 				out.Pending[key] = out.Pending[key] || isTooRecentToBeCritical(t, v.now)
 			case t.Level == Critical && !listed[key]:
 				listed[key], out.Pending[warningKeyPrefix+key] = true, true
-				out.List = append(out.List, Alarm{t, planned[t.App], under, v.hostsReportingTrouble(t)})
+				out.List = append(out.List, Alarm{t, planned[t.App], causeKey, v.hostsReportingTrouble(t)})
 			case t.Level == Warning && level == Warning && !listed[warningKeyPrefix+key]:
 				listed[warningKeyPrefix+key] = true
-				t.Key, t.Why = warningKeyPrefix+key, joinReasonAndEffects(t.Why, causedWarningsText(cause))
-				out.List = append(out.List, Alarm{t, planned[""], under, v.hostsReportingTrouble(t)})
+				t.Key, t.Why = warningKeyPrefix+key, joinReasonAndEffects(t.Why, describeFollowOnWarnings(cause))
+				out.List = append(out.List, Alarm{t, planned[""], causeKey, v.hostsReportingTrouble(t)})
 			}
 
 			if i == 0 && listed[t.Key] {
-				under = t.Key
+				causeKey = t.Key
 			}
 		}
 	}
 	return out
 }
 
-// withoutEffects strips a problem of the follow-on problems that it has caused. Find raises a problem's severity to match
+// withoutFollowOnProblems strips a problem of the follow-on problems that it has caused. Find raises a problem's severity to match
 // the worst of those, so the original severity is restored too.
-func (v Verdict) withoutEffects(t Trouble) Trouble {
+func (v Verdict) withoutFollowOnProblems(t Trouble) Trouble {
 	if t.Level, t.Effects = Table[tableIndex(t.Kind)].Level, nil; isTooRecentToBeCritical(t, v.now) {
 		t.Level = Warning
 	}
 	return t
 }
 
-// causedWarningsText joins the texts of the first few warnings that result from the given problem.
-func causedWarningsText(cause Trouble) (text string) {
+// describeFollowOnWarnings joins the texts of the first few warnings that result from the given problem.
+func describeFollowOnWarnings(cause Trouble) (text string) {
 	warnings := slices.DeleteFunc(slices.Clone(cause.Effects), func(t Trouble) bool { return t.Level != Warning })
 	for _, t := range warnings[:min(len(warnings), phrase.MaxListed)] {
-		text = phrase.Sentences(text, t.Text)
+		text = phrase.JoinSentences(text, t.Text)
 	}
 	return text
 }
@@ -95,17 +95,17 @@ func causedWarningsText(cause Trouble) (text string) {
 // command.
 func joinReasonAndEffects(why, effects string) string {
 	if strings.HasSuffix(why, ".") {
-		return phrase.Sentences(why, effects)
+		return phrase.JoinSentences(why, effects)
 	}
-	return phrase.Sentences(effects, why)
+	return phrase.JoinSentences(effects, why)
 }
 
-// alarmKeysStillStarting returns the alarm keys of the apps, backups and ingresses that are still starting. These have no trouble, but
+// alarmKeysAwaitingStartup returns the alarm keys of the apps, backups and ingresses that are still starting. These have no trouble, but
 // do not work yet either.
-func (v Verdict) alarmKeysStillStarting() map[string]bool {
+func (v Verdict) alarmKeysAwaitingStartup() map[string]bool {
 	keys := map[string]bool{}
-	for _, st := range v.in.Apps {
-		key := func(kind Kind) string { return finding{kind: kind, app: st.App}.toTrouble(v.now).Key }
+	for _, st := range v.input.Apps {
+		key := func(kind Kind) string { return finding{kind: kind, app: st.App}.renderForUser(v.now).Key }
 		if st.Ready == 0 && st.Want > 0 && !IsJob(st) && st.State != topology.AppStopped && st.State != topology.AppSteady {
 			keys[key(AppDown)], keys[key(RequestsFail)] = true, true
 			keys[key(NoneSelected)] = true
@@ -125,9 +125,9 @@ func (v Verdict) alarmKeysStillStarting() map[string]bool {
 // alarmKeysWithoutTraffic returns the alarm keys of the routed apps that have served no request; see Alarms.Unproved.
 func (v Verdict) alarmKeysWithoutTraffic() map[string]bool {
 	keys := map[string]bool{}
-	for _, st := range v.in.Apps {
+	for _, st := range v.input.Apps {
 		if isRouted(st) && st.Want > 0 && !st.Served {
-			keys[finding{kind: RequestsFail, app: st.App}.toTrouble(v.now).Key] = true
+			keys[finding{kind: RequestsFail, app: st.App}.renderForUser(v.now).Key] = true
 		}
 	}
 	return keys
@@ -135,7 +135,7 @@ func (v Verdict) alarmKeysWithoutTraffic() map[string]bool {
 
 func (v Verdict) hostsUnableToReport() (silent, starting, lost map[string]bool) {
 	silent, starting, lost = map[string]bool{}, map[string]bool{}, map[string]bool{}
-	for _, h := range v.in.Hosts {
+	for _, h := range v.input.Hosts {
 		if !h.Reporting {
 			silent[h.Name], lost[h.Name] = true, isLost(h)
 		} else if h.Starting {
@@ -147,33 +147,33 @@ func (v Verdict) hostsUnableToReport() (silent, starting, lost map[string]bool) 
 
 // knownOnlyFromHostReports reports whether the leader learns of this kind of trouble only from the reports of hosts. A lost or silent
 // host, by contrast, is detected by the leader itself.
-func knownOnlyFromHostReports(row Row) bool {
+func knownOnlyFromHostReports(row TroubleDefinition) bool {
 	if row.Note {
 		return row.Kind != HostSilent && row.Kind != HostLeaving
 	}
 	return row.Key == reflexKey || slices.Contains([]Kind{HostCordoned, DataDisk, CopyFails, Crashes, AppUnreachable}, row.Kind)
 }
 
-// EndsWithWitnesses reports whether the alarm is resolved when the hosts that reported it go down. For example, a crash loop
+// ResolvesIfReportersAreLost reports whether the alarm is resolved when the hosts that reported it go down. For example, a crash loop
 // ends with its host, but a broken disk stays broken.
-func (a Alarm) EndsWithWitnesses() bool {
+func (a Alarm) ResolvesIfReportersAreLost() bool {
 	return a.Kind == CopyFails || a.Kind == Crashes || a.Kind == AppUnreachable
 }
 
-// Lingers returns how long a problem may still be reported after it is fixed. This is zero except for a copy that failed
+// MaxResolveDelay returns how long a problem may still be reported after it is fixed. This is zero except for a copy that failed
 // requests: the ingress notices the recovery only when it next retries that copy.
-func (a Alarm) Lingers() time.Duration {
+func (a Alarm) MaxResolveDelay() time.Duration {
 	if a.Kind == CopyFails {
 		return 6 * time.Minute
 	}
 	return 0
 }
 
-// HasWitnesses reports whether the leader depends on hosts to report the alarm with this key, as for a full disk. It is
+// IsHostReportedAlarm reports whether the leader depends on hosts to report the alarm with this key, as for a full disk. It is
 // false for problems that the leader detects itself, such as a lost host.
-func HasWitnesses(key string) bool {
-	group, _, _ := strings.Cut(strings.TrimPrefix(key, warningKeyPrefix), "/")
-	return slices.ContainsFunc(Table, func(row Row) bool {
+func IsHostReportedAlarm(alarmKey string) bool {
+	group, _, _ := strings.Cut(strings.TrimPrefix(alarmKey, warningKeyPrefix), "/")
+	return slices.ContainsFunc(Table, func(row TroubleDefinition) bool {
 		return knownOnlyFromHostReports(row) && (group == string(row.Kind) || strings.HasPrefix(row.Key, group+"/"))
 	})
 }
@@ -185,7 +185,7 @@ func (v Verdict) hostsReportingTrouble(t Trouble) []string {
 	if len(t.Hosts) > 0 {
 		return t.Hosts
 	}
-	return hostsReportingAppTrouble(v.in.Apps[slices.IndexFunc(v.in.Apps, func(st topology.AppStatus) bool { return st.App == t.App })], t)
+	return hostsReportingAppTrouble(v.input.Apps[slices.IndexFunc(v.input.Apps, func(st topology.AppStatus) bool { return st.App == t.App })], t)
 }
 
 func hostsReportingAppTrouble(st topology.AppStatus, t Trouble) []string {
@@ -206,7 +206,7 @@ func (v Verdict) appsUnderMaintenance() map[string]bool {
 		return nil
 	}
 	apps := map[string]bool{"": true}
-	for _, st := range v.in.Apps {
+	for _, st := range v.input.Apps {
 		_, cause := v.followDependencies(st)
 		apps[st.App] = slices.ContainsFunc(cause.Copies, func(c topology.CopyStatus) bool { return c.Host == "" || c.Host == away[0] })
 	}
@@ -216,7 +216,7 @@ func (v Verdict) appsUnderMaintenance() map[string]bool {
 // LeaderAlarm returns the alarm for a host that cannot reach a leader. The host cannot know whether the other voters are
 // down or only unreachable from it, so the text covers both cases.
 func LeaderAlarm(l api.Leaderless) Alarm {
-	t := Find(Input{Fault: &Fault{NoLeader: true, Leaderless: &l}}, time.Time{}).All[0]
+	t := Diagnose(Input{Fault: &Fault{NoLeader: true, Leaderless: &l}}, time.Time{}).All[0]
 	if t.Text = "Host " + l.Host + " reaches no leader."; l.Gone() {
 		t.Text = "Host " + l.Host + " reaches no leader, and finds that " + l.Cause() + "."
 	}

@@ -61,8 +61,8 @@ func startsSlowly(c topology.CopyStatus) bool { return c.SlowStart }
 
 // findCopyTroubles reports an app whose rollout has failed or that lacks ready copies. If another app that it depends on is
 // down, the findings name that app as the likely cause.
-func (f finder) findCopyTroubles(st topology.AppStatus) []finding {
-	all := f.findOwnTroubles(st)
+func (f problemFinder) findCopyTroubles(st topology.AppStatus) []finding {
+	all := f.findRolloutAndCopyFailures(st)
 	for i, t := range all {
 		if t.kind != RolledBack {
 			all[i] = f.withDependencyCause(st, t)
@@ -71,9 +71,9 @@ func (f finder) findCopyTroubles(st topology.AppStatus) []finding {
 	return all
 }
 
-// findOwnTroubles reports an app whose rollout has failed or that lacks ready copies. It does not look at the app's
+// findRolloutAndCopyFailures reports an app whose rollout has failed or that lacks ready copies. It does not look at the app's
 // dependencies. The worst finding comes last.
-func (f finder) findOwnTroubles(st topology.AppStatus) (out []finding) {
+func (f problemFinder) findRolloutAndCopyFailures(st topology.AppStatus) (out []finding) {
 	failure, failed := FailureOf(st)
 	if failed {
 		out = append(out, f.describeFailedVersion(st, failure))
@@ -84,7 +84,7 @@ func (f finder) findOwnTroubles(st topology.AppStatus) (out []finding) {
 	}
 	if last := len(out) - 1; level == Critical && out[last].kind != AppDown {
 		t := &out[last]
-		t.why, t.remedy = phrase.Sentences(t.toTrouble(f.now).Text, t.why), t.effectiveRemedy()
+		t.why, t.remedy = phrase.JoinSentences(t.renderForUser(f.now).Text, t.why), t.effectiveRemedy()
 		t.kind = AppDown
 	}
 	return out
@@ -92,8 +92,8 @@ func (f finder) findOwnTroubles(st topology.AppStatus) (out []finding) {
 
 // describeFailedVersion returns the finding for a failed version whose rollout is halted, is being rolled back, or was
 // rolled back.
-func (f finder) describeFailedVersion(st topology.AppStatus, failure Failure) finding {
-	t := finding{kind: RollingBack, app: st.App, copy: failure.Copy, version: failure.Version, why: phrase.Sentence(failure.Reason), output: f.in.Outputs[failure]}
+func (f problemFinder) describeFailedVersion(st topology.AppStatus, failure Failure) finding {
+	t := finding{kind: RollingBack, app: st.App, copy: failure.Copy, version: failure.Version, why: phrase.FormatAsSentence(failure.Reason), output: f.input.Outputs[failure]}
 	switch {
 	case st.State == topology.AppHeld:
 		t.kind, t.detail = VersionHeld, readyCountText(st)
@@ -101,14 +101,14 @@ func (f finder) describeFailedVersion(st topology.AppStatus, failure Failure) fi
 			t.remedy = newRemedy("Fix it and apply it again, or go back:", "rollback", st.App)
 			t.remedy.action = &Action{
 				Label: "Roll back", Question: "Roll " + st.App + " back to version " + to + "?",
-				Path: AppPath(st.App, "rollback"), Body: api.RollbackRequest{To: to},
+				Path: AppActionURLPath(st.App, "rollback"), Body: api.RollbackRequest{To: to},
 			}
 		}
 	case st.Rollout.Outcome != "":
 		t.kind, t.detail = RolledBack, st.Version
 	}
 	if len(st.Ahead) > 0 {
-		t.why = phrase.Sentences(t.why, phrase.Sentence(topology.AheadReason(st.Ahead)))
+		t.why = phrase.JoinSentences(t.why, phrase.FormatAsSentence(topology.DescribeAppsNotRolledBack(st.Ahead)))
 	}
 	return t
 }
@@ -118,22 +118,22 @@ func readyCountText(st topology.AppStatus) string {
 }
 
 // describeAppLackingCopies describes an app that lacks ready copies, or a job whose run failed.
-func (f finder) describeAppLackingCopies(st topology.AppStatus) finding {
-	t := finding{kind: AppAstray, app: st.App, version: st.Version, detail: readyCountText(st), why: phrase.Sentence(st.Why)}
+func (f problemFinder) describeAppLackingCopies(st topology.AppStatus) finding {
+	t := finding{kind: AppAstray, app: st.App, version: st.Version, detail: readyCountText(st), why: phrase.FormatAsSentence(st.Why)}
 	if st.AwaitedJob != "" {
-		t.suspects = []subject{{app: st.AwaitedJob}}
+		t.suspects = []resourceRef{{app: st.AwaitedJob}}
 	}
 
 	if i := slices.IndexFunc(st.Copies, startsSlowly); i >= 0 {
 		c := st.Copies[i]
-		t.kind, t.copy, t.why = SlowStart, c.ID, phrase.Sentence(topology.CopyReason(c.ID, c.Host, cmp.Or(c.Why, "not ready yet")))
+		t.kind, t.copy, t.why = SlowStart, c.ID, phrase.FormatAsSentence(topology.FormatCopyProblem(c.ID, c.Host, cmp.Or(c.Why, "not ready yet")))
 		return t
 	}
 
 	switch {
 	case st.State == topology.AppHeld && st.AwaitedJob != "":
 		t.kind, t.names = VersionWaits, []string{st.AwaitedJob}
-		if slices.ContainsFunc(f.in.Apps, func(job topology.AppStatus) bool { return job.App == st.AwaitedJob && job.State == topology.AppStopped }) {
+		if slices.ContainsFunc(f.input.Apps, func(job topology.AppStatus) bool { return job.App == st.AwaitedJob && job.State == topology.AppStopped }) {
 			t.remedy = newRemedy("Start the job:", "start", st.AwaitedJob)
 		}
 		return t
@@ -141,7 +141,7 @@ func (f finder) describeAppLackingCopies(st topology.AppStatus) finding {
 		t.kind = JobHangs
 		return t
 	case IsJob(st):
-		t.kind, t.suspects = JobFails, append(t.suspects, subject{app: st.App})
+		t.kind, t.suspects = JobFails, append(t.suspects, resourceRef{app: st.App})
 	case troubleLevelFromCopies(st) == Critical:
 		t.kind = AppDown
 	case st.Ready < st.Want:
@@ -158,24 +158,24 @@ func (f finder) describeAppLackingCopies(st topology.AppStatus) finding {
 	}
 
 	c := st.Copies[i]
-	t.copy, t.remedy, t.suspects = c.ID, f.copyRemedy(st, c), append(t.suspects, hostSubjects(c.Host, c.WaitsFor)...)
+	t.copy, t.remedy, t.suspects = c.ID, f.copyRemedy(st, c), append(t.suspects, hostRefs(c.Host, c.WaitsFor)...)
 	if !IsJob(st) {
-		t.why = topology.CopyReason(c.ID, c.Host, strings.TrimSuffix(cmp.Or(c.Why, c.NoPlace, "not ready yet"), ".")) + "."
+		t.why = topology.FormatCopyProblem(c.ID, c.Host, strings.TrimSuffix(cmp.Or(c.Why, c.NoPlace, "not ready yet"), ".")) + "."
 	}
 	if st.Migrated {
-		t.why = phrase.Sentences(t.why, phrase.Sentence(st.Why))
+		t.why = phrase.JoinSentences(t.why, phrase.FormatAsSentence(st.Why))
 		t.remedy = newRemedy("If it refuses the data of the newer version, go forward to that:", "rollback", st.App, "--to", st.Rollout.Failed)
 	}
 	if c.HostNote != "" && c.State != topology.CopyLost {
-		t.why = phrase.Sentences(t.why, phrase.Sentence("Host "+c.Host+": "+c.HostNote))
+		t.why = phrase.JoinSentences(t.why, phrase.FormatAsSentence("Host "+c.Host+": "+c.HostNote))
 	}
 	return t
 }
 
-// findUnselectedPorts finds ports that have no backend, such as the "primary" port of a database without a primary. Such a
+// findPortsWithoutBackend finds ports that have no backend, such as the "primary" port of a database without a primary. Such a
 // port routes only to copies that pass a health check (Check.Selects), and no ready copy does.
-func (f finder) findUnselectedPorts(st topology.AppStatus) []finding {
-	ports := st.UnselectedPorts()
+func (f problemFinder) findPortsWithoutBackend(st topology.AppStatus) []finding {
+	ports := st.PortsWithoutServingCopy()
 	if len(ports) == 0 {
 		return nil
 	}
@@ -185,7 +185,7 @@ func (f finder) findUnselectedPorts(st topology.AppStatus) []finding {
 	}
 	for _, c := range st.Copies {
 		if !c.Ready || c.State == topology.CopyLost {
-			t.suspects = append(t.suspects, hostSubjects(c.Host, c.WaitsFor)...)
+			t.suspects = append(t.suspects, hostRefs(c.Host, c.WaitsFor)...)
 		}
 	}
 	return []finding{f.withDependencyCause(st, t)}
@@ -193,12 +193,12 @@ func (f finder) findUnselectedPorts(st topology.AppStatus) []finding {
 
 // findCrashLoops finds copies that crash repeatedly after their rollout has finished. Crashes during a rollout are reported
 // as a failed version instead.
-func (f finder) findCrashLoops(st topology.AppStatus) []finding {
+func (f problemFinder) findCrashLoops(st topology.AppStatus) []finding {
 	if IsJob(st) || st.State != topology.AppSteady && st.State != topology.AppDegraded {
 		return nil
 	}
 
-	t := finding{kind: Crashes, app: st.App, suspects: []subject{{app: st.App}}}
+	t := finding{kind: Crashes, app: st.App, suspects: []resourceRef{{app: st.App}}}
 	for _, c := range st.Copies {
 		if c.Crashes == 0 || c.State == topology.CopyStopped || c.State == topology.CopyLost {
 			continue
@@ -217,7 +217,7 @@ func (f finder) findCrashLoops(st topology.AppStatus) []finding {
 
 // findQuorumOnOneHost reports a clustered app that would lose its quorum if one host failed, because too many of its copies
 // run there.
-func (f finder) findQuorumOnOneHost(st topology.AppStatus) []finding {
+func (f problemFinder) findQuorumOnOneHost(st topology.AppStatus) []finding {
 	q := st.Quorum
 	if q == nil || q.Crowded == "" || st.State != topology.AppSteady {
 		return nil
@@ -237,17 +237,17 @@ func (f finder) findQuorumOnOneHost(st topology.AppStatus) []finding {
 const keepsFailingFrom = 2
 
 // findFailingJob finds a scheduled job whose last runs have all failed.
-func (f finder) findFailingJob(st topology.AppStatus) []finding {
+func (f problemFinder) findFailingJob(st topology.AppStatus) []finding {
 	if st.Kind != intent.KindSchedule || st.FailedRuns < keepsFailingFrom || st.Last == nil {
 		return nil
 	}
-	t := finding{kind: JobKeepsFailing, app: st.App, detail: fmt.Sprint(st.FailedRuns), why: phrase.Sentence(st.Last.Why), suspects: hostSubjects(st.Last.Host)}
+	t := finding{kind: JobKeepsFailing, app: st.App, detail: fmt.Sprint(st.FailedRuns), why: phrase.FormatAsSentence(st.Last.Why), suspects: hostRefs(st.Last.Host)}
 	return []finding{f.withDependencyCause(st, t)}
 }
 
-// findNotices finds the low-severity issues of an app. It checks for a stopped dependency, recent restarts and lost writes.
+// findLowSeverityIssues finds the low-severity issues of an app. It checks for a stopped dependency, recent restarts and lost writes.
 // It also checks whether all copies run on the same host.
-func (f finder) findNotices(st topology.AppStatus) (out []finding) {
+func (f problemFinder) findLowSeverityIssues(st topology.AppStatus) (out []finding) {
 	if troubleLevelFromCopies(st) == Well {
 		if text, last := f.followDependencies(st); text != "" && troubleLevelFromCopies(last) == Well { // report only a stopped dependency; a failed one is reported separately
 			out = append(out, f.withDependencyCause(st, finding{kind: NeedsStopped, app: st.App}))
@@ -266,11 +266,11 @@ func (f finder) findNotices(st topology.AppStatus) (out []finding) {
 }
 
 // findRestarts finds the copies of an app that exited recently and run again.
-func (f finder) findRestarts(st topology.AppStatus) []finding {
+func (f problemFinder) findRestarts(st topology.AppStatus) []finding {
 	var last Restart
 	times, t := 0, finding{kind: Restarted, app: st.App}
 	for _, c := range st.Copies {
-		recent := f.in.Past.currentRestarts(c.ID, f.now.Add(-recentWindow))
+		recent := f.input.Past.restartsOfCopySince(c.ID, f.now.Add(-recentWindow))
 		if len(recent) == 0 || IsJob(st) {
 			continue
 		}
@@ -291,9 +291,9 @@ func (f finder) findRestarts(st topology.AppStatus) []finding {
 
 // findConnectionLimits collects the warnings in AppStatus.Notes, which say that connections to an app may fail. Apps with
 // the same warning share one finding.
-func (f finder) findConnectionLimits() (out []finding) {
+func (f problemFinder) findConnectionLimits() (out []finding) {
 	byNote := map[string][]string{}
-	for _, st := range f.in.Apps {
+	for _, st := range f.input.Apps {
 		for _, note := range st.Notes {
 			byNote[note] = append(byNote[note], st.App)
 		}
@@ -304,5 +304,7 @@ func (f finder) findConnectionLimits() (out []finding) {
 	return out
 }
 
-// AppPath returns the API path for an action, such as rollback, on an app.
-func AppPath(app, verb string) string { return "/v1/apps/" + url.PathEscape(app) + "/" + verb }
+// AppActionURLPath returns the API path for an action, such as rollback, on an app.
+func AppActionURLPath(app, action string) string {
+	return "/v1/apps/" + url.PathEscape(app) + "/" + action
+}

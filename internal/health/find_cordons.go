@@ -10,8 +10,8 @@ import (
 )
 
 // findCordons finds the hosts that have cordoned themselves, and names the copies whose data stays on each.
-func (f finder) findCordons() (out []finding) {
-	for _, h := range f.in.Hosts {
+func (f problemFinder) findCordons() (out []finding) {
+	for _, h := range f.input.Hosts {
 		if h.Cordon == nil || isFailedAndSilent(h) {
 			continue
 		}
@@ -38,19 +38,19 @@ func (f finder) findCordons() (out []finding) {
 // addCopiesPinnedByData adds to a cordon finding the copies that stay on the host because their data is there. It also
 // suggests the drain command that moves them. If the host's disk or network is broken, the data cannot be moved, so that
 // suggestion is omitted. The copies then get separate findings with other advice.
-func (f finder) addCopiesPinnedByData(t *finding, h api.Host) {
+func (f problemFinder) addCopiesPinnedByData(cordonFinding *finding, h api.Host) {
 	var copies []string
-	for _, st := range f.in.Apps {
+	for _, st := range f.input.Apps {
 		copies = append(copies, copiesWithDataOn(st, h.Name)...)
 	}
 	if len(copies) == 0 {
 		return
 	}
 
-	t.why = phrase.Sentences(t.why, phrase.List(copies)+phrase.Plural(len(copies), " stays with its data.", " stay with their data."))
+	cordonFinding.why = phrase.JoinSentences(cordonFinding.why, phrase.List(copies)+phrase.Plural(len(copies), " stays with its data.", " stay with their data."))
 	if cause := h.Cordon.Cause; cause == topology.CordonRule || cause == topology.CordonDiskFull {
-		t.remedy = newRemedy("It returns by itself once the cause has ended. To move the data away, with a short stop of each copy:", "drain", h.Name, "--move-data")
-		t.remedy.harm = topology.HarmOutage
+		cordonFinding.remedy = newRemedy("It returns by itself once the cause has ended. To move the data away, with a short stop of each copy:", "drain", h.Name, "--move-data")
+		cordonFinding.remedy.harm = topology.HarmOutage
 	}
 }
 
@@ -70,16 +70,16 @@ func copiesWithDataOn(st topology.AppStatus, host string) (ids []string) {
 func hasBrokenDisk(h api.Host) bool { return h.Cordon != nil && h.Cordon.Cause == topology.CordonDisk }
 
 // findUnwritableData finds the copies of an app whose data is on a disk that refuses writes.
-func (f finder) findUnwritableData(st topology.AppStatus) []finding {
+func (f problemFinder) findUnwritableData(st topology.AppStatus) []finding {
 	t := finding{kind: DataDisk, app: st.App}
-	for i := 0; len(st.Data) > 0 && i < len(f.in.Hosts); i++ {
-		h := &f.in.Hosts[i]
+	for i := 0; len(st.Data) > 0 && i < len(f.input.Hosts); i++ {
+		h := &f.input.Hosts[i]
 		if h.Disk == "" && !hasBrokenDisk(*h) || isFailedAndSilent(*h) || len(copiesWithDataOn(st, h.Name)) == 0 {
 			continue
 		}
 
 		ids := copiesWithDataOn(st, h.Name)
-		t.names, t.suspects = append(t.names, ids...), append(t.suspects, subject{host: h.Name})
+		t.names, t.suspects = append(t.names, ids...), append(t.suspects, resourceRef{host: h.Name})
 		if t.copy != "" {
 			continue
 		}
@@ -96,7 +96,7 @@ func (f finder) findUnwritableData(st topology.AppStatus) []finding {
 }
 
 // findUnreachable returns a finding if some hosts cannot connect to any copy of the app.
-func (f finder) findUnreachable(st topology.AppStatus) []finding {
+func (f problemFinder) findUnreachable(st topology.AppStatus) []finding {
 	if len(st.UnreachableFrom) == 0 {
 		return nil
 	}
@@ -108,7 +108,7 @@ func (f finder) findUnreachable(st topology.AppStatus) []finding {
 		}
 	}
 	return []finding{{
-		kind: AppUnreachable, app: st.App, names: st.UnreachableFrom, suspects: hostSubjects(slices.Concat(hosts, st.UnreachableFrom)...),
+		kind: AppUnreachable, app: st.App, names: st.UnreachableFrom, suspects: hostRefs(slices.Concat(hosts, st.UnreachableFrom)...),
 		why: "It runs on " + phrase.List(hosts) + ", and the mesh relays no traffic through a third host.",
 	}}
 }

@@ -13,7 +13,7 @@ import (
 // findDataTroubles finds an app's problems with mirrors, backups, restore tests and restores. Copies with the same kind of
 // problem share one finding. It gives the reason for the first such copy, and the earliest time at which any of them was
 // affected.
-func (f finder) findDataTroubles(st topology.AppStatus) (out []finding) {
+func (f problemFinder) findDataTroubles(st topology.AppStatus) (out []finding) {
 	add := func(t finding, d topology.CopyData) {
 		i := slices.IndexFunc(out, func(o finding) bool { return o.kind == t.kind })
 		if i < 0 {
@@ -39,7 +39,7 @@ func (f finder) findDataTroubles(st topology.AppStatus) (out []finding) {
 			add(f.describeFailedTestRestore(d), d)
 		}
 		if d.RestoreFailed && isDataInUse(st, d) {
-			add(finding{kind: RestoreFailed, why: phrase.Sentence("The mesh could not restore " + d.Copy + " " + d.Stayed)}, d)
+			add(finding{kind: RestoreFailed, why: phrase.FormatAsSentence("The mesh could not restore " + d.Copy + " " + d.Stayed)}, d)
 		}
 	}
 	return out
@@ -51,14 +51,14 @@ func isDataInUse(st topology.AppStatus, d topology.CopyData) bool {
 	return d.Copy == st.App+"/0" || slices.ContainsFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == d.Copy })
 }
 
-func (f finder) describeLateMirror(d topology.CopyData) finding {
+func (f problemFinder) describeLateMirror(d topology.CopyData) finding {
 	m, last := d.Mirror, "No other host that answers has a mirror of "+d.Copy+"."
 	if !m.Taken.IsZero() {
 		last = "The newest mirror of " + d.Copy + " is on " + m.Host + " and was taken " + topology.Ago(f.now.Sub(m.Taken)) + "."
 	}
-	t := finding{kind: MirrorLate, since: cmp.Or(m.LateSince, f.now), why: phrase.Sentences(phrase.Sentence(m.Why), last), suspects: hostSubjects(d.Host)}
+	t := finding{kind: MirrorLate, since: cmp.Or(m.LateSince, f.now), why: phrase.JoinSentences(phrase.FormatAsSentence(m.Why), last), suspects: hostRefs(d.Host)}
 	for _, h := range m.Holders {
-		t.suspects = append(t.suspects, subject{host: h.Host})
+		t.suspects = append(t.suspects, resourceRef{host: h.Host})
 	}
 	if m.Short {
 		t.kind, t.since = MirrorShort, time.Time{}
@@ -71,47 +71,47 @@ func describeLongMirrorPause(d topology.CopyData) finding {
 	return finding{kind: MirrorPause, why: fmt.Sprintf("A round of %s needs a pause of %s. Above max_pause = %s, the mirror and its backups stop.", d.Copy, need, limit)}
 }
 
-func (f finder) describeLateBackup(d topology.CopyData) finding {
+func (f problemFinder) describeLateBackup(d topology.CopyData) finding {
 	b, last := d.Backup, "No backup of "+d.Copy+" in "+d.Backup.Target+" is known."
 	if !b.Taken.IsZero() {
 		last = "The last backup of " + d.Copy + " in " + b.Target + " was taken " + topology.Ago(f.now.Sub(b.Taken)) + "."
 	}
 	return finding{
-		kind: BackupLate, since: cmp.Or(b.LateSince, f.now), why: phrase.Sentences(phrase.Sentence(b.Why), last),
-		suspects: append(hostSubjects(b.Host, d.Host), subject{target: b.Target}),
+		kind: BackupLate, since: cmp.Or(b.LateSince, f.now), why: phrase.JoinSentences(phrase.FormatAsSentence(b.Why), last),
+		suspects: append(hostRefs(b.Host, d.Host), resourceRef{target: b.Target}),
 	}
 }
 
-func (f finder) describeFailedTestRestore(d topology.CopyData) finding {
+func (f problemFinder) describeFailedTestRestore(d topology.CopyData) finding {
 	p, last := d.Backup.Proof, "No backup of "+d.Copy+" has passed."
 	if !p.Proved.IsZero() {
 		last = "Backup " + p.Snapshot + " passed " + topology.Ago(f.now.Sub(p.Proved)) + "."
 	}
-	return finding{kind: ProofFailed, since: p.Failed, why: phrase.Sentences(phrase.Sentence(p.Why), last)}
+	return finding{kind: ProofFailed, since: p.Failed, why: phrase.JoinSentences(phrase.FormatAsSentence(p.Why), last)}
 }
 
 func describeLostWrites(app string, d topology.CopyData) finding {
-	t := finding{kind: WritesLost, app: app, copy: d.Copy, why: phrase.Sentence(d.Loss)}
+	t := finding{kind: WritesLost, app: app, copy: d.Copy, why: phrase.FormatAsSentence(d.Loss)}
 	// Point the user to the backups. The last one made before the writes were lost is never pruned by the retention policy.
 	if d.Backup != nil {
-		t.why += " An earlier backup may have the writes (" + phrase.Command("backup", "list", app) + ")."
+		t.why += " An earlier backup may have the writes (" + phrase.FormatCommand("backup", "list", app) + ")."
 	}
 	return t
 }
 
-// findLateBackupChores finds the periodic tasks of backup targets that have failed or are late. Such a task checks the target, or
+// findLateBackupMaintenance finds the periodic tasks of backup targets that have failed or are late. Such a task checks the target, or
 // backs up the mesh's state to it.
-func (f finder) findLateBackupChores() (out []finding) {
-	for _, c := range f.in.Mesh.BackupChores {
+func (f problemFinder) findLateBackupMaintenance() (out []finding) {
+	for _, c := range f.input.Mesh.BackupChores {
 		t := finding{kind: TargetCheck, target: c.Target, names: []string{c.Target}, detail: "is late", since: cmp.Or(c.LateSince, f.now)}
 		if c.Kind != topology.ChoreCheck {
-			t.kind, t.suspects = MeshBackupLate, []subject{{target: c.Target}}
+			t.kind, t.suspects = MeshBackupLate, []resourceRef{{target: c.Target}}
 		}
 		switch {
 		case !c.Trouble():
 			continue
 		case c.Why != "":
-			t.detail, t.why = "has failed", phrase.Sentence(c.Why)
+			t.detail, t.why = "has failed", phrase.FormatAsSentence(c.Why)
 		case c.Done.IsZero():
 			t.why = "It has never succeeded."
 		default:

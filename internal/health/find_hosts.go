@@ -9,8 +9,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-func (f finder) hostsWith(match func(api.Host) bool) (names []string) {
-	for _, h := range f.in.Hosts {
+func (f problemFinder) hostsWith(match func(api.Host) bool) (names []string) {
+	for _, h := range f.input.Hosts {
 		if match(h) {
 			names = append(names, h.Name)
 		}
@@ -29,7 +29,7 @@ func isLost(h api.Host) bool {
 
 // findLostHosts returns a finding for each lost host, naming the copies that wait for it. If more than phrase.MaxListed
 // hosts are lost, it returns one combined finding instead.
-func (f finder) findLostHosts() (out []finding) {
+func (f problemFinder) findLostHosts() (out []finding) {
 	lost, size := f.hostsWith(isLost), 1
 	if len(lost) > phrase.MaxListed {
 		size = len(lost)
@@ -40,8 +40,8 @@ func (f finder) findLostHosts() (out []finding) {
 		if t.remedy = f.lostHostRemedy(names[0]); len(names) > 1 {
 			t.remedy = newRemedy("Check their network and power. They are listed by:", "hosts")
 		}
-		switch waiting := copiesWaitingFor(f.in.Apps, names); {
-		case f.in.Fault != nil:
+		switch waiting := copiesWaitingFor(f.input.Apps, names); {
+		case f.input.Fault != nil:
 			t.remedy = &remedy{} // give no advice here: the NoLeader trouble already gives it
 		case len(waiting) > 0:
 			t.why = phrase.List(waiting) + phrase.Plural(len(waiting), " waits", " wait") + " for " + them
@@ -65,9 +65,9 @@ func copiesWaitingFor(apps []topology.AppStatus, hosts []string) (ids []string) 
 	return ids
 }
 
-// notesOf returns the warnings that a host reports about itself. A host that runs a different release may send a warning
+// warningsReportedByHost returns the warnings that a host reports about itself. A host that runs a different release may send a warning
 // with a missing or unknown kind. Such a warning is classed as HostFault.
-func notesOf(h api.Host) []api.Note {
+func warningsReportedByHost(h api.Host) []api.Note {
 	if len(h.Notes) == 0 && h.Note != "" {
 		return []api.Note{{Kind: HostFault, Text: h.Note}}
 	}
@@ -80,17 +80,17 @@ func notesOf(h api.Host) []api.Note {
 	return notes
 }
 
-// findHostNotes turns the warnings that hosts report about themselves into findings. Hosts with the same warning share one
+// findHostWarnings turns the warnings that hosts report about themselves into findings. Hosts with the same warning share one
 // finding. Hosts that are down are skipped.
-func (f finder) findHostNotes() (out []finding) {
+func (f problemFinder) findHostWarnings() (out []finding) {
 	var notes []api.Note // distinct notes in reported order; a host lists its most far-reaching fault first
 	byNote, up := map[api.Note][]string{}, 0
-	for _, h := range f.in.Hosts {
+	for _, h := range f.input.Hosts {
 		if h.Status == hostAlive && !h.Worker {
 			up++
 		}
 		if !isFailedAndSilent(h) {
-			for _, n := range notesOf(h) {
+			for _, n := range warningsReportedByHost(h) {
 				if byNote[n] == nil {
 					notes = append(notes, n)
 				}
@@ -110,7 +110,7 @@ func (f finder) findHostNotes() (out []finding) {
 	for _, n := range notes {
 		t := finding{kind: n.Kind, hosts: byNote[n], app: n.App, why: n.Text, remedy: &remedy{}} // no default remedy, because the host's warning may include its own
 		if n.Kind == HostSilent {
-			t.why, t.remedy = phrase.Sentence(n.Text), nil
+			t.why, t.remedy = phrase.FormatAsSentence(n.Text), nil
 		}
 		if n.Kind == HostPort && unbound[n.App] >= max(up, 1) {
 			t.kind = PortUnbound
@@ -123,7 +123,7 @@ func (f finder) findHostNotes() (out []finding) {
 // lowDisk is the fraction of used space at which a disk counts as almost full.
 const lowDisk = 0.95
 
-func (f finder) findLowDisks() []finding {
+func (f problemFinder) findLowDisks() []finding {
 	names := f.hostsWith(func(h api.Host) bool { return h.Status != hostFailed && h.Vitals.Disk >= lowDisk })
 	if len(names) == 0 {
 		return nil
@@ -133,9 +133,9 @@ func (f finder) findLowDisks() []finding {
 }
 
 // findPowerCuts finds the hosts that have just booted without an orderly shutdown.
-func (f finder) findPowerCuts() []finding {
+func (f problemFinder) findPowerCuts() []finding {
 	names := f.hostsWith(func(h api.Host) bool {
-		b, ok := f.in.Past.Boots[h.Name]
+		b, ok := f.input.Past.Boots[h.Name]
 		return ok && !b.Clean && f.now.Sub(b.At) < recentWindow
 	})
 	if len(names) == 0 {

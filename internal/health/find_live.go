@@ -9,70 +9,70 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// findHeldLivePrograms finds the programs deployed with "apply --live" whose output is not being applied. Either a user has
+// findPausedOrBlockedPrograms finds the programs deployed with "apply --live" whose output is not being applied. Either a user has
 // paused the program, or something blocks its output, such as a pending approval.
-func (f finder) findHeldLivePrograms() (out []finding) {
-	for _, p := range f.in.Mesh.Live {
-		out = append(out, findLiveProgramTrouble(p.Set, p.Paused, p.Holds)...)
+func (f problemFinder) findPausedOrBlockedPrograms() (out []finding) {
+	for _, p := range f.input.Mesh.Live {
+		out = append(out, describePausedOrBlockedProgram(p.Set, p.Paused, p.Holds)...)
 	}
 	return out
 }
 
-func findLiveProgramTrouble(set string, paused bool, holds []topology.Hold) []finding {
+func describePausedOrBlockedProgram(programName string, paused bool, blockers []topology.Hold) []finding {
 	if paused {
-		return []finding{{kind: LivePaused, names: []string{set}}}
+		return []finding{{kind: LivePaused, names: []string{programName}}}
 	}
-	i := slices.IndexFunc(holds, topology.Hold.Trouble)
+	i := slices.IndexFunc(blockers, topology.Hold.NeedsAttention)
 	if i < 0 {
 		return nil
 	}
-	t := finding{kind: LiveHeld, names: []string{set}, app: holds[i].App, why: phrase.Sentence(holds[i].Why)}
-	if holds[i].Kind == topology.HoldApproval || holds[i].Kind == topology.HoldLimit {
-		t.remedy = newRemedy("If that is right, approve it:", "live", "approve", set)
+	t := finding{kind: LiveHeld, names: []string{programName}, app: blockers[i].App, why: phrase.FormatAsSentence(blockers[i].Why)}
+	if blockers[i].Kind == topology.HoldApproval || blockers[i].Kind == topology.HoldLimit {
+		t.remedy = newRemedy("If that is right, approve it:", "live", "approve", programName)
 	}
 	return []finding{t}
 }
 
-// withLiveProgramDetails extends the health explanation of an app that is managed by a program such as an autoscaler ("apply
+// withManagingProgramStatus extends the health explanation of an app that is managed by a program such as an autoscaler ("apply
 // --live"). It adds the program's last change to the app, and anything that the program is waiting for.
-func withLiveProgramDetails(t Trouble, live *topology.AppLive) Trouble {
-	if live == nil {
+func withManagingProgramStatus(t Trouble, program *topology.AppLive) Trouble {
+	if program == nil {
 		return t
 	}
 	if t.Level == Critical || t.Level == Warning {
-		t.Why = phrase.Sentences(t.Why, LiveLine(live))
+		t.Why = phrase.JoinSentences(t.Why, DescribeLastProgramChange(program))
 	} else {
-		t.Why = phrase.Sentences(LiveLine(live), t.Why)
+		t.Why = phrase.JoinSentences(DescribeLastProgramChange(program), t.Why)
 	}
-	if found := findLiveProgramTrouble(live.Set, live.Paused, live.Holds); len(found) > 0 && t.Command == "" {
-		own := found[0].toTrouble(time.Time{})
-		t.Why, t.Advice, t.Command = phrase.Sentences(t.Why, phrase.Sentences(own.Text, own.Why)), own.Advice, own.Command
-	} else if len(live.Holds) > 0 && t.Kind != LiveHeld {
-		t.Why = phrase.Sentences(t.Why, phrase.Sentence(live.Holds[0].Why))
+	if found := describePausedOrBlockedProgram(program.Set, program.Paused, program.Holds); len(found) > 0 && t.Command == "" {
+		programProblem := found[0].renderForUser(time.Time{})
+		t.Why, t.Advice, t.Command = phrase.JoinSentences(t.Why, phrase.JoinSentences(programProblem.Text, programProblem.Why)), programProblem.Advice, programProblem.Command
+	} else if len(program.Holds) > 0 && t.Kind != LiveHeld {
+		t.Why = phrase.JoinSentences(t.Why, phrase.FormatAsSentence(program.Holds[0].Why))
 	}
 	return t
 }
 
-// LiveLine describes the last change that a managing program, such as an autoscaler, made to an app: "infra raised the count
+// DescribeLastProgramChange describes the last change that a managing program, such as an autoscaler, made to an app: "infra raised the count
 // to 9: jobs_waiting was 912."
-func LiveLine(live *topology.AppLive) string {
-	if live.Last == "" {
-		return "The live program " + live.Set + " declares it."
+func DescribeLastProgramChange(program *topology.AppLive) string {
+	if program.Last == "" {
+		return "The live program " + program.Set + " declares it."
 	}
-	return live.Set + " " + live.Last + "."
+	return program.Set + " " + program.Last + "."
 }
 
-// liveProgramStatusText returns the status text for a healthy app that is managed by a program such as an autoscaler. The
+// managingProgramStatusText returns the status text for a healthy app that is managed by a program such as an autoscaler. The
 // text says that the program is paused or blocked, or else gives its last change.
-func liveProgramStatusText(live *topology.AppLive) string {
+func managingProgramStatusText(program *topology.AppLive) string {
 	switch {
-	case live == nil:
+	case program == nil:
 		return ""
-	case live.Paused:
-		return "live program " + live.Set + " is paused"
+	case program.Paused:
+		return "live program " + program.Set + " is paused"
 	}
-	if i := slices.IndexFunc(live.Holds, topology.Hold.Trouble); i >= 0 {
-		return "live program " + live.Set + " is held: " + live.Holds[i].Why
+	if i := slices.IndexFunc(program.Holds, topology.Hold.NeedsAttention); i >= 0 {
+		return "live program " + program.Set + " is held: " + program.Holds[i].Why
 	}
-	return live.Set + " " + cmp.Or(live.Last, "declares it")
+	return program.Set + " " + cmp.Or(program.Last, "declares it")
 }

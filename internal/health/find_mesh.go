@@ -12,25 +12,25 @@ import (
 )
 
 // findVoterTroubles finds missing voters, or the loss of the leader.
-func (f finder) findVoterTroubles() []finding {
-	voters := f.in.Mesh.Voters
+func (f problemFinder) findVoterTroubles() []finding {
+	voters := f.input.Mesh.Voters
 	alive := f.hostsWith(func(h api.Host) bool { return h.Status == hostAlive && !hasBrokenDisk(h) })
 	missing := slices.DeleteFunc(slices.Clone(voters), func(name string) bool { return slices.Contains(alive, name) })
 	slices.SortFunc(missing, phrase.CompareNames)
-	absent := finding{kind: VoterMissing, names: missing, suspects: hostSubjects(missing...)}
+	absent := finding{kind: VoterMissing, names: missing, suspects: hostRefs(missing...)}
 
-	if f.in.Fault != nil {
+	if f.input.Fault != nil {
 		t := finding{kind: NoLeader, detail: " answers", why: noLeaderEffects}
-		if l := f.in.Fault.Leaderless; l != nil && l.Gone() {
+		if l := f.input.Fault.Leaderless; l != nil && l.Gone() {
 			t.detail, t.remedy = ": "+l.Cause(), &remedy{}
 			t.remedy.advice, t.remedy.command = l.Advice()
 		} else if len(missing) > 0 {
-			t.why = phrase.Sentences(absent.toTrouble(f.now).Text, t.why)
+			t.why = phrase.JoinSentences(absent.renderForUser(f.now).Text, t.why)
 		}
 		return []finding{t}
 	}
 
-	if len(missing) == 0 || len(f.in.Hosts) == 0 {
+	if len(missing) == 0 || len(f.input.Hosts) == 0 {
 		return nil
 	}
 	left := len(voters) - len(missing)
@@ -43,16 +43,16 @@ func (f finder) findVoterTroubles() []finding {
 
 const noLeaderEffects = "Copies run on and are restarted, but nothing is moved or changed, and singletons stop. A leader needs a majority of the voters."
 
-// findFailureGateAndFreeze reports why the mesh is not moving copies automatically. Either so many hosts look unhealthy that
+// findSuspendedAutomation reports why the mesh is not moving copies automatically. Either so many hosts look unhealthy that
 // moves are suspended (the failure gate, S9), or an operator has run "ganglion freeze".
-func (f finder) findFailureGateAndFreeze() (out []finding) {
-	m := f.in.Mesh
+func (f problemFinder) findSuspendedAutomation() (out []finding) {
+	m := f.input.Mesh
 	// Moves are suspended because many hosts look unhealthy. That matters only if some host is really lost; otherwise
 	// nothing needs to move, and the suspension ends by itself.
 	if lost := f.hostsWith(isLost); m.GateShut && len(lost) > 0 {
-		out = append(out, finding{kind: GateShut, why: phrase.Sentence(m.Held), suspects: hostSubjects(lost...)})
+		out = append(out, finding{kind: GateShut, why: phrase.FormatAsSentence(m.Held), suspects: hostRefs(lost...)})
 	} else if m.Held != "" {
-		out = append(out, finding{kind: MovesHeld, why: phrase.Sentence(m.Held)})
+		out = append(out, finding{kind: MovesHeld, why: phrase.FormatAsSentence(m.Held)})
 	}
 
 	if m.Frozen == nil {
@@ -71,9 +71,9 @@ func (f finder) findFailureGateAndFreeze() (out []finding) {
 }
 
 // findFailingWebhooks finds each notify webhook to which messages cannot be delivered.
-func (f finder) findFailingWebhooks() (out []finding) {
-	for _, n := range f.in.Mesh.Notifies {
-		t := finding{kind: NotifyFails, names: []string{n.Name}, detail: phrase.Count(n.Unsent, "trouble", "troubles"), why: phrase.Sentence(n.Failure)}
+func (f problemFinder) findFailingWebhooks() (out []finding) {
+	for _, n := range f.input.Mesh.Notifies {
+		t := finding{kind: NotifyFails, names: []string{n.Name}, detail: phrase.Count(n.Unsent, "trouble", "troubles"), why: phrase.FormatAsSentence(n.Failure)}
 		if n.Heartbeat != 0 {
 			t.detail = "its heartbeat"
 		}
@@ -85,27 +85,27 @@ func (f finder) findFailingWebhooks() (out []finding) {
 }
 
 // findExpiringTokens finds the operators' API tokens that expire soon.
-func (f finder) findExpiringTokens() (out []finding) {
-	for _, t := range f.in.Mesh.ExpiringTokens {
+func (f problemFinder) findExpiringTokens() (out []finding) {
+	for _, t := range f.input.Mesh.ExpiringTokens {
 		out = append(out, finding{kind: TokenExpires, names: []string{t.Operator}, detail: "on " + t.Expires.Format(time.DateOnly), why: "It is in use, and its commands will fail."})
 	}
 	return out
 }
 
 // findMaintenance finds a reboot or an upgrade of hosts that has failed, or is under way.
-func (f finder) findMaintenance() []finding {
-	i := slices.IndexFunc(f.in.Hosts, func(h api.Host) bool { return h.Maintenance != nil })
+func (f problemFinder) findMaintenance() []finding {
+	i := slices.IndexFunc(f.input.Hosts, func(h api.Host) bool { return h.Maintenance != nil })
 	if i < 0 {
 		return nil
 	}
-	m := *f.in.Hosts[i].Maintenance
-	t := finding{kind: Maintenance, hosts: []string{f.in.Hosts[i].Name}, detail: string(m.Step), why: phrase.Sentence(m.Why)}
+	m := *f.input.Hosts[i].Maintenance
+	t := finding{kind: Maintenance, hosts: []string{f.input.Hosts[i].Name}, detail: string(m.Step), why: phrase.FormatAsSentence(m.Why)}
 	if m.Active() {
 		return []finding{t}
 	}
 	t.kind = MaintenanceStopped
 	if rest := hostsAwaitingMaintenance(m); len(rest) > 0 {
-		t.why = phrase.Sentences(t.why, phrase.Hosts(rest)+phrase.Plural(len(rest), " was", " were")+" not touched.")
+		t.why = phrase.JoinSentences(t.why, phrase.FormatHostList(rest)+phrase.Plural(len(rest), " was", " were")+" not touched.")
 	}
 	return []finding{t}
 }

@@ -18,22 +18,22 @@ type reflexTroubleOnHost struct {
 	host string
 }
 
-// OfReflexes returns the problems that the given hosts report for their automation rules, the worst first.
-func OfReflexes(hosts []api.Host, now time.Time) (troubles []Trouble) {
-	for _, found := range (finder{in: Input{Hosts: hosts}, now: now}).findReflexTroubles() {
+// ReflexRuleProblems returns the problems that the given hosts report for their automation rules, the worst first.
+func ReflexRuleProblems(hosts []api.Host, now time.Time) (troubles []Trouble) {
+	for _, found := range (problemFinder{input: Input{Hosts: hosts}, now: now}).findReflexTroubles() {
 		// Skip "the rule cannot work" findings. Deciding that takes the reports of all hosts, and the caller may have passed
 		// only some.
 		if found.kind != ReflexUnable {
-			troubles = append(troubles, found.toTrouble(now))
+			troubles = append(troubles, found.renderForUser(now))
 		}
 	}
 	return sortByLevel(troubles)
 }
 
 // findReflexTroubles finds the reflexes that need a person's attention, one finding for each rule across all hosts.
-func (f finder) findReflexTroubles() (out []finding) {
+func (f problemFinder) findReflexTroubles() (out []finding) {
 	byRule, up := map[string][]reflexTroubleOnHost{}, 0
-	for _, h := range f.in.Hosts {
+	for _, h := range f.input.Hosts {
 		if isFailedAndSilent(h) {
 			continue
 		}
@@ -53,32 +53,32 @@ func (f finder) findReflexTroubles() (out []finding) {
 			list = able
 		}
 		if len(list) > 0 {
-			out = append(out, reflexFinding(rule, list))
+			out = append(out, mergeRuleProblems(rule, list))
 		}
 	}
 	return out
 }
 
-// reflexFinding merges the problems that several hosts report for one automation rule into one finding. The most severe
+// mergeRuleProblems merges the problems that several hosts report for one automation rule into one finding. The most severe
 // problem determines the finding's kind. Its text lists each reason with the affected hosts.
-func reflexFinding(rule string, list []reflexTroubleOnHost) finding {
+func mergeRuleProblems(rule string, list []reflexTroubleOnHost) finding {
 	slices.SortStableFunc(list, func(a, b reflexTroubleOnHost) int {
-		return tableIndex(reflexKind(a.ReflexTrouble)) - tableIndex(reflexKind(b.ReflexTrouble))
+		return tableIndex(classifyRuleProblem(a.ReflexTrouble)) - tableIndex(classifyRuleProblem(b.ReflexTrouble))
 	})
-	found := finding{kind: reflexKind(list[0].ReflexTrouble), detail: rule, app: appOfReflex(list[0].ReflexTrouble)}
+	found := finding{kind: classifyRuleProblem(list[0].ReflexTrouble), detail: rule, app: appAffectedByRule(list[0].ReflexTrouble)}
 
 	var texts []string
 	subjects := map[string][]string{} // maps each message to the places it applies to, such as "copy:web/2 on h1"
 	for _, t := range list {
 		found.hosts = append(found.hosts, t.host)
-		text := reflexText(t.ReflexTrouble)
+		text := describeRuleProblem(t.ReflexTrouble)
 		if subjects[text] == nil {
 			texts = append(texts, text)
 		}
-		subjects[text] = append(subjects[text], reflexSubject(t))
+		subjects[text] = append(subjects[text], describeTargetAndHost(t))
 	}
 	for _, text := range texts[:min(len(texts), phrase.MaxListed)] {
-		found.why = phrase.Sentences(found.why, phrase.List(subjects[text])+": "+text+".")
+		found.why = phrase.JoinSentences(found.why, phrase.List(subjects[text])+": "+text+".")
 	}
 
 	slices.Sort(found.hosts)
@@ -86,9 +86,9 @@ func reflexFinding(rule string, list []reflexTroubleOnHost) finding {
 	return found
 }
 
-// reflexKind classifies a problem reported by an automation rule, which determines how severe it is. The rule's author can
+// classifyRuleProblem classifies a problem reported by an automation rule, which determines how severe it is. The rule's author can
 // set the severity in emit(). A rule that is stuck counts as at least a warning.
-func reflexKind(t api.ReflexTrouble) Kind {
+func classifyRuleProblem(t api.ReflexTrouble) Kind {
 	switch {
 	case t.State == reflexes.TroubleGaveUp && t.Severity != intent.SeverityWarning:
 		return ReflexGaveUp
@@ -108,7 +108,7 @@ func reflexKind(t api.ReflexTrouble) Kind {
 	return ReflexBlocked
 }
 
-func reflexText(t api.ReflexTrouble) string {
+func describeRuleProblem(t api.ReflexTrouble) string {
 	switch t.State {
 	case reflexes.TroubleEmitted:
 		return t.Emit + " (" + t.Why + ")"
@@ -118,17 +118,17 @@ func reflexText(t api.ReflexTrouble) string {
 	return t.Why
 }
 
-// reflexSubject names a target and its host, as in "copy:web/2 on h1".
-func reflexSubject(t reflexTroubleOnHost) string {
+// describeTargetAndHost names a target and its host, as in "copy:web/2 on h1".
+func describeTargetAndHost(t reflexTroubleOnHost) string {
 	if t.Target == "" || t.Target == reflexes.Host().String() || t.State == reflexes.TroubleUnable {
 		return t.host
 	}
 	return t.Target + " on " + t.host
 }
 
-// appOfReflex returns the app to which a rule's problem is attributed. That is the app that declares the rule, or else the
+// appAffectedByRule returns the app to which a rule's problem is attributed. That is the app that declares the rule, or else the
 // app that the rule watches. It returns "" if there is neither.
-func appOfReflex(t api.ReflexTrouble) string {
+func appAffectedByRule(t api.ReflexTrouble) string {
 	target, _ := reflexes.ParseTarget(t.Target) // an invalid target gets an empty scope, so t.App is returned
 	if t.App != "" || target.Scope != reflexes.ScopeCopy && target.Scope != reflexes.ScopeApp {
 		return t.App

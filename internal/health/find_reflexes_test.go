@@ -19,12 +19,12 @@ func TestReflexIsOneTroubleForAllHosts(t *testing.T) {
 	}
 	in.Hosts[0].Reflexes[0].State, in.Hosts[0].Reflexes[0].Why = reflexes.TroubleGaveUp, "restart() brought no improvement"
 
-	verdict := Find(in, now)
+	verdict := Diagnose(in, now)
 	expect(t, outline(in)+"; "+keys(in, Critical), "critical reflex-gave-up; reflex/leak")
 	expect(t, verdict.Troubles[0].Why, "copy:web/0 on h1: restart() brought no improvement. "+
 		"copy:web/1 on h2 and copy:web/2 on h3: stopped, because the action has not helped on host h1.")
-	if verdict.HostLevel("h3") != Critical || verdict.AppLevel(in.Apps[0]) != Critical {
-		t.Errorf("h3 is %s, and web is %s", verdict.HostLevel("h3"), verdict.AppLevel(in.Apps[0]))
+	if verdict.WorstSeverityOfHost("h3") != Critical || verdict.WorstSeverityOfApp(in.Apps[0]) != Critical {
+		t.Errorf("h3 is %s, and web is %s", verdict.WorstSeverityOfHost("h3"), verdict.WorstSeverityOfApp(in.Apps[0]))
 	}
 
 	for i := range in.Hosts {
@@ -52,7 +52,7 @@ func TestReflexesOfOneHostNeedNoLeader(t *testing.T) {
 		{Reflex: "raid", State: reflexes.TroubleUnable, Why: "allow_run is off"},
 		{Reflex: "leak", State: reflexes.TroubleGaveUp, Why: "restart() brought no improvement"},
 	}}
-	if got := OfReflexes([]api.Host{own}, now); len(got) != 1 || got[0].Kind != ReflexGaveUp {
+	if got := ReflexRuleProblems([]api.Host{own}, now); len(got) != 1 || got[0].Kind != ReflexGaveUp {
 		t.Errorf("%+v", got)
 	}
 }

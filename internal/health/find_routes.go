@@ -13,10 +13,10 @@ import (
 
 // findNoIngress returns a finding if the mesh has routes but no host's ingress is ready. The advice for each host is in the
 // notes that the host reports.
-func (f finder) findNoIngress() []finding {
-	hosts := slices.DeleteFunc(slices.Clone(f.in.Hosts), func(h api.Host) bool { return h.Ingress == nil })
-	routed := slices.ContainsFunc(f.in.Apps, func(st topology.AppStatus) bool { return len(st.Routes) > 0 })
-	if len(hosts) == 0 && len(f.in.Hosts) > 0 && routed {
+func (f problemFinder) findNoIngress() []finding {
+	hosts := slices.DeleteFunc(slices.Clone(f.input.Hosts), func(h api.Host) bool { return h.Ingress == nil })
+	routed := slices.ContainsFunc(f.input.Apps, func(st topology.AppStatus) bool { return len(st.Routes) > 0 })
+	if len(hosts) == 0 && len(f.input.Hosts) > 0 && routed {
 		return []finding{{
 			kind: NoIngress, detail: "no host is to run the ingress",
 			remedy: newRemedy("Name a host of the mesh in hosts of the ingress block:", "show", topology.IngressKey),
@@ -28,14 +28,14 @@ func (f finder) findNoIngress() []finding {
 	}
 	why := hosts[0].Ingress.Why
 	alike := f.hostsWith(func(h api.Host) bool { return h.Ingress != nil && h.Ingress.Why == why })
-	return []finding{{kind: NoIngress, detail: "no host's ingress is ready", why: phrase.Sentence(phrase.Hosts(alike) + ": " + why), suspects: hostSubjects(alike...)}}
+	return []finding{{kind: NoIngress, detail: "no host's ingress is ready", why: phrase.FormatAsSentence(phrase.FormatHostList(alike) + ": " + why), suspects: hostRefs(alike...)}}
 }
 
 // findUnassignedFloatingIPs finds floating IP addresses that no host currently holds. Such addresses are declared by the
 // ingress, or by an automation rule with claim().
-func (f finder) findUnassignedFloatingIPs() (out []finding) {
-	for _, a := range f.in.Mesh.Addresses {
-		t := finding{kind: AddressUnheld, names: []string{a.Address}, detail: "the ingress", why: phrase.Sentence(a.Why)}
+func (f problemFinder) findUnassignedFloatingIPs() (out []finding) {
+	for _, a := range f.input.Mesh.Addresses {
+		t := finding{kind: AddressUnheld, names: []string{a.Address}, detail: "the ingress", why: phrase.FormatAsSentence(a.Why)}
 		if a.Rule != "" {
 			t.detail = "reflex " + a.Rule
 		}
@@ -46,16 +46,16 @@ func (f finder) findUnassignedFloatingIPs() (out []finding) {
 	return out
 }
 
-func (f finder) ingressAddress() string {
-	if i := slices.IndexFunc(f.in.Mesh.Addresses, func(a api.MeshAddress) bool { return a.Rule == "" }); i >= 0 {
-		return f.in.Mesh.Addresses[i].Address
+func (f problemFinder) ingressAddress() string {
+	if i := slices.IndexFunc(f.input.Mesh.Addresses, func(a api.MeshAddress) bool { return a.Rule == "" }); i >= 0 {
+		return f.input.Mesh.Addresses[i].Address
 	}
 	return ""
 }
 
 // findFailingRequests returns a finding if most requests to a version of the app fail. It skips an app without a ready copy,
 // which is reported as another trouble.
-func (f finder) findFailingRequests(st topology.AppStatus) []finding {
+func (f problemFinder) findFailingRequests(st topology.AppStatus) []finding {
 	failing := st.Failing
 	if failing == nil || st.Ready == 0 {
 		return nil
@@ -87,13 +87,13 @@ func (f finder) findFailingRequests(st topology.AppStatus) []finding {
 }
 
 // findEjectedCopies finds the copies of an app that an ingress has ejected because their requests fail.
-func (f finder) findEjectedCopies(st topology.AppStatus) []finding {
+func (f problemFinder) findEjectedCopies(st topology.AppStatus) []finding {
 	t := finding{kind: CopyFails, app: st.App}
 	for _, c := range st.Copies {
 		if len(c.LeftOutBy) == 0 {
 			continue
 		}
-		t.names, t.suspects = append(t.names, c.ID), append(t.suspects, subject{host: c.Host})
+		t.names, t.suspects = append(t.names, c.ID), append(t.suspects, resourceRef{host: c.Host})
 		if t.copy == "" {
 			t.copy = c.ID
 			t.why = "At the ingress of " + phrase.List(c.LeftOutBy) + ", " + c.ID + " on " + c.Host + " has answered 5xx or nothing, and other copies work."
@@ -107,7 +107,7 @@ func (f finder) findEjectedCopies(st topology.AppStatus) []finding {
 
 // findStaleAppCertificates reports an app that still uses a TLS certificate that has expired or soon will. The ingress has
 // already renewed the certificate, but the app's secret has not been updated.
-func (f finder) findStaleAppCertificates(st topology.AppStatus) []finding {
+func (f problemFinder) findStaleAppCertificates(st topology.AppStatus) []finding {
 	t, first := finding{kind: AppCertificate, app: st.App, detail: "expires soon"}, int64(0)
 	for _, r := range st.Routes {
 		if r.AppUntil != 0 && !slices.Contains(t.names, r.Name) {
@@ -130,7 +130,7 @@ const expiresSoon = 7 * 24 * time.Hour
 
 // findCertificateTroubles returns one finding for the app's DNS names that have no valid certificate, and one for those
 // whose renewal fails. Each finding takes its reason from the name whose certificate expires first.
-func (f finder) findCertificateTroubles(st topology.AppStatus) (out []finding) {
+func (f problemFinder) findCertificateTroubles(st topology.AppStatus) (out []finding) {
 	for _, valid := range []bool{false, true} {
 		var names []string
 		var first topology.RouteStatus
@@ -146,9 +146,9 @@ func (f finder) findCertificateTroubles(st topology.AppStatus) (out []finding) {
 			continue
 		}
 
-		t := finding{kind: NoCertificate, app: st.App, names: names, detail: first.Name, why: phrase.Sentence(first.Why)}
+		t := finding{kind: NoCertificate, app: st.App, names: names, detail: first.Name, why: phrase.FormatAsSentence(first.Why)}
 		if until := time.Unix(first.Until, 0).UTC(); valid {
-			t.why = phrase.Sentences(t.why, "The present one of "+first.Name+" serves until "+until.Format(time.DateTime)+" UTC.")
+			t.why = phrase.JoinSentences(t.why, "The present one of "+first.Name+" serves until "+until.Format(time.DateTime)+" UTC.")
 			if t.kind = CertificateRenewal; until.Sub(f.now) < expiresSoon {
 				t.kind = CertificateEnds
 			}

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// finding holds the raw facts of a detected trouble. toTrouble adds the level and the texts that Table defines for its kind.
+// finding holds the raw facts of a detected trouble. renderForUser adds the level and the texts that Table defines for its kind.
 type finding struct {
 	kind      Kind
 	app, copy string
@@ -28,7 +28,7 @@ type finding struct {
 
 	// suspects lists the hosts, apps and backup targets to check for the root cause of this finding. Mesh-wide problems are
 	// always considered too.
-	suspects []subject
+	suspects []resourceRef
 	target   string // the backup target that the finding is about, if any
 }
 
@@ -41,47 +41,47 @@ type remedy struct {
 }
 
 func newRemedy(advice string, command ...string) *remedy {
-	return &remedy{advice: advice, command: phrase.Command(command...)}
+	return &remedy{advice: advice, command: phrase.FormatCommand(command...)}
 }
 
-// subject is the resource that a problem affects: a host, an app or a backup target. The zero value means the whole mesh.
-type subject struct{ host, app, target string }
+// resourceRef is the resource that a problem affects: a host, an app or a backup target. The zero value means the whole mesh.
+type resourceRef struct{ host, app, target string }
 
-func hostSubjects(names ...string) (list []subject) {
+func hostRefs(names ...string) (list []resourceRef) {
 	for _, name := range names {
 		if name != "" {
-			list = append(list, subject{host: name})
+			list = append(list, resourceRef{host: name})
 		}
 	}
 	return list
 }
 
-// subjects returns the hosts, the backup target or the app that the finding is about.
-func (f finding) subjects() []subject {
+// affectedResources returns the hosts, the backup target or the app that the finding is about.
+func (f finding) affectedResources() []resourceRef {
 	switch {
 	case len(f.hosts) > 0:
-		return hostSubjects(f.hosts...)
+		return hostRefs(f.hosts...)
 	case f.target != "":
-		return []subject{{target: f.target}}
+		return []resourceRef{{target: f.target}}
 	}
-	return []subject{{app: f.app}}
+	return []resourceRef{{app: f.app}}
 }
 
 // tableIndex returns the index of a kind in Table, or -1.
 func tableIndex(kind Kind) int {
-	return slices.IndexFunc(Table, func(r Row) bool { return r.Kind == kind })
+	return slices.IndexFunc(Table, func(r TroubleDefinition) bool { return r.Kind == kind })
 }
 
-func (f finding) row() *Row { return &Table[tableIndex(f.kind)] }
+func (f finding) definition() *TroubleDefinition { return &Table[tableIndex(f.kind)] }
 
-// isTooRecentToBeCritical reports whether a trouble is too recent to be critical: it has lasted less than the Row.Delay of its kind.
+// isTooRecentToBeCritical reports whether a trouble is too recent to be critical: it has lasted less than the TroubleDefinition.Delay of its kind.
 func isTooRecentToBeCritical(t Trouble, now time.Time) bool {
 	return !t.Since.IsZero() && now.Sub(t.Since) < Table[tableIndex(t.Kind)].Delay
 }
 
-// toTrouble converts the finding to a Trouble, with the level and the texts that Table defines for its kind.
-func (f finding) toTrouble(now time.Time) Trouble {
-	row := f.row()
+// renderForUser converts the finding to a Trouble, with the level and the texts that Table defines for its kind.
+func (f finding) renderForUser(now time.Time) Trouble {
+	row := f.definition()
 	t := Trouble{
 		Kind: f.kind, Level: row.Level, Text: f.expand(row.Text), Why: f.why, Since: f.since, Output: f.output,
 		App: f.app, Copy: f.copy, Hosts: f.hosts, Key: f.expand(row.Key),
@@ -99,7 +99,7 @@ func (f finding) toTrouble(now time.Time) Trouble {
 
 // effectiveRemedy returns the finding's own remedy, or else the default remedy for its kind.
 func (f finding) effectiveRemedy() *remedy {
-	row := f.row()
+	row := f.definition()
 	if f.remedy != nil || row.Command == "" {
 		return cmp.Or(f.remedy, &remedy{advice: row.Advice})
 	}

@@ -1,5 +1,5 @@
 // Package health diagnoses a mesh from the responses of its API. Each problem that it finds is a [Trouble]. The function
-// [Find] detects them, and the variable [Table] defines their kinds. The CLI, the dashboard, webhooks and metrics only
+// [Diagnose] detects them, and the variable [Table] defines their kinds. The CLI, the dashboard, webhooks and metrics only
 // filter and display the results.
 //
 // The package also runs in the client, so that troubles can be found while the mesh has no leader.
@@ -41,7 +41,7 @@ type Input struct {
 	Fault *Fault
 
 	Outputs map[Failure][]string // the last lines of output of each failed version
-	Past    Past
+	Past    BootAndRestartHistory
 }
 
 // Fault is the reason why the state of the mesh is not known.
@@ -53,14 +53,14 @@ type Fault struct {
 	Leaderless *api.Leaderless
 }
 
-// Past holds the recent boots of hosts and restarts of copies.
-type Past struct {
-	Boots    map[string]Boot      // the latest boot of each host, by host name
-	Restarts map[string][]Restart // restarts by copy id, the oldest first
+// BootAndRestartHistory holds the recent boots of hosts and restarts of copies.
+type BootAndRestartHistory struct {
+	Boots    map[string]HostBootRecord // the latest boot of each host, by host name
+	Restarts map[string][]Restart      // restarts by copy id, the oldest first
 }
 
-// Boot is a start of a host.
-type Boot struct {
+// HostBootRecord is a start of a host.
+type HostBootRecord struct {
 	At    time.Time
 	Clean bool // an orderly shutdown preceded the boot
 }
@@ -75,10 +75,10 @@ type Restart struct {
 // recentWindow is how long a copy's restart or a host's boot is reported as a notice.
 const recentWindow = 5 * time.Minute
 
-// currentRestarts returns a copy's restarts after the given time. It leaves out those from before the copy was replaced,
+// restartsOfCopySince returns a copy's restarts after the given time. It leaves out those from before the copy was replaced,
 // such as on another host or by another version.
-func (p Past) currentRestarts(id string, since time.Time) (list []Restart) {
-	for _, r := range p.Restarts[id] {
+func (h BootAndRestartHistory) restartsOfCopySince(copyID string, since time.Time) (list []Restart) {
+	for _, r := range h.Restarts[copyID] {
 		if r.At.After(since) && !r.Former {
 			list = append(list, r)
 		}

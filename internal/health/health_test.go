@@ -18,7 +18,7 @@ var now = time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC)
 // outline has a line for each cause, with its effects.
 func outline(in Input) string {
 	var lines []string
-	for _, t := range Find(in, now).Troubles {
+	for _, t := range Diagnose(in, now).Troubles {
 		line := fmt.Sprint(t.Level, " ", t.Kind)
 		for _, e := range t.Effects {
 			line += fmt.Sprint(", ", e.Level, " ", e.Kind)
@@ -30,7 +30,7 @@ func outline(in Input) string {
 
 func keys(in Input, level Level) string {
 	var list []string
-	for _, a := range Find(in, now).Alarms(level).List {
+	for _, a := range Diagnose(in, now).Alarms(level).List {
 		list = append(list, a.Key)
 	}
 	return strings.Join(list, " ")
@@ -128,7 +128,7 @@ func TestPortIsCriticalOnlyIfNoHostHasIt(t *testing.T) {
 
 func TestAppThatAwaitsItsJobNamesIt(t *testing.T) {
 	st := topology.AppStatus{App: "web", State: topology.AppPending, Want: 1, AwaitedJob: "migrate", Copies: []topology.CopyStatus{{ID: "web/0", NoPlace: "waits"}}}
-	expect(t, Find(Input{Apps: []topology.AppStatus{st}}, now).All[0].Command, "ganglion why migrate")
+	expect(t, Diagnose(Input{Apps: []topology.AppStatus{st}}, now).All[0].Command, "ganglion why migrate")
 }
 
 func TestDataOfAnEndedCopyIsNeverLate(t *testing.T) {
@@ -183,7 +183,7 @@ func TestHostThatOnlyGossipMissesIsNotLost(t *testing.T) {
 func TestFirstNoteOfAHostNamesItsTrouble(t *testing.T) {
 	in := healthtest.Well()
 	in.Hosts[2].Notes = []api.Note{{Kind: HostNetwork, Text: "h3 cannot be reached"}, {Kind: HostNetwork, Text: "UDP port 7949 is closed"}}
-	expect(t, Find(in, now).Alarms(Warning).List[0].Why, "h3 cannot be reached")
+	expect(t, Diagnose(in, now).Alarms(Warning).List[0].Why, "h3 cannot be reached")
 }
 
 func TestLostHostAdviceStartsAnAppBeforeItReplacesMembers(t *testing.T) {
@@ -191,8 +191,8 @@ func TestLostHostAdviceStartsAnAppBeforeItReplacesMembers(t *testing.T) {
 	db, web := &in.Apps[1], &in.Apps[2]
 	web.Quorum = &topology.QuorumStatus{MinReady: 1, Spare: "h3"}
 	db.Data = []topology.CopyData{{Copy: "db/0", Host: "h1", Backup: &topology.BackupStatus{Taken: now}}}
-	expect(t, Find(in, now).Troubles[0].Command, "ganglion backup restore db/0")
+	expect(t, Diagnose(in, now).Troubles[0].Command, "ganglion backup restore db/0")
 
 	db.Data[0].Backup.Overwrites = true
-	expect(t, Find(in, now).Troubles[0].Command, "ganglion remove h1 --force --replace")
+	expect(t, Diagnose(in, now).Troubles[0].Command, "ganglion remove h1 --force --replace")
 }

@@ -89,12 +89,12 @@ const (
 	ReflexUnable      Kind = "reflex-unable"
 )
 
-// Row describes a kind of trouble.
+// TroubleDefinition describes a kind of trouble.
 //
 // The texts are templates that are filled in from a finding. {app}, {copy}, {version} and {names} insert the fields of those
 // names, and {name} inserts the first name. A form such as {is|are} picks singular or plural by the number of names.
 // Anything else in braces, such as {REASON}, inserts the finding's detail field.
-type Row struct {
+type TroubleDefinition struct {
 	Kind  Kind
 	Level Level
 	// Delay is how long a trouble must last to be critical. Until then it is a warning, and is not sent to webhooks.
@@ -135,7 +135,7 @@ var (
 )
 
 // Table has a row for each kind of trouble. Troubles of the same level are listed in the order of these rows.
-var Table = []Row{
+var Table = []TroubleDefinition{
 	{Kind: AgentSilent, Level: Critical, Text: "The agent does not answer.", Advice: "Apps run on without it. This view goes on when the agent is back."},
 	{Kind: NoLeader, Level: Critical, Key: "leader", Text: "No leader{ answers}.", Advice: "Bring the voters back. This host's own copies:", Command: "status --local"},
 	{

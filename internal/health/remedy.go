@@ -12,12 +12,12 @@ import (
 const endFreezeAdvice = "End the freeze:"
 
 // copyRemedy returns the remedy for a copy that is not ready.
-func (f finder) copyRemedy(st topology.AppStatus, c topology.CopyStatus) *remedy {
+func (f problemFinder) copyRemedy(st topology.AppStatus, c topology.CopyStatus) *remedy {
 	awaited, fromData := cmp.Or(c.WaitsFor, c.Host), f.recoveryRemedy(st, c)
 	switch {
-	case c.WaitsFor != "" && slices.ContainsFunc(f.in.Hosts, func(h api.Host) bool { return h.Name == awaited && h.Status == hostAlive && isDrainingOrDrained(h) }):
+	case c.WaitsFor != "" && slices.ContainsFunc(f.input.Hosts, func(h api.Host) bool { return h.Name == awaited && h.Status == hostAlive && isDrainingOrDrained(h) }):
 		return newRemedy("Let host "+awaited+" take copies again:", "undrain", awaited)
-	case st.Frozen && (c.State == topology.CopyLost && len(st.Data) == 0 || f.in.Mesh.Frozen != nil && f.in.Mesh.Frozen.Hard && c.NoPlace == ""):
+	case st.Frozen && (c.State == topology.CopyLost && len(st.Data) == 0 || f.input.Mesh.Frozen != nil && f.input.Mesh.Frozen.Hard && c.NoPlace == ""):
 		return newRemedy(endFreezeAdvice, "thaw")
 	case fromData != nil:
 		return fromData
@@ -45,7 +45,7 @@ func (f finder) copyRemedy(st topology.AppStatus, c topology.CopyStatus) *remedy
 
 // recoveryRemedy returns the remedy for a copy that waits for the host that has its data. It returns nil if there is no
 // other data to start from.
-func (f finder) recoveryRemedy(st topology.AppStatus, c topology.CopyStatus) *remedy {
+func (f problemFinder) recoveryRemedy(st topology.AppStatus, c topology.CopyStatus) *remedy {
 	d := DataOf(st, c.ID)
 	switch {
 	case d.Moving != nil && d.Moving.From != "":
@@ -72,7 +72,7 @@ func (f finder) recoveryRemedy(st topology.AppStatus, c topology.CopyStatus) *re
 		return nil
 	}
 	best := list[0]
-	return &remedy{advice: "If " + best.If + ", let " + c.ID + " " + best.EffectAt(f.now) + ":", command: best.Command, harm: best.Harm, since: best.Since}
+	return &remedy{advice: "If " + best.If + ", let " + c.ID + " " + best.DescribeWithDataAge(f.now) + ":", command: best.Command, harm: best.Harm, since: best.Since}
 }
 
 // RemediesOf collects the recovery options for a copy whose data is unavailable, such as a mirror, a backup, or resyncing
@@ -107,8 +107,8 @@ func addHostRemedy(lost string, members ...string) *remedy {
 
 // lostHostRemedy returns the best advice for a lost host, or nil to use the default in Table. If an app is down because its
 // data was on that host, recovering the app comes first. Merely removing the host would leave it down.
-func (f finder) lostHostRemedy(host string) *remedy {
-	for _, st := range f.in.Apps {
+func (f problemFinder) lostHostRemedy(host string) *remedy {
+	for _, st := range f.input.Apps {
 		for _, c := range st.Copies {
 			if r := f.recoveryRemedy(st, c); r != nil && st.Ready == 0 && DataOf(st, c.ID).Host == host {
 				return r
@@ -120,15 +120,15 @@ func (f finder) lostHostRemedy(host string) *remedy {
 
 // replaceMembersRemedy advises how to replace the members of clustered apps that ran on a lost host. The replacements start
 // empty and resync from their peers. It returns nil if the host ran no such member.
-func (f finder) replaceMembersRemedy(host string) *remedy {
-	var members, homeless []string
-	for _, st := range f.in.Apps {
+func (f problemFinder) replaceMembersRemedy(host string) *remedy {
+	var members, withoutSpareHost []string
+	for _, st := range f.input.Apps {
 		for _, d := range st.Data {
 			if d.Host != host || !st.HasQuorum() || !slices.ContainsFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == d.Copy }) {
 				continue
 			}
 			if members = append(members, d.Copy); st.Quorum.Spare == "" {
-				homeless = append(homeless, d.Copy)
+				withoutSpareHost = append(withoutSpareHost, d.Copy)
 			}
 		}
 	}
@@ -136,8 +136,8 @@ func (f finder) replaceMembersRemedy(host string) *remedy {
 	switch {
 	case len(members) == 0:
 		return nil
-	case len(homeless) > 0:
-		return addHostRemedy(host, homeless...)
+	case len(withoutSpareHost) > 0:
+		return addHostRemedy(host, withoutSpareHost...)
 	}
 	return newRemedy("Bring it back. If it is gone for good, remove it, and let "+phrase.List(members)+" start empty and get the data from "+
 		phrase.Plural(len(members), "its", "their")+" peers:", "remove", host, "--force", "--replace")
@@ -145,8 +145,8 @@ func (f finder) replaceMembersRemedy(host string) *remedy {
 
 // appOrProjectToRollBack returns the argument of ganglion rollback for the app's last release: the app's name, or "PROJECT/" if
 // other apps of its project were updated together with it.
-func (f finder) appOrProjectToRollBack(st topology.AppStatus) string {
-	if st.Set != "" && slices.ContainsFunc(f.in.Apps, func(other topology.AppStatus) bool {
+func (f problemFinder) appOrProjectToRollBack(st topology.AppStatus) string {
+	if st.Set != "" && slices.ContainsFunc(f.input.Apps, func(other topology.AppStatus) bool {
 		return other.App != st.App && other.Set == st.Set && other.Rollout.Started == st.Rollout.Started
 	}) {
 		return st.Set + "/"
@@ -157,8 +157,8 @@ func (f finder) appOrProjectToRollBack(st topology.AppStatus) string {
 // projectHasOtherDataOnHost reports whether another app of the same project also has mirrored data on the host. If so, the
 // advice is to recover the whole project with one command. Apps that are co-located with this one do not count, because they
 // move with it anyway.
-func (f finder) projectHasOtherDataOnHost(st topology.AppStatus, host string) bool {
-	return st.Set != "" && slices.ContainsFunc(f.in.Apps, func(other topology.AppStatus) bool {
+func (f problemFinder) projectHasOtherDataOnHost(st topology.AppStatus, host string) bool {
+	return st.Set != "" && slices.ContainsFunc(f.input.Apps, func(other topology.AppStatus) bool {
 		together := other.App == st.App || st.Group != nil && slices.Contains(st.Group.Apps, other.App)
 		return other.Set == st.Set && !together && slices.ContainsFunc(other.Data, func(d topology.CopyData) bool { return d.Host == host && d.Mirror != nil })
 	})
@@ -184,9 +184,9 @@ func remedyForStoppedApp(st topology.AppStatus) *remedy {
 }
 
 // leastLoadedHost returns the host with the fewest copies among those that accept copies, or "HOST" if there is none.
-func (f finder) leastLoadedHost() string {
+func (f problemFinder) leastLoadedHost() string {
 	name, fewest := "HOST", -1
-	for _, h := range f.in.Hosts {
+	for _, h := range f.input.Hosts {
 		if h.Status == hostAlive && !isDrainingOrDrained(h) && h.Note == "" && (fewest < 0 || h.Copies < fewest) {
 			name, fewest = h.Name, h.Copies
 		}

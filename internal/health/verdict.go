@@ -16,28 +16,28 @@ type Verdict struct {
 	// All lists causes and effects alike, each with its own level. The worst comes first.
 	All []Trouble
 
-	finder
+	problemFinder
 	byApp, byHost   map[string][]Trouble
 	ingressTroubles []Trouble // the ingress troubles, which affect every app with a route
 }
 
-// finder holds a snapshot of the mesh's state. Each of its find methods checks that snapshot for one class of problem.
-type finder struct {
-	in   Input
-	now  time.Time
-	down map[string]*topology.AppStatus // the apps that are down or stopped, by name
+// problemFinder holds a snapshot of the mesh's state. Each of its find methods checks that snapshot for one class of problem.
+type problemFinder struct {
+	input Input
+	now   time.Time
+	down  map[string]*topology.AppStatus // the apps that are down or stopped, by name
 }
 
-// Find detects all troubles of a mesh, and groups them by root cause.
-func Find(in Input, now time.Time) Verdict {
-	v := Verdict{finder: finder{in, now, downApps(in.Apps)}, byApp: map[string][]Trouble{}, byHost: map[string][]Trouble{}}
+// Diagnose detects all troubles of a mesh, and groups them by root cause.
+func Diagnose(input Input, now time.Time) Verdict {
+	v := Verdict{problemFinder: problemFinder{input, now, downApps(input.Apps)}, byApp: map[string][]Trouble{}, byHost: map[string][]Trouble{}}
 	found := v.findAll()
 	slices.SortStableFunc(found, func(a, b finding) int { return tableIndex(a.kind) - tableIndex(b.kind) })
 	causes := findCauses(found)
 
 	v.All = make([]Trouble, len(found))
 	for i, f := range found {
-		v.All[i] = f.toTrouble(now)
+		v.All[i] = f.renderForUser(now)
 	}
 
 	// Attach each effect to its root cause.
@@ -71,17 +71,17 @@ func Find(in Input, now time.Time) Verdict {
 
 // findAll runs all detectors. Without a leader it runs only those for hosts, because the state of the mesh and its apps
 // is unknown.
-func (f finder) findAll() []finding {
-	if fault := f.in.Fault; fault != nil && !fault.NoLeader {
-		return []finding{{kind: AgentSilent, why: phrase.Sentence(fault.Error)}}
+func (f problemFinder) findAll() []finding {
+	if fault := f.input.Fault; fault != nil && !fault.NoLeader {
+		return []finding{{kind: AgentSilent, why: phrase.FormatAsSentence(fault.Error)}}
 	}
-	all := slices.Concat(f.findMaintenance(), f.findLostHosts(), f.findVoterTroubles(), f.findHostNotes(), f.findCordons(), f.findLowDisks(), f.findPowerCuts(), f.findReflexTroubles())
-	if f.in.Fault != nil {
+	all := slices.Concat(f.findMaintenance(), f.findLostHosts(), f.findVoterTroubles(), f.findHostWarnings(), f.findCordons(), f.findLowDisks(), f.findPowerCuts(), f.findReflexTroubles())
+	if f.input.Fault != nil {
 		return all
 	}
-	all = slices.Concat(all, f.findNoIngress(), f.findUnassignedFloatingIPs(), f.findFailureGateAndFreeze(), f.findHeldLivePrograms(), f.findLateBackupChores(), f.findFailingWebhooks(), f.findExpiringTokens(), f.findConnectionLimits())
-	for _, st := range f.in.Apps {
-		all = append(all, slices.Concat(f.findCopyTroubles(st), f.findUnselectedPorts(st), f.findFailingRequests(st), f.findCertificateTroubles(st), f.findDataTroubles(st), f.findNotices(st))...)
+	all = slices.Concat(all, f.findNoIngress(), f.findUnassignedFloatingIPs(), f.findSuspendedAutomation(), f.findPausedOrBlockedPrograms(), f.findLateBackupMaintenance(), f.findFailingWebhooks(), f.findExpiringTokens(), f.findConnectionLimits())
+	for _, st := range f.input.Apps {
+		all = append(all, slices.Concat(f.findCopyTroubles(st), f.findPortsWithoutBackend(st), f.findFailingRequests(st), f.findCertificateTroubles(st), f.findDataTroubles(st), f.findLowSeverityIssues(st))...)
 		all = append(all, slices.Concat(f.findUnreachable(st), f.findEjectedCopies(st), f.findCrashLoops(st), f.findQuorumOnOneHost(st), f.findFailingJob(st), f.findStaleAppCertificates(st), f.findUnwritableData(st))...)
 	}
 	return all
@@ -91,12 +91,12 @@ func (f finder) findAll() []finding {
 func findCauses(found []finding) []int {
 	type key struct {
 		Kind
-		subject
+		resourceRef
 	}
 	index, causes := map[key]int{}, make([]int, len(found))
 	for i, f := range slices.Backward(found) {
 		causes[i] = i
-		for _, s := range f.subjects() {
+		for _, s := range f.affectedResources() {
 			index[key{f.kind, s}] = i
 		}
 	}
@@ -109,8 +109,8 @@ func findCauses(found []finding) []int {
 	}
 
 	for i, f := range found {
-		suspects := slices.Concat(f.suspects, hostSubjects(f.hosts...), []subject{{}})
-		for _, kind := range f.row().Causes {
+		suspects := slices.Concat(f.suspects, hostRefs(f.hosts...), []resourceRef{{}})
+		for _, kind := range f.definition().Causes {
 			for _, s := range suspects {
 				if cause, ok := index[key{kind, s}]; ok && causes[i] == i && root(cause) != i { // the root check prevents a cycle, since apps may depend on each other
 					causes[i] = cause
@@ -157,11 +157,13 @@ func Worst(list []Trouble) Level {
 	return level
 }
 
-// OfApp returns the troubles of an app, with those of its routes and its data. The worst comes first.
-func (v Verdict) OfApp(st topology.AppStatus) []Trouble { return v.OfApps([]topology.AppStatus{st}) }
+// TroublesOfApp returns the troubles of an app, with those of its routes and its data. The worst comes first.
+func (v Verdict) TroublesOfApp(st topology.AppStatus) []Trouble {
+	return v.TroublesOfApps([]topology.AppStatus{st})
+}
 
-// OfApps returns the troubles of some apps, each once. The worst comes first.
-func (v Verdict) OfApps(apps []topology.AppStatus) []Trouble {
+// TroublesOfApps returns the troubles of some apps, each once. The worst comes first.
+func (v Verdict) TroublesOfApps(apps []topology.AppStatus) []Trouble {
 	list, routed := []Trouble{}, false
 	for _, st := range apps {
 		list, routed = append(list, v.byApp[st.App]...), routed || isRouted(st)
@@ -176,23 +178,27 @@ func isRouted(st topology.AppStatus) bool {
 	return len(st.Routes) > 0 && st.State != topology.AppStopped
 }
 
-// AppLevel returns the severity of an app's worst problem: Critical, Warning or Well. Informational messages do not count.
+// WorstSeverityOfApp returns the severity of an app's worst problem: Critical, Warning or Well. Informational messages do not count.
 // If the leader is unreachable, only the state of the app's copies is considered.
-func (v Verdict) AppLevel(st topology.AppStatus) Level {
-	if v.in.Fault != nil {
+func (v Verdict) WorstSeverityOfApp(st topology.AppStatus) Level {
+	if v.input.Fault != nil {
 		return troubleLevelFromCopies(st)
 	}
-	return worstAboveNotice(v.OfApp(st))
+	return worstActionableSeverity(v.TroublesOfApp(st))
 }
 
-// OfHost returns the problems of a host, the worst first. Each root cause includes the follow-on problems that it has
+// TroublesOfHost returns the problems of a host, the worst first. Each root cause includes the follow-on problems that it has
 // caused.
-func (v Verdict) OfHost(name string) []Trouble { return sortByLevel(slices.Clone(v.byHost[name])) }
+func (v Verdict) TroublesOfHost(name string) []Trouble {
+	return sortByLevel(slices.Clone(v.byHost[name]))
+}
 
-// HostLevel returns the severity of a host's worst problem: Critical, Warning or Well. Informational messages do not count.
-func (v Verdict) HostLevel(name string) Level { return worstAboveNotice(v.byHost[name]) }
+// WorstSeverityOfHost returns the severity of a host's worst problem: Critical, Warning or Well. Informational messages do not count.
+func (v Verdict) WorstSeverityOfHost(name string) Level {
+	return worstActionableSeverity(v.byHost[name])
+}
 
-func worstAboveNotice(list []Trouble) Level {
+func worstActionableSeverity(list []Trouble) Level {
 	if level := Worst(list); level.AtLeast(Warning) {
 		return level
 	}
@@ -201,14 +207,14 @@ func worstAboveNotice(list []Trouble) Level {
 
 // Reason returns the explanation that a list of apps shows beside the state of an app.
 func (v Verdict) Reason(st topology.AppStatus) string {
-	needs, own := v.Needs(st), appStateReason(st)
-	if list := v.OfApp(st); troubleLevelFromCopies(st) == Well && worstAboveNotice(list) != Well && (own == "" || list[0].Level == Critical) {
-		own = phrase.Sentences(list[0].Text, list[0].Why)
+	needs, reason := v.DescribeDownDependencies(st), appStateReason(st)
+	if list := v.TroublesOfApp(st); troubleLevelFromCopies(st) == Well && worstActionableSeverity(list) != Well && (reason == "" || list[0].Level == Critical) {
+		reason = phrase.JoinSentences(list[0].Text, list[0].Why)
 	}
-	if needs == "" || own == "" {
-		return needs + own
+	if needs == "" || reason == "" {
+		return needs + reason
 	}
-	return needs + "; " + own
+	return needs + "; " + reason
 }
 
 // appStateReason explains an app's state: why its rollout is halted, or else why its first unready copy is not ready. For a
@@ -218,11 +224,11 @@ func appStateReason(st topology.AppStatus) string {
 	case topology.AppStopped:
 		return ""
 	case topology.AppSteady, topology.AppHeld:
-		return cmp.Or(st.Why, liveProgramStatusText(st.Live))
+		return cmp.Or(st.Why, managingProgramStatusText(st.Live))
 	}
 	for _, c := range st.Copies {
 		if !c.Ready && !c.Done && c.Why != "" {
-			return topology.CopyReason(c.ID, c.Host, c.Why)
+			return topology.FormatCopyProblem(c.ID, c.Host, c.Why)
 		}
 	}
 	return st.Why

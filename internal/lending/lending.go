@@ -15,11 +15,11 @@ import (
 // and mounts them here read-only.
 const Dir = "/.ganglion/volumes"
 
-// IsOnlyLent reports whether the app that owns v does not use it, and keeps it only for other apps to mount.
-func IsOnlyLent(v intent.Volume) bool { return path.Dir(v.Path) == Dir }
+// IsUnusedByOwner reports whether the app that owns v does not use it, and keeps it only for other apps to mount.
+func IsUnusedByOwner(v intent.Volume) bool { return path.Dir(v.Path) == Dir }
 
-// IsRetired reports whether an app's Compose service is gone, and the app remains, with no copies, only so that other apps
+// ExistsOnlyForVolumes reports whether an app's Compose service is gone, and the app remains, with no copies, only so that other apps
 // can mount its volumes.
-func IsRetired(a intent.App) bool {
-	return a.Copies() == 0 && a.Run.Network == intent.NetworkNone && slices.ContainsFunc(slices.Collect(maps.Values(a.Volumes)), IsOnlyLent)
+func ExistsOnlyForVolumes(a intent.App) bool {
+	return a.Copies() == 0 && a.Run.Network == intent.NetworkNone && slices.ContainsFunc(slices.Collect(maps.Values(a.Volumes)), IsUnusedByOwner)
 }

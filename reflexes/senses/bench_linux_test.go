@@ -37,7 +37,7 @@ func (d delays) report(b *testing.B) {
 }
 
 // heardAt returns when the first matching fact at or after index from was emitted.
-func (e *ear) heardAt(what string, from int, want func(reflexes.Fact) bool) time.Time {
+func (e *ear) heardAt(what string, from int, want func(reflexes.Reading) bool) time.Time {
 	e.t.Helper()
 	_, i := e.wait(what, from, want)
 	e.mu.Lock()
@@ -55,10 +55,12 @@ func BenchmarkLinkDown(b *testing.B) {
 	for n := range 200 {
 		from, before := e.heard(), time.Now()
 		ns.down(b, link)
-		d = append(d, e.heardAt("down", from, func(f reflexes.Fact) bool { return f.Var == reflexes.LinkDowns && f.Value == reflexes.Int(int64(n+1)) }).Sub(before))
+		d = append(d, e.heardAt("down", from, func(f reflexes.Reading) bool {
+			return f.Var == reflexes.LinkDowns && f.Value == reflexes.Int(int64(n+1))
+		}).Sub(before))
 		from = e.heard()
 		ns.up(b, link)
-		e.wait("up", from-1, func(f reflexes.Fact) bool { return f.Var == reflexes.LinkUp && f.Value == reflexes.Bool(true) })
+		e.wait("up", from-1, func(f reflexes.Reading) bool { return f.Var == reflexes.LinkUp && f.Value == reflexes.Bool(true) })
 	}
 	d.report(b)
 }
@@ -86,7 +88,9 @@ func BenchmarkOOM(b *testing.B) {
 				b.Fatal("nothing is killed")
 			}
 		}
-		told := e.heardAt("a kill", max(0, from-1), func(f reflexes.Fact) bool { return f.Var == reflexes.OOMCount && f.Value == reflexes.Int(int64(n+1)) })
+		told := e.heardAt("a kill", max(0, from-1), func(f reflexes.Reading) bool {
+			return f.Var == reflexes.OOMCount && f.Value == reflexes.Int(int64(n+1))
+		})
 		d = append(d, max(0, told.Sub(killed)))
 	}
 	d.report(b)
@@ -104,11 +108,15 @@ func BenchmarkPressure(b *testing.B) {
 	var d delays
 	for range 5 {
 		from := e.heard()
-		e.wait("calm", from, func(f reflexes.Fact) bool { return f.Var == reflexes.HostPSIMemorySome1s && f.Value.AsFloat() < mark/5 })
+		e.wait("calm", from, func(f reflexes.Reading) bool {
+			return f.Var == reflexes.HostPSIMemorySome1s && f.Value.AsFloat() < mark/5
+		})
 		from = e.heard()
 		stop(false)
 		crossed := crossing(b, mark)
-		told := e.heardAt("the crossing", from, func(f reflexes.Fact) bool { return f.Var == reflexes.HostPSIMemorySome1s && f.Value.AsFloat() >= mark })
+		told := e.heardAt("the crossing", from, func(f reflexes.Reading) bool {
+			return f.Var == reflexes.HostPSIMemorySome1s && f.Value.AsFloat() >= mark
+		})
 		stop(true)
 		d = append(d, max(0, told.Sub(crossed)))
 	}
@@ -232,7 +240,7 @@ func reportCPU(b *testing.B, began time.Time, used time.Duration) {
 // drain takes facts for a while, as the engine does.
 func drain(set *Set, d time.Duration) {
 	end := time.After(d)
-	var facts []reflexes.Fact
+	var facts []reflexes.Reading
 	for {
 		select {
 		case <-end:
@@ -271,7 +279,7 @@ func BenchmarkUnitsFailed(b *testing.B) {
 		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 			b.Fatal(err)
 		}
-		d = append(d, e.heardAt("its failure", from, func(f reflexes.Fact) bool {
+		d = append(d, e.heardAt("its failure", from, func(f reflexes.Reading) bool {
 			return f.Var == reflexes.UnitFailures && f.Target.Name == name && f.Value == reflexes.Int(1)
 		}).Sub(before))
 	}

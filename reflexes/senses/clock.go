@@ -20,8 +20,8 @@ type ClockConfig struct {
 
 // Clocks reports pauses of this host or process, and steps of the wall clock.
 type Clocks struct {
-	cfg   ClockConfig
-	watch clockJumpDetector // previous clock readings and counts; accessed only by Run
+	cfg      ClockConfig
+	detector clockJumpDetector // previous clock readings and counts; accessed only by Run
 }
 
 // NewClocks returns a sensor that detects pauses of the host and jumps of the wall clock.
@@ -36,7 +36,7 @@ func NewClocks(cfg ClockConfig) (*Clocks, error) {
 	if cfg.Interval < 10*time.Millisecond || cfg.Interval > 2*time.Second {
 		return nil, fmt.Errorf("set up the sense of clocks: interval %s: want 10ms to 2s", cfg.Interval)
 	}
-	return &Clocks{cfg: cfg, watch: clockJumpDetector{interval: cfg.Interval}}, nil
+	return &Clocks{cfg: cfg, detector: clockJumpDetector{interval: cfg.Interval}}, nil
 }
 
 // Name implements Sense.
@@ -49,11 +49,11 @@ func (c *Clocks) Vars() []reflexes.VarID {
 
 // Run implements Sense.
 func (c *Clocks) Run(ctx context.Context, emit Emit) error {
-	c.watch.started = false // start afresh, or the time since the previous Run would look as if the host had stalled
-	var facts []reflexes.Fact
+	c.detector.started = false // start afresh, or the time since the previous Run would look as if the host had stalled
+	var facts []reflexes.Reading
 	return pollEvery(ctx, c.cfg.Now, c.cfg.Interval, func() error {
 		// Round(0) strips Go's monotonic reading, which would hide steps of the wall clock.
-		facts = c.watch.appendFacts(c.cfg.Now(), c.cfg.Wall().Round(0), facts[:0])
+		facts = c.detector.appendReadings(c.cfg.Now(), c.cfg.Wall().Round(0), facts[:0])
 		emit(facts)
 		return nil
 	})
@@ -70,34 +70,34 @@ const (
 // clockJumpDetector detects pauses and clock steps by comparing successive readings of the boot and wall clocks. It does no
 // I/O.
 type clockJumpDetector struct {
-	interval time.Duration
-	started  bool
-	boot     reflexes.Boot
-	wall     time.Time
-	gaps     int64
-	steps    int64
+	interval   time.Duration
+	started    bool
+	lastUptime reflexes.Uptime
+	lastWall   time.Time
+	gaps       int64
+	steps      int64
 }
 
-func (c *clockJumpDetector) appendFacts(boot reflexes.Boot, wall time.Time, to []reflexes.Fact) []reflexes.Fact {
-	to = append(to, hostFact(reflexes.HostUptime, reflexes.Float(boot.Seconds()), boot))
+func (c *clockJumpDetector) appendReadings(uptime reflexes.Uptime, wall time.Time, dst []reflexes.Reading) []reflexes.Reading {
+	dst = append(dst, newHostReading(reflexes.HostUptime, reflexes.Float(uptime.Seconds()), uptime))
 	if !c.started {
 		c.started = true
-		to = append(to, hostFact(reflexes.ClockGaps, reflexes.Int(c.gaps), boot), hostFact(reflexes.ClockSteps, reflexes.Int(c.steps), boot))
-		c.boot, c.wall = boot, wall
-		return to
+		dst = append(dst, newHostReading(reflexes.ClockGaps, reflexes.Int(c.gaps), uptime), newHostReading(reflexes.ClockSteps, reflexes.Int(c.steps), uptime))
+		c.lastUptime, c.lastWall = uptime, wall
+		return dst
 	}
 
-	passed := boot - c.boot
+	passed := uptime - c.lastUptime
 	if passed >= c.interval+minPause {
 		c.gaps++
-		to = append(to, hostFact(reflexes.ClockGapSeconds, reflexes.Float(passed.Seconds()), boot), hostFact(reflexes.ClockGaps, reflexes.Int(c.gaps), boot))
+		dst = append(dst, newHostReading(reflexes.ClockGapSeconds, reflexes.Float(passed.Seconds()), uptime), newHostReading(reflexes.ClockGaps, reflexes.Int(c.gaps), uptime))
 	}
 
-	step := wall.Sub(c.wall) - passed
+	step := wall.Sub(c.lastWall) - passed
 	if step.Abs() >= minClockStep+passed/slewDivisor {
 		c.steps++
-		to = append(to, hostFact(reflexes.ClockStepSeconds, reflexes.Float(step.Seconds()), boot), hostFact(reflexes.ClockSteps, reflexes.Int(c.steps), boot))
+		dst = append(dst, newHostReading(reflexes.ClockStepSeconds, reflexes.Float(step.Seconds()), uptime), newHostReading(reflexes.ClockSteps, reflexes.Int(c.steps), uptime))
 	}
-	c.boot, c.wall = boot, wall
-	return to
+	c.lastUptime, c.lastWall = uptime, wall
+	return dst
 }

@@ -68,7 +68,7 @@ func NewCommand(cfg CommandConfig) (*Command, error) {
 	return &Command{cfg: cfg, target: reflexes.Target{Scope: reflexes.ScopeSense, Name: cfg.Target}}, nil
 }
 
-// Target implements Targeted.
+// Target implements SingleTargetSense.
 func (c *Command) Target() reflexes.Target { return c.target }
 
 // Name implements Sense.
@@ -89,24 +89,24 @@ func (c *Command) Run(ctx context.Context, emit Emit) error {
 		if failed, ok := errors.AsType[*fs.PathError](err); ok {
 			return failed // the command could not be started
 		}
-		emit(c.facts(out, err))
+		emit(c.readingsFromOutput(out, err))
 		return nil
 	})
 }
 
-func (c *Command) facts(out []byte, err error) []reflexes.Fact {
+func (c *Command) readingsFromOutput(out []byte, err error) []reflexes.Reading {
 	at := c.cfg.Now()
-	facts := []reflexes.Fact{fact(reflexes.SenseOK, c.target, reflexes.Bool(err == nil), at)}
+	readings := []reflexes.Reading{newReading(reflexes.SenseOK, c.target, reflexes.Bool(err == nil), at)}
 	text := firstLineAsValue(out)
 	if err != nil || text == "" {
-		return appendUnknown(facts, c.target, at, reflexes.SenseValue, reflexes.SenseText)
+		return appendEmptyReadings(readings, c.target, at, reflexes.SenseValue, reflexes.SenseText)
 	}
-	facts = append(facts, fact(reflexes.SenseText, c.target, reflexes.Text(text), at))
+	readings = append(readings, newReading(reflexes.SenseText, c.target, reflexes.Text(text), at))
 	v, err := strconv.ParseFloat(text, 64)
 	if err != nil || math.IsInf(v, 0) || math.IsNaN(v) {
-		return appendUnknown(facts, c.target, at, reflexes.SenseValue)
+		return appendEmptyReadings(readings, c.target, at, reflexes.SenseValue)
 	}
-	return append(facts, fact(reflexes.SenseValue, c.target, reflexes.Float(v), at))
+	return append(readings, newReading(reflexes.SenseValue, c.target, reflexes.Float(v), at))
 }
 
 // firstLineAsValue returns the first non-empty line, cut to the size of a text value.

@@ -67,7 +67,7 @@ func TestCommandThatIsNotThere(t *testing.T) {
 	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Run: func(ctx context.Context) ([]byte, error) {
 		return exec.CommandContext(ctx, "/nowhere/to be found").Output()
 	}}))
-	err := c.Run(t.Context(), func([]reflexes.Fact) { t.Error("told something") })
+	err := c.Run(t.Context(), func([]reflexes.Reading) { t.Error("told something") })
 	if err == nil || !strings.Contains(err.Error(), "/nowhere/to be found") {
 		t.Error(err)
 	}
@@ -87,7 +87,7 @@ func TestCommandOutputs(t *testing.T) {
 		"+Inf\n":      {"+Inf", reflexes.Value{}},
 		"\x1b[31m5\n": {"[31m5", reflexes.Value{}},
 	} {
-		facts := c.facts([]byte(out), nil)
+		facts := c.readingsFromOutput([]byte(out), nil)
 		if text, _ := last(facts, reflexes.SenseText, "x"); text.Known() != (want.text != "") || text.Known() && text.AsString() != want.text {
 			t.Errorf("%q: text %v", out, text)
 		}
@@ -95,7 +95,7 @@ func TestCommandOutputs(t *testing.T) {
 			t.Errorf("%q: value %v", out, v)
 		}
 	}
-	if text, _ := last(c.facts([]byte(long), nil), reflexes.SenseText, "x"); len(text.AsString()) > 256 || !strings.HasPrefix(long, strings.TrimSuffix(text.AsString(), "…")) {
+	if text, _ := last(c.readingsFromOutput([]byte(long), nil), reflexes.SenseText, "x"); len(text.AsString()) > 256 || !strings.HasPrefix(long, strings.TrimSuffix(text.AsString(), "…")) {
 		t.Errorf("%d bytes: %v", len(text.AsString()), text)
 	}
 }

@@ -16,21 +16,21 @@ type Copy struct {
 	CPU    float64
 }
 
-// Copies is the list of copies that the sensors monitor. Its methods may be called from any goroutine.
-type Copies struct {
+// MonitoredCopies is the list of copies that the sensors monitor. Its methods may be called from any goroutine.
+type MonitoredCopies struct {
 	mu      sync.Mutex
 	list    []Copy
 	changed chan struct{}
-	kills   map[string]reflexes.Boot // time of each copy's last OOM kill
+	kills   map[string]reflexes.Uptime // time of each copy's last OOM kill
 }
 
-// NewCopies returns an empty list.
-func NewCopies() *Copies {
-	return &Copies{changed: make(chan struct{}), kills: map[string]reflexes.Boot{}}
+// NewMonitoredCopies returns an empty list.
+func NewMonitoredCopies() *MonitoredCopies {
+	return &MonitoredCopies{changed: make(chan struct{}), kills: map[string]reflexes.Uptime{}}
 }
 
 // Set replaces the list. The variables of a removed copy become Unknown.
-func (c *Copies) Set(list []Copy) {
+func (c *MonitoredCopies) Set(list []Copy) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if slices.Equal(c.list, list) {
@@ -46,28 +46,28 @@ func (c *Copies) Set(list []Copy) {
 	c.changed = make(chan struct{})
 }
 
-// Killed returns the time of the last known OOM kill in a copy. After an exit, the
+// LastOOMKill returns the time of the last known OOM kill in a copy. After an exit, the
 // caller compares it with the copy's start. The kill is usually, but not always, known a
 // few milliseconds before the process is dead.
-func (c *Copies) Killed(id string) (at reflexes.Boot, ok bool) {
+func (c *MonitoredCopies) LastOOMKill(id string) (killedAt reflexes.Uptime, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	at, ok = c.kills[id]
-	return at, ok
+	killedAt, ok = c.kills[id]
+	return killedAt, ok
 }
 
-// recordKill records the time of an OOM kill in a copy that is in the list.
-func (c *Copies) recordKill(id string, at reflexes.Boot) {
+// recordOOMKill records the time of an OOM kill in a copy that is in the list.
+func (c *MonitoredCopies) recordOOMKill(id string, killedAt reflexes.Uptime) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if slices.ContainsFunc(c.list, func(k Copy) bool { return k.ID == id }) {
-		c.kills[id] = at
+		c.kills[id] = killedAt
 	}
 }
 
 // get returns the list, which must not be modified, and a channel that is closed when it
 // changes.
-func (c *Copies) get() (list []Copy, changed <-chan struct{}) {
+func (c *MonitoredCopies) get() (list []Copy, changed <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.list, c.changed

@@ -31,12 +31,12 @@ func TestUsageOfAProcess(t *testing.T) {
 	from := e.heard()
 	next := start(t, "/bin/sleep", "1000")
 	copies.Set([]Copy{{ID: "web/1", PID: next.Process.Pid}})
-	e.wait("the next process", from, func(f reflexes.Fact) bool { return f.Var == reflexes.AppMemBytes && f.Value.Known() })
+	e.wait("the next process", from, func(f reflexes.Reading) bool { return f.Var == reflexes.AppMemBytes && f.Value.Known() })
 
 	// The copy leaves this host.
 	from = e.heard()
 	copies.Set(nil)
-	e.wait("its end", from, func(f reflexes.Fact) bool { return f.Var == reflexes.AppPids && !f.Value.Known() })
+	e.wait("its end", from, func(f reflexes.Reading) bool { return f.Var == reflexes.AppPids && !f.Value.Known() })
 	if v, ok := last(e.all()[from:], reflexes.AppMemRatio, "web/1"); ok && v.Known() {
 		t.Errorf("the next one was given no memory, yet used %v of it", v)
 	}
@@ -106,7 +106,7 @@ func TestUsageAddsUpAGroupWithoutController(t *testing.T) {
 	memory := func(d cgroupDirs) int64 {
 		u := must[*usageFiles](t)(openUsage("/proc", c, d))
 		defer u.close()
-		v, _ := last(must[[]reflexes.Fact](t)(u.appendUsage(bootNow(), c, nil)), reflexes.AppMemBytes, "web/1")
+		v, _ := last(must[[]reflexes.Reading](t)(u.appendUsage(bootNow(), c, nil)), reflexes.AppMemBytes, "web/1")
 		return v.AsInt()
 	}
 	if first, all := memory(cgroupDirs{}), memory(cgroupDirs{v2: dir}); all < first+2<<20 {
@@ -135,7 +135,7 @@ func TestUsageAllocatesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer u.close()
-	var facts []reflexes.Fact
+	var facts []reflexes.Reading
 	look := func() {
 		if facts, err = u.appendUsage(bootNow(), Copy{ID: "web/1", Memory: 1, CPU: 1}, facts[:0]); err != nil {
 			t.Error(err)

@@ -37,19 +37,19 @@ func (p *CopyPressure) Run(ctx context.Context, emit Emit) error {
 	}
 	defer track.close()
 	return pollEvery(ctx, p.cfg.Now, p.cfg.Interval, func() error {
-		track.facts = track.facts[:0]
+		track.readings = track.readings[:0]
 		track.refresh()
 		for _, c := range track.copies {
 			if c.files == nil {
 				continue
 			}
 			facts, err := c.files.readAll()
-			track.facts = append(track.facts, facts...)
+			track.readings = append(track.readings, facts...)
 			if err != nil {
 				track.drop(c)
 			}
 		}
-		emit(track.facts)
+		emit(track.readings)
 		return nil
 	})
 }

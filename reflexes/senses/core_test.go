@@ -150,7 +150,7 @@ func TestClockWatch(t *testing.T) {
 	look := func(passed, drift time.Duration) (gap, step float64) {
 		boot += passed
 		wall = wall.Add(passed + drift)
-		facts := c.appendFacts(boot, wall, nil)
+		facts := c.appendReadings(boot, wall, nil)
 		for i, f := range facts {
 			switch f.Var {
 			case reflexes.ClockGapSeconds:
@@ -188,7 +188,7 @@ func TestClockWatch(t *testing.T) {
 }
 
 // last returns the newest value among facts.
-func last(facts []reflexes.Fact, id reflexes.VarID, name string) (v reflexes.Value, ok bool) {
+func last(facts []reflexes.Reading, id reflexes.VarID, name string) (v reflexes.Value, ok bool) {
 	for _, f := range facts {
 		if f.Var == id && f.Target.Name == name {
 			v, ok = f.Value, true
@@ -199,21 +199,21 @@ func last(facts []reflexes.Fact, id reflexes.VarID, name string) (v reflexes.Val
 
 func TestLinkTable(t *testing.T) {
 	table := newLinkTable()
-	facts := table.set(2, "eth0", true, 1, nil)
+	facts := table.updateLink(2, "eth0", true, 1, nil)
 	if len(facts) != 4 {
 		t.Fatalf("a new link: %v", facts)
 	}
-	if facts = table.set(2, "eth0", true, 2, nil); len(facts) != 0 {
+	if facts = table.updateLink(2, "eth0", true, 2, nil); len(facts) != 0 {
 		t.Errorf("nothing new: %v", facts)
 	}
-	facts = table.set(2, "eth0", false, 3, nil)
+	facts = table.updateLink(2, "eth0", false, 3, nil)
 	if v, _ := last(facts, reflexes.LinkDowns, "eth0"); v != reflexes.Int(1) || len(facts) != 2 {
 		t.Errorf("down: %v", facts)
 	}
-	if facts = table.set(2, "eth0", false, 3, nil); len(facts) != 0 {
+	if facts = table.updateLink(2, "eth0", false, 3, nil); len(facts) != 0 {
 		t.Errorf("still down: %v", facts)
 	}
-	table.set(2, "eth0", true, 4, nil)
+	table.updateLink(2, "eth0", true, 4, nil)
 	facts = table.setAddressCounts(map[int]int{2: 3, 9: 1}, 5, nil)
 	facts = table.setDefaultRoutes(map[int]bool{2: true}, 5, facts)
 	if v, _ := last(facts, reflexes.LinkAddresses, "eth0"); v != reflexes.Int(3) || len(facts) != 2 {
@@ -221,10 +221,10 @@ func TestLinkTable(t *testing.T) {
 	}
 
 	// While the sense did not run, eth0 went down and another link appeared.
-	table.markUnreported()
+	table.markAllLinksDirty()
 	facts = table.removeAbsentLinks(map[int]bool{2: true, 3: true}, 6, nil)
-	facts = table.set(2, "eth0", false, 6, facts)
-	facts = table.set(3, "wg0", true, 6, facts)
+	facts = table.updateLink(2, "eth0", false, 6, facts)
+	facts = table.updateLink(3, "wg0", true, 6, facts)
 	if v, _ := last(facts, reflexes.LinkDowns, "eth0"); v != reflexes.Int(2) {
 		t.Errorf("a lost edge: %v", facts)
 	}
@@ -234,7 +234,7 @@ func TestLinkTable(t *testing.T) {
 
 	// eth0 is renamed, and wg0 is removed, which counts as going down.
 	facts = table.removeAbsentLinks(map[int]bool{2: true}, 7, nil)
-	facts = table.set(2, "lan0", true, 7, facts)
+	facts = table.updateLink(2, "lan0", true, 7, facts)
 	if v, ok := last(facts, reflexes.LinkUp, "eth0"); !ok || v.Known() {
 		t.Errorf("the old name: %v", facts)
 	}
@@ -250,7 +250,7 @@ func TestLinkTable(t *testing.T) {
 	if v, ok := last(facts, reflexes.LinkDowns, "wg0"); downs != 1 || !ok || v.Known() {
 		t.Errorf("a link that is gone: %v", facts)
 	}
-	if facts = table.remove(3, 8, nil); len(facts) != 0 {
+	if facts = table.removeLink(3, 8, nil); len(facts) != 0 {
 		t.Errorf("gone twice: %v", facts)
 	}
 }
@@ -258,7 +258,7 @@ func TestLinkTable(t *testing.T) {
 func TestLinkTableIsBounded(t *testing.T) {
 	table := newLinkTable()
 	for i := range 2 * maxLinks {
-		table.set(i, "x", true, 0, nil)
+		table.updateLink(i, "x", true, 0, nil)
 	}
 	if len(table.links) != maxLinks {
 		t.Errorf("%d links", len(table.links))

@@ -18,7 +18,7 @@ import (
 
 // DiskBusy reports the share of time for which the block device of each local file system was busy.
 type DiskBusy struct {
-	*namedTargets
+	*ruleTargetNames
 	cfg DisksConfig
 }
 
@@ -27,7 +27,7 @@ func NewDiskBusy(cfg DisksConfig) (*DiskBusy, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of busy disks: %w", err)
 	}
-	return &DiskBusy{namedTargets: newNamedTargets(), cfg: cfg}, nil
+	return &DiskBusy{ruleTargetNames: newRuleTargetNames(), cfg: cfg}, nil
 }
 
 // Name implements Sense.
@@ -38,7 +38,7 @@ func (d *DiskBusy) Vars() []reflexes.VarID { return []reflexes.VarID{reflexes.Di
 
 // Run implements Sense.
 func (d *DiskBusy) Run(ctx context.Context, emit Emit) error {
-	g := newRateTracker(reflexes.DiskBusy)
+	rates := newRateTracker(reflexes.DiskBusy)
 	return pollEvery(ctx, d.cfg.Now, d.cfg.Interval, func() error {
 		disks, err := localDisks(d.cfg.Proc, d.currentNames())
 		if err != nil {
@@ -49,18 +49,18 @@ func (d *DiskBusy) Run(ctx context.Context, emit Emit) error {
 			return fmt.Errorf("read counters of disks: %w", err)
 		}
 
-		g.beginPass(d.cfg.Now())
+		rates.beginPoll(d.cfg.Now())
 		for _, m := range disks {
 			c, ok := counters[deviceName(m.Device)]
 			if !ok {
 				continue // no single block device: the file system is in memory, or spans several devices
 			}
 			busy := time.Duration(c.IoTime) * time.Millisecond
-			g.add(reflexes.Target{Scope: reflexes.ScopeDisk, Name: m.path}, int64(busy), func(grown int64, over time.Duration) float64 {
+			rates.add(reflexes.Target{Scope: reflexes.ScopeDisk, Name: m.path}, int64(busy), func(grown int64, over time.Duration) float64 {
 				return min(1, float64(grown)/float64(over))
 			})
 		}
-		emit(g.endPass())
+		emit(rates.endPoll())
 		return nil
 	})
 }
@@ -109,7 +109,7 @@ func (l *LinkErrors) Run(ctx context.Context, emit Emit) error {
 	}
 	defer handle.Close()
 
-	g := newRateTracker(reflexes.LinkErrors)
+	rates := newRateTracker(reflexes.LinkErrors)
 	return pollEvery(ctx, l.cfg.Now, l.cfg.Interval, func() error {
 		links, err := handle.LinkList()
 		if errors.Is(err, netlink.ErrDumpInterrupted) {
@@ -119,13 +119,13 @@ func (l *LinkErrors) Run(ctx context.Context, emit Emit) error {
 			return fmt.Errorf("read counters of links: %w", err)
 		}
 
-		g.beginPass(l.cfg.Now())
+		rates.beginPoll(l.cfg.Now())
 		for _, link := range links {
-			g.add(reflexes.Target{Scope: reflexes.ScopeLink, Name: link.Attrs().Name}, linkErrorCount(link.Attrs().Statistics), func(grown int64, over time.Duration) float64 {
+			rates.add(reflexes.Target{Scope: reflexes.ScopeLink, Name: link.Attrs().Name}, linkErrorCount(link.Attrs().Statistics), func(grown int64, over time.Duration) float64 {
 				return float64(grown) / over.Seconds()
 			})
 		}
-		emit(g.endPass())
+		emit(rates.endPoll())
 		return nil
 	})
 }
@@ -141,10 +141,10 @@ func linkErrorCount(s *netlink.LinkStatistics) int64 {
 
 // rateTracker turns a cumulative counter of each of many targets into a rate, which it reports as one variable.
 type rateTracker struct {
-	id    reflexes.VarID
-	at    reflexes.Boot
-	last  map[reflexes.Target]trackedCounter
-	facts []reflexes.Fact
+	id       reflexes.VarID
+	polledAt reflexes.Uptime
+	last     map[reflexes.Target]trackedCounter
+	readings []reflexes.Reading
 }
 
 type trackedCounter struct {
@@ -156,30 +156,30 @@ func newRateTracker(id reflexes.VarID) *rateTracker {
 	return &rateTracker{id: id, last: map[reflexes.Target]trackedCounter{}}
 }
 
-func (g *rateTracker) beginPass(at reflexes.Boot) { g.at, g.facts = at, g.facts[:0] }
+func (r *rateTracker) beginPoll(now reflexes.Uptime) { r.polledAt, r.readings = now, r.readings[:0] }
 
 // add records a target's counter. From the counter's growth since the previous poll, the callback computes the rate to
 // report.
-func (g *rateTracker) add(t reflexes.Target, value int64, toRate func(grown int64, over time.Duration) float64) {
-	last, ok := g.last[t]
+func (r *rateTracker) add(t reflexes.Target, value int64, toRate func(grown int64, over time.Duration) float64) {
+	last, ok := r.last[t]
 	reported := last.reported
-	if ok && g.at > last.at && value >= last.value {
-		g.facts = append(g.facts, fact(g.id, t, reflexes.Float(toRate(value-last.value, g.at-last.at)), g.at))
+	if ok && r.polledAt > last.at && value >= last.value {
+		r.readings = append(r.readings, newReading(r.id, t, reflexes.Float(toRate(value-last.value, r.polledAt-last.at)), r.polledAt))
 		reported = true
 	}
-	g.last[t] = trackedCounter{counterReading{g.at, value}, reported}
+	r.last[t] = trackedCounter{counterReading{r.polledAt, value}, reported}
 }
 
-// endPass finishes one poll and returns the measured rates. If a disk or link has disappeared since the previous poll, its
+// endPoll finishes one poll and returns the measured rates. If a disk or link has disappeared since the previous poll, its
 // rate is reported as unknown.
-func (g *rateTracker) endPass() []reflexes.Fact {
-	for t, last := range g.last {
-		if last.at != g.at {
-			delete(g.last, t)
+func (r *rateTracker) endPoll() []reflexes.Reading {
+	for t, last := range r.last {
+		if last.at != r.polledAt {
+			delete(r.last, t)
 			if last.reported {
-				g.facts = appendUnknown(g.facts, t, g.at, g.id)
+				r.readings = appendEmptyReadings(r.readings, t, r.polledAt, r.id)
 			}
 		}
 	}
-	return g.facts
+	return r.readings
 }

@@ -32,7 +32,7 @@ func newDiskFillPredictor(point, device string) *diskFillPredictor {
 
 // restartIfSpaceFreed discards the earlier readings after space was freed, because the gain would hide a writer that keeps
 // filling the disk. Only a gain of more than twice the recent consumption counts; a smaller one is noise.
-func (d *diskFillPredictor) restartIfSpaceFreed(at reflexes.Boot, free int64) {
+func (d *diskFillPredictor) restartIfSpaceFreed(at reflexes.Uptime, free int64) {
 	_, _, known := d.free.growthSinceOldest(at, free, fillRateMinSpan)
 	if taken := d.free.highest() - d.lastFree; (known || d.freed) && free-d.lastFree > 2*max(0, taken) {
 		d.free.reset()
@@ -46,7 +46,7 @@ const notFillingSeconds = 1e9
 
 // secondsUntilFull records the free bytes and returns the seconds until the disk is full, or false
 // if there are too few readings.
-func (d *diskFillPredictor) secondsUntilFull(at reflexes.Boot, free int64) (float64, bool) {
+func (d *diskFillPredictor) secondsUntilFull(at reflexes.Uptime, free int64) (float64, bool) {
 	d.restartIfSpaceFreed(at, free)
 	d.free.add(at, free)
 	grown, over, ok := d.free.growthSinceOldest(at, free, fillRateMinSpan)

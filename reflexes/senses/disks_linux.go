@@ -37,7 +37,7 @@ func (c *DisksConfig) validate() error {
 // server cannot block it. If a rule names a path that is not a mount point, Disks
 // reports the file system that holds it.
 type Disks struct {
-	*namedTargets
+	*ruleTargetNames
 	cfg DisksConfig
 }
 
@@ -46,7 +46,7 @@ func NewDisks(cfg DisksConfig) (*Disks, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of disks: %w", err)
 	}
-	return &Disks{namedTargets: newNamedTargets(), cfg: cfg}, nil
+	return &Disks{ruleTargetNames: newRuleTargetNames(), cfg: cfg}, nil
 }
 
 // Name implements Sense.
@@ -74,13 +74,13 @@ func (d *Disks) Run(ctx context.Context, emit Emit) error {
 
 // diskPollState holds the state of one call of Disks.Run.
 type diskPollState struct {
-	cfg   DisksConfig
-	disks map[string]*diskFillPredictor // fill predictor of each file system, keyed by mount point
-	facts []reflexes.Fact
+	cfg      DisksConfig
+	disks    map[string]*diskFillPredictor // fill predictor of each file system, keyed by mount point
+	readings []reflexes.Reading
 }
 
-func (r *diskPollState) readDisks(disks []localDisk) []reflexes.Fact {
-	r.facts = r.facts[:0]
+func (s *diskPollState) readDisks(disks []localDisk) []reflexes.Reading {
+	s.readings = s.readings[:0]
 	seen := make(map[string]bool, len(disks))
 	for _, m := range disks {
 		var st unix.Statfs_t
@@ -88,27 +88,27 @@ func (r *diskPollState) readDisks(disks []localDisk) []reflexes.Fact {
 			continue // the file system has just been unmounted, or has no size limit
 		}
 		seen[m.path] = true
-		r.appendDiskFacts(m, &st)
+		s.appendDiskReadings(m, &st)
 	}
 
-	at := r.cfg.Now()
-	for point, d := range r.disks {
+	at := s.cfg.Now()
+	for point, d := range s.disks {
 		if !seen[point] {
-			delete(r.disks, point)
-			r.facts = appendUnknown(r.facts, d.target, at, diskVars...)
+			delete(s.disks, point)
+			s.readings = appendEmptyReadings(s.readings, d.target, at, diskVars...)
 		}
 	}
-	return r.facts
+	return s.readings
 }
 
-func (r *diskPollState) appendDiskFacts(m localDisk, st *unix.Statfs_t) {
-	d := r.disks[m.path]
+func (s *diskPollState) appendDiskReadings(m localDisk, st *unix.Statfs_t) {
+	d := s.disks[m.path]
 	if d == nil || d.device != m.Device { // a different file system is mounted now
 		d = newDiskFillPredictor(m.path, m.Device)
-		r.disks[m.path] = d
+		s.disks[m.path] = d
 	}
 
-	at := r.cfg.Now()
+	at := s.cfg.Now()
 	// Like df, count the blocks reserved for root as neither free nor used.
 	free, used := st.Bavail, st.Blocks-min(st.Blocks, st.Bfree)
 	total := max(1, used+free)
@@ -117,12 +117,12 @@ func (r *diskPollState) appendDiskFacts(m localDisk, st *unix.Statfs_t) {
 		inodes = float64(st.Ffree) / float64(st.Files)
 	}
 	bytes := int64(min(free, 1<<62/uint64(st.Bsize)) * uint64(st.Bsize))
-	r.facts = append(r.facts,
-		fact(reflexes.DiskFree, d.target, reflexes.Float(float64(free)/float64(total)), at),
-		fact(reflexes.DiskFreeBytes, d.target, reflexes.Int(bytes), at),
-		fact(reflexes.DiskInodes, d.target, reflexes.Float(inodes), at),
-		fact(reflexes.DiskReadOnly, d.target, reflexes.Bool(m.isReadOnly(r.cfg.Proc, st)), at))
+	s.readings = append(s.readings,
+		newReading(reflexes.DiskFree, d.target, reflexes.Float(float64(free)/float64(total)), at),
+		newReading(reflexes.DiskFreeBytes, d.target, reflexes.Int(bytes), at),
+		newReading(reflexes.DiskInodes, d.target, reflexes.Float(inodes), at),
+		newReading(reflexes.DiskReadOnly, d.target, reflexes.Bool(m.isReadOnly(s.cfg.Proc, st)), at))
 	if seconds, ok := d.secondsUntilFull(at, bytes); ok {
-		r.facts = append(r.facts, fact(reflexes.DiskFullIn, d.target, reflexes.Float(seconds), at))
+		s.readings = append(s.readings, newReading(reflexes.DiskFullIn, d.target, reflexes.Float(seconds), at))
 	}
 }

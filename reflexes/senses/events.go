@@ -52,7 +52,7 @@ type Events struct {
 
 type receivedEvent struct {
 	id string
-	at reflexes.Boot
+	at reflexes.Uptime
 }
 
 // NewEvents returns a sensor that counts the events which cfg.Listen delivers.
@@ -69,62 +69,62 @@ func NewEvents(cfg EventsConfig) (*Events, error) {
 	return nil, fmt.Errorf("set up the sense of events %q: %w", cfg.Target, err)
 }
 
-// Target implements Targeted.
-func (s *Events) Target() reflexes.Target { return s.target }
+// Target implements SingleTargetSense.
+func (e *Events) Target() reflexes.Target { return e.target }
 
 // Name implements Sense.
-func (s *Events) Name() string { return "events:" + s.cfg.Target }
+func (e *Events) Name() string { return "events:" + e.cfg.Target }
 
 // Vars implements Sense.
-func (s *Events) Vars() []reflexes.VarID {
+func (e *Events) Vars() []reflexes.VarID {
 	return []reflexes.VarID{reflexes.SenseCount, reflexes.SenseSubject}
 }
 
 // Run implements Sense.
-func (s *Events) Run(ctx context.Context, emit Emit) error {
+func (e *Events) Run(ctx context.Context, emit Emit) error {
 	ready := func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		emit([]reflexes.Fact{fact(reflexes.SenseCount, s.target, reflexes.Int(s.count), s.cfg.Now())})
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		emit([]reflexes.Reading{newReading(reflexes.SenseCount, e.target, reflexes.Int(e.count), e.cfg.Now())})
 	}
-	return s.cfg.Listen(ctx, ready, func(m Message) {
-		at := s.cfg.Now()
-		count, isNew := s.countIfNew(m, at)
+	return e.cfg.Listen(ctx, ready, func(m Message) {
+		at := e.cfg.Now()
+		count, isNew := e.countIfNew(m, at)
 		if !isNew {
 			return
 		}
-		counter := fact(reflexes.SenseCount, s.target, reflexes.Int(count), at)
+		counter := newReading(reflexes.SenseCount, e.target, reflexes.Int(count), at)
 		if m.Chain != "" {
 			counter.Cause = reflexes.Cause{Kind: reflexes.CauseChain, Chain: m.Chain}
 		}
-		subject := fact(reflexes.SenseSubject, s.target, reflexes.Text(strings.ToValidUTF8(m.Subject, "�")), at)
+		subject := newReading(reflexes.SenseSubject, e.target, reflexes.Text(strings.ToValidUTF8(m.Subject, "�")), at)
 		subject.Cause = counter.Cause
-		emit([]reflexes.Fact{subject, counter})
+		emit([]reflexes.Reading{subject, counter})
 	})
 }
 
 // countIfNew counts a message, unless it is too old or a duplicate.
-func (s *Events) countIfNew(m Message, at reflexes.Boot) (count int64, isNew bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if m.Age > maxEventAge || s.seen[m.ID] {
-		return s.count, false
+func (e *Events) countIfNew(m Message, at reflexes.Uptime) (count int64, isNew bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if m.Age > maxEventAge || e.seen[m.ID] {
+		return e.count, false
 	}
-	slot := &s.recent[s.count%rememberedEvents]
-	delete(s.seen, slot.id)
+	slot := &e.recent[e.count%rememberedEvents]
+	delete(e.seen, slot.id)
 	*slot = receivedEvent{m.ID, at}
-	s.seen[m.ID] = true
-	s.count++
-	return s.count, true
+	e.seen[m.ID] = true
+	e.count++
+	return e.count, true
 }
 
-// HeardAt returns the ID of the last event that was received no later than the given time, or of the newest event if that
+// LastEventIDAsOf returns the ID of the last event that was received no later than the given time, or of the newest event if that
 // time is 0. It returns "" if there is none.
-func (s *Events) HeardAt(at reflexes.Boot) string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for n := s.count; n > max(s.count-rememberedEvents, 0); n-- {
-		if h := s.recent[(n-1)%rememberedEvents]; at == 0 || h.at <= at {
+func (e *Events) LastEventIDAsOf(cutoff reflexes.Uptime) string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for n := e.count; n > max(e.count-rememberedEvents, 0); n-- {
+		if h := e.recent[(n-1)%rememberedEvents]; cutoff == 0 || h.at <= cutoff {
 			return h.id
 		}
 	}

@@ -54,14 +54,14 @@ func TestEventsAreCounted(t *testing.T) {
 	hears(Message{ID: "1", Subject: "app.web.0.unhealthy"}, false)
 	hears(Message{ID: "3", Subject: "host.a.failed", Age: maxEventAge + 1}, false)
 	after := bootNow()
-	if s.HeardAt(0) != "2" || s.HeardAt(after) != "2" || s.HeardAt(1) != "" {
-		t.Errorf("heard %q, %q, %q", s.HeardAt(0), s.HeardAt(after), s.HeardAt(1))
+	if s.LastEventIDAsOf(0) != "2" || s.LastEventIDAsOf(after) != "2" || s.LastEventIDAsOf(1) != "" {
+		t.Errorf("heard %q, %q, %q", s.LastEventIDAsOf(0), s.LastEventIDAsOf(after), s.LastEventIDAsOf(1))
 	}
 	for n := range rememberedEvents {
 		hears(Message{ID: fmt.Sprint("n", n), Subject: "x"}, true)
 	}
-	if s.HeardAt(after) != "" || s.HeardAt(0) != fmt.Sprint("n", rememberedEvents-1) || len(s.seen) != rememberedEvents {
-		t.Errorf("%q, %q, %d ids", s.HeardAt(after), s.HeardAt(0), len(s.seen))
+	if s.LastEventIDAsOf(after) != "" || s.LastEventIDAsOf(0) != fmt.Sprint("n", rememberedEvents-1) || len(s.seen) != rememberedEvents {
+		t.Errorf("%q, %q, %d ids", s.LastEventIDAsOf(after), s.LastEventIDAsOf(0), len(s.seen))
 	}
 	hears(Message{ID: "n0", Subject: "x"}, false)
 
@@ -77,7 +77,7 @@ func TestEventsAreCounted(t *testing.T) {
 func TestEventsWithoutNATS(t *testing.T) {
 	want := errors.New("no server")
 	s := must[*Events](t)(NewEvents(EventsConfig{Target: "x", Now: bootNow, Listen: func(context.Context, func(), func(Message)) error { return want }}))
-	if err := s.Run(t.Context(), func(f []reflexes.Fact) { t.Errorf("told %v", f) }); !errors.Is(err, want) {
+	if err := s.Run(t.Context(), func(f []reflexes.Reading) { t.Errorf("told %v", f) }); !errors.Is(err, want) {
 		t.Error(err)
 	}
 	for name, cfg := range map[string]EventsConfig{

@@ -76,7 +76,7 @@ func NewFiles(cfg FilesConfig) (*Files, error) {
 	return &Files{cfg: cfg, target: reflexes.Target{Scope: reflexes.ScopeSense, Name: cfg.Target}, seen: map[string]fingerprint{}}, nil
 }
 
-// Target implements Targeted.
+// Target implements SingleTargetSense.
 func (f *Files) Target() reflexes.Target { return f.target }
 
 // Name implements Sense.
@@ -141,12 +141,12 @@ type inotifyBatch struct {
 	err    error
 }
 
-func (r *fileWatchState) receiveInotifyEvents() {
+func (s *fileWatchState) receiveInotifyEvents() {
 	for {
-		events, err := r.ino.Read()
+		events, err := s.ino.Read()
 		select {
-		case r.batches <- inotifyBatch{events, err}:
-		case <-r.done:
+		case s.batches <- inotifyBatch{events, err}:
+		case <-s.done:
 			return
 		}
 		if err != nil {
@@ -155,25 +155,25 @@ func (r *fileWatchState) receiveInotifyEvents() {
 	}
 }
 
-func (r *fileWatchState) watchFiles(ctx context.Context) error {
-	poll := time.NewTicker(r.cfg.Relook)
+func (s *fileWatchState) watchFiles(ctx context.Context) error {
+	poll := time.NewTicker(s.cfg.Relook)
 	defer poll.Stop()
-	r.addWatches()
-	r.checkAllPaths()
+	s.addWatches()
+	s.checkAllPaths()
 	// Emit the initial count. It shows the consumer that watching has begun, and no later change is missed.
-	r.emit([]reflexes.Fact{fact(reflexes.SenseCount, r.target, reflexes.Int(r.count), r.cfg.Now())})
+	s.emit([]reflexes.Reading{newReading(reflexes.SenseCount, s.target, reflexes.Int(s.count), s.cfg.Now())})
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-poll.C:
-			r.addWatches()
-			r.checkAllPaths()
-		case n := <-r.batches:
+			s.addWatches()
+			s.checkAllPaths()
+		case n := <-s.batches:
 			if n.err != nil {
 				return fmt.Errorf("watch files: %w", n.err)
 			}
-			r.applyEvents(n.events)
+			s.applyEvents(n.events)
 		}
 	}
 }
@@ -184,39 +184,39 @@ const fileMask = unix.IN_CLOSE_WRITE | unix.IN_CREATE | unix.IN_DELETE | unix.IN
 	unix.IN_DELETE_SELF | unix.IN_MOVE_SELF | unix.IN_ONLYDIR
 
 // addWatches adds the missing watches. A path that cannot be watched is polled and retried later.
-func (r *fileWatchState) addWatches() {
-	if r.ino == nil {
+func (s *fileWatchState) addWatches() {
+	if s.ino == nil {
 		return
 	}
-	for _, p := range r.cfg.Paths {
+	for _, p := range s.cfg.Paths {
 		for _, dir := range []string{filepath.Dir(p), p} {
-			if wd, err := r.ino.Add(dir, fileMask); err == nil {
-				r.dirs[wd] = dir
+			if wd, err := s.ino.Add(dir, fileMask); err == nil {
+				s.dirs[wd] = dir
 			}
 		}
 	}
 }
 
-func (r *fileWatchState) applyEvents(events []inotify.Event) {
+func (s *fileWatchState) applyEvents(events []inotify.Event) {
 	for _, e := range events {
-		dir, ok := r.dirs[e.Watch]
+		dir, ok := s.dirs[e.Watch]
 		switch {
-		case e.Lost():
-			r.addWatches()
-			r.checkAllPaths()
-			for _, p := range r.cfg.Paths {
-				if r.seen[p].dir {
-					r.reportChange(p) // inotify lost events, so assume that a file in the directory has changed
+		case e.IsQueueOverflow():
+			s.addWatches()
+			s.checkAllPaths()
+			for _, p := range s.cfg.Paths {
+				if s.seen[p].dir {
+					s.reportChange(p) // inotify lost events, so assume that a file in the directory has changed
 				}
 			}
 		case !ok:
-		case e.Ended():
-			delete(r.dirs, e.Watch)
-			r.addWatches()
-			r.checkAllPaths()
+		case e.IsWatchRemoved():
+			delete(s.dirs, e.Watch)
+			s.addWatches()
+			s.checkAllPaths()
 		case e.Name == "", isHalfWritten(dir, e):
 		default:
-			r.checkEntry(dir, e)
+			s.checkEntry(dir, e)
 		}
 	}
 }
@@ -232,22 +232,22 @@ func isHalfWritten(dir string, e inotify.Event) bool {
 
 // checkEntry checks the watched paths that a changed directory entry may affect: the entry itself and, for a symbolic link,
 // the files behind it.
-func (r *fileWatchState) checkEntry(dir string, e inotify.Event) {
+func (s *fileWatchState) checkEntry(dir string, e inotify.Event) {
 	const attributesOnly = unix.IN_ATTRIB
-	for _, p := range r.cfg.Paths {
+	for _, p := range s.cfg.Paths {
 		switch {
 		case p == dir && e.Mask&attributesOnly == 0:
-			r.seen[p] = fingerprintOf(p)
-			r.reportChange(filepath.Join(dir, e.Name))
+			s.seen[p] = fingerprintOf(p)
+			s.reportChange(filepath.Join(dir, e.Name))
 		case filepath.Dir(p) == dir:
 			if filepath.Base(p) == e.Name && e.Mask&unix.IN_ISDIR != 0 {
-				r.addWatches()
+				s.addWatches()
 			}
 			if filepath.Base(p) == e.Name && e.Mask&unix.IN_CLOSE_WRITE != 0 && wasJustWritten(p) {
-				delete(r.seen, p)
-				r.reportChange(p)
+				delete(s.seen, p)
+				s.reportChange(p)
 			}
-			r.checkPath(p)
+			s.checkPath(p)
 		}
 	}
 }
@@ -259,30 +259,30 @@ func wasJustWritten(path string) bool {
 	return unix.Stat(path, &st) == nil && time.Since(time.Unix(st.Mtim.Unix())).Abs() < 20*time.Millisecond
 }
 
-func (r *fileWatchState) checkAllPaths() {
-	for _, p := range r.cfg.Paths {
-		r.checkPath(p)
+func (s *fileWatchState) checkAllPaths() {
+	for _, p := range s.cfg.Paths {
+		s.checkPath(p)
 	}
 }
 
 // checkPath compares a path with its last fingerprint, and reports a change.
-func (r *fileWatchState) checkPath(path string) {
-	now := fingerprintOf(path)
-	was, known := r.seen[path]
-	r.seen[path] = now
-	if now.dir && r.ino != nil {
-		was.mtime = now.mtime // ignore the directory's mtime: inotify already reports each changed entry
+func (s *fileWatchState) checkPath(path string) {
+	current := fingerprintOf(path)
+	previous, known := s.seen[path]
+	s.seen[path] = current
+	if current.dir && s.ino != nil {
+		previous.mtime = current.mtime // ignore the directory's mtime: inotify already reports each changed entry
 	}
-	if known && was != now {
-		r.reportChange(path)
+	if known && previous != current {
+		s.reportChange(path)
 	}
 }
 
-func (r *fileWatchState) reportChange(path string) {
-	r.count++
-	at := r.cfg.Now()
-	r.emit([]reflexes.Fact{
-		fact(reflexes.SenseSubject, r.target, reflexes.Text(strings.ToValidUTF8(path, "�")), at),
-		fact(reflexes.SenseCount, r.target, reflexes.Int(r.count), at),
+func (s *fileWatchState) reportChange(path string) {
+	s.count++
+	at := s.cfg.Now()
+	s.emit([]reflexes.Reading{
+		newReading(reflexes.SenseSubject, s.target, reflexes.Text(strings.ToValidUTF8(path, "�")), at),
+		newReading(reflexes.SenseCount, s.target, reflexes.Int(s.count), at),
 	})
 }

@@ -39,7 +39,7 @@ func newFiles(t testing.TB, paths ...string) *Files {
 func (w *watcher) told(what, path string) {
 	w.t.Helper()
 	w.n++
-	_, i := w.wait(what, 0, func(f reflexes.Fact) bool { return f.Var == reflexes.SenseCount && f.Value == reflexes.Int(w.n) })
+	_, i := w.wait(what, 0, func(f reflexes.Reading) bool { return f.Var == reflexes.SenseCount && f.Value == reflexes.Int(w.n) })
 	if f := w.all()[i-1]; f.Var != reflexes.SenseSubject || f.Value.AsString() != path {
 		w.t.Errorf("%s: told of %v, want %s", what, f.Value, path)
 	}
@@ -154,12 +154,12 @@ func TestDirectoryChanges(t *testing.T) {
 // directory.
 func TestLostFileChanges(t *testing.T) {
 	dir := t.TempDir()
-	var facts []reflexes.Fact
+	var facts []reflexes.Reading
 	f := newFiles(t, dir)
 	ino, err := inotify.New()
 	do(t, err)
 	defer ino.Close()
-	r := &fileWatchState{Files: f, emit: func(more []reflexes.Fact) { facts = append(facts, more...) }, ino: ino, dirs: map[int32]string{}}
+	r := &fileWatchState{Files: f, emit: func(more []reflexes.Reading) { facts = append(facts, more...) }, ino: ino, dirs: map[int32]string{}}
 	r.addWatches()
 	r.checkAllPaths()
 	r.applyEvents([]inotify.Event{{Watch: -1, Mask: unix.IN_Q_OVERFLOW}})

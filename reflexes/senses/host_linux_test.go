@@ -46,14 +46,14 @@ func TestHostSenses(t *testing.T) {
 	load.waitFor(reflexes.HostLoad, "", func(v reflexes.Value) bool { return v.Known() && v.AsFloat() >= 0 })
 	load.waitFor(reflexes.HostPids, "", func(v reflexes.Value) bool { return ratio(v) && v.AsFloat() > 0 })
 
-	limits := listen(t, must[Sense](t)(NewLimits(cfg)))
+	limits := listen(t, must[Sense](t)(NewFileHandleUsage(cfg)))
 	limits.waitFor(reflexes.HostFiles, "", ratio)
 }
 
 func TestBusyRatio(t *testing.T) {
 	var b busyRatio
 	look := func(stat string) (v reflexes.Value, ok bool) {
-		facts, err := b.appendFacts(0, [][]byte{[]byte(stat)}, nil)
+		facts, err := b.appendReadings(0, [][]byte{[]byte(stat)}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,14 +72,14 @@ func TestBusyRatio(t *testing.T) {
 	if v, ok := look("cpu 120 0 110 850 10 0 0 0" + cpus); ok {
 		t.Errorf("a counter that went back: %v", v)
 	}
-	if _, err := b.appendFacts(0, [][]byte{[]byte("nonsense")}, nil); err == nil {
+	if _, err := b.appendReadings(0, [][]byte{[]byte("nonsense")}, nil); err == nil {
 		t.Error("nonsense was taken")
 	}
 }
 
 func TestHostSenseWithoutItsFile(t *testing.T) {
 	s := must[Sense](t)(NewMemory(HostConfig{Now: bootNow, Proc: t.TempDir()}))
-	err := s.Run(t.Context(), func([]reflexes.Fact) { t.Error("told something") })
+	err := s.Run(t.Context(), func([]reflexes.Reading) { t.Error("told something") })
 	if err == nil || !strings.Contains(err.Error(), "meminfo") {
 		t.Error(err)
 	}
@@ -88,8 +88,8 @@ func TestHostSenseWithoutItsFile(t *testing.T) {
 func TestHostSensesAllocateNothing(t *testing.T) {
 	tiertest.Slow(t, "measures memory, which the race detector changes")
 	cfg := HostConfig{Now: bootNow}
-	for _, s := range []Sense{must[Sense](t)(NewMemory(cfg)), must[Sense](t)(NewCPU(cfg)), must[Sense](t)(NewLoad(cfg)), must[Sense](t)(NewLimits(cfg))} {
-		r, done := reader(t, s.(*procFileSense))
+	for _, s := range []Sense{must[Sense](t)(NewMemory(cfg)), must[Sense](t)(NewCPU(cfg)), must[Sense](t)(NewLoad(cfg)), must[Sense](t)(NewFileHandleUsage(cfg))} {
+		r, done := reader(t, s.(*procFilePoller))
 		look := func() {
 			if _, err := r.read(); err != nil {
 				t.Error(err)
@@ -103,7 +103,7 @@ func TestHostSensesAllocateNothing(t *testing.T) {
 	}
 }
 
-func reader(t testing.TB, s *procFileSense) (*fileReader, func()) {
+func reader(t testing.TB, s *procFilePoller) (*fileReader, func()) {
 	t.Helper()
 	r := &fileReader{sense: s, texts: make([][]byte, len(s.paths)), parse: s.newParser()}
 	for _, p := range s.paths {
@@ -185,7 +185,7 @@ func TestGauge(t *testing.T) {
 	dir := t.TempDir()
 	pressureFiles(t, dir, 0)
 	now := time.Hour
-	g := pressureGauge{now: func() reflexes.Boot { return now }, refresh: 500 * time.Millisecond}
+	g := pressureGauge{now: func() reflexes.Uptime { return now }, refresh: 500 * time.Millisecond}
 	defer g.close()
 	for _, h := range hostPressure {
 		g.add(must[*procfs.File](t)(procfs.Open(filepath.Join(dir, h.file), 256)), reflexes.Host(), 50*time.Millisecond, h.some1, h.some10, h.full1, h.full10)
@@ -238,7 +238,7 @@ func TestGaugeEmitsOnlyChanges(t *testing.T) {
 
 func TestPressureWithoutKernelSupport(t *testing.T) {
 	p := must[*Pressure](t)(NewPressure(PressureConfig{Now: bootNow, Dir: t.TempDir()}))
-	err := p.Run(t.Context(), func([]reflexes.Fact) {})
+	err := p.Run(t.Context(), func([]reflexes.Reading) {})
 	if err == nil || !strings.Contains(err.Error(), "psi=1") {
 		t.Error(err)
 	}
@@ -334,12 +334,12 @@ func TestRateTrackerForgetsRemovedTargets(t *testing.T) {
 	g := newRateTracker(reflexes.LinkErrors)
 	per := func(grown int64, over time.Duration) float64 { return float64(grown) / over.Seconds() }
 	eth := reflexes.Target{Scope: reflexes.ScopeLink, Name: "eth0"}
-	look := func(at time.Duration, values ...int64) []reflexes.Fact {
-		g.beginPass(at)
+	look := func(at time.Duration, values ...int64) []reflexes.Reading {
+		g.beginPoll(at)
 		for _, v := range values {
 			g.add(eth, v, per)
 		}
-		return g.endPass()
+		return g.endPoll()
 	}
 	if f := look(time.Second, 10); len(f) != 0 {
 		t.Errorf("a first look: %v", f)

@@ -16,12 +16,12 @@ type linkTable struct {
 }
 
 type linkState struct {
-	name      string
-	up        bool
-	addresses int
-	gateway   bool // a default route leads through the link
-	downs     int64
-	reported  bool // the link's state has been reported since the sensor last started
+	name            string
+	up              bool
+	addresses       int
+	hasDefaultRoute bool // a default route leads through the link
+	downs           int64
+	reported        bool // the link's state has been reported since the sensor last started
 }
 
 // maxLinks limits how many network links are tracked.
@@ -31,8 +31,8 @@ func newLinkTable() *linkTable {
 	return &linkTable{links: map[int]*linkState{}, missing: map[string]*linkState{}}
 }
 
-// markUnreported marks all links to be reported again.
-func (t *linkTable) markUnreported() {
+// markAllLinksDirty marks all links to be reported again.
+func (t *linkTable) markAllLinksDirty() {
 	for _, l := range t.links {
 		l.reported = false
 	}
@@ -48,20 +48,20 @@ func (t *linkTable) reset() {
 	}
 }
 
-// set updates the name and state of one network link. It appends a sensor reading to dst for each value that changed.
-func (t *linkTable) set(index int, name string, up bool, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+// updateLink updates the name and state of one network link. It appends a sensor reading to dst for each value that changed.
+func (t *linkTable) updateLink(index int, name string, up bool, at reflexes.Uptime, dst []reflexes.Reading) []reflexes.Reading {
 	l := t.links[index]
 	if l != nil && l.name != name { // rules know links by name, so treat a renamed link as a new one
-		was := *l
-		to = t.remove(index, at, to)
-		l = t.add(index, name)
-		l.addresses, l.gateway = was.addresses, was.gateway
+		old := *l
+		dst = t.removeLink(index, at, dst)
+		l = t.addLink(index, name)
+		l.addresses, l.hasDefaultRoute = old.addresses, old.hasDefaultRoute
 	}
 	if l == nil {
 		if len(t.links) >= maxLinks {
-			return to
+			return dst
 		}
-		l = t.add(index, name)
+		l = t.addLink(index, name)
 	}
 
 	wentDown := l.up && !up
@@ -72,20 +72,20 @@ func (t *linkTable) set(index int, name string, up bool, at reflexes.Boot, to []
 	changed := l.up != up || !l.reported
 	l.up = up
 	if changed {
-		to = append(to, fact(reflexes.LinkUp, l.target(), reflexes.Bool(up), at))
+		dst = append(dst, newReading(reflexes.LinkUp, l.target(), reflexes.Bool(up), at))
 	}
 	if wentDown || !l.reported {
-		to = append(to, fact(reflexes.LinkDowns, l.target(), reflexes.Int(l.downs), at))
+		dst = append(dst, newReading(reflexes.LinkDowns, l.target(), reflexes.Int(l.downs), at))
 	}
 	if !l.reported {
-		to = append(to, l.addressFact(at), l.gatewayFact(at))
+		dst = append(dst, l.addressCountReading(at), l.defaultRouteReading(at))
 	}
 	l.reported = true
-	return to
+	return dst
 }
 
-// add starts to track a network link. A link that reappears keeps its count of how often it went down.
-func (t *linkTable) add(index int, name string) *linkState {
+// addLink starts to track a network link. A link that reappears keeps its count of how often it went down.
+func (t *linkTable) addLink(index int, name string) *linkState {
 	l := &linkState{name: name}
 	if back := t.missing[name]; back != nil {
 		delete(t.missing, name)
@@ -95,12 +95,12 @@ func (t *linkTable) add(index int, name string) *linkState {
 	return l
 }
 
-// remove handles the disappearance of a network link, which counts as going down. If a rule refers to the link by name, it
+// removeLink handles the disappearance of a network link, which counts as going down. If a rule refers to the link by name, it
 // goes on being reported as down; otherwise its variables become unknown.
-func (t *linkTable) remove(index int, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+func (t *linkTable) removeLink(index int, at reflexes.Uptime, dst []reflexes.Reading) []reflexes.Reading {
 	l := t.links[index]
 	if l == nil {
-		return to
+		return dst
 	}
 	delete(t.links, index)
 	wentDown := l.up
@@ -111,90 +111,90 @@ func (t *linkTable) remove(index int, at reflexes.Boot, to []reflexes.Fact) []re
 	if slices.Contains(t.named, l.name) {
 		l = &linkState{name: l.name, downs: l.downs}
 		t.missing[l.name] = l
-		return t.reportMissing(l, at, to)
+		return t.reportMissingLinkAsDown(l, at, dst)
 	}
 	if wentDown {
-		to = append(to,
-			fact(reflexes.LinkUp, l.target(), reflexes.Bool(false), at),
-			fact(reflexes.LinkDowns, l.target(), reflexes.Int(l.downs), at))
+		dst = append(dst,
+			newReading(reflexes.LinkUp, l.target(), reflexes.Bool(false), at),
+			newReading(reflexes.LinkDowns, l.target(), reflexes.Int(l.downs), at))
 	}
-	return append(to, unknownLinkFacts(l, at)...)
+	return append(dst, readingsForRemovedLink(l, at)...)
 }
 
-// reportMissing reports a missing link as down.
-func (t *linkTable) reportMissing(l *linkState, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+// reportMissingLinkAsDown reports a missing link as down.
+func (t *linkTable) reportMissingLinkAsDown(l *linkState, at reflexes.Uptime, dst []reflexes.Reading) []reflexes.Reading {
 	l.reported = true
-	return append(to,
-		fact(reflexes.LinkUp, l.target(), reflexes.Bool(false), at),
-		fact(reflexes.LinkDowns, l.target(), reflexes.Int(l.downs), at),
-		l.addressFact(at), l.gatewayFact(at))
+	return append(dst,
+		newReading(reflexes.LinkUp, l.target(), reflexes.Bool(false), at),
+		newReading(reflexes.LinkDowns, l.target(), reflexes.Int(l.downs), at),
+		l.addressCountReading(at), l.defaultRouteReading(at))
 }
 
 // setLinksNamedByRules records which network links the rules mention by name. A link that has disappeared is forgotten once
 // no rule mentions it.
-func (t *linkTable) setLinksNamedByRules(names []string, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+func (t *linkTable) setLinksNamedByRules(names []string, at reflexes.Uptime, dst []reflexes.Reading) []reflexes.Reading {
 	t.named = names
 	for name, l := range t.missing {
 		if !slices.Contains(names, name) {
 			delete(t.missing, name)
-			to = append(to, unknownLinkFacts(l, at)...)
+			dst = append(dst, readingsForRemovedLink(l, at)...)
 		}
 	}
-	return to
+	return dst
 }
 
 // removeAbsentLinks removes every network link whose interface index is not in the given set. If a rule mentions such a link
 // by name, the link is still reported, as being down.
-func (t *linkTable) removeAbsentLinks(present map[int]bool, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+func (t *linkTable) removeAbsentLinks(present map[int]bool, at reflexes.Uptime, dst []reflexes.Reading) []reflexes.Reading {
 	for index := range t.links {
 		if !present[index] {
-			to = t.remove(index, at, to)
+			dst = t.removeLink(index, at, dst)
 		}
 	}
 	for _, l := range t.missing {
 		if !l.reported {
-			to = t.reportMissing(l, at, to)
+			dst = t.reportMissingLinkAsDown(l, at, dst)
 		}
 	}
-	return to
+	return dst
 }
 
 // setAddressCounts updates the number of global addresses of each link.
-func (t *linkTable) setAddressCounts(count map[int]int, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+func (t *linkTable) setAddressCounts(count map[int]int, at reflexes.Uptime, dst []reflexes.Reading) []reflexes.Reading {
 	for index, l := range t.links {
 		if l.addresses != count[index] {
 			l.addresses = count[index]
-			to = append(to, l.addressFact(at))
+			dst = append(dst, l.addressCountReading(at))
 		}
 	}
-	return to
+	return dst
 }
 
 // setDefaultRoutes updates which links have a default route.
-func (t *linkTable) setDefaultRoutes(through map[int]bool, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+func (t *linkTable) setDefaultRoutes(hasDefaultRoute map[int]bool, at reflexes.Uptime, dst []reflexes.Reading) []reflexes.Reading {
 	for index, l := range t.links {
-		if l.gateway != through[index] {
-			l.gateway = through[index]
-			to = append(to, l.gatewayFact(at))
+		if l.hasDefaultRoute != hasDefaultRoute[index] {
+			l.hasDefaultRoute = hasDefaultRoute[index]
+			dst = append(dst, l.defaultRouteReading(at))
 		}
 	}
-	return to
+	return dst
 }
 
 func (l *linkState) target() reflexes.Target {
 	return reflexes.Target{Scope: reflexes.ScopeLink, Name: l.name}
 }
 
-func (l *linkState) addressFact(at reflexes.Boot) reflexes.Fact {
-	return fact(reflexes.LinkAddresses, l.target(), reflexes.Int(int64(l.addresses)), at)
+func (l *linkState) addressCountReading(at reflexes.Uptime) reflexes.Reading {
+	return newReading(reflexes.LinkAddresses, l.target(), reflexes.Int(int64(l.addresses)), at)
 }
 
-func (l *linkState) gatewayFact(at reflexes.Boot) reflexes.Fact {
-	return fact(reflexes.LinkDefault, l.target(), reflexes.Bool(l.gateway), at)
+func (l *linkState) defaultRouteReading(at reflexes.Uptime) reflexes.Reading {
+	return newReading(reflexes.LinkDefault, l.target(), reflexes.Bool(l.hasDefaultRoute), at)
 }
 
 var linkVars = []reflexes.VarID{reflexes.LinkUp, reflexes.LinkAddresses, reflexes.LinkDefault, reflexes.LinkDowns}
 
-func unknownLinkFacts(l *linkState, at reflexes.Boot) []reflexes.Fact {
-	return appendUnknown(nil, l.target(), at, linkVars...)
+func readingsForRemovedLink(l *linkState, at reflexes.Uptime) []reflexes.Reading {
+	return appendEmptyReadings(nil, l.target(), at, linkVars...)
 }

@@ -31,7 +31,7 @@ type LinksConfig struct {
 // notifies it of each change; after lost notifications it lists and compares everything.
 // A link that a rule names counts as down after it disappears.
 type Links struct {
-	*namedTargets
+	*ruleTargetNames
 	cfg   LinksConfig
 	table *linkTable // last known state of the links; accessed only by Run
 }
@@ -46,7 +46,7 @@ func NewLinks(cfg LinksConfig) (*Links, error) {
 	if cfg.Relist < time.Second {
 		return nil, fmt.Errorf("set up the sense of links: relist every %s: want at least 1s", cfg.Relist)
 	}
-	return &Links{namedTargets: newNamedTargets(), cfg: cfg, table: newLinkTable()}, nil
+	return &Links{ruleTargetNames: newRuleTargetNames(), cfg: cfg, table: newLinkTable()}, nil
 }
 
 // Name implements Sense.
@@ -102,11 +102,11 @@ func (l *Links) Run(ctx context.Context, emit Emit) error {
 // linkWatchState holds the state of one call of Links.Run.
 type linkWatchState struct {
 	*Links
-	emit    Emit
-	handle  *netlink.Handle
-	batches chan netlinkBatch
-	done    chan struct{}
-	facts   []reflexes.Fact
+	emit     Emit
+	handle   *netlink.Handle
+	batches  chan netlinkBatch
+	done     chan struct{}
+	readings []reflexes.Reading
 
 	// These flags mark the tables that need to be listed again.
 	linksStale, addressesStale, routesStale bool
@@ -122,11 +122,11 @@ type netlinkBatch struct {
 // receiveNetlinkMessages reads the netlink socket until it is closed or fails. If the socket overflows, it asks for a full
 // resync, but only after draining the socket. There are two reasons to wait. The kernel keeps dropping messages until the
 // queue is empty, and old queued messages would overwrite the resync's result.
-func (r *linkWatchState) receiveNetlinkMessages(socket *nl.NetlinkSocket) {
+func (s *linkWatchState) receiveNetlinkMessages(socket *nl.NetlinkSocket) {
 	for lost := false; ; {
-		var n netlinkBatch
+		var batch netlinkBatch
 		if lost && !isReadable(socket) {
-			n.lost, lost = true, false
+			batch.lost, lost = true, false
 		} else {
 			msgs, from, err := socket.Receive()
 			switch {
@@ -136,14 +136,14 @@ func (r *linkWatchState) receiveNetlinkMessages(socket *nl.NetlinkSocket) {
 			case err == nil && from.Pid != nl.PidKernel: // ignore messages that are not from the kernel: any process may send here
 				continue
 			}
-			n = netlinkBatch{msgs: msgs, err: err}
+			batch = netlinkBatch{msgs: msgs, err: err}
 		}
 		select {
-		case r.batches <- n:
-		case <-r.done:
+		case s.batches <- batch:
+		case <-s.done:
 			return
 		}
-		if n.err != nil {
+		if batch.err != nil {
 			return
 		}
 	}
@@ -159,11 +159,11 @@ func isReadable(socket *nl.NetlinkSocket) bool {
 	}
 }
 
-func (r *linkWatchState) watchLinks(ctx context.Context) error {
-	r.table.markUnreported()
-	r.updateLinksNamedByRules()
-	r.linksStale, r.addressesStale, r.routesStale = true, true, true
-	relist := time.NewTicker(r.cfg.Relist)
+func (s *linkWatchState) watchLinks(ctx context.Context) error {
+	s.table.markAllLinksDirty()
+	s.updateLinksNamedByRules()
+	s.linksStale, s.addressesStale, s.routesStale = true, true, true
+	relist := time.NewTicker(s.cfg.Relist)
 	defer relist.Stop()
 	list := time.NewTimer(0)
 	defer list.Stop()
@@ -172,27 +172,27 @@ func (r *linkWatchState) watchLinks(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-r.changed:
-			r.updateLinksNamedByRules()
+		case <-s.changed:
+			s.updateLinksNamedByRules()
 		case <-relist.C:
-			r.linksStale, r.addressesStale, r.routesStale = true, true, true
+			s.linksStale, s.addressesStale, s.routesStale = true, true, true
 			list.Reset(0)
 		case <-list.C:
-			if err := r.relistStaleTables(); err != nil {
+			if err := s.relistStaleTables(); err != nil {
 				return err
 			}
-			if r.linksStale || r.addressesStale || r.routesStale { // a table changed while it was being listed
+			if s.linksStale || s.addressesStale || s.routesStale { // a table changed while it was being listed
 				list.Reset(relistDelay)
 			}
-		case n := <-r.batches:
+		case n := <-s.batches:
 			if n.err != nil && !errors.Is(n.err, os.ErrClosed) {
 				return fmt.Errorf("receive changes of links: %w", n.err)
 			}
-			quiet := !r.linksStale && !r.addressesStale && !r.routesStale
-			r.applyBatch(n)
-			if r.linksStale {
+			quiet := !s.linksStale && !s.addressesStale && !s.routesStale
+			s.applyBatch(n)
+			if s.linksStale {
 				list.Reset(0)
-			} else if quiet && (r.addressesStale || r.routesStale) {
+			} else if quiet && (s.addressesStale || s.routesStale) {
 				list.Reset(relistDelay)
 			}
 		}
@@ -201,99 +201,99 @@ func (r *linkWatchState) watchLinks(ctx context.Context) error {
 
 // updateLinksNamedByRules tells the link table which links the current rules mention by name. It emits any sensor readings
 // that change as a result.
-func (r *linkWatchState) updateLinksNamedByRules() {
-	r.facts = r.table.setLinksNamedByRules(r.currentNames(), r.cfg.Now(), r.facts[:0])
-	r.emitFacts()
+func (s *linkWatchState) updateLinksNamedByRules() {
+	s.readings = s.table.setLinksNamedByRules(s.currentNames(), s.cfg.Now(), s.readings[:0])
+	s.emitReadings()
 }
 
 // applyBatch reports the link changes in a batch of messages, and marks the tables that need to be listed again.
-func (r *linkWatchState) applyBatch(n netlinkBatch) {
-	if n.lost {
-		r.cfg.Logger.Warn("changes of links were lost; listing all")
-		r.linksStale, r.addressesStale, r.routesStale = true, true, true
+func (s *linkWatchState) applyBatch(batch netlinkBatch) {
+	if batch.lost {
+		s.cfg.Logger.Warn("changes of links were lost; listing all")
+		s.linksStale, s.addressesStale, s.routesStale = true, true, true
 	}
-	at := r.cfg.Now()
-	r.facts = r.facts[:0]
-	for _, m := range n.msgs {
+	at := s.cfg.Now()
+	s.readings = s.readings[:0]
+	for _, m := range batch.msgs {
 		switch m.Header.Type {
 		case unix.RTM_NEWLINK, unix.RTM_DELLINK:
-			r.applyLinkMessage(m, at)
+			s.applyLinkMessage(m, at)
 		case unix.RTM_NEWADDR, unix.RTM_DELADDR:
-			r.addressesStale = true
+			s.addressesStale = true
 		case unix.RTM_NEWROUTE, unix.RTM_DELROUTE:
 			if len(m.Data) >= unix.SizeofRtMsg && nl.DeserializeRtMsg(m.Data).Dst_len == 0 {
-				r.routesStale = true
+				s.routesStale = true
 			}
 		}
 	}
-	r.emitFacts()
+	s.emitReadings()
 }
 
-func (r *linkWatchState) applyLinkMessage(m syscall.NetlinkMessage, at reflexes.Boot) {
+func (s *linkWatchState) applyLinkMessage(m syscall.NetlinkMessage, at reflexes.Uptime) {
 	if len(m.Data) < unix.SizeofIfInfomsg || nl.DeserializeIfInfomsg(m.Data).Family != unix.AF_UNSPEC {
 		return // not about the link itself, such as a bridge's message about one of its ports
 	}
 	header := unix.NlMsghdr(m.Header)
 	link, err := netlink.LinkDeserialize(&header, m.Data)
 	if err != nil {
-		r.cfg.Logger.Debug("a change of a link cannot be read; listing all", "error", err)
-		r.linksStale = true
+		s.cfg.Logger.Debug("a change of a link cannot be read; listing all", "error", err)
+		s.linksStale = true
 		return
 	}
-	r.routesStale = true // the kernel sends no message for routes that disappear with their link
+	s.routesStale = true // the kernel sends no message for routes that disappear with their link
 	if m.Header.Type == unix.RTM_DELLINK {
-		r.facts = r.table.remove(link.Attrs().Index, at, r.facts)
+		s.readings = s.table.removeLink(link.Attrs().Index, at, s.readings)
 		return
 	}
-	r.setLink(link, at)
+	s.setLink(link, at)
 }
 
-func (r *linkWatchState) setLink(link netlink.Link, at reflexes.Boot) {
+func (s *linkWatchState) setLink(link netlink.Link, at reflexes.Uptime) {
 	const up = unix.IFF_UP | unix.IFF_LOWER_UP
 	a := link.Attrs()
-	r.facts = r.table.set(a.Index, a.Name, a.RawFlags&up == up, at, r.facts)
+	s.readings = s.table.updateLink(a.Index, a.Name, a.RawFlags&up == up, at, s.readings)
 }
 
 // relistStaleTables lists the links, addresses and routes that are marked as stale. A table that changes during its
 // listing stays marked.
-func (r *linkWatchState) relistStaleTables() error {
-	at := r.cfg.Now()
-	r.facts = r.facts[:0]
-	if r.linksStale {
-		all, err := r.handle.LinkList()
-		if r.linksStale = errors.Is(err, netlink.ErrDumpInterrupted); err != nil && !r.linksStale {
+func (s *linkWatchState) relistStaleTables() error {
+	at := s.cfg.Now()
+	s.readings = s.readings[:0]
+	if s.linksStale {
+		all, err := s.handle.LinkList()
+		if s.linksStale = errors.Is(err, netlink.ErrDumpInterrupted); err != nil && !s.linksStale {
 			return fmt.Errorf("list links: %w", err)
 		}
-		if !r.linksStale { // an interrupted listing may lack some links
+		if !s.linksStale { // an interrupted listing may lack some links
 			present := make(map[int]bool, len(all))
 			for _, link := range all {
 				present[link.Attrs().Index] = true
 			}
-			r.facts = r.table.removeAbsentLinks(present, at, r.facts)
+			s.readings = s.table.removeAbsentLinks(present, at, s.readings)
 		}
 		for _, link := range all {
-			r.setLink(link, at)
+			s.setLink(link, at)
 		}
 	}
 
-	if r.addressesStale {
-		if err := r.listAddresses(at); err != nil {
+	if s.addressesStale {
+		if err := s.listAddresses(at); err != nil {
 			return err
 		}
 	}
-	if r.routesStale {
-		if err := r.listRoutes(at); err != nil {
+	if s.routesStale {
+		if err := s.listRoutes(at); err != nil {
 			return err
 		}
 	}
 
-	r.emitFacts()
+	s.emitReadings()
 	return nil
 }
 
-func (r *linkWatchState) listAddresses(at reflexes.Boot) error {
-	all, err := r.handle.AddrList(nil, netlink.FAMILY_ALL)
-	if r.addressesStale = errors.Is(err, netlink.ErrDumpInterrupted); err != nil && !r.addressesStale {
+func (s *linkWatchState) listAddresses(at reflexes.Uptime) error {
+	all, err := s.handle.AddrList(nil, netlink.FAMILY_ALL)
+	if s.addressesStale = errors.Is(err, netlink.ErrDumpInterrupted); err != nil && !s.addressesStale {
 		return fmt.Errorf("list addresses: %w", err)
 	}
 	count := map[int]int{}
@@ -302,25 +302,25 @@ func (r *linkWatchState) listAddresses(at reflexes.Boot) error {
 			count[a.LinkIndex]++
 		}
 	}
-	r.facts = r.table.setAddressCounts(count, at, r.facts)
+	s.readings = s.table.setAddressCounts(count, at, s.readings)
 	return nil
 }
 
-func (r *linkWatchState) listRoutes(at reflexes.Boot) error {
-	through := map[int]bool{}
-	err := r.handle.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, 0, func(route netlink.Route) bool {
+func (s *linkWatchState) listRoutes(at reflexes.Uptime) error {
+	hasDefaultRoute := map[int]bool{}
+	err := s.handle.RouteListFilteredIter(netlink.FAMILY_ALL, &netlink.Route{}, 0, func(route netlink.Route) bool {
 		if route.Type == unix.RTN_UNICAST && isDefaultRoute(route) {
-			through[route.LinkIndex] = true
+			hasDefaultRoute[route.LinkIndex] = true
 			for _, hop := range route.MultiPath {
-				through[hop.LinkIndex] = true
+				hasDefaultRoute[hop.LinkIndex] = true
 			}
 		}
 		return true
 	})
-	if r.routesStale = errors.Is(err, netlink.ErrDumpInterrupted); err != nil && !r.routesStale {
+	if s.routesStale = errors.Is(err, netlink.ErrDumpInterrupted); err != nil && !s.routesStale {
 		return fmt.Errorf("list routes: %w", err)
 	}
-	r.facts = r.table.setDefaultRoutes(through, at, r.facts)
+	s.readings = s.table.setDefaultRoutes(hasDefaultRoute, at, s.readings)
 	return nil
 }
 
@@ -332,8 +332,8 @@ func isDefaultRoute(r netlink.Route) bool {
 	return ones == 0 && r.Dst.IP.IsUnspecified()
 }
 
-func (r *linkWatchState) emitFacts() {
-	if len(r.facts) > 0 {
-		r.emit(r.facts)
+func (s *linkWatchState) emitReadings() {
+	if len(s.readings) > 0 {
+		s.emit(s.readings)
 	}
 }

@@ -133,7 +133,7 @@ func TestLinks(t *testing.T) {
 	e.waitFor(reflexes.LinkDowns, "d0", is(reflexes.Int(1)))
 	from := e.heard()
 	ns.up(t, first)
-	e.wait("up again", from-1, func(f reflexes.Fact) bool {
+	e.wait("up again", from-1, func(f reflexes.Reading) bool {
 		return f.Var == reflexes.LinkUp && f.Target.Name == "d0" && f.Value == reflexes.Bool(true)
 	})
 
@@ -152,7 +152,7 @@ func TestLinks(t *testing.T) {
 	e.waitFor(reflexes.LinkDefault, "d0", is(reflexes.Bool(true)))
 	from = e.heard()
 	ns.down(t, first) // the kernel sends no message about the route
-	e.wait("the end of the default route", from-1, func(f reflexes.Fact) bool {
+	e.wait("the end of the default route", from-1, func(f reflexes.Reading) bool {
 		return f.Var == reflexes.LinkDefault && f.Target.Name == "d0" && f.Value == reflexes.Bool(false)
 	})
 
@@ -160,7 +160,7 @@ func TestLinks(t *testing.T) {
 	if err := ns.LinkDel(first); err != nil {
 		t.Fatal(err)
 	}
-	e.wait("its end", from, func(f reflexes.Fact) bool { return f.Var == reflexes.LinkUp && !f.Value.Known() })
+	e.wait("its end", from, func(f reflexes.Reading) bool { return f.Var == reflexes.LinkUp && !f.Value.Known() })
 }
 
 // TestLinksAfterAnInterruption: the sense finds changes from the time when it did not run
@@ -189,7 +189,7 @@ func TestLinksAfterAnInterruption(t *testing.T) {
 func TestLostLinkChangesAreFound(t *testing.T) {
 	ns := newNetns(t)
 	a, _ := ns.cable(t, "a0", "far0")
-	heard := make(chan []reflexes.Fact, 1000)
+	heard := make(chan []reflexes.Reading, 1000)
 	var r *linkWatchState
 	made := make(chan struct{})
 	ns.do <- func() {
@@ -206,11 +206,11 @@ func TestLostLinkChangesAreFound(t *testing.T) {
 		t.FailNow()
 	}
 	defer r.handle.Close()
-	r.emit = func(facts []reflexes.Fact) { heard <- append([]reflexes.Fact(nil), facts...) }
+	r.emit = func(facts []reflexes.Reading) { heard <- append([]reflexes.Reading(nil), facts...) }
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- r.watchLinks(ctx) }()
-	hear := func(want reflexes.Fact) {
+	hear := func(want reflexes.Reading) {
 		t.Helper()
 		for {
 			for _, f := range <-heard {
@@ -221,10 +221,10 @@ func TestLostLinkChangesAreFound(t *testing.T) {
 		}
 	}
 	eth := reflexes.Target{Scope: reflexes.ScopeLink, Name: "a0"}
-	hear(fact(reflexes.LinkUp, eth, reflexes.Bool(true), 0))
+	hear(newReading(reflexes.LinkUp, eth, reflexes.Bool(true), 0))
 	ns.down(t, a)
 	r.batches <- netlinkBatch{lost: true}
-	hear(fact(reflexes.LinkDowns, eth, reflexes.Int(1), 0))
+	hear(newReading(reflexes.LinkDowns, eth, reflexes.Int(1), 0))
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)
@@ -310,7 +310,7 @@ type heldUp struct {
 }
 
 func (s *heldUp) Run(ctx context.Context, emit Emit) error {
-	return s.Sense.Run(ctx, func(facts []reflexes.Fact) {
+	return s.Sense.Run(ctx, func(facts []reflexes.Reading) {
 		s.mu.RLock()
 		defer s.mu.RUnlock()
 		emit(facts)

@@ -16,82 +16,82 @@ type mailbox struct {
 	ready chan struct{}
 
 	mu      sync.Mutex
-	inbox   *reflexes.Inbox
-	known   map[factKey]knownFact
+	inbox   *reflexes.ReadingBuffer
+	known   map[readingKey]latestReading
 	sources []sourceStats
-	scratch []reflexes.Fact // reused buffer for the sensor readings to deliver
+	scratch []reflexes.Reading // reused buffer for the sensor readings to deliver
 }
 
-type factKey struct {
+type readingKey struct {
 	id     reflexes.VarID
 	target reflexes.Target
 }
 
-type knownFact struct {
-	fact   reflexes.Fact
-	source int
+type latestReading struct {
+	reading reflexes.Reading
+	source  int
 }
 
-// sourceStats counts the readings from one source. Each sensor is a source, and all callers of Set.Offer together are one
+// sourceStats counts the readings from one source. Each sensor is a source, and all callers of Set.AddExternalReadings together are one
 // more.
 type sourceStats struct {
-	known      int   // number of variables that currently have a value
-	dropped    int64 // readings dropped because the sensor already had too many values
-	lastFactAt reflexes.Boot
-	reported   bool // the sensor has delivered a reading since it last started
+	known         int   // number of variables that currently have a value
+	dropped       int64 // readings dropped because the sensor already had too many values
+	lastReadingAt reflexes.Uptime
+	reported      bool // the sensor has delivered a reading since it last started
 }
 
 func newMailbox(sources, limit int) *mailbox {
 	return &mailbox{
 		limit: limit, ready: make(chan struct{}, 1),
-		inbox: reflexes.NewInbox(), known: map[factKey]knownFact{}, sources: make([]sourceStats, sources),
+		inbox: reflexes.NewReadingBuffer(), known: map[readingKey]latestReading{}, sources: make([]sourceStats, sources),
 	}
 }
 
 // put adds readings from the source with the given index, and wakes the consumer.
-func (m *mailbox) put(source int, facts []reflexes.Fact) {
+func (m *mailbox) put(source int, readings []reflexes.Reading) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.scratch = m.scratch[:0]
-	for i := range facts {
-		if m.recordFact(source, &facts[i]) {
-			m.scratch = append(m.scratch, facts[i])
+	for i := range readings {
+		if m.recordReading(source, &readings[i]) {
+			m.scratch = append(m.scratch, readings[i])
 		}
 	}
 	m.deliver(m.scratch)
 }
 
-// recordFact stores a sensor reading as its variable's current value. It reports whether the reading should be passed on to
+// recordReading stores a sensor reading as its variable's current value. It reports whether the reading should be passed on to
 // the consumer.
-func (m *mailbox) recordFact(source int, f *reflexes.Fact) bool {
-	o := &m.sources[source]
-	o.lastFactAt, o.reported = f.At, true
-	key := factKey{f.Var, f.Target}
+func (m *mailbox) recordReading(source int, f *reflexes.Reading) bool {
+	stats := &m.sources[source]
+	stats.lastReadingAt, stats.reported = f.At, true
+	key := readingKey{f.Var, f.Target}
 	_, wasKnown := m.known[key]
 	switch {
 	case !f.Value.Known():
 		if wasKnown {
 			delete(m.known, key)
-			o.known--
+			stats.known--
 		}
 		// This reading clears a value, so deliver it only if there is one to clear. For an event counter, always deliver it:
 		// the consumer keeps counters that the mailbox has dropped.
 		return wasKnown || isEventVar(f.Var)
-	case !wasKnown && o.known >= m.limit:
-		o.dropped++
+	case !wasKnown && stats.known >= m.limit:
+		stats.dropped++
 		return false
 	case !wasKnown:
-		o.known++
+		stats.known++
 	}
-	m.known[key] = knownFact{*f, source}
+	m.known[key] = latestReading{*f, source}
 	return true
 }
 
-func (m *mailbox) deliver(facts []reflexes.Fact) {
-	if len(facts) == 0 {
+func (m *mailbox) deliver(readings []reflexes.Reading) {
+	if len(readings) == 0 {
 		return
 	}
-	m.inbox.Put(facts...)
+	m.inbox.Put(readings...)
 	select {
 	case m.ready <- struct{}{}:
 	default:
@@ -99,15 +99,15 @@ func (m *mailbox) deliver(facts []reflexes.Fact) {
 }
 
 // take appends the waiting readings to dst, oldest first.
-func (m *mailbox) take(to []reflexes.Fact) []reflexes.Fact {
+func (m *mailbox) take(dst []reflexes.Reading) []reflexes.Reading {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return append(to, m.inbox.Take()...)
+	return append(dst, m.inbox.Take()...)
 }
 
-// forget invalidates the values of a sensor that has stopped, by reporting each as unknown. Values about past events, such
+// invalidateReadings invalidates the values of a sensor that has stopped, by reporting each as unknown. Values about past events, such
 // as the number of OOM kills, stay valid.
-func (m *mailbox) forget(source int, at reflexes.Boot) {
+func (m *mailbox) invalidateReadings(source int, at reflexes.Uptime) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.scratch = m.scratch[:0]
@@ -117,10 +117,10 @@ func (m *mailbox) forget(source int, at reflexes.Boot) {
 		}
 		delete(m.known, key)
 		if !isEventVar(key.id) {
-			m.scratch = append(m.scratch, fact(key.id, key.target, reflexes.Value{}, at))
+			m.scratch = append(m.scratch, newReading(key.id, key.target, reflexes.Value{}, at))
 		}
 	}
-	slices.SortFunc(m.scratch, compareFacts)
+	slices.SortFunc(m.scratch, compareReadings)
 	m.sources[source].known, m.sources[source].reported = 0, false
 	m.deliver(m.scratch)
 }
@@ -132,15 +132,15 @@ func isEventVar(id reflexes.VarID) bool {
 	return info.Edge || info.With != 0
 }
 
-// knownFacts returns the latest reading of each variable that has a value, sorted.
-func (m *mailbox) knownFacts() []reflexes.Fact {
+// currentReadings returns the latest reading of each variable that has a value, sorted.
+func (m *mailbox) currentReadings() []reflexes.Reading {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	out := make([]reflexes.Fact, 0, len(m.known))
+	out := make([]reflexes.Reading, 0, len(m.known))
 	for _, k := range m.known {
-		out = append(out, k.fact)
+		out = append(out, k.reading)
 	}
-	slices.SortFunc(out, compareFacts)
+	slices.SortFunc(out, compareReadings)
 	return out
 }
 

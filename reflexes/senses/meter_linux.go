@@ -15,12 +15,12 @@ import (
 // The zero value is ready to use, from any goroutine.
 type Meter struct {
 	mu     sync.Mutex
-	finder *cgroupFinder           // nil before the first Read, or if the kernel has no control groups
-	known  map[Instance]meterState // state of the copies that were passed to the last Read
+	finder *cgroupFinder               // nil before the first Read, or if the kernel has no control groups
+	known  map[Instance]copyUsageState // state of the copies that were passed to the last Read
 }
 
-// meterState is what is remembered about a running copy between two measurements of its CPU and memory use.
-type meterState struct {
+// copyUsageState is what is remembered about a running copy between two measurements of its CPU and memory use.
+type copyUsageState struct {
 	dirs      cgroupDirs
 	dirsFinal bool // the cgroups were found long enough after the copy's start to need no new lookup
 	cpu       cpuCounter
@@ -59,7 +59,7 @@ func (m *Meter) trackCopies(list []Instance) []*cgroupDirs {
 	if m.finder == nil {
 		m.finder, _ = newCgroupFinder("/proc")
 	}
-	known, dirs := make(map[Instance]meterState, len(list)), make([]*cgroupDirs, len(list))
+	known, dirs := make(map[Instance]copyUsageState, len(list)), make([]*cgroupDirs, len(list))
 	for i, c := range list {
 		k := m.known[c]
 		if !k.dirsFinal && m.finder != nil {

@@ -37,7 +37,7 @@ type OOM struct {
 // copyOOMKillCount counts the OOM kills of one copy, across changes of its control group.
 type copyOOMKillCount struct {
 	kills int64
-	noted int64  // how many of the kills have been passed on to Copies.recordKill
+	noted int64  // how many of the kills have been passed on to Copies.recordOOMKill
 	group uint64 // the inode of the cgroup whose counter was read last; 0 if none was
 	last  int64  // the last value read from the cgroup's OOM kill counter
 }
@@ -83,7 +83,7 @@ func (o *OOM) reset() {
 
 // Run implements Sense.
 func (o *OOM) Run(ctx context.Context, emit Emit) error {
-	r := &oomMonitorState{o: o, emit: emit, queue: newOOMQueue(), victims: map[int]string{}, reported: map[string]bool{}}
+	r := &oomMonitorState{sensor: o, emit: emit, queue: newOOMQueue(), victims: map[int]string{}, reported: map[string]bool{}}
 	var err error
 	if r.watch, err = newOOMWatch(r.queue, o.cfg.Logger); err != nil {
 		return err
@@ -119,7 +119,7 @@ func (o *OOM) Run(ctx context.Context, emit Emit) error {
 
 // oomMonitorState holds the state of one call of OOM.Run. Only the goroutine that runs watchOOMKills uses that state.
 type oomMonitorState struct {
-	o            *OOM
+	sensor       *OOM
 	emit         Emit
 	queue        *oomQueue
 	watch        *oomWatch
@@ -139,33 +139,33 @@ const (
 	fastKillPollInterval = 250 * time.Microsecond
 )
 
-func (r *oomMonitorState) watchOOMKills(ctx context.Context) error {
+func (s *oomMonitorState) watchOOMKills(ctx context.Context) error {
 	poll := time.NewTicker(groupLookupInterval)
 	defer poll.Stop()
 	for all := true; ; {
-		batch, err := r.queue.take()
+		batch, err := s.queue.take()
 		if err != nil {
 			return fmt.Errorf("read the kernel's log: %w", err)
 		}
 
-		r.tracker.facts = r.tracker.facts[:0]
+		s.tracker.readings = s.tracker.readings[:0]
 		for _, v := range batch.victims {
-			r.applyVictimMessage(v)
+			s.applyVictimMessage(v)
 		}
-		nextPoll := r.readCounters(all, batch) // must run before tracker.refresh, which may close a cgroup's files
-		if len(r.tracker.facts) > 0 {          // emit the kills now, because the remaining steps of the loop are slow
-			r.emit(r.tracker.facts)
-			r.tracker.facts = r.tracker.facts[:0]
+		nextPoll := s.readCounters(all, batch) // must run before tracker.refresh, which may close a cgroup's files
+		if len(s.tracker.readings) > 0 {       // emit the kills now, because the remaining steps of the loop are slow
+			s.emit(s.tracker.readings)
+			s.tracker.readings = s.tracker.readings[:0]
 		}
 
-		r.tracker.refresh()
-		r.reportNewCopies()
+		s.tracker.refresh()
+		s.reportNewCopies()
 		if all || len(batch.victims) > 0 || batch.missed {
-			r.reportHostKills()
+			s.reportHostKills()
 		}
-		r.emit(r.tracker.facts)
+		s.emit(s.tracker.readings)
 		if nextPoll > 0 {
-			if err := r.watch.alarm.set(nextPoll); err != nil {
+			if err := s.watch.alarm.set(nextPoll); err != nil {
 				return err
 			}
 		}
@@ -174,8 +174,8 @@ func (r *oomMonitorState) watchOOMKills(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-r.tracker.changed:
-		case <-r.queue.wake:
+		case <-s.tracker.changed:
+		case <-s.queue.wake:
 		case <-poll.C:
 			all = true
 		}
@@ -185,9 +185,9 @@ func (r *oomMonitorState) watchOOMKills(ctx context.Context) error {
 // readCounters reads the OOM kill counters of the cgroups that have signalled, or of all cgroups, and reports increases. The
 // kernel signals just before it counts a kill. If a counter has not caught up with its signal yet, readCounters returns how
 // soon to poll again.
-func (r *oomMonitorState) readCounters(all bool, batch oomBatch) (nextPoll time.Duration) {
-	now := r.o.cfg.Now()
-	for _, c := range r.tracker.copies {
+func (s *oomMonitorState) readCounters(all bool, batch oomBatch) (nextPoll time.Duration) {
+	now := s.sensor.cfg.Now()
+	for _, c := range s.tracker.copies {
 		f := c.files
 		if f == nil {
 			continue
@@ -196,36 +196,36 @@ func (r *oomMonitorState) readCounters(all bool, batch oomBatch) (nextPoll time.
 			f.signalledAt = now
 		}
 		changed := f.watch != 0 && batch.watches[f.watch]
-		if !all && !changed && !f.expectsKill(now) {
+		if !all && !changed && !f.recentlySignalledOOM(now) {
 			continue
 		}
 
-		rose, err := r.readCounter(c)
+		rose, err := s.readCounter(c)
 		if err != nil { // the group is gone, perhaps before its last kill was read
-			if r.addKillsSeenOnlyInLog(c) {
-				r.reportKillCount(c.copy.ID, now)
+			if s.addKillsSeenOnlyInLog(c) {
+				s.reportKillCount(c.copy.ID, now)
 			}
-			r.tracker.drop(c)
+			s.tracker.drop(c)
 			continue
 		}
 		if rose { // the expected kill has been counted
 			f.signalledAt = now - killPollTime
-			r.reportKillCount(c.copy.ID, now)
+			s.reportKillCount(c.copy.ID, now)
 		}
 
-		if f.expectsKill(now) && (nextPoll == 0 || f.pollInterval(now) < nextPoll) {
+		if f.recentlySignalledOOM(now) && (nextPoll == 0 || f.pollInterval(now) < nextPoll) {
 			nextPoll = f.pollInterval(now)
 		}
 	}
 	return nextPoll
 }
 
-func (r *oomMonitorState) readCounter(c *trackedCopy[*oomCounter]) (rose bool, err error) {
-	n, err := c.files.read(r.o.cfg.Now())
+func (s *oomMonitorState) readCounter(c *trackedCopy[*oomCounter]) (rose bool, err error) {
+	n, err := c.files.readKillCount(s.sensor.cfg.Now())
 	if err != nil {
 		return false, err
 	}
-	k := r.killsOf(c.copy.ID)
+	k := s.killsOf(c.copy.ID)
 	before := k.kills
 	rose = k.applyReading(c.files.group, n)
 	c.files.counted += k.kills - before
@@ -234,106 +234,106 @@ func (r *oomMonitorState) readCounter(c *trackedCopy[*oomCounter]) (rose bool, e
 
 // addKillsSeenOnlyInLog adds the kills that the kernel's log showed, but that were not read from a cgroup's counter before the cgroup
 // vanished.
-func (r *oomMonitorState) addKillsSeenOnlyInLog(c *trackedCopy[*oomCounter]) (rose bool) {
+func (s *oomMonitorState) addKillsSeenOnlyInLog(c *trackedCopy[*oomCounter]) (rose bool) {
 	rest := max(0, c.files.logged-c.files.counted)
-	r.killsOf(c.copy.ID).kills += rest
+	s.killsOf(c.copy.ID).kills += rest
 	return rest > 0
 }
 
 // reportNewCopies reports the kill counts of new copies, and withdraws those of removed copies. A copy whose process has exited
 // keeps its count.
-func (r *oomMonitorState) reportNewCopies() {
-	for id := range r.reported {
-		if r.tracker.copies[id] == nil {
-			r.tracker.facts = appendUnknown(r.tracker.facts, reflexes.CopyTarget(id), r.o.cfg.Now(), reflexes.OOMCount)
-			delete(r.reported, id)
-			delete(r.o.copies, id)
+func (s *oomMonitorState) reportNewCopies() {
+	for id := range s.reported {
+		if s.tracker.copies[id] == nil {
+			s.tracker.readings = appendEmptyReadings(s.tracker.readings, reflexes.CopyTarget(id), s.sensor.cfg.Now(), reflexes.OOMCount)
+			delete(s.reported, id)
+			delete(s.sensor.copies, id)
 		}
 	}
 
-	for id, c := range r.tracker.copies {
+	for id, c := range s.tracker.copies {
 		if c.copy.PID == 0 {
 			continue
 		}
 		if c.files != nil && !c.files.wasRead {
 			c.files.wasRead = true
-			if rose, err := r.readCounter(c); err == nil && rose {
-				delete(r.reported, id)
+			if rose, err := s.readCounter(c); err == nil && rose {
+				delete(s.reported, id)
 			}
 		}
-		if !r.reported[id] {
-			r.reportKillCount(id, r.o.cfg.Now())
+		if !s.reported[id] {
+			s.reportKillCount(id, s.sensor.cfg.Now())
 		}
 	}
 }
 
 // killsOf returns the kill count of a copy, and creates it if needed.
-func (r *oomMonitorState) killsOf(copyID string) *copyOOMKillCount {
-	k := r.o.copies[copyID]
+func (s *oomMonitorState) killsOf(copyID string) *copyOOMKillCount {
+	k := s.sensor.copies[copyID]
 	if k == nil {
-		if len(r.o.copies) >= maxFacts { // bound the map, which has filled up with copies that are long gone
-			clear(r.o.copies)
+		if len(s.sensor.copies) >= maxReadings { // bound the map, which has filled up with copies that are long gone
+			clear(s.sensor.copies)
 		}
 		k = &copyOOMKillCount{}
-		r.o.copies[copyID] = k
+		s.sensor.copies[copyID] = k
 	}
 	return k
 }
 
-func (r *oomMonitorState) reportKillCount(copyID string, at reflexes.Boot) {
-	r.reported[copyID] = true
-	if r.killsOf(copyID).kills > r.killsOf(copyID).noted {
-		r.killsOf(copyID).noted = r.killsOf(copyID).kills
-		r.o.cfg.Copies.recordKill(copyID, at)
+func (s *oomMonitorState) reportKillCount(copyID string, at reflexes.Uptime) {
+	s.reported[copyID] = true
+	if s.killsOf(copyID).kills > s.killsOf(copyID).noted {
+		s.killsOf(copyID).noted = s.killsOf(copyID).kills
+		s.sensor.cfg.Copies.recordOOMKill(copyID, at)
 	}
-	r.tracker.facts = append(r.tracker.facts, fact(reflexes.OOMCount, reflexes.CopyTarget(copyID), reflexes.Int(r.killsOf(copyID).kills), at))
+	s.tracker.readings = append(s.tracker.readings, newReading(reflexes.OOMCount, reflexes.CopyTarget(copyID), reflexes.Int(s.killsOf(copyID).kills), at))
 }
 
 // applyVictimMessage applies one message of the kernel's log about an OOM victim.
-func (r *oomMonitorState) applyVictimMessage(k oomVictim) {
-	if !k.killed {
-		if len(r.victims) < maxVictims {
-			r.victims[k.pid] = k.v2
+func (s *oomMonitorState) applyVictimMessage(victim oomVictim) {
+	if !victim.killed {
+		if len(s.victims) < maxVictims {
+			s.victims[victim.pid] = victim.v2
 		}
 		return
 	}
-	v2, chosen := r.victims[k.pid]
-	delete(r.victims, k.pid)
+	v2, chosen := s.victims[victim.pid]
+	delete(s.victims, victim.pid)
 	if !chosen {
-		v2 = k.v2
+		v2 = victim.v2
 	}
 
-	for id, c := range r.tracker.copies {
+	for id, c := range s.tracker.copies {
 		switch {
-		case c.copy.PID != k.pid && (v2 == "" || c.dirs.v2 != v2):
+		case c.copy.PID != victim.pid && (v2 == "" || c.dirs.v2 != v2):
 			continue
 		case c.files != nil: // the copy has a cgroup kill counter, so leave the counting to readCounters
 			if c.files.logged++; c.files.logged > c.files.counted {
-				c.files.signalledAt = r.o.cfg.Now()
+				c.files.signalledAt = s.sensor.cfg.Now()
 			}
 		default:
-			r.killsOf(id).kills++
-			r.reportKillCount(id, r.o.cfg.Now())
+			s.killsOf(id).kills++
+			s.reportKillCount(id, s.sensor.cfg.Now())
 		}
 		return
 	}
 }
 
 // reportHostKills reports the number of OOM kills on the whole host since this sensor first ran.
-func (r *oomMonitorState) reportHostKills() {
-	text, err := os.ReadFile(r.o.cfg.Proc + "/vmstat")
+func (s *oomMonitorState) reportHostKills() {
+	text, err := os.ReadFile(s.sensor.cfg.Proc + "/vmstat")
 	count, ok := procfs.Field(text, "oom_kill")
 	if err != nil || !ok {
 		return // Linux reports oom_kill only since 4.13
 	}
 	n, rose := int64(count), false
-	if r.o.lastHostReading >= 0 && n > r.o.lastHostReading {
-		r.o.hostKills += n - r.o.lastHostReading
+	if s.sensor.lastHostReading >= 0 && n > s.sensor.lastHostReading {
+		s.sensor.hostKills += n - s.sensor.lastHostReading
 		rose = true
 	}
-	r.o.lastHostReading = n
-	if rose || !r.reportedHost {
-		r.reportedHost = true
-		r.tracker.facts = append(r.tracker.facts, hostFact(reflexes.HostOOMCount, reflexes.Int(r.o.hostKills), r.o.cfg.Now()))
+	s.sensor.lastHostReading = n
+	if rose || !s.reportedHost {
+		s.reportedHost = true
+		s.tracker.readings = append(s.tracker.readings, newHostReading(reflexes.HostOOMCount, reflexes.Int(s.sensor.hostKills), s.sensor.cfg.Now()))
 	}
 }

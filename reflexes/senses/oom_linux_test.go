@@ -56,7 +56,7 @@ func memoryGroup(t testing.TB) (dir, counter string) {
 	return dir, filepath.Join(dir, "memory.oom_control")
 }
 
-func newOOM(t testing.TB, copies *Copies) *OOM {
+func newOOM(t testing.TB, copies *MonitoredCopies) *OOM {
 	t.Helper()
 	return must[*OOM](t)(NewOOM(OOMConfig{CopiesConfig: CopiesConfig{Now: bootNow, Copies: copies}}))
 }
@@ -74,7 +74,7 @@ func TestOOMOfAGroup(t *testing.T) {
 	for n := range 3 {
 		eat()
 		f := e.waitFor(reflexes.OOMCount, "web/1", is(reflexes.Int(int64(n+1))))
-		if at, ok := copies.Killed("web/1"); !ok || at < f.At {
+		if at, ok := copies.LastOOMKill("web/1"); !ok || at < f.At {
 			t.Errorf("killed at %s, %t; told of %s", at, ok, f.At)
 		}
 	}
@@ -98,8 +98,8 @@ func TestOOMOfAGroup(t *testing.T) {
 	e.waitFor(reflexes.OOMCount, "web/1", is(reflexes.Int(5)))
 	from := e.heard()
 	copies.Set(nil)
-	e.wait("its end", from, func(f reflexes.Fact) bool { return f.Var == reflexes.OOMCount && !f.Value.Known() })
-	if at, ok := copies.Killed("web/1"); ok {
+	e.wait("its end", from, func(f reflexes.Reading) bool { return f.Var == reflexes.OOMCount && !f.Value.Known() })
+	if at, ok := copies.LastOOMKill("web/1"); ok {
 		t.Errorf("a copy that is gone was killed at %s", at)
 	}
 }
@@ -162,7 +162,7 @@ func TestOOMOfVersion2(t *testing.T) {
 		}
 		told = batch.watches[c.watch]
 	}
-	if n, err := c.read(bootNow()); err != nil || n != 2 {
+	if n, err := c.readKillCount(bootNow()); err != nil || n != 2 {
 		t.Errorf("%d, %v", n, err)
 	}
 }
@@ -175,11 +175,11 @@ func TestOOMSenseAtTheMemoryLimit(t *testing.T) {
 	w := must[*oomWatch](t)(newOOMWatch(newOOMQueue(), loggerOrDiscard(nil)))
 	defer w.close()
 	now := time.Hour
-	sense := must[*OOM](t)(NewOOM(OOMConfig{CopiesConfig: CopiesConfig{Now: func() reflexes.Boot { return now }, Copies: copiesOf(Copy{ID: "web/1"})}}))
+	sense := must[*OOM](t)(NewOOM(OOMConfig{CopiesConfig: CopiesConfig{Now: func() reflexes.Uptime { return now }, Copies: copiesOf(Copy{ID: "web/1"})}}))
 	c := must[*oomCounter](t)(w.open(Copy{}, cgroupDirs{v2: dir}))
 	defer c.close()
-	r := &oomMonitorState{o: sense, reported: map[string]bool{}, tracker: &copyTracker[*oomCounter]{copies: map[string]*trackedCopy[*oomCounter]{"web/1": {copy: Copy{ID: "web/1"}, files: c}}}}
-	if _, err := c.read(now); err != nil { // the initial reading
+	r := &oomMonitorState{sensor: sense, reported: map[string]bool{}, tracker: &copyTracker[*oomCounter]{copies: map[string]*trackedCopy[*oomCounter]{"web/1": {copy: Copy{ID: "web/1"}, files: c}}}}
+	if _, err := c.readKillCount(now); err != nil { // the initial reading
 		t.Fatal(err)
 	}
 	for _, s := range []struct{ atLimit, lacked, kills, told, waits int }{
@@ -191,8 +191,8 @@ func TestOOMSenseAtTheMemoryLimit(t *testing.T) {
 		now += time.Second
 		writeEvents(t, dir, s.atLimit, s.lacked, s.kills)
 		soon := r.readCounters(false, oomBatch{watches: map[int32]bool{c.watch: true}})
-		if (soon > 0) != (s.waits > 0) || len(r.tracker.facts) != s.told {
-			t.Errorf("%+v: looked at again in %s; told %v", s, soon, r.tracker.facts)
+		if (soon > 0) != (s.waits > 0) || len(r.tracker.readings) != s.told {
+			t.Errorf("%+v: looked at again in %s; told %v", s, soon, r.tracker.readings)
 		}
 	}
 }
@@ -227,7 +227,7 @@ func TestCountsOfGroupsThatComeAndGo(t *testing.T) {
 func TestVictimsOfTheLog(t *testing.T) {
 	news := newOOMQueue()
 	news.cgroupOf = func(pid int) string { return map[int]string{50: "/v2/web1"}[pid] }
-	r := &oomMonitorState{o: &OOM{cfg: OOMConfig{CopiesConfig: CopiesConfig{Now: bootNow, Copies: NewCopies()}}, copies: map[string]*copyOOMKillCount{}}, victims: map[int]string{}, reported: map[string]bool{}}
+	r := &oomMonitorState{sensor: &OOM{cfg: OOMConfig{CopiesConfig: CopiesConfig{Now: bootNow, Copies: NewMonitoredCopies()}}, copies: map[string]*copyOOMKillCount{}}, victims: map[int]string{}, reported: map[string]bool{}}
 	counter := &oomCounter{signalledAt: -killPollTime}
 	r.tracker = &copyTracker[*oomCounter]{copies: map[string]*trackedCopy[*oomCounter]{
 		"web/1": {copy: Copy{ID: "web/1", PID: 40}, dirs: cgroupDirs{v2: "/v2/web1"}},
@@ -251,13 +251,13 @@ func TestVictimsOfTheLog(t *testing.T) {
 	for _, v := range batch.victims {
 		r.applyVictimMessage(v)
 	}
-	if r.o.copies["web/1"].kills != 1 || r.o.copies["web/2"].kills != 1 || r.o.copies["db/1"] != nil {
-		t.Errorf("%v", r.tracker.facts)
+	if r.sensor.copies["web/1"].kills != 1 || r.sensor.copies["web/2"].kills != 1 || r.sensor.copies["db/1"] != nil {
+		t.Errorf("%v", r.tracker.readings)
 	}
 	if counter.logged != 1 || counter.signalledAt < 0 {
 		t.Errorf("a kill of which the log told before the counter does not have it read: %+v", counter)
 	}
-	if db := r.tracker.copies["db/1"]; !r.addKillsSeenOnlyInLog(db) || r.o.copies["db/1"].kills != 1 {
+	if db := r.tracker.copies["db/1"]; !r.addKillsSeenOnlyInLog(db) || r.sensor.copies["db/1"].kills != 1 {
 		t.Error("a group that went away before its counter was read has its kill forgotten")
 	}
 	counter.counted = 1

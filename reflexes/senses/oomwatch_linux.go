@@ -17,10 +17,10 @@ import (
 // oomCounter reads the kernel's count of OOM kills in one memory cgroup.
 type oomCounter struct {
 	file        *procfs.File
-	group       uint64        // identifies the cgroup: the inode number of the counter's file
-	signalledAt reflexes.Boot // when the cgroup last signalled a lack of memory
-	oomEvents   uint64        // cgroup v2: how often the cgroup has run out of memory
-	wasRead     bool          // the counter has been read at least once
+	group       uint64          // identifies the cgroup: the inode number of the counter's file
+	signalledAt reflexes.Uptime // when the cgroup last signalled a lack of memory
+	oomEvents   uint64          // cgroup v2: how often the cgroup has run out of memory
+	wasRead     bool            // the counter has been read at least once
 
 	// Number of OOM kills since the counter was opened, as read from the counter (counted) and as seen in the kernel's log
 	// (logged).
@@ -119,7 +119,7 @@ func (c *oomCounter) openV1(dir string) (err error) {
 		}
 	}()
 
-	if _, err := c.read(0); err != nil {
+	if _, err := c.readKillCount(0); err != nil {
 		return err
 	}
 	if c.group, err = c.file.Inode(); err != nil {
@@ -158,10 +158,10 @@ func (c *oomCounter) listen() {
 	}
 }
 
-// read returns the number of OOM kills since the cgroup was created. For cgroup v2 it also reads the "oom" counter, to see
+// readKillCount returns the number of OOM kills since the cgroup was created. For cgroup v2 it also reads the "oom" counter, to see
 // whether the cgroup has really run out of memory. An inotify event does not prove that: it comes whenever the cgroup is at
 // its limit, which may be constantly.
-func (c *oomCounter) read(now reflexes.Boot) (int64, error) {
+func (c *oomCounter) readKillCount(now reflexes.Uptime) (int64, error) {
 	text, err := c.file.Read()
 	if err != nil {
 		return 0, err
@@ -176,11 +176,13 @@ func (c *oomCounter) read(now reflexes.Boot) (int64, error) {
 	return int64(n), nil
 }
 
-// expectsKill reports whether the cgroup has just signalled a lack of memory, so that a kill may be about to be counted.
-func (c *oomCounter) expectsKill(now reflexes.Boot) bool { return now-c.signalledAt < killPollTime }
+// recentlySignalledOOM reports whether the cgroup has just signalled a lack of memory, so that a kill may be about to be counted.
+func (c *oomCounter) recentlySignalledOOM(now reflexes.Uptime) bool {
+	return now-c.signalledAt < killPollTime
+}
 
 // pollInterval returns how often to read the counter after the cgroup has run out of memory, until the kill shows up.
-func (c *oomCounter) pollInterval(now reflexes.Boot) time.Duration {
+func (c *oomCounter) pollInterval(now reflexes.Uptime) time.Duration {
 	if c.eventfd != nil && now-c.signalledAt < fastKillPollTime {
 		return fastKillPollInterval
 	}

@@ -29,7 +29,7 @@ func (c *probed) Target() reflexes.Target {
 
 func (c *probed) Run(ctx context.Context, emit Emit) error {
 	n := c.runs.Add(1)
-	emit([]reflexes.Fact{fact(reflexes.SenseValue, c.Target(), reflexes.Float(float64(n)), bootNow())})
+	emit([]reflexes.Reading{newReading(reflexes.SenseValue, c.Target(), reflexes.Float(float64(n)), bootNow())})
 	select {
 	case <-ctx.Done():
 		return nil
@@ -44,29 +44,29 @@ func (c *probed) Run(ctx context.Context, emit Emit) error {
 // TestOwnSensesChangeAtRunTime: senses are added and removed at run time. A remaining sense is not disturbed,
 // the values of a removed one become unknown, and a failed one runs again.
 func TestOwnSensesChangeAtRunTime(t *testing.T) {
-	o := must[*Own](t)(NewOwn(OwnConfig{Now: bootNow}))
+	o := must[*UserSenses](t)(NewUserSenses(UserSensesConfig{Now: bootNow}))
 	a, b := &probed{name: "a", end: make(chan error)}, &probed{name: "b", end: make(chan error)}
-	o.Set([]Targeted{a})
+	o.Set([]SingleTargetSense{a})
 	e := listen(t, o)
 	e.waitFor(reflexes.SenseValue, "a", is(reflexes.Float(1)))
-	o.Set([]Targeted{a, b})
+	o.Set([]SingleTargetSense{a, b})
 	e.waitFor(reflexes.SenseValue, "b", is(reflexes.Float(1)))
 	from := e.heard()
 	b.end <- errors.New("out of order")
-	e.wait("nothing is known of it", from, func(f reflexes.Fact) bool { return f.Target.Name == "b" && !f.Value.Known() })
+	e.wait("nothing is known of it", from, func(f reflexes.Reading) bool { return f.Target.Name == "b" && !f.Value.Known() })
 	e.waitFor(reflexes.SenseValue, "b", is(reflexes.Float(2)))
 	b.end <- nil
 	e.waitFor(reflexes.SenseValue, "b", is(reflexes.Float(3)))
 	from = e.heard()
-	o.Set([]Targeted{a})
-	e.wait("it is gone", from, func(f reflexes.Fact) bool { return f.Target.Name == "b" && !f.Value.Known() })
+	o.Set([]SingleTargetSense{a})
+	e.wait("it is gone", from, func(f reflexes.Reading) bool { return f.Target.Name == "b" && !f.Value.Known() })
 	for _, f := range e.all() {
 		if f.Target.Name == "a" && f.Value != reflexes.Float(1) {
 			t.Errorf("one that stays was disturbed: %v", f)
 		}
 	}
 	e.stop()
-	if _, err := NewOwn(OwnConfig{}); err == nil {
+	if _, err := NewUserSenses(UserSensesConfig{}); err == nil {
 		t.Error("made without a clock")
 	}
 }
@@ -76,12 +76,12 @@ func TestOwnSensesChangeAtRunTime(t *testing.T) {
 func TestOwnRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var said strings.Builder
-		o := must[*Own](t)(NewOwn(OwnConfig{Now: bubbleClock(), Logger: slog.New(slog.NewTextHandler(&said, nil))}))
+		o := must[*UserSenses](t)(NewUserSenses(UserSensesConfig{Now: bubbleClock(), Logger: slog.New(slog.NewTextHandler(&said, nil))}))
 		p := &probed{name: "a", end: make(chan error)}
-		o.Set([]Targeted{p})
+		o.Set([]SingleTargetSense{p})
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
-		running.Go(func() { o.Run(ctx, func([]reflexes.Fact) {}) })
+		running.Go(func() { o.Run(ctx, func([]reflexes.Reading) {}) })
 		fail := func() (pause time.Duration) {
 			p.end <- errors.New("out of order")
 			began, before := time.Now(), p.runs.Load()
@@ -121,7 +121,7 @@ func (c *counting) Vars() []reflexes.VarID {
 func (c *counting) Run(ctx context.Context, emit Emit) error {
 	c.count += 3
 	at := bootNow()
-	emit([]reflexes.Fact{fact(reflexes.SenseOK, c.Target(), reflexes.Bool(true), at), fact(reflexes.SenseCount, c.Target(), reflexes.Int(c.count), at)})
+	emit([]reflexes.Reading{newReading(reflexes.SenseOK, c.Target(), reflexes.Bool(true), at), newReading(reflexes.SenseCount, c.Target(), reflexes.Int(c.count), at)})
 	select {
 	case <-ctx.Done():
 		return nil
@@ -134,9 +134,9 @@ func (c *counting) Run(ctx context.Context, emit Emit) error {
 // would see new edges when it is emitted again. Only removing the sense withdraws the
 // count.
 func TestOwnKeepsCounts(t *testing.T) {
-	o := must[*Own](t)(NewOwn(OwnConfig{Now: bootNow}))
+	o := must[*UserSenses](t)(NewUserSenses(UserSensesConfig{Now: bootNow}))
 	c := &counting{probed: &probed{name: "a", end: make(chan error)}}
-	o.Set([]Targeted{c})
+	o.Set([]SingleTargetSense{c})
 	e := listen(t, o)
 	e.waitFor(reflexes.SenseCount, "a", is(reflexes.Int(3)))
 	c.end <- errors.New("out of order")

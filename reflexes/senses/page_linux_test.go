@@ -39,7 +39,7 @@ var pageRows = map[string]struct{ from, needs, else_ string }{
 // sensesTable is the table of docs/reflexes/variables.md.
 func sensesTable(t *testing.T) string {
 	t.Helper()
-	senses, err := Standard(StandardConfig{Now: bootNow, Copies: NewCopies()})
+	senses, err := Standard(StandardConfig{Now: bootNow, Copies: NewMonitoredCopies()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -97,10 +97,10 @@ func (p *Pressure) Vars() (ids []reflexes.VarID) {
 	return ids
 }
 
-// setReaders implements readerAware.
-func (p *Pressure) setReaders(readers []*reflexes.Rule, _ bool) {
-	read := len(readers) > 0
-	if p.slowPolling.Swap(!read) == read {
+// setDependentRules implements dependentRulesSetter.
+func (p *Pressure) setDependentRules(rules []*reflexes.Rule, _ bool) {
+	usedByRules := len(rules) > 0
+	if p.slowPolling.Swap(!usedByRules) == usedByRules {
 		select {
 		case p.changed <- struct{}{}:
 		default:
@@ -195,8 +195,8 @@ type pressureGauge struct {
 	now         Clock
 	refresh     time.Duration
 	meters      []*pressureMeter
-	facts       []reflexes.Fact
-	pressuredAt reflexes.Boot // when any file last showed more than normalPressure
+	readings    []reflexes.Reading
+	pressuredAt reflexes.Uptime // when any file last showed more than normalPressure
 }
 
 // pressureMeter is one open pressure file, with the ratios that are computed from it.
@@ -213,7 +213,7 @@ type pressureRatio struct {
 	full       bool
 	window     *counterWindow
 	reported   float64
-	reportedAt reflexes.Boot
+	reportedAt reflexes.Uptime
 	known      bool
 }
 
@@ -237,14 +237,14 @@ func (g *pressureGauge) add(f *procfs.File, t reflexes.Target, step time.Duratio
 
 // readAll reads all files and returns the readings that changed or are due for a refresh. They are valid until the next
 // call.
-func (g *pressureGauge) readAll() ([]reflexes.Fact, error) {
-	g.facts = g.facts[:0]
+func (g *pressureGauge) readAll() ([]reflexes.Reading, error) {
+	g.readings = g.readings[:0]
 	for _, m := range g.meters {
 		if err := g.read(m); err != nil {
 			return nil, err
 		}
 	}
-	return g.facts, nil
+	return g.readings, nil
 }
 
 func (g *pressureGauge) read(m *pressureMeter) error {
@@ -276,7 +276,7 @@ func (g *pressureGauge) read(m *pressureMeter) error {
 		}
 		if ok && r.shouldReport(v, at, g.refresh) {
 			r.reported, r.reportedAt, r.known = v, at, true
-			g.facts = append(g.facts, fact(r.id, m.target, reflexes.Float(v), at))
+			g.readings = append(g.readings, newReading(r.id, m.target, reflexes.Float(v), at))
 		}
 	}
 	return nil
@@ -287,9 +287,9 @@ func (g *pressureGauge) read(m *pressureMeter) error {
 const ratioResolution = 0.001
 
 // shouldReport reports whether a value has changed enough, or is old enough, to be reported now.
-func (r *pressureRatio) shouldReport(v float64, at reflexes.Boot, refresh time.Duration) bool {
+func (r *pressureRatio) shouldReport(v float64, now reflexes.Uptime, refresh time.Duration) bool {
 	// Repeat an unchanged value slightly before the refresh interval is over, because the next read would be too late.
-	return !r.known || math.Abs(v-r.reported) >= ratioResolution || at-r.reportedAt >= refresh-refresh/10 ||
+	return !r.known || math.Abs(v-r.reported) >= ratioResolution || now-r.reportedAt >= refresh-refresh/10 ||
 		(v == 0) != (r.reported == 0) || (v == 1) != (r.reported == 1)
 }
 

@@ -38,7 +38,7 @@ func needRoot(t testing.TB) {
 	}
 }
 
-func bootNow() reflexes.Boot {
+func bootNow() reflexes.Uptime {
 	var ts unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts)
 	return time.Duration(ts.Nano())
@@ -50,7 +50,7 @@ type ear struct {
 	stop func()
 
 	mu    sync.Mutex
-	facts []reflexes.Fact
+	facts []reflexes.Reading
 	when  []time.Time
 	more  chan struct{} // closed when there is more
 }
@@ -71,7 +71,7 @@ func listen(t testing.TB, s Sense) *ear {
 	return e
 }
 
-func (e *ear) hear(facts []reflexes.Fact) {
+func (e *ear) hear(facts []reflexes.Reading) {
 	now := time.Now()
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -87,7 +87,7 @@ func (e *ear) hear(facts []reflexes.Fact) {
 }
 
 // wait returns the first matching fact at or after index from, and its index.
-func (e *ear) wait(what string, from int, want func(reflexes.Fact) bool) (reflexes.Fact, int) {
+func (e *ear) wait(what string, from int, want func(reflexes.Reading) bool) (reflexes.Reading, int) {
 	e.t.Helper()
 	late := time.After(patience)
 	for {
@@ -110,15 +110,15 @@ func (e *ear) wait(what string, from int, want func(reflexes.Fact) bool) (reflex
 }
 
 // waitFor waits for a value of a variable of a target.
-func (e *ear) waitFor(id reflexes.VarID, name string, want func(reflexes.Value) bool) reflexes.Fact {
+func (e *ear) waitFor(id reflexes.VarID, name string, want func(reflexes.Value) bool) reflexes.Reading {
 	e.t.Helper()
-	f, _ := e.wait(fmt.Sprintf("%s of %q as wanted", id, name), 0, func(f reflexes.Fact) bool {
+	f, _ := e.wait(fmt.Sprintf("%s of %q as wanted", id, name), 0, func(f reflexes.Reading) bool {
 		return f.Var == id && f.Target.Name == name && want(f.Value)
 	})
 	return f
 }
 
-func (e *ear) tail() []reflexes.Fact {
+func (e *ear) tail() []reflexes.Reading {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Clone(e.facts[max(0, len(e.facts)-20):])
@@ -131,7 +131,7 @@ func (e *ear) heard() int {
 	return len(e.facts)
 }
 
-func (e *ear) all() []reflexes.Fact {
+func (e *ear) all() []reflexes.Reading {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Clone(e.facts)
@@ -252,8 +252,8 @@ func spinners(t testing.TB) []*exec.Cmd {
 	return all
 }
 
-func copiesOf(list ...Copy) *Copies {
-	c := NewCopies()
+func copiesOf(list ...Copy) *MonitoredCopies {
+	c := NewMonitoredCopies()
 	c.Set(list)
 	return c
 }

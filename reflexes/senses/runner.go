@@ -17,22 +17,22 @@ type senseRunner struct {
 	sense Sense
 	log   *slog.Logger
 	emit  Emit
-	// demand reports whether the sensor should be running. The channel is closed when the answer changes.
-	demand func() (wanted bool, changed <-chan struct{})
+	// isEnabled reports whether the sensor should be running. The channel is closed when the answer changes.
+	isEnabled func() (wanted bool, changed <-chan struct{})
 	// setState is called with each new state of the sensor, and the reason for it.
 	setState func(state State, reason string)
-	// forget is called when the sensor has stopped, to invalidate the values that it reported.
-	forget func()
+	// invalidateReadings is called when the sensor has stopped, to invalidate the values that it reported.
+	invalidateReadings func()
 }
 
 // run runs and restarts the sensor. It returns when ctx has ended and the sensor has stopped.
-func (k *senseRunner) run(ctx context.Context) {
+func (r *senseRunner) run(ctx context.Context) {
 	retryDelay := firstRetryDelay
 	for {
-		wanted, changed := k.demand()
+		wanted, changed := r.isEnabled()
 		if !wanted {
-			k.setState(StateIdle, "")
-			resetSense(k.sense)
+			r.setState(StateIdle, "")
+			resetSense(r.sense)
 			select {
 			case <-ctx.Done():
 				return
@@ -42,9 +42,9 @@ func (k *senseRunner) run(ctx context.Context) {
 			continue
 		}
 
-		k.setState(StateRunning, "")
-		ranLong, err := k.runWhileWanted(ctx, retryDelay > firstRetryDelay)
-		k.forget()
+		r.setState(StateRunning, "")
+		ranLong, err := r.runWhileEnabled(ctx, retryDelay > firstRetryDelay)
+		r.invalidateReadings()
 		if ctx.Err() != nil {
 			return
 		}
@@ -55,7 +55,7 @@ func (k *senseRunner) run(ctx context.Context) {
 			continue
 		}
 
-		k.recordFailure(err, retryDelay)
+		r.recordFailure(err, retryDelay)
 		wait := time.NewTimer(retryDelay)
 		select {
 		case <-ctx.Done():
@@ -83,30 +83,30 @@ func resetSense(s Sense) {
 	}
 }
 
-// runWhileWanted runs the sensor until it fails or is no longer needed. Only a failure is an error. The first result reports
+// runWhileEnabled runs the sensor until it fails or is no longer needed. Only a failure is an error. The first result reports
 // whether the sensor worked for at least maxRetryDelay. If a retry works for that long, the sensor is logged as recovered.
-func (k *senseRunner) runWhileWanted(ctx context.Context, isRetry bool) (ranLong bool, err error) {
+func (r *senseRunner) runWhileEnabled(ctx context.Context, isRetry bool) (ranLong bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watch sync.WaitGroup
 	watch.Go(func() {
-		works := time.NewTimer(maxRetryDelay)
-		defer works.Stop()
-		for wanted, changed := k.demand(); wanted; wanted, changed = k.demand() {
+		stableTimer := time.NewTimer(maxRetryDelay)
+		defer stableTimer.Stop()
+		for wanted, changed := r.isEnabled(); wanted; wanted, changed = r.isEnabled() {
 			select {
 			case <-ctx.Done():
 				return
 			case <-changed:
-			case <-works.C:
+			case <-stableTimer.C:
 				ranLong = true
 				if isRetry {
-					k.log.Info("a sense works again", "sense", k.sense.Name())
+					r.log.Info("a sense works again", "sense", r.sense.Name())
 				}
 			}
 		}
 		cancel()
 	})
 
-	err = k.runOnce(ctx)
+	err = r.runOnce(ctx)
 	if ctx.Err() != nil {
 		err = nil
 	} else if err == nil {
@@ -118,23 +118,23 @@ func (k *senseRunner) runWhileWanted(ctx context.Context, isRetry bool) (ranLong
 }
 
 // runOnce runs the sensor once, and turns a panic into an error.
-func (k *senseRunner) runOnce(ctx context.Context) (err error) {
+func (r *senseRunner) runOnce(ctx context.Context) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			k.log.Error("a sense panicked", "sense", k.sense.Name(), "panic", p, "stack", string(debug.Stack()))
+			r.log.Error("a sense panicked", "sense", r.sense.Name(), "panic", p, "stack", string(debug.Stack()))
 			err = fmt.Errorf("panic: %v", p)
 		}
 	}()
-	return k.sense.Run(ctx, k.emit)
+	return r.sense.Run(ctx, r.emit)
 }
 
 // recordFailure marks the sensor as unavailable and logs the error. Only the first failure in a row is logged as a warning.
-func (k *senseRunner) recordFailure(err error, retry time.Duration) {
+func (r *senseRunner) recordFailure(err error, retryDelay time.Duration) {
 	reason, _, _ := strings.Cut(err.Error(), "\n")
-	k.setState(StateUnavailable, reason)
+	r.setState(StateUnavailable, reason)
 	level := slog.LevelDebug
-	if retry == firstRetryDelay {
+	if retryDelay == firstRetryDelay {
 		level = slog.LevelWarn
 	}
-	k.log.Log(context.Background(), level, "a sense is unavailable", "sense", k.sense.Name(), "error", err, "retry_in", retry)
+	r.log.Log(context.Background(), level, "a sense is unavailable", "sense", r.sense.Name(), "error", err, "retry_in", retryDelay)
 }

@@ -11,7 +11,7 @@ import (
 
 // Emit delivers sensor readings atomically and in order: no consumer sees some of them without the others. It never blocks,
 // does not retain the slice, and may be called from any goroutine.
-type Emit func(facts []reflexes.Fact)
+type Emit func(facts []reflexes.Reading)
 
 // Sense is a sensor: it measures one aspect of the host, such as memory or disks, and reports values for rules to use.
 type Sense interface {
@@ -26,7 +26,7 @@ type Sense interface {
 }
 
 // Clock returns the time since the host booted. It may be called from any goroutine.
-type Clock func() reflexes.Boot
+type Clock func() reflexes.Uptime
 
 var errNoClock = errors.New("needs the boot clock (Now)")
 
@@ -55,7 +55,7 @@ func pollEvery(ctx context.Context, now Clock, interval time.Duration, read func
 
 // untilNextTick returns the time until the next multiple of interval, skipping one that is
 // very close.
-func untilNextTick(now reflexes.Boot, interval time.Duration) time.Duration {
+func untilNextTick(now reflexes.Uptime, interval time.Duration) time.Duration {
 	wait := interval - now%interval
 	if wait < interval/8 {
 		wait += interval
@@ -63,23 +63,23 @@ func untilNextTick(now reflexes.Boot, interval time.Duration) time.Duration {
 	return wait
 }
 
-// hostFact builds a sensor reading that describes the host as a whole.
-func hostFact(id reflexes.VarID, v reflexes.Value, at reflexes.Boot) reflexes.Fact {
-	return reflexes.Fact{Var: id, Target: reflexes.Host(), Value: v, At: at}
+// newHostReading builds a sensor reading that describes the host as a whole.
+func newHostReading(id reflexes.VarID, v reflexes.Value, at reflexes.Uptime) reflexes.Reading {
+	return reflexes.Reading{Var: id, Target: reflexes.Host(), Value: v, At: at}
 }
 
-// fact builds a sensor reading: the value of one variable of a target at the given time.
-func fact(id reflexes.VarID, t reflexes.Target, v reflexes.Value, at reflexes.Boot) reflexes.Fact {
-	return reflexes.Fact{Var: id, Target: t, Value: v, At: at}
+// newReading builds a sensor reading: the value of one variable of a target at the given time.
+func newReading(id reflexes.VarID, t reflexes.Target, v reflexes.Value, at reflexes.Uptime) reflexes.Reading {
+	return reflexes.Reading{Var: id, Target: t, Value: v, At: at}
 }
 
-// appendUnknown appends an empty reading for each of the given variables. That tells the rule engine that their values are
+// appendEmptyReadings appends an empty reading for each of the given variables. That tells the rule engine that their values are
 // no longer known.
-func appendUnknown(to []reflexes.Fact, t reflexes.Target, at reflexes.Boot, ids ...reflexes.VarID) []reflexes.Fact {
+func appendEmptyReadings(dst []reflexes.Reading, t reflexes.Target, at reflexes.Uptime, ids ...reflexes.VarID) []reflexes.Reading {
 	for _, id := range ids {
-		to = append(to, fact(id, t, reflexes.Value{}, at))
+		dst = append(dst, newReading(id, t, reflexes.Value{}, at))
 	}
-	return to
+	return dst
 }
 
 // orDefault returns v, or def if v is the zero value.

@@ -16,7 +16,7 @@ import (
 
 // The limits and retry delays of a Set.
 const (
-	maxFacts        = 8192 // maximum number of current values that one sensor may report
+	maxReadings     = 8192 // maximum number of current values that one sensor may report
 	firstRetryDelay = time.Second
 	maxRetryDelay   = time.Minute
 )
@@ -54,22 +54,22 @@ func (c *Config) validate() error {
 // A Set runs several sensors and buffers their readings. Its methods may be called from any goroutine. However, only one
 // goroutine may consume the readings, and Run may be called only once.
 type Set struct {
-	cfg  Config
-	box  *mailbox
-	jobs []*senseJob
+	cfg     Config
+	mailbox *mailbox
+	senses  []*managedSense
 }
 
-// senseJob holds one sensor, its current state, and whether it should be running.
-type senseJob struct {
+// managedSense holds one sensor, its current state, and whether it should be running.
+type managedSense struct {
 	sense Sense
 	index int
 
 	mu      sync.Mutex
-	wanted  bool
+	enabled bool
 	changed chan struct{} // closed and replaced whenever the sensor should start or stop
 	state   State
 	reason  string
-	since   reflexes.Boot
+	since   reflexes.Uptime
 }
 
 // State says whether a sensor is idle, running or unavailable.
@@ -84,12 +84,12 @@ const (
 
 // Status describes the state and activity of one sensor.
 type Status struct {
-	Name   string        `json:"name"`
-	State  State         `json:"state"`
-	Reason string        `json:"reason,omitempty"` // why the sensor is unavailable
-	Since  reflexes.Boot `json:"since"`            // when the sensor's state last changed
-	Age    time.Duration `json:"age"`              // time since the sensor's latest reading; -1 if it has had none since it started
-	Facts  int           `json:"facts"`            // how many values the sensor currently reports
+	Name   string          `json:"name"`
+	State  State           `json:"state"`
+	Reason string          `json:"reason,omitempty"` // why the sensor is unavailable
+	Since  reflexes.Uptime `json:"since"`            // when the sensor's state last changed
+	Age    time.Duration   `json:"age"`              // time since the sensor's latest reading; -1 if it has had none since it started
+	Facts  int             `json:"facts"`            // how many values the sensor currently reports
 	// Dropped counts the readings that were discarded because the sensor reported too many distinct values.
 	Dropped int64 `json:"dropped,omitempty"`
 }
@@ -99,9 +99,9 @@ func New(cfg Config) (*Set, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	s := &Set{cfg: cfg, box: newMailbox(len(cfg.Senses)+1, maxFacts)}
+	s := &Set{cfg: cfg, mailbox: newMailbox(len(cfg.Senses)+1, maxReadings)}
 	for i, sense := range cfg.Senses {
-		s.jobs = append(s.jobs, &senseJob{sense: sense, index: i, state: StateIdle, changed: make(chan struct{})})
+		s.senses = append(s.senses, &managedSense{sense: sense, index: i, state: StateIdle, changed: make(chan struct{})})
 	}
 	return s, nil
 }
@@ -109,33 +109,33 @@ func New(cfg Config) (*Set, error) {
 // NeedFor selects which sensors run: those that measure a variable that a rule reads, or one of the extra variables. The
 // other sensors stop, and their values become unknown. Dependencies are included; for example, exit.oom needs oom.count. An
 // extra variable may be polled more slowly than one that a rule reads. NeedFor may be called before Run.
-func (s *Set) NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID) {
+func (s *Set) NeedFor(rules []*reflexes.Rule, extraVars []reflexes.VarID) {
 	reads := make([]map[reflexes.VarID]bool, len(rules))
 	for i, r := range rules {
 		reads[i] = withDependencies(r.Reads())
 	}
-	otherVars := withDependencies(vars)
+	otherVars := withDependencies(extraVars)
 
-	for _, j := range s.jobs {
+	for _, j := range s.senses {
 		var readers []*reflexes.Rule
 		for i, r := range rules {
-			if senseProvidesAnyVar(j.sense, reads[i]) {
+			if measuresAnyVariable(j.sense, reads[i]) {
 				readers = append(readers, r)
 			}
 		}
-		others := senseProvidesAnyVar(j.sense, otherVars)
-		if a, ok := j.sense.(readerAware); ok {
-			a.setReaders(readers, others)
+		others := measuresAnyVariable(j.sense, otherVars)
+		if a, ok := j.sense.(dependentRulesSetter); ok {
+			a.setDependentRules(readers, others)
 		}
-		own, isOwn := j.sense.(*Own)
-		j.setWanted(len(readers) > 0 || others || isOwn && own.hasRequests())
+		userSenses, isUserDefined := j.sense.(*UserSenses)
+		j.setEnabled(len(readers) > 0 || others || isUserDefined && userSenses.hasRequests())
 	}
 }
 
-// readerAware is a sensor that needs to know who uses its values, for example to choose its polling rate. It is told which
+// dependentRulesSetter is a sensor that needs to know who uses its values, for example to choose its polling rate. It is told which
 // rules use them, and whether anything else does. Its method may be called at any time.
-type readerAware interface {
-	setReaders(readers []*reflexes.Rule, others bool)
+type dependentRulesSetter interface {
+	setDependentRules(readers []*reflexes.Rule, others bool)
 }
 
 // withDependencies returns vars and the variables that they depend on.
@@ -153,36 +153,38 @@ func withDependencies(vars []reflexes.VarID) map[reflexes.VarID]bool {
 	return need
 }
 
-func senseProvidesAnyVar(s Sense, need map[reflexes.VarID]bool) bool {
-	return slices.ContainsFunc(s.Vars(), func(id reflexes.VarID) bool { return need[id] })
+func measuresAnyVariable(s Sense, needed map[reflexes.VarID]bool) bool {
+	return slices.ContainsFunc(s.Vars(), func(id reflexes.VarID) bool { return needed[id] })
 }
 
 // Ready returns a channel that signals when new sensor readings are waiting.
-func (s *Set) Ready() <-chan struct{} { return s.box.ready }
+func (s *Set) Ready() <-chan struct{} { return s.mailbox.ready }
 
 // Take removes the waiting sensor readings and appends them to dst, oldest first. Repeated readings of a variable are
-// merged; see reflexes.Inbox. A reading without a value means that its variable is now unknown.
-func (s *Set) Take(to []reflexes.Fact) []reflexes.Fact { return s.box.take(to) }
+// merged; see reflexes.ReadingBuffer. A reading without a value means that its variable is now unknown.
+func (s *Set) Take(dst []reflexes.Reading) []reflexes.Reading { return s.mailbox.take(dst) }
 
-// Offer adds readings that do not come from a sensor, such as exits, health check results and the states of other hosts. It
+// AddExternalReadings adds readings that do not come from a sensor, such as exits, health check results and the states of other hosts. It
 // never blocks. Each value is remembered until the caller clears it, by passing a reading with the zero Value.
-func (s *Set) Offer(facts []reflexes.Fact) { s.box.put(len(s.jobs), facts) }
+func (s *Set) AddExternalReadings(readings []reflexes.Reading) {
+	s.mailbox.put(len(s.senses), readings)
+}
 
-// Known returns the latest reading of everything that currently has a value, sorted by variable and then by the object
+// CurrentReadings returns the latest reading of everything that currently has a value, sorted by variable and then by the object
 // measured.
-func (s *Set) Known() []reflexes.Fact { return s.box.knownFacts() }
+func (s *Set) CurrentReadings() []reflexes.Reading { return s.mailbox.currentReadings() }
 
 // Status returns the status of each sensor, in the order in which the sensors were configured.
 func (s *Set) Status() []Status {
 	now := s.cfg.Now()
-	out := make([]Status, len(s.jobs))
-	for i, j := range s.jobs {
-		o := s.box.statsOf(i)
+	out := make([]Status, len(s.senses))
+	for i, j := range s.senses {
+		stats := s.mailbox.statsOf(i)
 		j.mu.Lock()
-		out[i] = Status{Name: j.sense.Name(), State: j.state, Reason: j.reason, Since: j.since, Age: -1, Facts: o.known, Dropped: o.dropped}
+		out[i] = Status{Name: j.sense.Name(), State: j.state, Reason: j.reason, Since: j.since, Age: -1, Facts: stats.known, Dropped: stats.dropped}
 		j.mu.Unlock()
-		if o.reported {
-			out[i].Age = max(0, now-o.lastFactAt)
+		if stats.reported {
+			out[i].Age = max(0, now-stats.lastReadingAt)
 		}
 	}
 	return out
@@ -191,19 +193,19 @@ func (s *Set) Status() []Status {
 // Run runs the sensors until ctx ends, and returns when all have stopped. A failed sensor does not affect the others.
 func (s *Set) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, j := range s.jobs {
-		k := senseRunner{
-			sense: j.sense, log: s.cfg.Logger, demand: j.isWanted,
-			emit:     func(facts []reflexes.Fact) { s.box.put(j.index, facts) },
-			setState: func(state State, reason string) { s.setState(j, state, reason) },
-			forget:   func() { s.box.forget(j.index, s.cfg.Now()) },
+	for _, j := range s.senses {
+		runner := senseRunner{
+			sense: j.sense, log: s.cfg.Logger, isEnabled: j.isEnabled,
+			emit:               func(facts []reflexes.Reading) { s.mailbox.put(j.index, facts) },
+			setState:           func(state State, reason string) { s.setState(j, state, reason) },
+			invalidateReadings: func() { s.mailbox.invalidateReadings(j.index, s.cfg.Now()) },
 		}
-		wg.Go(func() { k.run(ctx) })
+		wg.Go(func() { runner.run(ctx) })
 	}
 	wg.Wait()
 }
 
-func (s *Set) setState(j *senseJob, state State, reason string) {
+func (s *Set) setState(j *managedSense, state State, reason string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.state != state {
@@ -212,23 +214,23 @@ func (s *Set) setState(j *senseJob, state State, reason string) {
 	j.state, j.reason = state, reason
 }
 
-func (j *senseJob) setWanted(wanted bool) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.wanted != wanted {
-		j.wanted = wanted
-		close(j.changed)
-		j.changed = make(chan struct{})
+func (s *managedSense) setEnabled(enabled bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.enabled != enabled {
+		s.enabled = enabled
+		close(s.changed)
+		s.changed = make(chan struct{})
 	}
 }
 
-// isWanted reports whether the sensor should be running. The channel is closed when the answer changes.
-func (j *senseJob) isWanted() (wanted bool, changed <-chan struct{}) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.wanted, j.changed
+// isEnabled reports whether the sensor should be running. The channel is closed when the answer changes.
+func (s *managedSense) isEnabled() (enabled bool, changed <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.enabled, s.changed
 }
 
-func compareFacts(a, b reflexes.Fact) int {
+func compareReadings(a, b reflexes.Reading) int {
 	return cmp.Or(cmp.Compare(a.Var, b.Var), cmp.Compare(a.Target.Scope, b.Target.Scope), strings.Compare(a.Target.Name, b.Target.Name))
 }

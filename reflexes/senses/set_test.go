@@ -42,7 +42,7 @@ func (s *scripted) Run(ctx context.Context, emit Emit) error {
 // bubbleClock is a boot clock of the bubble that calls it.
 func bubbleClock() Clock {
 	start := time.Now()
-	return func() reflexes.Boot { return time.Hour + time.Since(start) }
+	return func() reflexes.Uptime { return time.Hour + time.Since(start) }
 }
 
 func runSet(t *testing.T, list ...Sense) *Set {
@@ -60,7 +60,7 @@ func runSet(t *testing.T, list ...Sense) *Set {
 
 func steady(id reflexes.VarID, v reflexes.Value) func(context.Context, Emit) error {
 	return func(ctx context.Context, emit Emit) error {
-		emit([]reflexes.Fact{hostFact(id, v, 1)})
+		emit([]reflexes.Reading{newHostReading(id, v, 1)})
 		<-ctx.Done()
 		return ctx.Err()
 	}
@@ -101,7 +101,7 @@ func TestOnlySensesWithReadersRun(t *testing.T) {
 // TestPeriodicReadsAreAligned: periodic samples are aligned to the same instants.
 func TestPeriodicReadsAreAligned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		at := map[reflexes.Boot]int{}
+		at := map[reflexes.Uptime]int{}
 		var mu sync.Mutex
 		now := bubbleClock()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second+time.Millisecond)
@@ -158,13 +158,13 @@ func TestRuleVariablesAreSampledFaster(t *testing.T) {
 	}
 }
 
-// alert is a readerAware sense.
+// alert is a dependentRulesSetter sense.
 type alert struct {
 	*scripted
 	attended *[]bool
 }
 
-func (a alert) setReaders(readers []*reflexes.Rule, _ bool) {
+func (a alert) setDependentRules(readers []*reflexes.Rule, _ bool) {
 	*a.attended = append(*a.attended, len(readers) > 0)
 }
 
@@ -194,8 +194,8 @@ func TestOnlyOwnSensesThatRulesAreAbout(t *testing.T) {
 		}
 		temp, fan := sense("temp1", reflexes.SenseValue), sense("fan", reflexes.SenseValue)
 		load, cpu := sense("load", reflexes.HostLoad), sense("cpu", reflexes.HostCPUBusy)
-		users := must[*Own](t)(NewOwn(OwnConfig{Now: bubbleClock()}))
-		users.Set([]Targeted{own{temp}, own{fan}})
+		users := must[*UserSenses](t)(NewUserSenses(UserSensesConfig{Now: bubbleClock()}))
+		users.Set([]SingleTargetSense{own{temp}, own{fan}})
 		s := runSet(t, users, load, cpu)
 		s.NeedFor([]*reflexes.Rule{rule}, []reflexes.VarID{reflexes.HostCPUBusy})
 		synctest.Wait()
@@ -218,12 +218,12 @@ func TestOnlyOwnSensesThatRulesAreAbout(t *testing.T) {
 func TestASenseFailsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		good := &scripted{name: "good", vars: []reflexes.VarID{reflexes.HostLoad}, run: steady(reflexes.HostLoad, reflexes.Float(1))}
-		var starts []reflexes.Boot
+		var starts []reflexes.Uptime
 		now := bubbleClock()
 		bad := &scripted{name: "bad", vars: []reflexes.VarID{reflexes.HostCPUBusy}}
 		bad.run = func(_ context.Context, emit Emit) error {
 			starts = append(starts, now())
-			emit([]reflexes.Fact{hostFact(reflexes.HostCPUBusy, reflexes.Float(0.5), now())})
+			emit([]reflexes.Reading{newHostReading(reflexes.HostCPUBusy, reflexes.Float(0.5), now())})
 			if len(starts) == 3 {
 				panic("a bug")
 			}
@@ -375,16 +375,16 @@ func TestStoppingWaitsForTheSense(t *testing.T) {
 }
 
 func TestEdgesAreNeverLost(t *testing.T) {
-	m := newMailbox(4, maxFacts)
+	m := newMailbox(4, maxReadings)
 	const senders, each = 4, 2000
 	var wg sync.WaitGroup
 	for by := range senders {
 		wg.Go(func() {
 			target := reflexes.Target{Scope: reflexes.ScopeSense, Name: fmt.Sprint(by)}
 			for n := range each {
-				m.put(by, []reflexes.Fact{
-					fact(reflexes.SenseSubject, target, reflexes.Text(fmt.Sprint(n+1)), reflexes.Boot(n)),
-					fact(reflexes.SenseCount, target, reflexes.Int(int64(n+1)), reflexes.Boot(n)),
+				m.put(by, []reflexes.Reading{
+					newReading(reflexes.SenseSubject, target, reflexes.Text(fmt.Sprint(n+1)), reflexes.Uptime(n)),
+					newReading(reflexes.SenseCount, target, reflexes.Int(int64(n+1)), reflexes.Uptime(n)),
 				})
 			}
 		})
@@ -392,7 +392,7 @@ func TestEdgesAreNeverLost(t *testing.T) {
 	done := make(chan struct{})
 	go func() { wg.Wait(); close(done) }()
 	counts := map[string]int64{}
-	var facts []reflexes.Fact
+	var facts []reflexes.Reading
 	for over := false; !over; {
 		select {
 		case <-m.ready:
@@ -423,9 +423,9 @@ func TestEdgesAreNeverLost(t *testing.T) {
 func TestMailboxIsBounded(t *testing.T) {
 	m := newMailbox(2, 10)
 	for i := range 100 {
-		m.put(0, []reflexes.Fact{fact(reflexes.LinkUp, reflexes.Target{Scope: reflexes.ScopeLink, Name: fmt.Sprint(i)}, reflexes.Bool(true), 0)})
+		m.put(0, []reflexes.Reading{newReading(reflexes.LinkUp, reflexes.Target{Scope: reflexes.ScopeLink, Name: fmt.Sprint(i)}, reflexes.Bool(true), 0)})
 	}
-	m.put(1, []reflexes.Fact{hostFact(reflexes.HostLoad, reflexes.Float(1), 0)})
+	m.put(1, []reflexes.Reading{newHostReading(reflexes.HostLoad, reflexes.Float(1), 0)})
 	if o := m.statsOf(0); o.known != 10 || o.dropped != 90 {
 		t.Errorf("%+v", o)
 	}
@@ -433,15 +433,15 @@ func TestMailboxIsBounded(t *testing.T) {
 		t.Errorf("%d facts", n)
 	}
 	// Removing one fact makes room for another.
-	m.put(0, []reflexes.Fact{
-		fact(reflexes.LinkUp, reflexes.Target{Scope: reflexes.ScopeLink, Name: "3"}, reflexes.Value{}, 1),
-		fact(reflexes.LinkUp, reflexes.Target{Scope: reflexes.ScopeLink, Name: "50"}, reflexes.Value{}, 1), // never known
-		fact(reflexes.LinkUp, reflexes.Target{Scope: reflexes.ScopeLink, Name: "77"}, reflexes.Bool(false), 1),
+	m.put(0, []reflexes.Reading{
+		newReading(reflexes.LinkUp, reflexes.Target{Scope: reflexes.ScopeLink, Name: "3"}, reflexes.Value{}, 1),
+		newReading(reflexes.LinkUp, reflexes.Target{Scope: reflexes.ScopeLink, Name: "50"}, reflexes.Value{}, 1), // never known
+		newReading(reflexes.LinkUp, reflexes.Target{Scope: reflexes.ScopeLink, Name: "77"}, reflexes.Bool(false), 1),
 	})
 	if facts := m.take(nil); len(facts) != 2 || m.statsOf(0).known != 10 {
 		t.Errorf("%v", facts)
 	}
-	if n := len(m.knownFacts()); n != 11 {
+	if n := len(m.currentReadings()); n != 11 {
 		t.Errorf("%d known", n)
 	}
 }
@@ -449,8 +449,8 @@ func TestMailboxIsBounded(t *testing.T) {
 func TestMailboxAllocatesNothing(t *testing.T) {
 	tiertest.Slow(t, "measures memory, which the race detector changes")
 	m := newMailbox(1, 10)
-	facts := []reflexes.Fact{hostFact(reflexes.HostLoad, reflexes.Float(1), 0), hostFact(reflexes.HostOOMCount, reflexes.Int(1), 0)}
-	var out []reflexes.Fact
+	facts := []reflexes.Reading{newHostReading(reflexes.HostLoad, reflexes.Float(1), 0), newHostReading(reflexes.HostOOMCount, reflexes.Int(1), 0)}
+	var out []reflexes.Reading
 	put := func() {
 		facts[1].Value = reflexes.Int(facts[1].Value.AsInt() + 1)
 		m.put(0, facts)
@@ -478,8 +478,8 @@ func TestNewRefuses(t *testing.T) {
 
 func BenchmarkPutTake(b *testing.B) {
 	m := newMailbox(1, 10)
-	facts := []reflexes.Fact{hostFact(reflexes.HostLoad, reflexes.Float(1), 0)}
-	var out []reflexes.Fact
+	facts := []reflexes.Reading{newHostReading(reflexes.HostLoad, reflexes.Float(1), 0)}
+	var out []reflexes.Reading
 	b.ReportAllocs()
 	for b.Loop() {
 		m.put(0, facts)

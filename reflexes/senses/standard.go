@@ -7,7 +7,7 @@ type StandardConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
 	// Copies lists the copies that run on this host. Required.
-	Copies *Copies
+	Copies *MonitoredCopies
 	// Logger is passed to the sensors that log. Default: discard.
 	Logger *slog.Logger
 }

@@ -13,7 +13,7 @@ func Standard(cfg StandardConfig) ([]Sense, error) {
 		func() (Sense, error) { return NewMemory(host) },
 		func() (Sense, error) { return NewCPU(host) },
 		func() (Sense, error) { return NewLoad(host) },
-		func() (Sense, error) { return NewLimits(host) },
+		func() (Sense, error) { return NewFileHandleUsage(host) },
 		func() (Sense, error) { return NewClocks(ClockConfig{Now: cfg.Now}) },
 		func() (Sense, error) { return NewUsage(copies) },
 		func() (Sense, error) { return NewCopyPressure(copies) },

@@ -48,7 +48,7 @@ type reactor struct {
 	t      testing.TB
 	set    *Set
 	engine *reflexes.Engine
-	wake   reflexes.Boot
+	wake   reflexes.Uptime
 }
 
 func react(t testing.TB, rule *reflexes.Rule, sense Sense) *reactor {
@@ -91,7 +91,7 @@ func (r *reactor) knows(id reflexes.VarID, want reflexes.Value) {
 		if over || len(fired) > 0 {
 			r.t.Fatalf("%s is not known to be %v; fired: %v", id, want, fired)
 		}
-		for _, f := range r.set.Known() {
+		for _, f := range r.set.CurrentReadings() {
 			if f.Var == id && f.Value == want {
 				return
 			}

@@ -10,33 +10,33 @@ import (
 // group after its start.
 const groupLookupInterval = 5 * time.Second
 
-// openCopyFiles is the set of /proc and cgroup files that a sensor keeps open to measure one copy.
-type openCopyFiles interface {
+// perCopyFiles is the set of /proc and cgroup files that a sensor keeps open to measure one copy.
+type perCopyFiles interface {
 	comparable
 	close()
 }
 
 // copyTracker keeps a sensor's open files in sync with the copies on this host. It opens the files for each running copy,
 // and closes them when the copy ends or changes.
-type copyTracker[F openCopyFiles] struct {
-	cfg    CopiesConfig
-	finder *cgroupFinder
-	open   func(Copy, cgroupDirs) (F, error)
-	vars   []reflexes.VarID
-	copies map[string]*trackedCopy[F]
-	facts  []reflexes.Fact // reused buffer for the readings of the current poll
+type copyTracker[F perCopyFiles] struct {
+	cfg      CopiesConfig
+	finder   *cgroupFinder
+	open     func(Copy, cgroupDirs) (F, error)
+	vars     []reflexes.VarID
+	copies   map[string]*trackedCopy[F]
+	readings []reflexes.Reading // reused buffer for the readings of the current poll
 
 	changed    <-chan struct{}
-	lookedUpAt reflexes.Boot
+	lookedUpAt reflexes.Uptime
 }
 
-type trackedCopy[F openCopyFiles] struct {
+type trackedCopy[F perCopyFiles] struct {
 	copy  Copy
 	dirs  cgroupDirs
 	files F // the open files from which the copy is measured; the zero value if it does not run
 }
 
-func newCopyTracker[F openCopyFiles](cfg CopiesConfig, open func(Copy, cgroupDirs) (F, error), vars []reflexes.VarID) (*copyTracker[F], error) {
+func newCopyTracker[F perCopyFiles](cfg CopiesConfig, open func(Copy, cgroupDirs) (F, error), vars []reflexes.VarID) (*copyTracker[F], error) {
 	finder, err := newCgroupFinder(cfg.Proc)
 	if err != nil {
 		return nil, err
@@ -84,42 +84,42 @@ func (t *copyTracker[F]) refresh() {
 
 // trackCopy opens the files of one copy, unless they are already open for the same process and control groups.
 func (t *copyTracker[F]) trackCopy(c Copy, d cgroupDirs) {
-	k := t.copies[c.ID]
-	if k == nil {
-		k = &trackedCopy[F]{}
-		t.copies[c.ID] = k
+	tracked := t.copies[c.ID]
+	if tracked == nil {
+		tracked = &trackedCopy[F]{}
+		t.copies[c.ID] = tracked
 	}
 
 	var none F
-	old := k.copy
-	k.copy = c
-	if k.files != none && old.PID == c.PID && k.dirs == d {
+	old := tracked.copy
+	tracked.copy = c
+	if tracked.files != none && old.PID == c.PID && tracked.dirs == d {
 		if old != c { // the declared resources changed, so a usage ratio may no longer apply
-			t.facts = appendUnknown(t.facts, reflexes.CopyTarget(c.ID), t.cfg.Now(), t.vars...)
+			t.readings = appendEmptyReadings(t.readings, reflexes.CopyTarget(c.ID), t.cfg.Now(), t.vars...)
 		}
 		return
 	}
 
-	if k.files != none {
-		t.drop(k)
+	if tracked.files != none {
+		t.drop(tracked)
 	}
-	k.dirs = d
+	tracked.dirs = d
 	if c.PID > 0 {
 		if f, err := t.open(c, d); err == nil {
-			k.files = f
+			tracked.files = f
 		}
 	}
 }
 
 // drop closes the files of a copy and makes its variables Unknown.
-func (t *copyTracker[F]) drop(k *trackedCopy[F]) {
+func (t *copyTracker[F]) drop(tracked *trackedCopy[F]) {
 	var none F
-	if k.files == none {
+	if tracked.files == none {
 		return
 	}
-	k.files.close()
-	k.files = none
-	t.facts = appendUnknown(t.facts, reflexes.CopyTarget(k.copy.ID), t.cfg.Now(), t.vars...)
+	tracked.files.close()
+	tracked.files = none
+	t.readings = appendEmptyReadings(t.readings, reflexes.CopyTarget(tracked.copy.ID), t.cfg.Now(), t.vars...)
 }
 
 func (t *copyTracker[F]) close() {

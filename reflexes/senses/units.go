@@ -25,8 +25,8 @@ const maxUnits = 2048
 
 func newUnitTable() *unitTable { return &unitTable{units: map[string]*unitState{}} }
 
-// markUnreported marks all units to be reported again.
-func (t *unitTable) markUnreported() {
+// markAllUnitsDirty marks all units to be reported again.
+func (t *unitTable) markAllUnitsDirty() {
 	for _, u := range t.units {
 		u.reported = false
 	}
@@ -46,16 +46,16 @@ func (t *unitTable) reset() {
 	}
 }
 
-// set updates a systemd unit's ActiveState and SubState. It appends a sensor reading to dst for each value that changed. An
+// updateUnit updates a systemd unit's ActiveState and SubState. It appends a sensor reading to dst for each value that changed. An
 // empty state leaves the old one in place.
-func (t *unitTable) set(name, active, sub string, at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+func (t *unitTable) updateUnit(name, active, sub string, at reflexes.Uptime, dst []reflexes.Reading) []reflexes.Reading {
 	if isIgnoredUnit(name) {
-		return to
+		return dst
 	}
 	u := t.units[name]
 	if u == nil {
 		if len(t.units) >= maxUnits {
-			return to
+			return dst
 		}
 		u = &unitState{}
 		t.units[name] = u
@@ -76,19 +76,19 @@ func (t *unitTable) set(name, active, sub string, at reflexes.Boot, to []reflexe
 	}
 
 	if u.active != active || !u.reported {
-		to = append(to, fact(reflexes.UnitState, target, reflexes.Text(strings.Clone(active)), at))
+		dst = append(dst, newReading(reflexes.UnitState, target, reflexes.Text(strings.Clone(active)), at))
 	}
 	if u.sub != sub || !u.reported {
-		to = append(to, fact(reflexes.UnitSub, target, reflexes.Text(strings.Clone(sub)), at))
+		dst = append(dst, newReading(reflexes.UnitSub, target, reflexes.Text(strings.Clone(sub)), at))
 	}
 	if failed || !u.reported {
-		to = append(to, fact(reflexes.UnitFailures, target, reflexes.Int(u.failures), at))
+		dst = append(dst, newReading(reflexes.UnitFailures, target, reflexes.Int(u.failures), at))
 	}
 	u.active, u.sub, u.reported = active, sub, true
-	return to
+	return dst
 }
 
-// beginListing begins a full listing of units. endListing then removes the units that were not set in between.
+// beginListing begins a full listing of units. removeUnlistedUnits then removes the units that were not set in between.
 func (t *unitTable) beginListing() {
 	for _, u := range t.units {
 		u.seen = false
@@ -107,16 +107,16 @@ func (t *unitTable) state(name string) (active, sub string) {
 	return u.active, u.sub
 }
 
-func (t *unitTable) endListing(at reflexes.Boot, to []reflexes.Fact) []reflexes.Fact {
+func (t *unitTable) removeUnlistedUnits(at reflexes.Uptime, dst []reflexes.Reading) []reflexes.Reading {
 	t.listed = true
 	for name, u := range t.units {
 		if u.seen {
 			continue
 		}
 		delete(t.units, name)
-		to = appendUnknown(to, reflexes.Target{Scope: reflexes.ScopeUnit, Name: name}, at, unitVars...)
+		dst = appendEmptyReadings(dst, reflexes.Target{Scope: reflexes.ScopeUnit, Name: name}, at, unitVars...)
 	}
-	return to
+	return dst
 }
 
 var unitVars = []reflexes.VarID{reflexes.UnitState, reflexes.UnitSub, reflexes.UnitFailures}

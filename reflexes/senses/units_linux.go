@@ -30,7 +30,7 @@ type UnitsConfig struct {
 // Units reports the state of systemd's units on each change. If a rule refers by name to a unit that is installed but not
 // loaded, that unit is reported as inactive.
 type Units struct {
-	*namedTargets
+	*ruleTargetNames
 	cfg   UnitsConfig
 	table *unitTable // last known state of the units; accessed only by Run
 }
@@ -46,7 +46,7 @@ func NewUnits(cfg UnitsConfig) (*Units, error) {
 	if cfg.Relist < time.Second {
 		return nil, fmt.Errorf("set up the sense of units: relist every %s: want at least 1s", cfg.Relist)
 	}
-	return &Units{namedTargets: newNamedTargets(), cfg: cfg, table: newUnitTable()}, nil
+	return &Units{ruleTargetNames: newRuleTargetNames(), cfg: cfg, table: newUnitTable()}, nil
 }
 
 // Name implements Sense.
@@ -74,8 +74,8 @@ func (u *Units) run(ctx context.Context, emit Emit) error {
 	}
 	defer conn.Close()
 	r := &unitWatchState{Units: u, conn: conn, emit: emit}
-	u.table.markUnreported()
-	if err := conn.Greet(ctx); err != nil {
+	u.table.markAllUnitsDirty()
+	if err := conn.PingUntilAnswered(ctx); err != nil {
 		return err
 	}
 	return r.watchUnits(ctx)
@@ -91,9 +91,9 @@ func (u *Units) connect(ctx context.Context) (pid1.Conn, error) {
 // unitWatchState holds the state of one connection to systemd.
 type unitWatchState struct {
 	*Units
-	conn  pid1.Conn
-	emit  Emit
-	facts []reflexes.Fact
+	conn     pid1.Conn
+	emit     Emit
+	readings []reflexes.Reading
 	// aliases maps a unit's primary name in systemd to the other names by which rules refer to it.
 	aliases       map[string][]string
 	listTimer     *time.Timer // fires when all units are to be listed
@@ -102,31 +102,31 @@ type unitWatchState struct {
 
 var errConnectionDropped = errors.New("systemd has dropped the connection")
 
-func (r *unitWatchState) watchUnits(ctx context.Context) error {
-	relist := time.NewTicker(r.cfg.Relist)
+func (u *unitWatchState) watchUnits(ctx context.Context) error {
+	relist := time.NewTicker(u.cfg.Relist)
 	defer relist.Stop()
-	r.listTimer, r.listScheduled = time.NewTimer(0), true
-	defer r.listTimer.Stop()
+	u.listTimer, u.listScheduled = time.NewTimer(0), true
+	defer u.listTimer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-r.conn.Context().Done():
+		case <-u.conn.Context().Done():
 			return errConnectionDropped
-		case s, ok := <-r.conn.Signals:
+		case s, ok := <-u.conn.Signals:
 			if !ok {
 				return errConnectionDropped
 			}
-			r.handleSignal(s)
-		case <-r.changed:
-			r.scheduleUnitListing()
+			u.handleSignal(s)
+		case <-u.changed:
+			u.scheduleUnitListing()
 		case <-relist.C:
-			if err := r.listUnits(ctx); err != nil {
+			if err := u.listUnits(ctx); err != nil {
 				return err
 			}
-		case <-r.listTimer.C:
-			r.listScheduled = false
-			if err := r.listUnits(ctx); err != nil {
+		case <-u.listTimer.C:
+			u.listScheduled = false
+			if err := u.listUnits(ctx); err != nil {
 				return err
 			}
 		}
@@ -135,22 +135,22 @@ func (r *unitWatchState) watchUnits(ctx context.Context) error {
 
 // handleSignal applies a D-Bus signal from systemd. If units may have been removed or reloaded, it schedules a fresh listing
 // of all units.
-func (r *unitWatchState) handleSignal(s *dbus.Signal) {
-	if r.applySignal(s) {
-		r.scheduleUnitListing()
+func (u *unitWatchState) handleSignal(s *dbus.Signal) {
+	if u.applySignal(s) {
+		u.scheduleUnitListing()
 	}
 }
 
-func (r *unitWatchState) scheduleUnitListing() {
-	if !r.listScheduled {
-		r.listScheduled = true
-		r.listTimer.Reset(relistDelay)
+func (u *unitWatchState) scheduleUnitListing() {
+	if !u.listScheduled {
+		u.listScheduled = true
+		u.listTimer.Reset(relistDelay)
 	}
 }
 
 // applySignal emits the change that a D-Bus signal reports, and returns whether all units must be listed. UnitRemoved
 // requires a listing, because systemd also sends it during a reload.
-func (r *unitWatchState) applySignal(s *dbus.Signal) (list bool) {
+func (u *unitWatchState) applySignal(s *dbus.Signal) (needsRelist bool) {
 	switch s.Name {
 	case pid1.OfManager + "UnitRemoved":
 		return true
@@ -174,12 +174,12 @@ func (r *unitWatchState) applySignal(s *dbus.Signal) (list bool) {
 		return false
 	}
 
-	at := r.cfg.Now()
-	r.facts = r.table.set(name, active, sub, at, r.facts[:0])
-	for _, alias := range r.aliases[name] {
-		r.facts = r.table.set(alias, active, sub, at, r.facts)
+	at := u.cfg.Now()
+	u.readings = u.table.updateUnit(name, active, sub, at, u.readings[:0])
+	for _, alias := range u.aliases[name] {
+		u.readings = u.table.updateUnit(alias, active, sub, at, u.readings)
 	}
-	r.emitFacts()
+	u.emitReadings()
 	return false
 }
 
@@ -202,59 +202,59 @@ type unitRow struct {
 
 // listUnits fetches all units from systemd and reports what has changed. It first applies the D-Bus signals that are older
 // than the reply. Otherwise one failure could be counted twice: from the list, and again from its signal.
-func (r *unitWatchState) listUnits(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, pid1.Answers)
+func (u *unitWatchState) listUnits(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, pid1.CallTimeout)
 	defer cancel()
 	var rows []unitRow
-	call := r.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"ListUnits", 0)
+	call := u.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"ListUnits", 0)
 	if err := call.Store(&rows); err != nil {
 		return fmt.Errorf("list units: %w", err)
 	}
 
-	since, err := r.applySignalsBefore(call.ResponseSequence)
+	laterSignals, err := u.applySignalsBefore(call.ResponseSequence)
 	if err != nil {
 		return err
 	}
 
-	at := r.cfg.Now()
-	r.table.beginListing()
-	r.facts = r.facts[:0]
+	at := u.cfg.Now()
+	u.table.beginListing()
+	u.readings = u.readings[:0]
 	for _, row := range rows {
 		// Skip units that other units refer to, but that do not exist.
 		if row.Load == "not-found" && row.Active == "inactive" {
 			continue
 		}
-		r.facts = r.table.set(row.Name, row.Active, row.Sub, at, r.facts)
+		u.readings = u.table.updateUnit(row.Name, row.Active, row.Sub, at, u.readings)
 	}
 
 	// A unit that a rule names may be missing from the listing because it is an alias, or is not loaded.
-	r.aliases = map[string][]string{}
-	for _, name := range r.currentNames() {
-		if !r.table.isUnlisted(name) {
+	u.aliases = map[string][]string{}
+	for _, name := range u.currentNames() {
+		if !u.table.isUnlisted(name) {
 			continue
 		}
-		if loaded := r.resolveUnitAlias(ctx, name); loaded != name && !r.table.isUnlisted(loaded) {
-			r.aliases[loaded] = append(r.aliases[loaded], name)
-			active, sub := r.table.state(loaded)
-			r.facts = r.table.set(name, active, sub, at, r.facts)
-		} else if r.isInstalled(ctx, name) {
-			r.facts = r.table.set(name, "inactive", "dead", at, r.facts)
+		if loaded := u.resolveUnitAlias(ctx, name); loaded != name && !u.table.isUnlisted(loaded) {
+			u.aliases[loaded] = append(u.aliases[loaded], name)
+			active, sub := u.table.state(loaded)
+			u.readings = u.table.updateUnit(name, active, sub, at, u.readings)
+		} else if u.isInstalled(ctx, name) {
+			u.readings = u.table.updateUnit(name, "inactive", "dead", at, u.readings)
 		}
 	}
 
-	r.facts = r.table.endListing(at, r.facts)
-	r.emitFacts()
-	for _, s := range since {
-		r.handleSignal(s)
+	u.readings = u.table.removeUnlistedUnits(at, u.readings)
+	u.emitReadings()
+	for _, s := range laterSignals {
+		u.handleSignal(s)
 	}
 	return nil
 }
 
 // resolveUnitAlias resolves an alias to the primary name of the loaded unit, which is the only name that systemd's ListUnits
 // returns. If no such unit is loaded, it returns its argument.
-func (r *unitWatchState) resolveUnitAlias(ctx context.Context, name string) string {
+func (u *unitWatchState) resolveUnitAlias(ctx context.Context, name string) string {
 	var path dbus.ObjectPath
-	if err := r.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"GetUnit", 0, name).Store(&path); err != nil {
+	if err := u.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"GetUnit", 0, name).Store(&path); err != nil {
 		return name
 	}
 	if loaded, ok := unitName(string(path)); ok {
@@ -265,30 +265,30 @@ func (r *unitWatchState) resolveUnitAlias(ctx context.Context, name string) stri
 
 // isInstalled reports whether a unit is installed. It avoids loading the unit, because systemd would unload it again at
 // once and signal that.
-func (r *unitWatchState) isInstalled(ctx context.Context, name string) bool {
-	return r.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"GetUnitFileState", 0, name).Err == nil
+func (u *unitWatchState) isInstalled(ctx context.Context, name string) bool {
+	return u.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"GetUnitFileState", 0, name).Err == nil
 }
 
 // applySignalsBefore applies the queued D-Bus signals that systemd sent before the reply with the given sequence number, and
 // returns the later ones.
-func (r *unitWatchState) applySignalsBefore(answer dbus.Sequence) (since []*dbus.Signal, err error) {
+func (u *unitWatchState) applySignalsBefore(replySeq dbus.Sequence) (remaining []*dbus.Signal, err error) {
 	end := &dbus.Signal{}
-	r.conn.Line.DeliverSignal("", "", end)
-	for s := range r.conn.Signals {
+	u.conn.Line.DeliverSignal("", "", end)
+	for s := range u.conn.Signals {
 		switch {
 		case s == end:
-			return since, nil
-		case s.Sequence < answer:
-			r.handleSignal(s)
+			return remaining, nil
+		case s.Sequence < replySeq:
+			u.handleSignal(s)
 		default:
-			since = append(since, s)
+			remaining = append(remaining, s)
 		}
 	}
 	return nil, errConnectionDropped
 }
 
-func (r *unitWatchState) emitFacts() {
-	if len(r.facts) > 0 {
-		r.emit(r.facts)
+func (u *unitWatchState) emitReadings() {
+	if len(u.readings) > 0 {
+		u.emit(u.readings)
 	}
 }

@@ -116,7 +116,7 @@ func TestUnitsAfterSystemdItself(t *testing.T) {
 	target := reflexes.Target{Scope: reflexes.ScopeUnit, Name: name}
 	knows := func(id reflexes.VarID, v reflexes.Value) func() bool {
 		return func() bool {
-			for _, f := range s.Known() {
+			for _, f := range s.CurrentReadings() {
 				if f.Var == id && f.Target == target {
 					return f.Value == v
 				}
@@ -134,7 +134,7 @@ func TestUnitsAfterSystemdItself(t *testing.T) {
 
 func TestUnitsWithoutSystemd(t *testing.T) {
 	u := must[*Units](t)(NewUnits(UnitsConfig{Now: bootNow, Socket: t.TempDir() + "/private"}))
-	err := u.Run(t.Context(), func([]reflexes.Fact) { t.Error("told something") })
+	err := u.Run(t.Context(), func([]reflexes.Reading) { t.Error("told something") })
 	if err == nil || !strings.Contains(err.Error(), "PID 1 is not systemd") {
 		t.Error(err)
 	}
@@ -170,7 +170,7 @@ func TestUnitsFailureIsCountedOnce(t *testing.T) {
 func TestUnitsNotLoaded(t *testing.T) {
 	p := newFakePID1(t)
 	sense := must[*Units](t)(NewUnits(UnitsConfig{Now: bootNow, Socket: p.socket}))
-	sense.setReaders(rulesAbout(t, "unit.state == 'inactive'", "unit:ghost.service", "unit:web.service", "unit:db*"), false)
+	sense.setDependentRules(rulesAbout(t, "unit.state == 'inactive'", "unit:ghost.service", "unit:web.service", "unit:db*"), false)
 	e := listen(t, sense)
 	defer e.stop() // before the connection ends
 	p.answer("Ping")
@@ -189,7 +189,7 @@ func TestUnitsNotLoaded(t *testing.T) {
 func TestUnitsAlias(t *testing.T) {
 	p := newFakePID1(t)
 	sense := must[*Units](t)(NewUnits(UnitsConfig{Now: bootNow, Socket: p.socket}))
-	sense.setReaders(rulesAbout(t, "unit.state == 'inactive'", "unit:mysql.service"), false)
+	sense.setDependentRules(rulesAbout(t, "unit.state == 'inactive'", "unit:mysql.service"), false)
 	e := listen(t, sense)
 	defer e.stop() // before the connection ends
 	p.answer("Ping")
@@ -220,7 +220,7 @@ func TestUnitsAliasByPID1(t *testing.T) {
 	systemd(t, "systemctl", "daemon-reload")
 	systemd(t, "systemctl", "start", name)
 	sense := newUnits(t)
-	sense.setReaders(rulesAbout(t, "unit.state == 'inactive'", "unit:"+alias), false)
+	sense.setDependentRules(rulesAbout(t, "unit.state == 'inactive'", "unit:"+alias), false)
 	e := listen(t, sense)
 	e.waitFor(reflexes.UnitState, alias, is(reflexes.Text("active")))
 	systemd(t, "systemctl", "kill", "-s", "KILL", name)
@@ -238,14 +238,14 @@ func TestUnitsNotLoadedByPID1(t *testing.T) {
 	t.Cleanup(func() { os.Remove(file) })
 	systemd(t, "systemctl", "daemon-reload")
 	sense := newUnits(t)
-	sense.setReaders(rulesAbout(t, "unit.state == 'inactive'", "unit:"+name), false)
+	sense.setDependentRules(rulesAbout(t, "unit.state == 'inactive'", "unit:"+name), false)
 	e := listen(t, sense)
 	e.waitFor(reflexes.UnitState, name, is(reflexes.Text("inactive")))
 	systemd(t, "systemctl", "start", name)
 	e.waitFor(reflexes.UnitState, name, is(reflexes.Text("active")))
 	from := e.heard()
 	systemd(t, "systemctl", "stop", name)
-	e.wait("it rests", from, func(f reflexes.Fact) bool {
+	e.wait("it rests", from, func(f reflexes.Reading) bool {
 		return f.Target.Name == name && f.Value == reflexes.Text("inactive")
 	})
 	os.Remove(file)

@@ -8,42 +8,42 @@ import (
 
 func TestUnitTable(t *testing.T) {
 	table := newUnitTable()
-	facts := table.set("web.service", "failed", "failed", 1, nil)
+	facts := table.updateUnit("web.service", "failed", "failed", 1, nil)
 	if v, _ := last(facts, reflexes.UnitFailures, "web.service"); v != reflexes.Int(0) || len(facts) != 3 {
 		t.Errorf("found failed, nobody saw it fail: %v", facts)
 	}
-	facts = table.set("web.service", "activating", "auto-restart", 2, nil)
-	facts = table.set("web.service", "active", "running", 3, facts)
-	facts = table.set("web.service", "active", "running", 3, facts)
+	facts = table.updateUnit("web.service", "activating", "auto-restart", 2, nil)
+	facts = table.updateUnit("web.service", "active", "running", 3, facts)
+	facts = table.updateUnit("web.service", "active", "running", 3, facts)
 	if len(facts) != 4 {
 		t.Errorf("up again: %v", facts)
 	}
-	facts = table.set("web.service", "failed", "failed", 4, nil)
+	facts = table.updateUnit("web.service", "failed", "failed", 4, nil)
 	if v, _ := last(facts, reflexes.UnitFailures, "web.service"); v != reflexes.Int(1) || len(facts) != 3 {
 		t.Errorf("failed: %v", facts)
 	}
 	for _, name := range []string{"dev-sda.device", "ganglion.check-web-0-1a2b3c4d.service", "ganglion.guard-1a2b3c4d.service"} {
-		if facts = table.set(name, "active", "running", 4, nil); len(facts) != 0 {
+		if facts = table.updateUnit(name, "active", "running", 4, nil); len(facts) != 0 {
 			t.Errorf("%s: %v", name, facts)
 		}
 	}
-	table.set("b.service", "active", "running", 4, nil)
+	table.updateUnit("b.service", "active", "running", 4, nil)
 
 	// The connection was lost; meanwhile b failed and web went away.
-	table.markUnreported()
+	table.markAllUnitsDirty()
 	table.beginListing()
-	facts = table.set("b.service", "failed", "failed", 5, nil)
-	facts = table.endListing(5, facts)
+	facts = table.updateUnit("b.service", "failed", "failed", 5, nil)
+	facts = table.removeUnlistedUnits(5, facts)
 	if v, _ := last(facts, reflexes.UnitFailures, "b.service"); v != reflexes.Int(1) {
 		t.Errorf("a lost edge: %v", facts)
 	}
 	if v, ok := last(facts, reflexes.UnitState, "web.service"); !ok || v.Known() {
 		t.Errorf("gone: %v", facts)
 	}
-	if facts = table.set("b.service", "inactive", "", 6, nil); len(facts) != 1 {
+	if facts = table.updateUnit("b.service", "inactive", "", 6, nil); len(facts) != 1 {
 		t.Errorf("only the state was said: %v", facts)
 	}
-	facts = table.set("new.service", "failed", "failed", 7, nil)
+	facts = table.updateUnit("new.service", "failed", "failed", 7, nil)
 	if v, _ := last(facts, reflexes.UnitFailures, "new.service"); v != reflexes.Int(1) {
 		t.Errorf("one that nobody had seen before it failed: %v", facts)
 	}
@@ -52,19 +52,19 @@ func TestUnitTable(t *testing.T) {
 // TestUnitFailuresWhileIdleAreNotCounted: failures while no rule read the sense are not counted.
 func TestUnitFailuresWhileIdleAreNotCounted(t *testing.T) {
 	table := newUnitTable()
-	list := func(at reflexes.Boot, units ...string) []reflexes.Fact {
-		table.markUnreported()
+	list := func(at reflexes.Uptime, units ...string) []reflexes.Reading {
+		table.markAllUnitsDirty()
 		table.beginListing()
-		var facts []reflexes.Fact
+		var facts []reflexes.Reading
 		for _, name := range units {
-			facts = table.set(name, "failed", "failed", at, facts)
+			facts = table.updateUnit(name, "failed", "failed", at, facts)
 		}
-		return table.endListing(at, facts)
+		return table.removeUnlistedUnits(at, facts)
 	}
 	list(1)
-	table.set("web.service", "active", "running", 2, nil)
-	table.set("web.service", "failed", "failed", 3, nil)
-	table.set("web.service", "active", "running", 4, nil)
+	table.updateUnit("web.service", "active", "running", 2, nil)
+	table.updateUnit("web.service", "failed", "failed", 3, nil)
+	table.updateUnit("web.service", "active", "running", 4, nil)
 	table.reset()
 	facts := list(5, "web.service", "new.service")
 	web, _ := last(facts, reflexes.UnitFailures, "web.service")
@@ -72,8 +72,8 @@ func TestUnitFailuresWhileIdleAreNotCounted(t *testing.T) {
 	if web != reflexes.Int(1) || other != reflexes.Int(0) {
 		t.Errorf("%v", facts)
 	}
-	table.set("web.service", "active", "running", 6, nil)
-	facts = table.set("web.service", "failed", "failed", 7, nil)
+	table.updateUnit("web.service", "active", "running", 6, nil)
+	facts = table.updateUnit("web.service", "failed", "failed", 7, nil)
 	if n, _ := last(facts, reflexes.UnitFailures, "web.service"); n != reflexes.Int(2) {
 		t.Errorf("it fails once more: %v", facts)
 	}

@@ -19,7 +19,7 @@ type CopiesConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
 	// Copies lists the copies to observe. Required.
-	Copies *Copies
+	Copies *MonitoredCopies
 	// Interval is the time between two reads. Default: 1 s.
 	Interval time.Duration
 	// Proc is the mount point of procfs. Default: /proc.
@@ -72,17 +72,17 @@ func (u *Usage) Run(ctx context.Context, emit Emit) error {
 	}
 	defer track.close()
 	return pollEvery(ctx, u.cfg.Now, u.cfg.Interval, func() error {
-		track.facts = track.facts[:0]
+		track.readings = track.readings[:0]
 		track.refresh()
 		for _, t := range track.copies {
 			if t.files != nil {
-				track.facts, err = t.files.appendUsage(u.cfg.Now(), t.copy, track.facts)
+				track.readings, err = t.files.appendUsage(u.cfg.Now(), t.copy, track.readings)
 				if err != nil {
 					track.drop(t)
 				}
 			}
 		}
-		emit(track.facts)
+		emit(track.readings)
 		return nil
 	})
 }
@@ -159,62 +159,62 @@ func (u *usageFiles) close() {
 }
 
 // appendUsage appends the copy's usage. An error means that the copy is gone.
-func (u *usageFiles) appendUsage(at reflexes.Boot, c Copy, to []reflexes.Fact) ([]reflexes.Fact, error) {
+func (u *usageFiles) appendUsage(at reflexes.Uptime, c Copy, dst []reflexes.Reading) ([]reflexes.Reading, error) {
 	text, err := u.stat.Read()
 	if err != nil {
-		return to, err
+		return dst, err
 	}
 	p, err := procfs.ParseProcess(text)
 	if err != nil {
-		return to, err
+		return dst, err
 	}
 	if !p.Running() {
-		return to, os.ErrProcessDone
+		return dst, os.ErrProcessDone
 	}
 
 	// Start with the usage of the copy's first process, and replace each figure with that of the cgroup where it exists.
 	memory, cpu, pids := int64(p.Resident)*int64(os.Getpagesize()), p.CPU, int64(p.Threads)
 	if u.memory != nil {
 		if memory, err = u.cgroupMemory(); err != nil {
-			return to, err
+			return dst, err
 		}
 	} else {
 		memory = max(memory, residentBytes(cgroupProcesses(u.group)))
 	}
 	if u.cpu != nil {
 		if cpu, err = u.cgroupCPUTime(); err != nil {
-			return to, err
+			return dst, err
 		}
 	}
 	if u.pids != nil {
 		n, err := readNumber(u.pids)
 		if err != nil {
-			return to, err
+			return dst, err
 		}
 		pids = int64(n)
 	}
 
-	to = append(to, fact(reflexes.AppMemBytes, u.target, reflexes.Int(memory), at), fact(reflexes.AppPids, u.target, reflexes.Int(pids), at))
+	dst = append(dst, newReading(reflexes.AppMemBytes, u.target, reflexes.Int(memory), at), newReading(reflexes.AppPids, u.target, reflexes.Int(pids), at))
 	if c.Memory > 0 {
-		to = append(to, fact(reflexes.AppMemRatio, u.target, reflexes.Float(float64(memory)/float64(c.Memory)), at))
+		dst = append(dst, newReading(reflexes.AppMemRatio, u.target, reflexes.Float(float64(memory)/float64(c.Memory)), at))
 	}
 	if n, ok := u.countOpenFiles(); ok {
-		to = append(to, fact(reflexes.AppFiles, u.target, reflexes.Int(n), at))
+		dst = append(dst, newReading(reflexes.AppFiles, u.target, reflexes.Int(n), at))
 	}
-	return u.appendCPUFacts(at, c, cpu, to), nil
+	return u.appendCPUReadings(at, c, cpu, dst), nil
 }
 
-func (u *usageFiles) appendCPUFacts(at reflexes.Boot, c Copy, cpu time.Duration, to []reflexes.Fact) []reflexes.Fact {
+func (u *usageFiles) appendCPUReadings(at reflexes.Uptime, c Copy, cpu time.Duration, dst []reflexes.Reading) []reflexes.Reading {
 	grown, over, ok := u.window.add(at, int64(cpu))
 	if !ok || grown < 0 {
-		return to
+		return dst
 	}
 	cores := float64(grown) / float64(over)
-	to = append(to, fact(reflexes.AppCPUCores, u.target, reflexes.Float(cores), at))
+	dst = append(dst, newReading(reflexes.AppCPUCores, u.target, reflexes.Float(cores), at))
 	if c.CPU > 0 {
-		to = append(to, fact(reflexes.AppCPURatio, u.target, reflexes.Float(cores/c.CPU), at))
+		dst = append(dst, newReading(reflexes.AppCPURatio, u.target, reflexes.Float(cores/c.CPU), at))
 	}
-	return to
+	return dst
 }
 
 // cgroupMemory returns the group's memory without the inactive file cache, which the

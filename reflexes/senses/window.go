@@ -5,9 +5,9 @@ import "time"
 // counterWindow keeps the recent readings of a counter, to compute its growth over a sliding time window. It does no I/O.
 // All times must come from one monotonic clock.
 type counterWindow struct {
-	span, step time.Duration
-	ring       []counterReading // ring buffer of n readings, the oldest at index head
-	head, n    int
+	span, minSpacing time.Duration
+	ring             []counterReading // ring buffer of n readings, the oldest at index head
+	head, n          int
 }
 
 type counterReading struct {
@@ -17,8 +17,8 @@ type counterReading struct {
 
 // newCounterWindow returns a sliding window that covers the given time span. The readings that it stores are at least
 // minSpacing apart.
-func newCounterWindow(span, step time.Duration) *counterWindow {
-	return &counterWindow{span: span, step: step, ring: make([]counterReading, int(span/step)+2)}
+func newCounterWindow(span, minSpacing time.Duration) *counterWindow {
+	return &counterWindow{span: span, minSpacing: minSpacing, ring: make([]counterReading, int(span/minSpacing)+2)}
 }
 
 // add records a reading. It returns the counter's growth since the newest reading that is at least w.span old, and that
@@ -43,18 +43,18 @@ func (w *counterWindow) add(at time.Duration, value int64) (grown int64, over ti
 
 // growthSinceOldest returns how much the counter has grown since the oldest kept reading, and that reading's age, which is
 // at most about w.span. ok is false if the age is below the given minimum.
-func (w *counterWindow) growthSinceOldest(at time.Duration, value int64, least time.Duration) (grown int64, over time.Duration, ok bool) {
+func (w *counterWindow) growthSinceOldest(at time.Duration, value int64, minAge time.Duration) (grown int64, over time.Duration, ok bool) {
 	if w.n == 0 {
 		return 0, 0, false
 	}
 	first := w.readingAt(0)
 	over = at - first.at
-	return value - first.value, over, over >= least && over > 0
+	return value - first.value, over, over >= minAge && over > 0
 }
 
 // storeReading stores a reading, unless it follows the previous one by less than w.minSpacing.
 func (w *counterWindow) storeReading(at time.Duration, value int64) {
-	if w.n > 0 && at-w.readingAt(w.n-1).at < w.step {
+	if w.n > 0 && at-w.readingAt(w.n-1).at < w.minSpacing {
 		return
 	}
 	if w.n == len(w.ring) { // cannot happen: the ring is sized for readings that are w.minSpacing apart

@@ -132,12 +132,12 @@ func TestItemsHaveTheirContentAndModes(t *testing.T) {
 	dir := site.writeTo(t, t.TempDir())
 	must(t, os.Chmod(filepath.Join(dir, "run.sh"), 0o750), os.Chmod(filepath.Join(dir, "key"), 0o600))
 	source := unpacked(t, dir)
-	items := []Item{
+	items := []DeclaredFile{
 		{Key: "/kept", Source: source}, {Key: "/all", Source: source, ForAll: true}, {Key: "/set", Source: source, Mode: new(fs.FileMode(0o440)), ForAll: true},
 		{Key: "/none", Source: files{}.source(t)}, {Key: "/one", Source: unpacked(t, filepath.Join(dir, "empty"))},
 		{Key: "conf/app", Open: true, Content: []byte("a\x00")},
 	}
-	p := Place(t.TempDir())
+	p := FilesDir(t.TempDir())
 	must(t, p.Write(t.Context(), items, me, false))
 	for i, modes := range [][2]fs.FileMode{{0o750, 0o600}, {0o755, 0o644}, {0o440, 0o440}} {
 		at := p.Path(items[i])
@@ -149,47 +149,47 @@ func TestItemsHaveTheirContentAndModes(t *testing.T) {
 	if !stat(t, p.Path(items[3])).IsDir() || !stat(t, p.Path(items[4])).Mode().IsRegular() {
 		t.Error("the empty directory or the empty file has another type")
 	}
-	want(t, p.OpenDir(), files{"conf/app": "a\x00"})
+	want(t, p.DirectAccessDir(), files{"conf/app": "a\x00"})
 
-	must(t, p.Write(t.Context(), []Item{{Key: "other", Open: true}}, me, false))
-	want(t, p.OpenDir(), files{"other": ""})
+	must(t, p.Write(t.Context(), []DeclaredFile{{Key: "other", Open: true}}, me, false))
+	want(t, p.DirectAccessDir(), files{"other": ""})
 	want(t, filepath.Join(string(p), mountedDir), files{})
 }
 
 func TestARunningCopyKeepsWhatIsMounted(t *testing.T) {
-	p := Place(t.TempDir())
-	file, dir := Item{Key: "/file", Content: []byte("a long text")}, Item{Key: "/dir", Source: files{"a": "1", "gone/b": "1", "over": "1"}.source(t)}
-	must(t, p.Write(t.Context(), []Item{file, dir}, me, false))
+	p := FilesDir(t.TempDir())
+	file, dir := DeclaredFile{Key: "/file", Content: []byte("a long text")}, DeclaredFile{Key: "/dir", Source: files{"a": "1", "gone/b": "1", "over": "1"}.source(t)}
+	must(t, p.Write(t.Context(), []DeclaredFile{file, dir}, me, false))
 	files{"deep/point": "/"}.writeTo(t, p.Path(dir)) // as a driver does
 	inodes := func() []fs.FileInfo {
 		return []fs.FileInfo{stat(t, p.Path(file)), stat(t, p.Path(dir)), stat(t, p.Path(dir), "over"), stat(t, p.Path(dir), "deep/point")}
 	}
 	before := inodes()
 	file.Content, dir.Source, dir.Covered = []byte("short"), files{"a": "2", "c": "2", "over": "2"}.source(t), []string{"over", "deep/point"}
-	must(t, p.Write(t.Context(), []Item{file, dir}, me, true))
+	must(t, p.Write(t.Context(), []DeclaredFile{file, dir}, me, true))
 	want(t, p.Path(dir), files{"a": "2", "c": "2", "over": "1", "deep/point": "/"})
 	if text, _ := os.ReadFile(p.Path(file)); string(text) != "short" || !slices.EqualFunc(before, inodes(), os.SameFile) {
 		t.Errorf("the file holds %q, or an inode has changed", text)
 	}
 
 	dir.Source = ""
-	if p.Write(t.Context(), []Item{dir}, me, true) == nil {
+	if p.Write(t.Context(), []DeclaredFile{dir}, me, true) == nil {
 		t.Error("a mounted directory became a file")
 	}
-	must(t, p.Write(t.Context(), []Item{dir}, me, false))
+	must(t, p.Write(t.Context(), []DeclaredFile{dir}, me, false))
 	if stat(t, p.Path(dir)).IsDir() {
 		t.Error("the directory stayed after the stop")
 	}
 }
 
 func TestChangesOfAWritableItemLastUntilItChanges(t *testing.T) {
-	p, it := Place(t.TempDir()), Item{Key: "/dir", Writable: true, Owner: me, Source: files{"a": "1"}.source(t)}
-	must(t, p.Write(t.Context(), []Item{it}, me, false))
+	p, it := FilesDir(t.TempDir()), DeclaredFile{Key: "/dir", Writable: true, Owner: me, Source: files{"a": "1"}.source(t)}
+	must(t, p.Write(t.Context(), []DeclaredFile{it}, me, false))
 	files{"a": "mine", "b": "mine"}.writeTo(t, p.Path(it))
-	must(t, p.Write(t.Context(), []Item{it, {Key: "/other"}}, me, false))
+	must(t, p.Write(t.Context(), []DeclaredFile{it, {Key: "/other"}}, me, false))
 	want(t, p.Path(it), files{"a": "mine", "b": "mine"})
 	it.Source = files{"a": "2"}.source(t)
-	must(t, p.Write(t.Context(), []Item{it}, me, false))
+	must(t, p.Write(t.Context(), []DeclaredFile{it}, me, false))
 	want(t, p.Path(it), files{"a": "2"})
 }
 
@@ -302,8 +302,8 @@ func TestInterruptedUpdatesEndAtTheLastSource(t *testing.T) {
 }
 
 func TestAnotherPackageIsNoSource(t *testing.T) {
-	it := Item{Key: "/a", Source: files{"program": "x"}.writeTo(t, t.TempDir())}
-	if err := Place(t.TempDir()).Write(t.Context(), []Item{it}, me, false); !errors.Is(err, ErrNoSource) {
+	it := DeclaredFile{Key: "/a", Source: files{"program": "x"}.writeTo(t, t.TempDir())}
+	if err := FilesDir(t.TempDir()).Write(t.Context(), []DeclaredFile{it}, me, false); !errors.Is(err, ErrNoSource) {
 		t.Error(err)
 	}
 }

@@ -45,8 +45,8 @@ type Entry struct {
 	Private bool `json:"private,omitempty"`
 }
 
-// Data returns the path inside the package at which this file's content is stored.
-func (e Entry) Data() string { return path.Join(DataName, e.Path) }
+// PathInPackage returns the path inside the package at which this file's content is stored.
+func (e Entry) PathInPackage() string { return path.Join(DataName, e.Path) }
 
 // List holds the entries of a packed file or directory. The first entry is that file or directory itself, and each directory
 // comes before its content.

@@ -89,7 +89,7 @@ func packContent(tw *tar.Writer, file string, e Entry) (sum string, err error) {
 		return "", err
 	}
 	defer f.Close()
-	if err := tw.WriteHeader(newTarHeader(e.Data(), e.Size)); err != nil {
+	if err := tw.WriteHeader(newTarHeader(e.PathInPackage(), e.Size)); err != nil {
 		return "", err
 	}
 	hash := sha256.New()

@@ -26,9 +26,9 @@ func ownerOf(info fs.FileInfo) Owner {
 	return Owner{int(st.Uid), int(st.Gid)}
 }
 
-// OwnerIn returns the owner of a path in the file system of an image, or that of the nearest
+// FileOwnerInImage returns the owner of a path in the file system of an image, or that of the nearest
 // directory above it.
-func OwnerIn(image, name string) (Owner, error) {
+func FileOwnerInImage(image, name string) (Owner, error) {
 	top, err := os.Open(image)
 	if err != nil {
 		return Owner{}, err
@@ -53,19 +53,19 @@ func (o Owner) chownIfRoot(chown func(uid, gid int) error) error {
 	return chown(o.UID, o.GID)
 }
 
-// source is the unpacked package that supplies the files for one of an app's file items or volumes. Its content is not
+// sourcePackage is the unpacked package that supplies the files for one of an app's file items or volumes. Its content is not
 // trusted.
-type source struct {
+type sourcePackage struct {
 	root *os.Root
 	list List
 }
 
-func openSource(dir string) (*source, error) {
+func openSourcePackage(dir string) (*sourcePackage, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return nil, err
 	}
-	s := &source{root: root}
+	s := &sourcePackage{root: root}
 	data, err := readRegular(root, ListName, maxList)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = ErrNoSource
@@ -91,13 +91,13 @@ func openRegular(root *os.Root, name string) (*os.File, error) {
 	return f, nil
 }
 
-func readRegular(root *os.Root, name string, most int64) ([]byte, error) {
+func readRegular(root *os.Root, name string, maxBytes int64) ([]byte, error) {
 	f, err := openRegular(root, name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, most))
+	return io.ReadAll(io.LimitReader(f, maxBytes))
 }
 
 // tree is a directory that a copy may change at any time. Its methods follow no symlink. If a symlink appears between a
@@ -175,7 +175,7 @@ type replacePolicy func(e Entry, now fs.FileInfo) (_ Owner, ok bool)
 
 // applyEntries writes the entries to their paths; an entry without a Kind removes its path. Each file appears complete,
 // by a rename. It returns the paths that it left unchanged, because mayReplace refused or another file is in the way.
-func (t *tree) applyEntries(ctx context.Context, entries List, mayReplace replacePolicy) (kept []string, err error) {
+func (t *tree) applyEntries(ctx context.Context, entries List, mayReplace replacePolicy) (skipped []string, err error) {
 	slices.SortFunc(entries, func(a, b Entry) int { return strings.Compare(a.Path, b.Path) })
 	if err := errors.Join(t.root.RemoveAll(stagingDir), t.root.Mkdir(stagingDir, 0o700)); err != nil {
 		return nil, err
@@ -199,7 +199,7 @@ func (t *tree) applyEntries(ctx context.Context, entries List, mayReplace replac
 	// Removals come first, so that they make way for new entries.
 	for _, e := range slices.Backward(entries) { // in reverse order, so that a directory is removed after its content
 		if e.Kind == "" {
-			if kept, err = t.installEntry(ctx, stage, "", e, mayReplace, kept); err != nil {
+			if skipped, err = t.installEntry(ctx, stage, "", e, mayReplace, skipped); err != nil {
 				return nil, err
 			}
 		}
@@ -207,13 +207,13 @@ func (t *tree) applyEntries(ctx context.Context, entries List, mayReplace replac
 
 	for i, e := range entries {
 		if e.Kind != "" {
-			if kept, err = t.installEntry(ctx, stage, strconv.Itoa(i), e, mayReplace, kept); err != nil {
+			if skipped, err = t.installEntry(ctx, stage, strconv.Itoa(i), e, mayReplace, skipped); err != nil {
 				return nil, err
 			}
 		}
 	}
-	slices.Sort(kept)
-	return kept, t.sync()
+	slices.Sort(skipped)
+	return skipped, t.sync()
 }
 
 // stageEntry creates e in the staging directory, under the given name.
@@ -235,34 +235,34 @@ func (t *tree) stageEntry(stage *os.Root, name string, e Entry) error {
 
 // installEntry moves a staged file into place, or removes the existing file if the entry has no Kind. It skips the entry if
 // the policy refuses or another file is in the way. It returns the updated list of skipped paths.
-func (t *tree) installEntry(ctx context.Context, stage *os.Root, name string, e Entry, mayReplace replacePolicy, kept []string) ([]string, error) {
-	now, err := t.lstat(e.Path)
-	if err := errors.Join(err, ctx.Err()); err != nil || now == nil && e.Kind == "" {
-		return kept, err
+func (t *tree) installEntry(ctx context.Context, stage *os.Root, name string, e Entry, mayReplace replacePolicy, skipped []string) ([]string, error) {
+	existing, err := t.lstat(e.Path)
+	if err := errors.Join(err, ctx.Err()); err != nil || existing == nil && e.Kind == "" {
+		return skipped, err
 	}
 
 	_, reached := t.parentOwner(e.Path)
-	owner, ok := mayReplace(e, now)
+	owner, ok := mayReplace(e, existing)
 	switch {
 	case !reached || !ok:
-		return append(kept, e.Path), nil
-	case now != nil && now.IsDir() && e.Kind == Dir:
-		return kept, setDirOwnerAndMode(t.root, e.Path, e.Mode, owner)
-	case now != nil && (e.Kind == "" || e.Kind == Dir || now.IsDir()):
+		return append(skipped, e.Path), nil
+	case existing != nil && existing.IsDir() && e.Kind == Dir:
+		return skipped, setDirOwnerAndMode(t.root, e.Path, e.Mode, owner)
+	case existing != nil && (e.Kind == "" || e.Kind == Dir || existing.IsDir()):
 		delete(t.dirs, e.Path)
 		err = t.root.Remove(e.Path)
 	}
 	if errors.Is(err, unix.ENOTEMPTY) {
-		return append(kept, e.Path), nil
+		return append(skipped, e.Path), nil
 	}
 	if err != nil || e.Kind == "" {
-		return kept, err
+		return skipped, err
 	}
 
 	if err := owner.chownIfRoot(func(uid, gid int) error { return stage.Lchown(name, uid, gid) }); err != nil {
-		return kept, err
+		return skipped, err
 	}
-	return kept, t.root.Rename(path.Join(stagingDir, name), e.Path)
+	return skipped, t.root.Rename(path.Join(stagingDir, name), e.Path)
 }
 
 func setDirOwnerAndMode(root *os.Root, name string, mode fs.FileMode, owner Owner) error {
@@ -287,12 +287,12 @@ func (t *tree) sync() error {
 }
 
 // copyTo copies the content of the package's file e to the given open file.
-func (s *source) copyTo(to *os.File, e Entry) error {
-	f, err := openRegular(s.root, e.Data())
+func (s *sourcePackage) copyTo(dst *os.File, e Entry) error {
+	f, err := openRegular(s.root, e.PathInPackage())
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	_, err = io.CopyN(to, f, e.Size)
+	_, err = io.CopyN(dst, f, e.Size)
 	return err
 }

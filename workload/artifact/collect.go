@@ -15,17 +15,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
 )
 
-// Keep says which packages Collect must keep.
-type Keep struct {
+// RetentionPolicy says which packages CollectGarbage must keep.
+type RetentionPolicy struct {
 	// Pinned holds the packages that copies run or that a rollback needs, and Fresh those that are about to be used. Neither
 	// are removed.
 	Pinned, Fresh map[Digest]bool
 	Bound         int64 // total bytes to keep; pinned packages may exceed it
 }
 
-// Collect removes unneeded packages, least recently used first, until the rest fits in k.Bound. It returns the removed
+// CollectGarbage removes unneeded packages, least recently used first, until the rest fits in policy.Bound. It returns the removed
 // packages. A package that a process runs from stays.
-func (s *Store) Collect(k Keep) ([]Info, error) {
+func (s *Store) CollectGarbage(policy RetentionPolicy) ([]Info, error) {
 	list := s.List()
 	var total int64
 	for _, i := range list {
@@ -36,10 +36,10 @@ func (s *Store) Collect(k Keep) ([]Info, error) {
 	var gone []Info
 	var errs []error
 	for _, i := range list {
-		if total <= k.Bound {
+		if total <= policy.Bound {
 			break
 		}
-		if k.Pinned[i.Digest] || k.Fresh[i.Digest] {
+		if policy.Pinned[i.Digest] || policy.Fresh[i.Digest] {
 			continue
 		}
 		switch err := s.Remove(i.Digest); {
@@ -52,7 +52,7 @@ func (s *Store) Collect(k Keep) ([]Info, error) {
 		}
 	}
 
-	return gone, errors.Join(append(errs, s.saveLRUOrder(k.Pinned), s.parts.dropUnwanted(k.Pinned))...)
+	return gone, errors.Join(append(errs, s.saveLRUOrder(policy.Pinned), s.parts.dropUnwanted(policy.Pinned))...)
 }
 
 // InUseError reports that a package cannot be removed because a process runs from it.
@@ -96,9 +96,9 @@ func (s *Store) Remove(d Digest) error {
 	return nil
 }
 
-// RemoveTrees removes the unpacked files of a package, and keeps the package itself. It also keeps the file listing of
+// RemoveUnpackedFiles removes the unpacked files of a package, and keeps the package itself. It also keeps the file listing of
 // an image layer, because that is small and a check may be reading it.
-func (s *Store) RemoveTrees(d Digest) error {
+func (s *Store) RemoveUnpackedFiles(d Digest) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.entries[d]
@@ -126,15 +126,15 @@ func (s *Store) removeUnpackedDirs(d Digest, names []string) error {
 	return nil
 }
 
-// Lacks returns how many bytes have to be freed before the given number of bytes fits on the disk. It returns 0 if they fit
+// DiskSpaceShortfall returns how many bytes have to be freed before the given number of bytes fits on the disk. It returns 0 if they fit
 // or the free space is unknown. If flush is set, it first syncs the file system, because Btrfs and XFS are slow to count the
 // blocks of removed files as free.
-func (s *Store) Lacks(need int64, flush bool) int64 {
+func (s *Store) DiskSpaceShortfall(neededBytes int64, flush bool) int64 {
 	if flush {
 		_ = syncAll(s.disk.dir) // best effort: without the sync, recently freed space may not be counted yet
 	}
 	var short *SpaceError
-	if errors.As(s.disk.checkFits(need), &short) {
+	if errors.As(s.disk.checkFits(neededBytes), &short) {
 		return short.Need - short.Free
 	}
 	return 0

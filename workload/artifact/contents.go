@@ -20,9 +20,9 @@ import (
 // maxListed is the size above which a package's contents are not listed. Listing reads the whole archive while a user waits.
 const maxListed = 256 << 20
 
-// Files returns a fingerprint for each file and link of an archive, by name. Two fingerprints are equal if hosts unpack
+// FileHashesByPath returns a fingerprint for each file and link of an archive, by name. Two fingerprints are equal if hosts unpack
 // the entries alike.
-func Files(ctx context.Context, f *os.File) (map[string]string, error) {
+func FileHashesByPath(ctx context.Context, f *os.File) (map[string]string, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err
@@ -42,15 +42,17 @@ func Files(ctx context.Context, f *os.File) (map[string]string, error) {
 	return t.sums, nil
 }
 
-// Files returns a fingerprint for each file and link of the package, by path.
-func (l *Local) Files(ctx context.Context) (map[string]string, error) { return Files(ctx, l.file) }
+// FileHashesByPath returns a fingerprint for each file and link of the package, by path.
+func (l *LocalPackage) FileHashesByPath(ctx context.Context) (map[string]string, error) {
+	return FileHashesByPath(ctx, l.file)
+}
 
 // maxTexts limits the total size, in bytes, of the text files that are read from one package.
 const maxTexts = 8 << 20
 
-// Texts returns the content of the named files of a tar. It leaves out files that are not UTF-8 or contain a NUL byte,
+// ReadTextFiles returns the content of the named files of a tar. It leaves out files that are not UTF-8 or contain a NUL byte,
 // and files that would exceed maxTexts.
-func Texts(ctx context.Context, f *os.File, names []string) (map[string]string, error) {
+func ReadTextFiles(ctx context.Context, f *os.File, names []string) (map[string]string, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err
@@ -79,15 +81,15 @@ func Texts(ctx context.Context, f *os.File, names []string) (map[string]string, 
 	}
 }
 
-// Texts returns the content of the named files of the package. It leaves out binary files, and files that would exceed
+// ReadTextFiles returns the content of the named files of the package. It leaves out binary files, and files that would exceed
 // maxTexts.
-func (l *Local) Texts(ctx context.Context, names []string) (map[string]string, error) {
-	return Texts(ctx, l.file, names)
+func (l *LocalPackage) ReadTextFiles(ctx context.Context, names []string) (map[string]string, error) {
+	return ReadTextFiles(ctx, l.file, names)
 }
 
 // CheckProgram returns an error if hosts could not execute the named file of this package. The package must have been made
-// by Prepare.
-func (l *Local) CheckProgram(name string) error {
+// by PackPath.
+func (l *LocalPackage) CheckProgram(name string) error {
 	found, k := l.tree.find(name)
 	switch {
 	case k == kindNone:
@@ -100,8 +102,8 @@ func (l *Local) CheckProgram(name string) error {
 	return nil
 }
 
-// CheckDir returns an error if name is not a directory of this package, which must come from Prepare.
-func (l *Local) CheckDir(name string) error {
+// CheckDir returns an error if name is not a directory of this package, which must come from PackPath.
+func (l *LocalPackage) CheckDir(name string) error {
 	switch _, k := l.tree.find(name); k {
 	case kindNone:
 		return l.notFoundError(name)
@@ -112,7 +114,7 @@ func (l *Local) CheckDir(name string) error {
 }
 
 // notFoundError returns the error for a name that is not in the package, with the path that was probably meant.
-func (l *Local) notFoundError(name string) error {
+func (l *LocalPackage) notFoundError(name string) error {
 	names := slices.Sorted(maps.Keys(l.tree.names))
 	if i := slices.IndexFunc(names, func(n string) bool { return strings.EqualFold(path.Base(n), path.Base(name)) }); i >= 0 {
 		return fmt.Errorf("package %s has no %q, but it has %q; write %q", l.Name, name, names[i], "./"+names[i])

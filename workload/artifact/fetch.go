@@ -22,13 +22,13 @@ type Source interface {
 	// String names the source in messages.
 	String() string
 	// Describe returns a package's chunks and name, or ErrAbsent.
-	Describe(ctx context.Context, d Digest) (Described, error)
+	Describe(ctx context.Context, d Digest) (PackageDescription, error)
 	// Read returns a reader of n bytes of a package, from offset off on. The caller closes it.
 	Read(ctx context.Context, d Digest, off, n int64) (io.ReadCloser, error)
 }
 
-// Described is a source's description of a package. Nothing in it is trusted.
-type Described struct {
+// PackageDescription is a source's description of a package. Nothing in it is trusted.
+type PackageDescription struct {
 	Chunks
 	Name string `json:"name,omitempty"`
 }
@@ -148,8 +148,8 @@ func (f *Fetcher) fetchFromAgreeingSources(ctx context.Context, r Request, g sou
 	}
 	defer p.close()
 	r.Progress(p.fetchedBytes(), g.Size, "")
-	pl := &chunkDownload{Fetcher: f, part: p, req: r, todo: p.missing(), wake: make(chan struct{})}
-	if err := pl.run(ctx, g.sources); err != nil {
+	download := &chunkDownload{Fetcher: f, part: p, req: r, todo: p.missing(), wake: make(chan struct{})}
+	if err := download.run(ctx, g.sources); err != nil {
 		return err
 	}
 	return p.finish(f.cfg.Store, g.Name)
@@ -169,7 +169,7 @@ type chunkDownload struct {
 	wake     chan struct{}
 }
 
-func (p *chunkDownload) run(ctx context.Context, sources []Source) error {
+func (d *chunkDownload) run(ctx context.Context, sources []Source) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -178,20 +178,20 @@ func (p *chunkDownload) run(ctx context.Context, sources []Source) error {
 	for _, src := range sources {
 		from := &sourceState{Source: src}
 		for range streamsPerSource {
-			pulling.Go(func() { p.fetchFrom(ctx, from, cancel) })
+			pulling.Go(func() { d.fetchFrom(ctx, from, cancel) })
 		}
 	}
 	pulling.Wait()
 
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	switch {
-	case p.fatal != nil:
-		return p.fatal
-	case len(p.part.missing()) == 0:
+	case d.fatal != nil:
+		return d.fatal
+	case len(d.part.missing()) == 0:
 		return nil
-	case p.lastErr != nil:
-		return p.lastErr
+	case d.lastErr != nil:
+		return d.lastErr
 	}
 	return context.Cause(ctx)
 }
@@ -229,22 +229,22 @@ func (s *sourceState) isGivenUp() bool {
 
 // fetchFrom fetches chunks from one source until none is left or the source is given up. If another source fails on a
 // chunk, that chunk is queued again.
-func (p *chunkDownload) fetchFrom(ctx context.Context, src *sourceState, stop func()) {
+func (d *chunkDownload) fetchFrom(ctx context.Context, src *sourceState, stop func()) {
 	var buf []byte // allocated late, because a small package leaves most goroutines without work
 	for ctx.Err() == nil && !src.isGivenUp() {
-		i, ok := p.nextChunk(ctx)
+		i, ok := d.nextChunk(ctx)
 		if !ok {
 			return
 		}
 
 		if buf == nil {
-			buf = make([]byte, min(ChunkSize, p.part.chunks.Size))
+			buf = make([]byte, min(ChunkSize, d.part.chunks.Size))
 		}
-		err := p.fetchChunk(ctx, src, i, buf)
-		p.finishChunk(i, err)
+		err := d.fetchChunk(ctx, src, i, buf)
+		d.finishChunk(i, err)
 		if err == nil {
 			src.recordSuccess()
-			p.req.Progress(p.part.fetchedBytes(), p.part.chunks.Size, src.String())
+			d.req.Progress(d.part.fetchedBytes(), d.part.chunks.Size, src.String())
 			continue
 		}
 
@@ -252,41 +252,41 @@ func (p *chunkDownload) fetchFrom(ctx context.Context, src *sourceState, stop fu
 			return
 		}
 		if isLocalFault(err) {
-			p.mu.Lock()
-			p.fatal = err
-			p.mu.Unlock()
+			d.mu.Lock()
+			d.fatal = err
+			d.mu.Unlock()
 			stop()
 			return
 		}
 		if src.recordFailure(err) {
-			p.mu.Lock()
-			p.lastErr = fmt.Errorf("from %s: %w", src, err)
-			p.mu.Unlock()
-			p.cfg.Logger.Warn("a host is not asked again for a package", "package", p.req.Digest.Short(), "host", src.String(), "error", err)
+			d.mu.Lock()
+			d.lastErr = fmt.Errorf("from %s: %w", src, err)
+			d.mu.Unlock()
+			d.cfg.Logger.Warn("a host is not asked again for a package", "package", d.req.Digest.Short(), "host", src.String(), "error", err)
 			return
 		}
-		sleep.For(ctx, jitter(p.cfg.Retry))
+		sleep.For(ctx, jitter(d.cfg.Retry))
 	}
 }
 
 // nextChunk takes a missing chunk from the queue. If the queue is empty, it waits while other chunks are being fetched,
 // because those may fail.
-func (p *chunkDownload) nextChunk(ctx context.Context) (int, bool) {
+func (d *chunkDownload) nextChunk(ctx context.Context) (int, bool) {
 	for {
-		p.mu.Lock()
-		if len(p.todo) > 0 {
-			i := p.todo[0]
-			p.todo = p.todo[1:]
-			p.inFlight++
-			p.mu.Unlock()
+		d.mu.Lock()
+		if len(d.todo) > 0 {
+			i := d.todo[0]
+			d.todo = d.todo[1:]
+			d.inFlight++
+			d.mu.Unlock()
 			return i, true
 		}
-		if p.inFlight == 0 {
-			p.mu.Unlock()
+		if d.inFlight == 0 {
+			d.mu.Unlock()
 			return 0, false
 		}
-		wake := p.wake
-		p.mu.Unlock()
+		wake := d.wake
+		d.mu.Unlock()
 
 		select {
 		case <-wake:
@@ -298,40 +298,40 @@ func (p *chunkDownload) nextChunk(ctx context.Context) (int, bool) {
 
 // finishChunk records that the fetch of chunk i has ended. It requeues the chunk if it failed, and wakes the goroutines
 // that wait in nextChunk.
-func (p *chunkDownload) finishChunk(i int, err error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.inFlight--
+func (d *chunkDownload) finishChunk(i int, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.inFlight--
 	if err != nil {
-		p.todo = append(p.todo, i)
+		d.todo = append(d.todo, i)
 	}
-	if err != nil || p.inFlight == 0 {
-		close(p.wake)
-		p.wake = make(chan struct{})
+	if err != nil || d.inFlight == 0 {
+		close(d.wake)
+		d.wake = make(chan struct{})
 	}
 }
 
 // fetchChunk fetches chunk i from src, verifies it and writes it to disk.
-func (p *chunkDownload) fetchChunk(ctx context.Context, src Source, i int, buf []byte) error {
-	off, n := p.part.chunks.span(i)
-	if err := p.cfg.Store.disk.checkSpace(ctx, n); err != nil { // unpacking another package may have used the free space
+func (d *chunkDownload) fetchChunk(ctx context.Context, src Source, i int, buf []byte) error {
+	off, n := d.part.chunks.span(i)
+	if err := d.cfg.Store.disk.checkSpace(ctx, n); err != nil { // unpacking another package may have used the free space
 		return err
 	}
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	w := p.newWatchdog(cancel)
+	w := d.newWatchdog(cancel)
 	defer w.stop()
 
-	r, err := src.Read(ctx, p.req.Digest, off, n)
+	r, err := src.Read(ctx, d.req.Digest, off, n)
 	if err != nil {
 		return contextCauseOr(ctx, err)
 	}
 	defer r.Close()
-	if _, err := io.ReadFull(p.rateLimitedReader(ctx, w, r), buf[:n]); err != nil {
+	if _, err := io.ReadFull(d.rateLimitedReader(ctx, w, r), buf[:n]); err != nil {
 		return contextCauseOr(ctx, err)
 	}
-	return p.part.put(i, buf[:n])
+	return d.part.put(i, buf[:n])
 }
 
 // contextCauseOr returns the cause of ctx's end if it has ended, and otherwise err.

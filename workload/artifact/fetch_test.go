@@ -32,18 +32,18 @@ type peer struct {
 
 func (p *peer) String() string { return p.name }
 
-func (p *peer) Describe(_ context.Context, d Digest) (Described, error) {
+func (p *peer) Describe(_ context.Context, d Digest) (PackageDescription, error) {
 	data, ok := p.has[d]
 	if !ok {
-		return Described{}, ErrAbsent
+		return PackageDescription{}, ErrAbsent
 	}
 	if p.lie != nil {
-		return Described{Chunks: *p.lie}, nil
+		return PackageDescription{Chunks: *p.lie}, nil
 	}
 	sum := newChunker()
 	sum.Write(data)
 	_, c := sum.finish()
-	return Described{Chunks: c, Name: "web.tar"}, nil
+	return PackageDescription{Chunks: c, Name: "web.tar"}, nil
 }
 
 func (p *peer) Read(ctx context.Context, d Digest, off, n int64) (io.ReadCloser, error) {
@@ -238,7 +238,7 @@ func TestInterruptedFetchResumes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	have := len(p.have) - p.left
+	have := len(p.hasChunk) - p.left
 	if have < 4 {
 		t.Fatalf("%d chunks are there", have)
 	}
@@ -405,9 +405,9 @@ func TestURLWithAnotherContent(t *testing.T) {
 // walledPeer is a host behind a firewall: it never answers.
 type walledPeer struct{ peer }
 
-func (p *walledPeer) Describe(ctx context.Context, _ Digest) (Described, error) {
+func (p *walledPeer) Describe(ctx context.Context, _ Digest) (PackageDescription, error) {
 	<-ctx.Done()
-	return Described{}, ctx.Err()
+	return PackageDescription{}, ctx.Err()
 }
 
 // TestOneSilentSource: a fetch does not wait for a silent host if others have the package.
@@ -433,10 +433,10 @@ type slowPeer struct {
 	asked atomic.Int32
 }
 
-func (p *slowPeer) Describe(ctx context.Context, d Digest) (Described, error) {
+func (p *slowPeer) Describe(ctx context.Context, d Digest) (PackageDescription, error) {
 	if p.asked.Add(1) == 1 {
 		<-ctx.Done()
-		return Described{}, ctx.Err()
+		return PackageDescription{}, ctx.Err()
 	}
 	return p.peer.Describe(ctx, d)
 }

@@ -39,56 +39,56 @@ func newGzipWriter(w io.Writer) io.WriteCloser {
 }
 
 // Write implements io.Writer. Errors of the underlying writer are returned by Close.
-func (z *gzipWriter) Write(p []byte) (int, error) {
-	z.sum = crc32.Update(z.sum, crc32.IEEETable, p)
-	z.size += uint32(len(p))
+func (w *gzipWriter) Write(p []byte) (int, error) {
+	w.sum = crc32.Update(w.sum, crc32.IEEETable, p)
+	w.size += uint32(len(p))
 	for rest := p; len(rest) > 0; {
-		n := min(len(rest), z.start+gzipBlock-len(z.buf))
-		z.buf, rest = append(z.buf, rest[:n]...), rest[n:]
-		if len(z.buf) == z.start+gzipBlock {
-			z.compressBlock()
+		n := min(len(rest), w.start+gzipBlock-len(w.buf))
+		w.buf, rest = append(w.buf, rest[:n]...), rest[n:]
+		if len(w.buf) == w.start+gzipBlock {
+			w.compressBlock()
 		}
 	}
 	return len(p), nil
 }
 
 // Close writes the remaining data. It does not close the underlying writer.
-func (z *gzipWriter) Close() error {
-	if len(z.buf) > z.start {
-		z.compressBlock()
+func (w *gzipWriter) Close() error {
+	if len(w.buf) > w.start {
+		w.compressBlock()
 	}
-	z.putBits(1, 3) // end with an empty, uncompressed block that is marked as final
-	end := binary.LittleEndian.AppendUint64(nil, z.bits)[:(z.nbits+7)/8]
+	w.putBits(1, 3) // end with an empty, uncompressed block that is marked as final
+	end := binary.LittleEndian.AppendUint64(nil, w.bits)[:(w.nbits+7)/8]
 	end = append(end, 0, 0, 0xff, 0xff)
-	end = binary.LittleEndian.AppendUint32(end, z.sum)
-	_, _ = z.w.Write(binary.LittleEndian.AppendUint32(end, z.size))
-	return z.w.Flush()
+	end = binary.LittleEndian.AppendUint32(end, w.sum)
+	_, _ = w.w.Write(binary.LittleEndian.AppendUint32(end, w.size))
+	return w.w.Flush()
 }
 
-// compressBlock compresses z.buf[z.start:], and keeps the last gzipWindow bytes of input for later matches.
-func (z *gzipWriter) compressBlock() {
-	z.tokens = z.finder.tokens(z.tokens[:0], z.buf, z.start)
-	z.encode()
-	keep := min(len(z.buf), gzipWindow)
-	copy(z.buf, z.buf[len(z.buf)-keep:])
-	z.buf, z.start = z.buf[:keep], keep
+// compressBlock compresses w.buf[z.start:], and keeps the last gzipWindow bytes of input for later matches.
+func (w *gzipWriter) compressBlock() {
+	w.tokens = w.finder.tokens(w.tokens[:0], w.buf, w.start)
+	w.encode()
+	keep := min(len(w.buf), gzipWindow)
+	copy(w.buf, w.buf[len(w.buf)-keep:])
+	w.buf, w.start = w.buf[:keep], keep
 }
 
 // putBits writes the n lowest bits of v. n must be at most 32.
-func (z *gzipWriter) putBits(v uint32, n int) {
-	z.bits |= uint64(v) << z.nbits
-	if z.nbits += n; z.nbits >= 32 {
-		_, _ = z.w.Write(binary.LittleEndian.AppendUint32(z.w.AvailableBuffer(), uint32(z.bits)))
-		z.bits >>= 32
-		z.nbits -= 32
+func (w *gzipWriter) putBits(v uint32, n int) {
+	w.bits |= uint64(v) << w.nbits
+	if w.nbits += n; w.nbits >= 32 {
+		_, _ = w.w.Write(binary.LittleEndian.AppendUint32(w.w.AvailableBuffer(), uint32(w.bits)))
+		w.bits >>= 32
+		w.nbits -= 32
 	}
 }
 
 // encode writes the tokens as a block with Huffman codes of its own (RFC 1951, 3.2.7).
-func (z *gzipWriter) encode() {
+func (w *gzipWriter) encode() {
 	literals, distances := make([]int, 286), make([]int, 30)
 	literals[256], distances[0], distances[1] = 1, 1, 1 // count the end-of-block symbol, and two distances: a Huffman code needs two symbols
-	for _, t := range z.tokens {
+	for _, t := range w.tokens {
 		if !t.isMatch() {
 			literals[t]++
 			continue
@@ -99,36 +99,36 @@ func (z *gzipWriter) encode() {
 		distances[d]++
 	}
 
-	z.putBits(4, 3) // block header: not final, with dynamic Huffman codes
-	z.putBits(286-257, 5)
-	z.putBits(30-1, 5)
-	z.putBits(19-4, 4)
+	w.putBits(4, 3) // block header: not final, with dynamic Huffman codes
+	w.putBits(286-257, 5)
+	w.putBits(30-1, 5)
+	w.putBits(19-4, 4)
 	for i := range 19 { // the code-length alphabet: 4 bits for each length; its 3 repeat symbols are unused
 		if i < 3 {
-			z.putBits(0, 3)
+			w.putBits(0, 3)
 		} else {
-			z.putBits(4, 3)
+			w.putBits(4, 3)
 		}
 	}
 
 	lit, dist := buildHuffmanCodes(literals), buildHuffmanCodes(distances)
 	for _, s := range slices.Concat(lit, dist) {
-		z.putBits(uint32(bits.Reverse8(uint8(s.n))>>4), 4)
+		w.putBits(uint32(bits.Reverse8(uint8(s.n))>>4), 4)
 	}
 
-	for _, t := range z.tokens {
+	for _, t := range w.tokens {
 		if !t.isMatch() {
-			z.putBits(lit[t].bits, lit[t].n)
+			w.putBits(lit[t].bits, lit[t].n)
 			continue
 		}
 		l, extra, n := t.length()
-		z.putBits(lit[l].bits, lit[l].n)
-		z.putBits(extra, n)
+		w.putBits(lit[l].bits, lit[l].n)
+		w.putBits(extra, n)
 		d, extra, n := t.distance()
-		z.putBits(dist[d].bits, dist[d].n)
-		z.putBits(extra, n)
+		w.putBits(dist[d].bits, dist[d].n)
+		w.putBits(extra, n)
 	}
-	z.putBits(lit[256].bits, lit[256].n)
+	w.putBits(lit[256].bits, lit[256].n)
 }
 
 // token is a DEFLATE token: a literal byte, or a match, which repeats earlier bytes.
@@ -248,51 +248,51 @@ const maxMatchCandidates = 8
 // tokens appends the tokens for buf[start:]. Matches may refer to buf[:start].
 func (m *matchFinder) tokens(out []token, buf []byte, start int) []token {
 	clear(m.head[:])
-	for at := range start {
-		m.add(buf, at)
+	for pos := range start {
+		m.add(buf, pos)
 	}
-	for at := start; at < len(buf); {
-		length, distance := m.longestMatch(buf, at)
+	for pos := start; pos < len(buf); {
+		length, distance := m.longestMatch(buf, pos)
 		if length < 4 {
-			out = append(out, token(buf[at]))
-			m.add(buf, at)
-			at++
+			out = append(out, token(buf[pos]))
+			m.add(buf, pos)
+			pos++
 			continue
 		}
 		out = append(out, matchOf(length, distance))
-		for end := at + length; at < end; at++ {
-			m.add(buf, at)
+		for end := pos + length; pos < end; pos++ {
+			m.add(buf, pos)
 		}
 	}
 	return out
 }
 
-func hashAt(buf []byte, at int) uint32 {
-	return binary.LittleEndian.Uint32(buf[at:]) * 0x9e3779b1 >> 17
+func hashAt(buf []byte, pos int) uint32 {
+	return binary.LittleEndian.Uint32(buf[pos:]) * 0x9e3779b1 >> 17
 }
 
-func (m *matchFinder) add(buf []byte, at int) {
-	if at+4 <= len(buf) {
-		h := hashAt(buf, at)
-		m.prev[at], m.head[h] = m.head[h], int32(at+1)
+func (m *matchFinder) add(buf []byte, pos int) {
+	if pos+4 <= len(buf) {
+		h := hashAt(buf, pos)
+		m.prev[pos], m.head[h] = m.head[h], int32(pos+1)
 	}
 }
 
 // longestMatch finds the longest earlier occurrence of the bytes that begin at buf[pos]. Among equally long ones it returns
 // the nearest.
-func (m *matchFinder) longestMatch(buf []byte, at int) (length, distance int) {
-	if at+4 > len(buf) {
+func (m *matchFinder) longestMatch(buf []byte, pos int) (length, distance int) {
+	if pos+4 > len(buf) {
 		return 0, 0
 	}
-	most := min(maxMatchLength, len(buf)-at)
-	place := int(m.head[hashAt(buf, at)]) - 1
-	for try := 0; try < maxMatchCandidates && place >= 0 && at-place <= gzipWindow && length < most; try++ {
-		if buf[place+length] == buf[at+length] {
-			if n := commonPrefixLen(buf[place:place+most], buf[at:at+most]); n > length {
-				length, distance = n, at-place
+	maxLength := min(maxMatchLength, len(buf)-pos)
+	candidate := int(m.head[hashAt(buf, pos)]) - 1
+	for try := 0; try < maxMatchCandidates && candidate >= 0 && pos-candidate <= gzipWindow && length < maxLength; try++ {
+		if buf[candidate+length] == buf[pos+length] {
+			if n := commonPrefixLen(buf[candidate:candidate+maxLength], buf[pos:pos+maxLength]); n > length {
+				length, distance = n, pos-candidate
 			}
 		}
-		place = int(m.prev[place]) - 1
+		candidate = int(m.prev[candidate]) - 1
 	}
 	return length, distance
 }

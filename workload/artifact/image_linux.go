@@ -21,11 +21,11 @@ import (
 )
 
 // Dir returns the directory that an image is unpacked to, and whether the image has been unpacked.
-func (s *Images) Dir(d Digest) (dir string, ok bool) { return s.treeDir(d, suffixImage) }
+func (images *Images) Dir(d Digest) (dir string, ok bool) { return images.treeDir(d, suffixImage) }
 
-// UnpackedLayer reports whether a layer is already unpacked, so that Unpack does not need its package.
-func (s *Images) UnpackedLayer(d Digest) bool {
-	_, ok := s.treeDir(d, suffixLayer)
+// IsLayerUnpacked reports whether a layer is already unpacked, so that Unpack does not need its package.
+func (images *Images) IsLayerUnpacked(d Digest) bool {
+	_, ok := images.treeDir(d, suffixLayer)
 	return ok
 }
 
@@ -35,9 +35,9 @@ func (s *Images) UnpackedLayer(d Digest) bool {
 // Each layer is unpacked once, into files that are named by number. The root file system of an image is made of hard links
 // to them, so images share the files of their common layers. No path from a layer is used on disk before image.Tree has
 // resolved it.
-func (s *Images) Unpack(ctx context.Context, d Digest, p image.Platform) (string, error) {
-	dir, err := s.ensureUnpackedDir(ctx, d, suffixImage, func(temp string) (int64, error) {
-		t, layers, err := s.applyLayers(p, func(d Digest) (string, error) { return s.UnpackLayer(ctx, d, func(int64) {}) })
+func (images *Images) Unpack(ctx context.Context, d Digest, p image.Platform) (string, error) {
+	dir, err := images.ensureUnpackedDir(ctx, d, suffixImage, func(temp string) (int64, error) {
+		t, layers, err := images.applyLayers(p, func(d Digest) (string, error) { return images.UnpackLayer(ctx, d, func(int64) {}) })
 		if err != nil {
 			return 0, err
 		}
@@ -50,10 +50,10 @@ func (s *Images) Unpack(ctx context.Context, d Digest, p image.Platform) (string
 			return 0, err
 		}
 
-		w := rootFSWriter{root: filepath.Join(temp, image.RootDir), layers: layers, disk: s.store.disk, made: map[*image.File]string{}}
+		w := rootFSWriter{root: filepath.Join(temp, image.RootDir), layers: layers, disk: images.store.disk, made: map[*image.File]string{}}
 		err = w.write(ctx, t)
 		if w.lost != nil { // something else has changed a layer's files, so unpack that layer again next time
-			err = errors.Join(err, s.discardUnpackedDir(Digest(p.Layers[w.lost.Layer].Digest), layers[w.lost.Layer]))
+			err = errors.Join(err, images.discardUnpackedDir(Digest(p.Layers[w.lost.Layer].Digest), layers[w.lost.Layer]))
 		}
 		return w.bytes, err
 	})
@@ -65,10 +65,10 @@ func (s *Images) Unpack(ctx context.Context, d Digest, p image.Platform) (string
 
 // UnpackLayer unpacks one stored layer, unless that is already done, and returns the layer's directory. It calls
 // progress with the number of bytes of the package that it has read.
-func (s *Images) UnpackLayer(ctx context.Context, d Digest, progress func(done int64)) (string, error) {
-	return s.ensureUnpackedDir(ctx, d, suffixLayer, func(temp string) (size int64, err error) {
-		out, buf := &spaceCheckingWriter{ctx: ctx, disk: s.store.disk}, make([]byte, 256<<10)
-		listing, err := s.scanLayer(ctx, d, temp, progress, func(i int, e image.Entry, content io.Reader) error {
+func (images *Images) UnpackLayer(ctx context.Context, d Digest, progress func(done int64)) (string, error) {
+	return images.ensureUnpackedDir(ctx, d, suffixLayer, func(temp string) (size int64, err error) {
+		out, buf := &spaceCheckingWriter{ctx: ctx, disk: images.store.disk}, make([]byte, 256<<10)
+		listing, err := images.scanLayer(ctx, d, temp, progress, func(i int, e image.Entry, content io.Reader) error {
 			size += e.Size
 			return createFile(filepath.Join(temp, strconv.Itoa(i)), e, func(f *os.File) error {
 				out.w = sparseFileWriter{f}
@@ -118,7 +118,7 @@ func setAttributes(path string, e image.Entry) error {
 	return nil
 }
 
-func setSeconds[T int32 | int64](to *T, seconds int64) { *to = T(seconds) }
+func setSeconds[T int32 | int64](dst *T, seconds int64) { *dst = T(seconds) }
 
 // rootFSWriter writes the root file system of an image.
 type rootFSWriter struct {

@@ -146,7 +146,7 @@ func TestHostileLayers(t *testing.T) {
 	} {
 		for _, layers := range [][][]byte{{makeTar(t, c.members...)}, {makeTar(t, c.members[0]), makeTar(t, c.members[1:]...)}} {
 			im := putImage(t, s, layers...)
-			_, listErr := s.Images.List(t.Context(), im.platform)
+			_, listErr := s.Images.FileTree(t.Context(), im.platform)
 			_, err := s.Images.Unpack(t.Context(), im.digest, im.platform)
 			for _, err := range []error{listErr, err} {
 				if errors.Is(err, ErrRefused) != (c.refusal != "") || err != nil && (c.refusal == "" || !strings.Contains(err.Error(), c.refusal)) {
@@ -175,7 +175,7 @@ func TestImagesShareALayer(t *testing.T) {
 	for i := range 8 {
 		wg.Go(func() {
 			im := images[i%2]
-			_, listErr := s.Images.List(t.Context(), im.platform)
+			_, listErr := s.Images.FileTree(t.Context(), im.platform)
 			if _, err := s.Images.Unpack(t.Context(), im.digest, im.platform); err != nil || listErr != nil {
 				t.Error(err, listErr)
 			}
@@ -194,11 +194,11 @@ func TestImagesShareALayer(t *testing.T) {
 	}
 	checkContent(t, s.disk.path(dirTemp), nil)
 
-	if err := s.Settle(t.Context()); err != nil {
+	if err := s.FlushUnpackedFiles(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	next, inode := openStore(t, s.cfg.Dir), lstat(t, a).Ino
-	if _, ok := next.Images.Dir(images[0].digest); !ok || !next.Images.UnpackedLayer(images[0].layer(0)) || next.Size() != s.Size() {
+	if _, ok := next.Images.Dir(images[0].digest); !ok || !next.Images.IsLayerUnpacked(images[0].layer(0)) || next.Size() != s.Size() {
 		t.Errorf("reopened: %+v, was %+v", next.List(), s.List())
 	}
 	if lstat(t, unpackImage(t, next, images[0])).Ino != inode {
@@ -280,7 +280,7 @@ func TestCollectImages(t *testing.T) {
 	base := makeTar(t, member{name: "base", body: "1"})
 	pinned, unused := putImage(t, s, base), putImage(t, s, base, makeTar(t, member{name: "unused", body: "2"}))
 	running := putImage(t, s, makeTar(t, member{name: "running", body: "3"}))
-	if _, err := s.Images.List(t.Context(), unused.platform); err != nil {
+	if _, err := s.Images.FileTree(t.Context(), unused.platform); err != nil {
 		t.Fatal(err)
 	}
 	unpackImage(t, s, unused)
@@ -300,17 +300,17 @@ func TestCollectImages(t *testing.T) {
 		t.Skip("needs overlays")
 	}
 
-	keep := Keep{Pinned: map[Digest]bool{pinned.digest: true, pinned.layer(0): true}}
-	if _, err := s.Collect(keep); err != nil || s.Has(unused.digest) || s.Images.ListedLayer(unused.layer(1)) {
+	keep := RetentionPolicy{Pinned: map[Digest]bool{pinned.digest: true, pinned.layer(0): true}}
+	if _, err := s.CollectGarbage(keep); err != nil || s.Has(unused.digest) || s.Images.HasLayerFileList(unused.layer(1)) {
 		t.Errorf("%v, left: %+v", err, s.List())
 	}
 	checkContent(t, root, map[string]string{"running": "3"})
 	stop()
-	if _, err := s.Collect(keep); err != nil || len(s.List()) != 2 {
+	if _, err := s.CollectGarbage(keep); err != nil || len(s.List()) != 2 {
 		t.Errorf("once ended: %v, left: %+v", err, s.List())
 	}
 	checkContent(t, kept, map[string]string{"base": "1"})
-	if _, err := s.Collect(Keep{}); err != nil {
+	if _, err := s.CollectGarbage(RetentionPolicy{}); err != nil {
 		t.Fatal(err)
 	}
 	checkContent(t, s.disk.path(dirTrees), nil)
@@ -328,7 +328,7 @@ func TestZerosOfALayerBecomeHoles(t *testing.T) {
 	if used := lstat(t, root, "lastlog").Blocks * 512; used > 2<<20 {
 		t.Errorf("the file takes %s", Bytes(used))
 	}
-	if _, err := s.Images.List(t.Context(), layerOf(strings.Repeat("x", len(sparse))).platform); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "much more than its size") {
+	if _, err := s.Images.FileTree(t.Context(), layerOf(strings.Repeat("x", len(sparse))).platform); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "much more than its size") {
 		t.Errorf("other bytes than zeros: %v", err)
 	}
 }

@@ -36,8 +36,8 @@ type Images struct {
 }
 
 // Read reads and decodes the description of the image d from the store.
-func (s *Images) Read(d Digest) (image.Image, error) {
-	f, err := s.store.Open(d)
+func (images *Images) Read(d Digest) (image.Image, error) {
+	f, err := images.store.Open(d)
 	if err != nil {
 		return image.Image{}, err
 	}
@@ -47,7 +47,7 @@ func (s *Images) Read(d Digest) (image.Image, error) {
 		return image.Image{}, fmt.Errorf("read image %s: %w", d.Short(), err)
 	}
 	if sum := sha256.Sum256(b); len(b) <= image.MaxEncoded && digestOf(sum[:]) != d {
-		return image.Image{}, fmt.Errorf("read image %s: %w", d.Short(), errors.Join(ErrCorrupt, s.store.removeCorrupt(d)))
+		return image.Image{}, fmt.Errorf("read image %s: %w", d.Short(), errors.Join(ErrCorrupt, images.store.removeCorrupt(d)))
 	}
 	im, err := image.Decode(b)
 	if err != nil {
@@ -56,35 +56,35 @@ func (s *Images) Read(d Digest) (image.Image, error) {
 	return im, nil
 }
 
-// ListedLayer reports whether the list of a layer's files is cached on disk. If so, the image's file tree can be built
+// HasLayerFileList reports whether the list of a layer's files is cached on disk. If so, the image's file tree can be built
 // without the layer's archive.
-func (s *Images) ListedLayer(d Digest) bool {
-	_, unpacked := s.treeDir(d, suffixLayer)
-	_, listed := s.treeDir(d, suffixList)
+func (images *Images) HasLayerFileList(d Digest) bool {
+	_, unpacked := images.treeDir(d, suffixLayer)
+	_, listed := images.treeDir(d, suffixList)
 	return unpacked || listed
 }
 
-// List returns the file tree of an image's platform, whose layers must be in the store. It unpacks nothing, and reads
+// FileTree returns the file tree of an image's platform, whose layers must be in the store. It unpacks nothing, and reads
 // each layer only the first time.
-func (s *Images) List(ctx context.Context, p image.Platform) (*image.Tree, error) {
-	t, _, err := s.applyLayers(p, func(d Digest) (string, error) {
-		if dir, ok := s.treeDir(d, suffixLayer); ok {
+func (images *Images) FileTree(ctx context.Context, p image.Platform) (*image.Tree, error) {
+	t, _, err := images.applyLayers(p, func(d Digest) (string, error) {
+		if dir, ok := images.treeDir(d, suffixLayer); ok {
 			return dir, nil
 		}
-		return s.ensureUnpackedDir(ctx, d, suffixList, func(temp string) (int64, error) { return s.scanLayer(ctx, d, temp, func(int64) {}, nil) })
+		return images.ensureUnpackedDir(ctx, d, suffixList, func(temp string) (int64, error) { return images.scanLayer(ctx, d, temp, func(int64) {}, nil) })
 	})
 	return t, err
 }
 
 // applyLayers builds an image's file tree from the listings of its layers. dirOf returns the directory with a layer's listing.
-func (s *Images) applyLayers(p image.Platform, dirOf func(Digest) (string, error)) (t *image.Tree, dirs []string, err error) {
+func (images *Images) applyLayers(p image.Platform, dirOf func(Digest) (string, error)) (t *image.Tree, dirs []string, err error) {
 	t = image.NewTree()
 	for i, l := range p.Layers {
 		d := Digest(l.Digest)
 		var entries []image.Entry
 		dir, err := dirOf(d)
 		if err == nil {
-			entries, err = s.readListing(d, dir)
+			entries, err = images.readListing(d, dir)
 		}
 		if err == nil {
 			err = asDamagedLayer(t.Apply(entries))
@@ -99,7 +99,7 @@ func (s *Images) applyLayers(p image.Platform, dirOf func(Digest) (string, error
 
 // readListing reads the file listing of a layer from dir. If the listing is damaged, it removes dir, so that the next
 // try makes it again.
-func (s *Images) readListing(d Digest, dir string) (entries []image.Entry, err error) {
+func (images *Images) readListing(d Digest, dir string) (entries []image.Entry, err error) {
 	mode, err := cbor.DecOptions{MaxArrayElements: image.MaxFiles, UTF8: cbor.UTF8DecodeInvalid}.DecMode()
 	if err != nil {
 		return nil, err
@@ -114,37 +114,37 @@ func (s *Images) readListing(d Digest, dir string) (entries []image.Entry, err e
 		}
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("read its listing: %w", err), s.discardUnpackedDir(d, dir))
+		return nil, errors.Join(fmt.Errorf("read its listing: %w", err), images.discardUnpackedDir(d, dir))
 	}
 	return entries, nil
 }
 
-func (s *Images) discardUnpackedDir(d Digest, dir string) error {
-	s.store.mu.Lock()
-	defer s.store.mu.Unlock()
-	delete(s.store.entries.entry(d).trees, filepath.Base(dir))
-	return s.store.disk.removeUnpackedDir(filepath.Base(dir))
+func (images *Images) discardUnpackedDir(d Digest, dir string) error {
+	images.store.mu.Lock()
+	defer images.store.mu.Unlock()
+	delete(images.store.entries.entry(d).trees, filepath.Base(dir))
+	return images.store.disk.removeUnpackedDir(filepath.Base(dir))
 }
 
 // treeDir returns the path of the unpacked directory of d with the given suffix, and whether it exists.
-func (s *Images) treeDir(d Digest, suffix string) (string, bool) {
-	return s.store.findTree(d, d.hex()+suffix)
+func (images *Images) treeDir(d Digest, suffix string) (string, bool) {
+	return images.store.findTree(d, d.hex()+suffix)
 }
 
 // ensureUnpackedDir returns the unpacked directory of d with the given suffix. If there is none, the fill callback writes its
 // content and returns its size. Images share layers, so only one caller fills a directory, and the others wait.
-func (s *Images) ensureUnpackedDir(ctx context.Context, d Digest, suffix string, fill func(temp string) (int64, error)) (string, error) {
-	done, err := s.lockTree(ctx, d.hex()+suffix)
+func (images *Images) ensureUnpackedDir(ctx context.Context, d Digest, suffix string, fill func(temp string) (int64, error)) (string, error) {
+	done, err := images.lockTree(ctx, d.hex()+suffix)
 	if err != nil {
 		return "", err
 	}
 	defer done()
-	dir, ok := s.treeDir(d, suffix)
+	dir, ok := images.treeDir(d, suffix)
 	if ok {
 		return dir, nil
 	}
 
-	temp, err := os.MkdirTemp(s.store.disk.path(dirTemp), "tree-")
+	temp, err := os.MkdirTemp(images.store.disk.path(dirTemp), "tree-")
 	if err != nil {
 		return "", err
 	}
@@ -153,15 +153,15 @@ func (s *Images) ensureUnpackedDir(ctx context.Context, d Digest, suffix string,
 	if err != nil {
 		return "", err
 	}
-	return dir, s.store.commitUnpackedDir(temp, dir, d, treeMeta{Bytes: size}, modeUnfinished)
+	return dir, images.store.commitUnpackedDir(temp, dir, d, treeMeta{Bytes: size}, modeUnfinished)
 }
 
 // lockTree waits until no other goroutine builds the named directory, and reserves it until done is called.
-func (s *Images) lockTree(ctx context.Context, name string) (done func(), err error) {
+func (images *Images) lockTree(ctx context.Context, name string) (done func(), err error) {
 	for mine := make(chan struct{}); ; {
-		other, busy := s.building.LoadOrStore(name, mine)
+		other, busy := images.building.LoadOrStore(name, mine)
 		if !busy {
-			return func() { s.building.Delete(name); close(mine) }, nil
+			return func() { images.building.Delete(name); close(mine) }, nil
 		}
 		select {
 		case <-other.(chan struct{}):
@@ -173,8 +173,8 @@ func (s *Images) lockTree(ctx context.Context, name string) (done func(), err er
 
 // scanLayer reads a stored layer, passes each of its files to the store callback, and writes the list of its entries into
 // dir. It returns the size of that list.
-func (s *Images) scanLayer(ctx context.Context, d Digest, dir string, progress func(int64), store func(int, image.Entry, io.Reader) error) (int64, error) {
-	f, err := s.store.Open(d)
+func (images *Images) scanLayer(ctx context.Context, d Digest, dir string, progress func(int64), store func(int, image.Entry, io.Reader) error) (int64, error) {
+	f, err := images.store.Open(d)
 	if err != nil {
 		return 0, err
 	}
@@ -186,10 +186,10 @@ func (s *Images) scanLayer(ctx context.Context, d Digest, dir string, progress f
 
 	sum := sha256.New()
 	r := io.TeeReader(contextReader{ctx, &progressReader{r: f, progress: progress}}, sum)
-	data := &nonZeroByteLimiter{left: info.Size()*s.store.cfg.Limits.Ratio + ratioExemptBytes, next: store}
-	entries, err := scanLayer(r, min(s.store.cfg.Limits.Bytes, data.left+exemptZeroBytes), data.store)
+	data := &nonZeroByteLimiter{left: info.Size()*images.store.cfg.Limits.Ratio + ratioExemptBytes, next: store}
+	entries, err := scanLayer(r, min(images.store.cfg.Limits.Bytes, data.left+exemptZeroBytes), data.store)
 	if err == nil && digestOf(sum.Sum(nil)) != d || errors.Is(err, ErrRefused) && !matchesDigest(f, d) {
-		return 0, errors.Join(ErrCorrupt, s.store.removeCorrupt(d))
+		return 0, errors.Join(ErrCorrupt, images.store.removeCorrupt(d))
 	}
 	if err != nil {
 		return 0, err
@@ -219,15 +219,15 @@ func (p *progressReader) Read(b []byte) (int, error) {
 }
 
 // scanLayer decompresses a layer and lists its entries. It reads to the end of the stream, where the checksums are.
-func scanLayer(r io.Reader, most int64, store func(int, image.Entry, io.Reader) error) ([]image.Entry, error) {
+func scanLayer(r io.Reader, maxBytes int64, store func(int, image.Entry, io.Reader) error) ([]image.Entry, error) {
 	buf := bufio.NewReaderSize(r, 256<<10)
 	plain, closePlain, err := Decompress(buf)
 	if err != nil {
 		return nil, asDamagedLayer(err)
 	}
 	defer closePlain()
-	bounded := &cappedReader{plain, most + image.MaxFiles*headerAllowance}
-	entries, err := image.Scan(bounded, most, store)
+	bounded := &cappedReader{plain, maxBytes + image.MaxFiles*headerAllowance}
+	entries, err := image.Scan(bounded, maxBytes, store)
 	for _, rest := range []io.Reader{bounded, buf} {
 		if err == nil {
 			_, err = io.Copy(io.Discard, rest)

@@ -62,17 +62,17 @@ func TestListReadsALayerOnce(t *testing.T) {
 	layer := makeTar(t, member{name: "a", body: "1"})
 	im := putImage(t, s, layer)
 	list := func() error {
-		tree, err := s.Images.List(t.Context(), im.platform)
+		tree, err := s.Images.FileTree(t.Context(), im.platform)
 		if err == nil && tree.Stat("a") == nil {
 			t.Error("the tree lacks its file")
 		}
 		return err
 	}
-	if err := errors.Join(list(), s.removeCorrupt(im.layer(0)), list()); err != nil || !s.Images.ListedLayer(im.layer(0)) {
+	if err := errors.Join(list(), s.removeCorrupt(im.layer(0)), list()); err != nil || !s.Images.HasLayerFileList(im.layer(0)) {
 		t.Fatalf("without the package: %v", err)
 	}
 	os.Truncate(s.disk.path(dirTrees, im.layer(0).hex()+suffixList, fileListing), 3)
-	if err := list(); err == nil || errors.Is(err, ErrRefused) || s.Images.ListedLayer(im.layer(0)) {
+	if err := list(); err == nil || errors.Is(err, ErrRefused) || s.Images.HasLayerFileList(im.layer(0)) {
 		t.Errorf("a damaged listing: %v", err)
 	}
 	put(t, s, layer)
@@ -95,7 +95,7 @@ func TestDamagedLayers(t *testing.T) {
 		"no tar": gzipped(t, []byte("text")), "too large": gzipped(t, makeTar(t, member{name: "a", body: strings.Repeat("x", 10_001)})),
 	} {
 		im := putImage(t, s, layer)
-		if _, err := s.Images.List(t.Context(), im.platform); !errors.Is(err, ErrRefused) || !strings.HasPrefix(err.Error(), "layer 1 of 1") || s.Images.ListedLayer(im.layer(0)) {
+		if _, err := s.Images.FileTree(t.Context(), im.platform); !errors.Is(err, ErrRefused) || !strings.HasPrefix(err.Error(), "layer 1 of 1") || s.Images.HasLayerFileList(im.layer(0)) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -103,7 +103,7 @@ func TestDamagedLayers(t *testing.T) {
 		for _, at := range []int{0, 4000, len(layer) - 1} {
 			im := putImage(t, s, layer)
 			os.WriteFile(s.disk.path(dirPackages, im.layer(0).hex()), flip(layer, at), 0o600)
-			if _, err := s.Images.List(t.Context(), im.platform); !errors.Is(err, ErrCorrupt) || s.Has(im.layer(0)) || s.Images.ListedLayer(im.layer(0)) {
+			if _, err := s.Images.FileTree(t.Context(), im.platform); !errors.Is(err, ErrCorrupt) || s.Has(im.layer(0)) || s.Images.HasLayerFileList(im.layer(0)) {
 				t.Errorf("format %d, byte %d: %v", i, at, err)
 			}
 		}

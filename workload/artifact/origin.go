@@ -100,7 +100,7 @@ func (e *statusError) Unwrap() error {
 
 func (f *Fetcher) tryURL(ctx context.Context, client *http.Client, r Request, u *url.URL) error {
 	s := f.cfg.Store
-	file, have, err := s.parts.openDownload(r.Digest)
+	file, downloaded, err := s.parts.openDownload(r.Digest)
 	if err != nil {
 		return &diskError{err}
 	}
@@ -115,8 +115,8 @@ func (f *Fetcher) tryURL(ctx context.Context, client *http.Client, r Request, u 
 	if err != nil {
 		return err
 	}
-	if have > 0 {
-		req.Header.Set("Range", fmt.Sprintf("bytes=%d-", have))
+	if downloaded > 0 {
+		req.Header.Set("Range", fmt.Sprintf("bytes=%d-", downloaded))
 	}
 	resp, err := client.Do(req)
 	if err != nil {
@@ -129,44 +129,44 @@ func (f *Fetcher) tryURL(ctx context.Context, client *http.Client, r Request, u 
 	defer resp.Body.Close()
 
 	switch {
-	case resp.StatusCode == http.StatusPartialContent && rangeStartsAt(resp, have):
+	case resp.StatusCode == http.StatusPartialContent && rangeStartsAt(resp, downloaded):
 	case resp.StatusCode == http.StatusOK:
-		have = 0
+		downloaded = 0
 	case resp.StatusCode == http.StatusRequestedRangeNotSatisfiable:
 		return f.finishDownload(ctx, file, r)
 	default:
 		return &statusError{resp.StatusCode}
 	}
-	if err := f.appendResponse(ctx, file, have, resp, w, r); err != nil {
+	if err := f.appendResponse(ctx, file, downloaded, resp, w, r); err != nil {
 		return err
 	}
 	return f.finishDownload(ctx, file, r)
 }
 
-func rangeStartsAt(resp *http.Response, have int64) bool {
-	return strings.HasPrefix(resp.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", have))
+func rangeStartsAt(resp *http.Response, offset int64) bool {
+	return strings.HasPrefix(resp.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset))
 }
 
 // appendResponse continues a download by writing the response's body to the file at the given offset.
-func (f *Fetcher) appendResponse(ctx context.Context, file *os.File, have int64, resp *http.Response, w *watchdog, r Request) error {
+func (f *Fetcher) appendResponse(ctx context.Context, file *os.File, offset int64, resp *http.Response, w *watchdog, r Request) error {
 	s := f.cfg.Store
-	if have+max(resp.ContentLength, 0) > s.cfg.Limits.Package {
+	if offset+max(resp.ContentLength, 0) > s.cfg.Limits.Package {
 		return refused("larger than %s", Bytes(s.cfg.Limits.Package))
 	}
 	if err := s.disk.checkSpace(ctx, max(resp.ContentLength, 0)); err != nil {
 		return err
 	}
 
-	if err := file.Truncate(have); err != nil {
+	if err := file.Truncate(offset); err != nil {
 		return &diskError{err}
 	}
-	if _, err := file.Seek(have, io.SeekStart); err != nil {
+	if _, err := file.Seek(offset, io.SeekStart); err != nil {
 		return &diskError{err}
 	}
 
-	out := &spaceCheckingWriter{ctx: ctx, disk: s.disk, w: &downloadWriter{file, have, have + resp.ContentLength, r.Progress, resp.Request.URL.Host}}
-	n, err := io.Copy(out, io.LimitReader(f.rateLimitedReader(ctx, w, resp.Body), s.cfg.Limits.Package-have+1))
-	if err == nil && have+n > s.cfg.Limits.Package {
+	out := &spaceCheckingWriter{ctx: ctx, disk: s.disk, w: &downloadWriter{file, offset, offset + resp.ContentLength, r.Progress, resp.Request.URL.Host}}
+	n, err := io.Copy(out, io.LimitReader(f.rateLimitedReader(ctx, w, resp.Body), s.cfg.Limits.Package-offset+1))
+	if err == nil && offset+n > s.cfg.Limits.Package {
 		return refused("larger than %s", Bytes(s.cfg.Limits.Package))
 	}
 	return contextCauseOr(ctx, err)
@@ -174,19 +174,19 @@ func (f *Fetcher) appendResponse(ctx context.Context, file *os.File, have int64,
 
 // downloadWriter writes a download to its file and reports progress. It marks write errors as disk errors.
 type downloadWriter struct {
-	f        *os.File
-	at, size int64
-	progress func(done, size int64, from string)
-	host     string
+	f            *os.File
+	offset, size int64
+	progress     func(done, size int64, from string)
+	host         string
 }
 
-func (t *downloadWriter) Write(p []byte) (int, error) {
-	n, err := t.f.Write(p)
+func (w *downloadWriter) Write(p []byte) (int, error) {
+	n, err := w.f.Write(p)
 	if err != nil {
 		err = &diskError{err}
 	}
-	t.at += int64(n)
-	t.progress(t.at, max(t.size, t.at), t.host)
+	w.offset += int64(n)
+	w.progress(w.offset, max(w.size, w.offset), w.host)
 	return n, err
 }
 
@@ -204,12 +204,12 @@ func (f *Fetcher) finishDownload(ctx context.Context, file *os.File, r Request) 
 	if d != r.Digest {
 		return errors.Join(fmt.Errorf("%w: got %s", ErrCorrupt, d.Short()), os.Remove(file.Name()))
 	}
-	return f.cfg.Store.commit(file, d, meta{Chunks: chunks, Name: PlainName(r.URL)})
+	return f.cfg.Store.commit(file, d, meta{Chunks: chunks, Name: FileNameFromURL(r.URL)})
 }
 
-// PlainName returns the name of a package from a URL: the last element of its
+// FileNameFromURL returns the name of a package from a URL: the last element of its
 // path.
-func PlainName(raw string) string {
+func FileNameFromURL(raw string) string {
 	u, err := url.Parse(raw)
 	if err != nil {
 		return ""

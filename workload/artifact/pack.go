@@ -15,8 +15,8 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Local is a package made of a local file or directory, ready to be pushed.
-type Local struct {
+// LocalPackage is a package made of a local file or directory, ready to be pushed.
+type LocalPackage struct {
 	Digest Digest
 	Size   int64
 	Name   string // base name of the file or directory that the package was made from
@@ -27,17 +27,17 @@ type Local struct {
 	write func(context.Context, io.Writer) error // writes the content as a tar; nil if an existing archive is used as it is
 }
 
-// Prepare makes a package of a path. An archive is used as it is. A directory or a plain file is packed reproducibly, so
+// PackPath makes a package of a path. An archive is used as it is. A directory or a plain file is packed reproducibly, so
 // equal content gives equal bytes. A jar or a similar executable zip counts as a plain file. A package that hosts would
 // refuse is refused here. Close the package when done.
-func Prepare(ctx context.Context, path string) (*Local, error) {
-	return PrepareFor(ctx, path, isZipProgram(path))
+func PackPath(ctx context.Context, path string) (*LocalPackage, error) {
+	return PackPathWithZipOption(ctx, path, isZipProgram(path))
 }
 
-// PrepareFor is like Prepare, but lets the caller decide whether hosts unpack a zip. If keepZipIntact is set, they get the
+// PackPathWithZipOption is like PackPath, but lets the caller decide whether hosts unpack a zip. If keepZipIntact is set, they get the
 // zip as a single file, as a jar needs. A zip that wraps a file of the same name, such as app.jar inside app.jar, is
 // unpacked anyway.
-func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err error) {
+func PackPathWithZipOption(ctx context.Context, path string, keepZipIntact bool) (_ *LocalPackage, err error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, fmt.Errorf("read package: %w", err)
@@ -47,7 +47,7 @@ func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err err
 		return nil, fmt.Errorf("read package: %w", err)
 	}
 
-	l := &Local{Name: filepath.Base(abs)}
+	l := &LocalPackage{Name: filepath.Base(abs)}
 	defer func() {
 		if err != nil {
 			l.Close()
@@ -57,7 +57,7 @@ func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err err
 
 	switch {
 	case info.Mode().IsRegular():
-		err = l.loadFile(ctx, path, whole)
+		err = l.loadFile(ctx, path, keepZipIntact)
 	case info.IsDir():
 		l.write = func(ctx context.Context, w io.Writer) error { return packDir(ctx, w, path) }
 		err = l.pack(ctx, newGzipWriter)
@@ -73,9 +73,9 @@ func PrepareFor(ctx context.Context, path string, whole bool) (_ *Local, err err
 	return l, err
 }
 
-// PrepareTar makes a package of the tar that write produces. Close the package when done.
-func PrepareTar(ctx context.Context, name string, write func(context.Context, io.Writer) error) (*Local, error) {
-	l := &Local{Name: name, write: write}
+// PackTar makes a package of the tar that write produces. Close the package when done.
+func PackTar(ctx context.Context, name string, write func(context.Context, io.Writer) error) (*LocalPackage, error) {
+	l := &LocalPackage{Name: name, write: write}
 	err := l.pack(ctx, newGzipWriter)
 	// Drop the tar writer. It is only kept for repacking in the first release's format, and this kind of package did not
 	// exist then.
@@ -83,7 +83,7 @@ func PrepareTar(ctx context.Context, name string, write func(context.Context, io
 		err = l.computeDigest(ctx)
 	}
 	if err == nil {
-		err = Check(ctx, l.file, "", Limits{})
+		err = ValidatePackage(ctx, l.file, "", Limits{})
 	}
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
@@ -91,8 +91,8 @@ func PrepareTar(ctx context.Context, name string, write func(context.Context, io
 	return l, nil
 }
 
-// Verbatim makes a package of a file's exact bytes, for content that hosts store and never unpack. Close it when done.
-func Verbatim(ctx context.Context, path string) (*Local, error) {
+// OpenFileAsPackage makes a package of a file's exact bytes, for content that hosts store and never unpack. Close it when done.
+func OpenFileAsPackage(ctx context.Context, path string) (*LocalPackage, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return nil, errors.New("it is not a file")
 	}
@@ -100,7 +100,7 @@ func Verbatim(ctx context.Context, path string) (*Local, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &Local{Name: filepath.Base(path), file: f}
+	l := &LocalPackage{Name: filepath.Base(path), file: f}
 	if err := l.computeDigest(ctx); err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
@@ -108,9 +108,9 @@ func Verbatim(ctx context.Context, path string) (*Local, error) {
 }
 
 // ReadAt implements io.ReaderAt.
-func (l *Local) ReadAt(p []byte, off int64) (int, error) { return l.file.ReadAt(p, off) }
+func (l *LocalPackage) ReadAt(p []byte, off int64) (int, error) { return l.file.ReadAt(p, off) }
 
-func (l *Local) loadFile(ctx context.Context, path string, whole bool) error {
+func (l *LocalPackage) loadFile(ctx context.Context, path string, keepZipIntact bool) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -129,7 +129,7 @@ func (l *Local) loadFile(ctx context.Context, path string, whole bool) error {
 		return errors.Join(err, f.Close())
 	}
 
-	if form != formatPlain && (form != formatZip || !whole || zipHasEntry(path, l.Name)) {
+	if form != formatPlain && (form != formatZip || !keepZipIntact || zipHasEntry(path, l.Name)) {
 		l.file = f
 		return nil
 	}
@@ -141,14 +141,14 @@ func (l *Local) loadFile(ctx context.Context, path string, whole bool) error {
 	return l.pack(ctx, newGzipWriter)
 }
 
-// Earlier returns the same content packed in the legacy format (zstd) of ganglion's first release. An unchanged app that was
+// RepackInLegacyFormat returns the same content packed in the legacy format (zstd) of ganglion's first release. An unchanged app that was
 // deployed with that release can then keep its digest and version. It returns nil if the package is a user's own archive.
 // The digest matches only while the zstd library writes the same bytes, which a test checks.
-func (l *Local) Earlier(ctx context.Context) (*Local, error) {
+func (l *LocalPackage) RepackInLegacyFormat(ctx context.Context) (*LocalPackage, error) {
 	if l.write == nil {
 		return nil, nil
 	}
-	e := &Local{Name: l.Name, write: l.write}
+	e := &LocalPackage{Name: l.Name, write: l.write}
 	err := e.pack(ctx, func(w io.Writer) io.WriteCloser {
 		z, _ := zstd.NewWriter(w, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault)) // fails only for invalid options
 		return z
@@ -174,7 +174,7 @@ func checkNotNamedAsArchive(name string) error {
 }
 
 // pack writes a package to a temporary file.
-func (l *Local) pack(ctx context.Context, compress func(io.Writer) io.WriteCloser) error {
+func (l *LocalPackage) pack(ctx context.Context, compress func(io.Writer) io.WriteCloser) error {
 	f, err := os.CreateTemp("", "ganglion-package-")
 	if err != nil {
 		return err
@@ -184,7 +184,7 @@ func (l *Local) pack(ctx context.Context, compress func(io.Writer) io.WriteClose
 	return errors.Join(l.write(ctx, z), z.Close())
 }
 
-func (l *Local) computeDigest(ctx context.Context) error {
+func (l *LocalPackage) computeDigest(ctx context.Context) error {
 	r, err := l.Reader()
 	if err != nil {
 		return err
@@ -199,13 +199,13 @@ func (l *Local) computeDigest(ctx context.Context) error {
 }
 
 // Reader reads the package from its beginning.
-func (l *Local) Reader() (io.Reader, error) {
+func (l *LocalPackage) Reader() (io.Reader, error) {
 	_, err := l.file.Seek(0, io.SeekStart)
 	return l.file, err
 }
 
 // Close closes the package and removes its temporary file.
-func (l *Local) Close() error {
+func (l *LocalPackage) Close() error {
 	if l.file == nil {
 		return nil
 	}

@@ -28,9 +28,9 @@ func write(t *testing.T, dir string, files map[string]string) {
 	}
 }
 
-func prepare(t *testing.T, path string) *Local {
+func prepare(t *testing.T, path string) *LocalPackage {
 	t.Helper()
-	l, err := Prepare(t.Context(), path)
+	l, err := PackPath(t.Context(), path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ const goldenDigest = "sha256:520169abe7d782b2871e43464c058836938d0b55a47e0442f19
 const firstDigest = "sha256:76ffe0d99abdc7b8fa58372c2dce7df813e5fead12bd1495342d5654f1bbb879"
 
 // An app that was declared with the first release keeps its package. If an update of the
-// compressor fails this test, the old form cannot be reproduced: delete Earlier, and say
+// compressor fails this test, the old form cannot be reproduced: delete RepackInLegacyFormat, and say
 // in the changelog that such apps get a new version at the next apply.
 func TestEarlierFormOfPackages(t *testing.T) {
 	dir := t.TempDir()
@@ -56,7 +56,7 @@ func TestEarlierFormOfPackages(t *testing.T) {
 	if err := os.Chmod(filepath.Join(dir, "bin/web"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	e, err := prepare(t, dir).Earlier(t.Context())
+	e, err := prepare(t, dir).RepackInLegacyFormat(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestEarlierFormOfPackages(t *testing.T) {
 	if err := os.WriteFile(archive, gzipped(t, makeTar(t, good...)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if e, err := prepare(t, archive).Earlier(t.Context()); e != nil || err != nil {
+	if e, err := prepare(t, archive).RepackInLegacyFormat(t.Context()); e != nil || err != nil {
 		t.Errorf("an archive is packed: %v, %v", e, err)
 	}
 }
@@ -141,7 +141,7 @@ func TestPrepareFiles(t *testing.T) {
 		"fake.tar.gz": "has other content", "x.xz": "cannot be unpacked", "bad.zip": "upwards",
 		"empty": "empty", "link": "relative links", "fifo": "neither", "absent": "no such file",
 	} {
-		l, err := Prepare(t.Context(), filepath.Join(dir, name))
+		l, err := PackPath(t.Context(), filepath.Join(dir, name))
 		if err == nil || !strings.Contains(err.Error(), says) || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -23,9 +23,9 @@ type partialPackage struct {
 	chunks Chunks
 	f      *os.File
 
-	mu   sync.Mutex
-	have []bool
-	left int
+	mu       sync.Mutex
+	hasChunk []bool
+	left     int
 
 	summing sync.Mutex
 	sum     hash.Hash // running hash of the whole package, over the first p.summed chunks
@@ -75,7 +75,7 @@ func (s *partialFetchStore) open(ctx context.Context, d Digest, c Chunks) (_ *pa
 	if err != nil {
 		return nil, err
 	}
-	p := &partialPackage{digest: d, chunks: c, f: f, have: make([]bool, len(c.Sums)), left: len(c.Sums), sum: sha256.New()}
+	p := &partialPackage{digest: d, chunks: c, f: f, hasChunk: make([]bool, len(c.Sums)), left: len(c.Sums), sum: sha256.New()}
 	defer func() {
 		if err != nil {
 			f.Close()
@@ -100,7 +100,7 @@ func (s *partialFetchStore) open(ctx context.Context, d Digest, c Chunks) (_ *pa
 // resume marks the chunks that are already in the file and match their hashes.
 func (p *partialPackage) resume(size int64) error {
 	buf := make([]byte, min(ChunkSize, size))
-	for i := range p.have {
+	for i := range p.hasChunk {
 		off, n := p.chunks.span(i)
 		if off+n > size {
 			break
@@ -109,7 +109,7 @@ func (p *partialPackage) resume(size int64) error {
 			return err
 		}
 		if sum := sha256.Sum256(buf[:n]); bytes.Equal(sum[:], p.chunks.Sums[i]) {
-			p.have[i] = true
+			p.hasChunk[i] = true
 			p.left--
 		}
 	}
@@ -128,8 +128,8 @@ func (p *partialPackage) put(i int, data []byte) error {
 	}
 
 	p.mu.Lock()
-	if !p.have[i] {
-		p.have[i] = true
+	if !p.hasChunk[i] {
+		p.hasChunk[i] = true
 		p.left--
 	}
 	p.mu.Unlock()
@@ -148,7 +148,7 @@ func (p *partialPackage) put(i int, data []byte) error {
 // that completing the package is quick. The caller holds the mutex p.summing.
 func (p *partialPackage) hashNextChunk(data []byte) {
 	off, n := p.chunks.span(p.summed)
-	startWriting(p.f, off, n)
+	startWriteback(p.f, off, n)
 	p.sum.Write(data)
 	p.summed++
 }
@@ -170,7 +170,7 @@ func (p *partialPackage) hashPendingChunks(buf []byte) error {
 func (p *partialPackage) has(i int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return i < len(p.have) && p.have[i]
+	return i < len(p.hasChunk) && p.hasChunk[i]
 }
 
 // fetchedBytes returns approximately how many bytes of the package have been fetched.
@@ -181,7 +181,7 @@ func (p *partialPackage) fetchedBytes() int64 {
 }
 
 func (p *partialPackage) missing() (out []int) {
-	for i, have := range p.have {
+	for i, have := range p.hasChunk {
 		if !have {
 			out = append(out, i)
 		}
@@ -212,16 +212,16 @@ func (e *diskError) Error() string { return "write package: " + e.err.Error() }
 func (e *diskError) Unwrap() error { return e.err }
 
 // openDownload opens the file for a download of d from a URL, and returns how many bytes it already has.
-func (s *partialFetchStore) openDownload(d Digest) (f *os.File, have int64, err error) {
+func (s *partialFetchStore) openDownload(d Digest) (f *os.File, downloaded int64, err error) {
 	f, err = os.OpenFile(s.disk.path(dirParts, d.hex()+".tail"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, 0, err
 	}
-	have, err = f.Seek(0, io.SeekEnd)
+	downloaded, err = f.Seek(0, io.SeekEnd)
 	if err != nil {
 		f.Close()
 	}
-	return f, have, err
+	return f, downloaded, err
 }
 
 // drop removes the partial files of d.

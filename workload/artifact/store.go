@@ -89,7 +89,7 @@ type meta struct {
 }
 
 // treeMeta is the content of the metadata file next to an unpacked package. Unpacked files are not flushed at once,
-// because that would delay the copies and everything else on the disk. Until Settle has flushed them, they are valid
+// because that would delay the copies and everything else on the disk. Until FlushUnpackedFiles has flushed them, they are valid
 // only in the boot that made them, and are unpacked again after a reboot.
 type treeMeta struct {
 	Bytes   int64  `json:"bytes"`
@@ -134,11 +134,11 @@ func Open(cfg Config) (*Store, error) {
 
 // entry returns the entry of d, a new one if there is none. It is called with
 // Store.mu held, or during Open.
-func (x index) entry(d Digest) *entry {
-	e := x[d]
+func (i index) entry(d Digest) *entry {
+	e := i[d]
 	if e == nil {
 		e = &entry{trees: map[string]int64{}}
-		x[d] = e
+		i[d] = e
 	}
 	return e
 }
@@ -291,7 +291,7 @@ func (s *Store) receive(ctx context.Context, f *os.File, sum *chunker, r io.Read
 		if err != nil || n == 0 {
 			return size, err
 		}
-		startWriting(f, size, n)
+		startWriteback(f, size, n)
 		size += n
 		hashing.Wait()
 		hashing.Go(func() { _, _ = sum.Write(buf.Bytes()) })
@@ -327,11 +327,11 @@ func (s *Store) commit(f *os.File, d Digest, m meta) error {
 	return nil
 }
 
-func firstNonEmpty(now, before string) string {
-	if now == "" {
-		return before
+func firstNonEmpty(preferred, fallback string) string {
+	if preferred == "" {
+		return fallback
 	}
-	return now
+	return preferred
 }
 
 // spaceCheckingWriter is a writer that fails with a *SpaceError before the file system is full.
@@ -345,15 +345,15 @@ type spaceCheckingWriter struct {
 // spaceCheckBytes is how many bytes are written between two checks of the free space.
 const spaceCheckBytes = 8 << 20
 
-func (r *spaceCheckingWriter) Write(p []byte) (int, error) {
-	if r.since == 0 || r.since > spaceCheckBytes {
-		if err := r.disk.checkSpace(r.ctx, int64(len(p))); err != nil {
+func (w *spaceCheckingWriter) Write(p []byte) (int, error) {
+	if w.since == 0 || w.since > spaceCheckBytes {
+		if err := w.disk.checkSpace(w.ctx, int64(len(p))); err != nil {
 			return 0, err
 		}
-		r.since = 0
+		w.since = 0
 	}
-	n, err := r.w.Write(p)
-	r.since += int64(n)
+	n, err := w.w.Write(p)
+	w.since += int64(n)
 	return n, err
 }
 

@@ -104,22 +104,22 @@ func TestCollect(t *testing.T) {
 	if _, err := s.Unpack(t.Context(), d[1], "p"); err != nil { // 1000 more, and used
 		t.Fatal(err)
 	}
-	if _, err := s.Collect(Keep{Bound: 7000}); err != nil || len(s.List()) != 6 {
+	if _, err := s.CollectGarbage(RetentionPolicy{Bound: 7000}); err != nil || len(s.List()) != 6 {
 		t.Fatalf("within the bound: %v, %v", err, s.List())
 	}
-	keep := Keep{Pinned: map[Digest]bool{d[0]: true}, Fresh: map[Digest]bool{d[2]: true}, Bound: 4500}
-	gone, err := s.Collect(keep)
+	keep := RetentionPolicy{Pinned: map[Digest]bool{d[0]: true}, Fresh: map[Digest]bool{d[2]: true}, Bound: 4500}
+	gone, err := s.CollectGarbage(keep)
 	if err != nil || len(gone) != 3 || gone[0].Digest != d[3] || gone[1].Digest != d[4] || gone[2].Digest != d[5] {
 		t.Fatalf("gone: %v, %v", gone, err)
 	}
 	s = openStore(t, s.cfg.Dir) // the order of use outlives the agent
 	s.markUsed(d[2])
 	put(t, s, noise(9, 1000))
-	keep = Keep{Pinned: map[Digest]bool{d[0]: true}, Bound: 3000}
-	if gone, err = s.Collect(keep); err != nil || len(gone) != 1 || gone[0].Digest != d[1] {
+	keep = RetentionPolicy{Pinned: map[Digest]bool{d[0]: true}, Bound: 3000}
+	if gone, err = s.CollectGarbage(keep); err != nil || len(gone) != 1 || gone[0].Digest != d[1] {
 		t.Fatalf("gone: %v, %v", gone, err)
 	}
-	if _, err := s.Collect(Keep{Pinned: map[Digest]bool{d[0]: true, d[2]: true}, Bound: 0}); err != nil {
+	if _, err := s.CollectGarbage(RetentionPolicy{Pinned: map[Digest]bool{d[0]: true, d[2]: true}, Bound: 0}); err != nil {
 		t.Fatal(err)
 	}
 	if list := s.List(); len(list) != 2 || !s.Has(d[0]) || !s.Has(d[2]) {
@@ -153,7 +153,7 @@ func TestWhatRunsIsNotRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	var use *InUseError
-	gone, err := s.Collect(Keep{Bound: 0})
+	gone, err := s.CollectGarbage(RetentionPolicy{Bound: 0})
 	if err != nil || len(gone) != 0 {
 		t.Errorf("collected %v, %v", gone, err)
 	}
@@ -221,7 +221,7 @@ func checkWhole(t *testing.T, s *Store, info Info, want map[Digest][]byte) {
 			t.Errorf("half a package: %d bytes, %+v", len(got), info)
 		}
 	}
-	if dir, ok := s.Tree(info.Digest, "plain"); ok {
+	if dir, ok := s.UnpackedDir(info.Digest, "plain"); ok {
 		got, err := os.ReadFile(filepath.Join(dir, "plain"))
 		if err != nil || !bytes.Equal(got, data) {
 			t.Errorf("half a tree: %d bytes, %v", len(got), err)
@@ -257,7 +257,7 @@ func TestUseOfPinnedPackagesKeepsTheSavedOrder(t *testing.T) {
 	var saved [2][2]Digest
 	for i, d := range []Digest{a, b} {
 		s.markUsed(d)
-		_, err := s.Collect(Keep{Pinned: map[Digest]bool{a: true, b: true}})
+		_, err := s.CollectGarbage(RetentionPolicy{Pinned: map[Digest]bool{a: true, b: true}})
 		if err := errors.Join(err, readJSON(s.disk.path(fileOrder), &saved[i])); err != nil {
 			t.Fatal(err)
 		}

@@ -15,8 +15,8 @@ func freeSpace(dir string) (int64, error) {
 	return int64(st.Bavail) * st.Bsize, nil
 }
 
-// startWriting asks the kernel to begin writing a range of f to the disk. It ignores errors, because a later flush
+// startWriteback asks the kernel to begin writing a range of f to the disk. It ignores errors, because a later flush
 // reports them.
-func startWriting(f *os.File, off, n int64) {
+func startWriteback(f *os.File, off, n int64) {
 	_ = unix.SyncFileRange(int(f.Fd()), off, n, unix.SYNC_FILE_RANGE_WRITE)
 }

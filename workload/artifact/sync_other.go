@@ -13,5 +13,5 @@ func freeSpace(string) (int64, error) { return math.MaxInt64, nil }
 // syncAll is not needed on this system, which unpacks no images.
 func syncAll(string) error { return nil }
 
-// startWriting does nothing on this system; the later flush writes all data.
-func startWriting(*os.File, int64, int64) {}
+// startWriteback does nothing on this system; the later flush writes all data.
+func startWriteback(*os.File, int64, int64) {}

@@ -39,11 +39,11 @@ const (
 // cannot redirect a write. The os.Root is a second safeguard. If root is nil, the archive is only validated and nothing is
 // written.
 type tree struct {
-	root   *os.Root             // nil if the archive is only checked
-	out    *spaceCheckingWriter // writes file content and checks the free space; nil if root is nil
-	lim    Limits
-	packed int64 // size of the packed package, in bytes
-	plain  bool  // the package was written out as a single file, as for a bare binary or a jar
+	root               *os.Root             // nil if the archive is only checked
+	out                *spaceCheckingWriter // writes file content and checks the free space; nil if root is nil
+	lim                Limits
+	packed             int64 // size of the packed package, in bytes
+	storedAsSingleFile bool  // the package was written out as a single file, as for a bare binary or a jar
 
 	names map[string]entryKind
 	dirs  []string
@@ -134,14 +134,14 @@ func (t *tree) addFile(name string, exec bool, r io.Reader) error {
 	if err := t.add(name, kindFile); err != nil {
 		return err
 	}
-	most := t.maxBytes()
-	r = io.LimitReader(r, most-t.bytes+1)
+	limit := t.maxBytes()
+	r = io.LimitReader(r, limit-t.bytes+1)
 	n, err := t.writeFile(name, exec, r)
 	t.bytes += n
 	switch {
 	case err == nil && t.bytes > t.lim.Bytes:
 		return refused("the unpacked package is larger than %s", Bytes(t.lim.Bytes))
-	case err == nil && t.bytes > most:
+	case err == nil && t.bytes > limit:
 		return refused("the package unpacks to more than %d times its size", t.lim.Ratio)
 	case err != nil:
 		return fmt.Errorf("%s: %w", clip.Text(name), err)
@@ -161,7 +161,7 @@ func isMachO(head []byte) bool {
 func (t *tree) writeFile(name string, exec bool, r io.Reader) (n int64, err error) {
 	if t.root == nil {
 		head, body := peek(r)
-		switch t.notExecutable[name] = textfile.ScriptFault(head); {
+		switch t.notExecutable[name] = textfile.DescribeBadShebang(head); {
 		case isMachO(head):
 			t.notExecutable[name] = "is a program for macOS; build it for Linux, as with GOOS=linux"
 		case t.notExecutable[name] == "" && !exec:

@@ -37,17 +37,17 @@ const headSize = 262
 
 // formatOf detects the format by magic bytes, not by the file's name.
 func formatOf(head []byte) (format, error) {
-	is := func(magic string) bool { return bytes.HasPrefix(head, []byte(magic)) }
+	hasMagic := func(magic string) bool { return bytes.HasPrefix(head, []byte(magic)) }
 	switch {
-	case is("\x1f\x8b"):
+	case hasMagic("\x1f\x8b"):
 		return formatGzip, nil
-	case is("\x28\xb5\x2f\xfd"), len(head) >= 4 && head[0]&0xf0 == 0x50 && string(head[1:4]) == "\x2a\x4d\x18":
+	case hasMagic("\x28\xb5\x2f\xfd"), len(head) >= 4 && head[0]&0xf0 == 0x50 && string(head[1:4]) == "\x2a\x4d\x18":
 		return formatZstd, nil
-	case is("PK\x03\x04"), is("PK\x05\x06"):
+	case hasMagic("PK\x03\x04"), hasMagic("PK\x05\x06"):
 		return formatZip, nil
 	case len(head) >= headSize && string(head[257:262]) == "ustar":
 		return formatTar, nil
-	case is("\xfd7zXZ\x00"), is("BZh"), is("7z\xbc\xaf\x27\x1c"), is("Rar!\x1a\x07"):
+	case hasMagic("\xfd7zXZ\x00"), hasMagic("BZh"), hasMagic("7z\xbc\xaf\x27\x1c"), hasMagic("Rar!\x1a\x07"):
 		return "", refused("this kind of archive cannot be unpacked; use tar.gz, tar.zst or zip")
 	}
 	return formatPlain, nil
@@ -62,7 +62,7 @@ type packageFile interface {
 
 // unpack unpacks the package f into t, and returns the digest of all bytes that it read. A package that is not an archive
 // becomes a single file, named by the last argument.
-func unpack(ctx context.Context, t *tree, f packageFile, plain string) (Digest, error) {
+func unpack(ctx context.Context, t *tree, f packageFile, singleFileName string) (Digest, error) {
 	head := make([]byte, headSize)
 	n, err := f.ReadAt(head, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -81,14 +81,14 @@ func unpack(ctx context.Context, t *tree, f packageFile, plain string) (Digest, 
 			err = unzip(ctx, t, f)
 		}
 		if err == nil {
-			err = keepExecutableZip(ctx, t, f, plain)
+			err = addZipAsFileIfRunnable(ctx, t, f, singleFileName)
 		}
 	case formatPlain:
-		if plain == "" {
+		if singleFileName == "" {
 			return "", refused("the package is not an archive and has no file name; pack it with ganglion artifact push")
 		}
-		t.plain = true
-		err = t.addFile(plain, true, r)
+		t.storedAsSingleFile = true
+		err = t.addFile(singleFileName, true, r)
 	default:
 		err = untarCompressed(ctx, t, r)
 	}
@@ -122,8 +122,8 @@ func untarCompressed(ctx context.Context, t *tree, r io.Reader) error {
 
 // untar unpacks the entries of a tar. The size limit includes the headers, because they were decompressed too.
 func untar(ctx context.Context, t *tree, r io.Reader) error {
-	most := t.maxBytes() + int64(t.lim.Files)*headerAllowance
-	tr := tar.NewReader(contextReader{ctx, &cappedReader{r, most}})
+	limit := t.maxBytes() + int64(t.lim.Files)*headerAllowance
+	tr := tar.NewReader(contextReader{ctx, &cappedReader{r, limit}})
 	entries := 0
 	for {
 		h, err := tr.Next()
@@ -204,14 +204,14 @@ func asDamagedArchive(err error) error {
 	return refused("the archive is damaged: %v", err)
 }
 
-// Check validates a package by unpacking it without writing anything. A bad package then fails when it is pushed, instead of
+// ValidatePackage validates a package by unpacking it without writing anything. A bad package then fails when it is pushed, instead of
 // later on every host. singleFileName is used only if the package is a single file and not an archive.
-func Check(ctx context.Context, f *os.File, plain string, lim Limits) error {
-	_, err := dryRunUnpack(ctx, f, plain, lim)
+func ValidatePackage(ctx context.Context, f *os.File, singleFileName string, lim Limits) error {
+	_, err := dryRunUnpack(ctx, f, singleFileName, lim)
 	return err
 }
 
-func dryRunUnpack(ctx context.Context, f *os.File, plain string, lim Limits) (*tree, error) {
+func dryRunUnpack(ctx context.Context, f *os.File, singleFileName string, lim Limits) (*tree, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err
@@ -224,16 +224,16 @@ func dryRunUnpack(ctx context.Context, f *os.File, plain string, lim Limits) (*t
 		return nil, err
 	}
 	t := newTree(nil, lim, info.Size())
-	_, err = unpack(ctx, t, f, plain)
+	_, err = unpack(ctx, t, f, singleFileName)
 	return t, err
 }
 
 // unpackedDirNames returns the names of the directories that a package may be unpacked to: DIGEST for an archive, and DIGEST.NAME
 // for a single file with the given name.
-func unpackedDirNames(d Digest, plain string) []string {
+func unpackedDirNames(d Digest, singleFileName string) []string {
 	names := []string{d.hex()}
-	if plain = cleanName(plain); plain != "" {
-		names = append(names, d.hex()+"."+plain)
+	if singleFileName = cleanName(singleFileName); singleFileName != "" {
+		names = append(names, d.hex()+"."+singleFileName)
 	}
 	return names
 }
@@ -243,10 +243,10 @@ func digestOfTree(name string) (Digest, error) {
 	return ParseDigest(digestPrefix + hexed)
 }
 
-// Tree returns the directory that a package is unpacked to, and whether it has been unpacked. singleFileName is used only if
+// UnpackedDir returns the directory that a package is unpacked to, and whether it has been unpacked. singleFileName is used only if
 // the package is a single file and not an archive.
-func (s *Store) Tree(d Digest, plain string) (dir string, ok bool) {
-	for _, name := range unpackedDirNames(d, plain) {
+func (s *Store) UnpackedDir(d Digest, singleFileName string) (dir string, ok bool) {
+	for _, name := range unpackedDirNames(d, singleFileName) {
 		if dir, ok = s.findTree(d, name); ok {
 			return dir, true
 		}
@@ -284,8 +284,8 @@ func (s *Store) hasTree(d Digest, name string) bool {
 //
 // ErrRefused means that the package's content breaks a rule or a limit. ErrCorrupt means that the stored package was
 // damaged and has been removed.
-func (s *Store) Unpack(ctx context.Context, d Digest, plain string) (string, error) {
-	dir, ok := s.Tree(d, plain)
+func (s *Store) Unpack(ctx context.Context, d Digest, singleFileName string) (string, error) {
+	dir, ok := s.UnpackedDir(d, singleFileName)
 	if ok {
 		return dir, nil
 	}
@@ -301,7 +301,7 @@ func (s *Store) Unpack(ctx context.Context, d Digest, plain string) (string, err
 		return "", fmt.Errorf("unpack package %s: %w", d.Short(), err)
 	}
 	defer removeTree(temp) //nolint:errcheck // the next start removes any rest
-	t, err := s.unpackTo(ctx, temp, f, d, plain)
+	t, err := s.unpackTo(ctx, temp, f, d, singleFileName)
 	if errors.Is(err, ErrCorrupt) {
 		err = errors.Join(err, s.removeCorrupt(d))
 	}
@@ -309,8 +309,8 @@ func (s *Store) Unpack(ctx context.Context, d Digest, plain string) (string, err
 		return "", fmt.Errorf("unpack package %s: %w", d.Short(), err)
 	}
 
-	names := unpackedDirNames(d, plain)
-	if !t.plain {
+	names := unpackedDirNames(d, singleFileName)
+	if !t.storedAsSingleFile {
 		names = names[:1]
 	}
 	dir = s.disk.path(dirTrees, names[len(names)-1])
@@ -320,7 +320,7 @@ func (s *Store) Unpack(ctx context.Context, d Digest, plain string) (string, err
 	return dir, nil
 }
 
-func (s *Store) unpackTo(ctx context.Context, temp string, f *os.File, d Digest, plain string) (*tree, error) {
+func (s *Store) unpackTo(ctx context.Context, temp string, f *os.File, d Digest, singleFileName string) (*tree, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err
@@ -336,7 +336,7 @@ func (s *Store) unpackTo(ctx context.Context, temp string, f *os.File, d Digest,
 	defer root.Close()
 	t := newTree(root, s.cfg.Limits, info.Size())
 	t.out = &spaceCheckingWriter{ctx: ctx, disk: s.disk}
-	got, err := unpack(ctx, t, f, cleanName(plain))
+	got, err := unpack(ctx, t, f, cleanName(singleFileName))
 	if err != nil {
 		// Before blaming the package's content, check whether this host's stored file is corrupt.
 		if errors.Is(err, ErrRefused) && !matchesDigest(f, d) {

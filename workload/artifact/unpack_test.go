@@ -84,16 +84,16 @@ func TestTreesOfAnEarlierBoot(t *testing.T) {
 		return openStore(t, s.cfg.Dir)
 	}
 	s = reboot()
-	if _, ok := s.Tree(d, ""); ok || len(content(t, s.disk.path(dirTrees))) > 0 {
+	if _, ok := s.UnpackedDir(d, ""); ok || len(content(t, s.disk.path(dirTrees))) > 0 {
 		t.Error("an unflushed tree is trusted")
 	}
 	if _, err := s.Unpack(t.Context(), d, ""); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Settle(t.Context()); err != nil {
+	if err := s.FlushUnpackedFiles(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := reboot().Tree(d, ""); !ok {
+	if _, ok := reboot().UnpackedDir(d, ""); !ok {
 		t.Error("a settled tree is not trusted")
 	}
 }
@@ -204,7 +204,7 @@ func TestHostilePackagesAreRefused(t *testing.T) {
 			if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), c.says) {
 				t.Errorf("%v, want %q", err, c.says)
 			}
-			if _, ok := s.Tree(d, "plain"); ok || len(content(t, s.disk.path(dirTrees)))+len(content(t, s.disk.path(dirTemp))) > 0 {
+			if _, ok := s.UnpackedDir(d, "plain"); ok || len(content(t, s.disk.path(dirTrees)))+len(content(t, s.disk.path(dirTemp))) > 0 {
 				t.Error("something of it is there")
 			}
 			if list, _ := os.ReadDir(base); len(list) != 1 {
@@ -269,7 +269,7 @@ func FuzzUnpack(f *testing.F) {
 		tree, err := s.Unpack(t.Context(), d, "plain")
 		file, _ := s.Open(d)
 		defer file.Close()
-		checked := Check(t.Context(), file, "plain", s.cfg.Limits)
+		checked := ValidatePackage(t.Context(), file, "plain", s.cfg.Limits)
 		if (err == nil) != (checked == nil) {
 			t.Errorf("unpacked: %v, checked: %v", err, checked)
 		}

@@ -24,12 +24,12 @@ func unzip(ctx context.Context, t *tree, f packageFile) error {
 	if err != nil {
 		return err
 	}
-	at := &cappedReaderAt{r: f, left: maxZipDirectoryBytes}
-	z, err := zip.NewReader(at, size)
+	capped := &cappedReaderAt{r: f, left: maxZipDirectoryBytes}
+	z, err := zip.NewReader(capped, size)
 	if err != nil {
 		return asDamagedArchive(err)
 	}
-	at.left = -1
+	capped.left = -1
 
 	if len(z.File) > 2*t.lim.Files {
 		return refused("more than %d files", t.lim.Files)
@@ -126,14 +126,14 @@ func zipHasEntry(file, name string) bool {
 	return slices.ContainsFunc(z.File, func(e *zip.File) bool { return path.Clean(e.Name) == name })
 }
 
-// keepExecutableZip writes an intact copy of a jar or similar zip next to the files extracted from it. The app's command
+// addZipAsFileIfRunnable writes an intact copy of a jar or similar zip next to the files extracted from it. The app's command
 // might run either the jar itself or an extracted file, and the host cannot tell.
-func keepExecutableZip(ctx context.Context, t *tree, f packageFile, name string) error {
+func addZipAsFileIfRunnable(ctx context.Context, t *tree, f packageFile, name string) error {
 	if !isZipProgram(name) || t.names[name] != kindNone {
 		return nil
 	}
 	// The same zip may be stored under different file names. This flag gives each name its own unpacked directory.
-	t.plain = true
+	t.storedAsSingleFile = true
 	return t.addFile(name, true, contextReader{ctx, io.NewSectionReader(f, 0, t.packed)})
 }
 
@@ -143,12 +143,12 @@ type cappedReaderAt struct {
 	left int64
 }
 
-func (f *cappedReaderAt) ReadAt(p []byte, off int64) (int, error) {
-	if f.left >= 0 {
-		if f.left -= int64(len(p)); f.left < 0 {
-			f.left = 0
+func (a *cappedReaderAt) ReadAt(p []byte, off int64) (int, error) {
+	if a.left >= 0 {
+		if a.left -= int64(len(p)); a.left < 0 {
+			a.left = 0
 			return 0, refused("its directory is larger than %s", Bytes(maxZipDirectoryBytes))
 		}
 	}
-	return f.r.ReadAt(p, off)
+	return a.r.ReadAt(p, off)
 }

@@ -56,7 +56,7 @@ func TestJarStaysAFile(t *testing.T) {
 	if err := os.WriteFile(path, jar, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	l, err := Prepare(t.Context(), path)
+	l, err := PackPath(t.Context(), path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestCompressedProgramIsNamed(t *testing.T) {
 	if err := os.WriteFile(path, buf.Bytes(), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Prepare(t.Context(), path); err == nil || !strings.Contains(err.Error(), "not a tar") {
+	if _, err := PackPath(t.Context(), path); err == nil || !strings.Contains(err.Error(), "not a tar") {
 		t.Errorf("got %v", err)
 	}
 }

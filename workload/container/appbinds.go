@@ -41,14 +41,14 @@ func isInRunSecrets(path string) bool {
 // addRunSecrets makes the copy's secrets appear in /run/secrets. Normally that is a read-only mount. But a read-only mount
 // has no room for the mount point of an app's own bind mount below /run/secrets. In that case each secret gets a symlink
 // there instead.
-func (p *Plan) addRunSecrets(spec workload.Spec, open, dir string) {
+func (p *Plan) addRunSecrets(spec workload.Spec, worldReadableDir, secretsDir string) {
 	switch i := slices.IndexFunc(spec.Binds, func(b workload.Bind) bool { return isInRunSecrets(b.Path) }); {
 	case slices.ContainsFunc(spec.Volumes, func(v workload.Volume) bool { return isInRunSecrets(v.Path) }):
 	case i < 0:
-		p.Binds = append(p.Binds, Bind{open, runSecrets, bindHost})
+		p.Binds = append(p.Binds, Bind{worldReadableDir, runSecrets, bindHost})
 	default:
 		for _, s := range spec.Secrets {
-			p.SecretLinks = append(p.SecretLinks, filepath.Join(dir, s.Name))
+			p.SecretLinks = append(p.SecretLinks, filepath.Join(secretsDir, s.Name))
 		}
 	}
 }
@@ -70,16 +70,16 @@ func (p *Plan) linkSecrets() error {
 // cloneAppBinds prepares the app's bind mounts, and adds them to m. The caller attaches m last, so that files written during
 // the container's setup do not end up in a host directory. A mount nested inside a bind mount must come after it, so such
 // mounts are moved from earlierMounts to m.
-func (m *detachedMounts) cloneAppBinds(p *Plan, others *detachedMounts) error {
+func (m *detachedMounts) cloneAppBinds(p *Plan, earlierMounts *detachedMounts) error {
 	for _, b := range p.AppBinds {
-		bind, err := program.TakeBind(b, !p.Rights.Privileged)
+		bind, err := program.CloneBindSource(b, !p.Rights.Privileged)
 		if err != nil {
 			return err
 		}
 		*m = append(*m, detachedMount{fd: -1, path: b.Path, bind: bind})
 	}
 
-	*others = slices.DeleteFunc(*others, func(d detachedMount) bool {
+	*earlierMounts = slices.DeleteFunc(*earlierMounts, func(d detachedMount) bool {
 		inner := !strings.HasPrefix(d.path, namesInside) && slices.ContainsFunc(p.AppBinds, func(b workload.Bind) bool { return b.Covers(d.path) && b.Path != d.path })
 		if inner {
 			*m = append(*m, d)
@@ -102,11 +102,11 @@ func (m *detachedMounts) applyFinalBindFlags() error {
 	return nil
 }
 
-// Sources returns the current file info of the source of each of the app's bind mounts, or nil for a missing source. This
+// StatBindSources returns the current file info of the source of each of the app's bind mounts, or nil for a missing source. This
 // reveals a replaced source: a Namespace keeps showing the files that existed when it was mounted.
-func (p *Plan) Sources() (files []fs.FileInfo) {
+func (p *Plan) StatBindSources() (files []fs.FileInfo) {
 	for _, b := range p.AppBinds {
-		info, _ := os.Stat(b.OnHost()) // a missing source is reported later, when it is mounted
+		info, _ := os.Stat(b.HostPath()) // a missing source is reported later, when it is mounted
 		files = append(files, info)
 	}
 	return files
@@ -115,7 +115,7 @@ func (p *Plan) Sources() (files []fs.FileInfo) {
 // fillEmptyBindsFromImage copies the image's content into the empty source directories of the app's bind mounts that have Fill set.
 func (h *Host) fillEmptyBindsFromImage(p *Plan) error {
 	for _, b := range p.AppBinds {
-		if _, err := os.Lstat(b.OnHost() + workload.SourceRecord); !b.Fill || err == nil {
+		if _, err := os.Lstat(b.HostPath() + workload.SourceRecord); !b.Fill || err == nil {
 			continue
 		}
 		h.filling.Lock()
@@ -135,7 +135,7 @@ func (h *Host) fillEmptyBindsFromImage(p *Plan) error {
 // Other copies may already have mounted the directory. The files are therefore first copied to a staging directory in
 // b.Source, which those copies cannot reach, and then moved in. The next start completes a move that was interrupted.
 func (p *Plan) fillBindFromImage(b workload.Bind) error {
-	dir, unowned, err := program.OpenToFill(b)
+	dir, unowned, err := program.OpenBindSourceDir(b)
 	if err != nil {
 		return err
 	}
@@ -144,13 +144,13 @@ func (p *Plan) fillBindFromImage(b workload.Bind) error {
 	key := sha256.Sum256([]byte(b.Below))
 	stage := filepath.Join(b.Source, fmt.Sprintf(".fill-%x", key[:6]))
 	if _, err := os.Lstat(stage); err == nil {
-		if err := withStagingDir(stage, func(_, whole string) error { return moveInto(dir, whole) }); err != nil {
+		if err := withStagingDir(stage, func(_, completePath string) error { return moveInto(dir, completePath) }); err != nil {
 			return err
 		}
 	}
 
 	_, err = dir.Readdirnames(1)
-	empty := errors.Is(err, io.EOF) || unowned && hasOnlyDirectories(b.OnHost())
+	empty := errors.Is(err, io.EOF) || unowned && hasOnlyDirectories(b.HostPath())
 	if !empty && !unowned {
 		return err
 	}
@@ -172,21 +172,21 @@ func (p *Plan) fillBindFromImage(b workload.Bind) error {
 		return copyOwnerAndMode(dir, source)
 	}
 
-	return withStagingDir(stage, func(half, whole string) error {
-		if err := copyTree(source, half, true); err != nil {
+	return withStagingDir(stage, func(partialPath, completePath string) error {
+		if err := copyTree(source, partialPath, true); err != nil {
 			return err
 		}
-		if err := errors.Join(os.Rename(half, whole), durable.SyncDir(filepath.Dir(whole))); err != nil {
+		if err := errors.Join(os.Rename(partialPath, completePath), durable.SyncDir(filepath.Dir(completePath))); err != nil {
 			return err
 		}
-		return moveInto(dir, whole)
+		return moveInto(dir, completePath)
 	})
 }
 
 // withStagingDir creates a staging directory, runs the callback, and removes the directory. The callback builds its files at
 // the first path, and renames that to the second when they are complete. Both paths go through /proc/self/fd, because an app
 // may own the parent directory and could swap the staging directory.
-func withStagingDir(stage string, do func(half, whole string) error) error {
+func withStagingDir(stage string, do func(partialPath, completePath string) error) error {
 	if err := os.Mkdir(stage, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
@@ -198,11 +198,11 @@ func withStagingDir(stage string, do func(half, whole string) error) error {
 	if info, err := dir.Stat(); err != nil || info.Sys().(*syscall.Stat_t).Uid != 0 {
 		return errors.Join(err, fmt.Errorf("%s does not belong to root; remove it", stage))
 	}
-	at := "/proc/self/fd/" + strconv.Itoa(int(dir.Fd()))
-	if err := errors.Join(do(at+"/half", at+"/whole"), os.RemoveAll(at+"/half")); err != nil {
+	fdPath := "/proc/self/fd/" + strconv.Itoa(int(dir.Fd()))
+	if err := errors.Join(do(fdPath+"/half", fdPath+"/whole"), os.RemoveAll(fdPath+"/half")); err != nil {
 		return err
 	}
-	return errors.Join(os.RemoveAll(at+"/whole"), os.Remove(stage))
+	return errors.Join(os.RemoveAll(fdPath+"/whole"), os.Remove(stage))
 }
 
 // hasOnlyDirectories reports whether the tree at dir consists of at most 64 directories and nothing else. A shared volume in

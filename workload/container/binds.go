@@ -36,8 +36,8 @@ func (m *detachedMounts) close() {
 
 // clone prepares a bind mount of a host path, to be attached in the container later. It clones the mount with open_tree(2)
 // and appends it to the list.
-func (m *detachedMounts) clone(dir int, source string, how uint, d detachedMount) (err error) {
-	if d.fd, err = unix.OpenTree(dir, source, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|how); err != nil {
+func (m *detachedMounts) clone(dir int, source string, openTreeFlags uint, d detachedMount) (err error) {
+	if d.fd, err = unix.OpenTree(dir, source, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|openTreeFlags); err != nil {
 		return &fs.PathError{Op: "bind", Path: d.path, Err: err}
 	}
 	*m = append(*m, d)
@@ -84,13 +84,13 @@ func (m *detachedMounts) cloneSys(p *Plan) error {
 
 // cloneReadOnly clones a mount as read-only and private, so that no later mount of the host appears in it. Before Linux
 // 5.12 it leaves out the mounts below path.
-func (m *detachedMounts) cloneReadOnly(path string, how uint) error {
-	if err := m.clone(unix.AT_FDCWD, path, how, detachedMount{path: path}); err != nil {
+func (m *detachedMounts) cloneReadOnly(path string, openTreeFlags uint) error {
+	if err := m.clone(unix.AT_FDCWD, path, openTreeFlags, detachedMount{path: path}); err != nil {
 		return err
 	}
 	last := (*m)[len(*m)-1]
 	attr := &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV | unix.MOUNT_ATTR_NOEXEC, Propagation: unix.MS_PRIVATE}
-	if unix.MountSetattr(last.fd, "", unix.AT_EMPTY_PATH|how, attr) == nil {
+	if unix.MountSetattr(last.fd, "", unix.AT_EMPTY_PATH|openTreeFlags, attr) == nil {
 		return nil
 	}
 	unix.Close(last.fd)
@@ -99,11 +99,11 @@ func (m *detachedMounts) cloneReadOnly(path string, how uint) error {
 }
 
 func (m *detachedMounts) cloneBinds(p *Plan) error {
-	own, err := os.OpenRoot(p.Own)
+	copyRoot, err := os.OpenRoot(p.Own)
 	if err != nil {
 		return err
 	}
-	defer own.Close()
+	defer copyRoot.Close()
 	for _, b := range p.Binds {
 		switch b.Kind {
 		case bindDevice:
@@ -115,7 +115,7 @@ func (m *detachedMounts) cloneBinds(p *Plan) error {
 		case bindExecTmpfs:
 			*m = append(*m, detachedMount{fd: -1, path: b.Path, flags: inertMountFlags &^ unix.MS_NOEXEC, tmpfs: b.Source})
 		default:
-			err = m.cloneCopySubdir(own, b, p.nodevFlag())
+			err = m.cloneCopySubdir(copyRoot, b, p.nodevFlag())
 		}
 		if err != nil {
 			return err
@@ -126,8 +126,8 @@ func (m *detachedMounts) cloneBinds(p *Plan) error {
 
 // cloneCopySubdir clones the mount of a subdirectory of the copy's own directory. It opens the subdirectory through os.Root and
 // clones the descriptor, not the path, because an earlier version of the app may have put a symlink in its place.
-func (m *detachedMounts) cloneCopySubdir(own *os.Root, b Bind, flags uintptr) error {
-	dir, err := own.OpenFile(b.Source, os.O_RDONLY|unix.O_DIRECTORY, 0)
+func (m *detachedMounts) cloneCopySubdir(copyRoot *os.Root, b Bind, flags uintptr) error {
+	dir, err := copyRoot.OpenFile(b.Source, os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return err
 	}

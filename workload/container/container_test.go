@@ -51,7 +51,7 @@ func testImage(t *testing.T) string {
 func prepared(t *testing.T, h *Host, image string) *Plan {
 	own := filepath.Join(t.TempDir(), "web.1")
 	spec := workload.Spec{ID: workload.CopyID{App: "web", N: 1}, Package: image, Command: []string{"sh"}, User: "root", Container: &workload.Container{}}
-	p, err := h.NewPlan(spec, Places{Own: own, State: own + "/state"})
+	p, err := h.NewPlan(spec, CopyDirs{Own: own, State: own + "/state"})
 	must(t, err)
 	must(t, h.Prepare(p))
 	return p

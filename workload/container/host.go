@@ -36,8 +36,8 @@ type Host struct {
 	mu            sync.Mutex    // held while name files, such as resolv.conf, are updated
 	filling       sync.Mutex    // held while a bind mount's directory is filled from an image
 
-	neighbours   atomic.Pointer[Neighbours] // supplies the names of other apps for hosts files; nil until SetNeighbours
-	namesChanged chan struct{}              // signalled when the copies' hosts, hostname or resolv.conf may be out of date
+	hostsEntriesFunc atomic.Pointer[HostsEntriesFunc] // supplies the names of other apps for hosts files; nil until SetNeighbours
+	namesChanged     chan struct{}                    // signalled when the copies' hosts, hostname or resolv.conf may be out of date
 }
 
 // NewHost returns the Host of a data directory. It creates nothing.
@@ -50,10 +50,10 @@ func (h *Host) dirOf(id workload.CopyID) string {
 	return filepath.Join(h.dir, id.App+"."+strconv.Itoa(id.N))
 }
 
-// Written returns the overlay's upper directory for each copy of an app. That holds the files that the copy has written
+// OverlayUpperDirs returns the overlay's upper directory for each copy of an app. That holds the files that the copy has written
 // outside of its volumes. Copies whose upper layer is on a tmpfs, or that run on a full duplicate of the image, are not
 // covered.
-func (h *Host) Written(app string) []string {
+func (h *Host) OverlayUpperDirs(app string) []string {
 	dirs, _ := fs.Glob(os.DirFS(h.dir), app+".*/*/"+dirUpper) // cannot fail: an app's name has no glob characters
 	for i, dir := range dirs {
 		dirs[i] = filepath.Join(h.dir, dir)
@@ -94,9 +94,9 @@ func removeEntriesExcept(dir string, keep ...string) error {
 	return err
 }
 
-// RemoveEarlier removes the scratch directories of a copy's earlier generations. That can take seconds, so drivers first try
+// RemoveOldScratchDirs removes the scratch directories of a copy's earlier generations. That can take seconds, so drivers first try
 // to start the copy. They call it whether or not that start succeeds.
-func (p *Plan) RemoveEarlier() {
+func (p *Plan) RemoveOldScratchDirs() {
 	_ = removeEntriesExcept(filepath.Dir(p.Scratch), p.Scratch) // best effort: Host.Remove later reports any files that cannot be removed
 }
 
@@ -120,28 +120,28 @@ func (h *Host) Prepare(p *Plan) error {
 	if err := errors.Join(os.MkdirAll(filepath.Dir(p.Own), 0o711), os.Chmod(filepath.Dir(p.Own), 0o711), os.MkdirAll(p.Own, 0o700)); err != nil {
 		return err
 	}
-	own, err := os.OpenRoot(p.Own)
+	copyRoot, err := os.OpenRoot(p.Own)
 	if err != nil {
 		return err
 	}
-	defer own.Close()
-	if err := errors.Join(own.Chown(".", 0, 0), own.Chmod(".", 0o700)); err != nil {
+	defer copyRoot.Close()
+	if err := errors.Join(copyRoot.Chown(".", 0, 0), copyRoot.Chmod(".", 0o700)); err != nil {
 		return err
 	}
 
-	if err := p.chownVolumes(own); err != nil {
+	if err := p.chownVolumes(copyRoot); err != nil {
 		return fmt.Errorf("give the volumes to user %d: %w", p.User.UID, err)
 	}
 
 	for _, b := range p.Binds {
-		if _, err := own.Lstat(b.Source); p.OneOff && err == nil {
+		if _, err := copyRoot.Lstat(b.Source); p.OneOff && err == nil {
 			continue
 		}
 		switch b.Kind {
 		case bindState:
-			err = errors.Join(own.MkdirAll(b.Source, 0o700), own.Chown(b.Source, int(p.User.UID), int(p.User.GID)))
+			err = errors.Join(copyRoot.MkdirAll(b.Source, 0o700), copyRoot.Chown(b.Source, int(p.User.UID), int(p.User.GID)))
 		case bindVolume:
-			err = p.fillVolumeFromImage(own, b)
+			err = p.fillVolumeFromImage(copyRoot, b)
 		}
 		if err != nil {
 			return fmt.Errorf("prepare the directory for %s: %w", b.Path, err)
@@ -152,14 +152,14 @@ func (h *Host) Prepare(p *Plan) error {
 
 // chownVolumes gives the volumes to the copy's user if that user has changed. The owner of the state directory
 // identifies the former user, so that directory is changed last. A copy that runs as root needs no change.
-func (p *Plan) chownVolumes(own *os.Root) error {
+func (p *Plan) chownVolumes(copyRoot *os.Root) error {
 	i := slices.IndexFunc(p.Binds, func(b Bind) bool { return b.Kind == bindState })
 	if i < 0 || p.User.UID == 0 || p.OneOff {
 		return nil
 	}
 
 	state := p.Binds[i].Source
-	former, known := program.OwnerIn(own, state)
+	former, known := program.OwnerIn(copyRoot, state)
 	if former == p.User.UID {
 		return nil
 	}
@@ -175,8 +175,8 @@ func (p *Plan) chownVolumes(own *os.Root) error {
 		}
 		// Change the files of both the former user and the volume's owner. The two differ if the image's entrypoint switched
 		// to another user.
-		if top, ok := program.OwnerIn(own, b.Source); ok {
-			if err := program.HandOver(own, b.Source, p.User.UID, p.User.GID, former, top); err != nil {
+		if volumeOwner, ok := program.OwnerIn(copyRoot, b.Source); ok {
+			if err := program.ChownTree(copyRoot, b.Source, p.User.UID, p.User.GID, former, volumeOwner); err != nil {
 				return err
 			}
 		}
@@ -189,30 +189,30 @@ func (p *Plan) chownVolumes(own *os.Root) error {
 			continue
 		}
 		user := former
-		if top, ok := program.OwnerIn(own, b.Below); ok && top == 0 && !known {
-			user = top
+		if volumeOwner, ok := program.OwnerIn(copyRoot, b.Below); ok && volumeOwner == 0 && !known {
+			user = volumeOwner
 		}
-		if err := program.HandOver(own, b.Below, p.User.UID, p.User.GID, user); err != nil {
+		if err := program.ChownTree(copyRoot, b.Below, p.User.UID, p.User.GID, user); err != nil {
 			return err
 		}
 	}
-	return program.HandOver(own, state, p.User.UID, p.User.GID, former)
+	return program.ChownTree(copyRoot, state, p.User.UID, p.User.GID, former)
 }
 
 // fillVolumeFromImage atomically gives an empty volume the content, owner and mode of the image's directory at the same path. If
 // the image has no such directory, the volume goes to the copy's user.
-func (p *Plan) fillVolumeFromImage(own *os.Root, b Bind) error {
-	if err := own.MkdirAll(b.Source, 0o700); err != nil {
+func (p *Plan) fillVolumeFromImage(copyRoot *os.Root, b Bind) error {
+	if err := copyRoot.MkdirAll(b.Source, 0o700); err != nil {
 		return err
 	}
-	if info, err := own.Lstat(filepath.Dir(b.Source)); err != nil || !info.IsDir() { // an earlier version without an image could have put a symlink here
+	if info, err := copyRoot.Lstat(filepath.Dir(b.Source)); err != nil || !info.IsDir() { // an earlier version without an image could have put a symlink here
 		return errors.Join(err, fmt.Errorf("%s is not a directory; remove it", filepath.Join(p.Own, filepath.Dir(b.Source))))
 	}
 
-	if _, err := own.Lstat(b.Source + workload.SourceRecord); err == nil {
+	if _, err := copyRoot.Lstat(b.Source + workload.SourceRecord); err == nil {
 		return nil
 	}
-	dir, err := own.Open(b.Source)
+	dir, err := copyRoot.Open(b.Source)
 	if err != nil {
 		return err
 	}
@@ -230,11 +230,11 @@ func (p *Plan) fillVolumeFromImage(own *os.Root, b Bind) error {
 	}
 
 	volume := filepath.Join(p.Own, b.Source)
-	half := volume + ".half" // a temporary name that cannot clash: volume names have no dots
-	if err := errors.Join(os.RemoveAll(half), copyTree(source, half, true)); err != nil {
+	partialPath := volume + ".half" // a temporary name that cannot clash: volume names have no dots
+	if err := errors.Join(os.RemoveAll(partialPath), copyTree(source, partialPath, true)); err != nil {
 		return err
 	}
-	return errors.Join(unix.Rename(half, volume), program.MoveDir("", volume)) // not os.Rename, which refuses to replace a directory
+	return errors.Join(unix.Rename(partialPath, volume), program.MoveDir("", volume)) // not os.Rename, which refuses to replace a directory
 }
 
 // resolveDirInRoot resolves the directory path as if root were the root directory, and returns its path on the host.

@@ -20,18 +20,18 @@ import (
 // WriteHostImage. /run, /tmp and /var are left out, because they hold the sockets and data of running programs.
 var systemDirs = []string{"/bin", "/etc", "/lib", "/lib32", "/lib64", "/opt", "/sbin", "/usr"}
 
-// InHostImage reports whether an absolute path of the host is visible in a container that runs the image made by
+// IsInSystemDirs reports whether an absolute path of the host is visible in a container that runs the image made by
 // WriteHostImage.
-func InHostImage(path string) bool {
+func IsInSystemDirs(path string) bool {
 	return slices.ContainsFunc(systemDirs, func(dir string) bool { return strings.HasPrefix(filepath.Clean(path)+"/", dir+"/") })
 }
 
-// SocketInHostImage returns the path of a running program's Unix socket that would be visible in the image made by
+// FindSocketInSystemDirs returns the path of a running program's Unix socket that would be visible in the image made by
 // WriteHostImage, or "". This matters because a read-only mount does not prevent connections to a socket.
-func SocketInHostImage() string {
+func FindSocketInSystemDirs() string {
 	table, _ := os.ReadFile("/proc/net/unix") // the error does not matter: without /proc no container can start
 	for line := range strings.Lines(string(table)) {
-		if _, path, ok := strings.Cut(strings.TrimSpace(line), " /"); ok && InHostImage("/"+path) {
+		if _, path, ok := strings.Cut(strings.TrimSpace(line), " /"); ok && IsInSystemDirs("/"+path) {
 			return "/" + path
 		}
 	}

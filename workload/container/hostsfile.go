@@ -27,8 +27,8 @@ const (
 
 // lineEdit replaces the line at an offset. Its text is as long as that line.
 type lineEdit struct {
-	at   int
-	text string
+	offset int
+	text   string
 }
 
 func paddedHostsLineSize(entry string) int {
@@ -47,29 +47,29 @@ func planHostsFileEdits(file []byte, entries []string) (edits []lineEdit, tail s
 	var added strings.Builder
 	last := map[string]int{} // for each host name, the offset at which the last line with that name ends
 	for _, entry := range entries {
-		names, size, floor := strings.Fields(entry)[1:], paddedHostsLineSize(entry), 0
+		names, size, minOffset := strings.Fields(entry)[1:], paddedHostsLineSize(entry), 0
 		for _, name := range names {
-			floor = max(floor, last[name])
+			minOffset = max(minOffset, last[name])
 		}
-		at, ok := lines.wanted[entry]
-		if ok && at >= floor {
+		offset, ok := lines.wanted[entry]
+		if ok && offset >= minOffset {
 			delete(lines.wanted, entry)
-		} else if at, ok = lines.takeReusableLine(size, floor); ok {
-			edits = append(edits, lineEdit{at, formatManagedHostsLine(entry, size)})
+		} else if offset, ok = lines.takeLineToOverwrite(size, minOffset); ok {
+			edits = append(edits, lineEdit{offset, formatManagedHostsLine(entry, size)})
 		} else {
-			at = len(file) + added.Len()
+			offset = len(file) + added.Len()
 			added.WriteString(formatManagedHostsLine(entry, size))
 		}
 		for _, name := range names {
-			last[name] = at + size
+			last[name] = offset + size
 		}
 	}
 
-	for entry, at := range lines.wanted { // blank the lines that were out of order, and were written again further down
-		lines.stale[at] = paddedHostsLineSize(entry)
+	for entry, offset := range lines.wanted { // blank the lines that were out of order, and were written again further down
+		lines.stale[offset] = paddedHostsLineSize(entry)
 	}
-	for at, size := range lines.stale {
-		edits = append(edits, lineEdit{at, formatManagedHostsLine("", size)})
+	for offset, size := range lines.stale {
+		edits = append(edits, lineEdit{offset, formatManagedHostsLine("", size)})
 	}
 
 	if added.Len() > 0 && len(file) > 0 && file[len(file)-1] != '\n' {
@@ -93,7 +93,7 @@ func findManagedHostsLines(file []byte, entries []string) managedHostsLines {
 	}
 	end := 0
 	for line := range bytes.Lines(file) {
-		at := end
+		offset := end
 		end += len(line)
 		text, ok := bytes.CutSuffix(line, []byte(lineMark))
 		if !ok {
@@ -101,29 +101,29 @@ func findManagedHostsLines(file []byte, entries []string) managedHostsLines {
 		}
 		entry := string(bytes.TrimRight(text, " "))
 		if missing[entry] && len(line) == paddedHostsLineSize(entry) {
-			m.wanted[entry], missing[entry] = at, false
+			m.wanted[entry], missing[entry] = offset, false
 			continue
 		}
-		if m.free[len(line)] = append(m.free[len(line)], at); entry != "" {
-			m.stale[at] = len(line)
+		if m.free[len(line)] = append(m.free[len(line)], offset); entry != "" {
+			m.stale[offset] = len(line)
 		}
 	}
 	return m
 }
 
-// takeReusableLine finds a blank or obsolete line that a new entry can overwrite, and returns its offset. The line must have
+// takeLineToOverwrite finds a blank or obsolete line that a new entry can overwrite, and returns its offset. The line must have
 // the given size and must not begin before minOffset. Only the first and the last line of that size are tried.
-func (m managedHostsLines) takeReusableLine(size, floor int) (at int, ok bool) {
+func (m managedHostsLines) takeLineToOverwrite(size, minOffset int) (offset int, ok bool) {
 	switch free := m.free[size]; {
-	case len(free) > 0 && free[0] >= floor:
-		at, m.free[size] = free[0], free[1:]
-	case len(free) > 0 && free[len(free)-1] >= floor:
-		at, m.free[size] = free[len(free)-1], free[:len(free)-1]
+	case len(free) > 0 && free[0] >= minOffset:
+		offset, m.free[size] = free[0], free[1:]
+	case len(free) > 0 && free[len(free)-1] >= minOffset:
+		offset, m.free[size] = free[len(free)-1], free[:len(free)-1]
 	default:
 		return 0, false
 	}
-	delete(m.stale, at)
-	return at, true
+	delete(m.stale, offset)
+	return offset, true
 }
 
 // updateManagedHostsLines rewrites the agent's lines in an existing hosts file so that they hold exactly the given entries.
@@ -161,7 +161,7 @@ func updateManagedHostsLines(path string, entries []string) error {
 		return err
 	}
 	for _, e := range edits {
-		if _, err := out.WriteAt([]byte(e.text), int64(e.at)); err != nil {
+		if _, err := out.WriteAt([]byte(e.text), int64(e.offset)); err != nil {
 			return errors.Join(err, out.Close())
 		}
 	}

@@ -24,8 +24,8 @@ type Init struct {
 	once  sync.Once
 }
 
-// Init returns the init process (PID 1) of the copy's last start, or nil if the copy runs without one.
-func (n *Namespace) Init() *Init {
+// InitProcess returns the init process (PID 1) of the copy's last start, or nil if the copy runs without one.
+func (n *Namespace) InitProcess() *Init {
 	if n == nil {
 		return nil
 	}
@@ -78,13 +78,13 @@ func (n *Namespace) startWithInit(s *spawn.Script, proc Process) (pid, pidfd int
 	defer unix.Close(gate[1])
 
 	addStreams(s, [3]uintptr{uintptr(gate[0]), proc.Files[1], proc.Files[2]})
-	rest := &spawn.Script{}
-	rest.Append(n.processScript)
-	addParentDeathSignal(rest, proc)
+	setup := &spawn.Script{}
+	setup.Append(n.processScript)
+	addParentDeathSignal(setup, proc)
 	// Give the init the program's environment, because scripts read that of PID 1. Leave out the GANGLION_* variables, so
 	// that no driver mistakes the init for the program.
 	env := slices.DeleteFunc(slices.Clone(proc.Env), func(kv string) bool { return strings.HasPrefix(kv, "GANGLION_") })
-	if err := s.AddInit(rest, env); err != nil {
+	if err := s.AddInit(setup, env); err != nil {
 		return 0, -1, fmt.Errorf("%w; allow that with the sysctl vm.memfd_noexec, or leave out run.init", err)
 	}
 
@@ -111,18 +111,18 @@ func (n *Namespace) startWithInit(s *spawn.Script, proc Process) (pid, pidfd int
 // pidfd refers to. It uses the calling thread. A dedicated thread would be slower, and its exit would kill a child that has
 // a parent death signal.
 func inPIDNamespace(pidfd int, start func()) error {
-	own, err := os.Open("/proc/self/ns/pid")
+	originalNS, err := os.Open("/proc/self/ns/pid")
 	if err != nil {
 		return err
 	}
-	defer own.Close()
+	defer originalNS.Close()
 	runtime.LockOSThread()
 	if err := unix.Setns(pidfd, unix.CLONE_NEWPID); err != nil {
 		runtime.UnlockOSThread()
 		return os.NewSyscallError("enter the copy's PID namespace", err)
 	}
 	start()
-	if unix.Setns(int(own.Fd()), unix.CLONE_NEWPID) == nil { // if switching back fails, keep the thread locked, so no other goroutine uses it
+	if unix.Setns(int(originalNS.Fd()), unix.CLONE_NEWPID) == nil { // if switching back fails, keep the thread locked, so no other goroutine uses it
 		runtime.UnlockOSThread()
 	}
 	return nil

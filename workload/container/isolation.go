@@ -51,14 +51,14 @@ func isolationOf(spec workload.Spec, user image.User, program string) (Isolation
 		OwnCgroup: docker || (spec.Memory > 0 || spec.CPU > 0) && c.PID != intent.PIDHost && !c.Privileged,
 		Seccomp:   !c.Privileged && (c.Seccomp == intent.SeccompDefault || c.Seccomp == "" && docker),
 	}
-	i.Init = i.OwnPID && (c.Init || (!docker && user.UID != 0 || spec.ID.IsOneOff()) && c.PID == "" && !image.IsInit(program) && spawn.CanInit())
+	i.Init = i.OwnPID && (c.Init || (!docker && user.UID != 0 || spec.ID.IsOneOff()) && c.PID == "" && !image.IsInit(program) && spawn.CanRunContainerInit())
 	if docker {
 		i.ShmSize = cmp.Or(i.ShmSize, defaultShmSize)
 	}
 
 	for name, value := range c.Sysctls {
 		has := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
-		if own := has("kernel.shm") || has("kernel.msg") || has("kernel.sem") || has("fs.mqueue.") || name == "kernel.domainname" && i.OwnUTS || has("net.") && docker; !own || strings.Contains(name, "/") {
+		if namespaced := has("kernel.shm") || has("kernel.msg") || has("kernel.sem") || has("fs.mqueue.") || name == "kernel.domainname" && i.OwnUTS || has("net.") && docker; !namespaced || strings.Contains(name, "/") {
 			return i, fmt.Errorf("the sysctl %q would change the host; remove it from run.sysctls", name)
 		}
 		i.Sysctls[name] = value

@@ -45,9 +45,9 @@ type launchError struct {
 	Errno syscall.Errno `json:"errno,omitempty"`
 }
 
-func (f *launchError) Error() string { return f.Text }
+func (e *launchError) Error() string { return e.Text }
 
-func (f *launchError) Unwrap() error { return f.Errno }
+func (e *launchError) Unwrap() error { return e.Errno }
 
 // Write saves l to path. The file holds secrets, so path must be on a tmpfs.
 func (l Launch) Write(path string) error {
@@ -58,11 +58,11 @@ func (l Launch) Write(path string) error {
 	return os.WriteFile(path, b, 0o600)
 }
 
-// Fault returns the error that a failed launcher has left behind, or nil if there is none. path is the file that holds its
+// ReadLaunchError returns the error that a failed launcher has left behind, or nil if there is none. path is the file that holds its
 // Launch.
-func Fault(path string) error {
+func ReadLaunchError(launchFile string) error {
 	var f launchError
-	if b, err := os.ReadFile(path + FaultSuffix); err != nil || json.Unmarshal(b, &f) != nil {
+	if b, err := os.ReadFile(launchFile + FaultSuffix); err != nil || json.Unmarshal(b, &f) != nil {
 		return nil //nolint:nilerr // no launch has failed
 	}
 	return &f
@@ -96,7 +96,7 @@ func launch(path string) error {
 	proc := Process{Argv: l.Argv, Env: append(l.Env, "GANGLION_START="+os.Getenv("GANGLION_START")), Files: [3]uintptr{0, 1, 2}, Terminal: l.Terminal}
 	if l.Pid != 0 { // a command in a running copy: report READY before its exec, as it may exit at once
 		proc.Sibling = func(pid int) error { return notifySystemd(fmt.Sprintf("MAINPID=%d\nREADY=1", pid)) }
-		_, _, err = l.Plan.Enter(workload.Instance{Pid: l.Pid, StartTime: l.StartTime}, proc)
+		_, _, err = l.Plan.ExecInContainer(workload.Instance{Pid: l.Pid, StartTime: l.StartTime}, proc)
 		return err
 	}
 

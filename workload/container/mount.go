@@ -37,7 +37,7 @@ func (p *Plan) Mount(groups ...string) (n *Namespace, err error) {
 		return nil, err
 	}
 	done := make(chan error)
-	go program.OwnThread(func() { done <- n.build(groups) })
+	go program.RunOnDedicatedThread(func() { done <- n.build(groups) })
 	if err := <-done; err != nil {
 		n.Close()
 		return nil, fmt.Errorf("mount the image: %w", err)
@@ -75,12 +75,12 @@ func (n *Namespace) build(procs []string) (err error) {
 		return err
 	}
 
-	var taken, names, groups, ofApp detachedMounts
-	defer ofApp.close()
-	defer taken.close()
-	defer names.close()
-	defer groups.close()
-	if err := errors.Join(taken.cloneSysAndDevices(p), taken.cloneBinds(p), names.cloneResolverFiles(p), groups.cloneCgroupsV1(p, procs), ofApp.cloneAppBinds(p, &taken)); err != nil {
+	var systemMounts, resolverMounts, cgroupMounts, appBinds detachedMounts
+	defer appBinds.close()
+	defer systemMounts.close()
+	defer resolverMounts.close()
+	defer cgroupMounts.close()
+	if err := errors.Join(systemMounts.cloneSysAndDevices(p), systemMounts.cloneBinds(p), resolverMounts.cloneResolverFiles(p), cgroupMounts.cloneCgroupsV1(p, procs), appBinds.cloneAppBinds(p, &systemMounts)); err != nil {
 		return err
 	}
 
@@ -93,23 +93,23 @@ func (n *Namespace) build(procs []string) (err error) {
 	if err := n.makeSystemDirs(); err != nil {
 		return err
 	}
-	if err := taken.attach(&n.volatile); err != nil {
+	if err := systemMounts.attach(&n.volatile); err != nil {
 		return err
 	}
-	if err := errors.Join(p.maskSensitiveSysPaths(), groups.attachCgroups(p), names.attachResolverFiles(), p.linkSecrets()); err != nil {
+	if err := errors.Join(p.maskSensitiveSysPaths(), cgroupMounts.attachCgroups(p), resolverMounts.attachResolverFiles(), p.linkSecrets()); err != nil {
 		return err
 	}
 
 	// Attach the app's bind mounts last, so that the files created by the steps above do not end up in a bind-mounted
 	// directory.
-	if err := ofApp.attach(&n.volatile); err != nil {
+	if err := appBinds.attach(&n.volatile); err != nil {
 		return err
 	}
-	if err := errors.Join(program.MakeDir(p.Dir), ofApp.applyFinalBindFlags()); err != nil {
+	if err := errors.Join(program.MakeDir(p.Dir), appBinds.applyFinalBindFlags()); err != nil {
 		return err
 	}
 
-	n.volatile.recordContent()
+	n.volatile.saveBaselineListing()
 	if p.ReadOnly {
 		return mount("", "/", "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY|p.nodevFlag(), "")
 	}

@@ -37,7 +37,7 @@ type Plan struct {
 	User     image.User        `json:"user"`
 	Rights   Rights            `json:"rights"`
 	Settings workload.Settings `json:"settings,omitzero"`
-	Names    Names             `json:"names,omitzero"`
+	Names    ResolverSettings  `json:"names,omitzero"`
 	Ulimits  map[string]string `json:"ulimits,omitempty"`
 
 	OwnNet bool   `json:"own_net,omitempty"` // the copy does not use the host's network
@@ -77,27 +77,27 @@ const runSecrets = "/run/secrets"
 // imageUmask is the default umask in a container, which images expect.
 const imageUmask = "0022"
 
-// Places are the directories of a copy on its host.
-type Places struct {
+// CopyDirs are the directories of a copy on its host.
+type CopyDirs struct {
 	Own     string // the copy's own directory
 	State   string // the copy's STATE_DIR, a subdirectory of its own directory
 	Secrets string // directory with the copy's secret files; empty if it has none
 }
 
 // NewPlan returns the plan of a spec with a Container. It changes nothing on the host.
-func (h *Host) NewPlan(spec workload.Spec, at Places) (*Plan, error) {
-	p, err := h.newPlan(spec, at)
+func (h *Host) NewPlan(spec workload.Spec, dirs CopyDirs) (*Plan, error) {
+	p, err := h.buildContainerPlan(spec, dirs)
 	if err != nil {
-		return nil, Explain(spec.ID, err)
+		return nil, WrapStartError(spec.ID, err)
 	}
 	return p, nil
 }
 
-func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
+func (h *Host) buildContainerPlan(spec workload.Spec, dirs CopyDirs) (*Plan, error) {
 	if err := Available(); err != nil {
 		return nil, err
 	}
-	about, user, err := readImage(spec)
+	unpacked, user, err := readImage(spec)
 	if err != nil {
 		return nil, err
 	}
@@ -105,9 +105,9 @@ func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
 	c := spec.Container
 	key := sha256.Sum256(fmt.Append(nil, h.boot, spec.Package, " ", cmp.Or(c.Since, spec.Generation)))
 	p := &Plan{
-		Tree: filepath.Join(spec.Package, image.RootDir), Scratch: fmt.Sprintf("%s/%x", h.dirOf(spec.ID), key[:6]), Own: at.Own,
-		Argv: about.Config.Argv(spec.Command, c.Args), Dir: about.Config.Dir(spec.Dir), User: user, Settings: spec.Settings,
-		env: map[string]string{"HOME": user.Home}, clean: c.Clean, OneOff: spec.ID.IsOneOff() && !spec.ID.IsScratch(),
+		Tree: filepath.Join(spec.Package, image.RootDir), Scratch: fmt.Sprintf("%s/%x", h.dirOf(spec.ID), key[:6]), Own: dirs.Own,
+		Argv: unpacked.Config.Argv(spec.Command, c.Args), Dir: unpacked.Config.Dir(spec.Dir), User: user, Settings: spec.Settings,
+		env: map[string]string{"HOME": user.Home}, clean: c.Clean, OneOff: spec.ID.IsOneOff() && !spec.ID.IsRestoreTest(),
 	}
 	if c.Hostname != "" {
 		p.env["HOSTNAME"] = c.Hostname
@@ -117,16 +117,16 @@ func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
 	if len(p.Argv) == 0 {
 		return nil, image.ErrNoCommand
 	}
-	if workload.HasSecretMark(p.Argv[0]) {
+	if workload.HasSecretPlaceholder(p.Argv[0]) {
 		return nil, errors.New("the image has no entrypoint, so its first argument is the program, whose name cannot be secret; set run.command")
 	}
 
-	groups, err := about.Accounts.Groups(c.Groups)
+	groups, err := unpacked.Accounts.Groups(c.Groups)
 	if err != nil {
 		return nil, err
 	}
 	p.User.Groups, p.Ulimits = append(p.User.Groups, groups...), c.Ulimits
-	maps.Copy(p.env, about.Config.Environ())
+	maps.Copy(p.env, unpacked.Config.Environ())
 	delete(p.env, "STATE_DIR") // the app may override the agent's STATE_DIR, but the image may not
 	maps.Copy(p.env, spec.Env)
 	p.Settings.Umask = cmp.Or(p.Settings.Umask, imageUmask)
@@ -138,30 +138,30 @@ func (h *Host) newPlan(spec workload.Spec, at Places) (*Plan, error) {
 		return nil, err
 	}
 
-	err = errors.Join(p.addDevices(c.Devices), p.addDirectories(spec, at), p.addAppBinds(spec))
+	err = errors.Join(p.addDevices(c.Devices), p.addDirectoryMounts(spec, dirs), p.addAppBinds(spec))
 	if p.Names = resolverSettingsOf(spec); !p.Names.Own || p.Names.Hostname == "" {
 		p.Binds = append(p.Binds, Bind{filepath.Join(h.dir, namesDir), namesInside, bindHost})
 	}
 	return p, err
 }
 
-func readImage(spec workload.Spec) (about image.Unpacked, user image.User, err error) {
+func readImage(spec workload.Spec) (unpacked image.Unpacked, user image.User, err error) {
 	b, err := os.ReadFile(filepath.Join(spec.Package, image.AboutFile))
 	if err == nil {
-		err = json.Unmarshal(b, &about)
+		err = json.Unmarshal(b, &unpacked)
 	}
 	if err != nil {
-		return about, user, fmt.Errorf("read the unpacked image: %w", err)
+		return unpacked, user, fmt.Errorf("read the unpacked image: %w", err)
 	}
-	user, err = about.Accounts.Lookup(cmp.Or(spec.User, about.Config.User))
-	return about, user, err
+	user, err = unpacked.Accounts.Lookup(cmp.Or(spec.User, unpacked.Config.User))
+	return unpacked, user, err
 }
 
 // Owner returns the uid and gid that a spec with a Container runs as. That user owns the copy's secrets.
 func Owner(spec workload.Spec) (uid, gid int, err error) {
 	_, user, err := readImage(spec)
 	if err != nil {
-		return 0, 0, Explain(spec.ID, err)
+		return 0, 0, WrapStartError(spec.ID, err)
 	}
 	return int(user.UID), int(user.GID), nil
 }
@@ -172,9 +172,9 @@ func (p *Plan) WithEnv(spec workload.Spec) workload.Spec {
 	return spec
 }
 
-// addDirectories adds binds for the volumes and each tmpfs, outer ones first. It then adds STATE_DIR and the secrets,
+// addDirectoryMounts adds binds for the volumes and each tmpfs, outer ones first. It then adds STATE_DIR and the secrets,
 // which have the same paths as on the host.
-func (p *Plan) addDirectories(spec workload.Spec, at Places) error {
+func (p *Plan) addDirectoryMounts(spec workload.Spec, copyDirs CopyDirs) error {
 	var dirs []Bind
 	if p.Rights.Privileged && p.ShmSize > 0 { // otherwise a privileged copy shares the host's /dev/shm
 		dirs = append(dirs, p.shmBind())
@@ -190,22 +190,22 @@ func (p *Plan) addDirectories(spec workload.Spec, at Places) error {
 		dirs = append(dirs, Bind{filepath.Join(workload.VolumesDir, v.Name), v.Path, bindVolume})
 	}
 	slices.SortStableFunc(dirs, func(a, b Bind) int { return strings.Compare(a.Path, b.Path) })
-	p.Binds = append(append(p.Binds, dirs...), Bind{filepath.Base(at.State), at.State, bindState})
+	p.Binds = append(append(p.Binds, dirs...), Bind{filepath.Base(copyDirs.State), copyDirs.State, bindState})
 
-	if at.Secrets == "" {
+	if copyDirs.Secrets == "" {
 		return nil
 	}
-	source := at.Secrets
+	source := copyDirs.Secrets
 	if p.OwnNet {
-		open := secretfiles.OpenDir(at.Secrets)
-		p.addRunSecrets(spec, open, at.Secrets)
+		worldReadableDir := secretfiles.WorldReadableDirPath(copyDirs.Secrets)
+		p.addRunSecrets(spec, worldReadableDir, copyDirs.Secrets)
 		// A container that starts as root may switch to another user. So mount the secrets from the directory in which they
 		// are world-readable.
 		if p.User.UID == 0 {
-			source = open
+			source = worldReadableDir
 		}
 	}
-	p.Binds = append(p.Binds, Bind{source, at.Secrets, bindHost})
+	p.Binds = append(p.Binds, Bind{source, copyDirs.Secrets, bindHost})
 	return nil
 }
 

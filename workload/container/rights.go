@@ -90,21 +90,21 @@ func Available() error {
 // child shares its parent's memory until then. The kernel does not let a process inspect one with more capabilities, so the
 // container's other processes cannot read that memory.
 func (p *Plan) dropPrivilegesScript() (*spawn.Script, error) {
-	own, bounding, ambient := ownCaps(), defaultCaps&^p.Rights.Dropped|p.Rights.Declared, p.Rights.Declared
+	parentCaps, bounding, ambient := ownCaps(), defaultCaps&^p.Rights.Dropped|p.Rights.Declared, p.Rights.Declared
 	if p.Rights.Privileged {
-		bounding = own
+		bounding = parentCaps
 	}
 	if p.Settings.LowPorts {
-		ambient |= 1 << unix.CAP_NET_BIND_SERVICE & own & bounding
+		ambient |= 1 << unix.CAP_NET_BIND_SERVICE & parentCaps & bounding
 	}
 	effective := ambient
 	if p.User.UID == 0 {
-		effective, ambient = bounding&own, 0
+		effective, ambient = bounding&parentCaps, 0
 	}
 
 	s := &spawn.Script{}
 	for n := range unix.CAP_LAST_CAP + 8 { // newer kernels may have capabilities beyond CAP_LAST_CAP
-		if p.Rights.Declared&^own&(1<<n) != 0 {
+		if p.Rights.Declared&^parentCaps&(1<<n) != 0 {
 			return nil, fmt.Errorf("give the capability %s: the agent does not have it; use the systemd driver, or remove it from run.capabilities", intent.CapabilityName(n))
 		}
 		if bounding&(1<<n) == 0 {
@@ -127,7 +127,7 @@ func (p *Plan) dropPrivilegesScript() (*spawn.Script, error) {
 
 	var data [2]unix.CapUserData
 	for i := range data {
-		data[i] = unix.CapUserData{Effective: uint32(effective >> (32 * i)), Permitted: uint32(own >> (32 * i)), Inheritable: uint32(ambient >> (32 * i))}
+		data[i] = unix.CapUserData{Effective: uint32(effective >> (32 * i)), Permitted: uint32(parentCaps >> (32 * i)), Inheritable: uint32(ambient >> (32 * i))}
 	}
 	s.Add("set the capabilities", unix.SYS_CAPSET, &unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &data)
 	for n := range 64 {

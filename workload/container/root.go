@@ -98,15 +98,15 @@ func (p *Plan) mountOverlay(dir, root string) error {
 }
 
 func (p *Plan) mountRootWithoutOverlay(root string) error {
-	whole := filepath.Join(p.Scratch, dirCopy)
-	if _, err := os.Lstat(whole); err != nil {
-		half := whole + ".half"
-		if err := errors.Join(os.RemoveAll(half), copyTree(p.Tree, half, false)); err != nil {
+	completePath := filepath.Join(p.Scratch, dirCopy)
+	if _, err := os.Lstat(completePath); err != nil {
+		partialPath := completePath + ".half"
+		if err := errors.Join(os.RemoveAll(partialPath), copyTree(p.Tree, partialPath, false)); err != nil {
 			return err
 		}
-		if err := os.Rename(half, whole); err != nil {
+		if err := os.Rename(partialPath, completePath); err != nil {
 			return err
 		}
 	}
-	return errors.Join(mount(whole, root, "", unix.MS_BIND, ""), mount("", root, "", unix.MS_BIND|unix.MS_REMOUNT|p.nodevFlag(), ""))
+	return errors.Join(mount(completePath, root, "", unix.MS_BIND, ""), mount("", root, "", unix.MS_BIND|unix.MS_REMOUNT|p.nodevFlag(), ""))
 }

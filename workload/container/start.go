@@ -31,7 +31,7 @@ type Process struct {
 	Terminal string
 	// Tied makes the kernel kill the process when the calling thread exits. The caller must be locked to its OS thread.
 	Tied bool
-	// Sibling, if set, makes the process a child of the caller's parent; see spawn.Script.StartSibling. No pid and no
+	// Sibling, if set, makes the process a child of the caller's parent; see spawn.Script.StartSiblingProcess. No pid and no
 	// pidfd are returned then.
 	Sibling func(pid int) error
 }
@@ -62,13 +62,13 @@ func (n *Namespace) Start(proc Process) (pid, pidfd int, err error) {
 		proc.Files[0] = uintptr(stdin)
 	}
 
-	defer closeAll(addJoinCgroupsV1(s, proc.Groups))
+	defer closeAll(addCgroupV1JoinSyscalls(s, proc.Groups))
 	s.Add("enter the mount namespace", unix.SYS_SETNS, n.file.Fd(), unix.CLONE_NEWNS)
 	s.Append(n.namespaceScript)
 	if n.plan.Init {
 		return n.startWithInit(s, proc)
 	}
-	if pid, pidfd, err = n.plan.start(s, n.processScript, proc, n.plan.OwnPID); pid != 0 {
+	if pid, pidfd, err = n.plan.startProcess(s, n.processScript, proc, n.plan.OwnPID); pid != 0 {
 		n.keepMountNamespaceOpen(pid)
 	}
 	return pid, pidfd, err
@@ -85,22 +85,22 @@ func (n *Namespace) keepMountNamespaceOpen(pid int) {
 // ErrNotRunning is returned when a command is to run in the container of a copy that is not running.
 var ErrNotRunning = fmt.Errorf("the copy does not run: %w", unix.ESRCH)
 
-// Enter starts a command in the namespaces of a copy's first process, and returns after its exec.
-func (p *Plan) Enter(first workload.Instance, proc Process) (pid, pidfd int, err error) {
-	rest, err := p.processScript()
+// ExecInContainer starts a command in the namespaces of a copy's first process, and returns after its exec.
+func (p *Plan) ExecInContainer(mainProcess workload.Instance, proc Process) (pid, pidfd int, err error) {
+	setup, err := p.processScript()
 	if err != nil {
 		return 0, -1, err
 	}
-	target, err := unix.PidfdOpen(first.Pid, 0)
+	target, err := unix.PidfdOpen(mainProcess.Pid, 0)
 	if err != nil {
 		return 0, -1, ErrNotRunning
 	}
 	defer unix.Close(target)
-	if st, err := program.ReadStat(first.Pid); err != nil || st.Start != first.StartTime || !st.Running() {
+	if st, err := program.ReadStat(mainProcess.Pid); err != nil || st.Start != mainProcess.StartTime || !st.Running() {
 		return 0, -1, ErrNotRunning
 	}
 	p.chownPipes(proc)
-	return p.startInNamespacesOf(target, rest, proc)
+	return p.startInNamespacesOf(target, setup, proc)
 }
 
 // chownPipes gives the pipes among a process's standard streams to the copy's user, who can then open /dev/stdout.
@@ -113,13 +113,13 @@ func (p *Plan) chownPipes(proc Process) {
 }
 
 // startInNamespacesOf starts a process in the namespaces of another process, which is given by its pidfd.
-func (p *Plan) startInNamespacesOf(target int, rest *spawn.Script, proc Process) (pid, pidfd int, err error) {
+func (p *Plan) startInNamespacesOf(targetPidfd int, setup *spawn.Script, proc Process) (pid, pidfd int, err error) {
 	s := &spawn.Script{}
-	defer closeAll(addJoinCgroupsV1(s, proc.Groups))
+	defer closeAll(addCgroupV1JoinSyscalls(s, proc.Groups))
 	if p.OwnNet {
-		s.Add("enter the copy's network", unix.SYS_SETNS, target, unix.CLONE_NEWNET)
+		s.Add("enter the copy's network", unix.SYS_SETNS, targetPidfd, unix.CLONE_NEWNET)
 	}
-	s.Add("enter the copy", unix.SYS_SETNS, target, p.namespaces())
+	s.Add("enter the copy", unix.SYS_SETNS, targetPidfd, p.namespaces())
 
 	if proc.Terminal != "" && !p.Rights.Privileged { // the host's terminal has no path in the copy's /dev/pts, so mount it at /dev/console
 		terminal, err := unix.OpenTree(unix.AT_FDCWD, proc.Terminal, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
@@ -131,34 +131,34 @@ func (p *Plan) startInNamespacesOf(target int, rest *spawn.Script, proc Process)
 		s.Add("mount the terminal", unix.SYS_MOVE_MOUNT, terminal, "", unix.AT_FDCWD, console, unix.MOVE_MOUNT_F_EMPTY_PATH)
 	}
 
-	if failed := inPIDNamespace(target, func() { pid, pidfd, err = p.start(s, rest, proc, false) }); failed != nil {
+	if failed := inPIDNamespace(targetPidfd, func() { pid, pidfd, err = p.startProcess(s, setup, proc, false) }); failed != nil {
 		return 0, -1, failed
 	}
 	return pid, pidfd, err
 }
 
-// start starts a process in the container. The first script must hold the system calls that enter the container's
+// startProcess starts a process in the container. The first script must hold the system calls that enter the container's
 // namespaces. After those, the process connects its standard streams, runs the setup script, and executes the program.
-func (p *Plan) start(s, rest *spawn.Script, proc Process, newPID bool) (pid, pidfd int, err error) {
-	addStreams(s, proc.Files)
+func (p *Plan) startProcess(enterScript, setupScript *spawn.Script, proc Process, newPID bool) (pid, pidfd int, err error) {
+	addStreams(enterScript, proc.Files)
 	// Close the descriptors inherited from the agent. Otherwise a malicious image could reach host directories through
 	// /proc/self/fd/N. The systemd launcher is a separate process without such descriptors, so it skips this.
 	if proc.Sibling == nil {
-		s.Add("close the agent's files", unix.SYS_CLOSE_RANGE, 3, math.MaxInt32, 0)
+		enterScript.Add("close the agent's files", unix.SYS_CLOSE_RANGE, 3, math.MaxInt32, 0)
 	}
 	if proc.Terminal != "" {
-		s.Add("take the terminal", unix.SYS_IOCTL, 0, unix.TIOCSCTTY, 1)
-		s.Add("give the terminal to the user", unix.SYS_FCHOWN, 0, p.User.UID, -1)
+		enterScript.Add("take the terminal", unix.SYS_IOCTL, 0, unix.TIOCSCTTY, 1)
+		enterScript.Add("give the terminal to the user", unix.SYS_FCHOWN, 0, p.User.UID, -1)
 	}
 
-	s.Append(rest)
-	addParentDeathSignal(s, proc)
-	p.addExec(s, proc)
+	enterScript.Append(setupScript)
+	addParentDeathSignal(enterScript, proc)
+	p.addExec(enterScript, proc)
 	attr := spawn.Attr{NewPID: newPID, Cgroup: proc.Cgroup}
 	if proc.Sibling != nil {
-		err = s.StartSibling(attr, proc.Sibling)
+		err = enterScript.StartSiblingProcess(attr, proc.Sibling)
 	} else {
-		pid, pidfd, err = s.Start(attr)
+		pid, pidfd, err = enterScript.Start(attr)
 	}
 	return pid, pidfd, explainExec(err, proc)
 }
@@ -184,7 +184,7 @@ func addParentDeathSignal(s *spawn.Script, proc Process) {
 }
 
 func resetPriority(s *spawn.Script) {
-	if own, err := unix.SchedGetAttr(os.Getpid(), 0); err == nil && (own.Priority > 0 || own.Nice < 0) {
+	if current, err := unix.SchedGetAttr(os.Getpid(), 0); err == nil && (current.Priority > 0 || current.Nice < 0) {
 		s.Add("reset the priority", unix.SYS_SCHED_SETATTR, 0, &unix.SchedAttr{Size: unix.SizeofSchedAttr}, 0)
 	}
 }
@@ -196,7 +196,7 @@ const defaultTimerSlack = 50_000
 // working directory.
 func (p *Plan) processScript() (*spawn.Script, error) {
 	s := &spawn.Script{}
-	s.Add("set the umask", unix.SYS_UMASK, p.Settings.Mask())
+	s.Add("set the umask", unix.SYS_UMASK, p.Settings.UmaskBits())
 	s.Add("leave the agent's keyring", unix.SYS_KEYCTL, unix.KEYCTL_JOIN_SESSION_KEYRING, 0).Tolerate(unix.ENOSYS, unix.EPERM)
 	s.Add("reset the timer slack", unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, defaultTimerSlack)
 	resetPriority(s)
@@ -226,7 +226,7 @@ const stepExec = "execute"
 // addExec adds the system calls that execute the program. Like execvp(3), they try each candidate path in turn until one
 // works.
 func (p *Plan) addExec(s *spawn.Script, proc Process) {
-	argv, env := s.Strings(stepExec, proc.Argv), s.Strings(stepExec, proc.Env)
+	argv, env := s.ToCStrings(stepExec, proc.Argv), s.ToCStrings(stepExec, proc.Env)
 	for i, path := range image.Candidates(proc.Argv[0], searchPath(proc.Env), p.Dir) {
 		if i > 0 {
 			s.Tolerate(unix.ENOENT, unix.ENOTDIR, unix.EACCES)
@@ -267,8 +267,8 @@ var transientErrnos = []syscall.Errno{
 	unix.EAGAIN, unix.EBUSY, unix.EDQUOT, unix.EINTR, unix.EIO, unix.EMFILE, unix.ENFILE, unix.ENOMEM, unix.ENOSPC, unix.EROFS, unix.ESRCH, unix.ETXTBSY,
 }
 
-// Explain converts an error of this package into a driver's error for a failed start. A permanent one becomes a StartError.
-func Explain(id workload.CopyID, err error) error {
+// WrapStartError converts an error of this package into a driver's error for a failed start. A permanent one becomes a StartError.
+func WrapStartError(id workload.CopyID, err error) error {
 	if errno, ok := errors.AsType[syscall.Errno](err); ok && slices.Contains(transientErrnos, errno) {
 		return fmt.Errorf("start %s: %w", id, err)
 	}

@@ -21,9 +21,9 @@ import (
 func addUlimits(s *spawn.Script, ulimits map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(ulimits)) {
 		u, err := intent.ParseUlimit(name, ulimits[name])
-		var own unix.Rlimit
+		var current unix.Rlimit
 		if err == nil {
-			err = unix.Getrlimit(u.Resource, &own)
+			err = unix.Getrlimit(u.Resource, &current)
 		}
 		if err != nil {
 			return fmt.Errorf("set the limit %s (run.ulimits): %w", name, err)
@@ -35,7 +35,7 @@ func addUlimits(s *spawn.Script, ulimits map[string]string) error {
 		set := func(hard uint64) {
 			s.Add("set the limit "+name+" (run.ulimits)", unix.SYS_PRLIMIT64, 0, u.Resource, &unix.Rlimit{Cur: min(u.Soft, hard), Max: hard}, 0)
 		}
-		if set(min(u.Hard, own.Max)); u.Hard > own.Max {
+		if set(min(u.Hard, current.Max)); u.Hard > current.Max {
 			set(u.Hard)
 			s.Tolerate(unix.EPERM)
 		}

@@ -64,7 +64,7 @@ func read(t *testing.T, root *os.Root) tree {
 func packed(t *testing.T, root *os.Root, source string) *bytes.Buffer {
 	t.Helper()
 	var stream bytes.Buffer
-	_, err := Pack(&stream, root, source, NameOf(source))
+	_, err := Pack(&stream, root, source, FirstEntryName(source))
 	must(t, err)
 	return &stream
 }
@@ -97,7 +97,7 @@ func TestRulesOfCp(t *testing.T) {
 	} {
 		to, want := before.root(t), maps.Clone(before)
 		maps.Copy(want, c.adds)
-		err := Unpack(packed(t, from, c.source), to, c.dest, Options{Name: NameOf(c.source)})
+		err := Unpack(packed(t, from, c.source), to, c.dest, Options{Name: FirstEntryName(c.source)})
 		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
 			t.Errorf("%s to %s: %v, want %q", c.source, c.dest, err, c.refusal)
 		}

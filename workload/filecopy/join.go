@@ -14,9 +14,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
 )
 
-// Joiner combines several archives of directories, as tar and docker cp write them, into one stream for Unpack with
+// TarJoiner combines several archives of directories, as tar and docker cp write them, into one stream for Unpack with
 // Options.Whole.
-type Joiner struct {
+type TarJoiner struct {
 	Skipped int // number of pipes and device nodes that were left out
 
 	out   *tar.Writer
@@ -24,17 +24,17 @@ type Joiner struct {
 	begun bool
 }
 
-// NewJoiner returns a Joiner that writes to w.
-func NewJoiner(w io.Writer) *Joiner {
-	return &Joiner{out: tar.NewWriter(w), buf: make([]byte, bufferSize)}
+// NewTarJoiner returns a TarJoiner that writes to w.
+func NewTarJoiner(w io.Writer) *TarJoiner {
+	return &TarJoiner{out: tar.NewWriter(w), buf: make([]byte, bufferSize)}
 }
 
 // Close ends the stream.
-func (j *Joiner) Close() error { return j.out.Close() }
+func (j *TarJoiner) Close() error { return j.out.Close() }
 
 // Add appends the directory in the tar archive r to the output stream, under the path destPath. Only the first call may pass
 // an empty destPath. The paths in excludedPaths, relative to the directory, are left out with everything below them.
-func (j *Joiner) Add(r io.Reader, at string, hidden []string) error {
+func (j *TarJoiner) Add(r io.Reader, destPath string, excludedPaths []string) error {
 	in := tar.NewReader(r)
 	h, err := in.Next()
 	if errors.Is(err, io.EOF) || err == nil && h.Typeflag != tar.TypeDir {
@@ -42,7 +42,7 @@ func (j *Joiner) Add(r io.Reader, at string, hidden []string) error {
 	} else if err != nil {
 		return err
 	}
-	if err := j.writeParents(at); err != nil {
+	if err := j.writeParents(destPath); err != nil {
 		return err
 	}
 
@@ -52,18 +52,18 @@ func (j *Joiner) Add(r io.Reader, at string, hidden []string) error {
 	}
 	for ; err == nil; h, err = in.Next() {
 		name := inside(h.Name)
-		if slices.ContainsFunc(hidden, func(dir string) bool { return pathtree.Within(name, dir) }) {
+		if slices.ContainsFunc(excludedPaths, func(dir string) bool { return pathtree.Within(name, dir) }) {
 			continue
 		}
 		switch h.Typeflag {
 		case tar.TypeLink:
-			h.Linkname = path.Join(at, inside(h.Linkname))
+			h.Linkname = path.Join(destPath, inside(h.Linkname))
 		case tar.TypeDir, tar.TypeReg, tar.TypeSymlink:
 		default:
 			j.Skipped++
 			continue
 		}
-		if err := j.write(path.Join(".", at, name), h, in); err != nil {
+		if err := j.write(path.Join(".", destPath, name), h, in); err != nil {
 			return err
 		}
 	}
@@ -75,11 +75,11 @@ func (j *Joiner) Add(r io.Reader, at string, hidden []string) error {
 
 // writeParents writes tar entries for the parent directories of the given path. Unpack does not change parent directories
 // that already exist.
-func (j *Joiner) writeParents(at string) error {
-	if at == "" {
+func (j *TarJoiner) writeParents(destPath string) error {
+	if destPath == "" {
 		return nil
 	}
-	dir := path.Dir(at)
+	dir := path.Dir(destPath)
 	if dir != "." {
 		if err := j.writeParents(dir); err != nil {
 			return err
@@ -90,7 +90,7 @@ func (j *Joiner) writeParents(at string) error {
 	return j.write(dir, &tar.Header{Typeflag: tar.TypeDir, Mode: 0o755, ModTime: time.Now()}, strings.NewReader(""))
 }
 
-func (j *Joiner) write(name string, h *tar.Header, content io.Reader) error {
+func (j *TarJoiner) write(name string, h *tar.Header, content io.Reader) error {
 	j.begun = true
 	err := j.out.WriteHeader(&tar.Header{
 		Typeflag: h.Typeflag, Name: name, Linkname: h.Linkname, Size: h.Size, Mode: h.Mode, Uid: h.Uid, Gid: h.Gid, ModTime: h.ModTime, Format: tar.FormatPAX,
@@ -101,8 +101,8 @@ func (j *Joiner) write(name string, h *tar.Header, content io.Reader) error {
 	return err
 }
 
-// Sums reads a stream to its end, and returns the digest of each file by its name.
-func Sums(r io.Reader) (map[string]string, error) {
+// FileChecksums reads a stream to its end, and returns the digest of each file by its name.
+func FileChecksums(r io.Reader) (map[string]string, error) {
 	sums, in, buf := map[string]string{}, tar.NewReader(r), make([]byte, bufferSize)
 	for {
 		h, err := in.Next()

@@ -13,7 +13,7 @@ import (
 func TestJoinerMakesParents(t *testing.T) {
 	for _, outer := range []tree{nil, {"a": "/", "a/kept": "1", "z": "2"}} {
 		var stream bytes.Buffer
-		all, want := NewJoiner(&stream), tree{"a": "/", "a/b": "/", "a/b/c": "/", "a/b/c/rows": "3"}
+		all, want := NewTarJoiner(&stream), tree{"a": "/", "a/b": "/", "a/b/c": "/", "a/b/c/rows": "3"}
 		add := func(files tree, at string) {
 			var archive bytes.Buffer
 			_, err := Pack(&archive, files.root(t), ".", "top")

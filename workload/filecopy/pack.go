@@ -16,8 +16,8 @@ import (
 	"syscall"
 )
 
-// NameOf returns the name of the first tar entry when the path p is copied: its base name, or "." if that is ".." or "/".
-func NameOf(p string) string {
+// FirstEntryName returns the name of the first tar entry when the path p is copied: its base name, or "." if that is ".." or "/".
+func FirstEntryName(p string) string {
 	if name := path.Base(p); name != ".." && name != "/" {
 		return name
 	}
@@ -27,16 +27,16 @@ func NameOf(p string) string {
 // Pack writes the file or directory at srcPath in root to w as a tar stream, under the name entryName. It follows srcPath if
 // that is a symlink, but no symlink below it. It skips sockets, pipes and devices, and returns their number. After an error
 // the stream has no end marker.
-func Pack(w io.Writer, root *os.Root, name, as string) (skipped int, err error) {
-	info, err := root.Stat(name)
+func Pack(w io.Writer, root *os.Root, srcPath, entryName string) (skipped int, err error) {
+	info, err := root.Stat(srcPath)
 	if err != nil {
-		return 0, entryError("read", as, err)
+		return 0, entryError("read", entryName, err)
 	}
 	if !info.IsDir() && !info.Mode().IsRegular() {
-		return 0, entryError("read", as, errors.New("it is neither a file nor a directory"))
+		return 0, entryError("read", entryName, errors.New("it is neither a file nor a directory"))
 	}
 	p := &packer{out: tar.NewWriter(w), buf: make([]byte, bufferSize)}
-	if err := p.packEntry(root, name, as, info); err != nil {
+	if err := p.packEntry(root, srcPath, entryName, info); err != nil {
 		return p.skipped, err
 	}
 	return p.skipped, p.out.Close()
@@ -50,18 +50,18 @@ type packer struct {
 	skipped int
 }
 
-func (p *packer) packEntry(in *os.Root, name, as string, info fs.FileInfo) error {
+func (p *packer) packEntry(parent *os.Root, name, entryName string, info fs.FileInfo) error {
 	switch {
 	case info.IsDir():
-		return p.packDir(in, name, as, info)
+		return p.packDir(parent, name, entryName, info)
 	case info.Mode().IsRegular():
-		return entryError("read", as, p.packFile(in, name, as))
+		return entryError("read", entryName, p.packFile(parent, name, entryName))
 	case info.Mode().Type() == fs.ModeSymlink:
-		target, err := in.Readlink(name)
+		target, err := parent.Readlink(name)
 		if err != nil {
-			return entryError("read", as, err)
+			return entryError("read", entryName, err)
 		}
-		return p.writeHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: as, Linkname: target}, info)
+		return p.writeHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: entryName, Linkname: target}, info)
 	}
 	p.skipped++
 	return nil
@@ -75,22 +75,22 @@ func (p *packer) writeHeader(h *tar.Header, info fs.FileInfo) error {
 	return p.out.WriteHeader(h)
 }
 
-func (p *packer) packDir(in *os.Root, name, as string, info fs.FileInfo) error {
-	dir, err := openDir(in, name)
+func (p *packer) packDir(parent *os.Root, name, entryName string, info fs.FileInfo) error {
+	dir, err := openDir(parent, name)
 	if err != nil {
-		return entryError("read", as, err)
+		return entryError("read", entryName, err)
 	}
 	defer dir.Close()
 	entries, err := fs.ReadDir(dir.FS(), ".")
 	if err != nil {
-		return entryError("read", as, err)
+		return entryError("read", entryName, err)
 	}
 
-	if err := p.writeHeader(&tar.Header{Typeflag: tar.TypeDir, Name: as + "/"}, info); err != nil {
+	if err := p.writeHeader(&tar.Header{Typeflag: tar.TypeDir, Name: entryName + "/"}, info); err != nil {
 		return err
 	}
 	for _, e := range entries {
-		inner := path.Join(as, e.Name())
+		inner := path.Join(entryName, e.Name())
 		info, err := dir.Lstat(e.Name())
 		if err = entryError("read", inner, err); err == nil {
 			err = p.packEntry(dir, e.Name(), inner, info)
@@ -102,8 +102,8 @@ func (p *packer) packDir(in *os.Root, name, as string, info fs.FileInfo) error {
 	return nil
 }
 
-func (p *packer) packFile(in *os.Root, name, as string) error {
-	f, err := in.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // do not block if a pipe has replaced the file
+func (p *packer) packFile(parent *os.Root, name, entryName string) error {
+	f, err := parent.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // do not block if a pipe has replaced the file
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (p *packer) packFile(in *os.Root, name, as string) error {
 		return errChanged
 	}
 
-	if err := p.writeHeader(&tar.Header{Typeflag: tar.TypeReg, Name: as, Size: info.Size()}, info); err != nil {
+	if err := p.writeHeader(&tar.Header{Typeflag: tar.TypeReg, Name: entryName, Size: info.Size()}, info); err != nil {
 		return err
 	}
 	n, err := io.CopyBuffer(p.out, io.LimitReader(f, info.Size()), p.buf)
@@ -129,7 +129,7 @@ func (p *packer) packFile(in *os.Root, name, as string) error {
 var errChanged = errors.New("it changed while it was read; stop the program that writes it")
 
 // openDir opens a directory. The suffix "/." keeps the call from blocking if name is a pipe.
-func openDir(in *os.Root, name string) (*os.Root, error) { return in.OpenRoot(name + "/.") }
+func openDir(parent *os.Root, name string) (*os.Root, error) { return parent.OpenRoot(name + "/.") }
 
 // entryError rewrites err to name the operation and the entry, in place of the system call and its path. It returns nil
 // for nil.

@@ -58,7 +58,7 @@ func Unpack(r io.Reader, root *os.Root, dest string, opt Options) error {
 		return err
 	}
 	if u.whole {
-		u.currentDir().made, u.currentDir().name = h, "."
+		u.currentDir().createHeader, u.currentDir().name = h, "."
 	}
 
 	for {
@@ -88,12 +88,12 @@ type unpacker struct {
 // directory is an open directory of the destination, into which entries are unpacked.
 type directory struct {
 	*os.Root
-	uid, gid int
-	entry    string      // name of the directory's entry in the tar stream
-	made     *tar.Header // tar header of a newly created directory; nil if it already existed
-	renewed  *tar.Header // tar header with the owner and mode to set on a directory that already existed
-	name     string      // final name of the directory within its parent
-	temp     string      // its temporary name until it is complete; empty if it has none
+	uid, gid     int
+	entry        string      // name of the directory's entry in the tar stream
+	createHeader *tar.Header // tar header of a newly created directory; nil if it already existed
+	updateHeader *tar.Header // tar header with the owner and mode to set on a directory that already existed
+	name         string      // final name of the directory within its parent
+	temp         string      // its temporary name until it is complete; empty if it has none
 }
 
 func (u *unpacker) nextHeader() (*tar.Header, error) {
@@ -146,17 +146,17 @@ func (u *unpacker) currentDir() *directory { return u.open[len(u.open)-1] }
 
 // put creates an entry in the innermost open directory.
 func (u *unpacker) put(name string, h *tar.Header) error {
-	in := u.currentDir()
-	old, err := in.Lstat(name)
+	parent := u.currentDir()
+	old, err := parent.Lstat(name)
 	switch isDir := h.Typeflag == tar.TypeDir; {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return err
 	case isDir && err != nil:
 		return u.mkdir(name, h)
 	case isDir && old.IsDir() && u.updateExistingDirs:
-		return u.enter(in.Root, name, &directory{entry: h.Name, renewed: h, name: name})
+		return u.enter(parent.Root, name, &directory{entry: h.Name, updateHeader: h, name: name})
 	case isDir && old.IsDir():
-		return u.enter(in.Root, name, &directory{entry: h.Name})
+		return u.enter(parent.Root, name, &directory{entry: h.Name})
 	case isDir:
 		return errors.New("a directory cannot replace the file of that name")
 	case err == nil && !old.Mode().IsRegular() && old.Mode().Type() != fs.ModeSymlink:
@@ -172,47 +172,47 @@ func (u *unpacker) put(name string, h *tar.Header) error {
 	case tar.TypeReg:
 		err = u.writeFile(temp, h)
 	case tar.TypeSymlink:
-		err = in.Symlink(h.Linkname, temp)
-		if uid, gid, ok := u.ownerFor(in, h); ok && err == nil {
-			err = in.Lchown(temp, uid, gid)
+		err = parent.Symlink(h.Linkname, temp)
+		if uid, gid, ok := u.ownerFor(parent, h); ok && err == nil {
+			err = parent.Lchown(temp, uid, gid)
 		}
 	default:
 		err = errors.New("only files, directories and symbolic links are copied")
 	}
 	if err == nil {
-		err = in.Rename(temp, name)
+		err = parent.Rename(temp, name)
 	}
 	if err != nil {
-		_ = in.Remove(temp) // the temporary file may not exist
+		_ = parent.Remove(temp) // the temporary file may not exist
 	}
 	return err
 }
 
 func (u *unpacker) writeFile(name string, h *tar.Header) error {
-	in := u.currentDir()
-	f, err := in.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	parent := u.currentDir()
+	f, err := parent.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
 	if _, err = io.CopyBuffer(struct{ io.Writer }{f}, u.in, u.buf); err == nil { // File.ReadFrom would ignore buf
-		err = u.setAttributes(f, in, name, h)
+		err = u.setAttributes(f, parent, name, h)
 	}
 	return cmp.Or(err, f.Close())
 }
 
 // ownerFor returns the owner for a new entry in the given directory. ok is false if the entry stays owned by the user of
 // this process.
-func (u *unpacker) ownerFor(in *directory, h *tar.Header) (uid, gid int, ok bool) {
+func (u *unpacker) ownerFor(parent *directory, h *tar.Header) (uid, gid int, ok bool) {
 	if u.keepOwners {
 		return h.Uid, h.Gid, true
 	}
-	return in.uid, in.gid, u.inherit
+	return parent.uid, parent.gid, u.inherit
 }
 
 // setAttributes sets the owner, mode and modification time of the new entry f, and flushes it. name is the entry's name
 // within the given directory.
-func (u *unpacker) setAttributes(f *os.File, in *directory, name string, h *tar.Header) error {
-	if uid, gid, ok := u.ownerFor(in, h); ok {
+func (u *unpacker) setAttributes(f *os.File, parent *directory, name string, h *tar.Header) error {
+	if uid, gid, ok := u.ownerFor(parent, h); ok {
 		if err := f.Chown(uid, gid); err != nil {
 			return err
 		}
@@ -221,31 +221,31 @@ func (u *unpacker) setAttributes(f *os.File, in *directory, name string, h *tar.
 	if (u.whole || u.updateExistingDirs) && h.Typeflag == tar.TypeDir {
 		kept |= fs.ModeSetgid | fs.ModeSticky
 	}
-	return cmp.Or(f.Chmod(h.FileInfo().Mode()&kept), in.Chtimes(name, time.Time{}, h.ModTime), f.Sync())
+	return cmp.Or(f.Chmod(h.FileInfo().Mode()&kept), parent.Chtimes(name, time.Time{}, h.ModTime), f.Sync())
 }
 
 // mkdir makes and opens a directory, under a temporary name until it is complete. A directory inside a new directory
 // needs no temporary name of its own.
 func (u *unpacker) mkdir(name string, h *tar.Header) error {
-	in, dir := u.currentDir(), &directory{entry: h.Name, made: h, name: name}
-	if in.made == nil && !u.whole {
+	parent, dir := u.currentDir(), &directory{entry: h.Name, createHeader: h, name: name}
+	if parent.createHeader == nil && !u.whole {
 		dir.temp = TempName()
 		name = dir.temp
 	}
-	if err := in.Mkdir(name, 0o700); err != nil {
+	if err := parent.Mkdir(name, 0o700); err != nil {
 		return err
 	}
-	if err := u.enter(in.Root, name, dir); err != nil {
-		_ = in.Remove(name)
+	if err := u.enter(parent.Root, name, dir); err != nil {
+		_ = parent.Remove(name)
 		return err
 	}
-	dir.uid, dir.gid = in.uid, in.gid
+	dir.uid, dir.gid = parent.uid, parent.gid
 	return nil
 }
 
 // enter opens a directory and makes it the innermost open one.
-func (u *unpacker) enter(in *os.Root, name string, dir *directory) (err error) {
-	if dir.Root, err = openDir(in, name); err != nil {
+func (u *unpacker) enter(parent *os.Root, name string, dir *directory) (err error) {
+	if dir.Root, err = openDir(parent, name); err != nil {
 		return err
 	}
 	info, err := dir.Stat(".")
@@ -278,15 +278,15 @@ func (u *unpacker) completeDir(dir *directory) error {
 		return err
 	}
 	defer f.Close()
-	h := cmp.Or(dir.made, dir.renewed)
+	h := cmp.Or(dir.createHeader, dir.updateHeader)
 	if h == nil {
 		return f.Sync()
 	}
-	in := u.open[len(u.open)-2]
-	if err := u.setAttributes(f, in, cmp.Or(dir.temp, dir.name), h); err != nil || dir.temp == "" {
+	parent := u.open[len(u.open)-2]
+	if err := u.setAttributes(f, parent, cmp.Or(dir.temp, dir.name), h); err != nil || dir.temp == "" {
 		return err
 	}
-	return in.Rename(dir.temp, dir.name)
+	return parent.Rename(dir.temp, dir.name)
 }
 
 // abort closes the open directories, and removes those that are new.

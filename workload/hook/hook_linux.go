@@ -66,7 +66,7 @@ func Run(ctx context.Context, c Command) ([]byte, error) {
 	if err := c.validate(); err != nil {
 		return nil, err
 	}
-	who, err := accountOf(c.User)
+	runAs, err := accountOf(c.User)
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func Run(ctx context.Context, c Command) ([]byte, error) {
 	var out []byte
 	go func() {
 		defer close(ended)
-		out, err = c.runOnOwnThread(ctx, who)
+		out, err = c.runOnOwnThread(ctx, runAs)
 	}()
 	<-ended
 	return out, err
@@ -83,7 +83,7 @@ func Run(ctx context.Context, c Command) ([]byte, error) {
 // runOnOwnThread drops the privileges of one OS thread and starts the command from it, so that the command inherits the
 // restrictions. Call it in a new goroutine: the thread is discarded when that goroutine exits. It blocks until the command
 // has finished, because the thread's exit would kill the command (Pdeathsig).
-func (c *Command) runOnOwnThread(ctx context.Context, who *account) (out []byte, err error) {
+func (c *Command) runOnOwnThread(ctx context.Context, runAs *account) (out []byte, err error) {
 	runtime.LockOSThread() // stays locked, so that the confined thread ends with the goroutine
 	if unix.Gettid() == unix.Getpid() {
 		// This is the main thread, which cannot be discarded and so must keep its privileges. Retry in a new goroutine. That
@@ -91,7 +91,7 @@ func (c *Command) runOnOwnThread(ctx context.Context, who *account) (out []byte,
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
-			out, err = c.runOnOwnThread(ctx, who)
+			out, err = c.runOnOwnThread(ctx, runAs)
 		}()
 		<-ended
 		runtime.UnlockOSThread()
@@ -99,24 +99,24 @@ func (c *Command) runOnOwnThread(ctx context.Context, who *account) (out []byte,
 	}
 
 	root := os.Geteuid() == 0
-	if _, err := program.ConfineThread(program.Confinement{Plain: root && who.isRoot(), Privileged: root}); err != nil {
+	if _, err := program.ConfineThread(program.Confinement{Plain: root && runAs.isRoot(), Privileged: root}); err != nil {
 		return nil, fmt.Errorf("confine the command: %w", err)
 	}
-	return c.run(ctx, who)
+	return c.run(ctx, runAs)
 }
 
-func (c *Command) run(ctx context.Context, who *account) ([]byte, error) {
+func (c *Command) run(ctx context.Context, runAs *account) ([]byte, error) {
 	group := makeCgroup(c.Name)
 	defer func() { group.remove() }()
 	ctx, cancel := context.WithTimeoutCause(ctx, c.Timeout, ErrTooSlow)
 	defer cancel()
 
 	out := &outputBuffer{maxBytes: c.Output, strict: c.Strict, full: make(chan struct{})}
-	cmd, err := c.start(out, group, who)
+	cmd, err := c.start(out, group, runAs)
 	if err != nil && group != nil { // this host may forbid starting a process in a cgroup (clone3)
 		group.remove()
 		group = nil
-		cmd, err = c.start(out, nil, who)
+		cmd, err = c.start(out, nil, runAs)
 	}
 	if err != nil {
 		return nil, err
@@ -129,13 +129,13 @@ func (c *Command) run(ctx context.Context, who *account) ([]byte, error) {
 		awaitExitWithoutReaping(pid)
 		close(ended)
 	}()
-	var why error
+	var killReason error
 	select {
 	case <-ended:
 	case <-out.full:
-		why = ErrTooMuch
+		killReason = ErrTooMuch
 	case <-ctx.Done():
-		why = context.Cause(ctx)
+		killReason = context.Cause(ctx)
 	}
 
 	// Kill before reaping: until then the group id cannot be reused.
@@ -144,15 +144,15 @@ func (c *Command) run(ctx context.Context, who *account) ([]byte, error) {
 	group.kill() // also kills the processes that have left the process group
 	err = cmd.Wait()
 	switch {
-	case why != nil:
-		err = why
+	case killReason != nil:
+		err = killReason
 	case out.overflowed && c.Strict:
 		err = ErrTooMuch
 	}
 	return out.b, err
 }
 
-func (c *Command) start(out *outputBuffer, group *cgroup, who *account) (*exec.Cmd, error) {
+func (c *Command) start(out *outputBuffer, group *cgroup, runAs *account) (*exec.Cmd, error) {
 	cmd := exec.Command(c.Argv[0], c.Argv[1:]...)
 	cmd.Dir = "/"
 	cmd.Env = append([]string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}, c.Env...)
@@ -160,7 +160,7 @@ func (c *Command) start(out *outputBuffer, group *cgroup, who *account) (*exec.C
 	if c.Errors {
 		cmd.Stderr = out
 	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: who.credential(), Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: runAs.credential(), Pdeathsig: syscall.SIGKILL}
 	group.addTo(cmd.SysProcAttr)
 	cmd.WaitDelay = time.Second // for a process that has left the group and holds the pipe
 	return cmd, cmd.Start()

@@ -182,7 +182,7 @@ func TestTimeout(t *testing.T) {
 	}
 }
 
-// TestSweep checks that Sweep ends the commands that a killed process left, and no others.
+// TestSweep checks that RemoveStaleCgroups ends the commands that a killed process left, and no others.
 func TestSweep(t *testing.T) {
 	mine, other := makeCgroup("swept"), makeCgroup("kept")
 	if mine == nil {
@@ -198,7 +198,7 @@ func TestSweep(t *testing.T) {
 	mine.fd.Close()
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
-	Sweep("swept")
+	RemoveStaleCgroups("swept")
 	if err := <-ended; err == nil {
 		t.Error("it ended well")
 	}

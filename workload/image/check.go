@@ -17,9 +17,9 @@ import (
 // ErrNoCommand is returned for an app that has no command, and whose image has none either.
 var ErrNoCommand = errors.New("the image has neither ENTRYPOINT nor CMD; set run.command")
 
-// Check returns an error if no copy of an app could start from an image. The error begins with the path of the faulty
+// CheckAppCanStart returns an error if no copy of an app could start from an image. The error begins with the path of the faulty
 // field in the declaration.
-func Check(app intent.App, c Config, t *Tree) error {
+func CheckAppCanStart(app intent.App, c Config, t *Tree) error {
 	run := app.Run
 	if _, err := t.Accounts().Lookup(cmp.Or(run.User, c.User)); err != nil {
 		return fmt.Errorf("run.user: %w", err)

@@ -171,7 +171,7 @@ func TestCheck(t *testing.T) {
 		{run(intent.Run{PID: intent.PIDHost, Command: l{"/sbin/init"}}), sh, "run.pid"},
 		{intent.App{Checks: []intent.Check{{}, {Command: l{"curl"}}}}, sh, "checks[1].command"},
 	} {
-		if err := Check(c.app, c.config, tree); !failsWith(err, c.want) {
+		if err := CheckAppCanStart(c.app, c.config, tree); !failsWith(err, c.want) {
 			t.Errorf("case %d: %v, want %q", i, err, c.want)
 		}
 	}

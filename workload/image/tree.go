@@ -27,12 +27,12 @@ type File struct {
 }
 
 type node struct {
-	file     *File
-	parent   *node
-	children map[string]*node
-	length   int // length of the node's full path, in bytes
-	touched  int // last layer that wrote this node or a file below it
-	hidden   int // number of the latest layer whose whiteout cleared this directory
+	file              *File
+	parent            *node
+	children          map[string]*node
+	pathLen           int // length of the node's full path, in bytes
+	lastWriteLayer    int // last layer that wrote this node or a file below it
+	lastWhiteoutLayer int // number of the latest layer whose whiteout cleared this directory
 }
 
 // Tree is the file system of an image, in memory. It resolves every symlink inside itself, so the paths that All yields
@@ -94,7 +94,7 @@ func (t *Tree) apply(f *File) error {
 // so files that the current layer has written there stay.
 func (t *Tree) applyWhiteout(dir *node, name string) {
 	t.steps++
-	if n := dir.children[name]; n != nil && n.touched == t.layer {
+	if n := dir.children[name]; n != nil && n.lastWriteLayer == t.layer {
 		t.removeLowerLayerFiles(n)
 	} else {
 		delete(dir.children, name)
@@ -104,10 +104,10 @@ func (t *Tree) applyWhiteout(dir *node, name string) {
 // removeLowerLayerFiles removes the files of lower layers from dir. It visits a directory only once per layer, however many
 // whiteouts name it, and never in the lowest layer.
 func (t *Tree) removeLowerLayerFiles(dir *node) {
-	if dir.hidden == t.layer {
+	if dir.lastWhiteoutLayer == t.layer {
 		return
 	}
-	dir.hidden = t.layer
+	dir.lastWhiteoutLayer = t.layer
 	for name := range dir.children {
 		t.applyWhiteout(dir, name)
 	}
@@ -129,12 +129,12 @@ func (t *Tree) addHardLink(dir *node, name, target string) error {
 // put replaces the file at a name. A directory that replaces a directory keeps its content.
 func (t *Tree) put(dir *node, name string, f *File) (*node, error) {
 	if n := dir.children[name]; n != nil && n.file.Type == tar.TypeDir && f.Type == tar.TypeDir {
-		n.file, n.touched = f, t.layer
+		n.file, n.lastWriteLayer = f, t.layer
 		return n, nil
 	}
 
-	n := &node{file: f, parent: dir, length: dir.length + 1 + len(name), touched: t.layer}
-	t.paths += n.length
+	n := &node{file: f, parent: dir, pathLen: dir.pathLen + 1 + len(name), lastWriteLayer: t.layer}
+	t.paths += n.pathLen
 	switch t.nodes++; {
 	case dir.file.Type != tar.TypeDir:
 		return nil, refusedError("a part of its path is not a directory")
@@ -142,7 +142,7 @@ func (t *Tree) put(dir *node, name string, f *File) (*node, error) {
 		return nil, refuse("the image has more than %d files", MaxFiles)
 	case t.paths > maxMetadata:
 		return nil, refuse("the paths of the image's files have more than %d MiB", maxMetadata>>20)
-	case len(name) > maxName || n.length > maxPath:
+	case len(name) > maxName || n.pathLen > maxPath:
 		return nil, refusedError("its name or its path is too long")
 	case dir.children == nil:
 		dir.children = map[string]*node{}
@@ -153,8 +153,8 @@ func (t *Tree) put(dir *node, name string, f *File) (*node, error) {
 
 // resolve returns the node at a path from the root, following all symlinks. If write is true, it creates missing
 // directories; otherwise it returns nil for a missing path.
-func (t *Tree) resolve(name string, write bool) (at *node, err error) {
-	at = t.root
+func (t *Tree) resolve(name string, write bool) (current *node, err error) {
+	current = t.root
 	for hops := 0; name != ""; {
 		var part string
 		part, name, _ = strings.Cut(name, "/")
@@ -162,16 +162,16 @@ func (t *Tree) resolve(name string, write bool) (at *node, err error) {
 			return nil, refusedError("the links and whiteouts of the image take too long to follow")
 		}
 
-		next := at.children[part]
+		next := current.children[part]
 		switch {
-		case part == "" || part == "." || part == ".." && at == t.root:
+		case part == "" || part == "." || part == ".." && current == t.root:
 			continue
 		case part == "..":
-			next = at.parent
+			next = current.parent
 		case next == nil && !write:
 			return nil, nil
 		case next == nil:
-			if next, err = t.put(at, strings.Clone(part), impliedDir()); err != nil {
+			if next, err = t.put(current, strings.Clone(part), impliedDir()); err != nil {
 				return nil, err
 			}
 		case next.file.Type == tar.TypeSymlink:
@@ -180,15 +180,15 @@ func (t *Tree) resolve(name string, write bool) (at *node, err error) {
 			}
 			t.steps += (len(name) + len(next.file.Link)) / 64
 			if name = next.file.Link + "/" + name; path.IsAbs(name) {
-				at = t.root
+				current = t.root
 			}
 			continue
 		}
-		if at = next; write {
-			at.touched = t.layer
+		if current = next; write {
+			current.lastWriteLayer = t.layer
 		}
 	}
-	return at, nil
+	return current, nil
 }
 
 // Stat returns the file at a path, following all symlinks. It returns nil if there is none.

@@ -25,7 +25,7 @@ type Client struct {
 
 // NewClient returns a client for the lease keeper process that listens on the given socket. Each request opens a new
 // connection.
-func NewClient(path string) *Client { return &Client{path: path} }
+func NewClient(socketPath string) *Client { return &Client{path: socketPath} }
 
 // Listen creates the control socket for a new lease keeper process, to be passed to that process as standard input. The
 // socket's directory must be inaccessible to other users. The caller closes the returned file once the process has started;
@@ -54,14 +54,14 @@ func (e *StartError) Unwrap() error { return e.Errno }
 
 // Start asks a newly launched lease keeper process to run the program for as long as the lease is valid. It returns once the
 // exec has succeeded. The start number counts how often the copy has been started, including this time.
-func (c *Client) Start(ctx context.Context, p Program, lease workload.Lease, n int) (Status, error) {
-	return c.roundTrip(ctx, request{Op: opStart, Program: &p, Lease: &lease, Start: n})
+func (c *Client) Start(ctx context.Context, p Program, lease workload.Lease, startNumber int) (Status, error) {
+	return c.roundTrip(ctx, request{Op: opStart, Program: &p, Lease: &lease, Start: startNumber})
 }
 
 // Extend passes a renewed lease deadline to the process that supervises the copy. It fails if the new deadline is earlier
 // than the current one, if the fencing token is wrong, or if the lease has already expired.
-func (c *Client) Extend(ctx context.Context, token uint64, deadline time.Duration) (Status, error) {
-	return c.roundTrip(ctx, request{Op: opExtend, Token: token, Deadline: deadline})
+func (c *Client) Extend(ctx context.Context, fencingToken uint64, leaseDeadline time.Duration) (Status, error) {
+	return c.roundTrip(ctx, request{Op: opExtend, Token: fencingToken, Deadline: leaseDeadline})
 }
 
 // Stop requests a permanent stop of the copy, and does not wait for it. The copy gets the signal, and all its processes are
@@ -75,11 +75,11 @@ func (c *Client) Signal(ctx context.Context, sig syscall.Signal) (Status, error)
 	return c.roundTrip(ctx, request{Op: opSignal, Signal: sig})
 }
 
-// Freeze suspends (true) or resumes (false) automatic restarts of the copy by its lease keeper process. While they are
+// SuspendRestarts suspends (true) or resumes (false) automatic restarts of the copy by its lease keeper process. While they are
 // suspended, only the agent can restart the copy. This is needed when an operator stops all automatic actions with a hard
 // freeze.
-func (c *Client) Freeze(ctx context.Context, hold bool) (Status, error) {
-	return c.roundTrip(ctx, request{Op: opFreeze, Hold: hold})
+func (c *Client) SuspendRestarts(ctx context.Context, suspend bool) (Status, error) {
+	return c.roundTrip(ctx, request{Op: opFreeze, Hold: suspend})
 }
 
 // Status asks the lease keeper process for the current state of the copy and its lease.
@@ -163,15 +163,15 @@ func interruptOnCancel(ctx context.Context, conn net.Conn) (stop func() bool) {
 	return context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 }
 
-// Begin subscribes to status updates and then starts the copy, so that no exit can be missed. It fetches the lease from the
+// WatchAndStartCopy subscribes to status updates and then starts the copy, so that no exit can be missed. It fetches the lease from the
 // callback at the last moment, because connecting can be slow on a busy host and the lease may be renewed meanwhile. The
 // caller must close the returned watch, which is nil on error.
-func (c *Client) Begin(ctx context.Context, p Program, lease func() workload.Lease, n int) (*Watch, Status, error) {
+func (c *Client) WatchAndStartCopy(ctx context.Context, p Program, currentLease func() workload.Lease, startNumber int) (*Watch, Status, error) {
 	w, err := c.Watch(ctx)
 	if err != nil {
 		return nil, Status{}, err
 	}
-	st, err := c.Start(ctx, p, lease(), n)
+	st, err := c.Start(ctx, p, currentLease(), startNumber)
 	if err != nil {
 		w.Close()
 		return nil, st, err
@@ -179,8 +179,8 @@ func (c *Client) Begin(ctx context.Context, p Program, lease func() workload.Lea
 	return w, st, nil
 }
 
-// First returns the status that was received when the watch was opened.
-func (w *Watch) First() Status { return w.first }
+// InitialStatus returns the status that was received when the watch was opened.
+func (w *Watch) InitialStatus() Status { return w.first }
 
 // Close ends the watch.
 func (w *Watch) Close() { w.conn.Close() }
@@ -188,11 +188,11 @@ func (w *Watch) Close() { w.conn.Close() }
 // Follow passes the initial status and each later change to the callback. A slow callback may miss intermediate states. If
 // the callback returns true, the lease keeper process cancels its pending restart of the copy, so that the agent can do the
 // restart instead. Follow returns when the connection closes or ctx ends.
-func (w *Watch) Follow(ctx context.Context, f func(Status) (take bool)) error {
+func (w *Watch) Follow(ctx context.Context, onStatus func(Status) (agentWillRestart bool)) error {
 	defer interruptOnCancel(ctx, w.conn)()
 	for st := w.first; ; {
-		if f(st) {
-			if err := writeLine(w.conn, request{Format: wireFormat, Op: opTake, Start: st.Start}); err != nil {
+		if onStatus(st) {
+			if err := writeLine(w.conn, request{Format: wireFormat, Op: opCancelRestart, Start: st.Start}); err != nil {
 				return fmt.Errorf("watch keeper: %w", err)
 			}
 		}

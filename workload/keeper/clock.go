@@ -50,13 +50,13 @@ func (a *alarm) wait() {
 	}
 }
 
-// set arms the alarm for a time since boot; 0 disarms it.
-func (a *alarm) set(at time.Duration) error {
+// setDeadline arms the alarm for a time since boot; 0 disarms it.
+func (a *alarm) setDeadline(sinceBoot time.Duration) error {
 	conn, err := a.f.SyscallConn()
 	if err != nil {
 		return err
 	}
-	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(at))}
+	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(sinceBoot))}
 	var serr error
 	err = conn.Control(func(fd uintptr) { serr = unix.TimerfdSettime(int(fd), unix.TFD_TIMER_ABSTIME, &spec, nil) })
 	if err != nil {
@@ -70,11 +70,11 @@ func (a *alarm) close() {
 	a.done.Wait()
 }
 
-// deadman is a kernel timer that sends SIGKILL to this process. It works even if the process is suspended, starved of CPU or
+// watchdogTimer is a kernel timer that sends SIGKILL to this process. It works even if the process is suspended, starved of CPU or
 // stuck. The copy's main process then dies by its parent death signal.
-type deadman struct {
-	id int32
-	at time.Duration
+type watchdogTimer struct {
+	id       int32
+	deadline time.Duration
 }
 
 // sigevent is struct sigevent of the kernel.
@@ -85,8 +85,8 @@ type sigevent struct {
 	_      [48]byte
 }
 
-func newDeadman() (*deadman, error) {
-	d := &deadman{}
+func newWatchdogTimer() (*watchdogTimer, error) {
+	d := &watchdogTimer{}
 	ev := sigevent{signo: int32(unix.SIGKILL)} // notify 0: SIGEV_SIGNAL
 	_, _, errno := unix.Syscall(unix.SYS_TIMER_CREATE, unix.CLOCK_BOOTTIME,
 		uintptr(unsafe.Pointer(&ev)), uintptr(unsafe.Pointer(&d.id)))
@@ -96,17 +96,17 @@ func newDeadman() (*deadman, error) {
 	return d, nil
 }
 
-// set arms the timer for a time since boot; 0 disarms it.
-func (d *deadman) set(at time.Duration) error {
-	if at == d.at {
+// setDeadline arms the timer for a time since boot; 0 disarms it.
+func (t *watchdogTimer) setDeadline(sinceBoot time.Duration) error {
+	if sinceBoot == t.deadline {
 		return nil
 	}
-	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(at))}
+	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(sinceBoot))}
 	const absolute = 1 // TIMER_ABSTIME
-	_, _, errno := unix.Syscall6(unix.SYS_TIMER_SETTIME, uintptr(d.id), absolute, uintptr(unsafe.Pointer(&spec)), 0, 0, 0)
+	_, _, errno := unix.Syscall6(unix.SYS_TIMER_SETTIME, uintptr(t.id), absolute, uintptr(unsafe.Pointer(&spec)), 0, 0, 0)
 	if errno != 0 {
 		return errno
 	}
-	d.at = at
+	t.deadline = sinceBoot
 	return nil
 }

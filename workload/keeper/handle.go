@@ -138,7 +138,7 @@ func (h *Handle) Run() {
 // handleStatus applies a status update from the lease keeper process. It returns true if the copy has exited and is waiting
 // to be restarted. That cancels the pending restart, and the agent restarts the copy instead, because only the agent knows
 // the app's restart policy.
-func (h *Handle) handleStatus(st Status) (take bool) {
+func (h *Handle) handleStatus(st Status) (agentWillRestart bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if st.Start < h.last.Start {
@@ -166,7 +166,7 @@ func (h *Handle) handleStatus(st Status) (take bool) {
 	return st.Delayed
 }
 
-func exitOf(e Ended) workload.Exit {
+func exitOf(e ExitStatus) workload.Exit {
 	return workload.Exit{Known: true, Code: e.Code, Signal: e.Signal, Ran: e.Ran, Fenced: e.Fenced, At: time.Now()}
 }
 
@@ -219,11 +219,11 @@ const (
 )
 
 // Extend implements workload.Leased.
-func (h *Handle) Extend(ctx context.Context, token uint64, deadline time.Duration) error {
+func (h *Handle) Extend(ctx context.Context, fencingToken uint64, leaseDeadline time.Duration) error {
 	if h.hasEnded() {
 		return fmt.Errorf("extend lease of %s: its keeper has ended", h.cfg.Spec.ID)
 	}
-	st, err := h.cfg.Client.Extend(ctx, token, deadline)
+	st, err := h.cfg.Client.Extend(ctx, fencingToken, leaseDeadline)
 	if err != nil {
 		return fmt.Errorf("extend lease of %s: %w", h.cfg.Spec.ID, err)
 	}
@@ -236,13 +236,13 @@ func (h *Handle) Extend(ctx context.Context, token uint64, deadline time.Duratio
 }
 
 // Freeze suspends (true) or resumes (false) automatic restarts of the copy. It implements workload.Freezable.
-func (h *Handle) Freeze(ctx context.Context, hold bool) error {
+func (h *Handle) Freeze(ctx context.Context, suspendRestarts bool) error {
 	if h.hasEnded() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	if _, err := h.cfg.Client.Freeze(ctx, hold); err != nil {
+	if _, err := h.cfg.Client.SuspendRestarts(ctx, suspendRestarts); err != nil {
 		return fmt.Errorf("freeze restarts of %s: %w", h.cfg.Spec.ID, err)
 	}
 	return nil

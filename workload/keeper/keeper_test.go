@@ -103,7 +103,7 @@ func launch(t *testing.T, change ...func(*exec.Cmd)) *rig {
 		_ = r.cmd.Process.Kill()
 		<-r.ended
 		for pid, start := range left {
-			program.KillExact(pid, start)
+			program.KillIfSameProcess(pid, start)
 		}
 	})
 	return r
@@ -140,7 +140,7 @@ func (r *rig) start(p Program, l workload.Lease) Status {
 // tryStart is start for a lease that may be over too soon.
 func (r *rig) tryStart(p Program, l workload.Lease) (Status, error) {
 	r.t.Helper()
-	w, st, err := r.client.Begin(r.ctx(), p, func() workload.Lease { return l }, 1)
+	w, st, err := r.client.WatchAndStartCopy(r.ctx(), p, func() workload.Lease { return l }, 1)
 	if err != nil {
 		return st, err
 	}

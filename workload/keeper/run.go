@@ -26,24 +26,24 @@ const (
 // Run returns when the copy has ended and will not be restarted. It returns an error only if initialisation fails.
 func Run() error {
 	tuneProcess()
-	k, err := newKeeper()
+	k, err := newLeaseKeeper()
 	if err != nil {
 		return fmt.Errorf("keeper: %w", err)
 	}
 	defer k.close()
-	k.loop()
+	k.runMainLoop()
 	return nil
 }
 
-// keeper supervises one singleton copy and stops it when its lease expires. It feeds events to the state machine and
+// leaseKeeper supervises one singleton copy and stops it when its lease expires. It feeds events to the state machine and
 // performs the resulting actions, all on one goroutine.
-type keeper struct {
-	m          machine
-	child      child
+type leaseKeeper struct {
+	state      stateMachine
+	processes  processTree
 	owner      *Account // the copy's user, if systemd started this process as that user
 	server     *server
 	alarm      *alarm
-	deadman    *deadman
+	watchdog   *watchdogTimer
 	sigchld    chan os.Signal
 	term       chan os.Signal
 	ended      chan struct{} // closed when the loop stops taking calls
@@ -51,8 +51,8 @@ type keeper struct {
 	published  Status
 }
 
-func newKeeper() (k *keeper, err error) {
-	k = &keeper{m: machine{phase: phaseIdle}, ended: make(chan struct{}),
+func newLeaseKeeper() (k *leaseKeeper, err error) {
+	k = &leaseKeeper{state: stateMachine{phase: phaseIdle}, ended: make(chan struct{}),
 		sigchld: make(chan os.Signal, 1), term: make(chan os.Signal, 1)}
 
 	// Discard signals that are meant for the agent's terminal or process group, such as Ctrl-C. Use a handler, not
@@ -64,7 +64,7 @@ func newKeeper() (k *keeper, err error) {
 	if k.owner, err = becomeRoot(); err != nil {
 		return nil, err
 	}
-	if k.deadman, err = newDeadman(); err != nil {
+	if k.watchdog, err = newWatchdogTimer(); err != nil {
 		return nil, err
 	}
 	if k.alarm, err = newAlarm(); err != nil {
@@ -100,8 +100,8 @@ func maySetUID() bool {
 	return unix.Capget(&hdr, &data[0]) == nil && data[0].Effective&(1<<unix.CAP_SETUID) != 0
 }
 
-// loop handles signals, timers and requests until the state machine reaches phaseOver.
-func (k *keeper) loop() {
+// runMainLoop handles signals, timers and requests until the state machine reaches phaseOver.
+func (k *leaseKeeper) runMainLoop() {
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
@@ -113,20 +113,20 @@ func (k *keeper) loop() {
 	rest := time.NewTimer(releaseMemoryAfter)
 	defer rest.Stop()
 
-	for k.step() {
+	for k.performDueActions() {
 		select {
 		case <-k.alarm.C:
 		case <-k.sigchld:
 			k.reap()
 		case <-k.term: // systemd is stopping the unit, or the host shuts down
-			k.m.stop(bootclock.Now(), k.m.lease.Signal, k.child.program.Grace)
+			k.state.requestStop(bootclock.Now(), k.state.lease.Signal, k.processes.program.Grace)
 		case c := <-k.server.calls:
-			c.reply <- k.answer(c.req)
+			c.reply <- k.handleRequest(c.req)
 		case <-rest.C:
 			releaseMemory()
 		case <-idle.C:
-			if k.m.phase == phaseIdle {
-				k.m.stop(bootclock.Now(), 0, 0) // the agent that launched this process has died
+			if k.state.phase == phaseIdle {
+				k.state.requestStop(bootclock.Now(), 0, 0) // the agent that launched this process has died
 			}
 		}
 	}
@@ -137,7 +137,7 @@ func (k *keeper) loop() {
 }
 
 // closeServer sends the last status to watchers, and waits briefly for them to read it.
-func (k *keeper) closeServer() {
+func (k *leaseKeeper) closeServer() {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -149,11 +149,11 @@ func (k *keeper) closeServer() {
 	}
 }
 
-// step performs all actions that are due, publishes the status if it has changed, and sets the timers. It returns false when
+// performDueActions performs all actions that are due, publishes the status if it has changed, and sets the timers. It returns false when
 // this process should exit.
-func (k *keeper) step() bool {
+func (k *leaseKeeper) performDueActions() bool {
 	for {
-		do, wake := k.m.next(bootclock.Now())
+		do, wake := k.state.nextAction(bootclock.Now())
 		if do != actionNone {
 			k.perform(do)
 			continue
@@ -163,36 +163,36 @@ func (k *keeper) step() bool {
 			k.published = st
 			k.server.publish(st)
 		}
-		if k.m.phase == phaseOver {
+		if k.state.phase == phaseOver {
 			return false
 		}
 
 		// Only a bug can make these fail, and the lease cannot be enforced without a
 		// timer.
-		if err := errors.Join(k.deadman.set(k.m.deadmanDeadline()), k.alarm.set(wake)); err != nil {
+		if err := errors.Join(k.watchdog.setDeadline(k.state.watchdogDeadline()), k.alarm.setDeadline(wake)); err != nil {
 			panic("keeper: set timer: " + err.Error())
 		}
 		return true
 	}
 }
 
-func (k *keeper) perform(do action) {
+func (k *leaseKeeper) perform(do processAction) {
 	switch do {
 	case actionStart:
 		// Set the timer before the exec, so that the copy never runs without it.
-		if err := k.deadman.set(k.m.deadmanDeadline()); err != nil {
+		if err := k.watchdog.setDeadline(k.state.watchdogDeadline()); err != nil {
 			panic("keeper: set timer: " + err.Error())
 		}
-		err := k.child.start(k.m.start)
+		err := k.processes.start(k.state.startNumber)
 		k.startError = ""
 		if err != nil {
 			k.startError = err.Error()
 		}
-		k.m.started(bootclock.Now(), err == nil)
+		k.state.onStartResult(bootclock.Now(), err == nil)
 	case actionSignal:
-		k.child.signalAll(k.m.signal)
+		k.processes.signalAll(k.state.signal)
 	case actionKill:
-		k.child.kill()
+		k.processes.kill()
 		k.reap()
 	case actionCheck:
 		k.reap()
@@ -200,19 +200,19 @@ func (k *keeper) perform(do action) {
 }
 
 // reap reaps exited children, and informs the state machine when the main process has exited and when no process is left.
-func (k *keeper) reap() {
-	if e, ok := k.child.reap(); ok {
-		if k.m.ended(bootclock.Now(), e); k.m.phase == phaseEnding {
-			k.child.image.Init().End() // quicker than finding and killing each process
+func (k *leaseKeeper) reap() {
+	if e, ok := k.processes.reap(); ok {
+		if k.state.onMainProcessExit(bootclock.Now(), e); k.state.phase == phaseEnding {
+			k.processes.image.InitProcess().End() // quicker than finding and killing each process
 		}
 	}
-	if !k.m.alive && k.child.isEmpty() {
-		k.m.cleared(bootclock.Now())
+	if !k.state.alive && k.processes.allExited() {
+		k.state.onAllProcessesGone(bootclock.Now())
 	}
 }
 
-// answer handles a request.
-func (k *keeper) answer(req request) (r reply) {
+// handleRequest handles a request.
+func (k *leaseKeeper) handleRequest(req request) (r reply) {
 	var err error
 	switch req.Op {
 	case opStart:
@@ -220,15 +220,15 @@ func (k *keeper) answer(req request) (r reply) {
 	case opExtend:
 		// Reset the watchdog timer before replying. A client that has got the reply can then be sure that the timer will not
 		// fire at the old deadline.
-		err = errors.Join(k.m.extend(bootclock.Now(), req.Token, req.Deadline), k.deadman.set(k.m.deadmanDeadline()))
+		err = errors.Join(k.state.extendLease(bootclock.Now(), req.Token, req.Deadline), k.watchdog.setDeadline(k.state.watchdogDeadline()))
 	case opStop:
-		k.m.stop(bootclock.Now(), req.Signal, req.Grace)
+		k.state.requestStop(bootclock.Now(), req.Signal, req.Grace)
 	case opSignal:
 		err = k.signalMainProcess(req.Signal)
 	case opFreeze:
-		k.m.freeze(req.Hold)
-	case opTake:
-		k.m.leaveRestartToAgent(req.Start)
+		k.state.suspendRestarts(req.Hold)
+	case opCancelRestart:
+		k.state.leaveRestartToAgent(req.Start)
 	case opStatus:
 	default:
 		err = fmt.Errorf("request %q is not known", req.Op)
@@ -240,20 +240,20 @@ func (k *keeper) answer(req request) (r reply) {
 	return r
 }
 
-func (k *keeper) signalMainProcess(sig syscall.Signal) error {
-	if k.child.pid == 0 || sig <= 0 {
+func (k *leaseKeeper) signalMainProcess(sig syscall.Signal) error {
+	if k.processes.pid == 0 || sig <= 0 {
 		return syscall.ESRCH
 	}
-	return syscall.Kill(k.child.pid, sig)
+	return syscall.Kill(k.processes.pid, sig)
 }
 
 // handleStartRequest handles the agent's initial request to start the copy. A failed start is not retried: the agent gets
 // the error, and this process exits.
-func (k *keeper) handleStartRequest(req request) error {
+func (k *leaseKeeper) handleStartRequest(req request) error {
 	if req.Program == nil || req.Lease == nil || len(req.Program.Argv) == 0 {
 		return errors.New("start: no program or no lease")
 	}
-	if err := k.m.begin(bootclock.Now(), *req.Lease, req.Start); err != nil {
+	if err := k.state.scheduleFirstStart(bootclock.Now(), *req.Lease, req.Start); err != nil {
 		return err
 	}
 
@@ -261,37 +261,37 @@ func (k *keeper) handleStartRequest(req request) error {
 	if p.User == nil && k.owner != nil {
 		p.User, p.KeepGroups = k.owner, true
 	}
-	if err := k.child.prepare(p); err != nil {
-		k.m.stop(bootclock.Now(), 0, 0)
+	if err := k.processes.prepare(p); err != nil {
+		k.state.requestStop(bootclock.Now(), 0, 0)
 		return fmt.Errorf("start: %w", err)
 	}
 
-	k.m.phase = phaseStarting
-	k.m.start++
-	if err := k.deadman.set(k.m.deadmanDeadline()); err != nil {
+	k.state.phase = phaseStarting
+	k.state.startNumber++
+	if err := k.watchdog.setDeadline(k.state.watchdogDeadline()); err != nil {
 		return err
 	}
-	err := k.child.start(k.m.start)
-	k.m.started(bootclock.Now(), err == nil)
+	err := k.processes.start(k.state.startNumber)
+	k.state.onStartResult(bootclock.Now(), err == nil)
 	if err != nil {
-		k.m.stop(bootclock.Now(), 0, 0)
+		k.state.requestStop(bootclock.Now(), 0, 0)
 	}
 	return err
 }
 
 // status returns the current state of the copy and its lease.
-func (k *keeper) status() Status {
+func (k *leaseKeeper) status() Status {
 	st := Status{
-		Phase: string(k.m.phase), Start: k.m.start, Lease: k.m.lease, Why: k.startError,
-		Delayed: k.m.phase == phaseWaiting && k.m.delayed,
+		Phase: string(k.state.phase), Start: k.state.startNumber, Lease: k.state.lease, Why: k.startError,
+		Delayed: k.state.phase == phaseWaiting && k.state.delayed,
 	}
-	if k.child.pid != 0 {
-		st.Pid, st.StartTime, st.Began = k.child.pid, k.child.startTime, k.m.began
+	if k.processes.pid != 0 {
+		st.Pid, st.StartTime, st.Began = k.processes.pid, k.processes.startTime, k.state.startedAt
 	}
-	if k.m.exit.Start != 0 {
-		st.Last = k.m.exit
+	if k.state.exit.Start != 0 {
+		st.Last = k.state.exit
 	}
 	return st
 }
 
-func (k *keeper) close() { k.alarm.close() }
+func (k *leaseKeeper) close() { k.alarm.close() }

@@ -183,7 +183,7 @@ func (s *server) watch(conn *net.UnixConn, format int, lines *bufio.Scanner, end
 			if err != nil {
 				return
 			}
-			if req.Op == opTake {
+			if req.Op == opCancelRestart {
 				s.forwardToMainLoop(req, end)
 			}
 		}

@@ -50,8 +50,8 @@ type Account struct {
 	Groups []uint32 `json:"groups,omitempty"` // supplementary groups; nil inherits those of the forking thread
 }
 
-// Ended is the exit status of one run of the copy, as sent over the control socket. Handle converts it to a workload.Exit.
-type Ended struct {
+// ExitStatus is the exit status of one run of the copy, as sent over the control socket. Handle converts it to a workload.Exit.
+type ExitStatus struct {
 	Start  int            `json:"start"`
 	Code   int            `json:"code"`
 	Signal syscall.Signal `json:"signal,omitempty"` // signal that killed the process; 0 if it exited by itself
@@ -67,16 +67,16 @@ type Status struct {
 	StartTime uint64         `json:"start_time,omitempty"` // start time of the process Pid, in clock ticks since boot
 	Began     time.Duration  `json:"began,omitempty"`      // when the copy's current main process was started, as time since boot
 	Lease     workload.Lease `json:"lease"`
-	Last      Ended          `json:"last,omitzero"` // the copy's latest exit status; Last.Start is 0 before the first exit
+	Last      ExitStatus     `json:"last,omitzero"` // the copy's latest exit status; Last.Start is 0 before the first exit
 	// Delayed is true if the copy has exited and its restart is postponed by a back-off or a freeze. The agent may then
 	// cancel that restart and do it itself.
 	Delayed bool   `json:"delayed,omitempty"`
 	Why     string `json:"why,omitempty"` // the error of the last restart, if it failed
 }
 
-// Keeps reports whether the copy is running or is going to be restarted. It is false once the lease has expired, because an
+// IsSupervisingCopy reports whether the copy is running or is going to be restarted. It is false once the lease has expired, because an
 // expired lease cannot be extended and any remaining processes get killed.
-func (s Status) Keeps() bool {
+func (s Status) IsSupervisingCopy() bool {
 	return s.Start > 0 && s.Phase != string(phaseOver) && bootclock.Now() < s.Lease.Deadline
 }
 
@@ -102,14 +102,14 @@ type request struct {
 
 // The operations of requests, with the fields that each one uses.
 const (
-	opStart  = "start"  // start the copy for the first time; uses Program, Lease and Start
-	opExtend = "extend" // extend the lease; uses Token and Deadline
-	opStop   = "stop"   // stop the copy without a restart; uses Signal and Grace
-	opSignal = "signal" // send request.Signal to the copy's main process
-	opStatus = "status"
-	opWatch  = "watch" // stream the status, now and at each change
-	opTake   = "take"  // cancel the pending restart, so that the agent can do it instead; uses Start
-	opFreeze = "hold"  // suspend restarts if request.Hold is true, or else resume them
+	opStart         = "start"  // start the copy for the first time; uses Program, Lease and Start
+	opExtend        = "extend" // extend the lease; uses Token and Deadline
+	opStop          = "stop"   // stop the copy without a restart; uses Signal and Grace
+	opSignal        = "signal" // send request.Signal to the copy's main process
+	opStatus        = "status"
+	opWatch         = "watch" // stream the status, now and at each change
+	opCancelRestart = "take"  // cancel the pending restart, so that the agent can do it instead; uses Start
+	opFreeze        = "hold"  // suspend restarts if request.Hold is true, or else resume them
 )
 
 // reply is a message from a lease keeper process to the agent, sent as one line of JSON.

@@ -10,13 +10,13 @@ import (
 // quarantine is how long a released address is not reused, because other hosts may still send to it.
 const quarantine = 10 * time.Minute
 
-// Place is the part of the mesh's network in which a copy gets its address. With the zero Place, a copy gets only loopback.
-type Place struct {
+// Subnet is the part of the mesh's network in which a copy gets its address. With the zero Subnet, a copy gets only loopback.
+type Subnet struct {
 	Block netip.Prefix // the host's address block, whose first usable address is the gateway
 	Group uint32       // the device group of the veth
 }
 
-func (p Place) gateway() netip.Addr { return p.Block.Addr().Next() }
+func (s Subnet) gateway() netip.Addr { return s.Block.Addr().Next() }
 
 // FullError is returned for a block without a free address.
 type FullError struct {

@@ -25,7 +25,7 @@ func Dial(ctx context.Context, n workload.Net, port string) (conn net.Conn, err 
 		}
 	}
 
-	failed := Inside(n, func() error {
+	failed := RunInNamespace(n, func() error {
 		if failed := dial("127.0.0.1"); failed != nil && dial("::1") != nil {
 			return failed
 		}

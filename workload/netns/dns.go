@@ -19,14 +19,14 @@ import (
 //
 // The rules keep no state, so the namespace needs no connection tracking. No socket is involved,
 // so the copy may bind port 53 itself.
-func RedirectDNS(ns int, addr, gateway netip.Addr) error {
+func RedirectDNS(namespaceFD int, copyAddr, gateway netip.Addr) error {
 	const (
 		priority     = -310   // runs before connection tracking, which the copy may turn on
 		saddr, daddr = 12, 16 // offsets in the IP header
 		sport, dport = 0, 2   // offsets in the header of TCP or UDP
 	)
 
-	c, err := nftables.New(nftables.WithNetNSFd(ns))
+	c, err := nftables.New(nftables.WithNetNSFd(namespaceFD))
 	if err != nil {
 		return fmt.Errorf("redirect DNS: %w", err)
 	}
@@ -40,7 +40,7 @@ func RedirectDNS(ns int, addr, gateway netip.Addr) error {
 	port := binary.BigEndian.AppendUint16(nil, 53)
 	add("queries", nftables.ChainTypeRoute, nftables.ChainHookOutput,
 		matchHeader(expr.PayloadBaseNetworkHeader, daddr, inside), matchHeader(expr.PayloadBaseTransportHeader, dport, port),
-		rewriteAddr(saddr, addr.AsSlice()), rewriteAddr(daddr, outside))
+		rewriteAddr(saddr, copyAddr.AsSlice()), rewriteAddr(daddr, outside))
 	add("answers", nftables.ChainTypeFilter, nftables.ChainHookInput,
 		matchHeader(expr.PayloadBaseNetworkHeader, saddr, outside), matchHeader(expr.PayloadBaseTransportHeader, sport, port),
 		rewriteAddr(saddr, inside), rewriteAddr(daddr, client))

@@ -29,11 +29,11 @@ var hostMAC = net.HardwareAddr{2, 0, 0, 0, 0, 1}
 // "gln7".
 func LinkName(addr netip.Addr) string { return LinkPrefix + strconv.Itoa(int(addr.As4()[3])) }
 
-// errNameTaken is returned by createNetwork if an interface that this Host has not made already has the veth's name.
+// errNameTaken is returned by createNetwork if an interface that this Manager has not made already has the veth's name.
 var errNameTaken = errors.New("another link has the name")
 
 // createNetwork makes the namespace of n, mounts it at its path, and adds the veth. After an error, the caller removes n.
-func createNetwork(n workload.Net, at Place, forPID1 bool) error {
+func createNetwork(n workload.Net, subnet Subnet, shareWithSystemd bool) error {
 	var ns *os.File
 	defer func() { ns.Close() }()
 	err := runOnOwnThread(func() (err error) {
@@ -49,16 +49,16 @@ func createNetwork(n workload.Net, at Place, forPID1 bool) error {
 		return err
 	}
 
-	if err := pinNamespace(ns, n, forPID1); err != nil || !n.Addr.IsValid() {
+	if err := pinNamespace(ns, n, shareWithSystemd); err != nil || !n.Addr.IsValid() {
 		return err
 	}
-	if err := addVeth(n, ns, at); err != nil {
+	if err := addVeth(n, ns, subnet); err != nil {
 		return err
 	}
-	if err := Inside(n, func() error { return configureCopyInterface(n.Addr, at.gateway()) }); err != nil {
+	if err := RunInNamespace(n, func() error { return configureCopyInterface(n.Addr, subnet.gateway()) }); err != nil {
 		return err
 	}
-	return RedirectDNS(int(ns.Fd()), n.Addr, at.gateway())
+	return RedirectDNS(int(ns.Fd()), n.Addr, subnet.gateway())
 }
 
 // setUpLoopback sets the sysctls of a new network namespace and brings its loopback up. It must run in that namespace.
@@ -81,9 +81,9 @@ func setUpLoopback() error {
 
 // addVeth connects the namespace ns to the host with a veth pair. The host's end gets the namespace's path as its alias,
 // which identifies its owner.
-func addVeth(n workload.Net, ns *os.File, at Place) error {
+func addVeth(n workload.Net, ns *os.File, subnet Subnet) error {
 	attrs := netlink.NewLinkAttrs()
-	attrs.Name, attrs.HardwareAddr, attrs.MTU, attrs.Group = LinkName(n.Addr), hostMAC, MaxMTU, at.Group
+	attrs.Name, attrs.HardwareAddr, attrs.MTU, attrs.Group = LinkName(n.Addr), hostMAC, MaxMTU, subnet.Group
 	attrs.NumTxQueues, attrs.NumRxQueues = 1, 1
 	link := netlink.NewVeth(attrs)
 	link.PeerName, link.PeerNamespace = copyLink, netlink.NsFd(ns.Fd())
@@ -99,7 +99,7 @@ func addVeth(n workload.Net, ns *os.File, at Place) error {
 	if err := errors.Join(netlink.LinkSetAlias(link, n.Namespace), SetLinkSysctls(attrs.Name)); err != nil {
 		return fmt.Errorf("set up link %s: %w", attrs.Name, err)
 	}
-	if err := errors.Join(netlink.LinkSetUp(link), netlink.AddrAdd(link, &netlink.Addr{IPNet: hostPrefix(at.gateway()), Peer: hostPrefix(n.Addr)})); err != nil {
+	if err := errors.Join(netlink.LinkSetUp(link), netlink.AddrAdd(link, &netlink.Addr{IPNet: hostPrefix(subnet.gateway()), Peer: hostPrefix(n.Addr)})); err != nil {
 		return fmt.Errorf("set up link %s: %w", attrs.Name, err)
 	}
 	return nil
@@ -142,7 +142,7 @@ func hostVethOf(n workload.Net) (netlink.Link, error) {
 //
 // Veths are deleted explicitly, because an open socket can keep a namespace and its veth alive. The lookup misses a veth
 // whose creation was interrupted. That is harmless: its namespace never had a socket, so the veth vanishes with it.
-func deleteNetworks(list []workload.Net, forPID1 bool) error {
+func deleteNetworks(list []workload.Net, sharedWithSystemd bool) error {
 	var errs []error
 	var flows flowFilter
 	for _, n := range list {
@@ -167,7 +167,7 @@ func deleteNetworks(list []workload.Net, forPID1 bool) error {
 	}
 
 	for _, n := range list {
-		errs = append(errs, unpinNamespace(n, forPID1))
+		errs = append(errs, unpinNamespace(n, sharedWithSystemd))
 	}
 	return errors.Join(errs...)
 }
@@ -176,8 +176,8 @@ func deleteNetworks(list []workload.Net, forPID1 bool) error {
 type flowFilter []netip.Addr
 
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
-func (addrs flowFilter) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
+func (ff flowFilter) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	from, _ := netip.AddrFromSlice(f.Forward.SrcIP)
 	to, _ := netip.AddrFromSlice(f.Reverse.SrcIP)
-	return slices.Contains(addrs, from.Unmap()) || slices.Contains(addrs, to.Unmap())
+	return slices.Contains(ff, from.Unmap()) || slices.Contains(ff, to.Unmap())
 }

@@ -20,19 +20,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// mainDir is the default directory for the bind mounts that keep the network namespaces of copies alive. Any additional
+// defaultMountDir is the default directory for the bind mounts that keep the network namespaces of copies alive. Any additional
 // agent on the same host uses a directory of its own.
-const mainDir = "/run/ganglion/netns"
+const defaultMountDir = "/run/ganglion/netns"
 
-// Dir returns the directory in which an agent bind-mounts the network namespaces of its copies. A host's primary agent uses
+// NamespaceMountDir returns the directory in which an agent bind-mounts the network namespaces of its copies. A host's primary agent uses
 // a fixed path. Each additional agent gets a path derived from its data directory, so that copy names cannot collide between
 // agents.
-func Dir(dataDir string, main bool) string {
-	if main {
-		return mainDir
+func NamespaceMountDir(dataDir string, isPrimaryAgent bool) string {
+	if isPrimaryAgent {
+		return defaultMountDir
 	}
 	sum := sha256.Sum256([]byte(filepath.Clean(dataDir)))
-	return fmt.Sprintf("%s-%x", mainDir, sum[:6])
+	return fmt.Sprintf("%s-%x", defaultMountDir, sum[:6])
 }
 
 // namespaceFileName returns the file name at which a new namespace is mounted: APP.N@ADDRESS@RANDOM. The random part makes
@@ -65,9 +65,9 @@ func Pinned(n workload.Net) bool {
 
 // pinNamespace keeps the namespace ns alive by bind-mounting it at the path of n. If shareWithSystemd is true, the mount is
 // made in the mount namespace of PID 1, from where it normally propagates to the caller's.
-func pinNamespace(ns *os.File, n workload.Net, forPID1 bool) error {
+func pinNamespace(ns *os.File, n workload.Net, shareWithSystemd bool) error {
 	dir := filepath.Dir(n.Namespace)
-	if err := errors.Join(program.MountPoint(filepath.Dir(dir)), os.MkdirAll(dir, 0o700)); err != nil {
+	if err := errors.Join(program.CreateMountPointDir(filepath.Dir(dir)), os.MkdirAll(dir, 0o700)); err != nil {
 		return err
 	}
 	if err := unix.Mknod(n.Namespace, unix.S_IFREG|0o400, 0); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -83,7 +83,7 @@ func pinNamespace(ns *os.File, n workload.Net, forPID1 bool) error {
 		}
 		return nil
 	}
-	if forPID1 {
+	if shareWithSystemd {
 		if err := inPID1MountNamespace(bind); err != nil && !errors.Is(err, fs.ErrNotExist) { // Ignore ErrNotExist: if the caller has a private /run, PID 1 cannot see the mount point.
 			return err
 		}
@@ -94,9 +94,9 @@ func pinNamespace(ns *os.File, n workload.Net, forPID1 bool) error {
 // unpinNamespace unmounts the namespace of n and removes its mount point, which also unmounts it in all other mount
 // namespaces. Inside the agent's systemd unit the mount exists twice, and one of the two is hidden. Only an unmount in PID
 // 1's mount namespace removes the hidden mount.
-func unpinNamespace(n workload.Net, forPID1 bool) error {
+func unpinNamespace(n workload.Net, sharedWithSystemd bool) error {
 	unmount := func() error { return unix.Unmount(n.Namespace, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW) }
-	if forPID1 {
+	if sharedWithSystemd {
 		_ = inPID1MountNamespace(unmount) // if a mount remains, os.Remove below reports the error
 	}
 	_ = unmount()
@@ -109,7 +109,7 @@ func unpinNamespace(n workload.Net, forPID1 bool) error {
 // runOnOwnThread runs f on a dedicated thread, which ends when f returns.
 func runOnOwnThread(f func() error) error {
 	done := make(chan error)
-	go program.OwnThread(func() { done <- f() })
+	go program.RunOnDedicatedThread(func() { done <- f() })
 	return <-done
 }
 
@@ -139,9 +139,9 @@ func enterNamespace(path string, kind int) error {
 	return nil
 }
 
-// Inside runs f in the network of a copy. The sockets that f opens stay in that network.
+// RunInNamespace runs f in the network of a copy. The sockets that f opens stay in that network.
 // Goroutines that f starts do not run in it.
-func Inside(n workload.Net, f func() error) error {
+func RunInNamespace(n workload.Net, f func() error) error {
 	return runOnOwnThread(func() error {
 		if err := enterNamespace(n.Namespace, unix.CLONE_NEWNET); err != nil {
 			return err

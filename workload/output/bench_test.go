@@ -15,9 +15,9 @@ func BenchmarkWrite(b *testing.B) {
 			s := store(b, 1<<30)
 			out, _ := opened(b, s)
 			if !watched {
-				s.ledgers.mu.Lock()
-				s.ledgers.dropWatches(s.ledgers.byCopy[web], len(streamNames))
-				s.ledgers.mu.Unlock()
+				s.indexes.mu.Lock()
+				s.indexes.dropWatches(s.indexes.byCopy[web], len(streamNames))
+				s.indexes.mu.Unlock()
 			}
 			const writes = 50_000
 			begun := time.Now()
@@ -57,7 +57,7 @@ func BenchmarkEnded(b *testing.B) {
 	const times = 10_000
 	begun := time.Now()
 	for range times {
-		s.Ended(web, "1")
+		s.RecordExit(web, "1")
 	}
 	took := time.Since(begun) / times
 	b.ReportMetric(float64(took.Nanoseconds()), "ns/end")

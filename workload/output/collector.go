@@ -32,8 +32,8 @@ const quitSignal = unix.SIGUSR1
 // writes line by line wakes the collector.
 const batchDelay = 2 * time.Millisecond
 
-// revisitEvery is how often the collector looks at unfinished lines and at pipes without writers.
-const revisitEvery = 500 * time.Millisecond
+// recheckInterval is how often the collector looks at unfinished lines and at pipes without writers.
+const recheckInterval = 500 * time.Millisecond
 
 // largestPipe is the size to which an unprivileged copy may enlarge its pipe.
 const largestPipe = 1 << 20
@@ -69,17 +69,17 @@ func Collect(ctx context.Context, cfg Config) error {
 
 // collector has the state of Collect. One goroutine uses it.
 type collector struct {
-	cfg     Config
-	root    *os.Root
-	epollFD int    // an epoll instance
-	control int    // the read end of controlPipe
-	line    []byte // the incomplete last line read from controlPipe
-	sources map[int32]*source
-	pipes   map[uint64]bool // inodes of the pipes that are already open as sources
-	buf     []byte
-	journal journalQueue
-	waiting map[*source]bool // sources to check again: they have no writer, or pending journal messages
-	visited time.Time        // time of the last periodic check of pipes with no writer or with unsent journal lines
+	cfg         Config
+	root        *os.Root
+	epollFD     int    // an epoll instance
+	control     int    // the read end of controlPipe
+	line        []byte // the incomplete last line read from controlPipe
+	sources     map[int32]*source
+	pipes       map[uint64]bool // inodes of the pipes that are already open as sources
+	buf         []byte
+	journal     journalQueue
+	waiting     map[*source]bool // sources to check again: they have no writer, or pending journal messages
+	lastRecheck time.Time        // time of the last periodic check of pipes with no writer or with unsent journal lines
 }
 
 // open opens the output directory, the control pipe and the epoll instance. It takes two locks on the control pipe. The
@@ -141,35 +141,35 @@ func (c *collector) run(ctx context.Context) error {
 	}
 
 	events := make([]unix.EpollEvent, 256)
-	for store := c.readControl(); ctx.Err() == nil && (store || len(c.sources) > 0); {
+	for agentConnected := c.openAnnouncedPipes(); ctx.Err() == nil && (agentConnected || len(c.sources) > 0); {
 		n, err := unix.EpollWait(c.epollFD, events, c.timeout())
 		if err != nil && !errors.Is(err, unix.EINTR) {
 			return err
 		}
 
-		most := 0
+		largestChunk := 0
 		for _, e := range events[:max(n, 0)] {
 			if src := c.sources[e.Fd]; src != nil {
-				most = max(most, c.drain(src))
+				largestChunk = max(largestChunk, c.drain(src))
 			} else if int(e.Fd) == c.control {
-				store = c.readControl()
+				agentConnected = c.openAnnouncedPipes()
 			}
 		}
 
-		c.revisit()
-		if most > 0 && most < chunkBytes/2 {
+		c.recheckWaitingPipes()
+		if largestChunk > 0 && largestChunk < chunkBytes/2 {
 			sleep.For(ctx, batchDelay)
 		}
-		if !store && len(c.sources) == 0 {
-			store = c.readControl() // check again: a restarted agent opens the pipe without causing an epoll event
+		if !agentConnected && len(c.sources) == 0 {
+			agentConnected = c.openAnnouncedPipes() // check again: a restarted agent opens the pipe without causing an epoll event
 		}
 	}
 	return nil
 }
 
-// readControl reads the copy IDs that the agent has written to the control pipe, and opens the output pipes of those copies.
+// openAnnouncedPipes reads the copy IDs that the agent has written to the control pipe, and opens the output pipes of those copies.
 // It reports whether the agent still has the control pipe open.
-func (c *collector) readControl() (store bool) {
+func (c *collector) openAnnouncedPipes() (agentConnected bool) {
 	for {
 		var buf [4096]byte
 		n, err := unix.Read(c.control, buf[:])
@@ -257,13 +257,13 @@ func (c *collector) queueForJournal(src *source, messages []string) {
 	}
 }
 
-// revisit sends the journal messages that are due, and checks the pipes without writers. It runs at most once in revisitEvery.
-func (c *collector) revisit() {
+// recheckWaitingPipes sends the journal messages that are due, and checks the pipes without writers. It runs at most once in recheckInterval.
+func (c *collector) recheckWaitingPipes() {
 	now := time.Now()
-	if now.Sub(c.visited) < revisitEvery {
+	if now.Sub(c.lastRecheck) < recheckInterval {
 		return
 	}
-	c.visited = now
+	c.lastRecheck = now
 	for _, src := range slices.Collect(maps.Keys(c.waiting)) {
 		if due := src.lines.due(); !due.IsZero() && !now.Before(due) {
 			c.queueForJournal(src, src.lines.expire(now))
@@ -279,5 +279,5 @@ func (c *collector) timeout() int {
 	if len(c.waiting) == 0 {
 		return -1
 	}
-	return int(revisitEvery.Milliseconds())
+	return int(recheckInterval.Milliseconds())
 }

@@ -42,7 +42,7 @@ func piped(t testing.TB, cfg Config) *Store {
 		argv = append(argv, strconv.FormatInt(cfg.MaxBytes, 10), strconv.Itoa(cfg.Keep))
 	}
 	if cfg.StartCollector == nil {
-		cfg.StartCollector = Spawn(argv)
+		cfg.StartCollector = NewCollectorStarter(argv)
 	}
 	cfg.Interval = 20 * time.Millisecond
 	s, err := New(cfg)
@@ -91,13 +91,13 @@ func shell(out, errs *os.File, script string) *exec.Cmd {
 func TestOutputInPipesIsRead(t *testing.T) {
 	s := piped(t, Config{})
 	out, errs := opened(t, s)
-	s.Began(web, 1, "v1")
+	s.RecordStart(web, 1, "v1")
 	fmt.Fprint(out, "one\n")
 	fmt.Fprint(errs, "two\n")
 	fmt.Fprint(out, "last words\n")
-	s.Ended(web, "1")
+	s.RecordExit(web, "1")
 	fmt.Fprint(errs, "again\n")
-	s.Began(web, 2, "v2")
+	s.RecordStart(web, 2, "v2")
 	if last, err := s.LastRun(web); err != nil || last != "one\ntwo\nlast words\n" {
 		t.Errorf("the run that ended wrote %q: %v", last, err)
 	}
@@ -111,7 +111,7 @@ func TestOutputInPipesIsRead(t *testing.T) {
 	check("without a collector")
 	out.Close()
 	errs.Close()
-	s.Release(web)
+	s.StopWatchingCopy(web)
 	check("after the release")
 	running(t, s)
 	filed(t, s, "last words\n")
@@ -205,14 +205,14 @@ func TestCollectorOfAnotherBinaryIsReplaced(t *testing.T) {
 	if out, err := exec.Command("cp", "/proc/"+strconv.Itoa(os.Getpid())+"/exe", old).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	s := piped(t, Config{Dir: cfg.Dir, StartCollector: Spawn([]string{old, Command, cfg.Dir})})
+	s := piped(t, Config{Dir: cfg.Dir, StartCollector: NewCollectorStarter([]string{old, Command, cfg.Dir})})
 	stop := running(t, s)
 	out, _ := opened(t, s)
 	pid := collectorOf(t, s, 0)
 	stop()
 	s.Close()
 	s = piped(t, cfg)
-	s.Track(web)
+	s.WatchAdoptedCopy(web)
 	running(t, s)
 	collectorOf(t, s, pid)
 	fmt.Fprint(out, "upgraded\n")
@@ -223,7 +223,7 @@ func TestCollectorOfAnotherBinaryIsReplaced(t *testing.T) {
 }
 
 func TestStoreCollectsIfNoCollectorStarts(t *testing.T) {
-	s := piped(t, Config{StartCollector: Spawn([]string{"/no/such/program"})})
+	s := piped(t, Config{StartCollector: NewCollectorStarter([]string{"/no/such/program"})})
 	running(t, s)
 	out, errs := opened(t, s)
 	if err := shell(out, errs, "head -c 1000000 /dev/zero; echo end").Run(); err != nil {
@@ -322,7 +322,7 @@ func TestReleaseFreesTheCopy(t *testing.T) {
 	filed(t, s, "done\n")
 	out.Close()
 	errs.Close()
-	s.Release(web)
+	s.StopWatchingCopy(web)
 	waittest.Until(t, "no process has the copy's pipes open", func() bool {
 		theirs, _ := filepath.Glob(fds)
 		ours, _ := filepath.Glob("/proc/self/fd/*")
@@ -333,7 +333,7 @@ func TestReleaseFreesTheCopy(t *testing.T) {
 		}
 		return true
 	})
-	waittest.Until(t, "the copy is not tracked", func() bool { return s.ledgers.get(web) == nil })
+	waittest.Until(t, "the copy is not tracked", func() bool { return s.indexes.get(web) == nil })
 	if got, _, _ := all(t, s, ReadOptions{}); got != "done\n" {
 		t.Errorf("read %q", got)
 	}

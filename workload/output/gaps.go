@@ -9,21 +9,21 @@ const gapLine = "ganglion: some output is lost here, as after a power cut\n"
 // write shorter ones.
 const minGapBytes = 4
 
-// Gaps finds the runs of zero bytes that a power loss leaves in place of the last writes, and replaces them by a notice.
+// LostOutputFilter finds the runs of zero bytes that a power loss leaves in place of the last writes, and replaces them by a notice.
 // It must get the chunks of one copy in order. The zero value is ready to use.
-type Gaps struct {
-	streams map[string]gapState
+type LostOutputFilter struct {
+	streams map[string]lostOutputState
 }
 
-type gapState struct {
+type lostOutputState struct {
 	inLine bool // the output so far ends in an unfinished line
 	inGap  bool // the previous chunk ended within a run of zero bytes
 }
 
-// Mark returns the data of a chunk, with each run of zero bytes replaced by a line that reports lost output. The result
+// ReplaceNULsWithNotice returns the data of a chunk, with each run of zero bytes replaced by a line that reports lost output. The result
 // is empty for a chunk that only continues such a run.
-func (g *Gaps) Mark(c Chunk) []byte {
-	st := g.streams[c.Stream]
+func (f *LostOutputFilter) ReplaceNULsWithNotice(c Chunk) []byte {
+	st := f.streams[c.Stream]
 	var out []byte
 	for rest := c.Data; len(rest) > 0; {
 		zeros := len(rest) - len(bytes.TrimLeft(rest, "\x00"))
@@ -34,7 +34,7 @@ func (g *Gaps) Mark(c Chunk) []byte {
 			if !st.inGap {
 				out = append(out, gapLine...)
 			}
-			rest, st = rest[zeros:], gapState{inGap: true}
+			rest, st = rest[zeros:], lostOutputState{inGap: true}
 			continue
 		}
 
@@ -42,12 +42,12 @@ func (g *Gaps) Mark(c Chunk) []byte {
 		if i := bytes.IndexByte(rest[zeros:], 0); i >= 0 {
 			n = zeros + i
 		}
-		out, rest, st = append(out, rest[:n]...), rest[n:], gapState{inLine: rest[n-1] != '\n'}
+		out, rest, st = append(out, rest[:n]...), rest[n:], lostOutputState{inLine: rest[n-1] != '\n'}
 	}
 
-	if g.streams == nil {
-		g.streams = map[string]gapState{}
+	if f.streams == nil {
+		f.streams = map[string]lostOutputState{}
 	}
-	g.streams[c.Stream] = st
+	f.streams[c.Stream] = st
 	return out
 }

@@ -15,11 +15,11 @@ func TestZeroRunsAreMarkedAsLostOutput(t *testing.T) {
 		"0000a\n0000":        "#a\n#",
 		"./a0./b|0./c00./d0": "./a0./b0./c00./d0",
 	} {
-		var gaps Gaps
+		var gaps LostOutputFilter
 		got := ""
 		for data := range strings.SplitSeq(in, "|") {
-			got += string(gaps.Mark(Chunk{Stream: "stdout", Data: []byte(strings.ReplaceAll(data, "0", "\x00"))}))
-			gaps.Mark(Chunk{Stream: "stderr", Data: []byte("between")})
+			got += string(gaps.ReplaceNULsWithNotice(Chunk{Stream: "stdout", Data: []byte(strings.ReplaceAll(data, "0", "\x00"))}))
+			gaps.ReplaceNULsWithNotice(Chunk{Stream: "stderr", Data: []byte("between")})
 		}
 		if got = strings.NewReplacer("\x00", "0", gapLine, "#").Replace(got); got != want {
 			t.Errorf("%q gives %q; want %q", in, got, want)

@@ -24,15 +24,15 @@ func (l *lastLines) trim() {
 	for i, c := range l.chunks {
 		pieces[i] = c.Data
 	}
-	if first, skip := LastLines(pieces, l.maxLines); first < len(l.chunks) {
+	if first, skip := FindStartOfLastLines(pieces, l.maxLines); first < len(l.chunks) {
 		l.chunks = l.chunks[first:]
 		l.chunks[0].Data = l.chunks[0].Data[skip:]
 	}
 }
 
-// LastLines finds where the last maxLines lines of a text begin, like tail -n. The text is given in consecutive pieces. The
+// FindStartOfLastLines finds where the last maxLines lines of a text begin, like tail -n. The text is given in consecutive pieces. The
 // result is the index of a piece and a byte offset within it.
-func LastLines(pieces [][]byte, most int) (first, skip int) {
+func FindStartOfLastLines(pieces [][]byte, maxLines int) (pieceIndex, byteOffset int) {
 	lines, last := 0, true
 	for n := len(pieces) - 1; n >= 0; n-- {
 		text := pieces[n]
@@ -43,7 +43,7 @@ func LastLines(pieces [][]byte, most int) (first, skip int) {
 			if i = bytes.LastIndexByte(text[:i], '\n'); i < 0 {
 				break
 			}
-			if lines++; lines < most {
+			if lines++; lines < maxLines {
 				continue
 			}
 			if i+1 == len(pieces[n]) && n+1 < len(pieces) {

@@ -35,7 +35,7 @@ func merged(t testing.TB, s *Store, id workload.CopyID, opt ReadOptions) (text s
 func TestOutputIsReadAsItWasWritten(t *testing.T) {
 	for _, runs := range []bool{false, true} {
 		s := store(t, 0)
-		if s.ledgers.watcher == nil {
+		if s.indexes.watcher == nil {
 			t.Skip("needs inotify")
 		}
 		if runs {
@@ -46,13 +46,13 @@ func TestOutputIsReadAsItWasWritten(t *testing.T) {
 		}
 		out, errs := opened(t, s)
 		var want strings.Builder
-		s.ledgers.watcher.mu.Lock() // as if all lines were written between two checks
+		s.indexes.watcher.mu.Lock() // as if all lines were written between two checks
 		for i := range 300 {
 			fmt.Fprintf(out, "out %d\n", i)
 			fmt.Fprintf(errs, "err %d\n", i)
 			fmt.Fprintf(&want, "out %d\nerr %d\n", i, i)
 		}
-		s.ledgers.watcher.mu.Unlock()
+		s.indexes.watcher.mu.Unlock()
 		if got, _ := merged(t, s, web, ReadOptions{}); got != want.String() {
 			t.Errorf("with Run %v: read %q", runs, got[:min(len(got), 400)])
 		}
@@ -66,7 +66,7 @@ func TestOutputIsReadAsItWasWritten(t *testing.T) {
 func TestWritesDuringAnUpdate(t *testing.T) {
 	s := store(t, 0)
 	out, errs := opened(t, s)
-	l, _ := s.ledgers.lookup(web)
+	l, _ := s.indexes.lookup(web)
 	for range 4 {
 		fmt.Fprintln(out, "o")
 		fmt.Fprintln(errs, "e")
@@ -102,7 +102,7 @@ func TestOrderOutlivesTheAgent(t *testing.T) {
 	}
 	for _, tracked := range []bool{false, true} {
 		if tracked {
-			again.Track(web)
+			again.WatchAdoptedCopy(web)
 		}
 		if got, _ := merged(t, again, web, ReadOptions{}); got != "1\n2\n3\n4\n5\n6\n" {
 			t.Errorf("tracked %v: %q", tracked, got)
@@ -138,10 +138,10 @@ func TestStartsAreToldApart(t *testing.T) {
 	s := store(t, 0)
 	out, errs := opened(t, s)
 	write := func(start int, version string) {
-		s.Began(web, start, version)
+		s.RecordStart(web, start, version)
 		fmt.Fprintf(errs, "%s.%d bad\n", version, start)
 		fmt.Fprintf(out, "%s.%d", version, start) // the last line has no end
-		s.Ended(web, "1")
+		s.RecordExit(web, "1")
 	}
 	write(1, "a")
 	write(2, "a")
@@ -161,7 +161,7 @@ func TestStartsAreToldApart(t *testing.T) {
 	if got, err := s.LastRun(web); err != nil || got != "b.1 bad\nb.1" {
 		t.Errorf("last run: %q, %v", got, err)
 	}
-	s.Began(web, 2, "b") // the copy runs again and writes more
+	s.RecordStart(web, 2, "b") // the copy runs again and writes more
 	fmt.Fprint(out, "ready\n")
 	if got, err := s.LastRun(web); err != nil || got != "b.1 bad\nb.1" {
 		t.Errorf("after the next start: %q, %v", got, err)
@@ -200,10 +200,10 @@ func TestNoByteIsLostOrDoubled(t *testing.T) {
 			case 1:
 				read(ReadOptions{})
 			case 2:
-				s.Ended(web, "1")
-				s.Began(web, step+1, "v")
+				s.RecordExit(web, "1")
+				s.RecordStart(web, step+1, "v")
 			case 3:
-				s.ledgers.poll(false)
+				s.indexes.poll(false)
 			default:
 				i := rnd.IntN(2)
 				text := strings.Repeat(fmt.Sprint(step), rnd.IntN(40)) + []string{"", "\n", "\n\n"}[rnd.IntN(3)]
@@ -249,13 +249,13 @@ func FuzzMarks(f *testing.F) {
 func TestOldMarksBecomeCoarser(t *testing.T) {
 	s := store(t, 0)
 	out, errs := opened(t, s)
-	l := s.ledgers.get(web)
+	l := s.indexes.get(web)
 	const lines = 20_000
 	for i := range lines {
 		fmt.Fprint(out, "o\n")
 		fmt.Fprint(errs, "e\n")
 		if i%5000 == 4999 {
-			s.ledgers.drainEvents()
+			s.indexes.processInotifyEvents()
 			if err := l.flush(); err != nil {
 				t.Fatal(err)
 			}
@@ -278,19 +278,19 @@ func TestRunsAndTheirEnds(t *testing.T) {
 		n    int
 		exit string
 	}{{1, "3"}, {2, "SIGKILL"}, {1, "0"}, {1, ""}} {
-		s.Began(web, st.n, "v")
+		s.RecordStart(web, st.n, "v")
 		fmt.Fprintln(out, "until", st.exit)
 		if st.exit != "" {
-			s.Ended(web, st.exit)
+			s.RecordExit(web, st.exit)
 		}
 	}
-	s.Release(web)
+	s.StopWatchingCopy(web)
 	again, err := New(s.cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer again.Close()
-	again.Ended(web, "unknown")
+	again.RecordExit(web, "unknown")
 	var got []string
 	for _, r := range again.Runs(web) {
 		text, chunks := merged(t, again, web, ReadOptions{From: r.From, Until: &r.Until})
@@ -306,9 +306,9 @@ func TestStartsAreBounded(t *testing.T) {
 	s := store(t, 0)
 	opened(t, s)
 	for n := 1; n <= 10_000; n++ {
-		s.Began(web, n, "0123456789ab")
-		if s.Ended(web, "1"); n%100 == 0 {
-			s.ledgers.poll(false)
+		s.RecordStart(web, n, "0123456789ab")
+		if s.RecordExit(web, "1"); n%100 == 0 {
+			s.indexes.poll(false)
 		}
 	}
 	info, err := os.Stat(filepath.Join(s.Dir(web), runsFile))

@@ -81,7 +81,7 @@ type Store struct {
 	cfg  Config
 	root *os.Root
 
-	ledgers   *ledgerSet
+	indexes   *outputIndexSet
 	collector *collectorLink
 
 	tracking sync.Mutex               // held while a copy becomes tracked or released; taken before mu
@@ -111,21 +111,21 @@ func New(cfg Config) (*Store, error) {
 		return nil, fmt.Errorf("open output: %w", err)
 	}
 	return &Store{
-		cfg: cfg, root: root, ledgers: newLedgerSet(cfg.Logger), collector: &collectorLink{cfg: cfg},
+		cfg: cfg, root: root, indexes: newOutputIndexSet(cfg.Logger), collector: &collectorLink{cfg: cfg},
 		released: map[workload.CopyID]bool{}, streams: map[streamKey]*stream{}, used: make(chan struct{}),
 	}, nil
 }
 
 // Close releases the store's own descriptors. The files that Open has returned stay open.
 func (s *Store) Close() error {
-	if s.ledgers.watcher != nil {
-		s.ledgers.watcher.close()
+	if s.indexes.watcher != nil {
+		s.indexes.watcher.close()
 	}
 	s.collector.close()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, st := range s.streams {
-		st.dropPipe()
+		st.closePipe()
 	}
 	clear(s.streams)
 	return s.root.Close()
@@ -146,15 +146,15 @@ func (s *Store) Run(ctx context.Context) error {
 	var helpers sync.WaitGroup
 	defer helpers.Wait()
 	helpers.Go(func() { s.collector.run(ctx) })
-	if s.ledgers.watcher != nil {
-		helpers.Go(func() { s.ledgers.watch(ctx) })
+	if s.indexes.watcher != nil {
+		helpers.Go(func() { s.indexes.watchWrites(ctx) })
 	}
 
 	for n := 1; ; n++ {
-		s.ledgers.poll(n%slowTicks == 0)
-		s.untrackReleased()
-		if !sleep.For(ctx, sleep.Tick(s.cfg.Interval)) {
-			s.ledgers.poll(false)
+		s.indexes.poll(n%slowTicks == 0)
+		s.forgetStoppedCopies()
+		if !sleep.For(ctx, sleep.UntilNextTick(s.cfg.Interval)) {
+			s.indexes.poll(false)
 			return nil
 		}
 		if err := s.rotate(n%slowTicks == 0); err != nil {
@@ -163,31 +163,31 @@ func (s *Store) Run(ctx context.Context) error {
 	}
 }
 
-// Owner is the user and group that own a copy's output files, so that the copy can reopen /dev/stdout. The directory
+// FileOwner is the user and group that own a copy's output files, so that the copy can reopen /dev/stdout. The directory
 // still belongs to the agent.
-type Owner struct {
+type FileOwner struct {
 	UID, GID int
 }
 
-// Self is the Owner that leaves the files to the agent's own user.
-var Self = Owner{UID: -1, GID: -1}
+// Self is the FileOwner that leaves the files to the agent's own user.
+var Self = FileOwner{UID: -1, GID: -1}
 
 // Open returns stdout and stderr for a new start of a copy. The caller closes them. They are pipes that are also open for
 // reading, so that a copy never gets SIGPIPE. Without a collector, or on a file system without pipes, they are the log files
-// themselves, which then get the given Owner.
-func (s *Store) Open(id workload.CopyID, own Owner) (stdout, stderr *os.File, err error) {
-	return s.open(id, own, s.cfg.StartCollector != nil)
+// themselves, which then get the given FileOwner.
+func (s *Store) Open(id workload.CopyID, owner FileOwner) (stdout, stderr *os.File, err error) {
+	return s.open(id, owner, s.cfg.StartCollector != nil)
 }
 
 // Reopen returns stdout and stderr for a copy that is already running, as Open does. If the copy writes directly to the
 // log files, Reopen returns those and no pipes.
-func (s *Store) Reopen(id workload.CopyID, own Owner) (stdout, stderr *os.File, err error) {
+func (s *Store) Reopen(id workload.CopyID, owner FileOwner) (stdout, stderr *os.File, err error) {
 	_, noFile := s.root.Lstat(filepath.Join(dirOf(id), liveFileName(Stdout)))
-	_, noPipe := s.root.Lstat(filepath.Join(dirOf(id), pipeName(Stdout)))
-	return s.open(id, own, s.cfg.StartCollector != nil && (noPipe == nil || noFile != nil))
+	_, noPipe := s.root.Lstat(filepath.Join(dirOf(id), pipeFileName(Stdout)))
+	return s.open(id, owner, s.cfg.StartCollector != nil && (noPipe == nil || noFile != nil))
 }
 
-func (s *Store) open(id workload.CopyID, own Owner, piped bool) (stdout, stderr *os.File, err error) {
+func (s *Store) open(id workload.CopyID, owner FileOwner, piped bool) (stdout, stderr *os.File, err error) {
 	dir, err := s.makeDir(id)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open output of %s: %w", id, err)
@@ -201,12 +201,12 @@ func (s *Store) open(id workload.CopyID, own Owner, piped bool) (stdout, stderr 
 		}
 	}
 	if !piped || err != nil {
-		if both, err = openStdoutAndStderr(func(name string) (*os.File, error) { return openCurrentLogFile(dir, name, own) }); err != nil {
+		if both, err = openStdoutAndStderr(func(name string) (*os.File, error) { return openCurrentLogFile(dir, name, owner) }); err != nil {
 			return nil, nil, fmt.Errorf("open output of %s: %w", id, err)
 		}
 	}
 
-	s.trackAndWatch(id).recordOpen()
+	s.watchCopyOutput(id).prepareForNextRun()
 	return both[0], both[1], nil
 }
 
@@ -221,23 +221,23 @@ func openStdoutAndStderr(open func(name string) (*os.File, error)) (both [len(st
 	return both, err
 }
 
-// Ended notes that a copy has ended: later output belongs to its next start. exit is one word: the
+// RecordExit notes that a copy has ended: later output belongs to its next start. exit is one word: the
 // exit code, the name of a signal, or stopped, fenced or unknown. It costs microseconds, so that it
 // may be called before a restart.
-func (s *Store) Ended(id workload.CopyID, exit string) {
-	if l := s.ledgers.get(id); l != nil {
-		l.recordEnd(exit)
+func (s *Store) RecordExit(id workload.CopyID, exit string) {
+	if l := s.indexes.get(id); l != nil {
+		l.recordCopyExit(exit)
 	} else if _, err := s.root.Lstat(dirOf(id)); err == nil { // The copy has output on disk but is not tracked yet. That happens if it exited while the agent was down.
-		s.Track(id)
-		s.track(id).recordEnd(exit)
+		s.WatchAdoptedCopy(id)
+		s.getOrCreateIndex(id).recordCopyExit(exit)
 	}
 }
 
-// Began records that a copy was started or restarted. All output since the copy's last exit, or else since its log files
+// RecordStart records that a copy was started or restarted. All output since the copy's last exit, or else since its log files
 // were opened, is attributed to the new process.
-func (s *Store) Began(id workload.CopyID, start int, version string) {
-	if l := s.ledgers.get(id); l != nil {
-		l.recordStart(start, version)
+func (s *Store) RecordStart(id workload.CopyID, startNumber int, version string) {
+	if l := s.indexes.get(id); l != nil {
+		l.recordStart(startNumber, version)
 	}
 }
 
@@ -252,7 +252,7 @@ func (s *Store) Dir(id workload.CopyID) string { return filepath.Join(s.cfg.Dir,
 
 // Purge removes all output of a copy that does not run.
 func (s *Store) Purge(id workload.CopyID) error {
-	l := s.track(id)
+	l := s.getOrCreateIndex(id)
 	l.diskMu.Lock()
 	defer l.diskMu.Unlock()
 	for _, name := range streamNames {
@@ -312,16 +312,16 @@ func (s *Store) makeDir(id workload.CopyID) (*os.File, error) {
 
 func dirOf(id workload.CopyID) string { return filepath.Join(id.App, strconv.Itoa(id.N)) }
 
-func liveFileName(name string) string { return name + ".log" }
+func liveFileName(streamName string) string { return streamName + ".log" }
 
 // openCurrentLogFile opens the current log file of a stream, for a copy that writes to it directly.
-func openCurrentLogFile(dir *os.File, name string, own Owner) (*os.File, error) {
-	_ = unix.Unlinkat(int(dir.Fd()), pipeName(name), 0) // a leftover pipe would make readers assume that the copy writes to it
+func openCurrentLogFile(dir *os.File, name string, owner FileOwner) (*os.File, error) {
+	_ = unix.Unlinkat(int(dir.Fd()), pipeFileName(name), 0) // a leftover pipe would make readers assume that the copy writes to it
 	f, err := openExpectingType(dir, liveFileName(name), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0)
-	if err != nil || own == Self {
+	if err != nil || owner == Self {
 		return f, err
 	}
-	if err := f.Chown(own.UID, own.GID); err != nil {
+	if err := f.Chown(owner.UID, owner.GID); err != nil {
 		f.Close()
 		return nil, err
 	}

@@ -177,7 +177,7 @@ func TestReopen(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer again.Close()
-	again.Track(web)
+	again.WatchAdoptedCopy(web)
 	// Of 25 bytes over a limit of 10 those before the last 20 are skipped.
 	if o, _, at := all(t, again, ReadOptions{}); o != "56789abcdefghij\nabc\ndef\n" || at.Stdout != 29 {
 		t.Errorf("%q, %+v", o, at)

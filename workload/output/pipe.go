@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pipeName returns the file name of the named pipe for stdout or stderr. The leading dot keeps shell globs from matching it.
+// pipeFileName returns the file name of the named pipe for stdout or stderr. The leading dot keeps shell globs from matching it.
 // Otherwise `cat *` in the log directory would hang on the pipe and consume the copy's output.
-func pipeName(name string) string { return "." + name + ".pipe" }
+func pipeFileName(streamName string) string { return "." + streamName + ".pipe" }
 
 // openPipe makes a named pipe in dir if it is missing, and opens it. Its mode lets a copy open
 // /dev/stdout under any user, also after the copy has dropped privileges. Nobody else reaches it:

@@ -31,14 +31,14 @@ type Cursor struct {
 // Chunk is a piece of one stream: whole lines, unless a line is longer than a
 // chunk or is unfinished.
 type Chunk struct {
-	Stream  string
-	Data    []byte // valid until the callback returns
-	Next    Cursor // the position after this chunk, at which to continue
-	Time    time.Time
-	Start   int       // the copy's start number: 1 when placed, then counting restarts; 0 if unknown
-	Version string    // version of the copy that wrote the chunk; empty if unknown
-	Began   time.Time // when the process that wrote the chunk was started
-	End               // how and when the process that wrote the chunk ended
+	Stream      string
+	Data        []byte // valid until the callback returns
+	Next        Cursor // the position after this chunk, at which to continue
+	Time        time.Time
+	Start       int       // the copy's start number: 1 when placed, then counting restarts; 0 if unknown
+	Version     string    // version of the copy that wrote the chunk; empty if unknown
+	Began       time.Time // when the process that wrote the chunk was started
+	ProcessExit           // how and when the process that wrote the chunk ended
 }
 
 // ReadOptions selects the output that Read returns. Without Tail and Since, reading begins at From; the zero From is the
@@ -61,12 +61,12 @@ func (s *Store) Read(ctx context.Context, id workload.CopyID, opt ReadOptions, f
 	// Stop at the present end of the output. Otherwise the read might never catch up with a copy that writes fast.
 	r.until, _ = streamEnds(r.order.streams, opt.From)
 	if opt.Until != nil {
-		r.until = r.until.atMost(*opt.Until)
+		r.until = r.until.minPerStream(*opt.Until)
 	}
 
 	for err := r.begin(opt); ; err = nil {
 		if opt.Follow && opt.Until == nil {
-			r.until = endOfTime
+			r.until = maxCursor
 		}
 		if err == nil {
 			err = r.readAvailable(ctx)
@@ -89,8 +89,8 @@ func (s *Store) LastRun(id workload.CopyID) (string, error) {
 		return nil
 	})
 	r.refresh()
-	if l := r.order.ledger; l != nil {
-		r.at, r.until = l.lastRunOutputRange()
+	if l := r.order.index; l != nil {
+		r.position, r.until = l.lastRunOutputRange()
 	}
 
 	for i, st := range r.order.streams {
@@ -98,7 +98,7 @@ func (s *Store) LastRun(id workload.CopyID) (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("read output of %s: %w", id, err)
 		}
-		r.at.setOffset(i, max(r.at.offset(i), min(end, r.until.offset(i))-lastRunBytes))
+		r.position.setOffset(i, max(r.position.offset(i), min(end, r.until.offset(i))-lastRunBytes))
 	}
 	if err := r.readAvailable(context.Background()); err != nil {
 		return "", fmt.Errorf("read output of %s: %w", id, err)
@@ -112,29 +112,29 @@ func (s *stream) tailPosition(end int64, lines int) int64 {
 	for look := int64(firstTailBytes); ; look = min(8*look, maxTailBytes) {
 		from := max(0, end-look)
 		buf := make([]byte, end-from)
-		fill, at := s.fill(buf, from)
-		start := tailStart(buf[:fill], lines)
+		bytesRead, at := s.readFullAt(buf, from)
+		start := tailStart(buf[:bytesRead], lines)
 		if start > 0 || from == 0 || at > from || look == maxTailBytes {
 			return at + int64(start)
 		}
 	}
 }
 
-// fill reads the stream into the buffer, starting at the given offset. It returns the number of bytes read and the offset of
+// readFullAt reads the stream into the buffer, starting at the given offset. It returns the number of bytes read and the offset of
 // the first one. That offset is later than requested if log rotation has deleted the requested output.
-func (s *stream) fill(buf []byte, pos int64) (fill int, at int64) {
-	at = pos
-	for fill < len(buf) {
-		n, got, err := s.readAt(buf[fill:], at+int64(fill))
+func (s *stream) readFullAt(buf []byte, pos int64) (bytesRead int, actualPos int64) {
+	actualPos = pos
+	for bytesRead < len(buf) {
+		n, got, err := s.readAt(buf[bytesRead:], actualPos+int64(bytesRead))
 		if err != nil || n == 0 {
 			break
 		}
-		if fill == 0 {
-			at = got // the oldest byte kept may lie later
+		if bytesRead == 0 {
+			actualPos = got // the oldest byte kept may lie later
 		}
-		fill += n
+		bytesRead += n
 	}
-	return fill, at
+	return bytesRead, actualPos
 }
 
 func tailStart(b []byte, lines int) int {

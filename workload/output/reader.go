@@ -7,18 +7,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// endOfTime is a position beyond all output, used to mean "no limit". Its two offsets are small enough to be added without
+// maxCursor is a position beyond all output, used to mean "no limit". Its two offsets are small enough to be added without
 // overflow.
-var endOfTime = Cursor{1 << 60, 1 << 60}
+var maxCursor = Cursor{1 << 60, 1 << 60}
 
 // reader merges a copy's stdout and stderr into the order in which they were written, using the copy's output index.
 type reader struct {
-	store *Store
-	id    workload.CopyID
-	order *writeOrder
-	fn    func(Chunk) error
-	at    Cursor
-	until Cursor
+	store    *Store
+	id       workload.CopyID
+	order    *writeOrder
+	fn       func(Chunk) error
+	position Cursor
+	until    Cursor
 	// Index in order.runs of the process whose output is being read. It is -1 for output that precedes all recorded
 	// processes.
 	run           int
@@ -30,7 +30,7 @@ type reader struct {
 }
 
 func (s *Store) newReader(id workload.CopyID, opt ReadOptions, fn func(Chunk) error) *reader {
-	return &reader{store: s, id: id, fn: fn, at: opt.From, until: endOfTime, version: opt.Version, follow: opt.Follow, midLineStream: -1}
+	return &reader{store: s, id: id, fn: fn, position: opt.From, until: maxCursor, version: opt.Version, follow: opt.Follow, midLineStream: -1}
 }
 
 // refresh reloads the reader's streams and their write order, so that it sees new output.
@@ -46,7 +46,7 @@ func (r *reader) refresh() {
 // begin moves the reader to the position that opt.Since asks for. If opt.Tail is set, it also delivers the last lines.
 func (r *reader) begin(opt ReadOptions) error {
 	if !opt.Since.IsZero() {
-		r.at = r.at.atLeast(r.order.positionAt(opt.Since))
+		r.position = r.position.maxPerStream(r.order.positionAt(opt.Since))
 	}
 	if opt.Tail <= 0 {
 		return nil
@@ -60,7 +60,7 @@ func (r *reader) begin(opt ReadOptions) error {
 		// Without a version filter, skip ahead to the last lines. With a filter, matching lines could be anywhere, so all
 		// output must be scanned.
 		if opt.Version == "" {
-			r.at.setOffset(i, max(r.at.offset(i), st.tailPosition(min(end, r.until.offset(i)), opt.Tail)))
+			r.position.setOffset(i, max(r.position.offset(i), st.tailPosition(min(end, r.until.offset(i)), opt.Tail)))
 		}
 	}
 
@@ -76,7 +76,7 @@ func (r *reader) begin(opt ReadOptions) error {
 
 // readAvailable passes all available output to the callback.
 func (r *reader) readAvailable(ctx context.Context) error {
-	var done [len(streamNames)]bool // streams with nothing left to read, even if the index lists more output
+	var exhausted [len(streamNames)]bool // streams with nothing left to read, even if the index lists more output
 	for i := range r.buffers {
 		if _, err := r.order.streams[i].end(); err != nil {
 			return err
@@ -85,28 +85,28 @@ func (r *reader) readAvailable(ctx context.Context) error {
 	}
 
 	for ctx.Err() == nil {
-		to, m, ok := r.nextLimit(done)
+		to, entry, ok := r.nextReadBoundary(exhausted)
 		if !ok {
 			return nil
 		}
-		i := r.pickStream(to, done)
+		i := r.pickStream(to, exhausted)
 		if i < 0 {
 			return nil
 		}
 
-		data, at, err := r.buffers[i].readFrom(r.at.offset(i))
+		data, at, err := r.buffers[i].readFrom(r.position.offset(i))
 		if err != nil {
 			return err
 		}
-		if was := r.at.offset(i); at != was { // the output was rotated away, or the copy has truncated its file
-			r.at.setOffset(i, at)
-			done[i] = at < was
+		if was := r.position.offset(i); at != was { // the output was rotated away, or the copy has truncated its file
+			r.position.setOffset(i, at)
+			exhausted[i] = at < was
 			continue
 		}
 
-		n := r.chunkLength(i, data, to.offset(i), r.runEnd().offset(i))
+		n := r.chunkLength(i, data, to.offset(i), r.endOfCurrentRun().offset(i))
 		if n == 0 {
-			done[i] = true
+			exhausted[i] = true
 			continue
 		}
 
@@ -114,8 +114,8 @@ func (r *reader) readAvailable(ctx context.Context) error {
 		if data[n-1] != '\n' {
 			r.midLineStream = i
 		}
-		r.at.setOffset(i, at+int64(n))
-		if err := r.deliver(Chunk{Stream: streamNames[i], Data: data[:n], Next: r.at, Time: m.when}); err != nil {
+		r.position.setOffset(i, at+int64(n))
+		if err := r.deliver(Chunk{Stream: streamNames[i], Data: data[:n], Next: r.position, Time: entry.timestamp}); err != nil {
 			return err
 		}
 	}
@@ -125,7 +125,7 @@ func (r *reader) readAvailable(ctx context.Context) error {
 func (r *reader) deliver(c Chunk) error {
 	if r.run >= 0 {
 		run := r.order.runs[r.run]
-		c.Start, c.Version, c.Began, c.End = run.start, run.version, run.when, run.End
+		c.Start, c.Version, c.Began, c.ProcessExit = run.start, run.version, run.timestamp, run.ProcessExit
 	}
 	if r.version != "" && r.version != c.Version {
 		return nil
@@ -133,60 +133,60 @@ func (r *reader) deliver(c Chunk) error {
 	return r.fn(c)
 }
 
-// runEnd returns the position at which the output being read ends: the copy's next start, or the reader's limit if that
+// endOfCurrentRun returns the position at which the output being read ends: the copy's next start, or the reader's limit if that
 // comes first.
-func (r *reader) runEnd() Cursor {
+func (r *reader) endOfCurrentRun() Cursor {
 	if next := r.run + 1; next < len(r.order.runs) {
-		return r.order.runs[next].at.atMost(r.until)
+		return r.order.runs[next].position.minPerStream(r.until)
 	}
 	return r.until
 }
 
-// nextLimit returns how far the reader can read in one go: up to the next switch between stdout and stderr, or the next
+// nextReadBoundary returns how far the reader can read in one go: up to the next switch between stdout and stderr, or the next
 // restart of the copy. It also returns the index entry that holds the timestamp of that output.
-func (r *reader) nextLimit(done [len(streamNames)]bool) (to Cursor, m mark, ok bool) {
+func (r *reader) nextReadBoundary(exhausted [len(streamNames)]bool) (boundary Cursor, entry indexEntry, ok bool) {
 	reached := func(c Cursor) bool {
 		for i := range streamNames {
-			if r.at.offset(i) < c.offset(i) && !done[i] {
+			if r.position.offset(i) < c.offset(i) && !exhausted[i] {
 				return false
 			}
 		}
 		return true
 	}
 
-	for reached(r.runEnd()) {
+	for reached(r.endOfCurrentRun()) {
 		if r.run+1 >= len(r.order.runs) || reached(r.until) {
-			return to, m, false
+			return boundary, entry, false
 		}
-		if i := r.midLineStream; i >= 0 && r.at.offset(i) == r.runEnd().offset(i) {
+		if i := r.midLineStream; i >= 0 && r.position.offset(i) == r.endOfCurrentRun().offset(i) {
 			r.midLineStream = -1 // the following output belongs to another start
 		}
 		r.run++
 	}
 
-	for at := r.at; ; at = at.atLeast(m.at) { // skip index entries that cover no readable output
-		if m, ok = r.order.next(at, r.follow); !ok {
-			return to, m, false
+	for at := r.position; ; at = at.maxPerStream(entry.position) { // skip index entries that cover no readable output
+		if entry, ok = r.order.entryAfter(at, r.follow); !ok {
+			return boundary, entry, false
 		}
-		if !reached(m.at) {
+		if !reached(entry.position) {
 			break
 		}
 	}
 
-	if to = m.at.atMost(r.runEnd()); reached(to) {
-		to = r.runEnd() // the two index files disagree: read up to the copy's next restart
+	if boundary = entry.position.minPerStream(r.endOfCurrentRun()); reached(boundary) {
+		boundary = r.endOfCurrentRun() // the two index files disagree: read up to the copy's next restart
 	}
-	return to, m, true
+	return boundary, entry, true
 }
 
 // pickStream returns the index of the stream to read next: the one in the middle of a line, or else the first that has not
 // reached the given cursor. It returns -1 if there is none.
-func (r *reader) pickStream(to Cursor, done [len(streamNames)]bool) int {
-	if i := r.midLineStream; i >= 0 && !done[i] && r.at.offset(i) < r.runEnd().offset(i) {
+func (r *reader) pickStream(to Cursor, exhausted [len(streamNames)]bool) int {
+	if i := r.midLineStream; i >= 0 && !exhausted[i] && r.position.offset(i) < r.endOfCurrentRun().offset(i) {
 		return i
 	}
 	for i := range streamNames {
-		if !done[i] && r.at.offset(i) < to.offset(i) {
+		if !exhausted[i] && r.position.offset(i) < to.offset(i) {
 			return i
 		}
 	}
@@ -196,13 +196,13 @@ func (r *reader) pickStream(to Cursor, done [len(streamNames)]bool) int {
 // chunkLength returns how many bytes of the buffered data to deliver as the next chunk. A chunk normally consists of whole
 // lines that begin before stopOffset. In follow mode, an unfinished line is held back for one poll, in case the rest of it
 // arrives.
-func (r *reader) chunkLength(i int, data []byte, to, runEnd int64) int {
-	at := r.at.offset(i)
+func (r *reader) chunkLength(i int, data []byte, stopOffset, runEnd int64) int {
+	at := r.position.offset(i)
 	if int64(len(data)) > runEnd-at {
 		data = data[:runEnd-at]
 	}
 
-	part := data[:min(int64(len(data)), max(to-at, 0))]
+	part := data[:min(int64(len(data)), max(stopOffset-at, 0))]
 	if n := bytes.LastIndexByte(part, '\n') + 1; n > 0 {
 		return n
 	}
@@ -228,21 +228,21 @@ type streamBuffer struct {
 
 // readFrom returns the output at pos, and its actual position. The result is shorter
 // than a chunk only at the end.
-func (f *streamBuffer) readFrom(pos int64) ([]byte, int64, error) {
-	if skip := pos - f.pos; skip >= 0 && skip <= int64(len(f.buf)) {
-		rest := f.buf[skip:]
-		if f.ended || bytes.IndexByte(rest, '\n') >= 0 {
+func (b *streamBuffer) readFrom(pos int64) ([]byte, int64, error) {
+	if skip := pos - b.pos; skip >= 0 && skip <= int64(len(b.buf)) {
+		rest := b.buf[skip:]
+		if b.ended || bytes.IndexByte(rest, '\n') >= 0 {
 			return rest, pos, nil
 		}
 	}
-	if cap(f.buf) < chunkBytes {
-		f.buf = make([]byte, chunkBytes)
+	if cap(b.buf) < chunkBytes {
+		b.buf = make([]byte, chunkBytes)
 	}
-	n, at := f.stream.fill(f.buf[:chunkBytes], pos)
-	f.buf, f.pos, f.ended = f.buf[:n], at, n < chunkBytes
+	n, at := b.stream.readFullAt(b.buf[:chunkBytes], pos)
+	b.buf, b.pos, b.ended = b.buf[:n], at, n < chunkBytes
 	if n == 0 {
-		_, _, err := f.stream.readAt(nil, pos)
+		_, _, err := b.stream.readAt(nil, pos)
 		return nil, at, err
 	}
-	return f.buf, at, nil
+	return b.buf, at, nil
 }

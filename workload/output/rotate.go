@@ -16,7 +16,7 @@ func (s *Store) Rotate() error { return s.rotate(false) }
 // rotate implements Rotate. It normally skips streams that have a pipe, because the collector rotates those. If includePiped
 // is true it checks them too: after a downgrade, a copy may have been started that writes straight to the file and ignores
 // the pipe.
-func (s *Store) rotate(piped bool) error {
+func (s *Store) rotate(includePiped bool) error {
 	s.mu.Lock()
 	all := make([]*stream, 0, len(s.streams))
 	for _, st := range s.streams {
@@ -28,7 +28,7 @@ func (s *Store) rotate(piped bool) error {
 	for _, st := range all {
 		limit := s.cfg.MaxBytes
 		if st.pipe.Load() != nil {
-			if !piped {
+			if !includePiped {
 				continue
 			}
 			limit += 2 * chunkBytes // add a margin, so as never to rotate a file that the collector is managing
@@ -43,9 +43,9 @@ func (s *Store) rotate(piped bool) error {
 // rotate rotates the current log file by copy-and-truncate, if it is larger than maxBytes. Only its last 2*maxBytes bytes
 // are saved, so that even a huge sparse file is rotated quickly. Output written in the microseconds between copying and
 // truncating is lost. If the disk is full, the file is truncated without being saved.
-func (s *stream) rotate(limit int64, keep int) error {
+func (s *stream) rotate(maxBytes int64, maxFiles int) error {
 	info, err := os.Lstat(s.path(liveFileName(s.name)))
-	if err != nil || info.Size() <= limit {
+	if err != nil || info.Size() <= maxBytes {
 		return err
 	}
 
@@ -67,14 +67,14 @@ func (s *stream) rotate(limit int64, keep int) error {
 	if err != nil {
 		return err
 	}
-	copyErr := s.copyToRotatedFile(dir, src, endOfRotatedFiles(ps), limit)
+	copyErr := s.copyToRotatedFile(dir, src, endOfRotatedFiles(ps), maxBytes)
 	if err := src.Truncate(0); err != nil {
 		return errors.Join(copyErr, err)
 	}
 	if copyErr != nil {
 		return fmt.Errorf("output is lost: %w", copyErr)
 	}
-	return s.dropOldest(keep)
+	return s.dropOldest(maxFiles)
 }
 
 func (s *stream) copyToRotatedFile(dir, src *os.File, base, limit int64) error {
@@ -109,7 +109,7 @@ func (s *stream) copyToRotatedFile(dir, src *os.File, base, limit int64) error {
 }
 
 // rotateByRename rotates a log file that no copy has open, by renaming it and creating an empty one.
-func (f streamFiles) rotateByRename(keep int) error {
+func (f streamFiles) rotateByRename(maxFiles int) error {
 	ps, err := f.listRotatedFiles()
 	if err != nil {
 		return err
@@ -121,17 +121,17 @@ func (f streamFiles) rotateByRename(keep int) error {
 	if err == nil {
 		err = next.Close()
 	}
-	return errors.Join(err, f.dropOldest(keep))
+	return errors.Join(err, f.dropOldest(maxFiles))
 }
 
 // dropOldest deletes the oldest rotated log files, so that at most maxFiles remain. The current log file counts as one.
-func (f streamFiles) dropOldest(keep int) error {
+func (f streamFiles) dropOldest(maxFiles int) error {
 	ps, err := f.listRotatedFiles()
 	if err != nil {
 		return err
 	}
 	var errs []error
-	for len(ps) > keep-1 {
+	for len(ps) > maxFiles-1 {
 		errs = append(errs, f.root.Remove(filepath.Join(f.dir, ps[0].file)))
 		ps = ps[1:]
 	}

@@ -14,12 +14,12 @@ type Run struct {
 	Version     string
 	Starts      int
 	Began       time.Time
-	End         // exit status and exit time of the last attempt
+	ProcessExit // exit status and exit time of the last attempt
 	From, Until Cursor
 }
 
-// End records how and when a copy's process exited. It is the zero value until an exit is recorded.
-type End struct {
+// ProcessExit records how and when a copy's process exited. It is the zero value until an exit is recorded.
+type ProcessExit struct {
 	Exit  string // exit code, signal name, "stopped", "fenced" or "unknown"
 	Ended time.Time
 }
@@ -39,12 +39,12 @@ func groupStarts(starts []startRecord, end Cursor) (runs []Run) {
 	for i, st := range starts {
 		if i == 0 || st.start <= starts[i-1].start || st.version != starts[i-1].version {
 			if i > 0 {
-				runs[len(runs)-1].Until = st.at
+				runs[len(runs)-1].Until = st.position
 			}
-			runs = append(runs, Run{Version: st.version, Began: st.when, From: st.at, Until: end.atLeast(st.at)})
+			runs = append(runs, Run{Version: st.version, Began: st.timestamp, From: st.position, Until: end.maxPerStream(st.position)})
 		}
 		last := &runs[len(runs)-1]
-		last.Starts, last.End = max(st.start, 1), st.End
+		last.Starts, last.ProcessExit = max(st.start, 1), st.ProcessExit
 	}
 	return runs
 }
@@ -52,5 +52,5 @@ func groupStarts(starts []startRecord, end Cursor) (runs []Run) {
 // readStarts reads the file of starts in a copy's directory; nil if there is none.
 func readStarts(dir string) []startRecord {
 	b, _ := os.ReadFile(filepath.Join(dir, runsFile))
-	return parseLedgerLines(b)
+	return parseIndexLines(b)
 }

@@ -39,7 +39,7 @@ func (s *Scanner) end() Cursor {
 // Scan passes each complete line written since the last call to the callback, without the line ending. The callback's second
 // argument is true if the process that wrote the line has exited. If a stream has grown by more than maxScan bytes, only the
 // newest part is read.
-func (s *Scanner) Scan(ctx context.Context, visit func(line []byte, ended bool)) error {
+func (s *Scanner) Scan(ctx context.Context, visit func(line []byte, writerExited bool)) error {
 	end := s.end()
 	if end == s.at {
 		return nil

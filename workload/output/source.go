@@ -60,7 +60,7 @@ func (s *source) openPipe() (fd int, err error) {
 		return -1, err
 	}
 	defer dir.Close()
-	return openReadEnd(int(dir.Fd()), pipeName(s.name))
+	return openReadEnd(int(dir.Fd()), pipeFileName(s.name))
 }
 
 // unitFile returns the path of the file of the copy's systemd unit, or "" if it has none.

@@ -36,9 +36,9 @@ type stream struct {
 	pipe   atomic.Pointer[os.File] // a read end, which keeps unread output alive; nil: not open
 	listed atomic.Pointer[cachedLogFileOffset]
 
-	growth  sync.Mutex // guards the two fields below
-	written int64      // end position of the current log file at the last call of tryEndPosition
-	reached int64      // position that tryEndPosition last returned
+	endMu           sync.Mutex // guards the two fields below
+	lastFileEnd     int64      // end position of the current log file at the last call of tryEndPosition
+	lastReportedEnd int64      // position that tryEndPosition last returned
 }
 
 // streamFiles locates the log files of one output stream.
@@ -65,16 +65,16 @@ type cachedLogFileOffset struct {
 // than this, another change may leave its timestamp as it is.
 const mtimeResolution = 2 * time.Second
 
-// extent is the size of an output stream at one moment.
-type extent struct {
+// streamSize is the size of an output stream at one moment.
+type streamSize struct {
 	base  int64 // stream position of the first byte of the current log file
 	size  int64 // size of the current log file
 	piped int64 // bytes in the pipe
 	wrote time.Time
 }
 
-func (e extent) written() int64 { return e.base + e.size }
-func (e extent) end() int64     { return e.written() + e.piped }
+func (s streamSize) written() int64 { return s.base + s.size }
+func (s streamSize) end() int64     { return s.written() + s.piped }
 
 // maxReadTries limits the repetitions of a read while the collector moves output.
 const maxReadTries = 16
@@ -88,18 +88,18 @@ func (s *stream) tryEndPosition() (pos int64, wrote time.Time, err error) {
 		return 0, time.Time{}, errRotating
 	}
 	defer s.mu.RUnlock()
-	s.growth.Lock()
-	defer s.growth.Unlock()
+	s.endMu.Lock()
+	defer s.endMu.Unlock()
 
 	e, err := s.measure()
 	if err != nil {
 		return 0, time.Time{}, err
 	}
-	if e.written() < s.written {
-		s.reached = 0
+	if e.written() < s.lastFileEnd {
+		s.lastReportedEnd = 0
 	}
-	s.written, s.reached = e.written(), max(s.reached, e.end())
-	return s.reached, e.wrote, nil
+	s.lastFileEnd, s.lastReportedEnd = e.written(), max(s.lastReportedEnd, e.end())
+	return s.lastReportedEnd, e.wrote, nil
 }
 
 // end is the position after the last byte.
@@ -113,7 +113,7 @@ func (s *stream) end() (int64, error) {
 // measure returns the current size of the stream: the bytes in its log files plus those still in its pipe. The collector
 // moves bytes from pipe to file concurrently, with an atomic splice. To count each byte once, measure checks the file size
 // before and after it counts the pipe, and retries if the size has changed.
-func (s *stream) measure() (e extent, err error) {
+func (s *stream) measure() (e streamSize, err error) {
 	var piped int64
 	var pipe unix.Stat_t
 	s.withPipe(func(fd int) { piped, _ = unreadBytes(fd), unix.Fstat(fd, &pipe) })
@@ -132,8 +132,8 @@ func (s *stream) measure() (e extent, err error) {
 	}
 	// Prefer the pipe's mtime: it shows when the copy wrote, while the file's shows when the collector did. Ignore it if it
 	// is stale, because overlayfs never updates it.
-	if own := time.Unix(pipe.Mtim.Unix()); e.wrote.Sub(own) < markMergeWindow {
-		e.wrote = own
+	if pipeMtime := time.Unix(pipe.Mtim.Unix()); e.wrote.Sub(pipeMtime) < entryMergeWindow {
+		e.wrote = pipeMtime
 	}
 	return e, err
 }
@@ -149,44 +149,44 @@ func (s *stream) withPipe(do func(fd int)) {
 	if held := s.pipe.Load(); held != nil && withFD(held, do) {
 		return
 	}
-	if fd, err := openReadEnd(unix.AT_FDCWD, s.path(pipeName(s.name))); err == nil {
+	if fd, err := openReadEnd(unix.AT_FDCWD, s.path(pipeFileName(s.name))); err == nil {
 		do(fd)
 		unix.Close(fd)
 	}
 }
 
-// holdPipe keeps a read end of the stream's pipe open until dropPipe, if the stream has a pipe.
-func (s *stream) holdPipe() {
+// keepPipeOpen keeps a read end of the stream's pipe open until closePipe, if the stream has a pipe.
+func (s *stream) keepPipeOpen() {
 	var held *os.File
 	if dir, err := s.openDir(); err == nil {
-		held, _ = openExpectingType(dir, pipeName(s.name), os.O_RDONLY, fs.ModeNamedPipe) // without a pipe, the copy writes directly to the log file
+		held, _ = openExpectingType(dir, pipeFileName(s.name), os.O_RDONLY, fs.ModeNamedPipe) // without a pipe, the copy writes directly to the log file
 		dir.Close()
 	}
 	s.pipe.Swap(held).Close() // closing nil does nothing
 }
 
-func (s *stream) dropPipe() { s.pipe.Swap(nil).Close() }
+func (s *stream) closePipe() { s.pipe.Swap(nil).Close() }
 
 // writePath returns the path that the copy writes to: the pipe if there is one, or else the log file.
 func (s *stream) writePath() string {
 	if s.pipe.Load() != nil {
-		return s.path(pipeName(s.name))
+		return s.path(pipeFileName(s.name))
 	}
 	return s.livePath
 }
 
 // measureFile returns the size of the stream without the bytes in its pipe.
-func (s *stream) measureFile() (extent, error) {
+func (s *stream) measureFile() (streamSize, error) {
 	if l := s.listed.Load(); l != nil {
 		var file, dir unix.Stat_t
 		if unix.Lstat(s.livePath, &file) == nil && unix.Lstat(s.dirPath, &dir) == nil && time.Unix(dir.Mtim.Unix()).Equal(l.changed) {
-			return extent{base: l.base, size: file.Size, wrote: time.Unix(file.Mtim.Unix())}, nil
+			return streamSize{base: l.base, size: file.Size, wrote: time.Unix(file.Mtim.Unix())}, nil
 		}
 	}
 
 	dir, err := os.Lstat(s.dirPath)
 	if err != nil {
-		return extent{}, err
+		return streamSize{}, err
 	}
 	settled := time.Since(dir.ModTime()) > mtimeResolution
 	e, err := s.measureByListing()
@@ -199,62 +199,62 @@ func (s *stream) measureFile() (extent, error) {
 // measureByListing returns the size of the stream's log files by listing their directory. It retries if the rotated files
 // have changed since the previous attempt, because a concurrent rotation would make the total wrong. The first attempt
 // assumes that there are no rotated files.
-func (f streamFiles) measureByListing() (extent, error) {
+func (f streamFiles) measureByListing() (streamSize, error) {
 	var before int64
 	for range maxReadTries {
 		info, liveErr := os.Lstat(f.path(liveFileName(f.name)))
 		switch ps, err := f.listRotatedFiles(); {
 		case err != nil:
-			return extent{}, err
+			return streamSize{}, err
 		case endOfRotatedFiles(ps) != before:
 			before = endOfRotatedFiles(ps)
 		case liveErr == nil:
-			return extent{base: before, size: info.Size(), wrote: info.ModTime()}, nil
+			return streamSize{base: before, size: info.Size(), wrote: info.ModTime()}, nil
 		case errors.Is(liveErr, fs.ErrNotExist): // in the middle of a rotation, or removed by a user
-			return extent{base: before}, nil
+			return streamSize{base: before}, nil
 		default:
-			return extent{}, liveErr
+			return streamSize{}, liveErr
 		}
 	}
-	return extent{}, errRotating
+	return streamSize{}, errRotating
 }
 
 // readAt reads at the absolute position pos, and returns the position at which it really read. That is later than pos if
 // pos was rotated away, and the end of the stream if the file was truncated.
-func (s *stream) readAt(buf []byte, pos int64) (n int, at int64, err error) {
+func (s *stream) readAt(buf []byte, pos int64) (n int, actualPos int64, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for range maxReadTries {
-		var e, after extent
+		var e, after streamSize
 		if e, err = s.measure(); err != nil {
 			return 0, pos, err
 		}
-		n, at, err = s.readAssumingExtent(e, buf, pos)
+		n, actualPos, err = s.tryReadAt(e, buf, pos)
 		if after, _ = s.measureFile(); after.base != e.base {
 			continue
 		}
 		if pos < e.written() || e.piped == 0 || after.size == e.size {
-			return n, at, err
+			return n, actualPos, err
 		}
 	}
 	return 0, pos, errRotating
 }
 
-// readAssumingExtent makes one attempt of readAt. Its result is valid only if the stream has not changed since it was
+// tryReadAt makes one attempt of readAt. Its result is valid only if the stream has not changed since it was
 // measured.
-func (s *stream) readAssumingExtent(e extent, buf []byte, pos int64) (n int, at int64, err error) {
+func (s *stream) tryReadAt(measured streamSize, buf []byte, pos int64) (n int, actualPos int64, err error) {
 	switch {
-	case pos < e.base:
+	case pos < measured.base:
 		return s.readRotatedFile(buf, pos)
-	case pos < e.written():
-		n, err = s.readFile(liveFileName(s.name), buf, pos-e.base)
-	case pos < e.end():
+	case pos < measured.written():
+		n, err = s.readFile(liveFileName(s.name), buf, pos-measured.base)
+	case pos < measured.end():
 		s.withPipe(func(fd int) {
 			waiting := peekPipe(fd)
-			n = copy(buf, waiting[min(pos-e.written(), int64(len(waiting))):])
+			n = copy(buf, waiting[min(pos-measured.written(), int64(len(waiting))):])
 		})
 	}
-	return n, min(pos, e.end()), err
+	return n, min(pos, measured.end()), err
 }
 
 type rotatedFile struct {
@@ -272,7 +272,7 @@ func (f streamFiles) listRotatedFiles() ([]rotatedFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	var ps []rotatedFile
+	var files []rotatedFile
 	for _, e := range entries {
 		num, ok := strings.CutPrefix(e.Name(), f.name+".")
 		num, ok2 := strings.CutSuffix(num, ".log")
@@ -281,11 +281,11 @@ func (f streamFiles) listRotatedFiles() ([]rotatedFile, error) {
 			continue
 		}
 		if info, err := e.Info(); err == nil && info.Mode().IsRegular() {
-			ps = append(ps, rotatedFile{e.Name(), start, info.Size()})
+			files = append(files, rotatedFile{e.Name(), start, info.Size()})
 		}
 	}
-	slices.SortFunc(ps, func(a, b rotatedFile) int { return cmp.Compare(a.start, b.start) })
-	return ps, nil
+	slices.SortFunc(files, func(a, b rotatedFile) int { return cmp.Compare(a.start, b.start) })
+	return files, nil
 }
 
 func endOfRotatedFiles(ps []rotatedFile) int64 {
@@ -297,15 +297,15 @@ func endOfRotatedFiles(ps []rotatedFile) int64 {
 }
 
 // readRotatedFile reads from the first rotated file that ends after pos.
-func (f streamFiles) readRotatedFile(buf []byte, pos int64) (n int, at int64, err error) {
+func (f streamFiles) readRotatedFile(buf []byte, pos int64) (n int, actualPos int64, err error) {
 	ps, err := f.listRotatedFiles()
 	for _, p := range ps {
 		if pos >= p.start+p.size {
 			continue
 		}
-		at = max(pos, p.start)
-		if n, err = f.readFile(p.file, buf, at-p.start); !errors.Is(err, fs.ErrNotExist) { // a missing file was just deleted by a rotation; try the next
-			return n, at, err
+		actualPos = max(pos, p.start)
+		if n, err = f.readFile(p.file, buf, actualPos-p.start); !errors.Is(err, fs.ErrNotExist) { // a missing file was just deleted by a rotation; try the next
+			return n, actualPos, err
 		}
 	}
 	return 0, pos, err

@@ -35,14 +35,14 @@ const (
 type watcher struct {
 	ino *inotify.Watcher
 
-	mu sync.Mutex // held while events are processed; taken before ledgerSet.mu
+	mu sync.Mutex // held while events are processed; taken before outputIndexSet.mu
 	// For each copy, the sequence of writes that are not indexed yet: 0 for stdout, 1 for stderr.
-	turns map[*ledger][]int
+	pendingWrites map[*outputIndex][]int
 }
 
 // watchedStream identifies the stream of a copy that an inotify watch belongs to.
 type watchedStream struct {
-	*ledger
+	*outputIndex
 	stream int
 }
 
@@ -51,123 +51,123 @@ func newWatcher() (*watcher, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &watcher{ino: ino, turns: map[*ledger][]int{}}, nil
+	return &watcher{ino: ino, pendingWrites: map[*outputIndex][]int{}}, nil
 }
 
 func (w *watcher) close() { w.ino.Close() }
 
 // addWatches watches both streams of a copy, if they exist. It is called with mu
 // held.
-func (s *ledgerSet) addWatches(l *ledger) {
-	if s.watcher == nil || l.watched {
+func (s *outputIndexSet) addWatches(index *outputIndex) {
+	if s.watcher == nil || index.watched {
 		return
 	}
-	for i, st := range l.streams {
+	for i, st := range index.streams {
 		wd, err := s.watcher.ino.Add(st.writePath(), unix.IN_MODIFY|unix.IN_DONT_FOLLOW)
 		if err != nil {
-			s.dropWatches(l, i)
+			s.dropWatches(index, i)
 			return
 		}
-		l.watches[i] = wd
-		s.writers[wd] = watchedStream{l, i}
+		index.watches[i] = wd
+		s.writers[wd] = watchedStream{index, i}
 	}
-	l.watched = true
+	index.watched = true
 }
 
 // dropWatches ends the first n watches of a copy. It is called with mu held.
-func (s *ledgerSet) dropWatches(l *ledger, n int) {
-	for _, wd := range l.watches[:n] {
+func (s *outputIndexSet) dropWatches(index *outputIndex, n int) {
+	for _, wd := range index.watches[:n] {
 		s.watcher.ino.Remove(wd)
 		delete(s.writers, wd)
 	}
-	l.watched, l.busyChecks = false, 0
+	index.watched, index.busyChecks = false, 0
 }
 
-// watch records the order in which copies write, until ctx ends.
-func (s *ledgerSet) watch(ctx context.Context) {
+// watchWrites records the order in which copies write, until ctx ends.
+func (s *outputIndexSet) watchWrites(ctx context.Context) {
 	stop := context.AfterFunc(ctx, s.watcher.close)
 	defer stop()
 	for s.watcher.ino.Wait() == nil && sleep.For(ctx, eventBatchDelay) {
-		s.drainEvents()
+		s.processInotifyEvents()
 	}
 }
 
-// drainEvents processes the queued inotify events, and updates the output index of each copy that has written. Indexes
+// processInotifyEvents processes the queued inotify events, and updates the output index of each copy that has written. Indexes
 // passed as arguments are updated even without an event. A watched copy's index must be updated only here, because only the
 // events show how its stdout and stderr writes interleave.
-func (s *ledgerSet) drainEvents(also ...*ledger) {
+func (s *outputIndexSet) processInotifyEvents(alwaysUpdate ...*outputIndex) {
 	w := s.watcher
 	if w == nil {
-		for _, l := range also {
-			l.update()
+		for _, index := range alwaysUpdate {
+			index.update()
 		}
 		return
 	}
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, l := range also {
-		w.turns[l] = nil
+	for _, index := range alwaysUpdate {
+		w.pendingWrites[index] = nil
 	}
-	s.readEvents()
+	s.readInotifyEvents()
 
-	for _, l := range slices.Collect(maps.Keys(w.turns)) {
+	for _, index := range slices.Collect(maps.Keys(w.pendingWrites)) {
 		late := false // whether more inotify events arrived after the sizes were last read
-		grown := l.updateWithWriteOrder(w.turns[l], func() []int {
-			late = s.readEvents() > 0
-			return w.turns[l]
+		grown := index.updateWithWriteOrder(w.pendingWrites[index], func() []int {
+			late = s.readInotifyEvents() > 0
+			return w.pendingWrites[index]
 		})
-		delete(w.turns, l)
+		delete(w.pendingWrites, index)
 		if late {
-			grown += l.update()
+			grown += index.update()
 		}
-		s.unwatchIfFlooding(l, grown)
+		s.unwatchIfFlooding(index, grown)
 	}
 
 	// These copies wrote during the loop above.
-	for l, turns := range w.turns {
-		s.unwatchIfFlooding(l, l.updateWithWriteOrder(turns, func() []int { return turns }))
+	for index, writes := range w.pendingWrites {
+		s.unwatchIfFlooding(index, index.updateWithWriteOrder(writes, func() []int { return writes }))
 	}
-	clear(w.turns)
+	clear(w.pendingWrites)
 }
 
-// readEvents reads the queued inotify events, notes the stream that each one is for, and returns their number. The caller
+// readInotifyEvents reads the queued inotify events, notes the stream that each one is for, and returns their number. The caller
 // holds watcher.mu.
-func (s *ledgerSet) readEvents() (taken int) {
-	turns := s.watcher.turns
-	for taken < maxEventsPerBatch {
-		events, err := s.watcher.ino.More()
+func (s *outputIndexSet) readInotifyEvents() (count int) {
+	writes := s.watcher.pendingWrites
+	for count < maxEventsPerBatch {
+		events, err := s.watcher.ino.ReadQueued()
 		if err != nil || len(events) == 0 {
 			break
 		}
-		taken += len(events)
+		count += len(events)
 		s.mu.Lock()
 		for _, e := range events {
 			w, ok := s.writers[e.Watch]
 			switch {
 			case !ok:
-			case e.Ended():
+			case e.IsWatchRemoved():
 				delete(s.writers, e.Watch)
 				w.watched = false
 			default:
-				if t := turns[w.ledger]; len(t) == 0 || t[len(t)-1] != w.stream {
-					turns[w.ledger] = append(t, w.stream)
+				if t := writes[w.outputIndex]; len(t) == 0 || t[len(t)-1] != w.stream {
+					writes[w.outputIndex] = append(t, w.stream)
 				}
 			}
 		}
 		s.mu.Unlock()
 	}
-	return taken
+	return count
 }
 
 // unwatchIfFlooding stops watching a copy that writes too much.
-func (s *ledgerSet) unwatchIfFlooding(l *ledger, grown int64) {
+func (s *outputIndexSet) unwatchIfFlooding(index *outputIndex, newBytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if l.busyChecks++; grown < busyBytes {
-		l.busyChecks = 0
+	if index.busyChecks++; newBytes < busyBytes {
+		index.busyChecks = 0
 	}
-	if l.watched && (grown > floodBytes || l.busyChecks >= maxBusyChecks) {
-		s.dropWatches(l, len(streamNames))
+	if index.watched && (newBytes > floodBytes || index.busyChecks >= maxBusyChecks) {
+		s.dropWatches(index, len(streamNames))
 	}
 }

@@ -16,10 +16,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// subgroup is the name of a temporary child cgroup in which a singleton copy is frozen. The copy's own cgroup cannot be
+// pausedCgroupName is the name of a temporary child cgroup in which a singleton copy is frozen. The copy's own cgroup cannot be
 // frozen, because it also holds the process that enforces the copy's lease. The package reflexes/senses depends on this
 // name.
-const subgroup = "paused"
+const pausedCgroupName = "paused"
 
 // moveRounds limits the rounds of moving processes out of the subgroup, for a copy that keeps forking.
 const moveRounds = 100
@@ -27,14 +27,14 @@ const moveRounds = 100
 // freezer pauses processes with the cgroup v2 freezer. A cgroup that no longer exists counts as paused, because all its
 // processes have exited.
 type freezer struct {
-	Part
+	ProcessSet
 	frozen bool // this freezer has frozen the cgroup; false if an operator had already done so
 }
 
 // dir returns the directory of the cgroup to freeze.
 func (f *freezer) dir() string {
 	if f.Keeper.Pid != 0 {
-		return filepath.Join(f.Group, subgroup)
+		return filepath.Join(f.Group, pausedCgroupName)
 	}
 	return f.Group
 }
@@ -44,7 +44,7 @@ func (f *freezer) prepare() error {
 		return nil
 	}
 	entries, _ := os.ReadDir(f.Group)
-	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.IsDir() && e.Name() != subgroup }) {
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.IsDir() && e.Name() != pausedCgroupName }) {
 		return fmt.Errorf("separate the copy from its keeper: the copy has made control groups of its own in %s", f.Group)
 	}
 	if err := os.Mkdir(f.dir(), 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -62,7 +62,7 @@ func (f *freezer) pidsOutsideSubgroup() []int {
 	return slices.DeleteFunc(cgroupMembers(f.Group), func(pid int) bool { return pid == f.Keeper.Pid })
 }
 
-func (f *freezer) stop() (bool, error) {
+func (f *freezer) tryPause() (bool, error) {
 	if !Frozen(f.dir()) {
 		if err := writeCgroupFile(f.dir(), "cgroup.freeze", "1"); isCgroupGone(err) {
 			return true, nil
@@ -88,13 +88,13 @@ func (f *freezer) pids() (pids []int, err error) {
 	return pids, err
 }
 
-// held reports whether the processes are still frozen. It reads cgroup.freeze, and not the frozen flag in cgroup.events. The
+// stillPaused reports whether the processes are still frozen. It reads cgroup.freeze, and not the frozen flag in cgroup.events. The
 // kernel briefly clears that flag while a killed process exits.
-func (f *freezer) held() bool {
+func (f *freezer) stillPaused() bool {
 	return len(f.pidsOutsideSubgroup()) == 0 && (Frozen(f.dir()) || !cgroupHasEvent(f.dir(), "populated 1"))
 }
 
-func (f *freezer) release() {
+func (f *freezer) resume() {
 	if f.frozen {
 		_ = writeCgroupFile(f.dir(), "cgroup.freeze", "0") // fails only if the group is gone
 	}

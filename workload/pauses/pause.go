@@ -13,18 +13,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Copy is a driver's description of one copy that is to be paused.
-type Copy struct {
-	Gate *Gate
+// PausableCopy is a driver's description of one copy that is to be paused.
+type PausableCopy struct {
+	Gate *PauseLock
 	// Describe adds the copy's own processes to the pause request. The request already lists any commands running in the
 	// copy, such as health checks. Describe is called while no start or stop is in progress.
-	Describe func(context.Context, *Task) error
+	Describe func(context.Context, *Request) error
 }
 
 // Pause implements workload.Pauser for both drivers. It starts one helper process that pauses all the given copies, and that
 // resumes them within the time limit even if the agent dies.
-func Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration, start StartGuard, find func(workload.CopyID) (Copy, error)) (workload.Pause, error) {
-	copies, names := make([]Copy, len(ids)), make([]string, len(ids))
+func Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration, start StartHelperFunc, find func(workload.CopyID) (PausableCopy, error)) (workload.Pause, error) {
+	copies, names := make([]PausableCopy, len(ids)), make([]string, len(ids))
 	for i, id := range ids {
 		var err error
 		if copies[i], err = find(id); err != nil {
@@ -60,25 +60,25 @@ func Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration, star
 }
 
 // run pauses the copies until ctx ends.
-func (h *activePause) run(ctx context.Context, copies []Copy, limit time.Duration, start StartGuard, begun func(workload.Pause)) error {
-	tasks := make([]Task, len(copies))
+func (p *activePause) run(ctx context.Context, copies []PausableCopy, limit time.Duration, start StartHelperFunc, onPaused func(workload.Pause)) error {
+	tasks := make([]Request, len(copies))
 	for i, c := range copies {
-		commands, open, err := c.Gate.acquireForPause(ctx, h)
+		commands, release, err := c.Gate.acquireForPause(ctx, p)
 		if err != nil {
 			return fmt.Errorf("wait for a start, a stop or another pause: %w", err)
 		}
-		defer open()
+		defer release()
 		tasks[i].Parts = commands
 	}
 
 	var err error
-	all := Task{Limit: limit}
+	all := Request{Limit: limit}
 	for i := 0; i < len(copies) && err == nil; i++ {
 		err = copies[i].Describe(ctx, &tasks[i])
-		all.add(tasks[i])
+		all.merge(tasks[i])
 	}
 	if err == nil {
-		err = runTask(ctx, start, all, begun)
+		err = pauseUntilCanceled(ctx, start, all, onPaused)
 	}
 	if why := context.Cause(ctx); why != nil && !errors.Is(why, errReleased) {
 		return why
@@ -86,15 +86,15 @@ func (h *activePause) run(ctx context.Context, copies []Copy, limit time.Duratio
 	return err
 }
 
-// runTask keeps the requested processes paused until ctx ends. If there are none, it just waits, without starting the helper
+// pauseUntilCanceled keeps the requested processes paused until ctx ends. If there are none, it just waits, without starting the helper
 // process that normally does the pausing.
-func runTask(ctx context.Context, start StartGuard, task Task, begun func(workload.Pause)) error {
-	if task.First.Pid != 0 || slices.ContainsFunc(task.Parts, func(p Part) bool { return !p.isEmpty() }) {
-		return pauseWithGuard(ctx, start, task, begun)
+func pauseUntilCanceled(ctx context.Context, start StartHelperFunc, req Request, onPaused func(workload.Pause)) error {
+	if req.First.Pid != 0 || slices.ContainsFunc(req.Parts, func(p ProcessSet) bool { return !p.isEmpty() }) {
+		return pauseViaHelperProcess(ctx, start, req, onPaused)
 	}
-	limit := time.NewTimer(task.Limit)
+	limit := time.NewTimer(req.Limit)
 	defer limit.Stop()
-	begun(workload.Pause{Began: time.Now(), Pids: []int{}})
+	onPaused(workload.Pause{Began: time.Now(), Pids: []int{}})
 	select {
 	case <-ctx.Done():
 		return nil

@@ -29,13 +29,15 @@ import (
 func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 	d.cg.killLeftoverChecks()
 
-	a := &adoption{d: d, keepers: map[workload.CopyID]*keeper.Watch{}, byID: map[workload.CopyID]*handle{}, runs: map[workload.CopyID]runRecord{}, execDeadline: time.Now().Add(markWait)}
+	a := &copyAdopter{d: d, leaseKeeperWatches: map[workload.CopyID]*keeper.Watch{}, byID: map[workload.CopyID]*handle{}, runs: map[workload.CopyID]runRecord{}, execDeadline: time.Now().Add(execWaitTimeout)}
 	defer a.close()
 	var err error
-	if a.found, err = findMarkedProcesses(d.tag + "-"); err != nil {
+	if a.found, err = findProcessesByEnvNonce(d.tag + "-"); err != nil {
 		return nil, fmt.Errorf("adopt copies: %w", err)
 	}
-	a.found = slices.DeleteFunc(a.found, func(m markedProcess) bool { return !m.runsInContainer(d) && program.Twin(m.pid, d.cfg.Dir) })
+	a.found = slices.DeleteFunc(a.found, func(m discoveredProcess) bool {
+		return !m.runsInContainer(d) && program.BelongsToOtherAgent(m.pid, d.cfg.Dir)
+	})
 
 	entries, err := os.ReadDir(filepath.Join(d.cfg.Dir, privateDir, copiesDir))
 	if err != nil {
@@ -49,11 +51,11 @@ func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 		}
 	}
 
-	for _, group := range groupByMark(a.found) {
+	for _, group := range groupProcessesByNonce(a.found) {
 		a.adoptUnrecorded(group)
 	}
 
-	handles, err := a.installHandles()
+	handles, err := a.registerAdoptedCopies()
 	if err == nil {
 		if err := d.dirs.containers.RemoveAllBut(handles); err != nil {
 			d.log.Warn("clean up after copies of images", "error", err)
@@ -62,28 +64,28 @@ func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 	return handles, err
 }
 
-// adoption is the state of one call of Adopt.
-type adoption struct {
-	d            *Driver
-	keepers      map[workload.CopyID]*keeper.Watch // status connections to the processes that supervise adopted singleton copies
-	found        []markedProcess
-	byID         map[workload.CopyID]*handle
-	runs         map[workload.CopyID]runRecord
-	orphans      map[workload.CopyID][]string
-	execDeadline time.Time // by this time every forked process has done its exec
+// copyAdopter is the state of one call of Adopt.
+type copyAdopter struct {
+	d                  *Driver
+	leaseKeeperWatches map[workload.CopyID]*keeper.Watch // status connections to the processes that supervise adopted singleton copies
+	found              []discoveredProcess
+	byID               map[workload.CopyID]*handle
+	runs               map[workload.CopyID]runRecord
+	orphans            map[workload.CopyID][]string
+	execDeadline       time.Time // by this time every forked process has done its exec
 }
 
 // close closes the status connections to lease keeper processes that were not passed on to a handle. Some remain only if
 // Adopt has failed.
-func (a *adoption) close() {
-	for _, watch := range a.keepers {
+func (a *copyAdopter) close() {
+	for _, watch := range a.leaseKeeperWatches {
 		watch.Close()
 	}
 }
 
 // adoptRecorded adopts the process whose pid was saved for the copy. If that process is gone, it looks for a successor that
 // the previous agent started but had no time to save.
-func (a *adoption) adoptRecorded(ctx context.Context, id workload.CopyID) error {
+func (a *copyAdopter) adoptRecorded(ctx context.Context, id workload.CopyID) error {
 	dir := a.d.dirs.recordDir(id)
 	r, err := readRunRecord(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -97,7 +99,7 @@ func (a *adoption) adoptRecorded(ctx context.Context, id workload.CopyID) error 
 	if r.Boot != a.d.bootID || a.adoptProcess(id, r) {
 		return nil
 	}
-	if err := a.killOrphansOfDeadKeeper(ctx, id, r); err != nil {
+	if err := a.killOrphanedSingleton(ctx, id, r); err != nil {
 		return err
 	}
 	if r.Next.Nonce == "" {
@@ -107,9 +109,9 @@ func (a *adoption) adoptRecorded(ctx context.Context, id workload.CopyID) error 
 }
 
 // adoptRestartedProcess adopts the process that was started after the recorded one, if there is such a process.
-func (a *adoption) adoptRestartedProcess(ctx context.Context, id workload.CopyID, n nextStart) error {
+func (a *copyAdopter) adoptRestartedProcess(ctx context.Context, id workload.CopyID, n nextRunIdentity) error {
 	s, _ := readSpec(a.d.dirs.recordDir(id), n.Spec)
-	m, err := a.awaitMarkedProcess(ctx, n.Nonce, s.Cgroup)
+	m, err := a.awaitProcessWithNonce(ctx, n.Nonce, s.Cgroup)
 	if err != nil || m.pid == 0 {
 		return err
 	}
@@ -128,7 +130,7 @@ func (a *adoption) adoptRestartedProcess(ctx context.Context, id workload.CopyID
 func startWallTime(start uint64) time.Time { return time.Now().Add(-processAge(start)) }
 
 // saveRecord writes an adopted process to the copy's run record.
-func (a *adoption) saveRecord(id workload.CopyID, r runRecord) {
+func (a *copyAdopter) saveRecord(id workload.CopyID, r runRecord) {
 	f, err := os.OpenFile(filepath.Join(a.d.dirs.recordDir(id), runFile), os.O_WRONLY|os.O_CREATE, 0o600)
 	if err == nil {
 		err = errors.Join(writeRunRecord(f, r), f.Close())
@@ -140,7 +142,7 @@ func (a *adoption) saveRecord(id workload.CopyID, r runRecord) {
 
 // adoptProcess adopts the process that r describes, and reports whether it did. The process must still run, with the
 // recorded start time.
-func (a *adoption) adoptProcess(id workload.CopyID, r runRecord) bool {
+func (a *copyAdopter) adoptProcess(id workload.CopyID, r runRecord) bool {
 	if r.Pid <= 0 {
 		return false
 	}
@@ -155,7 +157,7 @@ func (a *adoption) adoptProcess(id workload.CopyID, r runRecord) bool {
 		return false
 	}
 
-	if dir := a.d.expectedPaths(id).OpenedBy(r.Pid); dir != "" && dir != a.d.cfg.Dir && a.d.cfg.InUse(dir) {
+	if dir := a.d.expectedPaths(id).DataDirOfStdout(r.Pid); dir != "" && dir != a.d.cfg.Dir && a.d.cfg.InUse(dir) {
 		unix.Close(fd)
 		a.d.log.Error("copy not adopted: data_dir was copied from an agent that is still running", "copy", id.String(), "pid", r.Pid, "data_dir", dir)
 		return false
@@ -175,7 +177,7 @@ func (a *adoption) adoptProcess(id workload.CopyID, r runRecord) bool {
 
 	h.resumeIfLeftPaused(s.Cgroup)
 	if s.Spec.Lease != nil {
-		return a.adoptKeeper(id, h, s, r)
+		return a.adoptSingletonCopy(id, h, s, r)
 	}
 	if s.Cgroup != "" {
 		if cg, err := program.OpenCgroup(s.Cgroup); err == nil && cg.Holds(r.Pid) {
@@ -189,11 +191,11 @@ func (a *adoption) adoptProcess(id workload.CopyID, r runRecord) bool {
 	return true
 }
 
-// markWait is how long Adopt searches for a process that the previous agent may have just forked. The nonce in the process's
+// execWaitTimeout is how long Adopt searches for a process that the previous agent may have just forked. The nonce in the process's
 // environment (NonceVar) is visible only after its exec. The wait ends early if the copy's cgroup is empty.
-const markWait = 500 * time.Millisecond
+const execWaitTimeout = 500 * time.Millisecond
 
-func (a *adoption) awaitMarkedProcess(ctx context.Context, nonce, cgroup string) (m markedProcess, err error) {
+func (a *copyAdopter) awaitProcessWithNonce(ctx context.Context, nonce, cgroup string) (m discoveredProcess, err error) {
 	ctx, cancel := context.WithDeadline(ctx, a.execDeadline)
 	defer cancel()
 	cg, cgErr := program.OpenCgroup(cgroup)
@@ -201,7 +203,7 @@ func (a *adoption) awaitMarkedProcess(ctx context.Context, nonce, cgroup string)
 		defer cg.Close()
 	}
 	err = poll(ctx, func() (bool, error) {
-		found, err := findMarkedProcesses(nonce)
+		found, err := findProcessesByEnvNonce(nonce)
 		if err != nil {
 			return false, err
 		}
@@ -216,7 +218,7 @@ func (a *adoption) awaitMarkedProcess(ctx context.Context, nonce, cgroup string)
 
 // oldestSessionLeader returns the main process of one run of a copy, which is the oldest session leader, and the start time of that
 // process.
-func oldestSessionLeader(found []markedProcess) (leader markedProcess, start uint64) {
+func oldestSessionLeader(found []discoveredProcess) (leader discoveredProcess, start uint64) {
 	for _, m := range found {
 		st, err := program.ReadStat(m.pid)
 		if err == nil && st.Running() && st.Session == m.pid && (leader.pid == 0 || st.Start < start) {
@@ -226,23 +228,23 @@ func oldestSessionLeader(found []markedProcess) (leader markedProcess, start uin
 	return leader, start
 }
 
-// installHandles hands the adopted copies to the driver and prepares their next start, so
+// registerAdoptedCopies hands the adopted copies to the driver and prepares their next start, so
 // that their first restart is fast too.
-func (a *adoption) installHandles() ([]workload.Handle, error) {
-	for id, marks := range a.orphans {
-		s, err := a.d.slot(id)
+func (a *copyAdopter) registerAdoptedCopies() ([]workload.Handle, error) {
+	for id, nonces := range a.orphans {
+		s, err := a.d.getOrCreateCopyState(id)
 		if err != nil {
 			return nil, err
 		}
 		s.mu.Lock()
-		s.orphans = append(s.orphans, marks...)
+		s.orphans = append(s.orphans, nonces...)
 		s.mu.Unlock()
 	}
 
 	var hs []workload.Handle
 	for _, id := range slices.SortedFunc(maps.Keys(a.byID), workload.CopyID.Compare) {
 		h := a.byID[id]
-		s, err := a.d.slot(id)
+		s, err := a.d.getOrCreateCopyState(id)
 		if err != nil {
 			return nil, err
 		}
@@ -264,17 +266,17 @@ func (a *adoption) installHandles() ([]workload.Handle, error) {
 		}
 		s.mu.Unlock()
 
-		a.d.out.Track(id)
+		a.d.out.WatchAdoptedCopy(id)
 		h.watch()
-		watch, kept := a.keepers[id]
+		watch, kept := a.leaseKeeperWatches[id]
 		if pid := h.inst.Pid; !kept {
 			a.d.noteIfPathsMoved(id, pid)
 		} else {
-			a.d.noteIfPathsMoved(id, watch.First().Pid)
+			a.d.noteIfPathsMoved(id, watch.InitialStatus().Pid)
 		}
 		if kept {
-			delete(a.keepers, id) // the handle owns the watch now
-			hs = append(hs, a.d.followKeeper(s, h, watch, watch.First()))
+			delete(a.leaseKeeperWatches, id) // the handle owns the watch now
+			hs = append(hs, a.d.newSingletonHandle(s, h, watch, watch.InitialStatus()))
 			continue
 		}
 		hs = append(hs, h)
@@ -294,7 +296,7 @@ func (d *Driver) refuseIfRunningUnadopted(id workload.CopyID) error {
 		pid = 0
 	}
 	if pid == 0 && r.Next.Nonce != "" {
-		found, err := findMarkedProcesses(r.Next.Nonce)
+		found, err := findProcessesByEnvNonce(r.Next.Nonce)
 		if err != nil {
 			return err
 		}

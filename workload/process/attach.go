@@ -40,7 +40,7 @@ func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Comm
 	if err != nil {
 		return workload.Exit{}, err
 	}
-	if err := program.AttachV1(p.v1ProcsFiles, h.inst.Pid, p.cg); err != nil {
+	if err := program.MoveToV1Cgroups(p.v1ProcsFiles, h.inst.Pid, p.cg); err != nil {
 		d.log.Warn("limits of a command beside a copy are not enforced", "copy", spec.ID.String(), "error", err)
 	}
 	return h.awaitCommand(ctx)

@@ -37,7 +37,7 @@ type cgroups struct {
 // limit on the agent also applies to them.
 func findCgroups(name string, log *slog.Logger) cgroups {
 	c := cgroups{log: log}
-	hierarchies, own := procfs.Own()
+	hierarchies, own := procfs.ReadOwnCgroups()
 	for _, h := range hierarchies {
 		switch dir := filepath.Join(agentCgroupDir(h, own), name); {
 		case h.V2():
@@ -55,20 +55,20 @@ func findCgroups(name string, log *slog.Logger) cgroups {
 }
 
 // agentCgroupDir returns the cgroup directory of the agent's service in a hierarchy.
-func agentCgroupDir(h procfs.Hierarchy, own procfs.Groups) string {
-	if dir, ok := h.Dir(serviceGroup(own.In(h))); ok {
+func agentCgroupDir(h procfs.Hierarchy, agentCgroups procfs.CgroupPaths) string {
+	if dir, ok := h.Dir(systemdUnitCgroup(agentCgroups.PathIn(h))); ok {
 		return dir
 	}
 	return h.Point // the group is outside of this container's view
 }
 
-// serviceGroup returns the cgroup of the agent's systemd unit, given the agent's own cgroup. They differ if the unit has
+// systemdUnitCgroup returns the cgroup of the agent's systemd unit, given the agent's own cgroup. They differ if the unit has
 // DelegateSubgroup=agent. The unit's cgroup then has no process, and can delegate controllers to its children.
-func serviceGroup(own string) string {
-	if strings.HasSuffix(own, ".service/agent") {
-		return filepath.Dir(own)
+func systemdUnitCgroup(agentCgroup string) string {
+	if strings.HasSuffix(agentCgroup, ".service/agent") {
+		return filepath.Dir(agentCgroup)
 	}
-	return own
+	return agentCgroup
 }
 
 // tryMakeV2BaseCgroup makes the base cgroup dir. It returns dir if processes can be started in cgroups below it, and otherwise "".
@@ -224,9 +224,9 @@ func (c *cgroups) setLimits(p *preparedStart) {
 	}
 }
 
-// recreateGroupAfterKill recreates a copy's cgroup after cgroup.kill was used on the remaining processes of the last start.
-func (c *cgroups) recreateGroupAfterKill(p *preparedStart) error {
-	cg, err := p.cg.Renewed()
+// recreateCgroupAfterKill recreates a copy's cgroup after cgroup.kill was used on the remaining processes of the last start.
+func (c *cgroups) recreateCgroupAfterKill(p *preparedStart) error {
+	cg, err := p.cg.RecreateIfKilled()
 	if err != nil {
 		return err
 	}
@@ -235,9 +235,9 @@ func (c *cgroups) recreateGroupAfterKill(p *preparedStart) error {
 	return nil
 }
 
-// recreateGroupAfterKeeper gives a singleton copy a fresh cgroup before a start. The driver's handle to the old one may be
+// recreateSingletonCgroup gives a singleton copy a fresh cgroup before a start. The driver's handle to the old one may be
 // stale, because the process that supervised the copy's previous run can kill or replace the cgroup.
-func (c *cgroups) recreateGroupAfterKeeper(p *preparedStart) error {
+func (c *cgroups) recreateSingletonCgroup(p *preparedStart) error {
 	if p.cg == nil {
 		return nil
 	}

@@ -64,7 +64,7 @@ func (d *Driver) prepareCheck(spec workload.Spec, argv []string) (*preparedStart
 	var err error
 	if spec.Container != nil {
 		err = prepareImage(d, p)
-		p.argv = spec.RevealAll(argv)
+		p.argv = spec.ExpandSecretsInArgs(argv)
 	} else if p.user, err = d.account(spec); err == nil {
 		p.spec.Command, p.dir, p.env = argv, program.WorkDir(spec, d.dirs.copyDir(spec.ID)), d.environ(spec)
 		err = p.resolveCommand(d.dirs.copyDir(spec.ID))
@@ -93,21 +93,21 @@ func (d *Driver) newCheckCgroupName(id workload.CopyID) string {
 // startCheck starts a command next to a copy, with the process attributes from attr. The caller must call awaitCommand
 // on the handle.
 func (d *Driver) startCheck(ctx context.Context, p *preparedStart, attr func(*os.File, int, string) *syscall.ProcAttr) (*handle, error) {
-	s, err := d.slot(p.spec.ID)
+	s, err := d.getOrCreateCopyState(p.spec.ID)
 	if err != nil {
 		return nil, err
 	}
-	launched, leave, err := s.gate.Admit(ctx)
+	launched, leave, err := s.pauseLock.WaitToRunCommand(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	n, r := 0, runRecord{Nonce: d.newProcessMark(markOfCheck)}
+	n, r := 0, runRecord{Nonce: d.newProcessNonce(checkNonceSuffix)}
 	if first := s.latest.Load(); first != nil {
 		n = first.Start
 	}
 	l := p.newLaunchRequest(attr(d.null, n, r.Nonce), d.dirs.copyDir(p.spec.ID))
-	if err := p.forkBesideCopy(d, s, l); err != nil {
+	if err := p.forkCommandInCopy(d, s, l); err != nil {
 		leave()
 		return nil, p.explainStartError(err)
 	}
@@ -119,7 +119,7 @@ func (d *Driver) startCheck(ctx context.Context, p *preparedStart, attr func(*os
 		return nil, fmt.Errorf("check %s: %w", p.spec.ID, err)
 	}
 	h.begun, h.isCheck = time.Now(), true
-	h.group.cg, h.leaveGate = p.cg, leave
+	h.group.cg, h.unregisterCommand = p.cg, leave
 	launched(h.processesToPause())
 	d.resetOOMScore(l.pid)
 	h.watch()
@@ -148,7 +148,7 @@ func (h *handle) awaitCheckResult(ctx context.Context) error {
 // awaitCommand waits for the exit of a command that runs next to a copy. It kills all of the command's processes when
 // ctx ends.
 func (h *handle) awaitCommand(ctx context.Context) (workload.Exit, error) {
-	defer h.leaveGate()
+	defer h.unregisterCommand()
 	select {
 	case e, ok := <-h.exited:
 		if !ok {

@@ -173,7 +173,7 @@ func TestPrivateUsers(t *testing.T) {
 }
 
 func pidOf(d *Driver, app string) int {
-	s, _ := d.slot(workload.CopyID{App: app, N: 1})
+	s, _ := d.getOrCreateCopyState(workload.CopyID{App: app, N: 1})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.live.inst.Pid

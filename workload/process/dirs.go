@@ -53,7 +53,7 @@ func makeDirs(dir string) error {
 }
 
 func (d dirs) copyDir(id workload.CopyID) string {
-	return filepath.Join(d.data, appsDir, id.App, strconv.Itoa(id.Owner().N))
+	return filepath.Join(d.data, appsDir, id.App, strconv.Itoa(id.ParentCopy().N))
 }
 
 // StateDir implements workload.StateDirs.
@@ -65,7 +65,7 @@ func (d *Driver) StateDir(id workload.CopyID) string {
 // volumes, owned by the copy's user. The agent owns apps/<app>, so the entry <n>
 // can be trusted. Anything below it is under the copy's control.
 func (d dirs) makeCopyDir(spec workload.Spec, a *account) error {
-	id := spec.ID.Owner()
+	id := spec.ID.ParentCopy()
 	root, err := os.OpenRoot(filepath.Join(d.data, appsDir))
 	if err != nil {
 		return err
@@ -83,12 +83,12 @@ func (d dirs) makeCopyDir(spec workload.Spec, a *account) error {
 		return err
 	}
 
-	own := filepath.Join(id.App, strconv.Itoa(id.N))
-	if target, err := filepath.EvalSymlinks(d.copyDir(id)); err == nil && isLink(root, own) {
+	copyPath := filepath.Join(id.App, strconv.Itoa(id.N))
+	if target, err := filepath.EvalSymlinks(d.copyDir(id)); err == nil && isLink(root, copyPath) {
 		return fmt.Errorf("%s is a link, as the systemd driver makes one; set driver back to systemd, or make sure that the copy does not run, and run: rm %[1]s && mv %s %[1]s", d.copyDir(id), target)
 	}
-	if former, ok := program.OwnerIn(root, own); ok && a != nil && former != a.uid {
-		if err := program.HandOver(root, own, a.uid, a.gid, formerOwnerUIDs(root, own, former, spec)...); err != nil {
+	if former, ok := program.OwnerIn(root, copyPath); ok && a != nil && former != a.uid {
+		if err := program.ChownTree(root, copyPath, a.uid, a.gid, formerOwnerUIDs(root, copyPath, former, spec)...); err != nil {
 			return fmt.Errorf("give its files to user %d: %w", a.uid, err)
 		}
 	}
@@ -129,13 +129,13 @@ func isLink(root *os.Root, name string) bool {
 // formerOwnerUIDs returns the uids whose files must be chowned when a copy's user changes. That is normally just the owner
 // of the copy's directory. If that owner is root, the copy may have run as a container, with its data owned by users of the
 // image. The owners of STATE_DIR and the volumes are then included too.
-func formerOwnerUIDs(root *os.Root, own string, owner uint32, spec workload.Spec) []uint32 {
+func formerOwnerUIDs(root *os.Root, copyPath string, owner uint32, spec workload.Spec) []uint32 {
 	users, dirs := []uint32{owner}, []string{stateDir}
 	for _, v := range spec.Volumes {
 		dirs = append(dirs, filepath.Join(workload.VolumesDir, v.Name))
 	}
 	for _, dir := range dirs {
-		if uid, ok := program.OwnerIn(root, filepath.Join(own, dir)); ok && owner == 0 {
+		if uid, ok := program.OwnerIn(root, filepath.Join(copyPath, dir)); ok && owner == 0 {
 			users = append(users, uid)
 		}
 	}
@@ -183,7 +183,7 @@ func openDir(parent *os.File, name string) (*os.File, error) {
 
 // ensureStopped returns an error if the copy is running. Otherwise it kills any leftover processes, and frees the resources
 // that were cached for a fast restart. The caller holds s.mu.
-func (d *Driver) ensureStopped(ctx context.Context, s *copySlot, id workload.CopyID) error {
+func (d *Driver) ensureStopped(ctx context.Context, s *copyState, id workload.CopyID) error {
 	if s.live != nil && !s.live.gone.Load() {
 		return errors.New("the copy is running; stop it first")
 	}
@@ -203,11 +203,11 @@ func (d *Driver) ensureStopped(ctx context.Context, s *copySlot, id workload.Cop
 // whileStopped calls do if the copy is stopped, and keeps the copy from starting meanwhile. Errors begin with the
 // operation op.
 func (d *Driver) whileStopped(ctx context.Context, id workload.CopyID, op string, do func() error) error {
-	s, err := d.slot(id)
+	s, err := d.getOrCreateCopyState(id)
 	if err != nil {
 		return err
 	}
-	return s.gate.WhileStopped(&s.mu, op, id, func() error { return d.ensureStopped(ctx, s, id) }, do)
+	return s.pauseLock.WhileStopped(&s.mu, op, id, func() error { return d.ensureStopped(ctx, s, id) }, do)
 }
 
 // CopyDir implements workload.Dirs.
@@ -226,12 +226,12 @@ func (d *Driver) FilesOwner(spec workload.Spec) (uid, gid int, err error) {
 }
 
 // ReplaceDir implements workload.Dirs.
-func (d *Driver) ReplaceDir(ctx context.Context, id workload.CopyID, with string) error {
+func (d *Driver) ReplaceDir(ctx context.Context, id workload.CopyID, newDir string) error {
 	return d.whileStopped(ctx, id, "replace the directory of", func() error {
 		if err := d.dirs.removeCopyDir(id); err != nil {
 			return err
 		}
-		return program.MoveDir(with, d.dirs.copyDir(id))
+		return program.MoveDir(newDir, d.dirs.copyDir(id))
 	})
 }
 
@@ -254,7 +254,7 @@ func (d dirs) removeCopyDir(id workload.CopyID) error {
 	}
 	defer root.Close()
 	n := strconv.Itoa(id.N)
-	if err := d.removed.Remove(root, filepath.Join(id.App, n), id.App, n); err != nil {
+	if err := d.removed.SoftDeleteDir(root, filepath.Join(id.App, n), id.App, n); err != nil {
 		return err
 	}
 	_ = root.Remove(id.App) // fails, as it should, while other copies of the app have directories

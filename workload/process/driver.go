@@ -38,14 +38,14 @@ type Config struct {
 	// Keeper is the command line of the helper process that stops a singleton copy when its lease expires (keeper.Run). If
 	// it is empty, singletons cannot be started.
 	Keeper []string
-	// Guard is the command line of pauses.RunGuard, which pauses and resumes copies. If empty, no running copy can be paused.
+	// Guard is the command line of pauses.RunPauseHelper, which pauses and resumes copies. If empty, no running copy can be paused.
 	Guard []string
 	// Collector is the command line of an output collector (output.RunCollector), without the
 	// directory. Empty: copies write to files themselves.
 	Collector []string
 	// InUse reports whether a running agent uses dir as its data_dir. Nil means that none does.
 	InUse  func(dir string) bool
-	Main   bool         // false for an additional agent on the same host; see secretfiles.Roots
+	Main   bool         // false for an additional agent on the same host; see secretfiles.CandidateSecretDirs
 	Logger *slog.Logger // default: none
 }
 
@@ -97,24 +97,24 @@ type Driver struct {
 	closing chan struct{}
 	wg      sync.WaitGroup // goroutines that launch copies, watch for exits and kill leftover processes
 
-	mu           sync.Mutex
-	closed       bool
-	copies       map[workload.CopyID]*copySlot
-	launchers    [2]chan *launchRequest // queues of the unconfined and the confined launcher thread; nil until first used
-	checks       uint64
-	marksToSweep []string                   // NonceVar values of ended runs, whose leftover processes must still be killed
-	displaced    map[workload.CopyID]string // adopted copies that write to outdated paths, with the reason
+	mu            sync.Mutex
+	closed        bool
+	copies        map[workload.CopyID]*copyState
+	launchers     [2]chan *launchRequest // queues of the unconfined and the confined launcher thread; nil until first used
+	checks        uint64
+	noncesToSweep []string                   // NonceVar values of ended runs, whose leftover processes must still be killed
+	displaced     map[workload.CopyID]string // adopted copies that write to outdated paths, with the reason
 }
 
-// copySlot is the state of one copy between its starts. mu is held for the length of a
+// copyState is the state of one copy between its starts. mu is held for the length of a
 // Start or Purge, never while waiting for a copy.
-type copySlot struct {
-	mu      sync.Mutex
-	prep    *preparedStart
-	live    *handle
-	orphans []string                          // NonceVar values of earlier starts that may have left processes behind
-	latest  atomic.Pointer[workload.Instance] // the copy's latest instance, or nil; health checks read it without mu
-	gate    pauses.Gate                       // serializes pauses with starts and stops; enter it before locking mu
+type copyState struct {
+	mu        sync.Mutex
+	prep      *preparedStart
+	live      *handle
+	orphans   []string                          // NonceVar values of earlier starts that may have left processes behind
+	latest    atomic.Pointer[workload.Instance] // the copy's latest instance, or nil; health checks read it without mu
+	pauseLock pauses.PauseLock                  // serializes pauses with starts and stops; enter it before locking mu
 }
 
 // New opens the driver. It starts nothing. As a side effect on the whole
@@ -129,16 +129,16 @@ func New(cfg Config) (*Driver, error) {
 		cfg: cfg, log: cfg.Logger, out: cfg.Output,
 		tag:          hex.EncodeToString(sum[:6]),
 		isRoot:       os.Geteuid() == 0,
-		oomProtected: inheritsOOMScore(),
+		oomProtected: agentIsOOMProtected(),
 		closing:      make(chan struct{}),
-		copies:       map[workload.CopyID]*copySlot{},
+		copies:       map[workload.CopyID]*copyState{},
 		displaced:    map[workload.CopyID]string{},
 		exits:        exitReader{usePidfdInfo: true},
 		oomLog:       program.OpenOOMLog(),
 		dirs:         dirs{data: cfg.Dir, removed: removed.Open(filepath.Join(cfg.Dir, appsDir)), containers: container.NewHost(cfg.Dir)},
 		cg:           cgroups{log: cfg.Logger},
 	}
-	d.secrets = secretfiles.New(secretfiles.Roots(cfg.Dir, cfg.Main), secretOwners{d})
+	d.secrets = secretfiles.New(secretfiles.CandidateSecretDirs(cfg.Dir, cfg.Main), secretOwners{d})
 	if err := d.openResources(); err != nil {
 		return nil, errors.Join(fmt.Errorf("open process driver: %w", err), d.closeResources())
 	}
@@ -149,7 +149,7 @@ func New(cfg Config) (*Driver, error) {
 func (d *Driver) cgroupName() string { return "ganglion-" + d.tag }
 
 func (d *Driver) openResources() (err error) {
-	program.CatchIgnored()
+	program.CatchIgnoredSignals()
 	if err := makeDirs(d.cfg.Dir); err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (d *Driver) openResources() (err error) {
 	if d.null, err = os.Open(os.DevNull); err != nil {
 		return err
 	}
-	if d.users, err = openUsers(filepath.Join(d.cfg.Dir, privateDir, "uids.json"), d.cfg.UIDs, d.AppsDir(), d.log); err != nil {
+	if d.users, err = loadAppUIDs(filepath.Join(d.cfg.Dir, privateDir, "uids.json"), d.cfg.UIDs, d.AppsDir(), d.log); err != nil {
 		return err
 	}
 
@@ -173,7 +173,7 @@ func (d *Driver) openResources() (err error) {
 		d.ownsOutput = true
 		cfg := output.Config{Dir: filepath.Join(d.cfg.Dir, "output"), Logger: d.log}
 		if len(d.cfg.Collector) > 0 {
-			cfg.StartCollector = output.Spawn(append(slices.Clone(d.cfg.Collector), cfg.Dir))
+			cfg.StartCollector = output.NewCollectorStarter(append(slices.Clone(d.cfg.Collector), cfg.Dir))
 		}
 		if d.out, err = output.New(cfg); err != nil {
 			return err
@@ -195,7 +195,7 @@ func (d *Driver) Run(ctx context.Context) error {
 	defer names.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	names.Go(func() { d.dirs.containers.FollowNames(ctx, d.log) })
+	names.Go(func() { d.dirs.containers.KeepResolverFilesUpdated(ctx, d.log) })
 	err := d.out.Run(ctx)
 	return errors.Join(err, d.Close())
 }
@@ -210,14 +210,14 @@ func (d *Driver) Close() error {
 	}
 	d.closed = true
 	close(d.closing)
-	slots := make([]*copySlot, 0, len(d.copies))
+	slots := make([]*copyState, 0, len(d.copies))
 	for _, s := range d.copies {
 		slots = append(slots, s)
 	}
 	d.mu.Unlock()
 
 	for _, s := range slots {
-		s.gate.Interrupt(ErrClosed)()
+		s.pauseLock.ResumeAndBlockPauses(ErrClosed)()
 		s.mu.Lock()
 		if s.live != nil {
 			s.live.release()
@@ -251,7 +251,7 @@ func (d *Driver) closeResources() error {
 // ErrClosed is returned by all methods of a closed driver.
 var ErrClosed = errors.New("process driver is closed")
 
-func (d *Driver) slot(id workload.CopyID) (*copySlot, error) {
+func (d *Driver) getOrCreateCopyState(id workload.CopyID) (*copyState, error) {
 	if !id.Valid() {
 		return nil, fmt.Errorf("copy %q: not a name and a number", id)
 	}
@@ -262,7 +262,7 @@ func (d *Driver) slot(id workload.CopyID) (*copySlot, error) {
 	}
 	s := d.copies[id]
 	if s == nil {
-		s = &copySlot{}
+		s = &copyState{}
 		d.copies[id] = s
 	}
 	return s, nil

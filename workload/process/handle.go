@@ -24,20 +24,20 @@ import (
 // handle is one running process of a copy. A goroutine waits for its pidfd in the Go runtime's poller, so the wait blocks no
 // OS thread.
 type handle struct {
-	inst     workload.Instance
-	mark     string
-	begun    time.Time // when this driver started the process; zero if it was adopted
-	pidfd    *os.File
-	exited   chan workload.Exit
-	gone     atomic.Bool   // set just before the exit status is delivered; the next start may then begin
-	ended    chan struct{} // closed once the exit status is delivered, or the driver stops watching
-	driver   *Driver
-	isCheck  bool   // the process is a health check or an attached command
-	isKeeper bool   // the process is a singleton copy's supervisor (package keeper), not the copy itself
-	cgroup   string // path of a singleton copy's cgroup, which its supervising process may recreate
+	inst          workload.Instance
+	runNonce      string
+	begun         time.Time // when this driver started the process; zero if it was adopted
+	pidfd         *os.File
+	exited        chan workload.Exit
+	gone          atomic.Bool   // set just before the exit status is delivered; the next start may then begin
+	ended         chan struct{} // closed once the exit status is delivered, or the driver stops watching
+	driver        *Driver
+	isCheck       bool   // the process is a health check or an attached command
+	isLeaseKeeper bool   // the process is a singleton copy's supervisor (package keeper), not the copy itself
+	cgroup        string // path of a singleton copy's cgroup, which its supervising process may recreate
 
-	init      *container.Init // the container's init process, if this driver has started one
-	leaveGate func()          // call when the command has ended, so that pausing the copy no longer includes it
+	init              *container.Init // the container's init process, if this driver has started one
+	unregisterCommand func()          // call when the command has ended, so that pausing the copy no longer includes it
 
 	mu       sync.Mutex
 	group    processSet // all processes of this start; mu guards group.tracked
@@ -62,12 +62,12 @@ func (d *Driver) newHandle(spec workload.Spec, n, pid, pidfd int, r runRecord) (
 		inst: workload.Instance{
 			Spec: spec, Start: n, Pid: pid, StartTime: st.Start, Since: r.Since,
 		},
-		mark:   r.Nonce,
-		pidfd:  os.NewFile(uintptr(pidfd), "pidfd"),
-		exited: make(chan workload.Exit, 1),
-		ended:  make(chan struct{}),
-		driver: d,
-		group:  processSet{leader: pid, start: st.Start, mark: r.Nonce},
+		runNonce: r.Nonce,
+		pidfd:    os.NewFile(uintptr(pidfd), "pidfd"),
+		exited:   make(chan workload.Exit, 1),
+		ended:    make(chan struct{}),
+		driver:   d,
+		group:    processSet{leader: pid, start: st.Start, nonce: r.Nonce},
 	}, nil
 }
 
@@ -120,7 +120,7 @@ func (h *handle) watch() {
 		defer close(h.ended)
 		defer close(h.exited)
 		defer h.pidfd.Close()
-		if h.wait() {
+		if h.waitForExit() {
 			e, child := h.readExitAndKillLeftovers()
 			h.gone.Store(true)
 			h.exited <- e
@@ -137,8 +137,8 @@ func (h *handle) watch() {
 	}
 }
 
-// wait blocks until the process has ended and returns true, or until the handle is released and returns false.
-func (h *handle) wait() bool {
+// waitForExit blocks until the process has ended and returns true, or until the handle is released and returns false.
+func (h *handle) waitForExit() bool {
 	conn, err := h.pidfd.SyscallConn()
 	if err != nil {
 		return false
@@ -177,7 +177,7 @@ func (h *handle) readExitAndKillLeftovers() (e workload.Exit, child bool) {
 		h.killRemaining()
 	}
 
-	if !h.isCheck && !h.isKeeper {
+	if !h.isCheck && !h.isLeaseKeeper {
 		e = h.explainOOM(e, h.inst.Pid)
 	}
 	return e, child
@@ -197,15 +197,15 @@ const orphanKillTimeout = 500 * time.Millisecond
 // and is done at once. Otherwise it needs a slow scan of /proc, which is postponed until after the restart. The scan spares
 // the restarted copy, because each run has its own NonceVar value.
 func (h *handle) killRemaining() {
-	if h.isKeeper {
-		h.killLeftoversOfKeeper()
+	if h.isLeaseKeeper {
+		h.killSingletonLeftovers()
 		return
 	}
 	if h.group.cg == nil {
 		if h.isCheck {
 			return // Health checks are too frequent to scan /proc for leftover processes after each one. The check's process group has already been killed.
 		}
-		h.driver.scheduleOrphanKill(h.mark)
+		h.driver.scheduleOrphanKill(h.runNonce)
 		return
 	}
 

@@ -19,7 +19,7 @@ import (
 // marks returns the running processes that carry a mark of the driver.
 func marks(t testing.TB, d *Driver) (pids []int) {
 	t.Helper()
-	found, err := findMarkedProcesses(d.tag + "-")
+	found, err := findProcessesByEnvNonce(d.tag + "-")
 	if err != nil {
 		t.Fatal(err)
 	}

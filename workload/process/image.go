@@ -33,7 +33,7 @@ type preparedContainer struct {
 // prepareImage fills in a prepared start for a spec with an image. It mounts nothing, because an adopted copy still uses
 // its own mounts.
 func prepareImage(d *Driver, p *preparedStart) error {
-	at := container.Places{Own: d.dirs.copyDir(p.spec.ID), State: d.StateDir(p.spec.ID)}
+	at := container.CopyDirs{Own: d.dirs.copyDir(p.spec.ID), State: d.StateDir(p.spec.ID)}
 	if dir, err := d.secrets.Dir(p.spec.ID); err == nil && len(p.spec.Secrets) > 0 {
 		at.Secrets = dir
 	}
@@ -41,7 +41,7 @@ func prepareImage(d *Driver, p *preparedStart) error {
 	if err != nil {
 		return err
 	}
-	p.image, p.argv, p.user = &preparedContainer{host: d.dirs.containers, plan: plan, secrets: at.Secrets}, p.spec.RevealAll(plan.Argv), &account{uid: plan.User.UID, gid: plan.User.GID}
+	p.image, p.argv, p.user = &preparedContainer{host: d.dirs.containers, plan: plan, secrets: at.Secrets}, p.spec.ExpandSecretsInArgs(plan.Argv), &account{uid: plan.User.UID, gid: plan.User.GID}
 	p.env = environForAllStarts(p.spec, plan.WithEnv(p.spec).Environ(d.cfg.Host, 0, at.State))
 	return nil
 }
@@ -59,7 +59,7 @@ func (c *preparedContainer) prepareDirs() (err error) {
 // secrets directory or a bind source was replaced.
 func (c *preparedContainer) start(l *launchRequest, proc container.Process) (err error) {
 	if !c.ready {
-		defer c.plan.RemoveEarlier()
+		defer c.plan.RemoveOldScratchDirs()
 	}
 	if err := c.prepareDirs(); err != nil {
 		return err
@@ -71,7 +71,7 @@ func (c *preparedContainer) start(l *launchRequest, proc container.Process) (err
 			c.ns, c.mountedSecrets = nil, now
 		}
 	}
-	if now := c.plan.Sources(); !slices.EqualFunc(now, c.sources, os.SameFile) {
+	if now := c.plan.StatBindSources(); !slices.EqualFunc(now, c.sources, os.SameFile) {
 		c.ns.Close()
 		c.ns, c.sources = nil, now
 	}
@@ -83,7 +83,7 @@ func (c *preparedContainer) start(l *launchRequest, proc container.Process) (err
 
 	l.pid, l.pidfd, l.err = c.ns.Start(proc)
 	l.executed = time.Now()
-	l.yieldAfterRestart()
+	l.yieldCPUToRestartedCopy()
 	return l.err
 }
 
@@ -101,20 +101,20 @@ func (p *preparedStart) forkCopy(d *Driver, l *launchRequest) error {
 	if p.image != nil {
 		return p.image.start(l, p.containerProcess(l.attr))
 	}
-	return d.fork(p.user.launcherKind(), l)
+	return d.fork(p.user.launcherThreadIndex(), l)
 }
 
-// forkBesideCopy starts an extra command for a copy, such as a health check. If the copy runs in a container, the command
+// forkCommandInCopy starts an extra command for a copy, such as a health check. If the copy runs in a container, the command
 // runs in that container too.
-func (p *preparedStart) forkBesideCopy(d *Driver, s *copySlot, l *launchRequest) (err error) {
+func (p *preparedStart) forkCommandInCopy(d *Driver, s *copyState, l *launchRequest) (err error) {
 	if p.image == nil {
-		return d.fork(p.user.launcherKind(), l)
+		return d.fork(p.user.launcherThreadIndex(), l)
 	}
 	first := s.latest.Load()
 	if first == nil {
 		return container.ErrNotRunning
 	}
-	l.pid, l.pidfd, err = p.image.plan.Enter(*first, p.containerProcess(l.attr))
+	l.pid, l.pidfd, err = p.image.plan.ExecInContainer(*first, p.containerProcess(l.attr))
 	return err
 }
 
@@ -123,20 +123,22 @@ func explainImageStartError(id workload.CopyID, err error) error {
 	if errors.Is(err, ErrClosed) {
 		return err
 	}
-	return container.Explain(id, err)
+	return container.WrapStartError(id, err)
 }
 
 // runsInContainer reports whether the process runs in a container of this driver: it has its own root directory, in which it
 // sees the STATE_DIR of its copy.
-func (m markedProcess) runsInContainer(d *Driver) bool {
-	id, ok := m.copyID()
+func (p discoveredProcess) runsInContainer(d *Driver) bool {
+	id, ok := p.copyID()
 	if !ok {
 		return false
 	}
-	root := "/proc/" + strconv.Itoa(m.pid) + "/root"
+	root := "/proc/" + strconv.Itoa(p.pid) + "/root"
 	return program.SameFile(root+d.StateDir(id), d.StateDir(id)) && !program.SameFile(root+d.cfg.Dir, d.cfg.Dir)
 }
 
 // SetNeighbours sets the source of the names that are listed in the /etc/hosts files of copies that run images; see
 // container.Host.SetNeighbours.
-func (d *Driver) SetNeighbours(of container.Neighbours) { d.dirs.containers.SetNeighbours(of) }
+func (d *Driver) SetNeighbours(source container.HostsEntriesFunc) {
+	d.dirs.containers.SetNeighbours(source)
+}

@@ -166,7 +166,7 @@ func crunSubject(b *testing.B, root string) *subject {
 	var cmd atomic.Pointer[exec.Cmd]
 	runs, started := make(chan *exec.Cmd), make(chan error)
 	b.Cleanup(func() { close(runs) })
-	go program.OwnThread(func() { // crun refuses a host with both versions of cgroups, so it is shown one
+	go program.RunOnDedicatedThread(func() { // crun refuses a host with both versions of cgroups, so it is shown one
 		err := unix.Unshare(unix.CLONE_NEWNS)
 		if err == nil {
 			err = unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, "")

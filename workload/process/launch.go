@@ -30,7 +30,7 @@ type launchRequest struct {
 
 	settings workload.Settings // the launcher applies only Umask and LowPorts
 
-	restart bool // the launch is a restart; see yieldAfterRestart
+	restart bool // the launch is a restart; see yieldCPUToRestartedCopy
 
 	pid      int
 	pidfd    int // pidfd of the started process
@@ -43,10 +43,10 @@ type launchRequest struct {
 // time that a small program needs from exec to its first instruction.
 const headStart = 500 * time.Microsecond
 
-// yieldAfterRestart sleeps briefly, so that a copy that was just restarted gets to run. Otherwise the agent, which has a
+// yieldCPUToRestartedCopy sleeps briefly, so that a copy that was just restarted gets to run. Otherwise the agent, which has a
 // higher priority, would preempt the copy with its own bookkeeping. On a busy host the copy would then wait a whole time
 // slice. The raw system call keeps the Go runtime from waking another agent thread meanwhile.
-func (l *launchRequest) yieldAfterRestart() {
+func (l *launchRequest) yieldCPUToRestartedCopy() {
 	if l.restart && l.err == nil {
 		wait := unix.NsecToTimespec(headStart.Nanoseconds())
 		_, _, _ = unix.RawSyscall(unix.SYS_NANOSLEEP, uintptr(unsafe.Pointer(&wait)), 0, 0) // a signal may end it early
@@ -57,7 +57,7 @@ func (l *launchRequest) yieldAfterRestart() {
 func (p *preparedStart) newLaunchRequest(attr *syscall.ProcAttr, copyDir string) *launchRequest {
 	return &launchRequest{
 		path: p.path, argv: p.argv, attr: attr,
-		volumes: p.spec.Volumes, binds: p.spec.Binds, copyDir: copyDir, settings: program.Granted(p.spec.Settings),
+		volumes: p.spec.Volumes, binds: p.spec.Binds, copyDir: copyDir, settings: program.DropUnsupportedSettings(p.spec.Settings),
 	}
 }
 
@@ -93,7 +93,7 @@ func (d *Driver) fork(kind int, l *launchRequest) error {
 // sendToLauncherThread hands l to a launcher thread. A launch that needs mounts, a umask or low ports gets a new thread.
 func (d *Driver) sendToLauncherThread(kind int, l *launchRequest) error {
 	if len(l.volumes)+len(l.binds) > 0 || l.settings.Umask != "" || l.settings.LowPorts {
-		if !d.goUnlessClosed(func() { program.OwnThread(func() { d.launchOnOwnThread(kind, l) }) }) {
+		if !d.goUnlessClosed(func() { program.RunOnDedicatedThread(func() { d.launchOnOwnThread(kind, l) }) }) {
 			return ErrClosed
 		}
 		return nil
@@ -112,9 +112,9 @@ func (d *Driver) sendToLauncherThread(kind int, l *launchRequest) error {
 
 // run forks and execs on the launcher thread. The argument is the thread's private descriptor table, or nil if it shares the
 // agent's.
-func (l *launchRequest) run(own *fdTable) {
-	if own != nil {
-		l.pid, l.err = own.forkExec(l.path, l.argv, l.attr)
+func (l *launchRequest) run(privateFDs *fdTable) {
+	if privateFDs != nil {
+		l.pid, l.err = privateFDs.forkExec(l.path, l.argv, l.attr)
 	} else {
 		l.attr.Sys.PidFD = &l.pidfd
 		l.pid, l.err = syscall.ForkExec(l.path, l.argv, l.attr)
@@ -132,7 +132,7 @@ func (d *Driver) launcherQueue(kind int) (chan *launchRequest, error) {
 		return d.launchers[kind], nil
 	}
 	reqs, ready := make(chan *launchRequest), make(chan error)
-	d.wg.Go(func() { program.OwnThread(func() { d.launcherThread(kind, reqs, ready) }) })
+	d.wg.Go(func() { program.RunOnDedicatedThread(func() { d.launcherThread(kind, reqs, ready) }) })
 	if err := <-ready; err != nil {
 		return nil, fmt.Errorf("confine a thread for starting copies: %w", err)
 	}
@@ -148,9 +148,9 @@ func (d *Driver) launcherThread(kind int, reqs chan *launchRequest, ready chan e
 		d.log.Warn("confine copies", "error", warn)
 	}
 
-	var own *fdTable
+	var privateFDs *fdTable
 	if err == nil && !d.shareTable {
-		own, err = newFDTable()
+		privateFDs, err = newFDTable()
 	}
 	if errors.Is(err, errShared) {
 		d.log.Info("starts take longer the more descriptors the agent holds", "error", err)
@@ -161,7 +161,7 @@ func (d *Driver) launcherThread(kind int, reqs chan *launchRequest, ready chan e
 	for err == nil {
 		select {
 		case l := <-reqs:
-			runLaunches(l, reqs, own)
+			runLaunches(l, reqs, privateFDs)
 		case <-d.closing:
 			return
 		}
@@ -170,14 +170,14 @@ func (d *Driver) launcherThread(kind int, reqs chan *launchRequest, ready chan e
 
 // runLaunches serves the given launch request and all that are queued behind it. It yields the CPU to the new process only
 // after the last one, so that no queued launch has to wait.
-func runLaunches(l *launchRequest, waiting <-chan *launchRequest, own *fdTable) {
+func runLaunches(l *launchRequest, waiting <-chan *launchRequest, privateFDs *fdTable) {
 	for l != nil {
-		l.run(own)
+		l.run(privateFDs)
 		var next *launchRequest
 		select {
 		case next = <-waiting:
 		default:
-			l.yieldAfterRestart()
+			l.yieldCPUToRestartedCopy()
 		}
 		close(l.done)
 		l = next
@@ -186,9 +186,9 @@ func runLaunches(l *launchRequest, waiting <-chan *launchRequest, own *fdTable) 
 
 const oomScoreFile = "oom_score_adj"
 
-// inheritsOOMScore reports whether the agent has a negative oom_score_adj, which its systemd unit normally sets. Copies
+// agentIsOOMProtected reports whether the agent has a negative oom_score_adj, which its systemd unit normally sets. Copies
 // inherit that protection from the OOM killer, so it must then be reset for them.
-func inheritsOOMScore() bool {
+func agentIsOOMProtected() bool {
 	b, err := os.ReadFile("/proc/self/" + oomScoreFile)
 	return err == nil && len(b) > 0 && b[0] == '-'
 }

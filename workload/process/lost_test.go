@@ -131,7 +131,7 @@ func TestMovedDataDir(t *testing.T) {
 	}
 	stop(t, hs[0], 0)
 	next := start(t, d, s, 2)
-	if why := d.expectedPaths(s.ID).Displaced(next.inst.Pid); why != "" {
+	if why := d.expectedPaths(s.ID).DescribePathMismatch(next.inst.Pid); why != "" {
 		t.Errorf("a restarted copy strays: %s", why)
 	}
 }
@@ -144,7 +144,7 @@ func TestCheckIsNeverAdoptedAsCopy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	attr := p.procAttr(d.null, 1, d.newProcessMark(markOfCheck))
+	attr := p.procAttr(d.null, 1, d.newProcessNonce(checkNonceSuffix))
 	p.close()
 	check := exec.Command("sleep", "1000")
 	check.Env, check.SysProcAttr = attr.Env, attr.Sys
@@ -218,7 +218,7 @@ func TestLaterGenerationWinsWithinOneClockTick(t *testing.T) {
 		t.Fatal(err)
 	}
 	for generation, want := range map[string]bool{"4": false, "5": false, "6": true} {
-		if got := d.isNewerThanRecord(s.ID, d.newProcessMark(generation), r.StartTime); got != want {
+		if got := d.isNewerThanRecord(s.ID, d.newProcessNonce(generation), r.StartTime); got != want {
 			t.Errorf("generation %s is newer than 5: %t", generation, got)
 		}
 	}

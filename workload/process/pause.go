@@ -20,19 +20,19 @@ const pausedFile = "paused"
 
 // Pause implements workload.Pauser.
 func (d *Driver) Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration) (workload.Pause, error) {
-	return pauses.Pause(ctx, ids, limit, d.startPauseGuard, d.pauseTarget)
+	return pauses.Pause(ctx, ids, limit, d.startPauseHelperProcess, d.pauseTarget)
 }
 
-func (d *Driver) pauseTarget(id workload.CopyID) (pauses.Copy, error) {
-	s, err := d.slot(id)
+func (d *Driver) pauseTarget(id workload.CopyID) (pauses.PausableCopy, error) {
+	s, err := d.getOrCreateCopyState(id)
 	if err != nil {
-		return pauses.Copy{}, err
+		return pauses.PausableCopy{}, err
 	}
-	return pauses.Copy{Gate: &s.gate, Describe: func(_ context.Context, task *pauses.Task) error {
+	return pauses.PausableCopy{Gate: &s.pauseLock, Describe: func(_ context.Context, task *pauses.Request) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, mark := range s.orphans {
-			task.Parts = append(task.Parts, pauses.Part{Mark: NonceVar + "=" + mark})
+			task.Parts = append(task.Parts, pauses.ProcessSet{Mark: NonceVar + "=" + mark})
 		}
 		if s.live == nil {
 			return nil
@@ -43,33 +43,33 @@ func (d *Driver) pauseTarget(id workload.CopyID) (pauses.Copy, error) {
 			return nil
 		}
 		task.Records = []string{filepath.Join(d.dirs.recordDir(id), pausedFile)}
-		return task.SetFirst(*first)
+		return task.SetMainProcess(*first)
 	}}, nil
 }
 
 // processesToPause returns how the pause helper can find this handle's processes: by cgroup if there is one, and otherwise
 // by pid and environment variable.
-func (h *handle) processesToPause() pauses.Part {
-	mark := NonceVar + "=" + h.mark
+func (h *handle) processesToPause() pauses.ProcessSet {
+	mark := NonceVar + "=" + h.runNonce
 	switch {
 	case h.cgroup != "":
-		return pauses.Part{Group: h.cgroup}
+		return pauses.ProcessSet{Group: h.cgroup}
 	case h.group.cg != nil:
-		return pauses.Part{Group: h.group.cg.Path}
-	case h.isKeeper && !h.gone.Load():
-		return pauses.Part{Mark: mark, Keeper: h.process()}
+		return pauses.ProcessSet{Group: h.group.cg.Path}
+	case h.isLeaseKeeper && !h.gone.Load():
+		return pauses.ProcessSet{Mark: mark, Keeper: h.process()}
 	}
-	return pauses.Part{Mark: mark, Leader: h.process()}
+	return pauses.ProcessSet{Mark: mark, Leader: h.process()}
 }
 
 func (h *handle) process() pauses.Process {
 	return pauses.Process{Pid: h.inst.Pid, Start: h.inst.StartTime}
 }
 
-// startPauseGuard starts the helper process that pauses and resumes copies; it implements pauses.StartGuard. The helper runs
+// startPauseHelperProcess starts the helper process that pauses and resumes copies; it implements pauses.StartHelperFunc. The helper runs
 // in the agent's own cgroup. Killing that cgroup cannot leave copies paused, because their cgroups are nested in it and die
 // too.
-func (d *Driver) startPauseGuard(_ context.Context, socket *os.File) (kill func(), err error) {
+func (d *Driver) startPauseHelperProcess(_ context.Context, socket *os.File) (kill func(), err error) {
 	if len(d.cfg.Guard) == 0 {
 		return nil, workload.ErrNoHelpers
 	}
@@ -88,18 +88,18 @@ func (d *Driver) startPauseGuard(_ context.Context, socket *os.File) (kill func(
 }
 
 // interruptPause ends any pause of the copy, and blocks new pauses until the returned function is called.
-func (d *Driver) interruptPause(id workload.CopyID, why error) (done func()) {
-	s, err := d.slot(id)
+func (d *Driver) interruptPause(id workload.CopyID, cause error) (done func()) {
+	s, err := d.getOrCreateCopyState(id)
 	if err != nil {
 		return func() {} // Close has ended all pauses
 	}
-	return s.gate.Interrupt(why)
+	return s.pauseLock.ResumeAndBlockPauses(cause)
 }
 
 // resumeIfLeftPaused resumes an adopted copy that the previous agent paused and never resumed. That happens if both the
 // agent and its pause helper process were killed.
 func (h *handle) resumeIfLeftPaused(cgroup string) {
 	if os.Remove(filepath.Join(h.driver.dirs.recordDir(h.inst.Spec.ID), pausedFile)) == nil {
-		pauses.Part{Group: cgroup, Mark: NonceVar + "=" + h.mark, Leader: h.process()}.Resume()
+		pauses.ProcessSet{Group: cgroup, Mark: NonceVar + "=" + h.runNonce, Leader: h.process()}.Resume()
 	}
 }

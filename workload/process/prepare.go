@@ -33,8 +33,8 @@ type preparedStart struct {
 	user         *account
 	out          [2]*os.File
 	run          *os.File // open run file, which records the copy's latest start
-	hash         string   // hash of the spec, which is saved in the file spec-HASH
-	nextMark     string   // unique ID for the next run's environment, already saved; empty if not yet chosen
+	specHash     string   // hash of the spec, which is saved in the file spec-HASH
+	nextNonce    string   // unique ID for the next run's environment, already saved; empty if not yet chosen
 	neverStarted bool     // this spec was not started yet, so older spec files are still kept
 	cg           *program.Cgroup
 	v1ProcsFiles []string // cgroup.procs files of the v1 cgroups that the copy joins after its start
@@ -60,7 +60,7 @@ func (p *preparedStart) close() {
 }
 
 // openOutput is the type of output.Store's methods Open and Reopen.
-type openOutput func(workload.CopyID, output.Owner) (stdout, stderr *os.File, err error)
+type openOutput func(workload.CopyID, output.FileOwner) (stdout, stderr *os.File, err error)
 
 // prepare makes the directories, output files, cgroup and record that all starts of spec share.
 func (d *Driver) prepare(spec workload.Spec, open openOutput) (p *preparedStart, err error) {
@@ -109,7 +109,7 @@ func prepareProgram(d *Driver, p *preparedStart) (err error) {
 	if err = program.CheckVolumes(spec, d.cfg.Dir, d.isRoot); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
-	if err = program.ClaimBinds(spec); err != nil {
+	if err = program.ChownNewBindDirs(spec); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
 	if err = d.dirs.makeCopyDir(spec, p.user); err != nil {
@@ -117,7 +117,7 @@ func prepareProgram(d *Driver, p *preparedStart) (err error) {
 	}
 
 	p.dir, p.env = program.WorkDir(spec, d.dirs.copyDir(spec.ID)), d.environ(spec)
-	if err = program.StatDir(spec.OnHost(p.dir)); err != nil {
+	if err = program.StatDir(spec.ToHostPath(p.dir)); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
 	return p.resolveCommand(d.dirs.copyDir(spec.ID))
@@ -148,7 +148,7 @@ func (d *Driver) prepareRecord(p *preparedStart) (err error) {
 	if p.cg != nil {
 		s.Cgroup = p.cg.Path
 	}
-	if p.hash, err = writeSpec(dir, s); err != nil {
+	if p.specHash, err = writeSpec(dir, s); err != nil {
 		return fmt.Errorf("record %s: %w", p.spec.ID, err)
 	}
 	p.run, err = os.OpenFile(filepath.Join(dir, runFile), os.O_WRONLY|os.O_CREATE, 0o600)
@@ -160,12 +160,12 @@ func (d *Driver) prepareRecord(p *preparedStart) (err error) {
 
 // Start implements workload.Driver.
 func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload.Handle, error) {
-	s, err := d.slot(spec.ID)
+	s, err := d.getOrCreateCopyState(spec.ID)
 	if err != nil {
 		return nil, err
 	}
 
-	defer s.gate.Interrupt(pauses.ErrStarted)()
+	defer s.pauseLock.ResumeAndBlockPauses(pauses.ErrStarted)()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := ctx.Err(); err != nil {
@@ -178,7 +178,7 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	if err := d.cleanUpEarlierStarts(ctx, s); err != nil {
 		return nil, fmt.Errorf("start %s: kill the orphans of an earlier start: %w", spec.ID, err)
 	}
-	if s.prep == nil || !s.prep.spec.Equal(&spec) || spec.Container.Cleans() {
+	if s.prep == nil || !s.prep.spec.Equal(&spec) || spec.Container.DiscardsWritableLayer() {
 		if err := d.replacePreparedStart(ctx, s, spec); err != nil {
 			return nil, err
 		}
@@ -190,7 +190,7 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	}
 
 	if spec.Lease != nil {
-		h, err := d.startUnderKeeper(ctx, s, spec, n)
+		h, err := d.startSingletonCopy(ctx, s, spec, n)
 		if err != nil {
 			return nil, s.dropPreparedStart(err)
 		}
@@ -207,7 +207,7 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 
 // dropPreparedStart drops the prepared start after a failure, so that the next start
 // prepares again. It returns err.
-func (s *copySlot) dropPreparedStart(err error) error {
+func (s *copyState) dropPreparedStart(err error) error {
 	s.prep.close()
 	s.prep = nil
 	return err
@@ -215,7 +215,7 @@ func (s *copySlot) dropPreparedStart(err error) error {
 
 // cleanUpEarlierStarts kills the processes left from a copy's earlier starts. It also detaches the old handle from the cgroup, so that
 // the handle cannot kill the next start. After an ordinary exit there is nothing to kill.
-func (d *Driver) cleanUpEarlierStarts(ctx context.Context, s *copySlot) error {
+func (d *Driver) cleanUpEarlierStarts(ctx context.Context, s *copyState) error {
 	if s.live != nil {
 		if err := s.live.detachFromCgroup(ctx); err != nil {
 			return err
@@ -230,7 +230,7 @@ func (d *Driver) cleanUpEarlierStarts(ctx context.Context, s *copySlot) error {
 
 // replacePreparedStart sets up the directories, output files and cgroup for a spec, and caches them for fast restarts in
 // place of the previous ones. This slow path runs when the agent process first starts the spec.
-func (d *Driver) replacePreparedStart(ctx context.Context, s *copySlot, spec workload.Spec) error {
+func (d *Driver) replacePreparedStart(ctx context.Context, s *copyState, spec workload.Spec) error {
 	if s.prep == nil && s.live == nil {
 		if err := d.refuseIfRunningUnadopted(spec.ID); err != nil {
 			return err
@@ -269,19 +269,19 @@ func (d *Driver) start(p *preparedStart, n int) (*handle, error) {
 	if err := d.recordRun(p, runRecord{Boot: d.bootID}); err != nil {
 		return nil, fmt.Errorf("record start of %s: %w", p.spec.ID, err)
 	}
-	if p.cg != nil && p.cg.Spent() {
-		if err := d.cg.recreateGroupAfterKill(p); err != nil {
+	if p.cg != nil && p.cg.WasKilled() {
+		if err := d.cg.recreateCgroupAfterKill(p); err != nil {
 			return nil, fmt.Errorf("start %s: %w", p.spec.ID, err)
 		}
 	}
 
 	begun := time.Now()
-	l := p.newLaunchRequest(p.procAttr(d.null, n, p.nextMark), d.dirs.copyDir(p.spec.ID))
+	l := p.newLaunchRequest(p.procAttr(d.null, n, p.nextNonce), d.dirs.copyDir(p.spec.ID))
 	l.restart = !p.neverStarted
 	if err := p.forkCopy(d, l); err != nil {
 		return nil, p.explainStartError(err)
 	}
-	r := runRecord{Boot: d.bootID, Spec: p.hash, Start: n, Nonce: p.nextMark, Since: l.executed}
+	r := runRecord{Boot: d.bootID, Spec: p.specHash, Start: n, Nonce: p.nextNonce, Since: l.executed}
 	if d.afterFork != nil {
 		d.afterFork()
 	}
@@ -292,10 +292,10 @@ func (d *Driver) start(p *preparedStart, n int) (*handle, error) {
 		return nil, fmt.Errorf("watch %s: %w", p.spec.ID, err)
 	}
 	if h.begun, h.group.cg = begun, p.cg; p.image != nil {
-		h.init = p.image.ns.Init()
+		h.init = p.image.ns.InitProcess()
 	}
 
-	p.nextMark = ""
+	p.nextNonce = ""
 	r.Pid, r.StartTime = l.pid, h.inst.StartTime
 	if err := d.recordRun(p, r); err != nil {
 		d.log.Warn("start is not recorded", "copy", p.spec.ID.String(), "error", err)
@@ -310,23 +310,23 @@ func (d *Driver) start(p *preparedStart, n int) (*handle, error) {
 // unused value has already been saved. A full or read-only disk causes only a warning: even without the record, a later
 // agent can find the copy by searching process environments for NonceVar.
 func (d *Driver) recordRun(p *preparedStart, r runRecord) error {
-	if p.nextMark != "" {
+	if p.nextNonce != "" {
 		return nil
 	}
-	r.Next = nextStart{Spec: p.hash, Nonce: d.newProcessMark(strconv.FormatUint(p.spec.Generation, 10))}
+	r.Next = nextRunIdentity{Spec: p.specHash, Nonce: d.newProcessNonce(strconv.FormatUint(p.spec.Generation, 10))}
 	err := writeRunRecord(p.run, r)
-	if refusal := durable.Refusal(err); refusal != "" {
+	if refusal := durable.WriteFailureReason(err); refusal != "" {
 		d.log.Warn("start is not recorded: the next agent has to find the copy by its mark", "copy", p.spec.ID.String(), "why", refusal)
 	} else if err != nil {
 		return err
 	}
-	p.nextMark = r.Next.Nonce
+	p.nextNonce = r.Next.Nonce
 	return nil
 }
 
 // recordStop records that a copy was stopped and that no restart follows, and removes its runtime directory.
 func (d *Driver) recordStop(h *handle) {
-	s, err := d.slot(h.inst.Spec.ID)
+	s, err := d.getOrCreateCopyState(h.inst.Spec.ID)
 	if err != nil || h.isCheck {
 		return
 	}
@@ -338,10 +338,10 @@ func (d *Driver) recordStop(h *handle) {
 		}
 	}
 
-	if s.live != h || s.prep == nil || s.prep.nextMark == "" {
+	if s.live != h || s.prep == nil || s.prep.nextNonce == "" {
 		return
 	}
-	s.prep.nextMark = ""
+	s.prep.nextNonce = ""
 	if err := writeRunRecord(s.prep.run, runRecord{Boot: d.bootID, StartTime: h.inst.StartTime}); err != nil {
 		d.log.Warn("stop is not recorded", "copy", h.inst.Spec.ID.String(), "error", err)
 	}
@@ -356,12 +356,12 @@ func killAndReap(pid int) {
 // afterStart does the work that can wait until the copy runs.
 func (d *Driver) afterStart(p *preparedStart, pid int) {
 	d.resetOOMScore(pid)
-	if err := program.AttachV1(p.v1ProcsFiles, pid, p.cg); err != nil {
+	if err := program.MoveToV1Cgroups(p.v1ProcsFiles, pid, p.cg); err != nil {
 		d.log.Warn("limits of a copy are not enforced", "copy", p.spec.ID.String(), "error", err)
 	}
 	if p.neverStarted {
 		p.neverStarted = false
-		removeSpecsExcept(d.dirs.recordDir(p.spec.ID), p.hash)
+		removeSpecsExcept(d.dirs.recordDir(p.spec.ID), p.specHash)
 	}
 }
 

@@ -66,12 +66,12 @@ type privateUsers struct {
 	taken    map[uint32]string // app by user id
 }
 
-// openUsers reads the recorded ids. If the file is lost, damaged or from an old
+// loadAppUIDs reads the recorded ids. If the file is lost, damaged or from an old
 // backup, the missing ids are taken from the owners of the apps' directories.
-func openUsers(path string, span UIDRange, apps string, log *slog.Logger) (*privateUsers, error) {
+func loadAppUIDs(path string, span UIDRange, appsPath string, log *slog.Logger) (*privateUsers, error) {
 	u := &privateUsers{path: path, uidRange: span, byApp: map[string]uint32{}, taken: map[uint32]string{}}
 	recorded := map[string]uint32{}
-	if err := durable.ReadOrSetAside(path, uidsFormat, &recorded, log, "user ids are taken from the directories of copies"); err != nil {
+	if err := durable.ReadOrQuarantine(path, uidsFormat, &recorded, log, "user ids are taken from the directories of copies"); err != nil {
 		return nil, fmt.Errorf("read user ids: %w", err)
 	}
 	for _, app := range slices.Sorted(maps.Keys(recorded)) {
@@ -81,7 +81,7 @@ func openUsers(path string, span UIDRange, apps string, log *slog.Logger) (*priv
 	}
 
 	known := len(u.byApp)
-	dirs, _ := filepath.Glob(filepath.Join(apps, "*", "*"))
+	dirs, _ := filepath.Glob(filepath.Join(appsPath, "*", "*"))
 	for _, dir := range dirs {
 		if uid, ok := dirOwner(dir); ok && u.isPrivate(uid) {
 			u.claimLocked(filepath.Base(filepath.Dir(dir)), uid)

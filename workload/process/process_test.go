@@ -47,7 +47,7 @@ func TestMain(m *testing.M) {
 		os.Exit(0)
 	}
 	if len(os.Args) == 2 && os.Args[1] == pauses.Command {
-		if pauses.RunGuard() != nil {
+		if pauses.RunPauseHelper() != nil {
 			os.Exit(1)
 		}
 		os.Exit(0)
@@ -149,7 +149,7 @@ func endAll(t testing.TB, cfg Config) {
 			}
 		}
 	}
-	left, _ := findMarkedProcesses(d.tag + "-")
+	left, _ := findProcessesByEnvNonce(d.tag + "-")
 	var marks []string
 	for _, m := range left {
 		marks = append(marks, m.nonce)
@@ -291,7 +291,7 @@ func printed(t testing.TB, d *Driver, id workload.CopyID) string {
 // mayMount reports whether this process may make mount namespaces.
 func mayMount() bool {
 	err := make(chan error)
-	go program.OwnThread(func() { err <- unix.Unshare(unix.CLONE_NEWNS) })
+	go program.RunOnDedicatedThread(func() { err <- unix.Unshare(unix.CLONE_NEWNS) })
 	return <-err == nil
 }
 

@@ -19,28 +19,28 @@ func processAge(startTicks uint64) time.Duration {
 	return max(0, bootclock.Now()-time.Duration(startTicks)*(time.Second/userHZ))
 }
 
-// markedProcess is a process that a scan of /proc has found to have NonceVar in its environment. So it belongs to a copy or
+// discoveredProcess is a process that a scan of /proc has found to have NonceVar in its environment. So it belongs to a copy or
 // a health check.
-type markedProcess struct {
+type discoveredProcess struct {
 	pid   int
 	nonce string
 	env   []byte
 }
 
-func (m markedProcess) getenv(name string) string { return environValue(m.env, name) }
+func (p discoveredProcess) getenv(name string) string { return environValue(p.env, name) }
 
-// findMarkedProcesses returns the processes whose environment has a NonceVar value with the given prefix. It scans all of
+// findProcessesByEnvNonce returns the processes whose environment has a NonceVar value with the given prefix. It scans all of
 // /proc, which takes milliseconds. Do not call it while a crashed copy waits to be restarted, because that would add to the
 // downtime.
-func findMarkedProcesses(prefix string) ([]markedProcess, error) {
-	found, _, err := scanMarkedProcesses(prefix)
+func findProcessesByEnvNonce(prefix string) ([]discoveredProcess, error) {
+	found, _, err := scanProcessesByEnvNonce(prefix)
 	return found, err
 }
 
-// scanMarkedProcesses returns the processes whose environment has a NonceVar value with the given prefix. The environment
+// scanProcessesByEnvNonce returns the processes whose environment has a NonceVar value with the given prefix. The environment
 // cannot be read while a process is exiting or in the middle of an exec. Such processes are returned separately, as a map
 // from pid to start time.
-func scanMarkedProcesses(prefix string) (found []markedProcess, unreadable map[int]uint64, err error) {
+func scanProcessesByEnvNonce(prefix string) (found []discoveredProcess, unreadable map[int]uint64, err error) {
 	pids, err := program.Pids()
 	if err != nil {
 		return nil, nil, err
@@ -49,8 +49,8 @@ func scanMarkedProcesses(prefix string) (found []markedProcess, unreadable map[i
 	for _, pid := range pids {
 		env, err := program.ReadEnviron(pid)
 		if err != nil || len(env) == 0 {
-			if st, statErr := program.ReadStat(pid); statErr == nil && st.Running() && program.MaySee(pid) &&
-				(st.Exiting || err == nil && program.MidExec(pid)) {
+			if st, statErr := program.ReadStat(pid); statErr == nil && st.Running() && program.CanReadEnviron(pid) &&
+				(st.Exiting || err == nil && program.IsExecInProgress(pid)) {
 				unreadable[pid] = st.Start
 			}
 			continue
@@ -59,7 +59,7 @@ func scanMarkedProcesses(prefix string) (found []markedProcess, unreadable map[i
 			continue
 		}
 		if nonce := environValue(env, NonceVar); strings.HasPrefix(nonce, prefix) {
-			found = append(found, markedProcess{pid, nonce, env})
+			found = append(found, discoveredProcess{pid, nonce, env})
 		}
 	}
 	return found, unreadable, nil

@@ -42,19 +42,19 @@ const runBytes = 1024
 // get. Saving that in advance keeps slow disk writes from delaying a restart. If the recorded process is gone, Adopt uses
 // the value to find its successor.
 type runRecord struct {
-	Boot      string    `json:"boot"`
-	Spec      string    `json:"spec,omitempty"` // hash of the spec file
-	Start     int       `json:"start,omitempty"`
-	Nonce     string    `json:"nonce,omitempty"`
-	Pid       int       `json:"pid,omitempty"`
-	StartTime uint64    `json:"start_time,omitempty"`
-	Since     time.Time `json:"since,omitzero"`
-	Next      nextStart `json:"next,omitzero"`
+	Boot      string          `json:"boot"`
+	Spec      string          `json:"spec,omitempty"` // hash of the spec file
+	Start     int             `json:"start,omitempty"`
+	Nonce     string          `json:"nonce,omitempty"`
+	Pid       int             `json:"pid,omitempty"`
+	StartTime uint64          `json:"start_time,omitempty"`
+	Since     time.Time       `json:"since,omitzero"`
+	Next      nextRunIdentity `json:"next,omitzero"`
 }
 
-// nextStart is saved ahead of a copy's next restart, so that a later agent can recognize the new process. It holds the
+// nextRunIdentity is saved ahead of a copy's next restart, so that a later agent can recognize the new process. It holds the
 // spec's hash and the NonceVar value that the process will have. It is zero if the copy was stopped.
-type nextStart struct {
+type nextRunIdentity struct {
 	Spec  string `json:"spec"`
 	Nonce string `json:"nonce"`
 }
@@ -78,8 +78,8 @@ func (d dirs) recordDir(id workload.CopyID) string {
 	return filepath.Join(d.data, privateDir, copiesDir, copyName(id))
 }
 
-// Unflushed lists the record files below dir that are never synced to disk, because they matter only until the next boot.
-func Unflushed(dir string) (paths []string) {
+// ListFilesWithoutFsync lists the record files below dir that are never synced to disk, because they matter only until the next boot.
+func ListFilesWithoutFsync(dir string) (paths []string) {
 	entries, _ := os.ReadDir(filepath.Join(dir, privateDir, copiesDir))
 	for _, e := range entries {
 		paths = append(paths, filepath.Join(dir, privateDir, copiesDir, e.Name(), runFile))
@@ -138,7 +138,7 @@ func writeSpec(dir string, s specRecord) (hash string, err error) {
 	if kept, err := os.ReadFile(path); err == nil && bytes.Equal(kept, b) {
 		return hash, nil
 	}
-	return hash, durable.Swap(path, b, 0o600)
+	return hash, durable.ReplaceNoSync(path, b, 0o600)
 }
 
 func readSpec(dir, hash string) (specRecord, error) {
@@ -173,7 +173,7 @@ func removeSpecsExcept(dir, keep string) {
 	names, _ := filepath.Glob(filepath.Join(dir, specPrefix+"*"))
 	for _, name := range names {
 		if filepath.Base(name) != specPrefix+keep {
-			_ = durable.Recycle(name)
+			_ = durable.RemoveAndReserveSpace(name)
 		}
 	}
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Release implements workload.Releaser. It frees the resources of a copy that has exited: open files, the cgroup and the
+// Release implements workload.RestartCacheReleaser. It frees the resources of a copy that has exited: open files, the cgroup and the
 // container's scratch files. It keeps the copy's last handle as proof of the exit, so that the next start need not scan
 // /proc for a running instance.
 func (d *Driver) Release(ctx context.Context, id workload.CopyID) error {
-	s, err := d.slot(id)
+	s, err := d.getOrCreateCopyState(id)
 	if err != nil {
 		return err
 	}
@@ -26,6 +26,6 @@ func (d *Driver) Release(ctx context.Context, id workload.CopyID) error {
 	if err := d.cleanUpEarlierStarts(ctx, s); err != nil {
 		return fmt.Errorf("release %s: kill orphans: %w", id, err)
 	}
-	d.out.Release(id)
+	d.out.StopWatchingCopy(id)
 	return errors.Join(s.dropPreparedStart(nil), d.dirs.containers.Remove(id))
 }

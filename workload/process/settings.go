@@ -22,12 +22,12 @@ import (
 // If the copy needs rlimits, the command is wrapped in prlimit(1), which sets them and then execs the program. Setting them
 // before the fork would change the agent's own limits. Setting them after the exec would be too late, because programs read
 // them at startup.
-func (p *preparedStart) resolveCommand(own string) (err error) {
+func (p *preparedStart) resolveCommand(copyDir string) (err error) {
 	spec := p.spec
-	if p.path, err = program.Resolve(spec, spec.Command[0], own); err != nil {
+	if p.path, err = program.FindExecutable(spec, spec.Command[0], copyDir); err != nil {
 		return &workload.StartError{ID: spec.ID, Err: err}
 	}
-	p.argv = spec.RevealAll(spec.Command)
+	p.argv = spec.ExpandSecretsInArgs(spec.Command)
 
 	limits, err := prlimitFlags(spec.Settings)
 	if err != nil {
@@ -36,7 +36,7 @@ func (p *preparedStart) resolveCommand(own string) (err error) {
 	if len(limits) == 0 {
 		return nil
 	}
-	prlimit, err := program.Resolve(spec, "prlimit", "")
+	prlimit, err := program.FindExecutable(spec, "prlimit", "")
 	if err != nil {
 		return &workload.StartError{ID: spec.ID, Err: errors.New("set the limits for run.open_files or for secrets: prlimit is not installed; install util-linux")}
 	}
@@ -84,7 +84,7 @@ func (d dirs) makeRuntimeDir(p *preparedStart, boot string) error {
 	// Creating a symlink is atomic, so an agent that dies leaves no partial record.
 	err := os.Symlink(boot+" "+path, filepath.Join(d.recordDir(id), claimFile))
 	if err == nil {
-		err = program.MountPoint(path)
+		err = program.CreateMountPointDir(path)
 	}
 	if err == nil {
 		err = errors.Join(os.Lchown(path, int(p.user.uid), int(p.user.gid)), os.Chmod(path, 0o755))

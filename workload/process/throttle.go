@@ -41,7 +41,7 @@ func (c *cgroups) canThrottle(t workload.Throttle) error {
 
 // Throttle implements workload.Throttler.
 func (d *Driver) Throttle(_ context.Context, id workload.CopyID, t workload.Throttle) error {
-	s, err := d.slot(id)
+	s, err := d.getOrCreateCopyState(id)
 	if err != nil {
 		return err
 	}
@@ -72,10 +72,10 @@ func (c *cgroups) throttleMemory(p *preparedStart, limit int64) error {
 
 // throttleCPU caps a copy's CPU at the given limit, or at its declared limit if that is lower. A limit of 0 ends the
 // throttling. The caller holds s.mu.
-func (c *cgroups) throttleCPU(s *copySlot, limit float64) error {
-	own := s.prep.spec.CPU
+func (c *cgroups) throttleCPU(s *copyState, limit float64) error {
+	declaredLimit := s.prep.spec.CPU
 	quota := "max"
-	if cpu := lowerLimit(limit, own); cpu > 0 {
+	if cpu := lowerLimit(limit, declaredLimit); cpu > 0 {
 		quota = strconv.Itoa(max(cpuPeriod/100, int(cpu*cpuPeriod)))
 	}
 	if s.prep.cg != nil && c.v2cpu {
@@ -85,7 +85,7 @@ func (c *cgroups) throttleCPU(s *copySlot, limit float64) error {
 	switch {
 	case limit > 0:
 		return c.throttleV1(s, quota)
-	case own > 0:
+	case declaredLimit > 0:
 		return writeCgroupFile(filepath.Join(c.v1cpu, copyName(s.prep.spec.ID)), "cpu.cfs_quota_us", quota)
 	}
 	return c.unthrottleV1(copyName(s.prep.spec.ID))
@@ -104,11 +104,11 @@ func lowerLimit(a, b float64) float64 {
 const maxMoveRounds = 50
 
 // throttleV1 sets the CPU quota of the copy's v1 cgroup, and moves all of the copy's processes into that cgroup.
-func (c *cgroups) throttleV1(s *copySlot, quota string) error {
+func (c *cgroups) throttleV1(s *copyState, quota string) error {
 	if err := c.canThrottle(workload.Throttle{CPU: 1}); err != nil {
 		return err
 	}
-	if s.live.isKeeper && s.prep.cg == nil {
+	if s.live.isLeaseKeeper && s.prep.cg == nil {
 		return errors.New("the copy's keeper would be throttled too: there is no cgroup version 2 to separate them")
 	}
 
@@ -134,7 +134,7 @@ func (c *cgroups) throttleV1(s *copySlot, quota string) error {
 }
 
 // processes returns the pids of the copy. The caller holds the copy's mutex.
-func (s *copySlot) processes() (map[int]bool, error) {
+func (s *copyState) processes() (map[int]bool, error) {
 	if s.prep.cg != nil {
 		return pidsInCgroup(s.prep.cg.Path)
 	}

@@ -132,9 +132,9 @@ func TestThrottleV2(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	d := &Driver{cg: cgroups{v2: filepath.Dir(group), v2cpu: true, v2memory: true}, copies: map[workload.CopyID]*copySlot{}}
+	d := &Driver{cg: cgroups{v2: filepath.Dir(group), v2cpu: true, v2memory: true}, copies: map[workload.CopyID]*copyState{}}
 	id := workload.CopyID{App: "web", N: 1}
-	d.copies[id] = &copySlot{live: &handle{}, prep: &preparedStart{cg: &program.Cgroup{Path: group}, spec: workload.Spec{ID: id, CPU: 2}}}
+	d.copies[id] = &copyState{live: &handle{}, prep: &preparedStart{cg: &program.Cgroup{Path: group}, spec: workload.Spec{ID: id, CPU: 2}}}
 	for _, c := range []struct {
 		th        workload.Throttle
 		cpu, high string

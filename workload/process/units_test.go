@@ -28,7 +28,7 @@ func TestFindMounts(t *testing.T) {
 34 25 0:29 / /sys/fs/cgroup/systemd rw - cgroup cgroup rw,name=systemd
 broken
 `
-	own := procfs.ParseGroups("4:memory:/docker/1/agent\n3:cpu,cpuacct:/agent.slice\n1:name=systemd:/x\n0::/system.slice/ganglion.service\n")
+	own := procfs.ParseCgroupPaths("4:memory:/docker/1/agent\n3:cpu,cpuacct:/agent.slice\n1:name=systemd:/x\n0::/system.slice/ganglion.service\n")
 	var got []string
 	for _, m := range procfs.ParseHierarchies(hybrid) {
 		got = append(got, agentCgroupDir(m, own))
@@ -40,7 +40,7 @@ broken
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
 	}
-	if outside := agentCgroupDir(procfs.Hierarchy{Root: "/docker/1", Point: "/m"}, procfs.ParseGroups("0::/docker/2")); outside != "/m" {
+	if outside := agentCgroupDir(procfs.Hierarchy{Root: "/docker/1", Point: "/m"}, procfs.ParseCgroupPaths("0::/docker/2")); outside != "/m" {
 		t.Errorf("outside of the mount: %s", outside)
 	}
 }
@@ -227,7 +227,7 @@ func TestEmptyEnvironmentIsNoExec(t *testing.T) {
 	}
 	defer cmd.Wait()
 	defer cmd.Process.Kill()
-	if env, err := program.ReadEnviron(cmd.Process.Pid); err != nil || len(env) > 0 || program.MidExec(cmd.Process.Pid) {
+	if env, err := program.ReadEnviron(cmd.Process.Pid); err != nil || len(env) > 0 || program.IsExecInProgress(cmd.Process.Pid) {
 		t.Errorf("environment %q, %v", env, err)
 	}
 }

@@ -19,35 +19,35 @@ import (
 
 // adoptUnrecorded tries to adopt a running copy whose records are lost or outdated. It is given the copy's processes, which
 // all have the same NonceVar value. If it cannot adopt them, it lists them as orphans to be killed.
-func (a *adoption) adoptUnrecorded(group []markedProcess) {
-	mark := group[0].nonce
-	i := slices.IndexFunc(group, func(m markedProcess) bool { _, ok := m.copyID(); return ok })
-	if i < 0 || a.isAdopted(mark) {
+func (a *copyAdopter) adoptUnrecorded(group []discoveredProcess) {
+	nonce := group[0].nonce
+	i := slices.IndexFunc(group, func(m discoveredProcess) bool { _, ok := m.copyID(); return ok })
+	if i < 0 || a.isAdopted(nonce) {
 		return
 	}
 	id, _ := group[i].copyID()
 	first, start := oldestSessionLeader(group)
-	if first.pid != 0 && a.byID[id] == nil && a.d.isNewerThanRecord(id, mark, start) && a.adoptMarkedProcess(id, first, group[i], start) {
+	if first.pid != 0 && a.byID[id] == nil && a.d.isNewerThanRecord(id, nonce, start) && a.adoptFromEnvironment(id, first, group[i], start) {
 		return
 	}
 	if a.orphans == nil {
 		a.orphans = map[workload.CopyID][]string{}
 	}
-	a.orphans[id] = append(a.orphans[id], mark)
+	a.orphans[id] = append(a.orphans[id], nonce)
 }
 
 // copyID reads the copy's ID from GANGLION_APP and GANGLION_COPY in the process's environment. It returns false if they are
 // missing, as in the helper process that supervises a singleton.
-func (m markedProcess) copyID() (workload.CopyID, bool) {
-	n, err := strconv.Atoi(m.getenv("GANGLION_COPY"))
-	id := workload.CopyID{App: m.getenv("GANGLION_APP"), N: n}
+func (p discoveredProcess) copyID() (workload.CopyID, bool) {
+	n, err := strconv.Atoi(p.getenv("GANGLION_COPY"))
+	id := workload.CopyID{App: p.getenv("GANGLION_APP"), N: n}
 	return id, err == nil && id.Valid()
 }
 
 // isAdopted reports whether a process with this NonceVar value in its environment has already been adopted.
-func (a *adoption) isAdopted(mark string) bool {
+func (a *copyAdopter) isAdopted(envNonce string) bool {
 	for _, h := range a.byID {
-		if h.mark == mark {
+		if h.runNonce == envNonce {
 			return true
 		}
 	}
@@ -56,8 +56,8 @@ func (a *adoption) isAdopted(mark string) bool {
 
 // isNewerThanRecord reports whether a process found in /proc is more recent than what the copy's saved records describe.
 // Only then can it be the copy's current process. Otherwise it is an orphan from a run that has ended.
-func (d *Driver) isNewerThanRecord(id workload.CopyID, mark string, start uint64) bool {
-	check, generation := parseProcessMark(mark)
+func (d *Driver) isNewerThanRecord(id workload.CopyID, nonce string, startTime uint64) bool {
+	check, generation := parseProcessNonce(nonce)
 	if check {
 		return false
 	}
@@ -66,10 +66,10 @@ func (d *Driver) isNewerThanRecord(id workload.CopyID, mark string, start uint64
 		return true
 	}
 
-	switch mark {
+	switch nonce {
 	case r.Nonce:
 		_, err := readSpec(d.dirs.recordDir(id), r.Spec)
-		return err != nil && start == r.StartTime
+		return err != nil && startTime == r.StartTime
 	case r.Next.Nonce:
 		_, err := readSpec(d.dirs.recordDir(id), r.Next.Spec)
 		return err != nil
@@ -78,16 +78,16 @@ func (d *Driver) isNewerThanRecord(id workload.CopyID, mark string, start uint64
 		return false // nonce from an older release, which could just as well belong to a health check
 	}
 	// Start times have a resolution of 10 ms, so two starts can have the same time. The generation then decides.
-	_, recorded := parseProcessMark(r.Nonce)
-	return start > r.StartTime || start == r.StartTime && generation > recorded
+	_, recorded := parseProcessNonce(r.Nonce)
+	return startTime > r.StartTime || startTime == r.StartTime && generation > recorded
 }
 
-// adoptMarkedProcess adopts a copy that has no valid record. The driver will watch rootProc for its exit. The copy's details
+// adoptFromEnvironment adopts a copy that has no valid record. The driver will watch rootProc for its exit. The copy's details
 // are read from the environment of appProc. Normally both are the same process; for a singleton, rootProc is the copy's
 // supervising parent.
-func (a *adoption) adoptMarkedProcess(id workload.CopyID, first, named markedProcess, start uint64) bool {
-	s, rebuilt := a.d.findOrRebuildSpec(id, named)
-	_, plain := first.copyID()
+func (a *copyAdopter) adoptFromEnvironment(id workload.CopyID, rootProc, appProc discoveredProcess, startTime uint64) bool {
+	s, rebuilt := a.d.findOrRebuildSpec(id, appProc)
+	_, plain := rootProc.copyID()
 	switch {
 	case plain:
 		s.Spec.Lease = nil
@@ -95,16 +95,16 @@ func (a *adoption) adoptMarkedProcess(id workload.CopyID, first, named markedPro
 		s.Spec.Lease = &workload.Lease{} // placeholder; the copy's supervising process will report the real lease
 	}
 
-	if named.runsInContainer(a.d) {
+	if appProc.runsInContainer(a.d) {
 		if s.Spec.Container == nil { // the spec was rebuilt from the process; the next start supplies the full spec
 			s.Spec.Container = &workload.Container{}
 		}
-	} else if !a.d.runsAsCopyUser(&s.Spec, named.pid, rebuilt) {
+	} else if !a.d.runsAsCopyUser(&s.Spec, appProc.pid, rebuilt) {
 		return false
 	}
 
-	r := runRecord{Boot: a.d.bootID, Nonce: first.nonce, Pid: first.pid, StartTime: start, Since: startWallTime(start)}
-	r.Start, _ = strconv.Atoi(named.getenv("GANGLION_START"))
+	r := runRecord{Boot: a.d.bootID, Nonce: rootProc.nonce, Pid: rootProc.pid, StartTime: startTime, Since: startWallTime(startTime)}
+	r.Start, _ = strconv.Atoi(appProc.getenv("GANGLION_START"))
 	var err error
 	if r.Spec, err = a.d.dirs.saveSpec(id, s); err != nil {
 		a.d.log.Warn("a copy without records cannot be recorded", "copy", id.String(), "error", err)
@@ -113,26 +113,26 @@ func (a *adoption) adoptMarkedProcess(id workload.CopyID, first, named markedPro
 	if !a.adoptProcess(id, r) {
 		return false
 	}
-	a.d.log.Warn("adopted a copy that the records do not know", "copy", id.String(), "pid", first.pid)
+	a.d.log.Warn("adopted a copy that the records do not know", "copy", id.String(), "pid", rootProc.pid)
 	a.saveRecord(id, r)
 	return true
 }
 
 // findOrRebuildSpec returns the saved spec for the app version that a process is running. If none is saved, it reconstructs
 // one from the process's environment and command line.
-func (d *Driver) findOrRebuildSpec(id workload.CopyID, m markedProcess) (s specRecord, rebuilt bool) {
-	version := m.getenv("GANGLION_VERSION")
-	_, generation := parseProcessMark(m.nonce)
+func (d *Driver) findOrRebuildSpec(id workload.CopyID, proc discoveredProcess) (s specRecord, rebuilt bool) {
+	version := proc.getenv("GANGLION_VERSION")
+	_, generation := parseProcessNonce(proc.nonce)
 	if s, err := findSpec(d.dirs.recordDir(id), version); err == nil && s.Spec.ID == id {
 		if generation > 0 {
 			s.Spec.Generation = generation
 		}
 		return s, false
 	}
-	spec := workload.Spec{ID: id, Version: version, Generation: generation, Env: workload.DeclaredEnv(m.env)}
-	if b, err := os.ReadFile("/proc/" + strconv.Itoa(m.pid) + "/cmdline"); err == nil {
+	spec := workload.Spec{ID: id, Version: version, Generation: generation, Env: workload.DeclaredEnv(proc.env)}
+	if b, err := os.ReadFile("/proc/" + strconv.Itoa(proc.pid) + "/cmdline"); err == nil {
 		spec.Command = strings.Split(strings.TrimSuffix(string(b), "\x00"), "\x00")
-		if m.getenv("CREDENTIALS_DIRECTORY") != "" { // the arguments may hold secrets, which must not be saved with the spec
+		if proc.getenv("CREDENTIALS_DIRECTORY") != "" { // the arguments may hold secrets, which must not be saved with the spec
 			spec.Command = spec.Command[:1]
 		}
 	}
@@ -146,7 +146,7 @@ func (d *Driver) findOrRebuildSpec(id workload.CopyID, m markedProcess) (s specR
 // runsAsCopyUser reports whether a process runs as the user that its copy should have. This keeps an app from posing as
 // another app's copy. A spec that was reconstructed from /proc names no user, so a regular host account is then accepted and
 // stored in spec.User.
-func (d *Driver) runsAsCopyUser(spec *workload.Spec, pid int, rebuilt bool) bool {
+func (d *Driver) runsAsCopyUser(spec *workload.Spec, pid int, specReconstructed bool) bool {
 	uid, err := program.Owner(pid)
 	if err != nil {
 		return false
@@ -164,7 +164,7 @@ func (d *Driver) runsAsCopyUser(spec *workload.Spec, pid int, rebuilt bool) bool
 	}
 	if !d.users.isPrivate(uid) {
 		spec.User = strconv.FormatUint(uint64(uid), 10)
-		return rebuilt
+		return specReconstructed
 	}
 	ok, err := d.users.claim(spec.ID.App, uid)
 	if err != nil {
@@ -174,33 +174,33 @@ func (d *Driver) runsAsCopyUser(spec *workload.Spec, pid int, rebuilt bool) bool
 }
 
 // expectedPaths returns the expected paths of a copy's files.
-func (d *Driver) expectedPaths(id workload.CopyID) program.Home {
-	return program.Home{DataDir: d.cfg.Dir, State: filepath.Join(d.dirs.copyDir(id), stateDir), Output: d.out.Dir(id)}
+func (d *Driver) expectedPaths(id workload.CopyID) program.CopyPaths {
+	return program.CopyPaths{DataDir: d.cfg.Dir, State: filepath.Join(d.dirs.copyDir(id), stateDir), Output: d.out.Dir(id)}
 }
 
 func (d *Driver) noteIfPathsMoved(id workload.CopyID, pid int) {
-	if why := d.expectedPaths(id).Displaced(pid); why != "" {
+	if why := d.expectedPaths(id).DescribePathMismatch(pid); why != "" {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.displaced[id] = why
 	}
 }
 
-// Displaced implements workload.Finder.
+// Displaced implements workload.StrayProcessFinder.
 func (d *Driver) Displaced() map[workload.CopyID]string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return maps.Clone(d.displaced)
 }
 
-// EndLeftovers implements workload.Finder.
-func (d *Driver) EndLeftovers(ctx context.Context, kept func(workload.CopyID) bool) error {
+// EndLeftovers implements workload.StrayProcessFinder.
+func (d *Driver) EndLeftovers(ctx context.Context, shouldKeep func(workload.CopyID) bool) error {
 	d.mu.Lock()
 	slots := maps.Clone(d.copies)
 	d.mu.Unlock()
 	var errs []error
 	for id, s := range slots {
-		if kept(id) {
+		if shouldKeep(id) {
 			continue
 		}
 		s.mu.Lock()

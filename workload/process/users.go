@@ -26,15 +26,15 @@ func (a *account) credential() *syscall.Credential {
 	return &syscall.Credential{Uid: a.uid, Gid: a.gid, Groups: a.groups, NoSetGroups: a.groups == nil}
 }
 
-func (a *account) owner() output.Owner {
+func (a *account) owner() output.FileOwner {
 	if a == nil {
 		return output.Self
 	}
-	return output.Owner{UID: int(a.uid), GID: int(a.gid)}
+	return output.FileOwner{UID: int(a.uid), GID: int(a.gid)}
 }
 
-// launcherKind returns the kind of launcher thread that starts this user's copies: plain for root, otherwise confined.
-func (a *account) launcherKind() int {
+// launcherThreadIndex returns the kind of launcher thread that starts this user's copies: plain for root, otherwise confined.
+func (a *account) launcherThreadIndex() int {
 	if a != nil && a.uid == 0 {
 		return plain
 	}
@@ -92,5 +92,5 @@ func (p *preparedStart) explainStartError(err error) error {
 	if p.user != nil {
 		who = fmt.Sprintf("user %d", p.user.uid)
 	}
-	return program.Attempt{ID: p.spec.ID, Path: p.path, Dir: p.dir, Who: who}.Explain(err)
+	return program.FailedStart{ID: p.spec.ID, Path: p.path, Dir: p.dir, Who: who}.Explain(err)
 }

@@ -39,7 +39,7 @@ func (d *Driver) launchOnOwnThread(kind int, l *launchRequest) {
 	}
 	if l.err == nil {
 		l.run(nil)
-		l.yieldAfterRestart()
+		l.yieldCPUToRestartedCopy()
 	}
 }
 
@@ -77,7 +77,7 @@ func mountVolumesAndBinds(copyDir string, volumes []workload.Volume, binds []wor
 
 	attach, seal := map[string]func() error{}, []func() error{}
 	for _, b := range binds {
-		m, err := program.TakeBind(b, false)
+		m, err := program.CloneBindSource(b, false)
 		if err != nil {
 			return err
 		}
@@ -112,7 +112,7 @@ func mountVolume(root *os.Root, v workload.Volume) error {
 		return err
 	}
 	defer dir.Close()
-	if err := program.MountPoint(v.Path); err != nil {
+	if err := program.CreateMountPointDir(v.Path); err != nil {
 		return err
 	}
 	return unix.Mount("/proc/thread-self/fd/"+strconv.Itoa(int(dir.Fd())), v.Path, "", unix.MS_BIND|unix.MS_REC, "")

@@ -22,19 +22,19 @@ func OpenBind(b workload.Bind) (*os.File, error) {
 	defer source.Close()
 	fd, err := openNoLinks(int(source.Fd()), b.Below)
 	if errors.Is(err, unix.ELOOP) {
-		return nil, fmt.Errorf("open %s: a part of the path has become a symbolic link", b.OnHost())
+		return nil, fmt.Errorf("open %s: a part of the path has become a symbolic link", b.HostPath())
 	}
 	if err != nil {
-		return nil, &fs.PathError{Op: "open", Path: b.OnHost(), Err: err}
+		return nil, &fs.PathError{Op: "open", Path: b.HostPath(), Err: err}
 	}
-	return os.NewFile(uintptr(fd), b.OnHost()), nil
+	return os.NewFile(uintptr(fd), b.HostPath()), nil
 }
 
 func openNoLinks(dir int, name string) (int, error) {
 	return unix.Openat2(dir, name, &unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS})
 }
 
-// Mount is a bind mount that is being set up, by a thread with its own mount namespace. The steps are TakeBind, Attach,
+// Mount is a bind mount that is being set up, by a thread with its own mount namespace. The steps are CloneBindSource, Attach,
 // attaching any nested mounts, and Seal.
 type Mount struct {
 	workload.Bind
@@ -43,8 +43,8 @@ type Mount struct {
 	pending uint64 // the attributes that Seal has to set
 }
 
-// TakeBind clones the mount of a bind's source. With nodev, the copy cannot open devices in it.
-func TakeBind(b workload.Bind, nodev bool) (m *Mount, err error) {
+// CloneBindSource clones the mount of a bind's source. With nodev, the copy cannot open devices in it.
+func CloneBindSource(b workload.Bind, nodev bool) (m *Mount, err error) {
 	m = &Mount{Bind: b}
 	if b.ReadOnly {
 		m.pending |= unix.MOUNT_ATTR_RDONLY
@@ -214,9 +214,9 @@ func MakeDir(path string) error {
 	return err
 }
 
-// OpenToFill opens the source directory of a bind mount, so that it can be prepared for its first use. It also reports
+// OpenBindSourceDir opens the source directory of a bind mount, so that it can be prepared for its first use. It also reports
 // whether the directory is still as it was created: owned by root, with mode 0755.
-func OpenToFill(b workload.Bind) (dir *os.File, unowned bool, err error) {
+func OpenBindSourceDir(b workload.Bind) (dir *os.File, hasDefaultOwner bool, err error) {
 	source, err := OpenBind(b)
 	if err != nil {
 		return nil, false, err
@@ -224,21 +224,21 @@ func OpenToFill(b workload.Bind) (dir *os.File, unowned bool, err error) {
 	defer source.Close()
 	fd, err := unix.Openat(int(source.Fd()), ".", unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return nil, false, &fs.PathError{Op: "open", Path: b.OnHost(), Err: err}
+		return nil, false, &fs.PathError{Op: "open", Path: b.HostPath(), Err: err}
 	}
 	var st unix.Stat_t
-	return os.NewFile(uintptr(fd), b.OnHost()), unix.Fstat(fd, &st) == nil && st.Uid == 0 && st.Mode&0o7777 == 0o755, nil
+	return os.NewFile(uintptr(fd), b.HostPath()), unix.Fstat(fd, &st) == nil && st.Uid == 0 && st.Mode&0o7777 == 0o755, nil
 }
 
-// ClaimBinds chowns newly created bind mount directories to the copy's user, so that the copy can write to them. It affects
+// ChownNewBindDirs chowns newly created bind mount directories to the copy's user, so that the copy can write to them. It affects
 // only writable binds with the Fill option whose directory is still owned by root with mode 0755. It is for copies that do
 // not run in a container.
-func ClaimBinds(spec workload.Spec) error {
+func ChownNewBindDirs(spec workload.Spec) error {
 	for _, b := range spec.Binds {
 		if !b.Fill || b.ReadOnly || spec.User == "" {
 			continue
 		}
-		dir, unowned, err := OpenToFill(b)
+		dir, unowned, err := OpenBindSourceDir(b)
 		if unowned {
 			err = chownTo(dir, spec.User)
 		}

@@ -23,7 +23,7 @@ type Cgroup struct {
 	Dir    *os.File // the cgroup's open directory, for starting processes in the cgroup
 	events *os.File
 	kill   *os.File
-	spent  atomic.Bool // cgroup.kill has been written
+	killed atomic.Bool // cgroup.kill has been written
 }
 
 // OpenCgroup opens an existing cgroup.
@@ -49,44 +49,44 @@ func MakeCgroup(path string) (*Cgroup, error) {
 	return OpenCgroup(path)
 }
 
-// Spent reports whether the cgroup was killed and has to be recreated before the next start.
-func (g *Cgroup) Spent() bool { return g.spent.Load() }
+// WasKilled reports whether the cgroup was killed and has to be recreated before the next start.
+func (c *Cgroup) WasKilled() bool { return c.killed.Load() }
 
-// Renewed returns g or, if g was killed, a recreated cgroup with the same limits. The cgroup must be empty.
-func (g *Cgroup) Renewed() (*Cgroup, error) {
-	if !g.spent.Load() {
-		return g, nil
+// RecreateIfKilled returns c or, if c was killed, a recreated cgroup with the same limits. The cgroup must be empty.
+func (c *Cgroup) RecreateIfKilled() (*Cgroup, error) {
+	if !c.killed.Load() {
+		return c, nil
 	}
 
 	limits := map[string][]byte{}
 	for _, name := range []string{"memory.max", "memory.swap.max", "cpu.max"} {
-		if b, err := os.ReadFile(filepath.Join(g.Path, name)); err == nil {
+		if b, err := os.ReadFile(filepath.Join(c.Path, name)); err == nil {
 			limits[name] = b
 		}
 	}
 
-	if err := unix.Rmdir(g.Path); err != nil {
-		return g, fmt.Errorf("renew %s: %w", g.Path, err)
+	if err := unix.Rmdir(c.Path); err != nil {
+		return c, fmt.Errorf("renew %s: %w", c.Path, err)
 	}
-	fresh, err := MakeCgroup(g.Path)
+	fresh, err := MakeCgroup(c.Path)
 	if err != nil {
-		return g, err
+		return c, err
 	}
-	g.Close()
+	c.Close()
 	for name, b := range limits {
-		if err := os.WriteFile(filepath.Join(g.Path, name), b, 0); err != nil {
-			return fresh, fmt.Errorf("renew %s: %w", g.Path, err)
+		if err := os.WriteFile(filepath.Join(c.Path, name), b, 0); err != nil {
+			return fresh, fmt.Errorf("renew %s: %w", c.Path, err)
 		}
 	}
 	return fresh, nil
 }
 
 // Close closes the cgroup's files, without removing the cgroup. It may be called on nil.
-func (g *Cgroup) Close() {
-	if g == nil {
+func (c *Cgroup) Close() {
+	if c == nil {
 		return
 	}
-	for _, f := range []*os.File{g.Dir, g.events, g.kill} {
+	for _, f := range []*os.File{c.Dir, c.events, c.kill} {
 		if f != nil {
 			f.Close()
 		}
@@ -95,29 +95,29 @@ func (g *Cgroup) Close() {
 
 // Remove removes the group if it is empty, and closes it. It may be called on
 // nil.
-func (g *Cgroup) Remove() {
-	if g != nil {
-		_ = unix.Rmdir(g.Path)
-		g.Close()
+func (c *Cgroup) Remove() {
+	if c != nil {
+		_ = unix.Rmdir(c.Path)
+		c.Close()
 	}
 }
 
 // Populated reports whether the cgroup has any process. It costs one read.
-func (g *Cgroup) Populated() bool {
+func (c *Cgroup) Populated() bool {
 	// This is the first line of cgroup.events. Read exactly that many bytes, because ReadAt would make a second system call
 	// to fill a larger buffer.
 	const first = "populated 1"
 	var buf [len(first)]byte
-	n, _ := g.events.ReadAt(buf[:], 0)
+	n, _ := c.events.ReadAt(buf[:], 0)
 	return string(buf[:n]) == first
 }
 
 // KillAll ends every process of the group, also those that are being forked.
-func (g *Cgroup) KillAll() error {
-	g.spent.Store(true)
-	_, err := g.kill.WriteAt([]byte("1"), 0)
+func (c *Cgroup) KillAll() error {
+	c.killed.Store(true)
+	_, err := c.kill.WriteAt([]byte("1"), 0)
 	return err
 }
 
 // Holds reports whether a process is in the group.
-func (g *Cgroup) Holds(pid int) bool { return slices.Contains(g.Members(), pid) }
+func (c *Cgroup) Holds(pid int) bool { return slices.Contains(c.Members(), pid) }

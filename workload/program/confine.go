@@ -24,9 +24,9 @@ type Confinement struct {
 	Settings workload.Settings
 }
 
-// Granted returns the settings that this process can give a copy: s, without LowPorts if this process cannot pass on
+// DropUnsupportedSettings returns the settings that this process can give a copy: s, without LowPorts if this process cannot pass on
 // CAP_NET_BIND_SERVICE. The copy starts anyway, because the host may let any user bind low ports, as containers do.
-func Granted(s workload.Settings) workload.Settings {
+func DropUnsupportedSettings(s workload.Settings) workload.Settings {
 	if s.LowPorts {
 		bound, err := unix.PrctlRetInt(unix.PR_CAPBSET_READ, unix.CAP_NET_BIND_SERVICE, 0, 0, 0)
 		s.LowPorts = err == nil && bound == 1 && unix.Geteuid() == 0
@@ -52,7 +52,7 @@ const defaultTimerSlack = 50_000
 // security depends on.
 func ConfineThread(c Confinement) (warn, err error) {
 	if e := unix.Unshare(unix.CLONE_FS); e == nil {
-		unix.Umask(c.Settings.Mask())
+		unix.Umask(c.Settings.UmaskBits())
 	} else {
 		warn = fmt.Errorf("copies keep the agent's umask: %w", e)
 	}
@@ -112,10 +112,10 @@ func dropBoundingSet(keep []uintptr) error {
 	return nil
 }
 
-// OwnThread runs f on an OS thread that is discarded afterwards, so f may change the thread's state for good. Call it in a
+// RunOnDedicatedThread runs f on an OS thread that is discarded afterwards, so f may change the thread's state for good. Call it in a
 // new goroutine. The main thread is never used: it cannot be discarded, and /proc/PID reports its state as that of the whole
 // process.
-func OwnThread(f func()) {
+func RunOnDedicatedThread(f func()) {
 	runtime.LockOSThread()
 	if unix.Gettid() != unix.Getpid() {
 		f()
@@ -125,7 +125,7 @@ func OwnThread(f func()) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		OwnThread(f)
+		RunOnDedicatedThread(f)
 	}()
 	<-done
 	runtime.UnlockOSThread()

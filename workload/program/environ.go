@@ -32,9 +32,9 @@ func ReadEnviron(pid int) (env []byte, err error) {
 		env, err = readEnvironOnce(pid)
 		retryFor := time.Duration(0)
 		switch {
-		case err == nil && len(env) == 0 && MidExec(pid):
+		case err == nil && len(env) == 0 && IsExecInProgress(pid):
 			retryFor = ExecTime
-		case errors.Is(err, fs.ErrPermission) && MaySee(pid) && hasExeLink(pid):
+		case errors.Is(err, fs.ErrPermission) && CanReadEnviron(pid) && hasExeLink(pid):
 			retryFor = hiddenTime
 		}
 		if time.Since(begun) >= retryFor {
@@ -44,10 +44,10 @@ func ReadEnviron(pid int) (env []byte, err error) {
 	}
 }
 
-// MidExec is for a process whose environment was just read as empty. It reports whether an exec in progress was the cause,
+// IsExecInProgress is for a process whose environment was just read as empty. It reports whether an exec in progress was the cause,
 // so that a retry makes sense. It is false for zombies, exiting processes, kernel threads and truly empty environments. One
 // sign of an unfinished exec is a code address of 0 in /proc/PID/stat.
-func MidExec(pid int) bool {
+func IsExecInProgress(pid int) bool {
 	if !hasExeLink(pid) {
 		return false
 	}
@@ -60,9 +60,9 @@ func hasExeLink(pid int) bool {
 	return err == nil || errors.Is(err, fs.ErrPermission)
 }
 
-// MaySee reports whether the agent has the right to read a process's environment: it is root, or runs as the same user.
+// CanReadEnviron reports whether the agent has the right to read a process's environment: it is root, or runs as the same user.
 // The process may still hide its environment.
-func MaySee(pid int) bool {
+func CanReadEnviron(pid int) bool {
 	me := os.Geteuid()
 	uid, err := Owner(pid)
 	return me == 0 || err == nil && int(uid) == me

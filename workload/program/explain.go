@@ -10,39 +10,39 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// Attempt describes a failed start: the copy, the program, the directory and the
+// FailedStart describes a failed start: the copy, the program, the directory and the
 // user.
-type Attempt struct {
+type FailedStart struct {
 	ID             workload.CopyID
 	Path, Dir, Who string
 }
 
 // Explain turns the errno of a failed start into a clear error. Permanent faults
 // become StartErrors; temporary ones, such as too many processes, do not.
-func (a Attempt) Explain(err error) error {
+func (s FailedStart) Explain(err error) error {
 	var why error
-	switch dirErr := StatDir(a.Dir); {
+	switch dirErr := StatDir(s.Dir); {
 	case dirErr != nil:
 		why = dirErr
 	case errors.Is(err, syscall.ENOENT), errors.Is(err, syscall.ENOTDIR):
-		if why = Executable(a.Path); why == nil {
-			why = fmt.Errorf("the interpreter or loader that %s asks for does not exist", a.Path)
+		if why = Executable(s.Path); why == nil {
+			why = fmt.Errorf("the interpreter or loader that %s asks for does not exist", s.Path)
 		}
 	case errors.Is(err, syscall.EACCES), errors.Is(err, syscall.EPERM):
-		if why = Executable(a.Path); why == nil {
-			why = fmt.Errorf("%s may not execute %s or enter %s: %w", a.Who, a.Path, a.Dir, err)
+		if why = Executable(s.Path); why == nil {
+			why = fmt.Errorf("%s may not execute %s or enter %s: %w", s.Who, s.Path, s.Dir, err)
 		}
 	case errors.Is(err, syscall.ENOEXEC):
-		if why = Executable(a.Path); why == nil {
-			why = fmt.Errorf("%s is no program for this machine, nor a script with #!", a.Path)
+		if why = Executable(s.Path); why == nil {
+			why = fmt.Errorf("%s is no program for this machine, nor a script with #!", s.Path)
 		}
 	case errors.Is(err, syscall.E2BIG), errors.Is(err, syscall.ELOOP), errors.Is(err, syscall.EINVAL),
 		errors.Is(err, syscall.EISDIR), errors.Is(err, errBadLibrary), errors.Is(err, syscall.ENAMETOOLONG):
-		why = fmt.Errorf("execute %s: %w", a.Path, err)
+		why = fmt.Errorf("execute %s: %w", s.Path, err)
 	default:
-		return fmt.Errorf("start %s: execute %s: %w", a.ID, a.Path, err)
+		return fmt.Errorf("start %s: execute %s: %w", s.ID, s.Path, err)
 	}
-	return &workload.StartError{ID: a.ID, Err: why}
+	return &workload.StartError{ID: s.ID, Err: why}
 }
 
 // StatDir checks a working directory for common faults.

@@ -19,28 +19,28 @@ import (
 
 // WorkDir returns the working directory of a copy. A relative spec.Dir is resolved against the app's unpacked package, or
 // against copyDir if the app has no package.
-func WorkDir(spec workload.Spec, own string) string {
+func WorkDir(spec workload.Spec, copyDir string) string {
 	home := spec.Package
 	if home == "" {
-		home = own
+		home = copyDir
 	}
 	if filepath.IsAbs(spec.Dir) {
-		return OnDisk(filepath.Clean(spec.Dir))
+		return ResolveUnicodePath(filepath.Clean(spec.Dir))
 	}
-	return OnDisk(filepath.Join(home, spec.Dir))
+	return ResolveUnicodePath(filepath.Join(home, spec.Dir))
 }
 
-// OnDisk returns path in the Unicode normalization form (NFC or NFD) in which it exists on disk. The forms can differ
+// ResolveUnicodePath returns path in the Unicode normalization form (NFC or NFD) in which it exists on disk. The forms can differ
 // because HCL composes characters, and macOS decomposes them in file names. A path that exists in neither form is returned
 // unchanged.
-func OnDisk(path string) string {
+func ResolveUnicodePath(path string) string {
 	if norm.NFC.String(path) == norm.NFD.String(path) {
 		return path
 	}
 	if _, err := os.Lstat(path); err == nil {
 		return path
 	}
-	dir, base := OnDisk(filepath.Dir(path)), filepath.Base(path)
+	dir, base := ResolveUnicodePath(filepath.Dir(path)), filepath.Base(path)
 	for _, spelled := range []string{base, norm.NFD.String(base), norm.NFC.String(base)} {
 		if _, err := os.Lstat(filepath.Join(dir, spelled)); err == nil {
 			return filepath.Join(dir, spelled)
@@ -49,16 +49,16 @@ func OnDisk(path string) string {
 	return path
 }
 
-// Resolve finds the program called name, for a copy or one of its checks. An absolute name is used as it is. A name with
+// FindExecutable finds the program called name, for a copy or one of its checks. An absolute name is used as it is. A name with
 // a slash is relative to the app's package or, without one, to the working directory. Any other name is looked up in the
 // default PATH. The errors are permanent, and are written for users.
-func Resolve(spec workload.Spec, name, own string) (string, error) {
+func FindExecutable(spec workload.Spec, name, copyDir string) (string, error) {
 	switch {
 	case name == "":
 		return "", errors.New("the command is empty")
 	case filepath.IsAbs(name):
-		name = OnDisk(name)
-		return name, checkExecutableFile(spec.OnHost(name))
+		name = ResolveUnicodePath(name)
+		return name, checkExecutableFile(spec.ToHostPath(name))
 	case !strings.Contains(name, "/"):
 		return searchPath(spec, name)
 	case !filepath.IsLocal(name):
@@ -66,15 +66,15 @@ func Resolve(spec workload.Spec, name, own string) (string, error) {
 	}
 	dir := spec.Package
 	if dir == "" {
-		dir = WorkDir(spec, own)
+		dir = WorkDir(spec, copyDir)
 	}
-	path := OnDisk(filepath.Join(dir, name))
-	return path, checkExecutableFile(spec.OnHost(path))
+	path := ResolveUnicodePath(filepath.Join(dir, name))
+	return path, checkExecutableFile(spec.ToHostPath(path))
 }
 
 func searchPath(spec workload.Spec, name string) (string, error) {
 	for dir := range strings.SplitSeq(workload.PlainPath, ":") {
-		if path := filepath.Join(dir, name); checkExecutableFile(spec.OnHost(path)) == nil {
+		if path := filepath.Join(dir, name); checkExecutableFile(spec.ToHostPath(path)) == nil {
 			return path, nil
 		}
 	}
@@ -93,7 +93,7 @@ func Executable(path string) error {
 		n, _ := f.Read(head)
 		head = head[:n]
 	}
-	if why := textfile.ScriptFault(head); why != "" {
+	if why := textfile.DescribeBadShebang(head); why != "" {
 		return fmt.Errorf("%s %s", path, why)
 	}
 	return nil

@@ -51,7 +51,7 @@ func TestResolve(t *testing.T) {
 		{"", "", "sh", "sh", ""},
 		{"", "", "", "", "the command is empty"},
 	} {
-		got, err := Resolve(workload.Spec{Package: c.pkg, Dir: c.dir}, c.name, own)
+		got, err := FindExecutable(workload.Spec{Package: c.pkg, Dir: c.dir}, c.name, own)
 		switch {
 		case c.fault != "" && (err == nil || !strings.Contains(err.Error(), c.fault)):
 			t.Errorf("%q: error %v, want %q", c.name, err, c.fault)
@@ -74,7 +74,7 @@ func TestScriptsFromWindowsAreExplained(t *testing.T) {
 		if err := os.WriteFile(path, []byte(c.script), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := (Attempt{Path: path, Dir: dir}).Explain(c.errno); !strings.Contains(err.Error(), c.want) {
+		if err := (FailedStart{Path: path, Dir: dir}).Explain(c.errno); !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%q: %v", c.script, err)
 		}
 	}

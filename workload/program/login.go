@@ -14,13 +14,13 @@ type Login struct{ Name, Home string }
 
 // LoginOf looks up a user of the host by name or uid, and returns its name and home directory. If the name is empty or
 // unknown, it returns the user that ganglion generates for the app, such as gl-web, with copyDir as home.
-func LoginOf(name string, id workload.CopyID, own string) Login {
+func LoginOf(name string, id workload.CopyID, copyDir string) Login {
 	if name != "" {
 		if u, err := LookupUser(name); err == nil {
 			return Login{Name: u.Username, Home: u.HomeDir}
 		}
 	}
-	return Login{Name: PrivateUser(id.App), Home: own}
+	return Login{Name: PrivateUser(id.App), Home: copyDir}
 }
 
 // LookupUser finds a user of the host by name or number.

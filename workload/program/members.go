@@ -13,11 +13,11 @@ import (
 )
 
 // Members returns the processes of the group. It may be called on nil.
-func (g *Cgroup) Members() []int {
-	if g == nil {
+func (c *Cgroup) Members() []int {
+	if c == nil {
 		return nil
 	}
-	return readPids(filepath.Join(g.Path, "cgroup.procs"))
+	return readPids(filepath.Join(c.Path, "cgroup.procs"))
 }
 
 // childPids returns the children of a process. A kernel without CONFIG_PROC_CHILDREN lists none.
@@ -39,21 +39,21 @@ func readPids(path string) (pids []int) {
 	return pids
 }
 
-// attachRounds limits the rounds of AttachV1, for a copy that keeps forking.
+// attachRounds limits the rounds of MoveToV1Cgroups, for a copy that keeps forking.
 const attachRounds = 4
 
-// AttachV1 moves a process that has just started into v1 cgroups, given as their cgroup.procs files. Cgroup v1 cannot
-// start a process in a cgroup, so AttachV1 also moves the processes forked meanwhile: the members of cg or, if cg is
+// MoveToV1Cgroups moves a process that has just started into v1 cgroups, given as their cgroup.procs files. Cgroup v1 cannot
+// start a process in a cgroup, so MoveToV1Cgroups also moves the processes forked meanwhile: the members of cg or, if cg is
 // nil, the descendants of pid.
-func AttachV1(files []string, pid int, cg *Cgroup) error {
-	if len(files) == 0 {
+func MoveToV1Cgroups(cgroupProcsFiles []string, pid int, cg *Cgroup) error {
+	if len(cgroupProcsFiles) == 0 {
 		return nil
 	}
 	moved := map[int]bool{}
 	for round, found := 0, []int{pid}; round < attachRounds && len(found) > 0; round++ {
 		var fresh []int
 		for _, p := range found {
-			for _, file := range files {
+			for _, file := range cgroupProcsFiles {
 				if err := os.WriteFile(file, []byte(strconv.Itoa(p)), 0); err != nil && !errors.Is(err, syscall.ESRCH) {
 					return err
 				}

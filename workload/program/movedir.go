@@ -13,21 +13,21 @@ import (
 // MoveDir renames a directory to a path that does not exist yet, and fsyncs the parent directories so that the move survives
 // a power loss. It also fsyncs extraDirsToSync, for callers that have just deleted something in them. If src is "", nothing
 // is moved and only the syncing is done.
-func MoveDir(from, to string, also ...string) error {
-	above := filepath.Dir(to)
-	if from != "" {
+func MoveDir(src, dst string, extraDirsToSync ...string) error {
+	above := filepath.Dir(dst)
+	if src != "" {
 		if err := durable.MkdirAll(above, 0o711); err != nil {
 			return err
 		}
 		if err := os.Chmod(above, 0o711); err != nil { // the umask may have removed bits
 			return err
 		}
-		if err := os.Rename(from, to); err != nil {
+		if err := os.Rename(src, dst); err != nil {
 			return err
 		}
-		also = append(also, filepath.Dir(from))
+		extraDirsToSync = append(extraDirsToSync, filepath.Dir(src))
 	}
-	for _, dir := range append(also, above, filepath.Dir(above)) {
+	for _, dir := range append(extraDirsToSync, above, filepath.Dir(above)) {
 		if err := durable.SyncDir(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("flush %s: %w", dir, err)
 		}

@@ -36,8 +36,8 @@ type OOMLog struct {
 	fd  int    // descriptor of /dev/kmsg; -1 if the log cannot be read
 	buf []byte // buffer for one log record
 	// The OOM kill that is being parsed. The kernel logs the cgroup in one record, and the victim's pid in a later one.
-	next  oomKill
-	kills []oomKill // OOM kills that are not yet matched with the exit of a copy
+	partialKill oomKill
+	kills       []oomKill // OOM kills that are not yet matched with the exit of a copy
 }
 
 type oomKill struct {
@@ -85,7 +85,7 @@ func (l *OOMLog) Close() {
 // Explain returns the exit status with its OOM field set if the kernel log shows that the OOM killer caused the exit. For a
 // death by SIGKILL, the victim must be one of mainPids. For exit code 137, it may be any process in the copy's cgroup, whose
 // path ends in cgroupSuffix. Other exits are returned unchanged, without reading the log.
-func (l *OOMLog) Explain(e workload.Exit, group string, limit int64, pids ...int) workload.Exit {
+func (l *OOMLog) Explain(e workload.Exit, cgroupSuffix string, memoryLimit int64, mainPids ...int) workload.Exit {
 	byChild := e.OOM.Killed || e.Signal == 0 && e.Code == killedCode
 	if e.Signal != syscall.SIGKILL && !byChild {
 		return e
@@ -98,11 +98,11 @@ func (l *OOMLog) Explain(e workload.Exit, group string, limit int64, pids ...int
 	var now unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // never fails
 	l.kills = slices.DeleteFunc(l.kills, func(k oomKill) bool {
-		first, member := slices.Contains(pids, k.pid), strings.HasSuffix(k.group, "/"+group)
+		first, member := slices.Contains(mainPids, k.pid), strings.HasSuffix(k.group, "/"+cgroupSuffix)
 		likely := k.group == "" && time.Duration(now.Nano())-k.at < recentKillWindow
 		if first || byChild && (member || likely) {
 			if e.OOM = (workload.OOM{Killed: true}); !k.outside {
-				e.OOM.Limit = limit
+				e.OOM.Limit = memoryLimit
 			}
 		}
 		return first || member
@@ -147,7 +147,7 @@ func (l *OOMLog) parseRecord(record string) {
 			return v
 		}
 		group := value("task_memcg")
-		l.next = oomKill{group: group, outside: group != "" && value("oom_memcg") != group}
+		l.partialKill = oomKill{group: group, outside: group != "" && value("oom_memcg") != group}
 		return
 	}
 
@@ -158,6 +158,6 @@ func (l *OOMLog) parseRecord(record string) {
 	if !ok || err != nil || !byGroup && !strings.HasPrefix(cause, "Out of memory") {
 		return
 	}
-	k := oomKill{pid: pid, at: time.Duration(usec) * time.Microsecond, group: l.next.group, outside: l.next.outside || !byGroup}
-	l.next, l.kills = oomKill{}, append(l.kills[max(0, len(l.kills)+1-keptKills):], k)
+	k := oomKill{pid: pid, at: time.Duration(usec) * time.Microsecond, group: l.partialKill.group, outside: l.partialKill.outside || !byGroup}
+	l.partialKill, l.kills = oomKill{}, append(l.kills[max(0, len(l.kills)+1-keptKills):], k)
 }

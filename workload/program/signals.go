@@ -12,10 +12,10 @@ import (
 // programs use.
 const lastSignal = syscall.SIGSYS
 
-// CatchIgnored permanently catches and drops the signals that were ignored when the process started, such as SIGHUP
+// CatchIgnoredSignals permanently catches and drops the signals that were ignored when the process started, such as SIGHUP
 // under nohup. The process behaves the same, but its children get the default action for those signals instead of
 // inheriting that they are ignored.
-func CatchIgnored() {
+func CatchIgnoredSignals() {
 	drop := make(chan os.Signal, 1)
 	for sig := syscall.Signal(1); sig <= lastSignal; sig++ {
 		if signal.Ignored(sig) {

@@ -19,7 +19,7 @@ func TestCatchIgnored(t *testing.T) {
 	if ignored := ignoredByChild(t); ignored&1 == 0 {
 		t.Fatalf("SIGHUP was to be ignored; ignored are %x", ignored)
 	}
-	CatchIgnored()
+	CatchIgnoredSignals()
 	if ignored := ignoredByChild(t); ignored&0x7fffffff != 0 {
 		t.Errorf("the child ignores %x", ignored)
 	}

@@ -110,17 +110,17 @@ func Pids() ([]int, error) {
 	return pids, nil
 }
 
-// KillExact kills the process pid if it has the given start time, so that a reused pid is never killed.
-func KillExact(pid int, start uint64) { SignalExact(pid, start, unix.SIGKILL) }
+// KillIfSameProcess kills the process pid if it has the given start time, so that a reused pid is never killed.
+func KillIfSameProcess(pid int, startTime uint64) { SignalIfSameProcess(pid, startTime, unix.SIGKILL) }
 
-// SignalExact sends sig to the process pid, if that is still the process with the given start time.
-func SignalExact(pid int, start uint64, sig syscall.Signal) {
+// SignalIfSameProcess sends sig to the process pid, if that is still the process with the given start time.
+func SignalIfSameProcess(pid int, startTime uint64, sig syscall.Signal) {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
 		return
 	}
 	defer unix.Close(fd)
-	if st, err := ReadStat(pid); err == nil && st.Start == start {
+	if st, err := ReadStat(pid); err == nil && st.Start == startTime {
 		_ = unix.PidfdSendSignal(fd, sig, nil, 0)
 	}
 }

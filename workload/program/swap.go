@@ -52,7 +52,7 @@ func MemoryGroupV1(pid int) string {
 	if err != nil {
 		return ""
 	}
-	return procfs.ParseGroups(string(b)).V1("memory")
+	return procfs.ParseCgroupPaths(string(b)).V1("memory")
 }
 
 // writeControlFile writes a number to a cgroup's control file. It fails with fs.ErrNotExist if the kernel has no such file.

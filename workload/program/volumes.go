@@ -21,9 +21,9 @@ var kernelDirs = []string{"/dev", "/proc", "/sys"}
 
 // CheckVolumes refuses volumes and binds that cannot be mounted for a copy on this host, and
 // makes the directories on the host that volumes are mounted on.
-func CheckVolumes(spec workload.Spec, dataDir string, root bool) error {
+func CheckVolumes(spec workload.Spec, dataDir string, isRoot bool) error {
 	for i, v := range spec.Volumes {
-		if err := checkVolume(v, dataDir, root); err != nil {
+		if err := checkVolume(v, dataDir, isRoot); err != nil {
 			return fmt.Errorf("volume %s at %s: %w", v.Name, v.Path, err)
 		}
 		for _, w := range spec.Volumes[:i] {
@@ -34,28 +34,28 @@ func CheckVolumes(spec workload.Spec, dataDir string, root bool) error {
 	}
 
 	for _, b := range spec.Binds {
-		if err := checkBind(b, dataDir, root); err != nil {
+		if err := checkBind(b, dataDir, isRoot); err != nil {
 			return fmt.Errorf("mount %s: %w", b.Path, err)
 		}
 	}
 
 	for _, v := range spec.Volumes {
-		if spec.OnHost(v.Path) != v.Path { // the mount point lies inside a bind mount, not at this path of the host
+		if spec.ToHostPath(v.Path) != v.Path { // the mount point lies inside a bind mount, not at this path of the host
 			continue
 		}
-		if err := MountPoint(v.Path); err != nil {
+		if err := CreateMountPointDir(v.Path); err != nil {
 			return fmt.Errorf("volume %s at %s: make the directory to mount it on: %w", v.Name, v.Path, err)
 		}
 	}
 	return nil
 }
 
-// MountPoint makes a directory and its parents with mode 0755, whatever the umask. The agent's umask would otherwise
+// CreateMountPointDir makes a directory and its parents with mode 0755, whatever the umask. The agent's umask would otherwise
 // keep a copy from reaching its own volume.
-func MountPoint(path string) error {
+func CreateMountPointDir(path string) error {
 	err := os.Mkdir(path, 0o755)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err := MountPoint(filepath.Dir(path)); err != nil {
+		if err := CreateMountPointDir(filepath.Dir(path)); err != nil {
 			return err
 		}
 		err = os.Mkdir(path, 0o755)
@@ -69,9 +69,9 @@ func MountPoint(path string) error {
 	return os.Chmod(path, 0o755)
 }
 
-func checkVolume(v workload.Volume, dataDir string, root bool) error {
+func checkVolume(v workload.Volume, dataDir string, isRoot bool) error {
 	switch {
-	case !root:
+	case !isRoot:
 		return errors.New("only an agent that runs as root can show a volume at a path; leave path out, and have the program use STATE_DIR")
 	case v.Name == "" || v.Name == "." || v.Name == ".." || strings.ContainsAny(v.Name, "/\x00"):
 		return errors.New("its name cannot be that of a directory")
@@ -84,8 +84,8 @@ func checkVolume(v workload.Volume, dataDir string, root bool) error {
 // UnitSyntax lists the characters that have a special meaning in the paths of a systemd unit.
 const UnitSyntax = "\x00\n\t :%\\\"'"
 
-func checkBind(b workload.Bind, dataDir string, root bool) error {
-	if !root {
+func checkBind(b workload.Bind, dataDir string, isRoot bool) error {
+	if !isRoot {
 		return errors.New("only an agent that runs as root can show files at a path; give a file a relative path, and have the program use ${files.dir}")
 	}
 	if _, err := os.Stat(b.Source); err != nil {

@@ -15,7 +15,7 @@ func TestMountPoint(t *testing.T) {
 	defer syscall.Umask(syscall.Umask(0o077))
 	path := filepath.Join(top, "a/b/c")
 	for range 2 {
-		if err := MountPoint(path); err != nil {
+		if err := CreateMountPointDir(path); err != nil {
 			t.Fatal(err)
 		}
 	}

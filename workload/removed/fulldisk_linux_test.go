@@ -22,7 +22,7 @@ func TestRemoveOnAFullDisk(t *testing.T) {
 		t.Skipf("mount tmpfs: %v", err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
-	if err := durable.Provide(dir); err != nil {
+	if err := durable.ReserveDiskSpace(dir); err != nil {
 		t.Fatal(err)
 	}
 	apps := filepath.Join(dir, "apps")
@@ -42,7 +42,7 @@ func TestRemoveOnAFullDisk(t *testing.T) {
 	}
 	defer root.Close()
 	s := Open(apps)
-	if err := s.Remove(root, "db/0", "db", "0"); err != nil {
+	if err := s.SoftDeleteDir(root, "db/0", "db", "0"); err != nil {
 		t.Fatal(err)
 	}
 	if list := s.List(); len(list) != 1 || !exists(filepath.Join(list[0].Path, "state/file")) {

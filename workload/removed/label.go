@@ -29,17 +29,17 @@ func (s *Store) Label(e Entry) (l Label) {
 	return l
 }
 
-// Labelling runs a callback that removes some of an app's data through this store. It then attaches the label to each
+// RemoveWithLabel runs a callback that removes some of an app's data through this store. It then attaches the label to each
 // directory that the store has newly retained for that app and name. If saving a label fails, the directory is still
 // retained.
-func (s *Store) Labelling(app, part string, l Label, remove func() error) error {
+func (s *Store) RemoveWithLabel(app, entryName string, label Label, remove func() error) error {
 	before := s.List()
 	err := remove()
 	for _, e := range s.List() {
-		if e.App != app || e.Part != part || l == (Label{}) || slices.Contains(before, e) {
+		if e.App != app || e.Part != entryName || label == (Label{}) || slices.Contains(before, e) {
 			continue
 		}
-		if b, err := durable.Marshal(labelFormat, l); err == nil {
+		if b, err := durable.Marshal(labelFormat, label); err == nil {
 			_ = durable.Replace(e.labelPath(), b, 0o600)
 		}
 	}

@@ -44,14 +44,14 @@ type Store struct {
 
 // Open returns a Store for removing copy directories under the given parent directories, such as data_dir/apps. It creates
 // nothing on disk.
-func Open(apps ...string) *Store {
+func Open(appsDirs ...string) *Store {
 	s := &Store{}
-	for _, dir := range apps {
+	for _, dir := range appsDirs {
 		s.dirs = append(s.dirs, filepath.Join(filepath.Dir(dir), dirName))
 	}
 	// Removed data normally goes to a sibling of dir. If dir is a mount point, a rename cannot leave it, so add a location
 	// inside it too.
-	for _, dir := range apps {
+	for _, dir := range appsDirs {
 		s.dirs = append(s.dirs, filepath.Join(dir, "."+dirName))
 	}
 	return s
@@ -60,42 +60,42 @@ func Open(apps ...string) *Store {
 // Dir returns the directory to which removed directories are normally moved.
 func (s *Store) Dir() string { return s.dirs[0] }
 
-// Notify registers a callback for each directory that is retained instead of being deleted at once. The callback runs on the
-// goroutine that calls Remove.
-func (s *Store) Notify(f func(Entry)) { s.notify.Store(&f) }
+// SetRemovalCallback registers a callback for each directory that is retained instead of being deleted at once. The callback runs on the
+// goroutine that calls SoftDeleteDir.
+func (s *Store) SetRemovalCallback(f func(Entry)) { s.notify.Store(&f) }
 
-// Remove soft-deletes the directory at relPath under root. A directory with files in it is moved into the store as
+// SoftDeleteDir soft-deletes the directory at relPath under root. A directory with files in it is moved into the store as
 // APP/NAME-TIMESTAMP, to be deleted later. If the move fails, the directory stays where it is. A directory without files is
 // deleted at once.
-func (s *Store) Remove(root *os.Root, name, app, part string) error {
-	info, err := root.Lstat(name)
+func (s *Store) SoftDeleteDir(root *os.Root, relPath, app, entryName string) error {
+	info, err := root.Lstat(relPath)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("remove directory: %w", err)
 	}
-	if info.Mode().Type() == fs.ModeSymlink || info.IsDir() && !holdsFiles(root, name, new(int)) {
-		if err := removeAll(root, name); err != nil {
+	if info.Mode().Type() == fs.ModeSymlink || info.IsDir() && !holdsFiles(root, relPath, new(int)) {
+		if err := removeAll(root, relPath); err != nil {
 			return fmt.Errorf("remove directory: %w", err)
 		}
 		return nil
 	}
 
 	now := time.Now()
-	path, err := s.moveAside(root, name, filepath.Join(app, part+"-"+now.UTC().Format(timeLayout)))
+	path, err := s.moveAside(root, relPath, filepath.Join(app, entryName+"-"+now.UTC().Format(timeLayout)))
 	if err != nil {
-		return fmt.Errorf("keep the data of %s/%s in %s: %w; move %s away yourself", app, part, s.Dir(), err, filepath.Join(root.Name(), name))
+		return fmt.Errorf("keep the data of %s/%s in %s: %w; move %s away yourself", app, entryName, s.Dir(), err, filepath.Join(root.Name(), relPath))
 	}
 	if f := s.notify.Load(); f != nil {
-		(*f)(Entry{App: app, Part: part, Path: path, Until: now.Add(Keep)})
+		(*f)(Entry{App: app, Part: entryName, Path: path, Until: now.Add(Keep)})
 	}
 	return nil
 }
 
-// Clear calls Remove for every entry that is left in appsDir, the directory that holds the data of all copies.
-func (s *Store) Clear(apps string) error {
-	root, err := os.OpenRoot(apps)
+// SoftDeleteAllIn calls SoftDeleteDir for every entry that is left in appsDir, the directory that holds the data of all copies.
+func (s *Store) SoftDeleteAllIn(appsDir string) error {
+	root, err := os.OpenRoot(appsDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -107,7 +107,7 @@ func (s *Store) Clear(apps string) error {
 	errs := []error{err}
 	for _, e := range list {
 		if e.Name() != "."+dirName {
-			errs = append(errs, s.Remove(root, e.Name(), e.Name(), "rest"))
+			errs = append(errs, s.SoftDeleteDir(root, e.Name(), e.Name(), "rest"))
 		}
 	}
 	return errors.Join(errs...)

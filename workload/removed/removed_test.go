@@ -40,19 +40,19 @@ func TestRemoveKeepsDirectoriesWithFiles(t *testing.T) {
 	}
 	s := Open(apps)
 	var told []Entry
-	s.Notify(func(e Entry) { told = append(told, e) })
+	s.SetRemovalCallback(func(e Entry) { told = append(told, e) })
 	root, err := os.OpenRoot(apps)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer root.Close()
 	for _, n := range []string{"0", "1", "2", "3", "4"} {
-		if err := s.Remove(root, "db/"+n, "db", n); err != nil || exists(filepath.Join(apps, "db", n)) {
+		if err := s.SoftDeleteDir(root, "db/"+n, "db", n); err != nil || exists(filepath.Join(apps, "db", n)) {
 			t.Errorf("copy %s is still there (%v)", n, err)
 		}
 	}
 	write(t, filepath.Join(apps, "db/0/state/second"))
-	if err := s.Remove(root, "db/0", "db", "0"); err != nil {
+	if err := s.SoftDeleteDir(root, "db/0", "db", "0"); err != nil {
 		t.Error(err)
 	}
 	list := s.List()
@@ -86,7 +86,7 @@ func TestClearKeepsDataOfUnknownCopies(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := Open(apps)
-	if err := s.Clear(apps); err != nil {
+	if err := s.SoftDeleteAllIn(apps); err != nil {
 		t.Fatal(err)
 	}
 	left, err := os.ReadDir(apps)

@@ -36,9 +36,9 @@ func (r Repository) localPath() (path string, ok bool) {
 	return path, ok || !scheme().MatchString(path)
 }
 
-// WithLogin returns r with the credentials of a REST server added to its location. Before 0.16.1, restic does not take them
+// WithCredentialsInURL returns r with the credentials of a REST server added to its location. Before 0.16.1, restic does not take them
 // from the environment.
-func (r Repository) WithLogin() Repository {
+func (r Repository) WithCredentialsInURL() Repository {
 	if scheme, rest, ok := strings.Cut(r.Location, "://"); ok && strings.HasPrefix(scheme, "rest:") && r.Env["RESTIC_REST_USERNAME"] != "" {
 		r.Location = scheme + "://" + url.UserPassword(r.Env["RESTIC_REST_USERNAME"], r.Env["RESTIC_REST_PASSWORD"]).String() + "@" + rest
 	}
@@ -161,7 +161,7 @@ func sshTarget(location string) (string, *Error) {
 //
 // If controlSocketDir is not empty, ssh keeps its connection open for 30 seconds, for reuse by the next run of restic. One
 // backup runs restic many times, and a firewall rule such as `ufw limit` would refuse the sixth login.
-func (r Repository) sshOption(sockets string) (option string, files []*os.File, failure *Error) {
+func (r Repository) sshOption(controlSocketDir string) (option string, files []*os.File, failure *Error) {
 	target, failure := sshTarget(r.Location)
 	if failure != nil {
 		return "", nil, failure
@@ -188,8 +188,8 @@ func (r Repository) sshOption(sockets string) (option string, files []*os.File, 
 		option += fmt.Sprintf("%s/proc/$PPID/fd/%d ", file.flags, 2+len(files))
 	}
 
-	if sockets != "" && os.MkdirAll(sockets, 0o700) == nil {
-		if dir, err := os.Open(sockets); err == nil { // passed as a descriptor, because its path may be too long for a socket address
+	if controlSocketDir != "" && os.MkdirAll(controlSocketDir, 0o700) == nil {
+		if dir, err := os.Open(controlSocketDir); err == nil { // passed as a descriptor, because its path may be too long for a socket address
 			files = append(files, dir)
 			login := sha256.Sum256(fmt.Appendf(nil, "%q", []string{target, r.SSHKey, r.KnownHosts}))
 			option += fmt.Sprintf("-oControlMaster=auto -oControlPersist=30 -oControlPath=/proc/$PPID/fd/%d/ssh-%.12x ", 2+len(files), login)

@@ -21,7 +21,7 @@ import (
 
 // Backup describes a snapshot to make. The files must not change while restic reads them, unless InUse is set.
 type Backup struct {
-	Subject
+	BackupSource
 	Labels   Labels
 	Dir      string
 	Paths    []string  // relative to Dir, and stored as relative paths
@@ -64,8 +64,8 @@ func (r Repository) backupOnce(ctx context.Context, b Backup, mayRepeat bool) (S
 		return Snapshot{}, err
 	}
 
-	s := Snapshot{Subject: b.Subject, Taken: cmp.Or(b.Taken.UTC(), time.Now().UTC()), UID: b.UID, GID: b.GID, Lineage: b.Lineage, OnDisk: b.OnDisk, Labels: b.Labels}
-	args := append(b.flags(), "--json", fmt.Sprintf("--tag=owner=%d:%d", b.UID, b.GID), "--time="+s.Taken.Format(time.DateTime+".000000000"))
+	s := Snapshot{BackupSource: b.BackupSource, Taken: cmp.Or(b.Taken.UTC(), time.Now().UTC()), UID: b.UID, GID: b.GID, Lineage: b.Lineage, OnDisk: b.OnDisk, Labels: b.Labels}
+	args := append(b.snapshotTagFlags(), "--json", fmt.Sprintf("--tag=owner=%d:%d", b.UID, b.GID), "--time="+s.Taken.Format(time.DateTime+".000000000"))
 	args = append(args, b.Labels.flags()...)
 	if b.Lineage != "" {
 		args = append(args, fmt.Sprintf("--tag=lineage=%s,bytes=%d", escapeTag(b.Lineage), b.OnDisk))
@@ -74,7 +74,7 @@ func (r Repository) backupOnce(ctx context.Context, b Backup, mayRepeat bool) (S
 		args = append(args, "--tag=extra")
 	}
 	for _, parent := range slices.Backward(before) { // pass the parent snapshot explicitly: restic's own choice depends on absolute paths
-		if parent.Subject == b.Subject && !parent.Dump && b.Dump == nil {
+		if parent.BackupSource == b.BackupSource && !parent.Dump && b.Dump == nil {
 			args = append(args, "--parent="+parent.ID)
 			break
 		}
@@ -136,7 +136,7 @@ func (r Repository) forgetIncompleteSnapshot(ctx context.Context, s Snapshot, be
 	after, err := r.listSnapshots(ctx)
 	for _, found := range after {
 		switch {
-		case found.Subject != s.Subject || !found.Taken.Equal(s.Taken) || slices.Contains(before, found):
+		case found.BackupSource != s.BackupSource || !found.Taken.Equal(s.Taken) || slices.Contains(before, found):
 		case r.AppendOnly:
 			err = &Error{Cause: "the repository is append-only"}
 		default:

@@ -25,7 +25,7 @@ const dumpTag = "dump"
 // restic saves a snapshot as soon as it reads EOF. A pipe would give EOF if this process died, and restic would save a
 // truncated dump. So the input is a socket pair, and restic inherits the writing end too. That keeps the socket open, so
 // only an explicit shutdown(2) causes EOF.
-func feedStdin(ctx context.Context, cmd *exec.Cmd, input func(context.Context, io.Writer) error, stop func(error)) (end func(), err error) {
+func feedStdin(ctx context.Context, cmd *exec.Cmd, writeInput func(context.Context, io.Writer) error, abortRestic func(error)) (cleanup func(), err error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ func feedStdin(ctx context.Context, cmd *exec.Cmd, input func(context.Context, i
 	writing.Go(func() {
 		defer context.AfterFunc(ctx, func() { _ = ours.SetWriteDeadline(time.Now()) })()
 		w := &countingWriter{w: ours}
-		err := input(ctx, w)
+		err := writeInput(ctx, w)
 		if ctx.Err() != nil {
 			return // restic has exited or is being stopped, so it needs neither the end of its input nor a signal
 		}
@@ -52,7 +52,7 @@ func feedStdin(ctx context.Context, cmd *exec.Cmd, input func(context.Context, i
 		}
 		if err != nil {
 			awaitResticReadingStdin(ours, fds[1])
-			stop(&Error{Cause: "dump: " + err.Error(), Remedy: "try the command with ganglion exec"})
+			abortRestic(&Error{Cause: "dump: " + err.Error(), Remedy: "try the command with ganglion exec"})
 		}
 	})
 

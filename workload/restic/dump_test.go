@@ -19,7 +19,7 @@ func TestOnlyAWholeDumpIsSaved(t *testing.T) {
 	r := quick(t)
 	rows := strings.Repeat("row\n", 1<<18) // more than a socket holds, so restic has read some
 	dump := func(text string, end error) (Snapshot, error) {
-		return r.Backup(t.Context(), Backup{Subject: db, Dump: func(_ context.Context, w io.Writer) error {
+		return r.Backup(t.Context(), Backup{BackupSource: db, Dump: func(_ context.Context, w io.Writer) error {
 			_, err := io.WriteString(w, text)
 			return errors.Join(err, end)
 		}})

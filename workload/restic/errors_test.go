@@ -23,7 +23,7 @@ func TestBadInputIsRefusedBeforeResticRuns(t *testing.T) {
 	r := Repository{Location: dir, Password: "p"}
 	at := func(location string) error { return Repository{Location: location, Password: "p"}.Prune(ctx) }
 	backup := func(path string) error {
-		_, err := r.Backup(ctx, Backup{Subject: db, Dir: dir, Paths: []string{path}})
+		_, err := r.Backup(ctx, Backup{BackupSource: db, Dir: dir, Paths: []string{path}})
 		return err
 	}
 	for words, err := range map[string]error{
@@ -108,7 +108,7 @@ func TestSSHThatExitsSilentlyIsReported(t *testing.T) {
 
 func TestOutputIsBounded(t *testing.T) {
 	var c stderrLog
-	w := lineWriter{maxLen: 10, each: func(line []byte) { c.add(line) }}
+	w := lineWriter{maxLen: 10, onLine: func(line []byte) { c.add(line) }}
 	w.Write([]byte("first\n" + strings.Repeat(strings.Repeat("x", 100)+"\n", 1000) + "la"))
 	w.Write([]byte("st\n"))
 	if len(c.lines) != keptLines || c.lines[0] != "first" || len(c.lines[1]) != 10 || c.lines[keptLines-1] != "last" {

@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// Keep is a retention policy: how many snapshots of each period are kept. Periods are in UTC. The zero value keeps all.
-type Keep struct{ Last, Hourly, Daily, Weekly, Monthly, Yearly int }
+// RetentionPolicy is a retention policy: how many snapshots of each period are kept. Periods are in UTC. The zero value keeps all.
+type RetentionPolicy struct{ Last, Hourly, Daily, Weekly, Monthly, Yearly int }
 
-// Expired returns the snapshots in list that the policy k does not keep. Both list and the result have the oldest first.
+// Expired returns the snapshots in list that the policy r does not keep. Both list and the result have the oldest first.
 //
 // The rules are the same as for `restic forget --keep-*`. That command cannot be used, because it groups snapshots by their
 // complete set of tags. One of our tags differs for every snapshot, so each would form a group of its own.
-func (k Keep) Expired(list []Snapshot) (expired []Snapshot) {
-	if k == (Keep{}) {
+func (r RetentionPolicy) Expired(list []Snapshot) (expired []Snapshot) {
+	if r == (RetentionPolicy{}) {
 		return nil
 	}
 
-	left := [...]int{k.Last, k.Hourly, k.Daily, k.Weekly, k.Monthly, k.Yearly}
+	left := [...]int{r.Last, r.Hourly, r.Daily, r.Weekly, r.Monthly, r.Yearly}
 	var later [len(left)]string
 	for i, s := range slices.Backward(list) {
 		t, stays := s.Taken.UTC(), false

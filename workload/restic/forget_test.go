@@ -15,14 +15,14 @@ func TestKeepAgreesWithRestic(t *testing.T) {
 		"2024-06-01 12:00:00", "2025-11-30 23:59:59", "2025-12-28 10:00:00", "2025-12-29 00:00:00", "2025-12-31 23:00:00",
 		"2026-01-01 00:30:00", "2026-01-05 09:59:59", "2026-01-05 10:00:00", "2026-01-05 10:30:00",
 	} {
-		backup := byHand(r, append(db.flags(), "backup", "--tag=owner=0:0", "--time="+at, dir)...)
+		backup := byHand(r, append(db.snapshotTagFlags(), "backup", "--tag=owner=0:0", "--time="+at, dir)...)
 		backup.Env = append(backup.Env, "TZ=UTC")
 		output(t, backup)
 	}
 	list, err := r.Snapshots(t.Context())
 	must(t, err)
 	// Each number is below the count of its periods. Beyond that, restic 0.17 and later also keep the oldest.
-	for _, k := range []Keep{{Last: 2}, {Hourly: 3}, {Daily: 3}, {Weekly: 3}, {Monthly: 3}, {Last: 1, Daily: 2, Yearly: 2}} {
+	for _, k := range []RetentionPolicy{{Last: 2}, {Hourly: 3}, {Daily: 3}, {Weekly: 3}, {Monthly: 3}, {Last: 1, Daily: 2, Yearly: 2}} {
 		args := []string{"forget", "--dry-run", "--json"}
 		for period, n := range map[string]int{"last": k.Last, "hourly": k.Hourly, "daily": k.Daily, "weekly": k.Weekly, "monthly": k.Monthly, "yearly": k.Yearly} {
 			args = append(args, fmt.Sprintf("--keep-%s=%d", period, n))
@@ -40,7 +40,7 @@ func TestKeepAgreesWithRestic(t *testing.T) {
 			t.Errorf("%+v removes %v, and restic %v", k, got, want)
 		}
 	}
-	if gone := (Keep{}).Expired(list); gone != nil {
+	if gone := (RetentionPolicy{}).Expired(list); gone != nil {
 		t.Errorf("the zero Keep removes %v", gone)
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 )
 
-// Known describes a repository that has been opened before. Such a repository is never initialised again, even if it is
+// ExpectedRepository describes a repository that has been opened before. Such a repository is never initialised again, even if it is
 // missing.
-type Known struct {
+type ExpectedRepository struct {
 	ID    string // expected repository id, as Identify returns it; empty accepts any repository
 	Renew string // CLI command that errors suggest for accepting a missing or replaced repository
 }

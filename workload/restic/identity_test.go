@@ -15,13 +15,13 @@ func TestKnownRepositoryMustBeThere(t *testing.T) {
 	if must(t, err); !strings.Contains(output(t, byHand(r, "cat", "config")), `"`+id+`"`) {
 		t.Errorf("%q is not restic's id", id)
 	}
-	r.Known = &Known{ID: id, Renew: "renew it"}
+	r.Known = &ExpectedRepository{ID: id, Renew: "renew it"}
 	s, err := r.Backup(t.Context(), source(t, db))
 	must(t, err)
 
 	other, missing, unrecorded := r, r, r
-	other.Known, missing.Location = &Known{ID: strings.Repeat("0", 64), Renew: "renew it"}, t.TempDir()
-	unrecorded.Known, unrecorded.Location = &Known{Renew: "renew it"}, missing.Location
+	other.Known, missing.Location = &ExpectedRepository{ID: strings.Repeat("0", 64), Renew: "renew it"}, t.TempDir()
+	unrecorded.Known, unrecorded.Location = &ExpectedRepository{Renew: "renew it"}, missing.Location
 	for r, words := range map[*Repository]string{&other: "another repository (id " + id[:8], &missing: "no repository; mount", &unrecorded: "no repository"} {
 		_, backup := r.Backup(t.Context(), source(t, db))
 		_, list := r.Snapshots(t.Context())

@@ -21,15 +21,15 @@ import (
 // it.
 const maxRuns = 5
 
-// Vanished describes the entries that were removed or renamed during a backup, and so are not in it.
-type Vanished struct {
+// VanishedFiles describes the entries that were removed or renamed during a backup, and so are not in it.
+type VanishedFiles struct {
 	Count     int
 	Example   string // path of one vanished entry, relative to Backup.Dir
 	Directory bool   // whether Example names a directory; true only after all retries were used up
 }
 
 // String describes what the backup lacks. It returns "" if nothing has vanished.
-func (v Vanished) String() string {
+func (v VanishedFiles) String() string {
 	switch {
 	case v.Count == 0:
 		return ""
@@ -46,7 +46,7 @@ func (v Vanished) String() string {
 type vanishedFileTracker struct {
 	dir       string
 	mayRepeat bool
-	vanished  Vanished
+	vanished  VanishedFiles
 
 	// Hash seed for the set of directories below. The set shows whether a vanished path was a directory, which restic does
 	// not report.
@@ -69,13 +69,13 @@ func newVanishedFileTracker(ctx context.Context, dir string, paths []string, may
 
 // recordVanished records an entry that has vanished during the run of restic that started at the given time. It returns an
 // error if the backup has to begin again.
-func (t *vanishedFileTracker) recordVanished(path string, began time.Time) *Error {
+func (t *vanishedFileTracker) recordVanished(path string, backupStart time.Time) *Error {
 	t.vanished.Count++
 	if t.vanished.Directory {
 		return nil
 	}
 
-	directory, found := t.vanishedDirectory(path, began)
+	directory, found := t.vanishedDirectory(path, backupStart)
 	if found && t.mayRepeat {
 		return &Error{Cause: "a directory has vanished", incomplete: true, repeat: true}
 	}
@@ -91,17 +91,17 @@ func (t *vanishedFileTracker) recordVanished(path string, began time.Time) *Erro
 
 // vanishedDirectory reports whether a path vanished because a whole directory was removed or renamed. It returns that
 // directory, which is either the path itself or its parent.
-func (t *vanishedFileTracker) vanishedDirectory(path string, began time.Time) (directory string, found bool) {
+func (t *vanishedFileTracker) vanishedDirectory(path string, backupStart time.Time) (directory string, found bool) {
 	parent := filepath.Dir(path)
 	if _, err := os.Lstat(parent); err != nil {
 		return parent, true
 	}
-	return path, t.directories[maphash.String(t.seed, path)] || hasRenamedDirectory(parent, began)
+	return path, t.directories[maphash.String(t.seed, path)] || hasRenamedDirectory(parent, backupStart)
 }
 
 // hasRenamedDirectory reports whether a subdirectory of dir has been renamed since the given time. It checks the ctime,
 // because a rename does not change the mtime.
-func hasRenamedDirectory(dir string, began time.Time) bool {
+func hasRenamedDirectory(dir string, since time.Time) bool {
 	const mostEntries = 4096 // a spool directory may have millions of entries, and many of them vanish
 	f, err := os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
 	if err != nil {
@@ -111,13 +111,13 @@ func hasRenamedDirectory(dir string, began time.Time) bool {
 	entries, _ := f.ReadDir(mostEntries) // the error is ignored: an empty directory returns io.EOF
 	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
 		var st unix.Stat_t
-		return e.IsDir() && (unix.Lstat(filepath.Join(dir, e.Name()), &st) != nil || st.Ctim != st.Mtim && time.Unix(st.Ctim.Unix()).After(began))
+		return e.IsDir() && (unix.Lstat(filepath.Join(dir, e.Name()), &st) != nil || st.Ctim != st.Mtim && time.Unix(st.Ctim.Unix()).After(since))
 	})
 }
 
 // vanishedPath returns the path that an error line of restic names, and reports whether that entry was removed after the
 // given start time. restic 0.14 names no cause, so the file system is checked: the entry must be missing or newly created.
-func vanishedPath(line []byte, dir string, began time.Time) (path string, gone bool) {
+func vanishedPath(line []byte, dir string, backupStart time.Time) (path string, gone bool) {
 	var m jsonMessage
 	if json.Unmarshal(line, &m) != nil || m.Type != "error" || m.During != "archival" || m.Item == "" {
 		return "", false
@@ -129,7 +129,7 @@ func vanishedPath(line []byte, dir string, began time.Time) (path string, gone b
 	if err := unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BTIME, &st); err != nil {
 		return path, errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR)
 	}
-	return path, st.Mask&unix.STATX_BTIME != 0 && time.Unix(st.Btime.Sec, int64(st.Btime.Nsec)).After(began)
+	return path, st.Mask&unix.STATX_BTIME != 0 && time.Unix(st.Btime.Sec, int64(st.Btime.Nsec)).After(backupStart)
 }
 
 // remountNoSymlinkFollow gives this thread a mount of dir in which no symbolic link can be followed. A program could otherwise

@@ -41,7 +41,7 @@ func TestFileInUseMayVanish(t *testing.T) {
 	r, b := quick(t), source(t, db)
 	must(t, os.WriteFile(b.Dir+"/state/later", nil, 0o600))
 	made, files := backUpWhile(t, r, b, func() { must(t, os.Remove(b.Dir+"/state/later")) })
-	if !strings.Contains(files, "/state/file") || made.Vanished != (Vanished{Count: 1, Example: "state/later"}) {
+	if !strings.Contains(files, "/state/file") || made.Vanished != (VanishedFiles{Count: 1, Example: "state/later"}) {
 		t.Errorf("the snapshot has %s; %q", files, made.Vanished)
 	}
 }
@@ -51,7 +51,7 @@ func TestBackupBeginsAgainIfADirectoryIsRenamed(t *testing.T) {
 	must(t, os.MkdirAll(b.Dir+"/state/albums", 0o700))
 	must(t, os.MkdirAll(b.Dir+"/state/incoming/photo", 0o700))
 	made, files := backUpWhile(t, r, b, func() { must(t, os.Rename(b.Dir+"/state/incoming", b.Dir+"/state/albums/new")) })
-	if !strings.Contains(files, "/state/albums/new/photo") || made.Vanished != (Vanished{}) {
+	if !strings.Contains(files, "/state/albums/new/photo") || made.Vanished != (VanishedFiles{}) {
 		t.Errorf("the snapshot has %s; %q", files, made.Vanished)
 	}
 	if list, err := r.Snapshots(t.Context()); len(list) != 1 {
@@ -67,7 +67,7 @@ func TestLastRunNamesTheDirectoryThatItLacks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if want := (Vanished{Count: 3, Example: "album", Directory: true}); tree.vanished != want {
+	if want := (VanishedFiles{Count: 3, Example: "album", Directory: true}); tree.vanished != want {
 		t.Errorf("%+v, want %+v", tree.vanished, want)
 	}
 }

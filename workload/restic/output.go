@@ -25,7 +25,7 @@ const (
 // truncated.
 type lineWriter struct {
 	maxLen int
-	each   func(line []byte)
+	onLine func(line []byte)
 	line   []byte
 }
 
@@ -41,7 +41,7 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 
 func (w *lineWriter) flush() {
 	if line := bytes.TrimSpace(bytes.ReplaceAll(w.line, []byte("\x1b[2K"), nil)); len(line) > 0 {
-		w.each(line)
+		w.onLine(line)
 	}
 	w.line = w.line[:0]
 }
@@ -73,13 +73,13 @@ type stderrLog struct {
 	lastRetry   string // restic's latest message about retrying a storage request
 }
 
-// archivalError converts restic's report of an unreadable item into an Error. The item is either a source file, or a
+// unreadableFileError converts restic's report of an unreadable item into an Error. The item is either a source file, or a
 // directory of the previous snapshot, which means that the repository is damaged. Only the path distinguishes them: a source
 // file has its path on the host, while a snapshot directory's path is rooted at restic's working directory.
-func (c *stderrLog) archivalError(m jsonMessage) *Error {
+func (l *stderrLog) unreadableFileError(m jsonMessage) *Error {
 	cause := cmp.Or(m.Error.Message, m.Item)
-	if c.dir != "" && filepath.IsAbs(m.Item) {
-		if info, err := os.Lstat(filepath.Join(c.dir, m.Item)); err == nil && info.IsDir() {
+	if l.dir != "" && filepath.IsAbs(m.Item) {
+		if info, err := os.Lstat(filepath.Join(l.dir, m.Item)); err == nil && info.IsDir() {
 			return &Error{Kind: KindDamaged, Cause: "restic cannot read the previous backup: " + cause, Remedy: remedyDamaged, incomplete: true}
 		}
 	}
@@ -87,12 +87,12 @@ func (c *stderrLog) archivalError(m jsonMessage) *Error {
 }
 
 // add processes one line of restic's standard error. It returns an error if restic should be stopped.
-func (c *stderrLog) add(line []byte) *Error {
+func (l *stderrLog) add(line []byte) *Error {
 	text := string(line)
 	var m jsonMessage
 	if json.Unmarshal(line, &m) == nil {
 		if m.Type == "error" && m.During == "archival" {
-			return c.archivalError(m)
+			return l.unreadableFileError(m)
 		}
 		text = cmp.Or(m.Message, m.Error.Message, text)
 	}
@@ -105,16 +105,16 @@ func (c *stderrLog) add(line []byte) *Error {
 			return classifyStderr([]string{text})
 		}
 		// The waits grow, so a long one shows that a request has failed many times in a row.
-		if wait, _ := time.ParseDuration(found[1]); wait > c.longestWait {
+		if wait, _ := time.ParseDuration(found[1]); wait > l.longestWait {
 			return retriedRequestError(text)
 		}
-		c.lastRetry = text
+		l.lastRetry = text
 		return nil
 	}
 
 	for part := range strings.SplitSeq(text, "\n") {
-		if c.lines = append(c.lines, part); len(c.lines) > keptLines {
-			c.lines = slices.Delete(c.lines, keptLines/2, keptLines/2+1)
+		if l.lines = append(l.lines, part); len(l.lines) > keptLines {
+			l.lines = slices.Delete(l.lines, keptLines/2, keptLines/2+1)
 		}
 	}
 	return nil
@@ -131,9 +131,9 @@ func retriedRequestError(line string) *Error {
 }
 
 // timeoutError returns the error for a storage that has not answered within limit.
-func (c *stderrLog) timeoutError(limit time.Duration) *Error {
-	if c.lastRetry != "" {
-		return retriedRequestError(c.lastRetry)
+func (l *stderrLog) timeoutError(limit time.Duration) *Error {
+	if l.lastRetry != "" {
+		return retriedRequestError(l.lastRetry)
 	}
 	return &Error{Kind: KindUnreachable, Cause: fmt.Sprintf("no answer within %v", limit), Remedy: remedyReach}
 }

@@ -36,16 +36,16 @@ type Repository struct {
 	// SSHKey and KnownHosts are the contents of those files, for sftp. Without them ssh uses the
 	// files of this process's user. It never prompts.
 	SSHKey, KnownHosts string
-	CacheDir           string // restic's cache; not used if this is empty or its disk is nearly full
-	Known              *Known // set if the repository was opened before; if nil, it may not exist yet
-	AppendOnly         bool   // the storage forbids deletions, so incomplete snapshots cannot be cleaned up
+	CacheDir           string              // restic's cache; not used if this is empty or its disk is nearly full
+	Known              *ExpectedRepository // set if the repository was opened before; if nil, it may not exist yet
+	AppendOnly         bool                // the storage forbids deletions, so incomplete snapshots cannot be cleaned up
 
 	wait func(context.Context, time.Duration) bool // waits between two checks for a stall; default: sleep.For
 }
 
-// Subject identifies what a series of snapshots backs up: a copy, or the mesh itself. Parent snapshots and retention follow
+// BackupSource identifies what a series of snapshots backs up: a copy, or the mesh itself. Parent snapshots and retention follow
 // the subject, whichever host and directory a snapshot came from.
-type Subject struct {
+type BackupSource struct {
 	Mesh string
 	Name string // a copy, such as "db/0", or "mesh"
 }
@@ -53,7 +53,7 @@ type Subject struct {
 // Snapshot describes one restic snapshot: a backup of a copy's data, or of the mesh's own state.
 type Snapshot struct {
 	ID string // the eight digits that restic shows
-	Subject
+	BackupSource
 	Taken    time.Time
 	Bytes    int64 // size of the backed-up files; 0 if unknown, as in the lists of restic before 0.17
 	UID, GID int
@@ -62,7 +62,7 @@ type Snapshot struct {
 	Extra    bool
 	Dump     bool // the snapshot holds a dump command's output, as the single file DumpName
 	Labels
-	Vanished Vanished // entries that vanished during the backup; only Repository.Backup sets it
+	Vanished VanishedFiles // entries that vanished during the backup; only Repository.Backup sets it
 }
 
 // Labels are optional snapshot tags, which snapshots of earlier releases lack. A field with several values separates them by
@@ -94,8 +94,8 @@ var snapshotID = lazyregexp.New(`^[0-9a-f]{8,64}$`)
 // escapeTag percent-encodes a tag's value, because restic splits tags at commas and trims spaces.
 func escapeTag(s string) string { return strings.ReplaceAll(url.PathEscape(s), "%2F", "/") }
 
-// flags returns the --host and --tag flags that record in a new snapshot which mesh and which copy it is a backup of.
-func (s Subject) flags() []string {
+// snapshotTagFlags returns the --host and --tag flags that record in a new snapshot which mesh and which copy it is a backup of.
+func (s BackupSource) snapshotTagFlags() []string {
 	mesh, name := escapeTag(s.Mesh), escapeTag(s.Name)
 	return []string{"--host=" + mesh + "/" + name, "--tag=" + ourTag + ",mesh=" + mesh + ",subject=" + name}
 }
@@ -141,7 +141,7 @@ func (r Repository) listSnapshots(ctx context.Context) ([]Snapshot, *Error) {
 			key, value, _ := strings.Cut(tag, "=")
 			tags[key], _ = url.PathUnescape(value)
 		}
-		snap := Snapshot{Subject: Subject{tags["mesh"], tags["subject"]}, Taken: s.Time.UTC(), Bytes: s.Summary.Bytes, Lineage: tags["lineage"], Extra: slices.Contains(s.Tags, "extra")}
+		snap := Snapshot{BackupSource: BackupSource{tags["mesh"], tags["subject"]}, Taken: s.Time.UTC(), Bytes: s.Summary.Bytes, Lineage: tags["lineage"], Extra: slices.Contains(s.Tags, "extra")}
 		_, snap.Dump = tags[dumpTag]
 		snap.Labels = Labels{MeshID: tags["mesh_id"], FormerMeshes: tags["former_meshes"], Volumes: tags["volumes"]}
 		snap.OnDisk, _ = strconv.ParseInt(tags["bytes"], 10, 64) // earlier releases set no such tag
@@ -162,11 +162,11 @@ func (r Repository) Prune(ctx context.Context) error {
 
 // Check checks the structure of the repository, and reads one part of its data, such as part 3 of 10. Parts count from 1,
 // and there are at most 256.
-func (r Repository) Check(ctx context.Context, part, of int) error {
-	if part < 1 || part > of || of > maxParts {
-		return r.annotateAndRedact("check", &Error{Cause: fmt.Sprintf("there is no part %d of %d", part, of), Remedy: "count from 1, to at most 256"})
+func (r Repository) Check(ctx context.Context, part, totalParts int) error {
+	if part < 1 || part > totalParts || totalParts > maxParts {
+		return r.annotateAndRedact("check", &Error{Cause: fmt.Sprintf("there is no part %d of %d", part, totalParts), Remedy: "count from 1, to at most 256"})
 	}
-	args := []string{"check", "--quiet", fmt.Sprintf("--read-data-subset=%d/%d", part, of)}
+	args := []string{"check", "--quiet", fmt.Sprintf("--read-data-subset=%d/%d", part, totalParts)}
 	return r.annotateAndRedact("check", r.verifyAndRun(ctx, command{args: args}))
 }
 
@@ -177,12 +177,12 @@ func (r Repository) Restore(ctx context.Context, id, dir string, progress func(d
 	return r.restore(ctx, id, dir, command{urgent: true, progress: progress})
 }
 
-// Rehearse restores a snapshot at the lowest priority, to test it. If compare is set, restic then reads the restored files
+// RunRestoreTest restores a snapshot at the lowest priority, to test it. If compare is set, restic then reads the restored files
 // and compares them with the snapshot. Rehearse waits while the repository is locked, because a prune could remove the data
 // that it reads.
-func (r Repository) Rehearse(ctx context.Context, id, dir string, compare bool) error {
+func (r Repository) RunRestoreTest(ctx context.Context, snapshot, dir string, verifyFiles bool) error {
 	for {
-		err := r.restore(ctx, id, dir, command{args: []string{fmt.Sprint("--verify=", compare)}})
+		err := r.restore(ctx, snapshot, dir, command{args: []string{fmt.Sprint("--verify=", verifyFiles)}})
 		if !Locked(err) || !sleep.For(ctx, 10*lockPoll) {
 			return err
 		}

@@ -22,7 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
-var db = Subject{"shop", "db/0"}
+var db = BackupSource{"shop", "db/0"}
 
 func quick(t *testing.T) Repository {
 	t.Parallel()
@@ -37,11 +37,11 @@ func must(t *testing.T, err error) {
 }
 
 // source returns a backup of one file, state/file, in a new directory.
-func source(t *testing.T, s Subject) Backup {
+func source(t *testing.T, s BackupSource) Backup {
 	dir := t.TempDir()
 	must(t, os.Mkdir(dir+"/state", 0o700))
 	must(t, os.WriteFile(dir+"/state/file", []byte("old"), 0o600))
-	return Backup{Subject: s, Dir: dir, Paths: []string{"state"}}
+	return Backup{BackupSource: s, Dir: dir, Paths: []string{"state"}}
 }
 
 // byHand is restic as a user runs it.
@@ -163,7 +163,7 @@ func TestRetentionFollowsTheSubject(t *testing.T) {
 	foreign := source(t, db)
 	output(t, byHand(r, "backup", "--host=shop/db/0", "--time=2000-01-01 00:00:00", foreign.Dir))
 	var made []Snapshot
-	for i, s := range []Subject{db, {"-a, b", "db/0"}, {"shop", "db/1"}, db} {
+	for i, s := range []BackupSource{db, {"-a, b", "db/0"}, {"shop", "db/1"}, db} {
 		b := source(t, s) // each from another directory
 		b.Taken, b.UID, b.GID = time.Unix(1e9+int64(i), 5), 7, 8
 		snap, err := r.Backup(t.Context(), b)

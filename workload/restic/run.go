@@ -107,7 +107,7 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 	}
 
 	flags, cache := []string{"--no-cache"}, ""
-	if r.CacheDir != "" && durable.Free(r.CacheDir) >= cacheReserve {
+	if r.CacheDir != "" && durable.AvailableBytes(r.CacheDir) >= cacheReserve {
 		flags, cache = []string{"--cache-dir=" + r.CacheDir, "--cleanup-cache"}, r.CacheDir
 	}
 	var inherit []*os.File
@@ -147,8 +147,8 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 	errLog := stderrLog{longestWait: cmp.Or(c.longestWait, maxRetryWait), dir: c.dir}
 	var verdict *Error
 	began, skipped := time.Now(), false
-	stdout := &lineWriter{maxLen: cmp.Or(c.maxLine, maxLine), each: c.handleOutput}
-	stderr := &lineWriter{maxLen: maxLine, each: func(line []byte) {
+	stdout := &lineWriter{maxLen: cmp.Or(c.maxLine, maxLine), onLine: c.handleOutput}
+	stderr := &lineWriter{maxLen: maxLine, onLine: func(line []byte) {
 		var err *Error
 		if path, gone := vanishedPath(line, c.dir, began); gone && c.inUse != nil {
 			skipped, err = true, c.inUse.recordVanished(path, began)
@@ -242,7 +242,7 @@ func runOnOwnThread(cmd *exec.Cmd, c command) error {
 	// A new session has no terminal to prompt on, and gets its own share under autogroup scheduling.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	result := make(chan error, 1)
-	go program.OwnThread(func() {
+	go program.RunOnDedicatedThread(func() {
 		_, err := program.ConfineThread(program.Confinement{Plain: true})
 		if c.inUse != nil {
 			remountNoSymlinkFollow(c.dir)

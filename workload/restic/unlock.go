@@ -17,7 +17,7 @@ import (
 // lockExpiry is the age at which restic considers a lock stale. A running restic renews its lock every 5 minutes.
 const lockExpiry = 30 * time.Minute
 
-// AwaitLock retries every lockPoll, for at most lockWait.
+// RetryWhileLocked retries every lockPoll, for at most lockWait.
 const (
 	lockPoll = 10 * time.Second
 	lockWait = 2 * time.Minute
@@ -29,11 +29,11 @@ func Locked(err error) bool {
 	return ok && e.Kind == KindLocked
 }
 
-// AwaitLock calls work. If a user has requested the work, it retries for a while as long as another restic locks the
+// RetryWhileLocked calls work. If a user has requested the work, it retries for a while as long as another restic locks the
 // repository. restic itself has --retry-lock only from 0.16 on.
-func AwaitLock(ctx context.Context, requested bool, work func() error) error {
+func RetryWhileLocked(ctx context.Context, userInitiated bool, work func() error) error {
 	for end := time.Now().Add(lockWait); ; {
-		if err := work(); !requested || !Locked(err) || !time.Now().Before(end) || !sleep.For(ctx, lockPoll) {
+		if err := work(); !userInitiated || !Locked(err) || !time.Now().Before(end) || !sleep.For(ctx, lockPoll) {
 			return err
 		}
 	}

@@ -66,7 +66,7 @@ func TestOnlyARequestWaitsForALock(t *testing.T) {
 	}{{true, KindLocked, time.Minute, time.Minute}, {true, KindLocked, time.Hour, lockWait}, {false, KindLocked, time.Minute, 0}, {true, 0, time.Minute, 0}} {
 		synctest.Test(t, func(t *testing.T) {
 			begun := time.Now()
-			err := AwaitLock(t.Context(), c.requested, func() error {
+			err := RetryWhileLocked(t.Context(), c.requested, func() error {
 				if time.Since(begun) < c.held {
 					return &Error{Kind: c.kind}
 				}

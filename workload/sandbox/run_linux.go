@@ -57,7 +57,7 @@ func (e *executable) run(ctx context.Context, stdin io.Reader, stdout, stderr io
 	ours[0], theirs[0] = theirs[0], ours[0]
 
 	done := make(chan struct{})
-	go program.OwnThread(func() {
+	go program.RunOnDedicatedThread(func() {
 		defer close(done)
 		var process *os.Process
 		if process, err = e.start(theirs, limits); err != nil {

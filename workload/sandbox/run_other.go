@@ -13,8 +13,10 @@ import (
 	"time"
 )
 
-// Unenforced returns the parts of the isolation that this process cannot enforce, as short phrases.
-func Unenforced() []string { return []string{ownUser, emptyRoot, ownPIDs, noAccess, memoryLimit} }
+// MissingProtections returns the parts of the isolation that this process cannot enforce, as short phrases.
+func MissingProtections() []string {
+	return []string{ownUser, emptyRoot, ownPIDs, noAccess, memoryLimit}
+}
 
 // executable is a program in a temporary file.
 type executable struct{ file *os.File }

@@ -212,7 +212,7 @@ func TestProcess(t *testing.T) {
 	dir := "/proc/" + strconv.Itoa(pid)
 
 	want := []string{`CapPrm:\s+0+`, `CapAmb:\s+0+`, `NoNewPrivs:\s+1`, `Seccomp:\s+2`, `Max core file size +1 +1 .*`, `score \d+`}
-	unenforced := Unenforced()
+	unenforced := MissingProtections()
 	if !slices.Contains(unenforced, ownUser) {
 		want = append(want, `Uid:(\s+79\d{4}){4}`, `Gid:(\s+79\d{4}){4}`, `Groups:\s*`)
 	}
@@ -303,7 +303,7 @@ func withoutCall(number uint32) error {
 // TestInSurroundings repeats the tests in a process that has other rights or settings.
 func TestInSurroundings(t *testing.T) {
 	if want, ok := os.LookupEnv("SANDBOX_TEST_UNENFORCED"); ok {
-		if got := strings.Join(Unenforced(), ","); got != want {
+		if got := strings.Join(MissingProtections(), ","); got != want {
 			t.Errorf("unenforced: got %q, want %q", got, want)
 		}
 		return
@@ -335,7 +335,7 @@ func TestInSurroundings(t *testing.T) {
 			cmd := again(t, "TestRun|TestProcess|TestInSurroundings")
 			cmd.SysProcAttr, cmd.Env = &c.attr, append(cmd.Env, "SANDBOX_TEST_UNENFORCED="+strings.Join(c.unenforced, ","))
 			done := make(chan struct{})
-			go program.OwnThread(func() {
+			go program.RunOnDedicatedThread(func() {
 				defer close(done)
 				if c.thread != nil {
 					if err := c.thread(); err != nil {

@@ -79,16 +79,16 @@ var probed struct {
 	done bool
 }
 
-// Unenforced returns the parts of the isolation that this process cannot enforce, as short phrases.
-func Unenforced() (phrases []string) {
+// MissingProtections returns the parts of the isolation that this process cannot enforce, as short phrases.
+func MissingProtections() (missing []string) {
 	i, err := probeIsolation()
 	for phrase, enforced := range map[string]bool{ownUser: i.user, emptyRoot: i.root != nil, ownPIDs: i.pids, noAccess: i.filter} {
 		if !enforced && err == nil { // if the probe fails, no program starts, so none runs unprotected
-			phrases = append(phrases, phrase)
+			missing = append(missing, phrase)
 		}
 	}
-	slices.Sort(phrases)
-	return phrases
+	slices.Sort(missing)
+	return missing
 }
 
 // mountEmptyTmpfs returns an empty read-only file system that is not attached to any mount table.
@@ -184,7 +184,7 @@ func (e *executable) start(streams [3]*os.File, limits Limits) (*os.Process, err
 	}
 
 	i.addSeccompFilter(&s, key)
-	s.Add("execute", unix.SYS_EXECVEAT, fd, "", s.Strings("execute", []string{processName}), s.Strings("execute", limits.environment()), unix.AT_EMPTY_PATH, key)
+	s.Add("execute", unix.SYS_EXECVEAT, fd, "", s.ToCStrings("execute", []string{processName}), s.ToCStrings("execute", limits.environment()), unix.AT_EMPTY_PATH, key)
 	process, err := i.spawn(&s)
 	if err == nil {
 		program.ResetOOMScore(process.Pid)

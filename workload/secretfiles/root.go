@@ -20,17 +20,17 @@ import (
 // one uses it.
 const DefaultRoot = "/run/ganglion/secrets"
 
-// Roots returns the directories in which an agent may keep secret files, in order of preference. If several agents run on
+// CandidateSecretDirs returns the directories in which an agent may keep secret files, in order of preference. If several agents run on
 // one host, only the primary one may use DefaultRoot, because their copy names could collide. /dev/shm is for an agent that
 // is not root, and for containers whose /run is on a disk.
-func Roots(dataDir string, main bool) []string {
+func CandidateSecretDirs(dataDir string, isPrimaryAgent bool) []string {
 	sum := sha256.Sum256([]byte(filepath.Clean(dataDir)))
 	tag := hex.EncodeToString(sum[:6])
 	shared := "/dev/shm/ganglion-secrets-" + tag
 	switch {
 	case os.Geteuid() != 0:
 		return []string{shared}
-	case main:
+	case isPrimaryAgent:
 		return []string{DefaultRoot, shared}
 	}
 	return []string{DefaultRoot + "-" + tag, shared}
@@ -39,7 +39,7 @@ func Roots(dataDir string, main bool) []string {
 // RemoveAll deletes the secret directories that are specific to the agent with the given data directory. It leaves
 // DefaultRoot alone, so it is meant for additional agents on a host. Kill the agent's copies first.
 func RemoveAll(dataDir string) (err error) {
-	for _, root := range Roots(dataDir, false) {
+	for _, root := range CandidateSecretDirs(dataDir, false) {
 		if checkAgentDir(root) == nil {
 			err = errors.Join(err, os.RemoveAll(root))
 		}
@@ -69,7 +69,7 @@ func inMemory(path string) bool {
 }
 
 func makeRoot(root string) error {
-	if err := program.MountPoint(filepath.Dir(root)); err != nil {
+	if err := program.CreateMountPointDir(filepath.Dir(root)); err != nil {
 		return err
 	}
 	return makeAgentDir(root)

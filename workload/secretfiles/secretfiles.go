@@ -62,11 +62,11 @@ func (s *Store) Write(ctx context.Context, spec workload.Spec) error {
 
 	err = writeSecrets(dir, spec.Secrets, uid, gid, 0o400)
 	if err == nil && spec.Container.OwnNetwork() {
-		err = writeWorldReadableSecrets(OpenDir(dir), spec.Secrets)
+		err = writeWorldReadableSecrets(WorldReadableDirPath(dir), spec.Secrets)
 	} else if err == nil {
 		// Only a container with its own network gets a second, world-readable set of the secret files. Remove any such set
 		// that an earlier version of the app has left.
-		err = os.RemoveAll(dir + openSuffix)
+		err = os.RemoveAll(dir + worldReadableSuffix)
 	}
 	if err != nil {
 		return fmt.Errorf("write the secrets of %s: %w", spec.ID, err)
@@ -77,27 +77,29 @@ func (s *Store) Write(ctx context.Context, spec workload.Spec) error {
 // filesSuffix is appended to a copy's secrets directory to name the directory that ReserveFiles returns.
 const filesSuffix = ".files"
 
-// ReserveFiles implements workload.FilesKeeper.
-func (s *Store) ReserveFiles(ctx context.Context, spec workload.Spec) (dir string, uid, gid int, err error) {
-	if own, err := s.Dir(spec.ID); err == nil {
+// ReserveFiles implements workload.SecretFilesDirReserver.
+func (s *Store) ReserveFiles(ctx context.Context, spec workload.Spec) (filesDir string, uid, gid int, err error) {
+	if secretsDir, err := s.Dir(spec.ID); err == nil {
 		// Create the directory before reserving a uid. Cleanup after a crash finds copies by their directories, so the
 		// opposite order could leak the reservation.
-		if err := s.makeDir(own); err != nil {
+		if err := s.makeDir(secretsDir); err != nil {
 			return "", 0, 0, fmt.Errorf("write the files of %s: %w", spec.ID, err)
 		}
-		dir = own + filesSuffix
+		filesDir = secretsDir + filesSuffix
 	}
 	uid, gid, err = s.users.Reserve(ctx, spec)
-	return dir, uid, gid, err
+	return filesDir, uid, gid, err
 }
 
-// openSuffix names the sibling directory that holds a second, world-readable set of a copy's secret files. For example, the
-// secrets in web/0 are duplicated in web/0.open/secrets. See OpenDir.
-const openSuffix = ".open"
+// worldReadableSuffix names the sibling directory that holds a second, world-readable set of a copy's secret files. For example, the
+// secrets in web/0 are duplicated in web/0.open/secrets. See WorldReadableDirPath.
+const worldReadableSuffix = ".open"
 
-// OpenDir returns the directory with world-readable duplicates of the secrets in dir. Only containers with their own
+// WorldReadableDirPath returns the directory with world-readable duplicates of the secrets in dir. Only containers with their own
 // network have it. On the host only root can reach it.
-func OpenDir(dir string) string { return filepath.Join(dir+openSuffix, "secrets") }
+func WorldReadableDirPath(secretsDir string) string {
+	return filepath.Join(secretsDir+worldReadableSuffix, "secrets")
+}
 
 func writeWorldReadableSecrets(dir string, secrets []workload.Secret) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -149,15 +151,15 @@ func writeSecrets(dir string, secrets []workload.Secret, uid, gid int, mode fs.F
 	return errors.Join(os.Lchown(dir, uid, gid), os.Chmod(dir, mode))
 }
 
-// newSuffix is part of the temporary name of a secret file that is being written. For example, a secret for web/0 is written
+// tempFileSuffix is part of the temporary name of a secret file that is being written. For example, a secret for web/0 is written
 // to web/0.new-RANDOM and then renamed.
-const newSuffix = ".new-"
+const tempFileSuffix = ".new-"
 
 func replaceSecret(dir string, secret workload.Secret, uid, gid int, mode fs.FileMode) error {
 	if !filepath.IsLocal(secret.Name) || filepath.Base(secret.Name) != secret.Name {
 		return fmt.Errorf("%q is not the name of a file", secret.Name)
 	}
-	f, err := os.OpenFile(dir+newSuffix+rand.Text(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o400)
+	f, err := os.OpenFile(dir+tempFileSuffix+rand.Text(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o400)
 	if err != nil {
 		return err
 	}
@@ -177,8 +179,8 @@ func (s *Store) Remove(ctx context.Context, id workload.CopyID) error {
 	if err != nil || checkAgentDir(s.root) != nil {
 		return nil //nolint:nilerr // without a root nothing was written
 	}
-	unfinished, _ := filepath.Glob(dir + newSuffix + "*")
-	for _, path := range append(unfinished, dir+openSuffix, dir+filesSuffix, dir) {
+	unfinished, _ := filepath.Glob(dir + tempFileSuffix + "*")
+	for _, path := range append(unfinished, dir+worldReadableSuffix, dir+filesSuffix, dir) {
 		if err := os.RemoveAll(path); err != nil {
 			return fmt.Errorf("remove the secrets of %s: %w", id, err)
 		}

@@ -180,10 +180,10 @@ type errorRecordingReader struct {
 	err error
 }
 
-func (s *errorRecordingReader) Read(p []byte) (int, error) {
-	n, err := s.r.Read(p)
+func (r *errorRecordingReader) Read(p []byte) (int, error) {
+	n, err := r.r.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {
-		s.err = err
+		r.err = err
 	}
 	return n, err
 }

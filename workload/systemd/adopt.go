@@ -91,7 +91,7 @@ func (d *Driver) adoptRunning(ctx context.Context, u listedUnit, id workload.Cop
 		return h, false, nil
 
 	}
-	k, err := d.adoptKeeper(ctx, h)
+	k, err := d.adoptSingletonCopy(ctx, h)
 	if k == nil || err != nil {
 		return nil, false, err
 	}
@@ -114,7 +114,7 @@ func (d *Driver) adopt(ctx context.Context, u listedUnit, id workload.CopyID) (*
 			return nil, err
 		}
 		h.mu.Lock()
-		over := h.track.unit.missing || h.track.unit.ended()
+		over := h.track.unit.missing || h.track.unit.isStoppedOrExited()
 		runs := h.track.svc.mainPID != 0
 		h.mu.Unlock()
 		if over {
@@ -138,7 +138,7 @@ func (d *Driver) adopt(ctx context.Context, u listedUnit, id workload.CopyID) (*
 		return nil, err
 	}
 
-	s, err := d.slot(id)
+	s, err := d.getOrCreateCopyState(id)
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +149,7 @@ func (d *Driver) adopt(ctx context.Context, u listedUnit, id workload.CopyID) (*
 		d.log.Warn("two units of one copy", "copy", id.String(), "unit", u.Name)
 	}
 	s.setCurrentUnit(h)
-	d.out.Track(id)
+	d.out.WatchAdoptedCopy(id)
 	return h, nil
 }
 
@@ -170,7 +170,7 @@ func (d *Driver) readUnit(ctx context.Context, h *handle) error {
 
 // ensureStopped returns an error if the copy is running. Otherwise it stops any leftover systemd units of the copy, and
 // discards the settings that were cached for a fast restart. The caller holds s.mu.
-func (d *Driver) ensureStopped(ctx context.Context, s *copySlot, id workload.CopyID) error {
+func (d *Driver) ensureStopped(ctx context.Context, s *copyState, id workload.CopyID) error {
 	if s.live != nil && !s.live.hasEnded() {
 		return errors.New("the copy is running; stop it first")
 	}
@@ -185,11 +185,11 @@ func (d *Driver) ensureStopped(ctx context.Context, s *copySlot, id workload.Cop
 // whileStopped calls do if the copy is stopped, and keeps the copy from starting meanwhile. Errors begin with the
 // operation op.
 func (d *Driver) whileStopped(ctx context.Context, id workload.CopyID, op string, do func() error) error {
-	s, err := d.slot(id)
+	s, err := d.getOrCreateCopyState(id)
 	if err != nil {
 		return err
 	}
-	return s.gate.WhileStopped(&s.mu, op, id, func() error { return d.ensureStopped(ctx, s, id) }, do)
+	return s.pauseLock.WhileStopped(&s.mu, op, id, func() error { return d.ensureStopped(ctx, s, id) }, do)
 }
 
 // CopyDir implements workload.Dirs.
@@ -205,12 +205,12 @@ func (d *Driver) CopyDir(id workload.CopyID) string {
 func (d *Driver) FilesOwner(workload.Spec) (uid, gid int, err error) { return 0, 0, nil }
 
 // ReplaceDir implements workload.Dirs.
-func (d *Driver) ReplaceDir(ctx context.Context, id workload.CopyID, with string) error {
+func (d *Driver) ReplaceDir(ctx context.Context, id workload.CopyID, newDir string) error {
 	return d.whileStopped(ctx, id, "replace the directory of", func() error {
 		if err := d.dirs.removeCopyDir(id); err != nil {
 			return err
 		}
-		return program.MoveDir(with, d.dirs.copyDir(id), filepath.Join(varLib, "private", d.dirs.apps, id.App))
+		return program.MoveDir(newDir, d.dirs.copyDir(id), filepath.Join(varLib, "private", d.dirs.apps, id.App))
 	})
 }
 

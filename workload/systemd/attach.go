@@ -17,7 +17,7 @@ import (
 // Attach implements workload.Attacher. The command runs in a separate unit, as a health check does. That unit has its
 // own resource limits, which equal the copy's.
 func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Command) (workload.Exit, error) {
-	s, err := d.slot(spec.ID)
+	s, err := d.getOrCreateCopyState(spec.ID)
 	if err != nil {
 		return workload.Exit{}, err
 	}
@@ -41,7 +41,7 @@ func (d *Driver) Attach(ctx context.Context, spec workload.Spec, c workload.Comm
 		p.image.terminal = c.Terminal
 	}
 
-	result, svc, err := d.runBesideCopy(ctx, s, p, append(limitProps(spec), streamProps(c)...)...)
+	result, svc, err := d.runCommandInSeparateUnit(ctx, s, p, append(limitProps(spec), streamProps(c)...)...)
 	switch {
 	case err != nil:
 		return workload.Exit{}, err

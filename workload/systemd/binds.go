@@ -18,64 +18,64 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-// PinsDir is the staging directory for bind mounts. The agent mounts a source here first, and systemd mounts it from here
+// BindStagingDir is the staging directory for bind mounts. The agent mounts a source here first, and systemd mounts it from here
 // into the unit. Each non-container unit that needs this has a subdirectory. The directory is outside /run/ganglion, so that
 // deleting that recursively cannot delete the mounted files.
 //
 // Staging is needed because systemd resolves the source path again at each restart, and follows symlinks. A copy could plant
 // one to reach other files. The agent resolves the path once, without following such symlinks, and the staged mount cannot
 // be redirected later.
-const PinsDir = "/run/ganglion-binds"
+const BindStagingDir = "/run/ganglion-binds"
 
-// pinnedBind is a bind mount with optional substitutes for its source and target paths. PID 1 gets a substitute if the real
+// stagedBindMount is a bind mount with optional substitutes for its source and target paths. PID 1 gets a substitute if the real
 // path could be redirected by a symlink, or cannot be written in a unit file.
-type pinnedBind struct {
+type stagedBindMount struct {
 	workload.Bind
-	pin  string // path in PinsDir at which the source is mounted; empty if Source is safe to use
-	link string // a symlink to Path; empty if a unit file can hold Path as it is
+	stagedSource string // path in BindStagingDir at which the source is mounted; empty if Source is safe to use
+	link         string // a symlink to Path; empty if a unit file can hold Path as it is
 }
 
-func pinnedBindsOf(unit string, spec workload.Spec) (pins []pinnedBind) {
+func planBindMounts(unit string, spec workload.Spec) (binds []stagedBindMount) {
 	if spec.Container != nil { // the container launcher mounts the binds itself
 		return nil
 	}
 	for i, b := range spec.Binds {
 		key := sha256.Sum256(fmt.Appendf(nil, "%#v", b))
-		p, name := pinnedBind{Bind: b}, fmt.Sprintf("%s/%s/%03d-%x", PinsDir, unit, i, key[:6]) // PID 1 mounts in the order of the names
+		p, name := stagedBindMount{Bind: b}, fmt.Sprintf("%s/%s/%03d-%x", BindStagingDir, unit, i, key[:6]) // PID 1 mounts in the order of the names
 		if b.Below != "" || b.Host || strings.ContainsAny(b.Source, program.UnitSyntax) {
-			p.pin = name
+			p.stagedSource = name
 		}
 		if strings.ContainsAny(b.Path, program.UnitSyntax) {
 			p.link = name + ".path"
 		}
-		pins = append(pins, p)
+		binds = append(binds, p)
 	}
-	return pins
+	return binds
 }
 
-func (p pinnedBind) isMissing() bool {
-	return slices.ContainsFunc([]string{p.pin, p.link}, func(path string) bool {
+func (m stagedBindMount) isMissing() bool {
+	return slices.ContainsFunc([]string{m.stagedSource, m.link}, func(path string) bool {
 		_, err := os.Lstat(path)
 		return path != "" && err != nil
 	})
 }
 
 // bindProps returns the systemd properties for the bind mounts of a new unit. Some sources must first be mounted in the
-// staging directory, PinsDir. If runningUnit already has all of them staged, they are reused. Otherwise they are staged for
-// the new unit, and must later be released with unpinBindSources.
+// staging directory, BindStagingDir. If runningUnit already has all of them staged, they are reused. Otherwise they are staged for
+// the new unit, and must later be released with unstageBindSources.
 func bindProps(unit, runningUnit string, spec workload.Spec) (props []property, err error) {
-	pins := pinnedBindsOf(runningUnit, spec)
-	if slices.ContainsFunc(pins, pinnedBind.isMissing) {
-		pins = pinnedBindsOf(unit, spec)
-		if err := pinBindSources(filepath.Join(PinsDir, unit), pins); err != nil {
+	binds := planBindMounts(runningUnit, spec)
+	if slices.ContainsFunc(binds, stagedBindMount.isMissing) {
+		binds = planBindMounts(unit, spec)
+		if err := stageBindSources(filepath.Join(BindStagingDir, unit), binds); err != nil {
 			return nil, &workload.StartError{ID: spec.ID, Err: err}
 		}
 	}
 
-	for _, p := range pins {
+	for _, p := range binds {
 		b, name := bindPath{Source: p.Source, Path: p.Path, Flags: unix.MS_REC}, "BindPaths"
-		if p.pin != "" {
-			b.Source = p.pin
+		if p.stagedSource != "" {
+			b.Source = p.stagedSource
 		}
 		if p.link != "" {
 			b.Path = p.link
@@ -88,10 +88,10 @@ func bindProps(unit, runningUnit string, spec workload.Spec) (props []property, 
 	return props, nil
 }
 
-// pinBindSources mounts the sources of a unit's bind mounts in its staging directory (see PinsDir). It also creates symlinks
+// stageBindSources mounts the sources of a unit's bind mounts in its staging directory (see BindStagingDir). It also creates symlinks
 // for target paths that a unit file cannot express. The mounts are cloned in a separate mount namespace, so that changes to
 // them do not propagate to their sources.
-func pinBindSources(dir string, pins []pinnedBind) error {
+func stageBindSources(dir string, binds []stagedBindMount) error {
 	return inPID1MountNamespace(func(host int) error {
 		unix.Umask(0)
 		if err := errors.Join(os.MkdirAll(dir, 0o700), unix.Unshare(unix.CLONE_NEWNS)); err != nil {
@@ -102,21 +102,21 @@ func pinBindSources(dir string, pins []pinnedBind) error {
 		}
 
 		var mounts []*program.Mount
-		for _, p := range pins {
+		for _, p := range binds {
 			if p.link != "" {
 				if err := os.Symlink(p.Path, p.link); err != nil {
 					return err
 				}
 			}
-			if p.pin == "" {
+			if p.stagedSource == "" {
 				continue
 			}
-			m, err := program.TakeBind(p.Bind, false)
+			m, err := program.CloneBindSource(p.Bind, false)
 			if err != nil {
 				return err
 			}
 			defer m.Close()
-			m.Path, mounts = p.pin, append(mounts, m)
+			m.Path, mounts = p.stagedSource, append(mounts, m)
 		}
 
 		// Attach the clones in PID 1's namespace.
@@ -128,9 +128,9 @@ func pinBindSources(dir string, pins []pinnedBind) error {
 	})
 }
 
-// unpinBindSources unmounts and removes the staged bind sources of a unit. It never descends into their files.
-func unpinBindSources(unit string) {
-	dir := filepath.Join(PinsDir, unit)
+// unstageBindSources unmounts and removes the staged bind sources of a unit. It never descends into their files.
+func unstageBindSources(unit string) {
+	dir := filepath.Join(BindStagingDir, unit)
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return
@@ -153,7 +153,7 @@ func inPID1MountNamespace(f func(ns int) error) error {
 	}
 	defer ns.Close()
 	done := make(chan error)
-	go program.OwnThread(func() {
+	go program.RunOnDedicatedThread(func() {
 		if err := errors.Join(unix.Unshare(unix.CLONE_FS), unix.Setns(int(ns.Fd()), unix.CLONE_NEWNS)); err != nil {
 			done <- fmt.Errorf("enter the mount namespace of PID 1: %w", err)
 			return

@@ -237,7 +237,7 @@ func (b *bus) unwatch(unit string) {
 // and repeats a call that could not be written. It also repeats a call whose answer was lost, unless that could start a
 // unit or send a signal twice.
 func (b *bus) send(ctx context.Context, path dbus.ObjectPath, method string, args []any, out ...any) error {
-	return b.sendWithin(ctx, pid1.Answers, path, method, args, out...)
+	return b.sendWithin(ctx, pid1.CallTimeout, path, method, args, out...)
 }
 
 // sendWithin calls a method of PID 1 as send does, with the given timeout.

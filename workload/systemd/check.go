@@ -32,7 +32,7 @@ func (d *Driver) Exec(ctx context.Context, spec workload.Spec, argv []string) ([
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	s, err := d.slot(spec.ID)
+	s, err := d.getOrCreateCopyState(spec.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -60,10 +60,10 @@ func (d *Driver) Exec(ctx context.Context, spec workload.Spec, argv []string) ([
 }
 
 // runCheck runs a health check in its own unit and waits for its end. It closes w, which receives the check's output.
-func (d *Driver) runCheck(ctx context.Context, s *copySlot, p *preparedStart, w *os.File) error {
+func (d *Driver) runCheck(ctx context.Context, s *copyState, p *preparedStart, w *os.File) error {
 	defer w.Close()
 	fd := dbus.UnixFD(w.Fd())
-	result, svc, err := d.runBesideCopy(ctx, s, p, prop("RuntimeMaxUSec", usec(maxCheckRuntime)),
+	result, svc, err := d.runCommandInSeparateUnit(ctx, s, p, prop("RuntimeMaxUSec", usec(maxCheckRuntime)),
 		prop("StandardOutputFileDescriptor", fd), prop("StandardErrorFileDescriptor", fd))
 	if err != nil {
 		return err
@@ -71,9 +71,9 @@ func (d *Driver) runCheck(ctx context.Context, s *copySlot, p *preparedStart, w 
 	return healthCheckError(p, result, svc)
 }
 
-// runBesideCopy runs a command next to a copy, in a separate unit, until the command exits or ctx ends.
-func (d *Driver) runBesideCopy(ctx context.Context, s *copySlot, p *preparedStart, more ...property) (result string, svc serviceState, err error) {
-	launched, leave, err := s.gate.Admit(ctx)
+// runCommandInSeparateUnit runs a command next to a copy, in a separate unit, until the command exits or ctx ends.
+func (d *Driver) runCommandInSeparateUnit(ctx context.Context, s *copyState, p *preparedStart, extraProps ...property) (result string, svc serviceState, err error) {
+	launched, leave, err := s.pauseLock.WaitToRunCommand(ctx)
 	if err != nil {
 		return "", svc, checkAbortedError(ctx, err)
 	}
@@ -82,7 +82,7 @@ func (d *Driver) runBesideCopy(ctx context.Context, s *copySlot, p *preparedStar
 	unit := checkPrefix + d.tag + nonce() + unitSuffix
 	first, props := d.healthCheckUnitProps(s, p)
 	if p.image != nil && first.Pid == 0 {
-		return "", svc, container.Explain(p.spec.ID, container.ErrNotRunning)
+		return "", svc, container.WrapStartError(p.spec.ID, container.ErrNotRunning)
 	}
 
 	defer d.dirs.removeUnitFiles(unit)
@@ -99,11 +99,11 @@ func (d *Driver) runBesideCopy(ctx context.Context, s *copySlot, p *preparedStar
 	if err != nil {
 		return "", svc, err
 	}
-	props = slices.Concat(props, more, files, binds)
+	props = slices.Concat(props, extraProps, files, binds)
 
-	kept := newOneShotUnit(d.bus, unit)
-	kept.started = func() { launched(pauses.Part{Group: unit}) } // resolveUnitCgroups later replaces the unit name by its cgroup directory
-	if result, svc, err = kept.run(ctx, props); err != nil {
+	commandUnit := newOneShotUnit(d.bus, unit)
+	commandUnit.jobDoneHook = func() { launched(pauses.ProcessSet{Group: unit}) } // resolveUnitCgroups later replaces the unit name by its cgroup directory
+	if result, svc, err = commandUnit.run(ctx, props); err != nil {
 		return "", svc, errors.Join(checkAbortedError(ctx, err), d.bus.endUnitIgnoringCancel(ctx, unit))
 	}
 	if err := d.bus.endUnitIgnoringCancel(ctx, unit); err != nil {
@@ -122,21 +122,21 @@ func checkAbortedError(ctx context.Context, err error) error {
 // healthCheckUnitProps returns the systemd properties for running a health check in a unit of its own. The caller must add
 // those that name generated files, such as the environment file. The first result describes the copy's running process; its
 // Pid is 0 if there is none.
-func (d *Driver) healthCheckUnitProps(s *copySlot, p *preparedStart) (first workload.Instance, props []property) {
-	first.Start = 1
+func (d *Driver) healthCheckUnitProps(s *copyState, p *preparedStart) (running workload.Instance, props []property) {
+	running.Start = 1
 	props = append(append(p.props, unitRetentionProps(true)...), prop("Description", "ganglion check of "+p.spec.ID.String()),
 		prop("Restart", restartNo), prop("TimeoutStopUSec", usec(time.Second)))
 	if h := s.runningUnit(); h != nil {
-		first = h.copyInstance()
+		running = h.appInstance()
 		props = append(props, prop("JoinsNamespaceOf", []string{h.unit})) // the check shares the copy's private /tmp
 		props = append(props, joinRuntimeDirProps(p.spec)...)
 	}
-	return first, props
+	return running, props
 }
 
 // runningUnit returns the handle of the copy's current systemd unit, or nil. It takes no lock, so it does not wait for a
 // Start in progress.
-func (s *copySlot) runningUnit() *handle { return s.current.Load() }
+func (s *copyState) runningUnit() *handle { return s.current.Load() }
 
 func healthCheckError(p *preparedStart, result string, svc serviceState) error {
 	switch {

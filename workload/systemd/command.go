@@ -20,7 +20,7 @@ const maxArgBytes = 128 << 10
 // these commands are encoded in a shell script. The exception is a script that is too long, for a unit that systemd never
 // restarts: then each $ is just escaped as $$.
 func execStartFor(path string, argv []string, spec workload.Spec) execStart {
-	marked := slices.ContainsFunc(argv, workload.HasSecretMark)
+	marked := slices.ContainsFunc(argv, workload.HasSecretPlaceholder)
 	if !marked && !strings.ContainsAny(strings.Join(argv, ""), "$;") {
 		return execStart{Path: path, Argv: argv}
 	}
@@ -52,7 +52,7 @@ func wrapInShell(path string, argv []string, spec workload.Spec) string {
 	// unsets them, so that the program does not inherit them.
 	words, hidden := shellQuote(path), ""
 	for _, arg := range argv[1:] {
-		words += " " + workload.ReplaceMarks(shellQuote(arg), func(name string) string {
+		words += " " + workload.ReplaceSecretPlaceholders(shellQuote(arg), func(name string) string {
 			hidden += " " + secretArgumentVarName(name)
 			return `'"$` + secretArgumentVarName(name) + `"'`
 		})
@@ -81,7 +81,7 @@ func wrapInShell(path string, argv []string, spec workload.Spec) string {
 func secretArgumentEnv(spec workload.Spec, argv []string) (env []string) {
 	words := strings.Join(argv, " ")
 	for _, s := range spec.Secrets {
-		if s.Name != "" && strings.Contains(words, workload.SecretMark(s.Name)) {
+		if s.Name != "" && strings.Contains(words, workload.SecretPlaceholder(s.Name)) {
 			env = append(env, secretArgumentVarName(s.Name)+"="+string(s.Value))
 		}
 	}

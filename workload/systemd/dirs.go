@@ -36,9 +36,9 @@ type dirs struct {
 	containers *container.Host
 
 	// These fields are set if data_dir was moved.
-	earlierApps []string // former parents of the copies' directories, relative to /var/lib
-	movedApps   string   // absolute path of the apps directory that was moved along with data_dir
-	earlierTags []string // hashes of former data_dir paths, which appear in the names of older units
+	oldAppsDirs      []string // former parents of the copies' directories, relative to /var/lib
+	movedApps        string   // absolute path of the apps directory that was moved along with data_dir
+	oldDataDirHashes []string // hashes of former data_dir paths, which appear in the names of older units
 }
 
 // makeDirs makes the directories that belong to the agent. Copies may traverse data_dir to reach their own directories,
@@ -60,7 +60,7 @@ func makeDirs(dir string) (dirs, error) {
 		}
 	}
 
-	if err := d.findEarlierDataDirTags(dataDirTag(dir)); err != nil {
+	if err := d.findOldDataDirHashes(hashDataDirPath(dir)); err != nil {
 		return d, err
 	}
 
@@ -88,13 +88,13 @@ func copySELinuxLabel(dataDir, dir string) {
 	}
 }
 
-// findEarlierDataDirTags lets the driver recognize units that it started before data_dir was moved. Each unit name contains
+// findOldDataDirHashes lets the driver recognize units that it started before data_dir was moved. Each unit name contains
 // a hash of the data_dir path. This collects all hashes in the saved unit records that differ from the current one.
-func (d *dirs) findEarlierDataDirTags(currentTag string) error {
+func (d *dirs) findOldDataDirHashes(currentHash string) error {
 	entries, err := os.ReadDir(d.units)
 	for _, e := range entries {
-		if tag := tagInUnitName(unitOfFile(e.Name())); tag != "" && tag != currentTag && !slices.Contains(d.earlierTags, tag) {
-			d.earlierTags = append(d.earlierTags, tag)
+		if tag := dataDirHashOfUnit(unitOfFile(e.Name())); tag != "" && tag != currentHash && !slices.Contains(d.oldDataDirHashes, tag) {
+			d.oldDataDirHashes = append(d.oldDataDirHashes, tag)
 		}
 	}
 	return err
@@ -116,7 +116,7 @@ func appsBelowVarLib(dir string) string {
 	if err == nil && rel != "." && filepath.IsLocal(rel) && !strings.HasPrefix(rel, "private/") && sameFileSystem(varLib, dir) {
 		return filepath.Join(rel, appsDir)
 	}
-	return filepath.Join("ganglion-"+dataDirTag(dir), appsDir)
+	return filepath.Join("ganglion-"+hashDataDirPath(dir), appsDir)
 }
 
 func sameFileSystem(a, b string) bool {
@@ -126,7 +126,7 @@ func sameFileSystem(a, b string) bool {
 
 // stateDirectoryName returns the value of StateDirectory= for a copy: its own directory, relative to /var/lib.
 func (d dirs) stateDirectoryName(id workload.CopyID) string {
-	return filepath.Join(d.apps, id.App, strconv.Itoa(id.Owner().N))
+	return filepath.Join(d.apps, id.App, strconv.Itoa(id.ParentCopy().N))
 }
 
 // copyDir returns a copy's own directory. For a private user (DynamicUser=) it is a symlink to a directory that only the
@@ -158,19 +158,19 @@ func (d dirs) makeCopyDir(spec workload.Spec) error {
 
 	// This path is either the copy's own directory or PID 1's link to it. The link's
 	// target is below /var/lib/private.
-	own := d.stateDirectoryName(id)
-	private := filepath.Join("private", own)
+	copyPath := d.stateDirectoryName(id)
+	private := filepath.Join("private", copyPath)
 	if _, err := root.Lstat(private); err == nil {
-		own = private
-	} else if info, err := root.Lstat(own); err == nil && info.Mode().Type() == fs.ModeSymlink {
-		if err := errors.Join(root.Remove(own), root.Mkdir(own, 0o700)); err != nil { // a dangling link
+		copyPath = private
+	} else if info, err := root.Lstat(copyPath); err == nil && info.Mode().Type() == fs.ModeSymlink {
+		if err := errors.Join(root.Remove(copyPath), root.Mkdir(copyPath, 0o700)); err != nil { // a dangling link
 			return err
 		}
-	} else if err := root.Mkdir(own, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+	} else if err := root.Mkdir(copyPath, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
 
-	dir, err := root.OpenRoot(own)
+	dir, err := root.OpenRoot(copyPath)
 	if err != nil {
 		return err
 	}
@@ -250,7 +250,7 @@ func (d dirs) removeCopyDir(id workload.CopyID) error {
 
 	n := strconv.Itoa(id.N)
 	remove := func(root *os.Root, apps string) error {
-		if err := d.removed.Remove(root, filepath.Join(apps, id.App, n), id.App, n); err != nil {
+		if err := d.removed.SoftDeleteDir(root, filepath.Join(apps, id.App, n), id.App, n); err != nil {
 			return err
 		}
 		_ = root.Remove(filepath.Join(apps, id.App)) // fails, as it should, while other copies of the app have directories
@@ -258,7 +258,7 @@ func (d dirs) removeCopyDir(id workload.CopyID) error {
 	}
 
 	var errs []error
-	for _, apps := range append([]string{d.apps}, d.earlierApps...) {
+	for _, apps := range append([]string{d.apps}, d.oldAppsDirs...) {
 		errs = append(errs, remove(root, apps), remove(root, filepath.Join("private", apps)))
 	}
 	if d.movedApps != "" && isDir(filepath.Join(d.movedApps, id.App, n)) {
@@ -287,15 +287,17 @@ func (d dirs) recordFile(unit string) string { return filepath.Join(d.units, uni
 // envFile returns the path of a unit's environment file. PID 1 reads it at each start, even while no agent runs.
 func (d dirs) envFile(unit string) string { return filepath.Join(d.units, unit+".env") }
 
-// keeperSocket returns the path of the control socket of the process that supervises a singleton copy in the given unit.
-func (d dirs) keeperSocket(unit string) string { return filepath.Join(d.units, unit+".orders") }
+// leaseKeeperSocketPath returns the path of the control socket of the process that supervises a singleton copy in the given unit.
+func (d dirs) leaseKeeperSocketPath(unit string) string {
+	return filepath.Join(d.units, unit+".orders")
+}
 
 func (d dirs) writeRecord(unit string, r unitRecord) error {
 	b, err := durable.Marshal(recordFormat, r)
 	if err != nil {
 		return err
 	}
-	return durable.Swap(d.recordFile(unit), b, 0o600)
+	return durable.ReplaceNoSync(d.recordFile(unit), b, 0o600)
 }
 
 func (d dirs) readRecord(unit string) (r unitRecord, err error) {
@@ -312,16 +314,16 @@ func (d dirs) writeEnv(unit string, env []string) error {
 	if err != nil {
 		return err
 	}
-	return durable.Swap(d.envFile(unit), b, 0o600)
+	return durable.ReplaceNoSync(d.envFile(unit), b, 0o600)
 }
 
 // removeUnitFiles removes the files of a unit that has ended.
 func (d dirs) removeUnitFiles(unit string) {
-	unpinBindSources(unit)
+	unstageBindSources(unit)
 	for _, path := range []string{d.recordFile(unit), d.envFile(unit)} {
-		_ = durable.Recycle(path)
+		_ = durable.RemoveAndReserveSpace(path)
 	}
-	for _, path := range []string{d.recordFile(unit) + ".new", d.envFile(unit) + ".new", d.keeperSocket(unit), secretEnvFile(unit), launcherTaskFilePath(unit), launcherTaskFilePath(unit) + container.FaultSuffix} {
+	for _, path := range []string{d.recordFile(unit) + ".new", d.envFile(unit) + ".new", d.leaseKeeperSocketPath(unit), secretEnvFile(unit), launcherTaskFilePath(unit), launcherTaskFilePath(unit) + container.FaultSuffix} {
 		_ = os.Remove(path)
 	}
 	_ = os.RemoveAll(filepath.Join(transientUnits, unit+".d")) // drop-ins of a throttle
@@ -329,13 +331,13 @@ func (d dirs) removeUnitFiles(unit string) {
 }
 
 // removeUnitFilesExcept deletes the saved files of all units except those in the given set.
-func (d dirs) removeUnitFilesExcept(running map[string]bool) error {
+func (d dirs) removeUnitFilesExcept(unitsToKeep map[string]bool) error {
 	entries, err := os.ReadDir(d.units)
 	if err != nil {
 		return fmt.Errorf("clean up records: %w", err)
 	}
 	for _, e := range entries {
-		if unit := unitOfFile(e.Name()); !running[unit] {
+		if unit := unitOfFile(e.Name()); !unitsToKeep[unit] {
 			d.removeUnitFiles(unit)
 		}
 	}

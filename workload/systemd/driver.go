@@ -29,7 +29,7 @@ type Config struct {
 	// Keeper is the command line of the helper process that stops a singleton copy when its lease expires (keeper.Run). If
 	// it is empty, singletons cannot be started.
 	Keeper []string
-	// Guard is the command line of pauses.RunGuard, which pauses and resumes copies. If empty, no running copy can be paused.
+	// Guard is the command line of pauses.RunPauseHelper, which pauses and resumes copies. If empty, no running copy can be paused.
 	Guard []string
 	// Launcher is the command line of container.RunLauncher, which starts copies of images. The driver appends the path of
 	// the launcher's task file. If empty, no copy can run an image.
@@ -40,7 +40,7 @@ type Config struct {
 	Collector []string
 	// InUse reports whether a running agent uses dir as its data_dir. Nil means that none does.
 	InUse  func(dir string) bool
-	Main   bool         // false for an additional agent on the same host; see secretfiles.Roots
+	Main   bool         // false for an additional agent on the same host; see secretfiles.CandidateSecretDirs
 	Logger *slog.Logger // default: none
 }
 
@@ -77,19 +77,19 @@ type Driver struct {
 	wg         sync.WaitGroup // goroutines that kill orphans, or read status updates of singleton copies
 	unloading  sync.WaitGroup // goroutines that unload ended units; they need the bus
 
-	freezer *restartFreezer
+	freezer *restartPolicyManager
 	secrets *secretfiles.Store
 
 	mu        sync.Mutex
 	closed    bool
-	ends      []workload.End
+	ends      []workload.StoredExit
 	displaced map[workload.CopyID]string // adopted copies that write to outdated paths, with the reason
-	copies    map[workload.CopyID]*copySlot
+	copies    map[workload.CopyID]*copyState
 }
 
-// copySlot is the state of one copy between its starts. mu is held for the length of a
+// copyState is the state of one copy between its starts. mu is held for the length of a
 // Start or Purge, never while waiting for a copy.
-type copySlot struct {
+type copyState struct {
 	mu            sync.Mutex
 	noStaleUnits  bool // the copy's units from earlier agent processes were all adopted or ended
 	prep          *preparedStart
@@ -97,12 +97,12 @@ type copySlot struct {
 	unknownStarts []string // units whose start had an unknown outcome; ended before the next start
 	piped         bool     // the copy writes to pipes
 
-	current atomic.Pointer[handle] // the copy's current unit; health checks read it without waiting for mu
-	gate    pauses.Gate            // serializes pauses with starts and stops; enter it before locking mu
+	current   atomic.Pointer[handle] // the copy's current unit; health checks read it without waiting for mu
+	pauseLock pauses.PauseLock       // serializes pauses with starts and stops; enter it before locking mu
 }
 
 // setCurrentUnit makes h the copy's current unit. The caller holds the copy's mutex.
-func (s *copySlot) setCurrentUnit(h *handle) {
+func (s *copyState) setCurrentUnit(h *handle) {
 	s.live = h
 	s.current.Store(h)
 }
@@ -132,11 +132,11 @@ func New(cfg Config) (*Driver, error) {
 	}
 
 	d := &Driver{
-		cfg: cfg, log: cfg.Logger, out: cfg.Output, tag: dataDirTag(cfg.Dir),
-		bus: newBus(pid1.Socket, cfg.Logger), copies: map[workload.CopyID]*copySlot{}, displaced: map[workload.CopyID]string{},
+		cfg: cfg, log: cfg.Logger, out: cfg.Output, tag: hashDataDirPath(cfg.Dir),
+		bus: newBus(pid1.Socket, cfg.Logger), copies: map[workload.CopyID]*copyState{}, displaced: map[workload.CopyID]string{},
 	}
-	d.freezer = &restartFreezer{bus: d.bus, slots: d.slots}
-	d.secrets = secretfiles.New(secretfiles.Roots(cfg.Dir, cfg.Main), secretOwners{d.bus, d.tag})
+	d.freezer = &restartPolicyManager{bus: d.bus, copyStates: d.copyStates}
+	d.secrets = secretfiles.New(secretfiles.CandidateSecretDirs(cfg.Dir, cfg.Main), uidReservations{d.bus, d.tag})
 
 	var err error
 	if d.dirs, err = makeDirs(cfg.Dir); err != nil {
@@ -170,7 +170,7 @@ func (d *Driver) Run(ctx context.Context) error {
 	defer names.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	names.Go(func() { d.dirs.containers.FollowNames(ctx, d.log) })
+	names.Go(func() { d.dirs.containers.KeepResolverFilesUpdated(ctx, d.log) })
 	err := d.out.Run(ctx)
 	return errors.Join(err, d.Close())
 }
@@ -186,9 +186,9 @@ func (d *Driver) Close() error {
 	d.closed = true
 	d.mu.Unlock()
 
-	slots := d.slots()
+	slots := d.copyStates()
 	for _, s := range slots {
-		s.gate.Interrupt(ErrClosed)()
+		s.pauseLock.ResumeAndBlockPauses(ErrClosed)()
 	}
 
 	d.unloading.Wait()
@@ -209,13 +209,13 @@ func (d *Driver) Close() error {
 	return nil
 }
 
-func (d *Driver) slots() []*copySlot {
+func (d *Driver) copyStates() []*copyState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.Collect(maps.Values(d.copies))
 }
 
-func (d *Driver) slot(id workload.CopyID) (*copySlot, error) {
+func (d *Driver) getOrCreateCopyState(id workload.CopyID) (*copyState, error) {
 	if !id.Valid() {
 		return nil, fmt.Errorf("copy %q: not a name and a number", id)
 	}
@@ -226,7 +226,7 @@ func (d *Driver) slot(id workload.CopyID) (*copySlot, error) {
 	}
 	s := d.copies[id]
 	if s == nil {
-		s = &copySlot{}
+		s = &copyState{}
 		d.copies[id] = s
 	}
 	return s, nil

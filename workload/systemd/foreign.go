@@ -47,7 +47,7 @@ type unitConn struct{ pid1.Conn }
 func withPID1Connection(ctx context.Context, verb, unit string, do func(unitConn) error) error {
 	conn, err := pid1.Dial(context.Background(), pid1.Socket)
 	if err == nil {
-		if err = conn.Greet(ctx); err == nil {
+		if err = conn.PingUntilAnswered(ctx); err == nil {
 			err = do(unitConn{conn})
 		}
 		conn.Close()
@@ -58,21 +58,21 @@ func withPID1Connection(ctx context.Context, verb, unit string, do func(unitConn
 	return nil
 }
 
-func (p unitConn) call(ctx context.Context, method string, args ...any) *dbus.Call {
-	ctx, cancel := context.WithTimeout(ctx, pid1.Answers)
+func (c unitConn) call(ctx context.Context, method string, args ...any) *dbus.Call {
+	ctx, cancel := context.WithTimeout(ctx, pid1.CallTimeout)
 	defer cancel()
-	return p.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+method, 0, args...)
+	return c.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+method, 0, args...)
 }
 
 // runJob asks PID 1 for a job on a unit, and waits for the job's end.
-func (p unitConn) runJob(ctx context.Context, method, unit string) error {
+func (c unitConn) runJob(ctx context.Context, method, unit string) error {
 	var job dbus.ObjectPath
-	if err := p.call(ctx, method, unit, "replace").Store(&job); err != nil {
+	if err := c.call(ctx, method, unit, "replace").Store(&job); err != nil {
 		return err
 	}
 	for {
 		select {
-		case s, ok := <-p.Signals:
+		case s, ok := <-c.Signals:
 			if !ok {
 				return errDropped
 			}
@@ -81,7 +81,7 @@ func (p unitConn) runJob(ctx context.Context, method, unit string) error {
 			} else if ours {
 				return nil
 			}
-		case <-p.Context().Done():
+		case <-c.Context().Done():
 			return errDropped
 		case <-ctx.Done():
 			return fmt.Errorf("the systemd job has not finished: %w", ctx.Err())

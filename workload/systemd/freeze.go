@@ -30,33 +30,33 @@ const (
 
 // Freeze implements workload.Freezer.
 func (d *Driver) Freeze(ctx context.Context, frozen func(app string) bool) error {
-	return d.freezer.set(ctx, frozen)
+	return d.freezer.setFrozenApps(ctx, frozen)
 }
 
-// restartFreezer keeps PID 1 from restarting the copies of frozen apps. PID 1 has no call
+// restartPolicyManager keeps PID 1 from restarting the copies of frozen apps. PID 1 has no call
 // that changes Restart= of a running unit, so the freezer writes one drop-in per
 // unit and reloads once for all.
-type restartFreezer struct {
-	bus   *bus
-	slots func() []*copySlot
+type restartPolicyManager struct {
+	bus        *bus
+	copyStates func() []*copyState
 
 	mu     sync.Mutex // serializes changes to the set of frozen apps
 	frozen atomic.Pointer[func(app string) bool]
 }
 
-// set turns off restarts by PID 1 for the apps for which frozen returns true, and turns them on for all others.
-func (f *restartFreezer) set(ctx context.Context, frozen func(app string) bool) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.frozen.Store(&frozen)
-	if err := f.apply(ctx, frozen); err != nil {
+// setFrozenApps turns off restarts by PID 1 for the apps for which frozen returns true, and turns them on for all others.
+func (m *restartPolicyManager) setFrozenApps(ctx context.Context, frozen func(app string) bool) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.frozen.Store(&frozen)
+	if err := m.updateUnits(ctx, frozen); err != nil {
 		return fmt.Errorf("freeze restarts by PID 1: %w", err)
 	}
 
-	if !f.awaitStarts() {
+	if !m.awaitStarts() {
 		return nil
 	}
-	if err := f.apply(ctx, frozen); err != nil { // again, because starts that were in progress may have used the old setting
+	if err := m.updateUnits(ctx, frozen); err != nil { // again, because starts that were in progress may have used the old setting
 		return fmt.Errorf("freeze restarts by PID 1: %w", err)
 	}
 	return nil
@@ -64,29 +64,29 @@ func (f *restartFreezer) set(ctx context.Context, frozen func(app string) bool) 
 
 // awaitStarts waits for the starts that are in progress, and reports whether there
 // were any.
-func (f *restartFreezer) awaitStarts() (any bool) {
-	for _, s := range f.slots() {
+func (m *restartPolicyManager) awaitStarts() (waited bool) {
+	for _, s := range m.copyStates() {
 		if !s.mu.TryLock() {
-			any = true
+			waited = true
 			s.mu.Lock()
 		}
 		s.mu.Unlock() //nolint:staticcheck // it is the wait that counts
 	}
-	return any
+	return waited
 }
 
 // maxApplyRounds limits the attempts to change Restart= by drop-in files. A drop-in that PID 1 never read takes two
 // attempts: it is removed first, and then written again.
 const maxApplyRounds = 3
 
-// apply updates all units that systemd normally restarts: Restart=no if an operator has frozen the app, and Restart=always
+// updateUnits updates all units that systemd normally restarts: Restart=no if an operator has frozen the app, and Restart=always
 // otherwise. It asks systemd for the current values and does not trust the drop-in files, because an earlier agent may have
 // died before its daemon-reload.
-func (f *restartFreezer) apply(ctx context.Context, frozen func(app string) bool) error {
+func (m *restartPolicyManager) updateUnits(ctx context.Context, frozen func(app string) bool) error {
 	for range maxApplyRounds {
 		var errs []error
 		changed := false
-		for _, s := range f.slots() {
+		for _, s := range m.copyStates() {
 			h := s.current.Load()
 			if h == nil || !h.spec.SelfHeal || h.hasEnded() {
 				continue
@@ -95,13 +95,13 @@ func (f *restartFreezer) apply(ctx context.Context, frozen func(app string) bool
 			if frozen(h.spec.ID.App) {
 				want = restartNo
 			}
-			turned, err := f.setRestartPolicy(ctx, h, want)
+			turned, err := m.setRestartPolicy(ctx, h, want)
 			changed = changed || turned
 			errs = append(errs, err)
 		}
 
 		if changed {
-			errs = append(errs, f.bus.reload(ctx))
+			errs = append(errs, m.bus.reload(ctx))
 		}
 		if err := errors.Join(errs...); err != nil || !changed {
 			return err
@@ -112,12 +112,12 @@ func (f *restartFreezer) apply(ctx context.Context, frozen func(app string) bool
 
 // setRestartPolicy changes a unit's Restart= to the given value, by adding or removing a drop-in file. It reports whether a
 // daemon-reload is needed.
-func (f *restartFreezer) setRestartPolicy(ctx context.Context, h *handle, want string) (changed bool, err error) {
-	is, err := f.bus.restartPolicyOf(ctx, h.unit)
-	if err != nil || is == want {
+func (m *restartPolicyManager) setRestartPolicy(ctx context.Context, h *handle, policy string) (changed bool, err error) {
+	current, err := m.bus.restartPolicyOf(ctx, h.unit)
+	if err != nil || current == policy {
 		return false, err
 	}
-	if props, err := f.bus.unitProperties(ctx, h.unit, pid1.Unit); err != nil || unitStateOf(props).missing {
+	if props, err := m.bus.unitProperties(ctx, h.unit, pid1.Unit); err != nil || unitStateOf(props).missing {
 		return false, err // the unit has just ended; a missing unit always shows Restart=no
 	}
 
@@ -129,7 +129,7 @@ func (f *restartFreezer) setRestartPolicy(ctx context.Context, h *handle, want s
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return false, err
 	}
-	err = os.WriteFile(path, []byte("[Service]\nRestart="+want+"\n"), 0o644)
+	err = os.WriteFile(path, []byte("[Service]\nRestart="+policy+"\n"), 0o644)
 	if h.hasEnded() { // the unit was already cleaned up, so nothing else would remove this drop-in
 		_ = os.RemoveAll(dir)
 	}
@@ -147,8 +147,8 @@ func (b *bus) restartPolicyOf(ctx context.Context, unit string) (string, error) 
 }
 
 // isFrozen reports whether copies of an app must be started with Restart=no.
-func (f *restartFreezer) isFrozen(app string) bool {
-	frozen := f.frozen.Load()
+func (m *restartPolicyManager) isFrozen(app string) bool {
+	frozen := m.frozen.Load()
 	return frozen != nil && (*frozen)(app)
 }
 

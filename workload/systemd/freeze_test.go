@@ -32,7 +32,7 @@ func reload(t testing.TB) {
 
 func dropIns(t testing.TB, dir string) []string {
 	t.Helper()
-	found, err := filepath.Glob(filepath.Join(runtimeUnits, unitPrefix+"*-"+dataDirTag(dir)+"*"))
+	found, err := filepath.Glob(filepath.Join(runtimeUnits, unitPrefix+"*-"+hashDataDirPath(dir)+"*"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -42,21 +42,21 @@ type handle struct {
 
 	// For a singleton, the copy's current process; the unit's main process is then only its supervisor. It is nil for other
 	// copies.
-	keeperInstance atomic.Pointer[workload.Instance]
+	singletonInstance atomic.Pointer[workload.Instance]
 
-	mu       sync.Mutex // guards the fields below
-	track    exitTracker
-	inst     workload.Instance
-	stopping bool // a Stop is under way, so remaining processes get their grace period
-	finished bool
-	kept     bool // the unit has ended, and stays loaded until unloadEndedUnit
-	released bool // the driver stopped watching before the unit had ended
+	mu          sync.Mutex // guards the fields below
+	track       exitTracker
+	inst        workload.Instance
+	stopping    bool // a Stop is under way, so remaining processes get their grace period
+	finished    bool
+	staysLoaded bool // the unit has ended, and stays loaded until unloadEndedUnit
+	released    bool // the driver stopped watching before the unit had ended
 }
 
 func (d *Driver) newHandle(unit string, spec workload.Spec, n int) *handle {
 	return &handle{
 		d: d, unit: unit, spec: spec,
-		track:   exitTracker{firstStart: n, selfHeals: spec.SelfHeal, hasRuntimeDir: spec.Settings.RuntimeDir != ""},
+		track:   exitTracker{firstStartNumber: n, selfHeals: spec.SelfHeal, hasRuntimeDir: spec.Settings.RuntimeDir != ""},
 		inst:    workload.Instance{Spec: spec, Start: n},
 		exited:  make(chan workload.Exit, exitBuffer),
 		ended:   make(chan struct{}),
@@ -99,7 +99,7 @@ func (h *handle) recordFirstProcess(ctx context.Context) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.track.begin()
-	h.setInstance(h.track.cur, h.track.startNumber())
+	h.setCurrentProcess(h.track.cur, h.track.startNumber())
 	// The unit may have ended already.
 	h.observeUnitState(h.track.unit, time.Now())
 	return nil
@@ -153,9 +153,9 @@ func (h *handle) deliverLastExitLocked() {
 	}
 }
 
-// setInstance sets the current instance. The caller holds the lock.
-func (h *handle) setInstance(p processID, start int) {
-	h.inst = workload.Instance{Spec: h.spec, Start: start, Pid: int(p.pid), StartTime: startTime(int(p.pid)), Since: monotonicToWall(p.startUSec)}
+// setCurrentProcess sets the current instance. The caller holds the lock.
+func (h *handle) setCurrentProcess(p processID, startNumber int) {
+	h.inst = workload.Instance{Spec: h.spec, Start: startNumber, Pid: int(p.pid), StartTime: startTime(int(p.pid)), Since: monotonicToWall(p.startUSec)}
 	if err := denySwap(h.unit, int(p.pid), h.spec.Memory); err != nil {
 		h.d.log.Warn("the memory limit of a copy does not hold for swap", "unit", h.unit, "error", err)
 	}
@@ -164,7 +164,7 @@ func (h *handle) setInstance(p processID, start int) {
 	}
 	// Write the next value of the start counter, GANGLION_START, to the environment file now. systemd may restart the copy
 	// without involving the agent.
-	if err := h.d.dirs.writeEnv(h.unit, h.d.environ(h.spec, h.d.dirs.login(h.spec), start+1)); err != nil {
+	if err := h.d.dirs.writeEnv(h.unit, h.d.environ(h.spec, h.d.dirs.lookupUserAndHome(h.spec), startNumber+1)); err != nil {
 		h.d.log.Warn("environment of the next start", "unit", h.unit, "error", err)
 	}
 }
@@ -196,7 +196,7 @@ func (h *handle) deliverExit(r exitReport) {
 		h.finishLocked(&r.exit)
 		return
 	}
-	h.setInstance(r.successor, r.start)
+	h.setCurrentProcess(r.successor, r.startNumber)
 	next := h.inst
 	r.exit.Successor = &next
 	workload.DeliverExit(h.exited, r.exit)
@@ -217,7 +217,7 @@ func (h *handle) finishLocked(last *workload.Exit) {
 	h.finished = true
 	if last != nil {
 		workload.DeliverExit(h.exited, *last)
-		if h.kept = h.spec.Once || h.spec.MayEnd; !h.kept {
+		if h.staysLoaded = h.spec.Once || h.spec.MayEnd; !h.staysLoaded {
 			h.d.dirs.removeUnitFiles(h.unit)
 		}
 	}
@@ -271,7 +271,7 @@ func (h *handle) Signal(sig syscall.Signal) error {
 	if h.hasEnded() {
 		return fmt.Errorf("signal %s: %w", h.spec.ID, os.ErrProcessDone)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), pid1.Answers)
+	ctx, cancel := context.WithTimeout(context.Background(), pid1.CallTimeout)
 	defer cancel()
 	if err := h.d.bus.kill(ctx, h.unit, "main", int32(sig)); err != nil {
 		return fmt.Errorf("signal %s: %w", h.spec.ID, err)

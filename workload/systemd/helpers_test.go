@@ -13,7 +13,7 @@ import (
 func TestStartWithoutHelpers(t *testing.T) {
 	d := &Driver{}
 	_, image := prepareImage(d, workload.Spec{}, nil)
-	_, singleton := d.startUnderKeeper(t.Context(), nil, workload.Spec{}, 1)
+	_, singleton := d.startSingletonCopy(t.Context(), nil, workload.Spec{}, 1)
 	for kind, err := range map[string]error{"image": image, "singleton": singleton} {
 		if !errors.Is(err, workload.ErrNoHelpers) || !errors.As(err, new(*workload.StartError)) {
 			t.Errorf("%s: %v", kind, err)

@@ -31,7 +31,7 @@ func prepareImage(d *Driver, spec workload.Spec, argv []string) (*preparedStart,
 		return nil, &workload.StartError{ID: spec.ID, Err: fmt.Errorf("an image needs a launcher: %w", workload.ErrNoHelpers)}
 	}
 
-	at := container.Places{Own: d.dirs.copyDir(spec.ID), State: d.StateDir(spec.ID)}
+	at := container.CopyDirs{Own: d.dirs.copyDir(spec.ID), State: d.StateDir(spec.ID)}
 	if dir, err := d.secrets.Dir(spec.ID); err == nil && len(spec.Secrets) > 0 {
 		at.Secrets = dir
 	}
@@ -71,23 +71,25 @@ func (c *imageCommand) environ(d *Driver, spec workload.Spec) []string {
 
 // launcherEnviron returns the environment of a container launcher. It has no variables of the image, because the
 // launcher runs as root.
-func launcherEnviron(n int) []string { return []string{"GANGLION_START=" + strconv.Itoa(n)} }
+func launcherEnviron(startNumber int) []string {
+	return []string{"GANGLION_START=" + strconv.Itoa(startNumber)}
+}
 
 // writeUnitFiles writes the files that a new unit reads, and returns the properties that name them. For a command that
 // enters a running copy's container, the last argument is that copy's instance; for the copy's own unit it is zero.
-func (p *preparedStart) writeUnitFiles(d *Driver, unit string, n int, beside workload.Instance) ([]property, error) {
+func (p *preparedStart) writeUnitFiles(d *Driver, unit string, startNumber int, containerToEnter workload.Instance) ([]property, error) {
 	c := p.image
 	if c == nil {
-		env, err := d.dirs.writeEnvFiles(unit, d.environ(p.spec, p.login, n), append(p.spec.SecretEnviron(), p.arguments...))
+		env, err := d.dirs.writeEnvFiles(unit, d.environ(p.spec, p.login, startNumber), append(p.spec.SecretEnviron(), p.arguments...))
 		return []property{env}, err
 	}
 
-	env, err := d.dirs.writeEnvFiles(unit, launcherEnviron(n), nil)
+	env, err := d.dirs.writeEnvFiles(unit, launcherEnviron(startNumber), nil)
 	if err == nil {
-		err = errors.Join(program.MountPoint(filepath.Dir(secretEnvDir)), os.MkdirAll(secretEnvDir, 0o700))
+		err = errors.Join(program.CreateMountPointDir(filepath.Dir(secretEnvDir)), os.MkdirAll(secretEnvDir, 0o700))
 	}
 	if err == nil {
-		l := container.Launch{Plan: c.plan, Argv: p.spec.RevealAll(c.argv), Env: c.environ(d, p.spec), Terminal: c.terminal, Pid: beside.Pid, StartTime: beside.StartTime}
+		l := container.Launch{Plan: c.plan, Argv: p.spec.ExpandSecretsInArgs(c.argv), Env: c.environ(d, p.spec), Terminal: c.terminal, Pid: containerToEnter.Pid, StartTime: containerToEnter.StartTime}
 		err = l.Write(launcherTaskFilePath(unit))
 	}
 	argv := append(slices.Clone(c.launcher), launcherTaskFilePath(unit))
@@ -99,11 +101,13 @@ func (p *preparedStart) launcherError(unit string) error {
 	if p.image == nil {
 		return nil
 	}
-	if err := container.Fault(launcherTaskFilePath(unit)); err != nil {
-		return container.Explain(p.spec.ID, err)
+	if err := container.ReadLaunchError(launcherTaskFilePath(unit)); err != nil {
+		return container.WrapStartError(p.spec.ID, err)
 	}
 	return nil
 }
 
 // SetNeighbours sets the provider of the entries for each container's /etc/hosts file. See container.Host.SetNeighbours.
-func (d *Driver) SetNeighbours(of container.Neighbours) { d.dirs.containers.SetNeighbours(of) }
+func (d *Driver) SetNeighbours(source container.HostsEntriesFunc) {
+	d.dirs.containers.SetNeighbours(source)
+}

@@ -44,7 +44,7 @@ func TestMain(m *testing.M) {
 		os.Exit(0)
 	}
 	if len(os.Args) == 2 && os.Args[1] == pauses.Command {
-		if pauses.RunGuard() != nil {
+		if pauses.RunPauseHelper() != nil {
 			os.Exit(1)
 		}
 		os.Exit(0)
@@ -119,7 +119,7 @@ func fresh(t testing.TB, dir string) *Driver {
 
 // endAll ends all units of a directory, as one would by hand.
 func endAll(t testing.TB, dir string) {
-	pattern := unitPrefix + "*-" + dataDirTag(dir) + "*" + unitSuffix
+	pattern := unitPrefix + "*-" + hashDataDirPath(dir) + "*" + unitSuffix
 	_ = exec.Command("systemctl", "kill", "--signal=KILL", pattern).Run()
 	if out, err := exec.Command("systemctl", "stop", pattern).CombinedOutput(); err != nil {
 		t.Logf("stop units: %v: %s", err, out)

@@ -35,12 +35,12 @@ func (b *bus) submitTransientUnit(ctx context.Context, unit string, props []prop
 }
 
 // launch asks systemd to start a transient unit, and waits until the result of the start job arrives on the given channel.
-func (b *bus) launch(ctx context.Context, unit string, props []property, done <-chan string) (string, error) {
+func (b *bus) launch(ctx context.Context, unit string, props []property, jobResults <-chan string) (string, error) {
 	if err := b.submitTransientUnit(ctx, unit, props); err != nil {
 		return "", err
 	}
 	select {
-	case result := <-done:
+	case result := <-jobResults:
 		return result, nil
 	case <-ctx.Done():
 		return "", ctx.Err()
@@ -76,7 +76,7 @@ func (b *bus) resetFailed(ctx context.Context, unit string) error {
 
 // endUnit kills a unit and waits until PID 1 reports it ended and can unload it.
 func (b *bus) endUnit(ctx context.Context, unit string) error {
-	w := &endWatcher{done: make(chan struct{})}
+	w := &unitStopWatcher{done: make(chan struct{})}
 	b.watch(unit, w)
 	defer b.unwatch(unit)
 
@@ -124,23 +124,23 @@ func (l listedUnit) state() unitState { return unitState{active: l.Active, sub: 
 // at the request of an agent that has died.
 func (l listedUnit) ended() bool { return l.state().exited() || l.state().isStopped() && l.JobID == 0 }
 
-// endWatcher is a unitWatcher that closes a channel when its unit has stopped.
-type endWatcher struct {
-	done chan struct{}
-	over bool // the done channel is closed; only the goroutine that reads the bus uses this
+// unitStopWatcher is a unitWatcher that closes a channel when its unit has stopped.
+type unitStopWatcher struct {
+	done   chan struct{}
+	closed bool // the done channel is closed; only the goroutine that reads the bus uses this
 }
 
-func (e *endWatcher) onPropertiesChanged(iface string, props map[string]dbus.Variant) {
+func (w *unitStopWatcher) onPropertiesChanged(iface string, props map[string]dbus.Variant) {
 	if iface == pid1.Unit && unitStateOf(props).isStopped() {
-		e.onUnitRemoved()
+		w.onUnitRemoved()
 	}
 }
 
-func (e *endWatcher) onJobDone(string) {}
+func (w *unitStopWatcher) onJobDone(string) {}
 
-func (e *endWatcher) onUnitRemoved() {
-	if !e.over {
-		e.over = true
-		close(e.done)
+func (w *unitStopWatcher) onUnitRemoved() {
+	if !w.closed {
+		w.closed = true
+		close(w.done)
 	}
 }

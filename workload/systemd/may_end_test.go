@@ -35,7 +35,7 @@ func TestServiceThatMayEnd(t *testing.T) {
 			for last = range h.Exited() { //nolint:revive // the last one counts
 			}
 		} else {
-			var ends []workload.End
+			var ends []workload.StoredExit
 			if d, ends = reopen(t, d, dir); len(ends) != 1 || ends[0].Instance.Start != 2 {
 				t.Fatalf("ends: %+v", ends)
 			}
@@ -52,7 +52,7 @@ func TestServiceThatMayEnd(t *testing.T) {
 func TestUnitShowsNoSecretOfItsCommand(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
-	s := specOf("web", 0, append(sh("sleep 1000; true"), "--password="+workload.SecretMark("pw")))
+	s := specOf("web", 0, append(sh("sleep 1000; true"), "--password="+workload.SecretPlaceholder("pw")))
 	s.Secrets = []workload.Secret{{Name: "pw", Value: []byte("hunter2")}}
 	unit := start(t, d, s, 1).(*handle).unit
 	shown, err1 := exec.Command("systemctl", "show", unit).Output()
@@ -64,7 +64,7 @@ func TestUnitShowsNoSecretOfItsCommand(t *testing.T) {
 
 // PID 1 may skip the state in which the second process ran.
 func TestTrackerReportsTheLastExitOfAUnitThatRemains(t *testing.T) {
-	tr, now := exitTracker{firstStart: 1, selfHeals: true, svc: serviceState{mainPID: 7, lastPID: 7, startUSec: 1}}, time.Now()
+	tr, now := exitTracker{firstStartNumber: 1, selfHeals: true, svc: serviceState{mainPID: 7, lastPID: 7, startUSec: 1}}, time.Now()
 	tr.begin()
 	tr.observeServiceState(serviceState{lastPID: 7, startUSec: 1, exitUSec: 2, code: cldExited, status: 1}, now)
 	tr.observeServiceState(serviceState{lastPID: 8, startUSec: 3, exitUSec: 4, code: cldExited, restarts: 1}, now)
@@ -76,7 +76,7 @@ func TestTrackerReportsTheLastExitOfAUnitThatRemains(t *testing.T) {
 func TestShellFillsInTheSecretsOfACommand(t *testing.T) {
 	const value = " '\"$x;`\n\\"
 	spec := workload.Spec{Secrets: []workload.Secret{{Name: "db-pw", Value: []byte(value)}}}
-	argv := append(sh(`printf %s "$0"; ! env | grep _ARG_`), "a'"+workload.SecretMark("db-pw")+"z")
+	argv := append(sh(`printf %s "$0"; ! env | grep _ARG_`), "a'"+workload.SecretPlaceholder("db-pw")+"z")
 	start := execStartFor(argv[0], argv, spec)
 	cmd := exec.Command(start.Path, start.Argv[1:]...)
 	cmd.Env = append(secretArgumentEnv(spec, argv), "PATH="+workload.PlainPath)

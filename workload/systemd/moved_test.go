@@ -72,7 +72,7 @@ func TestMovedDataDir(t *testing.T) {
 		b, _ := os.ReadFile(out)
 		return strings.HasSuffix(string(b), "2\n")
 	})
-	if why := d.expectedPaths(s.ID).Displaced(next.Instance().Pid); why != "" {
+	if why := d.expectedPaths(s.ID).DescribePathMismatch(next.Instance().Pid); why != "" {
 		t.Errorf("a restarted copy strays: %s", why)
 	}
 	if err := next.Stop(ctxFor(t), 0, 0); err != nil {

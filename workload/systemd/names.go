@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	unitPrefix      = "ganglion-"
-	checkPrefix     = "ganglion.check-" // no app's name has a dot, so such a unit is never taken for a copy
-	collectorPrefix = "ganglion.collector-"
-	guardPrefix     = "ganglion.guard-"
-	userPrefix      = "ganglion.user-"
-	copySlice       = "ganglion.slice"
-	unitSuffix      = ".service"
-	tagLen          = 8
-	nonceLen        = 8
+	unitPrefix        = "ganglion-"
+	checkPrefix       = "ganglion.check-" // no app's name has a dot, so such a unit is never taken for a copy
+	collectorPrefix   = "ganglion.collector-"
+	pauseHelperPrefix = "ganglion.guard-"
+	userPrefix        = "ganglion.user-"
+	copySlice         = "ganglion.slice"
+	unitSuffix        = ".service"
+	tagLen            = 8
+	nonceLen          = 8
 )
 
 // unitName returns a new name of the form ganglion-<app>-<n>-<version8>-<hash><random>.service. The hash of the data_dir
@@ -50,7 +50,7 @@ func versionForUnitName(v string) string {
 }
 
 // parseUnitName returns the copy that a unit runs, if the unit's name contains the given data_dir hash.
-func parseUnitName(unit, tag string) (id workload.CopyID, ok bool) {
+func parseUnitName(unit, dataDirHash string) (id workload.CopyID, ok bool) {
 	name, ok1 := strings.CutPrefix(unit, unitPrefix)
 	name, ok2 := strings.CutSuffix(name, unitSuffix)
 	parts := strings.Split(name, "-")
@@ -62,7 +62,7 @@ func parseUnitName(unit, tag string) (id workload.CopyID, ok bool) {
 	n, err := strconv.Atoi(parts[end])
 	id = workload.CopyID{App: strings.Join(parts[:end], "-"), N: n}
 	incarnation := parts[end+2]
-	if err != nil || !id.Valid() || len(incarnation) != tagLen+nonceLen || !strings.HasPrefix(incarnation, tag) {
+	if err != nil || !id.Valid() || len(incarnation) != tagLen+nonceLen || !strings.HasPrefix(incarnation, dataDirHash) {
 		return workload.CopyID{}, false
 	}
 	return id, true
@@ -71,7 +71,7 @@ func parseUnitName(unit, tag string) (id workload.CopyID, ok bool) {
 // copyOfUnit returns the copy that a unit runs, if the unit was started from this data directory, under its current path
 // or an earlier one.
 func (d *Driver) copyOfUnit(unit string) (id workload.CopyID, ok bool) {
-	for _, tag := range append([]string{d.tag}, d.dirs.earlierTags...) {
+	for _, tag := range append([]string{d.tag}, d.dirs.oldDataDirHashes...) {
 		if id, ok = parseUnitName(unit, tag); ok {
 			return id, true
 		}
@@ -79,8 +79,8 @@ func (d *Driver) copyOfUnit(unit string) (id workload.CopyID, ok bool) {
 	return workload.CopyID{}, false
 }
 
-// tagInUnitName returns the data_dir hash (see dataDirTag) in the name of a copy's unit, or "" if the unit is not a copy's.
-func tagInUnitName(unit string) string {
+// dataDirHashOfUnit returns the data_dir hash (see hashDataDirPath) in the name of a copy's unit, or "" if the unit is not a copy's.
+func dataDirHashOfUnit(unit string) string {
 	i := strings.LastIndexByte(unit, '-') + 1
 	if len(unit) < i+tagLen {
 		return ""
@@ -92,8 +92,8 @@ func tagInUnitName(unit string) string {
 	return tag
 }
 
-// dataDirTag returns a short hash of a data directory's path, which identifies the directory in unit names.
-func dataDirTag(dir string) string {
+// hashDataDirPath returns a short hash of a data directory's path, which identifies the directory in unit names.
+func hashDataDirPath(dir string) string {
 	sum := sha256.Sum256([]byte(dir))
 	return hex.EncodeToString(sum[:tagLen/2])
 }
@@ -105,19 +105,19 @@ func nonce() string {
 }
 
 // unitDescription returns the Description= of a copy's unit. It has enough to adopt the unit if its record is lost.
-func unitDescription(spec workload.Spec, n int) string {
-	return fmt.Sprintf("ganglion copy %s version %s generation %d start %d", spec.ID, spec.Version, spec.Generation, n)
+func unitDescription(spec workload.Spec, startNumber int) string {
+	return fmt.Sprintf("ganglion copy %s version %s generation %d start %d", spec.ID, spec.Version, spec.Generation, startNumber)
 }
 
-// parseDescription is the inverse of unitDescription.
-func parseDescription(s string) (spec workload.Spec, n int, ok bool) {
+// parseUnitDescription is the inverse of unitDescription.
+func parseUnitDescription(s string) (spec workload.Spec, startNumber int, ok bool) {
 	var id string
-	_, err := fmt.Sscanf(s, "ganglion copy %s version %s generation %d start %d", &id, &spec.Version, &spec.Generation, &n)
+	_, err := fmt.Sscanf(s, "ganglion copy %s version %s generation %d start %d", &id, &spec.Version, &spec.Generation, &startNumber)
 	if err != nil {
 		return workload.Spec{}, 0, false
 	}
 	spec.ID, err = workload.ParseCopyID(id)
-	return spec, n, err == nil
+	return spec, startNumber, err == nil
 }
 
 // objectPath returns a unit's path on the bus. Bytes other than letters and digits

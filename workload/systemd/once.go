@@ -13,8 +13,8 @@ import (
 // remaining units.
 const unloadTimeout = 3 * time.Second
 
-// Ended implements workload.Ends.
-func (d *Driver) Ended() []workload.End {
+// Ended implements workload.ExitStatusStore.
+func (d *Driver) Ended() []workload.StoredExit {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	ends := d.ends
@@ -22,9 +22,9 @@ func (d *Driver) Ended() []workload.End {
 	return ends
 }
 
-// Forget implements workload.Ends.
+// Forget implements workload.ExitStatusStore.
 func (d *Driver) Forget(id workload.CopyID) {
-	s, err := d.slot(id)
+	s, err := d.getOrCreateCopyState(id)
 	if err != nil {
 		return // the driver is closed; the next agent process handles the ended unit
 	}
@@ -38,7 +38,7 @@ func (d *Driver) Forget(id workload.CopyID) {
 	}
 }
 
-func (d *Driver) unloadEndedCopy(s *copySlot, id workload.CopyID) {
+func (d *Driver) unloadEndedCopy(s *copyState, id workload.CopyID) {
 	ctx, cancel := context.WithTimeout(context.Background(), unloadTimeout)
 	defer cancel()
 	if !s.mu.TryLock() {
@@ -62,19 +62,19 @@ func (d *Driver) unloadEndedUnit(ctx context.Context, h *handle) error {
 	d.dirs.removeUnitFiles(h.unit)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.kept = false
+	h.staysLoaded = false
 	return nil
 }
 
 func (h *handle) isKeptForExitStatus() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.kept
+	return h.staysLoaded
 }
 
 // adoptEndedUnit collects the exit status of a run-once copy that finished while the agent was down. It reports whether the
 // unit stays loaded. The status is discarded if the same copy has another unit that ran later or is still running.
-func (d *Driver) adoptEndedUnit(ctx context.Context, u listedUnit) (kept bool, err error) {
+func (d *Driver) adoptEndedUnit(ctx context.Context, u listedUnit) (staysLoaded bool, err error) {
 	id, _ := d.copyOfUnit(u.Name)
 	spec, n := d.readOrRebuildSpec(ctx, u, id)
 	spec.Once = true
@@ -86,7 +86,7 @@ func (d *Driver) adoptEndedUnit(ctx context.Context, u listedUnit) (kept bool, e
 		return false, nil // PID 1 does not keep this unit's exit status, and is about to unload it
 	}
 
-	s, err := d.slot(id)
+	s, err := d.getOrCreateCopyState(id)
 	if err != nil {
 		return false, err
 	}
@@ -100,7 +100,7 @@ func (d *Driver) adoptEndedUnit(ctx context.Context, u listedUnit) (kept bool, e
 		return false, err
 	}
 	s.setCurrentUnit(h)
-	d.recordEndedCopy(workload.End{Instance: h.Instance(), Exit: <-h.exited})
+	d.recordEndedCopy(workload.StoredExit{Instance: h.Instance(), Exit: <-h.exited})
 	return true, nil
 }
 
@@ -135,7 +135,7 @@ func (h *handle) ranAfter(o *handle) bool {
 
 // recordEndedCopy stores the exit status of an ended copy for Driver.Ended to return. It replaces an older entry of the same
 // copy.
-func (d *Driver) recordEndedCopy(e workload.End) {
+func (d *Driver) recordEndedCopy(e workload.StoredExit) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for i := range d.ends {

@@ -20,7 +20,7 @@ import (
 // state.
 func units(t testing.TB, dir string) []string {
 	t.Helper()
-	out, err := exec.Command("systemctl", "list-units", "--all", "--plain", "--no-legend", "--full", unitPrefix+"*-"+dataDirTag(dir)+"*").Output()
+	out, err := exec.Command("systemctl", "list-units", "--all", "--plain", "--no-legend", "--full", unitPrefix+"*-"+hashDataDirPath(dir)+"*").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func release(t testing.TB, d *Driver, h workload.Handle) {
 }
 
 // reopen restarts the driver and checks that no copy runs.
-func reopen(t testing.TB, d *Driver, dir string) (*Driver, []workload.End) {
+func reopen(t testing.TB, d *Driver, dir string) (*Driver, []workload.StoredExit) {
 	t.Helper()
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
@@ -101,7 +101,7 @@ func TestExitWithoutAgentReachesNextAgent(t *testing.T) {
 				t.Fatalf("%v: %s", err, out)
 			}
 			for life := range 2 {
-				var ends []workload.End
+				var ends []workload.StoredExit
 				d, ends = reopen(t, d, dir)
 				if len(ends) != 1 {
 					t.Fatalf("life %d: ends %+v, units %v", life, ends, units(t, dir))
@@ -195,7 +195,7 @@ func TestAdoptPicksLastOfSeveralEndedUnits(t *testing.T) {
 	s := job(1, "exit $GANGLION_START")
 	again := func(n int) workload.Handle {
 		d.mu.Lock()
-		d.copies[s.ID] = &copySlot{noStaleUnits: true} // otherwise the driver would remove the earlier units
+		d.copies[s.ID] = &copyState{noStaleUnits: true} // otherwise the driver would remove the earlier units
 		d.mu.Unlock()
 		return start(t, d, s, n)
 	}
@@ -258,7 +258,7 @@ func TestOrderOfUnitsOfOneCopy(t *testing.T) {
 // processes. A clean exit of the first process then does not count as success.
 func TestKilledForMemoryIsNoSuccess(t *testing.T) {
 	for _, oom := range []bool{false, true} {
-		tr := exitTracker{firstStart: 1}
+		tr := exitTracker{firstStartNumber: 1}
 		now := time.Now()
 		tr.observeServiceState(serviceState{mainPID: 5, lastPID: 5, startUSec: 10}, now)
 		tr.begin()

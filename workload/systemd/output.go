@@ -22,7 +22,7 @@ import (
 // openOutput returns the unit properties that direct stdout and stderr to the copy's logs. Call the returned function after
 // starting the unit. Pipes are passed as open descriptors, in read-write mode so that the copy never gets SIGPIPE. Their
 // paths are passed too, because systemd 252 drops the descriptors at the first exit and needs the paths for restarts.
-func (s *copySlot) openOutput(d *Driver, unit string) (props []property, done func(), err error) {
+func (s *copyState) openOutput(d *Driver, unit string) (props []property, done func(), err error) {
 	if c := s.prep.spec.Streams; c != nil {
 		s.piped = true // output goes to the caller's streams, so there are no log files to chown
 		return streamProps(*c), func() {}, nil
@@ -51,12 +51,12 @@ func (s *copySlot) openOutput(d *Driver, unit string) (props []property, done fu
 
 // chownOutput makes the copy's user the owner of its log files, so that the copy can reopen /dev/stdout. This must wait
 // until the copy runs, because with DynamicUser= the uid is not known earlier. Pipes need no chown.
-func (s *copySlot) chownOutput(d *Driver, pid int) {
+func (s *copyState) chownOutput(d *Driver, pid int) {
 	uid, gid, ok := ownerOf(pid)
 	if !ok || s.piped {
 		return
 	}
-	stdout, stderr, err := d.out.Reopen(s.prep.spec.ID, output.Owner{UID: uid, GID: gid})
+	stdout, stderr, err := d.out.Reopen(s.prep.spec.ID, output.FileOwner{UID: uid, GID: gid})
 	if err != nil {
 		d.log.Warn("output of a copy stays root's", "copy", s.prep.spec.ID.String(), "error", err)
 		return
@@ -65,15 +65,15 @@ func (s *copySlot) chownOutput(d *Driver, pid int) {
 	stderr.Close()
 }
 
-// Release implements workload.Releaser.
+// Release implements workload.RestartCacheReleaser.
 func (d *Driver) Release(_ context.Context, id workload.CopyID) error {
-	s, err := d.slot(id)
+	s, err := d.getOrCreateCopyState(id)
 	if err != nil {
 		return err
 	}
 	// Do not lock s.mu here. Driver.Forget gives up if that mutex is held, and would leave the ended unit loaded.
 	if h := s.current.Load(); h == nil || h.hasEnded() {
-		d.out.Release(id)
+		d.out.StopWatchingCopy(id)
 		return d.dirs.containers.Remove(id)
 	}
 	return nil

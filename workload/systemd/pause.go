@@ -27,17 +27,17 @@ var errNoCgroupV2 = errors.New("this host mounts no control groups of version 2;
 
 // Pause implements workload.Pauser.
 func (d *Driver) Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration) (workload.Pause, error) {
-	return pauses.Pause(ctx, ids, limit, d.startPauseGuard, d.pauseTarget)
+	return pauses.Pause(ctx, ids, limit, d.startPauseHelperProcess, d.pauseTarget)
 }
 
-func (d *Driver) pauseTarget(id workload.CopyID) (pauses.Copy, error) {
-	s, err := d.slot(id)
+func (d *Driver) pauseTarget(id workload.CopyID) (pauses.PausableCopy, error) {
+	s, err := d.getOrCreateCopyState(id)
 	if err != nil {
-		return pauses.Copy{}, err
+		return pauses.PausableCopy{}, err
 	}
-	return pauses.Copy{Gate: &s.gate, Describe: func(ctx context.Context, task *pauses.Task) error {
+	return pauses.PausableCopy{Gate: &s.pauseLock, Describe: func(ctx context.Context, task *pauses.Request) error {
 		if h := s.runningUnit(); h != nil && !h.hasEnded() {
-			if err := task.SetFirst(h.copyInstance()); err != nil {
+			if err := task.SetMainProcess(h.appInstance()); err != nil {
 				return err
 			}
 			task.Parts = append(task.Parts, h.processesToPause(h.unit, h.Instance().Pid))
@@ -48,17 +48,17 @@ func (d *Driver) pauseTarget(id workload.CopyID) (pauses.Copy, error) {
 
 // processesToPause returns which of the unit's processes to pause: its whole cgroup, except for the process that supervises
 // a singleton copy.
-func (h *handle) processesToPause(group string, main int) pauses.Part {
-	part := pauses.Part{Group: group}
+func (h *handle) processesToPause(cgroup string, mainPid int) pauses.ProcessSet {
+	part := pauses.ProcessSet{Group: cgroup}
 	if h.spec.Lease != nil {
-		part.Keeper = pauses.Process{Pid: main, Start: startTime(main)}
+		part.Keeper = pauses.Process{Pid: mainPid, Start: startTime(mainPid)}
 	}
 	return part
 }
 
 // resolveUnitCgroups replaces the unit names in a pause request by the units' cgroup directories. It drops the units that
 // have ended.
-func (d *Driver) resolveUnitCgroups(ctx context.Context, task *pauses.Task) error {
+func (d *Driver) resolveUnitCgroups(ctx context.Context, task *pauses.Request) error {
 	units := task.Parts
 	task.Parts = nil
 	for _, part := range units {
@@ -88,13 +88,13 @@ func serviceCgroupDir(service map[string]dbus.Variant) string {
 	return ""
 }
 
-// startPauseGuard starts the helper process that pauses and resumes copies; it implements pauses.StartGuard. The helper gets
+// startPauseHelperProcess starts the helper process that pauses and resumes copies; it implements pauses.StartHelperFunc. The helper gets
 // a systemd unit of its own, so that it survives if the agent's unit is stopped or killed.
-func (d *Driver) startPauseGuard(ctx context.Context, socket *os.File) (kill func(), err error) {
+func (d *Driver) startPauseHelperProcess(ctx context.Context, socket *os.File) (kill func(), err error) {
 	if len(d.cfg.Guard) == 0 {
 		return nil, workload.ErrNoHelpers
 	}
-	unit := guardPrefix + d.tag + nonce() + unitSuffix
+	unit := pauseHelperPrefix + d.tag + nonce() + unitSuffix
 	err = d.bus.submitTransientUnit(ctx, unit, []property{
 		prop("Description", "ganglion guard of a pause"),
 		prop("ExecStart", []execStart{execStartFor(d.cfg.Guard[0], d.cfg.Guard, workload.Spec{})}),
@@ -113,12 +113,12 @@ func (d *Driver) startPauseGuard(ctx context.Context, socket *os.File) (kill fun
 }
 
 // interruptPause ends any pause of the copy, and blocks new pauses until the returned function is called.
-func (d *Driver) interruptPause(id workload.CopyID, why error) (done func()) {
-	s, err := d.slot(id)
+func (d *Driver) interruptPause(id workload.CopyID, cause error) (done func()) {
+	s, err := d.getOrCreateCopyState(id)
 	if err != nil {
 		return func() {} // Close has ended all pauses
 	}
-	return s.gate.Interrupt(why)
+	return s.pauseLock.ResumeAndBlockPauses(cause)
 }
 
 // resumeIfLeftPaused resumes an adopted unit that the previous agent paused and never resumed. That happens if both the
@@ -131,15 +131,15 @@ func (h *handle) resumeIfLeftPaused(service, unit map[string]dbus.Variant) {
 	}
 }
 
-// leasedHandle is the handle of a singleton copy, which may run only while it holds a lease. The unit's main process
+// singletonHandle is the handle of a singleton copy, which may run only while it holds a lease. The unit's main process
 // enforces that, and runs the copy as its child.
-type leasedHandle struct {
+type singletonHandle struct {
 	*keeper.Handle
 	unit *handle
 }
 
 // Stop implements workload.Handle.
-func (l *leasedHandle) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
-	defer l.unit.d.interruptPause(l.unit.spec.ID, pauses.ErrStopped)()
-	return l.Handle.Stop(ctx, sig, grace)
+func (h *singletonHandle) Stop(ctx context.Context, sig syscall.Signal, grace time.Duration) error {
+	defer h.unit.d.interruptPause(h.unit.spec.ID, pauses.ErrStopped)()
+	return h.Handle.Stop(ctx, sig, grace)
 }

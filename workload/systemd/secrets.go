@@ -18,21 +18,21 @@ import (
 // SecretFiles implements workload.SecretsDriver.
 func (d *Driver) SecretFiles() workload.SecretFiles { return d.secrets }
 
-// secretOwners implements secretfiles.Users.
+// uidReservations implements secretfiles.Users.
 //
 // With DynamicUser=, systemd allocates a uid only while some unit of that user is active. But secret files must be chowned
 // before the copy starts, and the uid must not go to another service while they exist. To hold the uid for that long, the
 // driver keeps a placeholder unit with the same user active.
-type secretOwners struct {
+type uidReservations struct {
 	bus *bus
 	tag string
 }
 
-func (o secretOwners) unit(id workload.CopyID) string {
-	return userPrefix + id.App + "-" + strconv.Itoa(id.N) + "-" + o.tag + unitSuffix
+func (r uidReservations) placeholderUnitName(id workload.CopyID) string {
+	return userPrefix + id.App + "-" + strconv.Itoa(id.N) + "-" + r.tag + unitSuffix
 }
 
-func (o secretOwners) Reserve(ctx context.Context, spec workload.Spec) (uid, gid int, err error) {
+func (r uidReservations) Reserve(ctx context.Context, spec workload.Spec) (uid, gid int, err error) {
 	if spec.Container != nil {
 		return container.Owner(spec)
 	}
@@ -41,11 +41,11 @@ func (o secretOwners) Reserve(ctx context.Context, spec workload.Spec) (uid, gid
 	}
 
 	name := program.PrivateUser(spec.ID.App)
-	if err := o.reserveUser(ctx, spec, name); err != nil {
+	if err := r.reserveUser(ctx, spec, name); err != nil {
 		return 0, 0, fmt.Errorf("reserve user %s for the secrets of %s: %w", name, spec.ID, err)
 	}
 	var id uint32
-	if err := o.bus.call(ctx, "LookupDynamicUserByName", []any{name}, &id); err != nil {
+	if err := r.bus.call(ctx, "LookupDynamicUserByName", []any{name}, &id); err != nil {
 		if spec.User = name; checkUser(name) == nil { // systemd allocates no dynamic uid if a regular account of that name exists
 			return hostUser(spec)
 		}
@@ -55,23 +55,23 @@ func (o secretOwners) Reserve(ctx context.Context, spec workload.Spec) (uid, gid
 }
 
 // reserveUser starts the unit that keeps a private user's uid allocated, unless that unit is already active.
-func (o secretOwners) reserveUser(ctx context.Context, spec workload.Spec, user string) error {
-	unit := o.unit(spec.ID)
-	found, err := o.bus.listUnits(ctx, unit)
+func (r uidReservations) reserveUser(ctx context.Context, spec workload.Spec, user string) error {
+	unit := r.placeholderUnitName(spec.ID)
+	found, err := r.bus.listUnits(ctx, unit)
 	if err != nil || len(found) > 0 && found[0].Active == "active" {
 		return err
 	}
 	if len(found) > 0 {
-		if err := o.bus.endUnit(ctx, unit); err != nil {
+		if err := r.bus.endUnit(ctx, unit); err != nil {
 			return err
 		}
 	}
 
-	path, err := program.Resolve(workload.Spec{}, "true", "")
+	path, err := program.FindExecutable(workload.Spec{}, "true", "")
 	if err != nil {
 		return err
 	}
-	result, svc, err := newOneShotUnit(o.bus, unit).run(ctx, []property{
+	result, svc, err := newOneShotUnit(r.bus, unit).run(ctx, []property{
 		prop("Description", "ganglion user of the secrets of "+spec.ID.String()),
 		prop("Slice", copySlice), prop("Type", "oneshot"), prop("RemainAfterExit", true), prop("CollectMode", "inactive-or-failed"),
 		prop("ExecStart", []execStart{{Path: path, Argv: []string{path}}}), prop("DynamicUser", true), prop("User", user),
@@ -82,8 +82,8 @@ func (o secretOwners) reserveUser(ctx context.Context, spec workload.Spec, user 
 	return err
 }
 
-func (o secretOwners) Release(ctx context.Context, id workload.CopyID) error {
-	return o.bus.endUnit(ctx, o.unit(id))
+func (r uidReservations) Release(ctx context.Context, id workload.CopyID) error {
+	return r.bus.endUnit(ctx, r.placeholderUnitName(id))
 }
 
 // hostUser returns the ids of the user that a spec names.
@@ -116,7 +116,7 @@ func (d dirs) writeEnvFiles(unit string, env, secrets []string) (property, error
 func writeSecretEnv(unit string, env []string) error {
 	b, err := encodeEnv(env)
 	if err == nil {
-		err = program.MountPoint(filepath.Dir(secretEnvDir))
+		err = program.CreateMountPointDir(filepath.Dir(secretEnvDir))
 	}
 	if err == nil {
 		err = os.MkdirAll(secretEnvDir, 0o700)

@@ -11,7 +11,7 @@ import (
 
 // settingsProps returns the properties for the umask and the limits of a copy and its checks.
 func settingsProps(s workload.Settings) []property {
-	props := []property{prop("UMask", uint32(s.Mask()))}
+	props := []property{prop("UMask", uint32(s.UmaskBits()))}
 	if s.OpenFiles > 0 {
 		props = append(props, prop("LimitNOFILE", uint64(s.OpenFiles)), prop("LimitNOFILESoft", uint64(s.OpenFiles)))
 	}
@@ -26,7 +26,7 @@ func settingsProps(s workload.Settings) []property {
 
 // capabilities returns the capabilities of a copy that is not root.
 func capabilities(s workload.Settings) uint64 {
-	if program.Granted(s).LowPorts {
+	if program.DropUnsupportedSettings(s).LowPorts {
 		return 1 << unix.CAP_NET_BIND_SERVICE
 	}
 	return 0

@@ -15,11 +15,11 @@ import (
 
 // Start implements workload.Driver.
 func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload.Handle, error) {
-	s, err := d.slot(spec.ID)
+	s, err := d.getOrCreateCopyState(spec.ID)
 	if err != nil {
 		return nil, err
 	}
-	defer s.gate.Interrupt(pauses.ErrStarted)()
+	defer s.pauseLock.ResumeAndBlockPauses(pauses.ErrStarted)()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -33,12 +33,12 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 		return nil, fmt.Errorf("start %s: %w", spec.ID, err)
 	}
 
-	if s.prep == nil || !s.prep.spec.Equal(&spec) || spec.Container.Cleans() {
+	if s.prep == nil || !s.prep.spec.Equal(&spec) || spec.Container.DiscardsWritableLayer() {
 		if s.prep, err = d.prepare(ctx, spec); err != nil {
 			return nil, err
 		}
 		if s.prep.image != nil {
-			defer s.prep.image.plan.RemoveEarlier()
+			defer s.prep.image.plan.RemoveOldScratchDirs()
 		}
 	}
 
@@ -50,9 +50,9 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 	}
 
 	if spec.Lease != nil {
-		return d.startUnderKeeper(ctx, s, spec, n)
+		return d.startSingletonCopy(ctx, s, spec, n)
 	}
-	h, err := d.start(ctx, s, n)
+	h, err := d.startCopyUnit(ctx, s, n)
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func (d *Driver) Start(ctx context.Context, spec workload.Spec, n int) (workload
 
 // endStaleUnits makes sure that no untracked unit of the copy runs, from an earlier
 // agent process or from a start with unknown outcome.
-func (d *Driver) endStaleUnits(ctx context.Context, s *copySlot, id workload.CopyID) error {
+func (d *Driver) endStaleUnits(ctx context.Context, s *copyState, id workload.CopyID) error {
 	for len(s.unknownStarts) > 0 {
 		if err := d.bus.endUnit(ctx, s.unknownStarts[0]); err != nil {
 			return fmt.Errorf("end a start whose outcome is unknown: %w", err)
@@ -96,25 +96,25 @@ func (d *Driver) endStaleUnits(ctx context.Context, s *copySlot, id workload.Cop
 	return nil
 }
 
-// start launches one unit and waits until its exec has succeeded.
-func (d *Driver) start(ctx context.Context, s *copySlot, n int) (*handle, error) {
+// startCopyUnit launches one unit and waits until its exec has succeeded.
+func (d *Driver) startCopyUnit(ctx context.Context, s *copyState, startNumber int) (*handle, error) {
 	p := s.prep
 	unit := d.unitName(p.spec)
-	files, err := p.writeUnitFiles(d, unit, n, workload.Instance{})
-	if err := errors.Join(err, d.dirs.writeRecord(unit, unitRecord{Spec: p.spec, Start: n})); err != nil {
+	files, err := p.writeUnitFiles(d, unit, startNumber, workload.Instance{})
+	if err := errors.Join(err, d.dirs.writeRecord(unit, unitRecord{Spec: p.spec, Start: startNumber})); err != nil {
 		d.dirs.removeUnitFiles(unit)
 		return nil, fmt.Errorf("record start of %s: %w", p.spec.ID, err)
 	}
 
-	props := append(slices.Concat(p.props, files), prop("Description", unitDescription(p.spec, n)))
+	props := append(slices.Concat(p.props, files), prop("Description", unitDescription(p.spec, startNumber)))
 	if p.spec.SelfHeal && d.freezer.isFrozen(p.spec.ID.App) {
 		props = append(props, prop("Restart", restartNo)) // the last value wins
 	}
-	return d.startUnit(ctx, s, unit, p.spec, n, props)
+	return d.startUnit(ctx, s, unit, p.spec, startNumber, props)
 }
 
 // startUnit launches a unit whose record has been written, and returns its handle once the program runs.
-func (d *Driver) startUnit(ctx context.Context, s *copySlot, unit string, spec workload.Spec, n int, props []property) (*handle, error) {
+func (d *Driver) startUnit(ctx context.Context, s *copyState, unit string, spec workload.Spec, startNumber int, props []property) (*handle, error) {
 	p := s.prep
 	binds, err := bindProps(unit, unit, spec)
 	if err != nil {
@@ -128,7 +128,7 @@ func (d *Driver) startUnit(ctx context.Context, s *copySlot, unit string, spec w
 	}
 	defer closeStreams()
 
-	h := d.newHandle(unit, spec, n)
+	h := d.newHandle(unit, spec, startNumber)
 	d.bus.watch(unit, h)
 	result, err := d.bus.launch(ctx, unit, slices.Concat(props, binds, streams), h.started)
 	fault := p.launcherError(unit)
@@ -152,7 +152,7 @@ func (d *Driver) startUnit(ctx context.Context, s *copySlot, unit string, spec w
 }
 
 // abandonStart ends a unit whose start has failed, and stops watching it.
-func (d *Driver) abandonStart(ctx context.Context, s *copySlot, h *handle) {
+func (d *Driver) abandonStart(ctx context.Context, s *copyState, h *handle) {
 	if undo := d.bus.endUnitIgnoringCancel(ctx, h.unit); undo != nil {
 		s.unknownStarts = append(s.unknownStarts, h.unit)
 		d.log.Warn("outcome of a start is unknown", "unit", h.unit, "error", undo)

@@ -46,7 +46,7 @@ func CanThrottle(t workload.Throttle) error {
 // Throttle implements workload.Throttler. The limits last as long as the unit, including restarts by systemd. Singletons
 // cannot be throttled: their unit also contains the process that must stop them promptly when their lease expires.
 func (d *Driver) Throttle(ctx context.Context, id workload.CopyID, t workload.Throttle) error {
-	s, err := d.slot(id)
+	s, err := d.getOrCreateCopyState(id)
 	if err != nil {
 		return err
 	}

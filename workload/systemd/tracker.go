@@ -60,8 +60,8 @@ func (u unitState) isStopped() bool {
 // result. Processes that the copy left may still be in it.
 func (u unitState) exited() bool { return u.active == "active" && u.sub == "exited" }
 
-// ended reports whether the unit's copy has stopped running.
-func (u unitState) ended() bool { return u.isStopped() || u.exited() }
+// isStoppedOrExited reports whether the unit's copy has stopped running.
+func (u unitState) isStoppedOrExited() bool { return u.isStopped() || u.exited() }
 
 // processID identifies one main process of a unit, by pid and start time.
 type processID struct {
@@ -73,8 +73,8 @@ type processID struct {
 // intermediate states, so an exit that was never seen is reported with an unknown status. A restarted process is reported
 // only once it runs.
 type exitTracker struct {
-	firstStart int  // how often the copy had been started, counting this unit's first process
-	selfHeals  bool // PID 1 restarts the unit
+	firstStartNumber int  // how often the copy had been started, counting this unit's first process
+	selfHeals        bool // PID 1 restarts the unit
 	// The unit has a RuntimeDirectory=. systemd reports such a unit as stopped before it has removed the directory.
 	hasRuntimeDir bool
 	svc           serviceState
@@ -86,9 +86,9 @@ type exitTracker struct {
 
 // exitReport is the exit of a unit's process, with the process that PID 1 started in its place, if any.
 type exitReport struct {
-	exit      workload.Exit
-	successor processID // the restarted process; its pid is 0 if the unit has ended instead
-	start     int       // how often the copy has been started, counting this restart
+	exit        workload.Exit
+	successor   processID // the restarted process; its pid is 0 if the unit has ended instead
+	startNumber int       // how often the copy has been started, counting this restart
 }
 
 // begin records the unit's latest process as the current one, after a start or an adoption.
@@ -98,7 +98,7 @@ func (t *exitTracker) begin() {
 }
 
 // startNumber returns the start number of the unit's current process.
-func (t *exitTracker) startNumber() int { return t.firstStart + int(t.svc.restarts) }
+func (t *exitTracker) startNumber() int { return t.firstStartNumber + int(t.svc.restarts) }
 
 // observeServiceState records a new state of the unit's process. It ignores a state that is older than the one it has. That
 // can happen because the reply to a query may arrive after a newer D-Bus signal.
@@ -153,7 +153,7 @@ func (t *exitTracker) observeUnitState(u unitState, now time.Time) *exitReport {
 	case !t.selfHeals && (u.exited() || u.isStopped() && !t.hasRuntimeDir):
 		return t.end(now)
 	case u.active == "active" && t.svc.mainPID != 0 && (processID{t.svc.mainPID, t.svc.startUSec}) != t.cur:
-		r := &exitReport{exit: t.takeExit(now), successor: processID{t.svc.mainPID, t.svc.startUSec}, start: t.startNumber()}
+		r := &exitReport{exit: t.takeExit(now), successor: processID{t.svc.mainPID, t.svc.startUSec}, startNumber: t.startNumber()}
 		t.cur = r.successor
 		return r
 	}

@@ -92,11 +92,11 @@ func (d *Driver) prepare(ctx context.Context, spec workload.Spec) (*preparedStar
 			p.image.terminal = spec.Streams.Terminal
 		}
 		if err := errors.Join(d.dirs.relocateCopyDir(spec.ID), d.dirs.containers.Prepare(p.image.plan)); err != nil {
-			return nil, container.Explain(spec.ID, err)
+			return nil, container.WrapStartError(spec.ID, err)
 		}
 	} else if err := d.dirs.makeCopyDir(spec); err != nil {
 		return nil, fmt.Errorf("prepare directory of %s: %w", spec.ID, err)
-	} else if err := program.ClaimBinds(spec); err != nil {
+	} else if err := program.ChownNewBindDirs(spec); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
 
@@ -122,13 +122,13 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 		return prepareImage(d, spec, argv)
 	}
 
-	own := d.dirs.copyDir(spec.ID)
+	copyDir := d.dirs.copyDir(spec.ID)
 	if err := program.CheckVolumes(spec, d.cfg.Dir, true); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
-	p := &preparedStart{spec: spec, dir: program.WorkDir(spec, own), login: d.dirs.login(spec)}
+	p := &preparedStart{spec: spec, dir: program.WorkDir(spec, copyDir), login: d.dirs.lookupUserAndHome(spec)}
 	var err error
-	if p.path, err = program.Resolve(spec, argv[0], own); err != nil {
+	if p.path, err = program.FindExecutable(spec, argv[0], copyDir); err != nil {
 		return nil, &workload.StartError{ID: spec.ID, Err: err}
 	}
 	if err := checkUser(spec.User); err != nil {
@@ -160,7 +160,7 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 		prop("KillMode", "control-group"),
 	}, userProps(spec)...)
 	p.props = append(p.props, settingsProps(spec.Settings)...)
-	p.props = append(p.props, volumeProps(spec, own)...)
+	p.props = append(p.props, volumeProps(spec, copyDir)...)
 	return p, nil
 }
 
@@ -173,13 +173,13 @@ type bindPath struct {
 
 // volumeProps returns the bind mounts of a copy's volumes. PID 1 gives the unit a
 // mount namespace for that.
-func volumeProps(spec workload.Spec, own string) []property {
+func volumeProps(spec workload.Spec, copyDir string) []property {
 	if len(spec.Volumes) == 0 {
 		return nil
 	}
 	var binds []bindPath
 	for _, v := range spec.Volumes {
-		binds = append(binds, bindPath{Source: filepath.Join(own, workload.VolumesDir, v.Name), Path: v.Path, Flags: unix.MS_REC})
+		binds = append(binds, bindPath{Source: filepath.Join(copyDir, workload.VolumesDir, v.Name), Path: v.Path, Flags: unix.MS_REC})
 	}
 	return []property{prop("BindPaths", binds)}
 }
@@ -243,8 +243,8 @@ func unitRetentionProps(keep bool) []property {
 
 func usec(t time.Duration) uint64 { return uint64(t / time.Microsecond) }
 
-// login looks up the user of a copy.
-func (d dirs) login(spec workload.Spec) program.Login {
+// lookupUserAndHome looks up the user of a copy.
+func (d dirs) lookupUserAndHome(spec workload.Spec) program.Login {
 	return program.LoginOf(spec.User, spec.ID, d.copyDir(spec.ID))
 }
 

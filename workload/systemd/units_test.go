@@ -16,7 +16,7 @@ import (
 )
 
 func TestUnitNames(t *testing.T) {
-	d := &Driver{tag: dataDirTag("/var/lib/ganglion")}
+	d := &Driver{tag: hashDataDirPath("/var/lib/ganglion")}
 	for _, app := range []string{"web", "a", "my-app-7", "x-1-2-3", "check", "0", strings.Repeat("a", 63)} {
 		s := specOf(app, 12, nil)
 		unit := d.unitName(s)
@@ -26,7 +26,7 @@ func TestUnitNames(t *testing.T) {
 		if id, ok := parseUnitName(unit, d.tag); !ok || id != s.ID {
 			t.Errorf("%s is read as %v, %v", unit, id, ok)
 		}
-		if _, ok := parseUnitName(unit, dataDirTag("/srv/other")); ok {
+		if _, ok := parseUnitName(unit, hashDataDirPath("/srv/other")); ok {
 			t.Errorf("%s is taken for another data_dir's", unit)
 		}
 		if unit == d.unitName(s) {
@@ -59,11 +59,11 @@ func TestVersionsThatAreNoHex(t *testing.T) {
 func TestDescriptionsRoundTrip(t *testing.T) {
 	want := specOf("my-app", 3, nil)
 	want.Generation = 42
-	got, n, ok := parseDescription(unitDescription(want, 7))
+	got, n, ok := parseUnitDescription(unitDescription(want, 7))
 	if !ok || n != 7 || got.ID != want.ID || got.Version != want.Version || got.Generation != 42 {
 		t.Errorf("read %+v, %d, %v", got, n, ok)
 	}
-	if _, _, ok := parseDescription("Some Other Service"); ok {
+	if _, _, ok := parseUnitDescription("Some Other Service"); ok {
 		t.Error("any description is read")
 	}
 }
@@ -156,7 +156,7 @@ func TestExitTrackerWithOmittedAndLateStates(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 2000) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		moments, pids, codes := lives(r)
-		tr := exitTracker{firstStart: 5, selfHeals: true}
+		tr := exitTracker{firstStartNumber: 5, selfHeals: true}
 		now := time.Now()
 		at, finals, known := 0, 0, 0
 		check := func(rep *exitReport) {
@@ -174,8 +174,8 @@ func TestExitTrackerWithOmittedAndLateStates(t *testing.T) {
 				return
 			}
 			next := int(rep.successor.pid) - 100
-			if next <= at || rep.start != 5+next || finals > 0 {
-				t.Fatalf("seed %d: after process %d comes %d as start %d", seed, at, next, rep.start)
+			if next <= at || rep.startNumber != 5+next || finals > 0 {
+				t.Fatalf("seed %d: after process %d comes %d as start %d", seed, at, next, rep.startNumber)
 			}
 			at = next
 		}
@@ -215,7 +215,7 @@ func TestExitTrackerWithOmittedAndLateStates(t *testing.T) {
 func TestExitTrackerEdgeCases(t *testing.T) {
 	now := time.Now()
 	run := serviceState{mainPID: 7, lastPID: 7, startUSec: 10}
-	tr := exitTracker{firstStart: 1, selfHeals: true}
+	tr := exitTracker{firstStartNumber: 1, selfHeals: true}
 	tr.observeServiceState(run, now)
 	if r := tr.observeUnitState(unitState{active: "inactive", sub: "dead"}, now); r != nil || tr.unit.isStopped() {
 		t.Error("a unit that is only about to start is taken for one that is over")
@@ -236,7 +236,7 @@ func TestExitTrackerEdgeCases(t *testing.T) {
 		t.Error("a successor is told before its exec")
 	}
 	r := tr.observeUnitState(unitState{active: "active", sub: "running", changedUSec: 15}, now)
-	if r == nil || r.successor.pid != 8 || r.start != 2 || r.exit.Signal != syscall.SIGKILL || r.exit.Ran != time.Millisecond {
+	if r == nil || r.successor.pid != 8 || r.startNumber != 2 || r.exit.Signal != syscall.SIGKILL || r.exit.Ran != time.Millisecond {
 		t.Errorf("report %+v", r)
 	}
 }
@@ -244,7 +244,7 @@ func TestExitTrackerEdgeCases(t *testing.T) {
 // TestTrackerWithoutHealing: the first end is the last.
 func TestTrackerWithoutHealing(t *testing.T) {
 	now := time.Now()
-	tr := exitTracker{firstStart: 1}
+	tr := exitTracker{firstStartNumber: 1}
 	tr.observeServiceState(serviceState{mainPID: 7, lastPID: 7, startUSec: 10}, now)
 	tr.begin()
 	tr.observeServiceState(serviceState{lastPID: 7, startUSec: 10, exitUSec: 1010, code: cldExited, status: 4}, now)

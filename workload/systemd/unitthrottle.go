@@ -29,20 +29,20 @@ import (
 // unless the host has rebooted. Before any limit is lowered, the saveState callback must store the state durably; if it
 // fails, no limit is lowered. ThrottleUnit also fails without effect if the unit is not running or its cgroup lacks the
 // controller.
-func ThrottleUnit(ctx context.Context, unit string, t workload.Throttle, was UnitHold, note func(UnitHold) error) (UnitHold, error) {
-	h := unitThrottler{unit: unit, dir: controlUnits, transient: transientUnits, hold: maps.Clone(was), saveHold: note, canThrottle: CanThrottle, kernelEnforces: kernelEnforces}
-	if h.hold == nil {
-		h.hold = UnitHold{}
+func ThrottleUnit(ctx context.Context, unit string, t workload.Throttle, previous UnitThrottleState, saveState func(UnitThrottleState) error) (UnitThrottleState, error) {
+	throttler := unitThrottler{unit: unit, dir: controlUnits, transient: transientUnits, state: maps.Clone(previous), saveState: saveState, canThrottle: CanThrottle, kernelEnforces: kernelEnforces}
+	if throttler.state == nil {
+		throttler.state = UnitThrottleState{}
 	}
 	verb := "throttle"
 	if t == (workload.Throttle{}) {
 		verb = "end the throttle of"
 	}
 	err := withPID1Connection(ctx, verb, unit, func(p unitConn) error {
-		h.manager = p
-		return h.apply(ctx, t)
+		throttler.manager = p
+		return throttler.apply(ctx, t)
 	})
-	return h.hold, err
+	return throttler.state, err
 }
 
 // unitThrottler throttles one unit.
@@ -51,8 +51,8 @@ type unitThrottler struct {
 	unit      string
 	dir       string // where PID 1 stores runtime changes
 	transient string // where PID 1 stores runtime changes of transient units
-	hold      UnitHold
-	saveHold  func(UnitHold) error
+	state     UnitThrottleState
+	saveState func(UnitThrottleState) error
 	// Checks of the host, which tests replace.
 	canThrottle    func(workload.Throttle) error
 	kernelEnforces func(group string, b limitProperty, most uint64) bool
@@ -74,10 +74,10 @@ type unitLimits struct {
 	effective [len(limitProperties)]uint64
 }
 
-func (p unitConn) readLimits(ctx context.Context, name string) (u unitLimits, err error) {
+func (c unitConn) readLimits(ctx context.Context, name string) (u unitLimits, err error) {
 	var unit, service map[string]dbus.Variant
-	o := p.Object(pid1.Name, dbus.ObjectPath(objectPath(name)))
-	ctx, cancel := context.WithTimeout(ctx, pid1.Answers)
+	o := c.Object(pid1.Name, dbus.ObjectPath(objectPath(name)))
+	ctx, cancel := context.WithTimeout(ctx, pid1.CallTimeout)
 	defer cancel()
 	if err := o.CallWithContext(ctx, pid1.Properties+"GetAll", 0, pid1.Unit).Store(&unit); err != nil {
 		return u, err
@@ -92,38 +92,38 @@ func (p unitConn) readLimits(ctx context.Context, name string) (u unitLimits, er
 	return u, nil
 }
 
-func (p unitConn) setProperties(ctx context.Context, unit string, props []property) error {
-	return p.call(ctx, "SetUnitProperties", unit, true, props).Err
+func (c unitConn) setProperties(ctx context.Context, unit string, props []property) error {
+	return c.call(ctx, "SetUnitProperties", unit, true, props).Err
 }
 
-func (p unitConn) reload(ctx context.Context) error { return p.call(ctx, "Reload").Err }
+func (c unitConn) reload(ctx context.Context) error { return c.call(ctx, "Reload").Err }
 
-func (h *unitThrottler) apply(ctx context.Context, t workload.Throttle) error {
+func (ut *unitThrottler) apply(ctx context.Context, t workload.Throttle) error {
 	limits := limitValuesOf(t)
-	group, current, err := h.readSettings(ctx)
+	group, current, err := ut.readSettings(ctx)
 	if err != nil {
 		return err
 	}
-	if toRestore := h.settingsToRestore(current, limits); len(toRestore) > 0 {
-		if err := h.restore(ctx, toRestore); err != nil {
+	if toRestore := ut.settingsToRestore(current, limits); len(toRestore) > 0 {
+		if err := ut.restore(ctx, toRestore); err != nil {
 			return err
 		}
-		if group, current, err = h.readSettings(ctx); err != nil { // PID 1 has reloaded all unit files
+		if group, current, err = ut.readSettings(ctx); err != nil { // PID 1 has reloaded all unit files
 			return err
 		}
 	}
-	return h.sendLimits(ctx, group, current, t)
+	return ut.sendLimits(ctx, group, current, t)
 }
 
 // readSettings reads the unit's cgroup and current limits.
-func (h *unitThrottler) readSettings(ctx context.Context) (group string, current [len(limitProperties)]settingState, err error) {
-	u, err := h.manager.readLimits(ctx, h.unit)
-	if err == nil && u.missing && len(h.hold) == 0 {
+func (ut *unitThrottler) readSettings(ctx context.Context) (group string, current [len(limitProperties)]settingState, err error) {
+	u, err := ut.manager.readLimits(ctx, ut.unit)
+	if err == nil && u.missing && len(ut.state) == 0 {
 		err = errors.New("there is no such unit")
 	}
-	dir := h.dir
+	dir := ut.dir
 	if u.transient {
-		dir = h.transient
+		dir = ut.transient
 	}
 	for i, b := range limitProperties {
 		if err != nil {
@@ -146,10 +146,10 @@ func readFileIfExists(path string) (*string, error) {
 }
 
 // settingsToRestore returns the settings that were lowered earlier and should now get their original values back.
-func (h *unitThrottler) settingsToRestore(current [len(limitProperties)]settingState, limits [len(limitProperties)]uint64) (toRestore []limitProperty) {
+func (ut *unitThrottler) settingsToRestore(current [len(limitProperties)]settingState, limits [len(limitProperties)]uint64) (toRestore []limitProperty) {
 	for i, b := range limitProperties {
-		was, held := h.hold[b.setting]
-		if _, hold, _ := b.planThrottle(was, held, current[i], limits[i]); held && !hold {
+		saved, isThrottled := ut.state[b.setting]
+		if _, needsThrottle, _ := b.planThrottle(saved, isThrottled, current[i], limits[i]); isThrottled && !needsThrottle {
 			toRestore = append(toRestore, b)
 		}
 	}
@@ -159,51 +159,51 @@ func (h *unitThrottler) settingsToRestore(current [len(limitProperties)]settingS
 // restore undoes the throttling of the given settings. systemd saves each runtime change in a drop-in file, so this reverts
 // those files, unless someone else has changed them since. It then runs a daemon-reload, which also applies any edits made
 // to the unit's files meanwhile.
-func (h *unitThrottler) restore(ctx context.Context, toRestore []limitProperty) error {
+func (ut *unitThrottler) restore(ctx context.Context, toRestore []limitProperty) error {
 	for _, b := range toRestore {
-		was := h.hold[b.setting]
-		now, err := readFileIfExists(was.File)
+		saved := ut.state[b.setting]
+		content, err := readFileIfExists(saved.File)
 		switch {
 		case err != nil:
 			return err
-		case !b.isSetByThrottle(was, now): // somebody else has changed the drop-in since
-		case was.Before != nil:
-			if err := durable.Swap(was.File, []byte(*was.Before), 0o644); err != nil {
+		case !b.isSetByThrottle(saved, content): // somebody else has changed the drop-in since
+		case saved.Before != nil:
+			if err := durable.ReplaceNoSync(saved.File, []byte(*saved.Before), 0o644); err != nil {
 				return err
 			}
 		default:
-			if err := os.Remove(was.File); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := os.Remove(saved.File); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
-			_ = os.Remove(filepath.Dir(was.File)) // fails, as it should, if the directory has other drop-ins
+			_ = os.Remove(filepath.Dir(saved.File)) // fails, as it should, if the directory has other drop-ins
 		}
 	}
-	if err := h.manager.reload(ctx); err != nil {
+	if err := ut.manager.reload(ctx); err != nil {
 		return err
 	}
 	for _, b := range toRestore {
-		delete(h.hold, b.setting)
+		delete(ut.state, b.setting)
 	}
 	return nil
 }
 
 // sendLimits sends the changed limits to PID 1, and verifies that they take effect.
-func (h *unitThrottler) sendLimits(ctx context.Context, group string, current [len(limitProperties)]settingState, t workload.Throttle) error {
+func (ut *unitThrottler) sendLimits(ctx context.Context, group string, current [len(limitProperties)]settingState, t workload.Throttle) error {
 	limits := limitValuesOf(t)
 	var sent []int // indexes into limitProperties
 	var fresh []limitProperty
 	var props []property
-	next := maps.Clone(h.hold)
+	next := maps.Clone(ut.state)
 	for i, b := range limitProperties {
-		was, held := h.hold[b.setting]
-		now, hold, send := b.planThrottle(was, held, current[i], limits[i])
-		if !hold {
+		saved, isThrottled := ut.state[b.setting]
+		planned, needsThrottle, send := b.planThrottle(saved, isThrottled, current[i], limits[i])
+		if !needsThrottle {
 			continue
 		}
-		if next[b.setting] = now; !send {
+		if next[b.setting] = planned; !send {
 			continue
 		}
-		if sent, props = append(sent, i), append(props, prop(b.property, limits[i])); !held {
+		if sent, props = append(sent, i), append(props, prop(b.property, limits[i])); !isThrottled {
 			fresh = append(fresh, b)
 		}
 	}
@@ -212,36 +212,36 @@ func (h *unitThrottler) sendLimits(ctx context.Context, group string, current [l
 	case len(fresh) > 0 && group == "":
 		return errors.New("the unit does not run")
 	case len(fresh) > 0:
-		if err := h.canThrottle(t); err != nil {
+		if err := ut.canThrottle(t); err != nil {
 			return err
 		}
 	}
 
 	// Save the new state before PID 1 gets the limits, so that they can be undone after a crash.
 	if len(sent) > 0 {
-		if err := h.saveHold(maps.Clone(next)); err != nil {
+		if err := ut.saveState(maps.Clone(next)); err != nil {
 			return err
 		}
 	}
-	h.hold = next
+	ut.state = next
 	if len(sent) == 0 {
 		return nil
 	}
 
-	err := h.manager.setProperties(ctx, h.unit, props)
+	err := ut.manager.setProperties(ctx, ut.unit, props)
 	if err == nil {
-		err = h.awaitEnforced(ctx, group, sent, limits)
+		err = ut.awaitEnforced(ctx, group, sent, limits)
 	}
 	if err != nil && len(fresh) > 0 {
-		return errors.Join(err, h.restore(ctx, fresh))
+		return errors.Join(err, ut.restore(ctx, fresh))
 	}
 
 	// The saved state lists every limit that we may have set on the unit, in case an update was interrupted. After a
 	// successful update, only the newest one can be in effect, so drop the others.
 	for _, i := range sent {
-		if now := next[limitProperties[i].setting]; err == nil {
-			now.Told = []uint64{limits[i]}
-			next[limitProperties[i].setting] = now
+		if planned := next[limitProperties[i].setting]; err == nil {
+			planned.Told = []uint64{limits[i]}
+			next[limitProperties[i].setting] = planned
 		}
 	}
 	return err
@@ -255,7 +255,7 @@ const (
 
 // awaitEnforced waits until the kernel enforces the limits sent to PID 1. PID 1 reports
 // no error if the cgroup lacks the controller.
-func (h *unitThrottler) awaitEnforced(ctx context.Context, group string, sent []int, limits [len(limitProperties)]uint64) error {
+func (ut *unitThrottler) awaitEnforced(ctx context.Context, group string, sent []int, limits [len(limitProperties)]uint64) error {
 	if group == "" { // the unit is not running; its next process will be throttled
 		return nil
 	}
@@ -264,7 +264,7 @@ func (h *unitThrottler) awaitEnforced(ctx context.Context, group string, sent []
 	tick := time.NewTicker(enforcePoll)
 	defer tick.Stop()
 	for _, i := range sent {
-		for !h.kernelEnforces(group, limitProperties[i], limits[i]) {
+		for !ut.kernelEnforces(group, limitProperties[i], limits[i]) {
 			select {
 			case <-ctx.Done():
 				return fmt.Errorf("%s is without effect: its control group %s lacks the controller, or it has ended", limitProperties[i].setting, group)

@@ -146,13 +146,13 @@ type holding struct {
 }
 
 func (h *holding) throttle(most workload.Throttle) error {
-	var was UnitHold
+	var was UnitThrottleState
 	if h.disk != nil {
 		if err := json.Unmarshal(h.disk, &was); err != nil {
 			h.t.Fatal(err)
 		}
 	}
-	note := func(u UnitHold) (err error) {
+	note := func(u UnitThrottleState) (err error) {
 		if h.crash() {
 			return errCrash
 		}
@@ -160,10 +160,10 @@ func (h *holding) throttle(most workload.Throttle) error {
 		return err
 	}
 	if was == nil {
-		was = UnitHold{}
+		was = UnitThrottleState{}
 	}
 	one := unitThrottler{
-		manager: h.fakePID1, unit: "mine.service", dir: h.dir, hold: was, saveHold: note,
+		manager: h.fakePID1, unit: "mine.service", dir: h.dir, state: was, saveState: note,
 		canThrottle: func(workload.Throttle) error { return nil },
 		kernelEnforces: func(_ string, b limitProperty, m uint64) bool {
 			for i, x := range limitProperties {
@@ -178,7 +178,7 @@ func (h *holding) throttle(most workload.Throttle) error {
 	if errors.Is(err, errCrash) {
 		return err
 	}
-	if e := note(one.hold); e != nil {
+	if e := note(one.state); e != nil {
 		return e
 	}
 	return err
@@ -252,7 +252,7 @@ func TestUnitThrottleAcrossCrashesAndOperatorChanges(t *testing.T) {
 
 // held reports whether a value was set for a throttle.
 func held(h *holding, b limitProperty, v uint64) bool {
-	var was UnitHold
+	var was UnitThrottleState
 	_ = json.Unmarshal(h.disk, &was)
 	for _, x := range was[b.setting].Told {
 		if x == v {
@@ -300,7 +300,7 @@ type throttledUnit struct {
 	t    *testing.T
 	file string
 	able bool // whether the kernel enforces quotas here
-	disk UnitHold
+	disk UnitThrottleState
 }
 
 const throttledName = "throttled-test.service"
@@ -346,9 +346,9 @@ func (u *throttledUnit) write(path, text string) {
 // throttle is like ThrottleUnit, but also works if the kernel enforces no quota.
 func (u *throttledUnit) throttle(most workload.Throttle) {
 	u.t.Helper()
-	h := unitThrottler{unit: throttledName, dir: controlUnits, transient: transientUnits, hold: u.disk, saveHold: func(UnitHold) error { return nil }, canThrottle: func(workload.Throttle) error { return nil }}
-	if h.hold == nil {
-		h.hold = UnitHold{}
+	h := unitThrottler{unit: throttledName, dir: controlUnits, transient: transientUnits, state: u.disk, saveState: func(UnitThrottleState) error { return nil }, canThrottle: func(workload.Throttle) error { return nil }}
+	if h.state == nil {
+		h.state = UnitThrottleState{}
 	}
 	h.kernelEnforces = func(group string, b limitProperty, most uint64) bool {
 		return !u.able || b != limitProperties[0] || kernelEnforces(group, b, most)
@@ -357,7 +357,7 @@ func (u *throttledUnit) throttle(most workload.Throttle) {
 		h.manager = p
 		return h.apply(ctxFor(u.t), most)
 	})
-	if u.disk = h.hold; err != nil {
+	if u.disk = h.state; err != nil {
 		u.t.Fatal(err)
 	}
 }
@@ -456,7 +456,7 @@ func TestThrottleUnitTransient(t *testing.T) {
 // systemd slice lacks the controller. That unit stays unchanged.
 func TestThrottleUnitRefused(t *testing.T) {
 	u := newThrottledUnit(t)
-	note := func(UnitHold) error { return nil }
+	note := func(UnitThrottleState) error { return nil }
 	if _, err := ThrottleUnit(ctxFor(t), "nosuch.service", workload.Throttle{CPU: 1}, nil, note); err == nil || !strings.Contains(err.Error(), "no such unit") {
 		t.Errorf("a unit that there is not: %v", err)
 	}

@@ -93,7 +93,7 @@ func TestAnyHistoryEndsInTheSameTree(t *testing.T) {
 				}
 				return resp, err
 			})}
-			if _, err := r.Pass(context.Background()); err != nil && left > 0 {
+			if _, err := r.SyncOnce(context.Background()); err != nil && left > 0 {
 				rt.Fatal(err)
 			}
 			if ints.Draw(rt, "restart")%4 == 0 {
@@ -127,7 +127,7 @@ func TestWriterGoesOnDuringPasses(t *testing.T) {
 		})
 	}
 	for range 20 {
-		if _, err := r.Pass(context.Background()); err != nil {
+		if _, err := r.SyncOnce(context.Background()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -152,7 +152,7 @@ func TestLinkReplacedWhileListed(t *testing.T) {
 		}
 	})
 	for range 20 {
-		if _, err := r.Pass(context.Background()); err != nil {
+		if _, err := r.SyncOnce(context.Background()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -190,7 +190,7 @@ func child(dir, url string) error {
 	if err != nil {
 		return err
 	}
-	_, err = r.Pass(context.Background())
+	_, err = r.SyncOnce(context.Background())
 	return err
 }
 
@@ -275,7 +275,7 @@ func manyFiles(t testing.TB, files, passes int) int64 {
 	runtime.ReadMemStats(&before)
 	for range passes {
 		begun := time.Now()
-		res, err := r.Pass(context.Background())
+		res, err := r.SyncOnce(context.Background())
 		must(t, err)
 		t.Logf("%d files: %v, %d bytes", files, time.Since(begun), res.Received)
 	}

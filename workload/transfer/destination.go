@@ -22,7 +22,7 @@ type destinationTree struct {
 }
 
 func (d *destinationTree) makeDir(name string) error {
-	err := d.root.Mkdir(name, ownerMayAll)
+	err := d.root.Mkdir(name, ownerRWX)
 	if errors.Is(err, fs.ErrExist) {
 		return nil // removeStaleEntries has kept the existing directory
 	}
@@ -32,10 +32,10 @@ func (d *destinationTree) makeDir(name string) error {
 // makeAccessible restores this process's access to a directory whose mode an earlier pass
 // has restricted.
 func (d *destinationTree) makeAccessible(dir []byte, a attr) error {
-	if a.Mode&ownerMayAll == ownerMayAll {
+	if a.Mode&ownerRWX == ownerRWX {
 		return nil
 	}
-	return d.root.Chmod(string(bytes.Clone(dir)), ownerMayAll)
+	return d.root.Chmod(string(bytes.Clone(dir)), ownerRWX)
 }
 
 // openFile opens or creates the local file of an item for writing. A file that may share its inode with an unrelated path is

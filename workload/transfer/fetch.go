@@ -149,47 +149,47 @@ func (p *receivePass) fetchOpenFiles(ctx context.Context, open []*incomingFile) 
 }
 
 func (p *receivePass) requestRanges(ctx context.Context, wants []rangeRequest, files []*incomingFile) error {
-	a, err := postQueries(ctx, p.cfg, readEndpoint, wants)
+	resp, err := postQueries(ctx, p.cfg, readEndpoint, wants)
 	if err != nil {
 		return err
 	}
-	defer a.close()
+	defer resp.close()
 	for i, file := range files {
-		if err := p.receiveRange(a, wants[i], file); err != nil {
+		if err := p.receiveRange(resp, wants[i], file); err != nil {
 			return fmt.Errorf("fetch %q: %w", file.path, err)
 		}
 	}
-	return a.expectEOF()
+	return resp.expectEOF()
 }
 
 // nextRequest builds the request for the next part of a file. The request describes the local content: the length of a
 // leading hole, and the checksums of the blocks after it.
 func (file *incomingFile) nextRequest(buf []byte) (rangeRequest, error) {
-	w := rangeRequest{Path: file.path, Off: file.requestedUpTo}
+	req := rangeRequest{Path: file.path, Off: file.requestedUpTo}
 	if file.requestedUpTo < file.size {
 		data, _ := nextDataExtent(file.file, file.requestedUpTo, file.size)
 		data = min(data-data%blockSize, file.size-file.size%blockSize)
-		w.Zeros = max(data-file.requestedUpTo, 0)
+		req.Zeros = max(data-file.requestedUpTo, 0)
 	}
 
-	pos := w.Off + w.Zeros
-	for ; pos < file.size && len(w.Sums) < maxSums*sumSize; pos += blockSize {
+	pos := req.Off + req.Zeros
+	for ; pos < file.size && len(req.Sums) < maxSums*sumSize; pos += blockSize {
 		n, err := file.file.ReadAt(buf[:blockSize], pos)
 		if err != nil && !errors.Is(err, io.EOF) {
-			return w, err
+			return req, err
 		}
 		sum := blockChecksum(buf[:n])
-		w.Sums = append(w.Sums, sum[:]...)
+		req.Sums = append(req.Sums, sum[:]...)
 	}
-	file.requestedUpTo, w.Rest = pos, pos >= file.size
-	return w, nil
+	file.requestedUpTo, req.Rest = pos, pos >= file.size
+	return req, nil
 }
 
 // receiveRange reads the response to one range request, and writes its pieces to the local file.
-func (p *receivePass) receiveRange(a *response, w rangeRequest, file *incomingFile) error {
+func (p *receivePass) receiveRange(resp *response, req rangeRequest, file *incomingFile) error {
 	for {
 		var msg filePiece
-		if err := a.next(&msg); err != nil {
+		if err := resp.next(&msg); err != nil {
 			return err
 		}
 		switch msg.Kind {
@@ -208,13 +208,13 @@ func (p *receivePass) receiveRange(a *response, w rangeRequest, file *incomingFi
 			}
 			file.sourceAttr, file.xattr = msg.Attr, msg.Xattrs
 		case pieceData, pieceHole:
-			if err := p.writePiece(w, file, msg); err != nil {
+			if err := p.writePiece(req, file, msg); err != nil {
 				return err
 			}
 		case pieceTail:
 			file.racy = file.racy || msg.Racy
 			p.Exact = p.Exact && !msg.Changed
-			if w.Rest {
+			if req.Rest {
 				return p.completeFile(file)
 			}
 			return nil
@@ -225,9 +225,9 @@ func (p *receivePass) receiveRange(a *response, w rangeRequest, file *incomingFi
 }
 
 // writePiece writes data or a hole to the local file. It fails if the piece lies outside the requested range.
-func (p *receivePass) writePiece(w rangeRequest, file *incomingFile, msg filePiece) error {
+func (p *receivePass) writePiece(req rangeRequest, file *incomingFile, msg filePiece) error {
 	n := max(msg.N, int64(len(msg.Data)))
-	if file.sourceAttr == nil || msg.Off < w.Off || n <= 0 || msg.Off > file.sourceAttr.Size || !w.Rest && (msg.Off > w.rangeEnd() || n > w.rangeEnd()-msg.Off) {
+	if file.sourceAttr == nil || msg.Off < req.Off || n <= 0 || msg.Off > file.sourceAttr.Size || !req.Rest && (msg.Off > req.rangeEnd() || n > req.rangeEnd()-msg.Off) {
 		return errors.New("an answer that was not asked for")
 	}
 	if msg.Kind == pieceHole {

@@ -54,7 +54,7 @@ func Remove(dir string) error {
 	defer root.Close()
 	_ = fs.WalkDir(root.FS(), ".", func(path string, e fs.DirEntry, _ error) error {
 		if e != nil && e.IsDir() {
-			_ = root.Chmod(path, ownerMayAll)
+			_ = root.Chmod(path, ownerRWX)
 		}
 		return nil // RemoveAll reports directories that cannot be opened
 	})

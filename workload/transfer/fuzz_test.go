@@ -74,7 +74,7 @@ func FuzzAnswer(f *testing.F) {
 		r, err := Open(Config{Dir: dir, Client: client, URL: "http://other", Reserve: 1})
 		must(t, err)
 		r.flush = func(int) error { return nil }
-		_, _ = r.Pass(t.Context())
+		_, _ = r.SyncOnce(t.Context())
 		must(t, r.Close())
 		if list, _ := os.ReadDir(top); len(list) != 1 {
 			t.Errorf("%v is beside the tree", list)

@@ -87,10 +87,10 @@ func openUnsyncedDB(path string, o bbolt.Options) (*bbolt.DB, error) {
 
 // beginPass clears the working state of the previous pass, and returns the number of the new one. If clearFileRecords is
 // true, it also discards what is known about each file.
-func (idx *fileIndex) beginPass(forget bool) (pass uint64, err error) {
+func (idx *fileIndex) beginPass(clearFileRecords bool) (pass uint64, err error) {
 	return pass, idx.db.Update(func(tx *bbolt.Tx) error {
 		for i, name := range buckets {
-			if tx.Bucket(name) != nil && (i > 0 || forget) {
+			if tx.Bucket(name) != nil && (i > 0 || clearFileRecords) {
 				if err := tx.DeleteBucket(name); err != nil {
 					return err
 				}
@@ -195,19 +195,19 @@ func (idx *fileIndex) eachBatch(bucket []byte, backwards bool, f func([]indexIte
 
 // seekAfter moves the cursor one step past lastKey, forwards or backwards, and returns the key there. If lastKey is nil, it
 // moves to the first key in that direction.
-func seekAfter(c *bbolt.Cursor, last []byte, backwards bool) []byte {
-	if last == nil && backwards {
+func seekAfter(c *bbolt.Cursor, lastKey []byte, backwards bool) []byte {
+	if lastKey == nil && backwards {
 		k, _ := c.Last()
 		return k
 	}
-	k, _ := c.Seek(last)
+	k, _ := c.Seek(lastKey)
 	switch {
-	case last == nil:
+	case lastKey == nil:
 		return k
 	case backwards && k == nil:
 		k, _ = c.Last()
 		return k
-	case backwards || bytes.Equal(k, last):
+	case backwards || bytes.Equal(k, lastKey):
 		return stepCursor(c, backwards)
 	}
 	return k

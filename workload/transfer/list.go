@@ -37,16 +37,16 @@ type listedPath struct {
 }
 
 func (p *receivePass) listDirs(ctx context.Context, dirs [][]byte) error {
-	a, err := postQueries(ctx, p.cfg, listEndpoint, dirs)
+	resp, err := postQueries(ctx, p.cfg, listEndpoint, dirs)
 	if err != nil {
 		return err
 	}
-	defer a.close()
+	defer resp.close()
 
 	var batch []listedPath
 	for len(dirs) > 0 {
 		var e listedEntry
-		if err := a.next(&e); err != nil {
+		if err := resp.next(&e); err != nil {
 			return err
 		}
 		switch {
@@ -71,7 +71,7 @@ func (p *receivePass) listDirs(ctx context.Context, dirs [][]byte) error {
 			batch = batch[:0]
 		}
 	}
-	return a.expectEOF()
+	return resp.expectEOF()
 }
 
 // recordListed adds listed entries to the index. Sockets, pipes and devices are only counted as skipped.

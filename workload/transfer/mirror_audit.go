@@ -25,20 +25,20 @@ var ErrBusy = errors.New("the mirror is being read")
 
 // maxAuditOps is the maximum number of messages accepted in reply to one audit request. It is four times the number of
 // entries that fit in one request's work budget, auditSize.
-const maxAuditOps = 4 * auditSize / auditEntryCost
+const maxAuditOps = 4 * auditBatchBytes / auditEntryCost
 
-// Audit verifies one batch of the mirror's files against the checksums that the source host has recorded. It starts at the
+// AuditChecksums verifies one batch of the mirror's files against the checksums that the source host has recorded. It starts at the
 // given cursor and returns the next one, whose Path is empty after the last batch. After a *DamageError, the next mirror
 // update compares all files and repairs them. Modes, owners and attributes are not checked.
-func (m *Mirror) Audit(ctx context.Context, cfg RoundConfig, from AuditCursor) (next AuditCursor, err error) {
+func (m *Mirror) AuditChecksums(ctx context.Context, cfg UpdateConfig, from AuditCursor) (next AuditCursor, err error) {
 	ctx, stop := m.contextUntilClosed(ctx)
 	defer stop()
-	if err := m.roundLock.lock(ctx); err != nil {
+	if err := m.updateLock.lock(ctx); err != nil {
 		return from, err
 	}
-	defer m.roundLock.unlock()
+	defer m.updateLock.unlock()
 
-	tree, shown, release, err := m.Rest(ctx)
+	tree, shown, release, err := m.LockForReading(ctx)
 	if err != nil {
 		return from, err
 	}
@@ -69,7 +69,7 @@ var errNoAudit = errors.New("the home is of an earlier release, which knows no a
 
 // fetchExpectedEntries fetches from the source host the entries and checksums that one part of the mirror should have. The
 // first and the last op are of kind opHello: the first carries the checksum key, and the last carries the next cursor.
-func (m *Mirror) fetchExpectedEntries(ctx context.Context, cfg RoundConfig, state *savedState, from AuditCursor) (ops []op, err error) {
+func (m *Mirror) fetchExpectedEntries(ctx context.Context, cfg UpdateConfig, state *savedState, from AuditCursor) (ops []op, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, m.cfg.Stall, errStalled)
 	defer cancel()
 	var body bytes.Buffer
@@ -78,7 +78,7 @@ func (m *Mirror) fetchExpectedEntries(ctx context.Context, cfg RoundConfig, stat
 		return nil, err
 	}
 
-	answer, err := postToSourceHost(ctx, RoundConfig{Client: cfg.Client, URL: cfg.URL}, state, http.Header{HeaderAudit: {"1"}}, &body)
+	answer, err := postToSourceHost(ctx, UpdateConfig{Client: cfg.Client, URL: cfg.URL}, state, http.Header{HeaderAudit: {"1"}}, &body)
 	if err != nil {
 		return nil, err
 	}
@@ -134,7 +134,7 @@ func (a treeAuditor) compareAll(ctx context.Context, ops []op) error {
 	return nil
 }
 
-func (a treeAuditor) matchesEntry(ctx context.Context, name string, want *expectedEntry, sums map[int64][]byte) (same bool, err error) {
+func (a treeAuditor) matchesEntry(ctx context.Context, name string, want *auditManifestEntry, sums map[int64][]byte) (same bool, err error) {
 	info, err := a.root.Lstat(name)
 	switch {
 	case err != nil:
@@ -165,7 +165,7 @@ func (a treeAuditor) matchesEntry(ctx context.Context, name string, want *expect
 
 // sameContent reports whether the chunks from want.From up to want.To of a file have the expected checksums. A chunk without
 // an entry in sums must be all zeros.
-func (a treeAuditor) sameContent(ctx context.Context, f *os.File, size int64, want *expectedEntry, sums map[int64][]byte) (bool, error) {
+func (a treeAuditor) sameContent(ctx context.Context, f *os.File, size int64, want *auditManifestEntry, sums map[int64][]byte) (bool, error) {
 	for chunk := nextDataChunk(f, max(want.From, 0), size); chunk < want.To; chunk = nextDataChunk(f, chunk+1, size) {
 		got, err := a.hasher.hashChunk(ctx, f, chunk, size)
 		if err != nil {

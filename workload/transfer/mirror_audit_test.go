@@ -13,7 +13,7 @@ import (
 // audit audits the whole tree, and returns the number of parts.
 func (p *pair) audit(t *testing.T) (parts int, err error) {
 	for at := (AuditCursor{}); err == nil && (parts == 0 || at.Path != nil); parts++ {
-		at, err = p.Audit(t.Context(), p.ask, at)
+		at, err = p.AuditChecksums(t.Context(), p.ask, at)
 	}
 	return parts, err
 }
@@ -21,7 +21,7 @@ func (p *pair) audit(t *testing.T) (parts int, err error) {
 // auditedPair has a mirror with each kind of entry. Each part of an audit has one entry or one chunk.
 func auditedPair(t *testing.T) *pair {
 	p := memoryPair(t)
-	p.sender.auditSize = 1
+	p.sender.auditBatchBytes = 1
 	must(t, os.MkdirAll(p.path("a/b/empty"), 0o755), os.Symlink("a", p.path("link")))
 	p.patch(t, "a/b/file", 0, []byte("rows"))
 	p.patch(t, "a/z", 0, nil)
@@ -46,7 +46,7 @@ func TestAuditPassesASoundMirrorWhileTheHomeChanges(t *testing.T) {
 
 	// A round removes the entry at which the audit stands.
 	p.sync(t)
-	if next, err := p.Audit(t.Context(), p.ask, AuditCursor{Path: []byte("a/b/file")}); err != nil || string(next.Path) != "a/large" {
+	if next, err := p.AuditChecksums(t.Context(), p.ask, AuditCursor{Path: []byte("a/b/file")}); err != nil || string(next.Path) != "a/large" {
 		t.Errorf("the next part is at %q: %v", next.Path, err)
 	}
 }

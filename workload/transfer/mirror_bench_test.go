@@ -29,7 +29,7 @@ func (p *pair) fill(b *testing.B, name string, size int64, n int) {
 
 // pauseAfter makes the pause cost nothing but a call of f.
 func (p *pair) pauseAfter(f func()) {
-	p.set(func(c *Capture) {
+	p.set(func(c *SnapshotOptions) {
 		c.Pause = func(context.Context, time.Duration) (workload.Pause, error) {
 			f()
 			return workload.Pause{Resume: func() error { return nil }}, nil
@@ -120,7 +120,7 @@ func BenchmarkMirrorMemory(b *testing.B) {
 
 func (p *pair) measure(b *testing.B) {
 	p.pauseAfter(func() {})
-	p.set(func(c *Capture) { c.MaxPause = time.Hour })
+	p.set(func(c *SnapshotOptions) { c.MaxPause = time.Hour })
 	settle(b)
 	runtime.GC()
 	stop, peak := make(chan struct{}), make(chan uint64)

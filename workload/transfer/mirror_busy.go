@@ -16,16 +16,16 @@ type compareTimes map[uint64]time.Duration
 
 const maxCompareTimes = 4096
 
-// isBusyFile reports whether a file is large and is being written, so that the final pass, with the writers paused, has to
+// isLargeChangingFile reports whether a file is large and is being written, so that the final pass, with the writers paused, has to
 // compare it in any case.
-func (s *scanPass) isBusyFile(p scanEntry, a attr) bool {
-	return a.Size >= cloneSize && a.Links == 1 && p.old.Kind == kindFile && p.old.Shared == 0 && s.tree.changedRecently(a, fileClock())
+func (s *scanPass) isLargeChangingFile(p scanEntry, a attr) bool {
+	return a.Size >= cloneSize && a.Links == 1 && p.old.Kind == kindFile && p.old.Shared == 0 && s.tree.changedRecently(a, coarseRealtimeNow())
 }
 
-// tryPostponeBusyFile decides whether to skip a large, frequently written file for now. The final scan, during which the app
+// tryPostponeChangingFile decides whether to skip a large, frequently written file for now. The final scan, during which the app
 // is paused, has to read such a file anyway. An earlier read helps only if it shortens that pause, by sending changes ahead
 // or warming the page cache, or if a timing is needed. A skipped file is added to the predicted cost of the pause.
-func (s *scanPass) tryPostponeBusyFile(f *os.File, id uint64, a attr) bool {
+func (s *scanPass) tryPostponeChangingFile(f *os.File, id uint64, a attr) bool {
 	if free, _, err := freeSpace(f); err != nil || free < a.Size/2 {
 		return false
 	}
@@ -48,12 +48,12 @@ func (s *scanPass) tryPostponeBusyFile(f *os.File, id uint64, a attr) bool {
 	return true
 }
 
-// compareBusyFile sends the changed blocks of a large, frequently written file. If the file was cached and had few changes,
+// sendFileChangesTimed sends the changed blocks of a large, frequently written file. If the file was cached and had few changes,
 // it also records the time taken, as an estimate for repeating the work while the app is paused.
-func (s *scanPass) compareBusyFile(src *sourceFile, ino uint64, force bool) error {
+func (s *scanPass) sendFileChangesTimed(src *sourceFile, ino uint64, forceMetadata bool) error {
 	warm := s.paused || isMostlyCached(src.File, src.size)
 	begun, spared, ops := time.Now(), s.liveOnlyTime, s.opCount
-	err := s.compareFile(src, force)
+	err := s.sendFileChanges(src, forceMetadata)
 	if few := int64(s.opCount-ops) <= 8+src.size/blockSize/8; warm && few && len(s.compareTimes) < maxCompareTimes {
 		s.compareTimes[ino] = time.Since(begun) - (s.liveOnlyTime - spared)
 	}
@@ -81,7 +81,7 @@ func (s *scanPass) mostlyMatchesMirror(f *os.File, id uint64, size int64) bool {
 	for i := range samples {
 		block := (2*i + 1) * blocks / (2 * samples)
 		_, sum, err := s.hasher.hashBlock(0, f, block*blockSize, size)
-		if err != nil || sum != sumAt(s.ledger.get(bHeld, chunkChecksumsKey(id, block/chunkBlocks)), block%chunkBlocks) {
+		if err != nil || sum != sumAt(s.mirrorIndex.get(bContents, chunkChecksumsKey(id, block/chunkBlocks)), block%chunkBlocks) {
 			differing++
 		}
 	}

@@ -60,7 +60,7 @@ func TestHolderIsKilledAtEachStep(t *testing.T) {
 		var n int
 		var url, dir string
 		_, err := fmt.Sscanf(order, "%d %q %q", &n, &url, &dir)
-		p := &pair{holder: MirrorConfig{Dir: dir, Reserve: 1}, ask: RoundConfig{Client: &http.Client{Transport: &http.Transport{}}, URL: url}}
+		p := &pair{holder: MirrorConfig{Dir: dir, Reserve: 1}, ask: UpdateConfig{Client: &http.Client{Transport: &http.Transport{}}, URL: url}}
 		p.reopen(t)
 		p.interrupt(n, func() { _ = unix.Kill(os.Getpid(), unix.SIGKILL) })
 		step, late := p.stepHook, 0
@@ -83,7 +83,7 @@ func TestHolderIsKilledAtEachStep(t *testing.T) {
 	for n := 0; ; n += stride {
 		p := newPair(t, memoryDir(t), memoryDir(t))
 		want := p.twoStates(t)
-		p.set(func(c *Capture) { c.Serial = 2 })
+		p.set(func(c *SnapshotOptions) { c.Serial = 2 })
 		cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
 		cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d %q %q", variable, n, p.ask.URL, p.holder.Dir))
 		out, err := cmd.CombinedOutput()
@@ -113,7 +113,7 @@ func TestFullDiskKeepsAWholeState(t *testing.T) {
 	p := newPair(t, t.TempDir(), disk)
 	full := func() {
 		t.Helper()
-		if _, err := p.try(); !errors.As(err, new(*RoomError)) {
+		if _, err := p.try(); !errors.As(err, new(*FreeSpaceError)) {
 			t.Fatalf("no room: %v", err)
 		}
 	}
@@ -133,7 +133,7 @@ func TestFullDiskKeepsAWholeState(t *testing.T) {
 
 	// Others fill the disk between the commit and the apply.
 	p.write(t, "new", noise(300<<10, 2))
-	_, _, release, err := p.Rest(t.Context())
+	_, _, release, err := p.LockForReading(t.Context())
 	_, queued := p.try()
 	must(t, err, queued)
 	if err := os.WriteFile(filepath.Join(disk, "filler"), noise(2<<20, 3), 0o600); !errors.Is(err, unix.ENOSPC) {
@@ -226,7 +226,7 @@ func TestHolderLosesPowerAtEachStep(t *testing.T) {
 			m, err := OpenMirror(MirrorConfig{Dir: filepath.Join(after, "mirror")})
 			must(t, err)
 			defer m.Close()
-			tree, st, _, err := m.Rest(t.Context())
+			tree, st, _, err := m.LockForReading(t.Context())
 			if st.Serial < c.serial || err != nil && !errors.Is(err, ErrNoState) {
 				t.Fatalf("cut %d: state %d after %d was reported: %v", i, st.Serial, c.serial, err)
 			}
@@ -245,7 +245,7 @@ func TestPauseOnlyClonesWhereItCan(t *testing.T) {
 	p.patch(t, "db", 0, []byte("live"))
 	var want []string
 	var read int64
-	p.set(func(c *Capture) {
+	p.set(func(c *SnapshotOptions) {
 		c.Pause = func(context.Context, time.Duration) (workload.Pause, error) {
 			p.patch(t, "db", 5<<20, []byte("before the pause"))
 			p.patch(t, "new", 0, noise(2<<20, 2))
@@ -262,7 +262,7 @@ func TestPauseOnlyClonesWhereItCan(t *testing.T) {
 	if p.holds(t, want); read != 0 {
 		t.Errorf("%d bytes were read in the pause", read)
 	}
-	p.set(func(c *Capture) { c.Pause = nil })
+	p.set(func(c *SnapshotOptions) { c.Pause = nil })
 	p.sync(t)
 }
 

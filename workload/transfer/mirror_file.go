@@ -46,14 +46,14 @@ func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
 		return 0, s.handleOpenError(p, err)
 	}
 	defer f.Close()
-	before, trusted, err := s.statForRead(f)
+	before, mtimeReliable, err := s.statForRead(f)
 	if err != nil {
 		return 0, s.handleOpenError(p, err)
 	}
 
-	busy := s.isBusyFile(p, before)
-	if busy && !s.isLast && s.tryPostponeBusyFile(f, p.old.ID, before) {
-		s.deferToLastPass(p)
+	busy := s.isLargeChangingFile(p, before)
+	if busy && !s.isLast && s.tryPostponeChangingFile(f, p.old.ID, before) {
+		s.deferToFinalScan(p)
 		return 0, nil
 	}
 
@@ -62,21 +62,21 @@ func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
 		if err := s.removeFromMirror(&p); err != nil {
 			return 0, err
 		}
-		src.id = s.ledger.nextSequence(bHeld)
+		src.id = s.mirrorIndex.nextSequence(bContents)
 	}
 
 	// If the app is paused, keep the pause short: take only a copy-on-write clone of a large file now, and compare the clone
 	// after the app has resumed.
-	var e ledgerRecord
+	var e mirrorFileRecord
 	src.closeOp, e = s.metadataOp(opClose, before, readXattrs(int(f.Fd())), nil)
 	begun, spared, clonable := time.Now(), s.liveOnlyTime, s.canClone && src.size >= cloneSize
 	switch force := !bytes.Equal(e.Meta, p.old.Meta); {
 	case s.paused && clonable && s.tryClone(src):
 		err = s.emitAll(op{Kind: opFile, Path: []byte(p.path), N: src.size, Fresh: src.fresh}, src.closeOp)
 	case busy:
-		err = s.compareBusyFile(&src, before.Ino, force)
+		err = s.sendFileChangesTimed(&src, before.Ino, force)
 	default:
-		err = s.compareFile(&src, force)
+		err = s.sendFileChanges(&src, force)
 	}
 	if err != nil {
 		return 0, err
@@ -96,14 +96,14 @@ func (s *scanPass) visitFile(p scanEntry, a attr) (uint64, error) {
 	}
 	switch { // no early return: the changes were already sent, so the index must record them
 	case err != nil || after.changeStamp() != before.changeStamp():
-		s.deferToLastPass(p)
-	case trusted:
+		s.deferToFinalScan(p)
+	case mtimeReliable:
 		e.Have = before.changeStamp()
 	default:
 		s.watch.revisit(p.path)
 	}
 	e.ID = src.id
-	s.ledger.setEntryAndIndexInode(p, e, before.Ino)
+	s.mirrorIndex.setEntryAndIndexInode(p, e, before.Ino)
 	return src.id, nil
 }
 
@@ -123,13 +123,13 @@ func (s *scanPass) emitAll(list ...op) error {
 // pages have been flushed. No flush is done while the app is paused. It is also pointless for a recently changed file, which
 // will be read again anyway. But a file that may be cloned later is still flushed, because dirty pages would slow down
 // FICLONE.
-func (s *scanPass) statForRead(f *os.File) (a attr, trusted bool, err error) {
-	begun, now := time.Now(), fileClock()
+func (s *scanPass) statForRead(f *os.File) (a attr, mtimeReliable bool, err error) {
+	begun, now := time.Now(), coarseRealtimeNow()
 	if a, err = s.tree.stat(f); err != nil {
 		return a, false, err
 	}
 	if !s.paused && !s.tree.volatile && (!s.tree.changedRecently(a, now) || s.canClone && a.Size >= cloneSize) {
-		trusted = flushDirtyPages(int(f.Fd()))
+		mtimeReliable = flushDirtyPages(int(f.Fd()))
 		s.liveOnlyTime += time.Since(begun)
 		a, err = s.tree.stat(f)
 	}
@@ -140,7 +140,7 @@ func (s *scanPass) statForRead(f *os.File) (a attr, trusted bool, err error) {
 	case a.Size > maxSize:
 		err = unix.EFBIG
 	}
-	return a, trusted && !s.tree.changedRecently(a, now), err
+	return a, mtimeReliable && !s.tree.changedRecently(a, now), err
 }
 
 // flushDirtyPages writes a file's dirty pages to disk, and reports whether that worked. It prefers sync_file_range, which waits for
@@ -155,20 +155,20 @@ func flushDirtyPages(fd int) bool {
 
 // claimForInPlaceWrite reports whether the mirror's entry e is a file that may be updated in place. If several paths are
 // hard links to one inode in the mirror, only the first call for that inode returns true.
-func (s *scanPass) claimForInPlaceWrite(e ledgerRecord) bool {
+func (s *scanPass) claimForInPlaceWrite(e mirrorFileRecord) bool {
 	if e.Kind != kindFile || e.Shared == 0 {
 		return e.Kind == kindFile
 	}
-	if s.ledger.get(bHeld, inodeClaimKey(e.Shared)) != nil {
+	if s.mirrorIndex.get(bContents, reusedInodeKey(e.Shared)) != nil {
 		return false
 	}
-	s.ledger.set(inodeClaimKey(e.Shared), []byte{1})
+	s.mirrorIndex.set(reusedInodeKey(e.Shared), []byte{1})
 	return true
 }
 
-// compareFile emits the blocks of a file that differ from the mirror's version. It also emits the file's metadata, if a
+// sendFileChanges emits the blocks of a file that differ from the mirror's version. It also emits the file's metadata, if a
 // block differs or force is set.
-func (s *scanPass) compareFile(src *sourceFile, force bool) error {
+func (s *scanPass) sendFileChanges(src *sourceFile, force bool) error {
 	if force || src.fresh {
 		if err := s.emitFileOps(src); err != nil {
 			return err
@@ -176,14 +176,14 @@ func (s *scanPass) compareFile(src *sourceFile, force bool) error {
 	}
 
 	for chunk := int64(0); ; chunk++ {
-		stored, old := s.ledger.nextChunkWithChecksums(src.id, chunk)
+		stored, old := s.mirrorIndex.nextChunkWithChecksums(src.id, chunk)
 		if chunk = min(stored, nextDataChunk(src.File, chunk, src.size)); chunk == noChunk {
 			break
 		}
 		if chunk != stored {
 			old = nil
 		}
-		if err := s.compareChunk(src, chunk, old); err != nil {
+		if err := s.sendChunkChanges(src, chunk, old); err != nil {
 			return err
 		}
 	}
@@ -205,12 +205,12 @@ func (s *scanPass) emitFileOps(src *sourceFile, list ...op) error {
 	return s.emitAll(list...)
 }
 
-// compareChunk sends the blocks of one chunk whose checksums differ from the mirror's. It first hashes the chunk on several
+// sendChunkChanges sends the blocks of one chunk whose checksums differ from the mirror's. It first hashes the chunk on several
 // cores to find them. It then reads and hashes those blocks again, so that the recorded checksums match exactly the bytes
 // sent.
-func (s *scanPass) compareChunk(src *sourceFile, chunk int64, old []byte) (err error) {
+func (s *scanPass) sendChunkChanges(src *sourceFile, chunk int64, mirrorSums []byte) (err error) {
 	n := blocksInChunk(chunk, src.size)
-	sums, known := make([]byte, n*sumSize), old != nil && n > runBlocks
+	sums, known := make([]byte, n*sumSize), mirrorSums != nil && n > runBlocks
 	if known {
 		if sums, err = s.hasher.hashChunk(s.ctx, src.File, chunk, src.size); err != nil {
 			return &fs.PathError{Op: "read", Path: src.path, Err: err}
@@ -218,7 +218,7 @@ func (s *scanPass) compareChunk(src *sourceFile, chunk int64, old []byte) (err e
 	}
 
 	for i := range n {
-		if known && sumAt(sums, i) == sumAt(old, i) {
+		if known && sumAt(sums, i) == sumAt(mirrorSums, i) {
 			continue
 		}
 		off := chunk*chunkSize + i*blockSize
@@ -227,7 +227,7 @@ func (s *scanPass) compareChunk(src *sourceFile, chunk int64, old []byte) (err e
 			return &fs.PathError{Op: "read", Path: src.path, Err: errors.Unwrap(err)}
 		}
 		switch copy(sums[i*sumSize:], sum[:]); sum {
-		case sumAt(old, i):
+		case sumAt(mirrorSums, i):
 		case [sumSize]byte{}:
 			err = s.emitFileOps(src, op{Kind: opHole, Off: off, N: int64(len(data))})
 		default:
@@ -241,12 +241,12 @@ func (s *scanPass) compareChunk(src *sourceFile, chunk int64, old []byte) (err e
 		}
 	}
 
-	s.ledger.setChunkChecksums(src.id, chunk, sums)
+	s.mirrorIndex.setChunkChecksums(src.id, chunk, sums)
 	s.advanceProgress(s.bytes + min((chunk+1)*chunkSize, src.size))
 	return s.checkProgress()
 }
 
-// tryClone snapshots the content of a file with FICLONE for compareClones, and reports whether that worked.
+// tryClone snapshots the content of a file with FICLONE for sendReflinkedFileChanges, and reports whether that worked.
 func (s *scanPass) tryClone(src sourceFile) bool {
 	if len(s.clones) == maxClones {
 		return false
@@ -264,9 +264,9 @@ func (s *scanPass) tryClone(src sourceFile) bool {
 	return true
 }
 
-func (s *scanPass) compareClones() error {
+func (s *scanPass) sendReflinkedFileChanges() error {
 	for i := range s.clones {
-		if err := s.compareFile(&s.clones[i], false); err != nil {
+		if err := s.sendFileChanges(&s.clones[i], false); err != nil {
 			return err
 		}
 	}

@@ -56,9 +56,9 @@ func sealed(t testing.TB, b []byte) []byte {
 
 // Whatever a home answers, the holder either commits the round or keeps its tree.
 func FuzzRound(f *testing.F) {
-	result := op{Kind: opResult, Result: &roundResult{Token: []byte("t"), Serial: 2}}
+	result := op{Kind: opResult, Result: &updateResult{Token: []byte("t"), Serial: 2}}
 	first := stream(f, op{Kind: opDir, Path: []byte("dir")}, op{Kind: opFile, Path: []byte("dir/db"), N: 4, Fresh: true}, op{Kind: opData, N: 4, data: []byte("rows")},
-		op{Kind: opClose, Attr: attr{Mode: 0o600}}, op{Kind: opResult, Result: &roundResult{Token: []byte("s"), Serial: 1}})
+		op{Kind: opClose, Attr: attr{Mode: 0o600}}, op{Kind: opResult, Result: &updateResult{Token: []byte("s"), Serial: 1}})
 	f.Add(first, true)
 	f.Add(stream(f, op{Kind: opProgress, Off: 1, N: 2}, op{Kind: opLink, Path: []byte("l"), Target: []byte("dir/db")}, result), true)
 	f.Add(stream(f, op{Kind: opRemove, Path: []byte("dir")}, op{Kind: opFail, Fail: &wireError{Why: "no"}}), true)
@@ -71,10 +71,10 @@ func FuzzRound(f *testing.F) {
 		m, err := OpenMirror(MirrorConfig{Dir: memoryDir(t), Reserve: 1})
 		must(t, err)
 		defer m.Close()
-		_, err = m.Round(t.Context(), answering(http.StatusOK, first))
+		_, err = m.UpdateFromSource(t.Context(), answering(http.StatusOK, first))
 		must(t, err)
 		state, old := m.state.Load(), describe(t, m.treeDir())
-		if _, err := m.Round(t.Context(), answering(http.StatusOK, answer)); m.state.Load() == state {
+		if _, err := m.UpdateFromSource(t.Context(), answering(http.StatusOK, answer)); m.state.Load() == state {
 			if equal(t, old, describe(t, m.treeDir())); err == nil {
 				t.Error("a round without an error has left the old state")
 			}
@@ -102,7 +102,7 @@ func FuzzMirrorRequest(f *testing.F) {
 		s, err := OpenSender(SenderConfig{Dir: filepath.Join(dir, "tree"), Work: memoryDir(t)})
 		must(t, err)
 		w := httptest.NewRecorder()
-		s.Serve(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(body)), Capture{})
+		s.Serve(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(body)), SnapshotOptions{})
 		if w.Code != http.StatusOK {
 			return
 		}

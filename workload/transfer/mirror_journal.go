@@ -30,11 +30,11 @@ const (
 
 // savedState is the content of a mirror's state file. Replacing that file commits an update.
 type savedState struct {
-	Tree     dirIdentity `cbor:"1,keyasint"`
-	Journal  uint64      `cbor:"2,keyasint"` // number of the last committed journal; later journals are not part of the state
-	Outcome  roundResult `cbor:"3,keyasint"`
-	Received int64       `cbor:"4,keyasint"`
-	Owner    Owner       `cbor:"5,keyasint"`
+	Tree     dirIdentity  `cbor:"1,keyasint"`
+	Journal  uint64       `cbor:"2,keyasint"` // number of the last committed journal; later journals are not part of the state
+	Outcome  updateResult `cbor:"3,keyasint"`
+	Received int64        `cbor:"4,keyasint"`
+	Owner    Owner        `cbor:"5,keyasint"`
 }
 
 func (s *savedState) toMirrorState() MirrorState {

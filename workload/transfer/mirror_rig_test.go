@@ -23,10 +23,10 @@ type pair struct {
 	sender *Sender
 	*Mirror
 	holder MirrorConfig
-	ask    RoundConfig
+	ask    UpdateConfig
 
 	mu      sync.Mutex
-	capture Capture
+	capture SnapshotOptions
 	pauses  int
 	atPause []string     // the home's tree in the last pause
 	writers sync.RWMutex // a writer holds it for reading during each write
@@ -42,7 +42,7 @@ func newPair(t testing.TB, home, holder string) *pair {
 	p.sender, err = OpenSender(SenderConfig{Dir: p.from, Work: filepath.Join(home, "work")})
 	must(t, err, os.Mkdir(p.from, 0o755))
 	p.sender.granularity = tick
-	p.capture = Capture{MaxPause: time.Minute, Pause: func(context.Context, time.Duration) (workload.Pause, error) {
+	p.capture = SnapshotOptions{MaxPause: time.Minute, Pause: func(context.Context, time.Duration) (workload.Pause, error) {
 		p.before()
 		p.writers.Lock()
 		tree := describe(t, p.from)
@@ -57,7 +57,7 @@ func newPair(t testing.TB, home, holder string) *pair {
 		p.mu.Unlock()
 		p.sender.Serve(w, r, c)
 	}))
-	p.ask = RoundConfig{Client: srv.Client(), URL: srv.URL}
+	p.ask = UpdateConfig{Client: srv.Client(), URL: srv.URL}
 	p.reopen(t)
 	t.Cleanup(func() {
 		must(t, p.Mirror.Close(), p.sender.Close())
@@ -91,7 +91,7 @@ func (p *pair) reopen(t testing.TB) {
 	must(t, err)
 }
 
-func (p *pair) set(f func(*Capture)) {
+func (p *pair) set(f func(*SnapshotOptions)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f(&p.capture)
@@ -106,8 +106,8 @@ func (p *pair) paused() (int, []string) {
 
 // try runs a round with the next serial number.
 func (p *pair) try() (MirrorState, error) {
-	p.set(func(c *Capture) { c.Serial++ })
-	return p.Round(context.Background(), p.ask)
+	p.set(func(c *SnapshotOptions) { c.Serial++ })
+	return p.UpdateFromSource(context.Background(), p.ask)
 }
 
 // sync runs a round after which nobody writes, and compares the trees.
@@ -122,7 +122,7 @@ func (p *pair) sync(t testing.TB) MirrorState {
 // holds compares the resting mirror with a tree.
 func (p *pair) holds(t testing.TB, want []string) {
 	t.Helper()
-	tree, _, release, err := p.Rest(context.Background())
+	tree, _, release, err := p.LockForReading(context.Background())
 	must(t, err)
 	defer release()
 	equal(t, want, describe(t, tree))

@@ -23,7 +23,7 @@ import (
 // scanPass is one scan of the source directory tree. It sends the operations that make the mirror match what it reads, and
 // records them in the source host's index of the mirror.
 type scanPass struct {
-	*round
+	*mirrorUpdate
 	ctx    context.Context //nolint:containedctx // of the one pass
 	out    *opWriter
 	only   pathSubset // the paths to visit; nil means the whole tree
@@ -41,9 +41,9 @@ type scanPass struct {
 	visited       int           // number of entries visited
 	// The first path found for each hard-linked inode. Entries beyond a memory limit are stored in the on-disk index
 	// instead.
-	mainNames map[inode]primaryHardLink
-	namesSize int
-	clones    []sourceFile // copy-on-write clones of files, to be compared after the pause
+	primaryLinks map[inode]primaryHardLink
+	namesSize    int
+	clones       []sourceFile // copy-on-write clones of files, to be compared after the pause
 }
 
 type inode struct{ dev, ino uint64 }
@@ -55,7 +55,7 @@ type primaryHardLink struct {
 	path string
 }
 
-// maxNames limits the memory, in bytes, for the paths of hard-linked files in scanPass.mainNames.
+// maxNames limits the memory, in bytes, for the paths of hard-linked files in scanPass.primaryLinks.
 const maxNames = 4 << 20
 
 // scanEntry is a file or directory of the source tree that is being scanned, together with the record of what the mirror has
@@ -65,22 +65,22 @@ type scanEntry struct {
 	name string
 	path string
 	key  []byte
-	old  ledgerRecord
+	old  mirrorFileRecord
 	only pathSubset // children to visit, if the entry is a directory; nil means all
 }
 
 func (s *scanPass) run() error {
-	s.mainNames, s.begun = map[inode]primaryHardLink{}, time.Now().UnixNano()
-	s.ledger.dropBucket(bNames)
+	s.primaryLinks, s.begun = map[inode]primaryHardLink{}, time.Now().UnixNano()
+	s.mirrorIndex.dropBucket(bNames)
 	key := entryKey(0, ".")
-	if err := s.visitDir(scanEntry{int(s.top.Fd()), ".", ".", key, s.ledger.entry(key), s.only}); err != nil {
+	if err := s.visitDir(scanEntry{int(s.top.Fd()), ".", ".", key, s.mirrorIndex.entry(key), s.only}); err != nil {
 		return err
 	}
 	if s.only == nil {
 		s.entryCount = s.visited
 		s.totalBytes.Store(s.bytes)
 	}
-	return s.ledger.err
+	return s.mirrorIndex.err
 }
 
 func (s *scanPass) emit(o op) error {
@@ -99,12 +99,12 @@ func (s *scanPass) checkProgress() error {
 	if !s.isLast {
 		s.watch.drainIfDue()
 	}
-	return s.ledger.err
+	return s.mirrorIndex.err
 }
 
-// deferToLastPass postpones an entry to the final scan, when the app is paused. The entry counts as a change, so that the
+// deferToFinalScan postpones an entry to the final scan, when the app is paused. The entry counts as a change, so that the
 // final scan is not skipped.
-func (s *scanPass) deferToLastPass(p scanEntry) {
+func (s *scanPass) deferToFinalScan(p scanEntry) {
 	s.deferred++
 	s.watch.revisit(p.path)
 }
@@ -151,8 +151,8 @@ func (t *sourceTree) changedRecently(a attr, now time.Time) bool {
 	return a.Ctime > since || a.Mtime > since && a.Mtime < now.Add(t.granularity).UnixNano()
 }
 
-// fileClock returns the time by the clock that stamps files. It lags behind time.Now.
-func fileClock() time.Time {
+// coarseRealtimeNow returns the time by the clock that stamps files. It lags behind time.Now.
+func coarseRealtimeNow() time.Time {
 	var ts unix.Timespec
 	_ = unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &ts) // on failure the time is 1970, so all files count as recently changed
 	return time.Unix(ts.Unix())
@@ -172,7 +172,7 @@ func (s *scanPass) checkUnchanged(p scanEntry, before, after attr) error {
 // or taken a file lease on it.
 func (s *scanPass) handleOpenError(p scanEntry, err error) error {
 	if !s.isLast {
-		s.deferToLastPass(p)
+		s.deferToFinalScan(p)
 		return nil
 	}
 	return &fs.PathError{Op: "read", Path: p.path, Err: err}
@@ -221,18 +221,18 @@ func (s *scanPass) removeFromMirror(p *scanEntry) error {
 	if p.old.Kind == kindEnd {
 		return nil
 	}
-	if err := s.ledger.remove(p.key, p.old, s.checkProgress); err != nil {
+	if err := s.mirrorIndex.remove(p.key, p.old, s.checkProgress); err != nil {
 		return err
 	}
-	p.old = ledgerRecord{}
+	p.old = mirrorFileRecord{}
 	return s.emit(op{Kind: opRemove, Path: []byte(p.path)})
 }
 
 // metadataOp builds the operation that sets a file's metadata in the mirror. It also returns the index record that describes
 // the file afterwards.
-func (s *scanPass) metadataOp(k opKind, a attr, x []xattr, target []byte) (op, ledgerRecord) {
+func (s *scanPass) metadataOp(k opKind, a attr, x []xattr, target []byte) (op, mirrorFileRecord) {
 	o := op{Kind: k, Attr: attr{Mode: a.Mode, Mtime: a.Mtime, UID: a.UID, GID: a.GID}, Xattrs: x, Target: target}
-	return o, ledgerRecord{Kind: a.Kind, Meta: metadataChecksum(s.hasher.key, a, x, target), UID: a.UID, GID: a.GID}
+	return o, mirrorFileRecord{Kind: a.Kind, Meta: metadataChecksum(s.hasher.key, a, x, target), UID: a.UID, GID: a.GID}
 }
 
 func metadataChecksum(key []byte, a attr, x []xattr, target []byte) []byte {
@@ -248,7 +248,7 @@ func metadataChecksum(key []byte, a attr, x []xattr, target []byte) []byte {
 }
 
 func (s *scanPass) visitDir(p scanEntry) error {
-	now := fileClock()
+	now := coarseRealtimeNow()
 	dir, err := openAt(p.dir, p.name, unix.O_DIRECTORY)
 	if err != nil {
 		return s.handleOpenError(p, err)
@@ -268,7 +268,7 @@ func (s *scanPass) visitDir(p scanEntry) error {
 		if err := s.emit(op{Kind: opDir, Path: []byte(p.path)}); err != nil {
 			return err
 		}
-		p.old.ID = s.ledger.nextSequence(bHeld)
+		p.old.ID = s.mirrorIndex.nextSequence(bContents)
 	}
 
 	current, quick := p.old.isCurrent(a), p.only != nil && p.old.Ino == a.Ino
@@ -293,7 +293,7 @@ func (s *scanPass) visitDir(p scanEntry) error {
 	if e.ID = p.old.ID; (current || !quick) && !s.tree.changedRecently(a, now) && s.deferred == deferred {
 		e.Have = a.changeStamp()
 	}
-	s.ledger.setEntryAndIndexInode(p, e, a.Ino)
+	s.mirrorIndex.setEntryAndIndexInode(p, e, a.Ino)
 	if s.opCount == ops && bytes.Equal(e.Meta, p.old.Meta) {
 		return nil
 	}
@@ -305,15 +305,15 @@ func (s *scanPass) visitDir(p scanEntry) error {
 // unchanged (current), it also lists the directory to find new entries.
 func (s *scanPass) visitAllChildren(dir *os.File, p scanEntry, current bool) error {
 	fd, id := int(dir.Fd()), p.old.ID
-	err := s.ledger.eachChild(id, func(c namedEntry) error {
-		return s.visit(scanEntry{fd, c.name, path.Join(p.path, c.name), entryKey(id, c.name), c.ledgerRecord, nil})
+	err := s.mirrorIndex.eachChild(id, func(c indexedDirEntry) error {
+		return s.visit(scanEntry{fd, c.name, path.Join(p.path, c.name), entryKey(id, c.name), c.mirrorFileRecord, nil})
 	})
 	if err != nil || current {
 		return err
 	}
 	return eachNameInDir(dir, func(name string) error {
-		if key := entryKey(id, name); s.ledger.get(bHeld, key) == nil {
-			return s.visit(scanEntry{fd, name, path.Join(p.path, name), key, ledgerRecord{}, nil})
+		if key := entryKey(id, name); s.mirrorIndex.get(bContents, key) == nil {
+			return s.visit(scanEntry{fd, name, path.Join(p.path, name), key, mirrorFileRecord{}, nil})
 		}
 		return s.checkProgress()
 	})
@@ -322,7 +322,7 @@ func (s *scanPass) visitAllChildren(dir *os.File, p scanEntry, current bool) err
 // recordInode records the inode number of an entry that is otherwise unchanged.
 func (s *scanPass) recordInode(p scanEntry, a attr) {
 	if p.old.Ino != a.Ino {
-		s.ledger.setEntryAndIndexInode(p, p.old, a.Ino)
+		s.mirrorIndex.setEntryAndIndexInode(p, p.old, a.Ino)
 	}
 }
 
@@ -344,7 +344,7 @@ func (s *scanPass) visitSymlink(p scanEntry) error {
 	if err := s.removeFromMirror(&p); err != nil {
 		return err
 	}
-	s.ledger.setEntryAndIndexInode(p, e, l.Attr.Ino)
+	s.mirrorIndex.setEntryAndIndexInode(p, e, l.Attr.Ino)
 	o.Path = []byte(p.path)
 	return s.emit(o)
 }
@@ -356,7 +356,7 @@ func (s *scanPass) visitHardLinked(p scanEntry, a attr) error {
 	s.watch.revisit(p.path)
 	node := inode{a.Dev, a.Ino}
 	main, ok := s.primaryLinkOf(node)
-	if !ok && s.isStillPrimaryLink(p.old, node) {
+	if !ok && s.isHardLinkTargetUnchanged(p.old, node) {
 		main, ok = primaryHardLink{p.old.ID, string(p.old.Primary)}, true
 		s.setPrimaryLink(node, main)
 	}
@@ -378,18 +378,18 @@ func (s *scanPass) visitHardLinked(p scanEntry, a attr) error {
 	if err := s.removeFromMirror(&p); err != nil {
 		return err
 	}
-	s.ledger.setEntry(p.key, ledgerRecord{Kind: kindOther, ID: main.id, Primary: []byte(main.path)})
+	s.mirrorIndex.setEntry(p.key, mirrorFileRecord{Kind: kindOther, ID: main.id, Primary: []byte(main.path)})
 	return s.emit(op{Kind: opLink, Path: []byte(p.path), Target: []byte(main.path)})
 }
 
-// isStillPrimaryLink reports whether a hard link can keep the target path that it had in the previous update. That requires
+// isHardLinkTargetUnchanged reports whether a hard link can keep the target path that it had in the previous update. That requires
 // the target to be the same file as before in the mirror, and to have the given inode at the source. Keeping the target
 // avoids sending the content again.
-func (s *scanPass) isStillPrimaryLink(e ledgerRecord, node inode) bool {
+func (s *scanPass) isHardLinkTargetUnchanged(e mirrorFileRecord, node inode) bool {
 	if e.Primary == nil {
 		return false
 	}
-	if main := s.ledger.lookup(string(e.Primary)); main.Kind != kindFile || main.ID != e.ID {
+	if main := s.mirrorIndex.lookup(string(e.Primary)); main.Kind != kindFile || main.ID != e.ID {
 		return false
 	}
 
@@ -409,10 +409,10 @@ func (s *scanPass) isStillPrimaryLink(e ledgerRecord, node inode) bool {
 func (n inode) key() []byte { return binary.BigEndian.AppendUint64(numberKey('i', n.dev), n.ino) }
 
 func (s *scanPass) primaryLinkOf(node inode) (primaryHardLink, bool) {
-	if main, ok := s.mainNames[node]; ok {
+	if main, ok := s.primaryLinks[node]; ok {
 		return main, true
 	}
-	if b := s.ledger.get(bNames, node.key()); b != nil {
+	if b := s.mirrorIndex.get(bNames, node.key()); b != nil {
 		return primaryHardLink{binary.BigEndian.Uint64(b), string(b[8:])}, true
 	}
 	return primaryHardLink{}, false
@@ -420,9 +420,9 @@ func (s *scanPass) primaryLinkOf(node inode) (primaryHardLink, bool) {
 
 func (s *scanPass) setPrimaryLink(node inode, main primaryHardLink) {
 	if s.namesSize += 64 + len(main.path); s.namesSize <= s.maxNames {
-		s.mainNames[node] = main
+		s.primaryLinks[node] = main
 		return
 	}
-	s.ledger.write(bNames, node.key(), append(binary.BigEndian.AppendUint64(nil, main.id), main.path...))
-	s.ledger.commitIfLarge()
+	s.mirrorIndex.write(bNames, node.key(), append(binary.BigEndian.AppendUint64(nil, main.id), main.path...))
+	s.mirrorIndex.commitIfBatchFull()
 }

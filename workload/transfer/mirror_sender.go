@@ -28,8 +28,8 @@ type SenderConfig struct {
 	Work string
 }
 
-// Capture configures how one mirror update takes a consistent snapshot of the tree.
-type Capture struct {
+// SnapshotOptions configures how one mirror update takes a consistent snapshot of the tree.
+type SnapshotOptions struct {
 	// MaxPause limits how long the writers are paused. Default: 1 s.
 	MaxPause time.Duration
 	// Pause suspends all processes that write to the directory, for at most the given time. It is nil if nothing writes. The
@@ -55,21 +55,21 @@ type Capture struct {
 // Sender runs on the source host, and serves the updates of one Mirror on another host. It keeps no file open between
 // updates.
 type Sender struct {
-	cfg         SenderConfig
-	boot        string
-	granularity time.Duration
-	maxNames    int
-	maxWrites   int
-	auditSize   int64
-	watchFrom   int
-	bytesRead   atomic.Int64 // bytes of file content read, over all updates
-	totalBytes  atomic.Int64 // disk space of the tree's files, as last measured
+	cfg               SenderConfig
+	boot              string
+	granularity       time.Duration
+	maxNames          int
+	maxWrites         int
+	auditBatchBytes   int64
+	minEntriesToWatch int
+	bytesRead         atomic.Int64 // bytes of file content read, over all updates
+	totalBytes        atomic.Int64 // disk space of the tree's files, as last measured
 
-	serving          sync.Mutex    // held during an update; it guards the fields down to mu
-	emptiedMidRound  []string      // volumes that made an earlier update fail by becoming empty while it ran
-	exceededLimit    time.Duration // if the previous pause of the app timed out, its time limit; otherwise 0
-	entryCount       int           // number of entries in the tree at the last full pass
-	lastCompareTimes compareTimes  // how long large, changing files took to read in the last update; nil if it failed
+	serving             sync.Mutex    // held during an update; it guards the fields down to mu
+	emptiedDuringUpdate []string      // volumes that made an earlier update fail by becoming empty while it ran
+	exceededLimit       time.Duration // if the previous pause of the app timed out, its time limit; otherwise 0
+	entryCount          int           // number of entries in the tree at the last full pass
+	lastCompareTimes    compareTimes  // how long large, changing files took to read in the last update; nil if it failed
 
 	mu     sync.Mutex
 	cancel context.CancelCauseFunc // cancels the newest request
@@ -90,7 +90,7 @@ func OpenSender(cfg SenderConfig) (*Sender, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open mirror: %w", err)
 	}
-	return &Sender{cfg: cfg, boot: boot, granularity: stampGranularity, maxNames: maxNames, maxWrites: maxWrites, auditSize: auditSize, watchFrom: watchFrom, cancel: func(error) {}}, nil
+	return &Sender{cfg: cfg, boot: boot, granularity: stampGranularity, maxNames: maxNames, maxWrites: maxWrites, auditBatchBytes: auditBatchBytes, minEntriesToWatch: minEntriesToWatch, cancel: func(error) {}}, nil
 }
 
 // Close cancels any update in progress, and waits for it to stop.
@@ -107,7 +107,7 @@ func (s *Sender) Close() error {
 // Serve handles one HTTP request from the mirror's host, and reports whether it sent a complete update. The caller must
 // authorize the request. It must not apply a body size limit or a timeout. A new request cancels any that is still running,
 // because the mirror's host has evidently given up on that one.
-func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c Capture) (sent bool) {
+func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c SnapshotOptions) (sent bool) {
 	if r.Method != http.MethodPost {
 		http.Error(w, "a round of a mirror is a POST", http.StatusMethodNotAllowed)
 		return false
@@ -139,22 +139,22 @@ func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c Capture) (sent 
 		c.MaxPause = time.Second
 	}
 	w.Header().Set(HeaderLabel, c.Label)
-	rd := &round{Sender: s, capture: c, compareTimes: compareTimes{}, wire: newOpWriter(w)}
-	rd.wire.out.flushBelow = func() { _ = control.Flush() } // a writer that cannot flush does not buffer
-	defer rd.close()
-	switch err := rd.openRequest(r.Body); {
+	update := &mirrorUpdate{Sender: s, capture: c, compareTimes: compareTimes{}, wire: newOpWriter(w)}
+	update.wire.out.flushBelow = func() { _ = control.Flush() } // a writer that cannot flush does not buffer
+	defer update.close()
+	switch err := update.openRequest(r.Body); {
 	case errors.Is(err, ErrNoSource):
 		http.Error(w, err.Error(), http.StatusGone)
-	case NoRoom(err):
+	case IsDiskFull(err):
 		http.Error(w, err.Error(), http.StatusInsufficientStorage)
 	case errors.Is(err, errMalformed):
 		http.Error(w, err.Error(), http.StatusBadRequest)
 	case err != nil:
 		http.Error(w, err.Error(), http.StatusInternalServerError)
-	case rd.hello.Audit != nil:
-		rd.serveAudit(ctx)
+	case update.hello.Audit != nil:
+		update.sendChecksumsForAudit(ctx)
 	default:
-		return rd.serve(ctx)
+		return update.tryStreamToMirror(ctx)
 	}
 	return false
 }
@@ -172,28 +172,28 @@ func onCancel(ctx context.Context, f func()) (stop func()) {
 
 // openRequest reads the request from the mirror's host, and opens the source directory and the local index of the mirror's
 // contents. If the request includes a listing of the mirror's files, the index is rebuilt from it.
-func (r *round) openRequest(body io.Reader) (err error) {
-	if r.tree, err = openTree(r.cfg.Dir); errors.Is(err, fs.ErrNotExist) {
+func (u *mirrorUpdate) openRequest(body io.Reader) (err error) {
+	if u.tree, err = openTree(u.cfg.Dir); errors.Is(err, fs.ErrNotExist) {
 		return ErrNoSource
 	} else if err != nil {
 		return err
 	}
-	r.tree.granularity = r.granularity
-	if r.top, err = r.tree.root.Open("."); err != nil {
+	u.tree.granularity = u.granularity
+	if u.top, err = u.tree.root.Open("."); err != nil {
 		return err
 	}
 
 	var list listingLoader
 	err = readOps(body, func(o op) (err error) {
 		switch {
-		case o.Kind == opHello && r.hello == nil:
-			r.hello = o.Hello
-			if r.ledger, err = openLedger(r.cfg.Work, r.boot, r.maxWrites, r.hello.Key != nil); err == nil && r.hello.Key != nil {
-				list.ledger = r.ledger
-				r.ledger.setEntry(entryKey(0, "."), ledgerRecord{Kind: kindDir, ID: r.ledger.nextSequence(bHeld)})
+		case o.Kind == opHello && u.hello == nil:
+			u.hello = o.Hello
+			if u.mirrorIndex, err = openMirrorIndex(u.cfg.Work, u.boot, u.maxWrites, u.hello.Key != nil); err == nil && u.hello.Key != nil {
+				list.mirrorIndex = u.mirrorIndex
+				u.mirrorIndex.setEntry(entryKey(0, "."), mirrorFileRecord{Kind: kindDir, ID: u.mirrorIndex.nextSequence(bContents)})
 			}
 			return err
-		case list.ledger != nil:
+		case list.mirrorIndex != nil:
 			return list.add(o)
 		}
 		return errMalformed
@@ -202,23 +202,23 @@ func (r *round) openRequest(body io.Reader) (err error) {
 	switch {
 	case err != nil:
 		return fmt.Errorf("read the request of the holder: %w", err)
-	case r.hello == nil:
+	case u.hello == nil:
 		return errMalformed
-	case r.hello.Key != nil:
-		r.ledger.write(bRound, kKey, r.hello.Key)
-		r.ledger.write(bRound, kBase, r.hello.Token)
+	case u.hello.Key != nil:
+		u.mirrorIndex.write(bMeta, kKey, u.hello.Key)
+		u.mirrorIndex.write(bMeta, kBase, u.hello.Token)
 	}
 	_, _ = io.CopyN(io.Discard, body, 1) // HTTP/1 notices a closed connection only after the end of the body
-	return r.ledger.commit()
+	return u.mirrorIndex.commit()
 }
 
 // listingLoader rebuilds the source host's index of a mirror from a file listing that the mirror's host has sent. The
 // listing has checksums, but no timestamps, owners or modes. So the update must then read every source file and resend its
 // metadata.
 type listingLoader struct {
-	*ledger
+	*mirrorIndex
 	dirPath string
-	dir     ledgerRecord
+	dir     mirrorFileRecord
 	file    uint64
 }
 
@@ -234,7 +234,7 @@ func (l *listingLoader) add(o op) error {
 	if dir := path.Dir(string(o.Path)); dir != l.dirPath {
 		l.dirPath, l.dir = dir, l.lookup(dir)
 	}
-	e := ledgerRecord{Kind: kindOther, ID: l.nextSequence(bHeld)}
+	e := mirrorFileRecord{Kind: kindOther, ID: l.nextSequence(bContents)}
 	switch l.file = 0; {
 	case l.err != nil:
 		return l.err

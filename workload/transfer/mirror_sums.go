@@ -105,15 +105,15 @@ func (h *blockHasher) hashChunk(ctx context.Context, f *os.File, chunk, size int
 
 // nextDataChunk skips the holes in a sparse file. It returns the first chunk that contains data, searching from startChunk
 // on, or noChunk if there is none.
-func nextDataChunk(f *os.File, from, size int64) int64 {
-	if from*chunkSize >= size {
+func nextDataChunk(f *os.File, startChunk, fileSize int64) int64 {
+	if startChunk*chunkSize >= fileSize {
 		return noChunk
 	}
-	switch data, err := f.Seek(from*chunkSize, unix.SEEK_DATA); {
-	case errors.Is(err, unix.ENXIO), err == nil && data >= size:
+	switch data, err := f.Seek(startChunk*chunkSize, unix.SEEK_DATA); {
+	case errors.Is(err, unix.ENXIO), err == nil && data >= fileSize:
 		return noChunk
 	case err != nil:
-		return from
+		return startChunk
 	default:
 		return data / chunkSize
 	}

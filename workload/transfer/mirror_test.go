@@ -25,7 +25,7 @@ import (
 
 func TestMirrorHasAllOfTheTree(t *testing.T) {
 	p := tempPair(t)
-	if _, _, _, err := p.Rest(t.Context()); !errors.Is(err, ErrNoState) {
+	if _, _, _, err := p.LockForReading(t.Context()); !errors.Is(err, ErrNoState) {
 		t.Errorf("Rest of a new mirror: %v", err)
 	}
 	p.write(t, "caf\xe9/with\nline", noise(300_000, 1))
@@ -90,7 +90,7 @@ func TestMirrorRoundWithoutChangeReadsNothing(t *testing.T) {
 	first := p.sync(t)
 	p.sync(t)
 	p.sync(t) // the home has noted that the holder has all
-	ledger := filepath.Join(p.sender.cfg.Work, ledgerPrefix+p.sender.boot)
+	ledger := filepath.Join(p.sender.cfg.Work, mirrorIndexPrefix+p.sender.boot)
 	before, err := os.ReadFile(ledger)
 	must(t, err)
 	pauses, _ := p.paused()
@@ -128,7 +128,7 @@ func hiddenChanges(t *testing.T, p *pair, kinds int) {
 	mem, err := unix.Mmap(int(f.Fd()), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	must(t, err)
 	defer unix.Munmap(mem)
-	p.set(func(c *Capture) {
+	p.set(func(c *SnapshotOptions) {
 		c.Pause = func(context.Context, time.Duration) (workload.Pause, error) {
 			p.before()
 			return workload.Pause{Resume: func() error { return nil }}, nil
@@ -204,8 +204,8 @@ func TestWriterInTheLastPassFailsTheRound(t *testing.T) {
 		old := describe(t, p.from)
 		p.write(t, "a", noise(1<<20, 1))
 		late := sync.OnceFunc(func() { settle(t); change(p) })
-		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.sender.Serve(meanwhile{w, late}, r, Capture{}) }))
-		_, err := p.Round(t.Context(), RoundConfig{Client: srv.Client(), URL: srv.URL})
+		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.sender.Serve(meanwhile{w, late}, r, SnapshotOptions{}) }))
+		_, err := p.UpdateFromSource(t.Context(), UpdateConfig{Client: srv.Client(), URL: srv.URL})
 		if srv.Close(); err == nil || !strings.Contains(err.Error(), "not paused") {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -218,7 +218,7 @@ func TestMirrorRoundsQueueWhileItRests(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", noise(200_000, 1))
 	first, old := p.sync(t), describe(t, p.from)
-	tree, st, release, err := p.Rest(t.Context())
+	tree, st, release, err := p.LockForReading(t.Context())
 	must(t, err)
 	for i := range 3 {
 		p.patch(t, "db", int64(i)*blockSize, []byte("new"))
@@ -226,7 +226,7 @@ func TestMirrorRoundsQueueWhileItRests(t *testing.T) {
 		_, err := p.try()
 		must(t, err)
 	}
-	_, second, releaseSecond, err := p.Rest(t.Context())
+	_, second, releaseSecond, err := p.LockForReading(t.Context())
 	must(t, err)
 	if now, _ := p.State(); st != first || second != first || now.Serial != 4 {
 		t.Errorf("resting at %+v and %+v; the state is %+v", st, second, now)
@@ -247,7 +247,7 @@ func TestMirrorListsOnlyAfterTheRest(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", []byte("one"))
 	p.sync(t)
-	_, _, release, err := p.Rest(t.Context())
+	_, _, release, err := p.LockForReading(t.Context())
 	must(t, err)
 	p.write(t, "db", []byte("two"))
 	_, err = p.try()
@@ -314,7 +314,7 @@ func TestDamagedMirrorIsNoStateAndIsRepaired(t *testing.T) {
 	_, err := p.try()
 	broken(err)
 
-	_, _, _, err = p.Rest(t.Context())
+	_, _, _, err = p.LockForReading(t.Context())
 	p.patch(t, "db", 0, []byte("newer"))
 	_, queued := p.try()
 	must(t, err, queued)
@@ -324,7 +324,7 @@ func TestDamagedMirrorIsNoStateAndIsRepaired(t *testing.T) {
 	b[len(b)/2]++
 	must(t, os.WriteFile(journal, b, 0o600))
 	p.reopen(t)
-	_, _, _, err = p.Rest(t.Context())
+	_, _, _, err = p.LockForReading(t.Context())
 	broken(err)
 }
 
@@ -379,7 +379,7 @@ func TestFailedPauseKeepsTheMirror(t *testing.T) {
 		{name: "thawed", limit: time.Minute, broken: errors.New("thawed early"), pauses: 1, want: "thawed early"},
 	} {
 		paused, resumed := 0, 0
-		p.set(func(to *Capture) {
+		p.set(func(to *SnapshotOptions) {
 			to.MaxPause = c.limit
 			to.Pause = func(context.Context, time.Duration) (workload.Pause, error) {
 				if c.refusal == nil {
@@ -400,16 +400,16 @@ func TestFailedPauseKeepsTheMirror(t *testing.T) {
 		}
 		p.holds(t, old)
 	}
-	p.set(func(c *Capture) { *c = good })
+	p.set(func(c *SnapshotOptions) { *c = good })
 	p.sync(t)
-	p.set(func(c *Capture) { c.Pause = nil })
+	p.set(func(c *SnapshotOptions) { c.Pause = nil })
 	p.patch(t, "db", blockSize, []byte("stopped"))
 	p.sync(t)
 }
 
-// answering returns a RoundConfig whose home answers with these bytes.
-func answering(status int, body []byte) RoundConfig {
-	return RoundConfig{URL: "http://home", Client: &http.Client{Transport: transport(func(q *http.Request) (*http.Response, error) {
+// answering returns a UpdateConfig whose home answers with these bytes.
+func answering(status int, body []byte) UpdateConfig {
+	return UpdateConfig{URL: "http://home", Client: &http.Client{Transport: transport(func(q *http.Request) (*http.Response, error) {
 		_, _ = io.Copy(io.Discard, q.Body)
 		return &http.Response{StatusCode: status, Body: io.NopCloser(bytes.NewReader(body)), Request: q}, q.Body.Close()
 	})}}
@@ -417,12 +417,12 @@ func answering(status int, body []byte) RoundConfig {
 
 func TestMirrorReportsARefusalAndASilentHome(t *testing.T) {
 	p := tempPair(t)
-	if _, err := p.Round(t.Context(), answering(http.StatusNotFound, []byte("no such copy\n"))); err == nil || !strings.HasSuffix(err.Error(), "no such copy") {
+	if _, err := p.UpdateFromSource(t.Context(), answering(http.StatusNotFound, []byte("no such copy\n"))); err == nil || !strings.HasSuffix(err.Error(), "no such copy") {
 		t.Errorf("a refusal: %v", err)
 	}
 	p.holder.Stall = 20 * time.Millisecond
 	p.reopen(t)
-	p.set(func(c *Capture) {
+	p.set(func(c *SnapshotOptions) {
 		c.Pause = func(ctx context.Context, _ time.Duration) (workload.Pause, error) {
 			<-ctx.Done()
 			return workload.Pause{}, ctx.Err()
@@ -437,11 +437,11 @@ func TestMirrorReportsARefusalAndASilentHome(t *testing.T) {
 func TestNewRoundEndsTheOneBefore(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", noise(8<<20, 1)) // more than the 4 MiB that HTTP/2 lets a stream buffer
-	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.sender.Serve(w, r, Capture{}) }))
+	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.sender.Serve(w, r, SnapshotOptions{}) }))
 	srv.EnableHTTP2 = true
 	srv.StartTLS()
 	defer srv.Close()
-	p.ask = RoundConfig{Client: srv.Client(), URL: srv.URL}
+	p.ask = UpdateConfig{Client: srv.Client(), URL: srv.URL}
 	unread, err := postToSourceHost(t.Context(), p.ask, nil, http.Header{}, bytes.NewReader(stream(t, op{Kind: opHello, Hello: &helloMessage{Key: make([]byte, keySize)}})))
 	must(t, err)
 	defer unread.Close()
@@ -462,7 +462,7 @@ func TestMalformedRoundKeepsTheMirror(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", []byte("rows"))
 	p.sync(t)
-	remove, result := op{Kind: opRemove, Path: []byte("db")}, op{Kind: opResult, Result: &roundResult{Token: []byte("t")}}
+	remove, result := op{Kind: opRemove, Path: []byte("db")}, op{Kind: opResult, Result: &updateResult{Token: []byte("t")}}
 	for name, body := range map[string][]byte{
 		"no result":       stream(t, remove),
 		"wrong checksum":  bytes.Replace(stream(t, remove, result), []byte("db"), []byte("dc"), 1),
@@ -471,7 +471,7 @@ func TestMalformedRoundKeepsTheMirror(t *testing.T) {
 		"data beyond end": stream(t, op{Kind: opFile, Path: []byte("db")}, op{Kind: opData, N: 1, data: []byte("x")}, op{Kind: opClose}, result),
 		"unknown op":      stream(t, remove, op{Kind: 99}, result),
 	} {
-		if _, err := p.Round(t.Context(), answering(http.StatusOK, body)); !errors.Is(err, errMalformed) {
+		if _, err := p.UpdateFromSource(t.Context(), answering(http.StatusOK, body)); !errors.Is(err, errMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}
 		p.holds(t, describe(t, p.from))

@@ -30,7 +30,7 @@ type changeWatch struct {
 	dev           uint64
 	buf           []byte
 	drainedAt     time.Time
-	incomplete    bool
+	missedChanges bool
 	touched       map[changeEvent]struct{}
 	deferredPaths []string // paths that the next pass must visit, with everything below them
 }
@@ -74,48 +74,48 @@ func (w *changeWatch) close() {
 	}
 }
 
-// isComplete reports whether no change was missed so far.
-func (w *changeWatch) isComplete() bool { return w != nil && !w.incomplete }
+// sawAllChanges reports whether no change was missed so far.
+func (w *changeWatch) sawAllChanges() bool { return w != nil && !w.missedChanges }
 
 // checkDevice marks the watch as incomplete if an entry of the tree is on another file system, which is not watched.
 func (w *changeWatch) checkDevice(a attr) {
-	if w.isComplete() {
-		w.incomplete = a.Dev != w.dev
+	if w.sawAllChanges() {
+		w.missedChanges = a.Dev != w.dev
 	}
 }
 
 // revisit makes the next pass visit a path and everything below it.
 func (w *changeWatch) revisit(path string) {
-	if w.isComplete() {
+	if w.sawAllChanges() {
 		w.deferredPaths = append(w.deferredPaths, path)
-		w.incomplete = len(w.deferredPaths) > maxTouched || path == "."
+		w.missedChanges = len(w.deferredPaths) > maxTouched || path == "."
 	}
 }
 
 func (w *changeWatch) add(t changeEvent) {
-	if w.isComplete() {
+	if w.sawAllChanges() {
 		w.touched[t] = struct{}{}
-		w.incomplete = len(w.touched) > maxTouched
+		w.missedChanges = len(w.touched) > maxTouched
 	}
 }
 
 // drainIfDue reads the pending events at intervals, so that the kernel's queue does not overflow during a pass.
 func (w *changeWatch) drainIfDue() {
-	if w.isComplete() && time.Since(w.drainedAt) >= drainEvery {
+	if w.sawAllChanges() && time.Since(w.drainedAt) >= drainEvery {
 		w.drain()
 	}
 }
 
 // drain reads all events that the kernel has queued before the call.
 func (w *changeWatch) drain() {
-	for w.isComplete() {
+	for w.sawAllChanges() {
 		n, err := unix.Read(w.fd, w.buf)
 		switch {
 		case errors.Is(err, unix.EINTR):
 			continue
 		case errors.Is(err, unix.EAGAIN):
 		case err != nil || !parseEvents(w.buf[:n], w.add):
-			w.incomplete = true
+			w.missedChanges = true
 		case n > len(w.buf)/2: // more events may be queued; a shorter read means that the queue is empty
 			continue
 		}

@@ -34,20 +34,20 @@ func (e *EmptiedError) Error() string {
 	return fmt.Sprintf("the volume %q is empty or missing, and its mirror is not; the mirror is kept", e.Volume)
 }
 
-// ErrHomeFull means that the source host lacks the disk space for the temporary files of a mirror update.
-var ErrHomeFull = errors.New("the home has no room to set changed blocks aside; free some")
+// ErrSourceDiskFull means that the source host lacks the disk space for the temporary files of a mirror update.
+var ErrSourceDiskFull = errors.New("the home has no room to set changed blocks aside; free some")
 
-// ErrAtHome marks a failure that happened on the source host during a mirror update. It is used when no more specific error,
+// ErrOnSourceHost marks a failure that happened on the source host during a mirror update. It is used when no more specific error,
 // such as PauseError, applies.
-var ErrAtHome = errors.New("at the home")
+var ErrOnSourceHost = errors.New("at the home")
 
-// NoRoom reports whether an error of a mirror's source host comes from a full disk. It also searches the error's text,
+// IsDiskFull reports whether an error of a mirror's source host comes from a full disk. It also searches the error's text,
 // because bbolt does not wrap the kernel's errors.
-func NoRoom(err error) bool {
-	return errors.Is(err, ErrHomeFull) || err != nil && (strings.Contains(err.Error(), unix.ENOSPC.Error()) || strings.Contains(err.Error(), unix.EDQUOT.Error()))
+func IsDiskFull(err error) bool {
+	return errors.Is(err, ErrSourceDiskFull) || err != nil && (strings.Contains(err.Error(), unix.ENOSPC.Error()) || strings.Contains(err.Error(), unix.EDQUOT.Error()))
 }
 
-// HeaderLabel is the HTTP header that names a state of the data (see Capture.Label). A request has the label of the mirror's
+// HeaderLabel is the HTTP header that names a state of the data (see SnapshotOptions.Label). A request has the label of the mirror's
 // snapshot, and the response has that of the source tree.
 const HeaderLabel = "Ganglion-Label"
 
@@ -82,20 +82,20 @@ const (
 
 // op is one message of the mirror protocol. Requests, responses, spools and journals are all streams of ops.
 type op struct {
-	Kind   opKind         `cbor:"1,keyasint"`
-	Path   []byte         `cbor:"2,keyasint,omitempty"`
-	Off    int64          `cbor:"3,keyasint,omitempty"`
-	N      int64          `cbor:"4,keyasint,omitempty"`
-	Fresh  bool           `cbor:"5,keyasint,omitempty"`
-	Attr   attr           `cbor:"6,keyasint,omitzero"`
-	Xattrs []xattr        `cbor:"7,keyasint,omitempty"`
-	Target []byte         `cbor:"8,keyasint,omitempty"`
-	Sums   []byte         `cbor:"9,keyasint,omitempty"`
-	Sum    uint32         `cbor:"10,keyasint,omitempty"`
-	Hello  *helloMessage  `cbor:"11,keyasint,omitempty"`
-	Result *roundResult   `cbor:"12,keyasint,omitempty"`
-	Fail   *wireError     `cbor:"13,keyasint,omitempty"`
-	Entry  *expectedEntry `cbor:"14,keyasint,omitempty"`
+	Kind   opKind              `cbor:"1,keyasint"`
+	Path   []byte              `cbor:"2,keyasint,omitempty"`
+	Off    int64               `cbor:"3,keyasint,omitempty"`
+	N      int64               `cbor:"4,keyasint,omitempty"`
+	Fresh  bool                `cbor:"5,keyasint,omitempty"`
+	Attr   attr                `cbor:"6,keyasint,omitzero"`
+	Xattrs []xattr             `cbor:"7,keyasint,omitempty"`
+	Target []byte              `cbor:"8,keyasint,omitempty"`
+	Sums   []byte              `cbor:"9,keyasint,omitempty"`
+	Sum    uint32              `cbor:"10,keyasint,omitempty"`
+	Hello  *helloMessage       `cbor:"11,keyasint,omitempty"`
+	Result *updateResult       `cbor:"12,keyasint,omitempty"`
+	Fail   *wireError          `cbor:"13,keyasint,omitempty"`
+	Entry  *auditManifestEntry `cbor:"14,keyasint,omitempty"`
 
 	data []byte // payload of an opData; readOps reuses the buffer for the next op
 }
@@ -122,8 +122,8 @@ type helloMessage struct {
 	Audit *AuditCursor `cbor:"6,keyasint,omitempty"`
 }
 
-// roundResult describes the snapshot that the mirror holds after a successful update.
-type roundResult struct {
+// updateResult describes the snapshot that the mirror holds after a successful update.
+type updateResult struct {
 	Token   []byte        `cbor:"1,keyasint"`
 	Taken   int64         `cbor:"2,keyasint"` // time of the snapshot, in Unix nanoseconds
 	Serial  uint64        `cbor:"3,keyasint,omitempty"`
@@ -148,7 +148,7 @@ type wireError struct {
 }
 
 func toWireError(err error) *wireError {
-	f := &wireError{Why: string(bytes.ToValidUTF8([]byte(err.Error()), []byte("?"))), Unknown: errors.Is(err, errUnknownToken), Full: NoRoom(err)}
+	f := &wireError{Why: string(bytes.ToValidUTF8([]byte(err.Error()), []byte("?"))), Unknown: errors.Is(err, errUnknownToken), Full: IsDiskFull(err)}
 	if e, ok := errors.AsType[*PauseError](err); ok {
 		f.Limit, f.Needed = e.Limit, e.Needed
 	}
@@ -158,18 +158,18 @@ func toWireError(err error) *wireError {
 	return f
 }
 
-func (f *wireError) err() error {
+func (e *wireError) err() error {
 	switch {
-	case f.Unknown:
+	case e.Unknown:
 		return errUnknownToken
-	case f.Full:
-		return ErrHomeFull
-	case f.Limit != 0:
-		return &PauseError{Limit: f.Limit, Needed: f.Needed}
-	case f.Emptied != nil:
-		return &EmptiedError{Volume: string(f.Emptied)}
+	case e.Full:
+		return ErrSourceDiskFull
+	case e.Limit != 0:
+		return &PauseError{Limit: e.Limit, Needed: e.Needed}
+	case e.Emptied != nil:
+		return &EmptiedError{Volume: string(e.Emptied)}
 	}
-	return fmt.Errorf("%w: %.1000s", ErrAtHome, f.Why)
+	return fmt.Errorf("%w: %.1000s", ErrOnSourceHost, e.Why)
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

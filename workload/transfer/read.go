@@ -17,12 +17,12 @@ const stampGranularity = 2 * time.Second
 
 // serveRead answers a read request with the blocks that differ from the receiver's.
 func (t *sourceTree) serveRead(in *decoder, out encoder) error {
-	wants, err := readQueries[rangeRequest](in)
+	requests, err := readQueries[rangeRequest](in)
 	if err != nil {
 		return err
 	}
-	for _, w := range wants {
-		if err := w.validate(); err != nil {
+	for _, req := range requests {
+		if err := req.validate(); err != nil {
 			return badRequest{err}
 		}
 	}
@@ -30,12 +30,12 @@ func (t *sourceTree) serveRead(in *decoder, out encoder) error {
 	if err := out.flush(); err != nil { // send the headers, so that the other host sees progress
 		return err
 	}
-	for _, w := range wants {
-		t.startWriteback(w)
+	for _, req := range requests {
+		t.startWriteback(req)
 	}
 
-	for _, w := range wants {
-		err := t.readFile(w, out)
+	for _, req := range requests {
+		err := t.readFile(req, out)
 		switch {
 		case errors.As(err, new(sendError)):
 			return err
@@ -53,16 +53,16 @@ func (t *sourceTree) serveRead(in *decoder, out encoder) error {
 
 // startWriteback starts the writeback of a file's dirty pages, so that readFile need not
 // wait for one file after the other.
-func (t *sourceTree) startWriteback(w rangeRequest) {
-	if f, err := t.root.OpenFile(string(w.Path), os.O_RDONLY|unix.O_NONBLOCK, 0); err == nil {
+func (t *sourceTree) startWriteback(req rangeRequest) {
+	if f, err := t.root.OpenFile(string(req.Path), os.O_RDONLY|unix.O_NONBLOCK, 0); err == nil {
 		_ = unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE)
 		f.Close()
 	}
 }
 
-func (t *sourceTree) readFile(w rangeRequest, out encoder) error {
+func (t *sourceTree) readFile(req rangeRequest, out encoder) error {
 	// A pipe may have taken the place of the file: do not wait for its writer.
-	f, err := t.root.OpenFile(string(w.Path), os.O_RDONLY|unix.O_NONBLOCK, 0)
+	f, err := t.root.OpenFile(string(req.Path), os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (t *sourceTree) readFile(w rangeRequest, out encoder) error {
 	if err := out.send(filePiece{Kind: pieceHead, Attr: &before, Xattrs: readXattrs(int(f.Fd()))}); err != nil {
 		return sendError{err}
 	}
-	d := &blockDiffer{rangeRequest: w, file: f, size: before.Size, out: out}
+	d := &blockDiffer{rangeRequest: req, file: f, size: before.Size, out: out}
 	if err := d.run(); err != nil {
 		return err
 	}

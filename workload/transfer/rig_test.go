@@ -67,7 +67,7 @@ func (r *rig) write(t testing.TB, name string, data []byte) {
 // pass runs a pass while nobody writes and compares the trees.
 func (r *rig) pass(t testing.TB) Result {
 	t.Helper()
-	res, err := r.Pass(context.Background())
+	res, err := r.SyncOnce(context.Background())
 	if err != nil {
 		t.Fatal(err)
 	}

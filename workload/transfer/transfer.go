@@ -46,13 +46,13 @@ const Data = "data"
 // ErrNoSource means that the other host has no such directory.
 var ErrNoSource = errors.New("the directory does not exist there")
 
-// RoomError means that the tree does not fit on the disk.
-type RoomError struct {
+// FreeSpaceError means that the tree does not fit on the disk.
+type FreeSpaceError struct {
 	Dir        string
 	Need, Free int64 // bytes
 }
 
-func (e *RoomError) Error() string {
+func (e *FreeSpaceError) Error() string {
 	return fmt.Sprintf("no room on the disk of %s: %d MB are needed and %d MB are free", e.Dir, e.Need>>20+1, e.Free>>20)
 }
 
@@ -150,10 +150,10 @@ func (r *Receiver) Progress() (done, total int64) {
 // errDamaged means that the tree does not match the index.
 var errDamaged = errors.New("files of an unfinished transfer are missing")
 
-// Pass fetches the changes since the last pass, and everything not fetched yet.
+// SyncOnce fetches the changes since the last pass, and everything not fetched yet.
 // Its work is durable when it returns nil. After an error, the next pass resumes
 // the work.
-func (r *Receiver) Pass(ctx context.Context) (Result, error) {
+func (r *Receiver) SyncOnce(ctx context.Context) (Result, error) {
 	res, err := r.runPass(ctx, false)
 	if errors.Is(err, errDamaged) {
 		res, err = r.runPass(ctx, true)
@@ -161,8 +161,8 @@ func (r *Receiver) Pass(ctx context.Context) (Result, error) {
 	return res, err
 }
 
-func (r *Receiver) runPass(ctx context.Context, forget bool) (Result, error) {
-	n, err := r.index.beginPass(forget)
+func (r *Receiver) runPass(ctx context.Context, clearFileRecords bool) (Result, error) {
+	n, err := r.index.beginPass(clearFileRecords)
 	if err != nil {
 		return Result{}, r.dest.wrapDiskError("begin", err)
 	}
@@ -202,7 +202,7 @@ func (p *receivePass) checkFreeSpace(context.Context) error {
 	}
 	free := int64(vol.Bavail) * vol.Bsize //nolint:unconvert // its type depends on the processor
 	if need := max(p.neededBytes, 0) + p.cfg.Reserve; need > free {
-		return &RoomError{Dir: p.cfg.Dir, Need: need, Free: free}
+		return &FreeSpaceError{Dir: p.cfg.Dir, Need: need, Free: free}
 	}
 	return nil
 }

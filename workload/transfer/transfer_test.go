@@ -174,7 +174,7 @@ func TestBrokenConnectionIsResumed(t *testing.T) {
 	breaks := 0
 	for ; ; breaks++ {
 		before := left
-		_, err := r.Pass(context.Background())
+		_, err := r.SyncOnce(context.Background())
 		travelled += before - left
 		if err == nil {
 			break
@@ -196,8 +196,8 @@ func TestFreeSpaceIsCheckedBeforeFetching(t *testing.T) {
 	var vol unix.Statfs_t
 	must(t, unix.Statfs(r.to, &vol))
 	r.Receiver.cfg.Reserve = int64(vol.Blocks) * vol.Bsize
-	_, err := r.Pass(context.Background())
-	if room := new(RoomError); !errors.As(err, &room) || room.Need < 100_000 {
+	_, err := r.SyncOnce(context.Background())
+	if room := new(FreeSpaceError); !errors.As(err, &room) || room.Need < 100_000 {
 		t.Fatalf("got %v", err)
 	}
 	if _, err := os.Stat(filepath.Join(r.to, "file")); !errors.Is(err, os.ErrNotExist) {
@@ -208,7 +208,7 @@ func TestFreeSpaceIsCheckedBeforeFetching(t *testing.T) {
 func TestMissingDirectoryIsReported(t *testing.T) {
 	r := newRig(t)
 	must(t, os.RemoveAll(r.from))
-	if _, err := r.Pass(context.Background()); !errors.Is(err, ErrNoSource) {
+	if _, err := r.SyncOnce(context.Background()); !errors.Is(err, ErrNoSource) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -269,7 +269,7 @@ func hostile(t testing.TB, answer func(encoder)) error {
 	r, err := Open(Config{Dir: t.TempDir(), Client: client, URL: "http://other", Reserve: 1})
 	must(t, err)
 	defer r.Close()
-	_, err = r.Pass(context.Background())
+	_, err = r.SyncOnce(context.Background())
 	return err
 }
 

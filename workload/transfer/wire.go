@@ -91,21 +91,21 @@ type rangeRequest struct {
 
 // rangeEnd returns the file offset just past the last block that the request describes. It does not take the Rest flag into
 // account.
-func (w rangeRequest) rangeEnd() int64 { return w.Off + w.Zeros + int64(len(w.Sums))/sumSize*blockSize }
+func (r rangeRequest) rangeEnd() int64 { return r.Off + r.Zeros + int64(len(r.Sums))/sumSize*blockSize }
 
 // sumAt returns the checksum of the receiver's block at the offset off.
-func (w rangeRequest) sumAt(off int64) (s [sumSize]byte) {
-	if i := (off - w.Off - w.Zeros) / blockSize * sumSize; off >= w.Off+w.Zeros && i < int64(len(w.Sums)) {
-		copy(s[:], w.Sums[i:])
+func (r rangeRequest) sumAt(off int64) (s [sumSize]byte) {
+	if i := (off - r.Off - r.Zeros) / blockSize * sumSize; off >= r.Off+r.Zeros && i < int64(len(r.Sums)) {
+		copy(s[:], r.Sums[i:])
 	}
 	return s
 }
 
-func (w rangeRequest) validate() error {
+func (r rangeRequest) validate() error {
 	const most = 1 << 60
-	if w.Off < 0 || w.Off > most || w.Off%blockSize != 0 || w.Zeros < 0 || w.Zeros > most || w.Zeros%blockSize != 0 ||
-		len(w.Sums)%sumSize != 0 || len(w.Sums) > maxSums*sumSize {
-		return fmt.Errorf("request for %q: a range that is not made of blocks", w.Path)
+	if r.Off < 0 || r.Off > most || r.Off%blockSize != 0 || r.Zeros < 0 || r.Zeros > most || r.Zeros%blockSize != 0 ||
+		len(r.Sums)%sumSize != 0 || len(r.Sums) > maxSums*sumSize {
+		return fmt.Errorf("request for %q: a range that is not made of blocks", r.Path)
 	}
 	return nil
 }
@@ -182,33 +182,33 @@ type encoder struct {
 func newEncoder(w io.Writer) encoder { return encoder{w: bufio.NewWriterSize(w, 2*blockSize)} }
 
 // flush sends the buffered messages.
-func (s encoder) flush() error {
-	err := s.w.Flush()
-	if s.flushBelow != nil {
-		s.flushBelow()
+func (e encoder) flush() error {
+	err := e.w.Flush()
+	if e.flushBelow != nil {
+		e.flushBelow()
 	}
 	return err
 }
 
-func (s encoder) send(v any) error {
+func (e encoder) send(v any) error {
 	b, err := cbor.Marshal(v)
 	if err != nil {
 		return err
 	}
-	return s.writeFrame(b)
+	return e.writeFrame(b)
 }
 
 // writeFrame writes an encoded message.
-func (s encoder) writeFrame(b []byte) error {
+func (e encoder) writeFrame(b []byte) error {
 	if len(b) > maxFrame {
 		return fmt.Errorf("a message of %d bytes; at most %d are allowed", len(b), maxFrame)
 	}
 	var n [4]byte
 	binary.BigEndian.PutUint32(n[:], uint32(len(b)))
-	if _, err := s.w.Write(n[:]); err != nil {
+	if _, err := e.w.Write(n[:]); err != nil {
 		return err
 	}
-	_, err := s.w.Write(b)
+	_, err := e.w.Write(b)
 	return err
 }
 
@@ -221,26 +221,26 @@ type decoder struct {
 func newDecoder(r io.Reader) *decoder { return &decoder{r: bufio.NewReaderSize(r, 2*blockSize)} }
 
 // next reads one message. It returns io.EOF only if the stream ends between two messages.
-func (r *decoder) next(v any) error {
+func (d *decoder) next(v any) error {
 	var n [4]byte
-	if _, err := io.ReadFull(r.r, n[:]); err != nil {
+	if _, err := io.ReadFull(d.r, n[:]); err != nil {
 		return err
 	}
 	size := int(binary.BigEndian.Uint32(n[:]))
 	if size > maxFrame {
 		return fmt.Errorf("a message of %d bytes; at most %d are allowed", size, maxFrame)
 	}
-	if cap(r.buf) < size {
-		r.buf = make([]byte, size)
+	if cap(d.buf) < size {
+		d.buf = make([]byte, size)
 	}
-	r.buf = r.buf[:size]
-	if _, err := io.ReadFull(r.r, r.buf); err != nil {
+	d.buf = d.buf[:size]
+	if _, err := io.ReadFull(d.r, d.buf); err != nil {
 		if errors.Is(err, io.EOF) {
 			err = io.ErrUnexpectedEOF
 		}
 		return err
 	}
-	return decodeMode.Unmarshal(r.buf, v)
+	return decodeMode.Unmarshal(d.buf, v)
 }
 
 // checkName refuses a name that no directory entry can have.

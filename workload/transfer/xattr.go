@@ -50,15 +50,15 @@ func readXattrs(fd int) (out []xattr) {
 // writeXattrs gives an open file these attributes and no others. A file system without
 // attributes keeps none.
 func writeXattrs(fd int, want []xattr) {
-	have := readXattrs(fd)
-	for _, x := range have {
+	existing := readXattrs(fd)
+	for _, x := range existing {
 		if !slices.ContainsFunc(want, func(w xattr) bool { return w.Name == x.Name }) {
 			_ = unix.Fremovexattr(fd, x.Name)
 		}
 	}
 	for _, x := range want {
 		same := func(h xattr) bool { return h.Name == x.Name && bytes.Equal(h.Value, x.Value) }
-		if isPortableXattr(x.Name) && !slices.ContainsFunc(have, same) {
+		if isPortableXattr(x.Name) && !slices.ContainsFunc(existing, same) {
 			_ = unix.Fsetxattr(fd, x.Name, x.Value, 0)
 		}
 	}

@@ -9,21 +9,21 @@ import (
 	"time"
 )
 
-// Late is the longest time for which the kernel may keep an IP address after its lifetime has expired. The kernel rounds its
+// MaxExpiryDelay is the longest time for which the kernel may keep an IP address after its lifetime has expired. The kernel rounds its
 // expiry timers up by less than a second; see ADDRCONF_TIMER_FUZZ_MAX in the Linux source. The longest delay in 144
 // measurements on Linux 6.18 was 0.97 s.
-const Late = time.Second
+const MaxExpiryDelay = time.Second
 
-// Present is an IP address that is currently configured on an interface of this host.
-type Present struct {
+// InterfaceAddress is an IP address that is currently configured on an interface of this host.
+type InterfaceAddress struct {
 	Device  string
 	Address netip.Prefix
 }
 
-// Lifetime returns the longest lifetime, in whole seconds, with which the kernel is sure to remove an address within the
+// SafeAddressLifetime returns the longest lifetime, in whole seconds, with which the kernel is sure to remove an address within the
 // given time. It returns 0 if that time is too short for any lifetime.
-func Lifetime(left time.Duration) time.Duration {
-	return max((left - Late).Truncate(time.Second), 0)
+func SafeAddressLifetime(mustExpireWithin time.Duration) time.Duration {
+	return max((mustExpireWithin - MaxExpiryDelay).Truncate(time.Second), 0)
 }
 
 const (

@@ -13,12 +13,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Kernel manages the addresses of this host. It has no state; its methods may be
+// AddressManager manages the addresses of this host. It has no state; its methods may be
 // called from any goroutine, and take milliseconds.
-type Kernel struct{}
+type AddressManager struct{}
 
 // List returns the addresses of all interfaces.
-func (Kernel) List() ([]Present, error) {
+func (AddressManager) List() ([]InterfaceAddress, error) {
 	links, err := retryInterrupted(netlink.LinkList)
 	if err != nil {
 		return nil, fmt.Errorf("list interfaces: %w", err)
@@ -33,21 +33,21 @@ func (Kernel) List() ([]Present, error) {
 		return nil, fmt.Errorf("list addresses: %w", err)
 	}
 
-	var out []Present
+	var out []InterfaceAddress
 	for _, a := range all {
 		ip, ok := netip.AddrFromSlice(a.IP)
 		if !ok || a.IPNet == nil {
 			continue
 		}
 		bits, _ := a.Mask.Size()
-		out = append(out, Present{names[a.LinkIndex], netip.PrefixFrom(ip.Unmap(), bits)})
+		out = append(out, InterfaceAddress{names[a.LinkIndex], netip.PrefixFrom(ip.Unmap(), bits)})
 	}
 	return out, nil
 }
 
 // Watch invokes the callback whenever the IP addresses of this host change. Several changes may result in a single call. It
 // returns nil when ctx ends, or an error if it cannot continue.
-func (Kernel) Watch(ctx context.Context, changed func()) error {
+func (AddressManager) Watch(ctx context.Context, onChange func()) error {
 	socket, err := nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_IPV4_IFADDR, unix.RTNLGRP_IPV6_IFADDR)
 	if err != nil {
 		return fmt.Errorf("watch addresses: %w", err)
@@ -66,7 +66,7 @@ func (Kernel) Watch(ctx context.Context, changed func()) error {
 		case err != nil && !errors.Is(err, unix.ENOBUFS): // ENOBUFS only means that notifications were lost
 			return fmt.Errorf("watch addresses: %w", err)
 		}
-		changed()
+		onChange()
 	}
 }
 
@@ -87,7 +87,7 @@ func retryInterrupted[T any](ask func() (T, error)) (answer T, err error) {
 
 // Put puts an address on an interface for a lifetime of whole seconds. If the
 // interface already has the address, Put sets its lifetime.
-func (Kernel) Put(device string, a netip.Prefix, life time.Duration) error {
+func (AddressManager) Put(device string, a netip.Prefix, life time.Duration) error {
 	link, err := findInterface(device)
 	if err != nil {
 		return err
@@ -111,7 +111,7 @@ func (Kernel) Put(device string, a netip.Prefix, life time.Duration) error {
 
 // Remove takes an address off an interface. A missing address or interface is not
 // an error.
-func (Kernel) Remove(device string, a netip.Prefix) error {
+func (AddressManager) Remove(device string, a netip.Prefix) error {
 	link, err := linkByName(device)
 	var gone netlink.LinkNotFoundError
 	if errors.As(err, &gone) {
@@ -128,7 +128,7 @@ func (Kernel) Remove(device string, a netip.Prefix) error {
 
 // Announce announces an address once to the neighbours on an interface. It does
 // nothing on links other than Ethernet.
-func (Kernel) Announce(device string, addr netip.Addr) error {
+func (AddressManager) Announce(device string, addr netip.Addr) error {
 	link, err := findInterface(device)
 	if err != nil {
 		return err
@@ -153,7 +153,7 @@ func (Kernel) Announce(device string, addr netip.Addr) error {
 
 // Busy reports whether a TCP connection to addr is in the middle of a request: the client was the last to send, or data
 // is queued. It reports false if the kernel does not list its sockets.
-func (Kernel) Busy(addr netip.Addr) bool {
+func (AddressManager) Busy(addr netip.Addr) bool {
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} { // an IPv6 socket also takes IPv4
 		sockets, _ := netlink.SocketDiagTCPInfo(family)
 		for _, s := range sockets {

@@ -42,7 +42,7 @@ func TestInterruptedListIsRepeated(t *testing.T) {
 func TestWatchEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	go func() { done <- (Kernel{}).Watch(ctx, func() {}) }()
+	go func() { done <- (AddressManager{}).Watch(ctx, func() {}) }()
 	cancel()
 	select {
 	case err := <-done:
@@ -72,7 +72,7 @@ func TestBusyFollowsRequests(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer server.Close()
-	if !(Kernel{}).Busy(addr) || (Kernel{}).Busy(addr.Next()) {
+	if !(AddressManager{}).Busy(addr) || (AddressManager{}).Busy(addr.Next()) {
 		t.Error("want a new connection to be busy, at its own address alone")
 	}
 	for range 2 {
@@ -80,7 +80,7 @@ func TestBusyFollowsRequests(t *testing.T) {
 			to := map[net.Conn]net.Conn{client: server, server: client}[from]
 			sent := false
 			waittest.Until(t, "busy only after the client's turn", func() bool {
-				if sent && (Kernel{}).Busy(addr) == (from == client) {
+				if sent && (AddressManager{}).Busy(addr) == (from == client) {
 					return true
 				}
 				from.Write([]byte{1}) // again, because the kernel's clock has ticks of milliseconds

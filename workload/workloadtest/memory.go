@@ -28,8 +28,8 @@ type Host struct {
 	faults   map[workload.CopyID][]error // of the next starts
 	gates    map[workload.CopyID]chan struct{}
 	doubled  []workload.CopyID
-	ends     map[workload.CopyID]workload.End      // of copies that run once, until forgotten
-	secrets  map[workload.CopyID][]workload.Secret // the files of secrets
+	ends     map[workload.CopyID]workload.StoredExit // of copies that run once, until forgotten
+	secrets  map[workload.CopyID][]workload.Secret   // the files of secrets
 	pauses   map[workload.CopyID]*pause
 	hideExit bool
 	watch    func(workload.Instance, *workload.Exit)
@@ -55,7 +55,7 @@ func NewHost(name string) *Host {
 	return &Host{
 		name: name, booted: time.Now().Add(-time.Hour), procs: map[workload.CopyID]*proc{}, state: map[workload.CopyID]bool{},
 		faults: map[workload.CopyID][]error{}, gates: map[workload.CopyID]chan struct{}{},
-		ends: map[workload.CopyID]workload.End{}, secrets: map[workload.CopyID][]workload.Secret{},
+		ends: map[workload.CopyID]workload.StoredExit{}, secrets: map[workload.CopyID][]workload.Secret{},
 		pauses: map[workload.CopyID]*pause{},
 	}
 }

@@ -11,7 +11,7 @@ import (
 // noteEnd keeps how a copy that runs once has ended. It is called with mu held.
 func (h *Host) noteEnd(inst workload.Instance, e workload.Exit) {
 	if inst.Spec.Once && e.Known {
-		h.ends[inst.Spec.ID] = workload.End{Instance: inst, Exit: e}
+		h.ends[inst.Spec.ID] = workload.StoredExit{Instance: inst, Exit: e}
 	}
 }
 
@@ -22,11 +22,11 @@ func (h *Host) Ends() []workload.CopyID {
 	return slices.SortedFunc(maps.Keys(h.ends), func(a, b workload.CopyID) int { return strings.Compare(a.String(), b.String()) })
 }
 
-// Ended implements workload.Ends.
-func (m *Memory) Ended() []workload.End {
+// Ended implements workload.ExitStatusStore.
+func (m *Memory) Ended() []workload.StoredExit {
 	m.host.mu.Lock()
 	defer m.host.mu.Unlock()
-	var out []workload.End
+	var out []workload.StoredExit
 	for id, e := range m.host.ends {
 		if m.host.procs[id] == nil {
 			out = append(out, e)
@@ -35,7 +35,7 @@ func (m *Memory) Ended() []workload.End {
 	return out
 }
 
-// Forget implements workload.Ends.
+// Forget implements workload.ExitStatusStore.
 func (m *Memory) Forget(id workload.CopyID) {
 	m.host.mu.Lock()
 	defer m.host.mu.Unlock()

@@ -20,21 +20,24 @@ import (
 func Network(t testing.TB, kind string) workload.Net {
 	t.Helper()
 	outer, inner := netns.Config{Dir: t.TempDir()}, netns.Config{Dir: t.TempDir()}
-	host, err := netns.New(outer).Make(workload.CopyID{App: "host"}, "", netns.Place{})
+	host, err := netns.New(outer).CreateNetwork(workload.CopyID{App: "host"}, "", netns.Subnet{})
 	t.Cleanup(func() {
-		if err := errors.Join(netns.Inside(host, func() error { return netns.Remove(inner) }), netns.Remove(outer)); err != nil {
+		if err := errors.Join(netns.RunInNamespace(host, func() error { return netns.Remove(inner) }), netns.Remove(outer)); err != nil {
 			t.Error(err)
 		}
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	var at netns.Place
+	var at netns.Subnet
 	if kind == intent.NetworkOwn {
 		at.Block = netip.MustParsePrefix("10.198.1.0/24")
 	}
 	var n workload.Net
-	if err := netns.Inside(host, func() (err error) { n, err = netns.New(inner).Make(workload.CopyID{App: "web"}, "", at); return err }); err != nil {
+	if err := netns.RunInNamespace(host, func() (err error) {
+		n, err = netns.New(inner).CreateNetwork(workload.CopyID{App: "web"}, "", at)
+		return err
+	}); err != nil {
 		t.Fatal(err)
 	}
 	return n

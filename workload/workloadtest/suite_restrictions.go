@@ -33,7 +33,7 @@ func testImageVariables(t *testing.T, b *bench) {
 	if found, err := b.d.Adopt(b.ctx()); err != nil || len(found) != 1 {
 		t.Fatalf("adopted %d copies: %v", len(found), err)
 	}
-	if finder, ok := b.d.(workload.Finder); ok && len(finder.Displaced()) > 0 {
+	if finder, ok := b.d.(workload.StrayProcessFinder); ok && len(finder.Displaced()) > 0 {
 		t.Errorf("displaced: %v", finder.Displaced())
 	}
 }
@@ -43,7 +43,7 @@ func testImageVariables(t *testing.T, b *bench) {
 func testSecretValues(t *testing.T, b *bench) {
 	files, password := b.d.(workload.SecretsDriver).SecretFiles(), rand.Text()+` '"$x;`+"`\n\\"
 	command := func(then string) []string {
-		return append(shell(`test "$0" = "$URL" && test "$0" = "a'$(cat "$DIR/pw")z" && ! env | grep -q _ARG_ && `+then), "a'"+workload.SecretMark("pw")+"z")
+		return append(shell(`test "$0" = "$URL" && test "$0" = "a'$(cat "$DIR/pw")z" && ! env | grep -q _ARG_ && `+then), "a'"+workload.SecretPlaceholder("pw")+"z")
 	}
 	for _, s := range b.kinds("", func(s *workload.Spec) { s.Command = command(`touch "$STATE_DIR/seen" && exec sleep 1000`) }) {
 		dir, err := files.Dir(s.ID)

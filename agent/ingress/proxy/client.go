@@ -37,32 +37,32 @@ type client struct {
 	slowBodyTimer *time.Timer   // interrupts a read of the body that takes too long
 	bodyTimeLeft  time.Duration // remaining time to wait for the body; waiting uses it up, and received bytes restore it
 
-	mu       sync.Mutex
-	ended    bool  // the handler has returned
-	bodyLeft bool  // the body was not read to its end
-	inRead   bool  // a read of the body is waiting
-	bodyErr  error // error of the request body, which is the client's fault
+	mu         sync.Mutex
+	ended      bool  // the handler has returned
+	bodyUnread bool  // the body was not read to its end
+	inRead     bool  // a read of the body is waiting
+	bodyErr    error // error of the request body, which is the client's fault
 }
 
-func (c *client) begin(w http.ResponseWriter, r *http.Request, ending *atomic.Bool) {
-	c.ResponseWriter, c.request, c.shuttingDown = w, r, ending
-	c.bodyLeft, c.bodyTimeLeft = r.ContentLength != 0, bodyTimeout
+func (c *client) beginRequest(w http.ResponseWriter, r *http.Request, shuttingDown *atomic.Bool) {
+	c.ResponseWriter, c.request, c.shuttingDown = w, r, shuttingDown
+	c.bodyUnread, c.bodyTimeLeft = r.ContentLength != 0, bodyTimeout
 }
 
 func (c *client) controller() *http.ResponseController {
 	return http.NewResponseController(c.ResponseWriter)
 }
 
-// end finishes the response, and sets a deadline for discarding an unread request body. It must run last in the handler.
-func (c *client) end() {
+// finishRequest finishes the response, and sets a deadline for discarding an unread request body. It must run last in the handler.
+func (c *client) finishRequest() {
 	if c.unflushed {
 		_ = c.FlushError() // net/http would flush without a timeout; an error means that the client is gone
 	}
 	c.mu.Lock()
 	c.ended = true
-	left, failed := c.bodyLeft, c.bodyErr != nil
+	hasUnreadBody, failed := c.bodyUnread, c.bodyErr != nil
 	c.mu.Unlock()
-	if left && c.request.ProtoMajor == 1 {
+	if hasUnreadBody && c.request.ProtoMajor == 1 {
 		if conn, ok := c.request.Context().Value(connKey{}).(*conn); ok && !failed && c.Header().Get("Connection") == "close" {
 			conn.bodyPending.Store(true)
 		}
@@ -85,7 +85,7 @@ func (c *client) WriteHeader(code int) {
 		// Send "Connection: close" during shutdown; HTTP/2 turns that into a GOAWAY. Also send it if the backend responds
 		// before an HTTP/1 request body is fully read. Otherwise net/http would discard the rest of the body to reuse the
 		// connection, although the backend may still want it.
-		if left, _ := c.bodyState(); left && c.request.ProtoMajor == 1 || c.shuttingDown.Load() {
+		if left, _ := c.requestBodyState(); left && c.request.ProtoMajor == 1 || c.shuttingDown.Load() {
 			h.Set("Connection", "close")
 		}
 	}
@@ -131,13 +131,13 @@ func (c *client) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 		return nil, nil, err
 	}
 	c.status = http.StatusSwitchingProtocols
-	return upgraded{conn, buffered.Reader}, buffered, nil
+	return upgradedConn{conn, buffered.Reader}, buffered, nil
 }
 
-func (c *client) bodyState() (left bool, err error) {
+func (c *client) requestBodyState() (hasUnreadData bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.bodyLeft, c.bodyErr
+	return c.bodyUnread, c.bodyErr
 }
 
 // attemptBody is the request body for one attempt to send a request to a copy. Closing it leaves the client's body open for
@@ -164,7 +164,7 @@ func (b *attemptBody) Read(p []byte) (int, error) {
 	defer b.mu.Unlock()
 	b.inRead = false
 	if errors.Is(err, io.EOF) {
-		b.bodyLeft = false
+		b.bodyUnread = false
 	} else if b.bodyErr == nil && !b.closed {
 		b.bodyErr = err
 	}
@@ -175,7 +175,7 @@ func (b *attemptBody) beginRead() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
-	case !b.bodyLeft:
+	case !b.bodyUnread:
 		return io.EOF
 	case b.closed || b.ended:
 		return http.ErrBodyReadAfterClose

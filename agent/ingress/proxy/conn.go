@@ -153,21 +153,21 @@ func (c *conn) abort() error {
 
 func (c *conn) CloseWrite() error { return closeWrite(c.Conn) }
 
-// upgraded is a connection after a protocol switch, such as to WebSocket. Read first returns the bytes that arrived together
+// upgradedConn is a connection after a protocol switch, such as to WebSocket. Read first returns the bytes that arrived together
 // with the header, which httputil.ReverseProxy would drop.
-type upgraded struct {
+type upgradedConn struct {
 	net.Conn
 	early *bufio.Reader
 }
 
-func (u upgraded) Read(p []byte) (int, error) {
+func (u upgradedConn) Read(p []byte) (int, error) {
 	if u.early.Buffered() > 0 {
 		return u.early.Read(p)
 	}
 	return u.Conn.Read(p)
 }
 
-func (u upgraded) CloseWrite() error { return closeWrite(u.Conn) }
+func (u upgradedConn) CloseWrite() error { return closeWrite(u.Conn) }
 
 func closeWrite(c net.Conn) error {
 	if half, ok := c.(interface{ CloseWrite() error }); ok {

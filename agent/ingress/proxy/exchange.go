@@ -28,25 +28,25 @@ var (
 
 // exchange is the state of one proxied request and its response.
 type exchange struct {
-	server *Server
-	in     *http.Request
-	client client
-	peer   remotePeer
-	table  *routing
-	begun  time.Time
+	server  *Server
+	request *http.Request
+	client  client
+	peer    remotePeer
+	table   *routing
+	begun   time.Time
 
 	upload    *upload   // the buffered request body; nil if there is no body, and for gRPC
 	waitStart time.Time // when the wait for a copy began
 
-	target    appPort
-	routePath string
-	trial     bool // the chosen copy was ejected as an outlier, and this request tests it
-	stray     bool // the failure does not count against the copy; see knownPaths
-	grpc      bool
-	sticky    bool
-	backlog   bool     // a dial in this pass over the copies has timed out
-	chosen    *backend // the copy that the outcome counts against; nil if there is none
-	openIn    *counter // the counter that includes this request as open; nil once its outcome is counted
+	target              appPort
+	routePath           string
+	testsEjectedBackend bool // the chosen copy was ejected as an outlier, and this request tests it
+	ignorableError      bool // the failure does not count against the copy; see brokenURLDetector
+	grpc                bool
+	sticky              bool
+	backlog             bool            // a dial in this pass over the copies has timed out
+	chosen              *backend        // the copy that the outcome counts against; nil if there is none
+	openCounter         *requestCounter // the counter that includes this request as open; nil once its outcome is counted
 
 	code            int // status code of the backend's response; reset to 0 once added to the metrics
 	took            time.Duration
@@ -54,17 +54,17 @@ type exchange struct {
 	stopStreamWatch func() bool // unregisters the shutdown hook of a streaming response; nil for other responses
 }
 
-func (x *exchange) forward(route *Route) {
-	x.target, x.routePath, x.sticky = route.target(), route.Path, route.Sticky
-	x.grpc = x.in.ProtoMajor == 2 && hasContentType(x.in.Header, "application/grpc")
-	x.openIn = x.table.pools[x.target].noCopyCounter
-	x.openIn.open.Add(1)
-	defer x.finish() // deferred, because ReverseProxy panics to abort a response that broke off
+func (e *exchange) forward(route *Route) {
+	e.target, e.routePath, e.sticky = route.target(), route.Path, route.Sticky
+	e.grpc = e.request.ProtoMajor == 2 && hasContentType(e.request.Header, "application/grpc")
+	e.openCounter = e.table.pools[e.target].noCopyCounter
+	e.openCounter.open.Add(1)
+	defer e.finish() // deferred, because ReverseProxy panics to abort a response that broke off
 	proxy := httputil.ReverseProxy{
-		Rewrite: x.rewrite, Transport: x, ModifyResponse: x.onResponse, ErrorHandler: x.onError,
-		BufferPool: pooledBuffers{}, ErrorLog: x.server.httpLog,
+		Rewrite: e.rewrite, Transport: e, ModifyResponse: e.onResponse, ErrorHandler: e.onError,
+		BufferPool: pooledBuffers{}, ErrorLog: e.server.httpLog,
 	}
-	proxy.ServeHTTP(&x.client, x.in)
+	proxy.ServeHTTP(&e.client, e.request)
 }
 
 // hasContentType reports whether the content type is mediaType, with any suffix or parameters.
@@ -73,9 +73,9 @@ func hasContentType(h http.Header, mediaType string) bool {
 	return ok && (rest == "" || rest[0] == '+' || rest[0] == ';')
 }
 
-func (x *exchange) rewrite(r *httputil.ProxyRequest) {
+func (e *exchange) rewrite(r *httputil.ProxyRequest) {
 	r.Out.URL.RawQuery = r.In.URL.RawQuery // ReverseProxy drops parameters with ";"
-	x.peer.setForwarded(r.Out.Header, r.In)
+	e.peer.setForwarded(r.Out.Header, r.In)
 	r.Out.Trailer = nil            // ReverseProxy would announce the trailers of a request, but not send them
 	delete(r.Out.Header, "Expect") // net/http answers it when the body is first read
 	// Refuse an upgrade to HTTP/2, after which the client's requests would reach the copy unchecked. Also refuse an upgrade
@@ -88,40 +88,40 @@ func (x *exchange) rewrite(r *httputil.ProxyRequest) {
 
 // RoundTrip chooses a copy and sends the request to it; while no copy is available, it waits. After a failed dial any
 // request goes to the next copy. A GET or HEAD that was already sent is repeated once.
-func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
-	if x.waitStart = x.begun; r.Body != nil && !x.grpc {
-		x.upload = &upload{rest: &attemptBody{client: &x.client, limited: true}, totalBuffered: &x.server.buffered}
-		r.Body = x.upload
-		if err := x.upload.buffer(r); err != nil {
+func (e *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
+	if e.waitStart = e.begun; r.Body != nil && !e.grpc {
+		e.upload = &upload{rest: &attemptBody{client: &e.client, limited: true}, totalBuffered: &e.server.buffered}
+		r.Body = e.upload
+		if err := e.upload.buffer(r); err != nil {
 			return nil, err
 		}
-		x.waitStart = time.Now()
+		e.waitStart = time.Now()
 	}
 
 	var tried []*endpoint
 	failure := errNoCopy
-	repeatable := r.Body == nil && !x.grpc && (r.Method == http.MethodGet || r.Method == http.MethodHead)
+	repeatable := r.Body == nil && !e.grpc && (r.Method == http.MethodGet || r.Method == http.MethodHead)
 	for {
-		table := x.server.routing.Load()
-		b := x.pickCopy(table.pools[x.target], tried, repeatable)
+		table := e.server.routing.Load()
+		b := e.pickCopy(table.pools[e.target], tried, repeatable)
 		if b == nil {
-			if !x.waitForCopy(table, len(tried) > 0) {
+			if !e.waitForCopy(table, len(tried) > 0) {
 				return nil, failure
 			}
-			tried, x.backlog = tried[:0], false
+			tried, e.backlog = tried[:0], false
 			continue
 		}
 
 		// An ejected copy that is due to be tested gets only a duplicate of the request, and another copy answers the
 		// client.
-		x.chosen, x.trial = b, b.health.isOutlier()
-		if x.trial && repeatable && table.pools[x.target].hasOtherUntriedBackend(b, tried) {
+		e.chosen, e.testsEjectedBackend = b, b.health.isOutlier()
+		if e.testsEjectedBackend && repeatable && table.pools[e.target].hasOtherUntriedBackend(b, tried) {
 			probeEjectedBackend(r, b)
-			tried, x.trial = append(tried, b.endpoint), false
+			tried, e.testsEjectedBackend = append(tried, b.endpoint), false
 			continue
 		}
 
-		resp, err := x.send(r, b, attemptOptions{repeatable: repeatable, canFailOver: repeatable && len(table.pools[x.target].backends) > 1})
+		resp, err := e.send(r, b, attemptOptions{repeatable: repeatable, canFailOver: repeatable && len(table.pools[e.target].backends) > 1})
 		if err == nil || r.Context().Err() != nil {
 			return resp, err
 		}
@@ -130,16 +130,16 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		case isDialError(err):
 			b.health.resetUnanswered()
 			timeout, ok := errors.AsType[net.Error](err)
-			x.backlog = x.backlog || ok && timeout.Timeout()
+			e.backlog = e.backlog || ok && timeout.Timeout()
 		case repeatable && errors.Is(err, errSilent):
 			repeatable = false
-		case x.grpc && !b.speaksGRPC.Load():
+		case e.grpc && !b.speaksGRPC.Load():
 			// This backend has never spoken gRPC, so do not count the failure against it. Otherwise anyone could make a
 			// plain HTTP app look broken by sending it gRPC requests.
-			x.chosen = nil
+			e.chosen = nil
 			return nil, errNoGRPC
 		case repeatable:
-			return x.retryOnce(r, tried, err)
+			return e.retryOnce(r, tried, err)
 		default:
 			return nil, err
 		}
@@ -148,17 +148,17 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // retryOnce sends a request a second and last time: to another copy if one accepts a connection, or
 // else to the same.
-func (x *exchange) retryOnce(r *http.Request, tried []*endpoint, failure error) (*http.Response, error) {
-	first := x.chosen
+func (e *exchange) retryOnce(r *http.Request, tried []*endpoint, failure error) (*http.Response, error) {
+	first := e.chosen
 	first.idle.closeAll(false) // its idle connections may be as dead as the one that failed
 	for {
-		b := x.server.routing.Load().pools[x.target].pick(tried, false)
+		b := e.server.routing.Load().pools[e.target].pick(tried, false)
 		if b == nil {
 			b = first
 		}
-		resp, err := x.send(r, b, attemptOptions{})
+		resp, err := e.send(r, b, attemptOptions{})
 		if !isDialError(err) {
-			x.chosen, x.trial = b, b.health.isOutlier()
+			e.chosen, e.testsEjectedBackend = b, b.health.isOutlier()
 			return resp, err
 		}
 		if b == first {
@@ -175,12 +175,12 @@ func isDialError(err error) bool {
 
 // waitForCopy waits for a new routing table. If redial is set, it waits at most until it is time to dial the copies again.
 // It returns false if the request has waited too long or the client has left.
-func (x *exchange) waitForCopy(table *routing, redial bool) bool {
-	wait := copyWaitTimeout - time.Since(x.waitStart)
-	if p := table.pools[x.target]; p != nil {
+func (e *exchange) waitForCopy(table *routing, redial bool) bool {
+	wait := copyWaitTimeout - time.Since(e.waitStart)
+	if p := table.pools[e.target]; p != nil {
 		wait = max(wait, time.Until(p.wakeDeadline))
-		if x.backlog && !p.down && len(p.backends) > 0 {
-			wait = backlogTimeout - time.Since(x.waitStart)
+		if e.backlog && !p.down && len(p.backends) > 0 {
+			wait = backlogTimeout - time.Since(e.waitStart)
 		}
 	}
 	if wait <= 0 {
@@ -193,63 +193,63 @@ func (x *exchange) waitForCopy(table *routing, redial bool) bool {
 	select {
 	case <-table.replaced:
 	case <-time.After(wait):
-	case <-x.in.Context().Done():
+	case <-e.request.Context().Done():
 		return false
 	}
 	return true
 }
 
-func (x *exchange) send(r *http.Request, b *backend, a attemptOptions) (*http.Response, error) {
-	if x.grpc {
+func (e *exchange) send(r *http.Request, b *backend, a attemptOptions) (*http.Response, error) {
+	if e.grpc {
 		r = r.Clone(r.Context()) // the Transport may still read the request of the last try
-		r.Body = &attemptBody{client: &x.client}
+		r.Body = &attemptBody{client: &e.client}
 		return b.sendGRPC(r)
 	}
 
 	if r.Body == nil { // watch for a hang only without a body, because an upload may take any time
-		b.counter.setWaiting(x, true)
-		defer b.counter.setWaiting(x, false)
-		if since, hangs := b.health.recordSent(time.Now(), b.counter.slowResponseThreshold(minHangTime)); hangs {
-			x.server.routing.Load().pools[x.target].ejectIfSiblingWorks(b, since, true)
+		b.counter.setAwaitingResponse(e, true)
+		defer b.counter.setAwaitingResponse(e, false)
+		if since, hangs := b.health.recordSentAndDetectHang(time.Now(), b.counter.slowResponseThreshold(minHangTime)); hangs {
+			e.server.routing.Load().pools[e.target].ejectIfSiblingWorks(b, since, true)
 		}
 	}
 	return b.send(r, a)
 }
 
 // onResponse runs when the header of the copy's response has arrived.
-func (x *exchange) onResponse(resp *http.Response) error {
-	x.code, x.took = resp.StatusCode, time.Since(x.begun)
-	x.chosen.health.resetUnanswered()
-	if x.code < http.StatusContinue || x.code > 999 { // an invalid status, possible only in HTTP/2, would make WriteHeader panic
+func (e *exchange) onResponse(resp *http.Response) error {
+	e.code, e.took = resp.StatusCode, time.Since(e.begun)
+	e.chosen.health.resetUnanswered()
+	if e.code < http.StatusContinue || e.code > 999 { // an invalid status, possible only in HTTP/2, would make WriteHeader panic
 		return errStatus
 	}
-	if x.sticky {
-		x.setStickyCookie(resp.Header)
+	if e.sticky {
+		e.setStickyCookie(resp.Header)
 	}
 
-	if x.code != http.StatusSwitchingProtocols && !x.grpc && !hasContentType(resp.Header, "text/event-stream") {
-		x.answer.ReadCloser, resp.Body = resp.Body, &x.answer
+	if e.code != http.StatusSwitchingProtocols && !e.grpc && !hasContentType(resp.Header, "text/event-stream") {
+		e.answer.ReadCloser, resp.Body = resp.Body, &e.answer
 		return nil
 	}
 
 	// Add a streaming response, such as a WebSocket, to the metrics now rather than when it ends. It may stay open for days,
 	// until the backend stops.
-	x.countRequest(x.code)
+	e.countRequest(e.code)
 	stream := resp.Body
-	x.stopStreamWatch = context.AfterFunc(x.server.streams, func() { stream.Close() })
-	if x.table.pools[x.target].selected {
-		go x.closeWhenDeselected(stream)
+	e.stopStreamWatch = context.AfterFunc(e.server.streams, func() { stream.Close() })
+	if e.table.pools[e.target].selected {
+		go e.closeWhenBackendRemoved(stream)
 	}
 	return nil
 }
 
-// closeWhenDeselected closes a long-lived stream when its backend is removed from the pool, for example because it is no
+// closeWhenBackendRemoved closes a long-lived stream when its backend is removed from the pool, for example because it is no
 // longer the primary. It returns when the request ends.
-func (x *exchange) closeWhenDeselected(stream io.Closer) {
-	for t := x.server.routing.Load(); t.pools[x.target].has(x.chosen.endpoint); t = x.server.routing.Load() {
+func (e *exchange) closeWhenBackendRemoved(stream io.Closer) {
+	for t := e.server.routing.Load(); t.pools[e.target].has(e.chosen.endpoint); t = e.server.routing.Load() {
 		select {
 		case <-t.replaced:
-		case <-x.in.Context().Done():
+		case <-e.request.Context().Done():
 			return
 		}
 	}
@@ -257,79 +257,79 @@ func (x *exchange) closeWhenDeselected(stream io.Closer) {
 }
 
 // onError sends the client an error response when no copy's response can be passed on.
-func (x *exchange) onError(w http.ResponseWriter, _ *http.Request, err error) {
+func (e *exchange) onError(w http.ResponseWriter, _ *http.Request, err error) {
 	code, text := http.StatusBadGateway, "the app did not answer"
-	_, bodyErr := x.client.bodyState()
+	_, bodyErr := e.client.requestBodyState()
 	switch {
 	case errors.Is(bodyErr, errSlowBody):
 		code, text = http.StatusRequestTimeout, bodyErr.Error()
-	case x.in.Context().Err() != nil:
+	case e.request.Context().Err() != nil:
 		code, text = StatusClientLeft, "the client closed the connection"
 	case errors.Is(err, errNoCopy):
 		code, text = http.StatusServiceUnavailable, err.Error()
 		w.Header().Set("Retry-After", "5")
 	case errors.Is(err, errNoGRPC):
 		text = err.Error()
-	case bodyErr != nil || x.chosen == nil:
+	case bodyErr != nil || e.chosen == nil:
 		code, text = http.StatusBadRequest, "the request is malformed"
 	default:
-		x.server.failures.Do(func() {
-			x.server.log.Warn("a request to a copy failed", "app", x.target.app, "copy", x.chosen.addr, "error", err)
+		e.server.failures.Do(func() {
+			e.server.log.Warn("a request to a copy failed", "app", e.target.app, "copy", e.chosen.addr, "error", err)
 		})
 	}
 
-	if x.stopStreamWatch == nil { // a stream was already counted when its response began
-		x.took = time.Since(x.begun)
-		x.countRequest(code)
+	if e.stopStreamWatch == nil { // a stream was already counted when its response began
+		e.took = time.Since(e.begun)
+		e.countRequest(code)
 	}
 	http.Error(w, text, code)
 }
 
 // finish frees the request's resources, and adds the backend's response to the metrics if that has not happened yet. A
 // response that the backend cut short is recorded as a 502.
-func (x *exchange) finish() {
-	defer x.decrementOpenRequests()
-	if x.upload != nil {
-		x.upload.Close()
-		x.upload.release()
+func (e *exchange) finish() {
+	defer e.decrementOpenRequests()
+	if e.upload != nil {
+		e.upload.Close()
+		e.upload.release()
 	}
-	if x.stopStreamWatch != nil {
-		x.stopStreamWatch()
+	if e.stopStreamWatch != nil {
+		e.stopStreamWatch()
 	}
 
-	if x.code == 0 {
+	if e.code == 0 {
 		return
 	}
-	if _, bodyErr := x.client.bodyState(); x.answer.broken && bodyErr == nil && x.in.Context().Err() == nil {
-		x.code = http.StatusBadGateway
+	if _, bodyErr := e.client.requestBodyState(); e.answer.broken && bodyErr == nil && e.request.Context().Err() == nil {
+		e.code = http.StatusBadGateway
 	}
-	if paths := x.table.pools[x.target].noCopyCounter.paths; x.code < http.StatusBadRequest {
-		paths.recordWorkingPath(x.in.URL.Path)
-	} else if x.code/100 == 5 && paths.isIgnorablePathFailure(x.in, x.routePath, time.Now()) {
-		x.stray = true
+	if paths := e.table.pools[e.target].noCopyCounter.paths; e.code < http.StatusBadRequest {
+		paths.recordWorkingPath(e.request.URL.Path)
+	} else if e.code/100 == 5 && paths.isIgnorablePathFailure(e.request, e.routePath, time.Now()) {
+		e.ignorableError = true
 		// Count this as an ignorable error only after it has been counted as an error. Readers subtract the one count from
 		// the other, and the result must not be negative.
-		defer x.chosen.counter.countStray()
+		defer e.chosen.counter.countIgnorableError()
 	}
-	x.countRequest(x.code)
+	e.countRequest(e.code)
 }
 
-func (x *exchange) countRequest(code int) {
-	counter := x.table.pools[x.target].noCopyCounter
-	if x.chosen != nil {
-		if counter = x.chosen.counter; !x.stray {
-			x.recordOutcome(code)
+func (e *exchange) countRequest(code int) {
+	counter := e.table.pools[e.target].noCopyCounter
+	if e.chosen != nil {
+		if counter = e.chosen.counter; !e.ignorableError {
+			e.recordOutcome(code)
 		}
 	}
-	x.decrementOpenRequests()
-	counter.count(code, x.took, x.chosen)
-	x.code = 0
+	e.decrementOpenRequests()
+	counter.recordRequest(code, e.took, e.chosen)
+	e.code = 0
 }
 
-func (x *exchange) decrementOpenRequests() {
-	if x.openIn != nil {
-		x.openIn.open.Add(-1)
-		x.openIn = nil
+func (e *exchange) decrementOpenRequests() {
+	if e.openCounter != nil {
+		e.openCounter.open.Add(-1)
+		e.openCounter = nil
 	}
 }
 
@@ -339,9 +339,9 @@ type responseBody struct {
 	broken bool
 }
 
-func (a *responseBody) Read(p []byte) (int, error) {
-	n, err := a.ReadCloser.Read(p)
-	a.broken = err != nil && err != io.EOF
+func (b *responseBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	b.broken = err != nil && err != io.EOF
 	return n, err
 }
 

@@ -210,7 +210,7 @@ func TestClientThatLeavesIsNoErrorOfTheCopy(t *testing.T) {
 		for _, req := range []*http.Request{
 			request("GET", "http://web.test/", nil), request("GET", "http://web.test/begun", nil), request("PUT", "http://web.test/", upload),
 		} {
-			ctx, cancel := context.WithTimeout(t.Context(), pieceTimeout+time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), bodyChunkTimeout+time.Second)
 			if req.Body != nil {
 				context.AfterFunc(ctx, func() { more.CloseWithError(ctx.Err()) })
 			}

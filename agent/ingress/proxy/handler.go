@@ -19,9 +19,9 @@ const (
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	s.handlers.RLock()
 	defer s.handlers.RUnlock()
-	x := &exchange{server: s, in: r, table: s.routing.Load(), begun: time.Now()}
-	x.client.begin(w, r, &s.shuttingDown)
-	defer x.client.end()
+	x := &exchange{server: s, request: r, table: s.routing.Load(), begun: time.Now()}
+	x.client.beginRequest(w, r, &s.shuttingDown)
+	defer x.client.finishRequest()
 	w = &x.client
 
 	r.URL.RawPath = escapeInvalidBytes(r.URL.RawPath)
@@ -67,30 +67,30 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 }
 
 // isHTTPS reports whether the client has sent the request over HTTPS.
-func (x *exchange) isHTTPS() bool { return x.in.TLS != nil || x.peer.terminatedTLS(x.in) }
+func (e *exchange) isHTTPS() bool { return e.request.TLS != nil || e.peer.terminatedTLS(e.request) }
 
 // redirectOrigin returns the scheme, host and port for a redirect to name. It keeps the request's port unless the scheme
 // changes.
-func (x *exchange) redirectOrigin(name string, route *Route) string {
+func (e *exchange) redirectOrigin(name string, route *Route) string {
 	scheme := "https://"
-	_, port, _ := strings.Cut(x.in.Host, ":")
+	_, port, _ := strings.Cut(e.request.Host, ":")
 	switch {
-	case x.isHTTPS():
+	case e.isHTTPS():
 	case route.Plain:
 		scheme = "http://"
-	case x.table.HTTPSPort == 0 || x.table.HTTPSPort == 443:
+	case e.table.HTTPSPort == 0 || e.table.HTTPSPort == 443:
 		port = ""
 	default:
-		port = strconv.Itoa(x.table.HTTPSPort)
+		port = strconv.Itoa(e.table.HTTPSPort)
 	}
 	return scheme + strings.TrimSuffix(name+":"+port, ":")
 }
 
 // logAccess writes the request's line in the access log. It leaves out the query, which often holds a token.
-func (x *exchange) logAccess() {
+func (e *exchange) logAccess() {
 	clipped := func(s string) string { return s[:min(len(s), maxLogged)] }
-	x.server.log.Info("request", "client", x.peer.client, "method", clipped(x.in.Method), "host", clipped(x.in.Host), "path", clipped(x.in.URL.EscapedPath()),
-		"status", cmp.Or(x.client.status, http.StatusOK), "bytes", x.client.written, "ms", time.Since(x.begun).Milliseconds(), "app", x.target.app)
+	e.server.log.Info("request", "client", e.peer.client, "method", clipped(e.request.Method), "host", clipped(e.request.Host), "path", clipped(e.request.URL.EscapedPath()),
+		"status", cmp.Or(e.client.status, http.StatusOK), "bytes", e.client.written, "ms", time.Since(e.begun).Milliseconds(), "app", e.target.app)
 }
 
 // answerChallenge answers an ACME HTTP-01 challenge statelessly, for any token. That is safe because the response is valid

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// site holds the routes of one DNS name.
-type site struct {
+// virtualHost holds the routes of one DNS name.
+type virtualHost struct {
 	root pathNode
 	acme bool
 }
@@ -18,8 +18,8 @@ type pathNode struct {
 	children map[string]*pathNode
 }
 
-func (s *site) add(r Route) {
-	n := &s.root
+func (h *virtualHost) add(r Route) {
+	n := &h.root
 	for segment := range strings.SplitSeq(r.Path, "/") {
 		if segment == "" {
 			continue
@@ -34,14 +34,14 @@ func (s *site) add(r Route) {
 		n = n.children[segment]
 	}
 	n.route = &r
-	s.acme = s.acme || r.ACME
+	h.acme = h.acme || r.ACME
 }
 
 // match returns the route with the longest prefix of an escaped path, or nil. The copy gets the path unchanged, and servers
 // differ in how they interpret "..", "//", "%2f", "\" and ";". match reports the path as ambiguous if one of these
 // interpretations could belong to another route.
-func (s *site) match(path string) (route *Route, ambiguous bool) {
-	n := &s.root
+func (h *virtualHost) match(path string) (route *Route, ambiguous bool) {
+	n := &h.root
 	route = n.route
 	if n.children == nil {
 		return route, false

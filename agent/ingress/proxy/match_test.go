@@ -10,15 +10,15 @@ import (
 
 var testPaths = []string{"/", "/a", "/a/b/c", "/b"}
 
-func siteOf(paths ...string) *site {
-	s := &site{}
+func siteOf(paths ...string) *virtualHost {
+	s := &virtualHost{}
 	for _, p := range paths {
 		s.add(Route{Path: p})
 	}
 	return s
 }
 
-func matched(s *site, path string) string {
+func matched(s *virtualHost, path string) string {
 	switch route, ambiguous := s.match(path); {
 	case ambiguous:
 		return "ambiguous"

@@ -49,93 +49,93 @@ type copyHealth struct {
 	returnedAt time.Time
 }
 
-// recordSent counts a bodyless request as awaiting a response, and checks whether the copy is hung. It is hung if more than
+// recordSentAndDetectHang counts a bodyless request as awaiting a response, and checks whether the copy is hung. It is hung if more than
 // outlierStreak requests are unanswered, and the first was sent at least hangThreshold ago. The returned time is when that
 // first request was sent.
-func (r *copyHealth) recordSent(now time.Time, limit time.Duration) (since time.Time, hangs bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.unanswered++; r.unanswered == 1 {
-		r.waitingSince = now
+func (h *copyHealth) recordSentAndDetectHang(now time.Time, hangThreshold time.Duration) (unansweredSince time.Time, isHung bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.unanswered++; h.unanswered == 1 {
+		h.waitingSince = now
 	}
-	return r.waitingSince, r.unanswered > outlierStreak && now.Sub(r.waitingSince) >= limit && r.ejectedAt.IsZero()
+	return h.waitingSince, h.unanswered > outlierStreak && now.Sub(h.waitingSince) >= hangThreshold && h.ejectedAt.IsZero()
 }
 
 // resetUnanswered restarts hang detection. Call it when a response begins. Also call it when a dial fails, because that
 // request never reached the copy and must not count as unanswered.
-func (r *copyHealth) resetUnanswered() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.unanswered = 0
+func (h *copyHealth) resetUnanswered() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.unanswered = 0
 }
 
 // recordSuccess records a successful request, and returns an ejected copy to service. Any success ends an ejection for
 // hanging. An ejection for errors ends only if the request was sent after it, since an older request says nothing about a
 // recovery.
-func (r *copyHealth) recordSuccess(begun, now time.Time) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.recent, r.lastSuccess, r.failures, r.unanswered = r.recent<<1, now, 0, 0
-	if !r.ejectedAt.IsZero() && (r.hangs || begun.After(r.ejectedAt)) {
-		r.ejectedAt, r.returnedAt = time.Time{}, now
+func (h *copyHealth) recordSuccess(begun, now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.recent, h.lastSuccess, h.failures, h.unanswered = h.recent<<1, now, 0, 0
+	if !h.ejectedAt.IsZero() && (h.hangs || begun.After(h.ejectedAt)) {
+		h.ejectedAt, h.returnedAt = time.Time{}, now
 	}
 }
 
 // recordFailure records a failed request. It returns when the current streak of failures began, and whether the streak makes
 // the copy a candidate for ejection.
-func (r *copyHealth) recordFailure(now time.Time, answered bool) (since time.Time, candidate bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.failures++; r.failures == 1 {
-		r.failingSince = now
+func (h *copyHealth) recordFailure(now time.Time, answered bool) (since time.Time, candidate bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.failures++; h.failures == 1 {
+		h.failingSince = now
 	}
-	if r.recent = r.recent<<1 | 1; answered {
-		r.unanswered = 0
+	if h.recent = h.recent<<1 | 1; answered {
+		h.unanswered = 0
 	}
-	return r.failingSince, r.failures >= outlierStreak && r.ejectedAt.IsZero()
+	return h.failingSince, h.failures >= outlierStreak && h.ejectedAt.IsZero()
 }
 
 // worksSince reports whether the copy is in service, has succeeded since a time, and seldom fails.
-func (r *copyHealth) worksSince(since time.Time) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.ejectedAt.IsZero() && !r.lastSuccess.Before(since) && r.failures == 0 && bits.OnesCount32(r.recent) <= siblingFailures
+func (h *copyHealth) worksSince(since time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.ejectedAt.IsZero() && !h.lastSuccess.Before(since) && h.failures == 0 && bits.OnesCount32(h.recent) <= siblingFailures
 }
 
 // eject takes the copy out of service, each time for longer, up to longestEjection.
-func (r *copyHealth) eject(now time.Time, hangs bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.ejectedAt.IsZero() && now.Sub(r.returnedAt) >= ejectionResetAfter {
-		r.ejections = 0
+func (h *copyHealth) eject(now time.Time, hangs bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.ejectedAt.IsZero() && now.Sub(h.returnedAt) >= ejectionResetAfter {
+		h.ejections = 0
 	}
-	r.ejections++
-	r.ejectedAt, r.hangs = now, hangs
-	r.trialAt = now.Add(min(firstEjection*time.Duration(r.ejections), longestEjection))
+	h.ejections++
+	h.ejectedAt, h.hangs = now, hangs
+	h.trialAt = now.Add(min(firstEjection*time.Duration(h.ejections), longestEjection))
 }
 
-func (r *copyHealth) isOutlier() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return !r.ejectedAt.IsZero()
+func (h *copyHealth) isOutlier() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return !h.ejectedAt.IsZero()
 }
 
-// admit reports whether the copy may get a request. An ejected copy admits one request as a trial when its ejection has run
+// allowRequest reports whether the copy may get a request. An ejected copy admits one request as a trial when its ejection has run
 // out.
-func (r *copyHealth) admit(repeatable bool) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.ejectedAt.IsZero() {
+func (h *copyHealth) allowRequest(repeatable bool) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.ejectedAt.IsZero() {
 		return true
 	}
-	now, due := time.Now(), r.trialAt
+	now, due := time.Now(), h.trialAt
 	if !repeatable {
 		due = due.Add(trialPreference)
 	}
 	if now.Before(due) {
 		return false
 	}
-	r.trialAt = now.Add(trialGap)
+	h.trialAt = now.Add(trialGap)
 	return true
 }
 
@@ -157,19 +157,19 @@ func (p *pool) hasOtherUntriedBackend(b *backend, tried []*endpoint) bool {
 }
 
 // recordOutcome updates the health of the copy that got the request, and ejects the copy if it has become an outlier.
-func (x *exchange) recordOutcome(code int) {
-	b, now := x.chosen, time.Now()
-	abandoned := code == StatusClientLeft && x.took >= abandonedAfter
+func (e *exchange) recordOutcome(code int) {
+	b, now := e.chosen, time.Now()
+	abandoned := code == StatusClientLeft && e.took >= abandonedAfter
 	switch {
 	case code/100 == 5 || abandoned:
 		since, candidate := b.health.recordFailure(now, !abandoned)
-		if x.trial {
+		if e.testsEjectedBackend {
 			b.health.eject(now, abandoned)
 		} else if candidate {
-			x.server.routing.Load().pools[x.target].ejectIfSiblingWorks(b, since, abandoned)
+			e.server.routing.Load().pools[e.target].ejectIfSiblingWorks(b, since, abandoned)
 		}
 	case code != StatusClientLeft:
-		b.health.recordSuccess(x.begun, now)
+		b.health.recordSuccess(e.begun, now)
 	}
 }
 
@@ -190,6 +190,6 @@ func probeEjectedBackend(r *http.Request, b *backend) {
 			return
 		}
 		b.health.eject(time.Now(), err != nil)
-		b.counter.countBypassAsFailure(b)
+		b.counter.countFailureForEjectedBackend(b)
 	}()
 }

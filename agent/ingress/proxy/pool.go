@@ -26,8 +26,8 @@ const (
 type pool struct {
 	backends      []backend
 	turn          atomic.Uint32
-	noCopyCounter *counter // counts the requests that reached no copy
-	cookie        string   // name of the cookie for sticky routes
+	noCopyCounter *requestCounter // counts the requests that reached no copy
+	cookie        string          // name of the cookie for sticky routes
 	selected      bool
 	down          bool
 	asleep        bool
@@ -37,30 +37,30 @@ type pool struct {
 // updateWakeDeadline handles scale from zero. If the app starts scaling up while requests are waiting, they may wait up to
 // wakeTimeout for its first copy. The change is detected by comparing with the app's pool in the previous routing table,
 // which may be nil.
-func (p *pool) updateWakeDeadline(asleep bool, before *pool) {
-	switch p.asleep = asleep; {
-	case asleep || before == nil || len(p.backends) > 0:
-	case before.asleep && p.noCopyCounter.open.Load() > 0:
+func (p *pool) updateWakeDeadline(scaledToZero bool, previous *pool) {
+	switch p.asleep = scaledToZero; {
+	case scaledToZero || previous == nil || len(p.backends) > 0:
+	case previous.asleep && p.noCopyCounter.open.Load() > 0:
 		p.wakeDeadline = time.Now().Add(wakeTimeout)
 	default:
-		p.wakeDeadline = before.wakeDeadline
+		p.wakeDeadline = previous.wakeDeadline
 	}
 }
 
 type backend struct {
 	*endpoint
-	counter *counter
+	counter *requestCounter
 	copy    int
 }
 
 // newPool builds the pool for a route's backends. Backends that were in the previous routing table keep their connections
 // and health state. The caller holds s.mu.
-func (s *Server) newPool(r Route, backends []Backend, before map[netip.AddrPort]*endpoint) *pool {
+func (s *Server) newPool(r Route, backends []Backend, oldEndpoints map[netip.AddrPort]*endpoint) *pool {
 	p := &pool{noCopyCounter: s.counters.counterFor(r.App, ""), selected: r.Selected, down: r.Down, cookie: "ganglion-" + cookieID(r.Target())}
 	p.turn.Store(rand.Uint32()) // start at random, or frequent table updates would favour the first copy
 	for _, b := range backends {
 		if s.endpoints[b.Addr] == nil {
-			s.endpoints[b.Addr] = before[b.Addr]
+			s.endpoints[b.Addr] = oldEndpoints[b.Addr]
 		}
 		if s.endpoints[b.Addr] == nil {
 			s.endpoints[b.Addr] = s.newEndpoint(b.Addr)
@@ -90,10 +90,10 @@ func (p *pool) pick(tried []*endpoint, repeatable bool) *backend {
 			continue
 		}
 		switch {
-		case !b.health.admit(repeatable):
-			b.counter.countBypassAsFailure(b)
+		case !b.health.allowRequest(repeatable):
+			b.counter.countFailureForEjectedBackend(b)
 			outlier = cmp.Or(outlier, b)
-		case b.admit():
+		case b.allowRequest():
 			p.turn.Add(i) // advance past skipped copies, or the copy after them would get their share too
 			return b
 		default:
@@ -200,9 +200,9 @@ func (e *endpoint) sendGRPC(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// admit reports whether the endpoint may get a request. After a failed dial it admits none for avoidTime, and then one as a
+// allowRequest reports whether the endpoint may get a request. After a failed dial it admits none for avoidTime, and then one as a
 // probe.
-func (e *endpoint) admit() bool {
+func (e *endpoint) allowRequest() bool {
 	until := e.avoidUntil.Load()
 	return until == nil || time.Now().After(*until) && e.avoidUntil.CompareAndSwap(until, new(time.Now().Add(avoidTime)))
 }
@@ -224,51 +224,51 @@ type idleConns struct {
 }
 
 // take removes and returns the most recently used connection, or nil.
-func (ls *idleConns) take() *backendConn {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	n := len(ls.idle)
+func (c *idleConns) take() *backendConn {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n := len(c.idle)
 	if n == 0 {
 		return nil
 	}
-	l := ls.idle[n-1]
-	ls.idle = slices.Delete(ls.idle, n-1, n)
+	l := c.idle[n-1]
+	c.idle = slices.Delete(c.idle, n-1, n)
 	return l
 }
 
-func (ls *idleConns) put(l *backendConn) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	if ls.retired {
+func (c *idleConns) put(l *backendConn) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.retired {
 		l.conn.Close()
 		return
 	}
 	l.idleSince = time.Now()
-	ls.idle = append(ls.idle, l)
-	if !ls.expiring {
-		ls.expiring = true
-		time.AfterFunc(backendIdleTimeout, ls.expire)
+	c.idle = append(c.idle, l)
+	if !c.expiring {
+		c.expiring = true
+		time.AfterFunc(backendIdleTimeout, c.expire)
 	}
 }
 
-func (ls *idleConns) expire() {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
+func (c *idleConns) expire() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	n := 0
-	for ; n < len(ls.idle) && time.Since(ls.idle[n].idleSince) >= backendIdleTimeout; n++ {
-		ls.idle[n].conn.Close()
+	for ; n < len(c.idle) && time.Since(c.idle[n].idleSince) >= backendIdleTimeout; n++ {
+		c.idle[n].conn.Close()
 	}
-	ls.idle = slices.Delete(ls.idle, 0, n)
-	if ls.expiring = len(ls.idle) > 0; ls.expiring {
-		time.AfterFunc(backendIdleTimeout-time.Since(ls.idle[0].idleSince), ls.expire)
+	c.idle = slices.Delete(c.idle, 0, n)
+	if c.expiring = len(c.idle) > 0; c.expiring {
+		time.AfterFunc(backendIdleTimeout-time.Since(c.idle[0].idleSince), c.expire)
 	}
 }
 
-func (ls *idleConns) closeAll(retire bool) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	for _, l := range ls.idle {
+func (c *idleConns) closeAll(retire bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, l := range c.idle {
 		l.conn.Close()
 	}
-	ls.idle, ls.retired = nil, ls.retired || retire
+	c.idle, c.retired = nil, c.retired || retire
 }

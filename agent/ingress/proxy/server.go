@@ -67,7 +67,7 @@ type Server struct {
 // routing is a Table prepared for lookups. It is not modified once it is in use.
 type routing struct {
 	Table
-	sites    map[string]*site
+	sites    map[string]*virtualHost
 	pools    map[appPort]*pool
 	replaced chan struct{} // closed when a new routing table replaces this one
 }
@@ -95,27 +95,27 @@ func (s *Server) SetTable(t Table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	next := &routing{
-		sites: map[string]*site{}, pools: map[appPort]*pool{}, replaced: make(chan struct{}),
+		sites: map[string]*virtualHost{}, pools: map[appPort]*pool{}, replaced: make(chan struct{}),
 		Table: t,
 	}
-	before := s.endpoints
+	oldEndpoints := s.endpoints
 	s.endpoints = map[netip.AddrPort]*endpoint{}
 	s.counters.markAllUnused()
 
 	for _, r := range t.Routes {
 		name := normalizeName(r.Name)
 		if next.sites[name] == nil {
-			next.sites[name] = &site{}
+			next.sites[name] = &virtualHost{}
 		}
 		next.sites[name].add(r)
 		if key := r.target(); next.pools[key] == nil {
-			next.pools[key] = s.newPool(r, t.Backends[r.Target()], before)
+			next.pools[key] = s.newPool(r, t.Backends[r.Target()], oldEndpoints)
 			next.pools[key].updateWakeDeadline(r.Asleep, s.routing.Load().pools[key])
 		}
 	}
 
 	close(s.routing.Swap(next).replaced)
-	for addr, e := range before {
+	for addr, e := range oldEndpoints {
 		if s.endpoints[addr] == nil {
 			e.retire()
 		}

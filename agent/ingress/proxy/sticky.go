@@ -15,13 +15,13 @@ func cookieID(text string) string {
 
 // pickCopy returns the copy that the request's sticky cookie names, if that copy can take the request. Otherwise it returns
 // the pool's next copy.
-func (x *exchange) pickCopy(p *pool, tried []*endpoint, repeatable bool) *backend {
-	if p == nil || !x.sticky {
+func (e *exchange) pickCopy(p *pool, tried []*endpoint, repeatable bool) *backend {
+	if p == nil || !e.sticky {
 		return p.pick(tried, repeatable)
 	}
-	if c, err := x.in.Cookie(p.cookie); err == nil {
+	if c, err := e.request.Cookie(p.cookie); err == nil {
 		i := slices.IndexFunc(p.backends, func(b backend) bool { return b.id == c.Value })
-		if i >= 0 && !slices.Contains(tried, p.backends[i].endpoint) && !p.backends[i].health.isOutlier() && p.backends[i].admit() {
+		if i >= 0 && !slices.Contains(tried, p.backends[i].endpoint) && !p.backends[i].health.isOutlier() && p.backends[i].allowRequest() {
 			return &p.backends[i]
 		}
 	}
@@ -30,10 +30,10 @@ func (x *exchange) pickCopy(p *pool, tried []*endpoint, repeatable bool) *backen
 
 // setStickyCookie adds a Set-Cookie header for the copy that has responded, unless the request's cookie already names that
 // copy.
-func (x *exchange) setStickyCookie(answer http.Header) {
-	name := x.table.pools[x.target].cookie
-	if c, err := x.in.Cookie(name); err != nil || c.Value != x.chosen.id {
-		c := http.Cookie{Name: name, Value: x.chosen.id, Path: "/", HttpOnly: true, Secure: x.isHTTPS(), SameSite: http.SameSiteLaxMode} //nolint:gosec // a route may be plain
+func (e *exchange) setStickyCookie(answer http.Header) {
+	name := e.table.pools[e.target].cookie
+	if c, err := e.request.Cookie(name); err != nil || c.Value != e.chosen.id {
+		c := http.Cookie{Name: name, Value: e.chosen.id, Path: "/", HttpOnly: true, Secure: e.isHTTPS(), SameSite: http.SameSiteLaxMode} //nolint:gosec // a route may be plain
 		answer.Add("Set-Cookie", c.String())
 	}
 }

@@ -83,7 +83,7 @@ func (s *Server) Traffic() []Traffic {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.counters.expire()
-	outliers := map[*counter][]int{}
+	outliers := map[*requestCounter][]int{}
 	for _, p := range s.routing.Load().pools {
 		for _, b := range p.backends {
 			if b.health.isOutlier() {
@@ -117,12 +117,12 @@ func (s *Server) Traffic() []Traffic {
 	return all
 }
 
-type counter struct {
+type requestCounter struct {
 	unusedSince time.Time // when this app version was removed from the routing table; guarded by Server.mu
 	open        atomic.Int64
 	// paths tracks the URL paths that have succeeded. It covers all versions of the app, so only the app-wide counter has
 	// it: the one whose version is "".
-	paths *knownPaths
+	paths *brokenURLDetector
 
 	mu      sync.Mutex
 	counts  Traffic
@@ -130,18 +130,18 @@ type counter struct {
 	waiting map[*exchange]struct{}
 }
 
-// setWaiting records whether a request is waiting for the header of its response.
-func (c *counter) setWaiting(x *exchange, waits bool) {
+// setAwaitingResponse records whether a request is waiting for the header of its response.
+func (c *requestCounter) setAwaitingResponse(x *exchange, awaiting bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if waits {
+	if awaiting {
 		c.waiting[x] = struct{}{}
 	} else {
 		delete(c.waiting, x)
 	}
 }
 
-func (c *counter) countHanging() (n uint64) {
+func (c *requestCounter) countHanging() (n uint64) {
 	for x := range c.waiting {
 		if time.Since(x.begun) > max(hangTimeout, 2*c.slowest) {
 			n++
@@ -152,15 +152,15 @@ func (c *counter) countHanging() (n uint64) {
 
 // slowResponseThreshold returns the time after which a response of this version is overdue: twice its slowest successful response,
 // but no less than the given minimum.
-func (c *counter) slowResponseThreshold(least time.Duration) time.Duration {
+func (c *requestCounter) slowResponseThreshold(least time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return max(least, 2*c.slowest)
 }
 
-// countBypassAsFailure charges an ejected copy with a failure for a request that went to another copy instead. Otherwise the
+// countFailureForEjectedBackend charges an ejected copy with a failure for a request that went to another copy instead. Otherwise the
 // ejection would hide the fault from self-healing rules that watch the copy's error rate.
-func (c *counter) countBypassAsFailure(outlier *backend) {
+func (c *requestCounter) countFailureForEjectedBackend(outlier *backend) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if counts := c.counts.Copies[outlier.copy]; c.counts.Copies != nil {
@@ -169,14 +169,14 @@ func (c *counter) countBypassAsFailure(outlier *backend) {
 	}
 }
 
-func (c *counter) countStray() {
+func (c *requestCounter) countIgnorableError() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.counts.Stray++
 }
 
-// count records a finished request. The backend is nil if the request reached none.
-func (c *counter) count(code int, took time.Duration, asked *backend) {
+// recordRequest records a finished request. The backend is nil if the request reached none.
+func (c *requestCounter) recordRequest(statusCode int, took time.Duration, servedBy *backend) {
 	bucket, _ := slices.BinarySearch(Bounds[:], took)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -184,28 +184,28 @@ func (c *counter) count(code int, took time.Duration, asked *backend) {
 		c.counts.Codes, c.counts.Copies = map[int]uint64{}, map[int]CopyTraffic{}
 	}
 
-	abandoned := code == StatusClientLeft && took >= abandonedAfter
-	if code < http.StatusBadRequest {
+	abandoned := statusCode == StatusClientLeft && took >= abandonedAfter
+	if statusCode < http.StatusBadRequest {
 		c.slowest = max(c.slowest, took)
 	} else if abandoned {
 		c.counts.Abandoned++
 	}
-	c.counts.Codes[code]++
+	c.counts.Codes[statusCode]++
 	c.counts.Durations.Counts[bucket]++
 	c.counts.Durations.Sum += took.Seconds()
 
-	if asked != nil {
-		counts := c.counts.Copies[asked.copy]
-		if counts.Requests++; abandoned || code/100 == 5 {
+	if servedBy != nil {
+		counts := c.counts.Copies[servedBy.copy]
+		if counts.Requests++; abandoned || statusCode/100 == 5 {
 			counts.Failed++
 		}
-		c.counts.Copies[asked.copy] = counts
+		c.counts.Copies[servedBy.copy] = counts
 	}
 }
 
 type appVersion struct{ app, version string }
 
-type counters map[appVersion]*counter
+type counters map[appVersion]*requestCounter
 
 // markAllUnused starts the expiry of all counters before a new routing table is built. Building the table calls counterFor,
 // which cancels the expiry for each version that is still routed.
@@ -219,12 +219,12 @@ func (cs counters) markAllUnused() {
 	}
 }
 
-func (cs counters) counterFor(app, version string) *counter {
+func (cs counters) counterFor(app, version string) *requestCounter {
 	key := appVersion{app, version}
 	if cs[key] == nil {
-		cs[key] = &counter{waiting: map[*exchange]struct{}{}}
+		cs[key] = &requestCounter{waiting: map[*exchange]struct{}{}}
 		if version == "" {
-			cs[key].paths = &knownPaths{seed: maphash.MakeSeed()}
+			cs[key].paths = &brokenURLDetector{seed: maphash.MakeSeed()}
 		}
 	}
 	cs[key].unusedSince = time.Time{}

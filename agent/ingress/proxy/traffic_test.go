@@ -17,26 +17,26 @@ func TestRequestsThatHang(t *testing.T) {
 		}
 	}
 	old := &exchange{begun: time.Now().Add(-2 * hangTimeout)}
-	c.setWaiting(old, true)
-	c.setWaiting(&exchange{begun: time.Now()}, true)
+	c.setAwaitingResponse(old, true)
+	c.setAwaitingResponse(&exchange{begun: time.Now()}, true)
 	expect(0, 1)
-	c.setWaiting(old, false)
-	c.count(StatusClientLeft, time.Millisecond, nil)
-	c.count(StatusClientLeft, abandonedAfter, nil)
+	c.setAwaitingResponse(old, false)
+	c.recordRequest(StatusClientLeft, time.Millisecond, nil)
+	c.recordRequest(StatusClientLeft, abandonedAfter, nil)
 	expect(1, 0)
-	c.setWaiting(old, true)
-	c.count(http.StatusOK, 5*time.Minute, nil) // a long poll
+	c.setAwaitingResponse(old, true)
+	c.recordRequest(http.StatusOK, 5*time.Minute, nil) // a long poll
 	expect(1, 0)
 }
 
 func TestFailuresAreCountedForEachCopy(t *testing.T) {
-	var c counter
+	var c requestCounter
 	sick, well := &backend{copy: 2}, &backend{copy: 0}
-	c.count(http.StatusBadGateway, time.Millisecond, sick)
-	c.count(StatusClientLeft, abandonedAfter, sick)
-	c.count(StatusClientLeft, time.Millisecond, well)
-	c.count(http.StatusNotFound, time.Millisecond, well)
-	c.count(http.StatusServiceUnavailable, time.Millisecond, nil)
+	c.recordRequest(http.StatusBadGateway, time.Millisecond, sick)
+	c.recordRequest(StatusClientLeft, abandonedAfter, sick)
+	c.recordRequest(StatusClientLeft, time.Millisecond, well)
+	c.recordRequest(http.StatusNotFound, time.Millisecond, well)
+	c.recordRequest(http.StatusServiceUnavailable, time.Millisecond, nil)
 	if got := c.counts.Copies; len(got) != 2 || got[2] != (CopyTraffic{Requests: 2, Failed: 2}) || got[0] != (CopyTraffic{Requests: 2}) {
 		t.Errorf("%+v", got)
 	}

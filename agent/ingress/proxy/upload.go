@@ -15,19 +15,19 @@ const (
 	maxBuffered    = 16 << 20 // limit on the bytes buffered for one request body
 	maxAllBuffered = 64 << 20 // limit on the bytes buffered for all bodies, not counting the first piece of each
 	// A request body of unknown length may be a stream that will not end until the client gets a response. So the proxy
-	// stops buffering and forwards the request if the body is slow. pieceTimeout limits the wait for each chunk, and
+	// stops buffering and forwards the request if the body is slow. bodyChunkTimeout limits the wait for each chunk, and
 	// bufferTimeout the total.
-	pieceTimeout  = 2 * time.Second
-	bufferTimeout = 30 * time.Second
+	bodyChunkTimeout = 2 * time.Second
+	bufferTimeout    = 30 * time.Second
 )
 
-// pieceTimeoutFor returns how long to wait for each chunk of a request body of unknown length. Forms and JSON get more time,
+// bodyChunkTimeoutFor returns how long to wait for each chunk of a request body of unknown length. Forms and JSON get more time,
 // because they are seldom streams. The result stays below bodyTimeout.
-func pieceTimeoutFor(h http.Header) time.Duration {
+func bodyChunkTimeoutFor(h http.Header) time.Duration {
 	if hasContentType(h, "application/json") || hasContentType(h, "multipart/form-data") || hasContentType(h, "application/x-www-form-urlencoded") {
-		return 10 * pieceTimeout
+		return 10 * bodyChunkTimeout
 	}
-	return pieceTimeout
+	return bodyChunkTimeout
 }
 
 // upload is a request body that is buffered before a copy is chosen. Application servers expect a proxy to do that: WSGI
@@ -56,9 +56,9 @@ func (u *upload) buffer(r *http.Request) error {
 
 	for size == 0 || size <= maxBuffered && u.reserve(pieceSize) {
 		if u.pipe != nil {
-			_ = u.pipe.SetReadDeadline(time.Now().Add(min(pieceTimeoutFor(r.Header), time.Until(deadline)))) // an error only means that the body has already ended
+			_ = u.pipe.SetReadDeadline(time.Now().Add(min(bodyChunkTimeoutFor(r.Header), time.Until(deadline)))) // an error only means that the body has already ended
 		}
-		piece, err := readPiece(u.rest, pieceSize)
+		piece, err := readBodyChunk(u.rest, pieceSize)
 		u.pieces, size = append(u.pieces, piece), size+int64(len(piece))
 		switch {
 		case errors.Is(err, io.EOF):
@@ -75,9 +75,9 @@ func (u *upload) buffer(r *http.Request) error {
 	return nil
 }
 
-// readPiece reads up to maxBytes bytes. Unlike io.ReadFull it returns the reader's own error, so a body that ends can be told
+// readBodyChunk reads up to maxBytes bytes. Unlike io.ReadFull it returns the reader's own error, so a body that ends can be told
 // from one that breaks off.
-func readPiece(r io.Reader, maxBytes int64) (piece []byte, err error) {
+func readBodyChunk(r io.Reader, maxBytes int64) (piece []byte, err error) {
 	piece = make([]byte, 0, maxBytes)
 	for n := 0; err == nil && len(piece) < cap(piece); piece = piece[:len(piece)+n] {
 		n, err = r.Read(piece[len(piece):cap(piece)])

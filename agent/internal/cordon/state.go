@@ -39,30 +39,30 @@ type Limits struct {
 
 // State decides whether a host is cordoned. It does no I/O and reads no clock. The zero value is a host in service.
 type State struct {
-	findings [numSources]api.Cordon
+	faults [numSources]api.Cordon
 
 	current   api.Cordon
 	episodes  int       // number of cordons in a row, each within relapseWithin of the previous one
 	holdUntil time.Time // end of the latest wait between the host's recovery and its return to service
 }
 
-// Find records the latest result of one health check. A fault with an empty cause means that the check passes.
-func (s *State) Find(source Source, finding api.Cordon) { s.findings[source] = finding }
+// SetFault records the latest result of one health check. A fault with an empty cause means that the check passes.
+func (s *State) SetFault(source Source, fault api.Cordon) { s.faults[source] = fault }
 
-// Step decides whether the host is cordoned at the given time, and returns the cordon state. While a recovered host waits to
-// return to service, recheckAt is the time at which to call Step again. Otherwise it is zero.
-func (s *State) Step(now time.Time, limits Limits) (current api.Cordon, wake time.Time) {
-	finding := s.worstFinding()
+// UpdateCordon decides whether the host is cordoned at the given time, and returns the cordon state. While a recovered host waits to
+// return to service, recheckAt is the time at which to call UpdateCordon again. Otherwise it is zero.
+func (s *State) UpdateCordon(now time.Time, limits Limits) (current api.Cordon, recheckAt time.Time) {
+	fault := s.highestPriorityCordon()
 	wasUnfit := s.current.Cause != "" && s.current.Cause != topology.CordonReturning
 
 	switch {
 	case limits.Off:
 		s.current = api.Cordon{}
-	case finding.Cause != "" && (s.current.Cause != "" || !limits.Frozen):
+	case fault.Cause != "" && (s.current.Cause != "" || !limits.Frozen):
 		if !wasUnfit {
 			s.countConsecutiveCordon(now)
 		}
-		s.current = finding
+		s.current = fault
 	case wasUnfit:
 		s.current = api.Cordon{Cause: topology.CordonReturning}
 		s.holdUntil = now.Add(min(firstHold<<min(s.episodes-1, 16), longestHold))
@@ -71,15 +71,15 @@ func (s *State) Step(now time.Time, limits Limits) (current api.Cordon, wake tim
 	}
 
 	if s.current.Cause == topology.CordonReturning {
-		wake = s.holdUntil
+		recheckAt = s.holdUntil
 	}
-	return s.current, wake
+	return s.current, recheckAt
 }
 
-func (s *State) worstFinding() api.Cordon {
-	for _, finding := range s.findings {
-		if finding.Cause != "" {
-			return finding
+func (s *State) highestPriorityCordon() api.Cordon {
+	for _, fault := range s.faults {
+		if fault.Cause != "" {
+			return fault
 		}
 	}
 	return api.Cordon{}

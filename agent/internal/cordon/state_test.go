@@ -18,16 +18,16 @@ func TestHostThatFlapsStaysOutLonger(t *testing.T) {
 	var s State
 	now := noon
 	episode := func() (hold time.Duration) {
-		s.Find(Disk, broken)
-		if got, _ := s.Step(now, Limits{}); got != broken {
+		s.SetFault(Disk, broken)
+		if got, _ := s.UpdateCordon(now, Limits{}); got != broken {
 			t.Fatalf("with a broken disk: %+v", got)
 		}
-		s.Find(Disk, api.Cordon{})
-		_, wake := s.Step(now, Limits{})
-		if got, _ := s.Step(wake.Add(-time.Millisecond), Limits{}); got.Cause != topology.CordonReturning {
+		s.SetFault(Disk, api.Cordon{})
+		_, wake := s.UpdateCordon(now, Limits{})
+		if got, _ := s.UpdateCordon(wake.Add(-time.Millisecond), Limits{}); got.Cause != topology.CordonReturning {
 			t.Fatalf("within the hold: %+v", got)
 		}
-		if got, next := s.Step(wake, Limits{}); got.Cause != "" || !next.IsZero() {
+		if got, next := s.UpdateCordon(wake, Limits{}); got.Cause != "" || !next.IsZero() {
 			t.Fatalf("after the hold: %+v until %v", got, next)
 		}
 		hold, now = wake.Sub(now), wake
@@ -46,20 +46,20 @@ func TestHostThatFlapsStaysOutLonger(t *testing.T) {
 
 func TestCordonLastsWhileAnySourceFindsAFault(t *testing.T) {
 	var s State
-	s.Find(Rules, byRule)
-	s.Find(Disk, broken)
-	if got, _ := s.Step(noon, Limits{}); got != broken {
+	s.SetFault(Rules, byRule)
+	s.SetFault(Disk, broken)
+	if got, _ := s.UpdateCordon(noon, Limits{}); got != broken {
 		t.Errorf("with both: %+v", got)
 	}
-	s.Find(Disk, api.Cordon{})
-	if got, _ := s.Step(noon.Add(time.Hour), Limits{}); got != byRule {
+	s.SetFault(Disk, api.Cordon{})
+	if got, _ := s.UpdateCordon(noon.Add(time.Hour), Limits{}); got != byRule {
 		t.Errorf("with the rule: %+v", got)
 	}
 }
 
 func TestFreezeAndSettingRestrictACordon(t *testing.T) {
 	var s State
-	s.Find(Disk, broken)
+	s.SetFault(Disk, broken)
 	for i, step := range []struct {
 		limits Limits
 		want   api.Cordon
@@ -70,7 +70,7 @@ func TestFreezeAndSettingRestrictACordon(t *testing.T) {
 		{Limits{Off: true}, api.Cordon{}},
 		{Limits{}, broken},
 	} {
-		if got, _ := s.Step(noon, step.limits); got != step.want {
+		if got, _ := s.UpdateCordon(noon, step.limits); got != step.want {
 			t.Errorf("step %d, with %+v: %+v", i, step.limits, got)
 		}
 	}

@@ -26,9 +26,9 @@ const (
 	maxCommand = 1 << 20
 )
 
-// Stage marks a file in dir as the dump to be loaded, by renaming it from name to dataFile. It also stores the command that
+// MarkForLoading marks a file in dir as the dump to be loaded, by renaming it from name to dataFile. It also stores the command that
 // loads the dump, and returns the dump's size. It syncs nothing to disk.
-func Stage(dir, name string, command []string) (size int64, err error) {
+func MarkForLoading(dir, name string, command []string) (size int64, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return 0, err
@@ -42,8 +42,8 @@ func Stage(dir, name string, command []string) (size int64, err error) {
 	return info.Size(), errors.Join(root.WriteFile(commandFile, text, 0o600), root.Rename(name, dataFile))
 }
 
-// Pending reports whether dir has a dump that is yet to be loaded.
-func Pending(dir string) bool {
+// IsWaitingToLoad reports whether dir has a dump that is yet to be loaded.
+func IsWaitingToLoad(dir string) bool {
 	_, err := os.Lstat(filepath.Join(dir, dataFile))
 	return err == nil
 }
@@ -74,9 +74,9 @@ func openRegular(path string) (*os.File, error) {
 	return f, nil
 }
 
-// EmptyVolumes deletes the contents of the named volumes below dir, so that a dump is loaded into clean volumes. It keeps
+// ClearVolumes deletes the contents of the named volumes below dir, so that a dump is loaded into clean volumes. It keeps
 // the volume directories themselves, because the agent treats a missing one as lost data.
-func EmptyVolumes(dir string, volumes []string) error {
+func ClearVolumes(dir string, volumes []string) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err

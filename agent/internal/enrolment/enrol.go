@@ -20,22 +20,22 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// Key holds the private key with which a host joins a mesh, and its certificate signing request.
-type Key struct {
+// HostKeyAndCSR holds the private key with which a host joins a mesh, and its certificate signing request.
+type HostKeyAndCSR struct {
 	Key []byte `json:"key"` // private key, PEM-encoded
 	CSR []byte `json:"csr"` // certificate signing request, PEM-encoded
 }
 
-// NewKey creates a key for the host called host.
-func NewKey(host string) (Key, error) {
+// NewHostKeyAndCSR creates a key for the host called host.
+func NewHostKeyAndCSR(host string) (HostKeyAndCSR, error) {
 	csr, key, err := trust.NewCSR(host)
-	return Key{Key: key, CSR: csr}, err
+	return HostKeyAndCSR{Key: key, CSR: csr}, err
 }
 
 // Config describes a host that joins a mesh.
 type Config struct {
 	Host        string // the name to enrol under
-	Key         Key
+	Key         HostKeyAndCSR
 	Dialer      mesh.Dialer
 	DefaultPort int // port to use for a seed address that has none
 
@@ -103,9 +103,9 @@ func (e seedDialError) Unwrap() []error {
 }
 
 // seedIsOwnAddressHint explains a refused connection to a seed that has one of this host's addresses.
-func seedIsOwnAddressHint(seed string, own []netip.Addr, err error) string {
+func seedIsOwnAddressHint(seed string, localAddrs []netip.Addr, err error) string {
 	at, bad := netip.ParseAddrPort(hostaddr.WithPort(seed, 0))
-	if bad != nil || !errors.Is(err, syscall.ECONNREFUSED) || !slices.Contains(own, at.Addr()) {
+	if bad != nil || !errors.Is(err, syscall.ECONNREFUSED) || !slices.Contains(localAddrs, at.Addr()) {
 		return ""
 	}
 	return fmt.Sprintf(" (%s is an address of this host too; name the seed by its address in a network that the two share)", at.Addr())

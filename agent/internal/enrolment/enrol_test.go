@@ -19,7 +19,7 @@ func TestJoinNamesASilentSeed(t *testing.T) {
 	defer cancel()
 	csr, key, _ := trust.NewCSR("h2")
 	token := "mesh1." + strings.Repeat("a", 64) + ".agent.aaaaaaaa." + strings.Repeat("a", 32)
-	_, _, err := Enrol(ctx, Config{Host: "h2", Key: Key{CSR: csr, Key: key}, Dialer: mesh.TCP{}}, []string{"127.0.0.1:0"}, token)
+	_, _, err := Enrol(ctx, Config{Host: "h2", Key: HostKeyAndCSR{CSR: csr, Key: key}, Dialer: mesh.TCP{}}, []string{"127.0.0.1:0"}, token)
 	if err = mesh.APIError(err); err == nil || !strings.Contains(err.Error(), "dial tcp 127.0.0.1:0") {
 		t.Errorf("join: %v", err)
 	}

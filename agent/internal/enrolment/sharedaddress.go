@@ -19,27 +19,27 @@ import (
 
 // joinAddresses holds the addresses of a seed and a joining host, as the seed sees them.
 type joinAddresses struct {
-	seed       string
-	advertised netip.Addr   // the address that the seed advertises
-	shared     []netip.Addr // the addresses that both machines have
-	via, from  netip.Addr   // the two ends of the join connection
+	seed             string
+	advertised       netip.Addr   // the address that the seed advertises
+	shared           []netip.Addr // the addresses that both machines have
+	seedIP, joinerIP netip.Addr   // the two ends of the join connection
 }
 
-// check rejects a join if either host advertises an IP address that exists on both machines, because the other host could
+// checkAddressClash rejects a join if either host advertises an IP address that exists on both machines, because the other host could
 // not reach it there. The seed can often fix its own clash by advertising the address at which the join request arrived. If
 // it can and is allowed to, check returns mustSwitch = true and no error.
-func (m joinAddresses) check(req trust.JoinRequest, free bool) (move bool, err error) {
+func (a joinAddresses) checkAddressClash(req trust.JoinRequest, canSwitchAddr bool) (mustSwitch bool, err error) {
 	switch {
-	case slices.Contains(m.shared, req.Advertise):
-		return false, m.sharedAddressError(req.Host, m.seed, req.Advertise, m.from, slices.Contains(req.Addrs, m.from))
-	case !slices.Contains(m.shared, m.advertised):
+	case slices.Contains(a.shared, req.Advertise):
+		return false, a.sharedAddressError(req.Host, a.seed, req.Advertise, a.joinerIP, slices.Contains(req.Addrs, a.joinerIP))
+	case !slices.Contains(a.shared, a.advertised):
 		return false, nil
 	}
-	usable := m.via.IsGlobalUnicast() && !slices.Contains(m.shared, m.via)
-	if free && usable {
+	usable := a.seedIP.IsGlobalUnicast() && !slices.Contains(a.shared, a.seedIP)
+	if canSwitchAddr && usable {
 		return true, nil
 	}
-	return false, m.sharedAddressError(m.seed, req.Host, m.advertised, m.via, usable)
+	return false, a.sharedAddressError(a.seed, req.Host, a.advertised, a.seedIP, usable)
 }
 
 func (joinAddresses) sharedAddressError(host, other string, advertised, better netip.Addr, usable bool) error {
@@ -53,46 +53,46 @@ func (joinAddresses) sharedAddressError(host, other string, advertised, better n
 // admit checks a join request for an IP address clash between the two hosts, and then forwards it to the leader. This host
 // may resolve a clash by advertising another address, but only after the leader has accepted the join token. A clash that it
 // cannot resolve fails the join.
-func (p *Port) admit(ctx context.Context, conn net.Conn, req trust.JoinRequest) (trust.JoinResponse, error) {
+func (s *JoinServer) admit(ctx context.Context, conn net.Conn, req trust.JoinRequest) (trust.JoinResponse, error) {
 	if len(req.Addrs) == 0 {
-		return p.forward(ctx, req)
+		return s.forward(ctx, req)
 	}
 
 	found, _ := hostaddr.Interfaces() // on an error the list is empty, so no address counts as shared
-	own := hostaddr.WithMinRank(found, hostaddr.RankNone)
-	m := joinAddresses{seed: p.cfg.Self.Name, via: ipOf(conn.LocalAddr().String()), from: ipOf(conn.RemoteAddr().String())}
-	if slices.Contains(own, m.from) { // two agents on one machine, or a tunnel
-		return p.forward(ctx, req)
+	localAddrs := hostaddr.AddrsRankedAtLeast(found, hostaddr.RankNone)
+	addrs := joinAddresses{seed: s.cfg.Self.Name, seedIP: ipOf(conn.LocalAddr().String()), joinerIP: ipOf(conn.RemoteAddr().String())}
+	if slices.Contains(localAddrs, addrs.joinerIP) { // two agents on one machine, or a tunnel
+		return s.forward(ctx, req)
 	}
 
-	m.shared = slices.DeleteFunc(own, func(a netip.Addr) bool { return !slices.Contains(req.Addrs, a) })
-	if slices.Contains(m.shared, ipOf(p.cfg.Self.Addr())) {
-		p.moving.Lock()
-		defer p.moving.Unlock()
+	addrs.shared = slices.DeleteFunc(localAddrs, func(a netip.Addr) bool { return !slices.Contains(req.Addrs, a) })
+	if slices.Contains(addrs.shared, ipOf(s.cfg.Self.Addr())) {
+		s.moving.Lock()
+		defer s.moving.Unlock()
 	}
-	m.advertised = ipOf(p.cfg.Self.Addr())
-	move, err := m.check(req, p.cfg.AddressMayChange && p.isOnlyHost(req.Host))
+	addrs.advertised = ipOf(s.cfg.Self.Addr())
+	mustSwitch, err := addrs.checkAddressClash(req, s.cfg.AddressMayChange && s.isOnlyHost(req.Host))
 	if err != nil {
 		return trust.JoinResponse{}, err
 	}
 
-	resp, err := p.forward(ctx, req)
-	if err == nil && move {
-		network, _ := hostaddr.NetworkOf(found, m.via)
-		err = p.cfg.SwitchAddress(ctx, m.via, network)
+	resp, err := s.forward(ctx, req)
+	if err == nil && mustSwitch {
+		network, _ := hostaddr.NetworkOf(found, addrs.seedIP)
+		err = s.cfg.SwitchAddress(ctx, addrs.seedIP, network)
 	}
 	for i, seed := range resp.Seeds { // gossip may still list this host under its old address
-		if slices.Contains(m.shared, ipOf(seed)) {
-			resp.Seeds[i] = hostaddr.WithPort(p.cfg.Self.IP(), p.cfg.GossipPort)
+		if slices.Contains(addrs.shared, ipOf(seed)) {
+			resp.Seeds[i] = hostaddr.WithPort(s.cfg.Self.IP(), s.cfg.GossipPort)
 		}
 	}
 	return resp, err
 }
 
 // isOnlyHost reports whether the mesh has no host but this one and the joiner, so that no host relies on this one's address.
-func (p *Port) isOnlyHost(joiner string) bool {
-	node := p.cfg.Raft.Node()
-	return node != nil && !slices.ContainsFunc(node.State().Hosts(), func(h topology.Host) bool { return h.Name != p.cfg.Self.Name && h.Name != joiner })
+func (s *JoinServer) isOnlyHost(joiner string) bool {
+	node := s.cfg.Raft.Node()
+	return node != nil && !slices.ContainsFunc(node.State().Hosts(), func(h topology.Host) bool { return h.Name != s.cfg.Self.Name && h.Name != joiner })
 }
 
 // ipOf returns the address in IP:PORT; zero if there is none.

@@ -23,8 +23,8 @@ func TestSeedChecksSharedAddresses(t *testing.T) {
 		{"the seed is called through a forwarded port", nat, nat, netip.Addr{}, true, "connect both to a network"},
 		{"the joiner is set to the shared address", seed, seed, nat, true, `on h2, set advertise = "192.168.56.12"`},
 	} {
-		m := joinAddresses{seed: "h1", advertised: c.advertised, shared: []netip.Addr{nat}, via: c.via, from: joiner}
-		if got := fmt.Sprint(m.check(trust.JoinRequest{Host: "h2", Addrs: []netip.Addr{nat, joiner}, Advertise: c.wants}, c.free)); !strings.Contains(got, c.want) {
+		m := joinAddresses{seed: "h1", advertised: c.advertised, shared: []netip.Addr{nat}, seedIP: c.via, joinerIP: joiner}
+		if got := fmt.Sprint(m.checkAddressClash(trust.JoinRequest{Host: "h2", Addrs: []netip.Addr{nat, joiner}, Advertise: c.wants}, c.free)); !strings.Contains(got, c.want) {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}

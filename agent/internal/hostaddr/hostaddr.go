@@ -18,7 +18,7 @@ import (
 
 // Choose picks the IP address that this host advertises to other hosts. It uses the bind address unless that is a wildcard.
 // Otherwise it takes the host's most suitable address, looking first in the preferred network.
-func Choose(bind string, network netip.Prefix) (string, error) {
+func Choose(bind string, preferred netip.Prefix) (string, error) {
 	if ip := net.ParseIP(bind); ip != nil && !ip.IsUnspecified() {
 		return bind, nil
 	}
@@ -26,7 +26,7 @@ func Choose(bind string, network netip.Prefix) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("list addresses: %w; set advertise", err)
 	}
-	ip, _ := Best(RestrictToNetwork(found, network))
+	ip, _ := Best(RestrictToNetwork(found, preferred))
 	if ip == nil {
 		return "", errors.New("find an address to advertise: this host has none but loopback; set advertise")
 	}
@@ -74,8 +74,8 @@ func (i Interface) Rank(ip net.IP) int {
 
 // Best returns the highest-ranked address and its rank, or nil if no address is usable. Private addresses come
 // first, and those of bridges last.
-func Best(found []Interface) (best net.IP, bestRank int) {
-	for _, i := range found {
+func Best(ifaces []Interface) (best net.IP, bestRank int) {
+	for _, i := range ifaces {
 		for _, ip := range i.Addrs {
 			if rank := i.Rank(ip); rank > bestRank {
 				best, bestRank = ip, rank
@@ -139,23 +139,23 @@ func FromIP(ip net.IP) netip.Addr {
 
 // RestrictToNetwork filters the interfaces down to their addresses in the given network. If no address matches, it returns
 // the list unfiltered.
-func RestrictToNetwork(found []Interface, network netip.Prefix) []Interface {
+func RestrictToNetwork(ifaces []Interface, network netip.Prefix) []Interface {
 	var out []Interface
-	for _, i := range found {
+	for _, i := range ifaces {
 		i.Addrs = slices.DeleteFunc(slices.Clone(i.Addrs), func(ip net.IP) bool { return !network.Contains(FromIP(ip)) })
 		if len(i.Addrs) > 0 {
 			out = append(out, i)
 		}
 	}
 	if out == nil {
-		return found
+		return ifaces
 	}
 	return out
 }
 
 // NetworkOf returns the network of one of this host's addresses, and its interface.
-func NetworkOf(found []Interface, addr netip.Addr) (netip.Prefix, Interface) {
-	for _, i := range found {
+func NetworkOf(ifaces []Interface, addr netip.Addr) (netip.Prefix, Interface) {
+	for _, i := range ifaces {
 		for _, n := range i.Nets {
 			if n.Addr() == addr {
 				return n.Masked(), i
@@ -165,11 +165,11 @@ func NetworkOf(found []Interface, addr netip.Addr) (netip.Prefix, Interface) {
 	return netip.Prefix{}, Interface{}
 }
 
-// WithMinRank lists the addresses that Interface.Rank scores at minRank or higher.
-func WithMinRank(found []Interface, rank int) (out []netip.Addr) {
-	for _, i := range found {
+// AddrsRankedAtLeast lists the addresses that Interface.Rank scores at minRank or higher.
+func AddrsRankedAtLeast(ifaces []Interface, minRank int) (out []netip.Addr) {
+	for _, i := range ifaces {
 		for _, ip := range i.Addrs {
-			if i.Rank(ip) >= rank {
+			if i.Rank(ip) >= minRank {
 				out = append(out, FromIP(ip))
 			}
 		}
@@ -181,12 +181,12 @@ func WithMinRank(found []Interface, rank int) (out []netip.Addr) {
 // can advertise an address in it. The caller passes the source IPs of the routes to the mesh's members. Bridges and the
 // interface with the default route do not count as secondary. The result is zero if there is no such network, or if the
 // host's best address already leads to a member.
-func MeshNetwork(found []Interface, sources []net.IP) netip.Prefix {
-	if best, _ := Best(found); slices.ContainsFunc(sources, best.Equal) {
+func MeshNetwork(ifaces []Interface, sourceIPs []net.IP) netip.Prefix {
+	if best, _ := Best(ifaces); slices.ContainsFunc(sourceIPs, best.Equal) {
 		return netip.Prefix{}
 	}
-	for _, ip := range sources {
-		if network, i := NetworkOf(found, FromIP(ip)); network.IsValid() && !i.HasDefaultRoute && i.Rank(ip) > RankBridge {
+	for _, ip := range sourceIPs {
+		if network, i := NetworkOf(ifaces, FromIP(ip)); network.IsValid() && !i.HasDefaultRoute && i.Rank(ip) > RankBridge {
 			return network
 		}
 	}

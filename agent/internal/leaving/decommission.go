@@ -21,8 +21,8 @@ const cleanupRetryDelay = 5 * time.Second
 
 // cleanupResult is the result of the last removeCopyFiles.
 type cleanupResult struct {
-	index uint64 // the index of the assignments that asked for the cleanup
-	left  string // the files that could not be removed, and why; empty if none remain
+	index   uint64 // the index of the assignments that asked for the cleanup
+	failure string // the files that could not be removed, and why; empty if none remain
 }
 
 // Wake makes Run read the assignments again. It never blocks.
@@ -30,14 +30,14 @@ func (m *Manager) Wake() {
 	wakeup.Send(m.kick)
 }
 
-// CleanupState reports whether this host, while being removed from the mesh, has deleted the files of its copies. Only a
+// IsCleanupDone reports whether this host, while being removed from the mesh, has deleted the files of its copies. Only a
 // cleanup for the given index of the assignments counts. If that cleanup failed, the string says which files remain and why.
-func (m *Manager) CleanupState(index uint64) (done bool, left string) {
+func (m *Manager) IsCleanupDone(index uint64) (done bool, failure string) {
 	l := m.last.Load()
 	if l == nil || l.index != index {
 		return false, ""
 	}
-	return l.left == "", l.left
+	return l.failure == "", l.failure
 }
 
 // Run carries out the removal of this host (ganglion remove), until ctx ends. Once the copies have stopped, it sets their
@@ -69,7 +69,7 @@ func (m *Manager) advanceDecommission(ctx context.Context) (pending bool) {
 	if !assigned.Removing && assigned.Gone == nil {
 		return false
 	}
-	if assigned.Drain != topology.DrainDrained || len(assigned.Assignments) > 0 || len(m.cfg.Copies.Reports()) > 0 || m.cfg.Ingress.Runs() {
+	if assigned.Drain != topology.DrainDrained || len(assigned.Assignments) > 0 || len(m.cfg.Copies.Reports()) > 0 || m.cfg.Ingress.HasProcessOrFiles() {
 		return true
 	}
 	if assigned.Gone != nil && assigned.Gone.Left {
@@ -78,15 +78,15 @@ func (m *Manager) advanceDecommission(ctx context.Context) (pending bool) {
 	}
 
 	// Remove the files once for each new version of the assignments, and retry while any remain.
-	if done, _ := m.CleanupState(assigned.Index); !done {
-		now := &cleanupResult{index: assigned.Index}
+	if done, _ := m.IsCleanupDone(assigned.Index); !done {
+		result := &cleanupResult{index: assigned.Index}
 		if err := m.removeCopyFiles(ctx); err != nil {
-			now.left = err.Error()
+			result.failure = err.Error()
 			m.cfg.Logger.Warn("this host is being removed, but cannot remove the files of its copies", "error", err)
 		}
-		m.last.Store(now)
+		m.last.Store(result)
 		wakeup.Send(m.cfg.ReportNow)
-		if now.left != "" {
+		if result.failure != "" {
 			return true
 		}
 	}
@@ -168,7 +168,7 @@ func emptyDir(dir string) error {
 // have stopped.
 func (m *Manager) forgetMesh(ctx context.Context) {
 	m.cfg.Logger.Warn("this host has left the mesh and removes its identity", "why", describeRevocation(*m.cfg.Assignments.Current().Gone))
-	if err := m.cfg.Mesh.Raft.GiveWay(ctx, topology.Recoveries(m.cfg.Assignments.Current().Index)); err != nil { // if the mesh was recovered without this voter, stop Raft and save its log
+	if err := m.cfg.Mesh.Raft.WipeIfSuperseded(ctx, topology.RecoveryCountInLogIndex(m.cfg.Assignments.Current().Index)); err != nil { // if the mesh was recovered without this voter, stop Raft and save its log
 		m.cfg.Logger.Warn("end superseded raft server", "error", err)
 	}
 	if err := m.cfg.Mesh.Pool.Leave(ctx); err != nil {
@@ -178,7 +178,7 @@ func (m *Manager) forgetMesh(ctx context.Context) {
 }
 
 func describeRevocation(r topology.Revocation) string {
-	if r.Lost() {
+	if r.HostWasDeclaredLost() {
 		return "the mesh was recovered without it (ganglion recover); its copies are stopped, and their data stays in place"
 	}
 	if r.Left {

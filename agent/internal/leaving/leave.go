@@ -76,7 +76,7 @@ func (m *Manager) EndCopies(ctx context.Context) error {
 	none.Assignments, none.OneOffs, none.Proofs, none.Loads, none.Leases, none.Index = nil, nil, nil, nil, nil, math.MaxUint64
 	m.cfg.Copies.Set(none)
 	for {
-		left, known := m.cfg.Copies.Survey()
+		left, known := m.cfg.Copies.ReportsWithIndex()
 		if known != 0 && len(left) == 0 {
 			return nil
 		}
@@ -155,7 +155,7 @@ func (m *Manager) requestRetirement(ctx context.Context) error {
 		case err == nil, code == api.CodeRejected, code == api.CodeRemoved, code == api.CodeDenied:
 			return err
 		}
-		m.cfg.Mesh.Router.Hint.Wrong(addr)
+		m.cfg.Mesh.Router.Hint.MarkNotLeader(addr)
 	}
 	return api.Errorf(api.CodeNoLeader, "retire host %s: no leader answers", m.cfg.Mesh.Self.Name)
 }

@@ -21,8 +21,8 @@ type Config struct {
 	Mesh        mesh.Membership
 	Assignments mesh.Assignments
 	Copies      *copies.Manager
-	Ingress     *ingress.Keeper
-	Data        *data.Keeper
+	Ingress     *ingress.Manager
+	Data        *data.Manager
 	AppDirs     []string        // parent directories of the copies' directories, which are named <app>/<n>
 	OutputDir   string          // holds the output of copies, as <app>/<n>
 	Leading     func() bool     // reports whether this host is the leader

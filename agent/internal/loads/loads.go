@@ -28,7 +28,7 @@ import (
 // reportRetry is the wait before a result is reported to the leader again.
 const reportRetry = 3 * time.Second
 
-// Config configures a Loader. Every field is required.
+// Config configures a DumpRestorer. Every field is required.
 type Config struct {
 	// Dir is where dumps are downloaded to. Each restore gets its own subdirectory.
 	Dir string
@@ -41,9 +41,9 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Loader restores dumps into running copies, one at a time. The leader lists the requested restores in this host's
+// DumpRestorer restores dumps into running copies, one at a time. The leader lists the requested restores in this host's
 // assignments.
-type Loader struct {
+type DumpRestorer struct {
 	cfg  Config
 	wake chan struct{} // cap 1: the assignments have changed
 
@@ -53,89 +53,89 @@ type Loader struct {
 	cancel   context.CancelFunc
 }
 
-// New returns a Loader. It does nothing before Run.
-func New(cfg Config) *Loader {
-	return &Loader{cfg: cfg, wake: make(chan struct{}, 1), cancel: func() {}}
+// New returns a DumpRestorer. It does nothing before Run.
+func New(cfg Config) *DumpRestorer {
+	return &DumpRestorer{cfg: cfg, wake: make(chan struct{}, 1), cancel: func() {}}
 }
 
-// Set replaces this host's assignments. It cancels the dump restore in progress if the new assignments no longer list it.
-func (l *Loader) Set(s topology.HostAssignments) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.assigned = s; !slices.ContainsFunc(s.Loads, func(o topology.LoadOrder) bool { return o.ID == l.running }) {
-		l.cancel()
+// SetAssignments replaces this host's assignments. It cancels the dump restore in progress if the new assignments no longer list it.
+func (r *DumpRestorer) SetAssignments(assigned topology.HostAssignments) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.assigned = assigned; !slices.ContainsFunc(assigned.Loads, func(o topology.LoadOrder) bool { return o.ID == r.running }) {
+		r.cancel()
 	}
-	wakeup.Send(l.wake)
+	wakeup.Send(r.wake)
 }
 
 // Run restores the dumps that the leader assigns to this host, until ctx ends.
-func (l *Loader) Run(ctx context.Context) error {
+func (r *DumpRestorer) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		loadCtx, s := l.nextLoad(ctx)
+		loadCtx, s := r.beginNextRestore(ctx)
 		if len(s.Loads) > 0 {
-			l.loadAndReport(loadCtx, s, s.Loads[0])
+			r.restoreDumpAndReport(loadCtx, s, s.Loads[0])
 			continue
 		}
 
-		if err := os.RemoveAll(l.cfg.Dir); err != nil {
-			l.cfg.Logger.Warn("remove a restored dump", "error", err)
+		if err := os.RemoveAll(r.cfg.Dir); err != nil {
+			r.cfg.Logger.Warn("remove a restored dump", "error", err)
 		}
 		select {
 		case <-ctx.Done():
-		case <-l.wake:
+		case <-r.wake:
 		}
 	}
 	return nil
 }
 
-// nextLoad returns the current assignments, and a context for the first dump restore that they list. The context is
+// beginNextRestore returns the current assignments, and a context for the first dump restore that they list. The context is
 // cancelled when the leader withdraws that restore. It is nil if no restore is listed.
-func (l *Loader) nextLoad(ctx context.Context) (loadCtx context.Context, s topology.HostAssignments) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if len(l.assigned.Loads) > 0 {
-		loadCtx, l.cancel = context.WithCancel(ctx)
-		l.running = l.assigned.Loads[0].ID
+func (r *DumpRestorer) beginNextRestore(ctx context.Context) (restoreCtx context.Context, assigned topology.HostAssignments) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.assigned.Loads) > 0 {
+		restoreCtx, r.cancel = context.WithCancel(ctx)
+		r.running = r.assigned.Loads[0].ID
 	}
-	return loadCtx, l.assigned
+	return restoreCtx, r.assigned
 }
 
-// loadAndReport restores one dump and reports the result to the leader. It repeats the report until ctx ends, which happens
+// restoreDumpAndReport restores one dump and reports the result to the leader. It repeats the report until ctx ends, which happens
 // when the leader withdraws the request.
-func (l *Loader) loadAndReport(ctx context.Context, s topology.HostAssignments, o topology.LoadOrder) {
+func (r *DumpRestorer) restoreDumpAndReport(ctx context.Context, assigned topology.HostAssignments, request topology.LoadOrder) {
 	var result topology.ProofResult
-	if err := l.load(ctx, s, o); err != nil {
+	if err := r.restoreDump(ctx, assigned, request); err != nil {
 		result.Why = err.Error()
 	}
 	for ctx.Err() == nil {
-		if err := l.cfg.Report(ctx, o.ID, result); err != nil {
-			l.cfg.Logger.Debug("report the load of a dump", "error", err)
+		if err := r.cfg.Report(ctx, request.ID, result); err != nil {
+			r.cfg.Logger.Debug("report the load of a dump", "error", err)
 		}
 		sleep.For(ctx, reportRetry)
 	}
 }
 
-// load restores a dump and feeds it into its copy. It runs each load at most once, because a repeat would erase what clients
+// restoreDump restores a dump and feeds it into its copy. It runs each load at most once, because a repeat would erase what clients
 // have written since the first.
-func (l *Loader) load(ctx context.Context, s topology.HostAssignments, o topology.LoadOrder) error {
-	dir := filepath.Join(l.cfg.Dir, strconv.FormatUint(o.ID, 10))
+func (r *DumpRestorer) restoreDump(ctx context.Context, assigned topology.HostAssignments, request topology.LoadOrder) error {
+	dir := filepath.Join(r.cfg.Dir, strconv.FormatUint(request.ID, 10))
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
-		return errors.New("the agent of host " + s.Host + " has restarted meanwhile, so the dump may be loaded in part")
+		return errors.New("the agent of host " + assigned.Host + " has restarted meanwhile, so the dump may be loaded in part")
 	}
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 
-	target, _ := s.Target(o.Target)
-	repo, err := l.cfg.Repository(ctx, target)
+	target, _ := assigned.Target(request.Target)
+	repo, err := r.cfg.Repository(ctx, target)
 	if err != nil {
 		return err
 	}
-	if err := repo.Restore(ctx, o.Snapshot, dir, nil); err != nil {
+	if err := repo.Restore(ctx, request.Snapshot, dir, nil); err != nil {
 		return err
 	}
-	if _, err := dump.Stage(dir, restic.DumpName, o.Command); err != nil {
+	if _, err := dump.MarkForLoading(dir, restic.DumpName, request.Command); err != nil {
 		return err
 	}
-	return l.cfg.Load(ctx, workload.CopyID(o.Copy), dir)
+	return r.cfg.Load(ctx, workload.CopyID(request.Copy), dir)
 }

@@ -31,7 +31,7 @@ func TestNextAgentDoesNotRepeatALoad(t *testing.T) {
 			},
 		})
 
-		l.Set(topology.HostAssignments{Loads: []topology.LoadOrder{{ID: 7}}})
+		l.SetAssignments(topology.HostAssignments{Loads: []topology.LoadOrder{{ID: 7}}})
 		if err := l.Run(ctx); err != nil || !strings.Contains(reported, want) {
 			t.Errorf("the result is %q, %v; want %q", reported, err, want)
 		}

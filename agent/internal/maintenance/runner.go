@@ -26,7 +26,7 @@ type Step struct {
 // Config configures a Runner. Every field is required.
 type Config struct {
 	BootID      string // changes with each reboot of this host
-	Raft        *mesh.RaftSlot
+	Raft        *mesh.LocalRaftServer
 	Assignments mesh.Assignments
 	Reboot      Step
 	Upgrade     Step
@@ -40,10 +40,10 @@ type Config struct {
 type Runner struct {
 	cfg    Config
 	kick   chan struct{} // capacity 1; wakes Run when the leader confirms a reboot or upgrade request
-	failed atomic.Pointer[failedOrder]
+	failed atomic.Pointer[maintenanceFailure]
 }
 
-type failedOrder struct {
+type maintenanceFailure struct {
 	id  uint64
 	why string
 }
@@ -54,9 +54,9 @@ func New(cfg Config) *Runner { return &Runner{cfg: cfg, kick: make(chan struct{}
 // BootID returns the id of this host's current boot.
 func (r *Runner) BootID() string { return r.cfg.BootID }
 
-// AssignmentsConfirmed wakes Run if this host's assignments ask for a reboot or an upgrade. Call it only after the mesh has
+// WakeIfMaintenanceAssigned wakes Run if this host's assignments ask for a reboot or an upgrade. Call it only after the mesh has
 // confirmed that they are current. It never blocks.
-func (r *Runner) AssignmentsConfirmed() {
+func (r *Runner) WakeIfMaintenanceAssigned() {
 	if r.cfg.Assignments.Current().Maintenance != nil {
 		wakeup.Send(r.kick)
 	}
@@ -72,13 +72,13 @@ func (r *Runner) Run(ctx context.Context) error {
 		case <-r.kick:
 		}
 		order := r.cfg.Assignments.Current().Maintenance
-		if !order.Due(r.cfg.BootID, r.cfg.Upgrader.reportedVersion(order)) || order.ID == begun {
+		if !order.MustRebootOrUpgradeNow(r.cfg.BootID, r.cfg.Upgrader.reportedVersion(order)) || order.ID == begun {
 			continue
 		}
 		begun = order.ID
 		if err := r.carryOut(ctx, *order); err != nil && ctx.Err() == nil {
 			r.cfg.Logger.Error("maintenance of this host failed", "step", order.Step, "error", err)
-			r.failed.Store(&failedOrder{order.ID, topology.Clip(err.Error())})
+			r.failed.Store(&maintenanceFailure{order.ID, topology.Clip(err.Error())})
 		}
 		wakeup.Send(r.cfg.ReportNow)
 	}

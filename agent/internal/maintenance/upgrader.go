@@ -25,8 +25,8 @@ type UpgraderConfig struct {
 	Version     string // version of the running agent
 	Socket      string // the agent's local socket
 	Assignments mesh.Assignments
-	Packages    *packages.Keeper // fetches the release package
-	Artifacts   *artifact.Store  // holds the fetched package
+	Packages    *packages.Manager // fetches the release package
+	Artifacts   *artifact.Store   // holds the fetched package
 }
 
 // Upgrader upgrades ganglion on this host at the leader's request. An upgrade restarts the agent, and a rollback restarts it
@@ -45,7 +45,7 @@ func (u *Upgrader) upgradeRecordFor(order *topology.MaintenanceOrder) (upgrade.R
 	if order == nil || order.Step != topology.StepUpgrade {
 		return upgrade.Record{}, false
 	}
-	r, err := u.cfg.Host.Last()
+	r, err := u.cfg.Host.LastUpgrade()
 	return r, err == nil && r.ID == order.ID && r.To == order.Version
 }
 
@@ -68,7 +68,7 @@ func (u *Upgrader) Upgrade(ctx context.Context, order topology.MaintenanceOrder)
 	case !ok:
 		err = u.begin(ctx, order)
 	case r.Phase == upgrade.Prepared:
-		err = u.cfg.Host.Resume(ctx)
+		err = u.cfg.Host.ResumeUpgrade(ctx)
 	}
 	for ; err == nil && ctx.Err() == nil; sleep.For(ctx, upgradePoll) {
 		switch r, ok := u.upgradeRecordFor(&order); {
@@ -104,7 +104,7 @@ func (u *Upgrader) begin(ctx context.Context, order topology.MaintenanceOrder) e
 		return err
 	}
 	defer file.Close()
-	return u.cfg.Host.Begin(ctx, upgrade.Request{
+	return u.cfg.Host.BeginUpgrade(ctx, upgrade.Request{
 		ID: order.ID, From: u.cfg.Version, To: order.Version, Format: u.cfg.Format, Package: file, Digest: p.Digest, Self: "/proc/self/exe", Socket: u.cfg.Socket,
 	})
 }

@@ -28,14 +28,14 @@ import (
 // reportRetry is the wait before a result is reported to the leader again.
 const reportRetry = 3 * time.Second
 
-// Config configures a Prover. Every field is required.
+// Config configures a RestoreTester. Every field is required.
 type Config struct {
 	Mesh, MeshID string
 	// AppDirs contain the directories of copies, as <app>/<n>. CopyDir returns the directory of one copy.
 	AppDirs []string
 	CopyDir func(workload.CopyID) string
-	// ImageDir is where the Prover builds a root file system from this host's directories, to test an app that has no image.
-	// The Prover owns the directory and creates it when needed.
+	// ImageDir is where the RestoreTester builds a root file system from this host's directories, to test an app that has no image.
+	// The RestoreTester owns the directory and creates it when needed.
 	ImageDir string
 
 	Repository func(context.Context, topology.TargetOrder) (restic.Repository, error)
@@ -43,15 +43,15 @@ type Config struct {
 	// Hidden lists the subdirectories of dir that must be masked when dir is mounted into a container. Symbolic links in dir
 	// must already be resolved.
 	Hidden         func(dir string) ([]string, error)
-	RunScratch     func(context.Context, copies.Scratch) error
+	RunScratch     func(context.Context, copies.RestoreTest) error
 	AwaitNoScratch func(context.Context, workload.CopyID) error
 	// Report sends the result of a restore test to the leader.
 	Report func(ctx context.Context, id uint64, result topology.ProofResult) error
 	Logger *slog.Logger
 }
 
-// Prover tests that backups can be restored. It runs the tests that the leader assigns to this host, one at a time.
-type Prover struct {
+// RestoreTester tests that backups can be restored. It runs the tests that the leader assigns to this host, one at a time.
+type RestoreTester struct {
 	cfg  Config
 	wake chan struct{} // cap 1: the assignments have changed
 
@@ -61,62 +61,62 @@ type Prover struct {
 	cancel   context.CancelFunc
 }
 
-// New returns a Prover. It does nothing before Run.
-func New(cfg Config) *Prover {
-	return &Prover{cfg: cfg, wake: make(chan struct{}, 1), cancel: func() {}}
+// New returns a RestoreTester. It does nothing before Run.
+func New(cfg Config) *RestoreTester {
+	return &RestoreTester{cfg: cfg, wake: make(chan struct{}, 1), cancel: func() {}}
 }
 
-// Set replaces this host's assignments. It cancels the restore test in progress if the new assignments no longer list it.
-func (p *Prover) Set(s topology.HostAssignments) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.assigned = s; !slices.ContainsFunc(s.Proofs, func(o topology.ProofOrder) bool { return o.ID == p.running }) {
-		p.cancel()
+// SetAssignments replaces this host's assignments. It cancels the restore test in progress if the new assignments no longer list it.
+func (t *RestoreTester) SetAssignments(assigned topology.HostAssignments) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.assigned = assigned; !slices.ContainsFunc(assigned.Proofs, func(o topology.ProofOrder) bool { return o.ID == t.running }) {
+		t.cancel()
 	}
-	wakeup.Send(p.wake)
+	wakeup.Send(t.wake)
 }
 
 // Run runs the assigned restore tests until ctx ends. An interrupted test starts over when the agent next runs.
-func (p *Prover) Run(ctx context.Context) error {
-	p.removeScratchFiles()
+func (t *RestoreTester) Run(ctx context.Context) error {
+	t.removeScratchFiles()
 	for ctx.Err() == nil {
-		if proofCtx, s, found := p.nextProof(ctx); found {
-			p.proveAndReport(proofCtx, s)
+		if proofCtx, s, found := t.beginNextTest(ctx); found {
+			t.runTestAndReport(proofCtx, s)
 			continue
 		}
 		select {
 		case <-ctx.Done():
-		case <-p.wake:
+		case <-t.wake:
 		}
 	}
 	return nil
 }
 
-// nextProof marks the first assigned restore test as running, or returns false if there is none. The returned context is
+// beginNextTest marks the first assigned restore test as running, or returns false if there is none. The returned context is
 // cancelled when the leader withdraws that test.
-func (p *Prover) nextProof(ctx context.Context) (proofCtx context.Context, s topology.HostAssignments, found bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.assigned.Proofs) == 0 {
-		return nil, s, false
+func (t *RestoreTester) beginNextTest(ctx context.Context) (testCtx context.Context, assigned topology.HostAssignments, found bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.assigned.Proofs) == 0 {
+		return nil, assigned, false
 	}
-	proofCtx, p.cancel = context.WithCancel(ctx)
-	p.running = p.assigned.Proofs[0].ID
-	return proofCtx, p.assigned, true
+	testCtx, t.cancel = context.WithCancel(ctx)
+	t.running = t.assigned.Proofs[0].ID
+	return testCtx, t.assigned, true
 }
 
-// proveAndReport runs the first assigned restore test and reports the result to the leader. It repeats the report until ctx
+// runTestAndReport runs the first assigned restore test and reports the result to the leader. It repeats the report until ctx
 // ends, which happens when the leader withdraws the test.
-func (p *Prover) proveAndReport(ctx context.Context, s topology.HostAssignments) {
-	o := s.Proofs[0]
-	result, err := p.prove(ctx, s, o)
-	if p.removeScratchFiles(); err != nil {
+func (t *RestoreTester) runTestAndReport(ctx context.Context, assigned topology.HostAssignments) {
+	test := assigned.Proofs[0]
+	result, err := t.runRestoreTest(ctx, assigned, test)
+	if t.removeScratchFiles(); err != nil {
 		result.Why = err.Error()
 	}
 
 	for ctx.Err() == nil {
-		if err := p.cfg.Report(ctx, o.ID, result); err != nil {
-			p.cfg.Logger.Debug("report the proof of a backup", "error", err)
+		if err := t.cfg.Report(ctx, test.ID, result); err != nil {
+			t.cfg.Logger.Debug("report the proof of a backup", "error", err)
 		}
 		sleep.For(ctx, reportRetry)
 	}
@@ -124,17 +124,17 @@ func (p *Prover) proveAndReport(ctx context.Context, s topology.HostAssignments)
 
 // removeScratchFiles deletes all files that restore tests have left on this host. They need not be retained, because they
 // came from a backup.
-func (p *Prover) removeScratchFiles() {
-	err := transfer.Remove(p.cfg.ImageDir)
-	for _, apps := range p.cfg.AppDirs {
+func (t *RestoreTester) removeScratchFiles() {
+	err := transfer.Remove(t.cfg.ImageDir)
+	for _, apps := range t.cfg.AppDirs {
 		dirs, _ := filepath.Glob(filepath.Join(apps, "*", "[0-9]*")) // the pattern is valid
 		for _, dir := range dirs {
-			if n, _ := strconv.Atoi(filepath.Base(dir)); (workload.CopyID{N: n}).IsScratch() {
+			if n, _ := strconv.Atoi(filepath.Base(dir)); (workload.CopyID{N: n}).IsRestoreTest() {
 				err = errors.Join(err, transfer.Remove(dir))
 			}
 		}
 	}
 	if err != nil {
-		p.cfg.Logger.Warn("remove the files of a scratch copy", "error", err)
+		t.cfg.Logger.Warn("remove the files of a scratch copy", "error", err)
 	}
 }

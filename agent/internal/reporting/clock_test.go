@@ -12,7 +12,7 @@ import (
 // The note about a wrong clock is cleared when the leader sends no time. The next leader may run
 // the first release, which sends none.
 func TestClockNoteEndsWithALeaderThatSaysNothing(t *testing.T) {
-	notes := mesh.NewNotes(slog.New(slog.DiscardHandler), make(chan struct{}, 1))
+	notes := mesh.NewHostWarnings(slog.New(slog.DiscardHandler), make(chan struct{}, 1))
 	r := New(Config{Notes: notes, ClockTolerance: leader.ClockTolerance})
 	r.checkClock(time.Now().Add(time.Hour).UnixMilli())
 	if len(notes.List()) != 1 {

@@ -38,9 +38,9 @@ type Config struct {
 	Mesh      mesh.Membership
 	Leader    Leader
 	Copies    *copies.Manager // a change of a copy triggers a report
-	Freeze    *freeze.Keeper
-	Keys      *keys.Keeper
-	Notes     *mesh.Notes
+	Freeze    *freeze.Manager
+	Keys      *keys.Manager
+	Notes     *mesh.HostWarnings
 	Prober    *mesh.PortProber
 	ReportNow <-chan struct{} // triggers a report
 	Logger    *slog.Logger
@@ -84,34 +84,34 @@ func (r *Reporter) Run(ctx context.Context) error {
 	r.noticeNewLeader()
 	for failures := 0; ctx.Err() == nil; {
 		changed := r.cfg.Copies.Changed()
-		asked, ok := r.send(ctx, max(every, pace.Heartbeat())+pace.Patience())
+		asked, ok := r.send(ctx, max(every, pace.Heartbeat())+pace.ExtraReportTimeout())
 		if ok {
 			failures, every = 0, asked
-			r.cfg.Mesh.Router.Contact.Reported(every)
+			r.cfg.Mesh.Router.Contact.RecordReportDelivered(every)
 			r.awaitNextReport(ctx, untilHeartbeat(every), changed)
 			continue
 		}
 		failures++
 		r.cfg.Prober.Recheck()
-		r.awaitNextReport(ctx, sleep.Jitter(pace.Retry(failures)), nil)
+		r.awaitNextReport(ctx, sleep.Jitter(pace.RetryDelay(failures)), nil)
 	}
 	return nil
 }
 
 // untilHeartbeat returns the longest wait for the next report. In a small mesh the wait is aligned with other periodic
 // work, to save wake-ups. In a large mesh it is not, because too many hosts could then report at once.
-func untilHeartbeat(every time.Duration) time.Duration {
-	if every > mesh.ReportEvery {
-		return every
+func untilHeartbeat(interval time.Duration) time.Duration {
+	if interval > mesh.ReportEvery {
+		return interval
 	}
-	return sleep.Tick(every)
+	return sleep.UntilNextTick(interval)
 }
 
 // awaitNextReport waits until the next report is due, but at most maxWait. A change on this host shortens the wait. After a
 // failed report, pass a nil channel: then only a new leader shortens it.
-func (r *Reporter) awaitNextReport(ctx context.Context, longest time.Duration, changed <-chan struct{}) {
-	due := time.Now().Add(longest)
-	timer := time.NewTimer(longest)
+func (r *Reporter) awaitNextReport(ctx context.Context, maxWait time.Duration, changed <-chan struct{}) {
+	due := time.Now().Add(maxWait)
+	timer := time.NewTimer(maxWait)
 	defer timer.Stop()
 	soon := func(d time.Duration) {
 		if at := time.Now().Add(d); at.Before(due) {
@@ -120,8 +120,8 @@ func (r *Reporter) awaitNextReport(ctx context.Context, longest time.Duration, c
 		}
 	}
 
-	pace, reportNow, doubted := r.cfg.Mesh.Pace, r.cfg.ReportNow, r.cfg.Mesh.Router.Contact.Doubted()
-	coalesce := max(pace.Stretch(reportCoalesce), pace.PerHost(coalescePerHost))
+	pace, reportNow, doubted := r.cfg.Mesh.Pace, r.cfg.ReportNow, r.cfg.Mesh.Router.Contact.LongPollFailed()
+	coalesce := max(pace.ScaleByLoad(reportCoalesce), pace.ScaleByHostCount(coalescePerHost))
 	if changed == nil {
 		reportNow, doubted = nil, nil
 	}
@@ -129,7 +129,7 @@ func (r *Reporter) awaitNextReport(ctx context.Context, longest time.Duration, c
 	for {
 		gossiped := r.cfg.Mesh.Pool.Changed()
 		if r.noticeNewLeader() {
-			soon(rand.N(pace.PerHost(spreadPerHost) + 1))
+			soon(rand.N(pace.ScaleByHostCount(spreadPerHost) + 1))
 		}
 		select {
 		case <-ctx.Done():
@@ -138,7 +138,7 @@ func (r *Reporter) awaitNextReport(ctx context.Context, longest time.Duration, c
 			return
 		case <-gossiped:
 		case <-doubted:
-			soon(pace.Retry(0) + rand.N(pace.PerHost(spreadPerHost)+1))
+			soon(pace.RetryDelay(0) + rand.N(pace.ScaleByHostCount(spreadPerHost)+1))
 		case <-reportNow:
 			soon(coalesce)
 		case <-changed:
@@ -150,7 +150,7 @@ func (r *Reporter) awaitNextReport(ctx context.Context, longest time.Duration, c
 
 // noticeNewLeader reports whether gossip names a new leader. If so, the router asks that leader first from now on.
 func (r *Reporter) noticeNewLeader() bool {
-	addr, term := r.cfg.Mesh.Router.Announced()
+	addr, term := r.cfg.Mesh.Router.LeaderFromGossip()
 	if term == r.term || term == 0 {
 		return false
 	}
@@ -164,11 +164,11 @@ func (r *Reporter) noticeNewLeader() bool {
 
 // send delivers one report to the leader, and returns the reporting interval that the leader asks for. A failed report is
 // not resent, because the next one supersedes it.
-func (r *Reporter) send(ctx context.Context, timeout time.Duration) (every time.Duration, ok bool) {
+func (r *Reporter) send(ctx context.Context, timeout time.Duration) (interval time.Duration, ok bool) {
 	r.seq++
 	rep, delivered := r.cfg.Survey()
 	made := time.Now()
-	rep.Seq, rep.EveryMS = r.seq, r.cfg.Mesh.Pace.Stretch(mesh.ReportEvery).Milliseconds()
+	rep.Seq, rep.EveryMS = r.seq, r.cfg.Mesh.Pace.ScaleByLoad(mesh.ReportEvery).Milliseconds()
 	rep.Keys = r.cfg.Keys.Report()
 	if rep.Freeze = r.cfg.Freeze.Digest(); r.leaderLacksFreezes {
 		rep.Freezes = r.cfg.Freeze.Records()
@@ -177,17 +177,17 @@ func (r *Reporter) send(ctx context.Context, timeout time.Duration) (every time.
 	var ack api.ReportAck
 	if r.cfg.Leader.Leading() {
 		ack, r.lastAccepted = r.cfg.Leader.Report(rep), acceptedReport{}
-		r.cfg.Mesh.Router.Leads(r.cfg.Mesh.Self.Addr())
+		r.cfg.Mesh.Router.ConfirmLeader(r.cfg.Mesh.Self.Addr())
 	} else {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		// Another voter forwards the report if the leader is unreachable.
-		err := r.cfg.Mesh.Router.InTurn(ctx, timeout/2, func(ctx context.Context, addr string) (settled bool, err error) {
+		err := r.cfg.Mesh.Router.TryEachVoter(ctx, timeout/2, func(ctx context.Context, addr string) (settled bool, err error) {
 			sent := time.Now()
 			if ack, err = r.post(ctx, acceptedReport{rep, addr, made}); err == nil && !ack.Relayed {
-				r.cfg.Mesh.Router.Leads(addr)
+				r.cfg.Mesh.Router.ConfirmLeader(addr)
 			} else { // a later report tries the leader directly again
-				r.cfg.Mesh.Router.Missed(addr, sent)
+				r.cfg.Mesh.Router.RecordFailedReport(addr, sent)
 			}
 			return err == nil, err
 		})
@@ -201,7 +201,7 @@ func (r *Reporter) send(ctx context.Context, timeout time.Duration) (every time.
 		r.checkClock(ack.Clock)
 	}
 	delivered()
-	r.cfg.Keys.Acknowledged(ack)
+	r.cfg.Keys.HandleReportAck(ack)
 	r.cfg.OnAck(ack)
 	if ack.TryAgain {
 		r.cfg.Prober.Recheck()

@@ -33,7 +33,7 @@ func (a acceptRule) String() string {
 
 // acceptRules returns the rules that a built-in chain needs, with the link's port open to the given sources. They do not
 // weaken the isolation of copies, because the table "ganglion" can still drop a packet.
-func (n Need) acceptRules(chain string, sources []netip.Prefix) (out []acceptRule) {
+func (t RequiredTraffic) acceptRules(chain string, sources []netip.Prefix) (out []acceptRule) {
 	const translated = " -m conntrack --ctstate RELATED,ESTABLISHED,DNAT"
 	switch chain {
 	case chainForward:
@@ -41,12 +41,12 @@ func (n Need) acceptRules(chain string, sources []netip.Prefix) (out []acceptRul
 	case chainInput:
 		out = []acceptRule{{"-i " + linkPattern + translated, "services and DNS"}}
 		for _, s := range sources {
-			out = append(out, acceptRule{fmt.Sprintf("-s %s -p udp --dport %d", s, n.Port), fmt.Sprintf("link %d from %s", n.Port, s)})
+			out = append(out, acceptRule{fmt.Sprintf("-s %s -p udp --dport %d", s, t.Port), fmt.Sprintf("link %d from %s", t.Port, s)})
 		}
 	case chainOutput:
 		out = []acceptRule{{"-o " + linkPattern, "to copies"}}
-		if n.Port != 0 {
-			out = append(out, acceptRule{fmt.Sprintf("-p udp --dport %d", n.Port), fmt.Sprintf("link %d", n.Port)})
+		if t.Port != 0 {
+			out = append(out, acceptRule{fmt.Sprintf("-p udp --dport %d", t.Port), fmt.Sprintf("link %d", t.Port)})
 		}
 	}
 	return out
@@ -166,13 +166,13 @@ func (f filter) insertIndex(others []rule) int {
 // changes returns the iptables-restore lines that add the agent's rules to the table, or remove them if need is nil. A chain
 // that accepts everything gets no rules, unless it already has rules of the agent. Those are kept for when the firewall is
 // enabled again.
-func (f filter) changes(need *Need) (lines []string) {
+func (f filter) changes(need *RequiredTraffic) (lines []string) {
 	for _, chain := range builtinChains {
 		all := f.rules[chain]
 		others := slices.DeleteFunc(slices.Clone(all), rule.isOurs)
 		var want []acceptRule
 		if need != nil && (f.dropsByDefault(chain) || len(others) < len(all)) {
-			want = need.acceptRules(chain, need.sources())
+			want = need.acceptRules(chain, need.sourcePrefixes())
 		}
 
 		at := f.insertIndex(others)
@@ -211,7 +211,7 @@ func (f filter) hasUserRuleForLinks(chain string) bool {
 
 // advice returns the commands with which the user can open each chain that blocks copies. The suggested rules lack the
 // agent's comment, so the agent never removes them.
-func (f filter) advice(need Need, program string) (out []Advice) {
+func (f filter) advice(need RequiredTraffic, program string) (out []Advice) {
 	_, ufw := f.policies["ufw-user-input"]
 	var sources []netip.Prefix
 	if need.Port != 0 {
@@ -237,16 +237,16 @@ func (f filter) advice(need Need, program string) (out []Advice) {
 
 // ufwCommands returns the ufw commands that open a chain. They allow more than the agent's own rules, because ufw cannot
 // match on DNAT state.
-func (n Need) ufwCommands(chain string) []string {
+func (t RequiredTraffic) ufwCommands(chain string) []string {
 	switch {
 	case chain == chainForward:
 		return []string{"ufw route allow in on " + linkPattern, "ufw route allow out on " + linkPattern}
-	case chain == chainInput && n.Port != 0:
-		return []string{"ufw allow in on " + linkPattern, fmt.Sprintf("ufw allow proto udp from %s to any port %d", n.prefixCoveringPeers(), n.Port)}
+	case chain == chainInput && t.Port != 0:
+		return []string{"ufw allow in on " + linkPattern, fmt.Sprintf("ufw allow proto udp from %s to any port %d", t.prefixCoveringPeers(), t.Port)}
 	case chain == chainInput:
 		return []string{"ufw allow in on " + linkPattern}
-	case n.Port != 0:
-		return []string{"ufw allow out on " + linkPattern, fmt.Sprintf("ufw allow out %d/udp", n.Port)}
+	case t.Port != 0:
+		return []string{"ufw allow out on " + linkPattern, fmt.Sprintf("ufw allow out %d/udp", t.Port)}
 	}
 	return []string{"ufw allow out on " + linkPattern}
 }

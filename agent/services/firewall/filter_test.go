@@ -11,8 +11,8 @@ import (
 )
 
 var (
-	alone  = Need{Range: netip.MustParsePrefix("10.198.0.0/16")}
-	linked = Need{Range: alone.Range, Port: 7949, Peers: []netip.Addr{netip.MustParseAddr("10.77.0.2")}}
+	alone  = RequiredTraffic{Range: netip.MustParsePrefix("10.198.0.0/16")}
+	linked = RequiredTraffic{Range: alone.Range, Port: 7949, Peers: []netip.Addr{netip.MustParseAddr("10.77.0.2")}}
 )
 
 // network has the hosts h1 to hN at 10.77.0.1 and up.
@@ -36,9 +36,9 @@ func TestSourcePrefixesForTheLinkPort(t *testing.T) {
 		{"vxlan", 40, "10.77.0.0/26"},
 		{"wireguard", 3, "0.0.0.0/0"},
 	} {
-		need := NeedOf(network(c.link, c.hosts), "h1")
+		need := RequiredTrafficFor(network(c.link, c.hosts), "h1")
 		var got []string
-		for _, s := range need.sources() {
+		for _, s := range need.sourcePrefixes() {
 			got = append(got, s.String())
 		}
 		if strings.Join(got, " ") != c.want || (need.Port == 0) != (c.want == "") {

@@ -38,9 +38,9 @@ func (h *host) sh(script string) string {
 	return string(out)
 }
 
-func (h *host) open(need Need) Result {
+func (h *host) open(need RequiredTraffic) Result {
 	h.Helper()
-	result, err := h.Open(h.Context(), need)
+	result, err := h.AllowTraffic(h.Context(), need)
 	if err != nil {
 		h.Fatal(err)
 	}
@@ -87,11 +87,11 @@ func TestIPTables(t *testing.T) {
 			if first, second := h.open(linked), h.open(linked); !first.Changed || second.Changed || second.Advice != nil || do("ipt -S") != opened {
 				t.Fatalf("%+v, then %+v:\n%s", first, second, do("ipt -S"))
 			}
-			if err := (Host{Dir: t.TempDir()}).Remove(t.Context()); err != nil || do("ipt -S") != opened {
+			if err := (Host{Dir: t.TempDir()}).RemoveAgentRules(t.Context()); err != nil || do("ipt -S") != opened {
 				t.Errorf("another agent has removed rules: %v", err)
 			}
 			before := do("ipt -S | grep -v ganglion-agent")
-			if err := h.Remove(t.Context()); err != nil || do("ipt -S") != before {
+			if err := h.RemoveAgentRules(t.Context()); err != nil || do("ipt -S") != before {
 				t.Errorf("after Remove: %v\n%s", err, do("ipt -S"))
 			}
 
@@ -110,18 +110,18 @@ func TestIPTables(t *testing.T) {
 
 func TestLegacyDigestFollowsRulesAndNotTraffic(t *testing.T) {
 	h := newHost(t)
-	seen := map[uint64]bool{LegacyDigest(): true}
+	seen := map[uint64]bool{HashLegacyIPTablesRules(): true}
 	for _, change := range []string{"-A OUTPUT -p udp -m limit --limit 1/s -j ACCEPT", "-P FORWARD DROP", "-R OUTPUT 1 -p udp -m limit --limit 2/s -j ACCEPT"} {
 		h.sh("ip link set lo up; iptables-legacy " + change)
-		digest := LegacyDigest()
+		digest := HashLegacyIPTablesRules()
 		conn, err := net.Dial("udp", "127.0.0.1:9")
 		if err != nil {
 			t.Fatal(err)
 		}
 		conn.Write([]byte("counted"))
 		conn.Close()
-		if seen[digest] || LegacyDigest() != digest {
-			t.Errorf("%s: digest %d, after a packet %d, earlier %v", change, digest, LegacyDigest(), seen)
+		if seen[digest] || HashLegacyIPTablesRules() != digest {
+			t.Errorf("%s: digest %d, after a packet %d, earlier %v", change, digest, HashLegacyIPTablesRules(), seen)
 		}
 		seen[digest] = true
 	}

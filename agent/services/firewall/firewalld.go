@@ -35,36 +35,36 @@ func dialFirewalld(ctx context.Context) *firewalldClient {
 	return &firewalldClient{bus}
 }
 
-func (d *firewalldClient) call(ctx context.Context, path dbus.ObjectPath, method string, args ...any) *dbus.Call {
-	return d.bus.Object(busName, path).CallWithContext(ctx, busName+"."+method, dbus.FlagNoAutoStart, args...)
+func (c *firewalldClient) call(ctx context.Context, path dbus.ObjectPath, method string, args ...any) *dbus.Call {
+	return c.bus.Object(busName, path).CallWithContext(ctx, busName+"."+method, dbus.FlagNoAutoStart, args...)
 }
 
-func (d *firewalldClient) zones(ctx context.Context) (z zoneAssignments, err error) {
-	if err = d.call(ctx, busPath, "getDefaultZone").Store(&z.defaultZone); err == nil {
-		err = d.call(ctx, busPath, "zone.getActiveZones").Store(&z.active)
+func (c *firewalldClient) zones(ctx context.Context) (z zoneAssignments, err error) {
+	if err = c.call(ctx, busPath, "getDefaultZone").Store(&z.defaultZone); err == nil {
+		err = c.call(ctx, busPath, "zone.getActiveZones").Store(&z.active)
 	}
 	return z, err
 }
 
 // callForEntry calls firewalld's method for an entry; verb is "query", "add" or "remove".
-func (d *firewalldClient) callForEntry(ctx context.Context, verb string, e zoneEntry) *dbus.Call {
+func (c *firewalldClient) callForEntry(ctx context.Context, verb string, e zoneEntry) *dbus.Call {
 	if !e.Permanent {
 		args := []any{e.Zone, e.Value}
 		if verb == "add" && e.Kind == kindRule {
 			args = append(args, int32(0)) // no timeout
 		}
-		return d.call(ctx, busPath, "zone."+verb+e.Kind, args...)
+		return c.call(ctx, busPath, "zone."+verb+e.Kind, args...)
 	}
 	var zone dbus.ObjectPath
-	if err := d.call(ctx, busPath+"/config", "config.getZoneByName", e.Zone).Store(&zone); err != nil {
+	if err := c.call(ctx, busPath+"/config", "config.getZoneByName", e.Zone).Store(&zone); err != nil {
 		return &dbus.Call{Err: err}
 	}
-	return d.call(ctx, zone, "config.zone."+verb+e.Kind, e.Value)
+	return c.call(ctx, zone, "config.zone."+verb+e.Kind, e.Value)
 }
 
 // hasEntry reports whether firewalld has an entry. A zone that was deleted has none.
-func (d *firewalldClient) hasEntry(ctx context.Context, e zoneEntry) (has bool, err error) {
-	if err = d.callForEntry(ctx, "query", e).Store(&has); err != nil && errorTextContains(err, "INVALID_ZONE") {
+func (c *firewalldClient) hasEntry(ctx context.Context, e zoneEntry) (has bool, err error) {
+	if err = c.callForEntry(ctx, "query", e).Store(&has); err != nil && errorTextContains(err, "INVALID_ZONE") {
 		return false, nil
 	}
 	return has, err
@@ -92,33 +92,33 @@ func newUplinkFinder() func(netip.Addr) string {
 
 // syncFirewalldEntries adds the entries that firewalld needs, and removes the agent's entries that are no longer needed. An entry
 // that already existed counts as the user's, and is never removed.
-func (r *syncPass) syncFirewalldEntries(ctx context.Context, d *firewalldClient) error {
+func (p *syncPass) syncFirewalldEntries(ctx context.Context, d *firewalldClient) error {
 	z, err := d.zones(ctx)
 	if err != nil {
 		return err
 	}
 
 	var want []zoneEntry
-	if r.allowed != nil {
-		want = withPermanentEntries(z.entries(*r.allowed, r.added.Firewalld, newUplinkFinder()))
-	} else if r.need != nil {
-		r.advice = append(r.advice, z.advice(*r.need, r.added.Firewalld, newUplinkFinder())...)
+	if p.allowed != nil {
+		want = withPermanentEntries(z.entries(*p.allowed, p.added.Firewalld, newUplinkFinder()))
+	} else if p.need != nil {
+		p.advice = append(p.advice, z.advice(*p.need, p.added.Firewalld, newUplinkFinder())...)
 	}
 
 	for _, e := range want {
 		has, err := d.hasEntry(ctx, e)
 		if err == nil && !has {
-			if err = r.recordEntry(e); err == nil {
+			if err = p.recordEntry(e); err == nil {
 				err = d.callForEntry(ctx, "add", e).Err
 			}
-			r.changed = true
+			p.changed = true
 		}
 		if err != nil {
 			return fmt.Errorf("add %s to zone %s: %w", e.Value, e.Zone, err)
 		}
 	}
 
-	return r.removeEntries(want, func(e zoneEntry) error {
+	return p.removeEntries(want, func(e zoneEntry) error {
 		has, err := d.hasEntry(ctx, e)
 		if err == nil && has {
 			err = d.callForEntry(ctx, "remove", e).Err
@@ -128,12 +128,12 @@ func (r *syncPass) syncFirewalldEntries(ctx context.Context, d *firewalldClient)
 }
 
 // removeFromStoppedFirewalld removes the agent's permanent entries from the files of a firewalld that does not run.
-func (r *syncPass) removeFromStoppedFirewalld(ctx context.Context) error {
-	return r.removeEntries(nil, func(e zoneEntry) error {
+func (p *syncPass) removeFromStoppedFirewalld(ctx context.Context) error {
+	return p.removeEntries(nil, func(e zoneEntry) error {
 		if !e.Permanent {
 			return nil
 		}
-		_, err := runProgram(ctx, r.Root, "", "firewall-offline-cmd", "--zone="+e.Zone, e.option("remove")+e.Value)
+		_, err := runProgram(ctx, p.Root, "", "firewall-offline-cmd", "--zone="+e.Zone, e.option("remove")+e.Value)
 		if err != nil && (errors.Is(err, exec.ErrNotFound) || errorTextContains(err, "NOT_ENABLED") || errorTextContains(err, "INVALID_ZONE")) {
 			return nil
 		}
@@ -142,16 +142,16 @@ func (r *syncPass) removeFromStoppedFirewalld(ctx context.Context) error {
 }
 
 // removeEntries removes the firewalld entries that the agent added and no longer needs, newest first.
-func (r *syncPass) removeEntries(keep []zoneEntry, remove func(zoneEntry) error) error {
-	for i, e := range slices.Backward(slices.Clone(r.added.Firewalld)) {
-		if slices.Contains(keep, e) {
+func (p *syncPass) removeEntries(stillNeeded []zoneEntry, remove func(zoneEntry) error) error {
+	for i, e := range slices.Backward(slices.Clone(p.added.Firewalld)) {
+		if slices.Contains(stillNeeded, e) {
 			continue
 		}
 		if err := remove(e); err != nil {
 			return fmt.Errorf("remove %s from zone %s: %w", e.Value, e.Zone, err)
 		}
-		r.added.Firewalld, r.changed = slices.Delete(r.added.Firewalld, i, i+1), true
-		if err := r.saveRecord(); err != nil {
+		p.added.Firewalld, p.changed = slices.Delete(p.added.Firewalld, i, i+1), true
+		if err := p.saveStateFile(); err != nil {
 			return err
 		}
 	}

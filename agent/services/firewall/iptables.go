@@ -44,8 +44,8 @@ func readIPTables(ctx context.Context, variant string) (iptables, error) {
 }
 
 // applyLines runs lines through iptables-restore, in one transaction.
-func (t iptables) applyLines(ctx context.Context, lines []string) error {
-	_, err := runProgram(ctx, "", "*filter\n"+strings.Join(lines, "\n")+"\nCOMMIT\n", t.program+"-restore", "--noflush", "--wait")
+func (i iptables) applyLines(ctx context.Context, lines []string) error {
+	_, err := runProgram(ctx, "", "*filter\n"+strings.Join(lines, "\n")+"\nCOMMIT\n", i.program+"-restore", "--noflush", "--wait")
 	return err
 }
 
@@ -83,9 +83,9 @@ func hasLegacyTable() bool {
 	return slices.Contains(strings.Fields(string(tables)), "filter")
 }
 
-// LegacyDigest returns a number that changes with the rules of legacy iptables, whose changes the
+// HashLegacyIPTablesRules returns a number that changes with the rules of legacy iptables, whose changes the
 // kernel does not announce. It starts no program.
-func LegacyDigest() uint64 {
+func HashLegacyIPTablesRules() uint64 {
 	const (
 		getInfo, infoSize, sizeInInfo          = 64, 84, 80 // IPT_SO_GET_INFO, struct ipt_getinfo
 		getEntries, sizeInEntries, entriesFrom = 65, 32, 40 // IPT_SO_GET_ENTRIES, struct ipt_get_entries

@@ -87,19 +87,19 @@ func mentionsCopyInterfaces(conn *nftables.Conn, rules []*nftables.Rule, seen ma
 }
 
 // nftAdvice returns the commands that open a base chain.
-func (n Need) nftAdvice(c *nftables.Chain) Advice {
+func (t RequiredTraffic) nftAdvice(c *nftables.Chain) Advice {
 	const pattern = `"` + netns.LinkPrefix + `*"`
 	var lines []string
 	switch builtinChainForHook(c) {
 	case chainForward:
 		lines = []string{"iifname " + pattern, "oifname " + pattern}
 	case chainInput:
-		if lines = []string{"iifname " + pattern + " ct status dnat"}; n.Port != 0 {
-			lines = append(lines, fmt.Sprintf("ip saddr %s udp dport %d", n.prefixCoveringPeers(), n.Port))
+		if lines = []string{"iifname " + pattern + " ct status dnat"}; t.Port != 0 {
+			lines = append(lines, fmt.Sprintf("ip saddr %s udp dport %d", t.prefixCoveringPeers(), t.Port))
 		}
 	case chainOutput:
-		if lines = []string{"oifname " + pattern}; n.Port != 0 {
-			lines = append(lines, fmt.Sprintf("udp dport %d", n.Port))
+		if lines = []string{"oifname " + pattern}; t.Port != 0 {
+			lines = append(lines, fmt.Sprintf("udp dport %d", t.Port))
 		}
 	}
 

@@ -74,21 +74,21 @@ func (z zoneAssignments) zoneFor(from netip.Addr, link string) string {
 // entries returns the runtime entries that firewalld needs, in the order in which to add them. added lists the entries that
 // the agent has added; uplink returns the interface that leads to another host. If the user has put the copies' interfaces
 // into a zone, they stay there.
-func (z zoneAssignments) entries(need Need, added []zoneEntry, uplink func(netip.Addr) string) (out []zoneEntry) {
+func (z zoneAssignments) entries(need RequiredTraffic, added []zoneEntry, uplink func(netip.Addr) string) (out []zoneEntry) {
 	join := zoneEntry{Zone: trustedZone, Kind: kindInterface, Value: linkPattern}
-	if in := z.zoneOfInterface(linkPattern); z.defaultZone != trustedZone && (in == "" || in == trustedZone && slices.Contains(added, join)) {
+	if currentZone := z.zoneOfInterface(linkPattern); z.defaultZone != trustedZone && (currentZone == "" || currentZone == trustedZone && slices.Contains(added, join)) {
 		out = append(out, zoneEntry{Zone: trustedZone, Kind: kindRule, Value: fmt.Sprintf("rule priority=32767 family=ipv4 source address=%s reject", need.Range)}, join)
 	}
 	for _, peer := range need.Peers {
-		if e := need.portEntry(z.zoneFor(peer, uplink(peer)), need.sourcePrefixFor(peer)); e.Zone != trustedZone && !slices.Contains(out, e) {
+		if e := need.tunnelPortRule(z.zoneFor(peer, uplink(peer)), need.sourcePrefixFor(peer)); e.Zone != trustedZone && !slices.Contains(out, e) {
 			out = append(out, e)
 		}
 	}
 	return out
 }
 
-func (n Need) portEntry(zone string, from netip.Prefix) zoneEntry {
-	return zoneEntry{Zone: zone, Kind: kindRule, Value: fmt.Sprintf("rule family=ipv4 source address=%s port port=%d protocol=udp accept", from, n.Port)}
+func (t RequiredTraffic) tunnelPortRule(zone string, from netip.Prefix) zoneEntry {
+	return zoneEntry{Zone: zone, Kind: kindRule, Value: fmt.Sprintf("rule family=ipv4 source address=%s port port=%d protocol=udp accept", from, t.Port)}
 }
 
 // withPermanentEntries returns each runtime entry, followed by the same for the permanent configuration.
@@ -104,15 +104,15 @@ func withPermanentEntries(runtime []zoneEntry) (out []zoneEntry) {
 // advice returns the firewall-cmd commands that a user can run to allow the copies' traffic. It returns none if the user has
 // already put the copies' interfaces into a zone. The command for the tunnel's UDP port is returned separately, because host
 // warnings are limited in length.
-func (z zoneAssignments) advice(need Need, added []zoneEntry, uplink func(netip.Addr) string) (out []Advice) {
+func (z zoneAssignments) advice(need RequiredTraffic, added []zoneEntry, uplink func(netip.Addr) string) (out []Advice) {
 	const add, reload = "firewall-cmd --permanent ", "firewall-cmd --reload"
-	forLinks := z.entries(Need{Range: need.Range}, added, nil)
+	forLinks := z.entries(RequiredTraffic{Range: need.Range}, added, nil)
 	if len(forLinks) == 0 {
 		return nil
 	}
 	out = []Advice{{Firewall: "firewalld", Commands: []string{add + forLinks[0].shellArgs(), add + forLinks[1].shellArgs(), reload}}}
 	if need.Port != 0 {
-		port := need.portEntry(z.zoneFor(need.Peers[0], uplink(need.Peers[0])), need.prefixCoveringPeers())
+		port := need.tunnelPortRule(z.zoneFor(need.Peers[0], uplink(need.Peers[0])), need.prefixCoveringPeers())
 		out = append(out, Advice{Firewall: "firewalld", Commands: []string{add + port.shellArgs(), reload}})
 	}
 	return out

@@ -103,23 +103,23 @@ func (b *Balancer) Close() {
 // the chains of changed apps. It replaces the whole table the first time and after another program has changed it, and then
 // returns replaced as true.
 func (b *Balancer) Apply(view names.View, self netip.Addr) (replaced bool, err error) {
-	network, want := layoutOf(view, b.uplinks), setContentsOf(view)
+	network, newElements := layoutOf(view, b.uplinks), setContentsOf(view)
 	if network.sources, err = listPolicyRoutedSources(network.copyRange); err != nil {
 		return false, err
 	}
 
 	replaced = b.needsReplace.Swap(false) || view.Range != b.written.Range || self != b.self || !network.equal(b.network)
-	before, had := b.written, b.elements
+	before, oldElements := b.written, b.elements
 	err = b.commit(func(c *nftables.Conn) error {
 		r := newRuleset(c, view.Range)
 		if r.network = network; replaced {
 			deleteTables(c)
-			before, had = names.View{}, setContents{}
+			before, oldElements = names.View{}, setContents{}
 			r.addTableAndBaseChains(self)
 			r.addDNS(view.Self, b.fallback)
 		}
 		r.changeServices(before, view)
-		r.changeNetwork(before, view, had, want)
+		r.changeNetwork(before, view, oldElements, newElements)
 		return r.err
 	})
 	if err != nil {
@@ -132,17 +132,17 @@ func (b *Balancer) Apply(view names.View, self netip.Addr) (replaced bool, err e
 			return true, err
 		}
 	}
-	b.written, b.self, b.network, b.elements = view, self, network, want
+	b.written, b.self, b.network, b.elements = view, self, network, newElements
 	return replaced, nil
 }
 
-// Confine keeps the host from acting as a general router on the given interfaces. Incoming packets are dropped unless they
+// RestrictForwarding keeps the host from acting as a general router on the given interfaces. Incoming packets are dropped unless they
 // are addressed to this host or to a copy. This takes effect with the next Apply, and must come before IP forwarding is
 // enabled.
-func (b *Balancer) Confine(uplinks []string) { b.uplinks = uplinks }
+func (b *Balancer) RestrictForwarding(uplinks []string) { b.uplinks = uplinks }
 
-// Fix restores the routes and routing rules if another program has removed them.
-func (b *Balancer) Fix() (err error) {
+// RestoreRoutes restores the routes and routing rules if another program has removed them.
+func (b *Balancer) RestoreRoutes() (err error) {
 	if !b.written.Range.IsValid() {
 		return nil
 	}

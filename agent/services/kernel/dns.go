@@ -32,9 +32,9 @@ const (
 	dynsetDelete = 2 // NFT_DYNSET_OP_DELETE
 )
 
-// SetFallback sets the name server that gets the copies' queries while no agent answers; the zero Addr means none. A change
+// SetFallbackDNSServer sets the name server that gets the copies' queries while no agent answers; the zero Addr means none. A change
 // makes the next Apply replace the table.
-func (b *Balancer) SetFallback(server netip.Addr) {
+func (b *Balancer) SetFallbackDNSServer(server netip.Addr) {
 	if server != b.fallback {
 		b.fallback = server
 		b.needsReplace.Store(true)
@@ -95,7 +95,7 @@ func bigEndianUint16(n int) []byte { return binary.BigEndian.AppendUint16(nil, u
 // otherwise all the rest. A client such as nginx keeps its socket, and would stay with the server that it reached first.
 func EndDNSFlows(self names.Peer, toAgent bool) error {
 	_, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, dnsFlows{self, toAgent})
-	if err := rtnl.Uninterrupted(err); err != nil {
+	if err := rtnl.IgnoreDumpInterrupted(err); err != nil {
 		return fmt.Errorf("delete conntrack entries of DNS queries: %w", err)
 	}
 	return nil

@@ -92,7 +92,7 @@ func TestDNSQueriesOfCopiesAreRedirected(t *testing.T) {
 	agent := h.nameServer("agent ", "10.198.1.1:7953")
 	h.nameServer("lan ", "10.77.0.1:53")
 	apply := func(fallback netip.Addr) {
-		h.SetFallback(fallback)
+		h.SetFallbackDNSServer(fallback)
 		if _, err := h.Apply(view, h.self); err != nil {
 			t.Fatal(err)
 		}

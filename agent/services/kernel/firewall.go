@@ -46,11 +46,11 @@ func allowCommand(chains []*nftables.Chain, from netip.Prefix) string {
 		return fmt.Sprintf("%s -I INPUT -s %s -j ACCEPT", iptables, from)
 	}
 
-	in, kind := inputs[0], match
-	if in.Table.Family == nftables.TableFamilyINet {
+	inputChain, kind := inputs[0], match
+	if inputChain.Table.Family == nftables.TableFamilyINet {
 		kind = "inet"
 	}
-	return fmt.Sprintf("nft insert rule %s %s %s %s saddr %s accept", kind, in.Table.Name, in.Name, match, from)
+	return fmt.Sprintf("nft insert rule %s %s %s %s saddr %s accept", kind, inputChain.Table.Name, inputChain.Name, match, from)
 }
 
 // isShellSafe reports whether a name can stand in a shell command without quotes.

@@ -18,18 +18,18 @@ import (
 // only if the backend is on one of the dead hosts, or has lost a required role such as primary.
 //
 // Other established connections to former backends stay open. EndFlows returns the addresses of those backends' hosts.
-func EndFlows(view names.View, dead []netip.Addr) (left []netip.Addr, err error) {
-	s := &staleFlowFilter{view: view, published: map[netip.AddrPort][]names.Backend{}, services: make(map[netip.Addr]names.Service, len(view.Services)), deadHosts: dead, ranges: rangesOf(view)}
+func EndFlows(view names.View, deadHosts []netip.Addr) (connectedHosts []netip.Addr, err error) {
+	s := &staleFlowFilter{view: view, published: map[netip.AddrPort][]names.Backend{}, services: make(map[netip.Addr]names.Service, len(view.Services)), deadHosts: deadHosts, ranges: rangesOf(view)}
 	for _, service := range view.Services {
 		s.services[service.Addr] = service
 		for _, p := range service.Ports {
 			if p.Selected {
-				s.selected = append(s.selected, selectedPort{service.Addr, p})
+				s.rolePorts = append(s.rolePorts, roleRestrictedPort{service.Addr, p})
 			}
 		}
 		for _, p := range publishedPorts(service) {
 			if p.Local {
-				p.Backends = view.Published(p)
+				p.Backends = view.PublishedPortBackends(p)
 			}
 			s.published[p.Publish] = append(s.published[p.Publish], p.Backends...)
 		}
@@ -43,7 +43,7 @@ func EndFlows(view names.View, dead []netip.Addr) (left []netip.Addr, err error)
 	}
 
 	_, err = netlink.ConntrackDeleteFilters(netlink.ConntrackTable, netlink.InetFamily(addressFamily(view.Range.Addr())), s)
-	if err := rtnl.Uninterrupted(err); err != nil {
+	if err := rtnl.IgnoreDumpInterrupted(err); err != nil {
 		return s.hostsLeftOpen, fmt.Errorf("delete conntrack entries of service addresses: %w", err)
 	}
 	// destroySocket reaches only clients in the host's network namespace. Make clients in other namespaces send an ACK,
@@ -60,21 +60,21 @@ type staleFlowFilter struct {
 	localAddrs    []netip.Addr
 	deadHosts     []netip.Addr
 	hostsLeftOpen []netip.Addr
-	selected      []selectedPort
+	rolePorts     []roleRestrictedPort
 	ended         []*netlink.ConntrackFlow // established connections that were ended
 }
 
-type selectedPort struct {
+type roleRestrictedPort struct {
 	service netip.Addr
 	names.Port
 }
 
-// selectedPortAt looks up the service port for a destination address. It finds only ports that are reserved for copies with
+// findRoleRestrictedPort looks up the service port for a destination address. It finds only ports that are reserved for copies with
 // a certain role, such as a database's primary.
-func (s *staleFlowFilter) selectedPortAt(to netip.AddrPort, proto byte) (names.Port, bool) {
-	for _, p := range s.selected {
-		published := to == p.Publish || to.Port() == p.Publish.Port() && p.Publish.Addr().IsUnspecified() && slices.Contains(s.localAddrs, to.Addr())
-		if (published || to == netip.AddrPortFrom(p.service, uint16(p.Number))) && slices.Contains(protocolsOf(p.Port), proto) {
+func (s *staleFlowFilter) findRoleRestrictedPort(dest netip.AddrPort, proto byte) (names.Port, bool) {
+	for _, p := range s.rolePorts {
+		published := dest == p.Publish || dest.Port() == p.Publish.Port() && p.Publish.Addr().IsUnspecified() && slices.Contains(s.localAddrs, dest.Addr())
+		if (published || dest == netip.AddrPortFrom(p.service, uint16(p.Number))) && slices.Contains(protocolsOf(p.Port), proto) {
 			return p.Port, true
 		}
 	}
@@ -90,13 +90,13 @@ func (s *staleFlowFilter) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 		return false
 	}
 
-	selected, _ := s.selectedPortAt(service, f.Forward.Protocol)
+	selected, _ := s.findRoleRestrictedPort(service, f.Forward.Protocol)
 	switch host := s.hostOf(backend.Addr()); {
 	case !ok || tcp.State < nl.TCP_CONNTRACK_ESTABLISHED:
 		return true
 	case tcp.State >= nl.TCP_CONNTRACK_TIME_WAIT:
 		return false
-	case slices.Contains(s.deadHosts, host), !selected.Keeps(backend):
+	case slices.Contains(s.deadHosts, host), !selected.KeepsConnectionTo(backend):
 		s.ended = append(s.ended, f) // reset the client too: one that only reads would otherwise wait for ever
 		_ = destroySocket(netip.AddrPortFrom(rtnl.Addr(f.Forward.SrcIP), f.Forward.SrcPort), service)
 		return true
@@ -107,35 +107,35 @@ func (s *staleFlowFilter) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 }
 
 // isStale reports whether a flow to a service address or published port leads to something other than a current backend.
-func (s *staleFlowFilter) isStale(to, backend netip.AddrPort, proto byte) bool {
+func (s *staleFlowFilter) isStale(dest, backend netip.AddrPort, proto byte) bool {
 	has := func(backends []names.Backend, at netip.AddrPort) bool {
 		return slices.ContainsFunc(backends, func(b names.Backend) bool { return b.Addr == at })
 	}
 
-	if s.view.Range.Contains(to.Addr()) {
-		service := s.services[to.Addr()]
-		_, selected := s.selectedPortAt(to, proto)
-		undeclared := !selected && backend.Port() == to.Port() && has(service.Others, netip.AddrPortFrom(backend.Addr(), 0))
-		return !undeclared && !slices.ContainsFunc(service.Ports, func(p names.Port) bool { return p.Number == int(to.Port()) && has(p.Backends, backend) })
+	if s.view.Range.Contains(dest.Addr()) {
+		service := s.services[dest.Addr()]
+		_, selected := s.findRoleRestrictedPort(dest, proto)
+		undeclared := !selected && backend.Port() == dest.Port() && has(service.Others, netip.AddrPortFrom(backend.Addr(), 0))
+		return !undeclared && !slices.ContainsFunc(service.Ports, func(p names.Port) bool { return p.Number == int(dest.Port()) && has(p.Backends, backend) })
 	}
 
 	if s.view.Network == nil {
 		return false
 	}
-	backends, published := s.published[to]
+	backends, published := s.published[dest]
 	if !published {
-		backends, published = s.published[netip.AddrPortFrom(netip.IPv4Unspecified(), to.Port())]
+		backends, published = s.published[netip.AddrPortFrom(netip.IPv4Unspecified(), dest.Port())]
 	}
 	for _, r := range s.ranges {
-		if at, ok := r.backendFor(to, proto); ok {
+		if at, ok := r.backendFor(dest, proto); ok {
 			backends, published = []names.Backend{{Addr: at}}, true
 		}
 	}
 
 	// This flow was never translated. If it began before the port was published, it cannot reach a copy until its conntrack
 	// entry is deleted.
-	if to == backend {
-		return published && proto != unix.IPPROTO_TCP && slices.Contains(s.localAddrs, to.Addr())
+	if dest == backend {
+		return published && proto != unix.IPPROTO_TCP && slices.Contains(s.localAddrs, dest.Addr())
 	}
 	return s.view.Network.Range.Contains(backend.Addr()) && !has(backends, backend)
 }

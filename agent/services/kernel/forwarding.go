@@ -54,7 +54,7 @@ func (f Forwarding) Plan() (ForwardingPlan, error) {
 
 	if text := strings.Join(uplinks, "\n"); text != string(before) {
 		// Ignore a full disk. Failing here would leave forwarding off, and the copies without a network.
-		if err := durable.Replace(f.File, []byte(text), 0o600); err != nil && durable.Refusal(err) == "" {
+		if err := durable.Replace(f.File, []byte(text), 0o600); err != nil && durable.WriteFailureReason(err) == "" {
 			return ForwardingPlan{Uplinks: uplinks}, fmt.Errorf("record the links that forward for copies: %w", err)
 		}
 	}
@@ -62,7 +62,7 @@ func (f Forwarding) Plan() (ForwardingPlan, error) {
 }
 
 // TurnOn enables IP forwarding on the planned interfaces. Call it only once nftables limits what they forward (see
-// Balancer.Confine).
+// Balancer.RestrictForwarding).
 func (p ForwardingPlan) TurnOn() error { return setForwarding(p.toEnable, "1") }
 
 // Restore turns IP forwarding off again on the interfaces listed in f.File, unless the host has ip_forward set, and deletes

@@ -20,7 +20,7 @@ func isolationRoutingRules(copies netip.Prefix) []netlink.Rule {
 	for i := range rules {
 		rules[i] = ruleTo(copies, firstGuardPriority+i)
 	}
-	rules[0].Mark, rules[0].Mask, rules[0].Table = passMark, new(uint32(passMark)), unix.RT_TABLE_MAIN
+	rules[0].Mark, rules[0].Mask, rules[0].Table = allowedPacketMark, new(uint32(allowedPacketMark)), unix.RT_TABLE_MAIN
 	rules[1].Src, rules[1].Type = rtnl.IPNet(loopbackRange), unix.FR_ACT_PROHIBIT
 	rules[2].IifName, rules[2].Table = "lo", unix.RT_TABLE_MAIN
 	rules[3].Type = unix.FR_ACT_PROHIBIT

@@ -276,7 +276,7 @@ func TestChangesByOthersAreRepaired(t *testing.T) {
 			}
 		}
 		h.sh("ip route flush proto 71; ip -6 route flush proto 71")
-		if err := h.Fix(); err != nil || ask(h.dial("tcp", 1)) != "a" {
+		if err := h.RestoreRoutes(); err != nil || ask(h.dial("tcp", 1)) != "a" {
 			t.Errorf("after the routes were removed: %v", err)
 		}
 	})
@@ -292,8 +292,8 @@ func TestRoutesSurviveTheLossOfTheAddress(t *testing.T) {
 	defer h.sh("ip rule del pref 5270; ip route flush table 52")
 	advertised := h.self
 	h.sh("ip addr del 10.77.0.1/24 dev eth0; ip addr add 10.77.0.2/24 dev eth0")
-	if got := ask(h.dial("tcp", 1)); got != "a" || h.Fix() != nil || LocalAddr(advertised).String() != "10.77.0.2" {
-		t.Errorf("with another address: %s, %v, %s", got, h.Fix(), LocalAddr(advertised))
+	if got := ask(h.dial("tcp", 1)); got != "a" || h.RestoreRoutes() != nil || LocalAddr(advertised).String() != "10.77.0.2" {
+		t.Errorf("with another address: %s, %v, %s", got, h.RestoreRoutes(), LocalAddr(advertised))
 	}
 	h.sh("ip addr del 10.77.0.2/24 dev eth0")
 	h.self = LocalAddr(advertised)
@@ -342,7 +342,7 @@ func TestCheckFree(t *testing.T) {
 	h.sh("ip route add default via 10.77.0.9; ip route add 10.0.0.0/8 via 10.77.0.9; ip route add 10.5.5.0/24 via 10.77.0.9; ip addr add 10.6.0.254/32 dev eth1; ip addr add 172.16.0.1/12 dev eth1")
 	for prefix, free := range map[string]bool{"198.19.0.0/17": true, "10.6.0.0/24": true, "10.77.0.0/16": false, "10.5.0.0/16": false, "172.20.0.0/16": false} {
 		p := netip.MustParsePrefix(prefix)
-		if err := CheckFree(p, topology.SpareAddr(p)); (err == nil) != free {
+		if err := CheckNoNetworkOverlap(p, topology.ReservedLastAddr(p)); (err == nil) != free {
 			t.Errorf("%s: %v", prefix, err)
 		}
 	}
@@ -424,7 +424,7 @@ func TestRemovedRoutesAreNoticed(t *testing.T) {
 	go WatchAddrs(ctx, noticed)
 	waittest.Until(t, "a notification", func() bool {
 		h.sh("ip route flush proto 71")
-		return h.Fix() == nil && ctx.Err() != nil
+		return h.RestoreRoutes() == nil && ctx.Err() != nil
 	})
 }
 
@@ -481,7 +481,7 @@ func TestPromptResetsOnlyBrokenConnections(t *testing.T) {
 		h.firewall()
 		h.needsReplace.Store(true)
 		h.apply(service)
-		if err := Prompt(h.prefix); err != nil {
+		if err := ResetBrokenConnections(h.prefix); err != nil {
 			t.Fatal(err)
 		}
 		if err := read(broken); !errors.Is(err, syscall.ECONNRESET) {

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// passMark is the packet mark bit that the routing rules require before they forward a packet to a copy. markNoRetry uses
+	// allowedPacketMark is the packet mark bit that the routing rules require before they forward a packet to a copy. markNoRetry uses
 	// the same bit in the connection mark. Tailscale, Calico, Cilium, kube-proxy and CNI use other bits.
-	passMark = 0x1000
+	allowedPacketMark = 0x1000
 
 	priorityGuard   = -310 // anti-spoofing chains, which run before conntrack
 	priorityIsolate = -120 // isolation chains, which run after conntrack and before destination NAT
@@ -39,19 +39,19 @@ type networkLayout struct {
 	port            int  // UDP port of the link between hosts
 	unauthenticated bool // the link does not authenticate its packets
 	uplinks         []string
-	usesFinalMark   bool           // some connections must fail at once instead of retrying another backend
+	usesNoRetryMark bool           // some connections must fail at once instead of retrying another backend
 	sources         []netip.Prefix // source prefixes for which the host has its own routing rules
 }
 
 func layoutOf(view names.View, uplinks []string) networkLayout {
 	if view.Network == nil {
-		return networkLayout{usesFinalMark: slices.ContainsFunc(view.Services, names.Service.IsPeer)}
+		return networkLayout{usesNoRetryMark: slices.ContainsFunc(view.Services, names.Service.IsPerCopyAddress)}
 	}
 	return networkLayout{view.Network.Range, view.Self.Block, view.Network.Port, view.Network.Link == topology.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks, true, nil}
 }
 
 func (l networkLayout) equal(o networkLayout) bool {
-	return l.copyRange == o.copyRange && l.block == o.block && l.port == o.port && l.unauthenticated == o.unauthenticated && l.usesFinalMark == o.usesFinalMark && slices.Equal(l.uplinks, o.uplinks) && slices.Equal(l.sources, o.sources)
+	return l.copyRange == o.copyRange && l.block == o.block && l.port == o.port && l.unauthenticated == o.unauthenticated && l.usesNoRetryMark == o.usesNoRetryMark && slices.Equal(l.uplinks, o.uplinks) && slices.Equal(l.sources, o.sources)
 }
 
 func (l networkLayout) gateway() netip.Addr { return names.Peer{Block: l.block}.Gateway() }
@@ -63,23 +63,23 @@ func (r *ruleset) addNetwork() {
 		return
 	}
 	for _, name := range []string{setSenders, setInternal, setHosts, setRefers, setPublished, setBound} {
-		r.err = cmp.Or(r.err, r.conn.AddSet(r.setNamed(name), nil))
+		r.err = cmp.Or(r.err, r.conn.AddSet(r.nftSetByName(name), nil))
 	}
 
 	var same []nftables.SetElement
 	for a := r.network.gateway().Next(); r.network.block.Contains(a); a = a.Next() {
 		same = append(same, nftables.SetElement{Key: slices.Concat(a.AsSlice(), a.AsSlice())})
 	}
-	r.err = cmp.Or(r.err, r.conn.AddSet(r.setNamed(setSame), same))
+	r.err = cmp.Or(r.err, r.conn.AddSet(r.nftSetByName(setSame), same))
 	r.addRegularChain(chainRefuse,
 		markNoRetry(),
 		slices.Concat(matchProtocol(unix.IPPROTO_TCP), exprList(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST})),
 		exprList(&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: r.family.unreachable}))
 
 	r.addSpoofGuard()
-	r.addLinkGuard()
+	r.addVXLANSourceFilter()
 	r.addIsolation()
-	r.addPassMarkChains()
+	r.addPacketMarkingChains()
 	r.addForwardChain()
 
 	r.addRegularChain(chainRanges)
@@ -110,9 +110,9 @@ func (r *ruleset) addSpoofGuard() {
 		slices.Concat(addrIn(saddrOffset, expr.CmpOpEq, r.network.copyRange), drop()))
 }
 
-// addLinkGuard protects the VXLAN tunnel between hosts, which has no authentication. It drops packets for the tunnel's UDP
+// addVXLANSourceFilter protects the VXLAN tunnel between hosts, which has no authentication. It drops packets for the tunnel's UDP
 // port unless they come from a host of the mesh. With WireGuard it does nothing.
-func (r *ruleset) addLinkGuard() {
+func (r *ruleset) addVXLANSourceFilter() {
 	if r.network.unauthenticated {
 		stranger := []expr.Any{loadAddr(firstWord, saddrOffset), &expr.Lookup{SourceRegister: firstWord, SetName: setHosts, Invert: true}}
 		r.addBaseChain("guard-input", nftables.ChainTypeFilter, nftables.ChainHookInput, priorityGuard,
@@ -133,7 +133,7 @@ func (r *ruleset) addIsolation() {
 		slices.Concat(matchCtState(expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), accept()),
 		slices.Concat(matchOurLink(expr.MetaKeyIIFNAME, expr.CmpOpNeq), accept()),
 		slices.Concat(matchCtState(expr.CtStateBitINVALID), drop()), // an invalid packet would skip NAT and be answered with a reset
-		r.probeResetRule(),
+		r.ruleToRejectProbePort(),
 		slices.Concat(matchLinkName(expr.MetaKeyIIFNAME, expr.CmpOpEq, netns.MeshLink), accept()),
 		slices.Concat(matchDestPort(unix.IPPROTO_UDP, uint16(r.network.port)), drop()), // a copy must not inject packets into the tunnel between hosts
 		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.serviceRange), goTo("isolate")),
@@ -146,9 +146,9 @@ func matchInternalOnlySender() []expr.Any {
 	return append(exprList(&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}), matchSetMember(setInternal)...)
 }
 
-// addPassMarkChains adds the chains that set passMark on the packets that may be routed to or from copies; see isolationRoutingRules.
-func (r *ruleset) addPassMarkChains() {
-	r.addBaseChain("admit-prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityAdmit, append(r.markSources(),
+// addPacketMarkingChains adds the chains that set allowedPacketMark on the packets that may be routed to or from copies; see isolationRoutingRules.
+func (r *ruleset) addPacketMarkingChains() {
+	r.addBaseChain("admit-prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityAdmit, append(r.addReplyRoutingChain(),
 		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, r.network.copyRange), markPacket(), accept()),
 		slices.Concat(matchOurLink(expr.MetaKeyIIFNAME, expr.CmpOpNeq), accept()),
 		// Refuse new connections to the host's loopback: an app there could not answer a copy.
@@ -208,17 +208,17 @@ func (r *ruleset) sourceNATRules() [][]expr.Any {
 }
 
 // markNoRetry returns expressions that mark a connection to fail at once if it is refused. Normally the backend's TCP reset
-// is dropped, so that the client resends its SYN and may reach another backend (see dropRefusalRule).
+// is dropped, so that the client resends its SYN and may reach another backend (see ruleToRetryRefusedConns).
 func markNoRetry() []expr.Any {
-	return []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: reg}, setPassMark(), &expr.Ct{Key: expr.CtKeyMARK, Register: reg, SourceRegister: true}}
+	return []expr.Any{&expr.Ct{Key: expr.CtKeyMARK, Register: reg}, setAllowedBitInMark(), &expr.Ct{Key: expr.CtKeyMARK, Register: reg, SourceRegister: true}}
 }
 
-// matchRetryable matches the connections that markNoRetry has not marked.
-func (r *ruleset) matchRetryable() []expr.Any {
-	if !r.network.usesFinalMark {
+// matchWithoutNoRetryMark matches the connections that markNoRetry has not marked.
+func (r *ruleset) matchWithoutNoRetryMark() []expr.Any {
+	if !r.network.usesNoRetryMark {
 		return nil
 	}
-	return append(exprList(&expr.Ct{Key: expr.CtKeyMARK, Register: reg}), maskedEquals(nativeUint32(passMark), nativeUint32(0))...)
+	return append(exprList(&expr.Ct{Key: expr.CtKeyMARK, Register: reg}), maskedEquals(nativeUint32(allowedPacketMark), nativeUint32(0))...)
 }
 
 func (r *ruleset) addRegularChain(name string, rules ...[]expr.Any) {
@@ -284,11 +284,11 @@ func compareCtBits(key expr.CtKey, bits uint32, op expr.CmpOp) []expr.Any {
 }
 
 func markPacket() []expr.Any {
-	return []expr.Any{&expr.Meta{Key: expr.MetaKeyMARK, Register: reg}, setPassMark(), &expr.Meta{Key: expr.MetaKeyMARK, Register: reg, SourceRegister: true}}
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeyMARK, Register: reg}, setAllowedBitInMark(), &expr.Meta{Key: expr.MetaKeyMARK, Register: reg, SourceRegister: true}}
 }
 
-func setPassMark() expr.Any {
-	return &expr.Bitwise{SourceRegister: reg, DestRegister: reg, Len: 4, Mask: nativeUint32(^uint32(passMark)), Xor: nativeUint32(passMark)}
+func setAllowedBitInMark() expr.Any {
+	return &expr.Bitwise{SourceRegister: reg, DestRegister: reg, Len: 4, Mask: nativeUint32(^uint32(allowedPacketMark)), Xor: nativeUint32(allowedPacketMark)}
 }
 
 // matchSetMember matches if the named set contains the key that was loaded into the registers from firstWord on.

@@ -40,7 +40,7 @@ func networkSetName(id names.NetworkID) string {
 // isolationChainName returns the name of the chain that decides where an app's copies may connect to.
 func isolationChainName(s names.Service) string { return "reach-" + s.App }
 
-func (r *ruleset) setNamed(name string) *nftables.Set {
+func (r *ruleset) nftSetByName(name string) *nftables.Set {
 	key := []nftables.SetDatatype{nftables.TypeIPAddr}
 	s := &nftables.Set{Table: r.table, Name: name}
 	switch name {
@@ -139,21 +139,21 @@ func publishedChainName(s names.Service) string { return "publish-" + s.App }
 
 // changeNetwork queues the changes of app networks and published ports from one view to the next. A map element must be
 // deleted before its chain is deleted, and added after its chain is added.
-func (r *ruleset) changeNetwork(before, next names.View, had, want setContents) {
+func (r *ruleset) changeNetwork(before, next names.View, oldElements, newElements setContents) {
 	if next.Network == nil {
 		return
 	}
 
-	r.changeElements(had, want, r.conn.SetDeleteElements)
-	for name := range want.sets {
-		if !had.sets[name] {
-			r.err = cmp.Or(r.err, r.conn.AddSet(r.setNamed(name), nil))
+	r.applySetDifference(oldElements, newElements, r.conn.SetDeleteElements)
+	for name := range newElements.sets {
+		if !oldElements.sets[name] {
+			r.err = cmp.Or(r.err, r.conn.AddSet(r.nftSetByName(name), nil))
 		}
 	}
 	r.updateIsolationChains(before, next)
-	for name := range had.sets {
-		if !want.sets[name] {
-			r.conn.DelSet(r.setNamed(name))
+	for name := range oldElements.sets {
+		if !newElements.sets[name] {
+			r.conn.DelSet(r.nftSetByName(name))
 		}
 	}
 
@@ -169,7 +169,7 @@ func (r *ruleset) changeNetwork(before, next names.View, had, want setContents) 
 		}
 	}
 
-	r.changeElements(want, had, r.conn.SetAddElements)
+	r.applySetDifference(newElements, oldElements, r.conn.SetAddElements)
 }
 
 // updateIsolationChains updates the per-app chains that limit where an app may connect. It rewrites a chain only if the app
@@ -193,12 +193,12 @@ func (r *ruleset) updateIsolationChains(before, next names.View) {
 	}
 }
 
-// changeElements calls change, in batches per nftables set, for each element of the first argument that is missing or
+// applySetDifference calls change, in batches per nftables set, for each element of the first argument that is missing or
 // different in the second.
-func (r *ruleset) changeElements(these, others setContents, change func(*nftables.Set, []nftables.SetElement) error) {
+func (r *ruleset) applySetDifference(elements, excluded setContents, change func(*nftables.Set, []nftables.SetElement) error) {
 	bySet := map[string][]nftables.SetElement{}
-	for e, chain := range these.chains {
-		if other, ok := others.chains[e]; ok && other == chain {
+	for e, chain := range elements.chains {
+		if other, ok := excluded.chains[e]; ok && other == chain {
 			continue
 		}
 		changed := nftables.SetElement{Key: []byte(e.key)}
@@ -209,7 +209,7 @@ func (r *ruleset) changeElements(these, others setContents, change func(*nftable
 	}
 	for name, list := range bySet {
 		for part := range slices.Chunk(list, elementsPerMessage) {
-			r.err = cmp.Or(r.err, change(r.setNamed(name), part))
+			r.err = cmp.Or(r.err, change(r.nftSetByName(name), part))
 		}
 	}
 }
@@ -223,7 +223,7 @@ func (r *ruleset) writePublishChain(view names.View, s names.Service) {
 	r.addRules(chain, markPacket())
 	for _, p := range publishedPorts(s) {
 		for _, proto := range protocolsOf(p) {
-			r.addBalancingRules(chain, slices.Concat(r.matchPublishedAddr(p.Publish), matchDestPort(proto, p.Publish.Port())), view.Published(p))
+			r.addBalancingRules(chain, slices.Concat(r.matchPublishedAddr(p.Publish), matchDestPort(proto, p.Publish.Port())), view.PublishedPortBackends(p))
 		}
 	}
 	r.addRules(chain, goTo(chainRefuse))
@@ -231,11 +231,11 @@ func (r *ruleset) writePublishChain(view names.View, s names.Service) {
 
 // matchPublishedAddr matches packets to the IP address of a published port. It matches all packets if that address is
 // unspecified.
-func (r *ruleset) matchPublishedAddr(at netip.AddrPort) []expr.Any {
-	if at.Addr().IsUnspecified() {
+func (r *ruleset) matchPublishedAddr(addr netip.AddrPort) []expr.Any {
+	if addr.Addr().IsUnspecified() {
 		return nil
 	}
-	return append(r.loadDaddr(), equals(at.Addr().AsSlice())...)
+	return append(r.loadDaddr(), equals(addr.Addr().AsSlice())...)
 }
 
 func (r *ruleset) deleteChain(name string) {

@@ -29,7 +29,7 @@ func (h *host) randomView(r *rand.Rand) names.View {
 	if r.IntN(10) == 0 {
 		table.Network = nil
 	}
-	observer := names.Observer{Name: "h1", Reported: names.NewReported(h.self, nil), Down: func(string) bool { return false }}
+	observer := names.LocalHostState{Name: "h1", Reported: names.IndexReadyCopies(h.self, nil), Down: func(string) bool { return false }}
 	for i, slot := range r.Perm(5)[:1+r.IntN(4)] {
 		name := fmt.Sprint("a", i)
 		a := names.App{Slot: slot + 1, Reach: names.Reach{
@@ -131,7 +131,7 @@ func TestForwardingIsTurnedOnAndRestored(t *testing.T) {
 func TestOnlyHostsSendIntoVXLAN(t *testing.T) {
 	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
 	table := names.Table{Range: h.prefix, Network: twoHosts}
-	if _, err := h.Apply(table.View(names.Observer{Name: "h1", Reported: names.NewReported(h.self, nil)}), h.self); err != nil {
+	if _, err := h.Apply(table.View(names.LocalHostState{Name: "h1", Reported: names.IndexReadyCopies(h.self, nil)}), h.self); err != nil {
 		t.Fatal(err)
 	}
 	link, err := net.ListenUDP("udp4", &net.UDPAddr{IP: h.self.AsSlice(), Port: twoHosts.Port})

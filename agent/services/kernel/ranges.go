@@ -19,10 +19,10 @@ const chainRanges = "ranges"
 // portRange is a published range of ports. It leads to a single copy, because the protocols that need ranges negotiate the
 // port over another connection to the same copy.
 type portRange struct {
-	at        netip.AddrPort // the host address and first port at which the range is published
+	published netip.AddrPort // the host address and first port at which the range is published
 	count     int
 	protocols string
-	to        netip.AddrPort // the copy's address and first port; invalid if there is no copy
+	backend   netip.AddrPort // the copy's address and first port; invalid if there is no copy
 	busy      []int          // ports of the range that host programs use, and that are not forwarded
 }
 
@@ -32,12 +32,12 @@ func rangesOf(view names.View) (list []portRange) {
 			if !p.IsRange() {
 				continue
 			}
-			r := portRange{at: p.Publish, count: p.Count, protocols: string(protocolsOf(p)), busy: p.Busy}
-			if backends := view.Published(p); len(backends) > 0 {
-				r.to = backends[0].Addr
+			r := portRange{published: p.Publish, count: p.Count, protocols: string(protocolsOf(p)), busy: p.Busy}
+			if backends := view.PublishedPortBackends(p); len(backends) > 0 {
+				r.backend = backends[0].Addr
 				// Cut the range off at port 65535. During a rollout, the backend may still use a higher first port than the
 				// current spec.
-				r.count = min(r.count, math.MaxUint16+1-int(r.to.Port()))
+				r.count = min(r.count, math.MaxUint16+1-int(r.backend.Port()))
 			}
 			list = append(list, r)
 		}
@@ -46,32 +46,32 @@ func rangesOf(view names.View) (list []portRange) {
 }
 
 func (p portRange) equal(o portRange) bool {
-	return p.at == o.at && p.count == o.count && p.protocols == o.protocols && p.to == o.to && slices.Equal(p.busy, o.busy)
+	return p.published == o.published && p.count == o.count && p.protocols == o.protocols && p.backend == o.backend && slices.Equal(p.busy, o.busy)
 }
 
 // backendFor maps a destination address and port on the host to the copy's address and port. ok is false if the published
 // range does not cover that destination.
-func (p portRange) backendFor(to netip.AddrPort, proto byte) (backend netip.AddrPort, ok bool) {
-	offset := int(to.Port()) - int(p.at.Port())
-	if offset < 0 || offset >= p.count || !slices.Contains([]byte(p.protocols), proto) || slices.Contains(p.busy, int(to.Port())) {
+func (p portRange) backendFor(dest netip.AddrPort, proto byte) (backend netip.AddrPort, ok bool) {
+	offset := int(dest.Port()) - int(p.published.Port())
+	if offset < 0 || offset >= p.count || !slices.Contains([]byte(p.protocols), proto) || slices.Contains(p.busy, int(dest.Port())) {
 		return backend, false
 	}
-	return netip.AddrPortFrom(p.to.Addr(), p.to.Port()+to.Port()-p.at.Port()), p.at.Addr().IsUnspecified() || p.at.Addr() == to.Addr()
+	return netip.AddrPortFrom(p.backend.Addr(), p.backend.Port()+dest.Port()-p.published.Port()), p.published.Addr().IsUnspecified() || p.published.Addr() == dest.Addr()
 }
 
-// shiftMapName returns the name of the nftables map from the host's ports to the copy's ports, or "" if they are the same. A
+// portTranslationMapName returns the name of the nftables map from the host's ports to the copy's ports, or "" if they are the same. A
 // map is needed because nftables cannot add an offset. The name determines the elements, so a map never changes.
-func (p portRange) shiftMapName() string {
-	if !p.to.IsValid() || p.to.Port() == p.at.Port() {
+func (p portRange) portTranslationMapName() string {
+	if !p.backend.IsValid() || p.backend.Port() == p.published.Port() {
 		return ""
 	}
-	return fmt.Sprintf("shift-%d-%d-%d", p.at.Port(), p.to.Port(), p.count)
+	return fmt.Sprintf("shift-%d-%d-%d", p.published.Port(), p.backend.Port(), p.count)
 }
 
-func shiftMapsOf(list []portRange) map[string]portRange {
+func portTranslationMaps(list []portRange) map[string]portRange {
 	byName := map[string]portRange{}
 	for _, p := range list {
-		byName[p.shiftMapName()] = p
+		byName[p.portTranslationMapName()] = p
 	}
 	delete(byName, "")
 	return byName
@@ -85,15 +85,15 @@ func (r *ruleset) updatePortRanges(before, next []portRange) {
 	chain := &nftables.Chain{Name: chainRanges, Table: r.table}
 	r.conn.FlushChain(chain)
 
-	had, want := shiftMapsOf(before), shiftMapsOf(next)
+	had, want := portTranslationMaps(before), portTranslationMaps(next)
 	for name := range had {
 		if _, kept := want[name]; !kept {
-			r.conn.DelSet(r.setNamed(name))
+			r.conn.DelSet(r.nftSetByName(name))
 		}
 	}
 	for name, p := range want {
 		if _, kept := had[name]; !kept {
-			r.addShiftMap(p)
+			r.addPortTranslationMap(p)
 		}
 	}
 
@@ -104,12 +104,12 @@ func (r *ruleset) updatePortRanges(before, next []portRange) {
 	}
 }
 
-func (r *ruleset) addShiftMap(p portRange) {
-	set := &nftables.Set{Table: r.table, Name: p.shiftMapName(), IsMap: true, KeyType: nftables.TypeInetService, DataType: nftables.TypeInetService}
+func (r *ruleset) addPortTranslationMap(p portRange) {
+	set := &nftables.Set{Table: r.table, Name: p.portTranslationMapName(), IsMap: true, KeyType: nftables.TypeInetService, DataType: nftables.TypeInetService}
 	r.err = cmp.Or(r.err, r.conn.AddSet(set, nil))
 	all := make([]nftables.SetElement, p.count)
 	for i := range all {
-		all[i] = nftables.SetElement{Key: bigEndianUint16(int(p.at.Port()) + i), Val: bigEndianUint16(int(p.to.Port()) + i)}
+		all[i] = nftables.SetElement{Key: bigEndianUint16(int(p.published.Port()) + i), Val: bigEndianUint16(int(p.backend.Port()) + i)}
 	}
 	for part := range slices.Chunk(all, elementsPerMessage) {
 		r.err = cmp.Or(r.err, r.conn.SetAddElements(set, part))
@@ -117,18 +117,18 @@ func (r *ruleset) addShiftMap(p portRange) {
 }
 
 func (r *ruleset) rangeRules(p portRange, proto byte) (rules [][]expr.Any) {
-	match := slices.Concat(r.matchPublishedAddr(p.at), matchProtocol(proto), exprList(loadPort(reg)))
+	match := slices.Concat(r.matchPublishedAddr(p.published), matchProtocol(proto), exprList(loadPort(reg)))
 	for _, port := range p.busy {
 		rules = append(rules, slices.Concat(match, equals(bigEndianUint16(port)), exprList(&expr.Verdict{Kind: expr.VerdictReturn})))
 	}
-	first := int(p.at.Port())
+	first := int(p.published.Port())
 	match = slices.Concat(match, exprList(&expr.Range{Op: expr.CmpOpEq, Register: reg, FromData: bigEndianUint16(first), ToData: bigEndianUint16(first + p.count - 1)}), markPacket())
-	if !p.to.IsValid() {
+	if !p.backend.IsValid() {
 		return append(rules, slices.Concat(match, goTo(chainRefuse)))
 	}
-	load := exprList(&expr.Immediate{Register: reg, Data: p.to.Addr().AsSlice()})
+	load := exprList(&expr.Immediate{Register: reg, Data: p.backend.Addr().AsSlice()})
 	nat := &expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(r.family.table), RegAddrMin: reg}
-	if name := p.shiftMapName(); name != "" {
+	if name := p.portTranslationMapName(); name != "" {
 		nat.Specified, nat.RegProtoMin = true, reg+1
 		load = append(load, loadPort(reg+1), &expr.Lookup{SourceRegister: reg + 1, DestRegister: reg + 1, IsDestRegSet: true, SetName: name})
 	}

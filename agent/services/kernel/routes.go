@@ -25,14 +25,14 @@ const (
 // route uses the host's address as the source. The kernel deletes it if that address goes away, so a second route without a
 // source is added as a backup. Neither has type local, which would make every listener on 0.0.0.0 answer at the service
 // addresses.
-func replaceRoutes(prefix netip.Prefix, self netip.Addr, removeOthers bool) error {
+func replaceRoutes(prefix netip.Prefix, hostAddr netip.Addr, removeOthers bool) error {
 	route := netlink.Route{LinkIndex: loopbackIndex, Dst: rtnl.IPNet(prefix), Protocol: routeProtocol, Priority: metricFallback}
 	if err := netlink.RouteReplace(&route); err != nil {
 		return fmt.Errorf("add route %s: %w", prefix, err)
 	}
-	route.Src, route.Priority = self.AsSlice(), metricWithSource
+	route.Src, route.Priority = hostAddr.AsSlice(), metricWithSource
 	if err := netlink.RouteReplace(&route); err != nil && !errors.Is(err, unix.EINVAL) { // EINVAL: the address is gone
-		return fmt.Errorf("add route %s from %s: %w", prefix, self, err)
+		return fmt.Errorf("add route %s from %s: %w", prefix, hostAddr, err)
 	}
 	if removeOthers {
 		return removeRoutes(prefix)
@@ -49,7 +49,7 @@ func isRouted(prefix netip.Prefix, self netip.Addr) bool {
 // removeRoutes removes the routes that this package has added, except those to the given prefix.
 func removeRoutes(keep netip.Prefix) error {
 	routes, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: routeProtocol, LinkIndex: loopbackIndex}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_OIF)
-	errs := []error{rtnl.Uninterrupted(err)}
+	errs := []error{rtnl.IgnoreDumpInterrupted(err)}
 	for _, r := range routes {
 		if rtnl.Prefix(r.Dst) != keep {
 			errs = append(errs, netlink.RouteDel(&r))
@@ -58,21 +58,21 @@ func removeRoutes(keep netip.Prefix) error {
 	return errors.Join(errs...)
 }
 
-// CheckFree returns an error if one of the host's networks overlaps the service range, because that network would become
+// CheckNoNetworkOverlap returns an error if one of the host's networks overlaps the service range, because that network would become
 // unreachable. The second argument is an address to ignore, which the agent itself may have added to an interface.
-func CheckFree(prefix netip.Prefix, spare netip.Addr) error {
+func CheckNoNetworkOverlap(serviceRange netip.Prefix, ignoredAddr netip.Addr) error {
 	routes, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
-	if err := rtnl.Uninterrupted(err); err != nil {
+	if err := rtnl.IgnoreDumpInterrupted(err); err != nil {
 		return fmt.Errorf("list routes: %w", err)
 	}
 	i := slices.IndexFunc(routes, func(r netlink.Route) bool {
 		to := rtnl.Prefix(r.Dst)
-		inside := to.Bits() >= prefix.Bits() && prefix.Contains(to.Addr())
-		onLink := r.Scope == netlink.SCOPE_LINK && r.Protocol == unix.RTPROT_KERNEL && to.Overlaps(prefix)
-		return r.Protocol != routeProtocol && to.Addr() != spare && (inside || onLink)
+		inside := to.Bits() >= serviceRange.Bits() && serviceRange.Contains(to.Addr())
+		onLink := r.Scope == netlink.SCOPE_LINK && r.Protocol == unix.RTPROT_KERNEL && to.Overlaps(serviceRange)
+		return r.Protocol != routeProtocol && to.Addr() != ignoredAddr && (inside || onLink)
 	})
 	if i >= 0 {
-		return fmt.Errorf("this host's network %s overlaps service_range %s; choose another with ganglion mesh set", routes[i].Dst, prefix)
+		return fmt.Errorf("this host's network %s overlaps service_range %s; choose another with ganglion mesh set", routes[i].Dst, serviceRange)
 	}
 	return nil
 }

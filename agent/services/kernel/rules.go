@@ -31,13 +31,13 @@ func ruleTo(prefix netip.Prefix, priority int) netlink.Rule {
 // isOurRule reports whether this package has added a routing rule.
 func isOurRule(r netlink.Rule) bool {
 	return (r.Protocol == ruleProtocol || r.Protocol == routeProtocol) &&
-		(r.Dst != nil && r.Priority >= firstGuardPriority && r.Priority <= rulePriority || r.Goto == firstGuardPriority || r.Mask != nil && *r.Mask == passMark|sourceMarks)
+		(r.Dst != nil && r.Priority >= firstGuardPriority && r.Priority <= rulePriority || r.Goto == firstGuardPriority || r.Mask != nil && *r.Mask == allowedPacketMark|sourceMarks)
 }
 
 // listRules returns the routing rules of the host. A kernel without policy routing has none.
 func listRules() ([]netlink.Rule, error) {
 	rules, err := netlink.RuleList(netlink.FAMILY_ALL)
-	if err := rtnl.Uninterrupted(err); err != nil && !lacksPolicyRouting(err) {
+	if err := rtnl.IgnoreDumpInterrupted(err); err != nil && !lacksPolicyRouting(err) {
 		return nil, fmt.Errorf("list routing rules: %w", err)
 	}
 	return rules, nil

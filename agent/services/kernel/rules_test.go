@@ -18,10 +18,10 @@ func TestRoutingRules(t *testing.T) {
 		t.Error("InUse mistakes the ranges of the earlier release")
 	}
 	table := names.Table{Range: h.prefix, Network: twoHosts}
-	if _, err := h.Apply(table.View(names.Observer{Name: "h1", Reported: names.NewReported(h.self, nil)}), h.self); err != nil {
+	if _, err := h.Apply(table.View(names.LocalHostState{Name: "h1", Reported: names.IndexReadyCopies(h.self, nil)}), h.self); err != nil {
 		t.Fatal(err)
 	}
-	if err := h.Fix(); err != nil {
+	if err := h.RestoreRoutes(); err != nil {
 		t.Fatal(err)
 	}
 	const want = `0: from all lookup local proto kernel

@@ -111,7 +111,7 @@ func (r *ruleset) addTableAndBaseChains(self netip.Addr) {
 		r.addBaseChain("refuse-"+h.name, nftables.ChainTypeFilter, h.hook, priorityRefuse,
 			slices.Concat(toService, matchProtocol(unix.IPPROTO_TCP), exprList(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST})),
 			slices.Concat(toService, exprList(&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: r.family.unreachable})),
-			r.dropRefusalRule())
+			r.ruleToRetryRefusedConns())
 	}
 
 	// Masquerade connections to services, because the backend's host may have no route back to a local container or to
@@ -122,8 +122,8 @@ func (r *ruleset) addTableAndBaseChains(self netip.Addr) {
 			&expr.Cmp{Op: expr.CmpOpNeq, Register: reg, Data: nativeUint32(unix.RTN_LOCAL)},
 			&expr.Masq{},
 		}))...)
-	r.addBaseChain("clamp-postrouting", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, priorityRefuse, r.clampMSSRule(), r.recordUnanswered())
-	r.addBaseChain("prompt-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, priorityUntracked, r.untrackPrompts())
+	r.addBaseChain("clamp-postrouting", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, priorityRefuse, r.clampMSSRule(), r.recordUnansweredSYNs())
+	r.addBaseChain("prompt-output", nftables.ChainTypeFilter, nftables.ChainHookOutput, priorityUntracked, r.notrackInjectedSYNRule())
 
 	// Without this, a copy would answer a container on its own host from the bridge's address, and a UDP client would drop
 	// the answer.
@@ -148,9 +148,9 @@ func clampMSS() []expr.Any {
 	}
 }
 
-// untrackPrompts returns a rule that exempts the agent's hand-built SYN packets from conntrack (see provokeClientACKs).
+// notrackInjectedSYNRule returns a rule that exempts the agent's hand-built SYN packets from conntrack (see provokeClientACKs).
 // Conntrack would classify them as invalid, and many firewalls drop invalid packets even on lo.
-func (r *ruleset) untrackPrompts() []expr.Any {
+func (r *ruleset) notrackInjectedSYNRule() []expr.Any {
 	size := r.family.addrType.Bytes
 	return slices.Concat(
 		exprList(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseNetworkHeader, Offset: r.family.daddrOffset - size, Len: size}), r.matchServiceRange(),
@@ -159,15 +159,15 @@ func (r *ruleset) untrackPrompts() []expr.Any {
 		exprList(&expr.Notrack{}))
 }
 
-// dropRefusalRule returns a rule that hides "connection refused" from clients, for example when a backend has just exited.
+// ruleToRetryRefusedConns returns a rule that hides "connection refused" from clients, for example when a backend has just exited.
 // It drops the backend's TCP reset after conntrack has removed the connection. The client then resends its SYN, which is
 // load-balanced again.
-func (r *ruleset) dropRefusalRule() []expr.Any {
+func (r *ruleset) ruleToRetryRefusedConns() []expr.Any {
 	return slices.Concat(
 		matchTCPFlags(tcpRST|tcpACK),
 		exprList(&expr.Ct{Key: expr.CtKeyDIRECTION, Register: reg}), equals([]byte{ctReply}),
 		exprList(&expr.Ct{Key: expr.CtKeySTATUS, Register: reg}), maskedEquals(nativeUint32(ctAssured|ctDNAT), nativeUint32(ctDNAT)),
-		r.matchServiceConnection(), r.matchRetryable(), exprList(&expr.Verdict{Kind: expr.VerdictDrop}))
+		r.matchServiceConnection(), r.matchWithoutNoRetryMark(), exprList(&expr.Verdict{Kind: expr.VerdictDrop}))
 }
 
 func (r *ruleset) addBaseChain(name string, kind nftables.ChainType, hook *nftables.ChainHook, priority nftables.ChainPriority, rules ...[]expr.Any) {
@@ -202,7 +202,7 @@ func (r *ruleset) changeServices(before, next names.View) {
 			r.conn.FlushChain(chain)
 		}
 
-		if s.Unready || s.IsPeer() { // fail at once on "connection refused": there is no other ready backend to try
+		if s.Unready || s.IsPerCopyAddress() { // fail at once on "connection refused": there is no other ready backend to try
 			r.addRules(chain, markNoRetry())
 		}
 		for _, p := range s.Ports {
@@ -241,11 +241,11 @@ func protocolsOf(p names.Port) (out []byte) {
 
 // addBalancingRules adds the rules that send each matching new connection to a random backend. Round-robin would restart at
 // each change of the chain, and so favour the first backend. Backends with port 0 keep the destination port.
-func (r *ruleset) addBalancingRules(chain *nftables.Chain, match []expr.Any, to []names.Backend) {
-	if len(to) == 0 {
+func (r *ruleset) addBalancingRules(chain *nftables.Chain, match []expr.Any, targets []names.Backend) {
+	if len(targets) == 0 {
 		return
 	}
-	first := to[0].Addr
+	first := targets[0].Addr
 	kind, load := r.family.addrType, exprList(&expr.Immediate{Register: reg, Data: first.Addr().AsSlice()})
 	nat := &expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(r.family.table), RegAddrMin: reg}
 	if first.Port() != 0 {
@@ -254,10 +254,10 @@ func (r *ruleset) addBalancingRules(chain *nftables.Chain, match []expr.Any, to 
 		load = append(load, &expr.Immediate{Register: nat.RegProtoMin, Data: portField(first.Port())[:2]})
 	}
 
-	if len(to) > 1 {
+	if len(targets) > 1 {
 		backends := &nftables.Set{Table: r.table, Anonymous: true, Constant: true, IsMap: true, KeyType: nftables.TypeMark, DataType: kind}
-		elements := make([]nftables.SetElement, len(to))
-		for i, b := range to {
+		elements := make([]nftables.SetElement, len(targets))
+		for i, b := range targets {
 			elements[i] = nftables.SetElement{Key: nativeUint32(uint32(i)), Val: append(b.Addr.Addr().AsSlice(), portField(b.Addr.Port())...)[:kind.Bytes]}
 		}
 		r.err = cmp.Or(r.err, r.conn.AddSet(backends, elements))

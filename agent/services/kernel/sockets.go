@@ -20,22 +20,22 @@ type socketID struct {
 	Cookie           [2]uint32
 }
 
-// socketRequest is struct inet_diag_req_v2.
-type socketRequest struct {
+// sockDiagRequest is struct inet_diag_req_v2.
+type sockDiagRequest struct {
 	Family, Protocol uint8
 	_                [2]byte
 	States           uint32
 	ID               socketID
 }
 
-// socketAnswer is the beginning of struct inet_diag_msg.
-type socketAnswer struct {
+// sockDiagResponse is the beginning of struct inet_diag_msg.
+type sockDiagResponse struct {
 	Family uint8
 	_      [3]byte
 	ID     socketID
 }
 
-func (r socketRequest) execute(kind netlink.HeaderType, flags netlink.HeaderFlags) ([]netlink.Message, error) {
+func (r sockDiagRequest) execute(kind netlink.HeaderType, flags netlink.HeaderFlags) ([]netlink.Message, error) {
 	data, err := binary.Append(nil, binary.NativeEndian, r)
 	if err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func (r socketRequest) execute(kind netlink.HeaderType, flags netlink.HeaderFlag
 
 // destroySocket aborts the TCP connection of a program of this host.
 func destroySocket(local, remote netip.AddrPort) error {
-	r := socketRequest{Family: addressFamily(local.Addr()), Protocol: unix.IPPROTO_TCP}
+	r := sockDiagRequest{Family: addressFamily(local.Addr()), Protocol: unix.IPPROTO_TCP}
 	r.ID.Cookie = [2]uint32{^uint32(0), ^uint32(0)} // INET_DIAG_NOCOOKIE: match a socket with any cookie
 	binary.BigEndian.PutUint16(r.ID.SrcPort[:], local.Port())
 	binary.BigEndian.PutUint16(r.ID.DstPort[:], remote.Port())
@@ -63,9 +63,9 @@ func destroySocket(local, remote netip.AddrPort) error {
 // Listeners returns the addresses on which this host's programs listen, by port: for TCP if tcp is set, and otherwise for
 // UDP. It needs no privilege.
 func Listeners(tcp bool) (map[int][]netip.Addr, error) {
-	r := socketRequest{Protocol: unix.IPPROTO_UDP, States: 1 << unix.BPF_TCP_CLOSE} // the state of a UDP socket that is not connected
+	r := sockDiagRequest{Protocol: unix.IPPROTO_UDP, States: 1 << unix.BPF_TCP_CLOSE} // the state of a UDP socket that is not connected
 	if tcp {
-		r = socketRequest{Protocol: unix.IPPROTO_TCP, States: 1 << unix.BPF_TCP_LISTEN}
+		r = sockDiagRequest{Protocol: unix.IPPROTO_TCP, States: 1 << unix.BPF_TCP_LISTEN}
 	}
 
 	out := map[int][]netip.Addr{}
@@ -75,7 +75,7 @@ func Listeners(tcp bool) (map[int][]netip.Addr, error) {
 			return nil, fmt.Errorf("list listening sockets: %w", err)
 		}
 		for _, m := range messages {
-			var a socketAnswer
+			var a sockDiagResponse
 			if _, err := binary.Decode(m.Data, binary.NativeEndian, &a); err != nil {
 				return nil, fmt.Errorf("list listening sockets: %w", err)
 			}

@@ -30,17 +30,17 @@ const (
 	ctConfirmed = 1 << 3 // an earlier packet of the connection has left the host
 )
 
-func (r *ruleset) unansweredSet() *nftables.Set {
+func (r *ruleset) unansweredSYNSet() *nftables.Set {
 	return &nftables.Set{
 		Table: r.table, Name: setUnanswered, KeyType: nftables.MustConcatSetType(r.family.addrType, nftables.TypeInetService),
 		Dynamic: true, HasTimeout: true, Timeout: UnansweredFor, Size: maxUnanswered,
 	}
 }
 
-// recordUnanswered creates an nftables set for the destinations of retransmitted SYNs, and returns the rule that fills it.
+// recordUnansweredSYNs creates an nftables set for the destinations of retransmitted SYNs, and returns the rule that fills it.
 // The rule must come after destination NAT.
-func (r *ruleset) recordUnanswered() []expr.Any {
-	set := r.unansweredSet()
+func (r *ruleset) recordUnansweredSYNs() []expr.Any {
+	set := r.unansweredSYNSet()
 	r.err = cmp.Or(r.err, r.conn.AddSet(set, nil))
 	size := r.family.addrType.Bytes
 	return slices.Concat(
@@ -53,29 +53,29 @@ func (r *ruleset) recordUnanswered() []expr.Any {
 		})
 }
 
-// probeResetRule returns the rule that refuses connections to ProbePort.
-func (r *ruleset) probeResetRule() []expr.Any {
+// ruleToRejectProbePort returns the rule that refuses connections to ProbePort.
+func (r *ruleset) ruleToRejectProbePort() []expr.Any {
 	return slices.Concat(
 		r.loadDaddr(), equals(r.network.gateway().AsSlice()), matchDestPort(unix.IPPROTO_TCP, ProbePort), exprList(&expr.Reject{Type: unix.NFT_REJECT_TCP_RST}))
 }
 
-// Unanswered reads the destinations of retransmitted SYNs from nftables. It has its own netlink connection, so it may be
+// UnansweredSYNReader reads the destinations of retransmitted SYNs from nftables. It has its own netlink connection, so it may be
 // used concurrently with the Balancer. The zero value is ready to use.
-type Unanswered struct {
+type UnansweredSYNReader struct {
 	conn *nftables.Conn
 }
 
 // Read returns the addresses at which TCP connection attempts recently got no reply. The argument serves only to choose
 // between IPv4 and IPv6. The result is empty while ganglion's nftables table is missing.
-func (u *Unanswered) Read(services netip.Prefix) (list []netip.AddrPort, err error) {
+func (u *UnansweredSYNReader) Read(serviceRange netip.Prefix) (list []netip.AddrPort, err error) {
 	if u.conn == nil {
 		if u.conn, err = nftables.New(nftables.AsLasting()); err != nil {
 			return nil, fmt.Errorf("read unanswered connections: %w", err)
 		}
 	}
 
-	r := newRuleset(u.conn, services)
-	elements, err := u.conn.GetSetElements(r.unansweredSet())
+	r := newRuleset(u.conn, serviceRange)
+	elements, err := u.conn.GetSetElements(r.unansweredSYNSet())
 	if err != nil {
 		if u.Close(); errors.Is(err, unix.ENOENT) { // close the socket after an error, because it may hold stale answers
 			return nil, nil
@@ -94,7 +94,7 @@ func (u *Unanswered) Read(services netip.Prefix) (list []netip.AddrPort, err err
 }
 
 // Close closes the connection. A later Read opens another.
-func (u *Unanswered) Close() {
+func (u *UnansweredSYNReader) Close() {
 	if u.conn != nil {
 		_ = u.conn.CloseLasting()
 		u.conn = nil

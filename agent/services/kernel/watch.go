@@ -17,15 +17,15 @@ import (
 // affected, the next Apply rewrites that table in full.
 //
 // It reads the netlink group itself, because the library's Monitor ends when its buffer overflows.
-func (b *Balancer) Watch(ctx context.Context, changed func()) error {
+func (b *Balancer) Watch(ctx context.Context, onChange func()) error {
 	return receiveNotifications(ctx, b.events, func(messages []netlink.Message, lost bool) {
 		if lost {
 			b.needsReplace.Store(true)
-			changed()
+			onChange()
 		}
 		for _, m := range messages {
 			if m.Header.Type&0xff == unix.NFT_MSG_NEWGEN { // the kernel sends this message at the end of each transaction
-				changed()
+				onChange()
 			} else if tableOf(m) == tableName {
 				b.needsReplace.Store(true)
 			}
@@ -35,7 +35,7 @@ func (b *Balancer) Watch(ctx context.Context, changed func()) error {
 
 // WatchAddrs runs the callback whenever the host's network configuration changes, until ctx ends. It watches IP addresses,
 // routing rules and forwarding settings. It also notices when one of ganglion's routes is deleted.
-func WatchAddrs(ctx context.Context, changed func()) error {
+func WatchAddrs(ctx context.Context, onChange func()) error {
 	const groups = unix.RTMGRP_IPV4_IFADDR | unix.RTMGRP_IPV6_IFADDR | unix.RTMGRP_IPV4_ROUTE | unix.RTMGRP_IPV6_ROUTE |
 		unix.RTMGRP_IPV4_RULE | 1<<(unix.RTNLGRP_IPV6_RULE-1) | 1<<(unix.RTNLGRP_IPV4_NETCONF-1)
 	conn, err := netlink.Dial(unix.NETLINK_ROUTE, &netlink.Config{Groups: groups})
@@ -45,7 +45,7 @@ func WatchAddrs(ctx context.Context, changed func()) error {
 	defer conn.Close()
 	return receiveNotifications(ctx, conn, func(messages []netlink.Message, lost bool) {
 		if lost || slices.ContainsFunc(messages, concernsServices) {
-			changed()
+			onChange()
 		}
 	})
 }

@@ -171,9 +171,9 @@ func wantedMTU(c Config) int {
 	return max(mtu, topology.MinLinkMTU)
 }
 
-// CheckFree returns an error if the IP range reserved for copies overlaps a network of this host, or contains any host's
+// CheckNoNetworkOverlap returns an error if the IP range reserved for copies overlaps a network of this host, or contains any host's
 // address.
-func CheckFree(n *names.Network) error {
+func CheckNoNetworkOverlap(n *names.Network) error {
 	const remedy = "choose another with ganglion mesh set copy_range=NET"
 	for _, name := range slices.Sorted(maps.Keys(n.Hosts)) {
 		if addr := n.Hosts[name].Addr; n.Range.Contains(addr) {
@@ -186,7 +186,7 @@ func CheckFree(n *names.Network) error {
 		return err
 	}
 	routes, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
-	if err := rtnl.Uninterrupted(err); err != nil {
+	if err := rtnl.IgnoreDumpInterrupted(err); err != nil {
 		return fmt.Errorf("list routes: %w", err)
 	}
 

@@ -89,7 +89,7 @@ func newLAN(t *testing.T, kind string, hosts int) (lan *space, list []*host) {
 	for i := 1; i <= hosts; i++ {
 		h := &host{newSpace(t), Config{Network: n, Host: fmt.Sprint("h", i), Local: netip.AddrFrom4([4]byte{192, 0, 2, byte(i)})}}
 		rand.Read(h.Key[:])
-		n.Hosts[h.Host] = names.Peer{Block: n.Settings().Block(i + 1), Addr: h.Local, Key: h.Key.Public()}
+		n.Hosts[h.Host] = names.Peer{Block: n.Settings().Subnet(i + 1), Addr: h.Local, Key: h.Key.Public()}
 		lan.do(func() error {
 			return netlink.LinkAdd(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: h.Host}, PeerName: "eth0", PeerNamespace: netlink.NsFd(h.fd)})
 		})
@@ -156,7 +156,7 @@ func TestLinkCarriesTrafficAndIsRepaired(t *testing.T) {
 		apply(hosts...)
 		h1.reaches(h2)
 		h3.reaches(h1)
-		h1.do(func() error { return CheckFree(h1.Network) })
+		h1.do(func() error { return CheckNoNetworkOverlap(h1.Network) })
 
 		whole := h1.sh(dump)
 		for _, damage := range []string{
@@ -295,7 +295,7 @@ func TestCheckFree(t *testing.T) {
 	h := hosts[0]
 	apply(h)
 	h.sh("ip link add gln2 up type veth peer name other; ip addr add 10.198.1.1 peer 10.198.1.2 dev gln2; ip route add 10.0.0.0/8 via 192.0.2.9")
-	check := func() error { return CheckFree(h.Network) }
+	check := func() error { return CheckNoNetworkOverlap(h.Network) }
 	h.do(check)
 	for _, use := range []string{"ip addr %s 10.198.200.1/24 dev eth0", "ip addr %s 10.1.1.1/8 dev eth0", "ip route %s 10.198.4.0/22 via 192.0.2.9"} {
 		h.sh(fmt.Sprintf(use, "add"))
@@ -316,13 +316,13 @@ func TestProbeSeesWhatArrives(t *testing.T) {
 		from, to := hosts[0], hosts[1]
 		apply(hosts...)
 		from.reaches(to)
-		expect := func(want Arrived) {
+		expect := func(want ProbeResult) {
 			t.Helper()
 			waittest.For(t, "the outcome of a probe", func() error {
 				var l *Listener
 				to.do(func() (err error) { l, err = Listen(); return err })
 				defer l.Close()
-				from.do(func() error { return second(Send(from.Local, to.self(), 7949, l.Nonce, true)) })
+				from.do(func() error { return second(SendProbePackets(from.Local, to.self(), 7949, l.Nonce, true)) })
 				ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 				defer cancel()
 				if got := l.Await(ctx, 1420); got != want {
@@ -331,10 +331,10 @@ func TestProbeSeesWhatArrives(t *testing.T) {
 				return nil
 			})
 		}
-		expect(Arrived{Port: true, Largest: 1420})
+		expect(ProbeResult{Port: true, Largest: 1420})
 		lan.sh("ip link set h1 mtu 1405") // the port drops larger packets silently
-		expect(Arrived{Port: true, Largest: map[string]int{topology.LinkVXLAN: 1350, topology.LinkWireGuard: 1340}[kind]})
+		expect(ProbeResult{Port: true, Largest: map[string]int{topology.LinkVXLAN: 1350, topology.LinkWireGuard: 1340}[kind]})
 		lan.sh("ip link set h2 nomaster")
-		expect(Arrived{})
+		expect(ProbeResult{})
 	})
 }

@@ -19,7 +19,7 @@ func TestProbeCountsSplitDatagrams(t *testing.T) {
 	var l *Listener
 	to.do(func() (err error) { l, err = Listen(); return err })
 	defer l.Close()
-	from.do(func() error { return second(Send(from.Local, to.self(), 7949, l.Nonce, false)) })
+	from.do(func() error { return second(SendProbePackets(from.Local, to.self(), 7949, l.Nonce, false)) })
 	ctx, cancel := context.WithTimeout(t.Context(), waittest.Patience)
 	defer cancel()
 	if got := l.Await(ctx, minProbeSize+1); got.Largest != 1420 {

@@ -26,17 +26,17 @@ const (
 	probeRepeats = 3 // each datagram is repeated, because packets may be lost
 )
 
-// Send tests the overlay by sending datagrams to another host, and returns the tunnel's MTU. Each datagram begins with the
+// SendProbePackets tests the overlay by sending datagrams to another host, and returns the tunnel's MTU. Each datagram begins with the
 // nonce. Some go directly to the tunnel's UDP port, while small and MTU-sized ones go through the tunnel. If varySizes is
 // set, it also sends sizes in between.
-func Send(from netip.Addr, peer names.Peer, port int, nonce uint32, ladder bool) (mtu int, err error) {
+func SendProbePackets(from netip.Addr, peer names.Peer, port int, nonce uint32, varySizes bool) (mtu int, err error) {
 	dev, err := findLink()
 	if dev == nil {
 		return 0, errors.Join(errors.New("this host has no link"), err)
 	}
 	mtu = dev.Attrs().MTU
 	sizes := []int{minProbeSize, mtu}
-	for size := (mtu - 1) / sizeStep * sizeStep; ladder && size >= topology.MinLinkMTU; size -= sizeStep {
+	for size := (mtu - 1) / sizeStep * sizeStep; varySizes && size >= topology.MinLinkMTU; size -= sizeStep {
 		sizes = append(sizes, size)
 	}
 	return mtu, errors.Join(
@@ -61,17 +61,17 @@ func sendDatagrams(from netip.Addr, to netip.AddrPort, nonce uint32, sizes ...in
 	return nil
 }
 
-// Listener receives the probe datagrams that another host sends with Send. Datagrams to the link's UDP port are captured
+// Listener receives the probe datagrams that another host sends with SendProbePackets. Datagrams to the link's UDP port are captured
 // after the host's firewall, on a raw socket, because the kernel owns that port. Datagrams that come through the tunnel are
 // captured before the firewall can drop them.
 type Listener struct {
 	Nonce   uint32
 	fds     []unix.PollFd // two sockets: one for the link's UDP port, one for the tunnel device
-	arrived Arrived
+	arrived ProbeResult
 }
 
-// Arrived describes the datagrams that a Listener has seen.
-type Arrived struct {
+// ProbeResult describes the datagrams that a Listener has seen.
+type ProbeResult struct {
 	Port    bool // a datagram has arrived at the link's UDP port
 	Largest int  // size in bytes of the largest datagram that came through the tunnel; 0: none
 }
@@ -118,9 +118,9 @@ func (l *Listener) openSocket(domain, kind, protocol int) error {
 
 // Await waits for two test datagrams: one of MTU size through the tunnel, and one sent directly to the tunnel's UDP port. It
 // gives up when ctx ends, and returns what has arrived.
-func (l *Listener) Await(ctx context.Context, full int) Arrived {
+func (l *Listener) Await(ctx context.Context, mtu int) ProbeResult {
 	const recheck = 100 * time.Millisecond // how often ctx is checked
-	for l.drainSockets(); ctx.Err() == nil && (!l.arrived.Port || l.arrived.Largest < full); l.drainSockets() {
+	for l.drainSockets(); ctx.Err() == nil && (!l.arrived.Port || l.arrived.Largest < mtu); l.drainSockets() {
 		_, _ = unix.Poll(l.fds, int(recheck.Milliseconds()))
 	}
 	return l.arrived

@@ -23,7 +23,7 @@ const (
 // listGateways returns the addresses that setGateway has added.
 func listGateways() (list []netlink.Addr, err error) {
 	all, err := netlink.AddrList(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopbackIndex}}, netlink.FAMILY_V4)
-	if err := rtnl.Uninterrupted(err); err != nil {
+	if err := rtnl.IgnoreDumpInterrupted(err); err != nil {
 		return nil, fmt.Errorf("list addresses: %w", err)
 	}
 	for _, a := range all {
@@ -47,9 +47,9 @@ func Gateways() (addrs []netip.Addr, err error) {
 // setGateway puts the gateway address on lo, which exists even without a link or a copy, and removes earlier gateway
 // addresses. The address has host scope, so the kernel does not choose it as a source for other networks.
 func setGateway(addr netip.Addr) error {
-	have, err := listGateways()
+	existing, err := listGateways()
 	lo, missing := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: loopbackIndex, Name: "lo"}}, addr.IsValid()
-	for _, a := range have {
+	for _, a := range existing {
 		if rtnl.Addr(a.IP) == addr {
 			missing = false
 		} else {
@@ -66,9 +66,9 @@ func setGateway(addr netip.Addr) error {
 }
 
 // setRoutes installs the given routes, and deletes any others that this package added earlier.
-func setRoutes(want []netlink.Route) error {
-	have, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Protocol: routeProtocol}, netlink.RT_FILTER_PROTOCOL)
-	if err := rtnl.Uninterrupted(err); err != nil {
+func setRoutes(desired []netlink.Route) error {
+	existing, err := netlink.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{Protocol: routeProtocol}, netlink.RT_FILTER_PROTOCOL)
+	if err := rtnl.IgnoreDumpInterrupted(err); err != nil {
 		return fmt.Errorf("list routes: %w", err)
 	}
 
@@ -77,13 +77,13 @@ func setRoutes(want []netlink.Route) error {
 		metric int
 	}
 	others := map[key]netlink.Route{}
-	for _, r := range have {
+	for _, r := range existing {
 		if r.LinkIndex != loopbackIndex {
 			others[key{rtnl.Prefix(r.Dst), r.Priority}] = r
 		}
 	}
 
-	for _, r := range want {
+	for _, r := range desired {
 		k := key{rtnl.Prefix(r.Dst), r.Priority}
 		old, ok := others[k]
 		delete(others, k)

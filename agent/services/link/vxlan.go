@@ -31,12 +31,12 @@ func hardwareAddr(p names.Peer) net.HardwareAddr {
 }
 
 // isReusable reports whether the existing device can take on the desired configuration without being recreated.
-func isReusable(have, want netlink.Link) bool {
-	h, ok := have.(*netlink.Vxlan)
-	if w, wanted := want.(*netlink.Vxlan); ok && wanted {
+func isReusable(existing, desired netlink.Link) bool {
+	h, ok := existing.(*netlink.Vxlan)
+	if w, wanted := desired.(*netlink.Vxlan); ok && wanted {
 		return h.VxlanId == w.VxlanId && h.Port == w.Port && h.SrcAddr.Equal(w.SrcAddr) && !h.Learning && bytes.Equal(h.HardwareAddr, w.HardwareAddr)
 	}
-	return have.Type() == want.Type()
+	return existing.Type() == desired.Type()
 }
 
 // setVXLANPeers writes the neighbour entries (gateway IP to MAC) and forwarding entries (MAC to host address) of the other
@@ -53,18 +53,18 @@ func setVXLANPeers(dev netlink.Link, peers []names.Peer) error {
 }
 
 // setNeighbours replaces the device's permanent neighbour entries of one address family with the given ones.
-func setNeighbours(dev netlink.Link, family int, want []netlink.Neigh) error {
-	have, err := netlink.NeighList(dev.Attrs().Index, family)
-	if err := rtnl.Uninterrupted(err); err != nil {
+func setNeighbours(dev netlink.Link, family int, desired []netlink.Neigh) error {
+	existing, err := netlink.NeighList(dev.Attrs().Index, family)
+	if err := rtnl.IgnoreDumpInterrupted(err); err != nil {
 		return fmt.Errorf("list peers: %w", err)
 	}
 
 	key := func(n netlink.Neigh) string { return n.IP.String() + " " + n.HardwareAddr.String() }
 	missing := map[string]netlink.Neigh{}
-	for _, n := range want {
+	for _, n := range desired {
 		missing[key(n)] = n
 	}
-	for _, n := range have {
+	for _, n := range existing {
 		if n.State&netlink.NUD_PERMANENT == 0 {
 			continue
 		}

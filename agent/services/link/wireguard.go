@@ -46,7 +46,7 @@ func setWireGuard(c Config) error {
 // wireGuardChange returns the changes that make dev match c. Unchanged peers are left out, so they keep their sessions.
 func wireGuardChange(dev *wgtypes.Device, c Config) (change wgtypes.Config) {
 	// Keep the old key, which the other hosts know, until the names table has the new one.
-	if have := dev.PublicKey.String(); have != c.Key.Public() && have != c.self().Key {
+	if currentKey := dev.PublicKey.String(); currentKey != c.Key.Public() && currentKey != c.self().Key {
 		change.PrivateKey = new(wgtypes.Key(c.Key))
 	}
 	if dev.ListenPort != c.Network.Port {

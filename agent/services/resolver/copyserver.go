@@ -29,8 +29,8 @@ const (
 	maxTotal   = 1024
 )
 
-// CopyConfig configures a CopyServer. Every field is required.
-type CopyConfig struct {
+// WorkloadDNSConfig configures a WorkloadDNSServer. Every field is required.
+type WorkloadDNSConfig struct {
 	Addr  netip.AddrPort // address to listen on; the host need not have it yet
 	Block netip.Prefix   // holds the addresses of this host's copies
 	// AppAt identifies the sender of a query by its IP address. It returns the sender's app, and whether the sender is a
@@ -41,10 +41,10 @@ type CopyConfig struct {
 	Upstream *Upstream
 }
 
-// CopyServer is the DNS server for this host's copies with a network of their own. It answers short names such as "db" and
+// WorkloadDNSServer is the DNS server for this host's copies with a network of their own. It answers short names such as "db" and
 // names in the mesh's zone, and forwards other queries to the host's resolver. It is safe for concurrent use.
-type CopyServer struct {
-	cfg     CopyConfig
+type WorkloadDNSServer struct {
+	cfg     WorkloadDNSConfig
 	names   atomic.Pointer[copyNames]
 	udp     net.PacketConn
 	queries copyQuota
@@ -54,11 +54,11 @@ type CopyServer struct {
 
 type copyNames struct {
 	Zone
-	sets Sets
+	nameIndex AppNameIndex
 }
 
 // ListenForCopies starts a server. The caller must call Close.
-func ListenForCopies(ctx context.Context, cfg CopyConfig, zone Zone, sets Sets) (*CopyServer, error) {
+func ListenForCopies(ctx context.Context, cfg WorkloadDNSConfig, zone Zone, index AppNameIndex) (*WorkloadDNSServer, error) {
 	freeBind := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (err error) {
 		failed := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_FREEBIND, 1) })
 		return errors.Join(failed, err)
@@ -72,8 +72,8 @@ func ListenForCopies(ctx context.Context, cfg CopyConfig, zone Zone, sets Sets) 
 		return nil, errors.Join(fmt.Errorf("serve DNS: %w", err), tcp.Close())
 	}
 
-	s := &CopyServer{cfg: cfg, udp: udp}
-	s.Set(zone, sets)
+	s := &WorkloadDNSServer{cfg: cfg, udp: udp}
+	s.SetRecords(zone, index)
 	ctx, s.stop = context.WithCancel(context.WithoutCancel(ctx))
 	s.sockets.serve(udp, &copyListener{Listener: tcp, block: cfg.Block}, dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) {
 		s.serve(ctx, w, query)
@@ -81,38 +81,40 @@ func ListenForCopies(ctx context.Context, cfg CopyConfig, zone Zone, sets Sets) 
 	return s, nil
 }
 
-// Set replaces the DNS names that the server resolves.
-func (s *CopyServer) Set(zone Zone, sets Sets) { s.names.Store(&copyNames{zone, sets}) }
+// SetRecords replaces the DNS names that the server resolves.
+func (s *WorkloadDNSServer) SetRecords(zone Zone, index AppNameIndex) {
+	s.names.Store(&copyNames{zone, index})
+}
 
-// Signal sends a datagram from the server's UDP socket to itself. An nftables rule takes it as a heartbeat; see
+// SendHeartbeat sends a datagram from the server's UDP socket to itself. An nftables rule takes it as a heartbeat; see
 // kernel.DNSAlive.
-func (s *CopyServer) Signal(payload []byte) {
+func (s *WorkloadDNSServer) SendHeartbeat(payload []byte) {
 	_, _ = s.udp.WriteTo(payload, s.udp.LocalAddr()) // an error is expected, because the nftables rule drops the datagram
 }
 
 // Close stops the server and waits for it.
-func (s *CopyServer) Close() {
+func (s *WorkloadDNSServer) Close() {
 	s.stop()
 	s.sockets.Close()
 }
 
-func (s *CopyServer) serve(ctx context.Context, w dns.ResponseWriter, query *dns.Msg) {
+func (s *WorkloadDNSServer) serve(ctx context.Context, w dns.ResponseWriter, query *dns.Msg) {
 	from := sourceOf(w.RemoteAddr())
 	if !s.cfg.Block.Contains(from) || !s.queries.tryAcquire(from) {
 		reply(w, query, new(dns.Msg).SetRcode(query, dns.RcodeRefused))
 		return
 	}
 	defer s.queries.release(from)
-	app, client, ok := s.cfg.AppAt(ctx, from)
+	app, oneOff, ok := s.cfg.AppAt(ctx, from)
 	if !ok {
 		reply(w, query, new(dns.Msg).SetRcode(query, dns.RcodeRefused))
 		return
 	}
 
 	known := s.names.Load()
-	m := known.answerQueryFromCopy(app, client, from, query)
+	m := known.answerQueryFromCopy(app, oneOff, from, query)
 	if m.Rcode == dns.RcodeRefused { // the name is outside the mesh's zones, so forward the query
-		if m = s.forwardQuery(ctx, known.sets.apps[app], from, w.RemoteAddr().Network(), query); m == nil {
+		if m = s.forwardQuery(ctx, known.nameIndex.apps[app], from, w.RemoteAddr().Network(), query); m == nil {
 			m = new(dns.Msg).SetRcode(query, dns.RcodeServerFailure)
 		}
 	}
@@ -122,30 +124,30 @@ func (s *CopyServer) serve(ctx context.Context, w dns.ResponseWriter, query *dns
 
 // forwardQuery sends a query to the name servers that the asking app has declared, or else to the host's. It returns nil if
 // none has answered.
-func (s *CopyServer) forwardQuery(ctx context.Context, asker appEntry, from netip.Addr, network string, query *dns.Msg) *dns.Msg {
+func (s *WorkloadDNSServer) forwardQuery(ctx context.Context, asker appEntry, from netip.Addr, network string, query *dns.Msg) *dns.Msg {
 	if servers := asker.declaredServers(); len(servers) > 0 {
 		return queryServers(ctx, servers, query, func(ctx context.Context, to string) (net.Conn, error) { return s.cfg.DialFrom(ctx, from, network, to) })
 	}
 	if intent.Internal(asker.Networks) { // answer NXDOMAIN: after SERVFAIL, musl would not retry without its search domain
 		return new(dns.Msg).SetRcode(query, dns.RcodeNameError)
 	}
-	servers, _ := s.cfg.Upstream.current()
+	servers, _ := s.cfg.Upstream.serversAndFallback()
 	return queryServers(ctx, servers, query, func(ctx context.Context, to string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, network, to)
 	})
 }
 
 // answerQueryFromCopy is like Zone.Answer, but also resolves the short names in an app's networks, and the reverse names of copies.
-func (n *copyNames) answerQueryFromCopy(app string, client bool, from netip.Addr, query *dns.Msg) *dns.Msg {
+func (n *copyNames) answerQueryFromCopy(app string, oneOff bool, from netip.Addr, query *dns.Msg) *dns.Msg {
 	return n.answer(query, func(name string) (apex string, records []dns.RR, exists bool) {
-		if b, ok := n.sets.resolveShortName(app, strings.TrimSuffix(name, ".")); ok {
-			return name, []dns.RR{addressRecord(cmp.Or(n.sets.shortNameAddr(app, client, b), from), ttlShortName)}, true
+		if b, ok := n.nameIndex.resolveShortName(app, strings.TrimSuffix(name, ".")); ok {
+			return name, []dns.RR{addressRecord(cmp.Or(n.nameIndex.shortNameAddr(app, oneOff, b), from), ttlShortName)}, true
 		}
-		if addr, ok := n.sets.findPeer(app, strings.TrimSuffix(name, ".")); ok {
+		if addr, ok := n.nameIndex.findPeer(app, strings.TrimSuffix(name, ".")); ok {
 			return name, []dns.RR{addressRecord(addr, ttlShortName)}, true
 		}
 		if addr := parseReverseName(name); n.isCopyAddr(addr) { // databases do reverse lookups of clients, and only this server knows copy addresses
-			records = n.copyPTRRecords(addr)
+			records = n.ptrRecordsForCopy(addr)
 			return name[strings.Index(name, ".")+1:], records, records != nil
 		}
 		return n.lookup(name)
@@ -164,7 +166,7 @@ func parseReverseName(name string) netip.Addr {
 	return netip.AddrFrom4(b)
 }
 
-func (z Zone) copyPTRRecords(addr netip.Addr) []dns.RR {
+func (z Zone) ptrRecordsForCopy(addr netip.Addr) []dns.RR {
 	for _, s := range z.View.Services {
 		for _, p := range s.Ports {
 			for _, b := range p.Backends {
@@ -192,24 +194,24 @@ type copyQuota struct {
 	total int
 }
 
-func (q *copyQuota) tryAcquire(by netip.Addr) bool {
+func (q *copyQuota) tryAcquire(copyAddr netip.Addr) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.held[by] >= maxPerCopy || q.total >= maxTotal && q.held[by] > 0 {
+	if q.held[copyAddr] >= maxPerCopy || q.total >= maxTotal && q.held[copyAddr] > 0 {
 		return false
 	}
 	if q.held == nil {
 		q.held = map[netip.Addr]int{}
 	}
-	q.held[by]++
+	q.held[copyAddr]++
 	q.total++
 	return true
 }
 
-func (q *copyQuota) release(by netip.Addr) {
+func (q *copyQuota) release(copyAddr netip.Addr) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.held[by]--
+	q.held[copyAddr]--
 	q.total--
 }
 

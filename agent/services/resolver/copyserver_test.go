@@ -18,12 +18,12 @@ import (
 )
 
 // testSets has web in the set shop, and dns in the empty set. A copy of web has a network of its own.
-func testSets() (Zone, Sets) {
+func testSets() (Zone, AppNameIndex) {
 	z := testZone(1)
 	z.View.Network = &names.Network{Range: netip.MustParsePrefix("10.198.0.0/16")}
 	http := &z.View.Services[1].Ports[0]
 	http.Backends = append(http.Backends, names.Backend{N: 3, Host: "h1", Addr: netip.MustParseAddrPort("10.198.1.2:80")})
-	return z, NewSets(z.Name, names.Table{Apps: map[string]names.App{
+	return z, NewAppNameIndex(z.Name, names.Table{Apps: map[string]names.App{
 		"web": {Reach: names.Reach{Set: "shop"}}, "job": {Reach: names.Reach{Set: "shop", Refers: []string{"dns"}}}, "dns": {},
 	}}, z.View)
 }
@@ -54,11 +54,11 @@ func TestAnswersForCopies(t *testing.T) {
 		}
 	}
 	for app, want := range map[string]string{"job": "dns.main.internal web web.main.internal", "dns": "dns dns.main.internal", "new": ""} {
-		if got := strings.Join(slices.Sorted(maps.Keys(sets.Neighbours(app, false))), " "); got != want {
+		if got := strings.Join(slices.Sorted(maps.Keys(sets.HostsFileEntries(app, false))), " "); got != want {
 			t.Errorf("the hosts file of %s has %q, want %q", app, got, want)
 		}
 	}
-	if _, again := testSets(); !sets.Equal(again) || sets.Equal(Sets{}) {
+	if _, again := testSets(); !sets.Equal(again) || sets.Equal(AppNameIndex{}) {
 		t.Error("Equal is wrong")
 	}
 }
@@ -67,7 +67,7 @@ func TestNamesOfPeers(t *testing.T) {
 	table := names.Table{Range: netip.MustParsePrefix("198.19.0.0/17"), Apps: map[string]names.App{
 		"shop-db": {Slot: 1, Reach: names.Reach{Set: "shop", Service: "db"}}, "shop-db.0": {Slot: 2}, "shop-db.1": {Slot: 3}, "blog": {Slot: 4},
 	}}
-	zone := Zone{Name: "main.internal", View: table.View(names.Observer{})}
+	zone := Zone{Name: "main.internal", View: table.View(names.LocalHostState{})}
 	for question, want := range map[string]string{
 		"shop-db A 1.copies.db.":                 "NOERROR 198.19.0.3",
 		"blog A 1.copies.db.":                    "REFUSED",
@@ -78,7 +78,7 @@ func TestNamesOfPeers(t *testing.T) {
 		"blog PTR 2.0.19.198.in-addr.arpa.":      "NOERROR 0.copies.shop-db.main.internal.",
 	} {
 		q := strings.Fields(question)
-		m := (&copyNames{zone, NewSets(zone.Name, table, zone.View)}).answerQueryFromCopy(q[0], false, netip.Addr{}, new(dns.Msg).SetQuestion(q[2], dns.StringToType[q[1]]))
+		m := (&copyNames{zone, NewAppNameIndex(zone.Name, table, zone.View)}).answerQueryFromCopy(q[0], false, netip.Addr{}, new(dns.Msg).SetQuestion(q[2], dns.StringToType[q[1]]))
 		if got := summary(m); got != want {
 			t.Errorf("%s: got %s, want %s", question, got, want)
 		}
@@ -117,7 +117,7 @@ func TestForeignNamesAreForwarded(t *testing.T) {
 			}),
 		}}
 		zone, sets := testSets()
-		s, err := ListenForCopies(t.Context(), CopyConfig{
+		s, err := ListenForCopies(t.Context(), WorkloadDNSConfig{
 			Addr: netip.MustParseAddrPort("127.0.0.1:0"), Block: netip.MustParsePrefix("127.0.0.0/30"), Upstream: upstream,
 			AppAt: func(_ context.Context, addr netip.Addr) (string, bool, bool) { return "job", false, addr.As4()[3] != 2 },
 		}, zone, sets)

@@ -17,8 +17,8 @@ const writeSettleDelay = 200 * time.Millisecond
 
 // WatchFile runs the callback whenever the file is written, replaced or removed, until ctx ends. It also runs the callback
 // once at the start.
-func WatchFile(ctx context.Context, path string, changed func()) error {
-	settle := time.AfterFunc(time.Hour, changed)
+func WatchFile(ctx context.Context, path string, onChange func()) error {
+	settle := time.AfterFunc(time.Hour, onChange)
 	settle.Stop()
 	defer settle.Stop()
 	var dir int32

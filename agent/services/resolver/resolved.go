@@ -28,19 +28,19 @@ const (
 	maxDomains      = 32 // limit on domains per interface in older releases of systemd-resolved
 )
 
-// Resolved configures systemd-resolved to send the queries for the mesh's zone, and no others, to Addr. It is not safe for
+// SystemdResolved configures systemd-resolved to send the queries for the mesh's zone, and no others, to Addr. It is not safe for
 // concurrent use.
-type Resolved struct {
+type SystemdResolved struct {
 	domains []string   // the DNS domains that were last passed to systemd-resolved
 	addr    netip.Addr // the address of the dummy interface LinkName
 	started time.Time  // start time of the resolved process that was last configured
 	link    int        // index of the dummy interface; 0 if systemd-resolved is in another network namespace
 }
 
-// Set makes systemd-resolved send queries for the mesh's zones to the agent's DNS server, and reports whether
+// RegisterZone makes systemd-resolved send queries for the mesh's zones to the agent's DNS server, and reports whether
 // systemd-resolved is running. The setting is attached to a dummy interface. That interface is assigned the given address,
 // because the daemon ignores interfaces without one. The daemon is contacted only after a change or after its restart.
-func (r *Resolved) Set(ctx context.Context, zone Zone, spare netip.Addr) (runs bool, err error) {
+func (r *SystemdResolved) RegisterZone(ctx context.Context, zone Zone, interfaceAddr netip.Addr) (daemonRunning bool, err error) {
 	socket, err := os.Stat(resolvedSocket)
 	if err != nil {
 		return false, nil //nolint:nilerr // the host has no resolved
@@ -48,26 +48,26 @@ func (r *Resolved) Set(ctx context.Context, zone Zone, spare netip.Addr) (runs b
 
 	domains := append([]string{zone.Name}, zone.ReverseZones()...)
 	domains = domains[:min(len(domains), maxDomains)]
-	if socket.ModTime().Equal(r.started) && spare == r.addr && slices.Equal(domains, r.domains) && (r.link == 0 || r.link == linkIndex()) {
+	if socket.ModTime().Equal(r.started) && interfaceAddr == r.addr && slices.Equal(domains, r.domains) && (r.link == 0 || r.link == linkIndex()) {
 		return r.link != 0, nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, resolvedTimeout)
 	defer cancel()
-	link, err := configureResolved(ctx, domains, spare)
+	link, err := configureResolved(ctx, domains, interfaceAddr)
 	if errors.Is(err, errNoResolved) {
 		return false, nil
 	}
 	if err != nil {
 		return false, fmt.Errorf("give zone %s to systemd-resolved: %w", zone.Name, err)
 	}
-	*r = Resolved{domains: domains, addr: spare, started: socket.ModTime(), link: link}
+	*r = SystemdResolved{domains: domains, addr: interfaceAddr, started: socket.ModTime(), link: link}
 	return link != 0, nil
 }
 
 // Remove deletes the dummy interface, even if an earlier agent created it. systemd-resolved then forgets the mesh's zone.
-func (r *Resolved) Remove() error {
-	*r = Resolved{}
+func (r *SystemdResolved) Remove() error {
+	*r = SystemdResolved{}
 	if index := linkIndex(); index != 0 {
 		if err := netlink.LinkDel(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: index}}); err != nil {
 			return fmt.Errorf("remove interface %s: %w", LinkName, err)

@@ -36,10 +36,10 @@ type Upstream struct {
 
 // NewUpstream returns an Upstream that reads the host's DNS configuration. Its argument is the file system root, normally
 // "/".
-func NewUpstream(root string) *Upstream {
-	u := &Upstream{path: filepath.Join(root, "etc/resolv.conf")}
+func NewUpstream(rootDir string) *Upstream {
+	u := &Upstream{path: filepath.Join(rootDir, "etc/resolv.conf")}
 	for _, path := range []string{"systemd/resolve/resolv.conf", "NetworkManager/no-stub-resolv.conf", "dnsmasq/resolv.conf"} {
-		u.stubUpstreamFiles = append(u.stubUpstreamFiles, filepath.Join(root, "run", path))
+		u.stubUpstreamFiles = append(u.stubUpstreamFiles, filepath.Join(rootDir, "run", path))
 	}
 	return u
 }
@@ -47,11 +47,11 @@ func NewUpstream(root string) *Upstream {
 // Fallback returns a name server that the kernel can send the queries of copies to: the host's first
 // one with an IPv4 address outside of loopback. The result is not valid if there is none.
 func (u *Upstream) Fallback() netip.Addr {
-	_, fallback := u.current()
+	_, fallback := u.serversAndFallback()
 	return fallback
 }
 
-func (u *Upstream) current() ([]netip.AddrPort, netip.Addr) {
+func (u *Upstream) serversAndFallback() ([]netip.AddrPort, netip.Addr) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if time.Since(u.readAt) < rereadAfter {

@@ -135,7 +135,7 @@ func (z Zone) lookupForward(labels []string) (records []dns.RR, exists bool) {
 	case len(labels) == 1:
 		return []dns.RR{addressRecord(s.Addr, ttlFixed)}, true
 	case len(labels) == 2 && labels[0] == labelCopies:
-		return copyRecords(s), true
+		return recordsForReadyCopies(s), true
 	case len(labels) == 2 && labels[0] == labelPeers:
 		for _, addr := range z.View.Peers(s.App) {
 			records = append(records, addressRecord(addr, ttlVolatile))
@@ -144,7 +144,7 @@ func (z Zone) lookupForward(labels []string) (records []dns.RR, exists bool) {
 	case len(labels) == 2:
 		return nil, labels[0] == "_tcp" || labels[0] == "_udp"
 	case len(labels) == 3 && labels[1] == labelCopies:
-		records = z.oneCopyRecords(s, labels[0])
+		records = z.recordsForOneCopy(s, labels[0])
 		return records, records != nil
 	case len(labels) == 3:
 		return z.srvRecords(s, labels[0], labels[1])
@@ -152,8 +152,8 @@ func (z Zone) lookupForward(labels []string) (records []dns.RR, exists bool) {
 	return nil, false
 }
 
-// copyRecords returns the addresses of the ready copies: their own, or those of their hosts.
-func copyRecords(s names.Service) (records []dns.RR) {
+// recordsForReadyCopies returns the addresses of the ready copies: their own, or those of their hosts.
+func recordsForReadyCopies(s names.Service) (records []dns.RR) {
 	seen := map[netip.Addr]bool{}
 	for _, p := range s.Ports {
 		for _, b := range p.Backends {
@@ -166,17 +166,17 @@ func copyRecords(s names.Service) (records []dns.RR) {
 	return records
 }
 
-// oneCopyRecords resolves the name of a single copy, such as 2.copies.db. It returns the copy's stable address, if the app
+// recordsForOneCopy resolves the name of a single copy, such as 2.copies.db. It returns the copy's stable address, if the app
 // sets peers = true. Otherwise it returns the copy's overlay address, provided that the copy has one and is ready.
-func (z Zone) oneCopyRecords(s names.Service, n string) []dns.RR {
+func (z Zone) recordsForOneCopy(s names.Service, copyNumber string) []dns.RR {
 	for peer, addr := range z.View.Peers(s.App) {
-		if strconv.Itoa(peer) == n {
+		if strconv.Itoa(peer) == copyNumber {
 			return []dns.RR{addressRecord(addr, ttlFixed)}
 		}
 	}
 	for _, p := range s.Ports {
 		for _, b := range p.Backends {
-			if z.isCopyAddr(b.Addr.Addr()) && strconv.Itoa(b.N) == n {
+			if z.isCopyAddr(b.Addr.Addr()) && strconv.Itoa(b.N) == copyNumber {
 				return []dns.RR{addressRecord(b.Addr.Addr(), ttlVolatile)}
 			}
 		}

@@ -9,9 +9,9 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Uninterrupted returns err, except for netlink.ErrDumpInterrupted. That error only says that a list changed while it was
+// IgnoreDumpInterrupted returns err, except for netlink.ErrDumpInterrupted. That error only says that a list changed while it was
 // read, and the returned entries are still valid.
-func Uninterrupted(err error) error {
+func IgnoreDumpInterrupted(err error) error {
 	if errors.Is(err, netlink.ErrDumpInterrupted) {
 		return nil
 	}

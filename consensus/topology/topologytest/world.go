@@ -18,7 +18,7 @@ type World struct {
 // NewWorld returns a founded mesh without hosts.
 func NewWorld(t testing.TB) *World {
 	w := &World{T: t, State: topology.New()}
-	w.Must(topology.Command{Found: &topology.Found{MeshID: "mesh-id", Name: "main", CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: []byte("gossip")}})
+	w.Must(topology.Command{Found: &topology.InitializeMesh{MeshID: "mesh-id", Name: "main", CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: []byte("gossip")}})
 	return w
 }
 
@@ -41,7 +41,7 @@ func (w *World) Apply(c topology.Command) topology.Result {
 	}
 
 	if w.State = next; result.Changed {
-		w.Heard.Read(next.Outbox(w.Index))
+		w.Heard.Read(next.UnpublishedEvents(w.Index))
 	}
 	if w.Index%8 == 0 {
 		if why := w.Heard.Differs(next); why != "" {
@@ -95,7 +95,7 @@ func (w *World) App(name string) topology.App {
 
 // Borrow grants a host tokens of the action budget.
 func (w *World) Borrow(host string, tokens int, returned ...uint64) topology.Result {
-	return w.Apply(topology.Command{Lend: &topology.Lend{Host: host, Boot: "b", Tokens: tokens, Time: topology.LoanTime, Returned: returned}})
+	return w.Apply(topology.Command{Lend: &topology.GrantActionBudget{Host: host, Boot: "b", Tokens: tokens, Time: topology.BudgetTokenLifetime, Returned: returned}})
 }
 
 // Evict grants a host a budget token, and spends it on evicting an app from that host.
@@ -112,9 +112,9 @@ func (w *World) Evict(host, app string, n *int) topology.Result {
 func (w *World) FreeBudget() {
 	w.T.Helper()
 	var all []uint64
-	for _, l := range w.State.Loans() {
+	for _, l := range w.State.ActionBudgetGrants() {
 		all = append(all, l.ID)
 	}
 	host := w.State.Hosts()[0].Name
-	w.Must(topology.Command{SettleLoan: &topology.SettleLoan{ID: w.Borrow(host, 1, all...).Loan, Host: host}})
+	w.Must(topology.Command{SettleLoan: &topology.CloseActionBudgetGrant{ID: w.Borrow(host, 1, all...).Loan, Host: host}})
 }

@@ -25,7 +25,7 @@ type document struct {
 // openDocument interpolates a parsed document and rewrites it to the long syntax.
 func (l *loader) openDocument(root *Node, s scope) *document {
 	d := &document{loader: l, scope: s, root: root, resets: extractResetTags(root)}
-	l.interpolate(root, s.vars)
+	l.interpolateVariables(root, s.vars)
 	d.toLongSyntax(root, schema(), "")
 	return d
 }
@@ -82,17 +82,17 @@ func (l *loader) mergeDocuments(docs []*Node, s scope) *Node {
 	}
 
 	if l.err == nil {
-		l.fillScopeDependentValues(root, s)
+		l.fillEnvAndBuildContext(root, s)
 	}
 	return root
 }
 
-// fillScopeDependentValues fills in the values that depend on the project's own directory and variables: the default build
+// fillEnvAndBuildContext fills in the values that depend on the project's own directory and variables: the default build
 // context, variables without a value, and secrets and configs from the environment.
-func (l *loader) fillScopeDependentValues(root *Node, s scope) {
+func (l *loader) fillEnvAndBuildContext(root *Node, s scope) {
 	fill := func(n *Node, variable string) {
 		if value, set := s.vars(variable); set {
-			n.setValue(joinParts(n.Pos, value))
+			n.setValue(joinSegments(n.Pos, value))
 			l.countAgainstSizeLimits(n.Pos, len(value), len(n.Text))
 		} else {
 			l.unset[variable] = true
@@ -132,10 +132,10 @@ func (d *document) loadInclude(item *Node) *Node {
 
 	var env []envFile
 	for _, file := range item.Get("env_file").All() {
-		env = append(env, envFile{at: file.Pos, path: path.Clean(file.Text)})
+		env = append(env, envFile{pos: file.Pos, path: path.Clean(file.Text)})
 	}
 	if env == nil {
-		env = []envFile{{at: item.Pos, path: path.Join(s.dir, ".env"), optional: true}}
+		env = []envFile{{pos: item.Pos, path: path.Join(s.dir, ".env"), optional: true}}
 	}
 	s.vars = d.withEnvFiles(d.vars, env)
 
@@ -166,15 +166,15 @@ type extendsResolver struct {
 
 // extend resolves a service's "extends" key, in place. It clones the base service, and then merges the service's own
 // settings over the clone.
-func (b *extendsResolver) extend(service *Node, depth int) {
-	d, extends := b.doc, service.Get("extends")
+func (r *extendsResolver) extend(service *Node, depth int) {
+	d, extends := r.doc, service.Get("extends")
 	if extends.Empty() || d.err != nil {
 		return
 	}
 
-	from, name := b, extends.ensureEntry("service")
+	from, name := r, extends.ensureEntry("service")
 	if file := extends.Get("file"); file.String() != "" {
-		from = b.forFile(file)
+		from = r.forFile(file)
 	}
 	switch base := from.services[name.Text]; {
 	case base == nil:
@@ -184,7 +184,7 @@ func (b *extendsResolver) extend(service *Node, depth int) {
 	default:
 		if from.extend(base, depth+1); d.err == nil {
 			service.remove("extends")
-			inherited := applyResets(d.clone(base), d.resets.Get("services", service.Key))
+			inherited := applyResets(d.cloneNodeWithinLimits(base), d.resets.Get("services", service.Key))
 			service.setValue(merge(inherited, service.detach(), schema().fields["services"].element))
 		}
 	}
@@ -192,18 +192,18 @@ func (b *extendsResolver) extend(service *Node, depth int) {
 
 // forFile returns the resolver for another Compose file, and reads each file only once. The paths in its services are
 // relative to that file.
-func (b *extendsResolver) forFile(name *Node) *extendsResolver {
-	if known := b.others[name.Text]; known != nil {
+func (r *extendsResolver) forFile(name *Node) *extendsResolver {
+	if known := r.others[name.Text]; known != nil {
 		return known
 	}
-	d, root := b.doc, &Node{}
-	other := &extendsResolver{doc: d, others: b.others}
+	d, root := r.doc, &Node{}
+	other := &extendsResolver{doc: d, others: r.others}
 	for _, parsed := range d.parseFile(name.Pos, name.Text) {
 		other.doc = d.openDocument(parsed, scope{dir: d.directoryOf(name.Text), vars: d.vars})
 		if d.countAgainstSizeLimits(name.Pos, 0, d.nodes/10) {
 			root = merge(applyResets(root, other.doc.resets), other.doc.root, schema())
 		}
 	}
-	other.services, b.others[name.Text] = root.Get("services").entriesByKey(), other
+	other.services, r.others[name.Text] = root.Get("services").entriesByKey(), other
 	return other
 }

@@ -26,7 +26,7 @@ var (
 )
 
 // parseEnv reads the format of Compose's env files. A message never quotes the file, which may hold secrets.
-func (r *report) parseEnv(file, text string) []assignment {
+func (r *projectReader) parseEnv(file, text string) []assignment {
 	var list []assignment
 	for line := 1; text != ""; {
 		blank := len(text) - len(strings.TrimLeftFunc(text, unicode.IsSpace))
@@ -68,7 +68,7 @@ func unescape(sequence string) string {
 }
 
 // parseRawEnv reads the format of docker run --env-file, which has no quotes and no variables.
-func (r *report) parseRawEnv(file, text string) []assignment {
+func (r *projectReader) parseRawEnv(file, text string) []assignment {
 	var list []assignment
 	for i, line := range strings.Split(text, "\n") {
 		if line = strings.TrimLeftFunc(line, unicode.IsSpace); line == "" || line[0] == '#' {
@@ -85,7 +85,7 @@ func (r *report) parseRawEnv(file, text string) []assignment {
 
 // envFile is a reference to an env file.
 type envFile struct {
-	at            Pos
+	pos           Pos
 	path          string
 	optional, raw bool
 }
@@ -102,11 +102,11 @@ func (l *loader) evalEnvFiles(files []envFile, outer lookup) []*Node {
 				return nil
 			}
 
-			value, set := []Part{{Text: a.text}}, true
+			value, set := []TextSegment{{Text: a.text}}, true
 			if a.inherited {
 				value, set = outer(a.name)
 			} else if !a.literal {
-				value = interpolator{report: &l.report, at: a.Pos, vars: vars, inEnvFile: true}.expand(a.text, 0)
+				value = interpolator{projectReader: &l.projectReader, pos: a.Pos, vars: vars, inEnvFile: true}.expand(a.text, 0)
 			}
 			if !set {
 				continue
@@ -114,13 +114,13 @@ func (l *loader) evalEnvFiles(files []envFile, outer lookup) []*Node {
 
 			// Any text in an env file may be a secret. Tag it with the variable's name, so that error messages print ${NAME}
 			// instead.
-			value = slices.DeleteFunc(slices.Clone(value), func(p Part) bool { return p.Text == "" })
+			value = slices.DeleteFunc(slices.Clone(value), func(p TextSegment) bool { return p.Text == "" })
 			for i, p := range value {
 				if p.Variable == "" {
-					value[i] = Part{Text: p.Text, Variable: a.name, File: a.File, Piece: len(value) > 1}
+					value[i] = TextSegment{Text: p.Text, Variable: a.name, File: a.File, Piece: len(value) > 1}
 				}
 			}
-			n := joinParts(a.Pos, value)
+			n := joinSegments(a.Pos, value)
 			l.countAgainstSizeLimits(a.Pos, len(value)/2, len(n.Text))
 			n.Key, earlier[a.name], entries = a.name, n, append(entries, n)
 		}
@@ -131,10 +131,10 @@ func (l *loader) evalEnvFiles(files []envFile, outer lookup) []*Node {
 // parseEnvFile returns the assignments of an env file, and caches them.
 func (l *loader) parseEnvFile(f envFile) []assignment {
 	key := f
-	key.at = Pos{}
+	key.pos = Pos{}
 	list, known := l.envFiles[key]
 	if !known {
-		if text, _ := l.readFile(f.at, f.path, f.optional); f.raw {
+		if text, _ := l.readFile(f.pos, f.path, f.optional); f.raw {
 			list = l.parseRawEnv(f.path, text)
 		} else {
 			list = l.parseEnv(f.path, text)

@@ -12,61 +12,61 @@ import (
 
 // Extension is the Compose key that holds ganglion's own settings in a project, a service, a volume or a mount. Its entries
 // correspond to HCL blocks. Its "mirror" and "backup" entries are always loaded as mappings, even if written as a boolean;
-// Node.Off reports whether the file wrote false.
+// Node.IsDisabledBlock reports whether the file wrote false.
 const Extension = "x-ganglion"
 
 // offKey is an internal key that records whether x-ganglion.mirror or x-ganglion.backup was set to false. Storing that as an
 // ordinary key lets an override file switch the feature off or on when files are merged.
 const offKey = "x-off"
 
-// Off reports whether n is a mirror or backup block that the file turns off with false.
-func (n *Node) Off() bool { return n.Get(offKey).True() }
+// IsDisabledBlock reports whether n is a mirror or backup block that the file turns off with false.
+func (n *Node) IsDisabledBlock() bool { return n.Get(offKey).True() }
 
-// extensionShapes holds the schema of x-ganglion for each place where the key may appear.
-type extensionShapes struct{ project, service, volume, mount *shape }
+// extensionSchemas holds the schema of x-ganglion for each place where the key may appear.
+type extensionSchemas struct{ project, service, volume, mount *valueSchema }
 
-func newExtensionShapes() extensionShapes {
+func newExtensionSchemas() extensionSchemas {
 	data := func() fields {
 		return fields{
-			"mirror": shapeOfBlock(reflect.TypeFor[intent.Mirror]()).withShortSyntax(booleanShortSyntax("")),
-			"backup": shapeOfBlock(reflect.TypeFor[intent.Backup]()).withShortSyntax(booleanShortSyntax("to")),
+			"mirror": schemaOfHCLBlock(reflect.TypeFor[intent.Mirror]()).withShortSyntax(booleanShortSyntax("")),
+			"backup": schemaOfHCLBlock(reflect.TypeFor[intent.Backup]()).withShortSyntax(booleanShortSyntax("to")),
 		}
 	}
 	app := func() fields {
 		f := data()
-		f["update"], f["place"] = shapeOfBlock(reflect.TypeFor[intent.Update]()), shapeOfBlock(reflect.TypeFor[intent.Place]())
+		f["update"], f["place"] = schemaOfHCLBlock(reflect.TypeFor[intent.Update]()), schemaOfHCLBlock(reflect.TypeFor[intent.Place]())
 		return f
 	}
 
 	project, service := app(), app()
-	project["backup_target"] = namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.BackupTarget]()))
-	project["notify"] = namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.Notify]()))
-	project["host"] = namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.Host]()))
-	project["ingress"] = shapeOfBlock(reflect.TypeFor[intent.Ingress]())
-	project["reflex"], service["reflex"] = namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.Reflex]())), namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.Reflex]()))
+	project["backup_target"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.BackupTarget]()))
+	project["notify"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Notify]()))
+	project["host"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Host]()))
+	project["ingress"] = schemaOfHCLBlock(reflect.TypeFor[intent.Ingress]())
+	project["reflex"], service["reflex"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Reflex]())), namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Reflex]()))
 
-	service["schedule"] = &shape{}
-	service["route"] = &shape{kind: anything}
-	service["secret"] = namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.Secret]()))
-	check := shapeOfBlock(reflect.TypeFor[intent.Check]())
-	check.fields["type"] = &shape{}
-	service["port"], service["check"] = namedMappingOf(shapeOfBlock(reflect.TypeFor[intent.Port]())), listOf(check).replacedOnMerge()
+	service["schedule"] = &valueSchema{}
+	service["route"] = &valueSchema{kind: anything}
+	service["secret"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Secret]()))
+	check := schemaOfHCLBlock(reflect.TypeFor[intent.Check]())
+	check.fields["type"] = &valueSchema{}
+	service["port"], service["check"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Port]())), listOf(check).replacedOnMerge()
 
 	mount := data()
-	mount["as"] = &shape{}
-	return extensionShapes{project: recordAllowingEmptyBlocks(project), service: recordAllowingEmptyBlocks(service), volume: recordAllowingEmptyBlocks(data()), mount: recordAllowingEmptyBlocks(mount)}
+	mount["as"] = &valueSchema{}
+	return extensionSchemas{project: schemaAllowingEmptyBlocks(project), service: schemaAllowingEmptyBlocks(service), volume: schemaAllowingEmptyBlocks(data()), mount: schemaAllowingEmptyBlocks(mount)}
 }
 
-// shapeOfBlock derives a YAML schema from the struct type of an HCL block.
-func shapeOfBlock(t reflect.Type) *shape {
-	all, text := fields{}, &shape{}
+// schemaOfHCLBlock derives a YAML schema from the struct type of an HCL block.
+func schemaOfHCLBlock(t reflect.Type) *valueSchema {
+	all, text := fields{}, &valueSchema{}
 	for _, f := range described.Of(t) {
 		switch kind := t.Field(f.Index).Type.Kind(); {
 		case f.Label || f.Derived:
 		case t == reflect.TypeFor[intent.Reflex]() && f.Key == "act":
 			all[f.Key] = listOf(text).replacedOnMerge()
 		case f.Block != nil:
-			all[f.Key] = shapeOfBlock(f.Block)
+			all[f.Key] = schemaOfHCLBlock(f.Block)
 		case t == reflect.TypeFor[intent.Dump](), f.Key == "command" && (t == reflect.TypeFor[intent.Check]() || t == reflect.TypeFor[intent.Verify]()):
 			all[f.Key] = listOf(text).withShortSyntax((*document).splitCommand).replacedOnMerge()
 		case kind == reflect.Slice:
@@ -79,13 +79,13 @@ func shapeOfBlock(t reflect.Type) *shape {
 			all[f.Key] = text
 		}
 	}
-	return recordAllowingEmptyBlocks(all)
+	return schemaAllowingEmptyBlocks(all)
 }
 
-// recordAllowingEmptyBlocks returns the schema of a mapping with fixed keys. A key without a value, such as "mirror:", means
+// schemaAllowingEmptyBlocks returns the schema of a mapping with fixed keys. A key without a value, such as "mirror:", means
 // an empty block.
-func recordAllowingEmptyBlocks(f fields) *shape {
-	return recordOf("", f).withPostProcessing(func(d *document, n *Node) {
+func schemaAllowingEmptyBlocks(f fields) *valueSchema {
+	return mappingWithFixedKeys("", f).withPostProcessing(func(d *document, n *Node) {
 		for _, e := range n.Entries {
 			if inner := f[e.Key]; e.Null && inner != nil && inner.kind == record {
 				e.Null = false
@@ -122,11 +122,11 @@ func looksLikeGanglionKey(key string) bool {
 	return strings.HasPrefix(key, Extension) || intent.Nearest(key, []string{Extension}) != ""
 }
 
-// suggestExtension returns a hint such as "x-ganglion: {backup: …}" for a key that belongs below x-ganglion, such as
+// suggestXGanglionKey returns a hint such as "x-ganglion: {backup: …}" for a key that belongs below x-ganglion, such as
 // "backup" or "x-ganglion-backup". It returns "" for other keys.
-func (s *shape) suggestExtension(key string) string {
+func (s *valueSchema) suggestXGanglionKey(key string) string {
 	key = strings.TrimPrefix(key, Extension+"-")
-	if own := s.fields[Extension]; own != nil && own.fields[key] != nil {
+	if extension := s.fields[Extension]; extension != nil && extension.fields[key] != nil {
 		return Extension + ": {" + key + ": …}"
 	}
 	return ""

@@ -27,9 +27,9 @@ func (l *loader) finish(p *Project, vars lookup) {
 		profiles = textfile.SplitList(vars.text("COMPOSE_PROFILES"))
 	}
 	p.Profiles = profiles
-	on := map[string]bool{}
+	activeProfiles := map[string]bool{}
 	for _, name := range profiles {
-		on[name] = true
+		activeProfiles[name] = true
 	}
 
 	c := referenceChecker{loader: l, project: p, all: services.entriesByKey(), declared: map[string]map[string]*Node{}}
@@ -39,11 +39,11 @@ func (l *loader) finish(p *Project, vars lookup) {
 
 	// Complete each service, and move those that no active profile enables to Inactive.
 	services.Entries = slices.DeleteFunc(services.Entries, func(s *Node) bool {
-		if completeService(s); s.Get("networks", "default") != nil {
+		if addServiceDefaults(s); s.Get("networks", "default") != nil {
 			c.declare("networks", "default", s.Pos)
 		}
 		wanted := s.Get("profiles").All()
-		if len(wanted) == 0 || on["*"] || slices.ContainsFunc(wanted, func(n *Node) bool { return on[n.Text] }) {
+		if len(wanted) == 0 || activeProfiles["*"] || slices.ContainsFunc(wanted, func(n *Node) bool { return activeProfiles[n.Text] }) {
 			return false
 		}
 		p.Inactive = append(p.Inactive, s)
@@ -83,8 +83,8 @@ func (l *loader) failNoServices(p *Project) {
 	l.fail(Pos{File: path.Clean(p.Files[0])}, "the file has no services; put them below the key services")
 }
 
-// completeService adds the defaults of a service, and the dependencies that other keys imply.
-func completeService(s *Node) {
+// addServiceDefaults adds the defaults of a service, and the dependencies that other keys imply.
+func addServiceDefaults(s *Node) {
 	if build := s.Get("build"); build != nil {
 		if build.Get("dockerfile_inline") == nil {
 			build.setDefault("dockerfile", "Dockerfile")
@@ -138,7 +138,7 @@ func completeService(s *Node) {
 	}
 
 	for _, dependency := range known {
-		completeDependency(dependency)
+		addDependencyDefaults(dependency)
 	}
 }
 
@@ -150,10 +150,10 @@ func (l *loader) mergeEnvAndLabelFiles(s *Node, vars lookup) {
 		if format.String() != "" && format.Text != "raw" {
 			l.fail(format.Pos, "env_file has the format %s; write raw, or remove the key", format.quoted())
 		}
-		env = append(env, envFile{at: f.Pos, path: path.Clean(f.Get("path").String()), optional: f.Get("required").String() == "false", raw: format.String() == "raw"})
+		env = append(env, envFile{pos: f.Pos, path: path.Clean(f.Get("path").String()), optional: f.Get("required").String() == "false", raw: format.String() == "raw"})
 	}
 	for _, f := range s.remove("label_file").All() {
-		labels = append(labels, envFile{at: f.Pos, path: path.Clean(f.Text)})
+		labels = append(labels, envFile{pos: f.Pos, path: path.Clean(f.Text)})
 	}
 
 	underlay := func(key string, entries []*Node) {

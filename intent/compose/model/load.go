@@ -21,7 +21,7 @@ const projectVariable = "COMPOSE_PROJECT_NAME"
 
 // loader is the state of one Load.
 type loader struct {
-	report
+	projectReader
 	input    Input
 	texts    map[string]string // the contents of the files that were read, by path
 	envFiles map[envFile][]assignment
@@ -29,10 +29,10 @@ type loader struct {
 }
 
 // Load reads a project. Its error is a *Problem.
-func Load(in Input) (*Project, error) {
-	l := &loader{report: report{warned: map[string]bool{}, unset: map[string]bool{}}, input: in, texts: map[string]string{}, envFiles: map[envFile][]assignment{}}
+func Load(input Input) (*Project, error) {
+	l := &loader{projectReader: projectReader{warned: map[string]bool{}, unset: map[string]bool{}}, input: input, texts: map[string]string{}, envFiles: map[envFile][]assignment{}}
 	vars := l.projectVariables(".", l.lookupEnv)
-	p, dir := &Project{Files: slices.Clone(in.Files)}, "."
+	p, dir := &Project{Files: slices.Clone(input.Files)}, "."
 	if len(p.Files) == 0 {
 		// The first file of COMPOSE_FILE decides where the project is.
 		if p.Files = l.defaultFiles(vars); len(p.Files) > 0 && path.Dir(p.Files[0]) != "." {
@@ -60,7 +60,7 @@ func Load(in Input) (*Project, error) {
 	return p, nil
 }
 
-func (l *loader) lookupEnv(name string) ([]Part, bool) {
+func (l *loader) lookupEnv(name string) ([]TextSegment, bool) {
 	if l.input.LookupEnv == nil {
 		return nil, false
 	}
@@ -68,7 +68,7 @@ func (l *loader) lookupEnv(name string) ([]Part, bool) {
 	if !ok {
 		return nil, false
 	}
-	return []Part{{Text: text, Variable: name}}, true
+	return []TextSegment{{Text: text, Variable: name}}, true
 }
 
 // projectVariables adds the project's env files to a variable lookup. Variables that the given lookup already knows take
@@ -125,14 +125,14 @@ func (l *loader) directoryOf(file string) string {
 
 // readFile returns the text of a file, and reports whether it was read. A missing file is an error unless it is optional.
 // The error points to the position that refers to the file.
-func (l *loader) readFile(at Pos, name string, optional bool) (string, bool) {
+func (l *loader) readFile(referencePos Pos, name string, optional bool) (string, bool) {
 	if rest, ok := strings.CutPrefix(name, "~/"); ok && lookup(l.lookupEnv).text("HOME") != "" {
 		name = path.Join(lookup(l.lookupEnv).text("HOME"), rest)
 	}
 	name = path.Clean(name)
 
 	if l.reads++; l.reads > maxFiles {
-		l.fail(at, "the project refers to more than %d files; use fewer", maxFiles)
+		l.fail(referencePos, "the project refers to more than %d files; use fewer", maxFiles)
 	}
 	if text, known := l.texts[name]; known || l.err != nil {
 		return text, known
@@ -150,9 +150,9 @@ func (l *loader) readFile(at Pos, name string, optional bool) (string, bool) {
 	switch missing := errors.Is(err, fs.ErrNotExist); {
 	case optional && (missing || errors.Is(err, syscall.EISDIR)): // a Python virtual environment is often a directory named .env
 	case missing:
-		l.fail(at, "the file %s does not exist; create it, or correct the path", strconv.Quote(clip.Quoted(name)))
+		l.fail(referencePos, "the file %s does not exist; create it, or correct the path", strconv.Quote(clip.Quoted(name)))
 	case err != nil:
-		l.fail(at, "read %s: %v", strconv.Quote(clip.Quoted(name)), err)
+		l.fail(referencePos, "read %s: %v", strconv.Quote(clip.Quoted(name)), err)
 	case len(text) > MaxFile:
 		l.fail(Pos{File: name}, "the file has more than %d KiB; split it", MaxFile>>10)
 	case !utf8.ValidString(text) || strings.ContainsRune(text, 0):
@@ -166,9 +166,9 @@ func (l *loader) readFile(at Pos, name string, optional bool) (string, bool) {
 }
 
 // parseFile reads and parses a Compose file. Each call returns new trees, which the caller may modify.
-func (l *loader) parseFile(at Pos, file string) []*Node {
-	text, _ := l.readFile(at, file, false)
-	l.countAgainstSizeLimits(at, 0, len(text))
+func (l *loader) parseFile(referencePos Pos, file string) []*Node {
+	text, _ := l.readFile(referencePos, file, false)
+	l.countAgainstSizeLimits(referencePos, 0, len(text))
 	return l.parseYAML(path.Clean(file), text)
 }
 
@@ -192,8 +192,8 @@ func (l *loader) projectName(docs []*Node, dir string, vars lookup) string {
 	name := &Node{Text: path.Base(dir)}
 	for _, doc := range slices.Backward(docs) {
 		if written := doc.Get("name"); written.String() != "" {
-			name = l.clone(written)
-			l.interpolate(name, vars)
+			name = l.cloneNodeWithinLimits(written)
+			l.interpolateVariables(name, vars)
 			break
 		}
 	}

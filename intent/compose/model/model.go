@@ -39,13 +39,13 @@ type Project struct {
 	Inactive []*Node
 	Profiles []string // the active profiles
 	// Unknown lists the keys that are not in the Compose specification. They are removed from the tree in Root.
-	Unknown  []Unknown
+	Unknown  []UnknownKey
 	Warnings []Problem // problems that do not stop loading, such as a variable that is not set
 	Unset    []string  // the variables that the files use, and that nothing sets; sorted
 }
 
-// Unknown is a key that the Compose specification does not have.
-type Unknown struct {
+// UnknownKey is a key that the Compose specification does not have.
+type UnknownKey struct {
 	Pos
 	Service string // the service that has the key; empty for a key outside of any service
 	Path    string // path of the key in its service, or else in the file: "healthcheck.intervall"
@@ -81,18 +81,18 @@ type Node struct {
 	Key     string // the node's key in its parent mapping
 	Scalar  bool   // the node is a single value other than null
 	Null    bool
-	Text    string  // the value, if the node is a scalar
-	Parts   []Part  // Text split by origin; nil unless some of it comes from a variable
-	Items   []*Node // the elements, if the node is a sequence
-	Entries []*Node // the entries in file order, if the node is a mapping
+	Text    string        // the value, if the node is a scalar
+	Parts   []TextSegment // Text split by origin; nil unless some of it comes from a variable
+	Items   []*Node       // the elements, if the node is a sequence
+	Entries []*Node       // the entries in file order, if the node is a mapping
 
 	tag       string // the YAML tag
 	number    string // canonical text of a YAML number or boolean, as Compose prints it: 1.1 for 1.10
 	maskedKey string // the form of Key for messages, with ${NAME} in place of a variable's value
 }
 
-// Part is a piece of a scalar's text, with the variable that it comes from, if any.
-type Part struct {
+// TextSegment is a piece of a scalar's text, with the variable that it comes from, if any.
+type TextSegment struct {
 	Text string
 	// Variable names the variable that supplied Text, from the environment or from an env file. It is empty for literal text
 	// of a Compose file.

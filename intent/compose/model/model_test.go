@@ -140,8 +140,8 @@ func TestPartsNameTheirVariables(t *testing.T) {
 	})
 	in.LookupEnv = func(name string) (string, bool) { value, ok := files{"KEY": "k"}[name]; return value, ok }
 	root := load(t, in).Root
-	a, pw := root.Get("services", "a"), model.Part{Text: "p w", Variable: "PW", File: ".env"}
-	for n, want := range map[*model.Node][]model.Part{
+	a, pw := root.Get("services", "a"), model.TextSegment{Text: "p w", Variable: "PW", File: ".env"}
+	for n, want := range map[*model.Node][]model.TextSegment{
 		a.Get("command").Items[0]:           nil,
 		a.Get("command").Items[1]:           {{Text: "-p"}, pw},
 		a.Get("command").Items[3]:           {{Text: "-b", Variable: "FLAGS", File: ".env", Piece: true}},

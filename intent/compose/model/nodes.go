@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// joinParts returns the scalar that consists of parts.
-func joinParts(at Pos, parts []Part) *Node {
+// joinSegments returns the scalar that consists of parts.
+func joinSegments(at Pos, parts []TextSegment) *Node {
 	n := &Node{Pos: at, Scalar: true}
 	var text strings.Builder
 	for _, p := range parts {
@@ -17,23 +17,23 @@ func joinParts(at Pos, parts []Part) *Node {
 		}
 	}
 	n.Text = text.String()
-	if !slices.ContainsFunc(n.Parts, func(p Part) bool { return p.Variable != "" }) {
+	if !slices.ContainsFunc(n.Parts, func(p TextSegment) bool { return p.Variable != "" }) {
 		n.Parts = nil
 	}
 	return n
 }
 
 // parts returns the pieces of n's text. A text without variables is one piece.
-func (n *Node) parts() []Part {
+func (n *Node) parts() []TextSegment {
 	if n.Parts == nil {
-		return []Part{{Text: n.Text}}
+		return []TextSegment{{Text: n.Text}}
 	}
 	return n.Parts
 }
 
 // slice returns n.Text[from:to] as a scalar.
 func (n *Node) slice(from, to int) *Node {
-	var parts []Part
+	var parts []TextSegment
 	for _, p := range n.parts() {
 		size := len(p.Text)
 		if i, j := max(from, 0), min(to, size); i < j {
@@ -42,7 +42,7 @@ func (n *Node) slice(from, to int) *Node {
 		}
 		from, to = from-size, to-size
 	}
-	return joinParts(n.Pos, parts)
+	return joinSegments(n.Pos, parts)
 }
 
 // cut is strings.Cut for a scalar. after is nil if the text does not contain sep.
@@ -60,7 +60,7 @@ func (n *Node) setText(text string) {
 	if n.Text = text; !ok || n.Parts == nil {
 		n.Parts = nil
 	} else if prefix != "" {
-		n.Parts = append([]Part{{Text: prefix}}, n.Parts...)
+		n.Parts = append([]TextSegment{{Text: prefix}}, n.Parts...)
 	}
 }
 
@@ -130,16 +130,16 @@ func (n *Node) fingerprint() string {
 	return strconv.Quote(n.Text) + "(" + strings.Join(inner, "") + ")"
 }
 
-// clone returns a deep copy of n, and counts it against the size limits of the project.
-func (r *report) clone(n *Node) *Node {
+// cloneNodeWithinLimits returns a deep copy of n, and counts it against the size limits of the project.
+func (r *projectReader) cloneNodeWithinLimits(n *Node) *Node {
 	c := *n
 	c.Items, c.Entries = nil, nil
 	if r.countAgainstSizeLimits(n.Pos, 1, len(n.Key)+len(n.Text)) {
 		for _, item := range n.Items {
-			c.Items = append(c.Items, r.clone(item))
+			c.Items = append(c.Items, r.cloneNodeWithinLimits(item))
 		}
 		for _, e := range n.Entries {
-			c.Entries = append(c.Entries, r.clone(e))
+			c.Entries = append(c.Entries, r.cloneNodeWithinLimits(e))
 		}
 	}
 	return &c

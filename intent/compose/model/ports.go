@@ -68,7 +68,7 @@ func parsePortRange(s string) (first, last int, ok bool) {
 	return int(a), int(b), errA == nil && errB == nil && a <= b
 }
 
-func (d *document) completePort(n *Node) {
+func (d *document) checkPortAndAddDefaults(n *Node) {
 	n.Entries = slices.DeleteFunc(n.Entries, func(e *Node) bool { return e.Key == "published" && e.Text == "" })
 	if _, _, ok := parsePortRange(n.Get("target").String()); !ok {
 		d.failAtCurrentPath(n, "has an item without a valid target; add the port in the container, up to 65535")

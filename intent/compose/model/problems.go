@@ -23,9 +23,9 @@ const (
 	maxWarnings = 200
 )
 
-// report collects the error, the warnings and the size of one Load. Only the first error is kept, and the later steps
+// projectReader collects the error, the warnings and the size of one Load. Only the first error is kept, and the later steps
 // then do nothing.
-type report struct {
+type projectReader struct {
 	err          *Problem
 	warnings     []Problem
 	warned       map[string]bool
@@ -33,26 +33,26 @@ type report struct {
 	unset        map[string]bool // the variables that the files use, and nothing sets
 }
 
-func (r *report) fail(at Pos, format string, args ...any) {
+func (r *projectReader) fail(pos Pos, format string, args ...any) {
 	if r.err == nil {
-		r.err = &Problem{Pos: at, Text: textfile.Escaped(fmt.Sprintf(format, args...))}
+		r.err = &Problem{Pos: pos, Text: textfile.Escaped(fmt.Sprintf(format, args...))}
 	}
 }
 
 // warn adds a warning, unless an earlier one has the same text.
-func (r *report) warn(at Pos, format string, args ...any) {
+func (r *projectReader) warn(pos Pos, format string, args ...any) {
 	text := textfile.Escaped(fmt.Sprintf(format, args...))
 	if !r.warned[text] && len(r.warnings) < maxWarnings {
 		r.warned[text] = true
-		r.warnings = append(r.warnings, Problem{Pos: at, Text: text})
+		r.warnings = append(r.warnings, Problem{Pos: pos, Text: text})
 	}
 }
 
 // countAgainstSizeLimits counts nodes and bytes against the size limits of the project, and reports whether loading may go on.
-func (r *report) countAgainstSizeLimits(at Pos, nodes, bytes int) bool {
+func (r *projectReader) countAgainstSizeLimits(pos Pos, nodes, bytes int) bool {
 	r.nodes, r.bytes = r.nodes+nodes, r.bytes+bytes
 	if r.nodes > maxNodes || r.bytes > maxExpanded {
-		r.fail(at, "the project is too large with its aliases, variables and port ranges expanded; use fewer of them, or split it")
+		r.fail(pos, "the project is too large with its aliases, variables and port ranges expanded; use fewer of them, or split it")
 	}
 	return r.err == nil
 }

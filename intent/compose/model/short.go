@@ -99,12 +99,12 @@ func (d *document) expandDependencies(n *Node) {
 	if len(n.Entries) == 0 {
 		d.expandNames(n)
 		for _, e := range n.Entries {
-			completeDependency(e)
+			addDependencyDefaults(e)
 		}
 	}
 }
 
-func completeDependency(n *Node) {
+func addDependencyDefaults(n *Node) {
 	n.setDefault("condition", "service_started")
 	n.setDefault("required", "true")
 }

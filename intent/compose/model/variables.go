@@ -8,11 +8,11 @@ import (
 )
 
 // lookup returns the value of a variable, and reports whether it is set.
-type lookup func(name string) ([]Part, bool)
+type lookup func(name string) ([]TextSegment, bool)
 
 // orElse returns a lookup that tries l and then next.
 func (l lookup) orElse(next lookup) lookup {
-	return func(name string) ([]Part, bool) {
+	return func(name string) ([]TextSegment, bool) {
 		if value, ok := l(name); ok {
 			return value, true
 		}
@@ -22,7 +22,7 @@ func (l lookup) orElse(next lookup) lookup {
 
 // lookupIn returns a lookup that finds variables in nodes. A null node counts as not set.
 func lookupIn(nodes map[string]*Node) lookup {
-	return func(name string) ([]Part, bool) {
+	return func(name string) ([]TextSegment, bool) {
 		if n := nodes[name]; n != nil && n.Scalar {
 			return n.parts(), true
 		}
@@ -33,50 +33,50 @@ func lookupIn(nodes map[string]*Node) lookup {
 // text returns the value of a variable, or "".
 func (l lookup) text(name string) string {
 	value, _ := l(name)
-	return joinParts(Pos{}, value).Text
+	return joinSegments(Pos{}, value).Text
 }
 
-// interpolate fills the variables into the values of a tree. Keys stay as they are.
-func (r *report) interpolate(n *Node, vars lookup) {
+// interpolateVariables fills the variables into the values of a tree. Keys stay as they are.
+func (r *projectReader) interpolateVariables(n *Node, vars lookup) {
 	if strings.Contains(n.Text, "$") {
-		filled := joinParts(n.Pos, interpolator{report: r, at: n.Pos, vars: vars}.expand(n.Text, 0))
+		filled := joinSegments(n.Pos, interpolator{projectReader: r, pos: n.Pos, vars: vars}.expand(n.Text, 0))
 		n.Text, n.Parts = filled.Text, filled.Parts
 	}
 	for _, e := range n.All() {
-		r.interpolate(e, vars)
+		r.interpolateVariables(e, vars)
 	}
 }
 
 // interpolator fills the variables into one value.
 type interpolator struct {
-	*report
-	at        Pos
+	*projectReader
+	pos       Pos
 	vars      lookup
 	inEnvFile bool // the value is in an env file, so no message may quote it
 }
 
 // expand replaces $NAME, ${NAME} with its modifiers, and $$.
-func (x interpolator) expand(s string, depth int) []Part {
-	var out []Part
+func (i interpolator) expand(s string, depth int) []TextSegment {
+	var out []TextSegment
 	var plain strings.Builder
-	for s != "" && x.err == nil {
+	for s != "" && i.err == nil {
 		head, rest, found := strings.Cut(s, "$")
-		var value []Part
+		var value []TextSegment
 		if s = rest; found {
-			value, s = x.substitute(rest, depth)
+			value, s = i.substitute(rest, depth)
 		}
 		plain.WriteString(head)
 		for _, p := range value {
 			if p.Variable == "" {
-				x.countAgainstSizeLimits(x.at, 0, len(p.Text))
+				i.countAgainstSizeLimits(i.pos, 0, len(p.Text))
 				plain.WriteString(p.Text)
-			} else if p.Text != "" && x.countAgainstSizeLimits(x.at, 1, len(p.Text)) {
-				out = append(out, Part{Text: plain.String()}, p)
+			} else if p.Text != "" && i.countAgainstSizeLimits(i.pos, 1, len(p.Text)) {
+				out = append(out, TextSegment{Text: plain.String()}, p)
 				plain.Reset()
 			}
 		}
 	}
-	return append(out, Part{Text: plain.String()})
+	return append(out, TextSegment{Text: plain.String()})
 }
 
 var (
@@ -85,13 +85,13 @@ var (
 )
 
 // substitute reads the expression that follows a $, and returns its value and the rest of s.
-func (x interpolator) substitute(s string, depth int) (value []Part, rest string) {
+func (i interpolator) substitute(s string, depth int) (value []TextSegment, rest string) {
 	expression := variableName().FindString(s)
 	switch {
 	case expression != "":
 		rest = s[len(expression):]
 	case !strings.HasPrefix(s, "{"):
-		return []Part{{Text: "$"}}, strings.TrimPrefix(s, "$")
+		return []TextSegment{{Text: "$"}}, strings.TrimPrefix(s, "$")
 	default:
 		if end := closingBrace(s); end > 0 {
 			expression, rest = s[1:end], s[end+1:]
@@ -100,30 +100,30 @@ func (x interpolator) substitute(s string, depth int) (value []Part, rest string
 
 	m := nameAndModifier().FindStringSubmatch(expression)
 	if m == nil || depth > maxDepth {
-		x.fail(x.at, "a ${…} is invalid; write ${NAME} or ${NAME:-DEFAULT}, or $$ for a dollar sign")
+		i.fail(i.pos, "a ${…} is invalid; write ${NAME} or ${NAME:-DEFAULT}, or $$ for a dollar sign")
 		return nil, ""
 	}
 
 	name, colon, modifier, word := m[1], m[2], m[3], expression[len(m[0]):]
-	value, set := x.vars(name)
+	value, set := i.vars(name)
 	if !set && modifier != "+" {
-		x.unset[name] = true
+		i.unset[name] = true
 	}
-	set = set && (colon == "" || joinParts(x.at, value).Text != "")
+	set = set && (colon == "" || joinSegments(i.pos, value).Text != "")
 
 	switch {
 	case modifier == "+" && set, modifier == "-" && !set:
-		return x.expand(word, depth+1), rest
+		return i.expand(word, depth+1), rest
 	case set, modifier == "+":
-	case modifier == "" && x.inEnvFile:
+	case modifier == "" && i.inEnvFile:
 		// The warning omits the variable's name, which may really be the part of a password after a dollar sign.
-		x.warn(x.at, "a variable in line %d is not set and counts as empty; set it, or put a value with a dollar sign in single quotes", x.at.Line)
+		i.warn(i.pos, "a variable in line %d is not set and counts as empty; set it, or put a value with a dollar sign in single quotes", i.pos.Line)
 	case modifier == "":
-		x.warn(x.at, "%s is not set and counts as empty; set it in .env or in the environment", clip.Quoted(name))
-	case word == "" || x.inEnvFile:
-		x.fail(x.at, "%s is required; set it in .env or in the environment", clip.Quoted(name))
+		i.warn(i.pos, "%s is not set and counts as empty; set it in .env or in the environment", clip.Quoted(name))
+	case word == "" || i.inEnvFile:
+		i.fail(i.pos, "%s is required; set it in .env or in the environment", clip.Quoted(name))
 	default:
-		x.fail(x.at, "%s is required (%s); set it in .env or in the environment", clip.Quoted(name), clip.Quoted(word))
+		i.fail(i.pos, "%s is required (%s); set it in .env or in the environment", clip.Quoted(name), clip.Quoted(word))
 	}
 	return value, rest
 }

@@ -84,7 +84,7 @@ func (d *document) expandShortVolume(n *Node) {
 	}
 }
 
-func (d *document) completeVolume(n *Node) {
+func (d *document) checkVolumeAndAddDefaults(n *Node) {
 	source, target := n.Get("source"), n.Get("target")
 	switch kind := n.Get("type").String(); {
 	case !slices.Contains([]string{"bind", "volume", "tmpfs", "image", "cluster", "npipe"}, kind):

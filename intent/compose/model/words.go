@@ -9,7 +9,7 @@ func (d *document) splitCommand(n *Node) {
 		return
 	}
 	line := n.detach()
-	s := wordSplitter{at: n.Pos}
+	s := wordSplitter{pos: n.Pos}
 scan:
 	for _, part := range line.parts() {
 		s.beginPart(part)
@@ -33,23 +33,23 @@ scan:
 	n.Items = s.words
 }
 
-// wordSplitter splits a command byte by byte, and remembers which Part each byte comes from.
+// wordSplitter splits a command byte by byte, and remembers which TextSegment each byte comes from.
 type wordSplitter struct {
-	at       Pos
+	pos      Pos
 	words    []*Node
-	parts    []Part // the finished parts of the current word
-	source   Part   // the input segment being read: literal text, or the value of one variable
-	text     []byte // the bytes of the current word that were read from the current Part
-	inWord   bool   // there is a current word, perhaps an empty one
-	first    byte   // the first byte of the current word
+	parts    []TextSegment // the finished parts of the current word
+	source   TextSegment   // the input segment being read: literal text, or the value of one variable
+	text     []byte        // the bytes of the current word that were read from the current TextSegment
+	inWord   bool          // there is a current word, perhaps an empty one
+	first    byte          // the first byte of the current word
 	last     byte
 	quote    byte // the byte that ends the current quotation; 0 outside of quotes
 	escaped  bool
 	operator byte // the shell operator that ended the command, or 0
 }
 
-// beginPart finishes the current part of the word, and starts reading the given Part.
-func (s *wordSplitter) beginPart(next Part) {
+// beginPart finishes the current part of the word, and starts reading the given TextSegment.
+func (s *wordSplitter) beginPart(next TextSegment) {
 	if p := s.source; len(s.text) > 0 {
 		p.Text, p.Piece = string(s.text), p.Piece || p.Variable != "" && len(s.text) < len(p.Text)
 		s.parts = append(s.parts, p)
@@ -59,7 +59,7 @@ func (s *wordSplitter) beginPart(next Part) {
 
 func (s *wordSplitter) endWord() {
 	if s.beginPart(s.source); s.inWord {
-		s.words = append(s.words, joinParts(s.at, s.parts))
+		s.words = append(s.words, joinSegments(s.pos, s.parts))
 	}
 	s.parts, s.inWord, s.first, s.last = nil, false, 0, 0
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // parseYAML returns the documents of a file that are not empty, with their aliases and merge keys resolved.
-func (r *report) parseYAML(file, text string) []*Node {
+func (r *projectReader) parseYAML(file, text string) []*Node {
 	var docs []*Node
 	for dec := yaml.NewDecoder(strings.NewReader(text)); r.err == nil; {
 		var doc yaml.Node
@@ -41,7 +41,7 @@ var (
 	pasteArtifact = lazyregexp.New("(?m)^```|^[ -]*(?:[\\w.-]+:)?\u00a0")
 )
 
-func (r *report) failSyntax(file, src string, err error) {
+func (r *projectReader) failSyntax(file, src string, err error) {
 	text, at := err.Error(), Pos{File: file}
 	if m := yamlLine().FindStringSubmatch(text); m != nil {
 		at.Line, _ = strconv.Atoi(m[1]) // 0 if the YAML error names no line
@@ -59,7 +59,7 @@ func (r *report) failSyntax(file, src string, err error) {
 	r.fail(at, "invalid YAML: %s", text)
 }
 
-func (r *report) resolveNode(file string, y *yaml.Node, depth int) *Node {
+func (r *projectReader) resolveNode(file string, y *yaml.Node, depth int) *Node {
 	n := &Node{Pos: Pos{file, y.Line}, tag: y.Tag}
 	if depth > maxDepth {
 		r.fail(n.Pos, "values are nested more than %d deep, or an alias contains itself", maxDepth)
@@ -91,7 +91,7 @@ func (r *report) resolveNode(file string, y *yaml.Node, depth int) *Node {
 
 // resolveMapping fills n with the entries of the YAML mapping y. The mapping's own keys override those merged with <<,
 // and an earlier merge overrides a later one.
-func (r *report) resolveMapping(n *Node, y *yaml.Node, depth int) {
+func (r *projectReader) resolveMapping(n *Node, y *yaml.Node, depth int) {
 	seen := map[string]int{}
 	var merged []*Node
 	for i := 0; i+1 < len(y.Content); i += 2 {

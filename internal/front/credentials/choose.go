@@ -21,8 +21,8 @@ const (
 // Local is the pseudo login name that selects the agent of this machine.
 const Local = "local"
 
-// Target describes the agent that a command calls: its address or login, and the credentials to use.
-type Target struct {
+// AgentEndpoint describes the agent that a command calls: its address or login, and the credentials to use.
+type AgentEndpoint struct {
 	// Addr is an address or a list of addresses, as the user gave it. If it is empty, the command calls the hosts of Login,
 	// or the default unix socket if Login is nil.
 	Addr  string
@@ -31,12 +31,14 @@ type Target struct {
 }
 
 // Remote reports whether the target is reached over https rather than through a unix socket.
-func (t Target) Remote() bool { return t.Login != nil || isRemote(t.Addr) }
+func (e AgentEndpoint) Remote() bool { return e.Login != nil || isRemote(e.Addr) }
 
-// IsHost reports whether an agent runs on this machine or has run here. The socket disappears while the agent restarts, so
+// HasLocalAgent reports whether an agent runs on this machine or has run here. The socket disappears while the agent restarts, so
 // the data directory counts too. Otherwise a command run at that moment could fall back to a saved login, and act on a
 // different mesh.
-func IsHost() bool { return pathExists("/run/ganglion/agent.sock") || pathExists("/var/lib/ganglion") }
+func HasLocalAgent() bool {
+	return pathExists("/run/ganglion/agent.sock") || pathExists("/var/lib/ganglion")
+}
 
 func pathExists(path string) bool {
 	_, err := os.Lstat(path)
@@ -44,8 +46,8 @@ func pathExists(path string) bool {
 }
 
 // Choose selects the agent that a command calls. addr is an address and name is a login's name; either may be empty. These
-// arguments override the environment variables, which override the default login. isHost is the result of IsHost.
-func Choose(getenv func(string) string, addr, name string, isHost bool) (Target, error) {
+// arguments override the environment variables, which override the default login. hasLocalAgent is the result of HasLocalAgent.
+func Choose(getenv func(string) string, addr, name string, hasLocalAgent bool) (AgentEndpoint, error) {
 	vars := [3]string{getenv(Vars[0]), getenv(Vars[1]), getenv(Vars[2])}
 	switch {
 	case name != "":
@@ -56,10 +58,10 @@ func Choose(getenv func(string) string, addr, name string, isHost bool) (Target,
 		name = getenv(LoginVar)
 	}
 
-	t, hasVars := Target{Addr: addr}, vars != [3]string{}
+	t, hasVars := AgentEndpoint{Addr: addr}, vars != [3]string{}
 	switch {
 	case name == Local && isRemote(addr), name != Local && name != "" && addr != "" && !isRemote(addr):
-		return t, fmt.Errorf("choose agent: login %s does not go with the address %s; unset %s or %s", textfile.AsTyped(name), textfile.AsTyped(addr), LoginVar, AddrVar)
+		return t, fmt.Errorf("choose agent: login %s does not go with the address %s; unset %s or %s", textfile.QuoteArgForMessage(name), textfile.QuoteArgForMessage(addr), LoginVar, AddrVar)
 	case name == Local, addr != "" && !isRemote(addr):
 		return t, nil
 	case name != "" && hasVars:
@@ -71,7 +73,7 @@ func Choose(getenv func(string) string, addr, name string, isHost bool) (Target,
 		return t, nil
 	}
 
-	l, err := Open(getenv).chooseLogin(addr, name, isHost)
+	l, err := Open(getenv).chooseLogin(addr, name, hasLocalAgent)
 	if l != nil {
 		t.Login, t.Files = l, l.Files()
 	}
@@ -81,7 +83,7 @@ func Choose(getenv func(string) string, addr, name string, isHost bool) (Target,
 func isRemote(addr string) bool { return strings.HasPrefix(strings.TrimSpace(addr), "https:") }
 
 // chooseLogin returns the login that a command uses, or nil if it uses none.
-func (s Store) chooseLogin(addr, name string, isHost bool) (*Login, error) {
+func (s Store) chooseLogin(addr, name string, hasLocalAgent bool) (*Login, error) {
 	all := s.List()
 	if addr != "" && name == "" {
 		return loginForAddress(all, addr, s.Default()), nil
@@ -89,7 +91,7 @@ func (s Store) chooseLogin(addr, name string, isHost bool) (*Login, error) {
 
 	name = cmp.Or(name, s.Default())
 	switch usable := slices.DeleteFunc(slices.Clone(all), func(l Login) bool { return l.Addr == "" && l.Damage == nil }); {
-	case name == Local, name == "" && (isHost || len(usable) == 0):
+	case name == Local, name == "" && (hasLocalAgent || len(usable) == 0):
 		return nil, nil
 	case name == "" && len(usable) > 1 && usable[0].Dir != s.dir:
 		return nil, errors.New("choose agent: there are several logins and no default; run ganglion logins use NAME")
@@ -112,16 +114,16 @@ func (s Store) chooseLogin(addr, name string, isHost bool) (*Login, error) {
 
 // loginForAddress picks the saved login to use for a comma-separated address list. It prefers a login whose mesh has a host
 // at the first address. Otherwise it returns the default login or, failing that, any saved login.
-func loginForAddress(all []Login, addrs, defaultName string) *Login {
+func loginForAddress(logins []Login, addrs, defaultName string) *Login {
 	first, _, _ := strings.Cut(addrs, ",")
 	first = strings.TrimSuffix(strings.TrimPrefix(strings.TrimSpace(first), "https://"), "/")
-	knows := func(l Login) bool {
+	hasAddress := func(l Login) bool {
 		return l.Addr == first || slices.ContainsFunc(l.Hosts, func(h Host) bool { return h.Addr == first })
 	}
 	isDefault := func(l Login) bool { return l.Name == defaultName }
-	for _, fits := range []func(Login) bool{func(l Login) bool { return knows(l) && isDefault(l) }, knows, isDefault, func(Login) bool { return true }} {
-		if i := slices.IndexFunc(all, fits); i >= 0 {
-			return &all[i]
+	for _, fits := range []func(Login) bool{func(l Login) bool { return hasAddress(l) && isDefault(l) }, hasAddress, isDefault, func(Login) bool { return true }} {
+		if i := slices.IndexFunc(logins, fits); i >= 0 {
+			return &logins[i]
 		}
 	}
 	return nil

@@ -33,11 +33,11 @@ func Dir(getenv func(string) string) string {
 
 // Identity reads the credentials for calling a remote agent. Its ClientTLS verifies hosts by the mesh's own CA and their
 // role, not by host names.
-func (t Target) Identity() (*trust.Identity, error) {
-	addr := t.Addr
+func (e AgentEndpoint) Identity() (*trust.Identity, error) {
+	addr := e.Addr
 	var pems [3][]byte
 	for i, key := range Vars {
-		path := t.Files[i]
+		path := e.Files[i]
 		if path == "" {
 			return nil, fmt.Errorf("connect agent %s: %s is not set; https needs GANGLION_CERT, GANGLION_KEY and GANGLION_CA, or ganglion login", addr, key)
 		}
@@ -64,8 +64,8 @@ func (t Target) Identity() (*trust.Identity, error) {
 }
 
 // TLS returns the target's credentials as the TLS configuration of an HTTP/2 client.
-func (t Target) TLS() (*tls.Config, error) {
-	id, err := t.Identity()
+func (e AgentEndpoint) TLS() (*tls.Config, error) {
+	id, err := e.Identity()
 	if err != nil {
 		return nil, err
 	}

@@ -30,10 +30,10 @@ func (h home) logIn(t *testing.T, as, mesh, addr string) (l Login, ca string) {
 	must(t, err)
 	ca, err = trust.CAHash(authority.CertPEM)
 	must(t, err)
-	l, err = Open(h.get).Place(as, ca)
+	l, err = Open(h.get).FindOrPrepareLogin(as, ca)
 	must(t, err)
 	if l.Addr = addr; l.Name == "" {
-		l.Name = Open(h.get).FreeName(mesh)
+		l.Name = Open(h.get).UnusedLoginName(mesh)
 	}
 	must(t, os.MkdirAll(l.Dir, 0o700))
 	for _, path := range l.Files() {
@@ -117,11 +117,11 @@ func TestMeshesOfOneNameAreKeptApart(t *testing.T) {
 	store := Open(h.get)
 	first, _ := h.logIn(t, "", "main", "a:1")
 	second, ca := h.logIn(t, "", "main", "b:1")
-	if again, err := store.Place("", ca); err != nil || again.Dir != second.Dir || again.Name != "main-2" {
+	if again, err := store.FindOrPrepareLogin("", ca); err != nil || again.Dir != second.Dir || again.Name != "main-2" {
 		t.Errorf("a second login to the second mesh: %+v, %v", again, err)
 	}
 	for _, name := range []string{"main", "../x", Local} {
-		if l, err := store.Place(name, ca); err == nil {
+		if l, err := store.FindOrPrepareLogin(name, ca); err == nil {
 			t.Errorf("%s: it would write to %s", name, l.Dir)
 		}
 	}
@@ -141,10 +141,10 @@ func TestRememberUpdatesTheLogin(t *testing.T) {
 	l, _ := h.logIn(t, "", "main", "a:1")
 	path := filepath.Join(l.Dir, loginFile)
 	must(t, os.WriteFile(path, []byte("\ufeff{\r\n\"name\": \"main\", \"addr\": \"a:1\"\r\n}\r\n"), 0o644))
-	must(t, l.Remember("b:1", []Host{{"b", "b:1"}}))
-	must(t, l.Remember("c:1", nil))
+	must(t, l.SaveKnownHosts("b:1", []Host{{"b", "b:1"}}))
+	must(t, l.SaveKnownHosts("c:1", nil))
 	info, err := os.Stat(path)
-	if got := readLogin(l.Dir); err != nil || info.Mode().Perm() != 0o600 || got.Last != "c:1" || len(got.Hosts) != 1 || got.ListIsOld() {
+	if got := readLogin(l.Dir); err != nil || info.Mode().Perm() != 0o600 || got.Last != "c:1" || len(got.Hosts) != 1 || got.HostListIsStale() {
 		t.Errorf("%+v, %v, %v", got, info, err)
 	}
 	must(t, os.WriteFile(path, []byte("{"), 0o600))
@@ -152,7 +152,7 @@ func TestRememberUpdatesTheLogin(t *testing.T) {
 		t.Errorf("a damaged login: %v", err)
 	}
 	must(t, Open(h.get).Forget(l))
-	if l.Remember("b:1", nil); pathExists(path) {
+	if l.SaveKnownHosts("b:1", nil); pathExists(path) {
 		t.Error("a command that still ran has brought a login back")
 	}
 }

@@ -32,7 +32,7 @@ func (l Login) MeshID() (string, error) {
 
 // Destinations rereads the login from disk and returns its ssh destinations, except those of the named hosts. The host that
 // worked last comes first, and the others follow in the order of Hosts.
-func (l Login) Destinations(without ...string) (dests []string) {
+func (l Login) Destinations(excludedHosts ...string) (dests []string) {
 	l = readLogin(l.Dir)
 	rank := func(s SSHHost) int {
 		switch i := l.hostIndex(s.Name); {
@@ -46,7 +46,7 @@ func (l Login) Destinations(without ...string) (dests []string) {
 	}
 	slices.SortStableFunc(l.SSH, func(a, b SSHHost) int { return rank(a) - rank(b) })
 	for _, s := range l.SSH {
-		if !slices.Contains(without, s.Name) {
+		if !slices.Contains(excludedHosts, s.Name) {
 			dests = append(dests, s.Destination)
 		}
 	}

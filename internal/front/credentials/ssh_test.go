@@ -13,7 +13,7 @@ func TestDestinationsFollowTheMesh(t *testing.T) {
 	if got := fmt.Sprint(l.Destinations(), l.Destinations("c")); err != nil || got != "[u@c u@a u@b] [u@a u@b]" {
 		t.Errorf("got %s, %v", got, err)
 	}
-	err = l.Remember("b:1", hosts[1:])
+	err = l.SaveKnownHosts("b:1", hosts[1:])
 	if got := fmt.Sprint(l.Destinations(), readLogin(l.Dir).Addr); err != nil || got != "[u@b u@c]b:1" {
 		t.Errorf("after the removal of a: %s, %v", got, err)
 	}

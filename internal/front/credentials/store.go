@@ -133,7 +133,7 @@ func CheckName(name string) error {
 		return errors.New("the name local stands for the agent of this machine; choose another")
 	}
 	if !validName().MatchString(name) {
-		return fmt.Errorf("name %s: want up to 80 lower-case letters, digits, dots, dashes and underscores", textfile.AsTyped(name))
+		return fmt.Errorf("name %s: want up to 80 lower-case letters, digits, dots, dashes and underscores", textfile.QuoteArgForMessage(name))
 	}
 	return nil
 }
@@ -142,7 +142,7 @@ func CheckName(name string) error {
 func CheckAddr(addr string) error {
 	host, port, err := net.SplitHostPort(addr)
 	if n, bad := strconv.ParseUint(port, 10, 16); err != nil || bad != nil || n == 0 || !validHost().MatchString(host) {
-		return fmt.Errorf("address %s: want HOST:PORT", textfile.AsTyped(addr))
+		return fmt.Errorf("address %s: want HOST:PORT", textfile.QuoteArgForMessage(addr))
 	}
 	return nil
 }
@@ -157,9 +157,9 @@ func (s Store) Find(name string) (Login, error) {
 		names = append(names, l.Name)
 	}
 	if len(names) == 0 {
-		return Login{}, fmt.Errorf("find login %s: there are no logins; run ganglion login", textfile.AsTyped(name))
+		return Login{}, fmt.Errorf("find login %s: there are no logins; run ganglion login", textfile.QuoteArgForMessage(name))
 	}
-	return Login{}, fmt.Errorf("find login %s: no such login; there are %s (ganglion logins)", textfile.AsTyped(name), textfile.Escaped(strings.Join(names, ", ")))
+	return Login{}, fmt.Errorf("find login %s: no such login; there are %s (ganglion logins)", textfile.QuoteArgForMessage(name), textfile.Escaped(strings.Join(names, ", ")))
 }
 
 // Default returns the name that the user has chosen with SetDefault, or "".
@@ -182,17 +182,17 @@ func (s Store) SetDefault(name string) error {
 	return durable.ReplacePrivate(filepath.Join(s.dir, defaultFile), []byte(name+"\n"))
 }
 
-// Place decides where "ganglion login" stores its credentials, and returns the Login to create or replace. The mesh is
+// FindOrPrepareLogin decides where "ganglion login" stores its credentials, and returns the Login to create or replace. The mesh is
 // identified by the hash of its CA. If no name is given, an existing login for that mesh is reused. If there is none, the
 // result is unnamed and the caller must name it.
-func (s Store) Place(name, ca string) (Login, error) {
+func (s Store) FindOrPrepareLogin(name, caHash string) (Login, error) {
 	if s.dir == "" {
 		return Login{}, errors.New("HOME is not set; name a directory for the credentials with --dir")
 	}
 
 	all := s.List()
 	if name == "" {
-		switch same := slices.DeleteFunc(all, func(l Login) bool { return !OfAuthority(l.Dir, ca) }); {
+		switch same := slices.DeleteFunc(all, func(l Login) bool { return !DirHasCACertificate(l.Dir, caHash) }); {
 		case len(same) > 1:
 			return Login{}, fmt.Errorf("%s and %s are both logins of this mesh; name one, or a new one, with --as", same[0].Name, same[1].Name)
 		case len(same) == 1:
@@ -200,7 +200,7 @@ func (s Store) Place(name, ca string) (Login, error) {
 		}
 	} else if err := CheckName(name); err != nil {
 		return Login{}, err
-	} else if l, err := s.Find(name); err == nil && OfAuthority(l.Dir, ca) {
+	} else if l, err := s.Find(name); err == nil && DirHasCACertificate(l.Dir, caHash) {
 		return l, nil
 	} else if err == nil {
 		return Login{}, fmt.Errorf("%s is the login of another mesh; choose another name, or run ganglion logout %[1]s", name)
@@ -208,14 +208,14 @@ func (s Store) Place(name, ca string) (Login, error) {
 
 	// The login in the store's top directory is the implicit default. Use that directory only if there is no other login, so
 	// that adding a login never changes the default.
-	if len(s.List()) == 0 && (Occupant(s.dir) == "" || OfAuthority(s.dir, ca)) {
+	if len(s.List()) == 0 && (FirstCredentialFileIn(s.dir) == "" || DirHasCACertificate(s.dir, caHash)) {
 		return Login{Name: name, Dir: s.dir}, nil
 	}
-	return Login{Name: name, Dir: filepath.Join(s.dir, extraLoginsDir, cmp.Or(name, "id-"+ca[:min(len(ca), 12)]))}, nil
+	return Login{Name: name, Dir: filepath.Join(s.dir, extraLoginsDir, cmp.Or(name, "id-"+caHash[:min(len(caHash), 12)]))}, nil
 }
 
-// FreeName returns an unused login name: the name of the mesh, with a number appended if that is taken.
-func (s Store) FreeName(mesh string) string {
+// UnusedLoginName returns an unused login name: the name of the mesh, with a number appended if that is taken.
+func (s Store) UnusedLoginName(mesh string) string {
 	if !validName().MatchString(mesh + "-100") {
 		mesh = "mesh"
 	}
@@ -228,15 +228,15 @@ func (s Store) FreeName(mesh string) string {
 	}
 }
 
-// OfAuthority reports whether dir holds the CA certificate whose hash is ca.
-func OfAuthority(dir, ca string) bool {
+// DirHasCACertificate reports whether dir holds the CA certificate whose hash is ca.
+func DirHasCACertificate(dir, ca string) bool {
 	b, _ := os.ReadFile(filepath.Join(dir, Files[2])) // an unreadable file has no hash
 	hash, err := trust.CAHash(textfile.Decode(b))
 	return err == nil && hash == ca
 }
 
-// Occupant returns the name of the first credential file (see Files) that exists in dir, or "".
-func Occupant(dir string) string {
+// FirstCredentialFileIn returns the name of the first credential file (see Files) that exists in dir, or "".
+func FirstCredentialFileIn(dir string) string {
 	for _, name := range Files {
 		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
 			return name
@@ -254,9 +254,9 @@ func (l Login) Save() error {
 	return durable.ReplacePrivate(filepath.Join(l.Dir, loginFile), append(b, '\n'))
 }
 
-// Remember saves the address that last worked and the mesh's host list. A nil list keeps the stored one. Nothing is written
+// SaveKnownHosts saves the address that last worked and the mesh's host list. A nil list keeps the stored one. Nothing is written
 // if the login was replaced or removed meanwhile, or if its file belongs to another user, as under sudo.
-func (l Login) Remember(last string, hosts []Host) error {
+func (l Login) SaveKnownHosts(lastWorkingAddr string, hosts []Host) error {
 	stored := readLogin(l.Dir)
 	info, err := os.Stat(filepath.Join(l.Dir, loginFile))
 	if err != nil || stored.Name != l.Name || stored.Addr != l.Addr {
@@ -266,20 +266,20 @@ func (l Login) Remember(last string, hosts []Host) error {
 		return nil
 	}
 
-	listed := hosts != nil && (!slices.Equal(hosts, stored.Hosts) || stored.ListIsOld())
+	listed := hosts != nil && (!slices.Equal(hosts, stored.Hosts) || stored.HostListIsStale())
 	if listed {
 		stored.Hosts, stored.Listed = hosts, time.Now().UTC().Truncate(time.Second)
-	} else if stored.Last == last {
+	} else if stored.Last == lastWorkingAddr {
 		return nil
 	}
-	if stored.Last = last; listed {
+	if stored.Last = lastWorkingAddr; listed {
 		stored.dropRemovedSSHHosts()
 	}
 	return stored.Save()
 }
 
-// ListIsOld reports whether Hosts was stored more than an hour ago.
-func (l Login) ListIsOld() bool { return time.Since(l.Listed).Abs() > time.Hour }
+// HostListIsStale reports whether Hosts was stored more than an hour ago.
+func (l Login) HostListIsStale() bool { return time.Since(l.Listed).Abs() > time.Hour }
 
 // Forget removes the files of a login. Other files in its directory stay.
 func (s Store) Forget(l Login) error {

@@ -16,42 +16,42 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/filecopy"
 )
 
-// Content lists the sources that together make up the initial content of a volume. A source that is nested in another comes
+// VolumeSources lists the sources that together make up the initial content of a volume. A source that is nested in another comes
 // after it.
-type Content []Part
+type VolumeSources []VolumeSource
 
-// Part is one source of a volume's content: a Docker or podman volume, or a local directory. Engine is nil for a directory
+// VolumeSource is one source of a volume's content: a Docker or podman volume, or a local directory. Engine is nil for a directory
 // that no engine has used.
-type Part struct {
+type VolumeSource struct {
 	Engine          *Engine
 	Volume, Subpath string
 	Dir             string
 	At              string // the subdirectory of the new volume that gets these files; empty means its root
 }
 
-func (p Part) String() string {
-	if p.Dir != "" {
-		return textfile.AsTyped(p.Dir)
+func (src VolumeSource) String() string {
+	if src.Dir != "" {
+		return textfile.QuoteArgForMessage(src.Dir)
 	}
-	name := p.Volume
+	name := src.Volume
 	if (mount{Type: "volume", Name: name}).isAnonymous() {
 		name = name[:12]
 	}
-	return fmt.Sprintf("%s's volume %s", p.Engine.Name, textfile.AsTyped(path.Join(name, p.Subpath)))
+	return fmt.Sprintf("%s's volume %s", src.Engine.Name, textfile.QuoteArgForMessage(path.Join(name, src.Subpath)))
 }
 
-func (c Content) String() string {
+func (sources VolumeSources) String() string {
 	var names []string
-	for _, p := range c {
-		names = append(names, p.String())
+	for _, src := range sources {
+		names = append(names, src.String())
 	}
 	return strings.Join(names, " and ")
 }
 
 // Check returns an error if any of the source volumes or directories cannot be read.
-func (c Content) Check(ctx context.Context) error {
-	for _, p := range c {
-		if _, err := p.openReader(ctx); err != nil {
+func (sources VolumeSources) Check(ctx context.Context) error {
+	for _, src := range sources {
+		if _, err := src.openReader(ctx); err != nil {
 			return err
 		}
 	}
@@ -60,36 +60,36 @@ func (c Content) Check(ctx context.Context) error {
 
 // Pack writes the files of all sources as one stream, in the format of filecopy.Pack. The callback runs after everything has
 // been read. If it returns an error, the stream is left incomplete.
-func (c Content) Pack(ctx context.Context, w io.Writer, valid func() error) (skipped int, err error) {
-	all := filecopy.NewJoiner(w)
-	for i, p := range c {
-		from, err := p.openReader(ctx)
+func (sources VolumeSources) Pack(ctx context.Context, w io.Writer, finalCheck func() error) (skipped int, err error) {
+	joiner := filecopy.NewTarJoiner(w)
+	for i, src := range sources {
+		from, err := src.openReader(ctx)
 		if err != nil {
 			return 0, err
 		}
-		for _, inner := range c[i+1:] {
-			if rest, ok := strings.CutPrefix(inner.At, p.At); ok && (p.At == "" || strings.HasPrefix(rest, "/")) {
+		for _, inner := range sources[i+1:] {
+			if rest, ok := strings.CutPrefix(inner.At, src.At); ok && (src.At == "" || strings.HasPrefix(rest, "/")) {
 				from.skipPaths = append(from.skipPaths, strings.TrimPrefix(rest, "/"))
 			}
 		}
-		n, err := from.addTo(ctx, all, p.At)
+		n, err := from.addTo(ctx, joiner, src.At)
 		if skipped += n; err != nil {
 			return skipped, err
 		}
 	}
-	if err := valid(); err != nil {
+	if err := finalCheck(); err != nil {
 		return skipped, err
 	}
-	return skipped + all.Skipped, all.Close()
+	return skipped + joiner.Skipped, joiner.Close()
 }
 
-// partReader produces a tar stream of one Docker volume, podman volume or local directory.
-type partReader struct {
+// sourceReader produces a tar stream of one Docker volume, podman volume or local directory.
+type sourceReader struct {
 	write     func(context.Context, io.Writer) (skipped int, err error)
 	skipPaths []string // subpaths to omit, because other volumes are mounted over them
 }
 
-func (r partReader) addTo(ctx context.Context, all *filecopy.Joiner, at string) (skipped int, err error) {
+func (r sourceReader) addTo(ctx context.Context, joiner *filecopy.TarJoiner, subdir string) (skipped int, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, w := io.Pipe()
@@ -101,7 +101,7 @@ func (r partReader) addTo(ctx context.Context, all *filecopy.Joiner, at string) 
 		w.CloseWithError(err)
 	}()
 
-	if err = all.Add(stream, at, r.skipPaths); err == nil {
+	if err = joiner.Add(stream, subdir, r.skipPaths); err == nil {
 		_, err = io.Copy(io.Discard, stream) // drain the stream, to catch a command that fails after writing its archive
 	}
 	cancel()
@@ -110,18 +110,18 @@ func (r partReader) addTo(ctx context.Context, all *filecopy.Joiner, at string) 
 	return skipped, err
 }
 
-// directory returns the path at which the source's files are stored. alwaysMounted is false for a volume, such as an NFS
+// hostDirectory returns the path at which the source's files are stored. alwaysMounted is false for a volume, such as an NFS
 // one, whose files are there only while a container uses it.
-func (p Part) directory(ctx context.Context) (dir string, plain bool, _ error) {
-	if p.Dir != "" {
-		return realPath(p.Dir), true, nil
+func (src VolumeSource) hostDirectory(ctx context.Context) (dir string, alwaysMounted bool, _ error) {
+	if src.Dir != "" {
+		return realPath(src.Dir), true, nil
 	}
 	var list []struct {
 		Driver, Mountpoint string
 		Options            map[string]string
 	}
-	if err := p.Engine.queryJSON(ctx, &list, "volume", "inspect", "--", p.Volume); err != nil || len(list) == 0 {
-		return "", false, cmp.Or(err, fmt.Errorf("%s is gone", p))
+	if err := src.Engine.queryJSON(ctx, &list, "volume", "inspect", "--", src.Volume); err != nil || len(list) == 0 {
+		return "", false, cmp.Or(err, fmt.Errorf("%s is gone", src))
 	}
 	return list[0].Mountpoint, list[0].Driver == "local" && list[0].Options["device"] == "", nil
 }
@@ -129,14 +129,14 @@ func (p Part) directory(ctx context.Context) (dir string, plain bool, _ error) {
 // openReader chooses how to read a source volume or directory. File ownership must come out as it appears inside a
 // container, which differs from the host's view under a rootless engine. Reading the directory directly is preferred,
 // because that needs no container.
-func (p Part) openReader(ctx context.Context) (partReader, error) {
-	e := p.Engine
-	if p.Dir != "" && (e == nil || !e.local || !e.rootless && !e.remapped) {
-		return dirReader(p.Dir, ".")
+func (src VolumeSource) openReader(ctx context.Context) (sourceReader, error) {
+	e := src.Engine
+	if src.Dir != "" && (e == nil || !e.local || !e.rootless && !e.remapped) {
+		return dirReader(src.Dir, ".")
 	}
-	dir, plain, err := p.directory(ctx)
+	dir, alwaysMounted, err := src.hostDirectory(ctx)
 	if err != nil {
-		return partReader{}, err
+		return sourceReader{}, err
 	}
 
 	why := errors.New("it is no directory of this machine")
@@ -145,28 +145,28 @@ func (p Part) openReader(ctx context.Context) (partReader, error) {
 	}
 	switch {
 	case e.remapped:
-		return partReader{}, fmt.Errorf("%s has the owners of userns-remap, which the app would not have; bring its files with ganglion cp", p)
-	case plain && e.local && !e.rootless:
-		r, err := dirReader(dir, cmp.Or(p.Subpath, "."))
+		return sourceReader{}, fmt.Errorf("%s has the owners of userns-remap, which the app would not have; bring its files with ganglion cp", src)
+	case alwaysMounted && e.local && !e.rootless:
+		r, err := dirReader(dir, cmp.Or(src.Subpath, "."))
 		if why = err; err == nil {
 			return r, nil
 		}
-	case plain && e.local && e.podman:
-		return e.commandReader("unshare", "tar", "--create", "--numeric-owner", "--file=-", "--directory="+path.Join(dir, p.Subpath), "."), nil
+	case alwaysMounted && e.local && e.podman:
+		return e.commandReader("unshare", "tar", "--create", "--numeric-owner", "--file=-", "--directory="+path.Join(dir, src.Subpath), "."), nil
 	}
 
 	if e.podman { // podman cp drops the owners
-		return partReader{}, fmt.Errorf("read %s: %w; run the command where podman runs", p, why)
+		return sourceReader{}, fmt.Errorf("read %s: %w; run the command where podman runs", src, why)
 	}
-	if r, ok := p.readThroughContainer(); ok {
+	if r, ok := src.newDockerCpReader(); ok {
 		return r, nil
 	}
-	return partReader{}, fmt.Errorf("read %s: %s, and no container mounts it; run docker compose create first", p, textfile.Escaped(why.Error()))
+	return sourceReader{}, fmt.Errorf("read %s: %s, and no container mounts it; run docker compose create first", src, textfile.Escaped(why.Error()))
 }
 
-func dirReader(top, name string) (partReader, error) {
+func dirReader(top, name string) (sourceReader, error) {
 	_, err := os.ReadDir(path.Join(top, name))
-	return partReader{write: func(_ context.Context, w io.Writer) (int, error) {
+	return sourceReader{write: func(_ context.Context, w io.Writer) (int, error) {
 		root, err := os.OpenRoot(top)
 		if err != nil {
 			return 0, err
@@ -176,14 +176,14 @@ func dirReader(top, name string) (partReader, error) {
 	}}, err
 }
 
-func (e *Engine) commandReader(args ...string) partReader {
-	return partReader{write: func(ctx context.Context, w io.Writer) (int, error) { return 0, e.run(ctx, w, args...) }}
+func (e *Engine) commandReader(args ...string) sourceReader {
+	return sourceReader{write: func(ctx context.Context, w io.Writer) (int, error) { return 0, e.run(ctx, w, args...) }}
 }
 
-// readThroughContainer returns a reader that fetches the files with "docker cp", from a container that mounts them. Nested
+// newDockerCpReader returns a reader that fetches the files with "docker cp", from a container that mounts them. Nested
 // mounts hide files, so it picks the container with the fewest of those.
-func (p Part) readThroughContainer() (best partReader, found bool) {
-	for _, c := range p.Engine.containers {
+func (src VolumeSource) newDockerCpReader() (best sourceReader, found bool) {
+	for _, c := range src.Engine.containers {
 		for _, m := range c.Mounts {
 			mounted := "/"
 			for _, declared := range c.HostConfig.Mounts {
@@ -192,16 +192,16 @@ func (p Part) readThroughContainer() (best partReader, found bool) {
 				}
 			}
 
-			wanted, same := path.Join("/", p.Subpath), m.Name == p.Volume
-			if p.Dir != "" {
-				wanted, mounted, same = realPath(p.Dir), realPath(m.Source), m.Type == "bind"
+			wanted, same := path.Join("/", src.Subpath), m.Name == src.Volume
+			if src.Dir != "" {
+				wanted, mounted, same = realPath(src.Dir), realPath(m.Source), m.Type == "bind"
 			}
 			if !same || !pathtree.Within(wanted, mounted) {
 				continue
 			}
 
 			dir := path.Join(m.Destination, wanted[len(mounted):])
-			r := p.Engine.commandReader("cp", c.ID+":"+dir+"/.", "-")
+			r := src.Engine.commandReader("cp", c.ID+":"+dir+"/.", "-")
 			for _, other := range c.Mounts {
 				if rest, inside := strings.CutPrefix(path.Clean(other.Destination), dir+"/"); inside && !slices.Contains(r.skipPaths, rest) {
 					r.skipPaths = append(r.skipPaths, rest)

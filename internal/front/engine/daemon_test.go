@@ -11,7 +11,7 @@ import (
 func TestDockerSleepsBehindItsSocket(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "docker.sock")
 	sleeps := func(host string) bool {
-		return DockerSleeps(func(key string) (string, bool) { return map[string]string{"DOCKER_HOST": host}[key], true })
+		return DockerAwaitsSocketActivation(func(key string) (string, bool) { return map[string]string{"DOCKER_HOST": host}[key], true })
 	}
 	if sleeps("unix://"+socket) || sleeps("ssh://builder") {
 		t.Error("there is no local socket to wake it")

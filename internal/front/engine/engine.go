@@ -19,8 +19,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// Names returns the commands of the supported container engines, in the order in which they are queried.
-func Names() []string { return []string{"docker", "podman"} }
+// ContainerEngineCommands returns the commands of the supported container engines, in the order in which they are queried.
+func ContainerEngineCommands() []string { return []string{"docker", "podman"} }
 
 // queryTimeout limits each query to a container engine.
 const queryTimeout = 20 * time.Second
@@ -170,10 +170,10 @@ func (im Image) Pulled() bool {
 // ImageOf returns the image that a Compose service used under this engine. It prefers the image of the service's existing
 // container, and otherwise looks up the image name. The container must have been created from that name, unless builtLocally
 // is true: Compose releases name built images differently.
-func (e *Engine) ImageOf(ctx context.Context, p Project, service, name string, built bool) (im Image, found bool, err error) {
+func (e *Engine) ImageOf(ctx context.Context, p Project, service, name string, builtLocally bool) (im Image, found bool, err error) {
 	var list []Image
 	for _, c := range e.containersOf(p, service) {
-		if !built && !isSameImageName(c.Config.Image, name) {
+		if !builtLocally && !isSameImageName(c.Config.Image, name) {
 			continue
 		}
 		// The containerd store drops the image of a container when its tag is built again.

@@ -23,16 +23,16 @@ type Project struct {
 	Volumes []compose.NamedVolume
 }
 
-// Named returns the named volume that an app mounts at a path.
-func (p Project) Named(app, at string) (v compose.NamedVolume, ok bool) {
-	if i := slices.IndexFunc(p.Volumes, func(v compose.NamedVolume) bool { return v.App == app && v.Path == at }); i >= 0 {
+// FindNamedVolume returns the named volume that an app mounts at a path.
+func (p Project) FindNamedVolume(app, mountPath string) (v compose.NamedVolume, ok bool) {
+	if i := slices.IndexFunc(p.Volumes, func(v compose.NamedVolume) bool { return v.App == app && v.Path == mountPath }); i >= 0 {
 		return p.Volumes[i], true
 	}
 	return v, false
 }
 
-// Has reports whether the engine has a container or a volume of the project.
-func (e *Engine) Has(p Project) bool {
+// HasContainersOrVolumesOf reports whether the engine has a container or a volume of the project.
+func (e *Engine) HasContainersOrVolumesOf(p Project) bool {
 	return slices.ContainsFunc(e.containers, func(c container) bool { return c.composeLabel("project") == p.Name }) ||
 		slices.ContainsFunc(p.Volumes, func(v compose.NamedVolume) bool { return slices.Contains(e.volumes, v.Name) })
 }
@@ -51,12 +51,12 @@ func (e *Engine) containersOf(p Project, service string) []container {
 	})
 }
 
-// Restarting returns the containers of a project that have restart: always. The daemon starts them again even if a user
+// ContainersWithRestartAlways returns the containers of a project that have restart: always. The daemon starts them again even if a user
 // has stopped them.
-func (e *Engine) Restarting(p Project) (names []string) {
+func (e *Engine) ContainersWithRestartAlways(p Project) (names []string) {
 	for _, c := range e.containers {
 		if c.composeLabel("project") == p.Name && c.HostConfig.RestartPolicy.Name == "always" {
-			names = append(names, textfile.AsTyped(strings.TrimPrefix(c.Name, "/")))
+			names = append(names, textfile.QuoteArgForMessage(strings.TrimPrefix(c.Name, "/")))
 		}
 	}
 	return names
@@ -64,11 +64,11 @@ func (e *Engine) Restarting(p Project) (names []string) {
 
 // isSameImageName reports whether an engine's name for an image matches the name written in a Compose file. podman
 // prefixes a short name with a registry or localhost.
-func isSameImageName(ran, written string) bool {
-	want, err := source.Name(written)
-	_, short, _ := strings.Cut(ran, "/")
-	return err == nil && slices.ContainsFunc([]string{ran, short}, func(name string) bool {
-		got, _ := source.Name(name)
+func isSameImageName(nameInEngine, nameInComposeFile string) bool {
+	want, err := source.NormalizeImageName(nameInComposeFile)
+	_, short, _ := strings.Cut(nameInEngine, "/")
+	return err == nil && slices.ContainsFunc([]string{nameInEngine, short}, func(name string) bool {
+		got, _ := source.NormalizeImageName(name)
 		return got == want
 	})
 }
@@ -78,26 +78,26 @@ func (m mount) isAnonymous() bool {
 	return m.Type == "volume" && len(m.Name) == 64 && strings.Trim(m.Name, "0123456789abcdef") == ""
 }
 
-// Contents finds the existing Docker or podman data to import into an app's volumes. The result is keyed by the app's volume
+// FindVolumeSources finds the existing Docker or podman data to import into an app's volumes. The result is keyed by the app's volume
 // names. Each value has one element per container of the service, or a single element if there is no container. localDirs
 // gives the bind-mounted directory, if any, for each volume name. Anonymous volumes that fit nowhere in the app are returned
 // separately.
-func (e *Engine) Contents(p Project, app intent.App, dirs map[string]string) (found map[string][]Content, unmatched []Part) {
-	found = map[string][]Content{}
+func (e *Engine) FindVolumeSources(p Project, app intent.App, localDirs map[string]string) (found map[string][]VolumeSources, unmatched []VolumeSource) {
+	found = map[string][]VolumeSources{}
 	containers := e.containersOf(p, app.Service)
 	for i := range max(len(containers), 1) {
-		parts := map[string]Content{}
+		sourcesByVolume := map[string]VolumeSources{}
 		for name, v := range app.Volumes {
-			if named, ok := p.Named(app.Name, v.Path); ok && v.From == "" && slices.Contains(e.volumes, named.Name) {
-				parts[name] = Content{{Engine: e, Volume: named.Name, Subpath: named.Subpath}}
-			} else if dirs[name] != "" {
-				parts[name] = Content{{Engine: e, Dir: dirs[name]}}
+			if named, ok := p.FindNamedVolume(app.Name, v.Path); ok && v.From == "" && slices.Contains(e.volumes, named.Name) {
+				sourcesByVolume[name] = VolumeSources{{Engine: e, Volume: named.Name, Subpath: named.Subpath}}
+			} else if localDirs[name] != "" {
+				sourcesByVolume[name] = VolumeSources{{Engine: e, Dir: localDirs[name]}}
 			}
 		}
 		if i < len(containers) {
-			unmatched = append(unmatched, e.addAnonymousVolumes(parts, app, containers[i])...)
+			unmatched = append(unmatched, e.addAnonymousVolumes(sourcesByVolume, app, containers[i])...)
 		}
-		for name, content := range parts {
+		for name, content := range sourcesByVolume {
 			found[name] = append(found[name], content)
 		}
 	}
@@ -107,26 +107,26 @@ func (e *Engine) Contents(p Project, app intent.App, dirs map[string]string) (fo
 // addAnonymousVolumes assigns a container's anonymous volumes to the app's volumes by mount path, and returns those that
 // match none. For example, with a mount at /data and an image with VOLUME /data/db, Docker creates an anonymous volume for
 // /data/db. The app has only the volume at /data, so the files go into its subdirectory db.
-func (e *Engine) addAnonymousVolumes(parts map[string]Content, app intent.App, c container) (unmatched []Part) {
+func (e *Engine) addAnonymousVolumes(sourcesByVolume map[string]VolumeSources, app intent.App, c container) (unmatched []VolumeSource) {
 	for _, m := range slices.SortedFunc(slices.Values(c.Mounts), func(a, b mount) int { return strings.Compare(a.Destination, b.Destination) }) {
 		if !m.isAnonymous() {
 			continue
 		}
-		at, name := path.Clean(m.Destination), ""
+		mountPath, name := path.Clean(m.Destination), ""
 		for _, n := range slices.Sorted(maps.Keys(app.Volumes)) {
-			if p := app.Volumes[n].Path; p != "" && pathtree.Within(at, p) && len(p) > len(app.Volumes[name].Path) {
+			if p := app.Volumes[n].Path; p != "" && pathtree.Within(mountPath, p) && len(p) > len(app.Volumes[name].Path) {
 				name = n
 			}
 		}
 
 		v := app.Volumes[name]
-		switch part := (Part{Engine: e, Volume: m.Name, At: strings.TrimPrefix(at[len(v.Path):], "/")}); {
-		case at == v.Path && (v.From != "" || len(parts[name]) > 0): // skip: another app owns this volume, or it already has other content
-		case name == "" || v.From != "" || v.Source != "" && len(parts[name]) == 0:
-			part.At = at
+		switch part := (VolumeSource{Engine: e, Volume: m.Name, At: strings.TrimPrefix(mountPath[len(v.Path):], "/")}); {
+		case mountPath == v.Path && (v.From != "" || len(sourcesByVolume[name]) > 0): // skip: another app owns this volume, or it already has other content
+		case name == "" || v.From != "" || v.Source != "" && len(sourcesByVolume[name]) == 0:
+			part.At = mountPath
 			unmatched = append(unmatched, part)
 		default:
-			parts[name] = append(parts[name], part)
+			sourcesByVolume[name] = append(sourcesByVolume[name], part)
 		}
 	}
 	return unmatched
@@ -135,7 +135,7 @@ func (e *Engine) addAnonymousVolumes(parts map[string]Content, app intent.App, c
 // CheckIdle verifies that the data to import is not being modified. It fails if a container with write access to the data is
 // running, or has started since Open. The listed services are about to start as apps, so it also fails if their containers
 // run with any writable mount.
-func (e *Engine) CheckIdle(ctx context.Context, content Content, p Project, services []string) error {
+func (e *Engine) CheckIdle(ctx context.Context, sources VolumeSources, p Project, services []string) error {
 	current, err := e.listContainers(ctx)
 	if err != nil {
 		return err
@@ -143,13 +143,15 @@ func (e *Engine) CheckIdle(ctx context.Context, content Content, p Project, serv
 
 	var users []string
 	for _, c := range current {
-		same := func(was container) bool { return was.ID == c.ID && was.State.StartedAt == c.State.StartedAt }
+		same := func(earlier container) bool {
+			return earlier.ID == c.ID && earlier.State.StartedAt == c.State.StartedAt
+		}
 		ours := c.composeLabel("project") == p.Name
 		writes := func(m mount) bool {
-			return m.RW && (ours && slices.Contains(services, c.composeLabel("service")) || slices.ContainsFunc(content, func(part Part) bool { return part.isWritableThrough(e, m, ours) }))
+			return m.RW && (ours && slices.Contains(services, c.composeLabel("service")) || slices.ContainsFunc(sources, func(part VolumeSource) bool { return part.isExposedByMount(e, m, ours) }))
 		}
 		if (c.State.Running || c.State.Paused || !slices.ContainsFunc(e.containers, same)) && slices.ContainsFunc(c.Mounts, writes) {
-			users = append(users, textfile.AsTyped(strings.TrimPrefix(c.Name, "/")))
+			users = append(users, textfile.QuoteArgForMessage(strings.TrimPrefix(c.Name, "/")))
 		}
 	}
 
@@ -159,15 +161,15 @@ func (e *Engine) CheckIdle(ctx context.Context, content Content, p Project, serv
 	return nil
 }
 
-// isWritableThrough reports whether a container's mount gives access to this volume or directory. A mount of a parent
+// isExposedByMount reports whether a container's mount gives access to this volume or directory. A mount of a parent
 // directory counts only if the container belongs to the project. This ignores monitoring tools that mount the host's whole
 // file system.
-func (p Part) isWritableThrough(e *Engine, m mount, ofProject bool) bool {
-	if p.Dir == "" {
-		return p.Engine == e && m.Name == p.Volume
+func (src VolumeSource) isExposedByMount(e *Engine, m mount, isProjectContainer bool) bool {
+	if src.Dir == "" {
+		return src.Engine == e && m.Name == src.Volume
 	}
-	dir, mounted := realPath(p.Dir), realPath(m.Source)
-	return m.Type == "bind" && (pathtree.Within(mounted, dir) || ofProject && pathtree.Within(dir, mounted))
+	dir, mounted := realPath(src.Dir), realPath(m.Source)
+	return m.Type == "bind" && (pathtree.Within(mounted, dir) || isProjectContainer && pathtree.Within(dir, mounted))
 }
 
 func realPath(p string) string {

@@ -320,7 +320,7 @@ func TestWorthSelectsTheHostsToRemember(t *testing.T) {
 	}
 	known := []credentials.Host{{Name: "a-off", Addr: "10.0.0.1:1"}, {Name: "removed", Addr: "10.0.0.9:1"}, {Name: "b", Addr: "10.9.9.9:1"}}
 	want := []credentials.Host{{Name: "voter", Addr: "10.0.0.4:1"}, {Name: "b", Addr: "10.0.0.2:1"}, {Name: "earlier", Addr: "[fd00::3]:7947"}, known[0]}
-	if got := Worth(listed, known, "gate:7947"); !slices.Equal(got, want) {
+	if got := SelectFailoverHosts(listed, known, "gate:7947"); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/front/credentials"
 )
 
-// Worth picks, from the mesh's current host list, the hosts that a login should save for failover. Voters come first, then
+// SelectFailoverHosts picks, from the mesh's current host list, the hosts that a login should save for failover. Voters come first, then
 // other live hosts, then the rest. If an address is incomplete, it is filled in from the previously saved hosts, or with the
 // port of the host that answered.
-func Worth(listed []api.Host, known []credentials.Host, via string) []credentials.Host {
+func SelectFailoverHosts(current []api.Host, saved []credentials.Host, responderAddr string) []credentials.Host {
 	rank := func(h api.Host) int {
 		switch {
 		case h.Role == "leader", h.Role == "voter":
@@ -22,14 +22,14 @@ func Worth(listed []api.Host, known []credentials.Host, via string) []credential
 		}
 		return 2
 	}
-	listed = slices.SortedFunc(slices.Values(listed), func(a, b api.Host) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Name, b.Name)) })
+	current = slices.SortedFunc(slices.Values(current), func(a, b api.Host) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.Name, b.Name)) })
 
-	_, port, _ := net.SplitHostPort(via)
+	_, port, _ := net.SplitHostPort(responderAddr)
 	hosts := []credentials.Host{}
-	for _, h := range listed {
+	for _, h := range current {
 		addr := h.MeshAddr
-		if i := slices.IndexFunc(known, func(k credentials.Host) bool { return k.Name == h.Name }); addr == "" && i >= 0 && h.Addr == "" {
-			addr = known[i].Addr // keep the stored address, because gossip forgets a host that is off
+		if i := slices.IndexFunc(saved, func(k credentials.Host) bool { return k.Name == h.Name }); addr == "" && i >= 0 && h.Addr == "" {
+			addr = saved[i].Addr // keep the stored address, because gossip forgets a host that is off
 		} else if addr == "" { // a leader of an earlier release gives only the gossip address
 			addr = net.JoinHostPort(h.Addr, port)
 		}

@@ -24,35 +24,35 @@ const leaderPath = "/v1/peers"
 
 const refusedHint = "choose the login of this mesh (ganglion logins), or run ganglion login"
 
-// fitness ranks how usable a host has proved to be. A greater value is better.
-type fitness int
+// hostReachability ranks how usable a host has proved to be. A greater value is better.
+type hostReachability int
 
 const (
-	fitnessSilent        fitness = iota // the host has not answered, at least so far
-	fitnessConnected                    // the handshake has succeeded
-	fitnessServesReads                  // the host answers requests, as a voter does even without a leader
-	fitnessReachesLeader                // the host reaches the leader
+	hostSilent        hostReachability = iota // the host has not answered, at least so far
+	hostConnected                             // the handshake has succeeded
+	hostServesReads                           // the host answers requests, as a voter does even without a leader
+	hostReachesLeader                         // the host reaches the leader
 )
 
 // candidate is one of the hosts that are tried in parallel for a new connection.
 type candidate struct {
 	Host
-	fitness fitness
-	err     error // why the host has failed
-	conn    *http.ClientConn
-	listed  []api.Host
+	reachability hostReachability
+	err          error // why the host has failed
+	conn         *http.ClientConn
+	listed       []api.Host
 }
 
 // probeResult is an update about a candidate, sent by the goroutine that probes it.
 type probeResult struct {
-	candidate *candidate
-	fitness   fitness
-	err       error
+	candidate    *candidate
+	reachability hostReachability
+	err          error
 }
 
 // raceHosts probes the hosts in parallel, with staggered starts. It returns the first host that reaches the leader. Failing
 // that, it returns the best host that meets the given minimum, or nil. It closes all other connections.
-func (t *Transport) raceHosts(ctx context.Context, all []*candidate, least fitness) (winner *candidate) {
+func (t *Transport) raceHosts(ctx context.Context, all []*candidate, minimum hostReachability) (winner *candidate) {
 	ctx, cancel := context.WithCancel(ctx)
 	var trying sync.WaitGroup
 	defer func() {
@@ -79,7 +79,7 @@ func (t *Transport) raceHosts(ctx context.Context, all []*candidate, least fitne
 		case <-ctx.Done():
 			return nil
 		case <-graceOver:
-			return bestCandidate(all, least)
+			return bestCandidate(all, minimum)
 		case <-next.C:
 			if started < len(all) {
 				c := all[started]
@@ -89,29 +89,29 @@ func (t *Transport) raceHosts(ctx context.Context, all []*candidate, least fitne
 			}
 		case r := <-results:
 			switch {
-			case r.fitness == fitnessReachesLeader:
+			case r.reachability == hostReachesLeader:
 				return r.candidate
 			case r.err != nil:
 				r.candidate.err = r.err
 				failed++
 				next.Reset(0)
 			}
-			r.candidate.fitness = max(r.candidate.fitness, r.fitness)
-			answered = answered || r.fitness > fitnessSilent
+			r.candidate.reachability = max(r.candidate.reachability, r.reachability)
+			answered = answered || r.reachability > hostSilent
 		}
 	}
-	return bestCandidate(all, least)
+	return bestCandidate(all, minimum)
 }
 
 // bestCandidate returns the usable host with the best probe result; on a tie, the earlier one wins. It returns nil if any
 // host has denied access. The token may then be revoked, and a host that still accepts it may just be cut off from the
 // leader.
-func bestCandidate(all []*candidate, least fitness) (best *candidate) {
+func bestCandidate(all []*candidate, minimum hostReachability) (best *candidate) {
 	for _, c := range all {
 		if api.CodeOf(c.err) == api.CodeDenied {
 			return nil
 		}
-		if c.fitness >= least && !isDenial(c.err) && !isCertificateFailure(c.err) && c.conn.Err() == nil && (best == nil || c.fitness > best.fitness) {
+		if c.reachability >= minimum && !isDenial(c.err) && !isCertificateFailure(c.err) && c.conn.Err() == nil && (best == nil || c.reachability > best.reachability) {
 			best = c
 		}
 	}
@@ -119,19 +119,19 @@ func bestCandidate(all []*candidate, least fitness) (best *candidate) {
 }
 
 // probe connects to a host and tests it in stages, sending each outcome on the channel. The final outcome is
-// fitnessReachesLeader or an error. c.conn is set before the first send, and c.listed before the last.
+// hostReachesLeader or an error. c.conn is set before the first send, and c.listed before the last.
 func (t *Transport) probe(ctx context.Context, c *candidate, results chan<- probeResult) {
 	var err error
 	if c.conn, err = t.dial(ctx, c.Addr); err != nil {
-		results <- probeResult{c, fitnessSilent, err}
+		results <- probeResult{c, hostSilent, err}
 		return
 	}
 	if t.firstHost == nil { // only one host is configured, so use it without further tests
-		results <- probeResult{c, fitnessReachesLeader, nil}
+		results <- probeResult{c, hostReachesLeader, nil}
 		return
 	}
 
-	results <- probeResult{c, fitnessConnected, nil}
+	results <- probeResult{c, hostConnected, nil}
 	agent := apiClientOn(c.conn, c.Host)
 	ctx, cancel := context.WithCancel(ctx)
 	var reading sync.WaitGroup
@@ -139,7 +139,7 @@ func (t *Transport) probe(ctx context.Context, c *candidate, results chan<- prob
 	defer cancel()
 	reading.Go(func() {
 		if sleep.For(ctx, t.timings.stagger) && agent.Get(ctx, "/v1/version", nil, nil) == nil {
-			results <- probeResult{c, fitnessServesReads, nil}
+			results <- probeResult{c, hostServesReads, nil}
 		}
 	})
 
@@ -150,10 +150,10 @@ func (t *Transport) probe(ctx context.Context, c *candidate, results chan<- prob
 	}
 	if err != nil {
 		c.listed = nil
-		results <- probeResult{c, fitnessConnected, err}
+		results <- probeResult{c, hostConnected, err}
 		return
 	}
-	results <- probeResult{c, fitnessReachesLeader, nil}
+	results <- probeResult{c, hostReachesLeader, nil}
 }
 
 // untrustedCertError says that a host's certificate fails verification against the operator's CA.
@@ -208,7 +208,7 @@ func readAPIError(resp *http.Response) error {
 func (c *candidate) failureText() string {
 	op, isNet := errors.AsType[*net.OpError](c.err)
 	switch {
-	case c.err == nil && c.fitness > fitnessSilent:
+	case c.err == nil && c.reachability > hostSilent:
 		return "it is slow, or reaches no leader"
 	case c.err == nil, errors.Is(c.err, context.DeadlineExceeded), isNet && op.Timeout():
 		return "no answer"

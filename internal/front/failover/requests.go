@@ -21,8 +21,8 @@ func isHostSpecific(req *http.Request) bool {
 	return strings.HasPrefix(req.URL.Path, "/v1/local/")
 }
 
-// Harmless reports whether a request changes no declaration or data, so that it may be sent any number of times.
-func Harmless(req *http.Request) bool {
+// IsAlwaysSafeToResend reports whether a request changes no declaration or data, so that it may be sent any number of times.
+func IsAlwaysSafeToResend(req *http.Request) bool {
 	if req.Method != http.MethodPost {
 		return req.Method == http.MethodGet || req.Method == http.MethodHead
 	}
@@ -38,7 +38,7 @@ func Harmless(req *http.Request) bool {
 func isRepeatable(req *http.Request) bool {
 	ignoresKey := isHostSpecific(req) || strings.HasPrefix(req.URL.Path, "/v1/one-offs/") ||
 		slices.Contains([]string{"/v1/freeze", "/v1/thaw", "/v1/tokens", "/v1/mesh", "/v1/recover"}, req.URL.Path)
-	return Harmless(req) || req.Header.Get(api.HeaderRequest) != "" && !ignoresKey
+	return IsAlwaysSafeToResend(req) || req.Header.Get(api.HeaderRequest) != "" && !ignoresKey
 }
 
 // streamsBody reports whether the body of a request can be read only once.

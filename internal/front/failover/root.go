@@ -8,16 +8,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// OrRoot is a transport that falls back to root access. It sends each request with the operator's credentials. If the agent
-// answers that no operator token allows such a request, OrRoot sends it again through Root, to the local socket of a host.
+// RootFallbackTransport is a transport that falls back to root access. It sends each request with the operator's credentials. If the agent
+// answers that no operator token allows such a request, RootFallbackTransport sends it again through Root, to the local socket of a host.
 // That is safe, because the refused request had no effect.
-type OrRoot struct {
+type RootFallbackTransport struct {
 	*Transport
 	Root http.RoundTripper
 }
 
 // RoundTrip implements http.RoundTripper.
-func (t OrRoot) RoundTrip(req *http.Request) (*http.Response, error) {
+func (t RootFallbackTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := t.Transport.RoundTrip(req)
 	if err != nil || resp.StatusCode != http.StatusForbidden || isHostSpecific(req) || streamsBody(req) {
 		return resp, err

@@ -69,7 +69,7 @@ type Transport struct {
 	firstHost       *Transport    // sends host-specific requests to the first host; nil if there is no other host
 	firstHostNotice sync.Once     // ensures that the user is told only once which host handles requests such as /v1/local/…
 	racing          chan struct{} // semaphore, held while raceHosts probes hosts for a new connection
-	changes         atomic.Int64
+	abandonedConns  atomic.Int64
 
 	mu      sync.Mutex
 	hosts   []Host
@@ -96,26 +96,26 @@ func New(cfg Config) *Transport {
 	return newWithTimings(cfg, timings{stagger: 250 * time.Millisecond, dial: 5 * time.Second, grace: 1500 * time.Millisecond, check: 2 * time.Second, ping: 5 * time.Second})
 }
 
-func newWithTimings(cfg Config, p timings) *Transport {
-	t := &Transport{cfg: cfg, timings: p, racing: make(chan struct{}, 1), hosts: cfg.Hosts, last: cfg.Last}
+func newWithTimings(cfg Config, base timings) *Transport {
+	t := &Transport{cfg: cfg, timings: base, racing: make(chan struct{}, 1), hosts: cfg.Hosts, last: cfg.Last}
 	if !slices.ContainsFunc(cfg.Hosts, func(h Host) bool { return h.Addr == cfg.Last }) {
 		t.last = cfg.Hosts[0].Addr
 	}
 	if len(cfg.Hosts) == 1 && cfg.Learn == nil { // with no other host to fail over to, longer timeouts cost nothing
-		t.timings.dial, t.timings.ping = 3*p.dial, 3*p.ping
+		t.timings.dial, t.timings.ping = 3*base.dial, 3*base.ping
 		t.hint = "is the agent running? (systemctl status ganglion, or set GANGLION_ADDR)"
 		return t
 	}
 	t.hint = "check the network and the mesh ports"
-	t.firstHost = newWithTimings(Config{Hosts: cfg.Hosts[:1], TLS: cfg.TLS, Notify: cfg.Notify}, p)
-	t.firstHost.timings.dial = p.dial
+	t.firstHost = newWithTimings(Config{Hosts: cfg.Hosts[:1], TLS: cfg.TLS, Notify: cfg.Notify}, base)
+	t.firstHost.timings.dial = base.dial
 	t.firstHost.hint = "this request is about one host, so no other was tried; choose one with GANGLION_ADDR=https://HOST:PORT"
 	return t
 }
 
-// Changes returns how many connections the transport has abandoned so far. If the count rose during a failed call, a retry
+// AbandonedConnCount returns how many connections the transport has abandoned so far. If the count rose during a failed call, a retry
 // may succeed at another host.
-func (t *Transport) Changes() int64 { return t.changes.Load() }
+func (t *Transport) AbandonedConnCount() int64 { return t.abandonedConns.Load() }
 
 // RoundTrip sends a request. An *api.Error states the request's outcome. After any other error, a write may have been
 // carried out.
@@ -124,54 +124,54 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		return t.sendToFirstHost(req)
 	}
 	ctx := req.Context()
-	var doubt error // why the outcome of an earlier attempt at a write is unknown
+	var earlierErr error // why the outcome of an earlier attempt at a write is unknown
 	for try := 1; ; try++ {
-		l, err := t.acquireConn(ctx)
+		hc, err := t.acquireConn(ctx)
 		if err != nil {
 			if req.Body != nil {
 				req.Body.Close()
 			}
-			return nil, withUnknownOutcome(req, doubt, err)
+			return nil, withUnknownOutcome(req, earlierErr, err)
 		}
 
 		canRetry := try < maxTries && !streamsBody(req)
-		resp, sent, err := t.sendOnce(l, req)
+		resp, sent, err := t.sendOnce(hc, req)
 		switch {
-		case err == nil && resp.StatusCode == http.StatusServiceUnavailable && t.tryFailover(ctx, l) && canRetry: // a 503 means that the request had no effect, so a retry is safe
+		case err == nil && resp.StatusCode == http.StatusServiceUnavailable && t.tryFailover(ctx, hc) && canRetry: // a 503 means that the request had no effect, so a retry is safe
 			resp.Body.Close()
 			continue
-		case err == nil && resp.StatusCode == http.StatusGatewayTimeout && canRetry && isRepeatable(req) && !Harmless(req): // a 504 leaves the outcome unknown, for example when the leader shuts down
-			doubt = readAPIError(resp)
+		case err == nil && resp.StatusCode == http.StatusGatewayTimeout && canRetry && isRepeatable(req) && !IsAlwaysSafeToResend(req): // a 504 leaves the outcome unknown, for example when the leader shuts down
+			earlierErr = readAPIError(resp)
 			continue
-		case err == nil && resp.StatusCode >= 300 && doubt != nil: // the earlier attempt may have caused this refusal
-			return nil, withUnknownOutcome(req, doubt, readAPIError(resp))
+		case err == nil && resp.StatusCode >= 300 && earlierErr != nil: // the earlier attempt may have caused this refusal
+			return nil, withUnknownOutcome(req, earlierErr, readAPIError(resp))
 		case err == nil:
 			return resp, nil
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
 		}
 
-		t.abandon(l)
-		switch err = fmt.Errorf("%s: %w", l.Host, err); {
+		t.abandon(hc)
+		switch err = fmt.Errorf("%s: %w", hc.Host, err); {
 		case isCertificateFailure(err):
-			return nil, withUnknownOutcome(req, doubt, api.Errorf(api.CodeDenied, "connect agent %v; %s", err, refusedHint))
+			return nil, withUnknownOutcome(req, earlierErr, api.Errorf(api.CodeDenied, "connect agent %v; %s", err, refusedHint))
 		case !sent && !canRetry:
-			return nil, withUnknownOutcome(req, doubt, api.Errorf(api.CodeInternal, "connect agent %v; %s", err, t.hint))
+			return nil, withUnknownOutcome(req, earlierErr, api.Errorf(api.CodeInternal, "connect agent %v; %s", err, t.hint))
 		case sent && !(canRetry && isRepeatable(req)):
 			return nil, err
-		case sent && !Harmless(req):
-			doubt = err
+		case sent && !IsAlwaysSafeToResend(req):
+			earlierErr = err
 		}
 	}
 }
 
 // withUnknownOutcome returns the request's error. If an earlier attempt may have carried out the write, it returns an error
 // with api.CodeUnknown instead. earlierErr is the error of that attempt, or nil.
-func withUnknownOutcome(req *http.Request, doubt, err error) error {
-	if doubt == nil {
+func withUnknownOutcome(req *http.Request, earlierErr, err error) error {
+	if earlierErr == nil {
 		return err
 	}
-	return api.Errorf(api.CodeUnknown, "%s %s: one try got no clear answer (%v), and the next failed (%v): it may or may not have happened; look before you try again", req.Method, req.URL.Path, doubt, err)
+	return api.Errorf(api.CodeUnknown, "%s %s: one try got no clear answer (%v), and the next failed (%v): it may or may not have happened; look before you try again", req.Method, req.URL.Path, earlierErr, err)
 }
 
 // sendToFirstHost sends a host-specific request to the first host, and tells the user once which host that is.
@@ -187,7 +187,7 @@ func (t *Transport) sendToFirstHost(req *http.Request) (*http.Response, error) {
 
 // sendOnce makes one attempt at a request, and releases the connection when the response has ended. sent reports whether
 // the host may have received the request.
-func (t *Transport) sendOnce(l *hostConn, req *http.Request) (resp *http.Response, sent bool, err error) {
+func (t *Transport) sendOnce(hc *hostConn, req *http.Request) (resp *http.Response, sent bool, err error) {
 	var wrote atomic.Bool
 	ctx, cancel := context.WithCancel(httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{
 		WroteHeaderField: func(string, []string) { wrote.Store(true) },
@@ -196,27 +196,27 @@ func (t *Transport) sendOnce(l *hostConn, req *http.Request) (resp *http.Respons
 	// A request that can be repeated is cancelled when its connection is abandoned, so that it goes to the next host.
 	stopAutoCancel := func() bool { return true }
 	if isRepeatable(req) && !streamsBody(req) {
-		stopAutoCancel = context.AfterFunc(l.abandoned, cancel)
+		stopAutoCancel = context.AfterFunc(hc.abandoned, cancel)
 	}
 
 	uploads := 0
 	if streamsBody(req) {
 		uploads = 1
 	}
-	t.adjustConnUsage(l, 0, uploads)
+	t.adjustConnUsage(hc, 0, uploads)
 	b := &responseBody{caller: req.Context(), done: sync.OnceFunc(func() {
 		stopAutoCancel()
 		cancel()
-		t.adjustConnUsage(l, -1, -uploads)
+		t.adjustConnUsage(hc, -1, -uploads)
 	})}
 
 	out := req.Clone(ctx)
-	out.URL.Host, out.Host = l.Addr, ""
+	out.URL.Host, out.Host = hc.Addr, ""
 	if req.GetBody != nil {
 		out.Body, err = req.GetBody()
 	}
 	if err == nil {
-		resp, err = l.conn.RoundTrip(out)
+		resp, err = hc.conn.RoundTrip(out)
 	}
 	if err != nil {
 		b.done()
@@ -268,8 +268,8 @@ func (b *responseBody) explainCancel(err error) error {
 // acquireConn returns the current connection, or races the hosts for a new one. It counts the caller as a user of that
 // connection.
 func (t *Transport) acquireConn(ctx context.Context) (*hostConn, error) {
-	if l := t.acquireCurrentConn(); l != nil {
-		return l, nil
+	if hc := t.acquireCurrentConn(); hc != nil {
+		return hc, nil
 	}
 
 	select {
@@ -278,12 +278,12 @@ func (t *Transport) acquireConn(ctx context.Context) (*hostConn, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if l := t.acquireCurrentConn(); l != nil {
-		return l, nil
+	if hc := t.acquireCurrentConn(); hc != nil {
+		return hc, nil
 	}
 
 	all := t.candidates("")
-	winner := t.raceHosts(ctx, all, fitnessConnected)
+	winner := t.raceHosts(ctx, all, hostConnected)
 	switch {
 	case winner != nil:
 		return t.switchToCandidate(winner, all[0].Host, all[0].failureText(), 1), nil
@@ -296,34 +296,34 @@ func (t *Transport) acquireConn(ctx context.Context) (*hostConn, error) {
 func (t *Transport) acquireCurrentConn() *hostConn {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	l := t.current
-	if l == nil || l.conn.Err() != nil {
+	hc := t.current
+	if hc == nil || hc.conn.Err() != nil {
 		return nil
 	}
-	l.users, l.used = l.users+1, true
-	return l
+	hc.users, hc.used = hc.users+1, true
+	return hc
 }
 
 // adjustConnUsage adds to the counts of a connection's users and uploads, and closes the connection if it is abandoned and
 // idle.
-func (t *Transport) adjustConnUsage(l *hostConn, users, uploads int) {
+func (t *Transport) adjustConnUsage(hc *hostConn, users, uploads int) {
 	t.mu.Lock()
-	l.users, l.uploads = l.users+users, l.uploads+uploads
-	idle := l.users == 0 && l.abandoned.Err() != nil
+	hc.users, hc.uploads = hc.users+users, hc.uploads+uploads
+	idle := hc.users == 0 && hc.abandoned.Err() != nil
 	t.mu.Unlock()
 	if idle {
-		l.conn.Close()
+		hc.conn.Close()
 	}
 }
 
 // candidates returns the hosts in the order in which to try them, the last used one first. It leaves out the host with the
 // given address.
-func (t *Transport) candidates(without string) (all []*candidate) {
+func (t *Transport) candidates(excludedAddr string) (all []*candidate) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, h := range t.hosts {
 		switch h.Addr {
-		case without:
+		case excludedAddr:
 		case t.last:
 			all = slices.Insert(all, 0, &candidate{Host: h})
 		default:
@@ -335,11 +335,11 @@ func (t *Transport) candidates(without string) (all []*candidate) {
 
 // switchToCandidate starts using the candidate's connection, and abandons the previous one. If the new host is not the
 // expected one, it tells the user so, with the given reason.
-func (t *Transport) switchToCandidate(c *candidate, expected Host, why string, users int) *hostConn {
-	l := &hostConn{Host: c.Host, conn: c.conn, users: users, used: true}
-	l.abandoned, l.markAbandoned = context.WithCancel(context.Background())
+func (t *Transport) switchToCandidate(c *candidate, expected Host, reason string, users int) *hostConn {
+	hc := &hostConn{Host: c.Host, conn: c.conn, users: users, used: true}
+	hc.abandoned, hc.markAbandoned = context.WithCancel(context.Background())
 	if c.Addr != expected.Addr {
-		t.cfg.Notify(fmt.Sprintf("%s: %s; going on with %s", expected, why, c.Host))
+		t.cfg.Notify(fmt.Sprintf("%s: %s; going on with %s", expected, reason, c.Host))
 	}
 
 	var hosts []Host
@@ -349,7 +349,7 @@ func (t *Transport) switchToCandidate(c *candidate, expected Host, why string, u
 
 	t.mu.Lock()
 	before := t.current
-	if t.current, t.last = l, c.Addr; len(hosts) > 0 {
+	if t.current, t.last = hc, c.Addr; len(hosts) > 0 {
 		t.hosts = hosts
 	}
 	several := len(t.hosts) > 1
@@ -359,61 +359,61 @@ func (t *Transport) switchToCandidate(c *candidate, expected Host, why string, u
 		t.abandon(before)
 	}
 	if several {
-		go t.monitorConn(l)
+		go t.monitorConn(hc)
 	}
-	return l
+	return hc
 }
 
 // abandon stops using a connection. Its requests that can be repeated elsewhere are cancelled; the others run to their
 // end.
-func (t *Transport) abandon(l *hostConn) {
+func (t *Transport) abandon(hc *hostConn) {
 	t.mu.Lock()
-	if t.current == l {
+	if t.current == hc {
 		t.current = nil
 	}
-	if l.abandoned.Err() == nil {
-		t.changes.Add(1)
+	if hc.abandoned.Err() == nil {
+		t.abandonedConns.Add(1)
 	}
-	l.markAbandoned()
+	hc.markAbandoned()
 	t.mu.Unlock()
-	t.adjustConnUsage(l, 0, 0)
+	t.adjustConnUsage(hc, 0, 0)
 }
 
 // tryFailover abandons a connection if another host reaches a leader. It reports whether the connection is abandoned.
-func (t *Transport) tryFailover(ctx context.Context, l *hostConn) bool {
+func (t *Transport) tryFailover(ctx context.Context, hc *hostConn) bool {
 	select {
 	case t.racing <- struct{}{}:
 		defer func() { <-t.racing }()
 	case <-ctx.Done():
 		return false
 	}
-	if l.abandoned.Err() != nil {
+	if hc.abandoned.Err() != nil {
 		return true
 	}
-	winner := t.raceHosts(ctx, t.candidates(l.Addr), fitnessReachesLeader)
+	winner := t.raceHosts(ctx, t.candidates(hc.Addr), hostReachesLeader)
 	if winner != nil {
-		t.switchToCandidate(winner, l.Host, "it does not answer, or reaches no leader", 0)
+		t.switchToCandidate(winner, hc.Host, "it does not answer, or reaches no leader", 0)
 	}
 	return winner != nil
 }
 
 // monitorConn periodically checks that the host of a connection in use reaches the leader, and fails over if not. Pings
 // are not enough: a host that is cut off still answers them, and its streams just fall silent.
-func (t *Transport) monitorConn(l *hostConn) {
-	for sleep.For(l.abandoned, t.timings.check) && l.conn.Err() == nil {
+func (t *Transport) monitorConn(hc *hostConn) {
+	for sleep.For(hc.abandoned, t.timings.check) && hc.conn.Err() == nil {
 		t.mu.Lock()
-		due := (l.used || l.users > 0) && l.uploads == 0 // no health check during an upload: it could time out on a saturated link
-		l.used = false
+		due := (hc.used || hc.users > 0) && hc.uploads == 0 // no health check during an upload: it could time out on a saturated link
+		hc.used = false
 		t.mu.Unlock()
 		if !due {
 			continue
 		}
 
-		ctx, cancel := context.WithTimeout(l.abandoned, t.timings.check)
-		err := apiClientOn(l.conn, l.Host).Get(ctx, leaderPath, nil, nil)
+		ctx, cancel := context.WithTimeout(hc.abandoned, t.timings.check)
+		err := apiClientOn(hc.conn, hc.Host).Get(ctx, leaderPath, nil, nil)
 		cancel()
-		if err != nil && l.abandoned.Err() == nil && api.CodeOf(err) != api.CodeDenied {
-			t.tryFailover(l.abandoned, l)
+		if err != nil && hc.abandoned.Err() == nil && api.CodeOf(err) != api.CodeDenied {
+			t.tryFailover(hc.abandoned, hc)
 		}
 	}
 }
@@ -424,13 +424,13 @@ func (t *Transport) CloseIdleConnections() {
 		t.firstHost.CloseIdleConnections()
 	}
 	t.mu.Lock()
-	l := t.current
-	if l == nil || l.users > 0 {
+	hc := t.current
+	if hc == nil || hc.users > 0 {
 		t.mu.Unlock()
 		return
 	}
 	t.current = nil
-	l.markAbandoned()
+	hc.markAbandoned()
 	t.mu.Unlock()
-	l.conn.Close()
+	hc.conn.Close()
 }

@@ -26,14 +26,14 @@ import (
 // stdinName stands for standard input among the files of a project.
 const stdinName = "standard input"
 
-// maxLocalFile is the most bytes that are read of one file of a Compose project. The parsers of those files have lower
+// maxLocalFile is the most bytes that are read of one file of a WriteComposeAsHCL project. The parsers of those files have lower
 // limits.
 const maxLocalFile = 1 << 20
 
-// Compose converts a Compose project and writes it as HCL. The path is a file, its directory, or "-" for standard input.
+// WriteComposeAsHCL converts a WriteComposeAsHCL project and writes it as HCL. The path is a file, its directory, or "-" for standard input.
 // Values that look like passwords become references to secrets of the mesh. If showPasswords is true, they are printed in
 // plain text instead.
-func (l Loader) Compose(out io.Writer, path string, secrets bool) error {
+func (l Loader) WriteComposeAsHCL(out io.Writer, path string, showPasswords bool) error {
 	var stdin []byte
 	var err error
 	if path == "-" {
@@ -45,20 +45,20 @@ func (l Loader) Compose(out io.Writer, path string, secrets bool) error {
 	var result compose.Result
 	src, err := l.openProject(path, stdin)
 	if err == nil {
-		result, err = src.convert(compose.Options{Set: src.set, Secrets: secrets, Accept: l.Project.Accept, Earlier: l.Project.Form == FormEarlier})
+		result, err = src.convert(compose.Options{Set: src.set, Secrets: showPasswords, Accept: l.Project.Accept, Earlier: l.Project.Form == FormEarlier})
 	}
 	if err != nil {
-		return api.Invalidf("compose %s: %w", textfile.AsTyped(path), err)
+		return api.Invalidf("compose %s: %w", textfile.QuoteArgForMessage(path), err)
 	}
 
 	src.emitNotes(l.Note, result.Notes)
 	if _, err := out.Write(result.HCL); err != nil {
-		return fmt.Errorf("compose %s: %w", textfile.AsTyped(path), err)
+		return fmt.Errorf("compose %s: %w", textfile.QuoteArgForMessage(path), err)
 	}
 	return nil
 }
 
-// readProject returns the apps of a Compose project for apply, plan and validate.
+// readProject returns the apps of a WriteComposeAsHCL project for apply, plan and validate.
 func (l Loader) readProject(ctx context.Context, path string, stdin []byte) (intent.Intents, *Project, error) {
 	src, err := l.openProject(path, stdin)
 	if err = cmp.Or(l.refuseVars(), err); err != nil {
@@ -67,7 +67,7 @@ func (l Loader) readProject(ctx context.Context, path string, stdin []byte) (int
 	return l.convertForMesh(ctx, src)
 }
 
-// composeSource is a Compose project that has been read from its files.
+// composeSource is a WriteComposeAsHCL project that has been read from its files.
 type composeSource struct {
 	dir   projectDir
 	input model.Input
@@ -76,7 +76,7 @@ type composeSource struct {
 	name  string // the project name from ProjectOptions.Name; empty if the user gave none
 }
 
-// openProject reads the files of a Compose project.
+// openProject reads the files of a WriteComposeAsHCL project.
 func (l Loader) openProject(path string, stdin []byte) (*composeSource, error) {
 	o := l.Project
 	src := &composeSource{dir: projectDir(filepath.Dir(path)), name: o.Name}
@@ -85,7 +85,7 @@ func (l Loader) openProject(path string, stdin []byte) (*composeSource, error) {
 	case path == "-":
 		in.Files = []string{stdinName}
 	case IsDir(path) && len(o.Files) > 0:
-		return nil, fmt.Errorf("%s is a directory; name each Compose file", textfile.AsTyped(path))
+		return nil, fmt.Errorf("%s is a directory; name each Compose file", textfile.QuoteArgForMessage(path))
 	case IsDir(path):
 		src.dir, in.Files = projectDir(path), nil
 	case override != "" && !o.Explicit && len(o.Files) == 0:
@@ -115,7 +115,7 @@ func (l Loader) openProject(path string, stdin []byte) (*composeSource, error) {
 		}
 		return nil, err
 	}
-	src.set = cmp.Or(l.Set, compose.SetName(src.model.Name))
+	src.set = cmp.Or(l.Set, compose.AppSetNameForProject(src.model.Name))
 	return src, nil
 }
 
@@ -132,7 +132,7 @@ func relativeTo(dir, path string) string {
 	return abs
 }
 
-// convert converts the Compose project into apps, reading the local files that it refers to.
+// convert converts the WriteComposeAsHCL project into apps, reading the local files that it refers to.
 func (s *composeSource) convert(o compose.Options) (compose.Result, error) {
 	project := s.model
 	if in := s.input; o.Earlier && in.Name != s.name { // earlier releases did not use --set as the name of the project or of its images
@@ -158,9 +158,9 @@ func (s *composeSource) withLocalFiles(o compose.Options) compose.Options {
 	return o
 }
 
-// legacyConvertedApps returns the project's apps as earlier releases would have converted them. If that conversion fails, it
+// convertAsOlderReleasesDid returns the project's apps as earlier releases would have converted them. If that conversion fails, it
 // returns apps with only their names and images.
-func (s *composeSource) legacyConvertedApps() (apps []intent.App) {
+func (s *composeSource) convertAsOlderReleasesDid() (apps []intent.App) {
 	if result, err := s.convert(compose.Options{Set: s.set, Earlier: true, Direct: true}); err == nil {
 		return result.Intents.Apps
 	}
@@ -170,7 +170,7 @@ func (s *composeSource) legacyConvertedApps() (apps []intent.App) {
 	return apps
 }
 
-// isInactive reports whether an app belongs to a Compose service whose profiles are turned off.
+// isInactive reports whether an app belongs to a WriteComposeAsHCL service whose profiles are turned off.
 func (s *composeSource) isInactive(a intent.App) bool {
 	return slices.ContainsFunc(s.model.Inactive, func(n *model.Node) bool {
 		return a.Service == n.Key || a.Service == "" && a.Name == toValidName(n.Key)
@@ -184,7 +184,7 @@ func (s *composeSource) emitNotes(note func(string), notes []compose.Note) {
 	}
 }
 
-// projectDir is the directory of a Compose project, as the user has named it.
+// projectDir is the directory of a WriteComposeAsHCL project, as the user has named it.
 type projectDir string
 
 func (d projectDir) path(name string) string {
@@ -216,12 +216,12 @@ func (d projectDir) readFile(name string) ([]byte, error) {
 	return src, withoutPath(err)
 }
 
-func (d projectDir) examine(name string) (compose.Entry, error) {
+func (d projectDir) examine(name string) (compose.LocalPathInfo, error) {
 	abs, err := filepath.Abs(d.path(name))
 	if err != nil {
-		return compose.Entry{}, err
+		return compose.LocalPathInfo{}, err
 	}
-	entry, err := compose.Examine(ownerFS{os.DirFS(filepath.Dir(abs)).(fs.StatFS)}, filepath.Base(abs))
+	entry, err := compose.InspectLocalPath(ownerFS{os.DirFS(filepath.Dir(abs)).(fs.StatFS)}, filepath.Base(abs))
 	return entry, withoutPath(err)
 }
 
@@ -245,12 +245,12 @@ func withoutPath(err error) error {
 	return err
 }
 
-// ComposeFileIn returns the file that Compose reads in dir, or "".
+// ComposeFileIn returns the file that WriteComposeAsHCL reads in dir, or "".
 func ComposeFileIn(dir string) string {
 	return firstYAMLFile(filepath.Join(dir, "compose"), filepath.Join(dir, "docker-compose"))
 }
 
-// overrideFileOf returns the file that Compose merges into path by default, or "".
+// overrideFileOf returns the file that WriteComposeAsHCL merges into path by default, or "".
 func overrideFileOf(path string) string {
 	dir, stem := filepath.Dir(path), strings.TrimSuffix(path, filepath.Ext(path))
 	if name := filepath.Base(stem); name == "compose" || name == "docker-compose" {
@@ -276,8 +276,8 @@ var (
 	servicesKey = lazyregexp.New(`(?m)^["']?(services|include)["']? *:`)
 )
 
-// isCompose reports whether src looks like a Compose file.
+// isCompose reports whether src looks like a WriteComposeAsHCL file.
 func isCompose(src []byte) bool { return servicesKey().Match(textfile.Decode(src)) }
 
-// NamedCompose reports whether path has the name of a Compose file, such as docker-compose.prod.yml.
-func NamedCompose(path string) bool { return composeName().MatchString(path) }
+// HasComposeFileName reports whether path has the name of a WriteComposeAsHCL file, such as docker-compose.prod.yml.
+func HasComposeFileName(path string) bool { return composeName().MatchString(path) }

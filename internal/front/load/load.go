@@ -1,4 +1,4 @@
-// Package load reads intents in each form that users write: HCL, a Go program, a Compose file
+// Package load reads intents in each form that users write: HCL, a Go program, a WriteComposeAsHCL file
 // and JSON. Invalid input has the code api.CodeInvalid.
 package load
 
@@ -24,18 +24,18 @@ import (
 // Loader reads intents from files, directories or standard input.
 type Loader struct {
 	Stdin     io.Reader                   // standard input, which is read if the path is "-"
-	LookupEnv func(string) (string, bool) // looks up the variables of Compose files
-	Note      func(string)                // gets a line for each part of a Compose file that is left out
+	LookupEnv func(string) (string, bool) // looks up the variables of WriteComposeAsHCL files
+	Note      func(string)                // gets a line for each part of a WriteComposeAsHCL file that is left out
 	Vars      map[string]string           // the values of --var
 
-	// Set is the value of --set: the name under which the declarations are managed together. For a Compose project it
+	// Set is the value of --set: the name under which the declarations are managed together. For a WriteComposeAsHCL project it
 	// defaults to the project's name. Other input has no default.
 	Set     string
-	Take    bool // lets a Compose project take over existing apps that it does not own (--take)
+	Take    bool // lets a WriteComposeAsHCL project take over existing apps that it does not own (--take)
 	Project ProjectOptions
-	// Mesh returns the state of the mesh, which the conversion of a Compose project needs. If Mesh is nil or returns nil,
+	// Mesh returns the state of the mesh, which the conversion of a WriteComposeAsHCL project needs. If Mesh is nil or returns nil,
 	// the project counts as new.
-	Mesh func(context.Context) (*Mesh, error)
+	Mesh func(context.Context) (*DeployedState, error)
 }
 
 // Intents reads the declarations in path like Loader.Read, but returns only the intents.
@@ -44,9 +44,9 @@ func (l Loader) Intents(ctx context.Context, path string) (intent.Intents, error
 	return in, err
 }
 
-// Read loads declarations from a path. A file may be HCL or Compose. A directory may hold HCL files, a Compose project or a
-// Go main package. The path "-" reads HCL, Compose or JSON from standard input. The returned Project is nil unless the input
-// is Compose.
+// Read loads declarations from a path. A file may be HCL or WriteComposeAsHCL. A directory may hold HCL files, a WriteComposeAsHCL project or a
+// Go main package. The path "-" reads HCL, WriteComposeAsHCL or JSON from standard input. The returned Project is nil unless the input
+// is WriteComposeAsHCL.
 func (l Loader) Read(ctx context.Context, path string) (intent.Intents, *Project, error) {
 	in, err := l.readNonCompose(ctx, path)
 	if found, ok := errors.AsType[*composeDetected](err); ok {
@@ -54,20 +54,20 @@ func (l Loader) Read(ctx context.Context, path string) (intent.Intents, *Project
 	}
 	switch flag := l.Project.firstSetFlag(); {
 	case err == nil && len(l.Project.Files) > 0:
-		err = api.Invalidf("read intents %s: only Compose files are merged; name one file, or a directory to read all its *.hcl", textfile.AsTyped(path))
+		err = api.Invalidf("read intents %s: only Compose files are merged; name one file, or a directory to read all its *.hcl", textfile.QuoteArgForMessage(path))
 	case err == nil && flag != "":
-		err = api.Invalidf("read intents %s: %s is for Compose projects; leave it out", textfile.AsTyped(path), flag)
+		err = api.Invalidf("read intents %s: %s is for Compose projects; leave it out", textfile.QuoteArgForMessage(path), flag)
 	}
 	return in, nil, err
 }
 
-// composeDetected is the error by which readNonCompose signals that the input is a Compose project. It carries any input
+// composeDetected is the error by which readNonCompose signals that the input is a WriteComposeAsHCL project. It carries any input
 // that was already read from stdin.
 type composeDetected struct{ stdin []byte }
 
 func (*composeDetected) Error() string { return "it is a Compose file" }
 
-// readNonCompose reads intents in any form but Compose. For a Compose project it returns a *composeDetected.
+// readNonCompose reads intents in any form but WriteComposeAsHCL. For a WriteComposeAsHCL project it returns a *composeDetected.
 func (l Loader) readNonCompose(ctx context.Context, path string) (intent.Intents, error) {
 	if path == "-" {
 		b, err := io.ReadAll(io.LimitReader(l.Stdin, intent.MaxIntents+1))
@@ -103,7 +103,7 @@ func (l Loader) readNonCompose(ctx context.Context, path string) (intent.Intents
 	return l.parseHCL(func(o hcl.Options) (intent.Intents, error) { return o.ParsePath(path) })
 }
 
-// readYAML returns a *composeDetected for a Compose file or its directory, and an explanatory error for other YAML.
+// readYAML returns a *composeDetected for a WriteComposeAsHCL file or its directory, and an explanatory error for other YAML.
 func (l Loader) readYAML(path string) (intent.Intents, error) {
 	if IsDir(path) {
 		return intent.Intents{}, &composeDetected{}
@@ -112,7 +112,7 @@ func (l Loader) readYAML(path string) (intent.Intents, error) {
 	if err != nil {
 		return intent.Intents{}, api.Invalidf("read intents: %w", err)
 	}
-	if isCompose(src) || len(l.Project.Files) > 0 || NamedCompose(path) && len(appsFromKubernetes(src)) == 0 {
+	if isCompose(src) || len(l.Project.Files) > 0 || HasComposeFileName(path) && len(appsFromKubernetes(src)) == 0 {
 		return intent.Intents{}, &composeDetected{}
 	}
 	return intent.Intents{}, foreignYAMLError(path, src)
@@ -140,7 +140,7 @@ func detectSourceKind(path string) (string, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		if _, other := os.Stat(path + ".hcl"); other == nil {
-			return "", fmt.Errorf("read intents: %w; did you mean %s?", err, textfile.AsTyped(path+".hcl"))
+			return "", fmt.Errorf("read intents: %w; did you mean %s?", err, textfile.QuoteArgForMessage(path+".hcl"))
 		}
 		return "", fmt.Errorf("read intents: %w; name an HCL or Compose file, or a directory that has one", err)
 	}

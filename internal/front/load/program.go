@@ -61,7 +61,7 @@ func OpenProgram(path string) (*Program, error) {
 }
 
 func (p *Program) invalidf(format string, args ...any) error {
-	return api.Invalidf("read live program %s: %w", textfile.AsTyped(p.path), fmt.Errorf(format, args...))
+	return api.Invalidf("read live program %s: %w", textfile.QuoteArgForMessage(p.path), fmt.Errorf(format, args...))
 }
 
 func (p *Program) addExecutable(path string) error {
@@ -72,7 +72,7 @@ func (p *Program) addExecutable(path string) error {
 	defer file.Close()
 	arch, err := sandbox.Arch(file)
 	if err != nil {
-		return api.Invalidf("read live program %s: %w", textfile.AsTyped(path), err)
+		return api.Invalidf("read live program %s: %w", textfile.QuoteArgForMessage(path), err)
 	}
 	if p.files["linux/"+arch] != "" {
 		return p.invalidf("it has two executables for %s; name one of them", arch)
@@ -88,13 +88,13 @@ func (p *Program) Close() {
 	}
 }
 
-// Local returns the path of the executable for this machine.
-func (p *Program) Local(ctx context.Context) (string, error) {
+// ExecutableForThisMachine returns the path of the executable for this machine.
+func (p *Program) ExecutableForThisMachine(ctx context.Context) (string, error) {
 	return p.executableFor(ctx, runtime.GOOS, runtime.GOARCH)
 }
 
-// For returns the paths of the Linux executables for the given architectures, and builds them if needed.
-func (p *Program) For(ctx context.Context, archs []string) (files map[string]string, err error) {
+// LinuxExecutablesByArch returns the paths of the Linux executables for the given architectures, and builds them if needed.
+func (p *Program) LinuxExecutablesByArch(ctx context.Context, archs []string) (files map[string]string, err error) {
 	files = map[string]string{}
 	for _, arch := range archs {
 		if files[arch], err = p.executableFor(ctx, "linux", arch); err != nil {
@@ -115,7 +115,7 @@ func (p *Program) executableFor(ctx context.Context, goos, arch string) (string,
 		return "", p.invalidf("it has no executable for %s; it needs one for this machine and one for each architecture of the hosts, in one directory", platform)
 	}
 	if _, err := exec.LookPath("go"); err != nil {
-		return "", fmt.Errorf("build live program %s: there is no go command here; install Go, or apply a static executable", textfile.AsTyped(p.path))
+		return "", fmt.Errorf("build live program %s: there is no go command here; install Go, or apply a static executable", textfile.QuoteArgForMessage(p.path))
 	}
 
 	path := filepath.Join(p.buildDir, "live-"+goos+"-"+arch)
@@ -125,7 +125,7 @@ func (p *Program) executableFor(ctx context.Context, goos, arch string) (string,
 		if ctx.Err() != nil {
 			out = []byte("interrupted")
 		}
-		return "", api.Invalidf("build live program %s: %s", textfile.AsTyped(p.path), programErrors(string(out)))
+		return "", api.Invalidf("build live program %s: %s", textfile.QuoteArgForMessage(p.path), programErrors(string(out)))
 	}
 	p.files[platform] = path
 	return path, nil

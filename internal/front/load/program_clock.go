@@ -27,7 +27,7 @@ func (p *Program) ClockWarnings() (lines []string) {
 		for pkg, dot := "", ""; s.Scan() != scanner.EOF; pkg, dot = dot, s.TokenText() {
 			if pkg == "time" && dot == "." && slices.Contains([]string{"Now", "Since", "Until"}, s.TokenText()) {
 				lines = append(lines, fmt.Sprintf("%s:%d: time.%s does not make a live program run again as time passes; take the time from its view, as in now.Time(time.Minute)",
-					textfile.AsTyped(path), s.Line, s.TokenText()))
+					textfile.QuoteArgForMessage(path), s.Line, s.TokenText()))
 			}
 		}
 	}

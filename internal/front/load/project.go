@@ -15,26 +15,26 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// ProjectOptions say how a Compose project is read. Most are options of docker compose.
+// ProjectOptions say how a WriteComposeAsHCL project is read. Most are options of docker compose.
 type ProjectOptions struct {
-	// Files are further Compose files, which are merged into the first one in this order. Explicit is set if the first file
+	// Files are further WriteComposeAsHCL files, which are merged into the first one in this order. Explicit is set if the first file
 	// was named with -f. If either field is set, the default override file is not read.
 	Files    []string
 	Explicit bool
-	Name     string // project name; default: the value of --set, or else the name that Compose would choose
+	Name     string // project name; default: the value of --set, or else the name that WriteComposeAsHCL would choose
 	Profiles []string
 	EnvFiles []string
-	Accept   []string // the unsupported Compose keys that may be ignored, or "all"
+	Accept   []string // the unsupported WriteComposeAsHCL keys that may be ignored, or "all"
 	CopyData bool     // new volumes get the files of local data directories, and of Docker or podman volumes
 	Form     Form
-	// Prune says that the apply deletes the apps of services that were removed from the Compose files. Their named volumes
+	// Prune says that the apply deletes the apps of services that were removed from the WriteComposeAsHCL files. Their named volumes
 	// can then pass to other services.
 	Prune bool
 	// AllMounts emits a note on how each mount is converted. By default only new and changed mounts get one.
 	AllMounts bool
 }
 
-// Form says what to do if the mesh already has apps named like the project's services. Older releases deployed Compose
+// Form says what to do if the mesh already has apps named like the project's services. Older releases deployed WriteComposeAsHCL
 // projects under such plain names, and did not record which project an app came from.
 type Form string
 
@@ -46,7 +46,7 @@ const (
 	FormConvert Form = "convert" // migrate the existing apps, giving them private networks, files and secrets
 )
 
-// firstSetFlag returns the flag of the first Compose-only option that is set, or "".
+// firstSetFlag returns the flag of the first WriteComposeAsHCL-only option that is set, or "".
 func (o ProjectOptions) firstSetFlag() string {
 	switch {
 	case o.Name != "":
@@ -65,9 +65,9 @@ func (o ProjectOptions) firstSetFlag() string {
 	return ""
 }
 
-// Mesh is the state of the mesh that the conversion of a project needs.
-type Mesh struct {
-	Apps       []compose.Declared
+// DeployedState is the state of the mesh that the conversion of a project needs.
+type DeployedState struct {
+	Apps       []compose.DeployedApp
 	SecretSets map[string]string // maps each secret to the project that owns it; nil if unknown
 	Earlier    bool              // a voter runs an earlier release that has no projects
 	NoNetworks bool              // no host can give a copy its own network
@@ -77,38 +77,38 @@ type Mesh struct {
 	Dev, BelowLineage bool
 }
 
-// Add records an app of the mesh.
-func (m *Mesh) Add(set string, spec intent.App) {
-	m.Apps = append(m.Apps, compose.Declared{Set: set, Spec: spec})
+// AddApp records an app of the mesh.
+func (s *DeployedState) AddApp(appSetName string, spec intent.App) {
+	s.Apps = append(s.Apps, compose.DeployedApp{Set: appSetName, Spec: spec})
 }
 
-// Project holds the results of converting a Compose project, apart from its intents.
+// Project holds the results of converting a WriteComposeAsHCL project, apart from its intents.
 type Project struct {
 	Set     string
 	Secrets map[string][]byte
-	Data    []compose.Data // local directories to copy into volumes, relative to the working directory
+	Data    []compose.LocalDataImport // local directories to copy into volumes, relative to the working directory
 	// Name is the project's name in Docker. The next field holds Docker's names for its volumes. Both are empty if the
 	// project is converted as older releases did (FormEarlier).
 	Name  string
 	Named []compose.NamedVolume
-	// Inactive lists the project's deployed apps whose Compose profile is now off. Dropped lists those whose service was
-	// removed from the Compose files.
+	// Inactive lists the project's deployed apps whose WriteComposeAsHCL profile is now off. Dropped lists those whose service was
+	// removed from the WriteComposeAsHCL files.
 	Inactive, Dropped []string
 	// These fields count the converted apps that are already deployed, and those that are new.
 	Stays, Added int
 }
 
-// conversionPlan says whether a Compose project is converted as older releases did, and which existing apps it takes over.
+// conversionPlan says whether a WriteComposeAsHCL project is converted as older releases did, and which existing apps it takes over.
 type conversionPlan struct {
-	earlier bool
+	legacy  bool
 	adopted []string // existing apps that the project takes over; so far they belong to no project
 	note    string
 }
 
-// convertForMesh converts a Compose project, taking into account what is already deployed. It refuses to overwrite apps that
+// convertForMesh converts a WriteComposeAsHCL project, taking into account what is already deployed. It refuses to overwrite apps that
 // the project does not own, unless Loader.Take is set.
 func (l Loader) convertForMesh(ctx context.Context, src *composeSource) (intent.Intents, *Project, error) {
-	var mesh *Mesh
+	var mesh *DeployedState
 	if l.Mesh != nil {
 		var err error
 		if mesh, err = l.Mesh(ctx); err != nil {
@@ -117,7 +117,7 @@ func (l Loader) convertForMesh(ctx context.Context, src *composeSource) (intent.
 	}
 
 	o := compose.Options{Set: src.set, Direct: true, Accept: l.Project.Accept, CopyData: l.Project.CopyData, Prune: l.Project.Prune}
-	p := conversionPlan{earlier: l.Project.Form == FormEarlier}
+	p := conversionPlan{legacy: l.Project.Form == FormEarlier}
 	if mesh != nil {
 		var err error
 		if p, err = l.planConversion(src, mesh); err != nil {
@@ -133,12 +133,12 @@ func (l Loader) convertForMesh(ctx context.Context, src *composeSource) (intent.
 		// Fall back to the host's network if no host supports private networks. If the project already uses them, the
 		// capable hosts may only be down. The fallback then needs an explicit "--accept host-network"; "--accept all" is not
 		// enough.
-		isolated := slices.ContainsFunc(o.Apps, func(d compose.Declared) bool { return d.Set == src.set && d.Spec.Run.OwnNetwork() })
+		isolated := slices.ContainsFunc(o.Apps, func(d compose.DeployedApp) bool { return d.Set == src.set && d.Spec.Run.OwnNetwork() })
 		o.HostNetwork = mesh.NoNetworks && (!isolated || slices.Contains(o.Accept, compose.AcceptHostNetwork))
 		o.Dev, o.BelowLineage = mesh.Dev, mesh.BelowLineage
 	}
 
-	if o.Earlier = p.earlier; o.Earlier && o.CopyData {
+	if o.Earlier = p.legacy; o.Earlier && o.CopyData {
 		return intent.Intents{}, nil, api.Invalidf("project %s: --copy-data does not work in the form of an earlier release; add --convert, or use ganglion cp", src.set)
 	}
 	if p.note != "" {
@@ -169,7 +169,7 @@ func (l Loader) convertForMesh(ctx context.Context, src *composeSource) (intent.
 // keepSecretsOfUnsetVars reloads the project if some unset variables correspond to secrets that the mesh has, so that the apps
 // keep those values.
 func (l Loader) keepSecretsOfUnsetVars(src *composeSource, o compose.Options) (err error) {
-	kept := compose.KeptVariables(src.model, src.withLocalFiles(o))
+	kept := compose.UnsetVarsWithStoredSecret(src.model, src.withLocalFiles(o))
 	if len(kept) == 0 || o.Earlier {
 		return nil
 	}
@@ -180,7 +180,7 @@ func (l Loader) keepSecretsOfUnsetVars(src *composeSource, o compose.Options) (e
 	outer := src.input.LookupEnv
 	src.input.LookupEnv = func(name string) (string, bool) {
 		if slices.Contains(kept, name) {
-			return compose.KeptValue, true
+			return compose.ReuseSecretMarker, true
 		}
 		if outer == nil {
 			return "", false
@@ -207,7 +207,7 @@ func (l Loader) compareWithMesh(src *composeSource, o compose.Options, result co
 	for _, d := range o.Apps {
 		switch declared := hasApp(result.Intents.Apps, d.Spec.Name); {
 		case declared && d.Set != src.set && !l.Take:
-			return nil, api.Errorf(api.CodeRejected, "project %s: app %s belongs to %s; rename its service, or say --take to replace the app and move it to %[1]s", src.set, d.Spec.Name, describeSet(d.Set))
+			return nil, api.Errorf(api.CodeRejected, "project %s: app %s belongs to %s; rename its service, or say --take to replace the app and move it to %[1]s", src.set, d.Spec.Name, describeAppSet(d.Set))
 		case declared:
 			p.Stays++
 		case d.Set != src.set:
@@ -221,11 +221,11 @@ func (l Loader) compareWithMesh(src *composeSource, o compose.Options, result co
 	return p, nil
 }
 
-func describeSet(set string) string {
-	if set == "" {
+func describeAppSet(name string) string {
+	if name == "" {
 		return "no set"
 	}
-	return "the set " + textfile.Escaped(set)
+	return "the set " + textfile.Escaped(name)
 }
 
 func hasApp(apps []intent.App, name string) bool {
@@ -233,94 +233,94 @@ func hasApp(apps []intent.App, name string) bool {
 }
 
 // planConversion decides whether a project is converted in the current form or in that of earlier releases.
-func (l Loader) planConversion(src *composeSource, mesh *Mesh) (conversionPlan, error) {
-	form, present := l.Project.Form, false
-	plain := map[string][]intent.App{} // apps that an older release may have deployed, keyed by their --set name
+func (l Loader) planConversion(src *composeSource, mesh *DeployedState) (conversionPlan, error) {
+	form, alreadyCurrent := l.Project.Form, false
+	candidatesBySet := map[string][]intent.App{} // apps that an older release may have deployed, keyed by their --set name
 	for _, d := range mesh.Apps {
 		if d.Spec.Service == "" {
-			plain[d.Set] = append(plain[d.Set], d.Spec)
+			candidatesBySet[d.Set] = append(candidatesBySet[d.Set], d.Spec)
 		} else if d.Set == src.set && src.model.Root.Get("services", d.Spec.Service) != nil {
-			present = true
+			alreadyCurrent = true
 		}
 	}
 
 	switch {
-	case present && form == FormEarlier:
+	case alreadyCurrent && form == FormEarlier:
 		return conversionPlan{}, errors.New("it has the present form, and cannot go back; leave out --earlier")
-	case present:
+	case alreadyCurrent:
 		return conversionPlan{}, nil
 	case mesh.Earlier && (form == FormNew || form == FormConvert):
 		return conversionPlan{}, fmt.Errorf("--%s needs a later release than some voters run; upgrade their agents first (ganglion peers lists them)", form)
 	}
 
 	var apps []intent.App
-	if len(plain) > 0 {
-		apps = src.legacyConvertedApps()
+	if len(candidatesBySet) > 0 {
+		apps = src.convertAsOlderReleasesDid()
 	}
-	return chooseLegacyOrCurrentForm(src.set, form, apps, plain, mesh.Earlier)
+	return planForPossibleLegacyApps(src.set, form, apps, candidatesBySet, mesh.Earlier)
 }
 
-// chooseLegacyOrCurrentForm decides whether an older release has deployed this project, and so how to convert it. It
+// planForPossibleLegacyApps decides whether an older release has deployed this project, and so how to convert it. It
 // compares legacyApps, the project as such a release would convert it, with the deployed apps of unknown origin. Those are
 // grouped by their --set name. The user's choice, if any, settles doubtful cases.
-func chooseLegacyOrCurrentForm(set string, form Form, apps []intent.App, plain map[string][]intent.App, earlierMesh bool) (conversionPlan, error) {
+func planForPossibleLegacyApps(set string, userChoice Form, legacyApps []intent.App, deployedBySet map[string][]intent.App, hasOldVoter bool) (conversionPlan, error) {
 	overlap := func(set string) (names []string) {
-		for _, a := range apps {
-			if hasApp(plain[set], a.Name) {
+		for _, a := range legacyApps {
+			if hasApp(deployedBySet[set], a.Name) {
 				names = append(names, a.Name)
 			}
 		}
 		return names
 	}
 
-	own, free := overlap(set), overlap("")
+	ownedApps, unownedApps := overlap(set), overlap("")
 	const kept = "keeps the names, volumes and ports of an earlier release; apply --convert gives it its own network, files and secrets"
 	switch {
-	case len(own) > 0 && form == FormNew:
-		return conversionPlan{}, fmt.Errorf("it has the apps of an earlier release already (%s); name a new project with --project-name", limitedNameList(own))
-	case len(own) > 0 && form == FormEarlier:
-		return conversionPlan{earlier: true, adopted: free}, nil
-	case len(own) > 0 && form == FormConvert:
+	case len(ownedApps) > 0 && userChoice == FormNew:
+		return conversionPlan{}, fmt.Errorf("it has the apps of an earlier release already (%s); name a new project with --project-name", limitedNameList(ownedApps))
+	case len(ownedApps) > 0 && userChoice == FormEarlier:
+		return conversionPlan{legacy: true, adopted: unownedApps}, nil
+	case len(ownedApps) > 0 && userChoice == FormConvert:
 		return conversionPlan{}, nil
-	case len(own) > 0 && earlierMesh:
-		return conversionPlan{earlier: true, note: earlierMeshNote}, nil
-	case len(own) > 0:
-		return conversionPlan{earlier: true, note: "project " + set + " " + kept}, nil
-	case form == FormNew:
+	case len(ownedApps) > 0 && hasOldVoter:
+		return conversionPlan{legacy: true, note: earlierMeshNote}, nil
+	case len(ownedApps) > 0:
+		return conversionPlan{legacy: true, note: "project " + set + " " + kept}, nil
+	case userChoice == FormNew:
 		return conversionPlan{}, nil
-	case form == FormEarlier:
-		return conversionPlan{earlier: true, adopted: free}, nil
+	case userChoice == FormEarlier:
+		return conversionPlan{legacy: true, adopted: unownedApps}, nil
 	}
 
-	switch like := matchProject(apps, plain[""]); {
-	case like == sameProject:
-		p := conversionPlan{earlier: form != FormConvert, adopted: free, note: "these apps agree with the file, and now belong to project " + set + ": " + limitedNameList(free)}
-		if p.earlier && !earlierMesh {
+	switch match := matchProject(legacyApps, deployedBySet[""]); {
+	case match == sameProject:
+		p := conversionPlan{legacy: userChoice != FormConvert, adopted: unownedApps, note: "these apps agree with the file, and now belong to project " + set + ": " + limitedNameList(unownedApps)}
+		if p.legacy && !hasOldVoter {
 			p.note += ". It " + kept
 		}
 		return p, nil
-	case len(free) > 0 && earlierMesh:
+	case len(unownedApps) > 0 && hasOldVoter:
 		return conversionPlan{}, fmt.Errorf("the mesh has apps with the names of its services, which may be another project's: %s. If they are this project's, add --earlier. "+
-			"To run it beside them, first upgrade the agents of all voters (ganglion peers lists them)", limitedNameList(free))
-	case len(free) > 0 && form == FormConvert:
-		return conversionPlan{}, fmt.Errorf("the apps with the names of its services differ from the file: %s. If they are this project's, apply once with --earlier, and then with --convert", limitedNameList(free))
-	case like == undecided:
+			"To run it beside them, first upgrade the agents of all voters (ganglion peers lists them)", limitedNameList(unownedApps))
+	case len(unownedApps) > 0 && userChoice == FormConvert:
+		return conversionPlan{}, fmt.Errorf("the apps with the names of its services differ from the file: %s. If they are this project's, apply once with --earlier, and then with --convert", limitedNameList(unownedApps))
+	case match == undecided:
 		return conversionPlan{}, fmt.Errorf("the mesh has similar apps with the names of its services, and no record of their project: %s. "+
-			"If they are this project's, add --earlier: it replaces them and runs on their data. If not, add --new: it makes a project beside them", limitedNameList(free))
-	case earlierMesh:
-		return conversionPlan{earlier: true, note: earlierMeshNote}, nil
+			"If they are this project's, add --earlier: it replaces them and runs on their data. If not, add --new: it makes a project beside them", limitedNameList(unownedApps))
+	case hasOldVoter:
+		return conversionPlan{legacy: true, note: earlierMeshNote}, nil
 	}
 
-	for _, other := range slices.Sorted(maps.Keys(plain)) { // check whether the project was deployed earlier under a different --set name
-		if other != "" && matchProject(apps, plain[other]) == sameProject {
-			return conversionPlan{}, fmt.Errorf("the set %s has apps that agree with the file: %s. To update them, add --set %[1]s. To make a project beside them, add --new", textfile.AsTyped(other), limitedNameList(overlap(other)))
+	for _, other := range slices.Sorted(maps.Keys(deployedBySet)) { // check whether the project was deployed earlier under a different --set name
+		if other != "" && matchProject(legacyApps, deployedBySet[other]) == sameProject {
+			return conversionPlan{}, fmt.Errorf("the set %s has apps that agree with the file: %s. To update them, add --set %[1]s. To make a project beside them, add --new", textfile.QuoteArgForMessage(other), limitedNameList(overlap(other)))
 		}
 	}
-	if form == FormConvert {
+	if userChoice == FormConvert {
 		return conversionPlan{}, errors.New("no app of an earlier release has the name of one of its services; leave out --convert, or add the --set of those apps")
 	}
-	if len(free) > 0 {
-		return conversionPlan{note: "project " + set + " is new, and leaves these apps as they are: " + limitedNameList(free)}, nil
+	if len(unownedApps) > 0 {
+		return conversionPlan{note: "project " + set + " is new, and leaves these apps as they are: " + limitedNameList(unownedApps)}, nil
 	}
 	return conversionPlan{}, nil
 }

@@ -7,16 +7,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 )
 
-// Service is a service of a Compose project.
+// Service is a service of a WriteComposeAsHCL project.
 type Service struct {
 	Set, Name string
 	// Profiles are the active profiles plus those that turn the service on. It is empty if the service has no profiles.
 	Profiles []string
 }
 
-// Service looks up SERVICE or PROJECT/SERVICE in the Compose project at path. The result has an empty Name if there is no
+// FindComposeService looks up SERVICE or PROJECT/SERVICE in the WriteComposeAsHCL project at path. The result has an empty Name if there is no
 // such service. It does not contact the mesh.
-func (l Loader) Service(path, typed string) (Service, error) {
+func (l Loader) FindComposeService(path, serviceName string) (Service, error) {
 	src, err := l.openProject(path, nil)
 	if err != nil {
 		return Service{}, err
@@ -24,7 +24,7 @@ func (l Loader) Service(path, typed string) (Service, error) {
 	s := Service{Set: src.set}
 
 	all := slices.Concat(src.model.Root.Get("services").All(), src.model.Inactive)
-	i := slices.IndexFunc(all, func(n *model.Node) bool { return n.Key == strings.TrimPrefix(typed, s.Set+"/") })
+	i := slices.IndexFunc(all, func(n *model.Node) bool { return n.Key == strings.TrimPrefix(serviceName, s.Set+"/") })
 	if i < 0 {
 		return s, nil
 	}

@@ -12,7 +12,7 @@ import (
 
 // Vars merges the variables from --var-file files and from --var NAME=VALUE arguments, in that order. A later value replaces
 // an earlier one.
-func Vars(files, words []string) (map[string]string, error) {
+func Vars(files, assignments []string) (map[string]string, error) {
 	vars := map[string]string{}
 	for _, file := range files {
 		src, err := readLimited(file)
@@ -20,7 +20,7 @@ func Vars(files, words []string) (map[string]string, error) {
 			return nil, api.Invalidf("--var-file: %w", err)
 		}
 		if len(src) > intent.MaxSpec {
-			return nil, api.Invalidf("--var-file %s: it has more than %d bytes; split it", textfile.AsTyped(file), intent.MaxSpec)
+			return nil, api.Invalidf("--var-file %s: it has more than %d bytes; split it", textfile.QuoteArgForMessage(file), intent.MaxSpec)
 		}
 		values, err := hcl.ParseVars(file, src)
 		if err != nil {
@@ -29,10 +29,10 @@ func Vars(files, words []string) (map[string]string, error) {
 		maps.Copy(vars, values)
 	}
 
-	for _, word := range words {
+	for _, word := range assignments {
 		name, value, ok := strings.Cut(word, "=")
 		if !ok || name == "" {
-			return nil, api.Invalidf("--var %s: write NAME=VALUE", textfile.AsTyped(word))
+			return nil, api.Invalidf("--var %s: write NAME=VALUE", textfile.QuoteArgForMessage(word))
 		}
 		vars[name] = value
 	}

@@ -35,8 +35,8 @@ func (p *Pool) Agent(dest string) *api.Client {
 	return api.New("http://agent", p.Transport("", func() []string { return []string{dest} }), dest)
 }
 
-// Find returns the destination that Transport would connect to.
-func (p *Pool) Find(ctx context.Context, meshID string, dests func() []string) (string, error) {
+// FindReachableDestination returns the destination that Transport would connect to.
+func (p *Pool) FindReachableDestination(ctx context.Context, meshID string, dests func() []string) (string, error) {
 	conn, err := p.Transport(meshID, dests).DialContext(ctx, "", "")
 	if err != nil {
 		return "", err

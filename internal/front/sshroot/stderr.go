@@ -23,31 +23,31 @@ type stderrWatcher struct {
 	ready bool
 }
 
-func (e *stderrWatcher) Write(b []byte) (int, error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.tail += string(b)
-	if _, rest, ok := strings.Cut(e.tail, readyMark+"\n"); ok && !e.ready {
-		e.tail, e.ready = rest, true
+func (w *stderrWatcher) Write(b []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.tail += string(b)
+	if _, rest, ok := strings.Cut(w.tail, readyMark+"\n"); ok && !w.ready {
+		w.tail, w.ready = rest, true
 	}
-	if _, rest, ok := strings.Cut(e.tail, promptMark); ok && !e.ready {
-		e.tail = rest
-		wakeup.Send(e.prompts)
+	if _, rest, ok := strings.Cut(w.tail, promptMark); ok && !w.ready {
+		w.tail = rest
+		wakeup.Send(w.prompts)
 	}
 
-	if e.ready && e.scriptErr != nil {
-		_, _ = io.WriteString(e.scriptErr, e.tail) // a failing terminal must not fail the script
-		e.tail = ""
+	if w.ready && w.scriptErr != nil {
+		_, _ = io.WriteString(w.scriptErr, w.tail) // a failing terminal must not fail the script
+		w.tail = ""
 	}
-	e.tail = e.tail[max(0, len(e.tail)-maxStderrTail):]
+	w.tail = w.tail[max(0, len(w.tail)-maxStderrTail):]
 	return len(b), nil
 }
 
 // lastLines returns the last n lines of stderr joined into one, escaped for a terminal.
-func (e *stderrWatcher) lastLines(n int) string {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return lastLines(e.tail, n)
+func (w *stderrWatcher) lastLines(n int) string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return lastLines(w.tail, n)
 }
 
 func lastLines(output string, n int) string {

@@ -7,7 +7,7 @@ import (
 
 // Group describes where a group of co-located apps runs or moves to, as in "group php, web: on h1".
 func Group(g *topology.GroupStatus) string {
-	line := (&topology.Group{Apps: g.Apps}).String() + ": "
+	line := (&topology.ColocationGroup{Apps: g.Apps}).String() + ": "
 	switch {
 	case g.Host == "":
 		line += "has no host yet"

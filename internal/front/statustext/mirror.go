@@ -61,11 +61,11 @@ func problemSuffix(late bool, why string) string {
 	return ""
 }
 
-// Proof describes the restore tests of a copy's backups, as in "2 days ago, restored in 1m20s".
-func Proof(p topology.ProofStatus, now time.Time) string {
+// DescribeRestoreTest describes the restore tests of a copy's backups, as in "2 days ago, restored in 1m20s".
+func DescribeRestoreTest(p topology.ProofStatus, now time.Time) string {
 	text := "never"
 	if !p.Proved.IsZero() {
-		text = topology.Ago(now.Sub(p.Proved)) + ", restored in " + RestoreTime(p)
+		text = topology.Ago(now.Sub(p.Proved)) + ", restored in " + RestoreTestDuration(p)
 	}
 	if p.FilesOnly != "" {
 		text += ", only the files"
@@ -79,7 +79,7 @@ func Proof(p topology.ProofStatus, now time.Time) string {
 	return text
 }
 
-// RestoreTime returns how long the last successful test restore took, rounded up to seconds.
-func RestoreTime(p topology.ProofStatus) string {
+// RestoreTestDuration returns how long the last successful test restore took, rounded up to seconds.
+func RestoreTestDuration(p topology.ProofStatus) string {
 	return (time.Duration(p.RestoreMS/1000+1) * time.Second).String()
 }

@@ -45,7 +45,7 @@ func unreadyNewCopySuffix(st topology.AppStatus) string {
 // Copy describes the state of a copy, with its host and its reason.
 func Copy(cp topology.CopyStatus) string {
 	if cp.Why != "" && (cp.State == topology.CopyFailed || cp.State == topology.CopyBackoff) {
-		return textfile.OneLine(topology.CopyReason(cp.ID, cp.Host, cp.Why))
+		return textfile.OneLine(topology.FormatCopyProblem(cp.ID, cp.Host, cp.Why))
 	}
 	line := cp.ID
 	if cp.Host != "" {
@@ -70,9 +70,9 @@ func Roles(cp topology.CopyStatus) string {
 	return " (" + textfile.OneLine(strings.Join(roles, ", ")) + ")"
 }
 
-// Selected lists which copies currently hold each role of an app, as in "primary: db/1, replica: 2 copies". A role is a port
+// DescribeCopiesByRole lists which copies currently hold each role of an app, as in "primary: db/1, replica: 2 copies". A role is a port
 // whose traffic is routed by a health check (Check.Selects). The result is "" if the app has no such port.
-func Selected(st topology.AppStatus) string {
+func DescribeCopiesByRole(st topology.AppStatus) string {
 	if st.Service == nil {
 		return ""
 	}
@@ -91,17 +91,17 @@ func Selected(st topology.AppStatus) string {
 	return strings.Join(list, ", ")
 }
 
-// Held returns why a rollout was halted.
-func Held(st topology.AppStatus) string {
+// WhyRolloutHalted returns why a rollout was halted.
+func WhyRolloutHalted(st topology.AppStatus) string {
 	if st.Why != "" {
 		return textfile.OneLine(st.Why)
 	}
 	return NotSteady(st)
 }
 
-// Steady returns the phrase for an app of this kind that has reached its declared state, such as "is done" for a job.
-func Steady(kind string) string {
-	switch kind {
+// SuccessPhraseForKind returns the phrase for an app of this kind that has reached its declared state, such as "is done" for a job.
+func SuccessPhraseForKind(appKind string) string {
+	switch appKind {
 	case intent.KindOnce:
 		return "is done"
 	case intent.KindSchedule:
@@ -110,8 +110,8 @@ func Steady(kind string) string {
 	return "runs and is ready"
 }
 
-// Moving describes the progress of a data transfer.
-func Moving(d topology.CopyData) string {
+// DescribeDataMove describes the progress of a data transfer.
+func DescribeDataMove(d topology.CopyData) string {
 	m := d.Moving
 	line := fmt.Sprintf("%s: %s of %s copied to %s", d.Copy, topology.DataSize(m.Bytes), topology.DataSize(max(m.Total, m.Bytes)), m.To)
 	if m.Bytes+m.Total == 0 {

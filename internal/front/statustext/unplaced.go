@@ -30,7 +30,7 @@ func NonePlaced(st topology.AppStatus) bool {
 
 // Placement describes how many copies of an app are ready at the declared version, and why the unplaced copies wait.
 func Placement(st topology.AppStatus, hosts []api.Host) string {
-	without := Unplaced(st)
+	unplaced := Unplaced(st)
 	ready := 0
 	for _, cp := range st.Copies {
 		if cp.NoPlace == "" && cp.Ready && cp.Role == "" && cp.Version == st.Version {
@@ -38,19 +38,19 @@ func Placement(st topology.AppStatus, hosts []api.Host) string {
 		}
 	}
 
-	line := fmt.Sprintf("%s: %d of %d updated and ready", st.App, ready, max(st.Want, ready+len(without)))
+	line := fmt.Sprintf("%s: %d of %d updated and ready", st.App, ready, max(st.Want, ready+len(unplaced)))
 	const most = 3
-	for i, cp := range without {
+	for i, cp := range unplaced {
 		if i == most {
-			return line + fmt.Sprintf("; and %d more (ganglion status %s)", len(without)-most, st.App)
+			return line + fmt.Sprintf("; and %d more (ganglion status %s)", len(unplaced)-most, st.App)
 		}
-		line += "; " + Waits(cp, hosts)
+		line += "; " + WhyCopyIsUnplaced(cp, hosts)
 	}
 	return line
 }
 
-// Waits describes why an unplaced copy waits.
-func Waits(cp topology.CopyStatus, hosts []api.Host) string {
+// WhyCopyIsUnplaced describes why an unplaced copy waits.
+func WhyCopyIsUnplaced(cp topology.CopyStatus, hosts []api.Host) string {
 	if cp.DataWait != "" {
 		return cp.ID + " " + textfile.OneLine(cp.DataWait)
 	}

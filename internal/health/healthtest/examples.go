@@ -51,7 +51,7 @@ func Each(t *testing.T, now time.Time, f func(t *testing.T, in health.Input, wan
 			breakMesh(&in, row.Kind, now)
 			breakReflex(&in, row.Kind)
 			breakApp(&in, &in.Apps[0], row.Kind, now)
-			all := health.Find(in, now).All
+			all := health.Diagnose(in, now).All
 			i := slices.IndexFunc(all, func(t health.Trouble) bool { return t.Kind == row.Kind })
 			if i < 0 || all[i].Level != row.Level {
 				t.Fatalf("package healthtest has no example of this kind and level: %+v", all)
@@ -110,7 +110,7 @@ func breakMesh(in *health.Input, kind health.Kind, now time.Time) {
 	case health.LiveHeld, health.LivePaused:
 		m.Live = []api.LiveStatus{{Set: "infra", Paused: kind == health.LivePaused, Holds: []topology.Hold{{Kind: topology.HoldFailed, Why: "it panics"}}}}
 	case health.PowerCut:
-		in.Past.Boots = map[string]health.Boot{h.Name: {At: now}}
+		in.Past.Boots = map[string]health.HostBootRecord{h.Name: {At: now}}
 	case health.NoIngress:
 		for i := range in.Hosts {
 			in.Hosts[i].Ingress = &api.IngressReport{Why: "port 80 is taken"}

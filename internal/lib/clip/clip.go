@@ -13,9 +13,9 @@ func Text(s string) string {
 
 // To truncates s to the given number of bytes, keeping it valid UTF-8, and appends an ellipsis. A string that fits is
 // returned unchanged.
-func To(s string, most int) string {
-	if len(s) > most {
-		return strings.ToValidUTF8(s[:most], "") + "…"
+func To(s string, maxBytes int) string {
+	if len(s) > maxBytes {
+		return strings.ToValidUTF8(s[:maxBytes], "") + "…"
 	}
 	return s
 }

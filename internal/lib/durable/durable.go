@@ -15,10 +15,10 @@ import (
 
 // Replace atomically writes data to the file at path, with the given permissions. On success the content survives a loss of
 // power. On error the file is most likely unchanged. It writes path.new first, so calls for one path must not overlap. On a
-// full disk it uses the space that Provide has reserved.
+// full disk it uses the space that ReserveDiskSpace has reserved.
 func Replace(path string, data []byte, mode fs.FileMode) error {
 	err := replaceViaTempFile(path, data, mode)
-	if isOutOfSpace(err) && replaceViaSpareFile(path, data, mode, true) == nil {
+	if isOutOfSpace(err) && replaceViaPreallocFile(path, data, mode, true) == nil {
 		return nil
 	}
 	return err
@@ -56,16 +56,16 @@ func writeAndRename(f *os.File, path string, data []byte) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// Swap is like Replace, but does not flush to disk. The change is atomic if the process crashes. After a loss of power the
+// ReplaceNoSync is like Replace, but does not flush to disk. The change is atomic if the process crashes. After a loss of power the
 // file may hold anything.
-func Swap(path string, data []byte, mode fs.FileMode) error {
+func ReplaceNoSync(path string, data []byte, mode fs.FileMode) error {
 	tmp := path + ".new"
 	err := os.WriteFile(tmp, data, mode)
 	if err == nil {
 		return os.Rename(tmp, path)
 	}
 	_ = os.Remove(tmp) // a partial file takes space
-	if isOutOfSpace(err) && replaceViaSpareFile(path, data, mode, false) == nil {
+	if isOutOfSpace(err) && replaceViaPreallocFile(path, data, mode, false) == nil {
 		return nil
 	}
 	return err
@@ -80,9 +80,9 @@ func SyncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// RemoveBlank removes the file at path if it is empty or holds only zero bytes. A loss of power can leave an unflushed file
+// RemoveIfEmptyOrZeroed removes the file at path if it is empty or holds only zero bytes. A loss of power can leave an unflushed file
 // in that state.
-func RemoveBlank(path string) error {
+func RemoveIfEmptyOrZeroed(path string) error {
 	b, err := os.ReadFile(path)
 	if err != nil || slices.ContainsFunc(b, func(c byte) bool { return c != 0 }) {
 		return err

@@ -15,28 +15,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// spareClasses lists the files that are preallocated as a reserve for a full disk, by count and size. They take 5.25 MiB in
+// preallocSizeClasses lists the files that are preallocated as a reserve for a full disk, by count and size. They take 5.25 MiB in
 // all.
-var spareClasses = []spareFileClass{{64, 4 << 10}, {16, 64 << 10}, {4, 1 << 20}}
+var preallocSizeClasses = []preallocSizeClass{{64, 4 << 10}, {16, 64 << 10}, {4, 1 << 20}}
 
-type spareFileClass struct {
+type preallocSizeClass struct {
 	count int
 	size  int64
 }
 
-// Provide reserves blocks and inodes, so that small files under dir can still be written when the disk is full. It
-// preallocates spare files, and recreates any that were used. On a full disk, Replace and Swap write the new content into a
+// ReserveDiskSpace reserves blocks and inodes, so that small files under dir can still be written when the disk is full. It
+// preallocates spare files, and recreates any that were used. On a full disk, Replace and ReplaceNoSync write the new content into a
 // spare file and exchange it with the target. The old target then becomes a spare file. So only new files use up the
 // reserve; rewrites do not.
-func Provide(dir string) error {
+func ReserveDiskSpace(dir string) error {
 	dir = filepath.Join(dir, SpareDir)
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("make spare files: %w", err)
 	}
 
-	for _, s := range spareClasses {
+	for _, s := range preallocSizeClasses {
 		for n := range s.count {
-			err := createSpareFile(filepath.Join(dir, spareFileName(s.size, n)), s.size)
+			err := createPreallocFile(filepath.Join(dir, preallocFileName(s.size, n)), s.size)
 			if errors.Is(err, unix.EOPNOTSUPP) {
 				return os.RemoveAll(dir) // this file system cannot reserve blocks for a file
 			}
@@ -48,31 +48,31 @@ func Provide(dir string) error {
 	return nil
 }
 
-func spareFileName(size int64, n int) string {
+func preallocFileName(size int64, n int) string {
 	return strconv.FormatInt(size, 10) + "-" + strconv.Itoa(n)
 }
 
-// readSpareDir lists the preallocated files in dir. It returns false if dir is unreadable or holds any other file, since it
+// listPreallocFiles lists the preallocated files in dir. It returns false if dir is unreadable or holds any other file, since it
 // may then be an unrelated directory with the same name.
-func readSpareDir(dir string) (entries []fs.DirEntry, ok bool) {
+func listPreallocFiles(dir string) (entries []fs.DirEntry, ok bool) {
 	entries, err := os.ReadDir(dir)
 	foreign := slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
 		size, n, _ := strings.Cut(e.Name(), "-")
 		i, err := strconv.Atoi(n)
-		return err != nil || !slices.ContainsFunc(spareClasses, func(s spareFileClass) bool {
+		return err != nil || !slices.ContainsFunc(preallocSizeClasses, func(s preallocSizeClass) bool {
 			return size == strconv.FormatInt(s.size, 10) && 0 <= i && i < s.count
 		})
 	})
 	return entries, err == nil && !foreign
 }
 
-// createSpareFile ensures that a preallocated file of the given size exists at path. If the file has been used, it is
+// createPreallocFile ensures that a preallocated file of the given size exists at path. If the file has been used, it is
 // recreated, because it holds another file's old content.
-func createSpareFile(path string, size int64) error {
+func createPreallocFile(path string, size int64) error {
 	if info, err := os.Lstat(path); err == nil && info.Size() == size && allocatedBytes(info) >= size {
 		return nil
 	} else if err == nil {
-		if removed, err := removeSpareFile(path); !removed {
+		if removed, err := removePreallocFile(path); !removed {
 			return err
 		}
 	}
@@ -84,14 +84,14 @@ func createSpareFile(path string, size int64) error {
 	return unix.Fallocate(int(f.Fd()), 0, 0, size)
 }
 
-// removeSpareFile removes a preallocated file, unless a writer is using it.
-func removeSpareFile(path string) (removed bool, err error) {
+// removePreallocFile removes a preallocated file, unless a writer is using it.
+func removePreallocFile(path string) (removed bool, err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|unix.O_NOFOLLOW, 0)
 	if err != nil {
 		return false, err
 	}
 	defer f.Close()
-	if !lockSpareFile(f, path) {
+	if !lockPreallocFile(f, path) {
 		return false, nil
 	}
 	err = os.Remove(path)
@@ -106,25 +106,25 @@ func allocatedBytes(info fs.FileInfo) int64 {
 	return 0
 }
 
-// lockSpareFile locks the preallocated file f, which was opened at path. It returns false if another writer has locked the
+// lockPreallocFile locks the preallocated file f, which was opened at path. It returns false if another writer has locked the
 // file, or has just moved it away.
-func lockSpareFile(f *os.File, path string) bool {
+func lockPreallocFile(f *os.File, path string) bool {
 	if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) != nil {
 		return false
 	}
-	mine, err := f.Stat()
+	opened, err := f.Stat()
 	named, err2 := os.Lstat(path)
-	return err == nil && err2 == nil && os.SameFile(mine, named)
+	return err == nil && err2 == nil && os.SameFile(opened, named)
 }
 
 var errNoSpare = errors.New("no spare file is left")
 
-// replaceViaSpareFile replaces the file at path without needing free disk space. It searches upwards from path for a
+// replaceViaPreallocFile replaces the file at path without needing free disk space. It searches upwards from path for a
 // preallocated file, writes data to it, and moves it into place.
-func replaceViaSpareFile(path string, data []byte, mode fs.FileMode, flush bool) error {
+func replaceViaPreallocFile(path string, data []byte, mode fs.FileMode, flush bool) error {
 	for dir := filepath.Dir(path); ; dir = filepath.Dir(dir) {
-		for _, spare := range spareFilesThatFit(filepath.Join(dir, SpareDir), int64(len(data))) {
-			done, err := writeViaSpareFile(spare, path, data, mode, flush)
+		for _, spare := range preallocFilesThatFit(filepath.Join(dir, SpareDir), int64(len(data))) {
+			done, err := writeViaPreallocFile(spare, path, data, mode, flush)
 			if done || err != nil {
 				return err
 			}
@@ -135,9 +135,9 @@ func replaceViaSpareFile(path string, data []byte, mode fs.FileMode, flush bool)
 	}
 }
 
-// spareFilesThatFit returns the preallocated files in dir that can hold size bytes, the smallest first.
-func spareFilesThatFit(dir string, size int64) (paths []string) {
-	entries, ok := readSpareDir(dir)
+// preallocFilesThatFit returns the preallocated files in dir that can hold size bytes, the smallest first.
+func preallocFilesThatFit(dir string, size int64) (paths []string) {
+	entries, ok := listPreallocFiles(dir)
 	if !ok {
 		return nil
 	}
@@ -154,10 +154,10 @@ func spareFilesThatFit(dir string, size int64) (paths []string) {
 	return paths
 }
 
-// writeViaSpareFile writes data to a preallocated file, and exchanges that with the file at path. It returns false and no
+// writeViaPreallocFile writes data to a preallocated file, and exchanges that with the file at path. It returns false and no
 // error if another writer took the preallocated file first.
-func writeViaSpareFile(spare, path string, data []byte, mode fs.FileMode, flush bool) (done bool, err error) {
-	f, err := os.OpenFile(spare, os.O_WRONLY|unix.O_NOFOLLOW, 0)
+func writeViaPreallocFile(preallocPath, path string, data []byte, mode fs.FileMode, flush bool) (done bool, err error) {
+	f, err := os.OpenFile(preallocPath, os.O_WRONLY|unix.O_NOFOLLOW, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -165,7 +165,7 @@ func writeViaSpareFile(spare, path string, data []byte, mode fs.FileMode, flush 
 		return false, err
 	}
 	defer f.Close()
-	if !lockSpareFile(f, spare) {
+	if !lockPreallocFile(f, preallocPath) {
 		return false, nil
 	}
 
@@ -177,9 +177,9 @@ func writeViaSpareFile(spare, path string, data []byte, mode fs.FileMode, flush 
 		return false, err
 	}
 
-	err = unix.Renameat2(unix.AT_FDCWD, spare, unix.AT_FDCWD, path, unix.RENAME_EXCHANGE)
+	err = unix.Renameat2(unix.AT_FDCWD, preallocPath, unix.AT_FDCWD, path, unix.RENAME_EXCHANGE)
 	if err != nil { // path does not exist yet, or the file system lacks RENAME_EXCHANGE
-		err = os.Rename(spare, path)
+		err = os.Rename(preallocPath, path)
 	}
 	if err == nil && flush {
 		err = SyncDir(filepath.Dir(path))
@@ -187,16 +187,16 @@ func writeViaSpareFile(spare, path string, data []byte, mode fs.FileMode, flush 
 	return err == nil, err
 }
 
-// Recycle removes the file at path. If some of the disk space that Provide reserved has been used up, the file is moved into
+// RemoveAndReserveSpace removes the file at path. If some of the disk space that ReserveDiskSpace reserved has been used up, the file is moved into
 // that reserve instead of being deleted. Its blocks can then hold a new file when the disk is full.
-func Recycle(path string) error {
+func RemoveAndReserveSpace(path string) error {
 	for dir := filepath.Dir(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		entries, ok := readSpareDir(filepath.Join(dir, SpareDir))
+		entries, ok := listPreallocFiles(filepath.Join(dir, SpareDir))
 		if !ok {
 			continue
 		}
-		for n := 0; n < spareClasses[0].count && len(entries) < spareFileCount(); n++ {
-			spare := filepath.Join(dir, SpareDir, spareFileName(spareClasses[0].size, n))
+		for n := 0; n < preallocSizeClasses[0].count && len(entries) < preallocFileCount(); n++ {
+			spare := filepath.Join(dir, SpareDir, preallocFileName(preallocSizeClasses[0].size, n))
 			if unix.Renameat2(unix.AT_FDCWD, path, unix.AT_FDCWD, spare, unix.RENAME_NOREPLACE) == nil {
 				return nil
 			}
@@ -206,21 +206,21 @@ func Recycle(path string) error {
 	return os.Remove(path)
 }
 
-// MkdirAll is like os.MkdirAll. If the disk is full, it frees some of the space that Provide has reserved, and tries again.
+// MkdirAll is like os.MkdirAll. If the disk is full, it frees some of the space that ReserveDiskSpace has reserved, and tries again.
 func MkdirAll(dir string, mode fs.FileMode) error {
 	for {
-		if err := os.MkdirAll(dir, mode); !isOutOfSpace(err) || !removeSmallestSpareFile(dir) {
+		if err := os.MkdirAll(dir, mode); !isOutOfSpace(err) || !removeSmallestPreallocFile(dir) {
 			return err
 		}
 	}
 }
 
-// removeSmallestSpareFile frees some reserved disk space. It searches upwards from path for preallocated files, and removes
+// removeSmallestPreallocFile frees some reserved disk space. It searches upwards from path for preallocated files, and removes
 // the smallest. It returns false if there is none.
-func removeSmallestSpareFile(path string) bool {
+func removeSmallestPreallocFile(path string) bool {
 	for dir := filepath.Dir(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		for _, spare := range spareFilesThatFit(filepath.Join(dir, SpareDir), 0) {
-			if removed, _ := removeSpareFile(spare); removed {
+		for _, spare := range preallocFilesThatFit(filepath.Join(dir, SpareDir), 0) {
+			if removed, _ := removePreallocFile(spare); removed {
 				return true
 			}
 		}
@@ -228,16 +228,16 @@ func removeSmallestSpareFile(path string) bool {
 	return false
 }
 
-func spareFileCount() (n int) {
-	for _, s := range spareClasses {
+func preallocFileCount() (n int) {
+	for _, s := range preallocSizeClasses {
 		n += s.count
 	}
 	return n
 }
 
-// Reserve preallocates disk blocks so that the file at path can grow by the given number of bytes. The file's size does not
+// Preallocate preallocates disk blocks so that the file at path can grow by the given number of bytes. The file's size does not
 // change. It does nothing if there is no such file, or if the file system cannot preallocate.
-func Reserve(path string, more int64) error {
+func Preallocate(path string, extraBytes int64) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -247,8 +247,8 @@ func Reserve(path string, more int64) error {
 	}
 	defer f.Close()
 	info, err := f.Stat()
-	if err == nil && allocatedBytes(info) < info.Size()+more {
-		err = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, info.Size()+more)
+	if err == nil && allocatedBytes(info) < info.Size()+extraBytes {
+		err = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, info.Size()+extraBytes)
 	}
 	if err != nil && !errors.Is(err, unix.EOPNOTSUPP) {
 		return fmt.Errorf("reserve room for %s: %w", path, err)
@@ -256,8 +256,8 @@ func Reserve(path string, more int64) error {
 	return nil
 }
 
-// Free returns the free bytes on the file system of dir, which need not exist yet.
-func Free(dir string) int64 {
+// AvailableBytes returns the free bytes on the file system of dir, which need not exist yet.
+func AvailableBytes(dir string) int64 {
 	var st unix.Statfs_t
 	for unix.Statfs(dir, &st) != nil && dir != filepath.Dir(dir) {
 		dir = filepath.Dir(dir)

@@ -28,7 +28,7 @@ func TestChangesOnAFullDisk(t *testing.T) {
 			if err := os.Mkdir(sub, 0o700); err != nil {
 				t.Fatal(err)
 			}
-			if err := Provide(dir); err != nil {
+			if err := ReserveDiskSpace(dir); err != nil {
 				t.Fatal(err)
 			}
 			paths := []string{filepath.Join(dir, "stops"), filepath.Join(sub, "web.0"), filepath.Join(sub, "web.1")}
@@ -42,7 +42,7 @@ func TestChangesOnAFullDisk(t *testing.T) {
 				for i, path := range paths {
 					change := Replace
 					if i == 1 {
-						change = Swap
+						change = ReplaceNoSync
 					}
 					want := []byte(strings.Repeat(fmt.Sprint(round), 1+round*30))
 					if err := change(path, want, 0o640); err != nil {
@@ -67,7 +67,7 @@ func TestChangesOnAFullDisk(t *testing.T) {
 func TestProvideAgain(t *testing.T) {
 	dir := smallDisk(t, "size=8m")
 	rooms := func() (n int, sum int64) {
-		for _, path := range spareFilesThatFit(filepath.Join(dir, SpareDir), 0) {
+		for _, path := range preallocFilesThatFit(filepath.Join(dir, SpareDir), 0) {
 			info, err := os.Stat(path)
 			if err != nil {
 				t.Fatal(err)
@@ -76,7 +76,7 @@ func TestProvideAgain(t *testing.T) {
 		}
 		return n, sum
 	}
-	if err := Provide(dir); err != nil {
+	if err := ReserveDiskSpace(dir); err != nil {
 		t.Fatal(err)
 	}
 	n, sum := rooms()
@@ -101,10 +101,10 @@ func TestProvideAgain(t *testing.T) {
 	if err := os.Truncate(filepath.Join(dir, "rubbish"), 0); err != nil {
 		t.Fatal(err)
 	}
-	if err := Provide(dir); err != nil {
+	if err := ReserveDiskSpace(dir); err != nil {
 		t.Fatal(err)
 	}
-	for _, path := range spareFilesThatFit(filepath.Join(dir, SpareDir), 0) {
+	for _, path := range preallocFilesThatFit(filepath.Join(dir, SpareDir), 0) {
 		if b, err := os.ReadFile(path); err != nil || bytes.Contains(b, []byte("secret")) {
 			t.Errorf("%s has what another file had, or %v", path, err)
 		}
@@ -134,7 +134,7 @@ func TestUnrelatedSpareDirectoryIsLeftAlone(t *testing.T) {
 	if err := Replace(filepath.Join(dir, "stops"), []byte("ours"), 0o600); !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("replace on a full disk without spare files: %v, want %v", err, unix.ENOSPC)
 	}
-	if err := Recycle(filepath.Join(dir, "env")); err != nil {
+	if err := RemoveAndReserveSpace(filepath.Join(dir, "env")); err != nil {
 		t.Error(err)
 	}
 	if b, err := os.ReadFile(kept); err != nil || string(b) != "theirs" {
@@ -145,18 +145,18 @@ func TestUnrelatedSpareDirectoryIsLeftAlone(t *testing.T) {
 	}
 }
 
-// If the file system cannot reserve blocks, Recycle deletes the file, which may hold a
+// If the file system cannot reserve blocks, RemoveAndReserveSpace deletes the file, which may hold a
 // secret.
 func TestRecycleWithoutSpareFiles(t *testing.T) {
 	dir := mount(t, "ramfs", "")
-	if err := Provide(dir); err != nil {
+	if err := ReserveDiskSpace(dir); err != nil {
 		t.Fatal(err)
 	}
 	env := filepath.Join(dir, "web.env")
 	if err := os.WriteFile(env, []byte("PASSWORD=secret"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(Recycle(env), Provide(dir)); err != nil {
+	if err := errors.Join(RemoveAndReserveSpace(env), ReserveDiskSpace(dir)); err != nil {
 		t.Fatal(err)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {

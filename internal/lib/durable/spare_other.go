@@ -8,16 +8,16 @@ import (
 	"os"
 )
 
-// Provide does nothing: only Linux hosts run agents.
-func Provide(string) error { return nil }
+// ReserveDiskSpace does nothing: only Linux hosts run agents.
+func ReserveDiskSpace(string) error { return nil }
 
-func replaceViaSpareFile(string, []byte, fs.FileMode, bool) error { return errors.ErrUnsupported }
+func replaceViaPreallocFile(string, []byte, fs.FileMode, bool) error { return errors.ErrUnsupported }
 
-// Recycle removes a file.
-func Recycle(path string) error { return os.Remove(path) }
+// RemoveAndReserveSpace removes a file.
+func RemoveAndReserveSpace(path string) error { return os.Remove(path) }
 
-// Reserve does nothing: only Linux hosts run agents.
-func Reserve(string, int64) error { return nil }
+// Preallocate does nothing: only Linux hosts run agents.
+func Preallocate(string, int64) error { return nil }
 
 // MkdirAll is os.MkdirAll.
 func MkdirAll(dir string, mode fs.FileMode) error { return os.MkdirAll(dir, mode) }

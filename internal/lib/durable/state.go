@@ -29,10 +29,10 @@ func (e *LaterFormatError) Error() string {
 	return fmt.Sprintf("format %d was written by a later release, this release reads up to format %d; install the later release again", e.Format, e.Known)
 }
 
-// headerForm matches the header "_format/N":CHECKSUM, the first member of an encoded JSON object. N is the format number.
+// headerPattern matches the header "_format/N":CHECKSUM, the first member of an encoded JSON object. N is the format number.
 // The checksum covers N and the rest of the object. The header deliberately looks like an ordinary entry such as "web/2":7.
 // So code that is unaware of it can still decode the object, even into a map from copy ids to numbers.
-var headerForm = lazyregexp.New(`^\{"_format/([0-9]{1,9})":([0-9]{1,10})([,}])`)
+var headerPattern = lazyregexp.New(`^\{"_format/([0-9]{1,9})":([0-9]{1,10})([,}])`)
 
 // Marshal encodes v as JSON. An object gets a header with the format number and a checksum. A list cannot have a header, so
 // it is always of format 1 and has no checksum: if a damaged entry would do harm, the caller must validate the entries.
@@ -66,14 +66,14 @@ func checksum(formatNumber string, rest []byte) uint32 {
 
 // Unmarshal decodes the output of Marshal into v. It returns a LaterFormatError if the format number is above maxFormat, and
 // ErrDamaged if the data is corrupt. In both cases v is unchanged. JSON without a header has format 1.
-func Unmarshal[T any](data []byte, known int, v *T) error {
-	if m := headerForm().FindSubmatchIndex(data); m != nil {
+func Unmarshal[T any](data []byte, maxFormat int, v *T) error {
+	if m := headerPattern().FindSubmatchIndex(data); m != nil {
 		number, rest := string(data[m[2]:m[3]]), data[m[6]:]
 		if want := string(data[m[4]:m[5]]); want != strconv.FormatUint(uint64(checksum(number, rest)), 10) {
 			return fmt.Errorf("%w: the checksum does not match", ErrDamaged)
 		}
-		if format, _ := strconv.Atoi(number); format > known {
-			return &LaterFormatError{Format: format, Known: known}
+		if format, _ := strconv.Atoi(number); format > maxFormat {
+			return &LaterFormatError{Format: format, Known: maxFormat}
 		}
 		data = append([]byte{'{'}, bytes.TrimPrefix(rest, []byte{','})...)
 	}
@@ -89,7 +89,7 @@ func Unmarshal[T any](data []byte, known int, v *T) error {
 }
 
 // Read decodes the file at path into v, as Unmarshal does. If there is no such file, v is unchanged.
-func Read[T any](path string, known int, v *T) error {
+func Read[T any](path string, maxFormat int, v *T) error {
 	data, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -97,7 +97,7 @@ func Read[T any](path string, known int, v *T) error {
 	case errors.Is(err, syscall.EIO), errors.Is(err, syscall.EBADMSG):
 		err = fmt.Errorf("%w: %w", ErrDamaged, err)
 	case err == nil:
-		err = Unmarshal(data, known, v)
+		err = Unmarshal(data, maxFormat, v)
 	}
 	if err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
@@ -105,22 +105,22 @@ func Read[T any](path string, known int, v *T) error {
 	return nil
 }
 
-// ReadOrSetAside is like Read, for a file that the caller can do without. If the file is damaged, it is moved aside and v is
+// ReadOrQuarantine is like Read, for a file that the caller can do without. If the file is damaged, it is moved aside and v is
 // unchanged. The log message includes the given consequence of losing the file.
-func ReadOrSetAside[T any](path string, known int, v *T, log *slog.Logger, then string) error {
-	err := Read(path, known, v)
+func ReadOrQuarantine[T any](path string, maxFormat int, v *T, log *slog.Logger, consequence string) error {
+	err := Read(path, maxFormat, v)
 	if !errors.Is(err, ErrDamaged) {
 		return err
 	}
-	return SetAside(path, err, log, then)
+	return QuarantineFile(path, err, log, consequence)
 }
 
-// SetAside renames a damaged file by appending DamagedSuffix, replacing an earlier such file. It logs the cause, and the
+// QuarantineFile renames a damaged file by appending DamagedSuffix, replacing an earlier such file. It logs the cause, and the
 // given consequence of losing the file.
-func SetAside(path string, cause error, log *slog.Logger, then string) error {
+func QuarantineFile(path string, cause error, log *slog.Logger, consequence string) error {
 	if err := os.Rename(path, path+DamagedSuffix); err != nil {
 		return fmt.Errorf("%w; move it aside: %w", cause, err)
 	}
-	log.Error("a damaged file was moved aside: "+then, "file", path, "moved_to", path+DamagedSuffix, "error", cause)
+	log.Error("a damaged file was moved aside: "+consequence, "file", path, "moved_to", path+DamagedSuffix, "error", cause)
 	return nil
 }

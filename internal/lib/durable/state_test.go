@@ -99,7 +99,7 @@ func TestReadOrSetAside(t *testing.T) {
 	log := slog.New(slog.NewTextHandler(&lines, nil))
 	read := func() (ports, error) {
 		v := ports{Name: "default"}
-		return v, ReadOrSetAside(path, 1, &v, log, "ports are chosen anew")
+		return v, ReadOrQuarantine(path, 1, &v, log, "ports are chosen anew")
 	}
 	if v, err := read(); err != nil || v.Name != "default" || lines.Len() > 0 {
 		t.Errorf("no file: %+v, %v, %s", v, err, &lines)
@@ -132,7 +132,7 @@ func TestReadLaterFormat(t *testing.T) {
 		t.Fatal(err)
 	}
 	var later *LaterFormatError
-	err = ReadOrSetAside(path, 1, &ports{}, slog.New(slog.DiscardHandler), "")
+	err = ReadOrQuarantine(path, 1, &ports{}, slog.New(slog.DiscardHandler), "")
 	if !errors.As(err, &later) || later.Format != 2 || !strings.Contains(err.Error(), path) {
 		t.Errorf("%v", err)
 	}

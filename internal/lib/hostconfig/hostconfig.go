@@ -32,8 +32,8 @@ var (
 	deviceRE = lazyregexp.New(`^[^\s/:]{1,15}$`)
 )
 
-// Named prefixes err with the name of a configuration key. It returns nil if err is nil.
-func Named(key string, err error) error {
+// WrapErrorWithKey prefixes err with the name of a configuration key. It returns nil if err is nil.
+func WrapErrorWithKey(key string, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -53,16 +53,16 @@ func CheckUnits(units []string) error {
 	return nil
 }
 
-// CheckRepairs validates local_repairs. An entry is a command line, which begins with a slash, or a unit.
-func CheckRepairs(repairs []string) error {
-	if len(repairs) > maxRepairs {
-		return fmt.Errorf("%d entries; at most %d are allowed", len(repairs), maxRepairs)
+// CheckRepairAllowlist validates local_repairs. An entry is a command line, which begins with a slash, or a unit.
+func CheckRepairAllowlist(allowlist []string) error {
+	if len(allowlist) > maxRepairs {
+		return fmt.Errorf("%d entries; at most %d are allowed", len(allowlist), maxRepairs)
 	}
-	for _, entry := range repairs {
+	for _, entry := range allowlist {
 		switch {
 		case len(entry) > maxPath || !utf8.ValidString(entry) || strings.ContainsFunc(entry, unicode.IsControl):
 			return fmt.Errorf("%.80q: want one line of at most %d bytes", entry, maxPath)
-		case IsCommand(entry):
+		case IsCommandLine(entry):
 		case !unitRE().MatchString(entry):
 			return fmt.Errorf("%.80q: want a command with its absolute path, as in \"/usr/sbin/ip link set eth0 up\", or a unit such as nginx.service", entry)
 		default:
@@ -74,13 +74,13 @@ func CheckRepairs(repairs []string) error {
 	return nil
 }
 
-// IsCommand reports whether an entry of local_repairs is a command line, and not a unit.
-func IsCommand(entry string) bool { return path.IsAbs(strings.TrimSpace(entry)) }
+// IsCommandLine reports whether an entry of local_repairs is a command line, and not a unit.
+func IsCommandLine(commandOrUnit string) bool { return path.IsAbs(strings.TrimSpace(commandOrUnit)) }
 
-// RepairsCommand reports whether the setting local_repairs lists exactly the command line argv. It compares the arguments
+// IsCommandAllowed reports whether the setting local_repairs lists exactly the command line argv. It compares the arguments
 // too, because matching only the program would allow any arguments.
-func RepairsCommand(repairs, argv []string) bool {
-	return slices.ContainsFunc(repairs, func(entry string) bool { return slices.Equal(strings.Fields(entry), argv) })
+func IsCommandAllowed(allowlist, argv []string) bool {
+	return slices.ContainsFunc(allowlist, func(entry string) bool { return slices.Equal(strings.Fields(entry), argv) })
 }
 
 // CheckAddresses validates reflex_addresses.
@@ -117,26 +117,26 @@ func HTTPPort(addr string) (int, error) {
 	if strings.HasPrefix(addr, ":") {
 		full = "0.0.0.0" + addr
 	}
-	at, err := netip.ParseAddrPort(full)
-	if err != nil || at.Addr().Zone() != "" {
+	addrPort, err := netip.ParseAddrPort(full)
+	if err != nil || addrPort.Addr().Zone() != "" {
 		return 0, fmt.Errorf("%q: want an IP address and a port, such as 127.0.0.1:7980 or [::]:7980", clip.Text(addr))
 	}
-	return int(at.Port()), nil
+	return int(addrPort.Port()), nil
 }
 
-// Source describes where a host takes its settings from. It always reads its local agent.hcl. It may also accept `host`
+// ConfigSources describes where a host takes its settings from. It always reads its local agent.hcl. It may also accept `host`
 // blocks that are applied to the mesh; with the zero value it does not.
-type Source struct {
+type ConfigSources struct {
 	Blocks bool     // whether allow_host_blocks is set, so that the host can be configured remotely
 	Own    []string // the keys that agent.hcl sets
 }
 
-// Advice returns instructions for a user on how to set a configuration key on this host. The value is HCL text. If the
+// ExplainHowToSet returns instructions for a user on how to set a configuration key on this host. The value is HCL text. If the
 // instructions suggest a `host` block, it is labelled with hostLabel: a host's name, or "*".
-func (s Source) Advice(block, key, value string) string {
+func (s ConfigSources) ExplainHowToSet(hostLabel, key, value string) string {
 	line := key + " = " + value
 	edit := "write " + line + " into the host's /etc/ganglion/agent.hcl, and restart its agent"
-	apply := fmt.Sprintf("apply host %q { %s }", block, line)
+	apply := fmt.Sprintf("apply host %q { %s }", hostLabel, line)
 	switch {
 	case slices.Contains(s.Own, key):
 		return edit

@@ -3,14 +3,14 @@ package idle
 import "time"
 
 const (
-	// burst detects sudden work while GOMAXPROCS is 1. As soon as the process has used this much CPU time, its load is
+	// burstCPUTime detects sudden work while GOMAXPROCS is 1. As soon as the process has used this much CPU time, its load is
 	// checked again.
-	burst = 10 * time.Millisecond
+	burstCPUTime = 10 * time.Millisecond
 	// sampleEvery is the usual time between two samples.
 	sampleEvery = 5 * time.Second
 
-	busyFrom  = 0.1  // CPU use, as a fraction of one core, from which the process counts as busy
-	idleBelow = 0.02 // the process is idle if it uses less than this fraction of a core between samples
+	busyThreshold = 0.1  // CPU use, as a fraction of one core, from which the process counts as busy
+	idleThreshold = 0.02 // the process is idle if it uses less than this fraction of a core between samples
 )
 
 // sample is the state of the process and its host at one moment.
@@ -32,9 +32,9 @@ func (g *maxProcsGovernor) step(s sample) {
 	used, took := s.cpu-g.last.cpu, s.at.Sub(g.last.at)
 	share := used.Seconds() / took.Seconds()
 	switch {
-	case s.hostBusy, used >= burst && share >= busyFrom:
+	case s.hostBusy, used >= burstCPUTime && share >= busyThreshold:
 		g.oneProcessor = false
-	case took >= sampleEvery/2 && share < idleBelow:
+	case took >= sampleEvery/2 && share < idleThreshold:
 		g.oneProcessor = true
 	}
 	g.last = s

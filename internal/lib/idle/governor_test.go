@@ -15,9 +15,9 @@ func TestGovernor(t *testing.T) {
 	calm := step{took: sampleEvery, used: 9 * ms, one: true}
 	for name, steps := range map[string][]step{
 		"a short sample proves nothing": {{took: 20 * ms}, calm},
-		"an idle leader stays on one":   {calm, {took: 2 * time.Second, used: burst, one: true}, {took: ms, used: ms, one: true}},
-		"a burst after a calm time":     {calm, {took: 4 * time.Second, used: burst, one: true}, {took: 12 * ms, used: burst}, {took: 50 * ms}, calm},
-		"moderate work changes nothing": {{took: sampleEvery, used: 250 * ms}, calm, {took: 200 * ms, used: burst, one: true}},
+		"an idle leader stays on one":   {calm, {took: 2 * time.Second, used: burstCPUTime, one: true}, {took: ms, used: ms, one: true}},
+		"a burst after a calm time":     {calm, {took: 4 * time.Second, used: burstCPUTime, one: true}, {took: 12 * ms, used: burstCPUTime}, {took: 50 * ms}, calm},
+		"moderate work changes nothing": {{took: sampleEvery, used: 250 * ms}, calm, {took: 200 * ms, used: burstCPUTime, one: true}},
 		"a crowded host":                {calm, {took: sampleEvery, crowded: true}, {took: sampleEvery, crowded: true}, calm},
 	} {
 		var g maxProcsGovernor

@@ -38,20 +38,20 @@ func limitProcessors(ctx context.Context, hostBusy func() bool) error {
 		case <-ctx.Done():
 			return nil
 		case <-timer.fired:
-		case <-time.After(sleep.Tick(sampleEvery)):
+		case <-time.After(sleep.UntilNextTick(sampleEvery)):
 		}
 
-		was := g.oneProcessor
+		wasLimited := g.oneProcessor
 		g.step(sample{at: time.Now(), cpu: cpuTime(), hostBusy: hostBusy()})
 		switch {
-		case g.oneProcessor && !was:
+		case g.oneProcessor && !wasLimited:
 			runtime.GOMAXPROCS(1)
-		case was && !g.oneProcessor:
+		case wasLimited && !g.oneProcessor:
 			runtime.SetDefaultGOMAXPROCS()
 		}
 
 		if g.oneProcessor {
-			if err := timer.set(burst); err != nil {
+			if err := timer.set(burstCPUTime); err != nil {
 				return err
 			}
 		}

@@ -13,11 +13,11 @@ import (
 )
 
 // Watcher is one inotify instance. It uses the Go runtime's poller, so a waiting reader blocks no thread. The methods Read
-// and More may each be called by only one goroutine at a time. The other methods are safe for concurrent use.
+// and ReadQueued may each be called by only one goroutine at a time. The other methods are safe for concurrent use.
 type Watcher struct {
-	f       *os.File
-	buf     [16 << 10]byte
-	moreBuf [16 << 10]byte
+	f         *os.File
+	buf       [16 << 10]byte
+	queuedBuf [16 << 10]byte
 }
 
 // New returns a Watcher without watches.
@@ -54,8 +54,8 @@ func Follow(ctx context.Context, step func(*Watcher, []Event) error) error {
 
 // Add watches a path, and returns the watch descriptor that its events carry in Event.Watch. A path that is already
 // watched keeps its descriptor.
-func (n *Watcher) Add(path string, mask uint32) (int32, error) {
-	wd, err := n.withFD(func(fd int) (int, error) { return unix.InotifyAddWatch(fd, path, mask) })
+func (w *Watcher) Add(path string, mask uint32) (int32, error) {
+	wd, err := w.withFD(func(fd int) (int, error) { return unix.InotifyAddWatch(fd, path, mask) })
 	if err != nil {
 		return 0, &fs.PathError{Op: "watch", Path: path, Err: err}
 	}
@@ -63,12 +63,12 @@ func (n *Watcher) Add(path string, mask uint32) (int32, error) {
 }
 
 // Remove ends a watch. It ignores a watch that has already ended.
-func (n *Watcher) Remove(wd int32) {
-	_, _ = n.withFD(func(fd int) (int, error) { return unix.InotifyRmWatch(fd, uint32(wd)) })
+func (w *Watcher) Remove(wd int32) {
+	_, _ = w.withFD(func(fd int) (int, error) { return unix.InotifyRmWatch(fd, uint32(wd)) })
 }
 
-func (n *Watcher) withFD(do func(fd int) (int, error)) (result int, err error) {
-	raw, err := n.f.SyscallConn()
+func (w *Watcher) withFD(do func(fd int) (int, error)) (result int, err error) {
+	raw, err := w.f.SyscallConn()
 	if err != nil {
 		return 0, err
 	}
@@ -78,17 +78,17 @@ func (n *Watcher) withFD(do func(fd int) (int, error)) (result int, err error) {
 }
 
 // Read waits for events and returns them. It returns os.ErrClosed after Close.
-func (n *Watcher) Read() ([]Event, error) {
-	k, err := n.f.Read(n.buf[:])
+func (w *Watcher) Read() ([]Event, error) {
+	k, err := w.f.Read(w.buf[:])
 	if err != nil {
 		return nil, err
 	}
-	return parseEvents(n.buf[:k])
+	return parseEvents(w.buf[:k])
 }
 
 // Wait blocks until events are queued, but does not consume them: call Watcher.ReadQueued for that. It fails after Close.
-func (n *Watcher) Wait() error {
-	raw, err := n.f.SyscallConn()
+func (w *Watcher) Wait() error {
+	raw, err := w.f.SyscallConn()
 	if err != nil {
 		return err
 	}
@@ -98,20 +98,20 @@ func (n *Watcher) Wait() error {
 	})
 }
 
-// More returns the queued events without waiting.
-func (n *Watcher) More() ([]Event, error) {
-	k, err := n.withFD(func(fd int) (int, error) { return unix.Read(fd, n.moreBuf[:]) })
+// ReadQueued returns the queued events without waiting.
+func (w *Watcher) ReadQueued() ([]Event, error) {
+	k, err := w.withFD(func(fd int) (int, error) { return unix.Read(fd, w.queuedBuf[:]) })
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EINTR) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	return parseEvents(n.moreBuf[:k])
+	return parseEvents(w.queuedBuf[:k])
 }
 
 // Close removes all watches, and interrupts a Read that is waiting.
-func (n *Watcher) Close() { n.f.Close() }
+func (w *Watcher) Close() { w.f.Close() }
 
 // Event is one event of inotify.
 type Event struct {
@@ -140,8 +140,8 @@ func parseEvents(b []byte) ([]Event, error) {
 	return events, nil
 }
 
-// Lost reports whether the kernel's event queue overflowed.
-func (e Event) Lost() bool { return e.Mask&unix.IN_Q_OVERFLOW != 0 }
+// IsQueueOverflow reports whether the kernel's event queue overflowed.
+func (e Event) IsQueueOverflow() bool { return e.Mask&unix.IN_Q_OVERFLOW != 0 }
 
-// Ended reports whether the watch has ended.
-func (e Event) Ended() bool { return e.Mask&unix.IN_IGNORED != 0 }
+// IsWatchRemoved reports whether the watch has ended.
+func (e Event) IsWatchRemoved() bool { return e.Mask&unix.IN_IGNORED != 0 }

@@ -14,7 +14,7 @@ func TestEventsComeInTheirOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Close()
-	if more, err := w.More(); err != nil || len(more) > 0 {
+	if more, err := w.ReadQueued(); err != nil || len(more) > 0 {
 		t.Errorf("before anything is watched: %v, %v", more, err)
 	}
 	var files [2]*os.File
@@ -40,7 +40,7 @@ func TestEventsComeInTheirOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, e := range got {
-		if e.Watch != watches[want[i]] || e.Lost() || e.Ended() {
+		if e.Watch != watches[want[i]] || e.IsQueueOverflow() || e.IsWatchRemoved() {
 			t.Errorf("event %d: %+v", i, e)
 		}
 	}

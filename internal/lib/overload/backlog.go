@@ -2,8 +2,8 @@ package overload
 
 import "runtime/metrics"
 
-// Backlog returns the number of goroutines of this process that wait for a processor.
-func Backlog() int {
+// RunnableGoroutines returns the number of goroutines of this process that wait for a processor.
+func RunnableGoroutines() int {
 	sample := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
 	metrics.Read(sample)
 	return int(sample[0].Value.Uint64()) //nolint:gosec // a count of goroutines

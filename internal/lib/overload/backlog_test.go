@@ -19,7 +19,7 @@ func TestBacklogCountsGoroutinesWithoutAProcessor(t *testing.T) {
 			}
 		})
 	}
-	if n := Backlog(); n < 50 {
+	if n := RunnableGoroutines(); n < 50 {
 		t.Errorf("a backlog of %d with 100 goroutines more than processors", n)
 	}
 }

@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	// congestedFrom is the TLS handshake duration at which the slowdown factor becomes 2. Each doubling of the duration
+	// slowHandshakeThreshold is the TLS handshake duration at which the slowdown factor becomes 2. Each doubling of the duration
 	// doubles the factor again.
-	congestedFrom = time.Second
+	slowHandshakeThreshold = time.Second
 	// maxCongestion is the highest factor by which the agent stretches its intervals and timeouts when other hosts are
 	// overloaded.
 	maxCongestion = 8
@@ -34,7 +34,7 @@ type congestion struct {
 func (c *congestion) recordHandshake(took time.Duration, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.raiseSlowdownTo(slowdownFor(took, congestedFrom, maxCongestion), now)
+	return c.raiseSlowdownTo(slowdownFactorForDelay(took, slowHandshakeThreshold, maxCongestion), now)
 }
 
 // recordElection records a change of leader. Two changes in quick succession are a sign that the voters are overloaded. It
@@ -65,11 +65,11 @@ func (c *congestion) factorAt(now time.Time) int {
 	return max(1, c.factor>>max(now.Sub(c.since)/congestionHalfLife, 0))
 }
 
-// slowdownFor converts a delay to a slowdown factor: 1 below the given threshold, 2 below twice the threshold, and so on in
+// slowdownFactorForDelay converts a delay to a slowdown factor: 1 below the given threshold, 2 below twice the threshold, and so on in
 // powers of two up to the given maximum.
-func slowdownFor(late, from time.Duration, most int) int {
+func slowdownFactorForDelay(delay, threshold time.Duration, maxFactor int) int {
 	factor := 1
-	for ; late >= from && factor < most; from *= 2 {
+	for ; delay >= threshold && factor < maxFactor; threshold *= 2 {
 		factor *= 2
 	}
 	return factor

@@ -17,16 +17,16 @@ import (
 const MaxSlowdown = 16
 
 const (
-	// lateFrom is the timer delay at which the slowdown factor becomes 2. Each doubling of the delay doubles the factor
+	// lateThreshold is the timer delay at which the slowdown factor becomes 2. Each doubling of the delay doubles the factor
 	// again.
-	lateFrom = 50 * time.Millisecond
+	lateThreshold = 50 * time.Millisecond
 	// window is the number of recent samples of timer delay. Their median is used, so that a single pause has no effect.
 	window = 5
 	// recoverAfter is how long the overload must have eased before the multiplier for intervals and timeouts is halved.
 	recoverAfter = 5 * time.Second
-	// punctual is the delay below which a timer counts as on time. If all recent timers were on time, the overload is over,
+	// onTimeThreshold is the delay below which a timer counts as on time. If all recent timers were on time, the overload is over,
 	// and recovery does not wait for recoverAfter.
-	punctual = lateFrom / 5
+	onTimeThreshold = lateThreshold / 5
 
 	calmSampleInterval = 2 * time.Second
 	lateSampleInterval = 500 * time.Millisecond
@@ -34,34 +34,36 @@ const (
 
 // Meter measures overload, and holds the resulting slowdown factor. It is safe for concurrent use; the zero value is ready.
 type Meter struct {
-	ownMinusOne atomic.Int32
-	congestion  congestion
+	localFactorMinusOne atomic.Int32
+	congestion          congestion
 }
 
-// Slowdown returns the factor by which to stretch periodic work and timeouts: 1 without overload, and otherwise a power of
+// SlowdownFactor returns the factor by which to stretch periodic work and timeouts: 1 without overload, and otherwise a power of
 // two up to MaxSlowdown.
-func (m *Meter) Slowdown() int { return max(m.Own(), m.congestion.slowdown(time.Now())) }
+func (m *Meter) SlowdownFactor() int {
+	return max(m.LocalSlowdownFactor(), m.congestion.slowdown(time.Now()))
+}
 
-// Own returns the multiplier for intervals and timeouts, considering only this process's lack of CPU time. That is measured
+// LocalSlowdownFactor returns the multiplier for intervals and timeouts, considering only this process's lack of CPU time. That is measured
 // by how late its timers fire.
-func (m *Meter) Own() int { return 1 + int(m.ownMinusOne.Load()) }
+func (m *Meter) LocalSlowdownFactor() int { return 1 + int(m.localFactorMinusOne.Load()) }
 
-// Handshake records the duration of a TLS handshake. A slow one is a sign that other hosts are overloaded. It reports
+// RecordHandshake records the duration of a TLS handshake. A slow one is a sign that other hosts are overloaded. It reports
 // whether the estimate of their overload has risen.
-func (m *Meter) Handshake(took time.Duration) bool {
+func (m *Meter) RecordHandshake(took time.Duration) bool {
 	return m.congestion.recordHandshake(took, time.Now())
 }
 
-// Election records a change of leader. Frequent changes are a sign that the voters are overloaded. It reports whether the
+// RecordElection records a change of leader. Frequent changes are a sign that the voters are overloaded. It reports whether the
 // estimate of their overload has risen.
-func (m *Meter) Election() bool { return m.congestion.recordElection(time.Now()) }
+func (m *Meter) RecordElection() bool { return m.congestion.recordElection(time.Now()) }
 
-// Run measures how late timers fire, until ctx ends. It calls the callback whenever the result of Meter.Own changes.
+// Run measures how late timers fire, until ctx ends. It calls the callback whenever the result of Meter.LocalSlowdownFactor changes.
 func (m *Meter) Run(ctx context.Context, changed func(slowdown int)) {
-	g := slowdownGovernor{slowdown: 1}
+	g := overloadEstimator{slowdown: 1}
 	for wait := calmSampleInterval; ; {
 		if wait == calmSampleInterval {
-			wait = sleep.Tick(wait)
+			wait = sleep.UntilNextTick(wait)
 		}
 		due := time.Now().Add(wait)
 		if !sleep.For(ctx, wait) {
@@ -71,16 +73,16 @@ func (m *Meter) Run(ctx context.Context, changed func(slowdown int)) {
 		runtime.Gosched() // measure the run queue's delay too, which a goroutine woken by a timer skips
 		now := time.Now()
 		wait = g.step(now.Sub(due), now)
-		if g.slowdown != m.Own() {
-			m.ownMinusOne.Store(int32(g.slowdown - 1))
+		if g.slowdown != m.LocalSlowdownFactor() {
+			m.localFactorMinusOne.Store(int32(g.slowdown - 1))
 			changed(g.slowdown)
 		}
 	}
 }
 
-// slowdownGovernor computes how much to stretch intervals and timeouts, based on how late timers fire. It has no side
+// overloadEstimator computes how much to stretch intervals and timeouts, based on how late timers fire. It has no side
 // effects.
-type slowdownGovernor struct {
+type overloadEstimator struct {
 	slowdown   int
 	samples    [window]time.Duration // recent timer delays, the newest first
 	lastNeeded time.Time             // when the slowdown factor last changed, or was last found to be still needed
@@ -88,19 +90,19 @@ type slowdownGovernor struct {
 
 // step records how late one timer fired, and returns the time until the next measurement. The slowdown factor rises at once,
 // but falls only by halves. Otherwise the agent would resume its normal pace before it has caught up.
-func (g *slowdownGovernor) step(late time.Duration, now time.Time) time.Duration {
-	copy(g.samples[1:], g.samples[:])
-	g.samples[0] = late
-	median := slices.Sorted(slices.Values(g.samples[:]))[window/2]
+func (e *overloadEstimator) step(timerDelay time.Duration, now time.Time) time.Duration {
+	copy(e.samples[1:], e.samples[:])
+	e.samples[0] = timerDelay
+	median := slices.Sorted(slices.Values(e.samples[:]))[window/2]
 
-	switch want := slowdownFor(median, lateFrom, MaxSlowdown); {
-	case want >= g.slowdown:
-		g.slowdown, g.lastNeeded = want, now
-	case now.Sub(g.lastNeeded) >= recoverAfter, slices.Max(g.samples[:]) < punctual:
-		g.slowdown, g.lastNeeded = g.slowdown/2, now
+	switch want := slowdownFactorForDelay(median, lateThreshold, MaxSlowdown); {
+	case want >= e.slowdown:
+		e.slowdown, e.lastNeeded = want, now
+	case now.Sub(e.lastNeeded) >= recoverAfter, slices.Max(e.samples[:]) < onTimeThreshold:
+		e.slowdown, e.lastNeeded = e.slowdown/2, now
 	}
 
-	if late >= lateFrom && g.slowdown < MaxSlowdown {
+	if timerDelay >= lateThreshold && e.slowdown < MaxSlowdown {
 		return lateSampleInterval
 	}
 	return calmSampleInterval

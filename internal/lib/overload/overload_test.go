@@ -9,7 +9,7 @@ import (
 )
 
 // history feeds a governor the lateness of each sample, and returns the slowdown after each.
-func history(g *slowdownGovernor, now *time.Time, late ...time.Duration) (slowdowns []int) {
+func history(g *overloadEstimator, now *time.Time, late ...time.Duration) (slowdowns []int) {
 	for _, d := range late {
 		*now = now.Add(d)
 		*now = now.Add(g.step(d, *now))
@@ -29,7 +29,7 @@ func TestSlowdownFollowsTheMedian(t *testing.T) {
 		"a little late": {[]time.Duration{60 * ms, 60 * ms, 60 * ms}, []int{1, 1, 2}},
 		"starved":       {[]time.Duration{time.Second, 5 * time.Second, time.Minute}, []int{1, 1, MaxSlowdown}},
 	} {
-		if got := history(&slowdownGovernor{slowdown: 1}, new(time.Now()), c.late...); !slices.Equal(got, c.want) {
+		if got := history(&overloadEstimator{slowdown: 1}, new(time.Now()), c.late...); !slices.Equal(got, c.want) {
 			t.Errorf("%s: slowdowns %v, want %v", name, got, c.want)
 		}
 	}
@@ -37,7 +37,7 @@ func TestSlowdownFollowsTheMedian(t *testing.T) {
 
 func TestSlowdownEndsInSteps(t *testing.T) {
 	for late, want := range map[time.Duration]time.Duration{time.Millisecond: 16 * time.Second, 30 * time.Millisecond: 28 * time.Second} {
-		g, now := &slowdownGovernor{slowdown: 1}, time.Now()
+		g, now := &overloadEstimator{slowdown: 1}, time.Now()
 		history(g, &now, slices.Repeat([]time.Duration{time.Second}, 20)...)
 		freed, steps := now, []int{g.slowdown}
 		for g.slowdown > 1 && now.Sub(freed) < time.Minute {
@@ -55,8 +55,8 @@ func TestPunctualTimersChangeNothing(t *testing.T) {
 		defer cancel()
 		var m Meter
 		m.Run(ctx, func(slowdown int) { t.Errorf("slowdown %d", slowdown) })
-		if m.Slowdown() != 1 {
-			t.Errorf("slowdown %d", m.Slowdown())
+		if m.SlowdownFactor() != 1 {
+			t.Errorf("slowdown %d", m.SlowdownFactor())
 		}
 	})
 }

@@ -49,8 +49,8 @@ func Catch(f func()) (err error) {
 // call it directly.
 func newError(value any) *Error {
 	e := &Error{What: "panic"}
-	if own, ok := value.(runtime.Error); ok {
-		e.What = own.Error()
+	if runtimeErr, ok := value.(runtime.Error); ok {
+		e.What = runtimeErr.Error()
 	}
 
 	var calls [32]uintptr
@@ -85,39 +85,39 @@ type Guard struct {
 
 // Do runs f on behalf of the named component. If f panics, Do reports the panic and returns it as an error. The input is the
 // data that f processes; only the Inject test hook uses it.
-func (g *Guard) Do(part string, input any, f func()) error {
+func (g *Guard) Do(component string, input any, f func()) error {
 	err := Catch(func() {
 		if g != nil && g.Inject != nil {
-			g.Inject(part, input)
+			g.Inject(component, input)
 		}
 		f()
 	})
-	g.Report(part, err)
+	g.ReportResult(component, err)
 	return err
 }
 
-// Report records the result of Catch for the named component. A new panic is logged, and stays in the host's status notes
-// until Report is called with nil for that component.
-func (g *Guard) Report(part string, err error) {
+// ReportResult records the result of Catch for the named component. A new panic is logged, and stays in the host's status notes
+// until ReportResult is called with nil for that component.
+func (g *Guard) ReportResult(component string, err error) {
 	if g == nil {
 		return
 	}
 	note := ""
 	if err != nil {
-		note = part + ": " + err.Error() + "; undo the last change, and report it with ganglion debug"
+		note = component + ": " + err.Error() + "; undo the last change, and report it with ganglion debug"
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.noted[part] == note {
+	if g.noted[component] == note {
 		return
 	}
 	if g.noted == nil {
 		g.noted = map[string]string{}
 	}
-	if g.noted[part] = note; err != nil {
-		g.Logger.Error("a part of the agent has panicked; the others go on", "part", part, "error", err, "stack", Stack(err))
+	if g.noted[component] = note; err != nil {
+		g.Logger.Error("a part of the agent has panicked; the others go on", "part", component, "error", err, "stack", Stack(err))
 	}
-	g.Note("panic in "+part, note)
+	g.Note("panic in "+component, note)
 }
 
 // Work that has panicked is retried after a pause, which doubles from FirstRetry up to LastRetry.

@@ -43,12 +43,14 @@ func Plural(n int, one, many string) string {
 // Count returns a number with its noun.
 func Count(n int, one, many string) string { return fmt.Sprint(n, " ", Plural(n, one, many)) }
 
-// Hosts returns host names as the subject of a sentence: "Host h1" or "Hosts h1 and h2".
-func Hosts(names []string) string { return Plural(len(names), "Host ", "Hosts ") + List(names) }
+// FormatHostList returns host names as the subject of a sentence: "Host h1" or "Hosts h1 and h2".
+func FormatHostList(names []string) string {
+	return Plural(len(names), "Host ", "Hosts ") + List(names)
+}
 
-// Sentence turns a reason string from the API into a sentence, with a capital letter and a full stop. A first word that may
+// FormatAsSentence turns a reason string from the API into a sentence, with a capital letter and a full stop. A first word that may
 // be a name, such as "web/0" or "h2", is not capitalized.
-func Sentence(s string) string {
+func FormatAsSentence(s string) string {
 	if s = strings.Join(strings.Fields(s), " "); s == "" {
 		return ""
 	}
@@ -59,12 +61,12 @@ func Sentence(s string) string {
 	return strings.TrimSuffix(s, ".") + "."
 }
 
-// Sentences joins two sentences, of which either may be empty.
-func Sentences(first, second string) string { return strings.TrimSpace(first + " " + second) }
+// JoinSentences joins two sentences, of which either may be empty.
+func JoinSentences(first, second string) string { return strings.TrimSpace(first + " " + second) }
 
-// Command returns a ganglion command line that is safe to paste into a shell. Arguments come from other hosts, so it
+// FormatCommand returns a ganglion command line that is safe to paste into a shell. Arguments come from other hosts, so it
 // quotes those that are not plain names.
-func Command(args ...string) string {
+func FormatCommand(args ...string) string {
 	line := "ganglion"
 	for _, arg := range args {
 		if arg == "" || strings.Trim(arg, "abcdefghijklmnopqrstuvwxyz0123456789-/.=") != "" {

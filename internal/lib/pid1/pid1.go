@@ -26,10 +26,10 @@ const (
 	Properties = "org.freedesktop.DBus.Properties."
 )
 
-// Answers is the default timeout of a D-Bus call to systemd. A healthy systemd answers within milliseconds.
-const Answers = 10 * time.Second
+// CallTimeout is the default timeout of a D-Bus call to systemd. A healthy systemd answers within milliseconds.
+const CallTimeout = 10 * time.Second
 
-// pingInterval is how long Greet waits for an answer from PID 1 before it pings again.
+// pingInterval is how long PingUntilAnswered waits for an answer from PID 1 before it pings again.
 const pingInterval = 50 * time.Millisecond
 
 // Conn is a connection to PID 1.
@@ -58,12 +58,12 @@ func Dial(ctx context.Context, socket string) (Conn, error) {
 	return Conn{conn, signals, line}, nil
 }
 
-// Greet pings PID 1 until it answers. One ping is not enough: if a short message arrives together with the end of the
+// PingUntilAnswered pings PID 1 until it answers. One ping is not enough: if a short message arrives together with the end of the
 // authentication, PID 1 handles it only when the next message comes.
-func (c Conn) Greet(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, Answers)
+func (c Conn) PingUntilAnswered(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, CallTimeout)
 	defer cancel()
-	answers := make(chan *dbus.Call, Answers/pingInterval+2)
+	answers := make(chan *dbus.Call, CallTimeout/pingInterval+2)
 	retry := time.NewTicker(pingInterval)
 	defer retry.Stop()
 	for {
@@ -79,14 +79,14 @@ func (c Conn) Greet(ctx context.Context) error {
 	}
 }
 
-// Stopping reports whether the host is on its way to a reboot or a power-off.
-func Stopping(ctx context.Context) (bool, error) {
+// IsHostShuttingDown reports whether the host is on its way to a reboot or a power-off.
+func IsHostShuttingDown(ctx context.Context) (bool, error) {
 	c, err := Dial(ctx, Socket)
 	if err != nil {
 		return false, err
 	}
 	defer c.Close()
-	if err := c.Greet(ctx); err != nil {
+	if err := c.PingUntilAnswered(ctx); err != nil {
 		return false, err
 	}
 	var state string
@@ -96,14 +96,14 @@ func Stopping(ctx context.Context) (bool, error) {
 	return state == "stopping", nil
 }
 
-// UnitStops reports whether the unit of this process is being stopped, as opposed to restarted.
-func UnitStops(ctx context.Context) (bool, error) {
+// IsOwnUnitStopping reports whether the unit of this process is being stopped, as opposed to restarted.
+func IsOwnUnitStopping(ctx context.Context) (bool, error) {
 	c, err := Dial(ctx, Socket)
 	if err != nil {
 		return false, err
 	}
 	defer c.Close()
-	if err := c.Greet(ctx); err != nil {
+	if err := c.PingUntilAnswered(ctx); err != nil {
 		return false, err
 	}
 

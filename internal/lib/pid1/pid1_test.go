@@ -35,7 +35,7 @@ func TestDialFailsForASocketThatIsNotPID1(t *testing.T) {
 	}
 }
 
-// If the server authenticates the client and then stays silent, Greet returns when ctx
+// If the server authenticates the client and then stays silent, PingUntilAnswered returns when ctx
 // ends.
 func TestSilentPID1(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
@@ -78,7 +78,7 @@ func TestSilentPID1(t *testing.T) {
 		<-again
 		cancel()
 	}()
-	if err := conn.Greet(ctx); !errors.Is(err, context.Canceled) {
+	if err := conn.PingUntilAnswered(ctx); !errors.Is(err, context.Canceled) {
 		t.Errorf("greeted: %v", err)
 	}
 }

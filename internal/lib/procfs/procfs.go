@@ -104,16 +104,16 @@ func Unescape(s string) string {
 
 func isOctalDigit(c byte) bool { return c >= '0' && c <= '7' }
 
-// Groups holds the paths of the cgroups that a process belongs to, as listed in /proc/PID/cgroup.
-type Groups struct {
+// CgroupPaths holds the paths of the cgroups that a process belongs to, as listed in /proc/PID/cgroup.
+type CgroupPaths struct {
 	v2 string
 	v1 map[string]string // cgroup v1 paths, keyed by controller
 }
 
-// ParseGroups reads /proc/PID/cgroup.
-func ParseGroups(s string) Groups {
-	g := Groups{v1: map[string]string{}}
-	for controllers, path := range GroupLines(s) {
+// ParseCgroupPaths reads /proc/PID/cgroup.
+func ParseCgroupPaths(s string) CgroupPaths {
+	g := CgroupPaths{v1: map[string]string{}}
+	for controllers, path := range CgroupLines(s) {
 		if controllers == "" {
 			g.v2 = path
 			continue
@@ -125,9 +125,9 @@ func ParseGroups(s string) Groups {
 	return g
 }
 
-// GroupLines yields the comma-separated controllers and the path in each line of /proc/PID/cgroup. The controllers are
+// CgroupLines yields the comma-separated controllers and the path in each line of /proc/PID/cgroup. The controllers are
 // empty for cgroup v2.
-func GroupLines(s string) iter.Seq2[string, string] {
+func CgroupLines(s string) iter.Seq2[string, string] {
 	return func(yield func(controllers, path string) bool) {
 		for line := range strings.Lines(s) {
 			f := strings.SplitN(strings.TrimSuffix(line, "\n"), ":", 3)
@@ -139,31 +139,31 @@ func GroupLines(s string) iter.Seq2[string, string] {
 }
 
 // V2 returns the process's path in the cgroup v2 hierarchy, or "".
-func (g Groups) V2() string { return g.v2 }
+func (p CgroupPaths) V2() string { return p.v2 }
 
 // V1 returns the process's path in the cgroup v1 hierarchy with this controller, or "".
-func (g Groups) V1(controller string) string { return g.v1[controller] }
+func (p CgroupPaths) V1(controller string) string { return p.v1[controller] }
 
-// In returns the process's path in the hierarchy h, or "".
-func (g Groups) In(h Hierarchy) string {
+// PathIn returns the process's path in the hierarchy h, or "".
+func (p CgroupPaths) PathIn(h Hierarchy) string {
 	for _, c := range h.Controllers {
-		if path := g.v1[c]; path != "" {
+		if path := p.v1[c]; path != "" {
 			return path
 		}
 	}
 	if h.V2() {
-		return g.v2
+		return p.v2
 	}
 	return ""
 }
 
-// Own returns the hierarchies that this process sees, and its groups in them. Both are empty on a
+// ReadOwnCgroups returns the hierarchies that this process sees, and its groups in them. Both are empty on a
 // system without control groups.
-func Own() ([]Hierarchy, Groups) {
+func ReadOwnCgroups() ([]Hierarchy, CgroupPaths) {
 	mounts, _ := os.ReadFile("/proc/self/mountinfo")
 	groups, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
-		return nil, Groups{}
+		return nil, CgroupPaths{}
 	}
-	return ParseHierarchies(string(mounts)), ParseGroups(string(groups))
+	return ParseHierarchies(string(mounts)), ParseCgroupPaths(string(groups))
 }

@@ -9,7 +9,7 @@ import "iter"
 
 // Tree maps keys to values. Insert and Delete return a new Tree that shares the unchanged parts, so
 // any number of goroutines may read a Tree. The zero Tree is empty.
-type Tree[T any] struct{ untyped untyped }
+type Tree[T any] struct{ untyped untypedTree }
 
 // Len returns the number of keys.
 func (t Tree[T]) Len() int { return t.untyped.len() }
@@ -47,8 +47,8 @@ func WithPrefix[T any](t Tree[T], prefix []byte) iter.Seq[T] {
 }
 
 // From returns the values in the order of their keys, skipping all keys below minKey.
-func From[T any](t Tree[T], lowest []byte) iter.Seq[T] {
+func From[T any](t Tree[T], minKey []byte) iter.Seq[T] {
 	return func(yield func(T) bool) {
-		t.untyped.walkFrom(lowest, func(stored any) (stop bool) { return !yield(stored.(T)) })
+		t.untyped.walkFrom(minKey, func(stored any) (stop bool) { return !yield(stored.(T)) })
 	}
 }

@@ -19,10 +19,10 @@ func For(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Tick returns the time until the clock next reaches a multiple of the given interval. Periodic tasks that use it wake up
+// UntilNextTick returns the time until the clock next reaches a multiple of the given interval. Periodic tasks that use it wake up
 // together, which matters because wake-ups are most of an idle agent's cost. The ticks of each process have a different
 // offset.
-func Tick(every time.Duration) time.Duration {
+func UntilNextTick(interval time.Duration) time.Duration {
 	phase := time.Duration(os.Getpid()) * 618 * time.Millisecond
-	return every - time.Duration(uint64(time.Now().Add(phase).UnixNano())%uint64(every))
+	return interval - time.Duration(uint64(time.Now().Add(phase).UnixNano())%uint64(interval))
 }

@@ -24,8 +24,8 @@ func TestFor(t *testing.T) {
 
 func TestTicksCoincide(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		For(t.Context(), Tick(10*time.Second))
-		if two, five := Tick(2*time.Second), Tick(5*time.Second); two != 2*time.Second || five != 5*time.Second {
+		For(t.Context(), UntilNextTick(10*time.Second))
+		if two, five := UntilNextTick(2*time.Second), UntilNextTick(5*time.Second); two != 2*time.Second || five != 5*time.Second {
 			t.Errorf("after a common tick, the next ones are in %s and %s", two, five)
 		}
 	})

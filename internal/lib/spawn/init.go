@@ -24,7 +24,7 @@ const initSize = 320
 
 // Fixed file descriptor numbers in a container's init process: one for its executable, and one for its signalfd. The
 // assembly code of the init process depends on the signalfd's number.
-const initProgram, initSignals = 3, 4
+const initExecutableFD, initSignals = 3, 4
 
 // initFile caches the in-memory executable that all inits started by this process share.
 var initFile struct {
@@ -61,8 +61,8 @@ func openInitExecutable() (*os.File, error) {
 	return f, nil
 }
 
-// CanInit reports whether this host can run the in-memory init. The sysctl vm.memfd_noexec can forbid it.
-func CanInit() bool {
+// CanRunContainerInit reports whether this host can run the in-memory init. The sysctl vm.memfd_noexec can forbid it.
+func CanRunContainerInit() bool {
 	_, err := openInitExecutable()
 	return !errors.Is(err, unix.EACCES)
 }
@@ -101,19 +101,19 @@ func buildInitELF() []byte {
 // The init first waits for EOF on its standard input. By then the caller must have started the main process as PID 2 of the
 // namespace; that process is thus the caller's child, not the init's. The init reaps orphans, and forwards each signal from
 // inside the namespace to PID 2. It exits when PID 2 and all orphans have ended.
-func (s *Script) AddInit(prepare *Script, env []string) error {
+func (s *Script) AddInit(setup *Script, env []string) error {
 	program, err := openInitExecutable()
 	if err != nil {
 		return err
 	}
 	const step, ignore = "start the init", 1
-	passed := new(^uint64(1 << (unix.SIGCHLD - 1)))
-	s.Add(step, unix.SYS_DUP3, program.Fd(), initProgram, unix.O_CLOEXEC).Tolerate(unix.EINVAL) // the descriptor already has that number
+	forwardedSignals := new(^uint64(1 << (unix.SIGCHLD - 1)))
+	s.Add(step, unix.SYS_DUP3, program.Fd(), initExecutableFD, unix.O_CLOEXEC).Tolerate(unix.EINVAL) // the descriptor already has that number
 	s.Add(step, unix.SYS_CLOSE_RANGE, initSignals, math.MaxInt32, 0)
 	s.Add(step, unix.SYS_RT_SIGACTION, unix.SIGCHLD, &[4]uint64{ignore}, 0, 8) // with SIGCHLD ignored, the kernel reaps orphans
-	s.Add(step, unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, passed, 0, 8)
-	s.Add(step, unix.SYS_SIGNALFD4, -1, passed, 8, unix.SFD_NONBLOCK) // gets the lowest free descriptor, which is initSignals
-	s.Append(prepare)
-	s.Add(step, unix.SYS_EXECVEAT, initProgram, "", s.Strings(step, []string{InitName}), s.Strings(step, env), unix.AT_EMPTY_PATH)
+	s.Add(step, unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, forwardedSignals, 0, 8)
+	s.Add(step, unix.SYS_SIGNALFD4, -1, forwardedSignals, 8, unix.SFD_NONBLOCK) // gets the lowest free descriptor, which is initSignals
+	s.Append(setup)
+	s.Add(step, unix.SYS_EXECVEAT, initExecutableFD, "", s.ToCStrings(step, []string{InitName}), s.ToCStrings(step, env), unix.AT_EMPTY_PATH)
 	return nil
 }

@@ -21,10 +21,10 @@ type call struct {
 // Script is a list of system calls. The zero value is empty. It can be run and started any number
 // of times, but not changed meanwhile.
 type Script struct {
-	calls []call
-	steps []string // a description of each call, for error messages
-	keep  []any    // keeps the memory that the calls' arguments point to alive
-	err   error    // the first error in converting an argument
+	calls        []call
+	descriptions []string // a description of each call, for error messages
+	keep         []any    // keeps the memory that the calls' arguments point to alive
+	err          error    // the first error in converting an argument
 }
 
 // Error describes a failed system call of a Script.
@@ -37,17 +37,17 @@ func (e *Error) Error() string { return e.Step + ": " + e.Errno.Error() }
 
 func (e *Error) Unwrap() error { return e.Errno }
 
-// Strings is a list of C strings that ends with a null pointer, as execve(2) takes it.
-type Strings []*byte
+// CStrings is a list of C strings that ends with a null pointer, as execve(2) takes it.
+type CStrings []*byte
 
 // Add appends a system call. An argument is an integer, a string, an array of C strings, a pointer or a slice. The
 // description identifies the call in error messages.
-func (s *Script) Add(step string, trap uintptr, args ...any) *Script {
+func (s *Script) Add(description string, trap uintptr, args ...any) *Script {
 	c := call{trap: trap}
 	for i, arg := range args {
-		c.args[i] = s.toSyscallArg(step, arg)
+		c.args[i] = s.toSyscallArg(description, arg)
 	}
-	s.calls, s.steps = append(s.calls, c), append(s.steps, step)
+	s.calls, s.descriptions = append(s.calls, c), append(s.descriptions, description)
 	return s
 }
 
@@ -60,30 +60,30 @@ func (s *Script) Tolerate(errnos ...syscall.Errno) {
 
 // Append appends the calls of another script.
 func (s *Script) Append(other *Script) {
-	s.calls, s.steps = append(s.calls, other.calls...), append(s.steps, other.steps...)
+	s.calls, s.descriptions = append(s.calls, other.calls...), append(s.descriptions, other.descriptions...)
 	s.keep, s.err = append(s.keep, other), cmp.Or(s.err, other.err)
 }
 
-// Strings converts Go strings to an array of C strings, such as the argv of execve(2), for use as an argument to Add. If a
+// ToCStrings converts Go strings to an array of C strings, such as the argv of execve(2), for use as an argument to Add. If a
 // string contains a zero byte, the script later fails to run, with the description in its error message.
-func (s *Script) Strings(step string, list []string) Strings {
+func (s *Script) ToCStrings(description string, list []string) CStrings {
 	out, err := syscall.SlicePtrFromStrings(list)
-	s.recordArgError(step, err)
+	s.recordArgError(description, err)
 	return out
 }
 
-func (s *Script) recordArgError(step string, err error) {
+func (s *Script) recordArgError(description string, err error) {
 	if err != nil && s.err == nil {
-		s.err = fmt.Errorf("%s: a text has a zero byte: %w", step, err)
+		s.err = fmt.Errorf("%s: a text has a zero byte: %w", description, err)
 	}
 }
 
 // toSyscallArg converts an argument to a machine word. It stores a pointer in s.keep, which also makes the pointed-to memory
 // escape to the heap, where its address never changes.
-func (s *Script) toSyscallArg(step string, arg any) uintptr {
+func (s *Script) toSyscallArg(description string, arg any) uintptr {
 	if text, ok := arg.(string); ok {
 		p, err := syscall.BytePtrFromString(text)
-		s.recordArgError(step, err)
+		s.recordArgError(description, err)
 		arg = p
 	}
 	switch v := reflect.ValueOf(arg); {
@@ -104,7 +104,7 @@ func (s *Script) Run() error {
 		c := s.calls[i]
 		_, _, errno := syscall.Syscall6(c.trap, c.args[0], c.args[1], c.args[2], c.args[3], c.args[4], c.args[5])
 		if errno != 0 && c.tolerated&(1<<errno) == 0 {
-			return &Error{s.steps[i], errno}
+			return &Error{s.descriptions[i], errno}
 		}
 	}
 	return s.err
@@ -121,5 +121,5 @@ func (s *Script) errorOf(f *failure) error {
 		return nil
 	}
 	i := (f.call - uintptr(unsafe.Pointer(&s.calls[0]))) / unsafe.Sizeof(call{})
-	return &Error{s.steps[min(i, uintptr(len(s.steps)-1))], syscall.Errno(f.errno)}
+	return &Error{s.descriptions[min(i, uintptr(len(s.descriptions)-1))], syscall.Errno(f.errno)}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 func addExec(s *Script, argv ...string) *Script {
-	return s.Add("execute", unix.SYS_EXECVE, argv[0], s.Strings("execute", argv), s.Strings("execute", []string{"A=1"}))
+	return s.Add("execute", unix.SYS_EXECVE, argv[0], s.ToCStrings("execute", argv), s.ToCStrings("execute", []string{"A=1"}))
 }
 
 // output starts a script that ends with a shell command, and returns what that prints.

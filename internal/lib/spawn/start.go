@@ -43,20 +43,20 @@ type child struct {
 
 // newChild prepares a child process that runs the setup script and then the main script. If a system call fails, the child
 // runs the cleanup script and exits. The returned index is where the cleanup begins in the combined list of calls.
-func newChild(first, s, last *Script) (c *child, onFailure int) {
+func newChild(setup, main, cleanup *Script) (c *child, cleanupIndex int) {
 	c = &child{pidfd: -1}
-	c.script.Append(first)
+	c.script.Append(setup)
 	c.script.Add("unblock signals", unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, new(uint64), 0, 8)
-	c.script.Append(s)
+	c.script.Append(main)
 	c.script.Add("end without an exec", unix.SYS_CLOSE, -1) // always fails, so that a script without an exec takes the failure path
-	onFailure = len(c.script.calls)
-	c.script.Append(last)
+	cleanupIndex = len(c.script.calls)
+	c.script.Append(cleanup)
 	c.script.Add("exit", unix.SYS_EXIT_GROUP, FailedStatus)
-	return c, onFailure
+	return c, cleanupIndex
 }
 
 // clone starts the child. CLONE_CLEAR_SIGHAND removes Go's signal handlers, which would run on the parent's stack.
-func (c *child) clone(onFailure int, attr Attr, flags, exitSignal uint64) (int, error) {
+func (c *child) clone(cleanupIndex int, attr Attr, flags, exitSignal uint64) (int, error) {
 	if c.script.err != nil {
 		return 0, c.script.err
 	}
@@ -74,7 +74,7 @@ func (c *child) clone(onFailure int, attr Attr, flags, exitSignal uint64) (int, 
 	if c.withoutClone3 {
 		trap, a0, a1 = unix.SYS_CLONE, uintptr(args.flags&^unix.CLONE_CLEAR_SIGHAND|exitSignal), 0
 	}
-	result := clone(trap, a0, a1, uintptr(args.pidfd), &c.script.calls[0], &c.script.calls[onFailure], &c.failure)
+	result := clone(trap, a0, a1, uintptr(args.pidfd), &c.script.calls[0], &c.script.calls[cleanupIndex], &c.failure)
 	runtime.KeepAlive(attr.Cgroup)
 	if result < 0 {
 		return 0, &Error{"make a process", syscall.Errno(-result)}
@@ -87,11 +87,11 @@ const startFlags = unix.CLONE_VFORK | unix.CLONE_PIDFD
 // cloneWithoutClone3 starts a child with clone(2), because the seccomp filters of containers refuse clone3. clone(2)
 // cannot remove Go's signal handlers, so all signals are blocked until the child has removed them.
 func (s *Script) cloneWithoutClone3(attr Attr) (c *child, pid int, err error) {
-	var first, block, restore Script
+	var setup, block, restore Script
 	for signal := 1; signal <= 64; signal++ {
-		first.Add("remove a signal handler", unix.SYS_RT_SIGACTION, signal, new([4]uint64), 0, 8).Tolerate(unix.EINVAL)
+		setup.Add("remove a signal handler", unix.SYS_RT_SIGACTION, signal, new([4]uint64), 0, 8).Tolerate(unix.EINVAL)
 	}
-	c, onFailure := newChild(&first, s, &Script{})
+	c, onFailure := newChild(&setup, s, &Script{})
 	c.withoutClone3 = true
 
 	runtime.LockOSThread()
@@ -127,22 +127,22 @@ func (s *Script) Start(attr Attr) (pid, pidfd int, err error) {
 	return pid, int(c.pidfd), nil
 }
 
-// StartSibling is like Start, but the new process is a child of the caller's parent. The new process waits until the
+// StartSiblingProcess is like Start, but the new process is a child of the caller's parent. The new process waits until the
 // announce callback has returned, so that the parent can learn its pid before it exits. If the script fails, the new process
 // stays until the caller has exited, so that the caller can report the reason first.
-func (s *Script) StartSibling(attr Attr, announce func(pid int) error) error {
+func (s *Script) StartSiblingProcess(attr Attr, announce func(pid int) error) error {
 	var gate, done [2]int
 	if err := errors.Join(unix.Pipe2(gate[:], unix.O_CLOEXEC), unix.Pipe2(done[:], unix.O_CLOEXEC)); err != nil {
 		return fmt.Errorf("make a pipe: %w", err)
 	}
 
-	var first, last Script
-	first.Add("close the gate", unix.SYS_CLOSE, gate[1])
-	first.Add("wait for the parent", unix.SYS_READ, gate[0], new(byte), 1)
-	last.Add("report the failure", unix.SYS_CLOSE, done[1])
-	last.Add("wait for the caller's end", unix.SYS_READ, gate[0], new(byte), 1)
+	var setup, cleanup Script
+	setup.Add("close the gate", unix.SYS_CLOSE, gate[1])
+	setup.Add("wait for the parent", unix.SYS_READ, gate[0], new(byte), 1)
+	cleanup.Add("report the failure", unix.SYS_CLOSE, done[1])
+	cleanup.Add("wait for the caller's end", unix.SYS_READ, gate[0], new(byte), 1)
 
-	c, onFailure := newChild(&first, s, &last)
+	c, onFailure := newChild(&setup, s, &cleanup)
 	siblingMemory = append(siblingMemory, c)
 	pid, err := c.clone(onFailure, attr, unix.CLONE_PARENT, 0)
 	if err != nil {
@@ -165,6 +165,6 @@ func (s *Script) StartSibling(attr Attr, announce func(pid int) error) error {
 	return c.script.errorOf(&c.failure)
 }
 
-// siblingMemory keeps the scripts run by StartSibling from being garbage collected. The new process shares the caller's
+// siblingMemory keeps the scripts run by StartSiblingProcess from being garbage collected. The new process shares the caller's
 // memory. If its script fails, it keeps using that memory until the caller exits.
 var siblingMemory []*child

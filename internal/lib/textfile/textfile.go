@@ -56,9 +56,9 @@ func IsHCL(e fs.DirEntry) bool {
 	return strings.EqualFold(filepath.Ext(e.Name()), ".hcl") && !e.IsDir() && !Hidden(e.Name())
 }
 
-// Unexpected returns an error message, with a remedy, for the character at the start of b, which a parser has refused.
+// DescribeUnexpectedChar returns an error message, with a remedy, for the character at the start of b, which a parser has refused.
 // It returns "" for visible ASCII.
-func Unexpected(b []byte) string {
+func DescribeUnexpectedChar(b []byte) string {
 	r, size := utf8.DecodeRune(b)
 	what, remedy := "an invisible character", "remove it"
 	switch {
@@ -102,9 +102,9 @@ func Escaped(s string) string {
 // ScriptHead is how many bytes of a script the kernel reads to find its #! line.
 const ScriptHead = 256
 
-// ScriptFault returns why the kernel cannot start a script whose first bytes are head, as a phrase such as "has Windows line
+// DescribeBadShebang returns why the kernel cannot start a script whose first bytes are head, as a phrase such as "has Windows line
 // ends". It returns "" for a valid script, and for a file that is no script.
-func ScriptFault(head []byte) string {
+func DescribeBadShebang(head []byte) string {
 	if bytes.HasPrefix(head, []byte(bom+"#!")) {
 		return "has a byte-order mark before #!; save it as UTF-8 without one"
 	}
@@ -124,15 +124,15 @@ func ScriptFault(head []byte) string {
 // OneLine returns s with one space in place of each run of white space.
 func OneLine(s string) string { return strings.Join(strings.Fields(s), " ") }
 
-// AsTyped shortens and quotes an argument for a one-line message.
-func AsTyped(w string) string {
-	if r := []rune(w); len(r) > 80 {
-		w = string(r[:80]) + "…"
+// QuoteArgForMessage shortens and quotes an argument for a one-line message.
+func QuoteArgForMessage(arg string) string {
+	if r := []rune(arg); len(r) > 80 {
+		arg = string(r[:80]) + "…"
 	}
-	if w == "" || strings.ContainsFunc(w, func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsPrint(r) || strings.ContainsRune(`"'\$`, r) }) {
-		return strconv.Quote(w)
+	if arg == "" || strings.ContainsFunc(arg, func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsPrint(r) || strings.ContainsRune(`"'\$`, r) }) {
+		return strconv.Quote(arg)
 	}
-	return w
+	return arg
 }
 
 // SplitList splits at commas and drops empty parts.

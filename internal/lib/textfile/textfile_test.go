@@ -30,7 +30,7 @@ func TestUnexpected(t *testing.T) {
 	for in, want := range map[string]string{
 		"": "", "'": "", "\u00a0": "U+00A0, a non-breaking space", "\u200b": "U+200B, an invisible", "“": "quote", "–": "dash", "\xfc": "0xFC is not UTF-8",
 	} {
-		if got := Unexpected([]byte(in)); !strings.Contains(got, want) || want == "" && got != "" {
+		if got := DescribeUnexpectedChar([]byte(in)); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%q: got %q, want %q", in, got, want)
 		}
 	}
@@ -41,7 +41,7 @@ func TestScriptFault(t *testing.T) {
 		"#!/bin/sh\r\n": "CRLF", "#! /bin/bash -e\r\n": "CRLF", "#!/usr/bin/env python3\r\n": "CRLF", "\ufeff#!/bin/sh\n": "byte-order mark",
 		"#!/bin/sh\necho\r\n": "", "#!/usr/bin/perl -w\r\n": "", "\x7fELF\r\n": "",
 	} {
-		if got := ScriptFault([]byte(in)); !strings.Contains(got, want) || want == "" && got != "" {
+		if got := DescribeBadShebang([]byte(in)); !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%q: got %q, want %q", in, got, want)
 		}
 	}
@@ -53,8 +53,8 @@ func FuzzDecode(f *testing.F) {
 	f.Add("#!\r\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		Decode([]byte(text))
-		Unexpected([]byte(text))
-		ScriptFault([]byte(text))
+		DescribeUnexpectedChar([]byte(text))
+		DescribeBadShebang([]byte(text))
 		if !utf8.ValidString(text) || strings.Contains(text, "\r") {
 			return
 		}

@@ -11,7 +11,7 @@ type Hierarchy = procfs.Hierarchy
 type Mount = procfs.Mount
 
 // Groups are the control groups that a process is in.
-type Groups = procfs.Groups
+type Groups = procfs.CgroupPaths
 
 // ParseHierarchies returns the control group hierarchies in the text of /proc/PID/mountinfo.
 func ParseHierarchies(mountinfo string) []Hierarchy { return procfs.ParseHierarchies(mountinfo) }
@@ -20,7 +20,7 @@ func ParseHierarchies(mountinfo string) []Hierarchy { return procfs.ParseHierarc
 func ParseMounts(mountinfo string) []Mount { return procfs.ParseMounts(mountinfo) }
 
 // ParseGroups reads /proc/PID/cgroup.
-func ParseGroups(s string) Groups { return procfs.ParseGroups(s) }
+func ParseGroups(s string) Groups { return procfs.ParseCgroupPaths(s) }
 
 // Unescape undoes the octal escapes in mountinfo and fstab.
 func Unescape(s string) string { return procfs.Unescape(s) }

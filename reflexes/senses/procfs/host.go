@@ -149,7 +149,7 @@ func ParseLoad(b []byte) (Load, error) {
 }
 
 // ParseFileNr parses /proc/sys/fs/file-nr, and returns the number of open files on the host and their limit.
-func ParseFileNr(b []byte) (used, most uint64, err error) {
+func ParseFileNr(b []byte) (used, limit uint64, err error) {
 	line, _ := cutLine(b)
 	var f [3]uint64 // allocated, free (always 0 on current kernels), limit
 	rest := line

@@ -44,20 +44,20 @@ func ParseProcess(b []byte) (Process, error) {
 			return Process{}, fmt.Errorf("parse stat of process: %d fields", field-1)
 		}
 
-		to := (*uint64)(nil)
+		dst := (*uint64)(nil)
 		var small uint64
 		switch field {
 		case 3:
 			p.State = word[0]
 			continue
 		case 4, 6, 20:
-			to = &small
+			dst = &small
 		case 14, 15, 16, 17:
-			to = &ticks[field-14]
+			dst = &ticks[field-14]
 		case 22:
-			to = &p.Start
+			dst = &p.Start
 		case 24:
-			to = &p.Resident
+			dst = &p.Resident
 		default:
 			continue
 		}
@@ -66,7 +66,7 @@ func ParseProcess(b []byte) (Process, error) {
 		if err != nil {
 			return Process{}, fmt.Errorf("parse stat of process, field %d, %.40q: %w", field, word, err)
 		}
-		*to = n
+		*dst = n
 		if small > 1<<31 {
 			return Process{}, fmt.Errorf("parse stat of process, field %d, %.40q: %w", field, word, errNumber)
 		}

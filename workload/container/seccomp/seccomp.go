@@ -25,26 +25,26 @@ var syscallTable string
 
 // syscallABI is one system call interface of the kernel, such as x86-64 or i386. There are two per architecture, because a
 // 64-bit kernel also runs 32-bit programs.
-type convention struct {
-	audit  uint32 // AUDIT_ARCH_* value by which seccomp identifies this system call ABI
-	column int    // column of syscallTable with the system call numbers of this ABI
+type syscallABI struct {
+	auditArch uint32 // AUDIT_ARCH_* value by which seccomp identifies this system call ABI
+	column    int    // column of syscallTable with the system call numbers of this ABI
 }
 
-func conventions(arch string) []convention {
+func syscallABIs(arch string) []syscallABI {
 	switch arch {
 	case "amd64":
-		return []convention{{unix.AUDIT_ARCH_X86_64, 0}, {unix.AUDIT_ARCH_I386, 1}}
+		return []syscallABI{{unix.AUDIT_ARCH_X86_64, 0}, {unix.AUDIT_ARCH_I386, 1}}
 	case "arm64":
-		return []convention{{unix.AUDIT_ARCH_AARCH64, 2}, {unix.AUDIT_ARCH_ARM, 3}}
+		return []syscallABI{{unix.AUDIT_ARCH_AARCH64, 2}, {unix.AUDIT_ARCH_ARM, 3}}
 	}
 	return nil
 }
 
-func (c convention) callNumbers() map[string]uint32 {
+func (a syscallABI) syscallNumbers() map[string]uint32 {
 	calls := make(map[string]uint32, 512)
 	for line := range strings.Lines(syscallTable) {
 		fields := strings.Fields(line)
-		if n, err := strconv.ParseUint(fields[1+c.column], 10, 32); err == nil {
+		if n, err := strconv.ParseUint(fields[1+a.column], 10, 32); err == nil {
 			calls[fields[0]] = uint32(n)
 		}
 	}
@@ -73,18 +73,18 @@ func Filter(arch string, caps []string) ([]unix.SockFilter, error) {
 }
 
 func compile(arch string, caps []string) ([]bpf.Instruction, error) {
-	if conventions(arch) == nil {
+	if syscallABIs(arch) == nil {
 		return nil, fmt.Errorf("%s is not supported", arch)
 	}
 	rules := slices.DeleteFunc(profiles.DefaultProfile().Syscalls, func(r *profiles.Syscall) bool { return !ruleApplies(r, arch, caps) })
 	code := []bpf.Instruction{bpf.LoadAbsolute{Off: offsetArch, Size: 4}}
-	for _, c := range conventions(arch) {
-		spans, err := compileSyscallRanges(rules, c.callNumbers())
+	for _, abi := range syscallABIs(arch) {
+		spans, err := compileSyscallRanges(rules, abi.syscallNumbers())
 		if err != nil {
 			return nil, err
 		}
 		body := append([]bpf.Instruction{bpf.LoadAbsolute{Off: offsetNumber, Size: 4}}, binarySearch(spans)...)
-		code = append(code, skipIf(bpf.JumpNotEqual, c.audit, body)...)
+		code = append(code, skipIf(bpf.JumpNotEqual, abi.auditArch, body)...)
 	}
 	return append(code, failWith(unix.ENOSYS)), nil
 }
@@ -170,7 +170,7 @@ func compileSyscallRanges(rules []*profiles.Syscall, calls map[string]uint32) (s
 // compileRule compiles one rule of the profile to BPF. The verdict is the instruction that allows or fails the system call.
 // A rule with a condition on an argument also yields instructions that load the argument and skip the verdict on a mismatch.
 // They compare only the low 32 bits, because the kernel ignores the high bits of all arguments that the profile tests.
-func compileRule(r *profiles.Syscall) (verdict bpf.Instruction, test []bpf.Instruction, err error) {
+func compileRule(r *profiles.Syscall) (verdict bpf.Instruction, argCheck []bpf.Instruction, err error) {
 	switch {
 	case r.Action == specs.ActAllow:
 		verdict = bpf.RetConstant{Val: unix.SECCOMP_RET_ALLOW}

@@ -145,8 +145,8 @@ func TestFilterFollowsTheProfile(t *testing.T) {
 				rules = docker.Syscalls
 			}
 			run := machine(t, arch, caps)
-			for _, c := range conventions(arch) {
-				calls, byNumber, newest := c.callNumbers(), map[uint32][]specs.LinuxSyscall{}, uint32(0)
+			for _, c := range syscallABIs(arch) {
+				calls, byNumber, newest := c.syscallNumbers(), map[uint32][]specs.LinuxSyscall{}, uint32(0)
 				for _, r := range rules {
 					for _, name := range r.Names {
 						if n, ok := calls[name]; ok {
@@ -169,8 +169,8 @@ func TestFilterFollowsTheProfile(t *testing.T) {
 						if n > newest && byNumber[n] == nil {
 							want = enosys
 						}
-						if got := run(c.audit, n, arg); got != want {
-							t.Fatalf("%s %#x with %v: call %d(%#x) gets %#x, want %#x", arch, c.audit, caps, n, arg, got, want)
+						if got := run(c.auditArch, n, arg); got != want {
+							t.Fatalf("%s %#x with %v: call %d(%#x) gets %#x, want %#x", arch, c.auditArch, caps, n, arg, got, want)
 						}
 					}
 				}

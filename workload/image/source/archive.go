@@ -19,8 +19,8 @@ import (
 // errNotSaved is returned for a platform that an archive names but does not hold.
 var errNotSaved = errors.New("the archive lacks it")
 
-// File reads an image from an archive, or from the directory of an OCI layout. The form PATH:NAME picks one of several images.
-func File(ctx context.Context, file string, archs []string) (*Source, error) {
+// FromFile reads an image from an archive, or from the directory of an OCI layout. The form PATH:NAME picks one of several images.
+func FromFile(ctx context.Context, file string, archs []string) (*Source, error) {
 	pick := ""
 	for i := len(file); i > 0; i = strings.LastIndexByte(file[:i], ':') {
 		if _, err := os.Stat(file[:i]); err == nil {
@@ -44,8 +44,8 @@ func File(ctx context.Context, file string, archs []string) (*Source, error) {
 	return a.newSource(ctx, err, pick, pick != "", archs)
 }
 
-// Stream reads an image archive from r. If the archive holds several images, name selects one of them.
-func Stream(ctx context.Context, r io.Reader, name string, archs []string) (*Source, error) {
+// FromReader reads an image archive from r. If the archive holds several images, name selects one of them.
+func FromReader(ctx context.Context, r io.Reader, name string, archs []string) (*Source, error) {
 	a := &archive{}
 	return a.newSource(ctx, a.indexTar(ctx, r), name, false, archs)
 }
@@ -115,14 +115,14 @@ func namesOf(d descriptor) []string {
 
 // selectImage returns the entries of an archive's index that belong to the image with the given name, one for each platform.
 func selectImage[T any](all []T, name string, strict bool, namesOf func(T) []string) ([]T, error) {
-	want, _ := Name(name)
+	want, _ := NormalizeImageName(name)
 	var named []T
 	var offered []string
 	for _, entry := range all {
 		names := namesOf(entry)
 		if slices.ContainsFunc(names, func(n string) bool {
-			full, _ := Name(n)
-			short, _ := Name(strings.TrimPrefix(n, "localhost/")) // podman puts localhost/ before the names of images that it builds
+			full, _ := NormalizeImageName(n)
+			short, _ := NormalizeImageName(strings.TrimPrefix(n, "localhost/")) // podman puts localhost/ before the names of images that it builds
 			return n == name || want != "" && (full == want || short == want)
 		}) {
 			named = append(named, entry)

@@ -89,10 +89,10 @@ func archives() []archiveCase {
 func TestArchives(t *testing.T) {
 	for _, c := range archives() {
 		for form, path := range map[string]string{"directory": c.files.dir(t), "tar": filepath.Join(files{"a:b.tar": c.files.tar()}.dir(t), "a:b.tar")} {
-			src, err := File(t.Context(), strings.TrimSuffix(path+":"+c.pick, ":"), both)
+			src, err := FromFile(t.Context(), strings.TrimSuffix(path+":"+c.pick, ":"), both)
 			check(t, c.name+", "+form, src, err, c.want)
 		}
-		src, err := Stream(t.Context(), strings.NewReader(c.files.tar()), c.pick, both)
+		src, err := FromReader(t.Context(), strings.NewReader(c.files.tar()), c.pick, both)
 		check(t, c.name+", stream", src, err, c.want)
 	}
 }
@@ -114,17 +114,17 @@ func TestFormsOfAnArchive(t *testing.T) {
 	} {
 		path := filepath.Join(dir, name)
 		os.WriteFile(path, []byte(c.content), 0o600)
-		src, err := File(t.Context(), path, both)
+		src, err := FromFile(t.Context(), path, both)
 		check(t, name, src, err, c.want)
 
 		r, w, _ := os.Pipe()
 		go func() { io.WriteString(w, c.content); w.Close() }()
-		src, err = Stream(t.Context(), r, "another:name", both)
+		src, err = FromReader(t.Context(), r, "another:name", both)
 		r.Close()
 		check(t, name+" from a pipe", src, err, c.want)
 	}
 	for path, want := range map[string]string{"plain:another": `!holds no image "another"`, "none:shop": "!no such file"} {
-		src, err := File(t.Context(), filepath.Join(dir, path), both)
+		src, err := FromFile(t.Context(), filepath.Join(dir, path), both)
 		check(t, path, src, err, want)
 	}
 	if left, _ := os.ReadDir(temp); len(left) > 0 {
@@ -138,9 +138,9 @@ func TestLinksOutOfAnArchive(t *testing.T) {
 	f := files{}.saved("a", amd).without("a/layer.tar")
 	for _, link := range [][2]string{{"a/layer.tar", outside + "/layer.tar"}, {"a", outside}, {"a", "../" + filepath.Base(outside)}} {
 		f := f.with(link[0], "->"+link[1])
-		src, err := File(t.Context(), f.dir(t), both)
+		src, err := FromFile(t.Context(), f.dir(t), both)
 		check(t, fmt.Sprint("directory ", link), src, err, "!layer.tar")
-		src, err = Stream(t.Context(), strings.NewReader(f.tar()), "", both)
+		src, err = FromReader(t.Context(), strings.NewReader(f.tar()), "", both)
 		check(t, fmt.Sprint("tar ", link), src, err, "!layer.tar")
 	}
 }
@@ -153,7 +153,7 @@ func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 func TestCancelledStream(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := Stream(ctx, zeros{}, "", both); !errors.Is(err, context.Canceled) {
+	if _, err := FromReader(ctx, zeros{}, "", both); !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
 }
@@ -167,7 +167,7 @@ func FuzzArchive(f *testing.F) {
 		if !strings.HasPrefix(archive, "./") {
 			return
 		}
-		src, err := Stream(t.Context(), strings.NewReader(archive), name, both)
+		src, err := FromReader(t.Context(), strings.NewReader(archive), name, both)
 		if err != nil {
 			return
 		}

@@ -18,10 +18,10 @@ import (
 
 // Limits of an archive.
 const (
-	maxArchive = 64 << 30 // maximum size in bytes of an archive that is buffered in a temporary file
-	maxEntries = 20_000
-	maxName    = 512
-	maxLinks   = 8 // maximum number of links followed to reach a file
+	maxArchiveBytes = 64 << 30 // maximum size in bytes of an archive that is buffered in a temporary file
+	maxEntries      = 20_000
+	maxName         = 512
+	maxLinks        = 8 // maximum number of links followed to reach a file
 )
 
 // archive gives access to the files of a tar or of a directory.
@@ -100,7 +100,7 @@ func (a *archive) copyToTempFile(ctx context.Context, r io.Reader) (*os.File, er
 		return nil, fmt.Errorf("decompress it: %w", err)
 	}
 	defer done()
-	n, err := io.Copy(f, io.LimitReader(plain, maxArchive+1))
+	n, err := io.Copy(f, io.LimitReader(plain, maxArchiveBytes+1))
 	switch {
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
@@ -108,8 +108,8 @@ func (a *archive) copyToTempFile(ctx context.Context, r io.Reader) (*os.File, er
 		return nil, fmt.Errorf("copy it to a temporary file: %w; TMPDIR chooses the place", err)
 	case err != nil:
 		return nil, fmt.Errorf("read it: %w", err)
-	case n > maxArchive:
-		return nil, fmt.Errorf("it has more than %s", artifact.Bytes(maxArchive))
+	case n > maxArchiveBytes:
+		return nil, fmt.Errorf("it has more than %s", artifact.Bytes(maxArchiveBytes))
 	}
 	_, err = f.Seek(0, io.SeekStart)
 	return f, err

@@ -28,8 +28,8 @@ type RefusedError struct{ error }
 // resolveTimeout bounds the reading of an image's manifests and configurations.
 const resolveTimeout = time.Minute
 
-// Name returns the usual spelling of an image's name: with its tag, and without the default registry.
-func Name(s string) (string, error) {
+// NormalizeImageName returns the usual spelling of an image's name: with its tag, and without the default registry.
+func NormalizeImageName(s string) (string, error) {
 	ref, err := name.ParseReference(s)
 	if err != nil {
 		return "", fmt.Errorf("%.80q is not the name of an image, such as postgres:17", s)
@@ -50,9 +50,9 @@ type registry struct {
 	blobs  *http.Client // downloads blobs, because the puller cannot resume a download
 }
 
-// Registry resolves an image name in its registry, for the given architectures. It uses the logins and CA certificates
+// FromRegistry resolves an image name in its registry, for the given architectures. It uses the logins and CA certificates
 // of docker and podman.
-func Registry(ctx context.Context, image string, archs []string) (*Source, error) {
+func FromRegistry(ctx context.Context, image string, archs []string) (*Source, error) {
 	ref, err := name.ParseReference(image)
 	if err != nil {
 		return nil, fmt.Errorf("%.80q is not the name of an image, such as postgres:17", image)
@@ -78,7 +78,7 @@ func Registry(ctx context.Context, image string, archs []string) (*Source, error
 		return nil, err
 	}
 	if link.exposedLogin.Load() {
-		c.src.Warning = fmt.Sprintf("the login for %s was sent over plain HTTP; if you mean that, set %s=http://%[1]s", link.host, privateVariable)
+		c.src.Warning = fmt.Sprintf("the login for %s was sent over plain HTTP; if you mean that, set %s=http://%[1]s", link.host, privateRegistriesEnv)
 	}
 	return c.finish()
 }
@@ -147,7 +147,7 @@ func (r registry) explainError(err error) error {
 	case untrusted:
 		return fmt.Errorf("the certificate of registry %s is not trusted: %.300q; put a private CA into /etc/docker/certs.d/%[1]s/ca.crt, or name it in SSL_CERT_FILE", host, certificate.Err.Error())
 	case errors.Is(err, errPrivateAddress):
-		return fmt.Errorf("registry %s: %w; if you trust the registry, set %s=%[1]s", host, errPrivateAddress, privateVariable)
+		return fmt.Errorf("registry %s: %w; if you trust the registry, set %s=%[1]s", host, errPrivateAddress, privateRegistriesEnv)
 	case status == http.StatusTooManyRequests:
 		return fmt.Errorf("registry %s limits requests (status 429); try later, run docker login %[1]s, or pin the image with run.digest", host)
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
@@ -157,7 +157,7 @@ func (r registry) explainError(err error) error {
 	case status >= http.StatusInternalServerError, status == 0 && isConnectionFailure(err):
 		return fmt.Errorf("%w: %.300q; without one, use docker save NAME | ganglion image push NAME", ErrUnreachable, err.Error())
 	case status == 0 && errors.Is(err, http.ErrSchemeMismatch):
-		return fmt.Errorf("registry %s speaks plain HTTP; to allow that, set %s=http://%[1]s", host, privateVariable)
+		return fmt.Errorf("registry %s speaks plain HTTP; to allow that, set %s=http://%[1]s", host, privateRegistriesEnv)
 	}
 	return fmt.Errorf("registry %s: %.300q", host, err.Error())
 }

@@ -52,14 +52,14 @@ func setHome(t *testing.T, home files) {
 		t.Setenv(name, dir)
 	}
 	t.Setenv("REGISTRY_AUTH_FILE", "")
-	t.Setenv(privateVariable, "")
+	t.Setenv(privateRegistriesEnv, "")
 }
 
 // pull reads shop:1. If refusal is set, that must fail, and not as an outage.
 func pull(t *testing.T, host, refusal string) {
 	t.Helper()
 	var layer []byte
-	src, err := Registry(t.Context(), host+"/shop:1", both)
+	src, err := FromRegistry(t.Context(), host+"/shop:1", both)
 	if err == nil {
 		layer, err = readDocument(src.Open(t.Context(), digest(shopLayer)))
 	}
@@ -104,8 +104,8 @@ func TestPrivateRegistriesNeedTheSetting(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			setHome(t, nil)
 			host := strings.TrimPrefix(setting, "http://")
-			pull(t, host, privateVariable+"="+setting)
-			t.Setenv(privateVariable, `"other.example.org, `+strings.ToUpper(setting)+"/\"\r")
+			pull(t, host, privateRegistriesEnv+"="+setting)
+			t.Setenv(privateRegistriesEnv, `"other.example.org, `+strings.ToUpper(setting)+"/\"\r")
 			pull(t, host, "")
 		})
 	}

@@ -17,7 +17,7 @@ func TestImageNameIsNormalized(t *testing.T) {
 		"docker.io/library/a/b": "library/a/b:latest", "docker.io/my.org/shop:1": "index.docker.io/my.org/shop:1",
 		"": "", "Shop": "", "a b": "", "shop@sha256:1": "",
 	} {
-		if got, err := Name(typed); got != want || (err != nil) != (want == "") {
+		if got, err := NormalizeImageName(typed); got != want || (err != nil) != (want == "") {
 			t.Errorf("%q: %q, %v, want %q", typed, got, err, want)
 		}
 	}
@@ -84,7 +84,7 @@ func TestRegistry(t *testing.T) {
 		t.Setenv("HOME", home)
 		t.Setenv("DOCKER_CONFIG", home+"/.docker") // the library looks at HOME only once
 		t.Setenv("XDG_RUNTIME_DIR", home)
-		src, err := Registry(t.Context(), host+"/"+c.image, both)
+		src, err := FromRegistry(t.Context(), host+"/"+c.image, both)
 		check(t, c.name, src, err, c.want)
 		if errors.Is(err, ErrUnreachable) != (c.image == "shop:broken") { // apply then keeps the old image
 			t.Errorf("%s: %v", c.name, err)

@@ -38,8 +38,8 @@ type Process struct {
 	Version string // the version of this ganglion binary
 }
 
-// Agent returns the command that runs an agent.
-func Agent(p Process) *cobra.Command {
+// AgentCommand returns the command that runs an agent.
+func AgentCommand(p Process) *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use: "agent [--config F]", Short: "Run this host's agent in the foreground (what systemd runs)",
@@ -71,10 +71,10 @@ func addSettingFlags(cmd *cobra.Command, file *string) {
 	}
 }
 
-// Release returns the hidden command release-units, which cleans up the host when ganglion is uninstalled. It lifts the
+// ReleaseUnitsCommand returns the hidden command release-units, which cleans up the host when ganglion is uninstalled. It lifts the
 // resource limits that the agent put on systemd units, and removes the service addresses. The deb or rpm runs it after
 // stopping the agent.
-func Release(p Process) *cobra.Command {
+func ReleaseUnitsCommand(p Process) *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use: "release-units", Hidden: true, Short: "End the throttles of systemd's units, and remove service addresses",
@@ -188,7 +188,7 @@ func (v settingValues) toAgentConfig() (agent.Config, error) {
 	}
 	if age := v["nats_stream_age"]; age.text != "" {
 		if cfg.NATSStreamBounds.Age, err = intent.ParseDuration(age.text); err != nil || cfg.NATSStreamBounds.Age <= 0 {
-			return cfg, fmt.Errorf("%s: %q: want a duration such as 12h or 7d", age.from, age.text)
+			return cfg, fmt.Errorf("%s: %q: want a duration such as 12h or 7d", age.origin, age.text)
 		}
 	}
 	cfg.NATS, err = parseNATS(v["nats"])
@@ -206,10 +206,10 @@ func parseSize(v settingValue) (int64, error) {
 	}
 	var b intent.Bytes
 	if err := b.UnmarshalText([]byte(v.text)); err != nil || b == 0 {
-		return 0, fmt.Errorf("%s: %q: want a size such as 500MiB or 10GiB", v.from, v.text)
+		return 0, fmt.Errorf("%s: %q: want a size such as 500MiB or 10GiB", v.origin, v.text)
 	}
 	if n, err := strconv.ParseFloat(strings.TrimSpace(v.text), 64); err == nil && n < minUnitlessSize {
-		return 0, fmt.Errorf("%s: %s is a number of bytes; write a unit, as in \"%[2]sMiB\"", v.from, v.text)
+		return 0, fmt.Errorf("%s: %s is a number of bytes; write a unit, as in \"%[2]sMiB\"", v.origin, v.text)
 	}
 	return int64(b), nil
 }
@@ -220,11 +220,11 @@ func parsePorts(v settingValue) (agent.Ports, error) {
 	for _, name := range slices.Sorted(maps.Keys(v.pairs)) {
 		to, ok := field[name]
 		if !ok {
-			return p, fmt.Errorf("%s: ports: unknown port %q; known are gossip, mesh, nats and nats_cluster", v.from, name)
+			return p, fmt.Errorf("%s: ports: unknown port %q; known are gossip, mesh, nats and nats_cluster", v.origin, name)
 		}
 		n, err := strconv.ParseUint(v.pairs[name], 10, 16)
 		if err != nil {
-			return p, fmt.Errorf("%s: ports: %s = %q: want 0 to 65535", v.from, name, v.pairs[name])
+			return p, fmt.Errorf("%s: ports: %s = %q: want 0 to 65535", v.origin, name, v.pairs[name])
 		}
 		*to = int(n)
 	}
@@ -236,7 +236,7 @@ func parsePortRange(v settingValue) ([2]int, error) {
 	lo, err1 := strconv.ParseUint(strings.TrimSpace(first), 10, 16)
 	hi, err2 := strconv.ParseUint(strings.TrimSpace(last), 10, 16)
 	if err1 != nil || err2 != nil || lo == 0 || lo > hi {
-		return [2]int{}, fmt.Errorf("%s: port_range %q: want FIRST-LAST, such as 20000-29999", v.from, v.text)
+		return [2]int{}, fmt.Errorf("%s: port_range %q: want FIRST-LAST, such as 20000-29999", v.origin, v.text)
 	}
 	return [2]int{int(lo), int(hi)}, nil
 }
@@ -247,7 +247,7 @@ func parseNATS(v settingValue) ([]string, error) {
 	}
 	for _, u := range v.list {
 		if !strings.HasPrefix(u, "nats://") && !strings.HasPrefix(u, "tls://") {
-			return nil, fmt.Errorf("%s: nats: %q: want embedded, or nats://HOST:PORT of existing servers", v.from, api.PublicURL(u))
+			return nil, fmt.Errorf("%s: nats: %q: want embedded, or nats://HOST:PORT of existing servers", v.origin, api.PublicURL(u))
 		}
 	}
 	return v.list, nil

@@ -68,9 +68,9 @@ type watchdog struct {
 func (w *watchdog) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
-	own := client.New(client.Config{Addr: "unix:" + w.socket})
-	defer own.Close()
-	v, err := own.Version(ctx)
+	localAgent := client.New(client.Config{Addr: "unix:" + w.socket})
+	defer localAgent.Close()
+	v, err := localAgent.Version(ctx)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (w *watchdog) probe(ctx context.Context) error {
 	if v.Mesh == "" { // without a mesh there are no copies to ask for
 		return nil
 	}
-	if _, err := own.Local().Apps(ctx, ""); err != nil && !anyThreadBlockedOnDisk(w.threads) {
+	if _, err := localAgent.Local().Apps(ctx, ""); err != nil && !anyThreadBlockedOnDisk(w.threads) {
 		return fmt.Errorf("look at copies: %w", err)
 	}
 	return nil

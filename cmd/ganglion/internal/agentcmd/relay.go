@@ -13,9 +13,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 )
 
-// Relay returns the command that connects its standard streams to the socket of this host's agent.
+// SocketRelayCommand returns the command that connects its standard streams to the socket of this host's agent.
 // Clients run it through ssh.
-func Relay(Process) *cobra.Command {
+func SocketRelayCommand(Process) *cobra.Command {
 	return &cobra.Command{
 		Use: "relay", Hidden: true, Short: "Connect standard input and output to the socket of the agent",
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -78,27 +78,27 @@ func findSetting(key string) (setting, bool) {
 
 // settingValue is the value of one setting. For error messages, it also records which file, flag or variable set it.
 type settingValue struct {
-	text  string
-	on    bool
-	list  []string
-	pairs map[string]string
-	from  string
+	text   string
+	on     bool
+	list   []string
+	pairs  map[string]string
+	origin string
 }
 
 // parseValue parses a setting from the text of a flag or an environment variable. Lists and maps may be comma-separated, or
 // use the HCL syntax of the configuration file.
-func (s setting) parseValue(text, from string) (settingValue, error) {
+func (s setting) parseValue(text, origin string) (settingValue, error) {
 	text = unquoted(strings.TrimSuffix(text, "\r")) // some readers of environment files keep the quotes and the carriage return
 	if s.kind == kindMap && strings.HasPrefix(text, "{") || s.kind == kindList && strings.HasPrefix(text, "[") && strings.Contains(text, `"`) {
-		return s.parseHCL(text, from)
+		return s.parseHCL(text, origin)
 	}
 
-	v := settingValue{from: from}
+	v := settingValue{origin: origin}
 	switch s.kind {
 	case kindBool:
 		on, err := strconv.ParseBool(text)
 		if err != nil {
-			return v, fmt.Errorf("%s: %q: want true or false", from, text)
+			return v, fmt.Errorf("%s: %q: want true or false", origin, text)
 		}
 		v.on = on
 	case kindList:
@@ -111,7 +111,7 @@ func (s setting) parseValue(text, from string) (settingValue, error) {
 			key, val, ok := strings.Cut(part, "=")
 			key, val = unquoted(strings.TrimSpace(key)), unquoted(strings.TrimSpace(val))
 			if !ok || key == "" {
-				return v, fmt.Errorf("%s: %q: want key=value,…", from, part)
+				return v, fmt.Errorf("%s: %q: want key=value,…", origin, part)
 			}
 			v.pairs[key] = val
 		}
@@ -135,9 +135,9 @@ func unquoted(s string) string {
 type settingValues map[string]settingValue
 
 // overriddenBy merges two layers of settings into a new map. Where both have a key, the argument wins.
-func (v settingValues) overriddenBy(stronger settingValues) settingValues {
+func (v settingValues) overriddenBy(overrides settingValues) settingValues {
 	out := settingValues{}
-	for _, m := range []settingValues{v, stronger} {
+	for _, m := range []settingValues{v, overrides} {
 		for key, val := range m {
 			out[key] = val
 		}

@@ -27,9 +27,9 @@ const defaultConfig = "/etc/ganglion/agent.hcl"
 const maxConfig = 1 << 20
 
 // readConfigFile reads the settings in a configuration file. A missing file counts as empty, unless mustExist is set.
-func readConfigFile(path string, named bool) (settingValues, error) {
+func readConfigFile(path string, mustExist bool) (settingValues, error) {
 	info, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) && !named {
+	if errors.Is(err, fs.ErrNotExist) && !mustExist {
 		return settingValues{}, nil
 	}
 	if err != nil {
@@ -51,7 +51,7 @@ func parseConfig(path string, src []byte) (settingValues, error) {
 	src = textfile.Decode(src)
 	file, diags := hclparse.NewParser().ParseHCL(src, path)
 	if diags.HasErrors() {
-		return nil, diagnosticsError(load.NameCharacter(src, diags))
+		return nil, diagnosticsError(load.ExplainInvalidCharacter(src, diags))
 	}
 	attrs, diags := file.Body.JustAttributes()
 	if diags.HasErrors() {
@@ -76,7 +76,7 @@ func parseConfig(path string, src []byte) (settingValues, error) {
 			faults = append(faults, diagnosticAt(attr.Expr.Range(), name+": "+err.Error()))
 			continue
 		}
-		v.from = fmt.Sprintf("%s:%d:%d", path, attr.NameRange.Start.Line, attr.NameRange.Start.Column)
+		v.origin = fmt.Sprintf("%s:%d:%d", path, attr.NameRange.Start.Line, attr.NameRange.Start.Column)
 		out[name] = v
 	}
 
@@ -119,18 +119,18 @@ func diagnosticsError(diags hcl.Diagnostics) error {
 }
 
 // parseHCL parses a list or a map that a flag or an environment variable gives in HCL syntax.
-func (s setting) parseHCL(text, from string) (settingValue, error) {
-	e, diags := hclsyntax.ParseExpression([]byte(text), from, hcl.InitialPos)
+func (s setting) parseHCL(text, origin string) (settingValue, error) {
+	e, diags := hclsyntax.ParseExpression([]byte(text), origin, hcl.InitialPos)
 	if !diags.HasErrors() {
 		if raw, diags := e.Value(nil); !diags.HasErrors() {
 			if v, err := s.fromCty(raw); err == nil {
-				v.from = from
+				v.origin = origin
 				return v, nil
 			}
 		}
 	}
 	// Keep the value out of the error message. It may contain a password, for example in a NATS URL.
-	return settingValue{}, fmt.Errorf("%s: want %s or the form of the file with its strings in quotes", from, map[settingKind]string{kindList: "a,b,…", kindMap: "key=value,…"}[s.kind])
+	return settingValue{}, fmt.Errorf("%s: want %s or the form of the file with its strings in quotes", origin, map[settingKind]string{kindList: "a,b,…", kindMap: "key=value,…"}[s.kind])
 }
 
 // fromCty converts an HCL value to the setting's type. A list or a map may also be a string in the syntax of flags.

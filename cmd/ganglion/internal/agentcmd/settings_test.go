@@ -28,7 +28,7 @@ func configOf(t *testing.T, file string, env map[string]string, args ...string) 
 		t.Fatal(err)
 	}
 	p := Process{Log: io.Discard, Getenv: func(k string) string { return env[k] }, Version: "v1"}
-	cmd := Agent(p)
+	cmd := AgentCommand(p)
 	var cfg agent.Config
 	var err error
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -188,7 +188,7 @@ func TestAllConfigFileErrorsAreReported(t *testing.T) {
 }
 
 func TestNamedConfigurationMustExist(t *testing.T) {
-	cmd := Agent(Process{})
+	cmd := AgentCommand(Process{})
 	cmd.SetArgs([]string{"--config", "/nosuch/agent.hcl"})
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
 	if err := cmd.Execute(); api.CodeOf(err) != api.CodeInvalid || !strings.Contains(err.Error(), "/nosuch/agent.hcl: no such file") {

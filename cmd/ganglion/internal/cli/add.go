@@ -97,7 +97,7 @@ func (a *addCmd) chooseMesh(ctx context.Context) error {
 		a.login, a.Mesh = t.Login, c.mesh()
 		a.MeshID, err = t.Login.MeshID()
 		return err
-	case !named && !credentials.IsHost():
+	case !named && !credentials.HasLocalAgent():
 		return nil
 	}
 

@@ -57,7 +57,7 @@ func (a *addCmd) ensureLogin(ctx context.Context, admin *client.Client, hosts []
 
 	// A local agent would normally receive this machine's commands, but it is not part of the new mesh. Make the new login
 	// the default, so that commands go to that mesh.
-	if err = l.entry.LearnSSH(hosts); err == nil && name == "" && credentials.IsHost() {
+	if err = l.entry.LearnSSH(hosts); err == nil && name == "" && credentials.HasLocalAgent() {
 		err = l.store.SetDefault(res.Login)
 	}
 	a.Progress("")

@@ -91,7 +91,7 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 		return err
 	}
 	if a.live {
-		return a.runLive(ctx, path)
+		return a.deployLiveProgram(ctx, path)
 	}
 
 	a.cli.pushLog, a.cli.showsLayers = a.cli.outUnlessJSON(a.format), !a.format.isJSON()
@@ -172,12 +172,12 @@ func (a *applyCmd) warnOfUnencryptedLink(ctx context.Context, resp api.ApplyResp
 	}
 }
 
-func (a *applyCmd) printCommittedChanges(ctx context.Context, in intent.Intents, resp api.ApplyResponse) error {
+func (a *applyCmd) printCommittedChanges(ctx context.Context, intents intent.Intents, resp api.ApplyResponse) error {
 	if a.format.isJSON() {
 		return a.cli.printJSON(resp)
 	}
 
-	for _, p := range in.Warnings() {
+	for _, p := range intents.Warnings() {
 		printWarnings(a.cli, fmt.Sprint(p))
 	}
 	for _, f := range resp.Warnings {
@@ -194,15 +194,15 @@ func (a *applyCmd) printCommittedChanges(ctx context.Context, in intent.Intents,
 
 	changes := resp.Changes
 	if a.cli.outIsTerminal && !a.verbose {
-		changes = printAdditions(a.cli, in, changes)
+		changes = printAdditions(a.cli, intents, changes)
 	}
 	if len(changes) > 0 || len(resp.Changes) == 0 {
-		printChanges(a.cli, changes, noteFilesKeptInVolume(in, a.cli.mesh().CompareSources(ctx, resp.Changes))...)
+		printChanges(a.cli, changes, annotateIgnoredDeletions(intents, a.cli.mesh().CompareSources(ctx, resp.Changes))...)
 	}
-	printReadyCounts(a.cli, resp.Ready)
+	printCopiesLeftReady(a.cli, resp.Ready)
 	printRetainedData(a.cli.out, resp.Data)
 	printNotes(a.cli, append(publishedPortNotes(resp.Changes), resp.Dangling...))
-	printStagedReflexes(a.cli, resp.Staged, "is", resp.Stage)
+	printReflexRuleRollouts(a.cli, resp.Staged, "is", resp.Stage)
 	return nil
 }
 
@@ -237,7 +237,7 @@ func (a *applyCmd) confirmUpgrade(m client.MovedTag) bool {
 }
 
 // awaitRollout waits until every applied app is steady at its committed version, and prints the outcome.
-func (a *applyCmd) awaitRollout(ctx context.Context, change *client.Change[api.ApplyResponse], in intent.Intents) error {
+func (a *applyCmd) awaitRollout(ctx context.Context, change *client.Change[api.ApplyResponse], intents intent.Intents) error {
 	begun := time.Now()
 	result, err := change.Wait(ctx, a.timeout)
 	if err != nil {
@@ -253,7 +253,7 @@ func (a *applyCmd) awaitRollout(ctx context.Context, change *client.Change[api.A
 		fmt.Fprintln(out, line)
 	}
 	if len(waiting) == 0 && !a.format.isJSON() {
-		fmt.Fprintf(a.cli.out, "%s, after %s\n", applySummary(change.Response.Versions, in, result.Apps...), time.Since(begun).Round(10*time.Millisecond))
+		fmt.Fprintf(a.cli.out, "%s, after %s\n", applySummary(change.Response.Versions, intents, result.Apps...), time.Since(begun).Round(10*time.Millisecond))
 	}
 	a.printAddressesAndTroubles(ctx, result.Apps)
 	return nil
@@ -277,11 +277,11 @@ func (a *applyCmd) printAddressesAndTroubles(ctx context.Context, apps []topolog
 		printPublishedPorts(a.cli, apps, verdict)
 		printURLs(a.cli, routed, fault)
 	}
-	a.cli.printTroubles(a.cli.errs, a.cli.errIsTerminal, verdict.OfApps(apps), health.Warning)
+	a.cli.printTroubles(a.cli.errs, a.cli.errIsTerminal, verdict.TroublesOfApps(apps), health.Warning)
 }
 
 // applySummary returns the summary line of a successful apply.
-func applySummary(versions map[string]string, in intent.Intents, apps ...topology.AppStatus) string {
+func applySummary(versions map[string]string, intents intent.Intents, apps ...topology.AppStatus) string {
 	jobs := 0
 	for _, st := range apps {
 		if st.AllDone() && len(versions) == 1 {
@@ -291,12 +291,12 @@ func applySummary(versions map[string]string, in intent.Intents, apps ...topolog
 		}
 	}
 
-	for _, app := range in.Apps {
+	for _, app := range intents.Apps {
 		if app.Kind() == intent.KindOnce || app.Kind() == intent.KindSchedule {
 			jobs++
 		}
 		if len(versions) == 1 {
-			return fmt.Sprintf("%s %s %s", app.Name, versions[app.Name], statustext.Steady(app.Kind()))
+			return fmt.Sprintf("%s %s %s", app.Name, versions[app.Name], statustext.SuccessPhraseForKind(app.Kind()))
 		}
 	}
 	if jobs > 0 {
@@ -356,7 +356,7 @@ func printChanges(c *cli, changes []intent.Change, packages ...topology.PackageC
 func printFileDiffs(c *cli, p topology.PackageChange) {
 	word := map[string]string{intent.OpAdd: "added", intent.OpChange: "changed", intent.OpRemove: "removed"}
 	for _, f := range p.Files {
-		fmt.Fprintf(c.out, "      %-7s  %s%s\n", word[f.Op], textfile.AsTyped(f.Path), noteSuffix(f.Note))
+		fmt.Fprintf(c.out, "      %-7s  %s%s\n", word[f.Op], textfile.QuoteArgForMessage(f.Path), noteSuffix(f.Note))
 		printDiffLines(c, "        ", f.Lines)
 	}
 	switch {
@@ -367,13 +367,13 @@ func printFileDiffs(c *cli, p topology.PackageChange) {
 	}
 }
 
-// printStagedReflexes lists the self-healing rules that are rolled out gradually: to one host, then its zone, then all
+// printReflexRuleRollouts lists the self-healing rules that are rolled out gradually: to one host, then its zone, then all
 // hosts. soakTime, if not empty, is how long each stage must run without problems.
-func printStagedReflexes(c *cli, rules []string, verb, calm string) {
+func printReflexRuleRollouts(c *cli, rules []string, verb, soakTime string) {
 	for _, rule := range rules {
 		after := ""
-		if calm != "" {
-			after = ", each after " + calm + " of calm"
+		if soakTime != "" {
+			after = ", each after " + soakTime + " of calm"
 		}
 		fmt.Fprintf(c.out, "reflex %s %s staged: in force on one host first, then on its zone, then on all%s (ganglion reflex list)\n", rule, verb, after)
 	}

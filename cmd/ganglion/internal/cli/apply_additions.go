@@ -13,16 +13,16 @@ import (
 
 // printAdditions prints one line for each new declaration, and returns the other changes. The user has just written the
 // fields of a new declaration, so a list of them says little.
-func printAdditions(c *cli, in intent.Intents, changes []intent.Change) (others []intent.Change) {
+func printAdditions(c *cli, intents intent.Intents, changes []intent.Change) (others []intent.Change) {
 	for _, ch := range changes {
 		if ch.Op != intent.OpAdd {
 			others = append(others, ch)
 			continue
 		}
 		line := fmt.Sprintf("%s %s %s", c.colour(true, green, "+"), ch.Kind, c.colour(true, bold, ch.Name))
-		i := slices.IndexFunc(in.Apps, func(app intent.App) bool { return app.Name == ch.Name })
+		i := slices.IndexFunc(intents.Apps, func(app intent.App) bool { return app.Name == ch.Name })
 		if ch.Kind == intent.ChangeApp && i >= 0 {
-			line += ": " + textfile.Escaped(summarizeApp(in.Apps[i]))
+			line += ": " + textfile.Escaped(summarizeApp(intents.Apps[i]))
 		}
 		fmt.Fprintln(c.out, line)
 	}

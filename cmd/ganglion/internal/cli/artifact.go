@@ -154,13 +154,13 @@ without --all, the version that ganglion rollback goes to by default.`,
 }
 
 // resolveDigest parses a package digest, or expands a shortened one as artifact list prints it.
-func resolveDigest(ctx context.Context, c *cli, verb, s string) (artifact.Digest, error) {
+func resolveDigest(ctx context.Context, c *cli, commandName, s string) (artifact.Digest, error) {
 	d, err := artifact.ParseDigest(s)
 	if err == nil {
 		return d, nil
 	}
 	if !strings.HasPrefix(s, "sha256:") || len(s) < len("sha256:")+8 {
-		return "", usagef("%s: %w, or the first 8 of them", verb, err)
+		return "", usagef("%s: %w, or the first 8 of them", commandName, err)
 	}
 
 	list, err := c.mesh().Packages(ctx)
@@ -172,13 +172,13 @@ func resolveDigest(ctx context.Context, c *cli, verb, s string) (artifact.Digest
 	for _, a := range list {
 		if strings.HasPrefix(a.Digest, s) {
 			if found != "" {
-				return "", usagef("%s: several packages begin with %s; write more digits", verb, s)
+				return "", usagef("%s: several packages begin with %s; write more digits", commandName, s)
 			}
 			found = a.Digest
 		}
 	}
 	if found == "" {
-		return "", errors.New(verb + " " + s + ": no host has such a package (ganglion artifact list)")
+		return "", errors.New(commandName + " " + s + ": no host has such a package (ganglion artifact list)")
 	}
 	return artifact.Digest(found), nil
 }

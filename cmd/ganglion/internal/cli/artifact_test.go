@@ -30,7 +30,7 @@ func site(t *testing.T) (dir, digest string) {
 			t.Fatal(err)
 		}
 	}
-	l, err := artifact.Prepare(t.Context(), filepath.Join(dir, "web"))
+	l, err := artifact.PackPath(t.Context(), filepath.Join(dir, "web"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,12 +94,12 @@ func TestApplyRefusesAPackageThatNoHostHas(t *testing.T) {
 // with it its version, until the content changes.
 func TestUnchangedPackageOfFirstReleaseIsKept(t *testing.T) {
 	dir, digest := site(t)
-	l, err := artifact.Prepare(t.Context(), filepath.Join(dir, "web"))
+	l, err := artifact.PackPath(t.Context(), filepath.Join(dir, "web"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	earlier, err := l.Earlier(t.Context())
+	earlier, err := l.RepackInLegacyFormat(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

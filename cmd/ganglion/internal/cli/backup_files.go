@@ -36,11 +36,11 @@ func (f *backupFlags) parseAt() (err error) {
 }
 
 // resolvePath turns an argument of the form APP[/COPY][:PATH] and the flags into a path in a backup.
-func (f *backupFlags) resolvePath(ctx context.Context, c *cli, what, arg string) (client.BackupPath, error) {
+func (f *backupFlags) resolvePath(ctx context.Context, c *cli, command, arg string) (client.BackupPath, error) {
 	name, path, _ := splitCopyPath(arg)
-	t, err := c.parseOrFindTarget(ctx, what, name) // accept unknown app names, because a deleted app still has backups
+	t, err := c.parseOrFindTarget(ctx, command, name) // accept unknown app names, because a deleted app still has backups
 	if err == nil {
-		if known, unknown := c.findTarget(ctx, what, name); unknown == nil {
+		if known, unknown := c.findTarget(ctx, command, name); unknown == nil {
 			t = known
 		}
 	}

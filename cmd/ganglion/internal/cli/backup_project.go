@@ -20,8 +20,8 @@ import (
 
 // selectAppOrProject resolves a command-line argument that names an app or a project. If a project has just one app, the
 // result identifies that app too.
-func (c *cli) selectAppOrProject(ctx context.Context, what, typed string) (selection, error) {
-	s, err := c.selectApps(ctx, what, typed)
+func (c *cli) selectAppOrProject(ctx context.Context, command, arg string) (appSelection, error) {
+	s, err := c.selectApps(ctx, command, arg)
 	if len(s.apps) == 1 {
 		s.app = s.apps[0]
 	}
@@ -74,22 +74,22 @@ func meshBackupTargets(ctx context.Context, c *cli) (names []string, err error) 
 }
 
 // backUpMesh backs up the mesh's own state to each target, and prints each success unless the output is JSON.
-func backUpMesh(ctx context.Context, c *cli, targets []string, f *outputFormat) (outcomes []api.BackupChore, _ error) {
+func backUpMesh(ctx context.Context, c *cli, targets []string, f *outputFormat) (taskResults []api.BackupChore, _ error) {
 	var failures []string
 	for _, name := range targets {
 		c.showProgress("backing up the mesh to " + name)
 		chore, err := c.mesh().BackUpMesh(ctx, name)
 		c.showProgress("")
 		if err != nil {
-			return outcomes, err
+			return taskResults, err
 		}
-		if outcomes = append(outcomes, chore); chore.Why != "" {
+		if taskResults = append(taskResults, chore); chore.Why != "" {
 			failures = append(failures, "backup target "+name+": "+chore.Why)
 		} else if !f.isJSON() {
 			fmt.Fprintf(c.out, "the mesh: backed up to %s\n", name)
 		}
 	}
-	return outcomes, reportAllFailures(c, failures)
+	return taskResults, reportAllFailures(c, failures)
 }
 
 func backUpMeshCommand(c *cli) *cobra.Command {
@@ -122,7 +122,7 @@ and waits for the outcome. The leader also does this by itself soon after a chan
 // confirmation.
 func restoreProject(ctx context.Context, c *cli, req client.SetRestoreRequest, yes bool, w waitFlags) error {
 	req.Choose = func(last api.Backup, doubt api.BackupDoubt) (api.Backup, error) {
-		return chooseBackupSeries(c, last, doubt, yes)
+		return chooseBackupToRestore(c, last, doubt, yes)
 	}
 	plan, err := c.mesh().PlanSetRestore(ctx, req)
 	if err != nil {
@@ -176,21 +176,21 @@ func repeatRestoreAdvice(copies []api.RecoverResponse) string {
 	return "run the command again with --at " + newest.Taken.UTC().Format(time.RFC3339)
 }
 
-// chooseBackupSeries picks the backup to restore when a copy has several unrelated backup histories. At a terminal it asks
+// chooseBackupToRestore picks the backup to restore when a copy has several unrelated backup histories. At a terminal it asks
 // the user, and otherwise it takes the default. It refuses to guess if the default is the first backup since the copy
 // started over, because that backup may hold no data.
-func chooseBackupSeries(c *cli, last api.Backup, doubt api.BackupDoubt, yes bool) (api.Backup, error) {
-	name := textfile.Escaped(last.Copy)
+func chooseBackupToRestore(c *cli, defaultBackup api.Backup, alternatives api.BackupDoubt, yes bool) (api.Backup, error) {
+	name := textfile.Escaped(defaultBackup.Copy)
 	if !c.interactive || yes {
-		if doubt.MayBeEmpty {
-			return last, usagef("restore %s: its only backup since it began anew may be empty; say which data you want with --at, or restore the copy with --id %s (before) or --id %s (since)",
-				name, doubt.Others[len(doubt.Others)-1].ID, last.ID)
+		if alternatives.MayBeEmpty {
+			return defaultBackup, usagef("restore %s: its only backup since it began anew may be empty; say which data you want with --at, or restore the copy with --id %s (before) or --id %s (since)",
+				name, alternatives.Others[len(alternatives.Others)-1].ID, defaultBackup.ID)
 		}
-		printWarnings(c, doubt.Warnings()...)
-		return last, nil
+		printWarnings(c, alternatives.Warnings()...)
+		return defaultBackup, nil
 	}
 
-	choices := append([]api.Backup{last}, doubt.Others...)
+	choices := append([]api.Backup{defaultBackup}, alternatives.Others...)
 	fmt.Fprintf(c.errs, "%s has backups of different data under one name. The last of each:\n", name)
 	for i, b := range choices {
 		line := fmt.Sprintf("  %d  %s, taken %s (%s)", i+1, b.ID, topology.Ago(time.Since(b.Taken)), b.Taken.UTC().Format(time.RFC3339))
@@ -202,9 +202,9 @@ func chooseBackupSeries(c *cli, last api.Backup, doubt api.BackupDoubt, yes bool
 			line += ", by another mesh with the same name"
 		case b.Lineage == "":
 			line += ", by an earlier release"
-		case slices.Contains(doubt.Forks, b.ID):
+		case slices.Contains(alternatives.Forks, b.ID):
 			line += ", a fork with writes that 1 lacks"
-		case i == 0 && doubt.MayBeEmpty:
+		case i == 0 && alternatives.MayBeEmpty:
 			line += ", the only one since the copy began anew"
 		}
 		fmt.Fprintln(c.errs, line)
@@ -213,7 +213,7 @@ func chooseBackupSeries(c *cli, last api.Backup, doubt api.BackupDoubt, yes bool
 	fmt.Fprintf(c.errs, "Which one (1-%d)? ", len(choices))
 	var n int
 	if _, err := fmt.Fscanln(c.in, &n); err != nil || n < 1 || n > len(choices) {
-		return last, fmt.Errorf("restore %s: no backup was chosen; nothing was done", name)
+		return defaultBackup, fmt.Errorf("restore %s: no backup was chosen; nothing was done", name)
 	}
 	return choices[n-1], nil
 }

@@ -52,17 +52,17 @@ result says so. If you interrupt the command, the proof goes on.`,
 			fmt.Fprintf(c.out, "%s: a proof has begun (ganglion volume list %s)\n", t, t.app)
 		}
 		for _, d := range proved {
-			fmt.Fprintln(c.out, verifyResultText(d.Copy, d.Backup.Proof))
+			fmt.Fprintln(c.out, restoreTestResultText(d.Copy, d.Backup.Proof))
 		}
 		return nil
 	}
 	return cmd
 }
 
-func verifyResultText(id string, p topology.ProofStatus) string {
-	text := fmt.Sprintf("%s: backup %s was restored in %s", id, textfile.Escaped(p.Snapshot), statustext.RestoreTime(p))
-	if p.FilesOnly != "" {
-		return text + ", and its files were compared; the app was not started, because " + textfile.OneLine(p.FilesOnly)
+func restoreTestResultText(copyID string, result topology.ProofStatus) string {
+	text := fmt.Sprintf("%s: backup %s was restored in %s", copyID, textfile.Escaped(result.Snapshot), statustext.RestoreTestDuration(result))
+	if result.FilesOnly != "" {
+		return text + ", and its files were compared; the app was not started, because " + textfile.OneLine(result.FilesOnly)
 	}
 	return text + ", and the app has passed its checks on it"
 }

@@ -163,10 +163,10 @@ func userErrorText(err error) string {
 // exitCode maps an error to an exit code.
 func exitCode(cmd *cobra.Command, err error) int {
 	code := exitFailed
-	var own *exitError
+	var exitErr *exitError
 	switch {
-	case errors.As(err, &own):
-		code = own.code
+	case errors.As(err, &exitErr):
+		code = exitErr.code
 	case isCode(err, api.CodeInvalid), isCode(err, api.CodeNotYet):
 		code = exitUsage
 	case isCode(err, api.CodeUnknown):

@@ -50,7 +50,7 @@ func composeCommand(c *cli) *cobra.Command {
 		}
 		l := load.Loader{Stdin: c.in, LookupEnv: c.env, Note: func(text string) { fmt.Fprintln(c.errs, text) }}
 		l.Project = source.Project
-		return l.Compose(c.out, cmp.Or(path, "."), secrets)
+		return l.WriteComposeAsHCL(c.out, cmp.Or(path, "."), secrets)
 	}
 	return cmd
 }

@@ -13,18 +13,18 @@ import (
 // mesh returns the client through which this command talks to the mesh. The client connects at its first request.
 func (c *cli) mesh() *client.Client {
 	if c.client == nil {
-		c.client = client.New(client.Config{Agent: c.agent, Root: c.rootTransport(), Login: c.login, LookupEnv: c.env, Stdin: c.in, Vars: c.vars, Notify: c.printNotice, NotifyHost: c.printHostNotice})
+		c.client = client.New(client.Config{Agent: c.agent, Root: c.sshTransportAsRoot(), Login: c.login, LookupEnv: c.env, Stdin: c.in, Vars: c.vars, Notify: c.printNotice, NotifyHost: c.printHostNotice})
 	}
 	return c.client
 }
 
 // agentTarget returns the address or login of the agent that this command calls. Its Files are the certificate, the key
 // and the CA in use; they are empty for a unix socket.
-func (c *cli) agentTarget() (credentials.Target, error) {
+func (c *cli) agentTarget() (credentials.AgentEndpoint, error) {
 	if c.sshDest != "" {
-		return credentials.Target{}, nil
+		return credentials.AgentEndpoint{}, nil
 	}
-	t, err := credentials.Choose(c.getenv, "", c.login, credentials.IsHost())
+	t, err := credentials.Choose(c.getenv, "", c.login, credentials.HasLocalAgent())
 	return t, usageError(err)
 }
 

@@ -46,8 +46,8 @@ func (t target) String() string {
 	return t.app + "/" + t.copy
 }
 
-// controlCmd holds the flags of one run of ganglion stop, start or restart.
-type controlCmd struct {
+// stopStartRestartCmd holds the flags of one run of ganglion stop, start or restart.
+type stopStartRestartCmd struct {
 	cli     *cli
 	verb    string
 	local   bool
@@ -55,8 +55,8 @@ type controlCmd struct {
 	timeout time.Duration
 }
 
-func controlCommand(c *cli, verb string) *cobra.Command {
-	a := &controlCmd{cli: c, verb: verb}
+func stopStartRestartCommand(c *cli, verb string) *cobra.Command {
+	a := &stopStartRestartCmd{cli: c, verb: verb}
 	short := map[string]string{
 		"stop": "Stop an app, a copy or a project; it stays declared", "start": "Start a stopped app, copy or project", "restart": "Restart an app by its update rule, a copy or a project",
 	}[verb]
@@ -90,62 +90,62 @@ mesh decides something new about the copy.`
 	return cmd
 }
 
-func (a *controlCmd) run(ctx context.Context, t target) error {
-	if a.local {
-		host, err := a.cli.mesh().Local().Control(ctx, client.Verb(a.verb), t.String())
+func (c *stopStartRestartCmd) run(ctx context.Context, t target) error {
+	if c.local {
+		host, err := c.cli.mesh().Local().Control(ctx, client.Verb(c.verb), t.String())
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(a.cli.out, "%s: %s on host %s\n", t, a.pastTense(), host)
+		fmt.Fprintf(c.cli.out, "%s: %s on host %s\n", t, c.pastTense(), host)
 		return nil
 	}
 
-	change, err := a.cli.mesh().Control(ctx, client.Verb(a.verb), t.String())
+	change, err := c.cli.mesh().Control(ctx, client.Verb(c.verb), t.String())
 	if err != nil {
 		return err
 	}
-	return a.awaitAndPrint(ctx, t, change)
+	return c.awaitAndPrint(ctx, t, change)
 }
 
 // awaitAndPrint waits for a committed change, and prints its outcome.
-func (a *controlCmd) awaitAndPrint(ctx context.Context, t target, change *client.Change[api.ApplyResponse]) error {
-	line := a.pastTense()
-	if !a.detach {
-		result, err := change.Wait(ctx, a.timeout)
+func (c *stopStartRestartCmd) awaitAndPrint(ctx context.Context, t target, change *client.Change[api.ApplyResponse]) error {
+	line := c.pastTense()
+	if !c.detach {
+		result, err := change.Wait(ctx, c.timeout)
 		if err != nil {
-			return fmt.Errorf("%s %s: %w", a.verb, t, err)
+			return fmt.Errorf("%s %s: %w", c.verb, t, err)
 		}
-		a.printCopyWarnings(ctx, t, result.Apps[0])
+		c.printCopyWarnings(ctx, t, result.Apps[0])
 		switch {
 		case result.Run != nil:
 			line += "; its run is done: " + orDash(textfile.OneLine(result.Run.Why))
-		case a.verb != "stop" && statustext.NonePlaced(result.Apps[0]):
+		case c.verb != "stop" && statustext.NonePlaced(result.Apps[0]):
 			line = "nothing runs yet; it starts once a host can run it"
 		}
 	}
-	fmt.Fprintf(a.cli.out, "%s: %s\n", t, line)
+	fmt.Fprintf(c.cli.out, "%s: %s\n", t, line)
 	return nil
 }
 
 // printCopyWarnings prints the copies that a stop, start or restart could not fully act on: unplaced copies, copies on
 // lost hosts, and stopped copies whose mirror is behind.
-func (a *controlCmd) printCopyWarnings(ctx context.Context, t target, st topology.AppStatus) {
-	if a.verb != "stop" {
-		for _, line := range a.cli.describeUnplacedCopies(ctx, []topology.AppStatus{st}) {
-			fmt.Fprintln(a.cli.errs, line)
+func (c *stopStartRestartCmd) printCopyWarnings(ctx context.Context, t target, st topology.AppStatus) {
+	if c.verb != "stop" {
+		for _, line := range c.cli.describeUnplacedCopies(ctx, []topology.AppStatus{st}) {
+			fmt.Fprintln(c.cli.errs, line)
 		}
 		return
 	}
-	warnOfLaggingMirrors(a.cli, st, func(d topology.CopyData) bool { return t.copy == "" || d.Copy == t.String() })
+	warnOfLaggingMirrors(c.cli, st, func(d topology.CopyData) bool { return t.copy == "" || d.Copy == t.String() })
 	for _, cp := range st.Copies {
 		if cp.State == topology.CopyLost && (t.copy == "" || cp.ID == t.String()) {
-			fmt.Fprintf(a.cli.errs, "%s is on %s, which is off: it stays stopped when the host is back\n", cp.ID, cp.Host)
+			fmt.Fprintf(c.cli.errs, "%s is on %s, which is off: it stays stopped when the host is back\n", cp.ID, cp.Host)
 		}
 	}
 }
 
-func (a *controlCmd) pastTense() string {
-	return map[string]string{"stop": "stopped", "start": "started", "restart": "restarted"}[a.verb]
+func (c *stopStartRestartCmd) pastTense() string {
+	return map[string]string{"stop": "stopped", "start": "started", "restart": "restarted"}[c.verb]
 }
 
 func deleteCommand(c *cli) *cobra.Command {
@@ -200,15 +200,15 @@ func deleteCommand(c *cli) *cobra.Command {
 
 // resolveDeleteArg resolves the argument of delete. It refuses a name that is both a project and an app outside of that
 // project, because a wrong guess would remove something that the user did not mean.
-func resolveDeleteArg(ctx context.Context, c *cli, typed string, onlyApp bool) (selection, error) {
+func resolveDeleteArg(ctx context.Context, c *cli, typed string, onlyApp bool) (appSelection, error) {
 	if onlyApp {
-		return selection{target: target{app: typed}}, checkName("delete", typed)
+		return appSelection{target: target{app: typed}}, checkName("delete", typed)
 	}
 	s, err := c.resolveName(ctx, "delete", typed, true)
 	if s.alsoProject && s.set != typed {
 		return s, usagef("delete: %s is a project, and also an app outside of it; name one: ganglion delete %[1]s/, or ganglion delete --app %[1]s", typed)
 	}
-	s.noteIfAlsoProject(c)
+	s.warnIfNameIsAmbiguous(c)
 	return s, s.requireWholeApp("delete", typed, err)
 }
 

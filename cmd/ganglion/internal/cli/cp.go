@@ -41,22 +41,22 @@ func splitCopyPath(arg string) (target, path string, ok bool) {
 }
 
 func copyFiles(ctx context.Context, c *cli, source, dest string, o client.CopyOptions) error {
-	what := "cp " + textfile.AsTyped(source) + " " + textfile.AsTyped(dest)
+	operation := "cp " + textfile.QuoteArgForMessage(source) + " " + textfile.QuoteArgForMessage(dest)
 	name, path, out := splitCopyPath(source)
 	local := dest
 	switch to, at, into := splitCopyPath(dest); {
 	case out && into:
-		return usagef("%s: both paths are in copies; copy to this machine first, and write ./ before a local name with a colon", what)
+		return usagef("%s: both paths are in copies; copy to this machine first, and write ./ before a local name with a colon", operation)
 	case !out && !into:
-		return usagef("%s: neither path is in a copy; write one as APP:VOLUME/PATH", what)
+		return usagef("%s: neither path is in a copy; write one as APP:VOLUME/PATH", operation)
 	case into:
 		name, path, local = to, at, source
 	}
 	if local == "" || local == "-" {
-		return usagef("%s: name a local file or directory; ganglion exec -i passes streams", what)
+		return usagef("%s: name a local file or directory; ganglion exec -i passes streams", operation)
 	}
 
-	t, err := c.findTarget(ctx, what, name)
+	t, err := c.findTarget(ctx, operation, name)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func copyFiles(ctx context.Context, c *cli, source, dest string, o client.CopyOp
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return fmt.Errorf("%s: interrupted; only complete files were kept", what)
+		return fmt.Errorf("%s: interrupted; only complete files were kept", operation)
 	}
-	return fmt.Errorf("%s: %w", what, err)
+	return fmt.Errorf("%s: %w", operation, err)
 }

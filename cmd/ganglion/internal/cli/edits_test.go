@@ -355,7 +355,7 @@ func (p *editedProject) observe(spec workload.Spec) edits.Observed {
 		dirs[v.Path] = filepath.Join(p.m.Host("h1").CopyDir(spec.ID.String()), workload.VolumesDir, v.Name)
 	}
 	for _, b := range spec.Binds {
-		dirs[b.Path] = b.OnHost()
+		dirs[b.Path] = b.HostPath()
 	}
 	return edits.Observed{Values: values, Dirs: dirs}
 }

@@ -37,14 +37,14 @@ With -f it keeps printing new events, and prints past ones only with --since.`,
 		var apps []string
 		if len(args) == 1 && !strings.Contains(args[0], ".") {
 			sets, _ := c.mesh().Local().Sets(cmd.Context()) // if this fails, the argument is treated as a filter
-			s, err := lookUpName(sets.Apps, "events", args[0], true)
+			s, err := lookUpAppOrProject(sets.Apps, "events", args[0], true)
 			if err != nil {
 				return err
 			}
 			if apps = s.apps; s.app != "" && s.copy == "" {
 				apps = []string{s.app}
 			}
-			if s.noteIfAlsoProject(c); apps != nil {
+			if s.warnIfNameIsAmbiguous(c); apps != nil {
 				args = nil
 			}
 		}
@@ -116,12 +116,12 @@ func appOfEvent(e client.Event) string {
 	if name, _, _ := strings.Cut(rest, "/"); area == "app" || area == "rollout" || area == "intent" {
 		return name
 	}
-	return appOfReflexEvent(e)
+	return appNameInEventData(e)
 }
 
-// appOfReflexEvent returns the app named in an event's payload, or "". For an event from a self-healing rule, that is the
+// appNameInEventData returns the app named in an event's payload, or "". For an event from a self-healing rule, that is the
 // app whose spec contains the rule.
-func appOfReflexEvent(e client.Event) string {
+func appNameInEventData(e client.Event) string {
 	var data struct{ App string }
 	_ = json.Unmarshal(e.Data, &data) // invalid data has no app
 	return data.App

@@ -114,7 +114,7 @@ func (e *execCmd) readEnv() error {
 			value, ok = e.cli.env(name)
 		}
 		if !ok || name == "" {
-			return usagef("%s: --env %s: write NAME=VALUE, or the name of a variable that is set", e.verb, textfile.AsTyped(word))
+			return usagef("%s: --env %s: write NAME=VALUE, or the name of a variable that is set", e.verb, textfile.QuoteArgForMessage(word))
 		}
 		e.start.Env[name] = value
 	}

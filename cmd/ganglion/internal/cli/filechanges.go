@@ -30,20 +30,20 @@ func fileChange(app string, f intent.FieldChange, packages []topology.PackageCha
 	return "", p, false
 }
 
-// noteFilesKeptInVolume annotates a diff where a file deletion may have no effect. With keep_first, a volume retains its
+// annotateIgnoredDeletions annotates a diff where a file deletion may have no effect. With keep_first, a volume retains its
 // initial files even if they are deleted from the local directory that seeded it. The diffs are modified in place and
 // returned.
-func noteFilesKeptInVolume(in intent.Intents, packages []topology.PackageChange) []topology.PackageChange {
-	for _, p := range packages {
+func annotateIgnoredDeletions(intents intent.Intents, diffs []topology.PackageChange) []topology.PackageChange {
+	for _, p := range diffs {
 		name := strings.TrimSuffix(strings.TrimPrefix(p.Field, "volumes."), ".source")
-		keeps := slices.ContainsFunc(in.Apps, func(a intent.App) bool { return a.Name == p.App && a.Volumes[name].KeepFirst })
+		keeps := slices.ContainsFunc(intents.Apps, func(a intent.App) bool { return a.Name == p.App && a.Volumes[name].KeepFirst })
 		for i, f := range p.Files {
 			if keeps && f.Op == intent.OpRemove {
 				p.Files[i].Note = "stays in the volume, unless a later apply had added it"
 			}
 		}
 	}
-	return packages
+	return diffs
 }
 
 // contentText returns the content of a declared file as it is written in HCL.

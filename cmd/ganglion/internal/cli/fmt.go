@@ -94,7 +94,7 @@ func formatFile(c *cli, name string, check bool) (differs bool, err error) {
 	if _, diags := hclsyntax.ParseConfig(text, name, hcl.InitialPos); diags.HasErrors() {
 		text = textfile.TrimHeredocs(src)
 		if _, diags = hclsyntax.ParseConfig(text, name, hcl.InitialPos); diags.HasErrors() {
-			return false, usagef("format: %s", strings.TrimSpace(load.NameCharacter(text, diags)[0].Error()))
+			return false, usagef("format: %s", strings.TrimSpace(load.ExplainInvalidCharacter(text, diags)[0].Error()))
 		}
 	}
 

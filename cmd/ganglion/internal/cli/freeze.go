@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-func freezeCommand(c *cli) *cobra.Command {
+func freezeAutomationCommand(c *cli) *cobra.Command {
 	var req api.FreezeRequest
 	cmd := &cobra.Command{
 		Use: "freeze [--app A] [--hard] [--for D]", Short: "Stop all automatic action, of the mesh or of apps", Args: checkArgs(cobra.NoArgs),
@@ -61,7 +61,7 @@ of any host; each line of it may be --hard or the name of an app.`,
 	return cmd
 }
 
-func thawCommand(c *cli) *cobra.Command {
+func thawAutomationCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "thaw", Short: "End all freezes; needs a leader and its quorum", Args: checkArgs(cobra.NoArgs)}
 	f := formatFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -117,15 +117,15 @@ func awaitThaw(ctx context.Context, c *cli, epoch uint64) error {
 
 // frozenText describes a freeze in one line.
 func frozenText(f *api.Frozen) string {
-	what := "everything"
+	scope := "everything"
 	if len(f.Apps) > 0 {
-		what = strings.Join(f.Apps, ", ")
+		scope = strings.Join(f.Apps, ", ")
 	}
 	if f.Hard {
-		what += ", restarts in place too"
+		scope += ", restarts in place too"
 	}
 	if !f.Until.IsZero() {
-		what += ", until " + f.Until.Local().Format(time.DateTime)
+		scope += ", until " + f.Until.Local().Format(time.DateTime)
 	}
-	return fmt.Sprintf("%s (epoch %d)", what, f.Epoch)
+	return fmt.Sprintf("%s (epoch %d)", scope, f.Epoch)
 }

@@ -84,7 +84,7 @@ func imageListCommand(c *cli) *cobra.Command {
 			} else if apps, limited := mesh.For[im.Name]; limited {
 				kept = "its name, in " + cmp.Or(strings.Join(apps, ", "), "no app yet")
 			}
-			t.addRow(textfile.AsTyped(im.Name), digest, strings.Join(im.Architectures, ","), kept)
+			t.addRow(textfile.QuoteArgForMessage(im.Name), digest, strings.Join(im.Architectures, ","), kept)
 		}
 		c.printTable(t)
 		return nil

@@ -26,7 +26,7 @@ func (c *cli) printNoLeaderWarning(l *api.Leaderless) {
 // no leader to ask.
 func (c *cli) printLocalReflexTroubles(ctx context.Context) {
 	hosts, _ := c.mesh().Stale().Hosts(ctx) // ignore the error: the status output is useful even without the hosts
-	c.printTroubles(c.errs, c.errIsTerminal, health.OfReflexes(hosts, time.Now()), health.Warning)
+	c.printTroubles(c.errs, c.errIsTerminal, health.ReflexRuleProblems(hosts, time.Now()), health.Warning)
 }
 
 // runWithStaleReads runs a read-only command whose reads also work without a leader. If no leader answered, it prints a
@@ -65,7 +65,7 @@ func leaveWithoutLeader(ctx context.Context, c *cli, v api.Version, l *api.Leade
 	if err := c.mesh().ForceLeave(ctx); err != nil {
 		return err
 	}
-	awaitMeshForgotten(ctx, c)
+	waitUntilAgentHasLeftMesh(ctx, c)
 	fmt.Fprintf(c.out, "Host %[1]s has left mesh %[2]s. The data of its apps stays in apps/ of its data_dir.\n"+
 		"The rest of the mesh still counts %[1]s. Once it has a leader, run there: ganglion remove %[1]s --force\n"+
 		"If it needs ganglion recover for that, name %[1]s in --lost too.\n", v.Host, v.Mesh)

@@ -9,9 +9,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
 )
 
-func agentCommand(c *cli) *cobra.Command   { return c.agentProcessCommand(agentcmd.Agent) }
-func releaseCommand(c *cli) *cobra.Command { return c.agentProcessCommand(agentcmd.Release) }
-func relayCommand(c *cli) *cobra.Command   { return c.agentProcessCommand(agentcmd.Relay) }
+func agentCommand(c *cli) *cobra.Command { return c.agentProcessCommand(agentcmd.AgentCommand) }
+func releaseCommand(c *cli) *cobra.Command {
+	return c.agentProcessCommand(agentcmd.ReleaseUnitsCommand)
+}
+func relayCommand(c *cli) *cobra.Command { return c.agentProcessCommand(agentcmd.SocketRelayCommand) }
 
 func (c *cli) agentProcessCommand(command func(agentcmd.Process) *cobra.Command) *cobra.Command {
 	cmd := command(agentcmd.Process{Getenv: c.getenv, Log: c.errs, Version: c.version})

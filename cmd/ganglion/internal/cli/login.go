@@ -113,7 +113,7 @@ func printLogin(c *cli, res loginResult) {
 	}
 
 	fmt.Fprintf(c.out, "\n%s\n", c.defaultAgentText())
-	if t, _ := credentials.Choose(c.getenv, "", "", credentials.IsHost()); t.Addr != "" || t.Login == nil || t.Login.Name != res.Login {
+	if t, _ := credentials.Choose(c.getenv, "", "", credentials.HasLocalAgent()); t.Addr != "" || t.Login == nil || t.Login.Name != res.Login {
 		fmt.Fprintf(c.out, "For this login, say --login %s, or make it the default: ganglion logins use %[1]s\n", res.Login)
 	}
 }
@@ -148,7 +148,7 @@ func (l *loginCmd) prepareLogin(token, name, dir, storeDir string) (err error) {
 	case l.token.Role != trust.RoleOperator:
 		return fmt.Errorf("token %s is for hosts; make one with ganglion token create --role operator", l.token.ID)
 	case dir == "":
-		l.entry, err = l.store.Place(name, l.token.CAHash)
+		l.entry, err = l.store.FindOrPrepareLogin(name, l.token.CAHash)
 	case name != "":
 		return errors.New("--dir and --as exclude each other")
 	default:
@@ -163,7 +163,7 @@ func (l *loginCmd) prepareLogin(token, name, dir, storeDir string) (err error) {
 		return err
 	}
 
-	if file := credentials.Occupant(l.entry.Dir); file != "" && !credentials.OfAuthority(l.entry.Dir, l.token.CAHash) {
+	if file := credentials.FirstCredentialFileIn(l.entry.Dir); file != "" && !credentials.DirHasCACertificate(l.entry.Dir, l.token.CAHash) {
 		return fmt.Errorf("%s holds %s of another mesh or program; choose another directory with --dir", l.entry.Dir, file)
 	}
 	return nil
@@ -238,7 +238,7 @@ func (l *loginCmd) exchangeToken(ctx context.Context) (res loginResult, err erro
 
 // changeAddress gives an existing login a new address, and updates its list of hosts from there.
 func (l *loginCmd) changeAddress(ctx context.Context) (res loginResult, err error) {
-	id, err := credentials.Target{Addr: l.addr, Files: l.entry.Files()}.Identity()
+	id, err := credentials.AgentEndpoint{Addr: l.addr, Files: l.entry.Files()}.Identity()
 	if err == nil {
 		res, err = l.fetchLoginDetails(ctx, id.ClientTLS(trust.ALPNH2), id.Credentials().Host)
 	}
@@ -262,7 +262,7 @@ func (l *loginCmd) fetchLoginDetails(ctx context.Context, identity *tls.Config, 
 		return res, err
 	}
 	hosts, err := mesh.Hosts(ctx)
-	res.Mesh, res.Hosts = v.Mesh, failover.Worth(hosts, l.entry.Hosts, l.addr)
+	res.Mesh, res.Hosts = v.Mesh, failover.SelectFailoverHosts(hosts, l.entry.Hosts, l.addr)
 	return res, err
 }
 
@@ -272,7 +272,7 @@ func (l *loginCmd) saveLogin(res *loginResult) error {
 	if l.credentialsOnly {
 		return nil
 	}
-	res.Login = cmp.Or(l.entry.Name, l.store.FreeName(res.Mesh))
+	res.Login = cmp.Or(l.entry.Name, l.store.UnusedLoginName(res.Mesh))
 	return credentials.Login{Name: res.Login, Mesh: res.Mesh, Operator: res.Name, Addr: l.addr, Last: l.addr, Hosts: res.Hosts, SSH: l.entry.SSH, Listed: time.Now().UTC().Truncate(time.Second), Dir: res.Dir}.Save()
 }
 

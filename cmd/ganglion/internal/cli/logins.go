@@ -81,7 +81,7 @@ func loginTable(lines []loginListEntry, wide bool) *table {
 
 // defaultAgentText returns a sentence that tells the user where requests go if --login is not given.
 func (c *cli) defaultAgentText() string {
-	switch t, err := credentials.Choose(c.getenv, "", "", credentials.IsHost()); {
+	switch t, err := credentials.Choose(c.getenv, "", "", credentials.HasLocalAgent()); {
 	case err != nil:
 		return "Commands fail now: " + err.Error() + "."
 	case t.Addr != "":
@@ -127,7 +127,7 @@ the token stays valid: ganglion token revoke ends it.`,
 			return usageError(err)
 		}
 
-		name := textfile.AsTyped(l.Name)
+		name := textfile.QuoteArgForMessage(l.Name)
 		if err := c.confirm(yes, "logout", fmt.Sprintf("Delete the key of login %s? A new login may need a new token.", name)); err != nil {
 			return err
 		}

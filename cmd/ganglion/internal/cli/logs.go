@@ -24,7 +24,7 @@ const maxRunNumber = 1000
 // logsCmd holds the flags and the output state of one run of ganglion logs.
 type logsCmd struct {
 	cli          *cli
-	target       selection
+	target       appSelection
 	follow       bool
 	local        bool
 	tail         int
@@ -78,101 +78,101 @@ time, host and exit code. --run N prints the output of one of them.`,
 	return cmd
 }
 
-func (v *logsCmd) checkFlags(oneRun bool) error {
+func (l *logsCmd) checkFlags(oneRun bool) error {
 	switch {
-	case v.tail < 0:
-		return usagef("logs: --tail %d: want a number of lines", v.tail)
-	case v.since < 0:
-		return usagef("logs: --since %s: want how far back, such as 10m", v.since)
-	case oneRun && (v.runNumber < 1 || v.runNumber > maxRunNumber):
-		return usagef("logs: --run %d: want a number of the list that --runs prints; 1 is the latest", v.runNumber)
-	case v.runs && (oneRun || v.follow || v.since > 0 || v.version != ""):
+	case l.tail < 0:
+		return usagef("logs: --tail %d: want a number of lines", l.tail)
+	case l.since < 0:
+		return usagef("logs: --since %s: want how far back, such as 10m", l.since)
+	case oneRun && (l.runNumber < 1 || l.runNumber > maxRunNumber):
+		return usagef("logs: --run %d: want a number of the list that --runs prints; 1 is the latest", l.runNumber)
+	case l.runs && (oneRun || l.follow || l.since > 0 || l.version != ""):
 		return usagef("logs: --runs prints a list, and takes no --run, --follow, --since or --version; leave out --runs to get output")
-	case v.target.project != "" && (v.runs || oneRun || v.version != ""):
-		return usagef("logs: --runs, --run and --version take one app of the project, as in %s/SERVICE", v.target.project)
-	case oneRun && v.follow:
+	case l.target.project != "" && (l.runs || oneRun || l.version != ""):
+		return usagef("logs: --runs, --run and --version take one app of the project, as in %s/SERVICE", l.target.project)
+	case oneRun && l.follow:
 		return usagef("logs: --run prints past output; leave it out to follow")
 	}
 	return nil
 }
 
-func (v *logsCmd) run(ctx context.Context) error {
-	list, err := v.listCopies(ctx)
+func (l *logsCmd) run(ctx context.Context) error {
+	list, err := l.listCopies(ctx)
 	if err != nil {
 		return err
 	}
 
-	v.showCopyName = len(list) > 1 && v.target.copy == "" || v.target.project != ""
-	query := client.LogOptions{Follow: v.follow, Tail: v.tail, Since: v.since, Version: v.version}
+	l.showCopyName = len(list) > 1 && l.target.copy == "" || l.target.project != ""
+	query := client.LogOptions{Follow: l.follow, Tail: l.tail, Since: l.since, Version: l.version}
 	switch {
-	case v.runs:
-		return v.printRuns(ctx)
-	case v.runNumber > 0:
-		err = v.printRun(ctx, query)
-	case v.target.project != "":
-		err = v.printChunks(logsOfApps(ctx, v.cli.mesh(), v.target.apps, query))
-	case v.local:
-		err = v.streamLocal(ctx, list, query)
+	case l.runs:
+		return l.printRuns(ctx)
+	case l.runNumber > 0:
+		err = l.printRun(ctx, query)
+	case l.target.project != "":
+		err = l.printChunks(logsOfApps(ctx, l.cli.mesh(), l.target.apps, query))
+	case l.local:
+		err = l.streamLocal(ctx, list, query)
 	default:
-		err = v.printChunks(v.cli.mesh().Logs(ctx, v.target.String(), query))
+		err = l.printChunks(l.cli.mesh().Logs(ctx, l.target.String(), query))
 	}
 
-	v.flushPartialLines()
+	l.flushPartialLines()
 	if ctx.Err() != nil {
 		return nil
 	}
-	for _, id := range sortedKeys(v.lastChunks) {
-		v.printExitSeparator(v.lastChunks[id])
+	for _, id := range sortedKeys(l.lastChunks) {
+		l.printExitSeparator(l.lastChunks[id])
 	}
 
 	if err == nil {
-		err = v.readErr
+		err = l.readErr
 	}
-	if err == nil && v.follow {
+	if err == nil && l.follow {
 		err = fmt.Errorf("follow logs: the agent ended the stream; run it again with --tail to go on")
 	}
 	return err
 }
 
 // listCopies returns the copies whose logs are requested. It returns none for a project.
-func (v *logsCmd) listCopies(ctx context.Context) ([]topology.CopyStatus, error) {
-	if v.target.project != "" {
+func (l *logsCmd) listCopies(ctx context.Context) ([]topology.CopyStatus, error) {
+	if l.target.project != "" {
 		return nil, nil
 	}
-	reads := v.cli.mesh().Stale()
-	list, err := v.cli.readStatus(ctx, reads, v.target.app, v.local)
+	reads := l.cli.mesh().Stale()
+	list, err := l.cli.readStatus(ctx, reads, l.target.app, l.local)
 	if err != nil {
 		return nil, err
 	}
-	v.cli.printNoLeaderWarning(reads.Leaderless)
+	l.cli.printNoLeaderWarning(reads.Leaderless)
 
-	if v.target.copy == "" {
+	if l.target.copy == "" {
 		return list[0].Copies, nil
 	}
 	for _, cp := range list[0].Copies {
-		if cp.ID == v.target.String() {
+		if cp.ID == l.target.String() {
 			return []topology.CopyStatus{cp}, nil
 		}
 	}
-	if !v.local {
+	if !l.local {
 		return nil, nil // not an error: the logs of a removed copy may still exist on its host
 	}
-	return nil, api.Errorf(api.CodeNotFound, "find copy %s: app %s has no such copy (ganglion status %s)", v.target, v.target.app, v.target.app)
+	return nil, api.Errorf(api.CodeNotFound, "find copy %s: app %s has no such copy (ganglion status %s)", l.target, l.target.app, l.target.app)
 }
 
 // streamLocal prints the logs of this host's copies. --follow works for only one copy.
-func (v *logsCmd) streamLocal(ctx context.Context, list []topology.CopyStatus, query client.LogOptions) error {
-	if v.follow && len(list) > 1 {
+func (l *logsCmd) streamLocal(ctx context.Context, list []topology.CopyStatus, query client.LogOptions) error {
+	if l.follow && len(list) > 1 {
 		return usagef("logs: --local -f follows one copy; name it: %s", list[0].ID)
 	}
 	if len(list) > 1 {
-		err := v.printChunks(v.cli.mesh().Local().Logs(ctx, v.target.app, query))
+		err := l.printChunks(l.cli.mesh().Local().Logs(ctx, l.target.app, query))
 		if !isCode(err, api.CodeNotFound) { // an agent of an earlier release can read only one copy at a time, as done below
 			return err
 		}
 	}
 	for _, cp := range list {
-		if err := v.printChunks(v.cli.mesh().Local().Logs(ctx, cp.ID, query)); err != nil {
+		if err := l.printChunks(l.cli.mesh().Local().Logs(ctx, cp.ID, query)); err != nil {
 			return err
 		}
 	}
@@ -180,9 +180,9 @@ func (v *logsCmd) streamLocal(ctx context.Context, list []topology.CopyStatus, q
 }
 
 // printChunks prints a stream of log chunks until it ends, or until writing fails.
-func (v *logsCmd) printChunks(chunks iter.Seq2[api.LogChunk, error]) error {
+func (l *logsCmd) printChunks(chunks iter.Seq2[api.LogChunk, error]) error {
 	for chunk, err := range chunks {
-		if err != nil || !v.printChunk(chunk) {
+		if err != nil || !l.printChunk(chunk) {
 			return err
 		}
 	}
@@ -191,77 +191,77 @@ func (v *logsCmd) printChunks(chunks iter.Seq2[api.LogChunk, error]) error {
 
 // printChunk prints one log chunk, and reports whether the write succeeded. If lines get a prefix, it buffers their pieces
 // until they are complete.
-func (v *logsCmd) printChunk(chunk api.LogChunk) bool {
-	if v.format.isJSON() {
-		return v.cli.printJSONLine(chunk) == nil
+func (l *logsCmd) printChunk(chunk api.LogChunk) bool {
+	if l.format.isJSON() {
+		return l.cli.printJSONLine(chunk) == nil
 	}
 	if chunk.Error != "" {
-		v.noteUnavailable(fmt.Errorf("read logs of %s on host %s: %s", chunk.Copy, chunk.Host, chunk.Error))
+		l.noteUnavailable(fmt.Errorf("read logs of %s on host %s: %s", chunk.Copy, chunk.Host, chunk.Error))
 		return true
 	}
 
-	if v.firstCopy == "" {
-		v.firstCopy = chunk.Copy
+	if l.firstCopy == "" {
+		l.firstCopy = chunk.Copy
 	}
-	v.showCopyName = v.showCopyName || v.target.copy == "" && chunk.Copy != v.firstCopy // a second copy has appeared
-	v.printStartSeparator(chunk)
-	if !v.showCopyName && !v.showTimes {
-		_, err := fmt.Fprint(v.cli.out, chunk.Data)
+	l.showCopyName = l.showCopyName || l.target.copy == "" && chunk.Copy != l.firstCopy // a second copy has appeared
+	l.printStartSeparator(chunk)
+	if !l.showCopyName && !l.showTimes {
+		_, err := fmt.Fprint(l.cli.out, chunk.Data)
 		return err == nil
 	}
 
 	key := chunk.Copy + " " + chunk.Stream
-	text := append(v.partialLines[key], chunk.Data...)
+	text := append(l.partialLines[key], chunk.Data...)
 	for {
 		i := bytes.IndexByte(text, '\n')
 		if i < 0 {
 			break
 		}
-		if _, err := fmt.Fprintf(v.cli.out, "%s%s\n", v.linePrefix(chunk), text[:i]); err != nil {
+		if _, err := fmt.Fprintf(l.cli.out, "%s%s\n", l.linePrefix(chunk), text[:i]); err != nil {
 			return false
 		}
 		text = text[i+1:]
 	}
 
 	if len(text) > maxPartialLine {
-		fmt.Fprintf(v.cli.out, "%s%s\n", v.linePrefix(chunk), text)
+		fmt.Fprintf(l.cli.out, "%s%s\n", l.linePrefix(chunk), text)
 		text = nil
 	}
-	v.partialLines[key] = append([]byte(nil), text...)
+	l.partialLines[key] = append([]byte(nil), text...)
 	return true
 }
 
 // linePrefix returns the prefix of a log line: its time and its copy, as far as they are wanted.
-func (v *logsCmd) linePrefix(c api.LogChunk) string {
+func (l *logsCmd) linePrefix(c api.LogChunk) string {
 	text := ""
-	if v.showTimes {
+	if l.showTimes {
 		text = "-                        "
 		if !c.Time.IsZero() {
 			text = c.Time.Local().Format("2006-01-02 15:04:05.000") + "  "
 		}
 	}
-	if v.showCopyName {
+	if l.showCopyName {
 		text += c.Copy + "  "
 	}
-	return v.cli.colour(v.cli.outIsTerminal, dim, text)
+	return l.cli.colour(l.cli.outIsTerminal, dim, text)
 }
 
 // noteUnavailable records the error for a copy whose logs cannot be read. With --follow it only prints a note, because the
 // stream keeps trying.
-func (v *logsCmd) noteUnavailable(err error) {
-	if v.follow {
-		fmt.Fprintf(v.cli.errs, "%v; trying again\n", err)
+func (l *logsCmd) noteUnavailable(err error) {
+	if l.follow {
+		fmt.Fprintf(l.cli.errs, "%v; trying again\n", err)
 		return
 	}
-	v.readErr = err
+	l.readErr = err
 }
 
 // flushPartialLines prints the buffered log lines that have no line end.
-func (v *logsCmd) flushPartialLines() {
-	for _, key := range sortedKeys(v.partialLines) {
-		if id, _, _ := strings.Cut(key, " "); len(v.partialLines[key]) > 0 {
-			fmt.Fprintf(v.cli.out, "%s%s\n", v.linePrefix(v.lastChunks[id]), v.partialLines[key])
+func (l *logsCmd) flushPartialLines() {
+	for _, key := range sortedKeys(l.partialLines) {
+		if id, _, _ := strings.Cut(key, " "); len(l.partialLines[key]) > 0 {
+			fmt.Fprintf(l.cli.out, "%s%s\n", l.linePrefix(l.lastChunks[id]), l.partialLines[key])
 		}
-		delete(v.partialLines, key)
+		delete(l.partialLines, key)
 	}
 }

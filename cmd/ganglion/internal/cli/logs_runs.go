@@ -12,28 +12,28 @@ import (
 )
 
 // listRuns returns the latest runs of the target, the newest first. last limits their number; 0 means the default.
-func (v *logsCmd) listRuns(ctx context.Context, last int) ([]api.Run, error) {
-	runs := v.cli.mesh().Runs
-	if v.local {
-		runs = v.cli.mesh().Local().Runs
+func (l *logsCmd) listRuns(ctx context.Context, last int) ([]api.Run, error) {
+	runs := l.cli.mesh().Runs
+	if l.local {
+		runs = l.cli.mesh().Local().Runs
 	}
-	list, missing, err := runs(ctx, v.target.String(), last)
+	list, missing, err := runs(ctx, l.target.String(), last)
 	for _, host := range missing {
-		fmt.Fprintf(v.cli.errs, "host %s gave no list, so its runs are missing (ganglion hosts)\n", host)
+		fmt.Fprintf(l.cli.errs, "host %s gave no list, so its runs are missing (ganglion hosts)\n", host)
 	}
 	return list, err
 }
 
 // printRuns prints the table of runs for logs --runs.
-func (v *logsCmd) printRuns(ctx context.Context) error {
-	list, err := v.listRuns(ctx, v.tail)
+func (l *logsCmd) printRuns(ctx context.Context) error {
+	list, err := l.listRuns(ctx, l.tail)
 	switch {
 	case err != nil:
 		return err
-	case v.format.isJSON():
-		return v.cli.printJSON(list)
+	case l.format.isJSON():
+		return l.cli.printJSON(list)
 	case len(list) == 0:
-		fmt.Fprintf(v.cli.errs, "%s has not run yet\n", v.target)
+		fmt.Fprintf(l.cli.errs, "%s has not run yet\n", l.target)
 		return nil
 	}
 
@@ -49,39 +49,39 @@ func (v *logsCmd) printRuns(ctx context.Context) error {
 		}
 		t.addRow(strconv.Itoa(i+1), r.Began.Local().Format(time.DateTime), r.Copy, r.Host, r.Version, starts, took, size, exitText(r.Exit))
 	}
-	v.cli.printTable(t)
+	l.cli.printTable(t)
 	return nil
 }
 
 // printRun prints the output of the one run that logs --run selects.
-func (v *logsCmd) printRun(ctx context.Context, query client.LogOptions) error {
-	list, err := v.listRuns(ctx, v.runNumber)
+func (l *logsCmd) printRun(ctx context.Context, query client.LogOptions) error {
+	list, err := l.listRuns(ctx, l.runNumber)
 	if err != nil {
 		return err
 	}
-	if len(list) < v.runNumber {
-		return api.Errorf(api.CodeNotFound, "find run %d of %s: the hosts know %d (ganglion logs %s --runs)", v.runNumber, v.target, len(list), v.target)
+	if len(list) < l.runNumber {
+		return api.Errorf(api.CodeNotFound, "find run %d of %s: the hosts know %d (ganglion logs %s --runs)", l.runNumber, l.target, len(list), l.target)
 	}
 
-	r := list[v.runNumber-1]
+	r := list[l.runNumber-1]
 	if r.Starts == 0 {
-		return api.Errorf(api.CodeNotFound, "find the output of run %d of %s: host %s does not answer or has no record of the run, as after a power cut; ganglion logs %[2]s prints all output that is left", v.runNumber, v.target, r.Host)
+		return api.Errorf(api.CodeNotFound, "find the output of run %d of %s: host %s does not answer or has no record of the run, as after a power cut; ganglion logs %[2]s prints all output that is left", l.runNumber, l.target, r.Host)
 	}
 
 	query.Run = &r
-	logs := v.cli.mesh().Logs
-	if v.local {
-		logs = v.cli.mesh().Local().Logs
+	logs := l.cli.mesh().Logs
+	if l.local {
+		logs = l.cli.mesh().Local().Logs
 	}
 
-	v.showCopyName = false
-	v.printSeparator(r.Copy, r.Host, fmt.Sprintf("run %d of version %s begins", v.runNumber, r.Version), r.Began)
-	err = v.printChunks(logs(ctx, r.Copy, query))
-	v.flushPartialLines()
-	if err == nil && v.firstCopy == "" && r.Bytes > 0 && v.readErr == nil && v.since == 0 && v.version == "" && !v.format.isJSON() {
-		v.printSeparator(r.Copy, r.Host, "newer output has replaced that of this run", time.Time{})
+	l.showCopyName = false
+	l.printSeparator(r.Copy, r.Host, fmt.Sprintf("run %d of version %s begins", l.runNumber, r.Version), r.Began)
+	err = l.printChunks(logs(ctx, r.Copy, query))
+	l.flushPartialLines()
+	if err == nil && l.firstCopy == "" && r.Bytes > 0 && l.readErr == nil && l.since == 0 && l.version == "" && !l.format.isJSON() {
+		l.printSeparator(r.Copy, r.Host, "newer output has replaced that of this run", time.Time{})
 	}
-	v.lastChunks = map[string]api.LogChunk{r.Copy: {Copy: r.Copy, Host: r.Host, Exit: r.Exit, Ended: r.Ended}} // take the exit status from the run, whose last process may have written no output
+	l.lastChunks = map[string]api.LogChunk{r.Copy: {Copy: r.Copy, Host: r.Host, Exit: r.Exit, Ended: r.Ended}} // take the exit status from the run, whose last process may have written no output
 	return err
 }
 
@@ -98,35 +98,35 @@ func exitText(exit string) string {
 
 // printStartSeparator prints separator lines when a chunk comes from a new process of its copy: one for the end of the previous
 // process, and one for the new start.
-func (v *logsCmd) printStartSeparator(c api.LogChunk) {
-	was, known := v.lastChunks[c.Copy]
+func (l *logsCmd) printStartSeparator(c api.LogChunk) {
+	previous, known := l.lastChunks[c.Copy]
 	c.Data = ""
-	if known && c.Start != 0 && (was.Start != c.Start || was.Version != c.Version || was.Host != c.Host || !was.Began.Equal(c.Began)) {
-		v.flushPartialLines() // end the unfinished line of the previous start
-		v.printExitSeparator(was)
-		what := fmt.Sprintf("start %d", c.Start)
-		if was.Version != c.Version && c.Version != "" {
-			what = "version " + c.Version
+	if known && c.Start != 0 && (previous.Start != c.Start || previous.Version != c.Version || previous.Host != c.Host || !previous.Began.Equal(c.Began)) {
+		l.flushPartialLines() // end the unfinished line of the previous start
+		l.printExitSeparator(previous)
+		label := fmt.Sprintf("start %d", c.Start)
+		if previous.Version != c.Version && c.Version != "" {
+			label = "version " + c.Version
 		}
-		v.printSeparator(c.Copy, c.Host, what+" begins", cmp.Or(c.Began, c.Time))
+		l.printSeparator(c.Copy, c.Host, label+" begins", cmp.Or(c.Began, c.Time))
 	}
-	v.lastChunks[c.Copy] = c
+	l.lastChunks[c.Copy] = c
 }
 
 // printExitSeparator prints a separator line with the exit status of the process that wrote the chunk, if that status is known.
-func (v *logsCmd) printExitSeparator(c api.LogChunk) {
+func (l *logsCmd) printExitSeparator(c api.LogChunk) {
 	if c.Exit != "" {
-		v.printSeparator(c.Copy, c.Host, exitText(c.Exit), c.Ended)
+		l.printSeparator(c.Copy, c.Host, exitText(c.Exit), c.Ended)
 	}
 }
 
 // printSeparator writes a line about a copy to stderr, so that stdout holds only the output of copies.
-func (v *logsCmd) printSeparator(id, host, what string, at time.Time) {
-	if v.format.isJSON() {
+func (l *logsCmd) printSeparator(id, host, message string, timestamp time.Time) {
+	if l.format.isJSON() {
 		return
 	}
-	if !at.IsZero() {
-		what += ", " + at.Local().Format(time.DateTime)
+	if !timestamp.IsZero() {
+		message += ", " + timestamp.Local().Format(time.DateTime)
 	}
-	fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errIsTerminal, dim, fmt.Sprintf("--- %s on %s: %s", id, host, what)))
+	fmt.Fprintln(l.cli.errs, l.cli.colour(l.cli.errIsTerminal, dim, fmt.Sprintf("--- %s on %s: %s", id, host, message)))
 }

@@ -96,7 +96,7 @@ func (m *maintenanceCmd) followOrCancel(ctx context.Context, usage string) error
 	switch {
 	case err != nil:
 		return err
-	case m.cancel && (st.Step != m.req.Step || !st.Open()):
+	case m.cancel && (st.Step != m.req.Step || !st.IsActiveOrFailed()):
 		return fmt.Errorf("%s --cancel: no %[1]s is under way", m.req.Step)
 	case m.cancel:
 		if st, err = m.cli.mesh().CancelMaintenance(ctx); err == nil {
@@ -117,7 +117,7 @@ func (m *maintenanceCmd) printPlan(plan topology.MaintenancePlan) {
 	t.noTruncate = true
 	for _, h := range plan.Hosts {
 		if m.req.Step == topology.StepUpgrade {
-			t.addRow(h.Host, textfile.AsTyped(orDash(h.Version)), textfile.AsTyped(m.req.Version))
+			t.addRow(h.Host, textfile.QuoteArgForMessage(orDash(h.Version)), textfile.QuoteArgForMessage(m.req.Version))
 		} else {
 			t.addRow(h.Host, copyKeysText(h.Moves), copyKeysText(h.Stops))
 		}
@@ -197,7 +197,7 @@ func hostPhaseText(step topology.MaintenanceStep, phase topology.HostPhase) stri
 
 // printMaintenance notes a reboot or an upgrade that is under way or has failed.
 func printMaintenance(c *cli, st topology.MaintenanceStatus) {
-	if !st.Open() {
+	if !st.IsActiveOrFailed() {
 		return
 	}
 	line := "The " + st.String()

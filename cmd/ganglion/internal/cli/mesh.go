@@ -61,7 +61,7 @@ func joinCommand(c *cli) *cobra.Command {
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if name != "" && len(args)+len(token)+len(tokenFile) == 0 {
-			return joinAsClone(cmd.Context(), c, name, f)
+			return enrollClonedMachine(cmd.Context(), c, name, f)
 		}
 		if name != "" || len(args) == 0 {
 			return usagef("join: want ganglion join SEED --token T, or ganglion join --name NAME on a copy of another machine")
@@ -96,12 +96,12 @@ runs nothing and says so. There, ganglion join --name NEW-NAME makes it a host o
 its own in the same mesh, and needs neither seed nor token. With its old name, it takes
 the old identity back, if no other machine still uses that.`
 
-// joinAsClone gives a cloned machine, which has the identity of its original, an identity of its own under a new name.
-func joinAsClone(ctx context.Context, c *cli, name string, f *outputFormat) error {
-	if err := checkName("join", name); err != nil {
+// enrollClonedMachine gives a cloned machine, which has the identity of its original, an identity of its own under a new name.
+func enrollClonedMachine(ctx context.Context, c *cli, newHostName string, f *outputFormat) error {
+	if err := checkName("join", newHostName); err != nil {
 		return err
 	}
-	resp, err := c.mesh().Join(ctx, api.JoinRequest{Name: name})
+	resp, err := c.mesh().Join(ctx, api.JoinRequest{Name: newHostName})
 	if err != nil {
 		return err
 	}
@@ -150,7 +150,7 @@ func leaveCommand(c *cli) *cobra.Command {
 		if err := c.mesh().Leave(cmd.Context()); err != nil {
 			return err
 		}
-		awaitMeshForgotten(cmd.Context(), c)
+		waitUntilAgentHasLeftMesh(cmd.Context(), c)
 		c.showProgress("")
 		fmt.Fprintf(c.out, "Host %s has left mesh %s.\n", v.Host, v.Mesh)
 		printDataStayingOnHost(c.out, data)
@@ -159,9 +159,9 @@ func leaveCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// awaitMeshForgotten waits until the agent has dropped its mesh and is ready to join another. It gives up after a while,
+// waitUntilAgentHasLeftMesh waits until the agent has dropped its mesh and is ready to join another. It gives up after a while,
 // because a program that embeds an agent might not start a new one.
-func awaitMeshForgotten(ctx context.Context, c *cli) {
+func waitUntilAgentHasLeftMesh(ctx context.Context, c *cli) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
 	for ctx.Err() == nil {
@@ -288,7 +288,7 @@ func hostTable(hosts []api.Host, wide bool) *table {
 			}
 			cells = append(cells, ratio(v.Pressure), age, orDash(h.Addr), claimedAddressesText(h.Addresses), labelText(h.Labels))
 		}
-		t.addRow(append(cells, textfile.AsTyped(orDash(h.Version)), h.Note)...)
+		t.addRow(append(cells, textfile.QuoteArgForMessage(orDash(h.Version)), h.Note)...)
 	}
 	return t
 }

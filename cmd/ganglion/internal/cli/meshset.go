@@ -28,7 +28,7 @@ reflex_stage=2m    a new or changed reflex that reaches beyond the copies of its
                    is in force on one host first, then on those of its zone, then on
                    all, each after this long without trouble: 1s to 24h.
                    off puts it in force on all at once. on is the
-                   default, ` + topology.ReflexStage{}.String() + `.
+                   default, ` + topology.RuleRolloutPolicy{}.String() + `.
 
 service_range=NET  the IPv4 network of the apps' service addresses, from /16 to /24.
                    No host may use it otherwise. Stop the apps that refer to
@@ -108,7 +108,7 @@ func parseMeshSetting(arg string) (req api.MeshSettings, err error) {
 		_, err = topology.ParseRebalance(value)
 		req.Rebalance = value
 	case "reflex_stage":
-		_, err = topology.ParseReflexStage(value)
+		_, err = topology.ParseRuleRolloutPolicy(value)
 		req.ReflexStage = value
 	case "service_range":
 		_, err = topology.ParseServiceRange(value)
@@ -135,7 +135,7 @@ func parseMeshSetting(arg string) (req api.MeshSettings, err error) {
 		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, reflex_stage, service_range, image_root, self_cordon, workers, confined_reach, copy_range, link, link_port and link_mtu", arg, key)
 	}
 
-	if err = cmp.Or(err, req.Network().Check(), topology.CheckBoundaries(req.Boundaries)); err == nil && req == (api.MeshSettings{}) {
+	if err = cmp.Or(err, req.Network().Check(), topology.ValidateTrustBoundaries(req.Boundaries)); err == nil && req == (api.MeshSettings{}) {
 		err = fmt.Errorf("set %s to %q: it takes no such value; see ganglion mesh set --help", key, value)
 	}
 	if err != nil {

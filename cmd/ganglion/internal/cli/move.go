@@ -74,7 +74,7 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 		question := fmt.Sprintf("Start %s on host %s without its data?", t, host)
 		if !m.yes {
 			if st, err := m.cli.mesh().Status(ctx, t.app); err == nil && st.Group != nil {
-				question = fmt.Sprintf("Start %s on host %s without its data?", groupText(st.Group.Apps), host)
+				question = fmt.Sprintf("Start %s on host %s without its data?", describeColocatedApps(st.Group.Apps), host)
 			}
 		}
 		if err := m.cli.confirm(m.yes, "move "+t.String(), question); err != nil {
@@ -92,13 +92,13 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 		printWarnings(m.cli, begun.Warning)
 	}
 
-	as := begun.Copy
+	newCopyID := begun.Copy
 	if !m.detach && !m.restore {
 		result, err := change.Wait(ctx, m.timeout)
 		if err != nil {
 			return fmt.Errorf("move %s to %s: %w", begun.Copy, host, err)
 		}
-		as = result.Moved
+		newCopyID = result.Moved
 	}
 
 	switch {
@@ -107,25 +107,27 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 	case m.restore:
 		fmt.Fprintf(m.cli.out, "%s: waits on %s for its files; ganglion status %s names the directory\n", begun.Copy, host, t.app)
 	case len(begun.Group) > 0 && m.detach:
-		fmt.Fprintf(m.cli.out, "%s: moves to %s\n", groupText(begun.Group), host)
+		fmt.Fprintf(m.cli.out, "%s: moves to %s\n", describeColocatedApps(begun.Group), host)
 	case len(begun.Group) > 0:
-		fmt.Fprintf(m.cli.out, "%s: runs on %s\n", groupText(begun.Group), host)
+		fmt.Fprintf(m.cli.out, "%s: runs on %s\n", describeColocatedApps(begun.Group), host)
 	case m.detach:
 		fmt.Fprintf(m.cli.out, "%s: moves to %s\n", begun.Copy, host)
-	case as != begun.Copy:
-		fmt.Fprintf(m.cli.out, "%s: runs on %s as %s and is ready\n", begun.Copy, host, as)
+	case newCopyID != begun.Copy:
+		fmt.Fprintf(m.cli.out, "%s: runs on %s as %s and is ready\n", begun.Copy, host, newCopyID)
 	default:
 		fmt.Fprintf(m.cli.out, "%s: runs on %s and is ready\n", begun.Copy, host)
 	}
 	return nil
 }
 
-func groupText(apps []string) string { return (&topology.Group{Apps: apps}).String() }
+func describeColocatedApps(apps []string) string {
+	return (&topology.ColocationGroup{Apps: apps}).String()
+}
 
 // copyDataLine says where the data of a copy is, with a further line for its mirror and its backup.
 func copyDataLine(d topology.CopyData, now time.Time) string {
 	if d.Moving != nil {
-		return statustext.Moving(d)
+		return statustext.DescribeDataMove(d)
 	}
 	line := fmt.Sprintf("%s: its data is on %s", d.Copy, d.Host)
 	if d.Bytes > 0 {

@@ -41,7 +41,7 @@ func (m *moveCmd) runProject(ctx context.Context, project, host string) error {
 // copiesToMove returns the project's stateful copies that need moving. Apps that must share a host move together, so one
 // copy stands for them all. With --from-mirror, it returns only mirrored copies whose host is down. Self-replicating apps
 // (peers = true) are skipped, so that their copies stay on different hosts.
-func (m *moveCmd) copiesToMove(ctx context.Context, project, to string) (copies []string, _ error) {
+func (m *moveCmd) copiesToMove(ctx context.Context, project, targetHost string) (copies []string, _ error) {
 	apps, err := m.cli.mesh().Apps(ctx)
 	if err != nil {
 		return nil, err
@@ -51,15 +51,15 @@ func (m *moveCmd) copiesToMove(ctx context.Context, project, to string) (copies 
 		return nil, err
 	}
 
-	var taken []string // apps that will move along with a copy that is already listed
+	var coveredApps []string // apps that will move along with a copy that is already listed
 	for _, st := range apps {
 		for _, d := range st.Data {
 			answers := slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == d.Host && h.Status == "alive" && h.Reporting })
-			if st.Set != project || st.Peers || slices.Contains(taken, st.App) || d.Host == to || m.fromMirror && (answers || d.Mirror == nil) {
+			if st.Set != project || st.Peers || slices.Contains(coveredApps, st.App) || d.Host == targetHost || m.fromMirror && (answers || d.Mirror == nil) {
 				continue
 			}
 			if copies = append(copies, d.Copy); st.Group != nil {
-				taken = append(taken, st.Group.Apps...)
+				coveredApps = append(coveredApps, st.Group.Apps...)
 			}
 		}
 	}
@@ -69,7 +69,7 @@ func (m *moveCmd) copiesToMove(ctx context.Context, project, to string) (copies 
 	case m.fromMirror:
 		return nil, api.Errorf(api.CodeRejected, "move %s: none of its copies has a mirror and a home that is off (ganglion volume list)", project)
 	}
-	return nil, api.Errorf(api.CodeRejected, "move %s: it has no data outside of host %s; name an app to move a copy without data", project, to)
+	return nil, api.Errorf(api.CodeRejected, "move %s: it has no data outside of host %s; name an app to move a copy without data", project, targetHost)
 }
 
 // recoverProject starts copies on a host from their mirrors. It first prints the time of each mirror's data, and asks for

@@ -103,7 +103,7 @@ func TestOldAgentsAreNamedAsTheCause(t *testing.T) {
 
 func TestApplySaysWhoHasTheData(t *testing.T) {
 	cp := topology.CopyStatus{ID: "redis/0", WaitsFor: "box2", NoPlace: "host box2 is off; its data is there", DataWait: "waits for box2, which has its data (120 MB, written 3 minutes ago)"}
-	want(t, "line", statustext.Waits(cp, nil), "redis/0 waits for box2, which has its data (120 MB, written 3 minutes ago)")
+	want(t, "line", statustext.WhyCopyIsUnplaced(cp, nil), "redis/0 waits for box2, which has its data (120 MB, written 3 minutes ago)")
 }
 
 func TestStatusShowsWhereDataIs(t *testing.T) {

@@ -66,8 +66,8 @@ func selectedWebhookNames(ctx context.Context, c *cli, named []string) (names []
 }
 
 // printWebhookStatus prints a line for each notify declaration, below the status of all apps.
-func printWebhookStatus(c *cli, about api.Mesh) {
-	for _, n := range about.Notifies {
+func printWebhookStatus(c *cli, mesh api.Mesh) {
+	for _, n := range mesh.Notifies {
 		what := "critical troubles"
 		if n.Level == intent.NotifyWarning {
 			what += " and warnings"

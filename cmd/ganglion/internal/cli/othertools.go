@@ -18,19 +18,19 @@ import (
 // foreignCommandHints maps commands of Docker, Kubernetes and Nomad to hints about their ganglion equivalents. Harmless
 // synonyms such as "nodes" are not listed here, because they work as real aliases.
 var foreignCommandHints = map[string]func(words []string) string{
-	"up":     func(w []string) string { return applyHint(w) + " --start" },
-	"deploy": applyHint,
-	"create": applyHint,
+	"up":     func(w []string) string { return suggestApplyCommand(w) + " --start" },
+	"deploy": suggestApplyCommand,
+	"create": suggestApplyCommand,
 	"down": func(w []string) string {
 		return suggestCommand("stop", "PROJECT", w) + ", or to remove it with its volumes " + suggestCommand("delete", "PROJECT", w)
 	},
 	"kill":      func(w []string) string { return suggestCommand("stop", "APP", w) },
-	"rm":        removeHint,
-	"destroy":   removeHint,
-	"uninstall": removeHint,
-	"inspect":   inspectHint,
-	"describe":  inspectHint,
-	"get":       listHint,
+	"rm":        suggestRemoveCommand,
+	"destroy":   suggestRemoveCommand,
+	"uninstall": suggestRemoveCommand,
+	"inspect":   suggestInspectCommand,
+	"describe":  suggestInspectCommand,
+	"get":       suggestListCommand,
 	"undo":      func(w []string) string { return suggestCommand("rollback", "APP", w) },
 	"cordon":    func(w []string) string { return suggestCommand("drain", "HOST", w) + ", which also moves its copies" },
 	"uncordon":  func(w []string) string { return suggestCommand("undrain", "HOST", w) },
@@ -43,7 +43,7 @@ var foreignCommandHints = map[string]func(words []string) string{
 	"app":       hintBySubcommand(jobCommandHints),
 	"service":   hintBySubcommand(jobCommandHints),
 	"stack":     hintBySubcommand(jobCommandHints),
-	"apps":      statusHint,
+	"apps":      suggestStatusCommand,
 
 	"swarm":  fixedHint("ganglion init on the first host, and the ganglion join that it prints on the others"),
 	"info":   fixedHint("ganglion mesh or ganglion hosts"),
@@ -54,10 +54,10 @@ var foreignCommandHints = map[string]func(words []string) string{
 	"edit": func(w []string) string {
 		return suggestCommand("show", "APP", w) + " > app.hcl, edit the file, then ganglion apply app.hcl"
 	},
-	"check":  validateHint,
-	"lint":   validateHint,
-	"ssh":    shellHint,
-	"attach": shellHint,
+	"check":  suggestValidateCommand,
+	"lint":   suggestValidateCommand,
+	"ssh":    suggestShellCommand,
+	"attach": suggestShellCommand,
 	"port-forward": func(w []string) string {
 		return suggestCommand("endpoints", "APP", w[:min(1, len(w))]) + ", and connect there"
 	},
@@ -66,16 +66,16 @@ var foreignCommandHints = map[string]func(words []string) string{
 // jobCommandHints maps the subcommands of "job" in Nomad and of "rollout" in Kubernetes to their ganglion equivalents.
 var jobCommandHints = map[string]func([]string) string{
 	"":         func([]string) string { return "ganglion apply PATH, or ganglion status" },
-	"run":      applyHint,
+	"run":      suggestApplyCommand,
 	"plan":     func(w []string) string { return suggestCommand("plan", "PATH", w) },
-	"deploy":   applyHint,
-	"validate": validateHint,
-	"status":   statusHint,
-	"list":     statusHint,
-	"ls":       statusHint,
-	"ps":       statusHint,
+	"deploy":   suggestApplyCommand,
+	"validate": suggestValidateCommand,
+	"status":   suggestStatusCommand,
+	"list":     suggestStatusCommand,
+	"ls":       suggestStatusCommand,
+	"ps":       suggestStatusCommand,
 	"logs":     func(w []string) string { return suggestCommand("logs", "APP", w) },
-	"inspect":  inspectHint,
+	"inspect":  suggestInspectCommand,
 	"history":  func(w []string) string { return suggestCommand("history", "APP", w) },
 	"stop":     func(w []string) string { return suggestCommand("stop", "APP", w) },
 	"restart":  func(w []string) string { return suggestCommand("restart", "APP", w) },
@@ -102,8 +102,8 @@ func hintBySubcommand(words map[string]func([]string) string) func([]string) str
 	}
 }
 
-func applyHint(words []string) string {
-	if i := slices.IndexFunc(words, load.NamedCompose); i >= 0 {
+func suggestApplyCommand(words []string) string {
+	if i := slices.IndexFunc(words, load.HasComposeFileName); i >= 0 {
 		return suggestCommand("apply", "", words[i:i+1])
 	}
 	return suggestCommand("apply", "PATH", words)
@@ -111,24 +111,24 @@ func applyHint(words []string) string {
 
 func fixedHint(hint string) func([]string) string { return func([]string) string { return hint } }
 
-func statusHint(words []string) string { return suggestCommand("status", "", words) }
+func suggestStatusCommand(words []string) string { return suggestCommand("status", "", words) }
 
-func validateHint(words []string) string { return suggestCommand("validate", "PATH", words) }
+func suggestValidateCommand(words []string) string { return suggestCommand("validate", "PATH", words) }
 
-func shellHint(words []string) string {
+func suggestShellCommand(words []string) string {
 	return suggestCommand("exec -it", "APP", words[:min(1, len(words))]) + " -- sh"
 }
 
-func removeHint(words []string) string {
+func suggestRemoveCommand(words []string) string {
 	return suggestCommand("delete", "APP", words) + ", or for a host " + suggestCommand("remove", "HOST", words)
 }
 
-func inspectHint(words []string) string {
+func suggestInspectCommand(words []string) string {
 	return fmt.Sprintf("%s (its copies), %s (its declaration) or %s (what led to it)",
 		suggestCommand("status", "APP", words), suggestCommand("show", "APP", words), suggestCommand("why", "APP", words))
 }
 
-func listHint(words []string) string {
+func suggestListCommand(words []string) string {
 	if len(words) > 0 && slices.Contains([]string{"node", "nodes", "no", "host", "hosts"}, words[0]) {
 		return "ganglion hosts"
 	}
@@ -148,7 +148,7 @@ func suggestCommand(command, placeholder string, words []string) string {
 		} else if i == 0 && slices.Contains(kubernetesKinds, w) {
 			continue
 		}
-		typed = append(typed, textfile.AsTyped(w))
+		typed = append(typed, textfile.QuoteArgForMessage(w))
 	}
 	if len(typed) == 0 && placeholder != "" {
 		typed = []string{placeholder}

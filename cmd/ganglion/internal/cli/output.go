@@ -137,9 +137,9 @@ func (t *table) fitLastColumn(n int, line []string, width []int, columns int) (c
 }
 
 // truncate shortens s to at most the given number of characters, ending in an ellipsis.
-func truncate(s string, most int) string {
-	if r := []rune(s); len(r) > most {
-		return string(r[:max(most-1, 0)]) + "…"
+func truncate(s string, maxLen int) string {
+	if r := []rune(s); len(r) > maxLen {
+		return string(r[:max(maxLen-1, 0)]) + "…"
 	}
 	return s
 }
@@ -171,25 +171,25 @@ const (
 )
 
 // colour wraps text in an ANSI colour code. It returns the text unchanged if colour is not enabled or NO_COLOR is set.
-func (c *cli) colour(on bool, code, s string) string {
-	if no, _ := c.env("NO_COLOR"); !on || no != "" || s == "" {
+func (c *cli) colour(enabled bool, code, s string) string {
+	if no, _ := c.env("NO_COLOR"); !enabled || no != "" || s == "" {
 		return s
 	}
 	return "\x1b[" + code + "m" + s + "\x1b[0m"
 }
 
 // stateColourer returns a function that colours state words such as "running" or "failed".
-func (c *cli) stateColourer(on bool) func(string) string {
+func (c *cli) stateColourer(enabled bool) func(string) string {
 	return func(cell string) string {
 		switch cell {
 		case "steady", "running", "alive", "drained":
-			return c.colour(on, green, cell)
+			return c.colour(enabled, green, cell)
 		case "pending", "rolling", "starting", "fetching", "stopping", "joining", "suspect", "draining", "backoff", "degraded":
-			return c.colour(on, yellow, cell)
+			return c.colour(enabled, yellow, cell)
 		case "held", "failed", "lost":
-			return c.colour(on, red, cell)
+			return c.colour(enabled, red, cell)
 		case "stopped", "left":
-			return c.colour(on, dim, cell)
+			return c.colour(enabled, dim, cell)
 		}
 		return cell
 	}

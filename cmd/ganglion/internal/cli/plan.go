@@ -76,22 +76,22 @@ refused.`,
 		if err := source.checkLiveProgramFlags("plan"); err != nil {
 			return err
 		}
-		return showLivePlan(cmd.Context(), c, req, args, from, at, f)
+		return dryRunLiveProgram(cmd.Context(), c, req, args, from, at, f)
 	}
 	return cmd
 }
 
 // showPlan prints a preview, and ends with an exitError if something would change.
-func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOptions, args []string, from string, f *outputFormat) error {
-	preview, err := makePlan(ctx, c, req, o, args, from, f)
+func showPlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOptions, args []string, snapshotFile string, f *outputFormat) error {
+	preview, err := makePlan(ctx, c, req, o, args, snapshotFile, f)
 	if err != nil {
 		return err
 	}
 
 	var loss overview.WhatIf
-	if len(req.Lose) > 0 && from == "" {
+	if len(req.Lose) > 0 && snapshotFile == "" {
 		if apps, err := c.mesh().Apps(ctx); err == nil { // on error, print the plan without the estimate of data loss
-			loss = overview.Lose(apps, req.Lose, preview, time.Now())
+			loss = overview.DescribeHostLoss(apps, req.Lose, preview, time.Now())
 		}
 	}
 
@@ -133,7 +133,7 @@ func wouldChange(p topology.Preview, req api.ApplyRequest) bool {
 }
 
 // makePlan asks the leader for a preview, or with --from computes one locally from a snapshot.
-func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOptions, args []string, from string, f *outputFormat) (topology.Preview, error) {
+func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOptions, args []string, snapshotFile string, f *outputFormat) (topology.Preview, error) {
 	preview := topology.Preview{}
 	if len(args) == 0 && len(req.Lose)+len(req.Drain) == 0 {
 		return preview, usagef("plan: name what to plan: PATH, --lose HOST or --drain HOST")
@@ -146,8 +146,8 @@ func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOp
 
 	var b topology.Backup
 	var err error
-	if from != "" {
-		if b, err = readSnapshot(c, from); err != nil {
+	if snapshotFile != "" {
+		if b, err = readSnapshot(c, snapshotFile); err != nil {
 			return preview, err
 		}
 		o.From = &b
@@ -166,16 +166,16 @@ func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOp
 	noteDroppedApps(c, d)
 
 	c.pushLog = c.outUnlessJSON(f)
-	what := client.WhatIf{Lose: req.Lose, Drain: req.Drain}
-	if from == "" {
-		preview, err = c.mesh().Plan(ctx, d, what)
-		noteFilesKeptInVolume(d.Intents, preview.Packages)
+	scenario := client.WhatIf{Lose: req.Lose, Drain: req.Drain}
+	if snapshotFile == "" {
+		preview, err = c.mesh().Plan(ctx, d, scenario)
+		annotateIgnoredDeletions(d.Intents, preview.Packages)
 		return preview, err
 	}
-	if preview, err = c.mesh().PlanFromBackup(ctx, b, d, what); preview.Err != nil {
-		return preview, fmt.Errorf("plan from %s: %w", from, err)
+	if preview, err = c.mesh().PlanFromBackup(ctx, b, d, scenario); preview.Err != nil {
+		return preview, fmt.Errorf("plan from %s: %w", snapshotFile, err)
 	} else if err == nil {
-		fmt.Fprintf(c.errs, "as of %s\n", summariseSnapshot(from, b))
+		fmt.Fprintf(c.errs, "as of %s\n", summariseSnapshot(snapshotFile, b))
 	}
 	return preview, err
 }

@@ -12,22 +12,22 @@ import (
 
 // printPreview prints a plan. showCapacity adds the free capacity of the affected hosts, and allHosts adds that of every
 // host.
-func printPreview(c *cli, p topology.Preview, hosts, all bool) {
+func printPreview(c *cli, p topology.Preview, showCapacity, allHosts bool) {
 	printWarnings(c, p.Warnings...)
 	if len(p.Changes) > 0 || !hasPlacementChanges(p.Rest) && p.Held == "" {
 		printChanges(c, p.Changes, p.Packages...)
 	}
-	printReadyCounts(c, p.Ready)
+	printCopiesLeftReady(c, p.Ready)
 	printNotes(c, publishedPortNotes(p.Changes))
 	for _, apps := range p.Groups {
-		fmt.Fprintln(c.out, groupText(apps)+": runs on one host")
+		fmt.Fprintln(c.out, describeColocatedApps(apps)+": runs on one host")
 	}
 	printRetainedData(c.out, p.Data)
 	for _, v := range p.Parted {
 		fmt.Fprintln(c.out, textfile.Escaped(v.String())+"; otherwise apply needs --yes")
 	}
 	warnOfUndeclaredData(c, p.Left)
-	printStagedReflexes(c, p.Staged, "would be", "")
+	printReflexRuleRollouts(c, p.Staged, "would be", "")
 
 	if len(p.Refused) > 0 {
 		t := newTable("REFUSED", "WHY")
@@ -37,8 +37,8 @@ func printPreview(c *cli, p topology.Preview, hosts, all bool) {
 		c.printTable(t)
 	}
 
-	printPlacementChanges(c, p.Rest, hosts, all)
-	if t := singletonTable(p.Singletons); (hosts || all) && len(t.rows) > 0 {
+	printPlacementChanges(c, p.Rest, showCapacity, allHosts)
+	if t := singletonTable(p.Singletons); (showCapacity || allHosts) && len(t.rows) > 0 {
 		c.printTable(t)
 	}
 	if p.Held != "" {
@@ -52,11 +52,11 @@ func printPreview(c *cli, p topology.Preview, hosts, all bool) {
 	if !hasPlacementChanges(*p.IfRemoved) {
 		fmt.Fprintln(c.out, "nothing would move")
 	}
-	printPlacementChanges(c, *p.IfRemoved, hosts, all)
+	printPlacementChanges(c, *p.IfRemoved, showCapacity, allHosts)
 }
 
-func printReadyCounts(c *cli, list []topology.ReadyLeft) {
-	for _, r := range list {
+func printCopiesLeftReady(c *cli, counts []topology.ReadyLeft) {
+	for _, r := range counts {
 		fmt.Fprintln(c.out, r)
 	}
 }
@@ -85,40 +85,40 @@ func singletonTable(list []topology.Failover) *table {
 }
 
 // hasPlacementChanges reports whether the simulated end state of a plan moves, places, ends or takes down any copy.
-func hasPlacementChanges(o topology.Rest) bool {
-	return len(o.Moves)+len(o.Unplaced)+len(o.Placed)+len(o.Ended)+len(o.Stops)+len(o.Down) > 0
+func hasPlacementChanges(endState topology.Rest) bool {
+	return len(endState.Moves)+len(endState.Unplaced)+len(endState.Placed)+len(endState.Ended)+len(endState.Stops)+len(endState.Down) > 0
 }
 
-func printPlacementChanges(c *cli, o topology.Rest, hosts, all bool) {
-	moves, stops, stopped := movesTable(o.Moves), newTable("DOWN IN THE DRAIN", "ON", "WHY"), map[topology.CopyKey]bool{}
-	for _, d := range o.Stops {
+func printPlacementChanges(c *cli, endState topology.Rest, showCapacity, allHosts bool) {
+	moves, stops, stopped := movesTable(endState.Moves), newTable("DOWN IN THE DRAIN", "ON", "WHY"), map[topology.CopyKey]bool{}
+	for _, d := range endState.Stops {
 		stops.addRow(d.Copy.String(), d.Host, textfile.OneLine(d.Reason))
 		stopped[d.Copy] = true
 	}
 	placed := newTable("NEW", "ON")
-	for _, x := range o.Placed {
+	for _, x := range endState.Placed {
 		placed.addRow(x.Copy.String(), x.Host)
 	}
 	ended := newTable("ENDS", "ON")
-	for _, x := range o.Ended {
+	for _, x := range endState.Ended {
 		if !stopped[x.Copy] {
 			ended.addRow(x.Copy.String(), x.Host)
 		}
 	}
 	unplaced := newTable("NO PLACE FOR", "WHY")
-	for _, u := range o.Unplaced {
+	for _, u := range endState.Unplaced {
 		if !stopped[u.Copy] {
 			unplaced.addRow(u.Copy.String(), textfile.OneLine(u.Reason))
 		}
 	}
 	down := newTable("DOWN", "ON", "WHY")
-	for _, d := range o.Down {
+	for _, d := range endState.Down {
 		down.addRow(d.Copy.String(), d.Host, textfile.OneLine(d.Reason))
 	}
 
 	tables := []*table{moves, placed, ended, unplaced, stops, down}
-	if hosts || all {
-		tables = append(tables, capacityTable(o.Capacity, all))
+	if showCapacity || allHosts {
+		tables = append(tables, capacityTable(endState.Capacity, allHosts))
 	}
 	for _, t := range tables {
 		if len(t.rows) > 0 {
@@ -126,9 +126,9 @@ func printPlacementChanges(c *cli, o topology.Rest, hosts, all bool) {
 		}
 	}
 
-	if o.Steps > 0 && !o.Converged {
-		fmt.Fprintf(c.out, "the mesh did not come to rest within %d decisions: the plan is incomplete\n", o.Steps)
-	} else if o.Steps > 0 && !o.Paced {
+	if endState.Steps > 0 && !endState.Converged {
+		fmt.Fprintf(c.out, "the mesh did not come to rest within %d decisions: the plan is incomplete\n", endState.Steps)
+	} else if endState.Steps > 0 && !endState.Paced {
 		fmt.Fprintln(c.out, "this large change was simulated all at once: copies that compete for capacity may be placed differently")
 	}
 }

@@ -55,12 +55,12 @@ func dependencyWaves(apps []intent.App) (list [][]string) {
 // runProject stops, starts or restarts all apps of a project. Stopping takes each app before the apps that it depends on.
 // Restarting uses the reverse order, and skips jobs. Starting takes all apps at once, because their "after" fields already
 // order the start.
-func (a *controlCmd) runProject(ctx context.Context, project string) error {
-	in, err := a.cli.mesh().Declared(ctx, client.Selection{Set: project})
+func (c *stopStartRestartCmd) runProject(ctx context.Context, project string) error {
+	in, err := c.cli.mesh().Declared(ctx, client.Selection{Set: project})
 	if err != nil {
 		return err
 	}
-	if a.verb == "restart" {
+	if c.verb == "restart" {
 		in.Apps = slices.DeleteFunc(in.Apps, func(app intent.App) bool { return app.Once || app.Schedule != "" })
 		if len(in.Apps) == 0 {
 			return usagef("restart %s: the project has only jobs; name the one to run again", project)
@@ -68,10 +68,10 @@ func (a *controlCmd) runProject(ctx context.Context, project string) error {
 	}
 
 	order := dependencyWaves(in.Apps)
-	if a.verb != "stop" {
+	if c.verb != "stop" {
 		slices.Reverse(order)
 	}
-	if a.verb == "start" {
+	if c.verb == "start" {
 		order = [][]string{slices.Concat(order...)}
 	}
 
@@ -79,19 +79,19 @@ func (a *controlCmd) runProject(ctx context.Context, project string) error {
 	for _, wave := range order {
 		changes := make([]*client.Change[api.ApplyResponse], len(wave))
 		for i, app := range wave {
-			if changes[i], err = a.cli.mesh().Control(ctx, client.Verb(a.verb), app); err != nil {
+			if changes[i], err = c.cli.mesh().Control(ctx, client.Verb(c.verb), app); err != nil {
 				return err
 			}
 		}
 		for i, app := range wave {
-			if err := a.awaitAndPrint(ctx, target{app: app}, changes[i]); ctx.Err() != nil {
+			if err := c.awaitAndPrint(ctx, target{app: app}, changes[i]); ctx.Err() != nil {
 				return err
 			} else if err != nil {
 				failures = append(failures, err.Error())
 			}
 		}
 	}
-	return reportAllFailures(a.cli, failures)
+	return reportAllFailures(c.cli, failures)
 }
 
 // deleteProject deletes all apps and other objects of a project, after a single confirmation prompt.
@@ -133,7 +133,7 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 func printPublishedPorts(c *cli, list []topology.AppStatus, v health.Verdict) {
 	for _, st := range list {
 		i := slices.IndexFunc(st.Copies, func(cp topology.CopyStatus) bool {
-			return cp.Ready && !slices.ContainsFunc(v.OfHost(cp.Host), func(t health.Trouble) bool { return t.App == st.App })
+			return cp.Ready && !slices.ContainsFunc(v.TroublesOfHost(cp.Host), func(t health.Trouble) bool { return t.App == st.App })
 		})
 		if st.Service == nil || i < 0 {
 			continue
@@ -159,7 +159,7 @@ func explainProjectStatus(ctx context.Context, c *cli, project string, f *output
 	var steady []string
 	verdict, _ := c.assessHealth(ctx, all)
 	for _, st := range appsInProject(all, project) {
-		if st.State == topology.AppSteady && verdict.AppLevel(st) == health.Well {
+		if st.State == topology.AppSteady && verdict.WorstSeverityOfApp(st) == health.Well {
 			steady = append(steady, st.App)
 			continue
 		}

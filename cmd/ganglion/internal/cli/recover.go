@@ -22,8 +22,8 @@ type waitFlags struct {
 	format  *outputFormat
 }
 
-func (w *waitFlags) addTo(cmd *cobra.Command, what string) {
-	cmd.Flags().BoolVar(&w.detach, "detach", false, "return when the "+what+" has begun")
+func (w *waitFlags) addTo(cmd *cobra.Command, operation string) {
+	cmd.Flags().BoolVar(&w.detach, "detach", false, "return when the "+operation+" has begun")
 	durationFlag(cmd, &w.timeout, "timeout", 10*time.Minute, "how long to wait without progress")
 	w.format = formatFlag(cmd)
 }
@@ -45,9 +45,9 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 		case r.Backup != nil && r.Backup.Dump:
 			question += " Files that the dump does not write stay with that data."
 		case len(r.Group) > 1 && r.To == r.From:
-			question += " Its " + groupText(r.Group) + " restarts with it."
+			question += " Its " + describeColocatedApps(r.Group) + " restarts with it."
 		case len(r.Group) > 1:
-			question += " Its " + groupText(r.Group) + " goes along, from its mirrors if " + r.From + " is off."
+			question += " Its " + describeColocatedApps(r.Group) + " goes along, from its mirrors if " + r.From + " is off."
 		}
 		if err := c.confirm(yes, "start "+r.Copy+" from "+recoverySourceText(r, time.Now()), question); err != nil {
 			return err
@@ -82,9 +82,9 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 	}
 	fmt.Fprintf(c.out, "%s: %s on %s from %s\n", r.Copy, verb, r.To, from)
 	if r.Waits != "" {
-		fmt.Fprintf(c.out, "%s: %s\n", groupText(r.Group), textfile.OneLine(r.Waits))
+		fmt.Fprintf(c.out, "%s: %s\n", describeColocatedApps(r.Group), textfile.OneLine(r.Waits))
 	} else if len(r.Group) > 1 {
-		fmt.Fprintf(c.out, "%s: goes with it\n", groupText(r.Group))
+		fmt.Fprintf(c.out, "%s: goes with it\n", describeColocatedApps(r.Group))
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func backUpBeforeDumpLoad(ctx context.Context, c *cli, app, restored string, yes
 }
 
 // planRecovery dry-runs the recovery of a copy, and prints its warnings. If it is ambiguous which backup to restore, one is
-// chosen with chooseBackupSeries and the dry run is repeated.
+// chosen with chooseBackupToRestore and the dry run is repeated.
 func planRecovery(ctx context.Context, c *cli, t target, req api.RecoverRequest, yes bool) (api.RecoverResponse, error) {
 	req.DryRun = true
 	planned, err := c.mesh().Recover(ctx, t.String(), req)
@@ -120,7 +120,7 @@ func planRecovery(ctx context.Context, c *cli, t target, req api.RecoverRequest,
 		return r, nil
 	}
 
-	b, err := chooseBackupSeries(c, *r.Backup, r.Doubt, yes)
+	b, err := chooseBackupToRestore(c, *r.Backup, r.Doubt, yes)
 	if err != nil {
 		return r, err
 	}
@@ -131,14 +131,14 @@ func planRecovery(ctx context.Context, c *cli, t target, req api.RecoverRequest,
 // recoverySourceText says where the recovered data comes from, and how old it is. The source is a mirror, a backup, or old
 // volume data that a host has retained.
 func recoverySourceText(r api.RecoverResponse, now time.Time) string {
-	what := "the mirror on " + r.Holder
+	source := "the mirror on " + r.Holder
 	if k := r.Kept; k != nil {
-		what = fmt.Sprintf("the data of %s that %s keeps", k.Copy, k.Host)
+		source = fmt.Sprintf("the data of %s that %s keeps", k.Copy, k.Host)
 	}
 	if b := r.Backup; b != nil {
-		what = textfile.Escaped("backup " + b.ID + " of " + b.Copy + " in " + b.Target)
+		source = textfile.Escaped("backup " + b.ID + " of " + b.Copy + " in " + b.Target)
 	}
-	return fmt.Sprintf("%s, taken %s (%s)", what, topology.Ago(now.Sub(r.Taken)), r.Taken.UTC().Format(time.RFC3339))
+	return fmt.Sprintf("%s, taken %s (%s)", source, topology.Ago(now.Sub(r.Taken)), r.Taken.UTC().Format(time.RFC3339))
 }
 
 const restoreLong = `Replaces the data of a copy with its newest backup. The copy runs on while restic
@@ -174,7 +174,7 @@ func restoreBackupCommand(c *cli) *cobra.Command {
 			return err
 		}
 
-		var to selection
+		var to appSelection
 		if as == "" {
 			to, err = c.selectAppOrProject(cmd.Context(), "backup restore", args[0])
 		} else if to.target, err = c.parseOrFindTarget(cmd.Context(), "backup restore", args[0]); err == nil {
@@ -186,7 +186,7 @@ func restoreBackupCommand(c *cli) *cobra.Command {
 		switch {
 		case err != nil:
 			return err
-		case to.app != "" && to.copy == "" && as == "" && want.ID == "" && host == "" && !w.detach && isClusterWithBackups(cmd.Context(), c, to.app):
+		case to.app != "" && to.copy == "" && as == "" && want.ID == "" && host == "" && !w.detach && isReplicatedAppWithBackups(cmd.Context(), c, to.app):
 			whole.Set, whole.App = "", to.app
 		case to.app != "":
 			return recoverCopy(cmd.Context(), c, to.target, api.RecoverRequest{Host: host, Backup: &want.BackupChoice}, yes, w)
@@ -198,7 +198,7 @@ func restoreBackupCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-func isClusterWithBackups(ctx context.Context, c *cli, app string) bool {
+func isReplicatedAppWithBackups(ctx context.Context, c *cli, app string) bool {
 	st, err := c.mesh().Status(ctx, app)
 	return err == nil && client.HasMembers(st) // if Status fails, the restore that follows reports the error
 }

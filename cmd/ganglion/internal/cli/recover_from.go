@@ -19,23 +19,23 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// recoverFromCmd holds the flags of recover --from, which rebuilds a mesh from a backup repository.
-type recoverFromCmd struct {
+// rebuildMeshCmd holds the flags of recover --from, which rebuilds a mesh from a backup repository.
+type rebuildMeshCmd struct {
 	client.RebuildRequest
 	passwordFile, at string
 	timeout          time.Duration
 }
 
-func (f *recoverFromCmd) addTo(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.Repository, "from", "", "all hosts are gone: the restic repository that has the backups of the mesh")
-	cmd.Flags().StringVar(&f.passwordFile, "password-file", "", "with --from: read the repository's password from this file")
-	cmd.Flags().StringVar(&f.Mesh, "mesh", "", "with --from: the mesh, as NAME or NAME@ID, if the repository has several")
-	cmd.Flags().StringVar(&f.at, "at", "", "with --from: take the last backups up to this time, such as '2026-03-01 12:00' or 2h (ago)")
-	durationFlag(cmd, &f.timeout, "timeout", 10*time.Minute, "how long to wait without progress")
+func (r *rebuildMeshCmd) addTo(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&r.Repository, "from", "", "all hosts are gone: the restic repository that has the backups of the mesh")
+	cmd.Flags().StringVar(&r.passwordFile, "password-file", "", "with --from: read the repository's password from this file")
+	cmd.Flags().StringVar(&r.Mesh, "mesh", "", "with --from: the mesh, as NAME or NAME@ID, if the repository has several")
+	cmd.Flags().StringVar(&r.at, "at", "", "with --from: take the last backups up to this time, such as '2026-03-01 12:00' or 2h (ago)")
+	durationFlag(cmd, &r.timeout, "timeout", 10*time.Minute, "how long to wait without progress")
 }
 
-func (f *recoverFromCmd) run(ctx context.Context, c *cli, yes bool) error {
-	plan, err := f.planRebuild(ctx, c)
+func (r *rebuildMeshCmd) run(ctx context.Context, c *cli, yes bool) error {
+	plan, err := r.planRebuild(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (f *recoverFromCmd) run(ctx context.Context, c *cli, yes bool) error {
 		return err
 	}
 
-	done, err := plan.Run(ctx, f.timeout)
+	done, err := plan.Run(ctx, r.timeout)
 	for _, d := range done.Restored {
 		fmt.Fprintf(c.out, "%s: has its data on %s; %s\n", d.Copy, d.Host, textfile.OneLine(d.Loss))
 	}
@@ -87,24 +87,24 @@ func missingAppsError(plan *client.Rebuild) error {
 }
 
 // readTimeAndPassword fills in the request's time from --at, and the repository's password.
-func (f *recoverFromCmd) readTimeAndPassword(ctx context.Context, c *cli) (err error) {
-	if f.at != "" {
-		if f.At, err = parseTimeOrAge(f.at, time.Now()); err != nil {
+func (r *rebuildMeshCmd) readTimeAndPassword(ctx context.Context, c *cli) (err error) {
+	if r.at != "" {
+		if r.At, err = parseTimeOrAge(r.at, time.Now()); err != nil {
 			return err
 		}
 	}
-	f.Password, err = f.readPassword(ctx, c)
+	r.Password, err = r.readPassword(ctx, c)
 	return err
 }
 
 // planRebuild reads the repository and returns the plan. It prompts for the password and the mesh if the flags do not give
 // them.
-func (f *recoverFromCmd) planRebuild(ctx context.Context, c *cli) (plan *client.Rebuild, err error) {
-	if err := f.readTimeAndPassword(ctx, c); err != nil {
+func (r *rebuildMeshCmd) planRebuild(ctx context.Context, c *cli) (plan *client.Rebuild, err error) {
+	if err := r.readTimeAndPassword(ctx, c); err != nil {
 		return nil, err
 	}
-	f.Environ = os.Environ()
-	plan, err = c.mesh().PlanRebuild(ctx, f.RebuildRequest)
+	r.Environ = os.Environ()
+	plan, err = c.mesh().PlanRebuild(ctx, r.RebuildRequest)
 
 	choice, several := errors.AsType[*client.MeshChoiceError](err)
 	if !several {
@@ -112,17 +112,17 @@ func (f *recoverFromCmd) planRebuild(ctx context.Context, c *cli) (plan *client.
 	}
 	if c.interactive {
 		fmt.Fprintf(c.errs, "Which mesh (%s)? ", textfile.Escaped(strings.Join(choice.Meshes, ", ")))
-		if _, err := fmt.Fscanln(c.in, &f.Mesh); err == nil {
-			return c.mesh().PlanRebuild(ctx, f.RebuildRequest)
+		if _, err := fmt.Fscanln(c.in, &r.Mesh); err == nil {
+			return c.mesh().PlanRebuild(ctx, r.RebuildRequest)
 		}
 	}
 	return nil, usagef("recover: %w", choice)
 }
 
 // readPassword returns the repository's password from a file, the environment or a prompt, in the same order as restic.
-func (f *recoverFromCmd) readPassword(ctx context.Context, c *cli) (string, error) {
+func (r *rebuildMeshCmd) readPassword(ctx context.Context, c *cli) (string, error) {
 	named, _ := c.env("RESTIC_PASSWORD_FILE")
-	if file := cmp.Or(f.passwordFile, named); file != "" {
+	if file := cmp.Or(r.passwordFile, named); file != "" {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			return "", usagef("read the repository's password: %w", err)

@@ -24,7 +24,7 @@ func recoverFromLostHosts(ctx context.Context, c *cli, lost []string, yes bool) 
 	}
 
 	// Prefer to reach the agent as root over ssh. Token authentication needs a leader, and the mesh has none.
-	if root := c.rootTransport(lost...); root != nil {
+	if root := c.sshTransportAsRoot(lost...); root != nil {
 		c.agent = api.New("http://agent", root, "through ssh")
 	}
 
@@ -63,7 +63,7 @@ func strandedCopyAdvice(x api.StrandedCopy) string {
 	if len(list) == 0 {
 		return "it has no mirror and no backup"
 	}
-	return "to let it " + list[0].Effect() + ", run afterwards: " + list[0].Command
+	return "to let it " + list[0].DescribeEffect() + ", run afterwards: " + list[0].Command
 }
 
 func printQuorumPlan(w io.Writer, p api.QuorumPlan) {
@@ -86,7 +86,7 @@ func printQuorumPlan(w io.Writer, p api.QuorumPlan) {
 		fmt.Fprintln(w, "The log has missed changes. These are adopted from the hosts; others are lost, so apply your files again, and revoke tokens again:")
 	}
 	for _, a := range p.Adopted {
-		fmt.Fprintln(w, " ", adoptedChangeText(a))
+		fmt.Fprintln(w, " ", describeRecoveredChange(a))
 	}
 	if len(p.LostSecrets) > 0 {
 		fmt.Fprintf(w, "Only the hosts that use them have the values of these secrets; set them again: %s\n", strings.Join(p.LostSecrets, ", "))
@@ -96,30 +96,30 @@ func printQuorumPlan(w io.Writer, p api.QuorumPlan) {
 	}
 }
 
-func adoptedChangeText(a topology.Adoption) string {
-	switch a.Kind {
+func describeRecoveredChange(change topology.Adoption) string {
+	switch change.Kind {
 	case topology.AdoptedHost:
-		return "host " + a.Name + " has joined"
+		return "host " + change.Name + " has joined"
 	case topology.AdoptedRemoval:
-		return "host " + a.Name + " was removed"
+		return "host " + change.Name + " was removed"
 	case topology.AdoptedApp:
-		return "app " + a.Name + " was declared; its place and count are unknown"
+		return "app " + change.Name + " was declared; its place and count are unknown"
 	case topology.AdoptedChange:
-		return "app " + a.Name + " was changed"
+		return "app " + change.Name + " was changed"
 	case topology.AdoptedCount:
-		return "app " + a.Name + " has more copies"
+		return "app " + change.Name + " has more copies"
 	case topology.AdoptedCopy:
-		return a.Name + " was placed on " + a.Host
+		return change.Name + " was placed on " + change.Host
 	case topology.AdoptedLeft:
-		return a.Name + " has left " + a.Host + ", where its data may be stale; it stays stopped until ganglion start " + a.Name
+		return change.Name + " has left " + change.Host + ", where its data may be stale; it stays stopped until ganglion start " + change.Name
 	case topology.AdoptedData:
-		return "the data of " + a.Name + " has arrived on " + a.Host
+		return "the data of " + change.Name + " has arrived on " + change.Host
 	case topology.AdoptedMirror:
-		return a.Host + " holds a mirror of " + a.Name
+		return change.Host + " holds a mirror of " + change.Name
 	case topology.AdoptedRemains:
-		return "only the data of app " + a.Name + " is left; apply the app, and run ganglion start " + a.Name
+		return "only the data of app " + change.Name + " is left; apply the app, and run ganglion start " + change.Name
 	}
-	return string(a.Kind) + " " + a.Name + " was declared or changed"
+	return string(change.Kind) + " " + change.Name + " was declared or changed"
 }
 
 // limitedNameList joins at most twenty names with commas, and counts the rest.

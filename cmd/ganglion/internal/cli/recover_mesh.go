@@ -19,7 +19,7 @@ is not back waits; join more hosts if it needs them, and run the command again.`
 
 func recoverCommand(c *cli) *cobra.Command {
 	var (
-		from recoverFromCmd
+		from rebuildMeshCmd
 		lost []string
 		yes  bool
 	)

@@ -22,7 +22,7 @@ func recoveryHost(ctx context.Context, c *cli) (string, error) {
 	if dests == nil {
 		return c.sshDest, nil
 	}
-	dest, err := c.ssh().Find(ctx, meshID, dests)
+	dest, err := c.ssh().FindReachableDestination(ctx, meshID, dests)
 	if err != nil {
 		return "", fmt.Errorf("recover: %w; if these hosts are gone, run ganglion logout NAME and ganglion add NEW-HOST first", err)
 	}
@@ -31,21 +31,21 @@ func recoveryHost(ctx context.Context, c *cli) (string, error) {
 
 // runOverSSH runs recover --from on the host dest. This machine then needs no restic, and never holds the keys of the lost
 // mesh. The password and the storage's environment variables are passed from this machine.
-func (f *recoverFromCmd) runOverSSH(ctx context.Context, c *cli, dest string, yes bool) error {
-	if err := f.readTimeAndPassword(ctx, c); err != nil {
+func (r *rebuildMeshCmd) runOverSSH(ctx context.Context, c *cli, dest string, yes bool) error {
+	if err := r.readTimeAndPassword(ctx, c); err != nil {
 		return err
 	}
 
-	s := sshroot.Script{Text: exportAndExecScript, Args: []string{"RESTIC_PASSWORD_FILE=", "RESTIC_PASSWORD=" + f.Password}, Stdout: c.out, Stderr: c.errs}
+	s := sshroot.Script{Text: exportAndExecScript, Args: []string{"RESTIC_PASSWORD_FILE=", "RESTIC_PASSWORD=" + r.Password}, Stdout: c.out, Stderr: c.errs}
 	for _, variable := range os.Environ() {
-		if name, _, _ := strings.Cut(variable, "="); restic.IsStorageVariable(name) && strings.Contains(f.Repository, ":") {
+		if name, _, _ := strings.Cut(variable, "="); restic.IsStorageVariable(name) && strings.Contains(r.Repository, ":") {
 			s.Args = append(s.Args, variable)
 		}
 	}
 
-	s.Args = append(s.Args, "--", "ganglion", "recover", "--login=local", "--from="+f.Repository, "--mesh="+f.Mesh, "--timeout="+f.timeout.String(), fmt.Sprint("--yes=", yes))
-	if !f.At.IsZero() {
-		s.Args = append(s.Args, "--at="+f.At.Format(time.RFC3339))
+	s.Args = append(s.Args, "--", "ganglion", "recover", "--login=local", "--from="+r.Repository, "--mesh="+r.Mesh, "--timeout="+r.timeout.String(), fmt.Sprint("--yes=", yes))
+	if !r.At.IsZero() {
+		s.Args = append(s.Args, "--at="+r.At.Format(time.RFC3339))
 	}
 	if c.interactive {
 		s.Args, s.Stdin = append(s.Args, "--ask"), c.in

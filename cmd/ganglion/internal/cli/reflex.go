@@ -91,9 +91,9 @@ func orElse(s, otherwise string) string {
 }
 
 // truncateUnlessWide shortens a table cell to at most the given number of characters, unless wide output was requested.
-func truncateUnlessWide(s string, most int, whole bool) string {
-	if r := []rune(s); !whole && len(r) > most {
-		return string(r[:most-1]) + "…"
+func truncateUnlessWide(s string, maxLen int, wide bool) string {
+	if r := []rune(s); !wide && len(r) > maxLen {
+		return string(r[:maxLen-1]) + "…"
 	}
 	return s
 }
@@ -211,13 +211,13 @@ Variables that no rule reads are measured on demand, which takes a second.`,
 		if f.isJSON() {
 			return c.printJSON(shown)
 		}
-		printReflexVars(c, shown, f.isWide())
+		printRuleVariables(c, shown, f.isWide())
 		return nil
 	}
 	return cmd
 }
 
-func printReflexVars(c *cli, list []api.ReflexVar, wide bool) {
+func printRuleVariables(c *cli, list []api.ReflexVar, wide bool) {
 	head := []string{"VARIABLE", "TYPE", "KIND", "TARGET", "VALUE", "AGE"}
 	if wide {
 		head = append(head, "FROM", "MEANING")
@@ -280,7 +280,7 @@ suppressed actions with their reasons, and incidents that have ended.`,
 		if err != nil {
 			return err
 		}
-		return streamEvents(cmd.Context(), c, query, f, func(e client.Event) bool { return app == "" || appOfReflexEvent(e) == app })
+		return streamEvents(cmd.Context(), c, query, f, func(e client.Event) bool { return app == "" || appNameInEventData(e) == app })
 	}
 	return cmd
 }

@@ -39,7 +39,7 @@ func TestStoryFromRecordedEvents(t *testing.T) {
 	} {
 		list = append(list, events.Event{Type: "dev.ganglion.app." + e[0], Subject: "app/web/0", Time: begun.Add(time.Duration(i) * 10 * time.Second), Data: []byte(e[1])})
 	}
-	story, err := storyFromEvents(list)
+	story, err := timelineFromEvents(list)
 	if err != nil {
 		t.Fatal(err)
 	}

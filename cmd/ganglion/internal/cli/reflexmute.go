@@ -56,11 +56,11 @@ host, for all its targets or for one. Its limit still applies.`,
 	}
 	on := reflexTargetFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		about, err := parseReflexSelector(cmd.Context(), c, args, *on)
+		selector, err := parseReflexSelector(cmd.Context(), c, args, *on)
 		if err != nil {
 			return err
 		}
-		return c.mesh().Local().ResetReflex(cmd.Context(), about)
+		return c.mesh().Local().ResetReflex(cmd.Context(), selector)
 	}
 	return cmd
 }
@@ -69,32 +69,32 @@ func reflexTargetFlag(cmd *cobra.Command) *string {
 	return cmd.Flags().String("on", "", "a target, such as copy:web/2 or link:eth0")
 }
 
-func muteReflexes(ctx context.Context, c *cli, args []string, on string, d time.Duration) error {
-	about, err := parseReflexSelector(ctx, c, args, on)
+func muteReflexes(ctx context.Context, c *cli, args []string, targetFlag string, d time.Duration) error {
+	selector, err := parseReflexSelector(ctx, c, args, targetFlag)
 	if err != nil {
 		return err
 	}
-	if about.Name != "" && about.On != "" {
+	if selector.Name != "" && selector.On != "" {
 		return usagef("reflex mute: name a reflex or a target, not both")
 	}
-	return c.mesh().Local().MuteReflex(ctx, api.ReflexMute{ReflexAbout: about, ForMS: d.Milliseconds()})
+	return c.mesh().Local().MuteReflex(ctx, api.ReflexMute{ReflexAbout: selector, ForMS: d.Milliseconds()})
 }
 
-func parseReflexSelector(ctx context.Context, c *cli, args []string, on string) (about api.ReflexAbout, err error) {
+func parseReflexSelector(ctx context.Context, c *cli, args []string, targetFlag string) (selector api.ReflexAbout, err error) {
 	if len(args) == 1 {
-		about.Name, err = c.expandReflexName(ctx, args[0])
+		selector.Name, err = c.expandReflexName(ctx, args[0])
 	}
-	if err != nil || on == "" {
-		return about, err
+	if err != nil || targetFlag == "" {
+		return selector, err
 	}
 
-	t, err := reflexes.ParseTarget(on)
+	t, err := reflexes.ParseTarget(targetFlag)
 	if err != nil {
-		return about, usagef("reflex: --on: %w", err)
+		return selector, usagef("reflex: --on: %w", err)
 	}
 	if t.Scope == reflexes.ScopeApp || t.Scope == reflexes.ScopeCopy {
 		t.Name, err = c.expandServiceName(ctx, "reflex", t.Name)
 	}
-	about.On = t.String()
-	return about, err
+	selector.On = t.String()
+	return selector, err
 }

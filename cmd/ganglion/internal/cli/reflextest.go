@@ -60,10 +60,10 @@ its line. docs/reflexes/stories.md lists all that a line can say.`,
 	return cmd
 }
 
-func (r *reflexTestCmd) run(ctx context.Context, what string) error {
+func (r *reflexTestCmd) run(ctx context.Context, pathOrName string) error {
 	given := 0
-	for _, is := range []bool{r.story != "", len(r.facts) > 0, r.recorded > 0} {
-		if is {
+	for _, isSet := range []bool{r.story != "", len(r.facts) > 0, r.recorded > 0} {
+		if isSet {
 			given++
 		}
 	}
@@ -71,17 +71,17 @@ func (r *reflexTestCmd) run(ctx context.Context, what string) error {
 		return usagef("reflex test: want one of --story FILE, --fact LINE and --recorded 1h")
 	}
 
-	rules, err := r.compileRules(ctx, what)
+	rules, err := r.compileRules(ctx, pathOrName)
 	if err != nil {
 		return err
 	}
-	story, err := r.readStory(ctx)
+	story, err := r.readTestTimeline(ctx)
 	if err != nil {
 		return err
 	}
 
 	if len(r.facts) > 0 {
-		story = reflexes.Hold(story, r.tail)
+		story = reflexes.RepeatSampledValues(story, r.tail)
 	}
 	text, err := reflexes.Replay(rules, story, reflexes.ReplayOptions{Tail: r.tail})
 	fmt.Fprint(r.cli.out, text)
@@ -90,15 +90,15 @@ func (r *reflexTestCmd) run(ctx context.Context, what string) error {
 
 // compileRules compiles the reflex rules to test. The argument is either a path to their declarations, or the name of a rule
 // that is already deployed. It also sets the default of --tail.
-func (r *reflexTestCmd) compileRules(ctx context.Context, what string) (out []*reflexes.Rule, err error) {
+func (r *reflexTestCmd) compileRules(ctx context.Context, pathOrName string) (out []*reflexes.Rule, err error) {
 	judge, err := api.NewJudge()
 	if err != nil {
 		return nil, err
 	}
 
 	var list []api.Reflex
-	if _, err := os.Stat(what); err == nil || what == "-" {
-		d, err := r.cli.mesh().LoadWith(ctx, what, client.LoadOptions{Offline: true})
+	if _, err := os.Stat(pathOrName); err == nil || pathOrName == "-" {
+		d, err := r.cli.mesh().LoadWith(ctx, pathOrName, client.LoadOptions{Offline: true})
 		if err != nil {
 			return nil, err
 		}
@@ -112,11 +112,11 @@ func (r *reflexTestCmd) compileRules(ctx context.Context, what string) (out []*r
 			}
 		}
 		if len(list) == 0 {
-			return nil, usagef("reflex test %s: it declares no reflex", what)
+			return nil, usagef("reflex test %s: it declares no reflex", pathOrName)
 		}
-	} else if what, err = r.cli.expandReflexName(ctx, what); err != nil {
+	} else if pathOrName, err = r.cli.expandReflexName(ctx, pathOrName); err != nil {
 		return nil, err
-	} else if list, err = r.fetchReflexesNamed(ctx, what); err != nil {
+	} else if list, err = r.fetchReflexesNamed(ctx, pathOrName); err != nil {
 		return nil, err
 	}
 
@@ -152,10 +152,10 @@ func (r *reflexTestCmd) fetchReflexesNamed(ctx context.Context, name string) (ou
 	return out, nil
 }
 
-// readStory returns the timeline of sensor readings to replay, from --story, --fact or --recorded.
-func (r *reflexTestCmd) readStory(ctx context.Context) ([]reflexes.Moment, error) {
+// readTestTimeline returns the timeline of sensor readings to replay, from --story, --fact or --recorded.
+func (r *reflexTestCmd) readTestTimeline(ctx context.Context) ([]reflexes.ReplayEntry, error) {
 	if r.recorded > 0 {
-		return r.readRecordedStory(ctx)
+		return r.readRecordedTimeline(ctx)
 	}
 
 	text := strings.Join(r.facts, "\n")
@@ -179,12 +179,12 @@ func (r *reflexTestCmd) readStory(ctx context.Context) ([]reflexes.Moment, error
 		text = string(textfile.Decode(b))
 	}
 
-	story, err := reflexes.ParseStory(text)
+	story, err := reflexes.ParseReplayScript(text)
 	return story, usageError(err)
 }
 
-// readRecordedStory builds a timeline of sensor readings from this host's recorded events.
-func (r *reflexTestCmd) readRecordedStory(ctx context.Context) ([]reflexes.Moment, error) {
+// readRecordedTimeline builds a timeline of sensor readings from this host's recorded events.
+func (r *reflexTestCmd) readRecordedTimeline(ctx context.Context) ([]reflexes.ReplayEntry, error) {
 	var list []events.Event
 	for e, err := range r.cli.mesh().Local().Events(ctx, client.EventOptions{Filter: "app.>", Since: r.recorded}) {
 		if err != nil {
@@ -193,16 +193,16 @@ func (r *reflexTestCmd) readRecordedStory(ctx context.Context) ([]reflexes.Momen
 		list = append(list, e.Event)
 	}
 
-	story, err := storyFromEvents(list)
+	story, err := timelineFromEvents(list)
 	if err == nil && len(story) == 0 {
 		err = fmt.Errorf("reflex test: this host recorded nothing of copies in the last %s", r.recorded)
 	}
 	return story, err
 }
 
-// storyFromEvents turns recorded starts, exits and health changes of copies into a timeline against which rules can be
+// timelineFromEvents turns recorded starts, exits and health changes of copies into a timeline against which rules can be
 // tested. Time starts at the first event.
-func storyFromEvents(list []events.Event) ([]reflexes.Moment, error) {
+func timelineFromEvents(list []events.Event) ([]reflexes.ReplayEntry, error) {
 	var text strings.Builder
 	for _, e := range list {
 		words := strings.Split(e.Subject, "/")
@@ -252,5 +252,5 @@ func storyFromEvents(list []events.Event) ([]reflexes.Moment, error) {
 			add("copy:%s check.failures = 0 by requested", copy)
 		}
 	}
-	return reflexes.ParseStory(text.String())
+	return reflexes.ParseReplayScript(text.String())
 }

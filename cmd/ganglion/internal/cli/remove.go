@@ -138,16 +138,16 @@ func replaceClusterMembers(ctx context.Context, c *cli, removed string, agreed, 
 	return errors.Join(failures...)
 }
 
-// removalPartNames returns display labels for the things that must be gone after a host is removed, such as its copies and
+// hostCleanupLabels returns display labels for the things that must be gone after a host is removed, such as its copies and
 // files. The keys are the identifiers used in api.Removal.
-func removalPartNames() map[string]string {
+func hostCleanupLabels() map[string]string {
 	return map[string]string{
 		"copies": "its copies", "files": "their directories", "peer": "its Raft membership", "identity": "its identity",
 	}
 }
 
 func removalLine(r api.Removal) string {
-	words := removalPartNames()
+	words := hostCleanupLabels()
 	list := func(of []string) string {
 		var out []string
 		for _, p := range of {

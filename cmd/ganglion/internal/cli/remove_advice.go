@@ -44,9 +44,9 @@ func printRemedies(w io.Writer, heading string, list []topology.Remedy) {
 	for _, r := range list {
 		switch {
 		case r.If != "":
-			fmt.Fprintln(w, "  "+r.WithPrecondition())
+			fmt.Fprintln(w, "  "+r.FullAdviceText())
 		case r.Does != "":
-			fmt.Fprintln(w, "  "+r.Command+"   # "+r.Effect())
+			fmt.Fprintln(w, "  "+r.Command+"   # "+r.DescribeEffect())
 		default:
 			fmt.Fprintln(w, "  "+r.Command)
 		}

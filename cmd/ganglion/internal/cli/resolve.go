@@ -14,8 +14,8 @@ import (
 // This file resolves the arguments that name apps. A name is looked up as an app, then as a project, then as a service
 // that only one project has. PROJECT/SERVICE and PROJECT/ are never ambiguous.
 
-// selection is a resolved command argument: an app, one of its copies, or all apps of a project.
-type selection struct {
+// appSelection is a resolved command argument: an app, one of its copies, or all apps of a project.
+type appSelection struct {
 	target
 	project string
 	apps    []string // the apps of the project
@@ -24,55 +24,55 @@ type selection struct {
 	set         string // the set of apps, such as a Compose project, that the app belongs to
 }
 
-// appsOfSet returns the names of the apps that belong to a set, such as a Compose project.
-func appsOfSet(all []api.SetApp, set string) (apps []string) {
-	for _, a := range all {
-		if a.Set == set && set != "" {
+// appNamesInProject returns the names of the apps that belong to a set, such as a Compose project.
+func appNamesInProject(allApps []api.SetApp, project string) (apps []string) {
+	for _, a := range allApps {
+		if a.Set == project && project != "" {
 			apps = append(apps, a.App)
 		}
 	}
 	return apps
 }
 
-// lookUpName resolves a command-line argument to an app or a copy. If allowProject is true, it may also resolve to a whole
+// lookUpAppOrProject resolves a command-line argument to an app or a copy. If allowProject is true, it may also resolve to a whole
 // project. The result is empty if nothing has that name.
-func lookUpName(all []api.SetApp, operation, typed string, projects bool) (selection, error) {
-	name, n := typed, ""
-	if i := strings.LastIndex(typed, "/"); i >= 0 && isNumber(typed[i+1:]) {
-		name, n = typed[:i], typed[i+1:]
+func lookUpAppOrProject(allApps []api.SetApp, operation, arg string, allowProject bool) (appSelection, error) {
+	name, n := arg, ""
+	if i := strings.LastIndex(arg, "/"); i >= 0 && isNumber(arg[i+1:]) {
+		name, n = arg[:i], arg[i+1:]
 	}
 	set, service, qualified := strings.Cut(name, "/")
-	members := appsOfSet(all, set)
+	members := appNamesInProject(allApps, set)
 
 	// An app's name wins over a project's, and a project's over a service's.
-	if i := slices.IndexFunc(all, func(a api.SetApp) bool { return a.App == name }); i >= 0 {
+	if i := slices.IndexFunc(allApps, func(a api.SetApp) bool { return a.App == name }); i >= 0 {
 		others := slices.ContainsFunc(members, func(app string) bool { return app != name })
-		return selection{target: target{name, n}, alsoProject: others && n == "", set: all[i].Set}, nil
+		return appSelection{target: target{name, n}, alsoProject: others && n == "", set: allApps[i].Set}, nil
 	}
-	if len(members) > 0 && service == "" && n == "" && projects {
-		return selection{project: set, apps: members}, nil
+	if len(members) > 0 && service == "" && n == "" && allowProject {
+		return appSelection{project: set, apps: members}, nil
 	}
 
-	found := slices.DeleteFunc(slices.Clone(all), func(a api.SetApp) bool {
+	found := slices.DeleteFunc(slices.Clone(allApps), func(a api.SetApp) bool {
 		if qualified {
 			return a.Set != set || cmp.Or(a.Service, a.App) != service
 		}
 		return a.Service != name
 	})
 	if len(found) == 0 && service == "" && len(members) > 0 {
-		found = slices.DeleteFunc(slices.Clone(all), func(a api.SetApp) bool { return a.Set != set })
+		found = slices.DeleteFunc(slices.Clone(allApps), func(a api.SetApp) bool { return a.Set != set })
 	}
 
 	switch {
 	case len(found) == 1:
-		return selection{target: target{found[0].App, n}, set: found[0].Set}, nil
+		return appSelection{target: target{found[0].App, n}, set: found[0].Set}, nil
 	case len(found) > 1:
-		return selection{}, usagef("%s: %s stands for several apps; name one: %s", operation, name, candidatesText(found))
+		return appSelection{}, usagef("%s: %s stands for several apps; name one: %s", operation, name, candidatesText(found))
 	case qualified && len(members) > 0:
-		found = slices.DeleteFunc(slices.Clone(all), func(a api.SetApp) bool { return a.Set != set })
-		return selection{}, api.Errorf(api.CodeNotFound, "%s: project %s has no service %s; it has %s", operation, set, service, candidatesText(found))
+		found = slices.DeleteFunc(slices.Clone(allApps), func(a api.SetApp) bool { return a.Set != set })
+		return appSelection{}, api.Errorf(api.CodeNotFound, "%s: project %s has no service %s; it has %s", operation, set, service, candidatesText(found))
 	}
-	return selection{}, nil
+	return appSelection{}, nil
 }
 
 // candidatesText lists up to twelve apps for an error message, in the form in which a user can type them.
@@ -83,7 +83,7 @@ func candidatesText(apps []api.SetApp) string {
 		if a.Set == "" {
 			names = append(names, a.App)
 		} else {
-			names = append(names, textfile.AsTyped(a.Set+"/"+cmp.Or(a.Service, a.App)))
+			names = append(names, textfile.QuoteArgForMessage(a.Set+"/"+cmp.Or(a.Service, a.App)))
 		}
 	}
 	if len(apps) > most {
@@ -96,14 +96,14 @@ var resolvableNamePattern = lazyregexp.New(`^\w[\w.-]{0,127}(/|/\w[\w.-]{0,127}(
 
 // resolveName resolves an argument to an app, a copy or a project of the mesh. If the lookup finds nothing, as with a
 // leader of an earlier release, the argument is taken as an app name, so that the command itself reports the problem.
-func (c *cli) resolveName(ctx context.Context, operation, typed string, projects bool) (selection, error) {
-	var s selection
+func (c *cli) resolveName(ctx context.Context, operation, typed string, allowProject bool) (appSelection, error) {
+	var s appSelection
 	if resolvableNamePattern().MatchString(typed) {
 		// Try the local agent's state first, so that a plain app name does not wait for an election.
 		sets, err := c.mesh().Local().Sets(ctx)
-		if s, _ = lookUpName(sets.Apps, operation, typed, projects); err == nil && len(sets.Apps) > 0 && (s.app == "" || s.String() != typed) {
+		if s, _ = lookUpAppOrProject(sets.Apps, operation, typed, allowProject); err == nil && len(sets.Apps) > 0 && (s.app == "" || s.String() != typed) {
 			sets, _ = c.mesh().Stale().Sets(ctx)
-			if s, err = lookUpName(sets.Apps, operation, typed, projects); err != nil {
+			if s, err = lookUpAppOrProject(sets.Apps, operation, typed, allowProject); err != nil {
 				return s, err
 			}
 		}
@@ -115,7 +115,7 @@ func (c *cli) resolveName(ctx context.Context, operation, typed string, projects
 	case s.project != "":
 	case s.app != "":
 		s.target, err = parseAppOrCopy(operation, s.String())
-	case whole && projects && resolvableNamePattern().MatchString(typed) && c.canListSets(ctx):
+	case whole && allowProject && resolvableNamePattern().MatchString(typed) && c.canListProjects(ctx):
 		err = api.Errorf(api.CodeNotFound, "%s: there is no project %s (ganglion status)", operation, project)
 	case isServiceName(typed) && c.isUnknownName(ctx, typed):
 		project, _, _ = strings.Cut(typed, "/")
@@ -165,21 +165,21 @@ func (c *cli) parseOrFindTarget(ctx context.Context, operation, typed string) (t
 	return c.findTarget(ctx, operation, typed)
 }
 
-func (c *cli) canListSets(ctx context.Context) bool {
+func (c *cli) canListProjects(ctx context.Context) bool {
 	_, err := c.mesh().Local().Sets(ctx)
 	return err == nil
 }
 
 // selectApps resolves the argument of a command that takes a project, an app or a copy.
-func (c *cli) selectApps(ctx context.Context, operation, typed string) (selection, error) {
+func (c *cli) selectApps(ctx context.Context, operation, typed string) (appSelection, error) {
 	s, err := c.resolveName(ctx, operation, typed, true)
-	s.noteIfAlsoProject(c)
+	s.warnIfNameIsAmbiguous(c)
 	return s, err
 }
 
 // selectAppsMaybeLocal is selectApps for commands that have a --local flag. With --local, projects are not accepted, and a
 // plain app name is used without a lookup.
-func (c *cli) selectAppsMaybeLocal(ctx context.Context, operation, typed string, local bool) (s selection, err error) {
+func (c *cli) selectAppsMaybeLocal(ctx context.Context, operation, typed string, local bool) (s appSelection, err error) {
 	if !local {
 		return c.selectApps(ctx, operation, typed)
 	}
@@ -187,7 +187,7 @@ func (c *cli) selectAppsMaybeLocal(ctx context.Context, operation, typed string,
 	return s, err
 }
 
-func (s selection) noteIfAlsoProject(c *cli) {
+func (s appSelection) warnIfNameIsAmbiguous(c *cli) {
 	if s.alsoProject {
 		printNotes(c, []string{s.app + " is the app of that name; the project is " + s.app + "/"})
 	}
@@ -207,7 +207,7 @@ func (c *cli) findApp(ctx context.Context, operation, typed string) (string, err
 
 // requireWholeApp returns an error if the selection names a single copy, for commands that take only whole apps. Otherwise it
 // returns err, the error of the lookup.
-func (s selection) requireWholeApp(operation, typed string, err error) error {
+func (s appSelection) requireWholeApp(operation, typed string, err error) error {
 	if s.app != "" && (s.copy != "" || err != nil) {
 		return cmp.Or(checkName(operation, typed), err)
 	}

@@ -65,114 +65,114 @@ if a service was pruned since, or if that apply only added or replaced services.
 		case len(s.apps) == 1 && b.req.To != "":
 			return b.run(cmd.Context(), s.apps[0])
 		case len(s.apps) == 1:
-			return b.runProjectOfOneApp(cmd.Context(), s.project, s.apps[0])
+			return b.rollBackSingleAppProject(cmd.Context(), s.project, s.apps[0])
 		case b.req.To != "":
 			return usagef("rollback %s: --to takes a version of one app; name it, as in %[1]s/SERVICE", s.project)
 		}
-		return b.runProject(cmd.Context(), s.project)
+		return b.rollBackProject(cmd.Context(), s.project)
 	}
 	return cmd
 }
 
-func (b *rollbackCmd) run(ctx context.Context, app string) error {
-	change, err := b.requestRollback(ctx, app)
+func (c *rollbackCmd) run(ctx context.Context, app string) error {
+	change, err := c.requestRollback(ctx, app)
 	if err != nil {
 		return err
 	}
-	list, _ := b.cli.mesh().Apps(ctx) // ignore the error: the list is needed only for the note below
+	list, _ := c.cli.mesh().Apps(ctx) // ignore the error: the list is needed only for the note below
 	if i := slices.IndexFunc(list, func(st topology.AppStatus) bool { return st.App == app }); i >= 0 && len(list[i].Ahead) > 0 {
-		printNotes(b.cli, []string{topology.AheadReason(list[i].Ahead) + "; ganglion rollback APP takes one back"})
+		printNotes(c.cli, []string{topology.DescribeAppsNotRolledBack(list[i].Ahead) + "; ganglion rollback APP takes one back"})
 	}
-	return b.awaitAndPrint(ctx, app, change)
+	return c.awaitAndPrint(ctx, app, change)
 }
 
 // requestRollback requests the rollback of an app, and prints the resulting changes.
-func (b *rollbackCmd) requestRollback(ctx context.Context, app string) (*client.Change[api.RollbackResponse], error) {
-	change, err := b.cli.mesh().RollbackWith(ctx, app, b.req)
+func (c *rollbackCmd) requestRollback(ctx context.Context, app string) (*client.Change[api.RollbackResponse], error) {
+	change, err := c.cli.mesh().RollbackWith(ctx, app, c.req)
 	if err != nil {
 		return nil, err
 	}
 
 	resp := change.Response
 	version := resp.Versions[app]
-	printWarnings(b.cli, resp.BackupWarnings...)
+	printWarnings(c.cli, resp.BackupWarnings...)
 	switch {
 	case resp.GivenUp != "":
-		fmt.Fprintf(b.cli.out, "nothing to roll back: version %s of %s was given up already, for version %s: %s\n", resp.GivenUp, app, version, textfile.OneLine(resp.Why))
+		fmt.Fprintf(c.cli.out, "nothing to roll back: version %s of %s was given up already, for version %s: %s\n", resp.GivenUp, app, version, textfile.OneLine(resp.Why))
 		if resp.Earlier != "" {
-			fmt.Fprintf(b.cli.out, "an earlier version: ganglion rollback %s --to %s\n", app, resp.Earlier)
+			fmt.Fprintf(c.cli.out, "an earlier version: ganglion rollback %s --to %s\n", app, resp.Earlier)
 		}
 	case resp.From == "" || resp.From == version: // an earlier release omits From, or the app was already rolling back to this version
-		fmt.Fprintf(b.cli.out, "%s goes back to version %s\n", app, version)
+		fmt.Fprintf(c.cli.out, "%s goes back to version %s\n", app, version)
 	default:
-		fmt.Fprintf(b.cli.out, "%s goes back from version %s to version %s\n", app, resp.From, version)
-		printChanges(b.cli, resp.Changes, b.cli.mesh().CompareSources(ctx, resp.Changes)...)
+		fmt.Fprintf(c.cli.out, "%s goes back from version %s to version %s\n", app, resp.From, version)
+		printChanges(c.cli, resp.Changes, c.cli.mesh().CompareSources(ctx, resp.Changes)...)
 	}
 	return change, nil
 }
 
 // awaitAndPrint waits for a committed rollback, and prints its outcome.
-func (b *rollbackCmd) awaitAndPrint(ctx context.Context, app string, change *client.Change[api.RollbackResponse]) error {
-	if b.detach || change.Response.GivenUp != "" {
+func (c *rollbackCmd) awaitAndPrint(ctx context.Context, app string, change *client.Change[api.RollbackResponse]) error {
+	if c.detach || change.Response.GivenUp != "" {
 		return nil
 	}
-	result, err := change.Wait(ctx, b.timeout)
+	result, err := change.Wait(ctx, c.timeout)
 	if err != nil {
 		return fmt.Errorf("rollback %s: %w", app, err)
 	}
-	if waiting := b.cli.describeUnplacedCopies(ctx, result.Apps); len(waiting) > 0 {
-		fmt.Fprintln(b.cli.out, waiting[0])
+	if waiting := c.cli.describeUnplacedCopies(ctx, result.Apps); len(waiting) > 0 {
+		fmt.Fprintln(c.cli.out, waiting[0])
 		return nil
 	}
-	fmt.Fprintf(b.cli.out, "%s %s %s\n", app, change.Response.Versions[app], statustext.Steady(result.Apps[0].Kind))
+	fmt.Fprintf(c.cli.out, "%s %s %s\n", app, change.Response.Versions[app], statustext.SuccessPhraseForKind(result.Apps[0].Kind))
 	return nil
 }
 
-func (b *rollbackCmd) runProjectOfOneApp(ctx context.Context, project, app string) error {
-	last, err := b.findLastApply(ctx, project)
+func (c *rollbackCmd) rollBackSingleAppProject(ctx context.Context, project, app string) error {
+	last, err := c.findLastApply(ctx, project)
 	if err != nil {
 		return err
 	}
-	if _, err := b.rollBackSecrets(ctx, project, []string{app}); err != nil {
+	if _, err := c.rollBackSecrets(ctx, project, []string{app}); err != nil {
 		return err
 	}
-	if err := b.run(ctx, app); err != nil {
+	if err := c.run(ctx, app); err != nil {
 		return err
 	}
 	if err := last.checkNoServicePruned(project); err != nil {
 		return err
 	}
-	return b.checkProjectIsUp(ctx, project)
+	return c.checkProjectIsUp(ctx, project)
 }
 
-// runProject rolls back the last apply of a project, each app before the apps that it depends on. An app that cannot be
+// rollBackProject rolls back the last apply of a project, each app before the apps that it depends on. An app that cannot be
 // rolled back does not stop the others.
-func (b *rollbackCmd) runProject(ctx context.Context, project string) error {
-	last, err := b.findLastApply(ctx, project)
+func (c *rollbackCmd) rollBackProject(ctx context.Context, project string) error {
+	last, err := c.findLastApply(ctx, project)
 	if err != nil {
 		return err
 	}
-	printNotes(b.cli, last.notes)
+	printNotes(c.cli, last.notes)
 	if err := last.checkReversible(project); err != nil {
 		return err
 	}
 
 	// Restore the old secret values first. Include the apps that were already rolled back automatically, because an
 	// automatic rollback does not revert secrets.
-	var failures, ahead []string
+	var failures, notRolledBack []string
 	order := slices.Concat(dependencyWaves(last.updated)...)
-	secrets, err := b.rollBackSecrets(ctx, project, slices.Concat(order, last.goneBack))
+	secrets, err := c.rollBackSecrets(ctx, project, slices.Concat(order, last.alreadyRolledBack))
 	if err != nil {
 		failures = append(failures, err.Error())
 	}
 	if len(order)+secrets == 0 {
-		fmt.Fprintf(b.cli.out, "nothing to roll back: no app of %s has a version of its last apply and an earlier one (ganglion history APP)\n", project)
+		fmt.Fprintf(c.cli.out, "nothing to roll back: no app of %s has a version of its last apply and an earlier one (ganglion history APP)\n", project)
 	}
 
 	changes := make([]*client.Change[api.RollbackResponse], len(order))
 	for i, app := range order {
-		if changes[i], err = b.requestRollback(ctx, app); err != nil {
-			failures, ahead = append(failures, err.Error()), append(ahead, app)
+		if changes[i], err = c.requestRollback(ctx, app); err != nil {
+			failures, notRolledBack = append(failures, err.Error()), append(notRolledBack, app)
 		}
 	}
 
@@ -180,42 +180,42 @@ func (b *rollbackCmd) runProject(ctx context.Context, project string) error {
 		if changes[i] == nil {
 			continue
 		}
-		if err := b.awaitAndPrint(ctx, app, changes[i]); ctx.Err() != nil {
+		if err := c.awaitAndPrint(ctx, app, changes[i]); ctx.Err() != nil {
 			return err
 		} else if err != nil {
 			failures = append(failures, err.Error())
 			if e, ok := errors.AsType[*client.ChangeError](err); ok && e.App.Version == changes[i].Response.From {
-				ahead = append(ahead, app) // the rollback itself failed and was undone
+				notRolledBack = append(notRolledBack, app) // the rollback itself failed and was undone
 			}
 		}
 	}
 
-	if len(ahead) > 0 {
-		failures = append(failures, "rollback "+project+": these apps keep their new versions: "+strings.Join(ahead, ", "))
+	if len(notRolledBack) > 0 {
+		failures = append(failures, "rollback "+project+": these apps keep their new versions: "+strings.Join(notRolledBack, ", "))
 	}
 	if err := last.checkNoServicePruned(project); err != nil {
 		failures = append(failures, err.Error())
 	}
 	if len(failures) > 0 {
-		return reportAllFailures(b.cli, failures)
+		return reportAllFailures(c.cli, failures)
 	}
-	return b.checkProjectIsUp(ctx, project)
+	return c.checkProjectIsUp(ctx, project)
 }
 
 // rollBackSecrets restores the secret values that the apps had before the last apply of their project, without a rollout.
 // The rollback of each app then picks them up. It returns how many secrets had such a value.
-func (b *rollbackCmd) rollBackSecrets(ctx context.Context, project string, apps []string) (int, error) {
-	values, err := b.cli.mesh().EarlierValues(ctx, project, apps)
+func (c *rollbackCmd) rollBackSecrets(ctx context.Context, project string, apps []string) (int, error) {
+	values, err := c.cli.mesh().EarlierValues(ctx, project, apps)
 	if err != nil {
 		return 0, fmt.Errorf("rollback %s: find the values of its last apply: %w", project, err)
 	}
 
 	var failures []error
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		if _, err := b.cli.mesh().SetSecret(ctx, name, api.SetSecretRequest{Rollback: true, To: values[name], NoRollout: true}); err != nil {
+		if _, err := c.cli.mesh().SetSecret(ctx, name, api.SetSecretRequest{Rollback: true, To: values[name], NoRollout: true}); err != nil {
 			failures = append(failures, fmt.Errorf("rollback %s: secret %s keeps the value of the last apply: %w", project, name, err))
 		} else {
-			fmt.Fprintf(b.cli.out, "secret %s goes back to its value v%d\n", name, values[name])
+			fmt.Fprintf(c.cli.out, "secret %s goes back to its value v%d\n", name, values[name])
 		}
 	}
 	return len(values), errors.Join(failures...)
@@ -223,13 +223,13 @@ func (b *rollbackCmd) rollBackSecrets(ctx context.Context, project string, apps 
 
 // checkProjectIsUp fails if an app of a project has no ready copy, although it should run. It first waits for the
 // rollbacks that the mesh has begun by itself.
-func (b *rollbackCmd) checkProjectIsUp(ctx context.Context, project string) error {
-	if b.detach {
+func (c *rollbackCmd) checkProjectIsUp(ctx context.Context, project string) error {
+	if c.detach {
 		return nil
 	}
-	b.awaitAutomaticRollbacks(ctx, project)
+	c.awaitAutomaticRollbacks(ctx, project)
 
-	list, err := b.cli.mesh().Apps(ctx)
+	list, err := c.cli.mesh().Apps(ctx)
 	var down []string
 	for _, st := range list {
 		if st.Set == project && st.Ready == 0 && st.Want > 0 && st.State != topology.AppStopped && st.State != topology.AppSteady && !health.IsJob(st) {
@@ -243,13 +243,13 @@ func (b *rollbackCmd) checkProjectIsUp(ctx context.Context, project string) erro
 }
 
 // awaitAutomaticRollbacks returns when no app of a project is going back from a failed version, or after the timeout.
-func (b *rollbackCmd) awaitAutomaticRollbacks(ctx context.Context, project string) {
-	ctx, cancel := context.WithTimeout(ctx, b.timeout)
+func (c *rollbackCmd) awaitAutomaticRollbacks(ctx context.Context, project string) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	isGoingBack := func(st topology.AppStatus) bool {
 		return st.Set == project && st.Rollout.Failed != "" && st.Rollout.Outcome == "" && st.State != topology.AppStopped
 	}
-	for list, err := range b.cli.mesh().Watch(ctx, "") {
+	for list, err := range c.cli.mesh().Watch(ctx, "") {
 		if err != nil || !slices.ContainsFunc(list, isGoingBack) { // on error just stop: the caller reads the status again and reports it
 			return
 		}
@@ -259,14 +259,14 @@ func (b *rollbackCmd) awaitAutomaticRollbacks(ctx context.Context, project strin
 // lastApply describes the last apply that changed a project. It groups the apps of that apply by how a rollback must treat
 // them.
 type lastApply struct {
-	index    uint64
-	isFirst  bool         // this was the first apply: no app has a version from an earlier one
-	updated  []intent.App // apps that the apply updated, and that can be rolled back
-	goneBack []string
-	added    []string // Compose services that have no earlier version to return to
-	retired  []string // removed services that remain as stubs, because other apps mount their volumes
-	pruned   []string // services removed by that apply or a later one, and not declared again
-	notes    []string // a message for each app that the rollback leaves at its version
+	index             uint64
+	isFirst           bool         // this was the first apply: no app has a version from an earlier one
+	updated           []intent.App // apps that the apply updated, and that can be rolled back
+	alreadyRolledBack []string
+	added             []string // Compose services that have no earlier version to return to
+	retired           []string // removed services that remain as stubs, because other apps mount their volumes
+	pruned            []string // services removed by that apply or a later one, and not declared again
+	notes             []string // a message for each app that the rollback leaves at its version
 }
 
 // checkReversible returns an error if a rollback cannot undo the apply, because it would have to add or remove a service.
@@ -275,7 +275,7 @@ func (a lastApply) checkReversible(project string) error {
 	switch {
 	case len(a.retired) > 0:
 		return fmt.Errorf("rollback %s: all apps stay as they are, because the last apply removed the service of %s; apply the earlier files", project, strings.Join(a.retired, ", "))
-	case len(a.added) > 0 && len(a.updated)+len(a.goneBack) == 0 && !a.isFirst:
+	case len(a.added) > 0 && len(a.updated)+len(a.alreadyRolledBack) == 0 && !a.isFirst:
 		return fmt.Errorf("rollback %s: all apps stay as they are, because the last apply added %s and updated no other service; apply the earlier files with --prune", project, strings.Join(a.added, ", "))
 	}
 	return nil
@@ -289,15 +289,15 @@ func (a lastApply) checkNoServicePruned(project string) error {
 	return fmt.Errorf("rollback %s: a rollback cannot bring back the pruned %s; apply the earlier files", project, phrase.List(a.pruned))
 }
 
-func (b *rollbackCmd) findLastApply(ctx context.Context, project string) (last lastApply, _ error) {
-	in, err := b.cli.mesh().Declared(ctx, client.Selection{Set: project})
+func (c *rollbackCmd) findLastApply(ctx context.Context, project string) (last lastApply, _ error) {
+	in, err := c.cli.mesh().Declared(ctx, client.Selection{Set: project})
 	if err != nil {
 		return last, err
 	}
 
 	oldest := uint64(math.MaxUint64)
 	for _, app := range in.Apps {
-		list, err := b.cli.mesh().History(ctx, app.Name) // the history lists the newest version first
+		list, err := c.cli.mesh().History(ctx, app.Name) // the history lists the newest version first
 		if err != nil {
 			return last, err
 		}
@@ -311,11 +311,11 @@ func (b *rollbackCmd) findLastApply(ctx context.Context, project string) (last l
 			last = lastApply{index: list[i].Index}
 		}
 		if list[i].Index == last.index {
-			earlier, err := b.previousWorkingSpec(ctx, app.Name, list[i].Version, list)
+			earlier, err := c.previousWorkingSpec(ctx, app.Name, list[i].Version, list)
 			if err != nil {
 				return last, err
 			}
-			last.add(app, list[i].Version, list, earlier)
+			last.classifyApp(app, list[i].Version, list, earlier)
 			last.pruned = append(last.pruned, list[i].Pruned...)
 		}
 	}
@@ -330,35 +330,35 @@ func (b *rollbackCmd) findLastApply(ctx context.Context, project string) (last l
 
 // previousWorkingSpec returns the declaration of the app's last version that rolled out successfully, other than the applied
 // version. It returns nil if there is none.
-func (b *rollbackCmd) previousWorkingSpec(ctx context.Context, app, applied string, history []api.AppVersion) (*intent.App, error) {
+func (c *rollbackCmd) previousWorkingSpec(ctx context.Context, app, applied string, history []api.AppVersion) (*intent.App, error) {
 	i := slices.IndexFunc(history, func(v api.AppVersion) bool { return v.Outcome == string(topology.OutcomeDone) && v.Version != applied })
 	if i < 0 {
 		return nil, nil
 	}
-	in, err := b.cli.mesh().Declared(ctx, client.Selection{Name: app, Version: history[i].Version})
+	in, err := c.cli.mesh().Declared(ctx, client.Selection{Name: app, Version: history[i].Version})
 	if err != nil || len(in.Apps) == 0 {
 		return nil, err
 	}
 	return &in.Apps[0], nil
 }
 
-// add decides how a rollback must treat one app, and puts the app into the matching list. previousSpec is nil if no other
+// classifyApp decides how a rollback must treat one app, and puts the app into the matching list. previousSpec is nil if no other
 // version of the app has rolled out successfully.
-func (a *lastApply) add(app intent.App, applied string, history []api.AppVersion, earlier *intent.App) {
-	isCurrent := func(v api.AppVersion) bool { return v.Current && v.Version == applied }
+func (a *lastApply) classifyApp(app intent.App, appliedVersion string, history []api.AppVersion, previousSpec *intent.App) {
+	isCurrent := func(v api.AppVersion) bool { return v.Current && v.Version == appliedVersion }
 
 	switch {
-	case lending.IsRetired(app):
+	case lending.ExistsOnlyForVolumes(app):
 		a.retired = append(a.retired, app.Name)
 	case !slices.ContainsFunc(history, isCurrent):
-		a.goneBack = append(a.goneBack, app.Name)
+		a.alreadyRolledBack = append(a.alreadyRolledBack, app.Name)
 	case app.Once:
 		a.notes = append(a.notes, fmt.Sprintf("job %s keeps its new version; to run the earlier one, use ganglion rollback %[1]s", app.Name))
 	// The previous version was only a stub that owned a shared volume, so there is nothing runnable to return to.
-	case earlier != nil && lending.IsRetired(*earlier):
+	case previousSpec != nil && lending.ExistsOnlyForVolumes(*previousSpec):
 		a.notes = append(a.notes, app.Name+" keeps its version: before, it only kept a volume for other services")
 		a.added = append(a.added, app.Name)
-	case earlier == nil:
+	case previousSpec == nil:
 		a.notes = append(a.notes, app.Name+" keeps its version: it has no earlier one that was proved")
 		if app.Service != "" {
 			a.added = append(a.added, app.Name)

@@ -45,14 +45,14 @@ and the event app.exec are those of exec.`,
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if strings.ContainsAny(args[0], ".:") {
-			return usagef("run takes a declared app; to start one, use %s", applyHint(args[:1]))
+			return usagef("run takes a declared app; to start one, use %s", suggestApplyCommand(args[:1]))
 		}
 
 		command := args[1:]
 		if len(command) > 0 && command[0] == "--" {
 			command = command[1:]
 		} else if len(command) > 0 && strings.HasPrefix(command[0], "-") {
-			return usagef("run %s: put flags before the app, and -- before the command: %s", textfile.AsTyped(args[0]), cmd.UseLine())
+			return usagef("run %s: put flags before the app, and -- before the command: %s", textfile.QuoteArgForMessage(args[0]), cmd.UseLine())
 		}
 		if err := e.readEnv(); err != nil {
 			return err

@@ -40,24 +40,24 @@ func (r *runAppResolver) resolveApp(ctx context.Context, typed string) (target, 
 		return target{}, cmp.Or(err, usagef("run: --file - would take the standard input of the command; name a file"))
 	}
 
-	named := path != "" || p.Name != "" || len(p.Profiles)+len(p.EnvFiles)+len(p.Accept) > 0
-	found, unknown := c.resolveName(ctx, "run", typed, false)
-	if path = cmp.Or(path, load.ComposeFileIn(".")); path == "" && named {
+	hasProjectFlags := path != "" || p.Name != "" || len(p.Profiles)+len(p.EnvFiles)+len(p.Accept) > 0
+	found, lookupErr := c.resolveName(ctx, "run", typed, false)
+	if path = cmp.Or(path, load.ComposeFileIn(".")); path == "" && hasProjectFlags {
 		return target{}, usagef("run: this directory has no Compose file; name one with --file")
-	} else if path == "" || found.copy != "" && !named {
-		return found.target, unknown
+	} else if path == "" || found.copy != "" && !hasProjectFlags {
+		return found.target, lookupErr
 	}
 
-	s, err := load.Loader{LookupEnv: c.env, Project: *p}.Service(path, typed)
+	s, err := load.Loader{LookupEnv: c.env, Project: *p}.FindComposeService(path, typed)
 	switch {
-	case !named && found.set != "" && (found.set != s.Set || len(s.Profiles) == 0), !named && s.Name == "" && err == nil:
-		return found.target, unknown
-	case !named && found.set == "" && unknown == nil && c.mayHaveApp(ctx, found.app):
+	case !hasProjectFlags && found.set != "" && (found.set != s.Set || len(s.Profiles) == 0), !hasProjectFlags && s.Name == "" && err == nil:
+		return found.target, lookupErr
+	case !hasProjectFlags && found.set == "" && lookupErr == nil && c.appMightExist(ctx, found.app):
 		return found.target, nil
 	case err != nil:
-		return target{}, usagef("run %s: %w", textfile.AsTyped(typed), err)
+		return target{}, usagef("run %s: %w", textfile.QuoteArgForMessage(typed), err)
 	case s.Name == "":
-		return target{}, usagef("run: project %s has no service %s in %s", s.Set, textfile.AsTyped(typed), textfile.AsTyped(path))
+		return target{}, usagef("run: project %s has no service %s in %s", s.Set, textfile.QuoteArgForMessage(typed), textfile.QuoteArgForMessage(path))
 	}
 
 	in, err := c.mesh().Declared(ctx, client.Selection{})
@@ -75,14 +75,14 @@ func (r *runAppResolver) resolveApp(ctx context.Context, typed string) (target, 
 	return target{app: app}, err
 }
 
-// mayHaveApp reports whether the mesh has an app of that name. It also returns true if the agent does not answer.
-func (c *cli) mayHaveApp(ctx context.Context, name string) bool {
+// appMightExist reports whether the mesh has an app of that name. It also returns true if the agent does not answer.
+func (c *cli) appMightExist(ctx context.Context, name string) bool {
 	sets, err := c.mesh().Local().Sets(ctx)
 	return err != nil || slices.ContainsFunc(sets.Apps, func(a api.SetApp) bool { return a.App == name })
 }
 
 // declareService applies the part of a Compose project that a service needs, and returns the name of the service's app.
-func (r *runAppResolver) declareService(ctx context.Context, path, service string, present intent.Intents) (string, error) {
+func (r *runAppResolver) declareService(ctx context.Context, path, service string, deployed intent.Intents) (string, error) {
 	c := r.cli
 	c.pushLog = c.errs
 	d, err := c.mesh().LoadWith(ctx, path, r.source.LoadOptions)
@@ -92,11 +92,11 @@ func (r *runAppResolver) declareService(ctx context.Context, path, service strin
 
 	i := slices.IndexFunc(d.Intents.Apps, func(a intent.App) bool { return cmp.Or(a.Service, a.Name) == service })
 	if i < 0 {
-		return "", usagef("run: the project has no app for the service %s; see ganglion plan", textfile.AsTyped(service))
+		return "", usagef("run: the project has no app for the service %s; see ganglion plan", textfile.QuoteArgForMessage(service))
 	}
 	app := d.Intents.Apps[i].Name
 
-	restarted := keepAppsNeededForRun(&d, app, present)
+	restarted := keepAppsNeededForRun(&d, app, deployed)
 	if len(d.Intents.Apps) == 0 {
 		return app, nil
 	}
@@ -122,7 +122,7 @@ func (r *runAppResolver) declareService(ctx context.Context, path, service strin
 		if i := slices.IndexFunc(d.Intents.Apps, func(a intent.App) bool { return a.Name == ch.Name }); ch.Kind != intent.ChangeApp || i < 0 {
 			continue
 		} else if hasZeroCount(d.Intents.Apps[i]) {
-			fmt.Fprintf(c.errs, "%s: declared from %s, without copies\n", ch.Name, textfile.AsTyped(path))
+			fmt.Fprintf(c.errs, "%s: declared from %s, without copies\n", ch.Name, textfile.QuoteArgForMessage(path))
 		} else {
 			fmt.Fprintf(c.errs, "%s: starts\n", ch.Name)
 		}
@@ -136,19 +136,19 @@ func (r *runAppResolver) declareService(ctx context.Context, path, service strin
 
 // confirmSideEffect asks the user to accept a side effect of "ganglion run", such as a restart. It does not ask if hasEffect
 // is false or --yes was given.
-func (r *runAppResolver) confirmSideEffect(needed bool, app, effect string) error {
-	if needed && !r.yes && !r.cli.interactive {
+func (r *runAppResolver) confirmSideEffect(hasEffect bool, app, effect string) error {
+	if hasEffect && !r.yes && !r.cli.interactive {
 		return usagef("run %s: %s; to go on, say --yes", app, effect)
 	}
-	return r.cli.confirm(r.yes || !needed, "run "+app, "For "+app+", "+effect+". Go on?")
+	return r.cli.confirm(r.yes || !hasEffect, "run "+app, "For "+app+", "+effect+". Go on?")
 }
 
 // keepAppsNeededForRun trims a project's declaration to the minimum for running a one-off command in one app. The app's
 // startup dependencies are deployed normally. The app itself and other apps that it references are scaled to zero. Apps that
 // already have copies stay unchanged, unless they must begin to share a volume. It returns the apps that must restart for
 // that reason.
-func keepAppsNeededForRun(d *client.Declaration, app string, present intent.Intents) (restarted []string) {
-	file, mesh := appsByName(d.Intents.Apps), appsByName(present.Apps)
+func keepAppsNeededForRun(d *client.Declaration, app string, deployed intent.Intents) (restarted []string) {
+	file, mesh := appsByName(d.Intents.Apps), appsByName(deployed.Apps)
 	chosen, started := map[string]intent.App{}, map[string]bool{}
 
 	var add func(name string, start bool)
@@ -195,7 +195,7 @@ func keepAppsNeededForRun(d *client.Declaration, app string, present intent.Inte
 	}
 
 	targets := slices.DeleteFunc(d.Intents.BackupTargets, func(t intent.BackupTarget) bool {
-		return slices.ContainsFunc(present.BackupTargets, func(old intent.BackupTarget) bool { return old.Name == t.Name })
+		return slices.ContainsFunc(deployed.BackupTargets, func(old intent.BackupTarget) bool { return old.Name == t.Name })
 	})
 	d.Intents = intent.Intents{BackupTargets: targets}
 	for _, name := range sortedKeys(chosen) {
@@ -229,10 +229,10 @@ func withoutCopies(a intent.App) intent.App {
 
 // withSharedVolumes returns a clone of the first app, in which the volumes that the second app shares are also marked as
 // shared.
-func withSharedVolumes(a, like intent.App) intent.App {
+func withSharedVolumes(a, template intent.App) intent.App {
 	a.Volumes = maps.Clone(a.Volumes)
 	for name, v := range a.Volumes {
-		v.Shared = v.Shared || like.Volumes[name].Shared
+		v.Shared = v.Shared || template.Volumes[name].Shared
 		a.Volumes[name] = v
 	}
 	return a

@@ -43,8 +43,8 @@ func normalizeSecret(value []byte) []byte {
 	binary := func(r rune) bool { return r < ' ' && r != '\t' && r != '\n' }
 	// A random binary key can happen to decode as UTF-16. So treat input that is not UTF-8 as binary, unless the decoded
 	// text ends in a newline.
-	utf16 := !utf8.Valid(value) && !bytes.HasSuffix(text, []byte("\n"))
-	if !utf8.Valid(text) || bytes.ContainsFunc(text, binary) || utf16 {
+	likelyBinary := !utf8.Valid(value) && !bytes.HasSuffix(text, []byte("\n"))
+	if !utf8.Valid(text) || bytes.ContainsFunc(text, binary) || likelyBinary {
 		return value
 	}
 	if line := bytes.TrimRight(text, "\n"); !bytes.Contains(line, []byte("\n")) {

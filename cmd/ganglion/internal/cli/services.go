@@ -135,11 +135,11 @@ func networkText(name string, n intent.Network) string {
 }
 
 // portRangeText formats the address of a published port, with the last port number if count makes it a range.
-func portRangeText(at netip.AddrPort, count int) string {
+func portRangeText(addr netip.AddrPort, count int) string {
 	if count > 1 {
-		return fmt.Sprintf("%s-%d", at, int(at.Port())+count-1)
+		return fmt.Sprintf("%s-%d", addr, int(addr.Port())+count-1)
 	}
-	return at.String()
+	return addr.String()
 }
 
 // backendText lists the addresses of a service's backends. Unless wide is set, it shortens a long list.
@@ -216,9 +216,9 @@ func addsInternalOnlyApp(ch intent.Change) bool {
 	internal := map[string]bool{}
 	for _, f := range ch.Fields {
 		if rest, ok := strings.CutPrefix(f.Path, "networks."); ok && ch.Op == intent.OpAdd {
-			name, is := strings.CutSuffix(rest, ".internal")
+			name, isInternal := strings.CutSuffix(rest, ".internal")
 			name = strings.TrimSuffix(strings.TrimSuffix(name, ".aliases"), ".external")
-			internal[name] = internal[name] || is
+			internal[name] = internal[name] || isInternal
 		}
 	}
 	return len(internal) > 0 && !slices.Contains(slices.Collect(maps.Values(internal)), false)

@@ -46,7 +46,7 @@ The values of run.env are printed as they were declared; those of secrets never 
 	return cmd
 }
 
-func (s *showCmd) run(ctx context.Context, reads *client.Stale, name string) error {
+func (s *showCmd) run(ctx context.Context, staleReader *client.Stale, name string) error {
 	switch {
 	case name == "" && s.version != "":
 		return usagef("show --version %s: name the app whose version it is", s.version)
@@ -58,12 +58,12 @@ func (s *showCmd) run(ctx context.Context, reads *client.Stale, name string) err
 			return err
 		}
 	case s.set != "":
-		if err := checkSetName("show: set", s.set); err != nil {
+		if err := checkProjectName("show: set", s.set); err != nil {
 			return err
 		}
 	}
 
-	in, err := reads.Declared(ctx, client.Selection{Name: name, Version: s.version, Set: s.set})
+	in, err := staleReader.Declared(ctx, client.Selection{Name: name, Version: s.version, Set: s.set})
 	if err != nil {
 		return err
 	}

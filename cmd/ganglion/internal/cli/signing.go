@@ -71,11 +71,11 @@ The leader accepts the signature if it is valid and the mesh trusts its key.`,
 }
 
 // readSignatures reads the files of --signature.
-func readSignatures(verb string, files []string) (texts []string, _ error) {
+func readSignatures(commandName string, files []string) (texts []string, _ error) {
 	for _, file := range files {
 		text, err := load.SignatureFile(file)
 		if err != nil {
-			return nil, usagef("%s: %w", verb, err)
+			return nil, usagef("%s: %w", commandName, err)
 		}
 		texts = append(texts, text)
 	}

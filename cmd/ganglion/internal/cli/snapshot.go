@@ -54,21 +54,21 @@ func summariseSnapshot(file string, b topology.Backup) snapshotSummary {
 	s := b.State
 	return snapshotSummary{
 		File: file, Mesh: s.MeshName(), MeshID: s.MeshID(), Era: s.Era(), Revision: s.Revision(), Saved: b.Saved, By: b.By,
-		Apps: len(s.Apps()), Copies: len(s.Placements()), Hosts: len(s.Hosts()), Secrets: len(topology.SecretsOf(s).OfUsers()), Keys: len(s.Trust().CAKey) > 0,
+		Apps: len(s.Apps()), Copies: len(s.Placements()), Hosts: len(s.Hosts()), Secrets: len(topology.SecretsOf(s).UserDefined()), Keys: len(s.Trust().CAKey) > 0,
 	}
 }
 
-func (l snapshotSummary) String() string {
+func (s snapshotSummary) String() string {
 	keys := "without the mesh's keys"
-	if l.Keys {
+	if s.Keys {
 		keys = "with the mesh's keys"
 	}
-	if l.Secrets > 0 {
-		keys = phrase.Count(l.Secrets, "secret", "secrets") + ", " + keys
+	if s.Secrets > 0 {
+		keys = phrase.Count(s.Secrets, "secret", "secrets") + ", " + keys
 	}
 	return fmt.Sprintf("mesh %s (%s), era %d, revision %d, saved %s: %s, %s, %s, %s",
-		l.Mesh, l.MeshID, l.Era, l.Revision, l.Saved.UTC().Format(time.RFC3339),
-		phrase.Count(l.Apps, "app", "apps"), phrase.Count(l.Copies, "copy", "copies"), phrase.Count(l.Hosts, "host", "hosts"), keys)
+		s.Mesh, s.MeshID, s.Era, s.Revision, s.Saved.UTC().Format(time.RFC3339),
+		phrase.Count(s.Apps, "app", "apps"), phrase.Count(s.Copies, "copy", "copies"), phrase.Count(s.Hosts, "host", "hosts"), keys)
 }
 
 func snapshotSaveCommand(c *cli) *cobra.Command {
@@ -116,8 +116,8 @@ func saveSnapshot(ctx context.Context, c *cli, path string, withoutKeys, asJSON 
 	if err := b.Write(&file); err != nil {
 		return err
 	}
-	line := summariseSnapshot(path, b)
-	if line.Stale = reads.Leaderless != nil; line.Stale {
+	summary := summariseSnapshot(path, b)
+	if summary.Stale = reads.Leaderless != nil; summary.Stale {
 		c.printNoLeaderWarning(reads.Leaderless)
 		fmt.Fprintln(c.errs, "The snapshot is saved without a leader. It can be restored, but lacks the observations for plan --from.")
 	}
@@ -130,17 +130,17 @@ func saveSnapshot(ctx context.Context, c *cli, path string, withoutKeys, asJSON 
 		return fmt.Errorf("save snapshot: %w", err)
 	}
 
-	if line.Keys {
+	if summary.Keys {
 		can := "add hosts to the mesh"
-		if line.Secrets > 0 {
+		if summary.Secrets > 0 {
 			can += " and read its secrets"
 		}
-		fmt.Fprintf(c.errs, "%s holds the keys of mesh %s: anyone who reads it can %s; keep it like a root password\n", path, line.Mesh, can)
+		fmt.Fprintf(c.errs, "%s holds the keys of mesh %s: anyone who reads it can %s; keep it like a root password\n", path, summary.Mesh, can)
 	}
 	if asJSON {
-		return c.printJSON(line)
+		return c.printJSON(summary)
 	}
-	fmt.Fprintf(c.out, "%s: %s\n", path, line)
+	fmt.Fprintf(c.out, "%s: %s\n", path, summary)
 	return nil
 }
 
@@ -163,8 +163,8 @@ func checkSnapshotTarget(c *cli, path string) error {
 }
 
 // fetchSnapshot asks the mesh for a snapshot, and parses it as a restore would.
-func fetchSnapshot(ctx context.Context, reads *client.Stale) (topology.Backup, error) {
-	snap, err := reads.Snapshot(ctx)
+func fetchSnapshot(ctx context.Context, staleReader *client.Stale) (topology.Backup, error) {
+	snap, err := staleReader.Snapshot(ctx)
 	if err != nil {
 		return topology.Backup{}, err
 	}
@@ -242,30 +242,30 @@ returns when the change is committed, and ganglion status shows the progress.`,
 }
 
 func restoreSnapshot(ctx context.Context, c *cli, path, packages string, req api.RestoreRequest, yes, asJSON bool) error {
-	what := "restore " + path
+	operation := "restore " + path
 	if !yes && (!c.interactive || path == "-") {
 		c.interactive = false // standard input is the snapshot, or is not a terminal
-		return c.confirm(yes, what, "")
+		return c.confirm(yes, operation, "")
 	}
 
 	b, err := readSnapshot(c, path)
 	if err != nil {
 		return err
 	}
-	req.Restore, req.SecretKeys, req.Check = b.State.Restoration(), b.State.Trust().SecretKeys, true
+	req.Restore, req.SecretKeys, req.Check = b.State.ToRestoreCommand(), b.State.Trust().SecretKeys, true
 	resp, err := c.mesh().Restore(ctx, req)
 	if err != nil {
 		return err
 	}
 
-	line := summariseSnapshot(path, b)
+	summary := summariseSnapshot(path, b)
 	if !asJSON {
-		fmt.Fprintln(c.out, line)
+		fmt.Fprintln(c.out, summary)
 		printChanges(c, resp.Changes)
 		printRetainedData(c.out, resp.Data)
 	}
 	for _, v := range resp.Parted {
-		fmt.Fprintln(c.errs, textfile.Escaped(v.Loss())+"; the files stay on their hosts")
+		fmt.Fprintln(c.errs, textfile.Escaped(v.DescribeHiddenFiles())+"; the files stay on their hosts")
 	}
 	if req.NewMesh {
 		printNotInSnapshot(c, req.Restore.Apps, packages != "")
@@ -274,13 +274,13 @@ func restoreSnapshot(ctx context.Context, c *cli, path, packages string, req api
 		fmt.Fprintf(c.errs, "secret %s is lost: neither %s nor this mesh has its key; its apps wait for ganglion secret set %s\n", name, path, name)
 	}
 
-	if err := c.confirm(yes, what, fmt.Sprintf("Take mesh %s back to that?", line.Mesh)); err != nil {
+	if err := c.confirm(yes, operation, fmt.Sprintf("Take mesh %s back to that?", summary.Mesh)); err != nil {
 		return err
 	}
 	if packages != "" {
 		n, err := c.mesh().RestorePackages(ctx, packages)
 		if err != nil {
-			return fmt.Errorf("%s: %w", what, err)
+			return fmt.Errorf("%s: %w", operation, err)
 		}
 		fmt.Fprintf(c.errs, "packages pushed from %s: %d\n", packages, n)
 	}
@@ -292,7 +292,7 @@ func restoreSnapshot(ctx context.Context, c *cli, path, packages string, req api
 	if asJSON {
 		return c.printJSON(resp)
 	}
-	fmt.Fprintf(c.out, "mesh %s: restored, at revision %d\n", line.Mesh, resp.Revision)
+	fmt.Fprintf(c.out, "mesh %s: restored, at revision %d\n", summary.Mesh, resp.Revision)
 	return nil
 }
 

@@ -25,14 +25,14 @@ func testBackup(t *testing.T) topology.Backup {
 			t.Fatal(res.Err)
 		}
 	}
-	apply(topology.Command{Found: &topology.Found{MeshID: "m1", Name: "main", CACert: []byte("cert"), CAKey: []byte("ca"), GossipKey: []byte("gk")}})
+	apply(topology.Command{Found: &topology.InitializeMesh{MeshID: "m1", Name: "main", CACert: []byte("cert"), CAKey: []byte("ca"), GossipKey: []byte("gk")}})
 	two := 2
 	app := intent.App{Name: "web", Count: &two, Run: intent.Run{Command: []string{"/bin/web"}}}.WithDefaults()
 	apply(topology.Command{PutIntents: &topology.PutIntents{Intents: intent.Intents{Apps: []intent.App{app}}}})
 	seen := topology.Observations{Settled: true, Hosts: map[string]topology.HostObs{}}
 	for i, host := range []string{"h1", "h2"} {
 		apply(topology.Command{EnrolHost: &topology.EnrolHost{Name: host, ID: "id-" + host}})
-		apply(topology.Command{Place: &topology.Place{Put: []topology.Placement{{App: "web", N: i, Host: host, Version: app.Version()}}}})
+		apply(topology.Command{Place: &topology.UpdatePlacements{Put: []topology.Placement{{App: "web", N: i, Host: host, Version: app.Version()}}}})
 		p, _ := s.Placement(topology.CopyKey{App: "web", N: i})
 		seen.Hosts[host] = topology.HostObs{
 			Alive: true, Reported: true, CPU: 2, Memory: 2 << 30, PortMin: 20000, PortMax: 20009,

@@ -69,7 +69,7 @@ func (s *sourceFlags) firstPath(operation string, words []string) (string, error
 	}
 
 	if s.Set != "" {
-		if err := checkSetName(operation+": set", s.Set); err != nil {
+		if err := checkProjectName(operation+": set", s.Set); err != nil {
 			return "", err
 		}
 	}
@@ -94,12 +94,12 @@ func (s *sourceFlags) checkLiveProgramFlags(operation string) error {
 	return nil
 }
 
-// checkSetName validates the name of a set like checkName, but also allows the underscores of a Compose project.
-func checkSetName(operation, set string) error {
-	if len(set) <= topology.MaxID && strings.Contains(set, "_") && regexp.MustCompile(`^[a-z0-9][a-z0-9_-]*$`).MatchString(set) {
+// checkProjectName validates the name of a set like checkName, but also allows the underscores of a Compose project.
+func checkProjectName(operation, name string) error {
+	if len(name) <= topology.MaxID && strings.Contains(name, "_") && regexp.MustCompile(`^[a-z0-9][a-z0-9_-]*$`).MatchString(name) {
 		return nil
 	}
-	return checkName(operation, set)
+	return checkName(operation, name)
 }
 
 // checkPrune rejects --prune unless --set or a Compose project says which group of apps to prune.

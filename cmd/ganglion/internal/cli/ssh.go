@@ -53,7 +53,7 @@ func (c *cli) useSSHFlag(cmd *cobra.Command) error {
 // sshHosts reads the mesh's ID and its hosts' ssh destinations from the user's saved credentials. The returned function
 // lists those destinations, minus the excluded hosts. It is nil if "ganglion add" has saved none, or if the command does not
 // use saved credentials.
-func (c *cli) sshHosts(without ...string) (meshID string, dests func() []string) {
+func (c *cli) sshHosts(excludedHosts ...string) (meshID string, dests func() []string) {
 	t, err := c.agentTarget()
 	if err != nil || c.agent != nil || t.Addr != "" || t.Login == nil || len(t.Login.SSH) == 0 {
 		return "", nil
@@ -61,13 +61,13 @@ func (c *cli) sshHosts(without ...string) (meshID string, dests func() []string)
 	if meshID, err = t.Login.MeshID(); err != nil { // the client reports this error when it connects
 		return "", nil
 	}
-	return meshID, func() []string { return t.Login.Destinations(without...) }
+	return meshID, func() []string { return t.Login.Destinations(excludedHosts...) }
 }
 
-// rootTransport returns a transport that reaches the agent's socket as root, through ssh to any host that the login knows.
+// sshTransportAsRoot returns a transport that reaches the agent's socket as root, through ssh to any host that the login knows.
 // It returns nil if the login has no ssh destinations.
-func (c *cli) rootTransport(without ...string) http.RoundTripper {
-	meshID, dests := c.sshHosts(without...)
+func (c *cli) sshTransportAsRoot(excludedHosts ...string) http.RoundTripper {
+	meshID, dests := c.sshHosts(excludedHosts...)
 	if dests == nil {
 		return nil
 	}

@@ -62,27 +62,27 @@ func statusCommand(c *cli) *cobra.Command {
 }
 
 // printOnce prints the current status.
-func (v *statusCmd) printOnce(ctx context.Context, reads *client.Stale) error {
-	list, err := v.cli.readStatus(ctx, reads, v.app, v.local)
+func (c *statusCmd) printOnce(ctx context.Context, staleReader *client.Stale) error {
+	list, err := c.cli.readStatus(ctx, staleReader, c.app, c.local)
 	// without a leader, an empty list does not mean that no app is declared
-	if err != nil || len(list) == 0 && reads.Leaderless != nil && !v.format.isJSON() {
+	if err != nil || len(list) == 0 && staleReader.Leaderless != nil && !c.format.isJSON() {
 		return err
 	}
-	return v.printStatus(ctx, v.filterByProject(list))
+	return c.printStatus(ctx, c.filterByProject(list))
 }
 
 // filterByProject returns only the apps of the project if the command names one, and else the whole list.
-func (v *statusCmd) filterByProject(list []topology.AppStatus) []topology.AppStatus {
-	if v.project == "" {
+func (c *statusCmd) filterByProject(list []topology.AppStatus) []topology.AppStatus {
+	if c.project == "" {
 		return list
 	}
-	return appsInProject(list, v.project)
+	return appsInProject(list, c.project)
 }
 
 // readStatus returns the status of the named app, or of all apps if the name is empty. For --local, it asks only this host.
-func (c *cli) readStatus(ctx context.Context, reads *client.Stale, app string, local bool) ([]topology.AppStatus, error) {
-	if !local {
-		list, _, err := reads.Apps(ctx, app)
+func (c *cli) readStatus(ctx context.Context, staleReader *client.Stale, app string, localOnly bool) ([]topology.AppStatus, error) {
+	if !localOnly {
+		list, _, err := staleReader.Apps(ctx, app)
 		return list, err
 	}
 	list, err := c.mesh().Local().Apps(ctx, app)
@@ -100,82 +100,82 @@ type appWithHealth struct {
 }
 
 // isFromLeader reports whether the leader gave this status.
-func (v *statusCmd) isFromLeader(list []topology.AppStatus) bool {
-	return !v.local && (len(list) == 0 || !list[0].Stale)
+func (c *statusCmd) isFromLeader(list []topology.AppStatus) bool {
+	return !c.local && (len(list) == 0 || !list[0].Stale)
 }
 
 // assessHealth diagnoses the problems of the listed apps. Without a leader it has no information about hosts, and relies on
 // the apps' own status alone.
-func (v *statusCmd) assessHealth(ctx context.Context, list []topology.AppStatus) (health.Verdict, api.Mesh) {
-	if !v.isFromLeader(list) {
-		return health.Find(health.Input{Apps: list, Fault: &health.Fault{NoLeader: true}}, time.Now()), api.Mesh{}
+func (c *statusCmd) assessHealth(ctx context.Context, list []topology.AppStatus) (health.Verdict, api.Mesh) {
+	if !c.isFromLeader(list) {
+		return health.Diagnose(health.Input{Apps: list, Fault: &health.Fault{NoLeader: true}}, time.Now()), api.Mesh{}
 	}
-	if v.app+v.project != "" && slices.ContainsFunc(list, func(st topology.AppStatus) bool { return len(st.Needs) > 0 }) {
-		all, _ := v.cli.mesh().Apps(ctx) // on error, assess the apps without their dependencies
+	if c.app+c.project != "" && slices.ContainsFunc(list, func(st topology.AppStatus) bool { return len(st.Needs) > 0 }) {
+		all, _ := c.cli.mesh().Apps(ctx) // on error, assess the apps without their dependencies
 		list = append(slices.DeleteFunc(all, func(other topology.AppStatus) bool {
 			return slices.ContainsFunc(list, func(st topology.AppStatus) bool { return st.App == other.App })
 		}), list...)
 	}
-	return v.cli.assessHealth(ctx, list)
+	return c.cli.assessHealth(ctx, list)
 }
 
 // printStatus prints the status of the listed apps, followed by their troubles.
-func (v *statusCmd) printStatus(ctx context.Context, list []topology.AppStatus) error {
-	verdict, about := v.assessHealth(ctx, list)
+func (c *statusCmd) printStatus(ctx context.Context, list []topology.AppStatus) error {
+	verdict, meshInfo := c.assessHealth(ctx, list)
 	judged := make([]appWithHealth, len(list))
 	for i, st := range list {
 		list[i] = withEmptyLists(st)
-		judged[i] = appWithHealth{list[i], verdict.AppLevel(st), verdict.OfApp(st)}
+		judged[i] = appWithHealth{list[i], verdict.WorstSeverityOfApp(st), verdict.TroublesOfApp(st)}
 	}
 
 	switch {
-	case v.format.isJSON() && v.app != "":
-		return v.cli.printJSON(judged[0])
-	case v.format.isJSON():
-		return v.cli.printJSON(judged)
-	case v.app != "":
-		v.printApp(list[0], verdict)
+	case c.format.isJSON() && c.app != "":
+		return c.cli.printJSON(judged[0])
+	case c.format.isJSON():
+		return c.cli.printJSON(judged)
+	case c.app != "":
+		c.printApp(list[0], verdict)
 	case len(list) == 0:
-		fmt.Fprintln(v.cli.errs, "No app is declared; try ganglion apply.")
+		fmt.Fprintln(c.cli.errs, "No app is declared; try ganglion apply.")
 	default:
-		v.printApps(list, verdict)
+		c.printApps(list, verdict)
 	}
 
-	if v.project != "" {
-		printPublishedPorts(v.cli, list, verdict)
+	if c.project != "" {
+		printPublishedPorts(c.cli, list, verdict)
 		for _, st := range list {
-			printRoutes(v.cli.out, st)
+			printRoutes(c.cli.out, st)
 		}
 	}
 
-	if !v.isFromLeader(list) {
+	if !c.isFromLeader(list) {
 		for _, note := range hostNotes(list) {
-			fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errIsTerminal, dim, note))
+			fmt.Fprintln(c.cli.errs, c.cli.colour(c.cli.errIsTerminal, dim, note))
 		}
-		if !v.local && v.app+v.project == "" {
-			v.cli.printLocalReflexTroubles(ctx)
+		if !c.local && c.app+c.project == "" {
+			c.cli.printLocalReflexTroubles(ctx)
 		}
 		return nil
 	}
 
 	troubles := verdict.Troubles
-	if v.app == "" {
+	if c.app == "" {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		if st, _ := v.cli.mesh().Maintenance(ctx); st.Open() { // on error, print the status without the note on a reboot or upgrade
-			printMaintenance(v.cli, st)
+		if st, _ := c.cli.mesh().Maintenance(ctx); st.IsActiveOrFailed() { // on error, print the status without the note on a reboot or upgrade
+			printMaintenance(c.cli, st)
 			troubles = slices.DeleteFunc(troubles, func(t health.Trouble) bool { return t.Kind == health.MaintenanceStopped })
 		}
-		printWebhookStatus(v.cli, about)
+		printWebhookStatus(c.cli, meshInfo)
 	}
 
-	if v.app+v.project != "" {
-		troubles = verdict.OfApps(list)
+	if c.app+c.project != "" {
+		troubles = verdict.TroublesOfApps(list)
 		for _, host := range hostsOfCopies(list) {
-			troubles = append(troubles, slices.DeleteFunc(verdict.OfHost(host), func(t health.Trouble) bool { return t.App != "" || len(t.Effects) > 0 })...)
+			troubles = append(troubles, slices.DeleteFunc(verdict.TroublesOfHost(host), func(t health.Trouble) bool { return t.App != "" || len(t.Effects) > 0 })...)
 		}
 	}
-	v.cli.printTroubles(v.cli.errs, v.cli.errIsTerminal, troubles, health.Warning)
+	c.cli.printTroubles(c.cli.errs, c.cli.errIsTerminal, troubles, health.Warning)
 	return nil
 }
 
@@ -205,20 +205,20 @@ func withEmptyLists(st topology.AppStatus) topology.AppStatus {
 	return st
 }
 
-func (v *statusCmd) printApps(list []topology.AppStatus, verdicts health.Verdict) {
+func (c *statusCmd) printApps(list []topology.AppStatus, verdicts health.Verdict) {
 	t := newTable("APP", "KIND", "VERSION", "STATE", "READY", "WHY")
 
-	grouped := v.project == "" && slices.ContainsFunc(list, func(st topology.AppStatus) bool { return st.Set != "" })
+	grouped := c.project == "" && slices.ContainsFunc(list, func(st topology.AppStatus) bool { return st.Set != "" })
 	if grouped {
 		t.head = slices.Insert(t.head, len(t.head)-1, "PROJECT")
 		list = slices.Clone(list)
 		slices.SortStableFunc(list, func(a, b topology.AppStatus) int { return strings.Compare(a.Set, b.Set) })
 	}
-	selects := slices.ContainsFunc(list, func(st topology.AppStatus) bool { return statustext.Selected(st) != "" })
+	selects := slices.ContainsFunc(list, func(st topology.AppStatus) bool { return statustext.DescribeCopiesByRole(st) != "" })
 	if selects {
 		t.head = slices.Insert(t.head, len(t.head)-1, "ROLES")
 	}
-	t.noTruncate = v.format.isWide()
+	t.noTruncate = c.format.isWide()
 
 	for _, st := range list {
 		cells := []string{st.App, st.Kind, st.Version, string(st.State), fmt.Sprintf("%d/%d", st.Ready, st.Want)}
@@ -226,25 +226,25 @@ func (v *statusCmd) printApps(list []topology.AppStatus, verdicts health.Verdict
 			cells = append(cells, orDash(textfile.OneLine(st.Set)))
 		}
 		if selects {
-			cells = append(cells, orDash(statustext.Selected(st)))
+			cells = append(cells, orDash(statustext.DescribeCopiesByRole(st)))
 		}
 		t.addRow(append(cells, textfile.OneLine(verdicts.Reason(st)))...)
 	}
-	v.cli.printTable(t)
+	c.cli.printTable(t)
 
 	// Tell the user if automatic actions are suspended. Skip this for a mesh-wide status from the leader, whose list of
 	// problems already says so.
-	if frozen := frozenAppsNote(list); frozen != "" && (v.project != "" || !v.isFromLeader(list)) {
-		fmt.Fprintln(v.cli.errs, v.cli.colour(v.cli.errIsTerminal, dim, frozen))
+	if frozen := frozenAppsNote(list); frozen != "" && (c.project != "" || !c.isFromLeader(list)) {
+		fmt.Fprintln(c.cli.errs, c.cli.colour(c.cli.errIsTerminal, dim, frozen))
 	}
 	for _, st := range list {
-		printNotes(v.cli, st.Notes)
-		warnOfUndeclaredData(v.cli, st.Undeclared)
+		printNotes(c.cli, st.Notes)
+		warnOfUndeclaredData(c.cli, st.Undeclared)
 	}
-	if v.format.isWide() {
+	if c.format.isWide() {
 		for _, st := range list {
-			fmt.Fprintln(v.cli.out)
-			v.cli.printTable(copyTable(st, true))
+			fmt.Fprintln(c.cli.out)
+			c.cli.printTable(copyTable(st, true))
 		}
 	}
 }
@@ -279,49 +279,49 @@ func frozenAppsNote(list []topology.AppStatus) string {
 	return "Frozen: no automatic action is taken on " + strings.Join(apps, ", ") + "; ganglion thaw ends it (see ganglion mesh)."
 }
 
-func (v *statusCmd) printApp(st topology.AppStatus, verdict health.Verdict) {
-	paint := v.cli.stateColourer(v.cli.outIsTerminal)
-	line := fmt.Sprintf("%s  %s  version %s  %s  %d/%d ready", v.cli.colour(v.cli.outIsTerminal, bold, st.App), st.Kind, orDash(st.Version), paint(string(st.State)), st.Ready, st.Want)
+func (c *statusCmd) printApp(st topology.AppStatus, verdict health.Verdict) {
+	paint := c.cli.stateColourer(c.cli.outIsTerminal)
+	line := fmt.Sprintf("%s  %s  version %s  %s  %d/%d ready", c.cli.colour(c.cli.outIsTerminal, bold, st.App), st.Kind, orDash(st.Version), paint(string(st.State)), st.Ready, st.Want)
 	if st.Frozen {
 		line += "  frozen"
 	}
 	if st.Why != "" && st.WhyCopy == "" { // a copy's reason is printed in that copy's row
 		line += "  " + textfile.OneLine(st.Why)
 	}
-	fmt.Fprintln(v.cli.out, line)
+	fmt.Fprintln(c.cli.out, line)
 
-	if needs := verdict.Needs(st); needs != "" {
-		fmt.Fprintf(v.cli.out, "it %s (ganglion why %s)\n", needs, st.App)
+	if needs := verdict.DescribeDownDependencies(st); needs != "" {
+		fmt.Fprintf(c.cli.out, "it %s (ganglion why %s)\n", needs, st.App)
 	}
 	if len(st.Copies) > 0 {
-		v.cli.printTable(copyTable(st, v.format.isWide()))
+		c.cli.printTable(copyTable(st, c.format.isWide()))
 	}
 	if st.Service != nil {
-		fmt.Fprintln(v.cli.out, serviceAddressText(st))
+		fmt.Fprintln(c.cli.out, serviceAddressText(st))
 	}
-	printRoutes(v.cli.out, st)
+	printRoutes(c.cli.out, st)
 	if st.Live != nil {
-		fmt.Fprintln(v.cli.out, textfile.OneLine(health.LiveLine(st.Live)))
-		printLiveHolds(v.cli, st.Live.Holds)
+		fmt.Fprintln(c.cli.out, textfile.OneLine(health.DescribeLastProgramChange(st.Live)))
+		printBlockedChanges(c.cli, st.Live.Holds)
 	}
 	if st.Group != nil {
-		fmt.Fprintln(v.cli.out, statustext.Group(st.Group))
+		fmt.Fprintln(c.cli.out, statustext.Group(st.Group))
 	}
 	for _, d := range st.Data {
-		fmt.Fprintln(v.cli.out, copyDataLine(d, time.Now()))
+		fmt.Fprintln(c.cli.out, copyDataLine(d, time.Now()))
 	}
-	printNotes(v.cli, st.Notes)
-	warnOfUndeclaredData(v.cli, st.Undeclared)
+	printNotes(c.cli, st.Notes)
+	warnOfUndeclaredData(c.cli, st.Undeclared)
 }
 
 func copyTable(st topology.AppStatus, wide bool) *table {
 	t := newTable("COPY", "HOST", "STATE", "READY", "SINCE", "PID", "RESTARTS", "PORTS", "WHY")
-	own := slices.ContainsFunc(st.Copies, func(cp topology.CopyStatus) bool { return cp.Network == intent.NetworkOwn })
+	hasOwnNetwork := slices.ContainsFunc(st.Copies, func(cp topology.CopyStatus) bool { return cp.Network == intent.NetworkOwn })
 	switch {
 	case wide:
 		t.noTruncate = true
 		t.head = append(slices.Clone(t.head[:8]), "ADDR", "VERSION", "WHY")
-	case own:
+	case hasOwnNetwork:
 		t.head = append(slices.Clone(t.head[:8]), "ADDR", "WHY")
 	}
 
@@ -340,7 +340,7 @@ func copyTable(st topology.AppStatus, wide bool) *table {
 		}
 		state += statustext.Roles(cp)
 		cells := []string{cp.ID, orDash(cp.Host), state, ready, ageText(cp.Since, now), pid, fmt.Sprint(cp.Restarts), portText(cp.Ports)}
-		if wide || own {
+		if wide || hasOwnNetwork {
 			cells = append(cells, orDash(cp.Addr))
 		}
 		if wide {
@@ -362,23 +362,23 @@ func portText(ports map[string]int) string {
 
 // followStatus prints the status until it is interrupted. On a terminal it redraws the screen; elsewhere it prints each
 // app again when it changes.
-func (v *statusCmd) followStatus(ctx context.Context) error {
-	answers := v.cli.mesh().Watch(ctx, v.app)
-	if v.local {
+func (c *statusCmd) followStatus(ctx context.Context) error {
+	answers := c.cli.mesh().Watch(ctx, c.app)
+	if c.local {
 		answers = func(yield func([]topology.AppStatus, error) bool) {
-			for yield(v.cli.readStatus(ctx, nil, v.app, true)) && sleep.For(ctx, time.Second) {
+			for yield(c.cli.readStatus(ctx, nil, c.app, true)) && sleep.For(ctx, time.Second) {
 			}
 		}
 	}
 
 	seen := changeTracker{}
-	if err := v.printIfLeaderless(ctx, seen); err != nil {
+	if err := c.printIfLeaderless(ctx, seen); err != nil {
 		return err
 	}
 
 	for list, err := range answers {
 		if err == nil {
-			err = v.printUpdate(ctx, list, seen)
+			err = c.printUpdate(ctx, list, seen)
 		}
 		if err != nil && ctx.Err() == nil {
 			return err
@@ -389,25 +389,25 @@ func (v *statusCmd) followStatus(ctx context.Context) error {
 
 // printIfLeaderless prints a possibly stale status if the mesh has no leader. Without it, --follow would show nothing until
 // a leader is elected.
-func (v *statusCmd) printIfLeaderless(ctx context.Context, seen changeTracker) error {
-	if v.local {
+func (c *statusCmd) printIfLeaderless(ctx context.Context, seen changeTracker) error {
+	if c.local {
 		return nil
 	}
-	reads := v.cli.mesh().Stale()
+	reads := c.cli.mesh().Stale()
 	if _, _ = reads.Peers(ctx); reads.Leaderless == nil { // this read only detects a missing leader; the watch that follows reports errors
 		return nil
 	}
 
-	list, _, err := reads.Apps(ctx, v.app)
+	list, _, err := reads.Apps(ctx, c.app)
 	if err == nil {
-		err = v.printUpdate(ctx, list, seen)
-		v.cli.printNoLeaderWarning(reads.Leaderless)
+		err = c.printUpdate(ctx, list, seen)
+		c.cli.printNoLeaderWarning(reads.Leaderless)
 	}
 	return err
 }
 
-func (v *statusCmd) printUpdate(ctx context.Context, list []topology.AppStatus, seen changeTracker) error {
-	list = v.filterByProject(list)
+func (c *statusCmd) printUpdate(ctx context.Context, list []topology.AppStatus, seen changeTracker) error {
+	list = c.filterByProject(list)
 	var updated []topology.AppStatus
 
 	gone := map[string]bool{}
@@ -423,38 +423,38 @@ func (v *statusCmd) printUpdate(ctx context.Context, list []topology.AppStatus, 
 	ended := seen.forgetDeleted(gone)
 
 	switch {
-	case v.format.isJSON():
+	case c.format.isJSON():
 		for _, st := range append(updated, ended...) {
-			if err := v.cli.printJSONLine(st); err != nil {
+			if err := c.cli.printJSONLine(st); err != nil {
 				return err
 			}
 		}
-	case v.cli.outIsTerminal && (len(updated) > 0 || len(gone) > 0):
-		fmt.Fprint(v.cli.out, "\x1b[H\x1b[2J")
-		return v.printStatus(ctx, list)
-	case len(updated) > 0 && v.app != "":
-		return v.printStatus(ctx, updated)
+	case c.cli.outIsTerminal && (len(updated) > 0 || len(gone) > 0):
+		fmt.Fprint(c.cli.out, "\x1b[H\x1b[2J")
+		return c.printStatus(ctx, list)
+	case len(updated) > 0 && c.app != "":
+		return c.printStatus(ctx, updated)
 	default:
-		verdicts := health.Find(health.Input{Apps: list}, time.Now())
+		verdicts := health.Diagnose(health.Input{Apps: list}, time.Now())
 		for _, st := range updated {
-			fmt.Fprintln(v.cli.out, strings.TrimSpace(fmt.Sprintf("%s  %s  %d/%d ready  %s", st.App, st.State, st.Ready, st.Want, textfile.OneLine(verdicts.Reason(st)))))
+			fmt.Fprintln(c.cli.out, strings.TrimSpace(fmt.Sprintf("%s  %s  %d/%d ready  %s", st.App, st.State, st.Ready, st.Want, textfile.OneLine(verdicts.Reason(st)))))
 		}
 		for _, st := range ended {
-			fmt.Fprintln(v.cli.out, st.App+"  deleted")
+			fmt.Fprintln(c.cli.out, st.App+"  deleted")
 		}
 	}
 	return nil
 }
 
 // forgetDeleted removes deleted apps from the tracker. It returns the last status of each, marked as stopped and without copies.
-func (seen changeTracker) forgetDeleted(gone map[string]bool) (ended []topology.AppStatus) {
+func (t changeTracker) forgetDeleted(gone map[string]bool) (ended []topology.AppStatus) {
 	for _, app := range sortedKeys(gone) {
 		var st topology.AppStatus
-		if json.Unmarshal([]byte(seen[app]), &st) == nil {
+		if json.Unmarshal([]byte(t[app]), &st) == nil {
 			st.State, st.Want, st.Ready, st.Why, st.Copies = topology.AppStopped, 0, 0, "", []topology.CopyStatus{}
 			ended = append(ended, st)
 		}
-		delete(seen, app)
+		delete(t, app)
 	}
 	return ended
 }
@@ -462,11 +462,11 @@ func (seen changeTracker) forgetDeleted(gone map[string]bool) (ended []topology.
 // changeTracker holds the JSON of the last value seen under each key, to detect changes.
 type changeTracker map[string]string
 
-func (seen changeTracker) recordIfChanged(key string, v any) bool {
+func (t changeTracker) recordIfChanged(key string, v any) bool {
 	b, err := json.Marshal(v)
-	if err != nil || seen[key] == string(b) {
+	if err != nil || t[key] == string(b) {
 		return false
 	}
-	seen[key] = string(b)
+	t[key] = string(b)
 	return true
 }

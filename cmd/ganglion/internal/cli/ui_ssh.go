@@ -27,7 +27,7 @@ type sshTunnel struct {
 
 // run opens the ssh tunnel, and passes a client of the remote agent to the callback. The callback's context is cancelled
 // when ssh exits.
-func (t sshTunnel) run(ctx context.Context, c *cli, use func(context.Context, *client.Client) error) error {
+func (t sshTunnel) run(ctx context.Context, c *cli, callback func(context.Context, *client.Client) error) error {
 	if t.host == "" || strings.HasPrefix(t.host, "-") {
 		return usagef("ui: --host %q: want a destination of ssh, such as h1 or root@h1", t.host)
 	}
@@ -56,7 +56,7 @@ func (t sshTunnel) run(ctx context.Context, c *cli, use func(context.Context, *c
 		exit <- err
 	}()
 
-	err = t.awaitTunnelAndRun(tunnel, local, use)
+	err = t.awaitTunnelAndRun(tunnel, local, callback)
 	broke := tunnel.Err() != nil
 	end()
 	switch why := <-exit; {
@@ -80,7 +80,7 @@ func (t sshTunnel) sshCommand(ctx context.Context, local string) *exec.Cmd {
 
 // awaitTunnelAndRun waits until ssh listens on the local socket, checks the agent, and runs the callback. The wait has no timeout,
 // because ssh may be asking for a password.
-func (t sshTunnel) awaitTunnelAndRun(ctx context.Context, local string, use func(context.Context, *client.Client) error) error {
+func (t sshTunnel) awaitTunnelAndRun(ctx context.Context, local string, callback func(context.Context, *client.Client) error) error {
 	for !isListening(local) {
 		if !sleep.For(ctx, 20*time.Millisecond) {
 			return ctx.Err()
@@ -92,7 +92,7 @@ func (t sshTunnel) awaitTunnelAndRun(ctx context.Context, local string, use func
 	} else if err != nil {
 		return fmt.Errorf("ui: ssh reaches %s, but not its agent at %s: the agent must run, your user there must be root or in the group ganglion, and sshd must allow forwarding", t.host, t.socket)
 	}
-	return use(ctx, mesh)
+	return callback(ctx, mesh)
 }
 
 func isListening(socket string) bool {

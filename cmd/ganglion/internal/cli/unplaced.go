@@ -52,13 +52,13 @@ func copiesStoppedByDrain(ctx context.Context, c *cli, host string) (stops []top
 
 // stoppedCopiesText returns a line for each copy that cannot move off a drained host. If the copies will be stopped,
 // downtime says for how long, as in "while box2 is drained". Otherwise it is empty.
-func stoppedCopiesText(stops []topology.Down, when string) string {
-	if when != "" {
-		when = " and is down " + when
+func stoppedCopiesText(stops []topology.Down, downtime string) string {
+	if downtime != "" {
+		downtime = " and is down " + downtime
 	}
 	var out strings.Builder
 	for _, d := range stops {
-		fmt.Fprintf(&out, "%s has no other host%s: %s\n", d.Copy, when, textfile.OneLine(d.Reason))
+		fmt.Fprintf(&out, "%s has no other host%s: %s\n", d.Copy, downtime, textfile.OneLine(d.Reason))
 	}
 	return out.String()
 }

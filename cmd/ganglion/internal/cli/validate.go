@@ -44,7 +44,7 @@ func runValidate(ctx context.Context, c *cli, source *sourceFlags, paths []strin
 }
 
 // declarationCounts summarises intents by their numbers, as in "2 apps, 1 reflex".
-func declarationCounts(in intent.Intents) string {
+func declarationCounts(intents intent.Intents) string {
 	var parts []string
 	add := func(n int, one, many string) {
 		switch {
@@ -55,13 +55,13 @@ func declarationCounts(in intent.Intents) string {
 		}
 	}
 
-	add(len(in.Apps), "app", "apps")
-	add(len(in.Reflexes), "reflex", "reflexes")
-	add(len(in.Senses), "sense", "senses")
-	add(len(in.BackupTargets), "backup target", "backup targets")
-	add(len(in.Notifies), "notify declaration", "notify declarations")
-	add(len(in.Hosts), "host block", "host blocks")
-	if in.Ingress != nil {
+	add(len(intents.Apps), "app", "apps")
+	add(len(intents.Reflexes), "reflex", "reflexes")
+	add(len(intents.Senses), "sense", "senses")
+	add(len(intents.BackupTargets), "backup target", "backup targets")
+	add(len(intents.Notifies), "notify declaration", "notify declarations")
+	add(len(intents.Hosts), "host block", "host blocks")
+	if intents.Ingress != nil {
 		parts = append(parts, "the ingress")
 	}
 	return orElse(strings.Join(parts, ", "), "nothing")

@@ -17,7 +17,7 @@ import (
 
 func volumeCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "volume", Short: "Show the data of copies, and restore or delete kept data", Args: cobra.ArbitraryArgs, RunE: helpOrUnknown}
-	cmd.AddCommand(listVolumesCommand(c), restoreKeptCommand(c), clearKeptCommand(c))
+	cmd.AddCommand(listVolumesCommand(c), restoreRetainedDataCommand(c), clearRetainedDataCommand(c))
 	return cmd
 }
 
@@ -67,7 +67,7 @@ func listVolumesCommand(c *cli) *cobra.Command {
 			}
 			fmt.Fprintln(c.out)
 		}
-		printKeptData(c, kept, time.Now())
+		printRetainedVolumes(c, kept, time.Now())
 		return nil
 	}
 	return cmd
@@ -75,7 +75,7 @@ func listVolumesCommand(c *cli) *cobra.Command {
 
 // statusOfSelection returns the status of the app or project with that name, or of all apps for "".
 func statusOfSelection(ctx context.Context, c *cli, name string) (apps []topology.AppStatus, err error) {
-	var s selection
+	var s appSelection
 	if name != "" {
 		s, err = c.selectApps(ctx, "volume list", name)
 		if err = s.requireWholeApp("volume list", name, err); err != nil {
@@ -104,7 +104,7 @@ func printVolumes(c *cli, list []topology.CopyData, now time.Time) {
 			mirror = statustext.Mirror(*d.Mirror, now)
 		}
 		if d.Backup != nil {
-			backup, proved = statustext.Backup(*d.Backup, now), statustext.Proof(d.Backup.Proof, now)
+			backup, proved = statustext.Backup(*d.Backup, now), statustext.DescribeRestoreTest(d.Backup.Proof, now)
 		}
 		t.addRow(d.Copy, d.Host, size, mirror, backup, proved)
 	}

@@ -35,7 +35,7 @@ and among those the most recent first.`,
 		s, err := c.selectApps(cmd.Context(), "why", args[0])
 		// a host's name takes precedence over projects and services
 		if (s.String() != args[0] || err != nil) && isHost(cmd.Context(), c, args[0]) {
-			s, err = selection{target: target{app: args[0]}}, nil
+			s, err = appSelection{target: target{app: args[0]}}, nil
 		}
 		if err != nil {
 			return err
@@ -64,7 +64,7 @@ func printWhy(ctx context.Context, c *cli, t target, f *outputFormat) error {
 
 	var verdict []string
 	if !f.isJSON() {
-		verdict = watch.Answer(ctx, c.mesh(), t.String(), answer.Events)
+		verdict = watch.DescribeStatus(ctx, c.mesh(), t.String(), answer.Events)
 	}
 	if len(verdict) > 0 {
 		fmt.Fprint(c.out, strings.Join(verdict, "\n"), "\n\n")

@@ -40,9 +40,9 @@ type demo struct {
 	narrator *narrator
 	mesh     *Mesh
 
-	usedPorts map[int]bool    // ports that copies were given
-	cgroups   map[string]bool // cgroups that copies ran in
-	live      bool            // true once the demo has applied its live program
+	usedPorts         map[int]bool    // ports that copies were given
+	cgroups           map[string]bool // cgroups that copies ran in
+	autoscalerApplied bool            // true once the demo has applied its live program
 }
 
 // run runs the steps in order, and always cleans up.
@@ -96,7 +96,7 @@ func (d *demo) printWelcome() {
 
 // runSteps runs the steps until one fails.
 func (d *demo) runSteps(ctx context.Context) error {
-	livePath, noLive := d.findLiveProgram(ctx)
+	livePath, noLive := d.findAutoscalerProgram(ctx)
 	ctx, cancel := context.WithTimeout(ctx, demoTimeout)
 	defer cancel()
 	for _, s := range []struct {
@@ -105,12 +105,12 @@ func (d *demo) runSteps(ctx context.Context) error {
 	}{
 		{"Three hosts become a mesh", d.joinStep},
 		{"Two apps are declared: web and store, with three copies each", d.applyStep},
-		{"web finds store", storeAppSteps{d}.serviceStep},
+		{"web finds store", backendAppSteps{d}.loadBalancingStep},
 		{"A copy is killed", d.killCopyStep},
 		{"The leader's agent is killed", d.killLeaderStep},
 		{"A whole host is lost: its agent and all its copies", d.killHostStep},
 		{"A bad version is shipped", d.badVersionStep},
-		{"A live program makes workers follow a queue", func(ctx context.Context) error { return d.liveProgramStep(ctx, livePath, noLive) }},
+		{"A live program makes workers follow a queue", func(ctx context.Context) error { return d.autoscalingStep(ctx, livePath, noLive) }},
 		{"A rule heals a copy on a host that has no leader", d.leaderlessReflexStep},
 	} {
 		d.narrator.beginStep(s.title)
@@ -176,9 +176,9 @@ const logTailLines = 20
 // PrintLogTail prints the end of the agent log of the host that err names, or of all hosts if it names none.
 func (m *Mesh) PrintLogTail(w io.Writer, err error) {
 	hosts := m.hosts
-	var blamed *hostError
-	if errors.As(err, &blamed) {
-		hosts = []*localHost{blamed.host}
+	var hostErr *hostError
+	if errors.As(err, &hostErr) {
+		hosts = []*localHost{hostErr.host}
 	}
 	for _, h := range hosts {
 		b, err := os.ReadFile(h.logPath())

@@ -30,11 +30,11 @@ const (
 	jobsPerBatch = 500
 )
 
-// findLiveProgram returns the path of the program that autoscales the demo's workers. Normally the ganglion binary itself
+// findAutoscalerProgram returns the path of the program that autoscales the demo's workers. Normally the ganglion binary itself
 // plays this role. The binary is unusable if go run linked it dynamically, or if debug information makes it too large. In
 // that case the result is the autoscaler's source directory, found with go list. The source is built once here, so that no
 // step waits for the compiler.
-func (d *demo) findLiveProgram(ctx context.Context) (string, error) {
+func (d *demo) findAutoscalerProgram(ctx context.Context) (string, error) {
 	try := func(path string) (string, error) {
 		program, err := client.New(client.Config{}).Live().Prepare(ctx, client.LiveDeclaration{Path: path})
 		if err == nil {
@@ -55,15 +55,15 @@ func (d *demo) findLiveProgram(ctx context.Context) (string, error) {
 	return try(strings.TrimSpace(string(dir)))
 }
 
-// liveProgramStep demonstrates autoscaling. It has the leader run infra.Declare, adds jobs to the "queue" app, and checks
+// autoscalingStep demonstrates autoscaling. It has the leader run infra.Declare, adds jobs to the "queue" app, and checks
 // that the "worker" app scales up to match.
-func (d *demo) liveProgramStep(ctx context.Context, path string, missing error) error {
-	if missing != nil {
-		d.narrator.printAction("This step is left out: %v", missing)
+func (d *demo) autoscalingStep(ctx context.Context, programPath string, skipReason error) error {
+	if skipReason != nil {
+		d.narrator.printAction("This step is left out: %v", skipReason)
 		return nil
 	}
 	h := d.mesh.hosts[slices.IndexFunc(d.mesh.hosts, (*localHost).isAlive)]
-	program, err := h.client.Live().Prepare(ctx, client.LiveDeclaration{Path: path, Set: liveSet})
+	program, err := h.client.Live().Prepare(ctx, client.LiveDeclaration{Path: programPath, Set: liveSet})
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (d *demo) liveProgramStep(ctx context.Context, path string, missing error) 
 	if _, err := program.Apply(ctx); err != nil {
 		return h.wrapError(err)
 	}
-	d.live = true
+	d.autoscalerApplied = true
 	if err := d.awaitWorkers(ctx, h, 1); err != nil {
 		return err
 	}

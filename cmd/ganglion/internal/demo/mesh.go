@@ -213,7 +213,7 @@ func (h *localHost) startAgent() error {
 		"--bind", "127.0.0.1", "--advertise", "127.0.0.1", "--driver", "process",
 		"--ports", fmt.Sprintf("gossip=%d,mesh=%d,nats=%d,nats_cluster=%d", p.gossip, p.mesh, p.nats, p.cluster),
 		"--port-range", fmt.Sprintf("%d-%d", p.first, p.last), fmt.Sprintf("--nats-stream=%t", h.mesh.Stream))
-	cmd.Env = PlainEnv()
+	cmd.Env = EnvWithoutAgentSettings()
 	cmd.Dir = h.dir
 	cmd.Stdout, cmd.Stderr = log, log
 	// A separate process group keeps ^C from the agents, so that Close ends them in order.
@@ -237,8 +237,8 @@ func (h *localHost) startAgent() error {
 	return nil
 }
 
-// PlainEnv returns the environment without the variables that configure an agent.
-func PlainEnv() []string {
+// EnvWithoutAgentSettings returns the environment without the variables that configure an agent.
+func EnvWithoutAgentSettings() []string {
 	var out []string
 	for _, kv := range os.Environ() {
 		if !strings.HasPrefix(kv, "GANGLION_") && !strings.HasPrefix(kv, "NOTIFY_SOCKET=") && !strings.HasPrefix(kv, "WATCHDOG_") && !strings.HasPrefix(kv, "JOURNAL_STREAM=") {
@@ -333,7 +333,7 @@ func (m *Mesh) Close() error {
 	for _, h := range m.hosts {
 		h.client.Close()
 		h.reaped.Wait()
-		errs = append(errs, secretfiles.RemoveAll(h.dataDir()), netns.Remove(netns.Config{Dir: netns.Dir(h.dataDir(), false)}))
+		errs = append(errs, secretfiles.RemoveAll(h.dataDir()), netns.Remove(netns.Config{Dir: netns.NamespaceMountDir(h.dataDir(), false)}))
 	}
 	return errors.Join(append(errs, artifact.RemoveStore(m.dir))...) // RemoveStore can also delete read-only unpacked packages
 }

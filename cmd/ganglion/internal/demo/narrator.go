@@ -13,39 +13,39 @@ import (
 // the time it took.
 type narrator struct {
 	Output
-	n int
+	stepNumber int
 }
 
 // textWidth is the width of the column of text that precedes a measured time.
 const textWidth = 68
 
 // beginStep prints the number and the title of the next step.
-func (t *narrator) beginStep(text string) {
-	t.n++
-	fmt.Fprintf(t.Out, "\n%s  %s\n", t.Bold(fmt.Sprint(t.n)), t.Bold(text))
+func (n *narrator) beginStep(text string) {
+	n.stepNumber++
+	fmt.Fprintf(n.Out, "\n%s  %s\n", n.Bold(fmt.Sprint(n.stepNumber)), n.Bold(text))
 }
 
 // printAction prints a step of the demo, without a duration.
-func (t *narrator) printAction(format string, args ...any) {
-	fmt.Fprintf(t.Out, "   %s\n", fmt.Sprintf(format, args...))
+func (n *narrator) printAction(format string, args ...any) {
+	fmt.Fprintf(n.Out, "   %s\n", fmt.Sprintf(format, args...))
 }
 
 // printObservation prints a verified observation and how long it took. A duration of 0 is left out.
-func (t *narrator) printObservation(took time.Duration, format string, args ...any) {
+func (n *narrator) printObservation(took time.Duration, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	line := "   " + t.Good("✓") + " " + text
+	line := "   " + n.Good("✓") + " " + text
 	if took > 0 {
-		line += strings.Repeat(" ", max(textWidth-utf8.RuneCountInString(text), 2)) + t.Bold(durationText(took))
+		line += strings.Repeat(" ", max(textWidth-utf8.RuneCountInString(text), 2)) + n.Bold(durationText(took))
 	}
-	fmt.Fprintln(t.Out, line)
+	fmt.Fprintln(n.Out, line)
 }
 
 // printDetails prints details of the last observation, wrapped between items.
-func (t *narrator) printDetails(items []string) {
+func (n *narrator) printDetails(items []string) {
 	line := ""
 	for i, item := range items {
 		if line != "" && utf8.RuneCountInString(line+item) > textWidth {
-			fmt.Fprintln(t.Out, "     "+t.Dim(line))
+			fmt.Fprintln(n.Out, "     "+n.Dim(line))
 			line = ""
 		}
 		line += item
@@ -53,12 +53,12 @@ func (t *narrator) printDetails(items []string) {
 			line += ", "
 		}
 	}
-	fmt.Fprintln(t.Out, "     "+t.Dim(strings.TrimRight(line, " ")))
+	fmt.Fprintln(n.Out, "     "+n.Dim(strings.TrimRight(line, " ")))
 }
 
 // printFailure prints a failure.
-func (t *narrator) printFailure(err error) {
-	fmt.Fprintf(t.Out, "   %s %s\n", t.Bad("✗"), strings.ReplaceAll(err.Error(), "\n", "\n     "))
+func (n *narrator) printFailure(err error) {
+	fmt.Fprintf(n.Out, "   %s %s\n", n.Bad("✗"), strings.ReplaceAll(err.Error(), "\n", "\n     "))
 }
 
 // durationText formats a duration with about three significant digits, right-aligned.

@@ -28,7 +28,7 @@ func ProcessesBelow(dir string) []int {
 	return processesWhere(func(pid int) bool { return processBelongsToDir(pid, dir) })
 }
 
-func processesWhere(picks func(pid int) bool) []int {
+func processesWhere(match func(pid int) bool) []int {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil
@@ -36,7 +36,7 @@ func processesWhere(picks func(pid int) bool) []int {
 	var out []int
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
-		if err == nil && pid != os.Getpid() && picks(pid) {
+		if err == nil && pid != os.Getpid() && match(pid) {
 			out = append(out, pid)
 		}
 	}

@@ -112,7 +112,7 @@ func (d *demo) trackResources(st topology.AppStatus) {
 // applyStep declares the apps "web" and "store", and waits until "web" is ready.
 func (d *demo) applyStep(ctx context.Context) error {
 	begun := time.Now()
-	change, took, err := d.applyApps(ctx, d.mesh.hosts[0], d.demoApp(3), storeAppSteps{d}.app())
+	change, took, err := d.applyApps(ctx, d.mesh.hosts[0], d.demoApp(3), backendAppSteps{d}.app())
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func (d *demo) applyStep(ctx context.Context) error {
 	}
 	d.narrator.printObservation(time.Since(begun), "three copies of web have passed their checks for 1 s, and answer")
 	d.narrator.printDetails(placementLines(st))
-	return storeAppSteps{d}.trackResources(ctx, d.mesh.hosts[0])
+	return backendAppSteps{d}.trackResources(ctx, d.mesh.hosts[0])
 }
 
 // placementLines lists each copy with its host.
@@ -165,19 +165,19 @@ func (d *demo) killCopyStep(ctx context.Context) error {
 }
 
 // awaitRestartEvent waits for the "restarted" event that carries the copy's new pid, and returns it.
-func (d *demo) awaitRestartEvent(ctx context.Context, cp topology.CopyStatus, pid int) (events.AppRestarted, error) {
+func (d *demo) awaitRestartEvent(ctx context.Context, cp topology.CopyStatus, newPid int) (events.AppRestarted, error) {
 	query := client.EventOptions{Since: time.Minute, Filter: strings.ReplaceAll("app/"+cp.ID, "/", ".") + ".restarted"}
 	for {
 		var err error
 		for e, failed := range d.hostByName(cp.Host).client.Local().Events(ctx, query) {
 			p, _ := e.Payload() // p is nil after an error
-			if r, ok := p.(*events.AppRestarted); ok && r.Pid == pid {
+			if r, ok := p.(*events.AppRestarted); ok && r.Pid == newPid {
 				return *r, nil
 			}
 			err = failed
 		}
 		if !sleep.For(ctx, 20*time.Millisecond) {
-			return events.AppRestarted{}, fmt.Errorf("no event records the restart of %s as pid %d (%w)", cp.ID, pid, cmp.Or(err, ctx.Err()))
+			return events.AppRestarted{}, fmt.Errorf("no event records the restart of %s as pid %d (%w)", cp.ID, newPid, cmp.Or(err, ctx.Err()))
 		}
 	}
 }
@@ -294,7 +294,7 @@ func (d *demo) killHostStep(ctx context.Context) error {
 		rest = append(rest, on...)
 	}
 
-	stopCalls := startCallingStoreApp(ctx, rest)
+	stopCalls := startCallingBackendApp(ctx, rest)
 	defer stopCalls()
 	begun := time.Now()
 	if err := errors.Join(lost.kill(), killProcesses(lost.dir)); err != nil {
@@ -314,7 +314,7 @@ func (d *demo) killHostStep(ctx context.Context) error {
 	}
 	d.narrator.printObservation(0, "the other copies were not touched")
 	d.narrator.printDetails(rest.pidLines())
-	return storeAppSteps{d}.checkCalls(ctx, other, stopCalls())
+	return backendAppSteps{d}.checkRequestsDuringHostLoss(ctx, other, stopCalls())
 }
 
 // busiestFollower returns the host with the most copies, apart from the leader.
@@ -329,28 +329,28 @@ func (d *demo) busiestFollower(st topology.AppStatus, leader string) *localHost 
 
 // awaitReplacement waits until the "web" app has recovered from the loss of a host. The wanted number of copies must be
 // ready on the remaining hosts, and each must answer a probe.
-func (d *demo) awaitReplacement(ctx context.Context, h *localHost, lost string, want int) (topology.AppStatus, error) {
+func (d *demo) awaitReplacement(ctx context.Context, h *localHost, lostHost string, want int) (topology.AppStatus, error) {
 	for {
 		st, err := d.webStatus(ctx, h)
 		if err == nil {
 			d.trackResources(st)
-			err = checkReadyElsewhere(ctx, st, lost, want)
+			err = checkReadyElsewhere(ctx, st, lostHost, want)
 		}
 		if err == nil {
 			return st, nil
 		}
 		if !sleep.For(ctx, 20*time.Millisecond) {
-			return st, h.wrapError(fmt.Errorf("the work of %s does not run elsewhere in time: %w", lost, err))
+			return st, h.wrapError(fmt.Errorf("the work of %s does not run elsewhere in time: %w", lostHost, err))
 		}
 	}
 }
 
-func checkReadyElsewhere(ctx context.Context, st topology.AppStatus, lost string, want int) error {
+func checkReadyElsewhere(ctx context.Context, st topology.AppStatus, lostHost string, want int) error {
 	if len(st.Copies) != want {
 		return fmt.Errorf("%d copies instead of %d", len(st.Copies), want)
 	}
 	for _, cp := range st.Copies {
-		if cp.Host == lost || !cp.Ready {
+		if cp.Host == lostHost || !cp.Ready {
 			return errors.New(statustext.Copy(cp))
 		}
 		if err := checkCopyAnswers(ctx, cp); err != nil {
@@ -364,12 +364,12 @@ func checkReadyElsewhere(ctx context.Context, st topology.AppStatus, lost string
 func (d *demo) deleteStep(ctx context.Context) error {
 	begun := time.Now()
 	h := d.mesh.hosts[slices.IndexFunc(d.mesh.hosts, (*localHost).isAlive)]
-	if err := (storeAppSteps{d}).trackResources(ctx, h); err != nil {
+	if err := (backendAppSteps{d}).trackResources(ctx, h); err != nil {
 		return err
 	}
 
 	apps := []string{"web", store.Name()}
-	if d.live {
+	if d.autoscalerApplied {
 		if err := h.client.Live().Delete(ctx, liveSet); err != nil {
 			return h.wrapError(err)
 		}

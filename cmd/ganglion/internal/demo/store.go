@@ -18,18 +18,18 @@ const store intent.AppRef = "store"
 // storeVariable is the environment variable that gives the app "web" the address of the app "store".
 const storeVariable = "STORE"
 
-// storeAppSteps runs the parts of the demo that involve the backend app, which is named "store".
-type storeAppSteps struct{ demo *demo }
+// backendAppSteps runs the parts of the demo that involve the backend app, which is named "store".
+type backendAppSteps struct{ demo *demo }
 
-func (s storeAppSteps) app() intent.App {
+func (s backendAppSteps) app() intent.App {
 	app := s.demo.demoApp(len(s.demo.mesh.hosts))
 	app.Name, app.After, app.Run.Env = store.Name(), nil, nil
 	return app
 }
 
-// serviceStep makes a copy of the app "web" call the service address of the app "store", until every copy of "store" has
+// loadBalancingStep makes a copy of the app "web" call the service address of the app "store", until every copy of "store" has
 // answered.
-func (s storeAppSteps) serviceStep(ctx context.Context) error {
+func (s backendAppSteps) loadBalancingStep(ctx context.Context) error {
 	d := s.demo
 	web, err := d.webStatus(ctx, d.mesh.hosts[0])
 	if err != nil {
@@ -49,44 +49,44 @@ func (s storeAppSteps) serviceStep(ctx context.Context) error {
 	return nil
 }
 
-// storeCallCounts counts the requests from the app "web" to the app "store" during the loss of a host.
-type storeCallCounts struct {
+// backendCallCounts counts the requests from the app "web" to the app "store" during the loss of a host.
+type backendCallCounts struct {
 	made, failed int
-	last         error
+	lastErr      error
 }
 
-// startCallingStoreApp makes the given copies of the app "web" take turns in calling the app "store", until the returned function is
+// startCallingBackendApp makes the given copies of the app "web" take turns in calling the app "store", until the returned function is
 // called.
-func startCallingStoreApp(ctx context.Context, callers processes) (stop func() storeCallCounts) {
+func startCallingBackendApp(ctx context.Context, callers processes) (stop func() backendCallCounts) {
 	calling, cancel := context.WithCancel(ctx)
-	var calls storeCallCounts
+	var calls backendCallCounts
 	var loop sync.WaitGroup
 	loop.Go(func() {
 		for ; sleep.For(calling, 5*time.Millisecond); calls.made++ {
 			if _, err := callCopy(ctx, callers[calls.made%len(callers)].copy, storePath); err != nil {
-				calls.failed, calls.last = calls.failed+1, err
+				calls.failed, calls.lastErr = calls.failed+1, err
 			}
 		}
 	})
-	return func() storeCallCounts {
+	return func() backendCallCounts {
 		cancel()
 		loop.Wait()
 		return calls
 	}
 }
 
-// checkCalls returns an error if more than one request to the backend app failed during the loss of a host. One failure is
+// checkRequestsDuringHostLoss returns an error if more than one request to the backend app failed during the loss of a host. One failure is
 // allowed, because a request may have been in flight on the killed copy.
-func (s storeAppSteps) checkCalls(ctx context.Context, h *localHost, calls storeCallCounts) error {
+func (s backendAppSteps) checkRequestsDuringHostLoss(ctx context.Context, h *localHost, calls backendCallCounts) error {
 	if calls.failed > 1 {
-		return fmt.Errorf("%d of %d calls of web to store failed; the last: %w", calls.failed, calls.made, calls.last)
+		return fmt.Errorf("%d of %d calls of web to store failed; the last: %w", calls.failed, calls.made, calls.lastErr)
 	}
 	s.demo.narrator.printObservation(0, "meanwhile web called store %d times, and %d calls failed", calls.made, calls.failed)
 	return s.trackResources(ctx, h)
 }
 
 // trackResources records the ports and cgroups that the backend app uses, so that the cleanup can check that none is left.
-func (s storeAppSteps) trackResources(ctx context.Context, h *localHost) error {
+func (s backendAppSteps) trackResources(ctx context.Context, h *localHost) error {
 	st, err := h.client.Status(ctx, store.Name())
 	if err != nil {
 		return h.wrapError(err)

@@ -67,10 +67,10 @@ func (h *localHost) awaitNoLeader(ctx context.Context) error {
 }
 
 // awaitMesh polls the given host until the status of the mesh satisfies the condition.
-func awaitMesh(ctx context.Context, h *localHost, ok func(api.Mesh) bool) (api.Mesh, error) {
+func awaitMesh(ctx context.Context, h *localHost, condition func(api.Mesh) bool) (api.Mesh, error) {
 	for {
 		m, err := h.client.Mesh(ctx)
-		if err == nil && ok(m) {
+		if err == nil && condition(m) {
 			return m, nil
 		}
 		if !sleep.For(ctx, 20*time.Millisecond) {

@@ -81,7 +81,7 @@ func runWorkload() error {
 
 		switch r.URL.Path {
 		case storePath:
-			proxyToStoreApp(w, r)
+			proxyToBackendApp(w, r)
 			return
 		case metricsPath:
 			fmt.Fprintln(w, "jobs_waiting", jobs.Load())
@@ -94,7 +94,7 @@ func runWorkload() error {
 	}))
 }
 
-func proxyToStoreApp(w http.ResponseWriter, r *http.Request) {
+func proxyToBackendApp(w http.ResponseWriter, r *http.Request) {
 	reply, err := fetchReply(r.Context(), "http://"+os.Getenv(storeVariable)+"/healthz")
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadGateway)

@@ -42,11 +42,11 @@ type Config struct {
 // adder holds the state of one run of ganglion add.
 type adder struct {
 	Config
-	agents map[string]*client.Client // API clients of the machines' agents, by ssh destination
-	mesh   plan.Mesh
-	admin  *client.Client // client that may create join tokens; nil until the mesh exists
-	seeds  []string
-	watch  plan.Watch
+	agents        map[string]*client.Client // API clients of the machines' agents, by ssh destination
+	mesh          plan.Mesh
+	admin         *client.Client // client that may create join tokens; nil until the mesh exists
+	seeds         []string
+	healthChecker plan.HostHealthChecker
 }
 
 // Run adds the machines to the mesh, and returns when they are healthy.
@@ -124,7 +124,7 @@ func (a *adder) runStep(ctx context.Context, s plan.Step) error {
 	if err := a.setUpAgent(ctx, s); err != nil {
 		return err
 	}
-	a.watch.Names = append(a.watch.Names, s.Name)
+	a.healthChecker.Names = append(a.healthChecker.Names, s.Name)
 	switch {
 	case a.admin == nil:
 		return a.createMesh(ctx, s)

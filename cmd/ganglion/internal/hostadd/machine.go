@@ -67,10 +67,10 @@ func (a *adder) installRestic(ctx context.Context, s plan.Step) {
 func (a *adder) setUpAgent(ctx context.Context, s plan.Step) error {
 	if p := s.Install; p != nil {
 		if err := a.installPackage(ctx, s); err != nil {
-			return fmt.Errorf("install %s: %w", textfile.AsTyped(p.Path), err)
+			return fmt.Errorf("install %s: %w", textfile.QuoteArgForMessage(p.Path), err)
 		}
 		a.Done(s.Name + ": installed ganglion " + p.Release)
-		if release := a.mesh.Release(); release != "" && release != p.Release {
+		if release := a.mesh.LeaderVersion(); release != "" && release != p.Release {
 			a.Warn(fmt.Sprintf("%s has %s, and the leader has %s; ganglion upgrade brings all hosts to one release", s.Name, p.Release, release))
 		}
 	}
@@ -116,7 +116,7 @@ func (a *adder) installPackage(ctx context.Context, s plan.Step) error {
 // writerFunc is an io.Writer that passes each write to a function.
 type writerFunc func([]byte)
 
-func (see writerFunc) Write(b []byte) (int, error) {
-	see(b)
+func (f writerFunc) Write(b []byte) (int, error) {
+	f(b)
 	return len(b), nil
 }

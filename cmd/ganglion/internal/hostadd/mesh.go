@@ -94,7 +94,7 @@ func (a *adder) joinMesh(ctx context.Context, s plan.Step) error {
 		return err
 	}
 
-	a.watch.Changed = time.Now()
+	a.healthChecker.Changed = time.Now()
 	a.Done(s.Name + ": joined mesh " + joined.Name)
 	return nil
 }
@@ -139,22 +139,22 @@ func (a *adder) awaitLeader(ctx context.Context, s plan.Step) error {
 }
 
 func (a *adder) awaitHealthy(ctx context.Context) error {
-	var v plan.Verdict
+	var result plan.HostHealthResult
 	err := a.pollHosts(ctx, a.admin, func(hosts []api.Host) string {
-		v = a.watch.Look(hosts, time.Now())
-		return v.Waits
+		result = a.healthChecker.Check(hosts, time.Now())
+		return result.Waits
 	})
 
-	for _, line := range v.Warnings {
+	for _, line := range result.Warnings {
 		a.Warn(line)
 	}
 	switch {
 	case err != nil:
 		return fmt.Errorf("add: the hosts are in the mesh, but %w; see ganglion hosts", err)
-	case len(v.Faults) > 0:
-		return fmt.Errorf("add: the hosts are in the mesh, but not well: %s", textfile.Escaped(strings.Join(v.Faults, "; ")))
+	case len(result.Faults) > 0:
+		return fmt.Errorf("add: the hosts are in the mesh, but not well: %s", textfile.Escaped(strings.Join(result.Faults, "; ")))
 	}
-	a.Done("Well: " + strings.Join(a.watch.Names, ", "))
+	a.Done("Well: " + strings.Join(a.healthChecker.Names, ", "))
 	return nil
 }
 

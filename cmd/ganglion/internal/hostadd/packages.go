@@ -16,7 +16,7 @@ func findPackages(named []string) (all []plan.Package, err error) {
 	for _, path := range named {
 		p, err := readPackage(path)
 		if err != nil {
-			return nil, api.Invalidf("add: --package %s: %w", textfile.AsTyped(path), err)
+			return nil, api.Invalidf("add: --package %s: %w", textfile.QuoteArgForMessage(path), err)
 		}
 		all = append(all, p)
 	}

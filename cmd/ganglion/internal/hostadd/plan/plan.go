@@ -51,7 +51,7 @@ type Step struct {
 func Decide(machines []Machine, mesh Mesh, packages []Package) ([]Step, error) {
 	var steps []Step
 	var refusals []error
-	release := mesh.Release()
+	release := mesh.LeaderVersion()
 	for _, m := range machines {
 		s := stepFor(m)
 		err := cmp.Or(s.checkMachine(mesh), s.checkName(mesh, steps))
@@ -68,8 +68,8 @@ func Decide(machines []Machine, mesh Mesh, packages []Package) ([]Step, error) {
 	return steps, errors.Join(refusals...)
 }
 
-// Release returns the version of the leader, or "".
-func (m Mesh) Release() string {
+// LeaderVersion returns the version of the leader, or "".
+func (m Mesh) LeaderVersion() string {
 	for _, h := range m.Hosts {
 		if h.Role == "leader" {
 			return h.Version

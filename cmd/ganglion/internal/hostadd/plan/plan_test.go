@@ -80,12 +80,12 @@ func TestParseConfig(t *testing.T) {
 
 func TestWatchWaitsUntilHostsAreHealthy(t *testing.T) {
 	now := time.Unix(1000, 0)
-	w := Watch{Names: []string{"b", "c"}, Changed: now}
+	w := HostHealthChecker{Names: []string{"b", "c"}, Changed: now}
 	hosts := []api.Host{{Name: "a", Role: "leader", Status: "alive"}, {Name: "b", Status: "alive"}, {Name: "c", Status: "joining"}}
 	look := func(want string) {
 		t.Helper()
 		now = now.Add(probeTime)
-		if got := fmt.Sprint(w.Look(hosts, now)); got != want {
+		if got := fmt.Sprint(w.Check(hosts, now)); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

@@ -1,0 +1,299 @@
+package copies
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/internal/dump"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/program"
+)
+
+const (
+	restoreTestPollInterval = 500 * time.Millisecond // delay between two attempts at a health check during a restore test
+	// restoreTestDeadlineFactor multiplies the health check deadline during a restore test, because the test runs at low priority.
+	restoreTestDeadlineFactor = 3
+	// verifyCommandTimeout bounds the command of intent.Verify.
+	verifyCommandTimeout = time.Hour
+	// firstRestoreTestPort is the first dynamic port in a restore test. The test has its own network, so no port can be in use.
+	firstRestoreTestPort = 20000
+)
+
+// RestoreTest is a request to test a backup. An isolated, temporary copy of the app runs on the restored data.
+type RestoreTest struct {
+	Assignment topology.Assignment // assignment of the real copy whose backup is tested
+	Command    []string            // verification command, run after the checks pass; may be nil
+	NoRoot     bool                // the mesh has image_root=off
+
+	// A restore test always runs in a container, even if the app normally runs directly on the host. For such an app,
+	// HostImage is a stub root file system, and HostBinds mounts the host's system directories into it. See
+	// container.WriteHostImage.
+	HostImage string
+	HostBinds []workload.Bind
+
+	Restored func() // called when the copy has all its data, and has passed its checks
+}
+
+// restoreTestConfig holds the settings of a runner whose copy exists only to test a backup.
+type restoreTestConfig struct {
+	RestoreTest
+	packageDir string // package directory of an app that has no container image
+}
+
+// RunRestoreTest tests a backup by running the app on the restored data, in a container without network access. If the backup is
+// a database dump, it is imported first. The app's health checks and its optional verify command must pass. The container is
+// gone when the call returns, and never appears in status reports.
+func (m *Manager) RunRestoreTest(ctx context.Context, req RestoreTest) error {
+	r, err := m.reserveRestoreTestCopy(ctx, req)
+	if err != nil {
+		return err
+	}
+	defer m.releaseRestoreTestCopy(r.id)
+
+	var outputEnd outputTail
+	var exit *workload.Exit
+	err = captureOutput(&outputEnd, func(output *os.File) error {
+		null, err := os.Open(os.DevNull)
+		if err != nil {
+			return err
+		}
+		defer null.Close()
+		r.assignment.spec.Streams = &workload.Command{Stdin: null, Stdout: output, Stderr: output}
+		makePipesOpenable(*r.assignment.spec.Streams)
+		exit, err = r.runRestoreTestCopy(ctx)
+		return err
+	})
+	if exit != nil {
+		cause := workload.FindExitCauseInOutput(m.cfg.Secrets.Redact(r.id.App, string(outputEnd)))
+		return errors.New("the scratch copy has ended: " + workload.WithOutputLine(workload.Brief(*exit), cause, true))
+	}
+	return err
+}
+
+// AwaitRestoreTestStopped waits until no leftover restore test is running under the given id. An agent that died during a test may
+// have left one.
+func (m *Manager) AwaitRestoreTestStopped(ctx context.Context, id workload.CopyID) error {
+	for {
+		m.mu.Lock()
+		stopped := m.leases.adopted && m.runners[id] == nil
+		m.mu.Unlock()
+		if stopped {
+			return nil
+		}
+		if !sleep.For(ctx, oneOffPoll) {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// reserveRestoreTestCopy reserves an id for the temporary copy of a restore test, and returns its runner. The caller must run only
+// one test at a time.
+func (m *Manager) reserveRestoreTestCopy(ctx context.Context, req RestoreTest) (*runner, error) {
+	id := workload.CopyID(req.Assignment.Placement.Key()).RestoreTestID()
+	if err := m.AwaitRestoreTestStopped(ctx, id); err != nil {
+		return nil, err
+	}
+	m.mu.Lock()
+	m.oneOffIDs[id] = true
+	r := m.newRunner(id, nil, nil)
+	m.mu.Unlock()
+
+	r.restoreTest, r.assignment = &restoreTestConfig{RestoreTest: req}, newCopyAssignment(&m.cfg, restoreTestAssignment(req.Assignment, id))
+	r.assignment.spec.SelfHeal, r.assignment.spec.MayEnd, r.assignment.spec.Once = false, false, true
+	r.assignment.spec.Container.NoRoot = req.NoRoot && req.Assignment.Spec.Run.Image != ""
+	r.assignment.spec.CPU = min(cmp.Or(r.assignment.spec.CPU, 1), 1)
+	return r, nil
+}
+
+func (m *Manager) releaseRestoreTestCopy(id workload.CopyID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.oneOffIDs, id)
+}
+
+// restoreTestAssignment derives the assignment for a restore test from that of the real copy. The test copy gets no network and
+// no lease, and can only read the host paths that it mounts.
+func restoreTestAssignment(a topology.Assignment, id workload.CopyID) topology.Assignment {
+	app := &a.Spec
+	app.Singleton, app.Restart.Never, app.Run.Network = false, false, intent.NetworkNone
+	app.Run.Sysctls = nil // sysctls may name network interfaces that do not exist in a restore test
+	app.Mounts = maps.Clone(app.Mounts)
+	for path, mount := range app.Mounts {
+		mount.ReadOnly = true
+		app.Mounts[path] = mount
+	}
+
+	a.Placement.N, a.Placement.Ports = id.N, maps.Clone(a.Placement.Ports)
+	for i, name := range slices.Sorted(maps.Keys(a.Placement.Ports)) {
+		a.Placement.Ports[name] = cmp.Or(a.Placement.Ports[name], firstRestoreTestPort+i)
+	}
+	return a
+}
+
+// sandboxRestoreTest adjusts the spec so that a restore test cannot disturb the production copy. It gives the test a private
+// runtime directory. An app that normally runs directly on the host is put into a container.
+func (r *runner) sandboxRestoreTest() {
+	spec := &r.assignment.spec
+
+	// The production copy uses the runtime directory on the host, so give the test a tmpfs instead.
+	if path := spec.Settings.RuntimePath(); path != "" {
+		spec.Container.Tmpfs = append(slices.Clip(r.assignment.app.Run.Tmpfs), intent.Tmpfs{Path: path})
+		spec.Env["RUNTIME_DIRECTORY"] = cmp.Or(spec.Env["RUNTIME_DIRECTORY"], path)
+		spec.Settings.RuntimeDir = ""
+	}
+	if r.assignment.app.Run.Image != "" {
+		return
+	}
+
+	// Set USER, HOME and the other login variables, which containers lack but programs such as mariadb-install-db need. The
+	// default home directory is not writable in the container, so use /tmp.
+	*spec = program.LoginOf(spec.User, r.id, "/tmp").AddTo(*spec)
+
+	r.restoreTest.packageDir = spec.Package
+	spec.Dir = r.assignment.app.Run.Dir
+	spec.Dir = program.WorkDir(*spec, filepath.Join(r.copyDir(), "state"))
+	if name := spec.Command[0]; spec.Package != "" && strings.Contains(name, "/") && !filepath.IsAbs(name) {
+		spec.Command[0] = filepath.Join(spec.Package, name)
+	}
+	spec.Package, spec.User, spec.Container.Hostname = r.restoreTest.HostImage, cmp.Or(spec.User, "nobody"), "localhost"
+}
+
+// restoreTestHostMounts returns the extra mounts needed when a restore test runs a plain host program inside a container. They
+// provide the host's system directories and the app's package and files. In all other cases it returns nil.
+func (r *runner) restoreTestHostMounts(context.Context, bool) ([]workload.Bind, error) {
+	if r.restoreTest == nil || r.assignment.app.Run.Image != "" {
+		return nil, nil
+	}
+	binds := slices.Clone(r.restoreTest.HostBinds)
+	for _, dir := range []string{r.restoreTest.packageDir, r.m.cfg.appFilesDir(r.id).DirectAccessDir()} {
+		if _, err := os.Stat(dir); err == nil {
+			binds = append(binds, workload.Bind{Source: dir, Path: dir, ReadOnly: true})
+		}
+	}
+	return binds, nil
+}
+
+// volumes returns the provider of the copy's volume directories. Restore tests use a simpler one.
+func (r *runner) volumes() Volumes {
+	if r.restoreTest != nil {
+		return restoreTestVolumes{r.m.cfg.Volumes}
+	}
+	return r.m.cfg.Volumes
+}
+
+// restoreTestVolumes implements Volumes for restore tests. It just creates directories, since the data manager does not track
+// temporary data.
+type restoreTestVolumes struct{ Volumes }
+
+func (v restoreTestVolumes) Share(_ context.Context, id workload.CopyID, dir, subdir string, _ bool) error {
+	root, err := os.OpenRoot(v.CopyDir(id))
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	return root.MkdirAll(filepath.Join(dir, subdir), 0o755)
+}
+
+// runRestoreTestCopy starts the temporary copy of a restore test, runs the checks, and then kills the copy. If the process exits
+// prematurely, its exit status is returned.
+func (r *runner) runRestoreTestCopy(ctx context.Context) (earlyExit *workload.Exit, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	r.checks.instanceCtx, r.checks.endInstance = context.WithCancel(ctx)
+	defer r.cleanUpOneOff(ctx)
+	if err := r.startOneOff(ctx, func(string) {}); err != nil {
+		return nil, fmt.Errorf("start the scratch copy: %w", err)
+	}
+	program.LowerProcessPriority(r.handle.Instance().Pid)
+
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		select {
+		case exit := <-r.exits:
+			earlyExit = &exit
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	err = r.verifyRestoredData(ctx)
+	cancel()
+	watching.Wait()
+	return earlyExit, err
+}
+
+func (r *runner) verifyRestoredData(ctx context.Context) error {
+	driver, ok := r.m.cfg.Driver.(workload.Attacher)
+	if !ok {
+		return errors.New("the driver of this host runs no commands beside copies")
+	}
+	run, spec := r.m.commandRunnerFor(r.id), r.handle.Instance().Spec
+	spec.Secrets = r.assignment.spec.Secrets
+	run.attach = func(ctx context.Context, c workload.Command) (workload.Exit, error) {
+		makePipesOpenable(c)
+		return driver.Attach(ctx, spec, c)
+	}
+
+	if err := r.awaitChecks(ctx); err != nil {
+		return err
+	}
+	if dump.IsWaitingToLoad(r.copyDir()) {
+		if err := importDump(ctx, r.copyDir(), nil, run, func(string) {}); err != nil {
+			return fmt.Errorf("load the dump: %w", err)
+		}
+		if err := r.awaitChecks(ctx); err != nil {
+			return err
+		}
+	}
+	if r.restoreTest.Restored(); len(r.restoreTest.Command) == 0 {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, verifyCommandTimeout)
+	defer cancel()
+	if err := run.runWithoutInput(ctx, r.restoreTest.Command, io.Discard); err != nil {
+		return fmt.Errorf("verify.command has failed: %w", err)
+	}
+	return nil
+}
+
+// awaitChecks waits until each check has passed. A copy without checks has to run for healthy_for.
+func (r *runner) awaitChecks(ctx context.Context) error {
+	app := r.assignment.app
+	if len(r.checks.probes) == 0 && !sleep.For(ctx, app.Update.HealthyFor.Std()) {
+		return ctx.Err()
+	}
+
+	timeout := app.Update.Deadline
+	for _, c := range r.assignment.checks {
+		timeout = max(timeout, c.Grace)
+	}
+	end := time.Now().Add(restoreTestDeadlineFactor * timeout.Std())
+	for i, p := range r.checks.probes {
+		for !r.assignment.checkControlsRouting(i) {
+			result := r.checks.probeOnce(ctx, p)
+			if result.Outcome == workload.Passed {
+				break
+			}
+			if time.Now().After(end) {
+				return fmt.Errorf("the scratch copy fails its check %s: %s; if the app needs a network, set verify.files_only", r.assignment.target.Policy.Checks[i].Name, result.Why)
+			}
+			if !sleep.For(ctx, restoreTestPollInterval) {
+				return ctx.Err()
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,74 @@
+package agent
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/room"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+)
+
+// diskNote is the key of the host note about a disk that refuses writes.
+const diskNote = "disk"
+
+// raftLogFile is the path of this host's Raft log. The disk monitor keeps space available for it to grow. Users free a full
+// disk by stopping, changing or deleting apps, and each of those needs a write to this log.
+const raftLogFile = dirRaft + "/raft/log.db"
+
+func (m *meshMember) newDiskSpaceMonitor() *room.DiskMonitor {
+	return room.New(room.Config{
+		Dir: m.store.dir, Grows: []string{m.store.path(raftLogFile)}, Changed: m.diskStateChanged, Logger: m.log,
+		Low: func(lacks int64) { m.cache.packages.NotifyLowDiskSpace(lacks) }, Fault: m.cfg.Seams.Disk,
+	})
+}
+
+// diskStateChanged emits one event when the disk begins to refuse writes, and one when it recovers. On recovery it saves
+// the state that could not be written.
+func (m *meshMember) diskStateChanged(c room.DiskStateChange) {
+	m.cordon.SetDiskError(c.Why) // cordon first, because recording an event blocks on a hung disk
+	subject := events.HostSubject(m.self.Name)
+	if c.Why != "" {
+		m.notes.Set(health.HostDisk, diskNote, describeDiskFault(c.Why, m.store.dir)+"; until then it gets no new copies")
+		m.events.emit(events.New(subject, events.HostDiskBlocked{Reason: c.Why, FreeBytes: c.Free}))
+		return
+	}
+	m.notes.Set(health.HostDisk, diskNote, "")
+	m.events.emit(events.New(subject, events.HostDiskRecovered{AfterMS: c.After.Milliseconds()}))
+	if err := m.copies.SaveLocallyStoppedCopies(); err != nil {
+		m.log.Warn("save local state after the disk recovered", "error", err)
+	}
+}
+
+// describeDiskFault explains why the disk refuses writes, with a remedy.
+func describeDiskFault(reason, dir string) string {
+	remedy := "free some room"
+	switch reason {
+	case durable.ReadOnly:
+		remedy = "repair and remount it"
+	case durable.Broken, durable.Hangs:
+		remedy = "look for its errors in the kernel's log"
+	case durable.OverQuota:
+		remedy = "raise the quota or remove files"
+	case durable.NoInodes:
+		remedy = "remove files"
+	}
+	return reason + " below " + dir + ": " + remedy
+}
+
+// scratchFileNotes names the app with the most scratch files, if the disk is full.
+func scratchFileNotes(diskFault string, stored []api.Stored) []api.Note {
+	if diskFault != durable.Full || len(stored) == 0 {
+		return nil
+	}
+	most := slices.MaxFunc(stored, func(a, b api.Stored) int { return cmp.Compare(a.Scratch, b.Scratch) })
+	if most.Scratch == 0 {
+		return nil
+	}
+	return mesh.WarningsFromTexts(health.HostDiskLow, fmt.Sprintf("app %s has %s of scratch files, most of them in %.100q: ganglion restart %[1]s deletes them", most.App, topology.DataSize(most.Scratch), most.ScratchDir))
+}

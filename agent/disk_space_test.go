@@ -1,0 +1,23 @@
+package agent
+
+import (
+	"slices"
+	"syscall"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+)
+
+func TestFullDiskNamesTheScratchFiles(t *testing.T) {
+	stored := []api.Stored{{App: "db", Bytes: 9e9}, {App: "wiki", Scratch: 2e7, ScratchDir: "/var/cache"}, {App: "www", Scratch: 1e6}}
+	full := durable.WriteFailureReason(syscall.ENOSPC)
+	want := []string{`app wiki has 20 MB of scratch files, most of them in "/var/cache": ganglion restart wiki deletes them`}
+	if got := mesh.WarningTexts(scratchFileNotes(full, stored)); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if got := slices.Concat(scratchFileNotes("", stored), scratchFileNotes(durable.WriteFailureReason(syscall.EROFS), stored), scratchFileNotes(full, stored[:1]), scratchFileNotes(full, nil)); len(got) > 0 {
+		t.Errorf("without a full disk or without scratch files: %q", got)
+	}
+}

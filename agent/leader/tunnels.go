@@ -1,0 +1,73 @@
+package leader
+
+import (
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// tunnelSetupTimeout limits how long the planner waits for a host to set up its overlay network tunnel.
+const tunnelSetupTimeout = 5 * time.Second
+
+// tunnelManager chooses the tunnel type between hosts (WireGuard or VXLAN) when it is first needed, and stores the hosts'
+// public keys. It belongs to the leader's loop.
+type tunnelManager struct {
+	idle map[string]time.Time // when the leader began to wait for each host to set up its end of the tunnel
+}
+
+// step returns a command that brings the overlay network's settings in line with the host reports, or nil if none is needed.
+// While a host is still setting up its tunnel, it also pauses placement by clearing obs.Settled. Otherwise a copy could land
+// on a host where the setup then fails.
+func (m *tunnelManager) step(state *topology.State, obs *topology.Observations, reports *HostReports, now time.Time) *topology.SetNetwork {
+	before := m.idle
+	if m.idle = nil; !state.NetworkInUse() {
+		return nil
+	}
+
+	m.idle = map[string]time.Time{}
+	links := map[string]api.LinkReport{}
+	for h := range state.EachHost() {
+		r, _ := reports.Of(h.Name, now).LastKnown()
+		if r.HostID != h.ID || r.Services == nil {
+			continue
+		}
+		if links[h.Name] = r.Services.Link; r.Services.Link.Idle && obs.Hosts[h.Name].Alive {
+			if m.idle[h.Name] = before[h.Name]; before[h.Name].IsZero() {
+				m.idle[h.Name] = now
+			}
+			obs.Settled = obs.Settled && now.Sub(m.idle[h.Name]) >= tunnelSetupTimeout
+		}
+	}
+	return networkChange(state, links, obs.Settled)
+}
+
+// networkChange returns a command that stores the hosts' new tunnel public keys, or nil if nothing changes. Once all hosts
+// have reported, the command also chooses between WireGuard and VXLAN, unless the mesh has already chosen.
+func networkChange(state *topology.State, links map[string]api.LinkReport, allReported bool) *topology.SetNetwork {
+	var c topology.SetNetwork
+	taken, hosts, link := map[string]bool{}, 0, topology.LinkWireGuard
+	for h := range state.EachHost() {
+		taken[h.LinkKey] = true
+	}
+
+	for h := range state.EachHost() {
+		r := links[h.Name]
+		if r.Kernel {
+			if hosts++; !r.WireGuard {
+				link = topology.LinkVXLAN
+			}
+		}
+		if !taken[r.Key] && topology.ValidLinkKey(r.Key) { // a host with another host's key would receive that host's packets
+			c.Keys, taken[r.Key] = append(c.Keys, topology.HostWireGuardKey{Host: h.Name, ID: h.ID, Key: r.Key}), true
+		}
+	}
+
+	if allReported && hosts > 1 && state.Network().Link == "" {
+		c.First = link
+	}
+	if c.First == "" && c.Keys == nil {
+		return nil
+	}
+	return &c
+}

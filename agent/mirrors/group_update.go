@@ -1,0 +1,174 @@
+//go:build linux
+
+package mirrors
+
+// This file has the receiving side of a group update, which brings the mirrors of related apps to the same instant.
+// group_snapshot.go has the source host's side.
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/workload/transfer"
+)
+
+// headerGroupUpdate is the HTTP header that ties together the requests for mirrors that are updated as a group. A source host of
+// an earlier release ignores it.
+const headerGroupUpdate = "Ganglion-Joint-Round"
+
+// groupUpdateHeader is the parsed value of the HTTP header that ties together the requests for mirrors that are updated as a
+// group.
+type groupUpdateHeader struct {
+	id      string // random ID that all requests of the group share
+	members int    // number of mirrors that are updated together
+}
+
+func (h groupUpdateHeader) String() string { return h.id + " " + strconv.Itoa(h.members) }
+
+func parseGroupUpdateHeader(text string) (j groupUpdateHeader, ok bool) {
+	id, count, _ := strings.Cut(text, " ")
+	members, err := strconv.Atoi(count)
+	j = groupUpdateHeader{id, members}
+	return j, err == nil && members > 1 && j.String() == text
+}
+
+// mirrorsUpdatedTogether returns l and the mirrors that are updated together with it, in the order in which their locks are taken.
+// They belong to the same set of apps, and have the same source host, interval and max_pause.
+func (l *localMirror) mirrorsUpdatedTogether() []*localMirror {
+	assignment, members := l.currentAssignment(), []*localMirror{l}
+	if assignment.Place.Set == "" || !l.canJoinGroupUpdate() {
+		return members
+	}
+
+	for _, other := range l.manager.allLocalMirrors() {
+		o := other.currentAssignment()
+		sameTiming := o.Mirror.Every == assignment.Mirror.Every && o.Mirror.MaxPause == assignment.Mirror.MaxPause
+		if other != l && o.Place.Set == assignment.Place.Set && o.Home == assignment.Home && sameTiming && other.canJoinGroupUpdate() {
+			members = append(members, other)
+		}
+	}
+	slices.SortFunc(members, func(a, b *localMirror) int { return strings.Compare(a.key.String(), b.key.String()) })
+	return members
+}
+
+// canJoinGroupUpdate reports whether the mirror may be updated together with others. A mirror that has never been complete, or that is
+// reported as failing, may not, because it would hold the others back. Neither may the mirror of a copy that is being moved,
+// because the move must not wait for the others.
+func (l *localMirror) canJoinGroupUpdate() bool {
+	assigned, _ := l.manager.currentAssignments()
+	moves := slices.ContainsFunc(assigned.Transfers, func(x topology.TransferOrder) bool { return x.App == l.key.copy.App && x.N == l.key.copy.N })
+	obs := l.report()
+	return obs.Taken != 0 && obs.Why == "" && !moves
+}
+
+// lockUpdateGroup takes the update lock of this mirror and of all mirrors that are updated together with it. It returns the
+// locked mirrors.
+func (l *localMirror) lockUpdateGroup(ctx context.Context) ([]*localMirror, error) {
+	for {
+		members := l.mirrorsUpdatedTogether()
+		for i, m := range members {
+			if err := m.lockUpdates(ctx); err != nil {
+				unlockAll(members[:i])
+				return nil, err
+			}
+		}
+		if slices.Equal(members, l.mirrorsUpdatedTogether()) { // the group of mirrors may have changed during the wait for the locks
+			return members, nil
+		}
+		unlockAll(members)
+	}
+}
+
+func unlockAll(members []*localMirror) {
+	for _, m := range members {
+		m.unlockUpdates()
+	}
+}
+
+// groupUpdateAttempts is how many times a group of mirrors is tried together before each is updated separately. One retry covers a
+// copy that restarts during the snapshot.
+const groupUpdateAttempts = 2
+
+// updateMirrorsTogether updates the given mirrors to the same instant, and returns one result for each. If that keeps failing, it
+// updates them independently, so that one broken mirror does not hold back the others. The caller holds the update lock of
+// each mirror.
+func updateMirrorsTogether(ctx context.Context, members []*localMirror) []error {
+	for range groupUpdateAttempts {
+		errs := updateMirrorsConcurrently(ctx, members, newMirrorGroupUpdate(len(members)))
+		err := errors.Join(errs...)
+		if err == nil || ctx.Err() != nil {
+			return errs
+		}
+		if isPersistentFailure(err) {
+			break
+		}
+	}
+	return updateMirrorsConcurrently(ctx, members, nil)
+}
+
+// updateMirrorsConcurrently updates the given mirrors concurrently. With a non-nil group, they succeed or fail together. Otherwise they are
+// independent.
+func updateMirrorsConcurrently(ctx context.Context, members []*localMirror, group *mirrorGroupUpdate) []error {
+	errs := make([]error, len(members))
+	var rounds sync.WaitGroup
+	for i, m := range members {
+		rounds.Go(func() {
+			ctx, release := m.contextUntilStopped(ctx)
+			defer release()
+			if errs[i] = m.updateAndRecordResult(ctx, group); errs[i] != nil && group != nil {
+				group.fail()
+			}
+		})
+	}
+	rounds.Wait()
+	return errs
+}
+
+// mirrorGroupUpdate coordinates one attempt to update several mirrors together. No mirror commits before all have received their
+// data, so they all show the same instant even if the source host is lost midway.
+type mirrorGroupUpdate struct {
+	header     groupUpdateHeader
+	arrived    atomic.Int64 // number of mirrors that have received all their data
+	allArrived chan struct{}
+	failed     context.Context //nolint:containedctx // fail ends it, at the first failure of a member
+	fail       context.CancelFunc
+}
+
+func newMirrorGroupUpdate(members int) *mirrorGroupUpdate {
+	j := &mirrorGroupUpdate{header: groupUpdateHeader{rand.Text(), members}, allArrived: make(chan struct{})}
+	j.failed, j.fail = context.WithCancel(context.Background())
+	return j
+}
+
+// updateMirror updates one mirror of the group, but commits only once all the others have received their data. It is cancelled if
+// any of them fails before then.
+func (u *mirrorGroupUpdate) updateMirror(ctx context.Context, m *transfer.Mirror, cfg transfer.UpdateConfig) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	ignoreFailures := context.AfterFunc(u.failed, cancel)
+	defer ignoreFailures()
+
+	cfg.Header = http.Header{headerGroupUpdate: {u.header.String()}}
+	cfg.BeforeCommit = func(ctx context.Context) error {
+		if u.arrived.Add(1) == int64(u.header.members) {
+			close(u.allArrived)
+		}
+		select {
+		case <-u.allArrived:
+			ignoreFailures()
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	_, err := m.UpdateFromSource(ctx, cfg)
+	return err
+}

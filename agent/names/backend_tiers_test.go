@@ -1,0 +1,76 @@
+package names
+
+import (
+	"net/netip"
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/agent/reach"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+func TestHostSendsOnlyToCopiesThatItReaches(t *testing.T) {
+	m := newMesh(t)
+	m.declare("web", nil, "h1", "h2", "h3")
+	m.declare("far", nil, "h2", "h3")
+	reports := m.reports("h1", "h2", "h3")
+	table := Build(m.state, reports, Table{})
+
+	type (
+		paths   = map[reach.Path]reach.PathState
+		cordons = map[string]topology.Cordon
+	)
+	const first, second = "10.0.0.2:20000", "10.0.0.3:20001"
+	h2, h3 := reach.Path{Host: "h2"}, reach.Path{Host: "h3"}
+	for name, c := range map[string]struct {
+		app       string
+		paths     paths
+		cordons   cordons
+		want      string
+		unreached bool
+	}{
+		"one miss":                    {app: "far", paths: paths{h2: reach.PathDoubted}, want: first + " " + second},
+		"a silent host":               {app: "far", paths: paths{h2: reach.PathSilent}, want: second},
+		"a silent port":               {app: "far", paths: paths{{Host: "h2", Port: netip.MustParseAddrPort(first)}: reach.PathSilent}, want: second},
+		"only the link is silent":     {app: "far", paths: paths{{Host: "h2", Link: true}: reach.PathSilent}, want: first + " " + second},
+		"a path that returns":         {app: "far", paths: paths{h2: reach.PathReturning}, want: second},
+		"it is the only one":          {app: "far", paths: paths{h2: reach.PathReturning, h3: reach.PathSilent}, want: first},
+		"all are silent":              {app: "far", paths: paths{h2: reach.PathSilent, h3: reach.PathSilent}, want: first + " " + second, unreached: true},
+		"a cordon":                    {app: "far", cordons: cordons{"h3": topology.CordonDisk}, want: first},
+		"only a cordoned one answers": {app: "far", paths: paths{h2: reach.PathSilent}, cordons: cordons{"h3": topology.CordonDisk}, want: second},
+		"the own disk is broken":      {app: "web", cordons: cordons{"h1": topology.CordonDisk}, want: "10.0.0.2:20001 10.0.0.3:20002"},
+		"others cannot reach it":      {app: "web", cordons: cordons{"h1": topology.CordonUnreachable}, want: "10.0.0.1:20000 10.0.0.2:20001 10.0.0.3:20002"},
+	} {
+		o := observer("h1", reports["h1"])
+		o.Paths, o.Cordons = c.paths, c.cordons
+		view := table.View(o)
+		if got := backends(view, c.app); got != "["+c.want+"]" || (len(view.UnreachableApps()) > 0) != c.unreached {
+			t.Errorf("%s: got %s, want %s; unreached: %v", name, got, c.want, view.UnreachableApps())
+		}
+	}
+}
+
+func TestDoubtfulCopyServesOnlyAlone(t *testing.T) {
+	m := newMesh(t)
+	m.declare("web", nil, "h2", "h3")
+	reports := m.reports("h2", "h3")
+	reports["h2"] = IndexReadyCopies(addrOf("h2"), []Ready{{key("web", 0), Listening{Ports: map[string]int{"http": 20000}, Doubtful: true}}})
+	table := Build(m.state, reports, Table{})
+
+	if got := backends(table.View(observer("h1", Reported{})), "web"); got != "[10.0.0.3:20001]" {
+		t.Errorf("beside a sound copy: %s", got)
+	}
+	if got := backends(table.View(observer("h1", Reported{}, "h3")), "web"); got != "[10.0.0.2:20000]" {
+		t.Errorf("alone: %s", got)
+	}
+}
+
+func TestCordonedCopyServesBeforeOneThatIsAboutToStop(t *testing.T) {
+	o, addr := observer("h1", Reported{}), netip.MustParseAddrPort("10.0.0.2:80")
+	o.Cordons = map[string]topology.Cordon{"h2": topology.CordonReturning}
+	if o.rankBackend(Copy{Host: "h2"}, addr, false) >= o.rankBackend(Copy{Host: "h3", Withdrawn: true}, addr, false) {
+		t.Error("the withdrawn copy gets the traffic")
+	}
+	if got := o.rankBackend(Copy{Host: "h2"}, addr, true); got != inService {
+		t.Errorf("a selected copy has the standing %d, and would lose its connections", got)
+	}
+}

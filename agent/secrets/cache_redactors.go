@@ -1,0 +1,108 @@
+package secrets
+
+import (
+	"crypto/rand"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
+)
+
+// redactorsFile is the on-disk form of the data for redacting secrets from logs. It has an entry for each app that has copies or
+// logs on this host.
+type redactorsFile struct {
+	Apps map[string]storedRedactor `json:"apps"`
+}
+
+type storedRedactor struct {
+	Salt  []byte        `json:"salt"`
+	Lines []fingerprint `json:"lines"`
+}
+
+// Redact masks in text every secret value that the app has had on this host. It does not mask the values of other apps,
+// because a mask would reveal a correct guess.
+func (c *Cache) Redact(app, text string) string {
+	c.mu.Lock()
+	m := c.redactors[app]
+	c.mu.Unlock()
+	if m == nil {
+		return text
+	}
+	return m.redact(text)
+}
+
+// loadRedactors reads the stored fingerprints with which secrets are redacted from logs. It skips the apps whose logs have been
+// deleted.
+func (c *Cache) loadRedactors() error {
+	var file redactorsFile
+	err := durable.ReadOrQuarantine(c.cfg.MasksPath, fileFormat, &file, c.cfg.Logger, "logs shows former values of secrets that copies have printed")
+	for app, m := range file.Apps {
+		if c.cfg.HasOutput(app) {
+			c.redactors[app] = newRedactor(m.Salt, m.Lines)
+		}
+	}
+	c.unsaved = c.unsaved || len(c.redactors) < len(file.Apps)
+	return err
+}
+
+// dropUnusedRedactors forgets the redaction fingerprints of apps that no longer need them. An app needs them while it has logs on this
+// host, or uses a secret in the old or the new assignments. The caller holds mu.
+func (c *Cache) dropUnusedRedactors(newSecretsByApp map[string][]topology.SecretRef) {
+	for app := range c.redactors {
+		if c.byApp[app] == nil && newSecretsByApp[app] == nil && !c.cfg.HasOutput(app) {
+			delete(c.redactors, app)
+			c.unsaved = true
+		}
+	}
+}
+
+// updateRedactors adds the present values to the masks of their apps. It is called with mu held.
+func (c *Cache) updateRedactors() {
+	for app, refs := range c.byApp {
+		m := c.redactors[app]
+		if m == nil {
+			m = newRedactor([]byte(rand.Text()), nil)
+		}
+		var current []fingerprint
+		declared := publicDeclarationText(c.specs[app])
+		for _, ref := range refs {
+			if value := c.values[ref]; !strings.Contains(declared, string(value)) {
+				current = append(current, fingerprints(m.salt, ref.Name, value)...)
+			}
+		}
+		if next := m.withCurrentSecrets(current); next != m {
+			c.redactors[app], c.unsaved = next, true
+		}
+	}
+}
+
+// publicDeclarationText returns the non-secret strings of an app's declaration, such as its name and command line. A secret
+// that occurs in them must not be redacted. For example, if the password equals the user name, seeing that name redacted in
+// the logs would give the password away.
+func publicDeclarationText(app intent.App) string {
+	texts := slices.Concat([]string{app.Name, app.Run.Image, app.Run.User, app.Run.Dir}, app.Run.Command, app.Run.Args, slices.Collect(maps.Values(app.Run.Env)))
+	for _, c := range app.Checks {
+		texts = append(texts, c.Command...)
+	}
+	for _, v := range app.Volumes {
+		texts = append(texts, v.Path)
+	}
+	for i, text := range texts { // remove ${...} placeholders, so that only literal text is compared with secrets
+		texts[i], _ = intent.Expand(text, func(string) (string, error) { return "\x00", nil })
+	}
+	return strings.Join(texts, "\x00")
+}
+
+func (c *Cache) writeRedactors(redactors map[string]*redactor) error {
+	if len(redactors) == 0 {
+		return removeDurably(c.cfg.MasksPath)
+	}
+	file := redactorsFile{Apps: map[string]storedRedactor{}}
+	for app, m := range redactors {
+		file.Apps[app] = storedRedactor{m.salt, m.lines}
+	}
+	return writeCacheFile(c.cfg.MasksPath, file)
+}

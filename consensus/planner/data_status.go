@@ -1,0 +1,233 @@
+package planner
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// showDataLossFor is how long the status shows that a copy started without its data, or may have
+// lost writes.
+const showDataLossFor = 7 * 24 * time.Hour
+
+// addDataStatus adds the size, location and condition of each copy's data to the app's status.
+func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
+	if !a.KeepsData() {
+		return
+	}
+	for _, dataLocation := range a.Homes {
+		key := topology.CopyKey{App: a.Spec.Name, N: dataLocation.N}
+		data := topology.CopyData{Copy: key.String(), Host: dataLocation.Host, Stayed: dataLocation.Stayed, Moving: sb.dataTransferProgress(a, dataLocation), Number: dataLocation.Data.ID}
+		data.Lineage, data.Missing, data.RestoreFailed = sb.view.dataHistoryOf(a, dataLocation), dataLocation.Checkpoint.Missing != "", dataLocation.RestoreFailed
+		data.Bytes, data.Written = dataUsage(sb.view.hostStoringData(&dataLocation), key, dataLocation.Checkpoint)
+
+		if why := dataLocation.Checkpoint.Loss.Why; why != "" && !dataLocation.DataLossAcknowledged() && sb.view.obs.Now.Sub(time.UnixMilli(dataLocation.LossAt)) < showDataLossFor {
+			data.Loss = why
+			if st.State == topology.AppSteady && st.Why == "" {
+				st.Why = fmt.Sprintf("%s may have lost writes: %s", key, why)
+			}
+		}
+		if dataLocation.Older != nil {
+			data.OlderHost, data.Emptied = dataLocation.Older.Host, time.UnixMilli(dataLocation.Older.At).UTC()
+			if st.State == topology.AppSteady && st.Why == "" && sb.view.obs.Now.Sub(data.Emptied) < showDataLossFor {
+				st.Why = fmt.Sprintf("%s began empty on %s; its older data is on %s", key, dataLocation.Host, dataLocation.Older.Host)
+			}
+		}
+
+		sb.addMirrorStatus(a, dataLocation, &data, st)
+		sb.addRestoreCandidate(a, dataLocation, &data)
+		data.Client = a.canSafelyDiscardVolumes(dataLocation)
+		data.Returns = sb.view.dataBeforeFailedDumpImport(a, dataLocation).ID != ""
+
+		// If the data is missing, unreachable or being moved, explain that in the copy's status message.
+		for i, cs := range st.Copies {
+			if cs.ID != data.Copy {
+				continue
+			}
+			st.Copies[i].Why = addDataDetails(data, cs.Why, sb.view.obs.Now)
+			if sb.awaitsDataHost(a, dataLocation, cs) {
+				hint := ""
+				if data.Moving == nil {
+					hint = sb.lostDataHostHint(a, dataLocation)
+				}
+				st.Copies[i].Why += hint
+				st.Copies[i].DataWait = addDataDetails(data, sb.scheduler.dataWaitReason(a.placementRequestFor(key, a.Version, nil)), sb.view.obs.Now) + hint
+			}
+			// The host's error message ends with suggested fixes. Replace them, because only the leader knows which other
+			// hosts have data to restore from.
+			if cause, _, _ := strings.Cut(cs.Why, "; "); data.Missing && cs.State == topology.CopyFailed {
+				st.Copies[i].Why = cause + sb.view.dataLossRemedies(a, dataLocation, dataLocation.Host).String()
+			}
+			if c := a.copyByNumber(dataLocation.N); c != nil && c.obs.LoadFailed && !data.Returns {
+				st.Copies[i].Why += "; to try again: ganglion restart " + data.Copy
+			}
+			if m := data.Moving; m != nil && m.From != "" {
+				st.Copies[i].Why, st.Copies[i].DataWait = "starts on "+m.To+" from "+m.From, ""
+			} else if m != nil && cs.Why == "" {
+				st.Copies[i].Why = "moves with its data to " + m.To
+			}
+		}
+		st.Data = append(st.Data, data)
+	}
+}
+
+// awaitsDataHost reports whether a copy cannot run because the host with its data is off, or was removed.
+func (sb *statusBuilder) awaitsDataHost(a *appPlan, dataLocation topology.Home, cs topology.CopyStatus) bool {
+	if dataHost := sb.view.hostStoringData(&dataLocation); dataHost != nil && dataHost.obs.Alive || a.Stopped || a.MayStartWithoutData(dataLocation) {
+		return false
+	}
+	if _, moves := sb.view.state.Transfer(a.copyKey(dataLocation)); moves && a.lease.live { // the copy is already being moved, and waits for its lease rather than for the host
+		return false
+	}
+	return cs.Host == "" && sb.view.obs.Settled || cs.State == topology.CopyLost && !a.Spec.PerHost
+}
+
+// addRestoreCandidate sets d.Kept to the best leftover data from which the copy could be restored. It does so only if the copy's own
+// data is unavailable or may be incomplete.
+func (sb *statusBuilder) addRestoreCandidate(a *appPlan, dataLocation topology.Home, d *topology.CopyData) {
+	available := sb.view.isDataAvailable(dataLocation)
+	if available && d.Loss == "" && dataLocation.Older == nil {
+		return
+	}
+	list := slices.DeleteFunc(sb.view.restorableLeftoverData(a.Spec, dataLocation.N), func(k topology.KeptData) bool {
+		return k.Relation == topology.RelationUnrelated || available && k.Relation != topology.RelationForked
+	})
+	if len(list) > 0 {
+		d.Kept = new(pickDataToRestore(list))
+	}
+}
+
+// dataTransferProgress returns the progress of a copy's transfer, or nil if there is none.
+func (sb *statusBuilder) dataTransferProgress(a *appPlan, dataLocation topology.Home) *topology.Moving {
+	transfer, ok := sb.view.state.Transfer(a.copyKey(dataLocation))
+	if !ok {
+		return nil
+	}
+	o := sb.view.byName[transfer.To].obs.Transfers[transfer.ID]
+	switch {
+	case !sb.view.obs.Hosts[transfer.To].Alive:
+		o.Why = "waits for " + transfer.To + ", which is off"
+	case !sb.view.obs.Hosts[transfer.From].Alive && !transfer.Empty && !transfer.RestoresSavedData() && !o.Done:
+		o.Why = fmt.Sprintf("waits for %s, %s and is off; start that host%s", transfer.From, hasDataText, sb.view.dataLossRemedies(a, dataLocation, transfer.To))
+	}
+	m := &topology.Moving{To: transfer.To, Bytes: o.Bytes, Total: o.Total, Stopped: transfer.Final, Why: o.Why}
+	if transfer.RestoresSavedData() {
+		m.From = transfer.Source.String()
+	}
+	return m
+}
+
+// WhyCopyCannotMoveTo returns why a host would refuse a copy that a user moves there, or "" if the host would take the copy.
+func WhyCopyCannotMoveTo(s *topology.State, obs topology.Observations, key topology.CopyKey, host string) string {
+	view := newMeshView(s, obs)
+	for _, a := range view.apps {
+		if h := view.byName[host]; a.Spec.Name == key.App && a.group != nil && h != nil && h != a.group.currentHost {
+			return a.group.whyDoesNotFitOn(h, false)
+		}
+		i, ok := findCopy(a.copies, key.N)
+		if h := view.byName[host]; a.Spec.Name == key.App && ok && a.group == nil && h != nil && h != a.copies[i].host {
+			return h.refusal(a.placementRequestForMove(a.copies[i]))
+		}
+		if a.Spec.Name == key.App && !ok && topology.BlockedByWorkerPolicy(s, key.App, host) { // the copy is not placed, so only its data would move
+			return "refused by " + optInRule
+		}
+	}
+	return ""
+}
+
+// placementRequestForMove returns a copy's requirements for the host that it moves to. It ignores where the copy's data is now,
+// and any destination that was requested before.
+func (a *appPlan) placementRequestForMove(c *copyPlan) *placementRequest {
+	n := a.placementRequestFor(c.Key(), c.Version, c.Ports)
+	n.dataLocation, n.requestedHost, n.moving = nil, "", true
+	return n
+}
+
+// Evacuation chooses new hosts for the copies that have their data on the given host, and explains why some must stay. It
+// never concentrates an app's copies so much that one host failure would break the app's quorum.
+func Evacuation(s *topology.State, obs topology.Observations, host string) (moves []topology.MoveCopy, stay []topology.Unplaced) {
+	view := newMeshView(s, obs)
+	return (&scheduler{view, newMassFailureGate(view)}).evacuate(view.byName[host], false)
+}
+
+// evacuate chooses new hosts for the copies that have their data on the source host. Unless allowQuorumRisk is set, it
+// avoids moves after which one host failure would break an app's quorum.
+func (sc *scheduler) evacuate(source *hostPlan, allowQuorumRisk bool) (moves []topology.MoveCopy, stay []topology.Unplaced) {
+	view := sc.view
+
+	for _, g := range view.groups {
+		if len(g.dataLocations) == 0 || len(g.moves) > 0 || g.currentHost != source || source == nil {
+			continue
+		}
+		key, to := g.dataLocations[0].Key(), sc.bestOtherHost(g)
+		if to == nil {
+			stay = append(stay, topology.Unplaced{Copy: key, Reason: "no host will do for its " + g.String() + ": " + sc.whyOtherHostsRefuseGroup(g)})
+			continue
+		}
+		for _, c := range g.copies() {
+			to.reserve(c.app, c.app.placementRequestForGroupMove(c.N, c.Version, c.Ports).buildPlacement(to, c.Version))
+		}
+		for _, a := range g.apps {
+			a.dataTarget = to
+		}
+		moves = append(moves, topology.MoveCopy{App: key.App, N: key.N, Host: to.Name})
+	}
+
+	// The remaining apps need not share a host, so choose a destination for each copy separately.
+	for _, a := range view.apps {
+		if !a.KeepsData() || a.Spec.PerHost || a.group != nil || source == nil {
+			continue
+		}
+		for _, c := range a.copies {
+			if c.host != source || view.isTransferring(c) {
+				continue
+			}
+			n := a.placementRequestForMove(c)
+			n.avoidHosts = []string{source.Name}
+			to := sc.choose(n)
+			if to == nil {
+				stay = append(stay, topology.Unplaced{Copy: c.Key(), Reason: sc.refusal(n)})
+				continue
+			}
+			if !allowQuorumRisk && a.risksQuorumOn(c.N, to) {
+				why := fmt.Sprintf("%s; join another host, or accept that with ganglion move %s %s", a.quorumRiskText(to.Name), c.Key(), to.Name)
+				stay = append(stay, topology.Unplaced{Copy: c.Key(), Reason: why})
+				continue
+			}
+			next := n.buildPlacement(to, c.Version)
+			to.reserve(a, next)
+			a.spreadCache, a.dataTarget = nil, to
+			moves = append(moves, topology.MoveCopy{App: c.App, N: c.N, Host: to.Name, Paced: true})
+		}
+	}
+	return moves, stay
+}
+
+// addDataDetails adds the size and age of a copy's data to a reason.
+func addDataDetails(d topology.CopyData, why string, now time.Time) string {
+	if d.Bytes == 0 && d.Written.IsZero() {
+		return why
+	}
+	text := topology.DataSize(d.Bytes)
+	if !d.Written.IsZero() && !now.IsZero() {
+		text += ", written " + topology.Ago(now.Sub(d.Written))
+	}
+	return strings.Replace(why, hasDataText, hasDataText+" ("+text+")", 1)
+}
+
+// dataUsage returns the size of a copy's data and the time of its last write. If the host has not reported them to this
+// leader, it uses the values last saved in the Raft state.
+func dataUsage(h *hostPlan, key topology.CopyKey, c topology.Checkpoint) (int64, time.Time) {
+	if h != nil {
+		if o := h.obs.Copies[key]; o.DataBytes != 0 || !o.DataWritten.IsZero() {
+			return o.DataBytes, o.DataWritten
+		}
+	}
+	if c.Written == 0 || c.Filled == "" || c.Missing != "" {
+		return 0, time.Time{}
+	}
+	return c.Bytes, time.UnixMilli(c.Written).UTC()
+}

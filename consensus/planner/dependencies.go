@@ -1,0 +1,83 @@
+package planner
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// findAwaitedJob works out what blocks an app's new version from starting, and stores it in awaitedJob. The blocker is a
+// one-shot job that has not succeeded yet, or an app that still lacks its certificate, possibly this one. Dependencies in
+// Spec.After are followed recursively, so that apps deployed together start in order.
+func (v *meshView) findAwaitedJob(a *appPlan) {
+	if a.afterListChecked || a.Version == a.Stable || a.Rollout.Back {
+		return
+	}
+	a.afterListChecked = true
+
+	if a.missingCertificate = topology.FirstMissingCertificate(v.state, a.Spec); a.missingCertificate != "" {
+		a.awaitedJob = a
+	}
+
+	for _, name := range a.Spec.After {
+		i, ok := slices.BinarySearchFunc(v.apps, name, func(o *appPlan, name string) int { return strings.Compare(o.Spec.Name, name) })
+		if !ok {
+			continue
+		}
+		other := v.apps[i]
+		v.findAwaitedJob(other)
+		job := other.awaitedJob
+		if job == nil && other.Spec.Once && (other.hasPendingRun() || other.Job.Run.Outcome != topology.RunDone) {
+			job = other
+		}
+		if job != nil && (a.awaitedJob == nil || job.jobNeedsUserAction()) {
+			a.awaitedJob = job
+		}
+	}
+}
+
+// jobNeedsUserAction reports whether an awaited one-shot job cannot succeed until a user acts, because it is stopped or has failed.
+func (a *appPlan) jobNeedsUserAction() bool {
+	return a.missingCertificate == "" && (a.Stopped || !a.hasPendingRun() && !a.Job.Active())
+}
+
+// awaitedJobReason returns the reason shown for a version that waits for a job or a certificate.
+func (a *appPlan) awaitedJobReason() string {
+	job := a.awaitedJob
+	why := "version " + a.Version + " waits for job " + job.Spec.Name
+	switch {
+	case job.missingCertificate != "":
+		return "version " + a.Version + " waits for the certificate of " + job.missingCertificate
+	case job.Stopped:
+		return why + ", which is stopped (ganglion start " + job.Spec.Name + ")"
+	case job.jobNeedsUserAction():
+		return why + ", which has failed (ganglion logs " + job.Spec.Name + ")"
+	}
+	return why + " to succeed"
+}
+
+// addAwaitedJobToStatus explains in an app's status that its rollout is waiting for a job or a certificate, if it is.
+func (a *appPlan) addAwaitedJobToStatus(st *topology.AppStatus) {
+	if a.awaitedJob == nil || st.State != topology.AppPending && st.State != topology.AppRolling {
+		return
+	}
+	if st.Why = a.awaitedJobReason(); a.awaitedJob.missingCertificate == "" {
+		st.AwaitedJob = a.awaitedJob.Spec.Name
+	}
+	if a.awaitedJob.jobNeedsUserAction() {
+		st.State = topology.AppHeld
+	}
+}
+
+// decideAssumingJobsSucceed is the variant of Decide for previews. It assumes that pending and running jobs succeed, so that no app
+// waits for them.
+func decideAssumingJobsSucceed(s *topology.State, obs topology.Observations) Decision {
+	p := newPlanner(s, obs)
+	for _, a := range p.view.apps {
+		if a.awaitedJob != nil && !a.awaitedJob.jobNeedsUserAction() {
+			a.awaitedJob = nil
+		}
+	}
+	return p.decide()
+}

@@ -1,0 +1,62 @@
+package planner
+
+import (
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// writesStoppedReport returns a host's report that a copy has stopped writing to its data. The report includes the time of
+// the stop. It returns false if the host that has the data has reported no such thing.
+func (v *meshView) writesStoppedReport(a *appPlan, dataLocation topology.Home) (report topology.CopyRest, ok bool) {
+	if dataHost := v.hostStoringData(&dataLocation); dataHost != nil && dataHost.reporting && dataLocation.Checkpoint.Missing == "" {
+		if i := slices.IndexFunc(dataHost.obs.Rests, func(r topology.CopyRest) bool { return r.Copy == a.copyKey(dataLocation) }); i >= 0 {
+			return dataHost.obs.Rests[i], true
+		}
+	}
+	return report, false
+}
+
+// hostsNeedingFinalMirrorSync returns the hosts that mirror a stopped copy and have not tried to update their mirror since it
+// stopped. It omits hosts without a complete mirror, because a first update may take hours.
+func (v *meshView) hostsNeedingFinalMirrorSync(a *appPlan, dataLocation topology.Home) (mirrorHosts []string, stopReport topology.CopyRest) {
+	stopReport, ok := v.writesStoppedReport(a, dataLocation)
+	for _, x := range dataLocation.Holders {
+		host, o := v.byName[x.Host], v.mirrorReportFrom(x.Host, a, dataLocation)
+		if ok && host.reporting && host.supportsFeatureLevel(topology.LineageLevel) && o.Taken != 0 && o.Taken <= stopReport.Since && o.Served != stopReport.Since {
+			mirrorHosts = append(mirrorHosts, x.Host)
+		}
+	}
+	return mirrorHosts, stopReport
+}
+
+// finalMirrorSyncsByHost returns the stopped copies whose mirrors are due for a final update, keyed by the mirror's host.
+// The result becomes Decision.Rounds.
+func (v *meshView) finalMirrorSyncsByHost() (stoppedCopies map[string][]topology.CopyRest) {
+	for _, a := range v.apps {
+		for _, h := range a.Homes {
+			mirrorHosts, stopReport := v.hostsNeedingFinalMirrorSync(a, h)
+			for _, host := range mirrorHosts {
+				if stoppedCopies == nil {
+					stoppedCopies = map[string][]topology.CopyRest{}
+				}
+				stoppedCopies[host] = append(stoppedCopies[host], stopReport)
+			}
+		}
+	}
+	return stoppedCopies
+}
+
+// finalMirrorSyncWaitReason returns a reason while a mirror lacks the last writes of a stopped copy on the host, and ""
+// otherwise.
+func (v *meshView) finalMirrorSyncWaitReason(host *hostPlan) string {
+	for _, rest := range host.obs.Rests {
+		if a := v.app(rest.Copy.App); a != nil {
+			h, _ := a.DataLocation(rest.Copy.N)
+			if holders, _ := v.hostsNeedingFinalMirrorSync(a, h); len(holders) > 0 && h.IsOn(host.Host) {
+				return "the mirror of " + rest.Copy.String() + " on " + holders[0] + " lacks its last writes"
+			}
+		}
+	}
+	return ""
+}

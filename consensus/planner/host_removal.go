@@ -1,0 +1,117 @@
+package planner
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// DataEvacuationPlan describes what has to happen to the data on a live host before the host is removed.
+type DataEvacuationPlan struct {
+	Moves []topology.MoveCopy // the moves to begin now
+	Waits string              // message that names a pending data move; empty if none is left
+	Stay  []topology.Unplaced // copies whose data cannot move, and would be lost if the host were removed
+}
+
+// PlanDataEvacuation plans the next moves of the data on a host. A move that has failed since the drain began is listed in Stay
+// and not retried, because each attempt stops its copy.
+func PlanDataEvacuation(s *topology.State, obs topology.Observations, host string) (plan DataEvacuationPlan) {
+	view := newMeshView(s, obs)
+	sc, source := &scheduler{view, newMassFailureGate(view)}, view.byName[host]
+	moves, stay := sc.evacuate(source, true) // accept a risk to app quorums: too few hosts may be left, and an alert reports it
+	for _, a := range view.apps {
+		for _, h := range a.Homes {
+			key := a.copyKey(h)
+			if why := view.whyMirrorBlocksRemoval(source, a, h); why != "" {
+				plan.Stay = append(plan.Stay, topology.Unplaced{Copy: key, Reason: why})
+			}
+			if !h.IsOn(source.Host) || a.Spec.PerHost || h.Checkpoint.Missing != "" && a.group == nil {
+				continue
+			}
+			move, why := sc.dataMoveForHostRemoval(a, h, moves, stay)
+			switch {
+			case why == "":
+				plan.Waits = cmp.Or(plan.Waits, "the data of "+key.String()+" moves to another host")
+				plan.Moves = append(plan.Moves, move...)
+			case !a.Spec.BeginsEmpty():
+				plan.Stay = append(plan.Stay, topology.Unplaced{Copy: key, Reason: why})
+			}
+		}
+	}
+	return plan
+}
+
+// dataMoveForHostRemoval returns the move that takes one copy's data off a host that is being removed, or why the data
+// cannot leave. It returns neither if no move needs to begin now. The last two arguments are the result of
+// scheduler.evacuate for that host.
+func (sc *scheduler) dataMoveForHostRemoval(a *appPlan, dataLocation topology.Home, plannedMoves []topology.MoveCopy, unmovable []topology.Unplaced) (_ []topology.MoveCopy, why string) {
+	key := a.copyKey(dataLocation)
+	if x, ok := sc.view.state.Transfer(key); ok {
+		return nil, sc.view.obs.Hosts[x.To].Transfers[x.ID].Why
+	}
+	if i := slices.IndexFunc(unmovable, func(u topology.Unplaced) bool {
+		return u.Copy == key || a.group != nil && a.group.member(u.Copy.App) != nil
+	}); i >= 0 {
+		return nil, unmovable[i].Reason
+	}
+
+	switch {
+	case dataLocation.Stayed != "" && sc.view.byName[dataLocation.Host].Drain != topology.DrainNone:
+		return nil, "its last move failed, " + dataLocation.Stayed
+	case a.group != nil, a.copyByNumber(dataLocation.N) != nil && !a.IsJob():
+		return slices.DeleteFunc(slices.Clone(plannedMoves), func(m topology.MoveCopy) bool { return m.App != key.App || m.N != key.N }), ""
+	case a.copyByNumber(dataLocation.N) != nil: // a job's data moves only after the drain has removed the job's placement
+		return nil, ""
+	case slices.ContainsFunc(sc.view.hosts, func(x *hostPlan) bool {
+		_, votes := sc.view.obs.Voters[x.Name]
+		return votes && !x.supportsFeatureLevel(topology.LineageLevel)
+	}):
+		return nil, "it runs nowhere, and its data can move only when all voters are upgraded"
+	}
+
+	n := a.placementRequestForRecovery(dataLocation)
+	n.avoidHosts = []string{dataLocation.Host}
+	if to := sc.choose(n); to != nil {
+		return []topology.MoveCopy{{App: key.App, N: key.N, Host: to.Name, Unplaced: true}}, ""
+	}
+	return nil, sc.refusal(n)
+}
+
+// whyMirrorBlocksRemoval returns why a host must not be removed, if it has the newest mirror of a copy whose own data is
+// unavailable. Otherwise it returns "".
+func (v *meshView) whyMirrorBlocksRemoval(host *hostPlan, a *appPlan, dataLocation topology.Home) string {
+	if holder, _ := v.newestMirror(a, dataLocation); holder.Host != host.Name || v.isDataAvailable(dataLocation) {
+		return ""
+	}
+	return "its data on " + dataLocation.Host + " is out of reach, and this host has its newest mirror"
+}
+
+// isDataAvailable reports whether the host that stores a copy's data is alive, and none of that data is missing.
+func (v *meshView) isDataAvailable(dataLocation topology.Home) bool {
+	dataHost := v.hostStoringData(&dataLocation)
+	return dataHost != nil && dataHost.obs.Alive && dataLocation.Checkpoint.Missing == ""
+}
+
+// advanceDataOnlyTransfer advances the data transfer of a copy that has no placement. It returns a reason if the transfer
+// must be aborted.
+func (p *recoveryPlanner) advanceDataOnlyTransfer(a *appPlan, dataLocation topology.Home, transfer topology.Transfer) (abortReason string) {
+	to, from := p.view.byName[transfer.To], p.view.hostStoringData(&dataLocation)
+	progress := to.obs.Transfers[transfer.ID]
+	switch {
+	case a.isHostLost(to):
+		return "host " + transfer.To + " is lost"
+	case !to.reporting:
+	case to.Drain != topology.DrainNone:
+		return "host " + transfer.To + " is being emptied"
+	case transfer.Final && progress.Done:
+		p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: a.copyKey(dataLocation), ID: transfer.ID, Arrived: true})
+	case from == nil || a.isHostLost(from):
+		return "host " + transfer.From + " is lost"
+	case progress.Why != "":
+		return progress.Why
+	case !transfer.Final && from.reporting && !slices.Contains(p.view.orphans[a.copyKey(dataLocation)], from):
+		p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: a.copyKey(dataLocation), ID: transfer.ID, Final: true})
+	}
+	return ""
+}

@@ -1,0 +1,158 @@
+package planner
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/cron"
+)
+
+// restoreTestRetryDelay is the wait before a failed restore test is retried, unless its schedule comes sooner. The wait is long
+// because each test reads a whole backup.
+const restoreTestRetryDelay = 6 * time.Hour
+
+// restoreTestPlanner verifies backups by starting the restore tests that are due, one at a time on each host.
+type restoreTestPlanner struct {
+	view  *meshView
+	draft *decisionBuilder
+
+	running []topology.OneOff // running test restores, including those that this decision begins
+}
+
+func (p *restoreTestPlanner) plan() {
+	p.abortDumpImportsOnDeadHosts()
+	p.running = p.view.state.RunningBackupVerifications()
+	for _, o := range p.running {
+		if host := p.view.byName[o.Host]; !host.obs.Alive { // end the test restore, so that it becomes due again on another host
+			p.draft.mirrors = append(p.draft.mirrors, topology.Command{EndOneOff: &topology.EndOneOff{ID: o.ID, Host: o.Host}})
+		}
+	}
+
+	for _, a := range p.view.apps {
+		if b, _ := a.Spec.Backup(); b.Verify != nil && !a.frozen {
+			for _, h := range a.Homes {
+				p.startTestIfDue(a, h, b)
+			}
+		}
+	}
+}
+
+func (p *restoreTestPlanner) startTestIfDue(a *appPlan, dataLocation topology.Home, b intent.Backup) {
+	if !a.CopyHasOwnBackups(dataLocation) || len(p.draft.mirrors) >= maxOps || slices.ContainsFunc(p.running, func(o topology.OneOff) bool { return o.App == a.Spec.Name && o.N == dataLocation.N }) {
+		return
+	}
+	if wait := nextRestoreTestTime(a.App, dataLocation.N, *b.Verify).Sub(p.view.obs.Now); wait > 0 {
+		p.draft.wakeAfter(min(wait, time.Hour)) // the wall clock may be changed meanwhile
+		return
+	}
+	if saved := (&statusBuilder{view: p.view}).backupStatus(a, dataLocation, b); saved.Taken.IsZero() {
+		return // there is no backup to test yet; an overdue backup is reported elsewhere
+	}
+
+	// A test restore waits until its best host is free, because another host may lack the disk space.
+	host := p.view.chooseHostForRestoreTest(a, dataLocation)
+	if host == nil || slices.ContainsFunc(p.running, func(o topology.OneOff) bool { return o.Host == host.Name }) {
+		return
+	}
+	o := topology.OneOff{App: a.Spec.Name, N: dataLocation.N, Host: host.Name, Proof: true}
+	p.running, p.draft.mirrors = append(p.running, o), append(p.draft.mirrors, topology.Command{BeginOneOff: &o})
+}
+
+// nextRestoreTestTime returns when a copy's backup is next due for a restore test. A new app is not tested at once, because
+// its first backup is still empty. Its first test runs at the next scheduled time.
+func nextRestoreTestTime(app topology.App, n int, v intent.Verify) time.Time {
+	record := app.BackupVerification(n)
+	last := time.UnixMilli(record.Tried)
+	if record.Tried == 0 && len(app.History) > 0 {
+		last = time.Unix(app.History[0].At, 0)
+	}
+
+	next := last.AddDate(100, 0, 0)
+	if schedule, err := cron.Parse(v.Schedule); err == nil {
+		next = cmp.Or(schedule.Next(last), next)
+	}
+	if record.Why != "" {
+		return earliest(next, last.Add(restoreTestRetryDelay))
+	}
+	return next
+}
+
+// chooseHostForRestoreTest returns the host for the test restore of a copy's backup, or nil. The host must be trusted with the
+// backup. It must also have the copy's data, or be a host to which the copy could be restored.
+func (v *meshView) chooseHostForRestoreTest(a *appPlan, dataLocation topology.Home) *hostPlan {
+	dataHost := v.hostStoringData(&dataLocation)
+	size, _ := dataUsage(dataHost, a.copyKey(dataLocation), dataLocation.Checkpoint)
+	rank := func(host *hostPlan) []int64 {
+		// A restore test starts the app on the restored data. If the app's program is preinstalled, prefer the copy's own
+		// host, the only one known to have it. Otherwise prefer another host, so that the test does not compete with the
+		// running copy.
+		suits := (host == dataHost) == (a.Spec.Run.Image == "" && a.Spec.Run.Artifact == "")
+		return []int64{int64(countIf(host.obs.Free > 2*size)), int64(countIf(suits)), host.obs.Free}
+	}
+
+	var best *hostPlan
+	for _, host := range v.hosts {
+		trusted := !host.Worker && (host == dataHost || a.allowsMirrorOn(host))
+		if !trusted || !host.mayHoldMirror() || host.cordon != "" || !host.supportsFeatureLevel(topology.RepairLevel) || host != dataHost && a.recoveryRefusal(dataLocation, host) != "" {
+			continue
+		}
+		if best == nil || slices.Compare(rank(host), rank(best)) > 0 {
+			best = host
+		}
+	}
+	return best
+}
+
+func noHostForRestoreTestError(key topology.CopyKey) error {
+	return fmt.Errorf("no host can run a scratch copy of %s: it must answer, run this release, be no worker, and be allowed to run the copy (ganglion hosts)", key)
+}
+
+// PlanRestoreTests builds the restore tests with which a user verifies an app's backups. There is one for each backed-up copy, or
+// only one if a copy number is given.
+func PlanRestoreTests(s *topology.State, obs topology.Observations, app string, copyNumber *int) (list []topology.OneOff, _ error) {
+	view := newMeshView(s, obs)
+	a := view.app(app)
+	if a == nil {
+		return nil, errors.New("there is no such app")
+	}
+
+	for _, h := range a.Homes {
+		if !a.CopyHasOwnBackups(h) || copyNumber != nil && *copyNumber != h.N {
+			continue
+		}
+		host := view.chooseHostForRestoreTest(a, h)
+		if host == nil {
+			return nil, noHostForRestoreTestError(a.copyKey(h))
+		}
+		list = append(list, topology.OneOff{App: app, N: h.N, Host: host.Name, Proof: true})
+	}
+
+	if len(list) == 0 {
+		return nil, errors.New(`no such copy has a backup; add backup { to = "TARGET" } to a volume`)
+	}
+	return list, nil
+}
+
+func (v *meshView) statusOfRestoreTest(a *appPlan, dataLocation topology.Home) topology.ProofStatus {
+	p := a.BackupVerification(dataLocation.N)
+	st := topology.ProofStatus{Number: p.ID, Proved: timeFromMillis(p.Proved), Snapshot: p.Passed.Snapshot, RestoreMS: p.Passed.RestoreMS, FilesOnly: p.Passed.FilesOnly}
+	if st.Why = p.Why; p.Why != "" {
+		st.Failed = timeFromMillis(p.Tried)
+	}
+	if b, _ := a.Spec.Backup(); b.Verify != nil && st.Why == "" {
+		if late := nextRestoreTestTime(a.App, dataLocation.N, *b.Verify).Add(restoreTestRetryDelay); v.obs.Now.After(late) && v.chooseHostForRestoreTest(a, dataLocation) == nil {
+			st.Failed, st.Why = late, noHostForRestoreTestError(a.copyKey(dataLocation)).Error()
+		}
+	}
+	for _, o := range v.state.RunningBackupVerifications() {
+		if o.App == a.Spec.Name && o.N == dataLocation.N {
+			st.RunsOn = o.Host
+		}
+	}
+	return st
+}

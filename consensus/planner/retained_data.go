@@ -1,0 +1,153 @@
+package planner
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// ListRetainedData returns the data that hosts keep although no copy uses it, sorted by copy and then newest first.
+func ListRetainedData(s *topology.State, obs topology.Observations) []topology.KeptData {
+	return newMeshView(s, obs).listRetainedData(func(topology.CopyKey) bool { return true })
+}
+
+func (v *meshView) app(name string) *appPlan {
+	if i, ok := slices.BinarySearchFunc(v.apps, name, func(a *appPlan, name string) int { return cmp.Compare(a.Spec.Name, name) }); ok {
+		return v.apps[i]
+	}
+	return nil
+}
+
+// listRetainedData returns the unused data that hosts report for the wanted copies, sorted by copy and then newest first.
+func (v *meshView) listRetainedData(match func(topology.CopyKey) bool) (list []topology.KeptData) {
+	for _, host := range v.hosts {
+		for _, k := range host.obs.Kept {
+			if !match(k.Copy) || !topology.IsValidRetainedDataID(k.ID) || intent.CheckName(k.Copy.App) != nil {
+				continue
+			}
+			k.Host, k.Lineage, k.Relation = host.Name, topology.ParseLineage(string(k.Lineage)), ""
+			if a := v.app(k.Copy.App); a != nil {
+				h, _ := a.DataLocation(k.Copy.N)
+				if h.IsOn(host.Host) && h.Data.ID == k.Number {
+					continue // the data is still the copy's own; the copy is merely unplaced
+				}
+				if now := v.dataHistoryOf(a, h); now != "" && k.Lineage != "" {
+					k.Relation = k.Lineage.Compare(now.AtEndOfBranch())
+				}
+			}
+			list = append(list, k)
+		}
+	}
+
+	slices.SortStableFunc(list, func(x, y topology.KeptData) int {
+		return cmp.Or(topology.CompareKeys(x.Copy, y.Copy), y.Written.Compare(x.Written))
+	})
+	return list
+}
+
+// restorableLeftoverData returns the leftover data from which a copy could be restored. A negative copy number selects all copies. It
+// skips data on dead hosts. Worker hosts are not trusted, so it skips their data too, unless the app's placement rules name
+// that host.
+func (v *meshView) restorableLeftoverData(spec intent.App, copyNumber int) []topology.KeptData {
+	list := v.listRetainedData(func(key topology.CopyKey) bool {
+		return key.App == spec.Name && (copyNumber < 0 || key.N == copyNumber)
+	})
+	return slices.DeleteFunc(list, func(k topology.KeptData) bool {
+		return !v.byName[k.Host].obs.Alive || v.byName[k.Host].Worker && !placementNamesHost(spec, k.Host)
+	})
+}
+
+// pickDataToRestore picks the best leftover data directory to restore a copy from. It takes the newest one, but data known to
+// share no history with the copy's current data is the last choice. The result is zero for an empty list.
+func pickDataToRestore(candidates []topology.KeptData) topology.KeptData {
+	if len(candidates) == 0 {
+		return topology.KeptData{}
+	}
+	return slices.MaxFunc(candidates, func(x, y topology.KeptData) int {
+		return cmp.Or(countIf(y.Relation == topology.RelationUnrelated)-countIf(x.Relation == topology.RelationUnrelated),
+			compareDataHistories(x.Lineage, y.Lineage), x.Written.Compare(y.Written), countIf(y.Mirror)-countIf(x.Mirror))
+	})
+}
+
+// LeftoverDataWarnings returns a warning for each copy of a new app that starts empty although a host keeps earlier data under
+// the copy's name.
+func LeftoverDataWarnings(s *topology.State, obs topology.Observations, decls intent.Intents) (warnings []string) {
+	view := sync.OnceValue(func() *meshView { return newMeshView(s, obs) })
+	for _, spec := range decls.Apps {
+		if _, exists := s.AppEntry(spec.Name); exists || !spec.KeepsData() {
+			continue
+		}
+		byCopy := map[int][]topology.KeptData{}
+		for _, k := range view().restorableLeftoverData(spec, -1) {
+			if spec.PerHost || k.Copy.N < max(spec.Copies(), 1) {
+				byCopy[k.Copy.N] = append(byCopy[k.Copy.N], k)
+			}
+		}
+		for _, n := range slices.Sorted(maps.Keys(byCopy)) {
+			k := pickDataToRestore(byCopy[n])
+			undelete := topology.Remedy{
+				If: "you want that app back", Does: "replace all data of " + k.Copy.String() + " after the apply",
+				Command: k.RestoreCommand(), Harm: topology.HarmData,
+			}
+			warnings = append(warnings, fmt.Sprintf("%s begins empty, and %s keeps earlier data of that name (%s), from a deleted app; %s",
+				k.Copy, k.Host, formatDataSizeAndAge(k, obs.Now), undelete.FullAdviceText()))
+		}
+	}
+	return warnings
+}
+
+// formatDataSizeAndAge formats the size of a leftover data directory, and its age if that is known.
+func formatDataSizeAndAge(data topology.KeptData, now time.Time) string {
+	if data.Written.IsZero() || now.IsZero() {
+		return topology.DataSize(data.Bytes)
+	}
+	return topology.DataSize(data.Bytes) + ", written " + topology.Ago(now.Sub(data.Written))
+}
+
+// dataLossRemedies lists a user's options for starting a copy on the given host when its data is unavailable. They include
+// restoring from a mirror or a backup, and starting empty.
+func (v *meshView) dataLossRemedies(a *appPlan, dataLocation topology.Home, host string) topology.Remedies {
+	_, newest := v.newestMirror(a, dataLocation)
+	r := topology.Remedies{
+		Copy: a.copyKey(dataLocation), Host: host, Home: dataLocation.Host, Rejoins: a.hasQuorumWithout(dataLocation.N), Client: a.canSafelyDiscardVolumes(dataLocation),
+		Mirror: newest.Taken != 0, MirrorTaken: timeFromMillis(newest.Taken), Kept: pickDataToRestore(v.restorableLeftoverData(a.Spec, dataLocation.N)),
+		Stranded: v.hostStoringData(&dataLocation) == nil, Empty: true,
+	}
+	if b, _ := a.Spec.Backup(); a.CopyHasOwnBackups(dataLocation) && !a.restoreAffectsOtherCopies(dataLocation) {
+		r.Backup, r.BackupTaken = true, (&statusBuilder{view: v}).backupStatus(a, dataLocation, b).Taken
+	}
+	if home := v.hostStoringData(&dataLocation); home != nil && home.obs.Alive && dataLocation.Checkpoint.Missing != "" {
+		r.Home, r.Volume = "", path.Base(dataLocation.Checkpoint.Missing.First())
+	}
+	return r
+}
+
+// dataLossRemedies lists a user's options for starting a copy whose data is unavailable, and suggests a host to start it on.
+// For a restore from a mirror, it prefers the mirror's own host.
+func (sc *scheduler) dataLossRemedies(a *appPlan, dataLocation topology.Home) topology.Remedies {
+	r := sc.view.dataLossRemedies(a, dataLocation, "")
+	if holder, _ := sc.view.newestMirror(a, dataLocation); r.Rejoins || r.Client {
+		r.Host = sc.quorumSafeHost(a, dataLocation.N)
+	} else if r.Mirror {
+		r.Host = cmp.Or(sc.chooseRecoveryHost(a, dataLocation, holder.Host), sc.view.byName[holder.Host]).Name
+	}
+	return r
+}
+
+// RemediesFor lists a user's options for starting a copy on the given host when its data is unavailable. They include
+// restoring from a mirror or a backup, and starting empty.
+func RemediesFor(s *topology.State, obs topology.Observations, key topology.CopyKey, host string) topology.Remedies {
+	view := newMeshView(s, obs)
+	a := view.app(key.App)
+	h, _ := a.DataLocation(key.N)
+	r := view.dataLossRemedies(a, h, host)
+	r.Copy, r.Stranded = key, r.Stranded && h.Host != ""
+	return r
+}

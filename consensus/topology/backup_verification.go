@@ -1,0 +1,145 @@
+package topology
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
+
+// A proof verifies a backup: it restores the last backup of a copy into a scratch copy, and runs the app's checks
+// there. A running proof is a OneOff with Proof set, so its host gets the package and the secrets of the app.
+
+// Proof records the results of the backup verifications of one copy. Times are Unix milliseconds.
+type Proof struct {
+	N     int    `json:"n"`
+	ID    uint64 `json:"id"` // OneOff.ID of the last verification that had a result
+	Tried int64  `json:"tried"`
+	Why   string `json:"why,omitempty"` // why the last verification failed; empty if it passed
+
+	Proved int64       `json:"proved,omitempty"` // when the last successful verification ended
+	Passed ProofResult `json:"passed,omitzero"`
+}
+
+// ProofResult is the outcome of one backup verification.
+type ProofResult struct {
+	Snapshot  string `json:"snapshot,omitempty"`   // restic's id of the backup
+	RestoreMS int64  `json:"restore_ms,omitempty"` // time until the temporary copy had all the data and passed its checks
+	FilesOnly string `json:"files_only,omitempty"` // why only the files were verified, without starting a temporary copy
+	Why       string `json:"why,omitempty"`        // why the verification failed; empty if it passed
+}
+
+// ProofOrder tells a host to verify a backup by restoring it into a scratch copy.
+type ProofOrder struct {
+	ID uint64 `json:"id"`
+	// Assignment describes the throwaway copy into which the backup is restored. It runs the app's stable version. Its Data
+	// field is unset, so that the host cannot touch the real volumes.
+	Assignment Assignment    `json:"assignment"`
+	Backup     intent.Backup `json:"backup"`
+	Lineage    Lineage       `json:"lineage,omitempty"` // version history of the real copy's data, used to pick the matching backup
+}
+
+// ProofStatus is the state of the verification of a copy's backups.
+type ProofStatus struct {
+	RunsOn string `json:"runs_on,omitempty"` // the host on which a verification is running now
+	Number uint64 `json:"number,omitempty"`  // identifies the last completed restore test, by the state revision at its start
+
+	// The fields below describe the last verification that passed.
+	Proved    time.Time `json:"proved,omitzero"`
+	Snapshot  string    `json:"snapshot,omitempty"`
+	RestoreMS int64     `json:"restore_ms,omitempty"`
+	FilesOnly string    `json:"files_only,omitempty"` // why the verification only restored and compared files, without starting a copy
+
+	// The fields below are set if the last verification failed.
+	Failed time.Time `json:"failed,omitzero"`
+	Why    string    `json:"why,omitempty"`
+}
+
+// BackupVerification returns the backup verification record of copy copyNumber. It is zero if no verification has had a result.
+func (a App) BackupVerification(copyNumber int) Proof {
+	if i, ok := a.findBackupVerification(copyNumber); ok {
+		return a.Proofs[i]
+	}
+	return Proof{}
+}
+
+func (a App) findBackupVerification(n int) (int, bool) {
+	return slices.BinarySearchFunc(a.Proofs, n, func(p Proof, n int) int { return cmp.Compare(p.N, n) })
+}
+
+// RunningBackupVerifications returns the one-offs that are verifying a backup.
+func (s *State) RunningBackupVerifications() []OneOff {
+	return slices.DeleteFunc(slices.Clone(s.oneOffs), func(o OneOff) bool { return !o.Proof })
+}
+
+// checkCanVerifyBackup returns why a backup verification cannot begin or must end, or nil. checkOneOff makes the checks that
+// apply to every one-off.
+func checkCanVerifyBackup(o OneOff, app App, host Host) *Rejected {
+	home, hasData := app.DataLocation(o.N)
+	switch {
+	case !hasData || !app.CopyHasOwnBackups(home):
+		return reject(RejectInvalid, "verify %s: it has no backup; add backup { to = \"TARGET\" } to a volume", o.copyKey())
+	case host.Worker:
+		return reject(RejectConflict, "verify %s: host %s is a worker, and must not get the credentials of a backup target", o.copyKey(), host.Name)
+	}
+	return nil
+}
+
+// finishOneOff removes a finished task from the state. For a restore test or a dump import, it also stores the result.
+func (ed *oneOffEditor) finishOneOff(c EndOneOff) {
+	named := func(o OneOff) bool { return o.ID == c.ID && o.Host == c.Host }
+	if i := slices.IndexFunc(ed.state.oneOffs, named); i >= 0 && c.Result != nil {
+		if o := ed.state.oneOffs[i]; o.Proof {
+			ed.recordBackupVerification(o, *c.Result)
+		} else if o.IsDumpImport() {
+			ed.recordDumpImportResult(o, c.Result.Why)
+		}
+	}
+	ed.endMatching(named)
+}
+
+func (ed *oneOffEditor) recordBackupVerification(o OneOff, result ProofResult) {
+	e, _ := ed.state.apps.Get([]byte(o.App))
+	p := e.BackupVerification(o.N)
+	p.N, p.ID, p.Tried, p.Why = o.N, o.ID, ed.tx.proposedAtMS, Clip(result.Why)
+	if p.Why == "" {
+		p.Proved, p.Passed = ed.tx.proposedAtMS, ProofResult{Snapshot: Clip(result.Snapshot), RestoreMS: result.RestoreMS, FilesOnly: Clip(result.FilesOnly)}
+	}
+
+	next := e.App
+	next.Proofs = slices.Clone(next.Proofs)
+	if i, ok := next.findBackupVerification(o.N); ok {
+		next.Proofs[i] = p
+	} else {
+		next.Proofs = slices.Insert(next.Proofs, i, p)
+	}
+	ed.state.apps = insert(ed.state.apps, o.App, newAppEntry(next, e))
+}
+
+// addBackupVerifications tells a host which backups to verify by a trial restore. It appends these tasks, and the packages that
+// they need, to the host's assignments.
+func (s *State) addBackupVerifications(out *HostAssignments) {
+	for _, o := range s.oneOffs {
+		app, declared := s.App(o.App)
+		if !o.Proof || o.Host != out.Host || !declared {
+			continue
+		}
+		assignment := app.assignmentFor(s.placementFor(o))
+		order := ProofOrder{ID: o.ID, Assignment: Assignment{Placement: assignment.Placement, Spec: assignment.Spec}, Lineage: assignment.Lineage}
+		order.Lineage = cmp.Or(s.HistoryIDForDumps(app), order.Lineage)
+		order.Backup, _ = app.Spec.Backup()
+		order.Assignment.Spec.Reflexes = nil
+		out.Proofs, out.Packages = append(out.Proofs, order), append(out.Packages, app.Packages()...)
+	}
+}
+
+// IncludingBackupTestCopies returns Assignments plus the assignments of the scratch copies that verify backups. The host needs the
+// packages and the secrets of all of them.
+func (h HostAssignments) IncludingBackupTestCopies() []Assignment {
+	all := slices.Clip(h.Assignments)
+	for _, o := range h.Proofs {
+		all = append(all, o.Assignment)
+	}
+	return all
+}

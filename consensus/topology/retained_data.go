@@ -1,0 +1,45 @@
+package topology
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// MaxKept limits how many unused but retained data directories a host reports. The newest ones are reported.
+const MaxKept = 200
+
+// KeptData is a data directory that a host keeps although no copy uses it.
+type KeptData struct {
+	ID      string    `json:"id"`
+	Copy    CopyKey   `json:"copy"`
+	Host    string    `json:"host"`
+	Mirror  bool      `json:"mirror,omitempty"` // whether the directory was a mirror
+	Bytes   int64     `json:"bytes"`
+	More    bool      `json:"more,omitempty"`   // the size is a lower bound
+	Written time.Time `json:"written,omitzero"` // modification time of the newest file
+	// Until is when the host will delete the data. It is zero if the data has not been moved out of the copy's directory
+	// yet. Only in that case is the Number field set, to the id (Data.ID) of that data.
+	Until   time.Time `json:"until,omitzero"`
+	Number  uint64    `json:"number,omitempty"`
+	Lineage Lineage   `json:"lineage,omitempty"`
+	// Relation says how this directory's contents relate to the copy's current data, for example older or newer. It is empty
+	// if that is unknown.
+	Relation Relation `json:"relation,omitempty"`
+}
+
+// RetainedDataID returns a short hash of parts, which serves as KeptData.ID.
+func RetainedDataID(parts ...string) string {
+	return fmt.Sprintf("%.5x", sha256.Sum256([]byte(strings.Join(parts, "\x00"))))
+}
+
+// IsValidRetainedDataID reports whether id has the form of a result of RetainedDataID.
+func IsValidRetainedDataID(id string) bool {
+	return len(id) == 10 && strings.Trim(id, "0123456789abcdef") == ""
+}
+
+// RestoreCommand returns the CLI command that restores the copy from this retained directory.
+func (k KeptData) RestoreCommand() string {
+	return "ganglion volume restore " + k.Copy.String() + " " + k.ID
+}

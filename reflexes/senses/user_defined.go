@@ -1,0 +1,176 @@
+package senses
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+
+	"github.com/ganglion-mesh/ganglion/reflexes"
+)
+
+// SingleTargetSense is a sensor whose readings all describe the same object.
+type SingleTargetSense interface {
+	Sense
+	// Target returns the object that the sensor's readings describe.
+	Target() reflexes.Target
+}
+
+// UserSensesConfig configures the runner of user-defined sensors.
+type UserSensesConfig struct {
+	// Now is the boot clock; required.
+	Now Clock
+	// Logger logs failures of the sensors. Default: discard.
+	Logger *slog.Logger
+}
+
+// UserSenses runs the sensors that users declare. It presents them as a single sensor, so that they can be added and removed at run
+// time. Each of them fails independently. A sensor runs only if a rule refers to it, or if it was requested by name. All of
+// them run while something other than a rule reads their variables.
+type UserSenses struct {
+	cfg UserSensesConfig
+
+	mu             sync.Mutex
+	list           []SingleTargetSense
+	readers        []*reflexes.Rule
+	otherReaders   bool
+	requestedNames []string      // names of the sensors that must run even if no rule uses them
+	changed        chan struct{} // closed when sensors may have to be started or stopped
+}
+
+// NewUserSenses returns an empty collection of user-defined sensors.
+func NewUserSenses(cfg UserSensesConfig) (*UserSenses, error) {
+	if cfg.Now == nil {
+		return nil, fmt.Errorf("set up the senses of users: %w", errNoClock)
+	}
+	cfg.Logger = loggerOrDiscard(cfg.Logger)
+	return &UserSenses{cfg: cfg, otherReaders: true, changed: make(chan struct{})}, nil
+}
+
+// Set replaces the user-defined sensors, which must have distinct targets. A sensor that is in both the old and the new list
+// keeps running.
+func (u *UserSenses) Set(list []SingleTargetSense) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.list = list
+	u.notifyChanged()
+}
+
+// KeepRunning makes the named sensors run even if no rule uses them. Each call replaces the previous list. Call Set.NeedFor
+// afterwards.
+func (u *UserSenses) KeepRunning(names []string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.requestedNames = names
+	u.notifyChanged()
+}
+
+// hasRequests reports whether any sensor has been asked to run regardless of the rules.
+func (u *UserSenses) hasRequests() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return len(u.requestedNames) > 0
+}
+
+// setDependentRules records who uses the sensors' values, so that unused sensors can stop. Until it is called, all sensors run.
+func (u *UserSenses) setDependentRules(rules []*reflexes.Rule, hasNonRuleReaders bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.readers, u.otherReaders = rules, hasNonRuleReaders
+	u.notifyChanged()
+}
+
+func (u *UserSenses) notifyChanged() {
+	close(u.changed)
+	u.changed = make(chan struct{})
+}
+
+// sensesToRun returns the sensors that should be running, and a channel that is closed when that list changes.
+func (u *UserSenses) sensesToRun() (list []SingleTargetSense, changed <-chan struct{}) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, s := range u.list {
+		if u.otherReaders || slices.Contains(u.requestedNames, s.Target().Name) || slices.ContainsFunc(u.readers, func(r *reflexes.Rule) bool { return r.AppliesTo(s.Target()) }) {
+			list = append(list, s)
+		}
+	}
+	return list, u.changed
+}
+
+// reset implements resettable.
+func (u *UserSenses) reset() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, s := range u.list {
+		resetSense(s)
+	}
+}
+
+// Name implements Sense.
+func (u *UserSenses) Name() string { return "own" }
+
+// Vars implements Sense.
+func (u *UserSenses) Vars() []reflexes.VarID {
+	return []reflexes.VarID{reflexes.SenseOK, reflexes.SenseValue, reflexes.SenseText, reflexes.SenseSubject, reflexes.SenseCount}
+}
+
+// Run starts and stops the user-defined sensors as they are needed, until ctx ends.
+func (u *UserSenses) Run(ctx context.Context, emit Emit) error {
+	running := map[SingleTargetSense]func(){} // for each running sensor, a function that stops it and waits for it
+	defer func() {
+		for _, end := range running {
+			end()
+		}
+	}()
+	for {
+		list, changed := u.sensesToRun()
+		wanted := map[SingleTargetSense]bool{}
+		for _, s := range list {
+			wanted[s] = true
+		}
+
+		for s, end := range running {
+			if !wanted[s] {
+				end()
+				resetSense(s)
+				delete(running, s)
+				emit(appendEmptyReadings(nil, s.Target(), u.cfg.Now(), s.Vars()...))
+			}
+		}
+
+		for _, s := range list {
+			if running[s] == nil {
+				running[s] = u.startSense(ctx, s, emit)
+			}
+		}
+
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		}
+	}
+}
+
+func (u *UserSenses) startSense(ctx context.Context, s SingleTargetSense, emit Emit) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	runner := senseRunner{
+		sense: s, log: u.cfg.Logger, emit: emit,
+		isEnabled:          func() (bool, <-chan struct{}) { return true, nil }, // keep the sensor running until its context is cancelled
+		setState:           func(State, string) {},
+		invalidateReadings: func() { emit(appendEmptyReadings(nil, s.Target(), u.cfg.Now(), nonEventVars(s.Vars())...)) },
+	}
+	var running sync.WaitGroup
+	running.Go(func() { runner.run(ctx) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// nonEventVars filters out the variables that count or describe events. The remaining ones become Unknown while their sensor
+// is down.
+func nonEventVars(ids []reflexes.VarID) []reflexes.VarID {
+	return slices.DeleteFunc(slices.Clone(ids), isEventVar)
+}

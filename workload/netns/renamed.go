@@ -1,0 +1,6 @@
+package netns
+
+// This file keeps the names that earlier releases exported.
+
+// Deprecated: Use Subnet.
+type Place = Subnet

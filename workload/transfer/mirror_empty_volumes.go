@@ -1,0 +1,95 @@
+//go:build linux
+
+package transfer
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// volumeScanState protects a volume that has files in the mirror. If the volume is emptied on the source host, a mirror update
+// must not delete those files.
+type volumeScanState struct {
+	emptied bool // the latest pass found the volume empty, and skipped it
+	changed bool // this update has already sent changes for the volume
+}
+
+// guardAgainstEmptiedVolumes protects the mirror against accidental data loss at the source. It notes each volume that has
+// files in the mirror, so that the update can leave the volume alone if it is now empty. It returns an EmptiedError if one
+// is already empty and a partial update is not allowed.
+func (u *mirrorUpdate) guardAgainstEmptiedVolumes() error {
+	u.guarded = map[string]*volumeScanState{}
+	for _, v := range u.hello.Volumes {
+		if v := string(v); u.mirrorIndex.isNonEmptyDir(v) {
+			if u.guarded[v] = new(volumeScanState); u.isEmptyDir(v) && !u.canSkipEmptyVolumes() { // the update is bound to fail, so fail before pausing the app for nothing
+				return &EmptiedError{Volume: v}
+			}
+		}
+	}
+	return nil
+}
+
+// canSkipEmptyVolumes reports whether the update may proceed while leaving out volumes that have become empty at the
+// source. The mirror's host must support partial updates. In addition, either some volume must still have files, or
+// SnapshotOptions.MayBeEmpty must be set.
+func (u *mirrorUpdate) canSkipEmptyVolumes() bool {
+	return u.hello.Partial && (u.capture.MayBeEmpty || slices.ContainsFunc(u.hello.Volumes, func(v []byte) bool { return !u.isEmptyDir(string(v)) }))
+}
+
+// visitVolume scans a volume for which the mirror has files. If the source volume is now empty, it is skipped: the data may
+// have been lost by accident, and the mirror must then keep its files.
+func (s *scanPass) visitVolume(p scanEntry, state *volumeScanState) error {
+	if state.emptied = s.isEmptyDir(p.path); state.emptied {
+		s.watch.revisit(p.path)
+		return nil
+	}
+	// This volume became empty in the middle of an earlier update, which made that update fail. A spool directory could do
+	// so every time, so scan it only in the final pass.
+	if !s.isLast && slices.Contains(s.emptiedDuringUpdate, p.path) {
+		s.deferToFinalScan(p)
+		return nil
+	}
+	ops := s.opCount
+	err := s.visitEntry(p)
+	state.changed = state.changed || s.opCount > ops
+	return err
+}
+
+// joinSkippedVolumeNames returns a space-separated list of the volumes that this update skipped because they are now empty at the
+// source. It fails if changes to such a volume were already sent, because the mirror would then be inconsistent.
+func (u *mirrorUpdate) joinSkippedVolumeNames() (string, error) {
+	var list []string
+	for _, v := range slices.Sorted(maps.Keys(u.guarded)) {
+		g := u.guarded[v]
+		switch torn := g.emptied && g.changed || !u.mirrorIndex.isNonEmptyDir(v) && u.mirrorIndex.err == nil; {
+		case !torn && !g.emptied:
+		case !u.canSkipEmptyVolumes():
+			return "", &EmptiedError{Volume: v}
+		case torn:
+			u.emptiedDuringUpdate = append(u.emptiedDuringUpdate, v)
+			return "", fmt.Errorf("the volume %q was emptied during the round", v)
+		default:
+			list = append(list, v)
+		}
+	}
+	u.emptiedDuringUpdate = nil
+	return strings.Join(list, " "), nil
+}
+
+// isEmptyDir reports whether a directory of the tree is empty or missing.
+func (u *mirrorUpdate) isEmptyDir(name string) bool {
+	dir, err := u.tree.root.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY, 0)
+	if err != nil {
+		return isGone(err)
+	}
+	defer dir.Close()
+	_, err = dir.Readdirnames(1)
+	return errors.Is(err, io.EOF)
+}
