@@ -221,15 +221,17 @@ func (l *engineLoop) post(f engineCall) {
 	wakeup.Send(l.wake)
 }
 
-// callAndWait runs f on the engine's goroutine and waits for it. It reports whether f was called.
+// callAndWait runs f on the engine's goroutine and waits for it. It reports whether f was called. f never runs after
+// callAndWait has returned.
 func (l *engineLoop) callAndWait(ctx context.Context, f engineCall) bool {
 	answered := make(chan bool, 1)
+	var claimed atomic.Bool // set by whichever comes first: the engine starts the call, or the caller gives up
 	l.post(func(e *reflexes.Engine, now reflexes.Uptime) {
 		called := false
 		defer func() { answered <- called }()
 		// After a panic the engine temporarily has no rules, so do not answer. Callers would take an empty answer to mean
 		// that no rule is active, and undo the rules' effects.
-		if !l.backingOff {
+		if !l.backingOff && claimed.CompareAndSwap(false, true) {
 			f(e, now)
 			called = true
 		}
@@ -240,7 +242,10 @@ func (l *engineLoop) callAndWait(ctx context.Context, f engineCall) bool {
 	case <-ctx.Done():
 	case <-l.done:
 	}
-	return false
+	if claimed.CompareAndSwap(false, true) {
+		return false
+	}
+	return <-answered
 }
 
 // SetRules replaces the rules. An unchanged rule keeps its state.
