@@ -46,6 +46,7 @@ func TestEditsOfAProject(t *testing.T) {
 
 	for title, seed := range map[string]uint64{
 		"a volume takes the path of another": 880042, "a rollback of a service that has returned": 880053, "a prune that needs consent": 880268,
+		"a rollback of a service in the app of a former one": 1798884372,
 	} {
 		histories[title] = edits.History(seed)
 	}
@@ -155,7 +156,8 @@ type editedProject struct {
 	m       *virtual.Mesh
 	tag     *movingTag
 	story   []string
-	started sync.Map // the last workload.Spec, by copy and version
+	started sync.Map          // the last workload.Spec, by copy and version
+	appOf   map[string]string // the app of each running service; a renamed service keeps its app
 
 	model   edits.Model
 	files   edits.Checkout // the last ones that worked
@@ -274,7 +276,7 @@ func (p *editedProject) deployAndRollBack(files edits.Checkout) {
 	released, running := p.model.Services, p.running()
 	p.model.RollBack(earlier)
 	for service, state := range released {
-		if _, runs := running[service]; runs && earlierFiles.Services[service] == nil && strings.Contains(got.errs, "shop-"+service) {
+		if _, runs := running[service]; runs && earlierFiles.Services[service] == nil && strings.Contains(got.errs, p.appOf[service]) {
 			p.model.Services[service] = state
 		}
 	}
@@ -331,11 +333,13 @@ func (p *editedProject) running() map[string]edits.Observed {
 	p.m.Await(time.Minute, "the status", func(ctx context.Context) error { return p.m.Get(ctx, "/v1/status", nil, &apps) })
 
 	services := map[string]edits.Observed{}
+	p.appOf = map[string]string{}
 	for _, app := range apps {
 		for _, c := range app.Copies {
 			started, _ := p.started.Load(c.ID + c.Version)
 			if spec, ok := started.(workload.Spec); ok && c.Ready && !crashes(spec) {
 				services[spec.Env["NAME"]] = p.observe(spec)
+				p.appOf[spec.Env["NAME"]] = app.App
 			}
 		}
 	}
