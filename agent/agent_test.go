@@ -100,7 +100,7 @@ func (h *host) stop(t *testing.T) {
 		if err != nil && !errors.Is(err, ErrLeft) {
 			t.Errorf("agent %s ended: %v", h.cfg.Name, err)
 		}
-	case <-time.After(waittest.Patience):
+	case <-time.After(waittest.Timeout):
 		t.Fatalf("agent %s does not end", h.cfg.Name)
 	}
 }

@@ -67,7 +67,7 @@ func judgeRollout(versions map[string]string, list []AppStatus) progressVerdict 
 // requireRolePortBackends treats a rollout as unfinished while a role-specific port has no backend. An example is a database
 // whose copies are all ready but have not elected a primary yet.
 func (v progressVerdict) requireRolePortBackends(st AppStatus) progressVerdict {
-	ports := st.PortsWithoutServingCopy()
+	ports := st.UnselectedPorts()
 	if !v.done || v.shortfall != nil || len(ports) == 0 {
 		return v
 	}

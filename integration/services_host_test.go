@@ -200,7 +200,7 @@ func (n *neighbours) flushUnderAReader() {
 	n.sh(n.b, "nft delete table ip hold")
 	waittest.Until(n.T, "the copy's end is reset", func() bool { return n.sh(n.b, "ss -Htn dst "+conn.LocalAddr().String()) == "" })
 	n.a.Signal(syscall.SIGCONT)
-	conn.SetDeadline(time.Now().Add(waittest.Patience))
+	conn.SetDeadline(time.Now().Add(waittest.Timeout))
 	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 		n.Errorf("a client that only reads gets %v", err)
 	}

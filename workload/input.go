@@ -30,7 +30,7 @@ type DesiredState struct {
 type Input interface{ input() }
 
 type (
-	// DesiredStateChanged sets the desired state of the copy. A nil Target means that this host should not have the copy.
+	// DesiredStateChanged sets the desired state of the copy. A nil DesiredState means that this host should not have the copy.
 	DesiredStateChanged struct{ Target *DesiredState }
 	// Adopted reports a copy that an earlier agent left running. It must be the supervisor's first input, apart from the one
 	// that restores the saved state.

@@ -28,7 +28,7 @@ type Supervisor struct {
 
 	desired         *DesiredState
 	hasDesiredState bool     // the desired state (a DesiredStateChanged input) has arrived; until then a running copy is left alone
-	stopRule        StopRule // how to stop the copy, from the last non-nil Target
+	stopRule        StopRule // how to stop the copy, from the last non-nil DesiredState
 
 	inst     *Instance
 	inFlight State // action in flight: StateStarting, StateStopping, or StateRunning for a reload; or ""

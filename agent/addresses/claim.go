@@ -13,7 +13,7 @@ import (
 )
 
 // Claim adds a floating IP address to one of this host's interfaces on behalf of a rule, and returns a description for
-// users. The host must hold the address's lease. The address stays until the lease ends or Keeper.RetainClaims removes the claim.
+// users. The host must hold the address's lease. The address stays until the lease ends or Manager.RetainClaims removes the claim.
 func (m *Manager) Claim(o Owner, address netip.Prefix) (description string, err error) {
 	m.ioMu.Lock()
 	defer m.ioMu.Unlock()

@@ -35,7 +35,7 @@ type Kernel interface {
 	Busy(addr netip.Addr) bool
 }
 
-// Config configures a Keeper. All fields except Damaged, Frozen and Logger are required.
+// Config configures a Manager. All fields except Damaged, Frozen and Logger are required.
 type Config struct {
 	// Load returns the record that Save stored last, or nothing. The record must survive a
 	// restart of the agent, but need not survive a reboot.
@@ -53,7 +53,7 @@ type Config struct {
 	// during that time. Other addresses belong to reflex rules, which check for the pause themselves.
 	Frozen func() bool
 	// Leased and Lost are callbacks that notify the rule that asked for an address. The first is called when the address's
-	// lease has been granted, the second when the address has been removed. Neither may block or call the Keeper.
+	// lease has been granted, the second when the address has been removed. Neither may block or call the Manager.
 	Leased, Lost func(Owner)
 	Logger       *slog.Logger
 }
@@ -81,7 +81,7 @@ type Manager struct {
 	network network
 }
 
-// New returns a Keeper that continues from the saved record.
+// New returns a Manager that continues from the saved record.
 func New(cfg Config) (*Manager, error) {
 	if cfg.Load == nil || cfg.Save == nil || cfg.Clock == nil || cfg.Kernel == nil || cfg.Device == nil || cfg.Leased == nil || cfg.Lost == nil {
 		return nil, errors.New("configure addresses: Load, Save, Clock, Kernel, Device, Leased and Lost are required")

@@ -73,7 +73,7 @@ func (k *kernel) Announce(string, netip.Addr) error { k.announced++; return nil 
 
 func (k *kernel) Busy(netip.Addr) bool { return k.busy }
 
-// host is one host with a Keeper, whose agent can restart.
+// host is one host with a Manager, whose agent can restart.
 type host struct {
 	*Manager
 	t            *testing.T

@@ -9,7 +9,7 @@ import (
 
 var mutants = flag.Bool("mutants", false, "build each seeded bug of addresses, and see it caught")
 
-// seededBugs are defects of the Keeper and the code that it depends on. Each replaces Old, which
+// seededBugs are defects of the Manager and the code that it depends on. Each replaces Old, which
 // occurs once in the file.
 var seededBugs = []mutanttest.Bug{
 	{Name: "the kernel keeps it for longer than the lease", File: "agent/addresses/network.go", Old: "vip.SafeAddressLifetime(leaseExpiry - now - putMargin)", New: "vip.SafeAddressLifetime(leaseExpiry - now + 3*time.Second)"},

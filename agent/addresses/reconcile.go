@@ -18,7 +18,7 @@ const (
 )
 
 // Reconcile releases, restores and announces addresses as needed. Call it again after the returned delay, or as soon as the
-// channel from Keeper.ReconcileNeeded signals.
+// channel from Manager.ReconcileNeeded signals.
 func (m *Manager) Reconcile() time.Duration {
 	m.ioMu.Lock()
 	defer m.ioMu.Unlock()

@@ -43,7 +43,7 @@ func (s *state) load(read func() ([]byte, error), damaged func(error) error) err
 	return nil
 }
 
-// save writes to disk which addresses this host holds and which leases it has released. The caller holds the Keeper's ioMu.
+// save writes to disk which addresses this host holds and which leases it has released. The caller holds the Manager's ioMu.
 func (s *state) save() error {
 	s.mu.Lock()
 	r := savedState{Ended: map[netip.Addr]uint64{}}

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// mutant is a defect of the simulated agent around a Keeper. Defects of the Keeper and of the
+// mutant is a defect of the simulated agent around a Manager. Defects of the Manager and of the
 // leader's decisions are in mutants_test.go.
 type mutant string
 
@@ -27,7 +27,7 @@ const (
 
 // sim is a mesh in virtual time. Each host's clock and kernel timers run at their own rates. An
 // agent may stall or die between any two operations on the kernel or the disk. The network loses
-// and delays messages, and the log commits for the leader that a majority follows. The Keeper,
+// and delays messages, and the log commits for the leader that a majority follows. The Manager,
 // the bookkeeping of leases and the topology are real; the kernels are fakes.
 type sim struct {
 	rnd    *rand.Rand

@@ -41,7 +41,7 @@ type simHost struct {
 	keeper  *Manager
 	holder  *leases.Holder
 	waiting []func() // run when the agent resumes
-	jobs    []func() // run one at a time under the Keeper's work lock
+	jobs    []func() // run one at a time under the Manager's work lock
 	at_     *stalled
 	stall   int // the step of the job at which it stalls; 0: none
 	rules   [2]simRule
@@ -185,7 +185,7 @@ func (h *simHost) reboot() {
 	h.begin()
 }
 
-// probe passes the readiness of the ingress to the Keeper.
+// probe passes the readiness of the ingress to the Manager.
 func (h *simHost) probe() { h.keeper.SetIngressReady(h.ingress && h.rules[0].matter) }
 
 // shutDown reboots the host in order. The agent may not live to give its lease back.
@@ -199,7 +199,7 @@ func (h *simHost) shutDown() {
 	})
 }
 
-// heed handles the Keeper's notifications.
+// heed handles the Manager's notifications.
 func (h *simHost) heed() {
 	select {
 	case <-h.keeper.Changed():
@@ -224,7 +224,7 @@ type stalled struct {
 
 var errKilled = errors.New("the agent was killed")
 
-// work queues a job that holds the Keeper's work lock.
+// work queues a job that holds the Manager's work lock.
 func (h *simHost) work(job func()) {
 	h.jobs = append(h.jobs, job)
 	if h.at_ == nil {

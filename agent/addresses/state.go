@@ -10,7 +10,7 @@ import (
 )
 
 // state holds the host's leases, pending claims and addresses. It never touches the
-// kernel. The Keeper locks mu to read or change several fields at once.
+// kernel. The Manager locks mu to read or change several fields at once.
 type state struct {
 	clock func() (boot string, up time.Duration)
 	write func([]byte) error // writes the encoded savedState to disk

@@ -39,7 +39,7 @@ func ImagesOf(state *topology.State, obs topology.Observations) Images {
 
 	for _, n := range topology.ImagesOf(state).Named {
 		out.Images = append(out.Images, Image{Name: n.Name, Digest: n.Digest, Architectures: slices.Sorted(maps.Keys(n.Layers))})
-		if owner := n.Owner.ResolveToAppList(state); owner.Scoped() {
+		if owner := n.Owner.In(state); owner.Scoped() {
 			out.For[n.Name] = slices.DeleteFunc(slices.Clone(owner.Apps), func(app string) bool { return !owner.Covers(app) })
 		}
 	}

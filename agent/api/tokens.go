@@ -80,5 +80,5 @@ type Operator struct {
 
 // OperatorOf describes the holder of an API token: the name, and the rights that the token grants in the given mesh state.
 func OperatorOf(state *topology.State, t topology.PutToken) Operator {
-	return Operator{ID: t.ID, Name: t.Terms.Operator, Rights: topology.RightsOf(state, t), Withheld: t.Terms.Rights.ExcludedPrivilegedApps(state)}
+	return Operator{ID: t.ID, Name: t.Terms.Operator, Rights: topology.RightsOf(state, t), Withheld: t.Terms.Rights.Withheld(state)}
 }

@@ -20,7 +20,7 @@ import (
 // await waits until the report of a copy satisfies ok.
 func (r *rig) await(id workload.CopyID, what string, ok func(CopyReport) bool) CopyReport {
 	r.t.Helper()
-	late := time.After(waittest.Patience)
+	late := time.After(waittest.Timeout)
 	for {
 		changed := r.m.Changed()
 		var last CopyReport
@@ -103,7 +103,7 @@ func TestManagerSupervisesRealProcesses(t *testing.T) {
 		t.Errorf("adopted as %+v, was %+v", rep, second)
 	}
 	r.m.Set(topology.HostAssignments{Index: 100})
-	for late := time.After(waittest.Patience); len(r.m.Reports()) > 0; {
+	for late := time.After(waittest.Timeout); len(r.m.Reports()) > 0; {
 		select {
 		case <-r.m.Changed():
 		case <-late:

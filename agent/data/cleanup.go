@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// cleanupInterval is how often a Keeper cleans up after copies that have moved and transfers that have ended.
+// cleanupInterval is how often a Manager cleans up after copies that have moved and transfers that have ended.
 const cleanupInterval = 20 * time.Second
 
 // recordCopiesThatMayMoveAway writes a .sent file for each copy that may end up on another host, through a move or a recovery

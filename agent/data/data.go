@@ -26,10 +26,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 )
 
-// DirName is the name of the Keeper's directory, which lies next to the directories of the apps.
+// DirName is the name of the Manager's directory, which lies next to the directories of the apps.
 const DirName = ".data"
 
-// Config configures a Keeper.
+// Config configures a Manager.
 type Config struct {
 	Host string // name of this host
 	// Dir holds this package's metadata and incoming transfers. It must be on the same file system as the copies'
@@ -83,7 +83,7 @@ type Manager struct {
 	inventory      Inventory
 }
 
-// New returns a Keeper. It does nothing before Run.
+// New returns a Manager. It does nothing before Run.
 func New(cfg Config) (*Manager, error) {
 	if cfg.Host == "" || cfg.Dir == "" || cfg.Dirs == nil || cfg.Source == nil || cfg.Where == nil || cfg.Removed == nil || cfg.Purge == nil || cfg.Earlier == nil || cfg.Usage == nil || cfg.Runs == nil || cfg.Changed == nil || cfg.Logger == nil {
 		return nil, errors.New("configure data of copies: something is missing")
@@ -223,7 +223,7 @@ func (mgr *Manager) IncomingTransfers() (out []TransferProgress) {
 	return out
 }
 
-// Files of a Keeper in Config.Dir:
+// Files of a Manager in Config.Dir:
 //
 //	APP.N.id           the marker of a copy
 //	APP.N.sent         a note: the copy is to go from here with its data, or has a mirror or backup

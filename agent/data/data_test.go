@@ -105,7 +105,7 @@ func newNet(t *testing.T, names ...string) *net {
 	return n
 }
 
-// start starts a new Keeper on a host.
+// start starts a new Manager on a host.
 func (n *net) start(h *host) {
 	n.t.Helper()
 	client := &http.Client{Transport: &http.Transport{}}
@@ -166,7 +166,7 @@ func (h *host) put(t *testing.T, text string) {
 // until waits for a report about a transfer.
 func (h *host) until(t *testing.T, id uint64, ok func(topology.TransferObs) bool) {
 	t.Helper()
-	late := time.After(waittest.Patience)
+	late := time.After(waittest.Timeout)
 	for {
 		for _, r := range h.IncomingTransfers() {
 			if r.ID == id && ok(r.TransferObs) {

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// inspectEvery is how often a Keeper checks whether the volumes of its copies exist and hold files.
+	// inspectEvery is how often a Manager checks whether the volumes of its copies exist and hold files.
 	inspectEvery = 2 * time.Second
 	// checkpointEvery is the minimum time between checkpoints that only record new writes to a copy's data. Each checkpoint
 	// costs a Raft entry.
@@ -37,7 +37,7 @@ type copyDirMetadata struct {
 }
 
 // dirMetadataStore manages one small metadata file for each copy, which says what data the copy's directory holds. Comparing it
-// with the volumes and with the leader's record reveals lost or rolled-back data. Keeper.dirMu guards it.
+// with the volumes and with the leader's record reveals lost or rolled-back data. Manager.dirMu guards it.
 type dirMetadataStore struct {
 	cfg              *Config
 	sizedAt          map[workload.CopyID]time.Time        // when each copy's disk usage was last recorded; limits the rate of updates

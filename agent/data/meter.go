@@ -31,7 +31,7 @@ const (
 	maxVolumeMeasureInterval = 20 * time.Second
 )
 
-// DiskUsageMeter measures the disk usage of each app on this host. Only Run changes it; List and UsageOfCopy may be called from any
+// DiskUsageMeter measures the disk usage of each app on this host. Only Run changes it; UsageByApp and UsageOfCopy may be called from any
 // goroutine.
 type DiskUsageMeter struct {
 	// Changed returns, by app, a writable file that a copy has changed. Set it before Run; it may be nil.

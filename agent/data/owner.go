@@ -220,7 +220,7 @@ func (mgr *Manager) DeleteRetainedData(ctx context.Context, id string) error {
 
 // Expire deletes the entries of removed/ that have been kept for long enough and are not needed. On a full disk it deletes
 // at least the oldest, and reports whether it has freed space there. It is not a method, because a host without a mesh has
-// no Keeper.
+// no Manager.
 func Expire(store *removed.Store, needed func(removed.Entry) bool, log *slog.Logger) (freedSpace bool) {
 	list := store.List()
 	full := len(list) > 0 && room.IsDiskFull(list[0].Path)

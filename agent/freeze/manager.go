@@ -127,7 +127,7 @@ func (m *Manager) load(records [][]byte) error {
 // FreezeState returns a snapshot of which automatic actions are currently paused. It never blocks.
 func (m *Manager) FreezeState() *State { return m.view.Load() }
 
-// Changed returns a channel that is closed at the next change. Call it before View.
+// Changed returns a channel that is closed at the next change. Call it before FreezeState.
 func (m *Manager) Changed() <-chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -74,7 +74,7 @@ const maxTickInterval = 500 * time.Millisecond
 // safe for concurrent use.
 type Holder struct {
 	started  bool
-	lastTick time.Duration // the time of the last Tick
+	lastTick time.Duration // the time of the last PlanRenewals
 	pauses   int           // counts the pauses of the host or agent
 	requests map[string]renewalRequest
 }
@@ -93,11 +93,11 @@ type RenewalAttempt struct {
 // RenewalPlan is the result of Holder.PlanRenewals: the things that the lease holder has to do next.
 type RenewalPlan struct {
 	// Paused is set if the host or its agent was paused. The caller must then kill every copy that runs under a lease,
-	// and forget its deadline, before it calls Tick again. The other fields are unset.
+	// and forget its deadline, before it calls PlanRenewals again. The other fields are unset.
 	Paused bool
 	Ask    []topology.LeaseRef // the leases to renew now
 	Sent   RenewalAttempt      // send time of this renewal; pass it to Holder.Deadline if the leader agrees
-	Next   time.Duration       // longest delay until the next call of Tick; 0 if none is needed until the leases change
+	Next   time.Duration       // longest delay until the next call of PlanRenewals; 0 if none is needed until the leases change
 }
 
 // PlanRenewals decides which of the held leases to renew. Call it whenever the leases change, and after the delay that its last

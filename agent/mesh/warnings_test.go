@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestJoinNotes(t *testing.T) {
+func TestJoinWarnings(t *testing.T) {
 	if got := JoinWarnings([]string{"a", "", "b", "a"}); got != "a; b" {
 		t.Errorf("joined: %q", got)
 	}

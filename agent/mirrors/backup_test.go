@@ -49,7 +49,7 @@ func TestLockIsReportedWhenItLastsOrAUserWaits(t *testing.T) {
 	})
 }
 
-func TestMatchVolumes(t *testing.T) {
+func TestAlignVolumeDirs(t *testing.T) {
 	for _, c := range []struct {
 		have, wanted []string
 		fits         bool

@@ -81,8 +81,8 @@ func (n *Network) HostOf(addr netip.Addr) (host string, found bool) {
 	return "", false
 }
 
-// UnreachableApps returns the apps that have a port at which this host can reach none of the copies.
-func (v View) UnreachableApps() (apps []string) {
+// Unreached returns the apps that have a port at which this host can reach none of the copies.
+func (v View) Unreached() (apps []string) {
 	for _, s := range v.Services {
 		if !s.IsPerCopyAddress() && !s.Unready && slices.ContainsFunc(s.Ports, func(p Port) bool { return p.Unreachable }) {
 			apps = append(apps, s.App)

@@ -43,8 +43,8 @@ func TestHostSendsOnlyToCopiesThatItReaches(t *testing.T) {
 		o := observer("h1", reports["h1"])
 		o.Paths, o.Cordons = c.paths, c.cordons
 		view := table.View(o)
-		if got := backends(view, c.app); got != "["+c.want+"]" || (len(view.UnreachableApps()) > 0) != c.unreached {
-			t.Errorf("%s: got %s, want %s; unreached: %v", name, got, c.want, view.UnreachableApps())
+		if got := backends(view, c.app); got != "["+c.want+"]" || (len(view.Unreached()) > 0) != c.unreached {
+			t.Errorf("%s: got %s, want %s; unreached: %v", name, got, c.want, view.Unreached())
 		}
 	}
 }

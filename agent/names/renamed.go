@@ -4,7 +4,6 @@ import (
 	"net/netip"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // This file keeps the names that earlier releases exported.
@@ -51,12 +50,6 @@ func (t Table) Withdraw(w CopiesOutOfRotation) { t.TakeOutOfRotation(w) }
 
 // Deprecated: Use MonitoredRollout.
 type Trial = MonitoredRollout
-
-// Deprecated: Use PublishedPortBackends.
-func (v View) Published(p Port) []Backend { return v.PublishedPortBackends(p) }
-
-// Deprecated: Use ResolveReference.
-func (v View) Referred(ref intent.Reference) (netip.Addr, Port, bool) { return v.ResolveReference(ref) }
 
 // Deprecated: Use CopiesOutOfRotation.
 type Withdrawals = CopiesOutOfRotation

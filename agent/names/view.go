@@ -43,7 +43,7 @@ type View struct {
 	Self    Peer     `json:"self,omitzero"`
 }
 
-// Service is the address of one app, or of one copy; see IsPeer.
+// Service is the address of one app, or of one copy; see IsPerCopyAddress.
 type Service struct {
 	App    string     `json:"app"`
 	Addr   netip.Addr `json:"addr"`
@@ -310,18 +310,18 @@ func (v View) searchService(app string) (int, bool) {
 	return slices.BinarySearchFunc(v.Services, app, func(s Service, app string) int { return cmp.Compare(s.App, app) })
 }
 
-// ResolveReference returns the service address and the port that a reference such as app:port names.
-func (v View) ResolveReference(ref intent.Reference) (netip.Addr, Port, bool) {
+// Referred returns the service address and the port that a reference such as app:port names.
+func (v View) Referred(ref intent.Reference) (netip.Addr, Port, bool) {
 	service, _ := v.Service(topology.ServiceOf(ref))
 	_, name := ref.Split()
 	port, ok := service.Port(name)
 	return service.Addr, port, ok
 }
 
-// PublishedPortBackends returns the copies that get new connections to a published port. It prefers this host's copies, because only
+// Published returns the copies that get new connections to a published port. It prefers this host's copies, because only
 // they see the client's address. If there are none and p.Local is false, it returns all copies that have their own network
 // namespace.
-func (v View) PublishedPortBackends(p Port) []Backend {
+func (v View) Published(p Port) []Backend {
 	within := func(prefix netip.Prefix) []Backend {
 		return slices.DeleteFunc(slices.Clone(p.Backends), func(b Backend) bool { return !prefix.Contains(b.Addr.Addr()) })
 	}

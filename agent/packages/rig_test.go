@@ -78,7 +78,7 @@ func put(t *testing.T, s *artifact.Store, content string) artifact.Digest {
 // await waits until the state of a package is as cond says.
 func (r *rig) await(run intent.Run, what string, cond func(State) bool) State {
 	r.t.Helper()
-	late := time.After(waittest.Patience)
+	late := time.After(waittest.Timeout)
 	for {
 		changed := r.k.Changed()
 		st := r.k.Get(run)

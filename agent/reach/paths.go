@@ -155,7 +155,7 @@ func (m *PathMonitor) recordFor(p Path) *pathRecord {
 	return m.records[p]
 }
 
-// Due returns the paths to probe now. The caller must pass each outcome to Note.
+// Due returns the paths to probe now. The caller must pass each outcome to RecordProbeResult.
 func (m *PathMonitor) Due(now time.Time) (due []Path) {
 	for p, r := range m.records {
 		// While the path to a whole host fails, probes of its single ports would add nothing.

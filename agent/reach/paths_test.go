@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// prober is the shell of Paths, with one path and a clock.
+// prober is the shell of PathMonitor, with one path and a clock.
 type prober struct {
 	PathMonitor
 	now    time.Time

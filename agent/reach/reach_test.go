@@ -182,7 +182,7 @@ func TestCostDoesNotGrow(t *testing.T) {
 	}
 }
 
-func TestNotes(t *testing.T) {
+func TestBlockedPortWarnings(t *testing.T) {
 	number := func(_ string, p Port) int {
 		return map[Port]int{Mesh: 7947, Gossip: 7946, GossipUDP: 7946, NATS: 4222, Cluster: 6222}[p]
 	}

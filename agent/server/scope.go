@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// This file confines scoped operators, whose token is limited to some apps, to those apps.
+// This file authorizes the requests of scoped operators, whose token is limited to some apps.
 
 // filterVisible returns the elements of list that the caller of r may see. app returns an element's app, or the id of a copy
 // such as web/2.
@@ -68,8 +68,8 @@ func AuthorizeDeclarations(op api.Operator, state *topology.State, intents inten
 	return authorizeApplyRequest(op, state, api.ApplyRequest{}, intents)
 }
 
-// authorizeApplyRequest rejects declarations that exceed the rights of a token that is limited to some apps. Unlike Permit, it also
-// considers the project that the request applies to, and the secret values that it carries.
+// authorizeApplyRequest rejects declarations that exceed the rights of a token that is limited to some apps. Unlike
+// AuthorizeDeclarations, it also considers the project that the request applies to, and the secret values that it carries.
 func authorizeApplyRequest(op api.Operator, state *topology.State, req api.ApplyRequest, intents intent.Intents) error {
 	op = withRightsForNewApps(op, state, intents.Apps)
 	if !op.Scoped() {

@@ -133,11 +133,11 @@ func TestConfinedTokenLeavesOutAnAppUntilItsRootCopiesAreGone(t *testing.T) {
 	w.Must(topology.Command{Place: &topology.UpdatePlacements{Put: []topology.Placement{{App: "web", Host: "h1", Version: w.App("web").Version}}}})
 	w.Put(topologytest.NewApp("web", 1))
 	// Earlier releases know only the list of apps.
-	if now := (topology.Rights{Can: has.Can, Apps: has.ResolveToAppList(w.State).Apps}); !now.Scoped() || now.Covers("web") {
+	if now := (topology.Rights{Can: has.Can, Apps: has.In(w.State).Apps}); !now.Scoped() || now.Covers("web") {
 		t.Errorf("the rights are %+v", now)
 	}
 	w.Must(topology.Command{DeleteApp: &topology.DeleteApp{Name: "web"}})
-	if !has.ResolveToAppList(w.State).Covers("web") {
+	if !has.In(w.State).Covers("web") {
 		t.Error("the rights do not return")
 	}
 }

@@ -12,7 +12,7 @@ import (
 // setRoleVacantSince records in an app's status since when none of its copies has had the role that one of its ports routes
 // to, such as a database's primary. The time before the first copy was ready does not count.
 func setRoleVacantSince(st topology.AppStatus, obs topology.Observations, reports HostReports) {
-	ports := st.PortsWithoutServingCopy()
+	ports := st.UnselectedPorts()
 	if len(ports) == 0 {
 		return
 	}

@@ -253,7 +253,7 @@ func (p *serviceDataPlane) writeToForwarder(view names.View, assigned topology.H
 	var routes []forward.Route
 	addrs := map[intent.Reference]netip.AddrPort{}
 	for _, ref := range slices.SortedFunc(maps.Keys(p.refs), intent.Reference.Compare) {
-		_, port, ok := view.ResolveReference(ref)
+		_, port, ok := view.Referred(ref)
 		if !ok {
 			continue
 		}

@@ -77,7 +77,7 @@ func (d *ServiceDirectory) Addr(ref intent.Reference) (netip.AddrPort, bool) {
 		addr, ok := s.forwarded[ref]
 		return addr, ok
 	}
-	addr, port, ok := s.view.ResolveReference(ref)
+	addr, port, ok := s.view.Referred(ref)
 	return netip.AddrPortFrom(addr, uint16(port.Number)), ok
 }
 

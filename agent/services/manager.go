@@ -196,7 +196,7 @@ func (m *Manager) reconcileServices() *servicesSnapshot {
 
 	s.table.Network = m.link.ensureNetwork(s, m.dataPlane.modeStatus().mode == api.ServicesKernel)
 	s.view = s.table.View(s.observer)
-	s.unreached = s.view.UnreachableApps()
+	s.unreached = s.view.Unreached()
 	m.updateCopyHostsEntries(before, s)
 	s.dataPlaneStatus = m.dataPlane.applyServices(s, m.cfg.Assignments.Current(), running)
 	m.cfg.Directory.publish(s)

@@ -74,7 +74,7 @@ func newManager(t *testing.T, dir string) (manager, []string) {
 // hears waits for the notification want, and fails if one of unwanted comes first.
 func (m manager) hears(t *testing.T, want string, unwanted ...string) {
 	t.Helper()
-	m.sock.SetReadDeadline(time.Now().Add(waittest.Patience))
+	m.sock.SetReadDeadline(time.Now().Add(waittest.Timeout))
 	buf := make([]byte, 1024)
 	for {
 		n, err := m.sock.Read(buf)

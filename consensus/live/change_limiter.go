@@ -55,7 +55,7 @@ type AllowedChanges struct {
 	Put    *topology.PutIntents
 	Target intent.Intents // everything that the user's program will manage after this change
 	Holds  []topology.Hold
-	// Pending is a hash of the held-back changes that a user can approve, by passing it as Input.Approved. It is empty if
+	// Pending is a hash of the held-back changes that a user can approve, by passing it as ChangeRequest.Approved. It is empty if
 	// there are none.
 	Pending string
 

@@ -85,7 +85,7 @@ func (a *appPlan) mayStopReadyCopy(t *disruptionTally) bool {
 // maxUnavailable returns how many copies may be unavailable without a surge copy to offset them.
 func (a *appPlan) maxUnavailable() int {
 	switch {
-	case a.Spec.PerHost || a.BlueGreen() || !a.Surges() || a.Rollout.InPlace:
+	case a.Spec.PerHost || a.BlueGreen() || !a.AllowsSurgeCopies() || a.Rollout.InPlace:
 		return a.parallel
 	case a.isRollingBack() && slices.ContainsFunc(a.surge, func(c *copyPlan) bool { return c.healthy }):
 		return 0

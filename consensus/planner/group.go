@@ -114,9 +114,9 @@ func (g *colocationGroup) copies() (list []*copyPlan) {
 	return list
 }
 
-// Surges reports whether the app may have surge copies. An app whose network namespace other apps share may not, because
+// AllowsSurgeCopies reports whether the app may have surge copies. An app whose network namespace other apps share may not, because
 // they would stay in the old copy's namespace.
-func (a *appPlan) Surges() bool { return !a.ownsNamespace && a.App.AllowsSurgeCopies() }
+func (a *appPlan) AllowsSurgeCopies() bool { return !a.ownsNamespace && a.App.AllowsSurgeCopies() }
 
 // BlueGreen reports whether the app is updated blue-green: a full second set of copies tests the new version before it takes
 // over.

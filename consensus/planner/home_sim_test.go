@@ -223,7 +223,7 @@ func (h *simHost) transfers() map[uint64]TransferObs {
 	return out
 }
 
-// checkHomes: copies are placed where their data is.
+// checkDataLocations: copies are placed where their data is.
 func (d *dataWatch) check(s *sim) {
 	for _, a := range s.State.Apps() {
 		for _, p := range s.State.PlacementsOf(a.Spec.Name) {

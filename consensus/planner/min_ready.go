@@ -96,7 +96,7 @@ func (a *appPlan) addMinReadyToStatus(st *topology.AppStatus) {
 			st.Copies[i].Needed = c.minReadyWait
 		}
 	}
-	if why := st.WhyBlockedByMinReady(); why != "" && st.Why != "" {
+	if why := st.Needed(); why != "" && st.Why != "" {
 		st.Why += "; " + why
 	} else if why != "" {
 		st.Why = why

@@ -79,7 +79,7 @@ func (s *quorumSim) status() AppStatus { return Status(s.State, s.observe())[0] 
 // end demands a steady app, whose copies have the numbers 0 to count-1 if it has peers.
 func (s *quorumSim) end(name any) {
 	s.T.Helper()
-	if st := s.status(); st.State != AppSteady || st.WhyBlockedByMinReady() != "" {
+	if st := s.status(); st.State != AppSteady || st.Needed() != "" {
 		s.mistake("db is %s: %s", st.State, st.Why)
 	}
 	for i, p := range s.State.PlacementsOf("db") {
@@ -237,7 +237,7 @@ func TestMinReadyHoldsAGroup(t *testing.T) {
 	s := newQuorumSim(t, 1, 2, replicas(2, 1, "first", shared))
 	s.Must(Command{MoveCopy: &MoveCopy{App: "db", Host: "h2"}})
 	s.wait(20)
-	if st := s.status(); st.Ready != 2 || st.Group.Host != "h1" || !strings.Contains(st.WhyBlockedByMinReady(), "its group stops as a whole") {
+	if st := s.status(); st.Ready != 2 || st.Group.Host != "h1" || !strings.Contains(st.Needed(), "its group stops as a whole") {
 		t.Errorf("%+v", st)
 	}
 }

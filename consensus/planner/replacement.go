@@ -120,7 +120,7 @@ func (p *replacementPlanner) mayTakeOver(a *appPlan, c, old *copyPlan) bool {
 // it is ready and the app is below its desired count.
 func canFillInForMissingCopy(a *appPlan, replacement *copyPlan) bool {
 	return replacement.ready && replacement.host.Drain == topology.DrainNone && replacement.Version == a.Version && a.Stable == a.Version &&
-		!a.Stopped && !a.halted && a.Surges() && !a.Spec.PerHost && len(a.copies) < a.want
+		!a.Stopped && !a.halted && a.AllowsSurgeCopies() && !a.Spec.PerHost && len(a.copies) < a.want
 }
 
 // promoteToPermanentCopy turns a temporary replacement into a permanent copy that counts toward the app's desired count.

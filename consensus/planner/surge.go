@@ -70,7 +70,7 @@ func isSurgeObsolete(a *appPlan, c *copyPlan) bool {
 		return true // the copy is of the replaced (blue) set, or of a green set that is now outdated
 	case a.BlueGreen():
 		return len(a.surge) > a.greenSetSize() || a.Spec.PerHost && !a.needsGreenCopyOn(c.host) || c.hasPortConflict()
-	case c.isStoppedByUser() || a.Spec.PerHost || !a.Surges():
+	case c.isStoppedByUser() || a.Spec.PerHost || !a.AllowsSurgeCopies():
 		return true
 	case a.Stable == a.Version && old: // in a rollback, a ready surge copy keeps serving until the regular copies are back
 		return c.host.reporting && !c.ready
@@ -114,7 +114,7 @@ func (p *surgePlanner) addMissingCopies(a *appPlan) {
 		p.addPerHostGreenCopies(a)
 	case a.isAwaitingBlueGreenCutover():
 		p.addCopiesUpTo(a, a.greenSetSize(), true)
-	case !a.Spec.PerHost && a.Surges() && !a.Rollout.InPlace:
+	case !a.Spec.PerHost && a.AllowsSurgeCopies() && !a.Rollout.InPlace:
 		p.addCopiesUpTo(a, a.wantedSurgeCopies(), false)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestPartedVolumes(t *testing.T) {
+func TestVolumesDetachedByApply(t *testing.T) {
 	db := func(volumes string) intent.App {
 		a := NewApp("db", 1)
 		a.Volumes = map[string]intent.Volume{}

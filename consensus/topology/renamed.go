@@ -72,12 +72,6 @@ func (e *AppEntry) RefusedBy(labels map[string]string) string { return e.FirstUn
 // Deprecated: Use CopyDataLocation.
 type AppHome = CopyDataLocation
 
-// Deprecated: Use WhyBlockedByMinReady.
-func (st AppStatus) Needed() string { return st.WhyBlockedByMinReady() }
-
-// Deprecated: Use PortsWithoutServingCopy.
-func (st AppStatus) UnselectedPorts() []string { return st.PortsWithoutServingCopy() }
-
 // Deprecated: Use BlockedByWorkerPolicy.
 func Barred(s *State, app, host string) bool { return BlockedByWorkerPolicy(s, app, host) }
 
@@ -351,14 +345,6 @@ func (r Restore) Trimmed(present *State, obs Observations) Restore {
 
 // Deprecated: Use HostWasDeclaredLost.
 func (r Revocation) Lost() bool { return r.HostWasDeclaredLost() }
-
-// Deprecated: Use ResolveToAppList.
-func (r Rights) In(s *State) Rights { return r.ResolveToAppList(s) }
-
-// Deprecated: Use ExcludedPrivilegedApps.
-func (r Rights) Withheld(s *State) (reasonByApp map[string]string) {
-	return r.ExcludedPrivilegedApps(s)
-}
 
 // Deprecated: Use IsDeployingNewVersion.
 func (r Rollout) Trial() bool { return r.IsDeployingNewVersion() }

@@ -35,15 +35,15 @@ const noApp = "none/"
 
 // RightsOf returns the effective permissions of an operator's token. If the token is limited to a project, that is expanded
 // into the project's current apps.
-func RightsOf(s *State, t PutToken) Rights { return t.limitsAndUsage().Rights.ResolveToAppList(s) }
+func RightsOf(s *State, t PutToken) Rights { return t.limitsAndUsage().Rights.In(s) }
 
-// ResolveToAppList resolves the permissions to an explicit list of the apps that they currently cover. An empty list would mean "all
+// In resolves the permissions to an explicit list of the apps that they currently cover. An empty list would mean "all
 // apps". So if no app is covered, the list holds one dummy entry that cannot match any app.
-func (r Rights) ResolveToAppList(s *State) Rights {
+func (r Rights) In(s *State) Rights {
 	if !r.Scoped() {
 		return r
 	}
-	withheld := r.ExcludedPrivilegedApps(s)
+	withheld := r.Withheld(s)
 	r.Apps = slices.DeleteFunc(r.listedApps(s), func(app string) bool { return withheld[app] != "" })
 	if len(r.Apps) == 0 {
 		r.Apps = []string{noApp}
@@ -64,10 +64,10 @@ func (r Rights) listedApps(s *State) []string {
 	return apps
 }
 
-// ExcludedPrivilegedApps returns the apps that are in a confined token's scope, but are off limits because they are privileged. It maps
+// Withheld returns the apps that are in a confined token's scope, but are off limits because they are privileged. It maps
 // each app's name to the privileged setting. Anyone who can deploy such an app, or run a command in it, gains its access to
 // the host.
-func (r Rights) ExcludedPrivilegedApps(s *State) (reasonByApp map[string]string) {
+func (r Rights) Withheld(s *State) (reasonByApp map[string]string) {
 	if !r.Confined {
 		return nil
 	}
@@ -87,15 +87,15 @@ func (r Rights) ExcludedPrivilegedApps(s *State) (reasonByApp map[string]string)
 }
 
 // Allows reports whether the rights grant the needed access level on the apps that they cover.
-func (r Rights) Allows(accessLevel Can) bool {
-	return r.Can == CanWrite && accessLevel != "" || r.Can == CanRead && accessLevel == CanRead
+func (r Rights) Allows(need Can) bool {
+	return r.Can == CanWrite && need != "" || r.Can == CanRead && need == CanRead
 }
 
 // Scoped reports whether the rights cover only some apps.
 func (r Rights) Scoped() bool { return len(r.Apps) > 0 || r.Set != "" }
 
 // Covers reports whether the permissions apply to an app. It looks only at the list of app names. For a token that is
-// limited to a project, call Rights.ResolveToAppList first to fill that list.
+// limited to a project, call Rights.In first to fill that list.
 func (r Rights) Covers(app string) bool {
 	return r.Can != "" && (!r.Scoped() || app != noApp && slices.Contains(r.Apps, app))
 }

@@ -122,9 +122,9 @@ func (st AppStatus) AllDone() bool {
 	return len(st.Copies) > 0 && !slices.ContainsFunc(st.Copies, func(c CopyStatus) bool { return !c.Done })
 }
 
-// WhyBlockedByMinReady returns a message about the first copy that cannot be stopped without violating update.min_ready. It returns "" if
+// Needed returns a message about the first copy that cannot be stopped without violating update.min_ready. It returns "" if
 // there is no such copy.
-func (st AppStatus) WhyBlockedByMinReady() string {
+func (st AppStatus) Needed() string {
 	for _, c := range st.Copies {
 		if c.Needed != "" {
 			return c.ID + " " + c.Needed
@@ -206,9 +206,9 @@ type ServiceStatus struct {
 	UnselectedSince time.Time `json:"unselected_since,omitzero"`
 }
 
-// PortsWithoutServingCopy returns the ports that nobody serves because no copy passes their role check, as when a database has no
+// UnselectedPorts returns the ports that nobody serves because no copy passes their role check, as when a database has no
 // primary. It returns nil if no copy is ready at all.
-func (st AppStatus) PortsWithoutServingCopy() []string {
+func (st AppStatus) UnselectedPorts() []string {
 	if st.Service == nil || st.Ready == 0 || st.Want == 0 || st.State == AppStopped {
 		return nil
 	}

@@ -32,7 +32,7 @@ func TestPage(t *testing.T) {
 	h, p := startHost(t), readPage(t)
 	dir := p.built(t)
 	url := runOn(t, h, dir, "sh", "-ec", p.run)
-	browser := http.Client{Transport: &http.Transport{DialContext: h.Dial, DisableKeepAlives: true}, Timeout: waittest.Patience}
+	browser := http.Client{Transport: &http.Transport{DialContext: h.Dial, DisableKeepAlives: true}, Timeout: waittest.Timeout}
 	resp, err := browser.Get(url)
 	if err != nil {
 		t.Fatal(err)

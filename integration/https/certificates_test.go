@@ -116,7 +116,7 @@ func TestThreeHostsShareOneOrder(t *testing.T) {
 	c.apply(leader, "", route(name, "auto"), route(late, "auto"))
 	select {
 	case <-held:
-	case <-time.After(waittest.Patience):
+	case <-time.After(waittest.Timeout):
 		t.Fatal("no order was finalised")
 	}
 	leader.Crash()

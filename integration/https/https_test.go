@@ -70,7 +70,7 @@ func route(name, tls string) string {
 
 // browser returns a client on the host from, for which each name resolves to addr.
 func browser(from *rig.Host, addr string, roots *x509.CertPool) *http.Client {
-	return &http.Client{Timeout: waittest.Patience, Transport: &http.Transport{
+	return &http.Client{Timeout: waittest.Timeout, Transport: &http.Transport{
 		TLSClientConfig: &tls.Config{RootCAs: roots},
 		DialContext: func(ctx context.Context, network, to string) (net.Conn, error) {
 			_, port, _ := net.SplitHostPort(to)

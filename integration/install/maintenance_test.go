@@ -163,7 +163,7 @@ func openFleet(t *testing.T) *fleet {
 func (f *fleet) request(port int) (stop func()) {
 	var url string
 	get := func(h *host) error {
-		client := http.Client{Timeout: waittest.Patience, Transport: &http.Transport{
+		client := http.Client{Timeout: waittest.Timeout, Transport: &http.Transport{
 			DisableKeepAlives: true,
 			DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 				return rig.DialIn(ctx, "/run/netns/"+h.Netns, network, addr)

@@ -24,7 +24,7 @@ import (
 
 // noCredentials checks that etcd, Patroni and PostgreSQL refuse a client without the secrets.
 func (r *replicas) noCredentials() {
-	client := http.Client{Timeout: waittest.Patience, Transport: &http.Transport{
+	client := http.Client{Timeout: waittest.Timeout, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		// With TLS 1.2 the refusal is part of the handshake.
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12},

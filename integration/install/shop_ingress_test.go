@@ -155,7 +155,7 @@ func startVisitors(f *fleet) *visitors {
 		if n%2 == 1 {
 			first.method, every = http.MethodPost, 200*time.Millisecond
 		}
-		client := &http.Client{Timeout: 2 * waittest.Patience, Transport: &http.Transport{
+		client := &http.Client{Timeout: 2 * waittest.Timeout, Transport: &http.Transport{
 			TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: n%3 == 0, ForceAttemptHTTP2: n%3 == 1,
 			DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
 				return rig.DialIn(ctx, "/run/netns/"+f.lan, network, first.addr+":443")

@@ -157,7 +157,7 @@ func (l laptop) openPage(ui follower) (await func(text string)) {
 	updates := bufio.NewReader(live)
 	return func(text string) {
 		t.Helper()
-		defer time.AfterFunc(waittest.Patience, func() { live.Close() }).Stop()
+		defer time.AfterFunc(waittest.Timeout, func() { live.Close() }).Stop()
 		for line := ""; !strings.Contains(line, text); {
 			var err error
 			if line, err = updates.ReadString('\n'); err != nil {

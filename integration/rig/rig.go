@@ -214,7 +214,7 @@ func (r *Rig) Token() string {
 // from as many.
 func (r *Rig) AwaitHosts(n int) {
 	r.t.Helper()
-	limit := waittest.Patience + time.Duration(len(r.Hosts))*time.Second/2 // hundreds of hosts share the machine in benchmarks
+	limit := waittest.Timeout + time.Duration(len(r.Hosts))*time.Second/2 // hundreds of hosts share the machine in benchmarks
 	waittest.Within(r.t, limit, "hosts are alive", func() error {
 		for _, h := range r.Hosts {
 			if !h.Running() {

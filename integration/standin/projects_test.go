@@ -29,7 +29,7 @@ import (
 var (
 	projectsDir = flag.String("projects", "testdata", "a directory with one Compose project in each subdirectory")
 	only        = flag.String("only", "", "a pattern for the names of the projects to deploy")
-	patience    = flag.Duration("patience", waittest.Patience, "how long a check that fails is repeated")
+	patience    = flag.Duration("patience", waittest.Timeout, "how long a check that fails is repeated")
 	hostCount   = flag.Int("hosts", 1, "the hosts of each mesh")
 )
 

@@ -56,7 +56,7 @@ func BenchmarkExitToSubscriber(b *testing.B) {
 		select {
 		case at := <-c:
 			return at.Sub(began)
-		case <-time.After(waittest.Patience):
+		case <-time.After(waittest.Timeout):
 			b.Fatal("the event does not arrive")
 			return 0
 		}

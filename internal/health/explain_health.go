@@ -46,7 +46,7 @@ func ExplainHealth(input Input, target string, now time.Time) (lines []string) {
 
 	texts := []string{t.Text, t.Why, phrase.JoinSentences(t.Advice, t.Command)}
 	if app >= 0 {
-		if held := input.Apps[app].WhyBlockedByMinReady(); !strings.Contains(t.Why, held) {
+		if held := input.Apps[app].Needed(); !strings.Contains(t.Why, held) {
 			texts = append(texts, "Also: "+held+".")
 		}
 	}

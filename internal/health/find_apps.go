@@ -175,7 +175,7 @@ func (f problemFinder) describeAppLackingCopies(st topology.AppStatus) finding {
 // findPortsWithoutBackend finds ports that have no backend, such as the "primary" port of a database without a primary. Such a
 // port routes only to copies that pass a health check (Check.Selects), and no ready copy does.
 func (f problemFinder) findPortsWithoutBackend(st topology.AppStatus) []finding {
-	ports := st.PortsWithoutServingCopy()
+	ports := st.UnselectedPorts()
 	if len(ports) == 0 {
 		return nil
 	}

@@ -21,7 +21,7 @@ func TestWorkDir(t *testing.T) {
 	}
 }
 
-func TestResolve(t *testing.T) {
+func TestFindExecutable(t *testing.T) {
 	own, pkg := t.TempDir(), t.TempDir()
 	put := func(dir, name string, mode os.FileMode) {
 		path := filepath.Join(dir, name)

@@ -24,7 +24,7 @@ func (e *DamageError) Error() string { return fmt.Sprintf("%q %s", e.Path, e.Why
 var ErrBusy = errors.New("the mirror is being read")
 
 // maxAuditOps is the maximum number of messages accepted in reply to one audit request. It is four times the number of
-// entries that fit in one request's work budget, auditSize.
+// entries that fit in one request's work budget, auditBatchBytes.
 const maxAuditOps = 4 * auditBatchBytes / auditEntryCost
 
 // AuditChecksums verifies one batch of the mirror's files against the checksums that the source host has recorded. It starts at the

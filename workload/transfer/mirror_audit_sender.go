@@ -13,7 +13,7 @@ const (
 	// auditBatchBytes is the batch size, in bytes, for verifying a mirror's checksums. Batches are kept small because the mirror
 	// cannot be updated while one is being verified.
 	auditBatchBytes = 128 << 20
-	// auditEntryCost is how many bytes each entry counts towards auditSize, in addition to its content.
+	// auditEntryCost is how many bytes each entry counts towards auditBatchBytes, in addition to its content.
 	auditEntryCost = 32 << 10
 )
 

@@ -62,7 +62,7 @@ var (
 
 func numberKey(prefix byte, n uint64) []byte { return binary.BigEndian.AppendUint64([]byte{prefix}, n) }
 
-// entryKey returns the database key of a directory entry's ledgerRecord. The top directory is "." in directory 0.
+// entryKey returns the database key of a directory entry's mirrorFileRecord. The top directory is "." in directory 0.
 func entryKey(dir uint64, name string) []byte { return append(numberKey('e', dir), name...) }
 
 // chunkChecksumsKey returns the database key of a chunk's checksums. A chunk of only zeros has none.

@@ -49,8 +49,8 @@ type Harness struct {
 	Extra func(name string) bool
 }
 
-// patience bounds every wait: long enough for a starved machine.
-const patience = 20 * time.Second
+// waitTimeout bounds every wait: long enough for a starved machine.
+const waitTimeout = 20 * time.Second
 
 // Run runs the suite.
 func Run(t *testing.T, h Harness) {
@@ -110,7 +110,7 @@ func (b *bench) spec(app string, n int, command []string) workload.Spec {
 }
 
 func (b *bench) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	b.t.Cleanup(cancel)
 	return ctx
 }
@@ -175,13 +175,13 @@ func testStartStop(t *testing.T, b *bench) {
 	if in.Since.Before(before.Add(-2*time.Second)) || in.Since.After(time.Now().Add(2*time.Second)) {
 		t.Errorf("since %v, started after %v", in.Since, before)
 	}
-	b.stop(h, patience)
+	b.stop(h, waitTimeout)
 	select {
 	case e := <-h.Exited():
 		if !e.Known || e.Signal != syscall.SIGTERM {
 			t.Errorf("exit %+v, want SIGTERM", e)
 		}
-		if e.Ran < 0 || e.Ran > patience || e.At.Before(before) {
+		if e.Ran < 0 || e.Ran > waitTimeout || e.At.Before(before) {
 			t.Errorf("ran %v until %v", e.Ran, e.At)
 		}
 	default:

@@ -41,7 +41,7 @@ func testAdopt(t *testing.T, b *bench) {
 			if life < 2 {
 				continue
 			}
-			b.stop(h, patience)
+			b.stop(h, waitTimeout)
 			if e := b.exit(h); e.Known && e.Signal != syscall.SIGTERM {
 				t.Errorf("exit %+v", e)
 			}
@@ -81,7 +81,7 @@ func testAdoptThenStart(t *testing.T, b *bench) {
 }
 
 func testMany(t *testing.T, b *bench) {
-	ctx, cancel := context.WithTimeout(t.Context(), 4*patience) // for forty starts and stops
+	ctx, cancel := context.WithTimeout(t.Context(), 4*waitTimeout) // for forty starts and stops
 	defer cancel()
 	var wg sync.WaitGroup
 	for n := range 20 {
@@ -93,7 +93,7 @@ func testMany(t *testing.T, b *bench) {
 					t.Errorf("start %s: %v", s.ID, err)
 					return
 				}
-				if err := h.Stop(ctx, syscall.SIGTERM, patience); err != nil {
+				if err := h.Stop(ctx, syscall.SIGTERM, waitTimeout); err != nil {
 					t.Errorf("stop %s: %v", s.ID, err)
 				}
 			}

@@ -101,7 +101,7 @@ func testAttachEnds(t *testing.T, b *bench, d workload.Attacher, s workload.Spec
 	if out, _, _, err := b.attach(ctx, d, s, "", "sleep 1000 & sleep 1000"); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("%q, %v; want the context's error", out, err)
 	} // and both streams have come to their end
-	if took := time.Since(begun); took > patience {
+	if took := time.Since(begun); took > waitTimeout {
 		t.Errorf("it was ended after %v", took)
 	}
 }

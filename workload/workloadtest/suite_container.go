@@ -165,7 +165,7 @@ func testImageInit(t *testing.T, b *bench) {
 		if err != nil || len(found) != 1 || found[0].Instance().Pid != first.Pid {
 			t.Fatalf("%s: adopted %v, want process %d (%v)", s.ID, found, first.Pid, err)
 		}
-		b.stop(found[0], patience)
+		b.stop(found[0], waitTimeout)
 		if e := b.exit(found[0]); e.Known && e.Code != 7 {
 			t.Errorf("%s: exit %+v, want the status of its handler", s.ID, e)
 		}

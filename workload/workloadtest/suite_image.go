@@ -92,7 +92,7 @@ func testImageProcess1(t *testing.T, b *bench) {
 			t.Fatalf("%s: adopted %v, want process %d", s.ID, found, first.Pid)
 		}
 		says(b, s, `cat /proc/1/comm; test /proc/self/ns/pid -ef /proc/1/ns/pid && echo joined; grep -l `+filepath.Base(os.Args[0])+`$ /proc/[0-9]*/comm`, "sh\njoined")
-		b.stop(found[0], patience)
+		b.stop(found[0], waitTimeout)
 		if e := b.exit(found[0]); e.Known && e.Code != 7 {
 			t.Errorf("%s: exit %+v, want the status of its handler", s.ID, e)
 		}

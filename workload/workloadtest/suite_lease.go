@@ -72,7 +72,7 @@ func (b *bench) startShort(command []string, in, fence time.Duration) (workload.
 	for ; ; in *= 2 {
 		s := b.leased(command, in+fence, fence)
 		h, err := b.d.Start(b.ctx(), s, 1)
-		if err != nil && in < patience && !s.Lease.Live(b.Now()) {
+		if err != nil && in < waitTimeout && !s.Lease.Live(b.Now()) {
 			continue
 		}
 		if err != nil {
@@ -87,7 +87,7 @@ func (b *bench) startShort(command []string, in, fence time.Duration) (workload.
 func (b *bench) inTime(f func(in time.Duration) bool) {
 	b.t.Helper()
 	for in := shortest; !f(in); in *= 2 {
-		if in > patience {
+		if in > waitTimeout {
 			b.t.Fatal("no lease is long enough")
 		}
 	}
@@ -142,7 +142,7 @@ func testLeaseKills(t *testing.T, b *bench) {
 }
 
 func testLeaseAsks(t *testing.T, b *bench) {
-	s, h, _ := b.startShort(b.p.Sleep, shortest, patience)
+	s, h, _ := b.startShort(b.p.Sleep, shortest, waitTimeout)
 	e := b.exit(h)
 	if !e.Known || e.Signal != syscall.SIGTERM || !e.Fenced || e.Successor != nil {
 		t.Errorf("exit %+v", e)
@@ -244,7 +244,7 @@ func testLeaseAdopt(t *testing.T, b *bench) {
 	if _, err := b.d.Start(b.ctx(), s, 4); err == nil {
 		t.Error("an adopted copy was doubled")
 	}
-	b.stop(h, patience)
+	b.stop(h, waitTimeout)
 	if e := b.exit(h); !e.Known || e.Signal != syscall.SIGTERM || e.Fenced {
 		t.Errorf("exit %+v", e)
 	}
@@ -255,7 +255,7 @@ func testLeaseAdopt(t *testing.T, b *bench) {
 
 func testLeaseAdoptExtends(t *testing.T, b *bench) {
 	b.inTime(func(in time.Duration) bool {
-		s, _, _ := b.startShort(b.p.Sleep, in, patience)
+		s, _, _ := b.startShort(b.p.Sleep, in, waitTimeout)
 		hs := b.restart()
 		if b.fenced(*s.Lease) {
 			return b.endAdopted(hs)
@@ -386,7 +386,7 @@ func testLeaseStopInTwo(t *testing.T, b *bench) {
 	h, _ := b.startLeased(s, 1)
 	b.eventually(s, b.p.Ready)
 	long, ctx := make(chan error, 1), b.ctx()
-	go func() { long <- h.Stop(ctx, syscall.SIGTERM, patience) }()
+	go func() { long <- h.Stop(ctx, syscall.SIGTERM, waitTimeout) }()
 	b.stop(h, 0)
 	if err := <-long; err != nil {
 		t.Errorf("first stop: %v", err)

@@ -64,12 +64,12 @@ func testStopAgain(t *testing.T, b *bench) {
 	h := b.stubborn()
 	long := make(chan error, 1)
 	ctx := b.ctx()
-	go func() { long <- h.Stop(ctx, syscall.SIGTERM, patience) }()
+	go func() { long <- h.Stop(ctx, syscall.SIGTERM, waitTimeout) }()
 	b.stop(h, 0) // the second stop has no grace and does not wait for the first
 	if err := <-long; err != nil {
 		t.Errorf("first stop: %v", err)
 	}
-	b.stop(h, patience)
+	b.stop(h, waitTimeout)
 	b.stop(h, 0)
 	if e := b.exit(h); e.Signal != syscall.SIGKILL {
 		t.Errorf("exit %+v", e)
@@ -80,7 +80,7 @@ func testStopCancelled(t *testing.T, b *bench) {
 	h := b.stubborn()
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
-	if err := h.Stop(ctx, syscall.SIGTERM, patience); !errors.Is(err, context.DeadlineExceeded) {
+	if err := h.Stop(ctx, syscall.SIGTERM, waitTimeout); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("error %v, want the context's", err)
 	}
 	select {
@@ -101,7 +101,7 @@ func testStopOldHandle(t *testing.T, b *bench) {
 	b.exit(first)
 	second := b.start(s, 2)
 	b.stop(first, 0)
-	b.stop(first, patience)
+	b.stop(first, waitTimeout)
 	if _, err := b.d.Exec(b.ctx(), s, b.p.Exit(0)); err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +142,7 @@ func testExecEnds(t *testing.T, b *bench) {
 	if _, err := b.d.Exec(ctx, s, b.p.Sleep); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("error %v, want the context's", err)
 	}
-	if took := time.Since(begun); took > patience/2 {
+	if took := time.Since(begun); took > waitTimeout/2 {
 		t.Errorf("the check was ended after %v", took)
 	}
 	if _, err := b.d.Exec(ctx, s, b.p.Exit(0)); err == nil {

@@ -94,7 +94,7 @@ func Start(t testing.TB, cfg Config) *Authority {
 	roots := x509.NewCertPool()
 	roots.AddCert(pair.Leaf)
 	a.client = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DialContext: a.dial}}
-	front := &http.Server{Handler: a.newFrontProxy(), ErrorLog: log.New(io.Discard, "", 0), ReadHeaderTimeout: waittest.Patience}
+	front := &http.Server{Handler: a.newFrontProxy(), ErrorLog: log.New(io.Discard, "", 0), ReadHeaderTimeout: waittest.Timeout}
 	go front.Serve(tls.NewListener(a.listen(portFront), &tls.Config{Certificates: []tls.Certificate{pair}})) //nolint:errcheck // ends with Close
 	a.URL = "https://" + a.addr(portFront) + "/dir"
 

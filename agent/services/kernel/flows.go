@@ -29,7 +29,7 @@ func EndFlows(view names.View, deadHosts []netip.Addr) (connectedHosts []netip.A
 		}
 		for _, p := range publishedPorts(service) {
 			if p.Local {
-				p.Backends = view.PublishedPortBackends(p)
+				p.Backends = view.Published(p)
 			}
 			s.published[p.Publish] = append(s.published[p.Publish], p.Backends...)
 		}

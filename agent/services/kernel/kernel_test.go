@@ -336,7 +336,7 @@ func TestOneAgentOwnsTheTable(t *testing.T) {
 	}
 }
 
-func TestCheckFree(t *testing.T) {
+func TestCheckNoNetworkOverlap(t *testing.T) {
 	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
 	h.apply(h.service(1))
 	h.sh("ip route add default via 10.77.0.9; ip route add 10.0.0.0/8 via 10.77.0.9; ip route add 10.5.5.0/24 via 10.77.0.9; ip addr add 10.6.0.254/32 dev eth1; ip addr add 172.16.0.1/12 dev eth1")

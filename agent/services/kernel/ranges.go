@@ -33,7 +33,7 @@ func rangesOf(view names.View) (list []portRange) {
 				continue
 			}
 			r := portRange{published: p.Publish, count: p.Count, protocols: string(protocolsOf(p)), busy: p.Busy}
-			if backends := view.PublishedPortBackends(p); len(backends) > 0 {
+			if backends := view.Published(p); len(backends) > 0 {
 				r.backend = backends[0].Addr
 				// Cut the range off at port 65535. During a rollout, the backend may still use a higher first port than the
 				// current spec.

@@ -20,7 +20,7 @@ func TestProbeCountsSplitDatagrams(t *testing.T) {
 	to.do(func() (err error) { l, err = Listen(); return err })
 	defer l.Close()
 	from.do(func() error { return second(SendProbePackets(from.Local, to.self(), 7949, l.Nonce, false)) })
-	ctx, cancel := context.WithTimeout(t.Context(), waittest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waittest.Timeout)
 	defer cancel()
 	if got := l.Await(ctx, minProbeSize+1); got.Largest != 1420 {
 		t.Errorf("got %+v, want the full size", got)

@@ -242,7 +242,7 @@ func TestAStreamEndsWhenItsHostIsCutOff(t *testing.T) {
 		http.NewResponseController(w).Flush()
 		<-r.Context().Done()
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), waittest.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waittest.Timeout)
 	defer cancel()
 	err := m.Stream(ctx, "/v1/events", map[string][]string{"follow": {"true"}}, func([]byte) bool {
 		m.hosts[0].refuse.Store(noLeader)

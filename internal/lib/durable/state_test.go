@@ -92,7 +92,7 @@ func TestUnmarshalWithoutHeader(t *testing.T) {
 	}
 }
 
-func TestReadOrSetAside(t *testing.T) {
+func TestReadOrQuarantine(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "ports.json")
 	var lines bytes.Buffer

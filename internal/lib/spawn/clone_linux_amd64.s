@@ -1,12 +1,12 @@
 #include "go_asm.h"
 #include "textflag.h"
 
-// func clone(trap, a0, a1, a2 uintptr, first, onFailure *call, f *failure) int
+// func clone(trap, a0, a1, a2 uintptr, firstCall, onFailure *call, f *failure) int
 TEXT ·clone(SB), NOSPLIT|NOFRAME, $0-64
 	MOVQ a0+8(FP), DI
 	MOVQ a1+16(FP), SI
 	MOVQ a2+24(FP), DX
-	MOVQ first+32(FP), R12
+	MOVQ firstCall+32(FP), R12
 	MOVQ onFailure+40(FP), R13
 	MOVQ f+48(FP), BX
 	MOVQ trap+0(FP), AX

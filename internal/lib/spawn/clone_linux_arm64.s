@@ -1,12 +1,12 @@
 #include "go_asm.h"
 #include "textflag.h"
 
-// func clone(trap, a0, a1, a2 uintptr, first, onFailure *call, f *failure) int
+// func clone(trap, a0, a1, a2 uintptr, firstCall, onFailure *call, f *failure) int
 TEXT ·clone(SB), NOSPLIT|NOFRAME, $0-64
 	MOVD a0+8(FP), R0
 	MOVD a1+16(FP), R1
 	MOVD a2+24(FP), R2
-	MOVD first+32(FP), R9
+	MOVD firstCall+32(FP), R9
 	MOVD onFailure+40(FP), R10
 	MOVD f+48(FP), R11
 	MOVD trap+0(FP), R8

@@ -26,7 +26,7 @@ func TestDecode(t *testing.T) {
 	}
 }
 
-func TestUnexpected(t *testing.T) {
+func TestDescribeUnexpectedChar(t *testing.T) {
 	for in, want := range map[string]string{
 		"": "", "'": "", "\u00a0": "U+00A0, a non-breaking space", "\u200b": "U+200B, an invisible", "“": "quote", "–": "dash", "\xfc": "0xFC is not UTF-8",
 	} {
@@ -36,7 +36,7 @@ func TestUnexpected(t *testing.T) {
 	}
 }
 
-func TestScriptFault(t *testing.T) {
+func TestDescribeBadShebang(t *testing.T) {
 	for in, want := range map[string]string{
 		"#!/bin/sh\r\n": "CRLF", "#! /bin/bash -e\r\n": "CRLF", "#!/usr/bin/env python3\r\n": "CRLF", "\ufeff#!/bin/sh\n": "byte-order mark",
 		"#!/bin/sh\necho\r\n": "", "#!/usr/bin/perl -w\r\n": "", "\x7fELF\r\n": "",

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Patience is the timeout of For and Until. It only limits how long a failing test waits, and says nothing about how
+// Timeout is the timeout of For and Until. It only limits how long a failing test waits, and says nothing about how
 // fast the product is.
-const Patience = 2 * time.Minute
+const Timeout = 2 * time.Minute
 
 // T is the part of testing.TB that a wait needs.
 type T interface {
@@ -17,11 +17,11 @@ type T interface {
 	Fatalf(format string, args ...any)
 }
 
-// For calls cond until it returns nil, and returns how long that took. After Patience it
+// For calls cond until it returns nil, and returns how long that took. After Timeout it
 // fails the test with what and the last error.
 func For(t T, what string, cond func() error) time.Duration {
 	t.Helper()
-	return Within(t, Patience, what, cond)
+	return Within(t, Timeout, what, cond)
 }
 
 // Until is For with a condition that has no error to report.
@@ -31,7 +31,7 @@ func Until(t T, what string, cond func() bool) time.Duration {
 }
 
 // Within is like For, with a timeout of its own. Use it in virtual time, to test a promised time, or for work that
-// takes longer than Patience.
+// takes longer than Timeout.
 func Within(t T, limit time.Duration, what string, cond func() error) time.Duration {
 	t.Helper()
 	for begun := time.Now(); ; {

@@ -16,7 +16,7 @@ func (f *failure) Fatalf(format string, args ...any) { *f = failure(fmt.Sprintf(
 
 func TestWaitEndsSoonAfterTheConditionHolds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, after := range []time.Duration{0, 3 * time.Millisecond, Patience} {
+		for _, after := range []time.Duration{0, 3 * time.Millisecond, Timeout} {
 			at := time.Now().Add(after)
 			took := Until(t, "the time has come", func() bool { return !time.Now().Before(at) })
 			if took < after || took > after+min(after, 20*time.Millisecond) {
@@ -47,7 +47,7 @@ func TestFailureHasTheLastError(t *testing.T) {
 		var got failure
 		tries := 0
 		took := For(&got, "web is ready", func() error { tries++; return fmt.Errorf("try %d", tries) })
-		if want := fmt.Sprintf("web is ready: not within 2m0s: try %d", tries); string(got) != want || took < Patience {
+		if want := fmt.Sprintf("web is ready: not within 2m0s: try %d", tries); string(got) != want || took < Timeout {
 			t.Errorf("after %s: %q, want %q", took, got, want)
 		}
 		if took := Within(&got, time.Second, "never", True(func() bool { return false })); took > 2*time.Second {

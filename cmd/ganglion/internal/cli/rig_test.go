@@ -162,7 +162,7 @@ type invocation struct {
 func (i invocation) run(t *testing.T, args ...string) result {
 	t.Helper()
 	if i.limit == 0 {
-		i.limit = waittest.Patience
+		i.limit = waittest.Timeout
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), i.limit)
 	defer cancel()
