@@ -98,24 +98,29 @@ func (e *endurance) measure(h *host) (usage, error) {
 	return u, nil
 }
 
-// judgeSamples prints each gauge of a host over the run, and fails for those that do not level off.
-func (e *endurance) judgeSamples(h *host) {
-	if n := len(e.samples[h]); n < fewestSamples {
-		e.Errorf("%s has %d samples, and a verdict needs %d", h.Name, n, fewestSamples)
-		return
-	}
+// judgeSamples prints each gauge of each host over the run, and fails for those that do not level off.
+func (e *endurance) judgeSamples() {
 	all := usage{}
-	for _, u := range e.samples[h] {
-		maps.Copy(all, u)
-	}
-	for _, g := range all.gauges() {
-		var series []int
-		for _, u := range e.samples[h] {
-			series = append(series, u[g])
+	for _, h := range e.hosts {
+		if n := len(e.samples[h]); n < fewestSamples || n != len(e.samples[e.hosts[0]]) {
+			e.Errorf("%s has %d samples; a verdict needs at least %d, and the same number from each host", h.Name, n, fewestSamples)
+			return
 		}
-		e.Log(h.Name, g, series)
-		if err := levelsOff(series, g.bound()); err != nil {
-			e.Errorf("FAILED: %v of %s does not level off: %v", g, h.Name, err)
+		for _, u := range e.samples[h] {
+			maps.Copy(all, u)
+		}
+	}
+
+	for _, g := range all.gauges() {
+		samples := map[string][]int{}
+		for _, h := range e.hosts {
+			for _, u := range e.samples[h] {
+				samples[h.Name] = append(samples[h.Name], u[g])
+			}
+			e.Log(h.Name, g, samples[h.Name])
+		}
+		if err := judgeGauge(g, samples); err != nil {
+			e.Errorf("FAILED: %v", err)
 		}
 	}
 }

@@ -76,9 +76,7 @@ func TestEndurance(t *testing.T) {
 	if *enduranceTrial < judgedRun {
 		t.Logf("the samples of a run below %v get no verdict", judgedRun)
 	} else {
-		for _, h := range e.hosts {
-			e.judgeSamples(h)
-		}
+		e.judgeSamples()
 	}
 	e.visits.stop()
 	e.visits.judgeOrders()

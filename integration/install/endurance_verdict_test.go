@@ -3,7 +3,9 @@
 package install
 
 import (
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 )
@@ -49,6 +51,39 @@ func (g gauge) bound() bound {
 	return bound{slack: 2}
 }
 
+// followsCopies reports whether a gauge depends on how many copies a host runs. Faults move copies at random, so on one
+// host that noise can both hide a leak and look like one. The sum over all hosts is free of it.
+func (g gauge) followsCopies() bool {
+	return slices.Contains([]gauge{
+		{"descriptors", "systemd"}, {"descriptors", "collector"},
+		{"count", "units"}, {"count", "cgroups"}, {"count", "processes"}, {"count", "run-files"},
+	}, g)
+}
+
+// judgeGauge checks that a gauge levels off. It takes the samples by host name, the same number for each host.
+func judgeGauge(g gauge, samples map[string][]int) error {
+	if g.followsCopies() {
+		var sum []int
+		for _, series := range samples {
+			if sum == nil {
+				sum = make([]int, len(series))
+			}
+			for round, n := range series {
+				sum[round] += n
+			}
+		}
+		samples = map[string][]int{"all hosts": sum}
+	}
+
+	var failures []error
+	for name, series := range samples {
+		if err := levelsOff(series, g.bound()); err != nil {
+			failures = append(failures, fmt.Errorf("%v of %s does not level off: %w", g, name, err))
+		}
+	}
+	return errors.Join(failures...)
+}
+
 // levelsOff judges at least four samples. The first quarter is the warm-up. Of each other it takes
 // the lowest sample, which passing work does not raise. A leak raises that floor twice.
 func levelsOff(samples []int, b bound) error {
@@ -84,6 +119,29 @@ func TestLevelsOff(t *testing.T) {
 	} {
 		if err := levelsOff(c.samples, c.bound); (err == nil) != c.level {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func TestVerdictSeparatesMovedCopiesFromALeak(t *testing.T) {
+	g := gauge{"descriptors", "systemd"}
+	measured := map[string][]int{ // the floor of box2 rises twice, as it takes copies from box3
+		"box1": {80, 86, 90, 86, 86, 84, 87, 87, 91, 87, 87, 91, 87, 87, 91, 87, 87, 91, 87, 87, 91, 87, 87, 91},
+		"box2": {83, 79, 83, 87, 83, 79, 70, 82, 66, 70, 82, 66, 86, 82, 78, 76, 72, 72, 86, 82, 82, 82, 78, 78},
+		"box3": {78, 76, 66, 66, 70, 78, 82, 70, 82, 82, 70, 82, 66, 74, 72, 78, 82, 78, 66, 70, 66, 78, 76, 72},
+	}
+	if err := judgeGauge(g, measured); err != nil {
+		t.Error(err)
+	}
+
+	for name := range measured {
+		leaking := maps.Clone(measured)
+		leaking[name] = slices.Clone(measured[name])
+		for round := range leaking[name] {
+			leaking[name][round] += round / 2
+		}
+		if judgeGauge(g, leaking) == nil {
+			t.Errorf("%s leaks a descriptor in every second round, and passes", name)
 		}
 	}
 }
