@@ -25,7 +25,7 @@ func (r reason) withTryCount(tries string) reason {
 	return reason{text: r.text + " (" + tries + ")"}
 }
 
-// WithOutputLine adds a line of the program's output, as returned by Cause, to the reason for a failure. Either may be
+// WithOutputLine adds a line of output, from FindExitCauseInOutput, to the reason for a failure. Either may be
 // empty. If the program has exited and the line is an error message, the result is "LINE (REASON)". Otherwise it is
 // "REASON (it wrote: LINE)".
 func WithOutputLine(why, line string, exited bool) string {

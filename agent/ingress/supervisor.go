@@ -196,7 +196,7 @@ func (s *processSupervisor) attachProcess(h workload.Handle) {
 	s.resetProcessState(true)
 }
 
-// resetProcessState forgets what was known about the previous process. Set keepHandle if there is still a process to watch,
+// resetProcessState clears the state of the previous process. Set keepHandle if there is still a process to watch,
 // because the driver has restarted it or a stop has failed.
 func (s *processSupervisor) resetProcessState(keepHandle bool) {
 	s.sent, s.working.ports, s.hung, s.retry = proxyConfig{}, ports{}, false, firstRetry

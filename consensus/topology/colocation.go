@@ -329,7 +329,7 @@ func (s *State) explainDataOnSeveralHosts(g *ColocationGroup, before *State) str
 	if len(homes) == 0 {
 		return ""
 	}
-	// Pick the copy whose data stays put; the user is told to move the others to its host. Prefer a copy whose host is still
+	// Pick the copy whose data stays; the user must move the others to its host. Prefer a copy whose host is still
 	// in the mesh. Next prefer a copy of a new app, which cannot be moved yet. Last, prefer the copy with the most data.
 	stays := slices.MaxFunc(homes, func(x, y CopyDataLocation) int {
 		rank := func(h CopyDataLocation) (n int) {
