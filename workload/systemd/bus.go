@@ -338,8 +338,10 @@ func serviceStateOf(props map[string]dbus.Variant) serviceState {
 }
 
 func unitStateOf(props map[string]dbus.Variant) unitState {
+	active := stringProp(props, "ActiveState")
 	return unitState{
-		active: stringProp(props, "ActiveState"), sub: stringProp(props, "SubState"),
+		active: active, sub: stringProp(props, "SubState"),
+		unstarted:   active == "inactive" && numberProp[uint64](props, "InactiveExitTimestampMonotonic") == 0,
 		changedUSec: numberProp[uint64](props, "StateChangeTimestampMonotonic"),
 		missing:     stringProp(props, "LoadState") == "not-found",
 	}

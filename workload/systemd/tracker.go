@@ -40,13 +40,14 @@ func (s serviceState) programRan() bool {
 type unitState struct {
 	active, sub string
 	changedUSec uint64
+	unstarted   bool // the unit has been inactive since it was loaded
 	missing     bool // PID 1 knows no such unit; D-Bus signals do not carry this field
 }
 
-// isStopped reports whether the unit has stopped and PID 1 will not restart it. A unit
-// that has never changed its state is about to start.
+// isStopped reports whether the unit has stopped and PID 1 will not restart it. A unit that waits for its first start has
+// not stopped. It has no time of a last change either, until a reload of PID 1 gives it one.
 func (u unitState) isStopped() bool {
-	if u.changedUSec == 0 {
+	if u.unstarted || u.changedUSec == 0 {
 		return false
 	}
 	switch u.sub {
