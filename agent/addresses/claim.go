@@ -226,6 +226,7 @@ func (m *Manager) Extend(address string, token uint64, until time.Duration) erro
 		if h.removalFailed {
 			return nil
 		}
+		m.network.removeIfPrimary(h, m.state.holdsAddress)
 		return m.refreshAddressLifetime(h)
 	}
 	for _, o := range waiting {

@@ -27,6 +27,7 @@ const pendingTTL = 5 * time.Second
 
 // Kernel manages the addresses of interfaces. vip.AddressManager implements it.
 type Kernel interface {
+	// List returns the addresses of all interfaces. The primary address of a subnet precedes the others.
 	List() ([]vip.InterfaceAddress, error)
 	Put(device string, a netip.Prefix, life time.Duration) error
 	Remove(device string, a netip.Prefix) error

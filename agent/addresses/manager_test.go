@@ -1,6 +1,7 @@
 package addresses
 
 import (
+	"cmp"
 	"errors"
 	"net/netip"
 	"slices"
@@ -46,6 +47,8 @@ func (k *kernel) List() (list []vip.InterfaceAddress, err error) {
 		}
 		list = append(list, p)
 	}
+	// The host's own addresses never expire, and are the primary ones.
+	slices.SortFunc(list, func(a, b vip.InterfaceAddress) int { return cmp.Compare(k.has[a], k.has[b]) })
 	return list, nil
 }
 

@@ -86,6 +86,19 @@ func (n *network) findDevice(a netip.Prefix, isFloating func(netip.Addr) bool) (
 	return device, nil
 }
 
+// removeIfPrimary removes a floating address that has taken the place of the host's own as the primary address. The host
+// would otherwise send from it. When the caller adds it again, it is a secondary address.
+func (n *network) removeIfPrimary(h *heldAddress, isFloating func(netip.Addr) bool) {
+	all, _ := n.listAddrs() // after a failure, the next renewal looks again
+	secondaries := vip.InterfaceAddress{Device: h.Device, Address: h.Address}.Secondaries(all)
+	if !slices.ContainsFunc(secondaries, func(p vip.InterfaceAddress) bool { return !isFloating(p.Address.Addr()) }) {
+		return
+	}
+	if err := n.kernel.Remove(h.Device, h.Address); err != nil {
+		n.log.Warn("a claimed address stays the primary one, so this host sends from it", "address", h.Address, "error", err)
+	}
+}
+
 // isAbsent reports whether the kernel says that an address is not on this host.
 func (n *network) isAbsent(h *heldAddress) bool {
 	all, err := n.listAddrs()

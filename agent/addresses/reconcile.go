@@ -96,10 +96,14 @@ func (m *Manager) reconcileAddress(h *heldAddress) bool {
 	return false
 }
 
-// restore puts back a floating address that another program has removed, and returns false on failure. It does nothing while
-// the interface lacks its regular address, because the floating address must not become the primary one.
+// restore puts back a floating address that another program has removed or made the primary one, and returns false on failure.
+// It does nothing while the interface lacks its regular address, because the floating address must stay a secondary one.
 func (m *Manager) restore(h *heldAddress) bool {
-	if h.offSince != 0 || m.network.checkAddressAssignable(h.Device, h.Address, m.state.holdsAddress) != nil {
+	if h.offSince != 0 {
+		return true
+	}
+	m.network.removeIfPrimary(h, m.state.holdsAddress)
+	if m.network.checkAddressAssignable(h.Device, h.Address, m.state.holdsAddress) != nil {
 		return true
 	}
 	err := m.refreshAddressLifetime(h)

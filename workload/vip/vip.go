@@ -6,6 +6,7 @@ package vip
 import (
 	"encoding/binary"
 	"net/netip"
+	"slices"
 	"time"
 )
 
@@ -18,6 +19,18 @@ const MaxExpiryDelay = time.Second
 type InterfaceAddress struct {
 	Device  string
 	Address netip.Prefix
+}
+
+// Secondaries returns the addresses that are secondary to a, or none if a is not a primary IPv4 address. The list must be in
+// the kernel's order, in which the primary address of a subnet precedes the others.
+func (a InterfaceAddress) Secondaries(list []InterfaceAddress) []InterfaceAddress {
+	subnet := slices.DeleteFunc(slices.Clone(list), func(other InterfaceAddress) bool {
+		return other.Device != a.Device || other.Address.Masked() != a.Address.Masked()
+	})
+	if !a.Address.Addr().Is4() || len(subnet) == 0 || subnet[0] != a {
+		return nil
+	}
+	return subnet[1:]
 }
 
 // SafeAddressLifetime returns the longest lifetime, in whole seconds, with which the kernel is sure to remove an address within the

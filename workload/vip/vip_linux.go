@@ -6,18 +6,21 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"time"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
 // AddressManager manages the addresses of this host. It has no state; its methods may be
 // called from any goroutine, and take milliseconds.
 type AddressManager struct{}
 
-// List returns the addresses of all interfaces.
+// List returns the addresses of all interfaces, in the kernel's order.
 func (AddressManager) List() ([]InterfaceAddress, error) {
 	links, err := retryInterrupted(netlink.LinkList)
 	if err != nil {
@@ -109,9 +112,26 @@ func (AddressManager) Put(device string, a netip.Prefix, life time.Duration) err
 	return nil
 }
 
-// Remove takes an address off an interface. A missing address or interface is not
-// an error.
-func (AddressManager) Remove(device string, a netip.Prefix) error {
+// Remove takes an address off an interface, and leaves all others there. A missing address or interface is not an error.
+func (m AddressManager) Remove(device string, a netip.Prefix) error {
+	// A failed listing must not keep an address beyond its lease.
+	all, _ := m.List()
+	if len(InterfaceAddress{device, a}.Secondaries(all)) == 0 {
+		return removeAddress(device, a)
+	}
+
+	// Without this setting, the kernel removes the secondary addresses together with the primary one.
+	setting := "ipv4/conf/" + device + "/promote_secondaries"
+	if value, _ := os.ReadFile("/proc/sys/net/" + setting); string(value) == "1\n" {
+		return removeAddress(device, a)
+	}
+	if err := netns.SetSysctl(setting, "1"); err != nil {
+		return fmt.Errorf("take %s off %s without its other addresses: %w", a, device, err)
+	}
+	return errors.Join(removeAddress(device, a), netns.SetSysctl(setting, "0"))
+}
+
+func removeAddress(device string, a netip.Prefix) error {
 	link, err := linkByName(device)
 	var gone netlink.LinkNotFoundError
 	if errors.As(err, &gone) {
