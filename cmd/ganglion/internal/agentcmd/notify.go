@@ -41,12 +41,20 @@ func notifySystemd(ctx context.Context, cfg agent.Config, ready <-chan struct{})
 		socket: cmp.Or(cfg.Socket, client.DefaultSocket), threads: os.DirFS("/proc/self/task"),
 		timeout: interval / 2,
 	}
-	for sleep.For(ctx, interval/3) {
-		if err := w.probe(ctx); err != nil {
-			cfg.Logger.Warn("no progress: the watchdog is not fed", "error", err)
+	feedWatchdog(ctx, cfg.Logger, interval, w.probe, func() { sdNotify(cfg.Logger, daemon.SdNotifyWatchdog) })
+}
+
+// feedWatchdog calls feed after each probe that passes, until ctx ends. systemd kills the agent if it is not fed for an
+// interval. A probe that times out leaves little of that, so the next one follows soon.
+func feedWatchdog(ctx context.Context, log *slog.Logger, interval time.Duration, probe func(context.Context) error, feed func()) {
+	for pause := interval / 3; sleep.For(ctx, pause); {
+		if err := probe(ctx); err != nil {
+			log.Warn("no progress: the watchdog is not fed", "error", err)
+			pause = interval / 40
 			continue
 		}
-		sdNotify(cfg.Logger, daemon.SdNotifyWatchdog)
+		feed()
+		pause = interval / 3
 	}
 }
 

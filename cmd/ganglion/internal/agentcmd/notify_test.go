@@ -3,12 +3,15 @@
 package agentcmd
 
 import (
+	"context"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
 	"testing/fstest"
+	"testing/synctest"
 	"time"
 )
 
@@ -55,4 +58,28 @@ func TestWatchdogNeedsProgress(t *testing.T) {
 		}
 		srv.Close()
 	}
+}
+
+func TestOneSlowProbeDoesNotEndTheAgent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const interval = 20 * time.Second
+		ctx, cancel := context.WithTimeout(t.Context(), 3*interval)
+		defer cancel()
+		probes, lastFed := 0, time.Now()
+		probe := func(context.Context) error {
+			if probes++; probes != 2 {
+				return nil
+			}
+			time.Sleep(interval / 2)
+			return context.DeadlineExceeded
+		}
+		feed := func() {
+			if gap := time.Since(lastFed); gap >= interval {
+				t.Errorf("the watchdog was not fed for %s", gap)
+			}
+			lastFed = time.Now()
+		}
+		feedWatchdog(ctx, slog.New(slog.DiscardHandler), interval, probe, feed)
+		feed() // checks the last gap
+	})
 }
