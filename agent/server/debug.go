@@ -122,9 +122,12 @@ func (d *debugAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 // fileProducers returns, by name, the functions that produce all debug files but the CPU profile.
 func (d *debugAPI) fileProducers(lastEvents uint64) map[string]debugFile {
 	c := d.cfg
+	// Measure the heap before any producer runs, or it would include their buffers.
+	host := debuginfo.CollectHostInfo(api.Version{}, nil)
 	files := map[string]debugFile{
 		"host.json": func() ([]byte, error) {
-			return debuginfo.RedactedJSON(debuginfo.CollectHostInfo(c.Host.Version(), c.Notes.List()))
+			host.Version, host.Notes = c.Host.Version(), c.Notes.List()
+			return debuginfo.RedactedJSON(host)
 		},
 		"members.json":     func() ([]byte, error) { return debuginfo.RedactedJSON(d.members()) },
 		"assignments.json": func() ([]byte, error) { return debuginfo.RedactedJSON(c.Assignments.Current()) },
