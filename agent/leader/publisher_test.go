@@ -174,3 +174,14 @@ func TestWithheldCopiesArePublished(t *testing.T) {
 	tell.emitUnplaced(d, topology.New())
 	e.take(t, "app.unplaced", "app.unplaced")
 }
+
+func TestEventsMarkTheEndOfARun(t *testing.T) {
+	for _, run := range []topology.JobRunEvent{{Outcome: topology.RunDone}, {Outcome: topology.RunFailed}, {Outcome: topology.RunFailed, Again: true}} {
+		event := new(publisher).jobRunEvent(run)
+		stopped, _ := event.(events.AppStopped)
+		failed, _ := event.(events.AppNeedsHuman)
+		if !stopped.RunEnded && !failed.RunEnded {
+			t.Errorf("%+v yields %+v", run, event)
+		}
+	}
+}
