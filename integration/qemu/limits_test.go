@@ -26,6 +26,7 @@ func TestLimits(t *testing.T) {
 		t.Skip("takes minutes of emulation: make qemu runs it")
 	}
 	g := install(t)
+	defer host{g, t}.logJournalIfFailed()
 	t.Run("systemd", func(t *testing.T) {
 		h := host{g, t}
 		h.checkLimits()
@@ -52,6 +53,7 @@ func install(t *testing.T) *Guest {
 	})
 	image := images.Archive(t, "redis")
 	h := host{Boot(t, Options{}), t}
+	defer h.logJournalIfFailed()
 	t.Log(h.must("sh", "-c", "uname -r; systemctl --version | head -1"))
 	if got := h.must("findmnt", "-n", "-o", "FSTYPE", "-t", "ext4,cgroup,cgroup2", "--list"); got != "ext4\ncgroup2" {
 		t.Fatalf("the guest has mounted %q, want ext4 and cgroup2", got)
@@ -67,6 +69,15 @@ func install(t *testing.T) *Guest {
 		dpkg -i /root/ganglion.deb
 		ganglion init`)
 	return h.Guest
+}
+
+// logJournalIfFailed logs the whole journal of the agents, because the cause of a crash precedes many lines of stacks.
+// Defer it: the guest has ended when the cleanups of a test run.
+func (h host) logJournalIfFailed() {
+	if h.t.Failed() {
+		out, err := h.Run(h.t.Context(), "sh", "-c", "journalctl --sync; journalctl --no-pager -u ganglion -u h2")
+		h.t.Logf("the journal (%v):\n%s", err, out)
+	}
 }
 
 // eat needs 256 MiB.

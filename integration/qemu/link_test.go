@@ -48,9 +48,10 @@ func TestWireGuardMesh(t *testing.T) {
 			return nil
 		})
 	}
+	defer h.logJournalIfFailed()
 	defer func() {
 		if t.Failed() {
-			out, _ := h.Run(t.Context(), "sh", "-c", `journalctl --no-pager -n 120 -u ganglion -u h2; ganglion status
+			out, _ := h.Run(t.Context(), "sh", "-c", `ganglion status
 				cat /var/lib/ganglion/names.json /root/h2/data/names.json; ip -s link; ip route; ip -n h2 -s link; ip -n h2 route`)
 			t.Logf("%s", out)
 		}
