@@ -22,6 +22,7 @@ func TestChecksBesideReloads(t *testing.T) {
 	start(t, d, spec, 1)
 	for _, verb := range []string{"daemon-reload", "daemon-reexec"} {
 		busy, done := context.WithCancel(t.Context())
+		waiting, giveUp := context.WithCancel(t.Context())
 		var checks sync.WaitGroup
 		for status := range 4 {
 			checks.Go(func() {
@@ -30,7 +31,7 @@ func TestChecksBesideReloads(t *testing.T) {
 					want = fmt.Sprintf("the check exited with status %d", status)
 				}
 				for busy.Err() == nil {
-					out, err := d.Exec(ctxFor(t), spec, sh(fmt.Sprintf("echo ran; exit %d", status)))
+					out, err := d.Exec(waiting, spec, sh(fmt.Sprintf("echo ran; exit %d", status)))
 					if fmt.Sprint(err) != want || string(out) != "ran\n" {
 						t.Errorf("beside a %s, a check printed %q and returned %v, want %s", verb, out, err, want)
 					}
@@ -43,6 +44,8 @@ func TestChecksBesideReloads(t *testing.T) {
 			}
 		}
 		done()
+		// PID 1 may answer no call between two reloads, so the deadline counts from the last one.
+		context.AfterFunc(ctxFor(t), giveUp)
 		checks.Wait()
 	}
 	waittest.Until(t, "the units of the checks are gone", func() bool {
