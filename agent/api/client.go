@@ -207,7 +207,7 @@ func (c *Client) transportError(method, path string, err error) error {
 		if op.Net == "unix" && errors.Is(err, fs.ErrPermission) {
 			hint = "use sudo, or join the group ganglion (usermod -aG ganglion USER) and log in again"
 		} else if op.Net == "unix" && errors.Is(err, fs.ErrNotExist) {
-			hint += " If this machine is no host, it needs a login: run ganglion add USER@HOST with a host of the mesh"
+			hint = "no agent answers on this machine. On a laptop, log in with ganglion add USER@HOST. On a host: " + hint
 		}
 		return &Error{Code: CodeInternal, Message: fmt.Sprintf("connect agent %s: %v; %s", c.addr, op.Err, hint)}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -26,5 +27,19 @@ func TestDeniedSocketNamesTheGroup(t *testing.T) {
 	err := newUserClient("http://agent", &http.Transport{DialContext: deny}, "unix:/s").Get(t.Context(), "/v1/version", nil, nil)
 	if err == nil || strings.Contains(err.Error(), "running") || !strings.Contains(err.Error(), "group ganglion") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// The socket is missing both on a host whose agent is stopped, and on a laptop without a login.
+func TestMissingSocketAdvisesHostsAndLaptops(t *testing.T) {
+	c, err := Dial("unix:"+filepath.Join(t.TempDir(), "agent.sock"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = c.Get(t.Context(), "/v1/version", nil, nil)
+	for _, want := range []string{"On a laptop, log in with ganglion add USER@HOST.", "On a host: is the agent running?"} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
 	}
 }
