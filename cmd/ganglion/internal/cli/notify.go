@@ -75,7 +75,8 @@ func printWebhookStatus(c *cli, mesh api.Mesh) {
 		switch name := textfile.OneLine(n.Name); {
 		case n.Failure != "": // a failed webhook is reported in the list of troubles instead
 		case n.Heartbeat != 0 && n.Open > 0:
-			fmt.Fprintf(c.errs, "Notify %s gets no heartbeat, because it was sent %s and no \"resolved\" yet.\n", name, phrase.Count(n.Open, "trouble", "troubles"))
+			troubles := phrase.Count(n.Open, "current or recent trouble", "current or recent troubles")
+			fmt.Fprintf(c.errs, "Notify %s gets no heartbeat, because of %s.\n", name, troubles)
 		case n.Heartbeat != 0:
 			fmt.Fprintf(c.errs, "Notify %s gets a heartbeat every %v.\n", name, n.Heartbeat)
 		default:

@@ -29,3 +29,25 @@ func TestNotifyInCommands(t *testing.T) {
 		expect(t, m, 1, "no such declaration", "", "show notify/ops")
 	})
 }
+
+// A heartbeat resumes some time after its trouble has ended. Until then, status lists no trouble that explains the silence.
+func TestStatusExplainsAMissingHeartbeat(t *testing.T) {
+	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
+		m.Form()
+		alive := `{"notifies": [{"name": "alive", "url": "` + m.Webhook().URL + `", "heartbeat": "30s", "after": "1m"}]}`
+		const beating, silent = "Notify alive gets a heartbeat every 30s.", "Notify alive gets no heartbeat, because of 1 current or recent trouble."
+		expect(t, m, 0, "alive", alive, "apply -")
+		expect(t, m, 0, beating, "", "status")
+
+		web := virtual.App("web", 1)
+		web.Place.Host = "h9"
+		m.Apply(web)
+		virtual.Sleep(3 * time.Minute)
+		expect(t, m, 0, silent, "", "status")
+
+		expect(t, m, 0, "web: deleted", "", "delete web --yes")
+		expect(t, m, 0, silent, "", "status")
+		virtual.Sleep(time.Minute)
+		expect(t, m, 0, beating, "", "status")
+	})
+}
