@@ -60,7 +60,7 @@ time, host and exit code. --run N prints the output of one of them.`,
 	cmd.Flags().Var((*longDuration)(&v.since), "since", "how far back, such as 10m (default: everything)")
 	cmd.Flags().BoolVar(&v.showTimes, "time", false, "print before each line when it was written")
 	cmd.Flags().StringVar(&v.version, "version", "", "only the output of this version (ganglion history APP)")
-	cmd.Flags().BoolVar(&v.local, "local", false, "only the copies on this host, with no leader")
+	cmd.Flags().BoolVar(&v.local, "local", false, "only the copies on this host")
 	cmd.Flags().BoolVar(&v.runs, "runs", false, "list the last 20 runs, or as many as --tail says")
 	cmd.Flags().IntVar(&v.runNumber, "run", 0, "only the output of this run; 1 is the latest")
 	v.format = formatFlag(cmd)

@@ -12,7 +12,7 @@ leadership and addresses, reboots the host, waits until it is well, and moves co
 back. Copies with data stay on their host and are down meanwhile.
 
 It stops at the first host that does not return. Each host must have
-allow_reboot = true in its agent.hcl.
+allow_reboot = true, from a host block or in its agent.hcl.
 
 The reboot goes on if this command ends. Without arguments, the command follows the
 last reboot again.`

@@ -26,11 +26,11 @@ type showCmd struct {
 func showCommand(c *cli) *cobra.Command {
 	s := &showCmd{cli: c}
 	cmd := &cobra.Command{
-		Use: "show [APP | reflex/NAME | sense/NAME | backup_target/NAME | notify/NAME | host/NAME]", Short: "Print declarations as a file that apply accepts",
-		Long: `Prints the present declaration of an app, a sense, a backup target, or a reflex
-outside of apps. Without a name it prints all declarations. The output is HCL, or JSON
-with -o json, and apply accepts it unchanged. Fields with default values and comments
-are left out.
+		Use: "show [APP | PROJECT | reflex/NAME | sense/NAME | backup_target/NAME | notify/NAME | host/NAME]", Short: "Print declarations as a file that apply accepts",
+		Long: `Prints the present declaration of an app, a project, a sense, a backup target,
+or a reflex outside of apps. Without a name it prints all declarations. The output is
+HCL, or JSON with -o json, and apply accepts it unchanged. Fields with default values
+and comments are left out.
 
 The values of run.env are printed as they were declared; those of secrets never are.`,
 		Example: "  ganglion show web >web.hcl\n  ganglion show web --version 1f0e9a7c52d3",

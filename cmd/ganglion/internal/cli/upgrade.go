@@ -10,7 +10,8 @@ const upgradeLong = `Installs a release of ganglion on one host at a time, the l
 rpm for each format and architecture in the mesh. Copies run on while an agent restarts.
 
 A host whose new agent does not come up returns to the earlier one by itself, and the
-upgrade stops there. Each host must have allow_upgrade = true in its agent.hcl.
+upgrade stops there. Each host must have allow_upgrade = true, from a host block or in
+its agent.hcl.
 
 The upgrade goes on if this command ends. Without arguments, the command follows the
 last upgrade again.`
