@@ -69,6 +69,8 @@ type Host struct {
 	console  *os.File
 	ended    chan error // the end of systemd-nspawn
 	leader   int        // its PID 1, as seen from here
+
+	canaryText string // what copyDevice last wrote into the canary
 }
 
 // bootTime bounds a boot and a power-off. It is generous: tests share two cores.

@@ -3,6 +3,7 @@
 package nspawn
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"os"
@@ -72,7 +73,7 @@ func CutPower(t testing.TB, hosts ...*Host) {
 		if err != nil {
 			t.Fatalf("cut the power of %s: %v", h.Name, err)
 		}
-		if kept, _ := os.ReadFile(filepath.Join(h.mountPoint(), canary)); string(kept) == h.canaryText() {
+		if kept, _ := os.ReadFile(filepath.Join(h.mountPoint(), canary)); string(kept) == h.canaryText {
 			t.Fatalf("the disk of %s has kept a write without a flush, so the cut proves nothing", h.Name)
 		}
 	}
@@ -85,8 +86,6 @@ func (h *Host) freeze(state string) error {
 // canary is a file that each cut must lose.
 const canary = "canary"
 
-func (h *Host) canaryText() string { return fmt.Sprint("boot ", h.leader) }
-
 // copyDevice fails if the device was written meanwhile.
 func (h *Host) copyDevice() error {
 	loop, err := exec.Command("findmnt", "-n", "-o", "SOURCE", h.mountPoint()).Output()
@@ -95,8 +94,9 @@ func (h *Host) copyDevice() error {
 	}
 	stat := filepath.Join("/sys/block", filepath.Base(strings.TrimSpace(string(loop))), "stat")
 	before, _ := os.ReadFile(stat)
+	h.canaryText = rand.Text() // new in each attempt, because a busy device may have taken the canary of an earlier one
 	file := filepath.Join(h.mountPoint(), canary)
-	if err := errors.Join(os.RemoveAll(file), os.WriteFile(file, []byte(h.canaryText()), 0o600), command("cp", "--sparse=always", h.device(), h.device()+".cut")); err != nil {
+	if err := errors.Join(os.RemoveAll(file), os.WriteFile(file, []byte(h.canaryText), 0o600), command("cp", "--sparse=always", h.device(), h.device()+".cut")); err != nil {
 		return err
 	}
 	after, err := os.ReadFile(stat)

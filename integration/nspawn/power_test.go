@@ -2,7 +2,11 @@
 
 package nspawn
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+)
 
 // None of these programs flushes a file. saver has few files, and job has many. The stop signal goes
 // to all processes of a unit, so it could also reach the child that saves.
@@ -59,4 +63,16 @@ func TestFinishedWorkIsOnDisk(t *testing.T) {
 			whole("job/0/state/x*")
 		})
 	}
+}
+
+// CutPower copies a busy device again. The writes that made it busy can include the canary of the earlier attempt.
+func TestCutIgnoresTheCanaryOfAnEarlierAttempt(t *testing.T) {
+	t.Parallel()
+	h := Boot(t, Options{Debian: Debian13, Disk: "/var/lib", FileSystem: "ext4"})
+	waittest.For(t, "copy the disk", h.copyDevice)
+	if err := command("sync", "--file-system", h.mountPoint()); err != nil {
+		t.Fatal(err)
+	}
+
+	CutPower(t, h) // it fails the test if the disk has kept its canary
 }
