@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
@@ -36,6 +37,25 @@ func (u usage) String() string {
 	return text.String()
 }
 
+// readMemory lowers lowestMemory to each agent's present anonymous memory. That memory varies by 10 MiB with the
+// cycle of the garbage collector, so one reading in a round would not find its floor.
+func (e *endurance) readMemory() error {
+	for _, h := range e.hosts {
+		out, err := e.scriptOn(h, `awk '/^RssAnon/ { print $2 }' /proc/$(systemctl show --value -p MainPID ganglion)/status`)
+		if err != nil {
+			return err
+		}
+		memory, err := strconv.Atoi(strings.TrimSpace(out))
+		if err != nil {
+			return fmt.Errorf("the memory of the agent on %s: %w", h.Name, err)
+		}
+		if lowest, found := e.lowestMemory[h]; !found || memory < lowest {
+			e.lowestMemory[h] = memory
+		}
+	}
+	return nil
+}
+
 // sample measures all hosts. It keeps the round's bug report, whose profiles show where an agent leaks.
 func (e *endurance) sample() error {
 	for _, h := range e.hosts { // before the report, which collects the agent's garbage
@@ -51,7 +71,16 @@ func (e *endurance) sample() error {
 		if err != nil {
 			return err
 		}
+		stacks, err := e.reportedFile(h, "goroutines.txt")
+		if err != nil {
+			return err
+		}
+		goroutines, err := countGoroutines(string(stacks))
+		if err != nil {
+			return fmt.Errorf("the goroutines of %s: %w", h.Name, err)
+		}
 		e.samples[h] = append(e.samples[h], u)
+		e.goroutines[h] = append(e.goroutines[h], goroutines)
 		cpu, _ := h.try("awk", "/^usage_usec/ { print int($2 / 1e6) }", "/sys/fs/cgroup/cpu.stat")
 		e.Logf("round %d, %s, %s s of CPU since its boot:%v", e.round, h.Name, cpu, u)
 	}
@@ -62,13 +91,36 @@ func (e *endurance) sample() error {
 	return os.WriteFile(filepath.Join(e.ArtifactDir(), fmt.Sprintf("debug-%02d.tar.gz", e.round)), report, 0o600)
 }
 
-func (e *endurance) measure(h *host) (usage, error) {
-	out, err := e.scriptOn(e.admin, "tar -xzOf debug.tar.gz --wildcards '*hosts/"+h.Name+"/host.json'")
+// reportedFile returns a host's file from the round's bug report.
+func (e *endurance) reportedFile(h *host, name string) ([]byte, error) {
+	out, err := e.scriptOn(e.admin, "tar -xzOf debug.tar.gz --wildcards '*hosts/"+h.Name+"/"+name+"'")
+	return []byte(out), err
+}
+
+// measureHeap returns the agent's live heap in KiB, as the part that holds blocks of the event stream and the rest.
+func (e *endurance) measureHeap(h *host) (blocks, rest int, err error) {
+	facts, err := e.reportedFile(h, "host.json")
 	if err != nil {
-		return nil, err
+		return 0, 0, err
 	}
 	var agent debuginfo.Host
-	if err := json.Unmarshal([]byte(out), &agent); err != nil {
+	if err := json.Unmarshal(facts, &agent); err != nil {
+		return 0, 0, err
+	}
+	heap, err := e.reportedFile(h, "heap.pprof")
+	if err != nil {
+		return 0, 0, err
+	}
+	blockBytes, err := bytesAllocatedBy(heap, streamBlockAllocator)
+	if err != nil {
+		return 0, 0, fmt.Errorf("the heap profile of %s: %w", h.Name, err)
+	}
+	return blockBytes / 1024, (int(agent.LiveBytes) - blockBytes) / 1024, nil
+}
+
+func (e *endurance) measure(h *host) (usage, error) {
+	streamBlocks, heap, err := e.measureHeap(h)
+	if err != nil {
 		return nil, err
 	}
 	rules, err := exec.Command("ip", "netns", "exec", h.Netns, "nft", "list", "ruleset").Output()
@@ -76,11 +128,12 @@ func (e *endurance) measure(h *host) (usage, error) {
 		return nil, fmt.Errorf("list the nftables of %s: %w", h.Name, err)
 	}
 	u := usage{
-		{"count", "goroutines"}:  agent.Goroutines,
-		{"count", "nftables"}:    strings.Count(string(rules), "\n"),
-		{"memory", "agent-heap"}: int(agent.LiveBytes / 1024),
+		{"count", "nftables"}:       strings.Count(string(rules), "\n"),
+		{"memory", "agent-heap"}:    heap,
+		{"memory", "stream-blocks"}: streamBlocks,
 	}
-	if out, err = e.scriptOn(h, "cat sample"); err != nil {
+	out, err := e.scriptOn(h, "cat sample")
+	if err != nil {
 		return nil, err
 	}
 	for line := range strings.Lines(out) {
@@ -95,6 +148,7 @@ func (e *endurance) measure(h *host) (usage, error) {
 			return nil, fmt.Errorf("the sample of %s lacks %v:\n%s", h.Name, g, out)
 		}
 	}
+	u[gauge{"memory", "agent"}] = min(u[gauge{"memory", "agent"}], e.lowestMemory[h])
 	return u, nil
 }
 
@@ -121,6 +175,12 @@ func (e *endurance) judgeSamples() {
 		}
 		if err := judgeGauge(g, samples); err != nil {
 			e.Errorf("FAILED: %v", err)
+		}
+	}
+	for _, h := range e.hosts {
+		e.Log(h.Name, "floors of goroutines", goroutineFloors(e.goroutines[h]))
+		if err := judgeGoroutines(e.goroutines[h]); err != nil {
+			e.Errorf("FAILED: the goroutines of %s do not level off: %v", h.Name, err)
 		}
 	}
 }

@@ -45,13 +45,16 @@ s/every *= "[12]s"/every = "4s"\ntimeout = "4s"/
 // restarted, and the first host leads at each sample.
 type endurance struct {
 	*shop
-	random  *rand.Rand
-	hook    *virtual.Webhook
-	visits  *visitors
-	roots   *x509.CertPool
-	begun   time.Time
-	round   int
-	samples map[*host][]usage
+	random *rand.Rand
+	hook   *virtual.Webhook
+	visits *visitors
+	roots  *x509.CertPool
+	begun  time.Time
+	round  int
+
+	samples      map[*host][]usage
+	goroutines   map[*host][]goroutineCounts
+	lowestMemory map[*host]int // of the agent in the present round, in KiB
 }
 
 // TestEndurance takes one mesh through rounds of deploys and faults. What its hosts use must level
@@ -89,7 +92,8 @@ func openEndurance(t *testing.T) *endurance {
 	seed, opt := tiertest.Seeds(t, 1)[0], shopHost
 	t.Logf("SEED=%d, pid %d", seed, os.Getpid())
 	opt.Shared = map[string]string{"/mnt/backups": restictest.Quick(t)}
-	e := &endurance{shop: &shop{T: t, opt: opt, config: enduranceConfig}, random: rand.New(rand.NewPCG(seed, 0)), samples: map[*host][]usage{}}
+	e := &endurance{shop: &shop{T: t, opt: opt, config: enduranceConfig}, random: rand.New(rand.NewPCG(seed, 0))}
+	e.samples, e.goroutines = map[*host][]usage{}, map[*host][]goroutineCounts{}
 	program := tiertest.Program(t, "integration/install/testdata/tide")
 	e.form()
 	for _, h := range e.hosts {
@@ -118,6 +122,7 @@ func openEndurance(t *testing.T) *endurance {
 // playRound takes each step once, the changes and faults in a random order. It goes on after a failure.
 func (e *endurance) playRound(ctx context.Context) {
 	e.round++
+	e.lowestMemory = map[*host]int{}
 	steps := e.steps()
 	e.random.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
 	for _, step := range slices.Concat([]enduranceStep{{"many writes", e.manyWrites}}, steps, []enduranceStep{
@@ -131,7 +136,7 @@ func (e *endurance) playRound(ctx context.Context) {
 			return
 		}
 		begun, failed := time.Now(), e.visits.failed.Load()
-		if err := errors.Join(step.do(), e.eventually(e.settled)); err != nil {
+		if err := errors.Join(step.do(), e.eventually(e.settled), e.readMemory()); err != nil {
 			status, _ := e.scriptOn(e.admin, "ganglion status; ganglion hosts")
 			e.Errorf("FAILED: round %d, %s: %v\n%s", e.round, step.name, err, status)
 		}

@@ -33,9 +33,11 @@ func (g gauge) bound() bound {
 		return bound{limit: 14 * mib}
 	case gauge{"disk", "restic"}: // its cache slowly gets 768 directories; this limit is the trial's own
 		return bound{limit: 8 * mib}
+	case gauge{"memory", "stream-blocks"}: // NATS caches blocks of up to 4 MiB while it uses them; this limit is the trial's own
+		return bound{limit: 16 * mib}
 	case gauge{"disk", "raft"}: // one more snapshot
 		return bound{slack: mib}
-	case gauge{"memory", "agent-heap"}: // it has no garbage
+	case gauge{"memory", "agent-heap"}: // it has no garbage and no blocks of the stream
 		return bound{slack: mib}
 	case gauge{"disk", "artifacts"}: // unused packages stay for an hour: those of three rounds
 		return bound{slack: 7 * mib}
@@ -84,8 +86,51 @@ func judgeGauge(g gauge, samples map[string][]int) error {
 	return errors.Join(failures...)
 }
 
-// levelsOff judges at least four samples. The first quarter is the warm-up. Of each other it takes
-// the lowest sample, which passing work does not raise. A leak raises that floor twice.
+// floors holds the lowest sample, which passing work does not raise, of each quarter of the run but the first.
+// The first quarter is the warm-up.
+type floors [3]int
+
+func floorsOf(samples []int) floors {
+	var f floors
+	for i := range f {
+		f[i] = slices.Min(samples[(i+1)*len(samples)/4 : (i+2)*len(samples)/4])
+	}
+	return f
+}
+
+// judge fails for a leak, which raises the floor twice.
+func (f floors) judge(slack int) error {
+	if min(f[1]-f[0], f[2]-f[1]) > slack {
+		return fmt.Errorf("the floor rises from %d over %d to %d", f[0], f[1], f[2])
+	}
+	return nil
+}
+
+// goroutineFloors adds up the floors of each function's goroutines. Connections and checks come and go
+// independently, so hardly any single sample has all of them at their lowest.
+func goroutineFloors(samples []goroutineCounts) floors {
+	functions := goroutineCounts{}
+	for _, counts := range samples {
+		maps.Copy(functions, counts)
+	}
+	var sum floors
+	for function := range functions {
+		var series []int
+		for _, counts := range samples {
+			series = append(series, counts[function])
+		}
+		for quarter, floor := range floorsOf(series) {
+			sum[quarter] += floor
+		}
+	}
+	return sum
+}
+
+func judgeGoroutines(samples []goroutineCounts) error {
+	return goroutineFloors(samples).judge(gauge{"count", "goroutines"}.bound().slack)
+}
+
+// levelsOff judges at least four samples.
 func levelsOff(samples []int, b bound) error {
 	if b.limit > 0 {
 		if peak := slices.Max(samples); peak > b.limit {
@@ -93,13 +138,7 @@ func levelsOff(samples []int, b bound) error {
 		}
 		return nil
 	}
-	floor := func(quarter int) int {
-		return slices.Min(samples[(quarter-1)*len(samples)/4 : quarter*len(samples)/4])
-	}
-	if min(floor(3)-floor(2), floor(4)-floor(3)) > b.slack {
-		return fmt.Errorf("the floor rises from %d over %d to %d", floor(2), floor(3), floor(4))
-	}
-	return nil
+	return floorsOf(samples).judge(b.slack)
 }
 
 func TestLevelsOff(t *testing.T) {
@@ -142,6 +181,38 @@ func TestVerdictSeparatesMovedCopiesFromALeak(t *testing.T) {
 		}
 		if judgeGauge(g, leaking) == nil {
 			t.Errorf("%s leaks a descriptor in every second round, and passes", name)
+		}
+	}
+}
+
+func TestVerdictSeparatesPassingGoroutinesFromALeak(t *testing.T) {
+	// The lowest total rises from 4 over 8 to 12, though neither function keeps more goroutines than before.
+	connections := []int{2, 2, 2, 2, 2, 2, 2, 6, 2, 2, 10, 2}
+	checks := []int{2, 2, 2, 2, 2, 2, 6, 2, 6, 10, 2, 10}
+	run := func(leaked func(round int) goroutineCounts) error {
+		var samples []goroutineCounts
+		for round := range connections {
+			counts := goroutineCounts{"serve": connections[round], "check": checks[round]}
+			for function, n := range leaked(round) {
+				counts[function] += n
+			}
+			samples = append(samples, counts)
+		}
+		return judgeGoroutines(samples)
+	}
+
+	if err := run(func(int) goroutineCounts { return nil }); err != nil {
+		t.Error(err)
+	}
+	for name, leaked := range map[string]func(round int) goroutineCounts{
+		"of a new function":  func(round int) goroutineCounts { return goroutineCounts{"watch": round} },
+		"among passing ones": func(round int) goroutineCounts { return goroutineCounts{"serve": 2 * round} },
+		"over three functions": func(round int) goroutineCounts {
+			return goroutineCounts{"a": round / 3, "b": round / 3, "c": round / 3}
+		},
+	} {
+		if run(leaked) == nil {
+			t.Errorf("a leak %s passes", name)
 		}
 	}
 }
