@@ -106,6 +106,15 @@ func TestSSHThatExitsSilentlyIsReported(t *testing.T) {
 	wantError(t, err, KindUnreachable, "known hosts")
 }
 
+// recover has no backup target to hold the key, so the advice must name both places.
+func TestUnknownHostKeySaysWhereToPutIt(t *testing.T) {
+	err := classifyStderr([]string{
+		"subprocess ssh: Host key verification failed.",
+		"Fatal: unable to start the sftp session, error: server unexpectedly closed connection: unexpected EOF",
+	})
+	wantError(t, err, KindDenied, "verify the key", "known_hosts of the backup target", "root's ~/.ssh/known_hosts")
+}
+
 func TestOutputIsBounded(t *testing.T) {
 	var c stderrLog
 	w := lineWriter{maxLen: 10, onLine: func(line []byte) { c.add(line) }}
