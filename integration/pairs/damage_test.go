@@ -2,6 +2,7 @@ package pairs
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -172,9 +173,10 @@ func (h *history) restic(dir string, args ...string) ([]byte, error) {
 
 // plainBackup is a backup as restic lists it. A test may unpack it, change it and save it again.
 type plainBackup struct {
-	ID   string
-	Time time.Time
-	Tags []string
+	ID      string
+	ShortID string `json:"short_id"`
+	Time    time.Time
+	Tags    []string
 
 	dir string
 }
@@ -216,7 +218,9 @@ func (h *history) copyBackup(copy string, at time.Time, retag func(tag string) s
 	for i, tag := range b.Tags {
 		b.Tags[i] = retag(tag)
 	}
-	h.saveBackup(b)
+	if id := h.saveBackup(b); id != "" {
+		h.redated[id] = cmp.Or(h.redated[b.ShortID], list[0].Time)
+	}
 }
 
 // restoreRenamedVolume restores a backup in which the volume with the ledger has another name, and reports whether the
@@ -239,6 +243,9 @@ func (h *history) restoreRenamedVolume(on subject) (began bool) {
 	h.say("fault: a volume of %s was renamed after backup %s", on.copy, id)
 	h.wait(3 * slack) // the judge must be able to tell an empty volume from one of the backup's time
 	_, err := h.recover(on.copy, api.RecoverRequest{Backup: &api.BackupChoice{ID: id}})
+	if taken, redated := h.redated[b.ShortID]; redated && err == nil { // the mesh can only announce the false date
+		h.permits[len(h.permits)-1].taken = taken
+	}
 	h.wait(20 * time.Second)
 
 	// The judgement of keep looks for ledgers under their present names.

@@ -239,3 +239,19 @@ func TestRestoreOfARenamedVolume(t *testing.T) {
 		})
 	}
 }
+
+// The home is cut off, so the newest backup is the other mesh's. Its data is older than its date.
+func TestRenamedVolumeInABackupOfAnotherMesh(t *testing.T) {
+	s := shape{kind: plain, mirrors: 1, backup: true, files: true, keepOne: true}
+	scripted(t, s, func(h *history, copy string) {
+		on := subject{shape: s, copy: copy}
+		must(h.t, errors.Join(h.backUp("plain", time.Minute), errOf(h.checkTarget())))
+		home, _, _ := h.roles(copy)
+		h.isolate(home)
+		h.wait(2 * lostAfter)
+		h.backUpAsAnotherMesh(on)
+		if !h.restoreRenamedVolume(on) {
+			h.t.Fatal("no restore has begun")
+		}
+	})
+}

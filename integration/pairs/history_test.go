@@ -68,13 +68,15 @@ type history struct {
 	mirrors []mirrorSeen
 	erased  map[int]bool // the writes whose last copy a fault or a user has deleted
 
-	damaged time.Time        // when a mirror was first damaged
-	saved   map[string][]int // the last write of each ledger in a backup, by its id
+	damaged time.Time            // when a mirror was first damaged
+	saved   map[string][]int     // the last write of each ledger in a backup, by its id
+	redated map[string]time.Time // the time of the data in a backup that a fault has dated otherwise, by its short id
 }
 
 // begin applies the apps, and waits until they write and have their mirrors.
 func begin(t *testing.T, w world, b *book, rng *rand.Rand, shapes []shape) *history {
-	h := &history{t: t, world: w, book: b, rng: rng, begun: time.Now(), shapes: shapes, versions: map[kind]int{}, earlier: map[string]diskCopy{}, erased: map[int]bool{}, saved: map[string][]int{}}
+	h := &history{t: t, world: w, book: b, rng: rng, begun: time.Now(), shapes: shapes, versions: map[kind]int{}, earlier: map[string]diskCopy{}, erased: map[int]bool{}}
+	h.saved, h.redated = map[string][]int{}, map[string]time.Time{}
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("the history:\n%s\nthe runs:\n%s", strings.Join(h.story, "\n"), h.runsText())
