@@ -60,6 +60,11 @@ func (w *targetWorker) checkAndPruneRepository(ctx context.Context, repo restic.
 	if report.Copies = len(reported); repo.AppendOnly {
 		return nil
 	}
+	// The leader may have no report, as after an election, and then misses no backup. A prune would delete all data of
+	// snapshots that somebody can still put back.
+	if len(list) == 0 {
+		return nil
+	}
 
 	if state, err = w.manager.cfg.Raft.LinearizableState(ctx); err != nil { // confirm leadership: a deposed leader must not apply an outdated retention policy
 		return err

@@ -280,23 +280,41 @@ func (h *history) misdateBackup(on subject) {
 	h.checkTarget()
 }
 
-// loseSnapshots takes all snapshots out of the repository for the time of a check.
+// loseSnapshots takes all snapshots out of the repository, and runs a check.
 func (h *history) loseSnapshots(on subject) {
-	if h.backUp(on.app(), time.Minute) != nil {
-		return
+	if h.backUp(on.app(), time.Minute) == nil {
+		h.checkWithoutSnapshots(h.takeSnapshotsAway())
 	}
+}
+
+// takeSnapshotsAway moves all snapshots of the repository into a new directory, and returns it.
+func (h *history) takeSnapshotsAway() (aside string) {
 	h.say("fault: the repository loses its snapshots")
-	aside := h.t.TempDir()
-	paths, _ := filepath.Glob(filepath.Join(h.repository.Location, "snapshots", "*"))
-	for _, path := range paths {
-		saved := filepath.Join(aside, filepath.Base(path))
-		must(h.t, os.Rename(path, saved))
-		defer os.Rename(saved, path)
-	}
+	aside = h.t.TempDir()
+	h.moveFiles(filepath.Join(h.repository.Location, "snapshots"), aside)
+	return aside
+}
+
+// checkWithoutSnapshots runs a check, and then puts the snapshots back. They stay lost if the check has
+// found a new backup, because it has then pruned their data.
+func (h *history) checkWithoutSnapshots(aside string) {
 	// Without a leader's memory of the report, or with a new backup, the check has nothing to miss.
 	sound := !slices.ContainsFunc(hosts, func(host string) bool { return h.troubled(host, time.Now(), time.Now()) })
-	if chore, err := h.checkTarget(); err == nil && chore.Why == "" && sound && len(h.snapshots()) == 0 {
+	chore, err := h.checkTarget()
+	passed := err == nil && chore.Why == ""
+	if passed && len(h.snapshots()) > 0 {
+		return
+	}
+	if passed && sound {
 		h.t.Error("a check has passed a repository without backups")
+	}
+	h.moveFiles(aside, filepath.Join(h.repository.Location, "snapshots"))
+}
+
+func (h *history) moveFiles(from, to string) {
+	paths, _ := filepath.Glob(filepath.Join(from, "*"))
+	for _, path := range paths {
+		must(h.t, os.Rename(path, filepath.Join(to, filepath.Base(path))))
 	}
 }
 

@@ -255,3 +255,31 @@ func TestRenamedVolumeInABackupOfAnotherMesh(t *testing.T) {
 		}
 	})
 }
+
+// A copy that has just moved makes a backup by itself. The check then passes, and prunes the data of the lost snapshots.
+func TestNewBackupFollowsLostSnapshots(t *testing.T) {
+	scripted(t, shape{kind: plain, mirrors: 1, backup: true, files: true}, func(h *history, _ string) {
+		must(h.t, h.backUp("plain", time.Minute))
+		aside := h.takeSnapshotsAway()
+		h.wait(time.Second)
+		must(h.t, h.backUp("plain", time.Minute))
+		h.checkWithoutSnapshots(aside)
+		if chore, err := h.checkTarget(); err != nil || chore.Why != "" {
+			h.t.Errorf("the next check fails: %v %s", err, chore.Why)
+		}
+	})
+}
+
+// The new leader has no report of the lost home, so its check misses no backup.
+func TestRepositoryWithoutSnapshotsIsNotPruned(t *testing.T) {
+	scripted(t, shape{kind: plain, mirrors: 1, backup: true, files: true}, func(h *history, copy string) {
+		must(h.t, h.backUp("plain", time.Minute))
+		home, _, _ := h.roles(copy)
+		h.powerOff(home)
+		h.wait(2 * lostAfter)
+		h.checkWithoutSnapshots(h.takeSnapshotsAway())
+		if chore, err := h.checkTarget(); err != nil || chore.Why != "" {
+			h.t.Errorf("the check fails after the snapshots have returned: %v %s", err, chore.Why)
+		}
+	})
+}
