@@ -190,7 +190,9 @@ func (h *history) leftOver() error {
 		for _, path := range h.glob(host, "*/*/volumes/*/*"+ledger.Suffix) {
 			copy, _ := filepath.Rel(h.appsDir(host), filepath.Join(path, "../../.."))
 			if wanted[[2]string{host, copy}] == 0 && !h.listed(host, copy) {
-				return fmt.Errorf("%s has a directory of %s", host, copy)
+				notes := h.glob(host, ".data/*", strings.ReplaceAll(copy, "/", ".")+".*")
+				assigned, _ := os.ReadFile(filepath.Join(h.world.dataDir(host), "slice.json"))
+				return fmt.Errorf("%s has a directory of %s, the notes %q, and these assignments:\n%s", host, copy, notes, assigned)
 			}
 		}
 	}
