@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
@@ -35,25 +34,6 @@ func (u usage) String() string {
 		fmt.Fprintf(&text, " %s=%d", g.name, u[g])
 	}
 	return text.String()
-}
-
-// readMemory lowers lowestMemory to each agent's present anonymous memory. That memory varies by 10 MiB with the
-// cycle of the garbage collector, so one reading in a round would not find its floor.
-func (e *endurance) readMemory() error {
-	for _, h := range e.hosts {
-		out, err := e.scriptOn(h, `awk '/^RssAnon/ { print $2 }' /proc/$(systemctl show --value -p MainPID ganglion)/status`)
-		if err != nil {
-			return err
-		}
-		memory, err := strconv.Atoi(strings.TrimSpace(out))
-		if err != nil {
-			return fmt.Errorf("the memory of the agent on %s: %w", h.Name, err)
-		}
-		if lowest, found := e.lowestMemory[h]; !found || memory < lowest {
-			e.lowestMemory[h] = memory
-		}
-	}
-	return nil
 }
 
 // sample measures all hosts. It keeps the round's bug report, whose profiles show where an agent leaks.
@@ -148,7 +128,6 @@ func (e *endurance) measure(h *host) (usage, error) {
 			return nil, fmt.Errorf("the sample of %s lacks %v:\n%s", h.Name, g, out)
 		}
 	}
-	u[gauge{"memory", "agent"}] = min(u[gauge{"memory", "agent"}], e.lowestMemory[h])
 	return u, nil
 }
 

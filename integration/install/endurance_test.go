@@ -52,9 +52,8 @@ type endurance struct {
 	begun  time.Time
 	round  int
 
-	samples      map[*host][]usage
-	goroutines   map[*host][]goroutineCounts
-	lowestMemory map[*host]int // of the agent in the present round, in KiB
+	samples    map[*host][]usage
+	goroutines map[*host][]goroutineCounts
 }
 
 // TestEndurance takes one mesh through rounds of deploys and faults. What its hosts use must level
@@ -122,7 +121,6 @@ func openEndurance(t *testing.T) *endurance {
 // playRound takes each step once, the changes and faults in a random order. It goes on after a failure.
 func (e *endurance) playRound(ctx context.Context) {
 	e.round++
-	e.lowestMemory = map[*host]int{}
 	steps := e.steps()
 	e.random.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
 	for _, step := range slices.Concat([]enduranceStep{{"many writes", e.manyWrites}}, steps, []enduranceStep{
@@ -136,7 +134,7 @@ func (e *endurance) playRound(ctx context.Context) {
 			return
 		}
 		begun, failed := time.Now(), e.visits.failed.Load()
-		if err := errors.Join(step.do(), e.eventually(e.settled), e.readMemory()); err != nil {
+		if err := errors.Join(step.do(), e.eventually(e.settled)); err != nil {
 			status, _ := e.scriptOn(e.admin, "ganglion status; ganglion hosts")
 			e.Errorf("FAILED: round %d, %s: %v\n%s", e.round, step.name, err, status)
 		}
