@@ -33,6 +33,7 @@ type Host struct {
 	Goroutines int       `json:"goroutines"`
 	HeapBytes  uint64    `json:"heap_bytes"`
 	LiveBytes  uint64    `json:"live_bytes"` // HeapBytes without garbage and pooled buffers
+	UsedBytes  uint64    `json:"used_bytes"` // LiveBytes with stacks, gaps between objects and the runtime's own tables
 	Notes      []string  `json:"notes"`
 }
 
@@ -42,18 +43,27 @@ func CollectHostInfo(v api.Version, notes []string) Host {
 	_ = unix.Uname(&name) // on an error, Kernel stays empty
 	var memory runtime.MemStats
 	runtime.ReadMemStats(&memory)
+	live, used := memoryWithoutGarbage()
 	return Host{
 		Version: v, Time: time.Now(), Go: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH, Kernel: unix.ByteSliceToString(name.Release[:]),
-		CPUs: runtime.NumCPU(), Goroutines: runtime.NumGoroutine(), HeapBytes: memory.HeapAlloc, LiveBytes: liveHeap(), Notes: notes,
+		CPUs: runtime.NumCPU(), Goroutines: runtime.NumGoroutine(), HeapBytes: memory.HeapAlloc, LiveBytes: live, UsedBytes: used, Notes: notes,
 	}
 }
 
-func liveHeap() uint64 {
+// memoryWithoutGarbage returns the size of the live heap, and that of all memory which the runtime has mapped and does not hold free.
+func memoryWithoutGarbage() (live, used uint64) {
 	runtime.GC()
 	runtime.GC() // collect twice, because the buffers in a sync.Pool survive one collection
-	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-	metrics.Read(live)
-	return live[0].Value.Uint64()
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"},
+		{Name: "/memory/classes/total:bytes"},
+		{Name: "/memory/classes/heap/free:bytes"},
+		{Name: "/memory/classes/heap/released:bytes"},
+	}
+	metrics.Read(samples)
+	live, mapped := samples[0].Value.Uint64(), samples[1].Value.Uint64()
+	free := samples[2].Value.Uint64() + samples[3].Value.Uint64()
+	return live, mapped - free
 }
 
 // Goroutines returns the stacks of this process as text, without the arguments of calls.

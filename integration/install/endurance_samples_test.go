@@ -77,29 +77,34 @@ func (e *endurance) reportedFile(h *host, name string) ([]byte, error) {
 	return []byte(out), err
 }
 
-// measureHeap returns the agent's live heap in KiB, as the part that holds blocks of the event stream and the rest.
-func (e *endurance) measureHeap(h *host) (blocks, rest int, err error) {
+// measureMemory returns the agent's memory after a collection. NATS caches a varying number of large blocks,
+// so they have a gauge of their own and count in no other.
+func (e *endurance) measureMemory(h *host) (usage, error) {
 	facts, err := e.reportedFile(h, "host.json")
 	if err != nil {
-		return 0, 0, err
+		return nil, err
 	}
 	var agent debuginfo.Host
 	if err := json.Unmarshal(facts, &agent); err != nil {
-		return 0, 0, err
+		return nil, err
 	}
 	heap, err := e.reportedFile(h, "heap.pprof")
 	if err != nil {
-		return 0, 0, err
+		return nil, err
 	}
-	blockBytes, err := bytesAllocatedBy(heap, streamBlockAllocator)
+	blocks, err := bytesAllocatedBy(heap, streamBlockAllocator)
 	if err != nil {
-		return 0, 0, fmt.Errorf("the heap profile of %s: %w", h.Name, err)
+		return nil, fmt.Errorf("the heap profile of %s: %w", h.Name, err)
 	}
-	return blockBytes / 1024, (int(agent.LiveBytes) - blockBytes) / 1024, nil
+	return usage{
+		{"memory", "agent-heap"}:    (int(agent.LiveBytes) - blocks) / 1024,
+		{"memory", "agent-used"}:    (int(agent.UsedBytes) - blocks) / 1024,
+		{"memory", "stream-blocks"}: blocks / 1024,
+	}, nil
 }
 
 func (e *endurance) measure(h *host) (usage, error) {
-	streamBlocks, heap, err := e.measureHeap(h)
+	u, err := e.measureMemory(h)
 	if err != nil {
 		return nil, err
 	}
@@ -107,11 +112,7 @@ func (e *endurance) measure(h *host) (usage, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the nftables of %s: %w", h.Name, err)
 	}
-	u := usage{
-		{"count", "nftables"}:       strings.Count(string(rules), "\n"),
-		{"memory", "agent-heap"}:    heap,
-		{"memory", "stream-blocks"}: streamBlocks,
-	}
+	u[gauge{"count", "nftables"}] = strings.Count(string(rules), "\n")
 	out, err := e.scriptOn(h, "cat sample")
 	if err != nil {
 		return nil, err
@@ -123,8 +124,8 @@ func (e *endurance) measure(h *host) (usage, error) {
 			u[g] += n
 		}
 	}
-	for _, g := range []gauge{{"memory", "agent"}, {"memory", "agent-heap"}, {"descriptors", "ingress"}, {"count", "units"}, {"disk", "raft"}} {
-		if u[g] == 0 {
+	for _, g := range []gauge{{"memory", "agent"}, {"memory", "agent-heap"}, {"memory", "agent-used"}, {"descriptors", "ingress"}, {"count", "units"}, {"disk", "raft"}} {
+		if u[g] <= 0 {
 			return nil, fmt.Errorf("the sample of %s lacks %v:\n%s", h.Name, g, out)
 		}
 	}
@@ -157,8 +158,9 @@ func (e *endurance) judgeSamples() {
 		}
 	}
 	for _, h := range e.hosts {
-		e.Log(h.Name, "floors of goroutines", goroutineFloors(e.goroutines[h]))
-		if err := judgeGoroutines(e.goroutines[h]); err != nil {
+		goroutines := goroutineFloors(e.goroutines[h])
+		e.Log(h.Name, "floors of goroutines", goroutines)
+		if err := goroutines.judge(goroutineSlack); err != nil {
 			e.Errorf("FAILED: the goroutines of %s do not level off: %v", h.Name, err)
 		}
 	}

@@ -20,7 +20,8 @@ type bound struct{ slack, limit int }
 const (
 	mib = 1024
 	// fewestSamples puts the database on each host in each quarter.
-	fewestSamples = 12
+	fewestSamples  = 12
+	goroutineSlack = 2
 )
 
 func (g gauge) bound() bound {
@@ -35,6 +36,8 @@ func (g gauge) bound() bound {
 		return bound{limit: 8 * mib}
 	case gauge{"memory", "stream-blocks"}: // NATS caches blocks of up to 4 MiB while it uses them; this limit is the trial's own
 		return bound{limit: 16 * mib}
+	case gauge{"memory", "agent"}: // garbage and free pages move it by 15 MiB, so agent-used, which has neither, gets its slack
+		return bound{limit: 96 * mib}
 	case gauge{"disk", "raft"}: // one more snapshot
 		return bound{slack: mib}
 	case gauge{"memory", "agent-heap"}: // it has no garbage and no blocks of the stream
@@ -126,10 +129,6 @@ func goroutineFloors(samples []goroutineCounts) floors {
 	return sum
 }
 
-func judgeGoroutines(samples []goroutineCounts) error {
-	return goroutineFloors(samples).judge(gauge{"count", "goroutines"}.bound().slack)
-}
-
 // levelsOff judges at least four samples.
 func levelsOff(samples []int, b bound) error {
 	if b.limit > 0 {
@@ -198,7 +197,7 @@ func TestVerdictSeparatesPassingGoroutinesFromALeak(t *testing.T) {
 			}
 			samples = append(samples, counts)
 		}
-		return judgeGoroutines(samples)
+		return goroutineFloors(samples).judge(goroutineSlack)
 	}
 
 	if err := run(func(int) goroutineCounts { return nil }); err != nil {
