@@ -15,6 +15,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/flows"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -144,7 +145,7 @@ func hostVethOf(n workload.Net) (netlink.Link, error) {
 // whose creation was interrupted. That is harmless: its namespace never had a socket, so the veth vanishes with it.
 func deleteNetworks(list []workload.Net, sharedWithSystemd bool) error {
 	var errs []error
-	var flows flowFilter
+	var addrs []netip.Addr
 	for _, n := range list {
 		link, err := hostVethOf(n)
 		if link != nil {
@@ -156,12 +157,15 @@ func deleteNetworks(list []workload.Net, sharedWithSystemd bool) error {
 			errs = append(errs, fmt.Errorf("delete link %s: %w", LinkName(n.Addr), err))
 		}
 		if n.Addr.IsValid() {
-			flows = append(flows, n.Addr)
+			addrs = append(addrs, n.Addr)
 		}
 	}
 
-	if len(flows) > 0 {
-		if _, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, flows); err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
+	if len(addrs) > 0 {
+		ofCopies := func(f flows.Flow) bool {
+			return slices.Contains(addrs, f.Client.Addr()) || slices.Contains(addrs, f.Server.Addr())
+		}
+		if err := flows.Delete(unix.AF_INET, ofCopies, nil); err != nil {
 			errs = append(errs, fmt.Errorf("delete the conntrack entries of copies: %w", err))
 		}
 	}
@@ -170,14 +174,4 @@ func deleteNetworks(list []workload.Net, sharedWithSystemd bool) error {
 		errs = append(errs, unpinNamespace(n, sharedWithSystemd))
 	}
 	return errors.Join(errs...)
-}
-
-// flowFilter selects the connection tracking entries that begin or end at one of its addresses.
-type flowFilter []netip.Addr
-
-// MatchConntrackFlow implements netlink.CustomConntrackFilter.
-func (ff flowFilter) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
-	from, _ := netip.AddrFromSlice(f.Forward.SrcIP)
-	to, _ := netip.AddrFromSlice(f.Reverse.SrcIP)
-	return slices.Contains(ff, from.Unmap()) || slices.Contains(ff, to.Unmap())
 }

@@ -8,11 +8,10 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
-	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
+	"github.com/ganglion-mesh/ganglion/internal/lib/flows"
 )
 
 // ResetBrokenConnections makes clients notice broken TCP connections to service addresses. Call it after restoring a missing nftables table,
@@ -22,24 +21,22 @@ import (
 // To trigger the ACK, the client is sent a SYN that appears to come from the service address. TCP answers a SYN on an open
 // connection with a "challenge ACK" (RFC 5961).
 func ResetBrokenConnections(serviceRange netip.Prefix) error {
-	family := addressFamily(serviceRange.Addr())
-	flows, err := netlink.ConntrackTableList(netlink.ConntrackTable, netlink.InetFamily(family))
-	if err := rtnl.IgnoreDumpInterrupted(err); err != nil {
-		return fmt.Errorf("list conntrack entries: %w", err)
+	open, err := flows.List(addressFamily(serviceRange.Addr()), func(f flows.Flow) bool {
+		return f.TCPState >= nl.TCP_CONNTRACK_ESTABLISHED && f.TCPState < nl.TCP_CONNTRACK_TIME_WAIT && serviceRange.Contains(f.Dest.Addr())
+	})
+	if err != nil {
+		return err
 	}
-	return provokeClientACKs(slices.DeleteFunc(flows, func(f *netlink.ConntrackFlow) bool {
-		tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP)
-		return !ok || tcp.State < nl.TCP_CONNTRACK_ESTABLISHED || tcp.State >= nl.TCP_CONNTRACK_TIME_WAIT || !serviceRange.Contains(rtnl.Addr(f.Forward.DstIP))
-	}))
+	return provokeClientACKs(open)
 }
 
-// provokeClientACKs sends the client of each flow a SYN that makes it answer with an ACK; see ResetBrokenConnections. All flows must have the same
+// provokeClientACKs sends the client of each connection a SYN that makes it answer with an ACK; see ResetBrokenConnections. All must have the same
 // address family.
-func provokeClientACKs(flows []*netlink.ConntrackFlow) error {
-	if len(flows) == 0 {
+func provokeClientACKs(connections []flows.Flow) error {
+	if len(connections) == 0 {
 		return nil
 	}
-	family := addressFamily(rtnl.Addr(flows[0].Forward.DstIP))
+	family := addressFamily(connections[0].Dest.Addr())
 	fd, err := unix.Socket(int(family), unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.IPPROTO_RAW)
 	if err != nil {
 		return fmt.Errorf("open raw socket: %w; the agent needs CAP_NET_RAW", err)
@@ -48,14 +45,14 @@ func provokeClientACKs(flows []*netlink.ConntrackFlow) error {
 
 	// Older kernels answer only about 1,000 of these SYNs a second. Shuffle, so that repeated calls reach different
 	// connections.
-	rand.Shuffle(len(flows), func(i, j int) { flows[i], flows[j] = flows[j], flows[i] })
-	for _, f := range flows {
-		client := netip.AddrPortFrom(rtnl.Addr(f.Forward.SrcIP), f.Forward.SrcPort)
+	rand.Shuffle(len(connections), func(i, j int) { connections[i], connections[j] = connections[j], connections[i] })
+	for _, f := range connections {
+		client := f.Client
 		var to unix.Sockaddr = &unix.SockaddrInet6{Addr: client.Addr().As16()}
 		if client.Addr().Is4() {
 			to = &unix.SockaddrInet4{Addr: client.Addr().As4()}
 		}
-		packet := buildSYNACKPacket(netip.AddrPortFrom(rtnl.Addr(f.Forward.DstIP), f.Forward.DstPort), client)
+		packet := buildSYNACKPacket(f.Dest, client)
 		if failed := unix.Sendto(fd, packet, unix.MSG_DONTWAIT, to); failed != nil {
 			err = cmp.Or(err, fmt.Errorf("send to client %s: %w", client, failed))
 		}

@@ -10,11 +10,10 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
-	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
-	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
+	"github.com/ganglion-mesh/ganglion/internal/lib/flows"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
@@ -94,19 +93,11 @@ func bigEndianUint16(n int) []byte { return binary.BigEndian.AppendUint16(nil, u
 // EndDNSFlows deletes conntrack entries of the copies' UDP DNS queries: those that lead to the agent if toAgent is set, and
 // otherwise all the rest. A client such as nginx keeps its socket, and would stay with the server that it reached first.
 func EndDNSFlows(self names.Peer, toAgent bool) error {
-	_, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, dnsFlows{self, toAgent})
-	if err := rtnl.IgnoreDumpInterrupted(err); err != nil {
+	queries := func(f flows.Flow) bool {
+		return f.Protocol == unix.IPPROTO_UDP && f.Dest.Addr() == self.Resolver() && (f.Server.Port() == netns.DNSPort) == toAgent
+	}
+	if err := flows.Delete(unix.AF_INET, queries, nil); err != nil {
 		return fmt.Errorf("delete conntrack entries of DNS queries: %w", err)
 	}
 	return nil
-}
-
-type dnsFlows struct {
-	self    names.Peer
-	toAgent bool
-}
-
-// MatchConntrackFlow implements netlink.CustomConntrackFilter.
-func (d dnsFlows) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
-	return f.Forward.Protocol == unix.IPPROTO_UDP && rtnl.Addr(f.Forward.DstIP) == d.self.Resolver() && (f.Reverse.SrcPort == netns.DNSPort) == d.toAgent
 }

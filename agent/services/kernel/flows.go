@@ -11,6 +11,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/services/rtnl"
+	"github.com/ganglion-mesh/ganglion/internal/lib/flows"
 )
 
 // EndFlows deletes the conntrack entries that send service traffic to former backends, so that the next packet is
@@ -42,13 +43,20 @@ func EndFlows(view names.View, deadHosts []netip.Addr) (connectedHosts []netip.A
 		}
 	}
 
-	_, err = netlink.ConntrackDeleteFilters(netlink.ConntrackTable, netlink.InetFamily(addressFamily(view.Range.Addr())), s)
-	if err := rtnl.IgnoreDumpInterrupted(err); err != nil {
+	// Reset the client of an established connection too: one that only reads would otherwise wait for ever.
+	var ended []flows.Flow
+	resetClient := func(f flows.Flow) {
+		if f.TCPState >= nl.TCP_CONNTRACK_ESTABLISHED {
+			ended = append(ended, f)
+			_ = destroySocket(f.Client, f.Dest)
+		}
+	}
+	if err := flows.Delete(addressFamily(view.Range.Addr()), s.match, resetClient); err != nil {
 		return s.hostsLeftOpen, fmt.Errorf("delete conntrack entries of service addresses: %w", err)
 	}
 	// destroySocket reaches only clients in the host's network namespace. Make clients in other namespaces send an ACK,
 	// which is answered with a reset now that the conntrack entry is gone.
-	return s.hostsLeftOpen, provokeClientACKs(s.ended)
+	return s.hostsLeftOpen, provokeClientACKs(ended)
 }
 
 // staleFlowFilter selects the conntrack entries that one call of EndFlows deletes.
@@ -61,7 +69,6 @@ type staleFlowFilter struct {
 	deadHosts     []netip.Addr
 	hostsLeftOpen []netip.Addr
 	rolePorts     []roleRestrictedPort
-	ended         []*netlink.ConntrackFlow // established connections that were ended
 }
 
 type roleRestrictedPort struct {
@@ -81,24 +88,19 @@ func (s *staleFlowFilter) findRoleRestrictedPort(dest netip.AddrPort, proto byte
 	return names.Port{}, false
 }
 
-// MatchConntrackFlow implements netlink.CustomConntrackFilter.
-func (s *staleFlowFilter) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
-	service := netip.AddrPortFrom(rtnl.Addr(f.Forward.DstIP), f.Forward.DstPort)
-	backend := netip.AddrPortFrom(rtnl.Addr(f.Reverse.SrcIP), f.Reverse.SrcPort)
-	tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP)
-	if !s.isStale(service, backend, f.Forward.Protocol) {
+// match reports whether a flow is to be deleted. It records the hosts of the stale connections that stay open.
+func (s *staleFlowFilter) match(f flows.Flow) bool {
+	if !s.isStale(f.Dest, f.Server, f.Protocol) {
 		return false
 	}
 
-	selected, _ := s.findRoleRestrictedPort(service, f.Forward.Protocol)
-	switch host := s.hostOf(backend.Addr()); {
-	case !ok || tcp.State < nl.TCP_CONNTRACK_ESTABLISHED:
+	selected, _ := s.findRoleRestrictedPort(f.Dest, f.Protocol)
+	switch host := s.hostOf(f.Server.Addr()); {
+	case f.TCPState < nl.TCP_CONNTRACK_ESTABLISHED: // a pending connection, or another protocol
 		return true
-	case tcp.State >= nl.TCP_CONNTRACK_TIME_WAIT:
+	case f.TCPState >= nl.TCP_CONNTRACK_TIME_WAIT:
 		return false
-	case slices.Contains(s.deadHosts, host), !selected.KeepsConnectionTo(backend):
-		s.ended = append(s.ended, f) // reset the client too: one that only reads would otherwise wait for ever
-		_ = destroySocket(netip.AddrPortFrom(rtnl.Addr(f.Forward.SrcIP), f.Forward.SrcPort), service)
+	case slices.Contains(s.deadHosts, host), !selected.KeepsConnectionTo(f.Server):
 		return true
 	case !slices.Contains(s.hostsLeftOpen, host):
 		s.hostsLeftOpen = append(s.hostsLeftOpen, host)
