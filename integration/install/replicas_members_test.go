@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // memberWriter writes numbers to a cluster, and remembers those that it has acknowledged.
@@ -105,6 +107,15 @@ func (r *replicas) writeToEtcd(h *host) *memberWriter {
 }
 
 const busToken = "a-token-of-the-test"
+
+// buildNATS returns a directory with nats-server, in the version that go.mod names. The cookbook says why Debian's does not serve.
+func buildNATS(t *testing.T) string {
+	dir := t.TempDir()
+	if err := tiertest.Run(repo, "go", "build", "-o", dir+"/nats-server", "github.com/nats-io/nats-server/v2"); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
 
 // declareBus adds the cookbook's NATS to the files of the shop.
 func (r *replicas) declareBus() {

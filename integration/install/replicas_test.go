@@ -87,8 +87,12 @@ func TestShopOnReplicas(t *testing.T) {
 // openReplicas starts the shop and the cookbook's NATS. With released, the database is the example of release 0.4.
 func openReplicas(t *testing.T, released bool) *replicas {
 	opt := shopHost
-	opt.Packages = slices.Concat(opt.Packages, []string{"patroni", "python3-etcd", "etcd-server", "etcd-client", "nats-server", "openssl"})
-	opt.Shared = map[string]string{"/mnt/backups": restictest.Quick(t), "/root/examples": t.TempDir()} // any host can be the admin's
+	opt.Packages = slices.Concat(opt.Packages, []string{"patroni", "python3-etcd", "etcd-server", "etcd-client", "openssl"})
+	opt.Shared = map[string]string{
+		"/mnt/backups":   restictest.Quick(t),
+		"/root/examples": t.TempDir(), // any host can be the admin's
+		"/usr/local/bin": buildNATS(t),
+	}
 	r := &replicas{shop: &shop{T: t, opt: opt, config: "allow_reboot = true\n"}, writers: writers{on: map[*host]*writer{}}}
 	build(t, oldVersion, "deb")
 	r.form()
