@@ -251,6 +251,9 @@ func (n *Node) start() (*raft.Raft, *trackingTransport, error) {
 		return nil, nil, errors.Join(fmt.Errorf("run consensus: %w", err), transport.Close(), n.store.Close())
 	}
 
+	if n.restartsAsOnlyVoter(r) {
+		n.skipHeartbeatTimeout(r)
+	}
 	n.transport.Store(transport)
 	n.raft.Store(r)
 	n.changes.notifyAll()

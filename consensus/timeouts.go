@@ -1,6 +1,8 @@
 package consensus
 
 import (
+	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,6 +13,32 @@ import (
 func (n *Node) RescaleTimeouts() {
 	if r := n.raft.Load(); r != nil {
 		n.timeoutScaler.apply(r, &n.cfg)
+	}
+}
+
+// restartsAsOnlyVoter reports whether this server has been through an election before, and no other server has a vote.
+func (n *Node) restartsAsOnlyVoter(r *raft.Raft) bool {
+	const bootstrapTerm = 1
+	var voters []raft.ServerID
+	for _, s := range r.GetConfiguration().Configuration().Servers {
+		if s.Suffrage == raft.Voter {
+			voters = append(voters, s.ID)
+		}
+	}
+	return r.CurrentTerm() > bootstrapTerm && slices.Equal(voters, []raft.ServerID{raft.ServerID(n.id)})
+}
+
+// skipHeartbeatTimeout makes a server that has just started begin an election at once. The only voter would otherwise wait
+// up to two timeouts for a leader that cannot exist, while the leases of all hosts run out.
+//
+// Raft has no call for this, but a follower checks for a missing leader whenever its heartbeat timeout is lowered.
+func (n *Node) skipHeartbeatTimeout(r *raft.Raft) {
+	normal := r.ReloadableConfig()
+	raised := normal
+	raised.HeartbeatTimeout *= 2
+	raised.ElectionTimeout *= 2
+	if err := errors.Join(r.ReloadConfig(raised), r.ReloadConfig(normal)); err != nil {
+		n.log.Warn("consensus: change timeouts", "error", err)
 	}
 }
 

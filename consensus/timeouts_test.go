@@ -2,6 +2,8 @@ package consensus
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -20,4 +22,18 @@ func TestTimeoutsOfAStarvedServer(t *testing.T) {
 			t.Errorf("led last: %t: a follower waits %s and a candidate %s: %v", ledLast, rc.HeartbeatTimeout, rc.ElectionTimeout, err)
 		}
 	}
+}
+
+func TestOnlyVoterLeadsAtOnceAfterARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		if err := r.found("h1").end(); err != nil {
+			t.Fatal(err)
+		}
+		node := r.start("h1").node
+		eventually(t, 500*time.Millisecond, "it leads", func() bool { return node.Status().Leader })
+		if got, want := node.raft.Load().ReloadableConfig().HeartbeatTimeout, raft.DefaultConfig().HeartbeatTimeout; got != want {
+			t.Errorf("its heartbeat timeout is %s, want %s", got, want)
+		}
+	})
 }
