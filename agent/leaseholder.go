@@ -17,6 +17,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
+// lastRenewalTimeout limits how long a stopping agent waits for the answer to its last renewal.
+const lastRenewalTimeout = time.Second
+
 // leaseHolder renews this host's leases of singletons and addresses, and passes each new deadline to the copy manager or
 // the address keeper. If a renewal fails, those parts and the kernel enforce the deadline.
 type leaseHolder struct {
@@ -35,7 +38,7 @@ type leaseHolder struct {
 	requests sync.WaitGroup
 }
 
-// run renews the leases until ctx ends. A request that hangs does not delay the next.
+// run renews the leases until ctx ends, and then once more. A request that hangs does not delay the next.
 func (h *leaseHolder) run(ctx context.Context) error {
 	defer h.requests.Wait()
 	timer := time.NewTimer(0)
@@ -44,6 +47,7 @@ func (h *leaseHolder) run(ctx context.Context) error {
 		changed := h.copies.Changed()
 		select {
 		case <-ctx.Done():
+			h.renewBeforeExit(context.WithoutCancel(ctx))
 			return nil
 		case <-changed:
 		case <-h.changed:
@@ -54,6 +58,19 @@ func (h *leaseHolder) run(ctx context.Context) error {
 			timer.Reset(after)
 		}
 	}
+}
+
+// renewBeforeExit renews all leases, so that the next agent has the whole hold time to start and to find a leader. Up to a
+// third of that time has passed since the last regular renewal.
+func (h *leaseHolder) renewBeforeExit(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, lastRenewalTimeout)
+	defer cancel()
+
+	h.mu.Lock()
+	h.holder.MakeAllDue()
+	h.mu.Unlock()
+	h.sendDueRenewals(ctx)
+	h.requests.Wait()
 }
 
 // wake makes run read the leases again. It never blocks.

@@ -137,6 +137,9 @@ func (h *Holder) PlanRenewals(now time.Duration, held []topology.HeldLease) Rene
 	return out
 }
 
+// MakeAllDue makes the next call of PlanRenewals ask for every lease, however recent its last renewal.
+func (h *Holder) MakeAllDue() { h.requests = nil }
+
 // RecordFailedRenewal records that a renewal request got no answer, so that it is retried at the next tick. This matters after an agent
 // restart: the first request often fails because no leader is known yet, and the next regular renewal could come too late.
 func (h *Holder) RecordFailedRenewal(attempt RenewalAttempt, refs []topology.LeaseRef) {

@@ -191,6 +191,44 @@ func TestSingletonIsKeptOverRestartsOfItsAgent(t *testing.T) {
 	})
 }
 
+// An agent stops in order at any moment between two renewals, as in an upgrade or for its host blocks. In a mesh of one
+// or two hosts it may be the only voter, without which no lease is renewed.
+func TestSingletonIsKeptOverOrderlyRestarts(t *testing.T) {
+	for name, c := range map[string]struct {
+		hosts  int
+		holder string
+		away   time.Duration // how long the agent of h1 stays stopped
+	}{
+		"one host":                       {1, "h1", 4 * time.Second},
+		"on the only voter":              {2, "h1", 4 * time.Second},
+		"on one of three voters":         {3, "h1", 4 * time.Second},
+		"on the host beside the restart": {2, "h2", time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg := Config{Hosts: c.hosts, Seed: 1, Labels: map[string]map[string]string{c.holder: {"role": "db"}}}
+			Run(t, cfg, func(t *testing.T, m *Mesh) {
+				m.Form()
+				db := singleton("db")
+				db.Place.Require = []string{"role == 'db'"}
+				m.Apply(db)
+				m.AwaitReady(20*time.Second, "db", 1)
+				renew := topology.DefaultTimers().RenewInterval()
+				for after := time.Duration(0); after < renew; after += renew / 8 {
+					Sleep(2*renew + after)
+					m.Host("h1").Stop()
+					Sleep(c.away)
+					m.Host("h1").Start()
+					m.AwaitMembers(60*time.Second, c.hosts)
+				}
+				Sleep(2 * renew)
+				if h := m.History(); len(h.Spans) != 1 || len(h.Running("db")) != 1 {
+					t.Errorf("the singleton was stopped: %v", h.Spans)
+				}
+			})
+		})
+	}
+}
+
 // A host that shuts down gives its lease back once the copy has ended, so nobody waits for the
 // lease. The copy ignores its stop signal, and the host leads in every second run.
 func TestShutdownGivesTheLeaseBack(t *testing.T) {
