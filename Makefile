@@ -1,6 +1,5 @@
-# Everything a contributor or CI runs. `make test` installs by itself what it
-# needs and can install (as root on Debian); elsewhere the tests that need it
-# skip by name.
+# Everything a contributor or CI runs. `make test` needs only Go. Only the target deps and its
+# variants install anything, as root on Debian; elsewhere the tests that lack a program skip by name.
 GO       ?= go
 PKGS     ?= ./... ./.ci/gotest
 BIN      ?= bin/ganglion
@@ -18,42 +17,52 @@ PAIRS    ?= 20
 PARTIAL  ?= 8
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= guide symptoms partial ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race release endurance
+TRIALS   ?= guide symptoms partial ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race releases release endurance
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms partial endurance qemu package packages macos release deps clean
+.PHONY: build vet check quick test test-all test-rest test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms partial endurance qemu package packages macos release releases deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 # No target links debug data, so none is compiled.
 export CGO_ENABLED := 0
 export GOFLAGS += -trimpath -gcflags=all=-dwarf=false
 # Compilers, linkers and linters need less CPU time with more memory.
-build vet check quick lint deps mutants package packages macos: export GOGC ?= 400
-quick soak: export RAPID_SEED = $(SEED)
-quick soak pairs: export GANGLION_TEST_SEED = $(SEED)
+build vet check lint deps mutants package packages macos: export GOGC ?= 400
+soak: export RAPID_SEED = $(SEED)
+soak pairs: export GANGLION_TEST_SEED = $(SEED)
+
+# The tests of the full tier skip without this tag.
+HEAVY = $(GO) test -tags=heavy
 
 build:
 	$(GO) build -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/ganglion
 
 vet:
 	@test -z "$$(gofmt -l .)" || { echo "gofmt: these files are not formatted:"; gofmt -l .; exit 1; }
-	$(GO) vet $(PKGS)
+	$(GO) vet -tags=heavy $(PKGS)
 
 check: vet
-	$(GO) test -count=1 ./integration/repository
+	$(HEAVY) -count=1 ./integration/repository
 	GOOS=darwin GOARCH=arm64 $(GO) build -ldflags '-s -w' -o /dev/null ./cmd/ganglion
-
-# Half of these tests wait, so more packages run than a small machine has cores. Without debug data they link faster.
-quick:
-	$(GO) test -short -p 4 -vet=off -ldflags='-s -w' $(TESTFLAGS) $(PKGS)
 
 # .ci/gotest runs the stages, and decides which test belongs to which.
 GOTEST = $(GO) run ./.ci/gotest -seed $(SEED) -packages '$(PKGS)' -flags '$(TESTFLAGS)'
+FULL_STAGES = prebuild vet lint pure realtime timed mission $(MORE_STAGES)
 
-test: deps
-	$(GOTEST) prebuild vet lint pure realtime timed $(MORE_STAGES)
+test:
+	@echo "A first run compiles for some minutes."
+	@$(GOTEST) quick mission
+
+quick: test
+
+test-all: deps
+	$(GOTEST) $(FULL_STAGES)
+
+# test-all without the tests that make test has just run whole.
+test-rest: deps
+	$(GOTEST) -rest $(FULL_STAGES)
 
 test-prebuild test-realtime test-timed: test-%: deps
 	$(GOTEST) $*
@@ -73,14 +82,13 @@ lint:
 
 fuzz:
 	@for pkg in $$($(GO) list $(PKGS)); do \
-	  for f in $$($(GO) test -list '^Fuzz' $$pkg | grep '^Fuzz'); do \
-	    echo "$$pkg $$f"; $(GO) test -run '^$$' -fuzz "^$$f$$" -fuzztime $(FUZZTIME) $$pkg || exit 1; \
+	  for f in $$($(HEAVY) -list '^Fuzz' $$pkg | grep '^Fuzz'); do \
+	    echo "$$pkg $$f"; $(HEAVY) -run '^$$' -fuzz "^$$f$$" -fuzztime $(FUZZTIME) $$pkg || exit 1; \
 	  done; \
 	done
 
-bench:
-	@packaging/test-deps.sh bench
-	$(GO) test -run '^$$' -bench . -benchtime 1x -timeout 60m $(PKGS)
+bench: deps-bench
+	$(HEAVY) -run '^$$' -bench . -benchtime 1x -timeout 60m $(PKGS)
 
 demo: build
 	$(BIN) demo
@@ -88,166 +96,168 @@ demo: build
 # The generated parts of the manual, EVENTS.md and SECURITY.md.
 .PHONY: docs
 docs:
-	$(GO) test -count=1 -run '^Test(ReferenceIsGenerated|ManualShowsRealOutput|Docs|VarsPage|SensesPage|AccessIsAsPublished)$$' -p 1 \
+	$(HEAVY) -count=1 -run '^Test(ReferenceIsGenerated|ManualShowsRealOutput|Docs|VarsPage|SensesPage|AccessIsAsPublished)$$' -p 1 \
 	  ./cmd/ganglion/internal/cli ./intent/hcl ./agent ./internal/health ./events ./reflexes ./reflexes/senses -update
 
 # The pictures of the page in the docs, from a mesh that has run for HISTORY.
 screenshots: deps
-	$(GO) test -count=1 -run '^TestScreenshots$$' -timeout 0 ./integration/dashboard -screenshots $(CURDIR)/docs/images -history $(HISTORY)
+	$(HEAVY) -count=1 -run '^TestScreenshots$$' -timeout 0 ./integration/dashboard -screenshots $(CURDIR)/docs/images -history $(HISTORY)
 
-# All draw from a new seed, which SEED=N repeats. First the tests of make test with that seed.
+# All draw from a new seed, which SEED=N repeats. First the tests of make test-all with that seed.
 # Then singletons under faults for SOAK, with the lease timers that meshes have; and
 # what a freeze and the gate held, until it is held no more. Before that, ten
 # thousand histories of the action budget, the freeze and the failure gate, and a hundred with whole agents.
 # After it, a host whose disk fills up again and again, for SOAK, a thousand networks of copies, and service addresses through a hundred cuts.
 soak pairs: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 soak: deps
-	$(GOTEST) prebuild pure realtime
-	GANGLION_SEEDS=10 $(GO) test -count=1 -v -run '^TestBudgetFreezeAndGateHold$$' ./agent/leases
-	GANGLION_SEEDS=100 $(GO) test -count=1 -run '^TestBudgetUnderFaults$$' -timeout 2h ./integration/virtual
-	GANGLION_TEST_SOAK=$(SOAK) $(GO) test -count=1 -v -run '^(TestSingletonsUnderFaults|TestFreezeAndGateHoldTheHerd)$$' -timeout 0 ./integration -safeguards
-	GANGLION_TEST_SOAK=$(SOAK) $(GO) test -count=1 -v -run '^TestLifeOnAFullDisk$$' -timeout 0 ./agent
-	GANGLION_TEST_NETWORKS=1000 $(GO) test -count=1 -v -run '^TestNetworksLeaveNothingBehind$$' -timeout 0 ./integration
-	GANGLION_TEST_CUTS=100 $(GO) test -count=1 -v -run '^TestServicesAfterACut$$' -timeout 0 ./integration
+	$(GOTEST) prebuild pure realtime mission
+	GANGLION_SEEDS=10 $(HEAVY) -count=1 -v -run '^TestBudgetFreezeAndGateHold$$' ./agent/leases
+	GANGLION_SEEDS=100 $(HEAVY) -count=1 -run '^TestBudgetUnderFaults$$' -timeout 2h ./integration/virtual
+	GANGLION_TEST_SOAK=$(SOAK) $(HEAVY) -count=1 -v -run '^(TestSingletonsUnderFaults|TestFreezeAndGateHoldTheHerd)$$' -timeout 0 ./integration -safeguards
+	GANGLION_TEST_SOAK=$(SOAK) $(HEAVY) -count=1 -v -run '^TestLifeOnAFullDisk$$' -timeout 0 ./agent
+	GANGLION_TEST_NETWORKS=1000 $(HEAVY) -count=1 -v -run '^TestNetworksLeaveNothingBehind$$' -timeout 0 ./integration
+	GANGLION_TEST_CUTS=100 $(HEAVY) -count=1 -v -run '^TestServicesAfterACut$$' -timeout 0 ./integration
 
 # The figures of docs/scale.md: whole agents in virtual time, real agents among thousands of
 # light hosts, and 200 real agents with half the CPU time that they want.
 scale: deps
-	GOGC=200 $(GO) test -count=1 -v -run '^TestScale$$' -timeout 0 ./integration/virtual -scale $(HOSTS)
-	$(GO) test -run '^$$' -bench '^Benchmark(Crowd|IdleCrowdBesideRelease)$$' -benchtime 1x -timeout 0 ./integration
-	$(GO) test -count=1 -v -run '^TestOverload$$' -timeout 0 ./integration -overload 200 -overload-for 1m
+	GOGC=200 $(HEAVY) -count=1 -v -run '^TestScale$$' -timeout 0 ./integration/virtual -scale $(HOSTS)
+	$(HEAVY) -run '^$$' -bench '^Benchmark(Crowd|IdleCrowdBesideRelease)$$' -benchtime 1x -timeout 0 ./integration
+	$(HEAVY) -count=1 -v -run '^TestOverload$$' -timeout 0 ./integration -overload 200 -overload-for 1m
 
-# All daemons of the cookbook, with both drivers; make test leaves the slow ones out. The first run installs them into an image.
+# All daemons of the cookbook, with both drivers; make test-all leaves the slow ones out. The first run installs them into an image.
 daemons: deps
-	$(GO) test -count=1 -v -run '^TestCookbook$$' -timeout 0 ./integration/nspawn -daemons
+	$(HEAVY) -count=1 -v -run '^TestCookbook$$' -timeout 0 ./integration/nspawn -daemons
 
 # How fast the address of the ingress, and one of a rule, move at a shutdown and return after a power cut.
 address: deps
-	$(GO) test -count=1 -v -run '^TestAddressOverShutdownsAndBoots$$' -timeout 0 $(TESTFLAGS) ./integration/install -address
+	$(HEAVY) -count=1 -v -run '^TestAddressOverShutdownsAndBoots$$' -timeout 0 $(TESTFLAGS) ./integration/install -address
 
 # Own networks beside dockerd, ufw and firewalld of Debian 12 and 13. The first run installs Docker into two images.
 firewalls: deps
-	$(GO) test -count=1 -v -run '^TestOwnNetworksBesideFirewalls$$' -timeout 0 $(TESTFLAGS) ./integration/install -firewalls
+	$(HEAVY) -count=1 -v -run '^TestOwnNetworksBesideFirewalls$$' -timeout 0 $(TESTFLAGS) ./integration/install -firewalls
 
 # docs/guide.md, typed on a laptop against fresh hosts with sshd; and ganglion add with the rpm and closed ports.
 guide: deps
-	$(GO) test -count=1 -v -run '^(TestGuide|TestAddWithRPMAndFirewall)$$' -timeout 0 $(TESTFLAGS) ./integration/install -guide
+	$(HEAVY) -count=1 -v -run '^(TestGuide|TestAddWithRPMAndFirewall)$$' -timeout 0 $(TESTFLAGS) ./integration/install -guide
 
 # Each rule of examples/symptoms against its condition: on one host, on three, again, and cut off.
 symptoms: deps
-	$(GO) test -count=1 -v -run '^TestSymptoms$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -symptoms
+	$(HEAVY) -count=1 -v -run '^TestSymptoms$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -symptoms
 
 # Faults of the network, the disk and copies that leave a host running: each alone, and PARTIAL pairs from a new seed.
 # Then a thousand histories of such faults in virtual time.
 partial: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 partial: deps
-	GANGLION_TEST_SEED=$(SEED) $(GO) test -count=1 -v -run '^TestPartialFaults$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -partial $(PARTIAL)
-	GANGLION_SEEDS=100 $(GO) test -count=1 -run '^TestPartialFaultHistories$$' -timeout 0 ./integration/virtual
+	GANGLION_TEST_SEED=$(SEED) $(HEAVY) -count=1 -v -run '^TestPartialFaults$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -partial $(PARTIAL)
+	GANGLION_SEEDS=100 $(HEAVY) -count=1 -run '^TestPartialFaultHistories$$' -timeout 0 ./integration/virtual
 
 # The recipe of docs/sites.md over WireGuard, with delay and an MTU of 1280.
-sites: deps
-	@packaging/test-deps.sh sites
-	$(GO) test -count=1 -v -timeout 0 $(TESTFLAGS) ./integration/sites -sites
+sites: deps deps-sites
+	$(HEAVY) -count=1 -v -timeout 0 $(TESTFLAGS) ./integration/sites -sites
 
 # The deb beside networkd, NetworkManager, resolved and needrestart. The first run installs them into an image.
 neighbours: deps
-	$(GO) test -count=1 -v -run '^TestBesideTheProgramsOfAHost$$' -timeout 0 $(TESTFLAGS) ./integration/install -neighbours
+	$(HEAVY) -count=1 -v -run '^TestBesideTheProgramsOfAHost$$' -timeout 0 $(TESTFLAGS) ./integration/install -neighbours
 
-# Singletons under 200 pairs of faults; make test takes each of the 36 combinations once.
+# Singletons under 200 pairs of faults; make test-all takes each of the 36 combinations once.
 singletons: deps
-	$(GO) test -count=1 -v -run '^TestSingletonsUnderFaults$$' -timeout 0 ./integration -pairs 200
+	$(HEAVY) -count=1 -v -run '^TestSingletonsUnderFaults$$' -timeout 0 ./integration -pairs 200
 
-# The action budget, the freeze and the failure gate on real agents; make test proves them in virtual time.
+# The action budget, the freeze and the failure gate on real agents; make test-all proves them in virtual time.
 safeguards: deps
-	$(GO) test -count=1 -v -run '^(TestBudgetOnIslands|TestFreezeAndGateHoldTheHerd)$$' -timeout 0 ./integration -safeguards
+	$(HEAVY) -count=1 -v -run '^(TestBudgetOnIslands|TestFreezeAndGateHoldTheHerd)$$' -timeout 0 ./integration -safeguards
 
-# Service addresses through a hundred cuts in virtual time; make test has 25.
+# Service addresses through a hundred cuts in virtual time; make test-all has 25.
 cuts:
-	GANGLION_SEEDS=4 $(GO) test -count=1 -v -run '^TestServicesAfterACut$$' ./integration/virtual
+	GANGLION_SEEDS=4 $(HEAVY) -count=1 -v -run '^TestServicesAfterACut$$' ./integration/virtual
 
 # The shop behind the ingress, under 20,000 requests: a rolling update, an upgrade, and a reboot of each host.
 ingress: deps
-	$(GO) test -count=1 -v -run '^TestShopBehindTheIngress$$' -timeout 0 ./integration/install -ingress
+	$(HEAVY) -count=1 -v -run '^TestShopBehindTheIngress$$' -timeout 0 ./integration/install -ingress
 
 # One mesh with all features under deploys and faults for ENDURANCE, from a new seed. Each round leaves a bug report in bin/_artifacts.
 endurance: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 endurance: deps
 	@mkdir -p bin
-	GANGLION_TEST_SEED=$(SEED) $(GO) test -C integration/install -count=1 -v -run '^TestEndurance$$' -timeout 0 -artifacts -outputdir $(CURDIR)/bin -endurance $(ENDURANCE)
+	GANGLION_TEST_SEED=$(SEED) $(GO) test -C integration/install -tags=heavy -count=1 -v -run '^TestEndurance$$' -timeout 0 -artifacts -outputdir $(CURDIR)/bin -endurance $(ENDURANCE)
 
 # The same requests through nginx and through the ingress, to Debian's application servers.
-servers:
-	@packaging/test-deps.sh servers
-	$(GO) test -count=1 -v -run '^TestServersBesideNginx$$' -parallel 9 -timeout 0 $(TESTFLAGS) ./integration/https -servers
+servers: deps-servers
+	$(HEAVY) -count=1 -v -run '^TestServersBesideNginx$$' -parallel 9 -timeout 0 $(TESTFLAGS) ./integration/https -servers
 
 # The shop on examples/postgres, through faults and changes. STEPS is an expression that chooses steps.
 replicas: deps
-	$(GO) test -count=1 -v -run '^TestShopOnReplicas$$' -timeout 0 ./integration/install -replicas='$(or $(STEPS),.)'
+	$(HEAVY) -count=1 -v -run '^TestShopOnReplicas$$' -timeout 0 ./integration/install -replicas='$(or $(STEPS),.)'
 
-# Durable consumers in a mesh of five, with a cut of two minutes and an absence of ten; make test has a short one.
+# Durable consumers in a mesh of five, with a cut of two minutes and an absence of ten; make test-all has a short one.
 stream: deps
-	$(GO) test -count=1 -v -run '^TestDurableConsumersGetEveryEvent$$' -timeout 0 ./integration/subscribers -absence 10m
+	$(HEAVY) -count=1 -v -run '^TestDurableConsumersGetEveryEvent$$' -timeout 0 ./integration/subscribers -absence 10m
 
 # Operations on data together with faults, from a new seed: 120 histories in virtual time, and PAIRS on real agents.
 pairs: deps
-	GANGLION_SEEDS=$(or $(GANGLION_SEEDS),20) $(GO) test -count=1 -run '^Test(Histories|HistoriesWithDamage|FirstAdvice.*)$$' -timeout 0 ./integration/pairs
-	$(GO) test -count=1 -v -run '^TestHistoriesOnRealAgents$$' -parallel 10 -timeout 0 ./integration/pairs -real $(PAIRS)
+	GANGLION_SEEDS=$(or $(GANGLION_SEEDS),20) $(HEAVY) -count=1 -run '^Test(Histories|HistoriesWithDamage|FirstAdvice.*)$$' -timeout 0 ./integration/pairs
+	$(HEAVY) -count=1 -v -run '^TestHistoriesOnRealAgents$$' -parallel 10 -timeout 0 ./integration/pairs -real $(PAIRS)
 
-# Fifty mirrors each of PostgreSQL and SQLite under writes; make test opens three.
+# Fifty mirrors each of PostgreSQL and SQLite under writes; make test-all opens three.
 mirrors: deps
-	GANGLION_TEST_MIRRORS=50 $(GO) test -count=1 -v -run '^TestMirrorsOfDatabasesOpen$$' -timeout 0 ./integration/install
+	GANGLION_TEST_MIRRORS=50 $(HEAVY) -count=1 -v -run '^TestMirrorsOfDatabasesOpen$$' -timeout 0 ./integration/install
 
-# PostgreSQL of 10 GB with 2 GB free is dumped and restored; make test takes 10 MB. It needs 40 GB.
+# PostgreSQL of 10 GB with 2 GB free is dumped and restored; make test-all takes 10 MB. It needs 40 GB.
 # Before that, the cookbook's dump of MariaDB is proved and restored.
-dumps: deps
-	@packaging/test-deps.sh dumps
-	$(GO) test -count=1 -v -run '^TestRecipeOfMariaDB$$' -timeout 0 ./integration -mariadb
-	$(GO) test -count=1 -v -run '^TestDumpOfPostgreSQL$$' -timeout 0 ./integration -dump-mb 10240
+dumps: deps deps-dumps
+	$(HEAVY) -count=1 -v -run '^TestRecipeOfMariaDB$$' -timeout 0 ./integration -mariadb
+	$(HEAVY) -count=1 -v -run '^TestDumpOfPostgreSQL$$' -timeout 0 ./integration -dump-mb 10240
 
-# All nine container images, with both drivers; make test runs five of them.
+# All nine container images, with both drivers; make test-all runs five of them.
 images: deps
-	$(GO) test -count=1 -p=1 -v -run '^TestImages' -timeout 0 ./integration ./integration/nspawn -all-images
+	$(HEAVY) -count=1 -p=1 -v -run '^TestImages' -timeout 0 ./integration ./integration/nspawn -all-images
 
 # Three Compose projects of real software, in images that buildah makes, on one host and on three.
 projects: deps
-	$(GO) test -count=1 -v -run '^TestProjects$$' -timeout 0 ./integration/projects -projects
+	$(HEAVY) -count=1 -v -run '^TestProjects$$' -timeout 0 ./integration/projects -projects
 
 # WordPress moves in from dockerd, lives on three hosts and moves back; and volumes come from each engine.
-movein: deps
-	@packaging/test-deps.sh compose
-	$(GO) test -count=1 -v -run '^(TestWordPressMovesInAndBack|TestEachEngineGivesItsVolumes)$$' -timeout 0 ./integration/projects -movein $(abspath bin/docker-compose/bin/docker-compose)
+movein: deps deps-compose
+	$(HEAVY) -count=1 -v -run '^(TestWordPressMovesInAndBack|TestEachEngineGivesItsVolumes)$$' -timeout 0 ./integration/projects -movein $(abspath bin/docker-compose/bin/docker-compose)
 
 # Each project in the directory PROJECTS, against the reading of compose-go: first our reader, then on a
 # real mesh of three hosts with stand-in images, twice. TESTFLAGS may have -only PATTERN and -hosts N.
 compose: deps
-	$(GO) test -count=1 -run '^TestReadsADirectory' ./intent/compose/model -projects $(abspath $(PROJECTS))
-	$(GO) test -count=1 -v -run '^TestProjects$$' -parallel 3 -timeout 0 ./integration/standin -hosts 3 -projects $(abspath $(PROJECTS)) $(TESTFLAGS)
+	$(HEAVY) -count=1 -run '^TestReadsADirectory' ./intent/compose/model -projects $(abspath $(PROJECTS))
+	$(HEAVY) -count=1 -v -run '^TestProjects$$' -parallel 3 -timeout 0 ./integration/standin -hosts 3 -projects $(abspath $(PROJECTS)) $(TESTFLAGS)
 
 # A probe in one image, under Debian's dockerd and under the process driver. The engine has namespaces of its own.
-docker:
-	@packaging/test-deps.sh docker
-	$(GO) test -count=1 -v -run '^TestBesideDocker$$' ./workload/process -docker
+docker: deps-docker
+	$(HEAVY) -count=1 -v -run '^TestBesideDocker$$' ./workload/process -docker
 
 # Random edits and the life of one project, under docker compose and under ganglion. The engine has namespaces of its own.
-life: deps
-	$(GO) test -count=1 -run '^(TestEditsOfAProject|TestProjectKeepsItsFilesInAFailover)$$' -timeout 0 ./cmd/ganglion/internal/cli -edits 100 -edits.seed $$(date +%s) -failovers 20
-	@packaging/test-deps.sh compose
-	$(GO) test -count=1 -v -run '^Test(Life|Edits)BesideCompose$$' -timeout 0 ./integration/projects -edits.seed $$(date +%s) -compose $(abspath bin/docker-compose/bin/docker-compose)
+life: deps deps-compose
+	$(HEAVY) -count=1 -run '^(TestEditsOfAProject|TestProjectKeepsItsFilesInAFailover)$$' -timeout 0 ./cmd/ganglion/internal/cli -edits 100 -edits.seed $$(date +%s) -failovers 20
+	$(HEAVY) -count=1 -v -run '^Test(Life|Edits)BesideCompose$$' -timeout 0 ./integration/projects -edits.seed $$(date +%s) -compose $(abspath bin/docker-compose/bin/docker-compose)
 
 # The table of docs/scale.md beside Docker Swarm and Nomad. SIDES is an expression that chooses columns.
-peers:
-	@packaging/test-deps.sh peers
-	$(GO) test -v -run '^$$' -bench '^BenchmarkPeers$$/($(or $(SIDES),.))' -benchtime 1x -timeout 0 ./integration/peers -peers -nomad $(abspath bin/nomad/bin/nomad) $(TESTFLAGS)
+peers: deps-peers
+	$(HEAVY) -v -run '^$$' -bench '^BenchmarkPeers$$/($(or $(SIDES),.))' -benchtime 1x -timeout 0 ./integration/peers -peers -nomad $(abspath bin/nomad/bin/nomad) $(TESTFLAGS)
+
+# Mixes with each earlier release, and upgrades from it; make test-all has only the last one. The first run builds them all.
+releases peers: export GANGLION_TEST_RELEASES = all
+releases: deps
+	$(HEAVY) -count=1 -p=1 -v -run '^TestBuildReleases$$' -timeout 0 ./integration
+	$(HEAVY) -count=1 -p=1 -v -timeout 0 $(TESTFLAGS) -run '^Test($(subst $() ,|,$(RELEASE_TESTS)))$$' \
+	  ./integration ./integration/https ./integration/pairs ./integration/subscribers
+RELEASE_TESTS := BuildReleases HostsOfTwoReleasesMix PermitsOfTwoReleases HostBlocksOfTwoReleases ApplyRestartsNothingOfTheLastRelease \
+  RepositoriesOfEarlierReleases MountsOfLevel7 ImagesOfAProjectOfTheEarlierForm UpgradeKeepsWhatTheLastReleaseWrote \
+  UpgradeKeepsTheRightCopy StreamIsTurnedOnDuringAnUpgrade
 
 # Limits under cgroup version 2, on a Debian kernel in an emulator.
-qemu:
-	@packaging/test-deps.sh qemu
-	$(GO) test -count=1 -v -timeout 0 $(TESTFLAGS) ./integration/qemu -qemu
+qemu: deps-qemu
+	$(HEAVY) -count=1 -v -timeout 0 $(TESTFLAGS) ./integration/qemu -qemu
 
 # Seeded bugs of the machinery of rollouts and drains, of addresses that hosts take over,
 # of the lineage of data, and of what holds reflexes back, each of which tests must catch.
 mutants:
-	$(GO) test -count=1 -v -run '^TestSeededBugsAreCaught$$' -timeout 0 ./consensus/planner ./agent/addresses ./agent/data ./agent/leases ./agent/reflexer ./reflexes ./integration/virtual -mutants
+	$(HEAVY) -count=1 -v -run '^TestSeededBugsAreCaught$$' -timeout 0 ./consensus/planner ./agent/addresses ./agent/data ./agent/leases ./agent/reflexer ./reflexes ./integration/virtual -mutants
 
 # One package for this machine, in dist/.
 package:
@@ -267,6 +277,10 @@ release: packages macos
 
 deps:
 	@packaging/test-deps.sh
+
+# The programs that only one trial or benchmark needs.
+deps-%:
+	@packaging/test-deps.sh $*
 
 clean:
 	rm -rf bin dist

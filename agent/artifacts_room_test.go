@@ -16,6 +16,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
@@ -23,9 +24,7 @@ import (
 // or unpacked.
 func TestEarlierPackagesAreEvictedForSpace(t *testing.T) {
 	t.Parallel()
-	if os.Getuid() != 0 {
-		t.Skip("needs root to mount a small tmpfs")
-	}
+	tiertest.NeedRoot(t, "to mount a small tmpfs")
 	h := startHost(t, "h1", func(c *Config) {
 		slicePorts(0)(c)
 		dir := filepath.Join(c.DataDir, dirArtifacts)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable/durabletest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
@@ -66,9 +67,7 @@ func TestFullDisk(t *testing.T) {
 
 // onSmallDisk gives a host a data directory on a disk of 64 MiB.
 func onSmallDisk(t *testing.T) func(*Config) {
-	if os.Getuid() != 0 {
-		t.Skip("needs root to mount a small tmpfs")
-	}
+	tiertest.NeedRoot(t, "to mount a small tmpfs")
 	return func(c *Config) {
 		if err := os.Mkdir(c.DataDir, 0o711); err != nil {
 			t.Fatal(err)

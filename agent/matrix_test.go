@@ -31,7 +31,7 @@ var updateDocs = flag.Bool("update", false, "rewrite the tables of SECURITY.md a
 
 // The generated part of SECURITY.md lies between these lines.
 const (
-	matrixBegin = "<!-- Generated: go test ./agent -run TestAccessIsAsPublished -update -->\n"
+	matrixBegin = "<!-- Generated: go test -tags heavy ./agent -run TestAccessIsAsPublished -update -->\n"
 	matrixEnd   = "<!-- End of the generated part. -->\n"
 )
 

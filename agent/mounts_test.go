@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func TestMissingMountIsFoundInFstab(t *testing.T) {
@@ -31,9 +33,7 @@ func TestMissingMountIsFoundInFstab(t *testing.T) {
 // An agent refuses to start while the disk of its data directory is not mounted, and opens the
 // directory once it is.
 func TestDataDirNotMountedYet(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("needs root to mount a small tmpfs")
-	}
+	tiertest.NeedRoot(t, "to mount a small tmpfs")
 	disk, fstab := t.TempDir(), filepath.Join(t.TempDir(), "fstab")
 	if err := os.WriteFile(fstab, []byte("tmpfs "+disk+" tmpfs defaults 0 0\n"), 0o600); err != nil {
 		t.Fatal(err)

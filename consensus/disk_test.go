@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/consensustest"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"golang.org/x/sys/unix"
 )
 
@@ -61,9 +62,7 @@ func TestDiskGuard(t *testing.T) {
 
 // On a full file system the server stops, frees its reserve, and restarts in the freed space.
 func TestFullFileSystem(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("needs root to mount a small tmpfs")
-	}
+	tiertest.NeedRoot(t, "to mount a small tmpfs")
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=24m"); err != nil {
 		t.Skipf("no tmpfs here: %v", err)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // unfinished lists the unfinished snapshots in the directory of a server.
@@ -26,9 +28,7 @@ func unfinished(t *testing.T, dir string) []string {
 
 // A snapshot that finds no room leaves nothing behind, wherever it fails.
 func TestSnapshotOnAFullDisk(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("needs root to mount a small tmpfs")
-	}
+	tiertest.NeedRoot(t, "to mount a small tmpfs")
 	small := t.TempDir()
 	if err := unix.Mount("tmpfs", small, "tmpfs", 0, "size=1m"); err != nil {
 		t.Skipf("no tmpfs here: %v", err)

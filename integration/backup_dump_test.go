@@ -213,7 +213,7 @@ func TestDumpOfPostgreSQL(t *testing.T) {
 	t.Parallel()
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	if len(found) == 0 {
-		t.Skip("needs PostgreSQL: packaging/test-deps.sh installs it")
+		t.Skip("needs PostgreSQL: make deps installs it")
 	}
 	m := newSavingMesh(t, 2)
 	rows, freeMB := *dumpMB<<10, max(*dumpMB/5, 128)
@@ -256,7 +256,7 @@ const sqliteFields = `run {
 func TestRecoverFromDumpAndFiles(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("sqlite3"); err != nil {
-		t.Skip("needs sqlite3: packaging/test-deps.sh installs it")
+		t.Skip("needs sqlite3: make deps installs it")
 	}
 	m := newSavingMesh(t, 2)
 	photos, _, _ := strings.Cut(photosApps, `app "other"`)
@@ -282,7 +282,7 @@ func TestRecoverFromDumpAndFiles(t *testing.T) {
 func TestProjectOfDumpAndFiles(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("sqlite3"); err != nil {
-		t.Skip("needs sqlite3: packaging/test-deps.sh installs it")
+		t.Skip("needs sqlite3: make deps installs it")
 	}
 	m := newSavingMesh(t, 1)
 	h := m.start()

@@ -86,7 +86,7 @@ func (r dumpRecipe) loseAndRestore(m savingMesh, h *rig.Host) {
 func TestRecipeOfSQLite(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("sqlite3"); err != nil {
-		t.Skip("needs sqlite3: packaging/test-deps.sh installs it")
+		t.Skip("needs sqlite3: make deps installs it")
 	}
 	dumpRecipe{
 		fields: sqliteFields, dump: cookbookDump(t, "sqlite3"), cutBefore: "^COMMIT;",
@@ -129,7 +129,7 @@ func TestRecipeOfReplicatedPostgreSQL(t *testing.T) {
 	t.Parallel()
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	if len(found) == 0 {
-		t.Skip("needs PostgreSQL: packaging/test-deps.sh installs it")
+		t.Skip("needs PostgreSQL: make deps installs it")
 	}
 	var example intent.Mesh
 	postgres.Declare(&example, postgres.Config{Name: "db", BackupTo: "disk"})

@@ -29,7 +29,7 @@ func TestProofOfPostgreSQL(t *testing.T) {
 	t.Parallel()
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	if len(found) == 0 {
-		t.Skip("needs PostgreSQL: packaging/test-deps.sh installs it")
+		t.Skip("needs PostgreSQL: make deps installs it")
 	}
 	const verify = `
 verify { command = ["psql", "-c", "SELECT 1 / count(*) FROM orders; DROP TABLE orders"] }`

@@ -11,38 +11,65 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
+
+// build is a way to compile the tests. Its value names the directory of their binaries.
+type build string
+
+const (
+	quickBuild build = "quick"
+	heavyBuild build = "heavy" // with the build tag of the full tier
+	raceBuild  build = "race"  // the quick tier under the race detector
+)
+
+// suffix follows the names of the build's tests in the tables of times.
+func (b build) suffix() string {
+	if b == raceBuild {
+		return " (race)"
+	}
+	return ""
+}
 
 // environment is that of builds and tests, as a prefix of a command line.
 func (r runner) environment() []string {
 	env := []string{"env", "CGO_ENABLED=0"}
-	if r.race {
+	if r.build == raceBuild {
 		env = []string{"env", "CGO_ENABLED=1", "GORACE=atexit_sleep_ms=0"} // the default is a second for each process
 	}
-	if r.stage == pure && !r.race {
+	if r.stage == pure || r.stage == quick {
 		env = append(env, "GOGC=400", "GOMEMLIMIT=3GiB") // simulations make much garbage of a small heap
 	}
 	return append(env, fmt.Sprint("RAPID_SEED=", r.seed), fmt.Sprint("GANGLION_TEST_SEED=", r.seed))
 }
 
 func (r runner) goTest(args ...string) []string {
-	if r.race {
-		args = append([]string{"-race"}, args...)
+	argv := []string{"go", "test", "-trimpath", "-gcflags=all=-dwarf=false"}
+	switch r.build {
+	case heavyBuild:
+		argv = append(argv, "-tags=heavy")
+	case raceBuild:
+		argv = append(argv, "-race")
 	}
-	return append([]string{"go", "test", "-trimpath", "-gcflags=all=-dwarf=false"}, args...)
+	return append(argv, args...)
 }
 
 // binary returns the path of the test binary of p.
 func (r runner) binary(p pkg) string {
-	kind := "plain"
-	if r.race {
-		kind = "race"
-	}
-	return filepath.Join(p.root, "bin", "tests", kind, strconv.Itoa(p.batch), path.Base(p.dir)+".test")
+	return filepath.Join(p.root, "bin", "tests", string(r.build), strconv.Itoa(p.batch), path.Base(p.dir)+".test")
 }
 
 // link writes the test binaries, with one command for each batch. Go leaves a binary that is up to date.
 func (r runner) link(ctx context.Context, pkgs []pkg) {
+	linking, linked := context.WithCancel(ctx)
+	var progress sync.WaitGroup
+	defer progress.Wait()
+	defer linked()
+	progress.Go(func() { r.printLinkProgress(linking, pkgs) })
+
 	for rest := slices.Clone(pkgs); len(rest) > 0; {
 		dir := filepath.Dir(r.binary(rest[0]))
 		argv := slices.Concat(r.environment(), []string{"GOGC=400"}, r.goTest("-c", "-vet=off", "-ldflags=-s -w", "-o", dir+"/"))
@@ -59,16 +86,37 @@ func (r runner) link(ctx context.Context, pkgs []pkg) {
 	}
 }
 
+// linkProgressInterval is the time between two lines about the progress of link.
+const linkProgressInterval = 30 * time.Second
+
+// printLinkProgress prints how many binaries are ready, until ctx ends. Go sets the time of each
+// binary that it writes or finds up to date.
+func (r runner) printLinkProgress(ctx context.Context, pkgs []pkg) {
+	begun := time.Now()
+	for sleep.For(ctx, linkProgressInterval) {
+		ready := 0
+		for _, p := range pkgs {
+			if info, err := os.Stat(r.binary(p)); err == nil && info.ModTime().After(begun) {
+				ready++
+			}
+		}
+		r.report.print(fmt.Sprintf("%s: %d of %d packages are compiled after %s\n", r.stage, ready, len(pkgs), time.Since(begun).Round(time.Second)))
+	}
+}
+
 // execute runs one job as go test would, and reports whether it passed.
 func (r runner) execute(ctx context.Context, j job) (c cost, passed bool) {
 	flags := append([]string{"-count=1", fmt.Sprint("-shuffle=", r.seed)}, r.flags...)
-	if r.race {
-		flags = append(flags, "-short")
+	if r.build != heavyBuild {
+		flags = append(flags, "-short") // rapid then draws a fifth of its cases
 	}
-	if r.race && j.virtual {
+	if r.build == raceBuild && j.virtual {
 		// The timers of a synctest bubble share one context of the race detector, which crashes
 		// if two threads fire timers at once (go.dev/issue/78156).
 		flags = append(flags, "-cpu=1")
+	}
+	if r.stage == quick && j.virtualMesh {
+		flags = append(flags, "-cpu=1") // a second thread mostly spins, which costs half as much again
 	}
 	own := []string{"-paniconexit0", "-fullpath", "-timeout=45m", j.selection}
 	if j.rest() == realtime && j.onHosts() {
@@ -95,7 +143,7 @@ func (r runner) execute(ctx context.Context, j job) (c cost, passed bool) {
 		eventsEnd.CloseWithError(errors.Join(err, <-converted))
 	}()
 	repeat := strings.Join(append(r.environment(), r.goTest(flags...)...), " ")
-	passed = r.report.read(events, origin{dir: j.dir, command: repeat, quick: r.race})
+	passed = r.report.read(events, origin{dir: j.dir, command: repeat, build: r.build})
 	return c, passed
 }
 

@@ -28,13 +28,6 @@ type costs struct {
 	stages, jobs, tests []cost
 }
 
-func raceSuffix(race bool) string {
-	if race {
-		return " (race)"
-	}
-	return ""
-}
-
 // spent records a process of stage s. Only a job has a name.
 func (r *report) spent(s stage, c cost) {
 	r.mu.Lock()

@@ -48,7 +48,7 @@ func TestFastest(t *testing.T) {
 `
 
 func TestStagesOfAModule(t *testing.T) {
-	tiertest.Slow(t, "compiles a module")
+	tiertest.Heavy(t, "compiles a module")
 	dir := t.TempDir()
 	err := os.CopyFS(dir, fstest.MapFS{
 		"go.mod":                    {Data: []byte("module " + strings.TrimSuffix(module, "/") + "\n\ngo 1.26\n")},
@@ -108,13 +108,14 @@ func TestFailedStepIsRepeatedAtTheEnd(t *testing.T) {
 }
 
 func TestIdlePriority(t *testing.T) {
+	tiertest.Heavy(t, "runs ps")
 	if got, err := (runner{idle: true}).output(t.Context(), "sh", "-c", "ps -o nice= -p $$"); strings.TrimSpace(got) != "19" {
 		t.Errorf("the nice value is %q (%v), want 19", got, err)
 	}
 }
 
 func TestListedJobsExist(t *testing.T) {
-	tiertest.Slow(t, "reads all tests")
+	tiertest.Heavy(t, "reads all tests")
 	pkgs, err := list("../..", []string{"./..."})
 	if err != nil {
 		t.Fatal(err)

@@ -14,6 +14,9 @@ import (
 // the stages at idle priority then use.
 const realtimeSlots = 12
 
+// quickSlotsPerCore is how many packages of the quick tier run on one core. Half of their tests wait.
+const quickSlotsPerCore = 3
+
 // long lists the jobs that begin first in their stage, so that short ones fill its end.
 var long = []string{
 	"consensus/planner", "integration/install", "integration TestSingletonsUnderFaults",
@@ -56,10 +59,10 @@ func (j job) slots(s stage) int {
 // package waits for its last test. With flags, which may select tests, a package is one job.
 func (r runner) jobs(pkgs []pkg, s stage) (jobs []job) {
 	for _, p := range pkgs {
-		agents := s == realtime && (p.onHosts() || p.dir == "agent") || s == pure && p.dir == "integration/virtual"
+		agents := s == realtime && (p.onHosts() || p.dir == "agent") || s == pure && p.dir == virtualAgents
 		switch names := p.tests[s]; {
 		case len(names) == 0:
-		case agents && !r.race && len(r.flags) == 0:
+		case agents && len(r.flags) == 0:
 			for _, name := range names {
 				jobs = append(jobs, job{p, p.dir + " " + name, "-run=^" + name + "$"})
 			}
@@ -67,6 +70,25 @@ func (r runner) jobs(pkgs []pkg, s stage) (jobs []job) {
 			jobs = append(jobs, job{p, p.dir, "-run=^(" + strings.Join(names, "|") + ")$"})
 		}
 	}
+	return longFirst(jobs)
+}
+
+// quickJobs returns the queue of the quick tier, with one job for each package. The longest package
+// has one for each test, so that it uses all cores.
+func (r runner) quickJobs(pkgs []pkg) (jobs []job) {
+	for _, p := range pkgs {
+		if p.dir == virtualAgents {
+			for s := range p.tests {
+				jobs = append(jobs, r.jobs([]pkg{p}, s)...)
+			}
+			continue
+		}
+		jobs = append(jobs, job{p, p.dir, "-skip=^" + missionTest + "$"})
+	}
+	return longFirst(jobs)
+}
+
+func longFirst(jobs []job) []job {
 	rank := func(j job) uint { return uint(slices.Index(long, j.name)) } // -1 is last
 	slices.SortStableFunc(jobs, func(a, b job) int { return cmp.Compare(rank(a), rank(b)) })
 	return jobs
@@ -86,6 +108,7 @@ func (r runner) test(ctx context.Context, jobs []job, n int) {
 	for _, j := range jobs {
 		packages[j.dir] = progress{left: packages[j.dir].left + 1}
 	}
+	ended := 0
 	var running sync.WaitGroup
 	defer running.Wait()
 	taken := make(chan struct{}, n)
@@ -98,7 +121,7 @@ func (r runner) test(ctx context.Context, jobs []job, n int) {
 		}
 		running.Go(func() {
 			c, passed := r.execute(ctx, j)
-			c.name = j.name + raceSuffix(r.race)
+			c.name = j.name + r.build.suffix()
 			r.report.spent(r.stage, c)
 
 			mu.Lock()
@@ -106,7 +129,8 @@ func (r runner) test(ctx context.Context, jobs []job, n int) {
 			p := packages[j.dir]
 			p = progress{p.left - 1, p.failed || !passed, p.wall + c.wall, p.cpu + c.cpu}
 			if packages[j.dir] = p; p.left == 0 {
-				r.report.print(p.summary(j.dir))
+				ended++
+				r.report.print(fmt.Sprintf("%s\t(%d of %d)\n", p.summary(j.dir), ended, len(packages)))
 			}
 			for range j.slots(r.stage) {
 				<-taken
@@ -120,5 +144,5 @@ func (p progress) summary(dir string) string {
 	if p.failed {
 		verdict = "FAIL"
 	}
-	return fmt.Sprintf("%s\t%s\t%.3fs\tCPU %.1fs\n", verdict, module+dir, p.wall.Seconds(), p.cpu.Seconds())
+	return fmt.Sprintf("%s\t%s\t%.3fs\tCPU %.1fs", verdict, module+dir, p.wall.Seconds(), p.cpu.Seconds())
 }

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 const module = "github.com/ganglion-mesh/ganglion/"
@@ -28,7 +30,7 @@ type event struct {
 type origin struct {
 	dir     string // of its package
 	command string // without the package and the selection of tests
-	quick   bool   // it ran with -short, so tests skip by design
+	build   build
 }
 
 // repeat returns the command that runs one test again, or the package if test is empty.
@@ -58,6 +60,7 @@ type report struct {
 	out             io.Writer
 	failures        []failure
 	passed, skipped int // tests, without their subtests
+	quick           quickResults
 	costs
 }
 
@@ -103,15 +106,15 @@ func (r *report) read(in io.Reader, from origin) (passed bool) {
 				r.print(e.Output)
 			}
 		case e.Test == "":
-		case e.Action == "skip" && !from.quick:
+		case e.Action == "skip":
 			r.skip(skipped{from.dir, e.Test, reason(said[e.Test])}, from)
 		case e.Action == "fail":
 			r.print(said[e.Test])
 			fail(e.Test)
 		}
 		if e.Test != "" && slices.Contains([]string{"pass", "fail", "skip"}, e.Action) {
+			r.took(e, said[e.Test], from)
 			delete(said, e.Test)
-			r.took(e, from)
 		}
 	}
 	if errors.Is(err, io.EOF) {
@@ -135,6 +138,10 @@ var noise = regexp.MustCompile(`^(=== |PASS\n|-test\.shuffle )`)
 
 func (r *report) skip(s skipped, from origin) {
 	switch {
+	case from.build == raceBuild || strings.HasPrefix(s.why, tiertest.NoteHeavy):
+	case from.build == quickBuild && s.may(): // mostly a trial
+	case from.build == quickBuild:
+		r.print(fmt.Sprintf("skipped: %s\n", s))
 	case s.may():
 		r.print(fmt.Sprintf("skipped, as it may: %s\n", s))
 	case r.all:
@@ -144,13 +151,17 @@ func (r *report) skip(s skipped, from origin) {
 	}
 }
 
-func (r *report) took(e event, from origin) {
+// took counts a test or a subtest that has ended, and has said this.
+func (r *report) took(e event, said string, from origin) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if from.build == quickBuild {
+		r.quick.add(from.dir, e, said)
+	}
 	if strings.Contains(e.Test, "/") {
 		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.tests = append(r.tests, cost{name: from.dir + " " + e.Test + raceSuffix(from.quick), wall: time.Duration(e.Elapsed * float64(time.Second))})
+	r.tests = append(r.tests, cost{name: from.dir + " " + e.Test + from.build.suffix(), wall: time.Duration(e.Elapsed * float64(time.Second))})
 	switch e.Action {
 	case "pass":
 		r.passed++
@@ -163,6 +174,17 @@ func (r *report) took(e event, from origin) {
 // reports whether nothing failed.
 func (r *report) end() bool {
 	r.print(r.tables(10))
+	return r.printVerdict()
+}
+
+// endQuick is end for the quick tier. It prints only the times of the stages, and names what is left.
+func (r *report) endQuick() bool {
+	r.print(r.tables(0))
+	r.print(r.quick.whatIsLeft())
+	return r.printVerdict()
+}
+
+func (r *report) printVerdict() (passed bool) {
 	r.print(fmt.Sprintf("%d passed, %d failed, %d skipped\n", r.passed, len(r.failures), r.skipped))
 	for _, f := range r.failures {
 		r.print("\n" + f.String())

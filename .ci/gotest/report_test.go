@@ -33,7 +33,8 @@ func TestSkips(t *testing.T) {
 		{"skips are allowed", origin{dir: "a"}, false, true, "skipped: a TestRoot: needs root\nok  \ta\t0.1s\n"},
 		{"the test must run", origin{dir: "a"}, true, false, "FAIL: a TestRoot\n    must run, but skipped: needs root\n"},
 		{"the table allows it", origin{dir: "workload/systemd"}, true, true, "skipped, as it may: workload/systemd TestRoot: needs root\n"},
-		{"quick tier", origin{dir: "a", quick: true}, true, true, "ok  \ta\t0.1s\n"},
+		{"quick tier", origin{dir: "a", build: quickBuild}, true, true, "skipped: a TestRoot: needs root\nok  \ta\t0.1s\n"},
+		{"race detector", origin{dir: "a", build: raceBuild}, true, true, "ok  \ta\t0.1s\n"},
 	} {
 		if got, good := reportOf(events, io.EOF, c.from, c.all); good != c.good || !strings.Contains(got, c.want) {
 			t.Errorf("%s: good %v, printed\n%s\nwant\n%s", c.name, good, got, c.want)

@@ -4,7 +4,11 @@ import (
 	"strings"
 )
 
-const noHistory = "needs the history of the repository: an archive of the source has none"
+const (
+	noHistory = "needs the history of the repository: an archive of the source has none"
+	// A test for which this is the reason has to be in the target releases of the Makefile.
+	olderRelease = "needs a release before the last one, in whole or in part: make releases runs it"
+)
 
 // maySkip are the tests that no one machine can run all of, by package and the
 // beginning of their names.
@@ -18,8 +22,8 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/nspawn", "TestReflexThrottlesAUnit", "needs the cpu controller of cgroup version 1"},
 	{"agent", "TestReflexThrottles", "needs the cpu controller of cgroups"},
 	{"agent", "TestThrottleEnds", "needs the cpu controller of cgroups"},
-	{"workload/restic", "TestRoundTripOnS3", "needs minio, which Debian lacks: packaging/test-deps.sh installs it where micromamba is"},
-	{"integration/install", "TestMirrorsOfDatabasesOpen/S3", "needs minio, which Debian lacks: packaging/test-deps.sh installs it where micromamba is"},
+	{"workload/restic", "TestRoundTripOnS3", "needs minio, which Debian lacks: make deps installs it where micromamba is"},
+	{"integration/install", "TestMirrorsOfDatabasesOpen/S3", "needs minio, which Debian lacks: make deps installs it where micromamba is"},
 	{"workload/signature", "TestMinisign", "needs minisign: testdata holds signatures that it made"},
 	{"consensus/planner", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
 	{"agent/addresses", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
@@ -59,20 +63,21 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/sites", "", "takes minutes: make sites runs it"},
 	{"integration/qemu", "", "takes minutes of emulation: make qemu runs it"},
 	{"integration/dashboard", "TestScreenshots", "writes into the docs: make screenshots runs it"},
-	{"integration", "TestBuildReleases", noHistory},
-	{"integration", "TestHostsOfTwoReleasesMix", noHistory},
-	{"integration", "TestApplyRestartsNothingOfTheLastRelease", noHistory},
-	{"integration", "TestRepositoriesOfEarlierReleases", noHistory},
-	{"integration", "TestMountsOfLevel7", noHistory},
-	{"integration", "TestHostBlocksOfTwoReleases", noHistory},
-	{"integration/subscribers", "TestStreamIsTurnedOnDuringAnUpgrade", noHistory},
-	{"integration/subscribers", "TestBuildReleases", noHistory},
-	{"integration/pairs", "TestBuildReleases", noHistory},
-	{"integration/pairs", "TestUpgradeKeepsTheRightCopy", noHistory},
-	{"integration/https", "TestBuildReleases", noHistory},
-	{"integration/https", "TestUpgradeKeepsWhatTheLastReleaseWrote", noHistory},
-	{"integration", "TestImagesOfAProjectOfTheEarlierForm", noHistory},
-	{"integration", "TestPermitsOfTwoReleases", noHistory},
+	{"integration", "TestBuildReleases", olderRelease},
+	{"integration", "TestHostsOfTwoReleasesMix", olderRelease},
+	{"integration", "TestApplyRestartsNothingOfTheLastRelease", olderRelease},
+	{"integration", "TestRepositoriesOfEarlierReleases", olderRelease},
+	{"integration", "TestMountsOfLevel7", olderRelease},
+	{"integration", "TestHostBlocksOfTwoReleases", olderRelease},
+	{"integration/subscribers", "TestStreamIsTurnedOnDuringAnUpgrade", olderRelease},
+	{"integration/subscribers", "TestBuildReleases", olderRelease},
+	{"integration/pairs", "TestBuildReleases", olderRelease},
+	{"integration/pairs", "TestUpgradeKeepsTheRightCopy", olderRelease},
+	{"integration/https", "TestBuildReleases", olderRelease},
+	{"integration/https", "TestUpgradeKeepsWhatTheLastReleaseWrote", olderRelease},
+	{"integration", "TestImagesOfAProjectOfTheEarlierForm", olderRelease},
+	{"integration", "TestPermitsOfTwoReleases", olderRelease},
+	{"integration/repository", "TestCommitsOfReleasesAndFormatsAreInTheHistory", noHistory},
 }
 
 // skipped is a test that did not run, with what it said.
@@ -89,10 +94,9 @@ func (s skipped) may() bool {
 	return false
 }
 
-// reason is what a test said when it skipped, in one line.
+// reason is the last message of a test that skipped, in one line.
 func reason(said string) string {
-	_, why, _ := strings.Cut(said, ".go:")
-	_, why, _ = strings.Cut(why, ": ")
+	_, why, _ := strings.Cut(said[max(strings.LastIndex(said, ".go:"), 0):], ": ")
 	why, _, _ = strings.Cut(why, "\n")
 	return why
 }

@@ -18,21 +18,36 @@ import (
 type stage string
 
 const (
-	link     stage = "link"     // the test binaries; implied by the stages that run them
+	link    stage = "link"    // the test binaries; implied by the stages that run them
+	quick   stage = "quick"   // all tests but that of the mission, without the build tag
+	mission stage = "mission" // missionTest alone
+
 	prebuild stage = "prebuild" // the tests named TestBuild…
 	pure     stage = "pure"     // the other tests of purePackages
 	realtime stage = "realtime" // the other tests of all other packages
 	timed    stage = "timed"    // the tests that call tiertest.Timed
-	race     stage = "race"     // pure and realtime again, as the quick tier under the race detector
 
-	raceRealtime stage = "race-realtime" // the part of race whose code runs in real time
-	raceLink     stage = "race-link"     // its binaries; implied
+	race        stage = "race"         // quick again, under the race detector
+	raceMission stage = "race-mission" // the same for missionPackages
+	raceLink    stage = "race-link"    // their binaries; implied
 )
+
+// missionTest is the name of the test with three real agents that ends each run.
+const missionTest = "TestMission"
+
+// missionPackages hold the concurrent code of gossip, Raft, reflexes and events.
+var missionPackages = []string{
+	"gossip", "consensus", "events", "reflexes/senses",
+	"agent/copies", "agent/leader", "agent/mesh", "agent/natsserver", "agent/reflexer",
+}
+
+// virtualAgents is the package that runs whole agents in virtual time.
+const virtualAgents = "integration/virtual"
 
 // purePackages have no test with a deadline in real time, so their tests may fill all cores
 // and run compilers.
 var purePackages = []string{
-	"integration/virtual", "consensus/topology", "consensus/planner", "consensus/live", "integration/repository", "examples", ".ci/gotest",
+	virtualAgents, "consensus/topology", "consensus/planner", "consensus/live", "integration/repository", "examples", ".ci/gotest",
 	"intent", "intent/compose", "intent/compose/model", "intent/cron", "intent/expr", "intent/hcl", "reflexes", "workload", "workload/image",
 	"agent/addresses", "agent/freeze", "agent/leases", "agent/names", "agent/reach", "dashboard/overview",
 	"agent/alerts", "agent/failing", "internal/health",
@@ -40,11 +55,12 @@ var purePackages = []string{
 
 // pkg is a package that has tests.
 type pkg struct {
-	root    string // of the module
-	dir     string // below root
-	batch   int    // packages of one batch have different base names, so their binaries can share a directory
-	tests   map[stage][]string
-	virtual bool // some tests run in virtual time
+	root        string // of the module
+	dir         string // below root
+	batch       int    // packages of one batch have different base names, so their binaries can share a directory
+	tests       map[stage][]string
+	virtual     bool // some tests run in virtual time
+	virtualMesh bool // some of those run whole agents
 }
 
 func (p pkg) onHosts() bool { return strings.HasPrefix(p.dir, "integration") }
@@ -60,7 +76,7 @@ func (p pkg) rest() stage {
 // list returns the packages with tests that match the patterns in the module at root.
 func list(root string, patterns []string) ([]pkg, error) {
 	var errs strings.Builder
-	cmd := exec.Command("go", append([]string{"list", "-e", "-json=Dir,Module,TestGoFiles,XTestGoFiles,TestImports,XTestImports,Error"}, patterns...)...)
+	cmd := exec.Command("go", append([]string{"list", "-e", "-tags=heavy", "-json=Dir,Module,TestGoFiles,XTestGoFiles,TestImports,XTestImports,Error"}, patterns...)...)
 	cmd.Dir, cmd.Stderr = root, &errs
 	out, err := cmd.Output()
 	if err != nil {
@@ -83,9 +99,9 @@ func list(root string, patterns []string) ([]pkg, error) {
 			return nil, fmt.Errorf("list packages: %s", l.Error.Err)
 		}
 		p := pkg{root: l.Module.Dir, dir: cmp.Or(strings.TrimPrefix(l.Dir[len(l.Module.Dir):], "/"), "."), tests: map[stage][]string{}}
-		p.virtual = slices.ContainsFunc(slices.Concat(l.TestImports, l.XTestImports, []string{"/" + p.dir}), func(path string) bool {
-			return path == "testing/synctest" || strings.HasSuffix(path, "/integration/virtual")
-		})
+		imports := slices.Concat(l.TestImports, l.XTestImports)
+		p.virtualMesh = p.dir == virtualAgents || slices.Contains(imports, module+virtualAgents)
+		p.virtual = p.virtualMesh || slices.Contains(imports, "testing/synctest")
 		files := slices.Concat(l.TestGoFiles, l.XTestGoFiles)
 		for _, name := range files {
 			if err := p.scan(filepath.Join(l.Dir, name)); err != nil {
@@ -114,6 +130,8 @@ func (p pkg) scan(path string) error {
 		f, ok := decl.(*ast.FuncDecl)
 		switch {
 		case !ok || f.Recv != nil || !testName.MatchString(f.Name.Name) || f.Name.Name == "TestMain":
+		case f.Name.Name == missionTest:
+			p.tests[mission] = append(p.tests[mission], f.Name.Name)
 		case strings.HasPrefix(f.Name.Name, "TestBuild"):
 			p.tests[prebuild] = append(p.tests[prebuild], f.Name.Name)
 		case callsTimed(f):

@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/vip"
 )
 
@@ -59,6 +60,7 @@ func TestHostAddressBecomesPrimaryAgain(t *testing.T) {
 
 // enterNewNetwork moves the test's goroutine into a new network namespace, and returns its interface eth0.
 func enterNewNetwork(t *testing.T) netlink.Link {
+	tiertest.Heavy(t, "makes a network namespace")
 	runtime.LockOSThread() // never unlocked, so the thread ends with the test
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Skipf("needs a network namespace: %v", err)

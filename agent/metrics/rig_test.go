@@ -21,6 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent"
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
@@ -40,6 +41,7 @@ func read(t *testing.T, path string) string { return string(must(os.ReadFile(pat
 
 func need(t *testing.T, tool string) string {
 	t.Helper()
+	tiertest.Heavy(t, "runs "+tool)
 	path, err := exec.LookPath(tool)
 	if err != nil {
 		t.Skipf("needs the %s command", tool)

@@ -3,12 +3,12 @@ package packages
 import (
 	"context"
 	"io"
-	"os"
 	"runtime"
 	"strings"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/image"
@@ -33,9 +33,7 @@ func (h *lateHost) Read(ctx context.Context, d artifact.Digest, off, n int64) (i
 }
 
 func TestLayersAreUnpackedDuringTheFetch(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("needs root")
-	}
+	tiertest.NeedRoot(t, "to unpack an image")
 	other := &lateHost{host: &host{store: open(t, artifact.Config{})}, release: make(chan struct{})}
 	_, lower := imageOf(t, other.store, "a")
 	_, other.late = imageOf(t, other.store, "b")

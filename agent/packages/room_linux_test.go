@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"context"
 	"maps"
-	"os"
 	"runtime"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/image"
@@ -41,9 +41,7 @@ func imageOf(t *testing.T, s *artifact.Store, letter string) (im, layer artifact
 // The disk holds five layers, packed or unpacked. The files of an image are hard links to those
 // of its layer, so that both trees have to go.
 func TestEarlierImagesGiveWay(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("needs root to mount a small tmpfs")
-	}
+	tiertest.NeedRoot(t, "to mount a small tmpfs")
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=59m"); err != nil {
 		t.Skipf("no tmpfs here: %v", err)

@@ -9,15 +9,15 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // ownSSH returns an environment in which ssh reaches a real sshd as the host "far", through a pipe.
 // dir holds that ssh, and the process id of the sshd in the file pid.
 func ownSSH(t *testing.T) (env []string, dir string) {
 	ssh, sshd, dir := need(t, "ssh"), need(t, "/usr/sbin/sshd"), t.TempDir()
-	if os.Getuid() != 0 {
-		t.Skip("needs root: sshd changes the user")
-	}
+	tiertest.NeedRoot(t, "for sshd, which changes the user")
 	os.MkdirAll("/run/sshd", 0o755) // sshd insists on it
 	if out, err := exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", dir+"/key").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

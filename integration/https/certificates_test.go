@@ -170,7 +170,7 @@ func TestClientsAcceptCertificates(t *testing.T) {
 	t.Parallel()
 	for _, tool := range []string{"curl", "chromium", "certutil"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("needs %s: packaging/test-deps.sh installs it", tool)
+			t.Skipf("needs %s: make deps installs it", tool)
 		}
 	}
 	const wild, private, beyond = "one.apps.example.com", "web.test.internal", "shop.example.org"

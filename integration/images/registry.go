@@ -63,7 +63,7 @@ func StartRegistry(t testing.TB, opt RegistryOptions) *Registry {
 	t.Helper()
 	program, err := exec.LookPath("docker-registry")
 	if err != nil {
-		check(t, "start registry", unavailable("docker-registry is missing; run packaging/test-deps.sh"))
+		check(t, "start registry", unavailable("docker-registry is missing; run make deps"))
 	}
 	r := &Registry{User: "tester", Password: rand.Text(), DockerConfig: t.TempDir()}
 	hash, err := bcrypt.GenerateFromPassword([]byte(r.Password), bcrypt.MinCost) // each request pays the cost

@@ -9,8 +9,8 @@
 // A host boots in a second or two. When the test ends, the host is powered off, and its disk,
 // namespace and mounts are removed. The next test run removes the leftovers of a killed one.
 //
-// It needs root on Linux, systemd-container and debootstrap (installed with
-// apt-get if they are missing and can be), and once a Debian mirror. The image
+// It needs root on Linux, systemd-container and debootstrap (make deps installs
+// them), and once a Debian mirror. The image
 // is made once a machine, in $GANGLION_TEST_CACHE or /var/cache/ganglion-test,
 // and never changed: each host writes to an overlay of its own. Options.Packages
 // adds a second image beside it.

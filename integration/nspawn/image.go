@@ -48,7 +48,7 @@ func (u *Unavailable) Error() string { return "boot a host: " + u.Why }
 // one another.
 func Image(ctx context.Context, release Debian) (string, error) {
 	imageName := string(release) + imageSerial
-	if err := prerequisites(ctx); err != nil {
+	if err := prerequisites(); err != nil {
 		return "", err
 	}
 	cache := tiertest.Cache()
@@ -113,29 +113,14 @@ func bootstrap(ctx context.Context, release Debian, dir string) error {
 	return os.RemoveAll(filepath.Join(dir, "var/cache/apt/archives"))
 }
 
-// prerequisites checks for root and installs missing tools.
-func prerequisites(ctx context.Context) error {
+// prerequisites checks for root and for the programs that make and boot a host.
+func prerequisites() error {
 	if os.Geteuid() != 0 {
 		return &Unavailable{Why: "it needs root"}
 	}
-	var missing []string
-	for tool, pkg := range map[string]string{"systemd-nspawn": "systemd-container", "debootstrap": "debootstrap", "ip": "iproute2", "nsenter": "util-linux"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			missing = append(missing, pkg)
-		}
-	}
-	if len(missing) == 0 {
-		return nil
-	}
-	why := "missing " + strings.Join(missing, ", ")
-	if _, err := exec.LookPath("apt-get"); err != nil {
-		return &Unavailable{Why: why}
-	}
-	for _, args := range [][]string{{"update", "-qq"}, append([]string{"install", "-y", "-qq", "--no-install-recommends"}, missing...)} {
-		cmd := exec.CommandContext(ctx, "apt-get", args...)
-		cmd.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return &Unavailable{Why: fmt.Sprintf("%s; apt-get %s: %v: %s", why, args[0], err, lastLine(out))}
+	for _, program := range []string{"systemd-nspawn", "debootstrap", "ip", "nsenter"} {
+		if _, err := exec.LookPath(program); err != nil {
+			return &Unavailable{Why: "it needs " + program + ": make deps installs it"}
 		}
 	}
 	return nil

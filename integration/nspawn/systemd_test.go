@@ -55,7 +55,7 @@ func TestBuildGuests(t *testing.T) {
 func testBinary(t testing.TB, pkg string) string {
 	t.Helper()
 	return tiertest.Built(t, path.Base(pkg)+".test", func(bin string) error {
-		return tiertest.Run(tiertest.Root(t), "go", "test", "-c", "-trimpath", "-vet=off", "-ldflags=-s -w", "-o", bin, "./"+pkg)
+		return tiertest.Run(tiertest.Root(t), "go", "test", "-c", "-tags=heavy", "-trimpath", "-vet=off", "-ldflags=-s -w", "-o", bin, "./"+pkg)
 	})
 }
 

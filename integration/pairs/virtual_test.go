@@ -50,7 +50,7 @@ func eachSeed(t *testing.T, n int, flags string, f func(*testing.T, *rand.Rand))
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Cleanup(func() {
 				if t.Failed() {
-					t.Logf("to repeat: GANGLION_TEST_SEED=%d go test -run '^%s$' ./integration/pairs %s", seed, t.Name(), flags)
+					t.Logf("to repeat: GANGLION_TEST_SEED=%d go test -tags heavy -run '^%s$' ./integration/pairs %s", seed, t.Name(), flags)
 				}
 			})
 			f(t, rand.New(rand.NewPCG(seed, 0)))
@@ -71,10 +71,8 @@ type virtualWorld struct {
 
 // inVirtualTime runs the steps of a history, and finishes it.
 func inVirtualTime(t *testing.T, rng *rand.Rand, shapes []shape, steps func(*history)) {
-	tiertest.Slow(t, "mounts file systems")
-	if os.Getuid() != 0 {
-		t.Skip("needs root to mount a tmpfs for each host")
-	}
+	tiertest.Heavy(t, "mounts file systems")
+	tiertest.NeedRoot(t, "to mount a tmpfs for each host")
 	t.Setenv("PATH", restictest.HurriedPath(t))
 	w := &virtualWorld{book: newBook()}
 	cfg := virtual.Config{Hosts: len(hosts), Seed: rng.Uint64(), Uncounted: true, WatchDisk: true, Labels: map[string]map[string]string{}}

@@ -18,7 +18,7 @@ func TestWireGuardLink(t *testing.T) {
 		t.Skip("takes minutes of emulation: make qemu runs it")
 	}
 	tests := tiertest.Built(t, "link.test", func(path string) error {
-		return tiertest.Run("../..", "env", "CGO_ENABLED=0", "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", path, "./agent/services/link")
+		return tiertest.Run("../..", "env", "CGO_ENABLED=0", "go", "test", "-c", "-tags=heavy", "-vet=off", "-ldflags=-s -w", "-o", path, "./agent/services/link")
 	})
 	h := host{Boot(t, Options{}), t}
 	h.CopyIn(t, tests, "/root/link.test")

@@ -49,7 +49,7 @@ func TestSurfaceOnlyGrows(t *testing.T) {
 	}
 	fresh := slices.DeleteFunc(now, func(line string) bool { return slices.Contains(kept, line) })
 	if len(fresh) > 0 {
-		t.Errorf("not recorded yet; run go test -run TestSurfaceOnlyGrows ./integration/repository -update:\n%s", strings.Join(fresh, "\n"))
+		t.Errorf("not recorded yet; run go test -tags heavy -run TestSurfaceOnlyGrows ./integration/repository -update:\n%s", strings.Join(fresh, "\n"))
 	}
 }
 

@@ -35,11 +35,12 @@ func goSubscriber(t *testing.T) string {
 func TestBuildSubscriber(t *testing.T) { goSubscriber(t) }
 
 func TestOfficialClientsSubscribeAsTheManualSays(t *testing.T) {
+	tiertest.Heavy(t, "runs node")
 	t.Parallel()
 	modules := filepath.Join(tiertest.Root(t), "bin/nats-node/node_modules")
 	_, noNode := exec.LookPath("node")
 	if _, err := os.Stat(modules); err != nil || noNode != nil {
-		t.Skip("needs node and its NATS client: packaging/test-deps.sh installs them")
+		t.Skip("needs node and its NATS client: make deps installs them")
 	}
 	r, _ := New(t, 1)
 	r.Start()

@@ -49,12 +49,13 @@ func AwaitServers(t testing.TB, hosts []*rig.Host, n int) {
 // Tool returns the directory of the nats tool. It skips the test where that is not installed.
 func Tool(t testing.TB) string {
 	t.Helper()
+	tiertest.Heavy(t, "runs the nats tool")
 	for _, name := range []string{filepath.Join(tiertest.Root(t), "bin/nats/nats"), "nats"} {
 		if path, err := exec.LookPath(name); err == nil {
 			return filepath.Dir(path)
 		}
 	}
-	t.Skip("needs the nats tool: packaging/test-deps.sh installs it")
+	t.Skip("needs the nats tool: make deps installs it")
 	return ""
 }
 

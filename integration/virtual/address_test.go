@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/dashboard/overview"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 var (
@@ -142,6 +143,7 @@ func TestAddressMovesWhenItsAgentIsStopped(t *testing.T) {
 
 // A host that has just shut down still looks alive, and must not get the address.
 func TestAddressAvoidsAHostThatHasShutDown(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	eachClaimant(t, 5, 1, func(t *testing.T, m *Mesh, holder *Host, _ uint64) {
 		// Any host may have asked first. The next choice must not be the leader, whose successor would wait for it.
 		if holder != m.Hosts[0] {
@@ -158,6 +160,7 @@ func TestAddressAvoidsAHostThatHasShutDown(t *testing.T) {
 // After a power cut or a shutdown of all hosts, the address is back within 15 s of the last boot.
 // Hosts that boot far apart shut the failure gate.
 func TestAddressIsBackAfterABoot(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, hosts := range []int{1, 3, 5} {
 		eachClaimant(t, hosts, min(hosts+1, 4), func(t *testing.T, m *Mesh, _ *Host, seed uint64) {
 			for _, h := range m.Hosts {
@@ -217,6 +220,7 @@ func awaitShown(m *Mesh, holder *Host) {
 }
 
 func TestAddressWithoutAHolderIsCritical(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	eachClaimant(t, 3, 1, func(t *testing.T, m *Mesh, lost *Host, _ uint64) {
 		awaitShown(m, lost)
 		lost.Crash()
@@ -246,6 +250,7 @@ func TestAddressWithoutAHolderIsCritical(t *testing.T) {
 
 // The address leaves a host before its reboot, and is on no host for at most a second at a time.
 func TestIngressAddressOutlastsRebootsAndDrains(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	runMaintained(t, 3, func(t *testing.T, m *maintained) {
 		holder := declareFront(m.Mesh, false)
 		for range 15 { // more often than the usual limit of a rule allows

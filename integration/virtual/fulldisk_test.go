@@ -22,7 +22,7 @@ import (
 // TestLeaderWithAFullDisk proves the promise about a leader's full disk (L9). The file systems
 // are real and really full, and time is virtual. No copy stops in any case: Run checks that.
 func TestLeaderWithAFullDisk(t *testing.T) {
-	tiertest.Slow(t, "mounts and fills file systems")
+	tiertest.Heavy(t, "mounts and fills file systems")
 	t.Run("others have room", func(t *testing.T) {
 		onSmallDisks(t, 3, func(t *testing.T, m *Mesh) {
 			full := m.Leader()
@@ -57,9 +57,7 @@ func TestLeaderWithAFullDisk(t *testing.T) {
 // onSmallDisks runs f on a mesh with an app. Each host has a file system of its own, with
 // slightly more room than a voter wants.
 func onSmallDisks(t *testing.T, hosts int, f func(*testing.T, *Mesh)) {
-	if os.Getuid() != 0 {
-		t.Skip("needs root to mount a small tmpfs")
-	}
+	tiertest.NeedRoot(t, "to mount a small tmpfs")
 	Run(t, Config{Hosts: hosts, Seed: 9}, func(t *testing.T, m *Mesh) {
 		for _, h := range m.Hosts {
 			if err := os.MkdirAll(h.dir, 0o711); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // shop is a group in a mesh: web borrows a volume of files, and db has data of its own.
@@ -121,6 +122,7 @@ func TestGroupMovesAndDrainsWithItsData(t *testing.T) {
 
 // The mirrors of a group are on one host, and the whole group starts from them there.
 func TestGroupStartsFromItsMirrors(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, lenders := range []int{0, 2} {
 		Run(t, Config{Hosts: 4, Seed: 2}, func(t *testing.T, m *Mesh) {
 			s, home := openShop(t, m, lenders, &intent.Mirror{Every: 5 * intent.Second})

@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func (m *Mesh) declareHosts(blocks ...intent.Host) (resp api.ApplyResponse) {
@@ -54,6 +55,7 @@ func (m *Mesh) takeTurns() (order []string) {
 var mayRun = intent.Host{Name: intent.AllHosts, AllowRun: new(true)}
 
 func TestHostBlocksRollOutWhileCopiesRunOn(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, n := range []int{1, 2, 4} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			Run(t, Config{Hosts: n, HostBlocks: n, Seed: 1}, func(t *testing.T, m *Mesh) {
@@ -83,6 +85,7 @@ func TestHostBlocksRollOutWhileCopiesRunOn(t *testing.T) {
 }
 
 func TestHostBlocksStopAtAHostThatDoesNotReturn(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	Run(t, Config{Hosts: 7, HostBlocks: 7, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.declareHosts(mayRun)

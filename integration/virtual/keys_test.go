@@ -108,7 +108,7 @@ func (m *Mesh) byRole() (followers, others []*Host) {
 
 // Certificates last two minutes while apps change. The agent of one host is away for longer than that.
 func TestCertificatesRenewUnderLoad(t *testing.T) {
-	tiertest.Slow(t, "takes seconds of CPU time for one history")
+	tiertest.Heavy(t, "takes seconds of CPU time for one history")
 	Run(t, Config{Hosts: 5, Seed: 1, CertificateLife: 2 * time.Minute}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		web := App("web", 10)
@@ -176,6 +176,7 @@ func TestMeshComesBackAfterAllCertificatesEnded(t *testing.T) {
 // All hosts start with ended certificates, and one voter has a wrong clock. Of two hosts it is the only
 // voter, and signs by that clock for a minute.
 func TestWrongClocksCutNobodyOff(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, c := range []struct {
 		hosts int
 		wrong time.Duration
@@ -243,6 +244,7 @@ func TestFailingRenewalIsNoted(t *testing.T) {
 // Of ten hosts a voter is off, another host is off, and a third is cut off, during two rotations. The
 // leader dies in the second.
 func TestGossipKeyRotatesWhileHostsAreAway(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	Run(t, Config{Hosts: 10, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		followers, others := m.byRole()

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // maintained is a mesh whose hosts consent to maintenance. The test's goroutine carries out their orders.
@@ -105,6 +106,7 @@ func withVolume(a intent.App, host string) intent.App {
 var rebootAll = api.MaintenanceRequest{Step: topology.StepReboot, All: true}
 
 func TestRebootAllKeepsAppsUp(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, c := range []struct {
 		hosts      int
 		killLeader topology.HostPhase

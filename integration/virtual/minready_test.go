@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // twoOfThree is an app that only update.min_ready keeps from stopping all its copies at once.
@@ -37,6 +38,7 @@ func keptTwo(t *testing.T, m *Mesh, since time.Duration) []Span {
 }
 
 func TestMinReadyWaitsForALostHost(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	runMaintained(t, 5, func(t *testing.T, m *maintained) {
 		voters, db := m.AwaitVoters(time.Minute, 3), twoOfThree("1")
 		for _, h := range m.Hosts { // the quorum of the mesh must not hold the reboot
@@ -92,6 +94,7 @@ func TestMinReadyWaitsForALostHost(t *testing.T) {
 }
 
 func TestReflexesKeepMinReady(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		db := twoOfThree("1")

@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // mirrored is the app db with a mirror, in a mesh.
@@ -146,6 +147,7 @@ func TestCopyStartsFromItsMirror(t *testing.T) {
 
 // A singleton waits for its home over a reboot, and starts from its mirror by itself after lost_after.
 func TestSingletonFailsOverToItsMirror(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	Run(t, Config{Hosts: 4, Seed: 2}, func(t *testing.T, m *Mesh) {
 		d := withMirror(t, m, singleton("db"), intent.OnLossMirror)
 		d.write("first")
@@ -175,6 +177,7 @@ func TestSingletonFailsOverToItsMirror(t *testing.T) {
 // A lost holder is replaced, a move to the holder takes the last writes, and the mirror outlives
 // both an emptied volume and the removal of its home.
 func TestMirrorFollowsItsCopy(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	Run(t, Config{Hosts: 4, Seed: 3}, func(t *testing.T, m *Mesh) {
 		d := withMirror(t, m, App("db", 1), "")
 		d.write("first")
@@ -206,6 +209,7 @@ func TestMirrorFollowsItsCopy(t *testing.T) {
 // Agents of the home, the holder and the leader are killed or lose their hosts at random moments.
 // The mirror is never older than the status said.
 func TestMirrorOutlivesTrouble(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	troubles := []func(*Host){(*Host).Kill, (*Host).Stop, (*Host).Crash}
 	seeds(t, 3, func(t *testing.T, seed uint64) {
 		rng := rand.New(rand.NewPCG(seed, 33))

@@ -3,9 +3,12 @@ package virtual
 import (
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func TestNemesis(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	var fixed figures
 	total := map[string]int{}
 	seeds(t, 10, func(t *testing.T, seed uint64) {

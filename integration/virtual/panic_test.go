@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -58,6 +59,7 @@ func awaitNote(m *Mesh, part string) {
 // and on assignments. One part panics on an app, on every host and after every restart. The agents
 // live and say so, no copy of another app stops, and deleting the app fixes the mesh.
 func TestPoisonedAppCrashesNoAgent(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, part := range []string{"planner", "names table", "assignments", "rules of reflexes"} {
 		t.Run(part, func(t *testing.T) {
 			Run(t, Config{Hosts: 3, Seed: 14, Fault: poisoned(part)}, func(t *testing.T, m *Mesh) {

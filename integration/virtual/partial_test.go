@@ -293,6 +293,7 @@ func TestSickHostCordonsItselfAndReturns(t *testing.T) {
 }
 
 func TestCordonsAreBounded(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	for name, bound := range map[string]func(m *Mesh){
 		"by the setting": func(m *Mesh) { m.must("set", m.Set(m.t.Context(), api.MeshSettings{SelfCordon: "off"})) },
 		"by a freeze": func(m *Mesh) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // begunFor returns the copies of an app that began after some moment, in order.
@@ -25,6 +26,7 @@ func begunFor(h History, app string, after time.Duration) (out []Span) {
 // the new hosts within the budget, each replacement starts before the old copy ends, and the
 // other copies keep running. With rebalancing off, no copy moves.
 func TestRebalanceOnJoin(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	const moves, window = 2, time.Minute
 	for _, set := range []string{"off", fmt.Sprintf("%d/%s", moves, window)} {
 		t.Run(set, func(t *testing.T) {

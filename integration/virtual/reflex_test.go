@@ -133,6 +133,7 @@ func withinBudget(t *testing.T, list []act, hosts int) {
 // TestEvict: an eviction is one ordinary move and spends a token. A rule can also drain its
 // host.
 func TestEvict(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	Run(t, Config{Hosts: 4, Seed: 1, Surge: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.AwaitVoters(60*time.Second, 3)
@@ -168,6 +169,7 @@ func TestEvict(t *testing.T) {
 // recorded as suppressed with the leader's reason, spends no token, and does not revert a
 // staged rule.
 func TestRefusedEvict(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	home := map[string]map[string]string{"h1": {"disk": "fast"}}
 	Run(t, Config{Hosts: 3, Seed: 3, Surge: 1, Labels: home}, func(t *testing.T, m *Mesh) {
 		m.Form()
@@ -220,6 +222,7 @@ func emptied(t *testing.T, m *Mesh, host string) {
 // TestCommonCause: if a rule fires on all hosts at once, one acts. That does not help, so no
 // other follows, with or without a leader. Events record the suppression.
 func TestCommonCause(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	Run(t, Config{Hosts: 5, Seed: 3}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.AwaitVoters(60*time.Second, 3)
@@ -262,7 +265,7 @@ func TestCommonCause(t *testing.T) {
 // agent deaths. Their actions stay within the action budget (S7). None starts during a freeze
 // (S8) or while the failure gate (S9) is closed. Afterwards actions resume.
 func TestBudgetUnderFaults(t *testing.T) {
-	tiertest.Slow(t, "takes seconds of CPU time for one history")
+	tiertest.Heavy(t, "takes seconds of CPU time for one history")
 	seeds(t, 1, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 5, Seed: seed, Surge: 1}, func(t *testing.T, m *Mesh) {
 			b := &budgetRun{t: t, m: m, rng: rand.New(rand.NewPCG(seed, 77)), deaths: map[string][]time.Time{}}

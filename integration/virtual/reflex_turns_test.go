@@ -10,6 +10,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // agingWeb has three copies, each of which a rule restarts after some uptime.
@@ -65,6 +66,7 @@ func TestRuleThatDoesNotHelpStopsAndCallsAPerson(t *testing.T) {
 // The first host falls silent after its action, and so does one that waits. That one acts by itself.
 // The two that still reach each other stop.
 func TestSilentFirstHostStopsOnlyHostsThatReachAnother(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	Run(t, Config{Hosts: 4, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.AwaitVoters(60*time.Second, 3)

@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
 
@@ -75,6 +76,7 @@ func wrappingKey(t *testing.T, voter *Host) []byte {
 
 // A new value reaches 50 copies although a host and then the leader are lost in the middle.
 func TestRotationOfASecretUnderFaults(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	t.Parallel()
 	for _, onChange := range []string{intent.OnChangeRestart, intent.OnChangeSignal} {
 		Run(t, Config{Hosts: 7, Seed: 1, Surge: 5}, func(t *testing.T, m *Mesh) {

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func singleton(name string) intent.App {
@@ -194,6 +195,7 @@ func TestSingletonIsKeptOverRestartsOfItsAgent(t *testing.T) {
 // An agent stops in order at any moment between two renewals, as in an upgrade or for its host blocks. In a mesh of one
 // or two hosts it may be the only voter, without which no lease is renewed.
 func TestSingletonIsKeptOverOrderlyRestarts(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	for name, c := range map[string]struct {
 		hosts  int
 		holder string

@@ -80,6 +80,7 @@ func same(a, b events.Event) bool {
 // events alone must show every intent, every placement and every requester. No decision has
 // two ids. Once the log records the outbox as published, a new leader repeats no event.
 func TestDecisionsAreToldWhoeverLeads(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	twice := 0
 	seeds(t, 4, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 5, Seed: seed, Surge: 1, Latency: 30 * time.Millisecond}, func(t *testing.T, m *Mesh) { // rollouts start a surge copy

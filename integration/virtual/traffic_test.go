@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // visitors send 50 requests a second through each host, spread over the copies of web.
@@ -75,6 +76,7 @@ func awaitRollout(m *Mesh, want topology.Outcome) (st topology.AppStatus) {
 
 // The leader dies while the version is on trial. The same version passes once it answers well.
 func TestErrorsFailAVersionOverAnElection(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	for strategy, most := range map[string]int{intent.StrategyRolling: 1, intent.StrategyBlueGreen: 3} {
 		t.Run(strategy, func(t *testing.T) {
 			v := newVisitors()

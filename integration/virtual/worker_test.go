@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
@@ -132,6 +133,7 @@ func TestDataAndReflexesOnWorkers(t *testing.T) {
 
 // TestWorkersNeverVote takes voters away until a recovery is needed.
 func TestWorkersNeverVote(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	t.Parallel()
 	Run(t, Config{Hosts: 7, Workers: 4, Seed: 1, Settle: 2 * time.Minute}, func(t *testing.T, m *Mesh) {
 		m.Form()

@@ -164,6 +164,7 @@ func TestConditionRefuses(t *testing.T) {
 // off. 5 ms is a hundred times the cost limit. The fastest of several tries counts, because
 // the machine may be busy.
 func TestHostileConditionEnds(t *testing.T) {
+	tiertest.Heavy(t, "has a bound in real time")
 	vars := newVars(t)
 	long := String(strings.Repeat("a", MaxText))
 	values := given{Float(1), Int(1), long, Bool(true), Float(1), Int(1), long, Bool(true)}
@@ -324,7 +325,7 @@ func TestConditionIsSharedByGoroutines(t *testing.T) {
 }
 
 func TestDirectAllocatesNothing(t *testing.T) {
-	tiertest.Slow(t, "measures memory, which the race detector changes")
+	tiertest.Heavy(t, "measures memory, which the race detector changes")
 	c, err := newVars(t).Compile("exit.signal == 'SIGKILL' && host.memory.available_ratio < 0.05 && app.restarts in [1, 2, 3]")
 	if err != nil {
 		t.Fatal(err)

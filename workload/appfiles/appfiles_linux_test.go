@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // files describes a tree: a text is a file, "/" an empty directory, and "->x" a link.
@@ -252,9 +254,7 @@ func TestAnUpdateFollowsNoLink(t *testing.T) {
 }
 
 func TestFilesOfAVolumeFollowTheOwnerOfTheirDirectory(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	tiertest.NeedRoot(t, "to change owners")
 	v, dir := newVolume(t)
 	v.Owner = &Owner{33, 34}
 	update(t, v, files{"a/old": "1", "b": "1"}.source(t))

@@ -150,6 +150,7 @@ func TestFetchFromAll(t *testing.T) {
 // TestFetchNeedsOnlyOneHonestSource: one honest source is enough to fetch the package intact, whatever the
 // others do, and without excess transfer.
 func TestFetchNeedsOnlyOneHonestSource(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	data := noise(2, 9*ChunkSize)
 	flipped := bytes.Clone(data)
 	flipped[5*ChunkSize+77] ^= 4

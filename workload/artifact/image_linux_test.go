@@ -26,9 +26,7 @@ import (
 
 func imageStore(t *testing.T) *Store {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	tiertest.NeedRoot(t, "to unpack an image")
 	s := newStore(t)
 	s.disk.noSync = true
 	return s
@@ -317,7 +315,7 @@ func TestCollectImages(t *testing.T) {
 }
 
 func TestZerosOfALayerBecomeHoles(t *testing.T) {
-	tiertest.Slow(t, "compresses large files")
+	tiertest.Heavy(t, "compresses large files")
 	s := imageStore(t)
 	layerOf := func(content string) storedImage {
 		return putImage(t, s, zstded(t, makeTar(t, member{name: "lastlog", body: content})))

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/workloadtest"
 )
@@ -39,6 +40,7 @@ func overlayOn(t *testing.T, lower string) string {
 
 // testImage returns an unpacked image on a file system that is no overlay.
 func testImage(t *testing.T) string {
+	tiertest.Heavy(t, "mounts file systems")
 	if err := Available(); err != nil {
 		t.Skip(err)
 	}

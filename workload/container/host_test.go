@@ -8,15 +8,14 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
 // A backup has no state directory, whose owner would name the former user.
 func TestRestoredFilesKeepTheirOwners(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("needs root to change owners")
-	}
+	tiertest.NeedRoot(t, "to change owners")
 	type owner struct{ uid, gid int }
 	root, user, mixed := owner{0, 0}, owner{1000, 1000}, owner{0, 1000}
 	files := []struct {

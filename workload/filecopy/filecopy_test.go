@@ -14,6 +14,8 @@ import (
 	"testing"
 	"testing/iotest"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // tree maps paths to content. A directory has "/", and a link "->" and its target.
@@ -108,6 +110,7 @@ func TestRulesOfCp(t *testing.T) {
 }
 
 func TestModesTimesAndOwners(t *testing.T) {
+	tiertest.Heavy(t, "checks more as root")
 	from, to := tree{"d/e/f": "1", "d/l": "->e"}.root(t), tree{}.root(t)
 	then := time.Unix(1e9, 0)
 	must(t, from.Chmod("d/e/f", fs.ModeSetuid|0o751), from.Chmod("d/e", 0o750), from.Chtimes("d/e/f", then, then), from.Chtimes("d/e", then, then),
@@ -186,6 +189,7 @@ func TestNothingLeavesTheRoot(t *testing.T) {
 }
 
 func TestWholeKeepsOwnersAndModes(t *testing.T) {
+	tiertest.Heavy(t, "checks more as root")
 	from, to := tree{"base/rows": "1", "link": "->base"}.root(t), tree{}.root(t)
 	modes := map[string]fs.FileMode{".": fs.ModeDir | 0o710, "base": fs.ModeDir | fs.ModeSticky | 0o770, "base/rows": 0o640}
 	uid := os.Geteuid()

@@ -17,6 +17,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
@@ -70,6 +71,7 @@ func left(t *testing.T) []string {
 // TestWhatACommandSees: a command has no privileges and only its own environment. Both of
 // its streams are captured.
 func TestWhatACommandSees(t *testing.T) {
+	tiertest.Heavy(t, "checks more as root")
 	c, _ := shell(t, `echo "$(id -u) $(id -G) $(pwd) $(umask) $#"; env | sort; grep -E '^(NoNewPrivs|Cap...):' /proc/self/status; echo said >&2; cat`)
 	c.Env = []string{"A=1"}
 	out, err := Run(t.Context(), c)
@@ -107,9 +109,7 @@ func TestWhatACommandSees(t *testing.T) {
 }
 
 func TestNamedUser(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	tiertest.NeedRoot(t, "to change the user")
 	for user, want := range map[string]string{"nobody": "65534\n", "0": "0\n", "root": "0\n"} {
 		c, _ := shell(t, "id -u")
 		c.User = user
@@ -148,6 +148,7 @@ func TestRunReturnsExitStatusAndOutput(t *testing.T) {
 // TestTimeout checks that a timeout kills the command and its children. With cgroups, that
 // includes children that left the session.
 func TestTimeout(t *testing.T) {
+	tiertest.Heavy(t, "makes control groups")
 	c, dir := shell(t, `trap "" TERM; sleep 1000 & echo $! >$1/near; setsid sh -c 'echo $$ >'$1'/far; exec sleep 1000' & until test -s $1/far; do sleep 0.01; done; echo waiting; wait`)
 	grouped := makeCgroup("try")
 	grouped.remove()
@@ -184,6 +185,7 @@ func TestTimeout(t *testing.T) {
 
 // TestSweep checks that RemoveStaleCgroups ends the commands that a killed process left, and no others.
 func TestSweep(t *testing.T) {
+	tiertest.Heavy(t, "makes control groups")
 	mine, other := makeCgroup("swept"), makeCgroup("kept")
 	if mine == nil {
 		t.Skip("needs a cgroup v2 in which groups can be made")

@@ -27,7 +27,7 @@ const insideVariable = "GANGLION_TEST_OWN_NETWORK"
 
 // TestMain runs the tests in a network namespace and a mount namespace of their own, where it may.
 func TestMain(m *testing.M) {
-	if os.Getenv(insideVariable) == "" && os.Getuid() == 0 {
+	if tiertest.Full && os.Getenv(insideVariable) == "" && os.Getuid() == 0 {
 		cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
 		cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), insideVariable+"=1"), os.Stdout, os.Stderr
 		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
@@ -44,7 +44,7 @@ var (
 )
 
 func newTestHost(t testing.TB) *Manager {
-	tiertest.Slow(t, "changes the links of a real kernel")
+	tiertest.Heavy(t, "changes the links of a real kernel")
 	if os.Getenv(insideVariable) == "" {
 		t.Skip("needs root and network namespaces")
 	}

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -346,6 +347,7 @@ func TestPurge(t *testing.T) {
 
 // A copy's file must not grow when rotation cannot write.
 func TestRotateWithoutRoom(t *testing.T) {
+	tiertest.Heavy(t, "cannot run as root")
 	if os.Geteuid() == 0 {
 		t.Skip("needs an ordinary user: root writes where it may not")
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -240,6 +241,7 @@ func TestRefusedFDTableLeavesThreadUnchanged(t *testing.T) {
 
 // An agent whose launchers cannot have tables of their own works all the same.
 func TestLaunchersWorkWithSharedFDTable(t *testing.T) {
+	tiertest.Heavy(t, "runs real copies")
 	onThread(t, func() error {
 		if err := refuse(unix.SYS_PIDFD_GETFD); err != nil {
 			return err

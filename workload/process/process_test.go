@@ -85,7 +85,7 @@ func ownKeeper(t testing.TB) []string {
 
 func open(t testing.TB, cfg Config) *Driver {
 	t.Helper()
-	tiertest.Slow(t, "runs real copies")
+	tiertest.Heavy(t, "runs real copies")
 	if cfg.Host == "" {
 		cfg.Host = "h1"
 	}

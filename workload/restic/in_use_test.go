@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
@@ -85,9 +86,7 @@ func TestOnlyARemovedFileHasVanished(t *testing.T) {
 
 // The path stands for a directory that has become a link after restic has entered it.
 func TestNoLinkIsFollowedInFilesInUse(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	tiertest.NeedRoot(t, "to read the files of other users")
 	r, b, other := quick(t), source(t, db), source(t, db)
 	must(t, os.Symlink(other.Dir+"/state", b.Dir+"/state/link"))
 	b.InUse = true

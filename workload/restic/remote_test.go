@@ -76,7 +76,7 @@ func TestAppendOnlyServer(t *testing.T) {
 func serveSFTP(t *testing.T, r Repository) (Repository, *atomic.Int32) {
 	const sshd = "/usr/sbin/sshd"
 	if _, err := os.Stat(sshd); err != nil {
-		t.Skip("needs sshd: packaging/test-deps.sh installs it")
+		t.Skip("needs sshd: make deps installs it")
 	}
 	os.MkdirAll("/run/sshd", 0o755) // only root's sshd needs it
 	key := filepath.Join(t.TempDir(), "key")

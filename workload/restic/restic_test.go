@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
@@ -107,9 +108,7 @@ func TestRoundTripInADirectory(t *testing.T) {
 }
 
 func TestCacheIsUsedOnlyWithFreeSpace(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("needs root to mount a tmpfs")
-	}
+	tiertest.NeedRoot(t, "to mount a tmpfs")
 	r := quick(t)
 	for size, cached := range map[string]bool{"1m": false, "1g": true} {
 		disk := t.TempDir()

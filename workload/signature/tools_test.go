@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // tool makes keys and signatures with a program that users have.
@@ -87,6 +89,7 @@ func TestSSHKeygen(t *testing.T) {
 }
 
 func againstTool(t *testing.T, program string, l tool, ways ...[]string) {
+	tiertest.Heavy(t, "runs an outside program")
 	if _, err := exec.LookPath(program); err != nil {
 		t.Skipf("needs %s: %v", program, err)
 	}

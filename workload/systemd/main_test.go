@@ -17,6 +17,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
@@ -56,6 +57,7 @@ func TestMain(m *testing.M) {
 // these tests on a booted host.
 func needSystemd(t testing.TB) {
 	t.Helper()
+	tiertest.Heavy(t, "starts units of systemd")
 	if err := Available(); err != nil {
 		t.Skipf("needs systemd as PID 1: %v", err)
 	}

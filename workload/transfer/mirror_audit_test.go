@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // audit audits the whole tree, and returns the number of parts.
@@ -52,6 +54,7 @@ func TestAuditPassesASoundMirrorWhileTheHomeChanges(t *testing.T) {
 }
 
 func TestAuditFindsDamageAndTheNextRoundRepairsIt(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	writeAt := func(name string, off int64) func(string) error {
 		return func(tree string) error {
 			f, err := os.OpenFile(filepath.Join(tree, name), os.O_WRONLY|os.O_CREATE, 0o644)

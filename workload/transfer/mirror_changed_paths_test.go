@@ -32,6 +32,7 @@ type watchedPair struct {
 }
 
 func newWatchedPair(t *testing.T, fs string) *watchedPair {
+	tiertest.Heavy(t, "needs the right to use fanotify")
 	_, disk := loopDisk(t, fs)
 	p := &watchedPair{pair: newPair(t, disk, memoryDir(t)), outside: filepath.Join(disk, "outside")}
 	must(t, os.Mkdir(p.outside, 0o700))

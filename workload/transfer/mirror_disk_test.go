@@ -24,9 +24,7 @@ import (
 
 func needRoot(t testing.TB) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	tiertest.NeedRoot(t, "to mount file systems")
 }
 
 // twoStates mirrors a tree, and then changes it so that a careless replay goes wrong: the live pass writes
@@ -77,7 +75,7 @@ func TestHolderIsKilledAtEachStep(t *testing.T) {
 		return
 	}
 	stride := 1
-	if testing.Short() {
+	if tiertest.Reduced(t) {
 		stride = 13
 	}
 	for n := 0; ; n += stride {
@@ -153,7 +151,7 @@ func run(argv ...string) error {
 // loopDisk mounts a new file system, and returns its image and its mount point.
 func loopDisk(t testing.TB, fs string) (image, dir string) {
 	t.Helper()
-	tiertest.Slow(t, "makes file systems")
+	tiertest.Heavy(t, "makes file systems")
 	needRoot(t)
 	image, dir = filepath.Join(t.TempDir(), "image"), t.TempDir()
 	size := map[string]string{"ext4": "16M", "xfs": "320M", "btrfs": "320M"}[fs]

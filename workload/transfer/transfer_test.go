@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func noise(n int, seed uint64) []byte {
@@ -274,6 +276,7 @@ func hostile(t testing.TB, answer func(encoder)) error {
 }
 
 func TestACLsAndCapabilitiesAreCopied(t *testing.T) {
+	tiertest.Heavy(t, "checks more as root")
 	// The owner and user 7 may write; the capability is NET_BIND_SERVICE.
 	const none = "\xff\xff\xff\xff"
 	const acl = "\x02\x00\x00\x00" + "\x01\x00\x07\x00" + none + "\x02\x00\x07\x00\x07\x00\x00\x00" + "\x04\x00\x00\x00" + none + "\x10\x00\x07\x00" + none + "\x20\x00\x00\x00" + none

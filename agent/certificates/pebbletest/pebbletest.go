@@ -70,10 +70,10 @@ type Authority struct {
 // Start starts a CA that runs until the test ends. It skips the test if pebble is not installed.
 func Start(t testing.TB, cfg Config) *Authority {
 	t.Helper()
-	tiertest.Slow(t, "runs pebble")
+	tiertest.Heavy(t, "runs pebble")
 	a := &Authority{t: t, cfg: cfg, program: filepath.Join(tiertest.Root(t), "bin", "pebble", "pebble"), dir: t.TempDir()}
 	if _, err := os.Stat(a.program); err != nil {
-		t.Skip("needs pebble: packaging/test-deps.sh installs it")
+		t.Skip("needs pebble: make deps installs it")
 	}
 
 	var random [3]byte

@@ -33,7 +33,7 @@ const insideVariable = "GANGLION_TEST_OWN_NETWORK"
 
 // TestMain runs the tests in a network namespace of their own, where it may.
 func TestMain(m *testing.M) {
-	if os.Getenv(insideVariable) == "" && os.Getuid() == 0 {
+	if tiertest.Full && os.Getenv(insideVariable) == "" && os.Getuid() == 0 {
 		cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
 		cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), insideVariable+"=1"), os.Stdout, os.Stderr
 		cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
@@ -63,7 +63,7 @@ func (h *host) sh(script string) string {
 }
 
 func newHost(t testing.TB, self, prefix string) *host {
-	tiertest.Slow(t, "changes the rules of a real kernel")
+	tiertest.Heavy(t, "changes the rules of a real kernel")
 	if _, err := exec.LookPath("nft"); err != nil || os.Getenv(insideVariable) == "" {
 		t.Skip("needs root, network namespaces and the nft command")
 	}

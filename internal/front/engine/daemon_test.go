@@ -6,9 +6,12 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func TestDockerSleepsBehindItsSocket(t *testing.T) {
+	tiertest.Heavy(t, "runs pgrep")
 	socket := filepath.Join(t.TempDir(), "docker.sock")
 	sleeps := func(host string) bool {
 		return DockerAwaitsSocketActivation(func(key string) (string, bool) { return map[string]string{"DOCKER_HOST": host}[key], true })

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // On a disk without free blocks or inodes, small files can change any number of times,
@@ -171,9 +173,7 @@ func smallDisk(t *testing.T, options string) string {
 
 func mount(t *testing.T, kind, options string) string {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Skip("needs root to mount a file system")
-	}
+	tiertest.NeedRoot(t, "to mount a file system")
 	dir := t.TempDir()
 	if err := unix.Mount(kind, dir, kind, 0, options); err != nil {
 		t.Skipf("mount %s: %v", kind, err)

@@ -11,6 +11,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // table is an empty conntrack table, which only the test's goroutine sees.
@@ -22,6 +24,7 @@ type table struct {
 }
 
 func newTable(t testing.TB, family uint8) *table {
+	tiertest.Heavy(t, "makes a network namespace")
 	runtime.LockOSThread() // the thread ends with the test, and the namespace with the thread
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Skip("needs root and network namespaces")

@@ -45,7 +45,7 @@ func Fit(t *testing.T, root string, bugs []Bug) {
 // assertion. The tests run in the given order, so name the quick ones first. The source files are not modified.
 func Caught(t *testing.T, root string, bugs []Bug, tests ...string) {
 	t.Helper()
-	tiertest.Slow(t, "compiles the package once for each bug")
+	tiertest.Heavy(t, "compiles the package once for each bug")
 	root, err := filepath.Abs(root) // an overlay needs absolute paths
 	if err != nil {
 		t.Fatal(err)
@@ -53,7 +53,7 @@ func Caught(t *testing.T, root string, bugs []Bug, tests ...string) {
 	for _, b := range bugs {
 		t.Run(b.Name, func(t *testing.T) {
 			overlay, binary := writeOverlay(t, filepath.Join(root, b.File), b), filepath.Join(t.TempDir(), "test")
-			build := exec.CommandContext(t.Context(), "go", "test", "-c", "-o", binary, "-vet=off", "-ldflags=-s -w", "-overlay", overlay, ".")
+			build := exec.CommandContext(t.Context(), "go", "test", "-c", "-tags=heavy", "-o", binary, "-vet=off", "-ldflags=-s -w", "-overlay", overlay, ".")
 			if out, err := build.CombinedOutput(); err != nil {
 				t.Fatalf("build: %v\n%s", err, out)
 			}

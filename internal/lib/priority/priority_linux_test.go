@@ -6,9 +6,12 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func TestTimersAreRelaxed(t *testing.T) {
+	tiertest.Heavy(t, "needs the right to see the slack of threads")
 	tasks, err := os.ReadDir("/proc/self/task")
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func addExec(s *Script, argv ...string) *Script {
@@ -95,6 +97,7 @@ func TestFailureNamesItsStep(t *testing.T) {
 }
 
 func TestChildIsProcess1OfItsNamespace(t *testing.T) {
+	tiertest.Heavy(t, "makes a namespace")
 	got, err := output(Attr{NewPID: true}, &Script{}, "echo $$")
 	if errors.Is(err, unix.EPERM) {
 		t.Skip("needs root that may make namespaces")

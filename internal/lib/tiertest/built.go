@@ -26,13 +26,16 @@ func Root(t testing.TB) string {
 	return s.root
 }
 
+// SourceDigest returns a hash of the files of the module at root, which changes with any source of a test.
+func SourceDigest(root string) (string, error) { return digestOf(os.DirFS(root)) }
+
 // Built returns the path of a file or directory that build creates at the path it is given. All test processes share
 // the result, below bin/built, until a source file changes, so do not modify it. A test named TestBuild… calls Built in
-// the first stage of make test, so that no compiler runs beside a real-time test. In the quick tier Built skips the
-// test.
+// the first stage of make test-all, so that no compiler runs beside a real-time test. In the quick tier Built skips
+// the test.
 func Built(t testing.TB, name string, build func(path string) error) string {
 	t.Helper()
-	Slow(t, "builds "+name)
+	Heavy(t, "builds "+name)
 	s, err := moduleSources()
 	if err != nil {
 		t.Fatal(err)
@@ -58,7 +61,7 @@ func Cache() string {
 // directory Cache.
 func Cached(t testing.TB, name string, build func(path string) error) string {
 	t.Helper()
-	Slow(t, "builds "+name)
+	Heavy(t, "builds "+name)
 	path, err := buildOnce(filepath.Join(Cache(), "built", name), runtime.Version(), build)
 	if err != nil {
 		t.Fatalf("build %s: %v", name, err)

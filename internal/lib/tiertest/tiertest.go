@@ -1,5 +1,6 @@
-// Package tiertest assigns a test to the test tiers of CONTRIBUTING.md. It also chooses the seeds of simulations, and
-// builds each program once for all tests that run it.
+// Package tiertest assigns a test to the test tiers of CONTRIBUTING.md. The build tag heavy selects the full tier, and
+// without it a test runs in the quick tier. The package also chooses the seeds of simulations, and builds each program
+// once for all tests that run it.
 package tiertest
 
 import (
@@ -8,26 +9,53 @@ import (
 	"testing"
 )
 
-// Slow skips the test in the quick tier. Why completes the sentence "the test …".
-func Slow(t testing.TB, why string) {
+// .ci/gotest finds these notes in the output of a test, and so learns what the quick tier has left to the full one.
+const (
+	NoteHeavy   = "needs -tags heavy: the test "
+	NoteReduced = "without -tags heavy, only a part of this test runs"
+)
+
+// Heavy skips the test in the quick tier. Call it first in a test that is slow, or that needs a privilege, an outside
+// program or an earlier release. Why completes the sentence "the test …".
+func Heavy(t testing.TB, why string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("not in the quick tier: the test " + why)
+	if !Full {
+		t.Skip(NoteHeavy + why)
+	}
+}
+
+// NeedRoot skips the test in the quick tier, whoever runs it, and for other users than root. Why completes the
+// sentence "the test needs root …".
+func NeedRoot(t testing.TB, why string) {
+	t.Helper()
+	Heavy(t, "needs root "+why)
+	if os.Geteuid() != 0 {
+		t.Skip("needs root " + why)
 	}
 }
 
 // Timed marks a test that asserts elapsed real time. Call it in the test function itself, where
-// .ci/gotest looks for it: make test then runs the test alone. The quick tier skips the test.
+// .ci/gotest looks for it: make test-all then runs the test alone. The quick tier skips the test.
 func Timed(t testing.TB) {
 	t.Helper()
-	Slow(t, "measures real time")
+	Heavy(t, "measures real time")
+}
+
+// Reduced reports whether the test runs in the quick tier, for a test that does less there. CI then runs the test again
+// in the full tier.
+func Reduced(t testing.TB) bool {
+	t.Helper()
+	if !Full {
+		t.Log(NoteReduced)
+	}
+	return !Full
 }
 
 // Seeds returns the seeds for n runs of a simulation: 1 to n, and a tenth of them in the quick tier. GANGLION_TEST_SEED
 // replaces the first seed, and GANGLION_SEEDS multiplies n.
 func Seeds(t testing.TB, n int) []uint64 {
 	t.Helper()
-	if testing.Short() {
+	if Reduced(t) {
 		n = (n + 9) / 10
 	}
 	first := positiveEnv(t, "GANGLION_TEST_SEED")
@@ -43,7 +71,7 @@ func Seeds(t testing.TB, n int) []uint64 {
 // chance.
 func TooFew(t testing.TB, format string, args ...any) {
 	t.Helper()
-	if testing.Short() || positiveEnv(t, "GANGLION_TEST_SEED") != 1 {
+	if Reduced(t) || positiveEnv(t, "GANGLION_TEST_SEED") != 1 {
 		t.Logf(format, args...)
 		return
 	}

@@ -13,7 +13,7 @@ import (
 
 func TestSeeds(t *testing.T) {
 	n := 3
-	if testing.Short() {
+	if !Full {
 		n = 21
 	}
 	for _, c := range []struct {

@@ -25,9 +25,9 @@ import (
 // Need skips the test in the quick tier, and where restic is not installed.
 func Need(t testing.TB) {
 	t.Helper()
-	tiertest.Slow(t, "runs restic")
+	tiertest.Heavy(t, "runs restic")
 	if _, err := exec.LookPath("restic"); err != nil {
-		t.Skip("needs restic: packaging/test-deps.sh installs it")
+		t.Skip("needs restic: make deps installs it")
 	}
 }
 
@@ -70,7 +70,7 @@ func S3(t testing.TB) Server {
 	program, err := exec.LookPath("minio")
 	if err != nil {
 		if program, err = exec.LookPath(filepath.Join(tiertest.Root(t), "bin", "minio", "bin", "minio")); err != nil {
-			t.Skip("needs minio: packaging/test-deps.sh installs it where micromamba is")
+			t.Skip("needs minio: make deps installs it where micromamba is")
 		}
 	}
 	user, password, dir := rand.Text()[:16], rand.Text(), t.TempDir()

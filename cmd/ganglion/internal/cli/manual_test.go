@@ -35,6 +35,7 @@ var manualPages = []string{
 // begins with the name of a file, types the commands of each console block at a terminal, and compares their output with the
 // page. With -update it writes the output into the page.
 func TestManualShowsRealOutput(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, name := range manualPages {
 		t.Run(filepath.Base(name), func(t *testing.T) {
 			path := filepath.Join(tiertest.Root(t), name)

@@ -24,6 +24,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/internal/front/engine"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
@@ -313,6 +314,7 @@ func TestMoveInTreatsDirectoriesAsVolumes(t *testing.T) {
 }
 
 func TestPlanDoesNotStartAStoppedDocker(t *testing.T) {
+	tiertest.Heavy(t, "depends on the dockerd of the machine")
 	socket := filepath.Join(t.TempDir(), "sock")
 	listener, err := net.Listen("unix", socket)
 	if err != nil {
@@ -333,6 +335,7 @@ func TestPlanDoesNotStartAStoppedDocker(t *testing.T) {
 }
 
 func TestCpKeepsOwners(t *testing.T) {
+	tiertest.Heavy(t, "checks more as root")
 	projectMesh(t, virtual.Config{Hosts: 1, Seed: 2, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		expect(t, m, 0, "ready", "", "apply "+composeDir(t, "shop", dbOf("ann")+dataVolume))
 		seed, back := seedDir(t), filepath.Join(t.TempDir(), "back")

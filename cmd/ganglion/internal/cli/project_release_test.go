@@ -15,6 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 var failovers = flag.Int("failovers", 3, "how often TestProjectKeepsItsFilesInAFailover loses a host")
@@ -28,6 +29,7 @@ func dataOfApp(m *virtual.Mesh, app string) topology.CopyData {
 // The shop writes a file, and then the row that names it. It deletes an old row, and then its file. So no order of the two
 // mirrors is right, and only one instant is.
 func TestProjectKeepsItsFilesInAFailover(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	projectMesh(t, virtual.Config{Hosts: 3, Seed: 4, Latency: 40 * time.Millisecond, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		const protection = "volumes: {data: {}, uploads: {}}\nx-ganglion: {mirror: {every: 5s}}\n"
 		expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", dbOf("shop")+service("web", "volumes: [uploads:/up]")+protection))

@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // onMesh runs a command line against a mesh in virtual time, and returns how long it
@@ -76,6 +77,7 @@ func missingHosts() []missingHost {
 // TestCommandsWithAHostMissing: with one host off, and then drained, every command ends soon
 // after the possible work is done, with accurate output and exit code 0.
 func TestCommandsWithAHostMissing(t *testing.T) {
+	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, tc := range missingHosts() {
 		t.Run(tc.name, func(t *testing.T) {
 			disks := map[string]map[string]string{"h1": {"disk": "slow"}, "h2": {"disk": "slow"}, "h3": {"disk": "fast"}}

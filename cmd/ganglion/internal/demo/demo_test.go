@@ -89,7 +89,7 @@ func TestChoosePortsAreDistinctAndFree(t *testing.T) {
 }
 
 func TestMeshDirAllowsRunningPrograms(t *testing.T) {
-	tiertest.Slow(t, "copies and runs its own binary")
+	tiertest.Heavy(t, "copies and runs its own binary")
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), strings.Repeat("long", 30)))
 	if err := os.MkdirAll(os.TempDir(), 0o755); err != nil {
 		t.Fatal(err)
@@ -161,7 +161,7 @@ func TestDemoChecksFailOnFalseConditions(t *testing.T) {
 // TestDemoFailsLoudly: if the mesh cannot start, the demo exits with 1, prints the host's log,
 // and leaves nothing behind.
 func TestDemoFailsLoudly(t *testing.T) {
-	tiertest.Slow(t, "copies and runs its own binary")
+	tiertest.Heavy(t, "copies and runs its own binary")
 	m, err := NewMesh("test", 1)
 	if err != nil {
 		t.Fatal(err)
@@ -189,7 +189,7 @@ func TestDemoFailsLoudly(t *testing.T) {
 
 // nginx overwrites its environment, and so do its workers.
 func TestCloseEndsCopiesWithoutAnEnvironment(t *testing.T) {
-	tiertest.Slow(t, "copies and runs its own binary")
+	tiertest.Heavy(t, "copies and runs its own binary")
 	m, err := NewMesh("test", 1)
 	if err != nil {
 		t.Fatal(err)
