@@ -27,7 +27,7 @@ func TestDataDirIsReplacedAndMoved(t *testing.T) {
 	a.pid("later")
 	was := a.pid("web")
 	a.kill()
-	a.must("rm", "-r", "/var/lib/ganglion")
+	a.removeDataDir()
 	a.must("mv", "/root/backup", "/var/lib/ganglion")
 	a.begin()
 	a.await("the end of what no app has", func() error {
@@ -41,7 +41,7 @@ func TestDataDirIsReplacedAndMoved(t *testing.T) {
 	a.kill()
 	rows := a.rows("/var/lib/private/ganglion")
 	a.must("cp", "-a", "/var/lib/ganglion", "/srv/ganglion")
-	a.must("rm", "-r", "/var/lib/ganglion")
+	a.removeDataDir()
 	a.flags = append(a.flags, "--data-dir", "/srv/ganglion")
 	a.begin()
 	a.restarted("web", was)
@@ -77,4 +77,13 @@ func (a agent) rows(dir string) int {
 		a.t.Fatal(err)
 	}
 	return n
+}
+
+// removeDataDir repeats the removal until it is whole, because the collector of output still creates files there.
+func (a agent) removeDataDir() {
+	a.t.Helper()
+	a.await("the removal of the data directory", func() error {
+		_, err := a.try("rm", "-rf", "/var/lib/ganglion")
+		return err
+	})
 }

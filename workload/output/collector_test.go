@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
@@ -36,6 +37,7 @@ func piped(t testing.TB, cfg Config) *Store {
 	t.Helper()
 	if cfg.Dir == "" {
 		cfg.Dir = filepath.Join(t.TempDir(), "output")
+		t.Cleanup(func() { waittest.RemoveAll(t, cfg.Dir) }) // the collector outlives its store
 	}
 	argv := []string{"/proc/self/exe", Command, cfg.Dir}
 	if cfg.MaxBytes > 0 {
@@ -234,6 +236,7 @@ func TestStoreCollectsIfNoCollectorStarts(t *testing.T) {
 
 // A full disk holds up no copy, and the output says how much is missing.
 func TestCollectorOnAFullDisk(t *testing.T) {
+	tiertest.Heavy(t, "mounts a file system")
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {
 		t.Skipf("needs the right to mount: %v", err)
@@ -379,7 +382,7 @@ func TestOutputGoesOnAfterItsDirectoryIsRemoved(t *testing.T) {
 	out, _ := opened(t, s)
 	fmt.Fprint(out, "a long first line\n")
 	filed(t, s, "line\n")
-	waittest.For(t, "remove the directory", func() error { return os.RemoveAll(filepath.Dir(s.Dir(web))) })
+	waittest.RemoveAll(t, filepath.Dir(s.Dir(web)))
 	fmt.Fprint(out, "next\n")
 	filed(t, s, "next\n")
 	if got, _ := merged(t, s, web, ReadOptions{}); got != "next\n" {

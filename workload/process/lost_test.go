@@ -117,9 +117,7 @@ func TestMovedDataDir(t *testing.T) {
 		t.Error("a copy was started beside that of an agent that runs")
 	}
 	twin.Close()
-	if err := os.RemoveAll(d.cfg.Dir); err != nil {
-		t.Fatal(err)
-	}
+	waittest.RemoveAll(t, d.cfg.Dir)
 	moved.InUse = nil
 	d = fresh(t, moved)
 	hs := adopt(t, d)

@@ -55,9 +55,7 @@ func TestMovedDataDir(t *testing.T) {
 	if err := twin.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.RemoveAll(dir); err != nil {
-		t.Fatal(err)
-	}
+	waittest.RemoveAll(t, dir)
 	d = fresh(t, elsewhere)
 	h := adoptOne(t, d)
 	if h.Instance().Pid != pid || d.Displaced()[s.ID] == "" {

@@ -4,6 +4,7 @@ package waittest
 
 import (
 	"errors"
+	"os"
 	"time"
 )
 
@@ -62,4 +63,11 @@ func True(cond func() bool) func() error {
 		}
 		return nil
 	}
+}
+
+// RemoveAll removes a directory in which another process or goroutine may still create files, such as the collector of
+// output. One call of os.RemoveAll fails if a file appears between its listing and its removal of a directory.
+func RemoveAll(t T, dir string) {
+	t.Helper()
+	For(t, "remove "+dir, func() error { return os.RemoveAll(dir) })
 }
