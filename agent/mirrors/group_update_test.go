@@ -46,7 +46,12 @@ func newShop(t *testing.T) *shop {
 		})
 	}
 
+	// A request that the holder has given up can arrive after its successor, and the home then cancels the successor. An
+	// agent repeats that round later, but these tests run each round once. So the requests for one copy take turns.
+	turns := map[string]*sync.Mutex{"/db": {}, "/web": {}}
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		turns[r.URL.Path].Lock()
+		defer turns[r.URL.Path].Unlock()
 		if serve, err := s.home.MirrorUpdateHandler(orders[0].Holder, workload.CopyID{App: r.URL.Path[1:]}); err == nil {
 			serve.ServeHTTP(w, r)
 		}
