@@ -23,6 +23,7 @@ func TestRepositoriesOfEarlierReleases(t *testing.T) {
 }`
 	for release, methods := range map[rig.Release]map[string]string{
 		rig.Level7Release: {"mirrored": ""},
+		rig.Level8Release: {"mirrored": "", "files": "files = true", "dumped": dump},
 		rig.LastRelease:   {"mirrored": "", "files": "files = true", "dumped": dump},
 	} {
 		t.Run(string(release), func(t *testing.T) {

@@ -107,7 +107,12 @@ host "*" {
 // the way back.
 func TestHostBlocksOfTwoReleases(t *testing.T) {
 	t.Parallel()
-	last, this := rig.Released(t, rig.LastRelease), rig.Binary(t)
+	for _, release := range []rig.Release{rig.Level8Release, rig.LastRelease} {
+		t.Run(string(release), func(t *testing.T) { mixHostBlocks(t, rig.Released(t, release), rig.Binary(t)) })
+	}
+}
+
+func mixHostBlocks(t *testing.T, last, this string) {
 	r := rig.New(t, 2) // the first alone votes
 	leader, follower := r.Hosts[0], r.Hosts[1]
 	leader.Binary, follower.Binary = last, this

@@ -33,10 +33,9 @@ func TestMain(m *testing.M) {
 func TestBuildBinary(t *testing.T) { rig.Binary(t) }
 
 func TestBuildReleases(t *testing.T) {
-	rig.Released(t, rig.LastRelease)
-	rig.Released(t, rig.Level7Release)
-	rig.Released(t, rig.Level6Release)
-	rig.Released(t, rig.FirstRelease)
+	for _, release := range []rig.Release{rig.LastRelease, rig.Level8Release, rig.Level7Release, rig.Level6Release, rig.FirstRelease} {
+		t.Run(string(release), func(t *testing.T) { rig.Released(t, release) })
+	}
 }
 
 func TestBuildImages(t *testing.T) {

@@ -64,9 +64,9 @@ app "due" {
 // messages.
 func TestHostsOfTwoReleasesMix(t *testing.T) {
 	t.Parallel()
-	last, first := rig.Released(t, rig.LastRelease), rig.Released(t, rig.FirstRelease)
-	t.Run("last", func(t *testing.T) { upgradeAndGoBack(t, last) })
-	t.Run("first", func(t *testing.T) { upgradeAndGoBack(t, first) })
+	t.Run("last", func(t *testing.T) { upgradeAndGoBack(t, rig.Released(t, rig.LastRelease)) })
+	t.Run("level 8", func(t *testing.T) { upgradeAndGoBack(t, rig.Released(t, rig.Level8Release)) })
+	t.Run("first", func(t *testing.T) { upgradeAndGoBack(t, rig.Released(t, rig.FirstRelease)) })
 }
 
 func upgradeAndGoBack(t *testing.T, before string) {
@@ -413,20 +413,22 @@ func (m *mix) checkLog(h *rig.Host) {
 // release uses /v1/loan and /v1/act in place of /v1/permit.
 func TestPermitsOfTwoReleases(t *testing.T) {
 	t.Parallel()
-	last, first := rig.Released(t, rig.LastRelease), rig.Released(t, rig.FirstRelease)
 	for _, c := range []struct {
-		name   string
-		old    int // index of the host that runs the binary
-		binary string
+		name    string
+		old     int // index of the host that runs the release
+		release rig.Release
 	}{
-		{"leader of the last", 0, last},
-		{"agent of the last", 1, last},
-		{"leader of the first", 0, first},
-		{"agent of the first", 1, first},
+		{"leader of the last", 0, rig.LastRelease},
+		{"agent of the last", 1, rig.LastRelease},
+		{"leader of level 8", 0, rig.Level8Release},
+		{"agent of level 8", 1, rig.Level8Release},
+		{"leader of the first", 0, rig.FirstRelease},
+		{"agent of the first", 1, rig.FirstRelease},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			binary := rig.Released(t, c.release)
 			r := rig.New(t, 2) // the first alone votes
-			r.Hosts[c.old].Binary = c.binary
+			r.Hosts[c.old].Binary = binary
 			r.Start()
 			leader, host := r.Hosts[0], r.Hosts[1]
 			leader.Must("mesh", "set", "reflex_stage=off")

@@ -1,6 +1,7 @@
 package rig
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -13,8 +14,10 @@ type Release string
 
 // docs/reference.md has the numbers of these commits.
 const (
-	// LastRelease is 0.4, the release before this one. Tests of mixed releases use it.
-	LastRelease Release = "27c567b"
+	// LastRelease is 0.5, the release before this one. Tests of mixed releases use it.
+	LastRelease Release = "d2ffad4"
+	// Level8Release is 0.4, the last one without proofs of backups.
+	Level8Release Release = "27c567b"
 	// Level7Release is 0.3. It is for tests of what level 8 changes in data and projects.
 	Level7Release Release = "0715f4f"
 	// Level6Release is 0.2. It has no projects, no event stream and no other feature of level 7, and
@@ -27,9 +30,14 @@ const (
 
 // Released builds the ganglion binary of a release from the history of the repository, and
 // returns its path, for Host.Binary. It skips the test where the history is not there, as in
-// an archive of the source.
+// an archive of the source. Each build takes minutes, so it also skips a test of any release
+// before LastRelease, unless GANGLION_TEST_RELEASES is all.
 func Released(t testing.TB, release Release) string {
 	t.Helper()
+	tiertest.Heavy(t, "builds an earlier release")
+	if release != LastRelease && os.Getenv("GANGLION_TEST_RELEASES") != "all" {
+		t.Skip("needs a release before the last one: make releases runs it")
+	}
 	commit := string(release)
 	if exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run() != nil {
 		t.Skipf("needs commit %s in the history of the repository", commit)
@@ -49,7 +57,7 @@ func Released(t testing.TB, release Release) string {
 // EachRecentRelease runs parallel subtests with the binaries of the releases that have projects,
 // mirrors and routes.
 func EachRecentRelease(t *testing.T, test func(t *testing.T, binary string)) {
-	for _, release := range []Release{Level7Release, LastRelease} {
+	for _, release := range []Release{Level7Release, Level8Release, LastRelease} {
 		t.Run(string(release), func(t *testing.T) {
 			t.Parallel()
 			test(t, Released(t, release))
