@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -54,7 +53,7 @@ func runDev(ctx context.Context, c *cli, n int, stream bool) (err error) {
 		}
 	}()
 
-	starting, cancel := context.WithTimeout(ctx, time.Minute)
+	starting, cancel := context.WithTimeout(ctx, demo.StallTimeout)
 	defer cancel()
 	if err := m.Start(starting); err != nil {
 		if ctx.Err() != nil {

@@ -25,9 +25,11 @@ func demoCommand(c *cli) *cobra.Command {
 	return &cobra.Command{
 		Use: "demo", Short: "Break a mesh on this machine, and time each recovery",
 		Long: `Starts a mesh of three hosts on loopback, each its own process, declares two
-apps that talk to each other, kills a copy, the leader and a whole host, ships a
-bad version, and prints how the mesh reacted and how long it took. It exits with 0
-only if every step passed, and leaves nothing behind.
+apps that talk to each other, kills the leader, lets a rule heal a copy on a host
+without a leader, kills a copy and a whole host, and ships a bad version. It prints
+how the mesh reacted and how long it took, and exits with 0 only if every step passed.
+A step fails after five minutes without progress. The demo leaves nothing behind,
+except one log file after a failure.
 
 In the last step a live program makes workers follow a queue. That needs a static,
 stripped binary, as in the packages, or Go and the source in the working directory.`,
@@ -36,7 +38,7 @@ stripped binary, as in the packages, or Go and the source in the working directo
 			paint := func(code string) func(string) string {
 				return func(s string) string { return c.colour(c.outIsTerminal, code, s) }
 			}
-			return demo.Run(cmd.Context(), demo.Output{Out: c.out, Errs: c.errs, Bold: paint(bold), Dim: paint(dim), Good: paint(green), Bad: paint(red)})
+			return demo.Run(cmd.Context(), demo.Output{Out: c.out, Bold: paint(bold), Dim: paint(dim), Good: paint(green), Bad: paint(red)})
 		},
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
-	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -39,8 +38,8 @@ type availability struct {
 // badVersionStep deploys a version that exits at once, and checks at the ports of the copies that the app stayed fully
 // available until the rollback.
 func (d *demo) badVersionStep(ctx context.Context) error {
-	h := d.mesh.hosts[slices.IndexFunc(d.mesh.hosts, (*localHost).isAlive)]
-	before, err := d.webStatus(ctx, h)
+	h := d.firstAliveHost()
+	before, err := d.awaitReady(ctx, h, "web")
 	if err != nil {
 		return err
 	}
@@ -66,7 +65,7 @@ func (d *demo) badVersionStep(ctx context.Context) error {
 
 	after, seen, err := d.probeUntilRolledBack(ctx, h, before, resp)
 	if err != nil {
-		return h.wrapError(err)
+		return err
 	}
 	d.narrator.printObservation(time.Since(begun), "it was rolled back: %s", textfile.OneLine(after.Rollout.Reason))
 
@@ -78,6 +77,9 @@ func (d *demo) badVersionStep(ctx context.Context) error {
 	case seen.minAnswering < before.Want:
 		return h.wrapError(fmt.Errorf("only %d of %d copies answered at the worst moment", seen.minAnswering, before.Want))
 	}
+	if after, err = d.awaitReady(ctx, h, "web"); err != nil {
+		return err
+	}
 	if err := errors.Join(kept.checkStillRunning(ctx), kept.checkListedAsReady(after)); err != nil {
 		return err
 	}
@@ -86,9 +88,10 @@ func (d *demo) badVersionStep(ctx context.Context) error {
 }
 
 // probeUntilRolledBack probes every copy repeatedly until the applied version has been rolled back.
-func (d *demo) probeUntilRolledBack(ctx context.Context, h *localHost, before topology.AppStatus, resp api.ApplyResponse) (topology.AppStatus, availability, error) {
-	seen := availability{minAnswering: len(before.Copies)}
-	for {
+func (d *demo) probeUntilRolledBack(ctx context.Context, h *localHost, before topology.AppStatus, resp api.ApplyResponse) (st topology.AppStatus, seen availability, err error) {
+	bad := resp.Versions["web"]
+	seen.minAnswering = len(before.Copies)
+	err = h.await(ctx, "roll back the bad version", func() (err error) {
 		answered := 0
 		for _, cp := range before.Copies {
 			if checkCopyAnswers(ctx, cp) == nil {
@@ -97,22 +100,21 @@ func (d *demo) probeUntilRolledBack(ctx context.Context, h *localHost, before to
 		}
 		seen.minAnswering, seen.probes = min(seen.minAnswering, answered), seen.probes+1
 
-		st, err := d.webStatus(ctx, h)
-		if err == nil {
-			d.trackResources(st)
-			reached := 0
-			for _, cp := range st.Copies {
-				if cp.Version == resp.Versions["web"] {
-					reached++
-				}
-			}
-			seen.maxUpdated = max(seen.maxUpdated, reached)
-			if r := st.Rollout; r.Failed == resp.Versions["web"] && r.Outcome == topology.OutcomeRolledBack {
-				return st, seen, nil
+		if st, err = h.client.Status(ctx, "web"); err != nil {
+			return err
+		}
+		d.trackResources(st)
+		reached := 0
+		for _, cp := range st.Copies {
+			if cp.Version == bad {
+				reached++
 			}
 		}
-		if !sleep.For(ctx, 20*time.Millisecond) {
-			return st, seen, fmt.Errorf("the bad version was not rolled back in time: %s", statustext.NotSteady(st))
+		seen.maxUpdated = max(seen.maxUpdated, reached)
+		if r := st.Rollout; r.Failed != bad || r.Outcome != topology.OutcomeRolledBack {
+			return errors.New(statustext.NotSteady(st))
 		}
-	}
+		return nil
+	})
+	return st, seen, err
 }

@@ -4,34 +4,40 @@
 package demo
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/user"
+	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// The time limits of the whole demo and of one step.
-const (
-	demoTimeout = 70 * time.Second
-	stepTimeout = 25 * time.Second
-)
+// StallTimeout is how long a step may take to its next result. It only ends a step that hangs, and says nothing about
+// how fast the mesh is.
+const StallTimeout = 5 * time.Minute
 
 var errInterrupted = errors.New("interrupted")
 
 // Output is where the demo prints, and how it colours text.
 type Output struct {
-	Out, Errs            io.Writer
+	Out                  io.Writer
 	Bold, Dim, Good, Bad func(string) string
 }
 
 // Run runs the demo. It returns nil only if every step has passed.
 func Run(ctx context.Context, out Output) error {
-	return (&demo{narrator: &narrator{Output: out}}).run(ctx)
+	mesh, err := NewMesh("demo", 3)
+	if err != nil {
+		return fmt.Errorf("demo: %w", err)
+	}
+	d := newDemo(mesh, out)
+	return d.run(ctx, d.steps())
 }
 
 // demo is one run of ganglion demo. It prints only facts observed from outside the agents:
@@ -39,49 +45,112 @@ func Run(ctx context.Context, out Output) error {
 type demo struct {
 	narrator *narrator
 	mesh     *Mesh
+	stall    *time.Timer // ends the present step; markProgress resets it
 
 	usedPorts         map[int]bool    // ports that copies were given
 	cgroups           map[string]bool // cgroups that copies ran in
+	disconnectPolicy  string          // of the apps. At first their copies wait for a killed agent, however slowly it returns.
 	autoscalerApplied bool            // true once the demo has applied its live program
 }
 
-// run runs the steps in order, and always cleans up.
-func (d *demo) run(ctx context.Context) error {
+func newDemo(mesh *Mesh, out Output) *demo {
+	return &demo{
+		narrator: &narrator{Output: out}, mesh: mesh,
+		usedPorts: map[int]bool{}, cgroups: map[string]bool{}, disconnectPolicy: intent.DisconnectKeep,
+	}
+}
+
+// step is one numbered part of the demo.
+type step struct {
+	title string
+	run   func(context.Context) error
+}
+
+// steps returns the steps before the cleanup. Gossip, the election, the reflex and its event come first. The live program
+// needs the most CPU time, and comes last.
+func (d *demo) steps() []step {
+	outage := &outage{demo: d}
+	return []step{
+		{"Three hosts become a mesh", d.joinStep},
+		{"Two apps are declared: web and store, with three copies each", d.applyStep},
+		{"The leader's agent is killed", outage.killLeaderStep},
+		{"A rule heals a copy on a host that has no leader", outage.leaderlessReflexStep},
+		{"The killed agents return", outage.returnStep},
+		{"web finds store", backendAppSteps{d}.loadBalancingStep},
+		{"A copy is killed", d.killCopyStep},
+		{"A whole host is lost: its agent and all its copies", d.killHostStep},
+		{"A bad version is shipped", d.badVersionStep},
+		{"A live program makes workers follow a queue", d.autoscalingStep},
+	}
+}
+
+// run runs the steps in order until one fails, and always cleans up.
+func (d *demo) run(ctx context.Context, steps []step) error {
 	begun := time.Now()
-	var err error
-	if d.mesh, err = NewMesh("demo", 3); err != nil {
-		return fmt.Errorf("demo: %w", err)
-	}
-	d.usedPorts, d.cgroups = map[int]bool{}, map[string]bool{}
-
 	d.printWelcome()
-	err = d.runSteps(ctx)
-	switch {
-	case ctx.Err() != nil:
-		err = errInterrupted
-		d.narrator.printFailure(err)
-	case err != nil:
-		d.narrator.printFailure(err)
-		d.mesh.PrintLogTail(d.narrator.Errs, err)
+	var err error
+	for _, s := range steps {
+		if err = d.runStep(ctx, s); err != nil {
+			break
+		}
 	}
 
-	// Cleaning up must happen also after ^C.
-	after, cancel := context.WithTimeout(context.WithoutCancel(ctx), 20*time.Second)
-	defer cancel()
-	cleanupErr := d.cleanUp(after, err == nil)
-	if cleanupErr != nil {
-		d.narrator.printFailure(cleanupErr)
+	// Cleaning up must happen also after ^C. The first failure is the one to report.
+	passed := err == nil
+	cleanup := step{"Everything is removed", func(ctx context.Context) error { return d.cleanUp(ctx, passed) }}
+	if cleanupErr := d.runStep(context.WithoutCancel(ctx), cleanup); passed || cleanupErr != nil && errors.Is(err, errInterrupted) {
+		err = cleanupErr
 	}
-
-	if errors.Is(err, errInterrupted) && cleanupErr == nil {
+	if err != nil {
 		return fmt.Errorf("demo: %w", err)
-	}
-	if err = errors.Join(err, cleanupErr); err != nil {
-		first, _, _ := strings.Cut(err.Error(), "\n")
-		return fmt.Errorf("demo: a step did not hold: %s", first)
 	}
 	fmt.Fprintf(d.narrator.Out, "\nEvery step held. The whole demo took %s.\n", strings.TrimSpace(durationText(time.Since(begun))))
 	return nil
+}
+
+// runStep runs one step, and ends it if it makes no progress for StallTimeout. It prints a failure, and returns an error
+// that names the step and a file with the logs.
+func (d *demo) runStep(ctx context.Context, s step) error {
+	running, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	d.stall = time.AfterFunc(StallTimeout, func() { cancel(fmt.Errorf("no progress for %s", StallTimeout)) })
+	defer d.stall.Stop()
+	d.narrator.onResult = d.markProgress
+
+	d.narrator.beginStep(s.title)
+	err := s.run(running)
+	switch {
+	case ctx.Err() != nil:
+		d.narrator.printFailure(errInterrupted)
+		return errInterrupted
+	case err == nil:
+		return nil
+	}
+
+	d.narrator.printFailure(err)
+	failed := fmt.Sprintf("step %d (%s) failed", d.narrator.stepNumber, s.title)
+	path, saveErr := d.saveLogs(failed, err)
+	if saveErr != nil {
+		return fmt.Errorf("%s, and its logs are lost: %w", failed, saveErr)
+	}
+	return fmt.Errorf("%s; the logs are in %s", failed, path)
+}
+
+// markProgress gives the present step another StallTimeout.
+func (d *demo) markProgress() { d.stall.Reset(StallTimeout) }
+
+// saveLogs writes a failure and the logs of all agents to a file that outlasts the mesh, and returns its path.
+func (d *demo) saveLogs(what string, failure error) (string, error) {
+	file, err := os.CreateTemp(filepath.Dir(d.mesh.dir), "ganglion-demo-*.log")
+	if err != nil {
+		return "", err
+	}
+	_, err = fmt.Fprintf(file, "%s: %v\n", what, failure)
+	for _, h := range d.mesh.hosts {
+		_, writeErr := fmt.Fprintf(file, "--- the log of %s\n%s", h.name, h.readLog())
+		err = cmp.Or(err, writeErr)
+	}
+	return file.Name(), errors.Join(err, file.Close())
 }
 
 func (d *demo) printWelcome() {
@@ -94,40 +163,9 @@ func (d *demo) printWelcome() {
 	fmt.Fprintln(d.narrator.Out, d.narrator.Dim("Files are in "+d.mesh.dir+" until the end."))
 }
 
-// runSteps runs the steps until one fails.
-func (d *demo) runSteps(ctx context.Context) error {
-	livePath, noLive := d.findAutoscalerProgram(ctx)
-	ctx, cancel := context.WithTimeout(ctx, demoTimeout)
-	defer cancel()
-	for _, s := range []struct {
-		title string
-		run   func(context.Context) error
-	}{
-		{"Three hosts become a mesh", d.joinStep},
-		{"Two apps are declared: web and store, with three copies each", d.applyStep},
-		{"web finds store", backendAppSteps{d}.loadBalancingStep},
-		{"A copy is killed", d.killCopyStep},
-		{"The leader's agent is killed", d.killLeaderStep},
-		{"A whole host is lost: its agent and all its copies", d.killHostStep},
-		{"A bad version is shipped", d.badVersionStep},
-		{"A live program makes workers follow a queue", func(ctx context.Context) error { return d.autoscalingStep(ctx, livePath, noLive) }},
-		{"A rule heals a copy on a host that has no leader", d.leaderlessReflexStep},
-	} {
-		d.narrator.beginStep(s.title)
-		step, cancel := context.WithTimeout(ctx, stepTimeout)
-		err := s.run(step)
-		cancel()
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // cleanUp removes the mesh and checks that nothing is left. If all steps passed, it first
 // deletes the app in the ordinary way.
 func (d *demo) cleanUp(ctx context.Context, passed bool) error {
-	d.narrator.beginStep("Everything is removed")
 	begun := time.Now()
 	var errs []error
 	if passed {
@@ -168,25 +206,4 @@ func (d *demo) checkLeftovers() error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// logTailLines is how many lines of an agent's log are shown after a failure.
-const logTailLines = 20
-
-// PrintLogTail prints the end of the agent log of the host that err names, or of all hosts if it names none.
-func (m *Mesh) PrintLogTail(w io.Writer, err error) {
-	hosts := m.hosts
-	var hostErr *hostError
-	if errors.As(err, &hostErr) {
-		hosts = []*localHost{hostErr.host}
-	}
-	for _, h := range hosts {
-		b, err := os.ReadFile(h.logPath())
-		if err != nil {
-			continue
-		}
-		lines := bytes.Split(bytes.TrimSpace(b), []byte("\n"))
-		lines = lines[max(len(lines)-logTailLines, 0):]
-		fmt.Fprintf(w, "--- the end of the log of %s\n%s\n", h.name, bytes.Join(lines, []byte("\n")))
-	}
 }

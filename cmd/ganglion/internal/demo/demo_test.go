@@ -148,12 +148,15 @@ func TestDemoChecksFailOnFalseConditions(t *testing.T) {
 	if _, err := processesOn(st, "h2"); err == nil {
 		t.Error("nothing to see, and no error")
 	}
-	if checkReadyElsewhere(t.Context(), st, "h1", 1) == nil || checkReadyElsewhere(t.Context(), st, "h2", 2) == nil {
-		t.Error("a copy on the lost host, or one too few, passed")
+	for want, problem := range map[int]string{1: "does not answer", 2: "1 copies instead of 2"} {
+		st.Want = want
+		if err := checkAllReady(t.Context(), st); err == nil || !strings.Contains(err.Error(), problem) {
+			t.Errorf("got %v, want %q", err, problem)
+		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := awaitNewProcess(ctx, me); err == nil {
+	if _, err := (&localHost{name: "h1"}).awaitNewProcess(ctx, me); err == nil {
 		t.Error("a successor where nobody answers")
 	}
 }

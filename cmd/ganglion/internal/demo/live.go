@@ -5,16 +5,15 @@ package demo
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os/exec"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 const (
@@ -28,44 +27,46 @@ const (
 	enqueuePath  = "/enqueue"
 	metricsPath  = "/metrics"
 	jobsPerBatch = 500
+
+	// applyAttempts is how often the demo tries to apply the program. Apply first runs it here with a time limit, which a
+	// busy machine can exceed.
+	applyAttempts = 10
 )
 
-// findAutoscalerProgram returns the path of the program that autoscales the demo's workers. Normally the ganglion binary itself
-// plays this role. The binary is unusable if go run linked it dynamically, or if debug information makes it too large. In
-// that case the result is the autoscaler's source directory, found with go list. The source is built once here, so that no
-// step waits for the compiler.
-func (d *demo) findAutoscalerProgram(ctx context.Context) (string, error) {
-	try := func(path string) (string, error) {
-		program, err := client.New(client.Config{}).Live().Prepare(ctx, client.LiveDeclaration{Path: path})
-		if err == nil {
-			program.Close()
-		}
-		return path, err
+// prepareAutoscaler returns the program that autoscales the demo's workers. Normally the ganglion binary itself plays this
+// role. The binary is unusable if go run linked it dynamically, or if debug information makes it too large. In that case
+// the program is built from its source directory, found with go list.
+func (d *demo) prepareAutoscaler(ctx context.Context, c *client.Client) (*client.LiveProgram, error) {
+	program, err := c.Live().Prepare(ctx, client.LiveDeclaration{Path: d.mesh.bin, Set: liveSet})
+	if err == nil {
+		return program, nil
 	}
 
-	path, err := try(d.mesh.bin)
-	if err == nil {
-		return path, nil
-	}
 	dir, listErr := exec.CommandContext(ctx, "go", "list", "-f", "{{.Dir}}", liveSource).Output()
 	if listErr != nil {
-		return "", fmt.Errorf("go does not find its source here, and this binary cannot be the program: %w", err)
+		return nil, fmt.Errorf("go does not find its source here, and this binary cannot be the program: %w", err)
 	}
-	fmt.Fprintln(d.narrator.Out, d.narrator.Dim("Building the live program for a later step."))
-	return try(strings.TrimSpace(string(dir)))
+	d.narrator.printAction("Go builds the program.")
+	return c.Live().Prepare(ctx, client.LiveDeclaration{Path: strings.TrimSpace(string(dir)), Set: liveSet})
 }
 
 // autoscalingStep demonstrates autoscaling. It has the leader run infra.Declare, adds jobs to the "queue" app, and checks
 // that the "worker" app scales up to match.
-func (d *demo) autoscalingStep(ctx context.Context, programPath string, skipReason error) error {
-	if skipReason != nil {
-		d.narrator.printAction("This step is left out: %v", skipReason)
-		return nil
-	}
-	h := d.mesh.hosts[slices.IndexFunc(d.mesh.hosts, (*localHost).isAlive)]
-	program, err := h.client.Live().Prepare(ctx, client.LiveDeclaration{Path: programPath, Set: liveSet})
+func (d *demo) autoscalingStep(ctx context.Context) error {
+	h := d.firstAliveHost()
+
+	// A busy machine needs minutes to pack and upload the program, so the client's notices count as progress. A build of
+	// the program gives none, and has no time limit.
+	onNotice := func() {}
+	uploader := client.New(client.Config{Addr: "unix:" + h.socket(), Notify: func(client.Notice) { onNotice() }})
+	defer uploader.Close()
+	d.stall.Stop()
+	program, err := d.prepareAutoscaler(ctx, uploader)
+	d.markProgress()
+	onNotice = d.markProgress
 	if err != nil {
-		return err
+		d.narrator.printAction("This step is left out: %v", err)
+		return nil
 	}
 	defer program.Close()
 
@@ -75,19 +76,20 @@ func (d *demo) autoscalingStep(ctx context.Context, programPath string, skipReas
 	if err != nil {
 		return err
 	}
-	if _, err := change.Wait(ctx, stepTimeout); err != nil {
-		return h.wrapError(err)
-	}
-	queue, err := h.client.Status(ctx, app.Name)
+	queue, err := d.awaitSteady(ctx, h, change, app.Name)
 	if err != nil {
-		return h.wrapError(err)
+		return err
 	}
-	d.trackResources(queue)
 
 	d.narrator.printAction("The Go function %s declares a worker for each 100 jobs that wait in the app queue.", liveSet)
 	begun := time.Now()
-	if _, err := program.Apply(ctx); err != nil {
-		return h.wrapError(err)
+	for range applyAttempts {
+		if _, err = program.Apply(ctx); err == nil {
+			break
+		}
+	}
+	if err != nil {
+		return h.wrapError(fmt.Errorf("apply the program: %w", cmp.Or(context.Cause(ctx), err)))
 	}
 	d.autoscalerApplied = true
 	if err := d.awaitWorkers(ctx, h, 1); err != nil {
@@ -108,27 +110,32 @@ func (d *demo) autoscalingStep(ctx context.Context, programPath string, skipReas
 
 // awaitWorkers waits until n copies of the "worker" app have a running process.
 func (d *demo) awaitWorkers(ctx context.Context, h *localHost, n int) error {
-	for {
+	return h.await(ctx, "wait for the workers", func() error {
 		st, err := h.client.Status(ctx, "worker")
+		if err != nil {
+			return err
+		}
+		d.trackResources(st)
 		running := 0
 		for _, cp := range st.Copies {
 			if _, err := processStartTime(cp.Pid); err == nil {
 				running++
 			}
 		}
-		if d.trackResources(st); running == n {
-			return nil
+		if running != n {
+			return fmt.Errorf("%d run instead of %d", running, n)
 		}
-		if !sleep.For(ctx, 20*time.Millisecond) {
-			return h.wrapError(fmt.Errorf("%d workers run instead of %d (%w)", running, n, cmp.Or(err, ctx.Err())))
-		}
-	}
+		return nil
+	})
 }
 
 // printWorkerScalingReason prints why the "worker" app was last scaled, as "ganglion why" reports it.
 func (d *demo) printWorkerScalingReason(ctx context.Context, h *localHost) error {
-	for {
+	return h.await(ctx, "ask why worker has its count", func() error {
 		why, err := h.client.Why(ctx, "worker")
+		if err != nil {
+			return err
+		}
 		for _, e := range why.Events {
 			p, _ := e.Payload() // p is nil after an error
 			if a, ok := p.(*events.IntentApplied); ok && a.Op == string(intent.OpChange) && a.Reason != "" {
@@ -136,8 +143,6 @@ func (d *demo) printWorkerScalingReason(ctx context.Context, h *localHost) error
 				return nil
 			}
 		}
-		if !sleep.For(ctx, 20*time.Millisecond) {
-			return h.wrapError(fmt.Errorf("why worker names no reason for its count (%w)", cmp.Or(err, ctx.Err())))
-		}
-	}
+		return errors.New("no event names a reason")
+	})
 }

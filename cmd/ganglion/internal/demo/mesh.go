@@ -18,7 +18,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
-	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
@@ -47,6 +46,8 @@ type localHost struct {
 	cmd    *exec.Cmd
 	exited chan struct{} // closed when the agent has ended
 	reaped sync.WaitGroup
+
+	finalLog []byte // the agent's log, as Close found it
 }
 
 // NewMesh makes the directory and chooses the ports of n hosts. It starts
@@ -151,9 +152,12 @@ func copyFile(to, from string) (err error) {
 	return errors.Join(err, out.Chmod(0o755), out.Close())
 }
 
-// formMesh starts all agents, creates the mesh on the first host, and joins the others to it.
-func (m *Mesh) formMesh(ctx context.Context) error {
+// StartAgents starts the agents that do not run, and waits until each answers.
+func (m *Mesh) StartAgents(ctx context.Context) error {
 	for _, h := range m.hosts {
+		if h.isAlive() {
+			continue
+		}
 		if err := h.startAgent(); err != nil {
 			return err
 		}
@@ -163,15 +167,26 @@ func (m *Mesh) formMesh(ctx context.Context) error {
 			return err
 		}
 	}
+	return nil
+}
 
+// formMesh starts all agents, creates the mesh on the first host, and joins the others to it.
+func (m *Mesh) formMesh(ctx context.Context) error {
+	if err := m.StartAgents(ctx); err != nil {
+		return err
+	}
 	made, err := m.hosts[0].client.Init(ctx, api.InitRequest{Name: m.name})
 	if err != nil {
 		return m.hosts[0].wrapError(fmt.Errorf("init: %w", err))
 	}
+
 	for _, h := range m.hosts[1:] {
-		req := api.JoinRequest{Seeds: []string{made.Seed}, Token: made.Token}
-		if _, err := h.client.Join(ctx, req); err != nil {
-			return h.wrapError(fmt.Errorf("join: %w", err))
+		err := h.await(ctx, "join", func() error {
+			_, err := h.client.Join(ctx, api.JoinRequest{Seeds: []string{made.Seed}, Token: made.Token})
+			return finalUnlessTransient(err)
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return nil
@@ -185,19 +200,19 @@ type Host struct {
 	Name, Socket   string
 	MeshPort, NATS int // mesh port and NATS client port, both on 127.0.0.1
 	Client         *client.Client
+	KillAgent      func() error // ends the agent as a crash would; its copies live on
 }
 
 // Hosts lists the hosts.
 func (m *Mesh) Hosts() (list []Host) {
 	for _, h := range m.hosts {
-		list = append(list, Host{Name: h.name, Socket: h.socket(), MeshPort: h.ports.mesh, NATS: h.ports.nats, Client: h.client})
+		list = append(list, Host{Name: h.name, Socket: h.socket(), MeshPort: h.ports.mesh, NATS: h.ports.nats, Client: h.client, KillAgent: h.kill})
 	}
 	return list
 }
 
 func (h *localHost) socket() string  { return filepath.Join(h.dir, "agent.sock") }
 func (h *localHost) dataDir() string { return filepath.Join(h.dir, "data") }
-func (h *localHost) logPath() string { return filepath.Join(h.dir, "agent.log") }
 
 // startAgent starts the host's agent as a child process, which is killed at the latest when this process exits.
 func (h *localHost) startAgent() error {
@@ -250,19 +265,13 @@ func EnvWithoutAgentSettings() []string {
 
 // awaitAgent waits until the agent answers.
 func (h *localHost) awaitAgent(ctx context.Context) error {
-	for {
-		if _, err := h.client.Version(ctx); err == nil {
-			return nil
+	return h.await(ctx, "start the agent", func() error {
+		_, err := h.client.Version(ctx)
+		if err != nil && !h.isAlive() {
+			return finalError{errors.New("it ended by itself")}
 		}
-		select {
-		case <-h.exited:
-			return h.wrapError(errors.New("the agent ended by itself"))
-		default:
-		}
-		if !sleep.For(ctx, 10*time.Millisecond) {
-			return h.wrapError(errors.New("the agent does not answer"))
-		}
-	}
+		return err
+	})
 }
 
 // isAlive reports whether the host's agent runs.
@@ -296,9 +305,9 @@ func (h *localHost) stop() error {
 	select {
 	case <-h.exited:
 		return nil
-	case <-time.After(10 * time.Second):
+	case <-time.After(endTimeout):
 	}
-	return errors.Join(h.wrapError(errors.New("the agent did not end 10s after SIGTERM")), h.kill())
+	return errors.Join(h.wrapError(fmt.Errorf("the agent did not end %s after SIGTERM", endTimeout)), h.kill())
 }
 
 // hostError is an error attributed to one host, whose agent log may explain it.
@@ -333,6 +342,7 @@ func (m *Mesh) Close() error {
 	for _, h := range m.hosts {
 		h.client.Close()
 		h.reaped.Wait()
+		h.finalLog = h.readLog()
 		errs = append(errs, secretfiles.RemoveAll(h.dataDir()), netns.Remove(netns.Config{Dir: netns.NamespaceMountDir(h.dataDir(), false)}))
 	}
 	return errors.Join(append(errs, artifact.RemoveStore(m.dir))...) // RemoveStore can also delete read-only unpacked packages

@@ -14,6 +14,7 @@ import (
 type narrator struct {
 	Output
 	stepNumber int
+	onResult   func() // called for each observation
 }
 
 // textWidth is the width of the column of text that precedes a measured time.
@@ -32,6 +33,7 @@ func (n *narrator) printAction(format string, args ...any) {
 
 // printObservation prints a verified observation and how long it took. A duration of 0 is left out.
 func (n *narrator) printObservation(took time.Duration, format string, args ...any) {
+	n.onResult()
 	text := fmt.Sprintf(format, args...)
 	line := "   " + n.Good("✓") + " " + text
 	if took > 0 {

@@ -3,7 +3,6 @@
 package demo
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,10 +12,8 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
 // probeCopy asks the process at a copy's port to identify itself.
@@ -31,7 +28,7 @@ func callCopy(ctx context.Context, cp topology.CopyStatus, path string) (copyRep
 func fetchReply(ctx context.Context, url string) (copyReply, error) {
 	var r copyReply
 	// Each request has its own connection, so that it reaches the current listener.
-	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return r, err
@@ -70,16 +67,15 @@ func (r copyReply) copyID(cp topology.CopyStatus) string {
 }
 
 // awaitNewProcess probes the port of a killed copy until another process answers, and returns its pid.
-func awaitNewProcess(ctx context.Context, victim topology.CopyStatus) (int, error) {
-	for {
+func (h *localHost) awaitNewProcess(ctx context.Context, victim topology.CopyStatus) (pid int, err error) {
+	err = h.await(ctx, "wait for a new process of "+victim.ID, func() error {
 		r, err := probeCopy(ctx, victim)
-		if err == nil && r.Pid != victim.Pid && r.copyID(victim) == victim.ID {
-			return r.Pid, nil
+		if pid = r.Pid; err == nil && (pid == victim.Pid || r.copyID(victim) != victim.ID) {
+			return fmt.Errorf("%s answers, as pid %d", r.copyID(victim), pid)
 		}
-		if !sleep.For(ctx, 200*time.Microsecond) {
-			return 0, fmt.Errorf("no other process answers for %s in time (%w)", victim.ID, cmp.Or(err, ctx.Err()))
-		}
-	}
+		return err
+	})
+	return pid, err
 }
 
 // process is the process of a copy. Its start time distinguishes it from a later process

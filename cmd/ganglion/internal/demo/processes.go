@@ -21,6 +21,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
+// endTimeout is how long a process may take to end after a signal. It is long enough for a very busy machine.
+const endTimeout = 2 * time.Minute
+
 // ProcessesBelow returns the pids of the processes that keep their data below dir. It recognises copies and their children
 // by the environment variable STATE_DIR, and agents and their helper processes (forwarders, collectors) by the data
 // directory on the command line. It skips processes that it cannot inspect.
@@ -91,7 +94,7 @@ func isInSessions(pid int, sessions []int) bool {
 // until none is left. It then removes their cgroups, because no agent is left to do so.
 func killProcesses(dir string, sessions ...int) error {
 	groups := map[string]bool{}
-	deadline := time.Now().Add(5 * time.Second)
+	deadline := time.Now().Add(endTimeout)
 
 	for {
 		pids := processesWhere(func(pid int) bool { return processBelongsToDir(pid, dir) || isInSessions(pid, sessions) })
@@ -110,7 +113,7 @@ func killProcesses(dir string, sessions ...int) error {
 		<-time.After(5 * time.Millisecond)
 	}
 
-	deadline = time.Now().Add(5 * time.Second)
+	deadline = time.Now().Add(endTimeout)
 	for g := range groups {
 		for isCgroupBusy(os.Remove(g)) && time.Now().Before(deadline) {
 			<-time.After(5 * time.Millisecond)

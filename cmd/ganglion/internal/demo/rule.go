@@ -3,15 +3,14 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
-	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -30,61 +29,38 @@ func restartWhenJammedRule() intent.Reflex {
 	return intent.Reflex{Name: jamRuleName, Output: jamLine, When: "output.matches_1m > 0", Act: []intent.Action{{Op: "restart"}}}
 }
 
-// leaderlessReflexStep leaves one host without a leader, and makes a copy there fail its requests. A reflex has to restart
-// the copy, and a NATS subscriber has to get the event.
-func (d *demo) leaderlessReflexStep(ctx context.Context) error {
-	alive := slices.DeleteFunc(slices.Clone(d.mesh.hosts), func(h *localHost) bool { return !h.isAlive() })
-	alone, other := alive[0], alive[1]
-	st, err := d.webStatus(ctx, alone)
-	if err != nil {
+// subscribe subscribes to a subject at the NATS server of this host. The caller closes the connection.
+func (h *localHost) subscribe(ctx context.Context, subject string) (conn *nats.Conn, subscription *nats.Subscription, err error) {
+	err = h.await(ctx, "subscribe to "+subject, func() (err error) {
+		if conn, err = nats.Connect(fmt.Sprint("nats://127.0.0.1:", h.ports.nats)); err != nil {
+			return err
+		}
+		if subscription, err = conn.SubscribeSync(subject); err == nil {
+			err = conn.Flush()
+		}
+		if err != nil {
+			conn.Close()
+		}
 		return err
-	}
-	copies, err := processesOn(st, alone.name)
-	if err != nil {
-		return err
-	}
-
-	begun := time.Now()
-	if err := other.kill(); err != nil {
-		return err
-	}
-	if err := alone.awaitNoLeader(ctx); err != nil {
-		return err
-	}
-	d.narrator.printObservation(time.Since(begun), "the agent of %s is killed too: %s is alone, and has no leader", other.name, alone.name)
-	if err := d.breakCopyAndAwaitRestart(ctx, alone, copies[0].copy); err != nil {
-		return alone.wrapError(err)
-	}
-
-	// Deleting the apps needs a leader.
-	if err := other.startAgent(); err != nil {
-		return err
-	}
-	_, err = awaitMesh(ctx, alone, func(m api.Mesh) bool { return m.Leader != "" })
-	return err
+	})
+	return conn, subscription, err
 }
 
+// breakCopyAndAwaitRestart makes a copy fail its requests, and waits for the restart by the rule and for the rule's event.
 func (d *demo) breakCopyAndAwaitRestart(ctx context.Context, h *localHost, victim topology.CopyStatus) error {
-	subscriber, err := nats.Connect(fmt.Sprint("nats://127.0.0.1:", h.ports.nats))
+	subject := "ganglion." + d.mesh.name + ".reflex." + jamRuleName + ".*.fired"
+	subscriber, fired, err := h.subscribe(ctx, subject)
 	if err != nil {
-		return fmt.Errorf("connect to NATS: %w", err)
+		return err
 	}
 	defer subscriber.Close()
-	subject := "ganglion." + d.mesh.name + ".reflex." + jamRuleName + ".*.fired"
-	fired, err := subscriber.SubscribeSync(subject)
-	if err == nil {
-		err = subscriber.Flush()
-	}
-	if err != nil {
-		return fmt.Errorf("subscribe to %s: %w", subject, err)
-	}
 
 	begun := time.Now()
 	if _, err := callCopy(ctx, victim, jamPath); err == nil {
 		return fmt.Errorf("%s still serves after %s", victim.ID, jamPath)
 	}
 	d.narrator.printAction("%s now fails its requests and logs %q, but passes its check.", victim.ID, jamLine)
-	pid, err := awaitNewProcess(ctx, victim)
+	pid, err := h.awaitNewProcess(ctx, victim)
 	if err != nil {
 		return err
 	}
@@ -92,7 +68,7 @@ func (d *demo) breakCopyAndAwaitRestart(ctx context.Context, h *localHost, victi
 
 	message, err := fired.NextMsgWithContext(ctx)
 	if err != nil {
-		return fmt.Errorf("wait for an event on %s: %w", subject, err)
+		return fmt.Errorf("wait for an event on %s: %w", subject, cmp.Or(context.Cause(ctx), err))
 	}
 	var event struct{ Data events.ReflexFired }
 	if err := json.Unmarshal(message.Data, &event); err != nil {

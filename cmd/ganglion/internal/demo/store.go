@@ -31,19 +31,28 @@ func (s backendAppSteps) app() intent.App {
 // answered.
 func (s backendAppSteps) loadBalancingStep(ctx context.Context) error {
 	d := s.demo
-	web, err := d.webStatus(ctx, d.mesh.hosts[0])
+	if _, err := d.awaitReady(ctx, d.mesh.hosts[0], store.Name()); err != nil {
+		return err
+	}
+	web, err := d.awaitReady(ctx, d.mesh.hosts[0], "web")
 	if err != nil {
 		return err
 	}
 
 	d.narrator.printAction("web has %s = %q, and started after store.", storeVariable, store.Addr("http"))
 	caller, hosts, begun := web.Copies[0], map[string]bool{}, time.Now()
-	for len(hosts) < len(d.mesh.hosts) {
+	err = d.hostByName(caller.Host).await(ctx, caller.ID+" calls store", func() error {
 		r, err := callCopy(ctx, caller, storePath)
 		if err != nil {
-			return d.hostByName(caller.Host).wrapError(fmt.Errorf("%s calls store: %w", caller.ID, err))
+			return err
 		}
-		hosts[r.Host] = true
+		if hosts[r.Host] = true; len(hosts) < len(d.mesh.hosts) {
+			return fmt.Errorf("only %d copies have answered", len(hosts))
+		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	d.narrator.printObservation(time.Since(begun), "%s has reached all three copies of store at that one address", caller.ID)
 	return nil
@@ -77,20 +86,10 @@ func startCallingBackendApp(ctx context.Context, callers processes) (stop func()
 
 // checkRequestsDuringHostLoss returns an error if more than one request to the backend app failed during the loss of a host. One failure is
 // allowed, because a request may have been in flight on the killed copy.
-func (s backendAppSteps) checkRequestsDuringHostLoss(ctx context.Context, h *localHost, calls backendCallCounts) error {
+func (s backendAppSteps) checkRequestsDuringHostLoss(calls backendCallCounts) error {
 	if calls.failed > 1 {
 		return fmt.Errorf("%d of %d calls of web to store failed; the last: %w", calls.failed, calls.made, calls.lastErr)
 	}
 	s.demo.narrator.printObservation(0, "meanwhile web called store %d times, and %d calls failed", calls.made, calls.failed)
-	return s.trackResources(ctx, h)
-}
-
-// trackResources records the ports and cgroups that the backend app uses, so that the cleanup can check that none is left.
-func (s backendAppSteps) trackResources(ctx context.Context, h *localHost) error {
-	st, err := h.client.Status(ctx, store.Name())
-	if err != nil {
-		return h.wrapError(err)
-	}
-	s.demo.trackResources(st)
 	return nil
 }

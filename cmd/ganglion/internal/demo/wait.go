@@ -3,14 +3,50 @@
 package demo
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
+
+// finalError is an error that does not pass with time, so await returns it at once.
+type finalError struct{ error }
+
+func (e finalError) Unwrap() error { return e.error }
+
+// finalUnlessTransient marks the error of a request as final, unless the same request may succeed later.
+func finalUnlessTransient(err error) error {
+	if err == nil || client.Transient(err) {
+		return err
+	}
+	return finalError{err}
+}
+
+// await calls check until it returns nil or a finalError, or until ctx ends. What names the awaited outcome in the error.
+func (h *localHost) await(ctx context.Context, what string, check func() error) error {
+	var last error
+	for begun := time.Now(); ; {
+		err := check()
+		if _, final := errors.AsType[finalError](err); final {
+			return h.wrapError(fmt.Errorf("%s: %w", what, err))
+		}
+		if err == nil {
+			return nil
+		}
+		if last == nil || ctx.Err() == nil { // the end of ctx may have cut this check short
+			last = err
+		}
+
+		// The pause adds at most 2 % to a measured time, and leaves a slow machine its CPU.
+		if !sleep.For(ctx, min(200*time.Microsecond+time.Since(begun)/50, 200*time.Millisecond)) {
+			return h.wrapError(fmt.Errorf("%s: %w: %w", what, context.Cause(ctx), last))
+		}
+	}
+}
 
 // Start starts the mesh. It waits until every host sees all others, the leader hears from all, and the mesh has as many
 // voters as its size calls for.
@@ -37,44 +73,48 @@ func (m *Mesh) Start(ctx context.Context) error {
 
 // awaitHosts waits until both this host and the leader see n hosts alive.
 func (h *localHost) awaitHosts(ctx context.Context, n int) error {
-	for _, read := range []func(context.Context) ([]api.Host, error){h.client.Local().Hosts, h.client.Hosts} {
-		for {
+	return h.await(ctx, "see all hosts", func() error {
+		for _, read := range []func(context.Context) ([]api.Host, error){h.client.Local().Hosts, h.client.Hosts} {
 			hosts, err := read(ctx)
-			alive := api.Alive(hosts)
-			if err == nil && alive == n {
-				break
+			if err != nil {
+				return err
 			}
-			if !sleep.For(ctx, 20*time.Millisecond) {
-				return h.wrapError(fmt.Errorf("timed out with %d of %d hosts alive (%w)", alive, n, cmp.Or(err, ctx.Err())))
+			if alive := api.Alive(hosts); alive != n {
+				return fmt.Errorf("%d of %d are alive", alive, n)
 			}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // awaitNoLeader waits until this host answers from its own state, because it reaches no leader.
 func (h *localHost) awaitNoLeader(ctx context.Context) error {
-	for {
+	return h.await(ctx, "notice the loss of the leader", func() error {
 		reads := h.client.Stale()
 		_, err := reads.Mesh(ctx)
-		if err == nil && reads.Leaderless != nil {
-			return nil
+		if err == nil && reads.Leaderless == nil {
+			return errors.New("the host still has one")
 		}
-		if !sleep.For(ctx, 20*time.Millisecond) {
-			return h.wrapError(fmt.Errorf("the host still has a leader (%w)", cmp.Or(err, ctx.Err())))
-		}
-	}
+		return err
+	})
 }
 
 // awaitMesh polls the given host until the status of the mesh satisfies the condition.
-func awaitMesh(ctx context.Context, h *localHost, condition func(api.Mesh) bool) (api.Mesh, error) {
-	for {
-		m, err := h.client.Mesh(ctx)
-		if err == nil && condition(m) {
-			return m, nil
+func awaitMesh(ctx context.Context, h *localHost, condition func(api.Mesh) bool) (m api.Mesh, err error) {
+	err = h.await(ctx, "wait for the leader and the voters", func() (err error) {
+		if m, err = h.client.Mesh(ctx); err == nil && !condition(m) {
+			return fmt.Errorf("the leader is %q, and %v vote", m.Leader, m.Voters)
 		}
-		if !sleep.For(ctx, 20*time.Millisecond) {
-			return m, h.wrapError(fmt.Errorf("the mesh is not as expected in time: leader %q, voters %v (%w)", m.Leader, m.Voters, cmp.Or(err, ctx.Err())))
-		}
-	}
+		return err
+	})
+	return m, err
+}
+
+// awaitChange waits until a change is done. Wait gives up on some delays that a slow machine causes, such as a host that
+// has not reported yet, so its errors are not final.
+func awaitChange[R any](ctx context.Context, h *localHost, what string, change *client.Change[R]) error {
+	return h.await(ctx, what, func() error {
+		_, err := change.Wait(ctx, StallTimeout)
+		return err
+	})
 }
