@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,7 +21,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/demo"
 	"github.com/ganglion-mesh/ganglion/events"
-	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
@@ -115,11 +115,13 @@ func TestMission(t *testing.T) {
 // ranAsNobody runs the test again in a process without privileges. It reports false if this root cannot change its user,
 // as in a user namespace, where it has no privileges either.
 func ranAsNobody(t *testing.T) bool {
-	self, err := os.Executable()
+	empty, err := demo.NewMesh("nobody", 0) // for its copy of this binary, which every user can run
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), rig.Public(t, self), "-test.run=^"+t.Name()+"$")
+	defer empty.Close()
+
+	cmd := exec.CommandContext(t.Context(), empty.Program(), "-test.run=^"+t.Name()+"$")
 	cmd.Dir, cmd.Env = "/", []string{"PATH=" + os.Getenv("PATH")}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	out, err := cmd.CombinedOutput()
@@ -155,13 +157,15 @@ func startMission(t *testing.T) *mission {
 	if err := mesh.StartAgents(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	return &mission{t: t, program: filepath.Join(mesh.Dir(), "ganglion"), alive: mesh.Hosts()}
+	return &mission{t: t, program: mesh.Program(), alive: mesh.Hosts()}
 }
 
 // must runs a command on a host, once, and returns its output.
 func (m *mission) must(h demo.Host, args ...string) string {
 	m.t.Helper()
-	cmd := exec.CommandContext(m.t.Context(), m.program, args...)
+	ctx, cancel := context.WithTimeout(m.t.Context(), waittest.Timeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, m.program, args...)
 	cmd.Env = []string{"GANGLION_ADDR=unix://" + h.Socket, "HOME=" + m.t.TempDir()}
 	out, err := cmd.CombinedOutput()
 	if err != nil {

@@ -31,7 +31,7 @@ how the mesh reacted and how long it took, and exits with 0 only if every step p
 A step fails after five minutes without progress. The demo leaves nothing behind,
 except one log file after a failure.
 
-In the last step a live program makes workers follow a queue. That needs a static,
+At the end a live program makes workers follow a queue. That needs a static,
 stripped binary, as in the packages, or Go and the source in the working directory.`,
 		Args: checkArgs(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -4,7 +4,7 @@
 package demo
 
 import (
-	"cmp"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -46,6 +46,7 @@ type demo struct {
 	narrator *narrator
 	mesh     *Mesh
 	stall    *time.Timer // ends the present step; markProgress resets it
+	failures []failure
 
 	usedPorts         map[int]bool    // ports that copies were given
 	cgroups           map[string]bool // cgroups that copies ran in
@@ -67,7 +68,7 @@ type step struct {
 }
 
 // steps returns the steps before the cleanup. Gossip, the election, the reflex and its event come first. The live program
-// needs the most CPU time, and comes last.
+// needs the most CPU time, and comes last before the deletion.
 func (d *demo) steps() []step {
 	outage := &outage{demo: d}
 	return []step{
@@ -81,6 +82,7 @@ func (d *demo) steps() []step {
 		{"A whole host is lost: its agent and all its copies", d.killHostStep},
 		{"A bad version is shipped", d.badVersionStep},
 		{"A live program makes workers follow a queue", d.autoscalingStep},
+		{"The apps are deleted", d.deleteStep},
 	}
 }
 
@@ -95,21 +97,25 @@ func (d *demo) run(ctx context.Context, steps []step) error {
 		}
 	}
 
-	// Cleaning up must happen also after ^C. The first failure is the one to report.
-	passed := err == nil
-	cleanup := step{"Everything is removed", func(ctx context.Context) error { return d.cleanUp(ctx, passed) }}
-	if cleanupErr := d.runStep(context.WithoutCancel(ctx), cleanup); passed || cleanupErr != nil && errors.Is(err, errInterrupted) {
-		err = cleanupErr
-	}
-	if err != nil {
+	// Cleaning up must happen also after ^C.
+	cleanupErr := d.runStep(context.WithoutCancel(ctx), step{"Everything is removed", d.cleanUp})
+	if errors.Is(err, errInterrupted) && cleanupErr == nil {
 		return fmt.Errorf("demo: %w", err)
+	}
+	if err != nil || cleanupErr != nil {
+		return d.reportFailure()
 	}
 	fmt.Fprintf(d.narrator.Out, "\nEvery step held. The whole demo took %s.\n", strings.TrimSpace(durationText(time.Since(begun))))
 	return nil
 }
 
-// runStep runs one step, and ends it if it makes no progress for StallTimeout. It prints a failure, and returns an error
-// that names the step and a file with the logs.
+// failure is a step that has failed.
+type failure struct {
+	step string // its number and title
+	err  error
+}
+
+// runStep runs one step, and ends it if it makes no progress for StallTimeout. It prints and records a failure.
 func (d *demo) runStep(ctx context.Context, s step) error {
 	running, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -121,35 +127,43 @@ func (d *demo) runStep(ctx context.Context, s step) error {
 	err := s.run(running)
 	switch {
 	case ctx.Err() != nil:
-		d.narrator.printFailure(errInterrupted)
-		return errInterrupted
+		err = errInterrupted
 	case err == nil:
 		return nil
+	default:
+		d.failures = append(d.failures, failure{fmt.Sprintf("step %d (%s)", d.narrator.stepNumber, s.title), err})
 	}
-
 	d.narrator.printFailure(err)
-	failed := fmt.Sprintf("step %d (%s) failed", d.narrator.stepNumber, s.title)
-	path, saveErr := d.saveLogs(failed, err)
-	if saveErr != nil {
-		return fmt.Errorf("%s, and its logs are lost: %w", failed, saveErr)
-	}
-	return fmt.Errorf("%s; the logs are in %s", failed, path)
+	return err
 }
 
 // markProgress gives the present step another StallTimeout.
 func (d *demo) markProgress() { d.stall.Reset(StallTimeout) }
 
-// saveLogs writes a failure and the logs of all agents to a file that outlasts the mesh, and returns its path.
-func (d *demo) saveLogs(what string, failure error) (string, error) {
+// reportFailure returns an error that names the first step that has failed, and a file with the logs.
+func (d *demo) reportFailure() error {
+	path, err := d.saveLogs()
+	if err != nil {
+		return fmt.Errorf("demo: %s failed, and its logs could not be saved: %w", d.failures[0].step, err)
+	}
+	return fmt.Errorf("demo: %s failed; the logs are in %s", d.failures[0].step, path)
+}
+
+// saveLogs writes the failures and the logs of all agents to a file beside the mesh's directory, and returns its path.
+func (d *demo) saveLogs() (string, error) {
 	file, err := os.CreateTemp(filepath.Dir(d.mesh.dir), "ganglion-demo-*.log")
 	if err != nil {
 		return "", err
 	}
-	_, err = fmt.Fprintf(file, "%s: %v\n", what, failure)
-	for _, h := range d.mesh.hosts {
-		_, writeErr := fmt.Fprintf(file, "--- the log of %s\n%s", h.name, h.readLog())
-		err = cmp.Or(err, writeErr)
+
+	var text bytes.Buffer
+	for _, f := range d.failures {
+		fmt.Fprintf(&text, "%s failed: %v\n", f.step, f.err)
 	}
+	for _, h := range d.mesh.hosts {
+		fmt.Fprintf(&text, "--- the log of %s\n%s", h.name, h.readLog())
+	}
+	_, err = text.WriteTo(file)
 	return file.Name(), errors.Join(err, file.Close())
 }
 
@@ -163,17 +177,10 @@ func (d *demo) printWelcome() {
 	fmt.Fprintln(d.narrator.Out, d.narrator.Dim("Files are in "+d.mesh.dir+" until the end."))
 }
 
-// cleanUp removes the mesh and checks that nothing is left. If all steps passed, it first
-// deletes the app in the ordinary way.
-func (d *demo) cleanUp(ctx context.Context, passed bool) error {
+// cleanUp removes the mesh and checks that nothing is left.
+func (d *demo) cleanUp(context.Context) error {
 	begun := time.Now()
-	var errs []error
-	if passed {
-		errs = append(errs, d.deleteStep(ctx))
-	}
-	errs = append(errs, d.mesh.Close())
-	errs = append(errs, d.checkLeftovers())
-	if err := errors.Join(errs...); err != nil {
+	if err := errors.Join(d.mesh.Close(), d.checkLeftovers()); err != nil {
 		return err
 	}
 	d.narrator.printObservation(time.Since(begun), "no process, no file and none of %d ports is left", len(d.usedPorts))

@@ -29,11 +29,11 @@ func TestKillProcessesFindsEscapees(t *testing.T) {
 	dir := t.TempDir()
 	start := func(env string, args ...string) *exec.Cmd {
 		cmd := exec.Command(args[0], args[1:]...)
-		cmd.Env = []string{env}
+		cmd.Env, cmd.SysProcAttr = []string{env}, &syscall.SysProcAttr{Setpgid: true}
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
+		t.Cleanup(func() { syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL); cmd.Wait() })
 		return cmd
 	}
 	start("STATE_DIR="+dir+"/h1/data/apps/web/0", "/bin/sh", "-c", "setsid sleep 1000 & exec sleep 1000")
@@ -89,7 +89,7 @@ func TestChoosePortsAreDistinctAndFree(t *testing.T) {
 }
 
 func TestMeshDirAllowsRunningPrograms(t *testing.T) {
-	tiertest.Heavy(t, "copies and runs its own binary")
+	tiertest.Slow(t, "copies and runs its own binary")
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), strings.Repeat("long", 30)))
 	if err := os.MkdirAll(os.TempDir(), 0o755); err != nil {
 		t.Fatal(err)
@@ -161,10 +161,10 @@ func TestDemoChecksFailOnFalseConditions(t *testing.T) {
 	}
 }
 
-// TestDemoFailsLoudly: if the mesh cannot start, the demo exits with 1, prints the host's log,
-// and leaves nothing behind.
+// TestDemoFailsLoudly: if the mesh cannot start, the error names the host, whose log has the
+// cause. Close leaves nothing behind.
 func TestDemoFailsLoudly(t *testing.T) {
-	tiertest.Heavy(t, "copies and runs its own binary")
+	tiertest.Slow(t, "copies and runs its own binary")
 	m, err := NewMesh("test", 1)
 	if err != nil {
 		t.Fatal(err)
@@ -192,7 +192,7 @@ func TestDemoFailsLoudly(t *testing.T) {
 
 // nginx overwrites its environment, and so do its workers.
 func TestCloseEndsCopiesWithoutAnEnvironment(t *testing.T) {
-	tiertest.Heavy(t, "copies and runs its own binary")
+	tiertest.Slow(t, "copies and runs its own binary")
 	m, err := NewMesh("test", 1)
 	if err != nil {
 		t.Fatal(err)

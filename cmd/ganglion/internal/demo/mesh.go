@@ -195,6 +195,9 @@ func (m *Mesh) formMesh(ctx context.Context) error {
 // Dir returns the directory that holds all files of the mesh.
 func (m *Mesh) Dir() string { return m.dir }
 
+// Program returns the path of the binary that the agents run.
+func (m *Mesh) Program() string { return m.bin }
+
 // Host holds the addresses and the client of one host of a Mesh.
 type Host struct {
 	Name, Socket   string

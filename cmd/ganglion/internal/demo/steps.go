@@ -210,19 +210,25 @@ func (d *demo) deleteStep(ctx context.Context) error {
 	}
 
 	for _, app := range apps {
-		err := h.awaitDeletion(ctx, app, func() error {
-			change, err := h.client.Delete(ctx, app)
-			if err == nil {
-				_, err = change.Wait(ctx, StallTimeout)
-			}
-			return err
-		})
-		if err != nil {
+		if err := h.deleteApp(ctx, app); err != nil {
 			return err
 		}
 	}
-	d.narrator.printObservation(time.Since(begun), "the apps were deleted and their copies have ended")
+	d.narrator.printObservation(time.Since(begun), "their copies have ended")
 	return nil
+}
+
+// deleteApp deletes an app, and waits until its copies have ended.
+func (h *localHost) deleteApp(ctx context.Context, app string) error {
+	var change *applyChange
+	err := h.awaitDeletion(ctx, app, func() (err error) {
+		change, err = h.client.Delete(ctx, app)
+		return err
+	})
+	if err != nil || change == nil {
+		return err
+	}
+	return awaitChange(ctx, h, "end the copies of "+app, change)
 }
 
 // awaitDeletion repeats a deletion whose outcome is unknown. If the repetition finds nothing, the first try has succeeded.
