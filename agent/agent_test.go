@@ -35,7 +35,7 @@ type host struct {
 // short, because socket paths are.
 func startHost(t *testing.T, name string, edit func(*Config)) *host {
 	t.Helper()
-	tiertest.Heavy(t, "starts real agents")
+	tiertest.Slow(t, "starts real agents")
 	dir, err := os.MkdirTemp("", "gan")
 	if err != nil {
 		t.Fatal(err)

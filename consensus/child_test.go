@@ -276,7 +276,7 @@ func leaderOf(t *testing.T, all []*process) *process {
 
 // Acknowledged writes survive when all servers are killed at once.
 func TestAcknowledgedWritesSurviveKillOfAll(t *testing.T) {
-	tiertest.Heavy(t, "starts processes")
+	tiertest.Slow(t, "starts processes")
 	all, leader := three(t)
 	const writes = 100
 	for i := range writes {
@@ -302,7 +302,7 @@ func TestAcknowledgedWritesSurviveKillOfAll(t *testing.T) {
 // A leader is paused while another takes over. After it resumes, it must not answer a new read
 // from its old state. Raft's VerifyLeader would allow that.
 func TestPausedLeaderServesNoStaleRead(t *testing.T) {
-	tiertest.Heavy(t, "pauses a process for seconds")
+	tiertest.Slow(t, "pauses a process for seconds")
 	all, old := three(t)
 	if _, err := old.ask(order{Do: "put", Key: "k", Value: "old"}); err != nil {
 		t.Fatal(err)

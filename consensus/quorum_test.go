@@ -359,7 +359,7 @@ func TestWipedVoterComesBackAsAnotherServer(t *testing.T) {
 }
 
 func TestServerMovesToAnotherAddress(t *testing.T) {
-	tiertest.Heavy(t, "moves a voter, which races inside hashicorp/raft")
+	tiertest.Slow(t, "moves a voter, which races inside hashicorp/raft")
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		leader := r.mesh(3)

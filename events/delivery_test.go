@@ -88,7 +88,7 @@ func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 // A route loses its bytes before either server notices. The subscriber at its other end gets the
 // events of the cut all the same, and none from before it twice.
 func TestEventsAreResentAfterAPartition(t *testing.T) {
-	tiertest.Heavy(t, "waits for routes")
+	tiertest.Slow(t, "waits for routes")
 	for _, how := range []string{"voter", "other host", "voter that restarts"} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()

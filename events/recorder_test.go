@@ -94,7 +94,7 @@ func TestIDsRiseWhateverTheClockDoes(t *testing.T) {
 
 // A write cut anywhere leaves everything before it, and the counter goes on.
 func TestTornTail(t *testing.T) {
-	tiertest.Heavy(t, "damages a file in many places")
+	tiertest.Slow(t, "damages a file in many places")
 	src := t.TempDir()
 	r := open(t, src)
 	for i := range 5 {
@@ -134,7 +134,7 @@ func TestTornTail(t *testing.T) {
 
 // A byte flipped anywhere costs at most the one record it is in.
 func TestDamagedRecordsAreSkipped(t *testing.T) {
-	tiertest.Heavy(t, "damages a file in many places")
+	tiertest.Slow(t, "damages a file in many places")
 	src := t.TempDir()
 	r := open(t, src)
 	for i := range 40 {

@@ -219,7 +219,7 @@ func consume(t *testing.T, js jetstream.JetStream, want []string) (others int) {
 // A consumer that is away while the voters change gets what it missed, also from a host that is
 // gone by then, and does not start over.
 func TestStreamFollowsTheVoters(t *testing.T) {
-	tiertest.Heavy(t, "clusters of JetStream elect leaders in real time")
+	tiertest.Slow(t, "clusters of JetStream elect leaders in real time")
 	t.Parallel()
 	m := newStreamMesh(t, "h1")
 	_, js := m.reader()
@@ -269,7 +269,7 @@ func TestStreamFollowsTheVoters(t *testing.T) {
 // The stream works without one voter, takes back one that has lost its replica, and outlives
 // reloads of the servers. A lone survivor that lagged is filled up from the recorders.
 func TestStreamOutlivesItsVoters(t *testing.T) {
-	tiertest.Heavy(t, "clusters of JetStream elect leaders in real time")
+	tiertest.Slow(t, "clusters of JetStream elect leaders in real time")
 	t.Parallel()
 	m := newStreamMesh(t, "h1", "h2", "h3")
 	h := startFeeding(t, "n1", StreamConfig{Upstream: m.upstream("n1")})

@@ -13,7 +13,7 @@ import (
 // A replica that was cut off describes the stream as it last saw it. A host that believed it would
 // send all its events again, and push those of other hosts out of a full stream.
 func TestLaggingReplicaDoesNotRewindAHost(t *testing.T) {
-	tiertest.Heavy(t, "waits for JetStream to notice that its leader is gone")
+	tiertest.Slow(t, "waits for JetStream to notice that its leader is gone")
 	t.Parallel()
 	m := newStreamMesh(t, "h1", "h2", "h3")
 	h := startFeeding(t, "n1", StreamConfig{Upstream: m.upstream("n1")})

@@ -57,7 +57,7 @@ func TestFileForm(t *testing.T) {
 // TestGoFormSaysTheSame runs each Go form as a user would, and compares its output with the
 // file form beside it.
 func TestGoFormSaysTheSame(t *testing.T) {
-	tiertest.Heavy(t, "compiles programs")
+	tiertest.Slow(t, "compiles programs")
 	bin := t.TempDir()
 	if out, err := exec.Command("go", "build", "-o", bin+string(filepath.Separator), "./...").CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)

@@ -317,7 +317,7 @@ func TestTagsSetWhileStartingArePublished(t *testing.T) {
 // A restarted host refutes the record that the others have of it. memberlist drops an update of
 // the host's own tags that such a refutation overtakes.
 func TestTagsSetDuringARefutationAreKept(t *testing.T) {
-	tiertest.Heavy(t, "simulates a large mesh or a long time")
+	tiertest.Slow(t, "simulates a large mesh or a long time")
 	inMesh(t, func(m *mesh) {
 		m.start(m.config(1))
 		for round := range 200 {

@@ -125,7 +125,7 @@ func (c lateConn) Read(b []byte) (int, error) {
 }
 
 func TestLargeMeshWaitsForALateHost(t *testing.T) {
-	tiertest.Heavy(t, "simulates a large mesh or a long time")
+	tiertest.Slow(t, "simulates a large mesh or a long time")
 	inMesh(t, func(m *mesh) {
 		const n = SmallMesh + 1
 		var late atomic.Int64
@@ -167,7 +167,7 @@ func TestStarvedHostBelievesAFailureThatLasts(t *testing.T) {
 
 // Refreshes of gauges reach all of forty hosts in the packets of probes and their answers.
 func TestRefreshesCauseNoPacket(t *testing.T) {
-	tiertest.Heavy(t, "simulates a large mesh or a long time")
+	tiertest.Slow(t, "simulates a large mesh or a long time")
 	inMesh(t, func(m *mesh) {
 		p := m.paced(40)
 		refresh := func(times int) {

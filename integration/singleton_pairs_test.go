@@ -72,7 +72,7 @@ func (c *campaign) next() (pair [2]fault, number int) {
 // singleton is back within the window of its timers. make soak sets a duration instead of a
 // count, and uses the default timers. No other test runs beside its agents.
 func TestSingletonsUnderFaults(t *testing.T) {
-	tiertest.Heavy(t, "needs real hosts")
+	tiertest.Slow(t, "needs real hosts")
 	c := &campaign{
 		timers: shortLease, least: *faultPairs, most: *faultPairs, end: time.Now().Add(patience),
 		rnd: rand.New(rand.NewPCG(4, 3+tiertest.Seeds(t, 1)[0])), worst: map[string]time.Duration{},

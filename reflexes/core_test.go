@@ -239,7 +239,7 @@ func at(facts []Reading, now Uptime) []Reading {
 
 // From an exit to its permit nothing is allocated.
 func TestExitAllocatesNothing(t *testing.T) {
-	tiertest.Heavy(t, "measures memory, which the race detector changes")
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	e := NewEngine(Config{Boot: "1", Seed: 1})
 	e.SetRules(0, compile(t, reviveRule))
 	now, count := time.Second, int64(0)

@@ -67,7 +67,7 @@ func (c *crash) answer() time.Duration {
 
 // Among a thousand rules nothing is allocated either, from an exit to its permit.
 func TestExitAmongAThousandRulesAllocatesNothing(t *testing.T) {
-	tiertest.Heavy(t, "measures memory, which the race detector changes")
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	c := crash{e: crowded(t, 1000), now: time.Second}
 	for range 300 { // the history is full by then
 		c.answer()

@@ -23,7 +23,7 @@ type build string
 const (
 	quickBuild build = "quick"
 	heavyBuild build = "heavy" // with the build tag of the full tier
-	raceBuild  build = "race"  // the quick tier under the race detector
+	raceBuild  build = "race"  // with that tag and the race detector; runs with -short
 )
 
 // suffix follows the names of the build's tests in the tables of times.
@@ -52,7 +52,7 @@ func (r runner) goTest(args ...string) []string {
 	case heavyBuild:
 		argv = append(argv, "-tags=heavy")
 	case raceBuild:
-		argv = append(argv, "-race")
+		argv = append(argv, "-tags=heavy", "-race")
 	}
 	return append(argv, args...)
 }

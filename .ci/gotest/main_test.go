@@ -48,7 +48,7 @@ func TestFastest(t *testing.T) {
 `
 
 func TestStagesOfAModule(t *testing.T) {
-	tiertest.Heavy(t, "compiles a module")
+	tiertest.Slow(t, "compiles a module")
 	dir := t.TempDir()
 	err := os.CopyFS(dir, fstest.MapFS{
 		"go.mod":                    {Data: []byte("module " + strings.TrimSuffix(module, "/") + "\n\ngo 1.26\n")},
@@ -115,7 +115,7 @@ func TestIdlePriority(t *testing.T) {
 }
 
 func TestListedJobsExist(t *testing.T) {
-	tiertest.Heavy(t, "reads all tests")
+	tiertest.Slow(t, "reads all tests")
 	pkgs, err := list("../..", []string{"./..."})
 	if err != nil {
 		t.Fatal(err)

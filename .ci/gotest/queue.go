@@ -73,17 +73,18 @@ func (r runner) jobs(pkgs []pkg, s stage) (jobs []job) {
 	return longFirst(jobs)
 }
 
-// quickJobs returns the queue of the quick tier, with one job for each package. The longest package
+// quickJobs returns the queue of the stages quick and race, with one job for each package. The longest package
 // has one for each test, so that it uses all cores.
 func (r runner) quickJobs(pkgs []pkg) (jobs []job) {
 	for _, p := range pkgs {
-		if p.dir == virtualAgents {
+		switch {
+		case p.dir == virtualAgents:
 			for s := range p.tests {
 				jobs = append(jobs, r.jobs([]pkg{p}, s)...)
 			}
-			continue
+		case len(p.tests) > 0:
+			jobs = append(jobs, job{p, p.dir, "-skip=^" + missionTest + "$"})
 		}
-		jobs = append(jobs, job{p, p.dir, "-skip=^" + missionTest + "$"})
 	}
 	return longFirst(jobs)
 }

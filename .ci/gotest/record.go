@@ -53,13 +53,15 @@ func (q *quickResults) whatIsLeft() string {
 `, q.heavy, len(q.reduced))
 }
 
-// recordPath is the file that lists the tests that the quick tier has run whole. Its first line is
-// the digest of their sources.
+// recordPath is the file that lists the tests that the quick tier has run whole. It begins with
+// recordHeading.
 func (r runner) recordPath() string { return filepath.Join(r.dir, "bin", "passed-whole.txt") }
+
+func (r runner) recordHeading() string { return fmt.Sprintf("sources %s, seed %d", r.digest, r.seed) }
 
 // saveRecord writes the record of the quick tier. Flags may have chosen subtests, so a run with flags records no test.
 func (r runner) saveRecord() {
-	lines := []string{r.digest}
+	lines := []string{r.recordHeading()}
 	if len(r.flags) == 0 {
 		lines = append(lines, r.report.quick.whole...)
 	}
@@ -73,8 +75,8 @@ func (r runner) saveRecord() {
 func (r runner) leaveOutRecorded(pkgs []pkg) {
 	text, _ := os.ReadFile(r.recordPath()) // without a record, all tests run
 	lines := strings.Split(string(text), "\n")
-	if lines[0] != r.digest {
-		r.report.print("make test has not run on these sources, so all tests run now\n")
+	if lines[0] != r.recordHeading() {
+		r.report.print("make test has not run on these sources with this seed, so all tests run now\n")
 		return
 	}
 	for _, p := range pkgs {

@@ -45,7 +45,7 @@ func TestRapid(t *testing.T)   { ran(t); t.Log("` + rapidNote + `20 tests") }
 `
 
 func TestRestRunsWhatTheQuickTierLeft(t *testing.T) {
-	tiertest.Heavy(t, "compiles a module")
+	tiertest.Slow(t, "compiles a module")
 	dir := t.TempDir()
 	err := os.CopyFS(dir, fstest.MapFS{
 		"go.mod":          {Data: []byte("module " + strings.TrimSuffix(module, "/") + "\n\ngo 1.26\n")},

@@ -27,7 +27,7 @@ const (
 	realtime stage = "realtime" // the other tests of all other packages
 	timed    stage = "timed"    // the tests that call tiertest.Timed
 
-	race        stage = "race"         // quick again, under the race detector
+	race        stage = "race"         // all tests but the slow ones, under the race detector
 	raceMission stage = "race-mission" // the same for missionPackages
 	raceLink    stage = "race-link"    // their binaries; implied
 )

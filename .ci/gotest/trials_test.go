@@ -10,7 +10,7 @@ import (
 )
 
 func TestTrialsResume(t *testing.T) {
-	tiertest.Heavy(t, "runs make and git")
+	tiertest.Slow(t, "runs make and git")
 	const makefile = `
 good:   ; @echo good >>bin/ran
 bad:    ; @echo bad >>bin/ran; test -e bin/fixed

@@ -20,7 +20,7 @@ import (
 // TestDamagedFilesOfRealCopies damages each of the agent's files about real processes, in each
 // way, while no agent runs. Running copies are adopted, and a finished job does not run again.
 func TestDamagedFilesOfRealCopies(t *testing.T) {
-	tiertest.Heavy(t, "runs real processes")
+	tiertest.Slow(t, "runs real processes")
 	r, open := realRig(t)
 	d := open()
 	r.boot()

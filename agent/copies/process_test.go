@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/process"
@@ -60,6 +61,7 @@ func realRig(t *testing.T) (r *rig, driver func() *process.Driver) {
 func ready(rep CopyReport) bool { return rep.Ready && rep.State == topology.CopyRunning }
 
 func TestManagerSupervisesRealProcesses(t *testing.T) {
+	tiertest.Heavy(t, "runs real processes")
 	r, open := realRig(t)
 	d := open()
 	r.boot()

@@ -43,7 +43,7 @@ func TestClockOfMostHosts(t *testing.T) {
 // A leader answers each report with the time. It must not compare the clocks of all hosts
 // for each of them.
 func TestClockIsNotReadForEachReport(t *testing.T) {
-	tiertest.Heavy(t, "measures memory, which the race detector changes")
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	o, now := newHostReports(paceOf(5)), time.Now()
 	for i := range 1000 {
 		o.store(api.Report{Host: strconv.Itoa(i), Boot: "b", Seq: 1, Clock: now.UnixMilli()}, now)

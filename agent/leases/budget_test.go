@@ -362,7 +362,7 @@ func TestBudgetHoldsWhereActsAreRefused(t *testing.T) {
 }
 
 func TestBudgetMutantsAreCaught(t *testing.T) {
-	tiertest.Heavy(t, "searches all seeds for each seeded bug")
+	tiertest.Slow(t, "searches all seeds for each seeded bug")
 	rule := fleeRule(t)
 	for _, b := range []bug{unasked, late, hasty, early, earlyGate, costless} {
 		caught := false

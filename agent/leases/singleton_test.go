@@ -73,7 +73,7 @@ func TestOneCopyAtAnyInstant(t *testing.T) {
 
 // Every part of the mechanism is needed: without it the same checks fail.
 func TestMutantsAreCaught(t *testing.T) {
-	tiertest.Heavy(t, "searches all seeds for each seeded bug")
+	tiertest.Slow(t, "searches all seeds for each seeded bug")
 	t.Parallel()
 	for _, bug := range []mutant{noKeeper, noWait, fromReceipt} {
 		t.Run(string(bug), func(t *testing.T) {

@@ -37,7 +37,7 @@ app "frail" {
 
 // TestPrometheusWatchesAMesh gives Prometheus nothing but the target list of one agent.
 func TestPrometheusWatchesAMesh(t *testing.T) {
-	tiertest.Heavy(t, "runs Prometheus")
+	tiertest.Slow(t, "runs Prometheus")
 	t.Parallel()
 	program, flag := need(t, "prometheus"), filepath.Join(openDir(t), "fail")
 	h1, h2, h3 := startHost(t, "h1", "127.0.0.1:0"), startHost(t, "h2", ":0"), startHost(t, "h3", loopback6()+":0")
@@ -124,7 +124,7 @@ func checkDashboard(t *testing.T, p prometheus) {
 }
 
 func TestPromtoolAcceptsMetricsAndRules(t *testing.T) {
-	tiertest.Heavy(t, "runs Prometheus")
+	tiertest.Slow(t, "runs Prometheus")
 	t.Parallel()
 	promtool(t, metrics.FullScrape(), "check", "metrics")
 	promtool(t, "", "check", "config", shipped+"prometheus.yml")
@@ -156,6 +156,7 @@ func TestShippedFilesNameOnlyMetricsThatExist(t *testing.T) {
 }
 
 func TestABadAddressFailsTheAgent(t *testing.T) {
+	tiertest.Heavy(t, "starts a real agent")
 	taken := must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer taken.Close()
 	cfg := hostConfig(t, "h1", "")

@@ -159,7 +159,7 @@ func TestTriers(t *testing.T) {
 
 // TestCostDoesNotGrow bounds the tries of a host and minute, in meshes of any size.
 func TestCostDoesNotGrow(t *testing.T) {
-	tiertest.Heavy(t, "simulates large meshes")
+	tiertest.Slow(t, "simulates large meshes")
 	for _, n := range []int{3, 10, 300} {
 		w := newWorld(n, 5)
 		w.pass(time.Minute)

@@ -155,7 +155,7 @@ func processCPU(t *testing.T) time.Duration {
 // The leader decides after every report: on a mesh of 1,000 hosts that must
 // stay far from a second even on a slow machine.
 func TestDecideIsFastEnough(t *testing.T) {
-	tiertest.Heavy(t, "builds a large mesh")
+	tiertest.Slow(t, "builds a large mesh")
 	s, obs := bigMesh(t, 1000, 100, 50)
 	if n := len(s.Placements()); n != 5000 {
 		t.Fatalf("%d placements", n)

@@ -353,7 +353,7 @@ func BenchmarkPlan(b *testing.B) {
 // A large plan converges within few decisions, with pacing. BenchmarkPlan measures its
 // duration, which in a test would depend on the machine's load.
 func TestPlanOfMany(t *testing.T) {
-	tiertest.Heavy(t, "builds a large mesh")
+	tiertest.Slow(t, "builds a large mesh")
 	s, obs, w := drainOfMany(t, 20)
 	p := Plan(s, obs, w)
 	if !p.Converged || !p.Paced || p.Steps > 40 || len(p.Moves) < 80 || len(p.Unplaced) > 0 {

@@ -27,7 +27,7 @@ type browser struct {
 
 // newBrowser fails the test at its end if the console has messages that nobody took.
 func newBrowser(t testing.TB) *browser {
-	tiertest.Heavy(t, "runs a browser")
+	tiertest.Slow(t, "runs a browser")
 	options := append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(need(t, "chromium")), chromedp.DisableGPU, chromedp.WindowSize(1280, 900),
 		chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-lcd-text", true),

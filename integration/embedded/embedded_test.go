@@ -99,7 +99,7 @@ type program struct {
 // start runs the program with three apps: db needs no helper, shop a forwarder, and single a keeper.
 func start(t *testing.T, name string) *program {
 	t.Helper()
-	tiertest.Heavy(t, "runs an agent in real time")
+	tiertest.Slow(t, "runs an agent in real time")
 	dir, err := os.MkdirTemp("", "emb") // short, for the socket
 	if err != nil {
 		t.Fatal(err)

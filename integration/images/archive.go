@@ -34,7 +34,7 @@ var Quick = Names[:5:5]
 // the image cannot be built, unless GANGLION_TEST_REQUIRE is all: then it fails.
 func Archive(t testing.TB, name string) string {
 	t.Helper()
-	tiertest.Heavy(t, "needs container images")
+	tiertest.Slow(t, "needs container images")
 	r, ok := recipes()[name]
 	if !ok {
 		t.Fatalf("build image %s: no such image; choose one of %v", name, Names)

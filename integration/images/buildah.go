@@ -18,7 +18,7 @@ import (
 // container runtime then. It skips the test where buildah cannot run.
 func BuildahEnv(t testing.TB) []string {
 	t.Helper()
-	tiertest.Heavy(t, "needs buildah")
+	tiertest.Slow(t, "needs buildah")
 	if _, err := exec.LookPath("buildah"); err != nil || os.Geteuid() != 0 {
 		check(t, "find buildah", unavailable("buildah and root are needed"))
 	}

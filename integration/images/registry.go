@@ -28,6 +28,8 @@ import (
 
 	"github.com/vishvananda/netns"
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // RegistryOptions says where a registry runs.
@@ -61,6 +63,7 @@ http: {addr: "127.0.0.1:0", secret: test}
 // StartRegistry starts an empty registry and returns when it listens. It skips the test as Archive does.
 func StartRegistry(t testing.TB, opt RegistryOptions) *Registry {
 	t.Helper()
+	tiertest.Heavy(t, "runs docker-registry")
 	program, err := exec.LookPath("docker-registry")
 	if err != nil {
 		check(t, "start registry", unavailable("docker-registry is missing; run make deps"))

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 // fakeSELinux gives a host stand-ins for the tools of SELinux. The result lists their calls.
@@ -49,6 +51,7 @@ const basePolicy = `
 
 // TestSELinuxModule compiles the module, and checks which paths it labels.
 func TestSELinuxModule(t *testing.T) {
+	tiertest.Heavy(t, "runs secilc")
 	if _, err := exec.LookPath("secilc"); err != nil {
 		t.Skip("needs secilc")
 	}

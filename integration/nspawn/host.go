@@ -92,7 +92,7 @@ func skip(t testing.TB, why string) {
 // Prepare returns the image of a host with these options, and makes it if it is missing.
 func Prepare(t testing.TB, opt Options) string {
 	t.Helper()
-	tiertest.Heavy(t, "boots a host")
+	tiertest.Slow(t, "boots a host")
 	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(10+len(opt.Packages))*time.Minute)
 	defer cancel()
 	image, err := imageWith(ctx, cmp.Or(opt.Debian, Debian12), opt.Packages)

@@ -101,7 +101,7 @@ func TestTwoHosts(t *testing.T) {
 
 // TestSweep checks that the leftovers of a dead test process are removed.
 func TestSweep(t *testing.T) {
-	tiertest.Heavy(t, "needs root")
+	tiertest.Slow(t, "needs root")
 	t.Setenv("GANGLION_TEST_CACHE", t.TempDir())
 	dead := filepath.Join(runDir(), "999999999-gt999999999-1")
 	ours := filepath.Join(runDir(), "1-other")

@@ -71,7 +71,7 @@ type virtualWorld struct {
 
 // inVirtualTime runs the steps of a history, and finishes it.
 func inVirtualTime(t *testing.T, rng *rand.Rand, shapes []shape, steps func(*history)) {
-	tiertest.Heavy(t, "mounts file systems")
+	tiertest.Slow(t, "mounts file systems")
 	tiertest.NeedRoot(t, "to mount a tmpfs for each host")
 	t.Setenv("PATH", restictest.HurriedPath(t))
 	w := &virtualWorld{book: newBook()}

@@ -112,7 +112,7 @@ var exampleView = regexp.MustCompile(`(?s)\{"time":.*?\n\n`)
 
 // TestDocsGo runs the Go examples as apply does, and checks that their output can be applied.
 func TestDocsGo(t *testing.T) {
-	tiertest.Heavy(t, "compiles programs")
+	tiertest.Slow(t, "compiles programs")
 	found := 0
 	for _, page := range pages(t) {
 		for _, f := range fenced(t, page, "go") {

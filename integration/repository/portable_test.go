@@ -41,7 +41,7 @@ func TestAgentCompilesForARM(t *testing.T) {
 // imports. It finds the same errors as a build, which takes minutes and is left to make release.
 func checkTypes(t *testing.T, system string) {
 	t.Helper()
-	tiertest.Heavy(t, "reads the sources of all dependencies")
+	tiertest.Slow(t, "reads the sources of all dependencies")
 	list := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,Module", "./cmd/ganglion")
 	list.Env, list.Stderr = append(os.Environ(), "GOOS="+system, "GOARCH=arm64", "CGO_ENABLED=0"), os.Stderr
 	out, err := list.Output()

@@ -34,7 +34,7 @@ const (
 // before LastRelease, unless GANGLION_TEST_RELEASES is all.
 func Released(t testing.TB, release Release) string {
 	t.Helper()
-	tiertest.Heavy(t, "builds an earlier release")
+	tiertest.Slow(t, "builds an earlier release")
 	if release != LastRelease && os.Getenv("GANGLION_TEST_RELEASES") != "all" {
 		t.Skip("needs a release before the last one: make releases runs it")
 	}

@@ -95,7 +95,7 @@ func RemoveBinary() {
 // New makes n hosts, h1 to hn, with a network and no agents.
 func New(t testing.TB, n int) *Rig {
 	t.Helper()
-	tiertest.Heavy(t, "needs real hosts")
+	tiertest.Slow(t, "needs real hosts")
 	if os.Getuid() != 0 {
 		t.Skip("needs root: hosts are network namespaces")
 	}

@@ -40,7 +40,7 @@ func TestBuildPrograms(t *testing.T) {
 
 // inPrivateRoot runs the test again in a private root, with a copy of the projects in dir.
 func inPrivateRoot(t *testing.T, dir string) {
-	tiertest.Heavy(t, "needs real hosts")
+	tiertest.Slow(t, "needs real hosts")
 	if os.Getuid() != 0 {
 		t.Skip("needs root: hosts are network namespaces")
 	}

@@ -35,7 +35,7 @@ func goSubscriber(t *testing.T) string {
 func TestBuildSubscriber(t *testing.T) { goSubscriber(t) }
 
 func TestOfficialClientsSubscribeAsTheManualSays(t *testing.T) {
-	tiertest.Heavy(t, "runs node")
+	tiertest.Slow(t, "runs node")
 	t.Parallel()
 	modules := filepath.Join(tiertest.Root(t), "bin/nats-node/node_modules")
 	_, noNode := exec.LookPath("node")

@@ -49,7 +49,7 @@ func AwaitServers(t testing.TB, hosts []*rig.Host, n int) {
 // Tool returns the directory of the nats tool. It skips the test where that is not installed.
 func Tool(t testing.TB) string {
 	t.Helper()
-	tiertest.Heavy(t, "runs the nats tool")
+	tiertest.Slow(t, "runs the nats tool")
 	for _, name := range []string{filepath.Join(tiertest.Root(t), "bin/nats/nats"), "nats"} {
 		if path, err := exec.LookPath(name); err == nil {
 			return filepath.Dir(path)

@@ -23,7 +23,7 @@ func TestColdStart(t *testing.T) {
 	for _, size := range []struct{ hosts, seeds int }{{1, 1}, {2, 2}, {3, 4}, {9, 1}, {50, 1}} {
 		t.Run(fmt.Sprintf("hosts=%d", size.hosts), func(t *testing.T) {
 			if size.hosts > 9 {
-				tiertest.Heavy(t, "takes seconds of CPU time for one history")
+				tiertest.Slow(t, "takes seconds of CPU time for one history")
 			}
 			seeds(t, size.seeds, func(t *testing.T, seed uint64) {
 				Run(t, Config{Hosts: size.hosts, Seed: seed}, func(t *testing.T, m *Mesh) { coldStart(t, m, seed) })

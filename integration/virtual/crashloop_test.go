@@ -17,7 +17,7 @@ import (
 // still restarted at the end of the hour, and emits events about once a minute. Other apps are
 // not affected. The same holds when a rule also restarts the app.
 func TestHourOfCrashLoop(t *testing.T) {
-	tiertest.Heavy(t, "takes seconds of CPU time for one history")
+	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	again := intent.Reflex{Name: "again", When: "exit.count > 0", Act: []intent.Action{{Op: "restart"}}}
 	for name, rules := range map[string][]intent.Reflex{"alone": nil, "with a reflex": {again}} {
 		t.Run(name, func(t *testing.T) { hourOfCrashLoop(t, rules) })

@@ -22,7 +22,7 @@ import (
 // TestLeaderWithAFullDisk proves the promise about a leader's full disk (L9). The file systems
 // are real and really full, and time is virtual. No copy stops in any case: Run checks that.
 func TestLeaderWithAFullDisk(t *testing.T) {
-	tiertest.Heavy(t, "mounts and fills file systems")
+	tiertest.Slow(t, "mounts and fills file systems")
 	t.Run("others have room", func(t *testing.T) {
 		onSmallDisks(t, 3, func(t *testing.T, m *Mesh) {
 			full := m.Leader()

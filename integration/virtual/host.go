@@ -188,7 +188,7 @@ const movesVoter = "may move a voter, which races inside hashicorp/raft"
 
 // Move gives a host that is switched off another address, and its agent seeds.
 func (h *Host) Move(addr string, seeds ...string) {
-	tiertest.Heavy(h.mesh.t, movesVoter)
+	tiertest.Slow(h.mesh.t, movesVoter)
 	h.rest()
 	h.Addr, h.seeds = addr, seeds
 }
@@ -198,7 +198,7 @@ func (h *Host) Move(addr string, seeds ...string) {
 func (h *Host) Clone() *Host {
 	t := h.mesh.t
 	t.Helper()
-	tiertest.Heavy(t, movesVoter)
+	tiertest.Slow(t, movesVoter)
 	if h.Up() {
 		t.Fatalf("clone %s: its agent runs", h.Name)
 	}

@@ -108,7 +108,7 @@ func (m *Mesh) byRole() (followers, others []*Host) {
 
 // Certificates last two minutes while apps change. The agent of one host is away for longer than that.
 func TestCertificatesRenewUnderLoad(t *testing.T) {
-	tiertest.Heavy(t, "takes seconds of CPU time for one history")
+	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	Run(t, Config{Hosts: 5, Seed: 1, CertificateLife: 2 * time.Minute}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		web := App("web", 10)

@@ -101,7 +101,7 @@ func followQueue(_ string, m *intent.Mesh, now intent.View) {
 // TestLiveLimitsHoldOverElections: the load changes at random, and leaders crash or are cut off. A
 // leader that is cut off declares an app that must never exist.
 func TestLiveLimitsHoldOverElections(t *testing.T) {
-	tiertest.Heavy(t, "takes seconds of CPU time for one history")
+	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	const changes, lowerAfter = 6, time.Minute
 	var deposedRuns atomic.Int64
 	var lowered, limited int
@@ -183,7 +183,7 @@ func TestLiveLimitsHoldOverElections(t *testing.T) {
 // TestUnreadChangesRunNoProgram: apps come and go, a host is drained and copies restart, while the
 // program reads only a label.
 func TestUnreadChangesRunNoProgram(t *testing.T) {
-	tiertest.Heavy(t, "takes seconds of CPU time for one history")
+	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	var q queue
 	var runs atomic.Int64
 	program := inProcess(func(_ string, m *intent.Mesh, now intent.View) {

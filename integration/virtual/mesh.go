@@ -28,6 +28,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -139,11 +140,16 @@ func Run(t *testing.T, cfg Config, f func(t *testing.T, m *Mesh)) {
 	})
 }
 
+// minFreeMemory is the free space that /dev/shm needs for all meshes that run at a time. Each voter
+// reserves 16 MiB, and a container has only 64 MiB there by default.
+const minFreeMemory = 2 << 30
+
 // tempDir returns a directory in memory if possible. The agents flush often, and disk speed is
 // not under test.
 func tempDir(t *testing.T) string {
 	base := "/dev/shm"
-	if st, err := os.Stat(base); err != nil || !st.IsDir() {
+	var fs syscall.Statfs_t
+	if err := syscall.Statfs(base, &fs); err != nil || fs.Bavail*uint64(fs.Bsize) < minFreeMemory {
 		base = ""
 	}
 	dir, err := os.MkdirTemp(base, "virtual-")

@@ -64,7 +64,7 @@ func TestNotifiesOfProjects(t *testing.T) {
 }
 
 func TestNotifyOnceAcrossElections(t *testing.T) {
-	tiertest.Heavy(t, "takes seconds of CPU time")
+	tiertest.Slow(t, "takes seconds of CPU time")
 	withHook(t, 3, func(t *testing.T, m *Mesh, k *hook) {
 		home := m.but(m.Leader())[0]
 		web := App("web", 1)
@@ -121,7 +121,7 @@ func TestNotifyOfALostQuorum(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(c.hosts, " hosts"), func(t *testing.T) {
 			if c.hosts > 3 {
-				tiertest.Heavy(t, "takes seconds of CPU time")
+				tiertest.Slow(t, "takes seconds of CPU time")
 			}
 			withHook(t, c.hosts, func(t *testing.T, m *Mesh, k *hook) {
 				voters := []*Host{m.Leader()}
@@ -161,7 +161,7 @@ func TestNotifyOfALostQuorum(t *testing.T) {
 }
 
 func TestNotifyOfAVoterThatIsCutOff(t *testing.T) {
-	tiertest.Heavy(t, "takes seconds of CPU time")
+	tiertest.Slow(t, "takes seconds of CPU time")
 	withHook(t, 3, func(t *testing.T, m *Mesh, k *hook) {
 		leader := m.Leader()
 		lone := m.but(leader)[0].Name

@@ -265,7 +265,7 @@ func TestCommonCause(t *testing.T) {
 // agent deaths. Their actions stay within the action budget (S7). None starts during a freeze
 // (S8) or while the failure gate (S9) is closed. Afterwards actions resume.
 func TestBudgetUnderFaults(t *testing.T) {
-	tiertest.Heavy(t, "takes seconds of CPU time for one history")
+	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	seeds(t, 1, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 5, Seed: seed, Surge: 1}, func(t *testing.T, m *Mesh) {
 			b := &budgetRun{t: t, m: m, rng: rand.New(rand.NewPCG(seed, 77)), deaths: map[string][]time.Time{}}

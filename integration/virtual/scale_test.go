@@ -35,7 +35,7 @@ type phase struct {
 // A mesh of whole agents goes through a join storm, a rolling update, and the loss of a rack and
 // of its leader. make scale runs it with 100 and 1,000 hosts.
 func TestScale(t *testing.T) {
-	tiertest.Heavy(t, "takes seconds of CPU time for one history")
+	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	if *scaleHosts == 0 {
 		runScale(t, 20)
 		return

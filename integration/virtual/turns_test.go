@@ -59,7 +59,7 @@ func fewest(t *testing.T, m *Mesh, app string, d time.Duration) (least, fell int
 // TestReflexesTakeTurns: all rules fire at once, but hosts restart ready copies one after
 // another, within the disruption budget (S5). This holds with and without a leader.
 func TestReflexesTakeTurns(t *testing.T) {
-	tiertest.Heavy(t, "takes seconds of CPU time for one history")
+	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	for _, c := range []struct{ parallel, lost int }{{1, 0}, {2, 0}, {1, 2}, {2, 2}} {
 		t.Run(fmt.Sprintf("parallel=%d,lost=%d", c.parallel, c.lost), func(t *testing.T) {
 			Run(t, Config{Hosts: 5, Seed: uint64(c.parallel)}, func(t *testing.T, m *Mesh) {

@@ -325,7 +325,7 @@ func TestConditionIsSharedByGoroutines(t *testing.T) {
 }
 
 func TestDirectAllocatesNothing(t *testing.T) {
-	tiertest.Heavy(t, "measures memory, which the race detector changes")
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	c, err := newVars(t).Compile("exit.signal == 'SIGKILL' && host.memory.available_ratio < 0.05 && app.restarts in [1, 2, 3]")
 	if err != nil {
 		t.Fatal(err)

@@ -129,7 +129,7 @@ func readNumberFile(t testing.TB, path string) int64 {
 
 // TestUsageAllocatesNothing in the steady state of one copy.
 func TestUsageAllocatesNothing(t *testing.T) {
-	tiertest.Heavy(t, "measures memory, which the race detector changes")
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	u, err := openUsage("/proc", Copy{ID: "web/1", PID: os.Getpid()}, cgroupDirs{})
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 
 // Linux 6.12 to 6.14 treat an error as later kernels treat a shutdown.
 func TestExt4ThatHasFailedIsReadOnly(t *testing.T) {
-	tiertest.Heavy(t, "makes file systems")
+	tiertest.Slow(t, "makes file systems")
 	if _, err := exec.LookPath("mkfs.ext4"); err != nil || os.Geteuid() != 0 {
 		t.Skip("needs root and mkfs.ext4")
 	}

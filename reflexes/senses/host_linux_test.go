@@ -86,7 +86,7 @@ func TestHostSenseWithoutItsFile(t *testing.T) {
 }
 
 func TestHostSensesAllocateNothing(t *testing.T) {
-	tiertest.Heavy(t, "measures memory, which the race detector changes")
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	cfg := HostConfig{Now: bootNow}
 	for _, s := range []Sense{must[Sense](t)(NewMemory(cfg)), must[Sense](t)(NewCPU(cfg)), must[Sense](t)(NewLoad(cfg)), must[Sense](t)(NewFileHandleUsage(cfg))} {
 		r, done := reader(t, s.(*procFilePoller))
@@ -131,7 +131,7 @@ func needPressure(t testing.TB) {
 // TestPressureOfTheCPU keeps more programs spinning than there are processors,
 // so that one of them always waits.
 func TestPressureOfTheCPU(t *testing.T) {
-	tiertest.Heavy(t, "keeps all cores busy")
+	tiertest.Slow(t, "keeps all cores busy")
 	needPressure(t)
 	p := must[*Pressure](t)(NewPressure(PressureConfig{Now: bootNow, Window: 2 * time.Second}))
 	wake, stop, err := p.armTriggers()

@@ -447,7 +447,7 @@ func TestMailboxIsBounded(t *testing.T) {
 }
 
 func TestMailboxAllocatesNothing(t *testing.T) {
-	tiertest.Heavy(t, "measures memory, which the race detector changes")
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	m := newMailbox(1, 10)
 	facts := []reflexes.Reading{newHostReading(reflexes.HostLoad, reflexes.Float(1), 0), newHostReading(reflexes.HostOOMCount, reflexes.Int(1), 0)}
 	var out []reflexes.Reading

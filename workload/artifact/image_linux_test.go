@@ -315,7 +315,7 @@ func TestCollectImages(t *testing.T) {
 }
 
 func TestZerosOfALayerBecomeHoles(t *testing.T) {
-	tiertest.Heavy(t, "compresses large files")
+	tiertest.Slow(t, "compresses large files")
 	s := imageStore(t)
 	layerOf := func(content string) storedImage {
 		return putImage(t, s, zstded(t, makeTar(t, member{name: "lastlog", body: content})))

@@ -123,7 +123,7 @@ func (r *repeated) Read(p []byte) (int, error) {
 }
 
 func TestLayerOfEndlessFiles(t *testing.T) {
-	tiertest.Heavy(t, "measures memory, which the race detector changes")
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	r := &repeated{header: makeTar(t, member{name: "some/empty/file"})[:512]}
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)

@@ -68,7 +68,7 @@ type rig struct {
 
 func launch(t *testing.T, change ...func(*exec.Cmd)) *rig {
 	t.Helper()
-	tiertest.Heavy(t, "runs a real keeper")
+	tiertest.Slow(t, "runs a real keeper")
 	dir, err := os.MkdirTemp("", "keeper-test-")
 	if err != nil {
 		t.Fatal(err)

@@ -44,7 +44,7 @@ var (
 )
 
 func newTestHost(t testing.TB) *Manager {
-	tiertest.Heavy(t, "changes the links of a real kernel")
+	tiertest.Slow(t, "changes the links of a real kernel")
 	if os.Getenv(insideVariable) == "" {
 		t.Skip("needs root and network namespaces")
 	}

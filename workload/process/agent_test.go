@@ -148,7 +148,7 @@ func runAgent(t *testing.T, role string, cfg agentConfig) map[string]int {
 // ends.
 func startAgent(t *testing.T, role string, cfg agentConfig) (*exec.Cmd, map[string]int) {
 	t.Helper()
-	tiertest.Heavy(t, "runs real copies")
+	tiertest.Slow(t, "runs real copies")
 	b, err := json.Marshal(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -226,7 +226,7 @@ func self(t testing.TB) string {
 
 // TestAsOrdinaryUser runs all of these tests again as nobody.
 func TestAsOrdinaryUser(t *testing.T) {
-	tiertest.Heavy(t, "repeats all tests of the package")
+	tiertest.Slow(t, "repeats all tests of the package")
 	needRoot(t)
 	tmp := dataDir(t)
 	if err := os.Chmod(tmp, 0o1777); err != nil {

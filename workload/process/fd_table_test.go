@@ -241,7 +241,7 @@ func TestRefusedFDTableLeavesThreadUnchanged(t *testing.T) {
 
 // An agent whose launchers cannot have tables of their own works all the same.
 func TestLaunchersWorkWithSharedFDTable(t *testing.T) {
-	tiertest.Heavy(t, "runs real copies")
+	tiertest.Slow(t, "runs real copies")
 	onThread(t, func() error {
 		if err := refuse(unix.SYS_PIDFD_GETFD); err != nil {
 			return err

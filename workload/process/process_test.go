@@ -85,7 +85,7 @@ func ownKeeper(t testing.TB) []string {
 
 func open(t testing.TB, cfg Config) *Driver {
 	t.Helper()
-	tiertest.Heavy(t, "runs real copies")
+	tiertest.Slow(t, "runs real copies")
 	if cfg.Host == "" {
 		cfg.Host = "h1"
 	}
@@ -179,6 +179,7 @@ func needRoot(t testing.TB) {
 func TestConforms(t *testing.T) { conform(t, "") }
 
 func TestImagesConform(t *testing.T) {
+	tiertest.Slow(t, "runs real containers")
 	if err := container.Available(); err != nil || !mayMount() {
 		t.Skipf("needs root that may mount: %v", err)
 	}
@@ -187,6 +188,7 @@ func TestImagesConform(t *testing.T) {
 
 // conform runs the suite of all drivers, with copies of an image unless that is empty.
 func conform(t *testing.T, image string) {
+	tiertest.Slow(t, "runs real copies")
 	volumes := volumePath
 	if os.Geteuid() != 0 || !mayMount() {
 		volumes = nil

@@ -302,6 +302,7 @@ func withoutCall(number uint32) error {
 
 // TestInSurroundings repeats the tests in a process that has other rights or settings.
 func TestInSurroundings(t *testing.T) {
+	tiertest.Heavy(t, "repeats the tests of the package with other rights")
 	if want, ok := os.LookupEnv("SANDBOX_TEST_UNENFORCED"); ok {
 		if got := strings.Join(MissingProtections(), ","); got != want {
 			t.Errorf("unenforced: got %q, want %q", got, want)
@@ -352,6 +353,7 @@ func TestInSurroundings(t *testing.T) {
 }
 
 func TestProgramDiesWithItsParent(t *testing.T) {
+	tiertest.Slow(t, "runs a real program")
 	if os.Getenv(guestVariable) != "" {
 		expect(t, load(t, guestPath(t)), Limits{Time: time.Hour}, "hang", "")
 		return

@@ -252,7 +252,7 @@ func BenchmarkManyFiles(b *testing.B) {
 // manyFiles copies a tree of small files and a sparse one of 10 GB. It returns by how much
 // the heap has grown.
 func manyFiles(t testing.TB, files, passes int) int64 {
-	tiertest.Heavy(t, "measures memory, which the race detector changes")
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	r := newRig(t)
 	const dirs = 10
 	var making sync.WaitGroup

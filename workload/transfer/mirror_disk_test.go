@@ -151,7 +151,7 @@ func run(argv ...string) error {
 // loopDisk mounts a new file system, and returns its image and its mount point.
 func loopDisk(t testing.TB, fs string) (image, dir string) {
 	t.Helper()
-	tiertest.Heavy(t, "makes file systems")
+	tiertest.Slow(t, "makes file systems")
 	needRoot(t)
 	image, dir = filepath.Join(t.TempDir(), "image"), t.TempDir()
 	size := map[string]string{"ext4": "16M", "xfs": "320M", "btrfs": "320M"}[fs]

@@ -70,7 +70,7 @@ type Authority struct {
 // Start starts a CA that runs until the test ends. It skips the test if pebble is not installed.
 func Start(t testing.TB, cfg Config) *Authority {
 	t.Helper()
-	tiertest.Heavy(t, "runs pebble")
+	tiertest.Slow(t, "runs pebble")
 	a := &Authority{t: t, cfg: cfg, program: filepath.Join(tiertest.Root(t), "bin", "pebble", "pebble"), dir: t.TempDir()}
 	if _, err := os.Stat(a.program); err != nil {
 		t.Skip("needs pebble: make deps installs it")

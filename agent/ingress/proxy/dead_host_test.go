@@ -58,7 +58,7 @@ func TestPostEndsWhenTheMeshDropsASilentHost(t *testing.T) {
 
 // The copy has also left the table, as one does whose agent is down.
 func TestBusyCopyIsNoSilentHost(t *testing.T) {
-	tiertest.Heavy(t, "outwaits silenceTime")
+	tiertest.Slow(t, "outwaits silenceTime")
 	t.Parallel()
 	const size = 20 << 20
 	r := onLoopback(t)

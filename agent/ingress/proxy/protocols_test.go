@@ -75,7 +75,7 @@ func TestWebSocket(t *testing.T) {
 
 // Both ends are Python's grpcio, which shares no code with net/http.
 func TestGRPC(t *testing.T) {
-	tiertest.Heavy(t, "starts Python")
+	tiertest.Slow(t, "starts Python")
 	t.Parallel()
 	const python, peer = "/usr/bin/python3", "testdata/grpc_peer.py"
 	if exec.Command(python, "-c", "import grpc").Run() != nil {
@@ -102,7 +102,7 @@ func TestGRPC(t *testing.T) {
 
 // The test is not parallel, because it reads the memory of the whole process.
 func TestLargeBodiesTakeLittleMemory(t *testing.T) {
-	tiertest.Heavy(t, "moves half a gigabyte")
+	tiertest.Slow(t, "moves half a gigabyte")
 	const size = 128 << 20
 	live := func() int64 {
 		var m runtime.MemStats

@@ -20,7 +20,7 @@ type host struct {
 }
 
 func newHost(t *testing.T) *host {
-	tiertest.Heavy(t, "changes the rules of a real kernel")
+	tiertest.Slow(t, "changes the rules of a real kernel")
 	runtime.LockOSThread() // the thread ends with the test
 	if _, err := exec.LookPath("iptables-nft"); err != nil || unix.Unshare(unix.CLONE_NEWNET) != nil {
 		t.Skip("needs root, network namespaces, iptables and nft")

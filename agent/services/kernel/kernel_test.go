@@ -63,7 +63,7 @@ func (h *host) sh(script string) string {
 }
 
 func newHost(t testing.TB, self, prefix string) *host {
-	tiertest.Heavy(t, "changes the rules of a real kernel")
+	tiertest.Slow(t, "changes the rules of a real kernel")
 	if _, err := exec.LookPath("nft"); err != nil || os.Getenv(insideVariable) == "" {
 		t.Skip("needs root, network namespaces and the nft command")
 	}

@@ -32,7 +32,7 @@ type space struct {
 }
 
 func newSpace(t *testing.T) *space {
-	tiertest.Heavy(t, "changes the links of a real kernel")
+	tiertest.Slow(t, "changes the links of a real kernel")
 	s := &space{t: t, work: make(chan func())}
 	made := make(chan error)
 	go func() {

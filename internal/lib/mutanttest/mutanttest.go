@@ -45,7 +45,7 @@ func Fit(t *testing.T, root string, bugs []Bug) {
 // assertion. The tests run in the given order, so name the quick ones first. The source files are not modified.
 func Caught(t *testing.T, root string, bugs []Bug, tests ...string) {
 	t.Helper()
-	tiertest.Heavy(t, "compiles the package once for each bug")
+	tiertest.Slow(t, "compiles the package once for each bug")
 	root, err := filepath.Abs(root) // an overlay needs absolute paths
 	if err != nil {
 		t.Fatal(err)

@@ -35,7 +35,7 @@ func SourceDigest(root string) (string, error) { return digestOf(os.DirFS(root))
 // the test.
 func Built(t testing.TB, name string, build func(path string) error) string {
 	t.Helper()
-	Heavy(t, "builds "+name)
+	Slow(t, "builds "+name)
 	s, err := moduleSources()
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +61,7 @@ func Cache() string {
 // directory Cache.
 func Cached(t testing.TB, name string, build func(path string) error) string {
 	t.Helper()
-	Heavy(t, "builds "+name)
+	Slow(t, "builds "+name)
 	path, err := buildOnce(filepath.Join(Cache(), "built", name), runtime.Version(), build)
 	if err != nil {
 		t.Fatalf("build %s: %v", name, err)
@@ -136,14 +136,14 @@ var moduleSources = sync.OnceValues(func() (moduleTree, error) {
 	return moduleTree{}, errors.New("find the module: no go.mod above the working directory")
 })
 
-// digestOf returns a hash of all files, except hidden ones and the build results in bin and dist.
+// digestOf returns a hash of all files, except the build results in bin and dist, and hidden files other than .ci.
 func digestOf(files fs.FS) (string, error) {
 	sum := sha256.New()
 	err := fs.WalkDir(files, ".", func(path string, e fs.DirEntry, err error) error {
 		if err != nil || path == "." {
 			return err
 		}
-		ignored := path == "bin" || path == "dist" || strings.HasPrefix(e.Name(), ".")
+		ignored := path == "bin" || path == "dist" || strings.HasPrefix(e.Name(), ".") && path != ".ci"
 		if ignored && e.IsDir() {
 			return fs.SkipDir
 		}

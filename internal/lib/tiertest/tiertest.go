@@ -12,15 +12,25 @@ import (
 // .ci/gotest finds these notes in the output of a test, and so learns what the quick tier has left to the full one.
 const (
 	NoteHeavy   = "needs -tags heavy: the test "
-	NoteReduced = "without -tags heavy, only a part of this test runs"
+	NoteReduced = "only a part of this test runs; all of it needs -tags heavy, without -short"
 )
 
-// Heavy skips the test in the quick tier. Call it first in a test that is slow, or that needs a privilege, an outside
-// program or an earlier release. Why completes the sentence "the test …".
+// Heavy skips the test in the quick tier. Call it first in a test that takes seconds of CPU time, or that needs a
+// privilege or an outside program. Why completes the sentence "the test …".
 func Heavy(t testing.TB, why string) {
 	t.Helper()
 	if !Full {
 		t.Skip(NoteHeavy + why)
+	}
+}
+
+// Slow is Heavy for a test that make race leaves out too, by the flag -short: one that is too slow under the race
+// detector, or that measures what the detector changes.
+func Slow(t testing.TB, why string) {
+	t.Helper()
+	Heavy(t, why)
+	if testing.Short() {
+		t.Skip("not with -short: the test " + why)
 	}
 }
 
@@ -38,17 +48,18 @@ func NeedRoot(t testing.TB, why string) {
 // .ci/gotest looks for it: make test-all then runs the test alone. The quick tier skips the test.
 func Timed(t testing.TB) {
 	t.Helper()
-	Heavy(t, "measures real time")
+	Slow(t, "measures real time")
 }
 
-// Reduced reports whether the test runs in the quick tier, for a test that does less there. CI then runs the test again
-// in the full tier.
+// Reduced reports whether the test runs in the quick tier or with -short, for a test that does less there. CI then runs
+// the test again in full.
 func Reduced(t testing.TB) bool {
 	t.Helper()
-	if !Full {
-		t.Log(NoteReduced)
+	if Full && !testing.Short() {
+		return false
 	}
-	return !Full
+	t.Log(NoteReduced)
+	return true
 }
 
 // Seeds returns the seeds for n runs of a simulation: 1 to n, and a tenth of them in the quick tier. GANGLION_TEST_SEED

@@ -13,7 +13,7 @@ import (
 
 func TestSeeds(t *testing.T) {
 	n := 3
-	if !Full {
+	if !Full || testing.Short() {
 		n = 21
 	}
 	for _, c := range []struct {
@@ -52,7 +52,7 @@ func TestOneBuildForEachDigest(t *testing.T) {
 }
 
 func TestDigestFollowsSourcesOnly(t *testing.T) {
-	for path, changes := range map[string]bool{"a.go": true, "page/bin/x.js": true, "bin/x": false, "dist/x": false, ".git/x": false} {
+	for path, changes := range map[string]bool{"a.go": true, "page/bin/x.js": true, ".ci/x.go": true, "bin/x": false, "dist/x": false, ".git/x": false} {
 		files := fstest.MapFS{"a.go": {}}
 		before, _ := digestOf(files)
 		files[path] = &fstest.MapFile{Data: []byte("x")}

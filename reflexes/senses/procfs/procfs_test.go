@@ -271,7 +271,7 @@ var reads = []struct {
 }
 
 func TestReadingAllocatesNothing(t *testing.T) {
-	tiertest.Heavy(t, "measures memory, which the race detector changes")
+	tiertest.Slow(t, "measures memory, which the race detector changes")
 	for _, r := range reads {
 		f, err := Open(r.path, 4<<10)
 		if err != nil {

@@ -25,7 +25,7 @@ import (
 // Need skips the test in the quick tier, and where restic is not installed.
 func Need(t testing.TB) {
 	t.Helper()
-	tiertest.Heavy(t, "runs restic")
+	tiertest.Slow(t, "runs restic")
 	if _, err := exec.LookPath("restic"); err != nil {
 		t.Skip("needs restic: make deps installs it")
 	}

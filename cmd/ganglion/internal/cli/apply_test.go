@@ -198,7 +198,7 @@ func TestApplySources(t *testing.T) {
 
 // Apply runs the compiler for a Go program.
 func TestBuildAndApplyGoPrograms(t *testing.T) {
-	tiertest.Heavy(t, "compiles programs")
+	tiertest.Slow(t, "compiles programs")
 	f := newFakeAgent(t)
 	f.answer("POST /v1/apply", api.ApplyResponse{})
 	compiling := invocation{env: map[string]string{"GANGLION_ADDR": f.addr}, limit: 10 * time.Minute}

@@ -126,7 +126,7 @@ func TestApplyBuilds(t *testing.T) {
 }
 
 func TestApplyWithBuildah(t *testing.T) {
-	tiertest.Heavy(t, "runs buildah")
+	tiertest.Slow(t, "runs buildah")
 	buildah, err := exec.LookPath("buildah")
 	if err != nil || os.Geteuid() != 0 {
 		t.Skip("needs buildah and root")

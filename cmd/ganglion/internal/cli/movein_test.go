@@ -159,8 +159,10 @@ func ownerAndMode(t *testing.T, path string) string {
 // giveAway gives a file an unusual mode, and another owner if the test may.
 func giveAway(t *testing.T, path string, mode os.FileMode) {
 	t.Helper()
-	if err := os.Chown(path, 33, 34); err != nil && os.Geteuid() == 0 {
-		t.Fatal(err)
+	if !tiertest.Reduced(t) && os.Geteuid() == 0 {
+		if err := os.Chown(path, 33, 34); err != nil {
+			t.Fatal(err)
+		}
 	}
 	if err := os.Chmod(path, mode); err != nil {
 		t.Fatal(err)

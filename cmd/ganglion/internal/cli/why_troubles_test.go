@@ -229,7 +229,7 @@ var troublesElsewhere = []trouble{
 // TestWhyBeginsWithTheAnswer causes one trouble in each mesh. The first three lines of why must
 // name the cause, their command must work as it is printed, and the apps must then be well.
 func TestWhyBeginsWithTheAnswer(t *testing.T) {
-	tiertest.Heavy(t, "forms a mesh for each of many troubles")
+	tiertest.Slow(t, "forms a mesh for each of many troubles")
 	disks := map[string]map[string]string{"h1": {"disk": "slow"}, "h2": {"disk": "slow"}, "h3": {"disk": "fast"}}
 	for _, tc := range slices.Concat(ownTroubles, troublesElsewhere) {
 		t.Run(tc.name, func(t *testing.T) {
