@@ -234,7 +234,7 @@ func (b *bus) unwatch(unit string) {
 }
 
 // send calls a method of an object of PID 1 and stores its answer in out. During a daemon-reexec, send waits for PID 1
-// and repeats a call that could not be written. It also repeats a call whose answer was lost, unless that could start a
+// and repeats a call that PID 1 has not read. It also repeats a call whose answer was lost, unless that could start a
 // unit or send a signal twice.
 func (b *bus) send(ctx context.Context, path dbus.ObjectPath, method string, args []any, out ...any) error {
 	return b.sendWithin(ctx, pid1.CallTimeout, path, method, args, out...)
@@ -250,7 +250,7 @@ func (b *bus) sendWithin(ctx context.Context, timeout time.Duration, path dbus.O
 		conn, err := b.connection()
 		if err == nil {
 			err = conn.Object(pid1.Name, path).CallWithContext(ctx, method, 0, args...).Store(out...)
-			if again := errors.Is(err, syscall.EPIPE) || repeatable && isConnectionLost(err); !again {
+			if again := wasNotRead(err) || repeatable && isConnectionLost(err); !again {
 				return err
 			}
 		} else if errors.Is(err, ErrClosed) || !b.wasConnected() {
@@ -300,6 +300,12 @@ func isNoUnit(err error) bool { return isBusError(err, "NoSuchUnit") || isBusErr
 func isBusError(err error, name string) bool {
 	busErr, ok := errors.AsType[dbus.Error](err)
 	return ok && busErr.Name == pid1.Name+"."+name
+}
+
+// wasNotRead reports whether PID 1 closed the connection without reading a call. Either the write fails, or the kernel
+// resets the connection, which a Unix socket does only if its peer leaves data unread.
+func wasNotRead(err error) bool {
+	return errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)
 }
 
 // isConnectionLost reports whether the connection ended before a call had its answer.
