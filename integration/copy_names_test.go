@@ -47,6 +47,7 @@ type namedCopies struct {
 }
 
 func newNamedCopies(t *testing.T) *namedCopies {
+	tiertest.Slow(t, "needs real hosts")
 	for _, tool := range []string{"cc", "musl-gcc", "dnsmasq"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("needs the %s command", tool)

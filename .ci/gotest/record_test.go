@@ -22,6 +22,7 @@ import (
 	"fmt"
 	"os"
 	"testing"
+	"testing/synctest"
 )
 
 func ran(t *testing.T) {
@@ -39,6 +40,7 @@ func heavy(t *testing.T) {
 func TestMission(t *testing.T) { ran(t) }
 func TestWhole(t *testing.T)   { ran(t) }
 func TestHeavy(t *testing.T)   { heavy(t); ran(t) }
+func TestBubble(t *testing.T)  { synctest.Test(t, func(t *testing.T) { heavy(t); ran(t) }) }
 func TestPart(t *testing.T)    { ran(t); t.Run("heavy", heavy) }
 func TestSeeds(t *testing.T)   { ran(t); t.Run("seeds", func(t *testing.T) { t.Log("` + tiertest.NoteReduced + `") }) }
 func TestRapid(t *testing.T)   { ran(t); t.Log("` + rapidNote + `20 tests") }
@@ -75,17 +77,17 @@ func TestRestRunsWhatTheQuickTierLeft(t *testing.T) {
 	if last != "TestMission" {
 		t.Errorf("%s ran last", last)
 	}
-	for _, want := range []string{"(1 of 1)\n", "make test-all adds", "the 1 skipped tests", "cases of 3 tests", "\n5 passed, 0 failed, 1 skipped\n"} {
+	for _, want := range []string{"(1 of 1)\n", "make test-all adds", "the 2 skipped tests", "cases of 3 tests", "\n5 passed, 0 failed, 2 skipped\n"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the output lacks %q:\n%s", want, out)
 		}
 	}
-	run(true, "realtime mission", "TestHeavy TestPart TestRapid TestSeeds")
+	run(true, "realtime mission", "TestBubble TestHeavy TestPart TestRapid TestSeeds")
 
 	if err := os.WriteFile(filepath.Join(dir, "p/new.go"), []byte("package p\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	run(true, "realtime mission", "TestHeavy TestMission TestPart TestRapid TestSeeds TestWhole")
+	run(true, "realtime mission", "TestBubble TestHeavy TestMission TestPart TestRapid TestSeeds TestWhole")
 }
 
 // The record would take a property for whole if rapid changed its words.

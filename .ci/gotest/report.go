@@ -153,6 +153,10 @@ func (r *report) skip(s skipped, from origin) {
 
 // took counts a test or a subtest that has ended, and has said this.
 func (r *report) took(e event, said string, from origin) {
+	if e.Action == "pass" && strings.Contains(said, tiertest.NoteHeavy) {
+		e.Action = "skip" // Go reports a skip inside a synctest bubble as a pass
+	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if from.build == quickBuild {

@@ -468,9 +468,7 @@ func TestKeeperSurvivesMalformedRequests(t *testing.T) {
 
 func needRoot(t *testing.T) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	tiertest.NeedRoot(t, "to change the user")
 }
 
 func TestOnlyItsOwnUserMayOrder(t *testing.T) {

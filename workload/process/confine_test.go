@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
@@ -278,6 +279,7 @@ func TestOOMScore(t *testing.T) {
 
 // Copies get the default timer slack, whatever the slack of the agent's threads.
 func TestTimerSlack(t *testing.T) {
+	tiertest.Heavy(t, "needs the right to set the slack of threads")
 	tasks, err := os.ReadDir("/proc/self/task")
 	if err != nil {
 		t.Fatal(err)

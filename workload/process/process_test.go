@@ -171,9 +171,7 @@ func modes(t *testing.T, f func(t *testing.T, cfg Config)) {
 
 func needRoot(t testing.TB) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	tiertest.NeedRoot(t, "to change the user")
 }
 
 func TestConforms(t *testing.T) { conform(t, "") }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
@@ -128,6 +129,7 @@ func TestAllRecordsLost(t *testing.T) {
 
 // A directory below the agent's working directory, such as /proc/1, belongs to no copy.
 func TestRemoveStateLooksInDataDirAlone(t *testing.T) {
+	tiertest.Heavy(t, "reads the directories of systemd")
 	t.Chdir("/")
 	d := dirs{apps: "ganglion-test-none/apps", removed: removed.Open(t.TempDir())}
 	if err := d.removeCopyDir(workload.CopyID{App: "proc", N: 1}); err != nil {

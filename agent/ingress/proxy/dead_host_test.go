@@ -35,6 +35,7 @@ func (r *rig) dying(died func()) Backend {
 }
 
 func TestGetLeavesASilentHost(t *testing.T) {
+	tiertest.NeedRoot(t, "to filter the packets of a TCP socket")
 	t.Parallel()
 	r := onLoopback(t)
 	var died atomic.Bool
@@ -47,6 +48,7 @@ func TestGetLeavesASilentHost(t *testing.T) {
 }
 
 func TestPostEndsWhenTheMeshDropsASilentHost(t *testing.T) {
+	tiertest.NeedRoot(t, "to filter the packets of a TCP socket")
 	t.Parallel()
 	r := onLoopback(t)
 	other := r.copy("v1", says("a second run"))

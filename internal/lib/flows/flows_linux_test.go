@@ -137,6 +137,7 @@ func TestDeleteSparesAPortThatIsReusedAtTheLastMoment(t *testing.T) {
 }
 
 func TestDeleteFindsPingsAndFlowsInZones(t *testing.T) {
+	tiertest.Heavy(t, "runs nft")
 	if _, err := exec.LookPath("nft"); err != nil {
 		t.Skip("needs the nft command")
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
@@ -39,6 +40,7 @@ func sumOf(s string) string { return fmt.Sprintf("sha256:%x", sha256.Sum256([]by
 // savedImage returns the output of docker save for an image with /bin/shop, and one more layer
 // for each file. It has the same layers for all architectures in configs.
 func savedImage(t *testing.T, configs []image.Platform, files ...string) string {
+	tiertest.NeedRoot(t, "to unpack an image")
 	archive, layers, ids := map[string]string{}, []string{}, []string{}
 	for i, file := range append([]string{"bin/shop"}, files...) {
 		name, layer := fmt.Sprint(i, "/layer.tar"), tarOf(map[string]string{file: "x"})
