@@ -118,7 +118,11 @@ func (r runner) execute(ctx context.Context, j job) (c cost, passed bool) {
 	if r.stage == quick && j.virtualMesh {
 		flags = append(flags, "-cpu=1") // a second thread mostly spins, which costs half as much again
 	}
-	own := []string{"-paniconexit0", "-fullpath", "-timeout=45m", j.selection}
+	timeout := "-timeout=45m"
+	if r.build == quickBuild {
+		timeout = "-timeout=10m" // as in a plain go test
+	}
+	own := []string{"-paniconexit0", "-fullpath", timeout, j.selection}
 	if j.rest() == realtime && j.onHosts() {
 		own = append(own, "-parallel=4")
 	}
