@@ -34,6 +34,7 @@ func main() {
 	rest := flag.Bool("rest", false, "leave out the tests that the stage quick has run whole on these sources")
 	trials := flag.Bool("trials", false, "run targets of make in turn, except those that have passed on these sources")
 	flag.Parse()
+	syscall.Umask(0o022) // tests run their programs and copies as other users
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	r := runner{
 		dir: ".", seed: *seed, flags: strings.Fields(*flags), rest: *rest,

@@ -22,6 +22,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
+func TestMain(m *testing.M) {
+	syscall.Umask(0o022) // the tests compare the modes of files that they write
+	m.Run()
+}
+
 // files describes a tree: a text is a file, "/" an empty directory, and "->x" a link.
 type files map[string]string
 

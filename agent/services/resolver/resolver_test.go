@@ -183,6 +183,7 @@ func TestHostsFile(t *testing.T) {
 		}
 		for _, content := range []string{own, "# by cloud-init\n" + own} {
 			os.WriteFile(file, []byte(content), 0o640)
+			os.Chmod(file, 0o640) // whatever the umask
 			want(block, content+string(block))
 			want(block, content+string(block))
 		}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -184,7 +185,7 @@ func TestFmtRewritesHCL(t *testing.T) {
 	const ugly, fine = "app \"a\" {\n run {\ncommand=[\"a\"]\n  user   =  \"x\" # who\n }\n}\n", "app \"a\" {\n  run {\n    command = [\"a\"]\n    user    = \"x\" # who\n  }\n}\n"
 	write := func(text string) {
 		t.Helper()
-		if err := os.WriteFile(file, []byte(text), 0o640); err != nil {
+		if err := errors.Join(os.WriteFile(file, []byte(text), 0o640), os.Chmod(file, 0o640)); err != nil { // whatever the umask
 			t.Fatal(err)
 		}
 	}
