@@ -9,11 +9,12 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"math/big"
-	"net"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/porttest"
 )
 
 // testCA issues certificates that name a host, as a mesh's trust would.
@@ -86,20 +87,19 @@ func startServer(t testing.TB, cfg ServerConfig) (s *Server, stop func()) {
 		t.Fatal(err)
 	}
 	stop = running(t, s.Run)
-	<-s.Ready()
+	select {
+	case <-s.Ready():
+	case <-time.After(time.Minute):
+		t.Fatal("the server is not ready") // the cleanup of running shows its error
+	}
 	return s, stop
 }
 
-// freePorts are ports that were free a moment ago, for servers that come back.
+// freePorts returns ports for servers that come back.
 func freePorts(t testing.TB, n int) (ports []int) {
 	t.Helper()
 	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
+		ports = append(ports, porttest.Reserve(t))
 	}
 	return ports
 }

@@ -5,9 +5,12 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
 func TestProcessorsFollowTheWork(t *testing.T) {
+	tiertest.Timed(t) // the process must get a tenth of a core
 	runtime.SetDefaultGOMAXPROCS()
 	all := runtime.GOMAXPROCS(0)
 	if all == 1 {
