@@ -38,6 +38,9 @@ type CopyTraffic struct {
 	// because the ingress had ejected this copy.
 	Failed  uint64 `json:"failed"`
 	Outlier bool   `json:"outlier,omitempty"` // the ingress has ejected the copy for its failures, and sends it no requests
+
+	Ejections uint64 `json:"ejections,omitempty"` // how often the ingress has ejected the copy
+	Hung      bool   `json:"hung,omitempty"`      // the last ejection was for missing answers, and not for errors
 }
 
 // TrafficOfCopy returns the requests to copy n of an app, summed over all versions in one reading of an ingress. routed

@@ -88,7 +88,12 @@ func (c *backendConn) reset() {
 
 // roundTrip sends r once. If the response is read to its end and the connection can take another request, the connection
 // returns to the given idle pool. Otherwise it is closed, at the latest when r's context ends.
-func (c *backendConn) roundTrip(r *http.Request, idlePool *idleConns) (*http.Response, error) {
+func (c *backendConn) roundTrip(r *http.Request, a *attempt, idlePool *idleConns) (*http.Response, error) {
+	if a.timeout > 0 {
+		_ = c.conn.SetDeadline(a.sent.Add(a.timeout)) // fails only for a closed connection, as the request then does
+		defer func() { _ = c.conn.SetDeadline(time.Time{}) }()
+	}
+
 	lease := &connLease{backendConn: c, idlePool: idlePool, unwatch: context.AfterFunc(r.Context(), func() { c.conn.Close() })}
 	if r.Body != nil { // a copy may answer before it has read the body
 		r.Close = true // no keep-alive, or the app's worker may wait for the rest of the body and a next request
@@ -100,15 +105,29 @@ func (c *backendConn) roundTrip(r *http.Request, idlePool *idleConns) (*http.Res
 	}
 
 	resp, err := c.receive(r)
+	if err == nil && a.repeatable {
+		err = c.awaitFirstBytes(resp)
+	}
 	switch {
 	case err != nil:
 		lease.Close()
+		return nil, err
 	case resp.StatusCode == http.StatusSwitchingProtocols:
 		resp.Body = upgradedConn{c.conn, c.r}
 	default:
 		lease.body, lease.closeAfterResponse, resp.Body = resp.Body, resp.Close && lease.sent == nil, lease
 	}
-	return resp, err
+	return resp, nil
+}
+
+// awaitFirstBytes waits for the beginning of a body of known length. net/http would hold those bytes back in any case, and
+// the request can still be repeated if they do not come. A stream reaches the client at once.
+func (c *backendConn) awaitFirstBytes(resp *http.Response) error {
+	if resp.ContentLength <= 0 || resp.Body == http.NoBody || hasContentType(resp.Header, "text/event-stream") {
+		return nil
+	}
+	_, err := c.r.Peek(int(min(resp.ContentLength, int64(c.r.Size()))))
+	return err
 }
 
 func (c *backendConn) send(r *http.Request) error {
@@ -139,11 +158,7 @@ func (c *backendConn) receive(r *http.Request) (*http.Response, error) {
 			c.readLimit = math.MaxInt64
 			return resp, nil
 		case r.Body == nil && r.ProtoAtLeast(1, 1): // HTTP/1.0 has no 1xx; and with a body, net/http may itself write "100 Continue"
-			trace := httptrace.ContextClientTrace(r.Context())
-			if trace == nil { // this is a background probe, so there is no client to forward the response to
-				continue
-			}
-			if err := trace.Got1xxResponse(code, textproto.MIMEHeader(resp.Header)); err != nil {
+			if err := httptrace.ContextClientTrace(r.Context()).Got1xxResponse(code, textproto.MIMEHeader(resp.Header)); err != nil {
 				return nil, err
 			}
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httputil"
 	"strings"
@@ -38,15 +37,19 @@ type exchange struct {
 	upload    *upload   // the buffered request body; nil if there is no body, and for gRPC
 	waitStart time.Time // when the wait for a copy began
 
-	target              appPort
-	routePath           string
-	testsEjectedBackend bool // the chosen copy was ejected as an outlier, and this request tests it
-	ignorableError      bool // the failure does not count against the copy; see brokenURLDetector
-	grpc                bool
-	sticky              bool
-	backlog             bool            // a dial in this pass over the copies has timed out
-	chosen              *backend        // the copy that the outcome counts against; nil if there is none
-	openCounter         *requestCounter // the counter that includes this request as open; nil once its outcome is counted
+	target         appPort
+	routePath      string
+	ignorableError bool // the failure does not count against the copy; see brokenURLDetector
+	grpc           bool
+	sticky         bool
+	repeatable     bool // the request may be sent again
+	from           sender
+
+	tried       []*backend      // the copies of this pass over the pool
+	backlog     bool            // a dial in this pass has timed out
+	chosen      *backend        // the copy that the outcome counts against; nil if there is none
+	sent        time.Time       // when that copy got the request; zero if it has taken no connection
+	openCounter *requestCounter // the counter that includes this request as open; nil once its outcome is counted
 
 	code            int // status code of the backend's response; reset to 0 once added to the metrics
 	took            time.Duration
@@ -56,6 +59,7 @@ type exchange struct {
 
 func (e *exchange) forward(route *Route) {
 	e.target, e.routePath, e.sticky = route.target(), route.Path, route.Sticky
+	e.from.client = clientSetOf(e.peer.client)
 	e.grpc = e.request.ProtoMajor == 2 && hasContentType(e.request.Header, "application/grpc")
 	e.openCounter = e.table.pools[e.target].noCopyCounter
 	e.openCounter.open.Add(1)
@@ -86,140 +90,10 @@ func (e *exchange) rewrite(r *httputil.ProxyRequest) {
 	}
 }
 
-// RoundTrip chooses a copy and sends the request to it; while no copy is available, it waits. After a failed dial any
-// request goes to the next copy. A GET or HEAD that was already sent is repeated once.
-func (e *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
-	if e.waitStart = e.begun; r.Body != nil && !e.grpc {
-		e.upload = &upload{rest: &attemptBody{client: &e.client, limited: true}, totalBuffered: &e.server.buffered}
-		r.Body = e.upload
-		if err := e.upload.buffer(r); err != nil {
-			return nil, err
-		}
-		e.waitStart = time.Now()
-	}
-
-	var tried []*endpoint
-	failure := errNoCopy
-	repeatable := r.Body == nil && !e.grpc && (r.Method == http.MethodGet || r.Method == http.MethodHead)
-	for {
-		table := e.server.routing.Load()
-		b := e.pickCopy(table.pools[e.target], tried, repeatable)
-		if b == nil {
-			if !e.waitForCopy(table, len(tried) > 0) {
-				return nil, failure
-			}
-			tried, e.backlog = tried[:0], false
-			continue
-		}
-
-		// An ejected copy that is due to be tested gets only a duplicate of the request, and another copy answers the
-		// client.
-		e.chosen, e.testsEjectedBackend = b, b.health.isOutlier()
-		if e.testsEjectedBackend && repeatable && table.pools[e.target].hasOtherUntriedBackend(b, tried) {
-			probeEjectedBackend(r, b)
-			tried, e.testsEjectedBackend = append(tried, b.endpoint), false
-			continue
-		}
-
-		resp, err := e.send(r, b, attemptOptions{repeatable: repeatable, canFailOver: repeatable && len(table.pools[e.target].backends) > 1})
-		if err == nil || r.Context().Err() != nil {
-			return resp, err
-		}
-		tried, failure = append(tried, b.endpoint), err
-		switch {
-		case isDialError(err):
-			b.health.resetUnanswered()
-			timeout, ok := errors.AsType[net.Error](err)
-			e.backlog = e.backlog || ok && timeout.Timeout()
-		case repeatable && errors.Is(err, errSilent):
-			repeatable = false
-		case e.grpc && !b.speaksGRPC.Load():
-			// This backend has never spoken gRPC, so do not count the failure against it. Otherwise anyone could make a
-			// plain HTTP app look broken by sending it gRPC requests.
-			e.chosen = nil
-			return nil, errNoGRPC
-		case repeatable:
-			return e.retryOnce(r, tried, err)
-		default:
-			return nil, err
-		}
-	}
-}
-
-// retryOnce sends a request a second and last time: to another copy if one accepts a connection, or
-// else to the same.
-func (e *exchange) retryOnce(r *http.Request, tried []*endpoint, failure error) (*http.Response, error) {
-	first := e.chosen
-	first.idle.closeAll(false) // its idle connections may be as dead as the one that failed
-	for {
-		b := e.server.routing.Load().pools[e.target].pick(tried, false)
-		if b == nil {
-			b = first
-		}
-		resp, err := e.send(r, b, attemptOptions{})
-		if !isDialError(err) {
-			e.chosen, e.testsEjectedBackend = b, b.health.isOutlier()
-			return resp, err
-		}
-		if b == first {
-			return nil, failure
-		}
-		tried = append(tried, b.endpoint)
-	}
-}
-
-func isDialError(err error) bool {
-	_, ok := errors.AsType[dialError](err)
-	return ok
-}
-
-// waitForCopy waits for a new routing table. If redial is set, it waits at most until it is time to dial the copies again.
-// It returns false if the request has waited too long or the client has left.
-func (e *exchange) waitForCopy(table *routing, redial bool) bool {
-	wait := copyWaitTimeout - time.Since(e.waitStart)
-	if p := table.pools[e.target]; p != nil {
-		wait = max(wait, time.Until(p.wakeDeadline))
-		if e.backlog && !p.down && len(p.backends) > 0 {
-			wait = backlogTimeout - time.Since(e.waitStart)
-		}
-	}
-	if wait <= 0 {
-		return false
-	}
-
-	if redial {
-		wait = min(wait, redialInterval)
-	}
-	select {
-	case <-table.replaced:
-	case <-time.After(wait):
-	case <-e.request.Context().Done():
-		return false
-	}
-	return true
-}
-
-func (e *exchange) send(r *http.Request, b *backend, a attemptOptions) (*http.Response, error) {
-	if e.grpc {
-		r = r.Clone(r.Context()) // the Transport may still read the request of the last try
-		r.Body = &attemptBody{client: &e.client}
-		return b.sendGRPC(r)
-	}
-
-	if r.Body == nil { // watch for a hang only without a body, because an upload may take any time
-		b.counter.setAwaitingResponse(e, true)
-		defer b.counter.setAwaitingResponse(e, false)
-		if since, hangs := b.health.recordSentAndDetectHang(time.Now(), b.counter.slowResponseThreshold(minHangTime)); hangs {
-			e.server.routing.Load().pools[e.target].ejectIfSiblingWorks(b, since, true)
-		}
-	}
-	return b.send(r, a)
-}
-
 // onResponse runs when the header of the copy's response has arrived.
 func (e *exchange) onResponse(resp *http.Response) error {
 	e.code, e.took = resp.StatusCode, time.Since(e.begun)
-	e.chosen.health.resetUnanswered()
+	e.chosen.health.recordAnswer()
 	if e.code < http.StatusContinue || e.code > 999 { // an invalid status, possible only in HTTP/2, would make WriteHeader panic
 		return errStatus
 	}
@@ -322,7 +196,7 @@ func (e *exchange) countRequest(code int) {
 		}
 	}
 	e.decrementOpenRequests()
-	counter.recordRequest(code, e.took, e.chosen)
+	counter.recordRequest(code, e.took, e.upload != nil, e.chosen)
 	e.code = 0
 }
 

@@ -103,6 +103,7 @@ func TestDeadHostDelaysFewRequests(t *testing.T) {
 				a := post(c)
 				want(t, "POST", a.body, "order")
 				if a.took > 0 {
+					want(t, "the delay", a.took, nextDialAfter)
 					delayed.Add(1)
 				}
 			})

@@ -15,8 +15,8 @@ const (
 	maxLogged      = 1024 // bytes logged of each value that a client controls
 )
 
-// handle answers a request itself, or forwards it to a copy.
-func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
+// ServeHTTP answers a request itself, or forwards it to a copy.
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.handlers.RLock()
 	defer s.handlers.RUnlock()
 	x := &exchange{server: s, request: r, table: s.routing.Load(), begun: time.Now()}

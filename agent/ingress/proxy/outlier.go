@@ -1,195 +1,250 @@
 package proxy
 
 import (
-	"context"
 	"math/bits"
-	"net/http"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
 )
 
-// A copy is an outlier if it fails while another copy of its version works. The pool then ejects it, and tries it again
-// later. The figures are the defaults of Envoy's outlier detection.
+// A copy is an outlier while it fails and another copy of its version works. The pool then ejects it: the copy gets only
+// trials. The verdict is not stored. Each request derives it from the evidence, so it ends with that evidence.
 const (
-	outlierStreak      = 5                // failed or unanswered requests in a row after which a copy may be ejected
-	firstEjection      = 30 * time.Second // length of the first ejection; each further one is longer by as much
-	longestEjection    = 5 * time.Minute
-	ejectionResetAfter = 10 * time.Minute // after so long in service, a copy's count of ejections is reset
-
-	// A failing copy is ejected only if another copy of the same version is healthy. siblingFailures is how many of its last
-	// 32 requests a healthy copy may have failed.
+	outlierStreak = 5 // so many failed or unanswered requests in a row make a copy a suspect
+	// siblingFailures is how many of its last 32 requests a copy may have failed, and still count as working.
 	siblingFailures = 3
-	// minHangTime is the minimum time without any response after which a copy counts as hanging.
+	// minHangTime is how long a copy must have answered nothing to count as hanging.
 	minHangTime = 5 * time.Second
+	// lateAfter is how much longer than the copy's quickest answer an answer may take before it counts as late.
+	lateAfter = time.Second
+	// So many late answers in a row make a copy busy, and other copies help it. More make it overloaded, and an ejected
+	// sibling gets its requests back. That shows errors to clients, so it needs more evidence.
+	busyStreak       = 2
+	overloadedStreak = 5
 
-	// An ejected copy is retested with a real request, called a trial. The preferred trial is a duplicate of a GET or HEAD,
-	// because another copy can answer the client meanwhile. trialTimeout is the minimum time allowed for that duplicate.
-	// trialPreference is how long to wait for such a request before any request will do.
-	trialTimeout    = time.Second
-	trialPreference = 10 * time.Second
-	trialGap        = 5 * time.Second // minimum time between the starts of two trial requests
+	// A trial is a client's request to an ejected copy. If a GET or HEAD fails as a trial, another copy answers it. Any other
+	// request shows the failure to its client, so it is a trial less often.
+	trialInterval        = 10 * time.Second
+	visibleTrialInterval = 30 * time.Second
+
+	// evidenceLifetime is how long a copy is reported as an outlier after its last failed request.
+	evidenceLifetime = time.Minute
 )
 
-// copyHealth holds the recent request outcomes of one copy, for outlier detection. It is safe for concurrent use.
+// clientSet is a set of clients with one bit for each. Two clients may share a bit, and then count as one.
+type clientSet uint64
+
+// clientSetOf returns the set with one client. All IPv6 addresses of one /64 are one client.
+func clientSetOf(addr netip.Addr) clientSet {
+	all := addr.As16()
+	significant := all[:8]
+	if addr.Unmap().Is4() {
+		significant = all[12:]
+	}
+
+	var hash uint
+	for _, b := range significant {
+		hash = hash*31 + uint(b)
+	}
+	return 1 << (hash % 64)
+}
+
+// sender describes the origin of a request.
+type sender struct {
+	client clientSet
+	pinned bool // a sticky cookie has chosen the copy
+}
+
+// streak is a series of requests that a copy has not served.
+type streak struct {
+	count       int
+	since, last time.Time
+	clients     clientSet
+}
+
+func (s *streak) add(from sender, now time.Time) {
+	if s.count == 0 {
+		s.since = now
+	}
+	s.clients, s.last = s.clients|from.client, now
+
+	// A sticky client tries no other copy, so its failures alone do not tell the copies apart.
+	if s.count == 0 || !from.pinned || s.hasSeveralClients() {
+		s.count++
+	}
+}
+
+func (s streak) hasSeveralClients() bool { return bits.OnesCount64(uint64(s.clients)) > 1 }
+
+// concerns reports whether the streak keeps a client from the copy. One client's failures divert only that client.
+func (s streak) concerns(client clientSet) bool { return s.hasSeveralClients() || s.clients == client }
+
+// suspicion is the evidence against a copy.
+type suspicion struct {
+	streak
+	hangs bool // the copy gives no answers, as opposed to errors
+}
+
+// copyHealth holds the recent outcomes of the requests to one copy. It is safe for concurrent use.
 type copyHealth struct {
-	mu          sync.Mutex
-	recent      uint32    // one bit for each of the last 32 requests, set if it failed
-	lastSuccess time.Time // time of the last successful request
+	mu sync.Mutex
 
-	failures     int       // consecutive failures
-	unanswered   int       // requests sent since the copy last responded or a dial failed
-	failingSince time.Time // when the current streak of failures began
-	waitingSince time.Time // when the first unanswered request was sent
+	recent      uint32        // one bit for each of the last 32 requests, set if it failed
+	lastServed  time.Time     // when the newest request that has succeeded was sent
+	quickest    time.Duration // the shortest time to a successful answer; 0 before the first
+	lateAnswers int           // late or missing answers in a row
+	quickLead   int           // by how many the copy's quick answers outnumber its slow ones
 
-	ejectedAt  time.Time // when the copy was ejected; zero while it is in service
-	trialAt    time.Time
-	hangs      bool // it was ejected for giving no answers
-	ejections  int
-	returnedAt time.Time
+	failed     suspicion
+	unanswered streak // the requests that were sent since the copy's last answer
+	lastTrial  time.Time
+	counted    bool // the present ejection is in the counts
 }
 
-// recordSentAndDetectHang counts a bodyless request as awaiting a response, and checks whether the copy is hung. It is hung if more than
-// outlierStreak requests are unanswered, and the first was sent at least hangThreshold ago. The returned time is when that
-// first request was sent.
-func (h *copyHealth) recordSentAndDetectHang(now time.Time, hangThreshold time.Duration) (unansweredSince time.Time, isHung bool) {
+// recordSent records that a request awaits its answer.
+func (h *copyHealth) recordSent(from sender, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.unanswered++; h.unanswered == 1 {
-		h.waitingSince = now
+	h.unanswered.add(from, now)
+}
+
+// recordAnswer records that an answer has begun, whatever its status.
+func (h *copyHealth) recordAnswer() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.unanswered = streak{}
+}
+
+// recordSuccess records a request that was sent at some time, and whose answer began after took.
+func (h *copyHealth) recordSuccess(sent time.Time, took time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.recent <<= 1
+	if sent.After(h.lastServed) {
+		h.lastServed = sent
 	}
-	return h.waitingSince, h.unanswered > outlierStreak && now.Sub(h.waitingSince) >= hangThreshold && h.ejectedAt.IsZero()
-}
+	if h.quickest == 0 || took < h.quickest {
+		h.quickest = max(took, time.Nanosecond)
+	}
+	if took < h.quickest+lateAfter {
+		h.quickLead, h.lateAnswers = h.quickLead+1, 0
+	} else if h.quickLead--; h.quickLead >= 0 {
+		h.lateAnswers++
+	} else { // most answers of this app are slow, so this one shows no queue
+		h.lateAnswers = 0
+	}
 
-// resetUnanswered restarts hang detection. Call it when a response begins. Also call it when a dial fails, because that
-// request never reached the copy and must not count as unanswered.
-func (h *copyHealth) resetUnanswered() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.unanswered = 0
-}
-
-// recordSuccess records a successful request, and returns an ejected copy to service. Any success ends an ejection for
-// hanging. An ejection for errors ends only if the request was sent after it, since an older request says nothing about a
-// recovery.
-func (h *copyHealth) recordSuccess(begun, now time.Time) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.recent, h.lastSuccess, h.failures, h.unanswered = h.recent<<1, now, 0, 0
-	if !h.ejectedAt.IsZero() && (h.hangs || begun.After(h.ejectedAt)) {
-		h.ejectedAt, h.returnedAt = time.Time{}, now
+	// A request from before the errors, such as a long download, does not show that they have ended.
+	if h.failed.hangs || !sent.Before(h.failed.since) {
+		h.failed, h.counted = suspicion{}, false
 	}
 }
 
-// recordFailure records a failed request. It returns when the current streak of failures began, and whether the streak makes
-// the copy a candidate for ejection.
-func (h *copyHealth) recordFailure(now time.Time, answered bool) (since time.Time, candidate bool) {
+// recordFailure records a request that has ended with status 5xx, or without an answer.
+func (h *copyHealth) recordFailure(from sender, now time.Time, answered bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.failures++; h.failures == 1 {
-		h.failingSince = now
+	h.recent = h.recent<<1 | 1
+	h.failed.add(from, now)
+	if h.failed.hangs = !answered; !answered {
+		h.lateAnswers++
 	}
-	if h.recent = h.recent<<1 | 1; answered {
-		h.unanswered = 0
-	}
-	return h.failingSince, h.failures >= outlierStreak && h.ejectedAt.IsZero()
 }
 
-// worksSince reports whether the copy is in service, has succeeded since a time, and seldom fails.
-func (h *copyHealth) worksSince(since time.Time) bool {
+func (h *copyHealth) suspicion(now time.Time) (s suspicion, suspected bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.ejectedAt.IsZero() && !h.lastSuccess.Before(since) && h.failures == 0 && bits.OnesCount32(h.recent) <= siblingFailures
+	return h.suspicionLocked(now)
 }
 
-// eject takes the copy out of service, each time for longer, up to longestEjection.
-func (h *copyHealth) eject(now time.Time, hangs bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.ejectedAt.IsZero() && now.Sub(h.returnedAt) >= ejectionResetAfter {
-		h.ejections = 0
+func (h *copyHealth) suspicionLocked(now time.Time) (s suspicion, suspected bool) {
+	switch {
+	case h.failed.count >= outlierStreak:
+		return h.failed, true
+	case h.unanswered.count >= outlierStreak && now.Sub(h.unanswered.since) >= minHangTime:
+		return suspicion{h.unanswered, true}, true
 	}
-	h.ejections++
-	h.ejectedAt, h.hangs = now, hangs
-	h.trialAt = now.Add(min(firstEjection*time.Duration(h.ejections), longestEjection))
+	return suspicion{}, false
 }
 
-func (h *copyHealth) isOutlier() bool {
+// failures returns the requests that have failed since the copy's last success.
+func (h *copyHealth) failures() streak {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return !h.ejectedAt.IsZero()
+	return h.failed.streak
 }
 
-// allowRequest reports whether the copy may get a request. An ejected copy admits one request as a trial when its ejection has run
-// out.
-func (h *copyHealth) allowRequest(repeatable bool) bool {
+// isBusy reports whether requests queue at the copy.
+func (h *copyHealth) isBusy() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.ejectedAt.IsZero() {
-		return true
+	return h.lateAnswers >= busyStreak
+}
+
+// canTakeOver reports whether the copy has served a request that was sent since some time, seldom fails, and is not overloaded.
+func (h *copyHealth) canTakeOver(since, now time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	_, suspected := h.suspicionLocked(now)
+	return !suspected && !h.lastServed.Before(since) && bits.OnesCount32(h.recent) <= siblingFailures && h.lateAnswers < overloadedStreak
+}
+
+// beginTrial reports whether a trial is due, and if so starts the interval to the next.
+func (h *copyHealth) beginTrial(s suspicion, repeatable bool, now time.Time) bool {
+	interval := visibleTrialInterval
+	if repeatable {
+		interval = trialInterval
 	}
-	now, due := time.Now(), h.trialAt
-	if !repeatable {
-		due = due.Add(trialPreference)
-	}
-	if now.Before(due) {
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if now.Sub(s.last) < interval || now.Sub(h.lastTrial) < interval {
 		return false
 	}
-	h.trialAt = now.Add(trialGap)
+	h.lastTrial = now
 	return true
 }
 
-// ejectIfSiblingWorks ejects b if another copy of the same version has worked since b began to fail. Other versions do not
-// count, so that a rollout can see a new version that fails everywhere.
-func (p *pool) ejectIfSiblingWorks(b *backend, since time.Time, hangs bool) {
-	if p != nil && slices.ContainsFunc(p.backends, func(o backend) bool {
-		return o.endpoint != b.endpoint && o.counter == b.counter && o.health.worksSince(since)
-	}) {
-		b.health.eject(time.Now(), hangs)
-	}
+// markEjected reports whether the ejection is a new one.
+func (h *copyHealth) markEjected() (isNew bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	isNew, h.counted = !h.counted, true
+	return isNew
 }
 
-// hasOtherUntriedBackend reports whether a copy besides b is in service and was not tried.
-func (p *pool) hasOtherUntriedBackend(b *backend, tried []*endpoint) bool {
-	return slices.ContainsFunc(p.backends, func(o backend) bool {
-		return o.endpoint != b.endpoint && !slices.Contains(tried, o.endpoint) && !o.health.isOutlier()
+// verdictOn reports whether b is an outlier, and why. That needs another copy of its version that can take over. So a
+// request that fails everywhere ejects no copy, a rollout sees a version that fails everywhere, and an ejection ends before
+// it overloads the other copies.
+func (p *pool) verdictOn(b *backend, now time.Time) (s suspicion, isOutlier bool) {
+	s, suspected := b.health.suspicion(now)
+	return s, suspected && slices.ContainsFunc(p.backends, func(o backend) bool {
+		return o.endpoint != b.endpoint && o.counter == b.counter && o.health.canTakeOver(s.since, now)
 	})
 }
 
-// recordOutcome updates the health of the copy that got the request, and ejects the copy if it has become an outlier.
-func (e *exchange) recordOutcome(code int) {
-	b, now := e.chosen, time.Now()
-	abandoned := code == StatusClientLeft && e.took >= abandonedAfter
-	switch {
-	case code/100 == 5 || abandoned:
-		since, candidate := b.health.recordFailure(now, !abandoned)
-		if e.testsEjectedBackend {
-			b.health.eject(now, abandoned)
-		} else if candidate {
-			e.server.routing.Load().pools[e.target].ejectIfSiblingWorks(b, since, abandoned)
+// trialTimeout returns how long a trial waits for its answer. It allows for an app whose answers are all slow.
+func (p *pool) trialTimeout() time.Duration {
+	var quickest time.Duration
+	for _, b := range p.backends {
+		b.health.mu.Lock()
+		if took := b.health.quickest; took > 0 && (quickest == 0 || took < quickest) {
+			quickest = took
 		}
-	case code != StatusClientLeft:
-		b.health.recordSuccess(e.begun, now)
+		b.health.mu.Unlock()
 	}
+	return lateAfter + 2*quickest
 }
 
-// probeEjectedBackend sends an ejected copy a duplicate of a repeatable request, in the background. No client waits for the response.
-func probeEjectedBackend(r *http.Request, b *backend) {
-	ctx, cancel := context.WithTimeout(context.Background(), b.counter.slowResponseThreshold(trialTimeout))
-	duplicate := r.Clone(ctx)
-	go func() {
-		defer cancel()
-		begun := time.Now()
-		resp, err := b.send(duplicate, attemptOptions{repeatable: true})
-		if err == nil {
-			resp.Body.Close()
-		}
-
-		if err == nil && resp.StatusCode/100 != 5 {
-			b.health.recordSuccess(begun, time.Now())
-			return
-		}
-		b.health.eject(time.Now(), err != nil)
-		b.counter.countFailureForEjectedBackend(b)
-	}()
+// recordOutcome updates the health of the copy that got the request.
+func (e *exchange) recordOutcome(code int) {
+	abandoned := code == StatusClientLeft && e.took >= abandonedAfter
+	switch {
+	case e.sent.IsZero(): // the request has not reached the copy
+	case code/100 == 5 || abandoned:
+		e.chosen.health.recordFailure(e.from, time.Now(), !abandoned)
+	case code != StatusClientLeft:
+		e.chosen.health.recordSuccess(e.sent, e.begun.Add(e.took).Sub(e.sent))
+	}
 }

@@ -49,20 +49,20 @@ func (r *rig) failures(d time.Duration, send func(*http.Client) answer) (n int) 
 func TestOutlierIsLeftOutAndTriedLater(t *testing.T) {
 	withMoody(t, "v1", func(t *testing.T, r *rig, m, _ *moody) {
 		m.fails.Store(true)
-		if n := r.failures(30*time.Second, get); n != outlierStreak || m.asked.Load() != outlierStreak {
+		if n := r.failures(trialInterval, get); n != outlierStreak || m.asked.Load() != outlierStreak {
 			t.Fatalf("%d requests have failed, and the copy has got %d", n, m.asked.Load())
 		}
 		if got := r.Traffic(); !got[len(got)-1].Copies[0].Outlier || got[len(got)-1].Copies[1].Outlier {
 			t.Errorf("the counts are %+v", got)
 		}
 
-		// The trials come after 30, 60 and 90 s. No client sees them.
-		if n := r.failures(3*time.Minute, get); n != 0 || m.asked.Load() != outlierStreak+3 {
+		// A trial comes every 10 s. No client sees it.
+		if n := r.failures(3*time.Minute, get); n != 0 || m.asked.Load() < outlierStreak+15 || m.asked.Load() > outlierStreak+20 {
 			t.Fatalf("%d more requests have failed, and the copy has got %d", n, m.asked.Load())
 		}
 
 		m.fails.Store(false)
-		r.failures(2*time.Minute, get)
+		r.failures(trialInterval+time.Second, get)
 		m.asked.Store(0)
 		if n := r.failures(10*time.Second, get); n != 0 || m.asked.Load() != 10 {
 			t.Errorf("after the repair %d requests have failed, and the copy has got %d of 20", n, m.asked.Load())
@@ -98,16 +98,22 @@ func TestCopyThatHangsIsLeftOut(t *testing.T) {
 	})
 }
 
-func TestNoClientWaitsForTheTrialOfASlowApp(t *testing.T) {
+func TestSlowCopyPassesItsTrial(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		var m moody
-		r.SetTable(web(r.copy("v1", m.serve), r.copy("v1", func(http.ResponseWriter, *http.Request) { time.Sleep(2 * time.Second) })))
-		r.failures(10*time.Second, get)
-		m.hangs.Store(true)
-		if n := r.failures(5*time.Minute, get); n != outlierStreak {
-			t.Errorf("%d requests have failed", n)
+		slowly := func(h http.HandlerFunc) http.HandlerFunc {
+			return func(w http.ResponseWriter, req *http.Request) { time.Sleep(2 * time.Second); h(w, req) }
 		}
-		time.Sleep(time.Minute) // the last trial ends
+		r.SetTable(web(r.copy("v1", slowly(m.serve)), r.copy("v1", slowly(says("ok")))))
+		r.failures(10*time.Second, get)
+		m.fails.Store(true)
+		r.failures(time.Minute, get)
+
+		m.fails.Store(false)
+		m.asked.Store(0)
+		if n := r.failures(time.Minute, get); n != 0 || m.asked.Load() < 8 {
+			t.Errorf("%d requests have failed, and the copy has got %d", n, m.asked.Load())
+		}
 	})
 }
 

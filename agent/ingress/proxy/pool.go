@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"cmp"
 	"context"
 	"math/rand/v2"
 	"net"
@@ -13,18 +12,16 @@ import (
 	"time"
 )
 
-const (
-	dialTimeout = 2 * time.Second // allows for one lost SYN
-	// avoidTime is how long a copy gets no requests after a failed dial, if others can take them. It exceeds dialTimeout, so
-	// that only one request at a time waits for a dead host.
-	avoidTime = 3 * time.Second
-	// backendIdleTimeout is how long an idle connection to a copy is kept. Common servers close theirs after 2 s or more.
-	backendIdleTimeout = 1500 * time.Millisecond
-)
+// backendIdleTimeout is how long an idle connection to a copy is kept. Common servers close theirs after 2 s or more.
+const backendIdleTimeout = 1500 * time.Millisecond
 
 // pool holds the ready copies behind one port of an app.
 type pool struct {
-	backends      []backend
+	// Each of these lists begins with the one before it.
+	backends   []backend // the copies in service
+	withSpares []backend // also the standby copies that help while one in service is busy
+	all        []backend // also the standby copies that serve only their sticky clients
+
 	turn          atomic.Uint32
 	noCopyCounter *requestCounter // counts the requests that reached no copy
 	cookie        string          // name of the cookie for sticky routes
@@ -51,56 +48,37 @@ type backend struct {
 	*endpoint
 	counter *requestCounter
 	copy    int
+	host    string // empty in the table of an earlier release
+	standby bool   // the mesh diverts new traffic from the copy
 }
 
-// newPool builds the pool for a route's backends. Backends that were in the previous routing table keep their connections
-// and health state. The caller holds s.mu.
-func (s *Server) newPool(r Route, backends []Backend, oldEndpoints map[netip.AddrPort]*endpoint) *pool {
+// newPool builds the pool of a route. Copies that were in the previous routing table keep their connections and health
+// state. The caller holds s.mu.
+func (s *Server) newPool(r Route, t Table, oldEndpoints map[netip.AddrPort]*endpoint) *pool {
 	p := &pool{noCopyCounter: s.counters.counterFor(r.App, ""), selected: r.Selected, down: r.Down, cookie: "ganglion-" + cookieID(r.Target())}
 	p.turn.Store(rand.Uint32()) // start at random, or frequent table updates would favour the first copy
-	for _, b := range backends {
-		if s.endpoints[b.Addr] == nil {
-			s.endpoints[b.Addr] = oldEndpoints[b.Addr]
+
+	add := func(list []Backend, standby bool) []backend {
+		for _, b := range list {
+			if s.endpoints[b.Addr] == nil {
+				s.endpoints[b.Addr] = oldEndpoints[b.Addr]
+			}
+			if s.endpoints[b.Addr] == nil {
+				s.endpoints[b.Addr] = s.newEndpoint(b.Addr)
+			}
+			s.endpoints[b.Addr].sockets.givenUp.Store(r.Down)
+			p.all = append(p.all, backend{s.endpoints[b.Addr], s.counters.counterFor(r.App, b.Version), b.Copy, b.Host, standby})
 		}
-		if s.endpoints[b.Addr] == nil {
-			s.endpoints[b.Addr] = s.newEndpoint(b.Addr)
-		}
-		s.endpoints[b.Addr].sockets.givenUp.Store(r.Down)
-		p.backends = append(p.backends, backend{s.endpoints[b.Addr], s.counters.counterFor(r.App, b.Version), b.Copy})
+		return p.all
 	}
+	p.backends = add(t.Backends[r.Target()], false)
+	p.withSpares = add(t.Spares[r.Target()], true)
+	p.all = add(t.Doubted[r.Target()], true)
 	return p
 }
 
 func (p *pool) has(e *endpoint) bool {
 	return p != nil && slices.ContainsFunc(p.backends, func(b backend) bool { return b.endpoint == e })
-}
-
-// pick returns the next untried copy in round-robin order, or nil. Copies that are avoided after a failed dial, or are
-// ejected, are chosen last. repeatable says whether the request may be sent twice.
-func (p *pool) pick(tried []*endpoint, repeatable bool) *backend {
-	if p == nil {
-		return nil
-	}
-
-	var avoided, outlier *backend
-	turn, n := p.turn.Add(1), uint32(len(p.backends))
-	for i := range n {
-		b := &p.backends[(turn%n+i)%n]
-		if slices.Contains(tried, b.endpoint) {
-			continue
-		}
-		switch {
-		case !b.health.allowRequest(repeatable):
-			b.counter.countFailureForEjectedBackend(b)
-			outlier = cmp.Or(outlier, b)
-		case b.allowRequest():
-			p.turn.Add(i) // advance past skipped copies, or the copy after them would get their share too
-			return b
-		default:
-			avoided = cmp.Or(avoided, b)
-		}
-	}
-	return cmp.Or(outlier, avoided) // prefer an ejected copy to one whose dial failed: it at least accepts connections
 }
 
 // endpoint holds the connections to one copy's address, and that copy's health. It lives as long as the routing table lists
@@ -115,14 +93,10 @@ type endpoint struct {
 	unlist     context.CancelFunc
 	grpc       *http.Transport
 	avoidUntil atomic.Pointer[time.Time] // nil unless the last dial failed
+	waiting    atomic.Int32              // requests that await the beginning of their answer
 	speaksGRPC atomic.Bool
 	health     copyHealth
 }
-
-// dialError means that no byte of the request was sent.
-type dialError struct{ error }
-
-func (e dialError) Unwrap() error { return e.error }
 
 func (s *Server) newEndpoint(addr netip.AddrPort) *endpoint {
 	e := &endpoint{server: s, addr: addr.String(), id: cookieID(addr.String())}
@@ -136,53 +110,33 @@ func (s *Server) newEndpoint(addr netip.AddrPort) *endpoint {
 	return e
 }
 
-// dial connects to the copy. It continues even if the client leaves; otherwise clients with short timeouts would keep a dead
-// host from being detected.
-func (e *endpoint) dial() (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(e.listed, dialTimeout)
-	defer cancel()
-	c, err := e.server.dial(ctx, "tcp", e.addr)
-	if err != nil {
-		e.avoidUntil.Store(new(time.Now().Add(avoidTime)))
-		return nil, dialError{err}
+// takeIdleConn returns a kept connection, or nil. Only a repeatable request gets one: a copy may close it at any moment, and
+// then it is unknown whether the request has run.
+func (e *endpoint) takeIdleConn(repeatable bool) *backendConn {
+	c := e.idle.take()
+	for ; c != nil && !c.isReusable(); c = e.idle.take() {
+		c.conn.Close()
 	}
-	e.avoidUntil.Store(nil)
-	return e.sockets.watch(c), nil
+	if c != nil && !repeatable { // close the idle connection too, because it may occupy one of the app's workers
+		c.reset()
+		return nil
+	}
+	return c
 }
 
-// attemptOptions says whether and how a request can be retried if this attempt fails.
-type attemptOptions struct {
-	repeatable  bool // the request may be sent again
-	canFailOver bool // another copy could take the request, so a silent host is given up sooner
-}
+// send sends r once over HTTP/1.
+func (e *endpoint) send(r *http.Request, c *backendConn, a *attempt) (*http.Response, error) {
+	e.waiting.Add(1)
+	defer e.waiting.Add(-1)
 
-// send sends r once over HTTP/1. Only a repeatable request reuses an idle connection: a copy may close one at any moment,
-// and then it is unknown whether the request has run.
-func (e *endpoint) send(r *http.Request, a attemptOptions) (*http.Response, error) {
-	l := e.idle.take()
-	for ; l != nil && !l.isReusable(); l = e.idle.take() {
-		l.conn.Close()
-	}
-	if l != nil && !a.repeatable { // close the idle connection too, because it may occupy one of the app's workers
-		l.reset()
-		l = nil
-	}
-	if l == nil {
-		conn, err := e.dial()
-		if err != nil {
-			return nil, err
-		}
-		l = newBackendConn(conn)
-	}
-
-	s, watched := l.conn.(*monitoredConn)
+	s, watched := c.conn.(*monitoredConn)
 	if watched {
-		s.canFailOver.Store(a.canFailOver)
-		defer s.canFailOver.Store(false)
+		s.pending.Store(a)
+		defer s.pending.CompareAndSwap(a, nil)
 	}
-	resp, err := l.roundTrip(r, &e.idle)
+	resp, err := c.roundTrip(r, a, &e.idle)
 	if err != nil && watched && s.cut.Load() {
-		e.avoidUntil.Store(new(time.Now().Add(avoidTime)))
+		e.avoid()
 		return nil, errSilent
 	}
 	return resp, err
@@ -198,13 +152,6 @@ func (e *endpoint) sendGRPC(r *http.Request) (*http.Response, error) {
 		e.avoidUntil.Store(nil)
 	}
 	return resp, err
-}
-
-// allowRequest reports whether the endpoint may get a request. After a failed dial it admits none for avoidTime, and then one as a
-// probe.
-func (e *endpoint) allowRequest() bool {
-	until := e.avoidUntil.Load()
-	return until == nil || time.Now().After(*until) && e.avoidUntil.CompareAndSwap(until, new(time.Now().Add(avoidTime)))
 }
 
 // retire cancels the endpoint's dials and closes its idle connections. Connections in use are closed after their request.

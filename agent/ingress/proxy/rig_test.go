@@ -53,7 +53,7 @@ func newRig(t *testing.T, pipes map[string]*pipeListener) *rig {
 	r := &rig{t: t, pipes: pipes, dials: map[string]int{}, served: make(chan struct{}), pem: selfSigned(t, "web.test")}
 	r.Server = New(slog.New(failOnError{slog.NewTextHandler(t.Output(), nil), t}))
 	if pipes != nil {
-		r.Server.dial = r.connect
+		r.SetDialer(r.connect)
 	}
 	must(t, r.SetCertificates(map[string][]byte{"web.test": r.pem}))
 	plain, secure := r.listen(), r.listen()

@@ -89,6 +89,11 @@ func New(logger *slog.Logger) *Server {
 	return s
 }
 
+// SetDialer replaces TCP for the connections to copies. Call it before the first request.
+func (s *Server) SetDialer(dial func(ctx context.Context, network, address string) (net.Conn, error)) {
+	s.dial = dial
+}
+
 // SetTable replaces the routing table. Requests that are in progress continue, and requests that wait for a copy try the new
 // table. The caller must not modify t afterwards.
 func (s *Server) SetTable(t Table) {
@@ -109,7 +114,7 @@ func (s *Server) SetTable(t Table) {
 		}
 		next.sites[name].add(r)
 		if key := r.target(); next.pools[key] == nil {
-			next.pools[key] = s.newPool(r, t.Backends[r.Target()], oldEndpoints)
+			next.pools[key] = s.newPool(r, t, oldEndpoints)
 			next.pools[key].updateWakeDeadline(r.Asleep, s.routing.Load().pools[key])
 		}
 	}
@@ -137,7 +142,7 @@ func (s *Server) Serve(ctx context.Context, plain, secure net.Listener) error {
 	}
 
 	server := &http.Server{
-		Handler:           http.HandlerFunc(s.handle),
+		Handler:           s,
 		ConnContext:       withConn,
 		ReadHeaderTimeout: headerTimeout,
 		IdleTimeout:       idleTimeout,

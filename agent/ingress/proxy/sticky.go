@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"net/http"
 	"slices"
+	"time"
 )
 
 // cookieID returns the short hash that identifies a pool or a copy in a sticky cookie. It is the same on all hosts.
@@ -13,19 +14,33 @@ func cookieID(text string) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// pickCopy returns the copy that the request's sticky cookie names, if that copy can take the request. Otherwise it returns
-// the pool's next copy.
-func (e *exchange) pickCopy(p *pool, tried []*endpoint, repeatable bool) *backend {
+// stickyCopy returns the copy that the request's sticky cookie names. It returns nil if there is none, or if that copy cannot
+// serve the client.
+func (e *exchange) stickyCopy(p *pool) *backend {
 	if p == nil || !e.sticky {
-		return p.pick(tried, repeatable)
+		return nil
 	}
-	if c, err := e.request.Cookie(p.cookie); err == nil {
-		i := slices.IndexFunc(p.backends, func(b backend) bool { return b.id == c.Value })
-		if i >= 0 && !slices.Contains(tried, p.backends[i].endpoint) && !p.backends[i].health.isOutlier() && p.backends[i].allowRequest() {
-			return &p.backends[i]
-		}
+	c, err := e.request.Cookie(p.cookie)
+	if err != nil {
+		return nil
 	}
-	return p.pick(tried, repeatable)
+	i := slices.IndexFunc(p.all, func(b backend) bool { return b.id == c.Value })
+	if i < 0 || e.hasTried(&p.all[i]) || p.failsClient(&p.all[i], e.from.client) {
+		return nil
+	}
+	return &p.all[i]
+}
+
+// failsClient reports whether a sticky client must leave its copy, and so lose its session. The copy must have failed this
+// client, and have served nobody since. A second witness must agree: another client, or the mesh that diverts its traffic.
+func (p *pool) failsClient(b *backend, client clientSet) bool {
+	failures := b.health.failures()
+	if failures.clients&client == 0 {
+		return false
+	}
+	now := time.Now()
+	s, isOutlier := p.verdictOn(b, now)
+	return isOutlier && s.hasSeveralClients() || b.standby && now.Sub(failures.since) >= minHangTime
 }
 
 // setStickyCookie adds a Set-Cookie header for the copy that has responded, unless the request's cookie already names that

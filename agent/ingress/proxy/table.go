@@ -13,6 +13,10 @@ type Table struct {
 	Routes     []Route `json:"routes,omitempty"`
 	// Backends are the ready copies, by Route.Target.
 	Backends map[string][]Backend `json:"backends,omitempty"`
+	// Spares and Doubted are the ready copies from which the mesh diverts traffic, by Route.Target. Both keep their sticky
+	// clients and open connections. Spares are presumed to work, and so also help while a copy in Backends is busy.
+	Spares  map[string][]Backend `json:"spares,omitempty"`
+	Doubted map[string][]Backend `json:"doubted,omitempty"`
 
 	// The next four fields are the settings of the same names in intent.Ingress.
 	HealthPath         string `json:"health_path,omitempty"`
@@ -64,4 +68,5 @@ type Backend struct {
 	Addr    netip.AddrPort `json:"addr"`
 	Version string         `json:"version,omitempty"`
 	Copy    int            `json:"copy,omitempty"` // the copy's number
+	Host    string         `json:"host,omitempty"`
 }

@@ -39,6 +39,9 @@ type CopyTraffic struct {
 	Requests uint64 `json:"requests"`
 	Failed   uint64 `json:"failed"` // 5xx responses, abandoned requests, and requests rerouted while it was ejected
 	Outlier  bool   `json:"outlier,omitempty"`
+
+	Ejections uint64 `json:"ejections,omitempty"`
+	Hung      bool   `json:"hung,omitempty"` // the last ejection was for missing answers, and not for errors
 }
 
 const (
@@ -83,11 +86,12 @@ func (s *Server) Traffic() []Traffic {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.counters.expire()
-	outliers := map[*requestCounter][]int{}
+	now, outliers := time.Now(), map[*requestCounter][]int{}
 	for _, p := range s.routing.Load().pools {
 		for _, b := range p.backends {
-			if b.health.isOutlier() {
+			if evidence, isOutlier := p.verdictOn(&b, now); isOutlier && now.Sub(evidence.last) < evidenceLifetime {
 				outliers[b.counter] = append(outliers[b.counter], b.copy)
+				b.counter.countEjection(&b, evidence)
 			}
 		}
 	}
@@ -100,9 +104,6 @@ func (s *Server) Traffic() []Traffic {
 			t := Traffic{App: key.app, Version: key.version, Copies: maps.Clone(c.counts.Copies)}
 			t.Add(c.counts)
 			for _, n := range outliers[c] {
-				if t.Copies == nil {
-					t.Copies = map[int]CopyTraffic{}
-				}
 				counts := t.Copies[n]
 				counts.Outlier = true
 				t.Copies[n] = counts
@@ -126,7 +127,7 @@ type requestCounter struct {
 
 	mu      sync.Mutex
 	counts  Traffic
-	slowest time.Duration // longest response time with a status below 400
+	slowest time.Duration // longest time to a status below 400, of a request without a body
 	waiting map[*exchange]struct{}
 }
 
@@ -150,23 +151,32 @@ func (c *requestCounter) countHanging() (n uint64) {
 	return n
 }
 
-// slowResponseThreshold returns the time after which a response of this version is overdue: twice its slowest successful response,
-// but no less than the given minimum.
-func (c *requestCounter) slowResponseThreshold(least time.Duration) time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return max(least, 2*c.slowest)
+// countDivertedRequest charges an ejected copy with a failure for a request that went to another copy instead. Otherwise the
+// ejection would hide the fault from self-healing rules that watch the copy's error rate.
+func (c *requestCounter) countDivertedRequest(outlier *backend, evidence suspicion) {
+	c.countEjection(outlier, evidence)
+	c.countFailureOf(outlier)
 }
 
-// countFailureForEjectedBackend charges an ejected copy with a failure for a request that went to another copy instead. Otherwise the
-// ejection would hide the fault from self-healing rules that watch the copy's error rate.
-func (c *requestCounter) countFailureForEjectedBackend(outlier *backend) {
+// countEjection counts the present ejection of a copy, unless it is counted already.
+func (c *requestCounter) countEjection(outlier *backend, evidence suspicion) {
+	if !outlier.health.markEjected() {
+		return
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if counts := c.counts.Copies[outlier.copy]; c.counts.Copies != nil {
-		counts.Requests, counts.Failed = counts.Requests+1, counts.Failed+1
-		c.counts.Copies[outlier.copy] = counts
-	}
+	counts := c.counts.Copies[outlier.copy]
+	counts.Ejections, counts.Hung = counts.Ejections+1, evidence.hangs
+	c.counts.Copies[outlier.copy] = counts
+}
+
+// countFailureOf counts a failed request against a copy, but not against its version.
+func (c *requestCounter) countFailureOf(b *backend) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	counts := c.counts.Copies[b.copy]
+	counts.Requests, counts.Failed = counts.Requests+1, counts.Failed+1
+	c.counts.Copies[b.copy] = counts
 }
 
 func (c *requestCounter) countIgnorableError() {
@@ -176,16 +186,12 @@ func (c *requestCounter) countIgnorableError() {
 }
 
 // recordRequest records a finished request. The backend is nil if the request reached none.
-func (c *requestCounter) recordRequest(statusCode int, took time.Duration, servedBy *backend) {
+func (c *requestCounter) recordRequest(statusCode int, took time.Duration, hadBody bool, servedBy *backend) {
 	bucket, _ := slices.BinarySearch(Bounds[:], took)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.counts.Codes == nil {
-		c.counts.Codes, c.counts.Copies = map[int]uint64{}, map[int]CopyTraffic{}
-	}
-
 	abandoned := statusCode == StatusClientLeft && took >= abandonedAfter
-	if statusCode < http.StatusBadRequest {
+	if statusCode < http.StatusBadRequest && !hadBody { // the client decides how long its upload takes
 		c.slowest = max(c.slowest, took)
 	} else if abandoned {
 		c.counts.Abandoned++
@@ -222,7 +228,7 @@ func (cs counters) markAllUnused() {
 func (cs counters) counterFor(app, version string) *requestCounter {
 	key := appVersion{app, version}
 	if cs[key] == nil {
-		cs[key] = &requestCounter{waiting: map[*exchange]struct{}{}}
+		cs[key] = &requestCounter{waiting: map[*exchange]struct{}{}, counts: Traffic{Codes: map[int]uint64{}, Copies: map[int]CopyTraffic{}}}
 		if version == "" {
 			cs[key].paths = &brokenURLDetector{seed: maphash.MakeSeed()}
 		}

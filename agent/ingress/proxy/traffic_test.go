@@ -21,22 +21,22 @@ func TestRequestsThatHang(t *testing.T) {
 	c.setAwaitingResponse(&exchange{begun: time.Now()}, true)
 	expect(0, 1)
 	c.setAwaitingResponse(old, false)
-	c.recordRequest(StatusClientLeft, time.Millisecond, nil)
-	c.recordRequest(StatusClientLeft, abandonedAfter, nil)
+	c.recordRequest(StatusClientLeft, time.Millisecond, false, nil)
+	c.recordRequest(StatusClientLeft, abandonedAfter, false, nil)
 	expect(1, 0)
 	c.setAwaitingResponse(old, true)
-	c.recordRequest(http.StatusOK, 5*time.Minute, nil) // a long poll
+	c.recordRequest(http.StatusOK, 5*time.Minute, false, nil) // a long poll
 	expect(1, 0)
 }
 
 func TestFailuresAreCountedForEachCopy(t *testing.T) {
-	var c requestCounter
+	c := counters{}.counterFor("web", "v1")
 	sick, well := &backend{copy: 2}, &backend{copy: 0}
-	c.recordRequest(http.StatusBadGateway, time.Millisecond, sick)
-	c.recordRequest(StatusClientLeft, abandonedAfter, sick)
-	c.recordRequest(StatusClientLeft, time.Millisecond, well)
-	c.recordRequest(http.StatusNotFound, time.Millisecond, well)
-	c.recordRequest(http.StatusServiceUnavailable, time.Millisecond, nil)
+	c.recordRequest(http.StatusBadGateway, time.Millisecond, false, sick)
+	c.recordRequest(StatusClientLeft, abandonedAfter, false, sick)
+	c.recordRequest(StatusClientLeft, time.Millisecond, false, well)
+	c.recordRequest(http.StatusNotFound, time.Millisecond, false, well)
+	c.recordRequest(http.StatusServiceUnavailable, time.Millisecond, false, nil)
 	if got := c.counts.Copies; len(got) != 2 || got[2] != (CopyTraffic{Requests: 2, Failed: 2}) || got[0] != (CopyTraffic{Requests: 2}) {
 		t.Errorf("%+v", got)
 	}

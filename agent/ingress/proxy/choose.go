@@ -1,0 +1,104 @@
+package proxy
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// choice is the copy for the next attempt of a request.
+type choice struct {
+	*backend      // nil if no copy is left
+	pinned   bool // the client's sticky cookie names the copy
+	trial    bool // the copy is ejected, and may well fail
+}
+
+// chooseCopy returns the copy that the request's sticky cookie names, or else the pool's next copy.
+func (e *exchange) chooseCopy(p *pool) choice {
+	if b := e.stickyCopy(p); b != nil {
+		return choice{backend: b, pinned: true}
+	}
+	return e.nextCopy(p)
+}
+
+// nextCopy returns the next untried copy in round-robin order. It passes over copies that are ejected, have just failed a
+// dial, or share a host with a copy that the request has tried. It returns one of those only if no other is left.
+func (e *exchange) nextCopy(p *pool) choice {
+	if p == nil {
+		return choice{}
+	}
+	rotation := p.backends
+	if len(p.withSpares) > len(p.backends) && slices.ContainsFunc(p.backends, func(b backend) bool { return b.health.isBusy() }) {
+		rotation = p.withSpares
+	}
+
+	var neighbour, outlier, avoided *backend
+	now, turn, n := time.Now(), p.turn.Add(1), uint32(len(rotation))
+	for i := range n {
+		b := &rotation[(turn%n+i)%n]
+		if e.hasTried(b) {
+			continue
+		}
+		if e.hasTriedHostOf(b) {
+			neighbour = cmp.Or(neighbour, b)
+			continue
+		}
+
+		s, ejected := p.verdictOn(b, now)
+		ejected = ejected && s.concerns(e.from.client)
+		switch {
+		case ejected && (len(e.tried) > 0 || !b.health.beginTrial(s, e.repeatable, now)):
+			b.counter.countDivertedRequest(b, s)
+			outlier = cmp.Or(outlier, b)
+		case !b.allowRequest():
+			avoided = cmp.Or(avoided, b)
+		default:
+			p.turn.Add(i) // advance past skipped copies, or the copy after them would get their share too
+			if !ejected && b.health.isBusy() {
+				b = e.shortestQueue(rotation, b, now)
+			}
+			return choice{backend: b, trial: ejected}
+		}
+	}
+
+	// An ejected copy at least accepts connections, so it comes before one whose dial has failed.
+	return choice{backend: cmp.Or(neighbour, e.untriedSpare(p), outlier, avoided)}
+}
+
+// shortestQueue returns the copy to take in place of a busy one: the one of its version at which the fewest requests wait. A
+// diversion leaves the queues uneven, and taking turns would keep them so. A suspect has a short queue only because it fails.
+func (e *exchange) shortestQueue(rotation []backend, busy *backend, now time.Time) *backend {
+	best := busy
+	for i := range rotation {
+		b := &rotation[i]
+		if b.counter != busy.counter || b.waiting.Load() >= best.waiting.Load() || b.avoidUntil.Load() != nil || e.hasTried(b) || e.hasTriedHostOf(b) {
+			continue
+		}
+		if _, suspected := b.health.suspicion(now); !suspected {
+			best = b
+		}
+	}
+	return best
+}
+
+func (e *exchange) untriedSpare(p *pool) *backend {
+	for i := len(p.backends); i < len(p.withSpares); i++ {
+		if !e.hasTried(&p.withSpares[i]) {
+			return &p.withSpares[i]
+		}
+	}
+	return nil
+}
+
+func (e *exchange) hasTried(b *backend) bool {
+	return slices.ContainsFunc(e.tried, func(o *backend) bool { return o.endpoint == b.endpoint })
+}
+
+func (e *exchange) hasTriedHostOf(b *backend) bool {
+	return b.host != "" && slices.ContainsFunc(e.tried, func(o *backend) bool { return o.host == b.host })
+}
+
+// hasUntriedCopy reports whether another copy could take the request.
+func (e *exchange) hasUntriedCopy(p *pool) bool {
+	return slices.ContainsFunc(p.withSpares, func(b backend) bool { return !e.hasTried(&b) })
+}
