@@ -67,14 +67,14 @@ func Catalogue() []Kind {
 		newCatalogueEntry[HostRecovered](host), newCatalogueEntry[HostLeft](host), newCatalogueEntry[HostDraining](host),
 		newCatalogueEntry[HostDrained](host), newCatalogueEntry[HostUndrained](host), newCatalogueEntry[HostRemoved](host), newCatalogueEntry[HostVitals](host),
 		newCatalogueEntry[HostBooted](host), newCatalogueEntry[HostPaused](host), newCatalogueEntry[HostDiskBlocked](host), newCatalogueEntry[HostDiskRecovered](host),
-		newCatalogueEntry[HostCordoned](host), newCatalogueEntry[HostUncordoned](host),
+		newCatalogueEntry[HostCordoned](host), newCatalogueEntry[HostUncordoned](host), newCatalogueEntry[HostDiverted](host), newCatalogueEntry[HostUndiverted](host),
 		newCatalogueEntry[HostCertificateRenewed](host), newCatalogueEntry[HostMaintenance](host), newCatalogueEntry[HostMaintenanceFailed](host), newCatalogueEntry[HostConfigured](host),
 
 		newCatalogueEntry[AppPlaced](app), newCatalogueEntry[AppUnplaced](app), newCatalogueEntry[AppStarted](app),
 		newCatalogueEntry[AppReady](app), newCatalogueEntry[AppUnhealthy](app), newCatalogueEntry[AppExited](app),
 		newCatalogueEntry[AppRestarted](app), newCatalogueEntry[AppStopped](app), newCatalogueEntry[AppMoved](app),
 		newCatalogueEntry[AppFenced](app), newCatalogueEntry[AppNeedsHuman](app), newCatalogueEntry[AppAfterTimeout](app), newCatalogueEntry[AppFilesKept](app), newCatalogueEntry[AppReloaded](app), newCatalogueEntry[AppDataRemoved](app),
-		newCatalogueEntry[AppSelected](app), newCatalogueEntry[AppDeselected](app),
+		newCatalogueEntry[AppSelected](app), newCatalogueEntry[AppDeselected](app), newCatalogueEntry[AppDiverted](app), newCatalogueEntry[AppUndiverted](app),
 		newCatalogueEntry[AppExec](app),
 		newCatalogueEntry[AppFilesCopied](app),
 

@@ -102,6 +102,22 @@ type AppDeselected struct {
 	Error string `json:"error"` // the result of the check
 }
 
+// AppDiverted: the copy runs, but gets new traffic only if no other copy can take it.
+type AppDiverted struct {
+	Cause  string `json:"cause"`  // check, for all hosts; errors or silence, for the ingress of the event's host
+	Reason string `json:"reason"` // what was seen
+}
+
+// The causes of AppDiverted.
+const (
+	DivertedForCheck   = "check"
+	DivertedForErrors  = "errors"
+	DivertedForSilence = "silence"
+)
+
+// AppUndiverted: the diversion that is the event's cause has ended.
+type AppUndiverted struct{}
+
 // AppFilesKept: a volume was updated from a new version of its source files, but some files were left untouched. Either the
 // app had modified them, or the new source lacks them and they may be the app's data.
 type AppFilesKept struct {

@@ -98,6 +98,20 @@ type HostUncordoned struct {
 	AfterMS int64 `json:"after_ms"` // for how long this leader has seen it cordoned
 }
 
+// HostDiverted: other hosts send their traffic past the copies of this host, because their paths to it fail.
+type HostDiverted struct {
+	Cause string   `json:"cause"` // silence, or mtu if only large packets are lost
+	By    []string `json:"by"`    // the first hosts that have reported it
+}
+
+// DivertedForMTU is a cause of HostDiverted, as DivertedForSilence is.
+const DivertedForMTU = "mtu"
+
+// HostUndiverted: all hosts use their paths to this host again.
+type HostUndiverted struct {
+	AfterMS int64 `json:"after_ms"` // for how long this leader has seen the diversion
+}
+
 // HostDiskBlocked: the disk below the host's data_dir takes no writes.
 type HostDiskBlocked struct {
 	Reason    string `json:"reason"`     // disk full, disk out of inodes, disk quota exceeded, file system read-only, I/O errors or disk hangs

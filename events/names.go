@@ -17,6 +17,8 @@ func (HostRemoved) EventType() string       { return "host.removed" }
 func (HostVitals) EventType() string        { return "host.vitals" }
 func (HostBooted) EventType() string        { return "host.booted" }
 func (HostPaused) EventType() string        { return "host.paused" }
+func (HostDiverted) EventType() string      { return "host.diverted" }
+func (HostUndiverted) EventType() string    { return "host.undiverted" }
 func (HostCordoned) EventType() string      { return "host.cordoned" }
 func (HostUncordoned) EventType() string    { return "host.uncordoned" }
 func (HostDiskBlocked) EventType() string   { return "host.disk_blocked" }
@@ -41,6 +43,8 @@ func (AppAfterTimeout) EventType() string { return "app.after_timeout" }
 
 func (AppSelected) EventType() string { return "app.selected" }
 
+func (AppDiverted) EventType() string    { return "app.diverted" }
+func (AppUndiverted) EventType() string  { return "app.undiverted" }
 func (AppDeselected) EventType() string  { return "app.deselected" }
 func (AppFilesKept) EventType() string   { return "app.files_kept" }
 func (AppReloaded) EventType() string    { return "app.reloaded" }

@@ -14,7 +14,7 @@ type Inquiry struct {
 	latest       map[[2]string]Event // the latest event for each pair of subject and event category
 	foundByID    map[string]Event    // events that were requested by id and have been found
 	requestedIDs map[string]bool     // ids of the events to look for, added by the Ask and Lacks methods
-	hostSubjects map[string]bool     // hosts included only because they run a copy of interest; just their failures are shown
+	hostSubjects map[string]bool     // hosts included only because they run a copy of interest; just their faults are shown
 }
 
 // NewInquiry starts a root-cause search, as used by "ganglion why". The arguments are the event subjects to explain, such as
@@ -73,9 +73,9 @@ func (e Event) happenedBefore(o Event) bool {
 	return cmp.Or(cmp.Compare(e.Revision, o.Revision), e.Time.Compare(o.Time)) < 0
 }
 
-// eventCategory sorts an event into a category: "place", "state", "operation", "boot" or "maintenance". Within a category, a
-// newer event about the same thing supersedes an older one. Routine events that say nothing about a cause, such as
-// host.vitals, get "".
+// eventCategory sorts an event into a category: "place", "state", "operation", "boot", "maintenance", "cordon" or
+// "traffic". Within a category, a newer event about the same thing supersedes an older one. Routine events that say nothing
+// about a cause, such as host.vitals, get "".
 func eventCategory(e Event) string {
 	switch e.Kind() {
 	case "host.vitals", "freeze.thawed", "rollout.progressed", "app.exec", "app.files_copied":
@@ -84,6 +84,10 @@ func eventCategory(e Event) string {
 		return "boot"
 	case "host.maintenance", "host.maintenance_failed", "host.configured":
 		return "maintenance"
+	case "host.cordoned", "host.uncordoned":
+		return "cordon"
+	case "app.diverted", "app.undiverted", "host.diverted", "host.undiverted":
+		return "traffic"
 	case "intent.applied":
 		if isAppOperationEvent(e) {
 			return "operation"
@@ -233,7 +237,8 @@ func (i *Inquiry) groupByCopy(list []Event) []Event {
 // indicatesHealthy reports whether a subject is healthy when e is its latest event.
 func (e Event) indicatesHealthy() bool {
 	switch e.Kind() {
-	case "app.ready", "intent.applied", "intent.removed", "rollout.started", "rollout.done", "host.joined", "host.recovered", "host.disk_recovered", "host.uncordoned":
+	case "app.ready", "intent.applied", "intent.removed", "rollout.started", "rollout.done", "host.joined", "host.recovered", "host.disk_recovered",
+		"host.uncordoned", "app.undiverted", "host.undiverted":
 		return true
 	}
 	return false
@@ -257,7 +262,7 @@ func (i *Inquiry) findByID(id string) (Event, bool) {
 func (i *Inquiry) explainsCurrentState(subjectAndCategory [2]string, e Event) bool {
 	subject, category := subjectAndCategory[0], subjectAndCategory[1]
 	if i.hostSubjects[subject] {
-		return i.isFailureOfCopyHost(e)
+		return (e.Kind() == "host.failed" || category == "cordon" || category == "traffic") && i.metPlacedCopy(e)
 	}
 
 	placementEvent, placed := i.latest[[2]string{subject, "place"}]
@@ -274,8 +279,11 @@ func (i *Inquiry) explainsCurrentState(subjectAndCategory [2]string, e Event) bo
 		return true
 	}
 
-	// The user asked about a whole app, and this event concerns one of its copies. Show it only if the copy is unhealthy or
-	// has recently moved.
+	// The user asked about a whole app, and this event concerns one of its copies. Show it only if the copy is unhealthy, or
+	// has moved or lost its traffic since the app's last change.
+	if category == "traffic" || e.Kind() == "app.moved" && isCopyGone(e) {
+		return !i.appChangedAfter(e) && (e.ID == placementEvent.ID || !isCopyGone(placementEvent))
+	}
 	state, hasState := i.latest[[2]string{subject, "state"}]
 	healthy := hasState && state.Kind() == "app.ready" && !i.isStateOutdated(state, placementEvent)
 	return !isCopyGone(placementEvent) && (!healthy || placementEvent.Kind() == "app.moved" && !i.appChangedAfter(placementEvent))
@@ -307,11 +315,8 @@ func (i *Inquiry) lostHostCameBackAfter(e Event) bool {
 
 func (e Event) isHostLoss() bool { return e.Kind() == "host.failed" || e.Kind() == "host.suspect" }
 
-// isFailureOfCopyHost reports whether e is the failure of a host on which a copy is still placed.
-func (i *Inquiry) isFailureOfCopyHost(e Event) bool {
-	if e.Kind() != "host.failed" {
-		return false
-	}
+// metPlacedCopy reports whether e is about a host on which a copy was placed then, and still is.
+func (i *Inquiry) metPlacedCopy(e Event) bool {
 	for key, place := range i.latest {
 		if key[1] == "place" && i.hostOfPlacement(place) == e.Subject && place.happenedBefore(e) {
 			return true

@@ -82,7 +82,7 @@ func eventPermissions(publish []string) *server.Permissions {
 // leaderHostEvents are the events that a leader publishes about other hosts.
 var leaderHostEvents = []string{
 	"joined", "suspect", "failed", "recovered", "left", "draining", "drained", "undrained", "removed",
-	"maintenance", "maintenance_failed", "configured", "cordoned", "uncordoned",
+	"maintenance", "maintenance_failed", "configured", "cordoned", "uncordoned", "diverted", "undiverted",
 }
 
 // publishRights lists the subjects a host may publish on. A subject that names a host is for that host alone. Subjects of

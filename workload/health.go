@@ -28,6 +28,8 @@ const (
 	// divertTrafficAfter is how long a check may keep failing or timing out before traffic is steered away from the copy. It is just
 	// under the default check interval of 5 s, so two bad probes in a row are enough.
 	divertTrafficAfter = 4 * time.Second
+	// busyFor is how long a copy counts as busy after a late answer.
+	busyFor = time.Minute
 )
 
 // healthTracker schedules the probes of one start of a copy, and derives its health from their results.
@@ -36,6 +38,8 @@ type healthTracker struct {
 	policy  Policy
 	checks  []checkState
 	adopted bool // the copy was adopted from an earlier agent, so it ran before the tracking began
+
+	diverted bool // the last event about the copy's traffic is a diversion
 }
 
 type checkState struct {
@@ -53,6 +57,10 @@ type checkState struct {
 	notPassedSince    time.Time // since when no probe has passed; zero if the last one did
 	divertsTraffic    bool      // no probe has passed for divertTrafficAfter
 	reason            string
+
+	timedOut  bool      // the last probe has timed out
+	lateSince time.Time // the first late answer since the last one in time; zero if there is none
+	lastLate  time.Time // zero once that is busyFor ago
 }
 
 // newHealthTracker begins tracking the health of a copy that was just started or adopted. A newly started copy without
@@ -87,8 +95,18 @@ func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
 	}
 
 	c, p := &h.checks[result.Check], h.policy.Checks[result.Check]
-	c.inFlight = false
+	if result.Late {
+		c.recordLateAnswer(now)
+		return
+	}
+	c.inFlight, c.timedOut = false, result.Timeout
 	c.tries++
+	if result.Outcome == Passed {
+		c.lateSince = time.Time{}
+	}
+	if now.Sub(c.lastLate) >= busyFor {
+		c.lastLate = time.Time{}
+	}
 
 	if result.Outcome == Passed || p.Selects != "" {
 		c.notPassedSince = time.Time{}
@@ -141,6 +159,27 @@ func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
 	}
 }
 
+// recordLateAnswer records that a probe has passed after its timeout. The copy is busy, and keeps its traffic, which would
+// only overload the other copies. Its timeouts count as failures once it has been late for maxInconclusive.
+func (c *checkState) recordLateAnswer(now time.Time) {
+	if c.lastLate = now; !c.timedOut || !c.passed || c.unhealthy {
+		return
+	}
+	if c.lateSince.IsZero() {
+		c.lateSince = now
+	}
+
+	c.notPassedSince, c.divertsTraffic = time.Time{}, false
+	if now.Sub(c.lateSince) < maxInconclusive {
+		c.fails, c.timeouts = c.fails-c.timeouts, 0
+	}
+}
+
+// isBusy reports whether a check has lately been answered late.
+func (h *healthTracker) isBusy() bool {
+	return slices.ContainsFunc(h.checks, func(c checkState) bool { return !c.lastLate.IsZero() })
+}
+
 // isReady reports whether every check has passed and none is unhealthy, and the copy has run for Policy.Settle.
 func (h *healthTracker) isReady(now time.Time) bool {
 	for i := range h.checks {
@@ -152,7 +191,7 @@ func (h *healthTracker) isReady(now time.Time) bool {
 }
 
 // trafficDivertReason returns the reason to send traffic to other copies, or "" if there is none. The reason is a check that
-// has not passed lately. Even timeouts on an overloaded host count here, because diverting traffic restarts nothing.
+// has not passed lately, not even late. Timeouts on an overloaded host count here, because diverting traffic restarts nothing.
 func (h *healthTracker) trafficDivertReason() string {
 	for i := range h.checks {
 		if h.checks[i].divertsTraffic {

@@ -135,3 +135,33 @@ func TestExitsWithSuccessAreNoCrashes(t *testing.T) {
 		t.Errorf("%d starts, %+v", len(w.starts), w.s.Status().Crashes)
 	}
 }
+
+// Each probe times out, and passes a second later.
+func TestLateAnswersKeepACopyInService(t *testing.T) {
+	h := newHealthTracker(epoch, oneCheck(3, 0), false)
+	h.recordProbeResult(epoch, Probed{Outcome: Passed})
+	now := epoch
+	for ; h.isReady(now); now = now.Add(5 * time.Second) {
+		h.recordProbeResult(now, Probed{Outcome: Failed, Timeout: true})
+		if h.recordProbeResult(now.Add(time.Second), Probed{Outcome: Passed, Late: true}); h.trafficDivertReason() != "" && h.isReady(now) || !h.isBusy() {
+			t.Fatalf("after %v: the doubt is %q; busy: %v", now.Sub(epoch), h.trafficDivertReason(), h.isBusy())
+		}
+	}
+	if took := now.Sub(epoch); took < maxInconclusive || took > maxInconclusive+20*time.Second {
+		t.Errorf("unhealthy after %v", took)
+	}
+
+	if h.recordProbeResult(now.Add(busyFor), Probed{Outcome: Passed}); h.isBusy() {
+		t.Error("the copy is busy for ever")
+	}
+}
+
+func TestLateAnswerExcusesNoError(t *testing.T) {
+	h := newHealthTracker(epoch, oneCheck(3, 0), false)
+	for _, result := range []Probed{{Outcome: Passed}, {Outcome: Failed, Timeout: true}, {Outcome: Failed}, {Outcome: Passed, Late: true}} {
+		h.recordProbeResult(epoch, result)
+	}
+	if fails, _ := h.longestFailureStreak(); fails != 2 {
+		t.Errorf("%d failures", fails)
+	}
+}

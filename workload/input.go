@@ -64,6 +64,7 @@ type (
 		Outcome Outcome
 		Why     string
 		Timeout bool // the probe failed because no answer came in time
+		Late    bool // a probe that has timed out has passed after all; this is its second result
 	}
 	// RestartAsked asks for a restart now, regardless of back-off. Why becomes the reason
 	// of the stop; the default is "asked to restart".
@@ -156,6 +157,8 @@ const (
 	NoteReloaded   CopyEventKind = "reloaded"
 	NoteSelected   CopyEventKind = "selected"
 	NoteDeselected CopyEventKind = "deselected"
+	NoteDiverted   CopyEventKind = "diverted"
+	NoteUndiverted CopyEventKind = "undiverted"
 
 	NoteAfterTimeout CopyEventKind = "after_timeout" // the wait for the copy's dependencies timed out; recorded by the Supervisor's caller
 	NoteFilesKept    CopyEventKind = "files_kept"    // a volume update left some files as they were; recorded by the Supervisor's caller

@@ -28,7 +28,7 @@ func (h *healthTracker) portsPassingRoleCheck() (ports []string) {
 }
 
 // onProbed records the result of a health check. Some checks decide whether the copy gets a port's traffic, for example as a
-// database primary. If that decision changes, onProbed emits an event.
+// database primary. If that decision changes, or the copy's traffic is diverted or returns, onProbed emits an event.
 func (s *Supervisor) onProbed(now time.Time, result Probed, out *Output) {
 	if s.inst == nil || result.Check < 0 || result.Check >= len(s.health.checks) {
 		return
@@ -43,5 +43,14 @@ func (s *Supervisor) onProbed(now time.Time, result Probed, out *Output) {
 		out.emitEvent(CopyEvent{Kind: NoteSelected, Cause: s.restartCause, Instance: *s.inst, Port: p.Selects})
 	default:
 		out.emitEvent(CopyEvent{Kind: NoteDeselected, Instance: *s.inst, Port: p.Selects, Why: result.Why})
+	}
+
+	switch diverted := s.health.trafficDivertReason() != ""; {
+	case diverted && !s.health.diverted && s.health.isReady(now):
+		s.health.diverted = true
+		out.emitEvent(CopyEvent{Kind: NoteDiverted, Instance: *s.inst, Why: p.Name + ": " + result.Why})
+	case !diverted && s.health.diverted:
+		s.health.diverted = false
+		out.emitEvent(CopyEvent{Kind: NoteUndiverted, Cause: NoteDiverted, Instance: *s.inst})
 	}
 }

@@ -20,6 +20,7 @@ type Status struct {
 	PortTaken bool   // a dynamic port is held by something else
 	Failures  int    // consecutive failures of the check that has failed longest
 	Timeouts  int    // how many of the latest failures were timeouts
+	Busy      bool   // a check has lately been answered late
 	Doubt     string // why traffic should go to other copies, even if this one is not marked unhealthy yet
 	Crashes   Crashes
 	// Lapse describes the copy's longest period of readiness that ended in a failure. It is zero if there was none. It is
@@ -68,7 +69,7 @@ func (s *Supervisor) Status() Status {
 
 	if s.inst != nil {
 		st.Failures, st.Timeouts = s.health.longestFailureStreak()
-		st.Doubt = s.health.trafficDivertReason()
+		st.Doubt, st.Busy = s.health.trafficDivertReason(), s.health.isBusy()
 	}
 	if st.Ready {
 		st.Selected = s.health.portsPassingRoleCheck()

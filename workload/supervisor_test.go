@@ -229,11 +229,11 @@ func TestUnhealthyLiveCopyIsRestarted(t *testing.T) {
 	if w.stops != 1 || len(w.starts) != 2 {
 		t.Fatalf("%d stops, %d starts after three failures", w.stops, len(w.starts))
 	}
-	if got := w.kinds(); got != "started ready unhealthy stopped restarted" {
+	if got := w.kinds(); got != "started ready diverted unhealthy stopped restarted" {
 		t.Fatalf("told %q", got)
 	}
-	if w.notes[3].Cause != NoteUnhealthy || w.notes[4].Cause != NoteStopped {
-		t.Fatalf("causes %q, %q", w.notes[3].Cause, w.notes[4].Cause)
+	if w.notes[4].Cause != NoteUnhealthy || w.notes[5].Cause != NoteStopped {
+		t.Fatalf("causes %q, %q", w.notes[4].Cause, w.notes[5].Cause)
 	}
 	if w.s.Status().Failed {
 		t.Fatal("one bad spell of a proved version is not its failure")

@@ -21,11 +21,16 @@ import (
 // stopped or starved.
 const pauseGap = 2 * time.Second
 
+// lateAnswerLimit is how long after its timeout the answer to an HTTP check still shows that the copy is only busy.
+const lateAnswerLimit = 20 * time.Second
+
 // probe is one health check of a copy, ready to run.
 type probe struct {
 	app     string
 	run     senses.Probe
 	timeout time.Duration
+
+	awaitsLateAnswer bool
 }
 
 // probeResult is the result of a probe, with the context of the instance that was probed.
@@ -67,7 +72,10 @@ func (c *healthChecker) makeProbes(assigned copyAssignment) {
 	c.probedAddr = c.cfg.HostAddr()
 	c.probes = make([]probe, 0, len(assigned.checks))
 	for i, check := range assigned.checks {
-		c.probes = append(c.probes, probe{app: assigned.id.App, run: c.probeOf(assigned, check), timeout: assigned.target.Policy.Checks[i].Timeout})
+		c.probes = append(c.probes, probe{
+			app: assigned.id.App, run: c.probeOf(assigned, check), timeout: assigned.target.Policy.Checks[i].Timeout,
+			awaitsLateAnswer: check.Type == intent.CheckHTTP && check.Selects == "",
+		})
 	}
 }
 
@@ -79,6 +87,7 @@ func (c *healthChecker) probeOf(assigned copyAssignment, check intent.Check) sen
 	target := senses.Target{
 		Addrs: slices.Compact([]string{c.probedAddr, "127.0.0.1", "::1"}),
 		Ports: assigned.ports,
+		Dial:  c.cfg.Dial,
 		Exec: func(ctx context.Context, argv []string) ([]byte, error) {
 			out, err := c.cfg.Driver.Exec(ctx, spec, argv)
 			return []byte(c.cfg.Secrets.Redact(assigned.id.App, string(out))), err
@@ -110,14 +119,51 @@ func (c *healthChecker) beginProbe(assigned copyAssignment, check int) {
 	}
 
 	instanceCtx, p := c.instanceCtx, c.probes[check]
-	c.wg.Go(func() {
-		result := c.runProbe(instanceCtx, p)
+	deliver := func(result workload.Probed) {
 		result.Check = check
 		select {
 		case c.results <- probeResult{instanceCtx: instanceCtx, result: result}:
 		case <-instanceCtx.Done():
 		}
-	})
+	}
+	if p.awaitsLateAnswer {
+		p.run = c.outlastingTimeout(instanceCtx, p, func() { deliver(workload.Probed{Outcome: workload.Passed, Late: true}) })
+	}
+	c.wg.Go(func() { deliver(c.runProbe(instanceCtx, p)) })
+}
+
+// outlastingTimeout returns a probe that returns at its timeout as p does, but goes on in the background. If it passes
+// there, it calls passedLate.
+func (c *healthChecker) outlastingTimeout(instanceCtx context.Context, p probe, passedLate func()) senses.Probe {
+	return func(inTime context.Context) error {
+		done := make(chan error)
+		c.wg.Go(func() {
+			ctx, cancel := context.WithTimeout(instanceCtx, p.timeout+lateAnswerLimit)
+			defer cancel()
+			err := p.runCatchingPanics(ctx)
+			select {
+			case done <- err:
+			case <-inTime.Done():
+				if err == nil {
+					passedLate()
+				}
+			}
+		})
+
+		select {
+		case err := <-done:
+			return err
+		case <-inTime.Done():
+			return inTime.Err()
+		}
+	}
+}
+
+func (p probe) runCatchingPanics(ctx context.Context) (err error) {
+	if bug := panics.Catch(func() { err = p.run(ctx) }); bug != nil {
+		return bug
+	}
+	return err
 }
 
 // beginDeferredProbes starts the health checks that were waiting for another app's address or for a secret.
@@ -139,10 +185,7 @@ func (c *healthChecker) probeOnce(instanceCtx context.Context, p probe) workload
 	ctx, cancel := context.WithTimeout(instanceCtx, p.timeout)
 	defer cancel()
 	begun := time.Now()
-	var err error
-	if bug := panics.Catch(func() { err = p.run(ctx) }); bug != nil {
-		err = bug
-	}
+	err := p.runCatchingPanics(ctx)
 	if err == nil {
 		return workload.Probed{Outcome: workload.Passed}
 	}

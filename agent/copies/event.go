@@ -35,6 +35,10 @@ func eventPayload(n workload.CopyEvent, ports map[string]int, stopDuration time.
 		return events.AppSelected{Port: n.Port}
 	case workload.NoteDeselected:
 		return events.AppDeselected{Port: n.Port, Error: n.Why}
+	case workload.NoteDiverted:
+		return events.AppDiverted{Cause: events.DivertedForCheck, Reason: n.Why}
+	case workload.NoteUndiverted:
+		return events.AppUndiverted{}
 	case workload.NoteFenced:
 		return fencedEvent(inst, n.Exit)
 	case workload.NoteExited:

@@ -31,6 +31,7 @@ type CopyReport struct {
 	Selects   []string               // ports routed only to copies that pass a special check, such as "is the primary"
 	Unchecked bool                   // the process was adopted or reloaded, and its checks have no result yet
 	Doubtful  bool                   // the copy should get traffic only if no other copy can take it
+	Busy      bool                   // a check has lately been answered late
 	PortTaken []int                  // dynamic ports that another program was recently seen to use
 	Failures  int                    // consecutive failures of the check that has failed longest
 	Timeouts  int                    // how many of the latest failures were timeouts
@@ -127,7 +128,7 @@ func (s *publishedRunnerState) report(id workload.CopyID, now time.Time) CopyRep
 		ID: id, Net: s.net.Net, NetApp: s.net.owner.ID.App, Ports: s.ports, Declared: s.declared, Selects: s.selects, Unchecked: s.unchecked, PortTaken: s.takenPorts, Failures: s.st.Failures, Timeouts: s.st.Timeouts,
 	}
 	rep.LapsedAfter, rep.LapsedWhy = s.st.Lapse.After, s.st.Lapse.Why
-	rep.Crashes, rep.Doubtful = s.st.Crashes.CountIfCrashLooping(now), s.st.Doubt != ""
+	rep.Crashes, rep.Doubtful, rep.Busy = s.st.Crashes.CountIfCrashLooping(now), s.st.Doubt != "", s.st.Busy
 	rep.Loading, rep.LoadFailed = s.loading, s.loadFailed && s.st.Failed
 
 	if rep.Ready && rep.Why == "" {
@@ -169,7 +170,7 @@ func (s *publishedRunnerState) sameReportAs(o *publishedRunnerState) bool {
 		s.st.ReadySince.Equal(o.st.ReadySince) && s.st.Born.Equal(o.st.Born) && a.Failed == b.Failed && a.SlowStart == b.SlowStart && a.Done == b.Done && a.Why == b.Why && a.Pid == b.Pid &&
 		a.Restarts == b.Restarts && maps.Equal(s.heldPorts, o.heldPorts) && maps.Equal(a.Ports, b.Ports) && slices.Equal(a.PortTaken, b.PortTaken) &&
 		s.net == o.net && s.smoke == o.smoke && s.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter && a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked && a.Loading == b.Loading &&
-		a.Doubtful == b.Doubtful && s.st.Crashes == o.st.Crashes
+		a.Doubtful == b.Doubtful && a.Busy == b.Busy && s.st.Crashes == o.st.Crashes
 }
 
 // portsFromEnv reads the ports of a running copy from its environment. It serves an adopted copy, whose assignment this host may

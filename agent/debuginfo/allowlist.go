@@ -67,6 +67,7 @@ var allowedFields = map[string]string{
 
 	"events.AppAfterTimeout":   "Apps",
 	"events.AppDeselected":     "Port",
+	"events.AppDiverted":       "Cause",
 	"events.AppSelected":       "Port",
 	"events.AppExec":           "By",
 	"events.AppExited":         "Signal",
@@ -84,6 +85,7 @@ var allowedFields = map[string]string{
 	"events.HostBooted":        "Reason",
 	"events.HostCordoned":      "Cause",
 	"events.HostDiskBlocked":   "Reason",
+	"events.HostDiverted":      "Cause By",
 	"events.HostDraining":      "By",
 	"events.HostFailed":        "Reason",
 	"events.HostJoined":        "ID",

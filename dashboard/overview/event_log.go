@@ -47,11 +47,12 @@ func severityOfEventKind(kind string) Level {
 	switch kind {
 	case "host.failed", "host.disk_blocked", "app.needs_human", "rollout.failed", "rollout.held":
 		return Critical
-	case "host.suspect", "host.cordoned", "host.booted", "host.paused", "app.unhealthy", "app.exited", "app.fenced", "app.after_timeout", "app.files_kept",
+	case "host.suspect", "host.cordoned", "host.diverted", "host.booted", "host.paused",
+		"app.diverted", "app.unhealthy", "app.exited", "app.fenced", "app.after_timeout", "app.files_kept",
 		"rollout.rolledback", "reflex.suppressed", "reflex.reverted", "freeze.frozen", "mesh.missed", "mesh.certificate_failed":
 		return Warning
 	case "host.joined", "host.recovered", "host.vitals", "host.disk_recovered", "host.uncordoned", "host.certificate_renewed", "app.placed", "app.started",
-		"app.ready", "rollout.started", "rollout.progressed", "rollout.done", "reflex.cleared", "reflex.staged",
+		"host.undiverted", "app.undiverted", "app.ready", "rollout.started", "rollout.progressed", "rollout.done", "reflex.cleared", "reflex.staged",
 		"intent.applied", "freeze.thawed", "mesh.certificate_issued":
 		return Well
 	}
