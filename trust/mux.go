@@ -189,6 +189,7 @@ func (m *Mux) handshakeAndDeliver(ctx context.Context, raw *limitedConn) error {
 	defer cancel()
 	conn := tls.Server(raw, m.cfg.TLS)
 	if err := conn.HandshakeContext(ctx); err != nil {
+		answerEcho(ctx, err)
 		return err
 	}
 

@@ -63,6 +63,8 @@ type Config struct {
 	LogFile func(workload.CopyID) string
 	// Traffic counts requests on a simulated host. Optional.
 	Traffic func(proxy.Table) []proxy.Traffic
+	// Routes gets each new table of a simulated host. Optional.
+	Routes func(proxy.Table)
 }
 
 // Manager runs and updates the ingress process of this host. Its methods are safe for concurrent use.
@@ -250,10 +252,13 @@ func (m *Manager) updateTableAndCertificates(assigned *topology.IngressOrder, vi
 	if m.setProxyConfig(c); c.table != previous.table && m.cfg.Rerouted != nil {
 		m.cfg.Rerouted()
 	}
-	if m.cfg.Driver == nil || c.table == previous.table {
-		return
+	switch {
+	case c.table == previous.table:
+	case m.cfg.Driver != nil:
+		m.tableStore.store(c.table)
+	case m.cfg.Routes != nil:
+		m.cfg.Routes(*c.table)
 	}
-	m.tableStore.store(c.table)
 }
 
 func (m *Manager) setProxyConfig(c proxyConfig) {
@@ -386,6 +391,23 @@ func (m *Manager) Traffic(ctx context.Context) ([]proxy.Traffic, error) {
 		return nil, fmt.Errorf("read the traffic of the ingress: %w", err)
 	}
 	return a.Traffic, nil
+}
+
+// AppsWithoutCopy returns the routed apps that have no ready copy on a live host.
+func (m *Manager) AppsWithoutCopy() (apps []string) {
+	m.mu.Lock()
+	table := m.content.table
+	m.mu.Unlock()
+	if table == nil {
+		return nil
+	}
+
+	served := map[string]bool{}
+	for _, r := range table.Routes {
+		served[r.App] = served[r.App] || !r.Down && len(table.Backends[r.Target()]) > 0
+	}
+	maps.DeleteFunc(served, func(_ string, hasCopy bool) bool { return hasCopy })
+	return slices.Collect(maps.Keys(served))
 }
 
 // End stops the ingress permanently, and waits until it has stopped. It is for a host that leaves its mesh, where nothing

@@ -25,7 +25,7 @@ func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
 	t := proxy.Table{
 		HTTPPort: o.Spec.HTTPPort, HTTPSPort: cmp.Or(o.Spec.PublicPort, o.Spec.HTTPSPort), Trusted: o.Spec.Trusted(), Thumbprint: o.Thumbprint,
 		HealthPath: o.Spec.HealthPath, DefaultCertificate: o.Spec.DefaultCertificate, ProxyProtocol: o.Spec.ProxyProtocol, AccessLog: o.Spec.AccessLog,
-		Backends: map[string][]proxy.Backend{},
+		Backends: map[string][]proxy.Backend{}, Spares: map[string][]proxy.Backend{}, Doubted: map[string][]proxy.Backend{},
 	}
 
 	for _, r := range o.Routes {
@@ -40,11 +40,17 @@ func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
 		if service.Unready || t.Backends[route.Target()] != nil {
 			continue
 		}
-		for _, b := range port.Backends {
-			t.Backends[route.Target()] = append(t.Backends[route.Target()], proxy.Backend{Addr: b.Addr, Version: b.Version, Copy: b.N})
-		}
+		addBackends(t.Backends, route, port.Backends)
+		addBackends(t.Spares, route, port.Spares)
+		addBackends(t.Doubted, route, port.Doubted)
 	}
 	return t
+}
+
+func addBackends(byTarget map[string][]proxy.Backend, route proxy.Route, list []names.Backend) {
+	for _, b := range list {
+		byTarget[route.Target()] = append(byTarget[route.Target()], proxy.Backend{Addr: b.Addr, Version: b.Version, Copy: b.N, Host: b.Host})
+	}
 }
 
 // certificates maps each DNS name to its certificate chain and private key, as PEM.

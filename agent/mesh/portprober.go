@@ -2,6 +2,7 @@ package mesh
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
+	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 // The timing of port probes.
@@ -105,7 +107,7 @@ func (p *PortProber) probe(ctx context.Context, target reach.Try, member gossip.
 	case reach.Gossip, reach.GossipUDP:
 		err = p.pool.ProbeGossipPort(target.Host, target.Port == reach.GossipUDP, TryTimeout)
 	default:
-		err = p.connect(ctx, portAddr(member, target.Port))
+		err = p.connect(ctx, target, portAddr(member, target.Port))
 		if target.Port == reach.Mesh && ctx.Err() == nil {
 			p.links.silent.record(portAddr(member, target.Port), err == nil, time.Now())
 		}
@@ -133,15 +135,23 @@ func (p *PortProber) probe(ctx context.Context, target reach.Try, member gossip.
 	wakeup.Send(p.changed)
 }
 
-// connect opens a connection and closes it.
-func (p *PortProber) connect(ctx context.Context, addr string) error {
+// connect opens a connection and closes it. At the mesh port it also sends a large packet. Its loss does not close the port,
+// but has the path examined.
+func (p *PortProber) connect(ctx context.Context, target reach.Try, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, TryTimeout)
 	defer cancel()
 	conn, err := p.net.Dial(ctx, addr)
 	if err != nil {
 		return err
 	}
-	return conn.Close()
+	if target.Port != reach.Mesh {
+		return conn.Close()
+	}
+
+	if errors.Is(trust.Echo(ctx, conn, true), context.DeadlineExceeded) {
+		p.onMeshPortFailure(target.Host)
+	}
+	return nil
 }
 
 // Recheck schedules an early probe of the ports that were last found open. Call it when a request to another host fails,

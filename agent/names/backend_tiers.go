@@ -16,7 +16,7 @@ const (
 	inService backendTier = iota
 	avoided               // the copy's host is cordoned, or the network path to it has only just recovered
 	withdrawn             // an update is about to stop the copy
-	doubtful              // the copy's checks have not passed lately, or its state is unknown
+	doubtful              // the copy's checks have not passed lately, its state is unknown, or large packets do not reach it
 	unreachable
 	hostDown
 )
@@ -39,7 +39,7 @@ func (l LocalHostState) rankBackend(c Copy, addr netip.AddrPort, routesByRole bo
 		return hostDown
 	case path == reach.PathSilent, port == reach.PathSilent:
 		return unreachable
-	case c.Doubtful && !routesByRole:
+	case (c.Doubtful || l.Paths[reach.Path{Host: c.Host}] == reach.PathSmallOnly) && !routesByRole:
 		return doubtful
 	case c.Withdrawn:
 		return withdrawn
@@ -66,6 +66,24 @@ func (t Table) PathsTo(o LocalHostState) map[netip.AddrPort]reach.Path {
 		}
 	}
 	return paths
+}
+
+// BackendsAt returns the backends of a service address or a published port, or nil for another destination.
+func (v View) BackendsAt(destination netip.AddrPort) []Backend {
+	for _, s := range v.Services {
+		for _, p := range s.Ports {
+			if s.Addr == destination.Addr() && p.Number == int(destination.Port()) {
+				return p.Backends
+			}
+			if v.Network != nil && p.Publish.IsValid() && p.Publish.Port() == destination.Port() && !v.Range.Contains(destination.Addr()) {
+				return v.Published(p)
+			}
+		}
+		if s.Addr == destination.Addr() {
+			return s.Others
+		}
+	}
+	return nil
 }
 
 // HostOf returns the host whose subnet contains addr, the address of a copy. n may be nil.

@@ -32,6 +32,7 @@ func TestHostSendsOnlyToCopiesThatItReaches(t *testing.T) {
 		"a silent host":               {app: "far", paths: paths{h2: reach.PathSilent}, want: second},
 		"a silent port":               {app: "far", paths: paths{{Host: "h2", Port: netip.MustParseAddrPort(first)}: reach.PathSilent}, want: second},
 		"only the link is silent":     {app: "far", paths: paths{{Host: "h2", Link: true}: reach.PathSilent}, want: first + " " + second},
+		"large packets get lost":      {app: "far", paths: paths{h2: reach.PathSmallOnly}, want: second},
 		"a path that returns":         {app: "far", paths: paths{h2: reach.PathReturning}, want: second},
 		"it is the only one":          {app: "far", paths: paths{h2: reach.PathReturning, h3: reach.PathSilent}, want: first},
 		"all are silent":              {app: "far", paths: paths{h2: reach.PathSilent, h3: reach.PathSilent}, want: first + " " + second, unreached: true},
@@ -72,5 +73,20 @@ func TestCordonedCopyServesBeforeOneThatIsAboutToStop(t *testing.T) {
 	}
 	if got := o.rankBackend(Copy{Host: "h2"}, addr, true); got != inService {
 		t.Errorf("a selected copy has the standing %d, and would lose its connections", got)
+	}
+}
+
+func TestCordonedCopyHelpsBusyOnes(t *testing.T) {
+	m := newMesh(t)
+	m.declare("web", nil, "h2", "h3")
+	o := observer("h1", Reported{})
+	o.Cordons = map[string]topology.Cordon{"h3": topology.CordonDiskFull}
+	for busy, want := range map[bool]string{false: "[10.0.0.2:20000]", true: "[10.0.0.2:20000 10.0.0.3:20001]"} {
+		reports := m.reports("h2", "h3")
+		reports["h2"] = IndexReadyCopies(addrOf("h2"), []Ready{{key("web", 0), Listening{Ports: map[string]int{"http": 20000}, Busy: busy}}})
+		view := Build(m.state, reports, Table{}).View(o)
+		if port := view.Services[0].Ports[0]; backends(view, "web") != want || len(port.Backends)+len(port.Spares) != 2 {
+			t.Errorf("busy: %v: %+v", busy, port)
+		}
 	}
 }

@@ -84,6 +84,8 @@ type Listening struct {
 	// Doubtful marks a copy whose checks have not passed lately, or whose state is unknown. It gets new
 	// connections only if no other copy can take them.
 	Doubtful bool `json:"doubtful,omitempty"`
+	// Busy marks a copy whose check has lately been answered late. Copies that are merely avoided then share its traffic.
+	Busy bool `json:"busy,omitempty"`
 }
 
 // Ready is a ready copy as its host reports it.
@@ -96,7 +98,8 @@ type Ready struct {
 func (r Ready) Equal(o Ready) bool { return r.Copy == o.Copy && r.equal(o.Listening) }
 
 func (l Listening) equal(o Listening) bool {
-	return l.Assumed == o.Assumed && l.Unready == o.Unready && l.Doubtful == o.Doubtful && l.Own == o.Own && maps.Equal(l.Ports, o.Ports) && maps.Equal(l.Loopback, o.Loopback)
+	return l.Assumed == o.Assumed && l.Unready == o.Unready && l.Doubtful == o.Doubtful && l.Busy == o.Busy && l.Own == o.Own &&
+		maps.Equal(l.Ports, o.Ports) && maps.Equal(l.Loopback, o.Loopback)
 }
 
 func (a App) equal(o App) bool {

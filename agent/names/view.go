@@ -74,6 +74,10 @@ type Port struct {
 	// copy may outlive its agent. Normally they are also in Backends, as a last resort. For a port that routes by role they
 	// are not, because they may have lost the role.
 	Down []Backend `json:"-"`
+	// Spares and Doubted list the ready copies from which new connections are diverted. Spares are presumed to work: only
+	// their host or its path is avoided. A port that routes by role has neither.
+	Spares  []Backend `json:"-"`
+	Doubted []Backend `json:"-"`
 	// Unreachable is set if the host can connect to none of Backends, although their hosts are up.
 	Unreachable bool `json:"unreachable,omitempty"`
 	// Busy lists the ports of a published range that programs of this host already use. These ports are not forwarded to the
@@ -197,21 +201,12 @@ func (t Table) addNetwork(s *Service, o LocalHostState, running, ready []Copy) {
 
 // undeclaredPortBackends returns the backends for ports that the app has not declared; see Service.Others.
 func (l LocalHostState) undeclaredPortBackends(copies []Copy) []Backend {
-	best, _ := l.bestBackends(copies, topology.ServicePort{}, func(c Copy) netip.AddrPort { return netip.AddrPortFrom(c.Own, 0) })
-	return best
+	return l.bestBackends(copies, topology.ServicePort{}, func(c Copy) netip.AddrPort { return netip.AddrPortFrom(c.Own, 0) }).Backends
 }
 
 // portWithBackends returns a port with its backends.
 func (l LocalHostState) portWithBackends(p topology.ServicePort, copies []Copy) Port {
-	best, rank := l.bestBackends(copies, p, func(c Copy) netip.AddrPort { return l.portOf(c, p.Name) })
-	port := Port{ServicePort: p, Backends: best, Unreachable: rank == unreachable}
-	switch {
-	case rank == hostDown && p.Selected:
-		port.Backends, port.Down = []Backend{}, best
-	case rank == hostDown:
-		port.Down = best
-	}
-	return port
+	return l.bestBackends(copies, p, func(c Copy) netip.AddrPort { return l.portOf(c, p.Name) })
 }
 
 // runningCopies returns the running copies of an app, ready or not. For copies on this host, it uses the local state. It
@@ -250,30 +245,45 @@ func (l LocalHostState) portOf(c Copy, port string) netip.AddrPort {
 	return netip.AddrPortFrom(addr, uint16(number))
 }
 
-// bestBackends chooses the copies that get a port's new connections. It groups the copies by health, and returns the best
-// non-empty group and its rank. Copies without a valid address are skipped. If the port is published for host-local traffic
-// only, this host's copies are included even with a worse rank, because no others can serve it.
-func (l LocalHostState) bestBackends(ready []Copy, p topology.ServicePort, address func(Copy) netip.AddrPort) (best []Backend, rank backendTier) {
+// bestBackends chooses the copies that get a port's new connections. It groups the copies by health, and takes the best
+// group that is not empty. Copies without a valid address are skipped. If the port is published for host-local traffic only,
+// this host's copies are included even with a worse rank, because no others can serve it.
+func (l LocalHostState) bestBackends(ready []Copy, p topology.ServicePort, address func(Copy) netip.AddrPort) Port {
 	var byTier [hostDown + 1][]Backend
 	byTier[inService] = make([]Backend, 0, len(ready))
 	var kept []Backend
+	busy := false
 	for _, c := range ready {
 		b := Backend{c.N, c.Host, address(c), c.Version}
 		if !b.Addr.IsValid() {
 			continue
 		}
 		s := l.rankBackend(c, b.Addr, p.Selected)
+		busy = busy || c.Busy && s == inService
 		if byTier[s] = append(byTier[s], b); p.Local && c.Host == l.Name && !c.Withdrawn {
 			kept = append(kept, b)
 		}
 	}
+	if busy { // a diversion must not overload the other copies
+		byTier[inService], byTier[avoided] = append(byTier[inService], byTier[avoided]...), nil
+	}
 
-	rank = backendTier(max(slices.IndexFunc(byTier[:], func(list []Backend) bool { return len(list) > 0 }), 0))
-	best = byTier[rank]
-	if !slices.ContainsFunc(best, func(b Backend) bool { return b.Host == l.Name }) {
+	rank := backendTier(max(slices.IndexFunc(byTier[:], func(list []Backend) bool { return len(list) > 0 }), 0))
+	best := byTier[rank]
+	if byTier[rank] = nil; !slices.ContainsFunc(best, func(b Backend) bool { return b.Host == l.Name }) {
 		best = append(best, kept...)
 	}
-	return l.capBackendCount(best), rank
+
+	port := Port{ServicePort: p, Backends: l.capBackendCount(best), Unreachable: rank == unreachable}
+	switch {
+	case rank == hostDown && p.Selected:
+		port.Backends, port.Down = []Backend{}, port.Backends
+	case rank == hostDown:
+		port.Down = port.Backends
+	case !p.Selected:
+		port.Spares, port.Doubted = byTier[avoided], append(byTier[doubtful], byTier[unreachable]...)
+	}
+	return port
 }
 
 // capBackendCount returns all backends, or this host's subset of them if there are more than MaxBackends.

@@ -40,12 +40,18 @@ const (
 	PathOpen      PathState = "open"
 	PathDoubted   PathState = "doubted"   // one probe has got no answer
 	PathSilent    PathState = "silent"    // two consecutive probes have got no answer
-	PathReturning PathState = "returning" // the path answers again, but has not done so for long enough
+	PathReturning PathState = "returning" // the path answers again after a second outage, but not yet for long enough
 	PathFlapping  PathState = "flapping"  // the path has just begun to answer again, after several outages in a row
+	// PathSmallOnly is a path that loses packets of full size, and carries small ones. Some clients work over it, so it makes
+	// no host unreachable.
+	PathSmallOnly PathState = "small-only"
 )
 
 // IsFailing reports whether the path has just failed a probe, or keeps failing.
 func (s PathState) IsFailing() bool { return s == PathDoubted || s == PathSilent || s == PathFlapping }
+
+// DivertsTraffic reports whether the copies behind the path get traffic only if no others can take it.
+func (s PathState) DivertsTraffic() bool { return s != "" && s != PathOpen && s != PathDoubted }
 
 // PathReport is the state of a path in the report of a host.
 type PathReport struct {
@@ -56,7 +62,7 @@ type PathReport struct {
 
 // Broken reports whether the path's state should be shown to the operator as a fault.
 func (r PathReport) Broken() bool {
-	return r.State == PathSilent || r.Relapse && r.State != PathOpen
+	return r.State == PathSilent || r.State == PathSmallOnly || r.Relapse && r.State != PathOpen
 }
 
 const (
@@ -67,8 +73,9 @@ const (
 	probeEvery   = 2 * time.Second // interval between the starts of two probes of one path
 	silentMisses = 2
 
-	// These constants damp a flapping network path. After it recovers, the path is avoided for 10 seconds. If it fails again
-	// within a minute of returning to use, that time doubles, up to 80 seconds.
+	// These constants damp a flapping network path. After its first outage the path is used at once, as a host that has
+	// rebooted needs, and is probed for 10 more seconds. With each further outage within a minute that time doubles, up to
+	// 80 seconds, and the path is avoided meanwhile.
 	firstHold       = 10 * time.Second
 	longestHold     = 80 * time.Second
 	relapseWithin   = time.Minute
@@ -93,15 +100,19 @@ type pathRecord struct {
 	answered time.Time // when a probe was last answered; zero if none has been
 	misses   int       // consecutive unanswered probes
 
-	outages  int
-	usableAt time.Time // when a path that answers again may be used; zero if it has never come back from an outage
+	largeLosses int // consecutive probes whose large packets were lost
+
+	outages    int
+	watchUntil time.Time // until when a path that answers again is probed; zero if it has never come back from an outage
 }
 
 func (r *pathRecord) state(now time.Time) PathState {
-	held := now.Before(r.usableAt)
+	held := r.outages > 1 && now.Before(r.watchUntil)
 	switch {
 	case r.misses >= silentMisses:
 		return PathSilent
+	case r.largeLosses >= silentMisses:
+		return PathSmallOnly
 	case held && r.outages >= flappingOutages:
 		return PathFlapping
 	case held:
@@ -116,7 +127,7 @@ func (r *pathRecord) state(now time.Time) PathState {
 
 // needsProbes reports whether the path needs further probes.
 func (r *pathRecord) needsProbes(now time.Time) bool {
-	return r.wanted || r.misses > 0 || now.Before(r.usableAt)
+	return r.wanted || r.misses > 0 || r.largeLosses > 0 || now.Before(r.watchUntil)
 }
 
 // ScheduleProbe schedules a probe of a path, because something has failed on it.
@@ -180,16 +191,25 @@ func (m *PathMonitor) RecordProbeResult(p Path, answered bool, now time.Time) {
 
 	if answered {
 		if r.misses >= silentMisses {
-			r.usableAt = now.Add(min(firstHold<<min(r.outages-1, 8), longestHold))
+			r.watchUntil = now.Add(min(firstHold<<min(r.outages-1, 8), longestHold))
 		}
 		r.misses, r.answered = 0, now
 		return
 	}
 	if r.misses++; r.misses == silentMisses {
-		if now.Sub(r.usableAt) >= relapseWithin {
+		if now.Sub(r.watchUntil) >= relapseWithin {
 			r.outages = 0
 		}
 		r.outages++
+	}
+}
+
+// RecordLargePackets records whether a probe that was answered has lost its packets of full size.
+func (m *PathMonitor) RecordLargePackets(p Path, lost bool) {
+	if r := m.records[p]; r != nil && lost {
+		r.largeLosses++
+	} else if r != nil {
+		r.largeLosses = 0
 	}
 }
 
@@ -198,7 +218,7 @@ func (m *PathMonitor) RecordProbeResult(p Path, answered bool, now time.Time) {
 func (m *PathMonitor) PrunePaths(now time.Time, isObsolete func(p Path, leaderRequested bool) bool) {
 	maps.DeleteFunc(m.records, func(p Path, r *pathRecord) bool {
 		asked := now.Sub(r.asked) < leaderRequestTTL
-		over := !r.probing && !r.needsProbes(now) && !asked && now.Sub(r.usableAt) >= relapseWithin
+		over := !r.probing && !r.needsProbes(now) && !asked && now.Sub(r.watchUntil) >= relapseWithin
 		return over || isObsolete(p, asked)
 	})
 }

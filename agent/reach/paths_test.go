@@ -59,6 +59,8 @@ func TestPathHoldGrowsWithEachOutage(t *testing.T) {
 		want := PathReturning
 		if i+1 >= flappingOutages {
 			want = PathFlapping
+		} else if i == 0 {
+			want = "" // a host that has rebooted serves at once
 		}
 		if p.pass(hold*time.Second, true); p.state() != want {
 			t.Fatalf("outage %d: %q within the hold, want %q", i+1, p.state(), want)
@@ -134,6 +136,7 @@ func TestVerdictOfWitnesses(t *testing.T) {
 		"all witnesses miss it":    {3, []PathState{PathSilent, PathSilent}, Unreachable},
 		"all have only one miss":   {3, []PathState{PathDoubted, PathDoubted}, Undecided},
 		"it answers again":         {3, []PathState{PathSilent, PathReturning}, Reachable},
+		"small packets arrive":     {3, []PathState{PathSmallOnly, PathSmallOnly}, Reachable},
 		"it flaps":                 {3, []PathState{PathFlapping, PathReturning}, Unreachable},
 		"one witness is too few":   {2, []PathState{PathSilent}, Undecided},
 		"three of many":            {1000, []PathState{PathSilent, PathSilent, PathSilent}, Unreachable},

@@ -79,7 +79,7 @@ func portText(list []Finding, portNumber func(string, Port) int) (text, pronoun 
 // BrokenPathWarnings returns a warning for each destination that some hosts cannot reach. It ignores complaints from a host that is
 // itself cut off, because the fault is then on that host's side. tunnelPort is the UDP port of the overlay network.
 func (a Assessment) BrokenPathWarnings(reports map[string][]PathReport, tunnelPort int) map[Path]string {
-	from := map[Path][]string{}
+	from, smallOnly := map[Path][]string{}, map[Path]bool{}
 	for _, witness := range slices.Sorted(maps.Keys(reports)) {
 		broken := func(p Path) bool {
 			return slices.ContainsFunc(reports[witness], func(r PathReport) bool { return r.Path == p && r.Broken() })
@@ -91,6 +91,7 @@ func (a Assessment) BrokenPathWarnings(reports map[string][]PathReport, tunnelPo
 			ownFault := a.PathReachability(Path{Host: witness, Link: r.Link}) == Unreachable && a.PathReachability(r.WithoutPort()) != Unreachable
 			if r.Broken() && !explained && !ownFault {
 				from[r.Path] = append(from[r.Path], witness)
+				smallOnly[r.Path] = smallOnly[r.Path] || r.State == PathSmallOnly
 			}
 		}
 	}
@@ -98,6 +99,8 @@ func (a Assessment) BrokenPathWarnings(reports map[string][]PathReport, tunnelPo
 	notes := make(map[Path]string, len(from))
 	for p, witnesses := range from {
 		switch names := strings.Join(witnesses, ", "); {
+		case smallOnly[p]:
+			notes[p] = fmt.Sprintf("large packets get lost between %s and %s, and small ones arrive: lower the MTU of their interfaces to that of the path, or let ICMP pass", p.Host, names)
 		case p.Port.IsValid():
 			notes[p] = fmt.Sprintf("%s cannot be reached at %s from %s: check the firewalls between them, and whether the copy there is overloaded", p.Host, p.Port, names)
 		case p.Link:

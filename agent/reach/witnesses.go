@@ -112,7 +112,7 @@ func judgeReachability(probers []string, resultsByProber map[string]PathState, t
 	waits := slices.ContainsFunc(probers, func(witness string) bool { return resultsByProber[witness] == "" })
 
 	switch {
-	case count[PathOpen] > 0, len(probers) < fewestWitnesses && count[PathSilent] == 0:
+	case count[PathOpen] > 0, count[PathSmallOnly] > 0, len(probers) < fewestWitnesses && count[PathSilent] == 0:
 		return Reachable
 	case waits, len(probers) < fewestWitnesses:
 		return Undecided

@@ -4,21 +4,25 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
+	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/agent/services/kernel"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
+	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 const (
@@ -31,6 +35,9 @@ const (
 	probeWaitInterval = 125 * time.Millisecond
 	probeWaitCount    = 16
 	probeDials        = 8
+
+	// maxSuspects is how many backends of one service are probed at a time.
+	maxSuspects = 16
 
 	// deadHostProbePeriod is how long the paths to a host are still probed after gossip has called it failed.
 	deadHostProbePeriod = time.Minute
@@ -99,14 +106,27 @@ func (c *connectivityMonitor) markPathsForProbing(s *servicesSnapshot, unanswere
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, addr := range unanswered {
-		if p, declared := ports[addr]; declared {
-			c.paths.ScheduleProbe(p.WithoutPort())
-			c.paths.ScheduleProbe(p)
-		} else if host, ok := s.view.Network.HostOf(addr.Addr()); ok && host != s.observer.Name && addr.Port() != kernel.ProbePort {
-			c.paths.ScheduleProbe(reach.Path{Host: host, Link: true})
+	for _, destination := range unanswered {
+		for _, addr := range copiesBehind(s.view, destination) {
+			if p, declared := ports[addr]; declared {
+				c.paths.ScheduleProbe(p.WithoutPort())
+				c.paths.ScheduleProbe(p)
+			} else if host, ok := s.view.Network.HostOf(addr.Addr()); ok && host != s.observer.Name && addr.Port() != kernel.ProbePort {
+				c.paths.ScheduleProbe(reach.Path{Host: host, Link: true})
+			}
 		}
 	}
+}
+
+// copiesBehind returns the addresses at which a connection to a destination may have got no answer. Behind a service address
+// or a published port, any backend may be the silent one. Of a large app it returns a sample.
+func copiesBehind(view names.View, destination netip.AddrPort) []netip.AddrPort {
+	backends := view.BackendsAt(destination)
+	list := []netip.AddrPort{destination}
+	for _, i := range rand.Perm(len(backends))[:min(len(backends), maxSuspects)] {
+		list = append(list, backends[i].Addr)
+	}
+	return list
 }
 
 // refreshPathStates returns the paths to probe now, and whether any path needs a later step.
@@ -162,46 +182,73 @@ func (c *connectivityMonitor) probe(ctx context.Context, s *servicesSnapshot, p 
 		}
 	}
 	answered := anyAddrAnswers(ctx, c.dialer, addrs)
+	largeLost := answered && p == (reach.Path{Host: p.Host}) && losesLargePackets(ctx, c.dialer, addrs[0])
 	if ctx.Err() != nil {
 		return
 	}
 
 	c.mu.Lock()
 	c.paths.RecordProbeResult(p, answered, time.Now())
+	c.paths.RecordLargePackets(p, largeLost)
 	c.mu.Unlock()
 	wakeup.Send(c.wake)
 }
 
-// anyAddrAnswers dials the addresses in turn, and reports whether one accepts or refuses a connection. It times out after a
-// number of short sleeps, not at a deadline, so that CPU starvation does not fail the probe.
+// anyAddrAnswers dials the addresses in turn, and reports whether one accepts or refuses a connection.
 func anyAddrAnswers(ctx context.Context, dialer mesh.Dialer, addrs []netip.AddrPort) bool {
+	return anyAttemptSucceeds(ctx, func(ctx context.Context, n int) bool {
+		conn, err := dialer.Dial(ctx, addrs[n%len(addrs)].String())
+		if err == nil {
+			conn.Close()
+		}
+		return err == nil || errors.Is(err, syscall.ECONNREFUSED)
+	})
+}
+
+// losesLargePackets reports whether a mesh port answers small packets and no large one. It sends both sizes in turn, so that
+// a busy agent or a lossy link fails both.
+func losesLargePackets(ctx context.Context, dialer mesh.Dialer, meshPort netip.AddrPort) bool {
+	var smallEchoes atomic.Int32
+	settled := anyAttemptSucceeds(ctx, func(ctx context.Context, n int) bool {
+		conn, err := dialer.Dial(ctx, meshPort.String())
+		if err != nil {
+			return errors.Is(err, syscall.ECONNREFUSED) // no agent is there to ask
+		}
+		large := n%2 == 0
+		if err = trust.Echo(ctx, conn, large); !large && err == nil {
+			smallEchoes.Add(1)
+		}
+		return large && err == nil || errors.Is(err, trust.ErrNoEcho)
+	})
+	return !settled && smallEchoes.Load() == probeDials/2
+}
+
+// anyAttemptSucceeds starts the numbered attempts of a probe one after the other, and reports whether one succeeds. It times
+// out after a number of short sleeps, not at a deadline, so that CPU starvation does not fail the probe.
+func anyAttemptSucceeds(ctx context.Context, attempt func(ctx context.Context, n int) bool) bool {
 	ctx, cancel := context.WithCancel(ctx)
-	var dials sync.WaitGroup
-	defer dials.Wait()
+	var attempts sync.WaitGroup
+	defer attempts.Wait()
 	defer cancel()
 
-	answered := make(chan struct{}, 1)
+	succeeded := make(chan struct{}, 1)
 	for step := range probeWaitCount {
 		if step < probeDials {
-			dials.Go(func() {
-				conn, err := dialer.Dial(ctx, addrs[step%len(addrs)].String())
-				if err == nil {
-					conn.Close()
-				}
-				if err == nil || errors.Is(err, syscall.ECONNREFUSED) {
-					wakeup.Send(answered)
+			attempts.Go(func() {
+				if attempt(ctx, step) {
+					wakeup.Send(succeeded)
 				}
 			})
 		}
 		select {
-		case <-answered:
+		case <-succeeded:
 			return true
 		case <-ctx.Done():
 			return false
 		case <-time.After(probeWaitInterval):
 		}
 	}
-	return len(answered) > 0
+	return len(succeeded) > 0
 }
 
 // reports returns the last state of the paths. The caller must not change it.

@@ -39,6 +39,8 @@ type Balancer struct {
 	written names.View     // the view that was last written; zero if unknown
 	self    netip.Addr
 
+	canRetry bool // see kernelCanRetry; tested before the whole table is written
+
 	uplinks  []string      // host interfaces on which forwarding is limited to the copies' traffic
 	network  networkLayout // layout of the copies' network as last written to the kernel
 	elements setContents   // contents of the nftables sets as last written to the kernel
@@ -109,10 +111,14 @@ func (b *Balancer) Apply(view names.View, self netip.Addr) (replaced bool, err e
 	}
 
 	replaced = b.needsReplace.Swap(false) || view.Range != b.written.Range || self != b.self || !network.equal(b.network)
+	if replaced && !b.canRetry {
+		b.canRetry = b.kernelCanRetry(view.Range)
+	}
+
 	before, oldElements := b.written, b.elements
 	err = b.commit(func(c *nftables.Conn) error {
 		r := newRuleset(c, view.Range)
-		if r.network = network; replaced {
+		if r.network, r.canRetry = network, b.canRetry; replaced {
 			deleteTables(c)
 			before, oldElements = names.View{}, setContents{}
 			r.addTableAndBaseChains(self)

@@ -223,7 +223,7 @@ func (r *ruleset) writePublishChain(view names.View, s names.Service) {
 	r.addRules(chain, markPacket())
 	for _, p := range publishedPorts(s) {
 		for _, proto := range protocolsOf(p) {
-			r.addBalancingRules(chain, slices.Concat(r.matchPublishedAddr(p.Publish), matchDestPort(proto, p.Publish.Port())), view.Published(p))
+			r.addBalancingRules(chain, proto, slices.Concat(r.matchPublishedAddr(p.Publish), matchDestPort(proto, p.Publish.Port())), view.Published(p))
 		}
 	}
 	r.addRules(chain, goTo(chainRefuse))

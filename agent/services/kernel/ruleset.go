@@ -80,6 +80,7 @@ type ruleset struct {
 	table        *nftables.Table
 	services     *nftables.Set
 	network      networkLayout // network.copyRange is invalid if no copy has a network of its own
+	canRetry     bool          // the kernel can send a repeated SYN to another backend
 	err          error
 }
 
@@ -97,7 +98,9 @@ func newRuleset(c *nftables.Conn, prefix netip.Prefix) *ruleset {
 func (r *ruleset) addTableAndBaseChains(self netip.Addr) {
 	r.conn.AddTable(r.table)
 	r.err = cmp.Or(r.err, r.conn.AddSet(r.services, nil))
-	r.addNetwork()
+	if r.addNetwork(); r.canRetry {
+		r.addRetryObjects()
+	}
 
 	toService := slices.Concat(r.loadDaddr(), r.matchServiceRange())
 	for _, h := range []struct {
@@ -207,7 +210,7 @@ func (r *ruleset) changeServices(before, next names.View) {
 		}
 		for _, p := range s.Ports {
 			for _, proto := range protocolsOf(p) {
-				r.addBalancingRules(chain, matchDestPort(proto, uint16(p.Number)), p.Backends)
+				r.addBalancingRules(chain, proto, matchDestPort(proto, uint16(p.Number)), p.Backends)
 				// This port requires a role, such as primary. If no copy has the role, skip the catch-all NAT below so that
 				// the connection is refused.
 				if p.Selected && len(s.Others) > 0 {
@@ -216,7 +219,10 @@ func (r *ruleset) changeServices(before, next names.View) {
 			}
 		}
 		// Forward undeclared ports too. They may simply be closed, so a refused connection is not retried.
-		r.addBalancingRules(chain, markNoRetry(), s.Others)
+		if first, second := pairAcrossHosts(s.Others); first != nil && r.canRetry {
+			r.addRetryRules(chain, slices.Concat(matchProtocol(unix.IPPROTO_TCP), markNoRetry()), first, second)
+		}
+		r.addBalancingRules(chain, anyProtocol, markNoRetry(), s.Others)
 	}
 
 	for part := range slices.Chunk(added, elementsPerMessage) {
@@ -239,37 +245,54 @@ func protocolsOf(p names.Port) (out []byte) {
 	return out
 }
 
-// addBalancingRules adds the rules that send each matching new connection to a random backend. Round-robin would restart at
-// each change of the chain, and so favour the first backend. Backends with port 0 keep the destination port.
-func (r *ruleset) addBalancingRules(chain *nftables.Chain, match []expr.Any, targets []names.Backend) {
+// anyProtocol is the protocol of a match that names none.
+const anyProtocol = 0
+
+// addBalancingRules adds the rules that send each matching new connection to a backend, chosen by chance. Round-robin would
+// restart at each change of the chain, and so favour the first backend. Backends with port 0 keep the destination port.
+func (r *ruleset) addBalancingRules(chain *nftables.Chain, proto byte, match []expr.Any, targets []names.Backend) {
 	if len(targets) == 0 {
 		return
 	}
-	first := targets[0].Addr
-	kind, load := r.family.addrType, exprList(&expr.Immediate{Register: reg, Data: first.Addr().AsSlice()})
-	nat := &expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(r.family.table), RegAddrMin: reg}
-	if first.Port() != 0 {
-		kind = nftables.MustConcatSetType(r.family.addrType, nftables.TypeInetService)
-		nat.Specified, nat.RegProtoMin = true, firstWord+r.family.addrType.Bytes/4
-		load = append(load, &expr.Immediate{Register: nat.RegProtoMin, Data: portField(first.Port())[:2]})
-	}
-
-	if len(targets) > 1 {
-		backends := &nftables.Set{Table: r.table, Anonymous: true, Constant: true, IsMap: true, KeyType: nftables.TypeMark, DataType: kind}
-		elements := make([]nftables.SetElement, len(targets))
-		for i, b := range targets {
-			elements[i] = nftables.SetElement{Key: nativeUint32(uint32(i)), Val: append(b.Addr.Addr().AsSlice(), portField(b.Addr.Port())...)[:kind.Bytes]}
-		}
-		r.err = cmp.Or(r.err, r.conn.AddSet(backends, elements))
-		r.addRules(chain, slices.Concat(match, []expr.Any{
-			&expr.Numgen{Register: reg, Modulus: uint32(len(elements)), Type: unix.NFT_NG_RANDOM},
-			&expr.Lookup{SourceRegister: reg, DestRegister: reg, IsDestRegSet: true, SetName: backends.Name, SetID: backends.ID},
-			nat,
-		}))
+	if first, second := pairAcrossHosts(targets); first != nil && r.canRetry && proto == unix.IPPROTO_TCP {
+		r.addRetryRules(chain, match, first, second)
+	} else if len(targets) > 1 {
+		draw := exprList(&expr.Numgen{Register: reg, Modulus: uint32(len(targets)), Type: unix.NFT_NG_RANDOM})
+		r.addRules(chain, slices.Concat(match, draw, r.translateByIndex(targets)))
 	}
 
 	// Fall back to the first backend: a packet that is in the chain while a transaction replaces it finds the map empty.
+	first := targets[0].Addr
+	nat, load := r.translation(first.Port() != 0), exprList(&expr.Immediate{Register: reg, Data: first.Addr().AsSlice()})
+	if first.Port() != 0 {
+		load = append(load, &expr.Immediate{Register: nat.RegProtoMin, Data: portField(first.Port())[:2]})
+	}
 	r.addRules(chain, slices.Concat(match, load, exprList(nat)))
+}
+
+// translateByIndex sends a connection to the backend whose index is in reg. It adds a map, which the next rule must use.
+func (r *ruleset) translateByIndex(targets []names.Backend) []expr.Any {
+	hasPorts, kind := targets[0].Addr.Port() != 0, r.family.addrType
+	if hasPorts {
+		kind = nftables.MustConcatSetType(r.family.addrType, nftables.TypeInetService)
+	}
+
+	backends := &nftables.Set{Table: r.table, Anonymous: true, Constant: true, IsMap: true, KeyType: nftables.TypeMark, DataType: kind}
+	elements := make([]nftables.SetElement, len(targets))
+	for i, b := range targets {
+		elements[i] = nftables.SetElement{Key: nativeUint32(uint32(i)), Val: append(b.Addr.Addr().AsSlice(), portField(b.Addr.Port())...)[:kind.Bytes]}
+	}
+	r.err = cmp.Or(r.err, r.conn.AddSet(backends, elements))
+	return []expr.Any{&expr.Lookup{SourceRegister: reg, DestRegister: reg, IsDestRegSet: true, SetName: backends.Name, SetID: backends.ID}, r.translation(hasPorts)}
+}
+
+// translation changes the destination to the address in reg, and with withPort also to the port behind that address.
+func (r *ruleset) translation(withPort bool) *expr.NAT {
+	nat := &expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(r.family.table), RegAddrMin: reg}
+	if withPort {
+		nat.Specified, nat.RegProtoMin = true, firstWord+r.family.addrType.Bytes/4
+	}
+	return nat
 }
 
 // portField encodes a port as a field of a concatenation, which fills a whole 4-byte register.

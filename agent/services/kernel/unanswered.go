@@ -15,7 +15,8 @@ import (
 )
 
 // Unreachable copies are detected from real traffic, so an idle host needs no probes. Whenever a SYN is retransmitted, an
-// nftables rule adds its destination to a set, which the agent polls.
+// nftables rule adds its destination to a set, which the agent polls. For a SYN that addRetryRules sends to another
+// host, that destination is the service address or the published port.
 const (
 	// UnansweredFor is how long the destination of a retransmitted SYN stays in the nftables set.
 	UnansweredFor = 3 * time.Second
@@ -42,15 +43,10 @@ func (r *ruleset) unansweredSYNSet() *nftables.Set {
 func (r *ruleset) recordUnansweredSYNs() []expr.Any {
 	set := r.unansweredSYNSet()
 	r.err = cmp.Or(r.err, r.conn.AddSet(set, nil))
-	size := r.family.addrType.Bytes
 	return slices.Concat(
 		matchTCPFlags(tcpSYN),
 		exprList(&expr.Ct{Key: expr.CtKeySTATUS, Register: reg}), maskedEquals(nativeUint32(ctConfirmed|ctSeenReply), nativeUint32(ctConfirmed)),
-		[]expr.Any{
-			&expr.Payload{DestRegister: firstWord, Base: expr.PayloadBaseNetworkHeader, Offset: r.family.daddrOffset, Len: size},
-			loadPort(firstWord + size/4),
-			&expr.Dynset{SrcRegKey: firstWord, SetName: set.Name, SetID: set.ID, Operation: unix.NFT_DYNSET_OP_UPDATE},
-		})
+		r.loadDestination(firstWord), exprList(&expr.Dynset{SrcRegKey: firstWord, SetName: set.Name, SetID: set.ID, Operation: unix.NFT_DYNSET_OP_UPDATE}))
 }
 
 // ruleToRejectProbePort returns the rule that refuses connections to ProbePort.
