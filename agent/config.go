@@ -2,6 +2,7 @@ package agent
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -152,6 +153,10 @@ type Seams struct {
 	// Traffic returns simulated request counts of the ingress for the host's routing table. It is for tests that set Network
 	// or Driver, in which no ingress process runs.
 	Traffic func(proxy.Table) []proxy.Traffic
+	// Routes is called with each new routing table of the ingress. It is for the same tests as Traffic.
+	Routes func(proxy.Table)
+	// DialCopy replaces TCP for the checks of copies that use the host's network.
+	DialCopy func(ctx context.Context, port string) (net.Conn, error)
 	// Reboot and Upgrade replace systemd and the package manager in a maintenance.
 	Reboot, Upgrade MaintenanceFunc
 }

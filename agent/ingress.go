@@ -14,7 +14,7 @@ import (
 func (m *meshMember) newIngress(directory *services.ServiceDirectory) *ingress.Manager {
 	cfg := ingress.Config{
 		Dir: m.store.path(dirIngress), Command: m.cfg.helpers.command(ingress.Command),
-		Services: directory, Secrets: m.secrets.cache, Traffic: m.cfg.Seams.Traffic, Logger: m.log,
+		Services: directory, Secrets: m.secrets.cache, Traffic: m.cfg.Seams.Traffic, Routes: m.cfg.Seams.Routes, Logger: m.log,
 		Rerouted: func() { wakeup.Send(m.failing.Changed) },
 		Reported: func(fault string) {
 			m.notes.Set(health.HostIngress, "ingress", fault)

@@ -22,6 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/room"
 	"github.com/ganglion-mesh/ganglion/agent/services"
 	"github.com/ganglion-mesh/ganglion/agent/trials"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
@@ -95,6 +96,8 @@ func (r *hostReportBuilder) report() api.Report {
 	}
 
 	rep.Disk, rep.Services = r.diskWatch.WhyUnwritable(), r.services.Report(all, index)
+	rep.Cordon = r.cordon.CurrentCordon()
+	rep.StoredFresh = r.dataMeter.RequireFresh(rep.Cordon.Cause == topology.CordonDiskFull) // before Stored is read
 	rep.Stored, rep.Removed = r.dataMeter.UsageByApp(), r.driver.removed.Dir()
 	rep.Data, rep.Mirrors, rep.Backups = r.data.Checkpoints(), r.mirrors.Reports(), r.mirrors.Backups()
 	inv := r.data.Inventory()
@@ -111,7 +114,6 @@ func (r *hostReportBuilder) report() api.Report {
 	rep.Ingress, rep.Trials = r.ingress.Report(), r.trials.Reports()
 	requests := r.failing.TrafficHealth()
 	rep.Failing, rep.Served, rep.Outliers = requests.Failing, requests.Served, requests.Outliers
-	rep.Cordon = r.cordon.CurrentCordon()
 
 	age := time.Since(r.started)
 	rep.Starting = age < startingPeriod || age < maxStartingPeriod && r.reflexes.HasUnconfirmedTroubles()

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/ingress/proxy"
 	"github.com/ganglion-mesh/ganglion/agent/names"
 	"github.com/ganglion-mesh/ganglion/agent/trials"
+	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
@@ -80,5 +81,10 @@ func (m *meshMember) newFailingAppWatch() *failing.ErrorRateMonitor {
 			return order != nil && len(order.Routes) > 0
 		},
 		Changed: make(chan struct{}, 1), Read: m.readIngressTraffic, Found: func() { wakeup.Send(m.reportNow) },
+		WithoutCopy: m.ingress.AppsWithoutCopy,
+		Record: func(d events.Draft) events.Event {
+			d.Revision = m.assignments.Current().Index
+			return m.events.record(d)
+		},
 	}
 }

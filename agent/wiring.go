@@ -233,7 +233,7 @@ func (m *meshMember) copiesConfig(copyEvents *copyEventRecorder, directory *serv
 		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock, HostBoot: m.maintainer.BootID(),
 		Emit: copyEvents.recordCopyEvent, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: copyEvents.outputLineExplainingExit, Frozen: m.automationFreezeForApp,
 		Networks: netns.New(m.cfg.copyNetworksConfig(m.log)), Clear: m.data.ClearFilesOfDeletedApp, Data: m.data.PrepareCopyData, Flush: m.data.Flush,
-		Volumes: sharedVolumes{m.driver.dirs, m.data}, HostPath: m.paths.Bind, Ingress: m.ingress.Adopt,
+		Volumes: sharedVolumes{m.driver.dirs, m.data}, HostPath: m.paths.Bind, Ingress: m.ingress.Adopt, Dial: m.cfg.Seams.DialCopy,
 		EndOneOff: func(ctx context.Context, id uint64) error {
 			return m.links.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name}, nil)
 		},

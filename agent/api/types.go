@@ -543,6 +543,9 @@ type Report struct {
 	Served   []string `json:"served,omitempty"`
 	Outliers []string `json:"outliers,omitempty"`
 
+	// StoredFresh says that all of Stored was measured since the host was cordoned for a full disk.
+	StoredFresh bool `json:"stored_fresh,omitempty"`
+
 	Cordon   Cordon `json:"cordon,omitzero"`
 	Starting bool   `json:"starting,omitempty"` // the agent has not run long enough to detect all problems
 

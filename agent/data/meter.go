@@ -31,8 +31,8 @@ const (
 	maxVolumeMeasureInterval = 20 * time.Second
 )
 
-// DiskUsageMeter measures the disk usage of each app on this host. Only Run changes it; UsageByApp and UsageOfCopy may be called from any
-// goroutine.
+// DiskUsageMeter measures the disk usage of each app on this host. Only Run changes the measurements; the other methods may be
+// called from any goroutine.
 type DiskUsageMeter struct {
 	// Changed returns, by app, a writable file that a copy has changed. Set it before Run; it may be nil.
 	Changed func() map[string]string
@@ -43,6 +43,9 @@ type DiskUsageMeter struct {
 	scratchDirs func(app string) []string // the directories with an app's scratch files; nil: none
 	result      atomic.Pointer[[]api.Stored]
 	copies      atomic.Pointer[map[workload.CopyID]Usage]
+
+	// required is the time since which each app must have been measured, or nil. met is the last such time that result meets.
+	required, met atomic.Pointer[time.Time]
 }
 
 // NewDiskUsageMeter returns a DiskUsageMeter for the copies below the given directories. The scratchDirs callback returns where an app's
@@ -61,6 +64,7 @@ type measuredApp struct {
 	api.Stored
 	files    int // number of files that the last measurement counted, which may not be all
 	byCopy   map[int]Usage
+	measured time.Time
 	nextDue  time.Time
 	interval time.Duration
 }
@@ -79,6 +83,17 @@ func (m *DiskUsageMeter) UsageOfCopy(id workload.CopyID) Usage {
 		return (*l)[id]
 	}
 	return Usage{}
+}
+
+// RequireFresh sets whether the measurements must be new. It reports whether all apps have been measured since that
+// requirement began.
+func (m *DiskUsageMeter) RequireFresh(required bool) (fresh bool) {
+	if !required {
+		m.required.Store(nil)
+		return false
+	}
+	m.required.CompareAndSwap(nil, new(time.Now()))
+	return m.met.Load() == m.required.Load()
 }
 
 // Run measures until ctx ends.
@@ -105,6 +120,8 @@ func (m *DiskUsageMeter) appDirs() map[string][]string {
 
 // update measures the apps that are due.
 func (m *DiskUsageMeter) update(clock func() time.Time) {
+	required := m.required.Load()
+	isStale := func(a *measuredApp) bool { return a == nil || required != nil && a.measured.Before(*required) }
 	begun, dirsByApp, budget := clock(), m.appDirs(), maxMeasuredFiles
 	maps.DeleteFunc(m.apps, func(app string, _ *measuredApp) bool { return dirsByApp[app] == nil })
 
@@ -114,13 +131,14 @@ func (m *DiskUsageMeter) update(clock func() time.Time) {
 			a = &measuredApp{Stored: api.Stored{App: app}, interval: measureEvery}
 			m.apps[app] = a
 		}
-		if begun.Before(a.nextDue) || budget < min(a.files, maxMeasuredFiles) {
+		if begun.Before(a.nextDue) && !isStale(a) || budget < min(a.files, maxMeasuredFiles) {
 			continue
 		}
 
 		scanStart := clock()
 		t := measureCopies(dirs, maxMeasuredFiles)
 		a.Bytes, a.files, a.More, a.byCopy = t.Bytes, t.files, t.entriesLeft <= 0, t.byCopy
+		a.measured = scanStart
 		budget -= a.files
 		if m.scratchDirs != nil {
 			budget -= a.measureScratchFiles(m.scratchDirs(app))
@@ -154,6 +172,13 @@ func (m *DiskUsageMeter) update(clock func() time.Time) {
 	}
 	m.result.Store(&out)
 	m.copies.Store(&copies)
+
+	for app := range dirsByApp {
+		if isStale(m.apps[app]) {
+			return
+		}
+	}
+	m.met.Store(required)
 }
 
 // measureScratchFiles measures the scratch files in dirs, and returns their number.

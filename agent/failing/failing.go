@@ -14,6 +14,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
@@ -104,6 +105,15 @@ func (h *versionHistory) add(delta api.Traffic, now time.Time) {
 	h.counts.Requests, h.counts.Failed, h.counts.Hung = h.counts.Requests+all, h.counts.Failed+bad, h.counts.Hung+delta.Abandoned
 }
 
+// forgetFailures makes the count of the apps' failed requests begin anew.
+func (t *ErrorRateTracker) forgetFailures(apps []string) {
+	for key, h := range t.histories {
+		if slices.Contains(apps, key.app) {
+			*h = versionHistory{lastSuccess: h.lastSuccess}
+		}
+	}
+}
+
 // Reports returns the versions whose requests mostly fail, by app.
 func (t *ErrorRateTracker) Reports() (list []api.FailingReport) {
 	for _, key := range slices.SortedFunc(maps.Keys(t.histories), func(a, b appVersion) int {
@@ -157,6 +167,10 @@ type ErrorRateMonitor struct {
 	Read    func(context.Context) ([]api.Traffic, error)
 	Found   func() // called when the number of failing versions or the set of outliers has changed
 
+	// WithoutCopy returns the apps that have no ready copy. Their failed requests say nothing about their next copy.
+	WithoutCopy func() []string
+	Record      func(events.Draft) events.Event // records the events of ejections
+
 	mu     sync.Mutex
 	health TrafficHealth
 }
@@ -166,6 +180,8 @@ func (m *ErrorRateMonitor) Run(ctx context.Context) error {
 	var t ErrorRateTracker
 	var due <-chan time.Time
 	var eagerUntil time.Time
+	var hadNoCopy []string // at the last reading
+	ejections := ejectionLog{record: m.Record}
 	for {
 		select {
 		case <-ctx.Done():
@@ -186,7 +202,11 @@ func (m *ErrorRateMonitor) Run(ctx context.Context) error {
 
 		now, wait := time.Now(), readInterval
 		if reading, err := m.Read(ctx); err == nil { // an ingress that does not answer is reported elsewhere
+			haveNoCopy := m.WithoutCopy()
 			t.Add(reading, now)
+			t.forgetFailures(append(hadNoCopy, haveNoCopy...))
+			hadNoCopy = haveNoCopy
+			ejections.add(reading)
 			m.setTrafficHealth(t.TrafficHealth(now))
 		}
 		if now.Before(eagerUntil) {

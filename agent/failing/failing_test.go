@@ -2,10 +2,12 @@ package failing
 
 import (
 	"maps"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/events"
 )
 
 // step is some readings, ten seconds apart, each with so many more requests.
@@ -83,5 +85,32 @@ func TestOnlyARecentSuccessShowsThatAnAppServes(t *testing.T) {
 		t.Error("it does not serve after the repair")
 	case serves(successValidity, 9, 50):
 		t.Error("an old success counts")
+	}
+}
+
+func TestFailuresOfALostCopyAreForgotten(t *testing.T) {
+	var tracker ErrorRateTracker
+	now := time.Now()
+	for _, failed := range []uint64{0, 158} {
+		tracker.Add([]api.Traffic{{App: "web", Version: "v1", Codes: map[int]uint64{502: failed}}}, now)
+	}
+	before := len(tracker.Reports())
+	if tracker.forgetFailures([]string{"web"}); before != 1 || len(tracker.Reports()) != 0 {
+		t.Errorf("%d reports became %v", before, tracker.Reports())
+	}
+}
+
+func TestEachEjectionIsAnEvent(t *testing.T) {
+	var got []string
+	log := ejectionLog{record: func(d events.Draft) events.Event {
+		got = append(got, d.Subject+" "+d.Data.(events.Payload).EventType())
+		return events.Event{}
+	}}
+	// The last ejection begins and ends between two readings.
+	for _, counts := range []api.CopyTraffic{{Ejections: 1}, {Ejections: 2, Outlier: true}, {Ejections: 2, Outlier: true}, {Ejections: 2}, {Ejections: 3}} {
+		log.add([]api.Traffic{{App: "web", Copies: map[int]api.CopyTraffic{1: counts}}})
+	}
+	if want := slices.Repeat([]string{"app/web/1 app.diverted", "app/web/1 app.undiverted"}, 2); !slices.Equal(got, want) {
+		t.Errorf("got %q", got)
 	}
 }

@@ -25,6 +25,24 @@ func cordonedHosts(state *topology.State, obs topology.Observations) (hosts []st
 	return hosts
 }
 
+// cordonStart is the cause of a host's cordon, and when this leader first saw it.
+type cordonStart struct {
+	cause topology.Cordon
+	at    time.Time
+}
+
+// trackCordon returns how long a host has had its present cause of a cordon. The caller holds mu.
+func (hr *HostReports) trackCordon(host string, cause topology.Cordon, now time.Time) time.Duration {
+	if cause == "" {
+		delete(hr.cordons, host)
+		return 0
+	}
+	if hr.cordons[host].cause != cause {
+		hr.cordons[host] = cordonStart{cause, now}
+	}
+	return now.Sub(hr.cordons[host].at)
+}
+
 // renewableLeases returns the requested leases that the leader may renew. If the host's disk is broken, it leaves out the
 // leases of singletons that must move off the host. Such a host cannot store the order to stop, so only the expiry of the
 // lease stops the copy.

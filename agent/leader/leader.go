@@ -293,6 +293,7 @@ func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, state *to
 	if obs.Settled {
 		l.reachability.Store(l.reports.assessReachability(state, obs, now))
 		l.reachability.Load().markUnreachable(obs)
+		l.publisher.emitDiversions(l.reachability.Load().reports, obs, state.Revision(), now)
 	}
 	l.voters.cordoned = cordonedHosts(state, obs)
 	if !frozen.Until.IsZero() && !obs.Now.Before(frozen.Until) {

@@ -2,7 +2,9 @@ package leader
 
 import (
 	"context"
+	"errors"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
@@ -38,21 +40,36 @@ func (p *hostProber) probe(ctx context.Context, obs topology.Observations, membe
 		m, _ := gossip.Find(members, name)
 		addr := m.Tags[mesh.TagMesh]
 		p.calls.Go(func() {
-			accepts := addr != "" && p.acceptsConnection(ctx, addr)
-			if ctx.Err() == nil {
-				p.reports.recordProbe(name, accepts)
+			if answer := p.dial(ctx, addr); ctx.Err() == nil {
+				p.reports.recordProbe(name, answer)
 			}
 		})
 	}
 }
 
-func (p *hostProber) acceptsConnection(ctx context.Context, addr string) bool {
+// dialAnswer is how the mesh port of a host answers a connection.
+type dialAnswer int
+
+const (
+	dialUnanswered dialAnswer = iota
+	dialRefused
+	dialAccepted
+)
+
+func (p *hostProber) dial(ctx context.Context, addr string) dialAnswer {
+	if addr == "" {
+		return dialUnanswered
+	}
 	ctx, cancel := context.WithTimeout(ctx, p.pace.ScaleByLoad(probeTimeout))
 	defer cancel()
+
 	conn, err := p.net.Dial(ctx, addr)
-	if err != nil {
-		return false
+	switch {
+	case err == nil:
+		conn.Close()
+		return dialAccepted
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return dialRefused
 	}
-	conn.Close()
-	return true
+	return dialUnanswered
 }

@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"fmt"
 	"net"
 	"testing"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/gossip"
+	"github.com/ganglion-mesh/ganglion/internal/lib/porttest"
 )
 
 // TestProbeDistinguishesHungFromDeadAgent: the kernel takes connections for a process that
@@ -18,16 +20,12 @@ func TestProbeDistinguishesHungFromDeadAgent(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer hangs.Close()
-	ended, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	ended.Close()
+	ended := fmt.Sprint("127.0.0.1:", porttest.Reserve(t))
 	roster := []topology.Host{{Name: "h1", ID: "1"}, {Name: "h2", ID: "2"}, {Name: "h3", ID: "3"}}
 	members := []gossip.Member{
 		{Name: "h1", Status: gossip.StatusAlive},
 		{Name: "h2", Status: gossip.StatusFailed, Tags: map[string]string{mesh.TagMesh: hangs.Addr().String()}},
-		{Name: "h3", Status: gossip.StatusFailed, Tags: map[string]string{mesh.TagMesh: ended.Addr().String()}},
+		{Name: "h3", Status: gossip.StatusFailed, Tags: map[string]string{mesh.TagMesh: ended}},
 	}
 	o, now := newHostReports(paceOf(5)), time.Now()
 	p := &hostProber{net: mesh.TCP{}, pace: paceOf(3), reports: o, asked: map[string]time.Time{}}

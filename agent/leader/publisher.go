@@ -26,6 +26,7 @@ type publisher struct {
 	suspectSince    map[string]time.Time        // since when each host that is alive in gossip has not reported
 	healthEventID   map[string]string           // by host: the ID of its last health event, until it recovers
 	cordoned        map[string]time.Time        // since when this leader has seen each cordon
+	diverted        map[string]events.Event     // by host: the event of the diversion that has not ended
 	// skipped holds, for each job, the last run that was reported as blocking later runs, so that the event is emitted only
 	// once per run.
 	skipped      map[string]uint64
@@ -40,7 +41,7 @@ func newPublisher(host string, emit func(events.Draft) (events.Event, error)) *p
 	return &publisher{
 		emit: emit, host: host,
 		begun: map[string]int64{}, suspectSince: map[string]time.Time{}, healthEventID: map[string]string{}, cordoned: map[string]time.Time{},
-		unplacedReasons: map[topology.CopyKey]string{}, skipped: map[string]uint64{},
+		unplacedReasons: map[topology.CopyKey]string{}, skipped: map[string]uint64{}, diverted: map[string]events.Event{},
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/agent/reach"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/gossip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
@@ -92,6 +93,39 @@ func (v *reachabilityVerdicts) addBrokenPathWarnings(warnings map[string][]strin
 	for _, p := range slices.SortedFunc(maps.Keys(found), reach.Path.Compare) {
 		if p.Link || len(closed[p.Host]) == 0 { // skip the generic warning if a closed port already explains the failure
 			warnings[p.Host] = append(warnings[p.Host], found[p])
+		}
+	}
+}
+
+// maxNamedHosts limits the hosts that one event lists.
+const maxNamedHosts = 8
+
+// emitDiversions emits an event when the first host diverts its traffic from another, and when the last one has stopped. It
+// gets the paths by the host that reports them. A host that gossip has lost has an event of its own.
+func (t *publisher) emitDiversions(reports map[string][]reach.PathReport, obs topology.Observations, revision uint64, now time.Time) {
+	current := map[string]events.HostDiverted{}
+	for _, by := range slices.Sorted(maps.Keys(reports)) {
+		for _, r := range reports[by] {
+			d := current[r.Host]
+			if !r.State.DivertsTraffic() || slices.Contains(d.By, by) || len(d.By) == maxNamedHosts {
+				continue
+			}
+			if d.By, d.Cause = append(d.By, by), events.DivertedForSilence; r.State == reach.PathSmallOnly {
+				d.Cause = events.DivertedForMTU
+			}
+			current[r.Host] = d
+		}
+	}
+
+	for host, d := range current {
+		if _, known := t.diverted[host]; !known && obs.Hosts[host].Alive {
+			t.diverted[host], _ = t.emit(events.New(events.HostSubject(host), d).With("", revision))
+		}
+	}
+	for host, begun := range t.diverted {
+		if _, lasts := current[host]; !lasts {
+			_, _ = t.emit(events.New(events.HostSubject(host), events.HostUndiverted{AfterMS: now.Sub(begun.Time).Milliseconds()}).With(begun.ID, revision))
+			delete(t.diverted, host)
 		}
 	}
 }

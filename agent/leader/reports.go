@@ -42,14 +42,15 @@ type HostReports struct {
 	previous     map[string]receivedReport // reports set aside by resetReports, kept as the base for incremental reports
 	changeBytes  map[string]int            // bytes of report changes received from each host; see Complete
 	downSince    map[string]time.Time
-	acceptsTCP   map[string]bool      // whether each probed host that looks dead accepts connections
-	firstSeenAt  map[string]time.Time // when each host was first seen in the roster, by host id
-	waitingSince time.Time            // when this host's term began, or it last resumed after a stall
-	lastRan      time.Time            // time of the last resetIfLeaderStalled call, used to detect stalls of the leader
-	heartbeat    time.Duration        // the heartbeat interval that was in force during that call
-	lastReading  clockReading         // cached result of comparing the hosts' clocks
-	version      uint64               // counts the reports that changed something
-	changed      chan struct{}        // closed at the next change
+	cordons      map[string]cordonStart
+	dialAnswers  map[string]dialAnswer // of each probed host that looks dead
+	firstSeenAt  map[string]time.Time  // when each host was first seen in the roster, by host id
+	waitingSince time.Time             // when this host's term began, or it last resumed after a stall
+	lastRan      time.Time             // time of the last resetIfLeaderStalled call, used to detect stalls of the leader
+	heartbeat    time.Duration         // the heartbeat interval that was in force during that call
+	lastReading  clockReading          // cached result of comparing the hosts' clocks
+	version      uint64                // counts the reports that changed something
+	changed      chan struct{}         // closed at the next change
 
 	selected  roleLastFilledByPort
 	withdrawn names.CopiesOutOfRotation
@@ -96,7 +97,8 @@ func newHostReports(pace mesh.AdaptiveTiming) *HostReports {
 		byHost:      map[string]receivedReport{},
 		changeBytes: map[string]int{},
 		downSince:   map[string]time.Time{},
-		acceptsTCP:  map[string]bool{},
+		cordons:     map[string]cordonStart{},
+		dialAnswers: map[string]dialAnswer{},
 		firstSeenAt: map[string]time.Time{},
 		changed:     make(chan struct{}),
 
@@ -116,7 +118,8 @@ func (hr *HostReports) beginTerm(now time.Time) {
 func (hr *HostReports) resetReports(now time.Time) {
 	maps.Copy(hr.previous, hr.byHost)
 	clear(hr.byHost)
-	clear(hr.acceptsTCP)
+	clear(hr.dialAnswers)
+	clear(hr.cordons)
 	clear(hr.selected)
 	hr.waitingSince, hr.lastRan, hr.heartbeat = now, now, hr.pace.Heartbeat()
 }
@@ -213,7 +216,7 @@ func sameReport(a, b api.Report) bool {
 		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) && slices.EqualFunc(a.Backups, b.Backups, sameBackupStatus) && sameMaintenance(a.Maintenance, b.Maintenance) &&
 		(a.Settings == nil || b.Settings == nil || a.Settings.Given == b.Settings.Given) &&
 		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Lineages, b.Lineages) && slices.Equal(a.Rests, b.Rests) && len(a.Kept) == len(b.Kept) && len(a.Failing) == len(b.Failing) &&
-		slices.Equal(a.Reflexes, b.Reflexes) && a.Cordon == b.Cordon && slices.Equal(a.Outliers, b.Outliers) &&
+		slices.Equal(a.Reflexes, b.Reflexes) && a.Cordon == b.Cordon && a.StoredFresh == b.StoredFresh && slices.Equal(a.Outliers, b.Outliers) &&
 		slices.EqualFunc(a.Trials, b.Trials, func(x, y api.TrialReport) bool { return x.Errors == y.Errors }) &&
 		slices.EqualFunc(a.Copies, b.Copies, func(x, y api.CopyReport) bool {
 			x.ReadyMS, x.AgeMS, x.UnreadyMS, x.BestMS = 0, 0, 0, 0
@@ -257,15 +260,15 @@ func (hr *HostReports) Forget(host string) {
 	delete(hr.previous, host)
 	delete(hr.changeBytes, host)
 	delete(hr.downSince, host)
-	delete(hr.acceptsTCP, host)
+	delete(hr.dialAnswers, host)
 }
 
 // recordProbe records whether the kernel of a host that looks dead accepts connections.
-func (hr *HostReports) recordProbe(host string, accepts bool) {
+func (hr *HostReports) recordProbe(host string, answer dialAnswer) {
 	hr.mu.Lock()
 	defer hr.mu.Unlock()
-	if before, ok := hr.acceptsTCP[host]; !ok || before != accepts {
-		hr.acceptsTCP[host] = accepts
+	if before, ok := hr.dialAnswers[host]; !ok || before != answer {
+		hr.dialAnswers[host] = answer
 		close(hr.changed)
 		hr.changed = make(chan struct{})
 	}
@@ -326,7 +329,7 @@ func (hr *HostReports) trackDownHosts(members []gossip.Member, now time.Time) {
 	for _, m := range members {
 		if m.Status == gossip.StatusAlive {
 			delete(hr.downSince, m.Name)
-			delete(hr.acceptsTCP, m.Name)
+			delete(hr.dialAnswers, m.Name)
 		} else if _, ok := hr.downSince[m.Name]; !ok {
 			hr.downSince[m.Name] = now
 		}
@@ -398,8 +401,8 @@ func (hr *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) 
 		Left:      m.Status == gossip.StatusLeft,
 		ReportAge: mesh.NormalizeReportAge(min(now.Sub(hr.waitingSince), now.Sub(hr.firstSeenAt[h.ID])), hr.heartbeat),
 	}
-	if accepts, asked := hr.acceptsTCP[h.Name]; !ho.Alive {
-		ho.Hung, ho.Asking = accepts, !asked
+	if answer, asked := hr.dialAnswers[h.Name]; !ho.Alive {
+		ho.Hung, ho.NoAgent, ho.Asking = answer == dialAccepted, answer == dialRefused, !asked
 	}
 	if at, ok := hr.downSince[h.Name]; ok {
 		ho.DownFor = now.Sub(at)
@@ -418,6 +421,7 @@ func (hr *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) 
 	if ok && r.HostID == h.ID || !ok && !mesh.IsReportRecent(ho.ReportAge) {
 		ho.Cordon = cordonOf(hr.lastReportLocked(h.Name, now), m)
 	}
+	ho.CordonedFor, ho.Unmeasured = hr.trackCordon(h.Name, ho.Cordon, now), ho.Cordon == topology.CordonDiskFull && !r.StoredFresh
 	if !ok || r.HostID != h.ID {
 		return ho
 	}
@@ -427,7 +431,7 @@ func (hr *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) 
 	ho.Labels, ho.CPU, ho.Memory = r.Labels, r.CPU, r.Memory
 	ho.OwnLabels, ho.Settings, ho.Misses = r.Labels, r.Settings, unreachedHosts(r.Report)
 	for i := 0; ho.Cordon != "" && i < len(r.Stored); i++ {
-		if st := r.Stored[i]; st.Bytes >= topology.MuchData || st.Scratch > 0 || st.File != "" {
+		if st := r.Stored[i]; st.Bytes >= topology.MuchData || st.More || st.Scratch > 0 || st.File != "" {
 			ho.Undeclared = append(ho.Undeclared, st.App)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
@@ -38,11 +39,21 @@ func (s appStatuses) addIngressReports(state *topology.State, obs topology.Obser
 		for _, app := range r.Served {
 			if st := s.find(app); st != nil {
 				st.Served = true
+				presumeCopiesWithoutAgent(st, obs)
 			}
 		}
 		for i := 0; obs.Hosts[host].LevelsBehind > 0 && i < len(s); i++ {
 			// An older agent reports only failing apps. Assume that its ingress gets successful responses from all apps.
 			s[i].Served = true
+		}
+	}
+}
+
+// presumeCopiesWithoutAgent marks the copies of an app that answers its requests, if they have outlived their agent.
+func presumeCopiesWithoutAgent(st *topology.AppStatus, obs topology.Observations) {
+	for i, c := range st.Copies {
+		if obs.Hosts[c.Host].NoAgent && st.Kind != intent.KindSingleton {
+			st.Copies[i].Presumed = true
 		}
 	}
 }

@@ -1,7 +1,9 @@
 package planner
 
 import (
+	"math"
 	"slices"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
@@ -10,6 +12,13 @@ import (
 const (
 	cordonsOffWhy  = "the mesh has self_cordon=off"
 	manyCordonsWhy = "too many hosts are out of service to do without it"
+)
+
+const (
+	// cordonMoveDelay is how long a copy that works stays on a cordoned host. Its traffic is diverted at once, which can be
+	// undone. A move cannot: it ends the copy's connections, and drops what it holds in memory.
+	cordonMoveDelay = 5 * time.Minute
+	forever         = time.Duration(math.MaxInt64)
 )
 
 // WhyCordonsAreIgnored returns why the mesh currently ignores cordons, or "" if it honours them. They are ignored if the feature
@@ -82,6 +91,34 @@ func (c *copyPlan) mayLeaveCordonedHost() bool {
 	return a.replacesLost && !a.Spec.PerHost && !a.IsJob() && !a.KeepsData() && a.group == nil && !a.Stopped && !c.isStoppedByUser()
 }
 
+// timeUntilCordonMove returns how much longer a copy stays on its cordoned host before its move begins.
+func (c *copyPlan) timeUntilCordonMove() time.Duration {
+	obs, grace := c.host.obs, c.app.grace
+	switch {
+	case c.host.cordon == topology.CordonRule:
+		return 0
+	case c.host.cordon == topology.CordonDiskFull && (c.obs.Ready || obs.Unmeasured):
+		return forever // the copy may be what has filled the disk
+	case !obs.HasRecentReport():
+		return grace - obs.ReportAge
+	case !c.reportCurrent:
+		return 0
+	case !c.ready:
+		return grace - c.unreadyFor()
+	case c.host.cordon == topology.CordonUnreachable && c.isMissed():
+		return grace - obs.CordonedFor
+	}
+	return cordonMoveDelay - obs.CordonedFor
+}
+
+// isMissed reports whether some host cannot connect to the copy.
+func (c *copyPlan) isMissed() bool {
+	if c.app.Versions[c.Version].Run.OwnNetwork() {
+		return c.host.linkMissed
+	}
+	return c.host.addressMissed
+}
+
 // mustStopToLeaveCordonedHost reports whether a copy leaves its cordoned host by stopping before it starts elsewhere. This
 // causes downtime, so it is normally done only to a copy that is not ready anyway. The exception is a copy that cannot
 // overlap with a replacement, such as a singleton. It may be stopped while ready if a rule or a network fault caused the
@@ -93,7 +130,7 @@ func (c *copyPlan) mustStopToLeaveCordonedHost() bool {
 		return false
 	case c.Leaving != "":
 		return true
-	case a.usesStartFirstMoves() || c.host.hasDiskCordon():
+	case a.usesStartFirstMoves() || c.host.hasDiskCordon() || c.timeUntilCordonMove() > 0:
 		return false
 	case !c.ready:
 		return true
@@ -107,13 +144,8 @@ func (c *copyPlan) mustStopToLeaveCordonedHost() bool {
 // current host must not lose the service, so that host must be able to reach another ready copy. If no other copy is ready,
 // it moves anyway: serving the rest of the cluster matters more than serving one host.
 func (c *copyPlan) shouldMoveForReachability() bool {
-	missed := c.host.addressMissed
-	if c.app.Versions[c.Version].Run.OwnNetwork() {
-		missed = c.host.linkMissed
-	}
-
 	others := slices.DeleteFunc(slices.Clone(c.app.copies), func(o *copyPlan) bool { return o == c || !o.ready })
-	return missed && (len(others) == 0 || slices.ContainsFunc(others, c.host.canReach))
+	return c.isMissed() && (len(others) == 0 || slices.ContainsFunc(others, c.host.canReach))
 }
 
 func (h *hostPlan) cordonReason() string {
@@ -183,9 +215,11 @@ func (p *cordonPlanner) plan(a *appPlan) {
 			continue
 		}
 
-		switch {
+		switch wait := c.timeUntilCordonMove(); {
 		case c.hasUndeclaredData():
 			p.recordStayReason(c, "it has data outside of volumes, which a move would leave behind")
+		case wait > 0:
+			p.draft.wakeAfter(min(wait, cordonMoveDelay))
 		case a.frozen:
 			p.recordStayReason(c, frozenWhy)
 		case p.gate.shut:
@@ -228,17 +262,6 @@ func (p *cordonPlanner) startReplacement(a *appPlan, c *copyPlan) {
 // abandonCopy reschedules a failing copy whose host cannot stop it, as if the host were lost. A singleton must never run
 // twice, so it is only told to stop. It starts elsewhere once its lease has ended.
 func (p *cordonPlanner) abandonCopy(a *appPlan, c *copyPlan) {
-	failingFor := a.grace // default for a copy that never started: treat the grace period as over
-	if !c.host.obs.HasRecentReport() {
-		failingFor = c.host.obs.ReportAge
-	} else if c.reportCurrent {
-		failingFor = c.unreadyFor()
-	}
-	if failingFor < a.grace {
-		p.draft.wakeAfter(a.grace - failingFor)
-		return
-	}
-
 	version := c.versionAfterMove()
 	n := a.placementRequestFor(c.Key(), version, c.Ports)
 	n.moving = true

@@ -30,8 +30,9 @@ func observe(obs Observations, host string, change func(*HostObs)) {
 	obs.Hosts[host] = o
 }
 
+// cordon makes a host cordoned since long.
 func cordon(obs Observations, host string, cause Cordon) {
-	observe(obs, host, func(o *HostObs) { o.Cordon = cause })
+	observe(obs, host, func(o *HostObs) { o.Cordon, o.CordonedFor = cause, time.Hour })
 }
 
 func placedOn(w *World, app string) (hosts []string) {
@@ -44,8 +45,8 @@ func placedOn(w *World, app string) (hosts []string) {
 
 func TestCordonedCopyIsReplacedNewOneFirst(t *testing.T) {
 	w, obs := ward(t)
-	cordon(obs, "h1", CordonDiskFull)
-	if p := begin(t, w, obs); p.Relief.Why != "host h1 is cordoned: its disk is full" {
+	cordon(obs, "h1", CordonDisk)
+	if p := begin(t, w, obs); p.Relief.Why != "host h1 is cordoned: its disk takes no writes" {
 		t.Errorf("%+v", p.Relief)
 	}
 	if d := Decide(w.State, obs); len(d.Commands) > 0 {
@@ -90,6 +91,50 @@ func TestCopiesThatStayOnACordonedHost(t *testing.T) {
 	}
 }
 
+func TestWhenACopyLeavesACordon(t *testing.T) {
+	const grace = 5 * time.Second
+	for name, c := range map[string]struct {
+		cause              Cordon
+		since, unready     time.Duration
+		missed, unmeasured bool
+		leaves             bool
+	}{
+		"a rule":                         {cause: CordonRule, leaves: true},
+		"a broken disk":                  {cause: CordonDisk, since: cordonMoveDelay - time.Second},
+		"a broken disk, for long":        {cause: CordonDisk, since: cordonMoveDelay, leaves: true},
+		"a broken disk, briefly unready": {cause: CordonDisk, unready: time.Second},
+		"a broken disk, unready":         {cause: CordonDisk, unready: grace, leaves: true},
+		"a full disk":                    {cause: CordonDiskFull, since: time.Hour},
+		"a full disk, unready":           {cause: CordonDiskFull, unready: grace, leaves: true},
+		"a full disk, not measured":      {cause: CordonDiskFull, since: time.Hour, unready: time.Hour, unmeasured: true},
+		"nobody reaches it":              {cause: CordonUnreachable, since: grace - time.Second, missed: true},
+		"nobody reaches it, for long":    {cause: CordonUnreachable, since: grace, missed: true, leaves: true},
+		"only the link is broken":        {cause: CordonUnreachable, since: time.Minute},
+	} {
+		w, obs := ward(t)
+		observe(obs, "h1", func(o *HostObs) {
+			o.Cordon, o.CordonedFor, o.Unmeasured = c.cause, c.since, c.unmeasured
+			report := o.Copies[CopyKey{App: "web"}]
+			report.Ready, report.UnreadyFor = c.unready == 0, c.unready
+			o.Copies[CopyKey{App: "web"}] = report
+		})
+		observe(obs, "h2", func(o *HostObs) { o.Misses = []MissedHost{{Host: "h1", Link: !c.missed}} })
+		if d := Decide(w.State, obs); (len(acts(d)) > 0) != c.leaves {
+			t.Errorf("%s: %+v", name, d.Commands)
+		}
+	}
+}
+
+func TestCopyOfARunningHostIsPresumedToServe(t *testing.T) {
+	for _, alive := range []bool{true, false} {
+		w, obs := ward(t)
+		observe(obs, "h1", func(o *HostObs) { o.Alive, o.ReportAge = alive, 2*MissedReport })
+		if c := Status(w.State, obs)[0].Copies[0]; c.Ready || c.Presumed != alive {
+			t.Errorf("alive: %v: %+v", alive, c)
+		}
+	}
+}
+
 func TestCordonedHostGetsNoNewCopies(t *testing.T) {
 	w, obs := ward(t)
 	cordon(obs, "h2", CordonReturning)
@@ -102,7 +147,8 @@ func TestCordonedHostGetsNoNewCopies(t *testing.T) {
 // The clients on h1 reach no other host, so they need the old copy.
 func TestLastReachableCopyOutlastsItsReplacement(t *testing.T) {
 	w, obs := ward(t)
-	observe(obs, "h1", func(o *HostObs) { o.Cordon, o.Misses = CordonUnreachable, []MissedHost{{Host: "h2"}, {Host: "h3"}} })
+	cordon(obs, "h1", CordonUnreachable)
+	observe(obs, "h1", func(o *HostObs) { o.Misses = []MissedHost{{Host: "h2"}, {Host: "h3"}} })
 	if converge(w, obs); len(placedOn(w, "web")) != 2 {
 		t.Fatalf("web is on %v", placedOn(w, "web"))
 	}
@@ -149,7 +195,7 @@ func TestWhenACopyThatCannotRunTwiceLeavesACordon(t *testing.T) {
 		w, obs := ward(t, func(a *intent.App) {
 			a.Run.Env, a.Disconnect.Grace = map[string]string{"N": "${copy.n}"}, intent.Minute
 		})
-		observe(obs, "h1", func(o *HostObs) { o.Cordon, o.ReportAge = c.cause, c.silent })
+		observe(obs, "h1", func(o *HostObs) { o.Cordon, o.CordonedFor, o.ReportAge = c.cause, time.Hour, c.silent })
 		observe(obs, "h2", func(o *HostObs) { o.Misses = c.misses })
 		if d := Decide(w.State, obs); (len(acts(d)) > 0) != c.leaves {
 			t.Errorf("%s: %+v", name, d.Commands)
@@ -162,7 +208,7 @@ func TestWaitingReplacementHoldsUpNoDrain(t *testing.T) {
 	w.Put(NewApp("web", 10, Declaring(map[string]intent.Port{"http": {}})))
 	converge(w, obs)
 	observe(obs, "h1", func(o *HostObs) {
-		o.Cordon, o.Unreachable, o.Misses = CordonUnreachable, true, []MissedHost{{Host: "h2"}}
+		o.Cordon, o.CordonedFor, o.Unreachable, o.Misses = CordonUnreachable, time.Hour, true, []MissedHost{{Host: "h2"}}
 	})
 	if converge(w, obs); len(placedOn(w, "web")) != 11 {
 		t.Fatalf("web is on %v", placedOn(w, "web"))
@@ -188,7 +234,7 @@ func TestCopyThatStopsFirstStaysForTheClientsOfItsHost(t *testing.T) {
 	converge(w, obs)
 	observe(obs, "h2", func(o *HostObs) { o.Misses = []MissedHost{{Host: "h3"}} })
 	observe(obs, "h3", func(o *HostObs) {
-		o.Cordon, o.Unreachable, o.Misses = CordonUnreachable, true, []MissedHost{{Host: "h2"}}
+		o.Cordon, o.CordonedFor, o.Unreachable, o.Misses = CordonUnreachable, time.Hour, true, []MissedHost{{Host: "h2"}}
 	})
 	if d := Decide(w.State, obs); len(acts(d)) > 0 || !slices.Contains(placedOn(w, "api"), "h3") {
 		t.Errorf("api is on %v: %+v", placedOn(w, "api"), d.Commands)

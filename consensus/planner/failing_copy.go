@@ -19,6 +19,9 @@ func (a *appPlan) failingCopyMoveReason(c *copyPlan) string {
 	if len(c.failedHosts()) >= topology.MaxTried || c.lacksLease() { // a singleton without its lease is not expected to run
 		return ""
 	}
+	if c.host.obs.Cordon == topology.CordonDiskFull && (c.host.obs.Unmeasured || c.hasUndeclaredData()) {
+		return "" // the copy may have filled the disk, and would fill the next
+	}
 	for _, other := range a.copies {
 		if other.host != c.host && other.isFailing() {
 			return "" // the app fails on another host too, so moving would not help

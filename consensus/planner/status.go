@@ -189,6 +189,7 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 			cs.Version = o.Version // the running version, not the assigned one
 		}
 		cs.Ready, cs.Done = o.Ready && c.host.reporting, c.done && c.ready
+		cs.Presumed = o.Ready && !c.host.reporting && !a.Spec.Singleton && (c.host.obs.Alive || c.host.obs.Hung)
 		if cs.Ready && c.host.obs.Alive {
 			cs.Selected = o.Selected.Ports()
 		}

@@ -81,6 +81,12 @@ type HostObs struct {
 	Disk string `json:"-"`
 	// Cordon is the cause for which the host has taken itself out of service.
 	Cordon Cordon `json:"-"`
+	// CordonedFor is how long this leader has seen the present cause of the cordon.
+	CordonedFor time.Duration `json:"-"`
+	// Unmeasured is set while a host with a full disk has not measured the files of its copies since its cordon began.
+	Unmeasured bool `json:"-"`
+	// NoAgent is set if gossip has lost the host, and its kernel refuses connections to the agent. Its copies may run on.
+	NoAgent bool `json:"-"`
 	// Unreachable is set while every host that has tried fails to connect to this host. The host is then cordoned.
 	Unreachable bool `json:"-"`
 	// Undeclared lists the apps that have data outside of volumes on this host. It is set only while the host is

@@ -267,6 +267,8 @@ type CopyStatus struct {
 	// LeftOutBy lists the hosts whose ingress has ejected this copy as an outlier. That happens when requests fail on this
 	// copy but succeed on the app's other copies.
 	LeftOutBy []string `json:"left_out_by,omitempty"`
+	// Presumed is true if the copy presumably serves, although it does not count as ready: its host runs, but does not report.
+	Presumed bool `json:"presumed,omitempty"`
 }
 
 // SetHostAddr records the address of the copy's host.

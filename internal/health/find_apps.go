@@ -46,7 +46,7 @@ func troubleLevelFromCopies(st topology.AppStatus) Level {
 			return Well
 		}
 	}
-	if st.Ready == 0 && st.Want > 0 && !IsJob(st) {
+	if st.Ready == 0 && st.Want > 0 && !IsJob(st) && !presumablyServes(st) {
 		return Critical
 	}
 	return Warning
@@ -55,6 +55,11 @@ func troubleLevelFromCopies(st topology.AppStatus) Level {
 // Stuck reports whether a copy is failing or has no host, as opposed to starting.
 func Stuck(c topology.CopyStatus) bool {
 	return c.NoPlace != "" || c.State == topology.CopyBackoff || c.State == topology.CopyFailed || c.State == topology.CopyLost
+}
+
+// presumablyServes reports whether the app has a copy whose host runs but does not report.
+func presumablyServes(st topology.AppStatus) bool {
+	return slices.ContainsFunc(st.Copies, func(c topology.CopyStatus) bool { return c.Presumed })
 }
 
 func startsSlowly(c topology.CopyStatus) bool { return c.SlowStart }
@@ -144,6 +149,8 @@ func (f problemFinder) describeAppLackingCopies(st topology.AppStatus) finding {
 		t.kind, t.suspects = JobFails, append(t.suspects, resourceRef{app: st.App})
 	case troubleLevelFromCopies(st) == Critical:
 		t.kind = AppDown
+	case st.Ready == 0 && presumablyServes(st):
+		t.kind = AppUnknown
 	case st.Ready < st.Want:
 		t.kind = AppShort
 	}

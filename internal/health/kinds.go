@@ -39,6 +39,7 @@ const (
 	PowerCut        Kind = "power-cut"
 
 	AppDown         Kind = "app-down"
+	AppUnknown      Kind = "app-unknown"
 	AppUnreachable  Kind = "app-unreachable"
 	CopyFails       Kind = "copy-fails"
 	Crashes         Kind = "crashes"
@@ -223,6 +224,10 @@ var Table = []TroubleDefinition{
 	{
 		Kind: VersionWaits, Level: Warning, Key: appKey, Causes: []Kind{JobFails}, Text: "Version {version} of {app} is held by job {name}; {N of M copies are ready}.",
 		Advice: "Fix the job and apply it again. Its output:", Command: "logs {name}",
+	},
+	{
+		Kind: AppUnknown, Level: Warning, Key: appKey, Causes: appFailureCauses, Text: "App {app} presumably runs, but its hosts do not report.",
+		Advice: seeWhyAdvice, Command: "why {app}",
 	},
 	{Kind: AppShort, Level: Warning, Key: appKey, Causes: appFailureCauses, Text: "App {app} is below its count: {N of M copies are ready}.", Advice: seeWhyAdvice, Command: "why {app}"},
 	{Kind: AppAstray, Level: Warning, Key: appKey, Causes: appFailureCauses, Text: "App {app} is not as declared.", Advice: seeWhyAdvice, Command: "why {app}"},

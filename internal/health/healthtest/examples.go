@@ -136,6 +136,11 @@ func breakApp(in *health.Input, web *topology.AppStatus, kind health.Kind, now t
 		fallthrough
 	case health.AppShort:
 		Fail(web, 0, topology.CopyBackoff)
+	case health.AppUnknown:
+		for i := range web.Copies {
+			Fail(web, i, topology.CopyRunning)
+			web.Copies[i].Presumed, web.Copies[i].Why = true, "host "+web.Copies[i].Host+" has not reported lately"
+		}
 	case health.AppUnreachable:
 		web.UnreachableFrom = []string{"h3"}
 	case health.CopyFails:
