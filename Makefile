@@ -146,11 +146,13 @@ symptoms: deps
 	$(HEAVY) -count=1 -v -run '^TestSymptoms$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -symptoms
 
 # Faults of the network, the disk and copies that leave a host running: each alone, and PARTIAL pairs from a new seed.
-# Then a thousand histories of such faults in virtual time.
+# Then what their healing costs, on real hosts. Then twice a thousand histories in virtual time.
 partial: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 partial: deps
 	GANGLION_TEST_SEED=$(SEED) $(HEAVY) -count=1 -v -run '^TestPartialFaults$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -partial $(PARTIAL)
+	$(HEAVY) -count=1 -v -run '^TestHealingDoesNoHarm$$' -timeout 0 ./integration -harm
 	GANGLION_SEEDS=100 $(HEAVY) -count=1 -run '^TestPartialFaultHistories$$' -timeout 0 ./integration/virtual
+	GANGLION_TEST_SEED=$(SEED) GANGLION_SEEDS=100 $(HEAVY) -count=1 -run '^TestHealingIsNeverWorse$$' -timeout 0 ./integration/virtual
 
 # The recipe of docs/sites.md over WireGuard, with delay and an MTU of 1280.
 sites: deps deps-sites

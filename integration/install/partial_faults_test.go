@@ -39,6 +39,7 @@ type partialFault struct {
 // harm describes a fault that has begun.
 type harm struct {
 	healsWithin time.Duration
+	grace       time.Duration                  // how much longer an app with one copy waits for a new one
 	blocks      func(s *stream, to *host) bool // the copy on that host cannot serve the stream
 	spares      func(s *stream) bool           // no mesh could save the stream
 	cordons     bool                           // two such faults are beyond the failure gate
@@ -50,7 +51,7 @@ type harm struct {
 
 var noInbound = partialFault{name: "no inbound connections", kind: ofNetwork, cause: func(w *ward, on, _ *host) harm {
 	return harm{
-		healsWithin: healsNetwork, cordons: true, costsVoter: true, sickHost: on, named: on.Name + " cannot be reached",
+		healsWithin: healsNetwork, grace: 5 * time.Second, cordons: true, costsVoter: true, sickHost: on, named: on.Name + " cannot be reached",
 		blocks: func(s *stream, to *host) bool { return to == on && s.at != on },
 		spares: func(s *stream) bool { return s.at == on && s.by != byService },
 		repair: w.drop(on, "inbound", "ct state new"),
@@ -166,7 +167,7 @@ func diskHarm(on *host, named string, repair func()) harm {
 	return harm{healsWithin: healsDisk, cordons: true, costsVoter: true, sickHost: on, named: named, repair: repair, blocks: func(_ *stream, to *host) bool { return to == on }}
 }
 
-// signalCopies breaks the copies of web and bare on a host. Only web has a check that restarts it.
+// signalCopies breaks the copies of web and bare on a host. Of these, only web has a check that restarts it.
 func signalCopies(on *host, breaks, repairs string) harm {
 	const copies = "fragile (we[b]|bar[e]) "
 	on.must("pkill", "-"+breaks, "-f", copies)

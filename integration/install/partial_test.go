@@ -37,7 +37,8 @@ const (
 
 	switchAddr = "10.88.6.100"
 
-	// wardApps has default settings and no rule. Only web has a check, and only lone has one copy.
+	// wardApps has default settings and no rule. Only lone has one copy. Its check needs the disk, that of web does not,
+	// and bare has none.
 	wardApps = `app "web" {
   count = 3
   run {
@@ -62,6 +63,7 @@ app "bare" {
 app "lone" {
   run { command = ["/opt/fragile", "lone", "${port.http}"] }
   port "http" {}
+  check "http" {}
 }
 notify "ops" {
   url        = "http://` + switchAddr + `:8099/topic"
@@ -232,9 +234,9 @@ func (w *ward) processes() (list string) {
 
 // judgeRequests wants each stream that a copy can serve to succeed again in time.
 func (w *ward) judgeRequests(begun time.Time, harms []harm) {
-	var limit, slowest time.Duration
+	var limit, loneLimit, slowest time.Duration
 	for _, h := range harms {
-		limit = max(limit, h.healsWithin)
+		limit, loneLimit = max(limit, h.healsWithin), max(loneLimit, h.healsWithin+h.grace)
 	}
 
 	judged := 0
@@ -243,6 +245,10 @@ func (w *ward) judgeRequests(begun time.Time, harms []harm) {
 			continue
 		}
 		judged++
+		limit := limit
+		if s.app == "lone" {
+			limit = loneLimit
+		}
 		last, cause := s.lastFailure()
 		if took := last.Sub(begun); took > limit {
 			w.Errorf("%s failed %v after the fault, want at most %v: %v", s, took.Round(100*time.Millisecond), limit, cause)

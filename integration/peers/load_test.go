@@ -11,7 +11,8 @@ import (
 const (
 	relayPort    = 8000
 	requestEvery = time.Second / 20
-	slowAfter    = 900 * time.Millisecond // a repeated SYN takes a second
+	slowAfter    = 900 * time.Millisecond  // a repeated SYN takes a second
+	lateAfter    = 1500 * time.Millisecond // one repeated SYN has not been enough
 	failedAfter  = 2 * time.Second
 )
 
@@ -21,6 +22,7 @@ type load struct {
 
 	mu           sync.Mutex
 	failed, slow int
+	late         int                    // the failed ones too
 	badSeconds   map[time.Duration]bool // in which a failed request began
 	lastFailure  time.Time
 }
@@ -36,6 +38,9 @@ func (c *cluster) startLoad(hosts []*host) *load {
 		answer := c.get(h, relayPort, "/one")
 		l.mu.Lock()
 		defer l.mu.Unlock()
+		if answer == "" || time.Since(sent) > lateAfter {
+			l.late++
+		}
 		if answer == "" {
 			l.failed++
 			l.badSeconds[sent.Sub(begun).Truncate(time.Second)], l.lastFailure = true, time.Now()

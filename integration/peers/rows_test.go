@@ -39,8 +39,8 @@ type (
 	partialRows struct{ healed, failed row }
 	memoryRows  struct{ all, anonymous, processes row }
 	lossRows    struct {
-		replaced, badSeconds row
-		requests             requestRows
+		replaced, badSeconds, late row
+		requests                   requestRows
 	}
 )
 
@@ -84,8 +84,8 @@ var allRows = []row{
 	updateRows.first, updateRows.all, updateRows.command, updateRows.cpu, updateRows.received, updateRequests.failed, updateRequests.slow,
 	stopFirstRows.all, stopFirstRows.command, stopFirstRequests.failed, stopFirstRequests.slow,
 	killRunning, killServing, killRequests.failed, killRequests.slow,
-	followerRows.replaced, followerRows.badSeconds, followerRows.requests.failed, followerRows.requests.slow, returned,
-	leaderRows.replaced, leaderRows.badSeconds, leaderRows.requests.failed, leaderRows.requests.slow,
+	followerRows.replaced, followerRows.badSeconds, followerRows.requests.failed, followerRows.late, followerRows.requests.slow, returned,
+	leaderRows.replaced, leaderRows.badSeconds, leaderRows.requests.failed, leaderRows.late, leaderRows.requests.slow,
 	followerCutRows.healed, followerCutRows.failed, leaderCutRows.healed, leaderCutRows.failed, inboundRows.healed, inboundRows.failed,
 	overlayRows.healed, overlayRows.failed, hangRows.healed, hangRows.failed, errorRows.healed, errorRows.failed,
 	grown, growthCPU, grownMemory.all, grownMemory.anonymous, grownMemory.processes, crowded,
@@ -120,6 +120,7 @@ func rowsOfLoss(step string) lossRows {
 	return lossRows{
 		replaced:   row{step + ": s until 3 copies answer", 1, 3},
 		badSeconds: row{step + ": seconds with a failure", 0, 3},
+		late:       row{step + ": requests later than 1.5 s", 0, 0},
 		requests:   rowsOfRequests(step, 20),
 	}
 }

@@ -28,9 +28,9 @@ func (s scenario) play(on side) {
 	s.underLoad(updateRequests, s.hosts, func(*load) { s.ship(updateRows, thirdWeb, defaultOrder) })
 	s.idle()
 	s.askStatus()
+	s.grow() // before any fault, whose traces would slow it down
 	s.underLoad(killRequests, s.hosts, func(*load) { s.killCopies() })
 	s.note(returned, s.powerOn(s.lose(followerRows, s.byRole()[1])).Seconds())
-	s.grow()
 	lost := s.lose(leaderRows, s.byRole()[0])
 	if on != processSide && on != releaseSide { // these faults take minutes, and no driver has a part in them
 		s.powerOn(lost)
@@ -236,6 +236,7 @@ func (s scenario) lose(rows lossRows, lost *host) *host {
 		s.noteSince(rows.replaced, begun)
 		s.await("requests succeed again", l.calm)
 	})
+	s.note(rows.late, float64(l.late))
 	s.note(rows.badSeconds, float64(len(l.badSeconds)))
 	return lost
 }

@@ -46,6 +46,11 @@ func (t table) losses() (losses []string) {
 		if failed := t[ours][stopFirstRequests.failed]; failed > 0 {
 			losses = append(losses, fmt.Sprintf("%s: %s has %.0f; the bound is 0", stopFirstRequests.failed.label, ours, failed))
 		}
+		for _, r := range []row{followerRows.late, leaderRows.late} {
+			if late := t[ours][r]; late > 0 {
+				losses = append(losses, fmt.Sprintf("%s: %s has %.0f; the bound is 0", r.label, ours, late))
+			}
+		}
 	}
 	for _, rows := range []partialRows{followerCutRows, leaderCutRows, inboundRows, overlayRows, hangRows, errorRows} {
 		if took := t[systemdSide][rows.healed]; took > healsWithin {

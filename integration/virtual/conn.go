@@ -86,7 +86,7 @@ func (c *conn) Read(b []byte) (int, error) {
 // take reads the bytes that have arrived. If there are none, it returns the longest time to
 // wait (negative: unlimited) and a channel that signals a change.
 func (c *conn) take(b []byte) (n int, wait time.Duration, news <-chan struct{}, err error) {
-	cut := c.link.net.blocked(c.peer.host, c.host)
+	cut, largest := c.link.net.blocked(c.peer.host, c.host), c.link.net.largestWrite(c.peer.host, c.host)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
@@ -98,9 +98,9 @@ func (c *conn) take(b []byte) (n int, wait time.Duration, news <-chan struct{}, 
 		return 0, 0, nil, c.fail("read", syscall.ECONNRESET)
 	case !c.dlRead.IsZero() && !now.Before(c.dlRead):
 		return 0, 0, nil, c.fail("read", os.ErrDeadlineExceeded)
-	case cut: // wait for the deadline or the end of the cut
+	case cut, len(c.inbox) > 0 && len(c.inbox[0].data) > largest: // wait for the deadline or the end of the fault
 	case len(c.inbox) > 0 && !now.Before(c.inbox[0].at):
-		return c.fill(b), 0, nil, nil
+		return c.fill(b, largest), 0, nil, nil
 	case len(c.inbox) > 0:
 		next = earlier(next, c.inbox[0].at)
 	case !c.ended.IsZero() && !now.Before(c.ended):
@@ -114,10 +114,10 @@ func (c *conn) take(b []byte) (n int, wait time.Duration, news <-chan struct{}, 
 	return 0, next.Sub(now), c.news, nil
 }
 
-// fill moves arrived bytes into b. It is called with mu held.
-func (c *conn) fill(b []byte) int {
+// fill moves arrived bytes into b, up to a write that is too large. It is called with mu held.
+func (c *conn) fill(b []byte, largest int) int {
 	n, now := 0, time.Now()
-	for len(c.inbox) > 0 && n < len(b) && !now.Before(c.inbox[0].at) {
+	for len(c.inbox) > 0 && n < len(b) && !now.Before(c.inbox[0].at) && len(c.inbox[0].data) <= largest {
 		k := copy(b[n:], c.inbox[0].data)
 		n += k
 		if c.inbox[0].data = c.inbox[0].data[k:]; len(c.inbox[0].data) == 0 {

@@ -42,3 +42,14 @@ func (h *Host) SetInbound(open bool) {
 		h.mesh.ledger.trouble(h.Name, "", noInbound)
 	}
 }
+
+// SetSmallMTU sets whether the links of the host lose large packets. A connection stands still from its first large write
+// until the fault ends. Gossip goes on.
+func (h *Host) SetSmallMTU(small bool) {
+	h.mesh.Net.setSmallMTU(h.Name, small)
+	if small {
+		h.mesh.ledger.trouble(h.Name, "", smallMTU)
+	} else {
+		h.mesh.ledger.over(func(t Trouble) bool { return t.A == h.Name && t.What == smallMTU })
+	}
+}

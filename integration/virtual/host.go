@@ -149,7 +149,9 @@ func (h *Host) Start() {
 	}()
 	<-a.Ready()
 	h.Client = h.client()
-	h.mesh.ledger.over(func(t Trouble) bool { return t.A == h.Name && t.B == "" && t.What != diskFault && t.What != noInbound })
+	h.mesh.ledger.over(func(t Trouble) bool {
+		return t.A == h.Name && t.B == "" && t.What != diskFault && t.What != noInbound && t.What != smallMTU
+	})
 }
 
 // Worker reports whether the host joins as a worker.
@@ -284,6 +286,12 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 	}
 	if count := h.mesh.cfg.Traffic; count != nil {
 		cfg.Seams.Traffic = func(t proxy.Table) []proxy.Traffic { return count(h.Name, t) }
+	}
+	if route := h.mesh.cfg.Routes; route != nil {
+		cfg.Seams.Routes = func(t proxy.Table) { route(h.Name, t) }
+	}
+	if dial := h.mesh.cfg.DialCopy; dial != nil {
+		cfg.Seams.DialCopy = func(ctx context.Context, port string) (net.Conn, error) { return dial(ctx, h.Name, port) }
 	}
 	if sample := h.mesh.cfg.Sample; sample != nil {
 		cfg.Seams.Sample = func(req api.SampleRequest) api.Samples { return sample(h.Name, req) }

@@ -223,4 +223,5 @@ const (
 	linkCut   = "cut"
 	diskFault = "disk"
 	noInbound = "no inbound connections"
+	smallMTU  = "large packets are lost"
 )

@@ -26,6 +26,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -74,6 +75,9 @@ type Config struct {
 	RunProgram func(host string, program, view []byte) ([]byte, error)
 	Sample     func(host string, req api.SampleRequest) api.Samples
 	Traffic    func(host string, table proxy.Table) []proxy.Traffic
+	// Routes and DialCopy are such seams too.
+	Routes   func(host string, table proxy.Table)
+	DialCopy func(ctx context.Context, host, port string) (net.Conn, error)
 	// Maintain gets the orders to reboot or upgrade a host. Without it, no host consents to them.
 	Maintain func(host string, order topology.MaintenanceOrder) error
 	// Program replaces the command of each copy, for apps that name real programs. It may be nil.

@@ -3,6 +3,7 @@ package virtual
 import (
 	"context"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -39,6 +40,7 @@ type Network struct {
 	cut       func(from, to string) bool
 	power     map[string]power
 	closed    map[string]bool      // hosts that take no new connections from others
+	smallMTU  map[string]bool      // hosts whose links lose large packets
 	listeners map[string]*listener // by address
 	links     map[*link]bool
 	stopped   int // messages, and attempts to connect, that a fault held up
@@ -50,7 +52,8 @@ func newNetwork(seed uint64, latency time.Duration) *Network {
 	n := &Network{
 		gossip: gossiptest.NewNetwork(seed), latency: latency,
 		rng:   rand.New(rand.NewPCG(seed, 7)),
-		power: map[string]power{}, closed: map[string]bool{}, listeners: map[string]*listener{}, links: map[*link]bool{},
+		power: map[string]power{}, closed: map[string]bool{}, smallMTU: map[string]bool{},
+		listeners: map[string]*listener{}, links: map[*link]bool{},
 	}
 	n.gossip.Cut(n.holdUp)
 	return n
@@ -73,6 +76,24 @@ func (n *Network) setClosed(host string, closed bool) {
 	if delete(n.closed, host); closed {
 		n.closed[host] = true
 	}
+}
+
+// setSmallMTU sets whether the links of a host lose large packets.
+func (n *Network) setSmallMTU(host string, small bool) {
+	n.mu.Lock()
+	n.smallMTU[host] = small
+	n.mu.Unlock()
+	n.lookAgain()
+}
+
+// largestWrite returns the size of the largest write that gets from one host to another now.
+func (n *Network) largestWrite(from, to string) int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if from != to && (n.smallMTU[from] || n.smallMTU[to]) {
+		return 1300
+	}
+	return math.MaxInt
 }
 
 // Stopped returns how many messages and connection attempts faults have blocked. It shows

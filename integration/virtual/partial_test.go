@@ -272,6 +272,7 @@ func TestSickHostCordonsItselfAndReturns(t *testing.T) {
 			withWard(t, 3, 1, func(t *testing.T, m *Mesh) {
 				sick := m.Leader()
 				c.begin(sick)
+				before := m.History().On(sick.Name)
 				Sleep(90 * time.Second)
 				if got := cordonOf(m, sick); got.Cause != cause || got.Ignored != "" {
 					t.Errorf("the cordon is %+v", got)
@@ -279,8 +280,17 @@ func TestSickHostCordonsItselfAndReturns(t *testing.T) {
 				if m.Leader() == sick {
 					t.Error("the cordoned host still leads")
 				}
+
+				// A copy that works stays for five minutes, and on a full disk for good.
+				if cause != topology.CordonUnreachable {
+					if now := m.History().On(sick.Name); !slices.Equal(now, before) {
+						t.Errorf("%v became %v", before, now)
+					}
+					Sleep(5 * time.Minute)
+				}
 				for _, app := range []string{"web", "lone"} {
-					if hosts := hostsOf(m, app); len(hosts) != wardCounts[app] || slices.Contains(hosts, sick.Name) {
+					stays := cause == topology.CordonDiskFull && slices.ContainsFunc(before, func(s Span) bool { return s.Copy.App == app })
+					if hosts := hostsOf(m, app); len(hosts) != wardCounts[app] || slices.Contains(hosts, sick.Name) != stays {
 						t.Errorf("%s runs on %v, and %s is cordoned", app, hosts, sick.Name)
 					}
 				}
