@@ -67,3 +67,22 @@ func write(t *testing.T, file string) {
 		t.Fatal(err)
 	}
 }
+
+func TestMeterMeasuresAnewOnDemand(t *testing.T) {
+	apps := filepath.Join(t.TempDir(), "apps")
+	write(t, filepath.Join(apps, "spool/0/state/first"))
+	m := NewDiskUsageMeter([]string{apps}, nil, nil)
+	m.update(time.Now)
+	m.apps["spool"].nextDue = time.Now().Add(maxMeasureInterval)
+	write(t, filepath.Join(apps, "spool/0/state/second"))
+
+	for cordon := range 2 {
+		if m.RequireFresh(true) {
+			t.Errorf("cordon %d: an old measurement counts as fresh", cordon)
+		}
+		if m.update(time.Now); !m.RequireFresh(true) || m.UsageByApp()[0].Bytes != 8 {
+			t.Errorf("cordon %d: measured %v", cordon, m.UsageByApp())
+		}
+		m.RequireFresh(false)
+	}
+}

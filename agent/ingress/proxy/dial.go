@@ -102,7 +102,7 @@ func (e *exchange) connect(p *pool, first choice) (choice, *backendConn, error) 
 		case <-tick.C:
 			if dials++; first.pinned && dials <= stickyDials {
 				race.start(first)
-			} else if next := e.nextCopy(p); next.backend != nil && !e.hasTriedHostOf(next.backend) {
+			} else if next := e.nextCopy(p); e.isWorthADial(p, next) {
 				e.tried = append(e.tried, next.backend)
 				race.start(next)
 			}
@@ -111,4 +111,13 @@ func (e *exchange) connect(p *pool, first choice) (choice, *backendConn, error) 
 			return first, nil, e.request.Context().Err()
 		}
 	}
+}
+
+// isWorthADial reports whether a copy is a better bet than a dial that is still pending.
+func (e *exchange) isWorthADial(p *pool, next choice) bool {
+	if next.backend == nil || e.hasTriedHostOf(next.backend) {
+		return false
+	}
+	_, isOutlier := p.verdictOn(next.backend, time.Now())
+	return !isOutlier
 }

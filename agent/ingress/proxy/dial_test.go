@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 func TestSecondDialGoesToAnotherHost(t *testing.T) {
@@ -61,5 +62,21 @@ func TestGetIsRepeatedAfterItsHeaderHasCome(t *testing.T) {
 		for range 4 {
 			want(t, "the body", get(r.client(1)).body, "whole")
 		}
+	})
+}
+
+func TestLostSYNSendsNoRequestToAnOutlier(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, r *rig) {
+		var m moody
+		sound := r.copy("v1", echo)
+		r.SetDialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+			if address == sound.Addr.String() && m.asked.Load() == outlierStreak {
+				time.Sleep(time.Second)
+			}
+			return r.connect(ctx, network, address)
+		})
+		r.SetTable(web(r.copy("v1", m.serve), sound))
+		m.fails.Store(true)
+		want(t, "failures", r.failures(20*time.Second, post), outlierStreak)
 	})
 }
