@@ -9,6 +9,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/cookiejar"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -42,13 +44,13 @@ func TestHealingDoesNoHarm(t *testing.T) {
 type harmMesh struct {
 	*testing.T
 	leader, front, victim *rig.Host
-	disk                  *rig.Disk // of the victim
-	web, cache            string    // their service addresses
+	web, cache            string // their service addresses
 }
 
 func startHarmMesh(t *testing.T, routeOptions string) *harmMesh {
 	program, r := rig.Public(t, tiertest.Program(t, forgetfulProgram)), rig.New(t, 3)
-	c := &harmMesh{T: t, leader: r.Hosts[0], front: r.Hosts[1], victim: r.Hosts[2], disk: r.Hosts[2].MountDisk(256 << 20)}
+	c := &harmMesh{T: t, leader: r.Hosts[0], front: r.Hosts[1], victim: r.Hosts[2]}
+	c.victim.MountDisk(256 << 20)
 	r.Start()
 	awaitAllVoters(t, r)
 
@@ -179,7 +181,7 @@ func loseAHost(t *testing.T) {
 			fault(c)
 			requests.Wait()
 			if name == "cut" {
-				c.awaitOutput([]string{"why", "web"}, "host.diverted")
+				c.awaitOutput([]string{"why", "web"}, ".diverted")
 			}
 		})
 	}
@@ -189,9 +191,15 @@ func loseAHost(t *testing.T) {
 func sufferAShortFault(t *testing.T) {
 	for name, fault := range map[string]func(*harmMesh) (repair func()){
 		"full disk": func(c *harmMesh) func() {
-			c.disk.LeaveRoom(0)
+			// The agent frees its reserve, so the writer has to go on.
+			ballast := filepath.Join(c.victim.DataDir(), "ballast")
+			writer := c.victim.Start(nil, "writer.log", "sh", "-c", `while :; do cat /dev/zero >>"$0"; sleep 0.1; done`, ballast)
 			c.awaitOutput([]string{"hosts"}, "cordoned")
-			return func() { c.disk.LeaveRoom(-1) }
+			return func() {
+				if err := errors.Join(writer.Process.Kill(), os.Remove(ballast)); err != nil {
+					c.Fatal(err)
+				}
+			}
 		},
 		"no inbound connections": func(c *harmMesh) func() { return c.drop("prerouting", `iifname != "lo" tcp flags syn ct state new`) },
 	} {
@@ -208,7 +216,7 @@ func sufferAShortFault(t *testing.T) {
 				t.Error("the cache has lost its keys")
 			}
 			if name == "full disk" {
-				c.awaitOutput([]string{"why", "cache"}, "host.cordoned", "disk-full")
+				c.awaitOutput([]string{"why", "cache"}, ".cordoned", "disk-full")
 			}
 		})
 	}
@@ -262,11 +270,11 @@ func loseLargePackets(t *testing.T) {
 	c.drop("prerouting", `iifname != "lo" meta length > 1300`)
 	c.drop("postrouting", `oifname != "lo" meta length > 1300`)
 
-	c.awaitOutput([]string{"why", "web"}, "host.diverted", "mtu", c.front.Name)
+	c.awaitOutput([]string{"why", "web"}, ".diverted", "mtu", c.front.Name)
 	awaitBackends(t, c.front, "web", 2)
 	c.wantNoneLate("/large", 20*time.Second)
-	c.awaitOutput([]string{"status"}, "MTU")
-	if out, _, _ := c.leader.CLI("status"); strings.Contains(out, "is down") || c.mustGet(cache) != before {
-		t.Errorf("the cache serves small answers, and is called down or was moved:\n%s", out)
+	c.awaitOutput([]string{"status", "--check=warning"}, "MTU", "App cache presumably runs")
+	if out, _, code := c.leader.CLI("status", "--check"); code != 0 || c.mustGet(cache) != before {
+		t.Errorf("the cache serves small answers, and has a critical trouble or was moved:\n%s", out)
 	}
 }

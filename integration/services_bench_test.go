@@ -13,15 +13,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-// BenchmarkServiceAddress measures connections through a service address and direct ones to the
-// same copy on another host, in random turns.
+// BenchmarkServiceAddress measures connections through a service address and direct ones to a
+// copy on another host, in random turns. The service has copies on two hosts, so that its rules can repeat a SYN.
 func BenchmarkServiceAddress(b *testing.B) {
-	r := rig.New(b, 2)
+	r := rig.New(b, 3)
 	startLabelled(r)
-	client, server := r.Hosts[0], r.Hosts[1]
-	client.Must("apply", client.File("web.hcl", echoApp("web", "", on(server))))
+	client := r.Hosts[0]
+	client.Must("apply", client.File("web.hcl", echoApp("web", "", fmt.Sprintf("count = 2\nplace { require = [\"name != '%s'\"] }", client.Name))))
 	st, _ := status(client, "web")
-	addrs := [2]string{fmt.Sprintf("%s:%d", server.Addr, st.Copies[0].Ports["http"]), awaitBackends(b, client, "web", 1)}
+	addrs := [2]string{fmt.Sprintf("%s:%d", st.Copies[0].Addr, st.Copies[0].Ports["http"]), awaitBackends(b, client, "web", 2)}
 	dial := func(i int) net.Conn {
 		conn, err := client.Dial(context.Background(), "tcp", addrs[i])
 		if err != nil {

@@ -346,6 +346,7 @@ func (w *world) followProcesses(h *Host) {
 		delete(running, p.startedAs)
 	}
 	for name, inst := range running {
+		w.mesh.must("make the directory of a copy", os.MkdirAll(h.CopyDir(inst.Spec.ID.String()), 0o755)) // as real drivers do
 		port, _ := strconv.Atoi(inst.Spec.Env["PORT_HTTP"])
 		addr := netip.AddrPortFrom(netip.MustParseAddr(h.Addr), uint16(port))
 		w.processes = append(w.processes, &process{id: inst.Spec.ID, host: h.Name, addr: addr, startedAs: name, born: time.Now(), ended: make(chan struct{})})
@@ -378,8 +379,6 @@ func (w *world) spool() {
 			continue
 		}
 		w.spooled[p.host] = true
-		dir := filepath.Join(w.mesh.Host(p.host).CopyDir(p.id.String()), "state")
-		w.mesh.must("make the spool", os.MkdirAll(dir, 0o755))
-		w.mesh.must("spool", os.WriteFile(filepath.Join(dir, "spool"), make([]byte, topology.MuchData), 0o600))
+		w.mesh.must("spool", os.WriteFile(filepath.Join(w.mesh.Host(p.host).CopyDir(p.id.String()), "spool"), make([]byte, topology.MuchData), 0o600))
 	}
 }
