@@ -43,9 +43,10 @@ func withHook(t *testing.T, hosts int, f func(t *testing.T, m *Mesh, k *hook)) {
 
 // crash ends the only copy of an app on a host whenever it runs, for a time.
 func crash(h *Host, app string, d time.Duration) {
-	for range d / time.Second {
+	const every = workload.DefaultSettle / 2 // a moment of readiness would start the delay of an alert anew
+	for range d / every {
 		h.Kernel().Exit(workload.CopyID{App: app}, 1)
-		Sleep(time.Second)
+		Sleep(every)
 	}
 }
 
