@@ -28,6 +28,7 @@ func TestRollbackStoresNoInvalidApp(t *testing.T) {
 				h, old, next := m.Hosts[0], served("db", 1), served("db", 1)
 				change(&old, &next)
 				m.Apply(old)
+				m.AwaitReady(time.Minute, "db", 1) // a new leader may wait for reports first
 				Sleep(10 * time.Second)
 				next.Update.Deadline = 6 * intent.Second
 				m.Apply(next)
