@@ -16,8 +16,8 @@ type ejectionLog struct {
 	open    map[topology.CopyKey]string // the id of the event of each ejection that has not ended
 }
 
-// add also records an ejection that has begun and ended since the last reading.
-func (l *ejectionLog) add(reading []api.Traffic) {
+// recordChanges records an event for each ejection that has begun or ended since the last reading.
+func (l *ejectionLog) recordChanges(reading []api.Traffic) {
 	copies := map[topology.CopyKey]api.CopyTraffic{} // summed over the versions
 	for _, t := range reading {
 		for n, counts := range t.Copies {

@@ -206,7 +206,7 @@ func (m *ErrorRateMonitor) Run(ctx context.Context) error {
 			t.Add(reading, now)
 			t.forgetFailures(append(hadNoCopy, haveNoCopy...))
 			hadNoCopy = haveNoCopy
-			ejections.add(reading)
+			ejections.recordChanges(reading)
 			m.setTrafficHealth(t.TrafficHealth(now))
 		}
 		if now.Before(eagerUntil) {

@@ -108,7 +108,7 @@ func TestEachEjectionIsAnEvent(t *testing.T) {
 	}}
 	// The last ejection begins and ends between two readings.
 	for _, counts := range []api.CopyTraffic{{Ejections: 1}, {Ejections: 2, Outlier: true}, {Ejections: 2, Outlier: true}, {Ejections: 2}, {Ejections: 3}} {
-		log.add([]api.Traffic{{App: "web", Copies: map[int]api.CopyTraffic{1: counts}}})
+		log.recordChanges([]api.Traffic{{App: "web", Copies: map[int]api.CopyTraffic{1: counts}}})
 	}
 	if want := slices.Repeat([]string{"app/web/1 app.diverted", "app/web/1 app.undiverted"}, 2); !slices.Equal(got, want) {
 		t.Errorf("got %q", got)

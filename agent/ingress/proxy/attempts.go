@@ -18,8 +18,8 @@ type attempt struct {
 	// repeatable says that the request may be sent again. The attempt then lasts until the client is about to get a byte.
 	repeatable  bool
 	canFailOver bool // another copy could take the request, so a silent host is given up sooner
-	first       bool
-	pinned      bool
+	first       bool // the request has tried no other copy
+	pinned      bool // a sticky cookie has chosen the copy
 }
 
 // RoundTrip chooses a copy and sends the request to it; while no copy is available, it waits. After a failed dial any
@@ -48,7 +48,7 @@ func (e *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			continue
 		}
 
-		resp, err := e.send(r, p, to)
+		resp, err := e.sendAttempt(r, p, to)
 		if err == nil || r.Context().Err() != nil {
 			return resp, err
 		}
@@ -83,7 +83,7 @@ func (e *exchange) retryOnce(r *http.Request, failure error) (*http.Response, er
 		if to.backend == nil {
 			to.backend = first
 		}
-		resp, err := e.send(r, p, to)
+		resp, err := e.sendAttempt(r, p, to)
 		if !isDialError(err) {
 			return resp, err
 		}
@@ -125,8 +125,8 @@ func (e *exchange) waitForCopy(table *routing, redial bool) bool {
 	return true
 }
 
-// send makes one attempt, and sets e.chosen to the copy that got it.
-func (e *exchange) send(r *http.Request, p *pool, to choice) (*http.Response, error) {
+// sendAttempt makes one attempt, and sets e.chosen to the copy that got it.
+func (e *exchange) sendAttempt(r *http.Request, p *pool, to choice) (*http.Response, error) {
 	first := len(e.tried) == 0
 	e.tried = append(e.tried, to.backend)
 	e.chosen, e.from.pinned, e.sent = to.backend, to.pinned, time.Time{}
@@ -137,7 +137,7 @@ func (e *exchange) send(r *http.Request, p *pool, to choice) (*http.Response, er
 		return to.sendGRPC(r)
 	}
 
-	to, conn, err := e.connect(p, to)
+	to, conn, err := e.connectToFirstThatAnswers(p, to)
 	if err != nil {
 		return nil, err
 	}
@@ -153,13 +153,13 @@ func (e *exchange) send(r *http.Request, p *pool, to choice) (*http.Response, er
 		a.timeout = p.trialTimeout()
 		return e.sendTrial(r, conn, a)
 	}
-	return to.send(r, conn, a)
+	return to.sendHTTP1(r, conn, a)
 }
 
-// sendTrial sends a request to a copy that may well fail. It then returns errTrialFailed, so that another copy answers.
+// sendTrial sends a request to an ejected copy. After a 5xx or a timeout it returns errTrialFailed, so that another copy answers.
 func (e *exchange) sendTrial(r *http.Request, conn *backendConn, a *attempt) (*http.Response, error) {
 	b := e.chosen
-	resp, err := b.send(r, conn, a)
+	resp, err := b.sendHTTP1(r, conn, a)
 	timedOut := errors.Is(err, os.ErrDeadlineExceeded)
 	if !timedOut && (err != nil || resp.StatusCode/100 != 5) {
 		return resp, err

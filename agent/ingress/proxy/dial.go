@@ -48,7 +48,7 @@ func (e *endpoint) allowRequest() bool {
 // dialRace is a set of dials, of which a request uses the first that connects.
 type dialRace struct {
 	results chan dialResult
-	over    chan struct{} // closed when the request needs no more results
+	over    chan struct{} // closed when the request has stopped waiting for a connection
 	pending int
 }
 
@@ -72,9 +72,9 @@ func (r *dialRace) start(to choice) {
 	}()
 }
 
-// connect returns a connection to the first copy. If that takes long, it also dials copies on other hosts, and returns the
-// first connection that it gets, with its copy. Nothing has been sent by then, so this is safe for each method.
-func (e *exchange) connect(p *pool, first choice) (choice, *backendConn, error) {
+// connectToFirstThatAnswers returns a connection and its copy. It dials the chosen copy, and after nextDialAfter also copies
+// on other hosts. The request is not sent yet, so this is safe for each method.
+func (e *exchange) connectToFirstThatAnswers(p *pool, first choice) (choice, *backendConn, error) {
 	if kept := first.takeIdleConn(e.repeatable); kept != nil {
 		return first, kept, nil
 	}
@@ -113,7 +113,7 @@ func (e *exchange) connect(p *pool, first choice) (choice, *backendConn, error) 
 	}
 }
 
-// isWorthADial reports whether a copy is a better bet than a dial that is still pending.
+// isWorthADial reports whether a copy should be dialled too: it must run on another host, and be no outlier.
 func (e *exchange) isWorthADial(p *pool, next choice) bool {
 	if next.backend == nil || e.hasTriedHostOf(next.backend) {
 		return false

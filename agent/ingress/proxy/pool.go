@@ -124,8 +124,8 @@ func (e *endpoint) takeIdleConn(repeatable bool) *backendConn {
 	return c
 }
 
-// send sends r once over HTTP/1.
-func (e *endpoint) send(r *http.Request, c *backendConn, a *attempt) (*http.Response, error) {
+// sendHTTP1 sends r once over HTTP/1.
+func (e *endpoint) sendHTTP1(r *http.Request, c *backendConn, a *attempt) (*http.Response, error) {
 	e.waiting.Add(1)
 	defer e.waiting.Add(-1)
 
