@@ -28,8 +28,11 @@ const (
 	// divertTrafficAfter is how long a check may keep failing or timing out before traffic is steered away from the copy. It is just
 	// under the default check interval of 5 s, so two bad probes in a row are enough.
 	divertTrafficAfter = 4 * time.Second
-	// busyFor is how long a copy counts as busy after a late answer.
+	// busyFor is how long a copy counts as busy after a late or slow answer.
 	busyFor = time.Minute
+	// slowAfter is how much longer than its quickest answer a check may take. It lies well below the timeouts of clients, whose
+	// retries would keep a copy overloaded.
+	slowAfter = 400 * time.Millisecond
 )
 
 // healthTracker schedules the probes of one start of a copy, and derives its health from their results.
@@ -58,9 +61,10 @@ type checkState struct {
 	divertsTraffic    bool      // no probe has passed for divertTrafficAfter
 	reason            string
 
-	timedOut  bool      // the last probe has timed out
-	lateSince time.Time // the first late answer since the last one in time; zero if there is none
-	lastLate  time.Time // zero once that is busyFor ago
+	timedOut  bool          // the last probe has timed out
+	lateSince time.Time     // the first late answer since the last one in time; zero if there is none
+	lastSlow  time.Time     // the last late or slow answer; zero once that is busyFor ago
+	quickest  time.Duration // of the answers whose time is known
 }
 
 // newHealthTracker begins tracking the health of a copy that was just started or adopted. A newly started copy without
@@ -102,10 +106,10 @@ func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
 	c.inFlight, c.timedOut = false, result.Timeout
 	c.tries++
 	if result.Outcome == Passed {
-		c.lateSince = time.Time{}
+		c.recordTimelyAnswer(now, result.Took)
 	}
-	if now.Sub(c.lastLate) >= busyFor {
-		c.lastLate = time.Time{}
+	if now.Sub(c.lastSlow) >= busyFor {
+		c.lastSlow = time.Time{}
 	}
 
 	if result.Outcome == Passed || p.Selects != "" {
@@ -159,10 +163,21 @@ func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
 	}
 }
 
+// recordTimelyAnswer records that a probe has passed within its timeout. A slow answer shows that requests queue at the copy.
+func (c *checkState) recordTimelyAnswer(now time.Time, took time.Duration) {
+	c.lateSince = time.Time{}
+	if !c.passed || took < c.quickest {
+		c.quickest = took
+	}
+	if took > c.quickest+slowAfter {
+		c.lastSlow = now
+	}
+}
+
 // recordLateAnswer records that a probe has passed after its timeout. The copy is busy, and keeps its traffic, which would
 // only overload the other copies. Its timeouts count as failures once it has been late for maxInconclusive.
 func (c *checkState) recordLateAnswer(now time.Time) {
-	if c.lastLate = now; !c.timedOut || !c.passed || c.unhealthy {
+	if c.lastSlow = now; !c.timedOut || !c.passed || c.unhealthy {
 		return
 	}
 	if c.lateSince.IsZero() {
@@ -175,9 +190,9 @@ func (c *checkState) recordLateAnswer(now time.Time) {
 	}
 }
 
-// isBusy reports whether a check has lately been answered late.
+// isBusy reports whether a check has lately been answered late or slowly.
 func (h *healthTracker) isBusy() bool {
-	return slices.ContainsFunc(h.checks, func(c checkState) bool { return !c.lastLate.IsZero() })
+	return slices.ContainsFunc(h.checks, func(c checkState) bool { return !c.lastSlow.IsZero() })
 }
 
 // isReady reports whether every check has passed and none is unhealthy, and the copy has run for Policy.Settle.

@@ -156,6 +156,18 @@ func TestLateAnswersKeepACopyInService(t *testing.T) {
 	}
 }
 
+func TestCopyIsBusyWhenItsCheckSlowsDown(t *testing.T) {
+	h := newHealthTracker(epoch, oneCheck(3, 0), false)
+	for _, answer := range []struct {
+		took time.Duration
+		busy bool
+	}{{time.Second, false}, {1200 * time.Millisecond, false}, {700 * time.Millisecond, false}, {1200 * time.Millisecond, true}} {
+		if h.recordProbeResult(epoch, Probed{Outcome: Passed, Took: answer.took}); h.isBusy() != answer.busy {
+			t.Errorf("after an answer in %v, busy is %v", answer.took, h.isBusy())
+		}
+	}
+}
+
 func TestLateAnswerExcusesNoError(t *testing.T) {
 	h := newHealthTracker(epoch, oneCheck(3, 0), false)
 	for _, result := range []Probed{{Outcome: Passed}, {Outcome: Failed, Timeout: true}, {Outcome: Failed}, {Outcome: Passed, Late: true}} {

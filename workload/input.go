@@ -65,6 +65,8 @@ type (
 		Why     string
 		Timeout bool // the probe failed because no answer came in time
 		Late    bool // a probe that has timed out has passed after all; this is its second result
+		// Took is how long an HTTP probe needed to pass. It is zero for other probes, whose time says nothing about the load.
+		Took time.Duration
 	}
 	// RestartAsked asks for a restart now, regardless of back-off. Why becomes the reason
 	// of the stop; the default is "asked to restart".

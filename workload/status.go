@@ -20,7 +20,7 @@ type Status struct {
 	PortTaken bool   // a dynamic port is held by something else
 	Failures  int    // consecutive failures of the check that has failed longest
 	Timeouts  int    // how many of the latest failures were timeouts
-	Busy      bool   // a check has lately been answered late
+	Busy      bool   // a check has lately been answered late or slowly
 	Doubt     string // why traffic should go to other copies, even if this one is not marked unhealthy yet
 	Crashes   Crashes
 	// Lapse describes the copy's longest period of readiness that ended in a failure. It is zero if there was none. It is

@@ -186,7 +186,10 @@ func (c *healthChecker) probeOnce(instanceCtx context.Context, p probe) workload
 	defer cancel()
 	begun := time.Now()
 	err := p.runCatchingPanics(ctx)
-	if err == nil {
+	switch {
+	case err == nil && p.awaitsLateAnswer:
+		return workload.Probed{Outcome: workload.Passed, Took: time.Since(begun)}
+	case err == nil:
 		return workload.Probed{Outcome: workload.Passed}
 	}
 

@@ -31,7 +31,7 @@ type CopyReport struct {
 	Selects   []string               // ports routed only to copies that pass a special check, such as "is the primary"
 	Unchecked bool                   // the process was adopted or reloaded, and its checks have no result yet
 	Doubtful  bool                   // the copy should get traffic only if no other copy can take it
-	Busy      bool                   // a check has lately been answered late
+	Busy      bool                   // a check has lately been answered late or slowly
 	PortTaken []int                  // dynamic ports that another program was recently seen to use
 	Failures  int                    // consecutive failures of the check that has failed longest
 	Timeouts  int                    // how many of the latest failures were timeouts
