@@ -8,7 +8,7 @@ import (
 // Level is the highest feature level that this release supports. A mesh's feature level says which commands and fields all
 // of its voters understand. When you add a command or a stored field for a new release, increase this constant and add an
 // entry to the table in level_features.go.
-const Level = 9
+const Level = 10
 
 // AccessLevel is the feature level that introduced secrets, restricted tokens, operator accounts and key rotation.
 const AccessLevel = 5
@@ -22,6 +22,9 @@ const LineageLevel = 8
 // RepairLevel is the feature level that added two self-healing features: repair commands that a host may run without a
 // leader, and rules that match on an app's log output.
 const RepairLevel = 9
+
+// BatchLevel is the feature level from which one log entry can hold several commands, which apply all or not at all.
+const BatchLevel = 10
 
 // SupportedFeatures describes the log entries that a release understands.
 type SupportedFeatures struct {
