@@ -28,8 +28,9 @@ const (
 	// divertTrafficAfter is how long a check may keep failing or timing out before traffic is steered away from the copy. It is just
 	// under the default check interval of 5 s, so two bad probes in a row are enough.
 	divertTrafficAfter = 4 * time.Second
-	// busyFor is how long a copy counts as busy after a late or slow answer.
-	busyFor = time.Minute
+	// busyFor is how long a copy counts as busy after a late answer, and brieflyBusyFor after one that is only slow.
+	busyFor        = time.Minute
+	brieflyBusyFor = 10 * time.Second
 	// slowAfter is how much longer than its quickest answer a check may take. It lies well below the timeouts of clients, whose
 	// retries would keep a copy overloaded.
 	slowAfter = 400 * time.Millisecond
@@ -63,7 +64,7 @@ type checkState struct {
 
 	timedOut  bool          // the last probe has timed out
 	lateSince time.Time     // the first late answer since the last one in time; zero if there is none
-	lastSlow  time.Time     // the last late or slow answer; zero once that is busyFor ago
+	busyUntil time.Time     // zero once a probe has ended after that time
 	quickest  time.Duration // of the answers whose time is known
 }
 
@@ -108,8 +109,8 @@ func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
 	if result.Outcome == Passed {
 		c.recordTimelyAnswer(now, result.Took)
 	}
-	if now.Sub(c.lastSlow) >= busyFor {
-		c.lastSlow = time.Time{}
+	if !now.Before(c.busyUntil) {
+		c.busyUntil = time.Time{}
 	}
 
 	if result.Outcome == Passed || p.Selects != "" {
@@ -169,15 +170,15 @@ func (c *checkState) recordTimelyAnswer(now time.Time, took time.Duration) {
 	if !c.passed || took < c.quickest {
 		c.quickest = took
 	}
-	if took > c.quickest+slowAfter {
-		c.lastSlow = now
+	if until := now.Add(brieflyBusyFor); took > c.quickest+slowAfter && until.After(c.busyUntil) {
+		c.busyUntil = until
 	}
 }
 
 // recordLateAnswer records that a probe has passed after its timeout. The copy is busy, and keeps its traffic, which would
 // only overload the other copies. Its timeouts count as failures once it has been late for maxInconclusive.
 func (c *checkState) recordLateAnswer(now time.Time) {
-	if c.lastSlow = now; !c.timedOut || !c.passed || c.unhealthy {
+	if c.busyUntil = now.Add(busyFor); !c.timedOut || !c.passed || c.unhealthy {
 		return
 	}
 	if c.lateSince.IsZero() {
@@ -192,7 +193,7 @@ func (c *checkState) recordLateAnswer(now time.Time) {
 
 // isBusy reports whether a check has lately been answered late or slowly.
 func (h *healthTracker) isBusy() bool {
-	return slices.ContainsFunc(h.checks, func(c checkState) bool { return !c.lastSlow.IsZero() })
+	return slices.ContainsFunc(h.checks, func(c checkState) bool { return !c.busyUntil.IsZero() })
 }
 
 // isReady reports whether every check has passed and none is unhealthy, and the copy has run for Policy.Settle.

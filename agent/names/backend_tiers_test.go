@@ -90,3 +90,17 @@ func TestCordonedCopyHelpsBusyOnes(t *testing.T) {
 		}
 	}
 }
+
+// Two overloaded copies lose more requests than a third one that does not answer.
+func TestDoubtfulCopyKeepsItsTrafficBesideBusyOnes(t *testing.T) {
+	m := newMesh(t)
+	m.declare("web", nil, "h2", "h3")
+	for busy, want := range map[bool]string{false: "[10.0.0.2:20000]", true: "[10.0.0.2:20000 10.0.0.3:20001]"} {
+		reports := m.reports("h2", "h3")
+		reports["h2"] = IndexReadyCopies(addrOf("h2"), []Ready{{key("web", 0), Listening{Ports: map[string]int{"http": 20000}, Busy: busy}}})
+		reports["h3"] = IndexReadyCopies(addrOf("h3"), []Ready{{key("web", 1), Listening{Ports: map[string]int{"http": 20001}, Doubtful: true}}})
+		if got := backends(Build(m.state, reports, Table{}).View(observer("h1", Reported{})), "web"); got != want {
+			t.Errorf("busy: %v: the backends are %s", busy, got)
+		}
+	}
+}

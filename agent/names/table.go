@@ -84,7 +84,7 @@ type Listening struct {
 	// Doubtful marks a copy whose checks have not passed lately, or whose state is unknown. It gets new
 	// connections only if no other copy can take them.
 	Doubtful bool `json:"doubtful,omitempty"`
-	// Busy marks a copy whose check has lately been answered late or slowly. Copies that are merely avoided then share its traffic.
+	// Busy marks a copy whose check has lately been answered late or slowly. Diverted copies then share its traffic.
 	Busy bool `json:"busy,omitempty"`
 }
 

@@ -265,7 +265,8 @@ func (l LocalHostState) bestBackends(ready []Copy, p topology.ServicePort, addre
 		}
 	}
 	if busy { // a diversion must not overload the other copies
-		byTier[inService], byTier[avoided] = append(byTier[inService], byTier[avoided]...), nil
+		byTier[inService] = slices.Concat(byTier[inService], byTier[avoided], byTier[doubtful])
+		byTier[avoided], byTier[doubtful] = nil, nil
 	}
 
 	rank := backendTier(max(slices.IndexFunc(byTier[:], func(list []Backend) bool { return len(list) > 0 }), 0))
