@@ -33,7 +33,7 @@ func (e *exchange) nextCopy(p *pool) choice {
 	}
 
 	var neighbour, outlier, avoided *backend
-	now, turn, n := time.Now(), p.turn.Add(1), uint32(len(rotation))
+	now, turn, n := time.Now(), e.takeTurn(p), uint32(len(rotation))
 	for i := range n {
 		b := &rotation[(turn%n+i)%n]
 		if e.hasTried(b) {

@@ -80,3 +80,22 @@ func TestLostSYNSendsNoRequestToAnOutlier(t *testing.T) {
 		want(t, "failures", r.failures(20*time.Second, post), outlierStreak)
 	})
 }
+
+// A page sends its requests side by side. If they reached different copies, the client would lose its new session too.
+func TestStickyClientMovesToOneCopy(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, r *rig) {
+		table := web(r.copy("v1", says("a")), r.copy("v1", says("b")))
+		table.Routes[0].Sticky = true
+		r.SetTable(table)
+
+		reached := map[string]bool{}
+		for session := range 16 {
+			cookies := fmt.Sprintf("session=%d; ganglion-%s=gone", session, cookieID("web:http"))
+			send := func() string { return ask(r.client(1), request("GET", "http://web.test/", nil, "Cookie", cookies)).body }
+			first := send()
+			want(t, "the second request's copy", send(), first)
+			reached[first] = true
+		}
+		want(t, "the copies that got clients", len(reached), 2)
+	})
+}

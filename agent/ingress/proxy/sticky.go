@@ -2,7 +2,9 @@ package proxy
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/hex"
+	"fmt"
 	"net/http"
 	"slices"
 	"time"
@@ -29,6 +31,18 @@ func (e *exchange) stickyCopy(p *pool) *backend {
 		return nil
 	}
 	return &p.all[i]
+}
+
+// takeTurn returns the position in the pool at which the search for a copy begins. For a sticky client that has lost its copy,
+// that depends only on its address and cookies, so that its parallel requests reach one new copy.
+func (e *exchange) takeTurn(p *pool) uint32 {
+	if e.sticky {
+		if _, err := e.request.Cookie(p.cookie); err == nil {
+			sum := sha256.Sum256(fmt.Append(nil, e.from.client, e.request.Header["Cookie"]))
+			return binary.BigEndian.Uint32(sum[:])
+		}
+	}
+	return p.turn.Add(1)
 }
 
 // failsClient reports whether a sticky client must leave its copy, and so lose its session. The copy must have failed this
