@@ -252,7 +252,7 @@ func (l LocalHostState) bestBackends(ready []Copy, p topology.ServicePort, addre
 	var byTier [hostDown + 1][]Backend
 	byTier[inService] = make([]Backend, 0, len(ready))
 	var kept []Backend
-	busy := false
+	busy, cordoned := false, 0
 	for _, c := range ready {
 		b := Backend{c.N, c.Host, address(c), c.Version}
 		if !b.Addr.IsValid() {
@@ -260,13 +260,20 @@ func (l LocalHostState) bestBackends(ready []Copy, p topology.ServicePort, addre
 		}
 		s := l.rankBackend(c, b.Addr, p.Selected)
 		busy = busy || c.Busy && s == inService
+		if s == avoided && l.Cordons[c.Host] != "" {
+			cordoned++
+		}
 		if byTier[s] = append(byTier[s], b); p.Local && c.Host == l.Name && !c.Withdrawn {
 			kept = append(kept, b)
 		}
 	}
-	if busy { // a diversion must not overload the other copies
-		byTier[inService] = slices.Concat(byTier[inService], byTier[avoided], byTier[doubtful])
-		byTier[avoided], byTier[doubtful] = nil, nil
+
+	// A diversion must not overload the other copies. Checks show that too late if cordons take most copies away.
+	if busy || 2*cordoned > len(byTier[inService])+len(byTier[avoided]) {
+		byTier[inService], byTier[avoided] = append(byTier[inService], byTier[avoided]...), nil
+	}
+	if busy {
+		byTier[inService], byTier[doubtful] = append(byTier[inService], byTier[doubtful]...), nil
 	}
 
 	rank := backendTier(max(slices.IndexFunc(byTier[:], func(list []Backend) bool { return len(list) > 0 }), 0))

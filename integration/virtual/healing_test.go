@@ -130,6 +130,7 @@ func TestHealingIsNotWorseInKnownCases(t *testing.T) {
 		"a cordon near capacity":           {perSecond: 12, faults: one(diskIsFull, time.Minute)},
 		"the same at a service address":    {perSecond: 12, hasCheck: true, byService: true, faults: one(diskIsFull, time.Minute)},
 		"a copy that fails, near capacity": {perSecond: 12, faults: one(copiesFail, time.Minute)},
+		"a cordon of most copies":          drawHealingHistory(155),
 		"a cordon and clients that retry":  drawHealingHistory(51),
 	} {
 		t.Run(name, func(t *testing.T) {
