@@ -27,13 +27,13 @@ func (e *exchange) nextCopy(p *pool) choice {
 	if p == nil {
 		return choice{}
 	}
-	rotation := p.backends
-	if len(p.withSpares) > len(p.backends) && slices.ContainsFunc(p.backends, func(b backend) bool { return b.health.isBusy() }) {
+	now, rotation := time.Now(), p.backends
+	if len(p.withSpares) > len(p.backends) && slices.ContainsFunc(p.backends, func(b backend) bool { return b.health.needsHelp() }) {
 		rotation = p.withSpares
 	}
 
 	var neighbour, outlier, avoided *backend
-	now, turn, n := time.Now(), e.takeTurn(p), uint32(len(rotation))
+	turn, n := e.takeTurn(p), uint32(len(rotation))
 	for i := range n {
 		b := &rotation[(turn%n+i)%n]
 		if e.hasTried(b) {

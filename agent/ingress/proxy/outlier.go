@@ -182,6 +182,13 @@ func (h *copyHealth) isBusy() bool {
 	return h.lateAnswers >= busyStreak
 }
 
+// needsHelp reports whether the copy is busy, or fails requests that other copies must then take.
+func (h *copyHealth) needsHelp() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.lateAnswers >= busyStreak || h.failed.count >= busyStreak
+}
+
 // canTakeOver reports whether the copy has served a request that was sent since some time, seldom fails, and is not overloaded.
 func (h *copyHealth) canTakeOver(since, now time.Time) bool {
 	h.mu.Lock()

@@ -164,7 +164,20 @@ func TestVerdictEndsWithItsEvidence(t *testing.T) {
 	}
 }
 
-func TestSpareHelpsOnlyABusyCopy(t *testing.T) {
+// One copy alone would be overloaded before its answers could show that.
+func TestSpareTakesAShareOfACopyThatFails(t *testing.T) {
+	withShop(t, false, func(t *testing.T, s *shop) {
+		s.divert()
+		want(t, "requests of the spare", strings.Count(s.visit(), "0"), 0)
+		s.broken[1].Store(true)
+		s.visit()
+		if got := s.visit(); strings.Count(got, "0") < len(got)/3 {
+			t.Errorf("the requests went to %s", got)
+		}
+	})
+}
+
+func TestSpareIsIdleUntilACopyIsBusy(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		var delay atomic.Int64
 		table := web(r.copy("v1", func(http.ResponseWriter, *http.Request) { time.Sleep(time.Duration(delay.Load())) }))
