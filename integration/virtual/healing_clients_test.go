@@ -17,12 +17,18 @@ import (
 const (
 	clientTimeout = 3 * time.Second
 	shopUsers     = 12
+	apiCopies     = 3
+	historyEnd    = 15 * time.Second
 )
 
 // losses counts what the users of a world have lost.
 type losses struct {
 	Requests, Sessions, Keys, Writes int
 	Sent                             int // all requests
+	LastRequests                     int // the lost requests of the end of the history, long after all faults
+
+	// BeyondCapacity is set if the faults have left api so few copies that no balancer could serve all requests in time.
+	BeyondCapacity bool
 }
 
 // clients are the users of a world. With healing they use the mesh's ingress and tables. Without it they use a plain
@@ -33,10 +39,11 @@ type clients struct {
 	ctx     context.Context
 
 	// world.mu guards the remaining fields.
-	random *rand.Rand
-	turns  map[string]int // of the plain balancer, by host and app
-	users  [shopUsers]visitor
-	cache  map[string]*process // the open connection of each host
+	random  *rand.Rand
+	turns   map[string]int // of the plain balancer, by host and app
+	users   [shopUsers]visitor
+	cache   map[string]*process // the open connection of each host
+	backlog time.Duration       // the work that waits at an ideal balancer
 }
 
 // visitor is one client, which always enters at the same host.
@@ -57,6 +64,7 @@ func (c *clients) send(tick int) {
 	if c.has(anyHost, loadPeaks) {
 		n = 5
 	}
+	c.followBacklog(n)
 	for i := range n {
 		v := visitor{number: 100 + c.random.IntN(50), host: c.hosts[(tick*n+i)%3]}
 		path := []string{"/", "/large"}[c.random.IntN(2)]
@@ -87,6 +95,22 @@ func (c *clients) send(tick int) {
 	}
 }
 
+// followBacklog adds the requests of a tick to the queue of an ideal balancer, which uses each copy of api that every host
+// can use. The caller holds mu.
+func (c *clients) followBacklog(requests int) {
+	working := 0
+	for _, p := range c.processes {
+		fails := c.suffers(p, 0, copiesHang, copiesFail) || c.usesDisk && c.diskFails(p.host) || c.has(p.host, inboundClosed)
+		if p.id.App == "api" && p.died.IsZero() && !fails {
+			working++
+		}
+	}
+	c.backlog = max(0, c.backlog+time.Duration(requests)*apiWorkTime-time.Duration(working)*worldTick)
+	if working < apiCopies && c.backlog > time.Duration(working)*clientTimeout {
+		c.lost.BeyondCapacity = true
+	}
+}
+
 // start sends a request after a delay, unless its host is off. The caller holds mu.
 func (c *clients) start(host string, delay time.Duration, request func() (succeeded bool)) {
 	if c.has(host, powerLost) {
@@ -97,7 +121,9 @@ func (c *clients) start(host string, delay time.Duration, request func() (succee
 		if pause(c.ctx, delay); !request() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			c.lost.Requests++
+			if c.lost.Requests++; time.Since(c.begun) > c.length()-historyEnd {
+				c.lost.LastRequests++
+			}
 		}
 	})
 }

@@ -32,7 +32,7 @@ func healingApps(h healingHistory) []intent.App {
 		}
 		return a
 	}
-	return []intent.App{routed("api", 3, h.hasCheck), routed("shop", 3, true), routed("cache", 1, false), App("spool", 1)}
+	return []intent.App{routed("api", apiCopies, h.hasCheck), routed("shop", 3, true), routed("cache", 1, false), App("spool", 1)}
 }
 
 // runHistory runs a history on a new mesh, and returns its losses. after, if not nil, sees the mesh at the end.
@@ -93,11 +93,17 @@ func (w *world) deploy(healing bool, states map[string]hostState) {
 	w.begun = time.Now()
 }
 
-// compareHealing runs a history with healing and without, and fails if healing has lost more.
-func compareHealing(t *testing.T, h healingHistory, seed uint64) (with, without losses) {
+// compareHealing runs a history with healing and without, and fails if healing has lost more. If mayOverload is true and the
+// faults leave less capacity than load, only the requests at the end count. Healing then sends the remaining copies more than
+// they can do, because the mesh sheds no load.
+func compareHealing(t *testing.T, h healingHistory, seed uint64, mayOverload bool) (with, without losses) {
 	with, without = runHistory(t, h, seed, true, nil), runHistory(t, h, seed, false, nil)
-	tolerated := toleratedRequests + with.Sent*toleratedPercent/100
-	if with.Requests > without.Requests+tolerated || with.Sessions > without.Sessions || with.Keys > without.Keys || with.Writes > without.Writes {
+	moreRequests := with.Requests > without.Requests+toleratedRequests+with.Sent*toleratedPercent/100
+	if moreRequests && mayOverload && without.BeyondCapacity {
+		t.Logf("beyond its capacity, api has lost %d requests with healing, and %d without", with.Requests, without.Requests)
+		moreRequests = with.LastRequests > without.LastRequests+toleratedRequests+without.LastRequests*toleratedPercent/100
+	}
+	if moreRequests || with.Sessions > without.Sessions || with.Keys > without.Keys || with.Writes > without.Writes {
 		t.Errorf("healing has lost %+v, and doing nothing %+v\nin %+v", with, without, h)
 	}
 	return with, without
@@ -108,7 +114,7 @@ func TestHealingIsNeverWorse(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	var with, without int
 	seeds(t, 10, func(t *testing.T, seed uint64) {
-		a, b := compareHealing(t, drawHealingHistory(seed), seed)
+		a, b := compareHealing(t, drawHealingHistory(seed), seed, true)
 		with, without = with+a.Requests, without+b.Requests
 	})
 	t.Logf("%d requests have failed with healing, and %d without", with, without)
@@ -130,11 +136,12 @@ func TestHealingIsNotWorseInKnownCases(t *testing.T) {
 		"a cordon near capacity":           {perSecond: 12, faults: one(diskIsFull, time.Minute)},
 		"the same at a service address":    {perSecond: 12, hasCheck: true, byService: true, faults: one(diskIsFull, time.Minute)},
 		"a copy that fails, near capacity": {perSecond: 12, faults: one(copiesFail, time.Minute)},
+		"a cordon and a copy that fails":   drawHealingHistory(236),
 		"a cordon of most copies":          drawHealingHistory(155),
 		"a cordon and clients that retry":  drawHealingHistory(51),
 	} {
 		t.Run(name, func(t *testing.T) {
-			with, without := compareHealing(t, h, 1)
+			with, without := compareHealing(t, h, 1, false)
 			t.Logf("with healing %+v, without %+v", with, without)
 		})
 	}
