@@ -12,6 +12,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lending"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 	"github.com/ganglion-mesh/ganglion/workload/image"
@@ -131,7 +132,9 @@ func (s *imageSet) resolveApps(ctx context.Context, intents *intent.Intents, inc
 			// change the spec and trigger a rollout.
 			intents.Apps[i].Run.Image = before.Name
 		}
-		im.apps = append(im.apps, intents.Apps[i])
+		if !lending.ExistsOnlyForVolumes(app) { // such an app never starts, so its image needs no command
+			im.apps = append(im.apps, intents.Apps[i])
+		}
 	}
 	if err := intents.Validate(); err != nil {
 		return api.Invalidf("with the settings of the image: %w", err)
