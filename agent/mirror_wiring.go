@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/url"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/backups"
@@ -13,6 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/internal/proofs"
 	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
@@ -48,8 +50,19 @@ func (m *meshMember) newRestoreTester() *proofs.RestoreTester {
 		Repository: m.backupRepository, HostPath: m.paths.Bind, Hidden: m.paths.DirsToHideInMount, Logger: m.log,
 		RunScratch:     func(ctx context.Context, req copies.RestoreTest) error { return m.copies.RunRestoreTest(ctx, req) },
 		AwaitNoScratch: func(ctx context.Context, id workload.CopyID) error { return m.copies.AwaitRestoreTestStopped(ctx, id) },
+		LastBackup:     m.lastBackupOf,
 		Report:         m.reportRestoreResult,
 	})
+}
+
+// lastBackupOf returns the state of a copy's backups, as the leader knows it.
+func (m *meshMember) lastBackupOf(ctx context.Context, key topology.CopyKey) (topology.BackupStatus, error) {
+	var app topology.AppStatus
+	err := m.links.Client(m.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {key.App}}, &app)
+	if b := health.DataOf(app, key.String()).Backup; b != nil {
+		return *b, err
+	}
+	return topology.BackupStatus{}, err
 }
 
 func (m *meshMember) newDumpLoader() *loads.DumpRestorer {

@@ -101,7 +101,7 @@ func (r *hostReportBuilder) report() api.Report {
 	rep.Stored, rep.Removed = r.dataMeter.UsageByApp(), r.driver.removed.Dir()
 	rep.Data, rep.Mirrors, rep.Backups = r.data.Checkpoints(), r.mirrors.Reports(), r.mirrors.Backups()
 	inv := r.data.Inventory()
-	rep.Lineages, rep.Kept, rep.Free = inv.Lineages, inv.Kept, inv.Free
+	rep.Lineages, rep.Kept, rep.Free, rep.Inodes = inv.Lineages, inv.Kept, inv.Free, inv.Inodes
 	if index != 0 { // a nonzero index means that the agent has adopted the running copies
 		rep.Rests = r.mirrors.CopiesWithoutWriters(func(id workload.CopyID) (uint64, bool) { return r.copies.WritersStopped(all, id) })
 	}

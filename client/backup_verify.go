@@ -10,7 +10,7 @@ import (
 )
 
 // VerifyBackup starts a test restore of the latest backup, for every copy of an app or for one copy such as "db/0". Wait on
-// the result returns an error if any test fails.
+// the result returns an error if any test fails, or cannot run the declared command.
 func (c *Client) VerifyBackup(ctx context.Context, target string) (*Change[api.VerifyResponse], error) {
 	app, query := splitTarget(target)
 	resp, err := post[api.VerifyResponse](ctx, c, appPath(app, "verify"), query, struct{}{})
@@ -40,6 +40,9 @@ func judgeTestRestores(target string, resp api.VerifyResponse, list []AppStatus,
 			failures = append(failures, "verify "+d.Copy+": the host of the proof was lost or drained; try again")
 		case d.Backup.Proof.Why != "":
 			failures = append(failures, "verify "+d.Copy+": "+d.Backup.Proof.Why)
+		case d.Backup.Proof.Skipped != "":
+			failures = append(failures, "verify "+d.Copy+": the files were compared, but verify.command did not run, because "+d.Backup.Proof.Skipped+
+				"; remove the cause, or set verify.files_only with a command that tests the restored files")
 		}
 	}
 

@@ -39,9 +39,9 @@ type Backup struct {
 type Verify struct {
 	Schedule string `json:"schedule,omitempty"` // when the restore is tested, written like a job's schedule; default "@weekly"
 	// Command is an extra test of the restored data, and must exit with 0. It runs in the temporary copy after the checks,
-	// as with ganglion exec.
+	// as with ganglion exec. With FilesOnly it runs in the place of the app, and reads a dump from its standard input.
 	Command []string `json:"command,omitempty"`
-	// FilesOnly only restores and compares the files. It suits an app that cannot start without a network.
+	// FilesOnly restores and compares the files, and does not start the app. It suits an app that cannot start alone.
 	FilesOnly bool `json:"files_only,omitempty"`
 }
 
@@ -256,11 +256,7 @@ func (a App) checkBackupVerification(f field, v *Verify) {
 		return
 	}
 	f.at("schedule").failIf(checkSchedule(v.Schedule))
-	switch {
-	case len(v.Command) == 0:
-	case v.FilesOnly:
-		f.at("command").fail("with files_only no copy starts that could run it; remove one")
-	default:
+	if len(v.Command) > 0 {
 		a.checkBackupCommand(f.at("command"), "a proof", v.Command)
 	}
 }

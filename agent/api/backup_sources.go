@@ -10,18 +10,26 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+	"github.com/ganglion-mesh/ganglion/internal/scratchcopy"
 )
 
 // databaseWord matches the name of a database product in the name of an image, a program or a directory.
 var databaseWord = lazyregexp.New(`(?i)(?:^|[^a-z])(postgres(?:ql)?|postgis|pgvector|timescaledb|mysqld?|mariadbd?|mongo(?:d|db)?|redis|valkey|sqlite|etcd|` +
 	`influx(?:d|db)|clickhouse|elasticsearch|opensearch|couchdb|cassandra|cockroach(?:db)?|neo4j|prometheus|rabbitmq)(?:$|[^a-z])`)
 
-// unreliableBackupWarnings returns a warning for each app whose backup may be unable to restore its data.
+// unreliableBackupWarnings returns a warning for each app whose backup may be unable to restore its data, or cannot be proved.
 func unreliableBackupWarnings(declarations intent.Intents, state *topology.State, obs topology.Observations) (out []string) {
 	for _, a := range declarations.Apps {
 		b, _ := a.Backup()
 		if own := a.OwnVolumes(); b.Dump != nil && len(own) > 1 {
 			out = append(out, fmt.Sprintf("app %s has the volumes %s: its backup has only what the dump writes, and a restore empties them all", a.Name, strings.Join(own, ", ")))
+		}
+		if why := scratchcopy.WhyCommandCannotRun(a, b.Verify); why != "" {
+			remedy := "set verify.files_only, with a command that tests the restored files"
+			if b.Verify.FilesOnly {
+				remedy = "move the program there"
+			}
+			out = append(out, fmt.Sprintf("app %s: verify.command cannot run, because %s, so no proof will pass; %s", a.Name, why, remedy))
 		}
 		if !b.Files {
 			continue

@@ -44,6 +44,8 @@ type Backup struct {
 	// Expired is set if the retention policy no longer covers the backup. The next maintenance run on the target will delete
 	// it.
 	Expired bool `json:"expired,omitempty"`
+	// ProofFailed is set if the last proof of this backup has failed.
+	ProofFailed bool `json:"proof_failed,omitempty"`
 }
 
 // BackupTarget is the state of a backup target.

@@ -526,11 +526,12 @@ type Report struct {
 	Mirrors []topology.MirrorObs  `json:"mirrors,omitempty"` // state of the mirrors that the host stores
 	Backups []topology.HomeBackup `json:"backups,omitempty"`
 
-	// The following four fields are described at topology.HostObs.
+	// The following five fields are described at topology.HostObs.
 	Lineages []topology.CopyLineage `json:"lineages,omitempty"`
 	Rests    []topology.CopyRest    `json:"rests,omitempty"`
 	Kept     []topology.KeptData    `json:"kept,omitempty"`
 	Free     int64                  `json:"free,omitempty"`
+	Inodes   topology.Inodes        `json:"inodes,omitzero"`
 
 	Address *AddressReport `json:"address,omitempty"` // why the host cannot hold the ingress's address; null if it can
 

@@ -106,6 +106,9 @@ func snapshotsToBackups(state *topology.State, target string, list []restic.Snap
 		if s.Name == restic.MeshSubject {
 			b.Copy = ""
 		}
+		name, _, _ := strings.Cut(b.Copy, "/")
+		app, _ := state.App(name)
+		b.ProofFailed = slices.Contains(app.FailedBackups, b.ID)
 		backups = append(backups, b)
 	}
 	return backups

@@ -31,7 +31,8 @@ func expiredSnapshots(state *topology.State, target string, list []restic.Snapsh
 		if key.unscheduled && keep != (restic.RetentionPolicy{}) {
 			keep = restic.RetentionPolicy{Last: 10, Hourly: 24}
 		}
-		out = append(out, expiredInSeries(state, keep, ownSnapshots(state, ownMeshIDs, snapshots), now)...)
+		expired := expiredInSeries(state, keep, ownSnapshots(state, ownMeshIDs, snapshots), now)
+		out = append(out, exceptProved(state, key.Name, expired, snapshots)...)
 	}
 	slices.SortFunc(out, func(a, b restic.Snapshot) int { return a.Taken.Compare(b.Taken) })
 	return out
@@ -47,6 +48,24 @@ func expiredInSeries(state *topology.State, keep restic.RetentionPolicy, series 
 	}
 	dated := slices.DeleteFunc(slices.Clone(series), func(s restic.Snapshot) bool { return s.Taken.After(horizon) })
 	return slices.DeleteFunc(keep.Expired(dated), func(s restic.Snapshot) bool { return stays[s.ID] })
+}
+
+// exceptProved takes the last backup that has passed its proof out of the expired snapshots of a copy's series. While a proof
+// runs it also takes out all later ones, because that proof may make any of them the last to have passed.
+func exceptProved(state *topology.State, copyName string, expired, series []restic.Snapshot) []restic.Snapshot {
+	var key topology.CopyKey
+	if key.UnmarshalText([]byte(copyName)) != nil {
+		return expired
+	}
+	app, _ := state.App(key.App)
+	proved := app.BackupVerification(key.N).Passed.Snapshot
+	proving := slices.ContainsFunc(state.RunningBackupVerifications(), func(o topology.OneOff) bool { return o.App == key.App && o.N == key.N })
+
+	var provedAt time.Time
+	if i := slices.IndexFunc(series, func(s restic.Snapshot) bool { return s.ID == proved }); i >= 0 {
+		provedAt = series[i].Taken
+	}
+	return slices.DeleteFunc(expired, func(s restic.Snapshot) bool { return s.ID == proved || proving && !s.Taken.Before(provedAt) })
 }
 
 // retentionPolicyOf returns the retention policy for the backups of a copy, or of the mesh's state, in the given target. If

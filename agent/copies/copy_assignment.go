@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -236,6 +237,9 @@ func (f *placeholderFiller) lookup(name string) (string, error) {
 
 func (f *placeholderFiller) lookupReference(ref intent.Reference, part string) string {
 	addr, ok := f.cfg.Services.Addr(ref)
+	if f.assignment.id.IsRestoreTest() { // a scratch copy reaches no other app, so it waits for no address
+		addr, ok = netip.MustParseAddrPort("127.0.0.1:9"), true
+	}
 	switch {
 	case !ok:
 		hint := "ganglion services on its host"

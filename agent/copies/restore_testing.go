@@ -37,6 +37,8 @@ type RestoreTest struct {
 	Assignment topology.Assignment // assignment of the real copy whose backup is tested
 	Command    []string            // verification command, run after the checks pass; may be nil
 	NoRoot     bool                // the mesh has image_root=off
+	// CommandOnly runs Command in the place of the app, with a restored dump as its standard input.
+	CommandOnly bool
 
 	// A restore test always runs in a container, even if the app normally runs directly on the host. For such an app,
 	// HostImage is a stub root file system, and HostBinds mounts the host's system directories into it. See
@@ -66,21 +68,38 @@ func (m *Manager) RunRestoreTest(ctx context.Context, req RestoreTest) error {
 	var outputEnd outputTail
 	var exit *workload.Exit
 	err = captureOutput(&outputEnd, func(output *os.File) error {
-		null, err := os.Open(os.DevNull)
+		input, err := r.openRestoreTestInput()
 		if err != nil {
 			return err
 		}
-		defer null.Close()
-		r.assignment.spec.Streams = &workload.Command{Stdin: null, Stdout: output, Stderr: output}
+		defer input.Close()
+		r.assignment.spec.Streams = &workload.Command{Stdin: input, Stdout: output, Stderr: output}
 		makePipesOpenable(*r.assignment.spec.Streams)
 		exit, err = r.runRestoreTestCopy(ctx)
 		return err
 	})
-	if exit != nil {
-		cause := workload.FindExitCauseInOutput(m.cfg.Secrets.Redact(r.id.App, string(outputEnd)))
-		return errors.New("the scratch copy has ended: " + workload.WithOutputLine(workload.Brief(*exit), cause, true))
+	if exit == nil || req.CommandOnly && exit.Succeeded() {
+		return err
 	}
-	return err
+
+	what := "the scratch copy has ended: "
+	if req.CommandOnly {
+		what = "verify.command has failed: "
+	}
+	cause := workload.FindExitCauseInOutput(m.cfg.Secrets.Redact(r.id.App, string(outputEnd)))
+	return errors.New(what + workload.WithOutputLine(workload.Brief(*exit), cause, true))
+}
+
+// openRestoreTestInput opens the standard input of the scratch copy.
+func (r *runner) openRestoreTestInput() (*os.File, error) {
+	if !r.restoreTest.CommandOnly || !dump.IsWaitingToLoad(r.copyDir()) {
+		return os.Open(os.DevNull)
+	}
+	data, _, err := dump.Open(r.copyDir())
+	if err == nil {
+		_ = data.Chmod(0o444) // lets the app's user open /dev/stdin; the inherited descriptor works without the new mode
+	}
+	return data, err
 }
 
 // AwaitRestoreTestStopped waits until no leftover restore test is running under the given id. An agent that died during a test may
@@ -147,6 +166,9 @@ func restoreTestAssignment(a topology.Assignment, id workload.CopyID) topology.A
 // runtime directory. An app that normally runs directly on the host is put into a container.
 func (r *runner) sandboxRestoreTest() {
 	spec := &r.assignment.spec
+	if r.restoreTest.CommandOnly { // app.Run.Command stays as it is, because it identifies the app's package
+		spec.Command = (&placeholderFiller{cfg: &r.m.cfg, assignment: &r.assignment}).fillAll(r.restoreTest.Command)
+	}
 
 	// The production copy uses the runtime directory on the host, so give the test a tmpfs instead.
 	if path := spec.Settings.RuntimePath(); path != "" {
@@ -208,16 +230,30 @@ func (v restoreTestVolumes) Share(_ context.Context, id workload.CopyID, dir, su
 }
 
 // runRestoreTestCopy starts the temporary copy of a restore test, runs the checks, and then kills the copy. If the process exits
-// prematurely, its exit status is returned.
+// by itself, as it should with CommandOnly, its exit status is returned.
 func (r *runner) runRestoreTestCopy(ctx context.Context) (earlyExit *workload.Exit, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r.checks.instanceCtx, r.checks.endInstance = context.WithCancel(ctx)
 	defer r.cleanUpOneOff(ctx)
+	if r.restoreTest.CommandOnly {
+		r.restoreTest.Restored()
+	}
 	if err := r.startOneOff(ctx, func(string) {}); err != nil {
 		return nil, fmt.Errorf("start the scratch copy: %w", err)
 	}
 	program.LowerProcessPriority(r.handle.Instance().Pid)
+
+	if r.restoreTest.CommandOnly {
+		select {
+		case exit := <-r.exits:
+			return &exit, nil
+		case <-time.After(verifyCommandTimeout):
+			return nil, fmt.Errorf("verify.command has not ended within %v", verifyCommandTimeout)
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
 
 	var watching sync.WaitGroup
 	watching.Go(func() {

@@ -27,8 +27,9 @@ type Inventory struct {
 	Lineages []topology.CopyLineage
 	// Kept lists the data that no copy on this host uses. That is the content of the trash directory (removed/), plus the
 	// directories of copies that are not assigned here at present. The latter may still be needed; only the leader knows.
-	Kept []topology.KeptData
-	Free int64 // free disk space in bytes, rounded down so that it seldom changes
+	Kept   []topology.KeptData
+	Free   int64           // free disk space in bytes, rounded down so that it seldom changes
+	Inodes topology.Inodes // rounded like Free
 }
 
 // Inventory returns the most recently collected list of the data on this host.
@@ -39,9 +40,12 @@ func (mgr *Manager) Inventory() Inventory {
 }
 
 func (mgr *Manager) updateDataInventory() {
-	free := max(durable.AvailableBytes(mgr.cfg.Dir), 1)
-	coarse := max(bits.Len64(uint64(free))-5, 0)
-	inv := Inventory{Free: free >> coarse << coarse}
+	coarse := func(n int64) int64 {
+		dropped := max(bits.Len64(uint64(n))-5, 0)
+		return n >> dropped << dropped
+	}
+	freeInodes, allInodes := durable.Inodes(mgr.cfg.Dir)
+	inv := Inventory{Free: coarse(max(durable.AvailableBytes(mgr.cfg.Dir), 1)), Inodes: topology.Inodes{Free: coarse(freeInodes), Used: coarse(allInodes - freeInodes)}}
 
 	var left []unusedDataDir
 	mgr.dirMu.Lock()

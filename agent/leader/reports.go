@@ -440,7 +440,7 @@ func (hr *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) 
 	ho.Boot, ho.Slice, ho.Stages, ho.Disk = r.Kernel, r.SliceIndex, r.Stages, clip.Text(r.Disk)
 	ho.NoImages, ho.ImageArch = r.ImageArch == "", clip.Text(r.ImageArch)
 	ho.Restic, ho.Maintenance = r.Restic, r.Maintenance
-	ho.Checkpoints, ho.Paths = r.Data, r.paths
+	ho.Checkpoints, ho.Paths, ho.Inodes = r.Data, r.paths, r.Inodes
 	ho.Lineages, ho.Rests, ho.Kept, ho.Free = r.Lineages, r.Rests, r.Kept[:min(len(r.Kept), topology.MaxKept)], r.Free
 	// The feature level normally comes from gossip, which does not know this host yet. Only the oldest release lacks
 	// volumes, so that reveals level 0.

@@ -140,7 +140,7 @@ func (aa *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 		resp.Warnings = append(resp.Warnings, fmt.Sprintf("the kept data %s is unrelated to the present data of %s, and may be that of a deleted app", k.ID, key))
 	}
 	if resp.Backup != nil {
-		resp.Warnings = slices.Concat(resp.Warnings, passwordWarning(state, *resp.Backup, app.Spec), backupContentWarnings(*resp.Backup, app.Spec))
+		resp.Warnings = slices.Concat(resp.Warnings, failedProofWarning(state, *resp.Backup), passwordWarning(state, *resp.Backup, app.Spec), backupContentWarnings(*resp.Backup, app.Spec))
 	}
 
 	if req.DryRun {
@@ -168,13 +168,27 @@ func (aa *appsAPI) loadDumpIntoPeers(r *http.Request, app string, req api.Recove
 	}
 
 	resp.Live, resp.From, resp.To, resp.Taken = true, load.Host, load.Host, resp.Backup.Taken
-	resp.Warnings = append(resp.Doubt.Warnings(), backupContentWarnings(*resp.Backup, intent.App{})...)
+	resp.Warnings = slices.Concat(resp.Doubt.Warnings(), failedProofWarning(state, *resp.Backup), backupContentWarnings(*resp.Backup, intent.App{}))
 	if req.DryRun {
 		return resp, nil
 	}
 	res, err := commit(r, aa.raft, topology.Command{BeginOneOff: &load})
 	resp.Revision = res.Revision
 	return resp, err
+}
+
+// failedProofWarning warns if a backup has failed its proof, and names the last one of its copy that has passed.
+func failedProofWarning(state *topology.State, b api.Backup) []string {
+	var key topology.CopyKey
+	if !b.ProofFailed || key.UnmarshalText([]byte(b.Copy)) != nil {
+		return nil
+	}
+	app, _ := state.App(key.App)
+	warning := "backup " + b.ID + " has failed its proof"
+	if passed := app.BackupVerification(key.N).Passed; passed.Snapshot != "" && passed.Snapshot != b.ID && !passed.SkipsCommandOf(app.Spec) {
+		warning += "; the last one that passed is --id " + passed.Snapshot
+	}
+	return []string{warning}
 }
 
 // passwordWarning warns that restored data may contain other passwords than the app expects. It does so if the app's secrets

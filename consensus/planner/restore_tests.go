@@ -10,11 +10,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/cron"
+	"github.com/ganglion-mesh/ganglion/internal/scratchcopy"
 )
 
 // restoreTestRetryDelay is the wait before a failed restore test is retried, unless its schedule comes sooner. The wait is long
 // because each test reads a whole backup.
 const restoreTestRetryDelay = 6 * time.Hour
+
+// spareInodes is how many inodes the host of a restore test should have free, beyond those that the data needs.
+const spareInodes = 16_384
 
 // restoreTestPlanner verifies backups by starting the restore tests that are due, one at a time on each host.
 type restoreTestPlanner struct {
@@ -87,18 +91,32 @@ func nextRestoreTestTime(app topology.App, n int, v intent.Verify) time.Time {
 func (v *meshView) chooseHostForRestoreTest(a *appPlan, dataLocation topology.Home) *hostPlan {
 	dataHost := v.hostStoringData(&dataLocation)
 	size, _ := dataUsage(dataHost, a.copyKey(dataLocation), dataLocation.Checkpoint)
+	// No host counts all files of a large volume, but they cannot be more than the used inodes of their disk.
+	wantedInodes := int64(spareInodes)
+	if dataHost != nil {
+		wantedInodes += dataHost.obs.Inodes.Used
+	}
+	level := uint(topology.RepairLevel)
+	if b, _ := a.Spec.Backup(); scratchcopy.TestsFiles(b.Verify) {
+		level = topology.BatchLevel
+	}
+
 	rank := func(host *hostPlan) []int64 {
+		inodes := wantedInodes
+		if host.obs.Inodes != (topology.Inodes{}) {
+			inodes = min(host.obs.Inodes.Free, wantedInodes)
+		}
 		// A restore test starts the app on the restored data. If the app's program is preinstalled, prefer the copy's own
 		// host, the only one known to have it. Otherwise prefer another host, so that the test does not compete with the
 		// running copy.
 		suits := (host == dataHost) == (a.Spec.Run.Image == "" && a.Spec.Run.Artifact == "")
-		return []int64{int64(countIf(host.obs.Free > 2*size)), int64(countIf(suits)), host.obs.Free}
+		return []int64{int64(countIf(host.obs.Free > 2*size)), inodes, int64(countIf(suits)), host.obs.Free}
 	}
 
 	var best *hostPlan
 	for _, host := range v.hosts {
 		trusted := !host.Worker && (host == dataHost || a.allowsMirrorOn(host))
-		if !trusted || !host.mayHoldMirror() || host.cordon != "" || !host.supportsFeatureLevel(topology.RepairLevel) || host != dataHost && a.recoveryRefusal(dataLocation, host) != "" {
+		if !trusted || !host.mayHoldMirror() || host.cordon != "" || !host.supportsFeatureLevel(level) || host != dataHost && a.recoveryRefusal(dataLocation, host) != "" {
 			continue
 		}
 		if best == nil || slices.Compare(rank(host), rank(best)) > 0 {
@@ -140,10 +158,20 @@ func PlanRestoreTests(s *topology.State, obs topology.Observations, app string, 
 
 func (v *meshView) statusOfRestoreTest(a *appPlan, dataLocation topology.Home) topology.ProofStatus {
 	p := a.BackupVerification(dataLocation.N)
-	st := topology.ProofStatus{Number: p.ID, Proved: timeFromMillis(p.Proved), Snapshot: p.Passed.Snapshot, RestoreMS: p.Passed.RestoreMS, FilesOnly: p.Passed.FilesOnly}
-	if st.Why = p.Why; p.Why != "" {
-		st.Failed = timeFromMillis(p.Tried)
+	st := topology.ProofStatus{Number: p.ID, Why: p.Why}
+	if p.Passed.SkipsCommandOf(a.Spec) { // it was recorded below level 10, or before the command was declared
+		st.Skipped = p.Passed.FilesOnly
+	} else {
+		st.Proved, st.Snapshot, st.RestoreMS = timeFromMillis(p.Proved), p.Passed.Snapshot, p.Passed.RestoreMS
+		st.FilesOnly, st.FilesTested = p.Passed.FilesOnly, p.Passed.FilesTested
 	}
+	if (topology.ProofResult{FilesOnly: p.Skipped}).SkipsCommandOf(a.Spec) {
+		st.Skipped = p.Skipped
+	}
+	if p.Why != "" {
+		st.Failed, st.Skipped = timeFromMillis(p.Tried), ""
+	}
+
 	if b, _ := a.Spec.Backup(); b.Verify != nil && st.Why == "" {
 		if late := nextRestoreTestTime(a.App, dataLocation.N, *b.Verify).Add(restoreTestRetryDelay); v.obs.Now.After(late) && v.chooseHostForRestoreTest(a, dataLocation) == nil {
 			st.Failed, st.Why = late, noHostForRestoreTestError(a.copyKey(dataLocation)).Error()

@@ -2,10 +2,13 @@ package topology
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lending"
+	"github.com/ganglion-mesh/ganglion/internal/scratchcopy"
 )
 
 // A proof verifies a backup: it restores the last backup of a copy into a scratch copy, and runs the app's checks
@@ -17,6 +20,8 @@ type Proof struct {
 	ID    uint64 `json:"id"` // OneOff.ID of the last verification that had a result
 	Tried int64  `json:"tried"`
 	Why   string `json:"why,omitempty"` // why the last verification failed; empty if it passed
+	// Skipped is why the last verification did not run the declared command. Such a verification has neither failed nor passed.
+	Skipped string `json:"skipped,omitempty"`
 
 	Proved int64       `json:"proved,omitempty"` // when the last successful verification ended
 	Passed ProofResult `json:"passed,omitzero"`
@@ -28,7 +33,18 @@ type ProofResult struct {
 	RestoreMS int64  `json:"restore_ms,omitempty"` // time until the temporary copy had all the data and passed its checks
 	FilesOnly string `json:"files_only,omitempty"` // why only the files were verified, without starting a temporary copy
 	Why       string `json:"why,omitempty"`        // why the verification failed; empty if it passed
+	// FilesTested is set if the declared command has passed on the restored files, in the place of the app.
+	FilesTested bool `json:"files_tested,omitempty"`
 }
+
+// SkipsCommandOf reports whether an app declares verify.command, and the verification did not run it.
+func (r ProofResult) SkipsCommandOf(app intent.App) bool {
+	b, _ := app.Backup()
+	return b.Verify != nil && len(b.Verify.Command) > 0 && r.FilesOnly != "" && !r.FilesTested
+}
+
+// maxFailedBackups bounds App.FailedBackups. It covers 16 days of verifications that fail every 6 hours.
+const maxFailedBackups = 64
 
 // ProofOrder tells a host to verify a backup by restoring it into a scratch copy.
 type ProofOrder struct {
@@ -38,6 +54,8 @@ type ProofOrder struct {
 	Assignment Assignment    `json:"assignment"`
 	Backup     intent.Backup `json:"backup"`
 	Lineage    Lineage       `json:"lineage,omitempty"` // version history of the real copy's data, used to pick the matching backup
+	// FilesOnly is why the app must not be started, if the leader knows a reason that Assignment does not show.
+	FilesOnly string `json:"files_only,omitempty"`
 }
 
 // ProofStatus is the state of the verification of a copy's backups.
@@ -50,6 +68,11 @@ type ProofStatus struct {
 	Snapshot  string    `json:"snapshot,omitempty"`
 	RestoreMS int64     `json:"restore_ms,omitempty"`
 	FilesOnly string    `json:"files_only,omitempty"` // why the verification only restored and compared files, without starting a copy
+	// FilesTested is set if verify.command has passed on the restored files.
+	FilesTested bool `json:"files_tested,omitempty"`
+
+	// Skipped is set if the last verification did not run the declared verify.command. It says why the app was not started.
+	Skipped string `json:"skipped,omitempty"`
 
 	// The fields below are set if the last verification failed.
 	Failed time.Time `json:"failed,omitzero"`
@@ -102,12 +125,21 @@ func (ed *oneOffEditor) finishOneOff(c EndOneOff) {
 func (ed *oneOffEditor) recordBackupVerification(o OneOff, result ProofResult) {
 	e, _ := ed.state.apps.Get([]byte(o.App))
 	p := e.BackupVerification(o.N)
-	p.N, p.ID, p.Tried, p.Why = o.N, o.ID, ed.tx.proposedAtMS, Clip(result.Why)
-	if p.Why == "" {
-		p.Proved, p.Passed = ed.tx.proposedAtMS, ProofResult{Snapshot: Clip(result.Snapshot), RestoreMS: result.RestoreMS, FilesOnly: Clip(result.FilesOnly)}
+	p.N, p.ID, p.Tried, p.Why, p.Skipped = o.N, o.ID, ed.tx.proposedAtMS, Clip(result.Why), ""
+	result.Snapshot, result.FilesOnly = Clip(result.Snapshot), Clip(result.FilesOnly)
+	next := e.App
+	switch {
+	case p.Why != "":
+		if ed.state.level >= BatchLevel && result.Snapshot != "" {
+			failed := append(next.failedBackupsExcept(result.Snapshot), result.Snapshot)
+			next.FailedBackups = failed[max(len(failed)-maxFailedBackups, 0):]
+		}
+	case ed.state.level >= BatchLevel && result.SkipsCommandOf(e.Spec):
+		p.Skipped = result.FilesOnly
+	default:
+		p.Proved, p.Passed, next.FailedBackups = ed.tx.proposedAtMS, result, next.failedBackupsExcept(result.Snapshot)
 	}
 
-	next := e.App
 	next.Proofs = slices.Clone(next.Proofs)
 	if i, ok := next.findBackupVerification(o.N); ok {
 		next.Proofs[i] = p
@@ -115,6 +147,15 @@ func (ed *oneOffEditor) recordBackupVerification(o OneOff, result ProofResult) {
 		next.Proofs = slices.Insert(next.Proofs, i, p)
 	}
 	ed.state.apps = insert(ed.state.apps, o.App, newAppEntry(next, e))
+}
+
+func (a App) failedBackupsExcept(snapshot string) (others []string) {
+	for _, id := range a.FailedBackups {
+		if id != snapshot {
+			others = append(others, id)
+		}
+	}
+	return others
 }
 
 // addBackupVerifications tells a host which backups to verify by a trial restore. It appends these tasks, and the packages that
@@ -130,8 +171,44 @@ func (s *State) addBackupVerifications(out *HostAssignments) {
 		order.Lineage = cmp.Or(s.HistoryIDForDumps(app), order.Lineage)
 		order.Backup, _ = app.Spec.Backup()
 		order.Assignment.Spec.Reflexes = nil
-		out.Proofs, out.Packages = append(out.Proofs, order), append(out.Packages, app.Packages()...)
+		out.Packages = append(out.Packages, app.Packages()...)
+
+		if lending.ExistsOnlyForVolumes(app.Spec) {
+			order.FilesOnly = scratchcopy.WhyAppIsNotStarted(app.Spec, nil)
+		}
+		if scratchcopy.TestsFiles(order.Backup.Verify) {
+			out.Packages = append(out.Packages, s.adaptToVolumeUsers(app, &order.Assignment.Spec)...)
+		} else if order.FilesOnly != "" {
+			order.Backup.Verify = &intent.Verify{FilesOnly: true} // an agent of release 0.5 would start the app otherwise
+		}
+		out.Proofs = append(out.Proofs, order)
 	}
+}
+
+// adaptToVolumeUsers changes the spec in which a command tests the files of an app that has handed volumes over to other apps.
+// The command was written for those apps, so such a volume gets the path at which the first of them mounts it. If the owner exists
+// only for its volumes, the command also gets the image of that app. The result lists the packages that this needs.
+func (s *State) adaptToVolumeUsers(owner App, spec *intent.App) (packages []Package) {
+	spec.Volumes = maps.Clone(spec.Volumes)
+	for _, user := range s.Apps() {
+		for _, name := range sortedKeys(user.Spec.Volumes) {
+			mount := user.Spec.Volumes[name]
+			lender, lent, _ := mount.Lender(name)
+			v := spec.Volumes[lent]
+			taken := slices.ContainsFunc(slices.Collect(maps.Values(spec.Volumes)), func(other intent.Volume) bool { return other.Path == mount.Path })
+			if lender != owner.Spec.Name || user.Set != owner.Set || !lending.IsUnusedByOwner(v) || mount.Subdir != "" || taken {
+				continue
+			}
+			v.Path, v.ReadOnly = mount.Path, false
+			spec.Volumes[lent] = v
+
+			if run := user.Spec.Run; packages == nil && run.Image != "" && lending.ExistsOnlyForVolumes(owner.Spec) {
+				spec.Run = intent.Run{Image: run.Image, Digest: run.Digest, Layers: run.Layers, User: run.User, Dir: run.Dir}
+				packages = user.Packages()
+			}
+		}
+	}
+	return packages
 }
 
 // IncludingBackupTestCopies returns Assignments plus the assignments of the scratch copies that verify backups. The host needs the

@@ -134,6 +134,8 @@ type PutIntents struct {
 	// about failed requests.
 	Conditions bool `json:"conditions,omitempty"`
 	Cordons    bool `json:"cordons,omitempty"` // a reflex uses the cordon action; see intent.Reflex.Cordons
+	// FileTests is set if a verify block has both files_only and a command.
+	FileTests bool `json:"file_tests,omitempty"`
 
 	// Secrets holds the secret values that are applied together with the apps, each as in PutSecret.Value.
 	Secrets map[string]SecretValue `json:"secrets,omitempty"`

@@ -317,6 +317,9 @@ var features = []Feature{
 	{Level: RepairLevel, Fields: []string{"topology.Home.Began"}},
 	{Level: RepairLevel, Name: "the restore of a dump into an app with peers", Fields: []string{"topology.OneOff.Load", "topology.App.Loaded"}},
 	{Level: RepairLevel, Name: "backup verify", Fields: []string{"intent.Backup.Verify", "topology.OneOff.Proof", "topology.EndOneOff.Result", "topology.App.Proofs"}},
+
+	{Level: BatchLevel, Name: "verify.command with files_only", Fields: []string{"topology.PutIntents.FileTests", "topology.ProofResult.FilesTested"}},
+	{Level: BatchLevel, Fields: []string{"topology.Proof.Skipped", "topology.App.FailedBackups"}},
 }
 
 func anyCheckPredicate(uses func(intent.Check) bool) func(intent.App) bool {

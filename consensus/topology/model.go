@@ -93,6 +93,8 @@ type App struct {
 	// Proofs holds the results of backup verification, sorted by copy number. They stay when a copy moves to another
 	// host.
 	Proofs []Proof `json:"proofs,omitempty"`
+	// FailedBackups has the ids of the latest backups whose last verification has failed, oldest first.
+	FailedBackups []string `json:"failed_backups,omitempty"`
 	// Loaded is the outcome of the last restore of a dump into the running app.
 	Loaded LoadResult `json:"loaded,omitzero"`
 

@@ -129,6 +129,8 @@ type HostObs struct {
 	Kept []KeptData `json:"-"`
 	// Free is the approximate free disk space for the data of copies, in bytes, or 0 if it is unknown.
 	Free int64 `json:"-"`
+	// Inodes describes the same disk as Free.
+	Inodes Inodes `json:"-"`
 	// Mirrors holds the state of the mirrors that the host keeps for other hosts.
 	Mirrors map[CopyKey]MirrorObs `json:"-"`
 	// Backups holds the state of the backups that the host makes of its own copies.
@@ -270,3 +272,10 @@ type StageObs struct {
 
 // MissedReport is the HostObs.ReportAge at which a host counts as silent.
 const MissedReport = 5 * time.Second
+
+// Inodes are the approximate numbers of free and used inodes of a disk. Both are 0 if they are unknown, or if the file system
+// has no limit.
+type Inodes struct {
+	Free int64 `json:"free,omitempty"`
+	Used int64 `json:"used,omitempty"`
+}

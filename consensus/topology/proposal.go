@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/cron"
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 	"github.com/ganglion-mesh/ganglion/internal/lending"
+	"github.com/ganglion-mesh/ganglion/internal/scratchcopy"
 )
 
 // FillInComputedFields fills in the fields of c that must be computed once, before the command enters the log. Voters of different
@@ -37,6 +38,8 @@ func withVersionsAndFeaturesUsed(s *State, put PutIntents) PutIntents {
 		put.Units = put.Units || slices.ContainsFunc(spec.Reflexes, intent.Reflex.NamesUnit)
 		put.Conditions = put.Conditions || slices.ContainsFunc(spec.Reflexes, conditionUsesSizeOrRequests)
 		put.Cordons = put.Cordons || slices.ContainsFunc(spec.Reflexes, intent.Reflex.Cordons)
+		backup, _ := spec.Backup()
+		put.FileTests = put.FileTests || scratchcopy.TestsFiles(backup.Verify)
 	}
 	put.Bodies = put.Bodies || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.HasBody)
 	put.Units = put.Units || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.NamesUnit)

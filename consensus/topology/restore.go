@@ -67,7 +67,10 @@ func (r Restore) WithoutObsoletePlacements(present *State, obs Observations) Res
 	r.Placements, r.Apps = kept, slices.Clone(r.Apps)
 	for i := range r.Apps {
 		r.Apps[i].Placed = 0 // reset, because the hosts may have changed since the snapshot
-		r.Apps[i].Proofs, r.Apps[i].Loaded = nil, LoadResult{}
+		r.Apps[i].Loaded = LoadResult{}
+		if present.level < BatchLevel {
+			r.Apps[i].Proofs, r.Apps[i].FailedBackups = nil, nil
+		}
 	}
 	return r
 }
@@ -264,6 +267,12 @@ func (ed *restorer) restoreDeleted(saved App) *Rejected {
 	next.Created = saved.Created                 // it is the same app: hosts may have its data still
 	next.Homes = withoutMirrorHosts(saved.Homes) // the mirrors were given up when the app was deleted
 	next.Stopped, next.StoppedCopies = saved.Stopped, saved.StoppedCopies
+	if ed.state.level >= BatchLevel { // retention and restores need to know which backups have passed and failed
+		next.Proofs, next.FailedBackups = slices.Clone(saved.Proofs), saved.FailedBackups
+		for i := range next.Proofs {
+			next.Proofs[i].ID = 0 // it is an index of another log
+		}
+	}
 	next.Versions = maps.Clone(saved.Versions)
 	if next.Versions == nil {
 		next.Versions = map[string]intent.App{}

@@ -177,7 +177,7 @@ var readingCommands = []string{"why", "show", "logs", "hosts", "peers", "status"
 // excusedAdvice lists the kinds whose command no case follows, by the reason.
 var excusedAdvice = map[string][]health.Kind{
 	"make replicas and the tests of cli follow it":   {health.QuorumOnOneHost},
-	"it repeats what the mesh does by itself":        {health.TargetCheck, health.BackupLate, health.ProofFailed, health.NotifyFails, health.NoCertificate, health.CertificateEnds, health.CertificateRenewal},
+	"it repeats what the mesh does by itself":        {health.TargetCheck, health.BackupLate, health.ProofFailed, health.ProofSkipped, health.NotifyFails, health.NoCertificate, health.CertificateEnds, health.CertificateRenewal},
 	"it undoes a command of the user":                {health.LivePaused, health.NeedsStopped, health.MaintenanceStopped},
 	"it only follows the maintenance that runs":      {health.Maintenance},
 	"it touches no data, and has tests of its own":   {health.HostDiskLow, health.DataDisk, health.OneHost},

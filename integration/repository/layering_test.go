@@ -17,8 +17,8 @@ const module = "github.com/ganglion-mesh/ganglion/"
 // layers lists the packages from the bottom. A package may import those of its own layer and of the
 // layers below. A name with a final slash covers the subtree, and the longest name decides.
 var layers = [][]string{
-	{"internal/lib/"},               // helpers, which know nothing of the product
-	{"intent/", "internal/lending"}, // the vocabulary
+	{"internal/lib/"}, // helpers, which know nothing of the product
+	{"intent/", "internal/lending", "internal/scratchcopy"}, // the vocabulary
 	{"consensus/", "events", "gossip/", "reflexes/", "trust", "workload/"},
 	{"agent/api", "agent/names", "agent/reach"}, // what travels between agents and clients
 	{"internal/front/", "internal/health/"},     // what users write and read
@@ -64,7 +64,7 @@ var pure = []string{
 	"agent/alerts", "agent/leases", "agent/names", "agent/reach", "consensus/live", "consensus/planner", "consensus/topology", "dashboard/overview",
 	"intent/compose", "intent/compose/model", "intent/cron", "intent/expr", "internal/lib/clip", "internal/lib/fields", "internal/front/eventtext",
 	"internal/front/statustext", "internal/health", "internal/lib/lazyregexp", "internal/lib/linediff", "internal/lib/pathtree", "internal/lib/phrase", "internal/lib/radix", "internal/lib/textfile", "reflexes",
-	"internal/lending", "workload", "workload/image", "workload/signature", "cmd/ganglion/internal/hostadd/plan",
+	"internal/lending", "internal/scratchcopy", "workload", "workload/image", "workload/signature", "cmd/ganglion/internal/hostadd/plan",
 }
 
 // impure are imports that a pure package may not have.

@@ -38,6 +38,9 @@ func (f problemFinder) findDataTroubles(st topology.AppStatus) (out []finding) {
 		if d.Backup != nil && d.Backup.Proof.Why != "" && isDataInUse(st, d) {
 			add(f.describeFailedTestRestore(d), d)
 		}
+		if d.Backup != nil && d.Backup.Proof.Skipped != "" && isDataInUse(st, d) {
+			add(finding{kind: ProofSkipped, why: phrase.FormatAsSentence("The app was not started, because " + d.Backup.Proof.Skipped)}, d)
+		}
 		if d.RestoreFailed && isDataInUse(st, d) {
 			add(finding{kind: RestoreFailed, why: phrase.FormatAsSentence("The mesh could not restore " + d.Copy + " " + d.Stayed)}, d)
 		}

@@ -75,6 +75,7 @@ const (
 	MirrorPause    Kind = "mirror-pause"
 	BackupLate     Kind = "backup-late"
 	ProofFailed    Kind = "proof-failed"
+	ProofSkipped   Kind = "proof-skipped"
 	RestoreFailed  Kind = "restore-failed"
 	MeshBackupLate Kind = "mesh-backup-late"
 	TargetCheck    Kind = "target-check"
@@ -292,6 +293,10 @@ var Table = []TroubleDefinition{
 	{
 		Kind: ProofFailed, Level: Critical, Text: "The last {backup|backups} of {names} did not pass the proof.",
 		Advice: "Fix the cause, make a new backup, and prove it:", Command: "backup verify {copy}",
+	},
+	{
+		Kind: ProofSkipped, Level: Warning, Text: "The last {proof|proofs} of {names} did not run verify.command.",
+		Advice: "Remove the cause, or set verify.files_only with a command that tests the restored files. Then prove the backup:", Command: "backup verify {copy}",
 	},
 	{
 		Kind: RestoreFailed, Level: Warning, Text: "The last restore of {names} failed.",

@@ -9,21 +9,17 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
+	"github.com/ganglion-mesh/ganglion/internal/scratchcopy"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-// systemDirs are the host directories that are mounted into a sandbox for running a program installed on the host; see
-// WriteHostImage. /run, /tmp and /var are left out, because they hold the sockets and data of running programs.
-var systemDirs = []string{"/bin", "/etc", "/lib", "/lib32", "/lib64", "/opt", "/sbin", "/usr"}
-
 // IsInSystemDirs reports whether an absolute path of the host is visible in a container that runs the image made by
 // WriteHostImage.
 func IsInSystemDirs(path string) bool {
-	return slices.ContainsFunc(systemDirs, func(dir string) bool { return strings.HasPrefix(filepath.Clean(path)+"/", dir+"/") })
+	return scratchcopy.InHostDirs(path)
 }
 
 // FindSocketInSystemDirs returns the path of a running program's Unix socket that would be visible in the image made by
@@ -50,7 +46,7 @@ func WriteHostImage(dir string, hidden func(path string) ([]string, error)) (bin
 	}
 	err = errors.Join(err, os.Symlink("../run", filepath.Join(root, "var/run")))
 
-	for _, path := range systemDirs {
+	for _, path := range scratchcopy.HostDirs() {
 		if target, notLink := os.Readlink(path); notLink == nil {
 			err = errors.Join(err, os.Symlink(target, filepath.Join(root, path)))
 		} else if _, missing := os.Stat(path); missing == nil {

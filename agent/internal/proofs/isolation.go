@@ -3,6 +3,7 @@
 package proofs
 
 import (
+	"cmp"
 	"io/fs"
 	"maps"
 	"os"
@@ -12,20 +13,30 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/scratchcopy"
 	"github.com/ganglion-mesh/ganglion/workload/container"
 )
 
-// whyAppCannotBeTested returns the reason why a restore test must only verify the files, without starting the app. It
-// returns "" if the app may be started.
-func (t *RestoreTester) whyAppCannotBeTested(test topology.ProofOrder) string {
-	app := test.Assignment.Spec
-	if v := test.Backup.Verify; v != nil && v.FilesOnly {
-		return "verify.files_only is set"
+// whyNothingRuns returns why a restore test must only compare the files. It returns "" if the test may start a scratch copy,
+// which runs the app or, with verify.files_only, only the command.
+func (t *RestoreTester) whyNothingRuns(test topology.ProofOrder) string {
+	app, verify := test.Assignment.Spec, test.Backup.Verify
+	if scratchcopy.TestsFiles(verify) {
+		return cmp.Or(scratchcopy.WhyCommandCannotRun(app, verify), t.whyHostCannotIsolate(scratchcopy.ForFileTest(app)))
 	}
-	if why := whyCannotIsolate(app); why != "" {
+	if why := whyAppIsNotStarted(test); why != "" {
 		return why
 	}
+	return t.whyHostCannotIsolate(app)
+}
 
+// whyAppIsNotStarted returns the reason in an app's declaration for which a restore test does not start the app, or "".
+func whyAppIsNotStarted(test topology.ProofOrder) string {
+	return cmp.Or(test.FilesOnly, scratchcopy.WhyAppIsNotStarted(test.Assignment.Spec, test.Backup.Verify))
+}
+
+// whyHostCannotIsolate returns why this host cannot run a scratch copy of an app, or "".
+func (t *RestoreTester) whyHostCannotIsolate(app intent.App) string {
 	if err := container.Available(); err != nil {
 		return "the host of the proof cannot isolate it: " + err.Error()
 	}
@@ -67,44 +78,6 @@ func missingMountPoint(app intent.App) string {
 	for _, path := range paths {
 		if _, err := os.Stat(path); err != nil && filepath.IsAbs(path) && container.IsInSystemDirs(path) {
 			return path
-		}
-	}
-	return ""
-}
-
-// confinedCapabilities are the Linux capabilities that give a process no way out of its container.
-var confinedCapabilities = []string{
-	"CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "IPC_LOCK", "KILL", "NET_ADMIN", "NET_BIND_SERVICE", "NET_RAW", "SETGID", "SETUID", "SYS_NICE", "SYS_RESOURCE",
-}
-
-// whyCannotIsolate returns why the app, as declared, cannot run alone in a sandbox for a restore test. It returns "" if it
-// can.
-func whyCannotIsolate(app intent.App) string {
-	run := app.Run
-	unconfined := slices.ContainsFunc(run.Capabilities, func(name string) bool {
-		return !slices.Contains(confinedCapabilities, strings.TrimPrefix(strings.ToUpper(name), "CAP_"))
-	})
-	switch {
-	case app.Once || app.Schedule != "":
-		return "it is a job"
-	case app.HasPeers():
-		return "it needs its peers"
-	case len(app.After) > 0 || len(app.References()) > 0 || run.NetworkApp() != "":
-		return "it needs other apps"
-	case slices.ContainsFunc(slices.Collect(maps.Values(app.Volumes)), func(v intent.Volume) bool { return v.From != "" }):
-		return "it needs a volume of another app"
-	case run.Privileged || run.PID == intent.PIDHost || len(run.Devices) > 0 || unconfined:
-		return "it has rights on its host"
-	case run.Image != "":
-		return ""
-	}
-
-	for _, path := range []string{run.Command[0], run.Dir} {
-		inVolume := slices.ContainsFunc(slices.Collect(maps.Values(app.Volumes)), func(v intent.Volume) bool {
-			return v.Path != "" && strings.HasPrefix(path+"/", v.Path+"/")
-		})
-		if filepath.IsAbs(path) && !container.IsInSystemDirs(path) && !inVolume {
-			return "it needs " + path + ", and a scratch copy sees only /usr, /etc and /opt of its host"
 		}
 	}
 	return ""

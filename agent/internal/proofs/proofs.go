@@ -25,7 +25,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// reportRetry is the wait before a result is reported to the leader again.
+// reportRetry is the wait before a request to the leader is repeated.
 const reportRetry = 3 * time.Second
 
 // Config configures a RestoreTester. Every field is required.
@@ -45,6 +45,8 @@ type Config struct {
 	Hidden         func(dir string) ([]string, error)
 	RunScratch     func(context.Context, copies.RestoreTest) error
 	AwaitNoScratch func(context.Context, workload.CopyID) error
+	// LastBackup asks the leader for the state of a copy's backups.
+	LastBackup func(context.Context, topology.CopyKey) (topology.BackupStatus, error)
 	// Report sends the result of a restore test to the leader.
 	Report func(ctx context.Context, id uint64, result topology.ProofResult) error
 	Logger *slog.Logger

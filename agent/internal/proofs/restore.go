@@ -10,28 +10,24 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"sync"
+	"slices"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/backups"
 	"github.com/ganglion-mesh/ganglion/agent/copies"
 	"github.com/ganglion-mesh/ganglion/agent/internal/dump"
 	"github.com/ganglion-mesh/ganglion/agent/mirrors"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
-	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
+	"github.com/ganglion-mesh/ganglion/internal/scratchcopy"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container"
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-const (
-	// spaceReserve is how many bytes of disk a restore test must leave free for the running apps.
-	spaceReserve    = 256 << 20
-	spaceCheckEvery = 100 * time.Millisecond
-	// restoreTestTimeout limits the duration of a whole restore test, in case loading a dump hangs.
-	restoreTestTimeout = 24 * time.Hour
-)
+// restoreTestTimeout limits the duration of a whole restore test, in case loading a dump hangs.
+const restoreTestTimeout = 24 * time.Hour
 
 // runRestoreTest restores a backup and tests the app on it. It leaves the files for the caller to remove.
 func (t *RestoreTester) runRestoreTest(ctx context.Context, assigned topology.HostAssignments, test topology.ProofOrder) (result topology.ProofResult, err error) {
@@ -40,7 +36,10 @@ func (t *RestoreTester) runRestoreTest(ctx context.Context, assigned topology.Ho
 	if err != nil {
 		return result, err
 	}
-	result.Snapshot = backup.ID
+	var entries int64
+	if err := repo.Files(ctx, backup.ID, "", true, func(restic.File) error { entries++; return nil }); err != nil {
+		return topology.ProofResult{Snapshot: backup.ID}, fmt.Errorf("backup %s: %w", backup.ID, err)
+	}
 
 	id := workload.CopyID(key).RestoreTestID()
 	if err := t.cfg.AwaitNoScratch(ctx, id); err != nil {
@@ -51,13 +50,26 @@ func (t *RestoreTester) runRestoreTest(ctx context.Context, assigned topology.Ho
 	if err := errors.Join(os.MkdirAll(filepath.Dir(dir), 0o711), os.Mkdir(dir, 0o700)); err != nil {
 		return result, err
 	}
-	ctx, stop := guardDiskSpace(ctx, assigned.Host, dir, backup.OnDisk)
-	defer func() {
-		if cause := stop(); err != nil {
-			err = fmt.Errorf("backup %s: %w", backup.ID, cmp.Or(cause, err))
-		}
-	}()
 
+	disk := scratchDisk{host: assigned.Host, dir: dir}
+	if err := disk.checkRoom(backup.OnDisk, entries); err != nil {
+		return result, err
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, restoreTestTimeout, fmt.Errorf("the proof has not ended within %v", restoreTestTimeout))
+	defer cancel()
+	guarded, stop := disk.guard(ctx)
+	result, err = t.testBackup(guarded, assigned, test, repo, backup, dir)
+	if noRoom := stop(); err != nil && noRoom != nil {
+		return topology.ProofResult{}, noRoom // the result names no backup, because the backup may be sound
+	} else if err != nil {
+		err = fmt.Errorf("backup %s: %w", backup.ID, cmp.Or(context.Cause(ctx), err))
+	}
+	return result, err
+}
+
+// testBackup restores a backup into dir, and runs a scratch copy on it if it may.
+func (t *RestoreTester) testBackup(ctx context.Context, assigned topology.HostAssignments, test topology.ProofOrder, repo restic.Repository, backup restic.Snapshot, dir string) (result topology.ProofResult, err error) {
+	result.Snapshot = backup.ID
 	begun := time.Now()
 	restored := func() { result.RestoreMS = time.Since(begun).Milliseconds() }
 	if result.FilesOnly, err = t.restoreBackup(ctx, repo, backup.ID, dir, test); err != nil {
@@ -70,7 +82,10 @@ func (t *RestoreTester) runRestoreTest(ctx context.Context, assigned topology.Ho
 
 	req := copies.RestoreTest{Assignment: test.Assignment, NoRoot: assigned.ImageRootOff, Restored: restored, HostImage: t.cfg.ImageDir}
 	if v := test.Backup.Verify; v != nil {
-		req.Command = v.Command
+		req.Command, req.CommandOnly = v.Command, v.FilesOnly
+	}
+	if req.CommandOnly {
+		req.Assignment.Spec, result.FilesOnly = scratchcopy.ForFileTest(test.Assignment.Spec), whyAppIsNotStarted(test)
 	}
 	if test.Assignment.Spec.Run.Image == "" {
 		if req.HostBinds, err = container.WriteHostImage(req.HostImage, t.cfg.Hidden); err != nil {
@@ -78,28 +93,42 @@ func (t *RestoreTester) runRestoreTest(ctx context.Context, assigned topology.Ho
 		}
 	}
 	err = t.cfg.RunScratch(ctx, req)
+	result.FilesTested = req.CommandOnly && err == nil
 	return result, err
 }
 
-// restoreBackup restores a backup into dir. Some apps cannot be started for a test. For those it also verifies the files against
-// the backup, and returns why the app cannot be started.
-func (t *RestoreTester) restoreBackup(ctx context.Context, repo restic.Repository, backup, dir string, test topology.ProofOrder) (skipAppReason string, err error) {
-	if skipAppReason = t.whyAppCannotBeTested(test); skipAppReason == "" {
-		if err := repo.RunRestoreTest(ctx, backup, dir, false); err != nil {
-			return "", err
-		}
-		// Check again, because the restore takes time. A host socket that has appeared meanwhile could let the app reach
-		// outside its sandbox.
-		if skipAppReason = t.whyAppCannotBeTested(test); skipAppReason == "" {
-			return "", nil
-		}
+// restoreBackup restores a backup into dir. Unless the app is going to start on the files, it also compares them with the backup.
+// It returns why no scratch copy may run, or "".
+func (t *RestoreTester) restoreBackup(ctx context.Context, repo restic.Repository, backup, dir string, test topology.ProofOrder) (whyNothingRuns string, err error) {
+	why := t.whyNothingRuns(test)
+	compared := why != "" || scratchcopy.TestsFiles(test.Backup.Verify)
+	if err := repo.RunRestoreTest(ctx, backup, dir, compared); err != nil || why != "" {
+		return why, err
 	}
-	return skipAppReason, repo.RunRestoreTest(ctx, backup, dir, true)
+
+	// Check again, because the restore takes time. A host socket that has appeared meanwhile could let the scratch copy reach
+	// outside its sandbox.
+	if why = t.whyNothingRuns(test); why != "" && !compared {
+		err = repo.RunRestoreTest(ctx, backup, dir, true)
+	}
+	return why, err
 }
 
+// findBackup returns the backup that a restore test takes. It fails if the copy's last backup is gone from the repository.
 func (t *RestoreTester) findBackup(ctx context.Context, assigned topology.HostAssignments, test topology.ProofOrder) (restic.Repository, restic.Snapshot, error) {
 	target, _ := assigned.Target(test.Backup.To)
 	repo, err := t.cfg.Repository(ctx, target)
+	if err != nil {
+		return repo, restic.Snapshot{}, err
+	}
+
+	// Ask before listing the repository, so that the reported backup must be in the listing.
+	key := test.Assignment.Placement.Key()
+	reported, err := t.cfg.LastBackup(ctx, key)
+	for err != nil && sleep.For(ctx, reportRetry) {
+		t.cfg.Logger.Debug("ask the leader for the last backup", "copy", key.String(), "error", err)
+		reported, err = t.cfg.LastBackup(ctx, key)
+	}
 	if err != nil {
 		return repo, restic.Snapshot{}, err
 	}
@@ -107,40 +136,17 @@ func (t *RestoreTester) findBackup(ctx context.Context, assigned topology.HostAs
 	if err != nil {
 		return repo, restic.Snapshot{}, err
 	}
-	key := test.Assignment.Placement.Key()
+
 	backup, found := backups.LatestRestorableSnapshot(list, backups.SnapshotSubjectForCopy(t.cfg.Mesh, key), t.cfg.MeshID, test.Lineage)
-	if !found {
-		return repo, backup, fmt.Errorf("%s has no backup of the present data; run ganglion backup now %s", test.Backup.To, key)
+	listed := slices.ContainsFunc(list, func(s restic.Snapshot) bool { return s.ID == reported.Snapshot })
+	superseded := backup.Taken.After(reported.Taken.Add(time.Millisecond)) && backup.Taken.Before(time.Now().Add(api.BackupSkew)) // hosts report whole milliseconds
+	switch {
+	case !found:
+		err = fmt.Errorf("%s has no backup of the present data; run ganglion backup now %s", test.Backup.To, key)
+	case reported.Snapshot != "" && !listed && !superseded:
+		err = fmt.Errorf("%s lacks the last backup, %s; find out what has removed it, and run ganglion backup now %s", test.Backup.To, reported.Snapshot, key)
 	}
-	return repo, backup, nil
-}
-
-// guardDiskSpace keeps a restore test from filling the disk that holds dir. The returned context is cancelled at once if the
-// backup does not fit, or later if free space drops below spaceReserve. It also expires after restoreTestTimeout. The stop
-// function ends the monitoring and returns why the context was cancelled, if it was.
-func guardDiskSpace(parent context.Context, host, dir string, neededBytes int64) (_ context.Context, stop func() error) {
-	ctx, cancel := context.WithCancelCause(parent)
-	full := fmt.Errorf("host %s has too little free space for a scratch copy: %s", host, topology.DataSize(durable.AvailableBytes(dir)))
-	if durable.AvailableBytes(dir) < neededBytes+spaceReserve {
-		cancel(full)
-	}
-
-	var watching sync.WaitGroup
-	watching.Go(func() {
-		for begun := time.Now(); sleep.For(ctx, spaceCheckEvery); {
-			if durable.AvailableBytes(dir) < spaceReserve {
-				cancel(full)
-			} else if time.Since(begun) > restoreTestTimeout {
-				cancel(fmt.Errorf("the proof has not ended within %v", restoreTestTimeout))
-			}
-		}
-	})
-	return ctx, func() error {
-		cause := context.Cause(ctx)
-		cancel(nil)
-		watching.Wait()
-		return cause
-	}
+	return repo, backup, err
 }
 
 // prepareRestoredFiles prepares restored files for the app as a real restore does, and fails if there are no files.

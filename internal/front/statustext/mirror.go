@@ -70,6 +70,9 @@ func DescribeRestoreTest(p topology.ProofStatus, now time.Time) string {
 	if p.FilesOnly != "" {
 		text += ", only the files"
 	}
+	if p.Skipped != "" {
+		text += "; verify.command did not run, because " + textfile.OneLine(p.Skipped)
+	}
 	if p.Why != "" {
 		text += "; failed " + topology.Ago(now.Sub(p.Failed)) + ": " + textfile.OneLine(p.Why)
 	}

@@ -197,6 +197,8 @@ func breakApp(in *health.Input, web *topology.AppStatus, kind health.Kind, now t
 		data.Backup.Late, data.Backup.LateSince, data.Backup.Why = true, since, "wrong password"
 	case health.ProofFailed:
 		data.Backup.Proof = topology.ProofStatus{Failed: since, Why: "its check fails"}
+	case health.ProofSkipped:
+		data.Backup.Proof = topology.ProofStatus{Skipped: "it needs other apps"}
 	case health.RestoreFailed:
 		data.Stayed, data.RestoreFailed = "to h1: a pack is damaged", true
 	case health.WritesLost:

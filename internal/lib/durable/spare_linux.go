@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -258,9 +259,19 @@ func Preallocate(path string, extraBytes int64) error {
 
 // AvailableBytes returns the free bytes on the file system of dir, which need not exist yet.
 func AvailableBytes(dir string) int64 {
-	var st unix.Statfs_t
+	st := statFileSystem(dir)
+	return int64(st.Bavail) * int64(st.Bsize) //nolint:unconvert // its type depends on the processor
+}
+
+// Inodes returns the free and all inodes of the file system of dir, which need not exist yet. total is 0 if there is no limit.
+func Inodes(dir string) (free, total int64) {
+	st := statFileSystem(dir)
+	return int64(min(st.Ffree, st.Files, math.MaxInt64)), int64(min(st.Files, math.MaxInt64))
+}
+
+func statFileSystem(dir string) (st unix.Statfs_t) {
 	for unix.Statfs(dir, &st) != nil && dir != filepath.Dir(dir) {
 		dir = filepath.Dir(dir)
 	}
-	return int64(st.Bavail) * int64(st.Bsize) //nolint:unconvert // its type depends on the processor
+	return st
 }
