@@ -2,8 +2,10 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,6 +49,9 @@ deleted apps. If a target cannot be read, the command lists the others and exits
 				list, err = c.mesh().Backups(cmd.Context(), q)
 			}
 		}
+		if err == nil {
+			list, err = addBackupsOfLenders(cmd.Context(), c, list, q)
+		}
 		if err != nil {
 			return err
 		}
@@ -66,6 +71,23 @@ deleted apps. If a target cannot be read, the command lists the others and exits
 		return cmp.Or(err, reportAllFailures(c, unread))
 	}
 	return cmd
+}
+
+// addBackupsOfLenders adds to the answer of a query the backups of the apps whose volumes the queried app mounts.
+func addBackupsOfLenders(ctx context.Context, c *cli, list api.Backups, q api.BackupQuery) (api.Backups, error) {
+	for _, lender := range c.findVolumeUser(ctx, target{app: q.Of}).lenders {
+		q.Of = lender.Name
+		more, err := c.mesh().Backups(ctx, q)
+		if err != nil {
+			return list, err
+		}
+		list.Backups = append(list.Backups, more.Backups...)
+		if slices.ContainsFunc(more.Targets, func(t api.BackupTarget) bool { return t.Error != "" }) {
+			list.Targets = more.Targets
+		}
+	}
+	slices.SortStableFunc(list.Backups, func(a, b api.Backup) int { return a.Taken.Compare(b.Taken) })
+	return list, nil
 }
 
 // reportAllFailures prints each failure but the last, and returns that one as the error.
@@ -108,16 +130,23 @@ func printBackups(c *cli, list api.Backups, now time.Time) {
 	}
 }
 
-// printBackupNotes warns about listed backups that another mesh of the same name made, or that are dated in the future.
+// printBackupNotes warns about listed backups that have failed their proof, that another mesh of the same name made, or
+// that are dated in the future.
 func printBackupNotes(c *cli, list []api.Backup, now time.Time) {
-	var foreign, misdated []string
+	var foreign, misdated, failed []string
 	for _, b := range list {
 		if b.Foreign {
 			foreign = append(foreign, b.ID)
 		}
+		if b.ProofFailed {
+			failed = append(failed, b.ID)
+		}
 		if b.Taken.After(now.Add(api.BackupSkew)) {
 			misdated = append(misdated, b.ID)
 		}
+	}
+	if len(failed) > 0 {
+		fmt.Fprintf(c.errs, "failed the proof: %s\n", phrase.List(failed))
 	}
 	if len(foreign) > 0 {
 		fmt.Fprintf(c.errs, "another mesh with the same name has made %s; this mesh removes none of them\n", phrase.List(foreign))

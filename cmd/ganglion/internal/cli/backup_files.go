@@ -41,7 +41,7 @@ func (f *backupFlags) resolvePath(ctx context.Context, c *cli, command, arg stri
 	t, err := c.parseOrFindTarget(ctx, command, name) // accept unknown app names, because a deleted app still has backups
 	if err == nil {
 		if known, unknown := c.findTarget(ctx, command, name); unknown == nil {
-			t = known
+			t, path = c.findVolumeUser(ctx, known).locateFile(path)
 		}
 	}
 	err = cmp.Or(err, f.parseAt())

@@ -1,10 +1,14 @@
 package cli
 
 import (
+	"context"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
@@ -19,7 +23,8 @@ the command of its verify block. Then it removes the scratch copy. That copy has
 network but loopback, and can write to no path of its host. The app runs on untouched.
 
 If the app cannot start like that, only the files are restored and compared, and the
-result says so. If you interrupt the command, the proof goes on.`,
+result says so. That is no pass if the verify block has a command, unless files_only
+runs the command on the files. If you interrupt the command, the proof goes on.`,
 	}
 	w.addTo(cmd, "proof")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -27,21 +32,20 @@ result says so. If you interrupt the command, the proof goes on.`,
 		if err != nil {
 			return err
 		}
-		change, err := c.mesh().VerifyBackup(cmd.Context(), t.String())
-		if err != nil {
-			return err
+
+		var changes []*client.Change[api.VerifyResponse]
+		for _, owner := range c.findVolumeUser(cmd.Context(), t).backedUp() {
+			change, err := c.mesh().VerifyBackup(cmd.Context(), owner.String())
+			if err != nil {
+				return err
+			}
+			changes = append(changes, change)
 		}
 
 		proved := []topology.CopyData{}
 		if !w.detach {
-			result, err := change.Wait(cmd.Context(), w.timeout)
-			if err != nil {
+			if proved, err = awaitProofs(cmd.Context(), changes, w.timeout); err != nil {
 				return err
-			}
-			for _, d := range result.Apps[0].Data {
-				if _, asked := change.Response.Revisions[d.Copy]; asked {
-					proved = append(proved, d)
-				}
 			}
 		}
 
@@ -59,8 +63,28 @@ result says so. If you interrupt the command, the proof goes on.`,
 	return cmd
 }
 
+// awaitProofs waits until the requested proofs have passed, and returns the data of their copies.
+func awaitProofs(ctx context.Context, changes []*client.Change[api.VerifyResponse], timeout time.Duration) ([]topology.CopyData, error) {
+	proved := []topology.CopyData{}
+	for _, change := range changes {
+		result, err := change.Wait(ctx, timeout)
+		if err != nil {
+			return nil, err
+		}
+		for _, d := range result.Apps[0].Data {
+			if _, asked := change.Response.Revisions[d.Copy]; asked {
+				proved = append(proved, d)
+			}
+		}
+	}
+	return proved, nil
+}
+
 func restoreTestResultText(copyID string, result topology.ProofStatus) string {
 	text := fmt.Sprintf("%s: backup %s was restored in %s", copyID, textfile.Escaped(result.Snapshot), statustext.RestoreTestDuration(result))
+	if result.FilesTested {
+		return text + ", and verify.command has passed on its files"
+	}
 	if result.FilesOnly != "" {
 		return text + ", and its files were compared; the app was not started, because " + textfile.OneLine(result.FilesOnly)
 	}

@@ -137,6 +137,9 @@ func recoverySourceText(r api.RecoverResponse, now time.Time) string {
 	}
 	if b := r.Backup; b != nil {
 		source = textfile.Escaped("backup " + b.ID + " of " + b.Copy + " in " + b.Target)
+		if b.ProofFailed {
+			source += ", which has failed its proof"
+		}
 	}
 	return fmt.Sprintf("%s, taken %s (%s)", source, topology.Ago(now.Sub(r.Taken)), r.Taken.UTC().Format(time.RFC3339))
 }
@@ -177,7 +180,13 @@ func restoreBackupCommand(c *cli) *cobra.Command {
 		var to appSelection
 		if as == "" {
 			to, err = c.selectAppOrProject(cmd.Context(), "backup restore", args[0])
-		} else if to.target, err = c.parseOrFindTarget(cmd.Context(), "backup restore", args[0]); err == nil {
+		} else {
+			to.target, err = c.parseOrFindTarget(cmd.Context(), "backup restore", args[0])
+		}
+		if err == nil {
+			to.target, err = c.findVolumeUser(cmd.Context(), to.target).restoreTarget(c)
+		}
+		if err == nil && as != "" {
 			want.Of = to.String()
 			to.target, err = c.findTarget(cmd.Context(), "backup restore", as)
 		}
@@ -244,22 +253,13 @@ func backUpNowCommand(c *cli) *cobra.Command {
 			return backUpProject(cmd.Context(), c, t.project, w)
 		}
 
-		change, err := c.mesh().BackUp(cmd.Context(), t.String())
-		if err != nil {
-			return err
-		}
-
 		saved := []topology.CopyData{}
-		if !w.detach {
-			result, err := change.Wait(cmd.Context(), w.timeout)
+		for _, owner := range c.findVolumeUser(cmd.Context(), t.target).backedUp() {
+			data, err := backUpTarget(cmd.Context(), c, owner, w)
 			if err != nil {
 				return err
 			}
-			for _, d := range result.Apps[0].Data {
-				if d.Backup != nil && (t.copy == "" || d.Copy == t.String() || d.Backup.Series != "") {
-					saved = append(saved, d)
-				}
-			}
+			saved = append(saved, data...)
 		}
 
 		if w.detach && !w.format.isJSON() {
@@ -268,4 +268,22 @@ func backUpNowCommand(c *cli) *cobra.Command {
 		return printBackedUp(c, saved, w.format)
 	}
 	return cmd
+}
+
+// backUpTarget requests a backup of an app or a copy. Unless w detaches, it waits, and returns the data that was backed up.
+func backUpTarget(ctx context.Context, c *cli, t target, w waitFlags) (saved []topology.CopyData, _ error) {
+	change, err := c.mesh().BackUp(ctx, t.String())
+	if err != nil || w.detach {
+		return nil, err
+	}
+	result, err := change.Wait(ctx, w.timeout)
+	if err != nil {
+		return nil, err
+	}
+	for _, d := range result.Apps[0].Data {
+		if d.Backup != nil && (t.copy == "" || d.Copy == t.String() || d.Backup.Series != "") {
+			saved = append(saved, d)
+		}
+	}
+	return saved, nil
 }

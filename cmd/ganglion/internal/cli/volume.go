@@ -73,7 +73,8 @@ func listVolumesCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// statusOfSelection returns the status of the app or project with that name, or of all apps for "".
+// statusOfSelection returns the status of the app or project with that name, or of all apps for "". An app comes
+// with those whose volumes it mounts.
 func statusOfSelection(ctx context.Context, c *cli, name string) (apps []topology.AppStatus, err error) {
 	var s appSelection
 	if name != "" {
@@ -85,7 +86,18 @@ func statusOfSelection(ctx context.Context, c *cli, name string) (apps []topolog
 	if apps, _, err = c.mesh().StatusAfter(ctx, s.app, ""); s.project != "" {
 		apps = appsInProject(apps, s.project)
 	}
-	return apps, err
+	if err != nil {
+		return apps, err
+	}
+
+	for _, lender := range c.findVolumeUser(ctx, s.target).lenders {
+		st, err := c.mesh().Status(ctx, lender.Name)
+		if err != nil {
+			return apps, err
+		}
+		apps = append(apps, st)
+	}
+	return apps, nil
 }
 
 func printVolumes(c *cli, list []topology.CopyData, now time.Time) {
