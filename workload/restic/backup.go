@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -45,20 +46,20 @@ type Backup struct {
 // Backup makes a snapshot. If the repository is missing and r.Known is nil, it initialises the repository first, as Init
 // does. A file that cannot be read fails the backup.
 func (r Repository) Backup(ctx context.Context, b Backup) (Snapshot, error) {
-	for run := 1; ; run++ {
-		s, err := r.backupOnce(ctx, b, run < maxRuns)
-		if err == nil || !err.repeat {
-			return s, r.annotateAndRedact("back up "+escapeTag(b.Name)+" to", err)
-		}
+	backUp := r.backupOnce
+	if b.InUse {
+		backUp = r.backUpFilesInUse
 	}
+	var s Snapshot
+	err := b.validate()
+	if err == nil {
+		s, err = backUp(ctx, b)
+	}
+	return s, r.annotateAndRedact("back up "+escapeTag(b.Name)+" to", err)
 }
 
-// backupOnce runs restic's backup once. If mayRepeat is set and a directory vanishes during the run, it stops and returns an
-// Error whose repeat field is set.
-func (r Repository) backupOnce(ctx context.Context, b Backup, mayRepeat bool) (Snapshot, *Error) {
-	if err := b.validate(); err != nil {
-		return Snapshot{}, err
-	}
+// backupOnce runs restic's backup once.
+func (r Repository) backupOnce(ctx context.Context, b Backup) (Snapshot, *Error) {
 	before, err := r.openOrInit(ctx)
 	if err != nil {
 		return Snapshot{}, err
@@ -83,13 +84,9 @@ func (r Repository) backupOnce(ctx context.Context, b Backup, mayRepeat bool) (S
 		args = append(args, "--stdin", "--stdin-filename="+DumpName, "--tag="+dumpTag)
 	}
 
-	var inUse *vanishedFileTracker
-	if b.InUse {
-		inUse = newVanishedFileTracker(ctx, b.Dir, b.Paths, mayRepeat)
-	}
 	err = r.run(ctx, command{
 		input: b.Dump, urgent: s.Dump, // a dump runs at normal priority, so that its transaction does not stay open long
-		args: slices.Concat([]string{"backup"}, args, []string{"--"}, b.Paths), dir: b.Dir, inUse: inUse, progress: b.Progress,
+		args: slices.Concat([]string{"backup"}, args, []string{"--"}, b.Paths), dir: b.Dir, inUse: b.InUse, progress: b.Progress,
 		line: func(line []byte) {
 			var m jsonMessage
 			if json.Unmarshal(line, &m) == nil && m.Type == "summary" && snapshotID().MatchString(m.SnapshotID) {
@@ -106,8 +103,6 @@ func (r Repository) backupOnce(ctx context.Context, b Backup, mayRepeat bool) (S
 		return Snapshot{}, err
 	case s.ID == "":
 		return Snapshot{}, &Error{Cause: "restic named no snapshot", Remedy: RemedyOld}
-	case inUse != nil:
-		s.Vanished = inUse.vanished
 	}
 	return s, nil
 }
@@ -134,19 +129,31 @@ func (b Backup) validate() *Error {
 // failure.Remedy.
 func (r Repository) forgetIncompleteSnapshot(ctx context.Context, s Snapshot, before []Snapshot, failure *Error) {
 	after, err := r.listSnapshots(ctx)
-	for _, found := range after {
-		switch {
-		case found.BackupSource != s.BackupSource || !found.Taken.Equal(s.Taken) || slices.Contains(before, found):
-		case r.AppendOnly:
-			err = &Error{Cause: "the repository is append-only"}
-		default:
-			err = cmp.Or(r.run(ctx, command{args: []string{"forget", "--quiet", found.ID}}), err)
-		}
+	if err == nil {
+		err = r.forgetIncomplete(ctx, slices.DeleteFunc(after, func(found Snapshot) bool {
+			return found.BackupSource != s.BackupSource || !found.Taken.Equal(s.Taken) || slices.Contains(before, found)
+		}))
 	}
-	if err != nil && !failure.repeat { // a repeated backup needs no warning: its snapshot supersedes the incomplete one
-		failure.Remedy = fmt.Sprintf("an incomplete snapshot of %s UTC may remain (%s): remove it with `restic forget`, then %s",
-			s.Taken.Format(time.DateTime), r.redact(err.Cause), failure.Remedy)
+	if err != nil {
+		r.warnOfIncompleteSnapshot(failure, s, err)
 	}
+}
+
+// forgetIncomplete forgets incomplete snapshots, if the storage allows that.
+func (r Repository) forgetIncomplete(ctx context.Context, list []Snapshot) *Error {
+	switch {
+	case len(list) == 0:
+		return nil
+	case r.AppendOnly:
+		return &Error{Cause: "the repository is append-only"}
+	}
+	return r.forget(ctx, list)
+}
+
+// warnOfIncompleteSnapshot adds to the remedy of a failed backup that its snapshot could not be forgotten.
+func (r Repository) warnOfIncompleteSnapshot(failure *Error, s Snapshot, forgetErr *Error) {
+	warning := fmt.Sprintf("an incomplete snapshot of %s UTC may remain (%s): remove it with `restic forget`", s.Taken.Format(time.DateTime), r.redact(forgetErr.Cause))
+	failure.Remedy = strings.TrimSuffix(warning+", then "+failure.Remedy, ", then ")
 }
 
 // Init initialises a missing repository, and checks that the password opens it. It never initialises a repository that has

@@ -41,7 +41,6 @@ type Error struct {
 	err            error // the context's error, if the context has ended the operation
 	noRepository   bool  // the storage answers, and has no repository
 	incomplete     bool  // a backup could not read a file
-	repeat         bool  // the backup is to begin again
 	lockFailed     bool  // restic could not take its lock
 	lockExpired    bool  // the lock that blocks restic is older than lockExpiry
 	removalRefused bool  // the storage refuses to remove a file; restic may report success

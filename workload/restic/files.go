@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 // File is an entry of a snapshot.
@@ -31,24 +32,42 @@ func (r Repository) Files(ctx context.Context, id, path string, recursive bool, 
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var refused error
-	err := r.run(ctx, command{
-		args: []string{"ls", "--json", "--no-lock", fmt.Sprint("--recursive=", recursive), id, "/" + path}, urgent: true,
-		line: func(line []byte) {
-			var f File
-			if json.Unmarshal(line, &f) != nil || f.Path == "" || refused != nil { // the first line describes the snapshot
-				return
-			}
-			if f.Path = strings.TrimPrefix(f.Path, "/"); path != "" && !strings.HasPrefix(f.Path+"/", path+"/") {
-				return
-			}
-			if refused = each(f); refused != nil {
-				stop()
-			}
-		},
+	err := r.listEntries(ctx, id, path, recursive, true, func(f File) {
+		if refused != nil || path != "" && !strings.HasPrefix(f.Path+"/", path+"/") {
+			return
+		}
+		if refused = each(f); refused != nil {
+			stop()
+		}
 	})
 
 	if refused != nil {
 		return refused
 	}
 	return r.annotateAndRedact(op, err)
+}
+
+// listEntries runs restic ls. The paths that it passes on are as restic's JSON has them: see asInJSON.
+func (r Repository) listEntries(ctx context.Context, id, path string, recursive, urgent bool, each func(File)) *Error {
+	return r.run(ctx, command{
+		args: []string{"ls", "--json", "--no-lock", fmt.Sprint("--recursive=", recursive), id, "/" + path}, urgent: urgent, maxLine: maxEntryLine,
+		line: func(line []byte) {
+			var f File
+			if json.Unmarshal(line, &f) == nil && f.Path != "" { // the first line describes the snapshot
+				f.Path = strings.TrimPrefix(f.Path, "/")
+				each(f)
+			}
+		},
+	})
+}
+
+// maxEntryLine is enough for a line of restic ls in which JSON escapes each byte of the longest path.
+const maxEntryLine = 64 << 10
+
+// asInJSON returns a path as restic's JSON has it, with U+FFFD for each byte that is not UTF-8.
+func asInJSON(path string) string {
+	if utf8.ValidString(path) {
+		return path
+	}
+	return string([]rune(path))
 }

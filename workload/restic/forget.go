@@ -42,14 +42,25 @@ func (r RetentionPolicy) Expired(list []Snapshot) (expired []Snapshot) {
 // Forget removes snapshots. Their data stays until Prune. Like Prune and Check, it needs an exclusive lock on the
 // repository, so it fails with KindLocked while a backup runs.
 func (r Repository) Forget(ctx context.Context, list []Snapshot) error {
+	if len(list) == 0 {
+		return nil
+	}
+	err := r.verifyRepository(ctx)
+	if err == nil {
+		err = r.forget(ctx, list)
+	}
+	return r.annotateAndRedact("forget old snapshots in", err)
+}
+
+func (r Repository) forget(ctx context.Context, list []Snapshot) *Error {
 	const atOnce = 4096 // number of snapshot ids that fit on any command line
 	for part := range slices.Chunk(list, atOnce) {
 		args := []string{"forget", "--quiet", "--"}
 		for _, s := range part {
 			args = append(args, s.ID)
 		}
-		if err := r.verifyAndRun(ctx, command{args: args}); err != nil {
-			return r.annotateAndRedact("forget old snapshots in", err)
+		if err := r.run(ctx, command{args: args}); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -7,11 +7,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/maphash"
-	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -41,95 +38,65 @@ func (v VanishedFiles) String() string {
 	return fmt.Sprintf("it lacks %d files that were removed meanwhile, such as %s", v.Count, v.Example)
 }
 
-// vanishedFileTracker tracks the files and directories that a running app deletes or renames while restic is backing them
-// up.
-type vanishedFileTracker struct {
-	dir       string
-	mayRepeat bool
-	vanished  VanishedFiles
+// backUpFilesInUse makes a snapshot of files that a program writes to, and compares it with a listing from before. If the
+// snapshot lacks a directory, it is forgotten and the backup begins again, because the directory may have been renamed.
+func (r Repository) backUpFilesInUse(ctx context.Context, b Backup) (Snapshot, *Error) {
+	root, openErr := os.OpenRoot(b.Dir)
+	if openErr != nil {
+		return Snapshot{}, &Error{Cause: openErr.Error(), Remedy: remedySource}
+	}
+	defer root.Close()
 
-	// Hash seed for the set of directories below. The set shows whether a vanished path was a directory, which restic does
-	// not report.
-	seed        maphash.Seed
-	directories map[uint64]bool // directories that existed before the run, by the hash of their path
-}
+	var incomplete []Snapshot // the snapshots of this call that are still to be forgotten
+	for run := 1; ; run++ {
+		expected := listFiles(ctx, root, b.Paths)
+		s, err := r.backupOnce(ctx, b)
+		if err == nil {
+			err = r.listEntries(ctx, s.ID, "", true, false, func(f File) { expected.markSaved(f.Path) })
+		}
+		if err == nil {
+			s.Vanished = expected.missing()
+		}
 
-func newVanishedFileTracker(ctx context.Context, dir string, paths []string, mayRepeat bool) *vanishedFileTracker {
-	t := &vanishedFileTracker{dir: dir, mayRepeat: mayRepeat, seed: maphash.MakeSeed(), directories: map[uint64]bool{}}
-	for _, top := range paths {
-		_ = filepath.WalkDir(filepath.Join(dir, top), func(path string, e fs.DirEntry, err error) error { // ignore errors: restic will hit the same ones and report them
-			if err == nil && e.IsDir() {
-				t.directories[maphash.String(t.seed, path)] = true
+		accepted := err == nil && (!s.Vanished.Directory || run == maxRuns)
+		if !accepted && s.ID != "" {
+			incomplete = append(incomplete, s)
+		}
+		forgetErr := r.forgetIncomplete(ctx, incomplete)
+		if forgetErr == nil {
+			incomplete = nil
+		}
+
+		switch {
+		case accepted: // an incomplete snapshot that remains needs no warning, because this one is later
+			return s, nil
+		case err != nil:
+			if forgetErr != nil {
+				r.warnOfIncompleteSnapshot(err, incomplete[len(incomplete)-1], forgetErr)
 			}
-			return ctx.Err()
-		})
+			return Snapshot{}, err
+		}
 	}
-	return t
 }
 
-// recordVanished records an entry that has vanished during the run of restic that started at the given time. It returns an
-// error if the backup has to begin again.
-func (t *vanishedFileTracker) recordVanished(path string, backupStart time.Time) *Error {
-	t.vanished.Count++
-	if t.vanished.Directory {
-		return nil
-	}
-
-	directory, found := t.vanishedDirectory(path, backupStart)
-	if found && t.mayRepeat {
-		return &Error{Cause: "a directory has vanished", incomplete: true, repeat: true}
-	}
-	if found {
-		path = directory
-	}
-	if found || t.vanished.Example == "" {
-		t.vanished.Example, _ = filepath.Rel(t.dir, path)
-		t.vanished.Directory = found
-	}
-	return nil
-}
-
-// vanishedDirectory reports whether a path vanished because a whole directory was removed or renamed. It returns that
-// directory, which is either the path itself or its parent.
-func (t *vanishedFileTracker) vanishedDirectory(path string, backupStart time.Time) (directory string, found bool) {
-	parent := filepath.Dir(path)
-	if _, err := os.Lstat(parent); err != nil {
-		return parent, true
-	}
-	return path, t.directories[maphash.String(t.seed, path)] || hasRenamedDirectory(parent, backupStart)
-}
-
-// hasRenamedDirectory reports whether a subdirectory of dir has been renamed since the given time. It checks the ctime,
-// because a rename does not change the mtime.
-func hasRenamedDirectory(dir string, since time.Time) bool {
-	const mostEntries = 4096 // a spool directory may have millions of entries, and many of them vanish
-	f, err := os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	entries, _ := f.ReadDir(mostEntries) // the error is ignored: an empty directory returns io.EOF
-	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-		var st unix.Stat_t
-		return e.IsDir() && (unix.Lstat(filepath.Join(dir, e.Name()), &st) != nil || st.Ctim != st.Mtim && time.Unix(st.Ctim.Unix()).After(since))
-	})
-}
-
-// vanishedPath returns the path that an error line of restic names, and reports whether that entry was removed after the
-// given start time. restic 0.14 names no cause, so the file system is checked: the entry must be missing or newly created.
-func vanishedPath(line []byte, dir string, backupStart time.Time) (path string, gone bool) {
+// isAboutVanishedEntry reports whether a line is restic's error about an entry that was removed after the given start time.
+// restic 0.14 names no cause, so the file system is checked.
+func isAboutVanishedEntry(line []byte, dir string, backupStart time.Time) bool {
 	var m jsonMessage
 	if json.Unmarshal(line, &m) != nil || m.Type != "error" || m.During != "archival" || m.Item == "" {
-		return "", false
+		return false
 	}
-	if path = m.Item; !filepath.IsAbs(path) {
-		path = filepath.Join(dir, path)
-	}
+	// The item is a path of this host, a path relative to dir, or a path in the snapshot, which also begins with a slash.
+	return isGone(filepath.Join(dir, m.Item), backupStart) && (!filepath.IsAbs(m.Item) || isGone(m.Item, backupStart))
+}
+
+// isGone reports whether a path is missing, or was created after the given time.
+func isGone(path string, since time.Time) bool {
 	var st unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BTIME, &st); err != nil {
-		return path, errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR)
+		return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR)
 	}
-	return path, st.Mask&unix.STATX_BTIME != 0 && time.Unix(st.Btime.Sec, int64(st.Btime.Nsec)).After(backupStart)
+	return st.Mask&unix.STATX_BTIME != 0 && time.Unix(st.Btime.Sec, int64(st.Btime.Nsec)).After(since)
 }
 
 // remountNoSymlinkFollow gives this thread a mount of dir in which no symbolic link can be followed. A program could otherwise

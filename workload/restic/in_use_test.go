@@ -4,6 +4,7 @@ package restic
 
 import (
 	"os"
+	"os/exec"
 	"strings"
 	"sync"
 	"testing"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
+	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
 // backUpWhile makes a backup of files in use. A lease holds restic at state/file while change runs.
@@ -60,25 +62,99 @@ func TestBackupBeginsAgainIfADirectoryIsRenamed(t *testing.T) {
 	}
 }
 
-func TestLastRunNamesTheDirectoryThatItLacks(t *testing.T) {
-	dir, began := t.TempDir(), time.Now().Add(-time.Second)
-	tree := newVanishedFileTracker(t.Context(), dir, []string{"."}, false)
-	for _, path := range []string{"file", "album/photo", "other"} {
-		if err := tree.recordVanished(dir+"/"+path, began); err != nil {
-			t.Fatal(err)
+// No version of restic reports this: the directory is gone before restic reads its parent.
+func TestBackupBeginsAgainIfADirectoryMovesBehindRestic(t *testing.T) {
+	r, b := quick(t), source(t, db)
+	must(t, os.MkdirAll(b.Dir+"/state/albums", 0o700))
+	must(t, os.MkdirAll(b.Dir+"/state/incoming/today/photo", 0o700))
+	r.AppendOnly = true // the first snapshot stays
+	made, files := backUpWhile(t, r, b, func() { must(t, os.Rename(b.Dir+"/state/incoming/today", b.Dir+"/state/albums/new")) })
+	if !strings.Contains(files, "/state/albums/new/photo") || made.Vanished != (VanishedFiles{}) {
+		t.Errorf("the snapshot has %s; %q", files, made.Vanished)
+	}
+	if list, err := r.Snapshots(t.Context()); len(list) != 2 || list[1].ID != made.ID {
+		t.Errorf("the repository has %+v, %v; want %s last", list, err, made.ID)
+	}
+}
+
+func TestUnusualEntriesAreNotMissed(t *testing.T) {
+	r, b := quick(t), source(t, db)
+	for _, dir := range []string{"caf\xe8", "caf\xe9", "line\nbreak ", strings.Repeat(strings.Repeat("<", 250)+"/", 14)} {
+		must(t, os.MkdirAll(b.Dir+"/state/"+dir+"/\xff", 0o700))
+	}
+	must(t, unix.Mknod(b.Dir+"/state/socket", unix.S_IFSOCK|0o600, 0))
+	must(t, unix.Mkfifo(b.Dir+"/state/pipe", 0o600))
+	must(t, os.Symlink("nowhere", b.Dir+"/state/link"))
+	must(t, os.MkdirAll(b.Dir+"/volumes/data/empty", 0o700))
+	must(t, os.WriteFile(b.Dir+"/volumes/record", nil, 0o600))
+	b.InUse, b.Paths = true, []string{"state", "volumes/data", "volumes/record"}
+	if made, err := r.Backup(t.Context(), b); err != nil || made.Vanished != (VanishedFiles{}) {
+		t.Errorf("got %+v, %v", made.Vanished, err)
+	}
+}
+
+func TestListingNamesWhatASnapshotLacks(t *testing.T) {
+	for script, want := range map[string]VanishedFiles{
+		"rm album/photo":                   {Count: 1, Example: "state/album/photo"},
+		"rm album/photo; : >album/photo":   {Count: 1, Example: "state/album/photo"},
+		"mv album old":                     {Count: 1, Example: "state/album", Directory: true},
+		"mv album old; mkdir album":        {Count: 1, Example: "state/album", Directory: true},
+		"mv album elsewhere; mv el* album": {Count: 1, Example: "state/album", Directory: true},
+	} {
+		dir := source(t, db).Dir
+		must(t, os.Mkdir(dir+"/state/album", 0o700))
+		must(t, os.WriteFile(dir+"/state/album/photo", nil, 0o600))
+		root, err := os.OpenRoot(dir)
+		must(t, err)
+		defer root.Close()
+		l := listFiles(t.Context(), root, []string{"state"})
+		waittest.Until(t, "the coarse clock of files to pass the listing", func() bool {
+			var now unix.Timespec
+			return unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &now) == nil && time.Unix(now.Unix()).After(l.began)
+		})
+
+		output(t, exec.Command("sh", "-ec", `cd "$0/state"; `+script, dir))
+		for _, path := range []string{"state", "state/album", "state/file", "state/new"} {
+			l.markSaved(path)
+		}
+		if got := l.missing(); got != want {
+			t.Errorf("%s: got %#v, want %#v", script, got, want)
 		}
 	}
-	if want := (VanishedFiles{Count: 3, Example: "album", Directory: true}); tree.vanished != want {
-		t.Errorf("%+v, want %+v", tree.vanished, want)
+}
+
+// Before each run, a script renames the directory that the listing has just seen.
+func TestLastRunNamesTheDirectoryThatItLacks(t *testing.T) {
+	r, b := Repository{Location: restictest.Quick(t), Password: restictest.Password}, source(t, db)
+	must(t, os.Mkdir(b.Dir+"/state/album", 0o700))
+	wrapRestic(t, `case $* in *backup*) mv state/album* "$(echo state/album*)+" ;; esac`)
+	b.InUse = true
+	made, err := r.Backup(t.Context(), b)
+	if want := (VanishedFiles{Count: 1, Example: "state/album" + strings.Repeat("+", maxRuns-1), Directory: true}); err != nil || made.Vanished != want {
+		t.Errorf("got %#v, %v; want %#v", made.Vanished, err, want)
+	}
+	if left, _ := os.ReadDir(r.Location + "/snapshots"); len(left) != 1 {
+		t.Errorf("the repository has %d snapshots", len(left))
+	}
+}
+
+func TestSnapshotThatCannotBeComparedIsForgotten(t *testing.T) {
+	r, b := Repository{Location: restictest.Quick(t), Password: restictest.Password}, source(t, db)
+	wrapRestic(t, `case $* in *" ls "*) echo Fatal: out of luck >&2; exit 1 ;; esac`)
+	b.InUse = true
+	_, err := r.Backup(t.Context(), b)
+	wantError(t, err, KindOther, "out of luck")
+	if left, _ := os.ReadDir(r.Location + "/snapshots"); len(left) != 0 {
+		t.Errorf("the repository has %d snapshots", len(left))
 	}
 }
 
 // A file that is there, and that restic cannot read, fails the backup.
 func TestOnlyARemovedFileHasVanished(t *testing.T) {
 	dir := source(t, db).Dir
-	for item, want := range map[string]bool{"state/file": false, "state/gone": true, dir + "/state/file/below": true} {
+	for item, want := range map[string]bool{"state/file": false, "/state/file": false, "state/gone": true, dir + "/state/file/below": true} {
 		line := `{"message_type":"error","error":{},"during":"archival","item":"` + item + `"}`
-		if _, got := vanishedPath([]byte(line), dir, time.Now().Add(time.Second)); got != want {
+		if got := isAboutVanishedEntry([]byte(line), dir, time.Now().Add(time.Second)); got != want {
 			t.Errorf("%s has vanished: %t, want %t", item, got, want)
 		}
 	}

@@ -55,6 +55,14 @@ func byHand(r Repository, args ...string) *exec.Cmd {
 	return cmd
 }
 
+// wrapRestic makes each run of restic begin with a script, in which $restic is the real one. The test cannot be parallel.
+func wrapRestic(t *testing.T, script string) {
+	dir := t.TempDir()
+	must(t, os.WriteFile(dir+"/real", []byte(restictest.Prompt(exec.Command("restic").Path)), 0o755))
+	must(t, os.WriteFile(dir+"/restic", fmt.Appendf(nil, "#!/bin/sh\nrestic=%s/real\n%s\nexec $restic \"$@\"\n", dir, script), 0o755))
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+}
+
 func output(t *testing.T, cmd *exec.Cmd) string {
 	t.Helper()
 	out, err := cmd.CombinedOutput()

@@ -37,7 +37,7 @@ const (
 type command struct {
 	args     []string
 	dir      string
-	inUse    *vanishedFileTracker                   // set if a program writes to the files in dir
+	inUse    bool                                   // set if a program writes to the files in dir
 	urgent   bool                                   // run at normal priority
 	line     func(line []byte)                      // gets standard output; may be nil
 	raw      io.Writer                              // if set, gets standard output unsplit, instead of the line callback
@@ -149,13 +149,9 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 	began, skipped := time.Now(), false
 	stdout := &lineWriter{maxLen: cmp.Or(c.maxLine, maxLine), onLine: c.handleOutput}
 	stderr := &lineWriter{maxLen: maxLine, onLine: func(line []byte) {
-		var err *Error
-		if path, gone := vanishedPath(line, c.dir, began); gone && c.inUse != nil {
-			skipped, err = true, c.inUse.recordVanished(path, began)
-		} else {
-			err = errLog.add(line)
-		}
-		if err != nil && (verdict == nil || err.incomplete && !verdict.incomplete) {
+		if c.inUse && isAboutVanishedEntry(line, c.dir, began) {
+			skipped = true
+		} else if err := errLog.add(line); err != nil && (verdict == nil || err.incomplete && !verdict.incomplete) {
 			verdict = err
 			stop(err)
 		}
@@ -244,7 +240,7 @@ func runOnOwnThread(cmd *exec.Cmd, c command) error {
 	result := make(chan error, 1)
 	go program.RunOnDedicatedThread(func() {
 		_, err := program.ConfineThread(program.Confinement{Plain: true})
-		if c.inUse != nil {
+		if c.inUse {
 			remountNoSymlinkFollow(c.dir)
 		}
 		if err == nil && c.unlocks {
