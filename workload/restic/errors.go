@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 	"unicode"
 
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
@@ -41,8 +40,6 @@ type Error struct {
 	err            error // the context's error, if the context has ended the operation
 	noRepository   bool  // the storage answers, and has no repository
 	incomplete     bool  // a backup could not read a file
-	lockFailed     bool  // restic could not take its lock
-	lockExpired    bool  // the lock that blocks restic is older than lockExpiry
 	removalRefused bool  // the storage refuses to remove a file; restic may report success
 }
 
@@ -58,6 +55,10 @@ const (
 	remedySource  = "check the file and its disk, and back up again"
 	remedyDamaged = "run `restic check --read-data`, and follow restic's troubleshooting guide"
 	remedyUnknown = "try the same with restic itself"
+
+	causePassword  = "the password is wrong"
+	remedyPassword = "set the password with which the repository was initialised"
+	remedyRemoval  = "allow the removal of files, or declare the target with append_only = true"
 )
 
 // annotateAndRedact adds the operation and the repository to e, and removes secrets from it. Every error leaves the package
@@ -83,14 +84,14 @@ func oneLine(s string) string {
 }
 
 // errorPatterns maps the messages of restic, ssh and the storage servers to kinds of failures, the most specific first.
-// Matching text is necessary because restic has exit codes for only a few causes, and only since 0.17.
+// Matching text is necessary because restic has exit codes for only a few causes, and only since 0.17. A message that matches
+// no pattern still fails the operation, with a less specific remedy.
 var errorPatterns = []struct {
 	words         func() *regexp.Regexp
 	kind          Kind
 	cause, remedy string // if cause is empty, the matching line of restic's output is used
 }{
-	{lazyregexp.New(`wrong password or no key found`), KindPassword,
-		"the password is wrong", "set the password with which the repository was initialised"},
+	{lazyregexp.New(`wrong password or no key found`), KindPassword, causePassword, remedyPassword},
 	{lazyregexp.New(`config or key \w+ is damaged|repository already contains keys`), KindDamaged,
 		"a key does not fit the repository's config, as after two hosts have initialised it at once",
 		"if the repository is new, empty it and back up from one host first; otherwise see restic's troubleshooting guide"},
@@ -111,21 +112,18 @@ var errorPatterns = []struct {
 }
 
 var (
-	lockHolder = lazyregexp.New(`already locked (?:exclusively )?by (PID \d+ on \S*)(?s:.*?lock was created at ([\d-]+ [\d:]+)(?: \((\S+) ago\))?)?`)
+	lockHolder = lazyregexp.New(`already locked (?:exclusively )?by (PID \d+ on \S*)(?s:.*?lock was created at ([\d-]+ [\d:]+))?`)
 	noConfig   = lazyregexp.New(`(?i)repository does not exist|(unable to open config file: |^Stat\(<config/>\)).*(no such file|(config/>|key|bucket|file|object) does(n't| not) exist|(blob|object )not ?found|: 404\b)`)
 )
 
 // classifyStderr explains a failure by the lines that restic wrote to its standard error.
 func classifyStderr(lines []string) *Error {
 	all := strings.Join(lines, "\n")
-	if m := lockHolder().FindStringSubmatch(all); m != nil {
-		age, _ := time.ParseDuration(m[3])
-		return &Error{Kind: KindLocked, lockFailed: true, lockExpired: age > lockExpiry,
-			Cause:  fmt.Sprintf("%s has held a lock since %s UTC", m[1], cmp.Or(m[2], "an unknown time")),
-			Remedy: "try again later: a dead process's lock expires after 30 minutes; if no restic uses the repository, run `restic unlock --remove-all`"}
+	if lockHolder().MatchString(all) {
+		return lockedError(all)
 	}
 
-	e := &Error{Cause: "restic gave no reason", Remedy: remedyUnknown, lockFailed: strings.Contains(all, "unable to create lock")}
+	e := &Error{Cause: "restic gave no reason", Remedy: remedyUnknown}
 	for _, sign := range errorPatterns {
 		if i := slices.IndexFunc(lines, sign.words().MatchString); i >= 0 {
 			e.Kind, e.Cause, e.Remedy = sign.kind, cmp.Or(sign.cause, stripNoise(lines[i])), sign.remedy
@@ -134,7 +132,7 @@ func classifyStderr(lines []string) *Error {
 	}
 
 	if noConfig().MatchString(all) {
-		return &Error{Cause: "there is no repository", Remedy: "check the location", noRepository: true}
+		return noRepositoryError()
 	}
 	if len(lines) > 0 {
 		i := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, "Fatal: ") })
@@ -142,6 +140,20 @@ func classifyStderr(lines []string) *Error {
 			i = len(lines) - 1
 		}
 		e.Cause = stripNoise(lines[i])
+	}
+	return e
+}
+
+func noRepositoryError() *Error {
+	return &Error{Cause: "there is no repository", Remedy: "check the location", noRepository: true}
+}
+
+// lockedError returns the error for a locked repository. It names the holder of the lock, if restic's message does.
+func lockedError(message string) *Error {
+	e := &Error{Kind: KindLocked, Cause: "another restic holds a lock",
+		Remedy: "try again later: a dead process's lock expires after 30 minutes; if no restic uses the repository, run `restic unlock --remove-all`"}
+	if m := lockHolder().FindStringSubmatch(message); m != nil {
+		e.Cause = fmt.Sprintf("%s has held a lock since %s UTC", m[1], cmp.Or(m[2], "an unknown time"))
 	}
 	return e
 }

@@ -63,5 +63,13 @@ func (r Repository) forget(ctx context.Context, list []Snapshot) *Error {
 			return err
 		}
 	}
-	return nil
+
+	// restic may report success although the storage has refused a removal.
+	left, err := r.listSnapshots(ctx)
+	for _, s := range left {
+		if slices.ContainsFunc(list, func(forgotten Snapshot) bool { return forgotten.ID == s.ID }) {
+			return &Error{Kind: KindDenied, Cause: "the storage has not removed snapshot " + s.ID, Remedy: remedyRemoval}
+		}
+	}
+	return err
 }

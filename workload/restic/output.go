@@ -98,7 +98,7 @@ func (l *stderrLog) add(line []byte) *Error {
 	}
 
 	if refusedRemoval().MatchString(text) {
-		return &Error{Kind: KindDenied, Cause: stripNoise(text), Remedy: "allow the removal of files, or declare the target with append_only = true", removalRefused: true}
+		return &Error{Kind: KindDenied, Cause: stripNoise(text), Remedy: remedyRemoval, removalRefused: true}
 	}
 	if found := retryLine().FindStringSubmatch(text); found != nil {
 		if noConfig().MatchString(text) { // fail at once, because restic 0.18 keeps retrying a missing bucket
@@ -126,7 +126,6 @@ func retriedRequestError(line string) *Error {
 	if e.Kind == KindOther {
 		e.Kind, e.Remedy = KindUnreachable, remedyReach
 	}
-	e.lockFailed = strings.HasPrefix(line, "Save(<lock/")
 	return e
 }
 

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -36,7 +37,7 @@ type Repository struct {
 	// SSHKey and KnownHosts are the contents of those files, for sftp. Without them ssh uses the
 	// files of this process's user. It never prompts.
 	SSHKey, KnownHosts string
-	CacheDir           string              // restic's cache; not used if this is empty or its disk is nearly full
+	CacheDir           string              // restic's cache, and the records of its runs; not used if this is empty or its disk is nearly full
 	Known              *ExpectedRepository // set if the repository was opened before; if nil, it may not exist yet
 	AppendOnly         bool                // the storage forbids deletions, so incomplete snapshots cannot be cleaned up
 
@@ -202,11 +203,16 @@ func (r Repository) restore(ctx context.Context, id, dir string, c command) erro
 	if r.supportsSparse(ctx) {
 		c.args = append(c.args, "--sparse")
 	}
-	err := r.verifyAndRun(ctx, c)
-	// If the repository cannot be locked, retry without a lock. A dead host's lock, a full disk or read-only credentials
-	// must not prevent a restore. This is safe: the lock only keeps a prune from running, and restic verifies all data that
-	// it reads.
-	if err != nil && err.lockFailed && (c.urgent || err.Kind != KindLocked) {
+	if err := r.verifyRepository(ctx); err != nil {
+		return r.annotateAndRedact(op, err)
+	}
+
+	entries := countEntries(dir)
+	err := r.run(ctx, c)
+	// If restic has failed before it wrote anything, it may have been unable to lock the repository, so retry without a lock.
+	// A dead host's lock, a full disk or read-only credentials must not prevent a restore. This is safe: the lock only keeps
+	// a prune from running, and restic verifies all data that it reads.
+	if err != nil && ctx.Err() == nil && countEntries(dir) == entries && (c.urgent || err.Kind != KindLocked) {
 		c.args = append(c.args, "--no-lock")
 		err = r.run(ctx, c)
 	}
@@ -215,6 +221,12 @@ func (r Repository) restore(ctx context.Context, id, dir string, c command) erro
 		err.Remedy = "free some space on this host"
 	}
 	return r.annotateAndRedact(op, err)
+}
+
+// countEntries returns the number of entries of a directory, or 0 if it is missing.
+func countEntries(dir string) int {
+	entries, _ := os.ReadDir(dir)
+	return len(entries)
 }
 
 // Dump writes a file of a snapshot to w, or a directory as a tar stream. It writes to no disk, and takes no lock. It does

@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -45,9 +46,10 @@ type command struct {
 	maxLine  int                                    // longest line of standard output, in bytes; 0 means the constant maxLine
 	progress func(done, total int64)
 
-	probe       bool           // the run only tests the storage, and is stopped after probeTimeout
-	keyless     bool           // run without the password, which saves the time to derive a key
-	unlocks     bool           // for restic unlock: make all pids seem alive, so only expired locks are removed
+	probe       bool // the run only tests the storage, and is stopped after probeTimeout
+	keyless     bool // run without the password, which saves the time to derive a key
+	unlocks     bool // for restic unlock: remove only the expired locks, and those of deadPids
+	deadPids    []int
 	longestWait time.Duration  // longest retry delay that restic may announce before it is stopped; 0: maxRetryWait
 	meter       *progressMeter // measures progress, to detect a stall; may be nil
 }
@@ -57,13 +59,18 @@ var readConfig = []string{"cat", "config", "--no-lock"}
 // noPassword is part of the error message that restic prints if it has found a repository but was given no password.
 const noPassword = "empty password"
 
-// probe returns nil if the storage answers and has a repository.
+// probe returns nil if the storage answers and has a repository. It first tries without the password, which is quicker. If
+// restic's answer to that is not understood, the exit code of a run with the password decides.
 func (r Repository) probe(ctx context.Context, longestWait time.Duration) *Error {
-	err := r.exec(ctx, command{args: readConfig, urgent: true, probe: true, keyless: true, longestWait: longestWait})
-	if err != nil && strings.Contains(err.Cause, noPassword) {
+	c := command{args: readConfig, urgent: true, probe: true, keyless: true, longestWait: longestWait}
+	switch err := r.exec(ctx, c); {
+	case err == nil || strings.Contains(err.Cause, noPassword):
 		return nil
+	case err.noRepository || err.Kind != KindOther && err.Kind != KindPassword:
+		return err
 	}
-	return err
+	c.keyless = false
+	return r.exec(ctx, c)
 }
 
 func (r Repository) verifyAndRun(ctx context.Context, c command) *Error {
@@ -73,12 +80,13 @@ func (r Repository) verifyAndRun(ctx context.Context, c command) *Error {
 	return r.run(ctx, c)
 }
 
-// run runs a restic command. If an expired lock blocks the command, run removes all expired locks and tries once more.
+// run runs a restic command. If a lock blocks the command and some locks are stale, run removes those and tries once more.
 func (r Repository) run(ctx context.Context, c command) *Error {
 	err := r.runWithWatchdog(ctx, c)
-	if err != nil && err.lockExpired {
-		_ = r.removeExpiredLocks(ctx, c.urgent) // if the lock remains, the second try reports it
-		err = r.runWithWatchdog(ctx, c)
+	if err != nil && err.Kind == KindLocked {
+		if found, _ := r.removeStaleLocks(ctx, c.urgent); found { // if a lock remains, the second try reports it
+			err = r.runWithWatchdog(ctx, c)
+		}
 	}
 	if err != nil && err.Kind == KindDamaged {
 		r.emptyCache()
@@ -168,7 +176,15 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 		defer end()
 	}
 
-	err := runOnOwnThread(cmd, c)
+	recorded := cache != "" && c.meter != nil && !slices.Contains(c.args, "--no-lock")
+	err := runOnOwnThread(cmd, c, func(pid int) {
+		if recorded {
+			r.recordRun(pid, began)
+		}
+	})
+	if recorded && cmd.ProcessState != nil && cmd.ProcessState.Exited() {
+		_ = os.Remove(runRecordPath(cache, cmd.ProcessState.Pid())) // a record that remains expires
+	}
 	stdout.flush()
 	stderr.flush()
 	switch {
@@ -184,8 +200,13 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 // write for a failing repository, and retries for a minute.
 const cacheReserve = 64 << 20
 
-// exitIncomplete is restic's exit code for a backup that could not read some files.
-const exitIncomplete = 3
+// The exit codes of restic that name a cause. Before 0.17 it has only the first.
+const (
+	exitIncomplete    = 3 // a backup could not read some files
+	exitNoRepository  = 10
+	exitLocked        = 11
+	exitWrongPassword = 12
+)
 
 var errNoAnswer = errors.New("no answer")
 
@@ -209,6 +230,12 @@ func explainFailure(ctx context.Context, err error, errLog *stderrLog) *Error {
 		return &Error{Cause: "start restic: " + err.Error(), Remedy: "check that `restic version` runs on this host"}
 	case !exit.Exited():
 		return &Error{Cause: "restic has ended by " + exit.String(), Remedy: "check whether this host has run out of memory"}
+	case exit.ExitCode() == exitNoRepository:
+		return noRepositoryError()
+	case exit.ExitCode() == exitLocked:
+		return lockedError(strings.Join(errLog.lines, "\n"))
+	case exit.ExitCode() == exitWrongPassword:
+		return &Error{Kind: KindPassword, Cause: causePassword, Remedy: remedyPassword}
 	}
 	failure := classifyStderr(errLog.lines)
 	if failure.Remedy == remedyUnknown && !strings.Contains(failure.Cause, noPassword) {
@@ -234,7 +261,7 @@ func (c command) handleOutput(line []byte) {
 
 // runOnOwnThread runs cmd without the priority and the OOM protection of this process. The starting thread lives as long as
 // the child, because the kernel sends Pdeathsig when that thread ends.
-func runOnOwnThread(cmd *exec.Cmd, c command) error {
+func runOnOwnThread(cmd *exec.Cmd, c command, started func(pid int)) error {
 	// A new session has no terminal to prompt on, and gets its own share under autogroup scheduling.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	result := make(chan error, 1)
@@ -244,13 +271,14 @@ func runOnOwnThread(cmd *exec.Cmd, c command) error {
 			remountNoSymlinkFollow(c.dir)
 		}
 		if err == nil && c.unlocks {
-			err = makeAllPidsSeemAlive()
+			err = makeOtherPidsSeemAlive(c.deadPids)
 		}
 
 		if err == nil {
 			err = cmd.Start()
 		}
 		if err == nil {
+			started(cmd.Process.Pid)
 			setChildOOMScoreAndPriority(cmd.Process.Pid, c.urgent)
 			m := cmp.Or(c.meter, &progressMeter{})
 			m.pid.Store(int64(cmd.Process.Pid))

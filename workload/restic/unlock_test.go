@@ -3,11 +3,16 @@
 package restic
 
 import (
+	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -43,12 +48,76 @@ func TestUnlockRemovesOnlyExpiredLocks(t *testing.T) {
 	waittest.Until(t, "the stop", func() bool { st, _ := program.ReadStat(stranger.Pid); return st.State == 'T' })
 	living := locks(r)
 	must(t, os.CopyFS(r.Location+"/locks", os.DirFS("testdata/expired")))
-	if err := r.removeExpiredLocks(t.Context(), true); err != nil || !slices.Equal(locks(r), living) {
+	if found, err := r.removeStaleLocks(t.Context(), true); err != nil || !found || !slices.Equal(locks(r), living) {
 		t.Errorf("%v; the locks %v are left, want %v", err, locks(r), living)
 	}
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", stranger.Pid))
 	if must(t, err); !strings.Contains(string(status), "ShdPnd:\t0000000000000000") {
 		t.Errorf("the stranger has got a signal:\n%s", status)
+	}
+}
+
+// killDump kills the restic of a dump once it has its lock, and returns the record that remains.
+func killDump(t *testing.T, r Repository) runRecord {
+	before := len(locks(r))
+	_, err := r.Backup(t.Context(), Backup{BackupSource: db, Dump: func(ctx context.Context, w io.Writer) error {
+		if _, err := w.Write(make([]byte, 4<<20)); err != nil { // more than a socket holds, so restic has its lock
+			return err
+		}
+		if err := r.RemoveLocksOfKilledRuns(ctx); err != nil || len(locks(r)) != before+1 {
+			t.Errorf("a running restic has left the locks %v: %v", locks(r), err)
+		}
+		records, _ := os.ReadDir(filepath.Join(r.CacheDir, runsDir))
+		for _, record := range records {
+			if pid, _ := strconv.Atoi(record.Name()); mayBeAlive(pid) {
+				_ = syscall.Kill(pid, syscall.SIGKILL)
+			}
+		}
+		<-ctx.Done()
+		return nil
+	}})
+	wantError(t, err, KindOther, "killed")
+	killed := killedRuns(r.CacheDir)
+	if len(killed) != 1 || len(locks(r)) != before+1 {
+		t.Fatalf("the killed runs are %+v, and the locks %v", killed, locks(r))
+	}
+	return killed[0]
+}
+
+func TestLockOfAKilledRunIsRemoved(t *testing.T) {
+	r := quick(t)
+	killDump(t, r)
+	must(t, r.Prune(t.Context()))
+
+	holdLock(t, r)
+	clone := holdLock(t, r)
+	must(t, clone.Process.Kill())
+	clone.Wait()
+	others := locks(r)
+	killDump(t, r)
+	if err := r.RemoveLocksOfKilledRuns(t.Context()); err != nil || !slices.Equal(locks(r), others) || HasKilledRuns(r.CacheDir) {
+		t.Errorf("%v; the locks %v are left, want %v; the killed runs are %+v", err, locks(r), others, killedRuns(r.CacheDir))
+	}
+}
+
+// Each change of the record makes the lock one that a clone of this machine may hold.
+func TestLockStaysUnlessTheRecordProvesItsOwner(t *testing.T) {
+	r := quick(t)
+	killed := killDump(t, r)
+	for name, change := range map[string]func(*runRecord){
+		"another boot":       func(run *runRecord) { run.PIDSpace = "another" },
+		"another hostname":   func(run *runRecord) { run.Hostname += "2" },
+		"another repository": func(run *runRecord) { run.Repository = "another" },
+		"a later run":        func(run *runRecord) { run.Started = time.Now() },
+		"an earlier run":     func(run *runRecord) { run.lastSeen = run.Started.Add(-maxUnseen) },
+	} {
+		run, path := killed, runRecordPath(r.CacheDir, killed.PID)
+		change(&run)
+		content, err := json.Marshal(run)
+		must(t, errors.Join(err, os.WriteFile(path, content, 0o600), os.Chtimes(path, run.lastSeen, run.lastSeen)))
+		if err := r.RemoveLocksOfKilledRuns(t.Context()); err != nil || len(locks(r)) != 1 {
+			t.Fatalf("%s: %v; the locks are %v", name, err, locks(r))
+		}
 	}
 }
 

@@ -51,6 +51,7 @@ func (r Repository) watchForStall(ctx context.Context, c command) *Error {
 
 	var last workDone
 	for quiet := 0; wait(ctx, stallCheckEvery); {
+		r.renewRunRecord(int(m.pid.Load()))
 		if now := m.read(); now.hasAdvancedSince(last) {
 			if quiet >= stallChecks/2 && !c.urgent {
 				m.setPriority(lowestNice, ioprioIdle)
