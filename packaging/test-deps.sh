@@ -51,6 +51,10 @@ if [ $# = 0 ]; then
 	if ! command -v minio >/dev/null 2>&1 && command -v micromamba >/dev/null 2>&1; then
 		tool minio any from_conda minio-server
 	fi
+	# The tests of workload/restic run with Debian's restic, and again with the newest.
+	if command -v micromamba >/dev/null 2>&1; then
+		tool restic any from_conda restic
+	fi
 	# The ACME authority of agent/certificates/pebbletest. Debian's is too old to advise on renewals.
 	tool pebble v2.10.3 from_go github.com/letsencrypt/pebble/v2/cmd/pebble
 	# The stock client of integration/subscribers.

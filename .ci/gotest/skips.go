@@ -23,6 +23,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"agent", "TestReflexThrottles", "needs the cpu controller of cgroups"},
 	{"agent", "TestThrottleEnds", "needs the cpu controller of cgroups"},
 	{"workload/restic", "TestRoundTripOnS3", "needs minio, which Debian lacks: make deps installs it where micromamba is"},
+	{"workload/restic", "TestAllWithTheNewestRestic", "needs the newest restic, which Debian lacks: make deps installs it where micromamba is"},
 	{"integration/install", "TestMirrorsOfDatabasesOpen/S3", "needs minio, which Debian lacks: make deps installs it where micromamba is"},
 	{"workload/signature", "TestMinisign", "needs minisign: testdata holds signatures that it made"},
 	{"consensus/planner", "TestSeededBugsAreCaught", "builds the package once for each of them: make mutants runs it"},
