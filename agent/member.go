@@ -292,6 +292,7 @@ func (m *meshMember) run(ctx context.Context) error {
 		{"stored data", m.dataMeter.Run},
 		{"host paths", m.paths.Run},
 		{"version of restic", m.watchResticVersion},
+		{"locks of restic", m.removeLocksOfKilledRestics},
 		{"identity", m.cloneGuard.Run},
 		{"leave", m.decommission.AwaitLeft},
 	}

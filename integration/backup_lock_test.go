@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
@@ -44,6 +45,40 @@ func TestMeshIsBackedUpWhileACheckWaitsForALock(t *testing.T) {
 	if h.Must("backup", "mesh"); snapshots() == before {
 		t.Error("the repository has no new backup")
 	}
+}
+
+// The agent is killed during a dump. The lock blocks none of its successor's backups, so no failure leads to its removal.
+func TestLockOfAKilledAgentIsRemoved(t *testing.T) {
+	t.Parallel()
+	const dump = `dump {
+		command = ["sh", "-c", "cd $STATE_DIR; if rm hang; then head -c 4M /dev/zero; touch locked; sleep 1000; fi; echo rows"]
+		restore = ["cat"]
+	}`
+	m := newSavingMesh(t, 1)
+	h := m.start(fmt.Sprintf(dumpedApp, "db", `run { command = ["sleep", "100000"] }`, dump))
+	h.Must("backup", "now", "db")
+	h.Must("backup", "mesh")
+
+	m.inState(h, "db", "touch hang", "")
+	var waiting sync.WaitGroup
+	defer waiting.Wait()
+	waiting.Go(func() { h.CLI("backup", "now", "db") })
+	m.inState(h, "db", "until test -e locked; do sleep 0.1; done", "")
+	h.Kill()
+	left, _ := filepath.Glob(m.repository + "/locks/*")
+	if len(left) == 0 {
+		t.Fatal("the killed restic has left no lock")
+	}
+
+	h.StartAgent()
+	rig.Await(t, func() error {
+		for _, lock := range left {
+			if _, err := os.Stat(lock); err == nil {
+				return fmt.Errorf("%s is still there", lock)
+			}
+		}
+		return nil
+	})
 }
 
 // onRefusal runs a script whenever a restic of the agent fails that needs a lock.

@@ -74,3 +74,19 @@ func (mgr *Manager) openRepository(ctx context.Context, state *topology.State, t
 	}
 	return Repository(o, func(name string, version int) ([]byte, error) { return mgr.cfg.Secret(ctx, state, name, version) }, mgr.cfg.CacheDir)
 }
+
+// RepositoriesOfVoter returns the repositories of all backup targets whose secrets this host can decrypt. It returns none
+// unless this host has the mesh's state.
+func (mgr *Manager) RepositoriesOfVoter(ctx context.Context) (list []restic.Repository) {
+	node := mgr.cfg.Raft.Node()
+	if node == nil {
+		return nil
+	}
+	state := node.State()
+	for _, t := range state.BackupTargets() {
+		if repo, err := mgr.openRepository(ctx, state, t); err == nil {
+			list = append(list, repo)
+		}
+	}
+	return list
+}
