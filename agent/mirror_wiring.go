@@ -79,11 +79,12 @@ func (m *meshMember) reportRestoreResult(ctx context.Context, id uint64, result 
 	return m.links.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name, Result: &result}, nil)
 }
 
-// backupRepository returns the restic repository of a backup target, once this host has the target's secrets.
+// backupRepository returns the restic repository of a backup target, once this host has the target's secrets. It serves the
+// work for one app. The errors of that work reach operators who may see only that app, so they do not name the location.
 func (m *meshMember) backupRepository(ctx context.Context, target topology.TargetOrder) (restic.Repository, error) {
 	ctx, cancel := context.WithTimeout(ctx, secretTimeout)
 	defer cancel()
-	return backups.Repository(target, func(name string, version int) ([]byte, error) {
+	repo, err := backups.Repository(target, func(name string, version int) ([]byte, error) {
 		for {
 			changed := m.secrets.cache.Changed()
 			if value, err := m.secrets.cache.Get(name, version); value != nil || err != nil {
@@ -96,4 +97,6 @@ func (m *meshMember) backupRepository(ctx context.Context, target topology.Targe
 			}
 		}
 	}, m.store.path(dirRestic))
+	repo.Alias = "backup target " + target.Spec.Name
+	return repo, err
 }

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -85,7 +86,48 @@ func (r Repository) redact(text string) string {
 			text = strings.ReplaceAll(text, secret, "***")
 		}
 	}
-	return userinfo().ReplaceAllString(text, "://***@")
+	if text = userinfo().ReplaceAllString(text, "://***@"); r.Alias != "" {
+		return r.hideLocation(text)
+	}
+	return text
+}
+
+var (
+	// remoteLocation splits a location into its server, or its bucket if it names no server, and its path.
+	remoteLocation = lazyregexp.New(`^\w+:(?:(?:https?:)?//)?(?:.*@)?(\[[^]]*]|[^/:]*)(?::\d+(?:/|$))?[:/]*([^?]*)`)
+	wordOfMessage  = lazyregexp.New(`[^\s"]*[^\s":,;.]`)
+)
+
+// ipAddress matches the addresses to which a server's name may resolve, as Go and ssh print them.
+const ipAddress = `\d+(\.\d+){3}|[\da-f]*::[\da-f:]*[\da-f]|[\da-f]+(:[\da-f]+){7}`
+
+// hideLocation masks each word of a message that has a part of the repository's location, or an IP address.
+func (r Repository) hideLocation(text string) string {
+	dir, local := r.localPath()
+	parts := []string{regexp.QuoteMeta(filepath.Clean(dir))}
+	if m := remoteLocation().FindStringSubmatch(r.Location); !local && m != nil {
+		server, path := strings.Trim(m[1], "[]"), strings.Trim(m[2], "/")
+		if strings.HasPrefix(r.Location, "s3:") { // messages name the bucket without the path in it
+			path, _, _ = strings.Cut(path, "/")
+		}
+		parts = []string{ipAddress}
+		if server != "" {
+			parts = append(parts, `\b`+regexp.QuoteMeta(server)+`\b`)
+		}
+		if path != "" { // a path such as "backups" may also be a plain word, so it counts only beside a separator
+			parts = append(parts, `[/:]`+regexp.QuoteMeta(path)+`\b`, `\b`+regexp.QuoteMeta(path)+`/`)
+		}
+	}
+
+	// A path may have spaces, so the parts are marked before the text is split into words.
+	const mark = "\x00"
+	text = regexp.MustCompile(strings.ToValidUTF8("(?i)"+strings.Join(parts, "|"), ".")).ReplaceAllString(text, mark)
+	return wordOfMessage().ReplaceAllStringFunc(text, func(word string) string {
+		if strings.Contains(word, mark) {
+			return "***"
+		}
+		return word
+	})
 }
 
 func (r Repository) validate() *Error {

@@ -33,7 +33,7 @@ const (
 type Error struct {
 	Kind       Kind
 	Op         string
-	Repository string // location of the repository, without credentials
+	Repository string // location of the repository without credentials, or its alias
 	Cause      string
 	Remedy     string
 
@@ -68,6 +68,7 @@ func (r Repository) annotateAndRedact(op string, e *Error) error {
 		return nil
 	}
 	location, _ := r.maskLocationCredentials()
+	location = cmp.Or(r.Alias, location)
 	e.Op, e.Repository, e.Cause, e.Remedy = op, oneLine(location), oneLine(r.redact(e.Cause)), oneLine(e.Remedy)
 	return e
 }

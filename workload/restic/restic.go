@@ -31,6 +31,8 @@ func Installed() bool {
 type Repository struct {
 	Location string // restic's repository location; a local directory must be absolute and exist
 	Password string
+	// Alias, if set, is the name of the repository in errors, which then reveal no part of Location.
+	Alias string
 	// Env holds variables for restic, such as AWS_ACCESS_KEY_ID. Of this process's environment, restic gets only PATH and
 	// the variables for proxies and certificates.
 	Env map[string]string
