@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"unicode/utf8"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/workload/filecopy"
@@ -27,6 +28,7 @@ func (c *Client) BackupFiles(ctx context.Context, from BackupPath, each func(api
 			if err := lines.Decode(&file); err != nil {
 				return err
 			}
+			file.Path = cmp.Or(string(file.RawPath), file.Path)
 			if err := each(file); err != nil {
 				return err
 			}
@@ -63,6 +65,9 @@ func (c *Client) readBackup(ctx context.Context, start api.BackupFilesStart, rea
 		return api.Backup{}, api.Errorf(api.CodeRejected, "read a backup: the mesh has no leader; use restic itself, or try again later")
 	}
 
+	if !utf8.ValidString(start.Path) {
+		start.RawPath = []byte(start.Path)
+	}
 	var request bytes.Buffer
 	if err := api.WriteJSONFrame(&request, api.FrameStart, start); err != nil {
 		return api.Backup{}, err
@@ -84,10 +89,13 @@ func (c *Client) readBackup(ctx context.Context, start api.BackupFilesStart, rea
 	for _, line := range head.Doubt.Warnings() {
 		c.notifyf(NoticeWarning, "%s", line)
 	}
+	if head.Queued {
+		c.notifyf(NoticeNote, "waiting for the leader, which is busy with other reads of backups")
+	}
 
 	files := &api.CpReader{R: answer}
 	if err = read(files); err == nil {
 		_, err = io.Copy(io.Discard, files) // the last frame may have an error
 	}
-	return head.Backup, c.finishFileCopy(ctx, 0, err)
+	return head.Backup, c.finishFileCopy(ctx, files.End.Skipped, err)
 }

@@ -15,6 +15,8 @@ type BackupFilesStart struct {
 	Backup BackupChoice `json:"backup"`
 	// Path selects the files as in CpStart, or is "dump" for a dump. It may be empty only with List.
 	Path string `json:"path,omitempty"`
+	// RawPath has the bytes of a Path that is not UTF-8, which a JSON string cannot carry. If set, it replaces Path.
+	RawPath []byte `json:"raw_path,omitempty"`
 	// List asks for one BackupFile line for each entry, instead of a tar stream.
 	List bool `json:"list,omitempty"`
 }
@@ -23,6 +25,7 @@ type BackupFilesStart struct {
 type BackupFilesHead struct {
 	Backup Backup      `json:"backup"`
 	Doubt  BackupDoubt `json:"doubt,omitzero"`
+	Queued bool        `json:"queued,omitempty"` // the files follow when the leader has ended another read of a backup
 }
 
 // BackupFile is a file, a directory or a link in a backup.
@@ -31,6 +34,7 @@ type BackupFile struct {
 	Mode     fs.FileMode `json:"mode"`
 	Bytes    int64       `json:"bytes,omitempty"`
 	Modified time.Time   `json:"modified"`
+	RawPath  []byte      `json:"raw_path,omitempty"` // the bytes of a Path that is not UTF-8
 }
 
 // BackupFiles is like Cp, but reads from a backup of an app. in must hold a single frame, a BackupFilesStart.

@@ -45,7 +45,7 @@ type Config struct {
 type Manager struct {
 	cfg    Config
 	lists  chan struct{} // semaphore that limits concurrent listings of repositories
-	reads  chan struct{} // semaphore that limits concurrent reads of files from backups
+	reads  readSlots
 	checks chan struct{} // semaphore that limits concurrent checks; backups do not wait for it
 
 	mu           sync.Mutex
@@ -61,7 +61,7 @@ func New(cfg Config) *Manager {
 		cfg.Logger.Warn("remove an unfinished backup of the mesh", "error", err)
 	}
 	return &Manager{
-		cfg: cfg, lists: make(chan struct{}, maxConcurrentLists), checks: make(chan struct{}, maxConcurrentChecks), reads: make(chan struct{}, maxConcurrentReads),
+		cfg: cfg, lists: make(chan struct{}, maxConcurrentLists), checks: make(chan struct{}, maxConcurrentChecks), reads: newReadSlots(maxConcurrentReads),
 		workers: map[string]*targetWorker{}, requests: map[string]maintenanceRequest{}, meshRequests: map[string]bool{},
 	}
 }

@@ -2,6 +2,7 @@ package backups
 
 import (
 	"context"
+	"io"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus"
@@ -38,4 +39,16 @@ func (mgr *Manager) SaveMesh(state *topology.State, target string) (api.BackupCh
 // Deprecated: Use SnapshotSubjectForCopy.
 func Subject(mesh string, key topology.CopyKey) restic.BackupSource {
 	return SnapshotSubjectForCopy(mesh, key)
+}
+
+// Deprecated: Use ReadFiles.
+func (mgr *Manager) ListFiles(ctx context.Context, state *topology.State, b api.Backup, userPath string, w io.Writer) error {
+	_, err := mgr.ReadFiles(ctx, state, FilesRequest{Backup: b, Path: userPath, List: true}, w)
+	return err
+}
+
+// Deprecated: Use ReadFiles.
+func (mgr *Manager) WriteFilesAsTar(ctx context.Context, state *topology.State, b api.Backup, userPath string, w io.Writer) error {
+	_, err := mgr.ReadFiles(ctx, state, FilesRequest{Backup: b, Path: userPath}, w)
+	return err
 }

@@ -2,12 +2,14 @@ package server
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"net/url"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/agent/backups"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
@@ -57,17 +59,16 @@ func (a *backupFilesAPI) postLocalFiles(w http.ResponseWriter, r *http.Request) 
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.WriteHeader(http.StatusOK)
-	_ = api.WriteJSONFrame(flushingWriter{w}, api.FrameStart, api.BackupFilesHead{Backup: b, Doubt: doubt}) // an error here shows again at the next write
-
-	read := a.apps.backups.WriteFilesAsTar
-	if start.List {
-		read = a.apps.backups.ListFiles
+	writeHead := func(queued bool) {
+		_ = api.WriteJSONFrame(flushingWriter{w}, api.FrameStart, api.BackupFilesHead{Backup: b, Doubt: doubt, Queued: queued}) // an error here shows again at the next write
 	}
+
+	var end api.CpEnd
 	out := bufio.NewWriterSize(api.FrameWriter{W: contextWriter{r.Context(), w}, Kind: api.FrameStdout}, 128<<10)
-	if err = read(r.Context(), state, b, start.Path, out); err == nil {
+	request := backups.FilesRequest{Backup: b, Path: start.Path, List: start.List, Accepted: writeHead}
+	if end.Skipped, err = a.apps.backups.ReadFiles(r.Context(), state, request, out); err == nil {
 		err = out.Flush()
 	}
-	var end api.CpEnd
 	if _, ofUser := err.(*api.Error); ofUser { //nolint:errorlint // only the keeper's own words are free of the repository's address
 		end.Error = err.Error()
 	} else if err != nil {
@@ -83,7 +84,7 @@ func readBackupFilesRequest(r *http.Request) (req api.BackupFilesStart, key topo
 	if err != nil || kind != api.FrameStart || json.Unmarshal(first, &req) != nil {
 		return req, key, api.Errorf(api.CodeInvalid, "read a backup: the request names none")
 	}
-	key.App = r.PathValue("app")
+	key.App, req.Path = r.PathValue("app"), cmp.Or(string(req.RawPath), req.Path)
 	if of, _, _ := strings.Cut(req.Backup.Of, "/"); of != key.App || !req.List && req.Path == "" {
 		return req, key, api.Errorf(api.CodeInvalid, "read a backup of %s: the request names another app, or no path", clip.Text(key.App))
 	}

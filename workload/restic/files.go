@@ -21,8 +21,8 @@ type File struct {
 }
 
 // Files calls the given function for the entry at a path of a snapshot and for its direct children. If recursive is set, it
-// includes everything below the path. The empty path stands for the whole snapshot. Like Dump, Files does not lock the
-// repository.
+// includes everything below the path. The empty path stands for the whole snapshot. Paths that are not UTF-8 come last.
+// Like Dump, Files does not lock the repository.
 func (r Repository) Files(ctx context.Context, id, path string, recursive bool, each func(File) error) error {
 	const op = "list files in"
 	if !snapshotID().MatchString(id) {
@@ -32,19 +32,60 @@ func (r Repository) Files(ctx context.Context, id, path string, recursive bool, 
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var refused error
-	err := r.listEntries(ctx, id, path, recursive, true, func(f File) {
-		if refused != nil || path != "" && !strings.HasPrefix(f.Path+"/", path+"/") {
+	pass := func(f File) {
+		if refused != nil {
 			return
 		}
 		if refused = each(f); refused != nil {
 			stop()
 		}
+	}
+
+	var inexact []File
+	err := r.listEntries(ctx, id, path, recursive, true, func(f File) {
+		below, ok := strings.CutPrefix(f.Path, asInJSON(path))
+		if !ok || path != "" && below != "" && below[0] != '/' {
+			return
+		}
+		if f.Path = path + below; strings.ContainsRune(below, utf8.RuneError) {
+			inexact = append(inexact, f)
+		} else {
+			pass(f)
+		}
 	})
+	if err == nil && len(inexact) > 0 {
+		err = r.restoreExactPaths(ctx, id, path, recursive, inexact)
+	}
+	if err == nil {
+		for _, f := range inexact {
+			pass(f)
+		}
+	}
 
 	if refused != nil {
 		return refused
 	}
 	return r.annotateAndRedact(op, err)
+}
+
+// restoreExactPaths puts the bytes that are not UTF-8 back into the paths of files. restic's plain listing has them, in the
+// same order as its JSON. A path with a line break, or with a space at its end, is not found there and stays as it is.
+func (r Repository) restoreExactPaths(ctx context.Context, id, path string, recursive bool, files []File) *Error {
+	exact := map[string][]string{}
+	err := r.run(ctx, command{
+		args: []string{"ls", "--quiet", "--no-lock", fmt.Sprint("--recursive=", recursive), id, "/" + path}, urgent: true,
+		line: func(line []byte) {
+			if name := strings.TrimPrefix(string(line), "/"); strings.ContainsRune(name, utf8.RuneError) {
+				exact[asInJSON(name)] = append(exact[asInJSON(name)], name)
+			}
+		},
+	})
+	for i, f := range files {
+		if key := asInJSON(f.Path); len(exact[key]) > 0 {
+			files[i].Path, exact[key] = exact[key][0], exact[key][1:]
+		}
+	}
+	return err
 }
 
 // listEntries runs restic ls. The paths that it passes on are as restic's JSON has them: see asInJSON.

@@ -86,13 +86,17 @@ func DescribeUnexpectedChar(b []byte) string {
 	return fmt.Sprintf("unexpected %U, %s; %s", r, what, remedy)
 }
 
-// Escaped returns s with Go escapes in place of the characters that a terminal would not print.
+// Escaped returns s with Go escapes in place of the characters that a terminal would not print, and of the bytes that
+// are not UTF-8.
 func Escaped(s string) string {
 	var out strings.Builder
-	for _, r := range s {
-		if unicode.IsPrint(r) {
+	for i, r := range s {
+		switch {
+		case r == utf8.RuneError && !strings.HasPrefix(s[i:], string(utf8.RuneError)): // a byte that is not UTF-8
+			fmt.Fprintf(&out, `\x%02x`, s[i])
+		case unicode.IsPrint(r):
 			out.WriteRune(r)
-		} else {
+		default:
 			out.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
 		}
 	}
