@@ -25,6 +25,16 @@ type localEngines struct {
 	firstErr    error            // the error of the first engine that is installed but did not answer
 }
 
+// remoteSource returns the engine of another machine on which the project may have run, or nil.
+func (e localEngines) remoteSource() *engine.Engine {
+	for _, found := range e.all {
+		if found.IsRemote() && (e.withProject == nil || e.withProject == found) {
+			return found
+		}
+	}
+	return nil
+}
+
 // containerEnginePaths returns the executable paths of the container engines to query, by engine name.
 func (c *Client) containerEnginePaths() (map[string]string, error) {
 	chosen, _ := c.cfg.LookupEnv("GANGLION_ENGINE")
@@ -180,6 +190,15 @@ func (dep *Deployment) warnOfUncopiedData(existing existingApps) {
 	for _, h := range unmatched {
 		if existing.isNewOrAwaitingData(h.app) {
 			warn("%s: %s is not copied, because the app has no volume of its own at %s; list that path in the volumes of the service", h.app, h.VolumeSource, textfile.QuoteArgForMessage(h.At))
+		}
+	}
+
+	if remote := dep.engines.remoteSource(); remote != nil {
+		for _, t := range list {
+			if src := t.copies[0][0]; src.IsLocalDir() && existing.volumeNeedsInitialData(t.app, t.volume) {
+				warn("%s: volume %s gets the files of this machine's %s, although %s runs on another machine; if the data is there, run the command there",
+					t.app, t.volume, src, remote.Name)
+			}
 		}
 	}
 

@@ -20,16 +20,24 @@ import (
 // after it.
 type VolumeSources []VolumeSource
 
-// VolumeSource is one source of a volume's content: a Docker or podman volume, or a local directory. Engine is nil for a directory
+// VolumeSource is one source of a volume's content: a Docker or podman volume, or a directory. Engine is nil for a directory
 // that no engine has used.
 type VolumeSource struct {
 	Engine          *Engine
 	Volume, Subpath string
 	Dir             string
 	At              string // the subdirectory of the new volume that gets these files; empty means its root
+
+	remote bool // Dir is on the engine's machine, which is not this one
 }
 
+// IsLocalDir reports whether the source is a directory of this machine.
+func (src VolumeSource) IsLocalDir() bool { return src.Dir != "" && !src.remote }
+
 func (src VolumeSource) String() string {
+	if src.remote {
+		return fmt.Sprintf("%s on %s's machine", textfile.QuoteArgForMessage(src.Dir), src.Engine.Name)
+	}
 	if src.Dir != "" {
 		return textfile.QuoteArgForMessage(src.Dir)
 	}
@@ -131,7 +139,7 @@ func (src VolumeSource) hostDirectory(ctx context.Context) (dir string, alwaysMo
 // because that needs no container.
 func (src VolumeSource) openReader(ctx context.Context) (sourceReader, error) {
 	e := src.Engine
-	if src.Dir != "" && (e == nil || !e.local || !e.rootless && !e.remapped) {
+	if src.IsLocalDir() && (e == nil || !e.local || !e.rootless && !e.remapped) {
 		return dirReader(src.Dir, ".")
 	}
 	dir, alwaysMounted, err := src.hostDirectory(ctx)
@@ -193,7 +201,9 @@ func (src VolumeSource) newDockerCpReader() (best sourceReader, found bool) {
 			}
 
 			wanted, same := path.Join("/", src.Subpath), m.Name == src.Volume
-			if src.Dir != "" {
+			if src.remote { // the links in a path of another machine are unknown, so only the same path counts
+				wanted, mounted, same = "/", "/", m.Type == "bind" && m.Source == src.Dir
+			} else if src.Dir != "" {
 				wanted, mounted, same = realPath(src.Dir), realPath(m.Source), m.Type == "bind"
 			}
 			if !same || !pathtree.Within(wanted, mounted) {

@@ -99,6 +99,9 @@ func Open(ctx context.Context, name, path string) (*Engine, error) {
 	return e, err
 }
 
+// IsRemote reports whether the engine runs on another machine.
+func (e *Engine) IsRemote() bool { return !e.local }
+
 // listContainers returns all containers, sorted by their number within a service. It retries, because a container may be
 // removed between listing and inspecting.
 func (e *Engine) listContainers(ctx context.Context) (all []container, err error) {

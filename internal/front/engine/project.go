@@ -2,8 +2,11 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
+	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -86,22 +89,43 @@ func (e *Engine) FindVolumeSources(p Project, app intent.App, localDirs map[stri
 	found = map[string][]VolumeSources{}
 	containers := e.containersOf(p, app.Service)
 	for i := range max(len(containers), 1) {
+		var c container // has no mounts if the service has no container
+		if i < len(containers) {
+			c = containers[i]
+		}
+
 		sourcesByVolume := map[string]VolumeSources{}
 		for name, v := range app.Volumes {
 			if named, ok := p.FindNamedVolume(app.Name, v.Path); ok && v.From == "" && slices.Contains(e.volumes, named.Name) {
 				sourcesByVolume[name] = VolumeSources{{Engine: e, Volume: named.Name, Subpath: named.Subpath}}
-			} else if localDirs[name] != "" {
-				sourcesByVolume[name] = VolumeSources{{Engine: e, Dir: localDirs[name]}}
+			} else if src, ok := e.findDirectory(c, v, localDirs[name]); ok {
+				sourcesByVolume[name] = VolumeSources{src}
 			}
 		}
-		if i < len(containers) {
-			unmatched = append(unmatched, e.addAnonymousVolumes(sourcesByVolume, app, containers[i])...)
-		}
+		unmatched = append(unmatched, e.addAnonymousVolumes(sourcesByVolume, app, c)...)
 		for name, content := range sourcesByVolume {
 			found[name] = append(found[name], content)
 		}
 	}
 	return found, unmatched
+}
+
+// findDirectory returns the directory that has the files for a volume. That is the one that the container has mounted at the
+// volume's path, which may be on another machine or in another checkout. Otherwise it is localDir, the directory with files
+// that the Compose file names on this machine, if there is one.
+func (e *Engine) findDirectory(c container, v intent.Volume, localDir string) (src VolumeSource, found bool) {
+	i := slices.IndexFunc(c.Mounts, func(m mount) bool { return m.Type == "bind" && path.Clean(m.Destination) == v.Path })
+	needsData := localDir != "" || v.From == "" && v.Source == "" && v.File == ""
+	switch {
+	case i < 0:
+	case !e.local && !e.podman && needsData: // podman cp drops the owners
+		return VolumeSource{Engine: e, Dir: c.Mounts[i].Source, remote: true}, true
+	case e.local && localDir != "" && realPath(localDir) != realPath(c.Mounts[i].Source):
+		if _, err := os.Stat(c.Mounts[i].Source); !errors.Is(err, fs.ErrNotExist) { // a directory that is gone has moved with the project
+			return VolumeSource{Engine: e, Dir: c.Mounts[i].Source}, true
+		}
+	}
+	return VolumeSource{Engine: e, Dir: localDir}, localDir != ""
 }
 
 // addAnonymousVolumes assigns a container's anonymous volumes to the app's volumes by mount path, and returns those that

@@ -65,6 +65,7 @@ volumes: {data: {}, media: {external: true, name: photos}}
 		e.write("uploads/1.jpg", "upload")
 		for name, text := range map[string]string{
 			"info": `{"Name": "another machine"}`, "pulled": "", "mount-dbdb": "shop_data", "mount-dbdbrows": anonymous, "mount-webmedia": "photos",
+			"mount-webuploads": "uploads", "volumes/uploads/1.jpg": "upload",
 			"volumes/shop_data/conf": "conf", "volumes/shop_data/rows/hidden": "by the mount", "volumes/" + anonymous + "/table": "1,000 rows", "volumes/photos/cat": "cat",
 			"image-ran":   savedImage(t, native(image.Config{Volumes: map[string]struct{}{"/db/rows": {}}}), "bin/sleep", "version-1"),
 			"image-db:15": savedImage(t, native(image.Config{}), "version-2"), // it has no sleep
@@ -313,6 +314,38 @@ func TestMoveInTreatsDirectoriesAsVolumes(t *testing.T) {
 		e.expect(0, "apply --copy-data", "another version", "runs and is ready")
 		want(e.t, "the upload", e.holds("shop-web", "uploads/1.jpg"), "as the container sees it")
 	})
+}
+
+// The checkout on this machine has a directory of the same name as the one that the container mounts.
+func TestMoveInTakesTheDirectoryThatTheContainerMounts(t *testing.T) {
+	host, _ := os.Hostname()
+	for name, c := range map[string]struct {
+		engineHost string
+		prepare    func(e standIn)
+		says, want string
+	}{
+		"on another machine": {"server", func(standIn) {}, " on docker's machine into volume uploads", "orders"},
+		"that is empty here": {"server", func(e standIn) { os.Remove(e.dir + "/uploads/1.jpg") }, " on docker's machine into volume uploads", "orders"},
+		"at another path": {host, func(e standIn) {
+			e.put("containers", strings.ReplaceAll(e.containers(""), e.dir, e.store+"/volumes"))
+		}, "into volume uploads", "orders"},
+		"that has moved here": {host, func(e standIn) {
+			e.put("containers", strings.ReplaceAll(e.containers(""), e.dir, e.store+"/gone"))
+		}, "into volume uploads", "upload"},
+		"without a container": {"server", func(e standIn) { e.put("containers", "[]") }, "warning: shop-web: volume uploads gets the files of this machine's", "upload"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			movingShop(t, func(e standIn) {
+				e.write("compose.yaml", "name: shop\nservices:\n"+service("web", `volumes: ["./uploads:/uploads"]`))
+				pushed(e.t, e.m, savedImage(e.t, native(image.Config{}), "bin/sleep"), "site", "")
+				e.put("info", fmt.Sprintf(`{"Name": %q}`, c.engineHost))
+				e.put("volumes/uploads/1.jpg", "orders")
+				c.prepare(e)
+				e.expect(0, "apply --copy-data", c.says, "runs and is ready")
+				want(e.t, "the upload", e.holds("shop-web", "uploads/1.jpg"), c.want)
+			})
+		})
+	}
 }
 
 func TestPlanDoesNotStartAStoppedDocker(t *testing.T) {
