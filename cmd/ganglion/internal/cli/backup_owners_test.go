@@ -7,13 +7,15 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
 // The image has neither ENTRYPOINT nor CMD, and the app that stays for the volume has no command either. The
 // first service has no copy, because the driver of this mesh cannot start one from arguments alone.
 func TestPruneOfAServiceWhoseImageHasNoCommand(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
-		web := "  web: {image: site, command: [sleep], deploy: {replicas: 0}, volumes: [data:/data]}\n"
+		pushed(t, m, savedImage(t, native(image.Config{Cmd: []string{}}), "bin/sleep"), "bare", "")
+		web := "  web: {image: bare, command: [sleep], deploy: {replicas: 0}, volumes: [data:/data]}\n"
 		expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", web+dataVolume))
 		expect(t, m, 0, "stays without copies", "", "apply --prune --yes "+composeDir(t, "shop", service("api", "volumes: [data:/files]")+dataVolume))
 		expect(t, m, 0, "shop-web/0", "", "volume list shop/api")

@@ -48,7 +48,9 @@ func savedImage(t *testing.T, configs []image.Platform, files ...string) string 
 	}
 	var manifest []any
 	for _, p := range configs {
-		p.Config.Cmd = []string{"/bin/shop"}
+		if p.Config.Cmd == nil {
+			p.Config.Cmd = []string{"/bin/shop"}
+		}
 		archive[p.Arch+".json"] = mustJSON(t, map[string]any{"os": "linux", "architecture": p.Arch, "config": p.Config, "rootfs": map[string]any{"diff_ids": ids}})
 		manifest = append(manifest, map[string]any{"Config": p.Arch + ".json", "Layers": layers})
 	}

@@ -105,7 +105,7 @@ func (r *reader) prepare(t *testing.T, m *virtual.Mesh) {
 	}
 	if r.page == "guide.md" || r.page == "compose.md" {
 		for name, port := range map[string]string{"nginx": "80/tcp", "postgres:17": "5432/tcp"} {
-			config := image.Config{Cmd: []string{"/bin/sleep"}, ExposedPorts: map[string]struct{}{port: {}}}
+			config := image.Config{ExposedPorts: map[string]struct{}{port: {}}}
 			pushed(t, m, savedImage(t, native(config), "bin/sleep"), name, "")
 		}
 	}
