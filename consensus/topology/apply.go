@@ -86,52 +86,72 @@ func (s *State) Apply(index uint64, c Command) (*State, Result) {
 		}
 	}
 
-	t := newTxn(s, index, c)
+	steps, r := c.steps()
+	if r != nil {
+		return refuse(r)
+	}
+	next, changed := s, false
+	var t *txn
+	var events []OutboxEvent
+	for _, step := range steps {
+		t = newTxn(next, index, step)
+		if events, r = t.applyCommand(next, step, events); r != nil {
+			return refuse(r)
+		}
+		next, changed = t.commit(next), changed || t.changed
+	}
+
+	next.outbox.add(events, index)
+	if c.RequestID != "" {
+		t.rememberRequest(kind, c.RequestID)
+	}
+	res := Result{Revision: next.revision, Changed: changed}
+	if c.Lend != nil {
+		res.Loan = index
+	}
+	return next, res
+}
+
+// applyCommand applies c to the draft, which began as the state before. events are those of the earlier commands in the same
+// log entry. It returns them together with those of c.
+func (t *txn) applyCommand(before *State, c Command, events []OutboxEvent) ([]OutboxEvent, *Rejected) {
+	t.events = events
 	dispatcher := newCommandDispatcher(t)
 	if r := dispatcher.dispatch(c); r != nil {
-		return refuse(r)
+		return nil, r
 	}
 
 	// Recompute the derived state, and check the invariants that involve more than one kind of object.
-	t.updateAppGroups(s)
-	if r := checkGroups(t, s, c); r != nil {
-		return refuse(r)
+	t.updateAppGroups(before)
+	if r := checkGroups(t, before, c); r != nil {
+		return nil, r
 	}
-	if r := dispatcher.services.updateServices(s); r != nil {
-		return refuse(r)
+	if r := dispatcher.services.updateServices(before); r != nil {
+		return nil, r
 	}
-	if r := checkPublishedPorts(t, s, c); r != nil {
-		return refuse(r)
+	if r := checkPublishedPorts(t, before, c); r != nil {
+		return nil, r
 	}
-	if r := dispatcher.network.assignAddressBlocks(s); r != nil {
-		return refuse(r)
+	if r := dispatcher.network.assignAddressBlocks(before); r != nil {
+		return nil, r
 	}
-	if r := dispatcher.ingress.updateAndCheckRoutes(s, c); r != nil {
-		return refuse(r)
+	if r := dispatcher.ingress.updateAndCheckRoutes(before, c); r != nil {
+		return nil, r
 	}
 	dispatcher.certificates.expireUnusedRecords(c)
 	dispatcher.oneOffs.endInvalidOneOffs()
 
 	// Work out which events to publish by comparing the old and the new state. No command handler can then forget one.
 	if t.changed {
-		facts := eventBuilder{before: s, state: t.state, tx: t}
+		facts := eventBuilder{before: before, state: t.state, tx: t}
 		facts.recordEvents(c)
 		facts.storeCausingEventRefs()
-		t.state.outbox.add(t.events, index)
+		events = t.events
 	}
 
 	dispatcher.transfers.endObsoleteTransfers()
 	dispatcher.secrets.retireUnusedValues()
-	if r := dispatcher.secrets.checkLimits(); r != nil {
-		return refuse(r)
-	}
-
-	next := t.commit(s, kind, c.RequestID)
-	res := Result{Revision: next.revision, Changed: t.changed}
-	if c.Lend != nil {
-		res.Loan = index
-	}
-	return next, res
+	return events, dispatcher.secrets.checkLimits()
 }
 
 // commandDispatcher holds the command handlers of Apply, one for each area of the state, such as hosts or secrets. All of them write

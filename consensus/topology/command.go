@@ -75,6 +75,7 @@ type Command struct {
 	Boundaries       *Boundaries            `json:"set_boundaries,omitempty"`
 	SelfCordon       *SelfCordonSetting     `json:"set_self_cordon,omitempty"`
 	Dismiss          *DismissAppWarnings    `json:"dismiss,omitempty"`
+	Batch            *Batch                 `json:"batch,omitempty"`
 
 	// RequestID is the idempotency key of a client's write. A command that repeats the key of
 	// an accepted one changes nothing and returns the first result. The last MaxRequests keys

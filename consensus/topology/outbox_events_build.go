@@ -210,8 +210,8 @@ func (eb *eventBuilder) recordDeclarationChanges(changedFields Differs, reasons 
 		if existedBefore[decl] {
 			op = intent.OpChange
 		}
-		if delete(existedBefore, decl); modified != eb.tx.index {
-			continue
+		if delete(existedBefore, decl); modified != eb.tx.index || eb.before.LastModifiedIndex(KeyOf(decl.kind, decl.name)) == modified {
+			continue // unchanged, or changed by an earlier command of the same batch
 		}
 		fields := changedFields[decl.kind+"/"+decl.name]
 		eb.tx.queueEvent(OutboxEvent{Intent: &DeclarationEvent{Op: op, Kind: decl.kind, Name: decl.name, Fields: fields[:min(len(fields), maxChangedFields)], Reason: reasons[KeyOf(decl.kind, decl.name)]}})

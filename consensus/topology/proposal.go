@@ -21,6 +21,8 @@ func (s *State) FillInComputedFields(c Command) Command {
 		c.PutIntents = new(withVersionsAndFeaturesUsed(s, *c.PutIntents))
 	case c.Rollback != nil:
 		c.Rollback = new(withRollbackVersionName(s, *c.Rollback))
+	case c.Batch != nil:
+		c.Batch = new(c.Batch.withComputedFields(s))
 	}
 	return c
 }

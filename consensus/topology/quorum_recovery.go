@@ -99,7 +99,7 @@ func (s *State) RebuildAfterQuorumLoss(c QuorumRecovery) (*State, []Adoption, er
 	t.markAllHostsChanged()
 	t.state.outbox.add(t.events, t.index)
 	t.updateAppGroups(s)
-	next := t.commit(s, "", "")
+	next := t.commit(s)
 
 	var stored bytes.Buffer
 	err := next.Write(&stored)

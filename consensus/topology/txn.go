@@ -31,9 +31,9 @@ func newTxn(s *State, index uint64, c Command) *txn {
 	return &txn{state: &draft, index: index, requester: c.By, proposedAtMS: c.At, changedHosts: map[string]bool{}, changedApps: map[string]bool{}, changedCopies: map[CopyKey]bool{}, changedHomes: map[string]bool{}}
 }
 
-// commit finishes the new state and returns it. It drops unused app versions, and stores the request's idempotency key.
+// commit finishes the new state and returns it. It drops unused app versions.
 // Hosts affected by the command have their assignments stamped with its log index, so that they get an update.
-func (t *txn) commit(before *State, kind, requestID string) *State {
+func (t *txn) commit(before *State) *State {
 	for name := range t.changedApps { // order does not matter
 		t.updatePlacedCount(name)
 		t.dropUnusedVersions(name)
@@ -55,9 +55,6 @@ func (t *txn) commit(before *State, kind, requestID string) *State {
 		t.state.revision = t.index
 	}
 	t.state.orphans.trimToLimit()
-	if requestID != "" {
-		t.rememberRequest(kind, requestID)
-	}
 	return t.state
 }
 
