@@ -148,6 +148,7 @@ var endpoints = []struct {
 	{"POST /v1/apps/{app}/backup", "/v1/apps/none/backup", nil, anyMember},
 	{"POST /v1/apps/{app}/scale", "/v1/apps/none/scale", api.ScaleRequest{}, anyMember},
 	{"GET /v1/intents", "", nil, anyMember},
+	{"POST /v1/batch", "", api.BatchRequest{}, anyMember},
 	{"GET /v1/sets", "", nil, anyMember},
 	{"POST /v1/apps/{app}/{verb}", "/v1/apps/none/stop", nil, anyMember},
 	{"POST /v1/hosts/{host}/drain", "/v1/hosts/none/drain", nil, anyMember},

@@ -8,6 +8,8 @@ const DevMesh = "dev"
 // Sets is the answer of GET /v1/sets.
 type Sets struct {
 	Apps []SetApp `json:"apps"` // the apps with their sets, sorted by app name
+	// Partial lists the sets of those apps that also have apps which the caller's token does not cover.
+	Partial []string `json:"partial,omitempty"`
 
 	// The following fields describe the mesh's capabilities, which decide how a Compose project is run. Only the leader
 	// fills them in, and only if the request asks for them with the query parameter able=true.

@@ -358,6 +358,15 @@ type RollbackResponse struct {
 	GivenUp string `json:"given_up,omitempty"`
 	Why     string `json:"why,omitempty"`
 	Earlier string `json:"earlier,omitempty"`
+
+	Parted []topology.PartedVolume `json:"parted,omitempty"` // the volumes whose files the app no longer sees
+	// SecretWarnings name the secrets that get another value, if the app writes data.
+	SecretWarnings []string `json:"secret_warnings,omitempty"`
+}
+
+// RollbackPartsVolumes returns the refusal of a rollback that would cut an app off from the files of these volumes.
+func RollbackPartsVolumes(parted []topology.PartedVolume) error {
+	return &Error{Code: CodeRejected, Parted: parted, Message: "roll back: " + parted[0].DescribeHiddenFiles() + "; the files stay on their hosts; to go on anyway, say --yes"}
 }
 
 // ScaleRequest is the body of POST /v1/apps/{app}/scale.

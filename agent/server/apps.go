@@ -126,7 +126,7 @@ func (aa *appsAPI) declare(r *http.Request, state *topology.State, req api.Apply
 	}
 	resp.Revision, resp.Data = res.Revision, aa.view.dataOfRemovedApps(state, changes)
 	aa.addStartedRuleRollouts(res.Revision, &resp)
-	resp.Dangling = aa.newlyBrokenDependencies(state)
+	resp.Dangling = aa.newlyBrokenDependencies(r, state)
 	return resp, nil
 }
 
@@ -147,12 +147,12 @@ func (aa *appsAPI) addStartedRuleRollouts(index uint64, resp *api.ApplyResponse)
 
 // newlyBrokenDependencies describes the references between apps that a change has just broken, by removing an app or a port.
 // The argument is the state from before the change.
-func (aa *appsAPI) newlyBrokenDependencies(before *topology.State) (out []string) {
+func (aa *appsAPI) newlyBrokenDependencies(r *http.Request, before *topology.State) (out []string) {
 	node := aa.raft.Node()
 	if node == nil {
 		return nil
 	}
-	state := node.State()
+	state := withDraft(r.Context(), node.State())
 	for _, a := range state.Apps() {
 		for _, line := range topology.MissingDependencyWarnings(state, a.Spec) {
 			if !slices.Contains(topology.MissingDependencyWarnings(before, a.Spec), line) {
@@ -169,7 +169,7 @@ func (aa *appsAPI) deleteApp(r *http.Request, _ []byte) (any, error) {
 	gone := []intent.Change{{Op: intent.OpRemove, Kind: intent.ChangeApp, Name: name}}
 	before := topology.New()
 	if node := aa.raft.Node(); node != nil {
-		before = node.State()
+		before = withDraft(r.Context(), node.State())
 	}
 
 	if rightsOf(r).Scoped() {
@@ -187,7 +187,7 @@ func (aa *appsAPI) deleteApp(r *http.Request, _ []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return api.ApplyResponse{Revision: res.Revision, Changes: gone, Data: data, Dangling: aa.newlyBrokenDependencies(before)}, nil
+	return api.ApplyResponse{Revision: res.Revision, Changes: gone, Data: data, Dangling: aa.newlyBrokenDependencies(r, before)}, nil
 }
 
 // postAppAction stops, starts or restarts an app or, with ?copy=N, one copy.

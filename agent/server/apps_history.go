@@ -63,6 +63,7 @@ func (aa *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 
+	state = withDraft(r.Context(), state)
 	name := r.PathValue("app")
 	before, _ := state.App(name) // the commit below refuses an unknown app
 	out := api.RollbackResponse{From: before.Version}
@@ -84,8 +85,11 @@ func (aa *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 	if err := aa.packages.checkRollbackPackages(r.Context(), before, cmp.Or(req.To, before.DefaultRollbackVersion())); err != nil {
 		return nil, err
 	}
-	if parted := planner.VolumesDetachedBySpec(before, before.Spec.WithVolumesOf(target)); kept && len(parted) > 0 && !req.PartVolumes {
-		return nil, &api.Error{Code: api.CodeRejected, Parted: parted, Message: "roll back: " + parted[0].DescribeHiddenFiles() + "; the files stay on their hosts; to go on anyway, say --yes"}
+	if kept {
+		out.Parted = planner.VolumesDetachedBySpec(before, before.Spec.WithVolumesOf(target))
+	}
+	if len(out.Parted) > 0 && !req.PartVolumes {
+		return nil, api.RollbackPartsVolumes(out.Parted)
 	}
 
 	cmd := topology.Rollback{App: name, To: req.To, At: time.Now().Unix()}
@@ -101,7 +105,8 @@ func (aa *appsAPI) postRollback(r *http.Request, body []byte) (any, error) {
 
 	out.Revision = res.Revision
 	if node := aa.raft.Node(); node != nil {
-		if app, ok := node.State().App(name); ok {
+		if app, ok := withDraft(r.Context(), node.State()).App(name); ok {
+			out.SecretWarnings = api.SecretRollbackWarnings(before.Spec, app.Spec)
 			out.Versions[name], out.BackupWarnings = app.Version, api.ProtectionWarnings(before.Spec, app.Spec)
 			out.Changes = intent.Diff(intent.Intents{Apps: []intent.App{before.Spec}}, intent.Intents{Apps: []intent.App{app.Spec}})
 		}

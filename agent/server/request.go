@@ -60,8 +60,12 @@ func Decode(body []byte, v any) error {
 	return nil
 }
 
-// commit proposes cmd to Raft, and turns a rejection into an API error. It works only on the leader.
+// commit proposes cmd to Raft, and turns a rejection into an API error. It works only on the leader. Within a batch it
+// only adds cmd to the draft.
 func commit(r *http.Request, raft *mesh.LocalRaftServer, cmd topology.Command) (topology.Result, error) {
+	if d, ok := r.Context().Value(draftKey{}).(*draft); ok {
+		return d.add(cmd)
+	}
 	node := raft.Node()
 	if node == nil {
 		return topology.Result{}, &consensus.NotLeaderError{}

@@ -24,6 +24,7 @@ func (s *Server) addLiveProgramRoutes(cfg *Config, dispatch *dispatcher, view *l
 func (s *Server) addAppRoutes(cfg *Config, dispatch *dispatcher, view *leaderView, pkgs *packagesAPI, live *liveProgramsAPI) {
 	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view, packages: pkgs, backups: cfg.Backups, secrets: newSecretsAPI(cfg)}
 	s.mux.HandleFunc("POST /v1/apply", writeAny, dispatch.atLeader(apps.postApply))
+	s.mux.HandleFunc("POST /v1/batch", writeAny, dispatch.atLeader(apps.postBatch))
 	s.mux.HandleFunc("POST /v1/plan", readAny, dispatch.atLeader(apps.postPlan))
 	s.mux.HandleFunc("GET /v1/intents", readAny, s.stale.atLeaderOrStale(apps.getIntents, s.stale.getIntents))
 	s.mux.HandleFunc("GET /v1/sets", readAny, s.stale.atLeaderOrStale(apps.getAppSets, s.stale.getAppSets))

@@ -73,6 +73,7 @@ func (s *secretsAPI) postSecret(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 
+	state = withDraft(r.Context(), state)
 	old, exists := topology.SecretsOf(state).Get(name)
 	resp := api.SetSecretResponse{ApplyResponse: api.ApplyResponse{Revision: state.Revision(), Changes: []intent.Change{}, Versions: map[string]string{}}}
 	if v, _ := old.Value(old.Current); exists && req.IfMissing && v.Key != "" {

@@ -56,7 +56,15 @@ func (a *leaderlessAPI) getAppSets(r *http.Request, state *topology.State) (any,
 
 func visibleAppSets(r *http.Request, state *topology.State) api.Sets {
 	sets := api.SetsIn(state)
+	for _, a := range sets.Apps {
+		if a.Set != "" && !rightsOf(r).Covers(a.App) && !slices.Contains(sets.Partial, a.Set) {
+			sets.Partial = append(sets.Partial, a.Set)
+		}
+	}
 	sets.Apps = filterVisible(r, sets.Apps, func(a api.SetApp) string { return a.App })
+	sets.Partial = slices.DeleteFunc(sets.Partial, func(set string) bool {
+		return !slices.ContainsFunc(sets.Apps, func(a api.SetApp) bool { return a.Set == set })
+	})
 	return sets
 }
 

@@ -38,7 +38,7 @@ func (v *leaderView) observedState(ctx context.Context) (*topology.State, topolo
 		obs := v.leader.Observations(state)
 		obs.Freeze = topology.Freeze{} // "ganglion freeze" pauses only automatic actions, not what users plan or request
 		if obs.Settled {
-			return state, obs, nil
+			return withDraft(ctx, state), obs, nil
 		}
 		select {
 		case <-ctx.Done():
