@@ -99,13 +99,17 @@ func (c *Client) Rollback(ctx context.Context, app, version string) (*Change[api
 // app off from its files. Set req.PartVolumes to roll back anyway.
 func (c *Client) RollbackWith(ctx context.Context, app string, req api.RollbackRequest) (*Change[api.RollbackResponse], error) {
 	resp, err := postWithVolumeConsent[api.RollbackResponse](ctx, c, appPath(app, "rollback"), api.RollbackRequest{To: req.To}, req, req.PartVolumes)
+	return newChange(c, resp, err, rollbackCondition(resp))
+}
+
+func rollbackCondition(resp api.RollbackResponse) waitCondition {
 	g := rolloutCondition(resp.Versions, 2*time.Minute)
 	g.judge = func(_ context.Context, list []AppStatus) progressVerdict {
 		v := judgeRollout(resp.Versions, list)
 		v.shortfall = nil
 		return v
 	}
-	return newChange(c, resp, err, g)
+	return g
 }
 
 const deleteTimeout = 5 * time.Minute
@@ -114,13 +118,17 @@ const deleteTimeout = 5 * time.Minute
 // ended, except those on lost hosts.
 func (c *Client) Delete(ctx context.Context, app string) (*Change[api.ApplyResponse], error) {
 	resp, err := sendDelete[api.ApplyResponse](ctx, c, "/v1/apps/"+url.PathEscape(app))
+	return newChange(c, resp, err, c.deletionCondition(app))
+}
+
+func (c *Client) deletionCondition(app string) waitCondition {
 	judge := func(ctx context.Context, list []AppStatus) progressVerdict {
 		if len(list) == 0 {
 			return progressVerdict{done: true}
 		}
 		return c.withFetchedHosts(judgeDeletion)(ctx, list)
 	}
-	return newChange(c, resp, err, waitCondition{app: app, judge: judge, limit: waitLimit{timeout: deleteTimeout}})
+	return waitCondition{app: app, judge: judge, limit: waitLimit{timeout: deleteTimeout}}
 }
 
 // judgeDeletion checks whether all copies of a deleted app have ended. It ignores copies on lost hosts.

@@ -69,12 +69,25 @@ func (c *Client) copiesWithBackups(ctx context.Context, verb string, selection S
 	return list, nil
 }
 
-// BackUpSet backs up a group of apps that were applied together. It handles one app at a time, dependencies first. If a
-// backup fails, it continues with the rest and reports the first error. The result always lists the copies that succeeded.
-// The timeout works as in Change.Wait.
+// BackUpSet backs up a group of apps that were applied together. The leader first checks the backups of all apps. They are
+// then taken one app at a time, dependencies first. If a backup fails, it continues with the rest, and the error lists the apps
+// that have no new backup. The result always lists the copies that succeeded. The timeout works as in Change.Wait.
 func (c *Client) BackUpSet(ctx context.Context, set string, timeout time.Duration) (saved []topology.CopyData, err error) {
 	copies, err := c.copiesWithBackups(ctx, "back up", Selection{Set: set})
-	for _, cp := range slices.CompactFunc(copies, func(a, b backedUpCopy) bool { return a.app == b.app }) {
+	if err != nil {
+		return nil, err
+	}
+	copies = slices.CompactFunc(copies, func(a, b backedUpCopy) bool { return a.app == b.app })
+	all := c.NewBatch(set)
+	for _, cp := range copies {
+		all.BackUp(cp.app)
+	}
+	if err := all.Check(ctx); err != nil {
+		return nil, err
+	}
+
+	var left []string
+	for _, cp := range copies {
 		var result Result
 		change, failure := c.BackUp(ctx, cp.app)
 		if failure == nil {
@@ -83,11 +96,16 @@ func (c *Client) BackUpSet(ctx context.Context, set string, timeout time.Duratio
 		switch {
 		case failure == nil:
 			saved = append(saved, slices.DeleteFunc(result.Apps[0].Data, func(d topology.CopyData) bool { return d.Backup == nil })...)
+			continue
 		case err == nil:
 			err = failure
 		case ctx.Err() == nil:
 			c.notifyf(NoticeWarning, "%v", failure)
 		}
+		left = append(left, cp.app)
+	}
+	if err != nil {
+		err = fmt.Errorf("%w; left without a new backup: %s", err, strings.Join(left, ", "))
 	}
 	return saved, err
 }
@@ -145,13 +163,17 @@ func (c *Client) PlanSetRestore(ctx context.Context, req SetRestoreRequest) (*Se
 	chosen, warnings := chooseConsistentBackups(series)
 	plan.Warnings = append(plan.Warnings, warnings...)
 
-	// Dry runs show whether each copy can be restored.
-	for _, b := range chosen {
-		planned, err := plan.recoverFromBackup(ctx, b, true)
-		if err != nil {
-			return nil, err
-		}
-		plan.Copies, plan.Warnings = append(plan.Copies, planned.Response), append(plan.Warnings, planned.Response.Warnings...)
+	// A dry run, in the order of Run, shows whether all copies can be restored.
+	batch, planned := c.NewBatch(req.Set), make([]*Change[api.RecoverResponse], len(chosen))
+	for i, b := range slices.Backward(chosen) {
+		planned[i] = batch.Recover(b.Copy, plan.recoverRequest(b))
+	}
+	if err := batch.Check(ctx); err != nil {
+		return nil, err
+	}
+	for _, p := range planned {
+		p.Response.Revision = 0
+		plan.Copies, plan.Warnings = append(plan.Copies, p.Response), append(plan.Warnings, p.Response.Warnings...)
 	}
 	return plan, nil
 }
@@ -222,8 +244,8 @@ func backupMismatchWarning(newerCopyID, olderCopyID string) string {
 	return fmt.Sprintf("the backup of %s is newer than that of %s, and may name files that are not there", newerCopyID, olderCopyID)
 }
 
-func (r *SetRestore) recoverFromBackup(ctx context.Context, b api.Backup, dryRun bool) (*Change[api.RecoverResponse], error) {
-	return r.client.Recover(ctx, b.Copy, api.RecoverRequest{Host: r.req.Host, DryRun: dryRun, WithPeers: len(r.Stops) > 0, Backup: &api.BackupChoice{Target: b.Target, Mesh: r.req.Mesh, ID: b.ID}})
+func (r *SetRestore) recoverRequest(b api.Backup) api.RecoverRequest {
+	return api.RecoverRequest{Host: r.req.Host, WithPeers: len(r.Stops) > 0, Backup: &api.BackupChoice{Target: b.Target, Mesh: r.req.Mesh, ID: b.ID}}
 }
 
 // Run restores the copies, and waits until they are ready. Even on failure, it returns the copies restored so far.
@@ -243,7 +265,7 @@ func (r *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api
 
 	var changes []*Change[api.RecoverResponse]
 	for _, planned := range slices.Backward(r.Copies) {
-		change, err := r.recoverFromBackup(ctx, *planned.Backup, false)
+		change, err := r.client.Recover(ctx, planned.Backup.Copy, r.recoverRequest(*planned.Backup))
 		if err != nil {
 			return done, err
 		}
@@ -278,12 +300,12 @@ func (r *SetRestore) Run(ctx context.Context, timeout time.Duration) (done []api
 // stopOrStartReplicatedApps stops or starts the apps whose copies replicate data among themselves, and waits until that is done.
 func (r *SetRestore) stopOrStartReplicatedApps(ctx context.Context, verb Verb, timeout time.Duration) error {
 	var changes []*Change[api.ApplyResponse]
+	batch := r.client.NewBatch("")
 	for _, app := range r.Stops {
-		change, err := r.client.Control(ctx, verb, app)
-		if err != nil {
-			return err
-		}
-		changes = append(changes, change)
+		changes = append(changes, batch.Control(verb, app))
+	}
+	if err := batch.Commit(ctx); err != nil {
+		return err
 	}
 	for _, change := range changes {
 		if _, err := change.Wait(ctx, timeout); err != nil {

@@ -45,11 +45,16 @@ func (c *Client) Control(ctx context.Context, verb Verb, target string) (*Change
 	}
 	app, query := splitTarget(target)
 	resp, err := post[api.ApplyResponse](ctx, c, appPath(app, string(verb)), query, nil)
+	return newChange(c, resp, err, controlCondition(verb, target, resp))
+}
+
+func controlCondition(verb Verb, target string, resp api.ApplyResponse) waitCondition {
+	app, _ := splitTarget(target)
 	a := controlAction{verb: verb, app: app, revision: resp.Revision}
 	if target != app {
 		a.copy = target
 	}
-	return newChange(c, resp, err, waitCondition{app: app, judge: a.judgeCompletion, limit: waitLimit{timeout: 2 * time.Minute, pauses: a.shouldPauseTimeout}})
+	return waitCondition{app: app, judge: a.judgeCompletion, limit: waitLimit{timeout: 2 * time.Minute, pauses: a.shouldPauseTimeout}}
 }
 
 // controlAction is a committed stop, start or restart.

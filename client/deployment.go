@@ -173,12 +173,16 @@ func postWithVolumeConsent[T any](ctx context.Context, c *Client, path string, r
 	if !ok || len(refusal.Parted) == 0 || !userConsented {
 		return resp, err
 	}
-	for _, p := range refusal.Parted {
+	c.warnOfPartedVolumes(refusal.Parted)
+	return postOnce[T](ctx, c, path, forcedRequest)
+}
+
+func (c *Client) warnOfPartedVolumes(parted []topology.PartedVolume) {
+	for _, p := range parted {
 		if p.MovedTo == "" {
 			c.notifyf(NoticeWarning, "app %s is parted from files of its volume %q; they stay on its hosts", p.App, p.Volume)
 		}
 	}
-	return postOnce[T](ctx, c, path, forcedRequest)
 }
 
 // Intents returns the intents as Apply commits them: with digests, and with the defaults of images.

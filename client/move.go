@@ -20,8 +20,13 @@ func (c *Client) Move(ctx context.Context, target string, req api.MoveRequest) (
 	if isUnknownRoute(err) {
 		err = fmt.Errorf("move %s: the agents of this mesh are of an earlier release, which moves no single copies: upgrade them, or drain the host", target)
 	}
+	return newChange(c, resp, err, moveCondition(target, resp))
+}
+
+func moveCondition(target string, resp api.MoveResponse) waitCondition {
+	app, _ := splitTarget(target)
 	judge := func(_ context.Context, list []AppStatus) progressVerdict { return judgeMove(resp, list) }
-	return newChange(c, resp, err, waitCondition{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
+	return waitCondition{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}}
 }
 
 // judgeMove checks the progress of a move. A stateless copy may be replaced by one with a different number. In that case the

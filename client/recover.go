@@ -20,6 +20,11 @@ import (
 func (c *Client) Recover(ctx context.Context, target string, req api.RecoverRequest) (*Change[api.RecoverResponse], error) {
 	app, query := splitTarget(target)
 	resp, err := post[api.RecoverResponse](ctx, c, appPath(app, "recover"), query, req)
+	return newChange(c, resp, explainUnknownRoute(err), recoveryCondition(target, resp))
+}
+
+func recoveryCondition(target string, resp api.RecoverResponse) waitCondition {
+	app, _ := splitTarget(target)
 	judge := func(_ context.Context, list []AppStatus) progressVerdict { return judgeRecovery(resp, list) }
 	if resp.Live {
 		judge = func(_ context.Context, list []AppStatus) progressVerdict {
@@ -31,7 +36,7 @@ func (c *Client) Recover(ctx context.Context, target string, req api.RecoverRequ
 	if len(resp.Group) > 0 {
 		app, _ = splitTarget(resp.Copy)
 	}
-	return newChange(c, resp, explainUnknownRoute(err), waitCondition{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
+	return waitCondition{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}}
 }
 
 // judgeDatabaseImport checks whether a running copy has finished importing a database dump. The wait never times out while the
@@ -119,8 +124,13 @@ func (c *Client) DeleteKept(ctx context.Context, id string) error {
 func (c *Client) BackUp(ctx context.Context, target string) (*Change[api.BackupResponse], error) {
 	app, query := splitTarget(target)
 	resp, err := post[api.BackupResponse](ctx, c, appPath(app, "backup"), query, struct{}{})
+	return newChange(c, resp, explainUnknownRoute(err), backupCondition(target))
+}
+
+func backupCondition(target string) waitCondition {
+	app, _ := splitTarget(target)
 	judge := func(_ context.Context, list []AppStatus) progressVerdict { return judgeBackup(target, list) }
-	return newChange(c, resp, explainUnknownRoute(err), waitCondition{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
+	return waitCondition{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}}
 }
 
 // judgeBackup checks whether the requested backups of an app or copy have ended.

@@ -22,26 +22,36 @@ func (dep *Deployment) SecretsOfData(ctx context.Context) (lines []string, err e
 		return nil, err
 	}
 
-	users := map[string][]string{} // for each secret, the data-writing apps that use it
-	for _, app := range dep.decl.Intents.Apps {
-		for name := range app.Secrets {
-			if _, brought := dep.decl.Secrets[name]; brought && app.WritesData() {
+	dataApps := slices.DeleteFunc(slices.Clone(dep.decl.Intents.Apps), func(app intent.App) bool { return !app.WritesData() || len(app.Secrets) == 0 })
+	if len(dataApps) == 0 {
+		return lines, nil
+	}
+	preview, err := post[struct{ Changes []intent.Change }](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(WhatIf{}))
+	changeOf := func(kind, name string) (change intent.Change) {
+		if i := slices.IndexFunc(preview.Changes, func(c intent.Change) bool { return c.Kind == kind && c.Name == name }); i >= 0 {
+			change = preview.Changes[i]
+		}
+		return change
+	}
+
+	users := map[string][]string{} // for each secret that the deployment changes, the existing apps with data that use it
+	for _, app := range dataApps {
+		change := changeOf(intent.ChangeApp, app.Name)
+		for _, name := range slices.Sorted(maps.Keys(app.Secrets)) {
+			// An app also gets another value if the secret stays as it is, but the app runs with one that is not current.
+			i := slices.IndexFunc(change.Fields, func(f intent.FieldChange) bool { return f.Path == "secrets."+name+".version" && f.From != nil })
+			switch {
+			case change.Op == intent.OpAdd || app.Secrets[name].Certificate != "":
+			case changeOf(intent.ChangeSecret, name).Op == intent.OpChange:
 				users[name] = append(users[name], app.Name)
+			case i >= 0:
+				lines = append(lines, fmt.Sprintf("secret %s gets another value (v%v → v%v), and the data of %s may depend on the present one; to keep that, first run ganglion secret rollback %[1]s --to v%[2]v",
+					name, change.Fields[i].From, change.Fields[i].To, app.Name))
 			}
 		}
 	}
-	if len(users) == 0 {
-		return lines, nil
-	}
-
-	preview, err := post[struct{ Changes []intent.Change }](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(WhatIf{}))
-	for _, change := range preview.Changes {
-		apps := slices.DeleteFunc(slices.Clone(users[change.Name]), func(app string) bool {
-			return slices.ContainsFunc(preview.Changes, func(c intent.Change) bool { return c.Kind == intent.ChangeApp && c.Name == app && c.Op == intent.OpAdd })
-		})
-		if change.Kind == intent.ChangeSecret && change.Op == intent.OpChange && len(apps) > 0 {
-			lines = append(lines, fmt.Sprintf("secret %s gets another value, and the data of %s may depend on the present one; to keep that, leave its variable unset", change.Name, phrase.List(apps)))
-		}
+	for _, name := range slices.Sorted(maps.Keys(users)) {
+		lines = append(lines, fmt.Sprintf("secret %s gets another value, and the data of %s may depend on the present one; to keep that, leave its variable unset", name, phrase.List(users[name])))
 	}
 	return lines, err
 }

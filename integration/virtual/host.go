@@ -311,7 +311,28 @@ func (h *Host) transport() agent.GossipTransport {
 }
 
 // client returns a client that connects to the agent as local root.
-func (h *Host) client() *api.Client {
+func (h *Host) client() *api.Client { return api.New("http://agent", h.socket(), "unix:"+h.Name) }
+
+// ClientWithout returns a connection to the host's agent on which a path is unknown, as it is to an earlier release.
+func (h *Host) ClientWithout(path string) *api.Client {
+	return api.New("http://agent", withoutPath{h.socket(), path}, "unix:"+h.Name)
+}
+
+type withoutPath struct {
+	http.RoundTripper
+	path string
+}
+
+func (t withoutPath) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Path == t.path {
+		r = r.Clone(r.Context())
+		r.URL.Path = "/v1/unknown"
+	}
+	return t.RoundTripper.RoundTrip(r)
+}
+
+// socket returns a transport to the local socket of the host's agent.
+func (h *Host) socket() http.RoundTripper {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		c, err := h.mesh.Net.connect(ctx, h.Name, "local/"+h.Name, &net.UnixAddr{Net: "unix"})
 		if err != nil {
@@ -319,7 +340,7 @@ func (h *Host) client() *api.Client {
 		}
 		return c, nil
 	}
-	return api.New("http://agent", writeGuard{&http.Transport{DialContext: dial, MaxIdleConnsPerHost: 8}, h.mesh.t.Errorf}, "unix:"+h.Name)
+	return writeGuard{&http.Transport{DialContext: dial, MaxIdleConnsPerHost: 8}, h.mesh.t.Errorf}
 }
 
 // Stop shuts the agent down gracefully, as an upgrade does, and waits for it.

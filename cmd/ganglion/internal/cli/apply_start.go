@@ -31,10 +31,14 @@ func (a *applyCmd) startStoppedApps(ctx context.Context, versions map[string]str
 	if len(stopped) == 0 || c.confirm(a.start, "apply", "Start the stopped apps ("+strings.Join(stopped, ", ")+")?") != nil {
 		return nil //nolint:nilerr // the wait reports them
 	}
+	batch := c.mesh().NewBatch("")
 	for _, app := range stopped {
-		if _, err := c.mesh().Control(ctx, client.Start, app); err != nil {
-			return fmt.Errorf("apply: start %s: %w; repeat the command", app, err)
-		}
+		batch.Control(client.Start, app)
+	}
+	if err := batch.Commit(ctx); err != nil {
+		return fmt.Errorf("apply: start %s: %w; repeat the command", strings.Join(stopped, ", "), err)
+	}
+	for _, app := range stopped {
 		if !a.format.isJSON() {
 			fmt.Fprintf(c.out, "%s: starts\n", app)
 		}

@@ -22,7 +22,7 @@ import (
 // result identifies that app too.
 func (c *cli) selectAppOrProject(ctx context.Context, command, arg string) (appSelection, error) {
 	s, err := c.selectApps(ctx, command, arg)
-	if len(s.apps) == 1 {
+	if len(s.apps) == 1 && !s.partial {
 		s.app = s.apps[0]
 	}
 	return s, err
@@ -158,7 +158,11 @@ func restoreProject(ctx context.Context, c *cli, req client.SetRestoreRequest, y
 	}
 	switch {
 	case err != nil && len(done) < len(plan.Copies):
-		return fmt.Errorf("%w; %d of %d copies are restored; fix the cause, and %s", err, len(done), len(plan.Copies), repeatRestoreAdvice(plan.Copies))
+		var left []string
+		for _, r := range plan.Copies[:len(plan.Copies)-len(done)] { // the restore begins with the last copy
+			left = append(left, r.Copy)
+		}
+		return fmt.Errorf("%w; %d of %d copies are restored; left to restore: %s; fix the cause, and %s", err, len(done), len(plan.Copies), strings.Join(left, ", "), repeatRestoreAdvice(plan.Copies))
 	case err == nil && w.format.isJSON():
 		return c.printJSON(done)
 	}

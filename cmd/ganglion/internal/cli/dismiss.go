@@ -24,10 +24,14 @@ events and the history are unchanged.`,
 			apps = []string{s.app}
 		}
 
+		batch := c.mesh().NewBatch(s.project)
 		for _, app := range apps {
-			if err := c.mesh().Dismiss(cmd.Context(), app); err != nil {
-				return err
-			}
+			batch.Dismiss(app)
+		}
+		if err := batch.Commit(cmd.Context()); err != nil {
+			return err
+		}
+		for _, app := range apps {
 			fmt.Fprintf(c.out, "%s: notices about past events are dismissed\n", app)
 		}
 		return nil

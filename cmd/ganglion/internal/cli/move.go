@@ -22,6 +22,7 @@ under way, move the copy back to its host. An app in a group takes the whole gro
 A project moves all its copies that have data, except those with peers.
 
 With --from-mirror a copy whose host is off starts on HOST from its newest mirror.
+If a project has other copies on that host, the command names them and exits with 1.
 With --empty the copy starts on HOST without its data, which stays where it is.
 With --restore, a copy whose host was removed waits on HOST for files from a backup.`
 

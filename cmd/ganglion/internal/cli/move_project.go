@@ -1,61 +1,87 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// runProject moves those copies of a project that have data. It starts all moves before it waits for any.
+// runProject moves those copies of a project that have data. The leader checks all moves before it begins any.
 func (m *moveCmd) runProject(ctx context.Context, project, host string) error {
 	if m.empty || m.restore {
 		return usagef("move: --empty and --restore are for one app, and %s is a project; name the app", project)
 	}
-	copies, err := m.copiesToMove(ctx, project, host)
-	if err != nil {
+	copies, left, err := m.copiesToMove(ctx, project, host)
+	switch {
+	case err != nil:
 		return err
-	}
-	if m.fromMirror {
-		return m.recoverProject(ctx, project, host, copies)
+	case len(copies) > 0 && m.fromMirror:
+		return m.recoverProject(ctx, project, host, copies, left)
+	case m.fromMirror:
+		printNotes(m.cli, left)
+		return api.Errorf(api.CodeRejected, "move %s: none of its copies has a mirror and a home that is off (ganglion volume list)", project)
+	case len(copies) == 0:
+		return api.Errorf(api.CodeRejected, "move %s: it has no data outside of host %s; name an app to move a copy without data", project, host)
 	}
 
+	batch := m.cli.mesh().NewBatch(project)
 	var changes []*client.Change[api.MoveResponse]
-	begun := []api.MoveResponse{}
 	for _, id := range copies {
-		change, err := m.cli.mesh().Move(ctx, id, api.MoveRequest{Host: host})
-		if err != nil {
-			return fmt.Errorf("%w; %d of %d moves have begun", err, len(begun), len(copies))
-		}
-		changes, begun = append(changes, change), append(begun, change.Response)
+		changes = append(changes, batch.Move(id, api.MoveRequest{Host: host}))
 	}
-	if err := awaitAll(ctx, changes, m.waitFlags); err != nil {
-		return fmt.Errorf("move %s to %s: %w", project, host, err)
+	if err := batch.Commit(ctx); err != nil {
+		return err
+	}
+
+	var begun []api.MoveResponse
+	var failures []string
+	for _, change := range changes {
+		begun = append(begun, change.Response)
+		if err := awaitUnlessDetached(ctx, change, m.waitFlags); err != nil {
+			if err = fmt.Errorf("move %s to %s: %s: %w", project, host, change.Response.Copy, err); ctx.Err() != nil {
+				return err
+			}
+			failures = append(failures, err.Error())
+		}
+	}
+	if len(failures) > 0 {
+		return reportAllFailures(m.cli, failures)
 	}
 	return m.printProjectMoved(project, host, begun)
 }
 
 // copiesToMove returns the project's stateful copies that need moving. Apps that must share a host move together, so one
-// copy stands for them all. With --from-mirror, it returns only mirrored copies whose host is down. Self-replicating apps
-// (peers = true) are skipped, so that their copies stay on different hosts.
-func (m *moveCmd) copiesToMove(ctx context.Context, project, targetHost string) (copies []string, _ error) {
+// copy stands for them all. Self-replicating apps (peers = true) are skipped, so that their copies stay on different hosts.
+//
+// With --from-mirror, it returns only mirrored copies whose host is down. left then has a line, with remedies, for each other
+// copy on such a host, unless its peers keep the app running.
+func (m *moveCmd) copiesToMove(ctx context.Context, project, targetHost string) (copies, left []string, _ error) {
 	apps, err := m.cli.mesh().Apps(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	hosts, err := m.cli.mesh().Hosts(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
+	}
+	apps = appsInProject(apps, project)
+	answers := func(host string) bool {
+		return slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == host && h.Status == "alive" && h.Reporting })
 	}
 
 	var coveredApps []string // apps that will move along with a copy that is already listed
 	for _, st := range apps {
 		for _, d := range st.Data {
-			answers := slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == d.Host && h.Status == "alive" && h.Reporting })
-			if st.Set != project || st.Peers || slices.Contains(coveredApps, st.App) || d.Host == targetHost || m.fromMirror && (answers || d.Mirror == nil) {
+			if st.Peers || slices.Contains(coveredApps, st.App) || d.Host == targetHost || m.fromMirror && (answers(d.Host) || d.Mirror == nil) {
 				continue
 			}
 			if copies = append(copies, d.Copy); st.Group != nil {
@@ -63,61 +89,100 @@ func (m *moveCmd) copiesToMove(ctx context.Context, project, targetHost string) 
 			}
 		}
 	}
-	switch {
-	case len(copies) > 0:
-		return copies, nil
-	case m.fromMirror:
-		return nil, api.Errorf(api.CodeRejected, "move %s: none of its copies has a mirror and a home that is off (ganglion volume list)", project)
+
+	for _, st := range apps {
+		for _, d := range st.Data {
+			moves := slices.Contains(copies, d.Copy) || slices.Contains(coveredApps, st.App)
+			if m.fromMirror && !moves && !answers(d.Host) && (!st.Peers || st.Ready == 0) {
+				left = append(left, describeCopyLeftBehind(st, d, targetHost))
+			}
+		}
 	}
-	return nil, api.Errorf(api.CodeRejected, "move %s: it has no data outside of host %s; name an app to move a copy without data", project, targetHost)
+	return copies, left, nil
+}
+
+// describeCopyLeftBehind says why a copy on a host that is down does not start with its project, and how to start it.
+func describeCopyLeftBehind(st topology.AppStatus, d topology.CopyData, targetHost string) string {
+	why := "it has no mirror"
+	if st.Peers {
+		why = "copies with peers do not move with their project"
+	}
+	remedies := health.RemediesOf(st, d)
+	remedies.Host = cmp.Or(remedies.Host, targetHost)
+	return fmt.Sprintf("%s stays down: its data is on host %s, and %s; bring that host back%s", d.Copy, d.Host, why, remedies)
 }
 
 // recoverProject starts copies on a host from their mirrors. It first prints the time of each mirror's data, and asks for
-// confirmation.
-func (m *moveCmd) recoverProject(ctx context.Context, project, host string, copies []string) error {
-	var moments []time.Time
+// confirmation. left describes the copies that stay down, and makes the command fail after it has started the others.
+func (m *moveCmd) recoverProject(ctx context.Context, project, host string, copies, left []string) error {
+	batch := m.cli.mesh().NewBatch(project)
+	var changes []*client.Change[api.RecoverResponse]
 	for _, id := range copies {
-		planned, err := m.cli.mesh().Recover(ctx, id, api.RecoverRequest{Host: host, DryRun: true, WithProject: true})
-		if err != nil {
-			return fmt.Errorf("%w; nothing was changed", err)
+		changes = append(changes, batch.Recover(id, api.RecoverRequest{Host: host, WithProject: true}))
+	}
+	if err := batch.Check(ctx); err != nil {
+		return fmt.Errorf("%w; nothing was changed", err)
+	}
+	if !m.yes {
+		printWarnings(m.cli, left...)
+	}
+	if err := m.confirmMirrors(project, host, changes); err != nil {
+		return err
+	}
+	if err := batch.Commit(ctx); err != nil {
+		return err
+	}
+
+	var begun []api.RecoverResponse
+	var started []string
+	for _, change := range changes {
+		r := change.Response
+		begun = append(begun, r)
+		if r.Waits != "" { // an app of the copy's group has no mirror
+			left = append(left, describeColocatedApps(r.Group)+" stays down: "+textfile.OneLine(r.Waits))
+			continue
 		}
-		printWarnings(m.cli, planned.Response.Warnings...)
-		fmt.Fprintf(m.cli.errs, "%s starts from %s\n", planned.Response.Copy, recoverySourceText(planned.Response, time.Now()))
-		moments = append(moments, planned.Response.Taken)
+		switch err := awaitUnlessDetached(ctx, change, m.waitFlags); {
+		case err == nil:
+			started = append(started, r.Copy)
+		case ctx.Err() != nil:
+			return fmt.Errorf("start %s from its mirrors: %w", project, err)
+		default:
+			left = append(left, fmt.Sprintf("start %s from its mirrors: %s: %v", project, r.Copy, err))
+		}
+	}
+
+	switch {
+	case len(left) == 0:
+		return m.printProjectMoved(project, host, begun)
+	case m.format.isJSON():
+		return cmp.Or(m.cli.printJSON(begun), reportAllFailures(m.cli, left))
+	case len(started) > 0:
+		return cmp.Or(m.printProjectMoved(strings.Join(started, ", "), host, begun), reportAllFailures(m.cli, left))
+	}
+	return reportAllFailures(m.cli, left)
+}
+
+// confirmMirrors prints the time of the data that each copy would start from, and asks whether to go on.
+func (m *moveCmd) confirmMirrors(project, host string, planned []*client.Change[api.RecoverResponse]) error {
+	var moments []time.Time
+	for _, p := range planned {
+		printWarnings(m.cli, p.Response.Warnings...)
+		fmt.Fprintf(m.cli.errs, "%s starts from %s\n", p.Response.Copy, recoverySourceText(p.Response, time.Now()))
+		moments = append(moments, p.Response.Taken)
 	}
 	question := "Start them on host " + host + "?"
 	if apart := slices.MaxFunc(moments, time.Time.Compare).Sub(slices.MinFunc(moments, time.Time.Compare)); apart >= time.Second {
 		question = fmt.Sprintf("These moments differ by %s. %s", apart.Round(time.Second), question)
 	}
-	if err := m.cli.confirm(m.yes, "move "+project+" from its mirrors", question); err != nil {
-		return err
-	}
-
-	var changes []*client.Change[api.RecoverResponse]
-	begun := []api.RecoverResponse{}
-	for _, id := range copies {
-		change, err := m.cli.mesh().Recover(ctx, id, api.RecoverRequest{Host: host, WithProject: true})
-		if err != nil {
-			return fmt.Errorf("%w; %d of %d copies have begun to start, so run the command again", err, len(begun), len(copies))
-		}
-		changes, begun = append(changes, change), append(begun, change.Response)
-	}
-	if err := awaitAll(ctx, changes, m.waitFlags); err != nil {
-		return fmt.Errorf("start %s from its mirrors: %w", project, err)
-	}
-	return m.printProjectMoved(project, host, begun)
+	return m.cli.confirm(m.yes, "move "+project+" from its mirrors", question)
 }
 
-func awaitAll[R any](ctx context.Context, changes []*client.Change[R], w waitFlags) error {
-	if w.detach {
-		return nil
+func awaitUnlessDetached[R any](ctx context.Context, change *client.Change[R], w waitFlags) (err error) {
+	if !w.detach {
+		_, err = change.Wait(ctx, w.timeout)
 	}
-	for _, change := range changes {
-		if _, err := change.Wait(ctx, w.timeout); err != nil {
-			return err
-		}
-	}
-	return nil
+	return err
 }
 
 func (m *moveCmd) printProjectMoved(project, host string, answers any) error {

@@ -75,13 +75,21 @@ func (c *stopStartRestartCmd) runProject(ctx context.Context, project string) er
 		order = [][]string{slices.Concat(order...)}
 	}
 
+	// Each wave waits for the one before, so the leader first checks all of them.
+	all, _ := c.newBatch(project, slices.Concat(order...))
+	if err := all.Check(ctx); err != nil {
+		return err
+	}
+
 	var failures []string
-	for _, wave := range order {
-		changes := make([]*client.Change[api.ApplyResponse], len(wave))
-		for i, app := range wave {
-			if changes[i], err = c.cli.mesh().Control(ctx, client.Verb(c.verb), app); err != nil {
+	for n, wave := range order {
+		batch, changes := c.newBatch("", wave)
+		if err := batch.Commit(ctx); err != nil {
+			if len(order) == 1 {
 				return err
 			}
+			printWarnings(c.cli, failures...)
+			return fmt.Errorf("%w; left to %s: %s", err, c.verb, strings.Join(slices.Concat(order[n:]...), ", "))
 		}
 		for i, app := range wave {
 			if err := c.awaitAndPrint(ctx, target{app: app}, changes[i]); ctx.Err() != nil {
@@ -92,6 +100,15 @@ func (c *stopStartRestartCmd) runProject(ctx context.Context, project string) er
 		}
 	}
 	return reportAllFailures(c.cli, failures)
+}
+
+// newBatch returns a batch that stops, starts or restarts apps, and the change of each app.
+func (c *stopStartRestartCmd) newBatch(project string, apps []string) (batch *client.Batch, changes []*client.Change[api.ApplyResponse]) {
+	batch = c.cli.mesh().NewBatch(project)
+	for _, app := range apps {
+		changes = append(changes, batch.Control(client.Verb(c.verb), app))
+	}
+	return batch, changes
 }
 
 // deleteProject deletes all apps and other objects of a project, after a single confirmation prompt.
@@ -111,13 +128,8 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 	}
 
 	change, err := c.mesh().DeleteSet(ctx, project)
-	if isCode(err, api.CodeDenied) { // an operator limited to named apps must delete them one by one
-		for _, app := range slices.Concat(dependencyWaves(in.Apps)...) {
-			if err := deleteApp(ctx, c, app, detach, timeout); err != nil {
-				return err
-			}
-		}
-		return nil
+	if isCode(err, api.CodeDenied) && len(in.Apps) > 0 { // an operator limited to named apps may not prune, and must name them
+		return deleteAppsOfProject(ctx, c, project, slices.Concat(dependencyWaves(in.Apps)...), detach, timeout)
 	} else if err != nil {
 		return err
 	}
@@ -127,6 +139,27 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 		removed = append(removed, topology.KeyOf(ch.Kind, ch.Name))
 	}
 	return awaitDeleted(ctx, c, project, change, removed, detach, timeout)
+}
+
+func deleteAppsOfProject(ctx context.Context, c *cli, project string, apps []string, detach bool, timeout time.Duration) error {
+	batch := c.mesh().NewBatch(project)
+	var changes []*client.Change[api.ApplyResponse]
+	for _, app := range apps {
+		changes = append(changes, batch.Delete(app))
+	}
+	if err := batch.Commit(ctx); err != nil {
+		return err
+	}
+
+	var failures []string
+	for i, app := range apps {
+		if err := awaitDeleted(ctx, c, app, changes[i], []string{app}, detach, timeout); ctx.Err() != nil {
+			return err
+		} else if err != nil {
+			failures = append(failures, err.Error())
+		}
+	}
+	return reportAllFailures(c, failures)
 }
 
 // printPublishedPorts prints the addresses at which the published ports of apps answer.

@@ -19,6 +19,7 @@ type appSelection struct {
 	target
 	project string
 	apps    []string // the apps of the project
+	partial bool     // the project has more apps, which the caller's token does not cover
 	// alsoProject is set if the argument names an app, and also a project that has other apps.
 	alsoProject bool
 	set         string // the set of apps, such as a Compose project, that the app belongs to
@@ -106,6 +107,7 @@ func (c *cli) resolveName(ctx context.Context, operation, typed string, allowPro
 			if s, err = lookUpAppOrProject(sets.Apps, operation, typed, allowProject); err != nil {
 				return s, err
 			}
+			s.partial = slices.Contains(sets.Partial, s.project)
 		}
 	}
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -45,12 +44,15 @@ is changed, unless --to names an earlier one.
 For a project, it takes back each app that got its version from the last apply that
 changed any, and the secrets whose values came with that apply. One-shot jobs and new
 apps stay, and are named. It exits with 1 if an app of the project is down afterwards,
-if a service was pruned since, or if that apply only added or replaced services.`,
+if a service was pruned since, or if that apply only added or replaced services.
+If one app or secret cannot go back, none does.
+
+At a terminal, it asks before a secret of an app with data changes.`,
 		Args: checkArgs(cobra.ExactArgs(1)),
 	}
 
 	cmd.Flags().StringVar(&b.req.To, "to", "", "a version of ganglion history APP")
-	cmd.Flags().BoolVar(&b.req.PartVolumes, "yes", false, "agree to a version that lacks a volume with files, or has it at another path")
+	cmd.Flags().BoolVar(&b.req.PartVolumes, "yes", false, "do not ask, and agree to a version that lacks a volume with files, or has it at another path")
 	cmd.Flags().BoolVar(&b.detach, "detach", false, "return when the change is committed")
 	durationFlag(cmd, &b.timeout, "timeout", 2*time.Minute, "how long to wait without progress")
 
@@ -75,7 +77,12 @@ if a service was pruned since, or if that apply only added or replaced services.
 }
 
 func (c *rollbackCmd) run(ctx context.Context, app string) error {
-	change, err := c.requestRollback(ctx, app)
+	return c.rollBackApp(ctx, "", nil, app)
+}
+
+// rollBackApp rolls back one app, together with the given secrets of its project.
+func (c *rollbackCmd) rollBackApp(ctx context.Context, project string, secrets map[string]int, app string) error {
+	changes, err := c.commit(ctx, project, secrets, []string{app})
 	if err != nil {
 		return err
 	}
@@ -83,17 +90,48 @@ func (c *rollbackCmd) run(ctx context.Context, app string) error {
 	if i := slices.IndexFunc(list, func(st topology.AppStatus) bool { return st.App == app }); i >= 0 && len(list[i].Ahead) > 0 {
 		printNotes(c.cli, []string{topology.DescribeAppsNotRolledBack(list[i].Ahead) + "; ganglion rollback APP takes one back"})
 	}
-	return c.awaitAndPrint(ctx, app, change)
+	return c.awaitAndPrint(ctx, app, changes[0])
 }
 
-// requestRollback requests the rollback of an app, and prints the resulting changes.
-func (c *rollbackCmd) requestRollback(ctx context.Context, app string) (*client.Change[api.RollbackResponse], error) {
-	change, err := c.cli.mesh().RollbackWith(ctx, app, c.req)
-	if err != nil {
+// commit rolls back secrets and apps in one request, and prints the changes. secrets has the version that each secret
+// returns to. If the leader refuses a part, or the user does not agree, nothing changes.
+func (c *rollbackCmd) commit(ctx context.Context, project string, secrets map[string]int, apps []string) (changes []*client.Change[api.RollbackResponse], _ error) {
+	// The secrets go first, because an app goes back only to a value that is current or in use.
+	batch := c.cli.mesh().NewBatch(project)
+	for _, name := range sortedKeys(secrets) {
+		batch.RollbackSecret(name, secrets[name])
+	}
+	for _, app := range apps {
+		changes = append(changes, batch.Rollback(app, c.req))
+	}
+	if err := batch.Check(ctx); err != nil && project != "" {
+		return nil, fmt.Errorf("%w; nothing was changed", err)
+	} else if err != nil {
 		return nil, err
 	}
 
-	resp := change.Response
+	var warnings []string
+	for _, change := range changes {
+		warnings = append(warnings, change.Response.SecretWarnings...)
+	}
+	printWarnings(c.cli, warnings...)
+	if err := c.cli.confirm(c.req.PartVolumes || !c.cli.interactive || len(warnings) == 0, "rollback", "Change it?"); err != nil {
+		return nil, err
+	}
+
+	if err := batch.Commit(ctx); err != nil {
+		return nil, err
+	}
+	for _, name := range sortedKeys(secrets) {
+		fmt.Fprintf(c.cli.out, "secret %s goes back to its value v%d\n", name, secrets[name])
+	}
+	for i, app := range apps {
+		c.printRollback(ctx, app, changes[i].Response)
+	}
+	return changes, nil
+}
+
+func (c *rollbackCmd) printRollback(ctx context.Context, app string, resp api.RollbackResponse) {
 	version := resp.Versions[app]
 	printWarnings(c.cli, resp.BackupWarnings...)
 	switch {
@@ -108,7 +146,6 @@ func (c *rollbackCmd) requestRollback(ctx context.Context, app string) (*client.
 		fmt.Fprintf(c.cli.out, "%s goes back from version %s to version %s\n", app, resp.From, version)
 		printChanges(c.cli, resp.Changes, c.cli.mesh().CompareSources(ctx, resp.Changes)...)
 	}
-	return change, nil
 }
 
 // awaitAndPrint waits for a committed rollback, and prints its outcome.
@@ -133,10 +170,11 @@ func (c *rollbackCmd) rollBackSingleAppProject(ctx context.Context, project, app
 	if err != nil {
 		return err
 	}
-	if _, err := c.rollBackSecrets(ctx, project, []string{app}); err != nil {
+	secrets, err := c.earlierSecretVersions(ctx, project, []string{app})
+	if err != nil {
 		return err
 	}
-	if err := c.run(ctx, app); err != nil {
+	if err := c.rollBackApp(ctx, project, secrets, app); err != nil {
 		return err
 	}
 	if err := last.checkNoServicePruned(project); err != nil {
@@ -145,8 +183,8 @@ func (c *rollbackCmd) rollBackSingleAppProject(ctx context.Context, project, app
 	return c.checkProjectIsUp(ctx, project)
 }
 
-// rollBackProject rolls back the last apply of a project, each app before the apps that it depends on. An app that cannot be
-// rolled back does not stop the others.
+// rollBackProject rolls back the last apply of a project, each app before the apps that it depends on. If the leader refuses
+// one app or secret, all stay as they are.
 func (c *rollbackCmd) rollBackProject(ctx context.Context, project string) error {
 	last, err := c.findLastApply(ctx, project)
 	if err != nil {
@@ -157,29 +195,23 @@ func (c *rollbackCmd) rollBackProject(ctx context.Context, project string) error
 		return err
 	}
 
-	// Restore the old secret values first. Include the apps that were already rolled back automatically, because an
-	// automatic rollback does not revert secrets.
-	var failures, notRolledBack []string
+	// Include the secrets of the apps that were already rolled back automatically, because an automatic rollback does not
+	// revert secrets.
 	order := slices.Concat(dependencyWaves(last.updated)...)
-	secrets, err := c.rollBackSecrets(ctx, project, slices.Concat(order, last.alreadyRolledBack))
+	secrets, err := c.earlierSecretVersions(ctx, project, slices.Concat(order, last.alreadyRolledBack))
 	if err != nil {
-		failures = append(failures, err.Error())
+		return err
 	}
-	if len(order)+secrets == 0 {
+	if len(order)+len(secrets) == 0 {
 		fmt.Fprintf(c.cli.out, "nothing to roll back: no app of %s has a version of its last apply and an earlier one (ganglion history APP)\n", project)
 	}
-
-	changes := make([]*client.Change[api.RollbackResponse], len(order))
-	for i, app := range order {
-		if changes[i], err = c.requestRollback(ctx, app); err != nil {
-			failures, notRolledBack = append(failures, err.Error()), append(notRolledBack, app)
-		}
+	changes, err := c.commit(ctx, project, secrets, order)
+	if err != nil {
+		return err
 	}
 
+	var failures, notRolledBack []string
 	for i, app := range order {
-		if changes[i] == nil {
-			continue
-		}
 		if err := c.awaitAndPrint(ctx, app, changes[i]); ctx.Err() != nil {
 			return err
 		} else if err != nil {
@@ -202,23 +234,13 @@ func (c *rollbackCmd) rollBackProject(ctx context.Context, project string) error
 	return c.checkProjectIsUp(ctx, project)
 }
 
-// rollBackSecrets restores the secret values that the apps had before the last apply of their project, without a rollout.
-// The rollback of each app then picks them up. It returns how many secrets had such a value.
-func (c *rollbackCmd) rollBackSecrets(ctx context.Context, project string, apps []string) (int, error) {
-	values, err := c.cli.mesh().EarlierValues(ctx, project, apps)
+// earlierSecretVersions returns the versions of the secrets that the apps had before the last apply of their project.
+func (c *rollbackCmd) earlierSecretVersions(ctx context.Context, project string, apps []string) (map[string]int, error) {
+	versions, err := c.cli.mesh().EarlierValues(ctx, project, apps)
 	if err != nil {
-		return 0, fmt.Errorf("rollback %s: find the values of its last apply: %w", project, err)
+		return nil, fmt.Errorf("rollback %s: find the values of its last apply: %w", project, err)
 	}
-
-	var failures []error
-	for _, name := range slices.Sorted(maps.Keys(values)) {
-		if _, err := c.cli.mesh().SetSecret(ctx, name, api.SetSecretRequest{Rollback: true, To: values[name], NoRollout: true}); err != nil {
-			failures = append(failures, fmt.Errorf("rollback %s: secret %s keeps the value of the last apply: %w", project, name, err))
-		} else {
-			fmt.Fprintf(c.cli.out, "secret %s goes back to its value v%d\n", name, values[name])
-		}
-	}
-	return len(values), errors.Join(failures...)
+	return versions, nil
 }
 
 // checkProjectIsUp fails if an app of a project has no ready copy, although it should run. It first waits for the

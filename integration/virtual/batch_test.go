@@ -1,0 +1,73 @@
+package virtual
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+)
+
+// stopTogether stops two running apps in one batch, after a batch that is refused. It returns the revision of each stop.
+func stopTogether(t *testing.T, m *Mesh, first, second string) (uint64, uint64) {
+	t.Helper()
+	mesh := client.New(client.Config{Agent: m.Hosts[0].Client})
+	awaitRunning := func(count int) {
+		t.Helper()
+		m.Await(time.Minute, "the processes", func(context.Context) error {
+			if a, b := len(m.History().Running(first)), len(m.History().Running(second)); a != count || b != count {
+				return fmt.Errorf("%s has %d and %s has %d, want %d each", first, a, second, b, count)
+			}
+			return nil
+		})
+	}
+	awaitRunning(1)
+
+	refused := mesh.NewBatch("")
+	refused.Control(client.Stop, first)
+	refused.Control(client.Stop, "none")
+	if err := refused.Commit(t.Context()); api.CodeOf(err) != api.CodeNotFound {
+		t.Errorf("a batch with an unknown app: %v", err)
+	}
+	Sleep(time.Minute)
+	awaitRunning(1)
+
+	batch := mesh.NewBatch("")
+	a, b := batch.Control(client.Stop, first), batch.Control(client.Stop, second)
+	m.must("stop both", batch.Commit(t.Context()))
+	awaitRunning(0)
+	return a.Response.Revision, b.Response.Revision
+}
+
+func TestBatchIsOneLogEntry(t *testing.T) {
+	Run(t, Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		m.Apply(App("db", 1), App("web", 1))
+		if a, b := stopTogether(t, m, "web", "db"); a != b || a == 0 {
+			t.Errorf("the stops have the revisions %d and %d", a, b)
+		}
+	})
+}
+
+// The voters can go back to release 0.5 as long as the mesh stays at its level.
+func TestBatchDoesNotRaiseTheLevel(t *testing.T) {
+	Run(t, Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *Mesh) {
+		h := m.Hosts[0]
+		h.called, m.cfg.Program = "solo", anyProgram
+		Sleep(time.Until(unpackData(t, "testdata/d2ffad4", h.dir).Add(time.Hour))) // advance the clock until the certificates are valid
+		h.Start()
+		stopTogether(t, m, "kept", "boxed")
+
+		snapshot, err := client.New(client.Config{Agent: h.Client}).Snapshot(t.Context())
+		m.must("save a snapshot", err)
+		saved, err := topology.ReadBackup(bytes.NewReader(snapshot.Data))
+		m.must("read the snapshot", err)
+		if level := saved.State.FeatureLevel(); level != topology.BatchLevel-1 {
+			t.Errorf("the mesh has level %d", level)
+		}
+	})
+}
