@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"reflect"
 	"testing"
 	"time"
 
@@ -49,6 +50,25 @@ func TestBatchIsOneLogEntry(t *testing.T) {
 		m.Apply(App("db", 1), App("web", 1))
 		if a, b := stopTogether(t, m, "web", "db"); a != b || a == 0 {
 			t.Errorf("the stops have the revisions %d and %d", a, b)
+		}
+	})
+}
+
+// An agent repeats a request when the leader changes before it has answered.
+func TestRepeatedBatchGetsItsFirstAnswer(t *testing.T) {
+	Run(t, Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		m.Apply(App("db", 1), App("web", 1))
+		restarts := []api.Operation{{Action: api.BatchRestart, Target: "db"}, {Action: api.BatchRestart, Target: "web"}}
+		for count := 1; count <= len(restarts); count++ { // a single command has a log entry of its own
+			var first, again api.BatchResponse
+			for _, resp := range []*api.BatchResponse{&first, &again} {
+				m.must("restart", m.Hosts[0].PostOnce(t.Context(), "/v1/batch", fmt.Sprint("key", count), api.BatchRequest{Operations: restarts[:count]}, resp))
+				Sleep(time.Minute)
+			}
+			if len(first.Results) != count || !reflect.DeepEqual(first, again) {
+				t.Errorf("the answers are %s and %s", first.Results, again.Results)
+			}
 		}
 	})
 }
