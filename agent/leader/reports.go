@@ -241,7 +241,7 @@ func sameTransfer(a, b api.TransferReport) bool {
 func sameMirror(a, b topology.MirrorObs) bool {
 	stableFields := func(o topology.MirrorObs) topology.MirrorObs {
 		o.Backup.Done, o.Backup.Total = 0, 0
-		return topology.MirrorObs{Copy: o.Copy, ID: o.ID, Taken: min(o.Taken, 1), Why: o.Why, Served: o.Served, Backup: o.Backup}
+		return topology.MirrorObs{Copy: o.Copy, ID: o.ID, Taken: min(o.Taken, 1), Why: o.Why, Apart: o.Apart, Served: o.Served, Backup: o.Backup}
 	}
 	return stableFields(a) == stableFields(b)
 }

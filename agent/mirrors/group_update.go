@@ -101,17 +101,51 @@ const groupUpdateAttempts = 2
 // updates them independently, so that one broken mirror does not hold back the others. The caller holds the update lock of
 // each mirror.
 func updateMirrorsTogether(ctx context.Context, members []*localMirror) []error {
+	var cause error
 	for range groupUpdateAttempts {
 		errs := updateMirrorsConcurrently(ctx, members, newMirrorGroupUpdate(len(members)))
-		err := errors.Join(errs...)
-		if err == nil || ctx.Err() != nil {
+		if ctx.Err() != nil {
 			return errs
 		}
-		if isPersistentFailure(err) {
+		if cause = causeOfGroupFailure(errs); cause == nil {
+			recordGroupUpdate(members, nil)
+			return errs
+		}
+		if isPersistentFailure(errors.Join(errs...)) {
 			break
 		}
 	}
-	return updateMirrorsConcurrently(ctx, members, nil)
+
+	// If the mirrors fail alone too, the fault is not that of the joint round.
+	errs := updateMirrorsConcurrently(ctx, members, nil)
+	if errors.Join(errs...) == nil {
+		recordGroupUpdate(members, cause)
+	}
+	return errs
+}
+
+// causeOfGroupFailure returns the error of the member that has failed first, which has cancelled the others.
+func causeOfGroupFailure(errs []error) error {
+	if i := slices.IndexFunc(errs, func(err error) bool { return err != nil && !errors.Is(err, context.Canceled) }); i >= 0 {
+		return errs[i]
+	}
+	return errors.Join(errs...)
+}
+
+// apartAfter is how many joint rounds in a row must fail before the mirrors report that they show different instants.
+const apartAfter = 3
+
+// recordGroupUpdate records the outcome of a joint round. The failure is nil after a success.
+func recordGroupUpdate(members []*localMirror, failure error) {
+	for _, m := range members {
+		m.updateStatus(func(o *topology.MirrorObs) {
+			if m.failedGroupUpdates++; failure == nil {
+				m.failedGroupUpdates, o.Apart = 0, ""
+			} else if m.failedGroupUpdates >= apartAfter {
+				o.Apart = topology.Clip(failure.Error())
+			}
+		})
+	}
 }
 
 // updateMirrorsConcurrently updates the given mirrors concurrently. With a non-nil group, they succeed or fail together. Otherwise they are

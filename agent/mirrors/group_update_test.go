@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -211,6 +212,31 @@ func TestJointRoundIsRepeatedAndThenSplit(t *testing.T) {
 		if split := len(pauses) > len(joint); len(joint) != wantJoint || split != (failures == groupUpdateAttempts) {
 			t.Errorf("after %d failures, the pauses are %v", failures, pauses)
 		}
+	}
+}
+
+func TestJointRoundsThatKeepFailingAreReported(t *testing.T) {
+	s := newShop(t)
+	s.locked(func() {
+		s.resumeErr = func() error {
+			if len(s.pauses[len(s.pauses)-1]) > 1 {
+				return errors.New("a copy has exited")
+			}
+			return nil
+		}
+	})
+	for round := 1; round <= apartAfter; round++ {
+		s.write("db/data/order", strings.Repeat("x", round))
+		s.must(s.roundOf(db))
+		if apart := s.holderOf(web).report().Apart; (apart != "") != (round == apartAfter) {
+			t.Errorf("after round %d, the mirror reports %q", round, apart)
+		}
+	}
+
+	s.locked(func() { s.resumeErr = func() error { return nil } })
+	s.must(s.roundOf(db))
+	if apart := s.holderOf(web).report().Apart; apart != "" {
+		t.Errorf("after a joint round, the mirror reports %q", apart)
 	}
 }
 

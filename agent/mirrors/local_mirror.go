@@ -47,6 +47,8 @@ type localMirror struct {
 	failingSince   time.Time // when the mirror's updates began to fail; zero if the last one succeeded
 	compareAll     bool      // the next update reads all files on both hosts
 	longPauseCount int       // pauses in a row that have needed more than half of max_pause
+	// failedGroupUpdates counts the joint rounds in a row that have failed.
+	failedGroupUpdates int
 
 	endBackup context.CancelCauseFunc // cancels the most recent restic run
 }
@@ -239,6 +241,9 @@ func (l *localMirror) updateOnce(ctx context.Context) error {
 		return updateMirrorsTogether(ctx, members)[slices.Index(members, l)]
 	}
 	hadJoined := l.canJoinGroupUpdate()
+	if l.report().Apart != "" { // the mirror has no joint rounds any more
+		recordGroupUpdate(members, nil)
+	}
 	err = l.updateAndRecordResult(ctx, nil)
 	// This mirror can now be updated together with those of related apps. Do so at once, so that all of them hold data from
 	// the same instant.

@@ -77,7 +77,7 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, dataLocation topology.Home, m 
 			st.Late, st.Why = true, cmp.Or(holderStatus.Why, "its round on "+x.Host+" takes long")
 			st.LateSince = earliest(st.LateSince, sb.mirrorLateSince(host, m, o))
 		}
-		st.Why = cmp.Or(st.Why, holderStatus.Why)
+		st.Why, st.Apart = cmp.Or(st.Why, holderStatus.Why), cmp.Or(st.Apart, o.Apart)
 	}
 
 	if holders, rest := sb.view.hostsNeedingFinalMirrorSync(a, dataLocation); rest.Since != 0 {

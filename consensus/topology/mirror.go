@@ -80,6 +80,8 @@ type MirrorObs struct {
 	// LongPauseMS is how long the last sync round had to pause the copy. It is set only while pauses exceed half of
 	// max_pause.
 	LongPauseMS int64 `json:"long_pause_ms,omitempty"`
+	// Apart is why the joint rounds with the other mirrors of its project keep failing. The mirror then has rounds of its own.
+	Apart string `json:"apart,omitempty"`
 
 	Backup BackupObs `json:"backup,omitzero"`
 }

@@ -31,6 +31,8 @@ type MirrorStatus struct {
 	// pause and the configured limit. They are set only while pauses keep exceeding half of that limit.
 	LongPauseMS int64 `json:"long_pause_ms,omitempty"`
 	MaxPauseMS  int64 `json:"max_pause_ms,omitempty"`
+	// Apart is why the mirror no longer shows the same instant as the other mirrors of its project.
+	Apart string `json:"apart,omitempty"`
 }
 
 // HolderStatus is the state of a copy's mirror on one of the hosts that keep it.

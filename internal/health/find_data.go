@@ -32,6 +32,9 @@ func (f problemFinder) findDataTroubles(st topology.AppStatus) (out []finding) {
 		if d.Mirror != nil && d.Mirror.LongPauseMS != 0 && isDataInUse(st, d) {
 			add(describeLongMirrorPause(d), d)
 		}
+		if d.Mirror != nil && d.Mirror.Apart != "" && isDataInUse(st, d) {
+			add(finding{kind: MirrorApart, why: "After a failover, a row may lack its file. The joint rounds fail: " + d.Mirror.Apart + "."}, d)
+		}
 		if d.Backup != nil && d.Backup.Late && isDataInUse(st, d) {
 			add(f.describeLateBackup(d), d)
 		}

@@ -73,6 +73,7 @@ const (
 	MirrorLate     Kind = "mirror-late"
 	MirrorShort    Kind = "mirror-short"
 	MirrorPause    Kind = "mirror-pause"
+	MirrorApart    Kind = "mirror-apart"
 	BackupLate     Kind = "backup-late"
 	ProofFailed    Kind = "proof-failed"
 	ProofSkipped   Kind = "proof-skipped"
@@ -285,6 +286,10 @@ var Table = []TroubleDefinition{
 	{
 		Kind: MirrorPause, Level: Warning, Causes: []Kind{MirrorLate}, Text: "The {mirror|mirrors} of {names} {needs|need} long pauses.",
 		Advice: "Back up a dump instead, keep the data on XFS or Btrfs, or raise max_pause. Its state:", Command: "volume list {app}",
+	},
+	{
+		Kind: MirrorApart, Level: Warning, Causes: []Kind{MirrorLate}, Text: "The {mirror|mirrors} of {names} {shows|show} another instant than the rest of the project.",
+		Advice: "Fix the cause; if the pause is too long, raise max_pause for all mirrors of the project. Their state:", Command: "volume list",
 	},
 	{
 		Kind: BackupLate, Level: Critical, Delay: dataTroubleDelay, Causes: append([]Kind{TargetCheck, MeshBackupLate}, hostFailureCauses...),
