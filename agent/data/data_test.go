@@ -257,7 +257,7 @@ func TestMissingDataIsNoEmptyData(t *testing.T) {
 	a := n.hosts["a"]
 	a.put(t, "old")
 	err := a.PrepareCopyData(t.Context(), db, topology.Data{ID: 10, Origin: topology.DataMoved})
-	if !errors.As(err, new(*workload.StartError)) || !strings.Contains(err.Error(), "--empty") {
+	if !errors.As(err, new(*workload.StartError)) || !strings.Contains(err.Error(), "its data is") || strings.Contains(err.Error(), "--empty") {
 		t.Errorf("got %v", err)
 	}
 	if err := a.PrepareCopyData(t.Context(), db, topology.Data{ID: 11, Origin: topology.DataEmpty}); err != nil {

@@ -128,9 +128,9 @@ func (mgr *Manager) checkMissingVolume(id workload.CopyID, m copyDirMetadata) er
 }
 
 // missingDataRemedies returns the ways to recover a copy's missing data that this host knows of. The leader's status lists
-// all of them.
+// all of them, and only the leader can find that nothing is saved.
 func (mgr *Manager) missingDataRemedies(id workload.CopyID) topology.Remedies {
-	r := topology.Remedies{Copy: topology.CopyKey(id), Host: mgr.cfg.Host, Empty: true}
+	r := topology.Remedies{Copy: topology.CopyKey(id), Host: mgr.cfg.Host}
 	s, _ := mgr.currentAssignments()
 	for _, o := range s.Mirrors {
 		if o.Copy == r.Copy {

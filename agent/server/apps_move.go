@@ -53,7 +53,11 @@ func (aa *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 		remedies := planner.RemediesFor(state, obs, findMirroredCopyInGroup(state, key), req.Host)
 		return nil, api.Errorf(api.CodeRejected, "move %s: host %s has its data and is off; start that host%s", key, from.Host, remedies)
 	}
-	if h, ok := a.DataLocation(key.N); ok && state.DataHostIsGone(h) && !req.Empty && !req.Restore {
+	h, ok := a.DataLocation(key.N)
+	if g := state.ColocationGroup(app); !ok && g != nil && len(state.DataLocationsOf(g)) > 0 {
+		h, ok = state.DataLocationsOf(g)[0].Home, true
+	}
+	if ok && state.DataHostIsGone(h) && !req.Empty && !req.Restore {
 		return nil, api.Errorf(api.CodeRejected, "move %s: its data is on host %s, which is not in the mesh%s", key, h.Host, planner.RemediesFor(state, obs, key, req.Host))
 	}
 

@@ -101,7 +101,7 @@ func (aa *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	// Find the source of its data.
 	resp, move := api.RecoverResponse{Copy: key.String()}, topology.MoveCopy{App: key.App, N: key.N, Host: req.Host}
 	if move.Source, err = aa.findRestoreSource(r, state, key, req, &resp); err != nil {
-		return nil, err
+		return nil, aa.withRemediesIfNoBackupExists(r.Context(), err, key, req)
 	}
 	if oneDump && move.Source.Dump != "" {
 		return aa.loadDumpIntoPeers(r, name, req, resp)
@@ -149,6 +149,18 @@ func (aa *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	res, err := commit(r, aa.raft, topology.Command{MoveCopy: &move})
 	resp.Revision = res.Revision
 	return resp, err
+}
+
+// withRemediesIfNoBackupExists adds the remaining ways to start a copy to the error that it has no backup at all.
+func (aa *appsAPI) withRemediesIfNoBackupExists(ctx context.Context, err error, key topology.CopyKey, req api.RecoverRequest) error {
+	if req.Backup == nil || *req.Backup != (api.BackupChoice{}) || api.CodeOf(err) != api.CodeNotFound {
+		return err
+	}
+	state, obs, stateErr := aa.view.observedState(ctx)
+	if stateErr != nil {
+		return err
+	}
+	return api.Errorf(api.CodeNotFound, "%v%s", err, planner.RemediesWithoutBackup(state, obs, key))
 }
 
 // loadDumpIntoPeers restores a database dump into a running, self-replicating app. The dump is fed to the copy that has the

@@ -147,7 +147,7 @@ func TestRemediesComeInTheOrderOfTheirHarm(t *testing.T) {
 	w.lose(w.hostOf("db"))
 	want := "; to start from its mirror, without the writes since 2027-01-15 08:00:00 UTC: ganglion move db/0 box2 --from-mirror" +
 		"; to start from its backup, without the later writes: ganglion backup restore db/0" +
-		"; to start from data that box3 keeps, without the later writes: ganglion volume restore db/0 " + newer + "; to begin without the data: ganglion move db/0 box2 --empty"
+		"; to start from data that box3 keeps, without the later writes: ganglion volume restore db/0 " + newer
 	if got := RemediesFor(w.State, w.obs, db0, "box2").String(); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

@@ -273,7 +273,7 @@ func TestDataOfARemovedHost(t *testing.T) {
 		t.Errorf("why %q", why)
 	}
 	to := w.other(old)
-	if why := w.Refuse(RejectConflict, Command{MoveCopy: &MoveCopy{App: "redis", Host: to}}); !strings.Contains(why, "--empty") {
+	if why := w.Refuse(RejectConflict, Command{MoveCopy: &MoveCopy{App: "redis", Host: to}}); !strings.Contains(why, "ganglion why redis") {
 		t.Errorf("refused: %s", why)
 	}
 	w.Must(Command{MoveCopy: &MoveCopy{App: "redis", Host: to, Empty: true}})

@@ -16,6 +16,7 @@ const showDataLossFor = 7 * 24 * time.Hour
 // addDataStatus adds the size, location and condition of each copy's data to the app's status.
 func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 	if !a.KeepsData() {
+		sb.addRemediesOfGroup(a, st)
 		return
 	}
 	for _, dataLocation := range a.Homes {
@@ -39,6 +40,10 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 
 		sb.addMirrorStatus(a, dataLocation, &data, st)
 		sb.addRestoreCandidate(a, dataLocation, &data)
+		if !sb.view.isDataAvailable(dataLocation) {
+			known := sb.view.dataLossRemedies(a, dataLocation, "")
+			data.Unsaved, data.SavedOn = known.Empty && !known.HasSavedData(), known.Away
+		}
 		data.Client = a.canSafelyDiscardVolumes(dataLocation)
 		data.Returns = sb.view.dataBeforeFailedDumpImport(a, dataLocation).ID != ""
 
@@ -71,6 +76,20 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 			}
 		}
 		st.Data = append(st.Data, data)
+	}
+}
+
+// addRemediesOfGroup adds the remedies for the data of a group to the copies of a member that has no data of its own.
+func (sb *statusBuilder) addRemediesOfGroup(a *appPlan, st *topology.AppStatus) {
+	awaited := sb.view.dataThatGroupAwaits(a.group)
+	if len(awaited) == 0 || a.Stopped {
+		return
+	}
+	hint := sb.lostDataHostHint(a.group.member(awaited[0].App), awaited[0].Home)
+	for i, c := range st.Copies {
+		if c.Host == "" && sb.view.obs.Settled || c.State == topology.CopyLost {
+			st.Copies[i].Why += hint
+		}
 	}
 }
 

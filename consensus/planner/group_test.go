@@ -211,7 +211,7 @@ func TestGroupOfARemovedHostWaitsForAUser(t *testing.T) {
 			t.Fatalf("copies run without the data: %+v", w.State.Placements())
 		}
 		expectText(t, w.statusOf("web").Copies[0].Why, "needs the data of db/0 in its group db, files, web, and waits for box1")
-		expectText(t, w.Refuse(RejectConflict, Command{MoveCopy: &MoveCopy{App: "web", Host: "box2"}}), "--empty")
+		expectText(t, w.Refuse(RejectConflict, Command{MoveCopy: &MoveCopy{App: "web", Host: "box2"}}), "ganglion why web")
 		move.App, move.Host = "web", "box3"
 		w.Must(Command{MoveCopy: &move})
 		w.expectGroup("web", "box3")

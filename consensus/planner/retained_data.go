@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"sync"
 	"time"
@@ -109,45 +108,4 @@ func formatDataSizeAndAge(data topology.KeptData, now time.Time) string {
 		return topology.DataSize(data.Bytes)
 	}
 	return topology.DataSize(data.Bytes) + ", written " + topology.Ago(now.Sub(data.Written))
-}
-
-// dataLossRemedies lists a user's options for starting a copy on the given host when its data is unavailable. They include
-// restoring from a mirror or a backup, and starting empty.
-func (v *meshView) dataLossRemedies(a *appPlan, dataLocation topology.Home, host string) topology.Remedies {
-	_, newest := v.newestMirror(a, dataLocation)
-	r := topology.Remedies{
-		Copy: a.copyKey(dataLocation), Host: host, Home: dataLocation.Host, Rejoins: a.hasQuorumWithout(dataLocation.N), Client: a.canSafelyDiscardVolumes(dataLocation),
-		Mirror: newest.Taken != 0, MirrorTaken: timeFromMillis(newest.Taken), Kept: pickDataToRestore(v.restorableLeftoverData(a.Spec, dataLocation.N)),
-		Stranded: v.hostStoringData(&dataLocation) == nil, Empty: true,
-	}
-	if b, _ := a.Spec.Backup(); a.CopyHasOwnBackups(dataLocation) && !a.restoreAffectsOtherCopies(dataLocation) {
-		r.Backup, r.BackupTaken = true, (&statusBuilder{view: v}).backupStatus(a, dataLocation, b).Taken
-	}
-	if home := v.hostStoringData(&dataLocation); home != nil && home.obs.Alive && dataLocation.Checkpoint.Missing != "" {
-		r.Home, r.Volume = "", path.Base(dataLocation.Checkpoint.Missing.First())
-	}
-	return r
-}
-
-// dataLossRemedies lists a user's options for starting a copy whose data is unavailable, and suggests a host to start it on.
-// For a restore from a mirror, it prefers the mirror's own host.
-func (sc *scheduler) dataLossRemedies(a *appPlan, dataLocation topology.Home) topology.Remedies {
-	r := sc.view.dataLossRemedies(a, dataLocation, "")
-	if holder, _ := sc.view.newestMirror(a, dataLocation); r.Rejoins || r.Client {
-		r.Host = sc.quorumSafeHost(a, dataLocation.N)
-	} else if r.Mirror {
-		r.Host = cmp.Or(sc.chooseRecoveryHost(a, dataLocation, holder.Host), sc.view.byName[holder.Host]).Name
-	}
-	return r
-}
-
-// RemediesFor lists a user's options for starting a copy on the given host when its data is unavailable. They include
-// restoring from a mirror or a backup, and starting empty.
-func RemediesFor(s *topology.State, obs topology.Observations, key topology.CopyKey, host string) topology.Remedies {
-	view := newMeshView(s, obs)
-	a := view.app(key.App)
-	h, _ := a.DataLocation(key.N)
-	r := view.dataLossRemedies(a, h, host)
-	r.Copy, r.Stranded = key, r.Stranded && h.Host != ""
-	return r
 }

@@ -354,7 +354,7 @@ func (s *State) explainDataOnSeveralHosts(g *ColocationGroup, before *State) str
 		advised[oldGroup] = true
 		move := fmt.Sprintf("ganglion move %s %s", h.Key(), stays.Host)
 		if _, placed := before.Placement(h.Key()); s.DataHostIsGone(h.Home) || !placed && oldGroup == nil {
-			move += " --empty (it runs nowhere, and its files stay on " + h.Host + ")"
+			move = fmt.Sprintf("ganglion why %s, which lists the ways to start %s without %s; start it on %s", h.App, h.Key(), h.Host, stays.Host)
 		}
 		moves = append(moves, move)
 	}

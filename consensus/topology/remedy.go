@@ -89,8 +89,16 @@ type Remedies struct {
 	// the copy has to be assigned to another host before files can be put back.
 	Volume   string
 	Stranded bool
-	Empty    bool
+	// Empty lets the copy begin without data, unless HasSavedData is true.
+	Empty bool
+	// Away names a host that has a mirror or kept data of the copy, and does not answer.
+	Away string
 }
+
+// HasSavedData reports whether the copy has a mirror, a backup or kept data of its own history, in reach or not.
+func (r Remedies) HasSavedData() bool { return r.Mirror || r.Backup || r.hasKeptData() || r.Away != "" }
+
+func (r Remedies) hasKeptData() bool { return r.Kept.ID != "" && r.Kept.Relation != RelationUnrelated }
 
 // Ordered returns the applicable remedies in the order of SortRemedies.
 func (r Remedies) Ordered() (list []Remedy) {
@@ -125,10 +133,10 @@ func (r Remedies) Ordered() (list []Remedy) {
 	offer(r.Mirror && r.Project == "", "start from its mirror", move+" --from-mirror", HarmWrites, r.MirrorTaken)
 	offer(r.Mirror && r.Project != "", "and its project start from their mirrors", "ganglion move "+r.Project+"/ "+r.Host+" --from-mirror", HarmWrites, r.MirrorTaken)
 	offer(r.Backup, "start from its backup", "ganglion backup restore "+id, HarmWrites, r.BackupTaken)
-	offer(r.Kept.ID != "" && r.Kept.Relation != RelationUnrelated, fromKept, r.Kept.RestoreCommand(), HarmWrites, kept)
+	offer(r.hasKeptData(), fromKept, r.Kept.RestoreCommand(), HarmWrites, kept)
 	offer(r.Volume != "", "put files back", "ganglion cp BACKUP/. "+id+":"+r.Volume+", then ganglion restart "+id, HarmData, unknown)
 	offer(r.Stranded, "put files back", move+" --restore", HarmData, unknown)
-	offer(r.Empty, "begin without the data", move+" --empty", HarmData, unknown)
+	offer(r.Empty && !r.HasSavedData(), "begin without the data", move+" --empty", HarmData, unknown)
 
 	// Sorting would rank a backup of unknown age below other data. The age is unknown when the copy's host is lost, yet the
 	// backup is probably newer than a leftover directory. So skip sorting in that case.
@@ -140,6 +148,9 @@ func (r Remedies) Ordered() (list []Remedy) {
 
 // String lists the remedies in their order, each after a semicolon.
 func (r Remedies) String() (text string) {
+	if r.Away != "" && !r.Mirror && !r.Rejoins && !r.Client {
+		text = "; host " + r.Away + " has saved data of it, and does not answer"
+	}
 	for _, remedy := range r.Ordered() {
 		text += "; " + remedy.String()
 	}

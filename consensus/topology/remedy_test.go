@@ -16,11 +16,13 @@ func TestRemediesComeByTheirHarm(t *testing.T) {
 		change func(*Remedies)
 		want   string
 	}{
-		"a backup is newer than the mirror": {func(*Remedies) {}, "backup mirror data"},
-		"no backup is known":                {func(r *Remedies) { r.BackupTaken, r.Kept = time.Time{}, kept(RelationOlder, 99*time.Hour) }, "mirror backup keeps data"},
-		"kept data is the newest":           {func(r *Remedies) { r.Kept = kept(RelationOlder, 0) }, "keeps backup mirror data"},
-		"kept data is of another fork":      {func(r *Remedies) { r.Kept = kept(RelationForked, 0) }, "backup mirror keeps data"},
-		"kept data is of a deleted app":     {func(r *Remedies) { r.Kept = kept(RelationUnrelated, 0) }, "backup mirror data"},
+		"a backup is newer than the mirror": {func(*Remedies) {}, "backup mirror"},
+		"no backup is known":                {func(r *Remedies) { r.BackupTaken, r.Kept = time.Time{}, kept(RelationOlder, 99*time.Hour) }, "mirror backup keeps"},
+		"kept data is the newest":           {func(r *Remedies) { r.Kept = kept(RelationOlder, 0) }, "keeps backup mirror"},
+		"kept data is of another fork":      {func(r *Remedies) { r.Kept = kept(RelationForked, 0) }, "backup mirror keeps"},
+		"kept data is of a deleted app":     {func(r *Remedies) { r.Kept = kept(RelationUnrelated, 0) }, "backup mirror"},
+		"nothing is saved":                  {func(r *Remedies) { r.Mirror, r.Backup, r.Kept = false, false, kept(RelationUnrelated, 0) }, "data"},
+		"the holder is off":                 {func(r *Remedies) { r.Mirror, r.Backup, r.Away = false, false, "h3" }, ""},
 		"its peers have a quorum":           {func(r *Remedies) { r.Rejoins = true }, "peers"},
 		"it dumps another app":              {func(r *Remedies) { r.Client = true }, "own"},
 	} {

@@ -346,6 +346,10 @@ type CopyData struct {
 	// Kept suggests an old data directory that a host has retained, and that could help to recover this copy. It is set if
 	// the copy's data is missing or unreachable, or if the directory may hold writes that the copy has lost.
 	Kept *KeptData `json:"kept,omitempty"`
+	// Unsaved is set if the data is missing or out of reach, and the leader has found no mirror, backup or kept data that a
+	// start without data would pass over. SavedOn names a host that has such data, and does not answer.
+	Unsaved bool   `json:"unsaved,omitempty"`
+	SavedOn string `json:"saved_on,omitempty"`
 	// Client is set if the copy only makes dumps of another app's data, and has no data itself.
 	Client bool `json:"client,omitempty"`
 	// Returns is true if importing a database dump has failed, and the copy is about to get its previous data back.

@@ -252,7 +252,7 @@ func (ed *transferEditor) moveUnplaced(e *AppEntry, host Host, c MoveCopy) *Reje
 		ed.put(AppTransfer{c.App, Transfer{ID: ed.tx.index, N: c.N, From: old.Host, To: host.Name, Unplaced: true}})
 		return nil
 	case !c.Empty:
-		return reject(RejectConflict, "move copy %s: it runs nowhere, and its data is on host %s; bring that host back first, or start the copy without the data (--empty) or, if that host was removed, with a backup of it (--restore)", key, old.Host)
+		return reject(RejectConflict, "move copy %s: it runs nowhere, and its data is on host %s; bring that host back first; ganglion why %s lists the other ways", key, old.Host, key.App)
 	}
 	ed.homes.setDataLocations(e, e.withDataLocation(Home{
 		N: c.N, Host: host.Name, HostID: host.ID, Lineage: old.Lineage, Began: ed.homes.whyCopyStartsEmpty(e.App, old),

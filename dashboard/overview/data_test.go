@@ -118,7 +118,7 @@ func TestRemedyPrefersMirrorThenBackup(t *testing.T) {
 		in, d := dataMesh()
 		in.Hosts = in.Hosts[1:]
 		st := &in.Apps[0]
-		st.State, st.Ready, st.Copies[0] = topology.AppDegraded, 0, c
+		st.State, st.Ready, st.Copies[0], st.Data[0].Unsaved = topology.AppDegraded, 0, c, true
 		expect := func(want string) {
 			t.Helper()
 			if got := Build(in, now).Troubles[0].Command; got != want {

@@ -23,10 +23,8 @@ func (f problemFinder) copyRemedy(st topology.AppStatus, c topology.CopyStatus) 
 		return fromData
 	case c.State == topology.CopyLost || c.WaitsFor != "":
 		return newRemedy("Bring host "+awaited+" back. If it is gone for good:", "remove", awaited, "--force")
-	case c.DataWait != "":
-		r := newRemedy("If you have a backup, move it with --restore. To begin without the data:", "move", c.ID, f.leastLoadedHost(), "--empty")
-		r.harm = topology.HarmData
-		return r
+	case len(f.dataAwaitedBy(st, c)) > 0 && c.Host == "" || c.DataWait != "":
+		return f.remedyWithoutSavedData(st, c)
 	case c.Host == "" && st.AwaitedJob != "":
 		return newRemedy("It starts when job "+st.AwaitedJob+" has succeeded. See how that is:", "why", st.AwaitedJob)
 	case c.NoPlace != "" && len(st.Data) > 0:
@@ -43,25 +41,86 @@ func (f problemFinder) copyRemedy(st topology.AppStatus, c topology.CopyStatus) 
 	return remedyForExitedCopy(st.App, c)
 }
 
-// recoveryRemedy returns the remedy for a copy that waits for the host that has its data. It returns nil if there is no
-// other data to start from.
-func (f problemFinder) recoveryRemedy(st topology.AppStatus, c topology.CopyStatus) *remedy {
-	d := DataOf(st, c.ID)
-	switch {
-	case d.Moving != nil && d.Moving.From != "":
-		return newRemedy("It gets its data on "+d.Moving.To+". The progress:", "status", st.App)
-	case d.Copy == "", d.Moving != nil, c.State != topology.CopyLost && c.WaitsFor == "" && c.DataWait == "" && !d.Missing:
-		return nil
+// awaitedData is the data of an app, which may be another one than that of the copy that waits for it.
+type awaitedData struct {
+	owner topology.AppStatus
+	topology.CopyData
+}
+
+// dataAwaitedBy returns the data without which a copy cannot start: first its own, and then that of the other members of its
+// group. It returns nil if the copy waits for no data.
+func (f problemFinder) dataAwaitedBy(st topology.AppStatus, c topology.CopyStatus) (list []awaitedData) {
+	if d := DataOf(st, c.ID); d.Copy != "" && (c.State == topology.CopyLost || c.WaitsFor != "" || c.DataWait != "" || d.Missing || d.Moving != nil) {
+		list = append(list, awaitedData{st, d})
+	}
+	for _, other := range f.input.Apps {
+		if st.Group == nil || !slices.Contains(st.Group.Apps, other.App) {
+			continue
+		}
+		for _, d := range other.Data {
+			answers := slices.ContainsFunc(f.input.Hosts, func(h api.Host) bool { return h.Name == d.Host && h.Status == hostAlive })
+			if d.Copy != c.ID && (d.Missing || !answers) {
+				list = append(list, awaitedData{other, d})
+			}
+		}
+	}
+	return list
+}
+
+// remedyWithoutSavedData returns the remedy for a copy whose data has no mirror, backup or kept data in reach. It advises a
+// start without data only if the leader has found that none exists.
+func (f problemFinder) remedyWithoutSavedData(st topology.AppStatus, c topology.CopyStatus) *remedy {
+	awaited := slices.DeleteFunc(f.dataAwaitedBy(st, c), func(d awaitedData) bool { return d.Moving != nil })
+	if i := slices.IndexFunc(awaited, func(d awaitedData) bool { return d.SavedOn != "" }); i >= 0 {
+		d := awaited[i]
+		return newRemedy("Bring host "+d.SavedOn+" back, which has saved data of "+d.Copy+". If it is gone for good:", "remove", d.SavedOn, "--force")
+	}
+	if len(awaited) == 0 || !awaited[0].Unsaved {
+		return newRemedy(seeWhyAdvice, "why", st.App)
 	}
 
+	host := f.leastLoadedHost()
+	if st.Group != nil && st.Group.To != "" { // another host would cancel the recovery of the other members
+		host = st.Group.To
+	}
+	r := newRemedy("If you have a backup, move it with --restore. To begin without the data:", "move", awaited[0].Copy, host, "--empty")
+	r.harm = topology.HarmData
+	return r
+}
+
+// recoveryRemedy returns the remedy for a copy that waits for the host that has its data, or that of its group. It returns nil
+// if there is no other data to start from.
+func (f problemFinder) recoveryRemedy(st topology.AppStatus, c topology.CopyStatus) (progress *remedy) {
+	waitsForUser := false
+	for _, d := range f.dataAwaitedBy(st, c) {
+		switch {
+		case d.Moving == nil:
+			if r := f.remedyForData(d.owner, d.CopyData); r != nil {
+				return r
+			}
+			waitsForUser = true
+		case d.Moving.From != "":
+			progress = newRemedy("It gets its data on "+d.Moving.To+". The progress:", "status", st.App)
+		}
+	}
+	if waitsForUser {
+		return nil
+	}
+	return progress
+}
+
+// remedyForData returns the least harmful way to start a copy without its present data, or nil.
+func (f problemFinder) remedyForData(st topology.AppStatus, d topology.CopyData) *remedy {
 	known := RemediesOf(st, d)
 	switch {
 	case d.Missing && (known.Rejoins || known.Client):
 		known.Host = d.Host
 	case known.Rejoins && known.Host == "":
-		return addHostRemedy(d.Host, c.ID)
+		return addHostRemedy(d.Host, d.Copy)
 	case known.Client:
 		known.Host = f.leastLoadedHost()
+	case st.Group != nil && st.Group.To != "":
+		known.Host = st.Group.To
 	}
 	if known.Home != "" && st.ServiceName != "" && f.projectHasOtherDataOnHost(st, known.Home) {
 		known.Project = st.Set
@@ -72,7 +131,7 @@ func (f problemFinder) recoveryRemedy(st topology.AppStatus, c topology.CopyStat
 		return nil
 	}
 	best := list[0]
-	return &remedy{advice: "If " + best.If + ", let " + c.ID + " " + best.DescribeWithDataAge(f.now) + ":", command: best.Command, harm: best.Harm, since: best.Since}
+	return &remedy{advice: "If " + best.If + ", let " + d.Copy + " " + best.DescribeWithDataAge(f.now) + ":", command: best.Command, harm: best.Harm, since: best.Since}
 }
 
 // RemediesOf collects the recovery options for a copy whose data is unavailable, such as a mirror, a backup, or resyncing
@@ -110,7 +169,8 @@ func addHostRemedy(lost string, members ...string) *remedy {
 func (f problemFinder) lostHostRemedy(host string) *remedy {
 	for _, st := range f.input.Apps {
 		for _, c := range st.Copies {
-			if r := f.recoveryRemedy(st, c); r != nil && st.Ready == 0 && DataOf(st, c.ID).Host == host {
+			waits := slices.ContainsFunc(f.dataAwaitedBy(st, c), func(d awaitedData) bool { return d.Host == host })
+			if r := f.recoveryRemedy(st, c); r != nil && st.Ready == 0 && waits {
 				return r
 			}
 		}
