@@ -91,15 +91,27 @@ func (h *history) applyChanged(change func(*intent.Intents)) {
 	must(h.t, h.command("apply a variant", func(ctx context.Context, c *client.Client) error { return errOf(c.Apply(ctx, d)) }))
 }
 
+var lentVolume = shape{kind: group, mirrors: 1, image: true, project: true, onlyBorrows: true, handedOn: true}
+
 // adviceCases bring a mesh into a trouble whose first command must make all apps write again.
 var adviceCases = map[string]struct {
 	shape shape
 	kind  health.Kind
 	cause func(h *history, copy, home string)
 }{
-	"home with a mirror": {shape{kind: plain, mirrors: 1, backup: true}, health.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
-	"home of a group":    {shape{kind: group, mirrors: 1}, health.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
+	"home with a mirror":                  {shape{kind: plain, mirrors: 1, backup: true}, health.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
+	"home of a group":                     {shape{kind: group, mirrors: 1}, health.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
+	"home of a volume that was handed on": {lentVolume, health.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
+	"removed home of a borrowed volume": {lentVolume, health.AppDown, func(h *history, _, home string) {
+		h.powerOff(home)
+		h.wait(lostAfter)
+		must(h.t, h.remove(home, true, time.Minute))
+	}},
 	"home with a backup": {shape{kind: plain, backup: true, files: true}, health.HostLost, func(h *history, copy, home string) {
+		must(h.t, h.backUp(appOf(copy), patience))
+		h.powerOff(home)
+	}},
+	"home with a dump": {shape{kind: plain, backup: true, dump: true}, health.HostLost, func(h *history, copy, home string) {
 		must(h.t, h.backUp(appOf(copy), patience))
 		h.powerOff(home)
 	}},

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -19,6 +20,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lending"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
 const (
@@ -52,9 +55,14 @@ type shape struct {
 	mirrors int
 	backup  bool
 	files   bool // the home backs its files up
+	dump    bool // the home backs a dump up
 	keepOne bool // keep covers only the last backup
 	spool   bool
 	image   bool
+
+	project     bool // its apps are services of the project
+	onlyBorrows bool // the second app of the group has no volume of its own
+	handedOn    bool // the first app of the group was pruned, and stays without copies for its volume
 }
 
 func drawShapes(rng *rand.Rand) (list []shape) {
@@ -73,6 +81,9 @@ func drawSavedShapes(rng *rand.Rand) []shape {
 	s := shape{kind: pick(rng, []kind{plain, plain, singleton, several, group}), mirrors: 1 + rng.IntN(2), backup: true, keepOne: true}
 	s.files = s.kind != group && rng.IntN(2) == 0
 	s.spool = rng.IntN(3) == 0
+	if s.dump = s.kind == plain && s.files && !s.spool; s.dump {
+		s.files = false
+	}
 	return []shape{s}
 }
 
@@ -86,6 +97,14 @@ func (s shape) names() []string {
 	return []string{string(s.kind)}
 }
 
+// owners returns the apps of a shape that have volumes of their own.
+func (s shape) owners() []string {
+	if s.onlyBorrows {
+		return []string{string(group)}
+	}
+	return s.names()
+}
+
 func (s shape) failsOver() bool { return s.kind == singleton && s.mirrors > 0 }
 
 // ledgers returns the ledgers of the declared copies.
@@ -95,7 +114,12 @@ func (s shape) ledgers() []ledgerID {
 	case several, replicas:
 		return append(list, ledgerID{string(s.kind) + "/1", "data"})
 	case group:
-		return append(list, ledgerID{member + "/0", "data"}, ledgerID{member + "/0", "own"})
+		if s.handedOn {
+			list = nil
+		}
+		if list = append(list, ledgerID{member + "/0", "data"}); !s.onlyBorrows {
+			list = append(list, ledgerID{member + "/0", "own"})
+		}
 	}
 	return list
 }
@@ -114,6 +138,14 @@ func (l ledgerID) owner() string {
 // path returns the file of a ledger in the directory of its owner.
 func (l ledgerID) path() string { return filepath.Join("volumes", l.volume, ledger.File(l.copy)) }
 
+// pathInBackup returns the file of a ledger in the backups of a shape.
+func (s shape) pathInBackup(l ledgerID) string {
+	if s.dump {
+		return restic.DumpName
+	}
+	return l.path()
+}
+
 // apps returns the declarations of a shape, without their programs.
 func (s shape) apps() []intent.App {
 	var data intent.Volume
@@ -121,7 +153,10 @@ func (s shape) apps() []intent.App {
 		data.Mirror = &intent.Mirror{Every: intent.Duration(mirrorEvery), Hosts: s.mirrors, LostAfter: intent.Duration(lostAfter)}
 	}
 	if s.backup {
-		data.Backup = &intent.Backup{To: target, Files: s.files}
+		data.Backup = &intent.Backup{To: target, Files: s.files, Verify: &intent.Verify{Schedule: "@yearly", FilesOnly: true}}
+	}
+	if s.dump {
+		data.Backup.Dump = &intent.Dump{Command: []string{ledger.Dump}, Restore: []string{ledger.Load}}
 	}
 	if s.keepOne {
 		data.Backup.Keep.Last = 1
@@ -136,7 +171,9 @@ func (s shape) apps() []intent.App {
 		apps[0].Count, data.Shared = new(2), s.kind == replicas
 	case s.kind == group:
 		apps = append(apps, intent.App{Name: member, Volumes: map[string]intent.Volume{"data": {From: string(group)}, "own": data}})
-		data.Shared = true
+		if data.Shared = true; s.onlyBorrows {
+			delete(apps[1].Volumes, "own")
+		}
 	}
 	apps[0].Volumes = map[string]intent.Volume{"data": data}
 	if s.spool {
@@ -159,15 +196,34 @@ func (h *history) declaration(s shape) client.Declaration {
 		if !s.image && (s.kind == group || s.kind == replicas) {
 			a.Run.User = "nobody"
 		}
+		if s.project {
+			a.Service, a.Secrets[projectToken] = a.Name, intent.Secret{}
+		}
+	}
+	if s.handedOn {
+		keepOnlyVolume(&in.Apps[0])
 	}
 	if s.backup {
 		in.BackupTargets = []intent.BackupTarget{{Name: target, Repository: h.repository.Location, Password: password}}
 	}
+	if s.project {
+		return client.Declaration{Intents: in, Set: project, PartVolumes: true, Secrets: map[string][]byte{projectToken: fmt.Append(nil, "value ", h.releases)}}
+	}
 	return client.Declaration{Intents: in}
 }
 
+// keepOnlyVolume changes an app as package compose does when its service is gone and another one mounts its volume.
+func keepOnlyVolume(a *intent.App) {
+	data := a.Volumes["data"]
+	data.Path, data.ReadOnly = path.Join(lending.Dir, "data"), true
+	*a = intent.App{
+		Name: a.Name, Service: a.Service, Count: new(0), Volumes: map[string]intent.Volume{"data": data},
+		Run: intent.Run{Image: a.Run.Image, Command: a.Run.Command[:1], Network: intent.NetworkNone},
+	}
+}
+
 // imageOf writes a file of docker save with one program in /bin.
-func imageOf(t *testing.T, name string, program []byte) (path string) {
+func imageOf(t *testing.T, name string, program []byte) (file string) {
 	archive := func(files fstest.MapFS) []byte {
 		var b bytes.Buffer
 		w := tar.NewWriter(&b)
@@ -176,12 +232,12 @@ func imageOf(t *testing.T, name string, program []byte) (path string) {
 	}
 	layer := archive(fstest.MapFS{"bin/" + name: {Data: program, Mode: 0o755}})
 	config := fmt.Appendf(nil, `{"os":"linux","architecture":%q,"rootfs":{"type":"layers","diff_ids":["sha256:%x"]}}`, runtime.GOARCH, sha256.Sum256(layer))
-	path = filepath.Join(t.TempDir(), "ledger.tar")
-	must(t, os.WriteFile(path, archive(fstest.MapFS{
+	file = filepath.Join(t.TempDir(), "ledger.tar")
+	must(t, os.WriteFile(file, archive(fstest.MapFS{
 		"layer.tar": {Data: layer}, "config.json": {Data: config},
 		"manifest.json": {Data: []byte(`[{"Config":"config.json","Layers":["layer.tar"]}]`)},
 	}), 0o644))
-	return path
+	return file
 }
 
 func must(t *testing.T, err error) {

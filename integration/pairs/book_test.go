@@ -2,6 +2,8 @@ package pairs
 
 import (
 	"cmp"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -57,15 +59,26 @@ func newBook() *book { return &book{writes: make([]write, 1)} }
 type process struct {
 	book       *book
 	copy, host string
+	dir        string // of the copy
 	generation uint64
 	runs       map[string]*run // by volume
 }
 
-func (b *book) witness(copy, host string, generation uint64) *process {
-	return &process{b, copy, host, generation, map[string]*run{}}
+func (b *book) witness(copy, host, dataDir string, generation uint64) *process {
+	return &process{b, copy, host, filepath.Join(dataDir, "apps", copy), generation, map[string]*run{}}
+}
+
+// loadsDump reports whether the copy has a dump to load. The mesh then sends it no clients.
+func (p *process) loadsDump() bool {
+	_, err := os.Lstat(filepath.Join(p.dir, ".ganglion-dump"))
+	return err == nil
 }
 
 func (p *process) Begin(volume string, last int) int {
+	if p.loadsDump() {
+		return 0
+	}
+
 	b := p.book
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -123,4 +136,12 @@ func (b *book) ledgers() map[ledgerID][]*run {
 		all[r.ledgerID] = append(all[r.ledgerID], r)
 	}
 	return all
+}
+
+// timeOfPresentWrite returns the time of a write, and reports whether the last run of a ledger has gone on from it.
+func (b *book) timeOfPresentWrite(l ledgerID, n int) (at time.Time, ok bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	runs := b.ledgers()[l]
+	return b.writes[n].at, n > 0 && len(runs) > 0 && b.includes(runs[len(runs)-1].last(), n)
 }

@@ -46,6 +46,7 @@ var damages = []step{
 		h.backUp(on.app(), time.Minute)
 		h.checkTarget()
 	}},
+	{weight: 4, do: (*history).proveAndSupersede},
 	{weight: 2, do: (*history).backUpAsAnotherMesh},
 	{weight: 2, do: (*history).misdateBackup},
 	{weight: 2, do: (*history).loseSnapshots},
@@ -124,6 +125,11 @@ func (h *history) checkTarget() (chore api.BackupChore, err error) {
 	})
 
 	after, kept := h.snapshots(), []int{}
+	for _, s := range h.provedBackups(before) {
+		if !slices.Contains(after, s) {
+			h.t.Errorf("keep has removed backup %s, the last that has passed its proof", s.ID)
+		}
+	}
 	for _, s := range after {
 		kept = append(kept, h.lastWritesIn(s)...)
 	}
@@ -151,9 +157,9 @@ func (h *history) lastWritesIn(s restic.Snapshot) []int {
 		return last
 	}
 	h.saved[s.ID] = nil
-	h.eachLedger(func(_ shape, l ledgerID) error {
+	h.eachLedger(func(of shape, l ledgerID) error {
 		var content bytes.Buffer
-		if l.owner() != s.Name || h.repository.Dump(h.t.Context(), s.ID, l.path(), &content) != nil {
+		if l.owner() != s.Name || h.repository.Dump(h.t.Context(), s.ID, of.pathInBackup(l), &content) != nil {
 			return nil
 		}
 		if writes := ledger.Parse(content.Bytes()); len(writes) > 0 {

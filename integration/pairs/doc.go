@@ -10,6 +10,9 @@
 //   - keep removed no backup with a write that no other backup has, and none of another mesh;
 //   - a check found a repository that had lost its backups, and a restore from damaged files failed;
 //   - a restore after the renaming of a volume brought back its ledger, or failed;
+//   - keep removed no backup that was the last to pass its proof;
+//   - a command on a project that was refused changed nothing, and one that left an app did not exit with 0;
+//   - no advice gave an app older or emptier data than the mesh could reach;
 //   - the mesh came to rest by itself, or by the first remedy that it printed;
 //   - mirrors and backups work again, and nothing is left over.
 //

@@ -2,6 +2,7 @@ package pairs
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -44,7 +45,7 @@ var faultKinds = []step{
 	{weight: 5, do: func(h *history, on subject) { // the home is lost for long enough to be replaced
 		h.powerOff(cmp.Or(h.dataOf(on.copy).Host, on.host))
 		if h.wait(lostAfter + 10*time.Second); !on.failsOver() {
-			h.followRemedies()
+			_ = on.coin() && h.followFirstTrouble() || h.followRemedies()
 		}
 	}},
 	{weight: 2, do: func(h *history, on subject) {
@@ -54,6 +55,7 @@ var faultKinds = []step{
 	{weight: 3, do: func(h *history, on subject) { h.isolate(on.host) }},
 	{weight: 2, do: func(h *history, on subject) { h.cutLink(on.host, on.anyHost()) }},
 	{weight: 3, do: func(h *history, on subject) { h.fill(on.host, pick(on.rng, []int64{0, 20 << 20})) }},
+	{weight: 1, do: func(h *history, on subject) { h.useUpInodes(on.host, pick(on.rng, []int{0, 10})) }},
 	{weight: 2, do: func(h *history, on subject) { h.putBack(on.host) }},
 	{weight: 1, do: func(h *history, on subject) { h.loseDirectory(on.host, on.copy) }},
 }
@@ -122,6 +124,16 @@ func (h *history) fill(host string, free int64) *fault {
 	defer h.world.leaveRoom(host, free)
 	return h.inject(&fault{kind: fullDisk, host: host, peer: topology.DataSize(free), undo: func() {
 		h.world.leaveRoom(host, -1)
+		h.excuseErased()
+	}})
+}
+
+// useUpInodes is like fill, for inodes.
+func (h *history) useUpInodes(host string, free int) *fault {
+	h.checkKept()
+	defer h.world.leaveInodes(host, free)
+	return h.inject(&fault{kind: fullDisk, host: host, peer: fmt.Sprint(free, " inodes"), undo: func() {
+		h.world.leaveInodes(host, -1)
 		h.excuseErased()
 	}})
 }

@@ -6,9 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -99,7 +97,7 @@ func (h *history) awaitRest() {
 	h.await("the mesh is at rest", func() error {
 		err := cmp.Or(h.status(), h.unrest())
 		// The members of a group may each need a remedy, one after the other.
-		if err != nil && time.Since(since) > 30*time.Second && followed < 3 && h.followRemedies() {
+		if err != nil && time.Since(since) > 30*time.Second && followed < 4 && (followed == 0 && h.followFirstTrouble() || h.followRemedies()) {
 			since, followed = time.Now(), followed+1
 		}
 		for _, st := range h.seen {
@@ -120,62 +118,6 @@ func (h *history) unrest() error {
 		}
 	}
 	return nil
-}
-
-var (
-	remedy  = regexp.MustCompile(`ganglion (move|backup restore|volume restore) ([\w/]+) ?(\w*) ?(--empty|--from-mirror|--restore)?`)
-	missing = regexp.MustCompile(`its data is (missing|not on this host)`)
-)
-
-// followRemedies runs the first command that the status of each app offers, and reports whether there
-// was one. A user without a backup, or without files to put back, takes the next.
-func (h *history) followRemedies() (some bool) {
-	if h.status() != nil {
-		return false
-	}
-	done := map[shape]bool{}
-	for _, st := range h.seen {
-		var text []string
-		if st.Group != nil {
-			text = append(text, st.Group.Why)
-		}
-		for _, c := range st.Copies {
-			text = append(text, c.Why)
-		}
-		all := strings.Join(text, "\n")
-		if missing.MatchString(all) && !h.mayLackData() {
-			h.t.Errorf("data is missing, and no fault has taken it: %s", all)
-		}
-		for _, m := range remedy.FindAllStringSubmatch(all, -1) {
-			if s := h.shapeOf(st.App); !done[s] && m[4] != "--restore" {
-				h.say("remedy: %s", m[0])
-				err := h.follow(m[1], m[2], m[3], m[4])
-				done[s], some = err == nil || api.CodeOf(err) != api.CodeNotFound, true
-			}
-		}
-	}
-	return some
-}
-
-// mayLackData reports whether a fault or a user has taken data from its home.
-func (h *history) mayLackData() bool {
-	return slices.ContainsFunc(h.faults, func(f *fault) bool { return f.kind == diskLoss || f.forced }) ||
-		slices.ContainsFunc(h.permits, func(p permit) bool { return p.kind == anyData })
-}
-
-func (h *history) follow(command, copy, argument, flag string) error {
-	if strings.HasSuffix(argument, "HOST") {
-		argument = h.entry()
-	}
-	switch {
-	case command == "volume restore":
-		return h.restoreKept(copy, argument)
-	case command == "backup restore":
-		return errOf(h.recover(copy, api.RecoverRequest{Backup: &api.BackupChoice{}}))
-	case flag == "--from-mirror":
-		return errOf(h.recover(copy, api.RecoverRequest{Host: argument}))
-	}
-	return h.move(copy, api.MoveRequest{Host: argument, Empty: flag == "--empty"})
 }
 
 // eachLedger returns the errors of f for all declared ledgers.
@@ -222,7 +164,7 @@ func (h *history) checkBackups() {
 	from := h.book.count()
 	h.awaitWrites()
 	for _, s := range h.shapes {
-		for _, app := range s.names() {
+		for _, app := range s.owners() {
 			if s.backup {
 				must(h.t, h.backUp(app, patience))
 			}
@@ -234,10 +176,10 @@ func (h *history) checkBackups() {
 		}
 		var content, seal bytes.Buffer
 		id := h.dataOf(l.owner()).Backup.Snapshot
-		if err := h.repository.Dump(h.t.Context(), id, l.path()+ledger.SealSuffix, &seal); seal.String() != ledger.Seal {
+		if err := h.repository.Dump(h.t.Context(), id, l.path()+ledger.SealSuffix, &seal); seal.String() != ledger.Seal && !s.dump {
 			return fmt.Errorf("the new backup of %s is damaged: %q, %w", l, seal.String(), err)
 		}
-		err := h.repository.Dump(h.t.Context(), id, l.path(), &content)
+		err := h.repository.Dump(h.t.Context(), id, s.pathInBackup(l), &content)
 		if writes := ledger.Parse(content.Bytes()); err == nil && (len(writes) == 0 || writes[len(writes)-1] < from) {
 			return fmt.Errorf("the new backup of %s lacks the last writes", l)
 		}

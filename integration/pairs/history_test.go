@@ -3,8 +3,10 @@ package pairs
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -43,6 +45,10 @@ type world interface {
 	cut(func(a, b string) bool)
 	// leaveRoom sets the free bytes of a host's disk; a negative number makes it large again.
 	leaveRoom(host string, free int64)
+	// leaveInodes does the same for inodes.
+	leaveInodes(host string, free int)
+	// dial connects to a host from outside the mesh.
+	dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
 // history is one run of apps through operations and faults.
@@ -61,6 +67,9 @@ type history struct {
 	snapshot   []byte              // of the mesh
 	earlier    map[string]diskCopy // by host
 	seen       []topology.AppStatus
+
+	releases    int         // of the project
+	pipelineTLS *tls.Config // the pipeline's certificate
 
 	faults  []*fault
 	permits []permit

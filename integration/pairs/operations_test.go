@@ -55,7 +55,9 @@ var operations = append([]step{
 	{4, nil, func(h *history, on subject) {
 		h.recover(on.copy, api.RecoverRequest{Host: pick(on.rng, []string{"", on.anyHost()}), Backup: &api.BackupChoice{}})
 	}},
-	{4, nil, func(h *history, _ subject) { h.followRemedies() }},
+	{2, nil, func(h *history, _ subject) { h.followRemedies() }},
+	{2, nil, func(h *history, _ subject) { h.followFirstTrouble() }},
+	{1, []string{"POST /v1/apps/{app}/verify"}, func(h *history, on subject) { h.prove(on.app()) }},
 	{1, []string{"POST /v1/apps/{app}/backup"}, func(h *history, on subject) { h.backUp(on.app(), on.patience()) }},
 	{1, []string{"POST /v1/backup-targets/{name}/check", "DELETE /v1/backup-targets/{name}"}, func(h *history, on subject) {
 		if on.coin() {

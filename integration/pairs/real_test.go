@@ -2,6 +2,7 @@ package pairs
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
@@ -33,8 +35,11 @@ func TestHistoriesOnRealAgents(t *testing.T) {
 	eachSeed(t, *onReal, "-real 1 -timeout 0", func(t *testing.T, rng *rand.Rand) {
 		t.Parallel()
 		shapes, steps := drawShapes, (*history).draw
-		if rng.IntN(2) == 0 {
+		switch rng.IntN(3) {
+		case 0:
 			shapes, steps = drawSavedShapes, (*history).drawDamage
+		case 1:
+			shapes, steps = drawProjectShapes, (*history).drawProject
 		}
 		w := newRealWorld(t, rig.Binary(t))
 		h := begin(t, w, w.book, rng, shapes(rng))
@@ -102,9 +107,12 @@ func (w *realWorld) witness(conn net.Conn) {
 	defer conn.Close()
 	var host, copy, mark string
 	in := bufio.NewReader(conn)
-	fmt.Fscanln(in, &host, &copy, &mark) // the loop sees an error again
+	fmt.Fscanln(in, &host, &copy, &mark)
+	if w.hosts[host] == nil { // the ledger has ended before its first line
+		return
+	}
 	generation, _ := strconv.ParseUint(mark[strings.LastIndex(mark, "-")+1:], 10, 64)
-	for p := w.book.witness(copy, host, generation); ; {
+	for p := w.book.witness(copy, host, w.dataDir(host), generation); ; {
 		var verb, volume string
 		var n int
 		if _, err := fmt.Fscanln(in, &verb, &volume, &n); err != nil {
@@ -125,6 +133,10 @@ func (w *realWorld) witness(conn net.Conn) {
 func (w *realWorld) equip(app *intent.App, image bool) {
 	if !image {
 		app.Run.Command = append([]string{w.program, w.socket()}, mountBelow(filepath.Join(w.dir, "srv"), app)...)
+		if b, _ := app.Backup(); b.Dump != nil {
+			file := filepath.Join(app.Volumes["data"].Path, ledger.File(app.Name+"/0"))
+			*b.Dump = intent.Dump{Command: []string{w.program, ledger.Dump, file}, Restore: []string{w.program, ledger.Load, file}}
+		}
 		return
 	}
 	app.Run.Image, app.Mounts = w.image(), map[string]intent.Mount{"/witness": {Host: filepath.Dir(w.socket())}}
@@ -136,6 +148,12 @@ func (w *realWorld) note(string)                       {}
 func (w *realWorld) addr(host string) string           { return w.hosts[host].Addr }
 func (w *realWorld) dataDir(host string) string        { return w.hosts[host].DataDir() }
 func (w *realWorld) leaveRoom(host string, free int64) { w.hosts[host].disk.LeaveRoom(free) }
+
+func (w *realWorld) leaveInodes(host string, free int) { w.hosts[host].disk.LeaveInodes(free) }
+
+func (w *realWorld) dial(ctx context.Context, addr string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", addr)
+}
 
 func (w *realWorld) agent(host string) *api.Client {
 	if h := w.hosts[host]; h.Running() {

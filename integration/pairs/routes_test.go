@@ -21,7 +21,6 @@ var excused = map[string][]string{
 	},
 	"virtual hosts run no command of a user": {
 		"POST /v1/exec/{app}", "POST /v1/local/exec/{app}/{n}", "POST /v1/one-offs/{app}", "POST /v1/one-offs/{app}/{host}/{id}", "POST /v1/local/one-offs/{app}/{id}",
-		"POST /v1/apps/{app}/verify",
 	},
 	"a drawn operation, or the start of a history, calls them":                                     {"POST /v1/init", "POST /v1/local/cp/{app}/{n}", "POST /v1/artifacts/{digest}/spread"},
 	"it only restarts agents, as a fault does, and no app of a history asks for a label or a path": {"DELETE /v1/host-blocks/{name}"},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -80,12 +81,15 @@ func inVirtualTime(t *testing.T, rng *rand.Rand, shapes []shape, steps func(*his
 		cfg.Labels[host] = map[string]string{"name": host}
 	}
 	cfg.Maintain = func(host string, _ topology.MaintenanceOrder) error { w.reboots <- host; return nil }
+	cfg.Command = func(dir string, id workload.CopyID, c workload.Command) error {
+		return ledger.RunCommand(c.Argv[0], filepath.Join(dir, ledgerID{id.String(), "data"}.path()), c.Stdin.(*os.File), c.Stdout.(*os.File))
+	}
 	virtual.Run(t, cfg, func(t *testing.T, m *virtual.Mesh) {
 		w.t, w.mesh, w.image = t, m, sync.OnceValue(func() string { return imageOf(t, "sleep", []byte("none")) })
 		w.reboots = make(chan string, 100)
 		for _, h := range m.Hosts {
 			h.MayLeave()
-			must(t, errors.Join(os.MkdirAll(h.Disk(), 0o711), unix.Mount("tmpfs", h.Disk(), "tmpfs", 0, fmt.Sprint("size=", diskSize))))
+			must(t, errors.Join(os.MkdirAll(h.Disk(), 0o711), unix.Mount("tmpfs", h.Disk(), "tmpfs", 0, fmt.Sprint("size=", diskSize, ",nr_inodes=", diskInodes))))
 			t.Cleanup(func() { unix.Unmount(h.Disk(), unix.MNT_DETACH) })
 		}
 		m.Form()
@@ -101,7 +105,10 @@ func inVirtualTime(t *testing.T, rng *rand.Rand, shapes []shape, steps func(*his
 	})
 }
 
-const diskSize = 1 << 30
+const (
+	diskSize   = 1 << 30
+	diskInodes = 1 << 16
+)
 
 // write ticks at instants at which no other goroutine is awake, so a copy cannot stop within a write.
 func (w *virtualWorld) write(ctx context.Context) {
@@ -127,7 +134,7 @@ func (w *virtualWorld) write(ctx context.Context) {
 
 func (w *virtualWorld) newRun(h *virtual.Host, spec workload.Spec) *ledger.Run {
 	id := spec.ID.String()
-	r := &ledger.Run{Copy: id, Volumes: map[string]string{}, Witness: w.book.witness(id, h.Name, spec.Generation)}
+	r := &ledger.Run{Copy: id, Volumes: map[string]string{}, Witness: w.book.witness(id, h.Name, w.dataDir(h.Name), spec.Generation)}
 	for _, v := range spec.Volumes {
 		r.Volumes[v.Name] = filepath.Join(h.CopyDir(id), "volumes", v.Name)
 	}
@@ -206,4 +213,18 @@ func (w *virtualWorld) leaveRoom(host string, free int64) {
 		size = int64(st.Blocks-st.Bfree)*st.Bsize + free
 	}
 	must(w.t, unix.Mount("", disk, "", unix.MS_REMOUNT, fmt.Sprint("size=", size)))
+}
+
+func (w *virtualWorld) leaveInodes(host string, free int) {
+	synctest.Wait()
+	disk, all := w.mesh.Host(host).Disk(), uint64(diskInodes)
+	var st unix.Statfs_t
+	if must(w.t, unix.Statfs(disk, &st)); free >= 0 {
+		all = st.Files - st.Ffree + uint64(free)
+	}
+	must(w.t, unix.Mount("", disk, "", unix.MS_REMOUNT, fmt.Sprint("nr_inodes=", all)))
+}
+
+func (w *virtualWorld) dial(ctx context.Context, addr string) (net.Conn, error) {
+	return w.mesh.Dial(ctx, addr)
 }

@@ -101,3 +101,22 @@ func (d *Disk) LeaveRoom(free int64) {
 	}
 	d.must(f.Sync())
 }
+
+// LeaveInodes is like LeaveRoom, for inodes.
+func (d *Disk) LeaveInodes(free int) {
+	dir := filepath.Join(d.host.DataDir(), "lost+found", "empty-files")
+	if d.must(os.RemoveAll(dir)); free < 0 {
+		d.run("sync", "--file-system", d.host.DataDir())
+		return
+	}
+
+	var st unix.Statfs_t
+	d.must(unix.Statfs(d.host.DataDir(), &st))
+	err := os.Mkdir(dir, 0o700)
+	for i := 1; err == nil && i < int(st.Ffree)-free; i++ {
+		err = unix.Mknod(filepath.Join(dir, strconv.Itoa(i)), unix.S_IFREG, 0)
+	}
+	if !errors.Is(err, unix.ENOSPC) {
+		d.must(err)
+	}
+}

@@ -104,6 +104,27 @@ func (d *lifeDriver) Exec(ctx context.Context, spec workload.Spec, argv []string
 	return d.Driver.Exec(ctx, spec, argv)
 }
 
+// commandDriver is a lifeDriver that also runs commands.
+type commandDriver struct {
+	*lifeDriver
+	command func(dir string, id workload.CopyID, c workload.Command) error // as Config.Command
+}
+
+func (d *lifeDriver) withCommands(command func(string, workload.CopyID, workload.Command) error) workload.Driver {
+	if command == nil {
+		return d
+	}
+	return commandDriver{d, command}
+}
+
+// Attach implements workload.Attacher.
+func (d commandDriver) Attach(ctx context.Context, spec workload.Spec, c workload.Command) (workload.Exit, error) {
+	if err := d.alive(ctx); err != nil {
+		return workload.Exit{}, err
+	}
+	return workload.Exit{Known: true}, d.command(d.CopyDir(spec.ID), spec.ID, c)
+}
+
 // Purge implements workload.Driver.
 func (d *lifeDriver) Purge(ctx context.Context, id workload.CopyID) error {
 	if err := d.ReplaceDir(ctx, id, ""); err != nil {

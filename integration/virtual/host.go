@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -262,7 +263,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 		Seams: agent.Seams{
 			Network: &port{net: h.mesh.Net, host: h.Name, ip: h.Addr},
 			Gossip:  h.transport(),
-			Driver:  l.driver, Local: local, NoNATS: true, NoWatch: true, WatchDisk: h.mesh.cfg.WatchDisk,
+			Driver:  l.driver.withCommands(h.mesh.cfg.Command), Local: local, NoNATS: true, NoWatch: true, WatchDisk: h.mesh.cfg.WatchDisk,
 			Accept: func(sl topology.HostAssignments) {
 				sl.Host = h.Name // the machine, whatever name its agent has
 				h.mesh.freshness.accept(sl)
@@ -308,6 +309,11 @@ func (h *Host) bootClock() func() (string, time.Duration) {
 
 func (h *Host) transport() agent.GossipTransport {
 	return h.mesh.Net.gossip.Transport(h.Name, net.JoinHostPort(h.Addr, strconv.Itoa(gossipPort)))
+}
+
+// Dial connects from a machine outside the mesh, which no cut affects.
+func (m *Mesh) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return (&port{net: m.Net, host: hostOf(strings.Split(addr, ":")[0]), ip: "192.0.2.1"}).Dial(ctx, addr)
 }
 
 // client returns a client that connects to the agent as local root.

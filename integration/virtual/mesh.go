@@ -84,6 +84,9 @@ type Config struct {
 	Program func(command []string) []string
 	// Entrypoint returns the command of a copy that leaves it to its image. It may be nil.
 	Entrypoint func(workload.Spec) []string
+	// Command runs a command beside a copy, such as that of a dump. dir is the copy's directory. If it is nil, the hosts
+	// cannot run commands.
+	Command func(dir string, id workload.CopyID, c workload.Command) error
 	// Fault is the agent.Seams.Fault of all hosts. It is also called with "start" and the
 	// workload.Spec before a driver starts a copy, and with "check" before it runs a check.
 	Fault func(part string, input any)

@@ -4,7 +4,9 @@ package ledger
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -31,7 +33,8 @@ const (
 
 // Witness keeps the record of one run outside of the mesh.
 type Witness interface {
-	// Begin returns the number of the write that follows last in a volume. An empty ledger ends with 0.
+	// Begin returns the number of the write that follows last in a volume. An empty ledger ends with 0. The result is 0 if no
+	// client reaches the copy, which then writes nothing.
 	Begin(volume string, last int) int
 	// Acknowledge records that a write is on disk.
 	Acknowledge(write int)
@@ -93,10 +96,36 @@ func (r *Run) append(volume, path string) {
 		last = Parse(line)[0]
 	}
 	write := r.Witness.Begin(volume, last)
+	if write == 0 {
+		return
+	}
 	if _, err := fmt.Fprintf(f, "%0*d\n", width-1, write); err == nil && f.Sync() == nil {
 		os.Chtimes(path, time.Time{}, time.Now()) // the kernel knows no virtual time
 		r.Witness.Acknowledge(write)
 	}
+}
+
+// The commands of a backup by a dump.
+const (
+	Dump = "dump"
+	Load = "load"
+)
+
+// RunCommand writes the ledger at path to out, or replaces it by in.
+func RunCommand(command, path string, in io.Reader, out io.Writer) error {
+	if command == Dump {
+		content, err := os.ReadFile(path)
+		if err == nil {
+			_, err = out.Write(content)
+		}
+		return err
+	}
+
+	content, err := io.ReadAll(in)
+	if err != nil {
+		return err
+	}
+	return errors.Join(seal(path), writeDurably(path, content))
 }
 
 // Sealed reports whether the ledger at path has its seal.
@@ -105,13 +134,15 @@ func Sealed(path string) bool {
 	return string(content) == Seal
 }
 
-func seal(path string) error {
-	f, err := os.Create(path + SealSuffix)
+func seal(path string) error { return writeDurably(path+SealSuffix, []byte(Seal)) }
+
+func writeDurably(path string, content []byte) error {
+	f, err := os.Create(path)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	if _, err := f.WriteString(Seal); err != nil {
+	if _, err := f.Write(content); err != nil {
 		return err
 	}
 	defer os.Chtimes(f.Name(), time.Time{}, time.Now())

@@ -108,6 +108,12 @@ func Run(ctx context.Context, version string, args []string) int {
 	return c.run(ctx, args)
 }
 
+// RunWithAgent is like Run, for a script without input or environment that talks to the given agent. Both streams go to out.
+func RunWithAgent(ctx context.Context, agent *api.Client, out io.Writer, args []string) int {
+	c := &cli{in: strings.NewReader(""), out: out, errs: out, env: func(string) (string, bool) { return "", false }, agent: agent}
+	return c.run(ctx, args)
+}
+
 // run executes one command line and returns its exit code.
 func (c *cli) run(ctx context.Context, args []string) int {
 	c.cmdLine = args

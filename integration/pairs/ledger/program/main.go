@@ -1,5 +1,5 @@
 // Program keeps a ledger in each directory among its arguments. The first argument is the socket of
-// its witness.
+// its witness. With "dump FILE" or "load FILE" it runs that command of a backup instead.
 package main
 
 import (
@@ -32,6 +32,13 @@ func (w witness) Acknowledge(write int)             { w.ask("acknowledge", "-", 
 func (w witness) Unsealed(volume string)            { w.ask("unsealed", volume, 0) }
 
 func main() {
+	if os.Args[1] == ledger.Dump || os.Args[1] == ledger.Load {
+		if err := ledger.RunCommand(os.Args[1], os.Args[2], os.Stdin, os.Stdout); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
+
 	conn, err := net.Dial("unix", os.Args[1])
 	if err != nil {
 		log.Fatal(err)

@@ -1,0 +1,18 @@
+// Package clitest runs command lines of ganglion inside a test's process, so that they work in virtual time too. It is for
+// the tests of this repository, and may change in any release.
+package clitest
+
+import (
+	"context"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/cmd/ganglion/internal/cli"
+)
+
+// Run runs a command line against an agent, as a script does. It returns the exit code, and both streams as one text.
+func Run(ctx context.Context, agent *api.Client, args ...string) (code int, output string) {
+	var out strings.Builder
+	code = cli.RunWithAgent(ctx, agent, &out, args)
+	return code, out.String()
+}

@@ -1,0 +1,49 @@
+package pairs
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/trust"
+)
+
+func (h *history) meshPortOf(host string) string { return net.JoinHostPort(h.world.addr(host), "7947") }
+
+// logInPipeline gets the certificate of an operator who may change only the app plain.
+func (h *history) logInPipeline() {
+	var token trust.Token
+	must(h.t, h.command("token create --role operator", func(ctx context.Context, c *client.Client) error {
+		created, err := c.CreateToken(ctx, api.TokenRequest{Role: trust.RoleOperator, Can: topology.CanWrite, Apps: []string{string(plain)}})
+		if err == nil {
+			token, err = trust.ParseToken(created.Token)
+		}
+		return err
+	}))
+
+	csr, key, err := trust.NewCSR(token.ID)
+	must(h.t, err)
+	signed, err := trust.JoinVia(h.t.Context(), h.world.dial, h.meshPortOf(h.entry()), token, trust.JoinRequest{Host: token.ID, HostID: token.ID, CSR: csr})
+	must(h.t, err)
+	identity, err := trust.NewIdentity(trust.Credentials{MeshID: signed.MeshID, Role: signed.Role, Host: token.ID, CertPEM: signed.Cert, KeyPEM: key, CAPEM: signed.CA})
+	must(h.t, err)
+	h.pipelineTLS = identity.ClientTLS(trust.ALPNH2)
+}
+
+// pipelineAt returns the pipeline's client of a host.
+func (h *history) pipelineAt(host string) *api.Client {
+	transport := &http.Transport{ForceAttemptHTTP2: true, DialTLSContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
+		conn, err := h.world.dial(ctx, addr)
+		if err != nil {
+			return nil, err
+		}
+		secured := tls.Client(conn, h.pipelineTLS)
+		return secured, secured.HandshakeContext(ctx)
+	}}
+	h.t.Cleanup(transport.CloseIdleConnections)
+	return api.New("https://"+h.meshPortOf(host), transport, host)
+}

@@ -1,0 +1,46 @@
+package pairs
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ganglion-mesh/ganglion/client"
+	"github.com/ganglion-mesh/ganglion/workload/restic"
+)
+
+// prove runs backup verify, and reports whether the proof has passed.
+func (h *history) prove(app string) (passed bool) {
+	return h.command("backup verify "+app, func(ctx context.Context, c *client.Client) error {
+		change, err := c.VerifyBackup(ctx, app)
+		return waited(ctx, change, err)
+	}) == nil
+}
+
+// proveAndSupersede proves a backup, makes a later one, and lets keep remove what it may.
+func (h *history) proveAndSupersede(on subject) {
+	h.backUp(on.app(), time.Minute)
+	h.prove(on.app())
+	h.wait(2 * mirrorEvery)
+	h.backUp(on.app(), time.Minute)
+	h.checkTarget()
+}
+
+// provedBackups returns the backups that the mesh names as the last ones to have passed their proofs.
+func (h *history) provedBackups(all []restic.Snapshot) (proved []restic.Snapshot) {
+	if h.status() != nil {
+		return nil
+	}
+	for _, st := range h.seen {
+		for _, d := range st.Data {
+			if d.Backup == nil || d.Backup.Proof.Snapshot == "" {
+				continue
+			}
+			if i := slices.IndexFunc(all, func(s restic.Snapshot) bool { return strings.HasPrefix(s.ID, d.Backup.Proof.Snapshot) }); i >= 0 {
+				proved = append(proved, all[i])
+			}
+		}
+	}
+	return proved
+}
