@@ -261,6 +261,7 @@ func (hr *HostReports) Forget(host string) {
 	delete(hr.changeBytes, host)
 	delete(hr.downSince, host)
 	delete(hr.dialAnswers, host)
+	delete(hr.cordons, host)
 }
 
 // recordProbe records whether the kernel of a host that looks dead accepts connections.
