@@ -91,7 +91,9 @@ func TestStickyClientMovesToOneCopy(t *testing.T) {
 		reached := map[string]bool{}
 		for session := range 16 {
 			cookies := fmt.Sprintf("session=%d; ganglion-%s=gone", session, cookieID("web:http"))
-			send := func() string { return ask(r.client(1), request("GET", "http://web.test/", nil, "Cookie", cookies)).body }
+			send := func() string {
+				return ask(r.client(1), request("GET", "http://web.test/", nil, "Cookie", cookies)).body
+			}
 			first := send()
 			want(t, "the second request's copy", send(), first)
 			reached[first] = true
