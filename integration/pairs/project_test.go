@@ -71,7 +71,7 @@ type user string
 
 const (
 	administrator user = "admin"
-	pipeline      user = "pipeline" // its token covers only the app plain, and shows it no other
+	pipeline      user = "pipeline" // its token covers only the app plain
 )
 
 func (s subject) user() user { return pick(s.rng, []user{administrator, administrator, pipeline}) }
@@ -180,7 +180,7 @@ func (h *history) typeAndJudge(by user, args []string, appsLeft func() []string)
 	}
 
 	changes := slices.DeleteFunc(after, func(order string) bool { return slices.Contains(before, order) })
-	left := slices.DeleteFunc(appsLeft(), func(app string) bool { return by == pipeline && app != string(plain) })
+	left := appsLeft()
 	listsLeft := len(left) > 0 && !slices.ContainsFunc(left, func(app string) bool { return !strings.Contains(output, app) })
 	switch {
 	case code == 0 && len(left) > 0:

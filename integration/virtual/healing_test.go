@@ -16,10 +16,12 @@ import (
 
 // Healing may lose this many more requests: a share of all, and a few besides. Two runs of a history differ by chance, and a
 // peak finds a diverted copy idle for some seconds.
-// It may lose no more sessions, keys or writes. world.mayEnd and clients.couldServe say which of those count.
+// It may lose no more sessions or keys. world.mayEnd and clients.couldServe say which of those count. Writes are counted each
+// second, at instants that a restart of an agent shifts.
 const (
 	toleratedPercent  = 5
 	toleratedRequests = 10
+	toleratedWrites   = 2
 )
 
 // healingApps returns api, a shop with sessions in memory, a cache with keys in memory, and an app that may fill its disk.
@@ -93,17 +95,18 @@ func (w *world) deploy(healing bool, states map[string]hostState) {
 	w.begun = time.Now()
 }
 
-// compareHealing runs a history with healing and without, and fails if healing has lost more. If mayOverload is true and the
-// faults leave less capacity than load, only the requests at the end count. Healing then sends the remaining copies more than
-// they can do, because the mesh sheds no load.
+// compareHealing runs a history with healing and without, and fails if healing has lost more.
+//
+// If the faults leave less capacity than load, healing sends the remaining copies more than they can do, because the mesh sheds
+// no load. With mayOverload, that overload must only end with the faults. Clients that retry can keep it up by themselves.
 func compareHealing(t *testing.T, h healingHistory, seed uint64, mayOverload bool) (with, without losses) {
 	with, without = runHistory(t, h, seed, true, nil), runHistory(t, h, seed, false, nil)
 	moreRequests := with.Requests > without.Requests+toleratedRequests+with.Sent*toleratedPercent/100
 	if moreRequests && mayOverload && without.BeyondCapacity {
 		t.Logf("beyond its capacity, api has lost %d requests with healing, and %d without", with.Requests, without.Requests)
-		moreRequests = with.LastRequests > without.LastRequests+toleratedRequests+without.LastRequests*toleratedPercent/100
+		moreRequests = !h.clientsRepeat && with.LastRequests > without.LastRequests+toleratedRequests+without.LastRequests*toleratedPercent/100
 	}
-	if moreRequests || with.Sessions > without.Sessions || with.Keys > without.Keys || with.Writes > without.Writes {
+	if moreRequests || with.Sessions > without.Sessions || with.Keys > without.Keys || with.Writes > without.Writes+toleratedWrites {
 		t.Errorf("healing has lost %+v, and doing nothing %+v\nin %+v", with, without, h)
 	}
 	return with, without
