@@ -196,9 +196,9 @@ replicas: deps
 stream: deps
 	$(HEAVY) -count=1 -v -run '^TestDurableConsumersGetEveryEvent$$' -timeout 0 ./integration/subscribers -absence 10m
 
-# Operations on data together with faults, from a new seed: 120 histories in virtual time, and PAIRS on real agents.
+# Operations on data together with faults, from a new seed: 200 histories in virtual time, and PAIRS on real agents.
 pairs: deps
-	GANGLION_SEEDS=$(or $(GANGLION_SEEDS),20) $(HEAVY) -count=1 -run '^Test(Histories|HistoriesWithDamage|FirstAdvice.*)$$' -timeout 0 ./integration/pairs
+	GANGLION_SEEDS=$(or $(GANGLION_SEEDS),20) $(HEAVY) -count=1 -run '^Test(Histories|HistoriesWithDamage|HistoriesOfProjects|FirstAdvice.*)$$' -timeout 0 ./integration/pairs
 	$(HEAVY) -count=1 -v -run '^TestHistoriesOnRealAgents$$' -parallel 10 -timeout 0 ./integration/pairs -real $(PAIRS)
 
 # Fifty mirrors each of PostgreSQL and SQLite under writes; make test-all opens three.
