@@ -100,13 +100,15 @@ func (c *clients) send(tick int) {
 func (c *clients) followBacklog(requests int) {
 	working := 0
 	for _, p := range c.processes {
-		fails := c.suffers(p, 0, copiesHang, copiesFail) || c.usesDisk && c.diskFails(p.host) || c.has(p.host, inboundClosed)
+		fails := c.suffers(p, 0, copiesHang, copiesFail) || c.usesDisk && c.diskFails(p.host) || c.has(p.host, inboundClosed, linkIsCut)
 		if p.id.App == "api" && p.died.IsZero() && !fails {
 			working++
 		}
 	}
 	c.backlog = max(0, c.backlog+time.Duration(requests)*apiWorkTime-time.Duration(working)*worldTick)
-	if working < apiCopies && c.backlog > time.Duration(working)*clientTimeout {
+
+	// Retries multiply any backlog.
+	if working < apiCopies && (c.backlog > time.Duration(working)*clientTimeout || c.clientsRepeat && c.backlog > apiWorkTime) {
 		c.lost.BeyondCapacity = true
 	}
 }

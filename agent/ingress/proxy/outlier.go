@@ -94,6 +94,7 @@ type copyHealth struct {
 	lastServed  time.Time     // when the newest request that has succeeded was sent
 	quickest    time.Duration // the shortest time to a successful answer; 0 before the first
 	lateAnswers int           // late or missing answers in a row
+	slowAnswers int           // like lateAnswers, but also for an app whose answers are mostly slow
 	quickLead   int           // by how many the copy's quick answers outnumber its slow ones
 
 	failed     suspicion
@@ -127,8 +128,8 @@ func (h *copyHealth) recordSuccess(sent time.Time, took time.Duration) {
 	if h.quickest == 0 || took < h.quickest {
 		h.quickest = max(took, time.Nanosecond)
 	}
-	if took < h.quickest+lateAfter {
-		h.quickLead, h.lateAnswers = h.quickLead+1, 0
+	if h.slowAnswers++; took < h.quickest+lateAfter {
+		h.quickLead, h.lateAnswers, h.slowAnswers = h.quickLead+1, 0, 0
 	} else if h.quickLead--; h.quickLead >= 0 {
 		h.lateAnswers++
 	} else { // most answers of this app are slow, so this one shows no queue
@@ -182,11 +183,12 @@ func (h *copyHealth) isBusy() bool {
 	return h.lateAnswers >= busyStreak
 }
 
-// needsHelp reports whether the copy is busy, or fails requests that other copies must then take.
+// needsHelp reports whether the copy answers slowly, or fails requests that other copies must then take. Unlike isBusy, it
+// stays true in an overload that lasts so long that most answers are slow.
 func (h *copyHealth) needsHelp() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.lateAnswers >= busyStreak || h.failed.count >= busyStreak
+	return max(h.lateAnswers, h.slowAnswers, h.failed.count) >= busyStreak
 }
 
 // canTakeOver reports whether the copy has served a request that was sent since some time, seldom fails, and is not overloaded.
