@@ -118,7 +118,7 @@ func TestRoundTripInADirectory(t *testing.T) {
 func TestCacheIsUsedOnlyWithFreeSpace(t *testing.T) {
 	tiertest.NeedRoot(t, "to mount a tmpfs")
 	r := quick(t)
-	for size, cached := range map[string]bool{"1m": false, "1g": true} {
+	for size, cached := range map[string]bool{"1m": false, "1g,nr_inodes=500": false, "1g": true} {
 		disk := t.TempDir()
 		must(t, syscall.Mount("tmpfs", disk, "tmpfs", 0, "size="+size))
 		t.Cleanup(func() { must(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })

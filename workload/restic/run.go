@@ -115,7 +115,7 @@ func (r Repository) exec(ctx context.Context, c command) *Error {
 	}
 
 	flags, cache := []string{"--no-cache"}, ""
-	if r.CacheDir != "" && durable.AvailableBytes(r.CacheDir) >= cacheReserve {
+	if r.CacheDir != "" && hasRoomForCache(r.CacheDir) {
 		flags, cache = []string{"--cache-dir=" + r.CacheDir, "--cleanup-cache"}, r.CacheDir
 	}
 	var inherit []*os.File
@@ -319,4 +319,12 @@ func setPriority(pid, nice int, ioprio uintptr) {
 	_ = unix.Setpriority(unix.PRIO_PGRP, pid, nice)
 	_, _, _ = unix.Syscall(unix.SYS_IOPRIO_SET, ioprioWhoPgrp, uintptr(pid), ioprio)
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", pid), fmt.Append(nil, nice), 0)
+}
+
+// hasRoomForCache reports whether the disk of dir has the bytes and the inodes for a cache. restic hangs on a cache that it
+// cannot write.
+func hasRoomForCache(dir string) bool {
+	const inodeReserve = 1024
+	free, total := durable.Inodes(dir)
+	return durable.AvailableBytes(dir) >= cacheReserve && (total == 0 || free >= inodeReserve)
 }
