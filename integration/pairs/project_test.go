@@ -126,7 +126,7 @@ func (h *history) moveProject(by user, host string, fromMirror bool) (code int) 
 		args = append(args, "--from-mirror", "--yes")
 	}
 
-	code, changed := h.typeAndJudge(by, args, func() (left []string) {
+	code, output := h.typeAndJudge(by, args, func() (left []string) {
 		for _, s := range h.shapes {
 			data := h.dataOfShape(s)
 			follows := slices.ContainsFunc(data, func(d topology.CopyData) bool { return d.Host == host || d.Moving != nil || d.Stayed != "" })
@@ -137,7 +137,7 @@ func (h *history) moveProject(by user, host string, fromMirror bool) (code int) 
 		return left
 	})
 	for _, s := range h.shapes {
-		if fromMirror && (changed || code != exitFailed) {
+		if fromMirror && (code != exitFailed || strings.Contains(output, "its data moves to")) {
 			h.permit(permit{kind: newestMirror, copy: string(s.kind) + "/0", withGroup: true, at: begun}, nil)
 		}
 	}
@@ -161,22 +161,22 @@ func (h *history) isLongOff(host string) bool {
 
 // typeAndJudge runs a command line, and checks two invariants. After exit 0 no app is left, which means that the command names
 // it and has not handled it. After exit 1, the command has changed nothing, or its output names each app that is left.
-func (h *history) typeAndJudge(by user, args []string, appsLeft func() []string) (code int, changed bool) {
+func (h *history) typeAndJudge(by user, args []string, appsLeft func() []string) (code int, output string) {
 	line := string(by) + "$ " + strings.Join(args, " ")
 	agent := h.agentFor(by)
 	before, err := h.orders()
 	if agent == nil || err != nil {
-		return exitFailed, false
+		return exitFailed, ""
 	}
 
 	ctx, cancel := context.WithTimeout(h.t.Context(), time.Minute)
 	defer cancel()
 	h.say("%s", line)
-	code, output := clitest.Run(ctx, agent, args...)
+	code, output = clitest.Run(ctx, agent, args...)
 	h.say("    exit %d: %.600s", code, output)
 	after, err := h.orders()
 	if err != nil || ctx.Err() != nil {
-		return code, true
+		return code, output
 	}
 
 	changes := slices.DeleteFunc(after, func(order string) bool { return slices.Contains(before, order) })
@@ -188,7 +188,7 @@ func (h *history) typeAndJudge(by user, args []string, appsLeft func() []string)
 	case code == exitFailed && len(changes) > 0 && !listsLeft:
 		h.t.Errorf("%s was refused, and has changed %q", line, changes)
 	}
-	return code, len(changes) > 0
+	return code, output
 }
 
 // orders returns one line for each thing that users have asked for: declarations, values of secrets, stops and moves. It

@@ -78,6 +78,10 @@ func (m *moveCmd) copiesToMove(ctx context.Context, project, targetHost string) 
 		return slices.ContainsFunc(hosts, func(h api.Host) bool { return h.Name == host && h.Status == "alive" && h.Reporting })
 	}
 
+	if m.fromMirror && !answers(targetHost) {
+		return nil, nil, api.Errorf(api.CodeRejected, "move %s: host %s does not answer; name a host that does (ganglion hosts)", project, targetHost)
+	}
+
 	var coveredApps []string // apps that will move along with a copy that is already listed
 	for _, st := range apps {
 		for _, d := range st.Data {

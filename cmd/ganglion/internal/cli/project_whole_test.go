@@ -231,6 +231,7 @@ func TestMoveFromMirrorsNamesTheCopiesThatStayDown(t *testing.T) {
 		m.Host(home).Crash()
 		virtual.Sleep(30 * time.Second)
 
+		expect(t, m.Mesh, 1, "host "+home+" does not answer; name a host", "", "move shop/ "+home+" --from-mirror --yes")
 		to := m.Up()[0].Name
 		got, _ := onMesh(t, m.Mesh, "", "move", "shop/", to, "--from-mirror", "--yes")
 		_, advice, _ := strings.Cut(got.errs, ": ganglion ")
