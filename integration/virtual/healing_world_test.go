@@ -339,7 +339,7 @@ func (w *world) followProcesses(h *Host) {
 		if _, runs := running[p.startedAs]; !runs {
 			p.died = time.Now()
 			close(p.ended)
-			if p.id.App == "cache" && !w.mayEnd(p) {
+			if p.id.App == "cache" && !w.mayEnd(p) && !w.replacesOneThatMayEnd(p) {
 				w.lost.Keys += int(p.died.Sub(p.born).Seconds()) // it gets a key each second
 			}
 		}
@@ -363,6 +363,13 @@ func (w *world) mayEnd(p *process) bool {
 	}
 	return lasts(0, powerLost) || lasts(10*time.Second, inboundClosed) || lasts(5*time.Minute, diskReadOnly, diskHangs) ||
 		lasts(10*time.Second, largeLost) && lasts(0, diskReadOnly, diskHangs)
+}
+
+// replacesOneThatMayEnd reports whether a process has stood in for an older one that has survived. One of the two must end.
+func (w *world) replacesOneThatMayEnd(p *process) bool {
+	return slices.ContainsFunc(w.processes, func(o *process) bool {
+		return o.id.App == p.id.App && o.born.Before(p.born) && o.died.IsZero() && w.mayEnd(o)
+	})
 }
 
 // spool lets each copy of the app spool fill the disk of its host, for as long as that fault lasts.

@@ -108,7 +108,7 @@ func awaitWhy(m *Mesh, text string) {
 func TestMissingVolume(t *testing.T) {
 	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		c, home := startDatabase(t, m)
-		lose := func(dir string) (putBack func() error) {
+		lose := func(dir, advice string) (putBack func() error) {
 			at, aside := filepath.Join(home.dataDir(), dir), filepath.Join(home.dir, "aside")
 			home.Crash()
 			home.rest()
@@ -118,7 +118,7 @@ func TestMissingVolume(t *testing.T) {
 			}
 			home.Start()
 			awaitWhy(m, "its data is missing")
-			awaitWhy(m, "ganglion move db/0 "+home.Name+" --empty")
+			awaitWhy(m, advice)
 			Sleep(5 * time.Second)
 			if spans := m.History().Spans; len(spans) != starts {
 				t.Fatalf("started without %s: %v", dir, spans)
@@ -126,7 +126,7 @@ func TestMissingVolume(t *testing.T) {
 			return func() error { return errors.Join(os.RemoveAll(at), os.Rename(aside, at)) }
 		}
 		for _, dir := range []string{"apps/db/0/state", "apps"} {
-			if err := lose(dir)(); err != nil {
+			if err := lose(dir, "ganglion move db/0 "+home.Name+" --empty")(); err != nil {
 				t.Fatal(err)
 			}
 			post(m, "/v1/apps/db/restart", url.Values{"copy": {"0"}}, nil)
@@ -138,7 +138,7 @@ func TestMissingVolume(t *testing.T) {
 		home = another(m, home)
 		post(m, "/v1/apps/db/move", nil, api.MoveRequest{Host: home.Name})
 		c.writeUntilOn(t, home)
-		lose("apps/db")
+		lose("apps/db", "ganglion volume restore db/0") // the former home keeps data
 		post(m, "/v1/apps/db/move", nil, api.MoveRequest{Host: home.Name, Empty: true})
 		m.AwaitReady(time.Minute, "db", 1)
 		awaitWhy(m, "may have lost writes")
