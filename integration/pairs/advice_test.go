@@ -102,11 +102,7 @@ var adviceCases = map[string]struct {
 	"home with a mirror":                  {shape{kind: plain, mirrors: 1, backup: true}, health.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
 	"home of a group":                     {shape{kind: group, mirrors: 1}, health.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
 	"home of a volume that was handed on": {lentVolume, health.HostLost, func(h *history, _, home string) { h.powerOff(home) }},
-	"removed home of a borrowed volume": {lentVolume, health.AppDown, func(h *history, _, home string) {
-		h.powerOff(home)
-		h.wait(lostAfter)
-		must(h.t, h.remove(home, true, time.Minute))
-	}},
+	"removed home of a borrowed volume":   {lentVolume, health.AppDown, func(h *history, _, home string) { h.giveUp(home) }},
 	"home with a backup": {shape{kind: plain, backup: true, files: true}, health.HostLost, func(h *history, copy, home string) {
 		must(h.t, h.backUp(appOf(copy), patience))
 		h.powerOff(home)
@@ -180,6 +176,44 @@ func TestFirstAdviceMovesDataOffACordonedHost(t *testing.T) {
 		h.followAdvice(health.HostCordoned)
 		h.awaitAway(copy, home)
 		cordon("none")
+	})
+}
+
+// giveUp switches a host off, and removes it from the mesh.
+func (h *history) giveUp(host string) {
+	h.powerOff(host)
+	h.wait(lostAfter)
+	must(h.t, h.remove(host, true, time.Minute))
+	h.wait(30 * time.Second)
+}
+
+func TestNoEmptyStartIsAdvisedWhileAHolderIsOff(t *testing.T) {
+	scripted(t, shape{kind: plain, mirrors: 1}, func(h *history, copy string) {
+		home, holders, _ := h.roles(copy)
+		h.giveUp(home)
+		off := h.powerOff(holders[0])
+		h.wait(30 * time.Second)
+		if text := h.troubles().Error(); strings.Contains(text, "--empty") || !strings.Contains(text, "host "+holders[0]+" has saved data") {
+			h.t.Errorf("the troubles are %s", text)
+		}
+
+		h.end(off)
+		h.wait(time.Minute)
+		h.followAdvice(health.AppDown)
+	})
+}
+
+func TestRestoreWithoutABackupNamesTheLastRemedy(t *testing.T) {
+	scripted(t, shape{kind: plain, backup: true, files: true}, func(h *history, copy string) {
+		must(h.t, h.backUp(appOf(copy), patience))
+		h.giveUp(h.dataOf(copy).Host)
+		h.takeSnapshotsAway()
+		if text := h.troubles().Error(); strings.Contains(text, "--empty") {
+			h.t.Errorf("the troubles are %s", text)
+		}
+		if _, err := h.recover(copy, api.RecoverRequest{Backup: &api.BackupChoice{}}); !strings.HasSuffix(fmt.Sprint(err), "--empty") {
+			h.t.Errorf("the restore says %v", err)
+		}
 	})
 }
 
