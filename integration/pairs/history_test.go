@@ -47,8 +47,8 @@ type world interface {
 	leaveRoom(host string, free int64)
 	// leaveInodes does the same for inodes.
 	leaveInodes(host string, free int)
-	// dial connects to a host from outside the mesh.
-	dial(ctx context.Context, addr string) (net.Conn, error)
+	// dial connects from a host to an address of the world's own network.
+	dial(ctx context.Context, from, addr string) (net.Conn, error)
 }
 
 // history is one run of apps through operations and faults.

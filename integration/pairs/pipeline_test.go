@@ -27,7 +27,9 @@ func (h *history) logInPipeline() {
 
 	csr, key, err := trust.NewCSR(token.ID)
 	must(h.t, err)
-	signed, err := trust.JoinVia(h.t.Context(), h.world.dial, h.meshPortOf(h.entry()), token, trust.JoinRequest{Host: token.ID, HostID: token.ID, CSR: csr})
+	host := h.entry()
+	dial := func(ctx context.Context, addr string) (net.Conn, error) { return h.world.dial(ctx, host, addr) }
+	signed, err := trust.JoinVia(h.t.Context(), dial, h.meshPortOf(host), token, trust.JoinRequest{Host: token.ID, HostID: token.ID, CSR: csr})
 	must(h.t, err)
 	identity, err := trust.NewIdentity(trust.Credentials{MeshID: signed.MeshID, Role: signed.Role, Host: token.ID, CertPEM: signed.Cert, KeyPEM: key, CAPEM: signed.CA})
 	must(h.t, err)
@@ -37,7 +39,7 @@ func (h *history) logInPipeline() {
 // pipelineAt returns the pipeline's client of a host.
 func (h *history) pipelineAt(host string) *api.Client {
 	transport := &http.Transport{ForceAttemptHTTP2: true, DialTLSContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-		conn, err := h.world.dial(ctx, addr)
+		conn, err := h.world.dial(ctx, host, addr)
 		if err != nil {
 			return nil, err
 		}

@@ -151,8 +151,8 @@ func (w *realWorld) leaveRoom(host string, free int64) { w.hosts[host].disk.Leav
 
 func (w *realWorld) leaveInodes(host string, free int) { w.hosts[host].disk.LeaveInodes(free) }
 
-func (w *realWorld) dial(ctx context.Context, addr string) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, "tcp", addr)
+func (w *realWorld) dial(ctx context.Context, from, addr string) (net.Conn, error) {
+	return w.hosts[from].Dial(ctx, "tcp", addr)
 }
 
 func (w *realWorld) agent(host string) *api.Client {

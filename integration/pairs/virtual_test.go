@@ -225,6 +225,6 @@ func (w *virtualWorld) leaveInodes(host string, free int) {
 	must(w.t, unix.Mount("", disk, "", unix.MS_REMOUNT, fmt.Sprint("nr_inodes=", all)))
 }
 
-func (w *virtualWorld) dial(ctx context.Context, addr string) (net.Conn, error) {
-	return w.mesh.Dial(ctx, addr)
+func (w *virtualWorld) dial(ctx context.Context, from, addr string) (net.Conn, error) {
+	return w.mesh.Host(from).Dial(ctx, addr)
 }

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -311,9 +310,9 @@ func (h *Host) transport() agent.GossipTransport {
 	return h.mesh.Net.gossip.Transport(h.Name, net.JoinHostPort(h.Addr, strconv.Itoa(gossipPort)))
 }
 
-// Dial connects from a machine outside the mesh, which no cut affects.
-func (m *Mesh) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	return (&port{net: m.Net, host: hostOf(strings.Split(addr, ":")[0]), ip: "192.0.2.1"}).Dial(ctx, addr)
+// Dial connects from the host to an address of the virtual network.
+func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	return (&port{net: h.mesh.Net, host: h.Name, ip: h.Addr}).Dial(ctx, addr)
 }
 
 // client returns a client that connects to the agent as local root.
