@@ -34,6 +34,9 @@ func TestWhyLeadsBackToWhatBeganIt(t *testing.T) {
 				for _, e := range told.Events {
 					kinds = append(kinds, e.Kind())
 				}
+				if len(kinds) > 0 && kinds[0] == "host.suspect" { // the leader may miss a host's reports before gossip gives it up
+					kinds = kinds[1:]
+				}
 				if !slices.Equal(kinds, want) {
 					return errors.New("told: " + strings.Join(kinds, ", "))
 				}
