@@ -21,6 +21,9 @@ type Sense struct {
 	// Events are patterns of NATS subjects without the prefix of the mesh, as in
 	// "app.db.*.unhealthy".
 	Events []string `json:"events,omitempty"`
+	// Tree extends Files to all directories below the named ones, also to new ones: at most 4,096 directories. Links to
+	// directories are not followed.
+	Tree bool `json:"tree,omitempty"`
 }
 
 // Defaults and limits for a user-declared sensor (Sense).
@@ -57,6 +60,8 @@ func (s Sense) checkSensorDeclaration(f field) {
 		f.fail("a command, files or events are required, as in command = [\"/usr/local/bin/temperature\"]")
 	case kinds > 1:
 		f.fail("a sense has a command, files or events, and one of them alone; declare another")
+	case s.Tree && len(s.Files) == 0:
+		f.at("tree").fail("only a sense of files can watch a tree; remove tree, or name a directory in files")
 	case len(s.Command) > 0:
 		s.checkCommand(f)
 	case s.Every != 0 || s.Timeout != 0 || s.User != "":

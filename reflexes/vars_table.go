@@ -89,6 +89,10 @@ const (
 	UnitSub
 	UnitFailures
 	UnitFailures10m
+	UnitMemBytes
+	UnitMemRatio
+	UnitCPUCores
+	UnitCPURatio
 	PeerState
 	PeerCPU
 	PeerMemory
@@ -99,9 +103,12 @@ const (
 	SenseValue
 	SenseText
 	SenseOK
+	SenseStatus
+	SenseError
 	SenseSubject
 	SenseCount
 	SenseCount1m
+	SenseAge
 )
 
 // varTable describes every variable. The condition compiler, the documentation and the sensors share it. It is read-only.
@@ -266,6 +273,14 @@ var varTable = [...]Var{
 		Doc: "times that it went to failed"},
 	UnitFailures10m: {Name: "unit.failures_10m", Type: expr.IntType, Scope: ScopeUnit, Source: "engine", Of: UnitFailures, Window: 10 * time.Minute,
 		Doc: "the same within ten minutes"},
+	UnitMemBytes: {Name: "unit.mem_bytes", Type: expr.IntType, Unit: "bytes", Scope: ScopeUnit, Source: "cgroup, else /proc", MaxAge: 2 * time.Second,
+		Doc: "memory that it uses; Unknown while it does not run, like the next three"},
+	UnitMemRatio: {Name: "unit.mem_ratio", Type: expr.FloatType, Unit: "ratio", Scope: ScopeUnit, Source: "cgroup, else /proc", MaxAge: 2 * time.Second,
+		Doc: "memory that it uses, as a share of its MemoryMax=; Unknown without one"},
+	UnitCPUCores: {Name: "unit.cpu_cores", Type: expr.FloatType, Unit: "cores", Scope: ScopeUnit, Source: "cgroup", MaxAge: 5 * time.Second,
+		Doc: "cores that it used in the last second"},
+	UnitCPURatio: {Name: "unit.cpu_ratio", Type: expr.FloatType, Unit: "ratio", Scope: ScopeUnit, Source: "cgroup", MaxAge: 5 * time.Second,
+		Doc: "the same, as a share of its CPUQuota=; Unknown without one"},
 	PeerState: {Name: "peer.state", Type: expr.StringType, Scope: ScopePeer, Source: "gossip",
 		Doc: "\"alive\", \"failed\" or \"left\""},
 	PeerCPU: {Name: "peer.cpu_ratio", Type: expr.FloatType, Unit: "ratio", Scope: ScopePeer, Source: "gossip", MaxAge: 15 * time.Minute,
@@ -285,11 +300,17 @@ var varTable = [...]Var{
 	SenseText: {Name: "sense.text", Type: expr.StringType, Scope: ScopeSense, Source: "command", MaxAge: 2 * time.Minute,
 		Doc: "last text that the sense reported, at most 256 bytes"},
 	SenseOK: {Name: "sense.ok", Type: expr.BoolType, Scope: ScopeSense, Source: "command", MaxAge: 2 * time.Minute,
-		Doc: "its command ended with status 0"},
+		Doc: "its command ended with status 0; Unknown if the command could not be started"},
+	SenseStatus: {Name: "sense.status", Type: expr.IntType, Scope: ScopeSense, Source: "command", MaxAge: 2 * time.Minute,
+		Doc: "exit status of its command; Unknown if the command did not exit by itself"},
+	SenseError: {Name: "sense.error", Type: expr.StringType, Scope: ScopeSense, Source: "command or inotify", MaxAge: 2 * time.Minute,
+		Doc: "last line of its command's stderr, at most 256 bytes; or why the command did not start or end, or why files are not watched; else \"\""},
 	SenseSubject: {Name: "sense.subject", Type: expr.StringType, Scope: ScopeSense, Source: "inotify or NATS", With: SenseCount,
 		Doc: "file or directory that changed last; for events, the subject of the last one, as in app.web.2.unhealthy"},
 	SenseCount: {Name: "sense.count", Type: expr.IntType, Scope: ScopeSense, Source: "inotify or NATS", Edge: true,
 		Doc: "changes of the watched files, or received events"},
 	SenseCount1m: {Name: "sense.count_1m", Type: expr.IntType, Scope: ScopeSense, Source: "engine", Of: SenseCount, Window: time.Minute,
 		Doc: "the same within a minute"},
+	SenseAge: {Name: "sense.age_seconds", Type: expr.FloatType, Unit: "seconds", Scope: ScopeSense, Source: "modification times", MaxAge: 2 * time.Minute,
+		Doc: "time since the last change of the watched files; Unknown if none of the paths exists"},
 }

@@ -321,6 +321,7 @@ var features = []Feature{
 	{Level: BatchLevel, Name: "verify.command with files_only", Fields: []string{"topology.PutIntents.FileTests", "topology.ProofResult.FilesTested"}},
 	{Level: BatchLevel, Fields: []string{"topology.Proof.Skipped", "topology.App.FailedBackups"}},
 	{Level: BatchLevel, Fields: []string{"topology.Command.Batch"}},
+	{Level: BatchLevel, Name: "tree of a sense", Fields: []string{"intent.Sense.Tree"}},
 }
 
 func anyCheckPredicate(uses func(intent.Check) bool) func(intent.App) bool {

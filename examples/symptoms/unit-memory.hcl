@@ -1,12 +1,8 @@
-# The processes of a unit have grown beyond 2 GiB.
-sense "nginx-memory" {
-  command = ["/bin/sh", "-c", "ps -e -o unit:256=,rss= | awk '$1 == \"nginx.service\" { kb += $2 } END { printf \"%.0f\", kb * 1024 }'"]
-}
-
+# A unit has grown beyond 2 GiB.
 reflex "unit-memory" {
-  scope    = "sense:nginx-memory"
-  when     = "sense.value > 2GiB"
-  act      = [restart("unit:nginx.service"), emit("unit-memory", "critical")]
+  scope    = "unit:nginx.service"
+  when     = "unit.mem_bytes > 2GiB"
+  act      = [restart(), emit("unit-memory", "critical")]
   cooldown = "1m"
   limit    = "6/1h"
 }

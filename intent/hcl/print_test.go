@@ -360,6 +360,7 @@ sense "warm" {
 
 sense "conf" {
   files = ["/etc/x"]
+  tree  = true
 }
 
 sense "story" {

@@ -18,6 +18,7 @@ sense "warm" {
 }
 sense "conf" {
   files = ["/etc/x"]
+  tree  = true
 }
 sense "story" {
   events = ["app.db.*.unhealthy"]
@@ -25,7 +26,7 @@ sense "story" {
 `))
 	want := []intent.Sense{
 		{Name: "warm", Command: []string{"/bin/warm", "-c"}, Every: 2 * intent.Second, Timeout: intent.Second, User: "ops"},
-		{Name: "conf", Files: []string{"/etc/x"}},
+		{Name: "conf", Files: []string{"/etc/x"}, Tree: true},
 		{Name: "story", Events: []string{"app.db.*.unhealthy"}},
 	}
 	if err != nil || !reflect.DeepEqual(in.Senses, want) {
@@ -36,6 +37,7 @@ sense "story" {
 		"sense \"x\" {\n  comand = [\"/x\"]\n}":                                        `"comand"`,
 		"sense \"x\" {\n  files = [\"/x\"]\n}\nsense \"x\" {\n  files = [\"/x\"]\n}\n": `sense "x" is declared twice, first at x.hcl:1`,
 		"sense \"x\" {\n  command = [\"/x\"]\n  every = \"1h\"\n}":                     "x.hcl:3:",
+		"sense \"x\" {\n  command = [\"/x\"]\n  tree = true\n}":                        "only a sense of files can watch a tree",
 		"sense \"x\" {}": "a command, files or events are required",
 	} {
 		if _, err := Parse("x.hcl", []byte(src)); err == nil || !strings.Contains(err.Error(), want) {

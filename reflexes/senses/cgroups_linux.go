@@ -59,17 +59,23 @@ func (f *cgroupFinder) find(pid int) (cgroupDirs, error) {
 		if path == "" || pathtree.Within(agentPath, path) {
 			return ""
 		}
-		for _, h := range f.hierarchies {
-			if controller == "" && h.V2() || controller != "" && slices.Contains(h.Controllers, controller) {
-				if d, ok := h.Dir(path); ok {
-					return d
-				}
-			}
-		}
-		return ""
+		return f.dir(controller, path)
 	}
 
 	return cgroupDirs{v2: dir(""), memory: dir("memory"), cpuacct: dir("cpuacct"), pids: dir("pids")}, nil
+}
+
+// dir returns the directory of a cgroup in the v1 hierarchy of a controller, or in the v2 hierarchy if controller is "". It
+// returns "" if that hierarchy is not visible.
+func (f *cgroupFinder) dir(controller, path string) string {
+	for _, h := range f.hierarchies {
+		if controller == "" && h.V2() || controller != "" && slices.Contains(h.Controllers, controller) {
+			if d, ok := h.Dir(path); ok {
+				return d
+			}
+		}
+	}
+	return ""
 }
 
 // clearSharedCgroups blanks each cgroup directory that appears for more than one copy. That happens, for example, with the

@@ -138,13 +138,7 @@ func shortenError(err error) error {
 func firstLine(out []byte) string {
 	const most = 200
 	for line := range strings.Lines(string(out)) {
-		line = strings.TrimSpace(strings.Map(func(r rune) rune {
-			if !unicode.IsPrint(r) {
-				return ' '
-			}
-			return r
-		}, line))
-		if line == "" {
+		if line = printableLine(line); line == "" {
 			continue
 		}
 		if r := []rune(line); len(r) > most {
@@ -153,4 +147,14 @@ func firstLine(out []byte) string {
 		return line
 	}
 	return ""
+}
+
+// printableLine replaces the characters of a line that cannot be printed by spaces, and trims the line.
+func printableLine(line string) string {
+	return strings.TrimSpace(strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return ' '
+		}
+		return r
+	}, line))
 }

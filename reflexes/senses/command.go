@@ -1,10 +1,10 @@
 package senses
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math"
 	"strconv"
 	"strings"
@@ -17,8 +17,9 @@ import (
 type CommandConfig struct {
 	// Target is the name by which rules refer to this sensor: lower-case letters, digits and dashes. Required.
 	Target string
-	// Run runs the command once, until it exits or ctx ends, and returns its output;
-	// required. An *fs.PathError means that it could not be started.
+	// Execute runs the command once, until it exits or ctx ends; required.
+	Execute func(ctx context.Context) CommandResult
+	// Deprecated: Use Execute.
 	Run func(ctx context.Context) ([]byte, error)
 	// Interval is the time from one start of the command to the next, from 100 ms to 1 min. Default: 10 s.
 	Interval time.Duration
@@ -26,14 +27,27 @@ type CommandConfig struct {
 	Now Clock
 }
 
+// CommandResult describes one run of a sense's command.
+type CommandResult struct {
+	Started bool   // the program was executed
+	Exited  bool   // it exited by itself
+	Status  int    // its exit status, if it exited
+	Cause   string // why it did not start, or did not exit by itself
+	Stdout  []byte // the start of its output
+	Stderr  []byte // the end of its stderr
+}
+
 func (c *CommandConfig) validate() error {
+	if c.Execute == nil && c.Run != nil {
+		c.Execute = c.executeByRun
+	}
 	c.Interval = orDefault(c.Interval, 10*time.Second)
 	switch {
 	case c.Now == nil:
 		return errNoClock
 	case !isValidSenseName(c.Target):
 		return errBadName
-	case c.Run == nil:
+	case c.Execute == nil:
 		return errors.New("it needs a command to run")
 	case c.Interval < 100*time.Millisecond || c.Interval > time.Minute:
 		return fmt.Errorf("interval %s: want 100ms to 1m", c.Interval)
@@ -54,7 +68,7 @@ func isValidSenseName(s string) bool {
 }
 
 // Command runs a command periodically and reports the first line of its output, as text
-// and, if possible, as a number. A failed command yields no value.
+// and, if possible, as a number. A failed command yields no value. A command that could not be started yields only its error.
 type Command struct {
 	cfg    CommandConfig
 	target reflexes.Target
@@ -76,45 +90,59 @@ func (c *Command) Name() string { return "command:" + c.cfg.Target }
 
 // Vars implements Sense.
 func (c *Command) Vars() []reflexes.VarID {
-	return []reflexes.VarID{reflexes.SenseOK, reflexes.SenseValue, reflexes.SenseText}
+	return []reflexes.VarID{reflexes.SenseOK, reflexes.SenseValue, reflexes.SenseText, reflexes.SenseStatus, reflexes.SenseError}
 }
 
 // Run implements Sense.
 func (c *Command) Run(ctx context.Context, emit Emit) error {
 	return pollEvery(ctx, c.cfg.Now, c.cfg.Interval, func() error {
-		out, err := c.cfg.Run(ctx)
-		if ctx.Err() != nil {
-			return nil
+		if result := c.cfg.Execute(ctx); ctx.Err() == nil {
+			emit(c.readingsFromResult(result))
 		}
-		if failed, ok := errors.AsType[*fs.PathError](err); ok {
-			return failed // the command could not be started
-		}
-		emit(c.readingsFromOutput(out, err))
 		return nil
 	})
 }
 
-func (c *Command) readingsFromOutput(out []byte, err error) []reflexes.Reading {
+func (c *Command) readingsFromResult(r CommandResult) []reflexes.Reading {
+	var ok, status, text, value reflexes.Value // Unknown unless measured
+	succeeded := r.Exited && r.Status == 0
+	if r.Started {
+		ok = reflexes.Bool(succeeded)
+	}
+	if r.Exited {
+		status = reflexes.Int(int64(r.Status))
+	}
+	if line := clipTextValue(firstLine(r.Stdout)); succeeded && line != "" {
+		text = reflexes.Text(line)
+		if v, err := strconv.ParseFloat(line, 64); err == nil && !math.IsInf(v, 0) && !math.IsNaN(v) {
+			value = reflexes.Float(v)
+		}
+	}
+
 	at := c.cfg.Now()
-	readings := []reflexes.Reading{newReading(reflexes.SenseOK, c.target, reflexes.Bool(err == nil), at)}
-	text := firstLineAsValue(out)
-	if err != nil || text == "" {
-		return appendEmptyReadings(readings, c.target, at, reflexes.SenseValue, reflexes.SenseText)
+	return []reflexes.Reading{
+		newReading(reflexes.SenseOK, c.target, ok, at),
+		newReading(reflexes.SenseText, c.target, text, at),
+		newReading(reflexes.SenseValue, c.target, value, at),
+		newReading(reflexes.SenseStatus, c.target, status, at),
+		newReading(reflexes.SenseError, c.target, errorValue(cmp.Or(r.Cause, string(r.Stderr))), at),
 	}
-	readings = append(readings, newReading(reflexes.SenseText, c.target, reflexes.Text(text), at))
-	v, err := strconv.ParseFloat(text, 64)
-	if err != nil || math.IsInf(v, 0) || math.IsNaN(v) {
-		return appendEmptyReadings(readings, c.target, at, reflexes.SenseValue)
-	}
-	return append(readings, newReading(reflexes.SenseValue, c.target, reflexes.Float(v), at))
 }
 
-// firstLineAsValue returns the first non-empty line, cut to the size of a text value.
-func firstLineAsValue(out []byte) string {
+// errorValue returns the value of sense.error for a message: its last non-empty line, without control characters.
+func errorValue(message string) reflexes.Value {
+	last := ""
+	for line := range strings.Lines(message) {
+		last = cmp.Or(printableLine(line), last)
+	}
+	return reflexes.Text(clipTextValue(last))
+}
+
+// clipTextValue cuts a line to the size of a text value.
+func clipTextValue(line string) string {
 	const most = 256
-	line := firstLine(out)
 	if len(line) > most {
-		line = strings.ToValidUTF8(line[:most], "")
+		return strings.ToValidUTF8(line[:most], "")
 	}
 	return line
 }

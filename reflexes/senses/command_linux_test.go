@@ -67,9 +67,38 @@ func TestCommandThatIsNotThere(t *testing.T) {
 	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Run: func(ctx context.Context) ([]byte, error) {
 		return exec.CommandContext(ctx, "/nowhere/to be found").Output()
 	}}))
-	err := c.Run(t.Context(), func([]reflexes.Reading) { t.Error("told something") })
-	if err == nil || !strings.Contains(err.Error(), "/nowhere/to be found") {
-		t.Error(err)
+	e := listen(t, c)
+	e.waitFor(reflexes.SenseError, "x", func(v reflexes.Value) bool { return strings.Contains(v.AsString(), "/nowhere/to be found") })
+	for _, f := range e.all() {
+		if f.Var != reflexes.SenseError && f.Value.Known() {
+			t.Errorf("a command that did not start has measured %v", f)
+		}
+	}
+}
+
+func TestCommandStatusAndError(t *testing.T) {
+	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Run: says("")}))
+	five := []byte("5\n")
+	for _, tt := range []struct {
+		result CommandResult
+		want   string // ok, text, value, status, error
+	}{
+		{CommandResult{Started: true, Exited: true, Stdout: five}, `true "5" 5 0 ""`},
+		{CommandResult{Started: true, Exited: true, Stdout: five, Stderr: []byte("denied\n")}, `true "5" 5 0 "denied"`},
+		{CommandResult{Started: true, Exited: true, Status: 7, Stdout: five, Stderr: []byte("first\n\x1blast\x00one\r\n \n")}, `false ? ? 7 "last one"`},
+		{CommandResult{Started: true, Cause: "too slow", Stdout: five, Stderr: []byte("waiting")}, `false ? ? ? "too slow"`},
+		{CommandResult{Cause: "no such user"}, `? ? ? ? "no such user"`},
+	} {
+		var got []string
+		for _, f := range c.readingsFromResult(tt.result) {
+			got = append(got, f.Value.String())
+		}
+		if strings.Join(got, " ") != tt.want {
+			t.Errorf("%+v gives %s, want %s", tt.result, got, tt.want)
+		}
+	}
+	if got, want := errorValue("x"+strings.Repeat("ä", 500)).AsString(), "x"+strings.Repeat("ä", 127); got != want {
+		t.Errorf("a long line is cut to %q", got)
 	}
 }
 
@@ -87,7 +116,7 @@ func TestCommandOutputs(t *testing.T) {
 		"+Inf\n":      {"+Inf", reflexes.Value{}},
 		"\x1b[31m5\n": {"[31m5", reflexes.Value{}},
 	} {
-		facts := c.readingsFromOutput([]byte(out), nil)
+		facts := c.readingsFromResult(CommandResult{Started: true, Exited: true, Stdout: []byte(out)})
 		if text, _ := last(facts, reflexes.SenseText, "x"); text.Known() != (want.text != "") || text.Known() && text.AsString() != want.text {
 			t.Errorf("%q: text %v", out, text)
 		}
@@ -95,7 +124,7 @@ func TestCommandOutputs(t *testing.T) {
 			t.Errorf("%q: value %v", out, v)
 		}
 	}
-	if text, _ := last(c.readingsFromOutput([]byte(long), nil), reflexes.SenseText, "x"); len(text.AsString()) > 256 || !strings.HasPrefix(long, strings.TrimSuffix(text.AsString(), "…")) {
+	if text, _ := last(c.readingsFromResult(CommandResult{Started: true, Exited: true, Stdout: []byte(long)}), reflexes.SenseText, "x"); len(text.AsString()) > 256 || !strings.HasPrefix(long, strings.TrimSuffix(text.AsString(), "…")) {
 		t.Errorf("%d bytes: %v", len(text.AsString()), text)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -23,6 +24,10 @@ type FilesConfig struct {
 	// Paths are the files and directories to watch; in a directory, a change of any entry counts. They must be
 	// absolute, at most 64, and need not exist.
 	Paths []string
+	// Tree extends each directory to the directories below it, at most maxDirectories in all.
+	Tree bool
+	// Root is the directory in which this process finds the host's "/". Readings leave it out. Default: this process's own root.
+	Root string
 	// Now is the boot clock; required.
 	Now Clock
 	// Relook is the polling interval. Polling catches the changes that inotify misses. Default: 10 s.
@@ -57,10 +62,13 @@ func (c *FilesConfig) validate() error {
 }
 
 // Files reports any change to the content or metadata of files. A write counts when the
-// file is closed. Simultaneous changes may count as one.
+// file is closed, or at a poll if the file stays open. Simultaneous changes may count as one.
 type Files struct {
 	cfg    FilesConfig
 	target reflexes.Target
+
+	ageIsRead      atomic.Bool
+	readersChanged chan struct{} // cap 1: ageIsRead has changed
 
 	// These fields are kept between calls of Run.
 	count int64
@@ -73,7 +81,10 @@ func NewFiles(cfg FilesConfig) (*Files, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of files %q: %w", cfg.Target, err)
 	}
-	return &Files{cfg: cfg, target: reflexes.Target{Scope: reflexes.ScopeSense, Name: cfg.Target}, seen: map[string]fingerprint{}}, nil
+	return &Files{
+		cfg: cfg, target: reflexes.Target{Scope: reflexes.ScopeSense, Name: cfg.Target},
+		readersChanged: make(chan struct{}, 1), seen: map[string]fingerprint{},
+	}, nil
 }
 
 // Target implements SingleTargetSense.
@@ -84,7 +95,7 @@ func (f *Files) Name() string { return "files:" + f.cfg.Target }
 
 // Vars implements Sense.
 func (f *Files) Vars() []reflexes.VarID {
-	return []reflexes.VarID{reflexes.SenseCount, reflexes.SenseSubject}
+	return []reflexes.VarID{reflexes.SenseCount, reflexes.SenseSubject, reflexes.SenseAge, reflexes.SenseError}
 }
 
 // fingerprint is the metadata that reveals a change of a file.
@@ -112,9 +123,10 @@ func (f *Files) reset() { clear(f.seen) }
 // Run implements Sense.
 func (f *Files) Run(ctx context.Context, emit Emit) error {
 	ino, err := inotify.New()
-	r := &fileWatchState{Files: f, emit: emit, ino: ino, dirs: map[int32]string{}, batches: make(chan inotifyBatch), done: make(chan struct{})}
+	r := &fileWatchState{Files: f, emit: emit, watches: newDirectoryWatches(&f.cfg, ino), batches: make(chan inotifyBatch), done: make(chan struct{})}
 	if err != nil {
 		f.cfg.Logger.Warn("files cannot be watched, so they are polled", "sense", f.cfg.Target, "every", f.cfg.Relook, "error", err)
+		r.watches.problem = "only the named paths are polled: " + err.Error()
 		return r.watchFiles(ctx)
 	}
 	var wg sync.WaitGroup
@@ -130,10 +142,12 @@ func (f *Files) Run(ctx context.Context, emit Emit) error {
 type fileWatchState struct {
 	*Files
 	emit    Emit
-	ino     *inotify.Watcher // nil if inotify is unavailable
-	dirs    map[int32]string // watched directories, keyed by inotify watch descriptor
+	watches *directoryWatches
 	batches chan inotifyBatch
 	done    chan struct{}
+
+	reportedProblem string // the last value of sense.error
+	reportedAt      time.Time
 }
 
 type inotifyBatch struct {
@@ -143,7 +157,7 @@ type inotifyBatch struct {
 
 func (s *fileWatchState) receiveInotifyEvents() {
 	for {
-		events, err := s.ino.Read()
+		events, err := s.watches.ino.Read()
 		select {
 		case s.batches <- inotifyBatch{events, err}:
 		case <-s.done:
@@ -158,67 +172,76 @@ func (s *fileWatchState) receiveInotifyEvents() {
 func (s *fileWatchState) watchFiles(ctx context.Context) error {
 	poll := time.NewTicker(s.cfg.Relook)
 	defer poll.Stop()
-	s.addWatches()
-	s.checkAllPaths()
+	ageDue := time.NewTimer(0)
+	defer ageDue.Stop()
+
+	s.watchAndCheckAllPaths()
 	// Emit the initial count. It shows the consumer that watching has begun, and no later change is missed.
 	s.emit([]reflexes.Reading{newReading(reflexes.SenseCount, s.target, reflexes.Int(s.count), s.cfg.Now())})
 	for {
+		s.reportProblem()
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-poll.C:
-			s.addWatches()
-			s.checkAllPaths()
+			s.watchAndCheckAllPaths()
+			// A writer that has only just begun will probably close its file, and is counted then.
+			for _, path := range s.watches.takeOpenWrites(s.cfg.Relook / 10) {
+				s.reportChange(path)
+			}
 		case n := <-s.batches:
 			if n.err != nil {
 				return fmt.Errorf("watch files: %w", n.err)
 			}
 			s.applyEvents(n.events)
+		case <-s.readersChanged:
+			s.reportAge(s.emit, ageDue)
+		case <-ageDue.C:
+			s.reportAge(s.emit, ageDue)
 		}
 	}
 }
 
-// fileMask selects the inotify events to watch for. Files are watched through their directories, because a watch on a
-// file misses the file's replacement.
-const fileMask = unix.IN_CLOSE_WRITE | unix.IN_CREATE | unix.IN_DELETE | unix.IN_MOVED_FROM | unix.IN_MOVED_TO | unix.IN_ATTRIB |
-	unix.IN_DELETE_SELF | unix.IN_MOVE_SELF | unix.IN_ONLYDIR
-
-// addWatches adds the missing watches. A path that cannot be watched is polled and retried later.
-func (s *fileWatchState) addWatches() {
-	if s.ino == nil {
+// reportProblem emits sense.error when it has changed, and before it would expire.
+func (s *fileWatchState) reportProblem() {
+	if s.watches.problem == s.reportedProblem && time.Since(s.reportedAt) < reflexes.SenseError.Info().MaxAge/2 {
 		return
 	}
-	for _, p := range s.cfg.Paths {
-		for _, dir := range []string{filepath.Dir(p), p} {
-			if wd, err := s.ino.Add(dir, fileMask); err == nil {
-				s.dirs[wd] = dir
-			}
-		}
-	}
+	s.reportedProblem, s.reportedAt = s.watches.problem, time.Now()
+	s.emit([]reflexes.Reading{newReading(reflexes.SenseError, s.target, errorValue(s.reportedProblem), s.cfg.Now())})
 }
 
 func (s *fileWatchState) applyEvents(events []inotify.Event) {
+	if s.cfg.Tree && slices.ContainsFunc(events, isDirectoryMovedAway) {
+		s.watches.refresh() // the watches below that directory have outdated paths
+	}
+
 	for _, e := range events {
-		dir, ok := s.dirs[e.Watch]
+		dir, ok := s.watches.dirs[e.Watch]
 		switch {
 		case e.IsQueueOverflow():
-			s.addWatches()
-			s.checkAllPaths()
+			s.watchAndCheckAllPaths()
 			for _, p := range s.cfg.Paths {
 				if s.seen[p].dir {
 					s.reportChange(p) // inotify lost events, so assume that a file in the directory has changed
 				}
 			}
 		case !ok:
+		case e.IsWatchRemoved() && dir.role == roleSubdirectory:
+			s.watches.forget(e.Watch)
 		case e.IsWatchRemoved():
-			delete(s.dirs, e.Watch)
-			s.addWatches()
-			s.checkAllPaths()
-		case e.Name == "", isHalfWritten(dir, e):
+			s.watchAndCheckAllPaths()
+		case e.Name == "", isHalfWritten(s.cfg.Root+dir.path, e):
+		case e.Mask&unix.IN_MODIFY != 0:
+			s.watches.noteOpenWrite(e.Watch, e.Name)
 		default:
 			s.checkEntry(dir, e)
 		}
 	}
+}
+
+func isDirectoryMovedAway(e inotify.Event) bool {
+	return e.Mask&unix.IN_ISDIR != 0 && e.Mask&unix.IN_MOVED_FROM != 0
 }
 
 // isHalfWritten reports whether e is the creation of a file that its writer has yet to close.
@@ -232,23 +255,32 @@ func isHalfWritten(dir string, e inotify.Event) bool {
 
 // checkEntry checks the watched paths that a changed directory entry may affect: the entry itself and, for a symbolic link,
 // the files behind it.
-func (s *fileWatchState) checkEntry(dir string, e inotify.Event) {
-	const attributesOnly = unix.IN_ATTRIB
-	for _, p := range s.cfg.Paths {
-		switch {
-		case p == dir && e.Mask&attributesOnly == 0:
-			s.seen[p] = fingerprintOf(p)
-			s.reportChange(filepath.Join(dir, e.Name))
-		case filepath.Dir(p) == dir:
-			if filepath.Base(p) == e.Name && e.Mask&unix.IN_ISDIR != 0 {
-				s.addWatches()
-			}
-			if filepath.Base(p) == e.Name && e.Mask&unix.IN_CLOSE_WRITE != 0 && wasJustWritten(p) {
-				delete(s.seen, p)
-				s.reportChange(p)
-			}
-			s.checkPath(p)
+func (s *fileWatchState) checkEntry(dir watchedDirectory, e inotify.Event) {
+	entry := filepath.Join(dir.path, e.Name)
+	if dir.role != roleParent && e.Mask&unix.IN_ATTRIB == 0 {
+		// Update the watches first, so that the count also covers the changes that they have missed.
+		if s.cfg.Tree && e.Mask&unix.IN_ISDIR != 0 && e.Mask&(unix.IN_CREATE|unix.IN_MOVED_TO) != 0 {
+			s.watches.addDirectory(entry, roleSubdirectory)
 		}
+		s.watches.forgetOpenWrite(e.Watch)
+		if dir.role == roleNamed {
+			s.seen[dir.path] = fingerprintOf(s.cfg.Root + dir.path)
+		}
+		s.reportChange(entry)
+	}
+
+	for _, p := range s.cfg.Paths {
+		if filepath.Dir(p) != dir.path || p == dir.path {
+			continue
+		}
+		if p == entry && (e.Mask&unix.IN_ISDIR != 0 || s.seen[p].dir) { // also for a link to a directory
+			s.watches.refresh()
+		}
+		if p == entry && e.Mask&unix.IN_CLOSE_WRITE != 0 && wasJustWritten(s.cfg.Root+p) {
+			delete(s.seen, p)
+			s.reportChange(p)
+		}
+		s.checkPath(p)
 	}
 }
 
@@ -259,7 +291,8 @@ func wasJustWritten(path string) bool {
 	return unix.Stat(path, &st) == nil && time.Since(time.Unix(st.Mtim.Unix())).Abs() < 20*time.Millisecond
 }
 
-func (s *fileWatchState) checkAllPaths() {
+func (s *fileWatchState) watchAndCheckAllPaths() {
+	s.watches.refresh()
 	for _, p := range s.cfg.Paths {
 		s.checkPath(p)
 	}
@@ -267,10 +300,10 @@ func (s *fileWatchState) checkAllPaths() {
 
 // checkPath compares a path with its last fingerprint, and reports a change.
 func (s *fileWatchState) checkPath(path string) {
-	current := fingerprintOf(path)
+	current := fingerprintOf(s.cfg.Root + path)
 	previous, known := s.seen[path]
 	s.seen[path] = current
-	if current.dir && s.ino != nil {
+	if current.dir && s.watches.ino != nil {
 		previous.mtime = current.mtime // ignore the directory's mtime: inotify already reports each changed entry
 	}
 	if known && previous != current {

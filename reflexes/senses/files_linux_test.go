@@ -45,6 +45,12 @@ func (w *watcher) told(what, path string) {
 	}
 }
 
+// count returns the last emitted number of changes.
+func (w *watcher) count() int64 {
+	v, _ := last(w.all(), reflexes.SenseCount, "x")
+	return v.AsInt()
+}
+
 func do(t testing.TB, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
@@ -132,7 +138,7 @@ func TestDirectoryChanges(t *testing.T) {
 	// The directory is watched from the next poll on at the latest.
 	waittest.Until(t, "it is watched", func() bool {
 		do(t, os.WriteFile(filepath.Join(dir, "first"), []byte("1"), 0o644))
-		return w.heard() > 3
+		return w.count() > 1
 	})
 	w.stop()
 
@@ -141,7 +147,7 @@ func TestDirectoryChanges(t *testing.T) {
 	odd := filepath.Join(dir, "b\xff")
 	waittest.Until(t, "it is watched", func() bool {
 		do(t, os.WriteFile(odd, []byte("1"), 0o644))
-		return w.heard() > 1
+		return w.count() > 0
 	})
 	for _, f := range w.all() {
 		if f.Var == reflexes.SenseSubject && !strings.HasSuffix(f.Value.AsString(), "b�") {
@@ -159,9 +165,8 @@ func TestLostFileChanges(t *testing.T) {
 	ino, err := inotify.New()
 	do(t, err)
 	defer ino.Close()
-	r := &fileWatchState{Files: f, emit: func(more []reflexes.Reading) { facts = append(facts, more...) }, ino: ino, dirs: map[int32]string{}}
-	r.addWatches()
-	r.checkAllPaths()
+	r := &fileWatchState{Files: f, emit: func(more []reflexes.Reading) { facts = append(facts, more...) }, watches: newDirectoryWatches(&f.cfg, ino)}
+	r.watchAndCheckAllPaths()
 	r.applyEvents([]inotify.Event{{Watch: -1, Mask: unix.IN_Q_OVERFLOW}})
 	if v, _ := last(facts, reflexes.SenseCount, "x"); v != reflexes.Int(1) {
 		t.Errorf("%v", facts)

@@ -29,11 +29,12 @@ var pageRows = map[string]struct{ from, needs, else_ string }{
 	"links":         {"rtnetlink, as it changes; all is listed each minute", "", "where the kernel left out changes, all is listed and compared"},
 	"link-errors":   {"rtnetlink, each 2 s", "", ""},
 	"units":         {"systemd's own socket (D-Bus), as it changes; all is listed each minute", "systemd as PID 1, and root", "Unknown"},
+	"unit-usage":    {"the control group of each unit that a rule is about, each second; its limits from systemd", "systemd as PID 1, and root", "Unknown"},
 	"disks":         {"statfs of local file systems and of paths that rules name, each 2 s", "", ""},
 	"disk-busy":     {"/proc/diskstats, each 2 s", "a block device", "Unknown"},
-	"command:NAME":  {"a command of your own, each 1 s to 1 min, while a rule is about it; its first line", "cgroup v2, to end all that it leaves behind", "ends only its process group"},
+	"command:NAME":  {"a command of your own, each 1 s to 1 min, while a rule is about it; its first line", "systemd or cgroup v2, to end all that it leaves behind", "ends only its process group"},
 	"events:NAME":   {"NATS, over one connection for all such senses", "a NATS server that is reached", "Unknown; events in that time are missed"},
-	"files:NAME":    {"inotify on the directories of the files", "", "paths that cannot be watched are polled each 10 s; that misses writes to the files within a named directory"},
+	"files:NAME":    {"inotify on the directories of the files; their modification times each second, while a rule reads the age", "", "paths that cannot be watched are polled each 10 s; that misses writes to the files within a named directory"},
 }
 
 // sensesTable is the table of docs/reflexes/variables.md.

@@ -1,6 +1,10 @@
 package senses
 
 import (
+	"context"
+	"errors"
+	"io/fs"
+
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
@@ -40,3 +44,13 @@ func (s *Set) Offer(readings []reflexes.Reading) { s.AddExternalReadings(reading
 
 // Deprecated: Use SingleTargetSense.
 type Targeted = SingleTargetSense
+
+// executeByRun adapts the deprecated CommandConfig.Run, for which an *fs.PathError means that the command did not start.
+func (c *CommandConfig) executeByRun(ctx context.Context) CommandResult {
+	out, err := c.Run(ctx)
+	if err == nil {
+		return CommandResult{Started: true, Exited: true, Stdout: out}
+	}
+	_, notStarted := errors.AsType[*fs.PathError](err)
+	return CommandResult{Started: !notStarted, Cause: err.Error()}
+}

@@ -33,9 +33,10 @@ func (t *unitTable) markAllUnitsDirty() {
 }
 
 // isIgnoredUnit reports whether a systemd unit is not tracked: devices, of which there are hundreds, and the short-lived
-// units that are created for each run of a check and each pause of a copy.
+// units that are created for each run of a check or a user's command, and each pause of a copy.
 func isIgnoredUnit(name string) bool {
-	return strings.HasSuffix(name, ".device") || strings.HasPrefix(name, "ganglion.check-") || strings.HasPrefix(name, "ganglion.guard-")
+	return strings.HasSuffix(name, ".device") || strings.HasPrefix(name, "ganglion.check-") || strings.HasPrefix(name, "ganglion.guard-") ||
+		strings.HasPrefix(name, "ganglion.hook-")
 }
 
 // reset forgets the units' states, so that a unit that is later found failed does not count as a new failure.

@@ -153,7 +153,8 @@ func (u *unitWatchState) scheduleUnitListing() {
 func (u *unitWatchState) applySignal(s *dbus.Signal) (needsRelist bool) {
 	switch s.Name {
 	case pid1.OfManager + "UnitRemoved":
-		return true
+		name, _ := firstArg[string](s.Body)
+		return !isIgnoredUnit(name)
 	case pid1.OfManager + "Reloading":
 		reloading, ok := firstArg[bool](s.Body)
 		return ok && !reloading

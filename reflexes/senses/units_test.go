@@ -22,7 +22,7 @@ func TestUnitTable(t *testing.T) {
 	if v, _ := last(facts, reflexes.UnitFailures, "web.service"); v != reflexes.Int(1) || len(facts) != 3 {
 		t.Errorf("failed: %v", facts)
 	}
-	for _, name := range []string{"dev-sda.device", "ganglion.check-web-0-1a2b3c4d.service", "ganglion.guard-1a2b3c4d.service"} {
+	for _, name := range []string{"dev-sda.device", "ganglion.check-web-0-1a2b3c4d.service", "ganglion.guard-1a2b3c4d.service", "ganglion.hook-1a2b3c4d.service"} {
 		if facts = table.updateUnit(name, "active", "running", 4, nil); len(facts) != 0 {
 			t.Errorf("%s: %v", name, facts)
 		}

@@ -54,6 +54,7 @@ func (u *UserSenses) Set(list []SingleTargetSense) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.list = list
+	u.passOnReaders()
 	u.notifyChanged()
 }
 
@@ -78,7 +79,22 @@ func (u *UserSenses) setDependentRules(rules []*reflexes.Rule, hasNonRuleReaders
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.readers, u.otherReaders = rules, hasNonRuleReaders
+	u.passOnReaders()
 	u.notifyChanged()
+}
+
+// passOnReaders gives each sensor that asks for them the rules that read it. The caller holds mu.
+func (u *UserSenses) passOnReaders() {
+	for _, s := range u.list {
+		if setter, ok := s.(dependentRulesSetter); ok {
+			setter.setDependentRules(u.readersOf(s), u.otherReaders)
+		}
+	}
+}
+
+// readersOf returns the rules that read a sensor. The caller holds mu.
+func (u *UserSenses) readersOf(s SingleTargetSense) []*reflexes.Rule {
+	return slices.DeleteFunc(slices.Clone(u.readers), func(r *reflexes.Rule) bool { return !r.AppliesTo(s.Target()) })
 }
 
 func (u *UserSenses) notifyChanged() {
@@ -91,7 +107,7 @@ func (u *UserSenses) sensesToRun() (list []SingleTargetSense, changed <-chan str
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, s := range u.list {
-		if u.otherReaders || slices.Contains(u.requestedNames, s.Target().Name) || slices.ContainsFunc(u.readers, func(r *reflexes.Rule) bool { return r.AppliesTo(s.Target()) }) {
+		if u.otherReaders || slices.Contains(u.requestedNames, s.Target().Name) || len(u.readersOf(s)) > 0 {
 			list = append(list, s)
 		}
 	}
@@ -112,7 +128,10 @@ func (u *UserSenses) Name() string { return "own" }
 
 // Vars implements Sense.
 func (u *UserSenses) Vars() []reflexes.VarID {
-	return []reflexes.VarID{reflexes.SenseOK, reflexes.SenseValue, reflexes.SenseText, reflexes.SenseSubject, reflexes.SenseCount}
+	return []reflexes.VarID{
+		reflexes.SenseOK, reflexes.SenseValue, reflexes.SenseText, reflexes.SenseStatus, reflexes.SenseError,
+		reflexes.SenseSubject, reflexes.SenseCount, reflexes.SenseAge,
+	}
 }
 
 // Run starts and stops the user-defined sensors as they are needed, until ctx ends.
