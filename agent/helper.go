@@ -11,6 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/upgrade"
 	"github.com/ganglion-mesh/ganglion/internal/lib/resident"
 	"github.com/ganglion-mesh/ganglion/workload/container"
+	"github.com/ganglion-mesh/ganglion/workload/hook"
 	"github.com/ganglion-mesh/ganglion/workload/keeper"
 	"github.com/ganglion-mesh/ganglion/workload/output"
 	"github.com/ganglion-mesh/ganglion/workload/pauses"
@@ -22,19 +23,21 @@ var runsHelpers atomic.Bool
 // RunHelper runs this process as a helper process and exits, if an agent has started it as one.
 // Otherwise it returns at once. Call it first in main, or in TestMain.
 //
-// An agent starts its own program again for the work that must go on while the agent is stopped.
+// An agent starts its own program again for the work that must go on while the agent is stopped, or outside its sandbox.
 // RunHelper therefore takes these command lines:
 //
 //	PROGRAM keeper          ends a singleton's copy when its lease ends
 //	PROGRAM enter FILE      starts the copy of an image in a systemd unit
 //	PROGRAM pause-guard     pauses a copy for a mirror, and resumes it in time
+//	PROGRAM hook-runner     runs the command of a reflex or a sense in a systemd unit
 //	PROGRAM forwarder DIR   provides service addresses where the kernel does not
 //	PROGRAM ingress DIR     serves the routes
 //	PROGRAM collector DIR   collects the output of copies
 //	PROGRAM upgrade-guard DIR   installs another release of the package ganglion
 //
 // If the program never calls RunHelper, the agent does not re-execute it. Work that needs keeper, enter, pause-guard,
-// forwarder or ingress then fails with an error that mentions RunHelper. For the collector, see Config.Collector.
+// forwarder or ingress then fails with an error that mentions RunHelper. Commands of reflexes and senses run as children of
+// the agent. For the collector, see Config.Collector.
 func RunHelper() {
 	var err error
 	switch args := os.Args; {
@@ -42,6 +45,8 @@ func RunHelper() {
 		err = keeper.Run()
 	case len(args) == 2 && args[1] == pauses.Command:
 		err = pauses.RunPauseHelper()
+	case len(args) == 2 && args[1] == hook.HelperCommand:
+		err = hook.RunHelper(os.Stdin)
 	case len(args) == 3 && args[1] == container.Command:
 		os.Exit(container.RunLauncher(args[2], os.Stderr))
 	case len(args) == 3 && args[1] == forward.Command:

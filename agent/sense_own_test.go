@@ -128,3 +128,22 @@ func TestCommandsOfUsersAreOff(t *testing.T) {
 		t.Errorf("the command ran: %v", err)
 	}
 }
+
+// TestFailuresOfACommandSense: long output is no failure, and each real failure has its cause in sense.error.
+func TestFailuresOfACommandSense(t *testing.T) {
+	h := startHost(t, "h1", func(c *Config) { c.AllowRun = true })
+	h.init(t)
+	h.sense(t, "sense.status == 99",
+		intent.Sense{Name: "long", Command: shell("echo 7; exec head -c 300000 /dev/zero").Command, Every: intent.Second, Timeout: intent.Minute},
+		intent.Sense{Name: "fails", Command: shell("echo first >&2; echo denied >&2; exit 3").Command, Every: intent.Second, Timeout: intent.Minute},
+		intent.Sense{Name: "slow", Command: shell("exec sleep 1000").Command, Every: intent.Second},
+		intent.Sense{Name: "misspelt", Command: []string{"/usr/bin/crul"}, Every: intent.Second})
+	for _, want := range [][3]string{
+		{"long", "sense.value", "7"}, {"long", "sense.status", "0"}, {"long", "sense.error", `""`},
+		{"fails", "sense.status", "3"}, {"fails", "sense.error", `"denied"`},
+		{"slow", "sense.ok", "false"}, {"slow", "sense.status", ""}, {"slow", "sense.error", `"it did not end in time and was killed"`},
+		{"misspelt", "sense.error", `"fork/exec /usr/bin/crul: no such file or directory"`}, {"misspelt", "sense.ok", ""},
+	} {
+		awaitValue(t, h, want[1], "sense:"+want[0], want[2])
+	}
+}

@@ -29,6 +29,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/container"
+	"github.com/ganglion-mesh/ganglion/workload/hook"
 	"github.com/ganglion-mesh/ganglion/workload/netns"
 )
 
@@ -137,6 +138,7 @@ func (m *meshMember) buildWorkloadComponents() error {
 		NATS: m.natsUpstream(), Emit: m.monitor.countReflexEvents(m.events.record), Guard: m.panics, Logger: m.log,
 		Labels: m.cfg.Labels, AllowRun: m.cfg.AllowRun, Units: m.cfg.ReflexUnits, Networks: m.cfg.ReflexAddresses, Source: m.cfg.hostBlocks.source, ReportNow: m.reportNow,
 		Repairs: m.cfg.LocalRepairs, Cordon: m.cordon.SetCordoningRules, Output: m.driver.outputs, Traffic: m.readIngressTraffic, Interfaces: m.cfg.Seams.Interfaces,
+		HookHelper: m.cfg.helpers.command(hook.HelperCommand),
 		AddressesChanged: func() {
 			m.leaseHolder.wake()
 			wakeup.Send(m.reportNow)

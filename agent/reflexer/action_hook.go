@@ -2,12 +2,9 @@ package reflexer
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os/exec"
 	"strconv"
 	"strings"
 	"time"
@@ -42,7 +39,7 @@ type hookRunner struct {
 	allowRun bool
 	repairs  leaderlessAllowlist
 	source   hostconfig.ConfigSources
-	hookTag  string
+	host     hostAccess
 	requests *leaderRequests
 
 	slots chan struct{} // semaphore: one element for each running hook
@@ -89,36 +86,17 @@ func (r *hookRunner) run(ctx context.Context, o ApprovedAction) (output string, 
 		return "", err
 	}
 
-	out, err := hook.Run(ctx, hook.Command{
-		Name: r.hookTag, Argv: h.Argv, Env: r.environment(o), User: h.User, Timeout: h.Timeout.Std(), Output: hookOutputLimit, Errors: true,
+	result := r.host.runCommand(ctx, "reflex "+o.Rule, hook.Command{
+		Argv: h.Argv, Env: r.environment(o), User: h.User, Timeout: h.Timeout.Std(), Output: hookOutputLimit, Errors: true,
 	})
-	output = stripControlChars(out)
+	output = stripControlChars(result.Output)
 	switch {
-	case err == nil:
+	case result.Err() == nil:
 		return output, nil
 	case output == "":
-		return "", fmt.Errorf("%s: %w", h.Argv[0], hookFailure(err))
+		return "", fmt.Errorf("%s: %w", h.Argv[0], result.Err())
 	}
-	return "", fmt.Errorf("%s: %w; its output: %s", h.Argv[0], hookFailure(err), output)
-}
-
-// hookProcessTag returns the name that marks this agent's hook processes. It is derived from the data directory, so no
-// other agent uses it.
-func hookProcessTag(dataDir string) string {
-	sum := sha256.Sum256([]byte(dataDir))
-	return hex.EncodeToString(sum[:6])
-}
-
-// hookFailure rewords an exec.ExitError to name the command's exit status or signal. It returns other errors unchanged.
-func hookFailure(err error) error {
-	exit, ok := errors.AsType[*exec.ExitError](err)
-	switch {
-	case !ok:
-		return err
-	case exit.Exited():
-		return fmt.Errorf("it ended with status %d", exit.ExitCode())
-	}
-	return fmt.Errorf("it was ended by a signal: %w", exit)
+	return "", fmt.Errorf("%s: %w; its output: %s", h.Argv[0], result.Err(), output)
 }
 
 // environment returns the environment variables of a hook.

@@ -67,6 +67,9 @@ type Config struct {
 	// block.
 	Cordon func(rules []string)
 
+	// HookHelper is the command line of hook.RunHelper. Without it, commands run in the agent's sandbox, also under systemd.
+	HookHelper []string
+
 	Output *output.Store // stored output of the copies; nil if the driver keeps none
 	// Traffic reads the counts of this host's ingress.
 	Traffic func(context.Context) ([]api.Traffic, error)
@@ -178,7 +181,7 @@ func (r *Runtime) initSenses(cfg *Config) error {
 	}
 
 	r.userSenses = &userDefinedSenses{
-		self: cfg.Mesh.Self, allowRun: cfg.AllowRun, source: cfg.Source, hookTag: hookProcessTag(cfg.DataDir), log: cfg.Logger,
+		self: cfg.Mesh.Self, allowRun: cfg.AllowRun, source: cfg.Source, host: newHostAccess(cfg), log: cfg.Logger,
 		runner: own, listener: listener, eventSenses: map[string]*senses.Events{},
 	}
 	r.copySense = &copyStatusSense{
@@ -230,7 +233,7 @@ func (r *Runtime) initActions(cfg *Config) (err error) {
 	}
 	onUnits := &systemdUnitActions{requests: requests, throttles: r.throttles, allowed: cfg.Units, repairs: cfg.Repairs, source: cfg.Source}
 	hooks := &hookRunner{
-		self: cfg.Mesh.Self, freeze: cfg.Freeze, allowRun: cfg.AllowRun, source: cfg.Source, hookTag: hookProcessTag(cfg.DataDir), requests: requests,
+		self: cfg.Mesh.Self, freeze: cfg.Freeze, allowRun: cfg.AllowRun, source: cfg.Source, host: newHostAccess(cfg), requests: requests,
 		repairs: cfg.Repairs, slots: make(chan struct{}, maxConcurrentHooks),
 	}
 

@@ -51,7 +51,9 @@ func (r *Runtime) Sample(names []string, keepRunningFor time.Duration) map[strin
 func sampleFromCommandResult(spec intent.Sense, readings map[reflexes.VarID]reflexes.Reading, now, startedAt reflexes.Uptime) (_ api.SenseSample, ok bool) {
 	status, value, text := readings[reflexes.SenseOK], readings[reflexes.SenseValue].Value, readings[reflexes.SenseText].Value
 	timeout := spec.Timeout.Std() + firstReadingDelay
-	switch {
+	switch cause := readings[reflexes.SenseError].Value; {
+	case !status.Value.Known() && cause.Known():
+		return api.SenseSample{Failed: "its command cannot be started: " + cause.AsString()}, true
 	case !status.Value.Known():
 		return api.SenseSample{Failed: "its command cannot be started; see the agent's log"}, now-startedAt > timeout
 	case now-status.At > 2*spec.Every.Std()+timeout:

@@ -17,7 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/hook"
 )
 
-// senseOutputLimit is the maximum number of bytes that the command of a user-defined sensor may print.
+// senseOutputLimit is how many bytes are kept of a sense's command: from the start of its output, and from the end of its stderr.
 const senseOutputLimit = 4 << 10
 
 // userDefinedSenses runs the sensors that users declare in "sense" blocks. Such a sensor runs a command, watches files or
@@ -26,7 +26,7 @@ type userDefinedSenses struct {
 	self     *mesh.Self
 	allowRun bool
 	source   hostconfig.ConfigSources
-	hookTag  string
+	host     hostAccess
 	log      *slog.Logger
 
 	runner         *senses.UserSenses
@@ -79,7 +79,7 @@ func (u *userDefinedSenses) load(assignments topology.HostAssignments) {
 func (u *userDefinedSenses) newSense(s intent.Sense) (senses.SingleTargetSense, error) {
 	now := func() reflexes.Uptime { return u.self.Uptime() }
 	if len(s.Files) > 0 {
-		f, err := senses.NewFiles(senses.FilesConfig{Target: s.Name, Paths: slices.Clone(s.Files), Now: now, Logger: u.log})
+		f, err := senses.NewFiles(senses.FilesConfig{Target: s.Name, Paths: slices.Clone(s.Files), Tree: s.Tree, Root: u.host.root, Now: now, Logger: u.log})
 		if err != nil {
 			return nil, err
 		}
@@ -92,18 +92,23 @@ func (u *userDefinedSenses) newSense(s intent.Sense) (senses.SingleTargetSense, 
 	if !u.allowRun {
 		return nil, runDisabledError(u.source)
 	}
-	command := hook.Command{
-		Name: u.hookTag, Argv: s.Command, User: s.User, Timeout: s.Timeout.Std(), Output: senseOutputLimit, Strict: true,
-		Env: []string{"GANGLION_HOST=" + u.self.Name, "GANGLION_SENSE=" + s.Name},
-	}
 	c, err := senses.NewCommand(senses.CommandConfig{
 		Target: s.Name, Interval: s.Every.Std(), Now: now,
-		Run: func(ctx context.Context) ([]byte, error) { return hook.Run(ctx, command) },
+		Execute: func(ctx context.Context) senses.CommandResult { return u.runCommand(ctx, s) },
 	})
 	if err != nil {
 		return nil, err
 	}
 	return c, nil
+}
+
+// runCommand runs the command of a sense once.
+func (u *userDefinedSenses) runCommand(ctx context.Context, s intent.Sense) senses.CommandResult {
+	r := u.host.runCommand(ctx, "sense "+s.Name, hook.Command{
+		Argv: s.Command, User: s.User, Timeout: s.Timeout.Std(), Output: senseOutputLimit, KeepStart: true, Quiet: true,
+		Env: []string{"GANGLION_HOST=" + u.self.Name, "GANGLION_SENSE=" + s.Name},
+	})
+	return senses.CommandResult{Started: r.Started, Exited: r.Exited, Status: r.Status, Cause: r.Cause, Stdout: r.Output, Stderr: r.Stderr}
 }
 
 // newEventSense builds a sensor that subscribes to events on NATS.

@@ -41,11 +41,15 @@ type Command struct {
 	Timeout time.Duration
 	// Output is how many bytes of output are kept; required.
 	Output int
-	// Errors, if true, makes the captured output include stderr as well as stdout.
+	// Errors, if true, makes the captured output include stderr as well as stdout. Otherwise Result.Stderr has the end of stderr.
 	Errors bool
 	// Strict kills and fails a command that writes more than Output. Otherwise the
 	// end of the output is kept.
 	Strict bool
+	// KeepStart keeps the start of the output instead of its end. The rest is read and discarded.
+	KeepStart bool
+	// Quiet keeps the starts and ends of a command that runs often out of systemd's journal.
+	Quiet bool
 }
 
 func (c *Command) validate() error {
@@ -63,64 +67,76 @@ func (c *Command) validate() error {
 // killed. When ctx ends the command is killed. Its remaining processes are killed too: all of them if a v2 cgroup can be
 // made, otherwise those in its process group.
 func Run(ctx context.Context, c Command) ([]byte, error) {
-	if err := c.validate(); err != nil {
-		return nil, err
+	e := newExecution(c)
+	err := e.run(ctx)
+	return e.stdout.b, err
+}
+
+// execution is one run of a command.
+type execution struct {
+	Command
+	stdout, stderr outputBuffer
+	started        bool
+}
+
+func newExecution(c Command) *execution {
+	return &execution{
+		Command: c,
+		stdout:  outputBuffer{maxBytes: c.Output, strict: c.Strict, keepStart: c.KeepStart, full: make(chan struct{})},
+		stderr:  outputBuffer{maxBytes: c.Output},
 	}
-	runAs, err := accountOf(c.User)
+}
+
+func (e *execution) run(ctx context.Context) error {
+	if err := e.validate(); err != nil {
+		return err
+	}
+	runAs, err := accountOf(e.User)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	ended := make(chan struct{})
-	var out []byte
-	go func() {
-		defer close(ended)
-		out, err = c.runOnOwnThread(ctx, runAs)
-	}()
-	<-ended
-	return out, err
+	ended := make(chan error)
+	go func() { ended <- e.runOnOwnThread(ctx, runAs) }()
+	return <-ended
 }
 
 // runOnOwnThread drops the privileges of one OS thread and starts the command from it, so that the command inherits the
 // restrictions. Call it in a new goroutine: the thread is discarded when that goroutine exits. It blocks until the command
 // has finished, because the thread's exit would kill the command (Pdeathsig).
-func (c *Command) runOnOwnThread(ctx context.Context, runAs *account) (out []byte, err error) {
+func (e *execution) runOnOwnThread(ctx context.Context, runAs *account) error {
 	runtime.LockOSThread() // stays locked, so that the confined thread ends with the goroutine
 	if unix.Gettid() == unix.Getpid() {
 		// This is the main thread, which cannot be discarded and so must keep its privileges. Retry in a new goroutine. That
 		// one is sure to run on another thread, because the main thread is still locked to this goroutine.
-		ended := make(chan struct{})
-		go func() {
-			defer close(ended)
-			out, err = c.runOnOwnThread(ctx, runAs)
-		}()
-		<-ended
-		runtime.UnlockOSThread()
-		return out, err
+		defer runtime.UnlockOSThread()
+		ended := make(chan error)
+		go func() { ended <- e.runOnOwnThread(ctx, runAs) }()
+		return <-ended
 	}
 
 	root := os.Geteuid() == 0
 	if _, err := program.ConfineThread(program.Confinement{Plain: root && runAs.isRoot(), Privileged: root}); err != nil {
-		return nil, fmt.Errorf("confine the command: %w", err)
+		return fmt.Errorf("confine the command: %w", err)
 	}
-	return c.run(ctx, runAs)
+	return e.startAndWait(ctx, runAs)
 }
 
-func (c *Command) run(ctx context.Context, runAs *account) ([]byte, error) {
-	group := makeCgroup(c.Name)
+func (e *execution) startAndWait(ctx context.Context, runAs *account) error {
+	group := makeCgroup(e.Name)
 	defer func() { group.remove() }()
-	ctx, cancel := context.WithTimeoutCause(ctx, c.Timeout, ErrTooSlow)
+	ctx, cancel := context.WithTimeoutCause(ctx, e.Timeout, ErrTooSlow)
 	defer cancel()
 
-	out := &outputBuffer{maxBytes: c.Output, strict: c.Strict, full: make(chan struct{})}
-	cmd, err := c.start(out, group, runAs)
+	cmd, err := e.start(group, runAs)
 	if err != nil && group != nil { // this host may forbid starting a process in a cgroup (clone3)
 		group.remove()
 		group = nil
-		cmd, err = c.start(out, nil, runAs)
+		cmd, err = e.start(nil, runAs)
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
+	e.started = true
 	pid := cmd.Process.Pid
 	program.ResetOOMScore(pid)
 
@@ -132,7 +148,7 @@ func (c *Command) run(ctx context.Context, runAs *account) ([]byte, error) {
 	var killReason error
 	select {
 	case <-ended:
-	case <-out.full:
+	case <-e.stdout.full:
 		killReason = ErrTooMuch
 	case <-ctx.Done():
 		killReason = context.Cause(ctx)
@@ -146,19 +162,19 @@ func (c *Command) run(ctx context.Context, runAs *account) ([]byte, error) {
 	switch {
 	case killReason != nil:
 		err = killReason
-	case out.overflowed && c.Strict:
+	case e.stdout.overflowed:
 		err = ErrTooMuch
 	}
-	return out.b, err
+	return err
 }
 
-func (c *Command) start(out *outputBuffer, group *cgroup, runAs *account) (*exec.Cmd, error) {
-	cmd := exec.Command(c.Argv[0], c.Argv[1:]...)
+func (e *execution) start(group *cgroup, runAs *account) (*exec.Cmd, error) {
+	cmd := exec.Command(e.Argv[0], e.Argv[1:]...)
 	cmd.Dir = "/"
-	cmd.Env = append([]string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}, c.Env...)
-	cmd.Stdout = out
-	if c.Errors {
-		cmd.Stderr = out
+	cmd.Env = append([]string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}, e.Env...)
+	cmd.Stdout, cmd.Stderr = &e.stdout, &e.stderr
+	if e.Errors {
+		cmd.Stderr = &e.stdout
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: runAs.credential(), Pdeathsig: syscall.SIGKILL}
 	group.addTo(cmd.SysProcAttr)
@@ -177,11 +193,12 @@ func awaitExitWithoutReaping(pid int) {
 }
 
 // outputBuffer keeps up to maxBytes of a command's output. On overflow, a strict buffer closes the channel named full, and a
-// non-strict buffer keeps only the last bytes.
+// non-strict buffer keeps only the first or the last bytes.
 type outputBuffer struct {
 	b          []byte
 	maxBytes   int
 	strict     bool
+	keepStart  bool
 	overflowed bool
 	full       chan struct{}
 }
@@ -197,6 +214,10 @@ func (o *outputBuffer) Write(p []byte) (int, error) {
 			close(o.full)
 		}
 		return free, ErrTooMuch
+	}
+	if o.keepStart {
+		o.b = append(o.b, p[:min(n, o.maxBytes-len(o.b))]...)
+		return n, nil
 	}
 	o.b = append(o.b, p[max(0, n-o.maxBytes):]...)
 	if more := len(o.b) - o.maxBytes; more > 0 {

@@ -16,6 +16,7 @@ import (
 const (
 	unitPrefix        = "ganglion-"
 	checkPrefix       = "ganglion.check-" // no app's name has a dot, so such a unit is never taken for a copy
+	hookPrefix        = "ganglion.hook-"
 	collectorPrefix   = "ganglion.collector-"
 	pauseHelperPrefix = "ganglion.guard-"
 	userPrefix        = "ganglion.user-"
