@@ -236,6 +236,7 @@ var endpoints = []struct {
 	{"POST /v1/local/apps/{app}/{verb}", "/v1/local/apps/none/stop", nil, "local"},
 	{"GET /v1/events", "", nil, anyMember},
 	{"GET /v1/local/events", "", nil, anyMember},
+	{"POST /v1/local/events", "", api.EmitRequest{Name: "No Name"}, anyMember},
 	{"GET /v1/why/{name}", "/v1/why/none", nil, anyMember},
 	{"GET /v1/local/why", "/v1/local/why?about=app/none/", nil, anyMember},
 	{"GET /v1/logs/{app}", "/v1/logs/none", nil, anyMember},

@@ -153,6 +153,16 @@ func TestWorker(t *testing.T) {
 		})
 	})
 
+	t.Run("a script on it emits under its name", func(t *testing.T) {
+		h1.sense(t, "sense.subject == 'user.done.w1.emitted'", intent.Sense{Name: "done", Events: []string{"user.done.>"}})
+		waittest.Until(t, "h1 has heard w1", func() bool {
+			if err := w1.Post(t.Context(), "/v1/local/events", nil, api.EmitRequest{Name: "done"}, nil); err != nil {
+				t.Fatal(err)
+			}
+			return eventsOf(t, h1, "reflex.of-done.h1.fired") != ""
+		})
+	})
+
 	t.Run("its events about other hosts are not shown", func(t *testing.T) {
 		for _, name := range []string{"h1", "w1"} {
 			w1.agent.member.Load().events.emit(events.New(events.HostSubject(name), events.HostSuspect{Reason: "said of " + name}))

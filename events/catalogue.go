@@ -60,7 +60,7 @@ func Catalogue() []Kind {
 		host, app, rollout = "host/*", "app/*/*", "rollout/*"
 		reflex, leader     = "reflex/*/*", "leader/*"
 		intent, freeze     = "intent/*", "freeze/*"
-		mesh               = "mesh/*"
+		mesh, user         = "mesh/*", "user/*/*"
 	)
 	return []Kind{
 		newCatalogueEntry[HostJoined](host), newCatalogueEntry[HostSuspect](host), newCatalogueEntry[HostFailed](host),
@@ -88,6 +88,7 @@ func Catalogue() []Kind {
 		newCatalogueEntry[IntentApplied](intent), newCatalogueEntry[IntentRemoved](intent),
 		newCatalogueEntry[FreezeFrozen](freeze), newCatalogueEntry[FreezeThawed](freeze),
 		newCatalogueEntry[MeshChanged](mesh), newCatalogueEntry[MeshMissed](mesh), newCatalogueEntry[MeshCertificateIssued](mesh), newCatalogueEntry[MeshCertificateFailed](mesh),
+		newCatalogueEntry[UserEmitted](user),
 	}
 }
 

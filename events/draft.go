@@ -103,6 +103,9 @@ func MeshSubject(setting string) string { return "mesh/" + setting }
 // FreezeSubject is the subject of freeze.* events.
 func FreezeSubject(host string) string { return "freeze/" + host }
 
+// UserSubject is the subject of user.* events: the name that a user gave, and the host that records the event.
+func UserSubject(name, host string) string { return "user/" + name + "/" + host }
+
 // validateAndEncode validates a draft against the catalogue and encodes its data. kinds maps a type to its kind.
 func (d Draft) validateAndEncode(kinds map[string]Kind) (Draft, json.RawMessage, error) {
 	p, ok := d.Data.(Payload)

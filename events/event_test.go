@@ -23,6 +23,7 @@ ganglion.<mesh>.leader.<host>.{elected,lost}
 ganglion.<mesh>.intent.<name>.{applied,removed}
 ganglion.<mesh>.freeze.<host>.{frozen,thawed}
 ganglion.<mesh>.mesh.<setting>.{changed,missed,certificate_issued,certificate_failed}
+ganglion.<mesh>.user.<name>.<host>.{emitted}
 `
 
 func TestCatalogueHasThePromisedEvents(t *testing.T) {

@@ -184,3 +184,9 @@ type FreezeThawed struct {
 	By    string `json:"by,omitempty"`   // the host that took the request
 	User  string `json:"user,omitempty"` // who thawed it
 }
+
+// UserEmitted: a person or a script has run `ganglion emit`. The subject names the host that took the request.
+type UserEmitted struct {
+	Name string `json:"name"` // the name that the command was given
+	By   string `json:"by"`   // who emitted it
+}

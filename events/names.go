@@ -81,3 +81,5 @@ func (MeshCertificateFailed) EventType() string { return "mesh.certificate_faile
 
 func (FreezeFrozen) EventType() string { return "freeze.frozen" }
 func (FreezeThawed) EventType() string { return "freeze.thawed" }
+
+func (UserEmitted) EventType() string { return "user.emitted" }

@@ -78,7 +78,7 @@ func (e Event) happenedBefore(o Event) bool {
 // about a cause, such as host.vitals, get "".
 func eventCategory(e Event) string {
 	switch e.Kind() {
-	case "host.vitals", "freeze.thawed", "rollout.progressed", "app.exec", "app.files_copied":
+	case "host.vitals", "freeze.thawed", "rollout.progressed", "app.exec", "app.files_copied", "user.emitted":
 		return ""
 	case "host.booted":
 		return "boot"

@@ -95,6 +95,7 @@ func publishRights(mesh, host string, voter bool) []string {
 		p + "app.*.*.*",
 		p + "reflex.*." + host + ".*",
 		p + "freeze." + host + ".*",
+		p + "user.*." + host + ".*",
 	}
 	if voter {
 		allow = append(allow, p+"leader."+host+".*", p+"rollout.*.*", p+"intent.*.*", p+"mesh.*.*")

@@ -99,7 +99,7 @@ func (p jetStreamFilterProxy) filterHostPublish(host, subject string, data []byt
 	if err == nil {
 		_, err = ulid.ParseStrict(e.ID)
 	}
-	if err != nil || len(data) > maxRecord || relativeSubject(e) != subject {
+	if err != nil || len(data) > maxRecord || RelativeSubject(e) != subject {
 		return nil, fmt.Errorf("the message on %.200s is not a valid event", subject)
 	}
 

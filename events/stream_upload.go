@@ -247,7 +247,7 @@ func (s *Stream) sendBatch(ctx context.Context, nc *nats.Conn, acks *nats.Subscr
 			return false
 		}
 		if e, err := Parse(r.payload); err == nil { // the publisher logs invalid records
-			failed = nc.PublishMsg(&nats.Msg{Subject: s.subjectForUpload(relativeSubject(e)), Reply: acks.Subject, Header: deduplicationHeader(e.ID), Data: r.payload})
+			failed = nc.PublishMsg(&nats.Msg{Subject: s.subjectForUpload(RelativeSubject(e)), Reply: acks.Subject, Header: deduplicationHeader(e.ID), Data: r.payload})
 			if failed == nil {
 				sent++
 			} else if errors.Is(failed, nats.ErrMaxPayload) {

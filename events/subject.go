@@ -12,11 +12,11 @@ const subjectRoot = "ganglion"
 // NATSSubject is where an event is published: ganglion.<mesh>.<subject>.<what>,
 // with the slashes of the CloudEvents subject as dots.
 func NATSSubject(mesh string, e Event) string {
-	return subjectRoot + "." + mesh + "." + relativeSubject(e)
+	return subjectRoot + "." + mesh + "." + RelativeSubject(e)
 }
 
-// relativeSubject is the part of the NATS subject after ganglion.<mesh>.
-func relativeSubject(e Event) string {
+// RelativeSubject is the part of the NATS subject after ganglion.<mesh>., which a Filter matches.
+func RelativeSubject(e Event) string {
 	_, what, _ := strings.Cut(e.Kind(), ".")
 	return strings.ReplaceAll(e.Subject, "/", ".") + "." + what
 }
@@ -50,7 +50,7 @@ func CompileFilter(pattern string) (Filter, error) {
 
 // Match reports whether the filter selects the event.
 func (f Filter) Match(e Event) bool {
-	return len(f.tokens) == 0 || matchSubjectTokens(f.tokens, strings.Split(relativeSubject(e), "."))
+	return len(f.tokens) == 0 || matchSubjectTokens(f.tokens, strings.Split(RelativeSubject(e), "."))
 }
 
 // String is the pattern; empty selects everything.

@@ -81,6 +81,7 @@ var allowedFields = map[string]string{
 	"events.AppStarted":        "Version",
 	"events.AppUnplaced":       "Host",
 	"events.FreezeFrozen":      "Apps By User",
+	"events.UserEmitted":       "By",
 	"events.FreezeThawed":      "By User",
 	"events.HostBooted":        "Reason",
 	"events.HostCordoned":      "Cause",

@@ -194,6 +194,8 @@ func (s *Server) addStreamRoutes(cfg *Config, dispatch *dispatcher) {
 	recorded := &eventsAPI{pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, recorder: cfg.Recorder, stream: cfg.Stream, log: cfg.Logger}
 	s.mux.HandleFunc("GET /v1/events", readAny, recorded.getEvents)
 	s.mux.HandleFunc("GET /v1/local/events", readAny, recorded.getLocalEvents)
+	emitter := &emitAPI{host: cfg.Mesh.Self.Name, recorder: cfg.Recorder}
+	s.mux.HandleFunc("POST /v1/local/events", writeMesh, dispatch.onThisHost(emitter.postUserEvent))
 	s.mux.HandleFunc("GET /v1/why/{name}", readApp, dispatch.onThisHost(recorded.getEventCauseChain))
 	s.mux.HandleFunc("GET /v1/local/why", readMesh, dispatch.onThisHost(recorded.getLocalEventSearch))
 

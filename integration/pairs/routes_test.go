@@ -28,6 +28,7 @@ var excused = map[string][]string{
 		"POST /v1/artifacts/prune", "POST /v1/local/artifacts/prune", "DELETE /v1/artifacts/{digest}", "DELETE /v1/local/artifacts/{digest}", "POST /v1/images", "DELETE /v1/images/{name}",
 		"POST /v1/artifacts/{digest}/signatures", "POST /v1/signing", "POST /v1/signing/keys", "DELETE /v1/signing/keys/{name}",
 	},
+	"it only records an event, for which no rule of a history listens": {"POST /v1/local/events"},
 	"they neither stop nor move a copy": {
 		"DELETE /v1/ingress", "POST /v1/certificates/renew", "DELETE /v1/notifies/{name}", "DELETE /v1/tokens/{id}", "DELETE /v1/secrets/{name}",
 		"DELETE /v1/reflexes/{name}", "DELETE /v1/senses/{name}", "POST /v1/local/reflexes/mute", "POST /v1/local/reflexes/reset",

@@ -74,6 +74,7 @@ var phrases = map[string]string{
 	"intent.removed":      "The ${kind} ${it} was deleted",
 	"freeze.frozen":       "Host ${it} is frozen",
 	"freeze.thawed":       "Host ${it} is thawed",
+	"user.emitted":        "${by} emitted ${name} on ${here}",
 	"mesh.changed":        "The setting ${setting} was changed",
 	"mesh.missed":         "The events of ${decisions} decisions are lost",
 

@@ -38,6 +38,7 @@ var examples = map[string][]string{
 	"remove":   {"box2"},
 	"join":     {"10.0.0.1 --token-file token"},
 	"login":    {"box1 --token-file token"},
+	"emit":     {"deployed"},
 	"freeze":   {"--app shop --for 2h"},
 
 	"secret set":      {"db-password", "tls-key <key.pem"},

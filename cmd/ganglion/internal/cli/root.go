@@ -54,7 +54,7 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 	add("Hosts", addCommand(c), hostsCommand(c), rebootCommand(c), upgradeCommand(c), drainCommand(c), undrainCommand(c), removeCommand(c))
 	add("This host", preferLocalAgent(c, initCommand(c)), preferLocalAgent(c, joinCommand(c)), preferLocalAgent(c, leaveCommand(c)), agentCommand(c))
 	add("Access", tokenCommand(c), loginCommand(c), loginsCommand(c), logoutCommand(c), keysCommand(c), certificateCommand(c), caCommand(c))
-	add("Automation", notifyCommand(c), reflexCommand(c), liveProgramsCommand(c), freezeAutomationCommand(c), thawAutomationCommand(c))
+	add("Automation", notifyCommand(c), reflexCommand(c), emitCommand(c), liveProgramsCommand(c), freezeAutomationCommand(c), thawAutomationCommand(c))
 	add("The mesh", meshCommand(c), peersCommand(c), natsCommand(c), debugCommand(c), versionCommand(c))
 	root.AddCommand(releaseCommand(c), relayCommand(c))
 
