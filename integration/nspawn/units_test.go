@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -234,4 +235,33 @@ func TestReflexThrottlesAUnit(t *testing.T) {
 	if fired := a.told("reflex.slow.>", "fired"); len(fired) != 1 {
 		t.Errorf("fired %v", fired)
 	}
+}
+
+// TestReflexReadsTheMemoryOfAUnit runs the library's rule in the agent's sandbox, with cgroups of version 1 where this machine has them.
+func TestReflexReadsTheMemoryOfAUnit(t *testing.T) {
+	t.Parallel() // it waits most of the time
+	a := agent{Host: Boot(t, Options{Quotas: true}), t: t}
+	startPackagedAgent(t, a.Host, "--local-repairs", "nginx.service")
+	a.must("ganglion", "mesh", "set", "reflex_stage=off")
+	library, err := os.ReadFile("../../examples/symptoms/unit-memory.hcl")
+	if err != nil {
+		t.Fatal(err)
+	}
+	a.apply(strings.Replace(string(library), "2GiB", "16MiB", 1))
+
+	// Only the first process of the unit grows.
+	a.writeFile("/usr/local/bin/leak", "#!/bin/sh\nmkdir /srv/leaked && leak=$(yes | head -c 32000000)\nsleep 1000\n", 0o755)
+	a.must("systemd-run", "--quiet", "--unit=nginx.service", "/usr/local/bin/leak")
+	a.await("the restart", func() error {
+		if fired := a.told("reflex.unit-memory.>", "fired"); len(fired) == 0 || !strings.Contains(fired[0], `"result":"ok"`) {
+			return fmt.Errorf("fired %v; unit.mem_bytes is %q", fired, a.variable("unit:nginx.service", "unit.mem_bytes"))
+		}
+		return nil
+	})
+	a.await("the memory of the restarted unit", func() error {
+		if bytes, err := strconv.Atoi(a.variable("unit:nginx.service", "unit.mem_bytes")); err != nil || bytes > 16<<20 {
+			return fmt.Errorf("%d bytes, %w", bytes, err)
+		}
+		return nil
+	})
 }

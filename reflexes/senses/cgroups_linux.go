@@ -59,15 +59,15 @@ func (f *cgroupFinder) find(pid int) (cgroupDirs, error) {
 		if path == "" || pathtree.Within(agentPath, path) {
 			return ""
 		}
-		return f.dir(controller, path)
+		return f.groupDir(controller, path)
 	}
 
 	return cgroupDirs{v2: dir(""), memory: dir("memory"), cpuacct: dir("cpuacct"), pids: dir("pids")}, nil
 }
 
-// dir returns the directory of a cgroup in the v1 hierarchy of a controller, or in the v2 hierarchy if controller is "". It
+// groupDir returns the directory of a cgroup in the v1 hierarchy of a controller, or in the v2 hierarchy if controller is "". It
 // returns "" if that hierarchy is not visible.
-func (f *cgroupFinder) dir(controller, path string) string {
+func (f *cgroupFinder) groupDir(controller, path string) string {
 	for _, h := range f.hierarchies {
 		if controller == "" && h.V2() || controller != "" && slices.Contains(h.Controllers, controller) {
 			if d, ok := h.Dir(path); ok {

@@ -1,6 +1,7 @@
 package senses
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
@@ -226,7 +227,7 @@ func (m unitMeters) update(groups map[string]unitGroup, finder *cgroupFinder) (r
 	}
 	for name, g := range groups {
 		if m[name] == nil {
-			m[name] = &unitMeter{dirs: cgroupDirs{v2: finder.dir("", g.path), memory: finder.dir("memory", g.path), cpuacct: finder.dir("cpuacct", g.path)}}
+			m[name] = newUnitMeter(g.path, finder)
 		}
 		m[name].group = g
 	}
@@ -235,9 +236,15 @@ func (m unitMeters) update(groups map[string]unitGroup, finder *cgroupFinder) (r
 
 // unitMeter reads the control group of one unit.
 type unitMeter struct {
-	group unitGroup
-	dirs  cgroupDirs
-	files *usageFiles // nil while the group is not open
+	group      unitGroup
+	dirs       cgroupDirs
+	processDir string      // the group's directory in the hierarchy in which systemd tracks processes
+	files      *usageFiles // nil while the group is not open
+}
+
+func newUnitMeter(group string, finder *cgroupFinder) *unitMeter {
+	dirs := cgroupDirs{v2: finder.groupDir("", group), memory: finder.groupDir("memory", group), cpuacct: finder.groupDir("cpuacct", group)}
+	return &unitMeter{dirs: dirs, processDir: cmp.Or(dirs.v2, finder.groupDir("name=systemd", group))}
 }
 
 func (m *unitMeter) closeFiles() {
@@ -284,7 +291,7 @@ func (m *unitMeter) readMemory() (reflexes.Value, error) {
 
 	// Without a memory controller, add up the processes of the group and of the groups below it.
 	var bytes int64
-	_ = filepath.WalkDir(m.dirs.v2, func(dir string, e fs.DirEntry, err error) error { // a group that is gone has no processes
+	_ = filepath.WalkDir(m.processDir, func(dir string, e fs.DirEntry, err error) error { // a group that is gone has no processes
 		if err == nil && e.IsDir() {
 			bytes += residentBytes(cgroupProcesses(dir))
 		}
