@@ -3,16 +3,19 @@ package pairs
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/integration/pairs/ledger"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
 // finish ends all faults, undoes what keeps the apps from running, and judges the history.
@@ -27,6 +30,7 @@ func (h *history) finish() {
 	h.checkBackups()
 	h.await("nothing is left over", h.leftOver)
 	h.dismissFailedRestores()
+	h.proveNewBackups()
 	h.outlastCrashWarning()
 	h.await("no trouble is left", h.troubles)
 	h.checkKept()
@@ -61,6 +65,20 @@ func (h *history) dismissFailedRestores() {
 	for _, st := range h.seen {
 		if slices.ContainsFunc(st.Data, func(d topology.CopyData) bool { return d.RestoreFailed }) {
 			must(h.t, h.dismiss(st.App))
+		}
+	}
+}
+
+// proveNewBackups follows the advice of each trouble that a proof has failed. checkBackups has made the new backups.
+func (h *history) proveNewBackups() {
+	var troubles []client.Trouble
+	must(h.t, h.at(h.entry(), time.Minute, func(ctx context.Context, c *client.Client) (err error) {
+		troubles, err = c.Troubles(ctx)
+		return err
+	}))
+	for _, trouble := range troubles {
+		if words := strings.Fields(trouble.Command); trouble.Kind == health.ProofFailed {
+			h.prove(words[len(words)-1]) // if this fails, the trouble stays
 		}
 	}
 }
