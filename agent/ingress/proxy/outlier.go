@@ -18,6 +18,9 @@ const (
 	minHangTime = 5 * time.Second
 	// lateAfter is how much longer than the copy's quickest answer an answer may take before it counts as late.
 	lateAfter = time.Second
+	// slowAfter is the same for the help of a cordoned copy. That help costs little, and must begin while the queues are
+	// short enough for a peak.
+	slowAfter = 400 * time.Millisecond
 	// So many late answers in a row make a copy busy, and other copies help it. More make it overloaded, and an ejected
 	// sibling gets its requests back. That shows errors to clients, so it needs more evidence.
 	busyStreak       = 2
@@ -94,7 +97,7 @@ type copyHealth struct {
 	lastServed  time.Time     // when the newest request that has succeeded was sent
 	quickest    time.Duration // the shortest time to a successful answer; 0 before the first
 	lateAnswers int           // late or missing answers in a row
-	slowAnswers int           // like lateAnswers, but also for an app whose answers are mostly slow
+	slowAnswers int           // slow answers in a row, also if most answers of the app are slow
 	quickLead   int           // by how many the copy's quick answers outnumber its slow ones
 
 	failed     suspicion
@@ -128,8 +131,11 @@ func (h *copyHealth) recordSuccess(sent time.Time, took time.Duration) {
 	if h.quickest == 0 || took < h.quickest {
 		h.quickest = max(took, time.Nanosecond)
 	}
-	if h.slowAnswers++; took < h.quickest+lateAfter {
-		h.quickLead, h.lateAnswers, h.slowAnswers = h.quickLead+1, 0, 0
+	if h.slowAnswers++; took < h.quickest+slowAfter {
+		h.slowAnswers = 0
+	}
+	if took < h.quickest+lateAfter {
+		h.quickLead, h.lateAnswers = h.quickLead+1, 0
 	} else if h.quickLead--; h.quickLead >= 0 {
 		h.lateAnswers++
 	} else { // most answers of this app are slow, so this one shows no queue
