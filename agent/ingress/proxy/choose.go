@@ -33,7 +33,7 @@ func (e *exchange) nextCopy(p *pool) choice {
 	}
 
 	var neighbour, outlier, avoided *backend
-	turn, n := e.takeTurn(p), uint32(len(rotation))
+	turn, n := e.takeTurn(p, rotation), uint32(len(rotation))
 	for i := range n {
 		b := &rotation[(turn%n+i)%n]
 		if e.hasTried(b) {

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"crypto/sha256"
-	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 	"net/http"
@@ -33,16 +32,25 @@ func (e *exchange) stickyCopy(p *pool) *backend {
 	return &p.all[i]
 }
 
-// takeTurn returns the position in the pool at which the search for a copy begins. For a sticky client that has lost its copy,
-// that depends only on its address and cookies, so that its parallel requests reach one new copy.
-func (e *exchange) takeTurn(p *pool) uint32 {
-	if e.sticky {
-		if _, err := e.request.Cookie(p.cookie); err == nil {
-			sum := sha256.Sum256(fmt.Append(nil, e.from.client, e.request.Header["Cookie"]))
-			return binary.BigEndian.Uint32(sum[:])
+// takeTurn returns the position in the rotation at which the search for a copy begins. A sticky client that has lost its copy
+// begins at the other copy that has the highest hash with its address and cookies. So its parallel requests reach one new
+// copy, also if the old one leaves the rotation meanwhile.
+func (e *exchange) takeTurn(p *pool, rotation []backend) (turn uint32) {
+	if !e.sticky {
+		return p.turn.Add(1)
+	}
+	lost, err := e.request.Cookie(p.cookie)
+	if err != nil {
+		return p.turn.Add(1)
+	}
+
+	highest := ""
+	for i, b := range rotation {
+		if hash := cookieID(fmt.Sprint(e.from.client, e.request.Header["Cookie"], b.id)); b.id != lost.Value && hash > highest {
+			turn, highest = uint32(i), hash
 		}
 	}
-	return p.turn.Add(1)
+	return turn
 }
 
 // failsClient reports whether a sticky client must leave its copy, and so lose its session. The copy must have failed this
