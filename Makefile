@@ -141,9 +141,9 @@ firewalls: deps
 guide: deps
 	$(HEAVY) -count=1 -v -run '^(TestGuide|TestAddWithRPMAndFirewall)$$' -timeout 0 $(TESTFLAGS) ./integration/install -guide
 
-# Each rule of examples/symptoms against its condition: on one host, on three, again, and cut off.
+# Each rule of examples/symptoms against its condition: on one host, on three, again, and cut off. Then common rules of other tools.
 symptoms: deps
-	$(HEAVY) -count=1 -v -run '^TestSymptoms$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -symptoms
+	$(HEAVY) -count=1 -v -run '^Test(Symptoms|CommonRules)$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -symptoms
 
 # Faults of the network, the disk and copies that leave a host running: each alone, and PARTIAL pairs from a new seed.
 # Then what their healing costs, on real hosts. Then twice a thousand histories in virtual time.

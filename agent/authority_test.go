@@ -16,6 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 	"github.com/ganglion-mesh/ganglion/trust"
 )
@@ -139,6 +140,7 @@ var endpoints = []struct {
 	{"DELETE /v1/backup-targets/{name}", "/v1/backup-targets/none", nil, anyMember},
 	{"GET /v1/local/reflexes", "", nil, anyMember},
 	{"GET /v1/local/reflexes/vars", "", nil, anyMember},
+	{"POST /v1/reflexes/try", "", api.TrialRequest{Senses: []intent.Sense{{}}}, anyMember},
 	{"POST /v1/local/reflexes/mute", "", api.ReflexMute{ReflexAbout: api.ReflexAbout{Name: "none"}}, "local"},
 	{"POST /v1/local/reflexes/reset", "", api.ReflexAbout{Name: "none"}, "local"},
 	{"GET /v1/apps/{app}/history", "/v1/apps/none/history", nil, anyMember},
@@ -230,6 +232,7 @@ var endpoints = []struct {
 	{"GET /v1/prometheus", "", nil, anyMember},
 	{"GET /v1/usage", "", nil, anyMember},
 	{"GET /v1/local/usage", "", nil, anyMember},
+	{"POST /v1/local/reflexes/try", "", api.HostTrialRequest{TrialRequest: api.TrialRequest{Rules: []api.TrialRule{{}}}}, "host handed-on-agent"},
 	{"POST /v1/local/samples", "", api.SampleRequest{}, "host handed-on-agent"},
 	{"GET /v1/local/hosts", "", nil, anyMember},
 	{"GET /v1/local/reach", "", nil, anyMember},

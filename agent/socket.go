@@ -110,7 +110,10 @@ func (a *Agent) postInit(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return api.InitResponse{MeshID: id.Peer().MeshID, Name: req.Name, Seed: m.self.Addr(), OtherSeeds: a.cfg.alternativeSeedAddrs(m.self), Token: token.Token, Expires: token.Expires}, nil
+	return api.InitResponse{
+		MeshID: id.Peer().MeshID, Name: req.Name, Seed: m.self.Addr(), OtherSeeds: a.cfg.alternativeSeedAddrs(m.self),
+		Token: token.Token, Expires: token.Expires, NoHostBlocks: !a.cfg.AllowHostBlocks,
+	}, nil
 }
 
 // postJoin enrols this host.
@@ -140,7 +143,7 @@ func (a *Agent) postJoin(r *http.Request, body []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return api.JoinResponse{MeshID: id.Peer().MeshID, Name: m.self.MeshName(), Host: a.cfg.Name}, nil
+	return api.JoinResponse{MeshID: id.Peer().MeshID, Name: m.self.MeshName(), Host: a.cfg.Name, NoHostBlocks: !a.cfg.AllowHostBlocks}, nil
 }
 
 // joinTimeout bounds a manual join. A join through configured seeds is retried for ever.

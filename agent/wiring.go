@@ -137,8 +137,8 @@ func (m *meshMember) buildWorkloadComponents() error {
 		DataDir: m.cfg.DataDir, Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies, Freeze: m.freeze, Leader: m.leader,
 		NATS: m.natsUpstream(), Emit: m.monitor.countReflexEvents(m.events.record), Guard: m.panics, Logger: m.log,
 		Labels: m.cfg.Labels, AllowRun: m.cfg.AllowRun, Units: m.cfg.ReflexUnits, Networks: m.cfg.ReflexAddresses, Source: m.cfg.hostBlocks.source, ReportNow: m.reportNow,
-		Repairs: m.cfg.LocalRepairs, Cordon: m.cordon.SetCordoningRules, Output: m.driver.outputs, Traffic: m.readIngressTraffic, Interfaces: m.cfg.Seams.Interfaces,
-		HookHelper: m.cfg.helpers.command(hook.HelperCommand),
+		Repairs: m.cfg.LocalRepairs, Cordon: m.cordon.SetCordoningRules, SetTag: m.tags.Set, HookHelper: m.cfg.helpers.command(hook.HelperCommand),
+		Output: m.driver.outputs, Traffic: m.readIngressTraffic, Interfaces: m.cfg.Seams.Interfaces,
 		AddressesChanged: func() {
 			m.leaseHolder.wake()
 			wakeup.Send(m.reportNow)

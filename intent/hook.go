@@ -33,7 +33,7 @@ func (a Action) Hook() (Hook, error) {
 		if !ok {
 			break
 		}
-		h.Argv, named = append(h.Argv, word), append(named, strconv.Itoa(n))
+		h.Argv, named = append(h.Argv, unescapeLiteral(word)), append(named, strconv.Itoa(n))
 	}
 	if err := a.checkArgNames(named...); err != nil {
 		return h, err

@@ -263,6 +263,9 @@ type Reflex struct {
 	Scope    string   `json:"scope,omitempty"`             // the targets that the rule watches; default "copy:APP" in an app, else "host"
 	Mode     string   `json:"mode,omitempty"`              // ModeEnforce (the default), or ModeObserve, which only reports
 	Output   string   `json:"output,omitempty"`            // a regular expression (RE2); output.matches_1m counts the lines of a copy that match it
+	// LocalRepair is an administrator's consent to the commands, senses and units of this rule, on the hosts that take host
+	// blocks. The rule then needs no leader, and its limit is "6/1h" by default.
+	LocalRepair bool `json:"local_repair,omitempty"`
 }
 
 // Action is one thing that a reflex does. Op is one of restart, stop, signal,
@@ -271,4 +274,6 @@ type Action struct {
 	Op     string            `json:"op"`
 	Target string            `json:"target,omitempty"`
 	Args   map[string]string `json:"args,omitempty"`
+	// WithPrevious puts the action into the same step as the one before it, as a nested list does in HCL.
+	WithPrevious bool `json:"with_previous,omitempty"`
 }

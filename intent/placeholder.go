@@ -24,6 +24,8 @@ const LiteralOpen = "${$}{"
 // Literal escapes each "${" in s, so that Expand returns s unchanged: Literal("echo ${HOME:-/tmp}").
 func Literal(s string) string { return strings.ReplaceAll(s, "${", LiteralOpen) }
 
+func unescapeLiteral(s string) string { return strings.ReplaceAll(s, LiteralOpen, "${") }
+
 // HasLiteral reports whether any field of the app contains an escaped "${" (LiteralOpen).
 func (a App) HasLiteral() bool {
 	data, _ := json.Marshal(a) // a valid app always marshals

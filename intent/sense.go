@@ -107,7 +107,7 @@ func (s Sense) checkCommand(f field) {
 		return
 	}
 	for i, w := range s.Command {
-		command.item(i).checkText(w, MaxText)
+		command.item(i).checkCommandWord(w)
 	}
 	if !strings.HasPrefix(s.Command[0], "/") {
 		command.fail("%s is not the absolute path of a program on the hosts", quote(s.Command[0]))
@@ -123,6 +123,9 @@ func (s Sense) checkCommand(f field) {
 		f.at("user").fail("%s is not the name or number of a user", quote(s.User))
 	}
 }
+
+// Argv returns the command as the program gets it, with "${" for each LiteralOpen.
+func (s Sense) Argv() []string { return mapSlice(s.Command, unescapeLiteral) }
 
 func (s Sense) withDefaults() Sense {
 	if len(s.Command) > 0 {

@@ -104,6 +104,12 @@ func (f field) checkText(s string, maxBytes int) {
 	}
 }
 
+// checkCommandWord validates a word of a command of a reflex or a sense. It may be a script of several lines, with
+// LiteralOpen for the shell's "${".
+func (f field) checkCommandWord(s string) {
+	f.checkText(strings.NewReplacer(LiteralOpen, "   ", "\n", " ", "\t", " ").Replace(s), MaxText)
+}
+
 // checkTemplate validates a string that may hold placeholders. Control characters are allowed, except NUL, which no
 // program could receive.
 func (f field) checkTemplate(s string, ports map[string]Port) { f.checkTemplateUpTo(s, MaxWord, ports) }

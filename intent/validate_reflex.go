@@ -76,6 +76,8 @@ func (r Reflex) check(f field) {
 		act.fail("at least one action is required, as in [restart(\"web\")]")
 	case n > MaxActions:
 		act.fail("%d actions; at most %d are allowed", n, MaxActions)
+	case r.Act[0].WithPrevious:
+		act.item(0).at("with_previous").fail("the first action has none before it")
 	default:
 		for i, a := range r.Act {
 			a.check(act.item(i))
@@ -105,9 +107,12 @@ func (a Action) check(f field) {
 	}
 	for _, k := range sortedKeys(a.Args) {
 		args.checkText(k, MaxName)
-		if a.Op == "webhook" {
+		switch a.Op {
+		case "webhook":
 			args.checkText(strings.NewReplacer("${", "  ", "\n", " ").Replace(a.Args[k]), MaxText) // a webhook's message may contain newlines and placeholders
-		} else {
+		case "run":
+			args.checkCommandWord(a.Args[k])
+		default:
 			args.checkText(a.Args[k], MaxText)
 		}
 	}
@@ -143,6 +148,18 @@ func (a Action) Unit() (unit string, ok bool) {
 		return unit, true
 	}
 	return "", false
+}
+
+// ActLists returns the actions as they are written: each nested list is one element, and so is each other action.
+func (r Reflex) ActLists() (lists [][]Action) {
+	for _, a := range r.Act {
+		if last := len(lists) - 1; a.WithPrevious && last >= 0 {
+			lists[last] = append(lists[last], a)
+		} else {
+			lists = append(lists, []Action{a})
+		}
+	}
+	return lists
 }
 
 // NamesUnit reports whether an action of the reflex names a systemd unit.

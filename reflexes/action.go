@@ -2,10 +2,7 @@ package reflexes
 
 import (
 	"fmt"
-	"strings"
 	"time"
-
-	"github.com/ganglion-mesh/ganglion/intent"
 )
 
 // ActionClass says how far an action's effects reach, and so which safeguards apply to it.
@@ -67,100 +64,12 @@ var operations = map[string]actionProperties{
 	"drain_self": {class: ClassB, rank: 9, onHost: true, durable: true, conflictsWith: []string{"claim"}},
 }
 
-// Rung is one step in a rule's escalation: at most one action that changes something, and the notifications that go
-// with it.
-type Rung struct {
-	Tell []intent.Action
-	Do   intent.Action // the action that changes something; its Op is "" if the step only notifies
-	op   actionProperties
-	text string
-	// restartsExitedCopy is set if the step restarts a copy that has exited; see Revives.
-	restartsExitedCopy bool
-	// app is the app or copy to act on, if that is not the rule's own target.
-	app string
-	// unit is the systemd unit that the action names, as in restart("unit:nginx.service").
-	unit string
-}
-
-// Class returns how far this escalation step reaches: it only notifies, acts on this host, or acts mesh-wide.
-func (r *Rung) Class() ActionClass { return r.op.class }
-
-// Leased reports whether this escalation step holds a resource under a lease, as claiming an IP address does. The resource
-// is held until the rule's condition clears or the lease is lost.
-func (r *Rung) Leased() bool { return r.op.leased }
-
-// locksTarget reports whether no other action may run on the same target during this escalation step. That is true
-// of all steps except notifications and address claims.
-func (r *Rung) locksTarget() bool { return r.op.class != ClassTell && !r.op.leased }
-
-// String returns the actions of this escalation step as users write them, such as restart("web").
-func (r *Rung) String() string { return r.text }
-
-// groupIntoEscalationSteps splits a rule's actions into escalation steps. Each action that is more than a notification ends a step.
-// For example, [emit, restart, evict, webhook] gives three steps: emit with restart, then evict, then webhook.
-func groupIntoEscalationSteps(actions []intent.Action) []Rung {
-	var out []Rung
-	var notifications []intent.Action
-	for _, a := range actions {
-		op := operations[a.Op]
-		if op.class == ClassTell {
-			notifications = append(notifications, a)
-			continue
-		}
-		out = append(out, Rung{Tell: notifications, Do: a, op: op})
-		notifications = nil
-	}
-	if notifications != nil {
-		out = append(out, Rung{Tell: notifications, op: operations["emit"]})
-	}
-
-	for i := range out {
-		out[i].text = out[i].formatActions()
-	}
-	return out
-}
-
-func (r *Rung) formatActions() string {
-	var words []string
-	for _, a := range r.Tell {
-		words = append(words, actionText(a))
-	}
-	if r.Do.Op != "" {
-		words = append(words, actionText(r.Do))
-	}
-	return strings.Join(words, " + ")
-}
-
-func actionText(a intent.Action) string {
-	s := a.Op + "("
-	if a.Target != "" {
-		s += `"` + a.Target + `"`
-	}
-	return s + ")"
-}
-
-// resolveActionTarget returns the target of the step's action when the rule fires for ruleTarget.
-func (r *Rung) resolveActionTarget(ruleTarget Target) Target {
-	switch {
-	case r.op.onHost:
-		return Host()
-	case r.unit != "":
-		return Target{ScopeUnit, r.unit}
-	case !r.op.onApp || r.app == "":
-		return ruleTarget
-	case strings.Contains(r.app, "/"):
-		return Target{ScopeCopy, r.app}
-	case ruleTarget.app() == r.app:
-		return ruleTarget
-	}
-	return Target{ScopeApp, r.app}
-}
-
 // Times and counts that rules cannot configure.
 const (
 	settleTime              = 5 * time.Second  // how long after an action its side effects are ignored
 	stablePeriod            = time.Minute      // how long a target must stay healthy before its back-off is reset
 	evaluateInterval        = time.Second      // how often a condition is re-evaluated while its "for" or "clear_for" time runs
+	defaultCooldown         = time.Minute      // the least time between two actions of a level-triggered rule on one target
 	firstBackoff            = time.Second      // the wait before the second action on a target; it doubles with each action
 	maxBackoff              = time.Minute      // the longest wait between two actions on a target
 	proposalTimeout         = 10 * time.Second // a proposed action that does not reach Engine.Permit in this time is proposed again
@@ -181,5 +90,6 @@ const (
 var (
 	hostLimit    = RateLimit{N: 20, Per: 10 * time.Minute}
 	defaultLimit = RateLimit{N: 5, Per: 10 * time.Minute}
+	repairLimit  = RateLimit{N: 6, Per: time.Hour}
 	notifyLimit  = RateLimit{N: 30, Per: time.Minute}
 )

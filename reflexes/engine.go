@@ -126,6 +126,8 @@ type Firing struct {
 	Sensed Uptime    // when the newest of the rule's sensor readings was taken
 	Stage  uint64    // identifies the staged rollout of the rule's version (Staging.ID)
 	Dry    bool      // the action is only reported, not performed
+	// LocalRepair is set if the rule has an administrator's consent to its commands and units.
+	LocalRepair bool
 	// Held is set while this host waits for other hosts to try the rule's action first. Meanwhile the caller should not use
 	// up any of the app's disruption budget, because those hosts may need it.
 	Held bool
@@ -301,39 +303,59 @@ func (e *Engine) addInstance(now Uptime, s *ruleState, t Target) {
 		return
 	}
 	inst := &ruleInstance{
-		shared: s, rule: s.rule, target: t, input: conditionInput{rule: s.rule, guard: e.guard}, heapIndex: -1, wakeAt: never, evaluatedAt: now, stateSince: now,
+		shared: s, rule: s.rule, target: t, input: conditionInput{rule: s.rule, target: t, guard: e.guard}, heapIndex: -1, wakeAt: never, evaluatedAt: now, stateSince: now,
 		falseSince: unset, stableAt: unset, lastEdgeAt: unset, effectChecked: true, unknownSince: unset, lastAction: unset, reportedAt: unset, alertedAt: unset, skipReportedAt: unset,
 		blockedSince: unset,
 	}
 	e.rules.instances[k] = inst
 
-	for _, id := range inst.rule.reads {
-		if id == OutputMatches {
-			inst.addInput(e.variables.getOrCreate(id, inst.rule.LogMatchKey(t)))
+	e.subscribe(inst)
+	inst.input.readings = make([]Reading, 0, len(inst.input.variables))
+	e.restoreInstance(inst, now)
+	e.agenda.queueEvaluation(inst)
+}
+
+// subscribe connects a new instance to the variables that it depends on.
+func (e *Engine) subscribe(inst *ruleInstance) {
+	t := inst.target
+	for _, ref := range inst.rule.refs {
+		if ref.id == OutputMatches {
+			inst.addInput(e.variables.getOrCreate(ref.id, inst.rule.LogMatchKey(t)))
 			continue
 		}
-		inst.addInput(e.variables.variableForRule(id, t))
-		if isUnreliableUnderHostLoad(id) {
+		inst.addInput(e.variables.variableForRule(ref.id, ref.targetFor(t)))
+		if isUnreliableUnderHostLoad(ref.id) {
 			inst.addInput(e.variables.getOrCreate(CheckTimeouts, t))
 			inst.addInput(e.variables.getOrCreate(AppRunning, t))
 			for _, c := range e.guard.pressure {
 				inst.addInput(c)
 			}
 		}
-		if isAboutOtherHosts(id) && !slices.Contains(e.guard.peerReaders, inst) {
+		if isAboutOtherHosts(ref.id) && !slices.Contains(e.guard.peerReaders, inst) {
 			e.guard.peerReaders = append(e.guard.peerReaders, inst)
 		}
 	}
 
 	for _, id := range inst.rule.edgeCounters {
-		c := e.variables.variableForRule(id, t)
+		c := e.variables.variableForRule(id, variableRef{id, inst.rule.edgeSense}.targetFor(t))
 		inst.addInput(c)
 		c.edgeReaders = append(c.edgeReaders, inst)
 	}
 
-	inst.input.readings = make([]Reading, 0, len(inst.input.variables))
-	e.restoreInstance(inst, now)
-	e.agenda.queueEvaluation(inst)
+	for _, sense := range inst.input.senses() {
+		for _, id := range senseStateVars {
+			inst.addInput(e.variables.getOrCreate(id, sense))
+		}
+	}
+
+	units := inst.rule.units
+	if t.Scope == ScopeUnit {
+		units = append(slices.Clone(units), t.Name)
+	}
+	for _, unit := range units {
+		inst.addInput(e.variables.getOrCreate(UnitState, Target{ScopeUnit, unit}))
+		inst.addInput(e.variables.getOrCreate(UnitInUse, Target{ScopeUnit, unit}))
+	}
 }
 
 // dropInstance removes an instance.

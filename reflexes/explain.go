@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
 // Explanation is the state of a rule for a target, with the reasons for it.
@@ -24,6 +26,9 @@ type Explanation struct {
 	Left    int           `json:"left,omitempty"`    // actions left within the rule's limit
 	Limit   string        `json:"limit,omitempty"`
 	Facts   []Seen        `json:"facts"`
+	// NoTarget is set if the host lacks the rule's unit, and Unable if the rule may not act there. Why has the details.
+	NoTarget bool `json:"no_target,omitempty"`
+	Unable   bool `json:"unable,omitempty"`
 }
 
 // Seen is a value that a rule reads.
@@ -76,6 +81,10 @@ func (inst *ruleInstance) explain(now Uptime) Explanation {
 	if inst.state == StateOff {
 		x.Why = ReasonNoEffect.String()
 	}
+	if x.NoTarget = inst.input.lacksTarget() == expr.True; x.NoTarget {
+		x.Why = inst.input.describeLack()
+	}
+	x.Why, x.Unable = cmp.Or(x.Why, inst.failure, inst.rule.cannotAct), inst.rule.cannotAct != ""
 	if why := inst.reasonNotYetInForce(); why != "" {
 		x.Why = cmp.Or(x.Why, ReasonStaged.String()+" ("+why+")")
 	}
@@ -92,6 +101,7 @@ func (inst *ruleInstance) explain(now Uptime) Explanation {
 	for _, f := range inst.input.readings {
 		x.Facts = append(x.Facts, Seen{f.Var, f.Target, f.Value, now - f.At})
 	}
+	x.Facts = append(x.Facts, inst.input.senseFacts(now)...)
 	return x
 }
 

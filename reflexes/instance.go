@@ -31,7 +31,7 @@ type ruleInstance struct {
 	everFalse         bool   // the "when" condition has been false at least once since this engine started
 	stableAt          Uptime // the latest time at which the condition had stayed false for stablePeriod; or unset
 	unknownSince      Uptime // since when the condition cannot be evaluated; unset if it can
-	missingVar        VarID
+	missingVar        variableRef
 	undecidedReported bool           // a warning has been emitted that the condition cannot be evaluated
 	triggerVariable   *variableState // the variable whose change is taken to have made the condition true
 
@@ -59,6 +59,8 @@ type ruleInstance struct {
 
 	blockedSince Uptime // since when the rule's action has been refused; unset if it is not blocked
 	blockedBy    Reason // the last reason for which the instance was blocked
+
+	failure string // the step that has failed in this incident, and its error
 
 	onTrial      bool // this host has tried the action ahead of other hosts, and sees no improvement yet
 	lastFailed   bool // the last action ended with an error
@@ -102,6 +104,11 @@ func (inst *ruleInstance) isActive() bool { return inst.state >= StateFiring }
 // wantsToAct reports whether the rule would act now if permitted.
 func (inst *ruleInstance) wantsToAct() bool {
 	return inst.state == StateFiring || inst.state == StateExhausted
+}
+
+// hasRestoredIncident reports whether the rule fired before the agent's restart, and has not cleared since.
+func (inst *ruleInstance) hasRestoredIncident() bool {
+	return inst.isActive() && inst.incidentStart < inst.shared.loadedAt
 }
 
 func (inst *ruleInstance) conditionHolds() bool { return inst.truth == expr.True }
@@ -177,6 +184,9 @@ func (inst *ruleInstance) visitConditionDeadlines(now Uptime, visit func(Uptime)
 		if c.window != nil {
 			visit(c.window.nextExpiry(now))
 		}
+		if c.isPartialCount(now) {
+			visit(c.windowFullAt())
+		}
 		if isAboutOtherHosts(c.id) {
 			visit(inst.input.guard.distrustPeersUntil)
 		}
@@ -194,11 +204,11 @@ func (inst *ruleInstance) delayBeforeEffectCheck() time.Duration {
 // toleratedUnknownDuration returns how long a variable of the condition may normally be unknown. After three times as long, the engine
 // emits the outcome Undecided.
 func (inst *ruleInstance) toleratedUnknownDuration() time.Duration {
-	if inst.missingVar != 0 {
+	if inst.missingVar.id != 0 {
 		if inst.rule.maxAge > 0 {
 			return inst.rule.maxAge
 		}
-		if age := inst.missingVar.Info().MaxAge; age > 0 {
+		if age := inst.missingVar.id.Info().MaxAge; age > 0 {
 			return age
 		}
 	}
@@ -237,7 +247,7 @@ func (inst *ruleInstance) recheckCondition(now Uptime) (Reason, Uptime) {
 	if len(inst.rule.edgeCounters) > 0 {
 		return ReasonNone, 0
 	}
-	switch inst.input.eval(inst.rule.when, now).Truth {
+	switch res, _ := inst.input.evalWhen(now); res.Truth {
 	case expr.False:
 		return ReasonOver, now
 	case expr.Unknown:

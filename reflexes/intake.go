@@ -49,6 +49,9 @@ func (e *Engine) applyReading(now Uptime, reading *Reading) {
 	wasExpired := variable.minMaxAge > 0 && now-variable.observedAt > variable.minMaxAge
 	changed := value != variable.value || reading.Cause != variable.cause
 	variable.observedAt = observedAt
+	if !variable.value.Known() {
+		variable.knownSince = observedAt
+	}
 	if changed {
 		e.targets.recordExternalRestart(now, variable, reading, value)
 		e.lastChangeSeq++
@@ -76,6 +79,9 @@ func (e *Engine) applyCounterTotal(now Uptime, counter *variableState, observedA
 
 	for _, id := range windowVarsByCounter[counter.id] {
 		w := e.variables.getOrCreate(id, counter.target)
+		if !w.value.Known() {
+			w.knownSince = observedAt
+		}
 		w.observedAt, w.value, w.changeSeq = observedAt, Value{}, e.lastChangeSeq
 		if total.Known() {
 			w.value = Int(0) // only marks the variable as known; the count itself is in w.window

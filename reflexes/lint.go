@@ -20,7 +20,7 @@ const (
 	LintSelfTrigger LintKind = "self-trigger" // the rule's action makes its own condition true
 	LintUnreachable LintKind = "unreachable"  // the rule never clears, or never reaches a step
 	LintCaps        LintKind = "caps"         // the rule's limit has no effect
-	LintUnknown     LintKind = "unknown"      // the rule refers to an app or sensor that is not declared
+	LintUnknown     LintKind = "unknown"      // the rule refers to an app, a sensor, a host or a severity that does not exist
 )
 
 // Finding is a mistake in a rule, with a remedy.
@@ -144,7 +144,7 @@ func (l *linter) checkClearCondition() {
 func (l *linter) checkLimit() {
 	r := l.rule
 	disturbs := slices.ContainsFunc(r.Rungs, func(step Rung) bool { return step.op.class != ClassTell && !step.restartsExitedCopy })
-	if disturbs && r.limit.N > hostLimit.N && r.limit.Per <= hostLimit.Per {
+	if disturbs && r.source.Limit != "" && r.limit.N > hostLimit.N && r.limit.Per <= hostLimit.Per {
 		l.add(LintCaps, false, "limit", fmt.Sprintf("%s is more than the %s that a host allows all rules together", r.limit, hostLimit), "say how often it may act before a person has to look")
 	}
 }

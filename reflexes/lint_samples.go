@@ -50,7 +50,8 @@ func (l *linter) isAlways(expected expr.Truth, c *expr.Condition) bool {
 
 // tryCombinations evaluates the conditions for each combination of sample values, and passes the results to the callback.
 // The callback can stop the search by returning false. All conditions see the same value of a variable, unless the variable
-// is marked as independent. If there are too many combinations, none is tried, and only then is the result false.
+// is marked as independent. If there are too many combinations, or a condition names a sense, none is tried, and only then is
+// the result false.
 func (l *linter) tryCombinations(conditions []*expr.Condition, independent map[VarID]bool, visit func([]expr.Truth, *varAssignment) bool) bool {
 	type slot struct {
 		id     VarID
@@ -67,8 +68,10 @@ func (l *linter) tryCombinations(conditions []*expr.Condition, independent map[V
 	}
 	for i, c := range conditions {
 		for _, n := range c.Reads() {
-			id := varIDAtIndex(n)
-			switch {
+			variable := variableAt(c, n)
+			switch id := variable.id; {
+			case variable.sense != "":
+				return false // a varAssignment has one value for each variable, and not one for each sense
 			case independent[id]:
 				add(id, i, c)
 			case !slices.ContainsFunc(slots, func(s slot) bool { return s.id == id }):

@@ -30,6 +30,7 @@ func (l *linter) checkSpelling() {
 	if r.Scope == ScopeUnit && !strings.Contains(r.pattern, "*") && !slices.Contains(unitSuffixes, path.Ext(r.pattern)) {
 		l.add(LintNever, false, "scope", fmt.Sprintf("no unit is called %q", r.pattern), fmt.Sprintf("write its whole name, as in %q", "unit:"+r.pattern+".service"))
 	}
+	l.checkSeverities()
 	l.checkStringValues("when", r.when)
 	if r.clear != nil {
 		l.checkStringValues("clear", r.clear)
@@ -38,7 +39,7 @@ func (l *linter) checkSpelling() {
 
 func (l *linter) checkStringValues(field string, c *expr.Condition) {
 	for _, n := range c.Reads() {
-		id := varIDAtIndex(n)
+		id := variableAt(c, n).id
 		consts, only := c.ConstantsComparedWith(n)
 		if knownStringValues[id] == nil || !only {
 			continue
@@ -53,6 +54,19 @@ func (l *linter) checkStringValues(field string, c *expr.Condition) {
 				fix = fmt.Sprintf("did you mean '%s'?", near)
 			}
 			l.add(LintNever, false, field, fmt.Sprintf("%s is never %q", id, word), fix)
+		}
+	}
+}
+
+// checkSeverities finds a misspelt severity, which counts as a notice.
+func (l *linter) checkSeverities() {
+	for i, a := range l.rule.source.Act {
+		if a.Severity() != intent.SeverityNotice {
+			continue
+		}
+		word := a.Args["severity"]
+		if near := intent.Nearest(strings.ToLower(word), []string{string(intent.SeverityCritical), string(intent.SeverityWarning)}); near != "" {
+			l.add(LintUnknown, false, fmt.Sprintf("act[%d]", i), fmt.Sprintf("the severity %q counts as a notice", word), fmt.Sprintf("did you mean %s?", near))
 		}
 	}
 }

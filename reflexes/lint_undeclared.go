@@ -6,12 +6,16 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// DeclaredNames lists the names of the apps and custom sensors that are declared in a mesh.
-type DeclaredNames struct{ Apps, Senses []string }
+// DeclaredNames lists the names of the apps, custom sensors and hosts of a mesh.
+type DeclaredNames struct {
+	Apps, Senses []string
+	Hosts        []string // nil if the hosts are not known
+}
 
-// LintUndeclaredNames reports the apps and sensors that rules refer to, but that the mesh does not declare. They are probably typos, but
+// LintUndeclaredNames reports the apps, sensors and hosts that rules refer to, but that the mesh lacks. They are probably typos, but
 // may be declared later.
 func LintUndeclaredNames(rules []*Rule, mesh DeclaredNames) (found []Finding) {
 	for _, r := range rules {
@@ -21,6 +25,9 @@ func LintUndeclaredNames(rules []*Rule, mesh DeclaredNames) (found []Finding) {
 				return
 			}
 			fix := "declare it, or correct the name"
+			if what == "host" {
+				fix = "ganglion hosts lists the names"
+			}
 			if near := intent.Nearest(name, declared); near != "" {
 				fix = fmt.Sprintf("did you mean %s?", near)
 			}
@@ -34,11 +41,37 @@ func LintUndeclaredNames(rules []*Rule, mesh DeclaredNames) (found []Finding) {
 		case ScopeSense:
 			checkName("scope", "sense", r.pattern, mesh.Senses)
 		}
+		for _, name := range expr.NamedSenses(r.source.When + "\n" + r.source.Clear) {
+			checkName("when", "sense", name, mesh.Senses)
+		}
 		for i := range r.Rungs {
-			if step := &r.Rungs[i]; step.op.onApp && r.SystemdUnitOfStep(step) == "" {
-				checkName(r.fieldPathOfStep(step), "app", step.app, mesh.Apps)
+			for _, step := range r.Rungs[i].Parts() {
+				if r.actsOnApp(step) {
+					checkName(r.fieldPathOfStep(step), "app", step.app, mesh.Apps)
+				}
 			}
+		}
+
+		if mesh.Hosts == nil {
+			continue
+		}
+		if r.Scope == ScopePeer {
+			checkName("scope", "host", r.pattern, mesh.Hosts)
+		}
+		for _, name := range r.hostsInCondition() {
+			checkName("when", "host", name, mesh.Hosts)
 		}
 	}
 	return found
+}
+
+// hostsInCondition returns the names that the rule's condition compares host.name with.
+func (r *Rule) hostsInCondition() (names []string) {
+	constants, onlyCompared := r.when.ConstantsComparedWith(int(HostName) - 1)
+	for _, name := range constants {
+		if onlyCompared {
+			names = append(names, name.AsString())
+		}
+	}
+	return names
 }

@@ -31,8 +31,11 @@ func (m *stateMachine) evaluate(now Uptime, inst *ruleInstance) {
 // evaluateLevelTriggeredRule evaluates the conditions of a level-triggered rule. Only time in which a condition is known to hold
 // counts toward its required duration.
 func (m *stateMachine) evaluateLevelTriggeredRule(now Uptime, inst *ruleInstance) {
-	res := inst.input.eval(inst.rule.when, now)
-	m.noteUnknownCondition(now, inst, res)
+	res, missing := inst.input.evalWhen(now)
+	m.noteUnknownCondition(now, inst, res, missing)
+	if (res.Truth == expr.True || inst.hasRestoredIncident()) && inst.input.restsOnPartialCount(inst.rule.when, now, res.Truth) {
+		res.Truth = expr.Unknown // a partial count neither begins an incident nor ends one
+	}
 	if inst.state == StatePending && inst.truth == expr.True && res.Truth != expr.False {
 		inst.heldFor += inst.timeSinceEvaluation(now)
 	}
@@ -101,6 +104,11 @@ func (m *stateMachine) beginIncident(now Uptime, inst *ruleInstance) {
 	inst.incidentStart, inst.clearHeldFor = now, 0
 	inst.refusal, inst.refusalCount, inst.reportedAt, inst.retryAt = ReasonNone, 0, unset, 0
 	inst.lastDryRun = dryRun{}
+	if why := inst.rule.cannotAct; why != "" {
+		inst.input.captureReadings(now)
+		m.outbox.emit(Outcome{Kind: Suppressed, Reason: ReasonIncapable, Rule: inst.rule.Name, Target: inst.target, At: now, Facts: inst.input.readings, Detail: why})
+	}
+
 	m.countIneffectiveAction(now, inst)
 	if inst.state == StateFiring {
 		m.queue.markReadyToAct(inst)
@@ -111,8 +119,11 @@ func (m *stateMachine) beginIncident(now Uptime, inst *ruleInstance) {
 // the negation of the "when" condition.
 func (m *stateMachine) endIncidentIfCleared(now Uptime, inst *ruleInstance) {
 	cleared := negate(inst.truth)
-	if inst.rule.clear != nil {
+	if inst.rule.clear != nil && inst.input.lacksTarget() != expr.True {
 		cleared = inst.input.eval(inst.rule.clear, now).Truth
+		if cleared == expr.True && inst.hasRestoredIncident() && inst.input.restsOnPartialCount(inst.rule.clear, now, cleared) {
+			cleared = expr.Unknown
+		}
 	}
 
 	switch {
@@ -140,6 +151,9 @@ func negate(t expr.Truth) expr.Truth {
 // endIncident emits the outcome Cleared, and returns the instance to StateInactive.
 func (m *stateMachine) endIncident(now Uptime, inst *ruleInstance) {
 	inst.withdrawProposal()
+	if inst.wantsToAct() && inst.shared.turn.held {
+		m.outbox.emit(Outcome{Kind: Suppressed, Reason: ReasonTurnMissed, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now})
+	}
 	m.outbox.emit(Outcome{Kind: Cleared, Rule: inst.rule.Name, Target: inst.target, At: now, Held: now - inst.incidentStart})
 	inst.enterState(now, StateInactive)
 	inst.heldFor, inst.clearHeldFor, inst.pendingEdges = 0, 0, 0
@@ -151,20 +165,20 @@ func (m *stateMachine) endIncident(now Uptime, inst *ruleInstance) {
 
 // noteUnknownCondition tracks how long the condition has been unknown, and emits the outcome Undecided once if that lasts
 // too long.
-func (m *stateMachine) noteUnknownCondition(now Uptime, inst *ruleInstance, res expr.Result) {
+func (m *stateMachine) noteUnknownCondition(now Uptime, inst *ruleInstance, res expr.Result, missing variableRef) {
 	if res.Truth != expr.Unknown {
-		inst.unknownSince, inst.undecidedReported, inst.missingVar = unset, false, 0
+		inst.unknownSince, inst.undecidedReported, inst.missingVar = unset, false, variableRef{}
 		return
 	}
 	if inst.unknownSince == unset {
 		inst.unknownSince = now
 	}
-	if res.Missing >= 0 {
-		inst.missingVar = varIDAtIndex(res.Missing)
+	if missing.id != 0 {
+		inst.missingVar = missing
 	}
 	if !inst.undecidedReported && now-inst.unknownSince >= 3*inst.toleratedUnknownDuration() {
 		inst.undecidedReported = true
-		o := Outcome{Kind: Undecided, Reason: ReasonUnknown, Rule: inst.rule.Name, Target: inst.target, At: now, Var: inst.missingVar}
+		o := Outcome{Kind: Undecided, Reason: ReasonUnknown, Rule: inst.rule.Name, Target: inst.target, At: now, Var: inst.missingVar.id, Sense: inst.missingVar.sense}
 		if res.Err != nil {
 			o.Reason, o.Detail = ReasonMeaningless, res.Err.Error()
 		}
@@ -174,8 +188,8 @@ func (m *stateMachine) noteUnknownCondition(now Uptime, inst *ruleInstance, res 
 
 // onCounterIncrements evaluates a rule for n new increments (edges) of its counter.
 func (m *stateMachine) onCounterIncrements(now Uptime, inst *ruleInstance, n int64) {
-	res := inst.input.eval(inst.rule.when, now)
-	m.noteUnknownCondition(now, inst, res)
+	res, missing := inst.input.evalWhen(now)
+	m.noteUnknownCondition(now, inst, res, missing)
 	inst.truth = res.Truth
 	switch res.Truth {
 	case expr.False:
@@ -188,7 +202,7 @@ func (m *stateMachine) onCounterIncrements(now Uptime, inst *ruleInstance, n int
 
 	n += inst.undecidedEdges
 	inst.undecidedEdges = 0
-	c := m.variables.variableForRule(inst.rule.edgeCounters[0], inst.target)
+	c := m.variables.variableForRule(inst.rule.edgeCounters[0], variableRef{sense: inst.rule.edgeSense}.targetFor(inst.target))
 	inst.input.captureReadings(now)
 	if r := m.journal.checkCauseMayTriggerRule(inst, c.cause); r != ReasonNone {
 		m.reportIgnoredEvent(now, inst, r, c.cause)
@@ -271,7 +285,9 @@ func (m *stateMachine) isStable(now Uptime, inst *ruleInstance) bool {
 }
 
 // resetSteps returns the instance to its first step.
-func (inst *ruleInstance) resetSteps() { inst.step, inst.tries, inst.effectChecked = 0, 0, true }
+func (inst *ruleInstance) resetSteps() {
+	inst.step, inst.tries, inst.effectChecked, inst.failure = 0, 0, true, ""
+}
 
 // advanceAction does the next piece of work for an active rule. It queues an action that is due, checks whether a finished
 // action helped, or repeats an alert.
@@ -371,7 +387,7 @@ func (m *stateMachine) countIneffectiveAction(now Uptime, inst *ruleInstance) {
 func (m *stateMachine) alertOperator(now Uptime, inst *ruleInstance, k OutcomeKind, r Reason) {
 	inst.alertedAt = now
 	inst.input.captureReadings(now)
-	m.outbox.emit(Outcome{Kind: k, Reason: r, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Retry: inst.retryAt, Facts: inst.input.readings, Since: inst.refusalCount})
+	m.outbox.emit(Outcome{Kind: k, Reason: r, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Retry: inst.retryAt, Facts: inst.input.readings, Since: inst.refusalCount, OK: !inst.lastFailed})
 	inst.refusalCount = 0
 }
 

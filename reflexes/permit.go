@@ -1,9 +1,11 @@
 package reflexes
 
 import (
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
 // SafeguardInputs holds the outside information that the engine needs to allow an action: freezes, leases, the leader's answer,
@@ -31,7 +33,8 @@ type SafeguardInputs struct {
 	// from stopping too many at once.
 	Listening bool
 	Absent    bool // the action is on an app or a copy that this host does not have
-	Repair    bool // the host's local_repairs setting allows this action without the leader's approval
+	Repair    bool // the action is a local repair, which needs no approval of the leader
+	FewHosts  bool // fewer than MinHostsForTurns hosts have something that the rule can act on
 
 	Others      []PeerActionProgress // how far other hosts have got with the same rule, as they have announced it
 	JustStarted bool                 // this agent has just started, and may not have heard yet what other hosts plan to do
@@ -54,6 +57,10 @@ type PermittedAction struct {
 	Sensed  Uptime // when the triggering sensor reading was taken
 	Facts   []Reading
 	Absent  bool // the target is not on this host, so send the notifications and do nothing else
+	// LocalRepair is set if the rule has an administrator's consent to its commands and units.
+	LocalRepair bool
+	// Sequence has the actions of a nested list, to be performed in order instead of Do. It is nil for other steps.
+	Sequence []StepAction
 }
 
 // proposedActionID is a placeholder for the ID of an action that is not permitted yet.
@@ -89,7 +96,7 @@ func (e *Engine) proposeAction(now Uptime, inst *ruleInstance) {
 	e.firings = append(e.firings, Firing{
 		Rule: inst.rule.Name, Target: inst.target, On: ts.target, Rung: step, Class: step.op.class,
 		Facts: inst.input.readings, Sensed: inst.input.newestReadingAt, Stage: inst.shared.rollout.ID, Dry: inst.isDryRun(), id: inst.proposalID, inst: inst,
-		Held: inst.shared.turn.held && !inst.shared.turn.granted, Awaited: inst.shared.turn.awaited,
+		Held: inst.shared.turn.held && !inst.shared.turn.granted, Awaited: inst.shared.turn.awaited, LocalRepair: inst.rule.LocalRepair,
 	})
 }
 
@@ -114,8 +121,20 @@ func (e *Engine) Permit(now Uptime, proposal Firing, inputs SafeguardInputs) (Pe
 	if staged == "" && step.op.class == ClassB {
 		staged = inputs.Staged
 	}
+	if step.unit != "" && reason == ReasonNone {
+		switch inst.input.lacksUnit(step.unit) {
+		case expr.True:
+			inputs.Absent = true
+		case expr.Unknown:
+			reason, retry = ReasonUnknown, now+time.Second
+		}
+	}
 	inst.targetAbsent = inputs.Absent
 	switch {
+	case reason == ReasonNone && step.isEmpty():
+		e.machine.skipEmptyStep(now, inst)
+		e.evaluate(now)
+		return PermittedAction{}, false
 	case reason == ReasonNone && staged != "":
 		reason, inst.refusalDetail = ReasonStaged, staged
 		if step.isStaggeredAcrossHosts() && !inputs.Absent {
@@ -214,8 +233,18 @@ func (e *Engine) startAction(now Uptime, inst *ruleInstance, ts *targetState, st
 	return PermittedAction{
 		ID: e.lastActionID, Rule: inst.rule.Name, Target: inst.target, On: ts.target, Tell: step.Tell, Do: step.Do,
 		Class: step.op.class, Durable: step.op.durable, Stage: inst.shared.rollout.ID, Sensed: inst.input.newestReadingAt, Facts: inst.input.readings,
-		Chain: rec.CauseChainWithRule(), Absent: inst.targetAbsent,
+		Chain: rec.CauseChainWithRule(), Absent: inst.targetAbsent, LocalRepair: inst.rule.LocalRepair, Sequence: inst.sequenceOf(step),
 	}
+}
+
+// sequenceOf returns the actions of a nested list, without those on units that this host lacks.
+func (inst *ruleInstance) sequenceOf(step *Rung) []StepAction {
+	if step.parts == nil {
+		return nil
+	}
+	return slices.DeleteFunc(step.Actions(inst.target), func(a StepAction) bool {
+		return a.On.Scope == ScopeUnit && inst.input.lacksUnit(a.On.Name) != expr.False
+	})
 }
 
 // RecentlyFiringRules returns the rules that took or tried to take a disruptive action on this host within the last minute. Hosts exchange

@@ -41,7 +41,9 @@ const (
 	ReasonStaged             // the rule is new or changed, and its staged rollout has not reached this host
 	ReasonNotDone            // the action was permitted, but blocked afterwards
 	ReasonTurn               // the same rule fires on many hosts, and others act first
-	ReasonAbsent             // the app of the action has no copy on this host
+	ReasonAbsent             // the app of the action has no copy on this host, or the host lacks its unit
+	ReasonTurnMissed         // the incident ended while other hosts acted first
+	ReasonUnsettled          // the rule's sense has had an event within the time of "for"
 )
 
 var reasonTexts = [...]string{
@@ -80,6 +82,8 @@ var reasonTexts = [...]string{
 	ReasonNotDone:     "it could not be done",
 	ReasonTurn:        "the same rule fires on other hosts, which act first",
 	ReasonAbsent:      "this host has nothing to act on",
+	ReasonTurnMissed:  "the condition ended before this host had its turn",
+	ReasonUnsettled:   "the sense has not settled",
 }
 
 // String returns the text that users see for the reason.
@@ -126,7 +130,8 @@ type Outcome struct {
 	Since  int       // how many times the action has been refused since the previous report
 	Facts  []Reading // the sensor readings that the rule's condition used
 	Var    VarID     // for Undecided: the unknown variable
-	OK     bool      // for Finished: the action succeeded
+	Sense  string    // for Undecided: the sense of Var, if the condition names one
+	OK     bool      // for Finished, Exhausted and Off: the last action succeeded
 	Lost   bool      // for Finished: the result is unknown
 	// Detail is explanatory text. For a failed action it is the error message. For a blocked action it says what is in the
 	// way, such as the name of a competing rule or the leader's answer.
@@ -139,3 +144,6 @@ type Outcome struct {
 func (o *Outcome) NeedsHuman() bool {
 	return o.Kind == Exhausted || o.Kind == Off
 }
+
+// VarName returns the name of Var as the condition has it.
+func (o *Outcome) VarName() string { return variableRef{o.Var, o.Sense}.String() }

@@ -14,11 +14,11 @@ func (m *stateMachine) refuseAction(now Uptime, inst *ruleInstance, reason Reaso
 	}
 
 	inst.noteBlocked(now, reason)
-	if reason == ReasonAsking || reason == ReasonListening {
+	if reason == ReasonAsking || reason == ReasonListening || reason == ReasonUnsettled {
 		if !inst.awaitsLeader() {
 			inst.refusal, inst.reportedAt = reason, unset
 		}
-		return // nothing to report yet: the leader or the other hosts may still answer
+		return // nothing to report yet: the leader or the other hosts may still answer, or the sense may settle
 	}
 
 	// A rule that has reached its limit, or whose copy keeps exiting, needs an operator's attention.
@@ -86,7 +86,15 @@ func (m *stateMachine) recordDryRun(now Uptime, inst *ruleInstance, r Reason) {
 	m.queue.queueEvaluation(inst)
 }
 
-// skipAbsentTarget skips an action whose app or copy is not on this host, and reports that once. The skip does not count
+// skipEmptyStep passes over the step of a rule that has neither an allowed action nor a notification.
+func (m *stateMachine) skipEmptyStep(now Uptime, inst *ruleInstance) {
+	inst.withdrawProposal()
+	inst.lastAction, inst.pendingEdges, inst.actionPersists = now, 0, true
+	inst.enterState(now, StateCooling)
+	m.queue.queueEvaluation(inst)
+}
+
+// skipAbsentTarget skips an action whose app, copy or unit is not on this host, and reports that once. The skip does not count
 // against any rate limit. The rule still moves on to its next action at the usual pace, since that one may have a target
 // here.
 func (m *stateMachine) skipAbsentTarget(now Uptime, inst *ruleInstance) {

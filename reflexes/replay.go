@@ -81,7 +81,7 @@ func (sim *replaySimulator) printPending() {
 			if age := f.Var.Info().MaxAge; !f.Value.Known() && age > 0 && f.Age > age && f.Age < sim.now {
 				why = append(why, fmt.Sprintf("%s is not known any more: a value is good for %s, so say it again, as in 1s..2m every %s", f.Var, age, (age/3).Truncate(100*time.Millisecond)))
 			} else if !f.Value.Known() {
-				why = append(why, fmt.Sprintf("%s is not known", f.Var))
+				why = append(why, VariableName(f.Var, f.Target, x.Target)+" is not known")
 			}
 		}
 		sim.printLine(x.Rule+" "+x.Target.String(), "waits: "+strings.Join(why, "; "))
@@ -146,7 +146,22 @@ func (sim *replaySimulator) start() {
 		}
 	}
 	sim.engine.SetRules(sim.now-sim.bootedAt, sim.rules)
+	if readings := sim.unitsOfRepairs(); readings != nil {
+		sim.step(readings)
+	}
 	sim.flush()
+}
+
+// unitsOfRepairs returns readings that say that the host has the units of all local repairs. A story can say otherwise.
+func (sim *replaySimulator) unitsOfRepairs() (readings []Reading) {
+	for _, r := range sim.rules {
+		for _, unit := range r.units {
+			if r.LocalRepair {
+				readings = append(readings, Reading{Var: UnitInUse, Target: Target{ScopeUnit, unit}, Value: Bool(true), At: sim.now})
+			}
+		}
+	}
+	return readings
 }
 
 // runUntil advances the simulation to the given time. On the way it wakes the engine and completes actions as they become
@@ -202,14 +217,14 @@ func (sim *replaySimulator) step(readings []Reading) {
 	firings, _ := sim.engine.Step(now, shifted)
 	for _, f := range firings {
 		a := sim.safeguardInputs
-		if a.SameRule = sim.others[f.Rule]; a.SameRule >= minHostsForTurns {
+		if a.SameRule = sim.others[f.Rule]; a.SameRule >= MinHostsForTurns {
 			a.Others = []PeerActionProgress{{Host: "h2", Phase: PhaseFailed}}
 		}
 		a.Permitted, a.NoToken = sim.leader.wouldPermitAction(sim.now)
-		a.Leased = true
+		a.Leased, a.Repair, a.FewHosts = true, f.LocalRepair, a.SameRule < MinHostsForTurns
 		if act, ok := sim.engine.Permit(now, f, a); ok {
 			sim.results = append(sim.results, scheduledResult{sim.now + sim.options.Takes, act})
-			if f.Class == ClassB && !f.Rung.Leased() {
+			if f.Class == ClassB && !f.Rung.Leased() && !a.Repair {
 				sim.leader.grants[0].tokens--
 			}
 		}
@@ -324,7 +339,7 @@ func (o *Outcome) text() string {
 	case o.Kind == Cleared:
 		fmt.Fprintf(&b, " after %s", o.Held)
 	case o.Kind == Undecided && o.Var != 0:
-		fmt.Fprintf(&b, ": %s is not known", o.Var)
+		fmt.Fprintf(&b, ": %s is not known", o.VarName())
 		return b.String()
 	}
 
@@ -339,7 +354,7 @@ func (o *Outcome) text() string {
 	}
 	if o.Kind == Fired || o.Kind == Observed {
 		for i, f := range o.Facts {
-			b.WriteString([]string{", ", "; "}[boolToInt(i == 0)] + f.Var.String() + " = " + f.Value.String())
+			b.WriteString([]string{", ", "; "}[boolToInt(i == 0)] + VariableName(f.Var, f.Target, o.Target) + " = " + f.Value.String())
 		}
 	}
 	return b.String()

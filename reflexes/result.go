@@ -112,6 +112,11 @@ func (e *Engine) endAction(now Uptime, actionID ActionID, r Result, detail strin
 	}
 
 	inst.lastAction, inst.lastFailed = now, r == Failed
+	if r == Failed {
+		inst.failure = inst.currentStep().text + " failed: " + truncate(detail)
+	} else if inst.currentStep().locksTarget() {
+		inst.failure = ""
+	}
 	inst.enterState(now, StateCooling)
 	// Claiming an address or sending a notification is not meant to fix the problem, so it never counts as ineffective.
 	if inst.actionPersists = ok && (inst.currentStep().op.leased || inst.onlyNotifies()); inst.actionPersists {

@@ -1,6 +1,7 @@
 package reflexes
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/expr"
-	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 )
 
 // Rule is the compiled form of a `reflex` block: a condition, and the actions that a host takes when it holds. It is
@@ -24,11 +24,17 @@ type Rule struct {
 	Rungs   []Rung
 	Scope   Scope
 	Observe bool
+	// LocalRepair is set if the declaration has an administrator's consent to its commands, senses and units.
+	LocalRepair bool
 
 	when, clear  *expr.Condition
-	pattern      string  // matches target names; a copy matches by its own name or its app's
-	reads        []VarID // the variables that the "when" and "clear" conditions read, sorted
-	edgeCounters []VarID // counters whose increments trigger the rule; empty for a level-triggered rule
+	pattern      string        // matches target names; a copy matches by its own name or its app's
+	refs         []variableRef // the variables that the "when" and "clear" conditions read
+	reads        []VarID       // the variables that senses must measure for the rule, sorted
+	edgeCounters []VarID       // counters whose increments trigger the rule; empty for a level-triggered rule
+	edgeSense    string        // the sense that has the counter, if the condition names one
+	units        []string      // the systemd units that the scope and the actions name
+	cannotAct    string        // why this host runs the rule without some of its steps; see WithoutStepsAbove
 	holdFor      time.Duration
 	clearFor     time.Duration
 	maxAge       time.Duration
@@ -48,6 +54,14 @@ func (r *Rule) Class() ActionClass { return r.class }
 
 // Reads returns the variables that the rule reads. The caller must not modify the slice.
 func (r *Rule) Reads() []VarID { return r.reads }
+
+// ReadsSense reports whether the rule is about the named sense, or reads a variable of it.
+func (r *Rule) ReadsSense(name string) bool {
+	return r.selects(Target{ScopeSense, name}) || slices.ContainsFunc(r.refs, func(v variableRef) bool { return v.sense == name })
+}
+
+// FiresOnEvents reports whether single events set the rule off, and not a condition that lasts.
+func (r *Rule) FiresOnEvents() bool { return len(r.edgeCounters) > 0 }
 
 // Source returns the reflex as it was declared.
 func (r *Rule) Source() intent.Reflex { return r.source }
@@ -74,22 +88,19 @@ func NewCompiler() (*Compiler, error) {
 	return &Compiler{vars: vars}, nil
 }
 
-// varIDAtIndex returns the variable with the given index in the compiler's list.
-func varIDAtIndex(index int) VarID { return VarID(index + 1) }
-
 // Compile turns a validated rule declaration into a Rule. Pass the name of the app that declares it, or "" for a rule of the
 // whole mesh. All problems are returned together as an *intent.ValidationError, with field paths relative to the
 // declaration.
 func (c *Compiler) Compile(r intent.Reflex, app string) (*Rule, error) {
 	b := ruleBuilder{rule: &Rule{
-		Name: r.Name, App: app, Observe: r.Mode == intent.ModeObserve, Rungs: groupIntoEscalationSteps(r.Act), source: r,
+		Name: r.Name, App: app, Observe: r.Mode == intent.ModeObserve, LocalRepair: r.LocalRepair, Rungs: groupIntoEscalationSteps(r.Act), source: r,
 		holdFor: r.For.Std(), clearFor: r.ClearFor.Std(), maxAge: r.MaxAge.Std(), cooldown: r.Cooldown.Std(),
 	}}
 	b.rule.when = b.compileCondition(c.vars, "when", r.When)
 	if r.Clear != "" {
 		b.rule.clear = b.compileCondition(c.vars, "clear", r.Clear)
 	}
-	slices.Sort(b.rule.reads)
+	slices.SortFunc(b.rule.refs, func(a, b variableRef) int { return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.sense, b.sense)) })
 
 	b.setScope(r.Scope)
 	b.findTriggerCounters()
@@ -97,6 +108,7 @@ func (c *Compiler) Compile(r intent.Reflex, app string) (*Rule, error) {
 	b.resolveSteps()
 	b.checkCordon(r)
 	b.setLimits(r)
+	b.listNeededVariables()
 
 	if b.problems != nil {
 		return nil, &intent.ValidationError{Problems: b.problems}
@@ -135,11 +147,24 @@ func (b *ruleBuilder) compileCondition(vars *expr.Vars, path, src string) *expr.
 		return nil
 	}
 	for _, i := range c.Reads() {
-		if id := varIDAtIndex(i); !slices.Contains(b.rule.reads, id) {
-			b.rule.reads = append(b.rule.reads, id)
+		if v := variableAt(c, i); !slices.Contains(b.rule.refs, v) {
+			b.rule.refs, b.rule.reads = append(b.rule.refs, v), append(b.rule.reads, v.id)
 		}
 	}
 	return c
+}
+
+// listNeededVariables completes the list of the variables that senses must measure for the rule.
+func (b *ruleBuilder) listNeededVariables() {
+	r := b.rule
+	if unit, named := r.SingleTarget(); named && r.Scope == ScopeUnit && !slices.Contains(r.units, unit.Name) {
+		r.units = append(r.units, unit.Name)
+	}
+	if len(r.units) > 0 {
+		r.reads = append(r.reads, UnitInUse)
+	}
+	slices.Sort(r.reads)
+	r.reads = slices.Compact(r.reads)
 }
 
 // setScope sets the rule's scope and checks the variables against it.
@@ -161,9 +186,17 @@ func (b *ruleBuilder) setScope(s string) {
 		b.fail("scope", "the reflex is in app %s and cannot be about %s", r.App, s)
 	}
 
-	for _, id := range r.reads {
-		v := id.Info()
-		if v.Scope == ScopeHost || v.Scope == r.Scope || v.Scope == ScopeApp && r.Scope == ScopeCopy {
+	if r.LocalRepair && r.Scope == ScopeSense && strings.Contains(r.pattern, "*") {
+		b.fail("scope", "local_repair consents only to senses that the reflex names; write one, as in scope = \"sense:temperature\"")
+	}
+
+	for _, ref := range r.refs {
+		v := ref.id.Info()
+		if v.Scope == ScopeSense && r.Scope != ScopeSense && ref.sense == "" {
+			b.fail("scope", "%s is of a sense; say which, as in scope = \"sense:temperature\", or write %s", v.Name, variableRef{ref.id, "temperature"})
+			return
+		}
+		if ref.sense != "" || v.Scope == ScopeHost || v.Scope == r.Scope || v.Scope == ScopeApp && r.Scope == ScopeCopy {
 			continue
 		}
 		b.fail("scope", "%s is of a %s; say which, as in scope = %q", v.Name, v.Scope, v.Scope.String()+":"+scopeExamples[v.Scope])
@@ -240,41 +273,31 @@ func (b *ruleBuilder) findTriggerCounters() {
 	if r.when == nil {
 		return
 	}
+	var counters []variableRef
 	for _, i := range r.when.Reads() {
-		v, id := varIDAtIndex(i).Info(), varIDAtIndex(i)
-		if v.With != 0 {
-			id = v.With
-		}
-		if id.Info().Edge && !slices.Contains(r.edgeCounters, id) {
-			r.edgeCounters = append(r.edgeCounters, id)
+		counter := variableAt(r.when, i)
+		counter.id = cmp.Or(counter.id.Info().With, counter.id)
+		if counter.id.Info().Edge && !slices.Contains(counters, counter) {
+			counters, r.edgeCounters, r.edgeSense = append(counters, counter), append(r.edgeCounters, counter.id), counter.sense
 		}
 	}
 
 	switch {
-	case len(r.edgeCounters) > 1:
-		b.fail("when", "%s and %s never happen at one instant; write two reflexes, or count one of them", r.edgeCounters[0], r.edgeCounters[1])
-	case len(r.edgeCounters) == 1 && r.holdFor > 0:
-		b.fail("for", "%s is an instant and cannot last; count it over a time, or leave for out", r.edgeCounters[0])
+	case len(counters) > 1:
+		b.fail("when", "%s and %s never happen at one instant; write two reflexes, or count one of them", counters[0], counters[1])
+	case len(counters) == 1 && r.holdFor > 0 && !r.firesOnEachEvent(): // for a sense, "for" is the time in which it must settle
+		b.fail("for", "%s is an instant and cannot last; count it over a time, or leave for out", counters[0])
 	case len(r.edgeCounters) == 1 && (r.clear != nil || r.clearFor > 0):
 		b.fail("clear", "%s is an instant, which is over by itself", r.edgeCounters[0])
 	}
 
 	if r.clear != nil {
 		for _, i := range r.clear.Reads() {
-			if v := varIDAtIndex(i).Info(); v.Edge || v.With != 0 {
+			if v := variableAt(r.clear, i).id.Info(); v.Edge || v.With != 0 {
 				b.fail("clear", "%s is an instant, and cannot show that an incident is over", v.Name)
 			}
 		}
 	}
-}
-
-// SystemdUnitOfStep returns the systemd unit that a step acts on, or "": the one that the action names, or else
-// the one that the rule is about.
-func (r *Rule) SystemdUnitOfStep(step *Rung) string {
-	if step.unit == "" && r.Scope == ScopeUnit && step.op.onApp && step.Do.Op != "evict" && step.Do.Target == "" {
-		return r.pattern
-	}
-	return step.unit
 }
 
 // firesOnEachEvent reports whether the rule is triggered by each event from a custom sensor, such as each change of a
@@ -283,77 +306,18 @@ func (r *Rule) firesOnEachEvent() bool {
 	return len(r.edgeCounters) == 1 && r.edgeCounters[0] == SenseCount
 }
 
-// resolveSteps works out what each of the rule's actions acts on, and whether the action is local or mesh-wide.
-func (b *ruleBuilder) resolveSteps() {
-	r := b.rule
-	for i := range r.Rungs {
-		step := &r.Rungs[i]
-		step.unit, _ = step.Do.Unit()
-		if unit := r.SystemdUnitOfStep(step); unit != "" {
-			// An action on a systemd unit is mesh-wide, because the mesh does not know what depends on the unit.
-			step.op.class, step.op.durable = ClassB, true
-			if step.unit != "" {
-				if err := hostconfig.CheckUnits([]string{unit}); err != nil {
-					b.fail(r.fieldPathOfStep(step)+".target", "%v", err)
-				}
-			} else if strings.Contains(unit, "*") {
-				b.fail(r.fieldPathOfStep(step), "%s() of a unit needs its name, as in scope = \"unit:nginx.service\"", step.Do.Op)
-			}
-		}
-		if step.Do.Op == "run" && step.Do.Args["user"] != "" {
-			// A command that runs as another user, perhaps root, could reboot the host. So treat it as a mesh-wide action.
-			step.op.class = ClassB
-		}
-		r.class = max(r.class, step.op.class)
-		b.checkMeshWideAction(step)
-
-		if !step.op.onApp || step.unit != "" {
-			continue
-		}
-		path := r.fieldPathOfStep(step) + ".target"
-		step.app = step.Do.Target
-		scopeIsTarget := r.Scope == ScopeCopy || r.Scope == ScopeApp || r.Scope == ScopeUnit
-		switch {
-		case step.app == "" && !scopeIsTarget:
-			if step.app = r.App; step.app == "" {
-				b.fail(path, "%s needs an app here, as in %s(\"web\")", step.Do.Op, step.Do.Op)
-			}
-		case step.Do.Op == "evict" && step.app == "" && r.Scope == ScopeUnit:
-			b.fail(path, "a unit is on its host alone; evict needs an app, as in evict(\"web\")")
-		case step.app != "" && r.App != "" && step.app != r.App && !strings.HasPrefix(step.app, r.App+"/"):
-			b.fail(path, "a reflex of app %s cannot act on %.60s; declare it outside of the app", r.App, step.app)
-		}
-		step.restartsExitedCopy = step.Do.Op == "restart" && slices.Equal(r.edgeCounters, []VarID{ExitCount}) &&
-			(step.app == "" || r.Scope == ScopeCopy && step.app == r.pattern)
-	}
-}
-
-// checkMeshWideAction checks that a mesh-wide action fits the rule's scope and condition.
-func (b *ruleBuilder) checkMeshWideAction(step *Rung) {
-	r, path := b.rule, b.rule.fieldPathOfStep(step)+".op"
-	if step.op.leased && len(r.edgeCounters) > 0 {
-		b.fail(path, "%s lasts until the incident ends, and %s is an instant; write a condition that holds for as long", step.Do.Op, r.edgeCounters[0])
-	}
-	if r.Scope == ScopePeer && step.op.class == ClassB && !step.op.leased {
-		what := step.Do.Op
-		if what == "run" {
-			what = "run as user " + step.Do.Args["user"]
-		}
-		b.fail(path, "%s is not done for what one host sees of another, because there is no second witness; only claim() is allowed, because the mesh must grant its lease", what)
-	}
-	if step.Do.Op == "drain_self" && r.App != "" {
-		b.fail(path, "drain_self empties the whole host, not only of app %s; declare the reflex outside of the app, or evict()", r.App)
-	}
-}
-
 // setLimits checks the limit and cooldown of a rule, and fills in their defaults.
 func (b *ruleBuilder) setLimits(source intent.Reflex) {
 	r := b.rule
-	if r.class == ClassB && (source.Limit == "" || source.Cooldown == 0) {
-		b.fail("limit", "a reflex that reaches beyond its own copies needs a limit and a cooldown, as in limit = \"1/30m\" and cooldown = \"10m\"")
+	if r.class == ClassB && !r.LocalRepair && (source.Limit == "" || source.Cooldown == 0) {
+		remedy := "a limit and a cooldown, as in limit = \"1/30m\" and cooldown = \"10m\""
+		if !slices.ContainsFunc(r.Rungs, func(step Rung) bool { return isDoneByLeader(&step) }) {
+			remedy += "; or write local_repair = true"
+		}
+		b.fail("limit", "a reflex that reaches beyond its own copies needs %s", remedy)
 	}
 	if source.Cooldown == 0 && r.edgeCounters == nil {
-		r.cooldown = time.Minute
+		r.cooldown = defaultCooldown
 	}
 
 	if source.Limit != "" {
@@ -368,6 +332,8 @@ func (b *ruleBuilder) setLimits(source intent.Reflex) {
 	switch {
 	case r.class == ClassTell || r.Observe:
 		r.limit = notifyLimit
+	case r.LocalRepair:
+		r.limit = repairLimit
 	case !slices.ContainsFunc(r.Rungs, func(g Rung) bool { return g.restartsExitedCopy }):
 		r.limit = defaultLimit
 	}

@@ -34,6 +34,9 @@ func (sg *safeguards) checkLocalLimits(now Uptime, inst *ruleInstance, ts *targe
 		return r, until
 	}
 
+	if settled := inst.lastEdgeAt + inst.rule.holdFor; inst.lastEdgeAt != unset && now < settled {
+		return ReasonUnsettled, settled
+	}
 	if inst.lastAction != unset && now < inst.lastAction+inst.rule.cooldown {
 		return ReasonCooldown, inst.lastAction + inst.rule.cooldown
 	}
@@ -100,7 +103,9 @@ func (sg *safeguards) checkMeshSafeguards(now Uptime, inst *ruleInstance, inputs
 	if why := turn.joinAndCheckMayAct(now, inst, inputs); why != ReasonNone {
 		return why
 	}
-	if inputs.Listening || step.op.class == ClassB && now < inst.shared.wantedSince+announcementWait {
+	// Too few hosts for turns need not hear each other. Right after an apply, they do not know their number yet.
+	alone := inputs.Repair && inputs.FewHosts && now >= inst.shared.loadedAt+announcementWait
+	if inputs.Listening || step.op.class == ClassB && !alone && now < inst.shared.wantedSince+announcementWait {
 		return ReasonListening
 	}
 	return ReasonNone
@@ -108,7 +113,7 @@ func (sg *safeguards) checkMeshSafeguards(now Uptime, inst *ruleInstance, inputs
 
 // checkMeshWidePreconditions makes the extra checks for an action that can affect other hosts. This host must not have
 // stalled recently. Not too many hosts may look unhealthy. The leader must approve the action, or grant the lease if the
-// action claims an address. Actions listed in local_repairs skip these checks, because they must work on a host that is cut
+// action claims an address. Local repairs skip these checks, because they must work on a host that is cut
 // off.
 func (sg *safeguards) checkMeshWidePreconditions(now Uptime, inst *ruleInstance, inputs SafeguardInputs) Reason {
 	switch {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
 // How long to wait before telling the operator that a rule's action is blocked, or that its condition cannot be evaluated.
@@ -21,15 +22,17 @@ type TroubleState string
 const (
 	TroubleGaveUp      TroubleState = "gave-up"      // the rule's actions brought no improvement
 	TroubleCommonCause TroubleState = "common-cause" // the rule has stopped, because its action has not helped on another host
+	TroubleFailed      TroubleState = "failed"       // the rule's last action has ended with an error
 	TroubleBlocked     TroubleState = "blocked"      // the rule has long been prevented from acting
 	TroubleEmitted     TroubleState = "emitted"      // the rule has raised an alert with emit(), and its condition has not cleared yet
+	TroubleTakenBack   TroubleState = "taken-back"   // a new version of the rule has failed its trial
 	TroubleBlind       TroubleState = "blind"        // a variable of the rule's condition is unknown
 	TroubleUnable      TroubleState = "unable"       // this host lacks the rule's target, or may not take its action
 )
 
 // Compare orders states with the most urgent first. A state that only a later release knows comes last.
 func (s TroubleState) Compare(other TroubleState) int {
-	rising := []TroubleState{TroubleUnable, TroubleBlind, TroubleEmitted, TroubleBlocked, TroubleCommonCause, TroubleGaveUp}
+	rising := []TroubleState{TroubleUnable, TroubleBlind, TroubleTakenBack, TroubleEmitted, TroubleBlocked, TroubleFailed, TroubleCommonCause, TroubleGaveUp}
 	return slices.Index(rising, other) - slices.Index(rising, s)
 }
 
@@ -61,7 +64,7 @@ func (e *Engine) RulesNeedingAttention(now Uptime) (list []RuleTrouble, recheckL
 
 	for _, s := range e.rules.list {
 		target, named := s.rule.SingleTarget()
-		if !named || !isDiscoveredBySensors(target.Scope) || s.rule.Observe || e.rules.instances[instanceKey{s.rule.Name, target}] != nil {
+		if !named || !isDiscoveredBySensors(target.Scope) || s.rule.Observe || s.rule.cannotAct != "" || e.rules.instances[instanceKey{s.rule.Name, target}] != nil {
 			continue
 		}
 		if now-s.loadedAt < unknownVarTroubleAfter {
@@ -88,16 +91,25 @@ func (e *Engine) diagnoseRule(now Uptime, inst *ruleInstance) (t RuleTrouble, fo
 		return t, false
 	}
 	t = RuleTrouble{Rule: inst.rule.Name, Target: inst.target}
+	if inst.input.lacksTarget() == expr.True {
+		_, named := inst.rule.SingleTarget()
+		t.State, t.Why = TroubleUnable, inst.input.describeLack()
+		return t, named
+	}
 	reached := inst.rule.Rungs
 
 	stuck := inst.blockedSince != unset && (len(inst.rule.edgeCounters) > 0 || inst.conditionHolds()) && inst.currentStep().op.class != ClassTell
 	switch {
 	case inst.state == StateOff:
-		t.State, t.Why = TroubleGaveUp, inst.currentStep().text+" brought no improvement"
+		t.State, t.Why = TroubleGaveUp, cmp.Or(inst.failure, inst.currentStep().text+" brought no improvement")
 	case stuck && inst.blockedBy == ReasonCorrelated:
 		t.State, t.Why = TroubleCommonCause, inst.refusalDetail
 	case stuck && (inst.state == StateExhausted || now-inst.blockedSince >= blockedTroubleAfter):
 		t.State, t.Why = TroubleBlocked, inst.currentStep().text+" is blocked: "+inst.blockedBy.String()
+	case inst.isActive() && inst.failure != "":
+		t.State, t.Why = TroubleFailed, inst.failure
+	case inst.isActive() && inst.rule.cannotAct != "":
+		t.State, t.Why = TroubleBlocked, inst.rule.cannotAct
 	case inst.isActive():
 		t.State, t.Why, reached = TroubleEmitted, inst.rule.source.When, inst.escalationStepsReached()
 	default:
@@ -106,12 +118,17 @@ func (e *Engine) diagnoseRule(now Uptime, inst *ruleInstance) (t RuleTrouble, fo
 
 	t.Emit, t.Severity = mostSevereAlert(reached)
 	if t.State != "" && (t.State != TroubleEmitted || t.Severity != "") {
+		t.Why += inst.input.describeSenses()
+		return t, true
+	}
+	if t.State, t.Why = inst.input.diagnoseSenses(inst.unknownSince != unset); t.State != "" {
+		t.Why += inst.input.describeSenses()
 		return t, true
 	}
 
 	t.State, t.Why = TroubleBlind, "the condition has no meaning for the present values"
-	if inst.missingVar != 0 {
-		t.Why = inst.missingVar.String() + " is not known"
+	if inst.missingVar.id != 0 {
+		t.Why = inst.missingVar.String() + " is not known" + inst.input.describeSenses()
 	}
 	return t, e.isVariableMissingTooLong(now, inst)
 }
@@ -144,7 +161,7 @@ func (e *Engine) isVariableMissingTooLong(now Uptime, inst *ruleInstance) bool {
 	if len(inst.rule.edgeCounters) > 0 || inst.unknownSince == unset || now-inst.unknownSince < unknownVarTroubleAfter {
 		return false
 	}
-	if inst.missingVar != 0 && (isUnreliableUnderHostLoad(inst.missingVar) || isAboutOtherHosts(inst.missingVar)) {
+	if isUnreliableUnderHostLoad(inst.missingVar.id) || isAboutOtherHosts(inst.missingVar.id) {
 		return false // the engine hides these variables on purpose after a stall or under heavy load
 	}
 	switch _, named := inst.rule.SingleTarget(); inst.target.Scope {

@@ -9,9 +9,9 @@ import (
 // follow in growing batches. If it does not help, they stop and report a common cause. Each host gossips its Phase, and
 // decides by itself from the phases of the others. DESIGN.md has the reasons.
 const (
-	// minHostsForTurns is the number of hosts that makes a problem widespread. If the same rule fires on this many, one host
+	// MinHostsForTurns is the number of hosts that makes a problem widespread. If the same rule fires on this many, one host
 	// tries the action first while the others wait.
-	minHostsForTurns = 3
+	MinHostsForTurns = 3
 	// MaxBatch is the largest number of hosts that try an action at the same time.
 	MaxBatch = 8
 	// Hosts gossip their progress with a rule's action, so that they do not all act at once. PhaseRepeat is how often a host
@@ -103,7 +103,7 @@ func (q *crossHostActionQueue) applyPeerProgress(inst *ruleInstance, inputs Safe
 
 	// Queue with the other hosts if the rule fires on enough of them. Also queue if the agent restarted with this action
 	// pending and any other host is affected, because this host may have been in the queue before.
-	q.joined = q.joined || max(involved, inputs.SameRule) >= minHostsForTurns || inst.resumed && involved > 1
+	q.joined = q.joined || max(involved, inputs.SameRule) >= MinHostsForTurns || inst.resumed && involved > 1
 }
 
 // refuseIfFailedElsewhere refuses an action that has already proved ineffective on another host. A host that was chosen to

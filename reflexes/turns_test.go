@@ -267,7 +267,7 @@ func TestHarmfulRuleStopsAfterTheFirstHost(t *testing.T) {
 		for i, h := range m.hosts {
 			switch {
 			case effect >= killsTheHost: // a new agent does not know of a host that has gone silent before
-			case i >= minHostsForTurns && m.rnd.IntN(3) == 0:
+			case i >= MinHostsForTurns && m.rnd.IntN(3) == 0:
 				h.sickFrom += m.within(5 * time.Minute)
 			case m.rnd.IntN(3) == 0:
 				m.after(20*time.Second+m.within(5*time.Minute), func() { m.restartAgent(h) })

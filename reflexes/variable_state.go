@@ -10,6 +10,7 @@ type variableState struct {
 	target     Target
 	value      Value
 	observedAt Uptime        // when the value was observed
+	knownSince Uptime        // when the value last turned from unknown to known
 	cause      Cause         // what brought this value about, such as a user's request or a rule's action
 	changeSeq  uint64        // sequence number of the last change; shows which of two variables changed later
 	minMaxAge  time.Duration // the strictest limit that any rule sets on the value's age; 0: no limit

@@ -87,6 +87,7 @@ const (
 	DiskBusy
 	UnitState
 	UnitSub
+	UnitInUse
 	UnitFailures
 	UnitFailures10m
 	UnitMemBytes
@@ -109,6 +110,7 @@ const (
 	SenseCount
 	SenseCount1m
 	SenseAge
+	SenseExists
 )
 
 // varTable describes every variable. The condition compiler, the documentation and the sensors share it. It is read-only.
@@ -269,6 +271,8 @@ var varTable = [...]Var{
 		Doc: "ActiveState: \"active\", \"activating\", \"failed\", \"inactive\", …"},
 	UnitSub: {Name: "unit.sub", Type: expr.StringType, Scope: ScopeUnit, Source: "systemd",
 		Doc: "SubState: \"running\", \"dead\", \"auto-restart\", …"},
+	UnitInUse: {Name: "unit.in_use", Type: expr.BoolType, Scope: ScopeUnit, Source: "systemd",
+		Doc: "false if it is not installed, is masked, or is disabled and has not run; known for the units that rules name"},
 	UnitFailures: {Name: "unit.failures", Type: expr.IntType, Scope: ScopeUnit, Source: "systemd", Edge: true,
 		Doc: "times that it went to failed"},
 	UnitFailures10m: {Name: "unit.failures_10m", Type: expr.IntType, Scope: ScopeUnit, Source: "engine", Of: UnitFailures, Window: 10 * time.Minute,
@@ -313,4 +317,6 @@ var varTable = [...]Var{
 		Doc: "the same within a minute"},
 	SenseAge: {Name: "sense.age_seconds", Type: expr.FloatType, Unit: "seconds", Scope: ScopeSense, Source: "modification times", MaxAge: 2 * time.Minute,
 		Doc: "time since the last change of the watched files; Unknown if none of the paths exists"},
+	SenseExists: {Name: "sense.exists", Type: expr.BoolType, Scope: ScopeSense, Source: "inotify",
+		Doc: "one of the watched paths exists"},
 }

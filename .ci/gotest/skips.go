@@ -52,6 +52,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/install", "TestAddWithRPMAndFirewall", "takes minutes: make guide runs it"},
 	{"integration/install", "TestShopBehindTheIngress", "takes minutes: make ingress runs it"},
 	{"integration/install", "TestSymptoms", "takes minutes: make symptoms runs it"},
+	{"integration/install", "TestCommonRules", "takes minutes: make symptoms runs it"},
 	{"integration", "TestHealingDoesNoHarm", "takes minutes: make partial runs it"},
 	{"integration/install", "TestPartialFaults", "takes minutes: make partial runs it"},
 	{"integration/install", "TestEndurance", "takes hours: make endurance runs it"},

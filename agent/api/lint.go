@@ -26,6 +26,11 @@ func checkLintErrors(rule *reflexes.Rule) error {
 // Warnings returns the non-fatal lint findings for the reflexes that are being applied. It checks each reflex alone and
 // together with the mesh's other reflexes.
 func Warnings(in, mesh intent.Intents) ([]reflexes.Finding, error) {
+	return WarningsOnHosts(in, mesh, nil)
+}
+
+// WarningsOnHosts is Warnings for a mesh with the given hosts. It also finds the names of hosts that do not exist.
+func WarningsOnHosts(in, mesh intent.Intents, hosts []string) ([]reflexes.Finding, error) {
 	if !hasReflexRules(in) {
 		return nil, nil
 	}
@@ -52,7 +57,9 @@ func Warnings(in, mesh intent.Intents) ([]reflexes.Finding, error) {
 		}
 	}
 
-	found := append(reflexes.LintUndeclaredNames(rules, declaredNames(in, mesh)), reflexes.Lint(append(rules, j.compileReflexRules(rest)...))...)
+	names := declaredNames(in, mesh)
+	names.Hosts = hosts
+	found := append(reflexes.LintUndeclaredNames(rules, names), reflexes.Lint(append(rules, j.compileReflexRules(rest)...))...)
 	return slices.DeleteFunc(found, func(f reflexes.Finding) bool { return f.Refuse || !mine[f.Rule] && !mine[f.Other] }), nil
 }
 

@@ -116,7 +116,7 @@ func hasReflexRules(declarations intent.Intents) bool {
 }
 
 // Far lists the declared reflex rules whose actions can reach beyond their own host. Names are qualified with the app, as in
-// "web/restart".
+// "web/restart". Local repairs are not among them.
 func Far(in intent.Intents) (out []string, err error) {
 	if !hasReflexRules(in) {
 		return nil, nil
@@ -126,7 +126,7 @@ func Far(in intent.Intents) (out []string, err error) {
 		return nil, err
 	}
 	for _, r := range j.compileReflexRules(in) {
-		if r.Class() == reflexes.ClassB && !r.Observe {
+		if r.Class() == reflexes.ClassB && !r.Observe && !r.LocalRepair {
 			out = append(out, r.Name)
 		}
 	}
@@ -166,7 +166,7 @@ type Reflex struct {
 // LocalReflex is one line of GET /v1/local/reflexes: a reflex and its state on one host.
 type LocalReflex struct {
 	Reflex
-	Error   string         `json:"error,omitempty"` // why this host cannot compile the reflex
+	Error   string         `json:"error,omitempty"` // why this host cannot compile the reflex, or perform its actions
 	Targets []ReflexTarget `json:"targets"`
 }
 
@@ -233,8 +233,15 @@ func ShowReflex(r intent.Reflex, app string) Reflex {
 			out.Scope = "copy:" + app
 		}
 	}
-	for _, a := range r.Act {
-		out.Act = append(out.Act, actionText(a))
+	for _, list := range r.ActLists() {
+		var calls []string
+		for _, a := range list {
+			calls = append(calls, actionText(a))
+		}
+		if len(calls) > 1 {
+			calls[0] = "[" + strings.Join(calls, ", ") + "]"
+		}
+		out.Act = append(out.Act, calls[0])
 	}
 	return out
 }
@@ -264,7 +271,7 @@ func ShowTarget(x reflexes.Explanation) ReflexTarget {
 		out.Target = x.Target.String()
 	}
 	for _, f := range x.Facts {
-		out.Facts = append(out.Facts, ReflexFact{f.Var.String(), f.Target.String(), f.Value, f.Age.Milliseconds()})
+		out.Facts = append(out.Facts, ReflexFact{reflexes.VariableName(f.Var, f.Target, x.Target), f.Target.String(), f.Value, f.Age.Milliseconds()})
 	}
 	return out
 }

@@ -400,6 +400,8 @@ type InitResponse struct {
 	Expires *time.Time `json:"expires,omitempty"` // when the join token expires
 	// OtherSeeds are the host's addresses in other private networks, for hosts that do not reach Seed.
 	OtherSeeds []string `json:"other_seeds,omitempty"`
+	// NoHostBlocks is set if the host lacks allow_host_blocks.
+	NoHostBlocks bool `json:"no_host_blocks,omitempty"`
 }
 
 // JoinRequest is the body of POST /v1/join. With only Name set, it gives a machine that was cloned from another host an
@@ -415,6 +417,8 @@ type JoinResponse struct {
 	MeshID string `json:"mesh_id"`
 	Name   string `json:"name"`
 	Host   string `json:"host"`
+	// NoHostBlocks is set if the host lacks allow_host_blocks.
+	NoHostBlocks bool `json:"no_host_blocks,omitempty"`
 }
 
 // RemoveRequest is the body of POST /v1/hosts/{host}/remove. Force removes the host even

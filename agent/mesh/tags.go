@@ -27,6 +27,7 @@ const (
 	TagNotified   = "ntf"   // set while the host has notified a webhook of a lost leader, but not yet of its return
 	TagWorker     = "wk"    // present if the host is a worker; see IsWorker
 	TagCordon     = "cor"   // a topology.Cordon, while the host is out of service
+	TagRepairs    = "fix"   // hashes of the rules with local_repair that have a target on the host
 	TagTried      = "try"   // set if its NATS ports may be probed with an empty connection; older agents log that as an error
 )
 

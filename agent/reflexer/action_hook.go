@@ -3,7 +3,6 @@ package reflexer
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -11,8 +10,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
-	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/hook"
@@ -27,18 +24,11 @@ const (
 	hookOutputLimit = 2 << 10
 )
 
-// runDisabledError returns the error of a host on which allow_run is off, with advice on how to turn it on.
-func runDisabledError(source hostconfig.ConfigSources) error {
-	return errors.New("this host runs no commands of reflexes: allow_run is off; " + source.ExplainHowToSet("*", "allow_run", "true"))
-}
-
 // hookRunner implements the "run" action of reflex rules, which executes a user-defined command (a hook).
 type hookRunner struct {
 	self     *mesh.Self
 	freeze   FreezeStateSource
-	allowRun bool
-	repairs  leaderlessAllowlist
-	source   hostconfig.ConfigSources
+	consents consents
 	host     hostAccess
 	requests *leaderRequests
 
@@ -46,21 +36,13 @@ type hookRunner struct {
 
 }
 
-func (r *hookRunner) checkStepAllowed(_ *reflexes.Rule, step *reflexes.Rung) error {
-	return r.checkCommand(step.Do)
-}
-
-// checkCommand returns why this host may not run a hook's command, or nil. A command in local_repairs needs no allow_run.
-func (r *hookRunner) checkCommand(do intent.Action) error {
-	if !r.allowRun && !r.repairs.allowsCommand(do) {
-		return runDisabledError(r.source)
-	}
-	return nil
+func (r *hookRunner) checkStepAllowed(rule *reflexes.Rule, step *reflexes.Rung) error {
+	return r.consents.checkCommand(step.Do, rule.LocalRepair)
 }
 
 // run executes a rule's hook command and returns its output. The caller has already logged the start of the action to disk.
 func (r *hookRunner) run(ctx context.Context, o ApprovedAction) (output string, err error) {
-	if err := r.checkCommand(o.Do); err != nil {
+	if err := r.consents.checkCommand(o.Do, o.LocalRepair); err != nil {
 		return "", err
 	}
 	h, err := o.Do.Hook()
@@ -102,7 +84,7 @@ func (r *hookRunner) run(ctx context.Context, o ApprovedAction) (output string, 
 // environment returns the environment variables of a hook.
 func (r *hookRunner) environment(o ApprovedAction) []string {
 	rule, app := api.SplitRule(o.Rule)
-	facts, _ := json.Marshal(factValuesByVariable(o.Facts)) // cannot fail, because the values were already JSON
+	facts, _ := json.Marshal(factValuesByVariable(o.Facts, o.Target)) // cannot fail, because the values were already JSON
 	env := []string{
 		"GANGLION_HOST=" + r.self.Name, "GANGLION_REFLEX=" + rule, "GANGLION_TARGET=" + o.Target.String(),
 		"GANGLION_ACT=" + strconv.FormatUint(uint64(o.ID), 10), "GANGLION_FACTS=" + string(facts),

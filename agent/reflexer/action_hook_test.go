@@ -14,7 +14,7 @@ import (
 // incident may be over by then.
 func TestHookWaitsForItsTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &hookRunner{allowRun: true, slots: make(chan struct{}, 1)}
+		n := &hookRunner{consents: consents{allowRun: true}, slots: make(chan struct{}, 1)}
 		n.slots <- struct{}{}
 		begun := time.Now()
 		o := ApprovedAction{PermittedAction: reflexes.PermittedAction{Do: intent.Action{Op: "run", Target: "/bin/true"}}}

@@ -3,12 +3,10 @@ package reflexer
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/workload"
 	"github.com/ganglion-mesh/ganglion/workload/systemd"
@@ -18,34 +16,20 @@ import (
 // own timeouts.
 const unitTimeout = 2 * time.Minute
 
-// CheckUnits validates reflex_units, the list of systemd units on which reflexes may act.
-func CheckUnits(units []string) error {
-	return hostconfig.WrapErrorWithKey("reflex_units", hostconfig.CheckUnits(units))
-}
-
 // systemdUnitActions acts on systemd units of this host that are not copies.
 type systemdUnitActions struct {
 	requests  *leaderRequests
 	throttles *throttles
-
-	allowed []string
-	repairs leaderlessAllowlist
-	source  hostconfig.ConfigSources
+	consents  consents
 }
 
-// checkUnitAction returns an error unless this host allows rules to apply the action to a systemd unit. Units in the setting
-// local_repairs are always allowed. Those in reflex_units are allowed only as the unit that the rule watches, not as an
-// argument of the action.
-func (u *systemdUnitActions) checkUnitAction(do intent.Action, unit string) error {
-	op, list := do.Op, fmt.Sprintf("[%q]", unit)
-	switch _, named := do.Unit(); {
-	case slices.Contains(u.repairs, unit):
-	case named:
-		return fmt.Errorf("this host does not let reflexes %s %s: it is not in local_repairs; %s", op, unit, u.source.ExplainHowToSet("*", "local_repairs", list))
-	case !slices.Contains(u.allowed, unit):
-		return fmt.Errorf("this host does not let reflexes %s %s: it is not in reflex_units; %s", op, unit, u.source.ExplainHowToSet("*", "reflex_units", list))
+// checkUnitAction returns an error unless this host can apply the action to a systemd unit, and allows it.
+func (u *systemdUnitActions) checkUnitAction(do intent.Action, unit string, byRule bool) error {
+	if err := u.consents.checkUnit(do, unit, byRule); err != nil {
+		return err
 	}
 
+	op := do.Op
 	if (op == "signal" || op == "throttle") && !strings.HasSuffix(unit, ".service") {
 		return fmt.Errorf("%s %s: only a service has processes of its own", op, unit)
 	}
@@ -56,7 +40,7 @@ func (u *systemdUnitActions) checkUnitAction(do intent.Action, unit string) erro
 }
 
 func (u *systemdUnitActions) checkStepAllowed(r *reflexes.Rule, step *reflexes.Rung) error {
-	return u.checkUnitAction(step.Do, r.SystemdUnitOfStep(step))
+	return u.checkUnitAction(step.Do, r.SystemdUnitOfStep(step), r.LocalRepair)
 }
 
 func (u *systemdUnitActions) checkThrottleSupported(r *reflexes.Rule, step *reflexes.Rung) error {
@@ -67,10 +51,10 @@ func (u *systemdUnitActions) checkThrottleSupported(r *reflexes.Rule, step *refl
 }
 
 // withAuthorization adds authorization to an action on a systemd unit. This host's configuration must allow the action. The leader
-// must agree too, unless the unit is listed in the setting local_repairs.
+// must agree too, unless the action is a local repair.
 func (u *systemdUnitActions) withAuthorization(do func(context.Context, ApprovedAction) error) func(context.Context, ApprovedAction) (string, error) {
 	return func(ctx context.Context, o ApprovedAction) (string, error) {
-		if err := u.checkUnitAction(o.Do, o.On.Name); err != nil {
+		if err := u.checkUnitAction(o.Do, o.On.Name, o.LocalRepair); err != nil {
 			return "", err
 		}
 		if err := u.requests.permitActionOnThisHost(ctx, o); err != nil {

@@ -52,16 +52,17 @@ func actionTable(c *localCopyActions, u *systemdUnitActions, h *hookRunner, a *a
 
 // actionRunner runs the safety checks for a rule that has triggered, and performs the rule's action.
 type actionRunner struct {
-	self    *mesh.Self
-	copies  Copies
-	turns   *crossHostCoordinator
-	repairs leaderlessAllowlist
-	freeze  FreezeStateSource
-	history *copyHistory
-	staging *ruleRolloutTracker
-	gate    *massFailureGate
-	budget  *disruptionBudget
-	claims  *addressClaims
+	self     *mesh.Self
+	copies   Copies
+	turns    *crossHostCoordinator
+	consents consents
+	requests *leaderRequests
+	freeze   FreezeStateSource
+	history  *copyHistory
+	staging  *ruleRolloutTracker
+	gate     *massFailureGate
+	budget   *disruptionBudget
+	claims   *addressClaims
 
 	router *mesh.Router
 	table  map[actionKey]action
@@ -78,10 +79,11 @@ func (ar *actionRunner) find(op string, onUnit bool) action {
 // checkRule returns why this host cannot perform every step of a rule, or nil.
 func (ar *actionRunner) checkRule(r *reflexes.Rule) error {
 	for i := range r.Rungs {
-		step := &r.Rungs[i]
-		if check := ar.find(step.Do.Op, r.SystemdUnitOfStep(step) != "").check; check != nil {
-			if err := check(r, step); err != nil {
-				return err
+		for _, step := range r.Rungs[i].Parts() {
+			if check := ar.find(step.Do.Op, r.SystemdUnitOfStep(step) != "").check; check != nil {
+				if err := check(r, step); err != nil {
+					return err
+				}
 			}
 		}
 	}
@@ -114,7 +116,8 @@ func (ar *actionRunner) collectSafetyChecks(f reflexes.Firing) reflexes.Safeguar
 	if f.Class == reflexes.ClassB {
 		version := reflexes.Version{Rule: f.Rule, Stage: f.Stage}
 		a.Staged = ar.staging.whyNotInForce(version)
-		if a.Repair = ar.repairs.allowsAction(f.Rung.Do, f.On); a.Repair && a.Staged == "" && !f.Dry && !f.Held && !frozen {
+		a.FewHosts = f.LocalRepair && hasFewHosts(f.Rule, ar.self.Name, ar.turns.pool.Members())
+		if a.Repair = ar.consents.isRepairStep(f); a.Repair && a.Staged == "" && !f.Dry && !f.Held && !frozen {
 			// Tell the leader now that this rule version is about to act. Hosts take turns to act on one rule, and the
 			// report can travel during that wait.
 			ar.staging.reportLeaderlessAction(version)
@@ -146,17 +149,56 @@ func (ar *actionRunner) perform(ctx context.Context, o ApprovedAction) (output s
 		}
 	}
 
-	if do := ar.find(o.Do.Op, o.On.Scope == reflexes.ScopeUnit).do; do != nil {
-		output, err = do(ctx, o)
-	} else if o.Do.Op != "" { // an empty Op is valid: such a step only emits events
-		err = fmt.Errorf("this release cannot %s", o.Do.Op)
+	if o.Sequence != nil {
+		output, err = ar.performSequence(ctx, o)
+	} else {
+		output, err = ar.performOne(ctx, o)
 	}
 
 	if errors.As(err, new(*permitDeniedError)) {
 		ar.history.takeEventID(o.ID) // drop the reserved event ID, because a denied action emits no event
 	}
-	ar.staging.recordActionResult(ctx, o, err)
 	return output, err
+}
+
+func (ar *actionRunner) performOne(ctx context.Context, o ApprovedAction) (output string, err error) {
+	if do := ar.find(o.Do.Op, o.On.Scope == reflexes.ScopeUnit).do; do != nil {
+		return do(ctx, o)
+	}
+	if o.Do.Op != "" { // an empty Op is valid: such a step only emits events
+		return "", fmt.Errorf("this release cannot %s", o.Do.Op)
+	}
+	return "", nil
+}
+
+// performSequence performs the actions of a nested list in order, under one permit. An action that fails does not stop the
+// others: a service that cannot dump its state needs its restart all the more.
+func (ar *actionRunner) performSequence(ctx context.Context, o ApprovedAction) (output string, err error) {
+	if o.Class == reflexes.ClassB {
+		if err := ar.requests.permitActionOnThisHost(ctx, o); err != nil {
+			return "", err
+		}
+		o.hasPermit = true
+	}
+
+	var outputs, failures []string
+	for i, action := range o.Sequence {
+		o.Do, o.On = action.Do, action.On
+		output, err := ar.performOne(ctx, o)
+		switch {
+		case err != nil && (ctx.Err() != nil || i == 0 && errors.Is(err, ErrNotDone)):
+			return "", err
+		case err != nil:
+			failures = append(failures, err.Error()) // as text, because the step has begun and must count against the limits
+		case output != "":
+			outputs = append(outputs, output)
+		}
+	}
+
+	if failures != nil {
+		return "", errors.New(strings.Join(failures, "; "))
+	}
+	return strings.Join(outputs, "\n"), nil
 }
 
 // appOf returns the name of the app for a target that is an app or a copy, and "" for other targets.

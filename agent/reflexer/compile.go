@@ -3,6 +3,7 @@ package reflexer
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -20,13 +21,13 @@ type ruleCache struct {
 }
 
 type compiledRule struct {
-	text string // the rule's declaration and rollout stage as JSON, to detect changes
-	rule *reflexes.Rule
-	err  error
+	text string         // the rule's declaration and rollout stage as JSON, to detect changes
+	rule *reflexes.Rule // nil if this release cannot compile the rule
+	err  error          // why this host cannot compile the rule, or perform its actions
 }
 
 // update brings the cache in line with the reflex rules in the assignments, compiling only those that have changed. The
-// callback is invoked once for each rule that cannot run on this host. The results are the runnable rules, a status entry
+// callback is invoked once for each rule that cannot act on this host. The results are the rules for the engine, a status entry
 // for every rule, and whether anything differs from the last call.
 func (r *ruleCache) update(assignments topology.HostAssignments, onError func(name string, why error)) (rules []*reflexes.Rule, shown []api.LocalReflex, changed bool) {
 	next := map[string]compiledRule{}
@@ -36,7 +37,7 @@ func (r *ruleCache) update(assignments topology.HostAssignments, onError func(na
 				continue // another copy of the app has the same reflex
 			}
 			c, known := r.compile(v, d.app)
-			if changed = changed || !known; !known && c.err != nil {
+			if changed = changed || !known; c.err != nil && fmt.Sprint(r.rules[v.name].err) != c.err.Error() {
 				onError(v.name, c.err)
 			}
 			next[v.name] = c
@@ -48,8 +49,9 @@ func (r *ruleCache) update(assignments topology.HostAssignments, onError func(na
 			}
 			if c.err != nil {
 				one.Error = c.err.Error()
-			} else {
-				rules = append(rules, c.rule)
+			}
+			if c.rule != nil {
+				rules = append(rules, c.allowedPart(v))
 				one.Describe(c.rule)
 			}
 			shown = append(shown, one)
@@ -59,6 +61,17 @@ func (r *ruleCache) update(assignments topology.HostAssignments, onError func(na
 	changed = changed || len(next) != len(r.rules) || !r.loaded
 	r.rules, r.loaded = next, true
 	return rules, shown, changed
+}
+
+// allowedPart returns the rule without the steps that it may not take here, so that it still calls a person.
+func (c compiledRule) allowedPart(v ruleVersion) *reflexes.Rule {
+	switch {
+	case c.err != nil:
+		return c.rule.WithoutStepsAbove(reflexes.ClassTell, c.err.Error())
+	case v.takenBack && !v.stage.Whole:
+		return c.rule.WithoutStepsAbove(reflexes.ClassA, v.stage.Why)
+	}
+	return c.rule
 }
 
 // compile returns the compiled rule for one version of a reflex, and reports whether it came from the cache.

@@ -118,11 +118,11 @@ func targetIncludes(t reflexes.Target, id workload.CopyID) bool {
 }
 
 // permitActionOnThisHost gets the leader's permission for an action that this host performs itself but that can affect the
-// mesh. The answer may take seconds, so the local safety checks are repeated afterwards. Actions listed in the setting
-// local_repairs need no permission.
+// mesh. The answer may take seconds, so the local safety checks are repeated afterwards. A local repair needs no
+// permission.
 func (r *leaderRequests) permitActionOnThisHost(ctx context.Context, o ApprovedAction) error {
 	app := appOf(o.On)
-	if err := r.staging.checkActionStillAllowed(o, app); err != nil || o.Repair {
+	if err := r.staging.checkActionStillAllowed(o, app); err != nil || o.Repair || o.hasPermit {
 		return err
 	}
 	why := fmt.Sprintf("%s of %s by reflex %s", o.Do.Op, cmp.Or(o.Do.Target, o.On.Name), o.Rule)

@@ -38,7 +38,7 @@ type readingSource interface {
 	NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID)
 }
 
-// engineLoopConfig configures a loop. Disabled, Announce, Phase, Troubles, Cordons, Lease, Guard and Logger are optional.
+// engineLoopConfig configures a loop. Disabled, Announce, Phase, Troubles, Cordons, Repairs, Lease, Guard and Logger are optional.
 type engineLoopConfig struct {
 	Dir    string // directory for the engine's state and journal; created if missing
 	Host   string // seeds the jitter of back-offs
@@ -62,6 +62,9 @@ type engineLoopConfig struct {
 	// Cordons is called with the names of the rules that cordon the host, even if the list has not changed. It must not
 	// block.
 	Cordons func(rules []string)
+	// Repairs is called with the names of the local repairs that have a target on the host, even if the list has not changed.
+	// It must not block.
+	Repairs func(rules []string)
 	// Lease is called once a second while an action waits only for its lease, and must not block. Call loop.NotifyLeaseGranted when the
 	// lease arrives. If Lease is nil, no lease is ever requested.
 	Lease func(f reflexes.Firing)
@@ -89,7 +92,9 @@ var (
 type ApprovedAction struct {
 	reflexes.PermittedAction
 	Revives bool // the action restarts a copy that has exited; see reflexes.Rung
-	Repair  bool // the action is in the host's local_repairs setting, so it needs no leader
+	Repair  bool // the action is a local repair, so it needs no leader
+
+	hasPermit bool // the action is part of a step that the leader has permitted as a whole
 }
 
 // ruleOutcome is a reflexes.Outcome together with the start time and the notifications of its action.
@@ -121,6 +126,9 @@ func (c *engineLoopConfig) validate() error {
 	}
 	if c.Cordons == nil {
 		c.Cordons = func([]string) {}
+	}
+	if c.Repairs == nil {
+		c.Repairs = func([]string) {}
 	}
 	if c.Troubles == nil {
 		c.Troubles = func([]reflexes.RuleTrouble) {}

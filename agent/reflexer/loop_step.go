@@ -135,6 +135,7 @@ func (l *engineLoop) publishRuleStates(next *time.Timer) {
 	l.cfg.Troubles(troubles)
 	l.undecided.Store(l.engine.HasRulePendingSinceStart())
 	l.cfg.Cordons(l.engine.CordoningRules(l.uptime()))
+	l.cfg.Repairs(l.engine.RepairsWithTargets())
 
 	switch {
 	case takingTurns:

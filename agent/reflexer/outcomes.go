@@ -42,7 +42,7 @@ func (r *outcomeRecorder) record(outcome ruleOutcome) {
 	switch outcome.Kind {
 	case reflexes.Finished:
 		fired := events.ReflexFired{
-			Rule: rule, App: app, Target: target, Act: uint64(outcome.Act), Facts: factValuesByVariable(outcome.Facts), Action: outcome.Action,
+			Rule: rule, App: app, Target: target, Act: uint64(outcome.Act), Facts: factValuesByVariable(outcome.Facts, outcome.Target), Action: outcome.Action,
 			Emits: eventsToEmit(outcome.Tells), Result: "ok",
 		}
 		if fired.Output = outcome.Detail; !outcome.OK {
@@ -53,14 +53,14 @@ func (r *outcomeRecorder) record(outcome ruleOutcome) {
 		}
 		data = fired
 	case reflexes.Observed:
-		data = events.ReflexObserved{Rule: rule, App: app, Target: target, Facts: factValuesByVariable(outcome.Facts), Action: outcome.Action, Reason: describeWhyNotActed(outcome.Outcome)}
+		data = events.ReflexObserved{Rule: rule, App: app, Target: target, Facts: factValuesByVariable(outcome.Facts, outcome.Target), Action: outcome.Action, Reason: describeWhyNotActed(outcome.Outcome)}
 	case reflexes.Cleared:
 		r.throttles.triggerReconcile()
 		r.claims.triggerReconcile()
 		data = events.ReflexCleared{Rule: rule, App: app, Target: target, HeldMS: outcome.Held.Milliseconds()}
 	case reflexes.Suppressed, reflexes.Undecided, reflexes.Exhausted, reflexes.Off:
 		data = events.ReflexSuppressed{
-			Rule: rule, App: app, Target: target, Facts: factValuesByVariable(outcome.Facts), Action: outcome.Action, Reason: describeWhyNotActed(outcome.Outcome), NeedsHuman: outcome.NeedsHuman(),
+			Rule: rule, App: app, Target: target, Facts: factValuesByVariable(outcome.Facts, outcome.Target), Action: outcome.Action, Reason: describeWhyNotActed(outcome.Outcome), NeedsHuman: outcome.NeedsHuman(),
 		}
 	default:
 		return // the start of an action has no event; one is emitted when it finishes
@@ -103,7 +103,7 @@ func (r *outcomeRecorder) recordRuleOff(name string, why error) {
 func (r *outcomeRecorder) recordUndeliveredWebhook(h webhook, err error) {
 	rule, app := api.SplitRule(h.rule)
 	data := events.ReflexSuppressed{
-		Rule: rule, App: app, Target: h.target, Facts: factValuesByVariable(nil), Action: fmt.Sprintf("webhook(%q)", h.url), Reason: "not delivered: " + err.Error(),
+		Rule: rule, App: app, Target: h.target, Facts: map[string]json.RawMessage{}, Action: fmt.Sprintf("webhook(%q)", h.url), Reason: "not delivered: " + err.Error(),
 	}
 	r.emit(events.New(events.ReflexSubject(rule, r.self.Name), data).With(h.id, r.assignments.Current().Index).Along(h.chain))
 }
@@ -112,7 +112,7 @@ func (r *outcomeRecorder) recordUndeliveredWebhook(h webhook, err error) {
 func describeWhyNotActed(o reflexes.Outcome) string {
 	s := o.Reason.String()
 	if o.Kind == reflexes.Undecided && o.Var != 0 {
-		s = o.Var.String() + " is not known"
+		s = o.VarName() + " is not known"
 	}
 	if o.Detail != "" {
 		s += " (" + o.Detail + ")"
@@ -127,11 +127,11 @@ func describeWhyNotActed(o reflexes.Outcome) string {
 }
 
 // factValuesByVariable returns the values that a rule saw, by variable.
-func factValuesByVariable(facts []reflexes.Reading) map[string]json.RawMessage {
+func factValuesByVariable(facts []reflexes.Reading, ruleTarget reflexes.Target) map[string]json.RawMessage {
 	out := map[string]json.RawMessage{}
 	for _, f := range facts {
 		if v, err := f.Value.MarshalJSON(); err == nil {
-			out[f.Var.String()] = v
+			out[reflexes.VariableName(f.Var, f.Target, ruleTarget)] = v
 		}
 	}
 	return out

@@ -52,9 +52,10 @@ type ruleRolloutTracker struct {
 // ruleVersion is one version of a rule that this host must load. During a rollout there can be two: the old one and the new
 // one.
 type ruleVersion struct {
-	name   string
-	reflex intent.Reflex
-	stage  reflexes.RuleRolloutState
+	name      string
+	reflex    intent.Reflex
+	stage     reflexes.RuleRolloutState
+	takenBack bool // the version has failed its trial; stage.Why says how
 }
 
 // ruleVersionsToLoad returns the rules for a declared reflex: the reflex itself and, where it is not yet
@@ -68,13 +69,13 @@ func ruleVersionsToLoad(d declaredReflex, rollouts []topology.RuleStage) []ruleV
 	st := rollouts[i]
 	staging := reflexes.RuleRolloutState{ID: st.Begun}
 	if st.InForce {
-		return []ruleVersion{{name, d.reflex, staging}}
+		return []ruleVersion{{name: name, reflex: d.reflex, stage: staging}}
 	}
 	if staging.Why = st.Why; st.Former == nil {
-		return []ruleVersion{{name, d.reflex, staging}}
+		return []ruleVersion{{name, d.reflex, staging, st.TakenBack}}
 	}
 	staging.Whole = true
-	return []ruleVersion{{name: name, reflex: *st.Former}, {name + nextVersionSuffix, d.reflex, staging}}
+	return []ruleVersion{{name: name, reflex: *st.Former}, {name + nextVersionSuffix, d.reflex, staging, st.TakenBack}}
 }
 
 // baseRuleName strips the "+next" suffix, which marks a rule's upcoming version during a rollout.
@@ -117,19 +118,12 @@ func (r *ruleRolloutTracker) whyNotInForce(v reflexes.Version) string {
 	return ""
 }
 
-// recordActionResult marks the rollout of a new rule as failed on this host if the rule's action returned an error. Skipped
-// and cancelled actions do not count.
-func (r *ruleRolloutTracker) recordActionResult(ctx context.Context, o ApprovedAction, err error) {
-	if err != nil && ctx.Err() == nil && !errors.Is(err, ErrNotDone) {
-		r.recordFailure(reflexes.Version{Rule: o.Rule, Stage: o.Stage}, "its act failed: "+err.Error())
-	}
-}
-
 // recordOutcome marks the rollout of a new rule as failed on this host if the outcome suggests a bad rule, for example that it
-// has hit its action limit.
+// has hit its action limit. An action that fails says nothing about the rule: the target may be broken.
 func (r *ruleRolloutTracker) recordOutcome(t ruleOutcome) {
 	v := reflexes.Version{Rule: t.Rule, Stage: t.Stage}
 	switch {
+	case t.NeedsHuman() && !t.OK:
 	case t.Kind == reflexes.Off:
 		r.recordFailure(v, t.Reason.String())
 	case t.Kind == reflexes.Finished && t.Lost && !t.OK:
@@ -220,7 +214,7 @@ func (r *ruleRolloutTracker) findApplicableRules(ctx context.Context, rollouts [
 			if !r.rules.hasVersion(v) {
 				break // the engine has not loaded this version of the rule yet
 			}
-			applies[v] = applies[v] || slices.ContainsFunc(list, func(x reflexes.Explanation) bool { return x.State != "disabled" })
+			applies[v] = applies[v] || slices.ContainsFunc(list, func(x reflexes.Explanation) bool { return x.State != "disabled" && !x.NoTarget && !x.Unable })
 		}
 	}
 

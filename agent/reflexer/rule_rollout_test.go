@@ -3,8 +3,10 @@ package reflexer
 import (
 	"testing"
 
+	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
 // TestVersionsOfAStagedRule checks which versions of a staged reflex a host runs. The previous version keeps
@@ -43,6 +45,32 @@ func TestVersionsOfAStagedRule(t *testing.T) {
 			if s := (shown{v.name, v.reflex.When, v.stage.Why, v.stage.ID, v.stage.Whole}); s != c.want[i] || baseRuleName(v.name) != "web/flee" {
 				t.Errorf("%s: %+v, want %+v", c.name, s, c.want[i])
 			}
+		}
+	}
+}
+
+// stagedAssignments has one rule on trial.
+type stagedAssignments struct{ mesh.Assignments }
+
+func (stagedAssignments) Current() topology.HostAssignments {
+	return topology.HostAssignments{Stages: []topology.RuleStage{{Rule: "fix", Begun: 7, InForce: true}}}
+}
+
+func TestFailedActionsDoNotTakeARuleBack(t *testing.T) {
+	for _, c := range []struct {
+		outcome   reflexes.Outcome
+		takesBack bool
+	}{
+		{reflexes.Outcome{Kind: reflexes.Finished, Detail: "the job failed"}, false},
+		{reflexes.Outcome{Kind: reflexes.Off, Reason: reflexes.ReasonNoEffect}, false},
+		{reflexes.Outcome{Kind: reflexes.Exhausted, Reason: reflexes.ReasonLimit}, false},
+		{reflexes.Outcome{Kind: reflexes.Off, Reason: reflexes.ReasonNoEffect, OK: true}, true},
+		{reflexes.Outcome{Kind: reflexes.Exhausted, Reason: reflexes.ReasonLimit, OK: true}, true},
+	} {
+		tracker := &ruleRolloutTracker{assignments: stagedAssignments{}, failures: map[reflexes.Version]string{}, reportNow: make(chan struct{}, 1)}
+		c.outcome.Rule, c.outcome.Stage = "fix", 7
+		if tracker.recordOutcome(ruleOutcome{Outcome: c.outcome}); (len(tracker.failures) > 0) != c.takesBack {
+			t.Errorf("%+v: the failures are %v", c.outcome, tracker.failures)
 		}
 	}
 }

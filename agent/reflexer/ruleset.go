@@ -31,6 +31,7 @@ type ruleSet struct {
 	safeguardVars  []reflexes.VarID  // variables that the engine's safeguards read, apart from those of the rules
 	userInspecting bool              // all sensors are running, because a user has asked to see their values
 	watchTimer     *time.Timer
+	onTrial        []*reflexes.Rule // the rules that Runtime.Try is evaluating
 
 	requested map[string]senseKeepAlive // user-defined sensors that are kept running for callers of Runtime.Sample, by name
 }
@@ -94,7 +95,22 @@ func (s *ruleSet) enableNeededSenses() {
 	if s.userInspecting {
 		extraVars = reflexes.Vars()
 	}
-	s.set.NeedFor(s.running, extraVars)
+	s.set.NeedFor(slices.Concat(s.running, s.onTrial), extraVars)
+}
+
+// measureForTrial runs the sensors that the given rules need, until the returned function is called.
+func (s *ruleSet) measureForTrial(rules []*reflexes.Rule) (stop func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.onTrial = append(s.onTrial, rules...)
+	s.enableNeededSenses()
+
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.onTrial = slices.DeleteFunc(s.onTrial, func(r *reflexes.Rule) bool { return slices.Contains(rules, r) })
+		s.enableNeededSenses()
+	}
 }
 
 // enableAllSensesBriefly runs all sensors for watchDuration, even those that no rule needs. It returns false if an earlier

@@ -66,6 +66,8 @@ type Config struct {
 	// Cordon is called with the names of the rules that cordon this host, even if the list has not changed. It must not
 	// block.
 	Cordon func(rules []string)
+	// SetTag sets a gossip tag of this host. It must not block.
+	SetTag func(key, value string)
 
 	// HookHelper is the command line of hook.RunHelper. Without it, commands run in the agent's sandbox, also under systemd.
 	HookHelper []string
@@ -75,6 +77,10 @@ type Config struct {
 	Traffic func(context.Context) ([]api.Traffic, error)
 
 	Interfaces addresses.Kernel // replaces the kernel's network interfaces
+}
+
+func (c *Config) consents() consents {
+	return consents{allowRun: c.AllowRun, units: c.Units, repairs: c.Repairs, source: c.Source}
 }
 
 // Copies is the part of the host's copy manager that reflexes read and act on.
@@ -132,7 +138,7 @@ func New(cfg Config) (_ *Runtime, err error) {
 	// These callbacks use parts that are created below. That is safe, because the loop calls them only once it runs.
 	r.loop, err = newEngineLoop(engineLoopConfig{
 		Dir: filepath.Join(cfg.DataDir, Dir), Host: cfg.Mesh.Self.Name, Senses: r.rules, Clock: cfg.Mesh.Self.Clock, Guard: cfg.Guard, Logger: cfg.Logger,
-		Announce: r.turns.gossipPendingRules, Troubles: r.troubles.replace, Cordons: r.reportCordons,
+		Announce: r.turns.gossipPendingRules, Troubles: r.troubles.replace, Cordons: r.reportCordons, Repairs: r.advertiseRepairs,
 		Phase: func(a reflexes.ActionProgressMessage) {
 			r.turns.gossipRuleProgress(a)
 			r.staging.recordIfActionDidNotHelp(a)
@@ -181,7 +187,7 @@ func (r *Runtime) initSenses(cfg *Config) error {
 	}
 
 	r.userSenses = &userDefinedSenses{
-		self: cfg.Mesh.Self, allowRun: cfg.AllowRun, source: cfg.Source, host: newHostAccess(cfg), log: cfg.Logger,
+		self: cfg.Mesh.Self, consents: cfg.consents(), host: newHostAccess(cfg), log: cfg.Logger,
 		runner: own, listener: listener, eventSenses: map[string]*senses.Events{},
 	}
 	r.copySense = &copyStatusSense{
@@ -231,14 +237,14 @@ func (r *Runtime) initActions(cfg *Config) (err error) {
 	onCopies := &localCopyActions{
 		self: cfg.Mesh.Self, copies: cfg.Copies, freeze: cfg.Freeze, history: r.history, budget: budget, throttles: r.throttles, requests: requests,
 	}
-	onUnits := &systemdUnitActions{requests: requests, throttles: r.throttles, allowed: cfg.Units, repairs: cfg.Repairs, source: cfg.Source}
+	onUnits := &systemdUnitActions{requests: requests, throttles: r.throttles, consents: cfg.consents()}
 	hooks := &hookRunner{
-		self: cfg.Mesh.Self, freeze: cfg.Freeze, allowRun: cfg.AllowRun, source: cfg.Source, host: newHostAccess(cfg), requests: requests,
-		repairs: cfg.Repairs, slots: make(chan struct{}, maxConcurrentHooks),
+		self: cfg.Mesh.Self, freeze: cfg.Freeze, consents: cfg.consents(), host: newHostAccess(cfg), requests: requests,
+		slots: make(chan struct{}, maxConcurrentHooks),
 	}
 
 	r.actions = &actionRunner{
-		self: cfg.Mesh.Self, copies: cfg.Copies, turns: r.turns, repairs: cfg.Repairs, freeze: cfg.Freeze, history: r.history, staging: r.staging, gate: gate,
+		self: cfg.Mesh.Self, copies: cfg.Copies, turns: r.turns, consents: cfg.consents(), requests: requests, freeze: cfg.Freeze, history: r.history, staging: r.staging, gate: gate,
 		budget: budget, claims: r.claims, router: cfg.Mesh.Router, table: actionTable(onCopies, onUnits, hooks, r.claims, requests),
 	}
 	return nil

@@ -35,7 +35,7 @@ func (r *Runtime) Sample(names []string, keepRunningFor time.Duration) map[strin
 		switch readings := facts[spec.Name]; {
 		case readings == nil || len(spec.Command) == 0:
 		case !r.cfg.AllowRun:
-			out[spec.Name] = api.SenseSample{Failed: runDisabledError(r.cfg.Source).Error()}
+			out[spec.Name] = api.SenseSample{Failed: r.actions.consents.checkAnyCommand(false).Error()}
 		default:
 			began := r.rules.keepSenseRunning(r.userSenses.runner, spec, now, min(keepRunningFor, maxKeep))
 			if s, ok := sampleFromCommandResult(spec, readings, now, began); ok {

@@ -11,7 +11,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
-	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
 	"github.com/ganglion-mesh/ganglion/reflexes"
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 	"github.com/ganglion-mesh/ganglion/workload/hook"
@@ -24,8 +23,7 @@ const senseOutputLimit = 4 << 10
 // subscribes to events.
 type userDefinedSenses struct {
 	self     *mesh.Self
-	allowRun bool
-	source   hostconfig.ConfigSources
+	consents consents
 	host     hostAccess
 	log      *slog.Logger
 
@@ -40,8 +38,9 @@ type userDefinedSenses struct {
 
 // loadedSense pairs a user-defined sensor with the declaration that it was built from.
 type loadedSense struct {
-	text  string                   // the declaration, as JSON
-	sense senses.SingleTargetSense // nil: this host cannot run it
+	text   string                   // the declaration, as JSON
+	byRule bool                     // a rule with local_repair reads it
+	sense  senses.SingleTargetSense // nil: this host cannot run it
 }
 
 // load replaces the user-defined sensors with those in the assignments. Only Runtime.Run calls it.
@@ -53,11 +52,12 @@ func (u *userDefinedSenses) load(assignments topology.HostAssignments) {
 	for _, spec := range assignments.Senses {
 		text, _ := json.Marshal(spec) // cannot fail, because spec was decoded from JSON
 		one, known := u.declaredSenses[spec.Name]
-		if !known || one.text != string(text) {
+		byRule := len(spec.Command) > 0 && isReadByRepair(assignments, spec.Name)
+		if !known || one.text != string(text) || one.byRule != byRule {
 			same = false
-			one = loadedSense{text: string(text)}
+			one = loadedSense{text: string(text), byRule: byRule}
 			var err error
-			if one.sense, err = u.newSense(spec); err != nil {
+			if one.sense, err = u.newSense(spec, u.consents.checkAnyCommand(byRule)); err != nil {
 				u.log.Warn("a sense is off on this host: its variables are unknown", "sense", spec.Name, "error", err)
 				one.sense = nil
 			}
@@ -75,8 +75,9 @@ func (u *userDefinedSenses) load(assignments topology.HostAssignments) {
 	}
 }
 
-// newSense builds a file, event or command sensor from a user's declaration.
-func (u *userDefinedSenses) newSense(s intent.Sense) (senses.SingleTargetSense, error) {
+// newSense builds a file, event or command sensor from a user's declaration. If refusal is not nil, a command is not run,
+// and the sense reports the refusal as its error.
+func (u *userDefinedSenses) newSense(s intent.Sense, refusal error) (senses.SingleTargetSense, error) {
 	now := func() reflexes.Uptime { return u.self.Uptime() }
 	if len(s.Files) > 0 {
 		f, err := senses.NewFiles(senses.FilesConfig{Target: s.Name, Paths: slices.Clone(s.Files), Tree: s.Tree, Root: u.host.root, Now: now, Logger: u.log})
@@ -89,12 +90,14 @@ func (u *userDefinedSenses) newSense(s intent.Sense) (senses.SingleTargetSense, 
 		return u.newEventSense(s)
 	}
 
-	if !u.allowRun {
-		return nil, runDisabledError(u.source)
-	}
 	c, err := senses.NewCommand(senses.CommandConfig{
 		Target: s.Name, Interval: s.Every.Std(), Now: now,
-		Execute: func(ctx context.Context) senses.CommandResult { return u.runCommand(ctx, s) },
+		Execute: func(ctx context.Context) senses.CommandResult {
+			if refusal != nil {
+				return senses.CommandResult{Cause: refusal.Error()}
+			}
+			return u.runCommand(ctx, s)
+		},
 	})
 	if err != nil {
 		return nil, err
@@ -105,7 +108,7 @@ func (u *userDefinedSenses) newSense(s intent.Sense) (senses.SingleTargetSense, 
 // runCommand runs the command of a sense once.
 func (u *userDefinedSenses) runCommand(ctx context.Context, s intent.Sense) senses.CommandResult {
 	r := u.host.runCommand(ctx, "sense "+s.Name, hook.Command{
-		Argv: s.Command, User: s.User, Timeout: s.Timeout.Std(), Output: senseOutputLimit, KeepStart: true, Quiet: true,
+		Argv: s.Argv(), User: s.User, Timeout: s.Timeout.Std(), Output: senseOutputLimit, KeepStart: true, Quiet: true,
 		Env: []string{"GANGLION_HOST=" + u.self.Name, "GANGLION_SENSE=" + s.Name},
 	})
 	return senses.CommandResult{Started: r.Started, Exited: r.Exited, Status: r.Status, Cause: r.Cause, Stdout: r.Output, Stderr: r.Stderr}

@@ -44,9 +44,23 @@ func (r *Runtime) RulesNeedingAttention() []api.ReflexTrouble {
 	list := slices.Clone(r.troubles.found)
 	r.troubles.mu.Unlock()
 
+	// A rule has one trouble on a host, the most urgent one.
+	add := func(t api.ReflexTrouble) {
+		i := slices.IndexFunc(list, func(other api.ReflexTrouble) bool { return other.Reflex == t.Reflex && other.App == t.App })
+		if i < 0 {
+			list = append(list, t)
+		} else if t.State.Compare(list[i].State) < 0 {
+			list[i] = t
+		}
+	}
+	for _, stage := range r.cfg.Assignments.Current().Stages {
+		if name, app := api.SplitRule(stage.Rule); stage.TakenBack {
+			add(api.ReflexTrouble{Reflex: name, App: app, State: reflexes.TroubleTakenBack, Why: stage.Why})
+		}
+	}
 	for _, rule := range r.rules.findRulesByName("") {
 		if rule.Error != "" {
-			list = append(list, api.ReflexTrouble{Reflex: baseRuleName(rule.Name), App: rule.App, State: reflexes.TroubleUnable, Why: rule.Error})
+			add(api.ReflexTrouble{Reflex: baseRuleName(rule.Name), App: rule.App, State: reflexes.TroubleUnable, Why: rule.Error})
 		}
 	}
 	return api.BoundReflexTroubles(list)

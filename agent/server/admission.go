@@ -41,7 +41,10 @@ func (aa *appsAPI) admit(r *http.Request, state *topology.State, req api.ApplyRe
 		a.intents.Hosts = topology.WithoutForeignBlocks(state, req.Set, a.intents.Hosts)
 	}
 	blocks := topology.PutIntents{Intents: intent.Intents{Hosts: a.intents.Hosts}, Set: req.Set, Prune: req.Prune}
-	a.adminOnlyErr = cmp.Or(checkMeshBackupAccess(r, state, a.intents.BackupTargets), checkHostSettingsAccess(r, topology.Changes(state, blocks)))
+	a.adminOnlyErr = cmp.Or(
+		checkMeshBackupAccess(r, state, a.intents.BackupTargets), checkHostSettingsAccess(r, topology.Changes(state, blocks)),
+		checkRepairConsentAccess(r, state, a.intents),
+	)
 	if a.adminOnlyErr != nil && rightsOf(r).Allows(topology.CanWrite) {
 		return a, a.adminOnlyErr
 	}
@@ -58,7 +61,7 @@ func (aa *appsAPI) admit(r *http.Request, state *topology.State, req api.ApplyRe
 // warnings returns a response that has only the warnings about the request. The planner adds those about worker hosts.
 func (a admittedRequest) warnings(r *http.Request, state *topology.State, obs topology.Observations) (w api.ApplyResponse, err error) {
 	obs = topology.AssumeSettingsApplied(a.withNewHostSettings, obs)
-	w.HostWarnings = hostWarnings(r, a.intents, a.withNewHostSettings, obs)
+	w.HostWarnings = append(hostWarnings(r, a.intents, a.withNewHostSettings, obs), repairWarnings(a.intents, state, obs)...)
 	if a.adminOnlyErr != nil {
 		w.HostWarnings = append(w.HostWarnings, a.adminOnlyErr.Error())
 	}
@@ -73,7 +76,11 @@ func (a admittedRequest) warnings(r *http.Request, state *topology.State, obs to
 		w.UnknownLabels = api.UnknownLabels(a.intents, obs)
 	}
 	w.UnknownLabels = append(w.UnknownLabels, api.UnknownPlaces(a.intents, state)...)
-	w.Warnings, err = api.Warnings(a.intents, state.DeclarationsInSet(""))
+	var hosts []string
+	for h := range state.EachHost() {
+		hosts = append(hosts, h.Name)
+	}
+	w.Warnings, err = api.WarningsOnHosts(a.intents, state.DeclarationsInSet(""), hosts)
 	return w, err
 }
 

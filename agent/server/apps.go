@@ -24,6 +24,7 @@ type appsAPI struct {
 	packages *packagesAPI
 	backups  *backups.Manager
 	secrets  *secretsAPI
+	trials   *trialsAPI
 }
 
 // postApply declares intents. The command carries the Modified index of each app and reflex that was compared, so it
@@ -258,6 +259,7 @@ func (aa *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	preview.Data, preview.Left = aa.view.dataOfRemovedApps(state, preview.Changes), aa.view.dataLeftByPlan(state, preview)
 	warnings, err := admitted.warnings(r, state, obs)
 	preview.Warnings = slices.Concat(preview.Warnings, uncompared, warningLines(warnings), topology.WarnIfAlertsOrBackupsEnd(state, preview.Changes))
+	preview.Warnings = append(preview.Warnings, aa.trials.planWarnings(r.Context(), state, intents)...)
 	for _, p := range state.Programs() {
 		if len(req.Lose)+len(req.Drain) > 0 && !p.Paused {
 			preview.Warnings = append(preview.Warnings, "this plan leaves out what the live program "+p.Set+" would do; rehearse it with plan --live")

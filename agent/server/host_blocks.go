@@ -23,6 +23,36 @@ func checkHostSettingsAccess(r *http.Request, changes []intent.Change) error {
 	return asAdmin.deniedf("%s host block %q: only administrators may", changes[i].Op, clip.Text(changes[i].Name))
 }
 
+// checkRepairConsentAccess lets only administrators give the consent of local_repair.
+func checkRepairConsentAccess(r *http.Request, state *topology.State, intents intent.Intents) error {
+	if isAdmin(r) {
+		return nil
+	}
+	if declaration, found := topology.FindNewRepairConsent(state, intents); found {
+		return asAdmin.deniedf("declare %s: only administrators may, because of local_repair", clip.Text(declaration))
+	}
+	return nil
+}
+
+// repairWarnings warns of the hosts on which the local_repair of a new or changed rule has no effect.
+func repairWarnings(intents intent.Intents, state *topology.State, obs topology.Observations) []string {
+	if _, found := topology.FindNewRepairConsent(state, intents); !found {
+		return nil
+	}
+	var refusing []string
+	for h := range state.EachHost() {
+		if o := obs.Hosts[h.Name]; o.Reported && o.Settings == nil {
+			refusing = append(refusing, h.Name)
+		}
+	}
+	if len(refusing) == 0 {
+		return nil
+	}
+	return []string{"local_repair has no effect on " + phrase.List(refusing) + "; " + takeBlocksAdvice}
+}
+
+const takeBlocksAdvice = "write allow_host_blocks = true into agent.hcl there and restart the agent, or run ganglion add HOST"
+
 func (a *hostsAPI) deleteHostSettings(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
 	res, err := commit(r, a.raft, topology.Command{DeleteHostBlock: &topology.DeleteHostBlock{Name: name}})
@@ -91,7 +121,7 @@ func ignoredKeyWarnings(block intent.Host, hosts []topology.Host, obs topology.O
 	}
 	slices.Sort(out)
 	if len(refusing) > 0 {
-		out = append(out, fmt.Sprintf("host %q has no effect on %s; write allow_host_blocks = true into agent.hcl there and restart the agent, or run ganglion add HOST", block.Name, phrase.List(refusing)))
+		out = append(out, fmt.Sprintf("host %q has no effect on %s; %s", block.Name, phrase.List(refusing), takeBlocksAdvice))
 	}
 	return out
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"net/http"
 	"strings"
@@ -118,7 +119,7 @@ func (ma *meshAPI) postRestore(r *http.Request, body []byte) (any, error) {
 	cmd := topology.Command{Restore: new(req.Restore.WithoutObsoletePlacements(state, obs))}
 
 	resp.Changes = append([]intent.Change{}, topology.RestoreChanges(state, req.Restore)...)
-	if err := checkHostSettingsAccess(r, resp.Changes); err != nil {
+	if err := cmp.Or(checkHostSettingsAccess(r, resp.Changes), checkRepairConsentAccess(r, state, rulesOfSnapshot(req.Restore))); err != nil {
 		return nil, err
 	}
 	resp.Data = ma.view.dataOfRemovedApps(state, resp.Changes)
@@ -158,4 +159,25 @@ func checkSnapshotIntents(c topology.Restore) error {
 		return api.Errorf(api.CodeOf(err), "restore: the snapshot has intents that this version refuses: %s", strings.TrimSpace(err.Error()))
 	}
 	return nil
+}
+
+// rulesOfSnapshot returns the reflexes and senses that a restore would put into force, and the apps for their reflexes.
+func rulesOfSnapshot(restore topology.Restore) (in intent.Intents) {
+	for _, a := range restore.Apps {
+		in.Apps = append(in.Apps, a.Spec)
+	}
+	for _, r := range restore.Reflexes {
+		in.Reflexes = append(in.Reflexes, r.Spec)
+	}
+	for _, s := range restore.Senses {
+		in.Senses = append(in.Senses, s.Spec)
+	}
+	for _, stage := range restore.Stages {
+		if stage.Former != nil { // hosts run the former version until the stage reaches them
+			former := *stage.Former
+			former.Name = stage.Rule
+			in.Reflexes = append(in.Reflexes, former)
+		}
+	}
+	return in
 }

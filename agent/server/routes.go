@@ -22,7 +22,8 @@ func (s *Server) addLiveProgramRoutes(cfg *Config, dispatch *dispatcher, view *l
 }
 
 func (s *Server) addAppRoutes(cfg *Config, dispatch *dispatcher, view *leaderView, pkgs *packagesAPI, live *liveProgramsAPI) {
-	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view, packages: pkgs, backups: cfg.Backups, secrets: newSecretsAPI(cfg)}
+	trials := &trialsAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, reflexes: cfg.Reflexes}
+	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view, packages: pkgs, backups: cfg.Backups, secrets: newSecretsAPI(cfg), trials: trials}
 	s.mux.HandleFunc("POST /v1/apply", writeAny, dispatch.atLeader(apps.postApply))
 	s.mux.HandleFunc("POST /v1/batch", writeAny, dispatch.atLeader(apps.postBatch))
 	s.mux.HandleFunc("POST /v1/plan", readAny, dispatch.atLeader(apps.postPlan))
@@ -53,6 +54,8 @@ func (s *Server) addAppRoutes(cfg *Config, dispatch *dispatcher, view *leaderVie
 
 	rules := &reflexesAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, leader: cfg.Leader, reflexes: cfg.Reflexes}
 	s.mux.HandleFunc("GET /v1/reflexes", readAny, dispatch.atLeader(rules.getReflexRules))
+	s.mux.HandleFunc("POST /v1/reflexes/try", readMesh, dispatch.atLeader(trials.postTrial))
+	s.mux.HandleFunc("POST /v1/local/reflexes/try", asAgent, dispatch.onThisHost(trials.postLocalTrial))
 	s.mux.HandleFunc("DELETE /v1/reflexes/{name}", writeMesh, dispatch.atLeader(rules.deleteReflex))
 	s.mux.HandleFunc("DELETE /v1/senses/{name}", writeMesh, dispatch.atLeader(rules.deleteSenseDeclaration))
 	s.mux.HandleFunc("GET /v1/local/reflexes", readAny, dispatch.onThisHost(rules.getLocalReflexes))

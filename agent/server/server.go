@@ -155,6 +155,8 @@ type Reflexes interface {
 	Vars(context.Context) ([]api.ReflexVar, error)
 	// RulesNeedingAttention returns the reflexes of this host that need an operator's attention.
 	RulesNeedingAttention() []api.ReflexTrouble
+	// Try returns what rules would do on this host if they were applied now.
+	Try(context.Context, api.HostTrialRequest) (api.HostTrial, error)
 	Mute(api.ReflexMute) error
 	Reset(context.Context, api.ReflexAbout) error
 }

@@ -65,20 +65,7 @@ func gatherUsage(ctx context.Context, hosts []gossip.Member, ask func(context.Co
 	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
 	defer cancel()
 
-	answers := make([]api.HostUsage, len(hosts))
-	slots := make(chan struct{}, usageAtOnce)
-	var asking sync.WaitGroup
-	for i, m := range hosts {
-		slots <- struct{}{}
-		asking.Go(func() {
-			defer func() { <-slots }()
-			if u, err := ask(ctx, m); err == nil {
-				answers[i] = u
-			}
-		})
-	}
-	asking.Wait()
-
+	answers := callEachHost(ctx, hosts, usageAtOnce, ask)
 	for i, m := range hosts {
 		if answers[i].Host == m.Name { // another host may have taken over the address
 			all = append(all, answers[i])
@@ -87,4 +74,22 @@ func gatherUsage(ctx context.Context, hosts []gossip.Member, ask func(context.Co
 		}
 	}
 	return all, missing
+}
+
+// callEachHost calls ask for each host, atOnce of them at a time. The answer of a host whose call fails is the zero value.
+func callEachHost[T any](ctx context.Context, hosts []gossip.Member, atOnce int, ask func(context.Context, gossip.Member) (T, error)) []T {
+	answers := make([]T, len(hosts))
+	slots := make(chan struct{}, atOnce)
+	var asking sync.WaitGroup
+	for i, m := range hosts {
+		slots <- struct{}{}
+		asking.Go(func() {
+			defer func() { <-slots }()
+			if answer, err := ask(ctx, m); err == nil {
+				answers[i] = answer
+			}
+		})
+	}
+	asking.Wait()
+	return answers
 }

@@ -97,13 +97,16 @@ func (l *ChangeLimiter) FilterChanges(input ChangeRequest, now time.Time) Allowe
 
 // reasonToBlockAllChanges returns the reason, if any, to block all changes that a user's program requests. They are blocked while
 // too many hosts look unhealthy or an operator has frozen the mesh. They are also blocked if the program declares something
-// that another owner manages.
+// that another owner manages, or that only administrators may declare.
 func reasonToBlockAllChanges(input ChangeRequest) (topology.Hold, bool) {
 	if shut, _ := planner.DetectMassFailureByGossip(input.State, input.Obs); shut || input.Obs.GateShut {
 		return topology.Hold{Kind: topology.HoldGate, Why: "the failure gate is shut"}, true
 	}
 	if input.Obs.Freeze.All {
 		return topology.Hold{Kind: topology.HoldFrozen, Why: "the mesh is frozen"}, true
+	}
+	if declaration, found := topology.FindNewRepairConsent(input.State, input.Intents); found {
+		return topology.Hold{Kind: topology.HoldFailed, Why: declaration + " needs the consent of local_repair, which no live program can give; apply it from a file"}, true
 	}
 	for _, key := range topology.KeysOf(input.Intents) {
 		switch set, exists := input.State.SetOf(key); {

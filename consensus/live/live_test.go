@@ -425,3 +425,13 @@ func TestApprovalSparesDataOnALostHost(t *testing.T) {
 	d.wants(moment)
 	d.has("till=1 | approval")
 }
+
+func TestProgramCannotConsentToALocalRepair(t *testing.T) {
+	d := newDesk(t, intent.LiveLimits{})
+	d.output = intent.Intents{Reflexes: []intent.Reflex{{
+		Name: "fix", When: "host.name == 'h1'", Act: []intent.Action{{Op: "run", Target: "/bin/true"}}, LocalRepair: true,
+	}}}
+	if d.step() || len(d.last.Holds) != 1 || !strings.Contains(d.last.Holds[0].Why, "local_repair") {
+		t.Errorf("the program has %+v", d.last)
+	}
+}

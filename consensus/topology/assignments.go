@@ -245,7 +245,7 @@ func (h hostAssignmentBuilder) rulesBeingRolledOut() (list []RuleStage) {
 		if app, _, inApp := strings.Cut(st.Rule, "/"); inApp && !h.hasApp(app) {
 			continue
 		}
-		one := RuleStage{Rule: st.Rule, Begun: st.Begun, InForce: st.NewRuleEnabledOn(h.host), Why: st.String()}
+		one := RuleStage{Rule: st.Rule, Begun: st.Begun, InForce: st.NewRuleEnabledOn(h.host), Why: st.String(), TakenBack: st.Reach == ReachTaken}
 		if !one.InForce {
 			one.Former = st.Former
 		}

@@ -137,6 +137,9 @@ type PutIntents struct {
 	Cordons    bool `json:"cordons,omitempty"` // a reflex uses the cordon action; see intent.Reflex.Cordons
 	// FileTests is set if a verify block has both files_only and a command.
 	FileTests bool `json:"file_tests,omitempty"`
+	// RuleForms is set if a reflex reads a sense by its name, waits for a sense to settle or reads a variable of BatchLevel,
+	// or if a command of a reflex or a sense has several lines or a literal "${".
+	RuleForms bool `json:"rule_forms,omitempty"`
 
 	// Secrets holds the secret values that are applied together with the apps, each as in PutSecret.Value.
 	Secrets map[string]SecretValue `json:"secrets,omitempty"`

@@ -318,6 +318,9 @@ var features = []Feature{
 	{Level: RepairLevel, Name: "the restore of a dump into an app with peers", Fields: []string{"topology.OneOff.Load", "topology.App.Loaded"}},
 	{Level: RepairLevel, Name: "backup verify", Fields: []string{"intent.Backup.Verify", "topology.OneOff.Proof", "topology.EndOneOff.Result", "topology.App.Proofs"}},
 
+	{Level: BatchLevel, Name: "local_repair of a reflex", Fields: []string{"intent.Reflex.LocalRepair"}},
+	{Level: BatchLevel, Name: "a nested list of actions", Fields: []string{"intent.Action.WithPrevious"}},
+	{Level: BatchLevel, Name: "this form of a condition or a command of a reflex", Fields: []string{"topology.PutIntents.RuleForms"}},
 	{Level: BatchLevel, Name: "verify.command with files_only", Fields: []string{"topology.PutIntents.FileTests", "topology.ProofResult.FilesTested"}},
 	{Level: BatchLevel, Fields: []string{"topology.Proof.Skipped", "topology.App.FailedBackups"}},
 	{Level: BatchLevel, Fields: []string{"topology.Command.Batch"}},

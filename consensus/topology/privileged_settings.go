@@ -114,6 +114,9 @@ func RuleAffectsOnlyApp(reflex intent.Reflex, app string) bool {
 	if kind, target, _ := strings.Cut(reflex.Scope, ":"); reflex.Scope != "" && (kind != "copy" && kind != "app" || !belongsToApp(target)) {
 		return false
 	}
+	if len(SensesOfRule(reflex)) > 0 {
+		return false
+	}
 	return !slices.ContainsFunc(reflex.Act, func(a intent.Action) bool {
 		switch a.Op {
 		case "emit", "webhook":

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/cron"
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 	"github.com/ganglion-mesh/ganglion/internal/lending"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/scratchcopy"
 )
 
@@ -40,6 +42,7 @@ func withVersionsAndFeaturesUsed(s *State, put PutIntents) PutIntents {
 		put.Units = put.Units || slices.ContainsFunc(spec.Reflexes, intent.Reflex.NamesUnit)
 		put.Conditions = put.Conditions || slices.ContainsFunc(spec.Reflexes, conditionUsesSizeOrRequests)
 		put.Cordons = put.Cordons || slices.ContainsFunc(spec.Reflexes, intent.Reflex.Cordons)
+		put.RuleForms = put.RuleForms || slices.ContainsFunc(spec.Reflexes, needsBatchLevel)
 		backup, _ := spec.Backup()
 		put.FileTests = put.FileTests || scratchcopy.TestsFiles(backup.Verify)
 	}
@@ -47,7 +50,32 @@ func withVersionsAndFeaturesUsed(s *State, put PutIntents) PutIntents {
 	put.Units = put.Units || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.NamesUnit)
 	put.Conditions = put.Conditions || slices.ContainsFunc(put.Intents.Reflexes, conditionUsesSizeOrRequests)
 	put.Cordons = put.Cordons || slices.ContainsFunc(put.Intents.Reflexes, intent.Reflex.Cordons)
+	put.RuleForms = put.RuleForms || slices.ContainsFunc(put.Intents.Reflexes, needsBatchLevel) ||
+		slices.ContainsFunc(put.Intents.Senses, func(s intent.Sense) bool { return slices.ContainsFunc(s.Command, isScript) })
 	return put
+}
+
+// variableOfBatchLevel matches the variables that hosts below BatchLevel lack.
+var variableOfBatchLevel = lazyregexp.New(`\b(unit\.(in_use|mem_|cpu_)|sense\.(status|error|age_seconds|exists))`)
+
+// senseCounter matches the variables that make a rule fire on each event of a sense.
+var senseCounter = lazyregexp.New(`\bsense\.(count|subject)\b`)
+
+// needsBatchLevel reports whether hosts below BatchLevel cannot compile a rule's conditions, or would misread its commands.
+func needsBatchLevel(r intent.Reflex) bool {
+	for _, a := range r.Act {
+		if a.Op == "run" && slices.ContainsFunc(slices.Collect(maps.Values(a.Args)), isScript) {
+			return true
+		}
+	}
+
+	conditions := r.When + "\n" + r.Clear
+	return len(expr.NamedSenses(conditions)) > 0 || variableOfBatchLevel().MatchString(conditions) || r.For > 0 && senseCounter().MatchString(r.When)
+}
+
+// isScript reports whether a word of a command has several lines, a tab or intent.LiteralOpen.
+func isScript(word string) bool {
+	return strings.ContainsAny(word, "\n\t") || strings.Contains(word, intent.LiteralOpen)
 }
 
 // conditionUsesSizeOrRequests reports whether a rule's conditions use syntax that older releases lack: a size literal, or

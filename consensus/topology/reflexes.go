@@ -32,6 +32,12 @@ func (s *State) Reflexes() []Reflex { return listValues(s.reflexes) }
 // Reflex returns the top-level reflex rule with the given name. It does not find rules that belong to an app.
 func (s *State) Reflex(name string) (Reflex, bool) { return lookupValue(s.reflexes, name) }
 
+// HasReflex reports whether exactly this rule is declared, in the named app or, with "", outside of apps.
+func (s *State) HasReflex(app string, r intent.Reflex) bool {
+	stored, exists := s.reflexByKey(RuleKey(app, r.Name))
+	return exists && sameEncoding(stored, r)
+}
+
 // reflexSpecs returns the specs of the mesh-wide reflex rules, which every host evaluates.
 func reflexSpecs(reflexes radix.Tree[*Reflex]) []intent.Reflex {
 	var list []intent.Reflex

@@ -76,6 +76,8 @@ type RuleStage struct {
 	InForce bool           `json:"in_force,omitempty"` // whether the new version is in force on this host
 	Why     string         `json:"why,omitempty"`      // the progress, as text
 	Former  *intent.Reflex `json:"former,omitempty"`   // the earlier version, if it is in force on this host instead
+	// TakenBack is set if the new version has failed its trial, and comes into force on no host.
+	TakenBack bool `json:"taken_back,omitempty"`
 }
 
 // RuleKey returns the name by which hosts know a reflex: "app/reflex", or "reflex" outside of

@@ -1,5 +1,5 @@
-# A systemd unit has been failed or starting for two minutes. Alert a person. If the
-# agents' reflex_units name the unit, a restart() after the emit() heals it.
+# A systemd unit has been failed or starting for two minutes. Alert a person. With
+# local_repair = true, a restart() after the emit() heals it.
 reflex "stuck-unit" {
   scope    = "unit:nginx.service"
   when     = "unit.state == 'failed' || unit.state == 'activating'"

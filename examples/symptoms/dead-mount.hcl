@@ -5,10 +5,9 @@ sense "share" {
 }
 
 reflex "dead-mount" {
-  scope    = "sense:share"
-  when     = "!sense.ok"
-  for      = "15s"
-  act      = [restart("unit:mnt-share.mount"), emit("dead-mount", "critical")]
-  cooldown = "1m"
-  limit    = "6/1h"
+  scope        = "sense:share"
+  when         = "!sense.ok"
+  for          = "15s"
+  act          = [restart("unit:mnt-share.mount"), emit("dead-mount", "critical")]
+  local_repair = true
 }

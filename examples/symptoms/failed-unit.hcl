@@ -1,8 +1,7 @@
 # systemd has given a unit up.
 reflex "failed-unit" {
-  scope    = "unit:nginx.service"
-  when     = "unit.state == 'failed'"
-  act      = [restart(), emit("failed-unit", "critical")]
-  cooldown = "1m"
-  limit    = "6/1h"
+  scope        = "unit:nginx.service"
+  when         = "unit.state == 'failed'"
+  act          = [restart(), emit("failed-unit", "critical")]
+  local_repair = true
 }

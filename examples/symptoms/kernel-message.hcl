@@ -5,7 +5,8 @@ sense "kernel-errors" {
 }
 
 reflex "kernel-message" {
-  scope = "sense:kernel-errors"
-  when  = "sense.value > 0"
-  act   = [emit("kernel-message", "critical")]
+  scope        = "sense:kernel-errors"
+  when         = "sense.value > 0"
+  act          = [emit("kernel-message", "critical")]
+  local_repair = true
 }

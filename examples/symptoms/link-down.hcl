@@ -1,9 +1,8 @@
-# The host's link is down: bring it up. No leader can be asked then, so hosts.hcl names the command.
+# The host's link is down: bring it up. A local repair needs no leader.
 reflex "link-down" {
-  scope    = "link:eth0"
-  when     = "!link.up"
-  for      = "10s"
-  act      = [run("/bin/ip", "link", "set", "eth0", "up", { user = "root" }), emit("link-down", "critical")]
-  cooldown = "1m"
-  limit    = "6/1h"
+  scope        = "link:eth0"
+  when         = "!link.up"
+  for          = "10s"
+  act          = [run("/bin/ip", "link", "set", "eth0", "up", { user = "root" }), emit("link-down", "critical")]
+  local_repair = true
 }

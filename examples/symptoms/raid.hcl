@@ -4,7 +4,8 @@ sense "degraded-arrays" {
 }
 
 reflex "raid" {
-  scope = "sense:degraded-arrays"
-  when  = "sense.value > 0"
-  act   = [emit("raid", "critical")]
+  scope        = "sense:degraded-arrays"
+  when         = "sense.value > 0"
+  act          = [emit("raid", "critical")]
+  local_repair = true
 }

@@ -5,10 +5,9 @@ sense "nginx-answers" {
 }
 
 reflex "unit-probe" {
-  scope    = "sense:nginx-answers"
-  when     = "!sense.ok"
-  for      = "15s"
-  act      = [restart("unit:nginx.service"), emit("unit-probe", "critical")]
-  cooldown = "1m"
-  limit    = "6/1h"
+  scope        = "unit:nginx.service"
+  when         = "unit.state == 'active' && !sense.nginx-answers.ok"
+  for          = "15s"
+  act          = [restart(), emit("unit-probe", "critical")]
+  local_repair = true
 }

@@ -6,6 +6,7 @@ package install
 // with the functions of symptomShell.
 type symptom struct {
 	rule string
+	text string // the rule's declarations, if it is not from the library
 	// edits are pairs of a text in the rule and its replacement: the names, sizes and times of the test.
 	edits []string
 	port  int    // of an app that has the rule's name, unless app is set; 0: it needs none

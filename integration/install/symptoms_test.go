@@ -104,7 +104,7 @@ func TestSymptoms(t *testing.T) {
 }
 
 func TestEachRuleOfTheLibraryHasASymptom(t *testing.T) {
-	want := []string{symptomsDir + "hosts.hcl"}
+	var want []string
 	page, err := os.ReadFile(repo + "/docs/reflexes/symptoms.md")
 	for _, s := range slices.Concat(appSymptoms, hostSymptoms, reportedSymptoms, []symptom{linkSymptom}) {
 		if want = append(want, symptomsDir+s.rule+".hcl"); !strings.Contains(string(page), "/"+s.rule+".hcl)") {
@@ -136,7 +136,6 @@ func openClinic(t *testing.T, name string, symptoms ...symptom) *clinic {
 		h.must("sh", "-ec", "dpkg --install /root/ganglion.deb; systemctl start ganglion") // the image starts no service
 	}
 	c.form()
-	c.ganglion("mesh", "set", "reflex_stage=off") // or only one host acts in the first minutes
 
 	apps, rules := notifyLog, ""
 	for _, s := range symptoms {
@@ -144,10 +143,13 @@ func openClinic(t *testing.T, name string, symptoms ...symptom) *clinic {
 		if s.port != 0 {
 			apps += fmt.Sprintf(patientApp, app, s.port, s.extra)
 		}
+		if s.text != "" {
+			rules += s.text
+			continue
+		}
 		rules += c.libraryFile(s.rule, s.edits, strings.NewReplacer(`"copy:web"`, `"copy:`+app+`"`, `("web"`, `("`+app+`"`))
 	}
-	consents := c.libraryFile("hosts", []string{`"nginx.service",`, `"nginx.service", "failing.service",`}, strings.NewReplacer())
-	for _, text := range []string{consents + apps, rules} {
+	for _, text := range slices.DeleteFunc([]string{apps, rules}, func(text string) bool { return text == "" }) {
 		c.admin.write("/root/next.hcl", text, 0o644)
 		c.admin.must("ganglion", "apply", "--detach", "/root/next.hcl")
 		c.awaitCalm()
@@ -169,10 +171,9 @@ func (c *clinic) libraryFile(name string, edits []string, apps *strings.Replacer
 	return apps.Replace(strings.NewReplacer(edits...).Replace(string(text)))
 }
 
-// awaitCalm waits until all hosts have their blocks, all apps are steady, and all hosts have the same rules.
+// awaitCalm waits until all apps are steady, and all hosts have the same rules.
 func (c *clinic) awaitCalm() {
-	const calm = `test "$(ganglion hosts -o json | grep -c '"local_repairs"')" = 3; ! ganglion hosts -o json | grep -E '"(waits|turn)"' || exit 1
-		! ganglion status -o json | grep -E '"state": "(pending|rolling|degraded)"' || exit 1
+	const calm = `! ganglion status -o json | grep -E '"state": "(pending|rolling|degraded)"' || exit 1
 		test "$(ganglion reflex list -o json | grep -c '"declared"')" = "$(ganglion reflex list --local -o json | grep -c '"declared"')"`
 	for _, h := range c.hosts {
 		h.await(func() error { return runScript(h, calm) })

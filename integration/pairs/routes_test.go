@@ -13,7 +13,7 @@ import (
 var excused = map[string][]string{
 	"they change nothing": {
 		"POST /v1/plan", "POST /v1/live-plan", "POST /v1/measure", "POST /v1/live/{set}/runs/{run}/replay", "POST /v1/notifies/{name}/test", "POST /v1/images/{digest}/check",
-		"POST /v1/backup-files/{app}/{host}", "POST /v1/local/backup-files/{app}",
+		"POST /v1/backup-files/{app}/{host}", "POST /v1/local/backup-files/{app}", "POST /v1/reflexes/try",
 	},
 	"it runs the handlers of routes that are drawn": {"POST /v1/batch"},
 	"a live program changes apps by the command of apply": {

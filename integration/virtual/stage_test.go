@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
@@ -191,5 +192,13 @@ func takenBack(t *testing.T, m *Mesh, rule intent.Reflex, before int) {
 	}
 	if len(local) != 2 || local[0].Name != "flee" || local[0].Scope != rule.Scope || !strings.HasPrefix(local[1].Stage, "taken back") {
 		t.Errorf("%d acts before; on the host: %+v", before, local)
+	}
+
+	var hosts []api.Host
+	if err := m.Hosts[0].Get(t.Context(), "/v1/hosts", nil, &hosts); err != nil {
+		t.Fatal(err)
+	}
+	if troubles := health.ReflexRuleProblems(hosts, time.Now()); len(troubles) != 1 || troubles[0].Kind != health.ReflexTakenBack {
+		t.Errorf("the troubles are %+v", troubles)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"cel.dev/cel-go/cel"
 	"cel.dev/cel-go/common/ast"
 	"cel.dev/cel-go/common/operators"
+	"cel.dev/cel-go/common/types"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
@@ -33,6 +34,8 @@ type Vars struct {
 	list  []Var
 	index map[string]int
 	env   *cel.Env
+	// ofSenses describes the last entries of list, which one condition has added by naming senses.
+	ofSenses []senseVariable
 }
 
 // NewVars declares the variables that conditions may read. Condition.Reads and Source identify each variable by its index in
@@ -80,8 +83,11 @@ type Condition struct {
 // expression is not boolean, could cost too much, or names an unknown variable, for
 // which it suggests a known one.
 func (v *Vars) Compile(src string) (*Condition, error) {
-	parsed, err := parseWithSizeLiterals(v.env, src)
+	parsed, err := parseCondition(v.env, src)
 	if err != nil {
+		return nil, err
+	}
+	if v, err = v.withSenses(NamedSenses(src)); err != nil {
 		return nil, err
 	}
 	if err := v.checkNames(src, parsed); err != nil {
@@ -89,6 +95,7 @@ func (v *Vars) Compile(src string) (*Condition, error) {
 	}
 
 	labelIndexesToCalls(parsed)
+	v.wholeNumbersToFloats(parsed)
 	checked, issues := v.env.Check(parsed)
 	if err := asError(src, issues); err != nil {
 		return nil, err
@@ -118,6 +125,22 @@ func (v *Vars) Compile(src string) (*Condition, error) {
 	slices.Sort(c.reads)
 	c.direct = v.buildFastEvalTree(checked.NativeRep().Expr())
 	return c, nil
+}
+
+// wholeNumbersToFloats lets sense.value == 44 pass as sense.value > 44 does. CEL's type checker refuses == and != between
+// a float and a whole number.
+func (v *Vars) wholeNumbersToFloats(parsed *cel.Ast) {
+	ast.PostOrderVisit(parsed.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
+		if f := e.AsCall().FunctionName(); f != operators.Equals && f != operators.NotEquals {
+			return
+		}
+		name, _ := dottedName(e.AsCall().Args()[0], map[int64]bool{})
+		number := e.AsCall().Args()[1]
+		whole, isWhole := number.AsLiteral().(types.Int)
+		if i, declared := v.index[name]; declared && isWhole && v.list[i].Type == FloatType {
+			number.SetKindCase(ast.NewExprFactory().NewLiteral(number.ID(), types.Double(whole)))
+		}
+	}))
 }
 
 // checkNames refuses undeclared variables, and functions that conditions may not call. It runs before the type checker,

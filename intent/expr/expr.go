@@ -58,7 +58,7 @@ func CheckSyntax(src string) error {
 	if err != nil {
 		return fmt.Errorf("make environment: %w", err)
 	}
-	_, err = parseWithSizeLiterals(env, src)
+	_, err = parseCondition(env, src)
 	return err
 }
 

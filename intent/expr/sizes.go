@@ -1,7 +1,6 @@
 package expr
 
 import (
-	"errors"
 	"slices"
 	"strings"
 
@@ -47,9 +46,6 @@ func parseWithSizeLiterals(env *cel.Env, src string) (*cel.Ast, error) {
 	}
 
 	parsed, err := parse(env, string(masked))
-	if bad, ok := errors.AsType[*Error](err); ok {
-		bad.Source = src
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -369,8 +369,9 @@ app "all" {
     scope     = "copy"
     mode      = "observe"
     output    = "panic:"
+    local_repair = true
     act = [
-      throttle("all", { cpu = "50%" }), signal("all", "SIGHUP"), run("/bin/hook", "a", "b"), drain_self(),
+      [throttle("all", { cpu = "50%" }), signal("all", "SIGHUP")], run("/bin/hook", "a", "b"), drain_self(),
       evict(), emit("gave-up", "critical"), webhook("https://example.org/h"), claim("10.0.0.10/24"), stop("all"),
     ]
   }
@@ -388,7 +389,7 @@ app "all" {
 	}
 	want := []intent.Action{
 		{Op: "throttle", Target: "all", Args: map[string]string{"cpu": "50%"}},
-		{Op: "signal", Target: "all", Args: map[string]string{"signal": "SIGHUP"}},
+		{Op: "signal", Target: "all", Args: map[string]string{"signal": "SIGHUP"}, WithPrevious: true},
 		{Op: "run", Target: "/bin/hook", Args: map[string]string{"1": "a", "2": "b"}},
 		{Op: "drain_self"}, {Op: "evict"},
 		{Op: "emit", Target: "gave-up", Args: map[string]string{"severity": "critical"}},
@@ -399,7 +400,8 @@ app "all" {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
 	assertAllSet(t, reflect.ValueOf(a), "app", map[string]bool{
-		"app.Count": true, "app.Singleton": true, "app.Schedule": true, "app.Once": true, // exclude per_host
+		"app.Reflexes[].Act[].WithPrevious": true,                                                                // never of the first action
+		"app.Count":                         true, "app.Singleton": true, "app.Schedule": true, "app.Once": true, // exclude per_host
 		"app.Resources": true, "app.Place.Require": true, "app.Place.Spread": true, // in the example of the reference
 		"app.Place.Host": true, // excludes hosts
 		// in TestPrintIsComplete:

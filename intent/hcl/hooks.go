@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/hashicorp/hcl/v2/hclsyntax"
-	"github.com/hashicorp/hcl/v2/hclwrite"
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/ganglion-mesh/ganglion/intent"
@@ -78,17 +77,7 @@ var hooks = hookTable(
 		b.decodeString("limit", &r.Limit)
 		r.Limit = normalizeDurationAfter("/", r.Limit)
 	}, nil),
-	newAttributeHook("act", func(b *block, r *intent.Reflex) {
-		for i, e := range b.listElements("act") {
-			r.Act = append(r.Act, b.decodeAction(e, b.fieldPath("act")+"["+strconv.Itoa(i)+"]"))
-		}
-	}, func(s blockWriter, r intent.Reflex) {
-		var acts []hclwrite.Tokens
-		for _, a := range r.Act {
-			acts = append(acts, actionTokens(a))
-		}
-		s.body.SetAttributeRaw("act", hclwrite.TokensForTuple(acts))
-	}),
+	newAttributeHook("act", (*block).decodeActions, blockWriter.writeActions),
 	newAttributeHook("hosts", func(b *block, in *intent.Ingress) {
 		b.decodeStrings("hosts", &in.Hosts)
 		b.refuseEmpty("hosts", len(in.Hosts) == 0, "name a host, or leave it out for every host")

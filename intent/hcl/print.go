@@ -206,6 +206,21 @@ func escapeLiteral(s string) []byte {
 	return append(out, escapeLiteral(s[start:])...)
 }
 
+func (s blockWriter) writeActions(r intent.Reflex) {
+	var steps []hclwrite.Tokens
+	for _, list := range r.ActLists() {
+		var calls []hclwrite.Tokens
+		for _, a := range list {
+			calls = append(calls, actionTokens(a))
+		}
+		if len(calls) > 1 {
+			calls[0] = hclwrite.TokensForTuple(calls)
+		}
+		steps = append(steps, calls[0])
+	}
+	s.body.SetAttributeRaw("act", hclwrite.TokensForTuple(steps))
+}
+
 // actionTokens returns an action in the call syntax of a reflex: signal("web", "SIGHUP").
 func actionTokens(a intent.Action) hclwrite.Tokens {
 	rest := maps.Clone(a.Args)

@@ -222,17 +222,18 @@ app "web" {
     delay  = "5s"
   }
   reflex "slow" {
-    when      = "copy.cpu > 0.9"
-    clear     = "copy.cpu < 0.5"
-    for       = "5s"
-    clear_for = "1m"
-    max_age   = "10s"
-    act       = [throttle("web", { cpu = "50%", "for" = "5m" }), signal("web", "SIGHUP"), run("/bin/x", "a", "b", { user = "ops" })]
-    cooldown  = "1m"
-    limit     = "3/10m"
-    scope     = "copy"
-    mode      = "observe"
-    output    = "panic: \\d+"
+    when         = "copy.cpu > 0.9"
+    clear        = "copy.cpu < 0.5"
+    for          = "5s"
+    clear_for    = "1m"
+    max_age      = "10s"
+    act          = [throttle("web", { cpu = "50%", "for" = "5m" }), [signal("web", "SIGHUP"), run("/bin/x", "a", "b", { user = "ops" })]]
+    cooldown     = "1m"
+    limit        = "3/10m"
+    scope        = "copy"
+    mode         = "observe"
+    output       = "panic: \\d+"
+    local_repair = true
   }
 }
 

@@ -26,6 +26,24 @@ var positionalArgs = map[string][]string{
 	"claim":      {},
 }
 
+// decodeActions reads the list act. The actions of a nested list form one step.
+func (b *block) decodeActions(r *intent.Reflex) {
+	for _, element := range b.listElements("act") {
+		step := []hclsyntax.Expression{element}
+		if nested, ok := element.(*hclsyntax.TupleConsExpr); ok && len(nested.Exprs) > 0 {
+			step = nested.Exprs
+		}
+
+		for i, call := range step {
+			path := b.fieldPath("act") + "[" + strconv.Itoa(len(r.Act)) + "]"
+			b.fieldRanges[path] = call.Range()
+			action := b.decodeAction(call, path)
+			action.WithPrevious = i > 0
+			r.Act = append(r.Act, action)
+		}
+	}
+}
+
 // decodeAction reads a call such as signal("web", "SIGHUP") or throttle("web", { cpu = "50%" }). The first string is
 // the target, further strings are positional arguments, and a final object holds named arguments.
 func (b *block) decodeAction(e hclsyntax.Expression, path string) intent.Action {

@@ -100,6 +100,10 @@ func classifyRuleProblem(t api.ReflexTrouble) Kind {
 		return ReflexWarning
 	case t.State == reflexes.TroubleEmitted:
 		return ReflexNotice
+	case t.State == reflexes.TroubleFailed:
+		return ReflexFailed
+	case t.State == reflexes.TroubleTakenBack:
+		return ReflexTakenBack
 	case t.State == reflexes.TroubleBlind:
 		return ReflexBlind
 	case t.State == reflexes.TroubleUnable:

@@ -88,6 +88,8 @@ const (
 	ReflexGaveUp      Kind = "reflex-gave-up"
 	ReflexCommonCause Kind = "reflex-common-cause"
 	ReflexBlocked     Kind = "reflex-blocked"
+	ReflexFailed      Kind = "reflex-failed"
+	ReflexTakenBack   Kind = "reflex-taken-back"
 	ReflexBlind       Kind = "reflex-blind"
 	ReflexUnable      Kind = "reflex-unable"
 )
@@ -318,7 +320,12 @@ var Table = []TroubleDefinition{
 		Advice: "Look for a fault in something that these hosts share. See what it has tried:", Command: "reflex history {RULE}",
 	},
 	{Kind: ReflexWarning, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} reports a warning on {names}.", Advice: seeHistoryAdvice, Command: "reflex history {RULE}"},
+	{Kind: ReflexFailed, Level: Warning, Key: reflexKey, Text: "An action of reflex {RULE} has failed on {names}.", Advice: "Fix the cause. See what it has tried:", Command: "reflex history {RULE}"},
 	{Kind: ReflexBlocked, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} may not act on {names}.", Advice: "See why:", Command: "reflex history {RULE}"},
+	{
+		Kind: ReflexTakenBack, Level: Warning, Key: reflexKey, Text: "The new version of reflex {RULE} was taken back.",
+		Advice: "Correct the rule if need be, and apply it again. See what it has done:", Command: "reflex history {RULE}",
+	},
 	{
 		Kind: ReflexBlind, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} cannot read its sense on {names}.",
 		Advice: "Fix the sense, or keep the rule off these hosts by a label. On one of them, see its values:", Command: "reflex show {RULE}",

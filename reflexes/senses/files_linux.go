@@ -95,7 +95,7 @@ func (f *Files) Name() string { return "files:" + f.cfg.Target }
 
 // Vars implements Sense.
 func (f *Files) Vars() []reflexes.VarID {
-	return []reflexes.VarID{reflexes.SenseCount, reflexes.SenseSubject, reflexes.SenseAge, reflexes.SenseError}
+	return []reflexes.VarID{reflexes.SenseCount, reflexes.SenseSubject, reflexes.SenseAge, reflexes.SenseExists, reflexes.SenseError}
 }
 
 // fingerprint is the metadata that reveals a change of a file.
@@ -146,8 +146,9 @@ type fileWatchState struct {
 	batches chan inotifyBatch
 	done    chan struct{}
 
-	reportedProblem string // the last value of sense.error
-	reportedAt      time.Time
+	reportedExistence reflexes.Value
+	reportedProblem   string // the last value of sense.error
+	reportedAt        time.Time
 }
 
 type inotifyBatch struct {
@@ -179,6 +180,7 @@ func (s *fileWatchState) watchFiles(ctx context.Context) error {
 	// Emit the initial count. It shows the consumer that watching has begun, and no later change is missed.
 	s.emit([]reflexes.Reading{newReading(reflexes.SenseCount, s.target, reflexes.Int(s.count), s.cfg.Now())})
 	for {
+		s.reportExistence()
 		s.reportProblem()
 		select {
 		case <-ctx.Done():
@@ -199,6 +201,15 @@ func (s *fileWatchState) watchFiles(ctx context.Context) error {
 		case <-ageDue.C:
 			s.reportAge(s.emit, ageDue)
 		}
+	}
+}
+
+// reportExistence emits sense.exists when it has changed.
+func (s *fileWatchState) reportExistence() {
+	exists := reflexes.Bool(slices.ContainsFunc(s.cfg.Paths, func(path string) bool { return s.seen[path].exists }))
+	if exists != s.reportedExistence {
+		s.reportedExistence = exists
+		s.emit([]reflexes.Reading{newReading(reflexes.SenseExists, s.target, exists, s.cfg.Now())})
 	}
 }
 

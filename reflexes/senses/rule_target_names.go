@@ -26,6 +26,10 @@ func (n *ruleTargetNames) setDependentRules(rules []*reflexes.Rule, _ bool) {
 			names = append(names, t.Name)
 		}
 	}
+	n.setNames(names)
+}
+
+func (n *ruleTargetNames) setNames(names []string) {
 	slices.Sort(names)
 	names = slices.Compact(names)
 	n.mu.Lock()

@@ -16,8 +16,10 @@ type unitTable struct {
 type unitState struct {
 	active, sub string
 	failures    int64
-	reported    bool // the unit's state has been reported since the sensor last started
-	seen        bool // the unit is in the current listing
+	reported    bool           // the unit's state has been reported since the sensor last started
+	seen        bool           // the unit is in the current listing
+	hasRun      bool           // the unit has been seen in a state other than inactive
+	inUse       reflexes.Value // the last reading of unit.in_use; unknown unless a rule names the unit
 }
 
 // maxUnits limits how many systemd units are tracked.
@@ -28,7 +30,7 @@ func newUnitTable() *unitTable { return &unitTable{units: map[string]*unitState{
 // markAllUnitsDirty marks all units to be reported again.
 func (t *unitTable) markAllUnitsDirty() {
 	for _, u := range t.units {
-		u.reported = false
+		u.reported, u.inUse = false, reflexes.Value{}
 	}
 }
 
@@ -86,8 +88,33 @@ func (t *unitTable) updateUnit(name, active, sub string, at reflexes.Uptime, dst
 		dst = append(dst, newReading(reflexes.UnitFailures, target, reflexes.Int(u.failures), at))
 	}
 	u.active, u.sub, u.reported = active, sub, true
+	if u.hasRun = u.hasRun || active != "inactive"; active != "inactive" && u.inUse.Known() {
+		dst = t.setInUse(name, true, at, dst)
+	}
 	return dst
 }
+
+// setInUse appends a reading of unit.in_use to dst if the value has changed. The unit need not be installed.
+func (t *unitTable) setInUse(name string, inUse bool, at reflexes.Uptime, dst []reflexes.Reading) []reflexes.Reading {
+	target := reflexes.Target{Scope: reflexes.ScopeUnit, Name: name}
+	u := t.units[name]
+	if wasRemoved := u != nil && !u.seen && u.active != ""; wasRemoved {
+		u, dst = nil, appendEmptyReadings(dst, target, at, reflexes.UnitState, reflexes.UnitSub, reflexes.UnitFailures)
+	}
+	if u == nil {
+		u = &unitState{}
+		t.units[name] = u
+	}
+
+	u.seen = true
+	if value := reflexes.Bool(inUse); u.inUse != value {
+		u.inUse, dst = value, append(dst, newReading(reflexes.UnitInUse, target, value, at))
+	}
+	return dst
+}
+
+// hasRun reports whether the unit has been seen in a state other than inactive.
+func (t *unitTable) hasRun(name string) bool { return t.units[name] != nil && t.units[name].hasRun }
 
 // beginListing begins a full listing of units. removeUnlistedUnits then removes the units that were not set in between.
 func (t *unitTable) beginListing() {
@@ -120,7 +147,7 @@ func (t *unitTable) removeUnlistedUnits(at reflexes.Uptime, dst []reflexes.Readi
 	return dst
 }
 
-var unitVars = []reflexes.VarID{reflexes.UnitState, reflexes.UnitSub, reflexes.UnitFailures}
+var unitVars = []reflexes.VarID{reflexes.UnitState, reflexes.UnitSub, reflexes.UnitInUse, reflexes.UnitFailures}
 
 // unitPath is the D-Bus path prefix of systemd's unit objects.
 const unitPath = "/org/freedesktop/systemd1/unit/"

@@ -55,6 +55,15 @@ func (u *Units) Name() string { return "units" }
 // Vars implements Sense.
 func (u *Units) Vars() []reflexes.VarID { return unitVars }
 
+// setDependentRules implements dependentRulesSetter.
+func (u *Units) setDependentRules(rules []*reflexes.Rule, _ bool) {
+	var names []string
+	for _, r := range rules {
+		names = append(names, r.Units()...)
+	}
+	u.setNames(names)
+}
+
 // reset implements resettable.
 func (u *Units) reset() { u.table.reset() }
 
@@ -228,19 +237,9 @@ func (u *unitWatchState) listUnits(ctx context.Context) error {
 		u.readings = u.table.updateUnit(row.Name, row.Active, row.Sub, at, u.readings)
 	}
 
-	// A unit that a rule names may be missing from the listing because it is an alias, or is not loaded.
 	u.aliases = map[string][]string{}
 	for _, name := range u.currentNames() {
-		if !u.table.isUnlisted(name) {
-			continue
-		}
-		if loaded := u.resolveUnitAlias(ctx, name); loaded != name && !u.table.isUnlisted(loaded) {
-			u.aliases[loaded] = append(u.aliases[loaded], name)
-			active, sub := u.table.state(loaded)
-			u.readings = u.table.updateUnit(name, active, sub, at, u.readings)
-		} else if u.isInstalled(ctx, name) {
-			u.readings = u.table.updateUnit(name, "inactive", "dead", at, u.readings)
-		}
+		u.lookUpNamedUnit(ctx, name, at)
 	}
 
 	u.readings = u.table.removeUnlistedUnits(at, u.readings)
@@ -249,6 +248,48 @@ func (u *unitWatchState) listUnits(ctx context.Context) error {
 		u.handleSignal(s)
 	}
 	return nil
+}
+
+// lookUpNamedUnit reports whether a unit that a rule names is in use. The unit may be missing from the listing because it is
+// an alias, or is not loaded; then its state is reported too.
+func (u *unitWatchState) lookUpNamedUnit(ctx context.Context, name string, at reflexes.Uptime) {
+	if u.table.isUnlisted(name) {
+		if loaded := u.resolveUnitAlias(ctx, name); loaded != name && !u.table.isUnlisted(loaded) {
+			u.aliases[loaded] = append(u.aliases[loaded], name)
+			active, sub := u.table.state(loaded)
+			u.readings = u.table.updateUnit(name, active, sub, at, u.readings)
+		}
+	}
+
+	isLoaded := !u.table.isUnlisted(name)
+	inUse := isLoaded && u.table.units[name].active != "inactive"
+	if !inUse {
+		fileState := u.fileState(ctx, name)
+		if !isLoaded && fileState != "" {
+			u.readings = u.table.updateUnit(name, "inactive", "dead", at, u.readings)
+		}
+		switch fileState {
+		case "":
+			inUse = isLoaded // a unit without a file, such as a mount
+		case "masked", "masked-runtime":
+		case "disabled":
+			inUse = u.table.hasRun(name) || isLoaded && u.hasRunSinceBoot(ctx, name)
+		default:
+			inUse = true
+		}
+	}
+	u.readings = u.table.setInUse(name, inUse, at, u.readings)
+}
+
+// hasRunSinceBoot reports whether systemd remembers a start of the unit. It forgets a disabled unit that has ended well.
+func (u *unitWatchState) hasRunSinceBoot(ctx context.Context, name string) bool {
+	var path dbus.ObjectPath
+	if u.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"GetUnit", 0, name).Store(&path) != nil {
+		return false
+	}
+	var startedAt uint64
+	call := u.conn.Object(pid1.Name, path).CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0, pid1.Unit, "InactiveExitTimestampMonotonic")
+	return call.Store(&startedAt) == nil && startedAt > 0
 }
 
 // resolveUnitAlias resolves an alias to the primary name of the loaded unit, which is the only name that systemd's ListUnits
@@ -264,10 +305,11 @@ func (u *unitWatchState) resolveUnitAlias(ctx context.Context, name string) stri
 	return name
 }
 
-// isInstalled reports whether a unit is installed. It avoids loading the unit, because systemd would unload it again at
-// once and signal that.
-func (u *unitWatchState) isInstalled(ctx context.Context, name string) bool {
-	return u.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"GetUnitFileState", 0, name).Err == nil
+// fileState returns the state of a unit's file, such as "enabled", or "" if the unit is not installed. It avoids loading the
+// unit, because systemd would unload it again at once and signal that.
+func (u *unitWatchState) fileState(ctx context.Context, name string) (state string) {
+	_ = u.conn.Object(pid1.Name, pid1.Manager).CallWithContext(ctx, pid1.OfManager+"GetUnitFileState", 0, name).Store(&state)
+	return state
 }
 
 // applySignalsBefore applies the queued D-Bus signals that systemd sent before the reply with the given sequence number, and

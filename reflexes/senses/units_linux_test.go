@@ -183,6 +183,24 @@ func TestUnitsNotLoaded(t *testing.T) {
 	if v, ok := last(e.all(), reflexes.UnitState, "ghost.service"); ok {
 		t.Errorf("a unit that is not there is %v", v)
 	}
+	e.waitFor(reflexes.UnitInUse, "ghost.service", is(reflexes.Bool(false)))
+	e.waitFor(reflexes.UnitInUse, "web.service", is(reflexes.Bool(true)))
+}
+
+func TestDisabledUnitIsInUseOnceItHasRun(t *testing.T) {
+	p := newFakePID1(t)
+	sense := must[*Units](t)(NewUnits(UnitsConfig{Now: bootNow, Socket: p.socket}))
+	sense.setDependentRules(rulesAbout(t, "unit.state == 'inactive'", "unit:web.service"), false)
+	e := listen(t, sense)
+	defer e.stop() // before the connection ends
+	p.answer("Ping")
+	p.answer("ListUnits", []unitRow{})
+	p.refuse("GetUnit", "org.freedesktop.systemd1.NoSuchUnit")
+	p.answer("GetUnitFileState", "disabled")
+	e.waitFor(reflexes.UnitInUse, "web.service", is(reflexes.Bool(false)))
+
+	p.changed("web_2eservice", "active")
+	e.waitFor(reflexes.UnitInUse, "web.service", is(reflexes.Bool(true)))
 }
 
 // TestUnitsAlias: PID 1 lists a unit by one name, and a rule names it by another.

@@ -94,7 +94,7 @@ func (u *UserSenses) passOnReaders() {
 
 // readersOf returns the rules that read a sensor. The caller holds mu.
 func (u *UserSenses) readersOf(s SingleTargetSense) []*reflexes.Rule {
-	return slices.DeleteFunc(slices.Clone(u.readers), func(r *reflexes.Rule) bool { return !r.AppliesTo(s.Target()) })
+	return slices.DeleteFunc(slices.Clone(u.readers), func(r *reflexes.Rule) bool { return !r.ReadsSense(s.Target().Name) })
 }
 
 func (u *UserSenses) notifyChanged() {
@@ -130,7 +130,7 @@ func (u *UserSenses) Name() string { return "own" }
 func (u *UserSenses) Vars() []reflexes.VarID {
 	return []reflexes.VarID{
 		reflexes.SenseOK, reflexes.SenseValue, reflexes.SenseText, reflexes.SenseStatus, reflexes.SenseError,
-		reflexes.SenseSubject, reflexes.SenseCount, reflexes.SenseAge,
+		reflexes.SenseSubject, reflexes.SenseCount, reflexes.SenseAge, reflexes.SenseExists,
 	}
 }
 
@@ -186,6 +186,27 @@ func (u *UserSenses) startSense(ctx context.Context, s SingleTargetSense, emit E
 		cancel()
 		running.Wait()
 	}
+}
+
+// ReadOnce runs a sense until it has reported each of its variables that is no event, or until ctx ends.
+func ReadOnce(ctx context.Context, s SingleTargetSense) (readings []reflexes.Reading, err error) {
+	if setter, ok := s.(dependentRulesSetter); ok {
+		setter.setDependentRules(nil, true)
+	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+
+	awaited := nonEventVars(s.Vars())
+	err = s.Run(ctx, func(taken []reflexes.Reading) {
+		readings = append(readings, taken...)
+		for _, r := range taken {
+			awaited = slices.DeleteFunc(awaited, func(id reflexes.VarID) bool { return id == r.Var })
+		}
+		if len(awaited) == 0 {
+			stop()
+		}
+	})
+	return readings, err
 }
 
 // nonEventVars filters out the variables that count or describe events. The remaining ones become Unknown while their sensor

@@ -59,6 +59,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             os.kill(os.getpid(), signal.SIGSTOP)
         elif illness == "leak":
             held.append(b"x" * (80 << 20))
+        elif illness == "open":
+            held.extend(open(os.devnull) for _ in range(200))
         elif illness == "crash":
             open(crashes, "w").close()
             os._exit(1)

@@ -64,7 +64,7 @@ func schemaOfHCLBlock(t reflect.Type) *valueSchema {
 		switch kind := t.Field(f.Index).Type.Kind(); {
 		case f.Label || f.Derived:
 		case t == reflect.TypeFor[intent.Reflex]() && f.Key == "act":
-			all[f.Key] = listOf(text).replacedOnMerge()
+			all[f.Key] = listOf(text.withShortSyntax((*document).joinNestedActions)).replacedOnMerge()
 		case f.Block != nil:
 			all[f.Key] = schemaOfHCLBlock(f.Block)
 		case t == reflect.TypeFor[intent.Dump](), f.Key == "command" && (t == reflect.TypeFor[intent.Check]() || t == reflect.TypeFor[intent.Verify]()):
@@ -80,6 +80,20 @@ func schemaOfHCLBlock(t reflect.Type) *valueSchema {
 		}
 	}
 	return schemaAllowingEmptyBlocks(all)
+}
+
+// joinNestedActions turns a nested list of a reflex's actions into one text, which is that list in HCL.
+func (d *document) joinNestedActions(n *Node) {
+	var calls []string
+	for _, item := range n.Items {
+		if !item.Scalar {
+			return
+		}
+		calls = append(calls, item.Text)
+	}
+	if calls != nil {
+		n.setValue(&Node{Scalar: true, Text: "[" + strings.Join(calls, ", ") + "]"})
+	}
 }
 
 // schemaAllowingEmptyBlocks returns the schema of a mapping with fixed keys. A key without a value, such as "mirror:", means

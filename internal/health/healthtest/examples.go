@@ -69,6 +69,8 @@ func breakReflex(in *health.Input, kind health.Kind) {
 		health.ReflexGaveUp:      {State: reflexes.TroubleGaveUp},
 		health.ReflexCommonCause: {State: reflexes.TroubleCommonCause},
 		health.ReflexBlocked:     {State: reflexes.TroubleBlocked},
+		health.ReflexFailed:      {State: reflexes.TroubleFailed},
+		health.ReflexTakenBack:   {State: reflexes.TroubleTakenBack},
 		health.ReflexBlind:       {State: reflexes.TroubleBlind},
 		health.ReflexUnable:      {State: reflexes.TroubleUnable},
 	}[kind]

@@ -36,6 +36,9 @@ func initCommand(c *cli) *cobra.Command {
 			return c.printJSON(resp)
 		}
 		printJoinCommand(c, resp)
+		if resp.NoHostBlocks {
+			fmt.Fprint(c.errs, hostBlocksHint)
+		}
 		return nil
 	}
 	return cmd
@@ -84,10 +87,18 @@ func joinCommand(c *cli) *cobra.Command {
 			return c.printJSON(resp)
 		}
 		fmt.Fprintf(c.out, "Host %s is in mesh %s.\n", resp.Host, resp.Name)
+		if resp.NoHostBlocks {
+			fmt.Fprint(c.errs, hostBlocksHint)
+		}
 		return nil
 	}
 	return cmd
 }
+
+const hostBlocksHint = `
+To let this host take host blocks and reflexes with local_repair, write
+allow_host_blocks = true into /etc/ganglion/agent.hcl, and restart its agent.
+`
 
 const joinLong = `Enrol this host through any member of a mesh.
 

@@ -103,12 +103,12 @@ func TestProjectAnnouncesItsRisks(t *testing.T) {
 }
 
 func TestComposeDeclaresSchedulesReflexesAndTheIngress(t *testing.T) {
-	const rule = `{when: "host.memory.available_ratio < 0.05", act: ['restart("web")', 'emit("short", "critical")']}`
+	const rule = `{when: "host.memory.available_ratio < 0.05", act: [['run("/bin/dump")', 'restart("web")'], 'emit("short", "critical")'], local_repair: yes}`
 	dir := composeDir(t, "shop", service("web", `x-ganglion: {reflex: {loop: {when: "exit.count_10m >= 5", act: ["stop()"]}}}`)+
 		"  report: {image: site, x-ganglion: {schedule: '@daily'}}\n"+
 		"x-ganglion: {ingress: {trusted_proxies: [10.0.0.0/8]}, reflex: {shed: "+rule+"}}\n")
 	got := invocation{}.run(t, "compose", dir)
-	for _, text := range []string{`"@daily"`, `reflex "loop"`, `reflex "shop-shed"`, `restart("shop-web")`, `["10.0.0.0/8"]`} {
+	for _, text := range []string{`"@daily"`, `reflex "loop"`, `reflex "shop-shed"`, `[[run("/bin/dump"), restart("shop-web")], emit`, `local_repair = true`, `["10.0.0.0/8"]`} {
 		if !strings.Contains(got.out, text) {
 			t.Errorf("the HCL lacks %s: %+v", text, got)
 		}

@@ -22,8 +22,8 @@ func reflexCommand(c *cli) *cobra.Command {
 		Args: cobra.ArbitraryArgs,
 		RunE: helpOrUnknown,
 	}
-	cmd.AddCommand(reflexListCommand(c), reflexShowCommand(c), reflexVarsCommand(c), reflexHistoryCommand(c), reflexTestCommand(c),
-		reflexMuteCommand(c), reflexUnmuteCommand(c), reflexResetCommand(c))
+	cmd.AddCommand(reflexListCommand(c), reflexShowCommand(c), reflexVarsCommand(c), reflexHistoryCommand(c), reflexTryCommand(c),
+		reflexTestCommand(c), reflexMuteCommand(c), reflexUnmuteCommand(c), reflexResetCommand(c))
 	return cmd
 }
 
@@ -54,7 +54,7 @@ the reflexes on this host and their state, and needs no leader.`,
 		t := newTable("NAME", "APP", "MODE", "SCOPE", "WHEN", "ACT", "LIMIT", "STAGE")
 		t.noTruncate = f.isWide()
 		for _, r := range list {
-			t.addRow(r.Name, orDash(r.App), r.Mode, r.Scope, truncateUnlessWide(r.When, 60, f.isWide()), truncateUnlessWide(strings.Join(r.Act, ", "), 40, f.isWide()), orDash(r.Limit), truncateUnlessWide(orDash(textfile.OneLine(r.Stage)), 50, f.isWide()))
+			t.addRow(r.Name, orDash(r.App), r.Mode, r.Scope, truncateUnlessWide(r.When, 60, f.isWide()), truncateUnlessWide(textfile.OneLine(strings.Join(r.Act, ", ")), 40, f.isWide()), orDash(r.Limit), truncateUnlessWide(orDash(textfile.OneLine(r.Stage)), 50, f.isWide()))
 		}
 		c.printTable(t)
 		return nil
@@ -133,11 +133,14 @@ or APP/NAME. No leader is needed.`,
 }
 
 func showReflex(c *cli, r api.LocalReflex) {
-	d := r.Declared
+	d, consent := r.Declared, ""
+	if d.LocalRepair {
+		consent = "local_repair"
+	}
 	fmt.Fprintln(c.out, c.colour(c.outIsTerminal, bold, api.RuleName(r.Name, r.App)))
 	for _, line := range [][2]string{
 		{"when", d.When}, {"for", durationOrEmpty(d.For)}, {"clear", d.Clear}, {"clear_for", durationOrEmpty(d.ClearFor)}, {"max_age", durationOrEmpty(d.MaxAge)},
-		{"act", strings.Join(r.Act, ", ")}, {"cooldown", durationOrEmpty(d.Cooldown)}, {"limit", r.Limit}, {"scope", r.Scope}, {"mode", r.Mode}, {"class", r.Class},
+		{"act", textfile.OneLine(strings.Join(r.Act, ", "))}, {"cooldown", durationOrEmpty(d.Cooldown)}, {"limit", r.Limit}, {"scope", r.Scope}, {"mode", r.Mode}, {"consent", consent},
 		{"stage", textfile.OneLine(r.Stage)}, {"error", textfile.OneLine(r.Error)},
 	} {
 		if line[1] != "" {
@@ -158,7 +161,11 @@ func showReflex(c *cli, r api.LocalReflex) {
 			fmt.Fprintf(c.out, "    %s\n", line)
 		}
 		for _, v := range x.Facts {
-			fmt.Fprintf(c.out, "    %s = %s, %s ago\n", v.Var, v.Value, millisText(v.AgeMS))
+			line := factText(v)
+			if v.Value.Known() {
+				line += ", " + millisText(v.AgeMS) + " ago"
+			}
+			fmt.Fprintf(c.out, "    %s\n", line)
 		}
 	}
 	if len(r.Targets) == 0 && r.Error == "" {

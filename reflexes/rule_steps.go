@@ -1,0 +1,153 @@
+package reflexes
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/internal/lib/hostconfig"
+)
+
+// SystemdUnitOfStep returns the systemd unit that a step acts on, or "": the one that the action names, or else
+// the one that the rule is about.
+func (r *Rule) SystemdUnitOfStep(step *Rung) string {
+	if step.unit == "" && r.Scope == ScopeUnit && step.op.onApp && step.Do.Op != "evict" && step.Do.Target == "" {
+		return r.pattern
+	}
+	return step.unit
+}
+
+// actsOnApp reports whether a step acts on copies.
+func (r *Rule) actsOnApp(step *Rung) bool { return step.op.onApp && r.SystemdUnitOfStep(step) == "" }
+
+// resolveSteps works out what each of the rule's actions acts on, and whether the action is local or mesh-wide.
+func (b *ruleBuilder) resolveSteps() {
+	r := b.rule
+	for i := range r.Rungs {
+		step := &r.Rungs[i]
+		for _, part := range step.Parts() {
+			b.resolveReach(part)
+			b.checkMeshWideAction(part)
+			b.resolveApp(part)
+		}
+		if step.parts != nil {
+			step.takeProperties(r.actsOnApp)
+			b.checkNestedList(step)
+		}
+		r.class = max(r.class, step.op.class)
+	}
+}
+
+// resolveReach makes an action mesh-wide if it acts on a systemd unit, or runs a command as a named user.
+func (b *ruleBuilder) resolveReach(step *Rung) {
+	r := b.rule
+	step.unit, _ = step.Do.Unit()
+	if unit := r.SystemdUnitOfStep(step); unit != "" {
+		// The mesh does not know what depends on the unit.
+		step.op.class, step.op.durable = ClassB, true
+		if step.unit != "" {
+			if err := hostconfig.CheckUnits([]string{unit}); err != nil {
+				b.fail(r.fieldPathOfStep(step)+".target", "%v", err)
+			}
+		} else if strings.Contains(unit, "*") {
+			b.fail(r.fieldPathOfStep(step), "%s() of a unit needs its name, as in scope = \"unit:nginx.service\"", step.Do.Op)
+		}
+		if !slices.Contains(r.units, unit) {
+			r.units = append(r.units, unit)
+		}
+	}
+	if step.Do.Op == "run" && step.Do.Args["user"] != "" {
+		step.op.class = ClassB // another user, perhaps root, could reboot the host
+	}
+}
+
+// resolveApp finds the app or copy that an action is aimed at.
+func (b *ruleBuilder) resolveApp(step *Rung) {
+	r := b.rule
+	if !step.op.onApp || step.unit != "" {
+		return
+	}
+
+	path := r.fieldPathOfStep(step) + ".target"
+	step.app = step.Do.Target
+	scopeIsTarget := r.Scope == ScopeCopy || r.Scope == ScopeApp || r.Scope == ScopeUnit
+	switch {
+	case step.app == "" && !scopeIsTarget:
+		if step.app = r.App; step.app == "" {
+			b.fail(path, "%s needs an app here, as in %s(\"web\")", step.Do.Op, step.Do.Op)
+		}
+	case step.Do.Op == "evict" && step.app == "" && r.Scope == ScopeUnit:
+		b.fail(path, "a unit is on its host alone; evict needs an app, as in evict(\"web\")")
+	case step.app != "" && r.App != "" && step.app != r.App && !strings.HasPrefix(step.app, r.App+"/"):
+		b.fail(path, "a reflex of app %s cannot act on %.60s; declare it outside of the app", r.App, step.app)
+	}
+	step.restartsExitedCopy = step.Do.Op == "restart" && slices.Equal(r.edgeCounters, []VarID{ExitCount}) &&
+		(step.app == "" || r.Scope == ScopeCopy && step.app == r.pattern)
+}
+
+// checkMeshWideAction checks that a mesh-wide action fits the rule's scope and condition.
+func (b *ruleBuilder) checkMeshWideAction(step *Rung) {
+	r, path := b.rule, b.rule.fieldPathOfStep(step)+".op"
+	if step.op.leased && len(r.edgeCounters) > 0 {
+		b.fail(path, "%s lasts until the incident ends, and %s is an instant; write a condition that holds for as long", step.Do.Op, r.edgeCounters[0])
+	}
+	if r.Scope == ScopePeer && step.op.class == ClassB && !step.op.leased {
+		what := step.Do.Op
+		if what == "run" {
+			what = "run as user " + step.Do.Args["user"]
+		}
+		b.fail(path, "%s is not done for what one host sees of another, because there is no second witness; only claim() is allowed, because the mesh must grant its lease", what)
+	}
+	if step.Do.Op == "drain_self" && r.App != "" {
+		b.fail(path, "drain_self empties the whole host, not only of app %s; declare the reflex outside of the app, or evict()", r.App)
+	}
+	if r.LocalRepair && isDoneByLeader(step) {
+		b.fail(path, "%s needs the leader, so it is no local repair; put it into a reflex without local_repair", step.Do.Op)
+	}
+}
+
+// isDoneByLeader reports whether an action is a request to the leader, such as evict.
+func isDoneByLeader(step *Rung) bool { return operations[step.Do.Op].class == ClassB }
+
+// checkNestedList refuses the actions that cannot share a step, because the safeguards judge a step as one action.
+func (b *ruleBuilder) checkNestedList(step *Rung) {
+	r := b.rule
+	appOf := func(part *Rung) string {
+		pattern, _ := r.targetPatternOfStep(part)
+		return pattern
+	}
+	for _, part := range step.parts {
+		switch path := r.fieldPathOfStep(part); {
+		case isDoneByLeader(part):
+			b.fail(path, "%s is a request to the leader; make it a step of its own", part.Do.Op)
+		case r.actsOnApp(part) && appOf(part) != appOf(step):
+			b.fail(path, "%s and %s act on different apps; write one reflex for each", part, actionText(step.Do))
+		}
+	}
+}
+
+// WithoutStepsAbove returns the rule as it runs on a host where its actions of a wider reach than keep are not allowed, for
+// the given reason. The rule still watches its condition, and its notifications move to the next step that remains.
+func (r *Rule) WithoutStepsAbove(keep ActionClass, why string) *Rule {
+	reduced := *r
+	reduced.Rungs, reduced.class, reduced.cannotAct = nil, ClassTell, why
+	reduced.Hash += "-" + keep.String() // the stored position in the list of steps does not carry over
+
+	alerts := Rung{op: operations["emit"]}
+	for _, step := range r.Rungs {
+		alerts.Tell = append(alerts.Tell, slices.DeleteFunc(slices.Clone(step.Tell), isCordon)...)
+		if step.op.class == ClassTell || step.op.class > keep {
+			continue
+		}
+		step.Tell, alerts.Tell = alerts.Tell, nil
+		step.text = step.formatActions()
+		reduced.Rungs, reduced.class = append(reduced.Rungs, step), step.op.class
+	}
+	if alerts.text = alerts.formatActions(); alerts.Tell != nil || reduced.Rungs == nil {
+		reduced.Rungs = append(reduced.Rungs, alerts)
+	}
+
+	if reduced.class == ClassTell {
+		reduced.limit, reduced.cooldown = notifyLimit, min(r.cooldown, defaultCooldown)
+	}
+	return &reduced
+}
