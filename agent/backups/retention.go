@@ -32,7 +32,12 @@ func expiredSnapshots(state *topology.State, target string, list []restic.Snapsh
 			keep = restic.RetentionPolicy{Last: 10, Hourly: 24}
 		}
 		expired := expiredInSeries(state, keep, ownSnapshots(state, ownMeshIDs, snapshots), now)
-		out = append(out, exceptProved(state, key.Name, expired, snapshots)...)
+		var copyKey topology.CopyKey
+		if copyKey.UnmarshalText([]byte(key.Name)) == nil {
+			app, _ := state.App(copyKey.App)
+			expired = exceptOverwritten(app.Overwritten, exceptProved(state, copyKey, expired, snapshots), snapshots, now)
+		}
+		out = append(out, expired...)
 	}
 	slices.SortFunc(out, func(a, b restic.Snapshot) int { return a.Taken.Compare(b.Taken) })
 	return out
@@ -52,11 +57,7 @@ func expiredInSeries(state *topology.State, keep restic.RetentionPolicy, series 
 
 // exceptProved takes the last backup that has passed its proof out of the expired snapshots of a copy's series. While a proof
 // runs it also takes out all later ones, because that proof may make any of them the last to have passed.
-func exceptProved(state *topology.State, copyName string, expired, series []restic.Snapshot) []restic.Snapshot {
-	var key topology.CopyKey
-	if key.UnmarshalText([]byte(copyName)) != nil {
-		return expired
-	}
+func exceptProved(state *topology.State, key topology.CopyKey, expired, series []restic.Snapshot) []restic.Snapshot {
 	app, _ := state.App(key.App)
 	proved := app.BackupVerification(key.N).Passed.Snapshot
 	proving := slices.ContainsFunc(state.RunningBackupVerifications(), func(o topology.OneOff) bool { return o.App == key.App && o.N == key.N })
@@ -66,6 +67,24 @@ func exceptProved(state *topology.State, copyName string, expired, series []rest
 		provedAt = series[i].Taken
 	}
 	return slices.DeleteFunc(expired, func(s restic.Snapshot) bool { return s.ID == proved || proving && !s.Taken.Before(provedAt) })
+}
+
+// overwrittenKeptFor is how long the backup from before the load of a dump stays. Other restores keep the former data as long.
+const overwrittenKeptFor = 7 * 24 * time.Hour
+
+// exceptOverwritten takes the last backup before each recent load of a dump out of the expired snapshots of a series. It also
+// takes out the next one, because the leader's clock dates the load, and that of another host the backup.
+func exceptOverwritten(loadsAtMS []int64, expired, series []restic.Snapshot, now time.Time) []restic.Snapshot {
+	series = slices.SortedFunc(slices.Values(series), func(a, b restic.Snapshot) int { return a.Taken.Compare(b.Taken) })
+	for _, ms := range loadsAtMS {
+		if loaded := time.UnixMilli(ms); now.Sub(loaded) < overwrittenKeptFor {
+			next, _ := slices.BinarySearchFunc(series, loaded, func(s restic.Snapshot, t time.Time) int { return s.Taken.Compare(t) })
+			for _, kept := range series[max(next-1, 0):min(next+1, len(series))] {
+				expired = slices.DeleteFunc(expired, func(s restic.Snapshot) bool { return s.ID == kept.ID })
+			}
+		}
+	}
+	return expired
 }
 
 // retentionPolicyOf returns the retention policy for the backups of a copy, or of the mesh's state, in the given target. If

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/consensus/topology/topologytest"
@@ -76,6 +77,33 @@ func TestCommandOnFilesNeedsLevel10(t *testing.T) {
 		err := topology.ThisRelease().CheckCommand(put, topology.RepairLevel)
 		if errors.As(err, new(*topology.FeatureTooNewError)) != filesOnly {
 			t.Errorf("files_only = %t at level 9: %v", filesOnly, err)
+		}
+	}
+}
+
+func TestRetentionSparesTheDumpFromBeforeALoad(t *testing.T) {
+	db := savedApp("db", "a", intent.Keep{Last: 1})
+	db.Volumes["data"].Backup.Dump = &intent.Dump{Command: []string{"dump"}, Restore: []string{"load"}}
+	db.Ports = map[string]intent.Port{"pg": {Peers: true}, "primary": {Of: "pg"}}
+	db.Checks = []intent.Check{{Type: intent.CheckTCP, Port: "pg", Selects: "primary"}}
+	w := targetWorld(t, db)
+	w.Enrol("h1")
+	w.Must(topology.Command{Place: &topology.UpdatePlacements{Put: []topology.Placement{{App: "db", Host: "h1", Version: w.App("db").Version}}}})
+
+	var list []restic.Snapshot
+	for n := range 6 {
+		list = append(list, snapshotOf(w.State, "main", "db/0", n))
+	}
+	loaded := list[2].Taken.Add(time.Second / 2)
+	w.Must(topology.Command{At: loaded.UnixMilli(), BeginOneOff: &topology.OneOff{App: "db", Host: "h1", Load: topology.Load{Target: "a", Snapshot: "0"}}})
+
+	for days, want := range map[time.Duration]string{6: "[0 1 4]", 8: "[0 1 2 3 4]"} {
+		var removed []string
+		for _, s := range expiredSnapshots(w.State, "a", list, loaded.Add(days*24*time.Hour)) {
+			removed = append(removed, s.ID)
+		}
+		if fmt.Sprint(removed) != want {
+			t.Errorf("after %d days, %v are removed, want %s", days, removed, want)
 		}
 	}
 }

@@ -1,6 +1,10 @@
 package topology
 
-import "github.com/ganglion-mesh/ganglion/intent"
+import (
+	"slices"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+)
 
 // Load identifies a database dump to import into a replicated app (peers = true). The dump is imported into one running
 // copy. The database's own replication then carries it to the others.
@@ -57,6 +61,17 @@ func (s *State) checkCanImportDump(task OneOff, app App, host Host) *Rejected {
 		return reject(RejectConflict, "restore %s: host %s is a worker, and must not get the credentials of a backup target", task.App, host.Name)
 	}
 	return nil
+}
+
+// maxOverwritten bounds App.Overwritten.
+const maxOverwritten = 16
+
+// recordOverwrite notes that a load begins. The backup before it is then the only copy of the rows that the load replaces.
+func (ed *oneOffEditor) recordOverwrite(app string) {
+	e, _ := ed.state.apps.Get([]byte(app))
+	next := e.App
+	next.Overwritten = append(slices.Clone(next.Overwritten[max(0, len(next.Overwritten)+1-maxOverwritten):]), ed.tx.proposedAtMS)
+	ed.state.apps = insert(ed.state.apps, app, newAppEntry(next, e))
 }
 
 func (ed *oneOffEditor) recordDumpImportResult(task OneOff, failure string) {

@@ -322,7 +322,7 @@ var features = []Feature{
 	{Level: BatchLevel, Name: "a nested list of actions", Fields: []string{"intent.Action.WithPrevious"}},
 	{Level: BatchLevel, Name: "this form of a condition or a command of a reflex", Fields: []string{"topology.PutIntents.RuleForms"}},
 	{Level: BatchLevel, Name: "verify.command with files_only", Fields: []string{"topology.PutIntents.FileTests", "topology.ProofResult.FilesTested"}},
-	{Level: BatchLevel, Fields: []string{"topology.Proof.Skipped", "topology.App.FailedBackups"}},
+	{Level: BatchLevel, Fields: []string{"topology.Proof.Skipped", "topology.App.FailedBackups", "topology.App.Overwritten"}},
 	{Level: BatchLevel, Fields: []string{"topology.Command.Batch"}},
 	{Level: BatchLevel, Name: "tree of a sense", Fields: []string{"intent.Sense.Tree"}},
 }

@@ -95,6 +95,8 @@ type App struct {
 	Proofs []Proof `json:"proofs,omitempty"`
 	// FailedBackups has the ids of the latest backups whose last verification has failed, oldest first.
 	FailedBackups []string `json:"failed_backups,omitempty"`
+	// Overwritten has the times at which the latest loads of a dump into the running app began, in Unix milliseconds.
+	Overwritten []int64 `json:"overwritten,omitempty"`
 	// Loaded is the outcome of the last restore of a dump into the running app.
 	Loaded LoadResult `json:"loaded,omitzero"`
 

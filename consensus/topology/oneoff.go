@@ -67,6 +67,9 @@ func (ed *oneOffEditor) begin(o OneOff) *Rejected {
 		ed.homes.recordDataHost(p, nil)
 		ed.homes.assignHostToVolumeOwners(p)
 	}
+	if o.IsDumpImport() && ed.state.level >= BatchLevel {
+		ed.recordOverwrite(o.App)
+	}
 	ed.state.oneOffs = append(slices.Clone(ed.state.oneOffs), o)
 	ed.tx.changedHosts[o.Host], ed.tx.changed = true, true
 	return nil

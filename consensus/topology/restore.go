@@ -69,7 +69,7 @@ func (r Restore) WithoutObsoletePlacements(present *State, obs Observations) Res
 		r.Apps[i].Placed = 0 // reset, because the hosts may have changed since the snapshot
 		r.Apps[i].Loaded = LoadResult{}
 		if present.level < BatchLevel {
-			r.Apps[i].Proofs, r.Apps[i].FailedBackups = nil, nil
+			r.Apps[i].Proofs, r.Apps[i].FailedBackups, r.Apps[i].Overwritten = nil, nil, nil
 		}
 	}
 	return r
@@ -268,7 +268,7 @@ func (ed *restorer) restoreDeleted(saved App) *Rejected {
 	next.Homes = withoutMirrorHosts(saved.Homes) // the mirrors were given up when the app was deleted
 	next.Stopped, next.StoppedCopies = saved.Stopped, saved.StoppedCopies
 	if ed.state.level >= BatchLevel { // retention and restores need to know which backups have passed and failed
-		next.Proofs, next.FailedBackups = slices.Clone(saved.Proofs), saved.FailedBackups
+		next.Proofs, next.FailedBackups, next.Overwritten = slices.Clone(saved.Proofs), saved.FailedBackups, saved.Overwritten
 		for i := range next.Proofs {
 			next.Proofs[i].ID = 0 // it is an index of another log
 		}
