@@ -21,19 +21,23 @@ func (e *exchange) chooseCopy(p *pool) choice {
 	return e.nextCopy(p)
 }
 
-// nextCopy returns the next untried copy in round-robin order. It passes over copies that are ejected, have just failed a
-// dial, or share a host with a copy that the request has tried. It returns one of those only if no other is left.
+// nextCopy returns the substitute of a sticky client, or else the next untried copy in round-robin order. It passes over
+// copies that are ejected, have just failed a dial, or share a host with a copy that the request has tried. It returns one of
+// those only if no other is left.
 func (e *exchange) nextCopy(p *pool) choice {
 	if p == nil {
 		return choice{}
 	}
 	now, rotation := time.Now(), p.backends
+	if b := e.substituteCopy(p, now); b != nil {
+		return choice{backend: b}
+	}
 	if len(p.withSpares) > len(p.backends) && slices.ContainsFunc(p.backends, func(b backend) bool { return b.health.needsHelp() }) {
 		rotation = p.withSpares
 	}
 
 	var neighbour, outlier, avoided *backend
-	turn, n := e.takeTurn(p, rotation), uint32(len(rotation))
+	turn, n := p.turn.Add(1), uint32(len(rotation))
 	for i := range n {
 		b := &rotation[(turn%n+i)%n]
 		if e.hasTried(b) {

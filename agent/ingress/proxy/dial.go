@@ -38,6 +38,12 @@ func (e *endpoint) dial() (net.Conn, error) {
 
 func (e *endpoint) avoid() { e.avoidUntil.Store(new(time.Now().Add(avoidTime))) }
 
+// isAvoided reports whether a dial has failed within avoidTime.
+func (e *endpoint) isAvoided(now time.Time) bool {
+	until := e.avoidUntil.Load()
+	return until != nil && now.Before(*until)
+}
+
 // allowRequest reports whether the endpoint may get a request. After a failed dial it admits none for avoidTime, and then one as a
 // probe.
 func (e *endpoint) allowRequest() bool {

@@ -32,25 +32,30 @@ func (e *exchange) stickyCopy(p *pool) *backend {
 	return &p.all[i]
 }
 
-// takeTurn returns the position in the rotation at which the search for a copy begins. A sticky client that has lost its copy
-// begins at the other copy that has the highest hash with its address and cookies. So its parallel requests reach one new
-// copy, also if the old one leaves the rotation meanwhile.
-func (e *exchange) takeTurn(p *pool, rotation []backend) (turn uint32) {
+// substituteCopy returns the new copy of a sticky client that has lost its own, or nil. That is the copy in service whose hash
+// with the client's address and cookies is the highest. So parallel requests reach one copy, whatever becomes of the old one
+// meanwhile, and whichever of them fail.
+func (e *exchange) substituteCopy(p *pool, now time.Time) (substitute *backend) {
 	if !e.sticky {
-		return p.turn.Add(1)
+		return nil
 	}
 	lost, err := e.request.Cookie(p.cookie)
 	if err != nil {
-		return p.turn.Add(1)
+		return nil
 	}
 
 	highest := ""
-	for i, b := range rotation {
-		if hash := cookieID(fmt.Sprint(e.from.client, e.request.Header["Cookie"], b.id)); b.id != lost.Value && hash > highest {
-			turn, highest = uint32(i), hash
+	for i := range p.backends {
+		b := &p.backends[i]
+		s, ejected := p.verdictOn(b, now)
+		if b.id == lost.Value || e.hasTried(b) || e.hasTriedHostOf(b) || b.isAvoided(now) || ejected && s.hasSeveralClients() {
+			continue
+		}
+		if hash := cookieID(fmt.Sprint(e.from.client, e.request.Header["Cookie"], b.id)); hash > highest {
+			substitute, highest = b, hash
 		}
 	}
-	return turn
+	return substitute
 }
 
 // failsClient reports whether a sticky client must leave its copy, and so lose its session. The copy must have failed this

@@ -5,26 +5,34 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
 )
 
-func TestDisplacedClientGoesToOneCopyWhileTheTableChanges(t *testing.T) {
-	var before []backend
+func TestDisplacedClientGoesToOneCopy(t *testing.T) {
+	var all []backend
 	for _, id := range []string{"lost", "a", "b", "c"} {
-		before = append(before, backend{endpoint: &endpoint{id: id}})
+		all = append(all, backend{endpoint: &endpoint{id: id}})
 	}
-	after, chosen := before[1:], map[string]bool{}
+	chosen := map[string]bool{}
 
 	for session := range 50 {
 		e := &exchange{request: httptest.NewRequest(http.MethodGet, "/", nil)}
-		e.sticky = true
+		e.sticky, e.from.client = true, 1<<session
 		e.request.Header.Set("Cookie", fmt.Sprint("copy=lost; session=", session))
-		p := &pool{cookie: "copy"}
-		first, second := before[e.takeTurn(p, before)].id, after[e.takeTurn(p, after)].id
-		if chosen[first] = true; first != second {
-			t.Errorf("session %d goes to %s, and to %s once its copy has left the table", session, first, second)
+		first := e.nextCopy(&pool{cookie: "copy", backends: all})
+		chosen[first.id] = true
+
+		// The client's form fails at its new copy, the old one leaves the table, and a spare offers to help.
+		for range outlierStreak {
+			first.health.recordFailure(e.from, time.Now(), true)
 		}
+		spare := backend{endpoint: &endpoint{id: "spare"}, standby: true}
+		if second := e.nextCopy(&pool{cookie: "copy", backends: all[1:], withSpares: append(all[1:], spare)}); second.id != first.id {
+			t.Errorf("session %d goes to %s, and then to %s", session, first.id, second.id)
+		}
+		first.health.recordSuccess(time.Now(), time.Millisecond)
 	}
-	if len(chosen) != len(after) {
+	if len(chosen) != len(all)-1 {
 		t.Errorf("the clients of the lost copy go to %v", chosen)
 	}
 }
