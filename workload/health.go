@@ -104,6 +104,12 @@ func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
 		c.recordLateAnswer(now)
 		return
 	}
+	if result.OnlyTime {
+		if c.passed {
+			c.recordWait(now, result.Took)
+		}
+		return
+	}
 	c.inFlight, c.timedOut = false, result.Timeout
 	c.tries++
 	if result.Outcome == Passed {
@@ -164,13 +170,18 @@ func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
 	}
 }
 
-// recordTimelyAnswer records that a probe has passed within its timeout. A slow answer shows that requests queue at the copy.
+// recordTimelyAnswer records that a probe has passed within its timeout.
 func (c *checkState) recordTimelyAnswer(now time.Time, took time.Duration) {
 	c.lateSince = time.Time{}
 	if !c.passed || took < c.quickest {
 		c.quickest = took
 	}
-	if until := now.Add(brieflyBusyFor); took > c.quickest+slowAfter && until.After(c.busyUntil) {
+	c.recordWait(now, took)
+}
+
+// recordWait records how long a probe has waited for its answer. A long wait shows that requests queue at the copy.
+func (c *checkState) recordWait(now time.Time, waited time.Duration) {
+	if until := now.Add(brieflyBusyFor); waited > c.quickest+slowAfter && until.After(c.busyUntil) {
 		c.busyUntil = until
 	}
 }

@@ -168,6 +168,20 @@ func TestCopyIsBusyWhenItsCheckSlowsDown(t *testing.T) {
 	}
 }
 
+func TestExtraProbeShowsAQueueAndNothingElse(t *testing.T) {
+	h := newHealthTracker(epoch, oneCheck(1, 0), false)
+	h.recordProbeResult(epoch, Probed{Outcome: Passed, Took: 100 * time.Millisecond})
+	for _, wait := range []struct {
+		took time.Duration
+		busy bool
+	}{{500 * time.Millisecond, false}, {750 * time.Millisecond, true}} {
+		h.recordProbeResult(epoch, Probed{OnlyTime: true, Took: wait.took})
+		if fails, _ := h.longestFailureStreak(); h.isBusy() != wait.busy || fails > 0 || !h.isReady(epoch) || h.trafficDivertReason() != "" {
+			t.Errorf("after a wait of %v: busy is %v, with %d failures", wait.took, h.isBusy(), fails)
+		}
+	}
+}
+
 func TestLateAnswerExcusesNoError(t *testing.T) {
 	h := newHealthTracker(epoch, oneCheck(3, 0), false)
 	for _, result := range []Probed{{Outcome: Passed}, {Outcome: Failed, Timeout: true}, {Outcome: Failed}, {Outcome: Passed, Late: true}} {

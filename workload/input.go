@@ -67,6 +67,8 @@ type (
 		Late    bool // a probe that has timed out has passed after all; this is its second result
 		// Took is how long an HTTP probe needed to pass. It is zero for other probes, whose time says nothing about the load.
 		Took time.Duration
+		// OnlyTime marks an extra probe, which has waited for Took and has no outcome.
+		OnlyTime bool
 	}
 	// RestartAsked asks for a restart now, regardless of back-off. Why becomes the reason
 	// of the stop; the default is "asked to restart".

@@ -56,6 +56,9 @@ type healthChecker struct {
 	results     chan probeResult
 	deferred    []int // indexes of an adopted copy's checks that wait for another app's address or a secret
 
+	loadWatchAsked chan struct{}      // capacity 1; see Manager.WatchLoad
+	endLoadWatch   context.CancelFunc // nil before the first watch
+
 	smoke        smokeRun
 	smokeResults chan smokeRun
 }

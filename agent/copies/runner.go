@@ -72,7 +72,7 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 		sup:        workload.NewSupervisor(m.cfg.Jitter),
 		inbox:      mailbox{mu: &m.mu, wakeup: make(chan struct{}, 1)},
 		lease:      copyLease{id: id, clock: m.cfg.BootClock, log: m.log, mu: &m.mu, held: &m.leases, leased: leased},
-		checks:     healthChecker{cfg: &m.cfg, id: id, pauses: &m.pauses, results: make(chan probeResult), smokeResults: make(chan smokeRun)},
+		checks:     healthChecker{cfg: &m.cfg, id: id, pauses: &m.pauses, results: make(chan probeResult), smokeResults: make(chan smokeRun), loadWatchAsked: make(chan struct{}, 1)},
 		outbox:     eventOutbox{id: id, emit: m.cfg.Emit, last: map[workload.CopyEventKind]string{}},
 		history:    instanceHistory{id: id, read: m.cfg.LastOutput},
 		store:      newRestartStateStore(&m.cfg, id),
@@ -158,6 +158,10 @@ func (r *runner) run(ctx context.Context) {
 			}
 			if p.instanceCtx == r.checks.instanceCtx {
 				wake = r.step(ctx, p.result)
+			}
+		case <-r.checks.loadWatchAsked:
+			if r.handle != nil {
+				r.checks.watchLoad()
 			}
 		case n := <-r.dumpImport.updates:
 			wake = r.handleDumpImportProgress(ctx, n)

@@ -2,6 +2,7 @@ package names
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/reach"
@@ -89,6 +90,22 @@ func TestCordonedCopyHelpsBusyOnes(t *testing.T) {
 		if port := view.Services[0].Ports[0]; backends(view, "web") != want || len(port.Backends)+len(port.Spares) != 2 {
 			t.Errorf("busy: %v: %+v", busy, port)
 		}
+	}
+}
+
+func TestCordonDivertsNothingIfFewerThanHalfOfTheCopiesWouldBeLeft(t *testing.T) {
+	m := newMesh(t)
+	m.declare("web", nil, "h1", "h2", "h3")
+	table, o := Build(m.state, m.reports("h1", "h2", "h3"), Table{}), observer("h9", Reported{})
+	before := table.View(o)
+
+	o.Cordons = map[string]topology.Cordon{"h3": topology.CordonDiskFull}
+	if view := table.View(o); len(view.Services[0].Ports[0].Backends) != 2 || !slices.Equal(view.NewlyDiverted(before), []string{"web"}) || view.NewlyDiverted(view) != nil {
+		t.Errorf("a cordon alone: %+v", view.Services[0].Ports[0])
+	}
+	o.Paths = map[reach.Path]reach.PathState{{Host: "h2"}: reach.PathSilent}
+	if port := table.View(o).Services[0].Ports[0]; len(port.Backends) != 2 || len(port.Spares) != 0 {
+		t.Errorf("a cordon beside a copy out of reach: %+v", port)
 	}
 }
 

@@ -252,7 +252,7 @@ func (l LocalHostState) bestBackends(ready []Copy, p topology.ServicePort, addre
 	var byTier [hostDown + 1][]Backend
 	byTier[inService] = make([]Backend, 0, len(ready))
 	var kept []Backend
-	busy, cordoned := false, 0
+	busy, cordoned := false, false
 	for _, c := range ready {
 		b := Backend{c.N, c.Host, address(c), c.Version}
 		if !b.Addr.IsValid() {
@@ -260,16 +260,16 @@ func (l LocalHostState) bestBackends(ready []Copy, p topology.ServicePort, addre
 		}
 		s := l.rankBackend(c, b.Addr, p.Selected)
 		busy = busy || c.Busy && s == inService
-		if s == avoided && l.Cordons[c.Host] != "" {
-			cordoned++
-		}
+		cordoned = cordoned || s == avoided && l.Cordons[c.Host] != ""
 		if byTier[s] = append(byTier[s], b); p.Local && c.Host == l.Name && !c.Withdrawn {
 			kept = append(kept, b)
 		}
 	}
 
-	// A diversion must not overload the other copies. Checks show that too late if cordons take most copies away.
-	if busy || 2*cordoned > len(byTier[inService])+len(byTier[avoided]) {
+	// A diversion must not overload the other copies. Checks show that too late if a cordon would leave fewer than half of
+	// the copies, together with other faults.
+	outOfService := len(byTier[avoided]) + len(byTier[doubtful]) + len(byTier[unreachable]) + len(byTier[hostDown])
+	if busy || cordoned && outOfService > len(byTier[inService]) {
 		byTier[inService], byTier[avoided] = append(byTier[inService], byTier[avoided]...), nil
 	}
 	if busy {
@@ -363,4 +363,27 @@ func (s Service) Equal(o Service) bool {
 	return s.App == o.App && s.Addr == o.Addr && s.Unready == o.Unready && slices.Equal(s.Others, o.Others) && slices.EqualFunc(s.Ports, o.Ports, func(a, b Port) bool {
 		return a.ServicePort == b.ServicePort && slices.Equal(a.Backends, b.Backends) && slices.Equal(a.Down, b.Down)
 	})
+}
+
+// NewlyDiverted returns the apps that have more spares than in an earlier view. Their other copies have just got more traffic.
+func (v View) NewlyDiverted(earlier View) (apps []string) {
+	before := earlier.countSpares()
+	for app, spares := range v.countSpares() {
+		if spares > before[app] {
+			apps = append(apps, app)
+		}
+	}
+	return apps
+}
+
+func (v View) countSpares() map[string]int {
+	spares := map[string]int{}
+	for _, s := range v.Services {
+		for _, p := range s.Ports {
+			if len(p.Spares) > 0 {
+				spares[s.App] += len(p.Spares)
+			}
+		}
+	}
+	return spares
 }

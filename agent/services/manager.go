@@ -200,6 +200,9 @@ func (m *Manager) reconcileServices() *servicesSnapshot {
 	m.updateCopyHostsEntries(before, s)
 	s.dataPlaneStatus = m.dataPlane.applyServices(s, m.cfg.Assignments.Current(), running)
 	m.cfg.Directory.publish(s)
+	for _, app := range s.view.NewlyDiverted(before.view) {
+		m.cfg.Copies.WatchLoad(app)
+	}
 
 	m.cfg.Notes.Set(health.HostNetwork, "services", s.hostWarning())
 	m.cfg.Notes.Replace("published", s.unpublished...)

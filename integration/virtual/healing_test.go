@@ -142,6 +142,7 @@ func TestHealingIsNotWorseInKnownCases(t *testing.T) {
 		"a cordon and a copy that fails":   drawHealingHistory(236),
 		"a long cordon near capacity":      {perSecond: 12, faults: one(diskIsFull, 5*time.Minute)},
 		"a cordon and a peak":              drawHealingHistory(3183),
+		"a cordon and an uneven load":      drawHealingHistory(6068),
 		"a cordon of most copies":          drawHealingHistory(155),
 		"a cordon and clients that retry":  drawHealingHistory(51),
 	} {
