@@ -204,3 +204,25 @@ func TestPlanWarnsOfARuleThatWouldActAtOnceOrIsMisspelt(t *testing.T) {
 		return nil
 	})
 }
+
+func TestRuleThatNamesASenseOfEventsHasTheEventAsItsCause(t *testing.T) {
+	t.Parallel()
+	h := startStar(t, 1)[0]
+	in := intent.Intents{
+		Senses:   []intent.Sense{{Name: "orders", Events: []string{"user.go.>"}}},
+		Reflexes: []intent.Reflex{{Name: "obey", When: "sense.orders.count > 0", Act: []intent.Action{{Op: "emit", Target: "done"}}}},
+	}
+	if err := h.Post(t.Context(), "/v1/apply", nil, api.ApplyRequest{Intents: in}, nil); err != nil {
+		t.Fatal(err)
+	}
+	awaitValue(t, h, "sense.count", "sense:orders", "0")
+
+	var emitted api.Emitted
+	if err := h.Post(t.Context(), "/v1/local/events", nil, api.EmitRequest{Name: "go"}, &emitted); err != nil {
+		t.Fatal(err)
+	}
+	h.fired(t, "obey")
+	if cause := h.told(t, "reflex.obey.*.fired")[0].CauseID; cause != emitted.ID {
+		t.Errorf("the cause is %q, want %q", cause, emitted.ID)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -79,9 +80,12 @@ func (r *outcomeRecorder) record(outcome ruleOutcome) {
 
 // causeOf returns the id of the event that led to an outcome, if it is known.
 func (r *outcomeRecorder) causeOf(outcome ruleOutcome) string {
+	heard := slices.IndexFunc(outcome.Facts, func(f reflexes.Reading) bool { return f.Var == reflexes.SenseCount || f.Var == reflexes.SenseSubject })
 	switch {
 	case outcome.Kind == reflexes.Cleared:
 		return ""
+	case heard >= 0:
+		return r.userSenses.lastEventID(outcome.Facts[heard].Target.Name, outcome.Sensed)
 	case outcome.Target.Scope == reflexes.ScopeCopy:
 		return r.history.triggerEventID(outcome.Target.Name)
 	case outcome.Target.Scope == reflexes.ScopeSense:

@@ -139,7 +139,7 @@ type ruleTarget struct {
 }
 
 // openIncidents returns two sets. The first has the pairs of rule and target for which the rule has triggered and not
-// cleared yet. The second has the names of all loaded rules.
+// cleared yet. The second has the names of the loaded rules that may do more than notify.
 func (s *ruleSet) openIncidents(states []reflexes.Explanation) (active map[ruleTarget]bool, rules map[string]bool) {
 	active, rules = map[ruleTarget]bool{}, map[string]bool{}
 	for _, x := range states {
@@ -148,7 +148,7 @@ func (s *ruleSet) openIncidents(states []reflexes.Explanation) (active map[ruleT
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range s.running {
-		rules[r.Name] = true
+		rules[r.Name] = r.Class() != reflexes.ClassTell
 	}
 	return active, rules
 }

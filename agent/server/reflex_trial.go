@@ -55,6 +55,9 @@ func (ta *trialsAPI) postTrial(r *http.Request, body []byte) (any, error) {
 // checkTrial validates the rules and senses of a trial, and returns them with their defaults. An app of the result has only its
 // name and its rules.
 func checkTrial(req api.TrialRequest) (intent.Intents, error) {
+	if len(req.Rules) > topology.MaxReflexes {
+		return intent.Intents{}, api.Errorf(api.CodeInvalid, "try %d reflexes: at most %d are tried at once; split the file", len(req.Rules), topology.MaxReflexes)
+	}
 	checked, err := api.CheckIntents(intent.Intents{Senses: req.Senses})
 	if err != nil {
 		return checked, err
@@ -155,7 +158,9 @@ func warningsOfTrial(rule api.TrialRule, trial api.Trial) (warnings []string) {
 			if tried.Rule != name {
 				continue
 			}
-			if able = able || tried.Unable == ""; tried.Unable != "" {
+			if tried.Unable == "" {
+				able = true
+			} else {
 				refusals = append(refusals, host.Host+": "+tried.Unable)
 			}
 			if i := slices.IndexFunc(tried.Targets, func(t api.TargetTrial) bool { return t.Verdict == api.VerdictActs }); i >= 0 {
@@ -165,7 +170,8 @@ func warningsOfTrial(rule api.TrialRule, trial api.Trial) (warnings []string) {
 	}
 
 	if len(acting) > 0 {
-		warnings = append(warnings, fmt.Sprintf("reflex %s: its condition holds now on %s, so %s follows the apply; ganglion reflex try shows the values", name, phrase.List(acting), actions[0]))
+		warnings = append(warnings, fmt.Sprintf("reflex %s: its condition holds now on %s, so %s follows the apply; ganglion reflex try shows the values",
+			name, phrase.List(acting), actions[0]))
 	}
 	if !able && len(refusals) > 0 && !rule.Reflex.LocalRepair { // repairWarnings covers local_repair
 		warnings = append(warnings, fmt.Sprintf("reflex %s can act on no host; on %s", name, refusals[0]))
