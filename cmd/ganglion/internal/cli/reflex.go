@@ -13,6 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/events"
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -141,7 +142,7 @@ func showReflex(c *cli, r api.LocalReflex) {
 	for _, line := range [][2]string{
 		{"when", d.When}, {"for", durationOrEmpty(d.For)}, {"clear", d.Clear}, {"clear_for", durationOrEmpty(d.ClearFor)}, {"max_age", durationOrEmpty(d.MaxAge)},
 		{"act", textfile.OneLine(strings.Join(r.Act, ", "))}, {"cooldown", durationOrEmpty(d.Cooldown)}, {"limit", r.Limit}, {"scope", r.Scope}, {"mode", r.Mode}, {"consent", consent},
-		{"stage", textfile.OneLine(r.Stage)}, {"error", textfile.OneLine(r.Error)},
+		{"stage", phrase.Printable(r.Stage)}, {"error", phrase.Printable(r.Error)},
 	} {
 		if line[1] != "" {
 			fmt.Fprintf(c.out, "  %-9s  %s\n", line[0], line[1])
@@ -151,7 +152,7 @@ func showReflex(c *cli, r api.LocalReflex) {
 	for _, x := range r.Targets {
 		fmt.Fprintf(c.out, "  %s: %s for %s; the condition is %s", x.Target, x.State, millisText(x.ForMS), x.Truth)
 		if x.Why != "" {
-			fmt.Fprintf(c.out, "; %s", textfile.OneLine(x.Why))
+			fmt.Fprintf(c.out, "; %s", phrase.Printable(x.Why))
 		}
 		if x.RetryMS > 0 {
 			fmt.Fprintf(c.out, "; tried again in %s", millisText(x.RetryMS))

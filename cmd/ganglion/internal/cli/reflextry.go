@@ -8,7 +8,6 @@ import (
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
-	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // maxQuietTargets is how many targets of one host reflex try prints, if the condition holds for none of them.
@@ -66,7 +65,7 @@ func printTrial(c *cli, rule api.TrialRule, trial api.Trial) {
 	hosts := 0
 	for _, host := range trial.Hosts {
 		if i := slices.IndexFunc(host.Rules, func(r api.RuleTrial) bool { return r.Rule == name }); i >= 0 {
-			printHostTrial(c, rule, textfile.OneLine(host.Host), host.Rules[i])
+			printHostTrial(c, rule, phrase.Printable(host.Host), host.Rules[i])
 			hosts++
 		}
 	}
@@ -91,7 +90,7 @@ func printHostTrial(c *cli, rule api.TrialRule, host string, tried api.RuleTrial
 		if t.Target != "host" {
 			subject += " " + t.Target
 		}
-		fmt.Fprintf(c.out, "  %s: %s\n", textfile.OneLine(subject), textfile.OneLine(verdictText(rule, t)))
+		fmt.Fprintf(c.out, "  %s: %s\n", phrase.Printable(subject), phrase.Printable(verdictText(rule, t)))
 		if t.Verdict == api.VerdictNoTarget {
 			continue
 		}
@@ -105,7 +104,7 @@ func printHostTrial(c *cli, rule api.TrialRule, host string, tried api.RuleTrial
 		fmt.Fprintf(c.out, "  %s: would not act on %d more targets\n", host, quiet-maxQuietTargets)
 	}
 	if present && tried.Unable != "" {
-		fmt.Fprintf(c.out, "    %s\n", textfile.OneLine(tried.Unable))
+		fmt.Fprintf(c.out, "    %s\n", phrase.Printable(tried.Unable))
 	}
 }
 
@@ -135,7 +134,7 @@ func verdictText(rule api.TrialRule, t api.TargetTrial) string {
 // factText returns a variable and its value as one line.
 func factText(fact api.ReflexFact) string {
 	if !fact.Value.Known() {
-		return textfile.OneLine(fact.Var) + " is not known"
+		return phrase.Printable(fact.Var) + " is not known"
 	}
-	return textfile.OneLine(fact.Var + " = " + fact.Value.String())
+	return phrase.Printable(fact.Var + " = " + fact.Value.String())
 }
