@@ -28,7 +28,7 @@ var refusedFields = map[string]any{
 	"Apps.Volumes.Path": nil, "Apps.Volumes.From": "db", "Apps.Volumes.Backup": &intent.Backup{To: "s3"},
 	"Apps.Secrets": nil, "Apps.Mounts": nil,
 	"Apps.Place.Avoid": []string{"db"}, "Apps.Place.With": []string{"db"},
-	"Apps.Reflexes.Scope": "host", "Apps.Reflexes.Act": []intent.Action{{Op: "run"}},
+	"Apps.Reflexes.Scope": "host", "Apps.Reflexes.Act": []intent.Action{{Op: "run"}}, "Apps.Reflexes.LocalRepair": nil,
 	"Apps.Routes.Name": "db.example.org", "Apps.Routes.TLS": "db-certificate",
 }
 
@@ -70,7 +70,8 @@ func TestEveryFieldIsClassedForAConfinedToken(t *testing.T) {
 		for _, app := range apps {
 			in := intent.Intents{Apps: []intent.App{app()}}
 			setField(reflect.ValueOf(&in).Elem(), strings.Split(path, "."), value)
-			if AuthorizeDeclarations(op, w.State, in) != nil {
+			_, needsAdministrator := topology.FindNewRepairConsent(w.State, in)
+			if needsAdministrator || AuthorizeDeclarations(op, w.State, in) != nil {
 				return true
 			}
 		}
