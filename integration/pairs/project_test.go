@@ -106,14 +106,14 @@ func (h *history) rollBackProject(by user, agrees bool) {
 	if agrees {
 		args = append(args, "--yes")
 	}
-	h.typeAndJudge(by, args, func() []string { return nil })
+	h.typeAndJudge(by, args, func() appsLeft { return appsLeft{} })
 }
 
 func (h *history) controlProject(by user, verb client.Verb) {
-	h.typeAndJudge(by, []string{string(verb), project, "--detach"}, func() (left []string) {
+	h.typeAndJudge(by, []string{string(verb), project, "--detach"}, func() (left appsLeft) {
 		for _, st := range h.seen {
 			if st.Set == project && (st.State == topology.AppStopped) != (verb == client.Stop) {
-				left = append(left, st.App)
+				left.surely = append(left.surely, st.App)
 			}
 		}
 		return left
@@ -126,12 +126,17 @@ func (h *history) moveProject(by user, host string, fromMirror bool) (code int) 
 		args = append(args, "--from-mirror", "--yes")
 	}
 
-	code, output := h.typeAndJudge(by, args, func() (left []string) {
+	code, output := h.typeAndJudge(by, args, func() (left appsLeft) {
 		for _, s := range h.shapes {
 			data := h.dataOfShape(s)
 			follows := slices.ContainsFunc(data, func(d topology.CopyData) bool { return d.Host == host || d.Moving != nil || d.Stayed != "" })
-			if len(data) > 0 && !follows && (!fromMirror || h.isLongOff(data[0].Host)) {
-				left = append(left, appOf(data[0].Copy))
+			arrives := slices.ContainsFunc(data, func(d topology.CopyData) bool { return d.Host == host || d.Moving != nil && d.Moving.To == host })
+			switch {
+			case len(data) == 0 || arrives:
+			case !follows && (!fromMirror || h.isLongOff(data[0].Host)):
+				left.surely = append(left.surely, appOf(data[0].Copy))
+			default: // an earlier move may explain its state, or its host has only just gone off
+				left.perhaps = append(left.perhaps, appOf(data[0].Copy))
 			}
 		}
 		return left
@@ -159,9 +164,18 @@ func (h *history) isLongOff(host string) bool {
 	return slices.ContainsFunc(h.openFaults(), func(f *fault) bool { return f.kind == powerLoss && f.host == host && time.Since(f.from) >= lostAfter })
 }
 
-// typeAndJudge runs a command line, and checks two invariants. After exit 0 no app is left, which means that the command names
-// it and has not handled it. After exit 1, the command has changed nothing, or its output names each app that is left.
-func (h *history) typeAndJudge(by user, args []string, appsLeft func() []string) (code int, output string) {
+// appsLeft holds the apps that a command names and has not handled.
+type appsLeft struct{ surely, perhaps []string }
+
+// areListedIn reports whether output names each app that is surely left, and at least one that can be.
+func (l appsLeft) areListedIn(output string) bool {
+	named := func(app string) bool { return strings.Contains(output, app) }
+	return slices.ContainsFunc(slices.Concat(l.surely, l.perhaps), named) && !slices.ContainsFunc(l.surely, func(app string) bool { return !named(app) })
+}
+
+// typeAndJudge runs a command line, and checks two invariants. After exit 0 no app is left. After exit 1, the command has
+// changed nothing, or its output names each app that is left.
+func (h *history) typeAndJudge(by user, args []string, findLeft func() appsLeft) (code int, output string) {
 	line := string(by) + "$ " + strings.Join(args, " ")
 	agent := h.agentFor(by)
 	before, err := h.orders()
@@ -180,12 +194,11 @@ func (h *history) typeAndJudge(by user, args []string, appsLeft func() []string)
 	}
 
 	changes := slices.DeleteFunc(after, func(order string) bool { return slices.Contains(before, order) })
-	left := appsLeft()
-	listsLeft := len(left) > 0 && !slices.ContainsFunc(left, func(app string) bool { return !strings.Contains(output, app) })
+	left := findLeft()
 	switch {
-	case code == 0 && len(left) > 0:
-		h.t.Errorf("%s has exited with 0, and has left %v", line, left)
-	case code == exitFailed && len(changes) > 0 && !listsLeft:
+	case code == 0 && len(left.surely) > 0:
+		h.t.Errorf("%s has exited with 0, and has left %v", line, left.surely)
+	case code == exitFailed && len(changes) > 0 && !left.areListedIn(output):
 		h.t.Errorf("%s was refused, and has changed %q", line, changes)
 	}
 	return code, output
