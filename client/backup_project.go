@@ -56,7 +56,7 @@ func (c *Client) copiesWithBackups(ctx context.Context, verb string, selection S
 			c.notifyf(NoticeWarning, "%s was never placed, and is left out", app.Name)
 		}
 		for _, d := range st.Data {
-			if d.Backup != nil {
+			if d.Backup != nil && !d.Backup.Retired {
 				list = append(list, backedUpCopy{d, app.Name, ranks[app.Name], HasMembers(st) && st.State != topology.AppStopped})
 			}
 		}
@@ -95,7 +95,7 @@ func (c *Client) BackUpSet(ctx context.Context, set string, timeout time.Duratio
 		}
 		switch {
 		case failure == nil:
-			saved = append(saved, slices.DeleteFunc(result.Apps[0].Data, func(d topology.CopyData) bool { return d.Backup == nil })...)
+			saved = append(saved, slices.DeleteFunc(result.Apps[0].Data, func(d topology.CopyData) bool { return d.Backup == nil || d.Backup.Retired })...)
 			continue
 		case err == nil:
 			err = failure

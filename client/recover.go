@@ -146,6 +146,7 @@ func judgeBackup(target string, list []AppStatus) progressVerdict {
 		case d.Backup == nil && list[0].Data[0].Backup != nil: // skip this copy: the backup of copy 0 covers the whole app
 		case d.Backup == nil:
 			return failedVerdict(OutcomeSuperseded, list[0], "%s no longer declares a backup", list[0].App)
+		case d.Backup.Retired && d.Copy != target:
 		case d.Backup.Pending:
 			waits = append(waits, d.Copy+": "+pendingBackupText(d))
 		case d.Backup.Why != "":

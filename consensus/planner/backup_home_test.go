@@ -97,3 +97,35 @@ func TestDumpOfAStoppedCopyIsNotLate(t *testing.T) {
 		w.Must(Command{SetRunning: &SetRunning{App: "db", Stopped: true}})
 	}
 }
+
+func TestRemovedCopyWithNothingToBackUpIsRetired(t *testing.T) {
+	failed := BackupObs{Why: "the copy is not ready"}
+	files, dump := intent.Backup{To: "vault", Files: true}, intent.Backup{To: "vault", Dump: &intent.Dump{Command: []string{"dump"}, Restore: []string{"load"}}}
+	for name, tc := range map[string]struct {
+		backup  intent.Backup
+		count   int
+		report  BackupObs
+		retired bool
+	}{
+		"it never had data": {files, 1, failed, true},
+		"it was dumped":     {dump, 1, BackupObs{Snapshot: "abc", Why: failed.Why}, true},
+		"it has files":      {files, 1, BackupObs{Snapshot: "abc", Why: "wrong password"}, false},
+		"it is wanted":      {files, 2, failed, false},
+		"no copy is wanted": {files, 0, failed, false},
+	} {
+		volume := intent.Volume{Backup: &tc.backup}
+		w := newSavedWorld(t, volume)
+		for _, count := range []int{2, tc.count} {
+			w.Put(NewApp("db", count, func(a *intent.App) { a.Volumes = map[string]intent.Volume{"data": volume} }))
+			w.settle()
+		}
+		w.observe(Status(w.State, w.obs)[0].Data[1].Host, func(o *HostObs) { o.Backups = map[CopyKey]BackupObs{{App: "db", N: 1}: tc.report} })
+
+		if got := Status(w.State, w.obs)[0].Data[1].Backup; got.Retired != tc.retired || got.Late == tc.retired {
+			t.Errorf("%s: the backup is %+v, want retired = %t, and late otherwise", name, got, tc.retired)
+		}
+		if proofs, err := PlanRestoreTests(w.State, w.obs, "db", nil); err != nil || (len(proofs) == 1) != tc.retired {
+			t.Errorf("%s: the proofs are %+v, %v", name, proofs, err)
+		}
+	}
+}

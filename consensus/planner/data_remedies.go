@@ -31,7 +31,7 @@ func (v *meshView) savedDataOf(a *appPlan, dataLocation topology.Home) topology.
 		Kept: pickDataToRestore(v.restorableLeftoverData(a.Spec, dataLocation.N)),
 	}
 	if b, _ := a.Spec.Backup(); a.CopyHasOwnBackups(dataLocation) && !a.restoreAffectsOtherCopies(dataLocation) {
-		r.Backup, r.BackupTaken = true, (&statusBuilder{view: v}).backupStatus(a, dataLocation, b).Taken
+		r.Backup, r.BackupTaken = true, v.backupStatus(a, dataLocation, b).Taken
 	}
 
 	var hosts []string

@@ -31,7 +31,7 @@ func (sb *statusBuilder) addMirrorStatus(a *appPlan, dataLocation topology.Home,
 		d.Mirror = sb.mirrorStatus(a, dataLocation, m)
 	}
 	if b, _ := a.Spec.Backup(); a.CopyHasOwnBackups(dataLocation) {
-		d.Backup = sb.backupStatus(a, dataLocation, b)
+		d.Backup = sb.view.backupStatus(a, dataLocation, b)
 		d.Backup.Proof = sb.view.statusOfRestoreTest(a, dataLocation)
 		d.Backup.Series, d.Backup.Load = sb.view.state.HistoryIDForDumps(a.App), sb.view.dumpImportStatus(a)
 		d.Backup.Overwrites = a.restoreAffectsOtherCopies(dataLocation)
@@ -135,31 +135,33 @@ func (sb *statusBuilder) noMirrorHostAvailable(a *appPlan, dataLocation topology
 	return true
 }
 
-func (sb *statusBuilder) backupStatus(a *appPlan, dataLocation topology.Home, b intent.Backup) *topology.BackupStatus {
+func (v *meshView) backupStatus(a *appPlan, dataLocation topology.Home, b intent.Backup) *topology.BackupStatus {
 	st := &topology.BackupStatus{Target: b.To, Pending: dataLocation.Requested != 0}
+	removed := a.copyByNumber(dataLocation.N) == nil && !a.Spec.PerHost && a.want > 0 && len(a.copies) >= a.want && a.Spec.DumpPort() == ""
 	var o topology.BackupObs
-	switch dataHost := sb.view.hostStoringData(&dataLocation); {
+	switch dataHost := v.hostStoringData(&dataLocation); {
 	case a.Spec.DumpPort() != "":
-		dataLocation, o = sb.view.databaseDumpStatus(a)
+		dataLocation, o = v.databaseDumpStatus(a)
 		st.Host = dataLocation.Host
 	case b.AtHome() && dataHost != nil:
 		st.Host, o = dataLocation.Host, dataHost.localBackupReport(a.copyKey(dataLocation))
 	case !b.AtHome() && len(dataLocation.Holders) > 0:
 		st.Host = dataLocation.Holders[0].Host
-		o = sb.view.mirrorReportFrom(st.Host, a, dataLocation).Backup
+		o = v.mirrorReportFrom(st.Host, a, dataLocation).Backup
 	default:
 		return st
 	}
 
+	st.Retired = removed && (b.Dump != nil || o.Snapshot == "" && !o.Running)
 	st.Snapshot, st.Taken, st.Pending = o.Snapshot, timeFromMillis(o.Taken), o.Served < dataLocation.Requested
 	st.Running, st.Done, st.Total, st.Why, st.Late = o.Running, o.Done, o.Total, o.Why, o.Why != ""
 	st.LateSince, st.Database, st.Vanished = timeFromMillis(o.Failing), o.Database, o.Vanished
-	if st.Host != "" && !sb.view.byName[st.Host].obs.Alive {
+	if st.Host != "" && !v.byName[st.Host].obs.Alive {
 		st.Running, st.Why = false, "host "+st.Host+", which makes it, does not answer"
 	}
 
 	if schedule, err := cron.Parse(b.Schedule); err == nil && o.Taken != 0 {
-		if due := schedule.Next(st.Taken.Add(backupSkew)); !due.IsZero() && sb.view.obs.Now.Sub(due) > backupSlack {
+		if due := schedule.Next(st.Taken.Add(backupSkew)); !due.IsZero() && v.obs.Now.Sub(due) > backupSlack {
 			st.Late, st.Why = true, cmp.Or(st.Why, "it was due at "+formatTime(due))
 			if !st.Running || o.Why != "" { // a backup that is running without an error may just be large, so set no LateSince
 				st.LateSince = earliest(st.LateSince, due.Add(backupSlack).UTC())
@@ -167,7 +169,8 @@ func (sb *statusBuilder) backupStatus(a *appPlan, dataLocation topology.Home, b 
 		}
 	}
 
-	if c := a.copyByNumber(dataLocation.N); b.Dump != nil && (a.Stopped || st.Host == "" || c == nil || c.Stopped) { // a copy that does not run cannot be dumped, so its backup is not late
+	// A copy that does not run cannot be dumped, so its backup is not late.
+	if c := a.copyByNumber(dataLocation.N); st.Retired || b.Dump != nil && (a.Stopped || st.Host == "" || c == nil || c.Stopped) {
 		st.Late, st.LateSince = false, time.Time{}
 	}
 	return st
@@ -224,7 +227,7 @@ func LastBackups(s *topology.State, obs topology.Observations, target string) ma
 			if b.To != target || !a.CopyHasOwnBackups(h) {
 				continue
 			}
-			if st := sb.backupStatus(a, h, b); !st.Taken.IsZero() {
+			if st := sb.view.backupStatus(a, h, b); !st.Taken.IsZero() {
 				last[a.copyKey(h)] = st.Taken
 			}
 		}

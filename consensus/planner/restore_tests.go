@@ -54,7 +54,7 @@ func (p *restoreTestPlanner) startTestIfDue(a *appPlan, dataLocation topology.Ho
 		p.draft.wakeAfter(min(wait, time.Hour)) // the wall clock may be changed meanwhile
 		return
 	}
-	if saved := (&statusBuilder{view: p.view}).backupStatus(a, dataLocation, b); saved.Taken.IsZero() {
+	if saved := p.view.backupStatus(a, dataLocation, b); saved.Taken.IsZero() {
 		return // there is no backup to test yet; an overdue backup is reported elsewhere
 	}
 
@@ -141,6 +141,9 @@ func PlanRestoreTests(s *topology.State, obs topology.Observations, app string, 
 
 	for _, h := range a.Homes {
 		if !a.CopyHasOwnBackups(h) || copyNumber != nil && *copyNumber != h.N {
+			continue
+		}
+		if b, _ := a.Spec.Backup(); copyNumber == nil && view.backupStatus(a, h, b).Retired {
 			continue
 		}
 		host := view.chooseHostForRestoreTest(a, h)

@@ -65,6 +65,9 @@ type BackupStatus struct {
 	Database string `json:"database,omitempty"`
 	// Vanished describes the files that were removed or renamed during the last backup.
 	Vanished string `json:"vanished,omitempty"`
+	// Retired is set if a lower count has removed the copy, and it has nothing to back up: its backup is a dump, or it has never
+	// had one. A backup, proof or restore of the whole app leaves it out.
+	Retired bool `json:"retired,omitempty"`
 
 	Proof ProofStatus `json:"proof,omitzero"`
 

@@ -281,7 +281,7 @@ func backUpTarget(ctx context.Context, c *cli, t target, w waitFlags) (saved []t
 		return nil, err
 	}
 	for _, d := range result.Apps[0].Data {
-		if d.Backup != nil && (t.copy == "" || d.Copy == t.String() || d.Backup.Series != "") {
+		if d.Backup != nil && !d.Backup.Retired && (t.copy == "" || d.Copy == t.String() || d.Backup.Series != "") {
 			saved = append(saved, d)
 		}
 	}
