@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -119,7 +120,12 @@ func TestCommandsOfUsersAreOff(t *testing.T) {
 	h.sense(t, "sense.ok || sense.count > 0",
 		intent.Sense{Name: "warm", Command: []string{"/usr/bin/touch", filepath.Join(dir, "ran")}, Every: intent.Second})
 	h.sense(t, "sense.count > 0", intent.Sense{Name: "conf", Files: []string{filepath.Join(dir, "watched")}})
-	awaitRules(t, h, 1) // only the rule about the files has a target
+	waittest.For(t, "the refusal as the sense's error", func() error {
+		if rules := fmt.Sprint(awaitRules(t, h, 2)); !strings.Contains(rules, "allow_run is off") {
+			return errors.New(rules)
+		}
+		return nil
+	})
 	if err := os.WriteFile(filepath.Join(dir, "watched"), nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
