@@ -69,6 +69,9 @@ func newHost(t testing.TB, self, prefix string) *host {
 	}
 	h := &host{TB: t, self: netip.MustParseAddr(self), prefix: netip.MustParsePrefix(prefix), changed: make(chan struct{}, 1)}
 	h.sh("ip link set lo up; ip link add eth0 type veth peer name eth1; ip link set eth0 up; ip link set eth1 up; ip addr add 10.77.0.1/24 dev eth0; ip addr add fd77::1/64 dev eth0 nodad")
+	// The kernel adds the local route of an IPv6 address in the background.
+	waittest.For(t, "the local route", waittest.True(func() bool { return strings.Contains(h.sh("ip -6 route show table local"), "fd77::1") }))
+
 	var err error
 	if h.Balancer, err = Open(); err != nil {
 		t.Fatal(err)
