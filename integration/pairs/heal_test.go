@@ -87,7 +87,9 @@ func (h *history) proveNewBackups() {
 // host of the rig keeps its boot id over a fault, so its agent sees an exit of each copy. On a full disk, each start fails.
 func (h *history) outlastCrashWarning() {
 	kills := slices.DeleteFunc(slices.Clone(h.faults), func(f *fault) bool { return f.kind != powerLoss && f.kind != diskRollback })
-	crashes := func(c topology.CopyStatus) bool { return c.Crashes > 0 && (c.Crashes <= len(kills) || h.hadFault(fullDisk)) }
+	crashes := func(c topology.CopyStatus) bool {
+		return c.Crashes > 0 && (c.Crashes <= len(kills) || h.hadFault(fullDisk))
+	}
 	if slices.ContainsFunc(h.seen, func(st topology.AppStatus) bool { return slices.ContainsFunc(st.Copies, crashes) }) {
 		h.wait(10 * time.Minute)
 	}
