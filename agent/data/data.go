@@ -71,6 +71,7 @@ type Manager struct {
 
 	unsavedRecords map[string]transferRecord          // transfer records that still have to be written to disk, by path; used only by Run
 	retainedSizes  map[unusedDataDir]diskUsageCounter // cached sizes of retained data directories that no copy uses; used only by Run
+	nextInstall    time.Time                          // the earliest retry of a failed installation of arrived data; used only by Run
 
 	dirMu    sync.Mutex // held while a copy's directory is inspected or changed; locked before mu
 	metadata dirMetadataStore

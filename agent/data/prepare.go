@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
@@ -172,6 +173,9 @@ func removeIncomingTransfer(dir string) error {
 // installArrivedTransfers moves completely received data into the copies' directories, without waiting for the copies to
 // start. A stopped copy may be dropped from later assignments, which would leave its data stuck in the staging directory.
 func (mgr *Manager) installArrivedTransfers(ctx context.Context, s topology.HostAssignments) {
+	if time.Now().Before(mgr.nextInstall) {
+		return
+	}
 	for _, a := range s.Assignments {
 		id := workload.CopyID{App: a.Placement.App, N: a.Placement.N}
 		if !mgr.hasDataArrived(id, a.Data) {
@@ -179,6 +183,7 @@ func (mgr *Manager) installArrivedTransfers(ctx context.Context, s topology.Host
 		}
 		if err := mgr.PrepareCopyData(ctx, id, a.Data); err != nil { // the copy's start tries again, and reports any error
 			mgr.log.Warn("put data of a copy in its place", "copy", id.String(), "error", err)
+			mgr.nextInstall = time.Now().Add(inspectEvery) // the attempt has woken Run, which would repeat it without a pause
 		}
 	}
 }
