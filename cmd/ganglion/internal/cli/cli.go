@@ -116,8 +116,10 @@ func RunWithAgent(ctx context.Context, agent *api.Client, out io.Writer, args []
 
 // run executes one command line and returns its exit code.
 func (c *cli) run(ctx context.Context, args []string) int {
-	c.cmdLine = args
+	stdout := newCheckedOutput(c.out)
+	c.cmdLine, c.out = args, stdout
 	root := rootCommand(c)
+	endFollowersWithTheirReader(root, stdout)
 	root.SetArgs(args)
 	root.SetIn(c.in)
 	root.SetOut(c.out)
@@ -131,7 +133,7 @@ func (c *cli) run(ctx context.Context, args []string) int {
 		c.sshPool.Close()
 	}
 
-	if err == nil {
+	if err = stdout.withWriteError(err); err == nil {
 		return 0
 	}
 	if text := userErrorText(err); text != "" {
