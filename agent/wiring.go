@@ -222,7 +222,10 @@ func (m *meshMember) natsUpstream() events.Upstream {
 		}
 		return m.nats.URLs()
 	}
-	return events.Upstream{Local: m.nats.EmbeddedServer, Servers: servers, TLS: m.self.Identity.ClientTLS(), Refuse: m.roster.CheckPeerNotRevoked}
+	return events.Upstream{
+		Local: m.nats.EmbeddedServer, Servers: servers, TLS: m.self.Identity.ClientTLS(),
+		Refuse: m.roster.CheckPeerNotRevoked, AwaitLost: m.nats.AwaitServerLost,
+	}
 }
 
 // starvationPressure is the pressure above which a health check that timed out says nothing about the copy. Pressure is the

@@ -34,6 +34,9 @@ type Upstream struct {
 	// Refuse returns an error if the server with that certificate must not be used. It is
 	// called on connecting and whenever the server sends something. Nil refuses none.
 	Refuse func(tls.ConnectionState) error
+	// AwaitLost blocks while the server at an address, HOST:PORT, is connected. If it returns an error before its context
+	// ends, the connection is closed. With nil, a lost server is noticed only after half a minute.
+	AwaitLost func(ctx context.Context, address string) error
 	// Creds is a NATS credentials file for an external NATS; empty means none.
 	Creds string
 }
@@ -45,7 +48,7 @@ var errNoServer = errors.New("no NATS server is known yet")
 // library's buffer and server list would go stale. The connection closes when ctx ends, and cancels ctx if it breaks.
 // Asynchronous errors, such as permission violations, are passed to onAsyncError.
 func (u *Upstream) connect(ctx context.Context, cancel context.CancelCauseFunc, host string, onAsyncError func(error)) (*nats.Conn, error) {
-	dialer := &ctxDialer{ctx: ctx, refuse: u.Refuse}
+	dialer := &ctxDialer{ctx: ctx, refuse: u.Refuse, awaitLost: u.AwaitLost}
 	opts := []nats.Option{
 		nats.Name("ganglion " + host),
 		nats.NoReconnect(),
@@ -113,10 +116,11 @@ func closedErr(nc *nats.Conn) error {
 // ctxDialer closes its connections when ctx ends, so that a handshake with a silent server
 // cannot delay a shutdown.
 type ctxDialer struct {
-	ctx     context.Context
-	lastErr error // error of the last dial; needs no lock, because nats.Connect dials sequentially
-	refuse  func(tls.ConnectionState) error
-	server  atomic.Pointer[tls.ConnectionState] // TLS state of the last connection, which identifies its server
+	ctx       context.Context
+	lastErr   error // error of the last dial; needs no lock, because nats.Connect dials sequentially
+	refuse    func(tls.ConnectionState) error
+	awaitLost func(ctx context.Context, address string) error
+	server    atomic.Pointer[tls.ConnectionState] // TLS state of the last connection, which identifies its server
 }
 
 // Dial implements nats.CustomDialer.
@@ -129,6 +133,13 @@ func (d *ctxDialer) Dial(network, address string) (net.Conn, error) {
 		return nil, err
 	}
 	context.AfterFunc(d.ctx, func() { _ = c.Close() })
+	if d.awaitLost != nil {
+		go func() { // ends with d.ctx, as do the goroutines of the client
+			if d.awaitLost(d.ctx, address) != nil {
+				_ = c.Close()
+			}
+		}()
+	}
 	return &certRecheckingConn{c, d}, nil
 }
 

@@ -49,9 +49,10 @@ type Manager struct {
 	roster *mesh.Roster
 	log    *slog.Logger
 
-	cfg      Config
-	server   atomic.Pointer[events.Server]
-	relaying atomic.Bool // the loopback proxy for local NATS clients is listening
+	cfg          Config
+	server       atomic.Pointer[events.Server]
+	relaying     atomic.Bool            // the loopback proxy for local NATS clients is listening
+	silentServer atomic.Pointer[string] // the last host whose server did not answer the proxy; nil if there was none
 
 	jetStream *jetStreamControl // nil: no JetStream
 	serving   sync.Mutex        // held while a server may use the replica's directory

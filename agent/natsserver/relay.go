@@ -5,17 +5,13 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
-	"math/rand/v2"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/ganglion-mesh/ganglion/agent/mesh"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
-	"github.com/ganglion-mesh/ganglion/trust"
 )
 
 const (
@@ -90,19 +86,7 @@ func (mgr *Manager) dialServer(ctx context.Context) (net.Conn, error) {
 	if mgr.server.Load() != nil {
 		return mgr.dialLocalServer(ctx)
 	}
-	members := slices.Clone(mgr.pool.Tagged(mesh.TagNATS))
-	rand.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
-	err := errors.New("no host is known to have a NATS server")
-	for _, m := range members {
-		if ctx.Err() != nil {
-			break
-		}
-		var conn net.Conn
-		if conn, err = mgr.links.Dial(ctx, m.Tags[mesh.TagMesh], trust.ALPNNATS); err == nil {
-			return conn, nil
-		}
-	}
-	return nil, err
+	return mgr.dialRemoteServer(ctx)
 }
 
 // dialLocalServer connects to this host's server, which lets local clients subscribe and nothing else.

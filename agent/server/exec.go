@@ -65,10 +65,16 @@ func (a *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, operation, h
 		return
 	}
 
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, cancel := context.WithCancelCause(r.Context())
+	defer cancel(nil)
+	watching.Go(func() { cancel(mesh.AwaitLost(ctx, a.pool, m)) })
+
 	// Send the body through a pipe. The transport reports a lost connection only after its read of the body has
 	// returned, and it can abort that read only on a pipe.
 	body, input := io.Pipe()
-	req, err := http.NewRequestWithContext(r.Context(), http.MethodPost, "https://"+m.Tags[mesh.TagMesh]+path, body)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+m.Tags[mesh.TagMesh]+path, body)
 	if err != nil {
 		api.WriteError(w, err)
 		return
@@ -87,7 +93,7 @@ func (a *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, operation, h
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(linger))
 		reading.Wait()
 	}()
-	defer abortBodyReadsOnCancel(r.Context(), w)() // also abort the input when the client disconnects
+	defer abortBodyReadsOnCancel(ctx, w)() // also abort the input when the client disconnects, or the host is lost
 
 	resp, err := a.links.BulkTransportFor(m).RoundTrip(req)
 	if err != nil {

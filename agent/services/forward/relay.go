@@ -33,6 +33,7 @@ type relay struct {
 	mu        sync.Mutex
 	backends  []netip.AddrPort
 	exclusive bool
+	watching  bool                            // abortSilentConns runs
 	conns     map[*net.TCPConn]func()         // open connections to backends, each with the function that aborts it
 	flows     map[netip.AddrPort]*net.UDPConn // socket to a backend, by client address
 }
@@ -99,6 +100,10 @@ func (r *relay) track(conn *net.TCPConn, abort func()) (forget func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.conns[conn] = abort
+	if !r.watching {
+		r.watching = true
+		r.active.Go(func() { r.abortSilentConns(r.ctx) })
+	}
 	r.abortIfBackendRemoved(conn) // the route may have changed during the dial
 	return func() {
 		r.mu.Lock()
