@@ -51,6 +51,7 @@ var maySkip = []struct{ pkg, test, why string }{
 	{"integration/install", "TestGuide", "takes minutes: make guide runs it"},
 	{"integration/install", "TestAddWithRPMAndFirewall", "takes minutes: make guide runs it"},
 	{"integration/install", "TestShopBehindTheIngress", "takes minutes: make ingress runs it"},
+	{"integration", "TestLeaderMemoryLevelsOff", "takes minutes: make memory runs it"},
 	{"integration/install", "TestSymptoms", "takes minutes: make symptoms runs it"},
 	{"integration/install", "TestCommonRules", "takes minutes: make symptoms runs it"},
 	{"integration", "TestHealingDoesNoHarm", "takes minutes: make partial runs it"},

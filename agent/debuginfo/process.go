@@ -34,7 +34,10 @@ type Host struct {
 	HeapBytes  uint64    `json:"heap_bytes"`
 	LiveBytes  uint64    `json:"live_bytes"` // HeapBytes without garbage and pooled buffers
 	UsedBytes  uint64    `json:"used_bytes"` // LiveBytes with stacks, gaps between objects and the runtime's own tables
-	Notes      []string  `json:"notes"`
+	// GapBytes and ProfileBytes are parts of UsedBytes: the gaps between objects, and the table of the heap profile.
+	GapBytes     uint64   `json:"gap_bytes"`
+	ProfileBytes uint64   `json:"profile_bytes"`
+	Notes        []string `json:"notes"`
 }
 
 // CollectHostInfo returns a Host with the agent's version and notes, and the current facts about this process.
@@ -43,15 +46,16 @@ func CollectHostInfo(v api.Version, notes []string) Host {
 	_ = unix.Uname(&name) // on an error, Kernel stays empty
 	var memory runtime.MemStats
 	runtime.ReadMemStats(&memory)
-	live, used := memoryWithoutGarbage()
-	return Host{
+	host := Host{
 		Version: v, Time: time.Now(), Go: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH, Kernel: unix.ByteSliceToString(name.Release[:]),
-		CPUs: runtime.NumCPU(), Goroutines: runtime.NumGoroutine(), HeapBytes: memory.HeapAlloc, LiveBytes: live, UsedBytes: used, Notes: notes,
+		CPUs: runtime.NumCPU(), Goroutines: runtime.NumGoroutine(), HeapBytes: memory.HeapAlloc, Notes: notes,
 	}
+	host.measureWithoutGarbage()
+	return host
 }
 
-// memoryWithoutGarbage returns the size of the live heap, and that of all memory which the runtime has mapped and does not hold free.
-func memoryWithoutGarbage() (live, used uint64) {
+// measureWithoutGarbage sets the size of the live heap, and that of all memory which the runtime has mapped and does not hold free.
+func (h *Host) measureWithoutGarbage() {
 	runtime.GC()
 	runtime.GC() // collect twice, because the buffers in a sync.Pool survive one collection
 	samples := []metrics.Sample{
@@ -59,11 +63,13 @@ func memoryWithoutGarbage() (live, used uint64) {
 		{Name: "/memory/classes/total:bytes"},
 		{Name: "/memory/classes/heap/free:bytes"},
 		{Name: "/memory/classes/heap/released:bytes"},
+		{Name: "/memory/classes/heap/unused:bytes"},
+		{Name: "/memory/classes/profiling/buckets:bytes"},
 	}
 	metrics.Read(samples)
-	live, mapped := samples[0].Value.Uint64(), samples[1].Value.Uint64()
 	free := samples[2].Value.Uint64() + samples[3].Value.Uint64()
-	return live, mapped - free
+	h.LiveBytes, h.UsedBytes = samples[0].Value.Uint64(), samples[1].Value.Uint64()-free
+	h.GapBytes, h.ProfileBytes = samples[4].Value.Uint64(), samples[5].Value.Uint64()
 }
 
 // Goroutines returns the stacks of this process as text, without the arguments of calls.
