@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/debuginfo"
 	"github.com/ganglion-mesh/ganglion/agent/internal/duplicate"
 	"github.com/ganglion-mesh/ganglion/agent/internal/leaving"
@@ -45,6 +46,9 @@ type Agent struct {
 	monitor         *metricsServer    // serves metrics and health; nil if the setting http is off
 	storedAdmission *admittedIdentity // the identity that New found on disk; nil if there was none
 	clone           *clonedHost       // set if another machine uses the identity on this host's disk
+
+	departure departure // how the host has left its last mesh; zero if New has found an identity
+	meshName  string    // the mesh of the host's identity; empty without one
 
 	configuredName string                     // the host name in the configuration, before any renaming
 	claim          membershipClaim            // lets only one init or join succeed
@@ -147,7 +151,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		if err := services.RemoveNetworkSetup(a.cfg.serviceAddressSettings()); err != nil {
 			a.cfg.Logger.Warn("remove service addresses", "error", err)
 		}
-		err = errors.Join(ErrLeft, a.store.leaveMesh())
+		err = errors.Join(ErrLeft, a.depart(errors.Is(err, leaving.ErrRemoved)))
 	case errors.Is(err, duplicate.ErrIdentityGivenUp), errors.Is(err, errRenamed):
 		err = ErrIdentity
 	}
@@ -166,6 +170,7 @@ func (a *Agent) runMember(ctx context.Context) error {
 	if err != nil || adm.id == nil {
 		return err
 	}
+	a.meshName = adm.id.Credentials().MeshName
 	m, err := newMember(&a.cfg, adm, a.store, a.driver, a.monitor)
 	if adm.done != nil {
 		adm.done <- err
@@ -186,7 +191,11 @@ func (a *Agent) awaitIdentity(ctx context.Context) (admittedIdentity, error) {
 	if a.storedAdmission != nil {
 		return *a.storedAdmission, nil
 	}
-	if a.cfg.Init {
+	if a.departure.Removed {
+		a.cfg.Logger.Info("this host was removed from its mesh, and stays out; to bring it back, run ganglion join here", "mesh", a.departure.Mesh)
+	}
+	start := a.startWithoutMesh()
+	if start == api.StartInit {
 		if err := a.createMeshWhenClockIsSet(ctx); err != nil {
 			return admittedIdentity{}, err
 		}
@@ -196,7 +205,7 @@ func (a *Agent) awaitIdentity(ctx context.Context) (admittedIdentity, error) {
 	var joining sync.WaitGroup
 	defer joining.Wait()
 	defer cancel()
-	if len(a.cfg.Seeds) > 0 && !a.cfg.Init {
+	if start == api.StartJoin {
 		joining.Go(func() { a.joinWithRetry(ctx) })
 	}
 	select {

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -40,7 +41,7 @@ func (c *membershipClaim) becomeMemberOnce(saveIdentity func() error) error {
 // host's identity, so that the next start can recover from a crash in between. The optional done channel receives the result
 // of setting up the membership.
 func (a *Agent) createMesh(name string, done chan error) (*trust.Identity, error) {
-	if err := checkClockAfterBuild(time.Now(), a.cfg.Built); err != nil {
+	if err := cmp.Or(api.Invalid(a.cfg.checkName()), checkClockAfterBuild(time.Now(), a.cfg.Built)); err != nil {
 		return nil, err
 	}
 	id, founding, err := enrolment.NewMesh(name, a.cfg.Name, a.cfg.Seams.certificateLifetime())
@@ -59,6 +60,9 @@ func (a *Agent) createMesh(name string, done chan error) (*trust.Identity, error
 // first: an interrupted join is repeated with the same key, by which the mesh recognises the
 // host.
 func (a *Agent) join(ctx context.Context, seeds []string, token string, done chan error) (*trust.Identity, error) {
+	if err := a.cfg.checkName(); err != nil {
+		return nil, api.Invalid(err)
+	}
 	key, err := a.joinKey()
 	if err != nil {
 		return nil, err
@@ -89,7 +93,7 @@ func (a *Agent) saveAndActivateIdentity(adm admittedIdentity) error {
 		return err
 	}
 	a.admit <- adm
-	return a.store.remove(fileJoinKey) // the saved identity now contains the join key
+	return errors.Join(a.store.remove(fileJoinKey), a.store.remove(fileDeparture)) // the saved identity now contains the join key
 }
 
 // joinKey returns the key with which this host joins, and creates it on first use.
@@ -137,13 +141,17 @@ func (a *Agent) joinWithRetry(ctx context.Context) {
 	var retry sleep.Backoff
 	for {
 		token, err := enrolment.ReadToken(a.cfg.TokenFile)
-		if err == nil {
-			_, err = a.join(ctx, a.cfg.Seeds, token, nil)
+		if err == nil && !a.departure.refusesToken(token) {
+			if _, err = a.join(ctx, a.cfg.Seeds, token, nil); err == nil {
+				return
+			}
 		}
-		if err == nil || errors.Is(err, errClaimed) || ctx.Err() != nil {
+		if errors.Is(err, errClaimed) || ctx.Err() != nil {
 			return
 		}
-		a.cfg.Logger.Warn("not joined yet; trying again", "error", err)
+		if err != nil {
+			a.cfg.Logger.Warn("not joined yet; trying again", "error", err)
+		}
 		if !retry.Wait(ctx) {
 			return
 		}

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"time"
@@ -34,14 +34,14 @@ import (
 
 // Config is the agent's configuration: the keys of agent.hcl, and the parts that tests replace.
 type Config struct {
-	Name      string   // host name, unique in the mesh; default: first label of the hostname
+	Name      string   // host name, unique in the mesh; default: the enrolled name, else the first label of the hostname
 	DataDir   string   // directory of the agent's state; default /var/lib/ganglion
 	Socket    string   // local API; default /run/ganglion/agent.sock
 	Bind      string   // IP address to listen on; default 0.0.0.0
 	Advertise string   // IP by which others reach this host; default: first private address
 	Init      bool     // create a mesh if DataDir has none
 	MeshName  string   // the name of the mesh that Init creates; default main
-	Seeds     []string // addresses of existing hosts to join through; requires TokenFile
+	Seeds     []string // addresses of existing hosts to join through; a new host also needs TokenFile
 	TokenFile string
 	Labels    map[string]string
 	Voter     string // whether this host may become a Raft voter: auto or never
@@ -57,6 +57,9 @@ type Config struct {
 	Firewall  string   // whether the agent opens the host's firewalls for the networks of copies: auto or off
 	HostRoot  string   // the directory below which /etc/hosts is written; default /
 	AllowRun  bool     // whether hooks and user-defined sensors may run commands on this host
+	// AwaitOperator makes a host without a mesh wait for init or join, in spite of Init and Seeds. Set it for the agent that
+	// follows one whose Run has returned ErrLeft.
+	AwaitOperator bool
 	// AllowReboot and AllowUpgrade permit ganglion reboot and ganglion upgrade on this host.
 	AllowReboot, AllowUpgrade bool
 	// AllowHostBlocks allows this host to be configured centrally, by "host" blocks that are applied to the mesh. They set
@@ -94,6 +97,7 @@ type Config struct {
 	Collector []string
 	Seams     Seams
 
+	nameIsHostname   bool           // Name was not configured
 	addressMayChange bool           // Advertise was found by the agent, and may change while it runs
 	natsTLS          *tls.Config    // TLS configuration that trusts the CAs in the file NATSCA
 	recentLog        *debuginfo.Log // the most recent lines written to Logger
@@ -136,8 +140,10 @@ type Seams struct {
 	// WatchDisk keeps the disk watch on in spite of NoWatch.
 	WatchDisk bool
 	// Disk is called before each disk health check. A test can block in it to simulate a hung disk, or return a write error.
-	Disk  func() error
-	Fstab string // in place of /etc/fstab
+	Disk     func() error
+	Fstab    string // in place of /etc/fstab
+	Hostname string // in place of the kernel's hostname
+	Arch     string // in place of the architecture of a host with Driver
 	// RunProgram replaces the sandbox that runs live programs, which are user programs that compute declarations. It
 	// receives the bytes of the executable and the program's input.
 	RunProgram func(program, view []byte) (output []byte, err error)
@@ -162,6 +168,8 @@ type Seams struct {
 }
 
 func (s *Seams) fstabPath() string { return cmp.Or(s.Fstab, "/etc/fstab") }
+
+func (s *Seams) arch() string { return cmp.Or(s.Arch, runtime.GOARCH) }
 
 // DefaultPorts are the ports of a host that runs one agent.
 func DefaultPorts() Ports {
@@ -193,8 +201,8 @@ func (c *Config) validate() error {
 		return err
 	}
 
-	if !nameRE().MatchString(c.Name) {
-		return fmt.Errorf("name %q: want 1 to 63 of a-z, 0-9 and -, not starting with -; set name", clip.Text(c.Name))
+	if err := c.checkName(); err != nil && !c.nameIsHostname { // New checks a hostname, because a member does not use it
+		return err
 	}
 	if !nameRE().MatchString(c.MeshName) {
 		return fmt.Errorf("mesh name %q: want 1 to 63 of a-z, 0-9 and -, not starting with -", clip.Text(c.MeshName))
@@ -252,12 +260,12 @@ func (c *Config) validate() error {
 	if err := topology.HostPaths(c.HostPaths).Check(); err != nil {
 		return err
 	}
-	if err := c.Lease.Check(); err != nil {
-		return err
-	}
+	return c.Lease.Check()
+}
 
-	if len(c.Seeds) > 0 && c.TokenFile == "" {
-		return errors.New("seeds without token_file: a host needs a token to enrol; make one with ganglion token create")
+func (c *Config) checkName() error {
+	if !nameRE().MatchString(c.Name) {
+		return fmt.Errorf("name %q: want 1 to 63 of a-z, 0-9 and -, not starting with -; set name", clip.Text(c.Name))
 	}
 	return nil
 }
@@ -268,8 +276,8 @@ func (c *Config) fillDefaults() error {
 		if err != nil {
 			return fmt.Errorf("read hostname: %w; set name", err)
 		}
-		first, _, _ := strings.Cut(host, ".")
-		c.Name = strings.ToLower(first)
+		first, _, _ := strings.Cut(cmp.Or(c.Seams.Hostname, host), ".")
+		c.Name, c.nameIsHostname = strings.ToLower(first), true
 	}
 
 	setDefault(&c.DataDir, "/var/lib/ganglion")

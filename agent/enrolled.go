@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -16,16 +17,17 @@ import (
 func (a *Agent) loadAdmittedIdentity() (*admittedIdentity, error) {
 	id, err := a.storedIdentity()
 	if errors.Is(err, os.ErrNotExist) && !a.store.hasOrphanedMeshData() {
-		return nil, a.store.removeMeshFiles()
+		return nil, cmp.Or(a.store.removeMeshFiles(), a.loadDeparture())
 	}
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, durable.ErrDamaged) {
 		return nil, fmt.Errorf("%w; restore it from a backup, or enrol this host anew: run `ganglion remove %s --force` on another host, `rm -r %s %s %s` here, start the agent, and run `ganglion join`",
-			err, a.cfg.Name, a.store.path(dirIdentity), a.store.path(dirRaft), a.store.path(fileAssignments))
+			err, a.lastKnownName(), a.store.path(dirIdentity), a.store.path(dirRaft), a.store.path(fileAssignments))
 	}
 
 	if err == nil {
-		if id.Peer().Host == a.configuredName { // a crash interrupted a rename of this host, so the old name still applies
-			a.cfg.Name = a.configuredName
+		// A member keeps its name when its hostname changes. It also keeps it if a crash has interrupted a rename.
+		if enrolled := id.Peer().Host; a.cfg.nameIsHostname || enrolled == a.configuredName {
+			a.cfg.Name = enrolled
 		}
 		err = a.checkIdentityName(id)
 	}
@@ -33,12 +35,21 @@ func (a *Agent) loadAdmittedIdentity() (*admittedIdentity, error) {
 		return nil, err
 	}
 
+	a.meshName = id.Credentials().MeshName
 	if a.clone, err = a.loadCloneRecord(id); err != nil || a.clone != nil {
 		return nil, err
 	}
 	a.claim.taken = true
 	founding, err := a.loadFoundingCommands(id)
 	return &admittedIdentity{id: id, founding: founding}, err
+}
+
+// lastKnownName returns the name under which the mesh knows a host that has lost its identity. Its hostname may have changed
+// since it enrolled.
+func (a *Agent) lastKnownName() string {
+	var stored storedAssignments
+	_ = durable.Read(a.store.path(fileAssignments), fileFormat, &stored) // without them, the hostname is the best guess
+	return cmp.Or(stored.Host, a.cfg.Name)
 }
 
 // storedIdentity reads the identity of this host. It restores a damaged or missing file from the backup copy.
@@ -67,7 +78,7 @@ func (a *Agent) storedIdentity() (*trust.Identity, error) {
 // recognise the host.
 func (a *Agent) checkIdentityName(id *trust.Identity) error {
 	if host := id.Peer().Host; host != a.cfg.Name {
-		return fmt.Errorf("load identity: this host is enrolled as %s, but name is %s; set name back, or run ganglion leave before renaming", host, a.cfg.Name)
+		return fmt.Errorf("load identity: this host is enrolled as %s, but name is %s; set name back or remove it; to rename the host, run ganglion leave first", host, a.cfg.Name)
 	}
 	return nil
 }

@@ -28,7 +28,10 @@ type hostInfo struct {
 }
 
 func (h *hostInfo) Version() api.Version {
-	return api.Version{Version: h.cfg.Version, Host: h.self.Name, Mesh: h.self.MeshName(), Driver: h.driver.name, Pid: os.Getpid()}
+	return api.Version{
+		Version: h.cfg.Version, Host: h.self.Name, Mesh: h.self.MeshName(), Driver: h.driver.name, Pid: os.Getpid(),
+		AutomaticStart: h.cfg.automaticStart(),
+	}
 }
 
 func (h *hostInfo) Reach() reach.Result { return h.prober.Result() }

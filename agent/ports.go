@@ -23,6 +23,9 @@ func (m *meshMember) openPorts(opened *closers) error {
 		}
 	}
 	m.self.SetIP(m.cfg.findAdvertiseIP(m.network))
+	if err := m.loadKnownAddress(); err != nil {
+		return err
+	}
 
 	m.ports = m.cfg.Ports
 	saved := Ports{}
@@ -50,6 +53,7 @@ func (m *meshMember) openPorts(opened *closers) error {
 	m.links.Slowdown = m.load.SlowdownFactor
 
 	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(topology.Level)}
+	tags[mesh.TagArch] = m.cfg.Seams.arch()
 	if m.cfg.Version != "" {
 		tags[mesh.TagVersion] = strings.ToValidUTF8(m.cfg.Version[:min(len(m.cfg.Version), 48)], "") // truncated, because all gossip tags together must fit in 512 bytes
 	}
@@ -76,7 +80,7 @@ func (m *meshMember) openPorts(opened *closers) error {
 	m.pool, err = gossip.New(gossip.Config{
 		Name: m.self.Name, MeshID: m.self.MeshID(), Bind: m.cfg.Bind, Port: m.ports.Gossip, Advertise: m.self.IP(),
 		Keyring: m.ring, Tags: m.tags.Snapshot(), Dir: m.store.path(dirSerf), Seeds: append(seeds, m.cfg.gossipSeeds()...),
-		Invitations: m.invite, Transport: m.cfg.Seams.Gossip, Slowdown: m.load.SlowdownFactor, Logger: m.log,
+		Moved: m.self.FormerIP() != "", Invitations: m.invite, Transport: m.cfg.Seams.Gossip, Slowdown: m.load.SlowdownFactor, Logger: m.log,
 	})
 	if err != nil {
 		return fmt.Errorf("open gossip port: %w", err)

@@ -35,6 +35,7 @@ func (m *meshMember) newReporter(shutdown *shutdownHandler, settings *settingsWa
 // applyReportAck passes the leader's answer to a report to the parts that it concerns.
 func (m *meshMember) applyReportAck(ack api.ReportAck) {
 	m.cloneGuard.SetIdentityOwnerIP(ack.Holder)
+	m.recordKnownAddress()
 	m.services.Probe(ack.Probe)
 	m.cordon.SetReachability(ack.Reached)
 	if m.yieldsAddress.Swap(ack.YieldAddress) != ack.YieldAddress {

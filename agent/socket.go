@@ -40,7 +40,7 @@ func (a *Agent) localAPI() http.Handler {
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		m := a.member.Load()
-		if m == nil && a.clone == nil && (a.storedAdmission != nil || a.cfg.Init && checkClockAfterBuild(time.Now(), a.cfg.Built) == nil) {
+		if m == nil && a.clone == nil && (a.storedAdmission != nil || a.startWithoutMesh() == api.StartInit && checkClockAfterBuild(time.Now(), a.cfg.Built) == nil) {
 			select { // the agent is still starting its mesh components, so wait for the full API
 			case <-a.memberDecided:
 			case <-r.Context().Done():
@@ -75,7 +75,7 @@ func (a *Agent) handlerBeforeMembership(h func(r *http.Request, body []byte) (an
 func (a *Agent) getVersion(*http.Request, []byte) (any, error) {
 	v := api.Version{Version: a.cfg.Version, Host: a.cfg.Name, Driver: a.driver.name, Pid: os.Getpid()}
 	if a.clone != nil {
-		v.Mesh = a.clone.id.Credentials().MeshName
+		v.Mesh, v.AutomaticStart = a.clone.id.Credentials().MeshName, a.cfg.automaticStart()
 	}
 	return v, nil
 }
@@ -130,6 +130,9 @@ func (a *Agent) postJoin(r *http.Request, body []byte) (any, error) {
 	}
 	if len(req.Seeds) == 0 {
 		return nil, api.Errorf(api.CodeInvalid, "join: no seed was named; want ganglion join HOST[:PORT] --token T")
+	}
+	if req.Token == "" {
+		return nil, api.Errorf(api.CodeInvalid, "join: host %s is in no mesh, so it needs --token or --token-file; ganglion token create on a member prints a token", a.cfg.Name)
 	}
 
 	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout)

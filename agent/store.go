@@ -83,6 +83,7 @@ const (
 	filePorts       = "ports.json"
 	filePeers       = "peers.json"
 	fileNetwork     = "network.json" // the network in which the agent prefers to choose its address
+	fileAddress     = "address.json" // the address at which a leader last heard from this host
 	fileNames       = "names.json"
 	fileSecrets     = "secrets.json"
 	fileMasks       = "masks.json"
@@ -91,8 +92,9 @@ const (
 	fileFreeze        = "freeze.json"
 	fileFreezeRequest = "freeze" // its presence requests a freeze
 
-	fileJoinKey  = "joinkey.json"  // the key that this host enrols with
-	fileFounding = "founding.json" // commands that a new mesh must still commit
+	fileJoinKey   = "joinkey.json"  // the key that this host enrols with
+	fileFounding  = "founding.json" // commands that a new mesh must still commit
+	fileDeparture = "left.json"     // how this host has left its last mesh
 
 	// fileFormat is the latest format of these files. Each file records its format.
 	fileFormat = 1
@@ -133,7 +135,7 @@ func (s *store) hasOrphanedMeshData() bool {
 func (s *store) removeMeshFiles() error {
 	var errs []error
 	for _, name := range []string{
-		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, fileMasks, fileBoot, filePeers, fileNetwork, fileFreeze, fileAlerts, dirEvents, dirStream, dirRestic, dirMeshBackup, dirRestoreTestImage, dirDumpImports, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
+		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, fileMasks, fileBoot, filePeers, fileNetwork, fileAddress, fileFreeze, fileAlerts, dirEvents, dirStream, dirRestic, dirMeshBackup, dirRestoreTestImage, dirDumpImports, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
 	} {
 		errs = append(errs, os.RemoveAll(s.path(name)), os.RemoveAll(s.path(name+durable.DamagedSuffix)))
 	}

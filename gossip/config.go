@@ -37,6 +37,9 @@ type Config struct {
 
 	Dir   string   // directory for the addresses of known hosts; empty: they are not saved
 	Seeds []string // hosts to contact in order to join the mesh, as HOST or HOST:PORT
+	// Moved says that this host has another address than in its last run. All hosts may have moved, so the pool contacts
+	// its seeds more often at first.
+	Moved bool
 	// Invitations delivers the addresses of members that the caller has learned of outside of gossip. The pool joins
 	// each one that it does not see alive. It may be nil.
 	Invitations <-chan netip.AddrPort

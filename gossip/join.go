@@ -36,6 +36,9 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 		p.rejoin(ctx, known)
 		fastRetries = fastSeedRetries
 	}
+	if p.cfg.Moved {
+		fastRetries = fastSeedRetries
+	}
 
 	attempt := 0
 	for ctx.Err() == nil {
@@ -66,7 +69,9 @@ func (p *Pool) joinLoop(ctx context.Context, known []netip.AddrPort) {
 			continue
 		}
 
-		if nonMemberSeeds := p.joinCandidates(ctx, nil); len(nonMemberSeeds) > 0 {
+		if nonMemberSeeds := p.joinCandidates(ctx, nil); moved {
+			p.contactInBackground(nonMemberSeeds) // all at once, because each outdated address takes a timeout
+		} else if len(nonMemberSeeds) > 0 {
 			p.join(ctx, nonMemberSeeds[:1])
 		}
 		if moved && p.Size() <= SmallMesh && p.cfg.Slowdown() == 1 {

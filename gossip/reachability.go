@@ -66,9 +66,36 @@ func (p *Pool) ContactMissingHosts(ctx context.Context) {
 			known = append(known, netip.AddrPortFrom(ip, uint16(m.Port)))
 		}
 	}
-	absent := p.joinCandidates(ctx, known)
-	for _, addr := range absent[:min(len(absent), maxHostsPerAttempt)] {
+	p.contactInBackground(p.joinCandidates(ctx, known))
+}
+
+// contactInBackground exchanges state with the first few of the given hosts.
+func (p *Pool) contactInBackground(hosts []netip.AddrPort) {
+	for _, addr := range hosts[:min(len(hosts), maxHostsPerAttempt)] {
 		p.runInBackground(func(m *memberlist.Memberlist) { _, _ = m.Join([]string{addr.String()}) }) // a successful join shows up in Members
+	}
+}
+
+// Contact exchanges state with the host at a gossip address, given as HOST:PORT. That merges two parts of a mesh that have
+// lost each other.
+func (p *Pool) Contact(ctx context.Context, addr string) error {
+	hosts, err := p.lookup.resolve(ctx, addr)
+	if err != nil {
+		return fmt.Errorf("contact %s: %w", addr, err)
+	}
+
+	answer := make(chan error, 1)
+	if !p.runInBackground(func(m *memberlist.Memberlist) {
+		_, err := m.Join(addrStrings(hosts))
+		answer <- err
+	}) {
+		return fmt.Errorf("contact %s: gossip does not run on this host", addr)
+	}
+	select {
+	case err = <-answer:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }
 

@@ -20,6 +20,16 @@ const (
 type Quorum struct {
 	Voters int      `json:"voters"` // number of voters; 0 if the host knows none
 	Lost   []string `json:"lost"`   // the hosts of the voters that gossip does not see alive
+	// Moved is set if the address of the host has changed since it last reached a leader. The lost voters may then run at
+	// new addresses too.
+	Moved *AddressChange `json:"moved,omitempty"`
+}
+
+// AddressChange is a change of a host's IP address.
+type AddressChange struct {
+	Host string `json:"host"`
+	From string `json:"from"`
+	To   string `json:"to"`
 }
 
 // Gone reports whether too few voters are left to elect a leader.
@@ -41,6 +51,11 @@ func (q Quorum) Cause() string {
 
 // Advice returns the remedy for a lost quorum: the beginning of a sentence, and the command that completes it.
 func (q Quorum) Advice() (text, command string) {
+	if m := q.Moved; m != nil {
+		return fmt.Sprintf("The address of %s has changed from %s to %s. Only if the lost voters are gone for good, see ganglion recover --help. "+
+			"If they have new addresses too, run on %[1]s, with one of those:", m.Host, m.From, m.To), "ganglion join ADDRESS"
+	}
+
 	const recoverLost, where = "ganglion recover --lost ", " gone for good, run on a surviving host:"
 	switch len(q.Lost) {
 	case 0:

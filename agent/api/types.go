@@ -419,6 +419,10 @@ type JoinResponse struct {
 	Host   string `json:"host"`
 	// NoHostBlocks is set if the host lacks allow_host_blocks.
 	NoHostBlocks bool `json:"no_host_blocks,omitempty"`
+	// Found lists the hosts that a member has found at the seeds of a request without a token. Warnings has a line for each
+	// other seed.
+	Found    []string `json:"found,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // RemoveRequest is the body of POST /v1/hosts/{host}/remove. Force removes the host even
@@ -498,7 +502,20 @@ type Version struct {
 	Pid     int    `json:"pid"`
 	// MeshID is empty if the host has no mesh, is a clone of another host, or runs an earlier release.
 	MeshID string `json:"mesh_id,omitempty"`
+	// GossipPort is 0 whenever MeshID is empty, and in earlier releases.
+	GossipPort int `json:"gossip_port,omitempty"`
+	// AutomaticStart is what the agent would do at its next start, if this member left its mesh.
+	AutomaticStart AutomaticStart `json:"automatic_start,omitempty"`
 }
+
+// AutomaticStart is what its configuration makes the agent of a host without a mesh do. Empty means that it waits.
+type AutomaticStart string
+
+// The values of AutomaticStart.
+const (
+	StartInit AutomaticStart = "init" // it creates a mesh
+	StartJoin AutomaticStart = "join" // it joins through its seeds
+)
 
 // Report is the body of POST /v1/report: a host's status, for the leader. Ages are by the
 // host's monotonic clock at the time of sending.
@@ -530,6 +547,7 @@ type Report struct {
 	Notes      []string            `json:"notes,omitempty"`      // why the host cannot work as it should
 	Stored     []Stored            `json:"stored,omitempty"`     // the size of each app's files on this host
 	Volumes    bool                `json:"volumes,omitempty"`    // the agent supports volumes, unlike those of the first release
+	Emulates   bool                `json:"emulates,omitempty"`   // the kernel runs the programs of other architectures too
 	ImageArch  string              `json:"image_arch,omitempty"` // CPU architecture of the images that the host can run; empty if it runs none
 	Restic     bool                `json:"restic,omitempty"`     // restic is installed
 	Transfers  []TransferReport    `json:"transfers,omitempty"`  // progress of the data transfers to this host

@@ -111,6 +111,17 @@ func (c *HostConnections) HostIDAt(ctx context.Context, addr string) string {
 	return CertID(conn.(*tls.Conn).ConnectionState().PeerCertificates[0])
 }
 
+// HostAt returns the name of the host whose mesh port is at addr.
+func (c *HostConnections) HostAt(ctx context.Context, addr string) (string, error) {
+	conn, err := c.Dial(ctx, addr, trust.ALPNH2)
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	peer, err := trust.PeerOf(conn.(*tls.Conn).ConnectionState())
+	return peer.Host, err
+}
+
 // Client returns an API client for the agent whose mesh port is at addr. Its requests fail if that host is a worker. To
 // reach a worker, use Links.ClientForMember.
 func (c *HostConnections) Client(addr string) *api.Client {

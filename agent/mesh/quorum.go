@@ -99,7 +99,13 @@ func configuredServers(st consensus.Status, roster func() *topology.State, membe
 }
 
 // Quorum returns this host's view of the voters.
-func (r *Router) Quorum() api.Quorum { return quorumOf(r.Servers()) }
+func (r *Router) Quorum() api.Quorum {
+	q := quorumOf(r.Servers())
+	if former := r.self.FormerIP(); former != "" {
+		q.Moved = &api.AddressChange{Host: r.self.Name, From: former, To: r.self.IP()}
+	}
+	return q
+}
 
 func quorumOf(servers []api.Peer) api.Quorum {
 	q := api.Quorum{Lost: []string{}}

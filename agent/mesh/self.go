@@ -21,6 +21,7 @@ type Self struct {
 
 	mu        sync.Mutex
 	ip        string
+	knownIP   string        // the address at which a leader last heard from this host; empty if none has
 	ipChanged chan struct{} // nil until Moved is called
 }
 
@@ -69,4 +70,23 @@ func (s *Self) IPChanged() <-chan struct{} {
 		s.ipChanged = make(chan struct{})
 	}
 	return s.ipChanged
+}
+
+// SetKnownIP sets the address at which a leader last heard from this host, and reports whether that has changed.
+func (s *Self) SetKnownIP(ip string) (changed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	changed, s.knownIP = s.knownIP != ip, ip
+	return changed
+}
+
+// FormerIP returns the earlier address of this host, as long as no leader has heard from it at its new one. Otherwise it
+// returns "".
+func (s *Self) FormerIP() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.knownIP == s.ip {
+		return ""
+	}
+	return s.knownIP
 }

@@ -23,6 +23,7 @@ const (
 	TagHTTP       = "http"  // where metrics are served, host:port as it is bound
 	TagLevel      = "level" // the feature level that the agent supports; see topology.Level
 	TagVersion    = "v"     // the agent's version, for display only; agents of earlier releases omit it
+	TagArch       = "ar"    // the host's architecture. A new leader needs it also for the hosts that are lost
 	TagSecretKeys = "sk"    // digest that shows which of the mesh's keys for encrypting secrets this host holds
 	TagNotified   = "ntf"   // set while the host has notified a webhook of a lost leader, but not yet of its return
 	TagWorker     = "wk"    // present if the host is a worker; see IsWorker

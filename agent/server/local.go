@@ -22,6 +22,7 @@ import (
 type localAPI struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
+	links       *mesh.HostConnections
 	router      *mesh.Router
 	host        Host
 	notes       *mesh.HostWarnings
@@ -34,11 +35,15 @@ type localAPI struct {
 func (l *localAPI) getVersion(*http.Request, []byte) (any, error) {
 	v := l.host.Version()
 	v.MeshID = l.self.MeshID()
+	_, v.GossipPort = l.pool.LocalAddr()
 	return v, nil
 }
 
 // refuseInitOrJoin refuses init and join, because this host already has a mesh.
 func (l *localAPI) refuseInitOrJoin(*http.Request, []byte) (any, error) {
+	if l.self.FormerIP() != "" && l.router.QuorumGone() {
+		return nil, api.Errorf(api.CodeRejected, "host %s is in mesh %s already, and needs no token; to find that mesh at a new address, run: ganglion join ADDRESS", l.self.Name, l.self.MeshName())
+	}
 	if note := l.lostQuorumSuffix(); note != "" {
 		return nil, api.Errorf(api.CodeRejected, "host %s is in mesh %s already; to give that mesh up, run ganglion leave --force here first%s", l.self.Name, l.self.MeshName(), note)
 	}

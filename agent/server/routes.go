@@ -147,10 +147,10 @@ func (s *Server) addMeshRoutes(cfg *Config, dispatch *dispatcher, view *leaderVi
 func (s *Server) addHostRoutes(cfg *Config, dispatch *dispatcher) {
 	local := &localAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, host: cfg.Host, notes: cfg.Notes, assignments: cfg.Assignments,
-		copies: cfg.Copies, targets: cfg.Targets, router: cfg.Mesh.Router,
+		copies: cfg.Copies, targets: cfg.Targets, router: cfg.Mesh.Router, links: cfg.Mesh.Links,
 	}
 	s.mux.HandleFunc("POST /v1/init", asMember, dispatch.onThisHost(local.refuseInitOrJoin))
-	s.mux.HandleFunc("POST /v1/join", asMember, dispatch.onThisHost(local.refuseInitOrJoin))
+	s.mux.HandleFunc("POST /v1/join", asMember, dispatch.onThisHost(local.postJoin))
 	s.mux.HandleFunc("GET /v1/version", readAny, dispatch.onThisHost(local.getVersion))
 	s.mux.HandleFunc("GET /v1/nats", readAny, dispatch.onThisHost(local.getNATS))
 	s.mux.HandleFunc("POST /v1/leave", atSocket, dispatch.onThisHost(local.postLeave))

@@ -109,23 +109,30 @@ func bootFleet(t *testing.T, prefix string, opt nspawn.Options) *fleet {
 	nspawn.Prepare(t, opt) // it skips the test where hosts cannot boot
 	f.sh("ip netns add $0; ip -n $0 link add br0 up type bridge", f.lan)
 	t.Cleanup(func() { f.sh("ip netns del $0", f.lan) })
-	for i := range 3 {
-		h := bootWith(t, opt, fmt.Sprint(prefix, i+1), fmt.Sprint("10.88.6.", i+1))
-		f.hosts = append(f.hosts, h)
-		f.sh(`ip -n $0 link add to$2 up master br0 type veth peer name eth0 netns $1
-			ip -n $1 addr add $2/24 dev eth0; ip -n $1 link set eth0 up`, f.lan, h.Netns, h.addr)
+	for range 3 {
+		f.addHost(prefix, opt)
 	}
 	f.admin = f.hosts[0]
 	return f
 }
 
-// form makes one mesh of the installed agents, and waits until all vote.
+// addHost boots one more host on the network of the fleet.
+func (f *fleet) addHost(prefix string, opt nspawn.Options) *host {
+	n := len(f.hosts) + 1
+	h := bootWith(f.T, opt, fmt.Sprint(prefix, n), fmt.Sprint("10.88.6.", n))
+	f.hosts = append(f.hosts, h)
+	f.sh(`ip -n $0 link add to$2 up master br0 type veth peer name eth0 netns $1
+		ip -n $1 addr add $2/24 dev eth0; ip -n $1 link set eth0 up`, f.lan, h.Netns, h.addr)
+	return h
+}
+
+// form makes one mesh of the installed agents, and waits until three vote.
 func (f *fleet) form() {
 	join := strings.Fields(joinCommand.FindString(f.ganglion("init")))
 	for _, h := range f.hosts[1:] {
 		h.must(join...)
 	}
-	f.admin.hostsAlive(3)
+	f.admin.hostsAlive(len(f.hosts))
 	f.admin.await(func() error {
 		roles, err := f.admin.try("ganglion", "hosts")
 		if strings.Count(roles, " voter ") < 2 {

@@ -51,6 +51,12 @@ type Host struct {
 	kernel  *workloadtest.Host // since the last boot; nil while switched off
 	links   *interfaces        // of that kernel
 	life    *life              // the current or last run of its agent
+
+	// These apply from the next start on.
+	hostname       string // if it is set, the configuration has a name only if called is set
+	arch           string
+	init           bool // configured
+	awaitsOperator bool // its agent has left a mesh since the last boot
 }
 
 // life is one run of an agent.
@@ -64,6 +70,7 @@ type life struct {
 	mu     sync.Mutex
 
 	restarts atomic.Bool // it has ended for its host blocks
+	left     atomic.Bool // it has ended because the host has left its mesh
 
 	silence agent.GossipTransport // at the address of a host that is off
 }
@@ -133,6 +140,7 @@ func (h *Host) Start() {
 	go func() {
 		defer close(l.done)
 		err := a.Run(ctx)
+		l.left.Store(errors.Is(err, agent.ErrLeft))
 		if h.mesh.Net.isOff(h.Name) { // the address drops packets instead of refusing them
 			l.silence = h.transport()
 		}
@@ -256,7 +264,7 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 	cfg := agent.Config{
 		Name: cmp.Or(h.called, h.Name), DataDir: h.dataDir(), Bind: h.Addr, Advertise: h.Addr, Labels: h.labels,
 		Ports: agent.Ports{Gossip: gossipPort, Mesh: meshPort, NATS: 4222, NATSCluster: 6222},
-		Seeds: h.seeds, Voter: h.voter, TokenFile: cmp.Or(h.token, "none"),
+		Seeds: h.seeds, Voter: h.voter, TokenFile: h.token, Init: h.init, AwaitOperator: h.awaitsOperator,
 		Version: cmp.Or(h.Version, "test"), Logger: h.mesh.log.of(h.Name), Lease: h.mesh.cfg.Lease, HostPaths: h.mesh.cfg.HostPaths[h.Name],
 		ReflexAddresses: h.mesh.cfg.ReflexAddresses, AllowHostBlocks: slices.Index(h.mesh.Hosts, h) < h.mesh.cfg.HostBlocks,
 		Seams: agent.Seams{
@@ -274,8 +282,11 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 			Fault:     h.mesh.cfg.Fault, HostStops: l.stops.Load, AgentStops: l.stays.Load,
 			Interfaces: lifeInterfaces{h.links, l.driver.gone},
 
-			CertificateLife: h.mesh.cfg.CertificateLife, ClockError: h.ClockError,
+			CertificateLife: h.mesh.cfg.CertificateLife, ClockError: h.ClockError, Hostname: h.hostname, Arch: h.arch,
 		},
+	}
+	if h.hostname != "" {
+		cfg.Name = h.called
 	}
 	if run := h.mesh.cfg.RunProgram; run != nil {
 		cfg.Seams.RunProgram = func(program, view []byte) ([]byte, error) { return run(h.Name, program, view) }

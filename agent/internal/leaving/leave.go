@@ -166,10 +166,13 @@ func (m *Manager) isDrainPending() bool {
 	return assigned.Drain == topology.DrainNone || len(assigned.Assignments) > 0 || len(m.cfg.Copies.Reports()) > 0
 }
 
-// AwaitLeft returns ErrLeft once this host has left its mesh.
+// AwaitLeft returns ErrLeft or ErrRemoved once this host has left its mesh.
 func (m *Manager) AwaitLeft(ctx context.Context) error {
 	select {
 	case <-m.left:
+		if gone := m.cfg.Assignments.Current().Gone; gone != nil && !gone.Left {
+			return ErrRemoved
+		}
 		return ErrLeft
 	case <-ctx.Done():
 		return nil

@@ -4,6 +4,7 @@ package leaving
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 
@@ -15,6 +16,9 @@ import (
 
 // ErrLeft means that this host has left its mesh. The agent then stops its mesh services.
 var ErrLeft = errors.New("left")
+
+// ErrRemoved is the ErrLeft of a host that has not asked to leave.
+var ErrRemoved = fmt.Errorf("%w: removed", ErrLeft)
 
 // Config configures a Manager. Every field is required.
 type Config struct {

@@ -287,7 +287,7 @@ func runAgent(ctx context.Context, cfg agent.Config) error {
 			return err
 		}
 		cfg.Logger.Info("left the mesh; waiting for ganglion init or ganglion join")
-		cfg.Init, cfg.Seeds = false, nil
+		cfg.AwaitOperator = true
 	}
 }
 

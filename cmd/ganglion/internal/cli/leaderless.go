@@ -69,5 +69,6 @@ func leaveWithoutLeader(ctx context.Context, c *cli, v api.Version, l *api.Leade
 	fmt.Fprintf(c.out, "Host %[1]s has left mesh %[2]s. The data of its apps stays in apps/ of its data_dir.\n"+
 		"The rest of the mesh still counts %[1]s. Once it has a leader, run there: ganglion remove %[1]s --force\n"+
 		"If it needs ganglion recover for that, name %[1]s in --lost too.\n", v.Host, v.Mesh)
+	warnOfAutomaticStart(c, v.AutomaticStart)
 	return nil
 }

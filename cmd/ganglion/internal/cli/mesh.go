@@ -12,6 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/client"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
@@ -71,7 +72,7 @@ func joinCommand(c *cli) *cobra.Command {
 		}
 
 		token, err := readTokenFlags("join", token, tokenFile)
-		if err != nil {
+		if err != nil && (tokenFile != "" || cmd.Flags().Changed("token") || !isMember(cmd.Context(), c)) {
 			return err
 		}
 		seeds := textfile.SplitList(args[0])
@@ -86,6 +87,10 @@ func joinCommand(c *cli) *cobra.Command {
 		if f.isJSON() {
 			return c.printJSON(resp)
 		}
+		if printWarnings(c, resp.Warnings...); len(resp.Found) > 0 {
+			fmt.Fprintf(c.out, "Host %s has found %s of its mesh %s.\n", resp.Host, phrase.List(resp.Found), resp.Name)
+			return nil
+		}
 		fmt.Fprintf(c.out, "Host %s is in mesh %s.\n", resp.Host, resp.Name)
 		if resp.NoHostBlocks {
 			fmt.Fprint(c.errs, hostBlocksHint)
@@ -95,12 +100,21 @@ func joinCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
+// isMember reports whether the agent answers, and its host is in a mesh.
+func isMember(ctx context.Context, c *cli) bool {
+	v, err := c.mesh().Version(ctx)
+	return err == nil && v.Mesh != ""
+}
+
 const hostBlocksHint = `
 To let this host take host blocks and reflexes with local_repair, write
 allow_host_blocks = true into /etc/ganglion/agent.hcl, and restart its agent.
 `
 
 const joinLong = `Enrol this host through any member of a mesh.
+
+A host that is a member needs no token. There, ganglion join ADDRESS finds its own
+mesh again, for example after all hosts have got new addresses.
 
 A machine that was copied with its data_dir has the identity of the original. It
 runs nothing and says so. There, ganglion join --name NEW-NAME makes it a host of
@@ -165,9 +179,20 @@ func leaveCommand(c *cli) *cobra.Command {
 		c.showProgress("")
 		fmt.Fprintf(c.out, "Host %s has left mesh %s.\n", v.Host, v.Mesh)
 		printDataStayingOnHost(c.out, data)
+		warnOfAutomaticStart(c, v.AutomaticStart)
 		return nil
 	}
 	return cmd
+}
+
+// warnOfAutomaticStart warns if the configuration of a host that has left would undo that at the agent's next start.
+func warnOfAutomaticStart(c *cli, start api.AutomaticStart) {
+	switch start {
+	case api.StartInit:
+		printWarnings(c, "at its next start, the agent creates a new mesh; to prevent that, remove init from its configuration")
+	case api.StartJoin:
+		printWarnings(c, "at its next start, the agent joins through its seeds again; to prevent that, remove token_file from its configuration")
+	}
 }
 
 // waitUntilAgentHasLeftMesh waits until the agent has dropped its mesh and is ready to join another. It gives up after a while,
