@@ -17,6 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/output"
 	"github.com/ganglion-mesh/ganglion/workload/pauses"
 	"github.com/ganglion-mesh/ganglion/workload/process"
+	"github.com/ganglion-mesh/ganglion/workload/program"
 	"github.com/ganglion-mesh/ganglion/workload/removed"
 	"github.com/ganglion-mesh/ganglion/workload/systemd"
 )
@@ -27,6 +28,7 @@ type hostDriver struct {
 	driver        workload.Driver
 	outputs       *output.Store // nil: the driver keeps no output files
 	canSwitchUser bool          // whether copies can run as other users
+	emulates      bool          // the kernel runs the programs of other architectures too
 	imageArch     string        // the architecture of the images that the host can run; empty if it runs none
 	appsDir       string        // parent of the copies' directories (<app>/<n>); empty means data_dir/apps
 	removed       *removed.Store
@@ -60,7 +62,7 @@ func openDriver(cfg *Config) (hostDriver, error) {
 			dirs = data.DefaultDirLayout{Apps: apps, Removed: kept}
 		}
 		return hostDriver{
-			name: "test", driver: d, canSwitchUser: true, imageArch: runtime.GOARCH, run: waitForContextEnd, close: func() error { return nil },
+			name: "test", driver: d, canSwitchUser: true, imageArch: cfg.Seams.arch(), run: waitForContextEnd, close: func() error { return nil },
 			removed: kept, dirs: dirs, setNeighbours: func(container.HostsEntriesFunc) {},
 		}, nil
 	}
@@ -90,7 +92,7 @@ func openDriver(cfg *Config) (hostDriver, error) {
 
 	h := hostDriver{
 		name: name, driver: d, outputs: d.Output(), canSwitchUser: root, appsDir: d.AppsDir(), removed: d.Removed(), dirs: d, run: d.Run, close: d.Close,
-		setNeighbours: d.SetNeighbours,
+		setNeighbours: d.SetNeighbours, emulates: program.HasEmulator(),
 	}
 	if container.Available() == nil {
 		h.imageArch = runtime.GOARCH

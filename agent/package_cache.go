@@ -22,6 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
+	"github.com/ganglion-mesh/ganglion/workload/program"
 	"github.com/ganglion-mesh/ganglion/workload/signature"
 )
 
@@ -234,6 +235,38 @@ func (pc *packageCache) run(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+// programArch fetches a package, and returns the architecture that its program needs, or "" for any. It does not unpack the
+// package, because only a host with a copy can verify its signature.
+func (pc *packageCache) programArch(ctx context.Context, p topology.PackagedProgram) (string, error) {
+	ref, _, err := packages.RefOf(p.Run())
+	if err != nil {
+		return "", err
+	}
+	for {
+		changed := pc.packages.Changed()
+		st := pc.packages.EnsureDownloaded(p.Run())
+		if st.Failed {
+			return "", errors.New(st.Why)
+		}
+		if st.Ready {
+			break
+		}
+		select {
+		case <-ctx.Done():
+			return "", ctx.Err()
+		case <-changed:
+		}
+	}
+
+	f, err := pc.artifacts.Open(ref.Digest)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	head, err := artifact.ReadProgramHead(ctx, f, p.Path, ref.Plain)
+	return program.Arch(head), err
 }
 
 // packageSources lists the hosts to ask for a package. First comes the host named in the argument, which is known to have

@@ -89,7 +89,7 @@ func (r *hostReportBuilder) report() api.Report {
 		SliceIndex: index, Cleared: done, Left: left, Addr: r.self.IP(), Labels: r.cfg.Labels,
 		CPU: float64(runtime.NumCPU()), Memory: r.memory,
 		PortMin: r.cfg.PortRange[0], PortMax: r.cfg.PortRange[1],
-		CanUser: r.driver.canSwitchUser, Voter: r.cfg.Voter, Volumes: true, ImageArch: r.driver.imageArch,
+		CanUser: r.driver.canSwitchUser, Voter: r.cfg.Voter, Volumes: true, Emulates: r.driver.emulates, ImageArch: r.driver.imageArch,
 	}
 	if gossip.RefreshInterval(r.pool.Size()) > gossip.SampleInterval {
 		rep.Vitals = mesh.VitalsOf(r.pool, r.self.Name)

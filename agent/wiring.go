@@ -95,7 +95,7 @@ func (m *meshMember) buildWorkloadComponents() error {
 
 	m.leader = leader.New(leader.Config{
 		Mesh: m.membership(), Tags: m.tags, Dialer: m.cfg.network(), Freeze: m.freeze, Events: m.events,
-		Lease: m.cfg.Lease, Names: table.Latest, OnLead: m.cfg.Seams.Lead, Guard: m.panics, Logger: m.log,
+		Lease: m.cfg.Lease, Names: table.Latest, OnLead: m.cfg.Seams.Lead, ProgramArch: m.cache.programArch, Guard: m.panics, Logger: m.log,
 		Beside: func(ctx context.Context, node *consensus.Node) {
 			var chores sync.WaitGroup
 			defer chores.Wait()

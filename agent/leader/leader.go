@@ -44,7 +44,7 @@ const (
 	partNames   = "names table"
 )
 
-// Config configures a Leader. Every field but OnLead, Beside and Guard is required.
+// Config configures a Leader. Every field but OnLead, Beside, ProgramArch and Guard is required.
 type Config struct {
 	Mesh   mesh.Membership
 	Tags   *mesh.Tags
@@ -56,8 +56,10 @@ type Config struct {
 	OnLead func(leads bool)                   // called when this host's term as leader begins and ends
 	// Beside runs in its own goroutine during each term as leader. Its context ends with the term.
 	Beside func(context.Context, *consensus.Node)
-	Guard  *panics.Guard
-	Logger *slog.Logger
+	// ProgramArch fetches a package, and returns the architecture that its program needs, or "" for any.
+	ProgramArch func(context.Context, topology.PackagedProgram) (string, error)
+	Guard       *panics.Guard
+	Logger      *slog.Logger
 }
 
 // Events records the events of this host.
@@ -79,6 +81,7 @@ type Leader struct {
 	names          *NamesTable
 	leases         *leaseRenewer
 	budget         *actionBudget
+	programs       *programReader
 	timers         plannerTimers
 	permittedStops permittedCopyStops
 	lastDecision   atomic.Pointer[planner.Decision]     // the last decision of the current term
@@ -108,6 +111,7 @@ func New(cfg Config) *Leader {
 		asked: map[string]time.Time{}, answers: map[string]portProbeReply{},
 	}
 	l.names = &NamesTable{reports: l.reports, pool: m.Pool, pace: m.Pace, stored: cfg.Names, guard: cfg.Guard, changed: make(chan struct{})}
+	l.programs = &programReader{read: cfg.ProgramArch, changed: l.reports.announceChange, reads: map[topology.PackagedProgram]*programRead{}}
 	l.permittedStops.requests = make(chan stopRequest)
 	l.leases = newLeaseRenewer(m.Raft, m.Self.Clock, cfg.Lease)
 	l.budget = &actionBudget{raft: m.Raft, clock: m.Self.Clock}
@@ -201,6 +205,7 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	defer l.voters.calls.Wait()
 	defer l.probes.calls.Wait()
 	defer l.ports.calls.Wait()
+	defer l.programs.endTerm()
 	defer endTerm()
 
 	// The observations of earlier terms are void, and every timeout starts again.
@@ -302,6 +307,7 @@ func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, state *to
 
 	l.probes.probe(ctx, obs, members, now)
 	l.ports.poll(ctx, obs, members, now)
+	l.programs.startReads(ctx, obs, now)
 	l.publisher.obs = obs
 	l.publisher.emitSilentHostEvents(obs, l.reports, state.Revision())
 	l.publisher.emitCordons(obs, state.Revision(), now)

@@ -148,9 +148,7 @@ func (hr *HostReports) setCopiesOutOfRotation(w names.CopiesOutOfRotation) {
 	defer hr.mu.Unlock()
 	if !maps.Equal(hr.withdrawn, w) {
 		hr.withdrawn = w
-		hr.version++
-		close(hr.changed)
-		hr.changed = make(chan struct{})
+		hr.announceChangeLocked()
 	}
 }
 

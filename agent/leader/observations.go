@@ -31,6 +31,7 @@ func (l *Leader) observe(state *topology.State, members []gossip.Member, frozen 
 	obs.Freeze, obs.Leader = topology.Freeze{All: frozen.IsWholeMeshFrozen(), Apps: frozen.Apps()}, l.cfg.Mesh.Self.Name
 	l.timers.addElapsedTimes(&obs, state, now)
 	l.permittedStops.addToObservations(&obs, now)
+	l.programs.observe(&obs, state, now)
 	if state.Maintenance().Active() {
 		obs.Voters = l.Voters()
 	}

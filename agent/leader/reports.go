@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -163,9 +164,7 @@ func (hr *HostReports) store(r api.Report, now time.Time) (every time.Duration) 
 
 	hr.byHost[r.Host] = receivedReport{Report: r, paths: &topology.HostPathsObs{Allowed: r.HostPaths, Found: r.Paths, Settings: r.Settings}, receivedAt: now, since: since, interval: every, unready: UnreadySince(last.unready, r, now)}
 	if !ok || !sameReport(last.Report, r) {
-		hr.version++
-		close(hr.changed)
-		hr.changed = make(chan struct{})
+		hr.announceChangeLocked()
 	}
 	return every
 }
@@ -273,6 +272,19 @@ func (hr *HostReports) recordProbe(host string, answer dialAnswer) {
 		close(hr.changed)
 		hr.changed = make(chan struct{})
 	}
+}
+
+// announceChange wakes the planner, because an observation has changed that comes from no report.
+func (hr *HostReports) announceChange() {
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	hr.announceChangeLocked()
+}
+
+func (hr *HostReports) announceChangeLocked() {
+	hr.version++
+	close(hr.changed)
+	hr.changed = make(chan struct{})
 }
 
 // News returns a channel that is closed when the next report with a change arrives.
@@ -400,6 +412,7 @@ func (hr *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) 
 	ho := topology.HostObs{
 		Alive:     hr.isAlive(h, m, now),
 		Left:      m.Status == gossip.StatusLeft,
+		Arch:      clip.Text(m.Tags[mesh.TagArch]),
 		ReportAge: mesh.NormalizeReportAge(min(now.Sub(hr.waitingSince), now.Sub(hr.firstSeenAt[h.ID])), hr.heartbeat),
 	}
 	if answer, asked := hr.dialAnswers[h.Name]; !ho.Alive {
@@ -440,6 +453,7 @@ func (hr *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) 
 	ho.PortMin, ho.PortMax, ho.Ports, ho.CanUser = r.PortMin, r.PortMax, r.PortsTaken, r.CanUser
 	ho.Boot, ho.Slice, ho.Stages, ho.Disk = r.Kernel, r.SliceIndex, r.Stages, clip.Text(r.Disk)
 	ho.NoImages, ho.ImageArch = r.ImageArch == "", clip.Text(r.ImageArch)
+	ho.Arch, ho.Emulates = cmp.Or(ho.Arch, ho.ImageArch), r.Emulates // an earlier release has no tag for it
 	ho.Restic, ho.Maintenance = r.Restic, r.Maintenance
 	ho.Checkpoints, ho.Paths, ho.Inodes = r.Data, r.paths, r.Inodes
 	ho.Lineages, ho.Rests, ho.Kept, ho.Free = r.Lineages, r.Rests, r.Kept[:min(len(r.Kept), topology.MaxKept)], r.Free

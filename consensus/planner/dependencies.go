@@ -8,7 +8,7 @@ import (
 )
 
 // findAwaitedJob works out what blocks an app's new version from starting, and stores it in awaitedJob. The blocker is a
-// one-shot job that has not succeeded yet, or an app that still lacks its certificate, possibly this one. Dependencies in
+// one-shot job that has not succeeded yet, or an app whose certificate or package is not ready, possibly this one. Dependencies in
 // Spec.After are followed recursively, so that apps deployed together start in order.
 func (v *meshView) findAwaitedJob(a *appPlan) {
 	if a.afterListChecked || a.Version == a.Stable || a.Rollout.Back {
@@ -16,8 +16,10 @@ func (v *meshView) findAwaitedJob(a *appPlan) {
 	}
 	a.afterListChecked = true
 
-	if a.missingCertificate = topology.FirstMissingCertificate(v.state, a.Spec); a.missingCertificate != "" {
-		a.awaitedJob = a
+	if name := topology.FirstMissingCertificate(v.state, a.Spec); name != "" {
+		a.awaitedJob, a.awaitedFromLeader = a, "the certificate of "+name
+	} else if a.programOf(a.Spec.Run).Unread {
+		a.awaitedJob, a.awaitedFromLeader = a, "the leader to read the package of "+a.Spec.Name
 	}
 
 	for _, name := range a.Spec.After {
@@ -39,16 +41,16 @@ func (v *meshView) findAwaitedJob(a *appPlan) {
 
 // jobNeedsUserAction reports whether an awaited one-shot job cannot succeed until a user acts, because it is stopped or has failed.
 func (a *appPlan) jobNeedsUserAction() bool {
-	return a.missingCertificate == "" && (a.Stopped || !a.hasPendingRun() && !a.Job.Active())
+	return a.awaitedFromLeader == "" && (a.Stopped || !a.hasPendingRun() && !a.Job.Active())
 }
 
-// awaitedJobReason returns the reason shown for a version that waits for a job or a certificate.
+// awaitedJobReason returns the reason shown for a version that waits for a job or the leader.
 func (a *appPlan) awaitedJobReason() string {
 	job := a.awaitedJob
 	why := "version " + a.Version + " waits for job " + job.Spec.Name
 	switch {
-	case job.missingCertificate != "":
-		return "version " + a.Version + " waits for the certificate of " + job.missingCertificate
+	case job.awaitedFromLeader != "":
+		return "version " + a.Version + " waits for " + job.awaitedFromLeader
 	case job.Stopped:
 		return why + ", which is stopped (ganglion start " + job.Spec.Name + ")"
 	case job.jobNeedsUserAction():
@@ -57,12 +59,12 @@ func (a *appPlan) awaitedJobReason() string {
 	return why + " to succeed"
 }
 
-// addAwaitedJobToStatus explains in an app's status that its rollout is waiting for a job or a certificate, if it is.
+// addAwaitedJobToStatus explains in an app's status that its rollout is waiting for a job or the leader, if it is.
 func (a *appPlan) addAwaitedJobToStatus(st *topology.AppStatus) {
 	if a.awaitedJob == nil || st.State != topology.AppPending && st.State != topology.AppRolling {
 		return
 	}
-	if st.Why = a.awaitedJobReason(); a.awaitedJob.missingCertificate == "" {
+	if st.Why = a.awaitedJobReason(); a.awaitedJob.awaitedFromLeader == "" {
 		st.AwaitedJob = a.awaitedJob.Spec.Name
 	}
 	if a.awaitedJob.jobNeedsUserAction() {

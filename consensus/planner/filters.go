@@ -31,6 +31,8 @@ type placementRequest struct {
 	mayStayOn       *hostPlan        // a host where the copy may stay despite place.avoid or a cordon; may be nil
 	ranking         *hostRanking     // presorted hosts, so that the scheduler need not scan all of them; may be nil
 
+	program topology.ProgramObs // the architecture that the program in the spec's package needs
+
 	lastResort bool // a cordoned host is acceptable
 
 	unknownFeatures map[featureCacheKey]string // cached results of featureUnsupportedBy
@@ -46,6 +48,7 @@ type featureCacheKey struct {
 // placementRequestFor returns the requirements of a copy at a version. currentPorts are reused where possible.
 func (a *appPlan) placementRequestFor(key topology.CopyKey, version string, currentPorts map[string]int) *placementRequest {
 	n := &placementRequest{app: a, key: key, spec: a.Versions[version], currentPorts: currentPorts, group: a.group}
+	n.program = a.programOf(n.spec.Run)
 	if h, ok := a.DataLocation(key.N); ok && a.KeepsData() {
 		n.dataLocation = &h
 	}
@@ -61,6 +64,14 @@ func (a *appPlan) placementRequestFor(key topology.CopyKey, version string, curr
 		}
 	}
 	return n
+}
+
+// programOf returns what the leader knows of the packaged program that an app runs. The zero value admits all hosts.
+func (a *appPlan) programOf(run intent.Run) topology.ProgramObs {
+	if program, ok := topology.PackagedProgramOf(run); ok {
+		return a.programs[program]
+	}
+	return topology.ProgramObs{}
 }
 
 // featureUnsupportedBy names a feature in the copy's spec that the host's older agent would ignore, or returns "". The check
@@ -155,6 +166,14 @@ var capacityFilters = []filter{
 	}, {
 		check:   func(n *placementRequest, h *hostPlan) bool { return imageRefusal(n.spec.Run, h.obs) == "" },
 		explain: func(n *placementRequest, h *hostPlan) string { return imageRefusal(n.spec.Run, h.obs) },
+	}, {
+		check: func(n *placementRequest, h *hostPlan) bool { return n.program.Admits(&h.obs) },
+		explain: func(n *placementRequest, h *hostPlan) string {
+			if n.program.Unread {
+				return "of the architecture " + h.obs.Arch + ", and the leader has not read the package yet"
+			}
+			return "of the architecture " + h.obs.Arch + ", and the program of the package is built for " + n.program.Arch
+		},
 	}, {
 		check: func(n *placementRequest, h *hostPlan) bool { return n.spec.Run.User == "" || h.obs.CanUser },
 		explain: func(n *placementRequest, _ *hostPlan) string {

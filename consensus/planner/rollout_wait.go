@@ -58,6 +58,9 @@ func (v *meshView) neverFits(n *placementRequest) bool {
 // couldEverFitOn reports whether a host is large enough for a copy, and none of the copy's static
 // ports is permanently taken there.
 func (v *meshView) couldEverFitOn(h *hostPlan, n *placementRequest) bool {
+	if !n.program.Unread && !n.program.Admits(&h.obs) {
+		return false
+	}
 	res := n.spec.Resources
 	if imageRefusal(n.spec.Run, h.obs) != "" || !h.canProvideNetwork(n) || n.spec.Run.User != "" && !h.obs.CanUser || res.CPU > h.obs.CPU+cpuTolerance || int64(res.Memory) > h.obs.Memory {
 		return false

@@ -82,11 +82,13 @@ type appPlan struct {
 
 	traffic *newVersionTraffic // request and error counts of the new version; nil if max_error_rate does not apply
 
+	programs map[topology.PackagedProgram]topology.ProgramObs // Observations.Programs
+
 	// awaitedJob is what blocks the new version from starting, or nil. It is either an unfinished job, or an app that is
-	// waiting for its TLS certificate.
-	awaitedJob         *appPlan
-	missingCertificate string // the DNS name whose certificate the version lacks
-	afterListChecked   bool   // findAwaitedJob has already checked this app's dependencies
+	// waiting for the leader.
+	awaitedJob        *appPlan
+	awaitedFromLeader string // the leader's work that the version waits for, such as "the certificate of NAME"
+	afterListChecked  bool   // findAwaitedJob has already checked this app's dependencies
 
 	unplaceable            int               // number of missing copies that cannot be scheduled on any host
 	unplaceableWhy         string            // why the missing copies cannot be scheduled
@@ -230,6 +232,7 @@ func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 		deadline:          durationOr(e.Spec.Update.Deadline.Std(), 2*time.Minute),
 		grace:             durationOr(e.Spec.Disconnect.Grace.Std(), 5*time.Second),
 		replacesLost:      e.Spec.Disconnect.Policy != intent.DisconnectKeep,
+		programs:          v.obs.Programs,
 		supportsMigration: v.state.FeatureLevel() >= topology.LineageLevel,
 	}
 

@@ -50,6 +50,8 @@ type Observations struct {
 	// them. TakenUnknown is true shortly after an election, while the previous leader's permissions may still be in use.
 	Taken        map[CopyKey]bool `json:"-"`
 	TakenUnknown bool             `json:"-"`
+	// Programs describes the programs in the packages of apps. It is nil unless the hosts differ in their architecture.
+	Programs map[PackagedProgram]ProgramObs `json:"-"`
 }
 
 // HostObs is the leader's observation of one host. A host unknown to gossip is not Alive, and its ReportAge counts from
@@ -100,6 +102,9 @@ type HostObs struct {
 	// NoServices is true if the host has no service discovery, because its agent is too old or has services = "off". Such a
 	// host cannot resolve the addresses of other apps, or delay an app until its dependencies are up.
 	NoServices bool `json:"-"`
+	// Arch is the host's architecture, or empty if that is unknown. Emulates is set if it runs the programs of others too.
+	Arch     string `json:"-"`
+	Emulates bool   `json:"-"`
 	// NoImages is set if the host cannot run container images. ImageArch is the architecture of the images that it
 	// runs, or empty if that is unknown, as in a snapshot file.
 	NoImages  bool   `json:"-"`

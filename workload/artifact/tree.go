@@ -52,6 +52,7 @@ type tree struct {
 
 	notExecutable map[string]string // why the kernel could not execute a file, by path; filled only if root is nil
 	sums          map[string]string // fingerprint of each file, by path; nil if the caller needs no fingerprints
+	heads         map[string]string // the first bytes of each file, by path; nil if the caller needs none
 }
 
 func newTree(root *os.Root, lim Limits, packed int64) *tree {
@@ -167,6 +168,9 @@ func (t *tree) writeFile(name string, exec bool, r io.Reader) (n int64, err erro
 		case t.notExecutable[name] == "" && !exec:
 			t.notExecutable[name] = "is not executable; chmod +x it before you pack it"
 		}
+		if t.heads != nil {
+			t.heads[name] = string(head[:min(len(head), programHeadSize)])
+		}
 		if t.sums == nil {
 			return io.Copy(io.Discard, body)
 		}
@@ -237,6 +241,9 @@ func (t *tree) hardlink(name, target string) error {
 	if t.root == nil {
 		if t.notExecutable[name] = t.notExecutable[target]; t.sums != nil {
 			t.sums[name] = t.sums[target]
+		}
+		if t.heads != nil {
+			t.heads[name] = t.heads[target]
 		}
 		return nil
 	}

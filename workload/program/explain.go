@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"runtime"
 	"syscall"
 
 	"github.com/ganglion-mesh/ganglion/workload"
@@ -33,7 +34,9 @@ func (s FailedStart) Explain(err error) error {
 			why = fmt.Errorf("%s may not execute %s or enter %s: %w", s.Who, s.Path, s.Dir, err)
 		}
 	case errors.Is(err, syscall.ENOEXEC):
-		if why = Executable(s.Path); why == nil {
+		if arch := archOfFile(s.Path); arch != "" && arch != runtime.GOARCH {
+			why = fmt.Errorf("%s is no program for this machine: it is built for %s, and this host is %s", s.Path, arch, runtime.GOARCH)
+		} else if why = Executable(s.Path); why == nil {
 			why = fmt.Errorf("%s is no program for this machine, nor a script with #!", s.Path)
 		}
 	case errors.Is(err, syscall.E2BIG), errors.Is(err, syscall.ELOOP), errors.Is(err, syscall.EINVAL),
