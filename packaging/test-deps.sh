@@ -28,7 +28,7 @@ elif [ "${1-}" = servers ]; then # nginx, and the application servers behind it
 	/usr/bin/python3 -c 'import uvicorn, wsproto' 2>/dev/null || want="$want python3-uvicorn:python3-uvicorn python3-wsproto:python3-wsproto"
 	ls /etc/apache2/mods-available/php*.load >/dev/null 2>&1 || want="$want libapache2-mod-php:libapache2-mod-php"
 elif [ "${1-}" = qemu ]; then
-	want="$want qemu-system-x86_64:qemu-system-x86"
+	want="$want qemu-system-x86_64:qemu-system-x86 qemu-system-aarch64:qemu-system-arm depmod:kmod cpio:cpio xz:xz-utils"
 fi
 
 # tool NAME VERSION INSTALLER PACKAGE installs a program that Debian lacks into the cache, once

@@ -65,6 +65,20 @@ func Extend(t testing.TB, base string, files map[string][]byte) string {
 	img, err := load(base)
 	check(t, "read "+base, err)
 	name, _, _ := strings.Cut(strings.TrimSuffix(filepath.Base(base), ".tar"), "-")
+	return img.saveWith(t, name, files)
+}
+
+// FromFiles returns the path of an archive of an image for an architecture, with one layer as Variant describes it.
+func FromFiles(t testing.TB, arch string, files map[string][]byte) string {
+	t.Helper()
+	img := &image{config: imageConfig{platform: platform{OS: "linux", Architecture: arch}}}
+	img.config.RootFS.Type = "layers"
+	return img.saveWith(t, "files", files)
+}
+
+// saveWith adds a layer with the files, and returns the path of a new archive of the image.
+func (img *image) saveWith(t testing.TB, name string, files map[string][]byte) string {
+	t.Helper()
 	var entries []entry
 	for _, p := range slices.Sorted(maps.Keys(files)) {
 		entries = append(entries, file(path.Clean("/" + p)[1:], 0o755, string(files[p])))

@@ -6,6 +6,6 @@
 //	g.CopyIn(t, deb, "/root/ganglion.deb")
 //	out, err := g.Run(ctx, "dpkg", "-i", "/root/ganglion.deb")
 //
-// A guest has one CPU and no network device. It takes about a minute to boot, so CI boots none:
-// make qemu runs the tests. The root tree comes from package nspawn, and has the same needs.
+// A guest has one CPU, which is amd64 or arm64. It takes about a minute to boot, so CI boots none:
+// make qemu runs the tests. Making its root tree has the same needs as package nspawn.
 package qemu

@@ -23,6 +23,23 @@ import (
 type Options struct {
 	// Packages of Debian that the guest has beyond the image of nspawn, with their services disabled.
 	Packages []string
+	// ARM64 boots ARM64Tree, which takes no Packages.
+	ARM64 bool
+	// Netns is the path of a network namespace whose device tap0 is the other end of the guest's eth0. If it is empty, the
+	// guest has no network.
+	Netns string
+}
+
+// machine returns the emulator and its arguments for the hardware, and the name of the serial console.
+func (opt Options) machine() (command []string, console string) {
+	command, console = []string{"qemu-system-x86_64"}, "ttyS0"
+	if opt.ARM64 {
+		command, console = []string{"qemu-system-aarch64", "-machine", "virt", "-cpu", "cortex-a72"}, "ttyAMA0"
+	}
+	if opt.Netns == "" {
+		return append(command, "-nic", "none"), console
+	}
+	return append(command, "-netdev", "tap,id=lan,ifname=tap0,script=no,downscript=no", "-device", "virtio-net-pci,netdev=lan,romfile="), console
 }
 
 // Guest is a booted guest. Its methods may be called from any goroutine, except those that write files.
@@ -32,7 +49,6 @@ type Guest struct {
 }
 
 const (
-	emulator = "qemu-system-x86_64"
 	// Patience bounds a boot or a command. Emulation is 10 to 30 times slower than the machine.
 	Patience = 10 * time.Minute
 	// parcelBytes is the size of the second disk, which carries files into the guest.
@@ -43,14 +59,21 @@ const (
 // the test.
 func Boot(t testing.TB, opt Options) *Guest {
 	t.Helper()
-	if _, err := exec.LookPath(emulator); err != nil || runtime.GOARCH != "amd64" {
-		t.Skip("needs " + emulator + " on amd64")
+	emulator, _ := opt.machine()
+	if _, err := exec.LookPath(emulator[0]); err != nil || runtime.GOARCH != "amd64" {
+		t.Skip("needs " + emulator[0] + " on amd64")
 	}
-	packages := append([]string{"linux-image-cloud-amd64", "initramfs-tools", "qemu-guest-agent"}, opt.Packages...)
-	tree := nspawn.Prepare(t, nspawn.Options{Debian: nspawn.Debian13, Packages: packages})
+	var tree string
+	if opt.ARM64 {
+		tree = ARM64Tree(t)
+	} else {
+		packages := append([]string{"linux-image-cloud-amd64", "initramfs-tools", "qemu-guest-agent"}, opt.Packages...)
+		tree = nspawn.Prepare(t, nspawn.Options{Debian: nspawn.Debian13, Packages: packages})
+	}
+
 	g := &Guest{dir: t.TempDir()}
 	g.agent.socket = g.path("agent")
-	if err := errors.Join(g.makeDisks(tree), g.start(t, tree)); err != nil {
+	if err := errors.Join(g.makeDisks(tree), g.start(t, tree, opt)); err != nil {
 		t.Fatalf("boot a guest: %v", err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), Patience)
@@ -72,16 +95,21 @@ func (g *Guest) makeDisks(tree string) error {
 }
 
 // start runs qemu. It ends with the test, or with this process however that ends.
-func (g *Guest) start(t testing.TB, tree string) error {
-	cmd := exec.CommandContext(t.Context(), emulator, "-nodefaults", "-display", "none", "-no-reboot",
-		"-accel", "tcg", "-smp", "1", "-m", "1024", "-nic", "none",
+func (g *Guest) start(t testing.TB, tree string, opt Options) error {
+	argv, console := opt.machine()
+	if opt.Netns != "" {
+		argv = append([]string{"nsenter", "--net=" + opt.Netns}, argv...)
+	}
+	argv = append(argv, "-nodefaults", "-display", "none", "-no-reboot",
+		"-accel", "tcg", "-smp", "1", "-m", "1024",
 		"-kernel", filepath.Join(tree, "vmlinuz"), "-initrd", filepath.Join(tree, "initrd.img"),
-		"-append", "root=/dev/vda rw console=ttyS0 panic=-1 mitigations=off fsck.mode=skip systemd.hostname=guest systemd.firstboot=off",
+		"-append", "root=/dev/vda rw console="+console+" panic=-1 mitigations=off fsck.mode=skip net.ifnames=0 systemd.hostname=guest systemd.firstboot=off",
 		"-drive", "if=virtio,format=raw,cache=unsafe,file="+g.path("root"),
 		"-drive", "if=virtio,format=raw,readonly=on,file="+g.path("parcel"),
 		"-serial", "file:"+g.path("console"), "-device", "virtio-rng", "-device", "virtio-serial",
 		"-chardev", "socket,id=agent,server=on,wait=off,path="+g.agent.socket,
 		"-device", "virtserialport,chardev=agent,name=org.qemu.guest_agent.0")
+	cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.Stderr = os.Stderr
 	started := make(chan error)
