@@ -12,17 +12,18 @@ FUZZTIME ?= 20s
 SEED     ?= 1
 SOAK     ?= 1h
 ENDURANCE ?= 2h
+CHURN    ?= 30m
 HISTORY  ?= 3m
 PAIRS    ?= 20
 PARTIAL  ?= 8
 HOSTS    ?= 1000
 PROJECTS ?= integration/standin/testdata
-TRIALS   ?= guide symptoms partial ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race releases release endurance
+TRIALS   ?= guide symptoms partial lives memory ingress servers replicas projects movein firewalls sites neighbours address docker life mutants qemu compose images daemons mirrors dumps pairs stream singletons safeguards cuts race releases release endurance
 
 # Images, tools and earlier releases outlive a checkout here. tiertest.Cache has the same default.
 export GANGLION_TEST_CACHE ?= $(if $(filter 0,$(shell id -u)),/var/cache,$(HOME)/.cache)/ganglion-test
 
-.PHONY: build vet check quick test test-all test-rest test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms partial endurance qemu package packages macos release releases deps clean
+.PHONY: build vet check quick test test-all test-rest test-prebuild test-pure test-realtime test-timed race trials lint fuzz bench demo screenshots soak scale mutants mirrors dumps pairs singletons safeguards cuts ingress replicas stream daemons images projects movein compose docker life address firewalls sites neighbours servers peers guide symptoms partial lives memory endurance qemu package packages macos release releases deps clean
 
 # Tests and tools are compiled as the binary is, so that they share one build cache with it.
 # No target links debug data, so none is compiled.
@@ -154,6 +155,12 @@ partial: deps
 	GANGLION_SEEDS=100 $(HEAVY) -count=1 -run '^TestPartialFaultHistories$$' -timeout 0 ./integration/virtual
 	GANGLION_TEST_SEED=$(SEED) GANGLION_SEEDS=100 $(HEAVY) -count=1 -run '^TestHealingIsNeverWorse$$' -timeout 0 ./integration/virtual
 
+# Random lives of machines in virtual time, from a new seed. Then some on hosts with the deb, with the promised bound for subscribers.
+lives: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
+lives: deps
+	GANGLION_TEST_SEED=$(SEED) GANGLION_SEEDS=50 $(HEAVY) -count=1 -run '^TestLivesOfMachines$$' -timeout 0 ./integration/virtual
+	$(HEAVY) -count=1 -v -run '^TestLivesOfHosts$$' -timeout 0 ./integration/install -deaf 15s
+
 # The recipe of docs/sites.md over WireGuard, with delay and an MTU of 1280.
 sites: deps deps-sites
 	$(HEAVY) -count=1 -v -timeout 0 $(TESTFLAGS) ./integration/sites -sites
@@ -183,6 +190,10 @@ endurance: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 endurance: deps
 	@mkdir -p bin
 	GANGLION_TEST_SEED=$(SEED) $(GO) test -C integration/install -tags=heavy -count=1 -v -run '^TestEndurance$$' -timeout 0 -artifacts -outputdir $(CURDIR)/bin -endurance $(ENDURANCE)
+
+# The leader's memory under twenty times the writes of endurance, for CHURN.
+memory: deps
+	$(HEAVY) -count=1 -v -run '^TestLeaderMemoryLevelsOff$$' -timeout 0 ./integration -churn $(CHURN)
 
 # The same requests through nginx and through the ingress, to Debian's application servers.
 servers: deps-servers
@@ -252,7 +263,7 @@ RELEASE_TESTS := BuildReleases HostsOfTwoReleasesMix PermitsOfTwoReleases HostBl
   RepositoriesOfEarlierReleases MountsOfLevel7 ImagesOfAProjectOfTheEarlierForm UpgradeKeepsWhatTheLastReleaseWrote \
   UpgradeKeepsTheRightCopy StreamIsTurnedOnDuringAnUpgrade
 
-# Limits under cgroup version 2, on a Debian kernel in an emulator.
+# Limits under cgroup version 2, WireGuard and an arm64 host, on Debian kernels in an emulator.
 qemu: deps-qemu
 	$(HEAVY) -count=1 -v -timeout 0 $(TESTFLAGS) ./integration/qemu -qemu
 
