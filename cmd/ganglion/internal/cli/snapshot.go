@@ -147,7 +147,7 @@ func saveSnapshot(ctx context.Context, c *cli, path string, withoutKeys, asJSON 
 // checkSnapshotTarget refuses to write a snapshot to a terminal, or to a path that is not a regular file.
 func checkSnapshotTarget(c *cli, path string) error {
 	if path == "-" {
-		if f := fileOf(c.out); f != nil && term.IsTerminal(int(f.Fd())) {
+		if f, ok := unchecked(c.out).(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 			return usagef("save snapshot: it holds keys and is not for terminals; name a file, or send it on to another program")
 		}
 		return nil

@@ -39,13 +39,12 @@ func (o *checkedOutput) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// fileOf returns the file behind an output, or nil.
-func fileOf(out io.Writer) *os.File {
+// unchecked returns the writer behind an output, which may be a file.
+func unchecked(out io.Writer) io.Writer {
 	if checked, ok := out.(*checkedOutput); ok {
-		out = checked.to
+		return checked.to
 	}
-	f, _ := out.(*os.File)
-	return f
+	return out
 }
 
 // writeError returns the first write error, or nil.
@@ -95,7 +94,7 @@ func endFollowersWithTheirReader(cmd *cobra.Command, out *checkedOutput) {
 		defer cancel()
 
 		watching.Go(func() {
-			if f := fileOf(out); f != nil && awaitClosedPipe(ctx, f) {
+			if f, ok := out.to.(*os.File); ok && awaitClosedPipe(ctx, f) {
 				cancel()
 			}
 		})

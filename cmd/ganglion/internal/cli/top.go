@@ -21,7 +21,7 @@ and r restarts it after a question. ? lists all keys.`,
 				return err
 			}
 			defer c.bufferFailoverNotices()()
-			return top.Run(cmd.Context(), c.mesh(), c.in, c.out)
+			return top.Run(cmd.Context(), c.mesh(), c.in, unchecked(c.out)) // it needs the terminal itself, for its size
 		},
 	}
 }
