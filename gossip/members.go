@@ -30,11 +30,13 @@ type Member struct {
 	Since  time.Time // when this host first saw the current status, by its own clock
 }
 
+// statusOf counts a leaving host as alive, because it still answers. Serf also lists a host as leaving, and for ever, if it
+// has joined again and an old record of its leave arrives after that.
 func statusOf(s serf.MemberStatus) Status {
 	switch s {
-	case serf.StatusAlive:
+	case serf.StatusAlive, serf.StatusLeaving:
 		return StatusAlive
-	case serf.StatusLeaving, serf.StatusLeft:
+	case serf.StatusLeft:
 		return StatusLeft
 	}
 	return StatusFailed

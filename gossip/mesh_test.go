@@ -364,3 +364,31 @@ func TestChangedIsLevelTriggered(t *testing.T) {
 		m.within(12*time.Second, "failed", func() bool { return allSee(hosts[:1], StatusFailed, "h5") })
 	})
 }
+
+// A host leaves and joins again under its name, while others are cut off and remember only its leave. When they return,
+// their record must not make it count as left for ever.
+func TestRejoinOutlastsAStaleLeave(t *testing.T) {
+	for range 10 {
+		inMesh(t, func(m *mesh) {
+			hosts := m.five()
+			if err := hosts[2].Leave(context.Background()); err != nil {
+				t.Fatal(err)
+			}
+			hosts[2].stop()
+			pass(10 * time.Second)
+
+			// Each exchange of state raises the time of a leave, so the side with more exchanges has the later one.
+			stale := func(name string) bool { return name == "h4" || name == "h5" }
+			m.net.Cut(func(from, to string) bool { return stale(from) != stale(to) })
+			pass(time.Minute)
+			hosts[2] = m.start(m.config(3, 1))
+			pass(5 * time.Minute)
+
+			m.net.Cut(nil)
+			pass(2 * time.Minute)
+			if !allSee(hosts, StatusAlive, "h1", "h2", "h3", "h4", "h5") {
+				t.Error("not all see all alive")
+			}
+		})
+	}
+}
