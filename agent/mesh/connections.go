@@ -103,23 +103,31 @@ func (c *HostConnections) dial(ctx context.Context, addr string, cfg *tls.Config
 func (c *HostConnections) HostIDAt(ctx context.Context, addr string) string {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	conn, err := c.Dial(ctx, addr, trust.ALPNH2)
+	state, err := c.handshakeWith(ctx, addr)
 	if err != nil {
 		return ""
 	}
-	defer conn.Close()
-	return CertID(conn.(*tls.Conn).ConnectionState().PeerCertificates[0])
+	return CertID(state.PeerCertificates[0])
 }
 
 // HostAt returns the name of the host whose mesh port is at addr.
 func (c *HostConnections) HostAt(ctx context.Context, addr string) (string, error) {
-	conn, err := c.Dial(ctx, addr, trust.ALPNH2)
+	state, err := c.handshakeWith(ctx, addr)
 	if err != nil {
 		return "", err
 	}
-	defer conn.Close()
-	peer, err := trust.PeerOf(conn.(*tls.Conn).ConnectionState())
+	peer, err := trust.PeerOf(state)
 	return peer.Host, err
+}
+
+// handshakeWith connects to the mesh port at addr only to get the host's certificate.
+func (c *HostConnections) handshakeWith(ctx context.Context, addr string) (tls.ConnectionState, error) {
+	conn, err := c.Dial(ctx, addr, trust.ALPNH2)
+	if err != nil {
+		return tls.ConnectionState{}, err
+	}
+	defer conn.Close()
+	return conn.(*tls.Conn).ConnectionState(), nil
 }
 
 // Client returns an API client for the agent whose mesh port is at addr. Its requests fail if that host is a worker. To
