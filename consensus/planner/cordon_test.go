@@ -96,6 +96,7 @@ func TestWhenACopyLeavesACordon(t *testing.T) {
 	for name, c := range map[string]struct {
 		cause              Cordon
 		since, unready     time.Duration
+		silent             time.Duration
 		missed, unmeasured bool
 		leaves             bool
 	}{
@@ -104,6 +105,9 @@ func TestWhenACopyLeavesACordon(t *testing.T) {
 		"a broken disk, for long":        {cause: CordonDisk, since: cordonMoveDelay, leaves: true},
 		"a broken disk, briefly unready": {cause: CordonDisk, unready: time.Second},
 		"a broken disk, unready":         {cause: CordonDisk, unready: grace, leaves: true},
+		"a broken disk, no reports":      {cause: CordonDisk, since: time.Minute, silent: time.Minute},
+		"the same, for long":             {cause: CordonDisk, since: cordonMoveDelay, silent: time.Minute, leaves: true},
+		"the same, last seen unready":    {cause: CordonDisk, since: time.Minute, silent: time.Minute, unready: time.Second, leaves: true},
 		"a full disk":                    {cause: CordonDiskFull, since: time.Hour},
 		"a full disk, unready":           {cause: CordonDiskFull, unready: grace, leaves: true},
 		"a full disk, not measured":      {cause: CordonDiskFull, since: time.Hour, unready: time.Hour, unmeasured: true},
@@ -113,7 +117,7 @@ func TestWhenACopyLeavesACordon(t *testing.T) {
 	} {
 		w, obs := ward(t)
 		observe(obs, "h1", func(o *HostObs) {
-			o.Cordon, o.CordonedFor, o.Unmeasured = c.cause, c.since, c.unmeasured
+			o.Cordon, o.CordonedFor, o.Unmeasured, o.ReportAge = c.cause, c.since, c.unmeasured, c.silent
 			report := o.Copies[CopyKey{App: "web"}]
 			report.Ready, report.UnreadyFor = c.unready == 0, c.unready
 			o.Copies[CopyKey{App: "web"}] = report

@@ -27,7 +27,7 @@ type losses struct {
 	Sent                             int // all requests
 	LastRequests                     int // the lost requests of the end of the history, long after all faults
 
-	// BeyondCapacity is set if the faults have left api so few copies that no balancer could serve all requests in time.
+	// BeyondCapacity is set if no balancer could have served all requests in time: api had too few copies, or clients that retry.
 	BeyondCapacity bool
 }
 
@@ -107,8 +107,9 @@ func (c *clients) followBacklog(requests int) {
 	}
 	c.backlog = max(0, c.backlog+time.Duration(requests)*apiWorkTime-time.Duration(working)*worldTick)
 
-	// Retries multiply any backlog.
-	if working < apiCopies && (c.backlog > time.Duration(working)*clientTimeout || c.clientsRepeat && c.backlog > apiWorkTime) {
+	// Retries multiply any backlog. Once answers come too late, they keep even all copies overloaded, with any balancer.
+	tooLate := c.backlog > time.Duration(working)*clientTimeout
+	if working < apiCopies && (tooLate || c.clientsRepeat && c.backlog > apiWorkTime) || tooLate && c.clientsRepeat {
 		c.lost.BeyondCapacity = true
 	}
 }
@@ -145,11 +146,15 @@ func (c *clients) callAPI(v visitor, path string) (succeeded bool) {
 func (c *clients) visitShop(user *visitor, path string) (succeeded bool) {
 	ctx, cancel := context.WithTimeout(c.ctx, clientTimeout)
 	defer cancel()
+	c.mu.Lock()
+	sentWith := user.session
+	c.mu.Unlock()
 	code, p := c.viaIngress(ctx, user, "shop", path)
 
+	// A late answer from the user's former copy sets no cookie, and so leaves the present session alone.
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if p != nil {
+	if p != nil && p != sentWith {
 		if user.session != nil && user.session != p && c.couldServe(user.session, user.host) {
 			c.lost.Sessions++
 		}
@@ -162,6 +167,9 @@ func (c *clients) visitShop(user *visitor, path string) (succeeded bool) {
 // been if the mesh had not ended it.
 func (c *clients) couldServe(p *process, host string) bool {
 	const lately = 10 * time.Second
+	if !p.died.IsZero() && c.replacesOneThatMayEnd(p) {
+		return false
+	}
 	return !c.mayEnd(p) && !c.dropsSYN(host, p.host, lately) && !c.suffers(p, lately, copiesHang, copiesFail)
 }
 

@@ -354,15 +354,13 @@ func (w *world) followProcesses(h *Host) {
 }
 
 // mayEnd reports whether the manual lets the mesh give up a process, with all that it holds in memory. Its host has lost
-// its power, or nobody has reached it for longer than the grace, or its disk has been broken for five minutes. Or its disk
-// is broken while its reports do not arrive, so that the leader cannot know whether the copy works.
+// its power, or nobody has reached it for longer than the grace, or its disk has been broken for five minutes.
 func (w *world) mayEnd(p *process) bool {
 	const recently = time.Minute
 	lasts := func(least time.Duration, kinds ...faultKind) bool {
 		return slices.ContainsFunc(w.faultsAt(p.host, recently, kinds...), func(f fault) bool { return f.to-f.from > least })
 	}
-	return lasts(0, powerLost) || lasts(10*time.Second, inboundClosed) || lasts(5*time.Minute, diskReadOnly, diskHangs) ||
-		lasts(10*time.Second, largeLost) && lasts(0, diskReadOnly, diskHangs)
+	return lasts(0, powerLost) || lasts(10*time.Second, inboundClosed) || lasts(5*time.Minute, diskReadOnly, diskHangs)
 }
 
 // replacesOneThatMayEnd reports whether a process has stood in for an older one that has survived. One of the two must end.
