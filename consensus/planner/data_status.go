@@ -2,6 +2,7 @@ package planner
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +16,7 @@ const showDataLossFor = 7 * 24 * time.Hour
 
 // addDataStatus adds the size, location and condition of each copy's data to the app's status.
 func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
+	sb.addRemediesOfBorrowedVolume(a, st)
 	if !a.KeepsData() {
 		sb.addRemediesOfGroup(a, st)
 		return
@@ -90,6 +92,26 @@ func (sb *statusBuilder) addRemediesOfGroup(a *appPlan, st *topology.AppStatus) 
 		if c.Host == "" && sb.view.obs.Settled || c.State == topology.CopyLost {
 			st.Copies[i].Why += hint
 		}
+	}
+}
+
+// addRemediesOfBorrowedVolume adds the remedies for a missing volume of another app to the copies that have failed for it. The
+// owner may have no copy whose status could show them.
+func (sb *statusBuilder) addRemediesOfBorrowedVolume(a *appPlan, st *topology.AppStatus) {
+	for _, name := range slices.Sorted(maps.Keys(a.Spec.Volumes)) {
+		app, _, borrowed := a.Spec.Volumes[name].Lender(name)
+		if !borrowed || a.group == nil || a.group.member(app) == nil || !a.group.member(app).lacksData(0) {
+			continue
+		}
+
+		owner := a.group.member(app)
+		home, _ := owner.DataLocation(0)
+		for i, c := range st.Copies {
+			if cause, _, _ := strings.Cut(c.Why, "; "); c.State == topology.CopyFailed {
+				st.Copies[i].Why = cause + sb.view.dataLossRemedies(owner, home, home.Host).String()
+			}
+		}
+		return
 	}
 }
 

@@ -283,3 +283,11 @@ func TestRepositoryWithoutSnapshotsIsNotPruned(t *testing.T) {
 		}
 	})
 }
+
+// The owner of the volume has no copy, so only the status of the service that mounts it can name the remedy.
+func TestMissingVolumeOfARemovedServiceHasARemedy(t *testing.T) {
+	scripted(t, shape{kind: group, image: true, project: true, onlyBorrows: true, handedOn: true}, func(h *history, copy string) {
+		h.wait(10 * time.Second)
+		h.loseDirectory(h.dataOf(copy).Host, copy)
+	})
+}

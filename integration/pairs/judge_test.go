@@ -112,6 +112,11 @@ func (h *history) runsText() string {
 
 // allowed returns nil if the declaration or an unused permit allows the gap.
 func (g gap) allowed(used map[int]bool) error {
+	// A permit for any data comes first, so that the gap uses up no permit that is meant for another.
+	if slices.ContainsFunc(g.permits, func(p permit) bool { return p.kind == anyData && !p.at.After(g.began()) && g.covers(p) }) {
+		return nil
+	}
+
 	err := g.declared()
 	for i, p := range g.permits {
 		if err == nil {
@@ -121,7 +126,7 @@ func (g gap) allowed(used map[int]bool) error {
 			continue
 		}
 		why := g.keeps(p)
-		if used[i] = why == nil && p.kind != anyData; !errors.Is(why, errUnannounced) {
+		if used[i] = why == nil; !errors.Is(why, errUnannounced) {
 			err = why
 		}
 	}
@@ -142,7 +147,7 @@ func (g gap) covers(p permit) bool {
 func (g gap) keeps(p permit) error {
 	named := p.copy == g.after.owner()
 	switch {
-	case p.kind == anyData, p.kind == noData && g.found == 0:
+	case p.kind == noData && g.found == 0:
 		return nil
 	case p.kind == noData:
 		return errUnannounced
