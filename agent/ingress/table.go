@@ -26,6 +26,7 @@ func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
 		HTTPPort: o.Spec.HTTPPort, HTTPSPort: cmp.Or(o.Spec.PublicPort, o.Spec.HTTPSPort), Trusted: o.Spec.Trusted(), Thumbprint: o.Thumbprint,
 		HealthPath: o.Spec.HealthPath, DefaultCertificate: o.Spec.DefaultCertificate, ProxyProtocol: o.Spec.ProxyProtocol, AccessLog: o.Spec.AccessLog,
 		Backends: map[string][]proxy.Backend{}, Spares: map[string][]proxy.Backend{}, Doubted: map[string][]proxy.Backend{},
+		Lost: map[string][]proxy.Backend{},
 	}
 
 	for _, r := range o.Routes {
@@ -43,6 +44,7 @@ func buildTable(o *topology.IngressOrder, view names.View) proxy.Table {
 		addBackends(t.Backends, route, port.Backends)
 		addBackends(t.Spares, route, port.Spares)
 		addBackends(t.Doubted, route, port.Doubted)
+		addBackends(t.Lost, route, port.Lost)
 	}
 	return t
 }

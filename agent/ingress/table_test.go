@@ -25,7 +25,7 @@ func TestTableOfRoutes(t *testing.T) {
 	}, names.View{Services: []names.Service{{App: "slow", Ports: served, Unready: true}, {App: "web", Ports: served}}})
 	want := proxy.Table{
 		HTTPPort: 81, HTTPSPort: 444, Trusted: []netip.Prefix{netip.MustParsePrefix("10.0.0.2/32")}, Thumbprint: "print",
-		Spares: map[string][]proxy.Backend{}, Doubted: map[string][]proxy.Backend{},
+		Spares: map[string][]proxy.Backend{}, Doubted: map[string][]proxy.Backend{}, Lost: map[string][]proxy.Backend{},
 		Routes: []proxy.Route{
 			{Name: "a.example.com", Path: "/", App: "web", Port: "http", ACME: true}, {Name: "b.test", Path: "/", App: "web", Port: "http", Plain: true},
 			{Name: "c.test", Path: "/", App: "slow", Port: "http"}, {Name: "d.test", Path: "/", App: "new", Port: "http"},

@@ -93,7 +93,7 @@ func TestCordonedCopyHelpsBusyOnes(t *testing.T) {
 	}
 }
 
-func TestCordonDivertsNothingIfFewerThanHalfOfTheCopiesWouldBeLeft(t *testing.T) {
+func TestCordonsDivertNothingIfTheyCoverMostCopies(t *testing.T) {
 	m := newMesh(t)
 	m.declare("web", nil, "h1", "h2", "h3")
 	table, o := Build(m.state, m.reports("h1", "h2", "h3"), Table{}), observer("h9", Reported{})
@@ -103,9 +103,13 @@ func TestCordonDivertsNothingIfFewerThanHalfOfTheCopiesWouldBeLeft(t *testing.T)
 	if view := table.View(o); len(view.Services[0].Ports[0].Backends) != 2 || !slices.Equal(view.NewlyDiverted(before), []string{"web"}) || view.NewlyDiverted(view) != nil {
 		t.Errorf("a cordon alone: %+v", view.Services[0].Ports[0])
 	}
-	o.Paths = map[reach.Path]reach.PathState{{Host: "h2"}: reach.PathSilent}
-	if port := table.View(o).Services[0].Ports[0]; len(port.Backends) != 2 || len(port.Spares) != 0 {
-		t.Errorf("a cordon beside a copy out of reach: %+v", port)
+	before, o.Paths = table.View(o), map[reach.Path]reach.PathState{{Host: "h2"}: reach.PathSilent}
+	if view := table.View(o); len(view.Services[0].Ports[0].Backends) != 1 || view.NewlyDiverted(before) == nil {
+		t.Errorf("a cordon beside a copy out of reach: %+v", view.Services[0].Ports[0])
+	}
+	o.Paths, o.Cordons["h2"] = nil, topology.CordonDiskFull
+	if port := table.View(o).Services[0].Ports[0]; len(port.Backends) != 3 {
+		t.Errorf("two cordons: %+v", port)
 	}
 }
 

@@ -78,6 +78,8 @@ type Port struct {
 	// their host or its path is avoided. A port that routes by role has neither.
 	Spares  []Backend `json:"-"`
 	Doubted []Backend `json:"-"`
+	// Lost lists the copies on failed hosts while other copies serve. They may still run, if only their agent is away.
+	Lost []Backend `json:"-"`
 	// Unreachable is set if the host can connect to none of Backends, although their hosts are up.
 	Unreachable bool `json:"unreachable,omitempty"`
 	// Busy lists the ports of a published range that programs of this host already use. These ports are not forwarded to the
@@ -266,10 +268,8 @@ func (l LocalHostState) bestBackends(ready []Copy, p topology.ServicePort, addre
 		}
 	}
 
-	// A diversion must not overload the other copies. Checks show that too late if a cordon would leave fewer than half of
-	// the copies, together with other faults.
-	outOfService := len(byTier[avoided]) + len(byTier[doubtful]) + len(byTier[unreachable]) + len(byTier[hostDown])
-	if busy || cordoned && outOfService > len(byTier[inService]) {
+	// A diversion must not overload the other copies. Checks show that too late if a cordon covers most of them.
+	if busy || cordoned && len(byTier[avoided]) > len(ready)/2 {
 		byTier[inService], byTier[avoided] = append(byTier[inService], byTier[avoided]...), nil
 	}
 	if busy {
@@ -289,7 +289,7 @@ func (l LocalHostState) bestBackends(ready []Copy, p topology.ServicePort, addre
 	case rank == hostDown:
 		port.Down = port.Backends
 	case !p.Selected:
-		port.Spares, port.Doubted = byTier[avoided], append(byTier[doubtful], byTier[unreachable]...)
+		port.Spares, port.Doubted, port.Lost = byTier[avoided], append(byTier[doubtful], byTier[unreachable]...), byTier[hostDown]
 	}
 	return port
 }
@@ -365,25 +365,23 @@ func (s Service) Equal(o Service) bool {
 	})
 }
 
-// NewlyDiverted returns the apps that have more spares than in an earlier view. Their other copies have just got more traffic.
+// NewlyDiverted returns the apps whose copies in service have got more traffic since an earlier view, and have diverted
+// copies that could share it.
 func (v View) NewlyDiverted(earlier View) (apps []string) {
-	before := earlier.countSpares()
-	for app, spares := range v.countSpares() {
-		if spares > before[app] {
-			apps = append(apps, app)
+	for _, s := range v.Services {
+		if serving, diverted := s.countBackends(); diverted > 0 {
+			before, _ := earlier.Service(s.App)
+			if servingBefore, divertedBefore := before.countBackends(); diverted > divertedBefore || serving < servingBefore {
+				apps = append(apps, s.App)
+			}
 		}
 	}
 	return apps
 }
 
-func (v View) countSpares() map[string]int {
-	spares := map[string]int{}
-	for _, s := range v.Services {
-		for _, p := range s.Ports {
-			if len(p.Spares) > 0 {
-				spares[s.App] += len(p.Spares)
-			}
-		}
+func (s Service) countBackends() (serving, diverted int) {
+	for _, p := range s.Ports {
+		serving, diverted = serving+len(p.Backends), diverted+len(p.Spares)+len(p.Doubted)
 	}
-	return spares
+	return serving, diverted
 }

@@ -27,7 +27,7 @@ type losses struct {
 	Sent                             int // all requests
 	LastRequests                     int // the lost requests of the end of the history, long after all faults
 
-	// BeyondCapacity is set if no balancer could have served all requests in time: api had too few copies, or clients that retry.
+	// BeyondCapacity is set if api had too few copies for any balancer, or if retries have overloaded all of them.
 	BeyondCapacity bool
 }
 
@@ -98,18 +98,20 @@ func (c *clients) send(tick int) {
 // followBacklog adds the requests of a tick to the queue of an ideal balancer, which uses each copy of api that every host
 // can use. The caller holds mu.
 func (c *clients) followBacklog(requests int) {
-	working := 0
+	working, inTime := 0, 0
 	for _, p := range c.processes {
 		fails := c.suffers(p, 0, copiesHang, copiesFail) || c.usesDisk && c.diskFails(p.host) || c.has(p.host, inboundClosed, linkIsCut)
 		if p.id.App == "api" && p.died.IsZero() && !fails {
-			working++
+			if working++; time.Until(p.busyUntil) < clientTimeout {
+				inTime++
+			}
 		}
 	}
 	c.backlog = max(0, c.backlog+time.Duration(requests)*apiWorkTime-time.Duration(working)*worldTick)
 
-	// Retries multiply any backlog. Once answers come too late, they keep even all copies overloaded, with any balancer.
-	tooLate := c.backlog > time.Duration(working)*clientTimeout
-	if working < apiCopies && (tooLate || c.clientsRepeat && c.backlog > apiWorkTime) || tooLate && c.clientsRepeat {
+	// Retries multiply any backlog. Once all copies answer too late, retries alone keep them overloaded.
+	if working < apiCopies && (c.backlog > time.Duration(working)*clientTimeout || c.clientsRepeat && c.backlog > apiWorkTime) ||
+		c.clientsRepeat && working > 0 && inTime == 0 {
 		c.lost.BeyondCapacity = true
 	}
 }

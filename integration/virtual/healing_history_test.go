@@ -78,6 +78,9 @@ func drawHealingHistory(seed uint64) healingHistory {
 		case chance(30), f.kind == appSpools:
 			length = seconds(30, 80)
 		}
+		if f.kind == powerLost && length > 2*time.Second && length < 8*time.Second {
+			length += 5 * time.Second // otherwise chance decides whether a run replaces the host's copies
+		}
 
 		// The fault may return, at the same host or at another.
 		for again := true; again; again = length < time.Minute && chance(30) {

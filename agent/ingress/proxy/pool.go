@@ -74,6 +74,10 @@ func (s *Server) newPool(r Route, t Table, oldEndpoints map[netip.AddrPort]*endp
 	p.backends = add(t.Backends[r.Target()], false)
 	p.withSpares = add(t.Spares[r.Target()], true)
 	p.all = add(t.Doubted[r.Target()], true)
+	p.all = add(t.Lost[r.Target()], true)
+	for _, b := range t.Lost[r.Target()] {
+		s.endpoints[b.Addr].sockets.givenUp.Store(true)
+	}
 	return p
 }
 

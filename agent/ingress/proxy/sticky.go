@@ -29,6 +29,9 @@ func (e *exchange) stickyCopy(p *pool) *backend {
 	if i < 0 || e.hasTried(&p.all[i]) || p.failsClient(&p.all[i], e.from.client) {
 		return nil
 	}
+	if b := &p.all[i]; b.standby && b.sockets.givenUp.Load() && b.isAvoided(time.Now()) { // its host is lost, and a dial has failed
+		return nil
+	}
 	return &p.all[i]
 }
 

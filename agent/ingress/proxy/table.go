@@ -17,6 +17,8 @@ type Table struct {
 	// clients and open connections. Spares are presumed to work, and so also help while a copy in Backends is busy.
 	Spares  map[string][]Backend `json:"spares,omitempty"`
 	Doubted map[string][]Backend `json:"doubted,omitempty"`
+	// Lost are the copies on hosts that gossip has lost. They keep their sticky clients for as long as they take connections.
+	Lost map[string][]Backend `json:"lost,omitempty"`
 
 	// The next four fields are the settings of the same names in intent.Ingress.
 	HealthPath         string `json:"health_path,omitempty"`

@@ -257,3 +257,19 @@ func TestNoRequestRunsTwiceAtOnce(t *testing.T) {
 		want(t, "failures", r.failures(2*time.Minute, get), outlierStreak)
 	})
 }
+
+// Gossip also loses a host whose agent restarts at a bad moment.
+func TestCopyOnALostHostKeepsItsStickyClients(t *testing.T) {
+	withShop(t, true, func(t *testing.T, s *shop) {
+		before := s.visit()
+		table, target := s.table, s.table.Routes[0].Target()
+		table.Lost, table.Backends = map[string][]Backend{target: table.Backends[target][:1]}, map[string][]Backend{target: table.Backends[target][1:]}
+		s.SetTable(table)
+		want(t, "the copies of the users", s.visit(), before)
+
+		for _, u := range s.users {
+			u.cookie = ""
+		}
+		want(t, "new users of the copy", strings.Count(s.visit(), "0"), 0)
+	})
+}
