@@ -107,6 +107,9 @@ func (a App) eachPlaceholder(prefix string, appField field, visit func(at field,
 	for i, word := range a.Run.Command {
 		scan(word, func() field { return appField.at("run.command").item(i) })
 	}
+	for i, word := range a.Run.Before {
+		scan(word, func() field { return appField.at("run.before").item(i) })
+	}
 	for i, word := range a.Run.Args {
 		scan(word, func() field { return appField.at("run.args").item(i) })
 	}

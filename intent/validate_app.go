@@ -90,6 +90,7 @@ func (r Run) check(f field, ports map[string]Port) {
 		r.checkArtifact(f)
 	}
 	r.checkEnv(f.at("env"), ports)
+	r.checkBefore(f.at("before"), ports)
 	if r.checkImage(f, ports); r.Image != "" {
 		return
 	}
@@ -139,7 +140,7 @@ func (r Run) checkArtifact(f field) {
 }
 
 // checkCommand validates an argv. Its first word is an absolute path, a path inside the package, or a bare name that is
-// looked up in the default PATH of copies.
+// looked up in the PATH of the copy.
 func checkCommand(f field, argv []string, packaged bool, ports map[string]Port) {
 	switch {
 	case len(argv) == 0 || argv[0] == "":

@@ -42,6 +42,22 @@ func checkProcessSettings(f field, a App) {
 	}
 }
 
+// checkBefore validates r.Before. The host's shell runs both commands, which limits the names of variables.
+func (r Run) checkBefore(f field, ports map[string]Port) {
+	if len(r.Before) == 0 {
+		return
+	}
+	if r.Image != "" {
+		f.fail("an app with an image cannot have it; run the command in its entrypoint, or as a job that the app names in after")
+		return
+	}
+
+	checkCommand(f, r.Before, r.Artifact != "", ports)
+	if names := slices.DeleteFunc(sortedKeys(r.Env), func(name string) bool { return !strings.Contains(name, ".") }); len(names) > 0 {
+		f.fail("the shell that runs it would drop the variable %s; leave one of them out", quote(names[0]))
+	}
+}
+
 // SharesRuntimeDir reports whether two copies with these ports could be placed on one host, and
 // would then need the same runtime directory. A static port keeps copies on separate hosts.
 func (r Run) SharesRuntimeDir(ports map[string]Port) bool {

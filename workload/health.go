@@ -43,6 +43,7 @@ type healthTracker struct {
 	checks  []checkState
 	adopted bool // the copy was adopted from an earlier agent, so it ran before the tracking began
 
+	wasReady bool // an earlier start of this generation was ready, so the grace is long enough
 	diverted bool // the last event about the copy's traffic is a diversion
 }
 
@@ -151,7 +152,7 @@ func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
 			c.timeouts = 0
 		}
 		c.unhealthy = c.unhealthy || c.fails >= p.Failures
-		if c.unhealthy && !c.passed && !h.adopted {
+		if c.unhealthy && !c.passed && !h.adopted && !h.wasReady {
 			c.reason += fmt.Sprintf("; it has not passed since the start: if the program starts slowly, raise %s (%v)", cmp.Or(p.GraceKey, "check.grace"), intent.Duration(p.Grace))
 		}
 	default:

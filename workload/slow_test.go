@@ -20,13 +20,14 @@ func TestAgeOfAGenerationExcludesTheStopOfThePrevious(t *testing.T) {
 }
 
 func TestReasonOfASlowStartNamesTheGrace(t *testing.T) {
-	for name, c := range map[string]struct{ adopted, passed, hint bool }{
+	for name, c := range map[string]struct{ adopted, passed, wasReady, hint bool }{
+		"restarted": {wasReady: true},
 		"never passed": {hint: true},
 		"passed once":  {passed: true},
 		"adopted":      {adopted: true},
 	} {
 		h := newHealthTracker(epoch, oneCheck(1, 10*time.Second), c.adopted)
-		if c.passed {
+		if h.wasReady = c.wasReady; c.passed {
 			h.recordProbeResult(epoch, Probed{Outcome: Passed})
 		}
 		h.recordProbeResult(epoch.Add(time.Minute), Probed{Outcome: Failed, Why: "refused"})

@@ -213,6 +213,7 @@ func (s *Supervisor) onStarted(now time.Time, inst Instance, out *Output) {
 
 	if s.desired != nil {
 		s.health = newHealthTracker(now, s.desired.Policy, false)
+		s.health.wasReady = s.wasReady
 	}
 	s.emittedUnhealthy, s.readySince = false, time.Time{}
 
@@ -319,6 +320,7 @@ func (s *Supervisor) onExited(now time.Time, exit Exit, out *Output) {
 	}
 	s.inst, s.starts = exit.Successor, exit.Successor.Start
 	s.health, s.emittedUnhealthy = newHealthTracker(now, s.desired.Policy, false), false
+	s.health.wasReady = s.wasReady
 	s.retryAt, s.failure.state = time.Time{}, ""
 	s.restartCause = NoteRestarted
 	by := "pid1"

@@ -18,17 +18,18 @@ import (
 // copyAssignment is the assignment of one copy, prepared for its runner: placeholders are filled and the policy is parsed. It is
 // immutable.
 type copyAssignment struct {
-	id             workload.CopyID
-	target         workload.DesiredState
-	spec           workload.Spec // spec for the driver; its Package is filled in later
-	app            intent.App    // the app's declaration as assigned, with placeholders unfilled
-	ports          map[string]int
-	checks         []intent.Check
-	smokeChecks    []intent.Check
-	smokeID        uint64 // each new value requests one run of the smoke checks; 0 requests none
-	invalidErr     error  // why the assignment is invalid; nil: it is valid
-	unfilledReason string // why a placeholder for an address or secret cannot be filled yet; empty if all are
-	secretLost     bool   // the mesh cannot provide a secret
+	id              workload.CopyID
+	target          workload.DesiredState
+	spec            workload.Spec // spec for the driver; its Package is filled in later
+	app             intent.App    // the app's declaration as assigned, with placeholders unfilled
+	before, command []string      // run.before and run.command, filled; setPackage joins them in spec.Command
+	ports           map[string]int
+	checks          []intent.Check
+	smokeChecks     []intent.Check
+	smokeID         uint64 // each new value requests one run of the smoke checks; 0 requests none
+	invalidErr      error  // why the assignment is invalid; nil: it is valid
+	unfilledReason  string // why a placeholder for an address or secret cannot be filled yet; empty if all are
+	secretLost      bool   // the mesh cannot provide a secret
 
 	contents map[string]workload.Secret // contents of the app's files, by file key; they may hold secrets
 	seeds    []volumeSeed
@@ -92,7 +93,8 @@ func newCopyAssignment(cfg *Config, a topology.Assignment) copyAssignment {
 func (a copyAssignment) withPlaceholdersFilled(cfg *Config) copyAssignment {
 	a.unfilledReason, a.checks, a.smokeChecks = "", nil, nil
 	f := placeholderFiller{cfg: cfg, assignment: &a}
-	a.spec.Command, a.spec.Env = f.fillAll(a.app.Run.Command), f.fillEnv(a.app.Run.Env)
+	a.before, a.command, a.spec.Env = f.fillAll(a.app.Run.Before), f.fillAll(a.app.Run.Command), f.fillEnv(a.app.Run.Env)
+	a.setPackage(a.spec.Package)
 	a.spec.Settings.RuntimeDir = f.fill(a.app.Run.RuntimeDir)
 	if a.spec.Container != nil {
 		a.spec.Container = new(*a.spec.Container) // clone before changing it: the caller's value points to the same struct

@@ -225,6 +225,9 @@ func (o OneOff) asJob(app intent.App, c workload.Command) (intent.App, error) {
 		run.Command, run.Args = nil, words
 	}
 
+	if len(words) > 0 { // it belongs to the app's own command
+		run.Before = nil
+	}
 	if o.User != "" {
 		run.User = o.User
 	}

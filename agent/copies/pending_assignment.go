@@ -130,7 +130,7 @@ func (a *pendingAssignment) addWaitReasonToReport(rep *CopyReport, hasPreviousVe
 // setCurrentAssignment makes the given assignment the one that the runner follows. It stores the package directory in the spec
 // right away, because a fast restart after a crash does not look it up.
 func (r *runner) setCurrentAssignment(assigned copyAssignment, st packages.State) {
-	assigned.spec.Package = st.Dir
+	assigned.setPackage(st.Dir)
 	r.assignment, r.prepared = assigned, st.Ready && assigned.invalidErr == nil && assigned.unfilledReason == ""
 	if r.checks.probes == nil && r.runsAssignedGeneration(assigned) && assigned.unfilledReason == "" {
 		r.checks.makeProbes(r.assignment)

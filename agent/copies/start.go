@@ -126,7 +126,8 @@ func (r *runner) checkPreconditions() *workload.StartFailed {
 	case !st.Ready: // the package was removed after it had arrived
 		return &workload.StartFailed{Kind: workload.FailedWaiting, Why: st.Why}
 	}
-	assigned.spec.Package, r.prepared = st.Dir, true
+	assigned.setPackage(st.Dir)
+	r.prepared = true
 	if !assigned.app.Run.HostNetwork() || r.id.IsOneOff() {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/lib/passwords"
 )
 
 // On the host's network (Options.HostNetwork), Compose service names do not resolve. This file therefore rewrites addresses
@@ -100,7 +101,7 @@ func rewriteServiceAddresses(s *service, pos model.Pos, fieldName, previousArg, 
 			done = a.to
 		case other == s && (a.inURL || a.afterHostOption || a.port > 0 || hostVariable().MatchString(fieldName)):
 			s.note(pos, "%s has the service's own name %s, which does not resolve. Write 0.0.0.0 to listen, or %s to connect", clip.Quoted(fieldName), quote(a.host), meshDNSName(s))
-		case other != s && (a.inURL || a.port > 0 || !otherVariable().MatchString(fieldName) && !secretVariable().MatchString(fieldName)):
+		case other != s && (a.inURL || a.port > 0 || !otherVariable().MatchString(fieldName) && !passwords.SuggestedBy(fieldName)):
 			s.note(pos, "%s has the name %s, which does not resolve. If it is a host, write %s", clip.Quoted(fieldName), quote(a.host), meshDNSName(other))
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"path"
-	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
@@ -53,18 +52,9 @@ func tooLargeError() error {
 	return refuse(model.Pos{}, "the apps would have more than %d KiB; split the project", intent.MaxSpec>>10)
 }
 
-// writeComment writes a note, wrapped at 100 columns.
 func writeComment(out *bytes.Buffer, n Note) {
-	line := "#"
 	if n.Line > 0 {
-		line = fmt.Sprintf("# %s:%d:", textfile.Escaped(path.Base(n.File)), n.Line)
+		n.Text = fmt.Sprintf("%s:%d: %s", textfile.Escaped(path.Base(n.File)), n.Line, n.Text)
 	}
-	for word := range strings.FieldsSeq(n.Text) {
-		if len(line)+1+len(word) > 100 {
-			out.WriteString(line + "\n")
-			line = "#  "
-		}
-		line += " " + word
-	}
-	out.WriteString(line + "\n")
+	out.WriteString(textfile.Comment(n.Text))
 }

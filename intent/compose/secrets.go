@@ -11,17 +11,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+	"github.com/ganglion-mesh/ganglion/internal/lib/passwords"
 )
 
-var (
-	secretVariable = lazyregexp.New(`(?i)PASS|SECRET|TOKEN|CREDENTIAL|PRIVATE|SALT|WEBHOOK|_PWD|(KEYS?|AUTH|PW|DSN)(_|$)`)
-	secretValue    = lazyregexp.New(`(?i)://[^/@\s]*:[^@\s]+@|(password|pwd|token|secret|key)=|PRIVATE KEY`)
-	// Variables such as DISABLE_PASSWORD_LOGIN=true and NEXTAUTH_URL hold no password.
-	switchValue = lazyregexp.New(`(?i)^(|true|false|yes|no|on|off|[01])$`)
-	settingName = lazyregexp.New(`(?i)_(FILE|PATH|DIR|HOST|PORT|TYPE|EXPIRY|TIMEOUT|LENGTH|DOMAIN)$|AUTH_UR[IL]$`)
-	// beforePassword matches text that ends just before a password, such as "password=" or "://user:".
-	beforePassword = lazyregexp.New(`(?i)(://[^/@\s:]*:|(password|pass|pwd|token|secret|key)[= ]["']?)$`)
-)
+// beforePassword matches text that ends just before a password, such as "password=" or "://user:".
+var beforePassword = lazyregexp.New(`(?i)(://[^/@\s:]*:|(password|pass|pwd|token|secret|key)[= ]["']?)$`)
 
 // secretName returns the mesh-wide name for a secret of the project. It avoids names that belong to another project, and
 // names that the callback reports as holding a different value.
@@ -32,17 +26,12 @@ func (p *project) secretName(label string, hasOtherValue func(name string) bool)
 	})
 }
 
-// looksSecret guesses whether the value of a variable is a password.
-func looksSecret(name, value string) bool {
-	return secretVariable().MatchString(name) && !settingName().MatchString(name) && !switchValue().MatchString(value) || secretValue().MatchString(value)
-}
-
 // findPasswords walks the YAML tree and records in p.passwords each interpolated value that looks like a password.
 // previousArg is the preceding command-line option, if any, so that "--password $X" is recognized.
 func (p *project) findPasswords(n *model.Node, previousArg string) {
 	for _, part := range n.Parts {
 		if part.Variable != "" && part.Text != "" && !p.passwords[part] &&
-			(part.Text == ReuseSecretMarker || looksSecret(part.Variable, part.Text) || looksSecret(n.Key, part.Text) || beforePassword().MatchString(previousArg[max(0, len(previousArg)-200):])) {
+			(part.Text == ReuseSecretMarker || passwords.InVariable(part.Variable, part.Text) || passwords.InVariable(n.Key, part.Text) || beforePassword().MatchString(previousArg[max(0, len(previousArg)-200):])) {
 			put(&p.passwords, part, true)
 		}
 		previousArg += part.Text
@@ -63,7 +52,7 @@ func (p *project) hasPassword(n *model.Node) bool {
 // markPasswordLines records which source lines contain a password, so that warnings about those lines do not print it. The
 // lines of the enclosing keys within the service are recorded too. It reports whether the node contains a password.
 func (p *project) markPasswordLines(n *model.Node, depth int) (found bool) {
-	found = p.hasPassword(n) || secretValue().MatchString(n.Text)
+	found = p.hasPassword(n) || passwords.InText(n.Text)
 	for _, child := range n.All() {
 		found = p.markPasswordLines(child, depth+1) || found
 	}

@@ -31,6 +31,11 @@ var foreignAdvice = map[string]func(written string) string{
 	"runtime_dir": suggestMovingToRunBlock("runtime_dir = \"NAME\""), "runtime_directory": fixedAdvice(runtimeDirAdvice), "RuntimeDirectory": fixedAdvice(runtimeDirAdvice),
 	"cap_add": fixedAdvice(capabilitiesAdvice), "AmbientCapabilities": fixedAdvice(capabilitiesAdvice),
 
+	"ExecStart": fixedAdvice(unitAdvice("command = [\"/usr/bin/PROGRAM\", \"ARGUMENT\"]")), "ExecStartPre": fixedAdvice(unitAdvice("before = [\"/usr/bin/PROGRAM\"]")),
+	"Environment": fixedAdvice(unitAdvice("env = { KEY = \"value\" }")), "EnvironmentFile": fixedAdvice(unitAdvice("env = { KEY = \"value\" }")),
+	"WorkingDirectory": fixedAdvice(unitAdvice("dir = \"/PATH\"")), "User": fixedAdvice(unitAdvice("user = \"NAME\"")),
+	"MemoryMax": fixedAdvice("write resources { memory_limit = \"256MiB\" }"), "Group": fixedAdvice(userGroupAdvice),
+
 	"cron":      func(v string) string { return "write schedule = " + orElse(v, `"0 3 * * *"`) },
 	"periodic":  fixedAdvice("write schedule = \"0 3 * * *\""),
 	"replicas":  func(v string) string { return "write count = " + orElse(v, "3") },
@@ -57,7 +62,7 @@ var foreignAdvice = map[string]func(written string) string{
 	"tmpfs": fixedAdvice("write a block for each directory in run: tmpfs \"/run\" { size = \"64MiB\" }"),
 
 	"service": fixedAdvice(servicesAdvice), "services": fixedAdvice(servicesAdvice),
-	"group": fixedAdvice(oneProgramAdvice), "task": fixedAdvice(oneProgramAdvice), "container": fixedAdvice(oneProgramAdvice), "containers": fixedAdvice(oneProgramAdvice),
+	"group": fixedAdvice(oneProgramAdvice + ". For a group of the host: " + userGroupAdvice), "task": fixedAdvice(oneProgramAdvice), "container": fixedAdvice(oneProgramAdvice), "containers": fixedAdvice(oneProgramAdvice),
 
 	"cpu":        fixedAdvice("write resources { cpu = 0.5 }"),
 	"memory":     fixedAdvice("write resources { memory = \"256MiB\" }"),
@@ -87,6 +92,12 @@ const runtimeDirAdvice = "write run { runtime_dir = \"NAME\" } for /run/NAME"
 const capabilitiesAdvice = "a copy that declares port \"http\" { static = 80 } may bind low ports; other capabilities need run { user = \"root\" }"
 
 const oneProgramAdvice = "an app runs one program: run { command = [\"/usr/bin/PROGRAM\"] }; declare an app for each"
+
+const userGroupAdvice = "a copy has the groups of its run.user"
+
+func unitAdvice(example string) string {
+	return "write run { " + example + " }; ganglion convert FILE.service converts a whole unit"
+}
 
 func fixedAdvice(text string) func(string) string { return func(string) string { return text } }
 

@@ -48,6 +48,8 @@ func WhyAppIsNotStarted(app intent.App, v *intent.Verify) string {
 		return ""
 	case isHidden(app, run.Command[0]):
 		return needsHiddenPath(run.Command[0])
+	case len(run.Before) > 0 && isHidden(app, run.Before[0]):
+		return needsHiddenPath(run.Before[0])
 	case isHidden(app, run.Dir):
 		return needsHiddenPath(run.Dir)
 	}

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/text/unicode/norm"
@@ -51,7 +52,7 @@ func ResolveUnicodePath(path string) string {
 
 // FindExecutable finds the program called name, for a copy or one of its checks. An absolute name is used as it is. A name with
 // a slash is relative to the app's package or, without one, to the working directory. Any other name is looked up in the
-// default PATH. The errors are permanent, and are written for users.
+// app's own PATH, and then in the default one. The errors are permanent, and are written for users.
 func FindExecutable(spec workload.Spec, name, copyDir string) (string, error) {
 	switch {
 	case name == "":
@@ -73,12 +74,20 @@ func FindExecutable(spec workload.Spec, name, copyDir string) (string, error) {
 }
 
 func searchPath(spec workload.Spec, name string) (string, error) {
-	for dir := range strings.SplitSeq(workload.PlainPath, ":") {
+	// A relative entry would be resolved against the agent's working directory.
+	dirs := slices.DeleteFunc(filepath.SplitList(spec.Env["PATH"]), func(dir string) bool { return !filepath.IsAbs(dir) })
+	for _, dir := range filepath.SplitList(workload.PlainPath) {
+		if !slices.Contains(dirs, dir) {
+			dirs = append(dirs, dir)
+		}
+	}
+
+	for _, dir := range dirs {
 		if path := filepath.Join(dir, name); checkExecutableFile(spec.ToHostPath(path)) == nil {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("%s is not found in %s; give its path, or ./%s if it is in the package", name, workload.PlainPath, name)
+	return "", fmt.Errorf("%s is not found in %s; give its path, or ./%s if it is in the package", name, strings.Join(dirs, ":"), name)
 }
 
 // Executable checks a program for common faults, which an exec would report only as an errno. It reads the file, so it

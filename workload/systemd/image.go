@@ -46,6 +46,7 @@ func prepareImage(d *Driver, spec workload.Spec, argv []string) (*preparedStart,
 	}
 	return &preparedStart{spec: spec, image: &imageCommand{plan: plan, argv: argv, launcher: d.cfg.Launcher}, props: []property{
 		prop("Slice", copySlice), prop("Type", launcherType), prop("NotifyAccess", "all"), prop("KillMode", killMode),
+		prop("IgnoreSIGPIPE", false),
 		prop("ReadOnlyPaths", d.cfg.Launcher[:1]), // protects the ganglion binary, which an image can reach through /proc/self/exe
 		prop("LimitNOFILESoft", uint64(imageOpenFiles)), prop("LimitNOFILE", uint64(imageOpenFiles)),
 	}}, nil

@@ -158,6 +158,7 @@ func (d *Driver) prepareCommand(ctx context.Context, spec workload.Spec, argv []
 		prop("StateDirectoryMode", uint32(0o700)),
 		prop("UnsetEnvironment", p.unset),
 		prop("KillMode", "control-group"),
+		prop("IgnoreSIGPIPE", false),
 	}, userProps(spec)...)
 	p.props = append(p.props, settingsProps(spec.Settings)...)
 	p.props = append(p.props, volumeProps(spec, copyDir)...)

@@ -17,7 +17,7 @@ import (
 
 // report is a script that prints the attributes of its process, one a line. It reads the
 // environment from /proc, because a shell drops names with dots.
-const report = `umask; echo "files $(ulimit -Sn) $(ulimit -Hn)"; grep ^Cap /proc/self/status; tr '\0' '\n' </proc/$$/environ; echo "uid $(id -u)"; echo "groups $(id -G)"`
+const report = `umask; echo "files $(ulimit -Sn) $(ulimit -Hn)"; grep ^Cap /proc/self/status; sh -c 'kill -PIPE $$' || echo "SIGPIPE ends"; tr '\0' '\n' </proc/$$/environ; echo "uid $(id -u)"; echo "groups $(id -G)"`
 
 // runSettings tests the attributes of real processes.
 func runSettings(t *testing.T, h Harness) {
@@ -25,12 +25,14 @@ func runSettings(t *testing.T, h Harness) {
 		t.Run(name, func(t *testing.T) { f(t, &bench{Harness: h, t: t, d: h.New(t), p: h.Programs}) })
 	}
 	run("Attributes", testAttributes)
+	run("SIGPIPE", testSIGPIPE)
 	run("Secrets", testSecrets)
 	run("SecretValues", testSecretValues)
 	if h.Image != "" { // runImage tests its users and rights, and it has no runtime directory
 		return
 	}
 	run("Login", testLogin)
+	run("OwnPath", testOwnPath)
 	if os.Geteuid() == 0 {
 		run("LowPorts", testLowPorts)
 		run("RuntimeDir", testRuntimeDir)
@@ -105,6 +107,36 @@ func testAttributes(_ *testing.T, b *bench) {
 		umask = "0022"
 	}
 	b.sees(func(*workload.Spec) {}, lines(umask, "!files 777 ", "!discovery"))
+}
+
+// testSIGPIPE: the signal has its default action.
+func testSIGPIPE(_ *testing.T, b *bench) { b.sees(func(*workload.Spec) {}, lines("SIGPIPE ends")) }
+
+// testOwnPath: the app's PATH comes before the default one.
+func testOwnPath(t *testing.T, b *bench) {
+	dir, err := os.MkdirTemp(sharedTempDir(), "path")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	if err := errors.Join(os.Chmod(dir, 0o755), os.Symlink("/bin/echo", dir+"/false")); err != nil {
+		t.Fatal(err)
+	}
+
+	s := b.spec("web", 1, []string{"sleep", "1000"})
+	s.Env = map[string]string{"PATH": dir}
+	b.start(s, 1)
+	if out, err := b.d.Exec(b.ctx(), s, []string{"false", "own"}); err != nil || string(out) != "own\n" {
+		t.Errorf("the program of the default PATH has run: %q, %v", out, err)
+	}
+}
+
+// sharedTempDir returns a directory for temporary files that a copy with a /tmp of its own sees too.
+func sharedTempDir() string {
+	if os.Geteuid() == 0 {
+		return "/var/cache"
+	}
+	return os.TempDir()
 }
 
 // testLowPorts: a copy with a low port has CAP_NET_BIND_SERVICE and no other capability. A copy

@@ -149,3 +149,17 @@ func SplitList(s string) []string {
 	}
 	return out
 }
+
+// Comment returns a text as comment lines of HCL, wrapped at 100 columns.
+func Comment(text string) string {
+	var out strings.Builder
+	line := "#"
+	for word := range strings.FieldsSeq(text) {
+		if word = Escaped(word); len(line)+1+len(word) > 100 && line != "#" {
+			out.WriteString(line + "\n")
+			line = "#  "
+		}
+		line += " " + word
+	}
+	return out.String() + line + "\n"
+}
