@@ -233,6 +233,7 @@ var endpoints = []struct {
 	{"GET /v1/usage", "", nil, anyMember},
 	{"GET /v1/local/usage", "", nil, anyMember},
 	{"POST /v1/local/reflexes/try", "", api.HostTrialRequest{TrialRequest: api.TrialRequest{Rules: []api.TrialRule{{}}}}, "host handed-on-agent"},
+	{"POST /v1/local/inspect", "", api.InspectRequest{}, "host handed-on-agent"},
 	{"POST /v1/local/samples", "", api.SampleRequest{}, "host handed-on-agent"},
 	{"GET /v1/local/hosts", "", nil, anyMember},
 	{"GET /v1/local/reach", "", nil, anyMember},

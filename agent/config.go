@@ -156,6 +156,8 @@ type Seams struct {
 	Fault func(part string, input any)
 	// Sample fakes the measurements that live programs take as input: app metrics, CPU, memory and sensor readings.
 	Sample func(api.SampleRequest) api.Samples
+	// Inspect fakes the answers about the users, programs and directories of the host.
+	Inspect func(api.InspectRequest) api.Inspection
 	// Traffic returns simulated request counts of the ingress for the host's routing table. It is for tests that set Network
 	// or Driver, in which no ingress process runs.
 	Traffic func(proxy.Table) []proxy.Traffic

@@ -191,6 +191,7 @@ func (m *meshMember) buildAPIServer() {
 	m.api = server.New(server.Config{
 		Mesh: m.membership(), Host: host, Notes: m.notes, Assignments: m.assignments, Waits: m.waits, Freeze: m.freeze,
 		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes, Programs: m.programs, Backups: m.backups,
+		Inspector: m.leader.Inspector(), Inspect: m.inspect,
 		Names: m.leader.Names(), Services: m.services, Targets: m.prometheusTargets, Dialer: m.cfg.network(),
 		Copies: m.copies, Usage: &m.usage, Traffic: m.readIngressTraffic, Sample: m.sampleMetrics, Outputs: m.driver.outputs, Data: m.data, Mirrors: m.mirrors, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Stream: m.stream, Emit: m.events.emit, Logger: m.log,

@@ -117,6 +117,8 @@ func (c *Client) LoadWith(ctx context.Context, path string, o LoadOptions) (Decl
 		for _, data := range project.Data {
 			d.Data = append(d.Data, LocalData{data.App, data.Volume, data.Source})
 		}
+	} else if d.CopyData {
+		d.Data = localDataAtVolumePaths(in.Apps)
 	}
 	return d, err
 }

@@ -137,6 +137,9 @@ func (dep *Deployment) Apply(ctx context.Context) (*Change[api.ApplyResponse], e
 
 	req := dep.applyRequest(WhatIf{})
 	data, err := dep.checkedDataPlan(ctx)
+	if err == nil {
+		err = dep.checkFilesAreHere(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}

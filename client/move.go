@@ -4,12 +4,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
+	"github.com/ganglion-mesh/ganglion/internal/health"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // Move moves a copy such as "db/0", with its data, to another host. An app with one copy needs
@@ -34,6 +37,9 @@ func moveCondition(target string, resp api.MoveResponse) waitCondition {
 func judgeMove(m api.MoveResponse, list []AppStatus) progressVerdict {
 	if len(list) == 0 {
 		return failedVerdict(OutcomeSuperseded, AppStatus{}, "its app was deleted meanwhile")
+	}
+	if failed := list[0].FailedMove; failed != nil && failed.Host == m.To && failed.Index > m.Revision {
+		return judgeReturn(m, list[0])
 	}
 	if g := list[0].Group; g != nil {
 		return judgeGroupMove(m, list[0])
@@ -70,6 +76,25 @@ func judgeMove(m api.MoveResponse, list []AppStatus) progressVerdict {
 		return progressVerdict{waitReason: statustext.Copy(*original)}
 	}
 	return progressVerdict{waitReason: statustext.NotSteady(list[0])}
+}
+
+// judgeReturn checks a move whose copy has failed to start. It ends as failed once the copy has gone back, as far as it can.
+func judgeReturn(m api.MoveResponse, st AppStatus) progressVerdict {
+	cause := textfile.OneLine(st.FailedMove.Why)
+	moving := st.Group != nil && st.Group.To != "" || slices.ContainsFunc(st.Data, func(d topology.CopyData) bool { return d.Moving != nil })
+	i := slices.IndexFunc(st.Copies, func(cp CopyStatus) bool { return cp.ID == m.Copy })
+	switch {
+	case i < 0 && !moving:
+		return failedVerdict(OutcomeFailed, st, "%s", cause)
+	case moving, st.Copies[i].Returning:
+	case st.Copies[i].Host == m.To:
+		return failedVerdict(OutcomeFailed, st, "%s; it could not return to %s", cause, m.From)
+	case st.Copies[i].Ready:
+		return failedVerdict(OutcomeFailed, st, "%s; it runs on %s", cause, st.Copies[i].Host)
+	case health.Stuck(st.Copies[i]) || st.Copies[i].State == topology.CopyStopped:
+		return failedVerdict(OutcomeFailed, st, "%s; it is back on %s, and not ready", cause, st.Copies[i].Host)
+	}
+	return progressVerdict{waitReason: "it returns to " + m.From + ": " + cause}
 }
 
 // judgeGroupMove checks the progress of moving several apps that must share a host. The move is complete once all their

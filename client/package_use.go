@@ -32,15 +32,18 @@ func checkPackageContents(app intent.App, l *artifact.LocalPackage) error {
 			return nil
 		}
 		if err := l.CheckProgram(command[0]); err != nil {
-			return fmt.Errorf("%s.command: %w", field, err)
+			return fmt.Errorf("%s: %w", field, err)
 		}
 		return nil
 	}
-	if err := check("run", app.Run.Command); err != nil {
+	if err := check("run.command", app.Run.Command); err != nil {
+		return err
+	}
+	if err := check("run.before", app.Run.Before); err != nil {
 		return err
 	}
 	for i, c := range app.Checks {
-		if err := check(fmt.Sprintf("checks[%d]", i), c.Command); err != nil {
+		if err := check(fmt.Sprintf("checks[%d].command", i), c.Command); err != nil {
 			return err
 		}
 	}

@@ -38,6 +38,7 @@ func (dep *Deployment) Plan(ctx context.Context, what WhatIf) (Preview, error) {
 		return Preview{}, err
 	}
 	p, err := post[Preview](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(what))
+	dep.dropWarningsOfCopiedFiles(&p)
 	if err == nil && len(p.Refused) > 0 {
 		var keys []signature.Key
 		if keys, err = dep.client.trustedSigningKeys(ctx); err == nil {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -186,6 +187,9 @@ func (dep *Deployment) checkedDataPlan(ctx context.Context) (dataPlan, error) {
 	}
 	var all engine.VolumeSources
 	for _, t := range plan.toCopy {
+		if err := dep.checkNoUnitUses(t); err != nil {
+			return plan, fmt.Errorf("apply: copy data: %w", err)
+		}
 		all = append(all, slices.Concat(t.copies...)...)
 	}
 	if err := dep.checkNoContainerUses(ctx, all, plan.services); err != nil {
@@ -247,6 +251,7 @@ func (dep *Deployment) copyData(ctx context.Context, plan dataPlan) error {
 				t.copies[0], t.volume, t.app, withRootHint(err))
 		}
 	}
+	dep.warnOfEnabledUnits(plan.heldApps)
 	for _, app := range plan.heldApps {
 		if _, err := c.Control(ctx, Start, app); err != nil {
 			return fmt.Errorf("apply: start %s after its data was copied: %w; repeat the command", app, err)
@@ -300,7 +305,7 @@ func (dep *Deployment) fillVolumeOfCopy(ctx context.Context, id string, t volume
 	size := &writeMeter{show: func(int64) {}}
 	end, err := c.upload(ctx, id, api.CpStart{Into: true, Fill: t.volume}, fmt.Sprintf("copying %s:", content), func(ctx context.Context, w io.Writer) (int, error) {
 		size.w = w
-		return content.Pack(ctx, size, func() error { return dep.checkNoContainerUses(ctx, content, nil) })
+		return content.Pack(ctx, size, func() error { return cmp.Or(dep.checkNoUnitUses(t), dep.checkNoContainerUses(ctx, content, nil)) })
 	})
 	switch {
 	case end.Exists:

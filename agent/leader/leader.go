@@ -82,6 +82,7 @@ type Leader struct {
 	leases         *leaseRenewer
 	budget         *actionBudget
 	programs       *programReader
+	inspector      *Inspector
 	timers         plannerTimers
 	permittedStops permittedCopyStops
 	lastDecision   atomic.Pointer[planner.Decision]     // the last decision of the current term
@@ -112,6 +113,7 @@ func New(cfg Config) *Leader {
 	}
 	l.names = &NamesTable{reports: l.reports, pool: m.Pool, pace: m.Pace, stored: cfg.Names, guard: cfg.Guard, changed: make(chan struct{})}
 	l.programs = &programReader{read: cfg.ProgramArch, changed: l.reports.announceChange, reads: map[topology.PackagedProgram]*programRead{}}
+	l.inspector = &Inspector{pool: m.Pool, links: m.Links, changed: l.reports.announceChange, answers: map[question]answer{}}
 	l.permittedStops.requests = make(chan stopRequest)
 	l.leases = newLeaseRenewer(m.Raft, m.Self.Clock, cfg.Lease)
 	l.budget = &actionBudget{raft: m.Raft, clock: m.Self.Clock}
@@ -122,6 +124,9 @@ func New(cfg Config) *Leader {
 	}
 	return l
 }
+
+// Inspector returns the part of the leader that asks hosts about programs.
+func (l *Leader) Inspector() *Inspector { return l.inspector }
 
 // Run does the leader's work whenever this host leads, until ctx ends.
 func (l *Leader) Run(ctx context.Context) error {
@@ -205,6 +210,7 @@ func (l *Leader) lead(ctx context.Context, node *consensus.Node, term uint64) {
 	defer l.voters.calls.Wait()
 	defer l.probes.calls.Wait()
 	defer l.ports.calls.Wait()
+	defer l.inspector.calls.Wait()
 	defer l.programs.endTerm()
 	defer endTerm()
 
@@ -308,6 +314,7 @@ func (l *Leader) runPlanner(ctx context.Context, node *consensus.Node, state *to
 	l.probes.probe(ctx, obs, members, now)
 	l.ports.poll(ctx, obs, members, now)
 	l.programs.startReads(ctx, obs, now)
+	l.inspector.poll(ctx, state, obs, now)
 	l.publisher.obs = obs
 	l.publisher.emitSilentHostEvents(obs, l.reports, state.Revision())
 	l.publisher.emitCordons(obs, state.Revision(), now)

@@ -32,6 +32,7 @@ func (l *Leader) observe(state *topology.State, members []gossip.Member, frozen 
 	l.timers.addElapsedTimes(&obs, state, now)
 	l.permittedStops.addToObservations(&obs, now)
 	l.programs.observe(&obs, state, now)
+	l.inspector.observe(&obs)
 	if state.Maintenance().Active() {
 		obs.Voters = l.Voters()
 	}

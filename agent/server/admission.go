@@ -19,6 +19,8 @@ type admittedRequest struct {
 	intents intent.Intents
 	// awaitData lists the apps into which the caller is about to copy data.
 	awaitData []string
+	// hidden lists the new volumes that would hide files of hosts.
+	hidden []topology.HiddenFiles
 	// withNewHostSettings is the mesh's state as it would be with the request's "host" declarations applied.
 	withNewHostSettings *topology.State
 	// waited is true if the checks had to wait for answers from hosts. The caller should then refresh its observations.
@@ -55,6 +57,8 @@ func (aa *appsAPI) admit(r *http.Request, state *topology.State, req api.ApplyRe
 
 	a.awaitData, a.withNewHostSettings = req.AwaitData, stateWithNewHostSettings(state, req, a.intents)
 	a.waited, err = aa.view.checkMounts(r.Context(), state, a.withNewHostSettings, a.intents)
+	hidden, asked := aa.view.inspectForNewApps(r, state, a.intents.Apps)
+	a.hidden, a.waited = hidden, a.waited || asked
 	return a, err
 }
 
@@ -68,6 +72,11 @@ func (a admittedRequest) warnings(r *http.Request, state *topology.State, obs to
 
 	empty := slices.DeleteFunc(slices.Clone(a.intents.Apps), func(app intent.App) bool { return slices.Contains(a.awaitData, app.Name) })
 	w.EarlierData = planner.LeftoverDataWarnings(state, obs, intent.Intents{Apps: empty})
+	for _, h := range a.hidden {
+		if !slices.Contains(a.awaitData, h.App) {
+			w.EarlierData = append(w.EarlierData, h.String())
+		}
+	}
 	w.BackupWarnings = api.BackupWarnings(a.intents, state, obs)
 	w.LinkWarnings = api.LinkWarnings(a.intents, state)
 	w.UpdateWarnings = append(planner.MemberWarnings(state, a.intents), planner.UpdateDowntimeWarnings(state, a.intents)...)

@@ -225,7 +225,7 @@ func (aa *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	if err := Decode(body, &req); err != nil {
 		return nil, err
 	}
-	state, obs, err := aa.view.observedState(r.Context())
+	state, obs, err := aa.view.observedStateForLeaving(r.Context(), slices.Concat(req.Lose, req.Drain)...)
 	if err != nil {
 		return nil, err
 	}
@@ -257,6 +257,7 @@ func (aa *appsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 		return nil, mesh.Rejection(preview.Err)
 	}
 	preview.Data, preview.Left = aa.view.dataOfRemovedApps(state, preview.Changes), aa.view.dataLeftByPlan(state, preview)
+	preview.Hidden = admitted.hidden
 	warnings, err := admitted.warnings(r, state, obs)
 	preview.Warnings = slices.Concat(preview.Warnings, uncompared, warningLines(warnings), topology.WarnIfAlertsOrBackupsEnd(state, preview.Changes))
 	preview.Warnings = append(preview.Warnings, aa.trials.planWarnings(r.Context(), state, intents)...)

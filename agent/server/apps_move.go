@@ -22,7 +22,9 @@ func (aa *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 
-	state, obs, err := aa.view.observedState(r.Context())
+	state, obs, err := aa.view.observedStateWithNeeds(r.Context(), func(s *topology.State) topology.Inquiry {
+		return topology.Inquiry{Needs: s.NeedsOfApp(app), Hosts: []string{req.Host}}
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -198,6 +198,8 @@ func (a *hostsAPI) postDrain(r *http.Request, body []byte) (any, error) {
 		if err := a.moveDataOffHost(r, set.Host); err != nil {
 			return nil, err
 		}
+	} else if node := a.raft.Node(); node != nil {
+		a.view.inspector.Inspect(r.Context(), topology.Inquiry{Needs: node.State().NeedsOfCopiesOn(set.Host)})
 	}
 	return a.drain(r, set)
 }
@@ -209,7 +211,7 @@ func (a *hostsAPI) drain(r *http.Request, set topology.SetDrain) (any, error) {
 
 // moveDataOffHost starts moving the data off a host before its drain.
 func (a *hostsAPI) moveDataOffHost(r *http.Request, host string) error {
-	state, obs, err := a.view.observedState(r.Context())
+	state, obs, err := a.view.observedStateForLeaving(r.Context(), host)
 	if err != nil {
 		return err
 	}

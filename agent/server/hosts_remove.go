@@ -111,7 +111,12 @@ func (a *hostsAPI) advanceDrainAndCleanup(r *http.Request, state *topology.State
 // evacuateData moves the data off a host that is to be removed, and drains it. It returns the reason to wait, or "" when
 // done. With force, data that cannot move does not stop the removal.
 func (a *hostsAPI) evacuateData(r *http.Request, h topology.Host, force bool) (string, error) {
-	state, obs, err := a.view.observedState(r.Context())
+	state, obs, err := a.view.observedStateWithNeeds(r.Context(), func(s *topology.State) (ask topology.Inquiry) {
+		if h.Drain == topology.DrainNone { // during a drain, the leader asks by itself
+			ask.Needs = s.NeedsOfCopiesOn(h.Name)
+		}
+		return ask
+	})
 	if _, ok := obs.Hosts[h.Name]; err != nil || !ok {
 		return "", err
 	}

@@ -165,6 +165,8 @@ func (s *Server) addHostRoutes(cfg *Config, dispatch *dispatcher) {
 	s.mux.HandleFunc("GET /v1/local/usage", readAny, dispatch.onThisHost(usage.getLocalUsage))
 	samples := &samplesAPI{host: cfg.Mesh.Self.Name, sample: cfg.Sample}
 	s.mux.HandleFunc("POST /v1/local/samples", asAgent, dispatch.onThisHost(samples.postSamples))
+	inspect := &inspectAPI{inspect: cfg.Inspect}
+	s.mux.HandleFunc("POST /v1/local/inspect", asAgent, dispatch.onThisHost(inspect.postInspect))
 
 	agents := &agentsAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader,

@@ -57,7 +57,9 @@ type Config struct {
 	Usage     ResourceUsageMeter
 	Traffic   func(context.Context) ([]api.Traffic, error)         // returns the request counters of this host's ingress
 	Sample    func(context.Context, api.SampleRequest) api.Samples // measures metrics on this host for users' controller programs
-	Outputs   *output.Store                                        // nil: the driver keeps no output
+	Inspect   func(api.InspectRequest) api.Inspection              // answers the questions of the Inspector about this host
+	Inspector Inspector
+	Outputs   *output.Store // nil: the driver keeps no output
 	Data      *data.Manager
 	Mirrors   *mirrors.Manager
 	Artifacts *artifact.Store
@@ -212,7 +214,7 @@ func New(cfg Config) *Server {
 	s.access = &accessControl{raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster}
 
 	dispatch := &dispatcher{links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
-	view := &leaderView{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports}
+	view := &leaderView{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, inspector: cfg.Inspector}
 	s.stale = &leaderlessAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, router: cfg.Mesh.Router,
 		host: cfg.Host, notes: cfg.Notes, reflexes: cfg.Reflexes, assignments: cfg.Assignments, freeze: cfg.Freeze, dispatcher: dispatch,

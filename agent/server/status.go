@@ -189,8 +189,7 @@ func (s *statusAPI) deletedAppStatuses(state *topology.State, obs topology.Obser
 // identifyFailingCopies sets FailedCopy and WhyCopy, the copies that a status's reasons are about. The state stores a failure
 // only as the text of topology.FormatCopyProblem. The leader parses that text, so that no client depends on its wording.
 func identifyFailingCopies(st *topology.AppStatus) {
-	key := topology.CopyKey{App: st.App}
-	if _, err := fmt.Sscanf(st.Rollout.Reason, st.App+"/%d", &key.N); err == nil {
+	if key, ok := topology.CopyOfProblem(st.App, st.Rollout.Reason); ok {
 		st.FailedCopy = key.String()
 	}
 

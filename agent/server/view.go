@@ -24,6 +24,8 @@ type leaderView struct {
 	raft    *mesh.LocalRaftServer
 	leader  Leader
 	reports HostReports
+
+	inspector Inspector
 }
 
 // observedState returns the current state with the leader's observations of the hosts. A new leader first waits for the

@@ -204,6 +204,10 @@ func (sc *scheduler) evacuate(source *hostPlan, allowQuorumRisk bool) (moves []t
 			continue
 		}
 		key, to := g.dataLocations[0].Key(), sc.bestOtherHost(g)
+		if why := g.apps[0].failedMoveReason(); why != "" && source.Drain != topology.DrainNone {
+			stay = append(stay, topology.Unplaced{Copy: key, Reason: why})
+			continue
+		}
 		if to == nil {
 			stay = append(stay, topology.Unplaced{Copy: key, Reason: "no host will do for its " + g.String() + ": " + sc.whyOtherHostsRefuseGroup(g)})
 			continue
@@ -224,6 +228,10 @@ func (sc *scheduler) evacuate(source *hostPlan, allowQuorumRisk bool) (moves []t
 		}
 		for _, c := range a.copies {
 			if c.host != source || view.isTransferring(c) {
+				continue
+			}
+			if why := a.failedMoveReason(); why != "" && source.Drain != topology.DrainNone {
+				stay = append(stay, topology.Unplaced{Copy: c.Key(), Reason: why})
 				continue
 			}
 			n := a.placementRequestForMove(c)

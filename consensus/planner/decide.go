@@ -113,6 +113,7 @@ func (p *planner) decide() Decision {
 		if !a.frozen {
 			p.surge.removeObsoleteCopies(a)
 		}
+		p.moves.returnFailedCopies(a)
 		p.transfers.plan(a)
 		p.lostHosts.replace(a)
 		p.cordons.plan(a)

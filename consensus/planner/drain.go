@@ -33,7 +33,7 @@ func usesCopyNumber(spec intent.App) bool {
 			return true
 		}
 	}
-	return hasPlaceholder(spec.Run.Hostname) || slices.ContainsFunc(slices.Concat(spec.Run.Command, spec.Run.Args), hasPlaceholder) || slices.ContainsFunc(spec.Checks, func(c intent.Check) bool {
+	return hasPlaceholder(spec.Run.Hostname) || slices.ContainsFunc(slices.Concat(spec.Run.Command, spec.Run.Args, spec.Run.Before), hasPlaceholder) || slices.ContainsFunc(spec.Checks, func(c intent.Check) bool {
 		return hasPlaceholder(c.Path) || slices.ContainsFunc(slices.Collect(maps.Values(c.Headers)), hasPlaceholder) || slices.ContainsFunc(c.Command, hasPlaceholder)
 	})
 }
@@ -131,5 +131,5 @@ func (v *meshView) isDrained(h *hostPlan) bool {
 			return false
 		}
 	}
-	return h.reporting && h.orphans == 0 && v.finalMirrorSyncWaitReason(h) == ""
+	return h.reporting && h.orphans == 0 && v.finalMirrorSyncWaitReason(h) == "" && !v.mayGetCopiesBack(h)
 }

@@ -31,7 +31,8 @@ type placementRequest struct {
 	mayStayOn       *hostPlan        // a host where the copy may stay despite place.avoid or a cordon; may be nil
 	ranking         *hostRanking     // presorted hosts, so that the scheduler need not scan all of them; may be nil
 
-	program topology.ProgramObs // the architecture that the program in the spec's package needs
+	program topology.ProgramObs      // the architecture that the program in the spec's package needs
+	lacks   map[string]topology.Lack // what hosts lack to run the spec, by host
 
 	lastResort bool // a cordoned host is acceptable
 
@@ -48,7 +49,7 @@ type featureCacheKey struct {
 // placementRequestFor returns the requirements of a copy at a version. currentPorts are reused where possible.
 func (a *appPlan) placementRequestFor(key topology.CopyKey, version string, currentPorts map[string]int) *placementRequest {
 	n := &placementRequest{app: a, key: key, spec: a.Versions[version], currentPorts: currentPorts, group: a.group}
-	n.program = a.programOf(n.spec.Run)
+	n.program, n.lacks = a.programOf(n.spec.Run), a.lacksOf(version)
 	if h, ok := a.DataLocation(key.N); ok && a.KeepsData() {
 		n.dataLocation = &h
 	}
@@ -126,7 +127,9 @@ var hostFilters = []filter{
 		check:   func(_ *placementRequest, h *hostPlan) bool { return h.reporting && !h.obs.Suspect },
 		explain: func(*placementRequest, *hostPlan) string { return "not heard from in time" },
 	}, {
-		check:   func(_ *placementRequest, h *hostPlan) bool { return h.Drain == topology.DrainNone },
+		check: func(n *placementRequest, h *hostPlan) bool {
+			return h.Drain == topology.DrainNone || n.returnsToHost(h)
+		},
 		explain: func(_ *placementRequest, h *hostPlan) string { return "being emptied (drain)" },
 	}, {
 		check: func(_ *placementRequest, h *hostPlan) bool { return h.obs.Disk == "" },
@@ -145,6 +148,11 @@ var hostFilters = []filter{
 	}, {
 		check:   func(n *placementRequest, h *hostPlan) bool { return n.app.fit(h).refused == "" },
 		explain: func(n *placementRequest, h *hostPlan) string { return "refused by " + n.app.fit(h).refused },
+	}, {
+		check: (*placementRequest).needsAllow,
+		explain: func(n *placementRequest, h *hostPlan) string {
+			return "without " + topology.NeedsOf(n.spec).Describe(n.lacks[h.Name])
+		},
 	}, {
 		check: (*placementRequest).antiAffinityAllows,
 		explain: func(n *placementRequest, h *hostPlan) string {
@@ -422,6 +430,9 @@ func singleHostRefusalText(reason string, excludesCurrentHost bool) string {
 	subject := "the only host"
 	if excludesCurrentHost {
 		subject = "the only other host"
+	}
+	if reason == "" { // the copy is about to be placed
+		return subject + " has just become free"
 	}
 	if what, ok := strings.CutPrefix(reason, "with "); ok {
 		return subject + " has " + what

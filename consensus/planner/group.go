@@ -55,6 +55,7 @@ func (v *meshView) findColocationGroups() {
 		a.group.apps = append(a.group.apps, a)
 	}
 
+	v.markReturningApps() // before the goals of groups are merged
 	for _, g := range v.groups {
 		for _, a := range g.apps {
 			for _, owner := range []string{a.Spec.Run.NetworkApp(), a.Versions[a.Stable].Run.NetworkApp()} {

@@ -64,6 +64,8 @@ func (p *groupPlanner) leaveReason(g *colocationGroup) (reason string, target *h
 		return "", nil
 	case current.drainsForReboot:
 		return "host " + current.Name + " is about to reboot", nil
+	case current.Drain != topology.DrainNone && g.apps[0].failedMoveReason() != "":
+		return "", nil
 	case current.Drain != topology.DrainNone:
 		return "host " + current.Name + " is being emptied", nil
 	}
@@ -489,7 +491,8 @@ func groupStatus(afterPlanning, current *meshView) map[*topology.ColocationGroup
 		st.Why = cmp.Or(afterPlanning.groups[i].waitReason, st.Why)
 
 		for _, c := range g.copies() {
-			if st.Starting == "" && !c.ready && !c.isStoppedByUser() && !c.app.IsJob() && !c.isFailing() && !(c.reportCurrent && c.obs.Restarts > 0) {
+			failing := c.isFailing() || c.reportCurrent && c.obs.Restarts > 0
+			if st.Starting == "" && !c.ready && !c.isStoppedByUser() && !c.app.IsJob() && (!failing || current.hostToReturnTo(c) != nil) {
 				st.Starting = c.Key().String()
 			}
 		}

@@ -59,7 +59,7 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, dataLocation topology.Home, m 
 	for i, x := range dataLocation.Holders {
 		host, o := sb.view.byName[x.Host], sb.view.mirrorReportFrom(x.Host, a, dataLocation)
 		holderStatus := topology.HolderStatus{Host: x.Host, Taken: timeFromMillis(o.Taken), Bytes: o.Bytes, PauseMS: o.PauseMS, Done: o.Done, Total: o.Total, Why: o.Why}
-		if !host.obs.Alive {
+		if holderStatus.Lacks = a.describeLack(x.Host); !host.obs.Alive {
 			holderStatus.Why = "host " + x.Host + ", which holds it, does not answer"
 		}
 		st.Holders = append(st.Holders, holderStatus)

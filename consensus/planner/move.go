@@ -48,6 +48,11 @@ func (p *movePlanner) startMoves(a *appPlan, t *disruptionTally) {
 			continue
 		}
 
+		if why := a.failedMoveReason(); why != "" && c.host.Drain != topology.DrainNone && c.Goal == "" && !p.view.isTransferring(c) {
+			c.stayReason = why
+			continue
+		}
+
 		// The copy has to stop first, so update.min_ready and the disruption budget apply.
 		if p.draft.blockedByMinReady(c, "waits to leave "+c.Host) || c.mustDelayStoppingPrimary(nil) {
 			continue

@@ -56,6 +56,7 @@ func SimulateChanges(s *topology.State, obs topology.Observations, w topology.Wh
 	}
 	if len(w.Lose) > 0 {
 		preview.RecoverOn = sim.recoveryHosts(w.Lose)
+		preview.Warnings = append(preview.Warnings, warnOfUnfitHolders(s, obs, w.Lose)...)
 	}
 
 	// If copies stay on the lost hosts, the preview also shows the effect of removing those hosts.

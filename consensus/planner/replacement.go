@@ -33,7 +33,7 @@ func (p *replacementPlanner) plan(a *appPlan) {
 		case !c.host.obs.Alive:
 			p.dropIfLost(a, c)
 		case c.isFailing():
-			p.draft.unfit = append(p.draft.unfit, topology.UnfitHost{App: a.Spec.Name, Host: c.Host})
+			p.draft.unfit = append(p.draft.unfit, p.unfitHostOf(c, old))
 			p.draft.removePlacement(a, c)
 		case p.mayTakeOver(a, c, old):
 			p.takeOver(a, c, old)
@@ -43,6 +43,15 @@ func (p *replacementPlanner) plan(a *appPlan) {
 			p.draft.wakeAfter(a.deadline - c.unreadyFor())
 		}
 	}
+}
+
+// unfitHostOf returns the record of a replacement that has failed. It has the cause if a user waits for that move.
+func (p *replacementPlanner) unfitHostOf(c, old *copyPlan) topology.UnfitHost {
+	unfit := topology.UnfitHost{App: c.App, Host: c.Host}
+	if p.view.isMovedOnRequest(old) {
+		unfit.Why = topology.Clip(c.app.failureReason(c))
+	}
+	return unfit
 }
 
 // stillWanted reports whether the reason for a replacement still holds: rebalancing, a drain,

@@ -74,6 +74,7 @@ type statusBuilder struct {
 func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, failoverBlockedReason string) topology.AppStatus {
 	st := topology.AppStatus{App: a.Spec.Name, Kind: a.Spec.Kind(), Version: a.Version, Want: a.want, Copies: []topology.CopyStatus{}, Rollout: a.Rollout}
 	st.Peers, st.Quorum = a.Spec.HasPeers(), sb.quorumStatus(a)
+	st.Rollout.Reason, st.FailedMove = a.presentRolloutReason(), a.lastFailedMove()
 
 	why := map[int]string{}
 	for _, u := range reasons {
@@ -160,6 +161,7 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 		ID: c.Key().String(), Host: c.Host, Version: c.Version, State: topology.CopyPending,
 		Ports: c.Ports, Why: why, NoPlace: c.noPlaceReason, Stays: c.stayReason,
 	}
+	cs.Returning = a.returnsTo != "" && c.Departure != nil
 	if c.noPlaceReason != "" {
 		cs.WaitsFor, cs.HadPlace = c.Host, true
 	}
@@ -239,9 +241,9 @@ func appState(a *appPlan, st topology.AppStatus) (topology.AppState, string) {
 	case a.Stopped:
 		return topology.AppStopped, ""
 	case a.Rollout.Outcome == topology.OutcomeHeld:
-		return topology.AppHeld, a.Rollout.Reason
+		return topology.AppHeld, st.Rollout.Reason
 	case a.isChanging() && a.Rollout.Reason != "" && !a.isRollingBack():
-		return topology.AppHeld, a.Rollout.Reason + "; it goes on when that is fixed (on_failure forward)"
+		return topology.AppHeld, st.Rollout.Reason + "; it goes on when that is fixed (on_failure forward)"
 	case a.Stable == "":
 		return topology.AppPending, shortfall
 	case a.isRollingBack() && slices.ContainsFunc(a.copies, (*copyPlan).failedAtCurrentVersion):
@@ -259,6 +261,27 @@ func appState(a *appPlan, st topology.AppStatus) (topology.AppState, string) {
 	default:
 		return topology.AppSteady, ""
 	}
+}
+
+// presentRolloutReason returns why a rollout has failed. While it is held, its copies go on, and so that is their present failure.
+func (a *appPlan) presentRolloutReason() string {
+	r := a.Rollout
+	if r.Reason == "" || r.Failed != "" || r.Phase == topology.PhaseSmoke || !a.halted && !a.isChanging() {
+		return r.Reason
+	}
+	key, namesCopy := topology.CopyOfProblem(a.Spec.Name, r.Reason)
+	i, placed := findCopy(a.copies, key.N)
+	if !namesCopy || !placed || a.copies[i].Version != a.Version || !a.copies[i].reportCurrent {
+		return r.Reason
+	}
+
+	switch c := a.copies[i]; {
+	case a.halted && c.healthy && c.obs.LapsedAfter == 0:
+		return topology.FormatCopyProblem(key.String(), c.Host, "it had failed, and is ready now")
+	case c.obs.Failed && c.obs.Why != "" && (c.obs.State == topology.CopyFailed || c.obs.State == topology.CopyBackoff):
+		return topology.Clip(a.failureReason(c))
+	}
+	return r.Reason
 }
 
 // rolloutProgressText describes the progress of a rollout.

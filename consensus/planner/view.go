@@ -83,6 +83,9 @@ type appPlan struct {
 	traffic *newVersionTraffic // request and error counts of the new version; nil if max_error_rate does not apply
 
 	programs map[topology.PackagedProgram]topology.ProgramObs // Observations.Programs
+	lacks    map[topology.Needs]map[string]topology.Lack      // Observations.Lacks
+
+	returnsTo string // the host to which a copy of the app or its group returns after a failed move
 
 	// awaitedJob is what blocks the new version from starting, or nil. It is either an unfinished job, or an app that is
 	// waiting for the leader.
@@ -233,6 +236,7 @@ func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 		grace:             durationOr(e.Spec.Disconnect.Grace.Std(), 5*time.Second),
 		replacesLost:      e.Spec.Disconnect.Policy != intent.DisconnectKeep,
 		programs:          v.obs.Programs,
+		lacks:             v.obs.Lacks,
 		supportsMigration: v.state.FeatureLevel() >= topology.LineageLevel,
 	}
 
@@ -259,8 +263,9 @@ func (v *meshView) newAppPlan(e *topology.AppEntry) *appPlan {
 
 	for placement := range v.state.EachPlacementOf(e.Spec.Name) {
 		c := &copyPlan{app: a, Placement: *placement, host: v.byName[placement.Host], stopPermitted: v.obs.Taken[placement.Key()]}
-		if goal := v.byName[c.Goal]; goal == nil || goal.Drain != topology.DrainNone {
-			c.Goal = "" // ignore a requested destination that was removed or is being drained
+		returns := c.Departure != nil && c.Departure.Host == c.Goal
+		if goal := v.byName[c.Goal]; goal == nil || !returns && (goal.Drain != topology.DrainNone || a.FailedToStartOn(c.Goal)) {
+			c.Goal = "" // ignore a requested destination that was removed or is being drained, or at which the start has failed
 		}
 		if c.runEnded = a.IsFinishedJobRun(c.Placement); !c.runEnded {
 			c.host.reserve(a, c.Placement)

@@ -119,6 +119,12 @@ func (ed *hostEditor) setDrain(c SetDrain) *Rejected {
 		}
 	}
 
+	if e.Drain == DrainNone {
+		for _, p := range ed.state.PlacementsOn(c.Host) {
+			ed.tx.forgetFailedMoves(p.App)
+		}
+	}
+
 	next := *e
 	next.Removing = c.Removing || e.Removing && c.Drain != DrainNone
 	next.MayStop = c.MayStop || e.MayStop && c.Drain != DrainNone

@@ -45,7 +45,9 @@ func (ed *placementEditor) place(c UpdatePlacements) *Rejected {
 	if r := ed.actions.limitMovesOfFailingCopies(c); r != nil {
 		return r
 	}
-	ed.markUnfitHosts(c.Unfit)
+	for _, u := range c.Unfit {
+		ed.tx.markUnfit(u)
+	}
 	if r := ed.homes.relocateDataOfIdleCopies(c.Rehomed); r != nil {
 		return r
 	}
@@ -113,7 +115,7 @@ func (ed *placementEditor) checkPlacement(p Placement) *Rejected {
 	if len(p.Evicted) > 1024 || len(p.EvictedChain) > MaxReason || len(p.EvictedBy) > MaxID {
 		return reject(RejectInvalid, "place copy %s: reason to be evicted is longer than 1024 bytes", p.Key())
 	}
-	if len(p.Goal) > MaxID {
+	if len(p.Goal) > MaxID || p.Departure != nil && len(p.Departure.Host) > MaxID {
 		return reject(RejectInvalid, "place copy %s: the name of the target host has %d bytes, the limit is %d", p.Key(), len(p.Goal), MaxID)
 	}
 	if len(p.Tried) > MaxTried || p.Surge && p.Leaving != "" {
@@ -259,18 +261,4 @@ func (ed *placementEditor) chargeRebalanceBudget(c UpdatePlacements) *Rejected {
 	}
 	ed.state.rebalanceMoves = left
 	return nil
-}
-
-// markUnfitHosts records the hosts on which replacements failed.
-func (ed *placementEditor) markUnfitHosts(list []UnfitHost) {
-	for _, u := range list {
-		e, ok := ed.state.apps.Get([]byte(u.App))
-		if !ok {
-			continue
-		}
-		next := e.App
-		next.Unfit = append(next.HostsToAvoid(), Unfit{Host: u.Host, Version: next.Version, Index: ed.tx.index})
-		next.Unfit = next.Unfit[max(0, len(next.Unfit)-MaxTried):]
-		ed.tx.setApp(next)
-	}
 }

@@ -266,6 +266,7 @@ func (h hostAssignmentBuilder) hasApp(app string) bool {
 // assignmentFor returns a placement as its host receives it, without the fields that only the leader uses.
 func (a App) assignmentFor(p Placement) Assignment {
 	p.Surge, p.Relief, p.Tried, p.Evicted, p.EvictedChain, p.EvictedBy, p.Goal = false, nil, nil, "", "", "", ""
+	p.Departure = nil
 	assignment := Assignment{Placement: p, Spec: a.specForHost(p.Version), Created: a.Created}
 	if h, ok := a.DataLocation(p.N); ok {
 		assignment.Data, assignment.Checkpoint, assignment.Lineage, assignment.Began = h.Data, h.Checkpoint, h.Lineage, h.Began

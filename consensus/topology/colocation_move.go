@@ -37,7 +37,7 @@ func (ed *transferEditor) moveGroup(g *ColocationGroup, e *AppEntry, to Host, c 
 			ed.startEmptyIfDataMissing(e, key)
 		}
 		return nil
-	case to.Drain != DrainNone:
+	case to.Drain != DrainNone && c.Failed == "":
 		return reject(RejectConflict, "move copy %s: host %s is being emptied (drain)", key, to.Name)
 	case !c.Empty && ed.state.DataHostIsGone(away[0].Home):
 		return reject(RejectConflict, "move copy %s: the data of %s is on host %s, which is not in the mesh; ganglion why %s lists the ways to start it", key, g, away[0].Host, key.App)
@@ -114,7 +114,7 @@ func (ed *transferEditor) moveStatelessGroup(g *ColocationGroup, to Host, c Move
 		goal := to.Name
 		if p.Host == goal {
 			goal = ""
-		} else if to.Drain != DrainNone {
+		} else if to.Drain != DrainNone && c.Failed == "" {
 			return reject(RejectConflict, "move copy %s: host %s is being emptied (drain)", key, to.Name)
 		}
 		if p.Goal != goal {

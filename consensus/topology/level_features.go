@@ -325,6 +325,11 @@ var features = []Feature{
 	{Level: BatchLevel, Fields: []string{"topology.Proof.Skipped", "topology.App.FailedBackups", "topology.App.Overwritten"}},
 	{Level: BatchLevel, Fields: []string{"topology.Command.Batch"}},
 	{Level: BatchLevel, Name: "tree of a sense", Fields: []string{"intent.Sense.Tree"}},
+	{
+		Level: BatchLevel, Name: "run.before", Fields: []string{"intent.Run.Before"},
+		usedBy: func(a intent.App) bool { return len(a.Run.Before) > 0 },
+	},
+	{Level: BatchLevel, Fields: []string{"topology.Placement.Departure", "topology.MoveCopy.Failed", "topology.Unfit.Why", "topology.UnfitHost.Why"}},
 }
 
 func anyCheckPredicate(uses func(intent.Check) bool) func(intent.App) bool {

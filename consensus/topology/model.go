@@ -134,6 +134,8 @@ type Placement struct {
 	// Goal is the host to which a user moves a copy without volumes. The copy leaves as in a
 	// drain.
 	Goal string `json:"goal,omitempty"`
+	// Departure is set while a move or a drain stops a ready copy, and stays on its new host.
+	Departure *Departure `json:"departure,omitempty"`
 	// Reload is set by Apply if the running process can take on this placement without a restart.
 	Reload Reload `json:"reload,omitzero"`
 	// Cause is what led to the copy's latest placement, update or restart. Apply sets it, and it is used only in events.

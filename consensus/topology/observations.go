@@ -52,6 +52,8 @@ type Observations struct {
 	TakenUnknown bool             `json:"-"`
 	// Programs describes the programs in the packages of apps. It is nil unless the hosts differ in their architecture.
 	Programs map[PackagedProgram]ProgramObs `json:"-"`
+	// Lacks holds, by host, the recent answers about needs that some host does not meet.
+	Lacks map[Needs]map[string]Lack `json:"-"`
 }
 
 // HostObs is the leader's observation of one host. A host unknown to gossip is not Alive, and its ReportAge counts from

@@ -48,6 +48,8 @@ type Preview struct {
 	Left []AppData `json:"left,omitempty"`
 	// Parted lists the volumes whose files apps would no longer see. The apply then needs the user's consent.
 	Parted []PartedVolume `json:"parted,omitempty"`
+	// Hidden lists the new volumes that would start empty over files of hosts. Warnings has a line for each.
+	Hidden []HiddenFiles `json:"hidden,omitempty"`
 	// Groups lists the groups of apps that must share a host. It includes only groups with several members, at least one of
 	// which is being applied.
 	Groups [][]string `json:"groups,omitempty"`

@@ -22,17 +22,19 @@ type Relief struct {
 	Balance bool `json:"balance,omitempty"`
 }
 
-// Unfit is a host on which a replacement failed.
+// Unfit is a host on which a replacement or a moved copy failed.
 type Unfit struct {
 	Host    string `json:"host"`
 	Version string `json:"version"`
 	Index   uint64 `json:"index"`
+	Why     string `json:"why,omitempty"` // the cause, if a move or a drain had brought the copy there
 }
 
 // UnfitHost reports that an app's replacement copy failed on a host, so that the planner avoids this host next time.
 type UnfitHost struct {
 	App  string `json:"app"`
 	Host string `json:"host"`
+	Why  string `json:"why,omitempty"` // as in Unfit
 }
 
 // HostsToAvoid returns the hosts to avoid because a replacement copy of the app failed there. Failures are forgotten when the

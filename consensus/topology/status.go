@@ -51,6 +51,9 @@ type AppStatus struct {
 	FailedCopy string `json:"failed_copy,omitempty"`
 	WhyCopy    string `json:"why_copy,omitempty"`
 
+	// FailedMove is set if a copy has failed to start on the host to which the last move or drain brought it.
+	FailedMove *Unfit `json:"failed_move,omitempty"`
+
 	// AwaitedJob names a job, such as a schema migration, that must succeed before the rollout of the new version can start.
 	AwaitedJob string `json:"awaited_job,omitempty"`
 	// Migrated is set while the version restored by a rollback fails too, possibly because the failed version
@@ -249,6 +252,8 @@ type CopyStatus struct {
 	DataWait string `json:"data_wait,omitempty"`
 	// Stays is why the copy cannot leave its host, which is draining.
 	Stays string `json:"stays,omitempty"`
+	// Returning is set while the copy goes back to its former host, after a failed move.
+	Returning bool `json:"returning,omitempty"`
 	// Needed is set if stopping, moving or updating this copy would violate update.min_ready. It holds the explanation.
 	Needed string `json:"needed,omitempty"`
 	// OutOfMemory is true if the copy's last exit was an out-of-memory kill. It stays true while the restarted process runs.
@@ -317,6 +322,13 @@ func FormatCopyProblem(id, host, why string) string {
 		return id + ": " + why
 	}
 	return fmt.Sprintf("%s on %s: %s", id, host, why)
+}
+
+// CopyOfProblem returns the copy of an app that a line of FormatCopyProblem is about.
+func CopyOfProblem(app, line string) (key CopyKey, ok bool) {
+	key.App = app
+	_, err := fmt.Sscanf(line, app+"/%d", &key.N)
+	return key, err == nil
 }
 
 // MuchData is the size of STATE_DIR, in bytes, at which an app without volumes gets a warning

@@ -44,6 +44,7 @@ type HolderStatus struct {
 	Done    int64     `json:"done,omitempty"`     // bytes copied so far, while the first update runs
 	Total   int64     `json:"total,omitempty"`
 	Why     string    `json:"why,omitempty"`
+	Lacks   string    `json:"lacks,omitempty"` // what the host lacks to run the app, as in `the user "shop"`
 }
 
 // BackupStatus is the state of a copy's backups.

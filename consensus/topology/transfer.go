@@ -80,6 +80,9 @@ type MoveCopy struct {
 	// With links this move to one that is already under way, given by its transfer id. Only the leader sets it, to bring
 	// along the apps that must share a host with the copy that was moved first.
 	With uint64 `json:"with,omitempty"`
+	// Failed is set if the leader sends the copy back to the host of its Departure, even a drained one. It says why the start
+	// on the new host has failed.
+	Failed string `json:"failed,omitempty"`
 
 	Source Source `json:"source,omitzero"`
 }
@@ -116,6 +119,9 @@ type transferEditor struct {
 }
 
 func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
+	if r := ed.recordMoveOutcome(c); r != nil {
+		return r
+	}
 	e, ok := ed.state.apps.Get([]byte(c.App))
 	if !ok {
 		return unknownApp("move", c.App)
@@ -152,7 +158,7 @@ func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
 			ed.startEmptyIfDataMissing(e, key)
 		}
 		return nil
-	case host.Drain != DrainNone:
+	case host.Drain != DrainNone && c.Failed == "":
 		return reject(RejectConflict, "move copy %s: host %s is being emptied (drain)", key, c.Host)
 	case !placed:
 		return ed.moveUnplaced(e, host.Host, c)

@@ -304,6 +304,9 @@ func (h *Host) config(l *life, local net.Listener) agent.Config {
 	if dial := h.mesh.cfg.DialCopy; dial != nil {
 		cfg.Seams.DialCopy = func(ctx context.Context, port string) (net.Conn, error) { return dial(ctx, h.Name, port) }
 	}
+	if inspect := h.mesh.cfg.Inspect; inspect != nil {
+		cfg.Seams.Inspect = func(req api.InspectRequest) api.Inspection { return inspect(h.Name, req) }
+	}
 	if sample := h.mesh.cfg.Sample; sample != nil {
 		cfg.Seams.Sample = func(req api.SampleRequest) api.Samples { return sample(h.Name, req) }
 	}

@@ -71,10 +71,11 @@ type Config struct {
 
 	// Live holds the highest count of each app that a live program declares (S5).
 	Live map[string]int
-	// RunProgram, Sample and Traffic are the agent.Seams of a host; each may be nil.
+	// RunProgram, Sample, Traffic and Inspect are the agent.Seams of a host; each may be nil.
 	RunProgram func(host string, program, view []byte) ([]byte, error)
 	Sample     func(host string, req api.SampleRequest) api.Samples
 	Traffic    func(host string, table proxy.Table) []proxy.Traffic
+	Inspect    func(host string, req api.InspectRequest) api.Inspection
 	// Routes and DialCopy are such seams too.
 	Routes   func(host string, table proxy.Table)
 	DialCopy func(ctx context.Context, host, port string) (net.Conn, error)

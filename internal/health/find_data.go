@@ -35,6 +35,9 @@ func (f problemFinder) findDataTroubles(st topology.AppStatus) (out []finding) {
 		if d.Mirror != nil && d.Mirror.Apart != "" && isDataInUse(st, d) {
 			add(finding{kind: MirrorApart, why: "After a failover, a row may lack its file. The joint rounds fail: " + d.Mirror.Apart + "."}, d)
 		}
+		if holder, ok := unfitHolder(d); ok && isDataInUse(st, d) {
+			add(finding{kind: MirrorUnfit, why: "Host " + holder.Host + " lacks " + holder.Lacks + "."}, d)
+		}
 		if d.Backup != nil && d.Backup.Late && isDataInUse(st, d) {
 			add(f.describeLateBackup(d), d)
 		}
@@ -49,6 +52,18 @@ func (f problemFinder) findDataTroubles(st topology.AppStatus) (out []finding) {
 		}
 	}
 	return out
+}
+
+// unfitHolder returns a holder of a copy's mirror that cannot run the app.
+func unfitHolder(d topology.CopyData) (topology.HolderStatus, bool) {
+	if d.Mirror != nil {
+		for _, holder := range d.Mirror.Holders {
+			if holder.Lacks != "" {
+				return holder, true
+			}
+		}
+	}
+	return topology.HolderStatus{}, false
 }
 
 // isDataInUse reports whether a copy's data can still change. It cannot if the app was scaled down below that copy.

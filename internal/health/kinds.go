@@ -74,6 +74,7 @@ const (
 	MirrorShort    Kind = "mirror-short"
 	MirrorPause    Kind = "mirror-pause"
 	MirrorApart    Kind = "mirror-apart"
+	MirrorUnfit    Kind = "mirror-unfit"
 	BackupLate     Kind = "backup-late"
 	ProofFailed    Kind = "proof-failed"
 	ProofSkipped   Kind = "proof-skipped"
@@ -292,6 +293,10 @@ var Table = []TroubleDefinition{
 	{
 		Kind: MirrorApart, Level: Warning, Causes: []Kind{MirrorLate}, Text: "The {mirror|mirrors} of {names} {shows|show} another instant than the rest of the project.",
 		Advice: "Fix the cause; if the pause is too long, raise max_pause for all mirrors of the project. Their state:", Command: "volume list",
+	},
+	{
+		Kind: MirrorUnfit, Level: Warning, Causes: []Kind{MirrorLate}, Text: "A holder of the {mirror|mirrors} of {names} cannot run the app.",
+		Advice: "Give that host what it lacks, or name other hosts in place.holders. The holders:", Command: "volume list {app}",
 	},
 	{
 		Kind: BackupLate, Level: Critical, Delay: dataTroubleDelay, Causes: append([]Kind{TargetCheck, MeshBackupLate}, hostFailureCauses...),

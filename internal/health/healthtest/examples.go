@@ -197,6 +197,8 @@ func breakApp(in *health.Input, web *topology.AppStatus, kind health.Kind, now t
 		data.Mirror.LongPauseMS, data.Mirror.MaxPauseMS = 1300, 2000
 	case health.MirrorApart:
 		data.Mirror.Apart = "a round needs a pause of 2.4s"
+	case health.MirrorUnfit:
+		data.Mirror.Holders = []topology.HolderStatus{{Host: "box3", Lacks: `the user "shop"`}}
 	case health.BackupLate:
 		data.Backup.Late, data.Backup.LateSince, data.Backup.Why = true, since, "wrong password"
 	case health.ProofFailed:

@@ -1,0 +1,51 @@
+package agent
+
+import (
+	"os"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/internal/lib/dirscan"
+	"github.com/ganglion-mesh/ganglion/internal/lib/pathtree"
+	"github.com/ganglion-mesh/ganglion/workload"
+	"github.com/ganglion-mesh/ganglion/workload/program"
+)
+
+// inspect answers the leader's question whether this host can run some programs, and has files in some directories.
+func (m *meshMember) inspect(req api.InspectRequest) (answer api.Inspection) {
+	switch seams := m.cfg.Seams; {
+	case seams.Inspect != nil:
+		return seams.Inspect(req)
+	case seams.Driver != nil: // its programs are not those of this machine
+		return answer
+	}
+
+	for _, needs := range req.Needs {
+		answer.Lacks = append(answer.Lacks, findLack(needs))
+	}
+	for _, dir := range req.Dirs {
+		answer.HasFiles = append(answer.HasFiles, !pathtree.Within(dir, m.cfg.DataDir) && dirscan.HasFiles(dir))
+	}
+	return answer
+}
+
+// findLack looks for the user and the program as the drivers do at a start.
+func findLack(needs topology.Needs) topology.Lack {
+	if needs.User != "" {
+		if _, err := program.LookupUser(needs.User); err != nil {
+			return topology.LacksUser
+		}
+	}
+	if needs.Program != "" {
+		spec := workload.Spec{Env: map[string]string{"PATH": needs.Path}}
+		if _, err := program.FindExecutable(spec, needs.Program, "/"); err != nil {
+			return topology.LacksProgram
+		}
+	}
+	if needs.Dir != "" {
+		if _, err := os.Stat(program.ResolveUnicodePath(needs.Dir)); os.IsNotExist(err) {
+			return topology.LacksDir
+		}
+	}
+	return ""
+}

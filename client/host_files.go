@@ -1,0 +1,116 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/agent/api"
+	"github.com/ganglion-mesh/ganglion/consensus/topology"
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/front/units"
+	"github.com/ganglion-mesh/ganglion/internal/lib/dirscan"
+	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+)
+
+// volumesOverHostDirs returns the volumes of the apps without an image that lie over a directory of the host.
+func volumesOverHostDirs(apps []intent.App) (list []topology.HiddenFiles) {
+	for _, app := range apps {
+		list = append(list, topology.VolumesOverHostDirs(app, intent.App{})...)
+	}
+	return list
+}
+
+// localDataAtVolumePaths returns the directories of this machine that have files, and lie at the path of a volume.
+func localDataAtVolumePaths(apps []intent.App) (list []LocalData) {
+	for _, v := range volumesOverHostDirs(apps) {
+		if _, err := os.ReadDir(v.Path); errors.Is(err, fs.ErrPermission) || dirscan.HasFiles(v.Path) { // the copy reports the error
+			list = append(list, LocalData{v.App, v.Volume, v.Path})
+		}
+	}
+	return list
+}
+
+// HiddenFiles returns the new volumes that would start empty, although hosts have files at their paths.
+func (dep *Deployment) HiddenFiles(ctx context.Context) ([]topology.HiddenFiles, error) {
+	if len(volumesOverHostDirs(dep.decl.Intents.Apps)) == 0 {
+		return nil, nil
+	}
+	preview, err := dep.Plan(ctx, WhatIf{})
+	return preview.Hidden, err
+}
+
+// dropWarningsOfCopiedFiles removes the warnings about those volumes from a preview that get the files of this machine.
+func (dep *Deployment) dropWarningsOfCopiedFiles(p *Preview) {
+	p.Hidden = slices.DeleteFunc(p.Hidden, func(h topology.HiddenFiles) bool {
+		copied := dep.decl.CopyData && slices.ContainsFunc(dep.decl.Data, func(d LocalData) bool { return d.App == h.App && d.Volume == h.Volume })
+		if copied {
+			p.Warnings = slices.DeleteFunc(p.Warnings, func(line string) bool { return line == h.String() })
+		}
+		return copied
+	})
+}
+
+// checkFilesAreHere refuses to copy data on a machine that lacks the files which a host has for a new volume.
+func (dep *Deployment) checkFilesAreHere(ctx context.Context) error {
+	if !dep.decl.CopyData {
+		return nil
+	}
+	hidden, err := dep.HiddenFiles(ctx)
+	if err != nil || len(hidden) == 0 {
+		return err
+	}
+	h := hidden[0]
+	return api.Invalidf("apply: copy data: this machine has no files in %s for volume %s of %s; run the command on %s, which has them",
+		textfile.QuoteArgForMessage(h.Path), h.Volume, h.App, h.Hosts[0])
+}
+
+// appsWithVolumeAt returns the apps without an image that see a volume at a path.
+func (dep *Deployment) appsWithVolumeAt(dir string) (names []string) {
+	for _, app := range dep.decl.Intents.Apps {
+		for _, v := range app.Volumes { // order does not matter
+			if v.Path == dir && app.Run.Image == "" {
+				names = append(names, app.Name)
+			}
+		}
+	}
+	return names
+}
+
+// checkNoUnitUses fails while the program that an app replaces may still write to the files of a transfer.
+func (dep *Deployment) checkNoUnitUses(t volumeTransfer) error {
+	dir := t.copies[0][0].Dir
+	apps := dep.appsWithVolumeAt(dir)
+	if len(apps) == 0 {
+		return nil
+	}
+
+	switch p, found := units.FindWriter(dir, apps); {
+	case !found:
+		return nil
+	case p.Unit == "":
+		return fmt.Errorf("process %d uses the files in %s; stop it, and repeat the command", p.PID, textfile.QuoteArgForMessage(dir))
+	default:
+		return fmt.Errorf("%s still runs, and may write to %s; stop it, and repeat the command: systemctl disable --now %[1]s",
+			textfile.QuoteArgForMessage(p.Unit), textfile.QuoteArgForMessage(dir))
+	}
+}
+
+// warnOfEnabledUnits warns of the units that the next boot would start beside the apps that have replaced them.
+func (dep *Deployment) warnOfEnabledUnits(apps []string) {
+	if dep.decl.Project != nil {
+		return
+	}
+	if names := units.Enabled(apps); len(names) > 0 {
+		for i, name := range names {
+			names[i] = textfile.QuoteArgForMessage(name)
+		}
+		dep.client.notifyf(NoticeWarning, "the next boot starts %s again, on the old files; run: systemctl disable --now %s",
+			phrase.List(names), strings.Join(names, " "))
+	}
+}
