@@ -68,8 +68,8 @@ func TestGuide(t *testing.T) {
 
 func boxName(h *host) string { return h.Name[strings.Index(h.Name, "box"):] }
 
-// section returns the text and the commands below a heading.
-func (w *world) section(page, heading string) (text string, commands []string) {
+// pageSection returns the text and the commands below a heading.
+func pageSection(t *testing.T, page, heading string) (text string, commands []string) {
 	b, err := os.ReadFile(repo + "/docs/" + page + ".md")
 	_, text, _ = strings.Cut(string(b), "\n## "+heading+"\n")
 	text, _, _ = strings.Cut(text, "\n## ")
@@ -83,14 +83,14 @@ func (w *world) section(page, heading string) (text string, commands []string) {
 		}
 	}
 	if len(commands) == 0 {
-		w.Fatalf("%s has no command under %q: %v", page, heading, err)
+		t.Fatalf("%s has no command under %q: %v", page, heading, err)
 	}
 	return text, commands
 }
 
 // typeSection returns the output of the last command. names has pairs of a host in the page and the real one.
 func (w *world) typeSection(page, heading string, names ...string) (shown string) {
-	_, commands := w.section(page, heading)
+	_, commands := pageSection(w.T, page, heading)
 	for _, line := range commands {
 		shown = w.works(strings.NewReplacer(names...).Replace(line))
 	}
@@ -101,7 +101,7 @@ func (w *world) deploy() {
 	var commands []string
 	files := 0
 	for _, heading := range []string{"Three hosts", "The settings of the mesh", "A project"} {
-		text, more := w.section("guide", heading)
+		text, more := pageSection(w.T, "guide", heading)
 		commands = append(commands, more...)
 		for _, file := range regexp.MustCompile("(?s)```(?:hcl|yaml)\n# (\\S+)\n(.*?)```").FindAllStringSubmatch(text, -1) {
 			w.laptop.write("/root/"+file[1], strings.Replace(file[2], "your-key-id", w.s3.Env["AWS_ACCESS_KEY_ID"], 1), 0o644)
@@ -143,7 +143,7 @@ func (w *world) notified(text string) {
 }
 
 func (w *world) rebootAndUpgrade() {
-	_, commands := w.section("guide", "Reboot and upgrade")
+	_, commands := pageSection(w.T, "guide", "Reboot and upgrade")
 	ended := make(chan error, 1)
 	go func() {
 		_, err := w.terminal(commands[0])

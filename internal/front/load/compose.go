@@ -26,11 +26,11 @@ import (
 // stdinName stands for standard input among the files of a project.
 const stdinName = "standard input"
 
-// maxLocalFile is the most bytes that are read of one file of a WriteComposeAsHCL project. The parsers of those files have lower
+// maxLocalFile is the most bytes that are read of one file of a Compose project. The parsers of those files have lower
 // limits.
 const maxLocalFile = 1 << 20
 
-// WriteComposeAsHCL converts a WriteComposeAsHCL project and writes it as HCL. The path is a file, its directory, or "-" for standard input.
+// WriteComposeAsHCL converts a Compose project and writes it as HCL. The path is a file, its directory, or "-" for standard input.
 // Values that look like passwords become references to secrets of the mesh. If showPasswords is true, they are printed in
 // plain text instead.
 func (l Loader) WriteComposeAsHCL(out io.Writer, path string, showPasswords bool) error {
@@ -58,7 +58,7 @@ func (l Loader) WriteComposeAsHCL(out io.Writer, path string, showPasswords bool
 	return nil
 }
 
-// readProject returns the apps of a WriteComposeAsHCL project for apply, plan and validate.
+// readProject returns the apps of a Compose project for apply, plan and validate.
 func (l Loader) readProject(ctx context.Context, path string, stdin []byte) (intent.Intents, *Project, error) {
 	src, err := l.openProject(path, stdin)
 	if err = cmp.Or(l.refuseVars(), err); err != nil {
@@ -67,7 +67,7 @@ func (l Loader) readProject(ctx context.Context, path string, stdin []byte) (int
 	return l.convertForMesh(ctx, src)
 }
 
-// composeSource is a WriteComposeAsHCL project that has been read from its files.
+// composeSource is a Compose project that has been read from its files.
 type composeSource struct {
 	dir   projectDir
 	input model.Input
@@ -76,7 +76,7 @@ type composeSource struct {
 	name  string // the project name from ProjectOptions.Name; empty if the user gave none
 }
 
-// openProject reads the files of a WriteComposeAsHCL project.
+// openProject reads the files of a Compose project.
 func (l Loader) openProject(path string, stdin []byte) (*composeSource, error) {
 	o := l.Project
 	src := &composeSource{dir: projectDir(filepath.Dir(path)), name: o.Name}
@@ -132,7 +132,7 @@ func relativeTo(dir, path string) string {
 	return abs
 }
 
-// convert converts the WriteComposeAsHCL project into apps, reading the local files that it refers to.
+// convert converts the Compose project into apps, reading the local files that it refers to.
 func (s *composeSource) convert(o compose.Options) (compose.Result, error) {
 	project := s.model
 	if in := s.input; o.Earlier && in.Name != s.name { // earlier releases did not use --set as the name of the project or of its images
@@ -170,7 +170,7 @@ func (s *composeSource) convertAsOlderReleasesDid() (apps []intent.App) {
 	return apps
 }
 
-// isInactive reports whether an app belongs to a WriteComposeAsHCL service whose profiles are turned off.
+// isInactive reports whether an app belongs to a Compose service whose profiles are turned off.
 func (s *composeSource) isInactive(a intent.App) bool {
 	return slices.ContainsFunc(s.model.Inactive, func(n *model.Node) bool {
 		return a.Service == n.Key || a.Service == "" && a.Name == toValidName(n.Key)
@@ -184,7 +184,7 @@ func (s *composeSource) emitNotes(note func(string), notes []compose.Note) {
 	}
 }
 
-// projectDir is the directory of a WriteComposeAsHCL project, as the user has named it.
+// projectDir is the directory of a Compose project, as the user has named it.
 type projectDir string
 
 func (d projectDir) path(name string) string {
@@ -245,12 +245,12 @@ func withoutPath(err error) error {
 	return err
 }
 
-// ComposeFileIn returns the file that WriteComposeAsHCL reads in dir, or "".
+// ComposeFileIn returns the file that Compose reads in dir, or "".
 func ComposeFileIn(dir string) string {
 	return firstYAMLFile(filepath.Join(dir, "compose"), filepath.Join(dir, "docker-compose"))
 }
 
-// overrideFileOf returns the file that WriteComposeAsHCL merges into path by default, or "".
+// overrideFileOf returns the file that Compose merges into path by default, or "".
 func overrideFileOf(path string) string {
 	dir, stem := filepath.Dir(path), strings.TrimSuffix(path, filepath.Ext(path))
 	if name := filepath.Base(stem); name == "compose" || name == "docker-compose" {
@@ -276,8 +276,8 @@ var (
 	servicesKey = lazyregexp.New(`(?m)^["']?(services|include)["']? *:`)
 )
 
-// isCompose reports whether src looks like a WriteComposeAsHCL file.
+// isCompose reports whether src looks like a Compose file.
 func isCompose(src []byte) bool { return servicesKey().Match(textfile.Decode(src)) }
 
-// HasComposeFileName reports whether path has the name of a WriteComposeAsHCL file, such as docker-compose.prod.yml.
+// HasComposeFileName reports whether path has the name of a Compose file, such as docker-compose.prod.yml.
 func HasComposeFileName(path string) bool { return composeName().MatchString(path) }

@@ -21,7 +21,7 @@ import (
 // maxSuggestionLines is the most lines of suggested HCL in an error message.
 const maxSuggestionLines = 60
 
-// foreignYAMLError returns the error for a YAML file that is not a WriteComposeAsHCL file. For a Kubernetes manifest it suggests
+// foreignYAMLError returns the error for a YAML file that is not a Compose file. For a Kubernetes manifest it suggests
 // equivalent HCL.
 func foreignYAMLError(name string, src []byte) error {
 	line := fmt.Sprintf("read intents %s: it is YAML but no Compose file, and intents are written in HCL or Go", name)
@@ -37,13 +37,15 @@ func foreignYAMLError(name string, src []byte) error {
 }
 
 // readLimited reads a file up to one byte over the size limit of declarations, so that the caller can detect excess.
-func readLimited(name string) ([]byte, error) {
+func readLimited(name string) ([]byte, error) { return readUpTo(name, intent.MaxSpec+1) }
+
+func readUpTo(name string, limit int64) ([]byte, error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, intent.MaxSpec+1))
+	return io.ReadAll(io.LimitReader(f, limit))
 }
 
 // appsFromKubernetes drafts apps from the Kubernetes manifests in src. Other YAML yields no apps.

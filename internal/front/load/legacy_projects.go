@@ -8,10 +8,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Earlier releases gave the apps of a WriteComposeAsHCL project the plain names of its services, and recorded no project. This file
+// Earlier releases gave the apps of a Compose project the plain names of its services, and recorded no project. This file
 // decides whether such apps in the mesh belong to a given project.
 
-// projectMatch says whether deployed apps belong to a WriteComposeAsHCL project. It is the result of matchProject.
+// projectMatch says whether deployed apps belong to a Compose project. It is the result of matchProject.
 type projectMatch int
 
 const (
@@ -30,7 +30,7 @@ const (
 	diffImage // the images have different names, such as mysql and postgres
 )
 
-// matchProject guesses whether apps deployed by an older release, which recorded no project, belong to a WriteComposeAsHCL project.
+// matchProject guesses whether apps deployed by an older release, which recorded no project, belong to a Compose project.
 // The project's apps must be converted as that release did. A false match would run one project on another's data, so a
 // doubtful case is reported as undecided.
 func matchProject(projectApps, deployed []intent.App) projectMatch {

@@ -1,4 +1,4 @@
-// Package load reads intents in each form that users write: HCL, a Go program, a WriteComposeAsHCL file
+// Package load reads intents in each form that users write: HCL, a Go program, a Compose file
 // and JSON. Invalid input has the code api.CodeInvalid.
 package load
 
@@ -18,22 +18,23 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
+	"github.com/ganglion-mesh/ganglion/internal/front/units"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
 // Loader reads intents from files, directories or standard input.
 type Loader struct {
 	Stdin     io.Reader                   // standard input, which is read if the path is "-"
-	LookupEnv func(string) (string, bool) // looks up the variables of WriteComposeAsHCL files
-	Note      func(string)                // gets a line for each part of a WriteComposeAsHCL file that is left out
+	LookupEnv func(string) (string, bool) // looks up the variables of Compose files
+	Note      func(string)                // gets a line for each part of a Compose file that is left out
 	Vars      map[string]string           // the values of --var
 
-	// Set is the value of --set: the name under which the declarations are managed together. For a WriteComposeAsHCL project it
+	// Set is the value of --set: the name under which the declarations are managed together. For a Compose project it
 	// defaults to the project's name. Other input has no default.
 	Set     string
-	Take    bool // lets a WriteComposeAsHCL project take over existing apps that it does not own (--take)
+	Take    bool // lets a Compose project take over existing apps that it does not own (--take)
 	Project ProjectOptions
-	// Mesh returns the state of the mesh, which the conversion of a WriteComposeAsHCL project needs. If Mesh is nil or returns nil,
+	// Mesh returns the state of the mesh, which the conversion of a Compose project needs. If Mesh is nil or returns nil,
 	// the project counts as new.
 	Mesh func(context.Context) (*DeployedState, error)
 }
@@ -44,9 +45,9 @@ func (l Loader) Intents(ctx context.Context, path string) (intent.Intents, error
 	return in, err
 }
 
-// Read loads declarations from a path. A file may be HCL or WriteComposeAsHCL. A directory may hold HCL files, a WriteComposeAsHCL project or a
-// Go main package. The path "-" reads HCL, WriteComposeAsHCL or JSON from standard input. The returned Project is nil unless the input
-// is WriteComposeAsHCL.
+// Read loads declarations from a path. A file may be HCL or Compose. A directory may hold HCL files, a Compose project or a
+// Go main package. The path "-" reads HCL, Compose or JSON from standard input. The returned Project is nil unless the input
+// is Compose.
 func (l Loader) Read(ctx context.Context, path string) (intent.Intents, *Project, error) {
 	in, err := l.readNonCompose(ctx, path)
 	if found, ok := errors.AsType[*composeDetected](err); ok {
@@ -61,13 +62,13 @@ func (l Loader) Read(ctx context.Context, path string) (intent.Intents, *Project
 	return in, nil, err
 }
 
-// composeDetected is the error by which readNonCompose signals that the input is a WriteComposeAsHCL project. It carries any input
+// composeDetected is the error by which readNonCompose signals that the input is a Compose project. It carries any input
 // that was already read from stdin.
 type composeDetected struct{ stdin []byte }
 
 func (*composeDetected) Error() string { return "it is a Compose file" }
 
-// readNonCompose reads intents in any form but WriteComposeAsHCL. For a WriteComposeAsHCL project it returns a *composeDetected.
+// readNonCompose reads intents in any form but Compose. For a Compose project it returns a *composeDetected.
 func (l Loader) readNonCompose(ctx context.Context, path string) (intent.Intents, error) {
 	if path == "-" {
 		b, err := io.ReadAll(io.LimitReader(l.Stdin, intent.MaxIntents+1))
@@ -87,6 +88,9 @@ func (l Loader) readNonCompose(ctx context.Context, path string) (intent.Intents
 		if err != nil && isCompose(b) {
 			return intent.Intents{}, &composeDetected{b}
 		}
+		if err != nil && units.IsUnit("", b) {
+			return intent.Intents{}, unitFileError(path)
+		}
 		return in, err
 	}
 
@@ -100,10 +104,16 @@ func (l Loader) readNonCompose(ctx context.Context, path string) (intent.Intents
 	if kind == sourceYAML {
 		return l.readYAML(path)
 	}
-	return l.parseHCL(func(o hcl.Options) (intent.Intents, error) { return o.ParsePath(path) })
+	in, err := l.parseHCL(func(o hcl.Options) (intent.Intents, error) { return o.ParsePath(path) })
+	if info, statErr := os.Stat(path); err != nil && statErr == nil && info.Mode().IsRegular() {
+		if text, _ := readLimited(path); units.IsUnit(path, text) {
+			return in, unitFileError(path)
+		}
+	}
+	return in, err
 }
 
-// readYAML returns a *composeDetected for a WriteComposeAsHCL file or its directory, and an explanatory error for other YAML.
+// readYAML returns a *composeDetected for a Compose file or its directory, and an explanatory error for other YAML.
 func (l Loader) readYAML(path string) (intent.Intents, error) {
 	if IsDir(path) {
 		return intent.Intents{}, &composeDetected{}

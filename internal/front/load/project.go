@@ -15,26 +15,26 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// ProjectOptions say how a WriteComposeAsHCL project is read. Most are options of docker compose.
+// ProjectOptions say how a Compose project is read. Most are options of docker compose.
 type ProjectOptions struct {
-	// Files are further WriteComposeAsHCL files, which are merged into the first one in this order. Explicit is set if the first file
+	// Files are further Compose files, which are merged into the first one in this order. Explicit is set if the first file
 	// was named with -f. If either field is set, the default override file is not read.
 	Files    []string
 	Explicit bool
-	Name     string // project name; default: the value of --set, or else the name that WriteComposeAsHCL would choose
+	Name     string // project name; default: the value of --set, or else the name that Compose would choose
 	Profiles []string
 	EnvFiles []string
-	Accept   []string // the unsupported WriteComposeAsHCL keys that may be ignored, or "all"
+	Accept   []string // the unsupported Compose keys that may be ignored, or "all"
 	CopyData bool     // new volumes get the files of local data directories, and of Docker or podman volumes
 	Form     Form
-	// Prune says that the apply deletes the apps of services that were removed from the WriteComposeAsHCL files. Their named volumes
+	// Prune says that the apply deletes the apps of services that were removed from the Compose files. Their named volumes
 	// can then pass to other services.
 	Prune bool
 	// AllMounts emits a note on how each mount is converted. By default only new and changed mounts get one.
 	AllMounts bool
 }
 
-// Form says what to do if the mesh already has apps named like the project's services. Older releases deployed WriteComposeAsHCL
+// Form says what to do if the mesh already has apps named like the project's services. Older releases deployed Compose
 // projects under such plain names, and did not record which project an app came from.
 type Form string
 
@@ -46,7 +46,7 @@ const (
 	FormConvert Form = "convert" // migrate the existing apps, giving them private networks, files and secrets
 )
 
-// firstSetFlag returns the flag of the first WriteComposeAsHCL-only option that is set, or "".
+// firstSetFlag returns the flag of the first Compose-only option that is set, or "".
 func (o ProjectOptions) firstSetFlag() string {
 	switch {
 	case o.Name != "":
@@ -57,8 +57,6 @@ func (o ProjectOptions) firstSetFlag() string {
 		return "--env-file"
 	case len(o.Accept) > 0:
 		return "--accept"
-	case o.CopyData:
-		return "--copy-data"
 	case o.Form != "":
 		return "--" + string(o.Form)
 	}
@@ -82,7 +80,7 @@ func (s *DeployedState) AddApp(appSetName string, spec intent.App) {
 	s.Apps = append(s.Apps, compose.DeployedApp{Set: appSetName, Spec: spec})
 }
 
-// Project holds the results of converting a WriteComposeAsHCL project, apart from its intents.
+// Project holds the results of converting a Compose project, apart from its intents.
 type Project struct {
 	Set     string
 	Secrets map[string][]byte
@@ -91,21 +89,21 @@ type Project struct {
 	// project is converted as older releases did (FormEarlier).
 	Name  string
 	Named []compose.NamedVolume
-	// Inactive lists the project's deployed apps whose WriteComposeAsHCL profile is now off. Dropped lists those whose service was
-	// removed from the WriteComposeAsHCL files.
+	// Inactive lists the project's deployed apps whose Compose profile is now off. Dropped lists those whose service was
+	// removed from the Compose files.
 	Inactive, Dropped []string
 	// These fields count the converted apps that are already deployed, and those that are new.
 	Stays, Added int
 }
 
-// conversionPlan says whether a WriteComposeAsHCL project is converted as older releases did, and which existing apps it takes over.
+// conversionPlan says whether a Compose project is converted as older releases did, and which existing apps it takes over.
 type conversionPlan struct {
 	legacy  bool
 	adopted []string // existing apps that the project takes over; so far they belong to no project
 	note    string
 }
 
-// convertForMesh converts a WriteComposeAsHCL project, taking into account what is already deployed. It refuses to overwrite apps that
+// convertForMesh converts a Compose project, taking into account what is already deployed. It refuses to overwrite apps that
 // the project does not own, unless Loader.Take is set.
 func (l Loader) convertForMesh(ctx context.Context, src *composeSource) (intent.Intents, *Project, error) {
 	var mesh *DeployedState

@@ -7,14 +7,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/compose/model"
 )
 
-// Service is a service of a WriteComposeAsHCL project.
+// Service is a service of a Compose project.
 type Service struct {
 	Set, Name string
 	// Profiles are the active profiles plus those that turn the service on. It is empty if the service has no profiles.
 	Profiles []string
 }
 
-// FindComposeService looks up SERVICE or PROJECT/SERVICE in the WriteComposeAsHCL project at path. The result has an empty Name if there is no
+// FindComposeService looks up SERVICE or PROJECT/SERVICE in the Compose project at path. The result has an empty Name if there is no
 // such service. It does not contact the mesh.
 func (l Loader) FindComposeService(path, serviceName string) (Service, error) {
 	src, err := l.openProject(path, nil)

@@ -63,7 +63,11 @@ upgrades an app with data, unless run.pull, pull_policy or --pull decides.
 A Compose project is a set, named as Compose names it, and --prune needs no --set.
 Several Compose files are merged. No apply takes an app of another set without --take.
 With --file, no override file is read by itself. --prune waits until new services are
-ready, and keeps those of inactive profiles. If --copy-data is interrupted, the apps stay stopped: repeat the command.
+ready, and keeps those of inactive profiles.
+
+--copy-data fills new volumes before the first start. Run it on the machine that has the
+files, after you have stopped their program. If it is interrupted, the apps stay
+stopped: repeat the command.
 
 With --live, PATH is a Go program that calls intent.Live, or a static executable. The
 mesh stores it, and the leader applies its output whenever what it reads changes.`,
@@ -126,10 +130,16 @@ func (a *applyCmd) run(ctx context.Context, paths []string) error {
 		return err
 	}
 
+	shown, err := a.confirmHiddenFiles(ctx, dep)
+	if err != nil {
+		return err
+	}
+
 	change, err := a.commitInSteps(ctx, dep)
 	if err != nil {
 		return err
 	}
+	change.Response.EarlierData = slices.DeleteFunc(change.Response.EarlierData, func(line string) bool { return slices.Contains(shown, line) })
 	if err := a.printCommittedChanges(ctx, dep.Intents(), change.Response); err != nil {
 		return err
 	}
@@ -211,6 +221,20 @@ func (a *applyCmd) confirmSecretChanges(ctx context.Context, dep *client.Deploym
 	lines, _ := dep.SecretsOfData(ctx) // ignore the error: if the change is refused, the apply itself reports that
 	printWarnings(a.cli, lines...)
 	return a.cli.confirm(a.yes || !a.cli.interactive || len(lines) == 0, "apply", "Change it?")
+}
+
+// confirmHiddenFiles asks at a terminal before a new volume starts empty over files of a host, and returns the warnings that it
+// has shown. A script gets them with the answer to the apply.
+func (a *applyCmd) confirmHiddenFiles(ctx context.Context, dep *client.Deployment) (shown []string, _ error) {
+	if a.yes || !a.cli.interactive || a.source.Project.CopyData {
+		return nil, nil
+	}
+	hidden, _ := dep.HiddenFiles(ctx) // as in confirmSecretChanges
+	for _, h := range hidden {
+		shown = append(shown, h.String())
+	}
+	printWarnings(a.cli, shown...)
+	return shown, a.cli.confirm(len(shown) == 0, "apply", "Start without those files?")
 }
 
 // confirmPruneOfData asks for confirmation before --prune deletes apps that have data. Scripts must pass --yes instead. For

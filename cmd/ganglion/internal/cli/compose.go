@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -25,8 +23,6 @@ like passwords become secrets that you have to set, unless you give --secrets.`
 var composeVerbs = []string{"up", "down", "ps", "logs", "build", "pull", "run", "exec", "start", "stop", "restart", "config", "convert"}
 
 func composeCommand(c *cli) *cobra.Command {
-	var secrets bool
-	var source sourceFlags
 	cmd := &cobra.Command{
 		Use: "compose [FILE…]", Short: "Print a Compose file as HCL, and list what is left out", Long: composeLong,
 		Example: "  ganglion compose compose.yaml > apps.hcl",
@@ -39,19 +35,7 @@ func composeCommand(c *cli) *cobra.Command {
 		return nil
 	}
 
-	source.addTo(cmd)
-	cmd.Flags().BoolVar(&secrets, "secrets", false, "also print values of the environment and of env files that look like secrets")
-	cmd.Flags().BoolVar(&source.earlier, "earlier", false, "print the apps as earlier releases did: named after the services, on the host's network")
-
-	cmd.RunE = func(_ *cobra.Command, words []string) error {
-		path, err := source.firstPath("compose", words)
-		if err != nil {
-			return err
-		}
-		l := load.Loader{Stdin: c.in, LookupEnv: c.env, Note: func(text string) { fmt.Fprintln(c.errs, text) }}
-		l.Project = source.Project
-		return l.WriteComposeAsHCL(c.out, cmp.Or(path, "."), secrets)
-	}
+	printAsHCL(c, cmd, load.Loader.WriteComposeAsHCL)
 	return cmd
 }
 

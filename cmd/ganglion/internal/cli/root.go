@@ -46,7 +46,7 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 
 	add("Try it", demoCommand(c), devCommand(c))
 	add("Deploy", withVarFlags(c, applyCommand(c)), withVarFlags(c, planCommand(c)), secretCommand(c), rollbackCommand(c), deleteCommand(c),
-		withVarFlags(c, validateCommand(c)), fmtCommand(c), composeCommand(c), imageCommand(c), artifactCommand(c))
+		withVarFlags(c, validateCommand(c)), fmtCommand(c), convertCommand(c), composeCommand(c), imageCommand(c), artifactCommand(c))
 	add("Inspect", statusCommand(c), whyCommand(c), logsCommand(c), uiCommand(c), topCommand(c), eventsCommand(c),
 		routesCommand(c), servicesCommand(c), endpointsCommand(c), showCommand(c), historyCommand(c), diffCommand(c), dismissCommand(c))
 	add("Apps", stopStartRestartCommand(c, "restart"), stopStartRestartCommand(c, "stop"), stopStartRestartCommand(c, "start"), scaleCommand(c), execCommand(c), runCommand(c))

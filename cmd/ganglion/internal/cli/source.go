@@ -43,7 +43,7 @@ func (s *sourceFlags) addApplyFlags(cmd *cobra.Command) {
 }
 
 func (s *sourceFlags) addCopyDataFlag(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&s.Project.CopyData, "copy-data", false, "move a Compose project in: copy its data directories, and its volumes and images from Docker or podman")
+	cmd.Flags().BoolVar(&s.Project.CopyData, "copy-data", false, "fill new volumes with the files that this machine has at their paths, or in Docker or podman")
 }
 
 // requirePath is the cobra argument check for a command that needs a PATH or --file.

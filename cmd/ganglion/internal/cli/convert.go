@@ -1,0 +1,48 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/ganglion-mesh/ganglion/internal/front/load"
+)
+
+const convertLong = `Prints services and timers of systemd as apps, and changes nothing. No agent is needed.
+FILE is a .service or .timer file, or - for the output of systemctl cat. Run it as root
+on the host of the units, so that it can read their environment files.
+
+Each line that has no equivalent is a comment above its app, and a line on standard
+error. Values that look like passwords become secrets that you have to set, unless you
+give --secrets.
+
+FILE may also be what ganglion compose takes.`
+
+func convertCommand(c *cli) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "convert [FILE…]", Short: "Print units of systemd as HCL, and list what is left out", Long: convertLong,
+		Example: "  systemctl cat web worker backup.service backup.timer | ganglion convert - > apps.hcl",
+	}
+	printAsHCL(c, cmd, load.Loader.WriteAsHCL)
+	return cmd
+}
+
+// printAsHCL gives a command the flags of Compose projects, and makes it print the result of write.
+func printAsHCL(c *cli, cmd *cobra.Command, write func(l load.Loader, out io.Writer, path string, showPasswords bool) error) {
+	var secrets bool
+	var source sourceFlags
+	source.addTo(cmd)
+	cmd.Flags().BoolVar(&secrets, "secrets", false, "also print values of the environment and of env files that look like secrets")
+	cmd.Flags().BoolVar(&source.earlier, "earlier", false, "print the apps as earlier releases did: named after the services, on the host's network")
+
+	cmd.RunE = func(_ *cobra.Command, words []string) error {
+		path, err := source.firstPath(cmd.Name(), words)
+		if err != nil {
+			return err
+		}
+		l := load.Loader{Stdin: c.in, LookupEnv: c.env, Note: func(text string) { fmt.Fprintln(c.errs, text) }, Project: source.Project}
+		return write(l, c.out, cmp.Or(path, "."), secrets)
+	}
+}

@@ -1,0 +1,36 @@
+package cli
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestConvert(t *testing.T) {
+	inComposeProject(t)
+	const unit = "[Service]\nExecStart=/opt/web\nNice=5\n"
+	if err := os.WriteFile("shop-web.service", []byte(unit), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	got := invocation{}.run(t, "convert", "shop-web.service")
+	if got.code != 0 || !strings.Contains(got.out, "# Nice=5: ") || !strings.Contains(got.errs, "shop-web.service: Nice=5: ") || readSource(t, "-", got.out).out != "1 app" {
+		t.Errorf("%+v", got)
+	}
+	if piped := (invocation{stdin: "# /etc/systemd/system/shop-web.service\n" + unit}).run(t, "convert", "-"); piped != got {
+		t.Errorf("standard input: %+v", piped)
+	}
+	if project := (invocation{}).run(t, "convert", "shop"); project.code != 0 || project != (invocation{}).run(t, "compose", "shop") {
+		t.Errorf("a Compose project: %+v", project)
+	}
+
+	for want, got := range map[string]result{
+		"ganglion convert shop-web.service > apps.hcl": invocation{}.run(t, "validate", "shop-web.service"),
+		"systemctl cat nginx | ganglion convert -":     invocation{}.run(t, "convert", "nginx"),
+		"standard input is empty":                      invocation{}.run(t, "convert", "-"),
+	} {
+		if got.code == 0 || got.out != "" || !strings.Contains(got.errs, want) {
+			t.Errorf("%+v, want %q", got, want)
+		}
+	}
+}

@@ -1,0 +1,120 @@
+package units
+
+import (
+	"slices"
+	"strings"
+)
+
+func setOf(keys string) map[string]bool {
+	set := map[string]bool{}
+	for key := range strings.FieldsSeq(keys) {
+		set[key] = true
+	}
+	return set
+}
+
+var (
+	// convertedKeys are those that the steps of service.convert read.
+	convertedKeys = setOf(`User DynamicUser Restart ExecStart ExecStartPre PermissionsStartOnly Environment EnvironmentFile UnsetEnvironment
+		StateDirectory RuntimeDirectory CacheDirectory LogsDirectory ConfigurationDirectory`)
+
+	// needlessKeys change nothing that the program or its users see.
+	needlessKeys = setOf(`Documentation DefaultDependencies PIDFile GuessMainPID NotifyAccess SyslogIdentifier SyslogFacility
+		StateDirectoryMode CacheDirectoryMode LogsDirectoryMode ConfigurationDirectoryMode`)
+
+	protectionKeys = setOf(`NoNewPrivileges CapabilityBoundingSet SecureBits LockPersonality MemoryDenyWriteExecute RemoveIPC
+		ReadOnlyPaths ReadOnlyDirectories InaccessiblePaths InaccessibleDirectories ExecPaths NoExecPaths TemporaryFileSystem
+		RootDirectory RootImage ProcSubset KeyringMode DevicePolicy DeviceAllow IPAddressAllow IPAddressDeny SocketBindAllow SocketBindDeny
+		AppArmorProfile SELinuxContext SmackProcessLabel MountFlags NetworkNamespacePath TasksMax ReadWritePaths ReadWriteDirectories`)
+
+	// A copy that is not root has these protections, and one with a private user also the second list.
+	protectionsOfUsers        = setOf("NoNewPrivileges CapabilityBoundingSet")
+	protectionsOfPrivateUsers = setOf("PrivateTmp ProtectSystem RemoveIPC RestrictSUIDSGID")
+
+	listKeys = setOf(`After Before Requires Wants BindsTo Requisite PartOf Conflicts OnFailure OnSuccess RequiresMountsFor Environment EnvironmentFile
+		UnsetEnvironment PassEnvironment StateDirectory RuntimeDirectory CacheDirectory LogsDirectory ConfigurationDirectory SupplementaryGroups
+		AmbientCapabilities CapabilityBoundingSet SystemCallFilter RestrictAddressFamilies RestrictNamespaces DeviceAllow IPAddressAllow IPAddressDeny
+		LoadCredential LoadCredentialEncrypted SetCredential SetCredentialEncrypted SuccessExitStatus Sockets`)
+)
+
+// isList reports whether all values of a repeated key count.
+func isList(key string) bool {
+	return listKeys[key] || hasAnyPrefix(key, "Exec", "Condition", "Assert", "On") || strings.HasSuffix(key, "Paths") || strings.HasSuffix(key, "Directories")
+}
+
+func isProtection(key string) bool {
+	return protectionKeys[key] || hasAnyPrefix(key, "Protect", "Private", "Restrict", "SystemCall")
+}
+
+func hasAnyPrefix(s string, prefixes ...string) bool {
+	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(s, prefix) })
+}
+
+// noteProtection names a protection that the app does not have.
+func (s *service) noteProtection(st setting) {
+	switch {
+	case isFalse(st.value), st.key == "TasksMax" && st.value == "infinity":
+	case protectionsOfUsers[st.key] && !s.isRoot(), protectionsOfPrivateUsers[st.key] && s.app.Run.User == "":
+	case strings.HasPrefix(st.key, "ReadWrite") && s.app.Run.User == "":
+		s.note(st, "a private user writes only to its volumes; declare one for each path")
+	case strings.HasPrefix(st.key, "ReadWrite"):
+		s.note(st, "the copy writes wherever its user may; keep this line if you keep ProtectSystem=")
+	default:
+		s.note(st, "this protection is lost")
+		s.lost++
+	}
+}
+
+const (
+	restartAdvice = "a host restarts a copy at once, then with growing waits, and never gives up; see the block restart"
+	secretAdvice  = "declare a secret; the copy finds its file in CREDENTIALS_DIRECTORY"
+	killAdvice    = "all processes of the copy get stop.signal, and are killed after stop.grace"
+	mountAdvice   = "declare mount \"/PATH\" { host = \"/PATH\" }"
+	exitAdvice    = "only the exit code 0 is a success; start the program by a script that maps the others"
+)
+
+// advice says, by key, how to do here what a setting does.
+var advice = map[string]string{
+	"ExecReload":    "there is no reload; run ganglion restart, or let a reflex send a signal",
+	"ExecStopPost":  "nothing runs after a stop; run it in run.before, or by a reflex on the exit",
+	"ExecStartPost": "nothing runs after a start; declare a job that names this app in after",
+	"ExecCondition": "a start is not skipped; choose the hosts with place",
+
+	"RestartSec": restartAdvice, "StartLimitBurst": restartAdvice, "StartLimitInterval": restartAdvice, "StartLimitIntervalSec": restartAdvice,
+	"RestartPreventExitStatus": restartAdvice, "RestartForceExitStatus": restartAdvice,
+	"SuccessExitStatus": exitAdvice,
+	"RemainAfterExit":   "a job does not run again at a boot; keep what prepares a host as a unit",
+	"WatchdogSec":       "the program cannot report that it is alive; declare a check",
+	"KillMode":          killAdvice, "SendSIGKILL": killAdvice, "SendSIGHUP": killAdvice, "FinalKillSignal": killAdvice,
+
+	"SupplementaryGroups": "a copy has the groups of its user; add the user to these groups on each host",
+	"AmbientCapabilities": "the copy gets no capabilities, except for low ports if it declares one: port \"http\" { static = 80 }",
+	"PassEnvironment":     "a copy inherits no variables; write them into run.env",
+	"Sockets":             "nothing passes a socket to the program; let it listen by itself, and declare a port",
+	"BindPaths":           mountAdvice, "BindReadOnlyPaths": mountAdvice,
+	"LoadCredential": secretAdvice, "LoadCredentialEncrypted": secretAdvice, "SetCredential": secretAdvice, "SetCredentialEncrypted": secretAdvice,
+
+	"RuntimeDirectoryMode":     "the directory has mode 0755; limit its sockets with run.umask",
+	"RuntimeDirectoryPreserve": "the directory is removed at each stop; keep what must last in a volume",
+	"RequiresMountsFor":        "a copy waits for no file system; declare a mount of a path that exists only while it is mounted",
+
+	"Before":    "name this app in after of the other app",
+	"Conflicts": "to keep two apps off one host, write place { avoid = [\"APP\"] }",
+	"OnFailure": "declare notify, or a reflex on the exit",
+	"OnSuccess": "declare a job that names this one in after",
+}
+
+func (s *service) adviceFor(key string) string {
+	switch {
+	case advice[key] != "":
+		return advice[key]
+	case hasAnyPrefix(key, "Condition", "Assert"):
+		return advice["ExecCondition"]
+	}
+	return "an app has no such field; put the line into " + s.dropIn() + " on each host"
+}
+
+// dropIn returns the path of a file whose settings systemd adds to the units of the app's copies.
+func (s *service) dropIn() string {
+	return "/etc/systemd/system/ganglion-" + s.app.Name + "-.service.d/unit.conf"
+}

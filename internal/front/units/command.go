@@ -1,0 +1,205 @@
+package units
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
+)
+
+// command is one command of ExecStart= or ExecStartPre=.
+type command struct {
+	setting
+	words    []string // as in an app: with placeholders, and literal text escaped
+	mayFail  bool
+	isRootly bool // it ignores User=
+}
+
+// convertCommands fills in run.command and run.before. All commands but the last run before it.
+func (s *service) convertCommands(settings []setting) error {
+	before, err := s.commandsOf(settings, "ExecStartPre")
+	if err != nil {
+		return err
+	}
+	starts, err := s.commandsOf(settings, "ExecStart")
+	switch {
+	case err != nil:
+		return err
+	case len(starts) == 0:
+		return errors.New("it has no ExecStart=, so there is no program to run")
+	case len(starts) > 1 && s.last("Service", "Type") != "oneshot":
+		return errors.New("it has several ExecStart=, which systemd refuses too; put an empty ExecStart= before the one that counts")
+	}
+
+	main := starts[len(starts)-1]
+	if s.app.Run.Command = main.words; main.isRootly && !s.isRoot() {
+		s.app.Run.User = "root"
+		s.note(main.setting, "the program starts as root, as the prefix asks")
+	}
+	if main.mayFail {
+		s.note(main.setting, exitAdvice)
+	}
+
+	onlyStartIsLimited := isTrue(s.last("Service", "PermissionsStartOnly"))
+	before = slices.DeleteFunc(slices.Concat(before, starts[:len(starts)-1]), func(c command) bool {
+		needsRoot := (c.isRootly || onlyStartIsLimited && c.key == "ExecStartPre") && !s.isRoot()
+		if needsRoot {
+			s.note(c.setting, "left out, because run.before cannot run as root; run it when you prepare a host, or by a reflex")
+		}
+		return needsRoot
+	})
+	s.app.Run.Before, err = joinCommands(before)
+	return err
+}
+
+// joinCommands returns one command that runs the given ones in turn.
+func joinCommands(list []command) ([]string, error) {
+	switch {
+	case len(list) == 0:
+		return nil, nil
+	case len(list) == 1 && !list[0].mayFail:
+		return list[0].words, nil
+	}
+
+	lines := make([]string, len(list))
+	for i, c := range list {
+		if slices.ContainsFunc(c.words, func(w string) bool { return strings.Contains(w, "${"+intent.SecretPlaceholder) }) {
+			return nil, fmt.Errorf("%s=: one of several commands has a password; put the commands into a script that reads its variable", c.key)
+		}
+		words := make([]string, len(c.words))
+		for n, word := range c.words {
+			words[n] = quoteForShell(word)
+		}
+		if lines[i] = strings.Join(words, " "); c.mayFail {
+			lines[i] += " || true"
+		}
+	}
+	return []string{"/bin/sh", "-ec", strings.Join(lines, "; ")}, nil
+}
+
+var plainWord = lazyregexp.New(`^[A-Za-z0-9_./:,+@-]+$`)
+
+func quoteForShell(word string) string {
+	if plainWord().MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+// commandsOf returns the commands of a key. A word that is only a semicolon separates two.
+func (s *service) commandsOf(settings []setting, key string) (list []command, _ error) {
+	for _, st := range settings {
+		if st.section != "Service" || st.key != key {
+			continue
+		}
+		for _, line := range splitCommands(st.value) {
+			c, err := s.parseCommand(setting{st.section, key, line})
+			if err != nil {
+				return nil, fmt.Errorf("%s=: %w", key, err)
+			}
+			list = append(list, c)
+		}
+	}
+	return list, nil
+}
+
+// splitCommands splits a value at each semicolon that stands alone, outside of quotes.
+func splitCommands(value string) (lines []string) {
+	var open byte
+	begin, padded := 0, " "+value+" "
+	for i := 1; i < len(padded)-1; i++ {
+		switch c := padded[i]; {
+		case c == '\\':
+			i++
+		case open == 0 && (c == '"' || c == '\''):
+			open = c
+		case c == open:
+			open = 0
+		case open == 0 && c == ';' && strings.TrimSpace(padded[i-1:i+2]) == ";":
+			lines, begin = append(lines, strings.TrimSpace(padded[begin:i])), i+1
+		}
+	}
+	return slices.DeleteFunc(append(lines, strings.TrimSpace(padded[begin:])), func(line string) bool { return line == "" })
+}
+
+func (s *service) parseCommand(st setting) (command, error) {
+	words, err := splitWords(st.value, true)
+	if err != nil || len(words) == 0 {
+		return command{}, errors.Join(err, errors.New("write the program and its arguments"))
+	}
+	program := strings.TrimLeft(words[0], "-@:+!|")
+	prefixes := words[0][:len(words[0])-len(program)]
+	c := command{setting: st, mayFail: strings.Contains(prefixes, "-"), isRootly: strings.ContainsAny(prefixes, "+!") && !strings.Contains(prefixes, "!!")}
+	if strings.Contains(prefixes, "|") {
+		return c, errors.New("the prefix | has no equivalent; run the command by /bin/sh -c")
+	}
+	if words[0] = program; strings.Contains(prefixes, "@") && len(words) > 1 {
+		s.note(st, "the program gets its path as its name, and not the second word")
+		words = slices.Delete(words, 1, 2)
+	}
+
+	for i, word := range words {
+		if word == `\;` {
+			word = ";"
+		}
+		if word, err = s.expand(word); err != nil {
+			return c, err
+		}
+		expanded := []string{intent.Literal(word)}
+		if i > 0 && !strings.Contains(prefixes, ":") {
+			if expanded, err = s.expandVariables(word); err != nil {
+				return c, err
+			}
+		}
+		if c.words = append(c.words, expanded...); len(c.words) > intent.MaxArgv {
+			return c, errTooLarge
+		}
+	}
+	s.dataPaths = append(s.dataPaths, c.words[1:]...)
+	return c, nil
+}
+
+// expandVariables returns the words that an argument becomes. $NAME as a whole word is split, and ${NAME} is replaced anywhere.
+func (s *service) expandVariables(word string) ([]string, error) {
+	if name, whole := strings.CutPrefix(word, "$"); whole && !hasAnyPrefix(name, "{", "$") {
+		words, _ := splitWords(s.valueOf(name), false) // like systemd, accept a quote that is not closed
+		switch secret := s.secretOf[name]; {
+		case secret != "" && slices.Equal(words, []string{s.env[name]}):
+			return []string{intent.SecretValue(secret)}, nil
+		case secret != "":
+			return nil, fmt.Errorf("$%s has a password among other arguments; give it a variable of its own, or use --secrets", name)
+		}
+		for i := range words {
+			words[i] = intent.Literal(words[i])
+		}
+		return words, nil
+	}
+
+	var out, literal strings.Builder
+	for word != "" {
+		name, rest, closed := strings.Cut(strings.TrimPrefix(word, "${"), "}")
+		switch isVariable := closed && strings.HasPrefix(word, "${") && !strings.Contains(name, ":"); {
+		case strings.HasPrefix(word, "$$"):
+			literal.WriteByte('$')
+			word = word[2:]
+		case isVariable && s.secretOf[name] != "":
+			out.WriteString(intent.Literal(literal.String()) + intent.SecretValue(s.secretOf[name]))
+			literal.Reset()
+			word = rest
+		case isVariable:
+			literal.WriteString(s.valueOf(name))
+			word = rest
+		default: // up to the next dollar sign
+			n := 1 + strings.IndexByte(word[1:]+"$", '$')
+			literal.WriteString(word[:n])
+			word = word[n:]
+		}
+		if out.Len()+literal.Len() > intent.MaxSpec {
+			return nil, errTooLarge
+		}
+	}
+	return []string{out.String() + intent.Literal(literal.String())}, nil
+}

@@ -1,0 +1,150 @@
+package units
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"strings"
+
+	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/passwords"
+	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
+)
+
+// localeFiles hold the variables that systemd gives all services. Without them it sets only LANG.
+var localeFiles = []string{"/etc/default/locale", "/etc/locale.conf"}
+
+// convertEnvironment fills in run.env and the secrets. As in systemd, the files win over Environment=.
+func (s *service) convertEnvironment(settings []setting) error {
+	s.env["LANG"] = "C.UTF-8"
+	for _, name := range localeFiles {
+		if text, err := s.machine.readFile(name); err == nil && s.app.Place.Host != "" {
+			s.setVariables(text)
+		}
+	}
+	if file, err := s.expand(s.last("Service", "PIDFile")); err == nil && path.IsAbs(file) {
+		s.env["PIDFILE"] = file
+	}
+
+	for _, key := range []string{"Environment", "EnvironmentFile", "UnsetEnvironment"} {
+		for _, st := range settings {
+			if st.section != "Service" || st.key != key {
+				continue
+			}
+			if err := s.applyEnvironmentSetting(st); err != nil {
+				return fmt.Errorf("%s=: %w", key, err)
+			}
+			if len(s.env) > intent.MaxEnv {
+				return fmt.Errorf("it has more than %d variables", intent.MaxEnv)
+			}
+		}
+	}
+
+	for _, name := range sortedKeys(s.env) {
+		s.declareVariable(name, s.env[name])
+	}
+	return nil
+}
+
+func (s *service) applyEnvironmentSetting(st setting) error {
+	if st.key == "EnvironmentFile" {
+		return s.readEnvironmentFile(st)
+	}
+	words, err := splitWords(st.value, true)
+	if err != nil {
+		return err
+	}
+
+	for _, word := range words {
+		if word, err = s.expand(word); err != nil {
+			return err
+		}
+		switch name, value, assigns := strings.Cut(word, "="); {
+		case st.key == "UnsetEnvironment" && (!assigns || s.env[name] == value):
+			delete(s.env, name)
+		case st.key == "UnsetEnvironment":
+		case assigns && variableName().MatchString(name):
+			s.env[name] = value
+		default:
+			s.noteUnit("Environment= has a word that is not NAME=VALUE, which systemd ignores too; quote a value with spaces")
+		}
+	}
+	return nil
+}
+
+func (s *service) readEnvironmentFile(st setting) error {
+	pattern, err := s.expand(st.value)
+	if err != nil {
+		return err
+	}
+	pattern, optional := strings.CutPrefix(pattern, "-")
+	files := s.machine.glob(pattern)
+	if len(files) == 0 {
+		files = []string{pattern} // reading it shows why
+	}
+
+	for _, file := range files {
+		text, err := s.machine.readFile(file)
+		switch missing := errors.Is(err, fs.ErrNotExist); {
+		case err == nil:
+			s.setVariables(text)
+		case missing && optional && s.app.Place.Host == "":
+			s.note(st, "this machine lacks the file; if the unit's host has it, convert there")
+		case missing && optional:
+		default:
+			return fmt.Errorf("read %s: %w; convert on the unit's host, as root", quote(file), err)
+		}
+	}
+	return nil
+}
+
+func (s *service) setVariables(envFile []byte) {
+	for _, v := range parseEnvFile(strings.ReplaceAll(string(textfile.Decode(envFile)), "\r\n", "\n")) {
+		s.env[v.name] = v.value
+	}
+}
+
+// declareVariable adds a variable to the app, or a secret if it looks like a password.
+func (s *service) declareVariable(name, value string) {
+	if strings.HasPrefix(name, "GANGLION_") || strings.HasPrefix(name, "PORT_") || name == "STATE_DIR" {
+		s.noteUnit("the agent sets %s itself; pass the value under another name, or by /usr/bin/env in run.command", name)
+		return
+	}
+	if s.showsSecrets || !passwords.InVariable(name, value) {
+		put(&s.app.Run.Env, name, intent.Literal(value))
+		s.dataPaths = append(s.dataPaths, value)
+		return
+	}
+
+	secret := s.secretName(s, name, value)
+	if _, used := s.app.Secrets[secret]; used { // another variable has the same name but for its case
+		put(&s.app.Run.Env, name, intent.SecretValue(secret))
+	} else {
+		put(&s.app.Secrets, secret, intent.Secret{Env: name})
+	}
+	s.secretOf[name] = secret
+}
+
+// valueOf returns the value that a variable has in a command line.
+func (s *service) valueOf(name string) string {
+	if value, ok := s.env[name]; ok {
+		return value
+	}
+	switch home, _, _ := s.machine.LookupUser(s.app.Run.User); name {
+	case "USER", "LOGNAME":
+		return s.app.Run.User
+	case "HOME":
+		return home
+	case "RUNTIME_DIRECTORY":
+		return "/run/" + s.app.Run.RuntimeDir
+	}
+	return ""
+}
+
+func put[V any](m *map[string]V, key string, value V) {
+	if *m == nil {
+		*m = map[string]V{}
+	}
+	(*m)[key] = value
+}
