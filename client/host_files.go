@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -48,7 +49,7 @@ func (dep *Deployment) HiddenFiles(ctx context.Context) ([]topology.HiddenFiles,
 // dropWarningsOfCopiedFiles removes the warnings about those volumes from a preview that get the files of this machine.
 func (dep *Deployment) dropWarningsOfCopiedFiles(p *Preview) {
 	p.Hidden = slices.DeleteFunc(p.Hidden, func(h topology.HiddenFiles) bool {
-		copied := dep.decl.CopyData && slices.ContainsFunc(dep.decl.Data, func(d LocalData) bool { return d.App == h.App && d.Volume == h.Volume })
+		copied := dep.copiesFilesOf(h)
 		if copied {
 			p.Warnings = slices.DeleteFunc(p.Warnings, func(line string) bool { return line == h.String() })
 		}
@@ -56,18 +57,74 @@ func (dep *Deployment) dropWarningsOfCopiedFiles(p *Preview) {
 	})
 }
 
-// checkFilesAreHere refuses to copy data on a machine that lacks the files which a host has for a new volume.
+// checkFilesAreHere refuses to copy data on another machine than the host that has the files for a new volume.
 func (dep *Deployment) checkFilesAreHere(ctx context.Context) error {
 	if !dep.decl.CopyData {
 		return nil
 	}
-	hidden, err := dep.HiddenFiles(ctx)
-	if err != nil || len(hidden) == 0 {
+	if len(volumesOverHostDirs(dep.decl.Intents.Apps)) == 0 {
+		return nil
+	}
+	preview, err := post[Preview](ctx, dep.client, "/v1/plan", nil, dep.applyRequest(WhatIf{}))
+	if err != nil || len(preview.Hidden) == 0 {
 		return err
 	}
-	h := hidden[0]
-	return api.Invalidf("apply: copy data: this machine has no files in %s for volume %s of %s; run the command on %s, which has them",
-		textfile.QuoteArgForMessage(h.Path), h.Volume, h.App, h.Hosts[0])
+	hosts, err := dep.client.Hosts(ctx)
+	if err != nil {
+		return err
+	}
+
+	own, _ := net.InterfaceAddrs() // without them, only the hostname tells which host this is
+	self := findOwnHost(hosts, units.ThisMachine().Name, own)
+	for _, h := range preview.Hidden {
+		i := slices.IndexFunc(dep.decl.Intents.Apps, func(app intent.App) bool { return app.Name == h.App })
+		if i < 0 {
+			continue
+		}
+		dir := textfile.QuoteArgForMessage(h.Path)
+		if source := hostToCopyOn(h, dep.decl.Intents.Apps[i].Place.Host, self, dep.copiesFilesOf(h)); source != "" {
+			return api.Invalidf("apply: copy data: volume %s of %s needs the files in %s of another host; run the command on %s, "+
+				"with a file that declares only the apps of that host", h.Volume, h.App, dir, source)
+		}
+		if !slices.Contains(h.Hosts, self) {
+			dep.client.notifyf(NoticeWarning, "%s gets the files in %s of this machine, and not those of %s", h.App, dir, phrase.List(h.Hosts))
+		}
+	}
+	return nil
+}
+
+// hostToCopyOn returns the host whose files a volume should get instead of this machine's, or "". tiedTo is place.host of its
+// app, and self is the name of this machine in the mesh. Both may be empty.
+func hostToCopyOn(h topology.HiddenFiles, tiedTo, self string, hasFilesHere bool) string {
+	switch {
+	case slices.Contains(h.Hosts, tiedTo) && tiedTo != self:
+		return tiedTo
+	case !hasFilesHere:
+		return h.Hosts[0]
+	}
+	return ""
+}
+
+// findOwnHost returns the host that has one of this machine's addresses, or else its hostname.
+func findOwnHost(hosts []api.Host, hostname string, own []net.Addr) string {
+	var matching []string
+	for _, h := range hosts {
+		ip, _, err := net.SplitHostPort(h.Addr)
+		if err != nil {
+			ip = h.Addr
+		}
+		if slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip+"/") }) {
+			matching = append(matching, h.Name)
+		}
+	}
+	if len(matching) == 0 || slices.Contains(matching, hostname) {
+		return hostname
+	}
+	return matching[0]
+}
+
+func (dep *Deployment) copiesFilesOf(h topology.HiddenFiles) bool {
+	return dep.decl.CopyData && slices.ContainsFunc(dep.decl.Data, func(d LocalData) bool { return d.App == h.App && d.Volume == h.Volume })
 }
 
 // appsWithVolumeAt returns the apps without an image that see a volume at a path.

@@ -17,6 +17,8 @@ func (v *meshView) departureFor(c *copyPlan, next topology.Placement) *topology.
 	case c.Leaving == "" && next.Leaving != "" && c.ready && v.isMovedOnRequest(c):
 		return &topology.Departure{Host: c.Host}
 	case c.Leaving == "" || c.Departure == nil || c.Departure.Host != c.Host:
+	case !c.host.obs.Alive || v.leavesItsDataBehind(c): // a return would put other data in the place of what the old host has
+		return nil
 	case next.Host != c.Host && next.Version == c.Version:
 		return &topology.Departure{Host: c.Host, Arrived: v.obs.Now.UnixMilli()}
 	case next.Leaving != "":
@@ -34,15 +36,26 @@ func (v *meshView) isMovedOnRequest(c *copyPlan) bool {
 	if v.state.FeatureLevel() < topology.BatchLevel || c.app.IsJob() || c.host.drainsForReboot || c.returnsAfterReboot {
 		return false
 	}
-	transfer, hasTransfer := v.state.Transfer(c.Key())
+	_, hasTransfer := v.transferThatMoves(c)
 	g := c.app.group
-	if g != nil && len(g.moves) > 0 {
-		transfer, hasTransfer = g.representativeTransfer().Transfer, true
+	return !v.leavesItsDataBehind(c) && (hasTransfer || c.Goal != "" || c.host.Drain != topology.DrainNone || g != nil && g.requestedHost != nil)
+}
+
+// transferThatMoves returns the transfer of a copy's data, or of the data of its group.
+func (v *meshView) transferThatMoves(c *copyPlan) (topology.Transfer, bool) {
+	transfer, ok := v.state.Transfer(c.Key())
+	if g := c.app.group; !ok && g != nil && len(g.moves) > 0 {
+		return g.representativeTransfer().Transfer, true
 	}
-	if hasTransfer {
-		return !transfer.Empty && !transfer.RestoresSavedData()
+	return transfer, ok
+}
+
+// leavesItsDataBehind reports whether a copy would start empty on another host, or from saved data.
+func (v *meshView) leavesItsDataBehind(c *copyPlan) bool {
+	if transfer, ok := v.transferThatMoves(c); ok {
+		return transfer.Empty || transfer.RestoresSavedData()
 	}
-	return c.Goal != "" || c.host.Drain != topology.DrainNone || g != nil && g.requestedHost != nil
+	return c.app.KeepsData()
 }
 
 // hostToReturnTo returns the host to which a copy returns if it fails now, or nil.

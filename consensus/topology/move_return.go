@@ -38,6 +38,30 @@ func (t *txn) markUnfit(u UnfitHost) {
 	next.Unfit = append(next.HostsToAvoid(), Unfit{Host: u.Host, Version: next.Version, Index: t.index, Why: Clip(u.Why)})
 	next.Unfit = next.Unfit[max(0, len(next.Unfit)-MaxTried):]
 	t.setApp(next)
+	if u.Why != "" {
+		t.endMovesTo(u.App, u.Host)
+	}
+}
+
+// endMovesTo drops the requests to move the copies of an app and of its group to a host. They would otherwise count again once
+// the failure is forgotten.
+func (t *txn) endMovesTo(app, host string) {
+	members := []string{app}
+	if g := t.state.groups[app]; g != nil {
+		members = g.Apps
+	}
+	var moving []Placement
+	for _, member := range members {
+		for p := range t.state.EachPlacementOf(member) {
+			if p.Goal == host {
+				moving = append(moving, *p)
+			}
+		}
+	}
+	for _, p := range moving {
+		p.Goal = ""
+		t.storeWithoutNotifyingHost(p)
+	}
 }
 
 // forgetFailedMoves lets a new move or drain try the hosts again on which earlier ones have failed.

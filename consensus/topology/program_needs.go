@@ -43,9 +43,6 @@ func NeedsOf(app intent.App) (needs Needs) {
 		needs.Dir = run.Dir
 	}
 	program, searched := run.Command[0], run.Env["PATH"]
-	if len(run.Before) > 0 { // it may make the program
-		program = run.Before[0]
-	}
 	switch {
 	case isOfHost(program):
 		needs.Program = program

@@ -18,7 +18,7 @@ func TestNeedsLeaveOutWhatTheAppBrings(t *testing.T) {
 		"in a volume":     {intent.Run{Command: []string{"/srv/shop/data/x"}, Dir: "/srv/shop"}, Needs{}},
 		"in a package":    {intent.Run{Command: []string{"./x"}, Dir: "sub", Artifact: "."}, Needs{}},
 		"placeholder":     {intent.Run{Command: []string{"${files.dir}/x"}}, Needs{}},
-		"made by before":  {intent.Run{Command: []string{"/tmp/x"}, Before: []string{"/opt/make"}}, Needs{Program: "/opt/make"}},
+		"after before":    {intent.Run{Command: []string{"/opt/x"}, Before: []string{"/bin/sh"}}, Needs{Program: "/opt/x"}},
 		"in an image too": {intent.Run{Image: "shop", Command: []string{"/x"}, User: "shop"}, Needs{}},
 	} {
 		if got := NeedsOf(intent.App{Run: c.run, Volumes: volumes}); got != c.want {

@@ -110,9 +110,13 @@ func (m *migration) checkGuardsOfTheData() {
 
 	other := m.hosts[1]
 	other.CopyIn(m.T, m.admin.Path("/root/shop.hcl"), "/root/shop.hcl", 0o644)
-	if out, err := other.try("sh", "-c", "ganglion apply --copy-data /root/shop.hcl 2>&1"); err == nil || !strings.Contains(out, "run the command on "+m.admin.Name) {
-		m.Errorf("an apply on another host: %v: %s", err, out)
+	for _, files := range []string{"true", "mkdir -p /var/lib/shop; echo stale >/var/lib/shop/shop.db"} {
+		out, err := other.try("sh", "-c", files+"; ganglion apply --copy-data /root/shop.hcl 2>&1")
+		if err == nil || !strings.Contains(out, "run the command on "+m.admin.Name) {
+			m.Errorf("an apply on another host after %q: %v: %s", files, err, out)
+		}
 	}
+	other.must("rm", "-r", "/var/lib/shop")
 	if status := m.ganglion("status"); strings.Contains(status, "shop-") {
 		m.Errorf("a refused apply has declared apps:\n%s", status)
 	}

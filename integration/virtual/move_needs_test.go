@@ -221,3 +221,55 @@ func TestHeldAppShowsItsPresentFailure(t *testing.T) {
 		}
 	})
 }
+
+func TestFailedMoveDoesNotHappenLater(t *testing.T) {
+	Run(t, Config{Hosts: 3, Surge: 1}, func(t *testing.T, m *Mesh) {
+		m.Form()
+		m.Apply(App("worker", 2))
+		m.AwaitReady(time.Minute, "worker", 2)
+		Sleep(20 * time.Second)
+		st, err := m.Status(t.Context(), "worker")
+		if err != nil {
+			t.Fatal(err)
+		}
+		used := []string{st.Copies[0].Host, st.Copies[1].Host}
+		broken := slices.DeleteFunc([]string{"h1", "h2", "h3"}, func(name string) bool { return slices.Contains(used, name) })[0]
+		failStarts(m, broken)
+		typeCommand(m, 1, "libshop.so is missing", "move", "worker/0", broken)
+
+		typeCommand(m, 0, "", "move", "--detach", "worker/1", used[0]) // the mesh forgets the failure
+		Sleep(5 * time.Minute)
+		if st, err = m.Status(t.Context(), "worker"); err != nil || st.FailedMove != nil {
+			t.Errorf("the mesh has tried the move again: %+v, %v", st.FailedMove, err)
+		}
+	})
+}
+
+// The old host is lost between the stop of the copy and the last pass of its data.
+func TestCopyThatBeganEmptyDoesNotReturnOverItsData(t *testing.T) {
+	Run(t, Config{Hosts: 3}, func(t *testing.T, m *Mesh) {
+		home, others := startWorker(m, movingApps()["with data"])
+		m.AwaitVoters(time.Minute, 3)
+		failStarts(m, others[0])
+		move := api.MoveRequest{Host: others[0]}
+		if err := m.Leader().Post(t.Context(), "/v1/apps/worker/move", nil, move, nil); err != nil {
+			t.Fatal(err)
+		}
+		for len(m.History().Running("worker")) > 0 {
+			Sleep(100 * time.Microsecond)
+		}
+		m.Host(home).Crash()
+		Sleep(30 * time.Second)
+
+		move.Empty = true
+		if err := m.Leader().Post(t.Context(), "/v1/apps/worker/move", nil, move, nil); err != nil {
+			t.Fatal(err)
+		}
+		Sleep(5 * time.Second)
+		m.Host(home).Start()
+		Sleep(5 * time.Minute)
+		if st, err := m.Status(t.Context(), "worker"); err != nil || st.Data[0].Host != others[0] {
+			t.Errorf("%+v, %v", st.Data, err)
+		}
+	})
+}

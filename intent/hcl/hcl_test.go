@@ -309,6 +309,7 @@ app "all" {
     env      = { A = 1.10, "B" = true, C = "${copy.n}/${host.addr}/${port.p-2}/${port.8080}" }
     user     = "daemon"
 
+    before      = ["./check", "${port.8080}"]
     umask       = "0027"
     open_files  = 4096
     runtime_dir = "all"

@@ -142,6 +142,7 @@ app "web" {
     }
     user        = "www"
     dir         = "share"
+    before      = ["./web", "-check"]
     umask       = "0027"
     open_files  = 4096
     runtime_dir = "web-${copy.n}"

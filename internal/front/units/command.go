@@ -35,7 +35,11 @@ func (s *service) convertCommands(settings []setting) error {
 	}
 
 	main := starts[len(starts)-1]
+	before = slices.Concat(before, starts[:len(starts)-1])
 	if s.app.Run.Command = main.words; main.isRootly && !s.isRoot() {
+		if slices.ContainsFunc(before, func(c command) bool { return !c.isRootly }) {
+			return errors.New("its last command runs as root, and an earlier one does not; an app has one user, so make two units of it")
+		}
 		s.app.Run.User = "root"
 		s.note(main.setting, "the program starts as root, as the prefix asks")
 	}
@@ -44,13 +48,16 @@ func (s *service) convertCommands(settings []setting) error {
 	}
 
 	onlyStartIsLimited := isTrue(s.last("Service", "PermissionsStartOnly"))
-	before = slices.DeleteFunc(slices.Concat(before, starts[:len(starts)-1]), func(c command) bool {
+	before = slices.DeleteFunc(before, func(c command) bool {
 		needsRoot := (c.isRootly || onlyStartIsLimited && c.key == "ExecStartPre") && !s.isRoot()
 		if needsRoot {
 			s.note(c.setting, "left out, because run.before cannot run as root; run it when you prepare a host, or by a reflex")
 		}
 		return needsRoot
 	})
+	if len(before) > 0 && !s.isJob() {
+		s.noteUnit("declare a check: without one, the copy counts as ready while run.before still runs")
+	}
 	s.app.Run.Before, err = joinCommands(before)
 	return err
 }
@@ -159,13 +166,21 @@ func (s *service) parseCommand(st setting) (command, error) {
 		}
 	}
 	s.dataPaths = append(s.dataPaths, c.words[1:]...)
+	plain := slices.DeleteFunc(slices.Clone(c.words), func(w string) bool { return strings.Contains(w, "${"+intent.SecretPlaceholder) })
+	if !s.showsSecrets && hasPassword(strings.Join(plain, " ")) {
+		s.note(st, "an argument looks like a password, and is in this file; declare a secret, and write ${secret.NAME.value} for it")
+	}
 	return c, nil
 }
 
 // expandVariables returns the words that an argument becomes. $NAME as a whole word is split, and ${NAME} is replaced anywhere.
 func (s *service) expandVariables(word string) ([]string, error) {
 	if name, whole := strings.CutPrefix(word, "$"); whole && !hasAnyPrefix(name, "{", "$") {
-		words, _ := splitWords(s.valueOf(name), false) // like systemd, accept a quote that is not closed
+		value, err := s.valueOf(name)
+		if err != nil {
+			return nil, err
+		}
+		words, _ := splitWords(value, false) // like systemd, accept a quote that is not closed
 		switch secret := s.secretOf[name]; {
 		case secret != "" && slices.Equal(words, []string{s.env[name]}):
 			return []string{intent.SecretValue(secret)}, nil
@@ -190,7 +205,11 @@ func (s *service) expandVariables(word string) ([]string, error) {
 			literal.Reset()
 			word = rest
 		case isVariable:
-			literal.WriteString(s.valueOf(name))
+			value, err := s.valueOf(name)
+			if err != nil {
+				return nil, err
+			}
+			literal.WriteString(value)
 			word = rest
 		default: // up to the next dollar sign
 			n := 1 + strings.IndexByte(word[1:]+"$", '$')

@@ -84,7 +84,12 @@ func (s *service) newVolumeName(dir string) string {
 	if _, taken := s.app.Volumes["data"]; !taken {
 		return "data"
 	}
-	return toName(strings.TrimPrefix(dir, "/var/lib/"))
+	base := toName(strings.TrimPrefix(dir, "/var/lib/"))
+	for name, n := base, 2; ; name, n = fmt.Sprintf("%s-%d", base, n), n+1 {
+		if _, taken := s.app.Volumes[name]; !taken {
+			return name
+		}
+	}
 }
 
 // dataPath finds a path at which programs keep data. Its second group is the directory of one program.
@@ -108,11 +113,14 @@ func (c *converter) shareVolumes() {
 	}
 }
 
-// ownerOf returns the service that keeps the volume with a path, or nil. It prefers a service that always runs.
+// ownerOf returns the service that keeps the volume with a path, or nil. It prefers the outermost volume, and then a service
+// that always runs.
 func (c *converter) ownerOf(p string) (owner *service) {
+	var outermost string
 	for _, s := range c.services {
-		if name := s.volumeWith(p); name != "" && s.app.Volumes[name].From == "" && (owner == nil || owner.isJob() && !s.isJob()) {
-			owner = s
+		v, has := s.app.Volumes[s.volumeWith(p)]
+		if has && v.From == "" && (owner == nil || len(v.Path) < len(outermost) || v.Path == outermost && owner.isJob() && !s.isJob()) {
+			owner, outermost = s, v.Path
 		}
 	}
 	return owner

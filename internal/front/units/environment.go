@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/ganglion-mesh/ganglion/intent"
+	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
 	"github.com/ganglion-mesh/ganglion/internal/lib/passwords"
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
@@ -111,9 +112,9 @@ func (s *service) declareVariable(name, value string) {
 		s.noteUnit("the agent sets %s itself; pass the value under another name, or by /usr/bin/env in run.command", name)
 		return
 	}
-	if s.showsSecrets || !passwords.InVariable(name, value) {
+	s.dataPaths = append(s.dataPaths, value)
+	if s.showsSecrets || !passwords.InVariable(name, value) && !hasPassword(value) {
 		put(&s.app.Run.Env, name, intent.Literal(value))
-		s.dataPaths = append(s.dataPaths, value)
 		return
 	}
 
@@ -126,20 +127,42 @@ func (s *service) declareVariable(name, value string) {
 	s.secretOf[name] = secret
 }
 
-// valueOf returns the value that a variable has in a command line.
-func (s *service) valueOf(name string) string {
+// passwordOption matches the passwords in options that package passwords does not know.
+var passwordOption = lazyregexp.New(`(?i)(\bpass(wd)?=|--pass(word|wd)? )[^\s-]`)
+
+func hasPassword(text string) bool {
+	return passwords.InText(text) || passwordOption().MatchString(text)
+}
+
+// runTimeVariables are those whose value systemd knows only at the start.
+var runTimeVariables = setOf("CREDENTIALS_DIRECTORY INVOCATION_ID MAINPID NOTIFY_SOCKET LISTEN_FDS LISTEN_PID WATCHDOG_USEC SHELL")
+
+// valueOf returns the value that a variable has in a command line. It fails for a variable that systemd would set, if that
+// value is unknown: an empty text could turn an argument into another path.
+func (s *service) valueOf(name string) (string, error) {
 	if value, ok := s.env[name]; ok {
-		return value
+		return value, nil
 	}
-	switch home, _, _ := s.machine.LookupUser(s.app.Run.User); name {
+
+	value, isSet := "", true
+	switch name {
 	case "USER", "LOGNAME":
-		return s.app.Run.User
+		value = s.app.Run.User
 	case "HOME":
-		return home
+		value, _, _ = s.machine.LookupUser(s.app.Run.User)
+	case "PATH":
+		value = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 	case "RUNTIME_DIRECTORY":
-		return "/run/" + s.app.Run.RuntimeDir
+		if s.app.Run.RuntimeDir != "" {
+			value = "/run/" + s.app.Run.RuntimeDir
+		}
+	default:
+		isSet = runTimeVariables[name]
 	}
-	return ""
+	if isSet && value == "" {
+		return "", fmt.Errorf("the value of $%s is not known here; write it into the unit, or let /bin/sh -c expand $$%[1]s", name)
+	}
+	return value, nil
 }
 
 func put[V any](m *map[string]V, key string, value V) {

@@ -76,10 +76,24 @@ func readUnits(files []File, m Machine) (all []*unitFile, _ error) {
 	return all, nil
 }
 
+// findHeadings returns the matches of fileHeading that systemctl cat has printed. It prints an empty line between two files, and
+// each file once. Any other match is a comment of a unit.
+func findHeadings(text string) (headings [][]int) {
+	seen := map[string]bool{}
+	for _, m := range fileHeading().FindAllStringSubmatchIndex(text, -1) {
+		file, above := text[m[2]:m[3]], text[:m[0]]
+		isShared := path.Ext(file) == ".conf" // a drop-in may belong to several units
+		if len(headings) == 0 || strings.HasSuffix(above, "\n\n") && (isShared || !seen[file]) {
+			headings, seen[file] = append(headings, m), true
+		}
+	}
+	return headings
+}
+
 // readFile returns the unit in a file, or the units in the output of systemctl cat.
 func readFile(f File, m Machine) (all []*unitFile, _ error) {
 	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(textfile.Decode(f.Text)))
-	headings := fileHeading().FindAllStringSubmatchIndex(text, -1)
+	headings := findHeadings(text)
 	isListing := len(headings) > 0 && strings.TrimSpace(text[:headings[0][0]]) == ""
 	if isUnitName(f.Path) && (!isListing || len(headings) == 1) { // people copy the heading into their files
 		u := &unitFile{name: path.Base(f.Path), path: f.Path}

@@ -13,7 +13,6 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 	"github.com/ganglion-mesh/ganglion/internal/lib/lazyregexp"
-	"github.com/ganglion-mesh/ganglion/internal/lib/passwords"
 )
 
 // The defaults of systemd that differ from those of an app.
@@ -302,6 +301,7 @@ func (s *service) convertStopTimeout(st setting) {
 func (s *service) convertRunTimeout(st setting) {
 	switch span, ok := parseSpan(st.value); {
 	case !ok && s.isJob():
+	case s.isJob() && st.key != "RuntimeMaxSec" && s.last("Service", "Type") != "oneshot": // it limits only the start
 	case s.isJob():
 		s.try(st, func(a *intent.App) { a.Run.Timeout = span })
 	case st.key == "RuntimeMaxSec":
@@ -324,7 +324,10 @@ func (s *service) expand(text string) (string, error) {
 // note records what a user must know about a setting. It shows no value that may be a password.
 func (s *service) note(st setting, text string) {
 	value := clip.Text(st.value)
-	if passwords.InText(st.value) || strings.Contains(st.key, "Credential") {
+	if program, _, hasArguments := strings.Cut(value, " "); hasArguments && strings.HasPrefix(st.key, "Exec") {
+		value = program + " …" // any argument may be one
+	}
+	if hasPassword(value) || strings.Contains(st.key, "Credential") {
 		value = "…"
 	}
 	s.notes = append(s.notes, Note{s.name, st.key + "=" + value, text})

@@ -162,6 +162,33 @@ func TestOutputOfSystemctlCat(t *testing.T) {
 	}
 }
 
+func TestUnitsThatUseOneDirectoryShareItsVolume(t *testing.T) {
+	for _, lines := range []string{"StateDirectory=shop/queue", "Environment=SHOP_DSN=file:/var/lib/shop/shop.db"} {
+		r := convert(t, "", "# /a.service\n[Service]\nExecStart=/bin/x\n"+lines+"\n\n# /b.service\n[Service]\nExecStart=/bin/x\nStateDirectory=shop\n", box())
+		if want := map[string]intent.Volume{"data": {Path: "/var/lib/shop", From: "b:data"}}; !reflect.DeepEqual(r.Apps[0].Volumes, want) {
+			t.Errorf("%s: %+v", lines, r.Apps[0].Volumes)
+		}
+	}
+	if app, _ := convertService(t, "ExecStart=/bin/x\nStateDirectory=x data"); len(app.Volumes) != 2 {
+		t.Errorf("two directories have the volumes %+v", app.Volumes)
+	}
+}
+
+func TestPathOfAUnitInACommentBeginsNoUnit(t *testing.T) {
+	if r := convert(t, "", "# /a.service\n# /a.service\n[Service]\n# /b.service\nExecStart=/bin/x\n", box()); len(r.Apps) != 1 {
+		t.Errorf("%+v", r.Apps)
+	}
+}
+
+func TestTimeoutOfTheStartLimitsOnlyAOneshot(t *testing.T) {
+	for kind, want := range map[string]intent.Duration{"oneshot": 30 * intent.Second, "simple": 0} {
+		r := convert(t, "", "# /a.service\n[Service]\nExecStart=/bin/x\nTimeoutSec=30\nType="+kind+"\n\n# /a.timer\n[Timer]\nOnCalendar=daily\n", box())
+		if got := r.Apps[0].Run.Timeout; got != want {
+			t.Errorf("%s: %v", kind, got)
+		}
+	}
+}
+
 func TestFilesBesideAUnitAreRead(t *testing.T) {
 	m := box("/lib/systemd/system/web@a.service", "[Service]\nExecStart=/bin/x %i\nUMask=1\nUser=a",
 		"/lib/systemd/system/web@.service.d/1.conf", "[Service]\nUMask=2", "/etc/systemd/system/web@.service.d/1.conf", "[Service]\nUser=b",
@@ -174,21 +201,25 @@ func TestFilesBesideAUnitAreRead(t *testing.T) {
 
 func TestEachLineWithoutAnEquivalentIsNamed(t *testing.T) {
 	for line, want := range map[string]string{
-		"ProtectHome=yes":              "ProtectHome=yes: this protection is lost",
-		"NoNewPrivileges=yes":          "protection is lost",
-		"CapabilityBoundingSet=":       "protection is lost",
-		"PrivateSomethingNew=yes":      "protection is lost",
-		"MemoryMax=50%":                "this limit is lost",
-		"Nice=5":                       "Nice=5: an app has no such field; put the line into /etc/systemd/system/ganglion-web-.service.d/",
-		"User=shop\nGroup=www-data":    "Group=www-data",
-		"KillSignal=SIGSTOP":           "KillSignal=SIGSTOP: left out",
-		"SetCredential=db:hunter2":     "SetCredential=…: declare a secret",
-		"Environment=A=a b":            "quote a value with spaces",
-		"Environment=PORT_A=1":         "the agent sets PORT_A",
-		"ExecStrat /bin/y":             "line 2 of web.service is no setting",
-		"ExecStop=/bin/y \x1b[2J":      `\x1b[2J`,
-		"ProtectHome=no\nPIDFile=/a":   "",
-		"User=shop\nNoNewPrivileges=1": "",
+		"ProtectHome=yes":                     "ProtectHome=yes: this protection is lost",
+		"NoNewPrivileges=yes":                 "protection is lost",
+		"CapabilityBoundingSet=":              "protection is lost",
+		"PrivateSomethingNew=yes":             "protection is lost",
+		"MemoryMax=50%":                       "this limit is lost",
+		"Nice=5":                              "Nice=5: an app has no such field; put the line into /etc/systemd/system/ganglion-web-.service.d/",
+		"User=shop\nGroup=www-data":           "Group=www-data",
+		"KillSignal=SIGSTOP":                  "KillSignal=SIGSTOP: left out",
+		"SetCredential=db:hunter2":            "SetCredential=…: declare a secret",
+		"Environment=A=a b":                   "quote a value with spaces",
+		"Environment=PORT_A=1":                "the agent sets PORT_A",
+		"ExecStrat /bin/y":                    "line 2 of web.service is no setting",
+		"ExecStop=/bin/y\x1b[2J":              `\x1b[2J`,
+		"ExecStop=/bin/y -a hunter2":          "ExecStop=/bin/y …: a stop is a signal",
+		"ExecStartPre=/bin/y --token=hunter2": "ExecStartPre=/bin/y …: an argument looks like a password",
+		"Environment=OPTS=-Ddb.pass=hunter2":  "OPTS looks like a password",
+		"ExecStartPre=/bin/migrate":           "declare a check",
+		"ProtectHome=no\nPIDFile=/a":          "",
+		"User=shop\nNoNewPrivileges=1":        "",
 	} {
 		if _, notes := convertService(t, line+"\nExecStart=/bin/x"); !strings.Contains(notes, want) || (want == "") != (notes == "[]") {
 			t.Errorf("%s: the notes are %s, want %q", line, notes, want)
@@ -206,6 +237,9 @@ func TestUnitThatCannotBecomeAnAppGetsOneReason(t *testing.T) {
 		{"a.service", start + "ExecStart=/bin/y", "several ExecStart="},
 		{"a.service", "[Service]\nExecStart=/bin/x 'a", "a quote is not closed"},
 		{"a.service", "[Service]\nExecStart=/bin/date +%F", "write its value, or %% for a percent sign"},
+		{"a.service", "[Service]\nUser=a\nExecStartPre=/home/a/x\nExecStart=+/bin/x", "an app has one user"},
+		{"a.service", "[Service]\nDynamicUser=yes\nExecStart=/bin/rm -r /home/${USER}", "the value of $USER is not known"},
+		{"a.service", "[Service]\nExecStart=/bin/x ${CREDENTIALS_DIRECTORY}/key", "is not known here"},
 		{"a.service", start + "EnvironmentFile=/etc/none", "convert on the unit's host"},
 		{"a.service", "[Service]\nEnvironment=\"ARGS=-v --password=a\"\nExecStart=/bin/x $ARGS", "use --secrets"},
 		{"a.service", start + "Environment=" + strings.Repeat("a", 5000), "break it with a backslash"},
@@ -255,7 +289,7 @@ func TestFindWriter(t *testing.T) {
 // FuzzConvert checks that each result is valid HCL, and that no message has a control character.
 func FuzzConvert(f *testing.F) {
 	f.Add(shop, "API_TOKEN=a\nB='x\ny'")
-	f.Add("# /a.service\n[Service]\nExecStart=x \\\n \"${A}\" $A %i\nEnvironmentFile=/etc/shop.env\n# /a.timer\n[Timer]\nOnCalendar=Sat,Sun *-1/2-01..07 8:0/15", "A=\"\\")
+	f.Add("# /a.service\n[Service]\nExecStart=x \\\n \"${A}\" $A %i\nEnvironmentFile=/etc/shop.env\n\n# /a.timer\n[Timer]\nOnCalendar=Sat,Sun *-1/2-01..07 8:0/15", "A=\"\\")
 	f.Fuzz(func(t *testing.T, text, env string) {
 		r, err := Convert([]File{{Text: []byte(text)}}, box("/etc/shop.env", env), false)
 		if message := fmt.Sprint(err, r.Notes); strings.ContainsAny(message, "\x1b\r\x00") {
