@@ -229,10 +229,13 @@ func parseReading(words []string) (Reading, error) {
 	if err := f.Var.UnmarshalText([]byte(words[1])); err != nil {
 		return f, err
 	}
-	if words[3] != "?" {
-		if err := json.Unmarshal([]byte(words[3]), &f.Value); err != nil {
-			return f, err
-		}
+	var size intent.Bytes
+	switch word := []byte(words[3]); {
+	case words[3] == "?", json.Unmarshal(word, &f.Value) == nil:
+	case size.UnmarshalText(word) == nil:
+		f.Value = Int(int64(size))
+	default:
+		return f, fmt.Errorf("the value %q is not a number, a size such as 3GiB, true, false, a text in double quotes, or ?", word)
 	}
 
 	v := f.Var.Info()

@@ -115,3 +115,15 @@ func TestParseStoryRefusesAnUnknownStateOfTheGate(t *testing.T) {
 		t.Errorf("gate closed: %v", err)
 	}
 }
+
+func TestFactTakesTheSizesThatARuleTakes(t *testing.T) {
+	for value, want := range map[string]int64{"3GiB": 3 << 30, "1.5MB": 1_500_000, "2048": 2048} {
+		reading, err := parseReading([]string{"copy:web/0", "app.mem_bytes", "=", value})
+		if wanted, _ := Int(want).Convert(reading.Var.Info().Type); err != nil || reading.Value != wanted {
+			t.Errorf("%s: %v, %v", value, reading.Value, err)
+		}
+	}
+	if _, err := ParseReplayScript("1s copy:web/0 app.mem_bytes = much"); err == nil || !strings.Contains(err.Error(), "a size such as 3GiB") {
+		t.Errorf("much: %v", err)
+	}
+}

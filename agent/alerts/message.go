@@ -106,7 +106,10 @@ func alertTexts(mesh string, due []topology.Alert) (list []alertText) {
 		} else if group[0].Cause != "" {
 			head += first.Cause + "\n- "
 		}
-		for _, a := range group {
+		for i, a := range group {
+			if slices.ContainsFunc(group[:i], func(b topology.Alert) bool { return b.Command != "" && b.Command == a.Command }) {
+				a.Advice, a.Command = "", "" // the message has it already
+			}
 			list, head = append(list, alertText{a, head + a.Text + "\n", detailOf(a)}), "- "
 		}
 	}

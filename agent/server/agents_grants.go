@@ -2,7 +2,6 @@ package server
 
 import (
 	"net/http"
-	"strings"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/agent/mesh"
@@ -45,10 +44,12 @@ func (aa *agentsAPI) postActionPermission(r *http.Request, body []byte) (any, er
 	if _, err := aa.access.requireHost(r, req.Action.Host, "request a permit"); err != nil {
 		return nil, err
 	}
-	// The field Why appears in events as the author of the change. Workers are not trusted, so they must not be able to put
-	// a user's name there.
-	if _, ok := workerOf(r); ok && req.Action.Op != api.ActNote && !strings.HasPrefix(req.Action.Why, "reflex ") {
-		return nil, api.Errorf(api.CodeInvalid, "request a permit: want the reflex that asks for it")
+	// The field Why appears in events as the author of the change. Workers are not trusted, so the leader writes it for them.
+	if _, ok := workerOf(r); ok && req.Action.Op != api.ActNote {
+		if req.Action.Rule == "" {
+			return nil, api.Errorf(api.CodeInvalid, "request a permit: want the reflex that asks for it")
+		}
+		req.Action.Why = "reflex " + req.Action.Rule
 	}
 	if req.Key == "" || len(req.Key) > api.MaxLoanKey {
 		return nil, api.Errorf(api.CodeInvalid, "request a permit: want a key of 1 to %d bytes", api.MaxLoanKey)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/agent/api"
@@ -130,7 +129,6 @@ func (s *statusAPI) listStatuses(r *http.Request, state *topology.State) []topol
 	appStatuses(all).addHostsThatCannotReachApp(state, s.reports)
 	for i := range all {
 		s.addHostAddrsAndNotes(all[i].Copies)
-		identifyFailingCopies(&all[i])
 		s.addAppCertificateExpiry(r.Context(), state, all[i])
 		setRoleVacantSince(all[i], obs, s.reports)
 		all[i].Live = s.live.liveStatusOfApp(r, state, all[i].App)
@@ -184,21 +182,6 @@ func (s *statusAPI) deletedAppStatuses(state *topology.State, obs topology.Obser
 		out = append(out, *byApp[app])
 	}
 	return out
-}
-
-// identifyFailingCopies sets FailedCopy and WhyCopy, the copies that a status's reasons are about. The state stores a failure
-// only as the text of topology.FormatCopyProblem. The leader parses that text, so that no client depends on its wording.
-func identifyFailingCopies(st *topology.AppStatus) {
-	if key, ok := topology.CopyOfProblem(st.App, st.Rollout.Reason); ok {
-		st.FailedCopy = key.String()
-	}
-
-	for _, cp := range st.Copies {
-		cause, _, _ := strings.Cut(cp.Why, " (") // cut off the retry count, which may differ from the one in st.Why
-		if cause != "" && strings.HasPrefix(st.Why, topology.FormatCopyProblem(cp.ID, cp.Host, cause)) {
-			st.WhyCopy = cp.ID
-		}
-	}
 }
 
 // addHostAddrsAndNotes fills in the address and the notes of each copy's host.

@@ -58,7 +58,7 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 			if sb.awaitsDataHost(a, dataLocation, cs) {
 				hint := ""
 				if data.Moving == nil {
-					hint = sb.lostDataHostHint(a, dataLocation)
+					hint, st.Copies[i].Remedies = sb.lostDataHostHint(a, dataLocation)
 				}
 				st.Copies[i].Why += hint
 				st.Copies[i].DataWait = addDataDetails(data, sb.scheduler.dataWaitReason(a.placementRequestFor(key, a.Version, nil)), sb.view.obs.Now) + hint
@@ -66,13 +66,15 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 			// The host's error message ends with suggested fixes. Replace them, because only the leader knows which other
 			// hosts have data to restore from.
 			if cause, _, _ := strings.Cut(cs.Why, "; "); data.Missing && cs.State == topology.CopyFailed {
-				st.Copies[i].Why = cause + sb.view.dataLossRemedies(a, dataLocation, dataLocation.Host).String()
+				st.Copies[i].Remedies = sb.view.dataLossRemedies(a, dataLocation, dataLocation.Host).String()
+				st.Copies[i].Why = cause + st.Copies[i].Remedies
 			}
 			if c := a.copyByNumber(dataLocation.N); c != nil && c.obs.LoadFailed && !data.Returns {
 				st.Copies[i].Why += "; to try again: ganglion restart " + data.Copy
 			}
 			if m := data.Moving; m != nil && m.From != "" {
 				st.Copies[i].Why, st.Copies[i].DataWait = "starts on "+m.To+" from "+m.From, ""
+				st.Copies[i].Remedies = ""
 			} else if m != nil && cs.Why == "" {
 				st.Copies[i].Why = "moves with its data to " + m.To
 			}
@@ -87,10 +89,10 @@ func (sb *statusBuilder) addRemediesOfGroup(a *appPlan, st *topology.AppStatus) 
 	if len(awaited) == 0 || a.Stopped {
 		return
 	}
-	hint := sb.lostDataHostHint(a.group.member(awaited[0].App), awaited[0].Home)
+	hint, remedies := sb.lostDataHostHint(a.group.member(awaited[0].App), awaited[0].Home)
 	for i, c := range st.Copies {
 		if c.Host == "" && sb.view.obs.Settled || c.State == topology.CopyLost {
-			st.Copies[i].Why += hint
+			st.Copies[i].Why, st.Copies[i].Remedies = c.Why+hint, remedies
 		}
 	}
 }
@@ -108,7 +110,8 @@ func (sb *statusBuilder) addRemediesOfBorrowedVolume(a *appPlan, st *topology.Ap
 		home, _ := owner.DataLocation(0)
 		for i, c := range st.Copies {
 			if cause, _, _ := strings.Cut(c.Why, "; "); c.State == topology.CopyFailed {
-				st.Copies[i].Why = cause + sb.view.dataLossRemedies(owner, home, home.Host).String()
+				st.Copies[i].Remedies = sb.view.dataLossRemedies(owner, home, home.Host).String()
+				st.Copies[i].Why = cause + st.Copies[i].Remedies
 			}
 		}
 		return

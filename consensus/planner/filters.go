@@ -105,6 +105,21 @@ func (r *placementRequest) featureUnsupportedBy(h *hostPlan) string {
 type filter struct {
 	check   func(*placementRequest, *hostPlan) bool
 	explain func(*placementRequest, *hostPlan) string
+	has     bool // see hostRefusal
+}
+
+// hostRefusal is why a host cannot have a copy. The zero value means that it can.
+type hostRefusal struct {
+	text string
+	has  bool // the text names what the host has, and not what it is
+}
+
+// String returns words that follow "2 of 3 hosts ".
+func (r hostRefusal) String() string {
+	if r.has {
+		return "with " + r.text
+	}
+	return r.text
 }
 
 // hostFilters check a host's state, and capacityFilters its free resources. Both lists are constant. Their order
@@ -156,8 +171,9 @@ var hostFilters = []filter{
 	}, {
 		check: (*placementRequest).antiAffinityAllows,
 		explain: func(n *placementRequest, h *hostPlan) string {
-			return "with " + n.app.antiAffinityConflictText(n.app.antiAffinityConflictOn(h), h)
+			return n.app.antiAffinityConflictText(n.app.antiAffinityConflictOn(h), h)
 		},
+		has: true,
 	},
 }
 
@@ -197,8 +213,9 @@ var capacityFilters = []filter{
 	}, {
 		check: func(n *placementRequest, h *hostPlan) bool { return n.featureUnsupportedBy(h) == "" },
 		explain: func(n *placementRequest, h *hostPlan) string {
-			return "with an agent of an earlier release, which knows no " + n.featureUnsupportedBy(h)
+			return "an agent of an earlier release, which knows no " + n.featureUnsupportedBy(h)
 		},
+		has: true,
 	}, {
 		check:   func(n *placementRequest, h *hostPlan) bool { return h.mountRefusal(n) == "" },
 		explain: func(n *placementRequest, h *hostPlan) string { return h.mountRefusal(n) },
@@ -213,6 +230,7 @@ var capacityFilters = []filter{
 	}, {
 		check:   func(n *placementRequest, h *hostPlan) bool { return h.staticPortRefusal(n) == "" },
 		explain: func(n *placementRequest, h *hostPlan) string { return h.staticPortRefusal(n) },
+		has:     true,
 	}, {
 		check: func(n *placementRequest, h *hostPlan) bool {
 			return n.spec.Resources.CPU == 0 || n.spec.Resources.CPU <= h.freeCPU()
@@ -272,23 +290,25 @@ func (h *hostPlan) networkRefusal() topology.NoNetwork {
 }
 
 // refusal returns why a host cannot have the copy, or "".
-func (h *hostPlan) refusal(n *placementRequest) string {
-	if why := firstRefusal(hostFilters, n, h); why != "" {
+func (h *hostPlan) refusal(n *placementRequest) string { return h.findRefusal(n).String() }
+
+func (h *hostPlan) findRefusal(n *placementRequest) hostRefusal {
+	if why := firstRefusal(hostFilters, n, h); why.text != "" {
 		return why
 	}
 	if !n.groupAllows(h) {
-		return n.groupRefusal(h)
+		return hostRefusal{text: n.groupRefusal(h)}
 	}
 	return firstRefusal(capacityFilters, n, h)
 }
 
-func firstRefusal(list []filter, n *placementRequest, h *hostPlan) string {
+func firstRefusal(list []filter, n *placementRequest, h *hostPlan) hostRefusal {
 	for i := range list {
 		if !list[i].check(n, h) {
-			return list[i].explain(n, h)
+			return hostRefusal{list[i].explain(n, h), list[i].has}
 		}
 	}
-	return ""
+	return hostRefusal{}
 }
 
 // accepts reports whether a host passes all filters.
@@ -333,7 +353,7 @@ func (h *hostPlan) freeMemoryFor(key topology.CopyKey) int64 {
 	return max(0, h.obs.Memory-h.memory-h.orphanMemory+orphanBytes)
 }
 
-// staticPortRefusal returns why a static port of the copy is not free on the host, or "".
+// staticPortRefusal describes a static port of the copy that is not free on the host, or returns "".
 func (h *hostPlan) staticPortRefusal(n *placementRequest) string {
 	if n.staticPortCount == 0 {
 		return ""
@@ -344,13 +364,13 @@ func (h *hostPlan) staticPortRefusal(n *placementRequest) string {
 			continue
 		}
 		if by, ok := h.ports[port]; ok {
-			return fmt.Sprintf("with port %d taken by %s", port, by)
+			return fmt.Sprintf("port %d taken by %s", port, by)
 		}
 		if by, ok := h.orphanWithPort(port, n.key); ok {
-			return fmt.Sprintf("with port %d until %s has ended there", port, by)
+			return fmt.Sprintf("port %d until %s has ended there", port, by)
 		}
 		if h.portTaken(port) {
-			return fmt.Sprintf("with port %d taken by something else", port)
+			return fmt.Sprintf("port %d taken by something else", port)
 		}
 	}
 	return ""
@@ -381,14 +401,14 @@ func currentHostRefusal(a *appPlan, c *copyPlan, n *placementRequest) string {
 
 // whyOtherHostsRefuse summarizes why the hosts refuse a copy. It leaves out the copy's current host, which may be nil.
 func (sc *scheduler) whyOtherHostsRefuse(n *placementRequest, currentHost *hostPlan) string {
-	return sc.summarizeRefusals(currentHost, func(h *hostPlan) string { return h.refusal(n) })
+	return sc.summarizeRefusals(currentHost, func(h *hostPlan) hostRefusal { return h.findRefusal(n) })
 }
 
 // summarizeRefusals counts the hosts by their reason for refusing, and formats the counts as one phrase. It leaves out the
 // current host, if one is given.
-func (sc *scheduler) summarizeRefusals(currentHost *hostPlan, reasonFor func(*hostPlan) string) string {
-	var order []string
-	times, asked := map[string]int{}, 0
+func (sc *scheduler) summarizeRefusals(currentHost *hostPlan, reasonFor func(*hostPlan) hostRefusal) string {
+	var order []hostRefusal
+	times, asked := map[hostRefusal]int{}, 0
 	for _, h := range sc.view.hosts {
 		if h == currentHost {
 			continue
@@ -426,18 +446,18 @@ func (sc *scheduler) summarizeRefusals(currentHost *hostPlan, reasonFor func(*ho
 
 // singleHostRefusalText words a refusal when there is just one candidate host. For example, it turns "down" into "the only
 // host is down".
-func singleHostRefusalText(reason string, excludesCurrentHost bool) string {
+func singleHostRefusalText(reason hostRefusal, excludesCurrentHost bool) string {
 	subject := "the only host"
 	if excludesCurrentHost {
 		subject = "the only other host"
 	}
-	if reason == "" { // the copy is about to be placed
+	if reason.text == "" { // the copy is about to be placed
 		return subject + " has just become free"
 	}
-	if what, ok := strings.CutPrefix(reason, "with "); ok {
-		return subject + " has " + what
+	if reason.has {
+		return subject + " has " + reason.text
 	}
-	return subject + " is " + reason
+	return subject + " is " + reason.text
 }
 
 func formatCores(n float64) string { return strconv.FormatFloat(math.Round(n*1e6)/1e6, 'f', -1, 64) }

@@ -171,15 +171,19 @@ func (g *colocationGroup) whyDoesNotFitOnCached(h *hostPlan) string {
 // whyDoesNotFitOn returns why a host cannot have the group's placed copies, or "". If includeUnplaced is set, the copies
 // that are not placed yet must fit too.
 func (g *colocationGroup) whyDoesNotFitOn(h *hostPlan, includeUnplaced bool) string {
+	return g.findRefusal(h, includeUnplaced).String()
+}
+
+func (g *colocationGroup) findRefusal(h *hostPlan, includeUnplaced bool) hostRefusal {
 	trial := *h
 	trial.copiesByApp, trial.ports = map[string]int{}, maps.Clone(h.ports)
 
 	for _, a := range g.apps {
 		forMember := " for " + a.Spec.Name + " of " + g.String()
 		n := a.placementRequestForGroupMove(0, a.Version, nil)
-		if why := firstRefusal(hostFilters, n, h); why != "" {
+		if why := firstRefusal(hostFilters, n, h); why.text != "" {
 			if a.fit(h).refused != "" {
-				why += forMember
+				why.text += forMember
 			}
 			return why
 		}
@@ -200,13 +204,14 @@ func (g *colocationGroup) whyDoesNotFitOn(h *hostPlan, includeUnplaced bool) str
 		// left.
 		for _, p := range coming {
 			n := a.placementRequestForGroupMove(p.N, p.Version, p.Ports)
-			if why := firstRefusal(capacityFilters, n, &trial); why != "" {
-				return why + forMember
+			if why := firstRefusal(capacityFilters, n, &trial); why.text != "" {
+				why.text += forMember
+				return why
 			}
 			trial.reserve(a, n.buildPlacement(&trial, p.Version))
 		}
 	}
-	return ""
+	return hostRefusal{}
 }
 
 // copiesToPlace returns the numbers of the copies that an app lacks, or that a job will need for its next run.
@@ -263,7 +268,7 @@ func (sc *scheduler) bestOtherHost(g *colocationGroup) (best *hostPlan) {
 
 // whyOtherHostsRefuseGroup summarizes why bestOtherHost has found no host.
 func (sc *scheduler) whyOtherHostsRefuseGroup(g *colocationGroup) string {
-	return sc.summarizeRefusals(g.currentHost, func(h *hostPlan) string { return g.whyDoesNotFitOn(h, false) })
+	return sc.summarizeRefusals(g.currentHost, func(h *hostPlan) hostRefusal { return g.findRefusal(h, false) })
 }
 
 // groupWaitReason returns why a copy waits for the host of its group.

@@ -200,21 +200,22 @@ func timeFromMillis(ms int64) time.Time {
 }
 
 // lostDataHostHint returns a status suffix for a copy whose data is on an unavailable host. It says when the copy will fail
-// over, or what a user can do.
-func (sb *statusBuilder) lostDataHostHint(a *appPlan, dataLocation topology.Home) (hint string) {
+// over, or what a user can do. remedies is the end of that status that lists commands.
+func (sb *statusBuilder) lostDataHostHint(a *appPlan, dataLocation topology.Home) (hint, remedies string) {
 	if holder, newest := sb.view.newestMirror(a, dataLocation); newest.Taken != 0 && a.Spec.BeginsFromMirror() {
 		m, _ := a.Spec.Mirror()
 		why := sb.view.failoverRefusal(a, dataLocation)
 		if why == "" {
-			return fmt.Sprintf("; it starts from its mirror on %s once %s has been off for %s", holder.Host, dataLocation.Host, m.LostAfter)
+			return fmt.Sprintf("; it starts from its mirror on %s once %s has been off for %s", holder.Host, dataLocation.Host, m.LostAfter), ""
 		}
 		hint = "; on_loss waits for you, because " + why
 	}
 	r := sb.scheduler.dataLossRemedies(a, dataLocation)
-	if r.Empty = false; r.Stranded { // dataWaitReason already lists the remedies
-		return hint
+	if r.Stranded { // dataWaitReason already lists the remedies
+		return hint, r.String()
 	}
-	return hint + r.String()
+	r.Empty = false
+	return hint + r.String(), r.String()
 }
 
 // LastBackups returns the time of each copy's last backup in a backup target, as the hosts report it. For a host that

@@ -156,6 +156,17 @@ func deadlineSettingName(spec intent.App) string {
 	return "update.deadline"
 }
 
+// refusedRollbackText returns a suffix that says why a failed version cannot be rolled back as update.on_failure asks, or "".
+func (v *meshView) refusedRollbackText(a *appPlan) string {
+	if onFailure := a.Spec.Update.OnFailure; !a.NewVersionNotYetStable() || onFailure == intent.OnFailureHold || onFailure == intent.OnFailureForward {
+		return ""
+	}
+	if why := v.rollbackRefusal(a); why != "" {
+		return topology.Clip("; cannot " + why)
+	}
+	return ""
+}
+
 // fail handles a failed rollout as update.on_failure says: it rolls back, puts the rollout on hold for a user, or waits for
 // the failed copy to recover.
 func (p *rolloutPlanner) fail(a *appPlan, reason string) {
@@ -165,10 +176,8 @@ func (p *rolloutPlanner) fail(a *appPlan, reason string) {
 	}
 
 	onFailure := a.Spec.Update.OnFailure
-	if a.NewVersionNotYetStable() && onFailure != intent.OnFailureHold && onFailure != intent.OnFailureForward {
-		if why := p.view.rollbackRefusal(a); why != "" {
-			onFailure, r.Reason = intent.OnFailureHold, topology.Clip(r.Reason)+topology.Clip("; cannot "+why)
-		}
+	if refused := p.view.refusedRollbackText(a); refused != "" {
+		onFailure, r.Reason = intent.OnFailureHold, topology.Clip(r.Reason)+refused
 	}
 
 	switch {

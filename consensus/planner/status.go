@@ -50,6 +50,7 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 		a.addAwaitedJobToStatus(st)
 		sb.addDataStatus(a, st)
 		a.addMigrationHint(st)
+		a.addFailedCopy(st)
 		decided.view.apps[i].addMinReadyToStatus(st)
 		view.listAppsNotRolledBack(a, st)
 		st.OneHost, st.Group = view.hostWithAllCopies(a), groups[s.ColocationGroup(st.App)]
@@ -74,7 +75,7 @@ type statusBuilder struct {
 func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, failoverBlockedReason string) topology.AppStatus {
 	st := topology.AppStatus{App: a.Spec.Name, Kind: a.Spec.Kind(), Version: a.Version, Want: a.want, Copies: []topology.CopyStatus{}, Rollout: a.Rollout}
 	st.Peers, st.Quorum = a.Spec.HasPeers(), sb.quorumStatus(a)
-	st.Rollout.Reason, st.FailedMove = a.presentRolloutReason(), a.lastFailedMove()
+	st.Rollout.Reason, st.FailedMove = sb.view.presentRolloutReason(a), a.lastFailedMove()
 
 	why := map[int]string{}
 	for _, u := range reasons {
@@ -264,7 +265,7 @@ func appState(a *appPlan, st topology.AppStatus) (topology.AppState, string) {
 }
 
 // presentRolloutReason returns why a rollout has failed. While it is held, its copies go on, and so that is their present failure.
-func (a *appPlan) presentRolloutReason() string {
+func (v *meshView) presentRolloutReason(a *appPlan) string {
 	r := a.Rollout
 	if r.Reason == "" || r.Failed != "" || r.Phase == topology.PhaseSmoke || !a.halted && !a.isChanging() {
 		return r.Reason
@@ -277,11 +278,25 @@ func (a *appPlan) presentRolloutReason() string {
 
 	switch c := a.copies[i]; {
 	case a.halted && c.healthy && c.obs.LapsedAfter == 0:
-		return topology.FormatCopyProblem(key.String(), c.Host, "it had failed, and is ready now")
+		return topology.FormatCopyProblem(key.String(), c.Host, "it had failed, and is ready now") + v.refusedRollbackText(a)
 	case c.obs.Failed && c.obs.Why != "" && (c.obs.State == topology.CopyFailed || c.obs.State == topology.CopyBackoff):
-		return topology.Clip(a.failureReason(c))
+		return topology.Clip(a.failureReason(c)) + v.refusedRollbackText(a)
 	}
 	return r.Reason
+}
+
+// addFailedCopy names the copy that has failed a rollout. If the app is held for what that copy still reports, the reason of
+// the app is about it too.
+func (a *appPlan) addFailedCopy(st *topology.AppStatus) {
+	key, ok := topology.CopyOfProblem(st.App, st.Rollout.Reason)
+	if !ok {
+		return
+	}
+	st.FailedCopy = key.String()
+	i, placed := findCopy(a.copies, key.N)
+	if placed && st.State == topology.AppHeld && a.copies[i].obs.Why != "" && st.Rollout.Reason == topology.Clip(a.failureReason(a.copies[i])) {
+		st.WhyCopy = st.FailedCopy
+	}
 }
 
 // rolloutProgressText describes the progress of a rollout.

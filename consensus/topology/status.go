@@ -250,6 +250,8 @@ type CopyStatus struct {
 	// DataWait is set if the copy is waiting for the host that has its data. It holds the message about that, which also
 	// appears in the Why field.
 	DataWait string `json:"data_wait,omitempty"`
+	// Remedies is the end of Why that lists the ways to start the copy without its present data. It is empty if there are none.
+	Remedies string `json:"remedies,omitempty"`
 	// Stays is why the copy cannot leave its host, which is draining.
 	Stays string `json:"stays,omitempty"`
 	// Returning is set while the copy goes back to its former host, after a failed move.

@@ -42,6 +42,7 @@ type Options struct {
 	// Prune means that the apply deletes the apps of services that were removed from the Compose files.
 	Prune bool
 	// AllMounts makes Result.Mounts describe all mounts, including those that are already deployed in the same form.
+	// It also adds the notes that ask for no action, as a plan shows them.
 	AllMounts bool
 
 	Apps       []DeployedApp     // the apps that are already deployed in the mesh

@@ -69,8 +69,10 @@ func (p *project) noteDifferencesFromDocker() {
 	if p.HostNetwork {
 		resolves = "does not resolve"
 	}
-	p.addFinding(finding{}, "unlike under Docker, restart and stop delete the files outside of volumes, and a name such as %s %s",
-		clip.Quoted(p.model.Name+"-"+added[0].source.Key+"-1"), resolves)
+	if p.AllMounts { // it holds for every project, and asks for no action
+		p.addFinding(finding{}, "unlike under Docker, restart and stop delete the files outside of volumes, and a name such as %s %s",
+			clip.Quoted(p.model.Name+"-"+added[0].source.Key+"-1"), resolves)
+	}
 
 	var repeated []string
 	for _, s := range added {

@@ -13,7 +13,7 @@ services:
   cache: {image: cache, restart: always, tty: false}
   shell: {image: sh, restart: "no", tty: true, stdin_open: true, environment: {URL: "postgres://shop-db-1:5432"}}
 `
-	first := must(t, src, Options{Direct: true, SecretSets: map[string]string{}})
+	first := must(t, src, Options{Direct: true, SecretSets: map[string]string{}, AllMounts: true})
 	again := must(t, src, Options{Direct: true, SecretSets: map[string]string{}, Apps: deployed("shop", first)})
 	for text, always := range map[string]bool{
 		"shop-shell: tty is left out": true, "shop-db: domainname is left out": true,
@@ -22,6 +22,9 @@ services:
 		if notes := fmt.Sprint(first.Notes); strings.Count(notes, text) != 1 || strings.Contains(fmt.Sprint(again.Notes), text) != always {
 			t.Errorf("%q: first %s, then %s", text, notes, again.Notes)
 		}
+	}
+	if applied := must(t, src, Options{Direct: true, SecretSets: map[string]string{}}); strings.Contains(fmt.Sprint(applied.Notes), "outside of volumes") {
+		t.Errorf("an apply prints a remark that asks for no action: %s", applied.Notes)
 	}
 	db, cache := first.Intents.Apps[0], first.Intents.Apps[1]
 	if got := fmt.Sprint(db.Networks["default"].Aliases, cache.Networks); got != "[shop-db-1] map[]" {

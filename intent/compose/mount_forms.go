@@ -76,6 +76,9 @@ func singleFileName(target string) string {
 	return name[:min(len(name), 100)]
 }
 
+// plainVolumeForm describes a volume that behaves as under Docker.
+const plainVolumeForm = "a volume"
+
 // describeMountAt describes for the user what the app has at the path target, such as a volume or a file, or returns "".
 // losesWrites is set if the app's writes there do not reach the local path that the user mounted.
 func describeMountAt(a intent.App, target string, local bool) (form string, losesWrites bool) {
@@ -101,7 +104,7 @@ func describeMountAt(a intent.App, target string, local bool) (form string, lose
 		case local:
 			return "a volume that gets no edits", losesWrites
 		default:
-			return "a volume", false
+			return plainVolumeForm, false
 		}
 	}
 	return "", false
@@ -123,7 +126,10 @@ func (p *project) describeMounts() (notes []Note) {
 			if deployedForm, _ := describeMountAt(s.deployed, m.target, m.kind == kindBind); p.Earlier || form == "" || form == deployedForm && !p.AllMounts {
 				continue
 			}
-			if forms = append(forms, m.displayName()+" is "+form); losesWrites {
+			if form != plainVolumeForm || p.AllMounts {
+				forms = append(forms, m.displayName()+" is "+form)
+			}
+			if losesWrites {
 				unreached[m.displayName()] = true
 			}
 			if other, ok := p.losesCrossProjectSharing(m); ok {

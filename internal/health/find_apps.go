@@ -166,6 +166,9 @@ func (f problemFinder) describeAppLackingCopies(st topology.AppStatus) finding {
 
 	c := st.Copies[i]
 	t.copy, t.remedy, t.suspects = c.ID, f.copyRemedy(st, c), append(t.suspects, hostRefs(c.Host, c.WaitsFor)...)
+	if f.recoveryRemedy(st, c) != nil { // the trouble advises the least harmful one, and status lists all
+		c.Why = strings.TrimSuffix(c.Why, c.Remedies)
+	}
 	if !IsJob(st) {
 		t.why = topology.FormatCopyProblem(c.ID, c.Host, strings.TrimSuffix(cmp.Or(c.Why, c.NoPlace, "not ready yet"), ".")) + "."
 	}

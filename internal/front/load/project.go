@@ -31,6 +31,7 @@ type ProjectOptions struct {
 	// can then pass to other services.
 	Prune bool
 	// AllMounts emits a note on how each mount is converted. By default only new and changed mounts get one.
+	// It also emits the notes that ask for no action.
 	AllMounts bool
 }
 

@@ -171,13 +171,17 @@ func (a *applyCmd) commitInSteps(ctx context.Context, dep *client.Deployment) (*
 	return dep.Apply(ctx)
 }
 
-// warnOfUnencryptedLink prints a warning if this apply made the mesh choose VXLAN, which does not encrypt traffic between
-// hosts.
+// awaitsChoiceOfLink reports whether this apply makes the mesh choose its link, and waits long enough to learn the result.
+func (a *applyCmd) awaitsChoiceOfLink(resp api.ApplyResponse) bool {
+	return !a.detach && len(resp.Versions) > 0 && slices.Contains(resp.LinkWarnings, api.LinkNote(""))
+}
+
+// warnOfUnencryptedLink prints a warning if this apply made the mesh choose its link, unless it has chosen WireGuard.
 func (a *applyCmd) warnOfUnencryptedLink(ctx context.Context, resp api.ApplyResponse) {
-	if !slices.Contains(resp.LinkWarnings, api.LinkNote("")) {
+	if !a.awaitsChoiceOfLink(resp) {
 		return
 	}
-	if m, err := a.cli.mesh().Mesh(ctx); err == nil && m.Link == topology.LinkVXLAN {
+	if m, _ := a.cli.mesh().Mesh(ctx); m.Link != topology.LinkWireGuard { // after an error, the link is unknown
 		printWarnings(a.cli, api.LinkNote(m.Link))
 	}
 }
@@ -197,7 +201,9 @@ func (a *applyCmd) printCommittedChanges(ctx context.Context, intents intent.Int
 	printWarnings(a.cli, resp.HostWarnings...)
 	printWarnings(a.cli, resp.EarlierData...)
 	printWarnings(a.cli, resp.BackupWarnings...)
-	printWarnings(a.cli, resp.LinkWarnings...)
+	if !a.awaitsChoiceOfLink(resp) {
+		printWarnings(a.cli, resp.LinkWarnings...)
+	}
 	printWarnings(a.cli, resp.WorkerWarnings...)
 	printWarnings(a.cli, resp.UpdateWarnings...)
 	printWarnings(a.cli, resp.Unguarded...)

@@ -183,7 +183,8 @@ func diffVersions(ctx context.Context, c *cli, app string, versions []string) ([
 	return intent.Diff(sides[0], sides[1]), nil
 }
 
-// versionBefore returns the last version of an app before the current one.
+// versionBefore returns the last version of an app before the current one. If the current one is the first, that is the last
+// version that was rolled back.
 func versionBefore(ctx context.Context, c *cli, app string) (string, error) {
 	list, err := c.mesh().History(ctx, app)
 	if err != nil {
@@ -198,6 +199,10 @@ func versionBefore(ctx context.Context, c *cli, app string) (string, error) {
 		if v.Current {
 			passed = v.Version
 		}
+	}
+	if len(list) > 0 && passed != "" && list[0].Version != passed {
+		printNotes(c, []string{"the last change was the rollback from version " + list[0].Version})
+		return list[0].Version, nil
 	}
 	return "", fmt.Errorf("diff %s: no version before the present one is on record (ganglion history %s)", app, app)
 }

@@ -89,6 +89,22 @@ func TestDiff(t *testing.T) {
 	}
 }
 
+func TestDiffAfterTheFirstUpdateWasRolledBack(t *testing.T) {
+	f := newFakeAgent(t)
+	f.answer("GET /v1/apps/web/history", []api.AppVersion{{Version: "b", Outcome: "rolledback"}, {Version: "a", Current: true}})
+	f.mux.HandleFunc("GET /v1/intents", func(w http.ResponseWriter, r *http.Request) {
+		api.WriteJSON(w, http.StatusOK, declares("/bin/web", map[string]string{"": "good", "b": "bad"}[r.URL.Query().Get("version")]))
+	})
+
+	want := result{
+		exitChanges, "~ app web\n    run.command  [\"/bin/web\",\"bad\"] -> [\"/bin/web\",\"good\"]\n",
+		"Note: the last change was the rollback from version b\n",
+	}
+	if got := f.run("diff", "web"); got != want {
+		t.Errorf("%+v, want %+v", got, want)
+	}
+}
+
 // TestRollbackNamesBothVersions names both versions, or says that there is nothing to do.
 func TestRollbackNamesBothVersions(t *testing.T) {
 	steady := topology.AppStatus{App: "web", Version: "a", State: topology.AppSteady}

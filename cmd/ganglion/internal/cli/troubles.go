@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/mitchellh/go-wordwrap"
+
 	"github.com/ganglion-mesh/ganglion/agent/api"
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 	"github.com/ganglion-mesh/ganglion/internal/health"
@@ -24,28 +26,53 @@ func (c *cli) assessHealth(ctx context.Context, apps []topology.AppStatus) (heal
 	return health.Diagnose(in, time.Now()), in.Mesh
 }
 
-// printTroubles prints the troubles that have at least the given level, each with its effects below it.
-func (c *cli) printTroubles(w io.Writer, terminal bool, problems []health.Trouble, minLevel health.Level) {
-	line := func(indent string, t health.Trouble, remedy bool) {
-		text := t.Text
-		if t.Cause != "" && indent == "" {
-			text += " Cause: " + t.Cause
-		}
-		if text = phrase.JoinSentences(text, t.Why); remedy {
-			text = phrase.JoinSentences(text, phrase.JoinSentences(t.Advice, t.Command))
-		}
-		text = indent + strings.ToUpper(string(t.Level)) + ": " + phrase.Printable(text)
-		fmt.Fprintln(w, c.colour(terminal && t.Level == health.Critical, red, text))
+// printTroubles prints the troubles that have at least the given level, each with its effects below it. Effects do not repeat a
+// command.
+func (c *cli) printTroubles(w io.Writer, terminal bool, troubles []health.Trouble, minLevel health.Level) {
+	columns := 0
+	if terminal {
+		columns = c.terminalWidth()
+	}
+	show := func(indent string, t health.Trouble) {
+		fmt.Fprintln(w, c.colour(terminal && t.Level == health.Critical, red, formatTrouble(t, indent, columns)))
 	}
 
-	for _, t := range problems {
-		if t.Level.AtLeast(minLevel) {
-			line("", t, true)
-			for _, effect := range t.Effects {
-				line("  ", effect, effect.Command != t.Command)
+	for _, t := range troubles {
+		if !t.Level.AtLeast(minLevel) {
+			continue
+		}
+		show("", t)
+		advised := map[string]bool{t.Command: true}
+		for _, effect := range t.Effects {
+			if effect.Cause = ""; advised[effect.Command] {
+				effect.Advice, effect.Command = "", ""
+			} else if effect.Command != "" {
+				advised[effect.Command] = true
 			}
+			show("  ", effect)
 		}
 	}
+}
+
+// formatTrouble returns a trouble as one line. If that is wider than a terminal, it wraps the text, and puts the command on a
+// line of its own, so that it can be copied. columns is 0 without a terminal.
+func formatTrouble(t health.Trouble, indent string, columns int) string {
+	text := strings.ToUpper(string(t.Level)) + ": " + t.Text
+	if t.Cause != "" {
+		text += " Cause: " + t.Cause
+	}
+	text, command := phrase.Printable(phrase.JoinSentences(phrase.JoinSentences(text, t.Why), t.Advice)), phrase.Printable(t.Command)
+
+	const minColumns = 40
+	if line := indent + phrase.JoinSentences(text, command); columns < minColumns || len(line) <= columns {
+		return line
+	}
+	next := indent + "    "
+	text = wordwrap.WrapString(text, uint(columns-len(next)))
+	if command != "" {
+		text += "\n" + command
+	}
+	return indent + strings.ReplaceAll(text, "\n", "\n"+next)
 }
 
 // checkTroubles carries out status --check: it prints the troubles of the selected apps or of the mesh, and fails if one
