@@ -119,7 +119,7 @@ soak: deps
 	GANGLION_TEST_NETWORKS=1000 $(HEAVY) -count=1 -v -run '^TestNetworksLeaveNothingBehind$$' -timeout 0 ./integration
 	GANGLION_TEST_CUTS=100 $(HEAVY) -count=1 -v -run '^TestServicesAfterACut$$' -timeout 0 ./integration
 
-# The figures of docs/scale.md: whole agents in virtual time, real agents among thousands of
+# The figures of docs/benchmarks.md: whole agents in virtual time, real agents among thousands of
 # light hosts, and 200 real agents with half the CPU time that they want.
 scale: deps
 	GOGC=200 $(HEAVY) -count=1 -v -run '^TestScale$$' -timeout 0 ./integration/virtual -scale $(HOSTS)
@@ -249,7 +249,7 @@ life: deps deps-compose
 	$(HEAVY) -count=1 -run '^(TestEditsOfAProject|TestProjectKeepsItsFilesInAFailover)$$' -timeout 0 ./cmd/ganglion/internal/cli -edits 100 -edits.seed $$(date +%s) -failovers 20
 	$(HEAVY) -count=1 -v -run '^Test(Life|Edits)BesideCompose$$' -timeout 0 ./integration/projects -edits.seed $$(date +%s) -compose $(abspath bin/docker-compose/bin/docker-compose)
 
-# The table of docs/scale.md beside Docker Swarm and Nomad. SIDES is an expression that chooses columns.
+# The table of docs/benchmarks.md beside Docker Swarm and Nomad. SIDES is an expression that chooses columns.
 peers: deps-peers
 	$(HEAVY) -v -run '^$$' -bench '^BenchmarkPeers$$/($(or $(SIDES),.))' -benchtime 1x -timeout 0 ./integration/peers -peers -nomad $(abspath bin/nomad/bin/nomad) $(TESTFLAGS)
 

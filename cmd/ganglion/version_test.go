@@ -30,8 +30,8 @@ func TestEachKindOfBuildNamesTheRelease(t *testing.T) {
 func TestChangelogAndReferenceNameTheRelease(t *testing.T) {
 	number := strings.TrimSuffix(strings.TrimPrefix(release, "v"), ".0")
 	for path, want := range map[string]string{
-		"../../CHANGELOG.md":      "\n## " + number + "\n",
-		"../../docs/reference.md": "\n| release " + number + " |",
+		"../../CHANGELOG.md":  "\n## " + number + "\n",
+		"../../docs/files.md": "\n| release " + number + " |",
 	} {
 		if text, err := os.ReadFile(path); err != nil || !strings.Contains(string(text), want) {
 			t.Errorf("%s lacks %q (%v)", path, want, err)

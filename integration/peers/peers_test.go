@@ -52,7 +52,7 @@ type system interface {
 	overlayPort() int
 }
 
-// BenchmarkPeers prints the table of docs/scale.md. A side that fails keeps the figures that it has.
+// BenchmarkPeers prints the table of docs/benchmarks.md. A side that fails keeps the figures that it has.
 func BenchmarkPeers(b *testing.B) {
 	if !*enabled {
 		b.Skip("needs dockerd and nomad: make peers runs it")

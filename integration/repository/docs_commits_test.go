@@ -16,13 +16,15 @@ func TestCommitsOfReleasesAndFormatsAreInTheHistory(t *testing.T) {
 	if shallow, _ := exec.Command("git", "rev-parse", "--is-shallow-repository").Output(); string(shallow) != "false\n" {
 		t.Skip("needs the whole history of the repository")
 	}
-	page, err := os.ReadFile("docs/reference.md")
+	page, err := os.ReadFile("docs/files.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 
+	_, table, _ := strings.Cut(string(page), "\n## Releases and their commits\n")
+
 	// The first two rows are the heading and its rule.
-	rows := regexp.MustCompile(`(?m)^\|([^|]+)\|([^|]+)\|`).FindAllStringSubmatch(string(page), -1)
+	rows := regexp.MustCompile(`(?m)^\|([^|]+)\|([^|]+)\|`).FindAllStringSubmatch(table, -1)
 	if len(rows) < 10 {
 		t.Fatalf("the table has only %d rows", len(rows))
 	}
@@ -32,7 +34,7 @@ func TestCommitsOfReleasesAndFormatsAreInTheHistory(t *testing.T) {
 			continue // the present release
 		}
 		if err := tiertest.Run(".", "git", "merge-base", "--is-ancestor", commit, "HEAD"); err != nil {
-			t.Errorf("docs/reference.md gives %q for %s, which is not in the history: %v", commit, what, err)
+			t.Errorf("docs/files.md gives %q for %s, which is not in the history: %v", commit, what, err)
 		}
 	}
 }

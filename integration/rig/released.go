@@ -12,7 +12,7 @@ import (
 // Release is the commit of an earlier release.
 type Release string
 
-// docs/reference.md has the numbers of these commits.
+// docs/files.md has the numbers of these commits.
 const (
 	// LastRelease is 0.5, the release before this one. Tests of mixed releases use it.
 	LastRelease Release = "d2ffad4"
