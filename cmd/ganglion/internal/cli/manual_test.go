@@ -103,7 +103,7 @@ func (r *reader) prepare(t *testing.T, m *virtual.Mesh) {
 		expect(t, m, 0, "", restictest.Password, "secret set restic-password")
 		expect(t, m, 0, "", "a key", "secret set s3-key")
 	}
-	if r.page == "guide.md" || r.page == "compose.md" {
+	if r.page == "README.md" || r.page == "guide.md" || r.page == "compose.md" {
 		for name, port := range map[string]string{"nginx": "80/tcp", "postgres:17": "5432/tcp"} {
 			config := image.Config{ExposedPorts: map[string]struct{}{port: {}}}
 			pushed(t, m, savedImage(t, native(config), "bin/sleep"), name, "")
@@ -126,6 +126,8 @@ func (r *reader) follow(block string) string {
 	case name != nil:
 		r.save(name[1], body)
 		return block
+	case strings.HasPrefix(block, "```console dev\n"):
+		return block // TestReadmeOnOneMachine types these against real agents
 	case language == "console":
 		for line := range strings.Lines(body) {
 			if command, ok := strings.CutPrefix(strings.TrimSpace(line), "$ "); ok {
