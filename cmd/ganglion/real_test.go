@@ -91,6 +91,7 @@ func TestDemo(t *testing.T) {
 			if bytes.Index(out, []byte("a NATS subscriber got")) > bytes.Index(out, []byte("web finds store")) {
 				t.Errorf("the reflex and its event do not come first:\n%s", out)
 			}
+			checkReadmeQuotesDemo(t, string(out))
 			if bytes.Contains(out, []byte("\x1b[")) {
 				t.Error("colour where there is no terminal")
 			}
