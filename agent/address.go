@@ -88,7 +88,7 @@ func (w *addressWatch) isOnLastUsedInterface(interfaces []hostaddr.Interface, ip
 type advertisedAddressUpdater struct {
 	self     *mesh.Self
 	cfg      *Config
-	notes    *mesh.HostWarnings
+	warnings *mesh.HostWarnings
 	reflexes *reflexer.Runtime
 	log      *slog.Logger
 
@@ -170,11 +170,11 @@ func (u *advertisedAddressUpdater) run(ctx context.Context) error {
 func (u *advertisedAddressUpdater) updateMissingIPWarning(w *addressWatch) {
 	switch {
 	case !w.gone:
-		u.notes.Set(health.HostNetwork, "address", "")
+		u.warnings.Set(health.HostNetwork, "address", "")
 	case w.mayChange:
-		u.notes.Set(health.HostNetwork, "address", "its address "+w.ip.String()+" is gone and it has no other; connect it to a network")
+		u.warnings.Set(health.HostNetwork, "address", "its address "+w.ip.String()+" is gone and it has no other; connect it to a network")
 	default:
-		u.notes.Set(health.HostNetwork, "address", "advertise or bind is "+w.ip.String()+", which this host no longer has; set advertise to another address or remove it, then restart the agent")
+		u.warnings.Set(health.HostNetwork, "address", "advertise or bind is "+w.ip.String()+", which this host no longer has; set advertise to another address or remove it, then restart the agent")
 	}
 }
 

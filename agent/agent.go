@@ -43,7 +43,7 @@ type Agent struct {
 	store           *store
 	driver          hostDriver
 	local           net.Listener
-	monitor         *metricsServer    // serves metrics and health; nil if the setting http is off
+	metricsServer   *metricsServer    // serves metrics and health; nil if the setting http is off
 	storedAdmission *admittedIdentity // the identity that New found on disk; nil if there was none
 	clone           *clonedHost       // set if another machine uses the identity on this host's disk
 
@@ -101,8 +101,8 @@ func New(cfg Config) (_ *Agent, err error) {
 		opened.add(a.driver.close)
 		err = a.openHTTP()
 	}
-	if a.monitor != nil {
-		opened.add(a.monitor.listener.Close)
+	if a.metricsServer != nil {
+		opened.add(a.metricsServer.listener.Close)
 	}
 	if err == nil {
 		a.local, err = openLocalAPIListener(&a.cfg)
@@ -135,9 +135,9 @@ func (a *Agent) Run(ctx context.Context) error {
 		{"removed data", a.deleteExpiredCopyData},
 		{"mesh", a.runMember},
 	}
-	if a.monitor != nil {
+	if a.metricsServer != nil {
 		// Add the HTTP port last, so that it stops first and no metrics scrape sees a half-stopped agent.
-		parts = append(parts, service{"http port", a.monitor.run})
+		parts = append(parts, service{"http port", a.metricsServer.run})
 	}
 
 	err := runServices(ctx, a.cfg.Logger, parts)
@@ -171,7 +171,7 @@ func (a *Agent) runMember(ctx context.Context) error {
 		return err
 	}
 	a.meshName = adm.id.Credentials().MeshName
-	m, err := newMember(&a.cfg, adm, a.store, a.driver, a.monitor)
+	m, err := newMember(&a.cfg, adm, a.store, a.driver, a.metricsServer)
 	if adm.done != nil {
 		adm.done <- err
 	}

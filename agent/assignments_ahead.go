@@ -32,9 +32,9 @@ func (w *assignmentWatch) warnWhileAheadOfLeader(ctx context.Context, watchFaile
 			watchFailed.Store(true)
 		case assigned.Index > 0 && areAssignmentsOlder(assigned, stored): // index 0 means that the host is not on the mesh's roster
 			watchFailed.Store(true)
-			w.notes.Set(health.HostFault, "assignments", aheadNote)
+			w.warnings.Set(health.HostFault, "assignments", aheadNote)
 		default:
-			w.notes.Set(health.HostFault, "assignments", "")
+			w.warnings.Set(health.HostFault, "assignments", "")
 		}
 	}
 }

@@ -26,17 +26,17 @@ const confirmTimeout = 5 * time.Second
 // assignmentWatch fetches this host's assignments, and writes them to disk before they are applied. It never goes back to
 // older assignments (S3 in docs/promises.md).
 type assignmentWatch struct {
-	self        *mesh.Self
-	pool        *gossip.Pool
-	waits       *mesh.AssignmentWatcher
-	raft        *mesh.LocalRaftServer
-	router      *mesh.Router
-	cfg         *Config
-	assignments *assignmentStore
-	leader      *leader.Leader
-	copies      *copies.Manager
-	notes       *mesh.HostWarnings
-	log         *slog.Logger
+	self              *mesh.Self
+	pool              *gossip.Pool
+	assignmentWatcher *mesh.AssignmentWatcher
+	raft              *mesh.LocalRaftServer
+	router            *mesh.Router
+	cfg               *Config
+	assignments       *assignmentStore
+	leader            *leader.Leader
+	copies            *copies.Manager
+	warnings          *mesh.HostWarnings
+	log               *slog.Logger
 
 	apply     func(now, before topology.HostAssignments) // carries out new assignments
 	onConfirm func()                                     // called whenever the mesh has confirmed the current assignments
@@ -152,7 +152,7 @@ func (w *assignmentWatch) awaitNewer(ctx context.Context) (topology.HostAssignme
 		}
 	}
 	assigned := w.assignments.Current()
-	return w.waits.Await(ctx, n, mesh.AssignmentsRequest{
+	return w.assignmentWatcher.Await(ctx, n, mesh.AssignmentsRequest{
 		Host: w.self.Name, HostID: w.self.ID(), After: mesh.AssignmentsVersion{Era: assigned.Era, Index: assigned.Index}, Wait: mesh.AssignmentsWait,
 	})
 }

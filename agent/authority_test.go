@@ -438,7 +438,7 @@ func TestRemovedHostIsTurnedAwayAndCanLeave(t *testing.T) {
 	if api.CodeOf(err) != api.CodeRemoved {
 		t.Errorf("a removed host reads: %v", err)
 	}
-	if conn, err := h2.agent.member.Load().links.Dial(t.Context(), h1.addr(), trust.ALPNRaft); err == nil {
+	if conn, err := h2.agent.member.Load().connections.Dial(t.Context(), h1.addr(), trust.ALPNRaft); err == nil {
 		conn.SetDeadline(time.Now().Add(5 * time.Second))
 		if _, err := conn.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
 			t.Errorf("a removed host's raft connection stays open: %v", err)

@@ -26,15 +26,15 @@ var errRenamed = errors.New("the host has another identity")
 // nothing until a user resolves the conflict.
 type clonedHost struct {
 	duplicate.IdentityConflict
-	agent   *Agent
-	id      *trust.Identity
-	links   *mesh.HostConnections
-	runID   string
-	mu      sync.Mutex // held while the host gets a new identity or leaves
-	ended   bool       // whether stopWithError has been called; guarded by mu
-	exitErr chan error // cap 1: receives the error that run returns
-	keyName string     // host name for which the join key below was generated; mu guards both
-	key     enrolment.HostKeyAndCSR
+	agent       *Agent
+	id          *trust.Identity
+	connections *mesh.HostConnections
+	runID       string
+	mu          sync.Mutex // held while the host gets a new identity or leaves
+	ended       bool       // whether stopWithError has been called; guarded by mu
+	exitErr     chan error // cap 1: receives the error that run returns
+	keyName     string     // host name for which the join key below was generated; mu guards both
+	key         enrolment.HostKeyAndCSR
 }
 
 // loadCloneRecord returns the clone state if this host has recorded that another machine uses id, and nil otherwise.
@@ -43,7 +43,7 @@ func (a *Agent) loadCloneRecord(id *trust.Identity) (*clonedHost, error) {
 	if err := durable.ReadOrQuarantine(a.store.path(fileDuplicate), fileFormat, &d, a.cfg.Logger, "the host looks again for another machine with its identity"); err != nil || d.HostID != id.Credentials().HostID {
 		return nil, err
 	}
-	return &clonedHost{IdentityConflict: d, agent: a, id: id, links: mesh.NewHostConnections(id, a.cfg.network()), runID: mesh.NewID(), exitErr: make(chan error, 1)}, nil
+	return &clonedHost{IdentityConflict: d, agent: a, id: id, connections: mesh.NewHostConnections(id, a.cfg.network()), runID: mesh.NewID(), exitErr: make(chan error, 1)}, nil
 }
 
 // handleRequest handles the API requests that need a mesh member. On a cloned host it serves only the request to leave, and
@@ -74,7 +74,7 @@ func (c *clonedHost) conflictError() error {
 // announceUntilResolved periodically announces this clone to the original machine that has the same identity, until ctx ends or the identity
 // changes.
 func (c *clonedHost) announceUntilResolved(ctx context.Context) error {
-	defer c.links.Close()
+	defer c.connections.Close()
 	c.agent.cfg.Logger.Warn(c.Explain(c.id))
 	for {
 		c.findOriginalMachine(ctx)
@@ -90,7 +90,7 @@ func (c *clonedHost) announceUntilResolved(ctx context.Context) error {
 
 // findOriginalMachine returns the address of another machine that uses the identity, or "" if none answers.
 func (c *clonedHost) findOriginalMachine(ctx context.Context) string {
-	return duplicate.FindIdentityOwner(ctx, c.links, c.runID, c.id.Peer().Host, c.IdentityConflict, false)
+	return duplicate.FindIdentityOwner(ctx, c.connections, c.runID, c.id.Peer().Host, c.IdentityConflict, false)
 }
 
 // join resolves the identity conflict of a cloned machine. If the request has a new host name, the machine enrols with a new
@@ -153,7 +153,7 @@ func (c *clonedHost) enrolAs(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	duplicate.FindIdentityOwner(ctx, c.links, c.runID, c.id.Peer().Host, c.IdentityConflict, true)
+	duplicate.FindIdentityOwner(ctx, c.connections, c.runID, c.id.Peer().Host, c.IdentityConflict, true)
 
 	// Save the new identity last. A crash in between then leaves a host without a mesh, and never the old host's state under
 	// the new identity.
@@ -198,7 +198,7 @@ func (c *clonedHost) createJoinToken(ctx context.Context) (string, error) {
 	err := error(api.Errorf(api.CodeNoLeader, "join: no other host of the mesh is known; run ganglion leave, then ganglion join SEED --token T"))
 	for _, addr := range c.Peers {
 		var t api.Token
-		if err = c.links.Client(addr).Post(ctx, "/v1/tokens", nil, api.TokenRequest{Role: trust.RoleAgent}, &t); err == nil {
+		if err = c.connections.Client(addr).Post(ctx, "/v1/tokens", nil, api.TokenRequest{Role: trust.RoleAgent}, &t); err == nil {
 			return t.Token, nil
 		}
 	}

@@ -56,7 +56,7 @@ type Config struct {
 	DNS       string   // whether service addresses get DNS names: auto or off
 	Firewall  string   // whether the agent opens the host's firewalls for the networks of copies: auto or off
 	HostRoot  string   // the directory below which /etc/hosts is written; default /
-	AllowRun  bool     // whether hooks and user-defined sensors may run commands on this host
+	AllowRun  bool     // whether hooks and user-defined senses may run commands on this host
 	// AwaitOperator makes a host without a mesh wait for init or join, in spite of Init and Seeds. Set it for the agent that
 	// follows one whose Run has returned ErrLeft.
 	AwaitOperator bool
@@ -154,7 +154,7 @@ type Seams struct {
 	ClockError time.Duration
 	// Fault is called before a part of the agent works on an input. A test panics in it.
 	Fault func(part string, input any)
-	// Sample fakes the measurements that live programs take as input: app metrics, CPU, memory and sensor readings.
+	// Sample fakes the measurements that live programs take as input: app metrics, CPU, memory and senses.
 	Sample func(api.SampleRequest) api.Samples
 	// Inspect fakes the answers about the users, programs and directories of the host.
 	Inspect func(api.InspectRequest) api.Inspection

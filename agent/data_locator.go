@@ -15,9 +15,9 @@ import (
 
 // dataLocator finds the hosts that have the data of copies.
 type dataLocator struct {
-	self  *mesh.Self
-	pool  *gossip.Pool
-	links *mesh.HostConnections
+	self        *mesh.Self
+	pool        *gossip.Pool
+	connections *mesh.HostConnections
 }
 
 // transferEndpoint returns the client and URL that fetch a transfer from another host.
@@ -34,7 +34,7 @@ func (l *dataLocator) mirrorSyncEndpoint(o topology.MirrorOrder) (*http.Client, 
 func (l *dataLocator) bulkTransferEndpoint(host, path string) (*http.Client, string, error) {
 	for _, h := range l.pool.Members() {
 		if addr := h.Tags[mesh.TagMesh]; h.Name == host && h.Status == gossip.StatusAlive && addr != "" {
-			return &http.Client{Transport: l.links.BulkTransportFor(h)}, "https://" + addr + path, nil
+			return &http.Client{Transport: l.connections.BulkTransportFor(h)}, "https://" + addr + path, nil
 		}
 	}
 	return nil, "", fmt.Errorf("host %s does not answer", host)
@@ -45,7 +45,7 @@ func (l *dataLocator) locateData(ctx context.Context, app string) (list []topolo
 	ctx, cancel := context.WithTimeout(ctx, mesh.LeaderTimeout)
 	defer cancel()
 	var st topology.AppStatus
-	err = l.links.Client(l.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {app}}, &st)
+	err = l.connections.Client(l.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {app}}, &st)
 	if err != nil && api.CodeOf(err) == api.CodeNotFound {
 		return nil, false, nil
 	}

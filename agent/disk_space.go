@@ -34,11 +34,11 @@ func (m *meshMember) diskStateChanged(c room.DiskStateChange) {
 	m.cordon.SetDiskError(c.Why) // cordon first, because recording an event blocks on a hung disk
 	subject := events.HostSubject(m.self.Name)
 	if c.Why != "" {
-		m.notes.Set(health.HostDisk, diskNote, describeDiskFault(c.Why, m.store.dir)+"; until then it gets no new copies")
+		m.warnings.Set(health.HostDisk, diskNote, describeDiskFault(c.Why, m.store.dir)+"; until then it gets no new copies")
 		m.events.emit(events.New(subject, events.HostDiskBlocked{Reason: c.Why, FreeBytes: c.Free}))
 		return
 	}
-	m.notes.Set(health.HostDisk, diskNote, "")
+	m.warnings.Set(health.HostDisk, diskNote, "")
 	m.events.emit(events.New(subject, events.HostDiskRecovered{AfterMS: c.After.Milliseconds()}))
 	if err := m.copies.SaveLocallyStoppedCopies(); err != nil {
 		m.log.Warn("save local state after the disk recovered", "error", err)

@@ -85,7 +85,7 @@ func TestCloneGetsOnlyOneNewIdentity(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := &Agent{cfg: Config{Name: "h1", Logger: slog.New(slog.DiscardHandler)}}
-	c := &clonedHost{agent: a, id: id, links: mesh.NewHostConnections(id, mesh.TCP{}), exitErr: make(chan error, 1)}
+	c := &clonedHost{agent: a, id: id, connections: mesh.NewHostConnections(id, mesh.TCP{}), exitErr: make(chan error, 1)}
 	if err := c.stopWithError(errRenamed); err != nil {
 		t.Fatal(err)
 	}

@@ -26,7 +26,7 @@ func enrol(ctx context.Context, cfg *Config, key enrolment.HostKeyAndCSR, seeds 
 // address, the server may switch to another one through addressUpdater.
 func (m *meshMember) newJoinPort(addressUpdater *advertisedAddressUpdater) *enrolment.JoinServer {
 	return enrolment.NewJoinServer(enrolment.JoinServerConfig{
-		Listener: m.mux.Listener(trust.ALPNJoin), Self: m.self, Links: m.links, Raft: m.raft, GossipPort: m.ports.Gossip, Logger: m.log,
+		Listener: m.mux.Listener(trust.ALPNJoin), Self: m.self, Links: m.connections, Raft: m.raft, GossipPort: m.ports.Gossip, Logger: m.log,
 		AddressMayChange: m.cfg.addressMayChange,
 		SwitchAddress: func(ctx context.Context, addr netip.Addr, network netip.Prefix) error {
 			if err := m.store.save(fileNetwork, network); err != nil {

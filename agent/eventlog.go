@@ -11,9 +11,9 @@ import (
 // eventLog records the events of this host. It logs a failed write, and reports a full disk to the disk watch. It is
 // safe for concurrent use.
 type eventLog struct {
-	recorder  *events.Recorder
-	diskWatch *room.DiskMonitor
-	log       *slog.Logger
+	recorder    *events.Recorder
+	diskMonitor *room.DiskMonitor
+	log         *slog.Logger
 }
 
 // emit records one event.
@@ -35,7 +35,7 @@ func (l *eventLog) Append(d events.Draft) (events.Event, error) {
 // logRecordError logs why the event d could not be recorded. It does nothing if err is nil.
 func (l *eventLog) logRecordError(d events.Draft, err error) {
 	if durable.WriteFailureReason(err) != "" { // no warning here: diskStateChanged reports once that the disk refuses writes
-		l.diskWatch.ReportWriteError(err)
+		l.diskMonitor.ReportWriteError(err)
 		l.log.Debug("record event", "type", d.Type, "subject", d.Subject, "error", err)
 	} else if err != nil {
 		l.log.Warn("record event", "type", d.Type, "subject", d.Subject, "error", err)

@@ -204,7 +204,7 @@ func TestExecIsForUsers(t *testing.T) {
 				t.Fatal(err)
 			}
 			req.Header.Set(api.HeaderCaller, tc.caller)
-			resp, err := s.links.HTTP.RoundTrip(req)
+			resp, err := s.connections.HTTP.RoundTrip(req)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -22,7 +22,7 @@ type hostInfo struct {
 	driver       hostDriver
 	decommission *leaving.Manager
 	guard        *duplicate.CloneDetector
-	diskWatch    *room.DiskMonitor
+	diskMonitor  *room.DiskMonitor
 	nats         *natsserver.Manager
 	router       *mesh.Router
 }
@@ -47,7 +47,7 @@ func (h *hostInfo) NoteDuplicate(cloneAddr string, resolved bool) {
 func (h *hostInfo) GivesWay() bool { return h.guard.GivesWay() }
 
 func (h *hostInfo) NoLeader() error {
-	if why := h.diskWatch.WhyUnwritable(); why != "" {
+	if why := h.diskMonitor.WhyUnwritable(); why != "" {
 		return api.Errorf(api.CodeNoLeader, "find leader of mesh %s: none was elected within %s; on this host: %s. Nothing was changed; ganglion status, stop, start and logs work with --local",
 			h.self.MeshName(), mesh.LeaderTimeout, describeDiskFault(why, h.store.dir))
 	}

@@ -31,8 +31,8 @@ const housekeepingEvery = 30 * time.Second
 type housekeeper struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
-	links       *mesh.HostConnections
-	notes       *mesh.HostWarnings
+	connections *mesh.HostConnections
+	warnings    *mesh.HostWarnings
 	assignments *assignmentStore
 	copies      *copies.Manager
 	data        *data.Manager
@@ -52,7 +52,7 @@ func (h *housekeeper) run(ctx context.Context) error {
 			}
 		}
 		h.guard.ExpireCloneWarning()
-		h.notes.Set(health.HostCertificate, "certificate", caExpiryWarning(h.self.Identity, h.self.Identity.ExpiryCheckTime()))
+		h.warnings.Set(health.HostCertificate, "certificate", caExpiryWarning(h.self.Identity, h.self.Identity.ExpiryCheckTime()))
 		h.purgeDeletedApps(ctx)
 	}
 	return nil
@@ -125,7 +125,7 @@ func (h *housekeeper) fetchAppCreationIndex(ctx context.Context, app string) uin
 	ctx, cancel := context.WithTimeout(ctx, mesh.LeaderTimeout)
 	defer cancel()
 	var st topology.AppStatus
-	err := h.links.Client(h.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {app}}, &st)
+	err := h.connections.Client(h.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {app}}, &st)
 	if err != nil && api.CodeOf(err) == api.CodeNotFound {
 		return math.MaxUint64
 	}

@@ -17,7 +17,7 @@ func (m *meshMember) newIngress(directory *services.ServiceDirectory) *ingress.M
 		Services: directory, Secrets: m.secrets.cache, Traffic: m.cfg.Seams.Traffic, Routes: m.cfg.Seams.Routes, Logger: m.log,
 		Rerouted: func() { wakeup.Send(m.failing.Changed) },
 		Reported: func(fault string) {
-			m.notes.Set(health.HostIngress, "ingress", fault)
+			m.warnings.Set(health.HostIngress, "ingress", fault)
 			m.decommission.Wake()
 			wakeup.Send(m.reportNow)
 		},

@@ -18,7 +18,7 @@ func newKeyManager(m *meshMember, onHostRemoved func(topology.HostAssignments) e
 		seeds[i] = hostaddr.WithPort(seed, DefaultPorts().Mesh)
 	}
 	return keys.New(keys.Config{
-		Mesh: m.membership(), Assignments: m.assignments, Notes: m.notes, Ring: m.ring, Invite: m.invite,
+		Mesh: m.membership(), Assignments: m.assignments, Notes: m.warnings, Ring: m.ring, Invite: m.invite,
 		Dir: m.store.path(dirIdentity), Seeds: seeds, Life: m.cfg.Seams.certificateLifetime(), Now: m.cfg.Seams.now(),
 		Leading: m.leader.Leading, Farewell: onHostRemoved, Changed: func() { wakeup.Send(m.reportNow) },
 		Emit: m.events.emit, Logger: m.log,

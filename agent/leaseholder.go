@@ -23,13 +23,13 @@ const lastRenewalTimeout = time.Second
 // leaseHolder renews this host's leases of singletons and addresses, and passes each new deadline to the copy manager or
 // the address keeper. If a renewal fails, those parts and the kernel enforce the deadline.
 type leaseHolder struct {
-	self     *mesh.Self
-	links    *mesh.HostConnections
-	router   *mesh.Router
-	leader   *leader.Leader
-	reflexes *reflexer.Runtime
-	copies   *copies.Manager
-	log      *slog.Logger
+	self        *mesh.Self
+	connections *mesh.HostConnections
+	router      *mesh.Router
+	leader      *leader.Leader
+	reflexes    *reflexer.Runtime
+	copies      *copies.Manager
+	log         *slog.Logger
 
 	changed chan struct{} // signalled when this host's leases may have changed; capacity 1
 
@@ -160,7 +160,7 @@ func (h *leaseHolder) requestRenewal(ctx context.Context, req api.LeaseRequest) 
 		var out api.LeaseResponse
 		// Each attempt gets a third of the time left, so that a hung leader leaves time for another voter.
 		attemptCtx, cancel := context.WithTimeout(ctx, time.Until(deadline)/3)
-		err = h.links.Client(addr).Post(attemptCtx, "/v1/lease", nil, req, &out)
+		err = h.connections.Client(addr).Post(attemptCtx, "/v1/lease", nil, req, &out)
 		cancel()
 		if err == nil {
 			return out.Leases, nil

@@ -59,72 +59,72 @@ const (
 	dirApps     = "apps"   // the directories of copies
 	dirOutput   = "output" // the output of copies
 
-	dirIngress     = "ingress"
-	dirArtifacts   = "artifacts"
-	dirUpgrade     = "upgrade"
-	dirRestic      = "restic"      // the cache of restic
-	dirMeshBackup  = "mesh-backup" // a backup of the mesh, while restic reads it
-	dirDumpImports = "loads"       // database dumps from backups, while they are imported into restored copies
-	// This directory holds the container image for restore tests of apps that have no image of their own.
-	dirRestoreTestImage = "proof-image"
+	dirIngress    = "ingress"
+	dirArtifacts  = "artifacts"
+	dirUpgrade    = "upgrade"
+	dirRestic     = "restic"      // the cache of restic
+	dirMeshBackup = "mesh-backup" // a backup of the mesh, while restic reads it
+	dirLoads      = "loads"       // database dumps from backups, while they are loaded into restored copies
+	// This directory holds the container image for proofs of apps that have no image of their own.
+	dirProofImage = "proof-image"
 )
 
 // meshMember is this host as part of one mesh. It builds the parts of the agent, wires them together, and runs them until
 // its context ends or the host leaves. No part refers back to member.
 type meshMember struct {
-	cfg      *Config
-	store    *store
-	driver   hostDriver
-	monitor  *metricsServer     // serves metrics and health; nil if the setting http is off
-	founding []topology.Command // the commands that a new mesh must still commit
-	log      *slog.Logger
+	cfg           *Config
+	store         *store
+	driver        hostDriver
+	metricsServer *metricsServer     // serves metrics and health; nil if the setting http is off
+	founding      []topology.Command // the commands that a new mesh must still commit
+	log           *slog.Logger
 
 	// This host's identity and its networking: ports, gossip, Raft and connections to other hosts.
-	self      *mesh.Self
-	ports     Ports
-	network   netip.Prefix // preferred network for the advertised address, as read from fileNetwork at startup
-	mux       *trust.Mux
-	links     *mesh.HostConnections
-	pool      *gossip.Pool
-	invite    chan netip.AddrPort // gossip addresses to join through (gossip.Config.Invitations); capacity 1
-	ring      *gossip.Keyring
-	keys      *keys.Manager // set by run
-	tags      *mesh.Tags
-	raftPort  *mesh.RaftPort
-	raft      *mesh.LocalRaftServer
-	router    *mesh.Router
-	waits     *mesh.AssignmentWatcher
-	roster    *mesh.Roster
-	prober    *mesh.PortProber
-	load      overload.Meter
-	notes     *mesh.HostWarnings
-	panics    *panics.Guard
-	reportNow chan struct{} // triggers a report to the leader; capacity 1
+	self              *mesh.Self
+	ports             Ports
+	network           netip.Prefix // preferred network for the advertised address, as read from fileNetwork at startup
+	mux               *trust.Mux
+	connections       *mesh.HostConnections
+	pool              *gossip.Pool
+	invite            chan netip.AddrPort // gossip addresses to join through (gossip.Config.Invitations); capacity 1
+	ring              *gossip.Keyring
+	keys              *keys.Manager // set by run
+	tags              *mesh.Tags
+	raftPort          *mesh.RaftPort
+	raft              *mesh.LocalRaftServer
+	router            *mesh.Router
+	assignmentWatcher *mesh.AssignmentWatcher
+	roster            *mesh.Roster
+	prober            *mesh.PortProber
+	load              overload.Meter
+	warnings          *mesh.HostWarnings
+	panics            *panics.Guard
+	reportNow         chan struct{} // triggers a report to the leader; capacity 1
 
 	// The parts that run this host's copies and manage their data and networking.
-	assignments   *assignmentStore
-	freeze        *freeze.Manager
-	cache         *packageCache
-	secrets       hostSecrets
-	boot          *rebootDetector
-	data          *data.Manager
-	mirrors       *mirrors.Manager
-	restoreTester *proofs.RestoreTester
-	loader        *loads.DumpRestorer
-	dataMeter     *data.DiskUsageMeter
-	paths         *hostpaths.Guard
-	copies        *copies.Manager
-	usage         usageMeter
-	scrapes       samples.Scrapes
-	names         *services.NamesTableCache
-	services      *services.Manager
-	ingress       *ingress.Manager
-	trials        *trials.RolloutRequestCounter
-	failing       *failing.ErrorRateMonitor
-	leaseHolder   *leaseHolder
-	decommission  *leaving.Manager
-	maintainer    *maintenance.Runner
-	cloneGuard    *duplicate.CloneDetector
+	assignments    *assignmentStore
+	freeze         *freeze.Manager
+	cache          *packageCache
+	secrets        hostSecrets
+	boot           *rebootDetector
+	data           *data.Manager
+	mirrors        *mirrors.Manager
+	prover         *proofs.Prover
+	dumpLoader     *loads.Loader
+	diskUsageMeter *data.DiskUsageMeter
+	paths          *hostpaths.Guard
+	copies         *copies.Manager
+	usage          usageMeter
+	scrapes        samples.Scrapes
+	names          *services.NamesTableCache
+	services       *services.Manager
+	ingress        *ingress.Manager
+	trials         *trials.RolloutRequestCounter
+	failing        *failing.ErrorRateMonitor
+	leaseHolder    *leaseHolder
+	decommission   *leaving.Manager
+	maintenance    *maintenance.Runner
+	cloneDetector  *duplicate.CloneDetector
 
 	cordon        *cordon.Manager
 	yieldsAddress atomic.Bool   // whether the leader asks this host to give up the ingress's address; see api.ReportAck
@@ -149,15 +149,15 @@ type meshMember struct {
 // nothing stays open.
 func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, monitor *metricsServer) (m *meshMember, err error) {
 	m = &meshMember{
-		cfg: cfg, store: st, driver: driver, monitor: monitor, founding: adm.founding, reportNow: make(chan struct{}, 1),
+		cfg: cfg, store: st, driver: driver, metricsServer: monitor, founding: adm.founding, reportNow: make(chan struct{}, 1),
 		self: &mesh.Self{Name: cfg.Name, Identity: adm.id, Life: mesh.NewID(), Clock: cfg.bootClock()},
 		log:  cfg.Logger.With(slog.String("mesh", adm.id.Credentials().MeshName)),
 	}
 
 	boot, _ := m.self.Clock()
 	m.boot = newRebootDetector(st, boot)
-	m.notes = mesh.NewHostWarnings(m.log, m.reportNow)
-	m.panics = &panics.Guard{Logger: m.log, Note: func(part, text string) { m.notes.Set(health.HostFault, part, text) }, Inject: cfg.Seams.Fault}
+	m.warnings = mesh.NewHostWarnings(m.log, m.reportNow)
+	m.panics = &panics.Guard{Logger: m.log, Note: func(part, text string) { m.warnings.Set(health.HostFault, part, text) }, Inject: cfg.Seams.Fault}
 	m.assignments = &assignmentStore{self: m.self, store: m.store, log: m.log}
 	m.cordon, m.yieldChanged = m.newCordonManager(), make(chan struct{}, 1)
 
@@ -167,7 +167,7 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 			opened.close()
 		}
 	}()
-	m.events = &eventLog{log: m.log, diskWatch: m.newDiskSpaceMonitor()}
+	m.events = &eventLog{log: m.log, diskMonitor: m.newDiskSpaceMonitor()}
 	m.events.recorder, err = events.OpenRecorder(events.RecorderConfig{Dir: st.path(dirEvents), Host: cfg.Name, Logger: m.log})
 	if err != nil {
 		return nil, err
@@ -192,7 +192,7 @@ func newMember(cfg *Config, adm admittedIdentity, st *store, driver hostDriver, 
 	m.buildAPIServer()
 	m.publisher, err = events.NewPublisher(events.PublisherConfig{
 		Recorder: m.events.recorder, Mesh: m.self.MeshName(), Logger: m.log, Upstream: m.natsUpstream(),
-		Embedded: len(cfg.NATS) == 0, Trouble: func(note string) { m.notes.Set(health.HostEvents, "events", note) },
+		Embedded: len(cfg.NATS) == 0, Trouble: func(note string) { m.warnings.Set(health.HostEvents, "events", note) },
 	})
 	if err != nil {
 		return nil, err
@@ -217,16 +217,16 @@ func (m *meshMember) run(ctx context.Context) error {
 	}
 
 	address := &advertisedAddressUpdater{
-		self: m.self, cfg: m.cfg, notes: m.notes, reflexes: m.reflexes, log: m.log, moveTo: m.advertiseIP, network: m.network, requests: make(chan *addressSwitchRequest),
+		self: m.self, cfg: m.cfg, warnings: m.warnings, reflexes: m.reflexes, log: m.log, moveTo: m.advertiseIP, network: m.network, requests: make(chan *addressSwitchRequest),
 	}
 	joins := m.newJoinPort(address)
 
 	settings := &settingsWatch{hostBlocks: m.cfg.hostBlocks, assignments: m.assignments, reportNow: m.reportNow, log: m.log, confirmed: make(chan struct{}, 1)}
 	watch := &assignmentWatch{
-		self: m.self, pool: m.pool, waits: m.waits, raft: m.raft, router: m.router, cfg: m.cfg, assignments: m.assignments,
-		leader: m.leader, copies: m.copies, notes: m.notes, log: m.log, apply: m.applyAssignments,
+		self: m.self, pool: m.pool, assignmentWatcher: m.assignmentWatcher, raft: m.raft, router: m.router, cfg: m.cfg, assignments: m.assignments,
+		leader: m.leader, copies: m.copies, warnings: m.warnings, log: m.log, apply: m.applyAssignments,
 		onConfirm: func() {
-			m.maintainer.WakeIfMaintenanceAssigned()
+			m.maintenance.WakeIfMaintenanceAssigned()
 			wakeup.Send(settings.confirmed)
 		},
 	}
@@ -237,7 +237,7 @@ func (m *meshMember) run(ctx context.Context) error {
 		raft: m.raft, mirrors: m.mirrors,
 	}
 	reports := m.newReporter(shutdown, settings)
-	load := &overloadWatch{meter: &m.load, raft: m.raft, notes: m.notes, log: m.log}
+	load := &overloadWatch{meter: &m.load, raft: m.raft, warnings: m.warnings, log: m.log}
 
 	unlogged := m.events.recorder.Last() + 1
 	m.boot.recordBoot(m.events, m.assignments.Current())
@@ -255,8 +255,8 @@ func (m *meshMember) run(ctx context.Context) error {
 		{"copies", m.copies.Run},
 		{"data of copies", m.data.Run},
 		{"mirrors", m.mirrors.Run},
-		{"proofs of backups", m.restoreTester.Run},
-		{"loads of dumps", m.loader.Run},
+		{"proofs of backups", m.prover.Run},
+		{"loads of dumps", m.dumpLoader.Run},
 		{"mesh port", m.mux.Run},
 		{"gossip", m.pool.Run},
 		{"address", address.run},
@@ -266,7 +266,7 @@ func (m *meshMember) run(ctx context.Context) error {
 		{"vitals", m.shareVitals},
 		{"raft port", m.raftPort.Run},
 		{"raft", m.raft.Run},
-		{"reads of assignments", m.waits.Run},
+		{"reads of assignments", m.assignmentWatcher.Run},
 		{"overload", load.run},
 		{"joins", joins.Run},
 		{"keys of other hosts", func(ctx context.Context) error { return m.keys.Serve(ctx, m.mux.Listener(trust.ALPNKeys)) }},
@@ -279,7 +279,7 @@ func (m *meshMember) run(ctx context.Context) error {
 		{"requests to versions on trial", m.trials.Run},
 		{"failing requests", m.failing.Run},
 		{"decommission", m.decommission.Run},
-		{"maintenance", m.maintainer.Run},
+		{"maintenance", m.maintenance.Run},
 		{"keys", m.keys.Run},
 		{"recoveries", m.keys.WatchForQuorumRecovery},
 		{"package cache", m.cache.run},
@@ -289,19 +289,19 @@ func (m *meshMember) run(ctx context.Context) error {
 		{"notify", m.notifier.Run},
 		{"leases", m.leaseHolder.run},
 		{"housekeeping", m.housekeeper().run},
-		{"stored data", m.dataMeter.Run},
+		{"stored data", m.diskUsageMeter.Run},
 		{"host paths", m.paths.Run},
 		{"version of restic", m.watchResticVersion},
 		{"locks of restic", m.removeLocksOfKilledRestics},
-		{"identity", m.cloneGuard.Run},
+		{"identity", m.cloneDetector.Run},
 		{"leave", m.decommission.AwaitLeft},
 	}
 
 	if !m.cfg.Seams.NoWatch || m.cfg.Seams.WatchDisk {
-		parts = append(parts, service{"room on the disk", m.events.diskWatch.Run})
+		parts = append(parts, service{"room on the disk", m.events.diskMonitor.Run})
 	}
 	if m.cfg.AllowHostBlocks {
-		m.notes.Set(health.HostFault, "host blocks", m.cfg.hostBlocks.applyError)
+		m.warnings.Set(health.HostFault, "host blocks", m.cfg.hostBlocks.applyError)
 		parts = append(parts, service{"host blocks", settings.run})
 	}
 	if !m.cfg.Seams.NoNATS {
@@ -366,8 +366,8 @@ func (m *meshMember) applyAssignments(assigned, previous topology.HostAssignment
 		m.mirrors.SetAssignments(assigned)
 		m.data.SetAssignments(assigned)
 		m.copies.Set(assigned)
-		m.restoreTester.SetAssignments(assigned)
-		m.loader.SetAssignments(assigned)
+		m.prover.SetAssignments(assigned)
+		m.dumpLoader.SetAssignments(assigned)
 		m.services.Wake()
 		m.ingress.SetAssignments(assigned)
 		m.reflexes.HandleNewAssignments(assigned)

@@ -24,7 +24,7 @@ const secretTimeout = 30 * time.Second
 
 // openDataAndMirrors builds the parts that manage the data of copies and their mirrors.
 func (m *meshMember) openDataAndMirrors() (err error) {
-	locator := &dataLocator{self: m.self, pool: m.pool, links: m.links}
+	locator := &dataLocator{self: m.self, pool: m.pool, connections: m.connections}
 	cfg := m.dataConfig(locator)
 	cfg.Mirrors = mirrors.Config{
 		Mesh: m.self.MeshName(), MeshID: m.self.MeshID(), Home: locator.mirrorSyncEndpoint, Repository: m.backupRepository,
@@ -43,10 +43,10 @@ func (m *meshMember) openDataAndMirrors() (err error) {
 	return err
 }
 
-func (m *meshMember) newRestoreTester() *proofs.RestoreTester {
+func (m *meshMember) newProver() *proofs.Prover {
 	return proofs.New(proofs.Config{
 		Mesh: m.self.MeshName(), MeshID: m.self.MeshID(),
-		AppDirs: appDirs(m.store, m.driver), CopyDir: m.driver.dirs.CopyDir, ImageDir: m.store.path(dirRestoreTestImage),
+		AppDirs: appDirs(m.store, m.driver), CopyDir: m.driver.dirs.CopyDir, ImageDir: m.store.path(dirProofImage),
 		Repository: m.backupRepository, HostPath: m.paths.Bind, Hidden: m.paths.DirsToHideInMount, Logger: m.log,
 		RunScratch:     func(ctx context.Context, req copies.RestoreTest) error { return m.copies.RunRestoreTest(ctx, req) },
 		AwaitNoScratch: func(ctx context.Context, id workload.CopyID) error { return m.copies.AwaitRestoreTestStopped(ctx, id) },
@@ -58,16 +58,16 @@ func (m *meshMember) newRestoreTester() *proofs.RestoreTester {
 // lastBackupOf returns the state of a copy's backups, as the leader knows it.
 func (m *meshMember) lastBackupOf(ctx context.Context, key topology.CopyKey) (topology.BackupStatus, error) {
 	var app topology.AppStatus
-	err := m.links.Client(m.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {key.App}}, &app)
+	err := m.connections.Client(m.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {key.App}}, &app)
 	if b := health.DataOf(app, key.String()).Backup; b != nil {
 		return *b, err
 	}
 	return topology.BackupStatus{}, err
 }
 
-func (m *meshMember) newDumpLoader() *loads.DumpRestorer {
+func (m *meshMember) newDumpLoader() *loads.Loader {
 	return loads.New(loads.Config{
-		Dir: m.store.path(dirDumpImports), Repository: m.backupRepository, Report: m.reportRestoreResult, Logger: m.log,
+		Dir: m.store.path(dirLoads), Repository: m.backupRepository, Report: m.reportRestoreResult, Logger: m.log,
 		Load: func(ctx context.Context, id workload.CopyID, dir string) error {
 			return m.copies.ImportBackupDump(ctx, id, dir)
 		},
@@ -76,7 +76,7 @@ func (m *meshMember) newDumpLoader() *loads.DumpRestorer {
 
 // reportRestoreResult sends the leader the result of verifying a backup or of loading a dump.
 func (m *meshMember) reportRestoreResult(ctx context.Context, id uint64, result topology.ProofResult) error {
-	return m.links.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name, Result: &result}, nil)
+	return m.connections.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name, Result: &result}, nil)
 }
 
 // backupRepository returns the restic repository of a backup target, once this host has the target's secrets. It serves the

@@ -19,7 +19,7 @@ import (
 // programs'.
 func TestRemovedHostGetsNothingOnOpenConnections(t *testing.T) {
 	hosts := startStar(t, 2) // only the first host votes and runs a NATS server
-	own, links := hosts[1].agent.member.Load(), hosts[1].agent.member.Load().links
+	own, links := hosts[1].agent.member.Load(), hosts[1].agent.member.Load().connections
 	var conn net.Conn
 	var from *bufio.Reader
 	ask := func(text string) (answer string, err error) {

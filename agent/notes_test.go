@@ -29,7 +29,7 @@ func TestHostNotes(t *testing.T) {
 			})
 		}
 	}
-	notes := h.agent.member.Load().notes
+	notes := h.agent.member.Load().warnings
 	notes.Set(health.HostDisk, "disk", "the disk is full")
 	notes.Set(health.HostClock, "clock", "the clock stands still")
 	shows("the clock stands still; the disk is full")

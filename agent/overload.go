@@ -17,10 +17,10 @@ const overloadNote = "its agent lacks CPU time, so it reports and probes less of
 // overloadWatch runs the overload meter. When the slowdown factor changes, it notifies the parts of the agent that do not
 // read the factor themselves.
 type overloadWatch struct {
-	meter *overload.Meter
-	raft  *mesh.LocalRaftServer
-	notes *mesh.HostWarnings
-	log   *slog.Logger
+	meter    *overload.Meter
+	raft     *mesh.LocalRaftServer
+	warnings *mesh.HostWarnings
+	log      *slog.Logger
 }
 
 func (w *overloadWatch) run(ctx context.Context) error {
@@ -33,7 +33,7 @@ func (w *overloadWatch) run(ctx context.Context) error {
 		if slowdown > 1 {
 			note = overloadNote
 		}
-		w.notes.Set(health.HostOverloaded, "overload", note)
+		w.warnings.Set(health.HostOverloaded, "overload", note)
 	})
 	return nil
 }

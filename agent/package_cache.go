@@ -30,12 +30,12 @@ import (
 type packageCache struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
-	links       *mesh.HostConnections
+	connections *mesh.HostConnections
 	raft        *mesh.LocalRaftServer
 	cfg         *Config
 	store       *store
 	assignments *assignmentStore
-	notes       *mesh.HostWarnings
+	warnings    *mesh.HostWarnings
 	log         *slog.Logger
 	runsImages  bool
 
@@ -73,7 +73,7 @@ func (pc *packageCache) packagesOfEarlierVersions(ctx context.Context) ([]packag
 	ctx, cancel := context.WithTimeout(ctx, mesh.LeaderTimeout)
 	defer cancel()
 	var list []topology.RollbackOnlyPackage
-	if err := pc.links.Client(pc.self.Addr()).Get(ctx, "/v1/artifacts/earlier", nil, &list); err != nil {
+	if err := pc.connections.Client(pc.self.Addr()).Get(ctx, "/v1/artifacts/earlier", nil, &list); err != nil {
 		return nil, err
 	}
 	out := make([]packages.OldVersionPackage, len(list))
@@ -88,7 +88,7 @@ func (pc *packageCache) setDiskShortageWarning(short bool) {
 	if short {
 		text = "no space for a package below " + pc.store.path(dirArtifacts) + ", and removing earlier versions does not make enough: free some room or enlarge the disk"
 	}
-	pc.notes.Set(health.HostFault, "packages", text)
+	pc.warnings.Set(health.HostFault, "packages", text)
 }
 
 // updateWantedPackages gives the package manager the list of packages that this host needs now. It runs before the copies
@@ -278,7 +278,7 @@ func (pc *packageCache) packageSources(preferredHost string) []artifact.Source {
 		if h.Status != gossip.StatusAlive || h.Name == pc.self.Name || h.Tags[mesh.TagMesh] == "" {
 			continue
 		}
-		src := &meshPackageSource{name: h.Name, client: api.New("https://"+h.Tags[mesh.TagMesh], pc.links.BulkTransportFor(h), h.Tags[mesh.TagMesh])}
+		src := &meshPackageSource{name: h.Name, client: api.New("https://"+h.Tags[mesh.TagMesh], pc.connections.BulkTransportFor(h), h.Tags[mesh.TagMesh])}
 		switch {
 		case pc.self.Worker() && h.Tags[mesh.TagRaftID] == "": // only a Raft server knows which packages a worker may read
 		case h.Name == preferredHost:

@@ -37,7 +37,7 @@ func TestPermit(t *testing.T) {
 	m := h.agent.member.Load()
 	ask := func(key, op, app string) (permit api.Permit, err error) {
 		req := api.PermitRequest{Action: api.ActRequest{Host: "h1", Op: op, App: app, Rule: "r", Why: "test"}, Boot: "boot", Key: key, Alive: 1}
-		err = m.links.Client(h.addr()).Post(t.Context(), "/v1/permit", nil, req, &permit)
+		err = m.connections.Client(h.addr()).Post(t.Context(), "/v1/permit", nil, req, &permit)
 		return permit, err
 	}
 	if _, err := ask("1", "evict", "none"); api.CodeOf(err) != api.CodeRejected || len(m.raft.Node().State().ActionBudgetGrants()) != 0 {

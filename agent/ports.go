@@ -49,8 +49,8 @@ func (m *meshMember) openPorts(opened *closers) error {
 	if err != nil {
 		return err
 	}
-	m.self.Port, m.links = m.ports.Mesh, mesh.NewHostConnections(m.self.Identity, m.cfg.meshDialer(m.ports.Mesh))
-	m.links.Slowdown = m.load.SlowdownFactor
+	m.self.Port, m.connections = m.ports.Mesh, mesh.NewHostConnections(m.self.Identity, m.cfg.meshDialer(m.ports.Mesh))
+	m.connections.Slowdown = m.load.SlowdownFactor
 
 	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(topology.Level)}
 	tags[mesh.TagArch] = m.cfg.Seams.arch()
@@ -60,8 +60,8 @@ func (m *meshMember) openPorts(opened *closers) error {
 	if m.self.Worker() {
 		tags[mesh.TagWorker] = "1"
 	}
-	if m.monitor != nil {
-		tags[mesh.TagHTTP] = m.monitor.listener.Addr().String()
+	if m.metricsServer != nil {
+		tags[mesh.TagHTTP] = m.metricsServer.listener.Addr().String()
 	}
 	m.tags = mesh.NewTags(tags)
 

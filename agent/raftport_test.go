@@ -47,7 +47,7 @@ func onlyServersSpeakRaft(t *testing.T, hosts []*host) {
 		{"a former server", trust.ALPNRaftProved, unlisted, h2, hosts[0].authority(), false},
 		{"the id of another host", trust.ALPNRaftProved, h1.raft.ServerID(), h2, hosts[0].authority(), false},
 	} {
-		conn, err := c.from.links.Dial(t.Context(), h1.self.Addr(), c.proto)
+		conn, err := c.from.connections.Dial(t.Context(), h1.self.Addr(), c.proto)
 		if err != nil {
 			t.Fatalf("%s: %v", c.name, err)
 		}
@@ -75,7 +75,7 @@ func onlyServersSpeakRaft(t *testing.T, hosts []*host) {
 			conn.Close()
 		}
 	}()
-	port := mesh.NewRaftPort(h1.mux, h1.links)
+	port := mesh.NewRaftPort(h1.mux, h1.connections)
 	port.Roster = h1.roster
 	for server, want := range map[string]string{h1.raft.ServerID(): "belongs to another host", unlisted: "has not proved"} {
 		conn, err := port.NewStreamLayer().Dial(server, impostor.Addr().String(), 5*time.Second)

@@ -13,14 +13,14 @@ import (
 // report's content, and those that act on the leader's answer.
 func (m *meshMember) newReporter(shutdown *shutdownHandler, settings *settingsWatch) *reporting.Reporter {
 	builder := &hostReportBuilder{
-		self: m.self, pool: m.pool, cfg: m.cfg, notes: m.notes, prober: m.prober, assignments: m.assignments,
+		self: m.self, pool: m.pool, cfg: m.cfg, warnings: m.warnings, prober: m.prober, assignments: m.assignments,
 		reflexes: m.reflexes, copies: m.copies, services: m.services, ingress: m.ingress, trials: m.trials, failing: m.failing,
-		data: m.data, mirrors: m.mirrors, dataMeter: m.dataMeter, paths: m.paths, driver: m.driver,
-		decommission: m.decommission, maintainer: m.maintainer, diskWatch: m.events.diskWatch, shutdown: shutdown, settings: settings,
+		data: m.data, mirrors: m.mirrors, diskUsageMeter: m.diskUsageMeter, paths: m.paths, driver: m.driver,
+		decommission: m.decommission, maintenance: m.maintenance, diskMonitor: m.events.diskMonitor, shutdown: shutdown, settings: settings,
 		memory: totalMemory(), cordon: m.cordon, started: time.Now(),
 	}
 	return reporting.New(reporting.Config{
-		Mesh: m.membership(), Leader: m.leader, Copies: m.copies, Freeze: m.freeze, Keys: m.keys, Notes: m.notes, Prober: m.prober,
+		Mesh: m.membership(), Leader: m.leader, Copies: m.copies, Freeze: m.freeze, Keys: m.keys, Notes: m.warnings, Prober: m.prober,
 		ReportNow: m.reportNow, Logger: m.log, ClockTolerance: leader.ClockTolerance,
 		OnAck: m.applyReportAck, OnNewLeader: newVoterOverloadWatch(m).observeElection,
 		Survey: func() (api.Report, func()) {
@@ -34,7 +34,7 @@ func (m *meshMember) newReporter(shutdown *shutdownHandler, settings *settingsWa
 
 // applyReportAck passes the leader's answer to a report to the parts that it concerns.
 func (m *meshMember) applyReportAck(ack api.ReportAck) {
-	m.cloneGuard.SetIdentityOwnerIP(ack.Holder)
+	m.cloneDetector.SetIdentityOwnerIP(ack.Holder)
 	m.recordKnownAddress()
 	m.services.Probe(ack.Probe)
 	m.cordon.SetReachability(ack.Reached)

@@ -30,30 +30,30 @@ import (
 // hostReportBuilder collects the state of this host and its copies from the parts of the agent. It
 // belongs to the reporter's goroutine.
 type hostReportBuilder struct {
-	self         *mesh.Self
-	pool         *gossip.Pool
-	cfg          *Config
-	notes        *mesh.HostWarnings
-	prober       *mesh.PortProber
-	assignments  *assignmentStore
-	reflexes     *reflexer.Runtime
-	copies       *copies.Manager
-	services     *services.Manager
-	ingress      *ingress.Manager
-	trials       *trials.RolloutRequestCounter
-	failing      *failing.ErrorRateMonitor
-	data         *data.Manager
-	mirrors      *mirrors.Manager
-	dataMeter    *data.DiskUsageMeter
-	paths        *hostpaths.Guard
-	driver       hostDriver
-	decommission *leaving.Manager
-	maintainer   *maintenance.Runner
-	diskWatch    *room.DiskMonitor
-	shutdown     *shutdownHandler
-	settings     *settingsWatch
-	cordon       *cordon.Manager
-	started      time.Time
+	self           *mesh.Self
+	pool           *gossip.Pool
+	cfg            *Config
+	warnings       *mesh.HostWarnings
+	prober         *mesh.PortProber
+	assignments    *assignmentStore
+	reflexes       *reflexer.Runtime
+	copies         *copies.Manager
+	services       *services.Manager
+	ingress        *ingress.Manager
+	trials         *trials.RolloutRequestCounter
+	failing        *failing.ErrorRateMonitor
+	data           *data.Manager
+	mirrors        *mirrors.Manager
+	diskUsageMeter *data.DiskUsageMeter
+	paths          *hostpaths.Guard
+	driver         hostDriver
+	decommission   *leaving.Manager
+	maintenance    *maintenance.Runner
+	diskMonitor    *room.DiskMonitor
+	shutdown       *shutdownHandler
+	settings       *settingsWatch
+	cordon         *cordon.Manager
+	started        time.Time
 
 	memory  int64
 	restic  resticProbe
@@ -61,7 +61,7 @@ type hostReportBuilder struct {
 }
 
 // startingPeriod is how long a restarted agent marks its reports as "starting". It needs that time to detect the host's
-// problems again, since most are kept only in memory. If a reflex rule must observe its condition for longer, the period
+// troubles again, since most are kept only in memory. If a reflex rule must observe its condition for longer, the period
 // extends up to maxStartingPeriod.
 const (
 	startingPeriod    = time.Minute
@@ -95,10 +95,10 @@ func (r *hostReportBuilder) report() api.Report {
 		rep.Vitals = mesh.VitalsOf(r.pool, r.self.Name)
 	}
 
-	rep.Disk, rep.Services = r.diskWatch.WhyUnwritable(), r.services.Report(all, index)
+	rep.Disk, rep.Services = r.diskMonitor.WhyUnwritable(), r.services.Report(all, index)
 	rep.Cordon = r.cordon.CurrentCordon()
-	rep.StoredFresh = r.dataMeter.RequireFresh(rep.Cordon.Cause == topology.CordonDiskFull) // before Stored is read
-	rep.Stored, rep.Removed = r.dataMeter.UsageByApp(), r.driver.removed.Dir()
+	rep.StoredFresh = r.diskUsageMeter.RequireFresh(rep.Cordon.Cause == topology.CordonDiskFull) // before Stored is read
+	rep.Stored, rep.Removed = r.diskUsageMeter.UsageByApp(), r.driver.removed.Dir()
 	rep.Data, rep.Mirrors, rep.Backups = r.data.Checkpoints(), r.mirrors.Reports(), r.mirrors.Backups()
 	inv := r.data.Inventory()
 	rep.Lineages, rep.Kept, rep.Free, rep.Inodes = inv.Lineages, inv.Kept, inv.Free, inv.Inodes
@@ -110,7 +110,7 @@ func (r *hostReportBuilder) report() api.Report {
 	if own := r.cfg.hostBlocks.localConfig; own != nil { // report only local labels; the leader adds the centrally declared ones
 		rep.Labels, rep.Settings = own.Labels, r.cfg.hostBlocks.settingsReport(r.settings.appliedRevision.Load())
 	}
-	rep.Maintenance = r.maintainer.Report()
+	rep.Maintenance = r.maintenance.Report()
 	rep.Ingress, rep.Trials = r.ingress.Report(), r.trials.Reports()
 	requests := r.failing.TrafficHealth()
 	rep.Failing, rep.Served, rep.Outliers = requests.Failing, requests.Served, requests.Outliers
@@ -126,7 +126,7 @@ func (r *hostReportBuilder) report() api.Report {
 		rep.Kernel, _ = r.self.Clock()
 	}
 
-	rep.Stages, rep.KindedNotes = r.reflexes.RuleRolloutReports(), append(r.notes.All(), scratchFileNotes(rep.Disk, rep.Stored)...)
+	rep.Stages, rep.KindedNotes = r.reflexes.RuleRolloutReports(), append(r.warnings.All(), scratchFileNotes(rep.Disk, rep.Stored)...)
 	rep.Reflexes = r.reflexes.RulesNeedingAttention()
 	r.addIngressAddressProblem(&rep)
 	rep.Notes = mesh.WarningTexts(rep.KindedNotes)
@@ -156,7 +156,7 @@ func (r *hostReportBuilder) withDataSize(rep api.CopyReport, id workload.CopyID)
 	if !r.assignments.appHasVolumes(id.App) {
 		return rep
 	}
-	if c := r.dataMeter.UsageOfCopy(id); !c.Written.IsZero() {
+	if c := r.diskUsageMeter.UsageOfCopy(id); !c.Written.IsZero() {
 		rep.DataBytes, rep.DataWritten = c.Bytes, &c.Written
 	}
 	return rep

@@ -49,7 +49,7 @@ func (m *meshMember) watchResticVersion(ctx context.Context) error {
 		if asked = file; version.Old() {
 			note = fmt.Sprintf("its restic %v is too old for backups; %s", version, restic.RemedyOld)
 		}
-		m.notes.Set(health.HostFault, "restic", note)
+		m.warnings.Set(health.HostFault, "restic", note)
 	}
 	return nil
 }

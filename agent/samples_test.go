@@ -48,7 +48,7 @@ func TestSamplesOfAHost(t *testing.T) {
 	}}
 	waittest.For(t, "all samples", func() error {
 		var got api.Samples
-		if err := m.links.Client(h.addr()).Post(t.Context(), "/v1/local/samples", nil, req, &got); err != nil {
+		if err := m.connections.Client(h.addr()).Post(t.Context(), "/v1/local/samples", nil, req, &got); err != nil {
 			return err
 		}
 		c := got.Copies["queue/0"]

@@ -33,7 +33,7 @@ func TestSecretsReachOnlyTheirUsers(t *testing.T) {
 	h2.apply(t, web)
 	first := h1.awaitReady(t, "web", 2).Version
 
-	asH2 := h2.agent.member.Load().links.Client(h1.addr())
+	asH2 := h2.agent.member.Load().connections.Client(h1.addr())
 	var values []api.SecretValue
 	err := asH2.Post(t.Context(), "/v1/secret-values", nil, api.SecretValuesRequest{Host: "h2", Wanted: refs}, &values)
 	if err != nil || len(values) != 1 || values[0].Name != "own" || len(values[0].Value) != 32 {

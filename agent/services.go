@@ -41,7 +41,7 @@ func (m *meshMember) openServices(replica *services.NamesTableCache, directory *
 	m.services = services.New(services.Config{
 		Host: m.cfg.serviceAddressSettings(), Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies,
 		Replica: replica, Fetch: m.fetchNamesTableUpdate, Directory: directory, Dialer: m.cfg.network(), SetNeighbours: m.driver.setNeighbours,
-		Notes: m.notes, SparePort: m.cfg.PortRange[1], ReportNow: m.reportNow, Logger: m.log,
+		Notes: m.warnings, SparePort: m.cfg.PortRange[1], ReportNow: m.reportNow, Logger: m.log,
 	})
 }
 

@@ -26,7 +26,7 @@ func (m *meshMember) eventStreamReplicaConfig() *natsserver.ReplicaConfig {
 	if !m.cfg.NATSStream || len(m.cfg.NATS) > 0 {
 		return nil
 	}
-	return &natsserver.ReplicaConfig{Dir: m.store.path(dirStream), Bounds: m.cfg.NATSStreamBounds, DiskFull: func() bool { return m.events.diskWatch.WhyUnwritable() != "" }}
+	return &natsserver.ReplicaConfig{Dir: m.store.path(dirStream), Bounds: m.cfg.NATSStreamBounds, DiskFull: func() bool { return m.events.diskMonitor.WhyUnwritable() != "" }}
 }
 
 // openEventStream builds the client of the event stream if nats_stream is on. It deletes a replica that is no longer used.
@@ -62,6 +62,6 @@ func (m *meshMember) eventStreamServices() []service {
 	}
 	return []service{
 		{"event stream", m.stream.Run},
-		{"health of the event stream", func(ctx context.Context) error { return m.nats.WatchStream(ctx, m.stream, m.notes) }},
+		{"health of the event stream", func(ctx context.Context) error { return m.nats.WatchStream(ctx, m.stream, m.warnings) }},
 	}
 }

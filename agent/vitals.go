@@ -17,7 +17,7 @@ func (m *meshMember) shareVitals(ctx context.Context) error {
 	emitted := time.Now()
 	for {
 		v := sampler.Sample(ctx)
-		if n := m.raft.Node(); m.events.diskWatch.WhyUnwritable() != "" || n != nil && n.Status().LowSpace {
+		if n := m.raft.Node(); m.events.diskMonitor.WhyUnwritable() != "" || n != nil && n.Status().LowSpace {
 			v.Bits |= mesh.BitLowSpace
 		}
 		m.pool.PublishVitals(v)

@@ -35,17 +35,17 @@ import (
 
 func (m *meshMember) membership() mesh.Membership {
 	return mesh.Membership{
-		Self: m.self, Pool: m.pool, Links: m.links, Raft: m.raft, Router: m.router, Roster: m.roster,
+		Self: m.self, Pool: m.pool, Links: m.connections, Raft: m.raft, Router: m.router, Roster: m.roster,
 		Pace: mesh.AdaptiveTiming{Hosts: m.pool.Size, Slowdown: m.load.SlowdownFactor},
 	}
 }
 
 // buildMeshClients builds the parts that talk to other hosts through the open ports.
 func (m *meshMember) buildMeshClients() {
-	m.raftPort = mesh.NewRaftPort(m.mux, m.links)
+	m.raftPort = mesh.NewRaftPort(m.mux, m.connections)
 	m.raft = mesh.NewLocalRaftServer(mesh.RaftConfig{
 		Dir: m.store.path(dirRaft), Watermark: m.store.path(fileWatermark), Superseded: m.store.path(fileSuperseded),
-		Self: m.self, Pool: m.pool, Port: m.raftPort, Notes: m.notes, Committed: m.monitor.observeCommit, Slowdown: m.load.LocalSlowdownFactor, Logger: m.log,
+		Self: m.self, Pool: m.pool, Port: m.raftPort, Notes: m.warnings, Committed: m.metricsServer.observeCommit, Slowdown: m.load.LocalSlowdownFactor, Logger: m.log,
 		Moved: func() {
 			m.tags.Set(mesh.TagRaftID, m.raft.ServerID())
 			wakeup.Send(m.cache.raftChanged)
@@ -53,15 +53,15 @@ func (m *meshMember) buildMeshClients() {
 	})
 
 	m.router = mesh.NewRouter(m.membership())
-	m.links.Handshake = newVoterOverloadWatch(m).observeHandshake
-	m.waits = mesh.NewAssignmentWatcher(m.raft, m.membership().Pace)
+	m.connections.Handshake = newVoterOverloadWatch(m).observeHandshake
+	m.assignmentWatcher = mesh.NewAssignmentWatcher(m.raft, m.membership().Pace)
 
 	m.roster = mesh.NewRoster(m.self, m.pool, m.raft, m.assignments, m.log)
-	m.links.Refuse, m.raftPort.Roster = m.roster.CheckPeerNotRevoked, m.roster
+	m.connections.Refuse, m.raftPort.Roster = m.roster.CheckPeerNotRevoked, m.roster
 	m.prober = mesh.NewPortProber(m.membership(), m.reportNow, func(host string) { m.services.ScheduleHostProbe(host) }, m.log)
 	m.cache = &packageCache{
-		self: m.self, pool: m.pool, links: m.links, raft: m.raft,
-		cfg: m.cfg, store: m.store, assignments: m.assignments, notes: m.notes, log: m.log, runsImages: m.driver.imageArch != "",
+		self: m.self, pool: m.pool, connections: m.connections, raft: m.raft,
+		cfg: m.cfg, store: m.store, assignments: m.assignments, warnings: m.warnings, log: m.log, runsImages: m.driver.imageArch != "",
 	}
 	m.nats = m.newEmbeddedNATSServer()
 }
@@ -116,26 +116,26 @@ func (m *meshMember) buildWorkloadComponents() error {
 		CacheDir: m.store.path(dirRestic), StagingDir: m.store.path(dirMeshBackup), Logger: m.log,
 	})
 	m.notifier = m.newNotifier()
-	m.maintainer = m.newMaintenanceRunner()
+	m.maintenance = m.newMaintenanceRunner()
 
 	m.driver.removed.SetRemovalCallback(m.emitCopyDataRemoved)
-	m.dataMeter = data.NewDiskUsageMeter(appDirs(m.store, m.driver), m.assignments.appHasVolumes, container.NewHost(m.cfg.DataDir).OverlayUpperDirs)
+	m.diskUsageMeter = data.NewDiskUsageMeter(appDirs(m.store, m.driver), m.assignments.appHasVolumes, container.NewHost(m.cfg.DataDir).OverlayUpperDirs)
 	if err := m.openDataAndMirrors(); err != nil {
 		return err
 	}
 	m.paths, m.ingress = m.newHostPathsGuard(), m.newIngress(directory)
-	m.restoreTester, m.loader = m.newRestoreTester(), m.newDumpLoader()
+	m.prover, m.dumpLoader = m.newProver(), m.newDumpLoader()
 	m.trials, m.failing = m.newRolloutRequestCounter(directory.Changed), m.newFailingAppWatch()
 
 	copyEvents := &copyEventRecorder{boot: m.boot, assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
 	if m.copies, err = copies.New(m.copiesConfig(copyEvents, directory)); err != nil {
 		return err
 	}
-	m.dataMeter.Changed = m.copies.ChangedFiles
+	m.diskUsageMeter.Changed = m.copies.ChangedFiles
 
 	m.reflexes, err = reflexer.New(reflexer.Config{
 		DataDir: m.cfg.DataDir, Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies, Freeze: m.freeze, Leader: m.leader,
-		NATS: m.natsUpstream(), Emit: m.monitor.countReflexEvents(m.events.record), Guard: m.panics, Logger: m.log,
+		NATS: m.natsUpstream(), Emit: m.metricsServer.countReflexEvents(m.events.record), Guard: m.panics, Logger: m.log,
 		Labels: m.cfg.Labels, AllowRun: m.cfg.AllowRun, Units: m.cfg.ReflexUnits, Networks: m.cfg.ReflexAddresses, Source: m.cfg.hostBlocks.source, ReportNow: m.reportNow,
 		Repairs: m.cfg.LocalRepairs, Cordon: m.cordon.SetCordoningRules, SetTag: m.tags.Set, HookHelper: m.cfg.helpers.command(hook.HelperCommand),
 		Output: m.driver.outputs, Traffic: m.readIngressTraffic, Interfaces: m.cfg.Seams.Interfaces,
@@ -151,7 +151,7 @@ func (m *meshMember) buildWorkloadComponents() error {
 
 	m.openServices(table, directory)
 	m.leaseHolder = &leaseHolder{
-		self: m.self, links: m.links, router: m.router,
+		self: m.self, connections: m.connections, router: m.router,
 		leader: m.leader, reflexes: m.reflexes, copies: m.copies,
 		log: m.log, changed: make(chan struct{}, 1),
 	}
@@ -163,8 +163,8 @@ func (m *meshMember) buildWorkloadComponents() error {
 			m.mirrors.SetAssignments(stored)
 			m.data.SetAssignments(stored)
 			m.copies.Resume(stored)
-			m.restoreTester.SetAssignments(stored)
-			m.loader.SetAssignments(stored)
+			m.prover.SetAssignments(stored)
+			m.dumpLoader.SetAssignments(stored)
 			m.ingress.SetAssignments(stored)
 		})
 	}
@@ -175,21 +175,21 @@ func (m *meshMember) buildWorkloadComponents() error {
 func (m *meshMember) buildAPIServer() {
 	host := &hostInfo{
 		self: m.self, cfg: m.cfg, store: m.store, prober: m.prober, driver: m.driver,
-		diskWatch: m.events.diskWatch, nats: m.nats, router: m.router,
+		diskMonitor: m.events.diskMonitor, nats: m.nats, router: m.router,
 	}
 	m.decommission = leaving.New(leaving.Config{
 		Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies, Ingress: m.ingress, Data: m.data,
 		AppDirs: appDirs(m.store, m.driver), OutputDir: m.store.path(dirOutput),
 		Leading: m.leader.Leading, NoLeader: host.NoLeader, ReportNow: m.reportNow, Logger: m.log,
 	})
-	m.cloneGuard = duplicate.NewCloneDetector(duplicate.Config{
-		Self: m.self, Pool: m.pool, Links: m.links, Notes: m.notes, Emit: m.events.emit, EndCopies: m.decommission.EndCopies,
+	m.cloneDetector = duplicate.NewCloneDetector(duplicate.Config{
+		Self: m.self, Pool: m.pool, Links: m.connections, Notes: m.warnings, Emit: m.events.emit, EndCopies: m.decommission.EndCopies,
 		Save: func(r duplicate.IdentityConflict) error { return m.store.save(fileDuplicate, r) },
 	})
-	host.decommission, host.guard = m.decommission, m.cloneGuard
+	host.decommission, host.guard = m.decommission, m.cloneDetector
 
 	m.api = server.New(server.Config{
-		Mesh: m.membership(), Host: host, Notes: m.notes, Assignments: m.assignments, Waits: m.waits, Freeze: m.freeze,
+		Mesh: m.membership(), Host: host, Notes: m.warnings, Assignments: m.assignments, Waits: m.assignmentWatcher, Freeze: m.freeze,
 		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes, Programs: m.programs, Backups: m.backups,
 		Inspector: m.leader.Inspector(), Inspect: m.inspect,
 		Names: m.leader.Names(), Services: m.services, Targets: m.prometheusTargets, Dialer: m.cfg.network(),
@@ -203,8 +203,8 @@ func (m *meshMember) buildAPIServer() {
 
 func (m *meshMember) housekeeper() *housekeeper {
 	return &housekeeper{
-		self: m.self, pool: m.pool, links: m.links, notes: m.notes,
-		assignments: m.assignments, copies: m.copies, data: m.data, guard: m.cloneGuard, log: m.log,
+		self: m.self, pool: m.pool, connections: m.connections, warnings: m.warnings,
+		assignments: m.assignments, copies: m.copies, data: m.data, guard: m.cloneDetector, log: m.log,
 	}
 }
 
@@ -236,12 +236,12 @@ const starvationPressure = 0.6
 func (m *meshMember) copiesConfig(copyEvents *copyEventRecorder, directory *services.ServiceDirectory) copies.Config {
 	d := m.driver.driver
 	return copies.Config{
-		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock, HostBoot: m.maintainer.BootID(),
+		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock, HostBoot: m.maintenance.BootID(),
 		Emit: copyEvents.recordCopyEvent, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: copyEvents.outputLineExplainingExit, Frozen: m.automationFreezeForApp,
 		Networks: netns.New(m.cfg.copyNetworksConfig(m.log)), Clear: m.data.ClearFilesOfDeletedApp, Data: m.data.PrepareCopyData, Flush: m.data.Flush,
 		Volumes: sharedVolumes{m.driver.dirs, m.data}, HostPath: m.paths.Bind, Ingress: m.ingress.Adopt, Dial: m.cfg.Seams.DialCopy,
 		EndOneOff: func(ctx context.Context, id uint64) error {
-			return m.links.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name}, nil)
+			return m.connections.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name}, nil)
 		},
 		Starved: func() bool {
 			v, _, ok := m.pool.Vitals(m.self.Name)
@@ -267,7 +267,7 @@ func (m *meshMember) dataConfig(locator *dataLocator) data.Config {
 	return data.Config{
 		Host: m.self.Name, Dir: filepath.Join(apps, data.DirName, m.self.MeshID()), Dirs: m.driver.dirs,
 		Source: locator.transferEndpoint, Where: locator.locateData, Changed: func() { wakeup.Send(m.reportNow) }, Logger: m.log,
-		Usage: m.dataMeter.UsageOfCopy, Removed: m.driver.removed, Purge: m.driver.driver.Purge, Earlier: m.assignments.clearDirOfDeletedApp,
+		Usage: m.diskUsageMeter.UsageOfCopy, Removed: m.driver.removed, Purge: m.driver.driver.Purge, Earlier: m.assignments.clearDirOfDeletedApp,
 		Runs: func(p topology.Placement) bool {
 			all, _ := m.copies.ReportsWithIndex()
 			return slices.ContainsFunc(all, func(c copies.CopyReport) bool {

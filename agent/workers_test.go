@@ -53,7 +53,7 @@ func TestWorker(t *testing.T) {
 	h1.apply(t, web, db)
 	h1.awaitReady(t, "web", 1)
 	h1.awaitReady(t, "db", 1)
-	links := w1.agent.member.Load().links
+	links := w1.agent.member.Load().connections
 
 	t.Run("others reach its copies", func(t *testing.T) {
 		ann := h1.login(t, operatorToken("ann", topology.CanWrite, "web"))
@@ -115,11 +115,11 @@ func TestWorker(t *testing.T) {
 
 	t.Run("it is taken for no other host", func(t *testing.T) {
 		m := h1.agent.member.Load()
-		if err := m.links.Client(w1.addr()).Get(t.Context(), "/v1/version", nil, nil); !strings.Contains(fmt.Sprint(err), "is a worker") {
+		if err := m.connections.Client(w1.addr()).Get(t.Context(), "/v1/version", nil, nil); !strings.Contains(fmt.Sprint(err), "is a worker") {
 			t.Errorf("as a voter: %v", err)
 		}
 		claimed := gossip.Member{Name: "w2", Tags: map[string]string{mesh.TagWorker: "1", mesh.TagMesh: w1.addr(), mesh.TagHostID: w1.agent.member.Load().self.ID()}}
-		if err := m.links.ClientForMember(claimed).Get(t.Context(), "/v1/version", nil, nil); !strings.Contains(fmt.Sprint(err), "another host answers") {
+		if err := m.connections.ClientForMember(claimed).Get(t.Context(), "/v1/version", nil, nil); !strings.Contains(fmt.Sprint(err), "another host answers") {
 			t.Errorf("as another worker: %v", err)
 		}
 		token := h1.token(t, api.TokenRequest{Role: trust.RoleWorker})

@@ -161,7 +161,7 @@ func (c *Client) DeleteReflex(ctx context.Context, name string) error {
 	return errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/reflexes/"+url.PathEscape(name)))
 }
 
-// DeleteSense removes a user-defined sensor, which supplies measured values to self-healing rules.
+// DeleteSense removes a user-defined sense, which supplies measured values to self-healing rules.
 func (c *Client) DeleteSense(ctx context.Context, name string) error {
 	return errorOnly(sendDelete[ignoredBody](ctx, c, "/v1/senses/"+url.PathEscape(name)))
 }

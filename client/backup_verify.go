@@ -9,20 +9,20 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// VerifyBackup starts a test restore of the latest backup, for every copy of an app or for one copy such as "db/0". Wait on
+// VerifyBackup starts a proof of the latest backup, for every copy of an app or for one copy such as "db/0". Wait on
 // the result returns an error if any test fails, or cannot run the declared command.
 func (c *Client) VerifyBackup(ctx context.Context, target string) (*Change[api.VerifyResponse], error) {
 	app, query := splitTarget(target)
 	resp, err := post[api.VerifyResponse](ctx, c, appPath(app, "verify"), query, struct{}{})
 	judge := func(_ context.Context, list []AppStatus) progressVerdict {
-		return judgeTestRestores(target, resp, list, time.Now())
+		return judgeProofs(target, resp, list, time.Now())
 	}
 	return newChange(c, resp, explainUnknownRoute(err), waitCondition{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
 }
 
-// judgeTestRestores checks whether the requested restore tests have ended. A running test always counts as progress, because
+// judgeProofs checks whether the requested proofs have ended. A running proof always counts as progress, because
 // its host limits the time of each step.
-func judgeTestRestores(target string, resp api.VerifyResponse, list []AppStatus, now time.Time) progressVerdict {
+func judgeProofs(target string, resp api.VerifyResponse, list []AppStatus, now time.Time) progressVerdict {
 	if len(list) == 0 {
 		return verdictForDeletedApp(target)
 	}

@@ -163,7 +163,7 @@ func (c *Client) Validate(ctx context.Context, d Declaration) error {
 		return err
 	}
 	for _, f := range found {
-		if f.Kind != reflexes.LintUnknown { // do not warn of unknown apps or sensors: they may already exist in the mesh
+		if f.Kind != reflexes.LintUnknown { // do not warn of unknown apps or senses: they may already exist in the mesh
 			c.notifyf(NoticeWarning, "%s", api.WarningText(f))
 		}
 	}

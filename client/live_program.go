@@ -21,14 +21,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/sandbox"
 )
 
-// LiveDeclaration describes a user-written controller, such as an autoscaler, and names the group of apps that it manages.
+// LiveDeclaration describes a live program, such as an autoscaler, and names the group of apps that it manages.
 // It is the input of ganglion apply --live.
 type LiveDeclaration struct {
-	// Path locates the controller. It is usually a directory with Go source that calls intent.Live. It may also be a static
+	// Path locates the program. It is usually a directory with Go source that calls intent.Live. It may also be a static
 	// executable, or a directory of per-architecture executables. Local packages and image archives are relative to it.
 	Path string
 	Set  string
-	// Approve lets the controller's initial changes go ahead even if they would need manual approval.
+	// Approve lets the program's initial changes go ahead even if they would need manual approval.
 	Approve         bool
 	RequireRegistry bool // fail if a registry cannot be reached, instead of keeping an app's current image
 }
@@ -47,7 +47,7 @@ type LiveProgram struct {
 	images   *imageSet
 }
 
-// Prepare compiles a user-written controller so that it can be tried on this machine. It changes nothing in the mesh. The
+// Prepare compiles a live program so that it can be tried on this machine. It changes nothing in the mesh. The
 // caller must close the result.
 func (l Live) Prepare(ctx context.Context, d LiveDeclaration) (_ *LiveProgram, err error) {
 	c := l.client
@@ -98,11 +98,11 @@ func (p *LiveProgram) invalidError(err error) error {
 	return api.Invalidf("run live program %s: %w", textfile.QuoteArgForMessage(p.decl.Path), err)
 }
 
-// localRunTimeout limits one local run of the user's controller. It is generous, because this machine may be busy compiling.
+// localRunTimeout limits one local run of the live program. It is generous, because this machine may be busy compiling.
 const localRunTimeout = 5 * time.Second
 
-// Run executes the user's controller once on this machine. It takes a snapshot of the mesh, and returns the specs that the
-// controller computed.
+// Run executes the live program once on this machine. It takes a snapshot of the mesh, and returns the specs that the
+// program computed.
 func (p *LiveProgram) Run(ctx context.Context, view intent.ViewData) (out intent.Output, err error) {
 	text, err := json.Marshal(view)
 	if err == nil {
@@ -119,10 +119,10 @@ func (p *LiveProgram) Run(ctx context.Context, view intent.ViewData) (out intent
 	return out, nil
 }
 
-// maxProgramRuns bounds each loop that reruns the user's controller until its result is stable.
+// maxProgramRuns bounds each loop that reruns the live program until its result is stable.
 const maxProgramRuns = 20
 
-// runWithMeasurements runs the user's controller with the metrics that it needs. Only a run reveals which metrics those are.
+// runWithMeasurements runs the live program with the metrics that it needs. Only a run reveals which metrics those are.
 // So it fetches them, adds them to the input and runs again, until no new ones are requested.
 func (p *LiveProgram) runWithMeasurements(ctx context.Context, view *intent.ViewData) (out intent.Output, err error) {
 	for round, more := 0, true; more && err == nil && round < maxProgramRuns; round++ {
@@ -135,7 +135,7 @@ func (p *LiveProgram) runWithMeasurements(ctx context.Context, view *intent.View
 	return out, err
 }
 
-// View returns the input that this controller would get now: the state of the mesh, and the metrics that the controller asks
+// View returns the input that this program would get now: the state of the mesh, and the metrics that the program asks
 // for.
 func (p *LiveProgram) View(ctx context.Context) (intent.ViewData, error) {
 	step, err := p.client.Live().requestDryRunStep(ctx, api.LivePlanRequest{})
@@ -145,28 +145,28 @@ func (p *LiveProgram) View(ctx context.Context) (intent.ViewData, error) {
 	return step.View, err
 }
 
-// LivePreview shows what a user-written controller would change. It comes from a dry run, which reruns the controller on its
+// LivePreview shows what a live program would change. It comes from a dry run, which reruns the program on its
 // own simulated results until they are stable.
 type LivePreview struct {
-	Preview                   // the net changes that the controller would make to the mesh
+	Preview                   // the net changes that the program would make to the mesh
 	Runs    int               `json:"runs"`
-	Rests   bool              `json:"rests"`             // true if the controller converged: its last two runs gave the same specs
+	Rests   bool              `json:"rests"`             // true if the program converged: its last two runs gave the same specs
 	Holds   []topology.Hold   `json:"holds,omitempty"`   // reasons why some of the changes would be delayed or blocked
-	Because map[string]string `json:"because,omitempty"` // explanations that the user's controller gave for its decisions
-	Flips   []intent.Change   `json:"flips,omitempty"`   // what still changed in the final run, if the controller never settled
+	Because map[string]string `json:"because,omitempty"` // explanations that the live program gave for its decisions
+	Flips   []intent.Change   `json:"flips,omitempty"`   // what still changed in the final run, if the program never settled
 
-	output        intent.Output // specs from the controller's final run, with images and packages pinned
+	output        intent.Output // specs from the program's final run, with images and packages pinned
 	architectures []string
 }
 
-// Plan dry-runs the user's controller, optionally simulating the loss or drain of hosts. It reruns the controller on the
+// Plan dry-runs the live program, optionally simulating the loss or drain of hosts. It reruns the program on the
 // simulated result of the previous run, until the specs stop changing. The clock and the metrics stay fixed meanwhile. The
 // real mesh is not changed.
 func (p *LiveProgram) Plan(ctx context.Context, what WhatIf) (plan LivePreview, err error) {
 	return p.PlanAt(ctx, what, time.Time{})
 }
 
-// PlanAt is like Plan, but makes the controller believe that it runs at the given time. The zero time means now.
+// PlanAt is like Plan, but makes the program believe that it runs at the given time. The zero time means now.
 func (p *LiveProgram) PlanAt(ctx context.Context, what WhatIf, at time.Time) (plan LivePreview, err error) {
 	if _, err := p.client.Live().List(ctx); err != nil {
 		return plan, err
@@ -196,7 +196,7 @@ func (p *LiveProgram) PlanAt(ctx context.Context, what WhatIf, at time.Time) (pl
 			plan.output.Intents = overlayIntents(before, plan.output.Intents)
 		}
 
-		// Stop once the user's controller returns specs that it has returned before. It has then either converged or entered
+		// Stop once the live program returns specs that it has returned before. It has then either converged or entered
 		// a cycle.
 		sum := live.HashDeclarations(plan.output.Intents)
 		if plan.Rests = len(seen) > 0 && seen[len(seen)-1] == sum; slices.Contains(seen, sum) || len(seen) == maxProgramRuns {
@@ -231,7 +231,7 @@ func overlayIntents(base, overrides intent.Intents) intent.Intents {
 	return intent.Intents{Apps: append(apps, overrides.Apps...), Reflexes: append(reflexes, overrides.Reflexes...), Senses: append(senses, overrides.Senses...)}
 }
 
-// runAndPinDigests runs the user's controller, and pins the packages and images in the resulting specs to digests.
+// runAndPinDigests runs the live program, and pins the packages and images in the resulting specs to digests.
 func (p *LiveProgram) runAndPinDigests(ctx context.Context, view *intent.ViewData) (intent.Output, error) {
 	out, err := p.runWithMeasurements(ctx, view)
 	if err != nil {
@@ -270,7 +270,7 @@ func (p *LiveProgram) imageByDigest(digest string) *resolvedImage {
 func (p *LiveProgram) pinPackageOrImageDigest(ctx context.Context, app intent.App) error {
 	pin := topology.Pin{Source: app.Run.Source()}
 	switch {
-	case app.Run.Build != nil: // controllers may not build images; a later check reports the error
+	case app.Run.Build != nil: // programs may not build images; a later check reports the error
 		return nil
 	case pin.Source == "" || slices.ContainsFunc(p.pins, func(old topology.Pin) bool { return old.Source == pin.Source }):
 		return nil
@@ -319,8 +319,8 @@ func (p *LiveProgram) packAndPinLocalSource(ctx context.Context, source string) 
 	return err
 }
 
-// Apply deploys the user's controller. It builds the controller for the hosts, uploads it with its packages and images, and
-// activates it. A dry run comes first, and rejects a controller that would keep changing the specs for ever.
+// Apply deploys the live program. It builds the program for the hosts, uploads it with its packages and images, and
+// activates it. A dry run comes first, and rejects a live program that would keep changing the specs for ever.
 func (p *LiveProgram) Apply(ctx context.Context) (*LiveChange, error) {
 	plan, err := p.Plan(ctx, WhatIf{})
 	if err == nil {

@@ -18,18 +18,18 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// Live manages live programs: user-written controllers, such as autoscalers, that the leader runs repeatedly. Each computes
+// Live manages live programs, such as autoscalers, which the leader runs repeatedly. Each computes
 // the specs of one group of apps, called a set, and is identified by the name of that set.
 type Live struct{ client *Client }
 
-// Live returns the API for live programs, which are user-written controllers such as autoscalers.
+// Live returns the API for live programs, such as autoscalers.
 func (c *Client) Live() Live { return Live{c} }
 
 func liveProgramURLPath(programName, suffix string) string {
 	return "/v1/live/" + url.PathEscape(programName) + suffix
 }
 
-// List returns the status of all user-written controllers (live programs).
+// List returns the status of all live programs.
 func (l Live) List(ctx context.Context) ([]api.LiveStatus, error) {
 	list, err := get[[]api.LiveStatus](ctx, l.client, "/v1/live", nil)
 	if isCode(err, api.CodeNotFound) {
@@ -38,48 +38,48 @@ func (l Live) List(ctx context.Context) ([]api.LiveStatus, error) {
 	return list, err
 }
 
-// Status returns the status of the user-written controller that manages the named group of apps.
+// Status returns the status of the live program that manages the named group of apps.
 func (l Live) Status(ctx context.Context, set string) (api.LiveStatus, error) {
 	return get[api.LiveStatus](ctx, l.client, liveProgramURLPath(set, ""), nil)
 }
 
-// LastRun can be passed to Live.Run and Live.Replay to select a controller's most recent run, even one that changed no app.
+// LastRun can be passed to Live.Run and Live.Replay to select a live program's most recent run, even one that changed no app.
 const LastRun = "last"
 
-// Run returns the input and output of a past run of a user-written controller. Select the run with LastRun, or with the
+// Run returns the input and output of a past run of a live program. Select the run with LastRun, or with the
 // index under which its changes were committed.
 func (l Live) Run(ctx context.Context, set, run string) (api.LiveRun, error) {
 	return get[api.LiveRun](ctx, l.client, liveProgramURLPath(set, "/runs/"+url.PathEscape(run)), nil)
 }
 
-// Replay runs the current version of a user-written controller on the recorded input of a past run. The result is returned,
+// Replay runs the current version of a live program on the recorded input of a past run. The result is returned,
 // but not applied.
 func (l Live) Replay(ctx context.Context, set, run string) (api.LiveRun, error) {
 	return post[api.LiveRun](ctx, l.client, liveProgramURLPath(set, "/runs/"+url.PathEscape(run)+"/replay"), nil, struct{}{})
 }
 
-// Approve lets a user-written controller make changes that are awaiting manual approval. Pass the Pending field of the
+// Approve lets a live program make changes that are awaiting manual approval. Pass the Pending field of the
 // status that was reviewed. If the reasons for requiring approval have changed since then, nothing is approved.
 func (l Live) Approve(ctx context.Context, set, pending string) (api.LiveStatus, error) {
 	return post[api.LiveStatus](ctx, l.client, liveProgramURLPath(set, "/approve"), nil, api.LiveApproval{Pending: pending})
 }
 
-// Pause suspends a user-written controller, so that the apps that it manages can be changed by hand.
+// Pause suspends a live program, so that the apps that it manages can be changed by hand.
 func (l Live) Pause(ctx context.Context, set string) error {
 	return errorOnly(postOnce[ignoredBody](ctx, l.client, liveProgramURLPath(set, "/pause"), struct{}{}))
 }
 
-// Resume undoes Pause, so that the controller manages its apps again.
+// Resume undoes Pause, so that the program manages its apps again.
 func (l Live) Resume(ctx context.Context, set string) error {
 	return errorOnly(postOnce[ignoredBody](ctx, l.client, liveProgramURLPath(set, "/resume"), struct{}{}))
 }
 
-// Delete removes a user-written controller. The apps that it managed stay as they are.
+// Delete removes a live program. The apps that it managed stay as they are.
 func (l Live) Delete(ctx context.Context, set string) error {
 	return errorOnly(sendDelete[ignoredBody](ctx, l.client, liveProgramURLPath(set, "")))
 }
 
-// View returns the input that user-written controllers currently get: the state of the mesh, and the metrics that they read.
+// View returns the input that live programs currently get: the state of the mesh, and the metrics that they read.
 func (l Live) View(ctx context.Context) (intent.ViewData, error) {
 	list, err := l.List(ctx)
 	if err != nil {
@@ -100,7 +100,7 @@ func (l Live) requestDryRunStep(ctx context.Context, req api.LivePlanRequest) (a
 	return post[api.LivePlan](ctx, l.client, "/v1/live-plan", nil, req)
 }
 
-// metricCache caches metrics for the dry run of a user-written controller. Each metric is measured only once, so that all
+// metricCache caches metrics for the dry run of a live program. Each metric is measured only once, so that all
 // steps of the dry run see the same value.
 type metricCache struct {
 	live          Live
@@ -129,8 +129,8 @@ func (m *metricCache) fetchUncached(ctx context.Context, queries []intent.Read) 
 	return true, err
 }
 
-// LiveChange is the result of deploying a user-written controller (a live program). Calling its Wait method is optional; the
-// leader runs the controller either way.
+// LiveChange is the result of deploying a live program. Calling its Wait method is optional; the
+// leader runs the program either way.
 type LiveChange struct {
 	Set     string
 	Applied uint64 // the mesh revision at which this change was committed
@@ -140,15 +140,15 @@ type LiveChange struct {
 }
 
 const (
-	// missingGrace is how long LiveChange.Wait allows for a controller's input metrics to appear once the deployed apps are
+	// missingGrace is how long LiveChange.Wait allows for a live program's input metrics to appear once the deployed apps are
 	// ready.
 	missingGrace = 10 * time.Second
-	// failureGrace is how long LiveChange.Wait tolerates a failing controller. It leaves time for a retry, because even a
-	// correct controller can time out on a busy leader.
+	// failureGrace is how long LiveChange.Wait tolerates a failing program. It leaves time for a retry, because even a
+	// correct program can time out on a busy leader.
 	failureGrace = 5 * time.Second
 )
 
-// Wait blocks until the newly deployed controller has run and the apps that it declares are ready. It does not wait for
+// Wait blocks until the newly deployed program has run and the apps that it declares are ready. It does not wait for
 // delayed scale-downs. On failure it returns a *ChangeError along with the last status. A timeout of 0 selects the default
 // of ganglion apply.
 func (ch *LiveChange) Wait(ctx context.Context, timeout time.Duration) (st api.LiveStatus, err error) {
@@ -184,7 +184,7 @@ func (ch *LiveChange) changesBlockedError(blocker topology.Hold) error {
 	return &ChangeError{Outcome: OutcomeHeld, err: fmt.Errorf("live program %s is declared, but held: %s (%s%[1]s)", ch.Set, textfile.OneLine(blocker.Why), advice)}
 }
 
-// awaitProgramRun waits until the leader has run the controller and committed the changes that it may make now. Changes that
+// awaitProgramRun waits until the leader has run the program and committed the changes that it may make now. Changes that
 // are blocked, for example pending approval, are listed in the returned status.
 func (ch *LiveChange) awaitProgramRun(ctx context.Context, timeout time.Duration) (api.LiveStatus, error) {
 	defer ch.live.client.showProgress("")
@@ -216,10 +216,10 @@ func (ch *LiveChange) awaitProgramRun(ctx context.Context, timeout time.Duration
 	}
 }
 
-// awaitManagedAppsReady waits until the apps that the controller declared in its latest run are ready.
+// awaitManagedAppsReady waits until the apps that the program declared in its latest run are ready.
 func (ch *LiveChange) awaitManagedAppsReady(ctx context.Context, st api.LiveStatus, timeout time.Duration) error {
 	versions, deadline := maps.Clone(st.Versions), 2*time.Minute
-	if run, err := ch.live.Run(ctx, ch.Set, LastRun); err == nil { // If the controller's latest output is unavailable, wait for every app that it manages.
+	if run, err := ch.live.Run(ctx, ch.Set, LastRun); err == nil { // If the program's latest output is unavailable, wait for every app that it manages.
 		declared := topology.KeysOf(run.Output.Intents)
 		maps.DeleteFunc(versions, func(app, _ string) bool { return !slices.Contains(declared, app) })
 		deadline = longestDeadline(run.Output.Intents)

@@ -211,7 +211,7 @@ func (r *Rebuild) planRestore(current *topology.State, latestBackups map[string]
 	if !r.Resumes {
 		r.restore = r.savedState.ToRestoreCommand()
 		for i, a := range r.restore.Apps {
-			r.restore.Apps[i].Homes = assumedDataLocations(a, latestBackups)
+			r.restore.Apps[i].Homes = assumedHomes(a, latestBackups)
 		}
 		r.Changes, r.Secrets = topology.RestoreChanges(current, r.restore), len(topology.SecretsOf(r.savedState).UserDefined())
 		apps = r.restore.AdaptedToMesh(current).Apps
@@ -244,10 +244,10 @@ func (r *Rebuild) planRestore(current *topology.State, latestBackups map[string]
 // unknownHome stands for the host of a copy that was placed after the backup of the mesh.
 const unknownHome = "(unknown)"
 
-// assumedDataLocations returns a data record for every copy of an app that may have had data. It assumes that all their
+// assumedHomes returns a data record for every copy of an app that may have had data. It assumes that all their
 // volumes held files. The saved mesh state cannot settle that, because a copy may have been placed or written to after the
 // state was saved.
-func assumedDataLocations(a topology.App, latestBackups map[string]savedBackup) (homes []topology.Home) {
+func assumedHomes(a topology.App, latestBackups map[string]savedBackup) (homes []topology.Home) {
 	if !a.KeepsData() {
 		return nil
 	}

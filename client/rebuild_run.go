@@ -71,7 +71,7 @@ func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildR
 		r.client.notifyf(NoticeWarning, "%s", line)
 	}
 	done.Restored = slices.DeleteFunc(done.Restored, func(d topology.CopyData) bool {
-		err := r.awaitDatabaseImport(ctx, d, timeout)
+		err := r.awaitDumpLoad(ctx, d, timeout)
 		if err != nil {
 			done.Waiting = append(done.Waiting, WaitingCopy{d.Copy, err})
 		}
@@ -80,9 +80,9 @@ func (r *Rebuild) Run(ctx context.Context, timeout time.Duration) (done RebuildR
 	return done, ctx.Err()
 }
 
-// awaitDatabaseImport waits until a restored copy has imported its database dump, if it has one. Call it only after restoring all
+// awaitDumpLoad waits until a restored copy has loaded its database dump, if it has one. Call it only after restoring all
 // copies, because this one may be unable to start without the others.
-func (r *Rebuild) awaitDatabaseImport(ctx context.Context, d topology.CopyData, timeout time.Duration) error {
+func (r *Rebuild) awaitDumpLoad(ctx context.Context, d topology.CopyData, timeout time.Duration) error {
 	name, _ := splitTarget(d.Copy)
 	app, _ := r.savedState.App(name)
 	if b, _ := app.Spec.Backup(); b.Dump == nil {

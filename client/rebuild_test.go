@@ -71,7 +71,7 @@ func TestRebuildAssumesDataThatTheSnapshotMissed(t *testing.T) {
 	} {
 		app.Spec.Name = "db"
 		var filled []int
-		for _, h := range assumedDataLocations(app, last) {
+		for _, h := range assumedHomes(app, last) {
 			if h.Checkpoint.Filled.Has("state") {
 				filled = append(filled, h.N)
 			}

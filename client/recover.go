@@ -15,7 +15,7 @@ import (
 )
 
 // Recover replaces the data of a copy such as "db/0" and restarts it. The source is a mirror, a backup, or old data that a
-// host has retained. The replaced data is set aside on its host, not deleted. An app with one copy needs no number. Do not
+// host has kept. The replaced data is set aside on its host, not deleted. An app with one copy needs no number. Do not
 // call Wait on the result of a dry run.
 func (c *Client) Recover(ctx context.Context, target string, req api.RecoverRequest) (*Change[api.RecoverResponse], error) {
 	app, query := splitTarget(target)
@@ -28,7 +28,7 @@ func recoveryCondition(target string, resp api.RecoverResponse) waitCondition {
 	judge := func(_ context.Context, list []AppStatus) progressVerdict { return judgeRecovery(resp, list) }
 	if resp.Live {
 		judge = func(_ context.Context, list []AppStatus) progressVerdict {
-			return judgeDatabaseImport(resp, list, time.Now())
+			return judgeDumpLoad(resp, list, time.Now())
 		}
 	}
 	// Apps that share a host are recovered together. Watch the app named in the response, which may differ from the
@@ -39,9 +39,9 @@ func recoveryCondition(target string, resp api.RecoverResponse) waitCondition {
 	return waitCondition{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}}
 }
 
-// judgeDatabaseImport checks whether a running copy has finished importing a database dump. The wait never times out while the
-// import is running.
-func judgeDatabaseImport(r api.RecoverResponse, list []AppStatus, now time.Time) progressVerdict {
+// judgeDumpLoad checks whether a running copy has finished loading a database dump. The wait never times out while the
+// load is running.
+func judgeDumpLoad(r api.RecoverResponse, list []AppStatus, now time.Time) progressVerdict {
 	if len(list) == 0 {
 		return verdictForDeletedApp(r.Copy)
 	}

@@ -9,11 +9,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
-// Trouble is one problem that the mesh has detected. docs/troubles.md lists the kinds.
+// Trouble is something wrong that the mesh has detected. docs/troubles.md lists the kinds.
 type Trouble = api.Trouble
 
-// Troubles returns the problems that the mesh has detected, the worst first. Each cause is listed once, with its effects. If
-// apps are named, it returns only their problems, each with its cause.
+// Troubles returns the troubles of the mesh, the worst first. Each cause is listed once, with its effects. If
+// apps are named, it returns only their troubles, each with its cause.
 //
 // A missing leader is returned as a trouble, not as an error. Notices about recent restarts and boots are left out.
 func (c *Client) Troubles(ctx context.Context, apps ...string) ([]Trouble, error) {

@@ -23,7 +23,7 @@ const proposeTimeout = 10 * time.Second
 // never be proposed. The error of ctx: the context ended first.
 func (n *Node) Apply(ctx context.Context, cmd topology.Command) (topology.Result, error) {
 	cmd = n.State().FillInComputedFields(cmd)
-	if err := n.ensureFeatureLevel(ctx, cmd, time.Time{}, levelWait); err != nil {
+	if err := n.ensureMeshLevel(ctx, cmd, time.Time{}, levelWait); err != nil {
 		return topology.Result{}, fmt.Errorf("apply: nothing was proposed: %w", err)
 	}
 

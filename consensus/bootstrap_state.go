@@ -6,7 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// BootstrapState provides the mesh's CA and feature level even before a leader is elected. Callers must not rely on any other part
+// BootstrapState provides the mesh's CA and level even before a leader is elected. Callers must not rely on any other part
 // of the returned state. A server that restarts without a snapshot applies no log entry until there is a leader, yet it
 // needs the CA to take part in the election. Until the state machine has caught up, both values therefore come from a scan
 // of the log at startup.
@@ -17,7 +17,7 @@ func (n *Node) BootstrapState() *topology.State {
 	return n.bootstrapState
 }
 
-// readBootstrapState replays only the log entries that create the mesh or raise its feature level. It returns an empty state
+// readBootstrapState replays only the log entries that create the mesh or raise its level. It returns an empty state
 // if the log's beginning was compacted, because a snapshot then supplies these values.
 func readBootstrapState(store raft.LogStore) *topology.State {
 	state := topology.New()

@@ -40,14 +40,14 @@ type Node struct {
 	progress       *followerTracker
 	barrier        *barrierBatcher
 	voterReconcile *voterReconcileState
-	levels         featureLevelTracker
+	levels         levelTracker
 	timeoutScaler  timeoutScaler
 	disk           *diskSpaceMonitor
 	changes        *changeNotifier
 	calls          *callTracker
 	diskWork       diskWorkTracker
 
-	bootstrapState *topology.State   // the mesh's CA and feature level as read from the log at start; see BootstrapState
+	bootstrapState *topology.State   // the mesh's CA and level as read from the log at start; see BootstrapState
 	watermark      logIndexWatermark // log position saved in the watermark file; owned by saveWatermarkLoop during Run
 
 	raft          atomic.Pointer[raft.Raft]         // nil unless the node is running

@@ -55,7 +55,7 @@ func (n *Node) ReconcileVoters(ctx context.Context, candidates []Candidate) (Vot
 		return plan, nil // no host is enrolled yet, so there is nothing to base a change on
 	}
 	if stable := n.levels.recordCommonLevel(r.CurrentTerm(), plan.Level, input.now); stable && plan.Level > input.level {
-		return plan, n.raiseFeatureLevel(ctx, plan.Level)
+		return plan, n.raiseMeshLevel(ctx, plan.Level)
 	}
 	if plan.Step.Kind == StepNone || !n.voterReconcile.hasStepDelayPassed(plan.Step, input.now) {
 		return plan, nil

@@ -34,7 +34,7 @@ type Candidate struct {
 	// Unreachable is when this host and the others lost the ability to connect to each other; zero if they can connect. An
 	// unreachable host is not added to Raft. If it is already a voter, another host replaces it if possible.
 	Unreachable time.Time
-	// Level is the highest feature level that the host's agent supports; see topology.Level. A host below the mesh's level
+	// Level is the highest mesh level that the host's agent supports; see topology.Level. A host below the mesh's level
 	// could not read the log, so it gets no Raft server.
 	Level uint
 	// LacksKeys means that the host has not yet fetched the keys of the secrets. It gets no vote
@@ -74,7 +74,7 @@ type VoterPlan struct {
 	Done   bool     // true if the membership change has been carried out
 	Start  []string // hosts that should start a server, to be added later
 	Stop   []string // hosts that should stop their Raft server, which is neither a member nor needed
-	Level  uint     // highest feature level (log format version) that every server supports
+	Level  uint     // highest mesh level (log format version) that every server supports
 }
 
 // server is a member of the Raft configuration.
@@ -97,7 +97,7 @@ type policyInput struct {
 	self       string
 	now        time.Time
 	stability  time.Duration // Config.Stability: how long a failure must last before a server is replaced
-	level      uint          // the mesh's current feature level
+	level      uint          // the current mesh level
 	servers    []server
 	candidates []Candidate
 	contacts   map[string]replicationStatus // replication status of the other servers, by server id
@@ -256,7 +256,7 @@ func planVoters(input policyInput) VoterPlan {
 		return plan // an empty list means that no host is enrolled yet
 	}
 
-	plan.Level = policy.commonFeatureLevel()
+	plan.Level = policy.commonMeshLevel()
 	for _, rule := range []func() MembershipStep{policy.planHandOver, policy.planRemoveSuperseded, policy.planAddressChange, policy.planRemoveLeaving, policy.planDemotion, policy.planPromotion, policy.planReplacement, policy.planRemoveNonVoter, policy.planAddition} {
 		if plan.Step = rule(); plan.Step.Kind != StepNone {
 			break
@@ -266,9 +266,9 @@ func planVoters(input policyInput) VoterPlan {
 	return plan
 }
 
-// commonFeatureLevel returns the highest level that every server supports. Dead servers count, because they may return with
+// commonMeshLevel returns the highest level that every server supports. Dead servers count, because they may return with
 // the same release.
-func (policy *voterPolicy) commonFeatureLevel() uint {
+func (policy *voterPolicy) commonMeshLevel() uint {
 	least := uint(math.MaxUint)
 	for _, m := range policy.members {
 		if m.candidate == nil {

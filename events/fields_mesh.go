@@ -94,7 +94,7 @@ type ReflexCleared struct {
 	HeldMS int64  `json:"held_ms"`          // how long the condition had been true
 }
 
-// ReflexStaged: the gradual rollout of a new or changed rule has entered its next stage. Only rules whose actions affect
+// ReflexStaged: the staged rollout of a new or changed rule has entered its next stage. Only rules whose actions affect
 // other hosts are rolled out gradually.
 type ReflexStaged struct {
 	Rule  string   `json:"rule"`            // name of the rule
@@ -104,7 +104,7 @@ type ReflexStaged struct {
 	Zone  string   `json:"zone,omitempty"`  // zone of the hosts on which the rule is in force
 }
 
-// ReflexReverted: a new or changed rule caused problems during its gradual rollout. It is disabled on all hosts until it is
+// ReflexReverted: a new or changed rule caused problems during its staged rollout. It is disabled on all hosts until it is
 // applied again.
 type ReflexReverted struct {
 	Rule   string `json:"rule"`             // name of the rule
@@ -132,14 +132,14 @@ type IntentApplied struct {
 	Fields []string `json:"fields,omitempty"` // paths that changed
 	Copy   *int     `json:"copy,omitempty"`   // number of the copy, if the operation is for a single copy
 	By     string   `json:"by,omitempty"`     // who asked for it
-	Reason string   `json:"reason,omitempty"` // what was changed and why, if a live program (a user's controller) did it
+	Reason string   `json:"reason,omitempty"` // what was changed and why, if a live program did it
 }
 
 // IntentRemoved: a declaration was removed.
 type IntentRemoved struct {
 	Kind   string `json:"kind"`             // kind of declaration, such as app or reflex
 	By     string `json:"by,omitempty"`     // who removed it
-	Reason string `json:"reason,omitempty"` // why it was removed, if a live program (a user's controller) did it
+	Reason string `json:"reason,omitempty"` // why it was removed, if a live program did it
 }
 
 // MeshChanged: a mesh-wide setting has changed.

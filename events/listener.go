@@ -95,8 +95,8 @@ func (l *Listener) Listen(ctx context.Context, filters []Filter, ready func(), h
 	if err := flushAndWait(ctx, conn.Conn); err != nil {
 		return listenError(ctx, fmt.Errorf("subscribe: %w", err))
 	}
-	// Report a denied subscription, so that the caller can retry. Worker hosts may read only the events that their sensors
-	// use. A worker can learn of a new sensor before the NATS server has updated its permissions.
+	// Report a denied subscription, so that the caller can retry. Worker hosts may read only the events that their senses
+	// use. A worker can learn of a new sense before the NATS server has updated its permissions.
 	if err := conn.LastError(); errors.Is(err, nats.ErrPermissionViolation) && !errors.Is(err, earlierErr) {
 		return listenError(ctx, fmt.Errorf("subscribe: %w", err))
 	}

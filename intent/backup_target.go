@@ -31,7 +31,7 @@ type BackupTarget struct {
 // MeshBackup makes a backup target receive the snapshot of the mesh itself, with its keys and the packages in use.
 type MeshBackup struct {
 	Schedule string `json:"schedule,omitempty"` // when the mesh is backed up, written like a job's schedule; default "@daily"
-	Keep     Keep   `json:"keep,omitzero"`      // which backups are retained; the defaults are the same as for volume backups
+	Keep     Keep   `json:"keep,omitzero"`      // which backups are kept; the defaults are the same as for volume backups
 }
 
 const (

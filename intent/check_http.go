@@ -23,7 +23,7 @@ const (
 var headerForm = lazyregexp.New("^[A-Za-z0-9!#$%&'*+.^_`|~-]{1,128}$")
 
 // normalizeRequest clears the scheme, headers and status codes of an HTTP check if they are at their defaults. Otherwise a
-// default that is written out would change the app's version, and require a higher feature level of the mesh.
+// default that is written out would change the app's version, and require a higher mesh level.
 func (c Check) normalizeRequest() Check {
 	clearDefault(&c.Scheme, SchemeHTTP)
 	if len(c.Headers) == 0 {

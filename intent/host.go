@@ -17,7 +17,7 @@ type Host struct {
 	Name   string            `json:"name" hcl:",label"` // name of a host, or * for all hosts
 	Labels map[string]string `json:"labels,omitempty"`  // facts about the host that placement can use
 
-	AllowRun        *bool             `json:"allow_run,omitempty"`        // lets reflex rules, their sensors and the DNS hook run commands on the host
+	AllowRun        *bool             `json:"allow_run,omitempty"`        // lets reflex rules, their senses and the DNS hook run commands on the host
 	AllowReboot     *bool             `json:"allow_reboot,omitempty"`     // ganglion reboot may reboot the host
 	AllowUpgrade    *bool             `json:"allow_upgrade,omitempty"`    // ganglion upgrade may upgrade its agent
 	ReflexAddresses map[string]string `json:"reflex_addresses,omitempty"` // networks whose addresses reflexes may claim, each with its interface

@@ -190,7 +190,7 @@ func (e *programEvaluation) markLocalPathForUpload(source string) {
 	}
 }
 
-func (e *programEvaluation) sensorSamplesOfHost(name, host string) []Sample {
+func (e *programEvaluation) senseSamplesOfHost(name, host string) []Sample {
 	if e.senses == nil {
 		e.senses = map[string]map[string][]Sample{}
 		for sense, samples := range e.view.Senses { // order does not matter

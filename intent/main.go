@@ -43,7 +43,7 @@ func (m *Mesh) Reflex(r Reflex) {
 	m.reflexPositions = append(m.reflexPositions, callerPosition())
 }
 
-// Sense declares a sensor, whose readings automation rules can use in their conditions.
+// Sense declares a source of variables for the conditions of rules.
 func (m *Mesh) Sense(s Sense) { m.intents.Senses = append(m.intents.Senses, s) }
 
 // BackupTarget declares a repository for backups. It is allowed in a callback of [Main], but not of [Live].
@@ -51,7 +51,7 @@ func (m *Mesh) BackupTarget(t BackupTarget) {
 	m.intents.BackupTargets = append(m.intents.BackupTargets, t)
 }
 
-// Notify declares a webhook that is alerted to critical problems. It is allowed in a callback of [Main], but not of [Live].
+// Notify declares a webhook that is alerted to critical troubles. It is allowed in a callback of [Main], but not of [Live].
 func (m *Mesh) Notify(n Notify) { m.intents.Notifies = append(m.intents.Notifies, n) }
 
 // Host declares agent settings for one host, or for all hosts if the name is AllHosts. It is allowed in a callback of

@@ -25,7 +25,7 @@ type Mirror struct {
 type Backup struct {
 	To       string `json:"to"`                 // name of a backup target; required
 	Schedule string `json:"schedule,omitempty"` // when backups are made, written like a job's schedule; default "@hourly"
-	Keep     Keep   `json:"keep,omitzero"`      // which backups are retained; its defaults apply only if none of its fields is set
+	Keep     Keep   `json:"keep,omitzero"`      // which backups are kept; its defaults apply only if none of its fields is set
 	// Files backs up the live files on the copy's own host, while the copy writes to them. It does not suit a database.
 	Files bool `json:"files,omitempty"`
 	// Dump backs up the output of a command on the copy's own host, instead of the files.
@@ -34,7 +34,7 @@ type Backup struct {
 	Verify *Verify `json:"verify,omitempty"`
 }
 
-// Verify configures a regular restore test. The test restores the latest backup into a temporary copy of the app, which has
+// Verify configures a regular proof. The proof restores the latest backup into a temporary copy of the app, which has
 // no network access. It then starts that copy and runs the app's checks.
 type Verify struct {
 	Schedule string `json:"schedule,omitempty"` // when the restore is tested, written like a job's schedule; default "@weekly"
@@ -59,12 +59,12 @@ func (b Backup) AtHome() bool { return b.Files || b.Dump != nil }
 // Keep is the retention policy for backups, as in restic. It retains the newest backups, and one backup each for a number of
 // hours, days, weeks, months and years. Periods without a backup are not counted.
 type Keep struct {
-	Last    int `json:"last,omitempty" hcl:",nonzero"`    // how many of the newest backups are retained; default 10
-	Hourly  int `json:"hourly,omitempty" hcl:",nonzero"`  // how many hourly backups are retained; default 24
-	Daily   int `json:"daily,omitempty" hcl:",nonzero"`   // how many daily backups are retained; default 14
-	Weekly  int `json:"weekly,omitempty" hcl:",nonzero"`  // how many weekly backups are retained; default 8
-	Monthly int `json:"monthly,omitempty" hcl:",nonzero"` // how many monthly backups are retained; default 12
-	Yearly  int `json:"yearly,omitempty" hcl:",nonzero"`  // how many yearly backups are retained; default: none
+	Last    int `json:"last,omitempty" hcl:",nonzero"`    // how many of the newest backups are kept; default 10
+	Hourly  int `json:"hourly,omitempty" hcl:",nonzero"`  // how many hourly backups are kept; default 24
+	Daily   int `json:"daily,omitempty" hcl:",nonzero"`   // how many daily backups are kept; default 14
+	Weekly  int `json:"weekly,omitempty" hcl:",nonzero"`  // how many weekly backups are kept; default 8
+	Monthly int `json:"monthly,omitempty" hcl:",nonzero"` // how many monthly backups are kept; default 12
+	Yearly  int `json:"yearly,omitempty" hcl:",nonzero"`  // how many yearly backups are kept; default: none
 }
 
 // DefaultKeep returns the retention policy of a backup that declares none.
@@ -180,7 +180,7 @@ func (a App) checkMirrors(f field) {
 			backedUp = name
 			v.Backup.check(at.at("backup"))
 			a.checkDump(at.at("backup.dump"), *v.Backup)
-			a.checkBackupVerification(at.at("backup.verify"), v.Backup.Verify)
+			a.checkProof(at.at("backup.verify"), v.Backup.Verify)
 		case !reflect.DeepEqual(v.Backup, a.Volumes[backedUp].Backup):
 			at.at("backup").fail("it differs from the backup of volume %s; one backup covers all volumes of the app, so declare it once", quote(backedUp))
 		}
@@ -251,7 +251,7 @@ func (a App) checkDump(f field, b Backup) {
 	a.checkBackupCommand(f.at("restore"), "a dump", b.Dump.Restore)
 }
 
-func (a App) checkBackupVerification(f field, v *Verify) {
+func (a App) checkProof(f field, v *Verify) {
 	if v == nil {
 		return
 	}

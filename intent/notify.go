@@ -17,7 +17,7 @@ type Notify struct {
 	URLSecret string `json:"url_secret,omitempty"` // the name of a secret that holds the webhook's address, as an alternative to URL
 	// Format is the format of the messages. The default depends on the host name in the webhook's address.
 	Format NotifyFormat `json:"format,omitempty"`
-	After  Duration     `json:"after,omitempty" hcl:",nonzero"` // how long a problem must last before a message about it is sent; default 2m
+	After  Duration     `json:"after,omitempty" hcl:",nonzero"` // how long a trouble must last before a message about it is sent; default 2m
 	Level  string       `json:"level,omitempty"`                // the lowest severity that is sent: NotifyCritical (the default) or NotifyWarning
 
 	// Heartbeat makes the webhook a dead man's switch: the mesh calls it at this interval while there is no trouble to
@@ -29,8 +29,8 @@ type Notify struct {
 
 	// HeadersSecret is the name of a secret with headers to send, one "Name: value" in each line.
 	HeadersSecret string `json:"headers_secret,omitempty"`
-	// OnlySet limits the messages to problems of the apps that are applied together with this declaration. Underlying
-	// problems that cause them are reported too.
+	// OnlySet limits the messages to troubles of the apps that are applied together with this declaration. Underlying
+	// troubles that cause them are reported too.
 	OnlySet bool `json:"only_set,omitempty"`
 }
 
@@ -48,7 +48,7 @@ const (
 	NotifyText    NotifyFormat = "text"    // plain text, with the headers of ntfy
 	NotifySlack   NotifyFormat = "slack"   // {"text": …}
 	NotifyDiscord NotifyFormat = "discord" // {"content": …}
-	NotifyJSON    NotifyFormat = "json"    // a JSON object with the message text and the details of each problem
+	NotifyJSON    NotifyFormat = "json"    // a JSON object with the message text and the details of each trouble
 )
 
 const (
@@ -109,7 +109,7 @@ func (n Notify) FormatFor(u *url.URL) NotifyFormat {
 
 func (n Notify) withDefaults() Notify {
 	setDefault(&n.After, defaultNotifyAfter)
-	clearDefault(&n.Level, NotifyCritical) // the default stays empty, because a mesh at an earlier feature level stores no Level
+	clearDefault(&n.Level, NotifyCritical) // the default stays empty, because a mesh at an earlier level stores no Level
 	return n
 }
 

@@ -185,7 +185,7 @@ func (d *dependencyChecker) problems(a App) []Problem {
 		}
 	}
 
-	d.checkColocatedApps(s.rootFieldPath(), a)
+	d.checkGroupMembers(s.rootFieldPath(), a)
 	d.checkGroupMember(s.rootFieldPath(), a)
 	if cycle := d.findCycle([]string{a.Name}); cycle != nil {
 		s.rootFieldPath().at("after").fail("the apps wait for each other (%s); remove one of them from after", strings.Join(cycle, " after "))

@@ -26,7 +26,7 @@ type Sense struct {
 	Tree bool `json:"tree,omitempty"`
 }
 
-// Defaults and limits for a user-declared sensor (Sense).
+// Defaults and limits for a user-declared sense (Sense).
 const (
 	defaultSenseEvery = 10 * Second
 	minSenseEvery     = Second
@@ -36,16 +36,16 @@ const (
 	maxSenseEvents    = 16
 )
 
-// Validate returns the problems of one sensor declaration. Their field paths are relative to the declaration.
+// Validate returns the problems of one sense declaration. Their field paths are relative to the declaration.
 func (s Sense) Validate() error { return asError(s.problems()) }
 
 func (s Sense) problems() []Problem {
 	var collector problemCollector
-	s.checkSensorDeclaration(collector.rootFieldPath())
+	s.checkSenseDeclaration(collector.rootFieldPath())
 	return collector.problems
 }
 
-func (s Sense) checkSensorDeclaration(f field) {
+func (s Sense) checkSenseDeclaration(f field) {
 	f.at("name").failIf(CheckName(s.Name))
 
 	kinds := 0

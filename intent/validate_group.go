@@ -98,9 +98,9 @@ func checkVolumeShared(f field, owner App, volume string) {
 	}
 }
 
-// checkColocatedApps validates an app against the apps that it must share a host with: those named in place.with, run.network or
+// checkGroupMembers validates an app against the apps that it must share a host with: those named in place.with, run.network or
 // a volume's "from" field.
-func (d *dependencyChecker) checkColocatedApps(f field, a App) {
+func (d *dependencyChecker) checkGroupMembers(f field, a App) {
 	if !a.Grouped() {
 		return
 	}
@@ -264,7 +264,7 @@ func (d *dependencyChecker) otherGroupMemberProblems(apps []App) (out []Problem)
 		for _, name := range g.apps {
 			if !named[name] {
 				var s problemCollector
-				d.checkColocatedApps(s.rootFieldPath(), d.declared[name])
+				d.checkGroupMembers(s.rootFieldPath(), d.declared[name])
 				d.checkGroupMember(s.rootFieldPath(), d.declared[name])
 				out = append(out, withPathPrefix("app."+name, s.problems)...)
 			}

@@ -55,7 +55,7 @@ func (v View) Apps() (list []AppView) {
 // App returns one app. All its values are missing if the mesh has no such app.
 func (v View) App(name string) AppView { return AppView{Name: name, eval: v.eval, readScope: name} }
 
-// Sense returns the readings of the named sensor, one per host. Hosts without a reading are omitted.
+// Sense returns the readings of the named sense, one per host. Hosts without a reading are omitted.
 func (v View) Sense(name string) Metric {
 	return Metric{eval: v.eval, read: Read{Topic: TopicSense, Name: name}, samples: v.eval.view.Senses[name]}
 }
@@ -101,10 +101,10 @@ func (h HostView) Vitals() Vitals {
 	return *cmp.Or(vitals, &Vitals{})
 }
 
-// Sense returns the reading of the named sensor on the host.
+// Sense returns the reading of the named sense on the host.
 func (h HostView) Sense(name string) Metric {
 	m := View{h.eval}.Sense(name)
-	m.read.Host, m.samples, m.selection = h.readScope, h.eval.sensorSamplesOfHost(name, h.Name), " on "+h.Name
+	m.read.Host, m.samples, m.selection = h.readScope, h.eval.senseSamplesOfHost(name, h.Name), " on "+h.Name
 	return m
 }
 

@@ -13,7 +13,7 @@ type ViewData struct {
 	Time  time.Time           `json:"time,omitzero"`
 	Hosts map[string]HostData `json:"hosts,omitempty"`
 	Apps  map[string]AppData  `json:"apps,omitempty"`
-	// Senses maps the name of each sensor to its readings, at most one per host.
+	// Senses maps the name of each sense to its readings, at most one per host.
 	Senses map[string][]Sample `json:"senses,omitempty"`
 }
 
@@ -57,14 +57,14 @@ type AppData struct {
 	Latency  []Sample `json:"latency,omitempty"`  // response time in seconds, one sample for each value of the label "percentile"
 }
 
-// Sample is one measured value. Its labels depend on the source. Sensor readings have "host". CPU and memory samples have
+// Sample is one measured value. Its labels depend on the source. Sense readings have "host". CPU and memory samples have
 // "host" and "copy", and Prometheus metrics add their own labels to those two. Request rates have only "code", and latencies
 // only "percentile".
 type Sample struct {
 	Labels map[string]string `json:"labels,omitempty"`
 	Value  float64           `json:"value"`
 	Rate   *float64          `json:"rate,omitempty"` // for a metric: the increase per second; nil until the metric was read twice
-	Text   string            `json:"text,omitempty"` // a sensor's output if it is not a number; Value is then unset
+	Text   string            `json:"text,omitempty"` // a sense's output if it is not a number; Value is then unset
 }
 
 // ParseView parses a JSON snapshot of the mesh state, such as a test fixture saved with the command "ganglion live view".
@@ -86,7 +86,7 @@ const (
 	TopicState   Topic = "state"   // the state of the host Read.Host
 	TopicLabel   Topic = "label"   // the label Read.Name of the host Read.Host
 	TopicVitals  Topic = "vitals"  // the resource usage of the host Read.Host
-	TopicSense   Topic = "sense"   // a sensor reading; Read.Name is the sensor and Read.Host the host
+	TopicSense   Topic = "sense"   // the reading of a sense; Read.Name is the sense and Read.Host the host
 	TopicApps    Topic = "apps"    // which apps exist; Read.App can narrow this to one app
 	TopicWanted  Topic = "wanted"  // the desired number of copies of the app Read.App
 	TopicReady   Topic = "ready"   // the number of ready copies of the app Read.App

@@ -20,7 +20,7 @@ type conditionInput struct {
 	assumesManyEvents bool            // see restsOnPartialCount
 	now               Uptime          // the time of the current evaluation
 	readings          []Reading       // the values that captureReadings last copied
-	newestReadingAt   Uptime          // when the newest of the saved sensor readings was taken
+	newestReadingAt   Uptime          // when the newest of the saved readings was taken
 }
 
 // Value implements expr.VariableValues.

@@ -1,4 +1,4 @@
-// Package reflexes decides how a host reacts to local events. It evaluates rules against sensor readings, and applies the
+// Package reflexes decides how a host reacts to local events. It evaluates rules against readings, and applies the
 // safeguards that keep rules from doing harm. Package agent/reflexer runs the engine and performs the actions.
 //
 // The package is pure: it takes readings, timestamped with the host's uptime, and returns actions. It does no I/O, never

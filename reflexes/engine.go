@@ -52,7 +52,7 @@ type Config struct {
 	Disabled map[string]string
 }
 
-// Engine evaluates rules against sensor readings. It is a state machine that reads no clock, never blocks and performs no
+// Engine evaluates rules against readings. It is a state machine that reads no clock, never blocks and performs no
 // action. It is not safe for concurrent use.
 //
 // The caller drives the engine in a loop. It calls Step when new readings arrive or the wake time is reached. For each
@@ -89,7 +89,7 @@ type Engine struct {
 // Stats holds the counters of an engine.
 type Stats struct {
 	Judged  uint64 // evaluations of rules
-	Refused uint64 // sensor readings dropped because they were invalid or a memory limit was reached
+	Refused uint64 // readings dropped because they were invalid or a memory limit was reached
 }
 
 // NewEngine returns an engine without rules.
@@ -122,8 +122,8 @@ type Firing struct {
 	On     Target // the action's target
 	Rung   *Rung
 	Class  ActionClass
-	Facts  []Reading // the sensor readings that the rule's condition used
-	Sensed Uptime    // when the newest of the rule's sensor readings was taken
+	Facts  []Reading // the readings that the rule's condition used
+	Sensed Uptime    // when the newest of the rule's readings was taken
 	Stage  uint64    // identifies the staged rollout of the rule's version (Staging.ID)
 	Dry    bool      // the action is only reported, not performed
 	// LocalRepair is set if the rule has an administrator's consent to its commands and units.
@@ -139,7 +139,7 @@ type Firing struct {
 	inst *ruleInstance
 }
 
-// Step feeds new sensor readings to the rules, and returns the actions that they propose. It also returns when Step must be
+// Step feeds new readings to the rules, and returns the actions that they propose. It also returns when Step must be
 // called again if no readings arrive before then.
 func (e *Engine) Step(now Uptime, readings []Reading) ([]Firing, Uptime) {
 	now = e.advanceClock(now)
@@ -238,7 +238,7 @@ func boolToInt(b bool) int {
 func (e *Engine) TakeOutcomes() []Outcome { return e.outbox.take() }
 
 // TakeRecords returns the journal records made since its last call, in order. A record of a permitted action shares its
-// slice of sensor readings with the engine, so use it before calling the engine again.
+// slice of readings with the engine, so use it before calling the engine again.
 func (e *Engine) TakeRecords() []JournalRecord { return e.journal.take() }
 
 // SetRules replaces the rules. A rule with the same name and hash keeps its state. The caller must still call Done for the
@@ -250,7 +250,7 @@ func (e *Engine) SetRules(now Uptime, rules []*Rule) {
 	for _, r := range rules {
 		i := slices.IndexFunc(old, func(s *ruleState) bool { return s.rule.Name == r.Name && s.rule.Hash == r.Hash })
 		if i >= 0 {
-			e.updateRuleRolloutState(now, old[i], r.rollout)
+			e.updateStage(now, old[i], r.rollout)
 			e.rules.list = append(e.rules.list, old[i])
 			old = slices.Delete(slices.Clone(old), i, i+1)
 			continue

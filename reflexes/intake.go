@@ -10,7 +10,7 @@ var windowVarsByCounter = func() (out [len(varTable)][]VarID) {
 	return out
 }()
 
-// applyReading stores one sensor reading, and queues the rules that depend on it for evaluation.
+// applyReading stores one reading, and queues the rules that depend on it for evaluation.
 func (e *Engine) applyReading(now Uptime, reading *Reading) {
 	v := reading.Var.Info()
 	value, fits := reading.Value.Convert(v.Type)

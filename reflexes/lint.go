@@ -20,7 +20,7 @@ const (
 	LintSelfTrigger LintKind = "self-trigger" // the rule's action makes its own condition true
 	LintUnreachable LintKind = "unreachable"  // the rule never clears, or never reaches a step
 	LintCaps        LintKind = "caps"         // the rule's limit has no effect
-	LintUnknown     LintKind = "unknown"      // the rule refers to an app, a sensor, a host or a severity that does not exist
+	LintUnknown     LintKind = "unknown"      // the rule refers to an app, a sense, a host or a severity that does not exist
 )
 
 // Finding is a mistake in a rule, with a remedy.

@@ -9,13 +9,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent/expr"
 )
 
-// DeclaredNames lists the names of the apps, custom sensors and hosts of a mesh.
+// DeclaredNames lists the names of the apps, custom senses and hosts of a mesh.
 type DeclaredNames struct {
 	Apps, Senses []string
 	Hosts        []string // nil if the hosts are not known
 }
 
-// LintUndeclaredNames reports the apps, sensors and hosts that rules refer to, but that the mesh lacks. They are probably typos, but
+// LintUndeclaredNames reports the apps, senses and hosts that rules refer to, but that the mesh lacks. They are probably typos, but
 // may be declared later.
 func LintUndeclaredNames(rules []*Rule, mesh DeclaredNames) (found []Finding) {
 	for _, r := range rules {

@@ -17,7 +17,7 @@ type stateMachine struct {
 	outbox    *outbox
 }
 
-// evaluate advances the state of a rule instance, given the current sensor readings.
+// evaluate advances the state of a rule instance, given the current readings.
 func (m *stateMachine) evaluate(now Uptime, inst *ruleInstance) {
 	if len(inst.rule.edgeCounters) > 0 {
 		m.evaluateEdgeTriggeredRule(now, inst)

@@ -7,7 +7,7 @@ type outbox struct {
 	journal *journal
 
 	outcomes, taken         []Outcome
-	readings, takenReadings []Reading // reused storage for the sensor readings that are attached to the outcomes
+	readings, takenReadings []Reading // reused storage for the readings that are attached to the outcomes
 }
 
 // take returns the queued outcomes, which are valid until the next take.
@@ -17,12 +17,12 @@ func (b *outbox) take() []Outcome {
 	return b.taken
 }
 
-// emit queues a report about a rule for the engine's caller. It copies the sensor readings attached to the report. o.At must
+// emit queues a report about a rule for the engine's caller. It copies the readings attached to the report. o.At must
 // be the engine's current time.
 func (b *outbox) emit(o Outcome) {
 	// A finished action keeps its original rollout ID, because the rule may have been replaced since it began.
 	if o.Kind != Finished {
-		o.Stage = b.rules.rolloutIDOfRule(o.Rule)
+		o.Stage = b.rules.stagingIDOfRule(o.Rule)
 	}
 	if o.Chain == "" {
 		o.Chain = b.causeChainOf(o)
@@ -34,11 +34,11 @@ func (b *outbox) emit(o Outcome) {
 }
 
 // emitResult emits the result of an action. It takes the details from the action's journal record, because the rule may be
-// gone by now, or the sensor readings may have changed.
+// gone by now, or the readings may have changed.
 func (b *outbox) emitResult(action *runningAction, o Outcome) {
 	rec := &action.startRecord
 	o.Rule, o.Target, o.Action, o.Act, o.Chain = rec.Rule, rec.Target, rec.Action, rec.Act, rec.CauseChainWithRule()
-	o.Facts, o.Sensed, o.Stage = rec.Facts, action.sensedAt, b.rules.rolloutIDOfRecord(rec)
+	o.Facts, o.Sensed, o.Stage = rec.Facts, action.sensedAt, b.rules.stagingIDOfRecord(rec)
 	b.emit(o)
 }
 

@@ -54,7 +54,7 @@ type PermittedAction struct {
 	Durable bool   // the action's journal record must be on disk before the action begins
 	Stage   uint64 // identifies the staged rollout of the rule's version (Staging.ID)
 	Chain   string // comma-separated rules that triggered one another, ending with the rule that acts now
-	Sensed  Uptime // when the triggering sensor reading was taken
+	Sensed  Uptime // when the triggering reading was taken
 	Facts   []Reading
 	Absent  bool // the target is not on this host, so send the notifications and do nothing else
 	// LocalRepair is set if the rule has an administrator's consent to its commands and units.

@@ -20,7 +20,7 @@ func Int(i int64) Value { return expr.Int(i) }
 // Float wraps f in a Value. NaN becomes the unknown value.
 func Float(f float64) Value { return expr.Float(f) }
 
-// Text wraps s in a Value. Sensors should reuse a few existing strings, to avoid allocations.
+// Text wraps s in a Value. Senses should reuse a few existing strings, to avoid allocations.
 func Text(s string) Value { return expr.String(s) }
 
 // Uptime is an instant on the boot clock: the time since this host booted, including time spent in suspend. Reflexes
@@ -146,7 +146,7 @@ type Cause struct {
 // as the engine's state is kept.
 type ActionID uint64
 
-// Reading is one measured value of one variable of one target. It is idempotent: a sensor may safely send the same reading
+// Reading is one measured value of one variable of one target. It is idempotent: a sense may safely send the same reading
 // again, even after a restart.
 //
 // Events, such as exits, are reported as a running total (see Var.Edge). So no event is lost if readings are dropped or
@@ -188,7 +188,7 @@ type Exit struct {
 	Cause  Cause
 }
 
-// AppendReadings converts the exit to sensor readings and appends them to dst. The exit counter comes last, as the engine requires.
+// AppendReadings converts the exit to readings and appends them to dst. The exit counter comes last, as the engine requires.
 func (e Exit) AppendReadings(dst []Reading) []Reading {
 	t := CopyTarget(e.Copy)
 	code, signal := Int(e.Code), Text(e.Signal)

@@ -1,6 +1,6 @@
 package reflexes
 
-// ReadingBuffer buffers sensor readings between two steps of the engine, in bounded memory. For an ordinary variable it keeps only
+// ReadingBuffer buffers readings between two steps of the engine, in bounded memory. For an ordinary variable it keeps only
 // the newest value. For an event counter it keeps each increment up to a limit. Further increments are merged into the last
 // one, so that the total stays right.
 //
@@ -29,7 +29,7 @@ func NewReadingBuffer() *ReadingBuffer {
 	return &ReadingBuffer{latest: map[readingBufferKey]int{}, eventCounts: map[readingBufferKey]int{}}
 }
 
-// Put adds sensor readings. All readings of one event must be passed in the same call, such as an exit code together with
+// Put adds readings. All readings of one event must be passed in the same call, such as an exit code together with
 // the new exit count.
 func (b *ReadingBuffer) Put(readings ...Reading) {
 	for _, f := range readings {
@@ -84,7 +84,7 @@ func (b *ReadingBuffer) putEventReading(k readingBufferKey, reading Reading, v *
 // Len returns the number of buffered readings.
 func (b *ReadingBuffer) Len() int { return len(b.readings) }
 
-// Take returns the buffered sensor readings in order of arrival, and empties the buffer. The slice is valid until the next
+// Take returns the buffered readings in order of arrival, and empties the buffer. The slice is valid until the next
 // Take.
 func (b *ReadingBuffer) Take() []Reading {
 	out := b.readings

@@ -124,11 +124,11 @@ type Outcome struct {
 	Action string   // the action as written, such as restart("web"); empty if there is none
 	Act    ActionID // the action's ID; set for Fired, Finished, and Suppressed with ReasonNotDone
 	At     Uptime
-	Sensed Uptime    // when the triggering sensor reading was taken; set if Kind is Fired
+	Sensed Uptime    // when the triggering reading was taken; set if Kind is Fired
 	Held   Uptime    // how long the rule was active; set if Kind is Cleared
 	Retry  Uptime    // when a suppressed action is tried again; 0 if no time is known
 	Since  int       // how many times the action has been refused since the previous report
-	Facts  []Reading // the sensor readings that the rule's condition used
+	Facts  []Reading // the readings that the rule's condition used
 	Var    VarID     // for Undecided: the unknown variable
 	Sense  string    // for Undecided: the sense of Var, if the condition names one
 	OK     bool      // for Finished, Exhausted and Off: the last action succeeded

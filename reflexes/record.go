@@ -38,7 +38,7 @@ type JournalRecord struct {
 	OK      bool      `json:"ok,omitempty"`       // in a result: the action succeeded
 	NotDone bool      `json:"not_done,omitempty"` // in a result: the action was blocked before it changed anything
 	Detail  string    `json:"detail,omitempty"`
-	Facts   []Reading `json:"facts,omitempty"` // the sensor readings that the rule's condition used
+	Facts   []Reading `json:"facts,omitempty"` // the readings that the rule's condition used
 }
 
 // chainSep separates the rule names in a chain of causes.
@@ -84,7 +84,7 @@ func (j *journal) add(r JournalRecord) {
 	j.addToHistory(r)
 }
 
-// addToHistory adds a record to the in-memory history, without its sensor readings. Those remain available in the emitted
+// addToHistory adds a record to the in-memory history, without its readings. Those remain available in the emitted
 // events and in the journal on disk.
 func (j *journal) addToHistory(r JournalRecord) {
 	r.Facts = nil

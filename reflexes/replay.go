@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// ReplayOptions configure how Replay runs rules against a script of timed sensor readings.
+// ReplayOptions configure how Replay runs rules against a script of timed readings.
 type ReplayOptions struct {
 	Config
 	// Takes is how long an action takes; 10 ms if zero.
@@ -21,7 +21,7 @@ type ReplayOptions struct {
 	Tail time.Duration
 }
 
-// Replay runs rules against a script of timed sensor readings, with the same engine that hosts run. It returns one line for
+// Replay runs rules against a script of timed readings, with the same engine that hosts run. It returns one line for
 // each outcome, and is deterministic.
 func Replay(rules []*Rule, script []ReplayEntry, o ReplayOptions) (string, error) {
 	sim := &replaySimulator{rules: rules, options: o, failing: map[string]bool{}, others: map[string]int{}}
@@ -88,7 +88,7 @@ func (sim *replaySimulator) printPending() {
 	}
 }
 
-// replaySimulator simulates a host, so that rules can be tested against a script of sensor readings.
+// replaySimulator simulates a host, so that rules can be tested against a script of readings.
 type replaySimulator struct {
 	rules           []*Rule
 	options         ReplayOptions

@@ -12,12 +12,12 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// ReplayEntry is one timed line of a script for Replay. It holds either sensor readings, or a command such as "freeze" or
+// ReplayEntry is one timed line of a script for Replay. It holds either readings, or a command such as "freeze" or
 // "reboot".
 type ReplayEntry struct {
 	At    Uptime
 	Facts []Reading
-	Do    string   // the line's command, such as "freeze"; "" for a line of sensor readings
+	Do    string   // the line's command, such as "freeze"; "" for a line of readings
 	Args  []string // the arguments that follow the keyword
 
 	repeated bool // this entry is one of a series, such as "3s..9s every 500ms" expands to
@@ -56,7 +56,7 @@ func ParseReplayScript(text string) ([]ReplayEntry, error) {
 	return out, nil
 }
 
-// RepeatSampledValues keeps the polled values in a replay script from expiring. It repeats each one, as a real sensor would, until the
+// RepeatSampledValues keeps the polled values in a replay script from expiring. It repeats each one, as a real sense would, until the
 // script sets another value or ends. Lines that already repeat are left as written. If the script has no "end" line, one is
 // added at the last entry's time plus extraTime.
 func RepeatSampledValues(script []ReplayEntry, extraTime time.Duration) []ReplayEntry {

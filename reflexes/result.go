@@ -24,7 +24,7 @@ const agentEndedDetail = "the agent ended before it was known"
 // runningAction is an action that has started and whose result is awaited.
 type runningAction struct {
 	startRecord JournalRecord
-	sensedAt    Uptime        // when the sensor reading that triggered the action was taken
+	sensedAt    Uptime        // when the reading that triggered the action was taken
 	inst        *ruleInstance // nil if the rule is gone, or an earlier run of the agent began the action
 	target      *targetState  // nil if an earlier run of the agent began the action
 	before      stateBeforeAction
@@ -44,7 +44,7 @@ type stateBeforeAction struct {
 // runningActions are the actions that are under way.
 type runningActions []runningAction
 
-// add registers an action and returns its record. It copies the sensor readings, which may change while the action runs. The
+// add registers an action and returns its record. It copies the readings, which may change while the action runs. The
 // copy reuses an earlier action's buffer.
 func (actions *runningActions) add(action runningAction) JournalRecord {
 	n := len(*actions)
@@ -78,7 +78,7 @@ func (e *Engine) Done(now Uptime, actionID ActionID, ok bool, detail string) {
 }
 
 // RecordActionResult records how an action ended. Unlike Done, it can also record that the action was blocked or that its result is
-// unknown. Sensor readings caused by the action may arrive before or after this call, since they carry the action's ID.
+// unknown. Readings caused by the action may arrive before or after this call, since they carry the action's ID.
 func (e *Engine) RecordActionResult(now Uptime, actionID ActionID, r Result, detail string) {
 	now = e.advanceClock(now)
 	e.endAction(now, actionID, r, detail)

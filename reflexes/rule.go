@@ -300,7 +300,7 @@ func (b *ruleBuilder) findTriggerCounters() {
 	}
 }
 
-// firesOnEachEvent reports whether the rule is triggered by each event from a custom sensor, such as each change of a
+// firesOnEachEvent reports whether the rule is triggered by each event from a custom sense, such as each change of a
 // watched file.
 func (r *Rule) firesOnEachEvent() bool {
 	return len(r.edgeCounters) == 1 && r.edgeCounters[0] == SenseCount

@@ -27,8 +27,8 @@ type instanceKey struct {
 	target Target
 }
 
-// rolloutIDOfRule returns the ID of the named rule's staged rollout, or 0 if it has none.
-func (rs *ruleSet) rolloutIDOfRule(rule string) uint64 {
+// stagingIDOfRule returns the ID of the named rule's staged rollout, or 0 if it has none.
+func (rs *ruleSet) stagingIDOfRule(rule string) uint64 {
 	for _, s := range rs.list {
 		if s.rollout.ID != 0 && s.rule.Name == rule {
 			return s.rollout.ID
@@ -37,9 +37,9 @@ func (rs *ruleSet) rolloutIDOfRule(rule string) uint64 {
 	return 0
 }
 
-// rolloutIDOfRecord returns the ID of the staged rollout of the rule that took a recorded action. It returns 0 if the rule
+// stagingIDOfRecord returns the ID of the staged rollout of the rule that took a recorded action. It returns 0 if the rule
 // has no such rollout, or has been changed or removed since.
-func (rs *ruleSet) rolloutIDOfRecord(r *JournalRecord) uint64 {
+func (rs *ruleSet) stagingIDOfRecord(r *JournalRecord) uint64 {
 	i := slices.IndexFunc(rs.list, func(s *ruleState) bool { return s.rule.Name == r.Rule && s.rule.Hash == r.Hash })
 	if i < 0 {
 		return 0

@@ -9,7 +9,7 @@ import (
 )
 
 // snapshot is the stored state of the engine. After a restart, the agent needs only this and the later records of the
-// journal. The current values of variables are not stored, because the sensors measure them again.
+// journal. The current values of variables are not stored, because the senses measure them again.
 type snapshot struct {
 	Format    int                `json:"format"`
 	Boot      string             `json:"boot"`
@@ -23,7 +23,7 @@ type snapshot struct {
 	Loans     json.RawMessage    `json:"loans,omitempty"` // unused; only snapshots written by the first release have it
 	Mutes     []muteSnapshot     `json:"mutes,omitempty"`
 	History   []JournalRecord    `json:"history,omitempty"`
-	Flights   []JournalRecord    `json:"flights,omitempty"` // the actions in flight, with the sensor readings that triggered them
+	Flights   []JournalRecord    `json:"flights,omitempty"` // the actions in flight, with the readings that triggered them
 }
 
 type ruleSnapshot struct {

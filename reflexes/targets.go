@@ -70,7 +70,7 @@ func (e *Engine) forgetTarget(t Target) {
 
 // forgetTargetIfNoValues forgets a target whose variables are all unknown, such as a removed network link. There are two
 // exceptions. A target that a rule names explicitly is kept, so that the rule can report it as missing. A target with an
-// active rule or a back-off is kept too, because perhaps only its sensor has failed.
+// active rule or a back-off is kept too, because perhaps only its sense has failed.
 func (e *Engine) forgetTargetIfNoValues(t Target) {
 	if t == Host() || !e.targets.known[t] || e.variables.hasKnownValue(t) {
 		return
@@ -88,7 +88,7 @@ func (e *Engine) forgetTargetIfNoValues(t Target) {
 	e.forgetTarget(t)
 }
 
-// forgetTargetsWithoutValues frees memory by dropping the targets for which sensors no longer report anything. It keeps those with
+// forgetTargetsWithoutValues frees memory by dropping the targets for which senses no longer report anything. It keeps those with
 // a running action. It reports whether it dropped any.
 func (e *Engine) forgetTargetsWithoutValues() bool {
 	if !e.hasUnknownTargets {

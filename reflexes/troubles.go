@@ -12,7 +12,7 @@ import (
 // How long to wait before telling the operator that a rule's action is blocked, or that its condition cannot be evaluated.
 const (
 	blockedTroubleAfter    = 5 * time.Minute
-	unknownVarTroubleAfter = 2 * time.Minute // twice the longest polling interval of a sensor
+	unknownVarTroubleAfter = 2 * time.Minute // twice the longest polling interval of a sense
 )
 
 // TroubleState says why a rule needs an operator's attention. The values are part of the API.
@@ -37,13 +37,13 @@ func (s TroubleState) Compare(other TroubleState) int {
 }
 
 // RuleTrouble describes a rule that needs an operator's attention, for one target. Its texts contain no numbers that change
-// while the problem lasts.
+// while the trouble lasts.
 type RuleTrouble struct {
 	Rule   string
 	Target Target
 	State  TroubleState
 	Why    string
-	// Emit is the name of the most severe alert that the rule has raised with emit() for this problem. If the rule is
+	// Emit is the name of the most severe alert that the rule has raised with emit() for this trouble. If the rule is
 	// blocked or has given up, it is the most severe alert that the rule declares.
 	Emit     string
 	Severity intent.Severity
@@ -64,7 +64,7 @@ func (e *Engine) RulesNeedingAttention(now Uptime) (list []RuleTrouble, recheckL
 
 	for _, s := range e.rules.list {
 		target, named := s.rule.SingleTarget()
-		if !named || !isDiscoveredBySensors(target.Scope) || s.rule.Observe || s.rule.cannotAct != "" || e.rules.instances[instanceKey{s.rule.Name, target}] != nil {
+		if !named || !isDiscoveredBySenses(target.Scope) || s.rule.Observe || s.rule.cannotAct != "" || e.rules.instances[instanceKey{s.rule.Name, target}] != nil {
 			continue
 		}
 		if now-s.loadedAt < unknownVarTroubleAfter {
@@ -80,9 +80,9 @@ func (e *Engine) RulesNeedingAttention(now Uptime) (list []RuleTrouble, recheckL
 	return list, recheckLater
 }
 
-// isDiscoveredBySensors reports whether objects of this kind are discovered by the host's sensors, as network links and
+// isDiscoveredBySenses reports whether objects of this kind are discovered by the host's senses, as network links and
 // disks are. Other kinds, such as apps and peers, are known from the mesh.
-func isDiscoveredBySensors(s Scope) bool {
+func isDiscoveredBySenses(s Scope) bool {
 	return s == ScopeLink || s == ScopeDisk || s == ScopeUnit || s == ScopeSense
 }
 
@@ -133,8 +133,8 @@ func (e *Engine) diagnoseRule(now Uptime, inst *ruleInstance) (t RuleTrouble, fo
 	return t, e.isVariableMissingTooLong(now, inst)
 }
 
-// escalationStepsReached returns the escalation steps that the rule has reached for the current problem. The alerts in those steps
-// determine the problem's severity. A step that is delayed only by the rule's cooldown or rate limit is included, so that
+// escalationStepsReached returns the escalation steps that the rule has reached for the current trouble. The alerts in those steps
+// determine the trouble's severity. A step that is delayed only by the rule's cooldown or rate limit is included, so that
 // throttling does not hide its alert.
 func (inst *ruleInstance) escalationStepsReached() []Rung {
 	paced := inst.refusal == ReasonCooldown || inst.refusal == ReasonLimit
@@ -191,7 +191,7 @@ func (inst *ruleInstance) noteBlocked(now Uptime, reason Reason) {
 	}
 }
 
-// HasRulePendingSinceStart reports whether it is too early after a restart to tell that earlier problems are gone. That is so while some
+// HasRulePendingSinceStart reports whether it is too early after a restart to tell that earlier troubles are gone. That is so while some
 // rule's condition has been true ever since the engine started, but not yet long enough for the rule to fire.
 func (e *Engine) HasRulePendingSinceStart() bool {
 	for _, inst := range e.rules.instances {

@@ -263,12 +263,12 @@ func (e *Engine) ActionProgressToGossip(now Uptime) (due []ActionProgressMessage
 // recordIfActionWorked checks whether the rule's last action has fixed the problem. If so, this host may repeat the action
 // for a while without waiting for other hosts.
 func (m *stateMachine) recordIfActionWorked(now Uptime, inst *ruleInstance) {
-	if inst.onTrial && inst.state != StateActing && m.actionFixedProblem(now, inst) {
+	if inst.onTrial && inst.state != StateActing && m.actionHelped(now, inst) {
 		inst.onTrial, inst.shared.turn.exemptUntil = false, now+turnExemption
 	}
 }
 
-func (m *stateMachine) actionFixedProblem(now Uptime, inst *ruleInstance) bool {
+func (m *stateMachine) actionHelped(now Uptime, inst *ruleInstance) bool {
 	switch {
 	case inst.rule.firesOnEachEvent():
 		// This rule fires on every outside event, such as a file change, so it has no condition that the action could clear.

@@ -21,7 +21,7 @@ type Var struct {
 	Source string // where the values come from, for the documentation
 	Doc    string // a one-line description
 	// MaxAge is the age after which a value is unknown, unless the rule overrides it. Zero means that values do not expire,
-	// because the sensor reports each change.
+	// because the sense reports each change.
 	MaxAge time.Duration
 	// Edge marks a variable that counts single events, such as exits, and so only rises. See Reading.
 	Edge bool

@@ -113,7 +113,7 @@ const (
 	SenseExists
 )
 
-// varTable describes every variable. The condition compiler, the documentation and the sensors share it. It is read-only.
+// varTable describes every variable. The condition compiler, the documentation and the senses share it. It is read-only.
 var varTable = [...]Var{
 	HostName: {Name: "host.name", Type: expr.StringType, Scope: ScopeHost, Source: "agent",
 		Doc: "the name of this host"},

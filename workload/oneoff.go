@@ -20,19 +20,19 @@ func (id CopyID) IsOneOff() bool { return id.N >= oneOffStep }
 // itself.
 func (id CopyID) ParentCopy() CopyID { return CopyID{App: id.App, N: id.N % oneOffStep} }
 
-// restoreTestOffset reserves a range of copy numbers for restore tests of backups. For example, the test of web/2 uses the
+// proofOffset reserves a range of copy numbers for proofs of backups. For example, the proof of web/2 uses the
 // directory of web/500002. The range lies above all regular copies and below those of one-off commands.
-const restoreTestOffset = 500_000
+const proofOffset = 500_000
 
 // RestoreTestID returns the id of the temporary copy in which a backup of this copy is test-restored. Drivers run it like a
 // one-off command, but in a separate directory, so it cannot touch real data.
 func (id CopyID) RestoreTestID() CopyID {
-	return CopyID{App: id.App, N: id.N + restoreTestOffset}.OneOff(1)
+	return CopyID{App: id.App, N: id.N + proofOffset}.OneOff(1)
 }
 
 // IsRestoreTest reports whether id names a temporary copy for verifying a backup, or the directory of one.
-func (id CopyID) IsRestoreTest() bool { return id.ParentCopy().N >= restoreTestOffset }
+func (id CopyID) IsRestoreTest() bool { return id.ParentCopy().N >= proofOffset }
 
-// Number returns the copy number as users know it, without the offsets that mark one-off commands and restore tests. For
+// Number returns the copy number as users know it, without the offsets that mark one-off commands and proofs. For
 // example, it is 2 for both web/2 and web/1000002.
-func (id CopyID) Number() int { return id.N % restoreTestOffset }
+func (id CopyID) Number() int { return id.N % proofOffset }

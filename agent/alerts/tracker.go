@@ -1,6 +1,6 @@
-// Package alerts decides when to notify a webhook of problems in the mesh, and formats the messages.
+// Package alerts decides when to notify a webhook of troubles in the mesh, and formats the messages.
 //
-// The sending host, usually the leader, checks the mesh periodically. Each problem that a check finds is an alarm; one that
+// The sending host, usually the leader, checks the mesh periodically. Each trouble that a check finds is an alarm; one that
 // lasts long enough becomes an alert. The host stores the alerts from Tracker.Step, posts those that are due, and then
 // stores the result of MarkDelivered. Because alerts are stored first, none is lost when another host takes over; only the
 // debounce timers restart. A message is duplicated only if the old host stopped between posting it and storing the result.
@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// maintenanceAlertDelay is how long a problem must last to raise an alert, if a planned reboot or upgrade may have caused it.
+	// maintenanceAlertDelay is how long a trouble must last to raise an alert, if a planned reboot or upgrade may have caused it.
 	maintenanceAlertDelay = 10 * time.Minute
 	// maxGap bounds the pause after a message, during which further alerts are collected for the next one.
 	maxGap = 30 * time.Second
@@ -27,78 +27,78 @@ const (
 	firstRetry = 2 * time.Second
 	maxRetry   = time.Minute
 
-	// moreKey names the one alert that stands for all problems beyond topology.MaxAlerts.
+	// moreKey names the one alert that stands for all troubles beyond topology.MaxAlerts.
 	moreKey = "more"
 )
 
-// CheckInterval returns how often to check the mesh's health, given how long a problem must last to raise an alert.
+// CheckInterval returns how often to check the mesh's health, given how long a trouble must last to raise an alert.
 func CheckInterval(alertDelay time.Duration) time.Duration {
 	return min(max(alertDelay/6, time.Second), 10*time.Second).Truncate(time.Second)
 }
 
-// Tracker turns lasting problems into alerts for one webhook, and limits the rate of its messages. The zero value is ready
+// Tracker turns lasting troubles into alerts for one webhook, and limits the rate of its messages. The zero value is ready
 // to use.
 type Tracker struct {
 	lastCheck        time.Time
-	histories        map[string]*troubleHistory // recent history of each problem, by key
-	unconfirmedSince map[string]time.Time       // since when each problem has been neither confirmed nor ruled out, by key
+	histories        map[string]*troubleHistory // recent history of each trouble, by key
+	unconfirmedSince map[string]time.Time       // since when each trouble has been neither confirmed nor ruled out, by key
 
 	nextPost      time.Time     // nothing is posted before this time
 	retry         time.Duration // the last pause after a failure; 0 after a success
 	lastHeartbeat time.Time     // when the heartbeat URL was last called
 }
 
-// troubleCondition is the outcome of one health check for one problem: present, absent, or not yet known.
+// troubleCondition is the outcome of one health check for one trouble: present, absent, or not yet known.
 type troubleCondition int
 
 const (
-	problemUnconfirmed troubleCondition = iota // the problem is neither confirmed nor ruled out
-	problemPresent
-	problemAbsent
+	troubleUnconfirmed troubleCondition = iota // the trouble is neither confirmed nor ruled out
+	troublePresent
+	troubleAbsent
 )
 
-// troubleHistory is the recent history of one problem.
+// troubleHistory is the recent history of one trouble.
 type troubleHistory struct {
 	last  troubleCondition
 	since time.Time
-	// activeTime decides when to raise the alert. It counts up while the problem is present, and down to zero while it is
+	// activeTime decides when to raise the alert. It counts up while the trouble is present, and down to zero while it is
 	// absent. So a crash loop reaches the threshold despite brief recoveries, but a single short fault does not.
 	activeTime time.Duration
-	absentTime time.Duration // for how long the problem has been absent without a break
-	// notBefore is the earliest time to raise an alert. It gives a secondary problem time to clear once its root cause is
+	absentTime time.Duration // for how long the trouble has been absent without a break
+	// notBefore is the earliest time to raise an alert. It gives a secondary trouble time to clear once its root cause is
 	// fixed. For example, apps need a moment to become ready after their host returns.
 	notBefore time.Time
 
-	confirmedGone   bool     // the last check confirmed that the problem is gone
+	confirmedGone   bool     // the last check confirmed that the trouble is gone
 	reportingHosts  []string // hosts whose reports showed the last alarm
-	endsIfHostsLost bool     // treat the problem as resolved if the hosts that reported it are lost
+	endsIfHostsLost bool     // treat the trouble as resolved if the hosts that reported it are lost
 	// The alert was loaded from stored state, as after a change of leader. That state does not say which hosts reported the
-	// problem.
+	// trouble.
 	inherited bool
 }
 
-// Step returns the updated alerts after one check of the mesh. A problem raises an alert once it has lasted for alertDelay.
-// The alert is resolved once the problem has been gone for half that time. The given slice is not modified.
+// Step returns the updated alerts after one check of the mesh. A trouble raises an alert once it has lasted for alertDelay.
+// The alert is resolved once the trouble has been gone for half that time. The given slice is not modified.
 func (t *Tracker) Step(now time.Time, alertDelay time.Duration, checkResult health.Alarms, alerts []topology.Alert) []topology.Alert {
 	alerts = slices.Clone(alerts)
 	alarms := addSummaryIfTooManyAlerts(checkResult.List, alerts)
 	t.updateTroubleHistories(now, alarms, checkResult, alerts)
 
-	// Resolve the alerts whose problems have been gone for long enough.
+	// Resolve the alerts whose troubles have been gone for long enough.
 	for i, a := range alerts {
-		if history := t.histories[a.Key]; a.Until == 0 && history.last == problemAbsent && history.absentTime >= alertDelay/2 {
+		if history := t.histories[a.Key]; a.Until == 0 && history.last == troubleAbsent && history.absentTime >= alertDelay/2 {
 			alerts[i].Until = max(now.Add(-history.absentTime).Unix(), a.Since, 1)
 			delete(t.histories, a.Key)
 		}
 	}
 
-	dueByKey := map[string]bool{} // keys of the problems that have lasted long enough to raise an alert
+	dueByKey := map[string]bool{} // keys of the troubles that have lasted long enough to raise an alert
 	for _, alarm := range alarms {
 		history, hold := t.histories[alarm.Key], alertDelay
 		if alarm.Planned {
 			hold = max(alertDelay, maintenanceAlertDelay)
 		}
-		if first, ok := t.unconfirmedSince[alarm.Key]; ok && !alarm.Since.IsZero() { // the problem is now confirmed, so also count the time that it was unconfirmed
+		if first, ok := t.unconfirmedSince[alarm.Key]; ok && !alarm.Since.IsZero() { // the trouble is now confirmed, so also count the time that it was unconfirmed
 			history.activeTime += min(now.Sub(first), now.Sub(alarm.Since))
 		}
 		if _, wasEffect := t.unconfirmedSince[alarm.Key]; wasEffect {
@@ -127,11 +127,11 @@ func (t *Tracker) Step(now time.Time, alertDelay time.Duration, checkResult heal
 	return alerts
 }
 
-// alarmsToRaise selects the problems that should have an alert now. A root cause and its effects begin seconds apart, but
+// alarmsToRaise selects the troubles that should have an alert now. A root cause and its effects begin seconds apart, but
 // belong in one message. So a root cause is raised early if one of its effects is due. A root cause that is only a warning
 // waits for that moment, even if it is due itself.
 func alarmsToRaise(alarms []health.Alarm, dueByKey map[string]bool) []health.Alarm {
-	hasDueEffect := map[string]bool{} // maps each root cause to whether a problem that it caused is due for an alert
+	hasDueEffect := map[string]bool{} // maps each root cause to whether a trouble that it caused is due for an alert
 	for _, a := range alarms {
 		hasDueEffect[a.Under] = hasDueEffect[a.Under] || dueByKey[a.Key]
 	}
@@ -141,15 +141,15 @@ func alarmsToRaise(alarms []health.Alarm, dueByKey map[string]bool) []health.Ala
 	})
 }
 
-// updateTroubleHistories advances the timers of each problem, assuming that its state has not changed since the previous
+// updateTroubleHistories advances the timers of each trouble, assuming that its state has not changed since the previous
 // check. It then records what the current check found.
-func (t *Tracker) updateTroubleHistories(now time.Time, activeProblems []health.Alarm, checkResult health.Alarms, raisedAlerts []topology.Alert) {
+func (t *Tracker) updateTroubleHistories(now time.Time, activeTroubles []health.Alarm, checkResult health.Alarms, raisedAlerts []topology.Alert) {
 	histories, passed := map[string]*troubleHistory{}, now.Sub(t.lastCheck)
 	for key, history := range t.histories {
 		switch history.last {
-		case problemPresent:
+		case troublePresent:
 			history.activeTime += passed
-		case problemAbsent:
+		case troubleAbsent:
 			history.activeTime, history.absentTime = max(history.activeTime-passed, 0), history.absentTime+passed
 		}
 		if history.activeTime > 0 || isOpen(raisedAlerts, key) {
@@ -164,27 +164,27 @@ func (t *Tracker) updateTroubleHistories(now time.Time, activeProblems []health.
 	}
 
 	for key, history := range histories {
-		// An open alert stays open until there is evidence that the problem is gone. A problem without an alert needs no
+		// An open alert stays open until there is evidence that the trouble is gone. A trouble without an alert needs no
 		// such evidence: it counts as gone when it is no longer seen.
 		unknown := isOpen(raisedAlerts, key) && !history.confirmedGone && (checkResult.Unproved[key] || history.isReportingHostUnavailable(key, checkResult))
-		if history.last, history.confirmedGone = problemAbsent, true; checkResult.Pending[key] || unknown {
-			history.last, history.absentTime, history.confirmedGone = problemUnconfirmed, 0, false
+		if history.last, history.confirmedGone = troubleAbsent, true; checkResult.Pending[key] || unknown {
+			history.last, history.absentTime, history.confirmedGone = troubleUnconfirmed, 0, false
 		}
 	}
 
-	for _, alarm := range activeProblems {
+	for _, alarm := range activeTroubles {
 		if histories[alarm.Key] == nil {
 			histories[alarm.Key] = &troubleHistory{since: now}
 		}
 		history := histories[alarm.Key]
-		history.last, history.absentTime, history.confirmedGone = problemPresent, 0, false
+		history.last, history.absentTime, history.confirmedGone = troublePresent, 0, false
 		history.reportingHosts, history.endsIfHostsLost, history.inherited = alarm.Witnesses, alarm.ResolvesIfReportersAreLost(), false
 	}
 	t.histories, t.lastCheck = histories, now
 }
 
-// isReportingHostUnavailable reports whether a host that reported the problem is now silent or restarting. If so, the lack of
-// new reports does not prove that the problem is gone.
+// isReportingHostUnavailable reports whether a host that reported the trouble is now silent or restarting. If so, the lack of
+// new reports does not prove that the trouble is gone.
 func (tr *troubleHistory) isReportingHostUnavailable(key string, seen health.Alarms) bool {
 	if tr.inherited {
 		return len(seen.Starting) > 0 && health.IsHostReportedAlarm(key)
@@ -211,25 +211,25 @@ func freeSlots(list []topology.Alert) int {
 	return topology.MaxAlerts - len(list) - 1
 }
 
-// addSummaryIfTooManyAlerts appends a summary entry, saying that there are more problems, if one alert for each problem would exceed
+// addSummaryIfTooManyAlerts appends a summary entry, saying that there are more troubles, if one alert for each trouble would exceed
 // topology.MaxAlerts.
-func addSummaryIfTooManyAlerts(activeProblems []health.Alarm, raisedAlerts []topology.Alert) []health.Alarm {
+func addSummaryIfTooManyAlerts(activeTroubles []health.Alarm, raisedAlerts []topology.Alert) []health.Alarm {
 	over := -freeSlots(raisedAlerts)
-	for _, alarm := range activeProblems {
+	for _, alarm := range activeTroubles {
 		if indexOf(raisedAlerts, alarm.Key) < 0 {
 			over++
 		}
 	}
 	if over <= 0 {
-		return activeProblems
+		return activeTroubles
 	}
-	return slices.Concat(activeProblems, []health.Alarm{{Trouble: health.Trouble{
+	return slices.Concat(activeTroubles, []health.Alarm{{Trouble: health.Trouble{
 		Key: moreKey, Text: "There are more critical troubles than can be sent one by one.", Why: fmt.Sprintf("The messages leave out %d.", over),
 		Advice: "See all apps:", Command: "ganglion status",
 	}}})
 }
 
-// raiseAlert opens an alert for a detected problem, unless one is already open or the list is full. If the problem recurs
+// raiseAlert opens an alert for a detected trouble, unless one is already open or the list is full. If the trouble recurs
 // while its resolved alert is still queued, a new alert replaces that one and is sent afresh. The webhook may have received
 // the "resolved" message even though the post appeared to fail.
 func raiseAlert(list []topology.Alert, alarm health.Alarm, since time.Time) []topology.Alert {

@@ -17,7 +17,7 @@ const BackupSkew = 5 * time.Minute
 // older backup is restored and the copy writes again. Backups from releases that recorded no history count as one more
 // series.
 type BackupDoubt struct {
-	Others []Backup `json:"others,omitempty"` // newest backup of each alternative data history, oldest first
+	Others []Backup `json:"others,omitempty"` // newest backup of each alternative lineage, oldest first
 	// Forks lists the ids of the alternative backups that share an ancestor with the chosen backup, but have diverged from
 	// it.
 	Forks []string `json:"forks,omitempty"`
@@ -27,9 +27,9 @@ type BackupDoubt struct {
 }
 
 // ChooseSeries picks the backup to restore from a copy's backups, which must be sorted oldest first. It returns the earlier
-// backups of the same data history, with the picked backup as the last element.
+// backups of the same lineage, with the picked backup as the last element.
 //
-// The candidates are the newest backups of each data history. For a point-in-time restore, pass a nonzero time; later
+// The candidates are the newest backups of each lineage. For a point-in-time restore, pass a nonzero time; later
 // backups are then ignored. Otherwise, a backup that shares its history with the copy's current data is preferred. Ties go
 // to the newest backup.
 func ChooseSeries(list []Backup, present topology.Lineage, at time.Time) (chosen []Backup, doubt BackupDoubt) {
@@ -72,7 +72,7 @@ func ChooseSeries(list []Backup, present topology.Lineage, at time.Time) (chosen
 	return chosen, doubt
 }
 
-// findRestoreCandidates returns the newest backup of each branch of a copy's data history, in input order. This mesh's own
+// findRestoreCandidates returns the newest backup of each branch of a copy's lineage, in input order. This mesh's own
 // newest backups always qualify. That matters after a recovery drill, in which a second mesh restores the data and adds
 // newer backups.
 func findRestoreCandidates(backups []Backup, latestValidTime time.Time) []Backup {
@@ -98,7 +98,7 @@ func rankBackupForRestore(b Backup, currentHistory topology.Lineage, latestValid
 	return rank
 }
 
-// LastOfEachFork returns the newest backup of each branch of a copy's data history, like the branch heads in git. Input and
+// LastOfEachFork returns the newest backup of each branch of a copy's lineage, like the branch heads in git. Input and
 // output are sorted oldest first. If the history cannot order some backups, the latest one wins. Timestamps beyond the given
 // horizon are taken for clock errors, and lose such a tie.
 func LastOfEachFork(list []Backup, horizon time.Time) (last []Backup) {

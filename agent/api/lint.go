@@ -68,7 +68,7 @@ func WarningText(f reflexes.Finding) string {
 	return fmt.Sprintf("reflex %s: %s: %s; %s", f.Rule, f.Path, f.Why, f.Fix)
 }
 
-// declaredNames lists the declared apps and sensors, to which reflex rules may refer.
+// declaredNames lists the declared apps and senses, to which reflex rules may refer.
 func declaredNames(all ...intent.Intents) (d reflexes.DeclaredNames) {
 	for _, in := range all {
 		for _, a := range in.Apps {

@@ -14,7 +14,7 @@ type LiveRequest struct {
 	Pins     []topology.Pin    `json:"pins,omitempty"`
 	Limits   intent.LiveLimits `json:"limits,omitzero"`
 	// Adopt lists existing declarations that the program will manage from now on. They must not belong to another project.
-	// Each entry is an app's name, "reflex/NAME" for a rule, or "sense/NAME" for a sensor.
+	// Each entry is an app's name, "reflex/NAME" for a rule, or "sense/NAME" for a sense.
 	Adopt []string `json:"adopt,omitempty"`
 }
 

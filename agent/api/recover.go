@@ -7,7 +7,7 @@ import (
 )
 
 // RecoverRequest is the body of POST /v1/apps/{app}/recover, which replaces a copy's data. The new data comes from a mirror,
-// a backup, or an old data directory that a host has retained.
+// a backup, or an old data directory that a host has kept.
 type RecoverRequest struct {
 	// WithPeers says that the app's copies are peers, and that the caller restores all of them while they are stopped. It
 	// suppresses the warning about the other copies.
@@ -19,12 +19,12 @@ type RecoverRequest struct {
 	// Host is where the copy will run. The default is the mirror's host, or for a backup the copy's current host.
 	Host   string        `json:"host,omitempty"`
 	Backup *BackupChoice `json:"backup,omitempty"`  // backup to restore; if no source is given, the newest mirror is used
-	Kept   string        `json:"kept,omitempty"`    // id of a retained, unused data directory or mirror to start from
+	Kept   string        `json:"kept,omitempty"`    // id of a kept data directory or mirror to start from
 	DryRun bool          `json:"dry_run,omitempty"` // only describe the recovery
 }
 
 // BackupChoice is a filter that selects the backup to restore. Every field is optional. The newest match is used. If the
-// matches belong to different data histories, ChooseSeries decides between them.
+// matches belong to different lineages, ChooseSeries decides between them.
 type BackupChoice struct {
 	Of     string    `json:"of,omitempty"`     // whose backup to use: an app, or a copy such as db/0; default: the recovered copy
 	Target string    `json:"target,omitempty"` // backup target to search; default: the app's own, or any if it has none
@@ -50,11 +50,11 @@ type RecoverResponse struct {
 	Kept  *topology.KeptData `json:"kept,omitempty"`
 	// Warnings point out that newer data exists, or that two copies might write at the same time.
 	Warnings []string `json:"warnings,omitempty"`
-	// Doubt lists other backups that the user may have meant: they fit the request too, but have a different data history.
+	// Doubt lists other backups that the user may have meant: they fit the request too, but have a different lineage.
 	// It is empty if the request gave a backup id.
 	Doubt BackupDoubt `json:"doubt,omitzero"`
-	// Live is true for an online restore: a database dump is imported into the running copy, and the app's other copies
-	// replicate it. Unlike in other recoveries, the old data is not retained.
+	// Live is true for an online restore: a database dump is loaded into the running copy, and the app's other copies
+	// replicate it. Unlike in other recoveries, the old data is not kept.
 	Live bool `json:"live,omitempty"`
 }
 
@@ -65,7 +65,7 @@ type BackupResponse struct {
 
 // VerifyResponse is the answer of POST /v1/apps/{app}/verify.
 type VerifyResponse struct {
-	// Revisions has the id of the restore test that was requested for each copy. To find a test's result, look for that id
+	// Revisions has the id of the proof that was requested for each copy. To find a proof's result, look for that id
 	// in topology.ProofStatus.Number.
 	Revisions map[string]uint64 `json:"revisions"`
 }

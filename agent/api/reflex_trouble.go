@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// Limits on how many problems of reflex rules one host may report, and on the length of each reason. Host reports are
+// Limits on how many troubles of reflex rules one host may report, and on the length of each reason. Host reports are
 // untrusted input.
 const (
 	maxReflexTroubles  = 64
@@ -21,8 +21,8 @@ type ReflexTrouble struct {
 	Reflex string                `json:"reflex"`
 	App    string                `json:"app,omitempty"`    // the app that declares the reflex; empty for a top-level reflex
 	Target string                `json:"target,omitempty"` // the affected target that is most urgent, such as copy:web/2
-	State  reflexes.TroubleState `json:"state"`            // kind of problem, such as "gave-up" or "blocked"; the type explains all values
-	Why    string                `json:"why"`              // explanation of the problem; if the rule only raised an alert, its condition
+	State  reflexes.TroubleState `json:"state"`            // kind of trouble, such as "gave-up" or "blocked"; the type explains all values
+	Why    string                `json:"why"`              // explanation of the trouble; if the rule only raised an alert, its condition
 	// Emit and Severity are the name and severity of the alert that the rule has raised with an "emit" action. If it has
 	// raised several in this incident, they describe the most severe one.
 	Emit     string          `json:"emit,omitempty"`

@@ -8,10 +8,10 @@ import (
 
 // SampleRequest is the body of POST /v1/local/samples.
 type SampleRequest struct {
-	// Reads lists the values to measure. A host can measure sensor readings, CPU, memory, app metrics and ingress requests.
+	// Reads lists the values to measure. A host can measure senses, CPU, memory, app metrics and ingress requests.
 	// It ignores entries of any other kind.
 	Reads []intent.Read `json:"reads"`
-	// KeepMS is how long the host keeps the requested sensors running after this request.
+	// KeepMS is how long the host keeps the requested senses running after this request.
 	KeepMS int64 `json:"keep_ms,omitempty"`
 }
 
@@ -19,7 +19,7 @@ type SampleRequest struct {
 type Samples struct {
 	Host   string                 `json:"host,omitempty"`
 	Copies map[string]CopySamples `json:"copies,omitempty"` // the ready copies of the named apps, by id, as in "queue/0"
-	Senses map[string]SenseSample `json:"senses,omitempty"` // readings by sensor name; sensors that have no reading yet are left out
+	Senses map[string]SenseSample `json:"senses,omitempty"` // readings by sense name; senses that have no reading yet are left out
 
 	Traffic       []Traffic `json:"traffic,omitempty"`        // the ingress's request counts for the requested apps
 	TrafficFailed string    `json:"traffic_failed,omitempty"` // why the ingress could not be read
@@ -33,9 +33,9 @@ type CopySamples struct {
 	Failed  map[string]string          `json:"failed,omitempty"`  // why a metric could not be read, by name
 }
 
-// SenseSample is the reading of a user-defined sensor on one host.
+// SenseSample is the reading of a user-defined sense on one host.
 type SenseSample struct {
 	Value  float64 `json:"value,omitempty"`
 	Text   string  `json:"text,omitempty"`   // output that is not a number
-	Failed string  `json:"failed,omitempty"` // why the sensor could not be read
+	Failed string  `json:"failed,omitempty"` // why the sense could not be read
 }

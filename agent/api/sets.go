@@ -13,7 +13,7 @@ type Sets struct {
 
 	// The following fields describe the mesh's capabilities, which decide how a Compose project is run. Only the leader
 	// fills them in, and only if the request asks for them with the query parameter able=true.
-	Level       uint `json:"level,omitempty"`        // the highest feature level that all voters support
+	Level       uint `json:"level,omitempty"`        // the highest mesh level that all voters support
 	OwnNetworks bool `json:"own_networks,omitempty"` // whether any host can give a copy its own network
 	Dev         bool `json:"dev,omitempty"`          // whether the mesh was created by ganglion dev
 }

@@ -7,15 +7,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Trouble is one problem of the mesh, a host or an app. docs/troubles.md lists the kinds.
+// Trouble is something that is wrong with the mesh, a host or an app. docs/troubles.md lists the kinds.
 type Trouble struct {
 	Kind TroubleKind `json:"kind,omitempty"`
-	// Level is the highest severity of this problem and of the problems that it causes.
+	// Level is the highest severity of this trouble and of the troubles that it causes.
 	Level TroubleLevel `json:"level"`
-	Key   string       `json:"key,omitempty"` // identifies the problem, even if its text changes
-	Text  string       `json:"text"`          // description of the problem in one sentence
+	Key   string       `json:"key,omitempty"` // identifies the trouble, even if its text changes
+	Text  string       `json:"text"`          // description of the trouble in one sentence
 	Why   string       `json:"why,omitempty"`
-	Since time.Time    `json:"since,omitzero"` // when the problem began; set only for kinds that are reported after a delay
+	Since time.Time    `json:"since,omitzero"` // when the trouble began; set only for kinds that are reported after a delay
 
 	Output  []string       `json:"output,omitempty"` // the last lines of output of the copy that failed
 	Advice  string         `json:"advice,omitempty"`
@@ -30,7 +30,7 @@ type Trouble struct {
 	Copy  string   `json:"copy,omitempty"`
 	Hosts []string `json:"hosts,omitempty"`
 
-	// Cause is the text of the problem that causes this one. Effects lists the problems that this one causes.
+	// Cause is the text of the trouble that causes this one. Effects lists the troubles that this one causes.
 	Cause   string    `json:"cause,omitempty"`
 	Effects []Trouble `json:"effects,omitempty"`
 }
@@ -58,7 +58,7 @@ func (l TroubleLevel) Compare(other TroubleLevel) int {
 // AtLeast reports whether l is as urgent as other, or more.
 func (l TroubleLevel) AtLeast(other TroubleLevel) bool { return l.Compare(other) <= 0 }
 
-// TroubleAction describes a POST request to the API that fixes a problem, so that a UI can offer it as a button.
+// TroubleAction describes a POST request to the API that fixes a trouble, so that a UI can offer it as a button.
 type TroubleAction struct {
 	Label    string `json:"label"`
 	Question string `json:"question"`

@@ -194,10 +194,10 @@ type Host struct {
 	// Disk is why the host's disk refuses writes. DiskFull is set if freeing space would fix that.
 	Disk     string `json:"disk,omitempty"`
 	DiskFull bool   `json:"disk_full,omitempty"`
-	// Reporting is true while the leader receives this host's reports. If it is false, the problems listed for the host may
+	// Reporting is true while the leader receives this host's reports. If it is false, the troubles listed for the host may
 	// be outdated.
 	Reporting bool `json:"reporting,omitempty"`
-	// Starting is set while the host's agent has not run long enough to detect all problems.
+	// Starting is set while the host's agent has not run long enough to detect all troubles.
 	Starting bool `json:"starting,omitempty"`
 }
 
@@ -220,7 +220,7 @@ type HostSettings struct {
 	Turn  bool   `json:"turn,omitempty"`
 }
 
-// Alive counts the hosts that are alive and report no problem in their Note field.
+// Alive counts the hosts that are alive and report no trouble in their Note field.
 func Alive(hosts []Host) (n int) {
 	for _, h := range hosts {
 		if h.Status == "alive" && h.Note == "" {
@@ -579,9 +579,9 @@ type Report struct {
 	StoredFresh bool `json:"stored_fresh,omitempty"`
 
 	Cordon   Cordon `json:"cordon,omitzero"`
-	Starting bool   `json:"starting,omitempty"` // the agent has not run long enough to detect all problems
+	Starting bool   `json:"starting,omitempty"` // the agent has not run long enough to detect all troubles
 
-	KindedNotes []Note `json:"kinded_notes,omitempty"` // the same messages as in Notes, each with a machine-readable problem code
+	KindedNotes []Note `json:"kinded_notes,omitempty"` // the same messages as in Notes, each with a machine-readable trouble code
 
 	Reflexes []ReflexTrouble `json:"reflexes,omitempty"` // the self-healing rules on this host that need an operator's attention
 

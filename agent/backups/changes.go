@@ -38,7 +38,7 @@ type meshChangeTracker struct {
 // backup announced for the future may therefore turn out to be unnecessary.
 func (c *meshChangeTracker) nextBackupDueAt(state *topology.State, t topology.BackupTarget, now time.Time) time.Time {
 	// Ignore changes while the backup is failing or has never succeeded, because the retry schedule applies instead. Also
-	// ignore them if the mesh's feature level is too low to store the hash of the backed-up state, since there is nothing to
+	// ignore them if the mesh level is too low to store the hash of the backed-up state, since there is nothing to
 	// compare with.
 	if t.Mesh.Done == 0 || t.Mesh.Why != "" || state.FeatureLevel() < topology.LineageLevel || state.Revision() == c.comparedRevision {
 		return time.Time{}

@@ -14,7 +14,7 @@ func expectedRepositoryIdentity(target, id string) *restic.ExpectedRepository {
 }
 
 // needsRepositoryID reports whether the id of a target's repository should be recorded now. Earlier releases did not record
-// it. It is filled in once the repository is healthy and the mesh's feature level supports it.
+// it. It is filled in once the repository is healthy and the mesh level supports it.
 func needsRepositoryID(state *topology.State, t topology.BackupTarget) bool {
 	return t.RepositoryID == "" && t.Check.Done != 0 && t.Check.Why == "" && state.FeatureLevel() >= topology.LineageLevel
 }

@@ -53,7 +53,7 @@ func ownSnapshots(state *topology.State, ownMeshIDs map[string]bool, series []re
 	return series
 }
 
-// currentDataLineage returns the data history of a copy such as "db/0", or "" if this mesh has no such copy.
+// currentDataLineage returns the lineage of a copy such as "db/0", or "" if this mesh has no such copy.
 func currentDataLineage(state *topology.State, copyID string) topology.Lineage {
 	var key topology.CopyKey
 	if key.UnmarshalText([]byte(copyID)) != nil {

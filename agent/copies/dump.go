@@ -32,7 +32,7 @@ func (m *Manager) IsSelectedForTraffic(id workload.CopyID, port string) bool {
 // ImportBackupDump feeds the dump in dir into a running copy, with the restore command that is stored with the dump. The copy keeps
 // running. See dump.MarkForLoading.
 func (m *Manager) ImportBackupDump(ctx context.Context, id workload.CopyID, dir string) error {
-	return importDump(ctx, dir, nil, m.commandRunnerFor(id), func(string) {})
+	return loadDump(ctx, dir, nil, m.commandRunnerFor(id), func(string) {})
 }
 
 // RunBackupDumpCommand runs the command of an intent.Dump in the environment of a copy. It returns nil only if the command has exited with 0

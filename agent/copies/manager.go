@@ -204,7 +204,7 @@ type Manager struct {
 	missedExits          map[workload.CopyID]workload.StoredExit // exits of jobs, not yet handed to a runner
 	runners              map[workload.CopyID]*runner
 	oneOffs              map[uint64]*assignedOneOff
-	oneOffIDs            map[workload.CopyID]bool // ids of temporary copies, which run one-off commands or restore tests
+	oneOffIDs            map[workload.CopyID]bool // ids of temporary copies, which run one-off commands or proofs
 	changed              chan struct{}
 }
 

@@ -193,8 +193,8 @@ func portsFromEnv(spec workload.Spec) map[string]int {
 
 // publish makes the current state visible to Reports.
 func (r *runner) publish() {
-	st := r.dumpImport.notReadyUntilLoaded(r.sup.Status())
-	v := publishedRunnerState{version: r.assignment.target.Version, st: st, loading: r.dumpImport.pending, loadFailed: r.dumpImport.failure != nil, net: r.net.netClaim, heldPorts: r.heldPorts, ports: r.assignment.ports, takenPorts: r.takenPorts.current(time.Now())}
+	st := r.dumpLoad.notReadyUntilLoaded(r.sup.Status())
+	v := publishedRunnerState{version: r.assignment.target.Version, st: st, loading: r.dumpLoad.pending, loadFailed: r.dumpLoad.failure != nil, net: r.net.netClaim, heldPorts: r.heldPorts, ports: r.assignment.ports, takenPorts: r.takenPorts.current(time.Now())}
 	if inst := st.Instance; inst != nil {
 		copied := *inst
 		v.st.Instance = &copied
@@ -211,7 +211,7 @@ func (r *runner) publish() {
 	}
 
 	previous := r.published.st // no lock is needed: only this goroutine writes the published state
-	v.declared, v.unchecked = r.assignment.app.Ports, r.published.unchecked && !r.dumpImport.pending && r.handle != nil && !st.Ready && st.Why == "" && st.State != workload.StateStopping
+	v.declared, v.unchecked = r.assignment.app.Ports, r.published.unchecked && !r.dumpLoad.pending && r.handle != nil && !st.Ready && st.Why == "" && st.State != workload.StateStopping
 	v.smoke, v.bestReady, v.lastOutput = r.checks.smoke, r.history.longestReadyPeriod(previous, st), r.history.lastOutput(st)
 
 	r.m.mu.Lock()

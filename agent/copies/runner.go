@@ -35,11 +35,11 @@ type runner struct {
 	secrets    secretFiles
 	files      writtenFiles
 	net        copyNet
-	dumpImport dumpImporter
+	dumpLoad   dumpLoader
 
 	assignment        copyAssignment
 	pending           *pendingAssignment // a new assignment that is waiting for a package, a secret or the like; or nil
-	restoreTest       *restoreTestConfig // set only for a temporary copy that tests a backup
+	proof             *proofConfig       // set only for a temporary copy that tests a backup
 	waited            time.Duration      // how long the current assignment had to wait before it could be applied
 	dependencies      dependencyWait
 	servicesChanged   <-chan struct{} // closed when an awaited address or app may be available; nil if nothing is awaited
@@ -102,7 +102,7 @@ func (r *runner) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	r.checks.instanceCtx, r.checks.endInstance = context.WithCancel(ctx)
 	defer r.checks.wg.Wait()
-	defer r.dumpImport.stop()
+	defer r.dumpLoad.stop()
 	defer r.inbox.failPendingActions()
 	defer cancel()
 
@@ -117,7 +117,7 @@ func (r *runner) run(ctx context.Context) {
 	r.replayMissedExit(ctx)
 	r.missedExit = nil
 	if r.handle != nil {
-		r.checkForBackupToImport()
+		r.checkForBackupToLoad()
 		r.exits = r.handle.Exited()
 		r.heldPorts = portsFromEnv(r.handle.Instance().Spec)
 		wake = r.step(ctx, workload.Adopted{Instance: r.handle.Instance()})
@@ -151,9 +151,9 @@ func (r *runner) run(ctx context.Context) {
 		case <-r.dependencies.expired:
 			wake = r.applyOrDeferAssignment(ctx, r.pending.assignment)
 		case p := <-r.checks.results:
-			// A database that is importing a dump may be too busy to answer, so treat its health checks as passed. Checks
+			// A database that is loading a dump may be too busy to answer, so treat its health checks as passed. Checks
 			// that only decide where traffic goes keep their real result.
-			if r.dumpImport.updates != nil && !r.assignment.checkControlsRouting(p.result.Check) {
+			if r.dumpLoad.updates != nil && !r.assignment.checkControlsRouting(p.result.Check) {
 				p.result.Outcome = workload.Passed
 			}
 			if p.instanceCtx == r.checks.instanceCtx {
@@ -163,8 +163,8 @@ func (r *runner) run(ctx context.Context) {
 			if r.handle != nil {
 				r.checks.watchLoad()
 			}
-		case n := <-r.dumpImport.updates:
-			wake = r.handleDumpImportProgress(ctx, n)
+		case n := <-r.dumpLoad.updates:
+			wake = r.handleDumpLoadProgress(ctx, n)
 		case r.checks.smoke = <-r.checks.smokeResults:
 			r.publish()
 		case <-timer.C:
@@ -284,8 +284,8 @@ func (r *runner) saveState() {
 func (r *runner) executeAction(ctx context.Context, a workload.Action) workload.Input {
 	switch a := a.(type) {
 	case workload.Emit:
-		if a.Note.Kind == workload.NoteReady && r.dumpImport.pending {
-			return r.beginDumpImport(ctx)
+		if a.Note.Kind == workload.NoteReady && r.dumpLoad.pending {
+			return r.beginDumpLoad(ctx)
 		}
 		r.emitSupervisorEvent(a.Note)
 	case workload.Start:

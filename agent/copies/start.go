@@ -16,26 +16,26 @@ func (r *runner) start(ctx context.Context, a workload.Start) workload.Input {
 		if fail := r.checkPreconditions(); fail != nil {
 			return *fail
 		}
-		if r.restoreTest != nil {
-			r.sandboxRestoreTest()
+		if r.proof != nil {
+			r.sandboxProof()
 		} else if err := r.m.cfg.Clear(ctx, r.id.ParentCopy(), r.assignment.created); err != nil {
 			return workload.StartFailed{Kind: workload.FailedNow, Why: err.Error()}
 		}
 	}
 
-	if r.restoreTest == nil && (!a.Fast || r.dataInPlace != r.assignment.data.ID) {
+	if r.proof == nil && (!a.Fast || r.dataInPlace != r.assignment.data.ID) {
 		if err := r.m.cfg.Data(ctx, r.id.ParentCopy(), r.assignment.data); err != nil {
 			return startFailed(err)
 		}
 		r.dataInPlace = r.assignment.data.ID
-		r.checkForBackupToImport()
+		r.checkForBackupToLoad()
 		if r.flushedGeneration != r.assignment.spec.Generation && !a.Fast {
 			r.flushedGeneration = r.assignment.spec.Generation
 			r.flushData()
 		}
 	}
-	if r.dumpImport.pending {
-		if err := r.prepareDumpImport(); err != nil {
+	if r.dumpLoad.pending {
+		if err := r.prepareDumpLoad(); err != nil {
 			return startFailed(err)
 		}
 	}

@@ -26,7 +26,7 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 	r.outbox.flush()
 	r.publish()
 	r.checks.endInstance()
-	r.dumpImport.stop()
+	r.dumpLoad.stop()
 	if r.handle == nil {
 		return workload.StopEnded{}
 	}
@@ -47,7 +47,7 @@ func (r *runner) stop(ctx context.Context, a workload.Stop) workload.Input {
 	r.handle, r.exits, r.heldPorts, r.exitRecordKept = nil, nil, nil, true
 	r.lease.trackInstance(nil)
 	r.flushData()
-	r.finishDumpImport()
+	r.finishDumpLoad()
 	return workload.StopEnded{Exit: exit}
 }
 
@@ -79,7 +79,7 @@ func (r *runner) awaitStopDelay(ctx context.Context) bool {
 // or a job's completion is reported. It is also called before the first start, because a user may have just copied files in.
 // A restart after a crash skips it.
 func (r *runner) flushData() {
-	if r.m.cfg.Flush == nil || r.restoreTest != nil {
+	if r.m.cfg.Flush == nil || r.proof != nil {
 		return
 	}
 	ids := r.sharedVolumeOwners

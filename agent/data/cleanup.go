@@ -63,7 +63,7 @@ func (mgr *Manager) recordCopiesThatMayMoveAway(s topology.HostAssignments) {
 // ended transfers. It asks the leader, because assignments do not say why a copy is absent.
 func (mgr *Manager) cleanUpTransfers(ctx context.Context) {
 	s, _ := mgr.currentAssignments()
-	asked := map[string]*dataLocations{}
+	asked := map[string]*homes{}
 	for _, path := range mgr.transferRecordPaths() {
 		var record transferRecord
 		if err := durable.Read(path, fileFormat, &record); err != nil {
@@ -80,7 +80,7 @@ func (mgr *Manager) cleanUpTransfers(ctx context.Context) {
 		}
 
 		if asked[record.App] == nil {
-			asked[record.App] = mgr.fetchDataLocations(ctx, record.App)
+			asked[record.App] = mgr.fetchHomes(ctx, record.App)
 		}
 		if asked[record.App].err != nil {
 			continue // retried next time
@@ -116,22 +116,22 @@ func isAssignedHere(s topology.HostAssignments, id workload.CopyID) bool {
 	return slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool { return workload.CopyID(a.Placement.Key()) == id })
 }
 
-// dataLocations is the leader's answer to which hosts have the data of an app's copies.
-type dataLocations struct {
+// homes is the leader's answer to which hosts have the data of an app's copies.
+type homes struct {
 	data []topology.CopyData
 	err  error
 }
 
-func (mgr *Manager) fetchDataLocations(ctx context.Context, app string) *dataLocations {
+func (mgr *Manager) fetchHomes(ctx context.Context, app string) *homes {
 	data, known, err := mgr.cfg.Where(ctx, app)
 	if !known {
 		data = nil
 	}
-	return &dataLocations{data, err}
+	return &homes{data, err}
 }
 
 // forCopy returns where the data of a copy is, or the zero value if it has none.
-func (l *dataLocations) forCopy(id workload.CopyID) topology.CopyData {
+func (l *homes) forCopy(id workload.CopyID) topology.CopyData {
 	for _, d := range l.data {
 		if d.Copy == id.String() {
 			return d

@@ -1,7 +1,7 @@
 //go:build linux
 
 // Package data manages the persistent data of a host's copies. It moves data between hosts, and refuses to start a copy on
-// missing or wrong data. It also decides when old data is overwritten, retained or deleted. DESIGN.md explains how it tracks
+// missing or wrong data. It also decides when old data is overwritten, kept or deleted. DESIGN.md explains how it tracks
 // which version of the data is newer.
 package data
 
@@ -70,7 +70,7 @@ type Manager struct {
 	wake chan struct{} // signalled when the assignments or a data marker change; capacity 1
 
 	unsavedRecords map[string]transferRecord          // transfer records that still have to be written to disk, by path; used only by Run
-	retainedSizes  map[unusedDataDir]diskUsageCounter // cached sizes of retained data directories that no copy uses; used only by Run
+	keptSizes      map[unusedDataDir]diskUsageCounter // cached sizes of kept data directories that no copy uses; used only by Run
 	nextInstall    time.Time                          // the earliest retry of a failed installation of arrived data; used only by Run
 
 	dirMu    sync.Mutex // held while a copy's directory is inspected or changed; locked before mu

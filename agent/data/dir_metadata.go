@@ -41,7 +41,7 @@ type copyDirMetadata struct {
 type dirMetadataStore struct {
 	cfg              *Config
 	sizedAt          map[workload.CopyID]time.Time        // when each copy's disk usage was last recorded; limits the rate of updates
-	lastSavedHistory map[workload.CopyID]topology.Lineage // the data history that this agent process last saved for each copy
+	lastSavedHistory map[workload.CopyID]topology.Lineage // the lineage that this agent process last saved for each copy
 }
 
 // assignmentWithData finds the assignment that has both the given copy and the given data. If there is none, it returns a stub
@@ -77,7 +77,7 @@ func (ms *dirMetadataStore) copyIDs() (ids []workload.CopyID) {
 	return ids
 }
 
-// newTimelineID returns a random ID for a new branch of a copy's data history, like a timeline in PostgreSQL. Branches
+// newTimelineID returns a random ID for a new branch of a copy's lineage, like a timeline in PostgreSQL. Branches
 // created by transfers use Raft indexes as IDs, so the top bit is set to avoid collisions.
 func newTimelineID() uint64 { return rand.Uint64() | 1<<63 }
 
@@ -147,7 +147,7 @@ func (ms *dirMetadataStore) refreshFromVolumes(a topology.Assignment, saved copy
 	}
 	if c.Missing != "" {
 		lineage = ""
-	} else if lineage == "" || c.Loss != loss { // the files may be unrelated to any earlier version, so start a new data history
+	} else if lineage == "" || c.Loss != loss { // the files may be unrelated to any earlier version, so start a new lineage
 		lineage = a.Lineage.RestartHistory(newTimelineID())
 	}
 

@@ -27,7 +27,7 @@ import (
 // All code that replaces, trashes or deletes the data of copies and mirrors is in this source file.
 
 // Overwrites reports whether an incoming update may replace a mirror's contents. That is safe if the update is the same
-// version of the data or a later one. Earlier releases recorded no data history. If only one side has a history, the mirror
+// version of the data or a later one. Earlier releases recorded no lineage. If only one side has a lineage, the mirror
 // is protected if it predates a loss of data on the source. It implements mirrors.DataManager.
 func (mgr *Manager) Overwrites(o topology.MirrorOrder, existing transfer.MirrorState, incomingHistory topology.Lineage) bool {
 	mirror := topology.ParseLineage(existing.Label)
@@ -56,14 +56,14 @@ func (mgr *Manager) moveTransferToTrash(record transferRecord) error {
 	return removeIncomingTransfer(mgr.incomingTransferDir(record.ID))
 }
 
-func (mgr *Manager) moveDirToTrash(dir, app, entryName string, dataHistory topology.Lineage) error {
+func (mgr *Manager) moveDirToTrash(dir, app, entryName string, lineage topology.Lineage) error {
 	defer wakeup.Send(mgr.wake)
 	root, err := os.OpenRoot(filepath.Dir(dir))
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	return mgr.cfg.Removed.RemoveWithLabel(app, entryName, removed.Label{Lineage: string(dataHistory)}, func() error { return mgr.cfg.Removed.SoftDeleteDir(root, filepath.Base(dir), app, entryName) })
+	return mgr.cfg.Removed.RemoveWithLabel(app, entryName, removed.Label{Lineage: string(lineage)}, func() error { return mgr.cfg.Removed.SoftDeleteDir(root, filepath.Base(dir), app, entryName) })
 }
 
 // moveCopyDirToTrash moves a stopped copy's directory to the trash directory (removed/). The caller holds dirMu.
@@ -77,7 +77,7 @@ func (mgr *Manager) removeCopyData(id workload.CopyID, moveToTrash func() error)
 	defer wakeup.Send(mgr.wake)
 	var label removed.Label
 	if m := mgr.metadata.readFromDisk(id); m.ID != 0 {
-		label = removed.Label{ID: mgr.retainedDataIDOfCopy(id, m), Lineage: string(mgr.metadata.nextDataVersion(id, m))}
+		label = removed.Label{ID: mgr.keptDataIDOfCopy(id, m), Lineage: string(mgr.metadata.nextDataVersion(id, m))}
 	}
 	if err := mgr.cfg.Removed.RemoveWithLabel(id.App, strconv.Itoa(id.N), label, moveToTrash); err != nil {
 		return err
@@ -202,13 +202,13 @@ func (mgr *Manager) Clear(dirs []string) error {
 	return errors.Join(errs...)
 }
 
-// DeleteRetainedData permanently deletes an old data directory that this host has retained, given its ID. It fails if a copy still needs
+// DeleteRetainedData permanently deletes an old data directory that this host has kept, given its ID. It fails if a copy still needs
 // that data.
 func (mgr *Manager) DeleteRetainedData(ctx context.Context, id string) error {
 	defer wakeup.Send(mgr.wake)
 	e, err := mgr.ensureDataInTrash(ctx, id)
 	switch {
-	case errors.Is(err, errNotRetained):
+	case errors.Is(err, errNotKept):
 		return nil
 	case err != nil:
 		return err

@@ -82,7 +82,7 @@ func TestOnlyDataOfADeletedAppIsPurged(t *testing.T) {
 			must(t, purge(a, 5))
 			a.has(t, "first")
 			must(t, purge(a, 6))
-			if r := had.Compare(a.dataHistoryOfTrashEntry(a.keeps(t, "first"))); r != topology.RelationOlder || a.lineage() != "" {
+			if r := had.Compare(a.lineageOfTrashEntry(a.keeps(t, "first"))); r != topology.RelationOlder || a.lineage() != "" {
 				t.Errorf("the last marker is %s to the kept data; the marker has %q", r, a.lineage())
 			}
 		})
@@ -94,7 +94,7 @@ func TestMoveContinuesTheLineage(t *testing.T) {
 	a, b := begun(t, n, "a"), n.hosts["b"]
 	n.move(10, topology.Data{ID: 5}, a, b, "second")
 	a.cleanUpTransfers(t.Context())
-	if r := a.dataHistoryOfTrashEntry(a.keeps(t, "second")).Compare(b.lineage()); r != topology.RelationOlder {
+	if r := a.lineageOfTrashEntry(a.keeps(t, "second")).Compare(b.lineage()); r != topology.RelationOlder {
 		t.Errorf("the data that stays behind is %s", r)
 	}
 }
@@ -153,7 +153,7 @@ func TestKeptDataIsNotDeletedWhileACopyNeedsIt(t *testing.T) {
 	if err := a.DeleteRetainedData(t.Context(), o.Source.Kept); err == nil {
 		t.Error("the source of a recovery was deleted")
 	}
-	if err := a.DeleteRetainedData(t.Context(), a.retainedDataIDOfCopy(db, a.metadata.readFromDisk(db))); err != nil {
+	if err := a.DeleteRetainedData(t.Context(), a.keptDataIDOfCopy(db, a.metadata.readFromDisk(db))); err != nil {
 		t.Error(err)
 	}
 	a.has(t, "second")

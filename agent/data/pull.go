@@ -271,7 +271,7 @@ func (t *inboundTransfer) runPass(ctx context.Context, o topology.TransferOrder,
 	return res, err
 }
 
-// receiveFromHost downloads the files that have changed on the source host since the previous sync.
+// receiveFromHost downloads the files that have changed on the home since the previous sync.
 func (t *inboundTransfer) receiveFromHost(ctx context.Context, o topology.TransferOrder, sourceHost string) (transfer.Result, error) {
 	client, url, err := t.manager.cfg.Source(sourceHost, o.ID)
 	if err != nil {
@@ -307,7 +307,7 @@ func (t *inboundTransfer) receiveFromHost(ctx context.Context, o topology.Transf
 	return res, err
 }
 
-// dataVersionHeaderRecorder is an http.RoundTripper that captures the response header in which the source host says which
+// dataVersionHeaderRecorder is an http.RoundTripper that captures the response header in which the home says which
 // version of the data it is sending.
 type dataVersionHeaderRecorder struct {
 	http.RoundTripper

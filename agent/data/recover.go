@@ -20,7 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// fetch syncs a transfer's files once. The source is a backup, retained old data, a mirror, or the copy's current host. The
+// fetch syncs a transfer's files once. The source is a backup, kept data, a mirror, or the copy's current host. The
 // files of a local mirror are not moved yet, so that the mirror survives if the transfer is aborted.
 func (t *inboundTransfer) fetch(ctx context.Context, o topology.TransferOrder) (transfer.Result, error) {
 	mirrorManager := t.manager.Mirrors
@@ -59,7 +59,7 @@ func (t *inboundTransfer) fetch(ctx context.Context, o topology.TransferOrder) (
 	return t.receiveFromHost(ctx, o, o.From)
 }
 
-// fetchFromTrash prepares a recovery from old data that a host has retained in its trash directory. Data on another host is
+// fetchFromTrash prepares a recovery from old data that a host has kept in its trash directory. Data on another host is
 // downloaded. Data on this host stays in the trash until the leader assigns the copy here.
 func (t *inboundTransfer) fetchFromTrash(ctx context.Context, instruction topology.TransferOrder) (res transfer.Result, err error) {
 	tree := filepath.Join(t.manager.incomingTransferDir(instruction.ID), transfer.Data)
@@ -68,7 +68,7 @@ func (t *inboundTransfer) fetchFromTrash(ctx context.Context, instruction topolo
 	} else {
 		var e removed.Entry
 		e, err = t.manager.ensureDataInTrash(ctx, instruction.Source.Kept)
-		res.Exact, tree, t.record.Kept, t.record.Lineage = true, e.Path, instruction.Source.Kept, t.manager.dataHistoryOfTrashEntry(e)
+		res.Exact, tree, t.record.Kept, t.record.Lineage = true, e.Path, instruction.Source.Kept, t.manager.lineageOfTrashEntry(e)
 	}
 	if err != nil {
 		return res, err

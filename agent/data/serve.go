@@ -35,7 +35,7 @@ func (mgr *Manager) OutgoingTransferHandler(ctx context.Context, destHost string
 	switch from := s.Transfers[i].Source; {
 	case from.Kept != "":
 		e, err := mgr.ensureDataInTrash(ctx, from.Kept)
-		return dirTransferHandler(e.Path, mgr.dataHistoryOfTrashEntry(e)), err
+		return dirTransferHandler(e.Path, mgr.lineageOfTrashEntry(e)), err
 	case from.Holder.ID != 0:
 		return mgr.mirrorDataHandler(copy, from.Holder.ID), nil
 	}
@@ -121,7 +121,7 @@ func (mgr *Manager) mirrorDataHandler(id workload.CopyID, mirror uint64) http.Ha
 	})
 }
 
-// branchHistoryAfterRestart starts a new branch of a copy's data history, unless this agent process has written the current
+// branchHistoryAfterRestart starts a new branch of a copy's lineage, unless this agent process has written the current
 // version itself. That keeps version numbers unique even if the disk was rolled back while no agent ran. It returns the
 // updated metadata.
 func (mgr *Manager) branchHistoryAfterRestart(id workload.CopyID, m copyDirMetadata) (copyDirMetadata, error) {
@@ -132,7 +132,7 @@ func (mgr *Manager) branchHistoryAfterRestart(id workload.CopyID, m copyDirMetad
 	return mgr.metadata.saveNextDataVersion(id, m)
 }
 
-// Source returns the directory and version of a copy's data, for a mirror update or a backup to read from. It implements
+// Source returns the directory and version of a copy's data, for a round or a backup to read from. It implements
 // mirrors.DataManager.
 func (mgr *Manager) Source(id workload.CopyID, want topology.Data, mirrorVersion topology.Lineage) (mirrors.Source, error) {
 	mgr.dirMu.Lock()
@@ -162,7 +162,7 @@ func (mgr *Manager) Source(id workload.CopyID, want topology.Data, mirrorVersion
 		delete(mgr.metadata.lastSavedHistory, id)
 	}
 
-	// Earlier releases recorded no data history, and it is added only for assigned copies. Start one now if it is missing.
+	// Earlier releases recorded no lineage, and it is added only for assigned copies. Start one now if it is missing.
 	metadata.Lineage = cmp.Or(metadata.Lineage, a.Lineage.RestartHistory(newTimelineID()))
 	metadata, err = mgr.branchHistoryAfterRestart(id, metadata)
 	return mirrors.Source{Dir: mgr.cfg.Dirs.CopyDir(id), Lineage: metadata.Lineage, Serial: metadata.Checkpoint.Serial, Bytes: mgr.cfg.Usage(id).Bytes}, err

@@ -181,7 +181,7 @@ func (i *issuer) sign(old *x509.Certificate) (cert []byte, refused string) {
 	return cert, ""
 }
 
-// CertificateLifetime returns the lifetime to give a host certificate, normally the configured one. While the mesh's feature level is
+// CertificateLifetime returns the lifetime to give a host certificate, normally the configured one. While the mesh level is
 // below topology.AccessLevel, it returns trust.LongLife instead. The voters could then still be downgraded to a release that
 // cannot renew certificates.
 func CertificateLifetime(state *topology.State, configured time.Duration) time.Duration {

@@ -29,7 +29,7 @@ func Status(state *topology.State, members []gossip.Member, reports HostReports,
 		r, reported := last.LastKnown()
 		_, current := last.Current()
 		reported = reported && r.HostID == h.ID
-		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // a host without the tag counts as having the lowest feature level
+		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // a host without the tag counts as having the lowest level
 		one := api.HostKeys{
 			Host:           h.Name,
 			Away:           m.Status != gossip.StatusAlive && (!reported || !current),

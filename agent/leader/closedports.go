@@ -22,11 +22,11 @@ const (
 // closedPorts finds the ports of hosts that other hosts cannot reach. It reads the hosts' reports, and queries hosts
 // that are alive in gossip but do not report. It is safe for concurrent use.
 type closedPorts struct {
-	self    string
-	pool    *gossip.Pool
-	reports *HostReports
-	links   *mesh.HostConnections
-	calls   sync.WaitGroup
+	self        string
+	pool        *gossip.Pool
+	reports     *HostReports
+	connections *mesh.HostConnections
+	calls       sync.WaitGroup
 
 	mu                sync.Mutex
 	asked             map[string]time.Time
@@ -64,7 +64,7 @@ func (c *closedPorts) fetchProbeResults(ctx context.Context, m gossip.Member) {
 	ctx, cancel := context.WithTimeout(ctx, mesh.TryTimeout)
 	defer cancel()
 	var res reach.Result
-	if c.links.ClientForMember(m).Get(ctx, "/v1/local/reach", nil, &res) != nil {
+	if c.connections.ClientForMember(m).Get(ctx, "/v1/local/reach", nil, &res) != nil {
 		return
 	}
 	c.mu.Lock()

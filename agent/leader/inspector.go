@@ -30,9 +30,9 @@ const (
 // Inspector asks hosts whether they can run the programs of apps. It asks only while the answer matters: for a user's
 // request, for the copies of a host that is out of service, and for the holders of mirrors. It is safe for concurrent use.
 type Inspector struct {
-	pool    *gossip.Pool
-	links   *mesh.HostConnections
-	changed func() // called when answers have arrived
+	pool        *gossip.Pool
+	connections *mesh.HostConnections
+	changed     func() // called when answers have arrived
 
 	// These fields belong to the leader's loop.
 	calls     sync.WaitGroup
@@ -108,7 +108,7 @@ func (i *Inspector) ask(ctx context.Context, requests map[string]api.InspectRequ
 		}
 		calls.Go(func() error {
 			var got api.Inspection
-			if i.links.ClientForMember(m).Post(ctx, "/v1/local/inspect", nil, req, &got) == nil { // earlier releases lack the route
+			if i.connections.ClientForMember(m).Post(ctx, "/v1/local/inspect", nil, req, &got) == nil { // earlier releases lack the route
 				i.record(m.Name, req, got, hostsWithFiles)
 			}
 			return nil

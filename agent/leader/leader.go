@@ -108,18 +108,18 @@ func New(cfg Config) *Leader {
 		publisher: newPublisher(m.Self.Name, cfg.Events.Append), proposer: proposer{log: log},
 	}
 	l.ports = &closedPorts{
-		self: m.Self.Name, pool: m.Pool, reports: l.reports, links: m.Links,
+		self: m.Self.Name, pool: m.Pool, reports: l.reports, connections: m.Links,
 		asked: map[string]time.Time{}, answers: map[string]portProbeReply{},
 	}
 	l.names = &NamesTable{reports: l.reports, pool: m.Pool, pace: m.Pace, stored: cfg.Names, guard: cfg.Guard, changed: make(chan struct{})}
 	l.programs = &programReader{read: cfg.ProgramArch, changed: l.reports.announceChange, reads: map[topology.PackagedProgram]*programRead{}}
-	l.inspector = &Inspector{pool: m.Pool, links: m.Links, changed: l.reports.announceChange, answers: map[question]answer{}}
+	l.inspector = &Inspector{pool: m.Pool, connections: m.Links, changed: l.reports.announceChange, answers: map[question]answer{}}
 	l.permittedStops.requests = make(chan stopRequest)
 	l.leases = newLeaseRenewer(m.Raft, m.Self.Clock, cfg.Lease)
 	l.budget = &actionBudget{raft: m.Raft, clock: m.Self.Clock}
 	l.probes = &hostProber{net: cfg.Dialer, pace: m.Pace, reports: l.reports, asked: map[string]time.Time{}}
 	l.voters = &voterManager{
-		ports: l.ports, pool: m.Pool, tags: cfg.Tags, pace: m.Pace, reports: l.reports, links: m.Links, log: log,
+		ports: l.ports, pool: m.Pool, tags: cfg.Tags, pace: m.Pace, reports: l.reports, connections: m.Links, log: log,
 		backoff: voterRequestBackoff{hosts: map[string]raftStartStopAttempts{}}, retiring: map[string]time.Time{},
 	}
 	return l

@@ -60,7 +60,7 @@ func CauseID(c topology.Cause, mesh string) string {
 func (t *publisher) eventFor(entry topology.OutboxEvent, state *topology.State) (subject string, data events.Payload) {
 	switch {
 	case entry.Staged != nil:
-		return ruleRolloutEvent(*entry.Staged, t.host)
+		return stageEvent(*entry.Staged, t.host)
 	case entry.Missed > 0:
 		return events.MeshSubject("story"), events.MeshMissed{Decisions: entry.Missed}
 	case entry.Setting != nil:
@@ -107,7 +107,7 @@ func maintenanceEvent(f topology.MaintenanceEvent, by string) events.Payload {
 	return events.HostMaintenanceFailed{Step: string(f.Step), Reason: f.Why}
 }
 
-func ruleRolloutEvent(c topology.RuleRolloutEvent, host string) (subject string, data events.Payload) {
+func stageEvent(c topology.RuleRolloutEvent, host string) (subject string, data events.Payload) {
 	rule, app := api.SplitRule(c.Rule)
 	subject = events.ReflexSubject(rule, host)
 	if c.Reach == topology.ReachTaken {
@@ -134,7 +134,7 @@ func (t *publisher) hostChangeEvent(entry topology.OutboxEvent) events.Payload {
 		return events.HostUndrained{By: entry.By}
 	}
 	joined := events.HostJoined{ID: entry.Host.ID}
-	// Show the requester only if it is a join token. Meshes at an older feature level record the host that relayed the join
+	// Show the requester only if it is a join token. Meshes at an older level record the host that relayed the join
 	// instead.
 	if strings.HasPrefix(entry.By, trust.RoleToken+"/") {
 		joined.By = entry.By

@@ -424,7 +424,7 @@ func (hr *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) 
 	if m.Name == "" { // gossip does not know the host
 		ho.DownFor = ho.ReportAge
 	} else {
-		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // a host without the tag counts as having the lowest feature level
+		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel]) // a host without the tag counts as having the lowest level
 		ho.LevelsBehind = uint(topology.Level - min(max(level, 0), topology.Level))
 	}
 
@@ -457,7 +457,7 @@ func (hr *HostReports) hostObs(h topology.Host, m gossip.Member, now time.Time) 
 	ho.Restic, ho.Maintenance = r.Restic, r.Maintenance
 	ho.Checkpoints, ho.Paths, ho.Inodes = r.Data, r.paths, r.Inodes
 	ho.Lineages, ho.Rests, ho.Kept, ho.Free = r.Lineages, r.Rests, r.Kept[:min(len(r.Kept), topology.MaxKept)], r.Free
-	// The feature level normally comes from gossip, which does not know this host yet. Only the oldest release lacks
+	// The mesh level normally comes from gossip, which does not know this host yet. Only the oldest release lacks
 	// volumes, so that reveals level 0.
 	if m.Name == "" && !r.Volumes {
 		ho.LevelsBehind = topology.Level

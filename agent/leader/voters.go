@@ -33,7 +33,7 @@ type voterManager struct {
 	tags             *mesh.Tags
 	pace             mesh.AdaptiveTiming
 	reports          *HostReports
-	links            *mesh.HostConnections
+	connections      *mesh.HostConnections
 	log              *slog.Logger
 	nextCheck        time.Time
 	calls            sync.WaitGroup // requests in flight
@@ -134,7 +134,7 @@ func (v *voterManager) candidates(state *topology.State, servers []consensus.Pee
 		if h.Worker || reported && r.Voter == "never" {
 			continue
 		}
-		level, _ := strconv.ParseUint(m.Tags[mesh.TagLevel], 10, 32) // a host without the tag counts as having the lowest feature level
+		level, _ := strconv.ParseUint(m.Tags[mesh.TagLevel], 10, 32) // a host without the tag counts as having the lowest level
 		id := mesh.RaftServerIDOf(m, h.ID)
 		if state.FeatureLevel() >= topology.AccessLevel && isUnlistedLegacyServer(id, servers) {
 			// Pretend that the server runs the oldest release, so that the leader stops it. The host can then start a fresh
@@ -202,7 +202,7 @@ func (v *voterManager) sendOrder(ctx context.Context, state *topology.State, hos
 	v.calls.Go(func() {
 		actx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
-		err := v.links.Client(m.Tags[mesh.TagMesh]).Post(actx, "/v1/voter", nil, req, nil)
+		err := v.connections.Client(m.Tags[mesh.TagMesh]).Post(actx, "/v1/voter", nil, req, nil)
 		v.backoff.recordAnswer(host, err == nil || ctx.Err() != nil, time.Now())
 		if err != nil && ctx.Err() == nil {
 			v.log.Warn("ask host about its raft server", "host", host, "run", req.Run, "error", err)

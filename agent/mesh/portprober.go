@@ -31,7 +31,7 @@ type PortProber struct {
 	name              string
 	pool              *gossip.Pool
 	net               Dialer
-	links             *HostConnections
+	connections       *HostConnections
 	pace              AdaptiveTiming
 	log               *slog.Logger
 	changed           chan<- struct{}   // cap 1: signalled when the result changes
@@ -48,7 +48,7 @@ type PortProber struct {
 // failed probe of a host's mesh port.
 func NewPortProber(m Membership, changed chan<- struct{}, onMeshPortFailure func(host string), log *slog.Logger) *PortProber {
 	return &PortProber{
-		name: m.Self.Name, pool: m.Pool, net: m.Links.net, links: m.Links, pace: m.Pace, log: log,
+		name: m.Self.Name, pool: m.Pool, net: m.Links.net, connections: m.Links, pace: m.Pace, log: log,
 		changed: changed, onMeshPortFailure: onMeshPortFailure, wake: make(chan struct{}, 1),
 	}
 }
@@ -109,7 +109,7 @@ func (p *PortProber) probe(ctx context.Context, target reach.Try, member gossip.
 	default:
 		err = p.connect(ctx, target, portAddr(member, target.Port))
 		if target.Port == reach.Mesh && ctx.Err() == nil {
-			p.links.silent.record(portAddr(member, target.Port), err == nil, time.Now())
+			p.connections.silent.record(portAddr(member, target.Port), err == nil, time.Now())
 		}
 	}
 	if ctx.Err() != nil {

@@ -32,18 +32,18 @@ type RaftPort struct {
 	// Roster decides which peers are admitted. It must be set before Run.
 	Roster *Roster
 
-	mux    *trust.Mux
-	links  *HostConnections
-	cur    atomic.Pointer[streamLayer]
-	opened chan struct{} // capacity 1; signals recheckPeers that a connection was opened
+	mux         *trust.Mux
+	connections *HostConnections
+	cur         atomic.Pointer[streamLayer]
+	opened      chan struct{} // capacity 1; signals recheckPeers that a connection was opened
 
 	mu   sync.Mutex
 	open map[*raftConn]bool
 }
 
 // NewRaftPort returns a RaftPort that accepts the Raft protocols of mux.
-func NewRaftPort(mux *trust.Mux, links *HostConnections) *RaftPort {
-	return &RaftPort{mux: mux, links: links, opened: make(chan struct{}, 1), open: map[*raftConn]bool{}}
+func NewRaftPort(mux *trust.Mux, connections *HostConnections) *RaftPort {
+	return &RaftPort{mux: mux, connections: connections, opened: make(chan struct{}, 1), open: map[*raftConn]bool{}}
 }
 
 // NewStreamLayer returns a stream layer for a new Raft server, which gets all Raft connections from now on.
@@ -111,7 +111,7 @@ func (p *RaftPort) admit(ctx context.Context, conn *tls.Conn) {
 // otherwise.
 func (p *RaftPort) handshake(conn *tls.Conn, exchangeHellos func(*tls.Conn) (raftPeer, error)) (net.Conn, error) {
 	c := &raftConn{Conn: conn, port: p}
-	err := conn.SetDeadline(time.Now().Add(helloTimeout * time.Duration(p.links.Slowdown())))
+	err := conn.SetDeadline(time.Now().Add(helloTimeout * time.Duration(p.connections.Slowdown())))
 	if err == nil {
 		c.peer, err = exchangeHellos(conn)
 	}
@@ -222,7 +222,7 @@ func (l *streamLayer) Dial(server, addr string, timeout time.Duration) (net.Conn
 		}
 	}()
 
-	conn, err := l.owner.links.Dial(ctx, addr, trust.ALPNRaftProved, trust.ALPNRaft)
+	conn, err := l.owner.connections.Dial(ctx, addr, trust.ALPNRaftProved, trust.ALPNRaft)
 	if err != nil {
 		return nil, err
 	}

@@ -20,13 +20,13 @@ const LeaderTimeout = 12 * time.Second
 
 // Router finds the hosts to which a request for the leader is sent.
 type Router struct {
-	self   *Self
-	pool   *gossip.Pool
-	raft   *LocalRaftServer
-	links  *HostConnections
-	pace   AdaptiveTiming
-	uplink *leaderUplink
-	logged atomic.Pointer[raftLogStateCache] // the state that KnownState last rebuilt from the Raft log
+	self        *Self
+	pool        *gossip.Pool
+	raft        *LocalRaftServer
+	connections *HostConnections
+	pace        AdaptiveTiming
+	uplink      *leaderUplink
+	logged      atomic.Pointer[raftLogStateCache] // the state that KnownState last rebuilt from the Raft log
 
 	Hint    LeaderHint
 	Contact *LeaderContact
@@ -35,7 +35,7 @@ type Router struct {
 // NewRouter returns a Router that has heard of no leader yet.
 func NewRouter(m Membership) *Router {
 	return &Router{
-		self: m.Self, pool: m.Pool, raft: m.Raft, links: m.Links, pace: m.Pace, uplink: newLeaderUplink(m.Links),
+		self: m.Self, pool: m.Pool, raft: m.Raft, connections: m.Links, pace: m.Pace, uplink: newLeaderUplink(m.Links),
 		Hint: LeaderHint{lastAnswerAt: time.Now()}, Contact: newLeaderContact(m.Pace),
 	}
 }
@@ -55,7 +55,7 @@ func (r *Router) LeaderFromGossip() (addr string, term uint64) {
 // gossip says that addr is the leader, the client uses the dedicated connection to the leader.
 func (r *Router) Client(addr string) (c *api.Client, longPollTimeout time.Duration) {
 	if leader, _ := r.LeaderFromGossip(); addr != leader {
-		return r.links.Client(addr), AssignmentsWait
+		return r.connections.Client(addr), AssignmentsWait
 	}
 	return api.New("https://"+addr, r.uplink, addr), r.Contact.LongPollTimeout()
 }
@@ -92,7 +92,7 @@ func (r *Router) RecordFailedReport(addr string, sentAt time.Time) {
 // Close closes the dedicated leader connection and the idle connections. The Router stays usable.
 func (r *Router) Close() {
 	r.uplink.closeIf(func(*uplinkConn) bool { return true })
-	r.links.Close()
+	r.connections.Close()
 }
 
 // LeaderAddrs returns the leader's address if this host's Raft server knows it, and nil during an election. A host outside

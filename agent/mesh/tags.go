@@ -21,7 +21,7 @@ const (
 	TagCluster    = "natsc"
 	TagStream     = "js"    // present if the setting nats_stream is on
 	TagHTTP       = "http"  // where metrics are served, host:port as it is bound
-	TagLevel      = "level" // the feature level that the agent supports; see topology.Level
+	TagLevel      = "level" // the mesh level that the agent supports; see topology.Level
 	TagVersion    = "v"     // the agent's version, for display only; agents of earlier releases omit it
 	TagArch       = "ar"    // the host's architecture. A new leader needs it also for the hosts that are lost
 	TagSecretKeys = "sk"    // digest that shows which of the mesh's keys for encrypting secrets this host holds

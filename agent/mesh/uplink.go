@@ -30,8 +30,8 @@ type uplinkConn struct {
 	dialedAt time.Time
 }
 
-func newLeaderUplink(links *HostConnections) *leaderUplink {
-	t := links.newTransport()
+func newLeaderUplink(connections *HostConnections) *leaderUplink {
+	t := connections.newTransport()
 	t.HTTP2, t.IdleConnTimeout, t.ResponseHeaderTimeout = nil, 0, 0
 	return &leaderUplink{transport: t}
 }

@@ -33,7 +33,7 @@ func (r *Roster) AuthorizeWorker(cs tls.ConnectionState) (host string, allowedEv
 	return peer.Host, SubscribedEventPatterns(r.assignments.Current()), true
 }
 
-// SubscribedEventPatterns returns the event patterns that the mesh's declared sensors subscribe to. The result is the same on every
+// SubscribedEventPatterns returns the event patterns that the mesh's declared senses subscribe to. The result is the same on every
 // host.
 func SubscribedEventPatterns(assigned topology.HostAssignments) (patterns []string) {
 	for _, s := range assigned.Senses {

@@ -19,7 +19,7 @@ func auditInterval(updateInterval, lastAuditDuration time.Duration) time.Duratio
 	return min(max(min(30*updateInterval, day), 2000*lastAuditDuration), 7*day)
 }
 
-// runChecksumAudits periodically compares the mirror's files with the checksums of the source host, until ctx ends. If it finds
+// runChecksumAudits periodically compares the mirror's files with the checksums of the home, until ctx ends. If it finds
 // damage, it triggers an update of the mirror, which repairs it.
 func (l *localMirror) runChecksumAudits(ctx context.Context) {
 	var cursor transfer.AuditCursor
@@ -30,7 +30,7 @@ func (l *localMirror) runChecksumAudits(ctx context.Context) {
 		if damage, ok := errors.AsType[*transfer.DamageError](err); ok {
 			l.manager.cfg.Logger.Warn("a mirror is damaged, and the next round repairs it; check the disk", "copy", l.key.copy.String(), "why", damage.Error())
 			wakeup.Send(l.wakeUpdates)
-			// The mirror update triggered above rereads all files, so the next audit can start from the beginning.
+			// The round triggered above rereads all files, so the next audit can start from the beginning.
 			cursor = transfer.AuditCursor{}
 		} else if err != nil {
 			l.manager.cfg.Logger.Debug("audit a mirror", "copy", l.key.copy.String(), "error", err)

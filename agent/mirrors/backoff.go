@@ -18,11 +18,11 @@ const (
 // backoff computes the waits between the updates of a mirror.
 type backoff struct {
 	// The last retry delay is kept separately for two kinds of failure. Cheap ones cost nothing, such as a refused
-	// connection. Costly ones waste work on the source host. A success resets both.
+	// connection. Costly ones waste work on the home. A success resets both.
 	cheap, costly time.Duration
 }
 
-// nextWait returns how long to wait after a mirror update, given its result and duration. Updates normally begin once per
+// nextWait returns how long to wait after a round, given its result and duration. Rounds normally begin once per
 // interval, but are spaced so that they run at most half of the time. Failures are retried with exponential back-off.
 //
 // The initial sync transfers all data and may take very long. Its duration does not lengthen the wait, because later updates

@@ -261,7 +261,7 @@ func (l *localMirror) awaitReadyForBackup(ctx context.Context, userRequested boo
 	return false
 }
 
-// makeBackup updates the mirror and then backs it up. A failed update does not stop the backup: the source host may be lost,
+// makeBackup updates the mirror and then backs it up. A failed update does not stop the backup: the home may be lost,
 // leaving the mirror as the only data. In that case save also returns an error, and it skips content that is already backed
 // up.
 func (l *localMirror) makeBackup(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, _ func()) (backupRecord, error) {

@@ -3,7 +3,7 @@
 package mirrors
 
 // This file has the receiving side of a group update, which brings the mirrors of related apps to the same instant.
-// group_snapshot.go has the source host's side.
+// group_snapshot.go has the home's side.
 
 import (
 	"context"
@@ -20,7 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// headerGroupUpdate is the HTTP header that ties together the requests for mirrors that are updated as a group. A source host of
+// headerGroupUpdate is the HTTP header that ties together the requests for mirrors that are updated as a group. A home of
 // an earlier release ignores it.
 const headerGroupUpdate = "Ganglion-Joint-Round"
 
@@ -41,7 +41,7 @@ func parseGroupUpdateHeader(text string) (j groupUpdateHeader, ok bool) {
 }
 
 // mirrorsUpdatedTogether returns l and the mirrors that are updated together with it, in the order in which their locks are taken.
-// They belong to the same set of apps, and have the same source host, interval and max_pause.
+// They belong to the same set of apps, and have the same home, interval and max_pause.
 func (l *localMirror) mirrorsUpdatedTogether() []*localMirror {
 	assignment, members := l.currentAssignment(), []*localMirror{l}
 	if assignment.Place.Set == "" || !l.canJoinGroupUpdate() {
@@ -167,7 +167,7 @@ func updateMirrorsConcurrently(ctx context.Context, members []*localMirror, grou
 }
 
 // mirrorGroupUpdate coordinates one attempt to update several mirrors together. No mirror commits before all have received their
-// data, so they all show the same instant even if the source host is lost midway.
+// data, so they all show the same instant even if the home is lost midway.
 type mirrorGroupUpdate struct {
 	header     groupUpdateHeader
 	arrived    atomic.Int64 // number of mirrors that have received all their data

@@ -17,15 +17,15 @@ import (
 )
 
 const (
-	// longPauses is how many mirror updates in a row must pause the copy for more than half of max_pause before that is
+	// longPauses is how many rounds in a row must pause the copy for more than half of max_pause before that is
 	// reported.
 	longPauses = 3
-	// failureGrace is how long the updates of a mirror may fail, for example because the source host is unreachable, before
+	// failureGrace is how long the updates of a mirror may fail, for example because the home is unreachable, before
 	// that is reported. It is long enough for that host's agent to restart.
 	failureGrace = 30 * time.Second
 )
 
-// localMirror maintains one mirror on this host. It updates the mirror from the source host, verifies its checksums and backs it
+// localMirror maintains one mirror on this host. It updates the mirror from the home, verifies its checksums and backs it
 // up.
 type localMirror struct {
 	manager *Manager
@@ -206,7 +206,7 @@ func (l *localMirror) isFailing() bool {
 	return !l.failingSince.IsZero()
 }
 
-// isPersistentFailure reports whether a mirror update has failed for a reason that a quick retry will not fix, such as a
+// isPersistentFailure reports whether a round has failed for a reason that a quick retry will not fix, such as a
 // full disk.
 func isPersistentFailure(err error) bool {
 	return errors.As(err, new(*transfer.PauseError)) || errors.As(err, new(*transfer.FreeSpaceError)) || errors.As(err, new(*transfer.EmptiedError)) ||
@@ -299,7 +299,7 @@ func (l *localMirror) updateAndRecordResult(ctx context.Context, group *mirrorGr
 	return err
 }
 
-// lastAppPauseDuration returns how long the last mirror update needed to suspend the app to get a consistent snapshot. It
+// lastAppPauseDuration returns how long the last round needed to suspend the app to get a consistent snapshot. It
 // returns 0 if there was no pause or its length is unknown.
 func (l *localMirror) lastAppPauseDuration(updateErr error) time.Duration {
 	if e, ok := errors.AsType[*transfer.PauseError](updateErr); ok {
@@ -335,7 +335,7 @@ func (mgr *Manager) isMirrorUsedForRecovery(assignment topology.MirrorOrder) boo
 
 var errNoAncestor = errors.New("the mirror has writes that the home lacks")
 
-// fetchUpdate updates the mirror from the source host. It does not overwrite a mirror that has writes which the source lacks.
+// fetchUpdate updates the mirror from the home. It does not overwrite a mirror that has writes which the source lacks.
 // Instead it moves that data aside and starts a new mirror. When several mirrors are updated together, it just fails in that
 // case.
 func (l *localMirror) fetchUpdate(ctx context.Context, o topology.MirrorOrder, compareAllFiles bool, group *mirrorGroupUpdate) error {
@@ -368,7 +368,7 @@ func (l *localMirror) fetchUpdate(ctx context.Context, o topology.MirrorOrder, c
 		return err
 	}
 
-	// The mirror has writes that the source host lacks. Keep its data in removed/, and start a new, empty mirror.
+	// The mirror has writes that the home lacks. Keep its data in removed/, and start a new, empty mirror.
 	if err := m.MoveDataOut(ctx, func(tree string, st transfer.MirrorState) error { return owner.SetMirrorAside(l.key.copy, tree, st) }); err != nil {
 		return fmt.Errorf("%w; set it aside: %w", errNoAncestor, err)
 	}
@@ -377,7 +377,7 @@ func (l *localMirror) fetchUpdate(ctx context.Context, o topology.MirrorOrder, c
 	return err
 }
 
-// describeUpdateFailure formats the error of a mirror update for users, with a remedy where one is known.
+// describeUpdateFailure formats the error of a round for users, with a remedy where one is known.
 func (mgr *Manager) describeUpdateFailure(assignment topology.MirrorOrder, err error) string {
 	if e, ok := errors.AsType[*transfer.PauseError](err); ok {
 		return fmt.Sprintf("a round would pause the copy for longer than max_pause = %s; back up a dump instead, keep the data on XFS or Btrfs, or raise max_pause", e.Limit)

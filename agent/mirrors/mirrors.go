@@ -29,7 +29,7 @@ import (
 
 // DataManager decides which data on this host is overwritten, kept or deleted. Package agent/data implements it.
 type DataManager interface {
-	// Source locates the data of a local copy, for a mirror update or a backup. It fails unless the data on disk is the
+	// Source locates the data of a local copy, for a round or a backup. It fails unless the data on disk is the
 	// expected one. The last argument is the data version that the receiving mirror currently has, if any.
 	Source(id workload.CopyID, want topology.Data, mirror topology.Lineage) (Source, error)
 	// Advance starts a new version in the history of a local copy's data, and returns it. These versions show which mirror
@@ -262,7 +262,7 @@ func (mgr *Manager) removeUnassignedData(s topology.HostAssignments) (err error)
 	return err
 }
 
-// moveMirrorToRemovedDir discards a mirror that is no longer needed. The data of a complete mirror is retained in the removed/ directory.
+// moveMirrorToRemovedDir discards a mirror that is no longer needed. The data of a complete mirror is kept in the removed/ directory.
 // Everything else is deleted.
 func (mgr *Manager) moveMirrorToRemovedDir(key mirrorKey) error {
 	return mgr.handOverAndDeleteMirror(context.Background(), key, func(tree string, st transfer.MirrorState) error {

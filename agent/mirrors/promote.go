@@ -26,7 +26,7 @@ func (mgr *Manager) FindCompleteMirror(id workload.CopyID) (mirrorID uint64) {
 	return 0
 }
 
-// ForceFullCompare makes the next update of a mirror compare all its files with those on the source host.
+// ForceFullCompare makes the next update of a mirror compare all its files with those on the home.
 func (mgr *Manager) ForceFullCompare(id workload.CopyID, mirrorID uint64) {
 	if h := mgr.allLocalMirrors()[mirrorKey{id, mirrorID}]; h != nil {
 		h.mu.Lock()

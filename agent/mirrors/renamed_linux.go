@@ -39,8 +39,8 @@ func (mgr *Manager) Rests(writersStopped func(workload.CopyID) (runs uint64, ok 
 func (mgr *Manager) Sent() bool { return mgr.AllStoppedCopiesMirrored() }
 
 // Deprecated: Use MirrorUpdateHandler.
-func (mgr *Manager) Serve(mirrorHost topology.Holder, id workload.CopyID) (http.Handler, error) {
-	return mgr.MirrorUpdateHandler(mirrorHost, id)
+func (mgr *Manager) Serve(holder topology.Holder, id workload.CopyID) (http.Handler, error) {
+	return mgr.MirrorUpdateHandler(holder, id)
 }
 
 // Deprecated: Use SetAssignments.

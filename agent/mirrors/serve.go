@@ -23,12 +23,12 @@ const stoppedPause = 10 * time.Minute
 
 func senderName(o topology.MirrorOrder) string { return mirrorKeyOf(o).String() + "." + o.Holder.Host }
 
-// MirrorUpdateHandler returns the HTTP handler from which a mirror's host fetches one update of a local copy's data. The current
+// MirrorUpdateHandler returns the HTTP handler from which a holder fetches one update of a local copy's data. The current
 // assignments must name that host as the holder of the mirror.
-func (mgr *Manager) MirrorUpdateHandler(mirrorHost topology.Holder, id workload.CopyID) (http.Handler, error) {
+func (mgr *Manager) MirrorUpdateHandler(holder topology.Holder, id workload.CopyID) (http.Handler, error) {
 	s, _ := mgr.currentAssignments()
 	i := slices.IndexFunc(s.Mirrors, func(o topology.MirrorOrder) bool {
-		return o.Home == mgr.cfg.Host && o.Holder == mirrorHost && workload.CopyID(o.Copy) == id
+		return o.Home == mgr.cfg.Host && o.Holder == holder && workload.CopyID(o.Copy) == id
 	})
 	if i < 0 {
 		return nil, ErrNotOrdered
@@ -46,7 +46,7 @@ func (mgr *Manager) MirrorUpdateHandler(mirrorHost topology.Holder, id workload.
 	}
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := mgr.serveMirrorUpdate(w, r, o, capture); errors.Is(err, transfer.ErrNoSource) {
+		if err := mgr.serveRound(w, r, o, capture); errors.Is(err, transfer.ErrNoSource) {
 			http.Error(w, err.Error(), http.StatusGone)
 		} else if transfer.IsDiskFull(err) {
 			http.Error(w, err.Error(), http.StatusInsufficientStorage)
@@ -56,9 +56,9 @@ func (mgr *Manager) MirrorUpdateHandler(mirrorHost topology.Holder, id workload.
 	}), nil
 }
 
-// serveMirrorUpdate sends one update to the mirror's host that made the request. It returns an error only if it has written no
+// serveRound sends one round to the holder that made the request. It returns an error only if it has written no
 // response.
-func (mgr *Manager) serveMirrorUpdate(w http.ResponseWriter, r *http.Request, assignment topology.MirrorOrder, snapshotOpts transfer.SnapshotOptions) error {
+func (mgr *Manager) serveRound(w http.ResponseWriter, r *http.Request, assignment topology.MirrorOrder, snapshotOpts transfer.SnapshotOptions) error {
 	id, begun := workload.CopyID(assignment.Copy), time.Now()
 	from, err := mgr.cfg.Owner.Source(id, assignment.Data, topology.ParseLineage(r.Header.Get(transfer.HeaderLabel)))
 	if err != nil {

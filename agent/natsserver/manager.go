@@ -42,12 +42,12 @@ type Config struct {
 // Manager runs this host's embedded NATS server while the host is a voter. The voters' servers form a cluster. Only the
 // publication of events depends on it: a server that cannot start is retried while the agent keeps running.
 type Manager struct {
-	self   *mesh.Self
-	pool   *gossip.Pool
-	links  *mesh.HostConnections
-	raft   *mesh.LocalRaftServer
-	roster *mesh.Roster
-	log    *slog.Logger
+	self        *mesh.Self
+	pool        *gossip.Pool
+	connections *mesh.HostConnections
+	raft        *mesh.LocalRaftServer
+	roster      *mesh.Roster
+	log         *slog.Logger
 
 	cfg          Config
 	server       atomic.Pointer[events.Server]
@@ -70,7 +70,7 @@ type Manager struct {
 // New returns a Manager. It opens no ports until Run is called.
 func New(cfg Config) *Manager {
 	return &Manager{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster,
+		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster,
 		log: cfg.Logger, cfg: cfg, jetStream: newJetStreamControl(cfg.Replica),
 		recheckDue: make(chan struct{}, 1), lastSeenAsVoter: map[string]time.Time{}, relayed: map[*memberConn]struct{}{},
 		operators: operatorState{admitted: make(chan struct{}, 1), scopes: map[string]events.Scope{}},
@@ -229,8 +229,8 @@ func (mgr *Manager) reauthorizeConnections(srv *events.Server) {
 	}
 }
 
-// RefreshWorkerPermissions makes the NATS server update which events workers may subscribe to. Call it when sensor declarations change,
-// because workers get only the events that sensors need.
+// RefreshWorkerPermissions makes the NATS server update which events workers may subscribe to. Call it when sense declarations change,
+// because workers get only the events that senses need.
 func (mgr *Manager) RefreshWorkerPermissions() { wakeup.Send(mgr.recheckDue) }
 
 // DisconnectRemovedHosts closes the NATS connections of removed hosts.

@@ -35,7 +35,7 @@ func (mgr *Manager) dialRemoteServer(ctx context.Context) (net.Conn, error) {
 			break
 		}
 		var conn net.Conn
-		if conn, err = mgr.links.Dial(ctx, m.Tags[mesh.TagMesh], trust.ALPNNATS); err == nil {
+		if conn, err = mgr.connections.Dial(ctx, m.Tags[mesh.TagMesh], trust.ALPNNATS); err == nil {
 			return mgr.watchServer(ctx, conn.(*tls.Conn), m), nil
 		}
 		mgr.silentServer.Store(&m.Name)

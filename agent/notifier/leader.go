@@ -24,7 +24,7 @@ const (
 	longestPause = 30 * time.Second
 )
 
-// RunAsLeader periodically checks the mesh for problems, and sends alerts and heartbeats to the configured webhooks. It runs on the
+// RunAsLeader periodically checks the mesh for troubles, and sends alerts and heartbeats to the configured webhooks. It runs on the
 // leader. The caller cancels ctx when leadership ends.
 func (n *Notifier) RunAsLeader(ctx context.Context, node *consensus.Node) {
 	var trackers map[string]*alerts.Tracker
@@ -66,7 +66,7 @@ func (n *Notifier) findTroubles(ctx context.Context, state *topology.State, now 
 	return seen, known
 }
 
-// alarmsFor selects the problems to send to one webhook. It filters them by the webhook's severity level and, if so
+// alarmsFor selects the troubles to send to one webhook. It filters them by the webhook's severity level and, if so
 // configured, by its group of apps.
 func alarmsFor(decl topology.Notify, v health.Verdict, state *topology.State) health.Alarms {
 	spec := decl.Spec
@@ -94,8 +94,8 @@ func filterAlarmsByAppSet(alarms []health.Alarm, appSet string, state *topology.
 	return slices.DeleteFunc(alarms, func(a health.Alarm) bool { return !wanted[a.Key] })
 }
 
-// sendHeartbeat pings a dead man's switch URL when a ping is due, unless the mesh has a problem. It also stores the open
-// alerts in Raft, so that after a change of leader the pings stay off until the problem is resolved.
+// sendHeartbeat pings a dead man's switch URL when a ping is due, unless the mesh has troubles. It also stores the open
+// alerts in Raft, so that after a change of leader the pings stay off until the trouble is resolved.
 func (n *Notifier) sendHeartbeat(ctx context.Context, node *consensus.Node, decl topology.Notify, t *alerts.Tracker, next []topology.Alert) {
 	failure, now := decl.Failure, time.Now()
 	if t.RecordHeartbeatIfDue(now, decl.Spec.Heartbeat.Std(), next) && node.ReadBarrier(ctx) == nil { // send no heartbeat unless a majority still confirms this leader

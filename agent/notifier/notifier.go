@@ -155,7 +155,7 @@ func describePostError(err error) string {
 	return "the connection has failed"
 }
 
-// alertPollInterval returns how often to look for problems in the mesh. It follows from the shortest alert delay or heartbeat
+// alertPollInterval returns how often to look for troubles in the mesh. It follows from the shortest alert delay or heartbeat
 // interval among the given webhooks.
 func alertPollInterval(list []topology.Notify) time.Duration {
 	after := time.Hour

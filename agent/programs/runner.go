@@ -1,4 +1,4 @@
-// Package programs runs the mesh's live programs on the leader. A live program is a user-written controller, such as an
+// Package programs runs the mesh's live programs on the leader. A live program is a user-written program, such as an
 // autoscaler: it reads a snapshot of the mesh and outputs app declarations. This package collects each program's inputs, and
 // reruns it when they change. It commits the output subject to the safety limits of the "live" package.
 package programs
@@ -50,7 +50,7 @@ type HostReportSource interface {
 // maxConcurrentRuns is how many programs run at the same time.
 const maxConcurrentRuns = 2
 
-// Runner runs the users' controller programs, such as autoscalers, while this host is the leader. Its methods are safe for
+// Runner runs the live programs, such as autoscalers, while this host is the leader. Its methods are safe for
 // concurrent use, and return API errors.
 type Runner struct {
 	cfg   Config
@@ -67,7 +67,7 @@ func New(cfg Config) *Runner {
 	return &Runner{cfg: cfg, slots: make(chan struct{}, maxConcurrentRuns), workers: map[string]*programWorker{}}
 }
 
-// RunAsLeader keeps the users' controller programs running until ctx ends. The caller cancels ctx when this host stops being the
+// RunAsLeader keeps the live programs running until ctx ends. The caller cancels ctx when this host stops being the
 // leader.
 func (r *Runner) RunAsLeader(ctx context.Context, node *consensus.Node) {
 	var running sync.WaitGroup
@@ -113,7 +113,7 @@ func (r *Runner) activeWorker(p topology.Program) *programWorker {
 	return nil
 }
 
-// Progress is the runtime status of a user's controller program. It exists only in the leader's memory.
+// Progress is the runtime status of a live program. It exists only in the leader's memory.
 type Progress struct {
 	Holds      []topology.Hold
 	Pending    string
@@ -122,7 +122,7 @@ type Progress struct {
 	Unenforced []string
 }
 
-// Progress returns the runtime status of a user's controller program, or the zero value if the program is paused.
+// Progress returns the runtime status of a live program, or the zero value if the program is paused.
 func (r *Runner) Progress(p topology.Program) Progress {
 	if w := r.activeWorker(p); w != nil {
 		return *w.progress.Load()
@@ -133,7 +133,7 @@ func (r *Runner) Progress(p topology.Program) Progress {
 	return statusBeforeFirstRun()
 }
 
-// BlockedPrograms returns, for each of the users' controller programs, whether a problem keeps its output from being applied. The key
+// BlockedPrograms returns, for each live program, whether a problem keeps its output from being applied. The key
 // is the group of apps that the program manages.
 func (r *Runner) BlockedPrograms(state *topology.State) map[string]bool {
 	held := map[string]bool{}
@@ -301,7 +301,7 @@ func permittedReads(reads []intent.Read, rights topology.Rights) []intent.Read {
 	})
 }
 
-// measureTimeout is how long a dry run waits for metric values. A rate needs two samples, and a new sensor may not have
+// measureTimeout is how long a dry run waits for metric values. A rate needs two samples, and a new sense may not have
 // produced any yet.
 const measureTimeout = 3 * time.Second
 

@@ -39,7 +39,7 @@ type addressClaims struct {
 	freeze      FreezeStateSource
 	loop        *engineLoop
 	rules       *ruleSet
-	staging     *ruleRolloutTracker
+	stages      *stageTracker
 	log         *slog.Logger
 
 	source    hostconfig.ConfigSources
@@ -143,7 +143,7 @@ func (c *addressClaims) claim(_ context.Context, o ApprovedAction) (output strin
 	if err := c.checkClaim(o.Do); err != nil {
 		return "", err
 	}
-	if err := c.staging.checkActionStillAllowed(o, appOf(o.Target)); err != nil {
+	if err := c.stages.checkActionStillAllowed(o, appOf(o.Target)); err != nil {
 		return "", err
 	}
 

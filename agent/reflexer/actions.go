@@ -59,7 +59,7 @@ type actionRunner struct {
 	requests *leaderRequests
 	freeze   FreezeStateSource
 	history  *copyHistory
-	staging  *ruleRolloutTracker
+	stages   *stageTracker
 	gate     *massFailureGate
 	budget   *disruptionBudget
 	claims   *addressClaims
@@ -115,12 +115,12 @@ func (ar *actionRunner) collectSafetyChecks(f reflexes.Firing) reflexes.Safeguar
 
 	if f.Class == reflexes.ClassB {
 		version := reflexes.Version{Rule: f.Rule, Stage: f.Stage}
-		a.Staged = ar.staging.whyNotInForce(version)
+		a.Staged = ar.stages.whyNotInForce(version)
 		a.FewHosts = f.LocalRepair && hasFewHosts(f.Rule, ar.self.Name, ar.turns.pool.Members())
 		if a.Repair = ar.consents.isRepairStep(f); a.Repair && a.Staged == "" && !f.Dry && !f.Held && !frozen {
 			// Tell the leader now that this rule version is about to act. Hosts take turns to act on one rule, and the
 			// report can travel during that wait.
-			ar.staging.reportLeaderlessAction(version)
+			ar.stages.reportLeaderlessAction(version)
 		}
 		done := ar.find(f.Rung.Do.Op, false).alreadyDone
 		a.GateShut, a.Needless = ar.gate.blocksMeshWideActions(time.Now()), done != nil && done(f.On)
@@ -144,7 +144,7 @@ func (ar *actionRunner) perform(ctx context.Context, o ApprovedAction) (output s
 		return fmt.Sprintf("nothing of %s is on this host", o.On), nil
 	}
 	if o.Class == reflexes.ClassB {
-		if why := ar.staging.whyNotInForce(reflexes.Version{Rule: o.Rule, Stage: o.Stage}); why != "" {
+		if why := ar.stages.whyNotInForce(reflexes.Version{Rule: o.Rule, Stage: o.Stage}); why != "" {
 			return "", actionSkippedError{fmt.Errorf("it is not in force on this host any more (%s)", why)}
 		}
 	}

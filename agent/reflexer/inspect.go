@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// firstReadingDelay is how long a sensor needs to deliver its first reading after it is turned on.
+// firstReadingDelay is how long a sense needs to deliver its first reading after it is turned on.
 const firstReadingDelay = 1200 * time.Millisecond
 
 // maxMute bounds the duration of a mute, so that a forgotten mute expires.
@@ -42,7 +42,7 @@ func (r *Runtime) Explain(ctx context.Context, name string) ([]api.LocalReflex, 
 	return all, nil
 }
 
-// Vars returns the current values of all variables that rules can read on this host. Sensors normally run only if a rule
+// Vars returns the current values of all variables that rules can read on this host. Senses normally run only if a rule
 // uses them, so Vars starts the others temporarily.
 func (r *Runtime) Vars(ctx context.Context) ([]api.ReflexVar, error) {
 	if r.rules.enableAllSensesBriefly() && !sleep.For(ctx, firstReadingDelay) {

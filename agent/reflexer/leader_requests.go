@@ -26,13 +26,13 @@ var errPermitExpired = errors.New("the permit expired before the action began")
 // leaderRequests asks the leader to permit or perform the actions that affect the whole mesh.
 type leaderRequests struct {
 	self        *mesh.Self
-	links       *mesh.HostConnections
+	connections *mesh.HostConnections
 	router      *mesh.Router
 	assignments mesh.Assignments
 	freeze      FreezeStateSource
 	leader      Leader
 	history     *copyHistory
-	staging     *ruleRolloutTracker
+	stages      *stageTracker
 	gate        *massFailureGate
 
 	mu         sync.Mutex
@@ -122,7 +122,7 @@ func targetIncludes(t reflexes.Target, id workload.CopyID) bool {
 // permission.
 func (r *leaderRequests) permitActionOnThisHost(ctx context.Context, o ApprovedAction) error {
 	app := appOf(o.On)
-	if err := r.staging.checkActionStillAllowed(o, app); err != nil || o.Repair || o.hasPermit {
+	if err := r.stages.checkActionStillAllowed(o, app); err != nil || o.Repair || o.hasPermit {
 		return err
 	}
 	why := fmt.Sprintf("%s of %s by reflex %s", o.Do.Op, cmp.Or(o.Do.Target, o.On.Name), o.Rule)
@@ -132,7 +132,7 @@ func (r *leaderRequests) permitActionOnThisHost(ctx context.Context, o ApprovedA
 	if r.gate.blocksMeshWideActions(time.Now()) {
 		return actionSkippedError{errors.New(reflexes.ReasonGate.String())}
 	}
-	return r.staging.checkActionStillAllowed(o, app)
+	return r.stages.checkActionStillAllowed(o, app)
 }
 
 // hasMinReady reports whether an app of this host has update.min_ready.
@@ -180,7 +180,7 @@ func (r *leaderRequests) obtainLeaderPermission(ctx context.Context, o ApprovedA
 			}
 		}
 		err := r.router.TryEachVoter(ctx, requestTimeout/3, func(ctx context.Context, addr string) (bool, error) {
-			return settled(requestPermit(ctx, r.links.Client(addr), req))
+			return settled(requestPermit(ctx, r.connections.Client(addr), req))
 		})
 		return err == nil || mesh.Refused(err), err
 	})

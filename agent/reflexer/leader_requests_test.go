@@ -87,7 +87,7 @@ func TestFreezeWhileALeaderIsAsked(t *testing.T) {
 	roster := 1
 	q := &leaderRequests{
 		self:   &mesh.Self{Name: "h1", Clock: func() (string, time.Duration) { return "boot", up }},
-		freeze: k, staging: &ruleRolloutTracker{assignments: &assigned{}, freeze: k}, gate: &massFailureGate{pool: alone{}}, unanswered: map[requestedAction]idempotencyKey{},
+		freeze: k, stages: &stageTracker{assignments: &assigned{}, freeze: k}, gate: &massFailureGate{pool: alone{}}, unanswered: map[requestedAction]idempotencyKey{},
 		leader: leaderFunc(func() (api.Permit, error) {
 			asked++
 			meanwhile()

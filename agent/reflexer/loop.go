@@ -27,13 +27,13 @@ const (
 	turnReviewInterval = time.Second
 )
 
-// readingSource supplies the rule engine with sensor readings. *senses.Set implements it.
+// readingSource supplies the rule engine with readings. *senses.Set implements it.
 type readingSource interface {
 	// Ready returns a channel that is signalled when new readings are available.
 	Ready() <-chan struct{}
 	// Take appends the readings that have arrived since the last call to the given slice, and returns it.
 	Take(to []reflexes.Reading) []reflexes.Reading
-	// NeedFor starts the sensors that the given rules depend on. It also starts those for the extra variables, whose changes
+	// NeedFor starts the senses that the given rules depend on. It also starts those for the extra variables, whose changes
 	// need not be delivered immediately.
 	NeedFor(rules []*reflexes.Rule, vars []reflexes.VarID)
 }
@@ -139,10 +139,10 @@ func (c *engineLoopConfig) validate() error {
 	return nil
 }
 
-// engineLoop drives a host's rule engine on one goroutine: it feeds in sensor readings, starts actions and stores the state. Its
+// engineLoop drives a host's rule engine on one goroutine: it feeds in readings, starts actions and stores the state. Its
 // methods may be called from any goroutine.
 type engineLoop struct {
-	undecided atomic.Bool // a problem reported before the agent restarted has not been re-evaluated yet
+	undecided atomic.Bool // a trouble reported before the agent restarted has not been re-evaluated yet
 
 	cfg engineLoopConfig
 	log *slog.Logger
@@ -264,7 +264,7 @@ func (l *engineLoop) SetRules(rules []*reflexes.Rule) {
 	})
 }
 
-// installRules loads the current rules into the engine, and starts the sensors that they depend on.
+// installRules loads the current rules into the engine, and starts the senses that they depend on.
 func (l *engineLoop) installRules() {
 	l.engine.SetRules(l.uptime(), l.rules)
 	l.cfg.Senses.NeedFor(l.rules, varsForSafetyChecks(l.rules))

@@ -186,7 +186,7 @@ func (l *engineLoop) runQueuedCalls() {
 	}
 }
 
-// step passes new sensor readings to the engine, and starts the actions of the rules that trigger. Readings stay queued
+// step passes new readings to the engine, and starts the actions of the rules that trigger. Readings stay queued
 // until the rules have been set.
 func (l *engineLoop) step(ctx context.Context) {
 	if !l.hasRules {

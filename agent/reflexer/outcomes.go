@@ -21,7 +21,7 @@ type outcomeRecorder struct {
 	assignments mesh.Assignments
 	emit        func(events.Draft) events.Event
 	history     *copyHistory
-	staging     *ruleRolloutTracker
+	stages      *stageTracker
 	throttles   *throttles
 	claims      *addressClaims
 	userSenses  *userDefinedSenses
@@ -32,7 +32,7 @@ type outcomeRecorder struct {
 
 // record emits an outcome as an event, with one write and no flush, and queues the webhooks of a finished action.
 func (r *outcomeRecorder) record(outcome ruleOutcome) {
-	r.staging.recordOutcome(outcome)
+	r.stages.recordOutcome(outcome)
 	rule, app := api.SplitRule(baseRuleName(outcome.Rule))
 	target := ""
 	if outcome.Target != (reflexes.Target{}) {

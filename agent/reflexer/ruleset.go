@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// watchDuration is how long all sensors keep running after a user has asked to list the variables' values.
+	// watchDuration is how long all senses keep running after a user has asked to list the variables' values.
 	watchDuration = 30 * time.Second
 	// engineTimeout is how long the engine may take to answer.
 	engineTimeout = 5 * time.Second
 )
 
-// ruleSet holds the rules that the engine runs, and starts the sensors that those rules depend on. It is safe for concurrent
+// ruleSet holds the rules that the engine runs, and starts the senses that those rules depend on. It is safe for concurrent
 // use.
 type ruleSet struct {
 	loop *engineLoop
@@ -29,11 +29,11 @@ type ruleSet struct {
 	running        []*reflexes.Rule  // the rules that the engine runs
 	descriptions   []api.LocalReflex // API descriptions of all rules, including disabled ones, without runtime state
 	safeguardVars  []reflexes.VarID  // variables that the engine's safeguards read, apart from those of the rules
-	userInspecting bool              // all sensors are running, because a user has asked to see their values
+	userInspecting bool              // all senses are running, because a user has asked to see their values
 	watchTimer     *time.Timer
 	onTrial        []*reflexes.Rule // the rules that Runtime.Try is evaluating
 
-	requested map[string]senseKeepAlive // user-defined sensors that are kept running for callers of Runtime.Sample, by name
+	requested map[string]senseKeepAlive // user-defined senses that are kept running for callers of Runtime.Sample, by name
 }
 
 // replace gives the engine new rules.
@@ -89,7 +89,7 @@ func (s *ruleSet) rulesUsingVars(ids ...reflexes.VarID) (rules []*reflexes.Rule,
 	return rules, s.userInspecting
 }
 
-// enableNeededSenses starts and stops sensors, so that exactly the needed variables are measured. The caller holds mu.
+// enableNeededSenses starts and stops senses, so that exactly the needed variables are measured. The caller holds mu.
 func (s *ruleSet) enableNeededSenses() {
 	extraVars := s.safeguardVars
 	if s.userInspecting {
@@ -98,7 +98,7 @@ func (s *ruleSet) enableNeededSenses() {
 	s.set.NeedFor(slices.Concat(s.running, s.onTrial), extraVars)
 }
 
-// measureForTrial runs the sensors that the given rules need, until the returned function is called.
+// measureForTrial runs the senses that the given rules need, until the returned function is called.
 func (s *ruleSet) measureForTrial(rules []*reflexes.Rule) (stop func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,7 +113,7 @@ func (s *ruleSet) measureForTrial(rules []*reflexes.Rule) (stop func()) {
 	}
 }
 
-// enableAllSensesBriefly runs all sensors for watchDuration, even those that no rule needs. It returns false if an earlier
+// enableAllSensesBriefly runs all senses for watchDuration, even those that no rule needs. It returns false if an earlier
 // call is still in effect.
 func (s *ruleSet) enableAllSensesBriefly() (justStarted bool) {
 	s.mu.Lock()

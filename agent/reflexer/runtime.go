@@ -1,5 +1,5 @@
 // Package reflexer runs a host's self-healing rules, called reflexes. A rule pairs a condition with an action, such as
-// restarting a copy that uses too much memory. This package compiles the rules, and feeds sensor readings to the rule
+// restarting a copy that uses too much memory. This package compiles the rules, and feeds readings to the rule
 // engine. It journals each resulting action, performs it, and emits the outcome as an event. Local actions need no leader,
 // no network and no wall clock.
 package reflexer
@@ -47,7 +47,7 @@ type Config struct {
 	Copies      Copies
 	Freeze      FreezeStateSource
 	Leader      Leader
-	NATS        events.Upstream // NATS access for the sensors that subscribe to events
+	NATS        events.Upstream // NATS access for the senses that subscribe to events
 	// Emit records an event with one write and no flush. It returns the zero Event on failure.
 	Emit func(events.Draft) events.Event
 	// AddressesChanged is called when the set of IP addresses that this host wants or holds has changed. It must not block.
@@ -57,7 +57,7 @@ type Config struct {
 	Guard            *panics.Guard // optional
 
 	Labels   map[string]string        // labels of this host
-	AllowRun bool                     // whether rules and user-defined sensors may execute commands
+	AllowRun bool                     // whether rules and user-defined senses may execute commands
 	Units    []string                 // systemd units on which reflexes may act
 	Networks map[string]string        // networks in which reflexes may claim addresses, each with its interface
 	Repairs  []string                 // commands and systemd units that rules may use without asking the leader
@@ -107,7 +107,7 @@ type Leader interface {
 	Permit(context.Context, api.PermitRequest) (api.Permit, error)
 }
 
-// Runtime runs a host's self-healing rules. It connects the sensors, the rule engine and the actions. Its methods are safe
+// Runtime runs a host's self-healing rules. It connects the senses, the rule engine and the actions. Its methods are safe
 // for concurrent use.
 type Runtime struct {
 	cfg      Config
@@ -118,7 +118,7 @@ type Runtime struct {
 	history    *copyHistory
 	copySense  *copyStatusSense
 	userSenses *userDefinedSenses
-	staging    *ruleRolloutTracker
+	stages     *stageTracker
 	throttles  *throttles
 	claims     *addressClaims
 	actions    *actionRunner
@@ -141,7 +141,7 @@ func New(cfg Config) (_ *Runtime, err error) {
 		Announce: r.turns.gossipPendingRules, Troubles: r.troubles.replace, Cordons: r.reportCordons, Repairs: r.advertiseRepairs,
 		Phase: func(a reflexes.ActionProgressMessage) {
 			r.turns.gossipRuleProgress(a)
-			r.staging.recordIfActionDidNotHelp(a)
+			r.stages.recordIfActionDidNotHelp(a)
 		},
 		Authority: func(f reflexes.Firing) reflexes.SafeguardInputs { return r.actions.collectSafetyChecks(f) },
 		Lease:     func(f reflexes.Firing) { r.claims.requestLease(f) },
@@ -161,7 +161,7 @@ func New(cfg Config) (_ *Runtime, err error) {
 	}
 
 	r.outcomes = &outcomeRecorder{
-		self: cfg.Mesh.Self, assignments: cfg.Assignments, emit: cfg.Emit, history: r.history, staging: r.staging,
+		self: cfg.Mesh.Self, assignments: cfg.Assignments, emit: cfg.Emit, history: r.history, stages: r.stages,
 		throttles: r.throttles, claims: r.claims, userSenses: r.userSenses, log: cfg.Logger,
 	}
 	r.outcomes.webhooks = newWebhookSender(r.outcomes.recordUndeliveredWebhook)
@@ -197,7 +197,7 @@ func (r *Runtime) initSenses(cfg *Config) error {
 
 	list = append(list, r.copySense,
 		&logPatternSense{self: self, store: cfg.Output, copies: cfg.Copies, rules: r.rules, history: r.history},
-		&httpErrorSense{self: self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, local: cfg.Traffic, copies: cfg.Copies, assignments: cfg.Assignments, rules: r.rules},
+		&httpErrorSense{self: self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, local: cfg.Traffic, copies: cfg.Copies, assignments: cfg.Assignments, rules: r.rules},
 		&meshStatusSense{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, labels: cfg.Labels},
 		&peerMetricsSense{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool}, own)
 	r.rules.set, err = senses.New(senses.Config{Senses: list, Now: self.Uptime, Logger: cfg.Logger})
@@ -205,7 +205,7 @@ func (r *Runtime) initSenses(cfg *Config) error {
 }
 
 func (r *Runtime) initActions(cfg *Config) (err error) {
-	r.staging = &ruleRolloutTracker{
+	r.stages = &stageTracker{
 		reportNow:   cfg.ReportNow,
 		assignments: cfg.Assignments, freeze: cfg.Freeze, loop: r.loop, rules: r.rules,
 		failures: map[reflexes.Version]string{}, hasTarget: map[reflexes.Version]bool{}, wake: make(chan struct{}, 1),
@@ -216,7 +216,7 @@ func (r *Runtime) initActions(cfg *Config) (err error) {
 	}
 
 	r.claims = &addressClaims{
-		self: cfg.Mesh.Self, assignments: cfg.Assignments, freeze: cfg.Freeze, loop: r.loop, rules: r.rules, staging: r.staging,
+		self: cfg.Mesh.Self, assignments: cfg.Assignments, freeze: cfg.Freeze, loop: r.loop, rules: r.rules, stages: r.stages,
 		log:      cfg.Logger,
 		networks: cfg.Networks, source: cfg.Source, changed: cfg.AddressesChanged, startedAt: r.throttles.startedAt, wake: make(chan struct{}, 1),
 	}
@@ -230,8 +230,8 @@ func (r *Runtime) initActions(cfg *Config) (err error) {
 		pendingStops: map[string]pendingStopRequest{}, reserved: map[workload.CopyID]bool{},
 	}
 	requests := &leaderRequests{
-		self: cfg.Mesh.Self, links: cfg.Mesh.Links, router: cfg.Mesh.Router, assignments: cfg.Assignments, freeze: cfg.Freeze,
-		leader: cfg.Leader, history: r.history, staging: r.staging, gate: gate, unanswered: map[requestedAction]idempotencyKey{},
+		self: cfg.Mesh.Self, connections: cfg.Mesh.Links, router: cfg.Mesh.Router, assignments: cfg.Assignments, freeze: cfg.Freeze,
+		leader: cfg.Leader, history: r.history, stages: r.stages, gate: gate, unanswered: map[requestedAction]idempotencyKey{},
 	}
 
 	onCopies := &localCopyActions{
@@ -244,7 +244,7 @@ func (r *Runtime) initActions(cfg *Config) (err error) {
 	}
 
 	r.actions = &actionRunner{
-		self: cfg.Mesh.Self, copies: cfg.Copies, turns: r.turns, consents: cfg.consents(), requests: requests, freeze: cfg.Freeze, history: r.history, staging: r.staging, gate: gate,
+		self: cfg.Mesh.Self, copies: cfg.Copies, turns: r.turns, consents: cfg.consents(), requests: requests, freeze: cfg.Freeze, history: r.history, stages: r.stages, gate: gate,
 		budget: budget, claims: r.claims, router: cfg.Mesh.Router, table: actionTable(onCopies, onUnits, hooks, r.claims, requests),
 	}
 	return nil
@@ -254,7 +254,7 @@ func (r *Runtime) initActions(cfg *Config) (err error) {
 // after Run, which queries the engine.
 func (r *Runtime) RunEngine(ctx context.Context) error { return r.loop.Run(ctx) }
 
-// Run runs the sensors, and reloads the rules when the host's assignments change, until ctx ends.
+// Run runs the senses, and reloads the rules when the host's assignments change, until ctx ends.
 func (r *Runtime) Run(ctx context.Context) error {
 	judge, err := api.NewJudge()
 	if err != nil {
@@ -270,7 +270,7 @@ func (r *Runtime) Run(ctx context.Context) error {
 	all.Go(func() { r.outcomes.webhooks.run(ctx) })
 	all.Go(func() { r.actions.gate.run(ctx) })
 	all.Go(func() { r.actions.budget.run(ctx) })
-	all.Go(func() { r.staging.run(ctx) })
+	all.Go(func() { r.stages.run(ctx) })
 	hook.RemoveStaleCgroups(hookProcessTag(r.cfg.DataDir)) // end hooks left over from an agent that was killed
 
 	for {
@@ -284,7 +284,7 @@ func (r *Runtime) Run(ctx context.Context) error {
 	}
 }
 
-// loadRules replaces this host's rules and user-defined sensors with those in the assignments.
+// loadRules replaces this host's rules and user-defined senses with those in the assignments.
 func (r *Runtime) loadRules(cache *ruleCache, assignments topology.HostAssignments) {
 	r.userSenses.load(assignments)
 	rules, shown, changed := cache.update(assignments, r.outcomes.recordRuleOff)
@@ -293,7 +293,7 @@ func (r *Runtime) loadRules(cache *ruleCache, assignments topology.HostAssignmen
 	}
 	r.rules.replace(rules, shown)
 	r.throttles.triggerReconcile() // undo the effects of removed rules: lift their throttles and release their IPs
-	wakeup.Send(r.staging.wake)
+	wakeup.Send(r.stages.wake)
 	r.claims.triggerReconcile()
 }
 
@@ -338,7 +338,7 @@ func (r *Runtime) RecentActionOnCopy(id workload.CopyID) (triggeringRules, event
 }
 
 // RuleRolloutReports returns this host's report to the leader on the rules that are being rolled out in stages.
-func (r *Runtime) RuleRolloutReports() []topology.StageObs { return r.staging.report() }
+func (r *Runtime) RuleRolloutReports() []topology.StageObs { return r.stages.report() }
 
 // Addresses returns the manager of the IP addresses that reflexes and the ingress have claimed on this host.
 func (r *Runtime) Addresses() *addresses.Manager { return r.claims.addresses }

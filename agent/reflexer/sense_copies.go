@@ -16,8 +16,8 @@ import (
 // uptimeEvery is how often the uptime of copies is emitted.
 const uptimeEvery = 2 * time.Second
 
-// copyStatusSense is the sensor for the state of this host's copies, such as their readiness, restarts and uptime. It also keeps
-// the list of copies that other sensors monitor.
+// copyStatusSense is the sense for the state of this host's copies, such as their readiness, restarts and uptime. It also keeps
+// the list of copies that other senses monitor.
 type copyStatusSense struct {
 	self    *mesh.Self
 	copies  Copies
@@ -216,7 +216,7 @@ func (s *copyStatusSense) publishRestartCount(copy string, restarts int) {
 }
 
 // publishExit passes the details of a copy's exit, such as its exit code, to the rule engine. It omits the first
-// reading, app.running, which the sensor's main loop already supplies.
+// reading, app.running, which the sense's main loop already supplies.
 func (s *copyStatusSense) publishExit(exit reflexes.Exit) {
 	s.rules.set.AddExternalReadings(exit.AppendReadings(nil)[1:])
 }

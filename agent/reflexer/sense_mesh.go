@@ -13,7 +13,7 @@ import (
 // meshEvery is how often the state of the mesh is sampled. A change in gossip triggers an extra sample.
 const meshEvery = time.Second
 
-// meshStatusSense is the sensor for this host's view of the mesh: which hosts are up, and whether there is a leader. It also
+// meshStatusSense is the sense for this host's view of the mesh: which hosts are up, and whether there is a leader. It also
 // supplies this host's name and labels.
 type meshStatusSense struct {
 	self   *mesh.Self

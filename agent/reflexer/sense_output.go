@@ -18,7 +18,7 @@ import (
 // scanEvery is how often the new output of copies is matched against the rules' patterns.
 const scanEvery = 250 * time.Millisecond
 
-// logPatternSense is the sensor for log output. It counts how many of a copy's log lines match a rule's regular expression. It
+// logPatternSense is the sense for log output. It counts how many of a copy's log lines match a rule's regular expression. It
 // reads the logs only of copies to which such a rule applies.
 type logPatternSense struct {
 	self    *mesh.Self

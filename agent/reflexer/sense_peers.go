@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
 
-// peerMetricsSense is the sensor for other hosts' resource usage and round-trip times, as known from gossip. It runs only if a rule
+// peerMetricsSense is the sense for other hosts' resource usage and round-trip times, as known from gossip. It runs only if a rule
 // needs it, because a large mesh yields many readings.
 type peerMetricsSense struct {
 	self *mesh.Self

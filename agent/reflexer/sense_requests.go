@@ -24,12 +24,12 @@ const (
 	hostsPerRound = 16
 )
 
-// httpErrorSense is the sensor for the HTTP error rate of this host's copies. A request may enter the mesh at any host, so the
-// sensor polls the ingress proxies of the other hosts as well as the local one. It needs no leader.
+// httpErrorSense is the sense for the HTTP error rate of this host's copies. A request may enter the mesh at any host, so the
+// sense polls the ingress proxies of the other hosts as well as the local one. It needs no leader.
 type httpErrorSense struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
-	links       *mesh.HostConnections
+	connections *mesh.HostConnections
 	local       func(context.Context) ([]api.Traffic, error)
 	copies      Copies
 	assignments mesh.Assignments
@@ -108,7 +108,7 @@ func (s *httpErrorSense) readTraffic(ctx context.Context, hosts []gossip.Member)
 	var asking sync.WaitGroup
 	for i, m := range hosts {
 		asking.Go(func() {
-			if s.links.ClientForMember(m).Get(ctx, "/v1/local/usage", nil, &answers[i]) != nil {
+			if s.connections.ClientForMember(m).Get(ctx, "/v1/local/usage", nil, &answers[i]) != nil {
 				answers[i] = api.HostUsage{}
 			}
 		})

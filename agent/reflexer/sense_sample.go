@@ -12,11 +12,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
 
-// maxKeep limits how long a sensor stays on after a single request for its reading.
+// maxKeep limits how long a sense stays on after a single request for its reading.
 const maxKeep = 10 * time.Minute
 
-// Sample returns the latest readings of the named user-defined sensors. Only sensors that run a command are supported. It
-// starts them if necessary, and keeps them on for the given time even if no rule needs them. A sensor without a first
+// Sample returns the latest readings of the named user-defined senses. Only senses that run a command are supported. It
+// starts them if necessary, and keeps them on for the given time even if no rule needs them. A sense without a first
 // reading yet is left out.
 func (r *Runtime) Sample(names []string, keepRunningFor time.Duration) map[string]api.SenseSample {
 	facts := map[string]map[reflexes.VarID]reflexes.Reading{}
@@ -46,8 +46,8 @@ func (r *Runtime) Sample(names []string, keepRunningFor time.Duration) map[strin
 	return out
 }
 
-// sampleFromCommandResult converts the latest result of a sensor's command into an API sample: a number, a text or a failure. It
-// returns false if the sensor has only just started and has no result yet.
+// sampleFromCommandResult converts the latest result of a sense's command into an API sample: a number, a text or a failure. It
+// returns false if the sense has only just started and has no result yet.
 func sampleFromCommandResult(spec intent.Sense, readings map[reflexes.VarID]reflexes.Reading, now, startedAt reflexes.Uptime) (_ api.SenseSample, ok bool) {
 	status, value, text := readings[reflexes.SenseOK], readings[reflexes.SenseValue].Value, readings[reflexes.SenseText].Value
 	timeout := spec.Timeout.Std() + firstReadingDelay
@@ -68,15 +68,15 @@ func sampleFromCommandResult(spec intent.Sense, readings map[reflexes.VarID]refl
 	return api.SenseSample{Failed: "its command printed nothing"}, true
 }
 
-// senseKeepAlive keeps a user-defined sensor running for a limited time, even if no rule needs it.
+// senseKeepAlive keeps a user-defined sense running for a limited time, even if no rule needs it.
 type senseKeepAlive struct {
 	spec         intent.Sense
 	began, until reflexes.Uptime
 	end          *time.Timer
 }
 
-// keepSenseRunning makes a user-defined sensor run for at least the given duration. The result is the time of the first such
-// request since the sensor's declaration last changed.
+// keepSenseRunning makes a user-defined sense run for at least the given duration. The result is the time of the first such
+// request since the sense's declaration last changed.
 func (s *ruleSet) keepSenseRunning(userDefined *senses.UserSenses, spec intent.Sense, now reflexes.Uptime, duration time.Duration) (startedAt reflexes.Uptime) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -19,7 +19,7 @@ import (
 // senseOutputLimit is how many bytes are kept of a sense's command: from the start of its output, and from the end of its stderr.
 const senseOutputLimit = 4 << 10
 
-// userDefinedSenses runs the sensors that users declare in "sense" blocks. Such a sensor runs a command, watches files or
+// userDefinedSenses runs the senses that users declare in "sense" blocks. Such a sense runs a command, watches files or
 // subscribes to events.
 type userDefinedSenses struct {
 	self     *mesh.Self
@@ -32,18 +32,18 @@ type userDefinedSenses struct {
 	declaredSenses map[string]loadedSense // keyed by name; only the goroutine that calls load uses it
 
 	mu          sync.Mutex
-	eventSenses map[string]*senses.Events // the sensors that subscribe to events, by name
+	eventSenses map[string]*senses.Events // the senses that subscribe to events, by name
 
 }
 
-// loadedSense pairs a user-defined sensor with the declaration that it was built from.
+// loadedSense pairs a user-defined sense with the declaration that it was built from.
 type loadedSense struct {
 	text   string                   // the declaration, as JSON
 	byRule bool                     // a rule with local_repair reads it
 	sense  senses.SingleTargetSense // nil: this host cannot run it
 }
 
-// load replaces the user-defined sensors with those in the assignments. Only Runtime.Run calls it.
+// load replaces the user-defined senses with those in the assignments. Only Runtime.Run calls it.
 func (u *userDefinedSenses) load(assignments topology.HostAssignments) {
 	next := map[string]loadedSense{}
 	var list []senses.SingleTargetSense
@@ -75,7 +75,7 @@ func (u *userDefinedSenses) load(assignments topology.HostAssignments) {
 	}
 }
 
-// newSense builds a file, event or command sensor from a user's declaration. If refusal is not nil, a command is not run,
+// newSense builds a file, event or command sense from a user's declaration. If refusal is not nil, a command is not run,
 // and the sense reports the refusal as its error.
 func (u *userDefinedSenses) newSense(s intent.Sense, refusal error) (senses.SingleTargetSense, error) {
 	now := func() reflexes.Uptime { return u.self.Uptime() }
@@ -114,7 +114,7 @@ func (u *userDefinedSenses) runCommand(ctx context.Context, s intent.Sense) sens
 	return senses.CommandResult{Started: r.Started, Exited: r.Exited, Status: r.Status, Cause: r.Cause, Stdout: r.Output, Stderr: r.Stderr}
 }
 
-// newEventSense builds a sensor that subscribes to events on NATS.
+// newEventSense builds a sense that subscribes to events on NATS.
 func (u *userDefinedSenses) newEventSense(s intent.Sense) (*senses.Events, error) {
 	filters := make([]events.Filter, len(s.Events))
 	for i, p := range s.Events {
@@ -142,7 +142,7 @@ func (u *userDefinedSenses) newEventSense(s intent.Sense) (*senses.Events, error
 	return sense, nil
 }
 
-// pruneEventSenses forgets the event sensors whose declaration has been removed or replaced.
+// pruneEventSenses forgets the event senses whose declaration has been removed or replaced.
 func (u *userDefinedSenses) pruneEventSenses(declared map[string]loadedSense) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -153,7 +153,7 @@ func (u *userDefinedSenses) pruneEventSenses(declared map[string]loadedSense) {
 	}
 }
 
-// lastEventID returns the ID of the last event that the named event sensor received at or before the given time. A time of 0
+// lastEventID returns the ID of the last event that the named event sense received at or before the given time. A time of 0
 // means now.
 func (u *userDefinedSenses) lastEventID(name string, at reflexes.Uptime) string {
 	u.mu.Lock()

@@ -78,6 +78,6 @@ func (r *Runtime) reportCordons(rules []string) {
 	r.cfg.Cordon(slices.Compact(rules))
 }
 
-// HasUnconfirmedTroubles reports whether the list of rule problems may still be incomplete after an agent restart. That is the case until
-// the rules that had a problem before the restart have been evaluated again.
+// HasUnconfirmedTroubles reports whether the list of rule troubles may still be incomplete after an agent restart. That is the case until
+// the rules that had a trouble before the restart have been evaluated again.
 func (r *Runtime) HasUnconfirmedTroubles() bool { return r.loop.undecided.Load() }

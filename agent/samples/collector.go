@@ -23,7 +23,7 @@ const (
 	askWindow = 500 * time.Millisecond
 )
 
-// Collector polls the hosts for the metrics that a user's controller program needs, such as an autoscaler, and caches them.
+// Collector polls the hosts for the metrics that a live program, such as an autoscaler, needs and caches them.
 // It runs on the leader. It is not safe for concurrent use, and starts no goroutine that outlives a call.
 type Collector struct {
 	ask      func(ctx context.Context, host string, req api.SampleRequest) (api.Samples, error)

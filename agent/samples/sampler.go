@@ -1,5 +1,5 @@
-// Package samples supplies metrics to users' controller programs, such as autoscalers. It covers an app's Prometheus
-// metrics, CPU, memory and HTTP traffic, and the readings of user-defined sensors. Each host has a Sampler, which measures
+// Package samples supplies metrics to live programs, such as autoscalers. It covers an app's Prometheus
+// metrics, CPU, memory and HTTP traffic, and the readings of user-defined senses. Each host has a Sampler, which measures
 // on request. On the leader, a Collector polls the hosts and caches their answers.
 package samples
 
@@ -23,7 +23,7 @@ type Sampler struct {
 	Reports     func() []copies.CopyReport
 	Measure     func([]copies.CopyReport) []api.CopyUsage
 	Traffic     func(context.Context) ([]api.Traffic, error) // returns the request counters of this host's ingress
-	// Senses returns the readings of the named user-defined sensors, and keeps those sensors running for the given duration.
+	// Senses returns the readings of the named user-defined senses, and keeps those senses running for the given duration.
 	Senses  func(names []string, keep time.Duration) map[string]api.SenseSample
 	Scrapes *Scrapes
 }

@@ -23,19 +23,19 @@ import (
 
 // agentsAPI serves the requests that agents send to each other.
 type agentsAPI struct {
-	self    *mesh.Self
-	pool    *gossip.Pool
-	links   *mesh.HostConnections
-	raft    *mesh.LocalRaftServer
-	waits   *mesh.AssignmentWatcher
-	host    Host
-	leader  Leader
-	reports HostReports
-	grants  AgentRequestHandler
-	data    *data.Manager
-	mirrors *mirrors.Manager
-	access  *accessControl
-	log     *slog.Logger
+	self              *mesh.Self
+	pool              *gossip.Pool
+	connections       *mesh.HostConnections
+	raft              *mesh.LocalRaftServer
+	assignmentWatcher *mesh.AssignmentWatcher
+	host              Host
+	leader            Leader
+	reports           HostReports
+	grants            AgentRequestHandler
+	data              *data.Manager
+	mirrors           *mirrors.Manager
+	access            *accessControl
+	log               *slog.Logger
 
 	neverVoter bool
 	serve      func(host string) (topology.HostAssignments, bool) // see Config.Serve
@@ -106,7 +106,7 @@ func (aa *agentsAPI) relayReport(r *http.Request, rep api.Report) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp, err := aa.links.HTTP.RoundTrip(req)
+	resp, err := aa.connections.HTTP.RoundTrip(req)
 	if err != nil {
 		return nil, errNotLeader
 	}
@@ -152,7 +152,7 @@ func (aa *agentsAPI) getAssignments(r *http.Request, _ []byte) (any, error) {
 	if node == nil || !mesh.HasRecentLeaderContact(node.Status()) {
 		return nil, api.Errorf(api.CodeNoLeader, "read assignments at %s: it is not in contact with the leader", aa.self.Name)
 	}
-	assigned, err := aa.waits.Await(r.Context(), node, mesh.AssignmentsRequest{
+	assigned, err := aa.assignmentWatcher.Await(r.Context(), node, mesh.AssignmentsRequest{
 		Host: host, HostID: mesh.CertID(r.TLS.PeerCertificates[0]), After: after, Wait: mesh.ParseWait(r.URL.Query()),
 	})
 
@@ -228,7 +228,7 @@ func (aa *agentsAPI) relayDuplicateName(r *http.Request, c caller, req api.Dupli
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
 	var a api.Duplicate
-	err := aa.links.ClientForMember(h).Post(ctx, "/v1/duplicate", nil, req, &a)
+	err := aa.connections.ClientForMember(h).Post(ctx, "/v1/duplicate", nil, req, &a)
 	return a, err
 }
 

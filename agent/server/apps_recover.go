@@ -28,7 +28,7 @@ func (aa *appsAPI) postBackup(r *http.Request, _ []byte) (any, error) {
 	return api.BackupResponse{Revision: res.Revision}, err
 }
 
-// postVerifyBackup starts a test restore of the last backup of each copy of an app, or of one copy.
+// postVerifyBackup starts a proof of the last backup of each copy of an app, or of one copy.
 func (aa *appsAPI) postVerifyBackup(r *http.Request, _ []byte) (any, error) {
 	n, err := copyNumber(r)
 	if err != nil {
@@ -45,7 +45,7 @@ func (aa *appsAPI) postVerifyBackup(r *http.Request, _ []byte) (any, error) {
 	}
 
 	// Drop the idempotency key, because it can cover only one Raft command and there is one for each copy. A retried request
-	// therefore starts the restore tests again.
+	// therefore starts the proofs again.
 	r.Header.Del(api.HeaderRequest)
 	resp := api.VerifyResponse{Revisions: map[string]uint64{}}
 	for _, o := range proofs {
@@ -59,7 +59,7 @@ func (aa *appsAPI) postVerifyBackup(r *http.Request, _ []byte) (any, error) {
 }
 
 // postRecover restarts a copy with its data taken from a mirror, from a backup, or from an old data directory that a host
-// has retained.
+// has kept.
 func (aa *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 	n, err := copyNumber(r)
 	if err != nil {
@@ -233,7 +233,7 @@ func backupContentWarnings(b api.Backup, destApp intent.App) (warnings []string)
 	return warnings
 }
 
-// findRestoreSource looks up the backup or the retained data directory that a recovery request names, and adds it to the
+// findRestoreSource looks up the backup or the kept data directory that a recovery request names, and adds it to the
 // response. If the request names neither, it returns the zero Source, and the copy is recovered from a mirror.
 func (aa *appsAPI) findRestoreSource(r *http.Request, state *topology.State, key topology.CopyKey, req api.RecoverRequest, resp *api.RecoverResponse) (topology.Source, error) {
 	switch {
@@ -256,7 +256,7 @@ func (aa *appsAPI) findRestoreSource(r *http.Request, state *topology.State, key
 	case rightsOf(r).Scoped() || rightsOf(r).Confined: // an earlier app of that name may have belonged to another operator
 		return topology.Source{}, outOfScopeError(r, "restore kept data")
 	}
-	k, err := aa.view.findRetainedData(r.Context(), "restore", req.Kept)
+	k, err := aa.view.findKeptData(r.Context(), "restore", req.Kept)
 	resp.Kept = &k
 	return topology.Source{Holder: topology.Holder{Host: k.Host}, Kept: k.ID, Taken: k.Written.UnixMilli(), Lineage: k.Lineage}, err
 }

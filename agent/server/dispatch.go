@@ -32,11 +32,11 @@ const (
 
 // dispatcher runs a handler on this host, or forwards its request to the leader.
 type dispatcher struct {
-	links  *mesh.HostConnections
-	raft   *mesh.LocalRaftServer
-	router *mesh.Router
-	host   Host
-	log    *slog.Logger
+	connections *mesh.HostConnections
+	raft        *mesh.LocalRaftServer
+	router      *mesh.Router
+	host        Host
+	log         *slog.Logger
 
 	waiting atomic.Int64 // number of requests that are waiting in awaitLeader
 }
@@ -175,7 +175,7 @@ func (d *dispatcher) forwardTo(ctx context.Context, r *http.Request, body []byte
 	if err != nil {
 		return nil, err
 	}
-	resp, err := d.links.HTTP.RoundTrip(req.WithContext(ctx))
+	resp, err := d.connections.HTTP.RoundTrip(req.WithContext(ctx))
 	if err == nil && resp.Header.Get(api.HeaderLeaderless) != "" { // the host answered without a leader, so leave the leader hint unchanged
 		return resp, nil
 	}

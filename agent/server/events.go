@@ -21,11 +21,11 @@ import (
 
 // eventsAPI serves events from the recorders of this host and of the other hosts.
 type eventsAPI struct {
-	pool     *gossip.Pool
-	links    *mesh.HostConnections
-	recorder *events.Recorder
-	stream   *events.Stream // nil if nats_stream is off
-	log      *slog.Logger
+	pool        *gossip.Pool
+	connections *mesh.HostConnections
+	recorder    *events.Recorder
+	stream      *events.Stream // nil if nats_stream is off
+	log         *slog.Logger
 }
 
 // eventQuery holds the parameters of a request for events.
@@ -131,7 +131,7 @@ func (a *eventsAPI) getEvents(w http.ResponseWriter, r *http.Request) {
 		src := newEventSource(m.Name)
 		src.member = m
 		sources = append(sources, src)
-		reading.Go(func() { src.read(ctx, a.links.ClientForMember(m), r.URL.Query()) })
+		reading.Go(func() { src.read(ctx, a.connections.ClientForMember(m), r.URL.Query()) })
 	}
 	answers := map[string]bool{}
 	for _, src := range sources {
@@ -318,7 +318,7 @@ func (a *eventsAPI) followHost(ctx context.Context, host gossip.Member, q url.Va
 		if q == nil {
 			q = catchUpQuery()
 		}
-		err := a.links.ClientForMember(m).StreamWithHeader(ctx, "/v1/local/events", q, func(h http.Header) {
+		err := a.connections.ClientForMember(m).StreamWithHeader(ctx, "/v1/local/events", q, func(h http.Header) {
 			if seq := h.Get(api.HeaderSeq); seq != "" {
 				q = queryWith(q, "after", seq)
 			}

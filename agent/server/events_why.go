@@ -90,7 +90,7 @@ func (a *eventsAPI) queryHosts(ctx context.Context, q *events.Inquiry, query url
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			var heard []events.Event
-			err := a.links.ClientForMember(m).Get(ctx, "/v1/local/why", query, &heard)
+			err := a.connections.ClientForMember(m).Get(ctx, "/v1/local/why", query, &heard)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {

@@ -95,7 +95,7 @@ func (a *outputAPI) relayTo(w http.ResponseWriter, r *http.Request, operation, h
 	}()
 	defer abortBodyReadsOnCancel(ctx, w)() // also abort the input when the client disconnects, or the host is lost
 
-	resp, err := a.links.BulkTransportFor(m).RoundTrip(req)
+	resp, err := a.connections.BulkTransportFor(m).RoundTrip(req)
 	if err != nil {
 		api.WriteError(w, api.Errorf(api.CodeUnknown, "%s on host %s: %v", operation, host, err))
 		return

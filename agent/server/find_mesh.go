@@ -63,7 +63,7 @@ func (l *localAPI) postJoin(r *http.Request, body []byte) (any, error) {
 // findMember contacts the member whose mesh port is at seed, until gossip lists it as alive. It returns its name.
 func (l *localAPI) findMember(ctx context.Context, seed string) (string, error) {
 	addr := hostaddr.WithPort(seed, l.self.Port)
-	host, err := l.links.HostAt(ctx, addr)
+	host, err := l.connections.HostAt(ctx, addr)
 	if err != nil {
 		return "", err
 	}
@@ -73,7 +73,7 @@ func (l *localAPI) findMember(ctx context.Context, seed string) (string, error) 
 
 	// A worker may not ask for the gossip port, and an earlier release does not say it. Hosts usually share it.
 	var other api.Version
-	if l.links.Client(addr).Get(ctx, "/v1/version", nil, &other) != nil || other.GossipPort == 0 {
+	if l.connections.Client(addr).Get(ctx, "/v1/version", nil, &other) != nil || other.GossipPort == 0 {
 		_, other.GossipPort = l.pool.LocalAddr()
 	}
 	ip, _, _ := net.SplitHostPort(addr)

@@ -144,7 +144,7 @@ func (a *hostsAPI) describeHost(state *topology.State, h topology.Host, m gossip
 	}
 	note := func(kind health.Kind, text string) { line.Notes = append(line.Notes, api.Note{Kind: kind, Text: text}) }
 
-	// Use the host's last report even if it is old, so that its problems stay visible while the host is silent.
+	// Use the host's last report even if it is old, so that its troubles stay visible while the host is silent.
 	last := a.reports.Of(h.Name, now)
 	r, ok := last.LastKnown()
 	_, line.Reporting = last.Current()

@@ -19,10 +19,10 @@ import (
 type leaderlessAPI struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
-	links       *mesh.HostConnections
+	connections *mesh.HostConnections
 	router      *mesh.Router
 	host        Host
-	notes       *mesh.HostWarnings
+	warnings    *mesh.HostWarnings
 	reflexes    Reflexes
 	assignments mesh.Assignments
 	freeze      *freeze.Manager
@@ -110,7 +110,7 @@ func (a *leaderlessAPI) relayToRaftServer(w http.ResponseWriter, r *http.Request
 
 // statuses asks all hosts for the status of their copies of app, or of all apps if app is empty.
 func (a *leaderlessAPI) statuses(ctx context.Context, state *topology.State, app string) []topology.AppStatus {
-	answers, _ := askHosts[[]topology.AppStatus](ctx, a.pool, a.links, "/v1/local/status", url.Values{"app": {app}})
+	answers, _ := askHosts[[]topology.AppStatus](ctx, a.pool, a.connections, "/v1/local/status", url.Values{"app": {app}})
 	for _, m := range a.pool.Members() {
 		if answer, ok := answers[m.Name]; ok && mesh.IsWorker(m) {
 			answers[m.Name] = dropCopiesNotPlacedOn(state, m.Name, answer)
@@ -149,7 +149,7 @@ func (a *leaderlessAPI) getHosts(r *http.Request, state *topology.State) (any, e
 		h := &hosts[i]
 		h.Vitals, h.Copies = mesh.VitalsOf(a.pool, h.Name), countCopiesOn(state, h.Name)+running[h.Name]
 		if h.Name == a.self.Name {
-			h.Notes, h.Note = mesh.FormatWarnings(a.notes.All())
+			h.Notes, h.Note = mesh.FormatWarnings(a.warnings.All())
 			h.Reflexes = filterRuleTroublesByAccess(r, a.reflexes.RulesNeedingAttention())
 		}
 	}

@@ -20,14 +20,14 @@ import (
 )
 
 // liveProgramsAPI serves the routes that deploy, inspect and dry-run live programs. A live program is a user-written
-// controller, such as an autoscaler, that runs on the leader and generates app declarations.
+// program, such as an autoscaler, that runs on the leader and generates app declarations.
 type liveProgramsAPI struct {
 	raft   *mesh.LocalRaftServer
 	view   *leaderView
 	runner *programs.Runner
 }
 
-// mayAccessLiveProgram reports whether the caller may access the controller program that manages a group of apps. The caller
+// mayAccessLiveProgram reports whether the caller may access the live program that manages a group of apps. The caller
 // needs rights to all of those apps. The caller also needs at least the rights that the program runs with, because its
 // recorded input would otherwise leak data.
 func mayAccessLiveProgram(r *http.Request, state *topology.State, appSet string) bool {
@@ -41,7 +41,7 @@ func mayAccessLiveProgram(r *http.Request, state *topology.State, appSet string)
 	return setAllowed && (!ok || tokenRights(r, state).Includes(p.Rights)) && !slices.ContainsFunc(topology.KeysOf(state.DeclarationsInSet(appSet)), beyond)
 }
 
-// programFromURL returns the user's controller program that the URL names. It fails if the caller may not access it.
+// programFromURL returns the live program that the URL names. It fails if the caller may not access it.
 func (l *liveProgramsAPI) programFromURL(r *http.Request, verb string) (*topology.State, topology.Program, error) {
 	set := r.PathValue("set")
 	state, err := l.raft.LinearizableState(r.Context())
@@ -117,7 +117,7 @@ func (l *liveProgramsAPI) liveStatusOfApp(r *http.Request, state *topology.State
 	return out
 }
 
-// getPrograms lists the users' controller programs, such as autoscalers, with their status.
+// getPrograms lists the live programs, such as autoscalers, with their status.
 func (l *liveProgramsAPI) getPrograms(r *http.Request, _ []byte) (any, error) {
 	state, err := l.raft.LinearizableState(r.Context())
 	if err != nil {
@@ -135,7 +135,7 @@ func (l *liveProgramsAPI) getProgram(r *http.Request, _ []byte) (any, error) {
 	return l.programStatus(state, p), nil
 }
 
-// postProgram deploys a user's controller program. The program will run with the caller's rights.
+// postProgram deploys a live program. The program will run with the caller's rights.
 func (l *liveProgramsAPI) postProgram(r *http.Request, body []byte) (any, error) {
 	var req api.LiveRequest
 	if err := Decode(body, &req); err != nil {
@@ -166,7 +166,7 @@ func (l *liveProgramsAPI) postProgram(r *http.Request, body []byte) (any, error)
 	return api.ApplyResponse{Revision: res.Revision}, err
 }
 
-// operationHandler returns the handler for one operation on a user's controller program: pause, resume or delete.
+// operationHandler returns the handler for one operation on a live program: pause, resume or delete.
 func (l *liveProgramsAPI) operationHandler(op topology.LiveProgramOp) handler {
 	return func(r *http.Request, _ []byte) (any, error) {
 		_, p, err := l.programFromURL(r, string(op))
@@ -178,7 +178,7 @@ func (l *liveProgramsAPI) operationHandler(op topology.LiveProgramOp) handler {
 	}
 }
 
-// postApprovePendingChange applies a change that a controller program has proposed and that the safety limits have blocked. The request
+// postApprovePendingChange applies a change that a live program has proposed and that the safety limits have blocked. The request
 // names the exact change that the user has reviewed.
 func (l *liveProgramsAPI) postApprovePendingChange(r *http.Request, body []byte) (any, error) {
 	var req api.LiveApproval
@@ -195,7 +195,7 @@ func (l *liveProgramsAPI) postApprovePendingChange(r *http.Request, body []byte)
 	return l.getProgram(r, nil)
 }
 
-// recordedRunFromURL returns the recorded input and output of one run of a controller program. The URL selects the run:
+// recordedRunFromURL returns the recorded input and output of one run of a live program. The URL selects the run:
 // "last", or the Raft index of the change that the run made.
 func (l *liveProgramsAPI) recordedRunFromURL(r *http.Request) (p topology.Program, record live.ProgramRun, err error) {
 	if _, p, err = l.programFromURL(r, "show"); err != nil {
@@ -219,13 +219,13 @@ func (l *liveProgramsAPI) recordedRunFromURL(r *http.Request) (p topology.Progra
 	return p, record, err
 }
 
-// getRun returns the recorded input and output of one run of a user's controller program.
+// getRun returns the recorded input and output of one run of a live program.
 func (l *liveProgramsAPI) getRun(r *http.Request, _ []byte) (any, error) {
 	_, record, err := l.recordedRunFromURL(r)
 	return api.LiveRun(record), err
 }
 
-// postReplayRecordedRun runs the current version of a user's controller program on the input of an earlier run. It returns the output
+// postReplayRecordedRun runs the current version of a live program on the input of an earlier run. It returns the output
 // without applying it.
 func (l *liveProgramsAPI) postReplayRecordedRun(r *http.Request, _ []byte) (any, error) {
 	p, record, err := l.recordedRunFromURL(r)
@@ -235,7 +235,7 @@ func (l *liveProgramsAPI) postReplayRecordedRun(r *http.Request, _ []byte) (any,
 	return api.LiveRun(record), err
 }
 
-// postCollectMetrics collects the requested metrics from the hosts, once. Clients use it to dry-run a controller program with real
+// postCollectMetrics collects the requested metrics from the hosts, once. Clients use it to dry-run a live program with real
 // values.
 func (l *liveProgramsAPI) postCollectMetrics(r *http.Request, body []byte) (any, error) {
 	var reads []intent.Read
@@ -252,7 +252,7 @@ func (l *liveProgramsAPI) postCollectMetrics(r *http.Request, body []byte) (any,
 	return l.runner.CollectMetrics(r.Context(), state, reads, rightsOf(r)), nil
 }
 
-// postPlan previews what would happen if the declarations generated by a controller program were applied. It can first
+// postPlan previews what would happen if the declarations generated by a live program were applied. It can first
 // simulate the loss or drain of hosts.
 func (l *liveProgramsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	var req api.LivePlanRequest
@@ -295,7 +295,7 @@ func (l *liveProgramsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 	return out, nil
 }
 
-// previewProgramOutput computes the declarations that a controller program's output would eventually lead to, ignoring waits such as a
+// previewProgramOutput computes the declarations that a live program's output would eventually lead to, ignoring waits such as a
 // scale-down delay. It also returns the reasons why any part of the output would be blocked.
 func (l *liveProgramsAPI) previewProgramOutput(r *http.Request, state *topology.State, obs topology.Observations, req api.LivePlanRequest) (*topology.PutIntents, []topology.Hold, error) {
 	if err := cmp.Or(intent.CheckName(req.Set), req.Limits.Validate()); err != nil {

@@ -22,10 +22,10 @@ import (
 type localAPI struct {
 	self        *mesh.Self
 	pool        *gossip.Pool
-	links       *mesh.HostConnections
+	connections *mesh.HostConnections
 	router      *mesh.Router
 	host        Host
-	notes       *mesh.HostWarnings
+	warnings    *mesh.HostWarnings
 	assignments mesh.Assignments
 	copies      Copies
 	targets     func() []api.TargetGroup
@@ -56,7 +56,7 @@ func (l *localAPI) getLocalHosts(*http.Request, []byte) (any, error) {
 	for _, m := range l.pool.Members() {
 		line := api.Host{Name: m.Name, Addr: m.Addr, Status: string(m.Status), Version: m.Tags[mesh.TagVersion], Vitals: mesh.VitalsOf(l.pool, m.Name)}
 		if m.Name == l.self.Name {
-			line.Notes, line.Note = mesh.FormatWarnings(l.notes.All())
+			line.Notes, line.Note = mesh.FormatWarnings(l.warnings.All())
 		}
 		if mesh.IsWorker(m) {
 			line = markedAsWorker(line)
@@ -139,7 +139,7 @@ func (l *localAPI) localStatus(app string) []topology.AppStatus {
 func (l *localAPI) localCopyStatus(c copies.CopyReport) topology.CopyStatus {
 	cs := topology.CopyStatus{
 		ID: c.ID.String(), Host: l.self.Name, Version: c.Version, State: c.State,
-		Ready: c.Ready, Pid: c.Pid, Restarts: c.Restarts, Token: c.Token, Since: c.Since, Ports: c.Ports, Why: c.Why, HostNote: mesh.JoinWarnings(l.notes.List()),
+		Ready: c.Ready, Pid: c.Pid, Restarts: c.Restarts, Token: c.Token, Since: c.Since, Ports: c.Ports, Why: c.Why, HostNote: mesh.JoinWarnings(l.warnings.List()),
 		OutOfMemory: c.OutOfMemory, MemoryLimit: c.MemoryLimit, Selected: c.Selected.Ports(),
 	}
 	cs.SetOwnAddr(c.Addr)

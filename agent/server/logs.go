@@ -32,14 +32,14 @@ import (
 
 // outputAPI streams the output of copies, and of commands that users run beside them.
 type outputAPI struct {
-	self    *mesh.Self
-	pool    *gossip.Pool
-	links   *mesh.HostConnections
-	copies  Copies
-	outputs *output.Store
-	redact  func(app, text string) string
-	emit    func(events.Draft)
-	log     *slog.Logger
+	self        *mesh.Self
+	pool        *gossip.Pool
+	connections *mesh.HostConnections
+	copies      Copies
+	outputs     *output.Store
+	redact      func(app, text string) string
+	emit        func(events.Draft)
+	log         *slog.Logger
 }
 
 // logCursorFormat is the format of a position in the output of a copy: the offsets in stdout and stderr.
@@ -226,7 +226,7 @@ func (a *outputAPI) followCopy(ctx context.Context, c topology.CopyStatus, q url
 		m, ok := gossip.Find(a.pool.Members(), c.Host)
 		err := errors.New("read output: gossip does not know host " + c.Host)
 		if ok {
-			err = streamOutput(ctx, a.links.ClientForMember(m), c, q, func() {}, func(line []byte) bool {
+			err = streamOutput(ctx, a.connections.ClientForMember(m), c, q, func() {}, func(line []byte) bool {
 				retry.Reset()
 				broken = false
 				var chunk api.LogChunk
@@ -264,7 +264,7 @@ func (a *outputAPI) locateCopies(r *http.Request, after string) (copies []topolo
 	ctx, cancel := context.WithTimeout(r.Context(), locateTimeout)
 	defer cancel()
 	app := r.PathValue("app")
-	query, self := url.Values{"app": {app}, "stale": {api.StaleAllowed}}, a.links.Client(a.self.Addr())
+	query, self := url.Values{"app": {app}, "stale": {api.StaleAllowed}}, a.connections.Client(a.self.Addr())
 	if after != "" {
 		query = url.Values{"app": {app}, "after": {after}}
 	}

@@ -61,7 +61,7 @@ func (a *outputAPI) pastLogs(r *http.Request, copies []topology.CopyStatus) *pas
 				timeout = failedHostTimeout
 			}
 			late := time.AfterFunc(timeout, cancel) // limit the wait, because the merge needs the first chunk from every host
-			return streamOutput(ctx, a.links.ClientForMember(m), c, logQueryForCopy(q, c), func() { late.Stop() }, func(line []byte) bool {
+			return streamOutput(ctx, a.connections.ClientForMember(m), c, logQueryForCopy(q, c), func() { late.Stop() }, func(line []byte) bool {
 				var chunk api.LogChunk
 				return json.Unmarshal(line, &chunk) != nil || yield(chunk)
 			})

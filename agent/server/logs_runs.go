@@ -101,7 +101,7 @@ func (a *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
 	asking.Go(func() {
 		ctx, cancel := context.WithTimeout(r.Context(), askHostsTimeout)
 		defer cancel()
-		_ = a.links.Client(a.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {q.app}, "stale": {api.StaleAllowed}}, &st) // on an error, only the runs that the hosts report are listed
+		_ = a.connections.Client(a.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {q.app}, "stale": {api.StaleAllowed}}, &st) // on an error, only the runs that the hosts report are listed
 	})
 	list, missing := a.runsOf(r.Context(), q)
 	asking.Wait()
@@ -160,7 +160,7 @@ func (a *outputAPI) runsOf(ctx context.Context, q runsQuery) (all []api.Run, mis
 	if q.copy != nil {
 		query.Set("copy", strconv.Itoa(*q.copy))
 	}
-	lists, missing := askHosts[[]api.Run](ctx, a.pool, a.links, "/v1/local/runs/"+url.PathEscape(q.app), query)
+	lists, missing := askHosts[[]api.Run](ctx, a.pool, a.connections, "/v1/local/runs/"+url.PathEscape(q.app), query)
 	all = []api.Run{}
 	for host, list := range lists {
 		all = append(all, slices.DeleteFunc(list, func(run api.Run) bool { return run.Host != host || !strings.HasPrefix(run.Copy, q.app+"/") })...)
@@ -190,7 +190,7 @@ const askHostsTimeout = 3 * time.Second
 
 // askHosts sends a GET to every host that gossip sees alive. It returns the answers by host, and the names of the
 // members that gave none.
-func askHosts[T any](ctx context.Context, pool *gossip.Pool, links *mesh.HostConnections, path string, query url.Values) (answers map[string]T, missing []string) {
+func askHosts[T any](ctx context.Context, pool *gossip.Pool, connections *mesh.HostConnections, path string, query url.Values) (answers map[string]T, missing []string) {
 	ctx, cancel := context.WithTimeout(ctx, askHostsTimeout)
 	defer cancel()
 	var mu sync.Mutex
@@ -203,7 +203,7 @@ func askHosts[T any](ctx context.Context, pool *gossip.Pool, links *mesh.HostCon
 		}
 		asking.Go(func() {
 			var answer T
-			if links.ClientForMember(m).Get(ctx, path, query, &answer) == nil {
+			if connections.ClientForMember(m).Get(ctx, path, query, &answer) == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				answers[m.Name] = answer

@@ -57,7 +57,7 @@ func (ma *meshAPI) enrol(r *http.Request, state *topology.State, stored topology
 	}
 
 	cmd := topology.Command{EnrolHost: &topology.EnrolHost{Name: req.Host, ID: req.HostID, Worker: stored.ForWorkers()}}
-	if state.FeatureLevel() >= topology.AccessLevel { // record which join token was used; older feature levels cannot store that
+	if state.FeatureLevel() >= topology.AccessLevel { // record which join token was used; older mesh levels cannot store that
 		cmd.EnrolHost.Token, cmd.By = stored.ID, trust.RoleToken+"/"+stored.ID
 	}
 	if _, err := commit(r, ma.raft, cmd); err != nil {

@@ -28,9 +28,9 @@ const (
 // operatorAuth authorizes the requests of operators who logged in with a token. Their certificate names only the token,
 // so the leader is asked for its rights on each request.
 type operatorAuth struct {
-	self  *mesh.Self
-	raft  *mesh.LocalRaftServer
-	links *mesh.HostConnections
+	self        *mesh.Self
+	raft        *mesh.LocalRaftServer
+	connections *mesh.HostConnections
 }
 
 // operatorKey is the context key of a request's api.Operator.
@@ -116,7 +116,7 @@ func (o *operatorAuth) lookUpOperator(ctx context.Context, id string, required r
 			return op, err
 		}
 	}
-	switch err = o.links.Client(o.self.Addr()).Get(ctx, "/v1/operators/"+url.PathEscape(id), query, &op); {
+	switch err = o.connections.Client(o.self.Addr()).Get(ctx, "/v1/operators/"+url.PathEscape(id), query, &op); {
 	case err == nil || api.CodeOf(err) == api.CodeDenied:
 		return op, err
 	case stale && api.CodeOf(err) == api.CodeNoLeader:

@@ -38,15 +38,15 @@ const (
 
 // packagesAPI receives, serves, replicates and removes packages, the artifacts that apps run from.
 type packagesAPI struct {
-	self      *mesh.Self
-	pool      *gossip.Pool
-	links     *mesh.HostConnections
-	raft      *mesh.LocalRaftServer
-	leader    Leader
-	artifacts *artifact.Store
-	packages  *packages.Manager
-	uploads   chan struct{} // a slot for each running upload or check of a signature
-	log       *slog.Logger
+	self        *mesh.Self
+	pool        *gossip.Pool
+	connections *mesh.HostConnections
+	raft        *mesh.LocalRaftServer
+	leader      Leader
+	artifacts   *artifact.Store
+	packages    *packages.Manager
+	uploads     chan struct{} // a slot for each running upload or check of a signature
+	log         *slog.Logger
 
 	reads chan struct{} // a slot for each package that is being served
 
@@ -191,7 +191,7 @@ func (pa *packagesAPI) getFiles(r *http.Request, _ []byte) (any, error) {
 			m, _ := gossip.Find(pa.pool.Members(), host)
 			if !mesh.IsWorker(m) && slices.ContainsFunc(list, func(l api.LocalArtifact) bool { return l.Digest == string(d) && l.Size > 0 }) {
 				var files map[string]string
-				err := pa.links.Client(m.Tags[mesh.TagMesh]).Get(r.Context(), r.URL.Path, url.Values{"local": {"true"}, "text": texts}, &files)
+				err := pa.connections.Client(m.Tags[mesh.TagMesh]).Get(r.Context(), r.URL.Path, url.Values{"local": {"true"}, "text": texts}, &files)
 				return files, err
 			}
 		}

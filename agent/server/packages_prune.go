@@ -38,7 +38,7 @@ func (pa *packagesAPI) postPrune(r *http.Request, body []byte) (any, error) {
 	var asking sync.WaitGroup
 	for i, h := range hosts {
 		asking.Go(func() {
-			if err := pa.links.ClientForMember(h).Post(r.Context(), "/v1/local/artifacts/prune", nil, req, &out[i]); err != nil {
+			if err := pa.connections.ClientForMember(h).Post(r.Context(), "/v1/local/artifacts/prune", nil, req, &out[i]); err != nil {
 				out[i].Error = err.Error()
 			}
 			out[i].Host = h.Name

@@ -65,7 +65,7 @@ func (pa *packagesAPI) replicationTargets(ctx context.Context, d artifact.Digest
 	var peers []api.Peer
 	ctx, cancel := context.WithTimeout(ctx, mesh.LeaderTimeout)
 	defer cancel()
-	if err := pa.links.Client(pa.self.Addr()).Get(ctx, "/v1/peers", nil, &peers); err != nil {
+	if err := pa.connections.Client(pa.self.Addr()).Get(ctx, "/v1/peers", nil, &peers); err != nil {
 		return nil, 0, err
 	}
 	var names []string
@@ -150,7 +150,7 @@ func (pa *packagesAPI) storeOnHost(ctx context.Context, d artifact.Digest, sourc
 	lastProgress, sent := time.Now(), false
 	for {
 		var st api.ArtifactFetch
-		err := pa.links.Client(t.addr).Post(ctx, "/v1/local/artifacts/"+string(d)+"/fetch", q, struct{}{}, &st)
+		err := pa.connections.Client(t.addr).Post(ctx, "/v1/local/artifacts/"+string(d)+"/fetch", q, struct{}{}, &st)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -186,7 +186,7 @@ func (pa *packagesAPI) uploadToHost(ctx context.Context, d artifact.Digest, t re
 	if err != nil {
 		return err
 	}
-	return pa.links.BulkClient(t.addr).PutArtifact(ctx, string(d), pa.artifacts.Name(d), f, info.Size())
+	return pa.connections.BulkClient(t.addr).PutArtifact(ctx, string(d), pa.artifacts.Name(d), f, info.Size())
 }
 
 // getArtifacts lists the packages of the whole mesh.
@@ -244,7 +244,7 @@ func (pa *packagesAPI) packagesByHost(ctx context.Context) map[string][]api.Loca
 		}
 		asking.Go(func() {
 			var list []api.LocalArtifact
-			if err := pa.links.ClientForMember(h).Get(ctx, "/v1/local/artifacts", nil, &list); err != nil {
+			if err := pa.connections.ClientForMember(h).Get(ctx, "/v1/local/artifacts", nil, &list); err != nil {
 				pa.log.Debug("list packages", "host", h.Name, "error", err)
 				return
 			}
@@ -302,7 +302,9 @@ func (pa *packagesAPI) removeEverywhere(ctx context.Context, d artifact.Digest) 
 			continue
 		}
 		m, _ := gossip.Find(pa.pool.Members(), host)
-		remove := func() error { return pa.links.ClientForMember(m).Delete(ctx, "/v1/local/artifacts/"+string(d), nil) }
+		remove := func() error {
+			return pa.connections.ClientForMember(m).Delete(ctx, "/v1/local/artifacts/"+string(d), nil)
+		}
 		err := remove()
 		for api.CodeOf(err) == api.CodeRejected && time.Now().Before(deadline) && sleep.For(ctx, 200*time.Millisecond) {
 			err = remove()

@@ -11,9 +11,9 @@ import (
 
 // quorumAPI serves the recovery of a lost quorum.
 type quorumAPI struct {
-	recoverer  *quorum.Recoverer
-	links      *mesh.HostConnections
-	dispatcher *dispatcher
+	recoverer   *quorum.Recoverer
+	connections *mesh.HostConnections
+	dispatcher  *dispatcher
 }
 
 func (a *quorumAPI) getRecoverySurvey(*http.Request, []byte) (any, error) {
@@ -43,7 +43,7 @@ func (a *quorumAPI) postRecover(w http.ResponseWriter, r *http.Request) {
 	out, err := newForwardedRequest(r, body, best.Addr, forwardingHops(r)+1)
 	var resp *http.Response
 	if err == nil {
-		resp, err = a.links.HTTP.RoundTrip(out) //nolint:bodyclose // copyResponse closes it
+		resp, err = a.connections.HTTP.RoundTrip(out) //nolint:bodyclose // copyResponse closes it
 	}
 	if err != nil {
 		api.WriteError(w, api.Errorf(api.CodeUnknown, "recover on host %s, which has the best log: %v; run the command again", best.Host, err))

@@ -26,11 +26,11 @@ const (
 
 // trialsAPI asks the hosts what rules would do if they were applied.
 type trialsAPI struct {
-	self     *mesh.Self
-	pool     *gossip.Pool
-	links    *mesh.HostConnections
-	raft     *mesh.LocalRaftServer
-	reflexes Reflexes
+	self        *mesh.Self
+	pool        *gossip.Pool
+	connections *mesh.HostConnections
+	raft        *mesh.LocalRaftServer
+	reflexes    Reflexes
 }
 
 // postTrial tries rules on all hosts. The commands of new senses run only for a caller who may apply them.
@@ -110,7 +110,7 @@ func (ta *trialsAPI) tryOnAllHosts(ctx context.Context, state *topology.State, t
 		if m.Name == ta.self.Name {
 			return ta.reflexes.Try(ctx, req)
 		}
-		err = ta.links.ClientForMember(m).Post(ctx, "/v1/local/reflexes/try", nil, req, &answer)
+		err = ta.connections.ClientForMember(m).Post(ctx, "/v1/local/reflexes/try", nil, req, &answer)
 		return answer, err
 	})
 

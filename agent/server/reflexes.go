@@ -44,15 +44,15 @@ func (ra *reflexesAPI) getReflexRules(r *http.Request, _ []byte) (any, error) {
 			out[i].Describe(rule)
 		}
 		if st, ok := state.RuleRollout(api.RuleName(r.Name, r.App)); ok {
-			out[i].Stage = st.String() + reflexRolloutWaitReason(ra.leader.Decision(), st.Rule)
+			out[i].Stage = st.String() + stageWaitReason(ra.leader.Decision(), st.Rule)
 		}
 	}
 	return filterVisible(r, out, func(x api.Reflex) string { return x.App }), nil
 }
 
-// reflexRolloutWaitReason returns why the gradual rollout of a rule is waiting, or "". The text starts with "; ", so that it
+// stageWaitReason returns why the staged rollout of a rule is waiting, or "". The text starts with "; ", so that it
 // can be appended to the rollout's status.
-func reflexRolloutWaitReason(d *planner.Decision, rule string) string {
+func stageWaitReason(d *planner.Decision, rule string) string {
 	if d != nil {
 		for _, w := range d.Stages {
 			if w.Rule == rule {
@@ -74,7 +74,7 @@ func (ra *reflexesAPI) deleteReflex(r *http.Request, _ []byte) (any, error) {
 	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}}, nil
 }
 
-// deleteSenseDeclaration removes a user-defined sensor, which is declared in a "sense" block.
+// deleteSenseDeclaration removes a user-defined sense, which is declared in a "sense" block.
 func (ra *reflexesAPI) deleteSenseDeclaration(r *http.Request, _ []byte) (any, error) {
 	name := r.PathValue("name")
 	res, err := commitDelete(r, ra.raft, topology.SenseKey(name), topology.Command{DeleteSense: &topology.DeleteSense{Name: name}})

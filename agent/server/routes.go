@@ -22,7 +22,7 @@ func (s *Server) addLiveProgramRoutes(cfg *Config, dispatch *dispatcher, view *l
 }
 
 func (s *Server) addAppRoutes(cfg *Config, dispatch *dispatcher, view *leaderView, pkgs *packagesAPI, live *liveProgramsAPI) {
-	trials := &trialsAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, reflexes: cfg.Reflexes}
+	trials := &trialsAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft, reflexes: cfg.Reflexes}
 	apps := &appsAPI{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, view: view, packages: pkgs, backups: cfg.Backups, secrets: newSecretsAPI(cfg), trials: trials}
 	s.mux.HandleFunc("POST /v1/apply", writeAny, dispatch.atLeader(apps.postApply))
 	s.mux.HandleFunc("POST /v1/batch", writeAny, dispatch.atLeader(apps.postBatch))
@@ -42,12 +42,12 @@ func (s *Server) addAppRoutes(cfg *Config, dispatch *dispatcher, view *leaderVie
 	s.mux.HandleFunc("POST /v1/apps/{app}/scale", writeApp, dispatch.atLeader(apps.postScale))
 	s.mux.HandleFunc("POST /v1/apps/{app}/{verb}", writeApp, dispatch.atLeader(apps.postAppAction))
 
-	kept := &retainedDataAPI{view: view, links: cfg.Mesh.Links, data: cfg.Data}
-	s.mux.HandleFunc("GET /v1/kept", readAny, dispatch.atLeader(kept.getRetainedData))
-	s.mux.HandleFunc("DELETE /v1/kept/{id}", writeMesh, dispatch.atLeader(kept.deleteRetainedData))
-	s.mux.HandleFunc("DELETE /v1/local/kept/{id}", asAgent, dispatch.onThisHost(kept.deleteLocalRetainedData))
+	kept := &keptDataAPI{view: view, connections: cfg.Mesh.Links, data: cfg.Data}
+	s.mux.HandleFunc("GET /v1/kept", readAny, dispatch.atLeader(kept.getKeptData))
+	s.mux.HandleFunc("DELETE /v1/kept/{id}", writeMesh, dispatch.atLeader(kept.deleteKeptData))
+	s.mux.HandleFunc("DELETE /v1/local/kept/{id}", asAgent, dispatch.onThisHost(kept.deleteLocalKeptData))
 
-	status := &statusAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view, live: live, vault: cfg.Vault}
+	status := &statusAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view, live: live, vault: cfg.Vault}
 	s.status = status
 	s.mux.HandleFunc("GET /v1/status", readAny, s.stale.atLeaderOrStale(status.getStatus, s.stale.getStatus))
 	s.mux.HandleFunc("GET /v1/endpoints/{app}", readApp, dispatch.atLeader(status.getEndpoints))
@@ -108,7 +108,7 @@ func (s *Server) addMeshRoutes(cfg *Config, dispatch *dispatcher, view *leaderVi
 	s.mux.HandleFunc("POST /v1/restore", writeMesh, dispatch.atLeader(settings.postRestore))
 	s.mux.HandleFunc("POST /v1/enrol", asAgent, dispatch.atLeader(settings.postEnrol))
 
-	recovery := &quorumAPI{recoverer: cfg.Quorum, links: cfg.Mesh.Links, dispatcher: dispatch}
+	recovery := &quorumAPI{recoverer: cfg.Quorum, connections: cfg.Mesh.Links, dispatcher: dispatch}
 	s.mux.HandleFunc("POST /v1/recover", asAdmin, recovery.postRecover)
 	s.mux.HandleFunc("GET /v1/local/survey", asAgent, dispatch.onThisHost(recovery.getRecoverySurvey))
 
@@ -146,8 +146,8 @@ func (s *Server) addMeshRoutes(cfg *Config, dispatch *dispatcher, view *leaderVi
 
 func (s *Server) addHostRoutes(cfg *Config, dispatch *dispatcher) {
 	local := &localAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, host: cfg.Host, notes: cfg.Notes, assignments: cfg.Assignments,
-		copies: cfg.Copies, targets: cfg.Targets, router: cfg.Mesh.Router, links: cfg.Mesh.Links,
+		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, host: cfg.Host, warnings: cfg.Notes, assignments: cfg.Assignments,
+		copies: cfg.Copies, targets: cfg.Targets, router: cfg.Mesh.Router, connections: cfg.Mesh.Links,
 	}
 	s.mux.HandleFunc("POST /v1/init", asMember, dispatch.onThisHost(local.refuseInitOrJoin))
 	s.mux.HandleFunc("POST /v1/join", asMember, dispatch.onThisHost(local.postJoin))
@@ -160,7 +160,7 @@ func (s *Server) addHostRoutes(cfg *Config, dispatch *dispatcher) {
 	s.mux.HandleFunc("GET /v1/local/reach", readMesh, dispatch.onThisHost(local.getUnreachablePorts))
 	s.mux.HandleFunc("POST /v1/local/apps/{app}/{verb}", atSocket, dispatch.onThisHost(local.postLocalAppAction))
 
-	usage := &usageAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, copies: cfg.Copies, usage: cfg.Usage, traffic: cfg.Traffic}
+	usage := &usageAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, copies: cfg.Copies, usage: cfg.Usage, traffic: cfg.Traffic}
 	s.mux.HandleFunc("GET /v1/usage", readAny, usage.getUsage)
 	s.mux.HandleFunc("GET /v1/local/usage", readAny, dispatch.onThisHost(usage.getLocalUsage))
 	samples := &samplesAPI{host: cfg.Mesh.Self.Name, sample: cfg.Sample}
@@ -169,8 +169,8 @@ func (s *Server) addHostRoutes(cfg *Config, dispatch *dispatcher) {
 	s.mux.HandleFunc("POST /v1/local/inspect", asAgent, dispatch.onThisHost(inspect.postInspect))
 
 	agents := &agentsAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader,
-		reports: cfg.Reports, grants: cfg.Grants, waits: cfg.Waits, data: cfg.Data, mirrors: cfg.Mirrors, access: s.access, log: cfg.Logger, neverVoter: cfg.NeverVoter, serve: cfg.Serve,
+		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader,
+		reports: cfg.Reports, grants: cfg.Grants, assignmentWatcher: cfg.Waits, data: cfg.Data, mirrors: cfg.Mirrors, access: s.access, log: cfg.Logger, neverVoter: cfg.NeverVoter, serve: cfg.Serve,
 	}
 	s.mux.HandleFunc("POST /v1/local/data/{id}/{what}", asAgent, agents.serveCopyData)
 	s.mux.HandleFunc("POST /v1/local/mirrors/{app}/{id}", asAgent, agents.serveMirror)
@@ -196,7 +196,7 @@ func (s *Server) addServiceRoutes(cfg *Config, dispatch *dispatcher) {
 }
 
 func (s *Server) addStreamRoutes(cfg *Config, dispatch *dispatcher) {
-	recorded := &eventsAPI{pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, recorder: cfg.Recorder, stream: cfg.Stream, log: cfg.Logger}
+	recorded := &eventsAPI{pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, recorder: cfg.Recorder, stream: cfg.Stream, log: cfg.Logger}
 	s.mux.HandleFunc("GET /v1/events", readAny, recorded.getEvents)
 	s.mux.HandleFunc("GET /v1/local/events", readAny, recorded.getLocalEvents)
 	emitter := &emitAPI{host: cfg.Mesh.Self.Name, recorder: cfg.Recorder}
@@ -205,7 +205,7 @@ func (s *Server) addStreamRoutes(cfg *Config, dispatch *dispatcher) {
 	s.mux.HandleFunc("GET /v1/local/why", readMesh, dispatch.onThisHost(recorded.getLocalEventSearch))
 
 	logs := &outputAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, copies: cfg.Copies,
+		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, copies: cfg.Copies,
 		outputs: cfg.Outputs, redact: cfg.Redact, emit: cfg.Emit, log: cfg.Logger,
 	}
 	s.mux.HandleFunc("GET /v1/logs/{app}", readApp, logs.getLogs)
@@ -236,7 +236,7 @@ func (s *Server) addDebugRoutes(cfg *Config, dispatch *dispatcher) {
 func (s *Server) addPackageRoutes(cfg *Config, dispatch *dispatcher) *packagesAPI {
 	uploads := make(chan struct{}, maxUploads)
 	pkgs := &packagesAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, artifacts: cfg.Artifacts,
+		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, artifacts: cfg.Artifacts,
 		packages: cfg.Packages, uploads: uploads, log: cfg.Logger, reads: make(chan struct{}, maxReads),
 	}
 	s.mux.HandleFunc("GET /v1/artifacts", readAny, dispatch.atLeader(pkgs.getArtifacts))

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// samplesAPI answers the leader's requests for metrics of this host, which feed users' controller programs such as
+// samplesAPI answers the leader's requests for metrics of this host, which feed live programs such as
 // autoscalers.
 type samplesAPI struct {
 	host   string

@@ -128,7 +128,7 @@ func authorizeApplyRequest(op api.Operator, state *topology.State, req api.Apply
 		if err := authorizeRoutes(op, state, app); err != nil {
 			return err
 		}
-		if err := checkColocationAccess(op, state, app); err != nil {
+		if err := checkGroupAccess(op, state, app); err != nil {
 			return err
 		}
 		if err := authorizeBackup(op, stored, app); err != nil {
@@ -205,7 +205,7 @@ func visibleUsage(r *http.Request, u api.HostUsage) api.HostUsage {
 	return u
 }
 
-// filterRuleTroublesByAccess filters a list of problems with self-healing rules down to the apps that the caller may see.
+// filterRuleTroublesByAccess filters a list of troubles with self-healing rules down to the apps that the caller may see.
 func filterRuleTroublesByAccess(r *http.Request, list []api.ReflexTrouble) []api.ReflexTrouble {
 	return filterVisible(r, list, func(t api.ReflexTrouble) string { return t.App })
 }

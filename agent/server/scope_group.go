@@ -11,9 +11,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/clip"
 )
 
-// checkColocationAccess rejects a declaration by which an app would begin to share a volume, a network namespace or a host
+// checkGroupAccess rejects a declaration by which an app would begin to share a volume, a network namespace or a host
 // with an app outside the operator's rights. Sharing that already exists stays allowed.
-func checkColocationAccess(op api.Operator, state *topology.State, newSpec intent.App) error {
+func checkGroupAccess(op api.Operator, state *topology.State, newSpec intent.App) error {
 	stored, _ := state.App(newSpec.Name)
 	for _, partner := range newlyGroupedApps(stored, newSpec) {
 		if other := groupMemberOutsideRights(op.Rights, state, partner); other != "" {
@@ -84,5 +84,5 @@ func checkRollbackTargetAccess(r *http.Request, state *topology.State, stored to
 		return nil
 	}
 	target.Name, target.Place, target.After = stored.Spec.Name, stored.Spec.Place, stored.Spec.After
-	return cmp.Or(checkColocationAccess(op, state, target), authorizeUnprivilegedSpec(op, state, target, nil), authorizeBackupChange(op, stored.Spec, stored.Spec.WithVolumesOf(target)))
+	return cmp.Or(checkGroupAccess(op, state, target), authorizeUnprivilegedSpec(op, state, target, nil), authorizeBackupChange(op, stored.Spec, stored.Spec.WithVolumesOf(target)))
 }

@@ -150,7 +150,7 @@ func (s *secretsAPI) nextSecretValue(r *http.Request, state *topology.State, nam
 
 	if node := s.raft.Node(); node != nil && current.Generated {
 		// The current value was generated, so no user has a copy with which to undo this change. Try to raise the mesh to
-		// the feature level that retains replaced values.
+		// the mesh level that retains replaced values.
 		_ = node.RequireFeatureLevel(r.Context(), topology.Command{PutSecret: &topology.PutSecret{Value: topology.SecretValue{Until: 1}}})
 	}
 
@@ -163,7 +163,7 @@ func (s *secretsAPI) nextSecretValue(r *http.Request, state *topology.State, nam
 	return value, err
 }
 
-// sealer returns the Sealer that encrypts new values. It first checks the mesh's feature level, because voters of an
+// sealer returns the Sealer that encrypts new values. It first checks the mesh level, because voters of an
 // earlier release cannot store a key.
 func (s *secretsAPI) sealer(r *http.Request, state *topology.State) (secrets.Sealer, error) {
 	if node := s.raft.Node(); node != nil {

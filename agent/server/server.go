@@ -56,7 +56,7 @@ type Config struct {
 	Copies    Copies
 	Usage     ResourceUsageMeter
 	Traffic   func(context.Context) ([]api.Traffic, error)         // returns the request counters of this host's ingress
-	Sample    func(context.Context, api.SampleRequest) api.Samples // measures metrics on this host for users' controller programs
+	Sample    func(context.Context, api.SampleRequest) api.Samples // measures metrics on this host for live programs
 	Inspect   func(api.InspectRequest) api.Inspection              // answers the questions of the Inspector about this host
 	Inspector Inspector
 	Outputs   *output.Store // nil: the driver keeps no output
@@ -209,15 +209,15 @@ type Server struct {
 // New returns a Server. It starts no goroutine.
 func New(cfg Config) *Server {
 	s := &Server{host: cfg.Mesh.Self.Name, mux: &routeTable{mux: http.NewServeMux()}}
-	s.mux.operators = &operatorAuth{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, links: cfg.Mesh.Links}
+	s.mux.operators = &operatorAuth{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft, connections: cfg.Mesh.Links}
 	s.mux.workers = &workerAuthorizer{self: cfg.Mesh.Self, raft: cfg.Mesh.Raft}
 	s.access = &accessControl{raft: cfg.Mesh.Raft, roster: cfg.Mesh.Roster}
 
-	dispatch := &dispatcher{links: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
+	dispatch := &dispatcher{connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, host: cfg.Host, log: cfg.Logger}
 	view := &leaderView{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, inspector: cfg.Inspector}
 	s.stale = &leaderlessAPI{
-		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, links: cfg.Mesh.Links, router: cfg.Mesh.Router,
-		host: cfg.Host, notes: cfg.Notes, reflexes: cfg.Reflexes, assignments: cfg.Assignments, freeze: cfg.Freeze, dispatcher: dispatch,
+		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, router: cfg.Mesh.Router,
+		host: cfg.Host, warnings: cfg.Notes, reflexes: cfg.Reflexes, assignments: cfg.Assignments, freeze: cfg.Freeze, dispatcher: dispatch,
 	}
 
 	pkgs := s.addPackageRoutes(&cfg, dispatch)

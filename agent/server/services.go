@@ -116,7 +116,7 @@ func (s *servicesAPI) postProbeOverlayLink(r *http.Request, body []byte) (any, e
 }
 
 // addEndpointReachability sets Endpoint.Reach. It asks the host of each endpoint to have the ports tested from another host.
-func addEndpointReachability(ctx context.Context, pool *gossip.Pool, links *mesh.HostConnections, app string, list []api.Endpoint) {
+func addEndpointReachability(ctx context.Context, pool *gossip.Pool, connections *mesh.HostConnections, app string, list []api.Endpoint) {
 	ctx, cancel := context.WithTimeout(ctx, tryTimeout)
 	defer cancel()
 	onHost := map[string][]*api.Endpoint{}
@@ -134,7 +134,7 @@ func addEndpointReachability(ctx context.Context, pool *gossip.Pool, links *mesh
 			defer func() { <-turns }()
 			var found map[string]map[string]api.PortReach
 			why := "the copy has no service address yet"
-			if err := links.ClientForMember(members[host]).Get(ctx, "/v1/local/endpoints/"+url.PathEscape(app), nil, &found); err != nil {
+			if err := connections.ClientForMember(members[host]).Get(ctx, "/v1/local/endpoints/"+url.PathEscape(app), nil, &found); err != nil {
 				why = "host " + host + " does not answer, or is of an earlier release"
 			}
 			for _, e := range endpoints {

@@ -29,15 +29,15 @@ type longPollResponse struct {
 
 // statusAPI answers with the status of apps, at the leader.
 type statusAPI struct {
-	self    *mesh.Self
-	pool    *gossip.Pool
-	links   *mesh.HostConnections
-	raft    *mesh.LocalRaftServer
-	leader  Leader
-	reports HostReports
-	view    *leaderView
-	live    *liveProgramsAPI
-	vault   *secrets.Vault
+	self        *mesh.Self
+	pool        *gossip.Pool
+	connections *mesh.HostConnections
+	raft        *mesh.LocalRaftServer
+	leader      Leader
+	reports     HostReports
+	view        *leaderView
+	live        *liveProgramsAPI
+	vault       *secrets.Vault
 }
 
 // getStatus returns the status of all apps, or of the one named by the query parameter "app". Each response has a cursor.
@@ -214,7 +214,7 @@ func (s *statusAPI) getEndpoints(r *http.Request, _ []byte) (any, error) {
 		}
 	}
 	if r.URL.Query().Get("try") == "true" {
-		addEndpointReachability(r.Context(), s.pool, s.links, st.App, out)
+		addEndpointReachability(r.Context(), s.pool, s.connections, st.App, out)
 	}
 	return out, nil
 }

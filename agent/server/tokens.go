@@ -56,7 +56,7 @@ func (ta *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 }
 
 // NewToken returns a new token and the Raft command that stores it. Older releases cannot store a token's expiry or limits.
-// So while the mesh is still at their feature level, a join token requested without limits is stored in the old format and
+// So while the mesh is still at their level, a join token requested without limits is stored in the old format and
 // never expires. That keeps the mesh compatible with those releases.
 func NewToken(state *topology.State, req api.TokenRequest, now time.Time) (api.Token, topology.PutToken, error) {
 	req.Role = cmp.Or(req.Role, trust.RoleAgent)

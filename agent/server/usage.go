@@ -21,12 +21,12 @@ const (
 // usageAPI answers with the CPU time and the memory of copies, and the traffic of the ingress. It
 // needs no leader.
 type usageAPI struct {
-	self    *mesh.Self
-	pool    *gossip.Pool
-	links   *mesh.HostConnections
-	copies  Copies
-	usage   ResourceUsageMeter
-	traffic func(context.Context) ([]api.Traffic, error)
+	self        *mesh.Self
+	pool        *gossip.Pool
+	connections *mesh.HostConnections
+	copies      Copies
+	usage       ResourceUsageMeter
+	traffic     func(context.Context) ([]api.Traffic, error)
 }
 
 func (ua *usageAPI) localUsage(ctx context.Context) api.HostUsage {
@@ -45,7 +45,7 @@ func (ua *usageAPI) getUsage(w http.ResponseWriter, r *http.Request) {
 		return m.Status != gossip.StatusAlive || m.Name == ua.self.Name
 	})
 	all, missing := gatherUsage(r.Context(), others, func(ctx context.Context, m gossip.Member) (u api.HostUsage, err error) {
-		err = ua.links.ClientForMember(m).Get(ctx, "/v1/local/usage", nil, &u)
+		err = ua.connections.ClientForMember(m).Get(ctx, "/v1/local/usage", nil, &u)
 		return u, err
 	})
 

@@ -160,7 +160,7 @@ func probeAddr(s *servicesSnapshot, m gossip.Member, p reach.Path) (addr netip.A
 	case !p.Link:
 		addr, _ = netip.ParseAddrPort(m.Tags[mesh.TagMesh])
 	case s.view.Network != nil:
-		// Check the peer's feature level, because older releases do not answer probes on the overlay network.
+		// Check the peer's level, because older releases do not answer probes on the overlay network.
 		level, _ := strconv.Atoi(m.Tags[mesh.TagLevel])
 		if peer, ok := s.view.Network.Peer(p.Host); ok && s.view.Network.Linked(peer) && level >= topology.RepairLevel {
 			addr = netip.AddrPortFrom(peer.Gateway(), kernel.ProbePort)

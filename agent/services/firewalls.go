@@ -28,15 +28,15 @@ type firewallSyncer struct {
 	open         func(context.Context, firewall.RequiredTraffic) (firewall.Result, error)
 	remove       func(context.Context) error
 	legacyDigest func() uint64 // returns a hash of the legacy iptables rules, to detect changes
-	notes        *mesh.HostWarnings
+	warnings     *mesh.HostWarnings
 	log          *slog.Logger
 	rulesChanged chan struct{} // cap 1: the host's ruleset has changed
 
 	warningCount int // number of firewall warnings currently shown for this host
 }
 
-func newFirewallSyncer(host firewall.Host, notes *mesh.HostWarnings, log *slog.Logger) *firewallSyncer {
-	return &firewallSyncer{open: host.AllowTraffic, remove: host.RemoveAgentRules, legacyDigest: firewall.HashLegacyIPTablesRules, notes: notes, log: log, rulesChanged: make(chan struct{}, 1)}
+func newFirewallSyncer(host firewall.Host, warnings *mesh.HostWarnings, log *slog.Logger) *firewallSyncer {
+	return &firewallSyncer{open: host.AllowTraffic, remove: host.RemoveAgentRules, legacyDigest: firewall.HashLegacyIPTablesRules, warnings: warnings, log: log, rulesChanged: make(chan struct{}, 1)}
 }
 
 // run syncs the firewalls whenever the network or the host's rules change, until ctx ends. The rules stay afterwards. A sync
@@ -126,7 +126,7 @@ func (f *firewallSyncer) syncOnce(ctx context.Context, network *names.Network, s
 		if i < len(notes) {
 			text = notes[i]
 		}
-		f.notes.Set(health.HostNetwork, "firewall "+strconv.Itoa(i), text)
+		f.warnings.Set(health.HostNetwork, "firewall "+strconv.Itoa(i), text)
 	}
 	f.warningCount = len(notes)
 	return err == nil

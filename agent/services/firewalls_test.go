@@ -69,17 +69,17 @@ func TestFirewallsAreReadOnlyAfterAChange(t *testing.T) {
 		after("change of nftables", "open", time.Hour, func() { wakeup.Send(f.rulesChanged) })
 		after("change of legacy iptables", "open", time.Hour, func() { digest++; publish(true, true)() })
 		after("one failure", "open", failureRetry/2, func() { failure = errors.New("locked"); wakeup.Send(f.rulesChanged) })
-		if notes := f.notes.List(); notes != nil {
+		if notes := f.warnings.List(); notes != nil {
 			t.Errorf("one failure: %q", notes)
 		}
 		after("more failures", "open open", 3*failureRetry, func() {})
-		if notes := f.notes.List(); len(notes) != 1 || !strings.HasSuffix(notes[0], ": locked") {
+		if notes := f.warnings.List(); len(notes) != 1 || !strings.HasSuffix(notes[0], ": locked") {
 			t.Errorf("more failures: %q", notes)
 		}
 		after("success", "open", time.Hour, func() { failure = nil })
 		after("no own network", "remove", time.Hour, publish(true, false))
 		after("change without own network", "", time.Hour, func() { wakeup.Send(f.rulesChanged); digest++; publish(true, false)() })
-		if notes := f.notes.List(); notes != nil {
+		if notes := f.warnings.List(); notes != nil {
 			t.Errorf("at the end: %q", notes)
 		}
 	})

@@ -72,7 +72,7 @@ func (p *linkProbe) run(ctx context.Context) {
 			default:
 				retry = time.After(retryBlocked)
 			}
-			p.checker.notes.Set(health.HostNetwork, "link probe", note)
+			p.checker.warnings.Set(health.HostNetwork, "link probe", note)
 		}
 
 		select {

@@ -26,10 +26,10 @@ const (
 // localCopyInspector finds the ready copies of this host, and the addresses at which they listen. It is
 // safe for concurrent use.
 type localCopyInspector struct {
-	self    *mesh.Self
-	replica *NamesTableCache
-	inspect bool            // false on a simulated host, which has no sockets
-	changed chan<- struct{} // cap 1: signalled when a copy's listening addresses have changed
+	self       *mesh.Self
+	namesTable *NamesTableCache
+	inspect    bool            // false on a simulated host, which has no sockets
+	changed    chan<- struct{} // cap 1: signalled when a copy's listening addresses have changed
 
 	mu          sync.Mutex
 	inspections map[topology.CopyKey]portInspection
@@ -48,7 +48,7 @@ type portInspection struct {
 // starting agent assumes that a copy is still ready until its first check ends. Otherwise each
 // upgrade of an agent would take its copies out of the table.
 func (i *localCopyInspector) readyCopies(running []copies.CopyReport, index uint64) (out []names.Ready) {
-	table := i.replica.Table()
+	table := i.namesTable.Table()
 	assumeFromTable := func(key topology.CopyKey, doubtful bool) bool {
 		c, _ := table.Copy(key, i.self.Name)
 		c.Doubtful = c.Doubtful || doubtful

@@ -85,12 +85,12 @@ type Manager struct {
 // ganglion's table. It writes no rules yet and starts no goroutine. The caller must call Run or Close.
 func New(cfg Config) *Manager {
 	k := &Manager{cfg: cfg, wake: make(chan struct{}, 1)}
-	k.localCopies = &localCopyInspector{self: cfg.Mesh.Self, replica: cfg.Replica, inspect: cfg.Host.Mode != ModeSimulated, changed: k.wake}
+	k.localCopies = &localCopyInspector{self: cfg.Mesh.Self, namesTable: cfg.Replica, inspect: cfg.Host.Mode != ModeSimulated, changed: k.wake}
 	k.dataPlane = newServiceDataPlane(cfg.Host, k.Wake, cfg.Logger)
 	k.link = newOverlayLink(cfg)
 	k.namePublisher = newNamePublisher(cfg.Host, topology.ServiceZone(cfg.Mesh.Self.MeshName()), cfg.Notes)
 	k.portChecker = &portChecker{
-		mesh: cfg.Mesh, localCopies: k.localCopies, directory: cfg.Directory, notes: cfg.Notes, sparePort: cfg.SparePort,
+		mesh: cfg.Mesh, localCopies: k.localCopies, directory: cfg.Directory, warnings: cfg.Notes, sparePort: cfg.SparePort,
 		rulesChanged: make(chan struct{}, 1), outcomes: map[int]api.PortReach{},
 	}
 	k.paths = &connectivityMonitor{

@@ -19,7 +19,7 @@ import (
 type namePublisher struct {
 	host         HostSettings
 	zone         string
-	notes        *mesh.HostWarnings
+	warnings     *mesh.HostWarnings
 	mayHaveNames bool // entries may exist in /etc/hosts or systemd-resolved, even from an earlier run
 
 	hosts    resolver.HostsFile
@@ -29,8 +29,8 @@ type namePublisher struct {
 	places atomic.Pointer[[]string] // where the names are published now, as api.Names* values
 }
 
-func newNamePublisher(host HostSettings, zone string, notes *mesh.HostWarnings) *namePublisher {
-	return &namePublisher{host: host, zone: zone, notes: notes, mayHaveNames: hasNetworkSetupMarker(host.Dir), hosts: resolver.HostsFile{Path: host.HostsFile}}
+func newNamePublisher(host HostSettings, zone string, warnings *mesh.HostWarnings) *namePublisher {
+	return &namePublisher{host: host, zone: zone, warnings: warnings, mayHaveNames: hasNetworkSetupMarker(host.Dir), hosts: resolver.HostsFile{Path: host.HostsFile}}
 }
 
 // run republishes the names whenever the services or the hosts file change, until ctx ends. It leaves the entries in
@@ -62,7 +62,7 @@ func (n *namePublisher) run(ctx context.Context, d *ServiceDirectory) {
 		if err != nil {
 			note = "names of apps may not resolve: " + err.Error() + `; dns = "off" in agent.hcl turns names off`
 		}
-		n.notes.Set(health.HostNetwork, "names", note)
+		n.warnings.Set(health.HostNetwork, "names", note)
 		select {
 		case <-ctx.Done():
 			return

@@ -14,7 +14,7 @@ import (
 func TestCopyThatLoadsADumpGetsNoClients(t *testing.T) {
 	var db names.App
 	db.Service = "db"
-	own := &localCopyInspector{replica: &NamesTableCache{table: names.Table{Apps: map[string]names.App{"db": db}}}}
+	own := &localCopyInspector{namesTable: &NamesTableCache{table: names.Table{Apps: map[string]names.App{"db": db}}}}
 	for want, loading := range []bool{true, false} {
 		c := copies.CopyReport{ID: workload.CopyID{App: "db"}, CopyObs: topology.CopyObs{Loading: loading, Pid: 7, Addr: netip.MustParseAddr("10.198.0.2")}}
 		if got := own.readyCopies([]copies.CopyReport{c}, 1); len(got) != want {

@@ -40,7 +40,7 @@ type portChecker struct {
 	mesh         mesh.Membership
 	localCopies  *localCopyInspector
 	directory    *ServiceDirectory
-	notes        *mesh.HostWarnings
+	warnings     *mesh.HostWarnings
 	sparePort    int
 	rulesChanged chan struct{} // cap 1: the host's ruleset has changed
 
@@ -65,7 +65,7 @@ func (c *portChecker) run(ctx context.Context) {
 			}
 		}
 
-		c.notes.Set(health.HostNetwork, "firewall", c.blockedPortsWarning(blocked))
+		c.warnings.Set(health.HostNetwork, "firewall", c.blockedPortsWarning(blocked))
 		select { // no timer is needed: a service update arrives at least every repairInterval
 		case <-ctx.Done():
 		case <-changed:

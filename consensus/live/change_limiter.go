@@ -123,7 +123,7 @@ func reasonToBlockAllChanges(input ChangeRequest) (topology.Hold, bool) {
 func (l *ChangeLimiter) filterChanges(input ChangeRequest, approved bool, now time.Time) AllowedChanges {
 	plan := newChangePlanner(input, l, approved, now)
 	plan.planAppChanges()
-	plan.planRuleAndSensorChanges()
+	plan.planRuleAndSenseChanges()
 	l.wantedCounts = plan.wantedCounts
 
 	allowed := AllowedChanges{Target: sortedByName(plan.target), Holds: plan.holds, lowersCount: plan.lowersCount}

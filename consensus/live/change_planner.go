@@ -290,9 +290,9 @@ func (c *changePlanner) faultBlockingScaleDown(a topology.App, requestedCount in
 	return topology.Hold{}, false
 }
 
-// planRuleAndSensorChanges adds the requested top-level reflex rules and their sensors to the plan. Unlike a scale-down,
+// planRuleAndSenseChanges adds the requested top-level reflex rules and their senses to the plan. Unlike a scale-down,
 // changes to them have no waiting period.
-func (c *changePlanner) planRuleAndSensorChanges() {
+func (c *changePlanner) planRuleAndSenseChanges() {
 	present := c.State.DeclarationsInSet(c.Program.Set)
 	c.before.Reflexes, c.before.Senses = present.Reflexes, present.Senses
 	c.after.Reflexes, c.after.Senses = slices.Clone(c.Intents.Reflexes), slices.Clone(c.Intents.Senses)

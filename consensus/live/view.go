@@ -53,7 +53,7 @@ func BuildMeshView(src MeshViewInputs) intent.ViewData {
 	return view
 }
 
-// AddTo adds the samples to a program's input. It skips sensor readings from lost hosts. For an app without a ready copy, it
+// AddTo adds the samples to a program's input. It skips readings from lost hosts. For an app without a ready copy, it
 // adds only the metrics that the ingress measures.
 func (q SamplesByQuery) AddTo(view *intent.ViewData) {
 	view.Senses = map[string][]intent.Sample{}

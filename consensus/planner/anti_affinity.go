@@ -81,7 +81,7 @@ func (a *appPlan) antiAffinityConflictText(rival *appPlan, h *hostPlan) string {
 // because running matters more than separation: a copy that must run where its data is, and a singleton that restarts on its
 // current host.
 func (r *placementRequest) antiAffinityAllows(h *hostPlan) bool {
-	return len(r.app.rivals) == 0 || r.dataLocation != nil || r.mayStayOn == h || r.app.antiAffinityConflictOn(h) == nil
+	return len(r.app.rivals) == 0 || r.home != nil || r.mayStayOn == h || r.app.antiAffinityConflictOn(h) == nil
 }
 
 // appsInPlacementOrder returns the apps in the order in which they get new copies. The order is by name, unless apps

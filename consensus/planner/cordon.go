@@ -63,7 +63,7 @@ func (v *meshView) markCordons() {
 // cordonAllows reports whether a host's cordon lets a copy be placed there. A copy with no other choice may use a
 // cordoned host, because a cordon must not cause an outage.
 func (r *placementRequest) cordonAllows(h *hostPlan) bool {
-	return h.cordon == "" || r.dataLocation != nil || r.group.isPinned() || r.mayStayOn == h || r.lastResort
+	return h.cordon == "" || r.home != nil || r.group.isPinned() || r.mayStayOn == h || r.lastResort
 }
 
 // hasDiskCordon reports whether a host is cordoned for a failing disk, and so may be unable to stop a copy.

@@ -10,40 +10,40 @@ import (
 
 // dataLossRemedies lists a user's options for starting a copy on the given host when its data is unavailable. A start without
 // data is among them only if the mesh knows no saved data that it would pass over.
-func (v *meshView) dataLossRemedies(a *appPlan, dataLocation topology.Home, host string) topology.Remedies {
-	r := v.savedDataOf(a, dataLocation)
-	r.Host, r.Home, r.Stranded = host, dataLocation.Host, v.hostStoringData(&dataLocation) == nil
-	r.Rejoins, r.Client = a.hasQuorumWithout(dataLocation.N), a.canSafelyDiscardVolumes(dataLocation)
-	first, _ := v.dataToRecoverFirst(a, dataLocation)
+func (v *meshView) dataLossRemedies(a *appPlan, home topology.Home, host string) topology.Remedies {
+	r := v.savedDataOf(a, home)
+	r.Host, r.Home, r.Stranded = host, home.Host, v.hostStoringData(&home) == nil
+	r.Rejoins, r.Client = a.hasQuorumWithout(home.N), a.canSafelyDiscardVolumes(home)
+	first, _ := v.dataToRecoverFirst(a, home)
 	r.Empty = first == a
-	if home := v.hostStoringData(&dataLocation); home != nil && home.obs.Alive && dataLocation.Checkpoint.Missing != "" {
-		r.Home, r.Volume = "", path.Base(dataLocation.Checkpoint.Missing.First())
+	if homeHost := v.hostStoringData(&home); homeHost != nil && homeHost.obs.Alive && home.Checkpoint.Missing != "" {
+		r.Home, r.Volume = "", path.Base(home.Checkpoint.Missing.First())
 	}
 	return r
 }
 
 // savedDataOf finds the mirror, the backup and the kept data of a copy, and a host that has such data and does not answer.
-func (v *meshView) savedDataOf(a *appPlan, dataLocation topology.Home) topology.Remedies {
-	key := a.copyKey(dataLocation)
-	_, newest := v.newestMirror(a, dataLocation)
+func (v *meshView) savedDataOf(a *appPlan, home topology.Home) topology.Remedies {
+	key := a.copyKey(home)
+	_, newest := v.newestMirror(a, home)
 	r := topology.Remedies{
 		Copy: key, Mirror: newest.Taken != 0, MirrorTaken: timeFromMillis(newest.Taken),
-		Kept: pickDataToRestore(v.restorableLeftoverData(a.Spec, dataLocation.N)),
+		Kept: pickDataToRestore(v.restorableLeftoverData(a.Spec, home.N)),
 	}
-	if b, _ := a.Spec.Backup(); a.CopyHasOwnBackups(dataLocation) && !a.restoreAffectsOtherCopies(dataLocation) {
-		r.Backup, r.BackupTaken = true, v.backupStatus(a, dataLocation, b).Taken
+	if b, _ := a.Spec.Backup(); a.CopyHasOwnBackups(home) && !a.restoreAffectsOtherCopies(home) {
+		r.Backup, r.BackupTaken = true, v.backupStatus(a, home, b).Taken
 	}
 
 	var hosts []string
-	for _, holder := range dataLocation.Holders {
+	for _, holder := range home.Holders {
 		hosts = append(hosts, holder.Host)
 	}
-	for _, kept := range v.listRetainedData(func(k topology.CopyKey) bool { return k == key }) {
+	for _, kept := range v.listKeptData(func(k topology.CopyKey) bool { return k == key }) {
 		if kept.Relation != topology.RelationUnrelated {
 			hosts = append(hosts, kept.Host)
 		}
 	}
-	if i := slices.IndexFunc(hosts, func(host string) bool { return host != dataLocation.Host && !v.byName[host].obs.Alive }); i >= 0 {
+	if i := slices.IndexFunc(hosts, func(host string) bool { return host != home.Host && !v.byName[host].obs.Alive }); i >= 0 {
 		r.Away = hosts[i]
 	}
 	return r
@@ -51,24 +51,24 @@ func (v *meshView) savedDataOf(a *appPlan, dataLocation topology.Home) topology.
 
 // dataToRecoverFirst returns the given data, unless nothing of it is saved and another member of its group waits with saved
 // data. That member comes first, because a group that begins empty does so as a whole.
-func (v *meshView) dataToRecoverFirst(a *appPlan, dataLocation topology.Home) (*appPlan, topology.Home) {
-	if a.group == nil || v.savedDataOf(a, dataLocation).HasSavedData() {
-		return a, dataLocation
+func (v *meshView) dataToRecoverFirst(a *appPlan, home topology.Home) (*appPlan, topology.Home) {
+	if a.group == nil || v.savedDataOf(a, home).HasSavedData() {
+		return a, home
 	}
 	for _, other := range v.dataThatGroupAwaits(a.group) {
 		if member := a.group.member(other.App); v.savedDataOf(member, other.Home).HasSavedData() {
 			return member, other.Home
 		}
 	}
-	return a, dataLocation
+	return a, home
 }
 
 // dataThatGroupAwaits returns the data of a group whose host is off or removed, and that no recovery replaces yet.
-func (v *meshView) dataThatGroupAwaits(g *colocationGroup) []topology.CopyDataLocation {
+func (v *meshView) dataThatGroupAwaits(g *appGroup) []topology.CopyDataLocation {
 	if g == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(g.dataLocations), func(h topology.CopyDataLocation) bool {
+	return slices.DeleteFunc(slices.Clone(g.homes), func(h topology.CopyDataLocation) bool {
 		transfer, _ := v.state.Transfer(h.Key())
 		home := v.hostStoringData(&h.Home)
 		return home != nil && home.obs.Alive || transfer.RestoresSavedData()
@@ -77,16 +77,16 @@ func (v *meshView) dataThatGroupAwaits(g *colocationGroup) []topology.CopyDataLo
 
 // dataLossRemedies lists a user's options for starting a copy whose data is unavailable, and suggests a host to start it on.
 // For a restore from a mirror, it prefers the mirror's own host.
-func (sc *scheduler) dataLossRemedies(a *appPlan, dataLocation topology.Home) topology.Remedies {
-	a, dataLocation = sc.view.dataToRecoverFirst(a, dataLocation)
-	r := sc.view.dataLossRemedies(a, dataLocation, "")
-	switch holder, _ := sc.view.newestMirror(a, dataLocation); {
+func (sc *scheduler) dataLossRemedies(a *appPlan, home topology.Home) topology.Remedies {
+	a, home = sc.view.dataToRecoverFirst(a, home)
+	r := sc.view.dataLossRemedies(a, home, "")
+	switch holder, _ := sc.view.newestMirror(a, home); {
 	case a.group != nil && len(a.group.moves) > 0: // another host would cancel the recovery of the other members
 		r.Host = a.group.moves[0].To
 	case r.Rejoins || r.Client:
-		r.Host = sc.quorumSafeHost(a, dataLocation.N)
+		r.Host = sc.quorumSafeHost(a, home.N)
 	case r.Mirror:
-		r.Host = cmp.Or(sc.chooseRecoveryHost(a, dataLocation, holder.Host), sc.view.byName[holder.Host]).Name
+		r.Host = cmp.Or(sc.chooseRecoveryHost(a, home, holder.Host), sc.view.byName[holder.Host]).Name
 	}
 	return r
 }
@@ -97,8 +97,8 @@ func RemediesFor(s *topology.State, obs topology.Observations, key topology.Copy
 	view := newMeshView(s, obs)
 	a := view.app(key.App)
 	h, hasData := a.DataLocation(key.N)
-	if g := a.group; !hasData && g != nil && len(g.dataLocations) > 0 {
-		a, h = g.member(g.dataLocations[0].App), g.dataLocations[0].Home
+	if g := a.group; !hasData && g != nil && len(g.homes) > 0 {
+		a, h = g.member(g.homes[0].App), g.homes[0].Home
 	} else if !hasData {
 		h.N = key.N
 	}

@@ -21,33 +21,33 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 		sb.addRemediesOfGroup(a, st)
 		return
 	}
-	for _, dataLocation := range a.Homes {
-		key := topology.CopyKey{App: a.Spec.Name, N: dataLocation.N}
-		data := topology.CopyData{Copy: key.String(), Host: dataLocation.Host, Stayed: dataLocation.Stayed, Moving: sb.dataTransferProgress(a, dataLocation), Number: dataLocation.Data.ID}
-		data.Lineage, data.Missing, data.RestoreFailed = sb.view.dataHistoryOf(a, dataLocation), dataLocation.Checkpoint.Missing != "", dataLocation.RestoreFailed
-		data.Bytes, data.Written = dataUsage(sb.view.hostStoringData(&dataLocation), key, dataLocation.Checkpoint)
+	for _, home := range a.Homes {
+		key := topology.CopyKey{App: a.Spec.Name, N: home.N}
+		data := topology.CopyData{Copy: key.String(), Host: home.Host, Stayed: home.Stayed, Moving: sb.dataTransferProgress(a, home), Number: home.Data.ID}
+		data.Lineage, data.Missing, data.RestoreFailed = sb.view.lineageOf(a, home), home.Checkpoint.Missing != "", home.RestoreFailed
+		data.Bytes, data.Written = dataUsage(sb.view.hostStoringData(&home), key, home.Checkpoint)
 
-		if why := dataLocation.Checkpoint.Loss.Why; why != "" && !dataLocation.DataLossAcknowledged() && sb.view.obs.Now.Sub(time.UnixMilli(dataLocation.LossAt)) < showDataLossFor {
+		if why := home.Checkpoint.Loss.Why; why != "" && !home.DataLossAcknowledged() && sb.view.obs.Now.Sub(time.UnixMilli(home.LossAt)) < showDataLossFor {
 			data.Loss = why
 			if st.State == topology.AppSteady && st.Why == "" {
 				st.Why = fmt.Sprintf("%s may have lost writes: %s", key, why)
 			}
 		}
-		if dataLocation.Older != nil {
-			data.OlderHost, data.Emptied = dataLocation.Older.Host, time.UnixMilli(dataLocation.Older.At).UTC()
+		if home.Older != nil {
+			data.OlderHost, data.Emptied = home.Older.Host, time.UnixMilli(home.Older.At).UTC()
 			if st.State == topology.AppSteady && st.Why == "" && sb.view.obs.Now.Sub(data.Emptied) < showDataLossFor {
-				st.Why = fmt.Sprintf("%s began empty on %s; its older data is on %s", key, dataLocation.Host, dataLocation.Older.Host)
+				st.Why = fmt.Sprintf("%s began empty on %s; its older data is on %s", key, home.Host, home.Older.Host)
 			}
 		}
 
-		sb.addMirrorStatus(a, dataLocation, &data, st)
-		sb.addRestoreCandidate(a, dataLocation, &data)
-		if !sb.view.isDataAvailable(dataLocation) {
-			known := sb.view.dataLossRemedies(a, dataLocation, "")
+		sb.addMirrorStatus(a, home, &data, st)
+		sb.addRestoreCandidate(a, home, &data)
+		if !sb.view.isDataAvailable(home) {
+			known := sb.view.dataLossRemedies(a, home, "")
 			data.Unsaved, data.SavedOn = known.Empty && !known.HasSavedData(), known.Away
 		}
-		data.Client = a.canSafelyDiscardVolumes(dataLocation)
-		data.Returns = sb.view.dataBeforeFailedDumpImport(a, dataLocation).ID != ""
+		data.Client = a.canSafelyDiscardVolumes(home)
+		data.Returns = sb.view.dataBeforeFailedDumpLoad(a, home).ID != ""
 
 		// If the data is missing, unreachable or being moved, explain that in the copy's status message.
 		for i, cs := range st.Copies {
@@ -55,10 +55,10 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 				continue
 			}
 			st.Copies[i].Why = addDataDetails(data, cs.Why, sb.view.obs.Now)
-			if sb.awaitsDataHost(a, dataLocation, cs) {
+			if sb.awaitsDataHost(a, home, cs) {
 				hint := ""
 				if data.Moving == nil {
-					hint, st.Copies[i].Remedies = sb.lostDataHostHint(a, dataLocation)
+					hint, st.Copies[i].Remedies = sb.lostDataHostHint(a, home)
 				}
 				st.Copies[i].Why += hint
 				st.Copies[i].DataWait = addDataDetails(data, sb.scheduler.dataWaitReason(a.placementRequestFor(key, a.Version, nil)), sb.view.obs.Now) + hint
@@ -66,10 +66,10 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 			// The host's error message ends with suggested fixes. Replace them, because only the leader knows which other
 			// hosts have data to restore from.
 			if cause, _, _ := strings.Cut(cs.Why, "; "); data.Missing && cs.State == topology.CopyFailed {
-				st.Copies[i].Remedies = sb.view.dataLossRemedies(a, dataLocation, dataLocation.Host).String()
+				st.Copies[i].Remedies = sb.view.dataLossRemedies(a, home, home.Host).String()
 				st.Copies[i].Why = cause + st.Copies[i].Remedies
 			}
-			if c := a.copyByNumber(dataLocation.N); c != nil && c.obs.LoadFailed && !data.Returns {
+			if c := a.copyByNumber(home.N); c != nil && c.obs.LoadFailed && !data.Returns {
 				st.Copies[i].Why += "; to try again: ganglion restart " + data.Copy
 			}
 			if m := data.Moving; m != nil && m.From != "" {
@@ -119,11 +119,11 @@ func (sb *statusBuilder) addRemediesOfBorrowedVolume(a *appPlan, st *topology.Ap
 }
 
 // awaitsDataHost reports whether a copy cannot run because the host with its data is off, or was removed.
-func (sb *statusBuilder) awaitsDataHost(a *appPlan, dataLocation topology.Home, cs topology.CopyStatus) bool {
-	if dataHost := sb.view.hostStoringData(&dataLocation); dataHost != nil && dataHost.obs.Alive || a.Stopped || a.MayStartWithoutData(dataLocation) {
+func (sb *statusBuilder) awaitsDataHost(a *appPlan, home topology.Home, cs topology.CopyStatus) bool {
+	if dataHost := sb.view.hostStoringData(&home); dataHost != nil && dataHost.obs.Alive || a.Stopped || a.MayStartWithoutData(home) {
 		return false
 	}
-	if _, moves := sb.view.state.Transfer(a.copyKey(dataLocation)); moves && a.lease.live { // the copy is already being moved, and waits for its lease rather than for the host
+	if _, moves := sb.view.state.Transfer(a.copyKey(home)); moves && a.lease.live { // the copy is already being moved, and waits for its lease rather than for the host
 		return false
 	}
 	return cs.Host == "" && sb.view.obs.Settled || cs.State == topology.CopyLost && !a.Spec.PerHost
@@ -131,12 +131,12 @@ func (sb *statusBuilder) awaitsDataHost(a *appPlan, dataLocation topology.Home, 
 
 // addRestoreCandidate sets d.Kept to the best leftover data from which the copy could be restored. It does so only if the copy's own
 // data is unavailable or may be incomplete.
-func (sb *statusBuilder) addRestoreCandidate(a *appPlan, dataLocation topology.Home, d *topology.CopyData) {
-	available := sb.view.isDataAvailable(dataLocation)
-	if available && d.Loss == "" && dataLocation.Older == nil {
+func (sb *statusBuilder) addRestoreCandidate(a *appPlan, home topology.Home, d *topology.CopyData) {
+	available := sb.view.isDataAvailable(home)
+	if available && d.Loss == "" && home.Older == nil {
 		return
 	}
-	list := slices.DeleteFunc(sb.view.restorableLeftoverData(a.Spec, dataLocation.N), func(k topology.KeptData) bool {
+	list := slices.DeleteFunc(sb.view.restorableLeftoverData(a.Spec, home.N), func(k topology.KeptData) bool {
 		return k.Relation == topology.RelationUnrelated || available && k.Relation != topology.RelationForked
 	})
 	if len(list) > 0 {
@@ -145,8 +145,8 @@ func (sb *statusBuilder) addRestoreCandidate(a *appPlan, dataLocation topology.H
 }
 
 // dataTransferProgress returns the progress of a copy's transfer, or nil if there is none.
-func (sb *statusBuilder) dataTransferProgress(a *appPlan, dataLocation topology.Home) *topology.Moving {
-	transfer, ok := sb.view.state.Transfer(a.copyKey(dataLocation))
+func (sb *statusBuilder) dataTransferProgress(a *appPlan, home topology.Home) *topology.Moving {
+	transfer, ok := sb.view.state.Transfer(a.copyKey(home))
 	if !ok {
 		return nil
 	}
@@ -155,7 +155,7 @@ func (sb *statusBuilder) dataTransferProgress(a *appPlan, dataLocation topology.
 	case !sb.view.obs.Hosts[transfer.To].Alive:
 		o.Why = "waits for " + transfer.To + ", which is off"
 	case !sb.view.obs.Hosts[transfer.From].Alive && !transfer.Empty && !transfer.RestoresSavedData() && !o.Done:
-		o.Why = fmt.Sprintf("waits for %s, %s and is off; start that host%s", transfer.From, hasDataText, sb.view.dataLossRemedies(a, dataLocation, transfer.To))
+		o.Why = fmt.Sprintf("waits for %s, %s and is off; start that host%s", transfer.From, hasDataText, sb.view.dataLossRemedies(a, home, transfer.To))
 	}
 	m := &topology.Moving{To: transfer.To, Bytes: o.Bytes, Total: o.Total, Stopped: transfer.Final, Why: o.Why}
 	if transfer.RestoresSavedData() {
@@ -186,7 +186,7 @@ func WhyCopyCannotMoveTo(s *topology.State, obs topology.Observations, key topol
 // and any destination that was requested before.
 func (a *appPlan) placementRequestForMove(c *copyPlan) *placementRequest {
 	n := a.placementRequestFor(c.Key(), c.Version, c.Ports)
-	n.dataLocation, n.requestedHost, n.moving = nil, "", true
+	n.home, n.requestedHost, n.moving = nil, "", true
 	return n
 }
 
@@ -203,10 +203,10 @@ func (sc *scheduler) evacuate(source *hostPlan, allowQuorumRisk bool) (moves []t
 	view := sc.view
 
 	for _, g := range view.groups {
-		if len(g.dataLocations) == 0 || len(g.moves) > 0 || g.currentHost != source || source == nil {
+		if len(g.homes) == 0 || len(g.moves) > 0 || g.currentHost != source || source == nil {
 			continue
 		}
-		key, to := g.dataLocations[0].Key(), sc.bestOtherHost(g)
+		key, to := g.homes[0].Key(), sc.bestOtherHost(g)
 		if why := g.apps[0].failedMoveReason(); why != "" && source.Drain != topology.DrainNone {
 			stay = append(stay, topology.Unplaced{Copy: key, Reason: why})
 			continue

@@ -31,12 +31,12 @@ type planner struct {
 	scheduler *scheduler
 	draft     *decisionBuilder
 
-	ruleRollouts *ruleRolloutPlanner
+	stagedRules  *stagePlanner
 	addresses    *floatingAddressPlanner
 	transfers    *transferPlanner
 	antiAffinity *antiAffinityPlanner
 	recoveries   *recoveryPlanner
-	restoreTests *restoreTestPlanner
+	proofs       *proofPlanner
 	mirrors      *mirrorPlanner
 	surge        *surgePlanner
 	replacements *replacementPlanner
@@ -57,13 +57,13 @@ func newPlanner(s *topology.State, obs topology.Observations) *planner {
 	sc, d := &scheduler{view, gate}, newDecisionBuilder(view, gate)
 	p := &planner{view: view, scheduler: sc, draft: d}
 
-	p.ruleRollouts = &ruleRolloutPlanner{view, gate, d}
+	p.stagedRules = &stagePlanner{view, gate, d}
 	p.addresses = &floatingAddressPlanner{view, d}
 	p.transfers = &transferPlanner{view, d}
 	p.antiAffinity = &antiAffinityPlanner{view, sc, d}
 	p.recoveries = &recoveryPlanner{view, gate, sc, d}
 	p.mirrors = &mirrorPlanner{view: view, gate: gate, draft: d}
-	p.restoreTests = &restoreTestPlanner{view: view, draft: d}
+	p.proofs = &proofPlanner{view: view, draft: d}
 	p.surge = &surgePlanner{view, gate, sc, d}
 	p.replacements = &replacementPlanner{view, gate, sc, d}
 	p.balance = &balancePlanner{view, gate, d, p.replacements}
@@ -87,10 +87,10 @@ func (p *planner) decide() Decision {
 		return p.draft.out
 	}
 
-	p.ruleRollouts.plan()
+	p.stagedRules.plan()
 	p.antiAffinity.plan()
 	p.groups.plan()
-	p.restoreTests.plan()
+	p.proofs.plan()
 
 	// The first pass handles existing copies: failures, surplus copies, lost hosts and moves under way.
 	for _, a := range p.view.apps {

@@ -14,7 +14,7 @@ type decisionBuilder struct {
 
 	ops       []placementOp
 	atomicOps int // number of ops at the start that must go into one command, even beyond maxOps
-	// When a group of co-located apps moves, dataHostChanges records the new data location of those copies that are not
+	// When a group moves, dataHostChanges records the new home of those copies that are not
 	// currently assigned to a host.
 	dataHostChanges       []topology.DataRelocation
 	rollouts              []topology.SetRollout // at most one for each app
@@ -23,7 +23,7 @@ type decisionBuilder struct {
 	leaseEnds             []topology.EndLease
 	addresses             []topology.LeaseGrant
 	transfers             []topology.AdvanceTransfer
-	mirrors               []topology.Command // commands that change mirror hosts, begin recoveries, or begin and end one-off runs
+	mirrors               []topology.Command // commands that change holders, begin recoveries, or begin and end one-off runs
 	stages                []topology.AdvanceRuleRollout
 	unfit                 []topology.UnfitHost // hosts on which an app's replacement copy has failed
 	expiredBalanceEntries []uint64             // entries of the rebalance budget whose time window has expired
@@ -227,7 +227,7 @@ func (d *decisionBuilder) build() Decision {
 		}
 	}
 
-	if list, lines := checkpointsToCommit(d.view.state, d.view.hosts), d.view.dataHistoriesToCommit(); len(list)+len(lines) > 0 {
+	if list, lines := checkpointsToCommit(d.view.state, d.view.hosts), d.view.lineagesToCommit(); len(list)+len(lines) > 0 {
 		d.out.Commands = append(d.out.Commands, topology.Command{RecordData: &topology.StoreDataCheckpoints{Checkpoints: list, Lineages: lines}})
 	}
 	d.out.Rounds = d.view.finalMirrorSyncsByHost()

@@ -17,19 +17,19 @@ import (
 type placementRequest struct {
 	app             *appPlan
 	key             topology.CopyKey
-	spec            intent.App       // the spec of the version to run
-	currentPorts    map[string]int   // current ports, kept where possible
-	ports           []string         // sorted names of the spec's ports that need a port on the host
-	staticPortCount int              // how many of the needed host ports have a fixed number
-	moving          bool             // the copy stops on its current host first
-	avoidHosts      []string         // hosts to avoid, such as those where the copy kept failing
-	paced           bool             // skip hosts that are busy starting other copies
-	skippedBusyHost bool             // set by choose if it skipped a host that is busy with other starts
-	dataLocation    *topology.Home   // the host that has the copy's data; nil if no data binds the copy
-	group           *colocationGroup // the group that the copy runs with; nil if there is none
-	requestedHost   string           // the host to which a user moves the copy; empty if any host will do
-	mayStayOn       *hostPlan        // a host where the copy may stay despite place.avoid or a cordon; may be nil
-	ranking         *hostRanking     // presorted hosts, so that the scheduler need not scan all of them; may be nil
+	spec            intent.App     // the spec of the version to run
+	currentPorts    map[string]int // current ports, kept where possible
+	ports           []string       // sorted names of the spec's ports that need a port on the host
+	staticPortCount int            // how many of the needed host ports have a fixed number
+	moving          bool           // the copy stops on its current host first
+	avoidHosts      []string       // hosts to avoid, such as those where the copy kept failing
+	paced           bool           // skip hosts that are busy starting other copies
+	skippedBusyHost bool           // set by choose if it skipped a host that is busy with other starts
+	home            *topology.Home // the host that has the copy's data; nil if no data binds the copy
+	group           *appGroup      // the group that the copy runs with; nil if there is none
+	requestedHost   string         // the host to which a user moves the copy; empty if any host will do
+	mayStayOn       *hostPlan      // a host where the copy may stay despite place.avoid or a cordon; may be nil
+	ranking         *hostRanking   // presorted hosts, so that the scheduler need not scan all of them; may be nil
 
 	program topology.ProgramObs      // the architecture that the program in the spec's package needs
 	lacks   map[string]topology.Lack // what hosts lack to run the spec, by host
@@ -51,7 +51,7 @@ func (a *appPlan) placementRequestFor(key topology.CopyKey, version string, curr
 	n := &placementRequest{app: a, key: key, spec: a.Versions[version], currentPorts: currentPorts, group: a.group}
 	n.program, n.lacks = a.programOf(n.spec.Run), a.lacksOf(version)
 	if h, ok := a.DataLocation(key.N); ok && a.KeepsData() {
-		n.dataLocation = &h
+		n.home = &h
 	}
 	if i, ok := findCopy(a.copies, key.N); ok {
 		n.requestedHost = a.copies[i].Goal
@@ -76,13 +76,13 @@ func (a *appPlan) programOf(run intent.Run) topology.ProgramObs {
 }
 
 // featureUnsupportedBy names a feature in the copy's spec that the host's older agent would ignore, or returns "". The check
-// serializes the whole spec, which is slow. Hosts with the same feature level therefore share a cached result.
+// serializes the whole spec, which is slow. Hosts with the same mesh level therefore share a cached result.
 func (r *placementRequest) featureUnsupportedBy(h *hostPlan) string {
 	if h.obs.LevelsBehind == 0 {
 		return ""
 	}
 
-	key := featureCacheKey{h.obs.LevelsBehind, r.dataLocation != nil}
+	key := featureCacheKey{h.obs.LevelsBehind, r.home != nil}
 	name, ok := r.unknownFeatures[key]
 	if !ok {
 		spec := r.spec
@@ -126,9 +126,9 @@ func (r hostRefusal) String() string {
 // decides which refusal a user sees.
 var hostFilters = []filter{
 	{
-		check: (*placementRequest).dataLocationAllows,
+		check: (*placementRequest).homeAllows,
 		explain: func(n *placementRequest, _ *hostPlan) string {
-			return "without its data, which is on " + n.dataLocation.Host
+			return "without its data, which is on " + n.home.Host
 		},
 	}, {
 		check: func(n *placementRequest, h *hostPlan) bool { return n.requestedHost == "" || n.requestedHost == h.Name },
@@ -180,7 +180,7 @@ var hostFilters = []filter{
 var capacityFilters = []filter{
 	{
 		check: func(n *placementRequest, h *hostPlan) bool {
-			if !h.Worker || n.dataLocation != nil && n.dataLocation.IsOn(h.Host) { // a copy may stay on a worker that already has its data
+			if !h.Worker || n.home != nil && n.home.IsOn(h.Host) { // a copy may stay on a worker that already has its data
 				return true
 			}
 			b, _ := n.app.Spec.Backup()
@@ -385,7 +385,7 @@ func (sc *scheduler) refusal(n *placementRequest) string {
 	if n.group.isPinned() {
 		return sc.groupWaitReason(n)
 	}
-	if n.dataLocation != nil {
+	if n.home != nil {
 		return sc.dataWaitReason(n)
 	}
 	return "no host will do: " + sc.whyOtherHostsRefuse(n, nil)

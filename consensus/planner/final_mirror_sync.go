@@ -8,9 +8,9 @@ import (
 
 // writesStoppedReport returns a host's report that a copy has stopped writing to its data. The report includes the time of
 // the stop. It returns false if the host that has the data has reported no such thing.
-func (v *meshView) writesStoppedReport(a *appPlan, dataLocation topology.Home) (report topology.CopyRest, ok bool) {
-	if dataHost := v.hostStoringData(&dataLocation); dataHost != nil && dataHost.reporting && dataLocation.Checkpoint.Missing == "" {
-		if i := slices.IndexFunc(dataHost.obs.Rests, func(r topology.CopyRest) bool { return r.Copy == a.copyKey(dataLocation) }); i >= 0 {
+func (v *meshView) writesStoppedReport(a *appPlan, home topology.Home) (report topology.CopyRest, ok bool) {
+	if dataHost := v.hostStoringData(&home); dataHost != nil && dataHost.reporting && home.Checkpoint.Missing == "" {
+		if i := slices.IndexFunc(dataHost.obs.Rests, func(r topology.CopyRest) bool { return r.Copy == a.copyKey(home) }); i >= 0 {
 			return dataHost.obs.Rests[i], true
 		}
 	}
@@ -19,15 +19,15 @@ func (v *meshView) writesStoppedReport(a *appPlan, dataLocation topology.Home) (
 
 // hostsNeedingFinalMirrorSync returns the hosts that mirror a stopped copy and have not tried to update their mirror since it
 // stopped. It omits hosts without a complete mirror, because a first update may take hours.
-func (v *meshView) hostsNeedingFinalMirrorSync(a *appPlan, dataLocation topology.Home) (mirrorHosts []string, stopReport topology.CopyRest) {
-	stopReport, ok := v.writesStoppedReport(a, dataLocation)
-	for _, x := range dataLocation.Holders {
-		host, o := v.byName[x.Host], v.mirrorReportFrom(x.Host, a, dataLocation)
-		if ok && host.reporting && host.supportsFeatureLevel(topology.LineageLevel) && o.Taken != 0 && o.Taken <= stopReport.Since && o.Served != stopReport.Since {
-			mirrorHosts = append(mirrorHosts, x.Host)
+func (v *meshView) hostsNeedingFinalMirrorSync(a *appPlan, home topology.Home) (holders []string, stopReport topology.CopyRest) {
+	stopReport, ok := v.writesStoppedReport(a, home)
+	for _, x := range home.Holders {
+		host, o := v.byName[x.Host], v.mirrorReportFrom(x.Host, a, home)
+		if ok && host.reporting && host.supportsMeshLevel(topology.LineageLevel) && o.Taken != 0 && o.Taken <= stopReport.Since && o.Served != stopReport.Since {
+			holders = append(holders, x.Host)
 		}
 	}
-	return mirrorHosts, stopReport
+	return holders, stopReport
 }
 
 // finalMirrorSyncsByHost returns the stopped copies whose mirrors are due for a final update, keyed by the mirror's host.
@@ -35,8 +35,8 @@ func (v *meshView) hostsNeedingFinalMirrorSync(a *appPlan, dataLocation topology
 func (v *meshView) finalMirrorSyncsByHost() (stoppedCopies map[string][]topology.CopyRest) {
 	for _, a := range v.apps {
 		for _, h := range a.Homes {
-			mirrorHosts, stopReport := v.hostsNeedingFinalMirrorSync(a, h)
-			for _, host := range mirrorHosts {
+			holders, stopReport := v.hostsNeedingFinalMirrorSync(a, h)
+			for _, host := range holders {
 				if stoppedCopies == nil {
 					stoppedCopies = map[string][]topology.CopyRest{}
 				}

@@ -9,13 +9,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// colocationGroup is a group of apps that must run on the same host. Normal scheduling keeps their copies on that host. Only
+// appGroup is a group of apps that must run on the same host. Normal scheduling keeps their copies on that host. Only
 // groupPlanner moves them, all together.
-type colocationGroup struct {
+type appGroup struct {
 	*topology.ColocationGroup
-	apps          []*appPlan
-	dataLocations []topology.CopyDataLocation
-	moves         []topology.AppTransfer
+	apps  []*appPlan
+	homes []topology.CopyDataLocation
+	moves []topology.AppTransfer
 	// currentHost is the host of the group's data, or else of its copies. It is nil while the group has neither, and if the
 	// host of its data was removed.
 	currentHost   *hostPlan
@@ -26,11 +26,11 @@ type colocationGroup struct {
 	aboutToStop bool      // the group is about to stop, so no job run begins
 	stopping    bool      // the group is stopping for a move, so no other planner changes its copies
 
-	fits        map[*hostPlan]groupFit // by host: the cached reason why the host cannot take the group
-	mirrorHosts []string               // the hosts of the group's mirrors; see mirrorPlanner.groupMirrorHosts
+	fits    map[*hostPlan]groupFit // by host: the cached reason why the host cannot take the group
+	holders []string               // the hosts of the group's mirrors; see mirrorPlanner.groupHolders
 }
 
-// groupFit caches why a group of co-located apps does not fit on a host. It stays valid while the host's resource use
+// groupFit caches why a group does not fit on a host. It stays valid while the host's resource use
 // matches the stored values.
 type groupFit struct {
 	copies int
@@ -39,16 +39,16 @@ type groupFit struct {
 	why    string
 }
 
-// findColocationGroups collects the apps that must share a host into groups, and finds each group's current host.
-func (v *meshView) findColocationGroups() {
-	plans := map[*topology.ColocationGroup]*colocationGroup{}
+// findGroups collects the apps that must share a host into groups, and finds each group's current host.
+func (v *meshView) findGroups() {
+	plans := map[*topology.ColocationGroup]*appGroup{}
 	for _, a := range v.apps {
 		group := v.state.ColocationGroup(a.Spec.Name)
 		if group == nil {
 			continue
 		}
 		if plans[group] == nil {
-			plans[group] = &colocationGroup{ColocationGroup: group, dataLocations: v.state.DataLocationsOf(group), moves: v.state.TransfersOf(group)}
+			plans[group] = &appGroup{ColocationGroup: group, homes: v.state.DataLocationsOf(group), moves: v.state.TransfersOf(group)}
 			v.groups = append(v.groups, plans[group])
 		}
 		a.group = plans[group]
@@ -67,7 +67,7 @@ func (v *meshView) findColocationGroups() {
 
 		// A user's move of one member applies to the whole group.
 		for _, c := range g.copies() {
-			if len(g.dataLocations) == 0 {
+			if len(g.homes) == 0 {
 				g.requestedHost = cmp.Or(g.requestedHost, v.byName[c.Goal])
 			}
 			c.Goal, c.returnsAfterReboot = "", false
@@ -78,9 +78,9 @@ func (v *meshView) findColocationGroups() {
 
 // findCurrentHost returns the host on which a group runs. Apps without data that have only just formed a group may still run
 // on several hosts. Of those, it prefers a host that fits the whole group, and then the one with the most copies.
-func (g *colocationGroup) findCurrentHost(v *meshView) *hostPlan {
-	if len(g.dataLocations) > 0 {
-		return v.hostStoringData(&g.dataLocations[0].Home)
+func (g *appGroup) findCurrentHost(v *meshView) *hostPlan {
+	if len(g.homes) > 0 {
+		return v.hostStoringData(&g.homes[0].Home)
 	}
 
 	var hosts []*hostPlan
@@ -100,7 +100,7 @@ func (g *colocationGroup) findCurrentHost(v *meshView) *hostPlan {
 	})
 }
 
-func (g *colocationGroup) member(name string) *appPlan {
+func (g *appGroup) member(name string) *appPlan {
 	if i, ok := slices.BinarySearch(g.Apps, name); ok {
 		return g.apps[i]
 	}
@@ -108,7 +108,7 @@ func (g *colocationGroup) member(name string) *appPlan {
 }
 
 // copies returns the copies of all members, except finished runs.
-func (g *colocationGroup) copies() (list []*copyPlan) {
+func (g *appGroup) copies() (list []*copyPlan) {
 	for _, a := range g.apps {
 		list = append(list, slices.DeleteFunc(a.allCopies(), func(c *copyPlan) bool { return c.runEnded })...)
 	}
@@ -131,9 +131,9 @@ func (a *appPlan) isGroupMoving() bool {
 	return a.group != nil && (a.group.targetHost != nil || len(a.group.moves) > 0)
 }
 
-// isApartFromColocatedApps reports whether a copy runs on a different host from the apps that it must be co-located with. This
+// isApartFromGroup reports whether a copy runs on a different host from the rest of its group. This
 // happens when the requirement is added to a running app.
-func (c *copyPlan) isApartFromColocatedApps() bool {
+func (c *copyPlan) isApartFromGroup() bool {
 	g := c.app.group
 	return g != nil && g.currentHost != nil && g.currentHost != c.host
 }
@@ -141,14 +141,14 @@ func (c *copyPlan) isApartFromColocatedApps() bool {
 // groupAllows reports whether a host is the one where the copy's group runs, or could become that host.
 func (r *placementRequest) groupAllows(h *hostPlan) bool {
 	g := r.group
-	return g == nil || g.currentHost == h || g.currentHost == nil && len(g.dataLocations) == 0 && g.whyDoesNotFitOnCached(h) == ""
+	return g == nil || g.currentHost == h || g.currentHost == nil && len(g.homes) == 0 && g.whyDoesNotFitOnCached(h) == ""
 }
 
 // groupRefusal returns why groupAllows refuses a host.
 func (r *placementRequest) groupRefusal(h *hostPlan) string {
 	switch g := r.group; {
-	case len(g.dataLocations) > 0:
-		return "without the data of its " + g.String() + ", which is on " + g.dataLocations[0].Host
+	case len(g.homes) > 0:
+		return "without the data of its " + g.String() + ", which is on " + g.homes[0].Host
 	case g.currentHost != nil:
 		return "not " + g.currentHost.Name + ", where its " + g.String() + " runs"
 	}
@@ -157,7 +157,7 @@ func (r *placementRequest) groupRefusal(h *hostPlan) string {
 
 // whyDoesNotFitOnCached returns why a host cannot take all copies of the group, or "". The text is worded like that of filter.explain.
 // Every member app checks every host, so the result is cached until the host's resource use changes.
-func (g *colocationGroup) whyDoesNotFitOnCached(h *hostPlan) string {
+func (g *appGroup) whyDoesNotFitOnCached(h *hostPlan) string {
 	fit, ok := g.fits[h]
 	if now := (groupFit{h.copies, h.cpu, h.memory, fit.why}); !ok || fit != now {
 		if now.why = g.whyDoesNotFitOn(h, true); g.fits == nil {
@@ -170,11 +170,11 @@ func (g *colocationGroup) whyDoesNotFitOnCached(h *hostPlan) string {
 
 // whyDoesNotFitOn returns why a host cannot have the group's placed copies, or "". If includeUnplaced is set, the copies
 // that are not placed yet must fit too.
-func (g *colocationGroup) whyDoesNotFitOn(h *hostPlan, includeUnplaced bool) string {
+func (g *appGroup) whyDoesNotFitOn(h *hostPlan, includeUnplaced bool) string {
 	return g.findRefusal(h, includeUnplaced).String()
 }
 
-func (g *colocationGroup) findRefusal(h *hostPlan, includeUnplaced bool) hostRefusal {
+func (g *appGroup) findRefusal(h *hostPlan, includeUnplaced bool) hostRefusal {
 	trial := *h
 	trial.copiesByApp, trial.ports = map[string]int{}, maps.Clone(h.ports)
 
@@ -227,16 +227,16 @@ func (a *appPlan) copiesToPlace() []int {
 	return nil
 }
 
-// placementRequestForGroupMove returns a copy's requirements for a new host, when its app moves together with its co-located
-// apps. It drops the constraints that pin the copy to one host, such as the location of its data.
+// placementRequestForGroupMove returns a copy's requirements for a new host, when its app moves together with its
+// group. It drops the constraints that pin the copy to one host, such as the location of its data.
 func (a *appPlan) placementRequestForGroupMove(number int, version string, currentPorts map[string]int) *placementRequest {
 	n := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: number}, version, currentPorts)
-	n.group, n.dataLocation, n.requestedHost, n.moving = nil, nil, "", true
+	n.group, n.home, n.requestedHost, n.moving = nil, nil, "", true
 	return n
 }
 
 // score returns the score of a host for the whole group.
-func (g *colocationGroup) score(h *hostPlan) score {
+func (g *appGroup) score(h *hostPlan) score {
 	s := score{load: h.load(), name: h.Name}
 	for _, a := range g.apps {
 		s.emptyMounts, s.copiesHere = s.emptyMounts+a.countEmptyMounts(h), s.copiesHere-a.fit(h).prefer
@@ -250,7 +250,7 @@ func (g *colocationGroup) score(h *hostPlan) score {
 
 // bestOtherHost returns the best host for a group other than its current one, or nil. If no host has room for the group's
 // unplaced copies too, it settles for one that fits the placed copies.
-func (sc *scheduler) bestOtherHost(g *colocationGroup) (best *hostPlan) {
+func (sc *scheduler) bestOtherHost(g *appGroup) (best *hostPlan) {
 	for _, whole := range []bool{true, false} {
 		var least score
 		for _, h := range sc.view.hosts {
@@ -267,7 +267,7 @@ func (sc *scheduler) bestOtherHost(g *colocationGroup) (best *hostPlan) {
 }
 
 // whyOtherHostsRefuseGroup summarizes why bestOtherHost has found no host.
-func (sc *scheduler) whyOtherHostsRefuseGroup(g *colocationGroup) string {
+func (sc *scheduler) whyOtherHostsRefuseGroup(g *appGroup) string {
 	return sc.summarizeRefusals(g.currentHost, func(h *hostPlan) hostRefusal { return g.findRefusal(h, false) })
 }
 
@@ -275,9 +275,9 @@ func (sc *scheduler) whyOtherHostsRefuseGroup(g *colocationGroup) string {
 func (sc *scheduler) groupWaitReason(n *placementRequest) string {
 	g := n.group
 	switch {
-	case g.currentHost == nil || len(g.dataLocations) > 0 && !g.currentHost.obs.Alive:
-		if n.dataLocation == nil {
-			n = g.member(g.dataLocations[0].App).placementRequestFor(g.dataLocations[0].Key(), g.member(g.dataLocations[0].App).Version, nil)
+	case g.currentHost == nil || len(g.homes) > 0 && !g.currentHost.obs.Alive:
+		if n.home == nil {
+			n = g.member(g.homes[0].App).placementRequestFor(g.homes[0].Key(), g.member(g.homes[0].App).Version, nil)
 			return "needs the data of " + n.key.String() + " in its " + g.String() + ", and " + sc.dataWaitReason(n)
 		}
 		return sc.dataWaitReason(n)
@@ -288,21 +288,21 @@ func (sc *scheduler) groupWaitReason(n *placementRequest) string {
 }
 
 // isPinned reports whether a group is bound to a host: it runs there, or waits for its data there. g may be nil.
-func (g *colocationGroup) isPinned() bool {
-	return g != nil && (g.currentHost != nil || len(g.dataLocations) > 0)
+func (g *appGroup) isPinned() bool {
+	return g != nil && (g.currentHost != nil || len(g.homes) > 0)
 }
 
 // mayRestartWithoutData reports whether all members with data may restart without that data when their host is lost.
-func (g *colocationGroup) mayRestartWithoutData() bool {
-	return !slices.ContainsFunc(g.dataLocations, func(h topology.CopyDataLocation) bool { return !g.member(h.App).MayStartWithoutData(h.Home) })
+func (g *appGroup) mayRestartWithoutData() bool {
+	return !slices.ContainsFunc(g.homes, func(h topology.CopyDataLocation) bool { return !g.member(h.App).MayStartWithoutData(h.Home) })
 }
 
 // groupStayReason returns why a group cannot leave its host without a user's request, or "" if it can.
-func (sc *scheduler) groupStayReason(g *colocationGroup) string {
+func (sc *scheduler) groupStayReason(g *appGroup) string {
 	alive := g.currentHost != nil && g.currentHost.obs.Alive
 	switch {
-	case len(g.dataLocations) > 0 && alive:
-		return "the data of its " + g.String() + " is there; ganglion move " + g.dataLocations[0].App + " HOST takes all"
+	case len(g.homes) > 0 && alive:
+		return "the data of its " + g.String() + " is there; ganglion move " + g.homes[0].App + " HOST takes all"
 	case !g.mayRestartWithoutData():
 		return "the data of its " + g.String() + " is there"
 	}
@@ -319,8 +319,8 @@ func (sc *scheduler) groupStayReason(g *colocationGroup) string {
 	return sc.whyOtherHostsRefuseGroup(g)
 }
 
-// mayFitSoon reports whether the co-located apps may shortly fit on a host that cannot take them now.
-func (g *colocationGroup) mayFitSoon(h *hostPlan) bool {
+// mayFitSoon reports whether the group's apps may shortly fit on a host that cannot take them now.
+func (g *appGroup) mayFitSoon(h *hostPlan) bool {
 	return !slices.ContainsFunc(g.apps, func(a *appPlan) bool { return !h.mayAcceptSoon(a.placementRequestForGroupMove(0, a.Version, nil)) })
 }
 
@@ -330,7 +330,7 @@ func (v *meshView) sortGroupsTogether(apps []*appPlan) []*appPlan {
 	if len(v.groups) == 0 {
 		return apps
 	}
-	order, seen := make([]*appPlan, 0, len(apps)), map[*colocationGroup]bool{}
+	order, seen := make([]*appPlan, 0, len(apps)), map[*appGroup]bool{}
 	for _, a := range apps {
 		if a.group == nil {
 			order = append(order, a)

@@ -30,7 +30,7 @@ func (p *groupPlanner) plan() {
 }
 
 // moveWithoutData moves a group without transferring data: the group has none, or restarts without it.
-func (p *groupPlanner) moveWithoutData(g *colocationGroup) {
+func (p *groupPlanner) moveWithoutData(g *appGroup) {
 	reason, to := p.leaveReason(g)
 	if reason == "" {
 		return
@@ -47,9 +47,9 @@ func (p *groupPlanner) moveWithoutData(g *colocationGroup) {
 	}
 }
 
-// leaveReason returns why a group of co-located apps must leave its host, or "" if it can stay. It considers only moves that
+// leaveReason returns why a group must leave its host, or "" if it can stay. It considers only moves that
 // transfer no data. The target is nil if any host will do.
-func (p *groupPlanner) leaveReason(g *colocationGroup) (reason string, target *hostPlan) {
+func (p *groupPlanner) leaveReason(g *appGroup) (reason string, target *hostPlan) {
 	current := g.currentHost
 	switch {
 	case !g.isPinned():
@@ -60,7 +60,7 @@ func (p *groupPlanner) leaveReason(g *colocationGroup) (reason string, target *h
 		return "a user moves its group to host " + g.requestedHost.Name, g.requestedHost
 	case current == nil || !current.obs.Alive:
 		return p.hostLossMoveReason(g), nil
-	case len(g.dataLocations) > 0 || !current.reporting:
+	case len(g.homes) > 0 || !current.reporting:
 		return "", nil
 	case current.drainsForReboot:
 		return "host " + current.Name + " is about to reboot", nil
@@ -78,7 +78,7 @@ func (p *groupPlanner) leaveReason(g *colocationGroup) (reason string, target *h
 
 	// Apps that have only just been told to share a host may still run on several. If none of those hosts can take them all,
 	// move them to one that can.
-	if slices.ContainsFunc(g.copies(), (*copyPlan).isApartFromColocatedApps) && g.whyDoesNotFitOnCached(current) != "" {
+	if slices.ContainsFunc(g.copies(), (*copyPlan).isApartFromGroup) && g.whyDoesNotFitOnCached(current) != "" {
 		if target = p.scheduler.bestOtherHost(g); target != nil && g.whyDoesNotFitOnCached(target) == "" {
 			return "none of its hosts takes its whole group", target
 		}
@@ -87,7 +87,7 @@ func (p *groupPlanner) leaveReason(g *colocationGroup) (reason string, target *h
 }
 
 // hostLossMoveReason returns why a group whose host is down or removed restarts on another host, or "" if the group waits.
-func (p *groupPlanner) hostLossMoveReason(g *colocationGroup) string {
+func (p *groupPlanner) hostLossMoveReason(g *appGroup) string {
 	runs := func(a *appPlan) bool {
 		return !a.Stopped && (len(a.copiesToPlace()) > 0 || slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.isStoppedByUser() }))
 	}
@@ -97,15 +97,15 @@ func (p *groupPlanner) hostLossMoveReason(g *colocationGroup) string {
 		return ""
 	case g.currentHost != nil && (slices.ContainsFunc(g.apps, keeps) || !p.isHostLost(g, g.currentHost) || p.gate.blocksMoves()):
 		return ""
-	case len(g.dataLocations) > 0:
-		return topology.DescribeStartWithoutData(g.dataLocations[0].Host)
+	case len(g.homes) > 0:
+		return topology.DescribeStartWithoutData(g.homes[0].Host)
 	}
 	return "host " + g.currentHost.Name + " is lost"
 }
 
 // isHostLost reports whether a host has been down for longer than the grace period of every app in the group. If a grace
 // period is still running, it schedules the planner to run again when that period ends.
-func (p *groupPlanner) isHostLost(g *colocationGroup, h *hostPlan) bool {
+func (p *groupPlanner) isHostLost(g *appGroup, h *hostPlan) bool {
 	if h.obs.Alive {
 		return false
 	}
@@ -120,7 +120,7 @@ func (p *groupPlanner) isHostLost(g *colocationGroup, h *hostPlan) bool {
 
 // stopCopies stops the copies of a group, and reports whether all have stopped. A job run that is in progress finishes
 // first.
-func (p *groupPlanner) stopCopies(g *colocationGroup, reason string) bool {
+func (p *groupPlanner) stopCopies(g *appGroup, reason string) bool {
 	if p.blockedByMinReady(g) {
 		return false
 	}
@@ -172,9 +172,9 @@ func (p *groupPlanner) stopCopies(g *colocationGroup, reason string) bool {
 	return stopped && !p.hasOrphans(g)
 }
 
-// blockedByMinReady reports whether stopping the co-located apps would violate the update.min_ready setting of any of them,
+// blockedByMinReady reports whether stopping the group's apps would violate the update.min_ready setting of any of them,
 // and records why. A move that restores lost data is never blocked.
-func (p *groupPlanner) blockedByMinReady(g *colocationGroup) bool {
+func (p *groupPlanner) blockedByMinReady(g *appGroup) bool {
 	if len(g.moves) > 0 && g.representativeTransfer().RestoresSavedData() {
 		return false
 	}
@@ -205,7 +205,7 @@ func (p *groupPlanner) endRun(c *copyPlan, hostLost bool) bool {
 
 // hasOrphans reports whether any app in the group may still have a process running for a copy that was removed. Processes of
 // deleted apps on the group's host count too, because they may still write to the group's volumes.
-func (p *groupPlanner) hasOrphans(g *colocationGroup) bool {
+func (p *groupPlanner) hasOrphans(g *appGroup) bool {
 	for key, hosts := range p.view.orphans { // order does not matter
 		member := g.member(key.App) != nil
 		_, declared := p.view.state.AppEntry(key.App)
@@ -218,7 +218,7 @@ func (p *groupPlanner) hasOrphans(g *colocationGroup) bool {
 
 // placeOnTarget places all copies of a stopped group on the destination host, and records that host as the location of their
 // data.
-func (p *groupPlanner) placeOnTarget(g *colocationGroup, reason string) {
+func (p *groupPlanner) placeOnTarget(g *appGroup, reason string) {
 	transfers, placed := map[topology.CopyKey]uint64{}, map[topology.CopyKey]bool{}
 	for _, x := range g.moves {
 		transfers[x.Key()] = x.ID
@@ -241,7 +241,7 @@ func (p *groupPlanner) placeOnTarget(g *colocationGroup, reason string) {
 	}
 
 	// The data of copies without a placement moves too.
-	for _, h := range g.dataLocations {
+	for _, h := range g.homes {
 		if id := transfers[h.Key()]; !placed[h.Key()] && (id != 0 || !h.IsOn(g.targetHost.Host)) {
 			p.draft.dataHostChanges = append(p.draft.dataHostChanges, topology.DataRelocation{Copy: h.Key(), Transfer: id, Host: g.targetHost.Name})
 		}
@@ -251,12 +251,12 @@ func (p *groupPlanner) placeOnTarget(g *colocationGroup, reason string) {
 	g.currentHost = g.targetHost
 }
 
-// moveWithData advances the move of co-located apps and their data. An initial sync transfers the data while the apps still
+// moveWithData advances the move of a group's apps and their data. An initial sync transfers the data while the apps still
 // run. Then they all stop, and a final sync transfers the last writes. It returns a reason if the move must be aborted.
-func (p *groupPlanner) moveWithData(g *colocationGroup) (abortReason string) {
+func (p *groupPlanner) moveWithData(g *appGroup) (abortReason string) {
 	target := p.view.byName[g.moves[0].To]
 	g.targetHost, g.waitReason = target, "copies its data"
-	g.stopping = slices.ContainsFunc(g.copies(), func(c *copyPlan) bool { return c.Leaving != "" && !c.isApartFromColocatedApps() }) ||
+	g.stopping = slices.ContainsFunc(g.copies(), func(c *copyPlan) bool { return c.Leaving != "" && !c.isApartFromGroup() }) ||
 		slices.ContainsFunc(g.moves, func(transfer topology.AppTransfer) bool { return transfer.Final })
 	if why := p.abortReason(g); why != "" || !target.reporting || target.obs.Suspect {
 		g.waitReason = "waits for host " + target.Name
@@ -297,11 +297,11 @@ func (p *groupPlanner) moveWithData(g *colocationGroup) (abortReason string) {
 
 // representativeTransfer returns the transfer that serves as the template for those of the other group members: the first recovery if
 // there is one, or else the first transfer.
-func (g *colocationGroup) representativeTransfer() topology.AppTransfer {
+func (g *appGroup) representativeTransfer() topology.AppTransfer {
 	return g.moves[max(0, slices.IndexFunc(g.moves, topology.AppTransfer.RestoresSavedData))]
 }
 
-func (g *colocationGroup) moveReason() string {
+func (g *appGroup) moveReason() string {
 	switch x := g.representativeTransfer(); {
 	case x.RestoresSavedData():
 		return x.Key().String() + " of its group starts from " + x.Source.String()
@@ -312,14 +312,14 @@ func (g *colocationGroup) moveReason() string {
 }
 
 // abortReason returns why the data transfers of a group cannot succeed, or "".
-func (p *groupPlanner) abortReason(g *colocationGroup) string {
+func (p *groupPlanner) abortReason(g *appGroup) string {
 	to := g.targetHost
 	if p.isHostLost(g, to) {
 		return "host " + to.Name + " is lost"
 	}
 
 	for _, transfer := range g.moves {
-		progress, from, mirrorHost := to.obs.Transfers[transfer.ID], p.view.byName[transfer.From], p.view.byName[transfer.Source.Holder.Host]
+		progress, from, holder := to.obs.Transfers[transfer.ID], p.view.byName[transfer.From], p.view.byName[transfer.Source.Holder.Host]
 		gone := from == nil || p.isHostLost(g, from)
 		switch {
 		case transfer.To != to.Name:
@@ -327,8 +327,8 @@ func (p *groupPlanner) abortReason(g *colocationGroup) string {
 		case transfer.Empty:
 		case transfer.Source.Auto && g.currentHost != nil && g.currentHost.obs.Alive, transfer.Source.Holder.ID != 0 && p.view.isAllDataAvailable(g):
 			return "host " + transfer.From + " has returned"
-		case mirrorHost != nil && !progress.Done && p.isHostLost(g, mirrorHost):
-			return "host " + mirrorHost.Name + ", which has the mirror of " + transfer.Key().String() + ", is lost"
+		case holder != nil && !progress.Done && p.isHostLost(g, holder):
+			return "host " + holder.Name + ", which has the mirror of " + transfer.Key().String() + ", is lost"
 		case !transfer.RestoresSavedData() && gone && !(transfer.Final && progress.Done) && (from == nil || g.stopping || g.representativeTransfer().RestoresSavedData() || g.mayStartElsewhere()):
 			return "host " + transfer.From + " is lost"
 		case !transfer.RestoresSavedData() && !progress.Done && g.member(transfer.App).lacksData(transfer.N):
@@ -347,8 +347,8 @@ func (p *groupPlanner) abortReason(g *colocationGroup) string {
 }
 
 // isAllDataAvailable reports whether the data of every group member is present on a host that is alive.
-func (v *meshView) isAllDataAvailable(g *colocationGroup) bool {
-	for _, h := range g.dataLocations {
+func (v *meshView) isAllDataAvailable(g *appGroup) bool {
+	for _, h := range g.homes {
 		if !v.isDataAvailable(h.Home) {
 			return false
 		}
@@ -358,13 +358,13 @@ func (v *meshView) isAllDataAvailable(g *colocationGroup) bool {
 
 // mayStartElsewhere reports whether the on_loss settings let a group restart on another host automatically, either empty or
 // from a mirror.
-func (g *colocationGroup) mayStartElsewhere() bool {
+func (g *appGroup) mayStartElsewhere() bool {
 	return g.mayRestartWithoutData() || slices.ContainsFunc(g.apps, func(a *appPlan) bool { return a.Spec.BeginsFromMirror() })
 }
 
-// recoveryRefusal returns why the co-located apps and their data cannot be moved or restored to a host, or "". The capacity
+// recoveryRefusal returns why the group's apps and their data cannot be moved or restored to a host, or "". The capacity
 // check is skipped if they already run on that host and it is alive.
-func (g *colocationGroup) recoveryRefusal(to *hostPlan) string {
+func (g *appGroup) recoveryRefusal(to *hostPlan) string {
 	switch {
 	case !to.supportsMirrors():
 		return "with an agent of an earlier release, which knows no groups"
@@ -376,10 +376,10 @@ func (g *colocationGroup) recoveryRefusal(to *hostPlan) string {
 
 // beginMissingTransfers begins a data transfer for each copy in the group that still needs one. It returns true if none was
 // missing.
-func (p *groupPlanner) beginMissingTransfers(g *colocationGroup) (complete bool) {
+func (p *groupPlanner) beginMissingTransfers(g *appGroup) (complete bool) {
 	lead := g.representativeTransfer()
 	complete = true
-	for _, h := range g.dataLocations {
+	for _, h := range g.homes {
 		if _, moves := p.view.state.Transfer(h.Key()); moves || h.IsOn(g.targetHost.Host) {
 			continue
 		}
@@ -400,7 +400,7 @@ func (p *groupPlanner) beginMissingTransfers(g *colocationGroup) (complete bool)
 	return complete
 }
 
-// recoverySource chooses where an app gets its data when it has to move because a co-located app is being restored on a new
+// recoverySource chooses where an app gets its data when it has to move because an app of its group is being restored on a new
 // host. The first choice is the original data, then the newest mirror, then empty volumes if the app allows that. If there
 // is no source, it returns the reason.
 func (v *meshView) recoverySource(a *appPlan, h topology.Home) (move topology.MoveCopy, why string) {
@@ -421,8 +421,8 @@ func (v *meshView) recoverySource(a *appPlan, h topology.Home) (move topology.Mo
 
 // groupRecoveryBlocker returns why a group cannot follow a recovered copy to its new host, or "". The reason names a member
 // whose data is available from no source.
-func (v *meshView) groupRecoveryBlocker(g *colocationGroup, recovered topology.CopyKey, to string) string {
-	for _, h := range g.dataLocations {
+func (v *meshView) groupRecoveryBlocker(g *appGroup, recovered topology.CopyKey, to string) string {
+	for _, h := range g.homes {
 		if x, ok := v.state.Transfer(h.Key()); h.Key() == recovered || ok && x.To == to && x.RestoresSavedData() {
 			continue
 		}
@@ -435,13 +435,13 @@ func (v *meshView) groupRecoveryBlocker(g *colocationGroup, recovered topology.C
 
 func (v *meshView) noRecoverySourceReason(h topology.CopyDataLocation, why, to string) string {
 	r := v.dataLossRemedies(v.app(h.App), h.Home, to)
-	// Clearing this flag removes --restore from the suggested fixes. That option would affect all co-located apps, not just
+	// Clearing this flag removes --restore from the suggested fixes. That option would affect the whole group, not just
 	// this one.
 	r.Stranded = false
 	return "waits for the data of " + h.Key().String() + ": " + why + r.String()
 }
 
-// WhyRecoveryMustWait checks a planned restore of a copy on another host. Co-located apps must move there too, so the restore has
+// WhyRecoveryMustWait checks a planned restore of a copy on another host. The apps of its group must move there too, so the restore has
 // to wait if their data is unavailable. It returns the reason for that wait, or "".
 func WhyRecoveryMustWait(s *topology.State, obs topology.Observations, move topology.MoveCopy) string {
 	if s.ColocationGroup(move.App) == nil {
@@ -456,13 +456,13 @@ func WhyRecoveryMustWait(s *topology.State, obs topology.Observations, move topo
 	return ""
 }
 
-// groupMayFailOver reports whether an app's co-located apps can move with it when it fails over to its mirror automatically.
+// groupMayFailOver reports whether an app's group can move with it when it fails over to its mirror automatically.
 // None of them may be frozen. Each needs a source for its data, or permission to start with empty volumes.
-func (v *meshView) groupMayFailOver(g *colocationGroup, a *appPlan) bool {
+func (v *meshView) groupMayFailOver(g *appGroup, a *appPlan) bool {
 	return !slices.ContainsFunc(g.apps, func(a *appPlan) bool { return a.frozen }) && v.groupRecoveryBlocker(g, topology.CopyKey{App: a.Spec.Name}, "") == ""
 }
 
-// groupStatus returns the status of each group of co-located apps. The current view supplies their locations. The view after
+// groupStatus returns the status of each group. The current view supplies their hosts. The view after
 // a planning pass supplies pending moves and the reasons for waiting.
 func groupStatus(afterPlanning, current *meshView) map[*topology.ColocationGroup]*topology.GroupStatus {
 	list := map[*topology.ColocationGroup]*topology.GroupStatus{}
@@ -472,7 +472,7 @@ func groupStatus(afterPlanning, current *meshView) map[*topology.ColocationGroup
 		if g.currentHost != nil {
 			st.Host = g.currentHost.Name
 		}
-		for _, h := range g.dataLocations {
+		for _, h := range g.homes {
 			if st.Host = cmp.Or(st.Host, h.Host); h.Stayed != "" {
 				st.Why = "its last move failed, " + h.Stayed
 			}

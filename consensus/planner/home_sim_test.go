@@ -17,7 +17,7 @@ import (
 func TestDataHistories(t *testing.T) {
 	moved, emptied := 0, 0
 	for _, seed := range seeds(t, histories) {
-		d := dataHistory(t, seed)
+		d := lineage(t, seed)
 		moved, emptied = moved+d.moved, emptied+d.emptied
 	}
 	if moved < 20 || emptied < 5 {
@@ -25,7 +25,7 @@ func TestDataHistories(t *testing.T) {
 	}
 }
 
-func dataHistory(t *testing.T, seed int) *dataWatch {
+func lineage(t *testing.T, seed int) *dataWatch {
 	d := &dataWatch{truth: map[CopyKey]int{}, known: map[opened]bool{}}
 	s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(uint64(seed), 2)), hosts: map[string]*simHost{}, excused: map[string]bool{}, data: d}
 	for i, zone := range []string{"a", "b", "c", "a", "b"}[:3+s.rnd.IntN(3)] {
@@ -223,7 +223,7 @@ func (h *simHost) transfers() map[uint64]TransferObs {
 	return out
 }
 
-// checkDataLocations: copies are placed where their data is.
+// checkHomes: copies are placed where their data is.
 func (d *dataWatch) check(s *sim) {
 	for _, a := range s.State.Apps() {
 		for _, p := range s.State.PlacementsOf(a.Spec.Name) {

@@ -45,8 +45,8 @@ func PlanDataEvacuation(s *topology.State, obs topology.Observations, host strin
 // dataMoveForHostRemoval returns the move that takes one copy's data off a host that is being removed, or why the data
 // cannot leave. It returns neither if no move needs to begin now. The last two arguments are the result of
 // scheduler.evacuate for that host.
-func (sc *scheduler) dataMoveForHostRemoval(a *appPlan, dataLocation topology.Home, plannedMoves []topology.MoveCopy, unmovable []topology.Unplaced) (_ []topology.MoveCopy, why string) {
-	key := a.copyKey(dataLocation)
+func (sc *scheduler) dataMoveForHostRemoval(a *appPlan, home topology.Home, plannedMoves []topology.MoveCopy, unmovable []topology.Unplaced) (_ []topology.MoveCopy, why string) {
+	key := a.copyKey(home)
 	if x, ok := sc.view.state.Transfer(key); ok {
 		return nil, sc.view.obs.Hosts[x.To].Transfers[x.ID].Why
 	}
@@ -57,21 +57,21 @@ func (sc *scheduler) dataMoveForHostRemoval(a *appPlan, dataLocation topology.Ho
 	}
 
 	switch {
-	case dataLocation.Stayed != "" && sc.view.byName[dataLocation.Host].Drain != topology.DrainNone:
-		return nil, "its last move failed, " + dataLocation.Stayed
-	case a.group != nil, a.copyByNumber(dataLocation.N) != nil && !a.IsJob():
+	case home.Stayed != "" && sc.view.byName[home.Host].Drain != topology.DrainNone:
+		return nil, "its last move failed, " + home.Stayed
+	case a.group != nil, a.copyByNumber(home.N) != nil && !a.IsJob():
 		return slices.DeleteFunc(slices.Clone(plannedMoves), func(m topology.MoveCopy) bool { return m.App != key.App || m.N != key.N }), ""
-	case a.copyByNumber(dataLocation.N) != nil: // a job's data moves only after the drain has removed the job's placement
+	case a.copyByNumber(home.N) != nil: // a job's data moves only after the drain has removed the job's placement
 		return nil, ""
 	case slices.ContainsFunc(sc.view.hosts, func(x *hostPlan) bool {
 		_, votes := sc.view.obs.Voters[x.Name]
-		return votes && !x.supportsFeatureLevel(topology.LineageLevel)
+		return votes && !x.supportsMeshLevel(topology.LineageLevel)
 	}):
 		return nil, "it runs nowhere, and its data can move only when all voters are upgraded"
 	}
 
-	n := a.placementRequestForRecovery(dataLocation)
-	n.avoidHosts = []string{dataLocation.Host}
+	n := a.placementRequestForRecovery(home)
+	n.avoidHosts = []string{home.Host}
 	if to := sc.choose(n); to != nil {
 		return []topology.MoveCopy{{App: key.App, N: key.N, Host: to.Name, Unplaced: true}}, ""
 	}
@@ -80,23 +80,23 @@ func (sc *scheduler) dataMoveForHostRemoval(a *appPlan, dataLocation topology.Ho
 
 // whyMirrorBlocksRemoval returns why a host must not be removed, if it has the newest mirror of a copy whose own data is
 // unavailable. Otherwise it returns "".
-func (v *meshView) whyMirrorBlocksRemoval(host *hostPlan, a *appPlan, dataLocation topology.Home) string {
-	if holder, _ := v.newestMirror(a, dataLocation); holder.Host != host.Name || v.isDataAvailable(dataLocation) {
+func (v *meshView) whyMirrorBlocksRemoval(host *hostPlan, a *appPlan, home topology.Home) string {
+	if holder, _ := v.newestMirror(a, home); holder.Host != host.Name || v.isDataAvailable(home) {
 		return ""
 	}
-	return "its data on " + dataLocation.Host + " is out of reach, and this host has its newest mirror"
+	return "its data on " + home.Host + " is out of reach, and this host has its newest mirror"
 }
 
 // isDataAvailable reports whether the host that stores a copy's data is alive, and none of that data is missing.
-func (v *meshView) isDataAvailable(dataLocation topology.Home) bool {
-	dataHost := v.hostStoringData(&dataLocation)
-	return dataHost != nil && dataHost.obs.Alive && dataLocation.Checkpoint.Missing == ""
+func (v *meshView) isDataAvailable(home topology.Home) bool {
+	dataHost := v.hostStoringData(&home)
+	return dataHost != nil && dataHost.obs.Alive && home.Checkpoint.Missing == ""
 }
 
 // advanceDataOnlyTransfer advances the data transfer of a copy that has no placement. It returns a reason if the transfer
 // must be aborted.
-func (p *recoveryPlanner) advanceDataOnlyTransfer(a *appPlan, dataLocation topology.Home, transfer topology.Transfer) (abortReason string) {
-	to, from := p.view.byName[transfer.To], p.view.hostStoringData(&dataLocation)
+func (p *recoveryPlanner) advanceDataOnlyTransfer(a *appPlan, home topology.Home, transfer topology.Transfer) (abortReason string) {
+	to, from := p.view.byName[transfer.To], p.view.hostStoringData(&home)
 	progress := to.obs.Transfers[transfer.ID]
 	switch {
 	case a.isHostLost(to):
@@ -105,13 +105,13 @@ func (p *recoveryPlanner) advanceDataOnlyTransfer(a *appPlan, dataLocation topol
 	case to.Drain != topology.DrainNone:
 		return "host " + transfer.To + " is being emptied"
 	case transfer.Final && progress.Done:
-		p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: a.copyKey(dataLocation), ID: transfer.ID, Arrived: true})
+		p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: a.copyKey(home), ID: transfer.ID, Arrived: true})
 	case from == nil || a.isHostLost(from):
 		return "host " + transfer.From + " is lost"
 	case progress.Why != "":
 		return progress.Why
-	case !transfer.Final && from.reporting && !slices.Contains(p.view.orphans[a.copyKey(dataLocation)], from):
-		p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: a.copyKey(dataLocation), ID: transfer.ID, Final: true})
+	case !transfer.Final && from.reporting && !slices.Contains(p.view.orphans[a.copyKey(home)], from):
+		p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: a.copyKey(home), ID: transfer.ID, Final: true})
 	}
 	return ""
 }

@@ -23,7 +23,7 @@ type mirrorPlanner struct {
 }
 
 // appSetMirrorKey identifies mirroring from one host to another, for a group of apps that were deployed together.
-type appSetMirrorKey struct{ appSet, dataHost, mirrorHost string }
+type appSetMirrorKey struct{ appSet, dataHost, holder string }
 
 // plan chooses the hosts that mirror each copy of an app. It changes nothing while the host with the copy's data does not
 // report, because a mirror may then be all that is left of the data.
@@ -38,37 +38,37 @@ func (p *mirrorPlanner) plan(a *appPlan) {
 		if home := p.view.hostStoringData(&h); home == nil || !home.reporting || moves || h.Checkpoint.Missing != "" || len(p.draft.mirrors) >= maxOps {
 			continue
 		}
-		hosts := p.desiredMirrorHosts(a, h, m)
+		hosts := p.desiredHolders(a, h, m)
 		if !slices.EqualFunc(hosts, h.Holders, func(host string, x topology.Holder) bool { return host == x.Host }) {
 			p.draft.mirrors = append(p.draft.mirrors, topology.Command{SetHolders: &topology.SetMirrorHosts{Copy: key, Data: h.Data.ID, Hosts: hosts}})
 		}
 	}
 }
 
-// desiredMirrorHosts returns the hosts that are to hold the mirrors of a copy. A host that is being replaced stays at the
+// desiredHolders returns the hosts that are to hold the mirrors of a copy. A host that is being replaced stays at the
 // end of the list until the others have complete mirrors.
-func (p *mirrorPlanner) desiredMirrorHosts(a *appPlan, dataLocation topology.Home, m intent.Mirror) []string {
+func (p *mirrorPlanner) desiredHolders(a *appPlan, home topology.Home, m intent.Mirror) []string {
 	var preferred, outgoing []string
 	if a.group != nil {
-		preferred = slices.Clone(p.groupMirrorHosts(a.group))
+		preferred = slices.Clone(p.groupHolders(a.group))
 	} else {
-		preferred = p.preferredMirrorHosts(a, dataLocation, m)
+		preferred = p.preferredHolders(a, home, m)
 	}
-	for _, x := range dataLocation.Holders {
+	for _, x := range home.Holders {
 		if !slices.Contains(preferred, x.Host) && a.trustsHostWithMirror(p.view.byName[x.Host]) {
 			outgoing = append(outgoing, x.Host)
 		}
 	}
 
-	isDataHost := func(host string) bool { return host == dataLocation.Host }
+	isDataHost := func(host string) bool { return host == home.Host }
 	switch {
 	// Backups are made from a mirror. With no other host available, the host that has the data keeps the mirror itself.
-	case len(preferred) == 0 && a.takesBackupsFromMirror() && !p.view.byName[dataLocation.Host].Worker:
-		preferred, outgoing = []string{dataLocation.Host}, slices.DeleteFunc(outgoing, isDataHost)
-	case slices.ContainsFunc(preferred, func(host string) bool { return p.view.mirrorReportFrom(host, a, dataLocation).Taken == 0 }):
+	case len(preferred) == 0 && a.takesBackupsFromMirror() && !p.view.byName[home.Host].Worker:
+		preferred, outgoing = []string{home.Host}, slices.DeleteFunc(outgoing, isDataHost)
+	case slices.ContainsFunc(preferred, func(host string) bool { return p.view.mirrorReportFrom(host, a, home).Taken == 0 }):
 		outgoing = slices.DeleteFunc(outgoing, func(host string) bool { // do not wait for a copy that has never run: its mirrors never become complete
-			held := p.view.mirrorReportFrom(host, a, dataLocation)
-			return dataLocation.Checkpoint.Filled == "" && held.ID != 0 && held.Taken == 0
+			held := p.view.mirrorReportFrom(host, a, home)
+			return home.Checkpoint.Filled == "" && held.ID != 0 && held.Taken == 0
 		})
 	case len(preferred) >= m.Hosts:
 		outgoing = nil
@@ -80,16 +80,16 @@ func (p *mirrorPlanner) desiredMirrorHosts(a *appPlan, dataLocation topology.Hom
 	return all[:min(len(all), topology.MaxHolders)]
 }
 
-// preferredMirrorHosts returns the hosts that should mirror a copy: the current ones that can stay, plus new ones up to the
+// preferredHolders returns the hosts that should mirror a copy: the current ones that can stay, plus new ones up to the
 // declared number. A host without free space is the last choice. It is still better than none, because it reports why the
 // mirror fails.
-func (p *mirrorPlanner) preferredMirrorHosts(a *appPlan, dataLocation topology.Home, m intent.Mirror) (preferred []string) {
+func (p *mirrorPlanner) preferredHolders(a *appPlan, home topology.Home, m intent.Mirror) (preferred []string) {
 	var taken, full []string
-	for _, x := range dataLocation.Holders {
+	for _, x := range home.Holders {
 		host := p.view.byName[x.Host]
 		switch taken = append(taken, x.Host); {
-		case x.Host == dataLocation.Host, !a.allowsMirrorOn(host), p.shouldReplaceMirrorHost(a, host, m):
-		case host.obs.Disk != "" || slices.ContainsFunc(a.dataMirroredTogether(dataLocation), func(o topology.CopyDataLocation) bool {
+		case x.Host == home.Host, !a.allowsMirrorOn(host), p.shouldReplaceHolder(a, host, m):
+		case host.obs.Disk != "" || slices.ContainsFunc(a.dataMirroredTogether(home), func(o topology.CopyDataLocation) bool {
 			return p.view.mirrorReportFrom(x.Host, p.view.app(o.App), o.Home).Full
 		}):
 			full = append(full, x.Host)
@@ -99,7 +99,7 @@ func (p *mirrorPlanner) preferredMirrorHosts(a *appPlan, dataLocation topology.H
 	}
 
 	for len(preferred) < m.Hosts {
-		next, fits := p.chooseMirrorHost(a, dataLocation, slices.Concat(preferred, taken))
+		next, fits := p.chooseHolder(a, home, slices.Concat(preferred, taken))
 		switch {
 		case len(full) > 0 && (!fits || a.frozen):
 			preferred, full = append(preferred, full[0]), full[1:]
@@ -108,19 +108,19 @@ func (p *mirrorPlanner) preferredMirrorHosts(a *appPlan, dataLocation topology.H
 		default:
 			preferred = append(preferred, next.Name)
 			p.mirrorCounts[next.Name]++
-			p.mirrorsByAppSet[appSetMirrorKey{a.Set, dataLocation.Host, next.Name}] = a.Set != ""
+			p.mirrorsByAppSet[appSetMirrorKey{a.Set, home.Host, next.Name}] = a.Set != ""
 		}
 	}
 	return preferred[:m.Hosts]
 }
 
-// dataMirroredTogether returns the data that must be mirrored on the same hosts as the given data. That is the data of all
-// co-located apps, or just the given data if there are none.
-func (a *appPlan) dataMirroredTogether(dataLocation topology.Home) []topology.CopyDataLocation {
+// dataMirroredTogether returns the data that must be mirrored on the same hosts as the given data. That is the data of the whole
+// group, or just the given data if the app is in no group.
+func (a *appPlan) dataMirroredTogether(home topology.Home) []topology.CopyDataLocation {
 	if a.group != nil {
-		return a.group.dataLocations
+		return a.group.homes
 	}
-	return []topology.CopyDataLocation{{App: a.Spec.Name, Home: dataLocation}}
+	return []topology.CopyDataLocation{{App: a.Spec.Name, Home: home}}
 }
 
 // groupMembers returns all apps in this app's group, or only this app if it is in no group.
@@ -131,14 +131,14 @@ func (a *appPlan) groupMembers() []*appPlan {
 	return []*appPlan{a}
 }
 
-// groupMirrorHosts returns the hosts that mirror the data of a group of co-located apps. All members use the same hosts.
-// They are chosen for one reference copy, the one that has had its first mirror host the longest.
-func (p *mirrorPlanner) groupMirrorHosts(g *colocationGroup) []string {
-	if g.mirrorHosts != nil {
-		return g.mirrorHosts
+// groupHolders returns the hosts that mirror the data of a group. All members use the same hosts.
+// They are chosen for one reference copy, the one that has had its first holder the longest.
+func (p *mirrorPlanner) groupHolders(g *appGroup) []string {
+	if g.holders != nil {
+		return g.holders
 	}
 	since := func(h topology.CopyDataLocation) uint64 {
-		// Avoid using a copy with missing data as the reference. Its list of mirror hosts is no longer updated, so the whole
+		// Avoid using a copy with missing data as the reference. Its list of holders is no longer updated, so the whole
 		// group would keep reverting to that stale list.
 		if _, ok := g.member(h.App).Spec.Mirror(); !ok || h.Checkpoint.Missing != "" {
 			return math.MaxUint64
@@ -148,16 +148,16 @@ func (p *mirrorPlanner) groupMirrorHosts(g *colocationGroup) []string {
 		}
 		return h.Holders[0].ID
 	}
-	first := slices.MinFunc(g.dataLocations, func(x, y topology.CopyDataLocation) int { return cmp.Compare(since(x), since(y)) })
+	first := slices.MinFunc(g.homes, func(x, y topology.CopyDataLocation) int { return cmp.Compare(since(x), since(y)) })
 	a := g.member(first.App)
 	m, _ := a.Spec.Mirror()
-	g.mirrorHosts = append([]string{}, p.preferredMirrorHosts(a, first.Home, m)...)
-	return g.mirrorHosts
+	g.holders = append([]string{}, p.preferredHolders(a, first.Home, m)...)
+	return g.holders
 }
 
-// shouldReplaceMirrorHost reports whether a mirror needs a new host, because its host is being removed or has been off for
+// shouldReplaceHolder reports whether a mirror needs a new host, because its host is being removed or has been off for
 // longer than a reboot takes.
-func (p *mirrorPlanner) shouldReplaceMirrorHost(a *appPlan, h *hostPlan, m intent.Mirror) bool {
+func (p *mirrorPlanner) shouldReplaceHolder(a *appPlan, h *hostPlan, m intent.Mirror) bool {
 	return h.Removing || p.draft.isDownPastMirrorTimeout(a, h, m) && !a.frozen && !p.gate.blocksMoves()
 }
 
@@ -175,14 +175,14 @@ func (d *decisionBuilder) isDownPastMirrorTimeout(a *appPlan, h *hostPlan, m int
 // mirrorReserve is the disk space, in bytes, that must remain free on a host besides a new mirror.
 const mirrorReserve = 64 << 20
 
-// chooseMirrorHost returns the best additional host for a mirror, or nil, and reports whether that host has enough free
+// chooseHolder returns the best additional host for a mirror, or nil, and reports whether that host has enough free
 // space. Enough space matters most, followed by having restic if backups need it. Next it prefers hosts that suit a
 // failover: those that may run the app, then those that already mirror apps deployed with it. Remaining ties go to a
 // different failure domain, and then to the most free space per mirror.
-func (p *mirrorPlanner) chooseMirrorHost(a *appPlan, dataLocation topology.Home, taken []string) (best *hostPlan, fits bool) {
+func (p *mirrorPlanner) chooseHolder(a *appPlan, home topology.Home, taken []string) (best *hostPlan, fits bool) {
 	needsRestic := slices.ContainsFunc(a.groupMembers(), (*appPlan).takesBackupsFromMirror)
 	spread, need := a.Spec.Place.Spread, int64(mirrorReserve)
-	for _, h := range a.dataMirroredTogether(dataLocation) {
+	for _, h := range a.dataMirroredTogether(home) {
 		size, _ := dataUsage(p.view.hostStoringData(&h.Home), h.Key(), h.Checkpoint)
 		if _, o := p.view.newestMirror(p.view.app(h.App), h.Home); o.Taken != 0 {
 			size = o.Bytes // a mirror's size includes all files, but not the holes of sparse files
@@ -192,15 +192,15 @@ func (p *mirrorPlanner) chooseMirrorHost(a *appPlan, dataLocation topology.Home,
 
 	var bestScore [7]int
 	for _, h := range p.view.hosts {
-		if !h.mayHoldMirror() || !a.allowsMirrorOn(h) || h.Name == dataLocation.Host || slices.Contains(taken, h.Name) {
+		if !h.mayHoldMirror() || !a.allowsMirrorOn(h) || h.Name == home.Host || slices.Contains(taken, h.Name) {
 			continue
 		}
 		p.countMirrors()
 		score := [7]int{
 			countIf(h.obs.Free != 0 && h.obs.Free < need), countIf(needsRestic && !h.obs.Restic),
 			countIf(slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool { return a.fit(h).refused != "" })),
-			countIf(!p.mirrorsByAppSet[appSetMirrorKey{a.Set, dataLocation.Host, h.Name}]),
-			countIf(spread != "" && h.obs.Labels[spread] == p.view.byName[dataLocation.Host].obs.Labels[spread]),
+			countIf(!p.mirrorsByAppSet[appSetMirrorKey{a.Set, home.Host, h.Name}]),
+			countIf(spread != "" && h.obs.Labels[spread] == p.view.byName[home.Host].obs.Labels[spread]),
 			-bits.Len64(uint64(h.obs.Free) / uint64(p.mirrorCounts[h.Name]+1)), p.mirrorCounts[h.Name],
 		}
 		if best == nil || slices.Compare(score[:], bestScore[:]) < 0 {
@@ -211,7 +211,7 @@ func (p *mirrorPlanner) chooseMirrorHost(a *appPlan, dataLocation topology.Home,
 }
 
 // allowsMirrorOn reports whether a host may store mirrors of the app's data. The host must be trusted with that data. If the
-// app lists its allowed mirror hosts (place.holders), the host must also be on that list.
+// app lists its allowed holders (place.holders), the host must also be on that list.
 func (a *appPlan) allowsMirrorOn(h *hostPlan) bool {
 	return a.trustsHostWithMirror(h) && !slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool {
 		return len(a.Spec.Place.Holders) > 0 && !slices.Contains(a.Spec.Place.Holders, h.Name)
@@ -242,10 +242,10 @@ func (h *hostPlan) mayHoldMirror() bool {
 	return h.reporting && h.Drain == topology.DrainNone && h.obs.Disk == "" && h.supportsMirrors()
 }
 
-func (h *hostPlan) supportsMirrors() bool { return h.supportsFeatureLevel(topology.RetentionLevel) }
+func (h *hostPlan) supportsMirrors() bool { return h.supportsMeshLevel(topology.RetentionLevel) }
 
-// supportsFeatureLevel reports whether the host's agent supports the features of a level.
-func (h *hostPlan) supportsFeatureLevel(level uint) bool {
+// supportsMeshLevel reports whether the host's agent supports the features of a level.
+func (h *hostPlan) supportsMeshLevel(level uint) bool {
 	return level+h.obs.LevelsBehind <= topology.Level
 }
 
@@ -272,9 +272,9 @@ func countIf(yes bool) int {
 }
 
 // mirrorReportFrom returns a host's last report on its mirror of a copy; zero if it has none.
-func (v *meshView) mirrorReportFrom(mirrorHost string, a *appPlan, dataLocation topology.Home) topology.MirrorObs {
-	holder, ok := dataLocation.MirrorOnHost(mirrorHost)
-	if o := v.obs.Hosts[mirrorHost].Mirrors[topology.CopyKey{App: a.Spec.Name, N: dataLocation.N}]; ok && o.ID == holder.ID {
+func (v *meshView) mirrorReportFrom(holder string, a *appPlan, home topology.Home) topology.MirrorObs {
+	held, ok := home.MirrorOnHost(holder)
+	if o := v.obs.Hosts[holder].Mirrors[topology.CopyKey{App: a.Spec.Name, N: home.N}]; ok && o.ID == held.ID {
 		return o
 	}
 	return topology.MirrorObs{}

@@ -26,15 +26,15 @@ const (
 
 // addMirrorStatus adds the state of a copy's mirror and backup to its data status. If either is overdue and the app is
 // otherwise healthy, it also adds a warning to the app's status.
-func (sb *statusBuilder) addMirrorStatus(a *appPlan, dataLocation topology.Home, d *topology.CopyData, st *topology.AppStatus) {
+func (sb *statusBuilder) addMirrorStatus(a *appPlan, home topology.Home, d *topology.CopyData, st *topology.AppStatus) {
 	if m, ok := a.Spec.Mirror(); ok {
-		d.Mirror = sb.mirrorStatus(a, dataLocation, m)
+		d.Mirror = sb.mirrorStatus(a, home, m)
 	}
-	if b, _ := a.Spec.Backup(); a.CopyHasOwnBackups(dataLocation) {
-		d.Backup = sb.view.backupStatus(a, dataLocation, b)
-		d.Backup.Proof = sb.view.statusOfRestoreTest(a, dataLocation)
-		d.Backup.Series, d.Backup.Load = sb.view.state.HistoryIDForDumps(a.App), sb.view.dumpImportStatus(a)
-		d.Backup.Overwrites = a.restoreAffectsOtherCopies(dataLocation)
+	if b, _ := a.Spec.Backup(); a.CopyHasOwnBackups(home) {
+		d.Backup = sb.view.backupStatus(a, home, b)
+		d.Backup.Proof = sb.view.statusOfProof(a, home)
+		d.Backup.Series, d.Backup.Load = sb.view.state.HistoryIDForDumps(a.App), sb.view.dumpLoadStatus(a)
+		d.Backup.Overwrites = a.restoreAffectsOtherCopies(home)
 	}
 
 	before := st.Why
@@ -48,25 +48,25 @@ func (sb *statusBuilder) addMirrorStatus(a *appPlan, dataLocation topology.Home,
 	st.Why = strings.TrimPrefix(st.Why, "; ")
 }
 
-func (sb *statusBuilder) mirrorStatus(a *appPlan, dataLocation topology.Home, m intent.Mirror) *topology.MirrorStatus {
+func (sb *statusBuilder) mirrorStatus(a *appPlan, home topology.Home, m intent.Mirror) *topology.MirrorStatus {
 	st, now := &topology.MirrorStatus{}, sb.view.obs.Now
-	if holder, o := sb.view.newestMirror(a, dataLocation); o.Taken != 0 {
+	if holder, o := sb.view.newestMirror(a, home); o.Taken != 0 {
 		st.Taken, st.Host, st.Emptied = timeFromMillis(o.Taken), holder.Host, o.Emptied
 		st.MayLoseMS = max(now.Sub(st.Taken).Milliseconds(), max(m.Every.Std().Milliseconds(), o.TookMS)+o.TookMS)
 	}
 
 	others := 0
-	for i, x := range dataLocation.Holders {
-		host, o := sb.view.byName[x.Host], sb.view.mirrorReportFrom(x.Host, a, dataLocation)
+	for i, x := range home.Holders {
+		host, o := sb.view.byName[x.Host], sb.view.mirrorReportFrom(x.Host, a, home)
 		holderStatus := topology.HolderStatus{Host: x.Host, Taken: timeFromMillis(o.Taken), Bytes: o.Bytes, PauseMS: o.PauseMS, Done: o.Done, Total: o.Total, Why: o.Why}
 		if holderStatus.Lacks = a.describeLack(x.Host); !host.obs.Alive {
 			holderStatus.Why = "host " + x.Host + ", which holds it, does not answer"
 		}
 		st.Holders = append(st.Holders, holderStatus)
-		if x.Host != dataLocation.Host {
+		if x.Host != home.Host {
 			others++
 		}
-		if i >= m.Hosts { // a mirror host beyond the declared number is being replaced
+		if i >= m.Hosts { // a holder beyond the declared number is being replaced
 			continue
 		}
 		if limit := m.MaxPause.Std().Milliseconds(); o.LongPauseMS > max(limit/2, st.LongPauseMS) {
@@ -80,12 +80,12 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, dataLocation topology.Home, m 
 		st.Why, st.Apart = cmp.Or(st.Why, holderStatus.Why), cmp.Or(st.Apart, o.Apart)
 	}
 
-	if holders, rest := sb.view.hostsNeedingFinalMirrorSync(a, dataLocation); rest.Since != 0 {
+	if holders, rest := sb.view.hostsNeedingFinalMirrorSync(a, home); rest.Since != 0 {
 		st.LastRound, st.Behind = len(holders) > 0, others > 0 && !st.Taken.After(timeFromMillis(rest.Since))
 	}
 
-	if !st.Late && others < m.Hosts && sb.noMirrorHostAvailable(a, dataLocation) {
-		st.Late, st.Short, st.Why = true, true, fmt.Sprintf("it needs %s beside %s, and has %d", countText(m.Hosts, "host", "hosts"), dataLocation.Host, others)
+	if !st.Late && others < m.Hosts && sb.noHolderAvailable(a, home) {
+		st.Late, st.Short, st.Why = true, true, fmt.Sprintf("it needs %s beside %s, and has %d", countText(m.Hosts, "host", "hosts"), home.Host, others)
 		if slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return !a.trustsHostWithMirror(host) }) {
 			st.Why += "; a worker holds only mirrors of apps that name it in place.hosts and have no backup"
 		}
@@ -97,12 +97,12 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, dataLocation topology.Home, m 
 }
 
 // mirrorLateSince returns the time at which a host's mirror became overdue.
-func (sb *statusBuilder) mirrorLateSince(mirrorHost *hostPlan, m intent.Mirror, o topology.MirrorObs) time.Time {
+func (sb *statusBuilder) mirrorLateSince(holder *hostPlan, m intent.Mirror, o topology.MirrorObs) time.Time {
 	switch {
 	case o.Taken != 0:
 		return timeFromMillis(o.Taken).Add(mirrorOverdueThreshold(m, o))
-	case !mirrorHost.obs.Alive:
-		return sb.view.obs.Now.Add(-mirrorHost.obs.DownFor).Truncate(time.Minute)
+	case !holder.obs.Alive:
+		return sb.view.obs.Now.Add(-holder.obs.DownFor).Truncate(time.Minute)
 	}
 	return timeFromMillis(o.Failing)
 }
@@ -120,40 +120,40 @@ func mirrorOverdueThreshold(m intent.Mirror, o topology.MirrorObs) time.Duration
 	return 2*(m.Every.Std()+time.Duration(o.TookMS)*time.Millisecond) + mirrorSlack
 }
 
-// noMirrorHostAvailable reports whether the mesh has run out of hosts that could take another mirror of a copy. It returns false
+// noHolderAvailable reports whether the mesh has run out of hosts that could take another mirror of a copy. It returns false
 // on a single-host mesh, not counting workers, if the mirror feeds backups. A local mirror is the expected setup there.
-func (sb *statusBuilder) noMirrorHostAvailable(a *appPlan, dataLocation topology.Home) bool {
-	alone := !slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return host.Name != dataLocation.Host && !host.Worker })
+func (sb *statusBuilder) noHolderAvailable(a *appPlan, home topology.Home) bool {
+	alone := !slices.ContainsFunc(sb.view.hosts, func(host *hostPlan) bool { return host.Name != home.Host && !host.Worker })
 	if a.takesBackupsFromMirror() && alone || !sb.view.obs.Settled {
 		return false
 	}
 	for _, host := range sb.view.hosts {
-		if _, holds := dataLocation.MirrorOnHost(host.Name); !holds && host.Name != dataLocation.Host && host.mayHoldMirror() && a.allowsMirrorOn(host) {
+		if _, holds := home.MirrorOnHost(host.Name); !holds && host.Name != home.Host && host.mayHoldMirror() && a.allowsMirrorOn(host) {
 			return false
 		}
 	}
 	return true
 }
 
-func (v *meshView) backupStatus(a *appPlan, dataLocation topology.Home, b intent.Backup) *topology.BackupStatus {
-	st := &topology.BackupStatus{Target: b.To, Pending: dataLocation.Requested != 0}
-	removed := a.copyByNumber(dataLocation.N) == nil && !a.Spec.PerHost && a.want > 0 && len(a.copies) >= a.want && a.Spec.DumpPort() == ""
+func (v *meshView) backupStatus(a *appPlan, home topology.Home, b intent.Backup) *topology.BackupStatus {
+	st := &topology.BackupStatus{Target: b.To, Pending: home.Requested != 0}
+	removed := a.copyByNumber(home.N) == nil && !a.Spec.PerHost && a.want > 0 && len(a.copies) >= a.want && a.Spec.DumpPort() == ""
 	var o topology.BackupObs
-	switch dataHost := v.hostStoringData(&dataLocation); {
+	switch dataHost := v.hostStoringData(&home); {
 	case a.Spec.DumpPort() != "":
-		dataLocation, o = v.databaseDumpStatus(a)
-		st.Host = dataLocation.Host
+		home, o = v.databaseDumpStatus(a)
+		st.Host = home.Host
 	case b.AtHome() && dataHost != nil:
-		st.Host, o = dataLocation.Host, dataHost.localBackupReport(a.copyKey(dataLocation))
-	case !b.AtHome() && len(dataLocation.Holders) > 0:
-		st.Host = dataLocation.Holders[0].Host
-		o = v.mirrorReportFrom(st.Host, a, dataLocation).Backup
+		st.Host, o = home.Host, dataHost.localBackupReport(a.copyKey(home))
+	case !b.AtHome() && len(home.Holders) > 0:
+		st.Host = home.Holders[0].Host
+		o = v.mirrorReportFrom(st.Host, a, home).Backup
 	default:
 		return st
 	}
 
 	st.Retired = removed && (b.Dump != nil || o.Snapshot == "" && !o.Running)
-	st.Snapshot, st.Taken, st.Pending = o.Snapshot, timeFromMillis(o.Taken), o.Served < dataLocation.Requested
+	st.Snapshot, st.Taken, st.Pending = o.Snapshot, timeFromMillis(o.Taken), o.Served < home.Requested
 	st.Running, st.Done, st.Total, st.Why, st.Late = o.Running, o.Done, o.Total, o.Why, o.Why != ""
 	st.LateSince, st.Database, st.Vanished = timeFromMillis(o.Failing), o.Database, o.Vanished
 	if st.Host != "" && !v.byName[st.Host].obs.Alive {
@@ -170,7 +170,7 @@ func (v *meshView) backupStatus(a *appPlan, dataLocation topology.Home, b intent
 	}
 
 	// A copy that does not run cannot be dumped, so its backup is not late.
-	if c := a.copyByNumber(dataLocation.N); st.Retired || b.Dump != nil && (a.Stopped || st.Host == "" || c == nil || c.Stopped) {
+	if c := a.copyByNumber(home.N); st.Retired || b.Dump != nil && (a.Stopped || st.Host == "" || c == nil || c.Stopped) {
 		st.Late, st.LateSince = false, time.Time{}
 	}
 	return st
@@ -183,7 +183,7 @@ func (h *hostPlan) localBackupReport(key topology.CopyKey) topology.BackupObs {
 	switch {
 	case h.Worker:
 		none.Why = "its home " + h.Name + " is a worker, which makes no backups; move the copy, or back up its mirror"
-	case !h.supportsFeatureLevel(topology.LineageLevel):
+	case !h.supportsMeshLevel(topology.LineageLevel):
 		none.Why = "its home " + h.Name + " has an agent of an earlier release, which backs up only mirrors; upgrade it"
 	default:
 		return h.obs.Backups[key]
@@ -201,16 +201,16 @@ func timeFromMillis(ms int64) time.Time {
 
 // lostDataHostHint returns a status suffix for a copy whose data is on an unavailable host. It says when the copy will fail
 // over, or what a user can do. remedies is the end of that status that lists commands.
-func (sb *statusBuilder) lostDataHostHint(a *appPlan, dataLocation topology.Home) (hint, remedies string) {
-	if holder, newest := sb.view.newestMirror(a, dataLocation); newest.Taken != 0 && a.Spec.BeginsFromMirror() {
+func (sb *statusBuilder) lostDataHostHint(a *appPlan, home topology.Home) (hint, remedies string) {
+	if holder, newest := sb.view.newestMirror(a, home); newest.Taken != 0 && a.Spec.BeginsFromMirror() {
 		m, _ := a.Spec.Mirror()
-		why := sb.view.failoverRefusal(a, dataLocation)
+		why := sb.view.failoverRefusal(a, home)
 		if why == "" {
-			return fmt.Sprintf("; it starts from its mirror on %s once %s has been off for %s", holder.Host, dataLocation.Host, m.LostAfter), ""
+			return fmt.Sprintf("; it starts from its mirror on %s once %s has been off for %s", holder.Host, home.Host, m.LostAfter), ""
 		}
 		hint = "; on_loss waits for you, because " + why
 	}
-	r := sb.scheduler.dataLossRemedies(a, dataLocation)
+	r := sb.scheduler.dataLossRemedies(a, home)
 	if r.Stranded { // dataWaitReason already lists the remedies
 		return hint, r.String()
 	}

@@ -83,7 +83,7 @@ func (p *movePlanner) postponeIfBlocked(a *appPlan, c *copyPlan, reason string) 
 	switch {
 	case a.frozen:
 		why = frozenWhy
-	case c.host.Drain != topology.DrainNone || a.fit(c.host).refused != "" || c.Goal != "" || c.mustLeaveForAntiAffinity() || c.isApartFromColocatedApps():
+	case c.host.Drain != topology.DrainNone || a.fit(c.host).refused != "" || c.Goal != "" || c.mustLeaveForAntiAffinity() || c.isApartFromGroup():
 		return false // a user requested the move
 	case p.gate.shut:
 		why = p.gate.whyMovesAreBlocked()
@@ -214,7 +214,7 @@ func (c *copyPlan) leaveReason() string {
 			return "host " + c.Host + " does not satisfy " + src
 		}
 	}
-	if c.isApartFromColocatedApps() {
+	if c.isApartFromGroup() {
 		return "its " + c.app.group.String() + " runs on host " + c.app.group.currentHost.Name
 	}
 	if c.mustLeaveForAntiAffinity() {

@@ -19,7 +19,7 @@ func (a *appPlan) copiesSelectedForDump() ([]*copyPlan, error) {
 	return selected, nil
 }
 
-// databaseDumpStatus returns the backup status of a clustered database, and the data location of the copy that makes its
+// databaseDumpStatus returns the backup status of a clustered database, and the home of the copy that makes its
 // dumps. That role can pass from one copy to another, so the hosts of all copies are searched for the latest snapshot.
 func (v *meshView) databaseDumpStatus(a *appPlan) (sourceLocation topology.Home, report topology.BackupObs) {
 	if selected, err := a.copiesSelectedForDump(); err != nil {
@@ -38,7 +38,7 @@ func (v *meshView) databaseDumpStatus(a *appPlan) (sourceLocation topology.Home,
 	return sourceLocation, report
 }
 
-func (v *meshView) dumpImportStatus(a *appPlan) topology.LoadStatus {
+func (v *meshView) dumpLoadStatus(a *appPlan) topology.LoadStatus {
 	st := topology.LoadStatus{LoadResult: a.Loaded}
 	if o, runs := v.state.RunningDumpImport(a.Spec.Name); runs {
 		st.RunsIn = topology.CopyKey{App: o.App, N: o.N}.String()
@@ -46,7 +46,7 @@ func (v *meshView) dumpImportStatus(a *appPlan) topology.LoadStatus {
 	return st
 }
 
-// PlanDumpImport builds the task that imports a dump into a running clustered database. The task runs beside the copy that passes
+// PlanDumpImport builds the task that loads a dump into a running clustered database. The task runs beside the copy that passes
 // the role check, normally the primary. If there are several such copies, the caller must choose one by naming its host.
 func PlanDumpImport(s *topology.State, obs topology.Observations, app, host string, dump topology.Load) (topology.OneOff, error) {
 	selected, err := newMeshView(s, obs).app(app).copiesSelectedForDump()
@@ -60,14 +60,14 @@ func PlanDumpImport(s *topology.State, obs topology.Observations, app, host stri
 	} else if len(selected) > 1 {
 		return topology.OneOff{}, fmt.Errorf("several copies of %s are selected; name the host of one that takes writes with --host (ganglion status %[1]s)", app)
 	}
-	if !c.host.supportsFeatureLevel(topology.RepairLevel) {
+	if !c.host.supportsMeshLevel(topology.RepairLevel) {
 		return topology.OneOff{}, fmt.Errorf("the agent of host %s is of an earlier release; upgrade it", c.Host)
 	}
 	return topology.OneOff{App: app, N: c.N, Host: c.Host, Load: dump}, nil
 }
 
-// abortDumpImportsOnDeadHosts aborts imports of database dumps that were running on hosts that are now down.
-func (p *restoreTestPlanner) abortDumpImportsOnDeadHosts() {
+// abortDumpLoadsOnDeadHosts aborts loads of database dumps that were running on hosts that are now down.
+func (p *proofPlanner) abortDumpLoadsOnDeadHosts() {
 	for _, a := range p.view.apps {
 		if o, runs := p.view.state.RunningDumpImport(a.Spec.Name); runs && !p.view.byName[o.Host].obs.Alive {
 			p.draft.mirrors = append(p.draft.mirrors, topology.Command{EndOneOff: &topology.EndOneOff{ID: o.ID, Host: o.Host}})

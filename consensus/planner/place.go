@@ -193,7 +193,7 @@ func (p *placementPlanner) placeMissing(a *appPlan) {
 		if target == nil && p.surge.promote(a) {
 			continue
 		}
-		if target == nil && need.dataLocation != nil {
+		if target == nil && need.home != nil {
 			p.draft.recordUnplaced(need.key, why)
 			continue // the other copies may have their data on other hosts
 		}

@@ -23,7 +23,7 @@ func (a *appPlan) lacksOf(version string) map[string]topology.Lack {
 // needsAllow reports whether a host has the user, the program and the directory of a copy, as far as that is known. A copy may
 // always start where it is, or where its data is.
 func (r *placementRequest) needsAllow(h *hostPlan) bool {
-	if r.lacks[h.Name] == "" || r.dataLocation != nil || r.app.group != nil && r.app.group.currentHost == h {
+	if r.lacks[h.Name] == "" || r.home != nil || r.app.group != nil && r.app.group.currentHost == h {
 		return true
 	}
 	i, placed := findCopy(r.app.copies, r.key.N)

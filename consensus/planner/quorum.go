@@ -71,7 +71,7 @@ func QuorumRiskWarningForMove(s *topology.State, obs topology.Observations, key 
 // "" if there is none.
 func (sc *scheduler) quorumSafeHost(a *appPlan, n int) string {
 	need := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: n}, a.Version, nil)
-	need.dataLocation, need.requestedHost, need.moving = nil, "", true
+	need.home, need.requestedHost, need.moving = nil, "", true
 	if to := sc.choose(need); to != nil && !a.risksQuorumOn(n, to) {
 		return to.Name
 	}
@@ -124,10 +124,10 @@ func MemberWarnings(s *topology.State, decls intent.Intents) (warnings []string)
 }
 
 // canSafelyDiscardVolumes reports whether a copy can safely restart elsewhere with empty volumes. That holds for a backup
-// client, which stores nothing itself and only dumps another app's database. It must not be co-located with apps that have
+// client, which stores nothing itself and only dumps another app's database. It must not be in a group with apps that have
 // data, because they would lose theirs.
-func (a *appPlan) canSafelyDiscardVolumes(dataLocation topology.Home) bool {
-	return a.BacksUpAnotherAppsData(dataLocation) && (a.group == nil || len(a.group.dataLocations) == 1)
+func (a *appPlan) canSafelyDiscardVolumes(home topology.Home) bool {
+	return a.BacksUpAnotherAppsData(home) && (a.group == nil || len(a.group.homes) == 1)
 }
 
 // hasReadyPeer reports whether the app is clustered (peers = true) and has a ready copy besides the given one.
@@ -137,7 +137,7 @@ func (a *appPlan) hasReadyPeer(n int) bool {
 
 // restoreAffectsOtherCopies reports whether a restore of a copy's backup would replace more than the copy's own data. For
 // example, a clustered app replicates a restored dump to its other copies like any other write.
-func (a *appPlan) restoreAffectsOtherCopies(dataLocation topology.Home) bool {
+func (a *appPlan) restoreAffectsOtherCopies(home topology.Home) bool {
 	b, _ := a.Spec.Backup()
-	return b.Dump != nil && (a.Spec.DumpPort() != "" || a.hasReadyPeer(dataLocation.N) || a.BacksUpAnotherAppsData(dataLocation))
+	return b.Dump != nil && (a.Spec.DumpPort() != "" || a.hasReadyPeer(home.N) || a.BacksUpAnotherAppsData(home))
 }

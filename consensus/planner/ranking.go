@@ -62,7 +62,7 @@ func (r *hostRanking) groupOf(h *hostPlan) *spreadDomainHosts {
 // isValidFor reports whether the presorted hosts can be used to place a copy. They cannot if the copy is tied to a
 // particular host by its data or by an earlier process. The receiver may be nil.
 func (r *hostRanking) isValidFor(v *meshView, n *placementRequest) bool {
-	return r != nil && n.dataLocation == nil && !r.reported[n.key] && len(v.orphans[n.key]) == 0
+	return r != nil && n.home == nil && !r.reported[n.key] && len(v.orphans[n.key]) == 0
 }
 
 // best returns the name of the best host, or "" if none accepts a copy.

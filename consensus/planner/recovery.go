@@ -40,8 +40,8 @@ func (p *recoveryPlanner) plan(a *appPlan) {
 			}
 		case moves && a.IsJob():
 			p.moveJob(a, x)
-		case !moves && p.view.dataBeforeFailedDumpImport(a, h).ID != "":
-			p.revertFailedDumpImport(a, h)
+		case !moves && p.view.dataBeforeFailedDumpLoad(a, h).ID != "":
+			p.revertFailedDumpLoad(a, h)
 		case !moves && h.N == 0 && a.Spec.BeginsFromMirror():
 			p.failOverToMirror(a, h)
 		}
@@ -57,20 +57,20 @@ func (p *recoveryPlanner) moveJob(a *appPlan, x topology.Transfer) {
 	}
 }
 
-// dataBeforeFailedDumpImport returns the data that a copy had before a dump was loaded, if the load has failed and a live
+// dataBeforeFailedDumpLoad returns the data that a copy had before a dump was loaded, if the load has failed and a live
 // host still keeps that data. Otherwise the result is zero.
-func (v *meshView) dataBeforeFailedDumpImport(a *appPlan, dataLocation topology.Home) topology.KeptData {
-	if c := a.copyByNumber(dataLocation.N); dataLocation.Replaced == "" || dataLocation.Stayed != "" || c == nil || !c.reportCurrent || !c.obs.LoadFailed {
+func (v *meshView) dataBeforeFailedDumpLoad(a *appPlan, home topology.Home) topology.KeptData {
+	if c := a.copyByNumber(home.N); home.Replaced == "" || home.Stayed != "" || c == nil || !c.reportCurrent || !c.obs.LoadFailed {
 		return topology.KeptData{}
 	}
-	return pickDataToRestore(slices.DeleteFunc(v.restorableLeftoverData(a.Spec, dataLocation.N), func(k topology.KeptData) bool { return k.Mirror || !k.Lineage.HasAllWritesOf(dataLocation.Replaced) }))
+	return pickDataToRestore(slices.DeleteFunc(v.restorableLeftoverData(a.Spec, home.N), func(k topology.KeptData) bool { return k.Mirror || !k.Lineage.HasAllWritesOf(home.Replaced) }))
 }
 
-// revertFailedDumpImport restores a copy's previous data after the import of a database dump has failed. If this restore fails too, it
+// revertFailedDumpLoad restores a copy's previous data after the load of a database dump has failed. If this restore fails too, it
 // is not retried.
-func (p *recoveryPlanner) revertFailedDumpImport(a *appPlan, dataLocation topology.Home) {
-	k, why := p.view.dataBeforeFailedDumpImport(a, dataLocation), a.copyByNumber(dataLocation.N).obs.Why
-	move := topology.MoveCopy{App: a.Spec.Name, N: dataLocation.N, Host: dataLocation.Host, Source: topology.Source{
+func (p *recoveryPlanner) revertFailedDumpLoad(a *appPlan, home topology.Home) {
+	k, why := p.view.dataBeforeFailedDumpLoad(a, home), a.copyByNumber(home.N).obs.Why
+	move := topology.MoveCopy{App: a.Spec.Name, N: home.N, Host: home.Host, Source: topology.Source{
 		Holder: topology.Holder{Host: k.Host}, Kept: k.ID, Taken: k.Written.UnixMilli(), Lineage: k.Lineage,
 		Undoes: topology.Clip("to a backup: " + why),
 	}}
@@ -78,9 +78,9 @@ func (p *recoveryPlanner) revertFailedDumpImport(a *appPlan, dataLocation topolo
 }
 
 // failOverToMirror begins to recover a singleton from its mirror, once the host with its data has been lost for long enough.
-func (p *recoveryPlanner) failOverToMirror(a *appPlan, dataLocation topology.Home) {
+func (p *recoveryPlanner) failOverToMirror(a *appPlan, home topology.Home) {
 	m, _ := a.Spec.Mirror()
-	if dataHost := p.view.hostStoringData(&dataLocation); !a.Spec.Singleton || a.Stopped || dataHost != nil && !p.draft.isDownPastMirrorTimeout(a, dataHost, m) {
+	if dataHost := p.view.hostStoringData(&home); !a.Spec.Singleton || a.Stopped || dataHost != nil && !p.draft.isDownPastMirrorTimeout(a, dataHost, m) {
 		return
 	}
 	if a.frozen || p.gate.blocksMoves() || a.lease.live {
@@ -88,25 +88,25 @@ func (p *recoveryPlanner) failOverToMirror(a *appPlan, dataLocation topology.Hom
 		return
 	}
 
-	holder, newest := p.view.newestMirror(a, dataLocation)
-	if newest.Taken == 0 || p.view.mirrorHostYetToReport(dataLocation) != "" || p.view.failoverRefusal(a, dataLocation) != "" || a.group != nil && !p.view.groupMayFailOver(a.group, a) {
+	holder, newest := p.view.newestMirror(a, home)
+	if newest.Taken == 0 || p.view.holderYetToReport(home) != "" || p.view.failoverRefusal(a, home) != "" || a.group != nil && !p.view.groupMayFailOver(a.group, a) {
 		return
 	}
 
-	if to := p.scheduler.chooseRecoveryHost(a, dataLocation, holder.Host); to != nil {
+	if to := p.scheduler.chooseRecoveryHost(a, home, holder.Host); to != nil {
 		if a.group != nil {
 			a.group.targetHost = to
 		}
-		move := topology.MoveCopy{App: a.Spec.Name, N: dataLocation.N, Host: to.Name, Source: p.view.restoreSourceFromMirror(holder, newest)}
+		move := topology.MoveCopy{App: a.Spec.Name, N: home.N, Host: to.Name, Source: p.view.restoreSourceFromMirror(holder, newest)}
 		move.Source.Auto = true
 		p.draft.mirrors = append(p.draft.mirrors, topology.Command{MoveCopy: &move})
 	}
 }
 
-// mirrorHostYetToReport returns a mirror's host that is alive in gossip but has yet to report, or "". Such a host may have
+// holderYetToReport returns a mirror's host that is alive in gossip but has yet to report, or "". Such a host may have
 // the newest mirror.
-func (v *meshView) mirrorHostYetToReport(dataLocation topology.Home) string {
-	for _, x := range dataLocation.Holders {
+func (v *meshView) holderYetToReport(home topology.Home) string {
+	for _, x := range home.Holders {
 		if o := v.obs.Hosts[x.Host]; o.Alive && !o.Reported && o.ReportAge < mirrorSlack {
 			return x.Host
 		}
@@ -145,25 +145,25 @@ func LeaseTimestampTolerance(state *topology.State, app string) time.Duration {
 }
 
 // estimateLastWriteTime estimates the latest time at which a singleton could have written to its data before its host was lost.
-func (v *meshView) estimateLastWriteTime(a *appPlan, dataLocation topology.Home) time.Time {
+func (v *meshView) estimateLastWriteTime(a *appPlan, home topology.Home) time.Time {
 	if l, _ := v.state.Lease(a.Spec.Name); l.RenewedAt != 0 {
 		return timeFromMillis(l.RenewedAt)
 	}
-	if dataHost := v.hostStoringData(&dataLocation); dataHost != nil {
+	if dataHost := v.hostStoringData(&home); dataHost != nil {
 		return v.obs.Now.Add(-dataHost.obs.DownFor)
 	}
-	return timeFromMillis(dataLocation.Checkpoint.Written)
+	return timeFromMillis(home.Checkpoint.Written)
 }
 
 // advanceRecovery advances a recovery: the target gets the data, the copy stops where it was, and then it
 // starts on the target. It returns a reason if the recovery must be aborted.
-func (p *recoveryPlanner) advanceRecovery(a *appPlan, dataLocation topology.Home, transfer topology.Transfer) (abortReason string) {
-	target, c := p.view.byName[transfer.To], a.copyByNumber(dataLocation.N)
-	progress, dataHost, sourceHost := target.obs.Transfers[transfer.ID], p.view.hostStoringData(&dataLocation), p.view.byName[transfer.Source.Holder.Host]
+func (p *recoveryPlanner) advanceRecovery(a *appPlan, home topology.Home, transfer topology.Transfer) (abortReason string) {
+	target, c := p.view.byName[transfer.To], a.copyByNumber(home.N)
+	progress, dataHost, sourceHost := target.obs.Transfers[transfer.ID], p.view.hostStoringData(&home), p.view.byName[transfer.Source.Holder.Host]
 	switch {
 	case a.isHostLost(target):
 		return "host " + transfer.To + " is lost"
-	case transfer.Source.Auto && dataHost != nil && dataHost.obs.Alive, transfer.Source.Holder.ID != 0 && p.view.isDataAvailable(dataLocation):
+	case transfer.Source.Auto && dataHost != nil && dataHost.obs.Alive, transfer.Source.Holder.ID != 0 && p.view.isDataAvailable(home):
 		return "host " + transfer.From + " has returned"
 	case transfer.Source.Undoes != "" && c != nil && c.reportCurrent && c.obs.Ready:
 		return "its dump has been loaded after all"
@@ -177,7 +177,7 @@ func (p *recoveryPlanner) advanceRecovery(a *appPlan, dataLocation topology.Home
 		return progress.Why
 	}
 
-	if why := a.recoveryRefusal(dataLocation, target); why != "" {
+	if why := a.recoveryRefusal(home, target); why != "" {
 		return "host " + transfer.To + " is ruled out: " + why
 	}
 
@@ -185,7 +185,7 @@ func (p *recoveryPlanner) advanceRecovery(a *appPlan, dataLocation topology.Home
 	switch {
 	case !progress.Done:
 	case c == nil, a.IsJob() && (lost || c.Stopped && c.isConfirmedStopped()):
-		p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: topology.CopyKey{App: a.Spec.Name, N: dataLocation.N}, ID: transfer.ID, Arrived: true})
+		p.draft.transfers = append(p.draft.transfers, topology.AdvanceTransfer{Copy: topology.CopyKey{App: a.Spec.Name, N: home.N}, ID: transfer.ID, Arrived: true})
 	case a.IsJob(): // wait until the job's current run has ended
 	case !lost && !c.Stopped:
 		if c.host.reporting {
@@ -195,7 +195,7 @@ func (p *recoveryPlanner) advanceRecovery(a *appPlan, dataLocation topology.Home
 		}
 	case (lost || c.isConfirmedStopped()) && !c.singletonCouldStillBeRunning():
 		c.host.release(a, c.Placement)
-		next := a.placementRequestForRecovery(dataLocation).buildPlacement(target, c.Version)
+		next := a.placementRequestForRecovery(home).buildPlacement(target, c.Version)
 		c.host.reserve(a, c.Placement)
 		p.draft.updatePlacement(a, c, next, "it starts from "+transfer.Source.String())
 		p.draft.ops[len(p.draft.ops)-1].transfer = transfer.ID
@@ -212,19 +212,19 @@ func (a *appPlan) copyByNumber(n int) *copyPlan {
 }
 
 // placementRequestForRecovery returns a copy's requirements for the target of a recovery.
-func (a *appPlan) placementRequestForRecovery(dataLocation topology.Home) *placementRequest {
-	if c := a.copyByNumber(dataLocation.N); c != nil {
+func (a *appPlan) placementRequestForRecovery(home topology.Home) *placementRequest {
+	if c := a.copyByNumber(home.N); c != nil {
 		return a.placementRequestForMove(c)
 	}
-	n := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: dataLocation.N}, a.Version, nil)
-	n.dataLocation, n.moving = nil, true
+	n := a.placementRequestFor(topology.CopyKey{App: a.Spec.Name, N: home.N}, a.Version, nil)
+	n.home, n.moving = nil, true
 	return n
 }
 
 // recoveryRefusal returns why a copy cannot be restored on the target host, or "". A restore in place skips the scheduling
 // checks: the host only has to be alive and support restores.
-func (a *appPlan) recoveryRefusal(dataLocation topology.Home, target *hostPlan) string {
-	c := a.copyByNumber(dataLocation.N)
+func (a *appPlan) recoveryRefusal(home topology.Home, target *hostPlan) string {
+	c := a.copyByNumber(home.N)
 	switch {
 	case a.group != nil:
 		return a.group.recoveryRefusal(target)
@@ -233,28 +233,28 @@ func (a *appPlan) recoveryRefusal(dataLocation topology.Home, target *hostPlan) 
 	case c != nil && c.host == target && target.obs.Alive:
 		return ""
 	}
-	return target.refusal(a.placementRequestForRecovery(dataLocation))
+	return target.refusal(a.placementRequestForRecovery(home))
 }
 
 // chooseRecoveryHost chooses the host on which to restore a copy. It tries the preferred host first, and returns nil if no host is
 // suitable.
-func (sc *scheduler) chooseRecoveryHost(a *appPlan, dataLocation topology.Home, preferred string) *hostPlan {
-	taken := sc.view.hostsOfOtherCopies(a, dataLocation)
-	if to := sc.view.byName[preferred]; to != nil && !slices.Contains(taken, preferred) && a.recoveryRefusal(dataLocation, to) == "" {
+func (sc *scheduler) chooseRecoveryHost(a *appPlan, home topology.Home, preferred string) *hostPlan {
+	taken := sc.view.hostsOfOtherCopies(a, home)
+	if to := sc.view.byName[preferred]; to != nil && !slices.Contains(taken, preferred) && a.recoveryRefusal(home, to) == "" {
 		return to
 	}
 	if a.group != nil {
 		return sc.bestOtherHost(a.group)
 	}
-	n := a.placementRequestForRecovery(dataLocation)
+	n := a.placementRequestForRecovery(home)
 	n.avoidHosts = append(n.avoidHosts, taken...)
 	return sc.choose(n)
 }
 
 // hostsOfOtherCopies returns the hosts that have the data of the other copies of a per-host app.
-func (v *meshView) hostsOfOtherCopies(a *appPlan, dataLocation topology.Home) (hosts []string) {
+func (v *meshView) hostsOfOtherCopies(a *appPlan, home topology.Home) (hosts []string) {
 	for _, other := range a.Homes {
-		if a.Spec.PerHost && other.N != dataLocation.N && !v.state.DataHostIsGone(other) {
+		if a.Spec.PerHost && other.N != home.N && !v.state.DataHostIsGone(other) {
 			hosts = append(hosts, other.Host)
 		}
 	}
@@ -313,9 +313,9 @@ func ResolveRecoveryRequest(s *topology.State, obs topology.Observations, reques
 }
 
 // noMirrorReason returns why a copy has no usable mirror.
-func noMirrorReason(v *meshView, dataLocation topology.Home) string {
-	for _, x := range dataLocation.Holders {
-		if x.Host != dataLocation.Host && !v.byName[x.Host].reporting {
+func noMirrorReason(v *meshView, home topology.Home) string {
+	for _, x := range home.Holders {
+		if x.Host != home.Host && !v.byName[x.Host].reporting {
 			return "host " + x.Host + ", which holds its mirror, does not answer"
 		}
 	}

@@ -34,7 +34,7 @@ func RecoveryWarnings(s *topology.State, obs topology.Observations, request topo
 		out = append(out, fmt.Sprintf("%s is newer; %s", view.restoreSourceFromMirror(holder, newest), fromMirror))
 	}
 	if k := pickDataToRestore(view.restorableLeftoverData(a.Spec, h.N)); !view.isDataAvailable(h) && k.ID != request.Source.Kept && k.Relation != topology.RelationUnrelated &&
-		cmp.Or(compareDataHistories(k.Lineage, request.Source.Lineage), k.Written.Compare(timeFromMillis(request.Source.Taken))) > 0 {
+		cmp.Or(compareLineages(k.Lineage, request.Source.Lineage), k.Written.Compare(timeFromMillis(request.Source.Taken))) > 0 {
 		out = append(out, fmt.Sprintf("%s keeps newer data; %s", k.Host, startFromNewerDataRemedy(k.RestoreCommand(), k.Written)))
 	}
 	return out
@@ -48,21 +48,21 @@ func startFromNewerDataRemedy(command string, taken time.Time) topology.Remedy {
 
 // mayStillWriteOnOldHost reports whether a copy or its group may still be writing to the old data, on a host that the mesh
 // cannot reach.
-func (v *meshView) mayStillWriteOnOldHost(a *appPlan, dataLocation topology.Home) bool {
-	gone, _ := v.state.Revoked(dataLocation.HostID)
-	dataHost := v.hostStoringData(&dataLocation)
+func (v *meshView) mayStillWriteOnOldHost(a *appPlan, home topology.Home) bool {
+	gone, _ := v.state.Revoked(home.HostID)
+	dataHost := v.hostStoringData(&home)
 	return (dataHost != nil && !dataHost.reporting || len(gone.Unproved) > 0) && slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool { return !a.Spec.Singleton })
 }
 
-func (v *meshView) mirrorWarnings(a *appPlan, dataLocation topology.Home, mirror topology.MirrorObs) (out []string) {
-	if dataLocation.Checkpoint.Missing == "" && !v.isMirrorOfCurrentData(a, dataLocation, mirror) {
-		out = append(out, "the mirror has data that "+a.copyKey(dataLocation).String()+" has since replaced")
+func (v *meshView) mirrorWarnings(a *appPlan, home topology.Home, mirror topology.MirrorObs) (out []string) {
+	if home.Checkpoint.Missing == "" && !v.isMirrorOfCurrentData(a, home, mirror) {
+		out = append(out, "the mirror has data that "+a.copyKey(home).String()+" has since replaced")
 	}
 	if mirror.Emptied != "" {
-		out = append(out, fmt.Sprintf("the mirror has older files of %s, which was empty on %s", mirror.Emptied, dataLocation.Host))
+		out = append(out, fmt.Sprintf("the mirror has older files of %s, which was empty on %s", mirror.Emptied, home.Host))
 	}
-	for _, x := range dataLocation.Holders {
-		if x.Host != dataLocation.Host && !v.byName[x.Host].reporting {
+	for _, x := range home.Holders {
+		if x.Host != home.Host && !v.byName[x.Host].reporting {
 			out = append(out, "host "+x.Host+" does not answer, and may have a newer mirror")
 		}
 	}
@@ -88,13 +88,13 @@ func ClusteredAppRestoreWarnings(s *topology.State, obs topology.Observations, k
 func WarningsForComposeSiblings(s *topology.State, obs topology.Observations, recovery topology.MoveCopy) (out []string) {
 	view := newMeshView(s, obs)
 	a := view.app(recovery.App)
-	dataLocation, _ := a.DataLocation(recovery.N)
+	home, _ := a.DataLocation(recovery.N)
 	for _, other := range view.apps {
 		if a.Spec.Service == "" || other.Set != a.Set || slices.Contains(a.groupMembers(), other) {
 			continue
 		}
 		for _, h := range other.Homes {
-			if _, newest := view.newestMirror(other, h); h.Host == dataLocation.Host && newest.Taken != 0 && !view.isDataAvailable(h) {
+			if _, newest := view.newestMirror(other, h); h.Host == home.Host && newest.Taken != 0 && !view.isDataAvailable(h) {
 				apart := timeFromMillis(newest.Taken).Sub(timeFromMillis(recovery.Source.Taken)).Abs().Round(time.Second)
 				out = append(out, fmt.Sprintf("%s of the same project waits for %s too, and its mirror is %s apart; to start both: ganglion move %s/ %s --from-mirror", other.copyKey(h), h.Host, apart, a.Set, recovery.Host))
 			}

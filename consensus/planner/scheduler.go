@@ -75,7 +75,7 @@ func (a *appPlan) localScore(n *placementRequest, h *hostPlan) score {
 		load:       h.load(), name: h.Name, newHere: 1, quorumRisk: countIf(a.risksQuorumOn(n.key.N, h)),
 	}
 	switch {
-	case n.group.isPinned(), n.dataLocation != nil: // the copy is bound to one host, so preferences do not matter
+	case n.group.isPinned(), n.home != nil: // the copy is bound to one host, so preferences do not matter
 	case n.group != nil:
 		g := n.group.score(h)
 		s.emptyMounts, s.copiesHere, s.separatedNeighbours = g.emptyMounts, g.copiesHere, g.separatedNeighbours

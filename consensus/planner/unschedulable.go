@@ -52,7 +52,7 @@ func (sc *scheduler) noHostCanRunReason(a *appPlan, c *copyPlan) string {
 	}
 
 	// Copies of the same version normally have the same reason, so cache it. Bypass the cache for a copy that has its own
-	// constraints: a data location or a requested destination.
+	// constraints: the copy's home or a requested destination.
 	version := c.versionAfterMove()
 	why, known := a.noHostReasons[version]
 	if !known || a.KeepsData() || c.Goal != "" {
@@ -79,7 +79,7 @@ func (sc *scheduler) noOtherHostReason(a *appPlan, c *copyPlan) string {
 	switch {
 	case a.Spec.PerHost:
 		return "it is the copy of host " + c.Host + " (per_host)"
-	case a.group != nil && !c.isApartFromColocatedApps():
+	case a.group != nil && !c.isApartFromGroup():
 		return sc.groupStayReason(a.group)
 	case !a.replacesLost && !a.Spec.Singleton && !c.host.obs.Alive:
 		return "its app says disconnect = keep, so it waits for its host"
@@ -87,7 +87,7 @@ func (sc *scheduler) noOtherHostReason(a *appPlan, c *copyPlan) string {
 
 	n := a.placementRequestFor(c.Key(), c.versionAfterMove(), c.Ports)
 	n.moving = true
-	if sc.unpinIfDataHostLost(n); n.dataLocation != nil && n.dataLocation.IsOn(c.host.Host) {
+	if sc.unpinIfDataHostLost(n); n.home != nil && n.home.IsOn(c.host.Host) {
 		if c.host.obs.Alive {
 			return "its data is there; ganglion move " + c.Key().String() + " HOST takes both"
 		}
@@ -115,8 +115,8 @@ func (sc *scheduler) noHostReason(n *placementRequest, currentHost *hostPlan) st
 		}
 		return sc.groupWaitReason(n)
 	}
-	if n.dataLocation != nil {
-		if h := sc.view.hostStoringData(n.dataLocation); h != nil && (h.accepts(n) || h.mayAcceptSoon(n)) {
+	if n.home != nil {
+		if h := sc.view.hostStoringData(n.home); h != nil && (h.accepts(n) || h.mayAcceptSoon(n)) {
 			return ""
 		}
 		return sc.dataWaitReason(n)
@@ -234,11 +234,11 @@ func (c *copyPlan) isExemptFromRolloutLimit() bool {
 
 // suitableUnavailableHost names a host that would take a copy if it were not down or drained, or returns "".
 func (sc *scheduler) suitableUnavailableHost(n *placementRequest) string {
-	if n.group != nil && len(n.group.dataLocations) > 0 {
-		n.dataLocation = &n.group.dataLocations[0].Home
+	if n.group != nil && len(n.group.homes) > 0 {
+		n.home = &n.group.homes[0].Home
 	}
-	if n.dataLocation != nil {
-		if h := sc.view.hostStoringData(n.dataLocation); h != nil && (!h.obs.Alive || h.Drain != topology.DrainNone) {
+	if n.home != nil {
+		if h := sc.view.hostStoringData(n.home); h != nil && (!h.obs.Alive || h.Drain != topology.DrainNone) {
 			return h.Name
 		}
 		return ""

@@ -27,7 +27,7 @@ type meshView struct {
 	byName      map[string]*hostPlan
 	apps        []*appPlan                       // sorted by name
 	orphans     map[topology.CopyKey][]*hostPlan // hosts that may still run a copy that is not placed there
-	groups      []*colocationGroup               // sorted by the name of their first member
+	groups      []*appGroup                      // sorted by the name of their first member
 	cutOffHosts []*hostPlan                      // hosts that cannot connect to some others
 	goneOrphans []topology.Orphan                // removed copies whose processes have exited, according to their hosts
 
@@ -112,8 +112,8 @@ type appPlan struct {
 	workerFit      *hostFit // placement result that rejects worker hosts; nil if the app may run on them
 	antiAffinityState
 
-	group         *colocationGroup // nil if the app is in no group
-	ownsNamespace bool             // another app runs in this app's network namespace
+	group         *appGroup // nil if the app is in no group
+	ownsNamespace bool      // another app runs in this app's network namespace
 
 	composeSiblings []*appPlan // stateful services in the same Compose project, preferably kept on one host
 	dataTarget      *hostPlan  // the host to which the app's data is about to move
@@ -222,7 +222,7 @@ func newMeshView(s *topology.State, obs topology.Observations) *meshView {
 	v.findReportedOrphans()
 	v.findRecordedOrphans()
 	v.applyMaintenance()
-	v.findColocationGroups()
+	v.findGroups()
 	v.linkStatefulComposeServices()
 	return v
 }

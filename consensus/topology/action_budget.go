@@ -140,7 +140,7 @@ type RecordReflexAction struct {
 type actionBudgetEditor struct {
 	state  *State
 	tx     *txn
-	stages *ruleRolloutEditor
+	stages *stageEditor
 }
 
 func (ed *actionBudgetEditor) grantBudgetTokens(c GrantActionBudget) *Rejected {

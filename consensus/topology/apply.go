@@ -165,12 +165,12 @@ type commandDispatcher struct {
 	services   *serviceEditor
 	network    *networkEditor
 	leases     *leaseEditor
-	homes      *dataLocationEditor
+	homes      *homeEditor
 	jobs       *jobEditor
 	senses     *senseEditor
 	targets    *backupTargetEditor
 	ingress    *ingressEditor
-	stages     *ruleRolloutEditor
+	stages     *stageEditor
 	reflexes   *reflexEditor
 	actions    *actionBudgetEditor
 	transfers  *transferEditor
@@ -196,14 +196,14 @@ func newCommandDispatcher(t *txn) *commandDispatcher {
 	ed.services = &serviceEditor{t.state, t}
 	ed.network = &networkEditor{t.state, t}
 	ed.leases = &leaseEditor{t.state, t}
-	ed.homes = &dataLocationEditor{t.state, t}
+	ed.homes = &homeEditor{t.state, t}
 	ed.oneOffs = &oneOffEditor{t.state, t, ed.homes}
 	ed.jobs = &jobEditor{t.state, t}
 	ed.senses = &senseEditor{t.state, t}
 	ed.targets = &backupTargetEditor{t.state, t}
 	ed.certificates = &certificateEditor{t.state, t}
 	ed.ingress = &ingressEditor{t.state, t}
-	ed.stages = &ruleRolloutEditor{t.state, t}
+	ed.stages = &stageEditor{t.state, t}
 	ed.reflexes = &reflexEditor{t.state, t, ed.stages}
 	ed.actions = &actionBudgetEditor{t.state, t, ed.stages}
 	ed.transfers = &transferEditor{t.state, t, ed.homes}
@@ -292,7 +292,7 @@ func (d *commandDispatcher) dispatch(c Command) *Rejected {
 	case c.Evict != nil:
 		return d.actions.evictCopies(*c.Evict)
 	case c.ReflexStage != nil:
-		return d.settings.setRuleRolloutPolicy(*c.ReflexStage)
+		return d.settings.setStagePolicy(*c.ReflexStage)
 	case c.SetStage != nil:
 		return d.stages.advanceRollout(*c.SetStage)
 	case c.NoteAct != nil:
@@ -305,7 +305,7 @@ func (d *commandDispatcher) dispatch(c Command) *Rejected {
 		d.homes.storeCheckpointsAndHistory(*c.RecordData)
 		return nil
 	case c.SetHolders != nil:
-		return d.homes.setMirrorHosts(*c.SetHolders)
+		return d.homes.setHolders(*c.SetHolders)
 	case c.Backup != nil:
 		return d.homes.requestBackup(*c.Backup)
 	case c.ServiceRange != nil:
@@ -364,7 +364,7 @@ func (d *commandDispatcher) dispatch(c Command) *Rejected {
 		d.oneOffs.finishOneOff(*c.EndOneOff)
 		return nil
 	case c.SetLevel != nil:
-		return d.settings.raiseFeatureLevel(*c.SetLevel)
+		return d.settings.raiseMeshLevel(*c.SetLevel)
 	default:
 		return nil // only the Heartbeat command is left, and it changes nothing
 	}

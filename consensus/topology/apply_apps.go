@@ -15,11 +15,11 @@ import (
 type appEditor struct {
 	state    *State
 	tx       *txn
-	homes    *dataLocationEditor
+	homes    *homeEditor
 	senses   *senseEditor
 	targets  *backupTargetEditor
 	ingress  *ingressEditor
-	stages   *ruleRolloutEditor
+	stages   *stageEditor
 	reflexes *reflexEditor
 }
 
@@ -45,7 +45,7 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 		}
 	}
 
-	apps, reflexes := ed.state.apps, ed.state.reflexes // kept so that beginRuleRollouts can see what changed
+	apps, reflexes := ed.state.apps, ed.state.reflexes // kept so that beginStages can see what changed
 	if r := ed.storeApps(c); r != nil {
 		return r
 	}
@@ -65,7 +65,7 @@ func (ed *appEditor) putIntents(c PutIntents) *Rejected {
 		return r
 	}
 	ed.ingress.storeOrPruneIngress(c)
-	ed.stages.beginRuleRollouts(apps, reflexes, c)
+	ed.stages.beginStages(apps, reflexes, c)
 	return nil
 }
 
@@ -242,7 +242,7 @@ func (ed *appEditor) delete(c DeleteApp) *Rejected {
 		return reject(RejectConflict, "delete finished job %s: it was changed or restarted after index %d", c.Name, c.DecidedAt)
 	}
 	ed.dropApp(c.Name)
-	ed.stages.dropRolloutsOfRemovedRules()
+	ed.stages.dropStagesOfRemovedRules()
 	return nil
 }
 

@@ -9,7 +9,7 @@ import (
 type hostEditor struct {
 	state   *State
 	tx      *txn
-	homes   *dataLocationEditor
+	homes   *homeEditor
 	actions *actionBudgetEditor
 	tokens  *tokenEditor
 }

@@ -13,7 +13,7 @@ type placementEditor struct {
 	state   *State
 	tx      *txn
 	leases  *leaseEditor
-	homes   *dataLocationEditor
+	homes   *homeEditor
 	actions *actionBudgetEditor
 }
 
@@ -76,7 +76,7 @@ func (ed *placementEditor) place(c UpdatePlacements) *Rejected {
 	for _, p := range c.Put {
 		ed.homes.assignHostToVolumeOwners(p)
 	}
-	if r := checkAppsStayColocated(ed.state, &oldState, c); r != nil {
+	if r := checkGroupsStayTogether(ed.state, &oldState, c); r != nil {
 		return r
 	}
 	return ed.checkCountsAndPorts(before, c.Put)

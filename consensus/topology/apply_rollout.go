@@ -12,7 +12,7 @@ const MaxReason = 1024
 type rolloutEditor struct {
 	state *State
 	tx    *txn
-	homes *dataLocationEditor
+	homes *homeEditor
 }
 
 func (ed *rolloutEditor) recordProgress(c SetRollout) *Rejected {

@@ -28,10 +28,10 @@ func (ed *settingsEditor) initializeMesh(c InitializeMesh) *Rejected {
 	return nil
 }
 
-func (ed *settingsEditor) raiseFeatureLevel(c RaiseFeatureLevel) *Rejected {
+func (ed *settingsEditor) raiseMeshLevel(c RaiseFeatureLevel) *Rejected {
 	if c.Level > ed.state.level {
 		if c.Level >= AccessLevel {
-			ed.tx.markAllHostsChanged() // hosts learn the mesh's feature level from their assignments
+			ed.tx.markAllHostsChanged() // hosts learn the mesh level from their assignments
 		}
 		ed.state.level, ed.tx.changed = c.Level, true
 		for _, a := range ed.state.Apps() {
@@ -67,13 +67,13 @@ func (ed *settingsEditor) setRebalance(c SetRebalance) *Rejected {
 	return nil
 }
 
-func (ed *settingsEditor) setRuleRolloutPolicy(c SetRuleRolloutPolicy) *Rejected {
+func (ed *settingsEditor) setStagePolicy(c SetRuleRolloutPolicy) *Rejected {
 	if why := c.ReflexStage.whyInvalid(); why != "" {
 		return reject(RejectInvalid, "set reflex_stage: %s", why)
 	}
-	if c.ReflexStage != ed.state.ruleRolloutPolicy {
-		ed.tx.queueSettingChangeEvent(SettingReflexStage, ed.state.ruleRolloutPolicy.String(), c.ReflexStage.String())
-		ed.state.ruleRolloutPolicy, ed.tx.changed = c.ReflexStage, true
+	if c.ReflexStage != ed.state.stagePolicy {
+		ed.tx.queueSettingChangeEvent(SettingReflexStage, ed.state.stagePolicy.String(), c.ReflexStage.String())
+		ed.state.stagePolicy, ed.tx.changed = c.ReflexStage, true
 	}
 	return nil
 }

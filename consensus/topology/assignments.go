@@ -31,7 +31,7 @@ type Assignment struct {
 	// command.
 	Standby bool `json:"standby,omitempty"`
 	// MayMigrate is set if the copy's first start may migrate data and must not be cut short; see App.MayRunDataMigration. It is
-	// always false below feature level LineageLevel.
+	// always false below mesh level LineageLevel.
 	MayMigrate bool `json:"may_migrate,omitempty"`
 }
 
@@ -49,7 +49,7 @@ type HostAssignments struct {
 	// its app.
 	Leases []HeldLease `json:"leases,omitempty"`
 
-	Senses   []intent.Sense  `json:"senses,omitempty"`   // user-defined sensors that reflex rules can read, sorted by name
+	Senses   []intent.Sense  `json:"senses,omitempty"`   // user-defined senses that reflex rules can read, sorted by name
 	Reflexes []intent.Reflex `json:"reflexes,omitempty"` // reflexes declared outside of apps, by name; an app's own are in its Assignment
 	// Stages says which version of a reflex rule this host must use while the rule is rolled out in stages. It is sorted by
 	// rule name.
@@ -65,7 +65,7 @@ type HostAssignments struct {
 	SelfCordonOff bool `json:"self_cordon_off,omitempty"` // whether hosts are forbidden to cordon themselves
 
 	OneOffs []OneOffOrder `json:"one_offs,omitempty"` // one-off commands that the host is to run, sorted by ID
-	Proofs  []ProofOrder  `json:"proofs,omitempty"`   // test restores of backups that the host is to run, sorted by ID
+	Proofs  []ProofOrder  `json:"proofs,omitempty"`   // proofs of backups that the host is to run, sorted by ID
 	Loads   []LoadOrder   `json:"loads,omitempty"`    // dumps that the host is to load into its copies, sorted by ID
 
 	Transfers []TransferOrder `json:"transfers,omitempty"` // data transfers that the host takes part in, sorted by app
@@ -75,7 +75,7 @@ type HostAssignments struct {
 
 	Ingress *IngressOrder `json:"ingress,omitempty"` // set if the host is to run the ingress
 
-	Level      uint   `json:"level,omitempty"`       // the mesh's feature level; 0 while it is below AccessLevel
+	Level      uint   `json:"level,omitempty"`       // the mesh level; 0 while it is below AccessLevel
 	GossipStep uint64 `json:"gossip_step,omitempty"` // current step of the gossip key rotation; a host that is behind fetches the keys
 
 	Maintenance *MaintenanceOrder `json:"maintenance,omitempty"` // set while this host is being rebooted or upgraded
@@ -241,7 +241,7 @@ func (h HostAssignments) Target(name string) (TargetOrder, bool) {
 // rulesBeingRolledOut returns, for each reflex whose new version is being rolled out in stages, which version is in force on
 // this host. It leaves out the reflexes of apps that have no copy on the host.
 func (h hostAssignmentBuilder) rulesBeingRolledOut() (list []RuleStage) {
-	for st := range radix.Values(h.state.ruleRollouts) {
+	for st := range radix.Values(h.state.stagedRules) {
 		if app, _, inApp := strings.Cut(st.Rule, "/"); inApp && !h.hasApp(app) {
 			continue
 		}

@@ -13,7 +13,7 @@ type BackupOrder struct {
 
 	// Port and Series are set for a replicated app (peers = true), whose copies share one database dump. Only the copy that
 	// currently gets the connections to Port, such as the primary, makes the dump. Whichever copy that is, the dump is filed
-	// under copy 0, with Series as its data history.
+	// under copy 0, with Series as its lineage.
 	Port   string  `json:"port,omitempty"`
 	Series Lineage `json:"series,omitempty"`
 }

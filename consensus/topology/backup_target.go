@@ -20,7 +20,7 @@ type BackupTarget struct {
 	Modified uint64              `json:"modified"` // index of the last change of Spec or Set
 	Check    Chore               `json:"check,omitzero"`
 	Mesh     Chore               `json:"mesh,omitzero"` // outcomes of backing up the mesh's own snapshot; zero if Spec.Mesh is not set
-	// RepositoryID is restic's id of the repository. The leader records it when it opens the repository, from feature level
+	// RepositoryID is restic's id of the repository. The leader records it when it opens the repository, from mesh level
 	// LineageLevel on.
 	RepositoryID string `json:"repository_id,omitempty"`
 	// Existed stops a lost repository from being silently recreated when its id is unknown. It is set by a mesh restore, if
@@ -64,10 +64,10 @@ func (t BackupTarget) Chore(kind ChoreKind) (_ Chore, schedule string, ok bool) 
 }
 
 // awaitsRepositoryInit reports whether backups must wait for the leader to initialise the repository. They wait until the
-// leader has tried the current location and credentials once. In meshes below feature level LineageLevel, backups to a local
+// leader has tried the current location and credentials once. In meshes below LineageLevel, backups to a local
 // directory do not wait, because hosts initialise it themselves under a lock.
-func (t BackupTarget) awaitsRepositoryInit(featureLevel uint) bool {
-	return (!t.Spec.Local() || featureLevel >= LineageLevel) && t.RepositoryID == "" && t.Check.Done == 0 && t.Check.Failures == 0
+func (t BackupTarget) awaitsRepositoryInit(meshLevel uint) bool {
+	return (!t.Spec.Local() || meshLevel >= LineageLevel) && t.RepositoryID == "" && t.Check.Done == 0 && t.Check.Failures == 0
 }
 
 // DeleteTarget removes a target that no app uses. The repository stays as it is.

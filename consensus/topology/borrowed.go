@@ -58,7 +58,7 @@ func (s *State) volumesOwnedByOtherCopies(assignment Assignment) (list []Borrowe
 
 // assignHostToVolumeOwners handles a newly placed copy that mounts volumes of other copies. If such an owner has no data on
 // any host yet, its data is assigned to the new copy's host.
-func (ed *dataLocationEditor) assignHostToVolumeOwners(p Placement) {
+func (ed *homeEditor) assignHostToVolumeOwners(p Placement) {
 	app, _ := ed.state.apps.Get([]byte(p.App))
 	spec := app.Versions[p.Version]
 	if !spec.Grouped() {
@@ -71,7 +71,7 @@ func (ed *dataLocationEditor) assignHostToVolumeOwners(p Placement) {
 		}
 		if _, has := lender.DataLocation(0); !has {
 			host, _ := ed.state.Host(p.Host)
-			ed.setDataLocations(lender, lender.withDataLocation(Home{Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}}))
+			ed.setHomes(lender, lender.withHome(Home{Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}}))
 		}
 	}
 }

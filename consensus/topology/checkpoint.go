@@ -67,8 +67,8 @@ func (c CopyCheckpoint) IsNewerThanStored(s *State) (Home, bool) {
 	return h, ok && h.Data.ID == c.Data && h.Checkpoint.Serial < c.Checkpoint.Serial
 }
 
-func (ed *dataLocationEditor) storeCheckpointsAndHistory(c StoreDataCheckpoints) {
-	ed.recordDataHistories(c.Lineages)
+func (ed *homeEditor) storeCheckpointsAndHistory(c StoreDataCheckpoints) {
+	ed.recordLineages(c.Lineages)
 	for _, reported := range c.Checkpoints {
 		h, ok := reported.IsNewerThanStored(ed.state)
 		if !ok {
@@ -79,7 +79,7 @@ func (ed *dataLocationEditor) storeCheckpointsAndHistory(c StoreDataCheckpoints)
 		}
 		h.Checkpoint = reported.Checkpoint
 		app, _ := ed.state.apps.Get([]byte(reported.Copy.App))
-		ed.setDataLocations(app, app.withDataLocation(h))
+		ed.setHomes(app, app.withHome(h))
 		ed.tx.changedHosts[h.Host] = true
 	}
 }

@@ -120,11 +120,11 @@ type PutIntents struct {
 	Differs Differs  `json:"differs,omitempty"`
 	// Versions maps each app to the name of its version. Proposal fills it in.
 	Versions map[string]string `json:"versions,omitempty"`
-	// Refers is true if an app uses a placeholder such as ${app.db.port}. The command then needs the feature level
+	// Refers is true if an app uses a placeholder such as ${app.db.port}. The command then needs the mesh level
 	// ServiceLevel. The proposer sets the flag, because the compatibility check does not look inside strings.
 	Refers bool `json:"refers,omitempty"`
 	// Each flag below says that the command uses syntax which older releases cannot parse. The command is then allowed only
-	// once the mesh has reached the feature level that introduced this syntax.
+	// once the mesh has reached the level that introduced this syntax.
 	Literal bool `json:"literal,omitempty"` // the escape sequence intent.LiteralOpen is used
 	Cron    bool `json:"cron,omitempty"`    // a schedule uses extended cron syntax; see cron.UsesExtendedSyntax
 	Labels  bool `json:"labels,omitempty"`  // a placement expression uses the syntax labels["name"]
@@ -144,7 +144,7 @@ type PutIntents struct {
 	// Secrets holds the secret values that are applied together with the apps, each as in PutSecret.Value.
 	Secrets map[string]SecretValue `json:"secrets,omitempty"`
 
-	Live *LiveStep `json:"live,omitempty"` // set if a live program (a controller run by the leader) made this change, not a user
+	Live *LiveStep `json:"live,omitempty"` // set if a live program made this change, not a user
 }
 
 // DeleteApp removes an app; its copies stop by its stop rule.

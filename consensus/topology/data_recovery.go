@@ -6,11 +6,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Source says what a copy's data is restored from: a mirror, a backup, or an old data directory that a host has retained. A
+// Source says what a copy's data is restored from: a mirror, a backup, or an old data directory that a host has kept. A
 // transfer with a Source is called a recovery. Unlike a move, it may target the copy's current host, and it works even if
 // the copy is not assigned to any host.
 type Source struct {
-	Holder Holder `json:"holder,omitzero"` // the mirror to read from; for a retained directory, only the host name is set
+	Holder Holder `json:"holder,omitzero"` // the mirror to read from; for a kept directory, only the host name is set
 	Kept   string `json:"kept,omitempty"`  // id of the kept data directory to restore; see KeptData
 	// Auto marks a recovery that the leader began by itself. It is cancelled if the host with the copy's data returns in
 	// time.
@@ -18,7 +18,7 @@ type Source struct {
 	// Undoes is set if the recovery returns the copy to its data from before a failed restore. It holds the reason for
 	// that failure.
 	Undoes string `json:"undoes,omitempty"`
-	// Interrupts is true if this restore aborts an earlier one, whose database import is still running.
+	// Interrupts is true if this restore aborts an earlier one, whose dump load is still running.
 	Interrupts bool `json:"interrupts,omitempty"`
 
 	Target   string `json:"target,omitempty"`   // name of the backup target that has the backup
@@ -26,7 +26,7 @@ type Source struct {
 	UID      int    `json:"uid,omitempty"`      // owner of the copy's directory in the backup
 	GID      int    `json:"gid,omitempty"`
 	// Dump is empty for a backup of files. For a database dump, it is the name of the app whose backup settings provide the
-	// import command.
+	// load command.
 	Dump string `json:"dump,omitempty"`
 
 	Taken   int64   `json:"taken,omitempty"` // the time of the data, in Unix milliseconds
@@ -50,7 +50,7 @@ func (s Source) String() string {
 	return "the mirror on " + s.Holder.Host + " of " + at
 }
 
-// beginRecovery starts restoring a copy's data from a mirror, a backup, or an old data directory that a host has retained.
+// beginRecovery starts restoring a copy's data from a mirror, a backup, or an old data directory that a host has kept.
 func (ed *transferEditor) beginRecovery(e *AppEntry, to Host, c MoveCopy) *Rejected {
 	key, source := CopyKey{c.App, c.N}, c.Source
 	h, ok := e.DataLocation(c.N)
@@ -106,21 +106,21 @@ func (ed *transferEditor) finishWithoutStartingCopy(key CopyKey, transfer Transf
 	e, _ := ed.state.apps.Get([]byte(key.App))
 	old, _ := e.DataLocation(key.N)
 	to, _ := ed.state.Host(transfer.To)
-	ed.homes.setDataLocations(e, e.withDataLocation(ed.homes.dataLocationAfterRecovery(old, to, transfer)))
+	ed.homes.setHomes(e, e.withHome(ed.homes.homeAfterRecovery(old, to, transfer)))
 	ed.end(key)
 	return nil
 }
 
-// dataLocationAfterRecovery builds the new record of where a copy's data is, once it has been restored onto the given host. Mirrors
+// homeAfterRecovery builds the new record of where a copy's data is, once it has been restored onto the given host. Mirrors
 // on other hosts stay in use.
-func (ed *dataLocationEditor) dataLocationAfterRecovery(old Home, to Host, transfer Transfer) Home {
+func (ed *homeEditor) homeAfterRecovery(old Home, to Host, transfer Transfer) Home {
 	h := Home{
 		N: old.N, Began: old.Began, Host: to.Name, HostID: to.ID, Data: Data{ID: transfer.ID, Origin: DataMoved},
-		Holders: old.mirrorHostsAfterTransfer(to.Name, transfer), Requested: old.Requested, Lineage: transfer.Source.Lineage.Fork(transfer.ID),
+		Holders: old.holdersAfterTransfer(to.Name, transfer), Requested: old.Requested, Lineage: transfer.Source.Lineage.Fork(transfer.ID),
 		Checkpoint: Checkpoint{Loss: Loss{Nonce: uint32(transfer.ID), Why: "it started from " + transfer.Source.String()}}, LossAt: ed.tx.proposedAtMS,
 	}
 	if transfer.Source.Dump != "" && ed.state.level >= RepairLevel {
-		if h.Replaced = old.Lineage; transfer.Source.Interrupts { // an aborted import leaves useless data, so keep the earlier fallback
+		if h.Replaced = old.Lineage; transfer.Source.Interrupts { // an aborted load leaves useless data, so keep the earlier fallback
 			h.Replaced = old.Replaced
 		}
 	}
@@ -131,14 +131,14 @@ func (ed *dataLocationEditor) dataLocationAfterRecovery(old Home, to Host, trans
 	return h
 }
 
-// mirrorHostsAfterTransfer returns the mirrors that remain once a copy's data has arrived on the given host. A mirror on
+// holdersAfterTransfer returns the mirrors that remain once a copy's data has arrived on the given host. A mirror on
 // that very host is dropped, because its files have become the live data. A restore from a backup leaves all mirrors in
 // place.
-func (h Home) mirrorHostsAfterTransfer(host string, transfer Transfer) []Holder {
+func (h Home) holdersAfterTransfer(host string, transfer Transfer) []Holder {
 	if transfer.Source.Snapshot != "" {
 		return h.Holders
 	}
-	return h.mirrorHostsExcept(host)
+	return h.holdersExcept(host)
 }
 
 // isRecoveryValid reports whether a restore in progress can go on. The copy's data must not have been moved or replaced
@@ -150,12 +150,12 @@ func (s *State) isRecoveryValid(transfer AppTransfer) bool {
 }
 
 // hasRecoverySource reports whether the data to restore from is still available. A mirror must still be assigned to its
-// host. For a retained directory, its host must still be in the mesh.
-func (s *State) hasRecoverySource(dataLocation Home, source Source) bool {
+// host. For a kept directory, its host must still be in the mesh.
+func (s *State) hasRecoverySource(home Home, source Source) bool {
 	if source.Kept != "" {
 		_, ok := s.Host(source.Holder.Host)
 		return ok
 	}
-	holder, _ := dataLocation.MirrorOnHost(source.Holder.Host)
+	holder, _ := home.MirrorOnHost(source.Holder.Host)
 	return holder == source.Holder
 }

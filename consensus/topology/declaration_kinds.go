@@ -18,7 +18,7 @@ type declaredResource struct {
 // through a separate editor for each kind, because their checks and effects have little in common.
 type declarationKind struct {
 	name        string // name of the kind, such as intent.ChangeApp
-	liveOwnable bool   // whether live programs (users' controllers) may create declarations of this kind
+	liveOwnable bool   // whether live programs may create declarations of this kind
 	all         func(*State) []declaredResource
 	find        func(s *State, name string) (declaredResource, bool)
 	inRestore   func(Restore) []declaredResource
@@ -110,7 +110,7 @@ func splitDeclarationKey(key string) (declarationKind, string) {
 }
 
 // onlyUsersMayDeclare reports whether a declaration is of a kind that only users may manage, such as a backup target.
-// Live programs, the controllers that the leader runs, may declare only apps, reflex rules and sensors.
+// Live programs may declare only apps, reflex rules and senses.
 func onlyUsersMayDeclare(declarationKey string) bool {
 	k, _ := splitDeclarationKey(declarationKey)
 	return !k.liveOwnable

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// ImageLevel is the feature level that a mesh must have reached to run container images.
+// ImageLevel is the level that a mesh must have reached to run container images.
 const ImageLevel = 6
 
 // MaxNamedImages is how many images a mesh keeps by name.

@@ -10,7 +10,7 @@ import (
 
 // Feature is an addition to the commands or the state since the first release.
 type Feature struct {
-	// Level is the feature level that the mesh must have reached before this feature can be used.
+	// Level is the level that the mesh must have reached before this feature can be used.
 	Level uint
 	// Name is the feature as users know it. It is empty for internal fields, which are set only together with a named
 	// feature.

@@ -10,16 +10,16 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// Limits on live programs. A live program is a user-written controller, such as an autoscaler, that the leader runs.
+// Limits on live programs. A live program is a user-written program, such as an autoscaler, that the leader runs.
 const (
 	MaxPrograms     = 32
-	MaxDecisions    = 20        // how many of a controller's past changes are kept in its history
+	MaxDecisions    = 20        // how many of a live program's past changes are kept in its history
 	MaxLiveChanges  = 100       // changes listed per decision
 	MaxRecord       = 256 << 10 // bytes of LiveDecision.Record
 	maxRecordsBytes = 1 << 20   // maximum total size of one program's decision records
 )
 
-// Program is a stored live program: a user-written controller, such as an autoscaler. The leader runs it and applies the
+// Program is a stored live program, such as an autoscaler. The leader runs it and applies the
 // declarations that it outputs, as one named group. Users cannot change those declarations unless they pause the program.
 type Program struct {
 	ProgramSpec
@@ -32,47 +32,47 @@ type Program struct {
 	Decisions []LiveDecision `json:"decisions,omitempty"` // the oldest first
 }
 
-// ProgramSpec declares a user-written controller (a live program) for the leader to run. `ganglion apply --live` sends it.
+// ProgramSpec declares a live program for the leader to run. `ganglion apply --live` sends it.
 type ProgramSpec struct {
 	Set      string            `json:"set"`
 	Binaries map[string]string `json:"binaries"` // for each architecture, the package with the executable
 	Pins     []Pin             `json:"pins,omitempty"`
 	Limits   intent.LiveLimits `json:"limits,omitzero"`
-	// Token and Rights limit what the user's controller may declare. They hold the id and the permissions of the operator
+	// Token and Rights limit what the live program may declare. They hold the id and the permissions of the operator
 	// token on whose behalf it acts. Without a token it has all rights.
 	Token  string `json:"token,omitempty"`
 	Rights Rights `json:"rights,omitzero"`
 }
 
-// Pin maps the name of an image or package to a fixed digest, like an entry in a lock file. A user's controller (a live
-// program) can then use that name in the apps that it generates.
+// Pin maps the name of an image or package to a fixed digest, like an entry in a lock file. A live
+// program can then use that name in the apps that it generates.
 type Pin struct {
 	Source string              `json:"source"` // the image or package name, in the format of intent.Run.Source
 	Digest string              `json:"digest"`
 	Layers map[string][]string `json:"layers,omitempty"` // digests of the layers, if Source names a container image
 }
 
-// SpentChange is an entry in the rate limiter of a user's controller (a live program). It stands for one recent update that
-// the controller made.
+// SpentChange is an entry in the rate limiter of a live program. It stands for one recent update that
+// the program made.
 type SpentChange struct {
 	Index  uint64 `json:"index"`
-	Result string `json:"result,omitempty"` // hash of everything that the controller had declared as of this update
+	Result string `json:"result,omitempty"` // hash of everything that the program had declared as of this update
 }
 
-// LiveDecision is an entry in the history of a user's controller (a live program). It describes one update to the apps that
-// the controller manages.
+// LiveDecision is an entry in the history of a live program. It describes one update to the apps that
+// the program manages.
 type LiveDecision struct {
 	Index      uint64       `json:"index,omitempty"` // log index of the decision; Apply sets both Index and At
 	At         int64        `json:"at,omitempty"`    // Unix milliseconds by the proposer's clock; for display
 	Changes    []LiveChange `json:"changes,omitempty"`
 	More       int          `json:"more,omitempty"` // number of further changes that Changes does not list
 	ApprovedBy string       `json:"approved_by,omitempty"`
-	// Record holds the encoded input and output of the controller run behind this decision. The Go package "live" defines
+	// Record holds the encoded input and output of the program run behind this decision. The Go package "live" defines
 	// the format. It is empty if the data was too large.
 	Record []byte `json:"record,omitempty"`
 }
 
-// LiveChange describes how a user's controller (a live program) added, changed or removed one declaration, such as an app.
+// LiveChange describes how a live program added, changed or removed one declaration, such as an app.
 type LiveChange struct {
 	Op      string   `json:"op"`   // intent.OpAdd, OpChange or OpRemove
 	Kind    string   `json:"kind"` // kind of declaration, such as intent.ChangeApp
@@ -104,14 +104,14 @@ func (c LiveChange) String() string {
 	return strings.TrimSuffix(strings.Join(parts, " and ")+": "+c.Because, ": ")
 }
 
-// Programs returns all live programs (user-written controllers), sorted by name.
+// Programs returns all live programs, sorted by name.
 func (s *State) Programs() []Program { return listValues(s.programs) }
 
-// Program looks up a live program (a user-written controller). Each one is named after the group of apps that it manages.
+// Program looks up a live program. Each one is named after the group of apps that it manages.
 func (s *State) Program(name string) (Program, bool) { return lookupValue(s.programs, name) }
 
-// RateLimitedChangeIndexes returns the log indexes of the recent updates made by users' controllers. These updates still count against
-// the controllers' rate limits.
+// RateLimitedChangeIndexes returns the log indexes of the recent updates made by live programs. These updates still count against
+// the programs' rate limits.
 func (s *State) RateLimitedChangeIndexes() (list []uint64) {
 	for p := range radix.Values(s.programs) {
 		for _, c := range p.Spent {
@@ -121,7 +121,7 @@ func (s *State) RateLimitedChangeIndexes() (list []uint64) {
 	return list
 }
 
-// CheckUserMayEdit stops users from editing declarations that a running controller (a live program) manages, since it would undo
+// CheckUserMayEdit stops users from editing declarations that a running live program manages, since it would undo
 // the edit. It checks both the named group of apps and the individual declaration keys. The operation string is the prefix
 // of the error message.
 func (s *State) CheckUserMayEdit(operation, setName string, declarationKeys ...string) *Rejected {
@@ -141,7 +141,7 @@ func (s *State) CheckUserMayEdit(operation, setName string, declarationKeys ...s
 	return nil
 }
 
-// LastChange returns the controller's most recent change to an app, if its bounded history still has one.
+// LastChange returns the program's most recent change to an app, if its bounded history still has one.
 func (p Program) LastChange(app string) (LiveChange, bool) {
 	for _, d := range slices.Backward(p.Decisions) {
 		if i := slices.IndexFunc(d.Changes, func(c LiveChange) bool { return KeyOf(c.Kind, c.Name) == app }); i >= 0 {
@@ -169,7 +169,7 @@ func (p ProgramSpec) Packages() (list []Package) {
 }
 
 // AlwaysRetainedPackages returns the packages that must not be garbage-collected even if no app uses them. These are the images
-// that users have pushed under a name, and the packages that users' controllers need.
+// that users have pushed under a name, and the packages that live programs need.
 func (s *State) AlwaysRetainedPackages() (list []Package) {
 	for _, n := range s.images.Named {
 		list = append(list, n.Packages()...)

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// PutProgram is the command that installs or replaces a live program, a user-written controller. The program starts
+// PutProgram is the command that installs or replaces a live program. The program starts
 // unpaused, with its rate limit reset. It takes over the existing declarations named in the Adopt field, provided that they
 // belong to no project yet.
 type PutProgram struct {
@@ -17,8 +17,8 @@ type PutProgram struct {
 	Adopt []string    `json:"adopt,omitempty"`
 }
 
-// SetProgram is the command that pauses, resumes or deletes a user-written controller, or refills its rate limit. The apps
-// that the controller has declared stay as they are.
+// SetProgram is the command that pauses, resumes or deletes a live program, or refills its rate limit. The apps
+// that the program has declared stay as they are.
 type SetProgram struct {
 	Set     string        `json:"set"`
 	Op      LiveProgramOp `json:"op"`
@@ -28,25 +28,25 @@ type SetProgram struct {
 // LiveProgramOp is the operation of a SetProgram command.
 type LiveProgramOp string
 
-// The operations on a live program (a user-written controller).
+// The operations on a live program.
 const (
 	ProgramPause  LiveProgramOp = "pause"
 	ProgramResume LiveProgramOp = "resume"
 	ProgramDelete LiveProgramOp = "delete"
-	ProgramExpire LiveProgramOp = "expire" // refills the rate limit by forgetting the controller's older updates
+	ProgramExpire LiveProgramOp = "expire" // refills the rate limit by forgetting the program's older updates
 )
 
-// LiveStep is attached to an apply that comes from a controller (a live program) rather than from a user.
+// LiveStep is attached to an apply that comes from a live program rather than from a user.
 type LiveStep struct {
 	// After is the Program.Modified index on which the decision is based. The command is rejected if that index has
 	// changed.
 	After    uint64       `json:"after"`
 	Remove   []string     `json:"remove,omitempty"` // declarations to delete, by their keys (see KeyOf)
-	Result   string       `json:"result,omitempty"` // hash of everything that the controller will have declared after this apply
+	Result   string       `json:"result,omitempty"` // hash of everything that the program will have declared after this apply
 	Decision LiveDecision `json:"decision"`
 }
 
-// liveProgramEditor handles the commands for live programs, the user-written controllers that the leader runs. It stores the
+// liveProgramEditor handles the commands for the live programs that the leader runs. It stores the
 // programs and applies their output.
 type liveProgramEditor struct {
 	state *State
@@ -143,12 +143,12 @@ func (ed *liveProgramEditor) applyOperation(c SetProgram) *Rejected {
 	return nil
 }
 
-// UnknownProgram returns the "not found" error for a live program (a user-written controller).
+// UnknownProgram returns the "not found" error for a live program.
 func UnknownProgram(verb, set string) *Rejected {
 	return reject(RejectUnknown, "%s live program %q: there is none of that name (ganglion live list)", Clip(verb), Clip(set))
 }
 
-// applyProgramOutput applies the declarations that a user's controller has output. The controller's rate limit is checked here,
+// applyProgramOutput applies the declarations that a live program has output. The program's rate limit is checked here,
 // in the state machine, so that a change of leader cannot reset it.
 func (ed *liveProgramEditor) applyProgramOutput(c PutIntents) *Rejected {
 	step := *c.Live
@@ -178,7 +178,7 @@ func (ed *liveProgramEditor) applyProgramOutput(c PutIntents) *Rejected {
 	if r := ed.apps.putIntents(c); r != nil {
 		return r
 	}
-	ed.apps.stages.dropRolloutsOfRemovedRules()
+	ed.apps.stages.dropStagesOfRemovedRules()
 
 	step.Decision.Index, step.Decision.At = ed.tx.index, ed.tx.proposedAtMS
 	p.Spent = append(slices.Clone(p.Spent[max(0, len(p.Spent)-max(p.Limits.Changes-1, 0)):]), SpentChange{ed.tx.index, step.Result})
@@ -213,7 +213,7 @@ func appendToBoundedHistory(list []LiveDecision, d LiveDecision) []LiveDecision 
 	return append(slices.Clone(list[first:]), d)
 }
 
-// restore replaces all controllers with those of a snapshot. A controller that already exists keeps its current history and
+// restore replaces all programs with those of a snapshot. A program that already exists keeps its current history and
 // rate limit, because a restore does not undo what has happened.
 func (ed *liveProgramEditor) restore(saved []Program) *Rejected {
 	if len(saved) > MaxPrograms {
@@ -233,7 +233,7 @@ func (ed *liveProgramEditor) restore(saved []Program) *Rejected {
 	return nil
 }
 
-// programChanges lists the controllers (live programs) that restoring a snapshot would add, change or remove, sorted by
+// programChanges lists the live programs that restoring a snapshot would add, change or remove, sorted by
 // name.
 func programChanges(s *State, saved []Program) (list []intent.Change) {
 	ops := map[string]string{}
@@ -257,7 +257,7 @@ func programChanges(s *State, saved []Program) (list []intent.Change) {
 	return list
 }
 
-// savedPrograms returns the users' controllers in the form that a restore needs. Their history and rate limit state are left
+// savedPrograms returns the live programs in the form that a restore needs. Their history and rate limit state are left
 // out.
 func (s *State) savedPrograms() (list []Program) {
 	for p := range radix.Values(s.programs) {

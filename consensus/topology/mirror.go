@@ -40,8 +40,7 @@ type MirrorOrder struct {
 	Holder  Holder        `json:"holder"`
 	Mirror  intent.Mirror `json:"mirror"`
 	Volumes []string      `json:"volumes"` // directories of the copy's volumes, from intent.App.VolumeDirs
-	// LossAt is when the copy last lost data. It helps to judge a mirror from an older release, which recorded no data
-	// history.
+	// LossAt is when the copy last lost data. It helps to judge a mirror from an older release, which recorded no lineage.
 	LossAt int64     `json:"loss_at,omitempty"`
 	Place  DataPlace `json:"place,omitzero"`
 	// Borrows is true if the copy mounts volumes that another copy owns. In that case it is normal for its own directory to
@@ -74,7 +73,7 @@ type MirrorObs struct {
 
 	Lineage Lineage `json:"lineage,omitempty"`
 	Emptied DirSet  `json:"emptied,omitempty"` // volumes that are now empty on the copy's host; the mirror keeps their last files
-	// Served confirms the extra mirror update that is made when a copy stops writing. Once that update has ended, it holds
+	// Served confirms the extra round that is made when a copy stops writing. Once that round has ended, it holds
 	// the time at which the copy went idle (CopyRest.Since).
 	Served int64 `json:"served,omitempty"`
 	// LongPauseMS is how long the last sync round had to pause the copy. It is set only while pauses exceed half of
@@ -111,7 +110,7 @@ type BackupObs struct {
 }
 
 // mirrorAssignments lists the mirroring work that the app needs, with one entry for each mirror of each copy. A backup that is
-// made directly on the copy's host also gets an entry, which names no mirror host.
+// made directly on the copy's host also gets an entry, which names no holder.
 func (a App) mirrorAssignments() (list []MirrorOrder) {
 	mirror, mirrored := a.Spec.Mirror()
 	backup, saved := a.Spec.Backup()
@@ -182,7 +181,7 @@ func (a App) CopyStoresVolumes(location Home) bool {
 	return location.N == 0 || slices.ContainsFunc(a.Spec.OwnVolumes(), func(name string) bool { return !a.Spec.Volumes[name].Shared })
 }
 
-// assignedMirrors lists the mirrors that the host must send or keep. Fields newer than feature level 7 are filled in here, and
+// assignedMirrors lists the mirrors that the host must send or keep. Fields newer than mesh level 7 are filled in here, and
 // must stay out of mirrorIndex. A change in that index bumps the version of a host's assignments, so old and new voters
 // would compute different states.
 func (h hostAssignmentBuilder) assignedMirrors() []MirrorOrder {
@@ -220,7 +219,7 @@ func (t *txn) updateMirrorIndex(before *State, name string) {
 	}
 }
 
-func (ed *dataLocationEditor) setMirrorHosts(c SetMirrorHosts) *Rejected {
+func (ed *homeEditor) setHolders(c SetMirrorHosts) *Rejected {
 	e, ok := ed.state.apps.Get([]byte(c.Copy.App))
 	if !ok {
 		return unknownApp("mirror", c.Copy.App)
@@ -247,7 +246,7 @@ func (ed *dataLocationEditor) setMirrorHosts(c SetMirrorHosts) *Rejected {
 
 	if !slices.Equal(holders, h.Holders) {
 		h.Holders = holders
-		ed.setDataLocations(e, e.withDataLocation(h))
+		ed.setHomes(e, e.withHome(h))
 	}
 	return nil
 }
@@ -261,8 +260,8 @@ func (h Home) MirrorOnHost(host string) (Holder, bool) {
 	return h.Holders[i], true
 }
 
-// mirrorHostsExcept returns the hosts that keep a mirror of the copy, except the given host.
-func (h Home) mirrorHostsExcept(host string) (list []Holder) {
+// holdersExcept returns the hosts that keep a mirror of the copy, except the given host.
+func (h Home) holdersExcept(host string) (list []Holder) {
 	for _, x := range h.Holders {
 		if x.Host != host {
 			list = append(list, x)
@@ -271,27 +270,27 @@ func (h Home) mirrorHostsExcept(host string) (list []Holder) {
 	return list
 }
 
-// withoutMirrorHosts returns a copy of homes in which each list of mirror hosts is cleared.
-func withoutMirrorHosts(dataLocations []Home) []Home {
-	dataLocations = slices.Clone(dataLocations)
-	for i := range dataLocations {
-		dataLocations[i].Holders = nil
+// withoutHolders returns a copy of homes in which each list of holders is cleared.
+func withoutHolders(homes []Home) []Home {
+	homes = slices.Clone(homes)
+	for i := range homes {
+		homes[i].Holders = nil
 	}
-	return dataLocations
+	return homes
 }
 
-// forgetMirrorHost drops a removed host from every copy's list of mirror hosts.
-func (ed *dataLocationEditor) forgetMirrorHost(host string) {
+// forgetHolder drops a removed host from every copy's list of holders.
+func (ed *homeEditor) forgetHolder(host string) {
 	for _, o := range ed.state.mirrors.mirrorsInvolving(host) {
 		e, _ := ed.state.apps.Get([]byte(o.Copy.App))
 		if h, ok := e.DataLocation(o.Copy.N); ok && o.Holder.Host == host {
-			h.Holders = h.mirrorHostsExcept(host)
-			ed.setDataLocations(e, e.withDataLocation(h))
+			h.Holders = h.holdersExcept(host)
+			ed.setHomes(e, e.withHome(h))
 		}
 	}
 }
 
-func (ed *dataLocationEditor) requestBackup(c RequestBackup) *Rejected {
+func (ed *homeEditor) requestBackup(c RequestBackup) *Rejected {
 	e, ok := ed.state.apps.Get([]byte(c.App))
 	if !ok {
 		return unknownApp("back up", c.App)
@@ -309,6 +308,6 @@ func (ed *dataLocationEditor) requestBackup(c RequestBackup) *Rejected {
 	if !found {
 		return reject(RejectUnknown, "back up app %s: no such copy has data yet (ganglion volume list)", c.App)
 	}
-	ed.setDataLocations(e, homes)
+	ed.setHomes(e, homes)
 	return nil
 }

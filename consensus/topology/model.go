@@ -90,10 +90,10 @@ type App struct {
 
 	// Homes records which host has the data of each copy, sorted by copy number. Only apps with volumes have homes.
 	Homes []Home `json:"homes,omitempty"`
-	// Proofs holds the results of backup verification, sorted by copy number. They stay when a copy moves to another
+	// Proofs holds the results of proofs, sorted by copy number. They stay when a copy moves to another
 	// host.
 	Proofs []Proof `json:"proofs,omitempty"`
-	// FailedBackups has the ids of the latest backups whose last verification has failed, oldest first.
+	// FailedBackups has the ids of the latest backups whose last proof has failed, oldest first.
 	FailedBackups []string `json:"failed_backups,omitempty"`
 	// Overwritten has the times at which the latest loads of a dump into the running app began, in Unix milliseconds.
 	Overwritten []int64 `json:"overwritten,omitempty"`
@@ -176,7 +176,7 @@ type Host struct {
 	// Told points to the latest event about the host, such as the start of a drain. Later events cite it as their cause.
 	// Scheduling does not use it.
 	Told Ref `json:"told,omitzero"`
-	// Labels is a saved record of the host's labels, or nil. It lets live programs (users' controllers) see the labels of a
+	// Labels is a saved record of the host's labels, or nil. It lets live programs see the labels of a
 	// host that is down. It is updated only while some such program reads labels.
 	Labels map[string]string `json:"labels,omitzero"`
 	// Settings is the centrally declared agent configuration that this host was last sent, or nil.

@@ -26,20 +26,20 @@ type Notify struct {
 	Failure  string        `json:"failure,omitempty"` // why the last message was not delivered
 }
 
-// Alert tracks the notifications about one problem. It is created when the problem is due to be reported, and deleted once
+// Alert tracks the notifications about one trouble. It is created when the trouble is due to be reported, and deleted once
 // the webhook has been told that it is resolved. Times are Unix seconds by the sender's clock, for display.
 type Alert struct {
-	Key     string `json:"key"` // identifies the problem even if its text changes
+	Key     string `json:"key"` // identifies the trouble even if its text changes
 	Text    string `json:"text"`
 	Why     string `json:"why,omitempty"`
 	Advice  string `json:"advice,omitempty"`
 	Command string `json:"command,omitempty"`
 	Since   int64  `json:"since"`
-	Until   int64  `json:"until,omitempty"` // when the problem was resolved; 0 while it lasts
+	Until   int64  `json:"until,omitempty"` // when the trouble was resolved; 0 while it lasts
 	Sent    bool   `json:"sent,omitempty"`  // whether the webhook has received the first ("firing") notification
 
-	Warning bool   `json:"warning,omitempty"` // whether the problem is only a warning, rather than critical
-	Cause   string `json:"cause,omitempty"`   // text of another problem that causes this one
+	Warning bool   `json:"warning,omitempty"` // whether the trouble is only a warning, rather than critical
+	Cause   string `json:"cause,omitempty"`   // text of another trouble that causes this one
 }
 
 // Due reports whether the start or the end of the alert has yet to be delivered to the webhook.

@@ -38,7 +38,7 @@ type Observations struct {
 	// Staged says how long ago, at least, each step in the staged rollout of a reflex rule took place. The key is the step's
 	// log index. A missing entry counts as 0.
 	Staged map[uint64]time.Duration
-	// Spent says how long ago, at least, live programs (users' controllers) made each of their recent changes. It serves to
+	// Spent says how long ago, at least, live programs made each of their recent changes. It serves to
 	// rate-limit them. The key is the change's log index. A missing entry counts as 0.
 	Spent map[uint64]time.Duration `json:"-"`
 	// Maintained is how long, at least, the rolling reboot or upgrade has gone without progress. The count restarts after an
@@ -98,7 +98,7 @@ type HostObs struct {
 	Undeclared []string `json:"-"`
 	// Misses lists the hosts that this host cannot connect to.
 	Misses []MissedHost `json:"-"`
-	// LevelsBehind says how much older the host's agent is than this binary, counted in feature levels. It is 0 if the agent
+	// LevelsBehind says how much older the host's agent is than this binary, counted in mesh levels. It is 0 if the agent
 	// is as new, newer, or of unknown age.
 	LevelsBehind uint `json:"-"`
 	// NoServices is true if the host has no service discovery, because its agent is too old or has services = "off". Such a

@@ -14,10 +14,10 @@ type OneOff struct {
 	App  string `json:"app"`
 	N    int    `json:"n,omitempty"`
 	Host string `json:"host"`
-	// Proof is true if the task is a test restore of the copy's last backup. The test leaves the copy's own data alone.
+	// Proof is true if the task is a proof of the copy's last backup. The proof leaves the copy's own data alone.
 	// Starting a test cancels any earlier test for the same copy.
 	Proof bool `json:"proof,omitempty"`
-	// Load, if set, makes this a task that imports the given database dump into the running copy.
+	// Load, if set, makes this a task that loads the given database dump into the running copy.
 	Load Load `json:"load,omitzero"`
 }
 
@@ -25,7 +25,7 @@ type OneOff struct {
 type EndOneOff struct {
 	ID   uint64 `json:"id"`
 	Host string `json:"host"`
-	// Result is the outcome, if the task was a test restore or the import of a database dump. It is nil if the task was
+	// Result is the outcome, if the task was a proof or the load of a database dump. It is nil if the task was
 	// abandoned.
 	Result *ProofResult `json:"result,omitempty"`
 }
@@ -44,11 +44,11 @@ const (
 
 func (o OneOff) copyKey() CopyKey { return CopyKey{App: o.App, N: o.N} }
 
-// oneOffEditor starts and ends one-off tasks: users' ad hoc commands, test restores and dump imports.
+// oneOffEditor starts and ends one-off tasks: users' ad hoc commands, proofs and dump loads.
 type oneOffEditor struct {
 	state *State
 	tx    *txn
-	homes *dataLocationEditor
+	homes *homeEditor
 }
 
 func (ed *oneOffEditor) begin(o OneOff) *Rejected {
@@ -87,7 +87,7 @@ func (s *State) checkOneOff(o OneOff) *Rejected {
 	case o.Proof:
 		return checkCanVerifyBackup(o, app, host)
 	case o.IsDumpImport():
-		return s.checkCanImportDump(o, app, host)
+		return s.checkCanLoadDump(o, app, host)
 	case hasData && app.KeepsData() && !home.IsOn(host):
 		return reject(RejectConflict, "the data of %s is on host %s", o.copyKey(), home.Host)
 	}
@@ -150,8 +150,8 @@ func (s *State) placementFor(o OneOff) Placement {
 
 // addOneOffs adds the one-offs of a host to its assignments.
 func (s *State) addOneOffs(out *HostAssignments) {
-	s.addBackupVerifications(out)
-	s.addDumpImportTasks(out)
+	s.addProofs(out)
+	s.addDumpLoadTasks(out)
 	for _, p := range s.oneOffsOn(out.Host) {
 		if slices.ContainsFunc(out.Proofs, func(o ProofOrder) bool { return o.ID == p.Generation }) {
 			continue
@@ -171,7 +171,7 @@ func (s *State) addOneOffs(out *HostAssignments) {
 	}
 }
 
-// oneOffSecrets returns the secret values that a host needs for its ad hoc commands and test restores.
+// oneOffSecrets returns the secret values that a host needs for its ad hoc commands and proofs.
 func (s *State) oneOffSecrets(host string) (list []SecretRef) {
 	for _, p := range s.oneOffsOn(host) {
 		app, _ := s.App(p.App)

@@ -14,7 +14,7 @@ const (
 	SettingImage        = "image"  // the digest that an image name refers to
 	SettingSecret       = "secret" // the current version of a secret
 	SettingEra          = "era"    // the mesh's era, which rises when a lost quorum is recovered
-	SettingLive         = "live"   // a live program (a user's controller) was applied, paused, resumed or deleted
+	SettingLive         = "live"   // a live program was applied, paused, resumed or deleted
 
 	SettingAuthority = "authority" // a digest of the root certificate of the mesh's CA
 
@@ -59,7 +59,7 @@ type OutboxEvent struct {
 	Missed uint64 `json:"missed,omitempty"`
 }
 
-// RuleRolloutEvent records one step in the gradual rollout of a self-healing rule (a reflex) to the hosts.
+// RuleRolloutEvent records one step in the staged rollout of a self-healing rule (a reflex) to the hosts.
 type RuleRolloutEvent struct {
 	Rule   string   `json:"rule"` // the reflex's name, in the format of RuleKey
 	Reach  Reach    `json:"reach,omitempty"`

@@ -48,7 +48,7 @@ type DeclarationEvent struct {
 	Name   string   `json:"name"`
 	Fields []string `json:"fields,omitempty"` // the changed fields
 	N      *int     `json:"n,omitempty"`      // set if the request is for one copy
-	Reason string   `json:"reason,omitempty"` // the reason given, if a live program (a user's controller) made the change
+	Reason string   `json:"reason,omitempty"` // the reason given, if a live program made the change
 }
 
 // Values of HostEvent.What.
@@ -226,7 +226,7 @@ func (eb *eventBuilder) recordDeclarationChanges(changedFields Differs, reasons 
 }
 
 // recordDrain queues an event when a host starts draining, becomes drained, or is undrained. Undraining is recorded only
-// from feature level AccessLevel on.
+// from mesh level AccessLevel on.
 func (eb *eventBuilder) recordDrain(c SetDrain) {
 	name := c.Host
 	oldHost, _ := eb.before.Host(name)

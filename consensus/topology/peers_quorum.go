@@ -36,13 +36,13 @@ const (
 
 // whyCopyStartsEmpty works out why a member of a clustered app starts with empty volumes. The second argument says where its
 // data was before, and is zero for a new copy. An empty result leaves the default in force.
-func (ed *dataLocationEditor) whyCopyStartsEmpty(app App, oldDataLocation Home) EmptyCause {
+func (ed *homeEditor) whyCopyStartsEmpty(app App, oldHome Home) EmptyCause {
 	isEarlier := func(h Home) bool { return h.Data.ID < ed.tx.index }
 	switch {
 	case ed.state.level < RepairLevel || !app.Spec.HasPeers():
-	case oldDataLocation.Host != "" && oldDataLocation.DataIsInOtherMesh():
+	case oldHome.Host != "" && oldHome.DataIsInOtherMesh():
 		return EmptyFirst
-	case oldDataLocation.Host != "":
+	case oldHome.Host != "":
 		return EmptyReplaced
 	case app.Versions[app.Stable].KeepsData() && slices.ContainsFunc(app.Homes, isEarlier):
 		return EmptyAdded

@@ -275,12 +275,12 @@ type Failover struct {
 }
 
 // WithoutAdmissionPolicies returns a clone of the state for simulations, with three safeguards turned off: required signatures, the
-// ban on root in containers, and the gradual rollout of rules. None of them affects placement. The result must not be
+// ban on root in containers, and the staged rollout of rules. None of them affects placement. The result must not be
 // stored.
 func (s *State) WithoutAdmissionPolicies() *State {
 	open := *s
 	open.keyring.policy.Required, open.images.RootOff = false, false
-	open.ruleRollouts, open.ruleRolloutPolicy = New().ruleRollouts, RuleRolloutPolicy{Off: true}
+	open.stagedRules, open.stagePolicy = New().stagedRules, RuleRolloutPolicy{Off: true}
 	return &open
 }
 

@@ -86,7 +86,7 @@ func conditionUsesSizeOrRequests(r intent.Reflex) bool {
 	})
 }
 
-// explicitDaysLevel is the first feature level at which all voters can parse the schedules that cron.WithDebianDayMatching writes.
+// explicitDaysLevel is the first mesh level at which all voters can parse the schedules that cron.WithDebianDayMatching writes.
 const explicitDaysLevel = 4
 
 // DisambiguateCronDays returns a user's intents with each schedule rewritten by cron.WithDebianDayMatching. It leaves the schedules

@@ -73,9 +73,9 @@ func (s *State) RebuildAfterQuorumLoss(c QuorumRecovery) (*State, []Adoption, er
 	t.queueSettingChangeEvent(SettingEra, strconv.FormatUint(s.era, 10), strconv.FormatUint(t.state.era, 10))
 	ed := newCommandDispatcher(t)
 
-	// Raise the feature level, because a Raft server of an earlier release cannot distinguish the recovered log from the old
+	// Raise the mesh level, because a Raft server of an earlier release cannot distinguish the recovered log from the old
 	// one.
-	if r := ed.settings.raiseFeatureLevel(RaiseFeatureLevel{Level: RetentionLevel}); r != nil {
+	if r := ed.settings.raiseMeshLevel(RaiseFeatureLevel{Level: RetentionLevel}); r != nil {
 		return nil, nil, r
 	}
 

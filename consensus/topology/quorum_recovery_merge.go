@@ -78,7 +78,7 @@ func (m *quorumRecoveryMerger) adoptAll(c QuorumRecovery) *Rejected {
 		m.finishFullyCopiedMoves(h, c.Lost)
 	}
 	if len(m.newerSurvivors) > 0 {
-		m.adoptSensorsAndRules(m.newerSurvivors[len(m.newerSurvivors)-1].Assignments)
+		m.adoptSensesAndRules(m.newerSurvivors[len(m.newerSurvivors)-1].Assignments)
 	}
 	return nil
 }
@@ -270,10 +270,10 @@ func (m *quorumRecoveryMerger) adoptPlacement(a Assignment) {
 	host, _ := m.state.Host(p.Host)
 	if home, _ := app.DataLocation(p.N); a.Data.ID != 0 {
 		if !home.IsOn(host) || home.Data != a.Data {
-			home = Home{N: p.N, Host: host.Name, HostID: host.ID, Data: a.Data, Holders: home.mirrorHostsExcept(host.Name)}
+			home = Home{N: p.N, Host: host.Name, HostID: host.ID, Data: a.Data, Holders: home.holdersExcept(host.Name)}
 		}
 		home.Checkpoint = a.Checkpoint
-		app.Homes = app.withDataLocation(home)
+		app.Homes = app.withHome(home)
 		m.tx.setApp(app)
 	}
 
@@ -333,8 +333,8 @@ func (m *quorumRecoveryMerger) adoptMirrors(survivingHost Survivor) {
 			}
 		}
 		if holder, _ := home.MirrorOnHost(survivingHost.Name); home.Data == o.Data && holder != o.Holder {
-			home.Holders = append(home.mirrorHostsExcept(survivingHost.Name), o.Holder)
-			app.Homes = app.withDataLocation(home)
+			home.Holders = append(home.holdersExcept(survivingHost.Name), o.Holder)
+			app.Homes = app.withHome(home)
 			m.tx.setApp(app)
 			m.recordAdoption(AdoptedMirror, o.Copy.String(), survivingHost.Name)
 		}
@@ -395,7 +395,7 @@ func (m *quorumRecoveryMerger) finishFullyCopiedMoves(survivingHost Survivor, lo
 		app, _ := m.state.App(o.App)
 		old, _ := app.DataLocation(o.N)
 		if key := (CopyKey{o.App, o.N}); old.Data.ID < o.ID {
-			app.Homes = app.withDataLocation(Home{N: o.N, Host: survivingHost.Name, HostID: survivingHost.ID, Data: Data{ID: o.ID, Origin: DataMoved}, Checkpoint: Checkpoint{Filled: old.Checkpoint.Filled}})
+			app.Homes = app.withHome(Home{N: o.N, Host: survivingHost.Name, HostID: survivingHost.ID, Data: Data{ID: o.ID, Origin: DataMoved}, Checkpoint: Checkpoint{Filled: old.Checkpoint.Filled}})
 			m.tx.setApp(app)
 			m.tx.unplace(key)
 			m.recordAdoption(AdoptedData, key.String(), survivingHost.Name)
@@ -403,9 +403,9 @@ func (m *quorumRecoveryMerger) finishFullyCopiedMoves(survivingHost Survivor, lo
 	}
 }
 
-// adoptSensorsAndRules recovers the mesh-wide sensors and self-healing rules from a surviving host's assignments. It skips
+// adoptSensesAndRules recovers the mesh-wide senses and self-healing rules from a surviving host's assignments. It skips
 // rules whose gradual rollout is unfinished; those keep the version from the log.
-func (m *quorumRecoveryMerger) adoptSensorsAndRules(a HostAssignments) {
+func (m *quorumRecoveryMerger) adoptSensesAndRules(a HostAssignments) {
 	for _, spec := range a.Senses {
 		old, _ := m.state.Sense(spec.Name)
 		m.senses.put(spec, old.Set)

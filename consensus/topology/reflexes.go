@@ -51,7 +51,7 @@ func reflexSpecs(reflexes radix.Tree[*Reflex]) []intent.Reflex {
 type reflexEditor struct {
 	state  *State
 	tx     *txn
-	stages *ruleRolloutEditor
+	stages *stageEditor
 }
 
 // store stores the already validated reflexes of a PutIntents command. With c.Prune it also deletes the reflexes of c.Set
@@ -104,7 +104,7 @@ func (ed *reflexEditor) delete(c DeleteReflex) *Rejected {
 		return reject(RejectUnknown, "delete reflex %q: there is no such reflex outside of apps; one of an app goes when the app is applied without it", c.Name)
 	}
 	ed.drop(c.Name)
-	ed.stages.dropRolloutsOfRemovedRules()
+	ed.stages.dropStagesOfRemovedRules()
 	return nil
 }
 

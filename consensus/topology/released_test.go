@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-var recordHistories = flag.Bool("record", false, "write testdata/released.txt; only in a checkout of release 0.3")
+var recordLineages = flag.Bool("record", false, "write testdata/released.txt; only in a checkout of release 0.3")
 
 // TestHistoriesOfDeclarationsAreAsReleased replays seeded histories of all kinds of declarations. Each
 // result, rejection, preview and snapshot must be that of release 0.3: voters of both releases agree.
@@ -35,7 +35,7 @@ func TestHistoriesOfDeclarationsAreAsReleased(t *testing.T) {
 		got = append(got, fmt.Sprintf("%d: %d changed, %d rejected, %.8x", seed, h.changed, h.rejected, h.sum.Sum(nil)))
 	}
 	const file = "testdata/released.txt"
-	if *recordHistories {
+	if *recordLineages {
 		if err := os.WriteFile(file, []byte(strings.Join(got, "\n")), 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -328,8 +328,8 @@ func (r Relation) OneLine() bool { return r.IsLinearHistory() }
 type Release = SupportedFeatures
 
 // Deprecated: Use CheckCommand.
-func (s SupportedFeatures) Fits(c Command, featureLevel uint) error {
-	return s.CheckCommand(c, featureLevel)
+func (s SupportedFeatures) Fits(c Command, meshLevel uint) error {
+	return s.CheckCommand(c, meshLevel)
 }
 
 // Deprecated: Use NewRemoveLostHostCommand.

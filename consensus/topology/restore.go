@@ -115,9 +115,9 @@ func RestoreChanges(s *State, c Restore) []intent.Change {
 type restorer struct {
 	state      *State
 	tx         *txn
-	homes      *dataLocationEditor
+	homes      *homeEditor
 	senses     *senseEditor
-	stages     *ruleRolloutEditor
+	stages     *stageEditor
 	reflexes   *reflexEditor
 	apps       *appEditor
 	placements *placementEditor
@@ -216,7 +216,7 @@ func checkSavedApp(a App) *Rejected {
 	if _, ok := a.Versions[a.Stable]; a.Stable != "" && !ok {
 		return reject(RejectInvalid, "restore app %s: its version %q is missing", a.Spec.Name, a.Stable)
 	}
-	if err := a.checkDataLocations(); err != nil {
+	if err := a.checkHomes(); err != nil {
 		return reject(RejectInvalid, "restore app %s: %v", a.Spec.Name, err)
 	}
 	if !slices.IsSorted(a.StoppedCopies) || len(slices.Compact(slices.Clone(a.StoppedCopies))) != len(a.StoppedCopies) {
@@ -264,8 +264,8 @@ func (ed *restorer) restoreDeleted(saved App) *Rejected {
 
 	current, _ := ed.state.apps.Get([]byte(saved.Spec.Name))
 	next := current.App
-	next.Created = saved.Created                 // it is the same app: hosts may have its data still
-	next.Homes = withoutMirrorHosts(saved.Homes) // the mirrors were given up when the app was deleted
+	next.Created = saved.Created             // it is the same app: hosts may have its data still
+	next.Homes = withoutHolders(saved.Homes) // the mirrors were given up when the app was deleted
 	next.Stopped, next.StoppedCopies = saved.Stopped, saved.StoppedCopies
 	if ed.state.level >= BatchLevel { // retention and restores need to know which backups have passed and failed
 		next.Proofs, next.FailedBackups, next.Overwritten = slices.Clone(saved.Proofs), saved.FailedBackups, saved.Overwritten
@@ -305,7 +305,7 @@ func (ed *restorer) declareSavedApp(saved App) *Rejected {
 // restorePlacements puts the copies of recreated apps back on their former hosts. Copies that cannot go there are left for
 // the planner to place.
 func (ed *restorer) restorePlacements(saved []Placement, recreated map[string]bool) {
-	groups := ed.state.findColocationGroups() // grouped apps are skipped, because the rest of their group may have moved
+	groups := ed.state.findGroups() // grouped apps are skipped, because the rest of their group may have moved
 	for _, p := range saved {
 		if !recreated[p.App] || groups[p.App] != nil || ed.state.orphans.hasOrphanElsewhere(p) || p.Leaving != "" || p.Surge || ed.tx.isPlaced(p.Key()) || ed.placements.checkPlacement(p) != nil || ed.homes.checkPlacement(p, nil) != nil {
 			continue

@@ -81,7 +81,7 @@ func MeshUses(s *State, secret string) bool {
 }
 
 // expireUnusedProjectSecrets garbage-collects the secrets that came with an apply, as opposed to being set by hand. A secret
-// is deleted after a week without use. The delay exists because the retained data of a deleted app may still need it.
+// is deleted after a week without use. The delay exists because the kept data of a deleted app may still need it.
 func (ed *secretEditor) expireUnusedProjectSecrets(now int64, uses func() map[string][]SecretUse) {
 	for x := range radix.Values(ed.state.secrets.tree) {
 		next := *x

@@ -5,10 +5,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// MaxSenses limits how many custom sensors ("sense" blocks) a mesh may have. Every host gets all of them.
+// MaxSenses limits how many custom senses ("sense" blocks) a mesh may have. Every host gets all of them.
 const MaxSenses = 100
 
-// Sense is the stored form of a user-defined sensor. A sensor takes measurements on a host, which self-healing rules can
+// Sense is the stored form of a user-defined sense. A sense takes measurements on a host, which self-healing rules can
 // then use in their conditions.
 type Sense struct {
 	Spec     intent.Sense `json:"spec"`
@@ -17,21 +17,21 @@ type Sense struct {
 	Modified uint64       `json:"modified"` // index of the last change of Spec or Set
 }
 
-// DeleteSense is the command that removes a user-defined sensor.
+// DeleteSense is the command that removes a user-defined sense.
 type DeleteSense struct {
 	Name string `json:"name"`
 }
 
-// SenseKey returns the key of a sensor's declaration, for the optimistic locking in PutIntents.Expect.
+// SenseKey returns the key of a sense's declaration, for the optimistic locking in PutIntents.Expect.
 func SenseKey(name string) string { return "sense/" + name }
 
-// Senses returns all user-defined sensors, sorted by name.
+// Senses returns all user-defined senses, sorted by name.
 func (s *State) Senses() []Sense { return listValues(s.senses) }
 
-// Sense returns the user-defined sensor with the given name.
+// Sense returns the user-defined sense with the given name.
 func (s *State) Sense(name string) (Sense, bool) { return lookupValue(s.senses, name) }
 
-// senseSpecs returns the specs of all user-defined sensors, which are sent to every host.
+// senseSpecs returns the specs of all user-defined senses, which are sent to every host.
 func senseSpecs(senses radix.Tree[*Sense]) []intent.Sense {
 	var list []intent.Sense
 	for x := range radix.Values(senses) {
@@ -40,13 +40,13 @@ func senseSpecs(senses radix.Tree[*Sense]) []intent.Sense {
 	return list
 }
 
-// senseEditor stores and removes user-defined sensors.
+// senseEditor stores and removes user-defined senses.
 type senseEditor struct {
 	state *State
 	tx    *txn
 }
 
-// store saves the sensors of an apply, which must be validated already. With pruning, it also deletes those that the same
+// store saves the senses of an apply, which must be validated already. With pruning, it also deletes those that the same
 // project declared earlier and now omits.
 func (ed *senseEditor) store(c PutIntents) *Rejected {
 	named := map[string]bool{}
@@ -75,7 +75,7 @@ func checkSenseNames(list []intent.Sense) *Rejected {
 	return checkNames(intent.ChangeSense, list, func(x intent.Sense) string { return x.Name })
 }
 
-// put creates or updates one sensor. An unchanged sensor is a no-op.
+// put creates or updates one sense. An unchanged sense is a no-op.
 func (ed *senseEditor) put(spec intent.Sense, setName string) {
 	next := Sense{Spec: spec, Set: setName, Created: ed.tx.index, Modified: ed.tx.index}
 	old, ok := ed.state.senses.Get([]byte(spec.Name))
@@ -90,7 +90,7 @@ func (ed *senseEditor) put(spec intent.Sense, setName string) {
 		return
 	}
 	ed.state.senses, ed.tx.changed = insert(ed.state.senses, spec.Name, &next), true
-	if !same { // hosts need no update if only the sensor's owning project has changed
+	if !same { // hosts need no update if only the sense's owning project has changed
 		ed.tx.markAllHostsChanged()
 	}
 }
@@ -108,7 +108,7 @@ func (ed *senseEditor) drop(name string) {
 	ed.tx.markAllHostsChanged()
 }
 
-// restore replaces all user-defined sensors with those of a snapshot.
+// restore replaces all user-defined senses with those of a snapshot.
 func (ed *senseEditor) restore(saved []Sense) *Rejected {
 	var specs []intent.Sense
 	named := map[string]bool{}

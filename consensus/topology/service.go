@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// ServiceLevel is the feature level that introduced service addresses, the stable virtual IPs of apps.
+// ServiceLevel is the mesh level that introduced service addresses, the stable virtual IPs of apps.
 const ServiceLevel = 2
 
 // Service is the stable virtual IP of an app, like a ClusterIP in Kubernetes. Every app with ports or with its own network

@@ -131,7 +131,7 @@ func (s *State) toSerializedForm() stateSnapshot {
 		Reflexes: s.Reflexes(), Senses: s.Senses(),
 		Signing: s.keyring.policy, Signatures: s.keyring.all(),
 		Rebalance: s.rebalance, Moved: s.rebalanceMoves, Untold: s.outbox.all(), Missed: s.outbox.dropped, Thawed: s.lastThaw, Loans: s.budgetGrants, Orphans: s.Orphans(), Transfers: s.Transfers(),
-		ReflexStage: s.ruleRolloutPolicy, Stages: s.RuleRollouts(), ServiceRange: s.serviceRange, Services: listValues(s.services),
+		ReflexStage: s.stagePolicy, Stages: s.RuleRollouts(), ServiceRange: s.serviceRange, Services: listValues(s.services),
 		Secrets: s.secrets.All(), Images: s.images, Programs: s.Programs(), BackupTargets: s.BackupTargets(), Maintenance: s.maintenance,
 		Network: s.network, LastBlock: s.lastAssignedSubnet, OneOffs: s.oneOffs, Ingress: s.ingress, Certificates: s.certificates.snapshotForm(),
 		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), SettingsTurn: s.hostBeingConfigured, Boundaries: s.boundaries, SelfCordonOff: s.selfCordonOff,
@@ -225,7 +225,7 @@ func (ss stateSnapshot) buildState() (*State, error) {
 		s.apps = insert(s.apps, a.Spec.Name, newAppEntry(a, nil))
 		s.mirrors.replaceEntries(nil, a.mirrorAssignments())
 	}
-	s.groups, s.routes, s.ingress = s.findColocationGroups(), s.findRoutes(), ss.Ingress
+	s.groups, s.routes, s.ingress = s.findGroups(), s.findRoutes(), ss.Ingress
 
 	for _, t := range ss.Tokens {
 		s.tokens = insert(s.tokens, t.ID, t)
@@ -243,9 +243,9 @@ func (ss stateSnapshot) buildState() (*State, error) {
 		s.senses = insert(s.senses, x.Spec.Name, &x)
 	}
 
-	s.ruleRolloutPolicy, s.images, s.maintenance, s.oneOffs = ss.ReflexStage, ss.Images, ss.Maintenance, ss.OneOffs
+	s.stagePolicy, s.images, s.maintenance, s.oneOffs = ss.ReflexStage, ss.Images, ss.Maintenance, ss.OneOffs
 	for _, st := range ss.Stages {
-		s.ruleRollouts = insert(s.ruleRollouts, st.Rule, &st)
+		s.stagedRules = insert(s.stagedRules, st.Rule, &st)
 	}
 	s.serviceRange, s.network, s.lastAssignedSubnet = ss.ServiceRange, ss.Network, ss.LastBlock
 	for _, x := range ss.Services {

@@ -13,7 +13,7 @@ import (
 // checkInvariants verifies the invariants of a state that has just been built from this snapshot.
 func (ss stateSnapshot) checkInvariants(s *State) error {
 	if s.hosts.Len() != len(ss.Hosts) || s.apps.Len() != len(ss.Apps) || s.copies.Len() != len(ss.Placements) ||
-		s.tokens.Len() != len(ss.Tokens) || s.revoked.Len() != len(ss.Revoked) || s.reflexes.Len() != len(ss.Reflexes) || s.senses.Len() != len(ss.Senses) || s.ruleRollouts.Len() != len(ss.Stages) || s.keyring.signatures.Len() != len(ss.Signatures) || s.requestIDsByIndex.Len() != len(ss.Requests) {
+		s.tokens.Len() != len(ss.Tokens) || s.revoked.Len() != len(ss.Revoked) || s.reflexes.Len() != len(ss.Reflexes) || s.senses.Len() != len(ss.Senses) || s.stagedRules.Len() != len(ss.Stages) || s.keyring.signatures.Len() != len(ss.Signatures) || s.requestIDsByIndex.Len() != len(ss.Requests) {
 		return errors.New("two entries have the same name")
 	}
 
@@ -48,7 +48,7 @@ func (ss stateSnapshot) checkInvariants(s *State) error {
 		if !slices.IsSorted(a.StoppedCopies) {
 			return fmt.Errorf("app %s: its stopped copies are not in order", a.Spec.Name)
 		}
-		if err := a.checkDataLocations(); err != nil {
+		if err := a.checkHomes(); err != nil {
 			return fmt.Errorf("app %s: %w", a.Spec.Name, err)
 		}
 	}
@@ -71,7 +71,7 @@ func (ss stateSnapshot) checkInvariants(s *State) error {
 		}
 	}
 
-	return errors.Join(ss.checkLeases(s), ss.checkOrphans(s), ss.checkTransfers(s), checkRuleRollouts(s), ss.checkServices(s), ss.checkNetwork(s), ss.checkSecrets(s), ss.checkBackupTargets(s), ss.checkCertificates(s), ss.Images.validateNamedImages(), ss.Maintenance.check())
+	return errors.Join(ss.checkLeases(s), ss.checkOrphans(s), ss.checkTransfers(s), checkStages(s), ss.checkServices(s), ss.checkNetwork(s), ss.checkSecrets(s), ss.checkBackupTargets(s), ss.checkCertificates(s), ss.Images.validateNamedImages(), ss.Maintenance.check())
 }
 
 func checkStoredPlacement(s *State, p Placement) error {
@@ -146,8 +146,8 @@ func (ss stateSnapshot) checkTransfers(s *State) error {
 	return nil
 }
 
-// checkRuleRollouts validates the progress records of the reflex rules that are being rolled out in stages.
-func checkRuleRollouts(s *State) error {
+// checkStages validates the progress records of the reflex rules that are being rolled out in stages.
+func checkStages(s *State) error {
 	for _, st := range s.RuleRollouts() {
 		if _, ok := s.reflexByKey(st.Rule); !ok || st.Begun == 0 || st.Step < st.Begun || !slices.IsSorted(st.Hosts) {
 			return fmt.Errorf("stage of reflex %s is invalid", st.Rule)

@@ -17,7 +17,7 @@ import (
 type State struct {
 	revision uint64
 	era      uint64
-	level    uint // the feature level that all voters understand
+	level    uint // the mesh level that all voters understand
 	meshID   string
 	meshName string
 	trust    Trust
@@ -26,8 +26,8 @@ type State struct {
 	rebalanceMoves []uint64 // log indexes of recent rebalancing moves, for their rate limit
 	lastThaw       Thaw
 
-	ruleRolloutPolicy RuleRolloutPolicy
-	ruleRollouts      radix.Tree[*Stage] // by RuleKey
+	stagePolicy RuleRolloutPolicy
+	stagedRules radix.Tree[*Stage] // by RuleKey
 
 	budgetGrants actionBudgetLedger
 
@@ -56,7 +56,7 @@ type State struct {
 	reflexes radix.Tree[*Reflex] // reflexes declared outside of apps, keyed by name
 	senses   radix.Tree[*Sense]  // by name
 
-	programs radix.Tree[*Program]      // user-written controllers, keyed by name
+	programs radix.Tree[*Program]      // live programs, keyed by name
 	targets  radix.Tree[*BackupTarget] // by name
 
 	ingress *Ingress   // nil if none is declared; replaced, never changed

@@ -77,7 +77,7 @@ type AppStatus struct {
 	// Group is set if the app runs on one host with other apps.
 	Group *GroupStatus `json:"group,omitempty"`
 
-	// Live is set if the app is managed by a user-written controller (a live program) rather than by hand.
+	// Live is set if the app is managed by a live program rather than by hand.
 	Live *AppLive `json:"live,omitempty"`
 
 	// Service is the app's fixed address; nil for an app on the host's network without ports.
@@ -136,48 +136,48 @@ func (st AppStatus) Needed() string {
 	return ""
 }
 
-// AppLive is the status of the user-written controller (the live program) that manages an app. It shows the controller's
+// AppLive is the status of the live program that manages an app. It shows the program's
 // last change, and why further ones are being held back.
 type AppLive struct {
 	Set    string `json:"set"`
 	Paused bool   `json:"paused,omitempty"`
-	Last   string `json:"last,omitempty"`  // description of the controller's last change to the app
-	Holds  []Hold `json:"holds,omitempty"` // why changes that the controller wants are not being applied
+	Last   string `json:"last,omitempty"`  // description of the program's last change to the app
+	Holds  []Hold `json:"holds,omitempty"` // why changes that the program wants are not being applied
 }
 
-// Hold explains why the mesh is not applying some or all of the changes that a user's controller, such as an autoscaler,
+// Hold explains why the mesh is not applying some or all of the changes that a live program, such as an autoscaler,
 // asks for.
 type Hold struct {
 	Kind HoldKind `json:"kind"`
-	App  string   `json:"app,omitempty"` // the app whose change is blocked; empty if all of the controller's changes are
+	App  string   `json:"app,omitempty"` // the app whose change is blocked; empty if all of the program's changes are
 	Why  string   `json:"why"`
 }
 
-// HoldKind classifies the reasons why a controller's changes are not being applied.
+// HoldKind classifies the reasons why a live program's changes are not being applied.
 type HoldKind string
 
-// Harmless reasons for delaying a controller's changes. They raise no alert, because they pass with time, or when some other
-// problem of the mesh is resolved.
+// Harmless reasons for delaying a live program's changes. They raise no alert, because they pass with time, or when some other
+// trouble of the mesh is resolved.
 const (
-	HoldStarting HoldKind = "starting" // the controller has not run yet, or its input metrics are not available yet
-	HoldPace     HoldKind = "pace"     // too little time has passed since the controller's last change
+	HoldStarting HoldKind = "starting" // the program has not run yet, or its input metrics are not available yet
+	HoldPace     HoldKind = "pace"     // too little time has passed since the program's last change
 	HoldLowering HoldKind = "lowering" // a scale-down waits for the LowerAfter delay, or for reliable load figures
 	HoldFrozen   HoldKind = "frozen"
 	HoldGate     HoldKind = "gate"
 	HoldLostHost HoldKind = "lost_host" // an app to be removed has data on a lost host
 )
 
-// Reasons that block a controller's changes until someone intervenes. They are reported to users as problems.
+// Reasons that block a live program's changes until someone intervenes. They are reported to users as troubles.
 const (
-	HoldFailed     HoldKind = "failed" // the controller failed, or produced declarations that the mesh rejects
+	HoldFailed     HoldKind = "failed" // the program failed, or produced declarations that the mesh rejects
 	HoldMissing    HoldKind = "missing"
 	HoldFlips      HoldKind = "flips"
 	HoldLimit      HoldKind = "limit"
 	HoldApproval   HoldKind = "approval"
-	HoldRolledBack HoldKind = "rolled_back" // the rollout of the controller's change failed, and was rolled back or halted
+	HoldRolledBack HoldKind = "rolled_back" // the rollout of the program's change failed, and was rolled back or halted
 )
 
-// NeedsAttention reports whether the controller is blocked for a reason that needs a person's attention.
+// NeedsAttention reports whether the program is blocked for a reason that needs a person's attention.
 func (h Hold) NeedsAttention() bool {
 	return h.Kind == HoldFailed || h.Kind == HoldMissing || h.Kind == HoldFlips || h.Kind == HoldLimit || h.Kind == HoldApproval || h.Kind == HoldRolledBack
 }
@@ -236,7 +236,7 @@ type CopyStatus struct {
 	Ports    map[string]int `json:"ports"`
 	Why      string         `json:"why"`
 	Role     CopyRole       `json:"role,omitempty"`
-	HostNote string         `json:"host_note,omitempty"` // a problem that impairs the copy's host
+	HostNote string         `json:"host_note,omitempty"` // a trouble that impairs the copy's host
 	// Network is run.network of the running version, or empty for the host's network. If Network is set, HostAddr holds
 	// the host's address.
 	Network  string `json:"network,omitempty"`
@@ -357,7 +357,7 @@ type CopyData struct {
 	Number  uint64  `json:"number,omitempty"`
 	Lineage Lineage `json:"lineage,omitempty"`
 	Missing bool    `json:"missing,omitempty"` // a volume is gone from its host
-	// Kept suggests an old data directory that a host has retained, and that could help to recover this copy. It is set if
+	// Kept suggests kept data that could help to recover this copy. It is set if
 	// the copy's data is missing or unreachable, or if the directory may hold writes that the copy has lost.
 	Kept *KeptData `json:"kept,omitempty"`
 	// Unsaved is set if the data is missing or out of reach, and the leader has found no mirror, backup or kept data that a
@@ -366,7 +366,7 @@ type CopyData struct {
 	SavedOn string `json:"saved_on,omitempty"`
 	// Client is set if the copy only makes dumps of another app's data, and has no data itself.
 	Client bool `json:"client,omitempty"`
-	// Returns is true if importing a database dump has failed, and the copy is about to get its previous data back.
+	// Returns is true if loading a database dump has failed, and the copy is about to get its previous data back.
 	Returns bool `json:"returns,omitempty"`
 
 	Mirror *MirrorStatus `json:"mirror,omitempty"` // nil: the app declares none

@@ -27,7 +27,7 @@ type MirrorStatus struct {
 	Behind    bool `json:"behind,omitempty"`
 	// Emptied lists the volume directories that are empty on the copy's host, while the mirror keeps their last files.
 	Emptied DirSet `json:"emptied,omitempty"`
-	// LongPauseMS and MaxPauseMS warn that the copy is frozen for too long during each mirror update. They hold the measured
+	// LongPauseMS and MaxPauseMS warn that the copy is frozen for too long during each round. They hold the measured
 	// pause and the configured limit. They are set only while pauses keep exceeding half of that limit.
 	LongPauseMS int64 `json:"long_pause_ms,omitempty"`
 	MaxPauseMS  int64 `json:"max_pause_ms,omitempty"`
@@ -40,7 +40,7 @@ type HolderStatus struct {
 	Host    string    `json:"host"`
 	Taken   time.Time `json:"taken,omitzero"` // time of the mirror's data; zero until the first update completes
 	Bytes   int64     `json:"bytes,omitempty"`
-	PauseMS int64     `json:"pause_ms,omitempty"` // how long the copy was frozen during the last mirror update
+	PauseMS int64     `json:"pause_ms,omitempty"` // how long the copy was frozen during the last round
 	Done    int64     `json:"done,omitempty"`     // bytes copied so far, while the first update runs
 	Total   int64     `json:"total,omitempty"`
 	Why     string    `json:"why,omitempty"`

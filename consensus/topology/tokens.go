@@ -192,7 +192,7 @@ func (ed *tokenEditor) drop(c DropToken) *Rejected {
 }
 
 // recordTokenChange marks the state as changed, and queues an audit event with the token's old and new description. Meshes
-// below feature level AccessLevel get no such event.
+// below mesh level AccessLevel get no such event.
 func (ed *tokenEditor) recordTokenChange(oldDescription, newDescription string) {
 	if ed.tx.changed = true; ed.state.level >= AccessLevel {
 		ed.tx.queueSettingChangeEvent(SettingTokens, oldDescription, newDescription)
@@ -228,7 +228,7 @@ func (ed *tokenEditor) consumeTokenUse(id, host, key string) *Rejected {
 	return nil
 }
 
-// requesterForHistory returns the requester to record in an app's history. It returns "" below feature level AccessLevel,
+// requesterForHistory returns the requester to record in an app's history. It returns "" below mesh level AccessLevel,
 // where voters do not know the field Applied.By.
 func (t *txn) requesterForHistory() string {
 	if t.state.level < AccessLevel {

@@ -115,7 +115,7 @@ func (s *State) Transfers() []AppTransfer { return listValues(s.transfers) }
 type transferEditor struct {
 	state *State
 	tx    *txn
-	homes *dataLocationEditor
+	homes *homeEditor
 }
 
 func (ed *transferEditor) moveCopy(c MoveCopy) *Rejected {
@@ -196,7 +196,7 @@ func (ed *transferEditor) movePerHostCopy(e *AppEntry, host Host, c MoveCopy) *R
 	case c.Restore:
 		return ed.reassignForManualRestore(e, host, key)
 	case c.Empty && indexOnTarget >= 0:
-		ed.homes.setDataLocations(e, slices.DeleteFunc(slices.Clone(e.Homes), func(h Home) bool { return h.N == c.N }))
+		ed.homes.setHomes(e, slices.DeleteFunc(slices.Clone(e.Homes), func(h Home) bool { return h.N == c.N }))
 		return nil
 	default:
 		return ed.moveUnplaced(e, host, c)
@@ -214,7 +214,7 @@ func (ed *transferEditor) startEmptyIfDataMissing(e *AppEntry, key CopyKey) {
 	h.Began = ed.homes.whyCopyStartsEmpty(e.App, h)
 	h.Data, h.Checkpoint = Data{ID: ed.tx.index, Origin: DataEmpty}, Checkpoint{Loss: h.Checkpoint.Loss}
 	h.Holders = nil // drop the mirrors, so that their hosts retain the old data instead of overwriting it
-	ed.homes.setDataLocations(e, e.withDataLocation(h))
+	ed.homes.setHomes(e, e.withHome(h))
 	if p, ok := ed.state.Placement(key); ok {
 		ed.tx.putPlacement(p)
 	}
@@ -240,7 +240,7 @@ func (ed *transferEditor) reassignForManualRestore(e *AppEntry, host Host, key C
 		return reject(RejectConflict, "move copy %s: its data is on host %s, which is in the mesh; leave --restore out, or remove that host first", key, old.Host)
 	}
 	missing := Checkpoint{Filled: old.Checkpoint.Filled, Missing: old.Checkpoint.Filled}
-	ed.homes.setDataLocations(e, e.withDataLocation(Home{N: key.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}, Checkpoint: missing, Lineage: old.Lineage}))
+	ed.homes.setHomes(e, e.withHome(Home{N: key.N, Host: host.Name, HostID: host.ID, Data: Data{ID: ed.tx.index}, Checkpoint: missing, Lineage: old.Lineage}))
 	return nil
 }
 
@@ -260,7 +260,7 @@ func (ed *transferEditor) moveUnplaced(e *AppEntry, host Host, c MoveCopy) *Reje
 	case !c.Empty:
 		return reject(RejectConflict, "move copy %s: it runs nowhere, and its data is on host %s; bring that host back first; ganglion why %s lists the other ways", key, old.Host, key.App)
 	}
-	ed.homes.setDataLocations(e, e.withDataLocation(Home{
+	ed.homes.setHomes(e, e.withHome(Home{
 		N: c.N, Host: host.Name, HostID: host.ID, Lineage: old.Lineage, Began: ed.homes.whyCopyStartsEmpty(e.App, old),
 		Data: Data{ID: ed.tx.index, Origin: DataEmpty}, Older: &Older{Host: old.Host, Index: ed.tx.index, At: ed.tx.proposedAtMS},
 	}))
@@ -308,7 +308,7 @@ func (ed *transferEditor) setMoveFailureReason(key CopyKey, why string) {
 	e, _ := ed.state.apps.Get([]byte(key.App))
 	if h, ok := e.DataLocation(key.N); ok && h.Stayed != why {
 		h.Stayed, h.RestoreFailed = why, false
-		ed.homes.setDataLocations(e, e.withDataLocation(h))
+		ed.homes.setHomes(e, e.withHome(h))
 	}
 }
 
@@ -317,7 +317,7 @@ func (ed *transferEditor) recordFailedRestore(key CopyKey) {
 	e, _ := ed.state.apps.Get([]byte(key.App))
 	if h, ok := e.DataLocation(key.N); ok && ed.state.level >= RepairLevel {
 		h.RestoreFailed = true
-		ed.homes.setDataLocations(e, e.withDataLocation(h))
+		ed.homes.setHomes(e, e.withHome(h))
 	}
 }
 

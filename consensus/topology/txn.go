@@ -20,7 +20,7 @@ type txn struct {
 	changedHosts  map[string]bool  // hosts whose assignments changed
 	changedApps   map[string]bool  // apps that changed, or whose placements changed
 	changedCopies map[CopyKey]bool // copies whose placements changed
-	changedHomes  map[string]bool  // apps whose data locations (App.Homes) changed
+	changedHomes  map[string]bool  // apps whose homes (App.Homes) changed
 	events        []OutboxEvent    // events that the command has produced, to be added to the outbox
 
 	secretsChanged bool // a secret was stored
@@ -232,7 +232,7 @@ func (t *txn) dropUnusedVersions(name string) {
 // updatePlacedCount updates App.Placed, the highest number of an app's copies that were placed at once.
 func (t *txn) updatePlacedCount(name string) {
 	e, ok := t.state.apps.Get([]byte(name))
-	if !ok || t.state.level < 1 || e.Spec.PerHost || e.IsJob() { // voters at feature level 0 do not know App.Placed
+	if !ok || t.state.level < 1 || e.Spec.PerHost || e.IsJob() { // voters at mesh level 0 do not know App.Placed
 		return
 	}
 	asked, _ := countCopies(t.state.copies, name)

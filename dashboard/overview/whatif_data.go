@@ -77,8 +77,8 @@ func mirrorsAfterHostLoss(d topology.CopyData, failingHosts, unavailableHosts []
 
 // startFromMirrorCommand returns the CLI command that would start a copy from its mirror after the simulated failure. If the
 // chosen host would be drained, the command undrains it first.
-func startFromMirrorCommand(p topology.Preview, id, mirrorHost string) string {
-	host := cmp.Or(p.RecoverOn[id], mirrorHost)
+func startFromMirrorCommand(p topology.Preview, id, holder string) string {
+	host := cmp.Or(p.RecoverOn[id], holder)
 	move := phrase.FormatCommand("move", id, host, "--from-mirror")
 	if slices.ContainsFunc(p.Capacity, func(c topology.Capacity) bool { return c.Host == host && c.State == topology.CapacityDrain }) {
 		return phrase.FormatCommand("undrain", host) + " && " + move
@@ -99,7 +99,7 @@ func describeRedundantCopyLoss(st topology.AppStatus, d topology.CopyData, p top
 
 // describeDataHostLoss describes a copy that would lose the host with its data. newHost is where the copy would be restarted
 // automatically, or empty if it would not be.
-func describeDataHostLoss(d topology.CopyData, survivingMirror topology.HolderStatus, lostMirrorHosts []string, newHost string, p topology.Preview, now time.Time) DataLoss {
+func describeDataHostLoss(d topology.CopyData, survivingMirror topology.HolderStatus, lostHolders []string, newHost string, p topology.Preview, now time.Time) DataLoss {
 	l := DataLoss{Copy: d.Copy, Home: d.Host, HomeLost: true, Holder: survivingMirror.Host, Backup: lastBackup(d)}
 	known := topology.Remedies{
 		Mirror: survivingMirror.Host != "", MirrorTaken: survivingMirror.Taken,
@@ -124,8 +124,8 @@ func describeDataHostLoss(d topology.CopyData, survivingMirror topology.HolderSt
 		l.Text = d.Copy + " would wait for " + d.Host + ", and its mirror on " + survivingMirror.Host + " is older than its backup."
 	case d.Mirror == nil:
 		l.Text = d.Copy + " has no mirror: its data is only on " + d.Host + "."
-	case len(lostMirrorHosts) > 0:
-		l.Text = d.Copy + " would lose its data on " + d.Host + " and its " + phrase.Plural(len(lostMirrorHosts), "mirror", "mirrors") + " on " + phrase.List(lostMirrorHosts) + "."
+	case len(lostHolders) > 0:
+		l.Text = d.Copy + " would lose its data on " + d.Host + " and its " + phrase.Plural(len(lostHolders), "mirror", "mirrors") + " on " + phrase.List(lostHolders) + "."
 	default:
 		l.Text = d.Copy + " has no mirror on another host that answers."
 	}

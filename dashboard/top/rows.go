@@ -24,7 +24,7 @@ type row struct {
 	section int
 	key     string
 	level   overview.Level
-	cells   []string // the table cells, or paragraphs of text if the row describes a problem
+	cells   []string // the table cells, or paragraphs of text if the row describes a trouble
 	heading string   // a line above the row, if the row is the first of a project
 
 	target  string // the app or the copy that it is about

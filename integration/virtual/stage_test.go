@@ -198,7 +198,7 @@ func takenBack(t *testing.T, m *Mesh, rule intent.Reflex, before int) {
 	if err := m.Hosts[0].Get(t.Context(), "/v1/hosts", nil, &hosts); err != nil {
 		t.Fatal(err)
 	}
-	if troubles := health.ReflexRuleProblems(hosts, time.Now()); len(troubles) != 1 || troubles[0].Kind != health.ReflexTakenBack {
+	if troubles := health.ReflexTroubles(hosts, time.Now()); len(troubles) != 1 || troubles[0].Kind != health.ReflexTakenBack {
 		t.Errorf("the troubles are %+v", troubles)
 	}
 }

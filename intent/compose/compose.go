@@ -139,7 +139,7 @@ func Apps(m *model.Project, o Options) (Result, error) {
 	p.readProjectExtension()
 	p.declareMirrorsAndBackups()
 	p.runSteps(readUpdate, readUpdateOrder, readPlacementExtension, readReflexes)
-	p.colocateHostNetworkServices()
+	p.groupHostNetworkServices()
 
 	if p.searchedBytes > intent.MaxSpec {
 		return Result{}, tooLargeError()

@@ -39,10 +39,10 @@ func (s *service) deployedWithHostAccess() bool {
 	return s.hadHostNetwork() || usesHostGateway(s.deployed)
 }
 
-// colocateHostNetworkServices places services on one host if they rely on being on the same machine. Services with network_mode: host
+// groupHostNetworkServices places services on one host if they rely on being on the same machine. Services with network_mode: host
 // connect to each other at 127.0.0.1, and other services connect to those through host-gateway. An app that is already
 // deployed separately is left alone, so that it does not have to move.
-func (p *project) colocateHostNetworkServices() {
+func (p *project) groupHostNetworkServices() {
 	members := slices.DeleteFunc(slices.Clone(p.services), func(s *service) bool {
 		return s.app.PerHost || s.hasNoCopies() || !usesHostGateway(s.app) && !s.wantsHostNetwork() || s.wantsHostNetwork() && s.app.Copies() > 1
 	})

@@ -30,7 +30,7 @@ func isEveryDay(field string) bool {
 	return slices.ContainsFunc(strings.Split(field, ","), func(part string) bool { return part == "*" || part == "*/1" || part == "?" })
 }
 
-// UsesExtendedSyntax reports whether the schedule schedule uses syntax that releases before the mesh's feature level 4 cannot parse.
+// UsesExtendedSyntax reports whether the schedule schedule uses syntax that releases before mesh level 4 cannot parse.
 func UsesExtendedSyntax(schedule string) bool {
 	fields := strings.Fields(schedule)
 	if len(fields) == 0 {

@@ -20,7 +20,7 @@ type Alarm struct {
 	Witnesses []string
 }
 
-// Alarms is a snapshot of the problems to report to a webhook. It also holds what is needed to decide whether an alarm that
+// Alarms is a snapshot of the troubles to report to a webhook. It also holds what is needed to decide whether an alarm that
 // was sent earlier is now resolved.
 type Alarms struct {
 	List []Alarm // the current alarms, at most one for each key
@@ -31,7 +31,7 @@ type Alarms struct {
 	// sign of whether requests still fail. An earlier alarm with such a key stays open.
 	Unproved map[string]bool
 	// Silent holds the hosts that have stopped reporting to the leader. Starting holds the hosts whose agent is still
-	// starting up. Such hosts cannot confirm that a problem is gone, so the alarms that they raised stay open.
+	// starting up. Such hosts cannot confirm that a trouble is gone, so the alarms that they raised stay open.
 	Silent, Starting map[string]bool
 	// Lost holds the hosts that have stopped reporting and that gossip has also declared failed. Everything that ran on them
 	// is presumed gone.
@@ -42,15 +42,15 @@ type Alarms struct {
 // and it is sent again.
 const warningKeyPrefix = "warning/"
 
-// Alarms returns the problems to send to a webhook, given its minimum severity. Each critical problem is a separate alarm,
-// so that it can be resolved separately. A warning that results from another problem gets no alarm of its own.
+// Alarms returns the troubles to send to a webhook, given its minimum severity. Each critical trouble is a separate alarm,
+// so that it can be resolved separately. A warning that results from another trouble gets no alarm of its own.
 func (v Verdict) Alarms(level Level) Alarms {
 	out, listed, planned := Alarms{Pending: v.alarmKeysAwaitingStartup(), Unproved: v.alarmKeysWithoutTraffic()}, map[string]bool{}, v.appsUnderMaintenance()
 	out.Silent, out.Starting, out.Lost = v.hostsUnableToReport()
 
 	for _, cause := range v.Troubles {
 		causeKey := ""
-		for i, t := range append([]Trouble{v.withoutFollowOnProblems(cause)}, cause.Effects...) {
+		for i, t := range append([]Trouble{v.withoutEffects(cause)}, cause.Effects...) {
 			switch key := t.Key; {
 			case isTooRecentToBeCritical(t, v.now), t.Level == Warning && i > 0:
 				out.Pending[warningKeyPrefix+key] = true
@@ -72,16 +72,16 @@ func (v Verdict) Alarms(level Level) Alarms {
 	return out
 }
 
-// withoutFollowOnProblems strips a problem of the follow-on problems that it has caused. Find raises a problem's severity to match
+// withoutEffects strips a trouble of the follow-on troubles that it has caused. Find raises a trouble's severity to match
 // the worst of those, so the original severity is restored too.
-func (v Verdict) withoutFollowOnProblems(t Trouble) Trouble {
+func (v Verdict) withoutEffects(t Trouble) Trouble {
 	if t.Level, t.Effects = Table[tableIndex(t.Kind)].Level, nil; isTooRecentToBeCritical(t, v.now) {
 		t.Level = Warning
 	}
 	return t
 }
 
-// describeFollowOnWarnings joins the texts of the first few warnings that result from the given problem.
+// describeFollowOnWarnings joins the texts of the first few warnings that result from the given trouble.
 func describeFollowOnWarnings(cause Trouble) (text string) {
 	warnings := slices.DeleteFunc(slices.Clone(cause.Effects), func(t Trouble) bool { return t.Level != Warning })
 	for _, t := range warnings[:min(len(warnings), phrase.MaxListed)] {
@@ -90,7 +90,7 @@ func describeFollowOnWarnings(cause Trouble) (text string) {
 	return text
 }
 
-// joinReasonAndEffects joins the explanation of a problem with the text about its consequences, normally in that order. An
+// joinReasonAndEffects joins the explanation of a trouble with the text about its consequences, normally in that order. An
 // explanation that does not end with "." may end with a shell command. It then goes last, so that no text runs into the
 // command.
 func joinReasonAndEffects(why, effects string) string {
@@ -160,7 +160,7 @@ func (a Alarm) ResolvesIfReportersAreLost() bool {
 	return a.Kind == CopyFails || a.Kind == Crashes || a.Kind == AppUnreachable
 }
 
-// MaxResolveDelay returns how long a problem may still be reported after it is fixed. This is zero except for a copy that failed
+// MaxResolveDelay returns how long a trouble may still be reported after it is fixed. This is zero except for a copy that failed
 // requests: the ingress notices the recovery only when it next retries that copy.
 func (a Alarm) MaxResolveDelay() time.Duration {
 	if a.Kind == CopyFails {
@@ -170,7 +170,7 @@ func (a Alarm) MaxResolveDelay() time.Duration {
 }
 
 // IsHostReportedAlarm reports whether the leader depends on hosts to report the alarm with this key, as for a full disk. It is
-// false for problems that the leader detects itself, such as a lost host.
+// false for troubles that the leader detects itself, such as a lost host.
 func IsHostReportedAlarm(alarmKey string) bool {
 	group, _, _ := strings.Cut(strings.TrimPrefix(alarmKey, warningKeyPrefix), "/")
 	return slices.ContainsFunc(Table, func(row TroubleDefinition) bool {

@@ -18,7 +18,7 @@ func downApps(apps []topology.AppStatus) map[string]*topology.AppStatus {
 }
 
 // DescribeDownDependencies returns a phrase such as "needs api, which needs db, which is down", or "" if none of the app's dependencies is down.
-func (f problemFinder) DescribeDownDependencies(st topology.AppStatus) string {
+func (f troubleFinder) DescribeDownDependencies(st topology.AppStatus) string {
 	text, _ := f.followDependencies(st)
 	return text
 }
@@ -28,7 +28,7 @@ const maxChain = 4
 
 // followDependencies follows the chain of the app's dependencies that are down. It returns a phrase such as "needs db, which
 // is down", and the last app of the chain.
-func (f problemFinder) followDependencies(st topology.AppStatus) (text string, root topology.AppStatus) {
+func (f troubleFinder) followDependencies(st topology.AppStatus) (text string, root topology.AppStatus) {
 	chain := []string{st.App}
 	for len(chain) <= maxChain && !isDownRegardlessOfDeps(st) {
 		i := slices.IndexFunc(st.Needs, func(app string) bool { return f.down[app] != nil && !slices.Contains(chain, app) })
@@ -49,7 +49,7 @@ func (f problemFinder) followDependencies(st topology.AppStatus) (text string, r
 }
 
 // withDependencyCause replaces the reason and the remedy of t with those of a dependency of the app, if one is down.
-func (f problemFinder) withDependencyCause(st topology.AppStatus, t finding) finding {
+func (f troubleFinder) withDependencyCause(st topology.AppStatus, t finding) finding {
 	text, last := f.followDependencies(st)
 	if text == "" {
 		if len(st.Notes) > 0 && !isDownRegardlessOfDeps(st) {

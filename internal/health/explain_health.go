@@ -14,7 +14,7 @@ import (
 )
 
 // ExplainHealth explains the health of an app, a host, or a copy such as "web/2". The first lines give the state, the cause and the
-// remedy. Further lines list other problems, mirrors and backups. The result is empty for an unknown name.
+// remedy. Further lines list other troubles, mirrors and backups. The result is empty for an unknown name.
 func ExplainHealth(input Input, target string, now time.Time) (lines []string) {
 	name, _, _ := strings.Cut(target, "/")
 	app := slices.IndexFunc(input.Apps, func(st topology.AppStatus) bool { return st.App == name })
@@ -34,9 +34,9 @@ func ExplainHealth(input Input, target string, now time.Time) (lines []string) {
 			}
 		}
 	case app >= 0:
-		t, all = withManagingProgramStatus(v.mainProblemOrStatusOfApp(input.Apps[app]), input.Apps[app].Live), v.TroublesOfApp(input.Apps[app])
+		t, all = withLiveProgramStatus(v.mainTroubleOrStatusOfApp(input.Apps[app]), input.Apps[app].Live), v.TroublesOfApp(input.Apps[app])
 	default:
-		t, all = v.mainProblemOrStatusOfHost(target), v.TroublesOfHost(target)
+		t, all = v.mainTroubleOrStatusOfHost(target), v.TroublesOfHost(target)
 	}
 
 	// Drop the advice to run "ganglion why" on this target: that is the command being answered.
@@ -64,7 +64,7 @@ func ExplainHealth(input Input, target string, now time.Time) (lines []string) {
 	return lines
 }
 
-func (v Verdict) mainProblemOrStatusOfHost(name string) Trouble {
+func (v Verdict) mainTroubleOrStatusOfHost(name string) Trouble {
 	i := slices.IndexFunc(v.input.Hosts, func(h api.Host) bool { return h.Name == name })
 	if i < 0 {
 		return Trouble{}
@@ -96,10 +96,10 @@ func withCopyFirst(st topology.AppStatus, id string) topology.AppStatus {
 	return st
 }
 
-// mainProblemOrStatusOfApp returns the main message about an app's health. For an unhealthy app, that is its worst problem. For a
+// mainTroubleOrStatusOfApp returns the main message about an app's health. For an unhealthy app, that is its worst trouble. For a
 // healthy app, the result only carries text: the app's state and its most notable detail, such as a recent restart.
-func (v Verdict) mainProblemOrStatusOfApp(st topology.AppStatus) Trouble {
-	problems := v.TroublesOfApp(st)
+func (v Verdict) mainTroubleOrStatusOfApp(st topology.AppStatus) Trouble {
+	troubles := v.TroublesOfApp(st)
 	t := Trouble{Text: "App " + st.App + " is " + string(st.State) + ": " + readyCountText(st) + ".", Why: phrase.FormatAsSentence(st.Why)}
 	if IsJob(st) {
 		t.Text = "Job " + st.App + " is " + string(st.State) + "."
@@ -109,11 +109,11 @@ func (v Verdict) mainProblemOrStatusOfApp(st topology.AppStatus) Trouble {
 	r := &remedy{}
 	switch {
 	case troubleLevelFromCopies(st) != Well:
-		return problems[0]
+		return troubles[0]
 	case st.State == topology.AppStopped || !IsJob(st) && st.Kind != intent.KindPerHost && st.Want+len(st.Copies) == 0:
 		t, r = Trouble{Text: "App " + st.App + " is stopped."}, remedyForStoppedApp(st)
-	case Worst(problems) == Critical:
-		return problems[0]
+	case Worst(troubles) == Critical:
+		return troubles[0]
 	case v.DescribeDownDependencies(st) != "":
 		needed := v.withDependencyCause(st, finding{})
 		t.Why, r = needed.why, needed.remedy
@@ -122,8 +122,8 @@ func (v Verdict) mainProblemOrStatusOfApp(st topology.AppStatus) Trouble {
 	case stopped >= 0 && st.State == topology.AppSteady && !IsJob(st):
 		id := st.Copies[stopped].ID
 		t.Why, r = id+" is stopped.", newRemedy("Start it:", "start", id)
-	case len(problems) > 0:
-		first := problems[0]
+	case len(troubles) > 0:
+		first := troubles[0]
 		first.Text = phrase.JoinSentences(t.Text, first.Text)
 		return first
 	case len(st.Notes) > 0: // read the warning from the status: if apps share one, TroublesOfApp lists it only for the first

@@ -66,7 +66,7 @@ func startsSlowly(c topology.CopyStatus) bool { return c.SlowStart }
 
 // findCopyTroubles reports an app whose rollout has failed or that lacks ready copies. If another app that it depends on is
 // down, the findings name that app as the likely cause.
-func (f problemFinder) findCopyTroubles(st topology.AppStatus) []finding {
+func (f troubleFinder) findCopyTroubles(st topology.AppStatus) []finding {
 	all := f.findRolloutAndCopyFailures(st)
 	for i, t := range all {
 		if t.kind != RolledBack {
@@ -78,7 +78,7 @@ func (f problemFinder) findCopyTroubles(st topology.AppStatus) []finding {
 
 // findRolloutAndCopyFailures reports an app whose rollout has failed or that lacks ready copies. It does not look at the app's
 // dependencies. The worst finding comes last.
-func (f problemFinder) findRolloutAndCopyFailures(st topology.AppStatus) (out []finding) {
+func (f troubleFinder) findRolloutAndCopyFailures(st topology.AppStatus) (out []finding) {
 	failure, failed := FailureOf(st)
 	if failed {
 		out = append(out, f.describeFailedVersion(st, failure))
@@ -97,7 +97,7 @@ func (f problemFinder) findRolloutAndCopyFailures(st topology.AppStatus) (out []
 
 // describeFailedVersion returns the finding for a failed version whose rollout is halted, is being rolled back, or was
 // rolled back.
-func (f problemFinder) describeFailedVersion(st topology.AppStatus, failure Failure) finding {
+func (f troubleFinder) describeFailedVersion(st topology.AppStatus, failure Failure) finding {
 	t := finding{kind: RollingBack, app: st.App, copy: failure.Copy, version: failure.Version, why: phrase.FormatAsSentence(failure.Reason), output: f.input.Outputs[failure]}
 	switch {
 	case st.State == topology.AppHeld:
@@ -123,7 +123,7 @@ func readyCountText(st topology.AppStatus) string {
 }
 
 // describeAppLackingCopies describes an app that lacks ready copies, or a job whose run failed.
-func (f problemFinder) describeAppLackingCopies(st topology.AppStatus) finding {
+func (f troubleFinder) describeAppLackingCopies(st topology.AppStatus) finding {
 	t := finding{kind: AppAstray, app: st.App, version: st.Version, detail: readyCountText(st), why: phrase.FormatAsSentence(st.Why)}
 	if st.AwaitedJob != "" {
 		t.suspects = []resourceRef{{app: st.AwaitedJob}}
@@ -184,7 +184,7 @@ func (f problemFinder) describeAppLackingCopies(st topology.AppStatus) finding {
 
 // findPortsWithoutBackend finds ports that have no backend, such as the "primary" port of a database without a primary. Such a
 // port routes only to copies that pass a health check (Check.Selects), and no ready copy does.
-func (f problemFinder) findPortsWithoutBackend(st topology.AppStatus) []finding {
+func (f troubleFinder) findPortsWithoutBackend(st topology.AppStatus) []finding {
 	ports := st.UnselectedPorts()
 	if len(ports) == 0 {
 		return nil
@@ -203,7 +203,7 @@ func (f problemFinder) findPortsWithoutBackend(st topology.AppStatus) []finding 
 
 // findCrashLoops finds copies that crash repeatedly after their rollout has finished. Crashes during a rollout are reported
 // as a failed version instead.
-func (f problemFinder) findCrashLoops(st topology.AppStatus) []finding {
+func (f troubleFinder) findCrashLoops(st topology.AppStatus) []finding {
 	if IsJob(st) || st.State != topology.AppSteady && st.State != topology.AppDegraded {
 		return nil
 	}
@@ -227,7 +227,7 @@ func (f problemFinder) findCrashLoops(st topology.AppStatus) []finding {
 
 // findQuorumOnOneHost reports a clustered app that would lose its quorum if one host failed, because too many of its copies
 // run there.
-func (f problemFinder) findQuorumOnOneHost(st topology.AppStatus) []finding {
+func (f troubleFinder) findQuorumOnOneHost(st topology.AppStatus) []finding {
 	q := st.Quorum
 	if q == nil || q.Crowded == "" || st.State != topology.AppSteady {
 		return nil
@@ -247,7 +247,7 @@ func (f problemFinder) findQuorumOnOneHost(st topology.AppStatus) []finding {
 const keepsFailingFrom = 2
 
 // findFailingJob finds a scheduled job whose last runs have all failed.
-func (f problemFinder) findFailingJob(st topology.AppStatus) []finding {
+func (f troubleFinder) findFailingJob(st topology.AppStatus) []finding {
 	if st.Kind != intent.KindSchedule || st.FailedRuns < keepsFailingFrom || st.Last == nil {
 		return nil
 	}
@@ -257,7 +257,7 @@ func (f problemFinder) findFailingJob(st topology.AppStatus) []finding {
 
 // findLowSeverityIssues finds the low-severity issues of an app. It checks for a stopped dependency, recent restarts and lost writes.
 // It also checks whether all copies run on the same host.
-func (f problemFinder) findLowSeverityIssues(st topology.AppStatus) (out []finding) {
+func (f troubleFinder) findLowSeverityIssues(st topology.AppStatus) (out []finding) {
 	if troubleLevelFromCopies(st) == Well {
 		if text, last := f.followDependencies(st); text != "" && troubleLevelFromCopies(last) == Well { // report only a stopped dependency; a failed one is reported separately
 			out = append(out, f.withDependencyCause(st, finding{kind: NeedsStopped, app: st.App}))
@@ -276,7 +276,7 @@ func (f problemFinder) findLowSeverityIssues(st topology.AppStatus) (out []findi
 }
 
 // findRestarts finds the copies of an app that exited recently and run again.
-func (f problemFinder) findRestarts(st topology.AppStatus) []finding {
+func (f troubleFinder) findRestarts(st topology.AppStatus) []finding {
 	var last Restart
 	times, t := 0, finding{kind: Restarted, app: st.App}
 	for _, c := range st.Copies {
@@ -301,7 +301,7 @@ func (f problemFinder) findRestarts(st topology.AppStatus) []finding {
 
 // findConnectionLimits collects the warnings in AppStatus.Notes, which say that connections to an app may fail. Apps with
 // the same warning share one finding.
-func (f problemFinder) findConnectionLimits() (out []finding) {
+func (f troubleFinder) findConnectionLimits() (out []finding) {
 	byNote := map[string][]string{}
 	for _, st := range f.input.Apps {
 		for _, note := range st.Notes {

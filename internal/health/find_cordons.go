@@ -10,7 +10,7 @@ import (
 )
 
 // findCordons finds the hosts that have cordoned themselves, and names the copies whose data stays on each.
-func (f problemFinder) findCordons() (out []finding) {
+func (f troubleFinder) findCordons() (out []finding) {
 	for _, h := range f.input.Hosts {
 		if h.Cordon == nil || isFailedAndSilent(h) {
 			continue
@@ -38,7 +38,7 @@ func (f problemFinder) findCordons() (out []finding) {
 // addCopiesPinnedByData adds to a cordon finding the copies that stay on the host because their data is there. It also
 // suggests the drain command that moves them. If the host's disk or network is broken, the data cannot be moved, so that
 // suggestion is omitted. The copies then get separate findings with other advice.
-func (f problemFinder) addCopiesPinnedByData(cordonFinding *finding, h api.Host) {
+func (f troubleFinder) addCopiesPinnedByData(cordonFinding *finding, h api.Host) {
 	var copies []string
 	for _, st := range f.input.Apps {
 		copies = append(copies, copiesWithDataOn(st, h.Name)...)
@@ -70,7 +70,7 @@ func copiesWithDataOn(st topology.AppStatus, host string) (ids []string) {
 func hasBrokenDisk(h api.Host) bool { return h.Cordon != nil && h.Cordon.Cause == topology.CordonDisk }
 
 // findUnwritableData finds the copies of an app whose data is on a disk that refuses writes.
-func (f problemFinder) findUnwritableData(st topology.AppStatus) []finding {
+func (f troubleFinder) findUnwritableData(st topology.AppStatus) []finding {
 	t := finding{kind: DataDisk, app: st.App}
 	for i := 0; len(st.Data) > 0 && i < len(f.input.Hosts); i++ {
 		h := &f.input.Hosts[i]
@@ -96,7 +96,7 @@ func (f problemFinder) findUnwritableData(st topology.AppStatus) []finding {
 }
 
 // findUnreachable returns a finding if some hosts cannot connect to any copy of the app.
-func (f problemFinder) findUnreachable(st topology.AppStatus) []finding {
+func (f troubleFinder) findUnreachable(st topology.AppStatus) []finding {
 	if len(st.UnreachableFrom) == 0 {
 		return nil
 	}

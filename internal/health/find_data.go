@@ -10,10 +10,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-// findDataTroubles finds an app's problems with mirrors, backups, restore tests and restores. Copies with the same kind of
-// problem share one finding. It gives the reason for the first such copy, and the earliest time at which any of them was
+// findDataTroubles finds an app's troubles with mirrors, backups, proofs and restores. Copies with the same kind of
+// trouble share one finding. It gives the reason for the first such copy, and the earliest time at which any of them was
 // affected.
-func (f problemFinder) findDataTroubles(st topology.AppStatus) (out []finding) {
+func (f troubleFinder) findDataTroubles(st topology.AppStatus) (out []finding) {
 	add := func(t finding, d topology.CopyData) {
 		i := slices.IndexFunc(out, func(o finding) bool { return o.kind == t.kind })
 		if i < 0 {
@@ -72,7 +72,7 @@ func isDataInUse(st topology.AppStatus, d topology.CopyData) bool {
 	return d.Copy == st.App+"/0" || slices.ContainsFunc(st.Copies, func(c topology.CopyStatus) bool { return c.ID == d.Copy })
 }
 
-func (f problemFinder) describeLateMirror(d topology.CopyData) finding {
+func (f troubleFinder) describeLateMirror(d topology.CopyData) finding {
 	m, last := d.Mirror, "No other host that answers has a mirror of "+d.Copy+"."
 	if !m.Taken.IsZero() {
 		last = "The newest mirror of " + d.Copy + " is on " + m.Host + " and was taken " + topology.Ago(f.now.Sub(m.Taken)) + "."
@@ -92,7 +92,7 @@ func describeLongMirrorPause(d topology.CopyData) finding {
 	return finding{kind: MirrorPause, why: fmt.Sprintf("A round of %s needs a pause of %s. Above max_pause = %s, the mirror and its backups stop.", d.Copy, need, limit)}
 }
 
-func (f problemFinder) describeLateBackup(d topology.CopyData) finding {
+func (f troubleFinder) describeLateBackup(d topology.CopyData) finding {
 	b, last := d.Backup, "No backup of "+d.Copy+" in "+d.Backup.Target+" is known."
 	if !b.Taken.IsZero() {
 		last = "The last backup of " + d.Copy + " in " + b.Target + " was taken " + topology.Ago(f.now.Sub(b.Taken)) + "."
@@ -103,7 +103,7 @@ func (f problemFinder) describeLateBackup(d topology.CopyData) finding {
 	}
 }
 
-func (f problemFinder) describeFailedTestRestore(d topology.CopyData) finding {
+func (f troubleFinder) describeFailedTestRestore(d topology.CopyData) finding {
 	p, last := d.Backup.Proof, "No backup of "+d.Copy+" has passed."
 	if !p.Proved.IsZero() {
 		last = "Backup " + p.Snapshot + " passed " + topology.Ago(f.now.Sub(p.Proved)) + "."
@@ -122,7 +122,7 @@ func describeLostWrites(app string, d topology.CopyData) finding {
 
 // findLateBackupMaintenance finds the periodic tasks of backup targets that have failed or are late. Such a task checks the target, or
 // backs up the mesh's state to it.
-func (f problemFinder) findLateBackupMaintenance() (out []finding) {
+func (f troubleFinder) findLateBackupMaintenance() (out []finding) {
 	for _, c := range f.input.Mesh.BackupChores {
 		t := finding{kind: TargetCheck, target: c.Target, names: []string{c.Target}, detail: "is late", since: cmp.Or(c.LateSince, f.now)}
 		if c.Kind != topology.ChoreCheck {

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/phrase"
 )
 
-func (f problemFinder) hostsWith(match func(api.Host) bool) (names []string) {
+func (f troubleFinder) hostsWith(match func(api.Host) bool) (names []string) {
 	for _, h := range f.input.Hosts {
 		if match(h) {
 			names = append(names, h.Name)
@@ -29,7 +29,7 @@ func isLost(h api.Host) bool {
 
 // findLostHosts returns a finding for each lost host, naming the copies that wait for it. If more than phrase.MaxListed
 // hosts are lost, it returns one combined finding instead.
-func (f problemFinder) findLostHosts() (out []finding) {
+func (f troubleFinder) findLostHosts() (out []finding) {
 	lost, size := f.hostsWith(isLost), 1
 	if len(lost) > phrase.MaxListed {
 		size = len(lost)
@@ -82,7 +82,7 @@ func warningsReportedByHost(h api.Host) []api.Note {
 
 // findHostWarnings turns the warnings that hosts report about themselves into findings. Hosts with the same warning share one
 // finding. Hosts that are down are skipped.
-func (f problemFinder) findHostWarnings() (out []finding) {
+func (f troubleFinder) findHostWarnings() (out []finding) {
 	var notes []api.Note // distinct notes in reported order; a host lists its most far-reaching fault first
 	byNote, up := map[api.Note][]string{}, 0
 	for _, h := range f.input.Hosts {
@@ -123,7 +123,7 @@ func (f problemFinder) findHostWarnings() (out []finding) {
 // lowDisk is the fraction of used space at which a disk counts as almost full.
 const lowDisk = 0.95
 
-func (f problemFinder) findLowDisks() []finding {
+func (f troubleFinder) findLowDisks() []finding {
 	names := f.hostsWith(func(h api.Host) bool { return h.Status != hostFailed && h.Vitals.Disk >= lowDisk })
 	if len(names) == 0 {
 		return nil
@@ -133,7 +133,7 @@ func (f problemFinder) findLowDisks() []finding {
 }
 
 // findPowerCuts finds the hosts that have just booted without an orderly shutdown.
-func (f problemFinder) findPowerCuts() []finding {
+func (f troubleFinder) findPowerCuts() []finding {
 	names := f.hostsWith(func(h api.Host) bool {
 		b, ok := f.input.Past.Boots[h.Name]
 		return ok && !b.Clean && f.now.Sub(b.At) < recentWindow

@@ -11,7 +11,7 @@ import (
 
 // findPausedOrBlockedPrograms finds the programs deployed with "apply --live" whose output is not being applied. Either a user has
 // paused the program, or something blocks its output, such as a pending approval.
-func (f problemFinder) findPausedOrBlockedPrograms() (out []finding) {
+func (f troubleFinder) findPausedOrBlockedPrograms() (out []finding) {
 	for _, p := range f.input.Mesh.Live {
 		out = append(out, describePausedOrBlockedProgram(p.Set, p.Paused, p.Holds)...)
 	}
@@ -33,9 +33,9 @@ func describePausedOrBlockedProgram(programName string, paused bool, blockers []
 	return []finding{t}
 }
 
-// withManagingProgramStatus extends the health explanation of an app that is managed by a program such as an autoscaler ("apply
+// withLiveProgramStatus extends the health explanation of an app that is managed by a live program ("apply
 // --live"). It adds the program's last change to the app, and anything that the program is waiting for.
-func withManagingProgramStatus(t Trouble, program *topology.AppLive) Trouble {
+func withLiveProgramStatus(t Trouble, program *topology.AppLive) Trouble {
 	if program == nil {
 		return t
 	}
@@ -45,15 +45,15 @@ func withManagingProgramStatus(t Trouble, program *topology.AppLive) Trouble {
 		t.Why = phrase.JoinSentences(DescribeLastProgramChange(program), t.Why)
 	}
 	if found := describePausedOrBlockedProgram(program.Set, program.Paused, program.Holds); len(found) > 0 && t.Command == "" {
-		programProblem := found[0].renderForUser(time.Time{})
-		t.Why, t.Advice, t.Command = phrase.JoinSentences(t.Why, phrase.JoinSentences(programProblem.Text, programProblem.Why)), programProblem.Advice, programProblem.Command
+		programTrouble := found[0].renderForUser(time.Time{})
+		t.Why, t.Advice, t.Command = phrase.JoinSentences(t.Why, phrase.JoinSentences(programTrouble.Text, programTrouble.Why)), programTrouble.Advice, programTrouble.Command
 	} else if len(program.Holds) > 0 && t.Kind != LiveHeld {
 		t.Why = phrase.JoinSentences(t.Why, phrase.FormatAsSentence(program.Holds[0].Why))
 	}
 	return t
 }
 
-// DescribeLastProgramChange describes the last change that a managing program, such as an autoscaler, made to an app: "infra raised the count
+// DescribeLastProgramChange describes the last change that a live program, such as an autoscaler, made to an app: "infra raised the count
 // to 9: jobs_waiting was 912."
 func DescribeLastProgramChange(program *topology.AppLive) string {
 	if program.Last == "" {
@@ -62,9 +62,9 @@ func DescribeLastProgramChange(program *topology.AppLive) string {
 	return program.Set + " " + program.Last + "."
 }
 
-// managingProgramStatusText returns the status text for a healthy app that is managed by a program such as an autoscaler. The
+// liveProgramStatusText returns the status text for a healthy app that is managed by a live program. The
 // text says that the program is paused or blocked, or else gives its last change.
-func managingProgramStatusText(program *topology.AppLive) string {
+func liveProgramStatusText(program *topology.AppLive) string {
 	switch {
 	case program == nil:
 		return ""

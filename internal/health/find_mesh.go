@@ -12,7 +12,7 @@ import (
 )
 
 // findVoterTroubles finds missing voters, or the loss of the leader.
-func (f problemFinder) findVoterTroubles() []finding {
+func (f troubleFinder) findVoterTroubles() []finding {
 	voters := f.input.Mesh.Voters
 	alive := f.hostsWith(func(h api.Host) bool { return h.Status == hostAlive && !hasBrokenDisk(h) })
 	missing := slices.DeleteFunc(slices.Clone(voters), func(name string) bool { return slices.Contains(alive, name) })
@@ -45,7 +45,7 @@ const noLeaderEffects = "Copies run on and are restarted, but nothing is moved o
 
 // findSuspendedAutomation reports why the mesh is not moving copies automatically. Either so many hosts look unhealthy that
 // moves are suspended (the failure gate, S9), or an operator has run "ganglion freeze".
-func (f problemFinder) findSuspendedAutomation() (out []finding) {
+func (f troubleFinder) findSuspendedAutomation() (out []finding) {
 	m := f.input.Mesh
 	// Moves are suspended because many hosts look unhealthy. That matters only if some host is really lost; otherwise
 	// nothing needs to move, and the suspension ends by itself.
@@ -71,7 +71,7 @@ func (f problemFinder) findSuspendedAutomation() (out []finding) {
 }
 
 // findFailingWebhooks finds each notify webhook to which messages cannot be delivered.
-func (f problemFinder) findFailingWebhooks() (out []finding) {
+func (f troubleFinder) findFailingWebhooks() (out []finding) {
 	for _, n := range f.input.Mesh.Notifies {
 		t := finding{kind: NotifyFails, names: []string{n.Name}, detail: phrase.Count(n.Unsent, "trouble", "troubles"), why: phrase.FormatAsSentence(n.Failure)}
 		if n.Heartbeat != 0 {
@@ -85,7 +85,7 @@ func (f problemFinder) findFailingWebhooks() (out []finding) {
 }
 
 // findExpiringTokens finds the operators' API tokens that expire soon.
-func (f problemFinder) findExpiringTokens() (out []finding) {
+func (f troubleFinder) findExpiringTokens() (out []finding) {
 	for _, t := range f.input.Mesh.ExpiringTokens {
 		out = append(out, finding{kind: TokenExpires, names: []string{t.Operator}, detail: "on " + t.Expires.Format(time.DateOnly), why: "It is in use, and its commands will fail."})
 	}
@@ -93,7 +93,7 @@ func (f problemFinder) findExpiringTokens() (out []finding) {
 }
 
 // findMaintenance finds a reboot or an upgrade of hosts that has failed, or is under way.
-func (f problemFinder) findMaintenance() []finding {
+func (f troubleFinder) findMaintenance() []finding {
 	i := slices.IndexFunc(f.input.Hosts, func(h api.Host) bool { return h.Maintenance != nil })
 	if i < 0 {
 		return nil

@@ -12,15 +12,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// reflexTroubleOnHost is a problem reported by an automation rule, together with the host on which it occurred.
+// reflexTroubleOnHost is a trouble reported by an automation rule, together with the host on which it occurred.
 type reflexTroubleOnHost struct {
 	api.ReflexTrouble
 	host string
 }
 
-// ReflexRuleProblems returns the problems that the given hosts report for their automation rules, the worst first.
-func ReflexRuleProblems(hosts []api.Host, now time.Time) (troubles []Trouble) {
-	for _, found := range (problemFinder{input: Input{Hosts: hosts}, now: now}).findReflexTroubles() {
+// ReflexTroubles returns the troubles that the given hosts report for their automation rules, the worst first.
+func ReflexTroubles(hosts []api.Host, now time.Time) (troubles []Trouble) {
+	for _, found := range (troubleFinder{input: Input{Hosts: hosts}, now: now}).findReflexTroubles() {
 		// Skip "the rule cannot work" findings. Deciding that takes the reports of all hosts, and the caller may have passed
 		// only some.
 		if found.kind != ReflexUnable {
@@ -31,7 +31,7 @@ func ReflexRuleProblems(hosts []api.Host, now time.Time) (troubles []Trouble) {
 }
 
 // findReflexTroubles finds the reflexes that need a person's attention, one finding for each rule across all hosts.
-func (f problemFinder) findReflexTroubles() (out []finding) {
+func (f troubleFinder) findReflexTroubles() (out []finding) {
 	byRule, up := map[string][]reflexTroubleOnHost{}, 0
 	for _, h := range f.input.Hosts {
 		if isFailedAndSilent(h) {
@@ -53,25 +53,25 @@ func (f problemFinder) findReflexTroubles() (out []finding) {
 			list = able
 		}
 		if len(list) > 0 {
-			out = append(out, mergeRuleProblems(rule, list))
+			out = append(out, mergeRuleTroubles(rule, list))
 		}
 	}
 	return out
 }
 
-// mergeRuleProblems merges the problems that several hosts report for one automation rule into one finding. The most severe
-// problem determines the finding's kind. Its text lists each reason with the affected hosts.
-func mergeRuleProblems(rule string, list []reflexTroubleOnHost) finding {
+// mergeRuleTroubles merges the troubles that several hosts report for one automation rule into one finding. The most severe
+// trouble determines the finding's kind. Its text lists each reason with the affected hosts.
+func mergeRuleTroubles(rule string, list []reflexTroubleOnHost) finding {
 	slices.SortStableFunc(list, func(a, b reflexTroubleOnHost) int {
-		return tableIndex(classifyRuleProblem(a.ReflexTrouble)) - tableIndex(classifyRuleProblem(b.ReflexTrouble))
+		return tableIndex(classifyRuleTrouble(a.ReflexTrouble)) - tableIndex(classifyRuleTrouble(b.ReflexTrouble))
 	})
-	found := finding{kind: classifyRuleProblem(list[0].ReflexTrouble), detail: rule, app: appAffectedByRule(list[0].ReflexTrouble)}
+	found := finding{kind: classifyRuleTrouble(list[0].ReflexTrouble), detail: rule, app: appAffectedByRule(list[0].ReflexTrouble)}
 
 	var texts []string
 	subjects := map[string][]string{} // maps each message to the places it applies to, such as "copy:web/2 on h1"
 	for _, t := range list {
 		found.hosts = append(found.hosts, t.host)
-		text := describeRuleProblem(t.ReflexTrouble)
+		text := describeRuleTrouble(t.ReflexTrouble)
 		if subjects[text] == nil {
 			texts = append(texts, text)
 		}
@@ -86,9 +86,9 @@ func mergeRuleProblems(rule string, list []reflexTroubleOnHost) finding {
 	return found
 }
 
-// classifyRuleProblem classifies a problem reported by an automation rule, which determines how severe it is. The rule's author can
+// classifyRuleTrouble classifies a trouble reported by an automation rule, which determines how severe it is. The rule's author can
 // set the severity in emit(). A rule that is stuck counts as at least a warning.
-func classifyRuleProblem(t api.ReflexTrouble) Kind {
+func classifyRuleTrouble(t api.ReflexTrouble) Kind {
 	switch {
 	case t.State == reflexes.TroubleGaveUp && t.Severity != intent.SeverityWarning:
 		return ReflexGaveUp
@@ -112,7 +112,7 @@ func classifyRuleProblem(t api.ReflexTrouble) Kind {
 	return ReflexBlocked
 }
 
-func describeRuleProblem(t api.ReflexTrouble) string {
+func describeRuleTrouble(t api.ReflexTrouble) string {
 	switch t.State {
 	case reflexes.TroubleEmitted:
 		return t.Emit + " (" + t.Why + ")"
@@ -130,7 +130,7 @@ func describeTargetAndHost(t reflexTroubleOnHost) string {
 	return t.Target + " on " + t.host
 }
 
-// appAffectedByRule returns the app to which a rule's problem is attributed. That is the app that declares the rule, or else the
+// appAffectedByRule returns the app to which a rule's trouble is attributed. That is the app that declares the rule, or else the
 // app that the rule watches. It returns "" if there is neither.
 func appAffectedByRule(t api.ReflexTrouble) string {
 	target, _ := reflexes.ParseTarget(t.Target) // an invalid target gets an empty scope, so t.App is returned

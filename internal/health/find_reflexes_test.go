@@ -52,7 +52,7 @@ func TestReflexesOfOneHostNeedNoLeader(t *testing.T) {
 		{Reflex: "raid", State: reflexes.TroubleUnable, Why: "allow_run is off"},
 		{Reflex: "leak", State: reflexes.TroubleGaveUp, Why: "restart() brought no improvement"},
 	}}
-	if got := ReflexRuleProblems([]api.Host{own}, now); len(got) != 1 || got[0].Kind != ReflexGaveUp {
+	if got := ReflexTroubles([]api.Host{own}, now); len(got) != 1 || got[0].Kind != ReflexGaveUp {
 		t.Errorf("%+v", got)
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 // findNoIngress returns a finding if the mesh has routes but no host's ingress is ready. The advice for each host is in the
 // notes that the host reports.
-func (f problemFinder) findNoIngress() []finding {
+func (f troubleFinder) findNoIngress() []finding {
 	hosts := slices.DeleteFunc(slices.Clone(f.input.Hosts), func(h api.Host) bool { return h.Ingress == nil })
 	routed := slices.ContainsFunc(f.input.Apps, func(st topology.AppStatus) bool { return len(st.Routes) > 0 })
 	if len(hosts) == 0 && len(f.input.Hosts) > 0 && routed {
@@ -33,7 +33,7 @@ func (f problemFinder) findNoIngress() []finding {
 
 // findUnassignedFloatingIPs finds floating IP addresses that no host currently holds. Such addresses are declared by the
 // ingress, or by an automation rule with claim().
-func (f problemFinder) findUnassignedFloatingIPs() (out []finding) {
+func (f troubleFinder) findUnassignedFloatingIPs() (out []finding) {
 	for _, a := range f.input.Mesh.Addresses {
 		t := finding{kind: AddressUnheld, names: []string{a.Address}, detail: "the ingress", why: phrase.FormatAsSentence(a.Why)}
 		if a.Rule != "" {
@@ -46,7 +46,7 @@ func (f problemFinder) findUnassignedFloatingIPs() (out []finding) {
 	return out
 }
 
-func (f problemFinder) ingressAddress() string {
+func (f troubleFinder) ingressAddress() string {
 	if i := slices.IndexFunc(f.input.Mesh.Addresses, func(a api.MeshAddress) bool { return a.Rule == "" }); i >= 0 {
 		return f.input.Mesh.Addresses[i].Address
 	}
@@ -55,7 +55,7 @@ func (f problemFinder) ingressAddress() string {
 
 // findFailingRequests returns a finding if most requests to a version of the app fail. It skips an app without a ready copy,
 // which is reported as another trouble.
-func (f problemFinder) findFailingRequests(st topology.AppStatus) []finding {
+func (f troubleFinder) findFailingRequests(st topology.AppStatus) []finding {
 	failing := st.Failing
 	if failing == nil || st.Ready == 0 {
 		return nil
@@ -87,7 +87,7 @@ func (f problemFinder) findFailingRequests(st topology.AppStatus) []finding {
 }
 
 // findEjectedCopies finds the copies of an app that an ingress has ejected because their requests fail.
-func (f problemFinder) findEjectedCopies(st topology.AppStatus) []finding {
+func (f troubleFinder) findEjectedCopies(st topology.AppStatus) []finding {
 	t := finding{kind: CopyFails, app: st.App}
 	for _, c := range st.Copies {
 		if len(c.LeftOutBy) == 0 {
@@ -107,7 +107,7 @@ func (f problemFinder) findEjectedCopies(st topology.AppStatus) []finding {
 
 // findStaleAppCertificates reports an app that still uses a TLS certificate that has expired or soon will. The ingress has
 // already renewed the certificate, but the app's secret has not been updated.
-func (f problemFinder) findStaleAppCertificates(st topology.AppStatus) []finding {
+func (f troubleFinder) findStaleAppCertificates(st topology.AppStatus) []finding {
 	t, first := finding{kind: AppCertificate, app: st.App, detail: "expires soon"}, int64(0)
 	for _, r := range st.Routes {
 		if r.AppUntil != 0 && !slices.Contains(t.names, r.Name) {
@@ -130,7 +130,7 @@ const expiresSoon = 7 * 24 * time.Hour
 
 // findCertificateTroubles returns one finding for the app's DNS names that have no valid certificate, and one for those
 // whose renewal fails. Each finding takes its reason from the name whose certificate expires first.
-func (f problemFinder) findCertificateTroubles(st topology.AppStatus) (out []finding) {
+func (f troubleFinder) findCertificateTroubles(st topology.AppStatus) (out []finding) {
 	for _, valid := range []bool{false, true} {
 		var names []string
 		var first topology.RouteStatus

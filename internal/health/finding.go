@@ -18,7 +18,7 @@ type finding struct {
 	names     []string // values for the placeholders {name} and {names}; defaults to hosts
 	version   string
 	detail    string
-	// since is when the problem began. Some kinds become critical only after they have lasted a while (Row.Delay). If the
+	// since is when the trouble began. Some kinds become critical only after they have lasted a while (Row.Delay). If the
 	// time is zero, there is no such delay.
 	since time.Time
 
@@ -26,7 +26,7 @@ type finding struct {
 	output []string
 	remedy *remedy // overrides the default remedy in Table, unless nil
 
-	// suspects lists the hosts, apps and backup targets to check for the root cause of this finding. Mesh-wide problems are
+	// suspects lists the hosts, apps and backup targets to check for the root cause of this finding. Mesh-wide troubles are
 	// always considered too.
 	suspects []resourceRef
 	target   string // the backup target that the finding is about, if any
@@ -44,7 +44,7 @@ func newRemedy(advice string, command ...string) *remedy {
 	return &remedy{advice: advice, command: phrase.FormatCommand(command...)}
 }
 
-// resourceRef is the resource that a problem affects: a host, an app or a backup target. The zero value means the whole mesh.
+// resourceRef is the resource that a trouble affects: a host, an app or a backup target. The zero value means the whole mesh.
 type resourceRef struct{ host, app, target string }
 
 func hostRefs(names ...string) (list []resourceRef) {

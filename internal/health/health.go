@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// Trouble is one problem of a mesh, with its cause and its remedy.
+// Trouble is something that is wrong with a mesh, with its cause and its remedy.
 type Trouble = api.Trouble
 
 // Kind is the stable code of a kind of trouble, such as "host-lost". Table has a row for each.
@@ -32,7 +32,7 @@ const (
 	Well     = api.TroubleNone
 )
 
-// Input holds the API responses from which the mesh's problems are diagnosed. Any part may be missing.
+// Input holds the API responses from which the mesh's troubles are diagnosed. Any part may be missing.
 type Input struct {
 	Mesh  api.Mesh
 	Hosts []api.Host

@@ -12,7 +12,7 @@ import (
 const endFreezeAdvice = "End the freeze:"
 
 // copyRemedy returns the remedy for a copy that is not ready.
-func (f problemFinder) copyRemedy(st topology.AppStatus, c topology.CopyStatus) *remedy {
+func (f troubleFinder) copyRemedy(st topology.AppStatus, c topology.CopyStatus) *remedy {
 	awaited, fromData := cmp.Or(c.WaitsFor, c.Host), f.recoveryRemedy(st, c)
 	switch {
 	case c.WaitsFor != "" && slices.ContainsFunc(f.input.Hosts, func(h api.Host) bool { return h.Name == awaited && h.Status == hostAlive && isDrainingOrDrained(h) }):
@@ -49,7 +49,7 @@ type awaitedData struct {
 
 // dataAwaitedBy returns the data without which a copy cannot start: first its own, and then that of the other members of its
 // group. It returns nil if the copy waits for no data.
-func (f problemFinder) dataAwaitedBy(st topology.AppStatus, c topology.CopyStatus) (list []awaitedData) {
+func (f troubleFinder) dataAwaitedBy(st topology.AppStatus, c topology.CopyStatus) (list []awaitedData) {
 	if d := DataOf(st, c.ID); d.Copy != "" && (c.State == topology.CopyLost || c.WaitsFor != "" || c.DataWait != "" || d.Missing || d.Moving != nil) {
 		list = append(list, awaitedData{st, d})
 	}
@@ -69,7 +69,7 @@ func (f problemFinder) dataAwaitedBy(st topology.AppStatus, c topology.CopyStatu
 
 // remedyWithoutSavedData returns the remedy for a copy whose data has no mirror, backup or kept data in reach. It advises a
 // start without data only if the leader has found that none exists.
-func (f problemFinder) remedyWithoutSavedData(st topology.AppStatus, c topology.CopyStatus) *remedy {
+func (f troubleFinder) remedyWithoutSavedData(st topology.AppStatus, c topology.CopyStatus) *remedy {
 	awaited := slices.DeleteFunc(f.dataAwaitedBy(st, c), func(d awaitedData) bool { return d.Moving != nil })
 	if i := slices.IndexFunc(awaited, func(d awaitedData) bool { return d.SavedOn != "" }); i >= 0 {
 		d := awaited[i]
@@ -90,7 +90,7 @@ func (f problemFinder) remedyWithoutSavedData(st topology.AppStatus, c topology.
 
 // recoveryRemedy returns the remedy for a copy that waits for the host that has its data, or that of its group. It returns nil
 // if there is no other data to start from.
-func (f problemFinder) recoveryRemedy(st topology.AppStatus, c topology.CopyStatus) (progress *remedy) {
+func (f troubleFinder) recoveryRemedy(st topology.AppStatus, c topology.CopyStatus) (progress *remedy) {
 	waitsForUser := false
 	for _, d := range f.dataAwaitedBy(st, c) {
 		switch {
@@ -110,7 +110,7 @@ func (f problemFinder) recoveryRemedy(st topology.AppStatus, c topology.CopyStat
 }
 
 // remedyForData returns the least harmful way to start a copy without its present data, or nil.
-func (f problemFinder) remedyForData(st topology.AppStatus, d topology.CopyData) *remedy {
+func (f troubleFinder) remedyForData(st topology.AppStatus, d topology.CopyData) *remedy {
 	known := RemediesOf(st, d)
 	switch {
 	case d.Missing && (known.Rejoins || known.Client):
@@ -166,7 +166,7 @@ func addHostRemedy(lost string, members ...string) *remedy {
 
 // lostHostRemedy returns the best advice for a lost host, or nil to use the default in Table. If an app is down because its
 // data was on that host, recovering the app comes first. Merely removing the host would leave it down.
-func (f problemFinder) lostHostRemedy(host string) *remedy {
+func (f troubleFinder) lostHostRemedy(host string) *remedy {
 	for _, st := range f.input.Apps {
 		for _, c := range st.Copies {
 			waits := slices.ContainsFunc(f.dataAwaitedBy(st, c), func(d awaitedData) bool { return d.Host == host })
@@ -180,7 +180,7 @@ func (f problemFinder) lostHostRemedy(host string) *remedy {
 
 // replaceMembersRemedy advises how to replace the members of clustered apps that ran on a lost host. The replacements start
 // empty and resync from their peers. It returns nil if the host ran no such member.
-func (f problemFinder) replaceMembersRemedy(host string) *remedy {
+func (f troubleFinder) replaceMembersRemedy(host string) *remedy {
 	var members, withoutSpareHost []string
 	for _, st := range f.input.Apps {
 		for _, d := range st.Data {
@@ -205,7 +205,7 @@ func (f problemFinder) replaceMembersRemedy(host string) *remedy {
 
 // appOrProjectToRollBack returns the argument of ganglion rollback for the app's last release: the app's name, or "PROJECT/" if
 // other apps of its project were updated together with it.
-func (f problemFinder) appOrProjectToRollBack(st topology.AppStatus) string {
+func (f troubleFinder) appOrProjectToRollBack(st topology.AppStatus) string {
 	if st.Set != "" && slices.ContainsFunc(f.input.Apps, func(other topology.AppStatus) bool {
 		return other.App != st.App && other.Set == st.Set && other.Rollout.Started == st.Rollout.Started
 	}) {
@@ -215,9 +215,9 @@ func (f problemFinder) appOrProjectToRollBack(st topology.AppStatus) string {
 }
 
 // projectHasOtherDataOnHost reports whether another app of the same project also has mirrored data on the host. If so, the
-// advice is to recover the whole project with one command. Apps that are co-located with this one do not count, because they
+// advice is to recover the whole project with one command. Apps that are in a group with this one do not count, because they
 // move with it anyway.
-func (f problemFinder) projectHasOtherDataOnHost(st topology.AppStatus, host string) bool {
+func (f troubleFinder) projectHasOtherDataOnHost(st topology.AppStatus, host string) bool {
 	return st.Set != "" && slices.ContainsFunc(f.input.Apps, func(other topology.AppStatus) bool {
 		together := other.App == st.App || st.Group != nil && slices.Contains(st.Group.Apps, other.App)
 		return other.Set == st.Set && !together && slices.ContainsFunc(other.Data, func(d topology.CopyData) bool { return d.Host == host && d.Mirror != nil })
@@ -244,7 +244,7 @@ func remedyForStoppedApp(st topology.AppStatus) *remedy {
 }
 
 // leastLoadedHost returns the host with the fewest copies among those that accept copies, or "HOST" if there is none.
-func (f problemFinder) leastLoadedHost() string {
+func (f troubleFinder) leastLoadedHost() string {
 	name, fewest := "HOST", -1
 	for _, h := range f.input.Hosts {
 		if h.Status == hostAlive && !isDrainingOrDrained(h) && h.Note == "" && (fewest < 0 || h.Copies < fewest) {

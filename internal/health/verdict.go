@@ -16,13 +16,13 @@ type Verdict struct {
 	// All lists causes and effects alike, each with its own level. The worst comes first.
 	All []Trouble
 
-	problemFinder
+	troubleFinder
 	byApp, byHost   map[string][]Trouble
 	ingressTroubles []Trouble // the ingress troubles, which affect every app with a route
 }
 
-// problemFinder holds a snapshot of the mesh's state. Each of its find methods checks that snapshot for one class of problem.
-type problemFinder struct {
+// troubleFinder holds a snapshot of the mesh's state. Each of its find methods checks that snapshot for one class of trouble.
+type troubleFinder struct {
 	input Input
 	now   time.Time
 	down  map[string]*topology.AppStatus // the apps that are down or stopped, by name
@@ -30,7 +30,7 @@ type problemFinder struct {
 
 // Diagnose detects all troubles of a mesh, and groups them by root cause.
 func Diagnose(input Input, now time.Time) Verdict {
-	v := Verdict{problemFinder: problemFinder{input, now, downApps(input.Apps)}, byApp: map[string][]Trouble{}, byHost: map[string][]Trouble{}}
+	v := Verdict{troubleFinder: troubleFinder{input, now, downApps(input.Apps)}, byApp: map[string][]Trouble{}, byHost: map[string][]Trouble{}}
 	found := v.findAll()
 	slices.SortStableFunc(found, func(a, b finding) int { return tableIndex(a.kind) - tableIndex(b.kind) })
 	causes := findCauses(found)
@@ -71,7 +71,7 @@ func Diagnose(input Input, now time.Time) Verdict {
 
 // findAll runs all detectors. Without a leader it runs only those for hosts, because the state of the mesh and its apps
 // is unknown.
-func (f problemFinder) findAll() []finding {
+func (f troubleFinder) findAll() []finding {
 	if fault := f.input.Fault; fault != nil && !fault.NoLeader {
 		return []finding{{kind: AgentSilent, why: phrase.FormatAsSentence(fault.Error)}}
 	}
@@ -146,7 +146,7 @@ func (v *Verdict) buildIndexes() {
 	}
 }
 
-// Worst returns the highest severity in a list of problems, or Well if the list is empty.
+// Worst returns the highest severity in a list of troubles, or Well if the list is empty.
 func Worst(list []Trouble) Level {
 	level := Well
 	for _, t := range list {
@@ -178,7 +178,7 @@ func isRouted(st topology.AppStatus) bool {
 	return len(st.Routes) > 0 && st.State != topology.AppStopped
 }
 
-// WorstSeverityOfApp returns the severity of an app's worst problem: Critical, Warning or Well. Informational messages do not count.
+// WorstSeverityOfApp returns the severity of an app's worst trouble: Critical, Warning or Well. Informational messages do not count.
 // If the leader is unreachable, only the state of the app's copies is considered.
 func (v Verdict) WorstSeverityOfApp(st topology.AppStatus) Level {
 	if v.input.Fault != nil {
@@ -187,13 +187,13 @@ func (v Verdict) WorstSeverityOfApp(st topology.AppStatus) Level {
 	return worstActionableSeverity(v.TroublesOfApp(st))
 }
 
-// TroublesOfHost returns the problems of a host, the worst first. Each root cause includes the follow-on problems that it has
+// TroublesOfHost returns the troubles of a host, the worst first. Each root cause includes the follow-on troubles that it has
 // caused.
 func (v Verdict) TroublesOfHost(name string) []Trouble {
 	return sortByLevel(slices.Clone(v.byHost[name]))
 }
 
-// WorstSeverityOfHost returns the severity of a host's worst problem: Critical, Warning or Well. Informational messages do not count.
+// WorstSeverityOfHost returns the severity of a host's worst trouble: Critical, Warning or Well. Informational messages do not count.
 func (v Verdict) WorstSeverityOfHost(name string) Level {
 	return worstActionableSeverity(v.byHost[name])
 }
@@ -224,7 +224,7 @@ func appStateReason(st topology.AppStatus) string {
 	case topology.AppStopped:
 		return ""
 	case topology.AppSteady, topology.AppHeld:
-		return cmp.Or(st.Why, managingProgramStatusText(st.Live))
+		return cmp.Or(st.Why, liveProgramStatusText(st.Live))
 	}
 	for _, c := range st.Copies {
 		if !c.Ready && !c.Done && c.Why != "" {

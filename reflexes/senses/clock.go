@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// ClockConfig configures the sensor that detects host pauses and clock jumps.
+// ClockConfig configures the sense that detects host pauses and clock jumps.
 type ClockConfig struct {
 	// Now is the boot clock, which goes on while the host is suspended; required.
 	Now Clock
@@ -24,7 +24,7 @@ type Clocks struct {
 	detector clockJumpDetector // previous clock readings and counts; accessed only by Run
 }
 
-// NewClocks returns a sensor that detects pauses of the host and jumps of the wall clock.
+// NewClocks returns a sense that detects pauses of the host and jumps of the wall clock.
 func NewClocks(cfg ClockConfig) (*Clocks, error) {
 	cfg.Interval = orDefault(cfg.Interval, 500*time.Millisecond)
 	if cfg.Wall == nil {

@@ -15,7 +15,7 @@ import (
 
 // CommandConfig configures a Command.
 type CommandConfig struct {
-	// Target is the name by which rules refer to this sensor: lower-case letters, digits and dashes. Required.
+	// Target is the name by which rules refer to this sense: lower-case letters, digits and dashes. Required.
 	Target string
 	// Execute runs the command once, until it exits or ctx ends; required.
 	Execute func(ctx context.Context) CommandResult
@@ -57,7 +57,7 @@ func (c *CommandConfig) validate() error {
 
 var errBadName = errors.New("its name (Target) is not of 1 to 63 lower-case letters, digits and dashes")
 
-// isValidSenseName reports whether s is a valid name for a user-defined sensor.
+// isValidSenseName reports whether s is a valid name for a user-defined sense.
 func isValidSenseName(s string) bool {
 	for i, c := range s {
 		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && (c != '-' || i == 0) {
@@ -74,7 +74,7 @@ type Command struct {
 	target reflexes.Target
 }
 
-// NewCommand returns a sensor that runs a user's command periodically and reports its output.
+// NewCommand returns a sense that runs a user's command periodically and reports its output.
 func NewCommand(cfg CommandConfig) (*Command, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense %q: %w", cfg.Target, err)

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// Copy describes a copy on this host that the sensors monitor.
+// Copy describes a copy on this host that the senses monitor.
 type Copy struct {
 	ID  string // id of the copy, such as "web/2"
 	PID int    // the ID of the copy's first process; 0 while it does not run
@@ -16,7 +16,7 @@ type Copy struct {
 	CPU    float64
 }
 
-// MonitoredCopies is the list of copies that the sensors monitor. Its methods may be called from any goroutine.
+// MonitoredCopies is the list of copies that the senses monitor. Its methods may be called from any goroutine.
 type MonitoredCopies struct {
 	mu      sync.Mutex
 	list    []Copy

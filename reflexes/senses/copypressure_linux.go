@@ -13,7 +13,7 @@ import (
 // I/O. The copy needs its own control group of version 2, with or without controllers.
 type CopyPressure struct{ cfg CopiesConfig }
 
-// NewCopyPressure returns a sensor that reports the CPU, memory and I/O pressure (PSI) of each copy.
+// NewCopyPressure returns a sense that reports the CPU, memory and I/O pressure (PSI) of each copy.
 func NewCopyPressure(cfg CopiesConfig) (*CopyPressure, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of the pressure of copies: %w", err)

@@ -22,7 +22,7 @@ type DiskBusy struct {
 	cfg DisksConfig
 }
 
-// NewDiskBusy returns a sensor that reports how busy the host's disks are.
+// NewDiskBusy returns a sense that reports how busy the host's disks are.
 func NewDiskBusy(cfg DisksConfig) (*DiskBusy, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of busy disks: %w", err)
@@ -74,7 +74,7 @@ func deviceName(number string) string {
 	return strings.ReplaceAll(filepath.Base(link), "!", "/") // sysfs writes the slash in a name such as cciss/c0d0 as "!"
 }
 
-// LinkErrorsConfig configures the sensor for packet errors on network links.
+// LinkErrorsConfig configures the sense for packet errors on network links.
 type LinkErrorsConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
@@ -85,7 +85,7 @@ type LinkErrorsConfig struct {
 // LinkErrors reports, for each network link, the rate of packets that had errors or were lost for lack of buffers.
 type LinkErrors struct{ cfg LinkErrorsConfig }
 
-// NewLinkErrors returns a sensor that reports the packet errors of network links.
+// NewLinkErrors returns a sense that reports the packet errors of network links.
 func NewLinkErrors(cfg LinkErrorsConfig) (*LinkErrors, error) {
 	disks := DisksConfig{Now: cfg.Now, Interval: cfg.Interval}
 	if err := disks.validate(); err != nil {

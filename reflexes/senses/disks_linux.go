@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// DisksConfig configures the sensors for disk space (NewDisks) and disk utilization (NewDiskBusy).
+// DisksConfig configures the senses for disk space (NewDisks) and disk utilization (NewDiskBusy).
 type DisksConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
@@ -41,7 +41,7 @@ type Disks struct {
 	cfg DisksConfig
 }
 
-// NewDisks returns a sensor that reports how full the local file systems are.
+// NewDisks returns a sense that reports how full the local file systems are.
 func NewDisks(cfg DisksConfig) (*Disks, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of disks: %w", err)

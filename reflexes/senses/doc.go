@@ -1,9 +1,9 @@
-// Package senses has the sensors that measure a host's state: pressure, memory, OOM kills, links, disks, clocks, and the
+// Package senses measures a host's state: pressure, memory, OOM kills, links, disks, clocks, and the
 // resource usage of copies. It only reports; package reflexes decides.
 //
-// Each sensor implements the Sense interface. A Set runs the sensors that rules need, restarts failed ones, and buffers
+// Each sense implements the Sense interface. A Set runs the senses that rules need, restarts failed ones, and buffers
 // their readings for one consumer. Health check probes (NewProbe) are separate: the supervisor of a copy calls them.
 //
-// The sensors need the Linux kernel. On other systems the package has only the Set type and the health check probes. See
+// The senses need the Linux kernel. On other systems the package has only the Set type and the health check probes. See
 // DESIGN.md.
 package senses

@@ -19,9 +19,9 @@ type Message struct {
 	Age     time.Duration // the event's age when it was published
 }
 
-// EventsConfig configures a sensor that counts the events received on a subscription.
+// EventsConfig configures a sense that counts the events received on a subscription.
 type EventsConfig struct {
-	// Target is the name by which rules refer to this sensor. Required.
+	// Target is the name by which rules refer to this sense. Required.
 	Target string
 	// Listen subscribes to the events. It calls its first callback once the subscription is active, and its second for each
 	// message in order. It returns when ctx ends or the subscription fails. Required.
@@ -55,7 +55,7 @@ type receivedEvent struct {
 	at reflexes.Uptime
 }
 
-// NewEvents returns a sensor that counts the events which cfg.Listen delivers.
+// NewEvents returns a sense that counts the events which cfg.Listen delivers.
 func NewEvents(cfg EventsConfig) (*Events, error) {
 	err := errBadName
 	switch {

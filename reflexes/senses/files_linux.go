@@ -17,9 +17,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// FilesConfig configures a sensor that watches files for changes.
+// FilesConfig configures a sense that watches files for changes.
 type FilesConfig struct {
-	// Target is the name by which rules refer to this sensor. Required.
+	// Target is the name by which rules refer to this sense. Required.
 	Target string
 	// Paths are the files and directories to watch; in a directory, a change of any entry counts. They must be
 	// absolute, at most 64, and need not exist.
@@ -36,7 +36,7 @@ type FilesConfig struct {
 	Logger *slog.Logger
 }
 
-// maxPaths is the maximum number of paths that one sensor can watch.
+// maxPaths is the maximum number of paths that one sense can watch.
 const maxPaths = 64
 
 func (c *FilesConfig) validate() error {
@@ -75,7 +75,7 @@ type Files struct {
 	seen  map[string]fingerprint // the last fingerprint of each path; absent before the first read
 }
 
-// NewFiles returns a sensor that counts changes of files.
+// NewFiles returns a sense that counts changes of files.
 func NewFiles(cfg FilesConfig) (*Files, error) {
 	cfg.Paths = slices.Clone(cfg.Paths)
 	if err := cfg.validate(); err != nil {

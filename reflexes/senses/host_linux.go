@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// HostConfig configures the sensors that poll files in /proc: NewMemory, NewCPU, NewLoad and NewFileHandleUsage.
+// HostConfig configures the senses that poll files in /proc: NewMemory, NewCPU, NewLoad and NewFileHandleUsage.
 type HostConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
@@ -40,14 +40,14 @@ func (c *HostConfig) validate(defaultInterval, maxInterval time.Duration) error 
 	return nil
 }
 
-// procFilePoller is a sensor that polls a few files in /proc. It keeps them open, and allocates nothing when it reads them.
+// procFilePoller is a sense that polls a few files in /proc. It keeps them open, and allocates nothing when it reads them.
 type procFilePoller struct {
 	cfg   HostConfig
 	name  string
 	vars  []reflexes.VarID
 	paths []string // the files to read, relative to cfg.Proc
 	size  int      // the approximate size of each file, in bytes
-	// newParser returns the function that turns the files' contents into sensor readings. It is called once for each Run.
+	// newParser returns the function that turns the files' contents into readings. It is called once for each Run.
 	newParser func() func(at reflexes.Uptime, files [][]byte, to []reflexes.Reading) ([]reflexes.Reading, error)
 }
 
@@ -99,7 +99,7 @@ func (r *fileReader) read() (readings []reflexes.Reading, err error) {
 	return r.readings, err
 }
 
-// NewMemory returns a sensor that reports the host's available memory and used swap.
+// NewMemory returns a sense that reports the host's available memory and used swap.
 func NewMemory(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(200*time.Millisecond, time.Second*3/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of memory: %w", err)
@@ -128,7 +128,7 @@ func appendMemoryReadings(at reflexes.Uptime, files [][]byte, dst []reflexes.Rea
 		newHostReading(reflexes.HostSwapUsed, reflexes.Float(swap), at)), nil
 }
 
-// NewCPU returns a sensor that reports how busy the host's processors are.
+// NewCPU returns a sense that reports how busy the host's processors are.
 func NewCPU(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(time.Second, time.Second*9/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of the CPU: %w", err)
@@ -180,7 +180,7 @@ func countCPUs(stat []byte) (n int) {
 	}
 }
 
-// NewLoad returns a sensor that reports the host's load average and its number of processes.
+// NewLoad returns a sense that reports the host's load average and its number of processes.
 func NewLoad(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(5*time.Second, time.Second*29/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of load: %w", err)
@@ -209,7 +209,7 @@ func appendLoadAverageReadings(at reflexes.Uptime, files [][]byte, dst []reflexe
 		newHostReading(reflexes.HostPids, reflexes.Float(float64(load.Tasks)/float64(max(1, min(pids, threads)))), at)), nil
 }
 
-// NewFileHandleUsage returns a sensor that reports how much of the host's limit of open files is used.
+// NewFileHandleUsage returns a sense that reports how much of the host's limit of open files is used.
 func NewFileHandleUsage(cfg HostConfig) (Sense, error) {
 	if err := cfg.validate(5*time.Second, time.Second*29/2); err != nil {
 		return nil, fmt.Errorf("set up the sense of limits: %w", err)

@@ -6,7 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// linkTable holds the state of the host's network links, and turns changes into sensor readings. It does no I/O. It is kept
+// linkTable holds the state of the host's network links, and turns changes into readings. It does no I/O. It is kept
 // between calls of Links.Run, so that changes in between are detected.
 type linkTable struct {
 	links map[int]*linkState
@@ -21,7 +21,7 @@ type linkState struct {
 	addresses       int
 	hasDefaultRoute bool // a default route leads through the link
 	downs           int64
-	reported        bool // the link's state has been reported since the sensor last started
+	reported        bool // the link's state has been reported since the sense last started
 }
 
 // maxLinks limits how many network links are tracked.
@@ -48,7 +48,7 @@ func (t *linkTable) reset() {
 	}
 }
 
-// updateLink updates the name and state of one network link. It appends a sensor reading to dst for each value that changed.
+// updateLink updates the name and state of one network link. It appends a reading to dst for each value that changed.
 func (t *linkTable) updateLink(index int, name string, up bool, at reflexes.Uptime, dst []reflexes.Reading) []reflexes.Reading {
 	l := t.links[index]
 	if l != nil && l.name != name { // rules know links by name, so treat a renamed link as a new one

@@ -17,7 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// LinksConfig configures the sensor for network links.
+// LinksConfig configures the sense for network links.
 type LinksConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
@@ -36,7 +36,7 @@ type Links struct {
 	table *linkTable // last known state of the links; accessed only by Run
 }
 
-// NewLinks returns a sensor that reports the links of the network namespace in which it runs.
+// NewLinks returns a sense that reports the links of the network namespace in which it runs.
 func NewLinks(cfg LinksConfig) (*Links, error) {
 	cfg.Relist = orDefault(cfg.Relist, time.Minute)
 	cfg.Logger = loggerOrDiscard(cfg.Logger)
@@ -58,7 +58,7 @@ func (l *Links) Vars() []reflexes.VarID { return linkVars }
 const (
 	// linkBufferSize is the size of the socket's receive buffer, enough for some thousand unread changes.
 	linkBufferSize = 1 << 20
-	// relistDelay is how long a sensor collects further changes before it lists addresses, routes or systemd units again. A
+	// relistDelay is how long a sense collects further changes before it lists addresses, routes or systemd units again. A
 	// link going up or down is reported at once.
 	relistDelay = 100 * time.Millisecond
 	// netlinkTimeout limits how long the kernel may take to answer a listing.
@@ -199,7 +199,7 @@ func (s *linkWatchState) watchLinks(ctx context.Context) error {
 	}
 }
 
-// updateLinksNamedByRules tells the link table which links the current rules mention by name. It emits any sensor readings
+// updateLinksNamedByRules tells the link table which links the current rules mention by name. It emits any readings
 // that change as a result.
 func (s *linkWatchState) updateLinksNamedByRules() {
 	s.readings = s.table.setLinksNamedByRules(s.currentNames(), s.cfg.Now(), s.readings[:0])

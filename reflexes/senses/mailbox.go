@@ -7,19 +7,19 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// mailbox passes readings from the sensors' goroutines to one consumer. It also remembers each sensor's current values. That
-// lets it limit how many values a sensor has, and invalidate them when the sensor fails.
+// mailbox passes readings from the senses' goroutines to one consumer. It also remembers each sense's current values. That
+// lets it limit how many values a sense has, and invalidate them when the sense fails.
 //
 // Only one goroutine may call the take method; any goroutine may call the others. In the steady state they allocate nothing.
 type mailbox struct {
-	limit int // maximum number of current values that are tracked for one sensor
+	limit int // maximum number of current values that are tracked for one sense
 	ready chan struct{}
 
 	mu      sync.Mutex
 	inbox   *reflexes.ReadingBuffer
 	known   map[readingKey]latestReading
 	sources []sourceStats
-	scratch []reflexes.Reading // reused buffer for the sensor readings to deliver
+	scratch []reflexes.Reading // reused buffer for the readings to deliver
 }
 
 type readingKey struct {
@@ -32,13 +32,13 @@ type latestReading struct {
 	source  int
 }
 
-// sourceStats counts the readings from one source. Each sensor is a source, and all callers of Set.AddExternalReadings together are one
+// sourceStats counts the readings from one source. Each sense is a source, and all callers of Set.AddExternalReadings together are one
 // more.
 type sourceStats struct {
 	known         int   // number of variables that currently have a value
-	dropped       int64 // readings dropped because the sensor already had too many values
+	dropped       int64 // readings dropped because the sense already had too many values
 	lastReadingAt reflexes.Uptime
-	reported      bool // the sensor has delivered a reading since it last started
+	reported      bool // the sense has delivered a reading since it last started
 }
 
 func newMailbox(sources, limit int) *mailbox {
@@ -61,7 +61,7 @@ func (m *mailbox) put(source int, readings []reflexes.Reading) {
 	m.deliver(m.scratch)
 }
 
-// recordReading stores a sensor reading as its variable's current value. It reports whether the reading should be passed on to
+// recordReading stores a reading as its variable's current value. It reports whether the reading should be passed on to
 // the consumer.
 func (m *mailbox) recordReading(source int, f *reflexes.Reading) bool {
 	stats := &m.sources[source]
@@ -105,7 +105,7 @@ func (m *mailbox) take(dst []reflexes.Reading) []reflexes.Reading {
 	return append(dst, m.inbox.Take()...)
 }
 
-// invalidateReadings invalidates the values of a sensor that has stopped, by reporting each as unknown. Values about past events, such
+// invalidateReadings invalidates the values of a sense that has stopped, by reporting each as unknown. Values about past events, such
 // as the number of OOM kills, stay valid.
 func (m *mailbox) invalidateReadings(source int, at reflexes.Uptime) {
 	m.mu.Lock()
@@ -126,7 +126,7 @@ func (m *mailbox) invalidateReadings(source int, at reflexes.Uptime) {
 }
 
 // isEventVar reports whether a variable counts events or describes the latest one. These variables keep their values while
-// their sensor is down, so that old events are not counted again.
+// their sense is down, so that old events are not counted again.
 func isEventVar(id reflexes.VarID) bool {
 	info := id.Info()
 	return info.Edge || info.With != 0

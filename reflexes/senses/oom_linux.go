@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// OOMConfig configures the sensor that counts OOM kills.
+// OOMConfig configures the sense that counts OOM kills.
 type OOMConfig struct {
 	CopiesConfig
 	// Log is the path of the kernel's log. Default: /dev/kmsg.
@@ -30,7 +30,7 @@ type OOM struct {
 	// These fields are kept between calls of Run.
 	nextLogSeq      uint64                       // the sequence number of the next message in the kernel's log
 	copies          map[string]*copyOOMKillCount // OOM kill counts, keyed by copy id
-	hostKills       int64                        // OOM kills on the whole host since this sensor first ran
+	hostKills       int64                        // OOM kills on the whole host since this sense first ran
 	lastHostReading int64                        // last reading of the kernel's counter; -1 before the first
 }
 
@@ -55,7 +55,7 @@ func (k *copyOOMKillCount) applyReading(group uint64, n int64) (rose bool) {
 	return k.kills > before
 }
 
-// NewOOM returns a sensor that counts OOM kills, for each copy and for the host.
+// NewOOM returns a sense that counts OOM kills, for each copy and for the host.
 func NewOOM(cfg OOMConfig) (*OOM, error) {
 	cfg.Log = orDefault(cfg.Log, "/dev/kmsg")
 	cfg.Logger = loggerOrDiscard(cfg.Logger)
@@ -83,7 +83,7 @@ func (o *OOM) reset() {
 
 // Run implements Sense.
 func (o *OOM) Run(ctx context.Context, emit Emit) error {
-	r := &oomMonitorState{sensor: o, emit: emit, queue: newOOMQueue(), victims: map[int]string{}, reported: map[string]bool{}}
+	r := &oomMonitorState{sense: o, emit: emit, queue: newOOMQueue(), victims: map[int]string{}, reported: map[string]bool{}}
 	var err error
 	if r.watch, err = newOOMWatch(r.queue, o.cfg.Logger); err != nil {
 		return err
@@ -119,7 +119,7 @@ func (o *OOM) Run(ctx context.Context, emit Emit) error {
 
 // oomMonitorState holds the state of one call of OOM.Run. Only the goroutine that runs watchOOMKills uses that state.
 type oomMonitorState struct {
-	sensor       *OOM
+	sense        *OOM
 	emit         Emit
 	queue        *oomQueue
 	watch        *oomWatch
@@ -186,7 +186,7 @@ func (s *oomMonitorState) watchOOMKills(ctx context.Context) error {
 // kernel signals just before it counts a kill. If a counter has not caught up with its signal yet, readCounters returns how
 // soon to poll again.
 func (s *oomMonitorState) readCounters(all bool, batch oomBatch) (nextPoll time.Duration) {
-	now := s.sensor.cfg.Now()
+	now := s.sense.cfg.Now()
 	for _, c := range s.tracker.copies {
 		f := c.files
 		if f == nil {
@@ -221,7 +221,7 @@ func (s *oomMonitorState) readCounters(all bool, batch oomBatch) (nextPoll time.
 }
 
 func (s *oomMonitorState) readCounter(c *trackedCopy[*oomCounter]) (rose bool, err error) {
-	n, err := c.files.readKillCount(s.sensor.cfg.Now())
+	n, err := c.files.readKillCount(s.sense.cfg.Now())
 	if err != nil {
 		return false, err
 	}
@@ -245,9 +245,9 @@ func (s *oomMonitorState) addKillsSeenOnlyInLog(c *trackedCopy[*oomCounter]) (ro
 func (s *oomMonitorState) reportNewCopies() {
 	for id := range s.reported {
 		if s.tracker.copies[id] == nil {
-			s.tracker.readings = appendEmptyReadings(s.tracker.readings, reflexes.CopyTarget(id), s.sensor.cfg.Now(), reflexes.OOMCount)
+			s.tracker.readings = appendEmptyReadings(s.tracker.readings, reflexes.CopyTarget(id), s.sense.cfg.Now(), reflexes.OOMCount)
 			delete(s.reported, id)
-			delete(s.sensor.copies, id)
+			delete(s.sense.copies, id)
 		}
 	}
 
@@ -262,20 +262,20 @@ func (s *oomMonitorState) reportNewCopies() {
 			}
 		}
 		if !s.reported[id] {
-			s.reportKillCount(id, s.sensor.cfg.Now())
+			s.reportKillCount(id, s.sense.cfg.Now())
 		}
 	}
 }
 
 // killsOf returns the kill count of a copy, and creates it if needed.
 func (s *oomMonitorState) killsOf(copyID string) *copyOOMKillCount {
-	k := s.sensor.copies[copyID]
+	k := s.sense.copies[copyID]
 	if k == nil {
-		if len(s.sensor.copies) >= maxReadings { // bound the map, which has filled up with copies that are long gone
-			clear(s.sensor.copies)
+		if len(s.sense.copies) >= maxReadings { // bound the map, which has filled up with copies that are long gone
+			clear(s.sense.copies)
 		}
 		k = &copyOOMKillCount{}
-		s.sensor.copies[copyID] = k
+		s.sense.copies[copyID] = k
 	}
 	return k
 }
@@ -284,7 +284,7 @@ func (s *oomMonitorState) reportKillCount(copyID string, at reflexes.Uptime) {
 	s.reported[copyID] = true
 	if s.killsOf(copyID).kills > s.killsOf(copyID).noted {
 		s.killsOf(copyID).noted = s.killsOf(copyID).kills
-		s.sensor.cfg.Copies.recordOOMKill(copyID, at)
+		s.sense.cfg.Copies.recordOOMKill(copyID, at)
 	}
 	s.tracker.readings = append(s.tracker.readings, newReading(reflexes.OOMCount, reflexes.CopyTarget(copyID), reflexes.Int(s.killsOf(copyID).kills), at))
 }
@@ -309,31 +309,31 @@ func (s *oomMonitorState) applyVictimMessage(victim oomVictim) {
 			continue
 		case c.files != nil: // the copy has a cgroup kill counter, so leave the counting to readCounters
 			if c.files.logged++; c.files.logged > c.files.counted {
-				c.files.signalledAt = s.sensor.cfg.Now()
+				c.files.signalledAt = s.sense.cfg.Now()
 			}
 		default:
 			s.killsOf(id).kills++
-			s.reportKillCount(id, s.sensor.cfg.Now())
+			s.reportKillCount(id, s.sense.cfg.Now())
 		}
 		return
 	}
 }
 
-// reportHostKills reports the number of OOM kills on the whole host since this sensor first ran.
+// reportHostKills reports the number of OOM kills on the whole host since this sense first ran.
 func (s *oomMonitorState) reportHostKills() {
-	text, err := os.ReadFile(s.sensor.cfg.Proc + "/vmstat")
+	text, err := os.ReadFile(s.sense.cfg.Proc + "/vmstat")
 	count, ok := procfs.Field(text, "oom_kill")
 	if err != nil || !ok {
 		return // Linux reports oom_kill only since 4.13
 	}
 	n, rose := int64(count), false
-	if s.sensor.lastHostReading >= 0 && n > s.sensor.lastHostReading {
-		s.sensor.hostKills += n - s.sensor.lastHostReading
+	if s.sense.lastHostReading >= 0 && n > s.sense.lastHostReading {
+		s.sense.hostKills += n - s.sense.lastHostReading
 		rose = true
 	}
-	s.sensor.lastHostReading = n
+	s.sense.lastHostReading = n
 	if rose || !s.reportedHost {
 		s.reportedHost = true
-		s.tracker.readings = append(s.tracker.readings, newHostReading(reflexes.HostOOMCount, reflexes.Int(s.sensor.hostKills), s.sensor.cfg.Now()))
+		s.tracker.readings = append(s.tracker.readings, newHostReading(reflexes.HostOOMCount, reflexes.Int(s.sense.hostKills), s.sense.cfg.Now()))
 	}
 }

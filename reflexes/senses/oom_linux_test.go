@@ -178,7 +178,7 @@ func TestOOMSenseAtTheMemoryLimit(t *testing.T) {
 	sense := must[*OOM](t)(NewOOM(OOMConfig{CopiesConfig: CopiesConfig{Now: func() reflexes.Uptime { return now }, Copies: copiesOf(Copy{ID: "web/1"})}}))
 	c := must[*oomCounter](t)(w.open(Copy{}, cgroupDirs{v2: dir}))
 	defer c.close()
-	r := &oomMonitorState{sensor: sense, reported: map[string]bool{}, tracker: &copyTracker[*oomCounter]{copies: map[string]*trackedCopy[*oomCounter]{"web/1": {copy: Copy{ID: "web/1"}, files: c}}}}
+	r := &oomMonitorState{sense: sense, reported: map[string]bool{}, tracker: &copyTracker[*oomCounter]{copies: map[string]*trackedCopy[*oomCounter]{"web/1": {copy: Copy{ID: "web/1"}, files: c}}}}
 	if _, err := c.readKillCount(now); err != nil { // the initial reading
 		t.Fatal(err)
 	}
@@ -227,7 +227,7 @@ func TestCountsOfGroupsThatComeAndGo(t *testing.T) {
 func TestVictimsOfTheLog(t *testing.T) {
 	news := newOOMQueue()
 	news.cgroupOf = func(pid int) string { return map[int]string{50: "/v2/web1"}[pid] }
-	r := &oomMonitorState{sensor: &OOM{cfg: OOMConfig{CopiesConfig: CopiesConfig{Now: bootNow, Copies: NewMonitoredCopies()}}, copies: map[string]*copyOOMKillCount{}}, victims: map[int]string{}, reported: map[string]bool{}}
+	r := &oomMonitorState{sense: &OOM{cfg: OOMConfig{CopiesConfig: CopiesConfig{Now: bootNow, Copies: NewMonitoredCopies()}}, copies: map[string]*copyOOMKillCount{}}, victims: map[int]string{}, reported: map[string]bool{}}
 	counter := &oomCounter{signalledAt: -killPollTime}
 	r.tracker = &copyTracker[*oomCounter]{copies: map[string]*trackedCopy[*oomCounter]{
 		"web/1": {copy: Copy{ID: "web/1", PID: 40}, dirs: cgroupDirs{v2: "/v2/web1"}},
@@ -251,13 +251,13 @@ func TestVictimsOfTheLog(t *testing.T) {
 	for _, v := range batch.victims {
 		r.applyVictimMessage(v)
 	}
-	if r.sensor.copies["web/1"].kills != 1 || r.sensor.copies["web/2"].kills != 1 || r.sensor.copies["db/1"] != nil {
+	if r.sense.copies["web/1"].kills != 1 || r.sense.copies["web/2"].kills != 1 || r.sense.copies["db/1"] != nil {
 		t.Errorf("%v", r.tracker.readings)
 	}
 	if counter.logged != 1 || counter.signalledAt < 0 {
 		t.Errorf("a kill of which the log told before the counter does not have it read: %+v", counter)
 	}
-	if db := r.tracker.copies["db/1"]; !r.addKillsSeenOnlyInLog(db) || r.sensor.copies["db/1"].kills != 1 {
+	if db := r.tracker.copies["db/1"]; !r.addKillsSeenOnlyInLog(db) || r.sense.copies["db/1"].kills != 1 {
 		t.Error("a group that went away before its counter was read has its kill forgotten")
 	}
 	counter.counted = 1

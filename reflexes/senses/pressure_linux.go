@@ -17,7 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// PressureConfig configures the sensor for the host's CPU, memory and I/O pressure (PSI).
+// PressureConfig configures the sense for the host's CPU, memory and I/O pressure (PSI).
 type PressureConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
@@ -64,7 +64,7 @@ type Pressure struct {
 	changed     chan struct{} // signals a change of slowPolling
 }
 
-// NewPressure returns a sensor that reports the host's CPU, memory and I/O pressure (PSI).
+// NewPressure returns a sense that reports the host's CPU, memory and I/O pressure (PSI).
 func NewPressure(cfg PressureConfig) (*Pressure, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of pressure: %w", err)

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// ruleTargetNames lists the links, disks or units that rules mention by exact name, as in "link:eth0". A sensor reports these
+// ruleTargetNames lists the links, disks or units that rules mention by exact name, as in "link:eth0". A sense reports these
 // even when they are missing, because a rule may be meant to detect that. It is safe for concurrent use.
 type ruleTargetNames struct {
 	changed chan struct{} // signals a change of names

@@ -11,21 +11,21 @@ import (
 	"time"
 )
 
-// senseRunner runs one sensor for as long as its values are needed, and restarts it after a failure. The restart delay
-// doubles until the sensor has worked for a while.
+// senseRunner runs one sense for as long as its values are needed, and restarts it after a failure. The restart delay
+// doubles until the sense has worked for a while.
 type senseRunner struct {
 	sense Sense
 	log   *slog.Logger
 	emit  Emit
-	// isEnabled reports whether the sensor should be running. The channel is closed when the answer changes.
+	// isEnabled reports whether the sense should be running. The channel is closed when the answer changes.
 	isEnabled func() (wanted bool, changed <-chan struct{})
-	// setState is called with each new state of the sensor, and the reason for it.
+	// setState is called with each new state of the sense, and the reason for it.
 	setState func(state State, reason string)
-	// invalidateReadings is called when the sensor has stopped, to invalidate the values that it reported.
+	// invalidateReadings is called when the sense has stopped, to invalidate the values that it reported.
 	invalidateReadings func()
 }
 
-// run runs and restarts the sensor. It returns when ctx has ended and the sensor has stopped.
+// run runs and restarts the sense. It returns when ctx has ended and the sense has stopped.
 func (r *senseRunner) run(ctx context.Context) {
 	retryDelay := firstRetryDelay
 	for {
@@ -67,15 +67,15 @@ func (r *senseRunner) run(ctx context.Context) {
 	}
 }
 
-// resettable is a sensor that remembers state between runs. After a failure, this lets it report the changes that it missed.
+// resettable is a sense that remembers state between runs. After a failure, this lets it report the changes that it missed.
 // If it was stopped on purpose, it must be reset, so that it does not report stale changes.
 type resettable interface {
-	// reset discards the baseline from which the sensor detects changes, but keeps its counters. It is not called while the
-	// sensor runs.
+	// reset discards the baseline from which the sense detects changes, but keeps its counters. It is not called while the
+	// sense runs.
 	reset()
 }
 
-// resetSense resets a sensor that was stopped on purpose, so that it does not later report changes from the time when it was
+// resetSense resets a sense that was stopped on purpose, so that it does not later report changes from the time when it was
 // off.
 func resetSense(s Sense) {
 	if r, ok := s.(resettable); ok {
@@ -83,8 +83,8 @@ func resetSense(s Sense) {
 	}
 }
 
-// runWhileEnabled runs the sensor until it fails or is no longer needed. Only a failure is an error. The first result reports
-// whether the sensor worked for at least maxRetryDelay. If a retry works for that long, the sensor is logged as recovered.
+// runWhileEnabled runs the sense until it fails or is no longer needed. Only a failure is an error. The first result reports
+// whether the sense worked for at least maxRetryDelay. If a retry works for that long, the sense is logged as recovered.
 func (r *senseRunner) runWhileEnabled(ctx context.Context, isRetry bool) (ranLong bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watch sync.WaitGroup
@@ -117,7 +117,7 @@ func (r *senseRunner) runWhileEnabled(ctx context.Context, isRetry bool) (ranLon
 	return ranLong, err
 }
 
-// runOnce runs the sensor once, and turns a panic into an error.
+// runOnce runs the sense once, and turns a panic into an error.
 func (r *senseRunner) runOnce(ctx context.Context) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -128,7 +128,7 @@ func (r *senseRunner) runOnce(ctx context.Context) (err error) {
 	return r.sense.Run(ctx, r.emit)
 }
 
-// recordFailure marks the sensor as unavailable and logs the error. Only the first failure in a row is logged as a warning.
+// recordFailure marks the sense as unavailable and logs the error. Only the first failure in a row is logged as a warning.
 func (r *senseRunner) recordFailure(err error, retryDelay time.Duration) {
 	reason, _, _ := strings.Cut(err.Error(), "\n")
 	r.setState(StateUnavailable, reason)

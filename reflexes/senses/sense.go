@@ -9,15 +9,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// Emit delivers sensor readings atomically and in order: no consumer sees some of them without the others. It never blocks,
+// Emit delivers readings atomically and in order: no consumer sees some of them without the others. It never blocks,
 // does not retain the slice, and may be called from any goroutine.
 type Emit func(facts []reflexes.Reading)
 
-// Sense is a sensor: it measures one aspect of the host, such as memory or disks, and reports values for rules to use.
+// Sense measures one aspect of the host, such as memory or disks, and reports values for rules to use.
 type Sense interface {
 	// Name returns a unique, readable name.
 	Name() string
-	// Vars returns the variables that the sensor measures, such as disk.free_ratio. Two sensors must not report the same
+	// Vars returns the variables that the sense measures, such as disk.free_ratio. Two senses must not report the same
 	// variable for the same object.
 	Vars() []reflexes.VarID
 	// Run emits readings until ctx ends, and joins its goroutines before it returns. After an error it is called again
@@ -31,7 +31,7 @@ type Clock func() reflexes.Uptime
 var errNoClock = errors.New("needs the boot clock (Now)")
 
 // pollEvery runs the callback at once and then at each interval, until ctx ends or the callback fails. A call may be late
-// but is never early, and missed ticks are skipped. Ticks are aligned so that all sensors wake up together, because a
+// but is never early, and missed ticks are skipped. Ticks are aligned so that all senses wake up together, because a
 // wake-up costs more than most reads.
 func pollEvery(ctx context.Context, now Clock, interval time.Duration, read func() error) error {
 	wait := untilNextTick(now(), interval)
@@ -63,12 +63,12 @@ func untilNextTick(now reflexes.Uptime, interval time.Duration) time.Duration {
 	return wait
 }
 
-// newHostReading builds a sensor reading that describes the host as a whole.
+// newHostReading builds a reading that describes the host as a whole.
 func newHostReading(id reflexes.VarID, v reflexes.Value, at reflexes.Uptime) reflexes.Reading {
 	return reflexes.Reading{Var: id, Target: reflexes.Host(), Value: v, At: at}
 }
 
-// newReading builds a sensor reading: the value of one variable of a target at the given time.
+// newReading builds a reading: the value of one variable of a target at the given time.
 func newReading(id reflexes.VarID, t reflexes.Target, v reflexes.Value, at reflexes.Uptime) reflexes.Reading {
 	return reflexes.Reading{Var: id, Target: t, Value: v, At: at}
 }

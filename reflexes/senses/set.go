@@ -16,18 +16,18 @@ import (
 
 // The limits and retry delays of a Set.
 const (
-	maxReadings     = 8192 // maximum number of current values that one sensor may report
+	maxReadings     = 8192 // maximum number of current values that one sense may report
 	firstRetryDelay = time.Second
 	maxRetryDelay   = time.Minute
 )
 
 // Config configures a Set.
 type Config struct {
-	// Senses are the sensors to run: at least one, each with a unique name.
+	// Senses are the senses to run: at least one, each with a unique name.
 	Senses []Sense
 	// Now is the boot clock; required.
 	Now Clock
-	// Logger logs when a sensor begins to fail, and when it has worked again for a minute. Default: discard.
+	// Logger logs when a sense begins to fail, and when it has worked again for a minute. Default: discard.
 	Logger *slog.Logger
 }
 
@@ -51,7 +51,7 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// A Set runs several sensors and buffers their readings. Its methods may be called from any goroutine. However, only one
+// A Set runs several senses and buffers their readings. Its methods may be called from any goroutine. However, only one
 // goroutine may consume the readings, and Run may be called only once.
 type Set struct {
 	cfg     Config
@@ -59,42 +59,42 @@ type Set struct {
 	senses  []*managedSense
 }
 
-// managedSense holds one sensor, its current state, and whether it should be running.
+// managedSense holds one sense, its current state, and whether it should be running.
 type managedSense struct {
 	sense Sense
 	index int
 
 	mu      sync.Mutex
 	enabled bool
-	changed chan struct{} // closed and replaced whenever the sensor should start or stop
+	changed chan struct{} // closed and replaced whenever the sense should start or stop
 	state   State
 	reason  string
 	since   reflexes.Uptime
 }
 
-// State says whether a sensor is idle, running or unavailable.
+// State says whether a sense is idle, running or unavailable.
 type State string
 
-// The states of a sensor.
+// The states of a sense.
 const (
-	StateIdle        State = "idle"        // the sensor is off, because nothing uses its values
-	StateRunning     State = "running"     // the sensor is reporting values
-	StateUnavailable State = "unavailable" // the sensor has failed, and will be tried again
+	StateIdle        State = "idle"        // the sense is off, because nothing uses its values
+	StateRunning     State = "running"     // the sense is reporting values
+	StateUnavailable State = "unavailable" // the sense has failed, and will be tried again
 )
 
-// Status describes the state and activity of one sensor.
+// Status describes the state and activity of one sense.
 type Status struct {
 	Name   string          `json:"name"`
 	State  State           `json:"state"`
-	Reason string          `json:"reason,omitempty"` // why the sensor is unavailable
-	Since  reflexes.Uptime `json:"since"`            // when the sensor's state last changed
-	Age    time.Duration   `json:"age"`              // time since the sensor's latest reading; -1 if it has had none since it started
-	Facts  int             `json:"facts"`            // how many values the sensor currently reports
-	// Dropped counts the readings that were discarded because the sensor reported too many distinct values.
+	Reason string          `json:"reason,omitempty"` // why the sense is unavailable
+	Since  reflexes.Uptime `json:"since"`            // when the sense's state last changed
+	Age    time.Duration   `json:"age"`              // time since the sense's latest reading; -1 if it has had none since it started
+	Facts  int             `json:"facts"`            // how many values the sense currently reports
+	// Dropped counts the readings that were discarded because the sense reported too many distinct values.
 	Dropped int64 `json:"dropped,omitempty"`
 }
 
-// New validates cfg and returns a Set. No sensor runs before Run is called.
+// New validates cfg and returns a Set. No sense runs before Run is called.
 func New(cfg Config) (*Set, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -106,8 +106,8 @@ func New(cfg Config) (*Set, error) {
 	return s, nil
 }
 
-// NeedFor selects which sensors run: those that measure a variable that a rule reads, or one of the extra variables. The
-// other sensors stop, and their values become unknown. Dependencies are included; for example, exit.oom needs oom.count. An
+// NeedFor selects which senses run: those that measure a variable that a rule reads, or one of the extra variables. The
+// other senses stop, and their values become unknown. Dependencies are included; for example, exit.oom needs oom.count. An
 // extra variable may be polled more slowly than one that a rule reads. NeedFor may be called before Run.
 func (s *Set) NeedFor(rules []*reflexes.Rule, extraVars []reflexes.VarID) {
 	reads := make([]map[reflexes.VarID]bool, len(rules))
@@ -132,7 +132,7 @@ func (s *Set) NeedFor(rules []*reflexes.Rule, extraVars []reflexes.VarID) {
 	}
 }
 
-// dependentRulesSetter is a sensor that needs to know who uses its values, for example to choose its polling rate. It is told which
+// dependentRulesSetter is a sense that needs to know who uses its values, for example to choose its polling rate. It is told which
 // rules use them, and whether anything else does. Its method may be called at any time.
 type dependentRulesSetter interface {
 	setDependentRules(readers []*reflexes.Rule, others bool)
@@ -157,14 +157,14 @@ func measuresAnyVariable(s Sense, needed map[reflexes.VarID]bool) bool {
 	return slices.ContainsFunc(s.Vars(), func(id reflexes.VarID) bool { return needed[id] })
 }
 
-// Ready returns a channel that signals when new sensor readings are waiting.
+// Ready returns a channel that signals when new readings are waiting.
 func (s *Set) Ready() <-chan struct{} { return s.mailbox.ready }
 
-// Take removes the waiting sensor readings and appends them to dst, oldest first. Repeated readings of a variable are
+// Take removes the waiting readings and appends them to dst, oldest first. Repeated readings of a variable are
 // merged; see reflexes.ReadingBuffer. A reading without a value means that its variable is now unknown.
 func (s *Set) Take(dst []reflexes.Reading) []reflexes.Reading { return s.mailbox.take(dst) }
 
-// AddExternalReadings adds readings that do not come from a sensor, such as exits, health check results and the states of other hosts. It
+// AddExternalReadings adds readings that do not come from a sense, such as exits, health check results and the states of other hosts. It
 // never blocks. Each value is remembered until the caller clears it, by passing a reading with the zero Value.
 func (s *Set) AddExternalReadings(readings []reflexes.Reading) {
 	s.mailbox.put(len(s.senses), readings)
@@ -174,7 +174,7 @@ func (s *Set) AddExternalReadings(readings []reflexes.Reading) {
 // measured.
 func (s *Set) CurrentReadings() []reflexes.Reading { return s.mailbox.currentReadings() }
 
-// Status returns the status of each sensor, in the order in which the sensors were configured.
+// Status returns the status of each sense, in the order in which the senses were configured.
 func (s *Set) Status() []Status {
 	now := s.cfg.Now()
 	out := make([]Status, len(s.senses))
@@ -190,7 +190,7 @@ func (s *Set) Status() []Status {
 	return out
 }
 
-// Run runs the sensors until ctx ends, and returns when all have stopped. A failed sensor does not affect the others.
+// Run runs the senses until ctx ends, and returns when all have stopped. A failed sense does not affect the others.
 func (s *Set) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, j := range s.senses {
@@ -224,7 +224,7 @@ func (s *managedSense) setEnabled(enabled bool) {
 	}
 }
 
-// isEnabled reports whether the sensor should be running. The channel is closed when the answer changes.
+// isEnabled reports whether the sense should be running. The channel is closed when the answer changes.
 func (s *managedSense) isEnabled() (enabled bool, changed <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

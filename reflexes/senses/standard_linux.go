@@ -1,6 +1,6 @@
 package senses
 
-// Standard returns the built-in sensors with their default settings. On systems other than Linux there are none.
+// Standard returns the built-in senses with their default settings. On systems other than Linux there are none.
 func Standard(cfg StandardConfig) ([]Sense, error) {
 	host := HostConfig{Now: cfg.Now}
 	copies := CopiesConfig{Now: cfg.Now, Copies: cfg.Copies}

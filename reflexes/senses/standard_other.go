@@ -2,5 +2,5 @@
 
 package senses
 
-// Standard returns the built-in sensors. On systems other than Linux there are none.
+// Standard returns the built-in senses. On systems other than Linux there are none.
 func Standard(StandardConfig) ([]Sense, error) { return nil, nil }

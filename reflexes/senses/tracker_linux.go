@@ -10,13 +10,13 @@ import (
 // group after its start.
 const groupLookupInterval = 5 * time.Second
 
-// perCopyFiles is the set of /proc and cgroup files that a sensor keeps open to measure one copy.
+// perCopyFiles is the set of /proc and cgroup files that a sense keeps open to measure one copy.
 type perCopyFiles interface {
 	comparable
 	close()
 }
 
-// copyTracker keeps a sensor's open files in sync with the copies on this host. It opens the files for each running copy,
+// copyTracker keeps a sense's open files in sync with the copies on this host. It opens the files for each running copy,
 // and closes them when the copy ends or changes.
 type copyTracker[F perCopyFiles] struct {
 	cfg      CopiesConfig

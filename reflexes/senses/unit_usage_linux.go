@@ -22,7 +22,7 @@ import (
 // limitsInterval is the longest time between two listings of units. systemd sends no signal for "systemctl set-property".
 const limitsInterval = 10 * time.Second
 
-// UnitUsageConfig configures the sensor for the memory and CPU of systemd units.
+// UnitUsageConfig configures the sense for the memory and CPU of systemd units.
 type UnitUsageConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
@@ -39,7 +39,7 @@ type UnitUsage struct {
 	allUnits bool // something other than a rule reads the variables
 }
 
-// NewUnitUsage returns a sensor that reports the resource usage of systemd units.
+// NewUnitUsage returns a sense that reports the resource usage of systemd units.
 func NewUnitUsage(cfg UnitUsageConfig) (*UnitUsage, error) {
 	if cfg.Now == nil {
 		return nil, fmt.Errorf("set up the sense of units' usage: %w", errNoClock)

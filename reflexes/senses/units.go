@@ -6,7 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// unitTable holds the state of systemd's units, and turns changes into sensor readings. It does no I/O. It is kept between
+// unitTable holds the state of systemd's units, and turns changes into readings. It does no I/O. It is kept between
 // calls of Units.Run, so that a unit's failure in between is detected.
 type unitTable struct {
 	units  map[string]*unitState
@@ -16,7 +16,7 @@ type unitTable struct {
 type unitState struct {
 	active, sub string
 	failures    int64
-	reported    bool           // the unit's state has been reported since the sensor last started
+	reported    bool           // the unit's state has been reported since the sense last started
 	seen        bool           // the unit is in the current listing
 	hasRun      bool           // the unit has been seen in a state other than inactive
 	inUse       reflexes.Value // the last reading of unit.in_use; unknown unless a rule names the unit
@@ -49,7 +49,7 @@ func (t *unitTable) reset() {
 	}
 }
 
-// updateUnit updates a systemd unit's ActiveState and SubState. It appends a sensor reading to dst for each value that changed. An
+// updateUnit updates a systemd unit's ActiveState and SubState. It appends a reading to dst for each value that changed. An
 // empty state leaves the old one in place.
 func (t *unitTable) updateUnit(name, active, sub string, at reflexes.Uptime, dst []reflexes.Reading) []reflexes.Reading {
 	if isIgnoredUnit(name) {

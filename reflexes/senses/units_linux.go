@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// UnitsConfig configures the sensor for systemd units.
+// UnitsConfig configures the sense for systemd units.
 type UnitsConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
@@ -23,7 +23,7 @@ type UnitsConfig struct {
 	Socket string
 	// Relist is how often all units are listed, in addition to signals. Default: 1 min.
 	Relist time.Duration
-	// Logger is the sensor's logger. Default: discard.
+	// Logger is the sense's logger. Default: discard.
 	Logger *slog.Logger
 }
 
@@ -35,7 +35,7 @@ type Units struct {
 	table *unitTable // last known state of the units; accessed only by Run
 }
 
-// NewUnits returns a sensor that reports the states of systemd's units.
+// NewUnits returns a sense that reports the states of systemd's units.
 func NewUnits(cfg UnitsConfig) (*Units, error) {
 	cfg.Socket = orDefault(cfg.Socket, pid1.Socket)
 	cfg.Relist = orDefault(cfg.Relist, time.Minute)

@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses/procfs"
 )
 
-// CopiesConfig configures the sensors that measure individual copies: NewUsage, NewCopyPressure and NewOOM.
+// CopiesConfig configures the senses that measure individual copies: NewUsage, NewCopyPressure and NewOOM.
 type CopiesConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
@@ -44,7 +44,7 @@ func (c *CopiesConfig) validate() error {
 // or else v1. Without one it reads only the copy's first process.
 type Usage struct{ cfg CopiesConfig }
 
-// NewUsage returns a sensor that reports the resource usage of each copy.
+// NewUsage returns a sense that reports the resource usage of each copy.
 func NewUsage(cfg CopiesConfig) (*Usage, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("set up the sense of usage: %w", err)

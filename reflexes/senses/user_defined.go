@@ -10,23 +10,23 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// SingleTargetSense is a sensor whose readings all describe the same object.
+// SingleTargetSense is a sense whose readings all describe the same object.
 type SingleTargetSense interface {
 	Sense
-	// Target returns the object that the sensor's readings describe.
+	// Target returns the object that the sense's readings describe.
 	Target() reflexes.Target
 }
 
-// UserSensesConfig configures the runner of user-defined sensors.
+// UserSensesConfig configures the runner of user-defined senses.
 type UserSensesConfig struct {
 	// Now is the boot clock; required.
 	Now Clock
-	// Logger logs failures of the sensors. Default: discard.
+	// Logger logs failures of the senses. Default: discard.
 	Logger *slog.Logger
 }
 
-// UserSenses runs the sensors that users declare. It presents them as a single sensor, so that they can be added and removed at run
-// time. Each of them fails independently. A sensor runs only if a rule refers to it, or if it was requested by name. All of
+// UserSenses runs the senses that users declare. It presents them as a single sense, so that they can be added and removed at run
+// time. Each of them fails independently. A sense runs only if a rule refers to it, or if it was requested by name. All of
 // them run while something other than a rule reads their variables.
 type UserSenses struct {
 	cfg UserSensesConfig
@@ -35,11 +35,11 @@ type UserSenses struct {
 	list           []SingleTargetSense
 	readers        []*reflexes.Rule
 	otherReaders   bool
-	requestedNames []string      // names of the sensors that must run even if no rule uses them
-	changed        chan struct{} // closed when sensors may have to be started or stopped
+	requestedNames []string      // names of the senses that must run even if no rule uses them
+	changed        chan struct{} // closed when senses may have to be started or stopped
 }
 
-// NewUserSenses returns an empty collection of user-defined sensors.
+// NewUserSenses returns an empty collection of user-defined senses.
 func NewUserSenses(cfg UserSensesConfig) (*UserSenses, error) {
 	if cfg.Now == nil {
 		return nil, fmt.Errorf("set up the senses of users: %w", errNoClock)
@@ -48,7 +48,7 @@ func NewUserSenses(cfg UserSensesConfig) (*UserSenses, error) {
 	return &UserSenses{cfg: cfg, otherReaders: true, changed: make(chan struct{})}, nil
 }
 
-// Set replaces the user-defined sensors, which must have distinct targets. A sensor that is in both the old and the new list
+// Set replaces the user-defined senses, which must have distinct targets. A sense that is in both the old and the new list
 // keeps running.
 func (u *UserSenses) Set(list []SingleTargetSense) {
 	u.mu.Lock()
@@ -58,7 +58,7 @@ func (u *UserSenses) Set(list []SingleTargetSense) {
 	u.notifyChanged()
 }
 
-// KeepRunning makes the named sensors run even if no rule uses them. Each call replaces the previous list. Call Set.NeedFor
+// KeepRunning makes the named senses run even if no rule uses them. Each call replaces the previous list. Call Set.NeedFor
 // afterwards.
 func (u *UserSenses) KeepRunning(names []string) {
 	u.mu.Lock()
@@ -67,14 +67,14 @@ func (u *UserSenses) KeepRunning(names []string) {
 	u.notifyChanged()
 }
 
-// hasRequests reports whether any sensor has been asked to run regardless of the rules.
+// hasRequests reports whether any sense has been asked to run regardless of the rules.
 func (u *UserSenses) hasRequests() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return len(u.requestedNames) > 0
 }
 
-// setDependentRules records who uses the sensors' values, so that unused sensors can stop. Until it is called, all sensors run.
+// setDependentRules records who uses the senses' values, so that unused senses can stop. Until it is called, all senses run.
 func (u *UserSenses) setDependentRules(rules []*reflexes.Rule, hasNonRuleReaders bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -83,7 +83,7 @@ func (u *UserSenses) setDependentRules(rules []*reflexes.Rule, hasNonRuleReaders
 	u.notifyChanged()
 }
 
-// passOnReaders gives each sensor that asks for them the rules that read it. The caller holds mu.
+// passOnReaders gives each sense that asks for them the rules that read it. The caller holds mu.
 func (u *UserSenses) passOnReaders() {
 	for _, s := range u.list {
 		if setter, ok := s.(dependentRulesSetter); ok {
@@ -92,7 +92,7 @@ func (u *UserSenses) passOnReaders() {
 	}
 }
 
-// readersOf returns the rules that read a sensor. The caller holds mu.
+// readersOf returns the rules that read a sense. The caller holds mu.
 func (u *UserSenses) readersOf(s SingleTargetSense) []*reflexes.Rule {
 	return slices.DeleteFunc(slices.Clone(u.readers), func(r *reflexes.Rule) bool { return !r.ReadsSense(s.Target().Name) })
 }
@@ -102,7 +102,7 @@ func (u *UserSenses) notifyChanged() {
 	u.changed = make(chan struct{})
 }
 
-// sensesToRun returns the sensors that should be running, and a channel that is closed when that list changes.
+// sensesToRun returns the senses that should be running, and a channel that is closed when that list changes.
 func (u *UserSenses) sensesToRun() (list []SingleTargetSense, changed <-chan struct{}) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -134,9 +134,9 @@ func (u *UserSenses) Vars() []reflexes.VarID {
 	}
 }
 
-// Run starts and stops the user-defined sensors as they are needed, until ctx ends.
+// Run starts and stops the user-defined senses as they are needed, until ctx ends.
 func (u *UserSenses) Run(ctx context.Context, emit Emit) error {
-	running := map[SingleTargetSense]func(){} // for each running sensor, a function that stops it and waits for it
+	running := map[SingleTargetSense]func(){} // for each running sense, a function that stops it and waits for it
 	defer func() {
 		for _, end := range running {
 			end()
@@ -176,7 +176,7 @@ func (u *UserSenses) startSense(ctx context.Context, s SingleTargetSense, emit E
 	ctx, cancel := context.WithCancel(ctx)
 	runner := senseRunner{
 		sense: s, log: u.cfg.Logger, emit: emit,
-		isEnabled:          func() (bool, <-chan struct{}) { return true, nil }, // keep the sensor running until its context is cancelled
+		isEnabled:          func() (bool, <-chan struct{}) { return true, nil }, // keep the sense running until its context is cancelled
 		setState:           func(State, string) {},
 		invalidateReadings: func() { emit(appendEmptyReadings(nil, s.Target(), u.cfg.Now(), nonEventVars(s.Vars())...)) },
 	}
@@ -209,7 +209,7 @@ func ReadOnce(ctx context.Context, s SingleTargetSense) (readings []reflexes.Rea
 	return readings, err
 }
 
-// nonEventVars filters out the variables that count or describe events. The remaining ones become Unknown while their sensor
+// nonEventVars filters out the variables that count or describe events. The remaining ones become Unknown while their sense
 // is down.
 func nonEventVars(ids []reflexes.VarID) []reflexes.VarID {
 	return slices.DeleteFunc(slices.Clone(ids), isEventVar)

@@ -30,8 +30,8 @@ func (s *Store) Label(e Entry) (l Label) {
 }
 
 // RemoveWithLabel runs a callback that removes some of an app's data through this store. It then attaches the label to each
-// directory that the store has newly retained for that app and name. If saving a label fails, the directory is still
-// retained.
+// directory that the store has newly kept for that app and name. If saving a label fails, the directory is still
+// kept.
 func (s *Store) RemoveWithLabel(app, entryName string, label Label, remove func() error) error {
 	before := s.List()
 	err := remove()

@@ -60,7 +60,7 @@ func Open(appsDirs ...string) *Store {
 // Dir returns the directory to which removed directories are normally moved.
 func (s *Store) Dir() string { return s.dirs[0] }
 
-// SetRemovalCallback registers a callback for each directory that is retained instead of being deleted at once. The callback runs on the
+// SetRemovalCallback registers a callback for each directory that is kept instead of being deleted at once. The callback runs on the
 // goroutine that calls SoftDeleteDir.
 func (s *Store) SetRemovalCallback(f func(Entry)) { s.notify.Store(&f) }
 
@@ -196,7 +196,7 @@ func removeAll(root *os.Root, name string) error {
 	return root.RemoveAll(name)
 }
 
-// List returns the removed directories that are still retained, oldest first.
+// List returns the removed directories that are still kept, oldest first.
 func (s *Store) List() (out []Entry) {
 	var seen []fs.FileInfo // two paths may lead to one directory
 	for _, dir := range s.dirs {

@@ -29,7 +29,7 @@ type Backup struct {
 	Taken    time.Time // time to record for the snapshot; zero means now
 	UID, GID int       // owner of the data, stored in a snapshot tag
 	Lineage  string    // identity and history of the data; stored in a snapshot tag unless empty
-	// Size of the data in bytes, not counting holes in sparse files. It is part of the data history tags, which are omitted
+	// Size of the data in bytes, not counting holes in sparse files. It is part of the lineage tags, which are omitted
 	// if Lineage is empty.
 	OnDisk int64
 	Extra  bool // the backup is made outside its schedule; kept in a tag

@@ -20,42 +20,42 @@ type MirrorConfig struct {
 	Dir string
 	// Reserve is how many bytes of the disk must stay free. Default: 64 MiB.
 	Reserve int64
-	// Stall is how long a mirror update waits for data from the source host before it fails. Default: 2 minutes.
+	// Stall is how long a round waits for data from the home before it fails. Default: 2 minutes.
 	Stall time.Duration
 }
 
-// MirrorState describes a complete snapshot of the source host's directory tree at one instant, also called a whole state.
+// MirrorState describes a complete snapshot of the home's directory tree at one instant, also called a whole state.
 type MirrorState struct {
-	Taken    time.Time     // time of the snapshot, by the source host's clock; it includes all earlier writes
-	Serial   uint64        // sequence number that the source host assigned to the snapshot
-	Bytes    int64         // disk space that the files use on the source host
+	Taken    time.Time     // time of the snapshot, by the home's clock; it includes all earlier writes
+	Serial   uint64        // sequence number that the home assigned to the snapshot
+	Bytes    int64         // disk space that the files use on the home
 	Pause    time.Duration // how long the writers were paused for the snapshot; 0 if they were not
 	Received int64         // bytes of file content transferred to reach this snapshot
 	Owner    Owner         // local user and group that stand in for the owner of the source directory
-	Label    string        // opaque name that the source host gave to the snapshot
+	Label    string        // opaque name that the home gave to the snapshot
 	Emptied  string        // space-separated volumes that are empty at the source but keep their files here
 }
 
-// UpdateConfig configures one update of a Mirror from the source host, which has the copy's data.
+// UpdateConfig configures one update of a Mirror from the home, which has the copy's data.
 type UpdateConfig struct {
-	// Client sends the requests to URL, where the source host serves them with Sender.Serve.
+	// Client sends the requests to URL, where the home serves them with Sender.Serve.
 	Client *http.Client
 	URL    string
-	// Header holds extra HTTP headers for the requests to the source host. It may be nil.
+	// Header holds extra HTTP headers for the requests to the home. It may be nil.
 	Header http.Header
-	// Owner is the app's user and group on this host, which may differ from those on the source host. It is applied to all
+	// Owner is the app's user and group on this host, which may differ from those on the home. It is applied to all
 	// files that have the same owner as the source's top directory. Nil means the user of this process. Changing it forces a
 	// full comparison.
 	Owner *Owner
 	// Volumes lists the copy's volume directories, relative to the mirrored directory. As a protection against data loss, a
-	// volume that has become empty on the source host keeps its files in the mirror. If all of them are empty, the update
+	// volume that has become empty on the home keeps its files in the mirror. If all of them are empty, the update
 	// fails with an EmptiedError.
 	Volumes []string
 	// Accept is an optional check before the mirror's existing snapshot is replaced. It gets that snapshot's state, and the
-	// source host's label for the new data. If it returns an error, the update is aborted with nothing changed. It is not
+	// home's label for the new data. If it returns an error, the update is aborted with nothing changed. It is not
 	// called if the mirror has no snapshot yet.
 	Accept func(held MirrorState, label string) error
-	// Compare forces the update to read all files on both hosts, instead of trusting the source host's index of the mirror.
+	// Compare forces the update to read all files on both hosts, instead of trusting the home's index of the mirror.
 	Compare bool
 	// BeforeCommit is called when all changes have been received, while the mirror still has its earlier state. An error
 	// discards the changes. It may be nil.
@@ -237,7 +237,7 @@ func (m *Mirror) readersDone() <-chan struct{} {
 // UpdateFromSource brings the mirror to the present state of the source directory. After an error the mirror has its earlier snapshot,
 // or the new one if only applying the changes failed; State says which. Updates run one at a time.
 //
-// If the source host does not know what the mirror contains, this host first sends it a file listing. All queued updates
+// If the home does not know what the mirror contains, this host first sends it a file listing. All queued updates
 // must be applied before that, so the call may have to wait for readers, such as a running backup.
 func (m *Mirror) UpdateFromSource(ctx context.Context, cfg UpdateConfig) (MirrorState, error) {
 	if cfg.Client == nil || cfg.URL == "" {
@@ -265,7 +265,7 @@ func (m *Mirror) UpdateFromSource(ctx context.Context, cfg UpdateConfig) (Mirror
 }
 
 func (m *Mirror) fetchAndCommitUpdate(ctx context.Context, cfg UpdateConfig, fileOwner Owner, compareAllFiles bool) (MirrorState, error) {
-	receiver := &updateReceiver{Mirror: m, next: savedState{Owner: fileOwner}, sendListing: compareAllFiles}
+	receiver := &roundReceiver{Mirror: m, next: savedState{Owner: fileOwner}, sendListing: compareAllFiles}
 	defer receiver.close()
 	if err := receiver.begin(ctx); err != nil {
 		return MirrorState{}, err

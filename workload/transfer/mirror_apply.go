@@ -17,7 +17,7 @@ import (
 // errBroken means that the mirror's files and its journals no longer add up to a complete snapshot.
 var errBroken = errors.New("the mirror is damaged")
 
-// opApplier applies the operations of a mirror update to the files on the mirror's host.
+// opApplier applies the operations of a round to the files on the holder.
 //
 // After a crash, the journal is replayed from the start, on a tree that may already have some of the later changes. A path
 // can then have an unexpected type, such as a symlink in place of a directory. So each operation replaces whatever is in its

@@ -27,9 +27,9 @@ var ErrBusy = errors.New("the mirror is being read")
 // entries that fit in one request's work budget, auditBatchBytes.
 const maxAuditOps = 4 * auditBatchBytes / auditEntryCost
 
-// AuditChecksums verifies one batch of the mirror's files against the checksums that the source host has recorded. It starts at the
-// given cursor and returns the next one, whose Path is empty after the last batch. After a *DamageError, the next mirror
-// update compares all files and repairs them. Modes, owners and attributes are not checked.
+// AuditChecksums verifies one batch of the mirror's files against the checksums that the home has recorded. It starts at the
+// given cursor and returns the next one, whose Path is empty after the last batch. After a *DamageError, the next round
+// compares all files and repairs them. Modes, owners and attributes are not checked.
 func (m *Mirror) AuditChecksums(ctx context.Context, cfg UpdateConfig, from AuditCursor) (next AuditCursor, err error) {
 	ctx, stop := m.contextUntilClosed(ctx)
 	defer stop()
@@ -67,7 +67,7 @@ func (m *Mirror) AuditChecksums(ctx context.Context, cfg UpdateConfig, from Audi
 
 var errNoAudit = errors.New("the home is of an earlier release, which knows no audit")
 
-// fetchExpectedEntries fetches from the source host the entries and checksums that one part of the mirror should have. The
+// fetchExpectedEntries fetches from the home the entries and checksums that one part of the mirror should have. The
 // first and the last op are of kind opHello: the first carries the checksum key, and the last carries the next cursor.
 func (m *Mirror) fetchExpectedEntries(ctx context.Context, cfg UpdateConfig, state *savedState, from AuditCursor) (ops []op, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, m.cfg.Stall, errStalled)
@@ -78,7 +78,7 @@ func (m *Mirror) fetchExpectedEntries(ctx context.Context, cfg UpdateConfig, sta
 		return nil, err
 	}
 
-	answer, err := postToSourceHost(ctx, UpdateConfig{Client: cfg.Client, URL: cfg.URL}, state, http.Header{HeaderAudit: {"1"}}, &body)
+	answer, err := postToHome(ctx, UpdateConfig{Client: cfg.Client, URL: cfg.URL}, state, http.Header{HeaderAudit: {"1"}}, &body)
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +88,7 @@ func (m *Mirror) fetchExpectedEntries(ctx context.Context, cfg UpdateConfig, sta
 		switch {
 		case o.Kind == opFail:
 			return o.Fail.err()
-		case o.Kind != opHello && len(ops) == 0: // a source host of an older release has begun a mirror update instead
+		case o.Kind != opHello && len(ops) == 0: // a home of an older release has begun a round instead
 			return errNoAudit
 		case len(ops) == maxAuditOps:
 			return errMalformed
@@ -102,7 +102,7 @@ func (m *Mirror) fetchExpectedEntries(ctx context.Context, cfg UpdateConfig, sta
 	return ops, err
 }
 
-// treeAuditor compares the mirror's files with the entries that the source host expects there.
+// treeAuditor compares the mirror's files with the entries that the home expects there.
 type treeAuditor struct {
 	root   *os.Root
 	hasher *blockHasher

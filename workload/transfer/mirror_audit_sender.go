@@ -24,7 +24,7 @@ type AuditCursor struct {
 	Chunk int64  `cbor:"2,keyasint,omitempty"` // number of the chunk at which to continue, if Path is a file
 }
 
-// auditManifestEntry describes a file, directory or symlink that a mirror should have. The source host sends it during an audit.
+// auditManifestEntry describes a file, directory or symlink that a mirror should have. The home sends it during an audit.
 type auditManifestEntry struct {
 	Kind    entryKind `cbor:"1,keyasint"`
 	Entries int64     `cbor:"2,keyasint,omitempty"` // number of entries, for a directory
@@ -40,10 +40,10 @@ type auditManifestEntry struct {
 	GID  uint64 `cbor:"8,keyasint,omitempty"`
 }
 
-// checksumBatchSender sends one batch of the entries and checksums that a mirror should have, so that the mirror's host can
-// verify its files. They come from the source host's index of the mirror; none of the app's files is read.
+// checksumBatchSender sends one batch of the entries and checksums that a mirror should have, so that the holder can
+// verify its files. They come from the home's index of the mirror; none of the app's files is read.
 type checksumBatchSender struct {
-	*mirrorUpdate
+	*roundSender
 	bytesLeft int64
 	next      AuditCursor // where the next audit request continues; set when errBatchFull is returned
 }
@@ -52,14 +52,14 @@ var errBatchFull = errors.New("the part is full")
 
 // sendChecksumsForAudit answers an audit request. It sends the checksum key, the expected entries of one part of the mirror, and the
 // cursor of the next part.
-func (u *mirrorUpdate) sendChecksumsForAudit(ctx context.Context) {
-	part := &checksumBatchSender{mirrorUpdate: u, bytesLeft: u.auditBatchBytes}
+func (u *roundSender) sendChecksumsForAudit(ctx context.Context) {
+	part := &checksumBatchSender{roundSender: u, bytesLeft: u.auditBatchBytes}
 	last := op{Kind: opHello, Hello: &helloMessage{Audit: &part.next}}
 	if err := part.sendBatch(ctx); err != nil && !errors.Is(err, errBatchFull) {
 		last = op{Kind: opFail, Fail: toWireError(err)}
 	}
 	if u.wire.send(last) == nil {
-		_ = u.wire.send(op{Kind: opEnd}) // if this fails, the mirror's host sees an incomplete stream
+		_ = u.wire.send(op{Kind: opEnd}) // if this fails, the holder sees an incomplete stream
 	}
 }
 

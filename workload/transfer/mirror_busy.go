@@ -36,7 +36,7 @@ func (s *scanPass) tryPostponeChangingFile(f *os.File, id uint64, a attr) bool {
 	}
 
 	took, ok := s.compareTimes[a.Ino]
-	// Fall back to the timing from the previous mirror update. It is less reliable, so allow only half of the maximum pause.
+	// Fall back to the timing from the previous round. It is less reliable, so allow only half of the maximum pause.
 	if !ok {
 		took, ok = s.lastCompareTimes[a.Ino]
 		ok = ok && s.postponedTime+took <= s.capture.MaxPause/2

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// minEntriesToWatch is the minimum number of files and directories for which a mirror update tracks changes with fanotify. A smaller
+// minEntriesToWatch is the minimum number of files and directories for which a round tracks changes with fanotify. A smaller
 // tree is simply rescanned, which takes milliseconds.
 const minEntriesToWatch = 1000
 
@@ -31,7 +31,7 @@ func (s pathSubset) add(p string, deep bool) {
 
 // takeChangedPaths returns the paths that the previous pass has deferred or that have changed since, and resets the watch
 // for the next pass. It returns nil, meaning a full pass, if the watch may have missed a change.
-func (u *mirrorUpdate) takeChangedPaths() pathSubset {
+func (u *roundSender) takeChangedPaths() pathSubset {
 	w, only := u.watch, pathSubset{}
 	if w.drain(); !w.sawAllChanges() {
 		return nil
@@ -48,7 +48,7 @@ func (u *mirrorUpdate) takeChangedPaths() pathSubset {
 
 // pathsToScanWhileAppRuns returns the paths to scan in the next pass with running writers, or nil to scan all. Before a full scan
 // of a large tree it starts a fanotify watch.
-func (u *mirrorUpdate) pathsToScanWhileAppRuns() pathSubset {
+func (u *roundSender) pathsToScanWhileAppRuns() pathSubset {
 	only := u.takeChangedPaths()
 	if only == nil {
 		u.stopWatchingFiles()
@@ -61,14 +61,14 @@ func (u *mirrorUpdate) pathsToScanWhileAppRuns() pathSubset {
 
 // pathsToScanWhileAppPaused returns the paths to scan while the copy is paused, or nil to scan all. It lists the copy's open files
 // before it reads the kernel's change events, because a file that is closed meanwhile shows up only as an event.
-func (u *mirrorUpdate) pathsToScanWhileAppPaused(pids []int) pathSubset {
+func (u *roundSender) pathsToScanWhileAppPaused(pids []int) pathSubset {
 	if !u.watch.sawAllChanges() || eachInodeInUse(pids, max(u.entryCount, minEntriesToWatch), func(ino uint64) { u.watch.add(changeEvent{ino: ino}) }) != nil {
 		return nil
 	}
 	return u.takeChangedPaths()
 }
 
-func (u *mirrorUpdate) stopWatchingFiles() {
+func (u *roundSender) stopWatchingFiles() {
 	u.watch.close()
 	u.watch = nil
 }

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// volumeScanState protects a volume that has files in the mirror. If the volume is emptied on the source host, a mirror update
+// volumeScanState protects a volume that has files in the mirror. If the volume is emptied on the home, a round
 // must not delete those files.
 type volumeScanState struct {
 	emptied bool // the latest pass found the volume empty, and skipped it
@@ -24,7 +24,7 @@ type volumeScanState struct {
 // guardAgainstEmptiedVolumes protects the mirror against accidental data loss at the source. It notes each volume that has
 // files in the mirror, so that the update can leave the volume alone if it is now empty. It returns an EmptiedError if one
 // is already empty and a partial update is not allowed.
-func (u *mirrorUpdate) guardAgainstEmptiedVolumes() error {
+func (u *roundSender) guardAgainstEmptiedVolumes() error {
 	u.guarded = map[string]*volumeScanState{}
 	for _, v := range u.hello.Volumes {
 		if v := string(v); u.mirrorIndex.isNonEmptyDir(v) {
@@ -37,9 +37,9 @@ func (u *mirrorUpdate) guardAgainstEmptiedVolumes() error {
 }
 
 // canSkipEmptyVolumes reports whether the update may proceed while leaving out volumes that have become empty at the
-// source. The mirror's host must support partial updates. In addition, either some volume must still have files, or
+// source. The holder must support partial updates. In addition, either some volume must still have files, or
 // SnapshotOptions.MayBeEmpty must be set.
-func (u *mirrorUpdate) canSkipEmptyVolumes() bool {
+func (u *roundSender) canSkipEmptyVolumes() bool {
 	return u.hello.Partial && (u.capture.MayBeEmpty || slices.ContainsFunc(u.hello.Volumes, func(v []byte) bool { return !u.isEmptyDir(string(v)) }))
 }
 
@@ -64,7 +64,7 @@ func (s *scanPass) visitVolume(p scanEntry, state *volumeScanState) error {
 
 // joinSkippedVolumeNames returns a space-separated list of the volumes that this update skipped because they are now empty at the
 // source. It fails if changes to such a volume were already sent, because the mirror would then be inconsistent.
-func (u *mirrorUpdate) joinSkippedVolumeNames() (string, error) {
+func (u *roundSender) joinSkippedVolumeNames() (string, error) {
 	var list []string
 	for _, v := range slices.Sorted(maps.Keys(u.guarded)) {
 		g := u.guarded[v]
@@ -84,7 +84,7 @@ func (u *mirrorUpdate) joinSkippedVolumeNames() (string, error) {
 }
 
 // isEmptyDir reports whether a directory of the tree is empty or missing.
-func (u *mirrorUpdate) isEmptyDir(name string) bool {
+func (u *roundSender) isEmptyDir(name string) bool {
 	dir, err := u.tree.root.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return isGone(err)

@@ -19,7 +19,7 @@ const (
 	maxClones = 256
 )
 
-// sourceFile is an open file on the source host, or its copy-on-write clone, that is being compared with the mirror's
+// sourceFile is an open file on the home, or its copy-on-write clone, that is being compared with the mirror's
 // version.
 type sourceFile struct {
 	*os.File

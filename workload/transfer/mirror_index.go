@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// mirrorFileRecord is what the source host knows about one path in a mirror. The zero value means that the mirror lacks the
+// mirrorFileRecord is what the home knows about one path in a mirror. The zero value means that the mirror lacks the
 // path.
 type mirrorFileRecord struct {
 	// Kind is the entry's file type. It is kindOther for an entry that must be replaced in the mirror, and for an additional
@@ -36,9 +36,9 @@ type mirrorFileRecord struct {
 	// Primary is set only for the second and further names of a hard-linked file. It is the file's first path, whose record
 	// holds the checksums. Both records have the same ID.
 	Primary []byte `cbor:"7,keyasint,omitempty"`
-	// Shared is the file's inode number on the mirror's host, if that host has listed the file with several hard links.
+	// Shared is the file's inode number on the holder, if that host has listed the file with several hard links.
 	Shared uint64 `cbor:"8,keyasint,omitempty"`
-	// Ino is the entry's inode number on the source host, by which its path can be looked up (see inodeKey). It is 0 if
+	// Ino is the entry's inode number on the home, by which its path can be looked up (see inodeKey). It is 0 if
 	// there is no such lookup key.
 	Ino uint64 `cbor:"9,keyasint,omitempty"`
 }
@@ -56,8 +56,8 @@ var (
 	bMeta     = []byte("round")
 
 	kKey     = []byte("key")     // hash key of the checksums
-	kBase    = []byte("base")    // version ID of the last snapshot that the mirror's host has confirmed
-	kPending = []byte("pending") // version ID of a snapshot that was sent, but that the mirror's host has not confirmed
+	kBase    = []byte("base")    // version ID of the last snapshot that the holder has confirmed
+	kPending = []byte("pending") // version ID of a snapshot that was sent, but that the holder has not confirmed
 )
 
 func numberKey(prefix byte, n uint64) []byte { return binary.BigEndian.AppendUint64([]byte{prefix}, n) }
@@ -70,17 +70,17 @@ func chunkChecksumsKey(file uint64, chunk int64) []byte {
 	return binary.BigEndian.AppendUint64(numberKey('s', file), uint64(chunk))
 }
 
-// inodeKey returns the database key that maps an inode of the source host to a path. The second argument is the entryKey of
+// inodeKey returns the database key that maps an inode of the home to a path. The second argument is the entryKey of
 // that path.
 func inodeKey(ino uint64, entry []byte) []byte { return append(numberKey('i', ino), entry...) }
 
-// reusedInodeKey returns the database key that records that an inode on the mirror's host is already being reused. Several
+// reusedInodeKey returns the database key that records that an inode on the holder is already being reused. Several
 // paths there may be hard links to that inode. Only one of them may be updated in place, or their writes would overwrite
 // each other.
 func reusedInodeKey(mirrorInode uint64) []byte { return numberKey('c', mirrorInode) }
 
-// mirrorIndex is the source host's database of what a mirror contains: paths, metadata and block checksums. It lets an update
-// find changes without asking the mirror's host. It is never fsynced, so it is discarded after a reboot. Writes are batched
+// mirrorIndex is the home's database of what a mirror contains: paths, metadata and block checksums. It lets an update
+// find changes without asking the holder. It is never fsynced, so it is discarded after a reboot. Writes are batched
 // in a transaction that is always open. After the first error, which is stored, all reads return nothing.
 type mirrorIndex struct {
 	db      *bbolt.DB
@@ -97,7 +97,7 @@ const (
 	maxWrites         = 2048
 )
 
-// openMirrorIndex opens the source host's database of the mirror's contents. The file name includes the boot ID, because the data
+// openMirrorIndex opens the home's database of the mirror's contents. The file name includes the boot ID, because the data
 // is not fsynced; files from earlier boots are deleted. If startEmpty is true, the current file is deleted too.
 func openMirrorIndex(dir, bootID string, writesPerCommit int, startEmpty bool) (*mirrorIndex, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -223,7 +223,7 @@ func (i *mirrorIndex) hasVersion(versionID []byte) bool {
 	return len(versionID) > 0 && (bytes.Equal(versionID, i.get(bMeta, kPending)) || bytes.Equal(versionID, i.get(bMeta, kBase)))
 }
 
-// confirmOrRollBackUpdate settles the previous update, given the version that the mirror's host says it has. If that host
+// confirmOrRollBackUpdate settles the previous update, given the version that the holder says it has. If that host
 // committed the update, the index keeps the update's changes. Otherwise they are rolled back from the undo log.
 func (i *mirrorIndex) confirmOrRollBackUpdate(ctx context.Context, mirrorVersion []byte, onProgress func()) error {
 	if pending := i.get(bMeta, kPending); pending != nil {
@@ -269,7 +269,7 @@ func (i *mirrorIndex) setEntry(key []byte, e mirrorFileRecord) {
 	}
 }
 
-// setEntryAndIndexInode stores the record of an entry, and indexes its path by ino, its inode number on the source host.
+// setEntryAndIndexInode stores the record of an entry, and indexes its path by ino, its inode number on the home.
 func (i *mirrorIndex) setEntryAndIndexInode(p scanEntry, e mirrorFileRecord, ino uint64) {
 	if e.Ino = ino; p.old.Ino != ino {
 		if p.old.Ino != 0 {

@@ -23,7 +23,7 @@ import (
 // Names of the files next to the mirror's tree. All except the state file end in the number of a journal.
 const (
 	stateFile   = "state"
-	journalFile = "journal-" // holds the ops of one mirror update
+	journalFile = "journal-" // holds the ops of one round
 	linksFile   = "links-"   // a journal is renamed to this once only hard links and directory metadata remain
 	reserveFile = "room-"    // reserves the disk space that applying the journal needs
 )

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// treeLister writes the request body of a mirror update: a listing of the mirror's files with their checksums.
+// treeLister writes the request body of a round: a listing of the mirror's files with their checksums.
 type treeLister struct {
 	ctx    context.Context //nolint:containedctx // of the one request
 	out    *opWriter
@@ -38,7 +38,7 @@ func (l *treeLister) run(dir string, h *helloMessage) error {
 	if err := l.send(op{Kind: opHello, Hello: h}); err != nil {
 		return err
 	}
-	if err := l.out.out.flush(); err != nil { // lets the source host refuse the request before the files are hashed
+	if err := l.out.out.flush(); err != nil { // lets the home refuse the request before the files are hashed
 		return err
 	}
 	if err := l.listDir(top, "."); err != nil {
@@ -59,7 +59,7 @@ func (l *treeLister) listDir(dir *os.File, name string) error {
 }
 
 // listEntry lists one directory entry. Anything but a readable file or directory is listed as kindOther, which makes the
-// source host replace it.
+// home replace it.
 func (l *treeLister) listEntry(dir int, name, full string) error {
 	var st unix.Stat_t
 	if err := unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
@@ -98,8 +98,8 @@ func isDiskDamage(err error) bool {
 	return errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EUCLEAN) || errors.Is(err, syscall.EBADMSG)
 }
 
-// listChecksums lists the block checksums of a file. A chunk that cannot be read gets random checksums, so that the source
-// host sends it again.
+// listChecksums lists the block checksums of a file. A chunk that cannot be read gets random checksums, so that the home
+// sends it again.
 func (l *treeLister) listChecksums(f *os.File, size int64) error {
 	for chunk := nextDataChunk(f, 0, size); chunk != noChunk; chunk = nextDataChunk(f, chunk+1, size) {
 		sums, err := l.hasher.hashChunk(l.ctx, f, chunk, size)

@@ -22,9 +22,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-// updateReceiver is the receiving side of one mirror update. It sends the request, and stores and commits the ops that
+// roundReceiver is the receiving side of one round. It sends the request, and stores and commits the ops that
 // come back.
-type updateReceiver struct {
+type roundReceiver struct {
 	*Mirror
 	last        *savedState // the mirror's previous complete snapshot; nil if it has none yet
 	next        savedState
@@ -36,7 +36,7 @@ type updateReceiver struct {
 	out     *opWriter
 
 	listedBytes     int64 // disk usage of the mirror's existing files, if a listing of them was sent
-	announced       bool  // the source host has announced the tree's size, in its first opProgress
+	announced       bool  // the home has announced the tree's size, in its first opProgress
 	neededBytes     int64 // bytes that applying the journal may take
 	neededInodes    int64 // inodes that applying the journal may take
 	largestFile     int64 // size of the largest file in the journal
@@ -45,7 +45,7 @@ type updateReceiver struct {
 
 // begin gets the mirror ready to receive an update. If the mirror's files must be listed, all earlier updates have to be
 // applied first. That can mean waiting for a backup to finish reading the files.
-func (u *updateReceiver) begin(ctx context.Context) error {
+func (u *roundReceiver) begin(ctx context.Context) error {
 	for {
 		if err := u.diskLock.lock(ctx); err != nil {
 			return err
@@ -66,7 +66,7 @@ func (u *updateReceiver) begin(ctx context.Context) error {
 
 // prepare opens or creates the mirror's directory, and determines the snapshot on which the update builds. It returns false
 // if the caller must wait and retry: a file listing is needed, but a reader keeps earlier updates from being applied.
-func (u *updateReceiver) prepare(ctx context.Context) (ready bool, err error) {
+func (u *roundReceiver) prepare(ctx context.Context) (ready bool, err error) {
 	if err := u.applyQueuedJournals(ctx); err != nil {
 		return false, err
 	}
@@ -89,7 +89,7 @@ func (u *updateReceiver) prepare(ctx context.Context) (ready bool, err error) {
 	return true, u.wrapDiskError("open the mirror", err)
 }
 
-func (u *updateReceiver) makeTree() (err error) {
+func (u *roundReceiver) makeTree() (err error) {
 	// An earlier change to the state file may not have reached the disk. Delete the file durably now, or after a crash it
 	// could make the half-filled directory look like a complete snapshot.
 	if u.stateFileUncertain {
@@ -111,7 +111,7 @@ func (u *updateReceiver) makeTree() (err error) {
 }
 
 // close removes the journal if it was not committed.
-func (u *updateReceiver) close() {
+func (u *roundReceiver) close() {
 	if u.direct != nil {
 		u.direct.close()
 	}
@@ -126,8 +126,8 @@ func (u *updateReceiver) close() {
 	}
 }
 
-// receive requests a mirror update from the source host, and handles all ops of the response.
-func (u *updateReceiver) receive(ctx context.Context, cfg UpdateConfig) (err error) {
+// receive requests a round from the home, and handles all ops of the response.
+func (u *roundReceiver) receive(ctx context.Context, cfg UpdateConfig) (err error) {
 	h := &helloMessage{Stall: u.cfg.Stall, Partial: true}
 	if u.last != nil {
 		h.Token = u.last.Outcome.Token
@@ -171,7 +171,7 @@ func (u *updateReceiver) receive(ctx context.Context, cfg UpdateConfig) (err err
 		body = &b
 	}
 
-	resp, err := postToSourceHost(ctx, cfg, u.last, http.Header{}, body)
+	resp, err := postToHome(ctx, cfg, u.last, http.Header{}, body)
 	if err != nil {
 		return err
 	}
@@ -193,9 +193,9 @@ func (u *updateReceiver) receive(ctx context.Context, cfg UpdateConfig) (err err
 	return err
 }
 
-// postToSourceHost posts a request to the host with the original data, and returns the body of a successful response. last
+// postToHome posts a request to the host with the original data, and returns the body of a successful response. last
 // is the mirror's latest complete snapshot, or nil.
-func postToSourceHost(ctx context.Context, cfg UpdateConfig, last *savedState, header http.Header, body io.Reader) (io.ReadCloser, error) {
+func postToHome(ctx context.Context, cfg UpdateConfig, last *savedState, header http.Header, body io.Reader) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, cfg.URL, body)
 	if err != nil {
 		return nil, err
@@ -247,7 +247,7 @@ func (r *stallReader) Read(p []byte) (int, error) {
 // opOverhead is the disk space that one op is assumed to need in addition to its data.
 const opOverhead = 4 << 10
 
-func (u *updateReceiver) handleOp(o op) error {
+func (u *roundReceiver) handleOp(o op) error {
 	switch {
 	case o.Kind == opFail:
 		return o.Fail.err()
@@ -294,7 +294,7 @@ func (u *updateReceiver) handleOp(o op) error {
 }
 
 // appendToJournal appends an op to the journal.
-func (u *updateReceiver) appendToJournal(o op) (err error) {
+func (u *roundReceiver) appendToJournal(o op) (err error) {
 	if u.journal == nil {
 		u.next.Journal++
 		if u.journal, err = os.OpenFile(u.journalPath(journalFile, u.next.Journal), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
@@ -307,7 +307,7 @@ func (u *updateReceiver) appendToJournal(o op) (err error) {
 
 // checkFreeSpace returns an error if the disk is too full to continue. The free space must cover the given number of bytes,
 // the changes that wait in the journal, and the configured reserve.
-func (u *updateReceiver) checkFreeSpace(extraBytes int64) error {
+func (u *roundReceiver) checkFreeSpace(extraBytes int64) error {
 	free, inodes, err := freeSpace(u.dir)
 	switch need := extraBytes + u.neededBytes + u.cfg.Reserve; {
 	case err != nil:
@@ -322,7 +322,7 @@ func (u *updateReceiver) checkFreeSpace(extraBytes int64) error {
 
 // wrapWriteError turns the error of a write into a FreeSpaceError if the disk is full, and otherwise adds context. It returns nil
 // for nil.
-func (u *updateReceiver) wrapWriteError(err error) error {
+func (u *roundReceiver) wrapWriteError(err error) error {
 	if errors.Is(err, unix.ENOSPC) {
 		if full := u.checkFreeSpace(2 * blockSize); full != nil {
 			return full
@@ -333,7 +333,7 @@ func (u *updateReceiver) wrapWriteError(err error) error {
 
 // commit makes the received update durable, and then applies it from the journal to the mirror's files. If a backup is
 // reading those files, applying is left for later.
-func (u *updateReceiver) commit(ctx context.Context) error {
+func (u *roundReceiver) commit(ctx context.Context) error {
 	if u.journal != nil {
 		if err := u.wrapWriteError(u.appendToJournal(op{Kind: opEnd})); err != nil {
 			return err
@@ -373,7 +373,7 @@ func (u *updateReceiver) commit(ctx context.Context) error {
 
 // reserveSpace makes sure that the journal can be applied. It checks that the file system allows the largest file, and
 // allocates a placeholder file of the size that applying needs.
-func (u *updateReceiver) reserveSpace() error {
+func (u *roundReceiver) reserveSpace() error {
 	f, err := os.OpenFile(u.journalPath(reserveFile, u.next.Journal), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err

@@ -21,9 +21,9 @@ import (
 )
 
 // scanPass is one scan of the source directory tree. It sends the operations that make the mirror match what it reads, and
-// records them in the source host's index of the mirror.
+// records them in the home's index of the mirror.
 type scanPass struct {
-	*mirrorUpdate
+	*roundSender
 	ctx    context.Context //nolint:containedctx // of the one pass
 	out    *opWriter
 	only   pathSubset // the paths to visit; nil means the whole tree

@@ -28,7 +28,7 @@ type SenderConfig struct {
 	Work string
 }
 
-// SnapshotOptions configures how one mirror update takes a consistent snapshot of the tree.
+// SnapshotOptions configures how one round takes a consistent snapshot of the tree.
 type SnapshotOptions struct {
 	// MaxPause limits how long the writers are paused. Default: 1 s.
 	MaxPause time.Duration
@@ -52,7 +52,7 @@ type SnapshotOptions struct {
 	MayBeEmpty bool
 }
 
-// Sender runs on the source host, and serves the updates of one Mirror on another host. It keeps no file open between
+// Sender runs on the home, and serves the updates of one Mirror on another host. It keeps no file open between
 // updates.
 type Sender struct {
 	cfg               SenderConfig
@@ -104,9 +104,9 @@ func (s *Sender) Close() error {
 	return nil
 }
 
-// Serve handles one HTTP request from the mirror's host, and reports whether it sent a complete update. The caller must
+// Serve handles one HTTP request from the holder, and reports whether it sent a complete update. The caller must
 // authorize the request. It must not apply a body size limit or a timeout. A new request cancels any that is still running,
-// because the mirror's host has evidently given up on that one.
+// because the holder has evidently given up on that one.
 func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c SnapshotOptions) (sent bool) {
 	if r.Method != http.MethodPost {
 		http.Error(w, "a round of a mirror is a POST", http.StatusMethodNotAllowed)
@@ -139,7 +139,7 @@ func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c SnapshotOptions
 		c.MaxPause = time.Second
 	}
 	w.Header().Set(HeaderLabel, c.Label)
-	update := &mirrorUpdate{Sender: s, capture: c, compareTimes: compareTimes{}, wire: newOpWriter(w)}
+	update := &roundSender{Sender: s, capture: c, compareTimes: compareTimes{}, wire: newOpWriter(w)}
 	update.wire.out.flushBelow = func() { _ = control.Flush() } // a writer that cannot flush does not buffer
 	defer update.close()
 	switch err := update.openRequest(r.Body); {
@@ -170,9 +170,9 @@ func onCancel(ctx context.Context, f func()) (stop func()) {
 	}
 }
 
-// openRequest reads the request from the mirror's host, and opens the source directory and the local index of the mirror's
+// openRequest reads the request from the holder, and opens the source directory and the local index of the mirror's
 // contents. If the request includes a listing of the mirror's files, the index is rebuilt from it.
-func (u *mirrorUpdate) openRequest(body io.Reader) (err error) {
+func (u *roundSender) openRequest(body io.Reader) (err error) {
 	if u.tree, err = openTree(u.cfg.Dir); errors.Is(err, fs.ErrNotExist) {
 		return ErrNoSource
 	} else if err != nil {
@@ -212,7 +212,7 @@ func (u *mirrorUpdate) openRequest(body io.Reader) (err error) {
 	return u.mirrorIndex.commit()
 }
 
-// listingLoader rebuilds the source host's index of a mirror from a file listing that the mirror's host has sent. The
+// listingLoader rebuilds the home's index of a mirror from a file listing that the holder has sent. The
 // listing has checksums, but no timestamps, owners or modes. So the update must then read every source file and resend its
 // metadata.
 type listingLoader struct {

@@ -442,7 +442,7 @@ func TestNewRoundEndsTheOneBefore(t *testing.T) {
 	srv.StartTLS()
 	defer srv.Close()
 	p.ask = UpdateConfig{Client: srv.Client(), URL: srv.URL}
-	unread, err := postToSourceHost(t.Context(), p.ask, nil, http.Header{}, bytes.NewReader(stream(t, op{Kind: opHello, Hello: &helloMessage{Key: make([]byte, keySize)}})))
+	unread, err := postToHome(t.Context(), p.ask, nil, http.Header{}, bytes.NewReader(stream(t, op{Kind: opHello, Hello: &helloMessage{Key: make([]byte, keySize)}})))
 	must(t, err)
 	defer unread.Close()
 	p.sync(t)

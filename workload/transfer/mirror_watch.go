@@ -19,7 +19,7 @@ type changeEvent struct {
 	name string
 }
 
-// changeWatch uses fanotify to track which files change while a mirror update is running, so that repeated scans can skip
+// changeWatch uses fanotify to track which files change while a round is running, so that repeated scans can skip
 // the others. It is not safe for concurrent use. A nil changeWatch is valid, and always reports that it may have missed
 // changes.
 //

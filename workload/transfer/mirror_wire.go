@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// PauseError means that a mirror update would have to pause the writers for longer than the limit.
+// PauseError means that a round would have to pause the writers for longer than the limit.
 type PauseError struct {
 	Limit  time.Duration
 	Needed time.Duration // estimate of how long the app would have to be paused; may be too low
@@ -27,21 +27,21 @@ func (e *PauseError) Error() string {
 	return fmt.Sprintf("the last pass needs a pause of %v or more, and the limit is %v", e.Needed.Round(time.Millisecond), e.Limit)
 }
 
-// EmptiedError means that a volume has entries in the mirror, but is empty or missing on the source host.
+// EmptiedError means that a volume has entries in the mirror, but is empty or missing on the home.
 type EmptiedError struct{ Volume string }
 
 func (e *EmptiedError) Error() string {
 	return fmt.Sprintf("the volume %q is empty or missing, and its mirror is not; the mirror is kept", e.Volume)
 }
 
-// ErrSourceDiskFull means that the source host lacks the disk space for the temporary files of a mirror update.
+// ErrSourceDiskFull means that the home lacks the disk space for the temporary files of a round.
 var ErrSourceDiskFull = errors.New("the home has no room to set changed blocks aside; free some")
 
-// ErrOnSourceHost marks a failure that happened on the source host during a mirror update. It is used when no more specific error,
+// ErrOnSourceHost marks a failure that happened on the home during a round. It is used when no more specific error,
 // such as PauseError, applies.
 var ErrOnSourceHost = errors.New("at the home")
 
-// IsDiskFull reports whether an error of a mirror's source host comes from a full disk. It also searches the error's text,
+// IsDiskFull reports whether an error of a mirror's home comes from a full disk. It also searches the error's text,
 // because bbolt does not wrap the kernel's errors.
 func IsDiskFull(err error) bool {
 	return errors.Is(err, ErrSourceDiskFull) || err != nil && (strings.Contains(err.Error(), unix.ENOSPC.Error()) || strings.Contains(err.Error(), unix.EDQUOT.Error()))
@@ -75,8 +75,8 @@ const (
 	opListed   // entry of a listing: the mirror has Path, with the attributes Attr
 	opSums     // block checksums for one chunk of the preceding file; uses Off (chunk number) and Sums
 	opProgress // progress of the scan; uses Off (bytes done) and N (bytes in total)
-	opResult   // the mirror update has succeeded
-	opFail     // the mirror update has failed
+	opResult   // the round has succeeded
+	opFail     // the round has failed
 	opExpected // describes an entry that the mirror should have, for verification; uses Path and Entry
 )
 
@@ -107,14 +107,14 @@ func (o *op) changesTree() bool { return o.Kind < opEnd }
 // is in place.
 func (o *op) isLinkOrDirMeta() bool { return o.Kind == opLink || o.Kind == opDirMeta }
 
-// helloMessage is the first message of the request with which a mirror's host asks for an update or an audit.
+// helloMessage is the first message of the request with which a holder asks for an update or an audit.
 type helloMessage struct {
 	Token []byte `cbor:"1,keyasint,omitempty"` // identifies the mirror's latest complete snapshot
 	// Key is the hash key of the block checksums. A request has it only if a listing of the mirror's files follows.
 	Key     []byte        `cbor:"2,keyasint,omitempty"`
 	Volumes [][]byte      `cbor:"3,keyasint,omitempty"` // directories that must not become empty
 	Stall   time.Duration `cbor:"4,keyasint,omitempty"`
-	// Partial means that the mirror's host accepts an update that leaves out some volumes. A volume is left out if all its
+	// Partial means that the holder accepts an update that leaves out some volumes. A volume is left out if all its
 	// files have vanished at the source, so that the mirror keeps them.
 	Partial bool `cbor:"5,keyasint,omitempty"`
 	// Audit, if set, requests a batch of checksums for verifying the mirror, instead of an update. It gives the position in
@@ -133,11 +133,11 @@ type updateResult struct {
 	Emptied string        `cbor:"7,keyasint,omitempty"`
 }
 
-// errUnknownToken means that the source host does not know the mirror's state. The mirror's host then asks again, with a
+// errUnknownToken means that the home does not know the mirror's state. The holder then asks again, with a
 // listing of its files.
 var errUnknownToken = errors.New("the home does not know the state of the mirror")
 
-// wireError carries an error from the source host to the mirror's host.
+// wireError carries an error from the home to the holder.
 type wireError struct {
 	Why     string        `cbor:"1,keyasint"`
 	Unknown bool          `cbor:"2,keyasint,omitempty"`

@@ -28,7 +28,7 @@ import (
 // reportRetry is the wait before a result is reported to the leader again.
 const reportRetry = 3 * time.Second
 
-// Config configures a DumpRestorer. Every field is required.
+// Config configures a Loader. Every field is required.
 type Config struct {
 	// Dir is where dumps are downloaded to. Each restore gets its own subdirectory.
 	Dir string
@@ -41,9 +41,9 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// DumpRestorer restores dumps into running copies, one at a time. The leader lists the requested restores in this host's
+// Loader loads dumps into running copies, one at a time. The leader lists the requested loads in this host's
 // assignments.
-type DumpRestorer struct {
+type Loader struct {
 	cfg  Config
 	wake chan struct{} // cap 1: the assignments have changed
 
@@ -53,13 +53,13 @@ type DumpRestorer struct {
 	cancel   context.CancelFunc
 }
 
-// New returns a DumpRestorer. It does nothing before Run.
-func New(cfg Config) *DumpRestorer {
-	return &DumpRestorer{cfg: cfg, wake: make(chan struct{}, 1), cancel: func() {}}
+// New returns a Loader. It does nothing before Run.
+func New(cfg Config) *Loader {
+	return &Loader{cfg: cfg, wake: make(chan struct{}, 1), cancel: func() {}}
 }
 
 // SetAssignments replaces this host's assignments. It cancels the dump restore in progress if the new assignments no longer list it.
-func (r *DumpRestorer) SetAssignments(assigned topology.HostAssignments) {
+func (r *Loader) SetAssignments(assigned topology.HostAssignments) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.assigned = assigned; !slices.ContainsFunc(assigned.Loads, func(o topology.LoadOrder) bool { return o.ID == r.running }) {
@@ -69,11 +69,11 @@ func (r *DumpRestorer) SetAssignments(assigned topology.HostAssignments) {
 }
 
 // Run restores the dumps that the leader assigns to this host, until ctx ends.
-func (r *DumpRestorer) Run(ctx context.Context) error {
+func (r *Loader) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		loadCtx, s := r.beginNextRestore(ctx)
+		loadCtx, s := r.beginNextLoad(ctx)
 		if len(s.Loads) > 0 {
-			r.restoreDumpAndReport(loadCtx, s, s.Loads[0])
+			r.loadDumpAndReport(loadCtx, s, s.Loads[0])
 			continue
 		}
 
@@ -88,23 +88,23 @@ func (r *DumpRestorer) Run(ctx context.Context) error {
 	return nil
 }
 
-// beginNextRestore returns the current assignments, and a context for the first dump restore that they list. The context is
+// beginNextLoad returns the current assignments, and a context for the first load that they list. The context is
 // cancelled when the leader withdraws that restore. It is nil if no restore is listed.
-func (r *DumpRestorer) beginNextRestore(ctx context.Context) (restoreCtx context.Context, assigned topology.HostAssignments) {
+func (r *Loader) beginNextLoad(ctx context.Context) (loadCtx context.Context, assigned topology.HostAssignments) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.assigned.Loads) > 0 {
-		restoreCtx, r.cancel = context.WithCancel(ctx)
+		loadCtx, r.cancel = context.WithCancel(ctx)
 		r.running = r.assigned.Loads[0].ID
 	}
-	return restoreCtx, r.assigned
+	return loadCtx, r.assigned
 }
 
-// restoreDumpAndReport restores one dump and reports the result to the leader. It repeats the report until ctx ends, which happens
+// loadDumpAndReport loads one dump and reports the result to the leader. It repeats the report until ctx ends, which happens
 // when the leader withdraws the request.
-func (r *DumpRestorer) restoreDumpAndReport(ctx context.Context, assigned topology.HostAssignments, request topology.LoadOrder) {
+func (r *Loader) loadDumpAndReport(ctx context.Context, assigned topology.HostAssignments, request topology.LoadOrder) {
 	var result topology.ProofResult
-	if err := r.restoreDump(ctx, assigned, request); err != nil {
+	if err := r.loadDump(ctx, assigned, request); err != nil {
 		result.Why = err.Error()
 	}
 	for ctx.Err() == nil {
@@ -115,9 +115,9 @@ func (r *DumpRestorer) restoreDumpAndReport(ctx context.Context, assigned topolo
 	}
 }
 
-// restoreDump restores a dump and feeds it into its copy. It runs each load at most once, because a repeat would erase what clients
+// loadDump restores a dump and feeds it into its copy. It runs each load at most once, because a repeat would erase what clients
 // have written since the first.
-func (r *DumpRestorer) restoreDump(ctx context.Context, assigned topology.HostAssignments, request topology.LoadOrder) error {
+func (r *Loader) loadDump(ctx context.Context, assigned topology.HostAssignments, request topology.LoadOrder) error {
 	dir := filepath.Join(r.cfg.Dir, strconv.FormatUint(request.ID, 10))
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return errors.New("the agent of host " + assigned.Host + " has restarted meanwhile, so the dump may be loaded in part")

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// A restore test leaves byteReserve bytes and inodeReserve inodes free for the running apps. On a small file system, it
+	// A proof leaves byteReserve bytes and inodeReserve inodes free for the running apps. On a small file system, it
 	// leaves a tenth of the inodes.
 	byteReserve  = 256 << 20
 	inodeReserve = 16_384

@@ -17,26 +17,26 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/container"
 )
 
-// whyNothingRuns returns why a restore test must only compare the files. It returns "" if the test may start a scratch copy,
+// whyNothingRuns returns why a proof must only compare the files. It returns "" if the proof may start a scratch copy,
 // which runs the app or, with verify.files_only, only the command.
-func (t *RestoreTester) whyNothingRuns(test topology.ProofOrder) string {
-	app, verify := test.Assignment.Spec, test.Backup.Verify
+func (t *Prover) whyNothingRuns(order topology.ProofOrder) string {
+	app, verify := order.Assignment.Spec, order.Backup.Verify
 	if scratchcopy.TestsFiles(verify) {
 		return cmp.Or(scratchcopy.WhyCommandCannotRun(app, verify), t.whyHostCannotIsolate(scratchcopy.ForFileTest(app)))
 	}
-	if why := whyAppIsNotStarted(test); why != "" {
+	if why := whyAppIsNotStarted(order); why != "" {
 		return why
 	}
 	return t.whyHostCannotIsolate(app)
 }
 
-// whyAppIsNotStarted returns the reason in an app's declaration for which a restore test does not start the app, or "".
-func whyAppIsNotStarted(test topology.ProofOrder) string {
-	return cmp.Or(test.FilesOnly, scratchcopy.WhyAppIsNotStarted(test.Assignment.Spec, test.Backup.Verify))
+// whyAppIsNotStarted returns the reason in an app's declaration for which a proof does not start the app, or "".
+func whyAppIsNotStarted(order topology.ProofOrder) string {
+	return cmp.Or(order.FilesOnly, scratchcopy.WhyAppIsNotStarted(order.Assignment.Spec, order.Backup.Verify))
 }
 
 // whyHostCannotIsolate returns why this host cannot run a scratch copy of an app, or "".
-func (t *RestoreTester) whyHostCannotIsolate(app intent.App) string {
+func (t *Prover) whyHostCannotIsolate(app intent.App) string {
 	if err := container.Available(); err != nil {
 		return "the host of the proof cannot isolate it: " + err.Error()
 	}
@@ -64,7 +64,7 @@ func inRuntimeDir(path string) bool {
 }
 
 // missingMountPoint returns a path at which the app mounts something but which does not exist on this host, or "". This
-// matters only for an app without an image. Its restore test uses a read-only view of the host's directories as the root
+// matters only for an app without an image. Its proof uses a read-only view of the host's directories as the root
 // file system, so mount points cannot be created there.
 func missingMountPoint(app intent.App) string {
 	if app.Run.Image != "" {

@@ -1,7 +1,7 @@
 //go:build linux
 
-// Package proofs tests that backups can be restored. The leader assigns these restore tests, also called proofs, to hosts. A
-// test restores the latest backup into a temporary directory and starts an isolated, throwaway copy of the app on it, the
+// Package proofs tests that backups can be restored. The leader assigns these proofs to hosts. A
+// proof restores the latest backup into a temporary directory and starts an isolated, throwaway copy of the app on it, the
 // scratch copy. Afterwards it deletes the files.
 package proofs
 
@@ -28,14 +28,14 @@ import (
 // reportRetry is the wait before a request to the leader is repeated.
 const reportRetry = 3 * time.Second
 
-// Config configures a RestoreTester. Every field is required.
+// Config configures a Prover. Every field is required.
 type Config struct {
 	Mesh, MeshID string
 	// AppDirs contain the directories of copies, as <app>/<n>. CopyDir returns the directory of one copy.
 	AppDirs []string
 	CopyDir func(workload.CopyID) string
-	// ImageDir is where the RestoreTester builds a root file system from this host's directories, to test an app that has no image.
-	// The RestoreTester owns the directory and creates it when needed.
+	// ImageDir is where the Prover builds a root file system from this host's directories, to test an app that has no image.
+	// The Prover owns the directory and creates it when needed.
 	ImageDir string
 
 	Repository func(context.Context, topology.TargetOrder) (restic.Repository, error)
@@ -47,29 +47,29 @@ type Config struct {
 	AwaitNoScratch func(context.Context, workload.CopyID) error
 	// LastBackup asks the leader for the state of a copy's backups.
 	LastBackup func(context.Context, topology.CopyKey) (topology.BackupStatus, error)
-	// Report sends the result of a restore test to the leader.
+	// Report sends the result of a proof to the leader.
 	Report func(ctx context.Context, id uint64, result topology.ProofResult) error
 	Logger *slog.Logger
 }
 
-// RestoreTester tests that backups can be restored. It runs the tests that the leader assigns to this host, one at a time.
-type RestoreTester struct {
+// Prover proves that backups can be restored. It runs the proofs that the leader assigns to this host, one at a time.
+type Prover struct {
 	cfg  Config
 	wake chan struct{} // cap 1: the assignments have changed
 
 	mu       sync.Mutex
 	assigned topology.HostAssignments
-	running  uint64 // ID of the most recently started restore test
+	running  uint64 // ID of the most recently started proof
 	cancel   context.CancelFunc
 }
 
-// New returns a RestoreTester. It does nothing before Run.
-func New(cfg Config) *RestoreTester {
-	return &RestoreTester{cfg: cfg, wake: make(chan struct{}, 1), cancel: func() {}}
+// New returns a Prover. It does nothing before Run.
+func New(cfg Config) *Prover {
+	return &Prover{cfg: cfg, wake: make(chan struct{}, 1), cancel: func() {}}
 }
 
-// SetAssignments replaces this host's assignments. It cancels the restore test in progress if the new assignments no longer list it.
-func (t *RestoreTester) SetAssignments(assigned topology.HostAssignments) {
+// SetAssignments replaces this host's assignments. It cancels the proof in progress if the new assignments no longer list it.
+func (t *Prover) SetAssignments(assigned topology.HostAssignments) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.assigned = assigned; !slices.ContainsFunc(assigned.Proofs, func(o topology.ProofOrder) bool { return o.ID == t.running }) {
@@ -78,12 +78,12 @@ func (t *RestoreTester) SetAssignments(assigned topology.HostAssignments) {
 	wakeup.Send(t.wake)
 }
 
-// Run runs the assigned restore tests until ctx ends. An interrupted test starts over when the agent next runs.
-func (t *RestoreTester) Run(ctx context.Context) error {
+// Run runs the assigned proofs until ctx ends. An interrupted proof starts over when the agent next runs.
+func (t *Prover) Run(ctx context.Context) error {
 	t.removeScratchFiles()
 	for ctx.Err() == nil {
-		if proofCtx, s, found := t.beginNextTest(ctx); found {
-			t.runTestAndReport(proofCtx, s)
+		if proofCtx, s, found := t.beginNextProof(ctx); found {
+			t.runProofAndReport(proofCtx, s)
 			continue
 		}
 		select {
@@ -94,39 +94,39 @@ func (t *RestoreTester) Run(ctx context.Context) error {
 	return nil
 }
 
-// beginNextTest marks the first assigned restore test as running, or returns false if there is none. The returned context is
+// beginNextProof marks the first assigned proof as running, or returns false if there is none. The returned context is
 // cancelled when the leader withdraws that test.
-func (t *RestoreTester) beginNextTest(ctx context.Context) (testCtx context.Context, assigned topology.HostAssignments, found bool) {
+func (t *Prover) beginNextProof(ctx context.Context) (proofCtx context.Context, assigned topology.HostAssignments, found bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.assigned.Proofs) == 0 {
 		return nil, assigned, false
 	}
-	testCtx, t.cancel = context.WithCancel(ctx)
+	proofCtx, t.cancel = context.WithCancel(ctx)
 	t.running = t.assigned.Proofs[0].ID
-	return testCtx, t.assigned, true
+	return proofCtx, t.assigned, true
 }
 
-// runTestAndReport runs the first assigned restore test and reports the result to the leader. It repeats the report until ctx
-// ends, which happens when the leader withdraws the test.
-func (t *RestoreTester) runTestAndReport(ctx context.Context, assigned topology.HostAssignments) {
-	test := assigned.Proofs[0]
-	result, err := t.runRestoreTest(ctx, assigned, test)
+// runProofAndReport runs the first assigned proof and reports the result to the leader. It repeats the report until ctx
+// ends, which happens when the leader withdraws the proof.
+func (t *Prover) runProofAndReport(ctx context.Context, assigned topology.HostAssignments) {
+	order := assigned.Proofs[0]
+	result, err := t.runProof(ctx, assigned, order)
 	if t.removeScratchFiles(); err != nil {
 		result.Why = err.Error()
 	}
 
 	for ctx.Err() == nil {
-		if err := t.cfg.Report(ctx, test.ID, result); err != nil {
+		if err := t.cfg.Report(ctx, order.ID, result); err != nil {
 			t.cfg.Logger.Debug("report the proof of a backup", "error", err)
 		}
 		sleep.For(ctx, reportRetry)
 	}
 }
 
-// removeScratchFiles deletes all files that restore tests have left on this host. They need not be retained, because they
+// removeScratchFiles deletes all files that proofs have left on this host. They need not be kept, because they
 // came from a backup.
-func (t *RestoreTester) removeScratchFiles() {
+func (t *Prover) removeScratchFiles() {
 	err := transfer.Remove(t.cfg.ImageDir)
 	for _, apps := range t.cfg.AppDirs {
 		dirs, _ := filepath.Glob(filepath.Join(apps, "*", "[0-9]*")) // the pattern is valid

@@ -26,13 +26,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic"
 )
 
-// restoreTestTimeout limits the duration of a whole restore test, in case loading a dump hangs.
-const restoreTestTimeout = 24 * time.Hour
+// proofTimeout limits the duration of a whole proof, in case loading a dump hangs.
+const proofTimeout = 24 * time.Hour
 
-// runRestoreTest restores a backup and tests the app on it. It leaves the files for the caller to remove.
-func (t *RestoreTester) runRestoreTest(ctx context.Context, assigned topology.HostAssignments, test topology.ProofOrder) (result topology.ProofResult, err error) {
-	key := test.Assignment.Placement.Key()
-	repo, backup, err := t.findBackup(ctx, assigned, test)
+// runProof restores a backup and tests the app on it. It leaves the files for the caller to remove.
+func (t *Prover) runProof(ctx context.Context, assigned topology.HostAssignments, order topology.ProofOrder) (result topology.ProofResult, err error) {
+	key := order.Assignment.Placement.Key()
+	repo, backup, err := t.findBackup(ctx, assigned, order)
 	if err != nil {
 		return result, err
 	}
@@ -55,10 +55,10 @@ func (t *RestoreTester) runRestoreTest(ctx context.Context, assigned topology.Ho
 	if err := disk.checkRoom(backup.OnDisk, entries); err != nil {
 		return result, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, restoreTestTimeout, fmt.Errorf("the proof has not ended within %v", restoreTestTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, proofTimeout, fmt.Errorf("the proof has not ended within %v", proofTimeout))
 	defer cancel()
 	guarded, stop := disk.guard(ctx)
-	result, err = t.testBackup(guarded, assigned, test, repo, backup, dir)
+	result, err = t.proveBackup(guarded, assigned, order, repo, backup, dir)
 	if noRoom := stop(); err != nil && noRoom != nil {
 		return topology.ProofResult{}, noRoom // the result names no backup, because the backup may be sound
 	} else if err != nil {
@@ -67,27 +67,27 @@ func (t *RestoreTester) runRestoreTest(ctx context.Context, assigned topology.Ho
 	return result, err
 }
 
-// testBackup restores a backup into dir, and runs a scratch copy on it if it may.
-func (t *RestoreTester) testBackup(ctx context.Context, assigned topology.HostAssignments, test topology.ProofOrder, repo restic.Repository, backup restic.Snapshot, dir string) (result topology.ProofResult, err error) {
+// proveBackup restores a backup into dir, and runs a scratch copy on it if it may.
+func (t *Prover) proveBackup(ctx context.Context, assigned topology.HostAssignments, order topology.ProofOrder, repo restic.Repository, backup restic.Snapshot, dir string) (result topology.ProofResult, err error) {
 	result.Snapshot = backup.ID
 	begun := time.Now()
 	restored := func() { result.RestoreMS = time.Since(begun).Milliseconds() }
-	if result.FilesOnly, err = t.restoreBackup(ctx, repo, backup.ID, dir, test); err != nil {
+	if result.FilesOnly, err = t.restoreBackup(ctx, repo, backup.ID, dir, order); err != nil {
 		return result, err
 	}
-	if err := prepareRestoredFiles(dir, backup, test); err != nil || result.FilesOnly != "" {
+	if err := prepareRestoredFiles(dir, backup, order); err != nil || result.FilesOnly != "" {
 		restored()
 		return result, err
 	}
 
-	req := copies.RestoreTest{Assignment: test.Assignment, NoRoot: assigned.ImageRootOff, Restored: restored, HostImage: t.cfg.ImageDir}
-	if v := test.Backup.Verify; v != nil {
+	req := copies.RestoreTest{Assignment: order.Assignment, NoRoot: assigned.ImageRootOff, Restored: restored, HostImage: t.cfg.ImageDir}
+	if v := order.Backup.Verify; v != nil {
 		req.Command, req.CommandOnly = v.Command, v.FilesOnly
 	}
 	if req.CommandOnly {
-		req.Assignment.Spec, result.FilesOnly = scratchcopy.ForFileTest(test.Assignment.Spec), whyAppIsNotStarted(test)
+		req.Assignment.Spec, result.FilesOnly = scratchcopy.ForFileTest(order.Assignment.Spec), whyAppIsNotStarted(order)
 	}
-	if test.Assignment.Spec.Run.Image == "" {
+	if order.Assignment.Spec.Run.Image == "" {
 		if req.HostBinds, err = container.WriteHostImage(req.HostImage, t.cfg.Hidden); err != nil {
 			return result, err
 		}
@@ -99,31 +99,31 @@ func (t *RestoreTester) testBackup(ctx context.Context, assigned topology.HostAs
 
 // restoreBackup restores a backup into dir. Unless the app is going to start on the files, it also compares them with the backup.
 // It returns why no scratch copy may run, or "".
-func (t *RestoreTester) restoreBackup(ctx context.Context, repo restic.Repository, backup, dir string, test topology.ProofOrder) (whyNothingRuns string, err error) {
-	why := t.whyNothingRuns(test)
-	compared := why != "" || scratchcopy.TestsFiles(test.Backup.Verify)
+func (t *Prover) restoreBackup(ctx context.Context, repo restic.Repository, backup, dir string, order topology.ProofOrder) (whyNothingRuns string, err error) {
+	why := t.whyNothingRuns(order)
+	compared := why != "" || scratchcopy.TestsFiles(order.Backup.Verify)
 	if err := repo.RunRestoreTest(ctx, backup, dir, compared); err != nil || why != "" {
 		return why, err
 	}
 
 	// Check again, because the restore takes time. A host socket that has appeared meanwhile could let the scratch copy reach
 	// outside its sandbox.
-	if why = t.whyNothingRuns(test); why != "" && !compared {
+	if why = t.whyNothingRuns(order); why != "" && !compared {
 		err = repo.RunRestoreTest(ctx, backup, dir, true)
 	}
 	return why, err
 }
 
-// findBackup returns the backup that a restore test takes. It fails if the copy's last backup is gone from the repository.
-func (t *RestoreTester) findBackup(ctx context.Context, assigned topology.HostAssignments, test topology.ProofOrder) (restic.Repository, restic.Snapshot, error) {
-	target, _ := assigned.Target(test.Backup.To)
+// findBackup returns the backup that a proof takes. It fails if the copy's last backup is gone from the repository.
+func (t *Prover) findBackup(ctx context.Context, assigned topology.HostAssignments, order topology.ProofOrder) (restic.Repository, restic.Snapshot, error) {
+	target, _ := assigned.Target(order.Backup.To)
 	repo, err := t.cfg.Repository(ctx, target)
 	if err != nil {
 		return repo, restic.Snapshot{}, err
 	}
 
 	// Ask before listing the repository, so that the reported backup must be in the listing.
-	key := test.Assignment.Placement.Key()
+	key := order.Assignment.Placement.Key()
 	reported, err := t.cfg.LastBackup(ctx, key)
 	for err != nil && sleep.For(ctx, reportRetry) {
 		t.cfg.Logger.Debug("ask the leader for the last backup", "copy", key.String(), "error", err)
@@ -137,32 +137,32 @@ func (t *RestoreTester) findBackup(ctx context.Context, assigned topology.HostAs
 		return repo, restic.Snapshot{}, err
 	}
 
-	backup, found := backups.LatestRestorableSnapshot(list, backups.SnapshotSubjectForCopy(t.cfg.Mesh, key), t.cfg.MeshID, test.Lineage)
+	backup, found := backups.LatestRestorableSnapshot(list, backups.SnapshotSubjectForCopy(t.cfg.Mesh, key), t.cfg.MeshID, order.Lineage)
 	listed := slices.ContainsFunc(list, func(s restic.Snapshot) bool { return s.ID == reported.Snapshot })
 	superseded := backup.Taken.After(reported.Taken.Add(time.Millisecond)) && backup.Taken.Before(time.Now().Add(api.BackupSkew)) // hosts report whole milliseconds
 	switch {
 	case !found:
-		err = fmt.Errorf("%s has no backup of the present data; run ganglion backup now %s", test.Backup.To, key)
+		err = fmt.Errorf("%s has no backup of the present data; run ganglion backup now %s", order.Backup.To, key)
 	case reported.Snapshot != "" && !listed && !superseded:
-		err = fmt.Errorf("%s lacks the last backup, %s; find out what has removed it, and run ganglion backup now %s", test.Backup.To, reported.Snapshot, key)
+		err = fmt.Errorf("%s lacks the last backup, %s; find out what has removed it, and run ganglion backup now %s", order.Backup.To, reported.Snapshot, key)
 	}
 	return repo, backup, err
 }
 
 // prepareRestoredFiles prepares restored files for the app as a real restore does, and fails if there are no files.
-func prepareRestoredFiles(dir string, backup restic.Snapshot, test topology.ProofOrder) error {
+func prepareRestoredFiles(dir string, backup restic.Snapshot, order topology.ProofOrder) error {
 	if backup.Dump {
-		if test.Backup.Dump == nil {
+		if order.Backup.Dump == nil {
 			return errors.New("it is a dump, and the app no longer declares a command that reads it")
 		}
-		_, err := dump.MarkForLoading(dir, restic.DumpName, test.Backup.Dump.Restore)
+		_, err := dump.MarkForLoading(dir, restic.DumpName, order.Backup.Dump.Restore)
 		return err
 	}
 
-	if err := mirrors.AlignBackupVolumeDirs(dir, test.Assignment.Spec.VolumeDirs()); err != nil {
+	if err := mirrors.AlignBackupVolumeDirs(dir, order.Assignment.Spec.VolumeDirs()); err != nil {
 		return err
 	}
-	for _, volume := range test.Assignment.Spec.VolumeDirs() {
+	for _, volume := range order.Assignment.Spec.VolumeDirs() {
 		if hasFile(filepath.Join(dir, volume)) {
 			return nil
 		}

@@ -5,7 +5,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// Group describes where a group of co-located apps runs or moves to, as in "group php, web: on h1".
+// Group describes where a group of apps runs or moves to, as in "group php, web: on h1".
 func Group(g *topology.GroupStatus) string {
 	line := (&topology.ColocationGroup{Apps: g.Apps}).String() + ": "
 	switch {

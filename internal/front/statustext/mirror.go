@@ -26,7 +26,7 @@ func Mirror(m topology.MirrorStatus, now time.Time) string {
 	if m.Emptied != "" {
 		text += "; it has the last files of the emptied " + textfile.OneLine(string(m.Emptied))
 	}
-	return text + problemSuffix(m.Late, m.Why)
+	return text + troubleSuffix(m.Late, m.Why)
 }
 
 // Backup describes the last backup of a copy, as in "in offsite, 2 hours ago".
@@ -48,10 +48,10 @@ func Backup(b topology.BackupStatus, now time.Time) string {
 	if b.Vanished != "" {
 		text += "; " + textfile.OneLine(b.Vanished)
 	}
-	return text + problemSuffix(b.Late, b.Why)
+	return text + troubleSuffix(b.Late, b.Why)
 }
 
-func problemSuffix(late bool, why string) string {
+func troubleSuffix(late bool, why string) string {
 	switch {
 	case late:
 		return "; late: " + textfile.OneLine(why)
@@ -61,11 +61,11 @@ func problemSuffix(late bool, why string) string {
 	return ""
 }
 
-// DescribeRestoreTest describes the restore tests of a copy's backups, as in "2 days ago, restored in 1m20s".
-func DescribeRestoreTest(p topology.ProofStatus, now time.Time) string {
+// DescribeProof describes the proofs of a copy's backups, as in "2 days ago, restored in 1m20s".
+func DescribeProof(p topology.ProofStatus, now time.Time) string {
 	text := "never"
 	if !p.Proved.IsZero() {
-		text = topology.Ago(now.Sub(p.Proved)) + ", restored in " + RestoreTestDuration(p)
+		text = topology.Ago(now.Sub(p.Proved)) + ", restored in " + ProofDuration(p)
 	}
 	if p.FilesOnly != "" {
 		text += ", only the files"
@@ -82,7 +82,7 @@ func DescribeRestoreTest(p topology.ProofStatus, now time.Time) string {
 	return text
 }
 
-// RestoreTestDuration returns how long the last successful test restore took, rounded up to seconds.
-func RestoreTestDuration(p topology.ProofStatus) string {
+// ProofDuration returns how long the last successful proof took, rounded up to seconds.
+func ProofDuration(p topology.ProofStatus) string {
 	return (time.Duration(p.RestoreMS/1000+1) * time.Second).String()
 }

@@ -216,9 +216,9 @@ func (a *applyCmd) printCommittedChanges(ctx context.Context, intents intent.Int
 		printChanges(a.cli, changes, annotateIgnoredDeletions(intents, a.cli.mesh().CompareSources(ctx, resp.Changes))...)
 	}
 	printCopiesLeftReady(a.cli, resp.Ready)
-	printRetainedData(a.cli.out, resp.Data)
+	printKeptData(a.cli.out, resp.Data)
 	printNotes(a.cli, append(publishedPortNotes(resp.Changes), resp.Dangling...))
-	printReflexRuleRollouts(a.cli, resp.Staged, "is", resp.Stage)
+	printReflexStages(a.cli, resp.Staged, "is", resp.Stage)
 	return nil
 }
 
@@ -256,7 +256,7 @@ func (a *applyCmd) confirmPruneOfData(ctx context.Context, dep *client.Deploymen
 	if !a.cli.interactive && !slices.ContainsFunc(preview.Data, func(d topology.AppData) bool { return d.Volume }) {
 		return nil
 	}
-	printRetainedData(a.cli.errs, preview.Data)
+	printKeptData(a.cli.errs, preview.Data)
 	return a.cli.confirm(false, "apply", "Remove these apps?")
 }
 
@@ -397,9 +397,9 @@ func printFileDiffs(c *cli, p topology.PackageChange) {
 	}
 }
 
-// printReflexRuleRollouts lists the self-healing rules that are rolled out gradually: to one host, then its zone, then all
+// printReflexStages lists the self-healing rules that are rolled out gradually: to one host, then its zone, then all
 // hosts. soakTime, if not empty, is how long each stage must run without problems.
-func printReflexRuleRollouts(c *cli, rules []string, verb, soakTime string) {
+func printReflexStages(c *cli, rules []string, verb, soakTime string) {
 	for _, rule := range rules {
 		after := ""
 		if soakTime != "" {

@@ -56,7 +56,7 @@ runs the command on the files. If you interrupt the command, the proof goes on.`
 			fmt.Fprintf(c.out, "%s: a proof has begun (ganglion volume list %s)\n", t, t.app)
 		}
 		for _, d := range proved {
-			fmt.Fprintln(c.out, restoreTestResultText(d.Copy, d.Backup.Proof))
+			fmt.Fprintln(c.out, proofResultText(d.Copy, d.Backup.Proof))
 		}
 		return nil
 	}
@@ -80,8 +80,8 @@ func awaitProofs(ctx context.Context, changes []*client.Change[api.VerifyRespons
 	return proved, nil
 }
 
-func restoreTestResultText(copyID string, result topology.ProofStatus) string {
-	text := fmt.Sprintf("%s: backup %s was restored in %s", copyID, textfile.Escaped(result.Snapshot), statustext.RestoreTestDuration(result))
+func proofResultText(copyID string, result topology.ProofStatus) string {
+	text := fmt.Sprintf("%s: backup %s was restored in %s", copyID, textfile.Escaped(result.Snapshot), statustext.ProofDuration(result))
 	if result.FilesTested {
 		return text + ", and verify.command has passed on its files"
 	}

@@ -188,7 +188,7 @@ func deleteCommand(c *cli) *cobra.Command {
 		}
 
 		if !yes {
-			printRetainedData(c.errs, findAppData(cmd.Context(), c, func(d topology.AppData) bool { return d.App == app }))
+			printKeptData(c.errs, findAppData(cmd.Context(), c, func(d topology.AppData) bool { return d.App == app }))
 		}
 		if err := c.confirm(yes, "delete "+app, fmt.Sprintf("Stop all copies of %s and remove it and its state?", app)); err != nil {
 			return err
@@ -235,7 +235,7 @@ func awaitDeleted(ctx context.Context, c *cli, label string, change *client.Chan
 	for _, name := range removed {
 		fmt.Fprintf(c.out, "%s: deleted\n", name)
 	}
-	printRetainedData(c.out, change.Response.Data)
+	printKeptData(c.out, change.Response.Data)
 	printNotes(c, change.Response.Dangling)
 	return nil
 }

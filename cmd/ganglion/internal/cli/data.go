@@ -12,10 +12,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/front/statustext"
 )
 
-// printRetainedData prints where, and for how long, the data of removed apps is kept.
-func printRetainedData(w io.Writer, list []topology.AppData) {
+// printKeptData prints where, and for how long, the data of removed apps is kept.
+func printKeptData(w io.Writer, list []topology.AppData) {
 	for _, d := range list {
-		fmt.Fprintln(w, retainedDataLine(d))
+		fmt.Fprintln(w, keptDataLine(d))
 	}
 }
 
@@ -26,7 +26,7 @@ func printDataStayingOnHost(w io.Writer, list []topology.AppData) {
 	}
 }
 
-func retainedDataLine(d topology.AppData) string {
+func keptDataLine(d topology.AppData) string {
 	if d.Kept == "" && d.Volume {
 		return fmt.Sprintf("app %s: its volumes on %s (size not known) are kept there for 7 days", d.App, d.Host)
 	}

@@ -22,11 +22,11 @@ func (c *cli) printNoLeaderWarning(l *api.Leaderless) {
 	}
 }
 
-// printLocalReflexTroubles prints the problems that this host's self-healing rules have reported. It is used when there is
+// printLocalReflexTroubles prints the troubles that this host's self-healing rules have reported. It is used when there is
 // no leader to ask.
 func (c *cli) printLocalReflexTroubles(ctx context.Context) {
 	hosts, _ := c.mesh().Stale().Hosts(ctx) // ignore the error: the status output is useful even without the hosts
-	c.printTroubles(c.errs, c.errIsTerminal, health.ReflexRuleProblems(hosts, time.Now()), health.Warning)
+	c.printTroubles(c.errs, c.errIsTerminal, health.ReflexTroubles(hosts, time.Now()), health.Warning)
 }
 
 // runWithStaleReads runs a read-only command whose reads also work without a leader. If no leader answered, it prints a

@@ -74,7 +74,7 @@ func listLiveProgramsCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-// summarizeProgramStatus summarizes the status of a user-written controller as "paused", "held", "waiting" or "steady". If its changes
+// summarizeProgramStatus summarizes the status of a live program as "paused", "held", "waiting" or "steady". If its changes
 // are blocked or delayed, it also returns the most urgent reason.
 func summarizeProgramStatus(st api.LiveStatus) (state, why string) {
 	switch i := slices.IndexFunc(st.Holds, topology.Hold.NeedsAttention); {
@@ -123,7 +123,7 @@ JSON. "last" is the latest run, even if it has changed nothing.`,
 	return cmd
 }
 
-// maxReadsShown limits how many of a controller's inputs "ganglion live show" lists.
+// maxReadsShown limits how many of a live program's inputs "ganglion live show" lists.
 const maxReadsShown = 8
 
 func printProgramStatus(c *cli, st api.LiveStatus, wide bool) {
@@ -176,7 +176,7 @@ func printBlockedChanges(c *cli, blockers []topology.Hold) {
 	}
 }
 
-// printProgramWarnings warns if a user-written controller is not fully sandboxed. It also warns if the controller runs under an
+// printProgramWarnings warns if a live program is not fully sandboxed. It also warns if the program runs under an
 // access token that will expire.
 func printProgramWarnings(c *cli, st api.LiveStatus) {
 	if len(st.Unenforced) > 0 {
@@ -187,7 +187,7 @@ func printProgramWarnings(c *cli, st api.LiveStatus) {
 	}
 }
 
-// printDecisions prints the changes that a user-written controller has committed after the given index.
+// printDecisions prints the changes that a live program has committed after the given index.
 func printDecisions(c *cli, st api.LiveStatus, afterIndex uint64) {
 	for _, d := range st.Decisions {
 		for _, change := range d.Changes {
@@ -273,7 +273,7 @@ Exit code: 0 the output is the same, 2 it differs, 1 error.`,
 	return cmd
 }
 
-// replayProgramRun reruns a user-written controller on the input of a past run, and returns both runs. The arguments are SET
+// replayProgramRun reruns a live program on the input of a past run, and returns both runs. The arguments are SET
 // DECISION [PATH]. PATH names a local program to run instead of the deployed one.
 func replayProgramRun(ctx context.Context, live client.Live, args []string) (recorded, replayed api.LiveRun, err error) {
 	if recorded, err = live.Run(ctx, args[0], args[1]); err != nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-// resolveProgramName returns the name under which --live deploys a controller and its apps. That is the value of --set, or else the
-// last element of the controller's path.
+// resolveProgramName returns the name under which --live deploys a live program and its apps. That is the value of --set, or else the
+// last element of the program's path.
 func resolveProgramName(command, set, path string, prune bool) (string, error) {
 	if prune {
 		return "", usagef("%s: --live needs no --prune: a live program always declares its whole set", command)
@@ -30,7 +30,7 @@ func resolveProgramName(command, set, path string, prune bool) (string, error) {
 	return set, nil
 }
 
-// deployLiveProgram implements "apply --live". It builds and deploys a user-written controller, and waits for the apps that it
+// deployLiveProgram implements "apply --live". It builds and deploys a live program, and waits for the apps that it
 // creates.
 func (a *applyCmd) deployLiveProgram(ctx context.Context, path string) error {
 	c := a.cli
@@ -92,7 +92,7 @@ func parsePlanTime(at string, now time.Time) (time.Time, error) {
 	return t, nil
 }
 
-// dryRunLiveProgram implements "plan --live". It dry-runs a user-written controller, and prints the changes that it would make.
+// dryRunLiveProgram implements "plan --live". It dry-runs a live program, and prints the changes that it would make.
 func dryRunLiveProgram(ctx context.Context, c *cli, req api.ApplyRequest, args []string, snapshotFile, simulatedTime string, f *outputFormat) error {
 	switch {
 	case len(args) == 0:

@@ -75,7 +75,7 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 		question := fmt.Sprintf("Start %s on host %s without its data?", t, host)
 		if !m.yes {
 			if st, err := m.cli.mesh().Status(ctx, t.app); err == nil && st.Group != nil {
-				question = fmt.Sprintf("Start %s on host %s without its data?", describeColocatedApps(st.Group.Apps), host)
+				question = fmt.Sprintf("Start %s on host %s without its data?", describeGroup(st.Group.Apps), host)
 			}
 		}
 		if err := m.cli.confirm(m.yes, "move "+t.String(), question); err != nil {
@@ -108,9 +108,9 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 	case m.restore:
 		fmt.Fprintf(m.cli.out, "%s: waits on %s for its files; ganglion status %s names the directory\n", begun.Copy, host, t.app)
 	case len(begun.Group) > 0 && m.detach:
-		fmt.Fprintf(m.cli.out, "%s: moves to %s\n", describeColocatedApps(begun.Group), host)
+		fmt.Fprintf(m.cli.out, "%s: moves to %s\n", describeGroup(begun.Group), host)
 	case len(begun.Group) > 0:
-		fmt.Fprintf(m.cli.out, "%s: runs on %s\n", describeColocatedApps(begun.Group), host)
+		fmt.Fprintf(m.cli.out, "%s: runs on %s\n", describeGroup(begun.Group), host)
 	case m.detach:
 		fmt.Fprintf(m.cli.out, "%s: moves to %s\n", begun.Copy, host)
 	case newCopyID != begun.Copy:
@@ -121,7 +121,7 @@ func (m *moveCmd) run(ctx context.Context, t target, host string) error {
 	return nil
 }
 
-func describeColocatedApps(apps []string) string {
+func describeGroup(apps []string) string {
 	return (&topology.ColocationGroup{Apps: apps}).String()
 }
 

@@ -143,7 +143,7 @@ func (m *moveCmd) recoverProject(ctx context.Context, project, host string, copi
 		r := change.Response
 		begun = append(begun, r)
 		if r.Waits != "" { // an app of the copy's group has no mirror
-			left = append(left, describeColocatedApps(r.Group)+" stays down: "+textfile.OneLine(r.Waits))
+			left = append(left, describeGroup(r.Group)+" stays down: "+textfile.OneLine(r.Waits))
 			continue
 		}
 		switch err := awaitUnlessDetached(ctx, change, m.waitFlags); {

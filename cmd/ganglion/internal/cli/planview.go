@@ -20,14 +20,14 @@ func printPreview(c *cli, p topology.Preview, showCapacity, allHosts bool) {
 	printCopiesLeftReady(c, p.Ready)
 	printNotes(c, publishedPortNotes(p.Changes))
 	for _, apps := range p.Groups {
-		fmt.Fprintln(c.out, describeColocatedApps(apps)+": runs on one host")
+		fmt.Fprintln(c.out, describeGroup(apps)+": runs on one host")
 	}
-	printRetainedData(c.out, p.Data)
+	printKeptData(c.out, p.Data)
 	for _, v := range p.Parted {
 		fmt.Fprintln(c.out, textfile.Escaped(v.String())+"; otherwise apply needs --yes")
 	}
 	warnOfUndeclaredData(c, p.Left)
-	printReflexRuleRollouts(c, p.Staged, "would be", "")
+	printReflexStages(c, p.Staged, "would be", "")
 
 	if len(p.Refused) > 0 {
 		t := newTable("REFUSED", "WHY")

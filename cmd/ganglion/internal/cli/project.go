@@ -121,7 +121,7 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 	keys := topology.KeysOf(in)
 	if !yes {
 		fmt.Fprintf(c.errs, "project %s has %s\n", project, strings.Join(keys, ", "))
-		printRetainedData(c.errs, findAppData(ctx, c, func(d topology.AppData) bool { return slices.Contains(keys, d.App) }))
+		printKeptData(c.errs, findAppData(ctx, c, func(d topology.AppData) bool { return slices.Contains(keys, d.App) }))
 	}
 	if err := c.confirm(yes, "delete "+project, fmt.Sprintf("Stop all copies of project %s and remove its %s with their state?", project, declarationCounts(in))); err != nil {
 		return err

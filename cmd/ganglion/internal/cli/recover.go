@@ -45,9 +45,9 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 		case r.Backup != nil && r.Backup.Dump:
 			question += " Files that the dump does not write stay with that data."
 		case len(r.Group) > 1 && r.To == r.From:
-			question += " Its " + describeColocatedApps(r.Group) + " restarts with it."
+			question += " Its " + describeGroup(r.Group) + " restarts with it."
 		case len(r.Group) > 1:
-			question += " Its " + describeColocatedApps(r.Group) + " goes along, from its mirrors if " + r.From + " is off."
+			question += " Its " + describeGroup(r.Group) + " goes along, from its mirrors if " + r.From + " is off."
 		}
 		if err := c.confirm(yes, "start "+r.Copy+" from "+recoverySourceText(r, time.Now()), question); err != nil {
 			return err
@@ -82,9 +82,9 @@ func recoverCopy(ctx context.Context, c *cli, t target, req api.RecoverRequest, 
 	}
 	fmt.Fprintf(c.out, "%s: %s on %s from %s\n", r.Copy, verb, r.To, from)
 	if r.Waits != "" {
-		fmt.Fprintf(c.out, "%s: %s\n", describeColocatedApps(r.Group), textfile.OneLine(r.Waits))
+		fmt.Fprintf(c.out, "%s: %s\n", describeGroup(r.Group), textfile.OneLine(r.Waits))
 	} else if len(r.Group) > 1 {
-		fmt.Fprintf(c.out, "%s: goes with it\n", describeColocatedApps(r.Group))
+		fmt.Fprintf(c.out, "%s: goes with it\n", describeGroup(r.Group))
 	}
 	return nil
 }
@@ -129,7 +129,7 @@ func planRecovery(ctx context.Context, c *cli, t target, req api.RecoverRequest,
 }
 
 // recoverySourceText says where the recovered data comes from, and how old it is. The source is a mirror, a backup, or old
-// volume data that a host has retained.
+// volume data that a host has kept.
 func recoverySourceText(r api.RecoverResponse, now time.Time) string {
 	source := "the mirror on " + r.Holder
 	if k := r.Kept; k != nil {

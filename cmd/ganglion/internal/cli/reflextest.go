@@ -152,7 +152,7 @@ func (r *reflexTestCmd) fetchReflexesNamed(ctx context.Context, name string) (ou
 	return out, nil
 }
 
-// readTestTimeline returns the timeline of sensor readings to replay, from --story, --fact or --recorded.
+// readTestTimeline returns the timeline of readings to replay, from --story, --fact or --recorded.
 func (r *reflexTestCmd) readTestTimeline(ctx context.Context) ([]reflexes.ReplayEntry, error) {
 	if r.recorded > 0 {
 		return r.readRecordedTimeline(ctx)
@@ -183,7 +183,7 @@ func (r *reflexTestCmd) readTestTimeline(ctx context.Context) ([]reflexes.Replay
 	return story, usageError(err)
 }
 
-// readRecordedTimeline builds a timeline of sensor readings from this host's recorded events.
+// readRecordedTimeline builds a timeline of readings from this host's recorded events.
 func (r *reflexTestCmd) readRecordedTimeline(ctx context.Context) ([]reflexes.ReplayEntry, error) {
 	var list []events.Event
 	for e, err := range r.cli.mesh().Local().Events(ctx, client.EventOptions{Filter: "app.>", Since: r.recorded}) {

@@ -55,7 +55,7 @@ func removeCommand(c *cli) *cobra.Command {
 
 		data := findAppData(cmd.Context(), c, func(d topology.AppData) bool { return d.Host == host })
 		if !yes {
-			printRetainedData(c.errs, data)
+			printKeptData(c.errs, data)
 		}
 		var moving []string
 		if !force {
@@ -93,7 +93,7 @@ func removeCommand(c *cli) *cobra.Command {
 
 func printRemoval(c *cli, done api.Removal) {
 	fmt.Fprintln(c.out, removalLine(done))
-	printRetainedData(c.out, done.Data)
+	printKeptData(c.out, done.Data)
 	printExposedCredentials(c, done)
 }
 

@@ -262,7 +262,7 @@ func restoreSnapshot(ctx context.Context, c *cli, path, packages string, req api
 	if !asJSON {
 		fmt.Fprintln(c.out, summary)
 		printChanges(c, resp.Changes)
-		printRetainedData(c.out, resp.Data)
+		printKeptData(c.out, resp.Data)
 	}
 	for _, v := range resp.Parted {
 		fmt.Fprintln(c.errs, textfile.Escaped(v.DescribeHiddenFiles())+"; the files stay on their hosts")

@@ -104,7 +104,7 @@ func (c *statusCmd) isFromLeader(list []topology.AppStatus) bool {
 	return !c.local && (len(list) == 0 || !list[0].Stale)
 }
 
-// assessHealth diagnoses the problems of the listed apps. Without a leader it has no information about hosts, and relies on
+// assessHealth diagnoses the troubles of the listed apps. Without a leader it has no information about hosts, and relies on
 // the apps' own status alone.
 func (c *statusCmd) assessHealth(ctx context.Context, list []topology.AppStatus) (health.Verdict, api.Mesh) {
 	if !c.isFromLeader(list) {
@@ -233,7 +233,7 @@ func (c *statusCmd) printApps(list []topology.AppStatus, verdicts health.Verdict
 	c.cli.printTable(t)
 
 	// Tell the user if automatic actions are suspended. Skip this for a mesh-wide status from the leader, whose list of
-	// problems already says so.
+	// troubles already says so.
 	if frozen := frozenAppsNote(list); frozen != "" && (c.project != "" || !c.isFromLeader(list)) {
 		fmt.Fprintln(c.cli.errs, c.cli.colour(c.cli.errIsTerminal, dim, frozen))
 	}
@@ -249,7 +249,7 @@ func (c *statusCmd) printApps(list []topology.AppStatus, verdicts health.Verdict
 	}
 }
 
-// hostNotes returns the problems of the hosts that have copies, each once.
+// hostNotes returns the troubles of the hosts that have copies, each once.
 func hostNotes(list []topology.AppStatus) (notes []string) {
 	for _, st := range list {
 		for _, cp := range st.Copies {

@@ -17,7 +17,7 @@ import (
 
 func volumeCommand(c *cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "volume", Short: "Show the data of copies, and restore or delete kept data", Args: cobra.ArbitraryArgs, RunE: helpOrUnknown}
-	cmd.AddCommand(listVolumesCommand(c), restoreRetainedDataCommand(c), clearRetainedDataCommand(c))
+	cmd.AddCommand(listVolumesCommand(c), restoreKeptDataCommand(c), clearKeptDataCommand(c))
 	return cmd
 }
 
@@ -67,7 +67,7 @@ func listVolumesCommand(c *cli) *cobra.Command {
 			}
 			fmt.Fprintln(c.out)
 		}
-		printRetainedVolumes(c, kept, time.Now())
+		printKeptVolumes(c, kept, time.Now())
 		return nil
 	}
 	return cmd
@@ -116,7 +116,7 @@ func printVolumes(c *cli, list []topology.CopyData, now time.Time) {
 			mirror = statustext.Mirror(*d.Mirror, now)
 		}
 		if d.Backup != nil {
-			backup, proved = statustext.Backup(*d.Backup, now), statustext.DescribeRestoreTest(d.Backup.Proof, now)
+			backup, proved = statustext.Backup(*d.Backup, now), statustext.DescribeProof(d.Backup.Proof, now)
 		}
 		t.addRow(d.Copy, d.Host, size, mirror, backup, proved)
 	}

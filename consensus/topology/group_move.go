@@ -163,7 +163,7 @@ func (ed *transferEditor) restartCopiesMountingData(volumeOwner CopyKey) {
 // relocateDataOfIdleCopies records the new location of data whose copy is not running, such as that of a finished job. Such data
 // still moves along with the apps that share its host. Entries with an empty Host field belong to copies that are being
 // placed, and are skipped here.
-func (ed *dataLocationEditor) relocateDataOfIdleCopies(relocations []DataRelocation) *Rejected {
+func (ed *homeEditor) relocateDataOfIdleCopies(relocations []DataRelocation) *Rejected {
 	for _, r := range relocations {
 		if r.Host == "" {
 			continue

@@ -63,7 +63,7 @@ func TestVotersOfTwoReleasesMix(t *testing.T) {
 
 // Voters can go back to the earlier release for one day, unless a new feature is used.
 func TestLevelRestsBeforeItRises(t *testing.T) {
-	var l featureLevelTracker
+	var l levelTracker
 	if _, noted := l.levelInTerm(1); !noted.IsZero() {
 		t.Error("a leader knows levels before it has looked")
 	}

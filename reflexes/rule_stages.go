@@ -1,6 +1,6 @@
 package reflexes
 
-// RuleRolloutState describes the gradual rollout of a new or changed rule, as it affects this host. The zero value means that
+// RuleRolloutState describes the staged rollout of a new or changed rule, as it affects this host. The zero value means that
 // the rule is not being rolled out in stages.
 type RuleRolloutState struct {
 	// ID identifies the staged version; 0 if there is none.
@@ -19,7 +19,7 @@ type Version struct {
 	Stage uint64 // identifies the staged rollout of this version (Staging.ID)
 }
 
-// WithRolloutState returns a copy of the rule that records how far its gradual rollout across the hosts has come.
+// WithRolloutState returns a copy of the rule that records how far its staged rollout across the hosts has come.
 func (r *Rule) WithRolloutState(s RuleRolloutState) *Rule {
 	next := *r
 	next.rollout = s
@@ -33,13 +33,13 @@ func (r *Rule) WithName(name string) *Rule {
 	return &next
 }
 
-// RolloutState returns the state of the rule's gradual rollout, such as whether the rule may act on this host yet.
+// RolloutState returns the state of the rule's staged rollout, such as whether the rule may act on this host yet.
 func (r *Rule) RolloutState() RuleRolloutState { return r.rollout }
 
-// updateRuleRolloutState records the progress of a rule's gradual rollout. Until the rollout reaches this host, the rule only
+// updateStage records the progress of a rule's staged rollout. Until the rollout reaches this host, the rule only
 // simulates its actions. Once it may really act, its state and its rate limit are reset, so that the simulated actions do
 // not count.
-func (e *Engine) updateRuleRolloutState(now Uptime, s *ruleState, next RuleRolloutState) {
+func (e *Engine) updateStage(now Uptime, s *ruleState, next RuleRolloutState) {
 	cameIntoForce := s.rollout.Why != "" && next.Why == ""
 	if s.rollout != next {
 		for _, inst := range e.rules.instances {
@@ -60,7 +60,7 @@ func (e *Engine) updateRuleRolloutState(now Uptime, s *ruleState, next RuleRollo
 	}
 }
 
-// reasonNotYetInForce returns an explanation if the rule's next action must only be simulated, because the rule's gradual
+// reasonNotYetInForce returns an explanation if the rule's next action must only be simulated, because the rule's staged
 // rollout has not reached this host. Otherwise it returns "".
 func (inst *ruleInstance) reasonNotYetInForce() string {
 	s := inst.shared.rollout

@@ -25,16 +25,16 @@ const (
 	labelZone = "zone"
 )
 
-// ruleRolloutPlanner rolls out new self-healing rules (reflexes) gradually: to one host, then to some, then to all. It
+// stagePlanner rolls out new self-healing rules (reflexes) gradually: to one host, then to some, then to all. It
 // reverts a rule that causes harm.
-type ruleRolloutPlanner struct {
+type stagePlanner struct {
 	view  *meshView
 	gate  *massFailureGate
 	draft *decisionBuilder
 }
 
 // plan advances or reverts the rollout of each new self-healing rule by at most one step.
-func (p *ruleRolloutPlanner) plan() {
+func (p *stagePlanner) plan() {
 	for _, st := range p.view.state.RuleRollouts() {
 		if st.Reach == topology.ReachTaken {
 			continue
@@ -50,14 +50,14 @@ func (p *ruleRolloutPlanner) plan() {
 	}
 }
 
-// RuleRolloutWait says why the gradual rollout of a self-healing rule is waiting.
+// RuleRolloutWait says why the staged rollout of a self-healing rule is waiting.
 type RuleRolloutWait struct {
 	Rule string
 	Why  string
 }
 
-// nextStage returns the next step in the gradual rollout of a self-healing rule, or the reason to wait.
-func (p *ruleRolloutPlanner) nextStage(st *topology.Stage) (*topology.AdvanceRuleRollout, string) {
+// nextStage returns the next step in the staged rollout of a self-healing rule, or the reason to wait.
+func (p *stagePlanner) nextStage(st *topology.Stage) (*topology.AdvanceRuleRollout, string) {
 	if why := p.revertReason(st); why != "" {
 		return &topology.AdvanceRuleRollout{Reach: topology.ReachTaken, First: st.First, Why: why}, ""
 	}
@@ -98,13 +98,13 @@ func (p *ruleRolloutPlanner) nextStage(st *topology.Stage) (*topology.AdvanceRul
 
 // isBlockedByFreeze reports whether an operator has suspended automatic actions for the mesh or for the rule's app. The rule's
 // rollout must then wait, because a rule that cannot act is not being tested.
-func (p *ruleRolloutPlanner) isBlockedByFreeze(st *topology.Stage) bool {
+func (p *stagePlanner) isBlockedByFreeze(st *topology.Stage) bool {
 	app, _, belongsToApp := strings.Cut(st.Rule, "/")
 	return p.view.obs.Freeze.All || belongsToApp && p.view.obs.Freeze.Covers(app)
 }
 
 // revertReason returns why a self-healing rule that is being rolled out must be reverted, or "".
-func (p *ruleRolloutPlanner) revertReason(st *topology.Stage) string {
+func (p *stagePlanner) revertReason(st *topology.Stage) string {
 	for _, h := range p.view.hosts {
 		if !st.NewRuleEnabledOn(h.Name) {
 			continue
@@ -133,12 +133,12 @@ func (p *ruleRolloutPlanner) revertReason(st *topology.Stage) string {
 
 // startOnCanaryHost chooses the first host to try a new reflex rule. It prefers a host that has something the rule applies to, is
 // not draining and is not the leader.
-func (p *ruleRolloutPlanner) startOnCanaryHost(st *topology.Stage) (*topology.AdvanceRuleRollout, string) {
+func (p *stagePlanner) startOnCanaryHost(st *topology.Stage) (*topology.AdvanceRuleRollout, string) {
 	list := p.healthyHostsByPreference(st)
 	if len(list) == 0 {
 		return nil, "waits for a healthy host"
 	}
-	if age := p.view.obs.Staged[st.Step]; age < stageReportWait && slices.ContainsFunc(list, func(h *hostPlan) bool { _, reported := h.ruleRolloutReport(st); return !reported }) {
+	if age := p.view.obs.Staged[st.Step]; age < stageReportWait && slices.ContainsFunc(list, func(h *hostPlan) bool { _, reported := h.stageReport(st); return !reported }) {
 		p.draft.wakeAfter(stageReportWait - age)
 		return nil, "waits until the hosts have received the reflex"
 	}
@@ -147,7 +147,7 @@ func (p *ruleRolloutPlanner) startOnCanaryHost(st *topology.Stage) (*topology.Ad
 }
 
 // healthyHostsByPreference returns the healthy hosts, in order of preference.
-func (p *ruleRolloutPlanner) healthyHostsByPreference(st *topology.Stage) (list []*hostPlan) {
+func (p *stagePlanner) healthyHostsByPreference(st *topology.Stage) (list []*hostPlan) {
 	for _, h := range p.view.hosts {
 		if h.reporting && !h.obs.Suspect {
 			list = append(list, h)
@@ -163,8 +163,8 @@ func (p *ruleRolloutPlanner) healthyHostsByPreference(st *topology.Stage) (list 
 	return list
 }
 
-// ruleRolloutReport returns the host's report on a self-healing rule that is being rolled out, if there is one.
-func (h *hostPlan) ruleRolloutReport(rollout *topology.Stage) (topology.StageObs, bool) {
+// stageReport returns the host's report on a self-healing rule that is being rolled out, if there is one.
+func (h *hostPlan) stageReport(rollout *topology.Stage) (topology.StageObs, bool) {
 	i := slices.IndexFunc(h.obs.Stages, func(o topology.StageObs) bool { return o.Rule == rollout.Rule && o.Begun == rollout.Begun })
 	if i < 0 {
 		return topology.StageObs{}, false
@@ -175,13 +175,13 @@ func (h *hostPlan) ruleRolloutReport(rollout *topology.Stage) (topology.StageObs
 // isAffectedByRule reports whether the host has something that a new self-healing rule applies to, such as a matching copy or
 // disk.
 func (h *hostPlan) isAffectedByRule(rollout *topology.Stage) bool {
-	o, _ := h.ruleRolloutReport(rollout)
+	o, _ := h.stageReport(rollout)
 	return o.Has
 }
 
 // removeLostHostsFromStage removes unreachable and deleted hosts from those that are trying out a new rule. The returned
 // command restarts the current rollout stage with the remaining hosts. It is nil if no host is missing.
-func (p *ruleRolloutPlanner) removeLostHostsFromStage(st *topology.Stage) *topology.AdvanceRuleRollout {
+func (p *stagePlanner) removeLostHostsFromStage(st *topology.Stage) *topology.AdvanceRuleRollout {
 	left := slices.DeleteFunc(slices.Clone(st.Hosts), func(host string) bool {
 		h, ok := p.view.byName[host]
 		return !ok || !h.reporting
@@ -198,7 +198,7 @@ func (p *ruleRolloutPlanner) removeLostHostsFromStage(st *topology.Stage) *topol
 // expandBeyondCanaryHost chooses the hosts that get a new rule after the single canary host. Normally these are the hosts in the
 // canary's zone. It takes a tenth of all hosts instead if the zone is unset, contains only the canary, or covers the whole
 // mesh. It returns nil if no host would be added.
-func (p *ruleRolloutPlanner) expandBeyondCanaryHost(st *topology.Stage) *topology.AdvanceRuleRollout {
+func (p *stagePlanner) expandBeyondCanaryHost(st *topology.Stage) *topology.AdvanceRuleRollout {
 	first, ok := p.view.byName[st.First]
 	if !ok {
 		return nil

@@ -6,7 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// Load identifies a database dump to import into a replicated app (peers = true). The dump is imported into one running
+// Load identifies a database dump to load into a replicated app (peers = true). The dump is loaded into one running
 // copy. The database's own replication then carries it to the others.
 type Load struct {
 	Target   string `json:"target"`
@@ -23,20 +23,20 @@ type LoadOrder struct {
 
 // LoadResult is the outcome of the last load of a dump into an app.
 type LoadResult struct {
-	Number uint64 `json:"number,omitempty"` // the state revision at which the import of the dump began
-	Why    string `json:"why,omitempty"`    // why the import of the dump failed; empty if it succeeded
+	Number uint64 `json:"number,omitempty"` // the state revision at which the load of the dump began
+	Why    string `json:"why,omitempty"`    // why the load of the dump failed; empty if it succeeded
 }
 
 // LoadStatus describes the last finished load of a dump into an app, and the load in progress.
 type LoadStatus struct {
 	LoadResult
-	RunsIn string `json:"runs_in,omitempty"` // name of the copy in which a dump import is running; empty if there is none
+	RunsIn string `json:"runs_in,omitempty"` // name of the copy in which a dump load is running; empty if there is none
 }
 
 // IsDumpImport reports whether the one-off loads a dump into a running copy.
 func (o OneOff) IsDumpImport() bool { return o.Load != Load{} }
 
-// RunningDumpImport returns the task that is currently importing a database dump into the app, if there is one.
+// RunningDumpImport returns the task that is currently loading a database dump into the app, if there is one.
 func (s *State) RunningDumpImport(app string) (OneOff, bool) {
 	for _, o := range s.oneOffs {
 		if o.IsDumpImport() && o.App == app {
@@ -46,9 +46,9 @@ func (s *State) RunningDumpImport(app string) (OneOff, bool) {
 	return OneOff{}, false
 }
 
-// checkCanImportDump returns why the load of a dump cannot begin or must end, or nil. checkOneOff makes the checks that apply to
+// checkCanLoadDump returns why the load of a dump cannot begin or must end, or nil. checkOneOff makes the checks that apply to
 // every one-off.
-func (s *State) checkCanImportDump(task OneOff, app App, host Host) *Rejected {
+func (s *State) checkCanLoadDump(task OneOff, app App, host Host) *Rejected {
 	other, busy := s.RunningDumpImport(task.App)
 	switch p, _ := s.Placement(task.copyKey()); {
 	case app.Spec.DumpPort() == "" || len(task.Load.Snapshot) > MaxID || intent.CheckName(task.Load.Target) != nil:
@@ -74,15 +74,15 @@ func (ed *oneOffEditor) recordOverwrite(app string) {
 	ed.state.apps = insert(ed.state.apps, app, newAppEntry(next, e))
 }
 
-func (ed *oneOffEditor) recordDumpImportResult(task OneOff, failure string) {
+func (ed *oneOffEditor) recordDumpLoadResult(task OneOff, failure string) {
 	e, _ := ed.state.apps.Get([]byte(task.App))
 	next := e.App
 	next.Loaded = LoadResult{Number: task.ID, Why: Clip(failure)}
 	ed.state.apps = insert(ed.state.apps, task.App, newAppEntry(next, e))
 }
 
-// addDumpImportTasks adds to a host's assignments the database dumps that it must load.
-func (s *State) addDumpImportTasks(out *HostAssignments) {
+// addDumpLoadTasks adds to a host's assignments the database dumps that it must load.
+func (s *State) addDumpLoadTasks(out *HostAssignments) {
 	for _, o := range s.oneOffs {
 		app, _ := s.App(o.App)
 		if backup, _ := app.Spec.Backup(); o.IsDumpImport() && o.Host == out.Host && backup.Dump != nil {

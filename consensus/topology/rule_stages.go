@@ -9,10 +9,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/radix"
 )
 
-// Reach is how far the gradual rollout of a self-healing rule (a reflex) has got: to one host, to some, or to all.
+// Reach is how far the staged rollout of a self-healing rule (a reflex) has got: to one host, to some, or to all.
 type Reach string
 
-// The steps in the gradual rollout of a rule. The rule is enabled on no host, then on one, then on some, then on all. It is
+// The steps in the staged rollout of a rule. The rule is enabled on no host, then on one, then on some, then on all. It is
 // watched after each step, including the last. If it causes problems, it is reverted on all hosts.
 const (
 	ReachNone  Reach = ""
@@ -57,7 +57,7 @@ type RuleRef struct {
 	Stage uint64 `json:"stage,omitempty"`
 }
 
-// AdvanceRuleRollout is the command that advances, reverts or finishes the gradual rollout of a reflex rule. It is rejected if the
+// AdvanceRuleRollout is the command that advances, reverts or finishes the staged rollout of a reflex rule. It is rejected if the
 // rollout has moved on since the proposer read it.
 type AdvanceRuleRollout struct {
 	Rule   string   `json:"rule"`
@@ -90,17 +90,17 @@ func RuleKey(app, reflex string) string {
 }
 
 // RuleRollouts returns the unfinished and the reverted rollouts of reflex rules, sorted by rule name.
-func (s *State) RuleRollouts() []Stage { return listValues(s.ruleRollouts) }
+func (s *State) RuleRollouts() []Stage { return listValues(s.stagedRules) }
 
-// RuleRollout returns the progress of a reflex rule's gradual rollout, given the rule's RuleKey. It returns false if the rule is
+// RuleRollout returns the progress of a reflex rule's staged rollout, given the rule's RuleKey. It returns false if the rule is
 // fully rolled out or does not exist.
-func (s *State) RuleRollout(rule string) (Stage, bool) { return lookupValue(s.ruleRollouts, rule) }
+func (s *State) RuleRollout(rule string) (Stage, bool) { return lookupValue(s.stagedRules, rule) }
 
 // RuleRolloutLogIndexes returns the log indexes whose age the planner needs in order to pace the rollouts of rules. For each rollout,
 // these mark the start of its current step, and each mesh-wide action that the rule has triggered. The ages go into
 // Observations.Staged.
 func (s *State) RuleRolloutLogIndexes() (list []uint64) {
-	for st := range radix.Values(s.ruleRollouts) {
+	for st := range radix.Values(s.stagedRules) {
 		list = append(list, st.Step)
 		for _, a := range st.Acts {
 			list = append(list, a.Index)
@@ -142,7 +142,7 @@ func (st Stage) String() string {
 // WhyRuleMayNotAct checks that a host acts on the right version of a rule while that rule is being rolled out. It returns why the
 // action must be denied, or "" if it is allowed.
 func (s *State) WhyRuleMayNotAct(ref RuleRef, host string) string {
-	st, staged := s.ruleRollouts.Get([]byte(ref.Rule))
+	st, staged := s.stagedRules.Get([]byte(ref.Rule))
 	switch {
 	case !staged: // the rule is not being rolled out, so every host may act on it
 		return ""
@@ -187,15 +187,15 @@ func reflexKeys(intents intent.Intents) (keys []string) {
 	return keys
 }
 
-// ruleRolloutEditor starts, advances and ends the gradual rollouts of self-healing rules.
-type ruleRolloutEditor struct {
+// stageEditor starts, advances and ends the staged rollouts of self-healing rules.
+type stageEditor struct {
 	state *State
 	tx    *txn
 }
 
-// beginRuleRollouts begins a staged rollout for each reflex with mesh-wide actions that c adds or changes. oldApps and
+// beginStages begins a staged rollout for each reflex with mesh-wide actions that c adds or changes. oldApps and
 // oldReflexes hold the declarations from before c.
-func (ed *ruleRolloutEditor) beginRuleRollouts(oldApps radix.Tree[*AppEntry], oldReflexes radix.Tree[*Reflex], c PutIntents) {
+func (ed *stageEditor) beginStages(oldApps radix.Tree[*AppEntry], oldReflexes radix.Tree[*Reflex], c PutIntents) {
 	old := &State{apps: oldApps, reflexes: oldReflexes}
 	for _, key := range reflexKeys(c.Intents) {
 		spec, ok := ed.state.reflexByKey(key)
@@ -203,7 +203,7 @@ func (ed *ruleRolloutEditor) beginRuleRollouts(oldApps radix.Tree[*AppEntry], ol
 			continue
 		}
 		former, existed := old.reflexByKey(key)
-		st, staged := ed.state.ruleRollouts.Get([]byte(key))
+		st, staged := ed.state.stagedRules.Get([]byte(key))
 		if existed && sameEncoding(former, spec) && !(staged && st.Reach == ReachTaken) {
 			continue // the rule is unchanged, so leave any rollout of it as it is
 		}
@@ -217,25 +217,25 @@ func (ed *ruleRolloutEditor) beginRuleRollouts(oldApps radix.Tree[*AppEntry], ol
 		}
 
 		same := next.Former != nil && sameEncoding(*next.Former, spec)
-		if same || !slices.Contains(c.Far, key) || ed.state.hosts.Len() <= 1 || ed.state.ruleRolloutPolicy.Off {
+		if same || !slices.Contains(c.Far, key) || ed.state.hosts.Len() <= 1 || ed.state.stagePolicy.Off {
 			if staged {
 				ed.drop(key)
 			}
 			continue
 		}
-		ed.state.ruleRollouts = insert(ed.state.ruleRollouts, key, &next)
+		ed.state.stagedRules = insert(ed.state.stagedRules, key, &next)
 		ed.tx.markAllHostsChanged()
 	}
-	ed.dropRolloutsOfRemovedRules()
+	ed.dropStagesOfRemovedRules()
 }
 
-func (ed *ruleRolloutEditor) drop(rule string) {
-	ed.state.ruleRollouts = remove(ed.state.ruleRollouts, rule)
+func (ed *stageEditor) drop(rule string) {
+	ed.state.stagedRules = remove(ed.state.stagedRules, rule)
 	ed.tx.markAllHostsChanged()
 }
 
-// dropRolloutsOfRemovedRules deletes the rollout records of rules that have been removed.
-func (ed *ruleRolloutEditor) dropRolloutsOfRemovedRules() {
+// dropStagesOfRemovedRules deletes the rollout records of rules that have been removed.
+func (ed *stageEditor) dropStagesOfRemovedRules() {
 	for _, st := range ed.state.RuleRollouts() {
 		if _, ok := ed.state.reflexByKey(st.Rule); !ok {
 			ed.drop(st.Rule)
@@ -243,8 +243,8 @@ func (ed *ruleRolloutEditor) dropRolloutsOfRemovedRules() {
 	}
 }
 
-func (ed *ruleRolloutEditor) advanceRollout(c AdvanceRuleRollout) *Rejected {
-	old, ok := ed.state.ruleRollouts.Get([]byte(c.Rule))
+func (ed *stageEditor) advanceRollout(c AdvanceRuleRollout) *Rejected {
+	old, ok := ed.state.stagedRules.Get([]byte(c.Rule))
 	switch {
 	case !ok:
 		return reject(RejectUnknown, "stage reflex %s: it is not staged", Clip(c.Rule))
@@ -261,7 +261,7 @@ func (ed *ruleRolloutEditor) advanceRollout(c AdvanceRuleRollout) *Rejected {
 		if old.Reach == ReachTaken {
 			return reject(RejectConflict, "stage reflex %s: it was taken back; declare it anew", c.Rule)
 		}
-		ed.state.ruleRollouts = insert(ed.state.ruleRollouts, c.Rule, &next)
+		ed.state.stagedRules = insert(ed.state.stagedRules, c.Rule, &next)
 		ed.tx.markAllHostsChanged()
 	case ReachDone:
 		ed.drop(c.Rule)
@@ -275,24 +275,24 @@ func (ed *ruleRolloutEditor) advanceRollout(c AdvanceRuleRollout) *Rejected {
 
 // recordAction checks that a host may act on this version of a rule. If that version is still being rolled out, the action
 // is added to the rollout's history.
-func (ed *ruleRolloutEditor) recordAction(ref RuleRef, host string) *Rejected {
+func (ed *stageEditor) recordAction(ref RuleRef, host string) *Rejected {
 	if why := ed.state.WhyRuleMayNotAct(ref, host); why != "" {
 		return reject(RejectConflict, "act on host %s: %s", Clip(host), why)
 	}
-	st, staged := ed.state.ruleRollouts.Get([]byte(ref.Rule))
+	st, staged := ed.state.stagedRules.Get([]byte(ref.Rule))
 	if !staged || ref.Stage == 0 {
 		return nil
 	}
 	next := *st
 	next.Acts = append(slices.Clone(st.Acts[max(0, len(st.Acts)+1-maxStageActions):]), StageAct{host, ed.tx.index})
-	ed.state.ruleRollouts, ed.tx.changed = insert(ed.state.ruleRollouts, ref.Rule, &next), true
+	ed.state.stagedRules, ed.tx.changed = insert(ed.state.stagedRules, ref.Rule, &next), true
 	return nil
 }
 
 // restore replaces the rollouts of rules with those of a snapshot. Unfinished rollouts start over, because it is unknown how
 // they went after the snapshot was taken.
-func (ed *ruleRolloutEditor) restore(saved []Stage) {
-	ed.state.ruleRollouts = radix.Tree[*Stage]{}
+func (ed *stageEditor) restore(saved []Stage) {
+	ed.state.stagedRules = radix.Tree[*Stage]{}
 	for _, st := range saved {
 		if _, ok := ed.state.reflexByKey(st.Rule); !ok {
 			continue
@@ -301,6 +301,6 @@ func (ed *ruleRolloutEditor) restore(saved []Stage) {
 		if st.Reach == ReachTaken {
 			next.Reach, next.Why = st.Reach, st.Why
 		}
-		ed.state.ruleRollouts = insert(ed.state.ruleRollouts, st.Rule, &next)
+		ed.state.stagedRules = insert(ed.state.stagedRules, st.Rule, &next)
 	}
 }

@@ -22,7 +22,7 @@ import (
 )
 
 // Inventory describes the data on a host for the leader: the history of each copy's data, the old data that is being
-// retained, and the free disk space.
+// kept, and the free disk space.
 type Inventory struct {
 	Lineages []topology.CopyLineage
 	// Kept lists the data that no copy on this host uses. That is the content of the trash directory (removed/), plus the
@@ -56,7 +56,7 @@ func (mgr *Manager) updateDataInventory() {
 			inv.Lineages = append(inv.Lineages, topology.CopyLineage{Copy: key, Data: m.ID, Lineage: m.Lineage.AtStartOfBranch()})
 		}
 		if m.ID != 0 && !isAssignedHere(s, id) {
-			left = append(left, unusedDataDir{mgr.cfg.Dirs.CopyDir(id), topology.KeptData{ID: mgr.retainedDataIDOfCopy(id, m), Copy: key, Number: m.ID, Lineage: m.Lineage.Next()}})
+			left = append(left, unusedDataDir{mgr.cfg.Dirs.CopyDir(id), topology.KeptData{ID: mgr.keptDataIDOfCopy(id, m), Copy: key, Number: m.ID, Lineage: m.Lineage.Next()}})
 		}
 	}
 	all := append(left, mgr.trashedCopyDirs()...)
@@ -84,7 +84,7 @@ func (mgr *Manager) trashedCopyDirs() (list []unusedDataDir) {
 	for _, e := range slices.Backward(mgr.cfg.Removed.List()) {
 		n, mirror := strings.CutSuffix(e.Part, mirrorTrashSuffix)
 		if id, err := workload.ParseCopyID(e.App + "/" + n); err == nil && !id.IsOneOff() && len(list) < topology.MaxKept {
-			list = append(list, unusedDataDir{e.Path, topology.KeptData{ID: mgr.trashEntryID(e), Copy: topology.CopyKey(id), Mirror: mirror, Until: e.Until, Lineage: mgr.dataHistoryOfTrashEntry(e)}})
+			list = append(list, unusedDataDir{e.Path, topology.KeptData{ID: mgr.trashEntryID(e), Copy: topology.CopyKey(id), Mirror: mirror, Until: e.Until, Lineage: mgr.lineageOfTrashEntry(e)}})
 		}
 	}
 	return list
@@ -93,8 +93,8 @@ func (mgr *Manager) trashedCopyDirs() (list []unusedDataDir) {
 // measureUnusedDataDirs computes the size of each unused data directory, and leaves out the empty directories of unassigned
 // copies. Sizes are cached. After maxMeasuredFiles files, it defers the remaining directories to its next call.
 func (mgr *Manager) measureUnusedDataDirs(dirs []unusedDataDir) (list []topology.KeptData) {
-	before, budget := mgr.retainedSizes, maxMeasuredFiles
-	mgr.retainedSizes = map[unusedDataDir]diskUsageCounter{}
+	before, budget := mgr.keptSizes, maxMeasuredFiles
+	mgr.keptSizes = map[unusedDataDir]diskUsageCounter{}
 	for _, d := range dirs {
 		t, known := before[d]
 		if !known && budget <= 0 {
@@ -106,7 +106,7 @@ func (mgr *Manager) measureUnusedDataDirs(dirs []unusedDataDir) (list []topology
 			t.addCopy(d.path)
 			budget -= t.files
 		}
-		if mgr.retainedSizes[d] = t; t.files > 0 || d.Number == 0 {
+		if mgr.keptSizes[d] = t; t.files > 0 || d.Number == 0 {
 			d.Bytes, d.More, d.Written = t.Bytes, t.entriesLeft <= 0, t.Written.UTC()
 			list = append(list, d.KeptData)
 		}
@@ -114,9 +114,9 @@ func (mgr *Manager) measureUnusedDataDirs(dirs []unusedDataDir) (list []topology
 	return list
 }
 
-// retainedDataIDOfCopy returns the ID that "ganglion volume list" shows for a copy's directory once it is unused. The ID stays
+// keptDataIDOfCopy returns the ID that "ganglion volume list" shows for a copy's directory once it is unused. The ID stays
 // the same when the directory moves to the trash.
-func (mgr *Manager) retainedDataIDOfCopy(id workload.CopyID, m copyDirMetadata) string {
+func (mgr *Manager) keptDataIDOfCopy(id workload.CopyID, m copyDirMetadata) string {
 	return topology.RetainedDataID(mgr.cfg.Host, id.String(), strconv.FormatUint(m.ID, 10), string(m.Lineage))
 }
 
@@ -124,7 +124,7 @@ func (mgr *Manager) trashEntryID(e removed.Entry) string {
 	return cmp.Or(mgr.cfg.Removed.Label(e).ID, topology.RetainedDataID(mgr.cfg.Host, e.Path))
 }
 
-func (mgr *Manager) dataHistoryOfTrashEntry(e removed.Entry) topology.Lineage {
+func (mgr *Manager) lineageOfTrashEntry(e removed.Entry) topology.Lineage {
 	return topology.ParseLineage(mgr.cfg.Removed.Label(e).Lineage)
 }
 
@@ -137,7 +137,7 @@ func (mgr *Manager) trashEntryByID(id string) (removed.Entry, bool) {
 	return removed.Entry{}, false
 }
 
-var errNotRetained = errors.New("the data is no longer kept (ganglion volume list)")
+var errNotKept = errors.New("the data is no longer kept (ganglion volume list)")
 
 // ensureDataInTrash finds unused data by its ID, and returns its entry in the trash directory. Data that is still in a copy's
 // directory is moved to the trash first.
@@ -150,7 +150,7 @@ func (mgr *Manager) ensureDataInTrash(ctx context.Context, dataID string) (remov
 		inUse := slices.ContainsFunc(s.Assignments, func(a topology.Assignment) bool {
 			return assignedCopyID(a) == id && (a.Data.ID == m.ID || a.Data.ID == 0)
 		})
-		if mgr.retainedDataIDOfCopy(id, m) == dataID && !inUse {
+		if mgr.keptDataIDOfCopy(id, m) == dataID && !inUse {
 			if err := mgr.moveCopyDirToTrash(ctx, id); err != nil {
 				return removed.Entry{}, err
 			}
@@ -159,11 +159,11 @@ func (mgr *Manager) ensureDataInTrash(ctx context.Context, dataID string) (remov
 	if e, ok := mgr.trashEntryByID(dataID); ok {
 		return e, nil
 	}
-	return removed.Entry{}, errNotRetained
+	return removed.Entry{}, errNotKept
 }
 
 // IsTrashEntryInUse reports whether data in the trash directory must not be deleted yet. That is so if a copy is about to start on that
-// data, or is still importing the dump that replaces it.
+// data, or is still loading the dump that replaces it.
 func (mgr *Manager) IsTrashEntryInUse(e removed.Entry) bool {
 	s, _ := mgr.currentAssignments()
 	id := mgr.trashEntryID(e)

@@ -28,37 +28,37 @@ const (
 )
 
 const (
-	// maxHistoryBranches limits how many branches a data history remembers. Forgetting a branch is safe: old data from it then
+	// maxHistoryBranches limits how many branches a lineage remembers. Forgetting a branch is safe: old data from it then
 	// looks diverged rather than outdated, so it is not overwritten.
 	maxHistoryBranches = 32
-	// endOfBranch is the largest position on a branch of a data history. It means "includes every change ever made on this
+	// endOfBranch is the largest position on a branch of a lineage. It means "includes every change ever made on this
 	// branch".
 	endOfBranch = math.MaxUint32
 )
 
-type dataHistoryBranch struct {
+type lineageBranch struct {
 	id       uint64
 	position uint32
 }
 
-// parse decodes a data history into the id of the data set and its list of branches. The list is nil if the text is empty or
+// parse decodes a lineage into the id of the data set and its list of branches. The list is nil if the text is empty or
 // malformed.
-func (l Lineage) parse() (dataSetID uint64, branches []dataHistoryBranch) {
+func (l Lineage) parse() (dataSetID uint64, branches []lineageBranch) {
 	parts := strings.SplitN(string(l), ":", maxHistoryBranches+1)
 	dataSetID, _ = strconv.ParseUint(parts[0], 16, 64) // parse errors are caught below, by re-encoding the result and comparing
 	for _, part := range parts[1:] {
 		name, positionText, _ := strings.Cut(part, ".")
 		id, _ := strconv.ParseUint(name, 16, 64)
 		position, _ := strconv.ParseUint(positionText, 16, 32)
-		branches = append(branches, dataHistoryBranch{id, uint32(position)})
+		branches = append(branches, lineageBranch{id, uint32(position)})
 	}
-	if encodeDataHistory(dataSetID, branches) != l {
+	if encodeLineage(dataSetID, branches) != l {
 		return 0, nil
 	}
 	return dataSetID, branches
 }
 
-func encodeDataHistory(dataSetID uint64, branches []dataHistoryBranch) Lineage {
+func encodeLineage(dataSetID uint64, branches []lineageBranch) Lineage {
 	if len(branches) == 0 {
 		return ""
 	}
@@ -70,9 +70,9 @@ func encodeDataHistory(dataSetID uint64, branches []dataHistoryBranch) Lineage {
 	return Lineage(b)
 }
 
-// ParseLineage validates the text form of a data history. For malformed text it returns the empty value, which means
+// ParseLineage validates the text form of a lineage. For malformed text it returns the empty value, which means
 // "unknown".
-func ParseLineage(text string) Lineage { return encodeDataHistory(Lineage(text).parse()) }
+func ParseLineage(text string) Lineage { return encodeLineage(Lineage(text).parse()) }
 
 // FirstBranchID returns the id of the first branch in the data's history, or 0 if the history is unknown. The id stays the same
 // across moves and restores. It changes only when the copy starts over with empty volumes.
@@ -84,7 +84,7 @@ func (l Lineage) FirstBranchID() uint64 {
 }
 
 // HasOnlyInitialBranches reports whether the data has been through no restore, failover, move or agent restart since it was created. Each of
-// those adds a branch to the history. The first mirror update adds one too, so up to two branches are normal.
+// those adds a branch to the lineage. The first round adds one too, so up to two branches are normal.
 func (l Lineage) HasOnlyInitialBranches() bool {
 	_, branches := l.parse()
 	return len(branches) == 1 || len(branches) == 2
@@ -110,12 +110,12 @@ func (l Lineage) Compare(other Lineage) Relation {
 }
 
 // descendsFromOrEquals reports whether the first history contains the state at which the second one ends.
-func descendsFromOrEquals(history, other []dataHistoryBranch) bool {
+func descendsFromOrEquals(history, other []lineageBranch) bool {
 	last := other[len(other)-1]
-	return slices.ContainsFunc(history, func(t dataHistoryBranch) bool { return t.id == last.id && t.position >= last.position })
+	return slices.ContainsFunc(history, func(t lineageBranch) bool { return t.id == last.id && t.position >= last.position })
 }
 
-// MarkLatestDataVersions finds the latest versions among several data histories, like the branch heads in git. Element i of the result is true
+// MarkLatestDataVersions finds the latest versions among several lineages, like the branch heads in git. Element i of the result is true
 // if no other history in the list continues list[i]. Duplicates get the same answer. An empty (unknown) history always gets
 // false.
 func MarkLatestDataVersions(list []Lineage) []bool {
@@ -151,7 +151,7 @@ func (l Lineage) HasAllWritesOf(other Lineage) bool {
 	return r == RelationSame || r == RelationNewer
 }
 
-// IsLinearHistory reports whether the compared data histories have not diverged: they are equal, or one continues the other.
+// IsLinearHistory reports whether the compared lineages have not diverged: they are equal, or one continues the other.
 func (r Relation) IsLinearHistory() bool { return r != RelationForked && r != RelationUnrelated }
 
 // RestartHistory returns the history for a copy that starts over with empty volumes. All earlier branches are replaced by a single new
@@ -162,7 +162,7 @@ func (l Lineage) RestartHistory(branchID uint64) Lineage {
 	if branches == nil {
 		identity = branchID
 	}
-	return encodeDataHistory(identity, []dataHistoryBranch{{id: branchID}})
+	return encodeLineage(identity, []lineageBranch{{id: branchID}})
 }
 
 // Fork returns the history with a new branch that starts from the current version of the data. An empty (unknown) history
@@ -175,7 +175,7 @@ func (l Lineage) Fork(branchID uint64) Lineage {
 	if len(branches) == maxHistoryBranches {
 		branches = slices.Delete(branches, 1, 2) // drop the second-oldest branch; the oldest must stay, as it names the backup series
 	}
-	return encodeDataHistory(identity, append(branches, dataHistoryBranch{id: branchID}))
+	return encodeLineage(identity, append(branches, lineageBranch{id: branchID}))
 }
 
 // Next returns the history advanced by one change on its current branch. Only the host that created the branch may advance
@@ -200,7 +200,7 @@ func (l Lineage) withPositionOnBranch(update func(uint32) uint32) Lineage {
 	if n := len(branches); n > 0 {
 		branches[n-1].position = update(branches[n-1].position)
 	}
-	return encodeDataHistory(identity, branches)
+	return encodeLineage(identity, branches)
 }
 
 // CopyLineage is a host's report of the version history of one copy's data.
@@ -210,7 +210,7 @@ type CopyLineage struct {
 	Lineage Lineage `json:"lineage"` // the data's history, without the changes made on its current branch
 }
 
-func (ed *dataLocationEditor) recordDataHistories(list []CopyLineage) {
+func (ed *homeEditor) recordLineages(list []CopyLineage) {
 	for _, reported := range list {
 		app, ok := ed.state.apps.Get([]byte(reported.Copy.App))
 		if !ok {
@@ -218,7 +218,7 @@ func (ed *dataLocationEditor) recordDataHistories(list []CopyLineage) {
 		}
 		if h, ok := app.DataLocation(reported.Copy.N); ok && h.Data.ID == reported.Data && h.Lineage != reported.Lineage {
 			h.Lineage = ParseLineage(string(reported.Lineage))
-			ed.setDataLocations(app, app.withDataLocation(h))
+			ed.setHomes(app, app.withHome(h))
 			ed.tx.changedHosts[h.Host] = true
 		}
 	}

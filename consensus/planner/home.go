@@ -28,32 +28,32 @@ func (v *meshView) copiesWithDataOnRemovedHost(a *appPlan) (keys []topology.Copy
 	return keys
 }
 
-// dataLocationAllows reports whether the copy's data allows it to run on a host.
-func (r *placementRequest) dataLocationAllows(h *hostPlan) bool {
-	return r.dataLocation == nil || r.dataLocation.IsOn(h.Host)
+// homeAllows reports whether the copy's data allows it to run on a host.
+func (r *placementRequest) homeAllows(h *hostPlan) bool {
+	return r.home == nil || r.home.IsOn(h.Host)
 }
 
 // unpinIfDataHostLost lets a copy start on any host without its data, if the host with the data is lost and the app's volumes
 // allow an empty start.
 func (sc *scheduler) unpinIfDataHostLost(n *placementRequest) {
-	if n.dataLocation == nil || n.group != nil || !n.app.MayStartWithoutData(*n.dataLocation) {
+	if n.home == nil || n.group != nil || !n.app.MayStartWithoutData(*n.home) {
 		return
 	}
-	h := sc.view.hostStoringData(n.dataLocation)
+	h := sc.view.hostStoringData(n.home)
 	if h == nil || n.app.replacesLost && !n.app.frozen && !h.obs.Alive && n.app.isHostLost(h) && !sc.gate.blocksMoves() {
-		n.dataLocation = nil
+		n.home = nil
 	}
 }
 
 // dataWaitReason returns why a copy waits for the host that has its data. The leader emits an event whenever this message
 // changes, so it must not contain values such as an elapsed time.
 func (sc *scheduler) dataWaitReason(n *placementRequest) string {
-	h := sc.view.hostStoringData(n.dataLocation)
+	h := sc.view.hostStoringData(n.home)
 	switch {
-	case h == nil && n.dataLocation.DataIsInOtherMesh():
-		return fmt.Sprintf("waits for %s, %s and is of the former mesh%s", n.dataLocation.Host, hasDataText, sc.dataLossRemedies(n.app, *n.dataLocation))
+	case h == nil && n.home.DataIsInOtherMesh():
+		return fmt.Sprintf("waits for %s, %s and is of the former mesh%s", n.home.Host, hasDataText, sc.dataLossRemedies(n.app, *n.home))
 	case h == nil:
-		return fmt.Sprintf("waits for %s, %s and was removed from the mesh%s", n.dataLocation.Host, hasDataText, sc.dataLossRemedies(n.app, *n.dataLocation))
+		return fmt.Sprintf("waits for %s, %s and was removed from the mesh%s", n.home.Host, hasDataText, sc.dataLossRemedies(n.app, *n.home))
 	case !h.obs.Alive:
 		return fmt.Sprintf("waits for %s, %s", h.Name, hasDataText)
 	}
@@ -114,7 +114,7 @@ func (p *transferPlanner) advanceTransfer(a *appPlan, c *copyPlan, transfer topo
 	}
 
 	n := a.placementRequestFor(c.Key(), c.Version, c.Ports)
-	n.dataLocation, n.moving, n.avoidHosts = nil, true, nil
+	n.home, n.moving, n.avoidHosts = nil, true, nil
 	if why := target.refusal(n); why != "" {
 		return "host " + transfer.To + " is ruled out: " + why
 	}

@@ -19,37 +19,37 @@ import (
 // loadProgressEvery is how often the load of a dump reports its progress.
 const loadProgressEvery = 5 * time.Second
 
-// maxImportAttempts limits the attempts to import a database dump if the copy keeps dying during the import. An import that
+// maxLoadAttempts limits the attempts to load a database dump if the copy keeps dying during the load. A load that
 // exhausts memory or disk would otherwise repeat forever.
-const maxImportAttempts = 2
+const maxLoadAttempts = 2
 
-// dumpImporter tracks how a copy restores itself from the dump in its directory. The copy starts on empty volumes, and the
+// dumpLoader tracks how a copy restores itself from the dump in its directory. The copy starts on empty volumes, and the
 // restore command runs when the checks pass. The copy is then stopped, the dump is removed, and the copy starts again: only
 // that instance becomes ready.
-type dumpImporter struct {
+type dumpLoader struct {
 	pending        bool // the copy's directory has a dump that is still to be loaded
 	volumesEmptied bool // the volumes were emptied for this instance, and the restore command has not run since
 	loaded         bool // the restore command has succeeded
 	why            string
 
-	updates chan dumpImportProgress // progress and result of the restore command; nil while it is not running
-	kill    func()                  // kills the command, and waits for it
+	updates chan dumpLoadProgress // progress and result of the restore command; nil while it is not running
+	kill    func()                // kills the command, and waits for it
 
 	// The last failure of a load, and the generation and restore command that were used. A failed load is retried only if
 	// one of the two changes.
 	failure    error
 	generation uint64
 	command    []string
-	attempts   int // attempts to import the dump with the current generation and restore command
+	attempts   int // attempts to load the dump with the current generation and restore command
 }
 
-// dumpImportProgress is a message from the restore command: its progress, or its result if progress is empty.
-type dumpImportProgress struct {
+// dumpLoadProgress is a message from the restore command: its progress, or its result if progress is empty.
+type dumpLoadProgress struct {
 	progress string
 	err      error
 }
 
-func (i *dumpImporter) stop() {
+func (i *dumpLoader) stop() {
 	if i.updates != nil {
 		i.kill()
 		i.updates = nil
@@ -58,8 +58,8 @@ func (i *dumpImporter) stop() {
 
 func (r *runner) copyDir() string { return r.m.cfg.Volumes.CopyDir(r.id) }
 
-func (r *runner) checkForBackupToImport() {
-	r.dumpImport.pending = !r.id.IsOneOff() && dump.IsWaitingToLoad(r.copyDir())
+func (r *runner) checkForBackupToLoad() {
+	r.dumpLoad.pending = !r.id.IsOneOff() && dump.IsWaitingToLoad(r.copyDir())
 }
 
 // backupRestoreCommand returns the declared command that reads a dump, or nil.
@@ -70,32 +70,32 @@ func (a copyAssignment) backupRestoreCommand() []string {
 	return nil
 }
 
-// prepareDumpImport empties the volumes before each start of a copy that has a dump to load. It fails if the same load has already
+// prepareDumpLoad empties the volumes before each start of a copy that has a dump to load. It fails if the same load has already
 // failed.
-func (r *runner) prepareDumpImport() error {
-	l := &r.dumpImport
+func (r *runner) prepareDumpLoad() error {
+	l := &r.dumpLoad
 	l.stop()
 	if l.generation != r.assignment.spec.Generation || !slices.Equal(l.command, r.assignment.backupRestoreCommand()) {
 		l.failure, l.attempts = nil, 0
 	}
-	if l.failure == nil && l.attempts >= maxImportAttempts {
+	if l.failure == nil && l.attempts >= maxLoadAttempts {
 		l.failure = fmt.Errorf("load its dump: the copy has ended during each of %d attempts (ganglion logs %s)", l.attempts, r.id)
 	}
 	if l.failure != nil {
 		return &workload.StartError{ID: r.id, Err: l.failure}
 	}
 
-	*l = dumpImporter{pending: true, volumesEmptied: true, generation: l.generation, command: l.command, attempts: l.attempts}
+	*l = dumpLoader{pending: true, volumesEmptied: true, generation: l.generation, command: l.command, attempts: l.attempts}
 	if err := dump.ClearVolumes(r.copyDir(), r.assignment.app.VolumeDirs()); err != nil {
 		return fmt.Errorf("empty the volumes for a dump: %w", err)
 	}
 	return nil
 }
 
-// beginDumpImport starts importing a backup's database dump into the copy. It is called when the copy passes its health
-// checks. The copy is not reported as ready until the import is done.
-func (r *runner) beginDumpImport(ctx context.Context) workload.Input {
-	l := &r.dumpImport
+// beginDumpLoad starts loading a backup's database dump into the copy. It is called when the copy passes its health
+// checks. The copy is not reported as ready until the load is done.
+func (r *runner) beginDumpLoad(ctx context.Context) workload.Input {
+	l := &r.dumpLoad
 	switch {
 	case l.updates != nil:
 		return nil
@@ -105,11 +105,11 @@ func (r *runner) beginDumpImport(ctx context.Context) workload.Input {
 
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	updates, command := make(chan dumpImportProgress), r.assignment.backupRestoreCommand()
+	updates, command := make(chan dumpLoadProgress), r.assignment.backupRestoreCommand()
 	l.volumesEmptied, l.why, l.generation, l.command = false, "it loads its dump", r.assignment.spec.Generation, command
 	l.attempts++
 	l.updates, l.kill = updates, func() { cancel(); running.Wait() }
-	send := func(update dumpImportProgress) {
+	send := func(update dumpLoadProgress) {
 		select {
 		case updates <- update:
 		case <-ctx.Done():
@@ -118,7 +118,7 @@ func (r *runner) beginDumpImport(ctx context.Context) workload.Input {
 
 	r.publish() // Attach looks for the instance in the published view
 	running.Go(func() {
-		send(dumpImportProgress{err: importDump(ctx, r.copyDir(), command, r.m.commandRunnerFor(r.id), func(progress string) { send(dumpImportProgress{progress: progress}) })})
+		send(dumpLoadProgress{err: loadDump(ctx, r.copyDir(), command, r.m.commandRunnerFor(r.id), func(progress string) { send(dumpLoadProgress{progress: progress}) })})
 	})
 	return nil
 }
@@ -126,9 +126,9 @@ func (r *runner) beginDumpImport(ctx context.Context) workload.Input {
 // unreadSlack is how many bytes of a dump the restore command may leave unread. For example, tar does not read its padding.
 const unreadSlack = 16 << 10
 
-// importDump feeds the dump in dir to a restore command. A nil command means the one that is stored with the dump. It also
+// loadDump feeds the dump in dir to a restore command. A nil command means the one that is stored with the dump. It also
 // fails if the command exits with 0 but has left part of the dump unread.
-func importDump(ctx context.Context, dir string, command []string, run commandRunner, progress func(string)) error {
+func loadDump(ctx context.Context, dir string, command []string, run commandRunner, progress func(string)) error {
 	data, stored, err := dump.Open(dir)
 	if err != nil {
 		return err
@@ -182,10 +182,10 @@ func importDump(ctx context.Context, dir string, command []string, run commandRu
 	return nil
 }
 
-// handleDumpImportProgress shows the progress of the restore command. When the command ends, with or without success, it restarts
+// handleDumpLoadProgress shows the progress of the restore command. When the command ends, with or without success, it restarts
 // the copy.
-func (r *runner) handleDumpImportProgress(ctx context.Context, update dumpImportProgress) time.Time {
-	l := &r.dumpImport
+func (r *runner) handleDumpLoadProgress(ctx context.Context, update dumpLoadProgress) time.Time {
+	l := &r.dumpLoad
 	if update.progress != "" {
 		l.why = update.progress
 		return r.step(ctx, workload.Tick{})
@@ -203,10 +203,10 @@ func (r *runner) handleDumpImportProgress(ctx context.Context, update dumpImport
 	return r.step(ctx, workload.RestartAsked{Why: "the load of its dump has failed"})
 }
 
-// finishDumpImport removes a dump that was loaded successfully, once the copy has stopped. If the removal fails, the next start
+// finishDumpLoad removes a dump that was loaded successfully, once the copy has stopped. If the removal fails, the next start
 // loads the dump again.
-func (r *runner) finishDumpImport() {
-	if !r.dumpImport.loaded {
+func (r *runner) finishDumpLoad() {
+	if !r.dumpLoad.loaded {
 		return
 	}
 	var err error
@@ -219,12 +219,12 @@ func (r *runner) finishDumpImport() {
 	if err != nil {
 		r.m.log.Error("remove a loaded dump", "copy", r.id.String(), "error", err)
 	}
-	r.dumpImport = dumpImporter{}
-	r.checkForBackupToImport()
+	r.dumpLoad = dumpLoader{}
+	r.checkForBackupToLoad()
 }
 
 // notReadyUntilLoaded returns st as not ready while the copy still has a dump to load.
-func (i *dumpImporter) notReadyUntilLoaded(st workload.Status) workload.Status {
+func (i *dumpLoader) notReadyUntilLoaded(st workload.Status) workload.Status {
 	if i.pending && st.Ready {
 		st.Ready, st.ReadySince, st.Selected = false, time.Time{}, nil
 		st.Why, st.WhyIsExit = i.why, false

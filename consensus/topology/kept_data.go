@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// MaxKept limits how many unused but retained data directories a host reports. The newest ones are reported.
+// MaxKept limits how many kept data directories a host reports. The newest ones are reported.
 const MaxKept = 200
 
 // KeptData is a data directory that a host keeps although no copy uses it.
@@ -39,7 +39,7 @@ func IsValidRetainedDataID(id string) bool {
 	return len(id) == 10 && strings.Trim(id, "0123456789abcdef") == ""
 }
 
-// RestoreCommand returns the CLI command that restores the copy from this retained directory.
+// RestoreCommand returns the CLI command that restores the copy from this kept directory.
 func (k KeptData) RestoreCommand() string {
 	return "ganglion volume restore " + k.Copy.String() + " " + k.ID
 }

@@ -14,7 +14,7 @@ import (
 
 // ListRetainedData returns the data that hosts keep although no copy uses it, sorted by copy and then newest first.
 func ListRetainedData(s *topology.State, obs topology.Observations) []topology.KeptData {
-	return newMeshView(s, obs).listRetainedData(func(topology.CopyKey) bool { return true })
+	return newMeshView(s, obs).listKeptData(func(topology.CopyKey) bool { return true })
 }
 
 func (v *meshView) app(name string) *appPlan {
@@ -24,8 +24,8 @@ func (v *meshView) app(name string) *appPlan {
 	return nil
 }
 
-// listRetainedData returns the unused data that hosts report for the wanted copies, sorted by copy and then newest first.
-func (v *meshView) listRetainedData(match func(topology.CopyKey) bool) (list []topology.KeptData) {
+// listKeptData returns the unused data that hosts report for the wanted copies, sorted by copy and then newest first.
+func (v *meshView) listKeptData(match func(topology.CopyKey) bool) (list []topology.KeptData) {
 	for _, host := range v.hosts {
 		for _, k := range host.obs.Kept {
 			if !match(k.Copy) || !topology.IsValidRetainedDataID(k.ID) || intent.CheckName(k.Copy.App) != nil {
@@ -37,7 +37,7 @@ func (v *meshView) listRetainedData(match func(topology.CopyKey) bool) (list []t
 				if h.IsOn(host.Host) && h.Data.ID == k.Number {
 					continue // the data is still the copy's own; the copy is merely unplaced
 				}
-				if now := v.dataHistoryOf(a, h); now != "" && k.Lineage != "" {
+				if now := v.lineageOf(a, h); now != "" && k.Lineage != "" {
 					k.Relation = k.Lineage.Compare(now.AtEndOfBranch())
 				}
 			}
@@ -55,7 +55,7 @@ func (v *meshView) listRetainedData(match func(topology.CopyKey) bool) (list []t
 // skips data on dead hosts. Worker hosts are not trusted, so it skips their data too, unless the app's placement rules name
 // that host.
 func (v *meshView) restorableLeftoverData(spec intent.App, copyNumber int) []topology.KeptData {
-	list := v.listRetainedData(func(key topology.CopyKey) bool {
+	list := v.listKeptData(func(key topology.CopyKey) bool {
 		return key.App == spec.Name && (copyNumber < 0 || key.N == copyNumber)
 	})
 	return slices.DeleteFunc(list, func(k topology.KeptData) bool {
@@ -71,7 +71,7 @@ func pickDataToRestore(candidates []topology.KeptData) topology.KeptData {
 	}
 	return slices.MaxFunc(candidates, func(x, y topology.KeptData) int {
 		return cmp.Or(countIf(y.Relation == topology.RelationUnrelated)-countIf(x.Relation == topology.RelationUnrelated),
-			compareDataHistories(x.Lineage, y.Lineage), x.Written.Compare(y.Written), countIf(y.Mirror)-countIf(x.Mirror))
+			compareLineages(x.Lineage, y.Lineage), x.Written.Compare(y.Written), countIf(y.Mirror)-countIf(x.Mirror))
 	})
 }
 

@@ -16,14 +16,14 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/sleep"
 )
 
-// retainedDataAPI lists and deletes kept data: volume data that a host still stores although no copy uses it.
-type retainedDataAPI struct {
-	view  *leaderView
-	links *mesh.HostConnections
-	data  *data.Manager
+// keptDataAPI lists and deletes kept data: volume data that a host still stores although no copy uses it.
+type keptDataAPI struct {
+	view        *leaderView
+	connections *mesh.HostConnections
+	data        *data.Manager
 }
 
-func (a *retainedDataAPI) getRetainedData(r *http.Request, _ []byte) (any, error) {
+func (a *keptDataAPI) getKeptData(r *http.Request, _ []byte) (any, error) {
 	state, obs, err := a.view.observedState(r.Context())
 	if err != nil {
 		return nil, err
@@ -31,9 +31,9 @@ func (a *retainedDataAPI) getRetainedData(r *http.Request, _ []byte) (any, error
 	return append([]topology.KeptData{}, filterVisible(r, planner.ListRetainedData(state, obs), func(k topology.KeptData) string { return k.Copy.App })...), nil
 }
 
-// findRetainedData looks up a retained data directory, which is volume data that a host still stores although no copy uses it.
+// findKeptData looks up a kept data directory, which is volume data that a host still stores although no copy uses it.
 // It fails if that host is down.
-func (v *leaderView) findRetainedData(ctx context.Context, verb, id string) (topology.KeptData, error) {
+func (v *leaderView) findKeptData(ctx context.Context, verb, id string) (topology.KeptData, error) {
 	state, obs, err := v.observedState(ctx)
 	if err != nil {
 		return topology.KeptData{}, err
@@ -50,16 +50,16 @@ func (v *leaderView) findRetainedData(ctx context.Context, verb, id string) (top
 	return list[0], nil
 }
 
-// deletionReportTimeout is how long a request to delete retained volume data waits for the host to report that the data is gone.
+// deletionReportTimeout is how long a request to delete kept volume data waits for the host to report that the data is gone.
 const deletionReportTimeout = 3 * time.Second
 
-func (a *retainedDataAPI) deleteRetainedData(r *http.Request, _ []byte) (any, error) {
-	k, err := a.view.findRetainedData(r.Context(), "delete", r.PathValue("id"))
+func (a *keptDataAPI) deleteKeptData(r *http.Request, _ []byte) (any, error) {
+	k, err := a.view.findKeptData(r.Context(), "delete", r.PathValue("id"))
 	if err != nil {
 		return nil, err
 	}
 	host, _ := gossip.Find(a.view.pool.Members(), k.Host)
-	if err := a.links.ClientForMember(host).Delete(r.Context(), "/v1/local/kept/"+k.ID, nil); err != nil {
+	if err := a.connections.ClientForMember(host).Delete(r.Context(), "/v1/local/kept/"+k.ID, nil); err != nil {
 		return nil, api.Errorf(api.CodeOf(err), "delete kept data %s on host %s: %v", k.ID, k.Host, err)
 	}
 
@@ -73,7 +73,7 @@ func (a *retainedDataAPI) deleteRetainedData(r *http.Request, _ []byte) (any, er
 	return k, nil
 }
 
-func (a *retainedDataAPI) deleteLocalRetainedData(r *http.Request, _ []byte) (any, error) {
+func (a *keptDataAPI) deleteLocalKeptData(r *http.Request, _ []byte) (any, error) {
 	if err := a.data.DeleteRetainedData(r.Context(), r.PathValue("id")); err != nil {
 		return nil, api.Errorf(api.CodeRejected, "%v", err)
 	}

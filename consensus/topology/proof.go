@@ -14,36 +14,36 @@ import (
 // A proof verifies a backup: it restores the last backup of a copy into a scratch copy, and runs the app's checks
 // there. A running proof is a OneOff with Proof set, so its host gets the package and the secrets of the app.
 
-// Proof records the results of the backup verifications of one copy. Times are Unix milliseconds.
+// Proof records the results of the proofs of one copy. Times are Unix milliseconds.
 type Proof struct {
 	N     int    `json:"n"`
-	ID    uint64 `json:"id"` // OneOff.ID of the last verification that had a result
+	ID    uint64 `json:"id"` // OneOff.ID of the last proof that had a result
 	Tried int64  `json:"tried"`
-	Why   string `json:"why,omitempty"` // why the last verification failed; empty if it passed
-	// Skipped is why the last verification did not run the declared command. Such a verification has neither failed nor passed.
+	Why   string `json:"why,omitempty"` // why the last proof failed; empty if it passed
+	// Skipped is why the last proof did not run the declared command. Such a proof has neither failed nor passed.
 	Skipped string `json:"skipped,omitempty"`
 
-	Proved int64       `json:"proved,omitempty"` // when the last successful verification ended
+	Proved int64       `json:"proved,omitempty"` // when the last successful proof ended
 	Passed ProofResult `json:"passed,omitzero"`
 }
 
-// ProofResult is the outcome of one backup verification.
+// ProofResult is the outcome of one proof.
 type ProofResult struct {
 	Snapshot  string `json:"snapshot,omitempty"`   // restic's id of the backup
 	RestoreMS int64  `json:"restore_ms,omitempty"` // time until the temporary copy had all the data and passed its checks
 	FilesOnly string `json:"files_only,omitempty"` // why only the files were verified, without starting a temporary copy
-	Why       string `json:"why,omitempty"`        // why the verification failed; empty if it passed
+	Why       string `json:"why,omitempty"`        // why the proof failed; empty if it passed
 	// FilesTested is set if the declared command has passed on the restored files, in the place of the app.
 	FilesTested bool `json:"files_tested,omitempty"`
 }
 
-// SkipsCommandOf reports whether an app declares verify.command, and the verification did not run it.
+// SkipsCommandOf reports whether an app declares verify.command, and the proof did not run it.
 func (r ProofResult) SkipsCommandOf(app intent.App) bool {
 	b, _ := app.Backup()
 	return b.Verify != nil && len(b.Verify.Command) > 0 && r.FilesOnly != "" && !r.FilesTested
 }
 
-// maxFailedBackups bounds App.FailedBackups. It covers 16 days of verifications that fail every 6 hours.
+// maxFailedBackups bounds App.FailedBackups. It covers 16 days of proofs that fail every 6 hours.
 const maxFailedBackups = 64
 
 // ProofOrder tells a host to verify a backup by restoring it into a scratch copy.
@@ -58,36 +58,36 @@ type ProofOrder struct {
 	FilesOnly string `json:"files_only,omitempty"`
 }
 
-// ProofStatus is the state of the verification of a copy's backups.
+// ProofStatus is the state of the proofs of a copy's backups.
 type ProofStatus struct {
-	RunsOn string `json:"runs_on,omitempty"` // the host on which a verification is running now
-	Number uint64 `json:"number,omitempty"`  // identifies the last completed restore test, by the state revision at its start
+	RunsOn string `json:"runs_on,omitempty"` // the host on which a proof is running now
+	Number uint64 `json:"number,omitempty"`  // identifies the last completed proof, by the state revision at its start
 
-	// The fields below describe the last verification that passed.
+	// The fields below describe the last proof that passed.
 	Proved    time.Time `json:"proved,omitzero"`
 	Snapshot  string    `json:"snapshot,omitempty"`
 	RestoreMS int64     `json:"restore_ms,omitempty"`
-	FilesOnly string    `json:"files_only,omitempty"` // why the verification only restored and compared files, without starting a copy
+	FilesOnly string    `json:"files_only,omitempty"` // why the proof only restored and compared files, without starting a copy
 	// FilesTested is set if verify.command has passed on the restored files.
 	FilesTested bool `json:"files_tested,omitempty"`
 
-	// Skipped is set if the last verification did not run the declared verify.command. It says why the app was not started.
+	// Skipped is set if the last proof did not run the declared verify.command. It says why the app was not started.
 	Skipped string `json:"skipped,omitempty"`
 
-	// The fields below are set if the last verification failed.
+	// The fields below are set if the last proof failed.
 	Failed time.Time `json:"failed,omitzero"`
 	Why    string    `json:"why,omitempty"`
 }
 
-// BackupVerification returns the backup verification record of copy copyNumber. It is zero if no verification has had a result.
+// BackupVerification returns the proof record of copy copyNumber. It is zero if no proof has had a result.
 func (a App) BackupVerification(copyNumber int) Proof {
-	if i, ok := a.findBackupVerification(copyNumber); ok {
+	if i, ok := a.findProof(copyNumber); ok {
 		return a.Proofs[i]
 	}
 	return Proof{}
 }
 
-func (a App) findBackupVerification(n int) (int, bool) {
+func (a App) findProof(n int) (int, bool) {
 	return slices.BinarySearchFunc(a.Proofs, n, func(p Proof, n int) int { return cmp.Compare(p.N, n) })
 }
 
@@ -96,7 +96,7 @@ func (s *State) RunningBackupVerifications() []OneOff {
 	return slices.DeleteFunc(slices.Clone(s.oneOffs), func(o OneOff) bool { return !o.Proof })
 }
 
-// checkCanVerifyBackup returns why a backup verification cannot begin or must end, or nil. checkOneOff makes the checks that
+// checkCanVerifyBackup returns why a proof cannot begin or must end, or nil. checkOneOff makes the checks that
 // apply to every one-off.
 func checkCanVerifyBackup(o OneOff, app App, host Host) *Rejected {
 	home, hasData := app.DataLocation(o.N)
@@ -109,20 +109,20 @@ func checkCanVerifyBackup(o OneOff, app App, host Host) *Rejected {
 	return nil
 }
 
-// finishOneOff removes a finished task from the state. For a restore test or a dump import, it also stores the result.
+// finishOneOff removes a finished task from the state. For a proof or a dump load, it also stores the result.
 func (ed *oneOffEditor) finishOneOff(c EndOneOff) {
 	named := func(o OneOff) bool { return o.ID == c.ID && o.Host == c.Host }
 	if i := slices.IndexFunc(ed.state.oneOffs, named); i >= 0 && c.Result != nil {
 		if o := ed.state.oneOffs[i]; o.Proof {
-			ed.recordBackupVerification(o, *c.Result)
+			ed.recordProof(o, *c.Result)
 		} else if o.IsDumpImport() {
-			ed.recordDumpImportResult(o, c.Result.Why)
+			ed.recordDumpLoadResult(o, c.Result.Why)
 		}
 	}
 	ed.endMatching(named)
 }
 
-func (ed *oneOffEditor) recordBackupVerification(o OneOff, result ProofResult) {
+func (ed *oneOffEditor) recordProof(o OneOff, result ProofResult) {
 	e, _ := ed.state.apps.Get([]byte(o.App))
 	p := e.BackupVerification(o.N)
 	p.N, p.ID, p.Tried, p.Why, p.Skipped = o.N, o.ID, ed.tx.proposedAtMS, Clip(result.Why), ""
@@ -141,7 +141,7 @@ func (ed *oneOffEditor) recordBackupVerification(o OneOff, result ProofResult) {
 	}
 
 	next.Proofs = slices.Clone(next.Proofs)
-	if i, ok := next.findBackupVerification(o.N); ok {
+	if i, ok := next.findProof(o.N); ok {
 		next.Proofs[i] = p
 	} else {
 		next.Proofs = slices.Insert(next.Proofs, i, p)
@@ -158,9 +158,9 @@ func (a App) failedBackupsExcept(snapshot string) (others []string) {
 	return others
 }
 
-// addBackupVerifications tells a host which backups to verify by a trial restore. It appends these tasks, and the packages that
+// addProofs tells a host which backups to prove. It appends these tasks, and the packages that
 // they need, to the host's assignments.
-func (s *State) addBackupVerifications(out *HostAssignments) {
+func (s *State) addProofs(out *HostAssignments) {
 	for _, o := range s.oneOffs {
 		app, declared := s.App(o.App)
 		if !o.Proof || o.Host != out.Host || !declared {

@@ -67,7 +67,7 @@ func TestFailedActionsDoNotTakeARuleBack(t *testing.T) {
 		{reflexes.Outcome{Kind: reflexes.Off, Reason: reflexes.ReasonNoEffect, OK: true}, true},
 		{reflexes.Outcome{Kind: reflexes.Exhausted, Reason: reflexes.ReasonLimit, OK: true}, true},
 	} {
-		tracker := &ruleRolloutTracker{assignments: stagedAssignments{}, failures: map[reflexes.Version]string{}, reportNow: make(chan struct{}, 1)}
+		tracker := &stageTracker{assignments: stagedAssignments{}, failures: map[reflexes.Version]string{}, reportNow: make(chan struct{}, 1)}
 		c.outcome.Rule, c.outcome.Stage = "fix", 7
 		if tracker.recordOutcome(ruleOutcome{Outcome: c.outcome}); (len(tracker.failures) > 0) != c.takesBack {
 			t.Errorf("%+v: the failures are %v", c.outcome, tracker.failures)

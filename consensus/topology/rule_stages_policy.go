@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// The bounds and the default for how long a new rule is watched at each step of its gradual rollout.
+// The bounds and the default for how long a new rule is watched at each step of its staged rollout.
 const (
 	MinReflexStage = time.Second
 	MaxReflexStage = 24 * time.Hour
@@ -16,10 +16,10 @@ const (
 	defaultReflexStage = 2 * time.Minute
 )
 
-// RuleRolloutPolicy is the mesh setting for the gradual rollout of new or changed self-healing rules. It says how long a rule must
+// RuleRolloutPolicy is the mesh setting for the staged rollout of new or changed self-healing rules. It says how long a rule must
 // run without problems before it is enabled on more hosts. The zero value selects the default.
 type RuleRolloutPolicy struct {
-	Off bool            `json:"off,omitempty"` // no gradual rollout: new rules take effect on all hosts at once
+	Off bool            `json:"off,omitempty"` // no staged rollout: new rules take effect on all hosts at once
 	For intent.Duration `json:"for,omitempty"` // duration of each stage; 0 means the default
 }
 
@@ -30,7 +30,7 @@ type SetRuleRolloutPolicy struct {
 }
 
 // RuleRolloutPolicy returns the mesh setting reflex_stage.
-func (s *State) RuleRolloutPolicy() RuleRolloutPolicy { return s.ruleRolloutPolicy }
+func (s *State) RuleRolloutPolicy() RuleRolloutPolicy { return s.stagePolicy }
 
 // StepDuration returns how long each stage lasts, or 0 if staging is off.
 func (r RuleRolloutPolicy) StepDuration() time.Duration {

@@ -23,13 +23,13 @@ import (
 )
 
 const (
-	restoreTestPollInterval = 500 * time.Millisecond // delay between two attempts at a health check during a restore test
-	// restoreTestDeadlineFactor multiplies the health check deadline during a restore test, because the test runs at low priority.
-	restoreTestDeadlineFactor = 3
+	proofPollInterval = 500 * time.Millisecond // delay between two attempts at a health check during a proof
+	// proofDeadlineFactor multiplies the health check deadline during a proof, because the proof runs at low priority.
+	proofDeadlineFactor = 3
 	// verifyCommandTimeout bounds the command of intent.Verify.
 	verifyCommandTimeout = time.Hour
-	// firstRestoreTestPort is the first dynamic port in a restore test. The test has its own network, so no port can be in use.
-	firstRestoreTestPort = 20000
+	// firstProofPort is the first dynamic port in a proof. The proof has its own network, so no port can be in use.
+	firstProofPort = 20000
 )
 
 // RestoreTest is a request to test a backup. An isolated, temporary copy of the app runs on the restored data.
@@ -40,7 +40,7 @@ type RestoreTest struct {
 	// CommandOnly runs Command in the place of the app, with a restored dump as its standard input.
 	CommandOnly bool
 
-	// A restore test always runs in a container, even if the app normally runs directly on the host. For such an app,
+	// A proof always runs in a container, even if the app normally runs directly on the host. For such an app,
 	// HostImage is a stub root file system, and HostBinds mounts the host's system directories into it. See
 	// container.WriteHostImage.
 	HostImage string
@@ -49,33 +49,33 @@ type RestoreTest struct {
 	Restored func() // called when the copy has all its data, and has passed its checks
 }
 
-// restoreTestConfig holds the settings of a runner whose copy exists only to test a backup.
-type restoreTestConfig struct {
+// proofConfig holds the settings of a runner whose copy exists only to test a backup.
+type proofConfig struct {
 	RestoreTest
 	packageDir string // package directory of an app that has no container image
 }
 
 // RunRestoreTest tests a backup by running the app on the restored data, in a container without network access. If the backup is
-// a database dump, it is imported first. The app's health checks and its optional verify command must pass. The container is
+// a database dump, it is loaded first. The app's health checks and its optional verify command must pass. The container is
 // gone when the call returns, and never appears in status reports.
 func (m *Manager) RunRestoreTest(ctx context.Context, req RestoreTest) error {
-	r, err := m.reserveRestoreTestCopy(ctx, req)
+	r, err := m.reserveProofCopy(ctx, req)
 	if err != nil {
 		return err
 	}
-	defer m.releaseRestoreTestCopy(r.id)
+	defer m.releaseProofCopy(r.id)
 
 	var outputEnd outputTail
 	var exit *workload.Exit
 	err = captureOutput(&outputEnd, func(output *os.File) error {
-		input, err := r.openRestoreTestInput()
+		input, err := r.openProofInput()
 		if err != nil {
 			return err
 		}
 		defer input.Close()
 		r.assignment.spec.Streams = &workload.Command{Stdin: input, Stdout: output, Stderr: output}
 		makePipesOpenable(*r.assignment.spec.Streams)
-		exit, err = r.runRestoreTestCopy(ctx)
+		exit, err = r.runProofCopy(ctx)
 		return err
 	})
 	if exit == nil || req.CommandOnly && exit.Succeeded() {
@@ -90,9 +90,9 @@ func (m *Manager) RunRestoreTest(ctx context.Context, req RestoreTest) error {
 	return errors.New(what + workload.WithOutputLine(workload.Brief(*exit), cause, true))
 }
 
-// openRestoreTestInput opens the standard input of the scratch copy.
-func (r *runner) openRestoreTestInput() (*os.File, error) {
-	if !r.restoreTest.CommandOnly || !dump.IsWaitingToLoad(r.copyDir()) {
+// openProofInput opens the standard input of the scratch copy.
+func (r *runner) openProofInput() (*os.File, error) {
+	if !r.proof.CommandOnly || !dump.IsWaitingToLoad(r.copyDir()) {
 		return os.Open(os.DevNull)
 	}
 	data, _, err := dump.Open(r.copyDir())
@@ -102,7 +102,7 @@ func (r *runner) openRestoreTestInput() (*os.File, error) {
 	return data, err
 }
 
-// AwaitRestoreTestStopped waits until no leftover restore test is running under the given id. An agent that died during a test may
+// AwaitRestoreTestStopped waits until no leftover proof is running under the given id. An agent that died during a proof may
 // have left one.
 func (m *Manager) AwaitRestoreTestStopped(ctx context.Context, id workload.CopyID) error {
 	for {
@@ -118,9 +118,9 @@ func (m *Manager) AwaitRestoreTestStopped(ctx context.Context, id workload.CopyI
 	}
 }
 
-// reserveRestoreTestCopy reserves an id for the temporary copy of a restore test, and returns its runner. The caller must run only
+// reserveProofCopy reserves an id for the temporary copy of a proof, and returns its runner. The caller must run only
 // one test at a time.
-func (m *Manager) reserveRestoreTestCopy(ctx context.Context, req RestoreTest) (*runner, error) {
+func (m *Manager) reserveProofCopy(ctx context.Context, req RestoreTest) (*runner, error) {
 	id := workload.CopyID(req.Assignment.Placement.Key()).RestoreTestID()
 	if err := m.AwaitRestoreTestStopped(ctx, id); err != nil {
 		return nil, err
@@ -130,25 +130,25 @@ func (m *Manager) reserveRestoreTestCopy(ctx context.Context, req RestoreTest) (
 	r := m.newRunner(id, nil, nil)
 	m.mu.Unlock()
 
-	r.restoreTest, r.assignment = &restoreTestConfig{RestoreTest: req}, newCopyAssignment(&m.cfg, restoreTestAssignment(req.Assignment, id))
+	r.proof, r.assignment = &proofConfig{RestoreTest: req}, newCopyAssignment(&m.cfg, proofAssignment(req.Assignment, id))
 	r.assignment.spec.SelfHeal, r.assignment.spec.MayEnd, r.assignment.spec.Once = false, false, true
 	r.assignment.spec.Container.NoRoot = req.NoRoot && req.Assignment.Spec.Run.Image != ""
 	r.assignment.spec.CPU = min(cmp.Or(r.assignment.spec.CPU, 1), 1)
 	return r, nil
 }
 
-func (m *Manager) releaseRestoreTestCopy(id workload.CopyID) {
+func (m *Manager) releaseProofCopy(id workload.CopyID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.oneOffIDs, id)
 }
 
-// restoreTestAssignment derives the assignment for a restore test from that of the real copy. The test copy gets no network and
+// proofAssignment derives the assignment for a proof from that of the real copy. The scratch copy gets no network and
 // no lease, and can only read the host paths that it mounts.
-func restoreTestAssignment(a topology.Assignment, id workload.CopyID) topology.Assignment {
+func proofAssignment(a topology.Assignment, id workload.CopyID) topology.Assignment {
 	app := &a.Spec
 	app.Singleton, app.Restart.Never, app.Run.Network = false, false, intent.NetworkNone
-	app.Run.Sysctls = nil // sysctls may name network interfaces that do not exist in a restore test
+	app.Run.Sysctls = nil // sysctls may name network interfaces that do not exist in a proof
 	app.Mounts = maps.Clone(app.Mounts)
 	for path, mount := range app.Mounts {
 		mount.ReadOnly = true
@@ -157,20 +157,20 @@ func restoreTestAssignment(a topology.Assignment, id workload.CopyID) topology.A
 
 	a.Placement.N, a.Placement.Ports = id.N, maps.Clone(a.Placement.Ports)
 	for i, name := range slices.Sorted(maps.Keys(a.Placement.Ports)) {
-		a.Placement.Ports[name] = cmp.Or(a.Placement.Ports[name], firstRestoreTestPort+i)
+		a.Placement.Ports[name] = cmp.Or(a.Placement.Ports[name], firstProofPort+i)
 	}
 	return a
 }
 
-// sandboxRestoreTest adjusts the spec so that a restore test cannot disturb the production copy. It gives the test a private
+// sandboxProof adjusts the spec so that a proof cannot disturb the production copy. It gives the proof a private
 // runtime directory. An app that normally runs directly on the host is put into a container.
-func (r *runner) sandboxRestoreTest() {
+func (r *runner) sandboxProof() {
 	spec := &r.assignment.spec
-	if r.restoreTest.CommandOnly { // app.Run.Command stays as it is, because it identifies the app's package
-		spec.Command = (&placeholderFiller{cfg: &r.m.cfg, assignment: &r.assignment}).fillAll(r.restoreTest.Command)
+	if r.proof.CommandOnly { // app.Run.Command stays as it is, because it identifies the app's package
+		spec.Command = (&placeholderFiller{cfg: &r.m.cfg, assignment: &r.assignment}).fillAll(r.proof.Command)
 	}
 
-	// The production copy uses the runtime directory on the host, so give the test a tmpfs instead.
+	// The production copy uses the runtime directory on the host, so give the proof a tmpfs instead.
 	if path := spec.Settings.RuntimePath(); path != "" {
 		spec.Container.Tmpfs = append(slices.Clip(r.assignment.app.Run.Tmpfs), intent.Tmpfs{Path: path})
 		spec.Env["RUNTIME_DIRECTORY"] = cmp.Or(spec.Env["RUNTIME_DIRECTORY"], path)
@@ -184,23 +184,23 @@ func (r *runner) sandboxRestoreTest() {
 	// default home directory is not writable in the container, so use /tmp.
 	*spec = program.LoginOf(spec.User, r.id, "/tmp").AddTo(*spec)
 
-	r.restoreTest.packageDir = spec.Package
+	r.proof.packageDir = spec.Package
 	spec.Dir = r.assignment.app.Run.Dir
 	spec.Dir = program.WorkDir(*spec, filepath.Join(r.copyDir(), "state"))
 	if name := spec.Command[0]; spec.Package != "" && strings.Contains(name, "/") && !filepath.IsAbs(name) {
 		spec.Command[0] = filepath.Join(spec.Package, name)
 	}
-	spec.Package, spec.User, spec.Container.Hostname = r.restoreTest.HostImage, cmp.Or(spec.User, "nobody"), "localhost"
+	spec.Package, spec.User, spec.Container.Hostname = r.proof.HostImage, cmp.Or(spec.User, "nobody"), "localhost"
 }
 
-// restoreTestHostMounts returns the extra mounts needed when a restore test runs a plain host program inside a container. They
+// proofHostMounts returns the extra mounts needed when a proof runs a plain host program inside a container. They
 // provide the host's system directories and the app's package and files. In all other cases it returns nil.
-func (r *runner) restoreTestHostMounts(context.Context, bool) ([]workload.Bind, error) {
-	if r.restoreTest == nil || r.assignment.app.Run.Image != "" {
+func (r *runner) proofHostMounts(context.Context, bool) ([]workload.Bind, error) {
+	if r.proof == nil || r.assignment.app.Run.Image != "" {
 		return nil, nil
 	}
-	binds := slices.Clone(r.restoreTest.HostBinds)
-	for _, dir := range []string{r.restoreTest.packageDir, r.m.cfg.appFilesDir(r.id).DirectAccessDir()} {
+	binds := slices.Clone(r.proof.HostBinds)
+	for _, dir := range []string{r.proof.packageDir, r.m.cfg.appFilesDir(r.id).DirectAccessDir()} {
 		if _, err := os.Stat(dir); err == nil {
 			binds = append(binds, workload.Bind{Source: dir, Path: dir, ReadOnly: true})
 		}
@@ -208,19 +208,19 @@ func (r *runner) restoreTestHostMounts(context.Context, bool) ([]workload.Bind, 
 	return binds, nil
 }
 
-// volumes returns the provider of the copy's volume directories. Restore tests use a simpler one.
+// volumes returns the provider of the copy's volume directories. Proofs use a simpler one.
 func (r *runner) volumes() Volumes {
-	if r.restoreTest != nil {
-		return restoreTestVolumes{r.m.cfg.Volumes}
+	if r.proof != nil {
+		return proofVolumes{r.m.cfg.Volumes}
 	}
 	return r.m.cfg.Volumes
 }
 
-// restoreTestVolumes implements Volumes for restore tests. It just creates directories, since the data manager does not track
+// proofVolumes implements Volumes for proofs. It just creates directories, since the data manager does not track
 // temporary data.
-type restoreTestVolumes struct{ Volumes }
+type proofVolumes struct{ Volumes }
 
-func (v restoreTestVolumes) Share(_ context.Context, id workload.CopyID, dir, subdir string, _ bool) error {
+func (v proofVolumes) Share(_ context.Context, id workload.CopyID, dir, subdir string, _ bool) error {
 	root, err := os.OpenRoot(v.CopyDir(id))
 	if err != nil {
 		return err
@@ -229,22 +229,22 @@ func (v restoreTestVolumes) Share(_ context.Context, id workload.CopyID, dir, su
 	return root.MkdirAll(filepath.Join(dir, subdir), 0o755)
 }
 
-// runRestoreTestCopy starts the temporary copy of a restore test, runs the checks, and then kills the copy. If the process exits
+// runProofCopy starts the temporary copy of a proof, runs the checks, and then kills the copy. If the process exits
 // by itself, as it should with CommandOnly, its exit status is returned.
-func (r *runner) runRestoreTestCopy(ctx context.Context) (earlyExit *workload.Exit, err error) {
+func (r *runner) runProofCopy(ctx context.Context) (earlyExit *workload.Exit, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	r.checks.instanceCtx, r.checks.endInstance = context.WithCancel(ctx)
 	defer r.cleanUpOneOff(ctx)
-	if r.restoreTest.CommandOnly {
-		r.restoreTest.Restored()
+	if r.proof.CommandOnly {
+		r.proof.Restored()
 	}
 	if err := r.startOneOff(ctx, func(string) {}); err != nil {
 		return nil, fmt.Errorf("start the scratch copy: %w", err)
 	}
 	program.LowerProcessPriority(r.handle.Instance().Pid)
 
-	if r.restoreTest.CommandOnly {
+	if r.proof.CommandOnly {
 		select {
 		case exit := <-r.exits:
 			return &exit, nil
@@ -286,20 +286,20 @@ func (r *runner) verifyRestoredData(ctx context.Context) error {
 		return err
 	}
 	if dump.IsWaitingToLoad(r.copyDir()) {
-		if err := importDump(ctx, r.copyDir(), nil, run, func(string) {}); err != nil {
+		if err := loadDump(ctx, r.copyDir(), nil, run, func(string) {}); err != nil {
 			return fmt.Errorf("load the dump: %w", err)
 		}
 		if err := r.awaitChecks(ctx); err != nil {
 			return err
 		}
 	}
-	if r.restoreTest.Restored(); len(r.restoreTest.Command) == 0 {
+	if r.proof.Restored(); len(r.proof.Command) == 0 {
 		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, verifyCommandTimeout)
 	defer cancel()
-	if err := run.runWithoutInput(ctx, r.restoreTest.Command, io.Discard); err != nil {
+	if err := run.runWithoutInput(ctx, r.proof.Command, io.Discard); err != nil {
 		return fmt.Errorf("verify.command has failed: %w", err)
 	}
 	return nil
@@ -316,7 +316,7 @@ func (r *runner) awaitChecks(ctx context.Context) error {
 	for _, c := range r.assignment.checks {
 		timeout = max(timeout, c.Grace)
 	}
-	end := time.Now().Add(restoreTestDeadlineFactor * timeout.Std())
+	end := time.Now().Add(proofDeadlineFactor * timeout.Std())
 	for i, p := range r.checks.probes {
 		for !r.assignment.checkControlsRouting(i) {
 			result := r.checks.probeOnce(ctx, p)
@@ -326,7 +326,7 @@ func (r *runner) awaitChecks(ctx context.Context) error {
 			if time.Now().After(end) {
 				return fmt.Errorf("the scratch copy fails its check %s: %s; if the app needs a network, set verify.files_only", r.assignment.target.Policy.Checks[i].Name, result.Why)
 			}
-			if !sleep.For(ctx, restoreTestPollInterval) {
+			if !sleep.For(ctx, proofPollInterval) {
 				return ctx.Err()
 			}
 		}

@@ -26,14 +26,14 @@ const (
 	// whether it has anything that the rule applies to. It checks once a second, ten times after each change of the rules.
 	stageScan  = time.Second
 	stageScans = 10
-	// repairWindow is how long this host keeps reporting that a rule under rollout has acted without asking the leader. If
+	// repairWindow is how long this host keeps reporting that a staged rule has acted without asking the leader. If
 	// the host goes down in that time, the leader takes the new rule to be the cause.
 	repairWindow = time.Minute
 )
 
-// ruleRolloutTracker tracks, for the rules that are being rolled out in stages, whether they have a target on this host and
+// stageTracker tracks, for the rules that are being rolled out in stages, whether they have a target on this host and
 // whether they have failed here. It is safe for concurrent use.
-type ruleRolloutTracker struct {
+type stageTracker struct {
 	assignments mesh.Assignments
 	freeze      FreezeStateSource
 	loop        *engineLoop
@@ -87,7 +87,7 @@ func stripVersionSuffixes(ruleNames string) string {
 }
 
 // stageOf returns how far the rollout of a rule has progressed, or false if the rule is not being rolled out.
-func (r *ruleRolloutTracker) stageOf(rule string) (topology.RuleStage, bool) {
+func (r *stageTracker) stageOf(rule string) (topology.RuleStage, bool) {
 	for _, st := range r.assignments.Current().Stages {
 		if st.Rule == baseRuleName(rule) {
 			return st, true
@@ -98,7 +98,7 @@ func (r *ruleRolloutTracker) stageOf(rule string) (topology.RuleStage, bool) {
 
 // whyNotInForce returns why a version of a rule may not take mesh-wide actions on this host, or "". It uses the current
 // state, not the state at the time of the firing.
-func (r *ruleRolloutTracker) whyNotInForce(v reflexes.Version) string {
+func (r *stageTracker) whyNotInForce(v reflexes.Version) string {
 	st, staged := r.stageOf(v.Rule)
 	switch {
 	case !staged:
@@ -120,7 +120,7 @@ func (r *ruleRolloutTracker) whyNotInForce(v reflexes.Version) string {
 
 // recordOutcome marks the rollout of a new rule as failed on this host if the outcome suggests a bad rule, for example that it
 // has hit its action limit. An action that fails says nothing about the rule: the target may be broken.
-func (r *ruleRolloutTracker) recordOutcome(t ruleOutcome) {
+func (r *stageTracker) recordOutcome(t ruleOutcome) {
 	v := reflexes.Version{Rule: t.Rule, Stage: t.Stage}
 	switch {
 	case t.NeedsHuman() && !t.OK:
@@ -135,7 +135,7 @@ func (r *ruleRolloutTracker) recordOutcome(t ruleOutcome) {
 
 // recordIfActionDidNotHelp marks the rollout of a new rule as failed if the rule has triggered on many hosts, and its action
 // has not fixed the problem on this one.
-func (r *ruleRolloutTracker) recordIfActionDidNotHelp(a reflexes.ActionProgressMessage) {
+func (r *stageTracker) recordIfActionDidNotHelp(a reflexes.ActionProgressMessage) {
 	if a.Many && a.Phase == reflexes.PhaseFailed {
 		r.recordFailure(a.Version, reflexes.ReasonCorrelated.String())
 	}
@@ -143,7 +143,7 @@ func (r *ruleRolloutTracker) recordIfActionDidNotHelp(a reflexes.ActionProgressM
 
 // recordFailure records that a new rule version has misbehaved on this host during its rollout. That blocks the version's
 // mesh-wide actions here at once, and triggers a report to the leader.
-func (r *ruleRolloutTracker) recordFailure(v reflexes.Version, why string) {
+func (r *stageTracker) recordFailure(v reflexes.Version, why string) {
 	if st, staged := r.stageOf(v.Rule); v.Stage == 0 || !staged || !st.InForce || st.Begun != v.Stage {
 		return
 	}
@@ -155,9 +155,9 @@ func (r *ruleRolloutTracker) recordFailure(v reflexes.Version, why string) {
 	}
 }
 
-// reportLeaderlessAction notifies the leader that a rule under rollout is about to act without asking it first. If the action takes
+// reportLeaderlessAction notifies the leader that a staged rule is about to act without asking it first. If the action takes
 // this host down, the leader can then identify the cause. The call does not wait for delivery.
-func (r *ruleRolloutTracker) reportLeaderlessAction(v reflexes.Version) {
+func (r *stageTracker) reportLeaderlessAction(v reflexes.Version) {
 	if v.Stage == 0 {
 		return
 	}
@@ -172,7 +172,7 @@ func (r *ruleRolloutTracker) reportLeaderlessAction(v reflexes.Version) {
 
 // run checks whether the rules that are being rolled out apply to anything on this host. It repeats that after each change
 // of the rules, until ctx ends.
-func (r *ruleRolloutTracker) run(ctx context.Context) {
+func (r *stageTracker) run(ctx context.Context) {
 	for looks := stageScans; ; looks-- {
 		wake := time.Hour
 		if list := r.assignments.Current().Stages; len(list) > 0 || looks == stageScans {
@@ -197,9 +197,9 @@ func (r *ruleRolloutTracker) run(ctx context.Context) {
 	}
 }
 
-// findApplicableRules records for each rule under rollout whether it applies to anything on this host, such as a copy or a disk. It
+// findApplicableRules records for each staged rule whether it applies to anything on this host, such as a copy or a disk. It
 // also forgets the failures of rollouts that have ended.
-func (r *ruleRolloutTracker) findApplicableRules(ctx context.Context, rollouts []topology.RuleStage) {
+func (r *stageTracker) findApplicableRules(ctx context.Context, rollouts []topology.RuleStage) {
 	asked, cancel := context.WithTimeout(ctx, engineTimeout)
 	defer cancel()
 
@@ -220,7 +220,7 @@ func (r *ruleRolloutTracker) findApplicableRules(ctx context.Context, rollouts [
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	// A rule that has just been loaded may seem to apply to nothing, merely because its sensors have not delivered data yet.
+	// A rule that has just been loaded may seem to apply to nothing, merely because its senses have not delivered data yet.
 	// So ignore a negative result from a rule's first scan.
 	scanned := r.scanned
 	r.scanned = maps.Clone(applies)
@@ -241,7 +241,7 @@ func (r *ruleRolloutTracker) findApplicableRules(ctx context.Context, rollouts [
 }
 
 // report returns this host's status for each rule that is being rolled out, to be sent to the leader.
-func (r *ruleRolloutTracker) report() (out []topology.StageObs) {
+func (r *stageTracker) report() (out []topology.StageObs) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, st := range r.assignments.Current().Stages {
@@ -257,7 +257,7 @@ func (r *ruleRolloutTracker) report() (out []topology.StageObs) {
 
 // checkActionStillAllowed is the last check before a mesh-wide action. It fails if a user has frozen automatic actions
 // meanwhile, or if this version of the rule is no longer active on this host.
-func (r *ruleRolloutTracker) checkActionStillAllowed(o ApprovedAction, app string) error {
+func (r *stageTracker) checkActionStillAllowed(o ApprovedAction, app string) error {
 	if err := checkNotFrozen(r.freeze, app, false); err != nil {
 		return err
 	}

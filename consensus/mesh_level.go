@@ -14,34 +14,34 @@ import (
 )
 
 const (
-	// levelStableFor is how long all servers must have supported a higher feature level before the mesh moves to it
+	// levelStableFor is how long all servers must have supported a higher level before the mesh moves to it
 	// automatically. Until then, the servers can still be downgraded to the previous release. A command that needs the
 	// higher level raises it sooner.
 	levelStableFor = 24 * time.Hour
-	// levelWait is how long a write may wait for a new leader to learn the feature levels of the other servers. levelTick is
+	// levelWait is how long a write may wait for a new leader to learn the mesh levels of the other servers. levelTick is
 	// the polling interval of that wait.
 	levelWait = 3 * time.Second
 	levelTick = 20 * time.Millisecond
 	// levelGossipDelay is how long gossip may take to tell the leader that a server was upgraded. A request that needs a
-	// higher feature level is refused only if the servers still lack it after this delay, or if their levels were not read
+	// higher mesh level is refused only if the servers still lack it after this delay, or if their levels were not read
 	// within levelGossipTimeout.
 	levelGossipDelay   = 2 * time.Second
 	levelGossipTimeout = 8 * time.Second
 )
 
-// featureLevelTracker records, on the leader, the highest feature level that all servers support. A feature level is a
+// levelTracker records, on the leader, the highest mesh level that all servers support. A mesh level is a
 // version number that determines which commands the Raft log may contain.
-type featureLevelTracker struct {
+type levelTracker struct {
 	mu         sync.Mutex
 	term       uint64 // the leader's term in which the record was made
-	common     uint   // highest feature level (log format version) that every server supports
+	common     uint   // highest mesh level (log format version) that every server supports
 	since      time.Time
 	recordedAt time.Time
 }
 
-// recordCommonLevel stores the highest feature level that all servers support now. It reports whether that level has been stable for
+// recordCommonLevel stores the highest mesh level that all servers support now. It reports whether that level has been stable for
 // long enough to raise the mesh to it.
-func (l *featureLevelTracker) recordCommonLevel(term uint64, commonLevel uint, now time.Time) bool {
+func (l *levelTracker) recordCommonLevel(term uint64, commonLevel uint, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.term != term || l.common != commonLevel {
@@ -51,9 +51,9 @@ func (l *featureLevelTracker) recordCommonLevel(term uint64, commonLevel uint, n
 	return now.Sub(l.since) >= levelStableFor
 }
 
-// levelInTerm returns the feature level that all servers support, and when it was last recorded. Both are zero if nothing
+// levelInTerm returns the mesh level that all servers support, and when it was last recorded. Both are zero if nothing
 // was recorded in the given Raft term.
-func (l *featureLevelTracker) levelInTerm(term uint64) (commonLevel uint, recordedAt time.Time) {
+func (l *levelTracker) levelInTerm(term uint64) (commonLevel uint, recordedAt time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.term != term {
@@ -63,19 +63,19 @@ func (l *featureLevelTracker) levelInTerm(term uint64) (commonLevel uint, record
 }
 
 // RequireFeatureLevel returns an error if some voter's release is too old for the command. If all voters support the command, it
-// raises the mesh's feature level as needed. Before it rejects a command, it waits briefly in case gossip reports that a
+// raises the mesh level as needed. Before it rejects a command, it waits briefly in case gossip reports that a
 // voter was just upgraded. Node.ReconcileVoters records these reports, so the two methods must not be called from the same goroutine.
 func (n *Node) RequireFeatureLevel(ctx context.Context, cmd topology.Command) error {
 	if n.State().FeatureLevel() >= n.machine.release.Level {
 		return nil
 	}
-	return n.ensureFeatureLevel(ctx, n.State().FillInComputedFields(cmd), time.Now().Add(levelGossipDelay), levelGossipTimeout)
+	return n.ensureMeshLevel(ctx, n.State().FillInComputedFields(cmd), time.Now().Add(levelGossipDelay), levelGossipTimeout)
 }
 
-// ensureFeatureLevel raises the mesh's feature level if the command requires it. It returns an error if some server does not
+// ensureMeshLevel raises the mesh level if the command requires it. It returns an error if some server does not
 // support the required level. A server may just have been upgraded, so it first waits until the servers' levels have been
 // read later than freshAfter, or until the timeout.
-func (n *Node) ensureFeatureLevel(ctx context.Context, cmd topology.Command, freshAfter time.Time, timeout time.Duration) error {
+func (n *Node) ensureMeshLevel(ctx context.Context, cmd topology.Command, freshAfter time.Time, timeout time.Duration) error {
 	release := n.machine.release
 	err := release.CheckCommand(cmd, n.State().FeatureLevel())
 	var above *topology.FeatureTooNewError
@@ -84,30 +84,30 @@ func (n *Node) ensureFeatureLevel(ctx context.Context, cmd topology.Command, fre
 	}
 
 	minLevel := above.Needs
-	// Find the lowest feature level that supports the whole command. FeatureTooNewError reports only the first unsupported
+	// Find the lowest level that supports the whole command. FeatureTooNewError reports only the first unsupported
 	// feature.
 	for minLevel < release.Level && release.CheckCommand(cmd, minLevel) != nil {
 		minLevel++
 	}
 
-	commonLevel, err := n.awaitFeatureLevel(ctx, minLevel, freshAfter, timeout)
+	commonLevel, err := n.awaitMeshLevel(ctx, minLevel, freshAfter, timeout)
 	if err = cmp.Or(err, release.CheckCommand(cmd, commonLevel)); err != nil {
 		return err
 	}
-	return n.raiseFeatureLevel(ctx, commonLevel)
+	return n.raiseMeshLevel(ctx, commonLevel)
 }
 
-// UsableFeatureLevel returns the highest feature level that a command may use. On the leader, this is the level that all servers
+// UsableFeatureLevel returns the highest mesh level that a command may use. On the leader, this is the level that all servers
 // support; the call may wait briefly to learn of a recent upgrade. On other servers, it is the mesh's current level.
 func (n *Node) UsableFeatureLevel(ctx context.Context) uint {
-	level, _ := n.awaitFeatureLevel(ctx, n.machine.release.Level, time.Now().Add(levelGossipDelay), levelGossipTimeout)
+	level, _ := n.awaitMeshLevel(ctx, n.machine.release.Level, time.Now().Add(levelGossipDelay), levelGossipTimeout)
 	return level
 }
 
-// awaitFeatureLevel waits until all servers support minLevel, and returns the highest feature level that they share. It
+// awaitMeshLevel waits until all servers support minLevel, and returns the highest mesh level that they share. It
 // gives up and returns a lower level after the timeout, or as soon as a check made later than freshAfter still finds an
 // older server. If this server is not the leader, it returns the mesh's current level and an error.
-func (n *Node) awaitFeatureLevel(ctx context.Context, minLevel uint, freshAfter time.Time, timeout time.Duration) (uint, error) {
+func (n *Node) awaitMeshLevel(ctx context.Context, minLevel uint, freshAfter time.Time, timeout time.Duration) (uint, error) {
 	wait, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	tick := time.NewTicker(levelTick)
@@ -134,8 +134,8 @@ func (n *Node) awaitFeatureLevel(ctx context.Context, minLevel uint, freshAfter 
 	}
 }
 
-// raiseFeatureLevel takes the mesh to a level that every server understands.
-func (n *Node) raiseFeatureLevel(ctx context.Context, level uint) error {
+// raiseMeshLevel takes the mesh to a level that every server understands.
+func (n *Node) raiseMeshLevel(ctx context.Context, level uint) error {
 	if _, err := n.Apply(ctx, topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: level}}); err != nil {
 		return fmt.Errorf("raise the level of the mesh to %d: %w", level, err)
 	}

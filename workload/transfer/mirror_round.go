@@ -20,9 +20,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// mirrorUpdate is the sending side of one mirror update: the passes that scan the source tree and send its changes to the mirror's
+// roundSender is the sending side of one round: the passes that scan the source tree and send its changes to the mirror's
 // host.
-type mirrorUpdate struct {
+type roundSender struct {
 	*Sender
 	capture      SnapshotOptions
 	hello        *helloMessage
@@ -42,7 +42,7 @@ type mirrorUpdate struct {
 	doneBytes atomic.Int64 // progress to report: the most bytes that any scan has covered so far
 }
 
-func (u *mirrorUpdate) close() {
+func (u *roundSender) close() {
 	u.stopWatchingFiles()
 	if u.mirrorIndex != nil {
 		u.mirrorIndex.close()
@@ -55,11 +55,11 @@ func (u *mirrorUpdate) close() {
 	}
 }
 
-func (u *mirrorUpdate) advanceProgress(done int64) { u.doneBytes.Store(max(u.doneBytes.Load(), done)) }
+func (u *roundSender) advanceProgress(done int64) { u.doneBytes.Store(max(u.doneBytes.Load(), done)) }
 
-// tryStreamToMirror performs the mirror update, sends its result or error to the mirror's host, and reports whether it succeeded. If the
+// tryStreamToMirror performs the round, sends its result or error to the holder, and reports whether it succeeded. If the
 // connection fails, that host notices because the end marker is missing.
-func (u *mirrorUpdate) tryStreamToMirror(ctx context.Context) bool {
+func (u *roundSender) tryStreamToMirror(ctx context.Context) bool {
 	alive, stop := context.WithCancel(ctx)
 	var reporting sync.WaitGroup
 	reporting.Go(func() { u.keepAlive(alive) })
@@ -73,10 +73,10 @@ func (u *mirrorUpdate) tryStreamToMirror(ctx context.Context) bool {
 	return u.wire.send(last) == nil && u.wire.send(op{Kind: opEnd}) == nil && err == nil
 }
 
-// keepAlive sends periodic progress messages, so that the mirror's host does not time out. It sends them only while this
+// keepAlive sends periodic progress messages, so that the holder does not time out. It sends them only while this
 // update is doing work, or is waiting for the updates of other directories. A hung disk on this host therefore does cause a
 // timeout.
-func (u *mirrorUpdate) keepAlive(ctx context.Context) {
+func (u *roundSender) keepAlive(ctx context.Context) {
 	t := time.NewTicker(min(max(u.hello.Stall/4, time.Millisecond), time.Second))
 	defer t.Stop()
 	for seen := int64(0); ; {
@@ -92,12 +92,12 @@ func (u *mirrorUpdate) keepAlive(ctx context.Context) {
 	}
 }
 
-func (u *mirrorUpdate) sendProgress() error {
+func (u *roundSender) sendProgress() error {
 	total := u.totalBytes.Load()
 	return u.wire.send(op{Kind: opProgress, Off: min(u.doneBytes.Load(), total), N: total})
 }
 
-func (u *mirrorUpdate) run(ctx context.Context) (res updateResult, err error) {
+func (u *roundSender) run(ctx context.Context) (res updateResult, err error) {
 	index, token := u.mirrorIndex, u.hello.Token
 	if u.hello.Key == nil && !index.hasVersion(token) {
 		return res, errUnknownToken
@@ -140,7 +140,7 @@ func (u *mirrorUpdate) run(ctx context.Context) (res updateResult, err error) {
 }
 
 // estimateSize estimates the bytes of the files in a directory and below it.
-func (u *mirrorUpdate) estimateSize(ctx context.Context, parent int, name string) (n int64) {
+func (u *roundSender) estimateSize(ctx context.Context, parent int, name string) (n int64) {
 	dir, err := openAt(parent, name, unix.O_DIRECTORY)
 	if err != nil {
 		return 0 // the scan reports the error later
@@ -179,10 +179,10 @@ func shouldAttemptPause(predictedPause, maxPause, lastExceededLimit time.Duratio
 
 // runPasses scans the tree until the mirror can get a consistent snapshot: first while the writers run, and then once while
 // they are paused. It reports whether any ops were sent.
-func (u *mirrorUpdate) runPasses(ctx context.Context) (res updateResult, changed bool, err error) {
+func (u *roundSender) runPasses(ctx context.Context) (res updateResult, changed bool, err error) {
 	res.Taken = time.Now().UnixNano()
 	if u.capture.Pause == nil {
-		s := &scanPass{mirrorUpdate: u, ctx: ctx, out: u.wire, isLast: true}
+		s := &scanPass{roundSender: u, ctx: ctx, out: u.wire, isLast: true}
 		err := s.run()
 		return res, s.opCount > 0, err
 	}
@@ -190,7 +190,7 @@ func (u *mirrorUpdate) runPasses(ctx context.Context) (res updateResult, changed
 	u.canClone = supportsClone(u.cfg.Work)
 	limit := u.capture.MaxPause
 	for n := 1; ; n++ {
-		s := &scanPass{mirrorUpdate: u, ctx: ctx, out: u.wire, only: u.pathsToScanWhileAppRuns()}
+		s := &scanPass{roundSender: u, ctx: ctx, out: u.wire, only: u.pathsToScanWhileAppRuns()}
 		begun := time.Now()
 		if err := s.run(); err != nil {
 			return res, false, err
@@ -235,10 +235,10 @@ func (u *mirrorUpdate) runPasses(ctx context.Context) (res updateResult, changed
 	}
 }
 
-// awaitOtherUpdates synchronizes the mirror updates of several directories that must be snapshotted at the same instant. It
+// awaitOtherUpdates synchronizes the rounds of several directories that must be snapshotted at the same instant. It
 // blocks until all have called it, and reports whether any of them needs the app to be paused. For a single directory it
 // returns its argument at once.
-func (u *mirrorUpdate) awaitOtherUpdates(ctx context.Context, wantsPause bool) (anyWantsPause bool, err error) {
+func (u *roundSender) awaitOtherUpdates(ctx context.Context, wantsPause bool) (anyWantsPause bool, err error) {
 	if u.capture.AwaitOthers == nil {
 		return wantsPause, nil
 	}
@@ -249,7 +249,7 @@ func (u *mirrorUpdate) awaitOtherUpdates(ctx context.Context, wantsPause bool) (
 
 // runFinalScan pauses the app and writes the remaining changes to a temporary file. It sends that file after the app has
 // resumed.
-func (u *mirrorUpdate) runFinalScan(ctx context.Context, predictedPause time.Duration) (res updateResult, err error) {
+func (u *roundSender) runFinalScan(ctx context.Context, predictedPause time.Duration) (res updateResult, err error) {
 	spool, err := createUnlinkedTempFile(u.cfg.Work)
 	if err != nil {
 		return res, err
@@ -263,7 +263,7 @@ func (u *mirrorUpdate) runFinalScan(ctx context.Context, predictedPause time.Dur
 		return res, err
 	}
 
-	s := &scanPass{mirrorUpdate: u, out: newOpWriter(&limitedWriter{spool, free / 2}), isLast: true, paused: true}
+	s := &scanPass{roundSender: u, out: newOpWriter(&limitedWriter{spool, free / 2}), isLast: true, paused: true}
 	defer func() {
 		for _, c := range s.clones {
 			c.Close()
@@ -291,7 +291,7 @@ func (u *mirrorUpdate) runFinalScan(ctx context.Context, predictedPause time.Dur
 }
 
 // pauseAppAndScan runs a scan while the writers are paused. It resumes them at the time limit even if the scan hangs in a read.
-func (u *mirrorUpdate) pauseAppAndScan(ctx context.Context, s *scanPass, predictedPause time.Duration) (res updateResult, err error) {
+func (u *roundSender) pauseAppAndScan(ctx context.Context, s *scanPass, predictedPause time.Duration) (res updateResult, err error) {
 	limit, called := u.capture.MaxPause, time.Now()
 	p, err := u.capture.Pause(ctx, limit)
 	if errors.Is(err, workload.ErrPauseLimit) {

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func printRetainedVolumes(c *cli, list []topology.KeptData, now time.Time) {
+func printKeptVolumes(c *cli, list []topology.KeptData, now time.Time) {
 	if len(list) == 0 {
 		fmt.Fprintln(c.errs, "no data is kept")
 		return
@@ -31,26 +31,26 @@ func printRetainedVolumes(c *cli, list []topology.KeptData, now time.Time) {
 		if !k.Until.IsZero() {
 			until = k.Until.Format(time.DateOnly)
 		}
-		t.addRow(k.ID, owner, k.Host, retainedDataSizeText(k), written, orDash(string(k.Relation)), until)
+		t.addRow(k.ID, owner, k.Host, keptDataSizeText(k), written, orDash(string(k.Relation)), until)
 	}
 	c.printTable(t)
 }
 
-func retainedDataSizeText(k topology.KeptData) string {
+func keptDataSizeText(k topology.KeptData) string {
 	return appDataSizeText(topology.AppData{Bytes: k.Bytes, More: k.More})
 }
 
-const restoreRetainedDataLong = `Replaces the data of a copy with kept data, which ganglion volume list shows. That may
+const restoreKeptDataLong = `Replaces the data of a copy with kept data, which ganglion volume list shows. That may
 be of another app, such as one with an earlier name. The copy restarts on it, and its
 present data is kept in turn. If anything fails before that, the copy keeps its data.`
 
-func restoreRetainedDataCommand(c *cli) *cobra.Command {
+func restoreKeptDataCommand(c *cli) *cobra.Command {
 	var (
 		host string
 		yes  bool
 		w    waitFlags
 	)
-	cmd := &cobra.Command{Use: "restore APP[/COPY] KEPT", Short: "Replace the data of a copy with kept data", Long: restoreRetainedDataLong, Args: checkArgs(cobra.ExactArgs(2))}
+	cmd := &cobra.Command{Use: "restore APP[/COPY] KEPT", Short: "Replace the data of a copy with kept data", Long: restoreKeptDataLong, Args: checkArgs(cobra.ExactArgs(2))}
 
 	cmd.Flags().StringVar(&host, "host", "", "start the copy on this host (default: the one that keeps the data, if it takes the copy)")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
@@ -69,7 +69,7 @@ func restoreRetainedDataCommand(c *cli) *cobra.Command {
 	return cmd
 }
 
-func clearRetainedDataCommand(c *cli) *cobra.Command {
+func clearKeptDataCommand(c *cli) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{Use: "clear APP[/COPY] [KEPT]", Short: "Delete the kept data of an app for good, or one entry of it", Args: checkArgs(cobra.RangeArgs(1, 2))}
 
@@ -92,7 +92,7 @@ func clearRetainedDataCommand(c *cli) *cobra.Command {
 		}
 
 		if !yes {
-			printRetainedVolumes(c, list, time.Now())
+			printKeptVolumes(c, list, time.Now())
 		}
 		if err := c.confirm(yes, "volume clear "+t.String(), "Delete this data for good?"); err != nil {
 			return err
@@ -102,7 +102,7 @@ func clearRetainedDataCommand(c *cli) *cobra.Command {
 			if failed := c.mesh().DeleteKept(cmd.Context(), k.ID); failed != nil {
 				err = errors.Join(err, failed)
 			} else {
-				fmt.Fprintf(c.out, "%s: deleted %s of %s on %s\n", k.ID, retainedDataSizeText(k), k.Copy, k.Host)
+				fmt.Fprintf(c.out, "%s: deleted %s of %s on %s\n", k.ID, keptDataSizeText(k), k.Copy, k.Host)
 			}
 		}
 		return err

@@ -13,26 +13,26 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/scratchcopy"
 )
 
-// restoreTestRetryDelay is the wait before a failed restore test is retried, unless its schedule comes sooner. The wait is long
+// proofRetryDelay is the wait before a failed proof is retried, unless its schedule comes sooner. The wait is long
 // because each test reads a whole backup.
-const restoreTestRetryDelay = 6 * time.Hour
+const proofRetryDelay = 6 * time.Hour
 
-// spareInodes is how many inodes the host of a restore test should have free, beyond those that the data needs.
+// spareInodes is how many inodes the host of a proof should have free, beyond those that the data needs.
 const spareInodes = 16_384
 
-// restoreTestPlanner verifies backups by starting the restore tests that are due, one at a time on each host.
-type restoreTestPlanner struct {
+// proofPlanner verifies backups by starting the proofs that are due, one at a time on each host.
+type proofPlanner struct {
 	view  *meshView
 	draft *decisionBuilder
 
-	running []topology.OneOff // running test restores, including those that this decision begins
+	running []topology.OneOff // running proofs, including those that this decision begins
 }
 
-func (p *restoreTestPlanner) plan() {
-	p.abortDumpImportsOnDeadHosts()
+func (p *proofPlanner) plan() {
+	p.abortDumpLoadsOnDeadHosts()
 	p.running = p.view.state.RunningBackupVerifications()
 	for _, o := range p.running {
-		if host := p.view.byName[o.Host]; !host.obs.Alive { // end the test restore, so that it becomes due again on another host
+		if host := p.view.byName[o.Host]; !host.obs.Alive { // end the proof, so that it becomes due again on another host
 			p.draft.mirrors = append(p.draft.mirrors, topology.Command{EndOneOff: &topology.EndOneOff{ID: o.ID, Host: o.Host}})
 		}
 	}
@@ -46,30 +46,30 @@ func (p *restoreTestPlanner) plan() {
 	}
 }
 
-func (p *restoreTestPlanner) startTestIfDue(a *appPlan, dataLocation topology.Home, b intent.Backup) {
-	if !a.CopyHasOwnBackups(dataLocation) || len(p.draft.mirrors) >= maxOps || slices.ContainsFunc(p.running, func(o topology.OneOff) bool { return o.App == a.Spec.Name && o.N == dataLocation.N }) {
+func (p *proofPlanner) startTestIfDue(a *appPlan, home topology.Home, b intent.Backup) {
+	if !a.CopyHasOwnBackups(home) || len(p.draft.mirrors) >= maxOps || slices.ContainsFunc(p.running, func(o topology.OneOff) bool { return o.App == a.Spec.Name && o.N == home.N }) {
 		return
 	}
-	if wait := nextRestoreTestTime(a.App, dataLocation.N, *b.Verify).Sub(p.view.obs.Now); wait > 0 {
+	if wait := nextProofTime(a.App, home.N, *b.Verify).Sub(p.view.obs.Now); wait > 0 {
 		p.draft.wakeAfter(min(wait, time.Hour)) // the wall clock may be changed meanwhile
 		return
 	}
-	if saved := p.view.backupStatus(a, dataLocation, b); saved.Taken.IsZero() {
+	if saved := p.view.backupStatus(a, home, b); saved.Taken.IsZero() {
 		return // there is no backup to test yet; an overdue backup is reported elsewhere
 	}
 
-	// A test restore waits until its best host is free, because another host may lack the disk space.
-	host := p.view.chooseHostForRestoreTest(a, dataLocation)
+	// A proof waits until its best host is free, because another host may lack the disk space.
+	host := p.view.chooseHostForProof(a, home)
 	if host == nil || slices.ContainsFunc(p.running, func(o topology.OneOff) bool { return o.Host == host.Name }) {
 		return
 	}
-	o := topology.OneOff{App: a.Spec.Name, N: dataLocation.N, Host: host.Name, Proof: true}
+	o := topology.OneOff{App: a.Spec.Name, N: home.N, Host: host.Name, Proof: true}
 	p.running, p.draft.mirrors = append(p.running, o), append(p.draft.mirrors, topology.Command{BeginOneOff: &o})
 }
 
-// nextRestoreTestTime returns when a copy's backup is next due for a restore test. A new app is not tested at once, because
+// nextProofTime returns when a copy's backup is next due for a proof. A new app is not proved at once, because
 // its first backup is still empty. Its first test runs at the next scheduled time.
-func nextRestoreTestTime(app topology.App, n int, v intent.Verify) time.Time {
+func nextProofTime(app topology.App, n int, v intent.Verify) time.Time {
 	record := app.BackupVerification(n)
 	last := time.UnixMilli(record.Tried)
 	if record.Tried == 0 && len(app.History) > 0 {
@@ -81,16 +81,16 @@ func nextRestoreTestTime(app topology.App, n int, v intent.Verify) time.Time {
 		next = cmp.Or(schedule.Next(last), next)
 	}
 	if record.Why != "" {
-		return earliest(next, last.Add(restoreTestRetryDelay))
+		return earliest(next, last.Add(proofRetryDelay))
 	}
 	return next
 }
 
-// chooseHostForRestoreTest returns the host for the test restore of a copy's backup, or nil. The host must be trusted with the
+// chooseHostForProof returns the host for the proof of a copy's backup, or nil. The host must be trusted with the
 // backup. It must also have the copy's data, or be a host to which the copy could be restored.
-func (v *meshView) chooseHostForRestoreTest(a *appPlan, dataLocation topology.Home) *hostPlan {
-	dataHost := v.hostStoringData(&dataLocation)
-	size, _ := dataUsage(dataHost, a.copyKey(dataLocation), dataLocation.Checkpoint)
+func (v *meshView) chooseHostForProof(a *appPlan, home topology.Home) *hostPlan {
+	dataHost := v.hostStoringData(&home)
+	size, _ := dataUsage(dataHost, a.copyKey(home), home.Checkpoint)
 	// No host counts all files of a large volume, but they cannot be more than the used inodes of their disk.
 	wantedInodes := int64(spareInodes)
 	if dataHost != nil {
@@ -106,8 +106,8 @@ func (v *meshView) chooseHostForRestoreTest(a *appPlan, dataLocation topology.Ho
 		if host.obs.Inodes != (topology.Inodes{}) {
 			inodes = min(host.obs.Inodes.Free, wantedInodes)
 		}
-		// A restore test starts the app on the restored data. If the app's program is preinstalled, prefer the copy's own
-		// host, the only one known to have it. Otherwise prefer another host, so that the test does not compete with the
+		// A proof starts the app on the restored data. If the app's program is preinstalled, prefer the copy's own
+		// host, the only one known to have it. Otherwise prefer another host, so that the proof does not compete with the
 		// running copy.
 		suits := (host == dataHost) == (a.Spec.Run.Image == "" && a.Spec.Run.Artifact == "")
 		return []int64{int64(countIf(host.obs.Free > 2*size)), inodes, int64(countIf(suits)), host.obs.Free}
@@ -116,7 +116,7 @@ func (v *meshView) chooseHostForRestoreTest(a *appPlan, dataLocation topology.Ho
 	var best *hostPlan
 	for _, host := range v.hosts {
 		trusted := !host.Worker && (host == dataHost || a.allowsMirrorOn(host))
-		if !trusted || !host.mayHoldMirror() || host.cordon != "" || !host.supportsFeatureLevel(level) || host != dataHost && a.recoveryRefusal(dataLocation, host) != "" {
+		if !trusted || !host.mayHoldMirror() || host.cordon != "" || !host.supportsMeshLevel(level) || host != dataHost && a.recoveryRefusal(home, host) != "" {
 			continue
 		}
 		if best == nil || slices.Compare(rank(host), rank(best)) > 0 {
@@ -126,11 +126,11 @@ func (v *meshView) chooseHostForRestoreTest(a *appPlan, dataLocation topology.Ho
 	return best
 }
 
-func noHostForRestoreTestError(key topology.CopyKey) error {
+func noHostForProofError(key topology.CopyKey) error {
 	return fmt.Errorf("no host can run a scratch copy of %s: it must answer, run this release, be no worker, and be allowed to run the copy (ganglion hosts)", key)
 }
 
-// PlanRestoreTests builds the restore tests with which a user verifies an app's backups. There is one for each backed-up copy, or
+// PlanRestoreTests builds the proofs with which a user verifies an app's backups. There is one for each backed-up copy, or
 // only one if a copy number is given.
 func PlanRestoreTests(s *topology.State, obs topology.Observations, app string, copyNumber *int) (list []topology.OneOff, _ error) {
 	view := newMeshView(s, obs)
@@ -146,9 +146,9 @@ func PlanRestoreTests(s *topology.State, obs topology.Observations, app string, 
 		if b, _ := a.Spec.Backup(); copyNumber == nil && view.backupStatus(a, h, b).Retired {
 			continue
 		}
-		host := view.chooseHostForRestoreTest(a, h)
+		host := view.chooseHostForProof(a, h)
 		if host == nil {
-			return nil, noHostForRestoreTestError(a.copyKey(h))
+			return nil, noHostForProofError(a.copyKey(h))
 		}
 		list = append(list, topology.OneOff{App: app, N: h.N, Host: host.Name, Proof: true})
 	}
@@ -159,8 +159,8 @@ func PlanRestoreTests(s *topology.State, obs topology.Observations, app string, 
 	return list, nil
 }
 
-func (v *meshView) statusOfRestoreTest(a *appPlan, dataLocation topology.Home) topology.ProofStatus {
-	p := a.BackupVerification(dataLocation.N)
+func (v *meshView) statusOfProof(a *appPlan, home topology.Home) topology.ProofStatus {
+	p := a.BackupVerification(home.N)
 	st := topology.ProofStatus{Number: p.ID, Why: p.Why}
 	if p.Passed.SkipsCommandOf(a.Spec) { // it was recorded below level 10, or before the command was declared
 		st.Skipped = p.Passed.FilesOnly
@@ -176,12 +176,12 @@ func (v *meshView) statusOfRestoreTest(a *appPlan, dataLocation topology.Home) t
 	}
 
 	if b, _ := a.Spec.Backup(); b.Verify != nil && st.Why == "" {
-		if late := nextRestoreTestTime(a.App, dataLocation.N, *b.Verify).Add(restoreTestRetryDelay); v.obs.Now.After(late) && v.chooseHostForRestoreTest(a, dataLocation) == nil {
-			st.Failed, st.Why = late, noHostForRestoreTestError(a.copyKey(dataLocation)).Error()
+		if late := nextProofTime(a.App, home.N, *b.Verify).Add(proofRetryDelay); v.obs.Now.After(late) && v.chooseHostForProof(a, home) == nil {
+			st.Failed, st.Why = late, noHostForProofError(a.copyKey(home)).Error()
 		}
 	}
 	for _, o := range v.state.RunningBackupVerifications() {
-		if o.App == a.Spec.Name && o.N == dataLocation.N {
+		if o.App == a.Spec.Name && o.N == home.N {
 			st.RunsOn = o.Host
 		}
 	}

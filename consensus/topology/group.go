@@ -69,9 +69,9 @@ func (a *App) olderVersionsDuringRollout() (list []intent.App) {
 	return list
 }
 
-// findColocationGroups works out which apps must run on the same host. The result maps the name of each such app to its group. It is
+// findGroups works out which apps must run on the same host. The result maps the name of each such app to its group. It is
 // nil if no app has that constraint.
-func (s *State) findColocationGroups() (groups map[string]*ColocationGroup) {
+func (s *State) findGroups() (groups map[string]*ColocationGroup) {
 	partners := map[string][]string{}
 	for e := range radix.Values(s.apps) {
 		if !e.isGrouped() || e.Spec.PerHost {
@@ -106,7 +106,7 @@ func (t *txn) updateAppGroups(before *State) {
 		oldApp, _ := before.apps.Get([]byte(name))
 		newApp, _ := t.state.apps.Get([]byte(name))
 		if mayChangeGroups(oldApp, newApp, len(before.groups) > 0) {
-			t.state.groups = t.state.findColocationGroups()
+			t.state.groups = t.state.findGroups()
 			break
 		}
 	}
@@ -380,9 +380,9 @@ func (s *State) dataIsOnSameHost(x, y Home) bool {
 	return x.Host == y.Host && x.HostID == y.HostID || s.DataHostIsGone(x) && s.DataHostIsGone(y)
 }
 
-// checkAppsStayColocated rejects a Place command that would split a group, independently of the planner. All data of a
+// checkGroupsStayTogether rejects a Place command that would split a group, independently of the planner. All data of a
 // group must stay on one host, and copies may start only there. A group without data must not spread to a further host.
-func checkAppsStayColocated(s, before *State, c UpdatePlacements) *Rejected {
+func checkGroupsStayTogether(s, before *State, c UpdatePlacements) *Rejected {
 	if len(s.groups) == 0 {
 		return nil
 	}

@@ -74,20 +74,20 @@ func (a App) KeepsData() bool { return a.Spec.KeepsData() }
 
 // DataLocation returns the host that has the data of a copy.
 func (a App) DataLocation(copyNumber int) (Home, bool) {
-	i, ok := a.indexOfDataLocation(copyNumber)
+	i, ok := a.indexOfHome(copyNumber)
 	if !ok {
 		return Home{}, false
 	}
 	return a.Homes[i], true
 }
 
-func (a App) indexOfDataLocation(copyNumber int) (int, bool) {
+func (a App) indexOfHome(copyNumber int) (int, bool) {
 	return slices.BinarySearchFunc(a.Homes, copyNumber, func(h Home, n int) int { return cmp.Compare(h.N, n) })
 }
 
-// withDataLocation returns a new list of the app's data locations, with the entry for one copy added or replaced.
-func (a App) withDataLocation(h Home) []Home {
-	i, ok := a.indexOfDataLocation(h.N)
+// withHome returns a new list of the app's homes, with the entry for one copy added or replaced.
+func (a App) withHome(h Home) []Home {
+	i, ok := a.indexOfHome(h.N)
 	list := slices.Clone(a.Homes)
 	if ok {
 		list[i] = h
@@ -96,8 +96,8 @@ func (a App) withDataLocation(h Home) []Home {
 	return slices.Insert(list, i, h)
 }
 
-// checkDataLocations validates an app's list of data locations after a snapshot has been read.
-func (a App) checkDataLocations() error {
+// checkHomes validates an app's list of homes after a snapshot has been read.
+func (a App) checkHomes() error {
 	for i, h := range a.Homes {
 		if h.N < 0 || h.N >= intent.MaxCopies || i > 0 && h.N <= a.Homes[i-1].N || len(h.Holders) > MaxHolders {
 			return fmt.Errorf("the home of copy %d is invalid", h.N)
@@ -106,15 +106,15 @@ func (a App) checkDataLocations() error {
 	return nil
 }
 
-// dataLocationEditor keeps App.Homes in step with placements and specifications.
-type dataLocationEditor struct {
+// homeEditor keeps App.Homes in step with placements and specifications.
+type homeEditor struct {
 	state *State
 	tx    *txn
 }
 
 // checkPlacement protects a copy's data independently of the planner. A copy starts only on
 // the host that has or has received its data, unless users allow an empty start.
-func (ed *dataLocationEditor) checkPlacement(p Placement, relocation *DataRelocation) *Rejected {
+func (ed *homeEditor) checkPlacement(p Placement, relocation *DataRelocation) *Rejected {
 	app, _ := ed.state.apps.Get([]byte(p.App))
 	if !app.KeepsData() {
 		return nil
@@ -169,7 +169,7 @@ func (a App) MayStartWithoutData(h Home) bool {
 }
 
 // recordDataHost records which host has the data of a copy that was just placed.
-func (ed *dataLocationEditor) recordDataHost(p Placement, relocation *DataRelocation) {
+func (ed *homeEditor) recordDataHost(p Placement, relocation *DataRelocation) {
 	app, _ := ed.state.apps.Get([]byte(p.App))
 	if !app.KeepsData() || p.Surge {
 		return
@@ -180,7 +180,7 @@ func (ed *dataLocationEditor) recordDataHost(p Placement, relocation *DataReloca
 	transfer, moved := ed.state.Transfer(p.Key())
 	moved = moved && relocation != nil && relocation.Transfer == transfer.ID && !transfer.Empty
 	if moved && transfer.RestoresSavedData() {
-		ed.setDataLocations(app, app.withDataLocation(ed.dataLocationAfterRecovery(old, host.Host, transfer)))
+		ed.setHomes(app, app.withHome(ed.homeAfterRecovery(old, host.Host, transfer)))
 		return
 	}
 
@@ -191,17 +191,17 @@ func (ed *dataLocationEditor) recordDataHost(p Placement, relocation *DataReloca
 	h.Began = ed.whyCopyStartsEmpty(app.App, old)
 	if hadData {
 		if moved {
-			h.Data, h.Holders, h.Requested = Data{ID: transfer.ID, Origin: DataMoved}, old.mirrorHostsAfterTransfer(host.Name, transfer), old.Requested
+			h.Data, h.Holders, h.Requested = Data{ID: transfer.ID, Origin: DataMoved}, old.holdersAfterTransfer(host.Name, transfer), old.Requested
 			h.Checkpoint, h.LossAt, h.DismissedLoss, h.Began = old.Checkpoint, old.LossAt, old.DismissedLoss, old.Began
 			h.Checkpoint.Serial, h.Checkpoint.Nonce = 0, 0 // the new host has yet to put the data in place
 		} else {
 			h.Data.Origin, h.Older = DataEmpty, &Older{Host: old.Host, Index: ed.tx.index, At: ed.tx.proposedAtMS}
 		}
 	}
-	ed.setDataLocations(app, app.withDataLocation(h))
+	ed.setHomes(app, app.withHome(h))
 }
 
-func (ed *dataLocationEditor) setDataLocations(e *AppEntry, locations []Home) {
+func (ed *homeEditor) setHomes(e *AppEntry, locations []Home) {
 	next := e.App
 	next.Homes = locations
 	ed.state.apps = insert(ed.state.apps, e.Spec.Name, newAppEntry(next, e))
@@ -209,10 +209,10 @@ func (ed *dataLocationEditor) setDataLocations(e *AppEntry, locations []Home) {
 }
 
 // checkSpecKeepsVolumeData rejects a spec change that would silently leave an app with an empty volume. Renaming a volume,
-// or adding or removing its mount path, changes its directory on disk, and the files do not follow. From feature level
+// or adding or removing its mount path, changes its directory on disk, and the files do not follow. From mesh level
 // LineageLevel on, renaming a volume that has a mount path is allowed. It counts as deleting the old volume, which the user
 // must confirm.
-func (ed *dataLocationEditor) checkSpecKeepsVolumeData(spec intent.App) *Rejected {
+func (ed *homeEditor) checkSpecKeepsVolumeData(spec intent.App) *Rejected {
 	e, ok := ed.state.apps.Get([]byte(spec.Name))
 	if !ok || len(e.Homes) == 0 {
 		return nil
@@ -246,9 +246,9 @@ func (ed *dataLocationEditor) checkSpecKeepsVolumeData(spec intent.App) *Rejecte
 	return nil
 }
 
-// updateAfterSpecChange adjusts the recorded data locations after an app's spec has changed. For example, when an app gets its
+// updateAfterSpecChange adjusts the recorded homes after an app's spec has changed. For example, when an app gets its
 // first volume, each copy is pinned to the host that it runs on.
-func (ed *dataLocationEditor) updateAfterSpecChange(next *App, before App) {
+func (ed *homeEditor) updateAfterSpecChange(next *App, before App) {
 	_, hadMirror := before.Spec.Mirror()
 	_, hasMirror := next.Spec.Mirror()
 	ed.trimCopiesForLowerCount(next, before)
@@ -256,7 +256,7 @@ func (ed *dataLocationEditor) updateAfterSpecChange(next *App, before App) {
 	case !next.KeepsData():
 		next.Homes = nil
 	case hadMirror && !hasMirror:
-		next.Homes = withoutMirrorHosts(next.Homes)
+		next.Homes = withoutHolders(next.Homes)
 	case !before.KeepsData():
 		next.Homes = nil
 		for p := range entriesOfAppOrHost(ed.state.copies, next.Spec.Name) {
@@ -270,7 +270,7 @@ func (ed *dataLocationEditor) updateAfterSpecChange(next *App, before App) {
 // trimCopiesForLowerCount makes a scale-down remove the highest copy numbers, even while a lower one is waiting for the host
 // with its data. Say db/0 has no placement, db/1 runs, and the count drops to 1: db/1 is removed. The planner cannot decide
 // this later, because db/0 would look like a leftover of an earlier scale-down.
-func (ed *dataLocationEditor) trimCopiesForLowerCount(next *App, before App) {
+func (ed *homeEditor) trimCopiesForLowerCount(next *App, before App) {
 	count := next.Spec.Copies()
 	if ed.state.level < LineageLevel || count >= before.Spec.Copies() || !next.KeepsData() || next.Spec.BeginsEmpty() || next.Spec.PerHost || next.IsJob() {
 		return
@@ -300,17 +300,17 @@ func (ed *dataLocationEditor) trimCopiesForLowerCount(next *App, before App) {
 }
 
 // forgetHost cleans up after a host is removed. The host is dropped from all mirrors. Data that per_host apps had there is
-// forgotten, because no copy will need it again. From feature level RetentionLevel on, the host's id must match as well as
+// forgotten, because no copy will need it again. From mesh level RetentionLevel on, the host's id must match as well as
 // its name. This spares records that were imported from another mesh's snapshot.
-func (ed *dataLocationEditor) forgetHost(host Host) {
-	ed.forgetMirrorHost(host.Name)
+func (ed *homeEditor) forgetHost(host Host) {
+	ed.forgetHolder(host.Name)
 	there := func(h Home) bool { return h.IsOn(host) || h.Host == host.Name && ed.state.level < RetentionLevel }
 	for _, a := range ed.state.Apps() {
 		if !a.Spec.PerHost || !slices.ContainsFunc(a.Homes, there) {
 			continue
 		}
 		e, _ := ed.state.apps.Get([]byte(a.Spec.Name))
-		ed.setDataLocations(e, slices.DeleteFunc(slices.Clone(a.Homes), there))
+		ed.setHomes(e, slices.DeleteFunc(slices.Clone(a.Homes), there))
 	}
 }
 
