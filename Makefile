@@ -112,12 +112,12 @@ screenshots: deps
 soak pairs: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 soak: deps
 	$(GOTEST) prebuild pure realtime mission
-	GANGLION_SEEDS=10 $(HEAVY) -count=1 -v -run '^TestBudgetFreezeAndGateHold$$' ./agent/leases
+	GANGLION_SEEDS=10 $(HEAVY) -count=1 -v -run '^TestActionBudgetAndFreezeHoldUnderFaults$$' ./agent/leases
 	GANGLION_SEEDS=100 $(HEAVY) -count=1 -run '^TestBudgetUnderFaults$$' -timeout 2h ./integration/virtual
-	GANGLION_TEST_SOAK=$(SOAK) $(HEAVY) -count=1 -v -run '^(TestSingletonsUnderFaults|TestFreezeAndGateHoldTheHerd)$$' -timeout 0 ./integration -safeguards
+	GANGLION_TEST_SOAK=$(SOAK) $(HEAVY) -count=1 -v -run '^(TestSingletonsUnderFaults|TestFreezeAndMassFailureBlockAllRules)$$' -timeout 0 ./integration -safeguards
 	GANGLION_TEST_SOAK=$(SOAK) $(HEAVY) -count=1 -v -run '^TestLifeOnAFullDisk$$' -timeout 0 ./agent
 	GANGLION_TEST_NETWORKS=1000 $(HEAVY) -count=1 -v -run '^TestNetworksLeaveNothingBehind$$' -timeout 0 ./integration
-	GANGLION_TEST_CUTS=100 $(HEAVY) -count=1 -v -run '^TestServicesAfterACut$$' -timeout 0 ./integration
+	GANGLION_TEST_CUTS=100 $(HEAVY) -count=1 -v -run '^TestServicesRecoverAfterAPartition$$' -timeout 0 ./integration
 
 # The figures of docs/benchmarks.md: whole agents in virtual time, real agents among thousands of
 # light hosts, and 200 real agents with half the CPU time that they want.
@@ -158,8 +158,8 @@ partial: deps
 # Random lives of machines in virtual time, from a new seed. Then some on hosts with the deb, with the promised bound for subscribers.
 lives: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 lives: deps
-	GANGLION_TEST_SEED=$(SEED) GANGLION_SEEDS=50 $(HEAVY) -count=1 -run '^TestLivesOfMachines$$' -timeout 0 ./integration/virtual
-	$(HEAVY) -count=1 -v -run '^TestLivesOfHosts$$' -timeout 0 ./integration/install -deaf 15s
+	GANGLION_TEST_SEED=$(SEED) GANGLION_SEEDS=50 $(HEAVY) -count=1 -run '^TestMeshSurvivesRandomMachineEvents$$' -timeout 0 ./integration/virtual
+	$(HEAVY) -count=1 -v -run '^TestHostsSurviveRebootsRenamesAndNewSubnets$$' -timeout 0 ./integration/install -deaf 15s
 
 # The recipe of docs/sites.md over WireGuard, with delay and an MTU of 1280.
 sites: deps deps-sites
@@ -167,7 +167,7 @@ sites: deps deps-sites
 
 # The deb beside networkd, NetworkManager, resolved and needrestart. The first run installs them into an image.
 neighbours: deps
-	$(HEAVY) -count=1 -v -run '^TestBesideTheProgramsOfAHost$$' -timeout 0 $(TESTFLAGS) ./integration/install -neighbours
+	$(HEAVY) -count=1 -v -run '^TestCoexistsWithOtherHostSoftware$$' -timeout 0 $(TESTFLAGS) ./integration/install -neighbours
 
 # Singletons under 200 pairs of faults; make test-all takes each of the 36 combinations once.
 singletons: deps
@@ -175,11 +175,11 @@ singletons: deps
 
 # The action budget, the freeze and the failure gate on real agents; make test-all proves them in virtual time.
 safeguards: deps
-	$(HEAVY) -count=1 -v -run '^(TestBudgetOnIslands|TestFreezeAndGateHoldTheHerd)$$' -timeout 0 ./integration -safeguards
+	$(HEAVY) -count=1 -v -run '^(TestActionBudgetHoldsAcrossPartitions|TestFreezeAndMassFailureBlockAllRules)$$' -timeout 0 ./integration -safeguards
 
 # Service addresses through a hundred cuts in virtual time; make test-all has 25.
 cuts:
-	GANGLION_SEEDS=4 $(HEAVY) -count=1 -v -run '^TestServicesAfterACut$$' ./integration/virtual
+	GANGLION_SEEDS=4 $(HEAVY) -count=1 -v -run '^TestServicesRecoverAfterAPartition$$' ./integration/virtual
 
 # The shop behind the ingress, under 20,000 requests: a rolling update, an upgrade, and a reboot of each host.
 ingress: deps
@@ -232,7 +232,7 @@ projects: deps
 
 # WordPress moves in from dockerd, lives on three hosts and moves back; and volumes come from each engine.
 movein: deps deps-compose
-	$(HEAVY) -count=1 -v -run '^(TestWordPressMovesInAndBack|TestEachEngineGivesItsVolumes)$$' -timeout 0 ./integration/projects -movein $(abspath bin/docker-compose/bin/docker-compose)
+	$(HEAVY) -count=1 -v -run '^(TestWordPressMigratesFromDockerAndBack|TestVolumesAreImportedFromEachContainerEngine)$$' -timeout 0 ./integration/projects -movein $(abspath bin/docker-compose/bin/docker-compose)
 
 # Each project in the directory PROJECTS, against the reading of compose-go: first our reader, then on a
 # real mesh of three hosts with stand-in images, twice. TESTFLAGS may have -only PATTERN and -hosts N.

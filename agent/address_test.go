@@ -11,7 +11,7 @@ import (
 
 // Each case lists the changes of the advertised address by second: an address is advertised from
 // then on, and ! means that the address is gone without a substitute.
-func TestAddressWatch(t *testing.T) {
+func TestAdvertisedAddressFollowsInterfaceChanges(t *testing.T) {
 	const own, other, bridge, public = "192.168.1.5", "192.168.7.9", "172.17.0.1", "2001:db8::5"
 	for _, c := range []struct {
 		name string

@@ -83,7 +83,7 @@ func TestPlanAndApplyAgree(t *testing.T) {
 	}
 }
 
-func TestTokenThatRepeatsAHostBlockDoesNotKeepIt(t *testing.T) {
+func TestLimitedTokenDoesNotTakeOwnershipOfHostSettings(t *testing.T) {
 	t.Parallel()
 	h := startStar(t, 1)[0]
 	apply := func(c *api.Client, req api.ApplyRequest) (resp api.ApplyResponse) {

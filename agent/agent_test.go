@@ -124,7 +124,7 @@ func (h *host) init(t *testing.T) string {
 }
 
 // Commands such as leave take a version without a mesh for a host without one.
-func TestVersionNamesTheMeshFromTheStart(t *testing.T) {
+func TestVersionResponseIncludesTheMeshRightAfterStart(t *testing.T) {
 	h := startHost(t, "a", func(c *Config) { c.Init = true })
 	for range 2 {
 		var v api.Version
@@ -227,7 +227,7 @@ func TestOneHostRunsAnApp(t *testing.T) {
 
 // A restarted agent can get a request before it is a member again. It answers as a member, and
 // does not claim to have no mesh.
-func TestRequestRightAfterARestartWaitsForTheMember(t *testing.T) {
+func TestRequestWaitsUntilRestartedAgentHasRejoined(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	for range 3 {

@@ -59,7 +59,7 @@ func packaged(name string, count int, digest string) intent.App {
 }
 
 // Any voter may be the last one, and have to start the app from its mirror.
-func TestEachVoterStoresThePackageOfAMirroredApp(t *testing.T) {
+func TestVotersReplicatePackagesOfMirroredApps(t *testing.T) {
 	hosts := startMesh(t, 3)
 	awaitVoters(t, hosts[0], 3)
 	const apps = 8 // so many that the shares of the voters do not cover them by chance
@@ -81,9 +81,9 @@ func TestEachVoterStoresThePackageOfAMirroredApp(t *testing.T) {
 	}
 }
 
-// TestPackagesOfAMesh: a package that is pushed to one host runs on all. It is kept while an app
+// TestPushedPackageRunsOnAllHostsAndIsKeptWhileUsed: a package that is pushed to one host runs on all. It is kept while an app
 // names it, and can be removed afterwards.
-func TestPackagesOfAMesh(t *testing.T) {
+func TestPushedPackageRunsOnAllHostsAndIsKeptWhileUsed(t *testing.T) {
 	hosts := startMesh(t, 3)
 	awaitVoters(t, hosts[0], 3)
 	script := "#!/bin/sh\nwhile :; do sleep 1; done\n"
@@ -124,8 +124,8 @@ func TestPackagesOfAMesh(t *testing.T) {
 	}
 }
 
-// TestPackagesOfOneHost shares one agent between its subtests.
-func TestPackagesOfOneHost(t *testing.T) {
+// TestPackageHandlingOnASingleHost shares one agent between its subtests.
+func TestPackageHandlingOnASingleHost(t *testing.T) {
 	h := startMesh(t, 1)[0]
 	t.Run("requests", func(t *testing.T) { artifactRequests(t, h) })
 	t.Run("a new version waits", func(t *testing.T) { newVersionWaits(t, h) })

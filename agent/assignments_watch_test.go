@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// TestRefusedHostAsksBeforeItGoesOn: a host that could not join because its name was in use has
+// TestRejectedHostWaitsForFreshAssignments: a host that could not join because its name was in use has
 // stale assignments. It gives the leader as long to answer as after a start.
-func TestRefusedHostAsksBeforeItGoesOn(t *testing.T) {
+func TestRejectedHostWaitsForFreshAssignments(t *testing.T) {
 	for name, c := range map[string]struct{ refusedFor, want time.Duration }{
 		"never refused":        {0, confirmTimeout},
 		"refused at its start": {time.Second, confirmTimeout},

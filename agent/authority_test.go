@@ -393,8 +393,8 @@ func TestAccessMatrixCoversEveryRoute(t *testing.T) {
 	}
 }
 
-// TestTokenBearerIsNoOtherHost: host ids travel in gossip, so they prove nothing.
-func TestTokenBearerIsNoOtherHost(t *testing.T) {
+// TestJoinTokenCannotImpersonateAnotherHost: host ids travel in gossip, so they prove nothing.
+func TestJoinTokenCannotImpersonateAnotherHost(t *testing.T) {
 	h1 := startHost(t, "h1", nil)
 	token, err := trust.ParseToken(h1.init(t))
 	if err != nil {
@@ -410,9 +410,9 @@ func TestTokenBearerIsNoOtherHost(t *testing.T) {
 	}
 }
 
-// TestOlderLeaderEndsNoRaftServer: a server that has lost contact may count in a
+// TestStaleLeaderCannotStopARaftServer: a server that has lost contact may count in a
 // quorum that an older leader does not know of.
-func TestOlderLeaderEndsNoRaftServer(t *testing.T) {
+func TestStaleLeaderCannotStopARaftServer(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	slot := h.agent.member.Load().raft

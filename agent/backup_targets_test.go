@@ -63,7 +63,7 @@ func awaitChores(t *testing.T, c *client.Client, why string) {
 	})
 }
 
-func TestCheckOfATargetRemovesOldBackups(t *testing.T) {
+func TestRepositoryCheckPrunesOldBackups(t *testing.T) {
 	t.Parallel()
 	repo := restic.Repository{Location: restictest.Quick(t), Password: restictest.Password}
 	files := t.TempDir()
@@ -114,7 +114,7 @@ func TestCheckOfATargetRemovesOldBackups(t *testing.T) {
 	}
 }
 
-func TestStalledBackupHoldsUpNoOtherTarget(t *testing.T) {
+func TestStalledBackupDoesNotBlockOtherTargets(t *testing.T) {
 	t.Parallel()
 	stalled, sound := restictest.Quick(t), restictest.Quick(t)
 	pipe := filepath.Join(stalled, "index", strings.Repeat("0", 64)) // a backup waits for ever to read it

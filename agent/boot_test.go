@@ -37,7 +37,7 @@ func (l *logBuffer) take() string {
 }
 
 // A power cut leaves records blank that were not flushed. Any other damage is reported.
-func TestBlankRecordsAfterABoot(t *testing.T) {
+func TestEmptyStateFilesAreToleratedAfterReboot(t *testing.T) {
 	t.Parallel()
 	var log logBuffer
 	h := startHost(t, "h1", func(c *Config) {

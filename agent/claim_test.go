@@ -62,9 +62,9 @@ func awaitMesh(t *testing.T, h *host) api.Mesh {
 	return m
 }
 
-// TestCutShortLeaveOrFoundLeavesNothing: the files of an earlier mesh must have no effect in the
+// TestInterruptedLeaveOrInitLeavesNoState: the files of an earlier mesh must have no effect in the
 // next one.
-func TestCutShortLeaveOrFoundLeavesNothing(t *testing.T) {
+func TestInterruptedLeaveOrInitLeavesNoState(t *testing.T) {
 	seed := startHost(t, "h1", nil)
 	token := seed.init(t)
 
@@ -131,7 +131,7 @@ func TestJoinIsRepeatedWithTheSameKey(t *testing.T) {
 	}
 }
 
-func TestMeshIsFoundHoweverEarlyItIsAskedFor(t *testing.T) {
+func TestInitSucceedsWhileTheAgentIsStarting(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.stop(t)
 	a, err := New(h.cfg)
@@ -156,9 +156,9 @@ func TestMeshIsFoundHoweverEarlyItIsAskedFor(t *testing.T) {
 	}
 }
 
-// TestRequestsWaitForTheFounding: an agent with Init answers before the mesh has its level and
+// TestRequestsWaitUntilTheMeshIsBootstrapped: an agent with Init answers before the mesh has its level and
 // its first host. A request that needs them must wait, and not be refused.
-func TestRequestsWaitForTheFounding(t *testing.T) {
+func TestRequestsWaitUntilTheMeshIsBootstrapped(t *testing.T) {
 	for range 2 {
 		h := startHost(t, "h1", func(c *Config) { c.Init = true })
 		var asking sync.WaitGroup

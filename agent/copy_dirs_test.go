@@ -46,9 +46,9 @@ func TestOnlyDataOfDeletedAppsIsStale(t *testing.T) {
 	}
 }
 
-// TestDataEndsWithItsApp: data that a host kept in another mesh is available in the next one. It
+// TestDataIsRemovedWithItsApp: data that a host kept in another mesh is available in the next one. It
 // is removed with its app, even if the app is declared again at once.
-func TestDataEndsWithItsApp(t *testing.T) {
+func TestDataIsRemovedWithItsApp(t *testing.T) {
 	var file string
 	h := startHost(t, "h1", func(c *Config) {
 		file = filepath.Join(c.DataDir, "apps", "db", "0", "state", "file")

@@ -27,10 +27,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/secretfiles"
 )
 
-// TestDebugHoldsNoSecret plants a canary wherever a user may put a password, and has real programs
+// TestDebugArchiveContainsNoSecrets plants a canary wherever a user may put a password, and has real programs
 // print them. It waits until the agent's answers and its log show them, and then searches the
 // unpacked archive for the canaries and for the keys of the mesh.
-func TestDebugHoldsNoSecret(t *testing.T) {
+func TestDebugArchiveContainsNoSecrets(t *testing.T) {
 	t.Parallel()
 	canary := "canary" + strings.ToLower(rand.Text()[:8])
 	refusing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

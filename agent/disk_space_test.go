@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/durable"
 )
 
-func TestFullDiskNamesTheScratchFiles(t *testing.T) {
+func TestFullDiskWarningNamesContainerScratchFiles(t *testing.T) {
 	stored := []api.Stored{{App: "db", Bytes: 9e9}, {App: "wiki", Scratch: 2e7, ScratchDir: "/var/cache"}, {App: "www", Scratch: 1e6}}
 	full := durable.WriteFailureReason(syscall.ENOSPC)
 	want := []string{`app wiki has 20 MB of scratch files, most of them in "/var/cache": ganglion restart wiki deletes them`}

@@ -15,8 +15,8 @@ func emitAt(t *testing.T, c *api.Client, name string) (e api.Emitted, err error)
 	return e, err
 }
 
-// TestEmitSetsOffRules: rules on all hosts hear an emitted event. Only a token that may write to the whole mesh can emit.
-func TestEmitSetsOffRules(t *testing.T) {
+// TestEmittedEventTriggersRules: rules on all hosts hear an emitted event. Only a token that may write to the whole mesh can emit.
+func TestEmittedEventTriggersRules(t *testing.T) {
 	t.Parallel()
 	hosts := startMesh(t, 2)
 	h1 := hosts[0]

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestLostIdentity: an agent that finds the data of a mesh and no identity removes
+// TestAgentWithLostIdentityKeepsItsDataAndExplains: an agent that finds the data of a mesh and no identity removes
 // nothing, and says how the host is enrolled anew.
-func TestLostIdentity(t *testing.T) {
+func TestAgentWithLostIdentityKeepsItsDataAndExplains(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	h.stop(t)

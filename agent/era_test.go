@@ -8,7 +8,7 @@ import (
 
 // A later era is newer at any index and term, because a restore or a recovery may reset both.
 // Within an era neither may fall.
-func TestLaterEraIsNewerAtAnyIndex(t *testing.T) {
+func TestRestoredStateIsNewerRegardlessOfIndex(t *testing.T) {
 	at := func(era, term, index uint64) topology.HostAssignments {
 		return topology.HostAssignments{Era: era, Term: term, Index: index}
 	}

@@ -37,7 +37,7 @@ func (h *host) mark(n int64) {
 	h.agent.member.Load().events.emit(events.New(events.HostSubject("h2"), events.HostDrained{TookMS: n}))
 }
 
-func TestFollowerMissesNothingInABreak(t *testing.T) {
+func TestEventFollowerMissesNothingAcrossAReconnect(t *testing.T) {
 	hosts := startMesh(t, 2)
 	marks := hosts[0].follow(t, url.Values{"follow": {"true"}, "filter": {"host.h2.drained"}})
 	n, seen := int64(0), int64(0)

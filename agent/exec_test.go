@@ -188,8 +188,8 @@ func TestExecEndsWithItsClient(t *testing.T) {
 	}
 }
 
-// TestExecIsForUsers: a host by itself runs no commands on others.
-func TestExecIsForUsers(t *testing.T) {
+// TestExecIsDeniedToHosts: a host by itself runs no commands on others.
+func TestExecIsDeniedToHosts(t *testing.T) {
 	hosts := startMesh(t, 2)
 	hosts[0].apply(t, sleeper("web", 1))
 	hosts[0].awaitReady(t, "web", 1)

@@ -83,9 +83,9 @@ func TestReflexRunsAHook(t *testing.T) {
 	h.run(t)
 }
 
-// TestHooksAreOff: unless the host's configuration allows hooks, a rule with a hook is off there
+// TestHooksAreDisabledByDefault: unless the host's configuration allows hooks, a rule with a hook is off there
 // and reports why. A rule in observe mode stays on.
-func TestHooksAreOff(t *testing.T) {
+func TestHooksAreDisabledByDefault(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	h.apply(t, sleeper("web", 1))

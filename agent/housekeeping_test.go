@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-func TestCertificateNote(t *testing.T) {
+func TestCertificateExpiryWarning(t *testing.T) {
 	id, _, err := enrolment.NewMesh("test", "h1", trust.HostLife)
 	if err != nil {
 		t.Fatal(err)

@@ -79,8 +79,8 @@ func failsWith(t *testing.T, err error, code api.Code, text string) {
 	}
 }
 
-// TestImagesOfAMesh shares a leader and a host that is no voter between its subtests.
-func TestImagesOfAMesh(t *testing.T) {
+// TestImagesAreDistributedAcrossHosts shares a leader and a host that is no voter between its subtests.
+func TestImagesAreDistributedAcrossHosts(t *testing.T) {
 	t.Parallel()
 	hosts := startMesh(t, 2)
 	leader, h := hosts[0], hosts[1]

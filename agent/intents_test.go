@@ -62,9 +62,9 @@ func (h *host) awaitOutcome(t *testing.T, app string) {
 	})
 }
 
-// TestReapplyingExportedIntentsChangesNothing: the mesh's declarations, printed as a file and applied again, change
+// TestReapplyingExportedDeclarationsChangesNothing: the mesh's declarations, printed as a file and applied again, change
 // nothing. They include a count that scale has changed.
-func TestReapplyingExportedIntentsChangesNothing(t *testing.T) {
+func TestReapplyingExportedDeclarationsChangesNothing(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	var in intent.Intents

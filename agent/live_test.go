@@ -46,9 +46,9 @@ func awaitHold(t *testing.T, live client.Live, text string) (st api.LiveStatus) 
 	return st
 }
 
-// TestBadProgramLeavesTheMeshAlone: a program that was good at its apply goes wrong in the sandbox
+// TestFailingLiveProgramChangesNothing: a program that was good at its apply goes wrong in the sandbox
 // of a real agent, and recovers.
-func TestBadProgramLeavesTheMeshAlone(t *testing.T) {
+func TestFailingLiveProgramChangesNothing(t *testing.T) {
 	t.Parallel()
 	h := startHost(t, "h1", nil)
 	h.init(t)

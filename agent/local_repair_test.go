@@ -43,7 +43,7 @@ func fileExists(dir, name string) bool {
 	return err == nil
 }
 
-func TestLocalRepairConsentsToItsCommandsAndSenses(t *testing.T) {
+func TestLocalRepairAllowsOnlyItsOwnCommands(t *testing.T) {
 	t.Parallel()
 	h := startHost(t, "h1", func(c *Config) { c.AllowHostBlocks = true })
 	h.init(t)
@@ -63,7 +63,7 @@ func TestLocalRepairConsentsToItsCommandsAndSenses(t *testing.T) {
 	}
 }
 
-func TestRuleWithoutItsConsentIsATrouble(t *testing.T) {
+func TestRuleWithoutPermissionIsReported(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		edit   func(*Config)
@@ -99,7 +99,7 @@ func TestRuleWithoutItsConsentIsATrouble(t *testing.T) {
 	}
 }
 
-func TestOnlyAdministratorsConsentToLocalRepairs(t *testing.T) {
+func TestOnlyAdministratorsMayEnableLocalRepairs(t *testing.T) {
 	t.Parallel()
 	h := startStar(t, 1)[0]
 	writer := h.login(t, operatorToken("writer", topology.CanWrite)).at(t, h)
@@ -140,7 +140,7 @@ func TestOnlyAdministratorsConsentToLocalRepairs(t *testing.T) {
 	}
 }
 
-func TestTrialRunsASenseOnlyWhereTheAppliedRuleCould(t *testing.T) {
+func TestRuleDryRunRunsCommandsOnlyIfPermitted(t *testing.T) {
 	t.Parallel()
 	h := startHost(t, "h1", func(c *Config) { c.AllowHostBlocks = true })
 	h.init(t)
@@ -205,7 +205,7 @@ func TestPlanWarnsOfARuleThatWouldActAtOnceOrIsMisspelt(t *testing.T) {
 	})
 }
 
-func TestRuleThatNamesASenseOfEventsHasTheEventAsItsCause(t *testing.T) {
+func TestEventTriggeredRuleRecordsTheEventAsCause(t *testing.T) {
 	t.Parallel()
 	h := startStar(t, 1)[0]
 	in := intent.Intents{

@@ -12,7 +12,7 @@ import (
 
 // The only voter of a mesh loses its log. Its copies run on, nothing is decided from an
 // empty topology, and all is as before once the log is put back.
-func TestOnlyVoterWithoutItsLog(t *testing.T) {
+func TestSingleVoterSurvivesLossOfItsRaftLog(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	h.apply(t, sleeper("web", 1))

@@ -61,9 +61,9 @@ func TestRemovedHostGetsNothingOnOpenConnections(t *testing.T) {
 	})
 }
 
-// TestNobodyIsAVoterByGossipAlone: a host may gossip the id of a voter's server, but it does not
+// TestGossipCannotGrantVoterRightsInNATS: a host may gossip the id of a voter's server, but it does not
 // connect from that server's address.
-func TestNobodyIsAVoterByGossipAlone(t *testing.T) {
+func TestGossipCannotGrantVoterRightsInNATS(t *testing.T) {
 	hosts := startStar(t, 2)
 	h1, h2 := hosts[0].agent.member.Load(), hosts[1].agent.member.Load()
 	h2.tags.Set(mesh.TagRaftID, h1.raft.ServerID())

@@ -84,7 +84,7 @@ func credentials(t *testing.T) (creds []byte, operator *jwt.OperatorClaims, acco
 }
 
 // Events reach an existing NATS that has a private authority and wants credentials.
-func TestExternalNATSWithAuthorityAndCredentials(t *testing.T) {
+func TestExternalNATSWithPrivateCAAndCredentials(t *testing.T) {
 	cert, authority := selfSigned(t)
 	creds, operator, accounts := credentials(t)
 	ns, err := natsd.NewServer(&natsd.Options{
@@ -166,7 +166,7 @@ func TestExternalNATSIsDescribedWithoutSecrets(t *testing.T) {
 }
 
 // A server that refuses events is a trouble of the host, until it takes them.
-func TestRefusedEventsAreATrouble(t *testing.T) {
+func TestEventsRejectedByNATSAreReported(t *testing.T) {
 	t.Parallel()
 	options := func(port int, allow string) *natsd.Options {
 		rights := &natsd.Permissions{Publish: &natsd.SubjectPermission{Allow: []string{allow}}}

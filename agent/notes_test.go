@@ -9,9 +9,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-// TestHostNotes sets notes from two parts of one agent: the mesh and the host itself
+// TestHostWarningsAreSetAndCleared sets notes from two parts of one agent: the mesh and the host itself
 // show both, and no longer the one that was cleared.
-func TestHostNotes(t *testing.T) {
+func TestHostWarningsAreSetAndCleared(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	shows := func(want string) {

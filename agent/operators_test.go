@@ -255,7 +255,7 @@ func refusedWith(t *testing.T, what string, err error, want string) {
 	}
 }
 
-func TestBoundsOfTokens(t *testing.T) {
+func TestTokenExpiryAndUseLimits(t *testing.T) {
 	t.Parallel()
 	h := startStar(t, 1)[0]
 	brief := h.token(t, api.TokenRequest{TTL: "1s"})

@@ -10,9 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-// TestActWithoutToken: a reflex's request without a token of the action budget (S7) is refused,
+// TestActionWithoutABudgetTokenIsRefused: a reflex's request without a token of the action budget (S7) is refused,
 // and is not treated as an operator's command.
-func TestActWithoutToken(t *testing.T) {
+func TestActionWithoutABudgetTokenIsRefused(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	for _, op := range []string{"drain_self", "evict"} {
@@ -31,7 +31,7 @@ func TestActWithoutToken(t *testing.T) {
 }
 
 // A permit is charged at once, once for each key, and not if the log refuses its action.
-func TestPermit(t *testing.T) {
+func TestPermitIsChargedOncePerKey(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	m := h.agent.member.Load()

@@ -22,7 +22,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-func TestCertificatesAtThePorts(t *testing.T) {
+func TestPortsServeTheExpectedCertificates(t *testing.T) {
 	hosts := startStar(t, 2)
 	t.Run("only Raft servers speak Raft", func(t *testing.T) { onlyServersSpeakRaft(t, hosts) })
 	t.Run("every port shows a renewed certificate", func(t *testing.T) { portsShowRenewal(t, hosts) })

@@ -182,9 +182,9 @@ func TestReflexStopsACopy(t *testing.T) {
 	h.another(t, before.Pid)
 }
 
-// TestReflexOfAnExit: the exit of a copy triggers rules. The built-in restart works as usual,
+// TestCopyExitTriggersRules: the exit of a copy triggers rules. The built-in restart works as usual,
 // and the rule finds its goal already met.
-func TestReflexOfAnExit(t *testing.T) {
+func TestCopyExitTriggersRules(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	app := sleeper("web", 1)
@@ -219,9 +219,9 @@ func TestReflexOfAnExit(t *testing.T) {
 	}
 }
 
-// TestReflexHeldByFreeze: during a freeze (S8) a rule reports that it is suppressed. It acts
+// TestFreezeSuppressesRuleActions: during a freeze (S8) a rule reports that it is suppressed. It acts
 // after the thaw.
-func TestReflexHeldByFreeze(t *testing.T) {
+func TestFreezeSuppressesRuleActions(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	app, sicken := sickly(t, "web")
@@ -272,9 +272,9 @@ func awaitRules(t *testing.T, h *host, n int) (list []api.LocalReflex) {
 	return list
 }
 
-// TestReflexOfTheHost: a rule outside of apps acts on the copies of its host, reports if there
+// TestHostLevelRuleActsOnLocalCopies: a rule outside of apps acts on the copies of its host, reports if there
 // are none, and can be deleted. Unsupported or meaningless rules are refused.
-func TestReflexOfTheHost(t *testing.T) {
+func TestHostLevelRuleActsOnLocalCopies(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	h.apply(t, sleeper("web", 1))
@@ -318,9 +318,9 @@ func TestReflexOfTheHost(t *testing.T) {
 	}
 }
 
-// TestReflexesThatFight: apply accepts a new rule that conflicts with an existing one, and warns
+// TestConflictingRulesCauseAWarning: apply accepts a new rule that conflicts with an existing one, and warns
 // about it.
-func TestReflexesThatFight(t *testing.T) {
+func TestConflictingRulesCauseAWarning(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	rule := func(name, when, op string) intent.Reflex {
@@ -348,9 +348,9 @@ func TestReflexesThatFight(t *testing.T) {
 	}
 }
 
-// TestReflexesOutliveTheAgent: the rules of the last assignments stay in force without a leader
+// TestRulesSurviveAgentRestartWithoutALeader: the rules of the last assignments stay in force without a leader
 // and after a restart of the agent. Their spent limits stay spent.
-func TestReflexesOutliveTheAgent(t *testing.T) {
+func TestRulesSurviveAgentRestartWithoutALeader(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	app, sicken := sickly(t, "web")
@@ -389,8 +389,8 @@ func TestReflexesOutliveTheAgent(t *testing.T) {
 	}
 }
 
-// TestVariablesAreShown: with live values, though no rule reads them.
-func TestVariablesAreShown(t *testing.T) {
+// TestRuleVariablesAreListedWithLiveValues: with live values, though no rule reads them.
+func TestRuleVariablesAreListedWithLiveValues(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	h.apply(t, sleeper("web", 1))

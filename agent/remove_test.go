@@ -115,9 +115,9 @@ func TestRemovalVerifiesThatNothingIsLeft(t *testing.T) {
 	}
 }
 
-// TestRemovedWhileAway: a host that does not answer is removed only by force. It learns of its
+// TestOfflineHostIsRemovedOnlyByForce: a host that does not answer is removed only by force. It learns of its
 // removal when it is back.
-func TestRemovedWhileAway(t *testing.T) {
+func TestOfflineHostIsRemovedOnlyByForce(t *testing.T) {
 	hosts := startMesh(t, 2)
 	web := sleeper("web", 2)
 	web.Disconnect.Policy = intent.DisconnectKeep

@@ -15,9 +15,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-// TestReflexesHearTheStory: rules on all hosts answer the event of one host's rule. No rule may
+// TestRulesReactToEventsOfOtherHosts: rules on all hosts answer the event of one host's rule. No rule may
 // answer their events in turn, because the chain already has two actions.
-func TestReflexesHearTheStory(t *testing.T) {
+func TestRulesReactToEventsOfOtherHosts(t *testing.T) {
 	hosts := startMesh(t, 2)
 	watched := filepath.Join(anybodysDir(t), "watched")
 	app := sleeper("web", 0)
@@ -101,9 +101,9 @@ func TestInvalidEventPatternsAreRefused(t *testing.T) {
 	}
 }
 
-// TestOtherHostsAreSensed: a host senses another host's vitals and the link to it. The variables
+// TestRulesSeeMetricsOfOtherHosts: a host senses another host's vitals and the link to it. The variables
 // become unknown when that host is gone.
-func TestOtherHostsAreSensed(t *testing.T) {
+func TestRulesSeeMetricsOfOtherHosts(t *testing.T) {
 	hosts := startMesh(t, 2)
 	known := func(want bool) error {
 		var list []api.ReflexVar

@@ -41,9 +41,9 @@ func anybodysDir(t *testing.T) string {
 	return dir
 }
 
-// TestSensesOfUsers: conditions can read the output of a command and the changes of a file. Both
+// TestRulesReadCommandOutputAndFileChanges: conditions can read the output of a command and the changes of a file. Both
 // senses can be deleted.
-func TestSensesOfUsers(t *testing.T) {
+func TestRulesReadCommandOutputAndFileChanges(t *testing.T) {
 	h := startHost(t, "h1", func(c *Config) { c.AllowRun = true })
 	h.init(t)
 	dir := anybodysDir(t)
@@ -111,9 +111,9 @@ func awaitValue(t *testing.T, h *host, name, target, want string) {
 	})
 }
 
-// TestCommandsOfUsersAreOff: senses run commands only if the host's configuration allows it.
+// TestCommandSensesAreDisabledByDefault: senses run commands only if the host's configuration allows it.
 // Files are watched on every host.
-func TestCommandsOfUsersAreOff(t *testing.T) {
+func TestCommandSensesAreDisabledByDefault(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	dir := anybodysDir(t)

@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/appfiles"
 )
 
-func TestReadersGetNoEnvFileOfASource(t *testing.T) {
+func TestReadOnlyTokenCannotReadEnvFiles(t *testing.T) {
 	t.Parallel()
 	h := startStar(t, 1)[0]
 	push := func(name string) string {

@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestLockOutlivesItsAgent: a child that a killed agent was about to execute holds the lock for
+// TestDataDirLockWaitsForAKilledAgentsChild: a child that a killed agent was about to execute holds the lock for
 // a moment longer. A running agent holds it permanently.
-func TestLockOutlivesItsAgent(t *testing.T) {
+func TestDataDirLockWaitsForAKilledAgentsChild(t *testing.T) {
 	dir := t.TempDir()
 	held, err := os.Create(filepath.Join(dir, "lock"))
 	if err != nil {

@@ -38,7 +38,7 @@ func (h *host) addWorker(t *testing.T, name string, slice int) *host {
 	return w
 }
 
-func TestWorker(t *testing.T) {
+func TestWorkerHostHasRestrictedAccess(t *testing.T) {
 	t.Parallel()
 	h1 := startStar(t, 1)[0]
 	w1, w2 := h1.addWorker(t, "w1", 1), h1.addWorker(t, "w2", 2)
@@ -195,7 +195,7 @@ func TestWorker(t *testing.T) {
 	w2.forgotten(t)
 }
 
-func TestRemoveNamesTokens(t *testing.T) {
+func TestHostRemovalListsAffectedTokens(t *testing.T) {
 	t.Parallel()
 	hosts := startStar(t, 2)
 	made := hosts[1].token(t, operatorToken("ann", topology.CanRead))

@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestDatabaseRanksBeforeFiles(t *testing.T) {
+func TestDatabaseBackupIsOrderedBeforeFiles(t *testing.T) {
 	saved := map[string]intent.Volume{"data": {Backup: &intent.Backup{To: "nas"}}}
 	shared := map[string]intent.Volume{"uploads": {Shared: true, Backup: &intent.Backup{To: "nas"}}}
 	for what, web := range map[string]intent.App{

@@ -47,7 +47,7 @@ func refuses(code api.Code) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { api.WriteError(w, api.Errorf(code, "refused")) }
 }
 
-func TestFollowedOutputGoesOnUntilItIsDenied(t *testing.T) {
+func TestLogFollowResumesUntilAccessIsDenied(t *testing.T) {
 	line := func(n int) string {
 		return fmt.Sprintf(`{"copy":"web/0","host":"h1","data":"%d","next":"%[1]d,0"}`+"\n", n)
 	}
@@ -88,7 +88,7 @@ func TestHighWaterMarkSurvivesRestartedOffsets(t *testing.T) {
 	}
 }
 
-func TestAPushBeginsAgainAfterABreak(t *testing.T) {
+func TestPushRestartsAfterABrokenConnection(t *testing.T) {
 	var sent atomic.Int64
 	status := func(code int) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }

@@ -41,7 +41,7 @@ func packed(t *testing.T, run intent.Run) (string, error) {
 	return in.Apps[0].Run.Artifact, err
 }
 
-func TestZipThatTheCommandNamesStaysAFile(t *testing.T) {
+func TestZipNamedInTheCommandIsNotUnpacked(t *testing.T) {
 	for _, c := range []struct {
 		file, entry, line string
 		whole             bool

@@ -15,7 +15,7 @@ import (
 )
 
 // Signatures beside a package's URL are fetched only if the mesh requires them, and by https alone.
-func TestSignaturesAtAnAddress(t *testing.T) {
+func TestSignaturesAreFetchedBesideAPackageURL(t *testing.T) {
 	_, secret, err := minisign.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)

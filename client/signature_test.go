@@ -7,7 +7,7 @@ import (
 )
 
 // The addresses of a GitLab package registry have an escaped slash.
-func TestSignatureBesideAnEscapedAddress(t *testing.T) {
+func TestSignatureURLKeepsEscapedSlashes(t *testing.T) {
 	const path = "/api/v4/projects/team%2Fweb/packages/generic/web/1.0/web.tar.gz"
 	asked := make(chan string, 1)
 	srv := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

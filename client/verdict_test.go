@@ -34,7 +34,7 @@ func TestApplyOfJobs(t *testing.T) {
 }
 
 // The copy of a one-shot is reported as failed before the leader records the end of its run.
-func TestFailedJobHasOneWording(t *testing.T) {
+func TestFailedJobMessageIsConsistent(t *testing.T) {
 	st := topology.AppStatus{App: "job", Kind: intent.KindOnce, Version: "v1", State: topology.AppRolling}
 	st.Copies = []topology.CopyStatus{{ID: "job/0", Host: "h1", Version: "v1", State: topology.CopyFailed, Why: "exit 3"}}
 	if v := judgeAppRollout("v1", st); v.fail == nil || !strings.Contains(v.fail.Error(), "job has failed: job/0 on h1: exit 3") {

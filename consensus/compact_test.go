@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestQuietLogDropsOldChanges(t *testing.T) {
+func TestIdleRaftLogIsCompacted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		h := r.found("h1")

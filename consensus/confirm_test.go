@@ -56,7 +56,7 @@ func (l lateTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, re
 	return err
 }
 
-func TestOldAnswersConfirmNoLeader(t *testing.T) {
+func TestStaleResponsesDoNotConfirmLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		var until atomic.Pointer[chan struct{}]

@@ -83,7 +83,7 @@ func copyServer(t *testing.T, from string) string {
 
 // A server that has lost part of its data restarts under a new id, and its files are set
 // aside.
-func TestDamagedServerBeginsAnew(t *testing.T) {
+func TestDamagedServerRejoinsWithANewID(t *testing.T) {
 	synctest.Test(t, damagedServerBeginsAnew)
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // A write, or other work, begins to wait at each moment between two ticks.
-func TestLeaderWithHungDiskGivesUp(t *testing.T) {
+func TestLeaderWithAHungDiskStepsDown(t *testing.T) {
 	for i := range 20 {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t)
@@ -158,7 +158,7 @@ func TestUnknownEntryHalts(t *testing.T) {
 	})
 }
 
-func TestHaltedMachineAppliesAndSnapshotsNothing(t *testing.T) {
+func TestHaltedFSMAppliesAndSnapshotsNothing(t *testing.T) {
 	halts := 0
 	f := &fsm{publishedState: newPublishedState(), halt: func(error) { halts++ }}
 	f.Apply(&raft.Log{Index: 1, Data: []byte("?")})

@@ -41,7 +41,7 @@ func TestRaftLogging(t *testing.T) {
 	})
 }
 
-func TestRoutineOfRaftIsNotLogged(t *testing.T) {
+func TestRoutineRaftErrorsAreNotLogged(t *testing.T) {
 	var out bytes.Buffer
 	l := newRaftLogger(slog.New(slog.NewTextHandler(&out, nil)))
 	l.Warn("failed to get previous log")

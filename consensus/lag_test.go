@@ -22,7 +22,7 @@ func atEachPhase(t *testing.T, f func(t *testing.T, r *rig, leader, follower *ri
 	}
 }
 
-func TestFollowerAppliesAWriteAfterOneBeat(t *testing.T) {
+func TestFollowerAppliesAWriteWithinOneHeartbeat(t *testing.T) {
 	atEachPhase(t, func(t *testing.T, _ *rig, leader, follower *rigHost) {
 		mustPut(t, leader.node, "k", "v")
 		eventually(t, heartbeatInterval+100*time.Millisecond, "applied by the follower", func() bool { return get(follower.node, "k") == "v" })
@@ -41,7 +41,7 @@ func TestMissedEntryIsSentAgainWithinASecond(t *testing.T) {
 	})
 }
 
-func TestIdleLeaderCallsEachFollowerOnceABeat(t *testing.T) {
+func TestIdleLeaderSendsOneCallPerHeartbeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.mesh(3)

@@ -20,7 +20,7 @@ func releases() [2]topology.SupportedFeatures {
 
 // Voters are upgraded one by one, the founder first or last. Meanwhile, entries that some
 // voter cannot read are refused, and other writes succeed.
-func TestVotersOfTwoReleasesMix(t *testing.T) {
+func TestVotersOfTwoReleasesInteroperate(t *testing.T) {
 	for _, order := range [][]string{{"h1", "h2", "h3"}, {"h3", "h2", "h1"}} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t)
@@ -62,7 +62,7 @@ func TestVotersOfTwoReleasesMix(t *testing.T) {
 }
 
 // Voters can go back to the earlier release for one day, unless a new feature is used.
-func TestLevelRestsBeforeItRises(t *testing.T) {
+func TestMeshLevelRisesOnlyAfterADay(t *testing.T) {
 	var l levelTracker
 	if _, noted := l.levelInTerm(1); !noted.IsZero() {
 		t.Error("a leader knows levels before it has looked")
@@ -104,7 +104,7 @@ func (r *rig) lead(name string) {
 }
 
 // A new mesh tends its voters before it has a roster. That says nothing about their levels.
-func TestLevelIsUnknownWithoutARoster(t *testing.T) {
+func TestMeshLevelIsUnknownBeforeHostsAreKnown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.alter = func(_ string, n *Node) { n.machine.release = releases()[1] }

@@ -197,7 +197,7 @@ func TestDiskThatFailsAtTheStart(t *testing.T) {
 	})
 }
 
-func TestStoppedNodeSaysSo(t *testing.T) {
+func TestStoppedNodeReportsNoRole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		h := r.found("h1")

@@ -279,7 +279,7 @@ func TestDeadVoterStaysWithoutAReplacement(t *testing.T) {
 	})
 }
 
-func TestRemovedServerSaysSo(t *testing.T) {
+func TestRemovedServerReportsItsRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		leader := r.mesh(3)
@@ -392,7 +392,7 @@ func TestServerMovesToAnotherAddress(t *testing.T) {
 	})
 }
 
-func TestLatecomerIsCaughtUpBySnapshot(t *testing.T) {
+func TestLateJoinerCatchesUpBySnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		leader := r.found("h1")

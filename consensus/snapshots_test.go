@@ -72,7 +72,7 @@ func TestSnapshotOnAFullDisk(t *testing.T) {
 }
 
 // A starting server removes the unfinished snapshots of earlier runs.
-func TestUnfinishedSnapshotsGoAtTheStart(t *testing.T) {
+func TestUnfinishedSnapshotsAreRemovedAtStartup(t *testing.T) {
 	dir := t.TempDir()
 	old := filepath.Join(dir, raftDirName, snapshotsDirName, "2-17-1700000000000"+unfinishedSuffix)
 	if err := os.MkdirAll(old, dirMode); err != nil {

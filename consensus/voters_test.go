@@ -574,7 +574,7 @@ func TestNonvoterThatTrailsIsNotPromoted(t *testing.T) {
 	}
 }
 
-func TestGossipAloneCostsNoVote(t *testing.T) {
+func TestForgedGossipDoesNotDemoteVoters(t *testing.T) {
 	// Forged gossip marks all other hosts as dead, but they answer the leader.
 	e := hostsOf(5, 5, 3)
 	for i := 2; i <= 5; i++ {
@@ -586,7 +586,7 @@ func TestGossipAloneCostsNoVote(t *testing.T) {
 	}
 }
 
-func TestLeaderOffTheRosterHandsOver(t *testing.T) {
+func TestRemovedLeaderTransfersLeadership(t *testing.T) {
 	e := hostsOf(4, 3, 3)
 	e.candidates = e.candidates[1:]
 	e.contacts["s1"] = replicationStatus{unenrolledFor: time.Minute}
@@ -595,9 +595,9 @@ func TestLeaderOffTheRosterHandsOver(t *testing.T) {
 	}
 }
 
-// TestOnlyVoterOffTheRosterIsReplaced: it can hand over to nobody until another
+// TestRemovedOnlyVoterIsReplaced: it can hand over to nobody until another
 // host has a vote.
-func TestOnlyVoterOffTheRosterIsReplaced(t *testing.T) {
+func TestRemovedOnlyVoterIsReplaced(t *testing.T) {
 	now := time.Unix(1000, 0)
 	e := policyInput{
 		now: now, stability: stable, self: "s1",

@@ -75,7 +75,7 @@ func TestVoterWithAnOlderLogDoesNotVote(t *testing.T) {
 	})
 }
 
-func TestBackupIsTheLastResort(t *testing.T) {
+func TestRaftLogFromABackupIsUsedAsLastResort(t *testing.T) {
 	for name, voters := range map[string]int{"the only voter": 1, "all voters, without their watermarks": 3} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -161,7 +161,7 @@ func TestEventsAreResentAfterAPartition(t *testing.T) {
 
 // Whatever breaks, and in whichever order receipts arrive, the ledger never credits a server with
 // an event that it lacks.
-func TestLedgerCreditsOnlyWhatHasArrived(t *testing.T) {
+func TestDeliveryIsConfirmedOnlyForReceivedEvents(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := &deliveryTracker{ledger: &deliveryLedger{Taken: map[string]uint64{}}, connectedServer: "own"}
 		var (
@@ -225,7 +225,7 @@ func TestLedgerCreditsOnlyWhatHasArrived(t *testing.T) {
 }
 
 // A repeat is bounded by its count, and by the start of the server that lacks the events.
-func TestRepeatIsBounded(t *testing.T) {
+func TestResendingIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := open(t, t.TempDir())
 		for range 60 {
@@ -349,7 +349,7 @@ func TestServerWithoutReceipts(t *testing.T) {
 }
 
 // A listener skips the repeat of an event from before its start, and takes any other.
-func TestListenerSkipsRepeatsOfItsPredecessor(t *testing.T) {
+func TestListenerSkipsEventsResentFromBeforeItsStart(t *testing.T) {
 	s, _ := startServer(t, ServerConfig{Name: "h1", Mesh: "main", InProcessOnly: true})
 	l, err := NewListener(ListenerConfig{Upstream: Upstream{Local: func() InProcess { return s }}, Mesh: "main", Host: "h1"})
 	if err != nil {

@@ -121,7 +121,7 @@ func TestFailingSync(t *testing.T) {
 
 // Each event is fsynced within 100 ms of its append, a burst costs few
 // fsyncs, and an idle recorder none at all.
-func TestSyncPace(t *testing.T) {
+func TestFsyncsAreBatchedAndPrompt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, f := openFaulty(t, t.TempDir())
 		stop := running(t, r.Run)
@@ -155,7 +155,7 @@ func TestSyncPace(t *testing.T) {
 	})
 }
 
-// writeForEver is the process that TestKillNine kills. It prints each seq once Append has
+// writeForEver is the process that TestSIGKILLLosesNoAcknowledgedEvent kills. It prints each seq once Append has
 // returned.
 func writeForEver(dir string) int {
 	r, err := OpenRecorder(RecorderConfig{Dir: dir, Host: "h1", MaxBytes: MinMaxBytes})
@@ -174,7 +174,7 @@ func writeForEver(dir string) int {
 }
 
 // A kill at any moment loses no acknowledged event, and the next process continues the seqs.
-func TestKillNine(t *testing.T) {
+func TestSIGKILLLosesNoAcknowledgedEvent(t *testing.T) {
 	dir := t.TempDir()
 	var acked uint64
 	rnd := rand.New(rand.NewPCG(tiertest.Seeds(t, 1)[0], 1))

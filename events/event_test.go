@@ -26,7 +26,7 @@ ganglion.<mesh>.mesh.<setting>.{changed,missed,certificate_issued,certificate_fa
 ganglion.<mesh>.user.<name>.<host>.{emitted}
 `
 
-func TestCatalogueHasThePromisedEvents(t *testing.T) {
+func TestCatalogueListsAllDocumentedEvents(t *testing.T) {
 	var want, got []string
 	for line := range strings.Lines(strings.TrimSpace(published)) {
 		head, whats, _ := strings.Cut(strings.TrimSpace(line), ".{")
@@ -48,7 +48,7 @@ func TestCatalogueHasThePromisedEvents(t *testing.T) {
 
 // Every kind can be recorded, read back into its own struct, and lands on its
 // subject.
-func TestEveryKindThroughTheRecorder(t *testing.T) {
+func TestEveryEventKindRoundTripsThroughTheRecorder(t *testing.T) {
 	r := open(t, t.TempDir())
 	for _, k := range Catalogue() {
 		subject := strings.ReplaceAll(k.Subject, "*", "x-1")
@@ -129,7 +129,7 @@ func TestEncodingRoundTrip(t *testing.T) {
 	})
 }
 
-func TestDraftsThatAreRefused(t *testing.T) {
+func TestInvalidEventsAreRefused(t *testing.T) {
 	r := open(t, t.TempDir())
 	bad := map[string]Draft{
 		"is not of the form":                  New(HostSubject("web"), AppReady{}),

@@ -305,7 +305,7 @@ func TestPublisherInVirtualTime(t *testing.T) {
 }
 
 // The overlap after a reconnection goes by the time of events, and is bounded.
-func TestOverlapAfterARestartIsBoundedByTime(t *testing.T) {
+func TestResendAfterARestartIsBoundedByTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := open(t, t.TempDir())
 		var at []uint64
@@ -324,7 +324,7 @@ func TestOverlapAfterARestartIsBoundedByTime(t *testing.T) {
 }
 
 // An agent knows no server when it starts. Only a lasting lack of one is worth a warning.
-func TestNoServerIsNoWarningAtFirst(t *testing.T) {
+func TestMissingServerIsLoggedOnlyIfItLasts(t *testing.T) {
 	var out logs
 	var warned []bool // at each attempt
 	ctx, cancel := context.WithCancel(t.Context())

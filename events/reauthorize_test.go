@@ -60,7 +60,7 @@ func TestRemovedHostIsCutOff(t *testing.T) {
 
 // A client accepts nothing from the server of a removed host, not even confirmations, and
 // connects to another server.
-func TestRemovedServerIsLeft(t *testing.T) {
+func TestClientDisconnectsFromARemovedServer(t *testing.T) {
 	ca := newTestCA(t)
 	s, _ := startServer(t, serverConfig(t, ca, "h9"))
 	r := open(t, t.TempDir())

@@ -56,7 +56,7 @@ func ask(told []Event, about ...string) string {
 	return strings.Join(out, " ")
 }
 
-func TestInquiryExplainsTheStateOfASubject(t *testing.T) {
+func TestRootCauseSearchExplainsAState(t *testing.T) {
 	told := tale(t, `
 		applied  -        h1 10 intent/web  applied
 		placed   applied  h1 12 app/web/0   placed
@@ -97,7 +97,7 @@ func TestInquiryExplainsTheStateOfASubject(t *testing.T) {
 // An inquiry about an app returns the events of its copies, whichever host recorded the
 // declaration and whichever is lost. For a copy on a lost host it returns the loss. It omits a
 // failure that a later change has addressed.
-func TestInquiryOfAWholeApp(t *testing.T) {
+func TestRootCauseSearchCoversAllCopiesOfAnApp(t *testing.T) {
 	for name, c := range map[string]struct{ told, about, want string }{
 		"moved, and the declaration lost": {`
 			failed  -      h2 13 host/h1       failed
@@ -158,7 +158,7 @@ func TestInquiryOfAWholeApp(t *testing.T) {
 }
 
 // An inquiry takes only the events that concern it from a recorder.
-func TestInquiryOfARecorder(t *testing.T) {
+func TestRootCauseSearchReadsOnlyRelevantEvents(t *testing.T) {
 	r := open(t, t.TempDir())
 	var ids []string
 	for _, d := range []Draft{

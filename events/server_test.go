@@ -206,7 +206,7 @@ func secure(t testing.TB, ca *testCA, host string) nats.Option {
 }
 
 // The server refuses certificates of another mesh, missing certificates and invalid names.
-func TestStrangersAreRefused(t *testing.T) {
+func TestForeignCertificatesAreRefused(t *testing.T) {
 	ca := newTestCA(t)
 	cfg := serverConfig(t, ca, "h1")
 	cfg.Authorize = func(cs tls.ConnectionState) (string, bool) {
@@ -310,7 +310,7 @@ func publishAndHear(t *testing.T, s *Server, story <-chan *nats.Msg) {
 
 // A host that stops being a voter loses a voter's rights at the next change of
 // routes, without losing its connection; routes it opened are cut.
-func TestRightsFollowTheVoters(t *testing.T) {
+func TestFormerVoterLosesItsPermissions(t *testing.T) {
 	ca := newTestCA(t)
 	var voters atomic.Int32
 	voters.Store(2)
@@ -410,7 +410,7 @@ func TestClosedConnectionsAreForgotten(t *testing.T) {
 }
 
 // A leader publishes events about other hosts, so each event of a host is either one of those or the host's own.
-func TestVotersMayPublishTheLeadersEventsOfHosts(t *testing.T) {
+func TestVotersMayPublishEventsAboutOtherHosts(t *testing.T) {
 	own := []string{"vitals", "booted", "paused", "disk_blocked", "disk_recovered", "certificate_renewed"}
 	for _, kind := range Catalogue() {
 		allowed := slices.Contains(publishRights("main", "h1", true), "ganglion.main.host.*."+kind.What())

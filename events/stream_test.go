@@ -218,7 +218,7 @@ func consume(t *testing.T, js jetstream.JetStream, want []string) (others int) {
 
 // A consumer that is away while the voters change gets what it missed, also from a host that is
 // gone by then, and does not start over.
-func TestStreamFollowsTheVoters(t *testing.T) {
+func TestStreamSurvivesVoterChanges(t *testing.T) {
 	tiertest.Slow(t, "clusters of JetStream elect leaders in real time")
 	t.Parallel()
 	m := newStreamMesh(t, "h1")
@@ -409,7 +409,7 @@ func TestStreamOnALoneVoter(t *testing.T) {
 	})
 }
 
-func TestGateTakesOnlyAHostsOwnEvents(t *testing.T) {
+func TestStreamAcceptsOnlyAHostsOwnEvents(t *testing.T) {
 	g := jetStreamFilterProxy{mesh: "main", isOrWasVoter: func(host string) bool { return host == "h1" }}
 	const id = "01M8396XKBRW36AF8DDA3MS09Q"
 	for _, c := range []struct{ host, source, subject, kind, on, id string }{
@@ -447,7 +447,7 @@ func FuzzGate(f *testing.F) {
 	})
 }
 
-func TestChooseBuilder(t *testing.T) {
+func TestChooseTheHostThatCreatesTheStream(t *testing.T) {
 	empty, short, long := replicaReport{Host: "a"}, replicaReport{Host: "b", Old: true, Last: 5}, replicaReport{Host: "c", Old: true, Last: 9}
 	for _, c := range []struct {
 		ballots []replicaReport
@@ -467,7 +467,7 @@ func TestChooseBuilder(t *testing.T) {
 	}
 }
 
-func TestCursorHoldsOnlyInAStreamThatHasItsEvents(t *testing.T) {
+func TestCursorIsResetIfTheStreamLacksItsEvents(t *testing.T) {
 	m := streamMeta{ID: 1}.successor("b", 2, 100).successor("c", 3, 80)
 	for p, want := range map[streamPosition]bool{{1, 80}: true, {1, 81}: false, {2, 80}: true, {2, 90}: false, {3, 200}: true, {3, 201}: false, {4, 1}: false, {}: false} {
 		if got := m.contains(p, 200); got != want {

@@ -64,7 +64,7 @@ func TestSetAdvertiseIP(t *testing.T) {
 }
 
 // A host that was cut off before it got another address was failed meanwhile.
-func TestMoveAfterSilence(t *testing.T) {
+func TestAddressChangeAfterAPartition(t *testing.T) {
 	for _, silence := range []time.Duration{3 * time.Second, 5 * time.Second, 8 * time.Second, time.Minute} {
 		// Each round has its own network: a stopped host can still send its last packets.
 		inMesh(t, func(m *mesh) {
@@ -86,7 +86,7 @@ func TestMoveAfterSilence(t *testing.T) {
 // A clone takes the name and address of a machine that is cut off. The machine returns at
 // another address. It must report a name conflict, and not mistake the clone for its own old
 // entry.
-func TestMoveWhileACopyTakesTheAddress(t *testing.T) {
+func TestAddressChangeWhileACloneTakesTheOldAddress(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		m.net.Isolate("h3")
@@ -115,7 +115,7 @@ func TestMoveWhileACopyTakesTheAddress(t *testing.T) {
 }
 
 // A host whose mesh is gone knows its own new address at once.
-func TestMoveAlone(t *testing.T) {
+func TestAddressChangeOfAnIsolatedHost(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		for _, h := range hosts[1:] {

@@ -54,7 +54,7 @@ func TestAnotherKeyIsRefused(t *testing.T) {
 
 // A second h3 asks to join. Only the newcomer is refused, and it learns the reason and the
 // address of the first h3. No host's view of the first h3 changes.
-func TestDuplicateNameIsRefusedAtTheNewcomer(t *testing.T) {
+func TestNewcomerWithADuplicateNameIsRefused(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		before := hosts[0].Members()
@@ -99,7 +99,7 @@ func TestDuplicateNameIsRefusedAtTheNewcomer(t *testing.T) {
 
 // The name of a dead host becomes free automatically, for example for the same host at a new
 // address.
-func TestNameIsTakenOverFromTheDead(t *testing.T) {
+func TestNameOfADeadHostCanBeReused(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		hosts[2].stop()
@@ -151,7 +151,7 @@ func TestAdmission(t *testing.T) {
 	}
 }
 
-func TestConflictsKeepTheNewestAndForget(t *testing.T) {
+func TestNameConflictsKeepTheNewestAndExpire(t *testing.T) {
 	c := conflictTracker{ch: make(chan error, 1)}
 	now := time.Now()
 	first, second := &ConflictError{Addr: "a", Refused: true}, &ConflictError{Addr: "b", Refused: true}

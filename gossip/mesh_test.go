@@ -214,7 +214,7 @@ func TestPartitionHeals(t *testing.T) {
 }
 
 // A partition shorter than the suspicion timeout changes no member's status.
-func TestShortCutFailsNobody(t *testing.T) {
+func TestShortPartitionMarksNoHostFailed(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		before := hosts[0].Members()
@@ -235,7 +235,7 @@ func TestShortCutFailsNobody(t *testing.T) {
 	})
 }
 
-func TestLossyNetworkFailsNobody(t *testing.T) {
+func TestPacketLossMarksNoHostFailed(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		m.net.Loss(0.2)
@@ -267,7 +267,7 @@ func TestLeaveIsNoFailure(t *testing.T) {
 }
 
 // The end of Run in the middle of a leave neither breaks nor undoes it.
-func TestLeaveCutShort(t *testing.T) {
+func TestInterruptedLeaveStillCompletes(t *testing.T) {
 	for ms := range 12 {
 		inMesh(t, func(m *mesh) {
 			hosts := m.five()

@@ -27,9 +27,9 @@ func said(host string, at time.Time, names ...string) []byte {
 	return c.Message()[1:]
 }
 
-// TestWishesCount: each host counts once per action name, for a minute, however often and by
+// TestPendingActionsCountOncePerHost: each host counts once per action name, for a minute, however often and by
 // whichever host its announcement is relayed.
-func TestWishesCount(t *testing.T) {
+func TestPendingActionsCountOncePerHost(t *testing.T) {
 	tab := newWishTable(5)
 	w, now := &tab.pending, time.Now()
 	hear := func(host string, age time.Duration, names ...string) {

@@ -163,7 +163,7 @@ func TestSilentSeedsDelayLittle(t *testing.T) {
 }
 
 // Two halves of a mesh that never met merge through a host that has a seed in each.
-func TestSeedsUniteTwoIslands(t *testing.T) {
+func TestSeedsMergeTwoPartitions(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := []*host{m.start(m.config(1)), m.start(m.config(2, 1)), m.start(m.config(3)), m.start(m.config(4, 3))}
 		m.within(5*time.Second, "two islands", func() bool {

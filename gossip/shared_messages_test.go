@@ -42,7 +42,7 @@ func (k *keeper) knows(text string) bool {
 	return slices.ContainsFunc(k.has, func(o []byte) bool { return string(o) == text })
 }
 
-func TestNotesReachAll(t *testing.T) {
+func TestSharedMessagesReachAllHosts(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		var keepers []*keeper
@@ -70,7 +70,7 @@ func TestNotesReachAll(t *testing.T) {
 	})
 }
 
-func TestNotesAreBounded(t *testing.T) {
+func TestSharedMessagesAreBounded(t *testing.T) {
 	tb := newVitalsTable("h1", func() {})
 	heard := 0
 	tb.sharedMessages.onReceive = func([]byte) { heard++ }
@@ -89,9 +89,9 @@ func TestNotesAreBounded(t *testing.T) {
 	}
 }
 
-// TestNoteThatPanicsIsDropped: a note reaches a host by gossip and in each exchange of state, and
+// TestSharedMessageThatPanicsIsDropped: a note reaches a host by gossip and in each exchange of state, and
 // the host panics on it. It stays a member and hears other notes (S14).
-func TestNoteThatPanicsIsDropped(t *testing.T) {
+func TestSharedMessageThatPanicsIsDropped(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		sender, k := keepNotes(hosts[0]), &keeper{host: hosts[1]}

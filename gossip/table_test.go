@@ -31,7 +31,7 @@ func queued(t *testing.T, tab *vitalsTable, records int) []entry {
 	return got
 }
 
-func TestTransitionsGoFirst(t *testing.T) {
+func TestStateChangesAreBroadcastFirst(t *testing.T) {
 	tab, _ := newTestTable()
 	now := time.Now()
 	for h := uint64(1); h <= 20; h++ {

@@ -65,7 +65,7 @@ func (m *mesh) paced(n int) *paced {
 }
 
 // A mesh in which everything takes 5 s gets more expensive and loses hosts, unless it slows down.
-func TestStarvedMeshGetsCheaper(t *testing.T) {
+func TestOverloadedMeshSlowsItsGossip(t *testing.T) {
 	for _, slowdown := range []int64{1, 8} {
 		inMesh(t, func(m *mesh) {
 			p := m.paced(8)
@@ -150,7 +150,7 @@ func TestLargeMeshWaitsForALateHost(t *testing.T) {
 	})
 }
 
-func TestStarvedHostBelievesAFailureThatLasts(t *testing.T) {
+func TestOverloadedHostAcceptsALastingFailure(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		p := m.paced(5)
 		p.slowdown.Store(4)
@@ -166,7 +166,7 @@ func TestStarvedHostBelievesAFailureThatLasts(t *testing.T) {
 }
 
 // Refreshes of gauges reach all of forty hosts in the packets of probes and their answers.
-func TestRefreshesCauseNoPacket(t *testing.T) {
+func TestMetricRefreshesNeedNoExtraPackets(t *testing.T) {
 	tiertest.Slow(t, "simulates a large mesh or a long time")
 	inMesh(t, func(m *mesh) {
 		p := m.paced(40)

@@ -41,7 +41,7 @@ func TestVitalsReachAll(t *testing.T) {
 }
 
 // A refresh of gauges alone wakes nobody.
-func TestRefreshIsQuiet(t *testing.T) {
+func TestMetricRefreshWakesNoWatcher(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		hosts[1].PublishVitals(Vitals{Bits: 1})
@@ -58,7 +58,7 @@ func TestRefreshIsQuiet(t *testing.T) {
 }
 
 // In a small mesh the answers to probes carry refreshes; gossip carries changes.
-func TestFewHostsHearRefreshesByProbes(t *testing.T) {
+func TestSmallMeshCarriesMetricsInProbeAcks(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		hosts[1].PublishVitals(Vitals{CPU: 0.5})
@@ -142,7 +142,7 @@ func TestLateJoinerHasAllVitalsWhenJoined(t *testing.T) {
 }
 
 // A restarted host numbers its vitals from the start; the others must accept them.
-func TestRestartedHostIsBelieved(t *testing.T) {
+func TestMetricsOfARestartedHostAreAccepted(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		for i := range 50 {

@@ -30,7 +30,7 @@ func where(st topology.AppStatus) map[string]string {
 
 // No copy is restarted or moved when the leader hangs for half a minute while changes are
 // applied: the copies on its host still run, and its kernel still answers.
-func TestLeaderFrozen(t *testing.T) {
+func TestHungLeaderDisturbsNoCopy(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 5)
 	w := newWitness(t)
@@ -246,7 +246,7 @@ func TestRemoveHost(t *testing.T) {
 
 // A host that is cut off from the leader alone reports and changes things through
 // another voter.
-func TestCutOffFromTheLeaderAlone(t *testing.T) {
+func TestHostCutOffFromTheLeaderUsesAnotherVoter(t *testing.T) {
 	t.Parallel()
 	r := startMesh(t, 4, 3)
 	leader := r.Leader()

@@ -133,7 +133,7 @@ func TestHungDumpAndPartialLoad(t *testing.T) {
 }
 
 // The load ends the copy each time, as it does if the copy runs out of memory.
-func TestLoadThatEndsItsCopyIsUndone(t *testing.T) {
+func TestDumpLoadThatCrashesItsCopyIsReverted(t *testing.T) {
 	t.Parallel()
 	m := newSavingMesh(t, 1)
 	const fields = `run { command = ["sh", "-c", "until test -e $STATE_DIR/crash; do sleep 0.2; done; exit 1"] }`
@@ -149,7 +149,7 @@ func TestLoadThatEndsItsCopyIsUndone(t *testing.T) {
 }
 
 // The backups of an app fail, and then the repository loses the earlier ones.
-func TestCheckMissesTheLastBackupOfAFailingCopy(t *testing.T) {
+func TestRepositoryCheckDetectsAMissingLastBackup(t *testing.T) {
 	t.Parallel()
 	m := newSavingMesh(t, 1)
 	h := m.start(photosApps)

@@ -37,7 +37,7 @@ const peersApp = `app "db" {
 }
 `
 
-func TestOneDumpOfPeersFollowsTheSelectedCopy(t *testing.T) {
+func TestClusterDumpRunsOnThePrimary(t *testing.T) {
 	t.Parallel()
 	m := newSavingMesh(t, 1)
 	h := m.start()

@@ -33,7 +33,7 @@ func (m savingMesh) backUp(h *rig.Host, app string) string {
 	return strings.Fields(rest)[0]
 }
 
-func TestLastProvedBackupOutlivesKeep(t *testing.T) {
+func TestLastVerifiedBackupSurvivesRetention(t *testing.T) {
 	t.Parallel()
 	const fields = rowsDump + `keep { last = 1 }
 verify { command = ["sh", "-c", "grep -q order $STATE_DIR/rows"] }`
@@ -65,7 +65,7 @@ verify { command = ["sh", "-c", "grep -q order $STATE_DIR/rows"] }`
 	m.says(h, 0, "failed the proof: "+failed, "backup", "list", "db")
 }
 
-func TestCommandOfAProofRunsOrIsNoPass(t *testing.T) {
+func TestSkippedVerifyCommandDoesNotCountAsPassed(t *testing.T) {
 	t.Parallel()
 	const needsCache = `after = ["cache"]
 run {
@@ -122,7 +122,7 @@ run {
 	m.noScratchIsLeft(h)
 }
 
-func TestProofMissesTheLastBackup(t *testing.T) {
+func TestVerifyFailsIfTheLastBackupIsMissing(t *testing.T) {
 	t.Parallel()
 	m := newSavingMesh(t, 1)
 	h := m.start(fmt.Sprintf(dumpedApp, "db", sleeps, rowsDump))
@@ -164,7 +164,7 @@ const idleApp = `app "idle" {
 }
 `
 
-func TestProofLeavesInodesToTheApps(t *testing.T) {
+func TestBackupVerifyLeavesInodesToTheApps(t *testing.T) {
 	t.Parallel()
 	m := newSavingMesh(t, 2)
 	disk := m.Hosts[0].DataDir()

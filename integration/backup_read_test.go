@@ -58,7 +58,7 @@ func pauseCopy(t *testing.T, h *rig.Host, app, path string) *api.CpReader {
 	return files
 }
 
-func TestPausedCopiesOutOfABackupYield(t *testing.T) {
+func TestStalledBackupDownloadsAreCancelled(t *testing.T) {
 	t.Parallel()
 	m := newSavingMesh(t, 1)
 	h := m.start(photosApps)

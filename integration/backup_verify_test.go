@@ -25,7 +25,7 @@ func (m savingMesh) noScratchIsLeft(h *rig.Host) {
 }
 
 // The scratch copy of a program of the host runs beside the real one, with the same socket and port.
-func TestProofOfPostgreSQL(t *testing.T) {
+func TestVerifyBackupOfPostgreSQL(t *testing.T) {
 	t.Parallel()
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	if len(found) == 0 {
@@ -81,7 +81,7 @@ const uploadsApp = `app "site" {
 
 // The command of the proof tries to leave the scratch copy. Then a file returns from the backup, and a
 // damaged pack fails the check and the proof.
-func TestProofAndFilesOfAnImageWithUploads(t *testing.T) {
+func TestVerifyAndRestoreFilesOfAContainerBackup(t *testing.T) {
 	t.Parallel()
 	m, image := newSavingMesh(t, 2), images.Archive(t, "nginx")
 	shared := filepath.Join(filepath.Dir(m.Hosts[0].Dir), "shared")
@@ -137,7 +137,7 @@ func TestProofAndFilesOfAnImageWithUploads(t *testing.T) {
 
 // The files of a backup belong to the copy's user, and those of a mirror to root. The scratch copy has to own both,
 // and to get the USER and a HOME as the real copy does.
-func TestProofOfPrivateFiles(t *testing.T) {
+func TestVerifyBackupOfPrivateFiles(t *testing.T) {
 	t.Parallel()
 	const run = `run { command = ["sleep", "100000"] }`
 	const verify = `verify { command = ["sh", "-ec", "test $USER = gl-$GANGLION_APP; touch $HOME/cache; cd $STATE_DIR/private; grep -q saved rows; echo proved >rows"] }`

@@ -151,8 +151,8 @@ func (n *namedCopies) proxies(addr, path string, status int) {
 	})
 }
 
-// TestNamesInCopies asks four resolvers in a copy with a network of its own, with and without an agent.
-func TestNamesInCopies(t *testing.T) {
+// TestDNSNamesResolveInsideCopies asks four resolvers in a copy with a network of its own, with and without an agent.
+func TestDNSNamesResolveInsideCopies(t *testing.T) {
 	t.Parallel()
 	n := newNamedCopies(t)
 	blog, shop := n.apply("blog", "blog")[0], n.apply("shop", "web", "db")

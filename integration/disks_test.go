@@ -27,7 +27,7 @@ func votersOnDisks(t testing.TB, singletons int) (r *rig.Rig, disks []*rig.Disk)
 	return r, disks
 }
 
-func TestFrozenDiskLosesTheLead(t *testing.T) {
+func TestLeaderWithAFrozenDiskIsReplaced(t *testing.T) {
 	tiertest.Timed(t)
 	r, disks := votersOnDisks(t, 1)
 	i := slices.Index(r.Hosts, r.Leader())

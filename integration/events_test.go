@@ -138,7 +138,7 @@ func TestNATSStoppedForAMinute(t *testing.T) {
 
 // Any NATS client receives the mesh's events at the first address that ganglion nats prints,
 // also on a host that has no server.
-func TestAnyNATSClientHearsTheStory(t *testing.T) {
+func TestAnyNATSClientReceivesEvents(t *testing.T) {
 	t.Parallel()
 	r := startMesh(t, 5, 3)
 	for _, h := range r.Hosts { // the start of a host's own server disconnects earlier subscribers

@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-// TestFilesTravelWithTheApp uses the process driver.
-func TestFilesTravelWithTheApp(t *testing.T) {
+// TestAppFilesAreDeliveredToItsHost uses the process driver.
+func TestAppFilesAreDeliveredToItsHost(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 2)
 	r.Start()

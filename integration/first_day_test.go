@@ -38,9 +38,9 @@ app "shop-worker" {
 }
 `
 
-// TestShopReturnsOnItsFirstDay deploys a project after the scheduled backup of the mesh, backs it up
+// TestProjectIsRestoredAfterAHostLossRightAfterDeploy deploys a project after the scheduled backup of the mesh, backs it up
 // while it takes orders, and destroys its host at once.
-func TestShopReturnsOnItsFirstDay(t *testing.T) {
+func TestProjectIsRestoredAfterAHostLossRightAfterDeploy(t *testing.T) {
 	t.Parallel()
 	repository := restictest.Quick(t)
 	old := rig.New(t, 1)

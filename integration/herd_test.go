@@ -264,7 +264,7 @@ func sum(refused map[string]map[string]int) map[string]int {
 // two, three and five groups, leaders are paused or killed, and the agent that has acted is
 // killed. The mesh takes exactly one action: the action budget (S7) allows no more, because
 // the run is shorter than its window.
-func TestBudgetOnIslands(t *testing.T) {
+func TestActionBudgetHoldsAcrossPartitions(t *testing.T) {
 	t.Parallel()
 	h := newHerd(t, 7)
 	begun := time.Now()
@@ -308,7 +308,7 @@ func TestBudgetOnIslands(t *testing.T) {
 // A token is available and the rules of all hosts hold. Yet no host acts after it has shown a
 // freeze (S8), or while two dead hosts of five close the failure gate (S9). The test also
 // restarts leaders and other agents.
-func TestFreezeAndGateHoldTheHerd(t *testing.T) {
+func TestFreezeAndMassFailureBlockAllRules(t *testing.T) {
 	t.Parallel()
 	h := newHerd(t, 8)
 	h.Hosts[h.rnd.IntN(herdHosts)].Must("freeze")

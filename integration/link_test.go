@@ -11,7 +11,7 @@ import (
 )
 
 // The faults lie in a table of h2 that the agent leaves alone, and stand for those of a network.
-func TestHostsNamesFaultsOfTheLink(t *testing.T) {
+func TestHostsCommandReportsTunnelFaults(t *testing.T) {
 	t.Parallel()
 	image := images.Archive(t, "static")
 	r := rig.New(t, 2)

@@ -133,7 +133,7 @@ func awaitVoters(t *testing.T, r *rig.Rig, n int) {
 	})
 }
 
-func TestAgentKilledCopiesLive(t *testing.T) {
+func TestCopiesSurviveAKilledAgent(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 3)
 	r.Start()
@@ -154,7 +154,7 @@ func TestAgentKilledCopiesLive(t *testing.T) {
 	}
 }
 
-func TestHostLostItsWorkMoves(t *testing.T) {
+func TestCopiesOfALostHostAreRescheduled(t *testing.T) {
 	tiertest.Timed(t)
 	r := rig.New(t, 5)
 	w := newWitness(t)

@@ -29,7 +29,7 @@ func projectOn(t *testing.T, h *rig.Host, text string) string {
 
 // Only the second host has the files of one project and the device of another. By load alone, each
 // would begin on the first.
-func TestProjectFindsItsHost(t *testing.T) {
+func TestProjectIsPlacedOnTheHostWithItsFilesAndDevices(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 2)
 	h1, h2 := r.Hosts[0], r.Hosts[1]
@@ -60,7 +60,7 @@ volumes: {db: {}, web: {}}
 	}
 }
 
-func TestUnpublishedPortsNeedConsent(t *testing.T) {
+func TestUnpublishedPortsNeedConfirmation(t *testing.T) {
 	t.Parallel()
 	loopback := []string{"--bind", "127.0.0.1", "--advertise", "127.0.0.1"}
 	for name, c := range map[string]struct {

@@ -12,7 +12,7 @@ import (
 )
 
 // An agent that was paused, as on a suspended machine, emits the length of the pause.
-func TestAPausedHostSaysSo(t *testing.T) {
+func TestPausedHostEmitsAnEvent(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 1)
 	h := r.Hosts[0]

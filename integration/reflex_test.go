@@ -16,7 +16,7 @@ import (
 // A link of a host goes down. Its reflex restarts the dependent app at once, although two of
 // three hosts are lost and there is no leader. An agent that is killed during the action,
 // while the copy is slow to stop, neither repeats the action nor forgets it.
-func TestReflexesAlone(t *testing.T) {
+func TestRulesActWithoutALeader(t *testing.T) {
 	t.Parallel()
 	r := startMesh(t, 3, 3)
 	for _, h := range r.Hosts {

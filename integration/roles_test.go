@@ -86,7 +86,7 @@ func addrInHostsFile(t *testing.T, path, name string) (addr string) {
 	return addr
 }
 
-func TestPortFollowsARole(t *testing.T) {
+func TestServicePortFollowsThePrimary(t *testing.T) {
 	t.Parallel()
 	r, flags := rig.New(t, 3), t.TempDir()
 	r.Start()
@@ -160,7 +160,7 @@ func TestPortFollowsARole(t *testing.T) {
 }
 
 // With a network of its own, the address of an app also leads undeclared ports to all ready copies.
-func TestPortFollowsARoleInOwnNetworks(t *testing.T) {
+func TestServicePortFollowsThePrimaryInOwnNetworks(t *testing.T) {
 	t.Parallel()
 	image := images.Archive(t, "static")
 	h1, h2, lan := besideALAN(t)

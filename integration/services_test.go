@@ -168,7 +168,7 @@ func (s *traffic) connectTo(h *rig.Host, network string) (conn net.Conn) {
 }
 
 // Each host in turn is cut off for 30 s. GANGLION_TEST_CUTS says how often; make soak asks for 100.
-func TestServicesAfterACut(t *testing.T) {
+func TestServicesRecoverAfterAPartition(t *testing.T) {
 	tiertest.Timed(t)
 	cuts, _ := strconv.Atoi(cmp.Or(os.Getenv("GANGLION_TEST_CUTS"), "1"))
 	r := rig.New(t, 5)

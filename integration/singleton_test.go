@@ -175,7 +175,7 @@ func (o *owners) longest(from, since time.Time) (longest time.Duration, app stri
 }
 
 // Killing a keeper ends its copy, and the host starts another.
-func TestKilledKeeperTakesItsCopyAlong(t *testing.T) {
+func TestKillingTheLeaseKeeperKillsItsCopy(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 1)
 	h := r.Hosts[0]

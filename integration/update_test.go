@@ -40,7 +40,7 @@ func TestSharedVolumeIsUpdatedWithoutAGap(t *testing.T) {
 }
 
 // Each old copy spends its stop.delay while a new one proves itself, and then stops at once.
-func TestWithdrawnCopiesLoseNoRequest(t *testing.T) {
+func TestDrainingCopiesLoseNoRequest(t *testing.T) {
 	r := rig.New(t, 3)
 	r.Start()
 	h := r.Hosts[0]

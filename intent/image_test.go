@@ -32,7 +32,7 @@ func TestImageFields(t *testing.T) {
 }
 
 // The Go form prints its intents with their defaults, and must leave the stop signal to the image.
-func TestTheStopSignalWaitsForTheImage(t *testing.T) {
+func TestStopSignalDefaultsToThatOfTheImage(t *testing.T) {
 	a := App{Name: "db", Run: Run{Image: "postgres:17"}}
 	if got := a.WithDefaults().Stop.Signal; got != "" {
 		t.Errorf("an unresolved image stops by %q", got)

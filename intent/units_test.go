@@ -2,7 +2,7 @@ package intent
 
 import "testing"
 
-func TestUnitsAsPeopleTypeThem(t *testing.T) {
+func TestUnitsAcceptCommonSpellings(t *testing.T) {
 	for text, want := range map[string]Bytes{
 		"512M": 512 * MiB, "512m": 512 * MiB, "512Mi": 512 * MiB, "1.5 G": 1536 * MiB, "4k": 4 * KiB, "512mib": 512 * MiB,
 		"512KB": 512e3, "512mb": 512e6, "512MB": 512e6, "M": 0, "1MM": 0, "1,5G": 0, "-1G": 0,

@@ -90,7 +90,7 @@ func TestVolumesOfAVersion(t *testing.T) {
 	}
 }
 
-func TestWhichAppsBeginEmpty(t *testing.T) {
+func TestWhichAppsMayStartWithEmptyData(t *testing.T) {
 	for _, c := range []struct {
 		volumes map[string]Volume
 		want    bool

@@ -44,7 +44,7 @@ func (h *hostUnderTest) hears(count int64, chain string) (acted []string, told [
 
 // A rule may act on an event that actions on any host caused, if the event's chain has
 // fewer than two rules and does not contain the rule itself.
-func TestChainOverTheStory(t *testing.T) {
+func TestRuleChainsAreLimitedAcrossHosts(t *testing.T) {
 	for chain, reason := range map[string]Reason{
 		"": ReasonNone, "other": ReasonNone, "web/answer": ReasonNone,
 		"answer": ReasonOwnAct, "answer,other": ReasonOwnAct, "other,answer": ReasonOwnAct, "a,b": ReasonDepth, "a,b,c": ReasonDepth,
@@ -74,7 +74,7 @@ func TestChainOverTheStory(t *testing.T) {
 }
 
 // Two rules that receive each other's refusals do not emit refusals without limit.
-func TestChainIsPassedOverQuietly(t *testing.T) {
+func TestChainLimitRefusalsDoNotLoop(t *testing.T) {
 	h := newHost(t, "boot", compile(t, heardRules))
 	passed := 0
 	for n := range int64(60) {
@@ -91,7 +91,7 @@ func TestChainIsPassedOverQuietly(t *testing.T) {
 }
 
 // ParseReplayScript reads chains in the form in which facts print them.
-func TestParseStoryReadsChains(t *testing.T) {
+func TestReplayScriptParsesRuleChains(t *testing.T) {
 	const line = "sense:story sense.count = 3 by chain a,web/b"
 	story, err := ParseReplayScript("1s  " + line)
 	if err != nil || len(story) != 1 || story[0].Facts[0].String() != line || story[0].Facts[0].Cause != (Cause{Kind: CauseChain, Chain: "a,web/b"}) {
@@ -106,7 +106,7 @@ func TestParseStoryReadsChains(t *testing.T) {
 
 // An event count inherits the chain of the last event, and an action on the count extends
 // that chain.
-func TestChainOfACount(t *testing.T) {
+func TestEventCountInheritsTheRuleChain(t *testing.T) {
 	h := newHost(t, "boot", compile(t, heardRules))
 	h.hears(1, "other")
 	h.hears(2, "other")
@@ -122,7 +122,7 @@ func TestChainOfACount(t *testing.T) {
 	}
 }
 
-func TestRuleAnswersEveryChangeOfAFile(t *testing.T) {
+func TestRuleFiresOnEveryFileChange(t *testing.T) {
 	for _, when := range []string{"sense.count > 0", "sense.subject != ''"} {
 		h := newHost(t, "boot", compile(t, `reflex "reload" {
   scope = "sense:story"

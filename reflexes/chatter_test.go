@@ -169,10 +169,10 @@ func (c *chatter) act(host *chatterer, facts []Reading) {
 	}
 }
 
-// TestRulesDoNotAnswerForEver: whichever events the rules receive from each other, no rule
+// TestRulesDoNotTriggerEachOtherForever: whichever events the rules receive from each other, no rule
 // acts twice in a chain or after two others. When external events stop, the rules stop
 // emitting.
-func TestRulesDoNotAnswerForEver(t *testing.T) {
+func TestRulesDoNotTriggerEachOtherForever(t *testing.T) {
 	var acts, deep, own, tooDeep int
 	for _, seed := range tiertest.Seeds(t, 1000) {
 		c := newChatter(t, seed)

@@ -55,7 +55,7 @@ func (c *claimant) step(up bool, a SafeguardInputs) (acted, unleased bool) {
 	return acted, unleased
 }
 
-func TestClaimNeedsItsLeaseAndNoToken(t *testing.T) {
+func TestAddressClaimNeedsALeaseButNoBudgetToken(t *testing.T) {
 	c := newClaimant(t, claimRule)
 	for range 3 {
 		if acted, unleased := c.step(true, SafeguardInputs{Asking: true}); acted || !unleased {
@@ -127,7 +127,7 @@ func TestRulesAboutPeers(t *testing.T) {
 }
 
 // A claim stays in force without an effect check until it is lost.
-func TestClaimLastsUntilItIsOverOrLost(t *testing.T) {
+func TestAddressClaimLastsUntilClearedOrLost(t *testing.T) {
 	c := newClaimant(t, claimRule)
 	leased := SafeguardInputs{Leased: true}
 	if acted, _ := c.step(true, leased); !acted {
@@ -170,7 +170,7 @@ func TestClaimLastsUntilItIsOverOrLost(t *testing.T) {
 
 // A claim stays in force if only the journal records it, because the agent was killed
 // before its next snapshot. A claim with an unknown result counts as lost.
-func TestClaimOfTheJournalLasts(t *testing.T) {
+func TestJournaledAddressClaimSurvivesACrash(t *testing.T) {
 	for _, known := range []bool{true, false} {
 		c := newClaimant(t, claimRule)
 		c.step(false, SafeguardInputs{Leased: true})
@@ -262,7 +262,7 @@ func TestClaimThatFailsIsTriedAgain(t *testing.T) {
 
 // In a round of reboots, all hosts that could take an address have just booted. A busy
 // boot may also pause the agent.
-func TestClaimAfterABootNeedsOnlyItsLease(t *testing.T) {
+func TestAddressClaimAfterBootNeedsOnlyALease(t *testing.T) {
 	snap, err := newClaimant(t, claimRule).Snapshot()
 	if err != nil {
 		t.Fatal(err)

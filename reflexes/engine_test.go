@@ -19,7 +19,7 @@ const reviveRule = `app "web" {
 }`
 
 // An hour of a copy that ends as soon as it is started.
-func TestHourOfCrashLoop(t *testing.T) {
+func TestCrashLoopRestartsAreRateLimited(t *testing.T) {
 	rules := compile(t, reviveRule)
 	for _, seed := range tiertest.Seeds(t, 200) {
 		e := NewEngine(Config{Seed: seed})

@@ -20,7 +20,7 @@ func (h *hostUnderTest) kill(count int64, now Uptime) bool {
 
 // An edge rule that is off stays off until ten minutes pass without an edge, however many
 // edges came meanwhile.
-func TestOffEndsAfterAQuietTime(t *testing.T) {
+func TestDisabledRuleResumesAfterAQuietPeriod(t *testing.T) {
 	h := newHost(t, "1", compile(t, oomRule))
 	for n, want := range []bool{true, true, false, false, false} {
 		if acted := h.kill(int64(n+1), Uptime(n)*10*time.Second+time.Second); acted != want {

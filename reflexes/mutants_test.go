@@ -54,7 +54,7 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "what was spent is forgotten with the agent", File: "reflexes/snapshot.go", Old: "s.spent.restore(old.Spent, e.restored.sameBoot, l, now)", New: ""},
 }
 
-func TestSeededBugsFit(t *testing.T) { mutanttest.Fit(t, "..", seededBugs) }
+func TestSeededBugsMatchTheSource(t *testing.T) { mutanttest.Fit(t, "..", seededBugs) }
 
 // Each bug is caught by a transcript test or by the test of its safeguard (make mutants).
 func TestSeededBugsAreCaught(t *testing.T) {
@@ -62,11 +62,11 @@ func TestSeededBugsAreCaught(t *testing.T) {
 		t.Skip("builds the package once for each: asked for by -mutants")
 	}
 	mutanttest.Caught(t, "..", seededBugs,
-		"TestStories", "TestStarterLibrary", "TestRailsOfTheMesh", "TestMutes", "TestLimitOfTheHost", "TestAppsAndCopiesRestTogether",
-		"TestOffEndsAfterAQuietTime", "TestSuspendedTimeDoesNotCount", "TestRestartsByOthersCount", "TestWhatIsGoneIsForgotten",
-		"TestChainOverTheStory", "TestLimitAndFreezeHoldOverRestarts",
-		"TestLocalRepairNeedsNoLeaderButKeepsToAFreeze", "TestWhichRulesAreTroubles", "TestTwoHostsTakeNoTurns", "TestBatchesGrow", "TestEachWayOutOfACommonCause",
-		"TestHostThatIsCutOffWhileItWaitsActsByItself", "TestNewAgentWithNothingToActOnStopsNobody",
-		"TestHostsThatActedTogetherTakeTurnsAfterwards", "TestHarmfulRuleStopsAfterTheFirstHost", "TestHelpfulRuleActsEverywhere",
+		"TestReplayTranscripts", "TestStarterLibrary", "TestSafeguardsBlockLocalAndMeshWideActions", "TestMutes", "TestHostLimitsActionsOfAllRules", "TestAppAndCopyActionsExcludeEachOther",
+		"TestDisabledRuleResumesAfterAQuietPeriod", "TestSuspendedTimeDoesNotCount", "TestRestartsByOthersCount", "TestRemovedTargetsAreForgotten",
+		"TestRuleChainsAreLimitedAcrossHosts", "TestLimitAndFreezeHoldOverRestarts",
+		"TestLocalRepairNeedsNoLeaderButRespectsAFreeze", "TestWhichRuleStatesAreReported", "TestTwoHostsActWithoutCoordination", "TestBatchesGrow", "TestHostsResumeAfterAnIneffectiveActionIsResolved",
+		"TestHostThatIsCutOffWhileItWaitsActsByItself", "TestRestartedAgentWithoutATargetBlocksNoHost",
+		"TestHostsCoordinateAfterActingSimultaneously", "TestHarmfulRuleStopsAfterTheFirstHost", "TestHelpfulRuleActsEverywhere",
 	)
 }

@@ -76,7 +76,7 @@ func TestLocalRepairHasDefaultLimits(t *testing.T) {
 	}
 }
 
-func TestLocalRepairListensOnlyIfEnoughHostsHaveItsTarget(t *testing.T) {
+func TestLocalRepairCoordinatesOnlyIfManyHostsAreAffected(t *testing.T) {
 	for fewHosts, want := range map[bool]time.Duration{true: 100 * time.Millisecond, false: 100*time.Millisecond + announcementWait} {
 		h := newRepairHost(t, compile(t, redisRule), unitReadings(redisUnit, "active", true)...)
 		h.inputs.FewHosts = fewHosts
@@ -124,7 +124,7 @@ func TestLocalRepairWaitsUntilItKnowsWhetherAnInactiveUnitIsInUse(t *testing.T) 
 	}
 }
 
-func TestRuleWithAConsentOfTheHostStillStartsADisabledUnit(t *testing.T) {
+func TestHostPermittedRuleStartsADisabledUnit(t *testing.T) {
 	rule := strings.Replace(redisRule, "local_repair = true", "limit = \"6/1h\"\ncooldown = \"1m\"", 1)
 	h := newRepairHost(t, compile(t, rule), unitReadings(redisUnit, "inactive", false)...)
 	if h.run(5 * time.Second); len(h.acts) != 1 {
@@ -132,7 +132,7 @@ func TestRuleWithAConsentOfTheHostStillStartsADisabledUnit(t *testing.T) {
 	}
 }
 
-func TestFailedRepairIsATroubleAtOnce(t *testing.T) {
+func TestFailedRepairIsReportedImmediately(t *testing.T) {
 	h := newRepairHost(t, compile(t, redisRule), unitReadings(redisUnit, "failed", true)...)
 	h.failWith = "the job failed"
 	const want = "failed critical: restart() failed: the job failed"
@@ -149,7 +149,7 @@ func TestFailedRepairIsATroubleAtOnce(t *testing.T) {
 	}
 }
 
-func TestRuleThatCannotActStillCallsAPerson(t *testing.T) {
+func TestRuleThatCannotActStillAlerts(t *testing.T) {
 	for rule, emits := range map[string]int{redisRule: 1, strings.Replace(redisRule, `, emit("redis-dead", "critical")`, "", 1): 0} {
 		rules := []*Rule{compile(t, rule)[0].WithoutStepsAbove(ClassTell, "no consent")}
 		h := newRepairHost(t, rules, unitReadings(redisUnit, "failed", true)...)
@@ -165,7 +165,7 @@ func TestRuleThatCannotActStillCallsAPerson(t *testing.T) {
 	}
 }
 
-func TestRuleThatWasTakenBackKeepsItsLocalSteps(t *testing.T) {
+func TestRevertedRuleKeepsItsLocalSteps(t *testing.T) {
 	rule := compile(t, `reflex "r" {
   scope    = "copy:web"
   when     = "!app.ready"
@@ -183,7 +183,7 @@ func TestRuleThatWasTakenBackKeepsItsLocalSteps(t *testing.T) {
 	}
 }
 
-func TestHostReportsATurnThatNeverCame(t *testing.T) {
+func TestHostReportsWaitingTooLongToAct(t *testing.T) {
 	h := newRepairHost(t, compile(t, redisRule), unitReadings(redisUnit, "failed", true)...)
 	h.inputs = SafeguardInputs{Repair: true, SameRule: 3, Others: []PeerActionProgress{{Host: "h2", Phase: PhaseTrying}}}
 	h.run(30 * time.Second)
@@ -262,7 +262,7 @@ func TestRuleWaitsForASenseToSettle(t *testing.T) {
 	}
 }
 
-func TestCountIsNoEvidenceOfSilenceUntilItsWindowIsFull(t *testing.T) {
+func TestZeroCountNeedsAFullWindow(t *testing.T) {
 	h := newRepairHost(t, compile(t, `reflex "silent" {
   when = "sense.log.count_1m == 0"
   act  = [emit("silent", "critical")]
@@ -275,7 +275,7 @@ func TestCountIsNoEvidenceOfSilenceUntilItsWindowIsFull(t *testing.T) {
 	}
 }
 
-func TestRestartOfTheAgentDoesNotClearAnIncidentOfACount(t *testing.T) {
+func TestAgentRestartDoesNotClearACountIncident(t *testing.T) {
 	rules := compile(t, `reflex "loop" {
   scope = "unit:redis.service"
   when  = "unit.failures_10m >= 3"
@@ -305,7 +305,7 @@ func TestRestartOfTheAgentDoesNotClearAnIncidentOfACount(t *testing.T) {
 	}
 }
 
-func TestTryChangesNothing(t *testing.T) {
+func TestDryRunChangesNothing(t *testing.T) {
 	h := newRepairHost(t, nil, append(unitReadings(redisUnit, "active", true), senseReading(SenseOK, "ping", Bool(true)))...)
 	h.run(time.Second)
 	before, _ := h.e.Snapshot()
@@ -322,7 +322,7 @@ func TestTryChangesNothing(t *testing.T) {
 	}
 }
 
-func TestTroubleSaysWhatASenseHasReported(t *testing.T) {
+func TestRuleReportIncludesTheMeasuredValue(t *testing.T) {
 	failed := []Reading{senseReading(SenseOK, "s", Bool(false)), senseReading(SenseStatus, "s", Int(7)), senseReading(SenseError, "s", Text("refused"))}
 	misspelt := []Reading{senseReading(SenseError, "s", Text("no crul"))}
 	noFile := []Reading{senseReading(SenseCount, "s", Int(0)), senseReading(SenseExists, "s", Bool(false))}

@@ -43,7 +43,7 @@ func compile(t testing.TB, text string) []*Rule {
 
 // One value is enough to replay a rule that waits for a minute. If the value is not held,
 // the output says what the rule waits for.
-func TestHoldRepeatsSampledValues(t *testing.T) {
+func TestReplayHoldRepeatsSampledValues(t *testing.T) {
 	rules := compile(t, `reflex "full" {
   scope = "disk:/"
   when  = "disk.free_ratio < 0.1"
@@ -71,9 +71,9 @@ func TestHoldRepeatsSampledValues(t *testing.T) {
 	}
 }
 
-// TestStories replays the transcripts in testdata. A file holds the rules, the input and
+// TestReplayTranscripts replays the transcripts in testdata. A file holds the rules, the input and
 // the engine's output, separated by lines of dashes.
-func TestStories(t *testing.T) {
+func TestReplayTranscripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no stories: %v", err)
@@ -110,7 +110,7 @@ func TestStories(t *testing.T) {
 	}
 }
 
-func TestParseStoryRefusesAnUnknownStateOfTheGate(t *testing.T) {
+func TestReplayScriptRefusesAnUnknownGateState(t *testing.T) {
 	if _, err := ParseReplayScript("1s gate closed"); err == nil || !strings.Contains(err.Error(), "want gate shut or gate open") {
 		t.Errorf("gate closed: %v", err)
 	}

@@ -24,7 +24,7 @@ func (h *hostUnderTest) answered(d time.Duration, r Result) (acts int, told []Ou
 
 // An action that ends as NotDone is no failure of its rule and does not count toward the
 // limit. The rule retries it, paced, for as long as needed.
-func TestNotDoneActionIsNoFailure(t *testing.T) {
+func TestSkippedActionIsNotAFailure(t *testing.T) {
 	h := newHost(t, "1", compile(t, shedRule))
 	h.facts = memory(0.01)
 	acts, told := h.answered(20*time.Minute, NotDone)
@@ -50,7 +50,7 @@ func TestNotDoneActionIsNoFailure(t *testing.T) {
 
 // An edge stays pending if its action ends as NotDone. If the rule was changed meanwhile,
 // the edge is dropped, but the outcome is still emitted.
-func TestEdgeStaysPendingAfterNotDoneAction(t *testing.T) {
+func TestTriggerStaysPendingAfterASkippedAction(t *testing.T) {
 	h := newHost(t, "1", compile(t, reviveRule))
 	exit := func(n int64) []Firing {
 		h.now += time.Hour
@@ -84,7 +84,7 @@ func ended(told []Outcome) (out []Outcome) {
 // Each action is reported once, with its evidence, whatever happens to its rule or to the
 // agent meanwhile. The next agent process reports it, even after a reboot and when the
 // target is gone.
-func TestEachActIsToldOnce(t *testing.T) {
+func TestEachActionIsReportedOnce(t *testing.T) {
 	exits := func(e *Engine, now Uptime) PermittedAction {
 		firings, _ := e.Step(now, Exit{Copy: "web/1", Count: 1, At: now}.AppendReadings(nil))
 		act, ok := e.Permit(now, firings[0], SafeguardInputs{})
@@ -193,7 +193,7 @@ func TestDeniedPermitCostsNothing(t *testing.T) {
 }
 
 // The first release stored borrowed tokens with the state.
-func TestStateWithLoansOpens(t *testing.T) {
+func TestStateOfTheFirstReleaseLoads(t *testing.T) {
 	state := `{"format":1,"boot":"1","at":0,"acts":1,"loans":[{"id":7,"tokens":1,"until":120,"spent":1}],"history":[{"act":1,"loan":7}]}`
 	if err := NewEngine(Config{Boot: "1"}).Restore(0, []byte(state), nil); err != nil {
 		t.Error(err)

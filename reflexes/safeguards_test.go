@@ -57,7 +57,7 @@ func (h *hostUnderTest) holds(rule string, a SafeguardInputs) (why Reason) {
 
 // The state of the mesh and of this host blocks an action depending on whether it is local
 // or mesh-wide.
-func TestRailsOfTheMesh(t *testing.T) {
+func TestSafeguardsBlockLocalAndMeshWideActions(t *testing.T) {
 	gap := []Reading{{Var: ClockGaps, Target: Host(), Value: Int(1)}}
 	for _, c := range []struct {
 		what, rule string
@@ -87,7 +87,7 @@ func TestRailsOfTheMesh(t *testing.T) {
 	}
 }
 
-func TestSelfDoubtLastsAMinute(t *testing.T) {
+func TestActionsAreSuspendedForAMinuteAfterAHostPause(t *testing.T) {
 	h := newHost(t, "1", compile(t, railRules))
 	h.e.Step(0, []Reading{{Var: ClockGaps, Target: Host(), Value: Int(1)}})
 	if until := h.e.DistrustsPeersUntil(); until != time.Minute {
@@ -133,7 +133,7 @@ func TestMutes(t *testing.T) {
 
 // A host limits the disruptive actions of all rules together. An exited copy is still
 // restarted.
-func TestLimitOfTheHost(t *testing.T) {
+func TestHostLimitsActionsOfAllRules(t *testing.T) {
 	h := newHost(t, "1", compile(t, railRules+"\n"+strings.ReplaceAll(reviveRule, "web", "db")))
 	for n := range hostLimit.N + 5 {
 		h.facts = append(h.facts, Reading{Var: AppMemRatio, Target: CopyTarget(fmt.Sprint("web/", n)), Value: Float(0.95)})
@@ -156,7 +156,7 @@ func TestLimitOfTheHost(t *testing.T) {
 
 // Actions on an app and on its copies exclude each other: each waits until the other has
 // ended and has had its effect.
-func TestAppsAndCopiesRestTogether(t *testing.T) {
+func TestAppAndCopyActionsExcludeEachOther(t *testing.T) {
 	for first, then := range map[string]string{"fat": "shed", "shed": "fat"} {
 		h := newHost(t, "1", compile(t, railRules))
 		h.e.Step(0, []Reading{{Var: AppRunning, Target: web0, Value: Bool(true)}})
@@ -178,7 +178,7 @@ func TestAppsAndCopiesRestTogether(t *testing.T) {
 
 // The back-off of an app's only copy blocks an action on the app. The back-off of one of
 // several copies does not, so that one crashing copy cannot block help for the others.
-func TestBackoffOfCopiesHoldsTheirApp(t *testing.T) {
+func TestBackoffOfTheOnlyCopyBlocksAppActions(t *testing.T) {
 	h := newHost(t, "1", compile(t, railRules))
 	h.e.Step(0, []Reading{{Var: AppRunning, Target: web0, Value: Bool(true)}})
 	h.e.targets.state(web0).nextAllowed = time.Hour

@@ -28,7 +28,7 @@ reflex "nginx" {
 `
 
 // A new target gets its rules, however many targets have come and gone before.
-func TestWhatIsGoneIsForgotten(t *testing.T) {
+func TestRemovedTargetsAreForgotten(t *testing.T) {
 	h := newHost(t, "1", compile(t, unitRules+reviveRule))
 	for i := range 2 * maxTargets {
 		name := fmt.Sprintf("session-%d.scope", i)
@@ -99,7 +99,7 @@ func TestForgottenCopyStaysGone(t *testing.T) {
 }
 
 // A brief failure of a sense does not reset the back-off.
-func TestBackoffOutlivesASense(t *testing.T) {
+func TestBackoffSurvivesASenseFailure(t *testing.T) {
 	h := newHost(t, "1", compile(t, railRules))
 	app := Target{ScopeApp, "web"}
 	h.e.Step(0, []Reading{{Var: AppReadyRatio, Target: app, Value: Float(0.5)}})

@@ -27,7 +27,7 @@ func (h *hostUnderTest) waitUnder(a SafeguardInputs, d time.Duration) {
 	}
 }
 
-func TestWhichRulesAreTroubles(t *testing.T) {
+func TestWhichRuleStatesAreReported(t *testing.T) {
 	const short = `when = "host.memory.available_ratio < 0.05"` + "\n"
 	const meshWide = "\ncooldown = \"1m\"\nlimit = \"3/1h\""
 	for name, c := range map[string]struct {
@@ -70,7 +70,7 @@ func TestWhichRulesAreTroubles(t *testing.T) {
 	}
 }
 
-func TestIncidentWithinTheCooldownIsATroubleToo(t *testing.T) {
+func TestIncidentDuringTheCooldownIsReported(t *testing.T) {
 	h := newHost(t, "1", compile(t, `reflex "r" {
   when     = "host.memory.available_ratio < 0.05"
   act      = [emit("low", "critical")]
@@ -90,7 +90,7 @@ func TestIncidentWithinTheCooldownIsATroubleToo(t *testing.T) {
 	}
 }
 
-func TestLocalRepairNeedsNoLeaderButKeepsToAFreeze(t *testing.T) {
+func TestLocalRepairNeedsNoLeaderButRespectsAFreeze(t *testing.T) {
 	gap := []Reading{{Var: ClockGaps, Target: Host(), Value: Int(1)}}
 	for _, c := range []struct {
 		a    SafeguardInputs

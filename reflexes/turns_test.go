@@ -286,7 +286,7 @@ func TestHarmfulRuleStopsAfterTheFirstHost(t *testing.T) {
 	})
 }
 
-func TestEachWayOutOfACommonCause(t *testing.T) {
+func TestHostsResumeAfterAnIneffectiveActionIsResolved(t *testing.T) {
 	for name, c := range map[string]struct {
 		effect actionEffect
 		exit   func(m *simMesh, first *simHost)
@@ -330,7 +330,7 @@ func TestHostThatIsCutOffWhileItWaitsActsByItself(t *testing.T) {
 	}
 }
 
-func TestNewAgentWithNothingToActOnStopsNobody(t *testing.T) {
+func TestRestartedAgentWithoutATargetBlocksNoHost(t *testing.T) {
 	m := newSimMesh(t, compile(t, repairRule), 1, 4, helps)
 	idle := m.hosts[0]
 	idle.absent = true
@@ -345,7 +345,7 @@ func TestNewAgentWithNothingToActOnStopsNobody(t *testing.T) {
 	}
 }
 
-func TestTwoHostsTakeNoTurns(t *testing.T) {
+func TestTwoHostsActWithoutCoordination(t *testing.T) {
 	m := newSimMesh(t, compile(t, repairRule), 1, 2, doesNothing)
 	m.pass(15 * time.Second)
 	if times := m.firstActions(); len(times) != 2 {
@@ -354,7 +354,7 @@ func TestTwoHostsTakeNoTurns(t *testing.T) {
 }
 
 // Commands without a user do not listen, so all hosts run one before they have heard of each other.
-func TestHostsThatActedTogetherTakeTurnsAfterwards(t *testing.T) {
+func TestHostsCoordinateAfterActingSimultaneously(t *testing.T) {
 	m := newSimMesh(t, compile(t, `reflex "repair" {
   when = "host.swap.used_ratio > 0.5"
   act  = [run("/bin/repair")]

@@ -55,7 +55,7 @@ func TestHookWithAUserIsMeshWide(t *testing.T) {
 
 // A systemd unit is not a copy. Restarting it is a mesh-wide action, which needs all
 // safeguards and the unit's exact name.
-func TestUnitsReachFurther(t *testing.T) {
+func TestUnitRestartIsAMeshWideAction(t *testing.T) {
 	unit := func(scope string, do intent.Action) intent.Reflex {
 		return intent.Reflex{
 			Name: "heal", Scope: scope, When: "unit.state == 'failed'", Act: []intent.Action{do},

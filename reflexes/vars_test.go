@@ -39,7 +39,7 @@ func TestVarsPage(t *testing.T) {
 	}
 }
 
-func TestTableIsSound(t *testing.T) {
+func TestVariableTableIsConsistent(t *testing.T) {
 	form := regexp.MustCompile(`^[a-z]+(\.[a-z0-9_]+){1,3}$`)
 	seen := map[string]bool{}
 	for _, id := range Vars() {
@@ -77,7 +77,7 @@ func TestTableIsSound(t *testing.T) {
 	}
 }
 
-func TestFactsReadBackAsWritten(t *testing.T) {
+func TestReadingsRoundTripAsText(t *testing.T) {
 	for _, target := range []Target{Host(), CopyTarget("web/2"), {ScopeDisk, "/var/lib:x"}, {ScopeUnit, "a@b.service"}} {
 		b, err := json.Marshal(target)
 		var got Target
@@ -100,7 +100,7 @@ func TestFactsReadBackAsWritten(t *testing.T) {
 }
 
 // A full inbox loses no edge, because the counters include them all.
-func TestInboxKeepsEveryEdge(t *testing.T) {
+func TestFullBufferLosesNoTransition(t *testing.T) {
 	b := NewReadingBuffer()
 	var buf [8]Reading
 	for i := range int64(1000) {

@@ -26,7 +26,7 @@ func TestMeshPortEchoesAndFreesItsSlot(t *testing.T) {
 	must(t, <-done)
 }
 
-func TestEchoTellsAnEarlierReleaseFromSilence(t *testing.T) {
+func TestEchoDistinguishesAnOlderReleaseFromATimeout(t *testing.T) {
 	near, far := net.Pipe()
 	far.Close()
 	if err := Echo(t.Context(), near, true); !errors.Is(err, ErrNoEcho) {

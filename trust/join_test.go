@@ -131,9 +131,9 @@ func TestJoinRefusals(t *testing.T) {
 	}
 }
 
-// TestJoinPinsTheAuthority: a seed that shows the pinned authority, which is
+// TestJoinPinsTheCA: a seed that shows the pinned authority, which is
 // public, beside a certificate that it did not sign is refused.
-func TestJoinPinsTheAuthority(t *testing.T) {
+func TestJoinPinsTheCA(t *testing.T) {
 	a, b := newMesh(t, "mesh-a"), newMesh(t, "mesh-b")
 	tok, err := NewToken(a.auth.CertPEM, RoleAgent)
 	must(t, err)
@@ -231,8 +231,8 @@ func TestServeJoinBounds(t *testing.T) {
 	}
 }
 
-// TestServeJoinCutsOffTheSilent runs in virtual time.
-func TestServeJoinCutsOffTheSilent(t *testing.T) {
+// TestServeJoinDisconnectsIdleClients runs in virtual time.
+func TestServeJoinDisconnectsIdleClients(t *testing.T) {
 	i := newMesh(t, "mesh-a").identity(t, "h1", RoleAgent)
 	synctest.Test(t, func(t *testing.T) {
 		here, there := net.Pipe()

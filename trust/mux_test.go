@@ -88,8 +88,8 @@ func TestPendingCapPerAddress(t *testing.T) {
 	}
 }
 
-// TestJoinsStayPending: a finished handshake of a join authenticates nobody.
-func TestJoinsStayPending(t *testing.T) {
+// TestJoinConnectionsStayUnauthenticated: a finished handshake of a join authenticates nobody.
+func TestJoinConnectionsStayUnauthenticated(t *testing.T) {
 	a := newMesh(t, "mesh-a")
 	m := startMux(t, a.identity(t, "h1", RoleAgent), MuxConfig{MaxPendingPerIP: 2})
 	serveEach(t, m.Listener(ALPNJoin), func(c net.Conn) { _, _ = io.Copy(c, c) })

@@ -108,7 +108,7 @@ func TestChangedIdentityIsStoredTwice(t *testing.T) {
 	}
 }
 
-func TestSealHoldsForOneConnectionAndPurpose(t *testing.T) {
+func TestSealIsBoundToOneConnectionAndPurpose(t *testing.T) {
 	a := newMesh(t, "mesh-a")
 	h1, h2 := a.identity(t, "h1", RoleAgent), a.identity(t, "h2", RoleAgent)
 	receive := func(send func(c *tls.Conn) error) (sealed bool, err error) {

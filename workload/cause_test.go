@@ -7,7 +7,7 @@ import (
 )
 
 // Cause extracts the reason for an exit from a program's last output.
-func TestCause(t *testing.T) {
+func TestExitCauseIsExtractedFromOutput(t *testing.T) {
 	b, err := os.ReadFile("testdata/causes.txt")
 	if err != nil {
 		t.Fatal(err)

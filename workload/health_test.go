@@ -54,7 +54,7 @@ func TestACheckIsProbedOneAtATime(t *testing.T) {
 }
 
 // An Unknown result changes nothing, at any position in the sequence.
-func TestUnknownNeitherCountsNorClears(t *testing.T) {
+func TestUnknownProbeResultChangesNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		results := rapid.SliceOf(rapid.SampledFrom([]Outcome{Passed, Failed, Unknown})).Draw(t, "results")
 		p := oneCheck(rapid.IntRange(1, 4).Draw(t, "failures"), 0)
@@ -99,7 +99,7 @@ func TestLongInconclusiveProbesCountAsFailures(t *testing.T) {
 }
 
 // On a busy host a timeout is Unknown, and restarts nothing. It still steers the traffic away.
-func TestCopyIsDoubtedWhileItsCheckDoesNotPass(t *testing.T) {
+func TestCopyGetsNoTrafficWhileItsCheckIsInconclusive(t *testing.T) {
 	h := newHealthTracker(epoch, oneCheck(3, 0), false)
 	for _, probe := range []struct {
 		at      time.Duration
@@ -168,7 +168,7 @@ func TestCopyIsBusyWhenItsCheckSlowsDown(t *testing.T) {
 	}
 }
 
-func TestExtraProbeShowsAQueueAndNothingElse(t *testing.T) {
+func TestExtraProbeOnlyDetectsQueueing(t *testing.T) {
 	h := newHealthTracker(epoch, oneCheck(1, 0), false)
 	h.recordProbeResult(epoch, Probed{Outcome: Passed, Took: 100 * time.Millisecond})
 	for _, wait := range []struct {
@@ -182,7 +182,7 @@ func TestExtraProbeShowsAQueueAndNothingElse(t *testing.T) {
 	}
 }
 
-func TestLateAnswerExcusesNoError(t *testing.T) {
+func TestLateErrorResponseCountsAsFailure(t *testing.T) {
 	h := newHealthTracker(epoch, oneCheck(3, 0), false)
 	for _, result := range []Probed{{Outcome: Passed}, {Outcome: Failed, Timeout: true}, {Outcome: Failed}, {Outcome: Passed, Late: true}} {
 		h.recordProbeResult(epoch, result)

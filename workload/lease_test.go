@@ -9,7 +9,7 @@ import (
 )
 
 // A copy that would get its stop signal at once is not to be started.
-func TestLeaseIsLiveUntilItsFence(t *testing.T) {
+func TestLeaseIsUsableUntilFencingBegins(t *testing.T) {
 	l := workload.Lease{Token: 7, Deadline: 20 * time.Second, Fence: 3 * time.Second}
 	for now, live := range map[time.Duration]bool{
 		0: true, 17*time.Second - 1: true, 17 * time.Second: false, 20 * time.Second: false, time.Hour: false,
@@ -24,7 +24,7 @@ func TestLeaseIsLiveUntilItsFence(t *testing.T) {
 }
 
 // The lease of a spec survives encoding. A spec without a lease omits the field.
-func TestLeaseOfASpecSurvivesItsRecord(t *testing.T) {
+func TestLeaseSurvivesSpecEncoding(t *testing.T) {
 	with := workload.Spec{ID: workload.CopyID{App: "db"}, Lease: &workload.Lease{Token: 1<<63 + 1, Deadline: 5, Fence: 2, Signal: 15}}
 	raw, err := json.Marshal(with)
 	if err != nil {

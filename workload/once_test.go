@@ -110,7 +110,7 @@ func (w *world) reborn(found bool) {
 
 // An agent that restarts at any moment, as often as it likes, changes neither
 // how often a one-shot is tried nor how a crash loop is paced.
-func TestMemoryKeepsTheBackoff(t *testing.T) {
+func TestBackoffSurvivesAgentRestarts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		once := rapid.Bool().Draw(t, "once")
 		lives := rapid.SliceOfN(rapid.Int64Range(0, int64(9*time.Second)), 1, 5).Draw(t, "lives")
@@ -152,7 +152,7 @@ func TestMemoryKeepsTheBackoff(t *testing.T) {
 	})
 }
 
-func TestMemoryOfACopyThatExitedWithoutAnAgent(t *testing.T) {
+func TestSavedStateOfACopyThatExitedWithoutAnAgent(t *testing.T) {
 	w := newWorld(t, half)
 	w.wantOnce(7)
 	w.run(time.Minute)
@@ -166,7 +166,7 @@ func TestMemoryOfACopyThatExitedWithoutAnAgent(t *testing.T) {
 	}
 }
 
-func TestMemoryOfADoneOneShot(t *testing.T) {
+func TestSavedStateOfACompletedJob(t *testing.T) {
 	w := newWorld(t, half)
 	w.program = exitsAfter(time.Second, 0)
 	w.wantOnce(7)

@@ -40,7 +40,7 @@ func TestPlan(t *testing.T) {
 
 // Executing a plan reaches the desired state and touches each running copy at most once.
 // The next plan keeps everything.
-func TestPlanReachesTheDesired(t *testing.T) {
+func TestPlanReachesTheDesiredState(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		id := rapid.Custom(func(t *rapid.T) CopyID {
 			return CopyID{App: rapid.SampledFrom([]string{"a", "b"}).Draw(t, "app"), N: rapid.IntRange(0, 3).Draw(t, "n")}

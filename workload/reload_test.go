@@ -23,7 +23,7 @@ func running(t *testing.T) *world {
 	return w
 }
 
-func TestReloadKeepsTheProcessAndJudgesItAnew(t *testing.T) {
+func TestReloadKeepsTheProcessAndRechecksItsHealth(t *testing.T) {
 	w := running(t)
 	w.wantReload("v2", 8, ReloadPolicy{Since: 5, Signal: 8})
 	if st := w.s.Status(); st.Ready || st.State != StateRunning || st.Instance.Spec.Generation != 8 || st.Instance.Spec.Version != "v2" {
@@ -55,7 +55,7 @@ func TestChecksWaitForAReloadToTakeEffect(t *testing.T) {
 	}
 }
 
-func TestRestartInPlaceOfAReload(t *testing.T) {
+func TestRestartReplacesAnImpossibleReload(t *testing.T) {
 	for name, c := range map[string]struct {
 		since uint64
 		err   error

@@ -7,7 +7,7 @@ import (
 
 var selecting = CheckPolicy{Name: "role", Every: time.Second, Failures: 3, Live: true, Selects: "primary"}
 
-func TestCheckThatSelectsDoesNotJudgeHealth(t *testing.T) {
+func TestRoleCheckDoesNotAffectHealth(t *testing.T) {
 	w := newWorld(t, half)
 	w.target = &DesiredState{Version: "v1", Generation: 1, Policy: testPolicy()}
 	w.target.Policy.Checks = []CheckPolicy{selecting}

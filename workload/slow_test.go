@@ -21,7 +21,7 @@ func TestAgeOfAGenerationExcludesTheStopOfThePrevious(t *testing.T) {
 
 func TestReasonOfASlowStartNamesTheGrace(t *testing.T) {
 	for name, c := range map[string]struct{ adopted, passed, wasReady, hint bool }{
-		"restarted": {wasReady: true},
+		"restarted":    {wasReady: true},
 		"never passed": {hint: true},
 		"passed once":  {passed: true},
 		"adopted":      {adopted: true},
@@ -46,7 +46,7 @@ func TestTimeoutOnABusyHostIsAReasonToWait(t *testing.T) {
 	}
 }
 
-func TestSlowFirstStartIsToleratedIfPatient(t *testing.T) {
+func TestSlowFirstStartIsToleratedIfAllowed(t *testing.T) {
 	start := func(probe func(age time.Duration) bool) *world {
 		w := newWorld(t, half)
 		w.probe = func(_ int, age time.Duration) Outcome {

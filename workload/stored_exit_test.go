@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestMemoryKnowsWhichExitsItHasCounted(t *testing.T) {
+func TestSavedStateTracksCountedExits(t *testing.T) {
 	end := func(generation uint64, start int) Instance {
 		return Instance{Spec: Spec{Generation: generation}, Start: start}
 	}
@@ -31,7 +31,7 @@ func TestMemoryKnowsWhichExitsItHasCounted(t *testing.T) {
 }
 
 // Exits that arrive before the first DesiredStateChanged are deferred until it comes.
-func TestExitsBeforeTheFirstWant(t *testing.T) {
+func TestExitsBeforeTheFirstAssignmentAreDeferred(t *testing.T) {
 	exit := func(code int, next *Instance) Exit {
 		return Exit{Known: true, Code: code, At: epoch.Add(-time.Minute), Ran: time.Second, Successor: next}
 	}

@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestFirstRestartIsAtOnceAndFast(t *testing.T) {
+func TestFirstRestartIsImmediate(t *testing.T) {
 	w := newWorld(t, half)
 	w.program = func(n int) (time.Duration, Exit) {
 		if n == 1 {
@@ -72,7 +72,7 @@ func TestBackoffGrowsThenStaysAtTheMaximum(t *testing.T) {
 }
 
 // A copy loses its scratch files only if no start between its failures was stable.
-func TestCopyThatKeepsFailingStartsClean(t *testing.T) {
+func TestCopyThatKeepsFailingLosesItsScratchFiles(t *testing.T) {
 	for life, want := range map[time.Duration][]int{0: {7, 8, 9}, DefaultStable + DefaultSettle + time.Second: nil} {
 		w := newWorld(t, func() float64 { return 0 })
 		w.program = exitsAfter(life, 1)
@@ -85,7 +85,7 @@ func TestCopyThatKeepsFailingStartsClean(t *testing.T) {
 
 // An hour of crash loop costs at most 70 restarts, for any exit times and jitter. The
 // supervisor never gives up, and calls for a person once per window.
-func TestHourOfCrashLoop(t *testing.T) {
+func TestCrashLoopRestartsAreRateLimited(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		jitters := rapid.SliceOfN(rapid.Float64Range(0, 0.999), 1, 20).Draw(t, "jitter")
 		lives := rapid.SliceOfN(rapid.Int64Range(0, int64(20*time.Second)), 1, 5).Draw(t, "lives")
@@ -206,7 +206,7 @@ func TestAdoptedCopyIsLeftAlone(t *testing.T) {
 	}
 }
 
-func TestUnhealthyLiveCopyIsRestarted(t *testing.T) {
+func TestFailedLivenessCheckRestartsTheCopy(t *testing.T) {
 	w := newWorld(t, half)
 	sick := false
 	w.probe = func(_ int, age time.Duration) Outcome {
@@ -247,7 +247,7 @@ func TestUnhealthyLiveCopyIsRestarted(t *testing.T) {
 	}
 }
 
-func TestUnhealthyWithoutLiveKeepsRunning(t *testing.T) {
+func TestFailedReadinessCheckDoesNotRestartTheCopy(t *testing.T) {
 	w := newWorld(t, half)
 	w.probe = func(int, time.Duration) Outcome { return Failed }
 	p := testPolicy()
@@ -265,7 +265,7 @@ func TestUnhealthyWithoutLiveKeepsRunning(t *testing.T) {
 	}
 }
 
-func TestSuccessorOfPID1IsCountedNotStarted(t *testing.T) {
+func TestRestartBySystemdIsCountedNotRepeated(t *testing.T) {
 	w := newWorld(t, half)
 	w.want("v1", 1)
 	w.run(time.Second)
@@ -369,7 +369,7 @@ func TestAnyOrderConverges(t *testing.T) {
 
 // A lapse is a failure of the copy itself after it was ready. The status keeps the longest
 // one until the next generation, even if the copy recovers.
-func TestLapses(t *testing.T) {
+func TestFailuresAfterReadinessAreTracked(t *testing.T) {
 	ends := func(lives ...time.Duration) func(int) (time.Duration, Exit) {
 		return func(n int) (time.Duration, Exit) {
 			if n > len(lives) {
@@ -410,7 +410,7 @@ func TestLapses(t *testing.T) {
 }
 
 // Failing checks count as one lapse. The end of a lease is not a lapse.
-func TestLapsesOfChecksAndLeases(t *testing.T) {
+func TestFailedChecksCountAsOutagesButLeaseExpiryDoesNot(t *testing.T) {
 	w := newWorld(t, half)
 	sick := false
 	w.probe = func(int, time.Duration) Outcome {

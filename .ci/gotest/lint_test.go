@@ -8,9 +8,9 @@ import (
 	"testing/fstest"
 )
 
-// TestLintForgetsTheResultsOfAMovedCache runs .ci/lint with a stand-in for the linter. Results from another
+// TestLintDropsCachedResultsAfterTheCacheMoves runs .ci/lint with a stand-in for the linter. Results from another
 // place name files by the old path, which no exclusion of .golangci.yml matches.
-func TestLintForgetsTheResultsOfAMovedCache(t *testing.T) {
+func TestLintDropsCachedResultsAfterTheCacheMoves(t *testing.T) {
 	script, err := filepath.Abs("../lint")
 	if err != nil {
 		t.Fatal(err)

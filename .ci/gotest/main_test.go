@@ -47,7 +47,7 @@ func TestFastest(t *testing.T) {
 }
 `
 
-func TestStagesOfAModule(t *testing.T) {
+func TestRunnerRunsStagesAndReportsFailures(t *testing.T) {
 	tiertest.Slow(t, "compiles a module")
 	dir := t.TempDir()
 	err := os.CopyFS(dir, fstest.MapFS{

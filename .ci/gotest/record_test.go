@@ -46,7 +46,7 @@ func TestSeeds(t *testing.T)   { ran(t); t.Run("seeds", func(t *testing.T) { t.L
 func TestRapid(t *testing.T)   { ran(t); t.Log("` + rapidNote + `20 tests") }
 `
 
-func TestRestRunsWhatTheQuickTierLeft(t *testing.T) {
+func TestSecondStageRunsTestsThatTheQuickStageSkipped(t *testing.T) {
 	tiertest.Slow(t, "compiles a module")
 	dir := t.TempDir()
 	err := os.CopyFS(dir, fstest.MapFS{
@@ -91,7 +91,7 @@ func TestRestRunsWhatTheQuickTierLeft(t *testing.T) {
 }
 
 // The record would take a property for whole if rapid changed its words.
-func TestRapidLogsItsNote(t *testing.T) {
+func TestRapidStillLogsTheExpectedMessage(t *testing.T) {
 	if os.Getenv("GOTEST_CHILD") != "" {
 		rapid.Check(t, func(*rapid.T) {})
 		return
@@ -103,7 +103,7 @@ func TestRapidLogsItsNote(t *testing.T) {
 	}
 }
 
-func TestTrialOfReleasesHasEachTestOfAnOlderRelease(t *testing.T) {
+func TestMakeReleasesRunsEveryUpgradeTest(t *testing.T) {
 	makefile, err := os.ReadFile("../../Makefile")
 	if err != nil {
 		t.Fatal(err)

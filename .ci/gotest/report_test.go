@@ -18,7 +18,7 @@ func reportOf(events string, exit error, from origin, all bool) (text string, go
 	return out.String(), good
 }
 
-func TestSkips(t *testing.T) {
+func TestSkippedTestsAreReported(t *testing.T) {
 	const events = `{"Action":"output","Test":"TestRoot","Output":"    a_test.go:3: needs root\n"}
 {"Action":"skip","Test":"TestRoot"}
 {"Action":"output","Output":"PASS\n"}

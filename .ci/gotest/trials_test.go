@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-func TestTrialsResume(t *testing.T) {
+func TestInterruptedLongRunsResume(t *testing.T) {
 	tiertest.Slow(t, "runs make and git")
 	const makefile = `
 good:   ; @echo good >>bin/ran

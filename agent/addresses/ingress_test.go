@@ -100,7 +100,7 @@ func TestIngressKeepsItsAddressOverShortRestarts(t *testing.T) {
 }
 
 // A host that fails to add the address says why, leaves the lease to the others, and never gives up.
-func TestIngressTriesAgainWithoutALimit(t *testing.T) {
+func TestIngressRetriesAddingItsAddressForever(t *testing.T) {
 	h := newIngressHost(t, shared.String())
 	h.full = errors.New("no space left on device")
 	for token := range uint64(100) {
@@ -116,7 +116,7 @@ func TestIngressTriesAgainWithoutALimit(t *testing.T) {
 	}
 }
 
-func TestAddressThatCannotBePutBackIsGivenUp(t *testing.T) {
+func TestAddressLeaseIsReleasedIfTheInterfaceIsGone(t *testing.T) {
 	h := newIngressHost(t, shared.String())
 	h.serve(7)
 	clear(h.kernel.has)
@@ -129,7 +129,7 @@ func TestAddressThatCannotBePutBackIsGivenUp(t *testing.T) {
 	}
 }
 
-func TestAddressWaitsAMomentForOpenRequests(t *testing.T) {
+func TestAddressReleaseWaitsForOpenRequests(t *testing.T) {
 	drain := func(h *host) {
 		h.slice.Drain = topology.DrainDraining
 		h.SetAssignments(h.slice)

@@ -202,7 +202,7 @@ func TestAddressIsHeldOnlyUnderItsLease(t *testing.T) {
 
 // An agent that may not add addresses returns the lease at once, reports why, and stops asking
 // for it. Another host may be able to use it.
-func TestLeaseIsNotKeptByAnAgentThatMayNotUseIt(t *testing.T) {
+func TestAgentWithoutPrivilegesReleasesAddressLease(t *testing.T) {
 	h := newHost(t)
 	h.kernel.refuse, h.kernel.fail = syscall.EPERM, syscall.EPERM
 	h.RequestLease(rule, shared)
@@ -226,7 +226,7 @@ func TestLeaseIsNotKeptByAnAgentThatMayNotUseIt(t *testing.T) {
 }
 
 // The kernel has removed the address by the end of its lease, whatever the agent does.
-func TestKernelEndsWhatAnAgentForgets(t *testing.T) {
+func TestKernelRemovesAddressWhenLeaseExpires(t *testing.T) {
 	for late := time.Duration(0); late < 9*s; late += 130 * time.Millisecond {
 		h := newHost(t)
 		h.RequestLease(rule, shared)
@@ -260,7 +260,7 @@ func TestKernelEndsWhatAnAgentForgets(t *testing.T) {
 	}
 }
 
-func TestPausedHostTakesItsAddressOffAndAsksLater(t *testing.T) {
+func TestPausedHostRemovesItsAddressUntilRenewal(t *testing.T) {
 	h := newHost(t)
 	h.claim(7)
 	if h.RemoveAddressesUntilRenewed(); h.on() || h.lost > 0 {
@@ -283,7 +283,7 @@ func TestPausedHostTakesItsAddressOffAndAsksLater(t *testing.T) {
 	}
 }
 
-func TestLeaseThatIsGoneTakesTheAddressWithIt(t *testing.T) {
+func TestLostLeaseRemovesTheAddress(t *testing.T) {
 	for _, token := range []uint64{0, 9} {
 		h := newHost(t)
 		h.claim(7)
@@ -364,7 +364,7 @@ func TestOwnAddressesAreLeftAlone(t *testing.T) {
 }
 
 // A lease is not given back while its address could not be taken off.
-func TestAddressThatCannotBeRemovedIsNotGivenBack(t *testing.T) {
+func TestLeaseIsKeptIfAddressRemovalFails(t *testing.T) {
 	h := newHost(t)
 	h.claim(7)
 	h.kernel.fail = errors.New("busy")
@@ -379,7 +379,7 @@ func TestAddressThatCannotBeRemovedIsNotGivenBack(t *testing.T) {
 }
 
 // A list of addresses that fails says nothing about whether a host can have one.
-func TestFailedListKeepsTheLease(t *testing.T) {
+func TestFailedAddressListingKeepsTheLease(t *testing.T) {
 	for deaf := range 4 {
 		h := newHost(t)
 		h.RequestLease(rule, shared)
@@ -406,7 +406,7 @@ func TestFailedListKeepsTheLease(t *testing.T) {
 
 // A lease is never reported as returned before that is on disk. Otherwise a restarted agent
 // would use the lease again.
-func TestLeaseIsNotGivenBackBeforeThatIsNoted(t *testing.T) {
+func TestLeaseReleaseIsPersistedBeforeItIsReported(t *testing.T) {
 	h := newHost(t)
 	h.claim(7)
 	h.full = errors.New("no space left on device")
@@ -434,7 +434,7 @@ func TestLeaseIsNotGivenBackBeforeThatIsNoted(t *testing.T) {
 
 // A failed claim stops renewing its lease, so that other hosts can have it. If a later claim
 // succeeds, the renewals must resume.
-func TestClaimAfterOneThatFailedIsRenewed(t *testing.T) {
+func TestRenewalsResumeAfterAFailedAddressClaim(t *testing.T) {
 	h := newHost(t)
 	h.RequestLease(rule, shared)
 	h.Reconcile()
@@ -459,7 +459,7 @@ func TestClaimAfterOneThatFailedIsRenewed(t *testing.T) {
 }
 
 // A host that shuts down returns the lease only after the address is gone, and wants no other.
-func TestHaltGivesTheAddressBack(t *testing.T) {
+func TestShutdownReleasesTheAddressLease(t *testing.T) {
 	h := newHost(t)
 	h.claim(7)
 	if h.Halt(); len(h.ReleaseUnusedLeases()) > 0 || len(h.Leases()) != 1 {

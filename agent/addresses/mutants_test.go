@@ -34,7 +34,7 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "the book counts from before the office", File: "agent/leases/leases.go", Old: "func (t *RenewalTracker) BeginTerm() { t.seen = nil }", New: "func (t *RenewalTracker) BeginTerm() {}"},
 }
 
-func TestSeededBugsFit(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }
+func TestSeededBugsMatchTheSource(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }
 
 // Each bug is caught by the checks of the random histories, or by a fixed history that is too
 // rare at random (make mutants).
@@ -43,9 +43,9 @@ func TestSeededBugsAreCaught(t *testing.T) {
 		t.Skip("builds the package once for each: asked for by -mutants")
 	}
 	mutanttest.Caught(t, "../..", seededBugs,
-		"TestLeaseIsNotGivenBackBeforeThatIsNoted",
+		"TestLeaseReleaseIsPersistedBeforeItIsReported",
 		"TestAddressIsHeldOnlyUnderItsLease",
-		"TestKernelEndsWhatAnAgentForgets",
+		"TestKernelRemovesAddressWhenLeaseExpires",
 		"TestOneHostHasTheAddressAtAnyInstant",
 	)
 }

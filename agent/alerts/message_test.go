@@ -59,7 +59,7 @@ func TestMessageIsBounded(t *testing.T) {
 	}
 }
 
-func TestEachTroubleIsSentAtItsLevel(t *testing.T) {
+func TestAlertsAreFilteredBySeverity(t *testing.T) {
 	now := time.Now()
 	healthtest.Each(t, now, func(t *testing.T, in health.Input, want health.Trouble) {
 		for _, level := range []health.Level{health.Critical, health.Warning} {
@@ -79,7 +79,7 @@ func TestEachTroubleIsSentAtItsLevel(t *testing.T) {
 	})
 }
 
-func TestTextStaysTextInABody(t *testing.T) {
+func TestAlertTextIsEscapedInTheBody(t *testing.T) {
 	const said = `", "to": "@all", "x": "<!here> [a](b) ${notify.mesh} \`
 	due := []topology.Alert{{Text: "App web is down.", Why: said}}
 	m := Message("shop", intent.Notify{Body: `{"title": "${notify.state}: ${notify.title}", "text": "${notify.text}"}`}, due)

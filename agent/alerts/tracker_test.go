@@ -77,10 +77,10 @@ func down(keys ...string) (seen health.Alarms) {
 	return seen
 }
 
-// TestRandomHistories: subjects have long outages and short faults, with rests between them. Leaders
+// TestAlertsUnderRandomOutagesAndElections: subjects have long outages and short faults, with rests between them. Leaders
 // change and the webhook fails at random. Each outage is sent once with its end, and no fault is. Only
 // a sender that dies right after a post may repeat one, and the webhook is never left with a wrong state.
-func TestRandomHistories(t *testing.T) {
+func TestAlertsUnderRandomOutagesAndElections(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 300) {
 		rng, s := rand.New(rand.NewPCG(seed, 1)), newSender()
 		type subject struct {
@@ -131,7 +131,7 @@ func TestRandomHistories(t *testing.T) {
 	}
 }
 
-func TestTroublesAreHeldBeforeSending(t *testing.T) {
+func TestAlertsAreDelayedBeforeSending(t *testing.T) {
 	planned, starting := down("a"), health.Alarms{Pending: map[string]bool{"a": true}}
 	planned.List[0].Planned = true
 	type stretch struct {
@@ -159,7 +159,7 @@ func TestTroublesAreHeldBeforeSending(t *testing.T) {
 	}
 }
 
-func TestTroubleOutlastsADeadWebhook(t *testing.T) {
+func TestAlertIsDeliveredAfterWebhookRecovers(t *testing.T) {
 	s := newSender()
 	s.down = true
 	s.run(5*time.Minute, down("a"))
@@ -171,7 +171,7 @@ func TestTroubleOutlastsADeadWebhook(t *testing.T) {
 	}
 }
 
-func TestManyTroublesAreFewMessages(t *testing.T) {
+func TestManyAlertsAreBatchedIntoFewMessages(t *testing.T) {
 	s := newSender()
 	var keys []string
 	for i := range 1000 {
@@ -192,9 +192,9 @@ func TestManyTroublesAreFewMessages(t *testing.T) {
 	}
 }
 
-// TestSurvivorsTakeTurns: of some survivors, of which some cannot reach the webhook, exactly one sends
+// TestExactlyOneSurvivorAlertsOnLeaderLoss: of some survivors, of which some cannot reach the webhook, exactly one sends
 // the loss of the leader and its end.
-func TestSurvivorsTakeTurns(t *testing.T) {
+func TestExactlyOneSurvivorAlertsOnLeaderLoss(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 300) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		type survivor struct {
@@ -236,7 +236,7 @@ func TestSurvivorsTakeTurns(t *testing.T) {
 }
 
 // After a long power cut, mirrors are late by hours until their first round.
-func TestDelayCountsOnlyWhileItIsWatched(t *testing.T) {
+func TestAlertDelayExcludesUnobservedTime(t *testing.T) {
 	begun := time.Unix(1e9, 0)
 	late := health.Alarms{List: []health.Alarm{{Trouble: health.Trouble{Key: "mirror-late/db", Since: begun}}}}
 	for watched, want := range map[bool]int{true: 1, false: 0} {
@@ -269,7 +269,7 @@ func TestCauseAndEffectAreOneMessage(t *testing.T) {
 }
 
 // An alert ends only on evidence: a request that succeeds, or the word of the host that has seen the trouble.
-func TestUnknownStateResolvesNothing(t *testing.T) {
+func TestUnknownStateDoesNotResolveAnAlert(t *testing.T) {
 	const key = "host-disk/h2"
 	for name, c := range map[string]struct {
 		unknown   health.Alarms
@@ -294,7 +294,7 @@ func TestUnknownStateResolvesNothing(t *testing.T) {
 	}
 }
 
-func TestCrashesEndWithTheirHostAndABrokenDiskDoesNot(t *testing.T) {
+func TestHostLossResolvesCrashAlertsButNotDiskAlerts(t *testing.T) {
 	for kind, want := range map[health.Kind]string{health.Crashes: "be", health.DataDisk: "b"} {
 		s, seen, h2 := newSender(), down("key"), map[string]bool{"h2": true}
 		seen.List[0].Kind, seen.List[0].Witnesses = kind, []string{"h2"}
@@ -305,7 +305,7 @@ func TestCrashesEndWithTheirHostAndABrokenDiskDoesNot(t *testing.T) {
 	}
 }
 
-func TestAnEjectionThatOutlastsItsCauseIsNoNewAlarm(t *testing.T) {
+func TestLingeringEjectionRaisesNoNewAlert(t *testing.T) {
 	effect, alone := health.Alarms{Pending: map[string]bool{"key": true}}, down("key")
 	alone.List[0].Kind = health.CopyFails
 

@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func TestChooseSeries(t *testing.T) {
+func TestChooseBackupSeriesForRestore(t *testing.T) {
 	old, fresh := topology.Lineage("").RestartHistory(1).Fork(2), topology.Lineage("").RestartHistory(3).Fork(4)
 	lineages := map[rune]topology.Lineage{'-': "", 'o': old, 'n': fresh, 'e': old.RestartHistory(5).Fork(6), 'r': fresh.Fork(7).Fork(8)}
 	for _, c := range []struct {
@@ -48,7 +48,7 @@ func TestChooseSeries(t *testing.T) {
 	}
 }
 
-func TestRestoreGoesByLineageAndNamesForks(t *testing.T) {
+func TestRestorePicksNewestBackupAndListsDivergedOnes(t *testing.T) {
 	base := topology.Lineage("").RestartHistory(1).Fork(2)
 	putBack, now := base.Fork(3), time.Now()
 	backups := map[rune]Backup{

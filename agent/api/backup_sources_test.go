@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestFilesOfADatabaseGetAWarning(t *testing.T) {
+func TestFileBackupOfADatabaseWarns(t *testing.T) {
 	for _, c := range []struct {
 		run  intent.Run
 		path string

@@ -31,7 +31,7 @@ func TestDeniedSocketNamesTheGroup(t *testing.T) {
 }
 
 // The socket is missing both on a host whose agent is stopped, and on a laptop without a login.
-func TestMissingSocketAdvisesHostsAndLaptops(t *testing.T) {
+func TestMissingSocketErrorSuggestsAgentStartOrLogin(t *testing.T) {
 	c, err := Dial("unix:"+filepath.Join(t.TempDir(), "agent.sock"), nil)
 	if err != nil {
 		t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestFrames(t *testing.T) {
+func TestExecFramesRoundTrip(t *testing.T) {
 	var b bytes.Buffer
 	if err := WriteFrame(&b, FrameStdin, []byte("in")); err != nil {
 		t.Fatal(err)

@@ -55,7 +55,7 @@ func overTheWire[T any](t rapid.TB, in T) (out T) {
 
 // After any history, the leader holds what a complete report would say. That includes a copy that
 // lapses and is ready again between two reports, which differs only in its ages.
-func TestChangesKeepTheLeaderCurrent(t *testing.T) {
+func TestDeltaReportsAddUpToTheFullReport(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := &modelHost{now: time.Unix(1e9, 0).UTC()}
 		sent, made := h.report(), h.now
@@ -96,7 +96,7 @@ func TestHeartbeatDoesNotGrowWithTheCopies(t *testing.T) {
 	}
 }
 
-func TestChangesCannotNameAnotherHost(t *testing.T) {
+func TestDeltaReportCannotChangeItsHost(t *testing.T) {
 	got := Report{Host: "h1", HostID: "id", Boot: "b"}.With(ReportChanges{Rest: &Report{Host: "h2", HostID: "other", Boot: "c"}})
 	if got.Host != "h1" || got.HostID != "id" || got.Boot != "b" {
 		t.Errorf("the report is now of %+v", got)

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestWhenAChangeIsSaved(t *testing.T) {
+func TestStateChangeSchedulesAMeshBackup(t *testing.T) {
 	w, done := targetWorld(t), time.Unix(1e9, 0)
 	w.Must(topology.Command{RecordChore: &topology.RecordChore{Target: "a", Repository: "/a", Kind: topology.ChoreMesh, At: done.Unix(), Saved: stateDigest(w.State)}})
 	var c meshChangeTracker

@@ -33,7 +33,7 @@ func TestQuerySelectsByMeshAppAndCopy(t *testing.T) {
 	}
 }
 
-func TestProofTakesNoBackupOfAnotherMesh(t *testing.T) {
+func TestBackupVerifySkipsBackupsOfOtherMeshes(t *testing.T) {
 	db, saved := restic.BackupSource{Mesh: "main", Name: "db/0"}, topology.Lineage("").RestartHistory(1).Next()
 	list := []restic.Snapshot{
 		{ID: "original", BackupSource: db, Lineage: string(saved), Labels: restic.Labels{MeshID: "first"}},

@@ -26,7 +26,7 @@ func beginProof(w *topologytest.World) (end func(topology.ProofResult)) {
 	}
 }
 
-func TestRetentionSparesTheLastProvedBackup(t *testing.T) {
+func TestRetentionKeepsTheLastVerifiedBackup(t *testing.T) {
 	w := targetWorld(t, provedApp(intent.Verify{Command: []string{"true"}}))
 	w.Enrol("h1")
 	w.Must(topology.Command{BeginOneOff: &topology.OneOff{App: "db", Host: "h1"}}) // gives the copy a home
@@ -69,7 +69,7 @@ func TestRetentionSparesTheLastProvedBackup(t *testing.T) {
 	expect("after the next pass", "[0 1 3]", "[]")
 }
 
-func TestCommandOnFilesNeedsLevel10(t *testing.T) {
+func TestVerifyCommandOnFilesRequiresMeshLevel10(t *testing.T) {
 	state := topologytest.NewWorld(t).State
 	for _, filesOnly := range []bool{false, true} {
 		db := provedApp(intent.Verify{Command: []string{"true"}, FilesOnly: filesOnly})
@@ -81,7 +81,7 @@ func TestCommandOnFilesNeedsLevel10(t *testing.T) {
 	}
 }
 
-func TestRetentionSparesTheDumpFromBeforeALoad(t *testing.T) {
+func TestRetentionKeepsTheDumpTakenBeforeARestore(t *testing.T) {
 	db := savedApp("db", "a", intent.Keep{Last: 1})
 	db.Volumes["data"].Backup.Dump = &intent.Dump{Command: []string{"dump"}, Restore: []string{"load"}}
 	db.Ports = map[string]intent.Port{"pg": {Peers: true}, "primary": {Of: "pg"}}

@@ -39,7 +39,7 @@ func snapshotOf(state *topology.State, mesh, subject string, n int) restic.Snaps
 
 var now = time.Unix(1e9, 0)
 
-func TestRetentionSparesWhatNoDeclarationCovers(t *testing.T) {
+func TestRetentionKeepsBackupsWithoutAPolicy(t *testing.T) {
 	w := targetWorld(t, savedApp("db", "a", intent.Keep{Daily: 7}), savedApp("few", "a", intent.Keep{Last: 3}), savedApp("moved", "b", intent.Keep{Last: 1}), topologytest.NewApp("plain", 1))
 	var list []restic.Snapshot
 	for range 3 {
@@ -58,7 +58,7 @@ func TestRetentionSparesWhatNoDeclarationCovers(t *testing.T) {
 	}
 }
 
-func TestKeepCountsForEachSeries(t *testing.T) {
+func TestRetentionAppliesToEachBackupSeries(t *testing.T) {
 	w := targetWorld(t, savedApp("db", "a", intent.Keep{Last: 1}))
 	var list []restic.Snapshot
 	add := func(id, name string, l topology.Lineage, extra bool) {
@@ -84,7 +84,7 @@ func TestKeepCountsForEachSeries(t *testing.T) {
 	}
 }
 
-func TestRetentionGoesByLineageAndOwner(t *testing.T) {
+func TestRetentionRespectsDataHistoryAndOwner(t *testing.T) {
 	w := targetWorld(t, savedApp("db", "a", intent.Keep{Last: 1}))
 	restore := w.State.ToRestoreCommand()
 	restore.FormerMeshes = []topology.FormerMesh{{ID: "former", Until: 100_000}}
@@ -128,7 +128,7 @@ func TestRetentionGoesByLineageAndOwner(t *testing.T) {
 }
 
 // Release 0.4 applied keep to all snapshots of a series, by the clock.
-func TestRetentionRemovesNoWriteAndNothingThatKeepAloneCovers(t *testing.T) {
+func TestRetentionKeepsUnsupersededAndPolicyCoveredBackups(t *testing.T) {
 	keep := intent.Keep{Last: 2, Hourly: 3, Daily: 2}
 	w := targetWorld(t, savedApp("db", "a", keep))
 	for _, seed := range tiertest.Seeds(t, 300) {

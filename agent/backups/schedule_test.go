@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestWhenAChoreIsDueAndLate(t *testing.T) {
+func TestRepositoryMaintenanceIsDueOrOverdue(t *testing.T) {
 	midnight := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	at := func(d time.Duration) int64 { return midnight.Add(d).Unix() }
 	const h, m = time.Hour, time.Minute
@@ -47,7 +47,7 @@ func TestNewTargetIsOpenedBeforeTheMeshIsBackedUp(t *testing.T) {
 	}
 }
 
-func TestChoreWaitsAnHourForEachLock(t *testing.T) {
+func TestRepositoryMaintenanceWaitsAnHourForALock(t *testing.T) {
 	locked, now := lockRetrySchedule{}, time.Now()
 	for range 2 {
 		now = now.Add(24 * time.Hour)

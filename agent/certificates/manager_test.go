@@ -76,7 +76,7 @@ func TestMeshCertificatesAreRenewed(t *testing.T) {
 	})
 }
 
-func TestNewZonesKeepTheKey(t *testing.T) {
+func TestNewDNSZonesKeepTheCAKey(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, w *world) {
 		w.declare("web", intent.TLSMesh, web)
 		first, old := w.mustServe(web, ""), w.meshRoot()
@@ -110,7 +110,7 @@ func TestLostKeysAreReplaced(t *testing.T) {
 	})
 }
 
-func TestAThousandNames(t *testing.T) {
+func TestThousandCertificatesNeedFewLogEntries(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, w *world) {
 		w.depose()
 		for i := range 4 {
@@ -156,7 +156,7 @@ func userPair(t testing.TB, name string) (pair []byte, root string) {
 	return pair, string(text)
 }
 
-func TestCertificateOfAUser(t *testing.T) {
+func TestUserSuppliedCertificate(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, w *world) {
 		const name = "shop.example.com"
 		good, root := userPair(t, "*.example.com")
@@ -194,7 +194,7 @@ func TestCertificateOfAUser(t *testing.T) {
 	})
 }
 
-func TestRootVouchesOnlyForItsZones(t *testing.T) {
+func TestRootCAIsConstrainedToItsDNSZones(t *testing.T) {
 	key, _, _ := newKey()
 	text, _ := makeRootCertificate(key, []string{"main.internal"}, time.Now())
 	root, _ := x509.ParseCertificate(firstPEMBlock(text))
@@ -211,7 +211,7 @@ func TestRootVouchesOnlyForItsZones(t *testing.T) {
 	}
 }
 
-func TestFailedValidationsKeepWithinTheLimits(t *testing.T) {
+func TestFailedValidationsStayWithinACMERateLimits(t *testing.T) {
 	n, start := neededCertificate{name: "app.example.com", issuer: "x", settings: "s"}, time.Unix(1e9, 0)
 	var c topology.Certificate
 	var tried []time.Time

@@ -28,7 +28,7 @@ func wantOrders(t *testing.T, a *pebbletest.Authority, n int) {
 	}
 }
 
-func TestOneOrderServesOverElectionsAndRemovals(t *testing.T) {
+func TestACMEOrderIsReusedAcrossElections(t *testing.T) {
 	t.Parallel()
 	w, a := withPebble(t, 0)
 	w.elect()
@@ -52,7 +52,7 @@ func TestOneOrderServesOverElectionsAndRemovals(t *testing.T) {
 	}
 }
 
-func TestNoOrderBeforeTheIngressAnswers(t *testing.T) {
+func TestACMEOrderWaitsForTheIngress(t *testing.T) {
 	t.Parallel()
 	w, a := withPebble(t, 0)
 	w.deaf.Store(true)
@@ -65,7 +65,7 @@ func TestNoOrderBeforeTheIngressAnswers(t *testing.T) {
 	w.awaitPair(app, a.IssuingRoot(), nil)
 }
 
-func TestErrorsOfPebbleAreExplained(t *testing.T) {
+func TestACMEServerErrorsAreExplained(t *testing.T) {
 	t.Parallel()
 	w, a := withPebble(t, 0)
 	a.Record("closed.example.com. A 127.0.0.2")
@@ -103,7 +103,7 @@ func TestRateLimitIsHonouredByTheNextLeader(t *testing.T) {
 	}
 }
 
-func TestAuthorityDiesInAnOrder(t *testing.T) {
+func TestACMEOrderRecoversFromACARestart(t *testing.T) {
 	t.Parallel()
 	w, a := withPebble(t, 0)
 	held := a.Hold(pebbletest.Finalize)
@@ -118,7 +118,7 @@ func TestAuthorityDiesInAnOrder(t *testing.T) {
 	wantOrders(t, a, 2)
 }
 
-func TestMeshNamesPassAHangingAuthority(t *testing.T) {
+func TestInternalCertificatesAreIssuedWhileACMEHangs(t *testing.T) {
 	t.Parallel()
 	w, a := withPebble(t, 0)
 	w.spec.Zones = []string{"example.com"}
@@ -140,7 +140,7 @@ func TestMeshNamesPassAHangingAuthority(t *testing.T) {
 	}
 }
 
-func TestRenewalFollowsAdvice(t *testing.T) {
+func TestRenewalFollowsACMERenewalInfo(t *testing.T) {
 	t.Parallel()
 	w, a := withPebble(t, time.Minute)
 	w.elect()
@@ -154,7 +154,7 @@ func TestRenewalFollowsAdvice(t *testing.T) {
 	wantOrders(t, a, 2)
 }
 
-func TestAnotherAuthorityIssuesAnew(t *testing.T) {
+func TestChangingTheCAReissuesCertificates(t *testing.T) {
 	t.Parallel()
 	w, a := withPebble(t, 0)
 	w.elect()

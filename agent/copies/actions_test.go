@@ -13,7 +13,7 @@ import (
 
 // No write delays a restart that a reflex requests. The supervisor's state is saved after the
 // start, as with automatic restarts.
-func TestNoDiskWriteDelaysARequestedAction(t *testing.T) {
+func TestRequestedRestartDoesNotWaitForTheDisk(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		memory := func() string {
@@ -49,7 +49,7 @@ func TestNoDiskWriteDelaysARequestedAction(t *testing.T) {
 
 // A copy's exit is recorded before its restart (recorded actions, S15), but nothing is published or reported until then.
 // That work would compete with the copy for the processor.
-func TestNobodyIsWokenBeforeARestart(t *testing.T) {
+func TestExitIsPublishedOnlyAfterTheRestart(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.set(assign("web", 0, 1, func(a *topology.Assignment) { a.Spec.Restart = intent.Restart{Limit: 1} }))

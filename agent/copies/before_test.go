@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestChainCommands(t *testing.T) {
+func TestPreStartCommandsAreChained(t *testing.T) {
 	pkg := t.TempDir()
 	if err := os.Symlink("/bin/echo", filepath.Join(pkg, "say")); err != nil {
 		t.Fatal(err)

@@ -35,7 +35,7 @@ func TestTimeoutOfAProbeNamesItsField(t *testing.T) {
 	})
 }
 
-func TestHeadersOfACheckAreFilled(t *testing.T) {
+func TestHealthCheckHeadersExpandPlaceholders(t *testing.T) {
 	headers := map[string]string{"Host": "${host.name}:${port.http}"}
 	a := assign("web", 0, 1, port("http", 8080, false), check(intent.Check{Type: intent.CheckHTTP, Headers: headers}))
 	o := newCopyAssignment(&Config{Host: "h1"}, a)

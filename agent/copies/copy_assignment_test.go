@@ -64,7 +64,7 @@ func TestSettingsReachTheDriver(t *testing.T) {
 
 // A copy that cannot start reports why at once, is retried slowly, and does not affect other
 // copies.
-func TestFaultsAreReportedAtOnce(t *testing.T) {
+func TestStartFailureIsReportedImmediately(t *testing.T) {
 	for name, c := range map[string]struct {
 		edit func(*topology.Assignment)
 		why  string
@@ -95,7 +95,7 @@ func TestFaultsAreReportedAtOnce(t *testing.T) {
 	}
 }
 
-func TestPortsThatAreTaken(t *testing.T) {
+func TestPortConflictsAreHandled(t *testing.T) {
 	number, free := occupy(t)
 	bubble(t, func(t *testing.T, r *rig) {
 		dyn, static := copyOf("dyn", 0), copyOf("static", 0)
@@ -130,7 +130,7 @@ func TestPortsThatAreTaken(t *testing.T) {
 }
 
 // A copy waits for a port that a stopping copy still holds, and does not fail.
-func TestAPortThatIsAboutToBeLeft(t *testing.T) {
+func TestStartWaitsForAPortOfAStoppingCopy(t *testing.T) {
 	number, free := occupy(t)
 	free()
 	bubble(t, func(t *testing.T, r *rig) {
@@ -223,7 +223,7 @@ func TestLocalStopStartRestart(t *testing.T) {
 	})
 }
 
-func TestChecksKeepActing(t *testing.T) {
+func TestHealthChecksKeepTriggeringRestarts(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		recall := check(intent.Check{Type: intent.CheckExec, Command: []string{"recall"}, Every: intent.Second, Grace: 5 * intent.Second, Failures: 2})
@@ -247,7 +247,7 @@ func TestChecksKeepActing(t *testing.T) {
 	})
 }
 
-func TestACheckThatHangs(t *testing.T) {
+func TestHangingHealthCheckOnABusyHost(t *testing.T) {
 	for _, starved := range []bool{false, true} {
 		t.Run(strconv.FormatBool(starved), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

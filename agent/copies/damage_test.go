@@ -17,9 +17,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-// TestDamagedFilesOfRealCopies damages each of the agent's files about real processes, in each
+// TestAgentRecoversFromDamagedProcessRecords damages each of the agent's files about real processes, in each
 // way, while no agent runs. Running copies are adopted, and a finished job does not run again.
-func TestDamagedFilesOfRealCopies(t *testing.T) {
+func TestAgentRecoversFromDamagedProcessRecords(t *testing.T) {
 	tiertest.Slow(t, "runs real processes")
 	r, open := realRig(t)
 	d := open()

@@ -74,7 +74,7 @@ func after(apps ...string) func(*topology.Assignment) {
 	return func(a *topology.Assignment) { a.Spec.After = apps }
 }
 
-func TestACopyWaitsForTheAddressOfAReference(t *testing.T) {
+func TestCopyWaitsForTheAddressOfItsDependency(t *testing.T) {
 	withOtherApps(t, func(r *rig, others *otherApps) {
 		shop := copyOf("shop", 0)
 		r.set(assign("shop", 0, 5, command("sleep", "pg://${app.db.pg}/x", "${app.db.pg.host}", "${app.db.pg.port}")))
@@ -113,7 +113,7 @@ func TestAnAdoptedCopyRunsOnWithoutItsAddresses(t *testing.T) {
 	})
 }
 
-func TestAfterDelaysOnlyFirstStarts(t *testing.T) {
+func TestStartOrderAppliesOnlyToFirstStarts(t *testing.T) {
 	withOtherApps(t, func(r *rig, others *otherApps) {
 		shop, a := copyOf("shop", 0), assign("shop", 0, 5, after("db", "cache"))
 		starts := func(want int, when string) {
@@ -158,7 +158,7 @@ func TestAfterDelaysOnlyFirstStarts(t *testing.T) {
 	})
 }
 
-func TestAReadyCopyLeavesBeforeItsSignal(t *testing.T) {
+func TestReadyCopyIsDeregisteredBeforeItsStopSignal(t *testing.T) {
 	number, free := occupy(t)
 	free()
 	bubble(t, func(t *testing.T, r *rig) {

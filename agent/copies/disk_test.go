@@ -16,7 +16,7 @@ import (
 
 // While a file of the Manager takes for ever to be written, copies that end are
 // restarted, and leases are renewed.
-func TestNothingWaitsForTheDisk(t *testing.T) {
+func TestRestartsAndRenewalsContinueOnAHungDisk(t *testing.T) {
 	for _, c := range []struct {
 		file  string
 		write func(m *Manager)

@@ -72,7 +72,7 @@ func TestJobExitsWithoutAnAgentAreRecovered(t *testing.T) {
 
 // The exit of a one-shot that the mesh has dropped is forgotten once the assignments are
 // confirmed. If its package is missing, the exit is reported when the package is back.
-func TestEndsOfWhatIsNotWantedAreForgotten(t *testing.T) {
+func TestExitsOfUnassignedJobsAreDiscarded(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		job, fetched := copyOf("job", 0), copyOf("fetched", 0)
 		r.stock("sha256:a", packages.State{Ready: true, Dir: "/a"})

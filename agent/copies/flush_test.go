@@ -11,7 +11,7 @@ import (
 )
 
 // A new agent flushes the volumes of a copy before it reports the copy's end.
-func TestEndsAroundAnAgentRestartAreFlushed(t *testing.T) {
+func TestVolumesAreFlushedBeforeAnExitIsReported(t *testing.T) {
 	id := copyOf("db", 0)
 	data := func(a *topology.Assignment) { a.Data.ID = 5 }
 	job, service := assign("db", 0, 7, data, once, artifact("sha256:a")), assign("db", 0, 7, data, artifact("sha256:a"))

@@ -15,7 +15,7 @@ import (
 // A singleton that ends during a hard freeze stays down, even if its keeper would restart it and
 // the agent has restarted since. An operator's command is still carried out, and a thaw starts
 // the copy again.
-func TestHardFreezeHoldsKeepers(t *testing.T) {
+func TestHardFreezeBlocksSingletonRestarts(t *testing.T) {
 	leased(t, func(t *testing.T, r *rig) {
 		var hard atomic.Bool
 		r.kill()
@@ -85,7 +85,7 @@ func (d *tellable) Freeze(_ context.Context, held func(app string) bool) error {
 
 // The driver's manager is notified of the freeze when the agent starts and on each change. A
 // failed call is retried until it succeeds.
-func TestHardFreezeIsToldToTheDriver(t *testing.T) {
+func TestHardFreezeIsPassedToTheDriver(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.kill()
 		d := &tellable{Driver: r.cfg.Driver}

@@ -8,7 +8,7 @@ import (
 )
 
 // The planner moves an old copy whose longest ready period is short, because such a copy flaps.
-func TestReadyPeriodCountsHoweverItEnds(t *testing.T) {
+func TestLongestReadyPeriodIsTracked(t *testing.T) {
 	ready := workload.Status{Generation: 1, Ready: true, ReadySince: time.Now().Add(-time.Hour)}
 	for name, next := range map[string]workload.Status{
 		"exit":        {Generation: 1},

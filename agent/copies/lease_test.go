@@ -58,7 +58,7 @@ func (r *rig) runs(want bool) workload.Instance {
 
 func stopped(a *topology.Assignment) { a.Placement.Stopped = true }
 
-func TestSingletonRunsUnderItsLeaseAlone(t *testing.T) {
+func TestSingletonRunsOnlyWithALease(t *testing.T) {
 	leased(t, func(t *testing.T, r *rig) {
 		r.give(0, 5)
 		pass(time.Minute)
@@ -214,7 +214,7 @@ func TestReturnedLeaseIsNeverUsedAgain(t *testing.T) {
 }
 
 // A stop may take the whole grace, longer than a lease: it is renewed meanwhile.
-func TestVoluntaryStopTakesItsWholeGrace(t *testing.T) {
+func TestLeaseIsRenewedDuringAGracefulStop(t *testing.T) {
 	leased(t, func(t *testing.T, r *rig) {
 		long := func(a *topology.Assignment) {
 			a.Spec.Run.Command = []string{"stubborn"}
@@ -241,7 +241,7 @@ func TestVoluntaryStopTakesItsWholeGrace(t *testing.T) {
 }
 
 // After a pause, the copy is killed before the lease is renewed.
-func TestFenceKillsAndForgets(t *testing.T) {
+func TestCopyIsKilledBeforeLeaseRenewalAfterAPause(t *testing.T) {
 	leased(t, func(t *testing.T, r *rig) {
 		r.give(7, 7)
 		r.renew(7)
@@ -285,7 +285,7 @@ func TestSingletonIsAdoptedWithItsLease(t *testing.T) {
 }
 
 // The clock of another boot is not that of the lease.
-func TestLeaseOfAnotherBootIsNone(t *testing.T) {
+func TestLeaseFromAPreviousBootIsInvalid(t *testing.T) {
 	leased(t, func(t *testing.T, r *rig) {
 		r.give(7, 7)
 		r.renew(7)
@@ -333,7 +333,7 @@ func (d waiting) Adopt(ctx context.Context) ([]workload.Handle, error) {
 
 // A singleton that waits for its next start while the agent restarts is adopted only by its own
 // runner, although it has no process that identifies it.
-func TestWaitingKeeperIsAdoptedByItsCopyAlone(t *testing.T) {
+func TestSingletonAwaitingRestartIsAdoptedByItsOwnRunner(t *testing.T) {
 	leased(t, func(t *testing.T, r *rig) {
 		r.give(7, 7)
 		r.renew(7)
@@ -359,7 +359,7 @@ func TestWaitingKeeperIsAdoptedByItsCopyAlone(t *testing.T) {
 }
 
 // Leases that were returned in one mesh do not affect the next mesh, whose tokens start over.
-func TestAnotherMeshBeginsAnew(t *testing.T) {
+func TestReleasedLeasesDoNotCarryOverToANewMesh(t *testing.T) {
 	leased(t, func(t *testing.T, r *rig) {
 		r.give(400_000, 400_000)
 		r.renew(400_000)

@@ -139,7 +139,7 @@ func TestSlowCopiesDelayNoOther(t *testing.T) {
 	})
 }
 
-func TestAnHourOfCrashLoop(t *testing.T) {
+func TestCrashLoopRestartsAreRateLimited(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		bad, good := copyOf("bad", 0), copyOf("good", 0)
 		r.set(assign("bad", 0, 1, command("exit", "3")), assign("good", 0, 2))
@@ -166,7 +166,7 @@ func TestAnHourOfCrashLoop(t *testing.T) {
 	})
 }
 
-func TestPID1RestartsAreCountedOnly(t *testing.T) {
+func TestSystemdRestartsAreCountedNotRepeated(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.set(assign("web", 0, 1))
@@ -252,7 +252,7 @@ func (blind) Adopt(context.Context) ([]workload.Handle, error) {
 	return nil, errors.New("disk is gone")
 }
 
-func TestNothingStartsUnlessWhatRunsIsKnown(t *testing.T) {
+func TestNothingStartsUntilAdoptionSucceeds(t *testing.T) {
 	r := newRig(t)
 	r.cfg.Driver = blind{r.cfg.Driver}
 	m, err := New(r.cfg)
@@ -361,7 +361,7 @@ func TestAnySequenceConverges(t *testing.T) {
 	})
 }
 
-func TestAnOldSliceStartsNothingUntilItIsConfirmed(t *testing.T) {
+func TestUnconfirmedAssignmentsStartNothing(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		slice := []topology.Assignment{assign("web", 0, 5), assign("web", 1, 6)}
 		r.set(slice...)

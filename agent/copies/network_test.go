@@ -82,7 +82,7 @@ func TestACopyKeepsItsNetworkOverRestarts(t *testing.T) {
 }
 
 // The block has one address, so the second copy starts only if the first has given it back.
-func TestACopyGivesItsAddressBack(t *testing.T) {
+func TestStoppedCopyReleasesItsIPAddress(t *testing.T) {
 	own := network(intent.NetworkOwn)
 	for name, next := range map[string][]topology.Assignment{
 		"delete": nil,
@@ -117,7 +117,7 @@ func TestACopyGivesItsAddressBack(t *testing.T) {
 	}
 }
 
-func TestAGuestSharesTheNetworkOfItsOwner(t *testing.T) {
+func TestAppCanJoinAnotherAppsNetworkNamespace(t *testing.T) {
 	withOtherApps(t, func(r *rig, others *otherApps) {
 		vpn, side := copyOf("vpn", 0), copyOf("side", 0)
 		own, guest := network(intent.NetworkOwn), assign("side", 0, 5, network("app:vpn"))

@@ -68,7 +68,7 @@ func TestAdoptedCopyIsReportedWithItsProcessAtEachStep(t *testing.T) {
 
 // Displaced copies are restarted once the assignments are confirmed, each when the previous one
 // is ready. Until then their reports give the reason. A job is not run again.
-func TestDisplacedCopiesAreRestartedInTurn(t *testing.T) {
+func TestCopiesOnAMovedDataDirRestartOneByOne(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		ready := check(intent.Check{Type: intent.CheckExec, Command: []string{"environ"}, Every: intent.Second, Grace: intent.Minute})
 		slice := topology.HostAssignments{MeshID: "m", Host: "h1", Index: 100, Assignments: []topology.Assignment{
@@ -120,7 +120,7 @@ func TestDisplacedCopiesAreRestartedInTurn(t *testing.T) {
 
 // The mesh itself was restored from a backup. Copies that it does not know are stopped once it
 // confirms the assignments.
-func TestMeshOlderThanRunningCopies(t *testing.T) {
+func TestUnknownCopiesStopAfterAMeshRestore(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.set(assign("web", 0, 5), assign("later", 0, 90))
 		pass(time.Minute)

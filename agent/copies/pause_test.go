@@ -21,7 +21,7 @@ func (r *rig) pause(id workload.CopyID, limit time.Duration) (resume func() erro
 	return p.Resume
 }
 
-func TestPausesTakeTurnsAndEnd(t *testing.T) {
+func TestPausesAreSerializedAndExpire(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		db := copyOf("db", 0)
 		resume := r.pause(db, time.Minute)
@@ -64,7 +64,7 @@ func strictCheck(argv ...string) intent.Check {
 	return intent.Check{Type: intent.CheckExec, Command: argv, Every: intent.Second, Timeout: intent.Second, Failures: 1, Grace: intent.Second}
 }
 
-func TestPauseFailsNoCheck(t *testing.T) {
+func TestPauseDoesNotFailHealthChecks(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		db := copyOf("db", 0)
 		r.set(assign("db", 0, 1, check(strictCheck("exit", "0"))))
@@ -82,7 +82,7 @@ func TestPauseFailsNoCheck(t *testing.T) {
 	})
 }
 
-func TestPausesHideNoFailure(t *testing.T) {
+func TestPausesDoNotMaskAHungCopy(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		db := copyOf("db", 0)
 		resume := r.pause(db, time.Second)

@@ -100,9 +100,9 @@ func TestStopsNeedNoPackage(t *testing.T) {
 	})
 }
 
-// TestAnAdoptedCopyOutlivesTheFetch: the agent restarts while it fetches the next version, or
+// TestAdoptedCopyKeepsRunningDuringAPackageFetch: the agent restarts while it fetches the next version, or
 // while it looks for the package of the running one again.
-func TestAnAdoptedCopyOutlivesTheFetch(t *testing.T) {
+func TestAdoptedCopyKeepsRunningDuringAPackageFetch(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.stock("sha256:old", packages.State{Dir: "/trees/old", Ready: true})
@@ -127,9 +127,9 @@ func TestAnAdoptedCopyOutlivesTheFetch(t *testing.T) {
 	})
 }
 
-// TestAPackageThatIsTakenAway: a restart that finds its package gone waits until
+// TestRestartWaitsForAMissingPackage: a restart that finds its package gone waits until
 // it is back.
-func TestAPackageThatIsTakenAway(t *testing.T) {
+func TestRestartWaitsForAMissingPackage(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.stock("sha256:new", arrived)

@@ -18,7 +18,7 @@ func once(a *topology.Assignment) { a.Spec.Once = true }
 
 // A one-shot whose success the mesh has not recorded yet is not run again after a restart of the
 // agent or a reboot.
-func TestADoneOneShotIsRemembered(t *testing.T) {
+func TestCompletedJobIsNotRerunAfterARestart(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		job := copyOf("job", 0)
 		r.set(assign("job", 0, 7, once))
@@ -111,7 +111,7 @@ func TestBackoffSurvivesTheAgent(t *testing.T) {
 }
 
 // A copy that ended while no agent was there counts as a failure of it.
-func TestExitWithoutAnAgentCounts(t *testing.T) {
+func TestExitDuringAgentDowntimeCountsAsFailure(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.set(assign("web", 0, 1))

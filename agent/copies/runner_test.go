@@ -11,7 +11,7 @@ import (
 )
 
 // A probe result of an earlier instance does not count against the running one.
-func TestResultsOfAnEarlierLifeDoNotCount(t *testing.T) {
+func TestProbeResultsOfAnEarlierProcessAreIgnored(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.set(assign("web", 0, 1, check(intent.Check{Type: intent.CheckExec, Command: []string{"environ"}, Every: intent.Hour, Failures: 1, Grace: intent.Second})))
@@ -30,7 +30,7 @@ func TestResultsOfAnEarlierLifeDoNotCount(t *testing.T) {
 }
 
 // A copy that is placed again in the moment its runner ends is not forgotten.
-func TestARunnerWithMailDoesNotRetire(t *testing.T) {
+func TestRunnerWithAPendingAssignmentDoesNotExit(t *testing.T) {
 	m, err := New(newRig(t).cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -50,7 +50,7 @@ func TestARunnerWithMailDoesNotRetire(t *testing.T) {
 }
 
 // A newer order replaces an unread one, but a requested restart is kept.
-func TestNewMailKeepsTheRestartAskedFor(t *testing.T) {
+func TestNewAssignmentKeepsAPendingRestartRequest(t *testing.T) {
 	m, err := New(newRig(t).cfg)
 	if err != nil {
 		t.Fatal(err)

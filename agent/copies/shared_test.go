@@ -27,7 +27,7 @@ func borrows(data uint64, readOnly bool) func(*topology.Assignment) {
 	}
 }
 
-func TestBorrowerWaitsPausesAndFlushesWithItsLender(t *testing.T) {
+func TestSharedVolumeUserWaitsAndPausesWithItsOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var flushed sync.Map
 		r := newRig(t)

@@ -13,7 +13,7 @@ import (
 )
 
 // Smoke checks run once for each request. Their result is reported and does not affect the copy.
-func TestSmokeChecksRunOnceForEachAsking(t *testing.T) {
+func TestSmokeChecksRunOncePerRequest(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		asked := func(id uint64, argv ...string) topology.Assignment {
@@ -44,7 +44,7 @@ func TestSmokeChecksRunOnceForEachAsking(t *testing.T) {
 }
 
 // The report of a failing copy includes its last output.
-func TestTheLastOutputOfACopyThatFails(t *testing.T) {
+func TestFailureReportIncludesTheLastOutput(t *testing.T) {
 	v := publishedRunnerState{version: "v", lastOutput: "no such database"}
 	if rep := v.report(copyOf("web", 0), time.Now()); rep.Why != "" {
 		t.Errorf("a copy that works: %+v", rep)

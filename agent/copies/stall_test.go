@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func TestViewOfAStuckRunnerProvesNothing(t *testing.T) {
+func TestStuckRunnerStatusIsNotTrusted(t *testing.T) {
 	for name, c := range map[string]struct {
 		events []func(*runnerStallDetector)
 		after  time.Duration

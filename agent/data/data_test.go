@@ -29,7 +29,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestNextSettleStepBeforeAStart(t *testing.T) {
+func TestDataPreparationStepsBeforeAStart(t *testing.T) {
 	data := func(id uint64, origin topology.DataOrigin) topology.Data {
 		return topology.Data{ID: id, Origin: origin}
 	}
@@ -222,7 +222,7 @@ func (n *net) move(id uint64, has topology.Data, from, to *host, last string) to
 	return moved
 }
 
-func TestDataGoesThereAndBack(t *testing.T) {
+func TestDataMovesToAnotherHostAndBack(t *testing.T) {
 	n := newNet(t, "a", "b")
 	a, b := n.hosts["a"], n.hosts["b"]
 	first := topology.Data{ID: 5}
@@ -252,7 +252,7 @@ func TestDataGoesThereAndBack(t *testing.T) {
 }
 
 // If its moved data is missing, a copy starts neither on older data nor empty.
-func TestMissingDataIsNoEmptyData(t *testing.T) {
+func TestCopyWithMissingDataDoesNotStartEmpty(t *testing.T) {
 	n := newNet(t, "a")
 	a := n.hosts["a"]
 	a.put(t, "old")
@@ -273,7 +273,7 @@ func TestMissingDataIsNoEmptyData(t *testing.T) {
 	a.has(t, "new")
 }
 
-func TestOnlyTheHostOfTheOrderIsServed(t *testing.T) {
+func TestDataIsServedOnlyToTheTransferDestination(t *testing.T) {
 	n := newNet(t, "a", "b", "c")
 	a := n.hosts["a"]
 	a.SetAssignments(slice(topology.Data{ID: 5}, order(10, "a", "b", false)))
@@ -291,7 +291,7 @@ func TestOnlyTheHostOfTheOrderIsServed(t *testing.T) {
 }
 
 // Both keepers restart in the middle of a transfer, and the source is unreachable for a while.
-func TestRestartsInTheMiddle(t *testing.T) {
+func TestTransferSurvivesRestartsOfBothAgents(t *testing.T) {
 	n := newNet(t, "a", "b")
 	a, b := n.hosts["a"], n.hosts["b"]
 	a.put(t, "one")
@@ -322,7 +322,7 @@ func TestRestartsInTheMiddle(t *testing.T) {
 }
 
 // A transfer that ends before the copy has moved leaves nothing.
-func TestEndedTransferIsRemoved(t *testing.T) {
+func TestCancelledTransferLeavesNoFiles(t *testing.T) {
 	n := newNet(t, "a", "b")
 	a, b := n.hosts["a"], n.hosts["b"]
 	a.put(t, "one")
@@ -346,7 +346,7 @@ func TestEndedTransferIsRemoved(t *testing.T) {
 	}
 }
 
-func TestTransferIsReadyForItsLastPass(t *testing.T) {
+func TestTransferDetectsWhenTheFinalSyncCanBegin(t *testing.T) {
 	for _, c := range []struct {
 		passes           int
 		took             time.Duration
@@ -366,7 +366,7 @@ func TestTransferIsReadyForItsLastPass(t *testing.T) {
 }
 
 // A transfer is given up after a lasting error, not for a restart of an agent.
-func TestTroubleIsReportedWhenItLasts(t *testing.T) {
+func TestOnlyPersistentTransferErrorsAreReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := &Manager{cfg: Config{Host: "b", Changed: func() {}}, log: slog.New(slog.DiscardHandler)}
 		o := order(10, "a", "b", true)
@@ -388,7 +388,7 @@ func TestTroubleIsReportedWhenItLasts(t *testing.T) {
 }
 
 // A directory in the place of the note stands in for a disk that is full during the move.
-func TestSourceThatCouldNotWriteItsNoteIsTidied(t *testing.T) {
+func TestSourceIsCleanedUpAfterAFailedMetadataWrite(t *testing.T) {
 	n := newNet(t, "a", "b")
 	a, b, first := n.hosts["a"], n.hosts["b"], topology.Data{ID: 5}
 	a.put(t, "one")
@@ -405,7 +405,7 @@ func TestSourceThatCouldNotWriteItsNoteIsTidied(t *testing.T) {
 	})
 }
 
-func TestHostAdvisesNoRestoreOfAMember(t *testing.T) {
+func TestRestoreIsNotSuggestedForAClusterMember(t *testing.T) {
 	for _, peers := range []bool{false, true} {
 		member := topology.Assignment{Placement: topology.Placement{App: "db"}, Spec: intent.App{Ports: map[string]intent.Port{"pg": {Peers: peers}}}}
 		k := Manager{assigned: topology.HostAssignments{Assignments: []topology.Assignment{member}, Backups: []topology.BackupOrder{{Copy: member.Placement.Key()}}}}

@@ -43,7 +43,7 @@ func writeRows(t *testing.T, k *Manager, clearDir func() error) error {
 	return k.WriteFiles(t.Context(), workload.CopyID{App: "db"}, "state", &stream)
 }
 
-func TestWriteFilesOnlyWhereTheyStay(t *testing.T) {
+func TestFilesCanBeWrittenOnlyIntoVolumes(t *testing.T) {
 	apps := t.TempDir()
 	k := &Manager{cfg: Config{Host: "h1", Dir: t.TempDir(), Dirs: DefaultDirLayout{Apps: apps}}}
 	k.metadata.cfg = &k.cfg

@@ -68,7 +68,7 @@ func write(t *testing.T, file string) {
 	}
 }
 
-func TestMeterMeasuresAnewOnDemand(t *testing.T) {
+func TestDiskUsageIsRemeasuredOnDemand(t *testing.T) {
 	apps := filepath.Join(t.TempDir(), "apps")
 	write(t, filepath.Join(apps, "spool/0/state/first"))
 	m := NewDiskUsageMeter([]string{apps}, nil, nil)

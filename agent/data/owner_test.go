@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-func TestOnlyAnAncestorIsOverwritten(t *testing.T) {
+func TestOnlyOlderDataOfTheSameHistoryIsOverwritten(t *testing.T) {
 	first := topology.Lineage("").RestartHistory(1)
 	for _, c := range []struct {
 		name             string
@@ -89,7 +89,7 @@ func TestOnlyDataOfADeletedAppIsPurged(t *testing.T) {
 	}
 }
 
-func TestMoveContinuesTheLineage(t *testing.T) {
+func TestMoveKeepsTheDataHistory(t *testing.T) {
 	n := newNet(t, "a", "b")
 	a, b := begun(t, n, "a"), n.hosts["b"]
 	n.move(10, topology.Data{ID: 5}, a, b, "second")
@@ -99,7 +99,7 @@ func TestMoveContinuesTheLineage(t *testing.T) {
 	}
 }
 
-func TestDiskThatWasPutBackForks(t *testing.T) {
+func TestRolledBackDiskIsDetectedAsDiverged(t *testing.T) {
 	n := newNet(t, "a")
 	a, first := begun(t, n, "a"), topology.Data{ID: 5}
 	round := func(mirror topology.Lineage) topology.Lineage {
@@ -125,7 +125,7 @@ func TestDiskThatWasPutBackForks(t *testing.T) {
 	}
 }
 
-func TestCompleteTransferIsKeptIfItMayHaveBeenTheData(t *testing.T) {
+func TestCompletedTransferIsKeptIfItMayHaveBeenUsed(t *testing.T) {
 	for number, kept := range map[uint64]bool{5: false, 11: true} {
 		n := newNet(t, "a", "b")
 		a, b, o := begun(t, n, "a"), n.hosts["b"], order(10, "a", "b", true)
@@ -141,7 +141,7 @@ func TestCompleteTransferIsKeptIfItMayHaveBeenTheData(t *testing.T) {
 	}
 }
 
-func TestKeptDataIsNotDeletedWhileACopyNeedsIt(t *testing.T) {
+func TestOldDataIsNotDeletedWhileARestoreNeedsIt(t *testing.T) {
 	a, empty := begun(t, newNet(t, "a"), "a"), topology.Data{ID: 6, Origin: topology.DataEmpty}
 	must(t, a.PrepareCopyData(t.Context(), db, empty))
 	a.put(t, "second")
@@ -175,7 +175,7 @@ func TestRestoreChecksFreeSpaceFirst(t *testing.T) {
 	}
 }
 
-func TestExpired(t *testing.T) {
+func TestOldDataExpires(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	list := []removed.Entry{{App: "a", Until: now.Add(-time.Hour)}, {App: "b", Until: now}, {App: "c", Until: now.Add(time.Second)}, {App: "d", Until: now.Add(time.Hour)}}
 	for _, c := range []struct {

@@ -18,8 +18,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// TestAdmittedFieldsExist: a stale entry would admit a later field of that name.
-func TestAdmittedFieldsExist(t *testing.T) {
+// TestAllowListedFieldsExist: a stale entry would admit a later field of that name.
+func TestAllowListedFieldsExist(t *testing.T) {
 	types := map[string]reflect.Type{}
 	var walk func(reflect.Type)
 	walk = func(of reflect.Type) {
@@ -55,7 +55,7 @@ func TestAdmittedFieldsExist(t *testing.T) {
 	}
 }
 
-func TestJSONOmitsWhatIsNotAdmitted(t *testing.T) {
+func TestJSONOmitsFieldsNotOnTheAllowList(t *testing.T) {
 	got, err := RedactedJSON(struct {
 		Name  string
 		Key   []byte

@@ -17,7 +17,7 @@ type step struct {
 	hanging, stray             uint64
 }
 
-func TestFailingPeriods(t *testing.T) {
+func TestErrorRatePeriodsAreTracked(t *testing.T) {
 	const none = -1
 	for name, c := range map[string]struct {
 		steps   []step
@@ -63,7 +63,7 @@ func TestFailingPeriods(t *testing.T) {
 	}
 }
 
-func TestOnlyARecentSuccessShowsThatAnAppServes(t *testing.T) {
+func TestOnlyARecentSuccessCountsAsServing(t *testing.T) {
 	var tracker ErrorRateTracker
 	now := time.Unix(1e9, 0)
 	serves := func(after time.Duration, good, bad uint64) bool {

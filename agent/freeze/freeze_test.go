@@ -161,9 +161,9 @@ func TestFreezeAndThaw(t *testing.T) {
 	expect("frozen 5 hard false apps [] by h1")
 }
 
-// TestFullDiskFreezes: a freeze, by command or by gossip, needs no room on the disk. The Manager
+// TestFreezeWorksOnAFullDisk: a freeze, by command or by gossip, needs no room on the disk. The Manager
 // reports that the freeze is not stored, and stores it as soon as there is room.
-func TestFullDiskFreezes(t *testing.T) {
+func TestFreezeWorksOnAFullDisk(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	file := filepath.Join(t.TempDir(), "freeze")
 	id, other := m.host("h1"), m.host("h2")
@@ -213,7 +213,7 @@ func TestFullDiskFreezes(t *testing.T) {
 
 // A holder of the gossip key, a host, a removed host or another mesh can neither end a freeze
 // nor start one in another host's name.
-func TestForgedRecordsAreRefused(t *testing.T) {
+func TestForgedFreezeRecordsAreRefused(t *testing.T) {
 	m, other := newMesh(t, "mesh-a"), newMesh(t, "mesh-b")
 	var d disk
 	k := d.keeper(t, m.host("h1"), "")
@@ -259,7 +259,7 @@ func TestForgedRecordsAreRefused(t *testing.T) {
 
 // Hosts that have received the same records agree, in any order of delivery. A host that has
 // shown a freeze does not act before a thaw of a higher epoch.
-func TestRecordSetsAgreeInAnyOrder(t *testing.T) {
+func TestFreezeRecordsConvergeInAnyOrder(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	ids := []*trust.Identity{m.host("h1"), m.host("h2"), m.host("h3")}
 	apps := []string{"a", "b", "c"}
@@ -373,7 +373,7 @@ func TestRequestFileFreezesTheMesh(t *testing.T) {
 }
 
 // A watched file freezes at once. A file that cannot be watched is polled.
-func TestFileIsWatched(t *testing.T) {
+func TestFreezeFileIsWatched(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	file, id := filepath.Join(t.TempDir(), "freeze"), m.host("h1")
 	for name, fails := range map[string]bool{"watched": false, "cannot be watched": true} {
@@ -424,7 +424,7 @@ func TestFileIsWatched(t *testing.T) {
 	}
 }
 
-func TestTooManyApps(t *testing.T) {
+func TestFreezeOfTooManyAppsIsRefused(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	var d disk
 	k := d.keeper(t, m.host("h1"), "")
@@ -441,7 +441,7 @@ func TestTooManyApps(t *testing.T) {
 }
 
 // A damaged record does not take the others with it.
-func TestDamagedRecord(t *testing.T) {
+func TestDamagedFreezeRecordDoesNotAffectOthers(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	var d disk
 	if _, err := d.keeper(t, m.host("h1"), "").Freeze([]string{"db"}, false); err != nil {

@@ -86,7 +86,7 @@ func TestDescribeReportsEmptyAndMissingPaths(t *testing.T) {
 	}
 }
 
-func TestTimeZoneNeedsNoEntry(t *testing.T) {
+func TestTimeZoneMountNeedsNoAllowListEntry(t *testing.T) {
 	g := New(Config{Host: "h1"})
 	if _, _, err := g.Bind(intent.Mount{Host: "/etc/localtime", ReadOnly: true, Optional: true}); err != nil {
 		t.Error(err)

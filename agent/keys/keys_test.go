@@ -71,7 +71,7 @@ func TestWhyARotationPhaseWaits(t *testing.T) {
 	}
 }
 
-func TestKeysAreNoNewerThanTheKnownRemovals(t *testing.T) {
+func TestNewKeysWaitUntilHostRemovalsAreKnown(t *testing.T) {
 	state, own := installing(t), trust.GossipKeys{Step: 4}
 	for _, c := range []struct {
 		name            string
@@ -91,7 +91,7 @@ func TestKeysAreNoNewerThanTheKnownRemovals(t *testing.T) {
 	}
 }
 
-func TestSlowedHostAsksFewerHosts(t *testing.T) {
+func TestOverloadedHostQueriesFewerHosts(t *testing.T) {
 	for slowdown, want := range map[int]int{1: 12, 4: 3, 16: 1} {
 		q := &addrQueue{addrs: strings.Split("abcdefghijklmnop", ""), seen: map[string]bool{}, slowdown: func() int { return slowdown }}
 		asked := 0

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-func TestClockOfMostHosts(t *testing.T) {
+func TestClockSkewIsJudgedAgainstTheMajority(t *testing.T) {
 	now := time.Now()
 	year := 365 * 24 * time.Hour
 	for _, c := range []struct {

@@ -10,9 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// TestFollowersTrackTheFailureGate: a new leader knows that too many hosts looked dead, and for
+// TestMassFailureStateSurvivesALeaderChange: a new leader knows that too many hosts looked dead, and for
 // how long the mesh has been calm.
-func TestFollowersTrackTheFailureGate(t *testing.T) {
+func TestMassFailureStateSurvivesALeaderChange(t *testing.T) {
 	state := topology.New()
 	var members []gossip.Member
 	for i := range 5 {

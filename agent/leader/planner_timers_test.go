@@ -38,8 +38,8 @@ func waiting(t *testing.T) *topology.State {
 	return s
 }
 
-// TestWaitsOutliveLeaders: a new leader knows how long a rollout has waited, and keeps counting.
-func TestWaitsOutliveLeaders(t *testing.T) {
+// TestRolloutTimersSurviveALeaderChange: a new leader knows how long a rollout has waited, and keeps counting.
+func TestRolloutTimersSurviveALeaderChange(t *testing.T) {
 	state := waiting(t)
 	index := state.CapacityWaitStartIndexes()[0]
 	var s plannerTimers

@@ -11,7 +11,7 @@ import (
 
 // An invalid command is skipped. A command that is always refused neither makes the leader spin
 // nor delays other commands.
-func TestRefusedCommandHoldsUpNothing(t *testing.T) {
+func TestRejectedCommandDoesNotBlockOthers(t *testing.T) {
 	state, index := topology.New(), uint64(0)
 	apply := func(c topology.Command) (res topology.Result, _ error) {
 		if _, err := topology.EncodeCommand(c); err != nil {

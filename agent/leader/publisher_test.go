@@ -105,7 +105,7 @@ func TestJobRunsArePublished(t *testing.T) {
 
 // Each leader publishes a decision in the outbox once, and all leaders use the same event id.
 // Decisions that could not be recorded are published later, in order.
-func TestFactsArePublishedOncePerLeader(t *testing.T) {
+func TestOutboxEventsArePublishedOncePerLeader(t *testing.T) {
 	var e ear
 	tell, state := newPublisher("h1", e.emit), topology.New()
 	facts := []topology.OutboxEvent{
@@ -141,7 +141,7 @@ func TestFactsArePublishedOncePerLeader(t *testing.T) {
 }
 
 // The event of a decision that a reflex caused carries the chain of rules.
-func TestFactsOfReflexesCarryTheirChain(t *testing.T) {
+func TestRuleTriggeredEventsCarryTheirRuleChain(t *testing.T) {
 	var told []events.Draft
 	tell := newPublisher("h1", func(d events.Draft) (events.Event, error) { told = append(told, d); return events.Event{}, nil })
 	tell.emitOutboxEvents([]topology.OutboxEvent{
@@ -154,7 +154,7 @@ func TestFactsOfReflexesCarryTheirChain(t *testing.T) {
 }
 
 // An event that no recorder ever takes does not hold up those that follow.
-func TestFactWithoutAValidEventIsSkipped(t *testing.T) {
+func TestInvalidOutboxEventIsSkipped(t *testing.T) {
 	e := ear{deaf: fmt.Errorf("record: %w", events.ErrInvalid)}
 	tell := newPublisher("h1", e.emit)
 	if told := tell.emitOutboxEvents([]topology.OutboxEvent{{Ref: topology.Ref{Index: 4}, Host: &topology.HostEvent{Name: "NO NAME", What: topology.HostJoined}}}, topology.New()); told != 4 {
@@ -163,7 +163,7 @@ func TestFactWithoutAValidEventIsSkipped(t *testing.T) {
 }
 
 // A withheld copy is published like an unplaced one: once for each copy and reason.
-func TestWithheldCopiesArePublished(t *testing.T) {
+func TestBlockedMovesArePublished(t *testing.T) {
 	var e ear
 	tell := newPublisher("h1", e.emit)
 	about := func(n int, why string) topology.Unplaced {

@@ -134,7 +134,7 @@ func TestSlowStopOfAReadyCopyIsNotUnreadyTime(t *testing.T) {
 	}
 }
 
-func TestFirstReleaseIsKnownByItsReport(t *testing.T) {
+func TestFirstReleaseAgentIsDetectedFromItsReport(t *testing.T) {
 	for volumes, want := range map[bool]uint{false: topology.Level, true: 0} {
 		o := newHostReports(paceOf(5))
 		o.byHost["h1"] = receivedReport{Report: api.Report{HostID: "1", Volumes: volumes}}
@@ -145,7 +145,7 @@ func TestFirstReleaseIsKnownByItsReport(t *testing.T) {
 	}
 }
 
-func TestLevelOfAHostIsObserved(t *testing.T) {
+func TestHostMeshLevelIsObserved(t *testing.T) {
 	for level, want := range map[string]uint{"": topology.Level, "3": topology.Level - 3, fmt.Sprint(topology.Level): 0, "1000": 0} {
 		member := gossip.Member{Name: "h1", Status: gossip.StatusAlive, Tags: map[string]string{mesh.TagLevel: level}}
 		obs := newHostReports(paceOf(5)).observe([]topology.Host{{Name: "h1", ID: "1"}}, []gossip.Member{member}, time.Now())
@@ -176,7 +176,7 @@ func TestReportAgeWithASlowHeartbeat(t *testing.T) {
 	}
 }
 
-func TestStarvedHostGetsTheHeartbeatThatItAsksFor(t *testing.T) {
+func TestOverloadedHostGetsALongerHeartbeatInterval(t *testing.T) {
 	o := newHostReports(paceOf(5))
 	for asked, want := range map[int64]time.Duration{0: mesh.ReportEvery, -5: mesh.ReportEvery, 8000: 8 * time.Second, 1 << 62: mesh.MaxHeartbeat} {
 		if got := o.store(api.Report{Host: strconv.FormatInt(asked, 10), EveryMS: asked}, time.Now()); got != want {
@@ -185,7 +185,7 @@ func TestStarvedHostGetsTheHeartbeatThatItAsksFor(t *testing.T) {
 	}
 }
 
-func TestChangesNeedTheirBase(t *testing.T) {
+func TestDeltaReportRequiresItsBaseReport(t *testing.T) {
 	o, now := newHostReports(paceOf(5)), time.Now()
 	o.store(api.Report{Host: "h1", HostID: "1", Boot: "b", Seq: 7, Disk: "full"}, now)
 	o.beginTerm(now) // a report from before stays a base

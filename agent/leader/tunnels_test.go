@@ -55,7 +55,7 @@ func TestNoHostGetsTheKeyOfAnother(t *testing.T) {
 	}
 }
 
-func TestDecisionsWaitBrieflyForTheLink(t *testing.T) {
+func TestSchedulingWaitsBrieflyForTunnelSetup(t *testing.T) {
 	w, reports, begun := ownNetworkWorld(t), newHostReports(paceOf(3)), time.Now()
 	for _, h := range w.State.Hosts() {
 		link := api.LinkReport{Kernel: true, WireGuard: true}

@@ -7,9 +7,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestSilentHostIsAskedLessAndLess: in any history of answers a host that does not
+// TestUnresponsiveVoterCandidateIsRetriedWithBackoff: in any history of answers a host that does not
 // answer is asked at growing intervals, is passed over in between, and is never given up.
-func TestSilentHostIsAskedLessAndLess(t *testing.T) {
+func TestUnresponsiveVoterCandidateIsRetriedWithBackoff(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := voterRequestBackoff{hosts: map[string]raftStartStopAttempts{}}
 		now := time.Unix(1000, 0)

@@ -326,7 +326,7 @@ func fleeRule(t testing.TB) []*reflexes.Rule {
 // A rule fires on every host at once, with partitions, changing leaders and dying agents. No
 // window exceeds the action budget (S7), and no host acts during a freeze (S8) or while the
 // failure gate (S9) is shut.
-func TestBudgetFreezeAndGateHold(t *testing.T) {
+func TestActionBudgetAndFreezeHoldUnderFaults(t *testing.T) {
 	rule := fleeRule(t)
 	acts := 0
 	seeds := tiertest.Seeds(t, 1000)
@@ -344,7 +344,7 @@ func TestBudgetFreezeAndGateHold(t *testing.T) {
 }
 
 // A token that is returned because its action was refused pays for one other action.
-func TestBudgetHoldsWhereActsAreRefused(t *testing.T) {
+func TestRefusedActionReturnsItsBudgetToken(t *testing.T) {
 	rule := fleeRule(t)
 	acts := 0
 	seeds := tiertest.Seeds(t, 200)

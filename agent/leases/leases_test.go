@@ -9,7 +9,7 @@ import (
 
 const s = time.Second
 
-func TestBookCountsFromWhenARenewalWasSeen(t *testing.T) {
+func TestLeaseAgeCountsFromTheObservedRenewal(t *testing.T) {
 	var b RenewalTracker
 	lease := topology.Lease{App: "db", Token: 7, Renewed: 7}
 	look := func(at time.Duration) time.Duration {
@@ -47,7 +47,7 @@ func TestBookCountsFromWhenARenewalWasSeen(t *testing.T) {
 	}
 }
 
-func TestWhichRenewalsNeedTheLog(t *testing.T) {
+func TestWhichRenewalsAreWrittenToTheRaftLog(t *testing.T) {
 	for name, c := range map[string]struct {
 		renewed, inherited uint64
 		logEvery, after    time.Duration
@@ -69,7 +69,7 @@ func TestWhichRenewalsNeedTheLog(t *testing.T) {
 	}
 }
 
-func TestHolderRenewsThreeTimesAHold(t *testing.T) {
+func TestLeaseIsRenewedThreeTimesPerTerm(t *testing.T) {
 	var h Holder
 	held := []topology.HeldLease{{App: "db", Token: 7, Hold: 3 * s}, {App: "mq", Token: 8, Hold: 30 * s}}
 	asked := map[string][]time.Duration{}

@@ -17,12 +17,12 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "no token is needed", File: "agent/mesh/permit.go", Old: "if grant.Tokens == 0 {", New: "if grant.Tokens < 0 {"},
 }
 
-func TestSeededBugsFit(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }
+func TestSeededBugsMatchTheSource(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }
 
 // The bugs show that the test covers the real budget and not only a model (make mutants).
 func TestSeededBugsAreCaught(t *testing.T) {
 	if !*mutants {
 		t.Skip("builds the package once for each: asked for by -mutants")
 	}
-	mutanttest.Caught(t, "../..", seededBugs, "TestBudgetFreezeAndGateHold")
+	mutanttest.Caught(t, "../..", seededBugs, "TestActionBudgetAndFreezeHoldUnderFaults")
 }

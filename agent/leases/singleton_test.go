@@ -43,7 +43,7 @@ const seeds = 2000
 
 // At most one copy runs at any instant, and tokens rise (S4), whatever happens
 // to agents, leaders, hosts and the network, with clocks a tenth off either way.
-func TestOneCopyAtAnyInstant(t *testing.T) {
+func TestSingletonNeverRunsTwice(t *testing.T) {
 	t.Parallel()
 	var sum figures
 	all := tiertest.Seeds(t, seeds)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestMarkOrdersByEraThenIndex(t *testing.T) {
+func TestReadMarkOrdersByRestoreCountThenIndex(t *testing.T) {
 	for _, c := range []struct {
 		a, b   AssignmentsVersion
 		before bool

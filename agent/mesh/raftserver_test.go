@@ -78,7 +78,7 @@ func (s *LocalRaftServer) write(ctx context.Context, key string, size int) error
 
 // A full disk ends the Raft server and nothing else; the server is back, with all that
 // was acknowledged, some seconds after there is room.
-func TestRaftSlotSurvivesAFullDisk(t *testing.T) {
+func TestRaftServerRestartsAfterAFullDisk(t *testing.T) {
 	tiertest.NeedRoot(t, "to mount a small tmpfs")
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=8m"); err != nil {
@@ -119,7 +119,7 @@ func TestRaftSlotSurvivesAFullDisk(t *testing.T) {
 }
 
 // The agent starts even if its Raft server cannot be opened yet.
-func TestRaftSlotOpensLater(t *testing.T) {
+func TestAgentStartsIfRaftCannotOpenYet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "raft")
 		inTheWay := filepath.Join(dir, "raft", "snapshots")
@@ -145,7 +145,7 @@ func TestRaftSlotOpensLater(t *testing.T) {
 }
 
 // The agent stops while a recovery replaces the log. The next agent in this process can open it.
-func TestRaftSlotStopsDuringARecovery(t *testing.T) {
+func TestAgentStopsCleanlyDuringQuorumRecovery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "raft")
 		s := newSlot(t, dir)
@@ -161,7 +161,7 @@ func TestRaftSlotStopsDuringARecovery(t *testing.T) {
 }
 
 // The replaced log cannot be opened at first.
-func TestRaftSlotOpensLaterAfterARecovery(t *testing.T) {
+func TestRaftOpenIsRetriedAfterQuorumRecovery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "raft")
 		s := runSlot(t, dir)

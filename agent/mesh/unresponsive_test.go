@@ -24,9 +24,9 @@ func (w *walled) Dial(ctx context.Context, _ string) (net.Conn, error) {
 	return nil, ctx.Err()
 }
 
-// TestOneCallerWaitsForAClosedPort: later calls to the same address wait only briefly, until it
+// TestOnlyFirstCallerWaitsForAnUnresponsiveHost: later calls to the same address wait only briefly, until it
 // answers again.
-func TestOneCallerWaitsForAClosedPort(t *testing.T) {
+func TestOnlyFirstCallerWaitsForAnUnresponsiveHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p unresponsiveAddrs
 		w := &walled{}

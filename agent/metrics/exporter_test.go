@@ -244,7 +244,7 @@ func BenchmarkCollector(b *testing.B) {
 	}
 }
 
-func TestEachTroubleIsASeries(t *testing.T) {
+func TestEachHealthProblemIsExportedAsAMetric(t *testing.T) {
 	healthtest.Each(t, time.Now(), func(t *testing.T, in health.Input, want health.Trouble) {
 		got := scrape(newExporter(&fakeHost{snapshot: &Snapshot{Mesh: &MeshSnapshot{Apps: in.Apps, Verdict: health.Diagnose(in, time.Now())}}}))
 		if !strings.Contains(got, fmt.Sprintf(`ganglion_trouble{app=%q,kind=%q,level=%q,`, want.App, want.Kind, want.Level)) {

@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-func TestBackoffAfterFailedRounds(t *testing.T) {
+func TestBackoffAfterFailedMirrorSyncs(t *testing.T) {
 	for _, c := range []struct {
 		err         error
 		took, every time.Duration
@@ -38,7 +38,7 @@ func TestBackoffAfterFailedRounds(t *testing.T) {
 	}
 }
 
-func TestLongFirstRoundDelaysNoOther(t *testing.T) {
+func TestSlowFirstSyncDoesNotDelayTheSecond(t *testing.T) {
 	const took, every = 100 * time.Second, 10 * time.Second
 	var b backoff
 	if rest := b.nextWait(nil, true, took, every); rest > every {

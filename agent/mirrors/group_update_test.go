@@ -143,7 +143,7 @@ func (s *shop) mirrorHas(id workload.CopyID, want string) {
 	s.has(filepath.Join(s.holder.mirrorDir(mirrorKey{id, 7}), transfer.Data), "data/order", want)
 }
 
-func TestMirrorsOfASetShareOnePause(t *testing.T) {
+func TestMirrorsOfAProjectShareOnePause(t *testing.T) {
 	s := newShop(t)
 	s.must(s.roundOf(web))
 	if pauses := s.takePauses(); len(pauses) > 0 {
@@ -166,7 +166,7 @@ func TestMirrorsOfASetShareOnePause(t *testing.T) {
 	}
 }
 
-func TestHomeThatDiesInAJointRoundChangesNoMirror(t *testing.T) {
+func TestSourceCrashDuringAGroupSyncChangesNoMirror(t *testing.T) {
 	s := newShop(t)
 	s.write("db/data/order", "second")
 	s.write("web/data/order", "second")
@@ -189,7 +189,7 @@ func TestHomeThatDiesInAJointRoundChangesNoMirror(t *testing.T) {
 	s.mirrorHas(web, "first")
 }
 
-func TestJointRoundIsRepeatedAndThenSplit(t *testing.T) {
+func TestFailedGroupSyncIsRetriedThenSplit(t *testing.T) {
 	both := []workload.CopyID{db, web}
 	for failures, wantJoint := range []int{1, 2, 2} {
 		s, left := newShop(t), failures
@@ -215,7 +215,7 @@ func TestJointRoundIsRepeatedAndThenSplit(t *testing.T) {
 	}
 }
 
-func TestJointRoundsThatKeepFailingAreReported(t *testing.T) {
+func TestRepeatedGroupSyncFailuresAreReported(t *testing.T) {
 	s := newShop(t)
 	s.locked(func() {
 		s.resumeErr = func() error {
@@ -259,7 +259,7 @@ func TestFailingMirrorStopsNoOther(t *testing.T) {
 	})
 }
 
-func TestLastRoundCountsOnlyWithItsWholeSet(t *testing.T) {
+func TestFinalSyncCountsOnlyIfTheWholeGroupSucceeds(t *testing.T) {
 	s := newShop(t)
 	s.write("db/data/order", "second")
 	s.home.CopiesWithoutWriters(func(id workload.CopyID) (uint64, bool) { return 1, id == db })
@@ -278,7 +278,7 @@ func TestLastRoundCountsOnlyWithItsWholeSet(t *testing.T) {
 	waittest.Until(t, "the home may shut down", s.home.AllStoppedCopiesMirrored)
 }
 
-func TestJointRoundAfterTheHomeHasLostALedger(t *testing.T) {
+func TestGroupSyncRecoversFromALostSourceIndex(t *testing.T) {
 	s := newShop(t)
 	s.must(os.RemoveAll(filepath.Join(s.home.cfg.Dir, sentDir, "web.0.7.holder")))
 	s.write("web/data/order", "second")
@@ -286,7 +286,7 @@ func TestJointRoundAfterTheHomeHasLostALedger(t *testing.T) {
 	s.mirrorHas(web, "second")
 }
 
-func TestForkedMirrorsOfASetAreSetAside(t *testing.T) {
+func TestDivergedMirrorsOfAProjectAreSetAside(t *testing.T) {
 	s := newShop(t)
 	s.locked(func() { s.lineage = topology.Lineage("").RestartHistory(2) })
 	s.write("db/data/order", "other data")

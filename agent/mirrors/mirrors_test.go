@@ -145,7 +145,7 @@ func (p *pair) has(tree, name, want string) {
 	}
 }
 
-func TestRoundOverwritesAnAncestor(t *testing.T) {
+func TestSyncOverwritesAnOlderMirror(t *testing.T) {
 	p := newPair(t)
 	before := p.holder.Reports()[0].Lineage
 	p.write("data/row", "the second")
@@ -156,7 +156,7 @@ func TestRoundOverwritesAnAncestor(t *testing.T) {
 	}
 }
 
-func TestForkedMirrorIsSetAsideUnlessPromised(t *testing.T) {
+func TestDivergedMirrorIsSetAsideUnlessARestoreNeedsIt(t *testing.T) {
 	p := newPair(t)
 	p.write("data/row", "restored")
 	p.locked(func() { p.lineage, p.promised = p.lineage.RestartHistory(2), true })
@@ -170,7 +170,7 @@ func TestForkedMirrorIsSetAsideUnlessPromised(t *testing.T) {
 	p.has(strings.Join(p.setAside(), ""), "data/row", "first")
 }
 
-func TestMirrorWithoutAnOrderIsSetAsideUnlessPromised(t *testing.T) {
+func TestUnassignedMirrorIsSetAsideUnlessARestoreNeedsIt(t *testing.T) {
 	p := newPair(t)
 	p.locked(func() { p.promised = true })
 	if err := p.holder.RemoveAllMirrors(); !errors.Is(err, errPromised) {
@@ -182,7 +182,7 @@ func TestMirrorWithoutAnOrderIsSetAsideUnlessPromised(t *testing.T) {
 	p.has(p.setAside()[0], "data/row", "first")
 }
 
-func TestRecoveryStopsTheRoundsAndTakesTheTree(t *testing.T) {
+func TestRestoreStopsSyncingAndTakesOverTheMirror(t *testing.T) {
 	p := newPair(t)
 	recovery := topology.TransferOrder{App: db.App, Transfer: topology.Transfer{Source: topology.Source{Holder: p.order.Holder}}}
 	p.holder.SetAssignments(topology.HostAssignments{Mirrors: []topology.MirrorOrder{p.order}, Transfers: []topology.TransferOrder{recovery}})
@@ -229,7 +229,7 @@ func TestLongPausesAreReported(t *testing.T) {
 	}
 }
 
-func TestLastRoundFollowsEachStop(t *testing.T) {
+func TestFinalSyncFollowsEachStop(t *testing.T) {
 	p := newPair(t)
 	for run := range uint64(2) {
 		text := fmt.Sprint("the last write of run ", run)
@@ -251,7 +251,7 @@ func TestLastRoundFollowsEachStop(t *testing.T) {
 	}
 }
 
-func TestFailedLastRoundDoesNotCountAsSent(t *testing.T) {
+func TestFailedFinalSyncDoesNotCountAsSent(t *testing.T) {
 	p := newPair(t)
 	p.home.CopiesWithoutWriters(func(workload.CopyID) (uint64, bool) { return 1, true })
 	serve, err := p.home.MirrorUpdateHandler(topology.Holder{Host: "holder", ID: 7}, db)
@@ -264,7 +264,7 @@ func TestFailedLastRoundDoesNotCountAsSent(t *testing.T) {
 	}
 }
 
-func TestOnlyTheOrderedHolderIsServed(t *testing.T) {
+func TestMirrorIsServedOnlyToItsAssignedHost(t *testing.T) {
 	p := newPair(t)
 	for _, holder := range []topology.Holder{{Host: "other", ID: 7}, {Host: "holder", ID: 6}} {
 		if _, err := p.home.MirrorUpdateHandler(holder, db); !errors.Is(err, ErrNotOrdered) {

@@ -52,7 +52,7 @@ func TestHostSendsOnlyToCopiesThatItReaches(t *testing.T) {
 	}
 }
 
-func TestDoubtfulCopyServesOnlyAlone(t *testing.T) {
+func TestSuspectBackendServesOnlyAsLastResort(t *testing.T) {
 	m := newMesh(t)
 	m.declare("web", nil, "h2", "h3")
 	reports := m.reports("h2", "h3")
@@ -78,7 +78,7 @@ func TestCordonedCopyServesBeforeOneThatIsAboutToStop(t *testing.T) {
 	}
 }
 
-func TestCordonedCopyHelpsBusyOnes(t *testing.T) {
+func TestCordonedBackendTakesOverflowTraffic(t *testing.T) {
 	m := newMesh(t)
 	m.declare("web", nil, "h2", "h3")
 	o := observer("h1", Reported{})
@@ -114,7 +114,7 @@ func TestCordonsDivertNothingIfTheyCoverMostCopies(t *testing.T) {
 }
 
 // Two overloaded copies lose more requests than a third one that does not answer.
-func TestDoubtfulCopyKeepsItsTrafficBesideBusyOnes(t *testing.T) {
+func TestSuspectBackendKeepsTrafficIfOthersAreBusy(t *testing.T) {
 	m := newMesh(t)
 	m.declare("web", nil, "h2", "h3")
 	for busy, want := range map[bool]string{false: "[10.0.0.2:20000]", true: "[10.0.0.2:20000 10.0.0.3:20001]"} {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestHostsHearThatTheNetworkIsGone(t *testing.T) {
+func TestNetworkRemovalReachesAllHosts(t *testing.T) {
 	had := Table{Network: &Network{Range: netip.MustParsePrefix("10.198.0.0/16")}}
 	same := NewJournal("a", had)
 	at := same.Cursor()

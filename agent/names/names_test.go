@@ -88,7 +88,7 @@ func backends(v View, app string) string {
 	return fmt.Sprint(out)
 }
 
-func TestAHostCorrectsTheTable(t *testing.T) {
+func TestHostOverridesServiceTableWithLocalState(t *testing.T) {
 	m := newMesh(t)
 	m.declare("web", nil, "h1", "h2", "h3")
 	reports := m.reports("h1", "h2", "h3")
@@ -118,7 +118,7 @@ func TestAHostCorrectsTheTable(t *testing.T) {
 	}
 }
 
-func TestAHostUsesItsOwnFamily(t *testing.T) {
+func TestHostUsesBackendsOfItsOwnIPFamily(t *testing.T) {
 	m := newMesh(t)
 	m.declare("web", nil, "h1", "h2")
 	reports := m.reports("h1", "h2")
@@ -129,7 +129,7 @@ func TestAHostUsesItsOwnFamily(t *testing.T) {
 	}
 }
 
-func TestCopiesSurviveAnElection(t *testing.T) {
+func TestServiceTableKeepsBackendsAcrossAnElection(t *testing.T) {
 	m := newMesh(t)
 	m.declare("db", nil, "h2")
 	m.declare("shop", func(a *intent.App) { a.After = []string{"db"} })
@@ -195,7 +195,7 @@ func TestHostsSpreadOverALargeApp(t *testing.T) {
 }
 
 // One update gives a host the leader's table, after any missed changes and any change of leader.
-func TestUpdatesLeadToTheLeadersTable(t *testing.T) {
+func TestServiceTableUpdatesConverge(t *testing.T) {
 	entry := rapid.Custom(func(r *rapid.T) App {
 		return App{Slot: rapid.IntRange(1, 2).Draw(r, "slot"), Copies: []Copy{{Host: "h1", Ready: rapid.Bool().Draw(r, "ready")}}}
 	})
@@ -266,7 +266,7 @@ func BenchmarkOneChange(b *testing.B) {
 	}
 }
 
-func TestAScrapePathIsAChange(t *testing.T) {
+func TestChangedScrapePathUpdatesTheServiceTable(t *testing.T) {
 	m := newMesh(t)
 	m.declare("web", nil, "h1")
 	journal := NewJournal("j", Build(m.state, m.reports("h1"), Table{}))

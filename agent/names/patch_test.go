@@ -24,7 +24,7 @@ func drawTable(t *rapid.T) Table {
 
 // Hosts that read at random times, with patches or without, end up with the leader's table, also
 // across changes of the leader.
-func TestPatchesLeadToTheLeadersTable(t *testing.T) {
+func TestServiceTablePatchesConverge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := drawTable(t)
 		journal := NewJournal("j", want)

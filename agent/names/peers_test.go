@@ -33,7 +33,7 @@ func TestPeersKeepTheirAddresses(t *testing.T) {
 	}
 }
 
-func TestSelectedPortLeavesHostsThatCannotReport(t *testing.T) {
+func TestRolePortDropsBackendsOnUnreachableHosts(t *testing.T) {
 	m := newMesh(t)
 	m.declare("db", func(a *intent.App) { a.Checks = []intent.Check{{Type: intent.CheckHTTP, Selects: "http"}} }, "h1", "h2")
 	for name, c := range map[string]struct {

@@ -38,7 +38,7 @@ func TestUnreadyCopiesServeOnlyWithoutAReadyOne(t *testing.T) {
 	}
 }
 
-func TestAGuestAddsItsReferencesToItsOwner(t *testing.T) {
+func TestSharedNetworkNamespaceMergesDependencies(t *testing.T) {
 	m := newMesh(t)
 	m.declare("db", nil)
 	m.declare("vpn", topologytest.OwnNetwork)

@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestAWithdrawnCopyIsTheLastResort(t *testing.T) {
+func TestDrainingBackendIsTheLastResort(t *testing.T) {
 	m := newMesh(t)
 	m.declare("web", nil, "h1", "h2")
 	reports := m.reports("h1", "h2")
@@ -29,7 +29,7 @@ func TestAWithdrawnCopyIsTheLastResort(t *testing.T) {
 	}
 }
 
-func TestAWithdrawalEndsIfTheHostDoesNotStopTheCopy(t *testing.T) {
+func TestBackendReturnsIfItIsNotStoppedAfterDraining(t *testing.T) {
 	m, web, begun := newMesh(t), key("web", 0), time.Unix(0, 0)
 	m.declare("web", nil, "h1")
 	p, _ := m.state.Placement(web)

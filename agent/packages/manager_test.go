@@ -17,7 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-func TestRefOf(t *testing.T) {
+func TestPackageReferenceOfAnApp(t *testing.T) {
 	digest := "sha256:" + strings.Repeat("ab", 32)
 	for _, c := range []struct {
 		run intent.Run
@@ -62,9 +62,9 @@ func TestRequestedPackagesAreFetched(t *testing.T) {
 	r.await(named(d), "ready again", func(s State) bool { return s.Ready })
 }
 
-// TestOnlyAdmittedPackagesAreUnpacked: a package that is not admitted is fetched but not unpacked, and is reported as
+// TestPackagesRejectedByPolicyAreNotUnpacked: a package that is not admitted is fetched but not unpacked, and is reported as
 // failed. It becomes ready once it is admitted. An unpacked package is not checked again.
-func TestOnlyAdmittedPackagesAreUnpacked(t *testing.T) {
+func TestPackagesRejectedByPolicyAreNotUnpacked(t *testing.T) {
 	var let atomic.Bool
 	asked := make(chan artifact.Digest, 1000)
 	r := newRig(t, func(c *Config, _ *artifact.Config) {
@@ -126,7 +126,7 @@ func TestOnlyPersistentErrorsFailAPackage(t *testing.T) {
 	r.await(named(d), "refused", func(s State) bool { return s.Failed && strings.Contains(s.Why, "refused") })
 }
 
-func TestWantedAndCollected(t *testing.T) {
+func TestNeededPackagesAreKeptAndOthersCollected(t *testing.T) {
 	r := newRig(t, func(c *Config, _ *artifact.Config) {
 		c.Bound, c.Grace, c.Tend = 1, 200*time.Millisecond, 20*time.Millisecond
 	})
@@ -185,7 +185,7 @@ func TestUnusedPackagesAgeOverRestarts(t *testing.T) {
 	})
 }
 
-func TestSpaceIsMade(t *testing.T) {
+func TestPackagesAreEvictedToFreeSpace(t *testing.T) {
 	r := newRig(t, func(c *Config, a *artifact.Config) { c.Grace, a.Spare = time.Millisecond, 1<<60 })
 	d := put(t, r.other.store, "program")
 	r.k.SetDesiredPackages(DesiredPackages{})
@@ -195,7 +195,7 @@ func TestSpaceIsMade(t *testing.T) {
 	}
 }
 
-func TestFetchForOthers(t *testing.T) {
+func TestPackageFetchedForReplicationIsNotUnpacked(t *testing.T) {
 	r := newRig(t)
 	d := put(t, r.other.store, "\xfd7zXZ\x00") // cannot be unpacked, and need not be
 	r.k.SetDesiredPackages(DesiredPackages{})
@@ -203,7 +203,7 @@ func TestFetchForOthers(t *testing.T) {
 	waittest.Until(t, "fetched", func() bool { return r.k.Fetch(d, "h2").Ready })
 }
 
-func TestShareSpreadsPackagesOverHosts(t *testing.T) {
+func TestPackageReplicasAreSpreadOverHosts(t *testing.T) {
 	hosts := []string{"h1", "h2", "h3", "h4", "h5"}
 	first := map[string]int{}
 	for i := range 500 {
@@ -236,7 +236,7 @@ func TestCountOldestToRemove(t *testing.T) {
 }
 
 // A voter fetches earlier versions for rollbacks, but not one that has given way.
-func TestPrunedSpareStaysAway(t *testing.T) {
+func TestEvictedRollbackPackageIsNotRefetched(t *testing.T) {
 	var earlier []OldVersionPackage
 	r := newRig(t, func(c *Config, _ *artifact.Config) {
 		c.Earlier = func(context.Context) ([]OldVersionPackage, error) { return earlier, nil }

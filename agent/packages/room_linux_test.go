@@ -40,7 +40,7 @@ func imageOf(t *testing.T, s *artifact.Store, letter string) (im, layer artifact
 
 // The disk holds five layers, packed or unpacked. The files of an image are hard links to those
 // of its layer, so that both trees have to go.
-func TestEarlierImagesGiveWay(t *testing.T) {
+func TestOlderImagesAreEvictedForSpace(t *testing.T) {
 	tiertest.NeedRoot(t, "to mount a small tmpfs")
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=59m"); err != nil {

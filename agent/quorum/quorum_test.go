@@ -25,7 +25,7 @@ func logOf(name string, term, end uint64, leads bool) survivorReport {
 	return survivorReport{Survey: api.Survey{Survivor: topology.Survivor{Name: name}, Server: name, LogTerm: term, LogEnd: end, Leads: leads}}
 }
 
-func TestBestLog(t *testing.T) {
+func TestRecoveryChoosesTheNewestRaftLog(t *testing.T) {
 	for why, answers := range map[string][]survivorReport{
 		"it is longer":         {logOf("a", 2, 10, false), logOf("best", 2, 11, false)},
 		"its term is later":    {logOf("a", 2, 99, false), logOf("best", 3, 11, false)},
@@ -94,7 +94,7 @@ func TestPlanOfARecovery(t *testing.T) {
 	}
 }
 
-func TestOwnHostCannotBeLost(t *testing.T) {
+func TestRecoveryRefusesToDeclareItsOwnHostLost(t *testing.T) {
 	r := New(Config{Mesh: mesh.Membership{Self: &mesh.Self{Name: "h1"}}})
 	for range 2 { // a refusal ends its turn
 		_, err := r.Recover(t.Context(), api.QuorumRequest{Lost: []string{"h2", "h1"}}, "root")
@@ -104,7 +104,7 @@ func TestOwnHostCannotBeLost(t *testing.T) {
 	}
 }
 
-func TestSurveyAsksABoundedNumberAtOnce(t *testing.T) {
+func TestHostSurveyLimitsConcurrentRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sum atomic.Int64
 		const n = 2*maxParallelSurveys + 1

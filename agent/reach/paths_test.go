@@ -37,7 +37,7 @@ func (p *prober) state() PathState {
 	return ""
 }
 
-func TestPathThatAnswersIsProbedOnce(t *testing.T) {
+func TestReachableHostIsProbedOnce(t *testing.T) {
 	p := newProber()
 	p.ScheduleProbe(p.path)
 	if p.pass(time.Minute, true); p.probes != 1 || p.Len() != 0 {
@@ -45,7 +45,7 @@ func TestPathThatAnswersIsProbedOnce(t *testing.T) {
 	}
 }
 
-func TestPathHoldGrowsWithEachOutage(t *testing.T) {
+func TestUnreachableHoldTimeGrowsWithEachOutage(t *testing.T) {
 	p := newProber()
 	for i, hold := range []time.Duration{10, 20, 40, 80, 80} {
 		p.ScheduleProbe(p.path)
@@ -75,7 +75,7 @@ func TestPathHoldGrowsWithEachOutage(t *testing.T) {
 	}
 }
 
-func TestPortsWaitForTheirWholePath(t *testing.T) {
+func TestPortsAreNotProbedWhileTheirHostIsUnreachable(t *testing.T) {
 	p := newProber()
 	p.ScheduleProbe(p.path)
 	p.pass(probeEvery, false)
@@ -86,7 +86,7 @@ func TestPortsWaitForTheirWholePath(t *testing.T) {
 }
 
 // An answer from before the leader's question is no evidence.
-func TestAskedPathIsReportedOpenAfterANewProbe(t *testing.T) {
+func TestReachabilityQueryNeedsAFreshProbe(t *testing.T) {
 	p := newProber()
 	p.ScheduleProbe(p.path)
 	p.pass(probeEvery, true)
@@ -98,7 +98,7 @@ func TestAskedPathIsReportedOpenAfterANewProbe(t *testing.T) {
 	}
 }
 
-func TestPathsAreBounded(t *testing.T) {
+func TestProbedDestinationsAreBounded(t *testing.T) {
 	p := newProber()
 	for i := range 1000 {
 		p.ScheduleProbe(Path{Host: fmt.Sprint("h", i)})
@@ -124,7 +124,7 @@ func inquire(hosts int, presence HostReportingState, states ...PathState) Assess
 	return AssessReachability(all, reports, func(string) HostReportingState { return presence })
 }
 
-func TestVerdictOfWitnesses(t *testing.T) {
+func TestReachabilityIsJudgedFromOtherHosts(t *testing.T) {
 	for name, c := range map[string]struct {
 		hosts  int
 		states []PathState
@@ -148,7 +148,7 @@ func TestVerdictOfWitnesses(t *testing.T) {
 	}
 }
 
-func TestLargeMeshAsksThreeWitnesses(t *testing.T) {
+func TestLargeMeshAsksThreeHostsToProbe(t *testing.T) {
 	if q := inquire(1000, Present); len(q.Probes) != 0 {
 		t.Errorf("without a doubt, %d hosts are asked", len(q.Probes))
 	}
@@ -163,14 +163,14 @@ func TestLargeMeshAsksThreeWitnesses(t *testing.T) {
 	}
 }
 
-func TestMissesWhileAHostWasDownAreNoVerdict(t *testing.T) {
+func TestProbeFailuresDuringHostDowntimeAreIgnored(t *testing.T) {
 	if got := inquire(3, Unsteady, PathSilent, PathSilent).HostReachability("h0000"); got != Undecided {
 		t.Errorf("the verdict is %q", got)
 	}
 }
 
 // Only traffic through the link has met the fault.
-func TestCutIsNotTakenForAClosedPortOfTheLink(t *testing.T) {
+func TestPartitionIsNotReportedAsAClosedTunnelPort(t *testing.T) {
 	host, link := Path{Host: "h2"}, Path{Host: "h2", Link: true}
 	for hostAnswers, want := range map[bool][]PathReport{
 		false: {{Path: host, State: PathSilent}, {Path: link, State: PathSilent}},

@@ -69,9 +69,9 @@ func (w *world) diagnose() []Finding {
 	return Diagnose(NewProbeRing(w.hosts), results)
 }
 
-// TestOneClosedPort closes one port of one host in one direction, for any host of a mesh
+// TestClosedPortIsFoundAndNamed closes one port of one host in one direction, for any host of a mesh
 // of any size: it is found, and named exactly, within 30 s, and forgotten once open.
-func TestOneClosedPort(t *testing.T) {
+func TestClosedPortIsFoundAndNamed(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(3, 40).Draw(t, "hosts")
 		w := newWorld(n, []int{1, 3, 5}[min(2, (n-1)/3)])
@@ -106,9 +106,9 @@ func TestOneClosedPort(t *testing.T) {
 	})
 }
 
-// TestNobodyIsBlamedWithoutCause closes any ports of any hosts. A host is blamed only if its own
+// TestOnlyHostsWithClosedPortsAreReported closes any ports of any hosts. A host is blamed only if its own
 // port is closed, or if no other host could have shown otherwise.
-func TestNobodyIsBlamedWithoutCause(t *testing.T) {
+func TestOnlyHostsWithClosedPortsAreReported(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(rapid.IntRange(1, 12).Draw(t, "hosts"), 3)
 		for range rapid.IntRange(0, 8).Draw(t, "changes") {
@@ -139,8 +139,8 @@ func TestNobodyIsBlamedWithoutCause(t *testing.T) {
 	})
 }
 
-// TestTriers checks both directions of the ring against each other.
-func TestTriers(t *testing.T) {
+// TestProbersAndProbeTargetsAgree checks both directions of the ring against each other.
+func TestProbersAndProbeTargetsAgree(t *testing.T) {
 	for n := range 20 {
 		w := newWorld(n, 5)
 		ring := NewProbeRing(w.hosts)
@@ -157,8 +157,8 @@ func TestTriers(t *testing.T) {
 	}
 }
 
-// TestCostDoesNotGrow bounds the tries of a host and minute, in meshes of any size.
-func TestCostDoesNotGrow(t *testing.T) {
+// TestProbeRateIsIndependentOfMeshSize bounds the tries of a host and minute, in meshes of any size.
+func TestProbeRateIsIndependentOfMeshSize(t *testing.T) {
 	tiertest.Slow(t, "simulates large meshes")
 	for _, n := range []int{3, 10, 300} {
 		w := newWorld(n, 5)
@@ -207,7 +207,7 @@ func TestBlockedPortWarnings(t *testing.T) {
 	}
 }
 
-func TestTriesThatSucceedShareOneRound(t *testing.T) {
+func TestSuccessfulProbesAreBatched(t *testing.T) {
 	var b PortProbeTracker
 	var list []Try
 	var rounds []int

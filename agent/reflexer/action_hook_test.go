@@ -10,9 +10,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// TestHookWaitsForItsTurn: a hook waits for a free slot only for a limited time, because the
+// TestHookWaitsALimitedTimeForAFreeSlot: a hook waits for a free slot only for a limited time, because the
 // incident may be over by then.
-func TestHookWaitsForItsTurn(t *testing.T) {
+func TestHookWaitsALimitedTimeForAFreeSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &hookRunner{consents: consents{allowRun: true}, slots: make(chan struct{}, 1)}
 		n.slots <- struct{}{}

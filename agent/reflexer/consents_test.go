@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-func TestOnlyTheNamedCommandsAndUnitsAreRepairs(t *testing.T) {
+func TestOnlyListedCommandsAndUnitsAreAllowedAsRepairs(t *testing.T) {
 	host := consents{repairs: []string{"/usr/sbin/ip  link set eth0 up", "nginx.service"}}
 	run := func(words ...string) intent.Action {
 		a := intent.Action{Op: "run", Target: words[0], Args: map[string]string{"user": "root"}}
@@ -39,7 +39,7 @@ func TestOnlyTheNamedCommandsAndUnitsAreRepairs(t *testing.T) {
 	}
 }
 
-func TestAgentConfigCanRefuseTheConsentOfARule(t *testing.T) {
+func TestAgentConfigCanForbidARulesRepair(t *testing.T) {
 	own := func(keys ...string) hostconfig.ConfigSources {
 		return hostconfig.ConfigSources{Blocks: true, Own: keys}
 	}

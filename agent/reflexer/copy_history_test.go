@@ -45,9 +45,9 @@ func TestExitsWithUnknownStatus(t *testing.T) {
 	}
 }
 
-// TestWhatIsADeploy: a generation counts as a deploy unless the agent's previous run had stored
+// TestNewGenerationCountsAsDeployUntilReady: a generation counts as a deploy unless the agent's previous run had stored
 // it. The deploy ends when the copy is first ready in this run.
-func TestWhatIsADeploy(t *testing.T) {
+func TestNewGenerationCountsAsDeployUntilReady(t *testing.T) {
 	p := copyHistory{copies: map[string]*copyRecord{}}
 	p.loadStoredGenerations([]topology.Assignment{{Placement: topology.Placement{App: "web", N: 1, Generation: 5}}})
 	for i, step := range []struct {

@@ -27,7 +27,7 @@ func flee() intent.Reflex {
 
 // A denial is emitted once a minute and the leader is asked ever more rarely. Other rules
 // act meanwhile, and the first free token is used.
-func TestNoToken(t *testing.T) {
+func TestExhaustedBudgetDeniesActionsWithBackoff(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int32
@@ -80,8 +80,8 @@ func TestNoToken(t *testing.T) {
 	})
 }
 
-// TestNobodyToAsk: without a leader to ask, no mesh-wide action is taken.
-func TestNobodyToAsk(t *testing.T) {
+// TestNoMeshWideActionRunsWithoutALeader: without a leader to ask, no mesh-wide action is taken.
+func TestNoMeshWideActionRunsWithoutALeader(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		l := beginWith(t, dir, time.Now(), nil, flee())

@@ -22,7 +22,7 @@ func (s stillReady) Reports() []copies.CopyReport {
 }
 
 // A copy counts as down from the decision to end it, although its report follows later.
-func TestTakenCopyCountsAsDown(t *testing.T) {
+func TestCopyBeingStoppedCountsAsDown(t *testing.T) {
 	first, second := workload.CopyID{App: "web"}, workload.CopyID{App: "web", N: 1}
 	budget := &disruptionBudget{
 		assignments: &assigned{},

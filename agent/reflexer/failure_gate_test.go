@@ -8,9 +8,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-// TestFailureGateFollowsTheShareOfLiveHosts: a host judges by the share of hosts that look alive whether the fault may be its
+// TestActionsPauseWhileTooManyHostsLookDead: a host judges by the share of hosts that look alive whether the fault may be its
 // own. Its failure gate reopens only after a calm period.
-func TestFailureGateFollowsTheShareOfLiveHosts(t *testing.T) {
+func TestActionsPauseWhileTooManyHostsLookDead(t *testing.T) {
 	var c massFailureGate
 	now := time.Now()
 	at := func(d time.Duration, alive, known int) bool { return c.updateAndCheckBlocked(alive, known, now.Add(d)) }
@@ -48,7 +48,7 @@ func (g gossiped) Members() []gossip.Member { return g }
 func (gossiped) Changed() <-chan struct{}   { return nil }
 
 // Gossip calls a removed host failed for a day.
-func TestRemovedHostsDoNotShutTheGate(t *testing.T) {
+func TestRemovedHostsDoNotCountAsFailed(t *testing.T) {
 	var pool gossiped
 	for _, id := range []string{"a", "b", "c", "d", "e"} {
 		pool = append(pool, gossip.Member{Status: gossip.StatusFailed, Tags: map[string]string{mesh.TagHostID: id}})

@@ -12,8 +12,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// TestActIsRecordedOnAFullDisk: otherwise no rule could free the disk.
-func TestActIsRecordedOnAFullDisk(t *testing.T) {
+// TestActionIsRecordedOnAFullDisk: otherwise no rule could free the disk.
+func TestActionIsRecordedOnAFullDisk(t *testing.T) {
 	tiertest.NeedRoot(t, "to mount a small tmpfs")
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {

@@ -50,9 +50,9 @@ func newFreeze(t *testing.T) *freeze.Manager {
 	return k
 }
 
-// TestAskingEndsWithAFreeze: a reflex stops repeating its request once the host has shown a
+// TestFreezeStopsPermitRequests: a reflex stops repeating its request once the host has shown a
 // freeze.
-func TestAskingEndsWithAFreeze(t *testing.T) {
+func TestFreezeStopsPermitRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked, unheard, frozen := 0, errors.New("nobody answers"), errors.New("frozen")
 		may := func() error {
@@ -82,7 +82,7 @@ func (f leaderFunc) Permit(context.Context, api.PermitRequest) (api.Permit, erro
 
 // An action on a unit does not begin if a freeze (S8), a shut failure gate or a suspension of the host came
 // between the request and its answer.
-func TestFreezeWhileALeaderIsAsked(t *testing.T) {
+func TestFreezeDuringAPermitRequestBlocksTheAction(t *testing.T) {
 	k, up, asked, meanwhile := newFreeze(t), time.Duration(0), 0, func() {}
 	roster := 1
 	q := &leaderRequests{
@@ -147,7 +147,7 @@ func (alone) Members() []gossip.Member { return []gossip.Member{{Status: gossip.
 func (alone) Changed() <-chan struct{} { return nil }
 
 // A lost answer does not cost a second token, and one permit never serves two actions.
-func TestUnansweredKeyIsRepeated(t *testing.T) {
+func TestPermitRetryReusesItsIdempotencyKey(t *testing.T) {
 	q := &leaderRequests{self: &mesh.Self{}, unanswered: map[requestedAction]idempotencyKey{}}
 	order := func(id reflexes.ActionID) ApprovedAction {
 		return ApprovedAction{PermittedAction: reflexes.PermittedAction{ID: id, Rule: "flee"}}

@@ -15,11 +15,11 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "copies that an act is ending count as ready", File: "agent/reflexer/disruption.go", Old: "(!r.Ready || b.isCopyReserved(r.ID))", New: "!r.Ready"},
 }
 
-func TestSeededBugsFit(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }
+func TestSeededBugsMatchTheSource(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }
 
 func TestSeededBugsAreCaught(t *testing.T) {
 	if !*mutants {
 		t.Skip("builds the package once for each: asked for by -mutants")
 	}
-	mutanttest.Caught(t, "../..", seededBugs, "TestTakenCopyCountsAsDown")
+	mutanttest.Caught(t, "../..", seededBugs, "TestCopyBeingStoppedCountsAsDown")
 }

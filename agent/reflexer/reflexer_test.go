@@ -202,9 +202,9 @@ func (l *life) killed(times int64) {
 	synctest.Wait()
 }
 
-// TestActIsRecordedBeforeItIsDone: the journal has an action before it begins, and the outcome
+// TestActionIsJournaledBeforeItRuns: the journal has an action before it begins, and the outcome
 // has the rule's facts.
-func TestActIsRecordedBeforeItIsDone(t *testing.T) {
+func TestActionIsJournaledBeforeItRuns(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		l := begin(t, dir, time.Now(), heal("5/1h"))
@@ -278,9 +278,9 @@ func TestCrashDuringAnActionDoesNotRepeatIt(t *testing.T) {
 	}
 }
 
-// TestEdgeIsAnsweredOnce: however the agent ends during an action, its next run does not repeat
+// TestTriggerFiresOnceAcrossAgentCrashes: however the agent ends during an action, its next run does not repeat
 // the action for the same edge, even if the limit would allow it.
-func TestEdgeIsAnsweredOnce(t *testing.T) {
+func TestTriggerFiresOnceAcrossAgentCrashes(t *testing.T) {
 	cut := func(ctx context.Context, _ ApprovedAction) error { <-ctx.Done(); return ctx.Err() }
 	for name, c := range map[string]struct {
 		doing  func(ctx context.Context, o ApprovedAction) error
@@ -326,9 +326,9 @@ func TestEdgeIsAnsweredOnce(t *testing.T) {
 	}
 }
 
-// TestLongActIsOneAct: a copy may take as long as it needs to stop. No other action begins
+// TestLongActionBlocksFurtherActions: a copy may take as long as it needs to stop. No other action begins
 // meanwhile, and the real result is emitted at the end.
-func TestLongActIsOneAct(t *testing.T) {
+func TestLongActionBlocksFurtherActions(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		l := begin(t, dir, time.Now(), heal("100/1h"))
@@ -350,9 +350,9 @@ func TestLongActIsOneAct(t *testing.T) {
 	})
 }
 
-// TestOrderlyEndKeepsWhatWasSpent: a spent limit survives any number of restarts of the agent. A
+// TestRateLimitsSurviveAgentRestarts: a spent limit survives any number of restarts of the agent. A
 // torn line at the end of a journal changes nothing.
-func TestOrderlyEndKeepsWhatWasSpent(t *testing.T) {
+func TestRateLimitsSurviveAgentRestarts(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		begun, acts := time.Now(), 0
@@ -397,9 +397,9 @@ func TestDamagedStateUsesUpAllLimits(t *testing.T) {
 	})
 }
 
-// TestNothingIsDoneUnrecorded: no action runs if its record cannot be saved, whether the file
+// TestNoActionRunsIfItCannotBeJournaled: no action runs if its record cannot be saved, whether the file
 // cannot be written or cannot be created.
-func TestNothingIsDoneUnrecorded(t *testing.T) {
+func TestNoActionRunsIfItCannotBeJournaled(t *testing.T) {
 	for name, spoil := range map[string]func(l *life, dir string) error{
 		"written": func(l *life, _ string) error { return l.journal.file.Close() },
 		"made": func(l *life, dir string) error {
@@ -432,9 +432,9 @@ func (l *life) flushing(f func(*os.File) error) {
 	l.journal.flush = f
 }
 
-// TestHookWaitsForTheDisk: a command begins only when its record is on disk, and never if the
+// TestHookWaitsForTheJournalFlush: a command begins only when its record is on disk, and never if the
 // flush fails. A restart does not wait for the disk.
-func TestHookWaitsForTheDisk(t *testing.T) {
+func TestHookWaitsForTheJournalFlush(t *testing.T) {
 	hook := heal("5/1h")
 	hook.Act = []intent.Action{{Op: "run", Target: "/bin/true"}}
 	for name, c := range map[string]struct {
@@ -486,9 +486,9 @@ func TestRecordIsFlushedAtOnce(t *testing.T) {
 	})
 }
 
-// TestRecordOfAFileThatWasEnded: a record in a rotated file is still flushed, until a snapshot
+// TestRecordInARotatedJournalIsFlushed: a record in a rotated file is still flushed, until a snapshot
 // that includes it is on disk.
-func TestRecordOfAFileThatWasEnded(t *testing.T) {
+func TestRecordInARotatedJournalIsFlushed(t *testing.T) {
 	j, err := openActionJournal(t.TempDir(), slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
@@ -522,9 +522,9 @@ func TestRecordOfAFileThatWasEnded(t *testing.T) {
 	}
 }
 
-// TestTheJournalIsMadeBeforehand: an action waits for its record, but not for the creation of a
+// TestJournalFileIsPreallocated: an action waits for its record, but not for the creation of a
 // file. That also holds after a snapshot, which rotates the file.
-func TestTheJournalIsMadeBeforehand(t *testing.T) {
+func TestJournalFileIsPreallocated(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		l := begin(t, dir, time.Now(), heal("5/1h"))
@@ -545,8 +545,8 @@ func TestTheJournalIsMadeBeforehand(t *testing.T) {
 	})
 }
 
-// TestOnlyWhatRulesReadIsNeeded: a host without rules senses nothing.
-func TestOnlyWhatRulesReadIsNeeded(t *testing.T) {
+// TestHostWithoutRulesMeasuresNothing: a host without rules senses nothing.
+func TestHostWithoutRulesMeasuresNothing(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		l := begin(t, dir, time.Now(), heal(""))

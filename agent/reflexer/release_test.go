@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/systemd"
 )
 
-// TestReleaseUnits: throttles of this boot are released. One that cannot be released stays on
+// TestUnitThrottlesAreReleased: throttles of this boot are released. One that cannot be released stays on
 // record.
-func TestReleaseUnits(t *testing.T) {
+func TestUnitThrottlesAreReleased(t *testing.T) {
 	hold := systemd.UnitThrottleState{"CPUQuota": {File: "f", Own: 7, Told: []uint64{5}}}
 	held := throttleState{Boot: "now", Units: map[string]systemd.UnitThrottleState{"db.service": hold, "stuck.service": hold}}
 	path := filepath.Join(t.TempDir(), ThrottlesFile)

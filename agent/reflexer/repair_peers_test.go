@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-func TestTagsSayWhetherEnoughHostsHaveARepairForTurns(t *testing.T) {
+func TestGossipTagsDecideWhetherRepairsAreStaggered(t *testing.T) {
 	redis, many := []string{"nginx", "redis"}, slices.Repeat([]string{"other"}, maxTaggedRepairs+1)
 	for name, c := range map[string]struct {
 		rulesOfHosts [][]string // the first host is this one

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes/senses"
 )
 
-func TestSenseRunsOnlyWhileItIsRequested(t *testing.T) {
+func TestCommandSenseRunsOnlyWhileRequested(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		boot := time.Now()
 		now := func() reflexes.Uptime { return time.Since(boot) }
@@ -50,7 +50,7 @@ func TestSenseRunsOnlyWhileItIsRequested(t *testing.T) {
 	})
 }
 
-func TestSampleOfASense(t *testing.T) {
+func TestCommandResultIsConvertedToASample(t *testing.T) {
 	spec := intent.Sense{Every: 10 * intent.Second, Timeout: 5 * intent.Second}
 	ran := map[reflexes.VarID]reflexes.Reading{reflexes.SenseOK: {Value: reflexes.Bool(true)}}
 	read := map[reflexes.VarID]reflexes.Reading{reflexes.SenseOK: {Value: reflexes.Bool(true)}, reflexes.SenseValue: {Value: reflexes.Float(3)}}

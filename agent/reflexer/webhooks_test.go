@@ -67,9 +67,9 @@ func TestWebhookRetriesOnlyTransientFailures(t *testing.T) {
 	}
 }
 
-// TestWebhooksNeverWait: post never waits for a server that does not answer, and an overflow of
+// TestWebhookPostNeverBlocks: post never waits for a server that does not answer, and an overflow of
 // the queue is reported.
-func TestWebhooksNeverWait(t *testing.T) {
+func TestWebhookPostNeverBlocks(t *testing.T) {
 	failed := undelivered{list: map[string]string{}}
 	w := newWebhookSender(failed.add)
 	w.send = func(r *http.Request) (*http.Response, error) {

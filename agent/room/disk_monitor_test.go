@@ -97,7 +97,7 @@ func TestWatchReportsEachWriteFailure(t *testing.T) {
 }
 
 // On a disk with room there are spare files.
-func TestSpareFilesAreCreatedWhenSpaceIsFree(t *testing.T) {
+func TestReserveFilesAreCreatedWhenSpaceIsFree(t *testing.T) {
 	dir := t.TempDir()
 	w := New(Config{Dir: dir})
 	if found := w.checkWritable(true); found.why != "" {

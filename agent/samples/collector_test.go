@@ -117,7 +117,7 @@ func (r *rig) wantAsked(hosts ...string) {
 	}
 }
 
-func TestOrphanIsNotCounted(t *testing.T) {
+func TestUnassignedCopyIsNotSampled(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.ready("h3", 0, 102) // h1 still reports queue/0
 		r.copy("h1", 0, jobsAt(5))
@@ -153,7 +153,7 @@ func TestOnlyNeededHostsAreAskedAndOnlyWhenDue(t *testing.T) {
 	})
 }
 
-func TestValueIsWholeOrMissing(t *testing.T) {
+func TestPartialMetricCountsAsMissing(t *testing.T) {
 	withRig(t, func(r *rig) {
 		const both = "[copy:0 host:h1]=900 [copy:1 host:h2]=12"
 		r.copy("h1", 0, jobsAt(900))
@@ -182,7 +182,7 @@ func TestValueIsWholeOrMissing(t *testing.T) {
 	})
 }
 
-func TestReasonsThatNeedNoRequest(t *testing.T) {
+func TestUnavailableMetricsAreExplainedWithoutARequest(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.obs.Hosts["h3"] = topology.HostObs{}
 		for read, why := range map[intent.Read]string{
@@ -279,7 +279,7 @@ func TestCollectorReadsSenses(t *testing.T) {
 	})
 }
 
-func TestManyHostsAreAskedLessOftenAndSilentOnesHoldNobodyUp(t *testing.T) {
+func TestLargeMeshIsPolledLessOftenWithoutBlocking(t *testing.T) {
 	withRig(t, func(r *rig) {
 		for i := range 597 {
 			host := fmt.Sprintf("a%03d", i)

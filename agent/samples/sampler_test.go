@@ -99,7 +99,7 @@ func TestScrapeOfThePrometheusClient(t *testing.T) {
 	}
 }
 
-func TestScrapeOfPages(t *testing.T) {
+func TestScrapeParsesMetricsPages(t *testing.T) {
 	long := `{a="` + strings.Repeat("x", maxLine-5) + `x 5"} 1` + "\n"
 	for name, c := range map[string]struct {
 		serve http.HandlerFunc

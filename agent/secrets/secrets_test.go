@@ -19,7 +19,7 @@ import (
 
 var quiet = slog.New(slog.DiscardHandler)
 
-func TestAValueOpensOnlyAsItWasSealed(t *testing.T) {
+func TestSecretDecryptsOnlyWithItsOriginalContext(t *testing.T) {
 	k, value := newKey(), []byte("correct horse")
 	sealed, err := k.seal("db", 3, value)
 	again, _ := k.seal("db", 3, value)
@@ -133,7 +133,7 @@ func TestCache(t *testing.T) {
 	}
 }
 
-func TestMaskEndsWithTheOutputOfItsApp(t *testing.T) {
+func TestSecretMaskExpiresWithTheAppsLogs(t *testing.T) {
 	path, hasOutput := filepath.Join(t.TempDir(), "secrets.json"), true
 	c, err := OpenCache(CacheConfig{Path: path, MasksPath: path + ".masks", HasOutput: func(string) bool { return hasOutput }, Fetch: voters{"a": "first value"}.fetch, Logger: quiet})
 	if err != nil {
@@ -173,7 +173,7 @@ func TestRedact(t *testing.T) {
 	}
 }
 
-func TestADeclaredValueIsNotMasked(t *testing.T) {
+func TestPlaintextSettingIsNotMasked(t *testing.T) {
 	c := &Cache{redactors: map[string]*redactor{}, values: map[topology.SecretRef][]byte{}}
 	for value, want := range map[string]string{"postgres": "postgres", "password": "[secret db]"} {
 		web := webWith(value)

@@ -9,7 +9,7 @@ import (
 )
 
 // A deposed leader holds a read of each of 5,000 hosts, and finds no other leader for 20 s.
-func TestRetriesForALeaderDoNotGrowWithTheRequests(t *testing.T) {
+func TestLeaderLookupRetriesAreSharedAmongRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s dispatcher
 		var retries atomic.Int64

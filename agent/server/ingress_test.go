@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestOperatorOfSomeAppsTakesNoRequestsOfOthers(t *testing.T) {
+func TestAppScopedOperatorCannotTakeOverOtherRoutes(t *testing.T) {
 	app := func(name string, routes ...intent.Route) intent.App {
 		return intent.App{Name: name, Ports: map[string]intent.Port{"http": {}}, Routes: routes}.WithDefaults()
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestOperatorOfSomeAppsAddsNoMount(t *testing.T) {
+func TestAppScopedOperatorCannotAddHostMounts(t *testing.T) {
 	stored := topology.App{Spec: intent.App{Mounts: map[string]intent.Mount{"/a": {Host: "/srv/own"}, "/b": {Host: "/srv/music", ReadOnly: true}}}}
 	for m, want := range map[intent.Mount]bool{
 		{Host: "/srv/own"}: false, {Host: "/srv/own", ReadOnly: true}: false, {Host: "/etc/localtime", ReadOnly: true}: false,

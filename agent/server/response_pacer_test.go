@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestAnswersWaitForABusyAgent(t *testing.T) {
+func TestResponsesArePacedOnABusyAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var backlog, answered atomic.Int64
 		read := withPacing(func(*http.Request, []byte) (any, error) { return "table", nil }, func() int { return int(backlog.Load()) })

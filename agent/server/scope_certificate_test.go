@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestOperatorOfAnAppOnlyKeepsACertificate(t *testing.T) {
+func TestAppScopedOperatorCannotAddACertificate(t *testing.T) {
 	mail := func(file, certificate string) intent.App {
 		return topologytest.NewApp("mail", 1, func(a *intent.App) {
 			a.Ports, a.Secrets = map[string]intent.Port{"http": {}}, map[string]intent.Secret{file: {Certificate: certificate}}

@@ -61,7 +61,7 @@ func wantRefusal(t *testing.T, what string, err error, text string) {
 	}
 }
 
-func TestConfinedToken(t *testing.T) {
+func TestConfinedTokenPermissions(t *testing.T) {
 	program := func(name string, change ...func(*intent.App)) intent.App {
 		return topologytest.NewApp(name, 1, change...)
 	}
@@ -126,7 +126,7 @@ func TestConfinedToken(t *testing.T) {
 }
 
 // A copy of an earlier version still has that version's rights, and exec would share them.
-func TestConfinedTokenLeavesOutAnAppUntilItsRootCopiesAreGone(t *testing.T) {
+func TestConfinedTokenCannotAccessAppsWithRootProcesses(t *testing.T) {
 	w, has := latestWorld(t), topology.Rights{Can: topology.CanWrite, Apps: []string{"web"}, Confined: true}
 	w.Enrol("h1")
 	w.Put(topologytest.NewApp("web", 1, asRoot))
@@ -142,7 +142,7 @@ func TestConfinedTokenLeavesOutAnAppUntilItsRootCopiesAreGone(t *testing.T) {
 	}
 }
 
-func TestImageNamesOfOperators(t *testing.T) {
+func TestImageNamesAreScopedToTheOperator(t *testing.T) {
 	w := latestWorld(t)
 	putSet(w, "shop", imageApp("shop-web"))
 	shop, blog := asOperator(w, "shop", topology.Rights{Set: "shop", Confined: true}), asOperator(w, "blog", topology.Rights{Apps: []string{"blog"}})
@@ -172,7 +172,7 @@ func TestImageNamesOfOperators(t *testing.T) {
 	}
 }
 
-func TestTokenRepeatsTheTargetsAndNotificationsOfItsSet(t *testing.T) {
+func TestTokenMayReapplyUnchangedTargetsAndWebhooks(t *testing.T) {
 	w := latestWorld(t)
 	putSet(w, "shop", imageApp("shop-web"))
 	putSet(w, "vault", imageApp("vault", withSecret("pw")))
@@ -209,7 +209,7 @@ func TestTokenRepeatsTheTargetsAndNotificationsOfItsSet(t *testing.T) {
 	}
 }
 
-func TestConfinedReach(t *testing.T) {
+func TestConfinedTokenNetworkAccessSetting(t *testing.T) {
 	app := func(name, refers string, after ...string) intent.App {
 		return topologytest.NewApp(name, 1, func(a *intent.App) {
 			a.Ports, a.After = map[string]intent.Port{"http": {}}, after

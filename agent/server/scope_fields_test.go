@@ -50,7 +50,7 @@ var allowedFields = map[string]string{
 	"Apps.Disconnect":     "Policy Grace",
 	"Apps.Stop":           "Signal Grace Delay",
 	"Apps.Reflexes":       "Name When Clear For ClearFor MaxAge Cooldown Limit Mode Output",
-	"Apps.Files":          "Source Content Mode Owner Writable OnChange", // its path is a key; see TestConfinedToken
+	"Apps.Files":          "Source Content Mode Owner Writable OnChange", // its path is a key; see TestConfinedTokenPermissions
 	"Apps.Routes":         "Path Port Clients Redirect Sticky",
 }
 

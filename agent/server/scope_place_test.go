@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestAvoidNeedsRightsOnBothApps(t *testing.T) {
+func TestAntiAffinityNeedsRightsOnBothApps(t *testing.T) {
 	web := func(avoid ...string) intent.App {
 		return topologytest.NewApp("web", 1, func(a *intent.App) { a.Place.Avoid = avoid })
 	}

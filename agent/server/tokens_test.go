@@ -15,13 +15,13 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-func TestNewTokenBeforeTheFounding(t *testing.T) {
+func TestTokenRequestBeforeBootstrapAsksForRetry(t *testing.T) {
 	if _, _, err := NewToken(topology.New(), api.TokenRequest{}, time.Now()); api.CodeOf(err) != api.CodeNoLeader {
 		t.Errorf("got %v, want an error that asks to try again", err)
 	}
 }
 
-func TestNewTokenBelowAccessLevel(t *testing.T) {
+func TestTokenCreationOnAnOlderMesh(t *testing.T) {
 	authority, err := trust.NewAuthority("id", "test")
 	if err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func requestOf(role, via, user string) *http.Request {
 	return r.WithContext(context.Background())
 }
 
-func TestOnlyAgentsNameAnotherCaller(t *testing.T) {
+func TestOnlyAgentsMayForwardACallerIdentity(t *testing.T) {
 	for _, c := range []struct{ role, via, user, requester, token string }{
 		{"agent", "local", "local/ann@h2", "local/ann@h2", ""},
 		{"agent", "local", "", "local", ""}, // from a host of an earlier release
@@ -92,7 +92,7 @@ func TestOnlyAgentsNameAnotherCaller(t *testing.T) {
 	}
 }
 
-func TestReflexesThatStayInTheirApp(t *testing.T) {
+func TestAppScopedRulesAreRecognized(t *testing.T) {
 	for _, c := range []struct {
 		scope, op, target string
 		stays             bool
@@ -107,7 +107,7 @@ func TestReflexesThatStayInTheirApp(t *testing.T) {
 	}
 }
 
-func TestListsThatNeedRealDataAreScoped(t *testing.T) {
+func TestListEndpointsAreScopedToTheToken(t *testing.T) {
 	r := requestOf("token", "", "")
 	r = r.WithContext(context.WithValue(r.Context(), operatorKey{}, api.Operator{Rights: topology.Rights{Can: topology.CanRead, Apps: []string{"web"}}}))
 	list := visibleArtifacts(r, []api.Artifact{{Digest: "a", Apps: []string{"db", "web"}}, {Digest: "b", Apps: []string{"db"}}, {Digest: "c"}})

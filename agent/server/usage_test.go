@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-func TestUsageNamesHostsThatGaveNone(t *testing.T) {
+func TestUsageListsHostsThatDidNotRespond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hosts := []gossip.Member{{Name: "hangs"}, {Name: "moved"}, {Name: "older"}, {Name: "well"}}
 		began := time.Now()

@@ -42,7 +42,7 @@ func TestProbeCountsRefusalAsAnswer(t *testing.T) {
 }
 
 // The kernel remembers an unanswered connect for minutes, and sends a later one from the same port the same way.
-func TestFlowsAreSweptWhenAnUnreachableCopyIsReplaced(t *testing.T) {
+func TestConntrackIsFlushedWhenABackendIsReplaced(t *testing.T) {
 	with := func(host string, unreachable bool) *servicesSnapshot {
 		port := names.Port{Backends: []names.Backend{{Host: host}}, Unreachable: unreachable}
 		return &servicesSnapshot{

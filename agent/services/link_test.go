@@ -23,7 +23,7 @@ func startLink(dir string, n names.Network) api.LinkReport {
 	return l.report(api.ServicesKernel)
 }
 
-func TestLinkKeyLastsForItsGeneration(t *testing.T) {
+func TestTunnelKeyIsStableWithinAGeneration(t *testing.T) {
 	dir := t.TempDir()
 	path, block := filepath.Join(dir, linkKeyFile), netip.MustParsePrefix("10.9.0.0/24")
 	n := names.Network{Range: block, Generation: 1, Hosts: map[string]names.Peer{"h1": {Block: block}}}
@@ -59,7 +59,7 @@ func TestFullRangeIsExplained(t *testing.T) {
 	}
 }
 
-func TestProbeNotes(t *testing.T) {
+func TestTunnelProbeWarnings(t *testing.T) {
 	own, outer := netip.MustParseAddr("192.168.1.5"), netip.MustParseAddr("203.0.113.7")
 	for _, c := range []struct {
 		link             string

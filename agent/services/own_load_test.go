@@ -11,7 +11,7 @@ import (
 )
 
 // A service of Compose gets clients before it is ready, but not on half-loaded data.
-func TestCopyThatLoadsADumpGetsNoClients(t *testing.T) {
+func TestCopyGetsNoTrafficWhileLoadingADump(t *testing.T) {
 	var db names.App
 	db.Service = "db"
 	own := &localCopyInspector{namesTable: &NamesTableCache{table: names.Table{Apps: map[string]names.App{"db": db}}}}

@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func TestAPortIsPublishedOnlyWhileItIsHeld(t *testing.T) {
+func TestPortIsPublishedOnlyWhileItIsBound(t *testing.T) {
 	// No other test uses this address, so the port stays free.
 	sshd, err := net.Listen("tcp", "127.35.0.1:0")
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 )
 
-func TestOnlyTheRequestsOfAnAttemptCount(t *testing.T) {
+func TestErrorRateCountsOnlyTheCurrentRolloutAttempt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		var trial names.MonitoredRollout

@@ -274,7 +274,7 @@ func TestUpgradeAfterALossOfPower(t *testing.T) {
 	}
 }
 
-func TestUnfittingPackageIsRefused(t *testing.T) {
+func TestIncompatibleUpgradePackageIsRefused(t *testing.T) {
 	for want, content := range map[string][]byte{
 		"it is the package nginx, not ganglion": syspackagetest.File("deb", "nginx", "2", runtime.GOARCH),
 		"it is the deb for s390x":               syspackagetest.File("deb", "ganglion", "2", "s390x"),

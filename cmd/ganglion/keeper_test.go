@@ -23,7 +23,7 @@ import (
 )
 
 // A keeper runs beside each singleton, so it must use little memory and CPU.
-func TestKeeperIsSmallAndStill(t *testing.T) {
+func TestLeaseKeeperUsesLittleMemoryAndCPU(t *testing.T) {
 	tiertest.Timed(t)
 	bin := rig.Binary(t)
 	path := filepath.Join(t.TempDir(), "orders")

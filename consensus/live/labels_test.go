@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestLabelsOutlastTheLeader(t *testing.T) {
+func TestHostLabelsSurviveALeaderChange(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.Must(topology.Command{SetLevel: &topology.RaiseFeatureLevel{Level: topology.Level}})
 	paris, reads := map[string]string{"site": "paris"}, []intent.Read{{Topic: intent.TopicLabel, Name: "site"}}

@@ -127,7 +127,7 @@ func TestCountGoesUpAtOnceAndDownInSteps(t *testing.T) {
 	}
 }
 
-func TestLoweringTakesTheHighestRecentCount(t *testing.T) {
+func TestScaleDownUsesTheHighestRecentCount(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(moment, app("worker", 10))
 	for range 3 { // a trough does not count, and one peak restarts the wait
@@ -165,7 +165,7 @@ func TestDangerousChangesWaitForAnApproval(t *testing.T) {
 	}
 }
 
-func TestApprovalIsForWhatWasSeen(t *testing.T) {
+func TestApprovalCoversOnlyTheReviewedChange(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	a, b, web := app("a", 1, withVolume), app("b", 1, withVolume), app("web", 3)
 	d.wants(moment, a, b, web)
@@ -176,7 +176,7 @@ func TestApprovalIsForWhatWasSeen(t *testing.T) {
 	d.has("a=1 b=1 web=5 | approval approval")
 }
 
-func TestApprovalIsForTheCountThatWasSeen(t *testing.T) {
+func TestApprovalCoversOnlyTheReviewedCount(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(moment, app("web", 20))
 	d.wants(moment, app("web", 18))
@@ -187,7 +187,7 @@ func TestApprovalIsForTheCountThatWasSeen(t *testing.T) {
 	d.has("web=1")
 }
 
-func TestSmallRemovalOnlyWaits(t *testing.T) {
+func TestSmallRemovalIsDelayedWithoutApproval(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(moment, app("a", 1), app("b", 1))
 	d.wants(5*time.Minute, app("a", 1))
@@ -231,7 +231,7 @@ func TestLimitOnChanges(t *testing.T) {
 	d.has("worker=11")
 }
 
-func TestFlippingOutputIsHeld(t *testing.T) {
+func TestOscillatingOutputIsBlocked(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	for _, v := range strings.Split("ababa", "") {
 		d.wants(moment, app("web", 1, withEnv(v)))
@@ -279,7 +279,7 @@ func TestRolledBackVersionIsNotTriedAgain(t *testing.T) {
 	}
 }
 
-func TestHeldRolloutIsNotRetried(t *testing.T) {
+func TestHaltedRolloutIsNotRetried(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(moment, app("web", 1))
 	d.finish(topology.OutcomeHeld)
@@ -290,7 +290,7 @@ func TestHeldRolloutIsNotRetried(t *testing.T) {
 	}
 }
 
-func TestFreezeAndGateHold(t *testing.T) {
+func TestFreezeAndMassFailureBlockChanges(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(moment, app("a", 1), app("b", 1))
 	d.obs.Freeze.All = true
@@ -304,7 +304,7 @@ func TestFreezeAndGateHold(t *testing.T) {
 	d.has("a=1 b=2 | gate")
 }
 
-func TestProgramTakesNoAppOfOthers(t *testing.T) {
+func TestProgramCannotTakeOverOtherApps(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.Put(app("free", 1))
 	d.Must(topology.Command{PutIntents: &topology.PutIntents{Intents: intentsOf(app("taken", 1)), Set: "other"}})
@@ -381,14 +381,14 @@ func TestProgramNeedsASignatureLikeAPackage(t *testing.T) {
 	d.apply(intent.LiveLimits{})
 }
 
-func TestRaiseFromZeroSkipsThePace(t *testing.T) {
+func TestScaleFromZeroSkipsTheRateLimit(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(time.Second, app("web", 0))
 	d.wants(time.Second, app("web", 1))
 	d.has("web=1")
 }
 
-func TestHoldsNameTheLimitsThatLiftThem(t *testing.T) {
+func TestBlockedChangesNameTheLimitToRaise(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(moment, app("wiki", 1, withVolume))
 	for limits, want := range map[intent.LiveLimits]string{
@@ -409,7 +409,7 @@ func TestHoldsNameTheLimitsThatLiftThem(t *testing.T) {
 	d.has("wiki=0 | approval")
 }
 
-func TestApprovalSparesDataOnALostHost(t *testing.T) {
+func TestRemovingDataOnALostHostCannotBeApproved(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(moment, app("old", 1, withVolume), app("till", 1, withVolume))
 	d.Must(topology.Command{Place: &topology.UpdatePlacements{Put: []topology.Placement{{App: "till", Host: "h2", Version: d.App("till").Version}}}})
@@ -426,7 +426,7 @@ func TestApprovalSparesDataOnALostHost(t *testing.T) {
 	d.has("till=1 | approval")
 }
 
-func TestProgramCannotConsentToALocalRepair(t *testing.T) {
+func TestProgramCannotEnableALocalRepair(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.output = intent.Intents{Reflexes: []intent.Reflex{{
 		Name: "fix", When: "host.name == 'h1'", Act: []intent.Action{{Op: "run", Target: "/bin/true"}}, LocalRepair: true,

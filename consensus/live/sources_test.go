@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestSourcesNeedAPin(t *testing.T) {
+func TestSourcesMustBePinnedToADigest(t *testing.T) {
 	in := intent.Intents{Apps: []intent.App{{Name: "web", Files: map[string]intent.File{"/srv": {Source: "./html"}}}}}
 	out, err := ResolvePinnedDigests(in, []topology.Pin{{Source: intent.SourcePin("./html"), Digest: "sha256:1"}}, nil)
 	if err != nil || out.Apps[0].Files["/srv"].Source != "sha256:1" {

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-func TestViewHasStatesAndKeepsToRights(t *testing.T) {
+func TestViewIncludesStatesAndRespectsRights(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.Enrol("h4")
 	d.Put(app("mine", 2), app("other", 1))

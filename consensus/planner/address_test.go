@@ -133,7 +133,7 @@ func frozen(obs Observations) Observations {
 	return obs
 }
 
-func TestAddressLeavesAHostThatIsEmptied(t *testing.T) {
+func TestFloatingAddressLeavesADrainedHost(t *testing.T) {
 	l := claiming(t, "h1", "h2")
 	from, to := "h1", "h2"
 	if l.host() == from { // db need not leave that host
@@ -176,7 +176,7 @@ func (l *leased) settleAll() {
 }
 
 // Apply is the last guard: it refuses a grant that another grant has overtaken.
-func TestGrantsOfAddressesAreCompared(t *testing.T) {
+func TestStaleAddressGrantIsRejected(t *testing.T) {
 	l := claiming(t, "h1", "h2")
 	good := LeaseGrant{App: vip, Host: "h1", Boot: "boot-h1", Timers: DefaultTimers()}
 	change := func(f func(*LeaseGrant)) Command {

@@ -45,7 +45,7 @@ func (w *homeWorld) wantWhy(app, want string) {
 	}
 }
 
-func TestPlaceNamesHosts(t *testing.T) {
+func TestPlacementRestrictsHostsByName(t *testing.T) {
 	two := func(a *intent.App) { a.Place.Hosts = []string{"box1", "box3"} }
 	w := newHomeWorld(t, NewApp("web", 5, onHost("box2")), NewApp("log", 1, asPerHost, two), NewApp("typo", 1, onHost("box9")))
 	w.wantHosts("web", "box2 box2 box2 box2 box2")
@@ -62,7 +62,7 @@ func TestPlaceNamesHosts(t *testing.T) {
 	w.wantHosts("web", "box3 box3")
 }
 
-func TestAvoidBindsBothApps(t *testing.T) {
+func TestAntiAffinityIsSymmetric(t *testing.T) {
 	w := newHomeWorld(t, NewApp("api", 6, avoiding("db")), NewApp("db", 1))
 	w.wantHosts("db", "box1")
 	w.wantHosts("api", "box2 box2 box2 box3 box3 box3")
@@ -79,7 +79,7 @@ func TestAvoidBindsBothApps(t *testing.T) {
 	w.wantWhy("db", "2 with a copy of api, which avoids db")
 }
 
-func TestNewRuleMovesOneOfTwo(t *testing.T) {
+func TestNewAntiAffinityRuleMovesOneOfTwoCopies(t *testing.T) {
 	data := withData(intent.OnLossWait)
 	for name, tc := range map[string]struct {
 		web, db          func(*intent.App) // web declares the rule
@@ -107,7 +107,7 @@ func TestNewRuleMovesOneOfTwo(t *testing.T) {
 }
 
 // A copy that yields is replaced before it stops.
-func TestYieldingCopyStartsFirst(t *testing.T) {
+func TestAntiAffinityMoveStartsTheReplacementFirst(t *testing.T) {
 	w := newHomeWorld(t, NewApp("web", 1, onHost("box1")), NewApp("db", 1, onHost("box1")))
 	w.Put(NewApp("web", 1, avoiding("db")))
 	d := Decide(w.State, w.obs)
@@ -121,7 +121,7 @@ func TestYieldingCopyStartsFirst(t *testing.T) {
 }
 
 // A singleton that cannot part from its rival gets its lease again after a reboot.
-func TestAvoidStopsNoSingleton(t *testing.T) {
+func TestAntiAffinityDoesNotStopASingleton(t *testing.T) {
 	w := newHomeWorld(t, NewApp("web", 1, asSingleton, onHost("box1")), NewApp("db", 1, onHost("box1")))
 	w.Put(NewApp("web", 1, asSingleton, onHost("box1"), avoiding("db")))
 	w.settle()
@@ -135,7 +135,7 @@ func TestAvoidStopsNoSingleton(t *testing.T) {
 	}
 }
 
-func TestAvoidKeepsTheHostOfDataFree(t *testing.T) {
+func TestAntiAffinityCoversTheHostOfAStoppedCopysData(t *testing.T) {
 	db := func(count int) intent.App { return NewApp("db", count, withData(intent.OnLossWait)) }
 	w := newHomeWorld(t, db(1))
 	w.Put(db(0), NewApp("web", 3, avoiding("db")))
@@ -149,7 +149,7 @@ func TestAvoidKeepsTheHostOfDataFree(t *testing.T) {
 	w.wantHosts("web", "box2 box2 box3")
 }
 
-func TestRebalancingRespectsPlace(t *testing.T) {
+func TestRebalancingRespectsPlacementRules(t *testing.T) {
 	w := newHomeWorld(t, NewApp("web", 4, onHost("box2")), NewApp("db", 1, onHost("box1")), NewApp("tied", 2, onHost("box1")))
 	for name, o := range w.obs.Hosts {
 		o.WellFor = requiredHealthyTime
@@ -164,7 +164,7 @@ func TestRebalancingRespectsPlace(t *testing.T) {
 
 // Whatever rules come and go, the mesh comes to rest. Rivals then share a host only if they did
 // before, and the status of each says why.
-func TestRandomAvoidRulesConverge(t *testing.T) {
+func TestRandomAntiAffinityRulesConverge(t *testing.T) {
 	names, shared := []string{"a", "b", "c", "d"}, 0
 	for _, seed := range tiertest.Seeds(t, 200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -21,7 +21,7 @@ func newSavedWorld(t *testing.T, v intent.Volume) *homeWorld {
 	return w
 }
 
-func TestOnlyTheHomeGetsABackupWithoutAMirror(t *testing.T) {
+func TestUnmirroredBackupRunsOnTheDataHost(t *testing.T) {
 	for holders, mirror := range []*intent.Mirror{nil, {}} {
 		w := newSavedWorld(t, intent.Volume{Mirror: mirror, Backup: &intent.Backup{To: "vault", Files: true}})
 		w.settle()
@@ -46,7 +46,7 @@ func TestOnlyTheHomeGetsABackupWithoutAMirror(t *testing.T) {
 	}
 }
 
-func TestBackupAtHomeAvoidsEarlierReleases(t *testing.T) {
+func TestUnmirroredBackupAvoidsOlderAgents(t *testing.T) {
 	w := newSavedWorld(t, intent.Volume{Backup: &intent.Backup{To: "vault", Files: true}})
 	earlier := func(o *HostObs) { o.LevelsBehind = Level - RetentionLevel }
 	w.observe("box1", earlier)
@@ -62,7 +62,7 @@ func TestBackupAtHomeAvoidsEarlierReleases(t *testing.T) {
 	}
 }
 
-func TestBackupAtHomeAvoidsWorkers(t *testing.T) {
+func TestUnmirroredBackupAvoidsWorkers(t *testing.T) {
 	w := newSavedWorld(t, intent.Volume{Backup: &intent.Backup{To: "vault", Files: true}})
 	w.Must(Command{PutToken: &PutToken{ID: "workers", Role: "agent", Hash: []byte("hash"), Terms: &TokenTerms{Worker: true}}})
 	w.Must(Command{EnrolHost: &EnrolHost{Name: "w1", ID: "id-w1", Token: "workers", Worker: true}})
@@ -86,7 +86,7 @@ func TestBackupAtHomeAvoidsWorkers(t *testing.T) {
 	}
 }
 
-func TestDumpOfAStoppedCopyIsNotLate(t *testing.T) {
+func TestDumpOfAStoppedCopyIsNotOverdue(t *testing.T) {
 	w := newSavedWorld(t, intent.Volume{Backup: &intent.Backup{To: "vault", Dump: &intent.Dump{Command: []string{"dump"}, Restore: []string{"load"}}}})
 	for _, late := range []bool{true, false} {
 		w.settle()

@@ -53,7 +53,7 @@ func TestDataOfAProjectPrefersOneHost(t *testing.T) {
 }
 
 // The service with data waits for a job, while another member has given their group its host.
-func TestDataFollowsAGroupThatHasYetToStart(t *testing.T) {
+func TestDataIsPlacedWithAGroupThatHasNotStarted(t *testing.T) {
 	w, data := newHomeWorld(t), withData(intent.OnLossWait)
 	setup := NewApp("setup", 1, func(a *intent.App) { a.Once = true })
 	w.putProject("erp", setup, NewApp("assets", 1, with("backend")), NewApp("backend", 1, data, func(a *intent.App) { a.After = []string{"setup"} }), NewApp("db", 1, data))

@@ -43,7 +43,7 @@ func placedOn(w *World, app string) (hosts []string) {
 	return hosts
 }
 
-func TestCordonedCopyIsReplacedNewOneFirst(t *testing.T) {
+func TestCordonedCopyIsReplacedBeforeItStops(t *testing.T) {
 	w, obs := ward(t)
 	cordon(obs, "h1", CordonDisk)
 	if p := begin(t, w, obs); p.Relief.Why != "host h1 is cordoned: its disk takes no writes" {
@@ -149,7 +149,7 @@ func TestCordonedHostGetsNoNewCopies(t *testing.T) {
 }
 
 // The clients on h1 reach no other host, so they need the old copy.
-func TestLastReachableCopyOutlastsItsReplacement(t *testing.T) {
+func TestLastReachableCopyKeepsRunningAfterReplacement(t *testing.T) {
 	w, obs := ward(t)
 	cordon(obs, "h1", CordonUnreachable)
 	observe(obs, "h1", func(o *HostObs) { o.Misses = []MissedHost{{Host: "h2"}, {Host: "h3"}} })
@@ -181,7 +181,7 @@ func TestCordonedHostIsTheLastResort(t *testing.T) {
 	}
 }
 
-func TestWhenACopyThatCannotRunTwiceLeavesACordon(t *testing.T) {
+func TestWhenAStopFirstCopyLeavesACordonedHost(t *testing.T) {
 	for name, c := range map[string]struct {
 		cause  Cordon
 		silent time.Duration
@@ -207,7 +207,7 @@ func TestWhenACopyThatCannotRunTwiceLeavesACordon(t *testing.T) {
 	}
 }
 
-func TestWaitingReplacementHoldsUpNoDrain(t *testing.T) {
+func TestPendingReplacementDoesNotBlockADrain(t *testing.T) {
 	w, obs := ten(t)
 	w.Put(NewApp("web", 10, Declaring(map[string]intent.Port{"http": {}})))
 	converge(w, obs)
@@ -232,7 +232,7 @@ func TestCopiesOfOneAppLeaveACordonWithinItsSurge(t *testing.T) {
 	}
 }
 
-func TestCopyThatStopsFirstStaysForTheClientsOfItsHost(t *testing.T) {
+func TestCordonedCopyStaysForClientsOfAnIsolatedHost(t *testing.T) {
 	w, obs := ward(t)
 	w.Put(NewApp("api", 3, Declaring(map[string]intent.Port{"http": {}}), func(a *intent.App) { a.Update.Order = intent.OrderStopFirst }))
 	converge(w, obs)

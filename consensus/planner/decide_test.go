@@ -57,7 +57,7 @@ func find(obs Observations, names ...string) {
 }
 
 // A host counts as lost only with both kinds of evidence.
-func TestLostNeedsTwoWitnesses(t *testing.T) {
+func TestHostIsLostOnlyIfGossipAndReportsAgree(t *testing.T) {
 	w, obs := ten(t)
 	for _, tc := range []struct {
 		name   string
@@ -83,7 +83,7 @@ func TestLostNeedsTwoWitnesses(t *testing.T) {
 	}
 }
 
-func TestGateShutsAndOpensWithHysteresis(t *testing.T) {
+func TestMassFailureDetectionHasHysteresis(t *testing.T) {
 	w, obs := ten(t)
 	step := func(name string, shut, calm bool, moves int) Decision {
 		t.Helper()
@@ -123,7 +123,7 @@ func TestGateShutsAndOpensWithHysteresis(t *testing.T) {
 }
 
 // In a mesh of three, one dead host counts as lost; two close the failure gate.
-func TestGateOfSmallMeshes(t *testing.T) {
+func TestMassFailureThresholdInSmallMeshes(t *testing.T) {
 	for _, tc := range []struct{ hosts, dead, moves int }{{2, 1, 1}, {3, 1, 1}, {3, 2, 0}, {4, 2, 0}, {7, 2, 2}, {7, 3, 0}} {
 		w := NewWorld(t)
 		obs := Observations{Settled: true, Hosts: map[string]HostObs{}}
@@ -143,7 +143,7 @@ func TestGateOfSmallMeshes(t *testing.T) {
 	}
 }
 
-func TestUnsettledLeaderWaits(t *testing.T) {
+func TestNewLeaderWaitsBeforeScheduling(t *testing.T) {
 	w, obs := ten(t)
 	w.Put(NewApp("db", 1))
 	lose(obs, time.Hour, "h1")
@@ -265,7 +265,7 @@ func TestDecisionsCarryTheirRevision(t *testing.T) {
 }
 
 // An app that the mesh cannot run yet is not started in part.
-func TestOtherKindsAreNotPlaced(t *testing.T) {
+func TestUnsupportedAppKindsAreNotPlaced(t *testing.T) {
 	w, obs := ten(t)
 	w.Put(intent.App{Name: "one", Singleton: true, Run: intent.Run{Command: []string{"x"}}})
 	d := Decide(w.State, obs)
@@ -342,7 +342,7 @@ func TestFirstLostHostWaitsForLateHosts(t *testing.T) {
 }
 
 // An odd report affects only its own host, and blocks no other.
-func TestOddReportBlocksNoOtherHost(t *testing.T) {
+func TestInvalidReportDoesNotBlockOtherHosts(t *testing.T) {
 	w, obs := ten(t)
 	long := strings.Repeat("ж", 600)
 	for name, o := range obs.Hosts {
@@ -367,7 +367,7 @@ func TestOddReportBlocksNoOtherHost(t *testing.T) {
 }
 
 // A host first tries to heal a failing copy itself. The copy moves once the host has given up.
-func TestFailingCopyIsLeftToItsHostFirst(t *testing.T) {
+func TestFailingCopyIsRestartedLocallyBeforeItMoves(t *testing.T) {
 	for _, c := range []struct {
 		what  string
 		obs   CopyObs

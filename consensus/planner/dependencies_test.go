@@ -76,7 +76,7 @@ func (r releaseSim) expect(state AppState, name string, apps ...string) {
 
 func twoCopies(a *intent.App) { a.Count = new(2) }
 
-func TestVersionWaitsForItsJob(t *testing.T) {
+func TestRolloutWaitsForItsJob(t *testing.T) {
 	for name, kind := range map[string]func(*intent.App){
 		"surge":      twoCopies,
 		"in place":   func(a *intent.App) { a.Count, a.Ports = new(5), map[string]intent.Port{"http": {Static: 80}} },
@@ -111,7 +111,7 @@ func TestVersionWaitsForItsJob(t *testing.T) {
 	}
 }
 
-func TestProvedVersionMovesAndScalesWhileAJobHoldsTheNext(t *testing.T) {
+func TestStableVersionMovesAndScalesWhileAJobBlocksTheNext(t *testing.T) {
 	r := newReleaseSim(t)
 	r.settle(r.applyWhatIf(release("v1", twoCopies)))
 	r.end("mig", RunDone)

@@ -27,10 +27,10 @@ func (s *sim) serving(app string) (ready, running int) {
 	return ready, running
 }
 
-// TestDrainsStartFirst: hosts are drained one by one. Apps whose copies may start elsewhere
+// TestDrainStartsReplacementsFirst: hosts are drained one by one. Apps whose copies may start elsewhere
 // first never lack a copy, and their surge is at most parallel. Other apps follow their update
 // policy. Every drain ends.
-func TestDrainsStartFirst(t *testing.T) {
+func TestDrainStartsReplacementsFirst(t *testing.T) {
 	relieved, stopped := 0, 0
 	for _, seed := range seeds(t, 150) {
 		s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(uint64(seed), 11)), hosts: map[string]*simHost{}, excused: map[string]bool{}}
@@ -125,7 +125,7 @@ func TestDrainReplacementIsCancelledOrSkipped(t *testing.T) {
 
 // User requests continue while the failure gate is closed. A proven replacement takes over for
 // a drain, but not for rebalancing.
-func TestGateHoldsNoDrain(t *testing.T) {
+func TestDrainContinuesDuringAMassFailure(t *testing.T) {
 	for _, drained := range []bool{true, false} {
 		set := tenIn10m
 		if drained {
@@ -145,7 +145,7 @@ func TestGateHoldsNoDrain(t *testing.T) {
 }
 
 // A rebalance leaves an app that uses its numbers alone, and a drain keeps them.
-func TestMovesKeepNumbersInUse(t *testing.T) {
+func TestMovesKeepCopyNumbersThatAppsUse(t *testing.T) {
 	for where, change := range map[string]func(*intent.App){
 		"nowhere":  func(*intent.App) {},
 		"env":      func(a *intent.App) { a.Run.Env = map[string]string{"SHARD": "${copy.n}"} },

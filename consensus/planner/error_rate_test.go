@@ -120,7 +120,7 @@ func TestErrorRateVerdicts(t *testing.T) {
 	}
 }
 
-func TestAnUpdateWaitsForTheCounts(t *testing.T) {
+func TestUpdateWaitsForRequestCounts(t *testing.T) {
 	r := newErrorRig(t, func(*intent.App) {})
 	waits := func(when string) {
 		t.Helper()
@@ -149,7 +149,7 @@ func TestAnUpdateWaitsForTheCounts(t *testing.T) {
 	r.want("the ingress of one host is down", "done")
 }
 
-func TestOnFailureAfterErrors(t *testing.T) {
+func TestFailurePolicyAppliesToErrorRates(t *testing.T) {
 	r := newErrorRig(t, func(a *intent.App) { a.Update.OnFailure = intent.OnFailureHold })
 	r.counts(passing, TrialObs{Requests: 50, Errors: 50})
 	r.want("hold", "held")
@@ -174,7 +174,7 @@ func TestOnFailureAfterErrors(t *testing.T) {
 	r.want("the share has fallen", "done")
 }
 
-func TestTheFirstSetStandsByWhileTheSecondIsTried(t *testing.T) {
+func TestBlueStandsByWhileGreenIsTested(t *testing.T) {
 	r := newErrorRig(t, func(a *intent.App) {
 		a.Update.Strategy, a.Update.OnFailure = intent.StrategyBlueGreen, intent.OnFailureHold
 	})
@@ -254,7 +254,7 @@ func TestRolloutsUnderTraffic(t *testing.T) {
 	}
 }
 
-func TestFewFailedRequestsHoldTheUpdate(t *testing.T) {
+func TestFewFailedRequestsPauseTheUpdate(t *testing.T) {
 	r := newErrorRig(t, func(*intent.App) {})
 	few := TrialObs{Requests: 3, Errors: 3, Counted: time.Minute}
 	r.counts(few, few)

@@ -14,9 +14,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-// TestEvictStartsFirst: copies that a reflex evicts move to other hosts and do not return at
+// TestEvictionStartsTheReplacementFirst: copies that a reflex evicts move to other hosts and do not return at
 // once. An app that had a ready copy has one throughout.
-func TestEvictStartsFirst(t *testing.T) {
+func TestEvictionStartsTheReplacementFirst(t *testing.T) {
 	evicted, relieved := 0, 0
 	for _, seed := range seeds(t, 60) {
 		s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(uint64(seed), 21)), hosts: map[string]*simHost{}, excused: map[string]bool{}}

@@ -14,7 +14,7 @@ import (
 )
 
 // A rollout fails as soon as a host reports that the version cannot run, before its deadline.
-func TestFailureIsHeededAtOnce(t *testing.T) {
+func TestRolloutFailsImmediatelyOnAFatalError(t *testing.T) {
 	w, obs := NewWorld(t), Observations{Settled: true, Hosts: map[string]HostObs{}}
 	w.Enrol("h1")
 	obs.Hosts["h1"] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}
@@ -44,7 +44,7 @@ func TestFailureIsHeededAtOnce(t *testing.T) {
 }
 
 // On a mesh of one host, the status names the cause of a failure before the move that is not possible.
-func TestFailingCopyThatStaysShowsItsCause(t *testing.T) {
+func TestUnmovableFailingCopyShowsItsFailureCause(t *testing.T) {
 	w, obs := NewWorld(t), Observations{Settled: true, Hosts: map[string]HostObs{}}
 	w.Enrol("h1")
 	obs.Hosts["h1"] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}

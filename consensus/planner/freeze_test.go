@@ -59,7 +59,7 @@ func (s *sim) checkFrozen(d Decision) (held int) {
 }
 
 // A frozen mesh starts no action, whatever happens. After the thaw it converges as usual.
-func TestFrozenBeginsNothing(t *testing.T) {
+func TestFrozenMeshStartsNoAction(t *testing.T) {
 	held, frozen := 0, 0
 	for _, seed := range tiertest.Seeds(t, 40) {
 		s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(seed, 77)), hosts: map[string]*simHost{}, excused: map[string]bool{}}

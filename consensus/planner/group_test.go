@@ -151,7 +151,7 @@ func TestGroupStaysAndMovesWithItsData(t *testing.T) {
 }
 
 // A move that ends after any number of decisions leaves the whole group running on one host.
-func TestEndedMoveBringsTheGroupBack(t *testing.T) {
+func TestCancelledMoveLeavesTheGroupOnOneHost(t *testing.T) {
 	for name, end := range map[string]func(*homeWorld){
 		"cancel":      func(w *homeWorld) { w.Must(Command{MoveCopy: &MoveCopy{App: "db", Host: "box1"}}) },
 		"lost target": func(w *homeWorld) { w.lose("box2") },
@@ -178,7 +178,7 @@ func TestEndedMoveBringsTheGroupBack(t *testing.T) {
 	}
 }
 
-func TestGroupWaitsForARunBeforeItMoves(t *testing.T) {
+func TestGroupWaitsForARunningJobBeforeItMoves(t *testing.T) {
 	w := newHomeWorld(t, NewApp("files", 1, lends), NewApp("job", 0, borrows("files"), func(a *intent.App) { a.Count, a.Once = nil, true }))
 	w.Must(Command{MoveCopy: &MoveCopy{App: "files", Host: "box2"}})
 	w.expectGroup("files", "box1")
@@ -189,7 +189,7 @@ func TestGroupWaitsForARunBeforeItMoves(t *testing.T) {
 	}
 }
 
-func TestGroupBeginsEmptyOnlyIfAllMembersMay(t *testing.T) {
+func TestGroupStartsEmptyOnlyIfAllMembersAllowIt(t *testing.T) {
 	empty := ownVolume(intent.Volume{OnLoss: intent.OnLossEmpty})
 	w := newHomeWorld(t, NewApp("a", 1, empty), NewApp("b", 0, with("a"), ownVolume(intent.Volume{})), NewApp("c", 1, with("a")))
 	w.Put(NewApp("b", 1, with("a"), ownVolume(intent.Volume{})))
@@ -244,7 +244,7 @@ func TestGroupIsRestoredTogether(t *testing.T) {
 	w.expectGroup("web", "box2")
 }
 
-func TestMirrorsOfAGroupHaveTheSameHolders(t *testing.T) {
+func TestGroupMembersAreMirroredToTheSameHosts(t *testing.T) {
 	mirrored := ownVolume(intent.Volume{Mirror: &intent.Mirror{}})
 	w := newHomeWorld(t, NewApp("m", 2, lends, mirrored), NewApp("z", 1, with("m"), mirrored))
 	w.Put(NewApp("a", 1, with("m"), mirrored))
@@ -261,7 +261,7 @@ func TestMirrorsOfAGroupHaveTheSameHolders(t *testing.T) {
 
 // A copy with missing data keeps its holders. If the group followed them, each decision could choose
 // another successor, and each change would set a mirror aside.
-func TestMissingDataDoesNotChooseTheHoldersOfItsGroup(t *testing.T) {
+func TestCopyWithMissingDataDoesNotPickTheGroupsMirrorHosts(t *testing.T) {
 	mirrored := ownVolume(intent.Volume{Mirror: &intent.Mirror{}})
 	w := newHomeWorld(t, NewApp("a", 1, mirrored), NewApp("z", 1, with("a"), mirrored))
 	gone, _ := w.App("a").DataLocation(0)
@@ -349,7 +349,7 @@ func TestOwnerOfANamespaceIsUpdatedInPlace(t *testing.T) {
 	}
 }
 
-func TestSharingPartsAnAppFromItsFormerFiles(t *testing.T) {
+func TestSharingAVolumeDetachesItsFormerFiles(t *testing.T) {
 	a := App{Spec: NewApp("web", 2, func(a *intent.App) { a.Volumes = map[string]intent.Volume{"up": {Path: "/up"}} })}
 	a.Homes = []Home{{N: 0, Checkpoint: Checkpoint{Filled: "volumes/up"}}, {N: 1, Checkpoint: Checkpoint{Filled: "volumes/up"}}}
 	for want, next := range map[string]shape{

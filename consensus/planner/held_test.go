@@ -31,7 +31,7 @@ func (w *jobWorld) wantState(app string, want AppState) {
 	}
 }
 
-func TestHeldAppBecomesSteadyWhenItsCopiesAreHealthy(t *testing.T) {
+func TestHaltedRolloutClearsWhenCopiesAreHealthy(t *testing.T) {
 	w := heldWorld(t, NewApp("api", 1))
 	w.is("api", CopyRunning, readyFor(time.Second, false))
 	w.wantState("api", AppHeld)
@@ -63,7 +63,7 @@ func TestRecoveredAppMustPassItsSmokeCheck(t *testing.T) {
 	w.wantState("api", AppHeld)
 }
 
-func TestVersionOnTrialStaysHeld(t *testing.T) {
+func TestUnverifiedVersionStaysHalted(t *testing.T) {
 	hold := func(a *intent.App) { a.Count, a.PerHost, a.Update.OnFailure = nil, true, intent.OnFailureHold }
 	w := newJobWorld(t, "h1")
 	w.Put(NewApp("api", 1, hold))

@@ -12,7 +12,7 @@ import (
 )
 
 // The paths of volumes are part of a version. A rollback restores them and keeps the data.
-func TestRollbackKnowsVolumes(t *testing.T) {
+func TestRollbackRestoresVolumePaths(t *testing.T) {
 	at := func(path, env string) intent.App {
 		return NewApp("db", 1, func(a *intent.App) {
 			a.Volumes = map[string]intent.Volume{"data": {Path: path}}
@@ -61,7 +61,7 @@ func TestPerHostCopiesKeepTheirData(t *testing.T) {
 }
 
 // Each run of a job goes where the runs before it have left their data.
-func TestRunsFindTheirData(t *testing.T) {
+func TestJobRunsArePlacedWithTheirData(t *testing.T) {
 	once := func(version string) intent.App {
 		return NewApp("report", 1, withData(intent.OnLossWait), func(a *intent.App) {
 			a.Count, a.Once, a.Run.Env = nil, true, map[string]string{"V": version}
@@ -109,7 +109,7 @@ func TestOldAgentsGetNoVolumes(t *testing.T) {
 	}
 }
 
-func TestApplyRefusesToHideAVolume(t *testing.T) {
+func TestApplyRefusesChangesThatHideVolumeData(t *testing.T) {
 	type volumes = map[string]intent.Volume
 	db := func(v volumes) intent.App { return NewApp("db", 1, func(a *intent.App) { a.Volumes = v }) }
 	p, q := intent.Volume{Path: "/srv/p"}, intent.Volume{Path: "/srv/q"}
@@ -146,7 +146,7 @@ func TestStalledMoveNamesTheLostHost(t *testing.T) {
 }
 
 // The saved mesh has one host more than the new one, and the same names.
-func TestRestoredPerHostAppBeginsEmptyOnlyWithConsent(t *testing.T) {
+func TestRestoredPerHostAppStartsEmptyOnlyIfConfirmed(t *testing.T) {
 	for onLoss, waits := range map[string]bool{intent.OnLossWait: true, intent.OnLossEmpty: false} {
 		old := newHomeWorld(t, NewApp("agent", 1, withData(onLoss), func(a *intent.App) { a.Count, a.PerHost = nil, true }))
 		recordFiles(old.World, "agent")
@@ -177,7 +177,7 @@ func TestRestoredPerHostAppBeginsEmptyOnlyWithConsent(t *testing.T) {
 }
 
 // A drain gives a copy without data another number, which it keeps when it gets a volume.
-func TestNoCopyBeginsEmptyUnderALowerNumber(t *testing.T) {
+func TestRenumberedCopyKeepsItsData(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1))
 	w.Must(Command{SetDrain: &SetDrain{Host: w.hostOf("db"), Drain: DrainDraining}})
 	w.settle()
@@ -201,7 +201,7 @@ func TestNoCopyBeginsEmptyUnderALowerNumber(t *testing.T) {
 	}
 }
 
-func TestSmallerCountKeepsTheFirstCopyWithData(t *testing.T) {
+func TestScaleDownKeepsTheFirstCopyWithData(t *testing.T) {
 	for onLoss, want := range map[string]int{intent.OnLossWait: 0, intent.OnLossEmpty: 1} {
 		w := newHomeWorld(t, NewApp("db", 2, withData(onLoss)))
 		w.lose(w.hostOf("db"))
@@ -213,7 +213,7 @@ func TestSmallerCountKeepsTheFirstCopyWithData(t *testing.T) {
 	}
 }
 
-func TestSmallerCountKeepsAFirstCopyThatHasNoPlacement(t *testing.T) {
+func TestScaleDownKeepsAnUnplacedFirstCopy(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 2, withData(intent.OnLossWait)))
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	w.Must(Command{SetRunning: &SetRunning{App: "db", Stopped: true}})
@@ -224,7 +224,7 @@ func TestSmallerCountKeepsAFirstCopyThatHasNoPlacement(t *testing.T) {
 }
 
 // A copy that an earlier count ended does not return in place of one that runs.
-func TestSmallerCountIgnoresTheHomeOfAnEndedCopy(t *testing.T) {
+func TestScaleDownIgnoresDataOfARemovedCopy(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 3, withData(intent.OnLossEmpty)))
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	w.lose(w.hostOf("db"))
@@ -235,7 +235,7 @@ func TestSmallerCountIgnoresTheHomeOfAnEndedCopy(t *testing.T) {
 	w.expectOnlyCopy(1)
 }
 
-func TestSmallerCountKeepsAFirstCopyOfARemovedHost(t *testing.T) {
+func TestScaleDownKeepsTheFirstCopyOfARemovedHost(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 2, withData(intent.OnLossWait)))
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	home := w.hostOf("db")

@@ -11,10 +11,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-// TestDataHistories runs meshes whose apps have volumes through random faults, changes and
+// TestNoDataIsLostUnderRandomFaults runs meshes whose apps have volumes through random faults, changes and
 // moves. A running copy has all data that it ever wrote, unless it was assigned to start
 // empty. A copy that waits for its data never has two processes.
-func TestDataHistories(t *testing.T) {
+func TestNoDataIsLostUnderRandomFaults(t *testing.T) {
 	moved, emptied := 0, 0
 	for _, seed := range seeds(t, histories) {
 		d := lineage(t, seed)

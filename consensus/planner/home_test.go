@@ -108,7 +108,7 @@ func (w *homeWorld) why(app string) (string, AppStatus) {
 }
 
 // Events that move the copies of other apps do not move a copy with data on its host.
-func TestDataKeepsItsCopy(t *testing.T) {
+func TestCopyWithDataIsNotMovedAutomatically(t *testing.T) {
 	singleton := func(a *intent.App) { a.Count, a.Singleton = nil, true }
 	for name, shape := range map[string]func(*intent.App){"replicated": func(*intent.App) {}, "singleton": singleton} {
 		t.Run(name, func(t *testing.T) {
@@ -143,7 +143,7 @@ func TestDataKeepsItsCopy(t *testing.T) {
 }
 
 // A copy that has no placement for a while comes back to its data.
-func TestHomeOutlivesThePlacement(t *testing.T) {
+func TestUnplacedCopyReturnsToItsData(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 3, withData(intent.OnLossWait)))
 	was := map[int]string{}
 	for _, p := range w.State.PlacementsOf("db") {
@@ -167,7 +167,7 @@ func TestHomeOutlivesThePlacement(t *testing.T) {
 }
 
 // An app that gets its first volume has its data where its copies run, and is not restarted.
-func TestFirstVolume(t *testing.T) {
+func TestAddingAFirstVolumeRestartsNothing(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 2))
 	before := w.State.PlacementsOf("db")
 	w.Put(NewApp("db", 2, withData(intent.OnLossWait)))
@@ -184,7 +184,7 @@ func TestFirstVolume(t *testing.T) {
 	}
 }
 
-func TestBeginsEmptyElsewhere(t *testing.T) {
+func TestCopyStartsEmptyElsewhereIfAllowed(t *testing.T) {
 	w := newHomeWorld(t, NewApp("cache", 1, withData(intent.OnLossEmpty)))
 	old := w.hostOf("cache")
 	w.lose(old)
@@ -299,7 +299,7 @@ func TestMoveWithoutVolumes(t *testing.T) {
 	}
 }
 
-func TestApplyRefusesToPartCopyAndData(t *testing.T) {
+func TestApplyRefusesToSeparateACopyFromItsData(t *testing.T) {
 	w := newHomeWorld(t, NewApp("redis", 1, withData(intent.OnLossWait)))
 	p, _ := w.State.Placement(CopyKey{App: "redis"})
 	from := p.Host
@@ -323,7 +323,7 @@ func TestApplyRefusesToPartCopyAndData(t *testing.T) {
 }
 
 // A backup that brings a deleted app back knows where its data was.
-func TestRestoreKnowsHomes(t *testing.T) {
+func TestRestoreRemembersWhereDataIs(t *testing.T) {
 	w := newHomeWorld(t, NewApp("redis", 1, withData(intent.OnLossWait)))
 	saved, home := w.State.ToRestoreCommand(), w.hostOf("redis")
 	w.Must(Command{DeleteApp: &DeleteApp{Name: "redis"}})
@@ -362,7 +362,7 @@ func TestDrainTakesTheDataAlong(t *testing.T) {
 
 // An older voter never receives fields that it does not know. The error explains why in the
 // user's terms.
-func TestVolumesNeedALevel(t *testing.T) {
+func TestVolumesRequireUpgradedVoters(t *testing.T) {
 	put := func(a intent.App) error {
 		return ThisRelease().CheckCommand(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{a}}}}, 0)
 	}

@@ -40,7 +40,7 @@ func TestFinishedJobIsDeletedAfterItsTTL(t *testing.T) {
 	}
 }
 
-func TestUserOvertakesTheDeletionOfAFinishedJob(t *testing.T) {
+func TestReapplyPreventsDeletionOfAFinishedJob(t *testing.T) {
 	for name, overtake := range map[string]func(*jobWorld){
 		"restart": func(w *jobWorld) { w.Must(Command{RestartApp: &RestartApp{App: "job"}}) },
 		"apply":   func(w *jobWorld) { w.Put(once("job")) },

@@ -110,7 +110,7 @@ func env(v string) func(*intent.App) {
 	return func(a *intent.App) { a.Run.Env = map[string]string{"V": v} }
 }
 
-func TestOneShotRunsOnceAVersion(t *testing.T) {
+func TestOneShotJobRunsOncePerVersion(t *testing.T) {
 	w := newJobWorld(t, "h1", "h2")
 	w.Put(once("job"))
 	if st := w.status("job"); st.State != AppPending {
@@ -188,7 +188,7 @@ func TestFailedOneShotIsTriedAgainWhenApplied(t *testing.T) {
 	}
 }
 
-func TestScheduleIsUpheld(t *testing.T) {
+func TestScheduledRunsStartOnTimeWithoutOverlap(t *testing.T) {
 	w := newJobWorld(t, "h1", "h2")
 	w.Put(scheduled("job", "@hourly"))
 	if st := w.status("job"); st.State != AppPending {
@@ -505,7 +505,7 @@ func TestJobOfALostHost(t *testing.T) {
 	}
 }
 
-func TestKindChanges(t *testing.T) {
+func TestChangingAnAppsKind(t *testing.T) {
 	w := newJobWorld(t, "h1", "h2")
 	w.Put(NewApp("job", 3))
 	w.settle()
@@ -537,7 +537,7 @@ func TestKindChanges(t *testing.T) {
 	}
 }
 
-func TestRecordRunsRefused(t *testing.T) {
+func TestInvalidJobRunRecordsAreRefused(t *testing.T) {
 	w := newJobWorld(t, "h1")
 	w.Put(once("job"), scheduled("cron", "@daily"), NewApp("web", 1))
 	w.settle()

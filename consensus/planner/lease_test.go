@@ -152,7 +152,7 @@ func TestPlaceRefusesASingletonWithoutItsLease(t *testing.T) {
 	}
 }
 
-func TestRenewalsMoveNothingElse(t *testing.T) {
+func TestLeaseRenewalsChangeNoOtherState(t *testing.T) {
 	l := newLeased(t, "a", "b")
 	before, slice := l.State.Revision(), l.State.AssignmentsOf(l.host())
 	l.Must(Command{RenewLeases: &RenewLeases{Leases: []LeaseRef{{App: "db", Token: l.lease().Token}, {App: "nosuch", Token: 7}}}})
@@ -206,7 +206,7 @@ func TestLostSingletonWaitsForItsLease(t *testing.T) {
 }
 
 // The failure gate (S9) holds back singletons like other copies.
-func TestGateHoldsSingletons(t *testing.T) {
+func TestMassFailureBlocksSingletonFailover(t *testing.T) {
 	l := newLeased(t, "a", "b", "c", "d")
 	lose(l.obs, time.Minute, "a", "b", "c", "d")
 	l.age(time.Hour)
@@ -217,7 +217,7 @@ func TestGateHoldsSingletons(t *testing.T) {
 
 // An unrenewed lease moves to another host, even if gossip and reports show its holder as
 // healthy. It stays if there is no other host.
-func TestLapsedLease(t *testing.T) {
+func TestExpiredLeaseMovesToAnotherHost(t *testing.T) {
 	l := newLeased(t, "a", "b")
 	first := l.lease()
 	l.age(20 * time.Second)

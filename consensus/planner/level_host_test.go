@@ -35,7 +35,7 @@ func TestContainerSettingsAvoidEarlierReleases(t *testing.T) {
 	}
 }
 
-func TestFieldsOfLevel4AvoidEarlierReleases(t *testing.T) {
+func TestLevel4FieldsAvoidOlderAgents(t *testing.T) {
 	for name, c := range map[string]struct {
 		spec  intent.App
 		needs bool

@@ -33,7 +33,7 @@ func (w *homeWorld) reportLineage(l Lineage) {
 	w.observe(h.Host, func(o *HostObs) { o.Lineages = []CopyLineage{{Copy: db0, Data: h.Data.ID, Lineage: l}} })
 }
 
-func TestFailOverBoundsItsLoss(t *testing.T) {
+func TestFailoverBoundsDataLoss(t *testing.T) {
 	const off = time.Hour // see lose
 	for name, c := range map[string]struct {
 		age, maxAge time.Duration // at the loss
@@ -60,7 +60,7 @@ func TestFailOverBoundsItsLoss(t *testing.T) {
 	}
 }
 
-func TestMirrorOfGivenUpDataComesLast(t *testing.T) {
+func TestMirrorOfAbandonedDataIsChosenLast(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 2)))
 	holders := w.holders()
 	w.mirror(holders[0], 9, 0)
@@ -72,7 +72,7 @@ func TestMirrorOfGivenUpDataComesLast(t *testing.T) {
 	}
 }
 
-func TestHoldersAreChosenByFreeSpaceAndName(t *testing.T) {
+func TestMirrorHostsAreChosenByFreeSpaceAndName(t *testing.T) {
 	for name, c := range map[string]struct {
 		free2, free3 int64
 		named, want  []string
@@ -93,7 +93,7 @@ func TestHoldersAreChosenByFreeSpaceAndName(t *testing.T) {
 	}
 }
 
-func TestFullHolderIsReplacedOnlyByOneWithFreeSpace(t *testing.T) {
+func TestFullMirrorHostIsReplacedOnlyByOneWithFreeSpace(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 1)))
 	full, other := w.holders()[0], "box3"
 	w.mirror(full, 1, 0)
@@ -108,7 +108,7 @@ func TestFullHolderIsReplacedOnlyByOneWithFreeSpace(t *testing.T) {
 	}
 }
 
-func TestDrainWaitsForTheLastRound(t *testing.T) {
+func TestDrainWaitsForTheFinalMirrorSync(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 1)))
 	home, holder := w.hostOf("db"), w.holders()[0]
 	w.mirror(holder, 1, time.Second)
@@ -126,7 +126,7 @@ func TestDrainWaitsForTheLastRound(t *testing.T) {
 	}
 }
 
-func TestRemediesComeInTheOrderOfTheirHarm(t *testing.T) {
+func TestRemediesAreOrderedByDataLoss(t *testing.T) {
 	w := newHomeWorld(t)
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	w.Must(Command{PutSecret: new(NewPutSecret(w.State, "pw", SecretValue{Version: 1, ID: "id", Key: "key", Sealed: []byte("sealed")}))})
@@ -169,7 +169,7 @@ func TestCopyThatIsRestoredInPlaceIsNotStopped(t *testing.T) {
 	}
 }
 
-func TestStartAfterTheLastPassEndsTheMove(t *testing.T) {
+func TestStartAfterTheFinalSyncCancelsTheMove(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withData(intent.OnLossWait)))
 	home := w.hostOf("db")
 	to := w.other(home)
@@ -186,7 +186,7 @@ func TestStartAfterTheLastPassEndsTheMove(t *testing.T) {
 	}
 }
 
-func TestStartDuringTheLastPassWaitsForTheMove(t *testing.T) {
+func TestStartDuringTheFinalSyncWaitsForTheMove(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withData(intent.OnLossWait)))
 	to := w.other(w.hostOf("db"))
 	w.Must(Command{SetRunning: &SetRunning{App: "db", Stopped: true}})

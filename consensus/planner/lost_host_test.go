@@ -11,9 +11,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-// TestNewLeaderResetsNoGrace: gossip from before the election counts. The new leader must
+// TestNewLeaderDoesNotResetHostLossTimers: gossip from before the election counts. The new leader must
 // still wait out the report timeout itself.
-func TestNewLeaderResetsNoGrace(t *testing.T) {
+func TestNewLeaderDoesNotResetHostLossTimers(t *testing.T) {
 	const grace = 60 * time.Second
 	for _, c := range []struct {
 		what          string
@@ -56,9 +56,9 @@ func why(st AppStatus, host string) string {
 	return ""
 }
 
-// TestFollowersEvaluateTheFailureGate checks that other hosts compute the same failure gate as the
+// TestFollowersAgreeOnMassFailure checks that other hosts compute the same failure gate as the
 // leader from the same observations.
-func TestFollowersEvaluateTheFailureGate(t *testing.T) {
+func TestFollowersAgreeOnMassFailure(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := New()
 		obs := Observations{Hosts: map[string]HostObs{}, GateShut: rapid.Bool().Draw(t, "shut"), CalmFor: time.Duration(rapid.IntRange(0, 300).Draw(t, "calm")) * time.Second}

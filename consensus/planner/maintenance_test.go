@@ -259,7 +259,7 @@ func (s *rebootSim) disturb() {
 	}
 }
 
-func TestRebootHistories(t *testing.T) {
+func TestRollingRebootsUnderRandomFaults(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 42) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s := newRebootSim(t, seed, 1+int(seed%7))

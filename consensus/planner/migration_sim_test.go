@@ -46,8 +46,8 @@ func (s *sim) checkOrderAndPatience(c Command) {
 	}
 }
 
-// TestUpdateHistories is TestGroupHistories with versions that migrate, start first or stop first.
-func TestUpdateHistories(t *testing.T) {
+// TestMigratingUpdatesUnderRandomFaults is TestGroupsUnderRandomFaults with versions that migrate, start first or stop first.
+func TestMigratingUpdatesUnderRandomFaults(t *testing.T) {
 	surged, migrated := 0, 0
 	for _, seed := range seeds(t, histories/2) {
 		w := groupHistory(t, seed, true)

@@ -116,8 +116,8 @@ func (s *sim) checkMinReady(c *UpdatePlacements, obs Observations) {
 	}
 }
 
-// TestMinReadyHistories mixes all disruptions with lost hosts. Each must end by itself once the hosts are back.
-func TestMinReadyHistories(t *testing.T) {
+// TestMinReadyHoldsUnderRandomFaults mixes all disruptions with lost hosts. Each must end by itself once the hosts are back.
+func TestMinReadyHoldsUnderRandomFaults(t *testing.T) {
 	for _, seed := range seeds(t, 60) {
 		count, least := 4, 2+seed/4%2
 		shape := func(a *intent.App) {
@@ -163,7 +163,7 @@ func TestMinReadyHistories(t *testing.T) {
 	}
 }
 
-func TestOneFailover(t *testing.T) {
+func TestUpdateCausesOnlyOneRoleFailover(t *testing.T) {
 	for _, seed := range seeds(t, 40) {
 		count := 3 + seed%2*2
 		pace := func(a *intent.App) { a.Update.Parallel = 1 + seed/6%3 }
@@ -193,7 +193,7 @@ func TestOneFailover(t *testing.T) {
 	}
 }
 
-func TestHeldChangeSaysWhyAndGoesOn(t *testing.T) {
+func TestBlockedChangeIsExplainedAndResumes(t *testing.T) {
 	for name, c := range map[string]Command{
 		"update":  {PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{replicas(3, 2, "second", ownData)}}}},
 		"restart": {RestartApp: &RestartApp{App: "db"}},
@@ -220,7 +220,7 @@ func TestHeldChangeSaysWhyAndGoesOn(t *testing.T) {
 	}
 }
 
-func TestMinReadyHoldsNoRepair(t *testing.T) {
+func TestMinReadyDoesNotBlockRepairs(t *testing.T) {
 	s := newQuorumSim(t, 1, 3, replicas(3, 2, "first", ownData))
 	s.Put(replicas(3, 2, "second", ownData, func(a *intent.App) { a.Run.Env["GOES"] = "hang" }))
 	s.wait(1)
@@ -232,7 +232,7 @@ func TestMinReadyHoldsNoRepair(t *testing.T) {
 	}
 }
 
-func TestMinReadyHoldsAGroup(t *testing.T) {
+func TestMinReadyBlocksAGroupMove(t *testing.T) {
 	shared := func(a *intent.App) { a.Volumes = map[string]intent.Volume{"data": {Shared: true, Path: "/data"}} }
 	s := newQuorumSim(t, 1, 2, replicas(2, 1, "first", shared))
 	s.Must(Command{MoveCopy: &MoveCopy{App: "db", Host: "h2"}})

@@ -36,7 +36,7 @@ func (w *homeWorld) mirror(host string, position uint64, age time.Duration) {
 	w.obs.Hosts[host] = o
 }
 
-func TestLostHolderStaysUntilItsSuccessorIsWhole(t *testing.T) {
+func TestLostMirrorIsKeptUntilItsReplacementIsComplete(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 1)))
 	first := w.holders()[0]
 	w.mirror(first, 1, 0)
@@ -52,7 +52,7 @@ func TestLostHolderStaysUntilItsSuccessorIsWhole(t *testing.T) {
 	}
 }
 
-func TestReplacedHolderOfACopyWithoutFilesGoes(t *testing.T) {
+func TestReplacedMirrorOfAnEmptyCopyIsDropped(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 1)))
 	first, key := w.holders()[0], CopyKey{App: "db"}
 	w.mirror(first, 1, 0)
@@ -79,7 +79,7 @@ func TestRecoveryTakesTheLatestState(t *testing.T) {
 }
 
 // Only on_loss starts a copy from its mirror unasked, and the return of the home ends that.
-func TestFailOverYieldsToTheHome(t *testing.T) {
+func TestFailoverIsCancelledWhenTheDataHostReturns(t *testing.T) {
 	for onLoss, begins := range map[string]bool{intent.OnLossWait: false, intent.OnLossMirror: true} {
 		w := newHomeWorld(t, NewApp("db", 1, withMirror(onLoss, 1)))
 		home := w.hostOf("db")
@@ -97,7 +97,7 @@ func TestFailOverYieldsToTheHome(t *testing.T) {
 	}
 }
 
-func TestMirrorIsLateAfterTwoRoundsAndAMinute(t *testing.T) {
+func TestMirrorIsOverdueAfterTwoIntervalsAndAMinute(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 1)))
 	for age, late := range map[time.Duration]bool{time.Second: false, 3 * time.Minute: false, 3*time.Minute + time.Second: true} {
 		w.mirror(w.holders()[0], 1, age)

@@ -70,7 +70,7 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "done when one copy is", File: "consensus/planner/rollout.go", Old: "if t := a.countDisruptions(); t.unhealthy > 0 || t.leaving > 0 || t.tryingNewVersion > 0 {", New: "if t := a.countDisruptions(); t.outdated > 0 {"},
 }
 
-func TestSeededBugsFit(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }
+func TestSeededBugsMatchTheSource(t *testing.T) { mutanttest.Fit(t, "../..", seededBugs) }
 
 // Each bug is caught by the checks of random histories, or by a fixed history that is too rare
 // at random (make mutants).
@@ -79,26 +79,26 @@ func TestSeededBugsAreCaught(t *testing.T) {
 		t.Skip("builds the package once for each: asked for by -mutants")
 	}
 	mutanttest.Caught(t, "../..", seededBugs,
-		"TestSmokeOfAnEarlierTryCountsForNothing",
-		"TestFailureIsHeededAtOnce",
-		"TestRareRollouts",
+		"TestSmokeResultOfAnEarlierAttemptIsIgnored",
+		"TestRolloutFailsImmediatelyOnAFatalError",
+		"TestRolloutRegressionSeeds",
 		"TestTranscripts",
-		"TestMissingHostsHoldUpNobody",
+		"TestMissingHostsDoNotBlockARollout",
 		"TestVersionThatTakesHostsDown",
 		"TestRollouts",
 		"TestRolloutsOnSharedData",
-		"TestUpdateHistories",
-		"TestNoBudgetBlocksARepair",
-		"TestHeldChangeSaysWhyAndGoesOn",
-		"TestMinReadyHoldsNoRepair",
-		"TestOneFailover",
-		"TestMinReadyHistories",
-		"TestDrainsStartFirst",
-		"TestStages",
+		"TestMigratingUpdatesUnderRandomFaults",
+		"TestDisruptionBudgetDoesNotBlockARollback",
+		"TestBlockedChangeIsExplainedAndResumes",
+		"TestMinReadyDoesNotBlockRepairs",
+		"TestUpdateCausesOnlyOneRoleFailover",
+		"TestMinReadyHoldsUnderRandomFaults",
+		"TestDrainStartsReplacementsFirst",
+		"TestRuleRolloutsUnderRandomFaults",
 		"TestRecoveryIsPaced",
-		"TestDataHistories",
-		"TestRandomHistories",
-		"TestRandomHistoriesRebalanced",
-		"TestHastyHistories",
+		"TestNoDataIsLostUnderRandomFaults",
+		"TestInvariantsHoldUnderRandomFaults",
+		"TestRandomFaultsWithRebalancing",
+		"TestRapidDeleteAndRedeclare",
 	)
 }

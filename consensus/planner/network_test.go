@@ -50,8 +50,8 @@ func (s *sim) checkNetworks() {
 	}
 }
 
-// TestHistoriesWithNetworks runs random histories in which versions differ in their network.
-func TestHistoriesWithNetworks(t *testing.T) {
+// TestRandomChangesOfNetworkMode runs random histories in which versions differ in their network.
+func TestRandomChangesOfNetworkMode(t *testing.T) {
 	for _, seed := range seeds(t, histories/4) {
 		s := &sim{networks: true, World: NewWorld(t), rnd: rand.New(rand.NewPCG(uint64(seed), 2)), hosts: map[string]*simHost{}, excused: map[string]bool{}}
 		s.Must(Command{SetLevel: &RaiseFeatureLevel{Level: Level}})
@@ -61,7 +61,7 @@ func TestHistoriesWithNetworks(t *testing.T) {
 }
 
 // On a single host, several copies have one fixed port, and an update runs new copies beside them.
-func TestOwnNetworksShareAFixedPort(t *testing.T) {
+func TestCopiesWithOwnNetworksShareAFixedPort(t *testing.T) {
 	for strategy, most := range map[string]int{intent.StrategyRolling: 3, intent.StrategyBlueGreen: 4} {
 		s := &sim{World: NewWorld(t), hosts: map[string]*simHost{}, excused: map[string]bool{}}
 		s.addHost("h1", "a")
@@ -99,7 +99,7 @@ func TestAHostWithoutNetworksSaysWhy(t *testing.T) {
 	}
 }
 
-func TestAHostWithoutABlockGetsNoNetworks(t *testing.T) {
+func TestHostWithoutASubnetGetsNoNetworkedCopies(t *testing.T) {
 	w := newJobWorld(t, "h1", "h2")
 	w.Must(Command{SetNetwork: &SetNetwork{Settings: NetworkSettings{Range: "10.198.0.0/24"}}})
 	w.Put(NewApp("web", 2, OwnNetwork))

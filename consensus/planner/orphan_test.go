@@ -121,7 +121,7 @@ func TestCopyReturnsToTheHostOfItsOrphan(t *testing.T) {
 
 // A report made before the host received the order to stop a copy does not prove that the copy
 // is gone.
-func TestAnOldReportProvesNothing(t *testing.T) {
+func TestStaleReportDoesNotConfirmAStop(t *testing.T) {
 	w, obs := takenAway(t)
 	says(w, obs, "h1", nil)
 	begins(t, w, obs, "h1 says that it is gone")

@@ -30,9 +30,9 @@ func (s *sim) awaitPeers() {
 	}
 }
 
-// TestNoBudgetBlocksARepair gives a bad version to copies that need a quorum of each other, often while
+// TestDisruptionBudgetDoesNotBlockARollback gives a bad version to copies that need a quorum of each other, often while
 // a host is off. A rollback, the earlier file and a fixed one must each bring the quorum back.
-func TestNoBudgetBlocksARepair(t *testing.T) {
+func TestDisruptionBudgetDoesNotBlockARollback(t *testing.T) {
 	for _, seed := range seeds(t, 120) {
 		tr := newTrial(t, seed, nil)
 		count, perHost := 2+tr.rnd.IntN(3), tr.rnd.IntN(4) == 0

@@ -82,7 +82,7 @@ func (s *sim) settle(t *testing.T, calm int) {
 
 // A plan predicts which copies move, stay unplaced or end. It also predicts their hosts,
 // unless copies compete for the same capacity at the same time.
-func TestReality(t *testing.T) {
+func TestPlanMatchesTheActualOutcome(t *testing.T) {
 	exact, roughly, bites := 0, 0, 0
 	for _, seed := range tiertest.Seeds(t, 60) {
 		s, w := foretold(t, seed)
@@ -172,7 +172,7 @@ func compare(p Rest, began, ended *State) string {
 
 // With enough lost hosts to close the failure gate, nothing moves automatically. The plan also
 // shows the effect of removing those hosts.
-func TestPlanBehindTheGate(t *testing.T) {
+func TestPlanDuringAMassFailure(t *testing.T) {
 	w, obs := ten(t)
 	lost := []string{"h0", "h1", "h2", "h3"}
 	p := Plan(w.State, obs, WhatIf{Lose: lost})
@@ -293,7 +293,7 @@ func TestPlanCountsCapacity(t *testing.T) {
 }
 
 // Decisions that never converge do not hang a plan, and the plan reports them.
-func TestPlanGivesUp(t *testing.T) {
+func TestPlanReportsNonConvergence(t *testing.T) {
 	w, obs := ten(t)
 	r := newSimulation(w.State, obs)
 	r.decide = func(s *State, _ Observations) Decision {
@@ -352,7 +352,7 @@ func BenchmarkPlan(b *testing.B) {
 
 // A large plan converges within few decisions, with pacing. BenchmarkPlan measures its
 // duration, which in a test would depend on the machine's load.
-func TestPlanOfMany(t *testing.T) {
+func TestLargePlanConvergesInFewSteps(t *testing.T) {
 	tiertest.Slow(t, "builds a large mesh")
 	s, obs, w := drainOfMany(t, 20)
 	p := Plan(s, obs, w)

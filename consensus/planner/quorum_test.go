@@ -30,7 +30,7 @@ func TestDrainPutsNoQuorumOnOneHost(t *testing.T) {
 	}
 }
 
-func TestPreferenceDoesNotCrowdAQuorum(t *testing.T) {
+func TestPlacementPreferenceDoesNotColocateAQuorum(t *testing.T) {
 	s := newQuorumSim(t, 1, 3, replicas(3, 2, "1", ownData, func(a *intent.App) { a.Place.Prefer = []string{`host.name == "h1"`} }))
 	if st := s.status(); st.Ready != 3 || st.Quorum.Crowded != "" {
 		t.Errorf("the status is %+v", st)
@@ -61,7 +61,7 @@ func TestLostMemberRejoinsEmptyOnASpareHost(t *testing.T) {
 	}
 }
 
-func TestDrainCountsAMemberThatIsOnItsWay(t *testing.T) {
+func TestDrainCountsAMemberThatIsBeingMoved(t *testing.T) {
 	s := newQuorumSim(t, 1, 3, replicas(3, 2, "1", ownData))
 	s.addHost("h4", "a")
 	s.wait(5)
@@ -73,7 +73,7 @@ func TestDrainCountsAMemberThatIsOnItsWay(t *testing.T) {
 	}
 }
 
-func TestReplacedMemberFoundsNoClusterBeforeTheLevelRises(t *testing.T) {
+func TestReplacedMemberDoesNotBootstrapOnAnOlderMesh(t *testing.T) {
 	w := newHomeWorld(t)
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
 	w.Put(replicas(2, 1, "1", ownData))
@@ -89,7 +89,7 @@ func TestReplacedMemberFoundsNoClusterBeforeTheLevelRises(t *testing.T) {
 	}
 }
 
-func TestFirstMembersOfAnOlderAppFoundTheCluster(t *testing.T) {
+func TestFirstMembersOfAnOlderAppBootstrapTheCluster(t *testing.T) {
 	for name, before := range map[string]intent.App{"no copies": replicas(0, 0, "1", ownData), "no volume": replicas(3, 2, "1")} {
 		s := newQuorumSim(t, 1, 3, before)
 		s.Must(Command{SetLevel: &RaiseFeatureLevel{Level: RepairLevel}})
@@ -107,7 +107,7 @@ func dumpedData(a *intent.App) {
 	a.Volumes = map[string]intent.Volume{"data": {Backup: &intent.Backup{To: "vault", Dump: &intent.Dump{Command: []string{"dump"}, Restore: []string{"load"}}}}}
 }
 
-func TestNoRemedyLoadsADumpBesideReadyPeers(t *testing.T) {
+func TestDumpRestoreIsNotSuggestedWhilePeersAreReady(t *testing.T) {
 	w := newSavedWorld(t, intent.Volume{})
 	w.Put(NewApp("db", 3, dumpedData, func(a *intent.App) { a.Ports = map[string]intent.Port{"sql": {Peers: true}} }))
 	w.settle()
@@ -117,7 +117,7 @@ func TestNoRemedyLoadsADumpBesideReadyPeers(t *testing.T) {
 	}
 }
 
-func TestDumpClientStartsEmptyOnlyIfThatEmptiesNoOtherApp(t *testing.T) {
+func TestEmptyStartIsSuggestedOnlyIfNoOtherAppLosesData(t *testing.T) {
 	for _, with := range [][]string{nil, {"db"}} {
 		w := newSavedWorld(t, intent.Volume{})
 		w.Put(

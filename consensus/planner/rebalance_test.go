@@ -168,10 +168,10 @@ func (f *field) counts(app string) map[string]int {
 	return out
 }
 
-// TestRebalanceComesToRest adds hosts to random meshes. Copies must move onto them one at a
+// TestRebalancingConverges adds hosts to random meshes. Copies must move onto them one at a
 // time, hardly any twice, and within the budget. No distribution may repeat, and the moves
 // must end.
-func TestRebalanceComesToRest(t *testing.T) {
+func TestRebalancingConverges(t *testing.T) {
 	total, spent, copies, twice := 0, 0, 0, 0
 	for _, seed := range seeds(t, meshes) {
 		f := newField(t, seed)

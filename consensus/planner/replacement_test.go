@@ -139,7 +139,7 @@ func TestReplacementWaitsForUnhealthyCopies(t *testing.T) {
 
 // A host on which the copy does not become ready is not tried again. After two such hosts,
 // attempts stop until a user changes the app.
-func TestReliefsThatFailAreNotTriedForEver(t *testing.T) {
+func TestFailedReplacementsAreNotRetriedForever(t *testing.T) {
 	w, obs := lopsidedMesh(t, tenIn10m)
 	w.Enrol("h3", "h4")
 	for _, name := range []string{"h3", "h4"} {
@@ -171,7 +171,7 @@ func TestReliefsThatFailAreNotTriedForEver(t *testing.T) {
 }
 
 // Apply keeps the budget, whoever decided and whatever the setting was meanwhile.
-func TestBudgetIsKeptByApply(t *testing.T) {
+func TestApplyEnforcesTheActionBudget(t *testing.T) {
 	w, obs := lopsidedMesh(t, Rebalance{Moves: 1, Window: intent.Minute})
 	p := begin(t, w, obs)
 	another := p

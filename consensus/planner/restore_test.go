@@ -16,7 +16,7 @@ import (
 
 // A restore returns deleted apps to their hosts where possible, removes apps declared since,
 // and leaves unchanged apps alone.
-func TestRestoreBringsBack(t *testing.T) {
+func TestRestoreRecreatesDeletedApps(t *testing.T) {
 	w, obs := ten(t)
 	w.Put(NewApp("gone", 6, func(a *intent.App) { a.Ports = map[string]intent.Port{"http": {}} }))
 	w.Put(NewApp("same", 3))
@@ -90,7 +90,7 @@ func TestRestoreBringsBack(t *testing.T) {
 	}
 }
 
-func TestRestoreKeepsWhatIsTaken(t *testing.T) {
+func TestRestoreDoesNotTakePortsInUse(t *testing.T) {
 	w, obs := ten(t)
 	w.Put(NewApp("gone", 1, func(a *intent.App) { a.Ports = map[string]intent.Port{"http": {Static: 80}} }))
 	converge(w, obs)
@@ -195,7 +195,7 @@ func TestBackupKeepsEverything(t *testing.T) {
 // A lease is not declared state: a restore neither ends nor grants one. The file was saved
 // under an earlier grant, and the current holder is lost. The leader waits for the full grace,
 // and the next token is higher than all earlier ones.
-func TestRestoreWaitsOutLeases(t *testing.T) {
+func TestRestoreLeavesLeasesUnchanged(t *testing.T) {
 	l := newLeased(t, "h1", "h2", "h3")
 	saved, old := l.State, l.lease()
 	holder := l.host()
@@ -229,7 +229,7 @@ func TestRestoreWaitsOutLeases(t *testing.T) {
 }
 
 // A one-shot that has run does not run again because it was restored.
-func TestRestoreRunsNothingTwice(t *testing.T) {
+func TestRestoreDoesNotRerunCompletedJobs(t *testing.T) {
 	w, obs := ten(t)
 	once := NewApp("once", 0, func(a *intent.App) { a.Count, a.Once = nil, true })
 	w.Put(once)

@@ -111,10 +111,10 @@ func (s *staged) stage() Stage {
 	return st
 }
 
-// TestStagesInTurn: a new rule is in force on one host, then on its zone, then on
+// TestNewRuleRollsOutToHostThenZoneThenAll: a new rule is in force on one host, then on its zone, then on
 // all; a change of it keeps the version before in force meanwhile; an apply of the
 // same changes nothing, and a mesh of one host has no stages.
-func TestStagesInTurn(t *testing.T) {
+func TestNewRuleRollsOutToHostThenZoneThenAll(t *testing.T) {
 	s := newStaged(t, "a", "a", "b", "b")
 	if r := s.Apply(putFar(flee("x"))); r.Err != nil || s.stage().Begun != s.Index {
 		t.Fatalf("%v, %+v", r.Err, s.stage())
@@ -259,9 +259,9 @@ func TestRuleIsRevertedIfItsRepairSilencesTheHost(t *testing.T) {
 	}
 }
 
-// TestStageWithoutZones: a tenth of the hosts stands in for a zone. Lost hosts are replaced,
+// TestRuleRolloutWithoutZonesUsesATenthOfHosts: a tenth of the hosts stands in for a zone. Lost hosts are replaced,
 // and each new host gets the full stage time.
-func TestStageWithoutZones(t *testing.T) {
+func TestRuleRolloutWithoutZonesUsesATenthOfHosts(t *testing.T) {
 	s := newStaged(t, make([]string, 40)...)
 	s.Must(putFar(flee("x")))
 	s.fetch(s.names()...)
@@ -290,9 +290,9 @@ func TestStageWithoutZones(t *testing.T) {
 	}
 }
 
-// TestStages checks the promise of staged rules in random histories of applies, faults,
+// TestRuleRolloutsUnderRandomFaults checks the promise of staged rules in random histories of applies, faults,
 // trouble, stale hosts and changes of leader.
-func TestStages(t *testing.T) {
+func TestRuleRolloutsUnderRandomFaults(t *testing.T) {
 	const n = 1000
 	acts, taken, done := 0, 0, 0
 	for _, seed := range tiertest.Seeds(t, n) {

@@ -97,8 +97,8 @@ func (b *balanceWatch) checkBegin(s *sim, p Placement, obs Observations, gate bo
 	}
 }
 
-// TestRandomHistoriesRebalanced is TestRandomHistories with a mesh that rebalances.
-func TestRandomHistoriesRebalanced(t *testing.T) {
+// TestRandomFaultsWithRebalancing is TestInvariantsHoldUnderRandomFaults with a mesh that rebalances.
+func TestRandomFaultsWithRebalancing(t *testing.T) {
 	moved := 0
 	for _, seed := range seeds(t, histories) {
 		moved += randomHistory(t, seed, Rebalance{Moves: 5, Window: 20 * intent.Second}, false)

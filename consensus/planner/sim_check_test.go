@@ -461,16 +461,16 @@ func (s *sim) checkSnapshot() {
 	}
 }
 
-// TestRandomHistories runs whole meshes through random faults and changes.
-func TestRandomHistories(t *testing.T) {
+// TestInvariantsHoldUnderRandomFaults runs whole meshes through random faults and changes.
+func TestInvariantsHoldUnderRandomFaults(t *testing.T) {
 	for _, seed := range seeds(t, histories) {
 		randomHistory(t, seed, Rebalance{}, false)
 	}
 }
 
-// TestHastyHistories deletes and redeclares apps before hosts have reported on their
+// TestRapidDeleteAndRedeclare deletes and redeclares apps before hosts have reported on their
 // assignments.
-func TestHastyHistories(t *testing.T) {
+func TestRapidDeleteAndRedeclare(t *testing.T) {
 	for _, seed := range seeds(t, histories/2) {
 		randomHistory(t, seed, Rebalance{}, true)
 	}

@@ -345,7 +345,7 @@ func rollOut(t *testing.T, seed int, ends map[string]int) *trial {
 }
 
 // These histories lie beyond the seeds that TestRollouts runs by default.
-func TestRareRollouts(t *testing.T) {
+func TestRolloutRegressionSeeds(t *testing.T) {
 	rollOut(t, 245, map[string]int{}) // missing copies use up the disruption budget
 	rollOut(t, 502, map[string]int{}) // the count rises after fewer canaries than declared
 }

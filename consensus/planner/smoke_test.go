@@ -10,7 +10,7 @@ import (
 
 // The smoke result of an earlier attempt does not count for the current one, although the copy
 // is the same and its host still reports that result.
-func TestSmokeOfAnEarlierTryCountsForNothing(t *testing.T) {
+func TestSmokeResultOfAnEarlierAttemptIsIgnored(t *testing.T) {
 	w, obs := NewWorld(t), Observations{Settled: true, Hosts: map[string]HostObs{}}
 	w.Enrol("h1")
 	obs.Hosts["h1"] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20100}

@@ -94,11 +94,11 @@ func (s *shorthanded) at(version string) (n int) {
 	return n
 }
 
-// TestMissingHostsHoldUpNobody: a host is off, drained or removed, and no other takes its
+// TestMissingHostsDoNotBlockARollout: a host is off, drained or removed, and no other takes its
 // copy. A good version reaches all other copies, and the rollout ends when they are ready. A
 // bad version is rolled back for its own failure. When the host returns, its copy gets the
 // proven version.
-func TestMissingHostsHoldUpNobody(t *testing.T) {
+func TestMissingHostsDoNotBlockARollout(t *testing.T) {
 	ends := map[string]int{}
 	for _, seed := range seeds(t, histories*2) {
 		s := newShorthanded(t, seed)

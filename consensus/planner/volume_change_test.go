@@ -44,7 +44,7 @@ func TestVolumesDetachedByApply(t *testing.T) {
 	}
 }
 
-func TestJobIsPartedFromTheFilesOfAnotherCopy(t *testing.T) {
+func TestJobMoveDetachesAnotherCopysFiles(t *testing.T) {
 	for n, want := range []string{"[]", "the files that db/1 has"} {
 		w := NewWorld(t)
 		w.Enrol("h1")

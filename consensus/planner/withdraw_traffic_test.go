@@ -44,7 +44,7 @@ func TestWhichCopiesAreWithdrawn(t *testing.T) {
 	}
 }
 
-func TestStopFirstWithdrawsTheNextCopyWhileTheLastIsProved(t *testing.T) {
+func TestStopFirstDrainsTheNextCopyWhileTheLastIsVerified(t *testing.T) {
 	for name, c := range map[string]struct {
 		count    int
 		readyFor time.Duration // of the first new copy

@@ -12,7 +12,7 @@ import (
 
 // While the failure gate is closed or an app is frozen, the mesh moves no copy automatically,
 // and reports the reason for each. User requests continue.
-func TestNothingMovesByItselfWhileHeld(t *testing.T) {
+func TestNoAutomaticMovesDuringFreezeOrMassFailure(t *testing.T) {
 	for name, c := range map[string]struct {
 		hold func(*Observations)
 		why  string

@@ -60,7 +60,7 @@ func TestBudgetTokensAreGrantedAndSettled(t *testing.T) {
 }
 
 // No sequence of charges, settlements and returns exceeds the action budget.
-func TestLoansStayWithinBudget(t *testing.T) {
+func TestGrantedTokensNeverExceedTheBudget(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		w := newWorld(t)
 		for i := range rapid.SampledFrom([]int{1, 19, 40, 60}).Draw(r, "hosts") {
@@ -87,9 +87,9 @@ func TestLoansStayWithinBudget(t *testing.T) {
 	})
 }
 
-// TestTokenPaysOnce: a reflex's request names its charge of the action budget. A token cannot
+// TestBudgetTokenCannotBeSpentTwice: a reflex's request names its charge of the action budget. A token cannot
 // be spent twice, by another host, or after its holder has settled the charge.
-func TestTokenPaysOnce(t *testing.T) {
+func TestBudgetTokenCannotBeSpentTwice(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1", "h2")
 	first := w.Borrow("h1", 1).Loan

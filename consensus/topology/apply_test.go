@@ -14,7 +14,7 @@ func place(w *world, a string, n int, host string) Command {
 	return Command{Place: &UpdatePlacements{Put: []Placement{{App: a, N: n, Host: host, Version: w.App(a).Version}}}}
 }
 
-func TestFoundOnlyOnce(t *testing.T) {
+func TestMeshIsBootstrappedOnlyOnce(t *testing.T) {
 	w := newWorld(t)
 	if w.State.Era() != 1 || w.State.MeshID() != "mesh-id" || w.State.MeshName() != "main" || string(w.State.Trust().CAKey) != "key" {
 		t.Fatalf("founded state is %+v", w.State)
@@ -77,7 +77,7 @@ func TestCompareAndSetNamesAppAndIndexes(t *testing.T) {
 	w.Refuse(RejectConflict, Command{PutIntents: put})
 }
 
-func TestPruneTakesOnlyItsSet(t *testing.T) {
+func TestPruneRemovesOnlyAppsOfItsSet(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	for _, set := range []string{"a", "b", ""} {
@@ -243,7 +243,7 @@ func snapshotOf(t *testing.T, s Slice) string {
 	return string(data)
 }
 
-func TestVersionsAreKeptWhileNamed(t *testing.T) {
+func TestVersionsAreKeptWhileReferenced(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	v := func(dir string) intent.App { return NewApp("web", 2, func(a *intent.App) { a.Run.Dir = dir }) }
@@ -336,7 +336,7 @@ func TestRemoveHostUnplaces(t *testing.T) {
 	}
 }
 
-func TestReapplyRetriesHeldRollout(t *testing.T) {
+func TestReapplyRetriesAHaltedRollout(t *testing.T) {
 	w := newWorld(t)
 	w.Put(NewApp("web", 1))
 	v, modified := w.App("web").Version, w.App("web").Modified
@@ -355,9 +355,9 @@ func TestReapplyRetriesHeldRollout(t *testing.T) {
 	}
 }
 
-// TestGivenUpNamesRolledBackVersion: a rollback has nothing left to undo where the mesh was faster, or another
+// TestRolledBackVersionIsReportedAsGivenUp: a rollback has nothing left to undo where the mesh was faster, or another
 // rollback is under way, and only there.
-func TestGivenUpNamesRolledBackVersion(t *testing.T) {
+func TestRolledBackVersionIsReportedAsGivenUp(t *testing.T) {
 	w := newWorld(t)
 	var versions []string
 	put := func(n string) {

@@ -7,7 +7,7 @@ import (
 )
 
 // A rollback and an assignment must bring every field that counts for the version.
-func TestSpecAtHasItsVersion(t *testing.T) {
+func TestStoredSpecMatchesItsVersionHash(t *testing.T) {
 	plain := intent.App{Name: "a", Run: intent.Run{Command: []string{"a"}}}.WithDefaults()
 	full := plain
 	full.Files = map[string]intent.File{"/f": {Content: "x"}}

@@ -35,7 +35,7 @@ func (w *world) refuseWith(kind RejectKind, c Command, want string) {
 	}
 }
 
-func TestBackupTargetsKeepWhatTheyNeed(t *testing.T) {
+func TestBackupTargetDependenciesCannotBeRemoved(t *testing.T) {
 	w := newWorld(t)
 	w.Must(w.nextValue("pw"))
 	w.refuseWith(RejectUnknown, putTarget("ops", "/a"), "ganglion secret set key")
@@ -78,7 +78,7 @@ func TestBackupTargetRefusesAGeneratedPassword(t *testing.T) {
 	w.Must(generate("key"))
 }
 
-func TestHostsFollowABackupTarget(t *testing.T) {
+func TestBackupTargetChangeUpdatesAssignments(t *testing.T) {
 	w := withTargetSecrets(t)
 	w.Must(putTarget("", "/a"))
 	for _, step := range []struct {
@@ -103,7 +103,7 @@ func TestHostsFollowABackupTarget(t *testing.T) {
 	}
 }
 
-func TestChoresAreRecorded(t *testing.T) {
+func TestRepositoryMaintenanceResultsAreRecorded(t *testing.T) {
 	w := withTargetSecrets(t)
 	w.Must(putTarget("", "/a"))
 	record := func(at int64, why string) Command {
@@ -128,7 +128,7 @@ func TestChoresAreRecorded(t *testing.T) {
 	has(Chore{})
 }
 
-func TestBackupTargetsAreKept(t *testing.T) {
+func TestBackupTargetsSurviveSnapshotAndRestore(t *testing.T) {
 	w := withTargetSecrets(t)
 	w.Must(putTarget("ops", "/a", savedApp("offsite")))
 	w.Must(Command{RecordChore: &RecordChore{Target: "offsite", Repository: "/a", Kind: ChoreCheck, At: 10}})

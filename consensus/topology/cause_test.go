@@ -35,7 +35,7 @@ func (w *world) chain(at Ref) string {
 }
 
 // Every fact names its cause, back to a user's request or an event of a host.
-func TestFactsNameTheirCause(t *testing.T) {
+func TestEventsNameTheirCause(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1", "h2", "h3")
 	want := func(chain string) {

@@ -77,7 +77,7 @@ func TestRenewalWaitsForAnUpdateAndOutlastsARollback(t *testing.T) {
 	}
 }
 
-func TestPairNeedsItsRoute(t *testing.T) {
+func TestAppCertificateRequiresItsRoute(t *testing.T) {
 	w := newPairWorld(t)
 	for _, tls := range []string{"", intent.TLSOff, "own-pair"} {
 		w.Refuse(RejectInvalid, w.declaring(tls, certified, "two"))
@@ -100,7 +100,7 @@ func TestPairNeedsItsRoute(t *testing.T) {
 	w.Refuse(RejectInvalid, w.State.FillInComputedFields(Command{Rollback: &Rollback{App: "web"}}))
 }
 
-func TestRestoredAppGetsANewPairForALostOne(t *testing.T) {
+func TestRestoredAppGetsANewCertificate(t *testing.T) {
 	saved := newPairWorld(t)
 	saved.Must(putPair(saved.State, "second"))
 	saved.expectOn(0, 2, 1, 2)
@@ -112,7 +112,7 @@ func TestRestoredAppGetsANewPairForALostOne(t *testing.T) {
 	w.expectOn(0, 1, 1)
 }
 
-func TestCopyKeepsAStalePairUntilItIsUpdated(t *testing.T) {
+func TestCopyKeepsItsOldCertificateUntilUpdated(t *testing.T) {
 	w := newPairWorld(t)
 	w.Enrol("h1")
 	place := func() {

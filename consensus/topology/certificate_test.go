@@ -46,7 +46,7 @@ func certifiedWorld(t *testing.T) *World {
 	return w
 }
 
-func TestOnlyIngressHostsGetPairs(t *testing.T) {
+func TestOnlyIngressHostsGetCertificateKeys(t *testing.T) {
 	w := certifiedWorld(t)
 	in, out, stale := w.State.AssignmentsOf("in"), w.State.AssignmentsOf("out"), putPair(w.State, "late")
 	w.Must(putPair(w.State, "second"))
@@ -64,7 +64,7 @@ func TestOnlyIngressHostsGetPairs(t *testing.T) {
 	}
 }
 
-func TestUsersCannotReachOwnSecrets(t *testing.T) {
+func TestUsersCannotAccessInternalSecrets(t *testing.T) {
 	w := certifiedWorld(t)
 	for _, name := range []string{CertificateSecretName(certified), AccountSecret, AuthoritySecret} {
 		w.Refuse(RejectInvalid, Command{PutSecret: &PutSecret{Name: name, Value: *nextValue(w.State, name, "x")}})
@@ -78,7 +78,7 @@ func TestUsersCannotReachOwnSecrets(t *testing.T) {
 	}
 }
 
-func TestRemovedRouteKeepsItsPairForAWeek(t *testing.T) {
+func TestRemovedRouteKeepsItsCertificateForAWeek(t *testing.T) {
 	w := certifiedWorld(t)
 	putOnDay := func(day int64, a intent.App) (kept bool) {
 		w.Must(w.State.FillInComputedFields(Command{At: day * 86400e3, PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{a}}}}))
@@ -114,7 +114,7 @@ func TestSecretsOfTheIngressCannotBeDeleted(t *testing.T) {
 	}
 }
 
-func TestRestoreFillsTheGapsOfCertificates(t *testing.T) {
+func TestRestoreAddsOnlyMissingCertificates(t *testing.T) {
 	saved := certifiedWorld(t).State
 	for name, c := range map[string]struct {
 		fresh, withKeys bool

@@ -7,7 +7,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func TestThawOnlyRises(t *testing.T) {
+func TestUnfreezeEpochOnlyIncreases(t *testing.T) {
 	w := newWorld(t)
 	for _, c := range []struct{ epoch, want uint64 }{{3, 3}, {2, 3}, {3, 3}, {7, 7}} {
 		if r := w.Apply(Command{Thaw: &Thaw{Epoch: c.epoch, By: "h1"}}); r.Err != nil {

@@ -122,7 +122,7 @@ func TestImagesOutliveSnapshots(t *testing.T) {
 	}
 }
 
-func TestImagesNeedTheirLevel(t *testing.T) {
+func TestImagesRequireUpgradedVoters(t *testing.T) {
 	w, shop := newWorld(t), NewApp("shop", 1, imaged("1", ""), func(a *intent.App) { a.Run.Args, a.Run.Privileged = []string{"-v"}, true })
 	w.Put(shop)
 	w.Put(NewApp("shop", 1)) // only its history has the image
@@ -134,7 +134,7 @@ func TestImagesNeedTheirLevel(t *testing.T) {
 	}
 }
 
-func TestImageRootOff(t *testing.T) {
+func TestRootInContainersCanBeForbidden(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	before := w.State.AssignmentsOf("h1")
@@ -163,7 +163,7 @@ func TestImageRootOff(t *testing.T) {
 
 // image_root=off waits until no version with root runs or can return by itself, and then no user
 // can bring one back.
-func TestImageRootOffAndEarlierVersions(t *testing.T) {
+func TestForbiddingRootWaitsForEarlierVersions(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	w.Put(NewApp("shop", 1, imaged("1", "root")))
@@ -187,7 +187,7 @@ func TestImageRootOffAndEarlierVersions(t *testing.T) {
 	w.Refuse(RejectConflict, Command{Restore: &stable})
 }
 
-func TestImageRootOffAndCopiesOfAnAbandonedVersion(t *testing.T) {
+func TestForbiddingRootCoversCopiesOfAnAbandonedVersion(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	w.Put(NewApp("shop", 1, imaged("1", "root")))
@@ -237,7 +237,7 @@ func TestImagesGoOnlyToHostsThatRunThem(t *testing.T) {
 }
 
 // An agent of an earlier release would ignore the image, and run the command on its host.
-func TestUpdateToAnImageLeavesOtherHosts(t *testing.T) {
+func TestUpdateToAnImageMovesOffUnsupportedHosts(t *testing.T) {
 	for _, host := range []string{"arm", "old"} {
 		w, obs := newWorld(t), imageHosts()
 		w.Enrol("arm", "old", "x86")

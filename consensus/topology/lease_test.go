@@ -8,7 +8,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func TestTimersKeepTheirRelations(t *testing.T) {
+func TestLeaseTimersAreValidatedAgainstEachOther(t *testing.T) {
 	const s, ms = time.Second, time.Millisecond
 	for _, c := range []struct {
 		t    Timers

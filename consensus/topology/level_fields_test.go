@@ -64,7 +64,7 @@ func StoredFields(t *testing.T, visit ...func(name string, f reflect.StructField
 
 // A voter halts at a field that it does not know. A new field therefore needs a level that no
 // release has, also within a field that has a level already.
-func TestStoredFieldsHaveLevels(t *testing.T) {
+func TestEveryStoredFieldHasAMeshLevel(t *testing.T) {
 	data, err := os.ReadFile(releasedFields)
 	if err != nil {
 		t.Fatal(err)

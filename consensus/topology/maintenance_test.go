@@ -41,7 +41,7 @@ func TestInvalidMaintenanceIsRejected(t *testing.T) {
 }
 
 // The log keeps these rules whatever a leader decides.
-func TestMaintenanceOrdersOneHostOnce(t *testing.T) {
+func TestMaintenanceRunsOnOneHostAtATime(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1", "h2", "h3")
 	w.Must(rebootOf("h1", "h2"))

@@ -12,7 +12,7 @@ import (
 
 // The proposer's release names a version permanently, for all voters. A release with other
 // defaults keeps the version, and restarts nothing when only the count changes.
-func TestVersionsAreNamedByTheProposer(t *testing.T) {
+func TestVersionHashIsFixedByTheProposer(t *testing.T) {
 	w := newWorld(t)
 	spec := NewApp("web", 1)
 	w.Must(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{spec}}, Versions: map[string]string{"web": "by-another"}}})
@@ -38,7 +38,7 @@ func TestVersionsAreNamedByTheProposer(t *testing.T) {
 	}
 }
 
-func TestLevelRisesAndStays(t *testing.T) {
+func TestMeshLevelNeverFalls(t *testing.T) {
 	w := newWorld(t)
 	for _, level := range []uint{2, 1, 2} {
 		w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: level}})
@@ -50,7 +50,7 @@ func TestLevelRisesAndStays(t *testing.T) {
 }
 
 // A field is found wherever a command carries it, and only if it is set.
-func TestWhatIsAboveTheLevel(t *testing.T) {
+func TestFieldsAboveTheMeshLevelAreDetected(t *testing.T) {
 	r := SupportedFeatures{Level: 3, Features: []Feature{{Level: 2, Fields: []string{"intent.Check.Path"}}, {Level: 3, Fields: []string{"topology.Command.Thaw"}}}}
 	check := func(path string) Command {
 		a := intent.App{Name: "web", Checks: []intent.Check{{Type: "http", Path: path}}}
@@ -85,7 +85,7 @@ func TestScrapeNeedsLevel3(t *testing.T) {
 	}
 }
 
-func TestSettingsOfRunNeedLevel4(t *testing.T) {
+func TestRunSettingsRequireMeshLevel4(t *testing.T) {
 	for name, run := range map[string]intent.Run{"run.umask": {Umask: "0027"}, "run.open_files": {OpenFiles: 4096}, "run.runtime_dir": {RuntimeDir: "web"}} {
 		put := Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{{Name: "web", Run: run}}}}}
 		before, ok := errors.AsType[*FeatureTooNewError](ThisRelease().CheckCommand(put, 3))
@@ -96,7 +96,7 @@ func TestSettingsOfRunNeedLevel4(t *testing.T) {
 }
 
 // A surge copy could land on the host of the old copy, which holds the directory.
-func TestNoSurgeIntoARuntimeDir(t *testing.T) {
+func TestAppWithARuntimeDirGetsNoSurgeCopy(t *testing.T) {
 	for _, c := range []struct {
 		dir          string
 		static, most int

@@ -50,7 +50,7 @@ func (w *world) removeHost(name string) {
 	w.Must(Command{RemoveHost: &RemoveHost{Name: name, ID: h.ID}})
 }
 
-func TestBlocksBeginWithTheFirstOwnNetwork(t *testing.T) {
+func TestSubnetsAreAllocatedOnFirstUse(t *testing.T) {
 	w := networkWorld(t, "h1", "h2")
 	w.Must(setNetwork(NetworkSettings{Range: "10.9.0.0/22"}))
 	w.Put(NewApp("plain", 1))
@@ -76,7 +76,7 @@ func TestBlocksBeginWithTheFirstOwnNetwork(t *testing.T) {
 	w.wantBlocks(full)
 }
 
-func TestCopyRangeIsRefused(t *testing.T) {
+func TestInvalidCopyRangeIsRefused(t *testing.T) {
 	w := networkWorld(t, "h1")
 	refused := func(kind RejectKind, c Command, want string) {
 		t.Helper()
@@ -105,7 +105,7 @@ func TestCopyRangeIsRefused(t *testing.T) {
 	w.wantBlocks(map[string]string{"h1": "10.9.0.0/24"})
 }
 
-func TestOnlyUsersChangeTheLink(t *testing.T) {
+func TestOnlyUsersChangeTheTunnelType(t *testing.T) {
 	w := networkWorld(t, "h1")
 	w.Must(Command{SetNetwork: &SetNetwork{First: LinkWireGuard}})
 	if w.Must(Command{SetNetwork: &SetNetwork{First: LinkVXLAN}}); w.State.Network().Link != LinkWireGuard {
@@ -116,7 +116,7 @@ func TestOnlyUsersChangeTheLink(t *testing.T) {
 	}
 }
 
-func TestLinkKeyIsOfOneIdentity(t *testing.T) {
+func TestTunnelKeyIsBoundToTheHostIdentity(t *testing.T) {
 	w := networkWorld(t, "h1")
 	h, _ := w.State.Host("h1")
 	key := base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{7}, 32))
@@ -131,7 +131,7 @@ func TestLinkKeyIsOfOneIdentity(t *testing.T) {
 
 // A host keeps its block while the range stays, no block is shared or left unused while a host has
 // none, and a snapshot holds all of it.
-func TestBlocksOverAnyHistory(t *testing.T) {
+func TestSubnetsStayUniqueUnderRandomChanges(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := networkWorld(t)
 		w.Must(setNetwork(NetworkSettings{Range: "10.9.0.0/22"}))
@@ -167,7 +167,7 @@ func TestBlocksOverAnyHistory(t *testing.T) {
 	})
 }
 
-func TestRecoveredKeepsBlocksAndLink(t *testing.T) {
+func TestQuorumRecoveryKeepsSubnetsAndTunnelType(t *testing.T) {
 	w := networkWorld(t, "h2", "h3")
 	beforeAll := w.State
 	w.Must(setNetwork(NetworkSettings{Range: "10.9.0.0/16"}))

@@ -19,7 +19,7 @@ func (w *world) recordAlerts(name string, alerts ...Alert) Command {
 	return Command{RecordAlerts: &RecordAlerts{Name: name, Expect: n.Recorded, Alerts: alerts}}
 }
 
-func TestNotifyKeepsItsSecretAndGoesWithItsSet(t *testing.T) {
+func TestWebhookKeepsItsSecretAndIsPrunedWithItsSet(t *testing.T) {
 	w := newWorld(t)
 	ops := intent.Notify{Name: "ops", URLSecret: "hook"}
 	w.refuseWith(RejectUnknown, putNotify("base", ops), "ganglion secret set hook")
@@ -46,7 +46,7 @@ func TestNotifyKeepsItsSecretAndGoesWithItsSet(t *testing.T) {
 	}
 }
 
-func TestAlertsDescribeThePresentMesh(t *testing.T) {
+func TestAlertStateIsNotRestoredFromBackup(t *testing.T) {
 	w := newWorld(t)
 	ops := intent.Notify{Name: "ops", URL: "https://example.org/a"}
 	w.Must(putNotify("", ops))

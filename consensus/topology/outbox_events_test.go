@@ -25,7 +25,7 @@ func (w *world) untold() (list []string) {
 
 // Facts that cannot be derived from the state stay in the outbox until a leader publishes
 // them.
-func TestFactsAreKeptUntilPublished(t *testing.T) {
+func TestOutboxKeepsEventsUntilPublished(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1", "h2", "h3")
 	w.Must(Command{Told: &AckPublishedEvents{Index: w.Index}})

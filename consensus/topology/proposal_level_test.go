@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestNewFormsOfTextNeedTheirLevel(t *testing.T) {
+func TestNewSyntaxRequiresUpgradedVoters(t *testing.T) {
 	for _, c := range []struct {
 		app intent.App
 		new bool
@@ -32,7 +32,7 @@ func TestNewFormsOfTextNeedTheirLevel(t *testing.T) {
 	}
 }
 
-func TestNewFormsOfReflexesNeedTheirLevel(t *testing.T) {
+func TestNewRuleSyntaxRequiresUpgradedVoters(t *testing.T) {
 	for _, c := range []struct {
 		reflex intent.Reflex
 		new    bool
@@ -57,7 +57,7 @@ func TestNewFormsOfReflexesNeedTheirLevel(t *testing.T) {
 	}
 }
 
-func TestDaysBecomeExplicitWithTheirLevel(t *testing.T) {
+func TestCronDaysAreMadeExplicitAfterAnUpgrade(t *testing.T) {
 	in := intent.Intents{Apps: []intent.App{{Schedule: "0 0 */2 * MON"}}}
 	for level, want := range map[uint]string{3: "0 0 */2 * MON", 4: "0 0 */2 * &MON"} {
 		w := newWorld(t)

@@ -179,7 +179,7 @@ func checkKept(t *rapid.T, h Survivor, next *State) {
 	}
 }
 
-func TestRecoveredNeedsEveryHost(t *testing.T) {
+func TestQuorumRecoveryMustAccountForEveryHost(t *testing.T) {
 	w := NewWorld(t)
 	w.Enrol("h1", "h2", "h3")
 	hosts := w.State.Hosts()
@@ -190,7 +190,7 @@ func TestRecoveredNeedsEveryHost(t *testing.T) {
 }
 
 // A host keeps a value of a secret that the log lacks, and a singleton that still runs keeps its lease.
-func TestRecoveredKeepsSecretsAndRunningLeases(t *testing.T) {
+func TestQuorumRecoveryKeepsSecretsAndRunningLeases(t *testing.T) {
 	w := NewWorld(t)
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: Level}})
 	w.Enrol("h1")
@@ -214,7 +214,7 @@ func TestRecoveredKeepsSecretsAndRunningLeases(t *testing.T) {
 }
 
 // The log lacks an app with peers, and only the host of its last copy survives.
-func TestRecoveredKeepsTheNumbersOfPeers(t *testing.T) {
+func TestQuorumRecoveryKeepsPeerNumbers(t *testing.T) {
 	w := NewWorld(t)
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: Level}})
 	w.Enrol("h1", "h2", "h3")

@@ -70,8 +70,8 @@ func TestReflexesAreRemovedByNameOrPrune(t *testing.T) {
 	}
 }
 
-// TestReflexesAreKept: snapshots and backups contain reflexes.
-func TestReflexesAreKept(t *testing.T) {
+// TestRulesSurviveSnapshotAndRestore: snapshots and backups contain reflexes.
+func TestRulesSurviveSnapshotAndRestore(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	w.Must(PutReflexes("ops", shed("a")))

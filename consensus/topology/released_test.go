@@ -18,9 +18,9 @@ import (
 
 var recordLineages = flag.Bool("record", false, "write testdata/released.txt; only in a checkout of release 0.3")
 
-// TestHistoriesOfDeclarationsAreAsReleased replays seeded histories of all kinds of declarations. Each
+// TestReplayedCommandsMatchTheEarlierRelease replays seeded histories of all kinds of declarations. Each
 // result, rejection, preview and snapshot must be that of release 0.3: voters of both releases agree.
-func TestHistoriesOfDeclarationsAreAsReleased(t *testing.T) {
+func TestReplayedCommandsMatchTheEarlierRelease(t *testing.T) {
 	var got []string
 	for seed := range uint64(100) {
 		h := declarer{World: NewWorld(t), Rand: rand.New(rand.NewPCG(seed, 0)), sum: sha256.New()}

@@ -59,7 +59,7 @@ func (m *memory) look(t *rapid.T, s *State) {
 // In any history, a restore counts as newer (no older assignments, S3) and declares the
 // content of the backup. It touches neither unchanged declarations nor state that users do not
 // declare.
-func TestRestoreGoesForward(t *testing.T) {
+func TestRestoreAdvancesTheRevision(t *testing.T) {
 	restored, foreign := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		s, index, mem := New(), uint64(0), newMemory()

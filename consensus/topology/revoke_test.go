@@ -57,7 +57,7 @@ func TestRemovedHostIsRevoked(t *testing.T) {
 	}
 }
 
-func TestUndrainEndsRemoval(t *testing.T) {
+func TestUndrainCancelsHostRemoval(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	w.Must(Command{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining}})

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestTheSecretOfASetOutlivesItsLastAppByAWeek(t *testing.T) {
+func TestProjectSecretIsKeptAWeekAfterItsLastApp(t *testing.T) {
 	w := newWorld(t)
 	on := func(day int, c Command) {
 		t.Helper()

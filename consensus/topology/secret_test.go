@@ -77,7 +77,7 @@ func withSecret(t *testing.T, onChange string) *world {
 	return w
 }
 
-func TestAnOldValueIsKeptUntilTheNewOneIsProved(t *testing.T) {
+func TestOldSecretValueIsKeptUntilTheRolloutSucceeds(t *testing.T) {
 	w := withSecret(t, "")
 	first := w.App("db").Version
 	w.Must(w.nextValue("pw"))
@@ -261,7 +261,7 @@ func TestRestoreOfSecrets(t *testing.T) {
 	}
 }
 
-func TestSecretsNeedTheirLevel(t *testing.T) {
+func TestSecretsRequireUpgradedVoters(t *testing.T) {
 	w := newWorld(t)
 	for _, c := range []Command{w.nextValue("pw"), {PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("db", 1, uses("pw", ""))}}}}} {
 		if err := ThisRelease().CheckCommand(c, AccessLevel-1); err == nil || !strings.HasPrefix(err.Error(), "a secret needs a later release") {

@@ -73,8 +73,8 @@ func TestSensesAreRemoved(t *testing.T) {
 	}
 }
 
-// TestSensesAreKept: snapshots and backups contain senses.
-func TestSensesAreKept(t *testing.T) {
+// TestSensesSurviveSnapshotAndRestore: snapshots and backups contain senses.
+func TestSensesSurviveSnapshotAndRestore(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	w.Must(putSenses("ops", warmth("warm", "/a")))

@@ -48,7 +48,7 @@ func TestServicePortNumbers(t *testing.T) {
 
 // Apps of an upgraded mesh get their addresses when its level rises. Before that, the state has
 // nothing that a voter of the earlier release could not read.
-func TestServicesBeginWithTheirLevel(t *testing.T) {
+func TestServiceAddressesAreAssignedAfterAnUpgrade(t *testing.T) {
 	w := newWorld(t)
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: ServiceLevel - 1}})
 	w.Put(NewApp("web", 1, Declaring(map[string]intent.Port{"http": {}})), NewApp("idle", 1))
@@ -103,7 +103,7 @@ func TestServiceAddressesNeverChange(t *testing.T) {
 	})
 }
 
-func TestRollbackKeepsTheServiceNumber(t *testing.T) {
+func TestRollbackKeepsTheServicePort(t *testing.T) {
 	w := serviceWorld(t)
 	w.Put(NewApp("db", 0, Declaring(map[string]intent.Port{"pg": {Service: 5432}})))
 	w.Must(w.ends("db", OutcomeDone))

@@ -284,8 +284,8 @@ func TestClearedSigningPolicyLeavesNoTraceInSnapshot(t *testing.T) {
 	}
 }
 
-// TestAdmission checks which packages a host admits, given its assignments.
-func TestAdmission(t *testing.T) {
+// TestSigningPolicyDecidesWhichPackagesRun checks which packages a host admits, given its assignments.
+func TestSigningPolicyDecidesWhichPackagesRun(t *testing.T) {
 	pkg := func(digest, key string) Package { return Package{Artifact: digest, Program: "./run", Key: key} }
 	far := Package{Artifact: "https://example.org/x", Digest: digestOf("3"), Program: "./run", Key: "key a"}
 	sl := Slice{Host: "h1", Packages: []Package{pkg(digestOf("1"), ""), pkg(digestOf("2"), "key a"), far, pkg(digestOf("4"), "key a"), pkg(digestOf("1"), "")}, Signatures: []Signature{

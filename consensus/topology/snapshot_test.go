@@ -58,7 +58,7 @@ type failing struct{}
 func (failing) Write([]byte) (int, error) { return 0, errors.New("disk full") }
 
 // Images that no history could have made are refused, checksum or not.
-func TestSnapshotRefusesNonsense(t *testing.T) {
+func TestSnapshotWithInconsistentStateIsRefused(t *testing.T) {
 	s, _ := seeded(t)
 	for name, spoil := range map[string]func(*Image){
 		"twice":           func(im *Image) { im.Hosts = append(im.Hosts, im.Hosts[0]) },

@@ -9,7 +9,7 @@ import (
 )
 
 // Any failure text from a host can be committed, in any script.
-func TestReasonsHaveAnEncoding(t *testing.T) {
+func TestAnyFailureTextCanBeEncoded(t *testing.T) {
 	for shift := range 4 {
 		reason := strings.Repeat("a", shift) + strings.Repeat("ж", 300) + strings.Repeat("日", 300) + "\xff"
 		for _, s := range []string{reason, reason[:100], reason[len(reason)-9:]} {

@@ -68,7 +68,7 @@ func TestALoginSpendsOneUse(t *testing.T) {
 	}
 }
 
-func TestFaultyTermsAreRefused(t *testing.T) {
+func TestInvalidTokenLimitsAreRefused(t *testing.T) {
 	w := accessWorld(t)
 	for _, terms := range []TokenTerms{
 		{Uses: -1}, {Uses: MaxTokenUses + 1}, {Host: "No Name"}, {Rights: Rights{Can: CanRead}}, {Operator: "ann"},
@@ -108,7 +108,7 @@ func TestExpiredTokensAreDeletedAtTheLimit(t *testing.T) {
 }
 
 // Voters of an earlier release apply the same commands, and must come to the same state.
-func TestAccessChangesNothingBelowItsLevel(t *testing.T) {
+func TestTokenCommandsStayCompatibleWithOlderVoters(t *testing.T) {
 	for _, level := range []uint{AccessLevel - 1, AccessLevel} {
 		w := newWorld(t)
 		w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: level}})

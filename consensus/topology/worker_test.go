@@ -29,7 +29,7 @@ func plainApp(name string) intent.App {
 	return intent.App{Name: name, Count: new(1), Run: intent.Run{Command: []string{"sleep"}}}
 }
 
-func TestTheKindOfAHostLasts(t *testing.T) {
+func TestWorkerFlagSurvivesARestore(t *testing.T) {
 	w := workerWorld(t)
 	w.Must(workerJoin("w1", "workers"))
 	w.Refuse(RejectConflict, joinOf("w1", "all"))
@@ -46,7 +46,7 @@ func TestTheKindOfAHostLasts(t *testing.T) {
 	}
 }
 
-func TestWorkersTakeNoTrustedName(t *testing.T) {
+func TestWorkerCannotTakeATrustedHostsName(t *testing.T) {
 	w := workerWorld(t)
 	w.Must(putIngress(&intent.Ingress{Hosts: []string{"edge"}}))
 	w.Must(Command{RemoveHost: &RemoveHost{Name: "h1", ID: "id-h1"}})
@@ -73,7 +73,7 @@ func TestIngressRunsOnlyOnNamedWorkers(t *testing.T) {
 	}
 }
 
-func TestReportsOfWorkersAreConfined(t *testing.T) {
+func TestWorkerReportsAreRestrictedToTheirOwnHost(t *testing.T) {
 	w := workerWorld(t)
 	w.Put(plainApp("own"), plainApp("former"), plainApp("other"))
 	w.Must(place(w, "own", 0, "w1"))
@@ -95,8 +95,8 @@ func TestReportsOfWorkersAreConfined(t *testing.T) {
 	}
 }
 
-// TestRecoveryDoubtsWorkers gives two workers assignments that the log lacks.
-func TestRecoveryDoubtsWorkers(t *testing.T) {
+// TestQuorumRecoveryDistrustsWorkerAssignments gives two workers assignments that the log lacks.
+func TestQuorumRecoveryDistrustsWorkerAssignments(t *testing.T) {
 	w := workerWorld(t)
 	w.Put(plainApp("kept"), plainApp("gone"))
 	w.Must(place(w, "kept", 0, "w1"))

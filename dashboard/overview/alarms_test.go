@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func TestAnAlarmKeepsItsKeyWhileItsWordsChange(t *testing.T) {
+func TestAlarmKeyIsStableWhenItsTextChanges(t *testing.T) {
 	web := topology.AppStatus{
 		App: "web", State: topology.AppDegraded, Want: 1, Copies: []topology.CopyStatus{{ID: "web/0", Host: "h1", State: topology.CopyBackoff}},
 	}

@@ -66,7 +66,7 @@ func words(o Overview) string {
 	return strings.Join(lines, "\n")
 }
 
-func TestTroubles(t *testing.T) {
+func TestOverviewListsHealthProblems(t *testing.T) {
 	const reason = "a0/2 on h1: no database (exit 1)"
 	for name, tc := range map[string]struct {
 		change func(in *Input)
@@ -180,7 +180,7 @@ warning: Host x';$(reboot) is lost. No copy waits for it. Bring it back. If it i
 
 // Whatever the API answers, the headline calls all apps well only if they are, and every app
 // that is not well has a trouble.
-func TestNoTroubleIsHidden(t *testing.T) {
+func TestEveryUnhealthyAppIsListed(t *testing.T) {
 	appStates := []topology.AppState{topology.AppSteady, topology.AppPending, topology.AppRolling, topology.AppDegraded, topology.AppHeld, topology.AppStopped}
 	copyStates := []topology.CopyState{topology.CopyPending, topology.CopyRunning, topology.CopyBackoff, topology.CopyFailed, topology.CopyLost, topology.CopyStopped}
 	rapid.Check(t, func(t *rapid.T) {
@@ -274,7 +274,7 @@ func TestLoseDescribesLostHosts(t *testing.T) {
 	}
 }
 
-func TestRisksHoldForOneLayout(t *testing.T) {
+func TestRiskAnalysisIsRecomputedAfterAMove(t *testing.T) {
 	in := wellMesh(4, 2)
 	in.Apps[1].Copies[1].Host = "h2"
 	risks, hosts := PossiblyEssentialHosts(in)

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestCertificateTroubles(t *testing.T) {
+func TestCertificateProblemsAreListed(t *testing.T) {
 	const now, day = 1_000_000_000, 86400
 	for _, c := range []struct {
 		until, failing int64

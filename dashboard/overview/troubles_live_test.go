@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func TestLiveProgramsAsTroubles(t *testing.T) {
+func TestBlockedLiveProgramsAreListed(t *testing.T) {
 	waits := topology.Hold{Kind: topology.HoldLowering, Why: "it waits"}
 	for _, c := range []struct {
 		program api.LiveStatus

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func TestChoresAsTroubles(t *testing.T) {
+func TestFailedRepositoryMaintenanceIsListed(t *testing.T) {
 	o := Build(Input{Mesh: api.Mesh{BackupChores: []api.BackupChore{
 		{Target: "nas", Kind: topology.ChoreCheck, Why: "the password is wrong"},
 		{Target: "nas", Kind: topology.ChoreMesh, Late: true},

@@ -81,7 +81,7 @@ func TestTheViewAlwaysFits(t *testing.T) {
 	})
 }
 
-func TestAQuestionKeepsItsSubjectWhileRowsMove(t *testing.T) {
+func TestConfirmationKeepsItsTargetWhileRowsMove(t *testing.T) {
 	agent := &recorder{}
 	m := &model{agent: agent, width: 80, height: 24}
 	m.Update(meshOf("", 0, "db", "web"))
@@ -122,7 +122,7 @@ func TestProjectsHaveHeadings(t *testing.T) {
 	}
 }
 
-func TestEachTroubleIsOnTheScreen(t *testing.T) {
+func TestEachHealthProblemIsOnTheScreen(t *testing.T) {
 	now := time.Now()
 	healthtest.Each(t, now, func(t *testing.T, in health.Input, want health.Trouble) {
 		history := overview.NewHistory()

@@ -23,7 +23,7 @@ func ExampleDeclare() {
 	// Output: postgres://app@${app.db.primary}/app <nil>
 }
 
-func TestCookbookSaysTheSame(t *testing.T) {
+func TestCookbookMatchesTheGoExample(t *testing.T) {
 	page, err := os.ReadFile("../../docs/cookbook.md")
 	if err != nil {
 		t.Fatal(err)

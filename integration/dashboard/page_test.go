@@ -15,8 +15,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-// TestPage follows one mesh through its troubles, on one page that is never reloaded.
-func TestPage(t *testing.T) {
+// TestDashboardUpdatesWithoutReload follows one mesh through its troubles, on one page that is never reloaded.
+func TestDashboardUpdatesWithoutReload(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 3)
 	h1, h2, h3 := r.Hosts[0], r.Hosts[1], r.Hosts[2]
@@ -114,7 +114,7 @@ func holdVersion(t *testing.T, b *browser, h *rig.Host) {
 	}
 }
 
-func TestPageAsksBeforeARollbackPartsFiles(t *testing.T) {
+func TestDashboardConfirmsARollbackThatDetachesFiles(t *testing.T) {
 	t.Parallel()
 	agent, b := newSimulation(t, 3, 1), newBrowser(t)
 	b.open(startUI(t, at(agent.socket), "--write").url)
@@ -133,8 +133,8 @@ func TestPageAsksBeforeARollbackPartsFiles(t *testing.T) {
 	}
 }
 
-// TestPageRefuses counts the changes that reach a simulated agent.
-func TestPageRefuses(t *testing.T) {
+// TestDashboardRefusesUnauthorizedChanges counts the changes that reach a simulated agent.
+func TestDashboardRefusesUnauthorizedChanges(t *testing.T) {
 	t.Parallel()
 	agent := newSimulation(t, 3, 4)
 	const restart = `fetch('/v1/apps/app-0/restart', { method: 'POST', body: '{}', headers: { 'Ganglion-Session': localStorage.session } }).then((r) => r.text())`

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func TestPageShowsProjectsAndRoles(t *testing.T) {
+func TestDashboardShowsProjectsAndRoles(t *testing.T) {
 	t.Parallel()
 	s := newSimulation(t, 3, 6)
 	for i, set := range []string{"wiki", "shop", "", "wiki", "shop", "<b>x"} {

@@ -10,7 +10,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-func TestPageAtEverySize(t *testing.T) {
+func TestDashboardAtEverySize(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
 	for _, size := range []struct{ hosts, apps int }{{3, 9}, {50, 200}, {500, 2000}} {

@@ -39,7 +39,7 @@ func ownSSH(t *testing.T) (env []string, dir string) {
 	return []string{fmt.Sprintf("PATH=%s:%s", dir, os.Getenv("PATH"))}, dir
 }
 
-func TestPageOverSSH(t *testing.T) {
+func TestDashboardOverSSH(t *testing.T) {
 	t.Parallel()
 	env, dir := ownSSH(t)
 	agent, b := newSimulation(t, 3, 9), newBrowser(t)

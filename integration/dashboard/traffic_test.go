@@ -4,7 +4,7 @@ import "testing"
 
 const simulatedTraffic = "/s, 2% 5xx, p95 95ms"
 
-func TestPageShowsTraffic(t *testing.T) {
+func TestDashboardShowsTraffic(t *testing.T) {
 	t.Parallel()
 	b := newBrowser(t)
 	b.open(startUI(t, at(newSimulation(t, 3, 3).socket)).url)

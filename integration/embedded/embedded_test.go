@@ -78,7 +78,7 @@ func TestProgramRunsItsHelpers(t *testing.T) {
 	p.checkMainRanOnce()
 }
 
-func TestProgramWithoutTheCall(t *testing.T) {
+func TestEmbeddingProgramWithoutTheHelperCall(t *testing.T) {
 	p := start(t, withoutCall)
 	p.await("db", ready)
 	for _, app := range []string{"shop", "single"} {

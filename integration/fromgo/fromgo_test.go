@@ -26,8 +26,8 @@ func TestBuildImage(t *testing.T)     { images.Archive(t, "static") }
 func TestBuildPage(t *testing.T)      { readPage(t).built(t) }
 func TestBuildOwnModule(t *testing.T) { ownModule(t) }
 
-// TestPage follows docs/go.md, and requests the URL that its program prints.
-func TestPage(t *testing.T) {
+// TestGoGuideExampleWorks follows docs/go.md, and requests the URL that its program prints.
+func TestGoGuideExampleWorks(t *testing.T) {
 	t.Parallel()
 	h, p := startHost(t), readPage(t)
 	dir := p.built(t)

@@ -98,7 +98,7 @@ func steadyPosts(t *testing.T, client func() *http.Client) (stop func()) {
 	}
 }
 
-func TestLifeOfTheIngressProcess(t *testing.T) {
+func TestIngressProcessLifecycle(t *testing.T) {
 	t.Parallel()
 	h1, h2 := leaderAndAgent(t)
 	pids := func() []int { return ingressPids(h2) }

@@ -91,7 +91,7 @@ grep -E '^(Uid|Gid|Groups|Umask|SigBlk|SigIgn):' status; echo "directory $(readl
 var ownVariables = regexp.MustCompile(`^env (GANGLION_\w+|STATE_DIR|INVOCATION_ID|JOURNAL_STREAM|SYSTEMD_EXEC_PID|NOTIFY_SOCKET|MEMORY_PRESSURE_\w+|SHELL)=`)
 
 // Eight units of Debian start a probe under systemd, and then as apps.
-func TestConvertedUnitsRunAlike(t *testing.T) {
+func TestConvertedUnitsBehaveLikeTheOriginals(t *testing.T) {
 	t.Parallel()
 	root := debianUnits(t)
 	h := boot(t, "alike", "10.88.9.1")

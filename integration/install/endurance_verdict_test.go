@@ -140,7 +140,7 @@ func levelsOff(samples []int, b bound) error {
 	return floorsOf(samples).judge(b.slack)
 }
 
-func TestLevelsOff(t *testing.T) {
+func TestResourceUsagePlateauIsDetected(t *testing.T) {
 	for name, c := range map[string]struct {
 		samples []int
 		bound   bound
@@ -161,7 +161,7 @@ func TestLevelsOff(t *testing.T) {
 	}
 }
 
-func TestVerdictSeparatesMovedCopiesFromALeak(t *testing.T) {
+func TestLeakCheckIgnoresMovedCopies(t *testing.T) {
 	g := gauge{"descriptors", "systemd"}
 	measured := map[string][]int{ // the floor of box2 rises twice, as it takes copies from box3
 		"box1": {80, 86, 90, 86, 86, 84, 87, 87, 91, 87, 87, 91, 87, 87, 91, 87, 87, 91, 87, 87, 91, 87, 87, 91},
@@ -184,7 +184,7 @@ func TestVerdictSeparatesMovedCopiesFromALeak(t *testing.T) {
 	}
 }
 
-func TestVerdictSeparatesPassingGoroutinesFromALeak(t *testing.T) {
+func TestLeakCheckIgnoresTransientGoroutines(t *testing.T) {
 	// The lowest total rises from 4 over 8 to 12, though neither function keeps more goroutines than before.
 	connections := []int{2, 2, 2, 2, 2, 2, 2, 6, 2, 2, 10, 2}
 	checks := []int{2, 2, 2, 2, 2, 2, 6, 2, 6, 10, 2, 10}

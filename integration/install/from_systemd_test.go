@@ -43,8 +43,8 @@ type migration struct {
 	typed  int     // commands so far
 }
 
-// TestMoveInFromSystemd types docs/from-systemd.md. The worker's output says which rows it has committed.
-func TestMoveInFromSystemd(t *testing.T) {
+// TestMigrationFromSystemdGuide types docs/from-systemd.md. The worker's output says which rows it has committed.
+func TestMigrationFromSystemdGuide(t *testing.T) {
 	t.Parallel()
 	m := openMigration(t)
 	m.awaitRows()

@@ -43,9 +43,9 @@ type household struct {
 	serial int // of the last event that the test has emitted
 }
 
-// TestLivesOfHosts takes hosts with the package through a power cut of each voter, a cut link, a new hostname and a new
+// TestHostsSurviveRebootsRenamesAndNewSubnets takes hosts with the package through a power cut of each voter, a cut link, a new hostname and a new
 // subnet.
-func TestLivesOfHosts(t *testing.T) {
+func TestHostsSurviveRebootsRenamesAndNewSubnets(t *testing.T) {
 	t.Parallel()
 	f := bootFleet(t, "l", nspawn.Options{})
 	h := &household{fleet: f, voters: slices.Clone(f.hosts), plain: f.addHost("l", nspawn.Options{})}

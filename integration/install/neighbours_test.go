@@ -43,7 +43,7 @@ type street struct {
 	spare []paths.Place // machines without a host
 }
 
-func TestBesideTheProgramsOfAHost(t *testing.T) {
+func TestCoexistsWithOtherHostSoftware(t *testing.T) {
 	if !*neighbours {
 		t.Skip("takes minutes: make neighbours runs it")
 	}

@@ -103,7 +103,7 @@ func TestSymptoms(t *testing.T) {
 	}
 }
 
-func TestEachRuleOfTheLibraryHasASymptom(t *testing.T) {
+func TestEachLibraryRuleHasAFaultScenario(t *testing.T) {
 	var want []string
 	page, err := os.ReadFile(repo + "/docs/reflexes/symptoms.md")
 	for _, s := range slices.Concat(appSymptoms, hostSymptoms, reportedSymptoms, []symptom{linkSymptom}) {

@@ -224,7 +224,7 @@ const slow = `app "slow" {
 }
 `
 
-func TestCommandsOutliveTheirHost(t *testing.T) {
+func TestCLIFailsOverToAnotherHost(t *testing.T) {
 	r := rig.New(t, 4)
 	hosts, l := r.Hosts[:3], laptop{t, r.Hosts[3]}
 	h1, h2, h3 := hosts[0], hosts[1], hosts[2]

@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/imagelife"
 )
 
-// TestFilesTravelWithTheApp uses the systemd driver.
-func TestFilesTravelWithTheApp(t *testing.T) {
+// TestAppFilesAreDeliveredToItsHost uses the systemd driver.
+func TestAppFilesAreDeliveredToItsHost(t *testing.T) {
 	t.Parallel()
 	leader, worker := startPair(t)
 	imagelife.Files(t, imagelife.Mesh{

@@ -99,8 +99,8 @@ func TestTwoHosts(t *testing.T) {
 	}
 }
 
-// TestSweep checks that the leftovers of a dead test process are removed.
-func TestSweep(t *testing.T) {
+// TestLeftoversOfDeadTestsAreRemoved checks that the leftovers of a dead test process are removed.
+func TestLeftoversOfDeadTestsAreRemoved(t *testing.T) {
 	tiertest.Slow(t, "needs root")
 	t.Setenv("GANGLION_TEST_CACHE", t.TempDir())
 	dead := filepath.Join(runDir(), "999999999-gt999999999-1")

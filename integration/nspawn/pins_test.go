@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-// TestPinsUnderTheUnit: the packaged unit gives the agent a mount namespace of its own. The networks
+// TestNetworkNamespacesSurviveThePackagedUnit: the packaged unit gives the agent a mount namespace of its own. The networks
 // of copies outlast it, come anew after a reboot, and go with their app or with the package.
-func TestPinsUnderTheUnit(t *testing.T) {
+func TestNetworkNamespacesSurviveThePackagedUnit(t *testing.T) {
 	t.Parallel()
 	image := images.Archive(t, "static")
 	t.Cleanup(rig.RemoveBinary)

@@ -66,7 +66,7 @@ func TestFinishedWorkIsOnDisk(t *testing.T) {
 }
 
 // CutPower copies a busy device again. The writes that made it busy can include the canary of the earlier attempt.
-func TestCutIgnoresTheCanaryOfAnEarlierAttempt(t *testing.T) {
+func TestPowerCutIgnoresAnEarlierAttemptsMarker(t *testing.T) {
 	t.Parallel()
 	h := Boot(t, Options{Debian: Debian13, Disk: "/var/lib", FileSystem: "ext4"})
 	waittest.For(t, "copy the disk", h.copyDevice)

@@ -187,7 +187,7 @@ func (h *history) giveUp(host string) {
 	h.wait(30 * time.Second)
 }
 
-func TestNoEmptyStartIsAdvisedWhileAHolderIsOff(t *testing.T) {
+func TestEmptyStartIsNotSuggestedWhileAMirrorHostIsOff(t *testing.T) {
 	scripted(t, shape{kind: plain, mirrors: 1}, func(h *history, copy string) {
 		home, holders, _ := h.roles(copy)
 		h.giveUp(home)
@@ -230,7 +230,7 @@ var excusedAdvice = map[string][]health.Kind{
 	"it ends a run of a job, and no history has one": {health.JobHangs},
 }
 
-func TestEachAdviceIsFollowedOrExcused(t *testing.T) {
+func TestEverySuggestedCommandIsTestedOrExempt(t *testing.T) {
 	covered := slices.Concat(slices.Collect(maps.Values(excusedAdvice))...)
 	covered = append(covered, health.HostCordoned) // TestFirstAdviceMovesDataOffACordonedHost
 	for _, c := range adviceCases {
@@ -259,7 +259,7 @@ var detectorAdvice = map[string][]string{
 }
 
 // The examples reach only one remedy of each kind, so this test reads the others from the source.
-func TestEachAdviceOfADetectorIsFollowedOrExcused(t *testing.T) {
+func TestEveryRemedyInTheSourceIsTestedOrExempt(t *testing.T) {
 	known := append(slices.Concat(slices.Collect(maps.Values(detectorAdvice))...), readingCommands...)
 	paths, _ := filepath.Glob("../../internal/health/*.go")
 	found := 0

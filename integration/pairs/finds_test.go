@@ -44,7 +44,7 @@ func (h *history) awaitAway(copy, from string) {
 	})
 }
 
-func TestDataArrivesWhereADeletedAppWas(t *testing.T) {
+func TestDataMovesToTheHostOfADeletedApp(t *testing.T) {
 	scripted(t, shape{kind: plain}, func(h *history, copy string) {
 		first, _, _ := h.roles(copy)
 		h.delete(h.shapes[0])
@@ -57,7 +57,7 @@ func TestDataArrivesWhereADeletedAppWas(t *testing.T) {
 	})
 }
 
-func TestEmptiedVolumeHoldsNoOtherBack(t *testing.T) {
+func TestEmptiedVolumeDoesNotBlockMirroringOfOthers(t *testing.T) {
 	scripted(t, shape{kind: singleton, mirrors: 1, spool: true}, func(h *history, copy string) {
 		h.wait(2 * lateAfter)
 		home, _, _ := h.roles(copy)
@@ -66,7 +66,7 @@ func TestEmptiedVolumeHoldsNoOtherBack(t *testing.T) {
 	})
 }
 
-func TestMirrorFromBeforeAMoveLoses(t *testing.T) {
+func TestMirrorFromBeforeAMoveIsNotPreferred(t *testing.T) {
 	scripted(t, shape{kind: plain, mirrors: 2}, func(h *history, copy string) {
 		h.wait(3 * time.Minute)
 		home, holders, other := h.roles(copy)
@@ -92,7 +92,7 @@ func TestOlderDiskOverwritesNoMirror(t *testing.T) {
 	})
 }
 
-func TestStopHasALastRound(t *testing.T) {
+func TestStopTriggersAFinalMirrorSync(t *testing.T) {
 	scripted(t, shape{kind: singleton, mirrors: 1}, func(h *history, copy string) {
 		home, _, _ := h.roles(copy)
 		h.wait(mirrorEvery / 2)
@@ -117,7 +117,7 @@ func TestRemoveMovesTheData(t *testing.T) {
 	}
 }
 
-func TestRebootHasALastRound(t *testing.T) {
+func TestRebootTriggersAFinalMirrorSync(t *testing.T) {
 	scripted(t, shape{kind: plain, mirrors: 1}, func(h *history, copy string) {
 		home, _, _ := h.roles(copy)
 		h.wait(mirrorEvery / 2)
@@ -165,7 +165,7 @@ func TestRestoreKeepsANewerMirror(t *testing.T) {
 	})
 }
 
-func TestFullDisksAreLeft(t *testing.T) {
+func TestMirrorsMoveOffFullDisks(t *testing.T) {
 	scripted(t, shape{kind: plain, mirrors: 1}, func(h *history, copy string) {
 		home, holders, _ := h.roles(copy)
 		h.fill(holders[0], 20<<20)
@@ -199,7 +199,7 @@ func TestReplicasAreBackedUp(t *testing.T) {
 	}
 }
 
-func TestMoveToAHolderComparesItsMirror(t *testing.T) {
+func TestMoveToAMirrorHostVerifiesTheMirror(t *testing.T) {
 	scripted(t, shape{kind: plain, mirrors: 1}, func(h *history, copy string) {
 		home, _, _ := h.roles(copy)
 		h.wait(3 * mirrorEvery)
@@ -208,7 +208,7 @@ func TestMoveToAHolderComparesItsMirror(t *testing.T) {
 	})
 }
 
-func TestStartFromTheMirrorEndsIfTheHomeReturns(t *testing.T) {
+func TestStartFromAMirrorIsCancelledIfTheDataHostReturns(t *testing.T) {
 	scripted(t, shape{kind: plain, mirrors: 1}, func(h *history, copy string) {
 		home, holders, other := h.roles(copy)
 		off, cut := h.powerOff(home), h.cutLink(holders[0], other)

@@ -37,7 +37,7 @@ var excused = map[string][]string{
 }
 
 // A route for agents alone needs no entry, because the agents of a history call it.
-func TestEachWritingRouteIsDrawn(t *testing.T) {
+func TestRandomTestsCoverEveryWritingRoute(t *testing.T) {
 	source, err := os.ReadFile("../../agent/server/routes.go")
 	must(t, err)
 	listed := slices.Concat(slices.Collect(maps.Values(excused))...)

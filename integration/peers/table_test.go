@@ -101,7 +101,7 @@ func (c column) ratio(other column, r row) string {
 	return ""
 }
 
-func TestBounds(t *testing.T) {
+func TestBenchmarkLossesAreComputed(t *testing.T) {
 	for _, c := range []struct {
 		row          row
 		ours, theirs side

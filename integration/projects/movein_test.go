@@ -107,8 +107,8 @@ type wordpress struct {
 	words []string // each is a post with an upload
 }
 
-// TestWordPressMovesInAndBack runs the scripts of docs/moving-in.md, with a life in the mesh between them.
-func TestWordPressMovesInAndBack(t *testing.T) {
+// TestWordPressMigratesFromDockerAndBack runs the scripts of docs/moving-in.md, with a life in the mesh between them.
+func TestWordPressMigratesFromDockerAndBack(t *testing.T) {
 	w := &wordpress{T: t, hosts: bootEngineHosts(t, 3)}
 	for _, step := range []struct {
 		name string
@@ -290,9 +290,9 @@ func (w *wordpress) goBack() {
 	a.sh("docker exec blog-wordpress-1 cat wp-content/uploads/back.txt", "file of back")
 }
 
-// TestEachEngineGivesItsVolumes reads volumes in each way: from their directories, through a container,
+// TestVolumesAreImportedFromEachContainerEngine reads volumes in each way: from their directories, through a container,
 // and in a user namespace. The image's VOLUME lies in a named volume.
-func TestEachEngineGivesItsVolumes(t *testing.T) {
+func TestVolumesAreImportedFromEachContainerEngine(t *testing.T) {
 	h := bootEngineHosts(t, 1)[0]
 	h.CopyIn(t, images.Built(t, "testdata/images/mariadb", "mariadb-server-core", "mariadb-client-core"), "/srv/image.tar", 0o644)
 	h.sh(`systemctl start docker; useradd --create-home --home-dir /srv/ann --groups docker,ganglion ann

@@ -98,7 +98,7 @@ func TestLayering(t *testing.T) {
 	}
 }
 
-func TestRulesRefuse(t *testing.T) {
+func TestLayeringRulesRejectForbiddenImports(t *testing.T) {
 	for dir, imported := range map[string]string{
 		"agent/notifier": "dashboard/overview", "internal/lib/sleep": "intent", "gossip": "consensus", "agent/leader": "agent/server",
 		"client": "agent/mesh", "workload/process": "workload/systemd", "agent": "internal/lib/waittest",
@@ -209,7 +209,7 @@ func TestEveryPackageIsDocumented(t *testing.T) {
 }
 
 // Commands and the dashboard's reads go through package client, which alone spells their routes.
-func TestCommandsSpellNoRoute(t *testing.T) {
+func TestCommandsHardcodeNoAPIRoute(t *testing.T) {
 	for dir, files := range sources(t) {
 		if !within(dir, "cmd/") && dir != "dashboard/watch" {
 			continue

@@ -27,9 +27,9 @@ var publicPackages = []string{"intent", "intent/hcl", "events", "agent", "agent/
 // answers are types outside of the public packages that the API answers with.
 var answers = []string{"AppStatus", "Preview"}
 
-// TestSurfaceOnlyGrows checks that no released name is removed or renamed. With -update it
+// TestPublicAPIOnlyGrows checks that no released name is removed or renamed. With -update it
 // adds new lines. Lines are only removed by hand.
-func TestSurfaceOnlyGrows(t *testing.T) {
+func TestPublicAPIOnlyGrows(t *testing.T) {
 	now := slices.Concat(commandLines(t), routeLines(t), typeLines(t))
 	slices.Sort(now)
 	now = slices.Compact(now)
@@ -49,7 +49,7 @@ func TestSurfaceOnlyGrows(t *testing.T) {
 	}
 	fresh := slices.DeleteFunc(now, func(line string) bool { return slices.Contains(kept, line) })
 	if len(fresh) > 0 {
-		t.Errorf("not recorded yet; run go test -tags heavy -run TestSurfaceOnlyGrows ./integration/repository -update:\n%s", strings.Join(fresh, "\n"))
+		t.Errorf("not recorded yet; run go test -tags heavy -run TestPublicAPIOnlyGrows ./integration/repository -update:\n%s", strings.Join(fresh, "\n"))
 	}
 }
 

@@ -57,7 +57,7 @@ func awaitText(t *testing.T, output func() string, want string) {
 
 // A voter is cut off from the other hosts, and copies end on both sides. Afterwards a plain
 // subscriber on each side has every event of the cut.
-func TestPlainSubscribersGetTheEventsOfACut(t *testing.T) {
+func TestSubscribersGetEventsMissedInAPartition(t *testing.T) {
 	t.Parallel()
 	for name, restart := range map[string]bool{"agent runs on": false, "agent restarts": true} {
 		t.Run(name, func(t *testing.T) {

@@ -54,7 +54,7 @@ func TestVoterWithALogFromABackup(t *testing.T) {
 
 // The only voter goes back to a backup. Both hosts say that they are ahead of the mesh, also
 // the one whose agent ran on, and the remedy that they name works.
-func TestHostsAheadOfTheMeshSaySo(t *testing.T) {
+func TestHostsReportStateNewerThanARestoredMesh(t *testing.T) {
 	Run(t, Config{Hosts: 2, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		voter := m.Leader()

@@ -74,7 +74,7 @@ func TestRepeatedBatchGetsItsFirstAnswer(t *testing.T) {
 }
 
 // The voters can go back to release 0.5 as long as the mesh stays at its level.
-func TestBatchDoesNotRaiseTheLevel(t *testing.T) {
+func TestBatchDoesNotRaiseTheMeshLevel(t *testing.T) {
 	Run(t, Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *Mesh) {
 		h := m.Hosts[0]
 		h.called, m.cfg.Program = "solo", anyProgram

@@ -25,7 +25,7 @@ func cut(a, b string, from, to time.Duration) Trouble {
 }
 
 // The checkers must find the violations in histories that are known to be bad.
-func TestCheckersFindWhatIsWrong(t *testing.T) {
+func TestCheckersDetectKnownViolations(t *testing.T) {
 	want := []Want{{"web", 1, 0}}
 	cases := []struct {
 		name    string
@@ -96,7 +96,7 @@ func TestCheckersFindWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestOlderSlicesAreFound(t *testing.T) {
+func TestCheckerDetectsOutdatedAssignments(t *testing.T) {
 	at := func(era, term, index uint64) topology.HostAssignments {
 		return topology.HostAssignments{Host: "a", Era: era, Term: term, Index: index}
 	}

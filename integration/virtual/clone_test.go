@@ -32,9 +32,9 @@ func explains(t *testing.T, h, other *Host) {
 	}
 }
 
-// TestCloneIsToldByOthers: the clone and the original cannot reach each other. Whether
+// TestCloneIsDetectedThroughOtherHosts: the clone and the original cannot reach each other. Whether
 // the original leads makes no difference.
-func TestCloneIsToldByOthers(t *testing.T) {
+func TestCloneIsDetectedThroughOtherHosts(t *testing.T) {
 	for _, leads := range []bool{false, true} {
 		Run(t, Config{Hosts: 4}, func(t *testing.T, m *Mesh) {
 			m.Form()

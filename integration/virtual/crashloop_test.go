@@ -13,10 +13,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// TestHourOfCrashLoop: an app that exits at once is restarted at most 70 times an hour, is
+// TestCrashLoopRestartsAreRateLimited: an app that exits at once is restarted at most 70 times an hour, is
 // still restarted at the end of the hour, and emits events about once a minute. Other apps are
 // not affected. The same holds when a rule also restarts the app.
-func TestHourOfCrashLoop(t *testing.T) {
+func TestCrashLoopRestartsAreRateLimited(t *testing.T) {
 	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	again := intent.Reflex{Name: "again", When: "exit.count > 0", Act: []intent.Action{{Op: "restart"}}}
 	for name, rules := range map[string][]intent.Reflex{"alone": nil, "with a reflex": {again}} {

@@ -60,9 +60,9 @@ func TestDamagedFiles(t *testing.T) {
 	})
 }
 
-// TestDamagedMarker damages the file that says which data a copy has, in each way, while the
+// TestDamagedDataMarkerFile damages the file that says which data a copy has, in each way, while the
 // host is off. The copy then starts on its data, whether that was moved here or began empty.
-func TestDamagedMarker(t *testing.T) {
+func TestDamagedDataMarkerFile(t *testing.T) {
 	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		c, h := startDatabase(t, m)
 		marker := func() durabletest.File {
@@ -170,9 +170,9 @@ func intact(t *testing.T, m *Mesh, when string) {
 	m.AwaitVoters(time.Minute, 3)
 }
 
-// TestDamagedSliceWithoutLeader: a host with empty or outdated assignments leaves its copies
+// TestDamagedAssignmentsWithoutALeader: a host with empty or outdated assignments leaves its copies
 // alone until a leader answers.
-func TestDamagedSliceWithoutLeader(t *testing.T) {
+func TestDamagedAssignmentsWithoutALeader(t *testing.T) {
 	for _, how := range []string{"empty", "old"} {
 		t.Run(how, func(t *testing.T) {
 			Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {

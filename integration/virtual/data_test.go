@@ -120,7 +120,7 @@ func TestDataMovesWithItsCopy(t *testing.T) {
 
 // After any fault of a host at any moment of a transfer, the copy runs again, once, and finds
 // all its writes. The mesh may choose the host.
-func TestDataOutlivesTroubleOnItsWay(t *testing.T) {
+func TestDataMoveSurvivesHostFaults(t *testing.T) {
 	troubles := []func(m *Mesh, h *Host){
 		func(_ *Mesh, h *Host) { h.Kill() },
 		func(_ *Mesh, h *Host) { h.Stop() },
@@ -182,9 +182,9 @@ func TestDataOutlivesTroubleOnItsWay(t *testing.T) {
 	}
 }
 
-// TestUndeclaredDataIsNamed: a plan that changes an app with much data and no volume names
+// TestPlanWarnsOfDataOutsideVolumes: a plan that changes an app with much data and no volume names
 // the data, and so does a move.
-func TestUndeclaredDataIsNamed(t *testing.T) {
+func TestPlanWarnsOfDataOutsideVolumes(t *testing.T) {
 	Run(t, Config{Hosts: 2, Seed: 1, Surge: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		db := App("db", 1)

@@ -137,7 +137,7 @@ func frozenMesh(t *testing.T, m *Mesh, island, rest []*Host) {
 }
 
 // A freeze with an end is thawed by the leader, also by a later one. It never ends a freeze without an end.
-func TestFreezeForATime(t *testing.T) {
+func TestTimedFreezeExpires(t *testing.T) {
 	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.AwaitVoters(60*time.Second, 3)

@@ -30,7 +30,7 @@ func shutGate(m *Mesh) []*Host {
 }
 
 // While too many hosts look dead, no copy moves.
-func TestPopulationGate(t *testing.T) {
+func TestNoCopyMovesWhileTooManyHostsLookDead(t *testing.T) {
 	Run(t, Config{Hosts: 5}, func(t *testing.T, m *Mesh) {
 		shutGate(m)
 		Sleep(2 * time.Minute)
@@ -76,14 +76,14 @@ func TestLeaderCutOff(t *testing.T) {
 }
 
 // Without the removed host, one of four is dead, which would not have shut the gate.
-func TestGateOpensWhenDeadHostsAreRemoved(t *testing.T) {
+func TestMovesResumeWhenDeadHostsAreRemoved(t *testing.T) {
 	Run(t, Config{Hosts: 5}, func(t *testing.T, m *Mesh) {
 		m.forceRemove(shutGate(m)[0])
 		m.AwaitReady(5*time.Second, "web", 5)
 	})
 }
 
-func TestGateSaysHowLongItWaits(t *testing.T) {
+func TestMassFailureStatusShowsTheRemainingWait(t *testing.T) {
 	Run(t, Config{Hosts: 5}, func(t *testing.T, m *Mesh) {
 		shutGate(m)[0].Start()
 		left := regexp.MustCompile(`opens in 1m\d+s`)

@@ -102,7 +102,7 @@ func TestHostBlocksStopAtAHostThatDoesNotReturn(t *testing.T) {
 	})
 }
 
-func TestAWorkerHoldsUpNoHostBlocksOfOthers(t *testing.T) {
+func TestWorkerDoesNotBlockHostSettingsOfOthers(t *testing.T) {
 	Run(t, Config{Hosts: 2, HostBlocks: 2, Workers: 1, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.declareHosts(intent.Host{Name: "h2", AllowRun: new(true)})

@@ -149,7 +149,7 @@ func TestCertificatesRenewUnderLoad(t *testing.T) {
 	})
 }
 
-func TestMeshComesBackAfterAllCertificatesEnded(t *testing.T) {
+func TestMeshRecoversAfterAllCertificatesExpire(t *testing.T) {
 	for _, hosts := range []int{1, 4} {
 		t.Run(fmt.Sprintf("hosts=%d", hosts), func(t *testing.T) {
 			Run(t, Config{Hosts: hosts, Seed: 1}, func(t *testing.T, m *Mesh) {
@@ -205,7 +205,7 @@ func TestWrongClocksCutNobodyOff(t *testing.T) {
 	}
 }
 
-func TestFailingRenewalIsNoted(t *testing.T) {
+func TestFailingRenewalCausesAWarning(t *testing.T) {
 	Run(t, Config{Hosts: 2, Seed: 1, CertificateLife: 2 * time.Minute}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		h := m.Hosts[1]

@@ -180,9 +180,9 @@ func TestLiveLimitsHoldOverElections(t *testing.T) {
 	}
 }
 
-// TestUnreadChangesRunNoProgram: apps come and go, a host is drained and copies restart, while the
+// TestIrrelevantChangesDoNotRerunALiveProgram: apps come and go, a host is drained and copies restart, while the
 // program reads only a label.
-func TestUnreadChangesRunNoProgram(t *testing.T) {
+func TestIrrelevantChangesDoNotRerunALiveProgram(t *testing.T) {
 	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	var q queue
 	var runs atomic.Int64
@@ -266,8 +266,8 @@ func TestFailedScrapeLowersNoCount(t *testing.T) {
 	})
 }
 
-// TestNewLeaderAppliesNoFallback: a rate needs two readings, and each leader begins with none.
-func TestNewLeaderAppliesNoFallback(t *testing.T) {
+// TestNewLeaderWaitsForMetricsBeforeScaling: a rate needs two readings, and each leader begins with none.
+func TestNewLeaderWaitsForMetricsBeforeScaling(t *testing.T) {
 	var q queue
 	program := inProcess(func(host string, m *intent.Mesh, now intent.View) {
 		if followQueue(host, m, now); !now.App("queue").Rate("jobs").Known() {
@@ -286,8 +286,8 @@ func TestNewLeaderAppliesNoFallback(t *testing.T) {
 	})
 }
 
-// TestUnheardHostMayHaveData: the leader dies with the only copy of an app that the program then drops.
-func TestUnheardHostMayHaveData(t *testing.T) {
+// TestAppOnAnUnreportedHostIsAssumedToHaveData: the leader dies with the only copy of an app that the program then drops.
+func TestAppOnAnUnreportedHostIsAssumedToHaveData(t *testing.T) {
 	program := inProcess(func(_ string, m *intent.Mesh, now intent.View) {
 		for _, h := range now.Hosts() {
 			a := App("on-"+h.Name, 1)
@@ -306,7 +306,7 @@ func TestUnheardHostMayHaveData(t *testing.T) {
 	})
 }
 
-func TestOutputThatDependsOnChanceIsHeld(t *testing.T) {
+func TestNondeterministicOutputIsBlocked(t *testing.T) {
 	var runs atomic.Int64
 	program := inProcess(func(_ string, m *intent.Mesh, _ intent.View) { m.App(App("worker", int(runs.Add(1)))) })
 	Run(t, Config{Hosts: 1, Seed: 1, RunProgram: program}, func(t *testing.T, m *Mesh) {

@@ -19,17 +19,17 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-// TestLivesOfMachines takes five hosts through random events in the life of a machine. The operator types only what the
+// TestMeshSurvivesRandomMachineEvents takes five hosts through random events in the life of a machine. The operator types only what the
 // product advises. After each event the apps run again, and the members are those that the operator has chosen.
-func TestLivesOfMachines(t *testing.T) {
+func TestMeshSurvivesRandomMachineEvents(t *testing.T) {
 	tiertest.Slow(t, movesVoter)
 	seeds(t, 6, func(t *testing.T, seed uint64) {
 		runLife(t, seed, []setup{byAdd, byHand, bySeeds}[seed%3], slices.Repeat([]func(*site){(*site).drawEvent}, eventsPerLife)...)
 	})
 }
 
-// TestEventsInTheLifeOfAMachine has the events that the few random lives of one run may miss.
-func TestEventsInTheLifeOfAMachine(t *testing.T) {
+// TestMeshSurvivesEachMachineEvent has the events that the few random lives of one run may miss.
+func TestMeshSurvivesEachMachineEvent(t *testing.T) {
 	tiertest.Slow(t, movesVoter)
 	first := func(event func(*site, *Host)) func(*site) { return func(s *site) { event(s, s.Hosts[0]) } }
 	second := func(event func(*site, *Host)) func(*site) { return func(s *site) { event(s, s.Hosts[1]) } }

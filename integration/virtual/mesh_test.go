@@ -237,7 +237,7 @@ func TestCopiesOutliveTheirAgents(t *testing.T) {
 
 // A voter that reaches every host except the leader gets its assignments from the other
 // voters.
-func TestSliceArrivesPastAnUnreachableLeader(t *testing.T) {
+func TestAssignmentsArriveViaAnotherVoter(t *testing.T) {
 	seeds(t, 2, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 5, Seed: seed}, func(t *testing.T, m *Mesh) {
 			m.Form()
@@ -266,7 +266,7 @@ func TestSliceArrivesPastAnUnreachableLeader(t *testing.T) {
 	})
 }
 
-func TestAgentsStopInTimeWithNobodyToTalkTo(t *testing.T) {
+func TestIsolatedAgentsStopInTime(t *testing.T) {
 	seeds(t, 2, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 3, Seed: seed}, func(t *testing.T, m *Mesh) {
 			m.Form()

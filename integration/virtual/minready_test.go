@@ -135,7 +135,7 @@ func TestReflexesKeepMinReady(t *testing.T) {
 	})
 }
 
-func TestSelectedCopyIsUpdatedLast(t *testing.T) {
+func TestPrimaryIsUpdatedLast(t *testing.T) {
 	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		for _, version := range []string{"1", "2"} {

@@ -208,7 +208,7 @@ func TestMirrorFollowsItsCopy(t *testing.T) {
 
 // Agents of the home, the holder and the leader are killed or lose their hosts at random moments.
 // The mirror is never older than the status said.
-func TestMirrorOutlivesTrouble(t *testing.T) {
+func TestMirrorSurvivesRandomHostFaults(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	troubles := []func(*Host){(*Host).Kill, (*Host).Stop, (*Host).Crash}
 	seeds(t, 3, func(t *testing.T, seed uint64) {

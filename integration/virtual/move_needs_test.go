@@ -157,7 +157,7 @@ func TestCopyReturnsIfItsStartFailsAfterADrain(t *testing.T) {
 }
 
 // Its data would otherwise move long after anybody has asked for that.
-func TestLaterFailureSendsNoCopyBack(t *testing.T) {
+func TestLateFailureDoesNotUndoAMove(t *testing.T) {
 	Run(t, Config{Hosts: 3}, func(t *testing.T, m *Mesh) {
 		_, others := startWorker(m, movingApps()["with data"])
 		typeCommand(m, 0, "runs on", "move", "worker", others[0])
@@ -176,7 +176,7 @@ func TestLaterFailureSendsNoCopyBack(t *testing.T) {
 	})
 }
 
-func TestHolderThatCannotRunTheAppIsAWarning(t *testing.T) {
+func TestMirrorHostThatCannotRunTheAppIsAWarning(t *testing.T) {
 	var hosts unevenHosts
 	Run(t, Config{Hosts: 3, Inspect: hosts.inspect}, func(t *testing.T, m *Mesh) {
 		app := App("worker", 1)
@@ -200,7 +200,7 @@ func TestHolderThatCannotRunTheAppIsAWarning(t *testing.T) {
 	})
 }
 
-func TestHeldAppShowsItsPresentFailure(t *testing.T) {
+func TestHaltedAppShowsItsCurrentFailure(t *testing.T) {
 	Run(t, Config{Hosts: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		id := workload.CopyID{App: "worker"}

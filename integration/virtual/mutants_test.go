@@ -33,7 +33,7 @@ var leaderBugs = []mutanttest.Bug{
 	{Name: "runs overlap", File: "consensus/planner/job.go", Old: `	return "the one before it still runs on " + c.Host`, New: `	return ""`},
 }
 
-func TestSeededBugsFit(t *testing.T) {
+func TestSeededBugsMatchTheSource(t *testing.T) {
 	mutanttest.Fit(t, "../..", slices.Concat(seededBugs, dataBugs, leaderBugs))
 }
 
@@ -42,12 +42,12 @@ func TestSeededBugsAreCaught(t *testing.T) {
 		t.Skip("builds the package once for each: asked for by -mutants")
 	}
 	mutanttest.Caught(t, "../..", seededBugs,
-		"TestFreezeInTheMiddleOfAnAct",
+		"TestFreezeInterruptsARunningAction",
 		"TestRestartOfAnAppLeavesTheLastReadyCopy",
-		"TestReflexesTakeTurns",
-		"TestCopiesOfOneHostTakeTurns",
+		"TestRuleRestartsRespectTheDisruptionBudget",
+		"TestRestartsOnOneHostRespectTheDisruptionBudget",
 		"TestReflexesMakeWayForARollout",
 	)
-	mutanttest.Caught(t, "../..", dataBugs, "TestDataMovesWithItsCopy", "TestDataOutlivesTroubleOnItsWay")
-	mutanttest.Caught(t, "../..", leaderBugs, "TestPopulationGate", "TestLeaderCutOff", "TestScheduleOverALeaderChange", "TestBudgetUnderFaults")
+	mutanttest.Caught(t, "../..", dataBugs, "TestDataMovesWithItsCopy", "TestDataMoveSurvivesHostFaults")
+	mutanttest.Caught(t, "../..", leaderBugs, "TestNoCopyMovesWhileTooManyHostsLookDead", "TestLeaderCutOff", "TestScheduleOverALeaderChange", "TestBudgetUnderFaults")
 }

@@ -46,7 +46,7 @@ func read(t *testing.T, c net.Conn, want string) {
 	}
 }
 
-func TestConnectionsCarryInOrder(t *testing.T) {
+func TestConnectionsDeliverInOrder(t *testing.T) {
 	inNet(t, func(t *testing.T, _ *Network, c, far net.Conn) {
 		begun := time.Now()
 		for _, s := range []string{"one", "two", "three"} {
@@ -93,7 +93,7 @@ func TestDeadlinesHold(t *testing.T) {
 	})
 }
 
-func TestACutDelaysAndLosesNothing(t *testing.T) {
+func TestPartitionDelaysDataWithoutLoss(t *testing.T) {
 	inNet(t, func(t *testing.T, n *Network, c, far net.Conn) {
 		n.Cut(cutAll)
 		if _, err := c.Write([]byte("late")); err != nil {
@@ -116,7 +116,7 @@ func TestACutDelaysAndLosesNothing(t *testing.T) {
 	})
 }
 
-func TestDialTowardsSilenceTakesItsTime(t *testing.T) {
+func TestDialToAnUnreachableHostTimesOut(t *testing.T) {
 	inNet(t, func(t *testing.T, n *Network, _, _ net.Conn) {
 		p := &port{net: n, host: "h1", ip: "10.0.0.1"}
 		dial := func(want error, least time.Duration) {
@@ -138,7 +138,7 @@ func TestDialTowardsSilenceTakesItsTime(t *testing.T) {
 	})
 }
 
-func TestAKilledAgentsPeersAreTold(t *testing.T) {
+func TestKilledAgentsConnectionsAreReset(t *testing.T) {
 	inNet(t, func(t *testing.T, n *Network, c, far net.Conn) {
 		n.setPower("h2", agentOff)
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
@@ -150,7 +150,7 @@ func TestAKilledAgentsPeersAreTold(t *testing.T) {
 	})
 }
 
-func TestADeadHostsPeersAreNotTold(t *testing.T) {
+func TestDeadHostsConnectionsHang(t *testing.T) {
 	inNet(t, func(t *testing.T, n *Network, c, _ net.Conn) {
 		n.setPower("h2", powerOff)
 		_ = c.SetReadDeadline(time.Now().Add(time.Hour))

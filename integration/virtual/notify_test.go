@@ -50,7 +50,7 @@ func crash(h *Host, app string, d time.Duration) {
 	}
 }
 
-func TestNotifiesOfProjects(t *testing.T) {
+func TestProjectWebhooks(t *testing.T) {
 	withHook(t, 1, func(t *testing.T, m *Mesh, k *hook) {
 		same := intent.Notify{Name: "second", URLSecret: "pw", After: 30 * intent.Second}
 		limited := intent.Notify{Name: "of-blog", URLSecret: "pw", After: 30 * intent.Second, OnlySet: true}
@@ -181,7 +181,7 @@ func TestNotifyOfAVoterThatIsCutOff(t *testing.T) {
 	})
 }
 
-func TestLostHostIsOneMessage(t *testing.T) {
+func TestLostHostCausesOneAlert(t *testing.T) {
 	withHook(t, 4, func(t *testing.T, m *Mesh, k *hook) {
 		all, home := &hook{m.Webhook(), m}, m.but(m.Leader())[0]
 		db, files := App("db", 1), App("files", 1)
@@ -199,7 +199,7 @@ func TestLostHostIsOneMessage(t *testing.T) {
 	})
 }
 
-func TestHeartbeatStopsWithATroubleOrTheMesh(t *testing.T) {
+func TestHeartbeatStopsOnAProblemOrQuorumLoss(t *testing.T) {
 	withHook(t, 3, func(t *testing.T, m *Mesh, _ *hook) {
 		beat, home := m.Webhook(), m.but(m.Leader())[0]
 		calls := func(least, most int) {
@@ -229,7 +229,7 @@ func TestHeartbeatStopsWithATroubleOrTheMesh(t *testing.T) {
 	})
 }
 
-func TestFailingRequestsAreSent(t *testing.T) {
+func TestFailingRequestsRaiseAnAlert(t *testing.T) {
 	v := newVisitors()
 	Run(t, Config{Hosts: 3, Surge: 3, Traffic: v.count}, func(t *testing.T, m *Mesh) {
 		k := &hook{m.Webhook(), m}

@@ -130,8 +130,8 @@ func TestVersionThatPanicsIsRolledBack(t *testing.T) {
 	}
 }
 
-// TestPanicOverALiveProgramHoldsIt: the leader panics while it runs a live program (S14).
-func TestPanicOverALiveProgramHoldsIt(t *testing.T) {
+// TestPanicInALiveProgramRunBlocksTheProgram: the leader panics while it runs a live program (S14).
+func TestPanicInALiveProgramRunBlocksTheProgram(t *testing.T) {
 	run := func(string, []byte, []byte) ([]byte, error) { panic("poison") }
 	Run(t, Config{Hosts: 1, Seed: 14, RunProgram: run}, func(t *testing.T, m *Mesh) {
 		m.Form()

@@ -405,7 +405,7 @@ func TestLostVotersReturnDuringARecovery(t *testing.T) {
 
 // Old voters give way although gossip cannot reach them. They save their declarations, and a copy can
 // start on their data again.
-func TestLostVotersGiveWayAfterARotation(t *testing.T) {
+func TestOldVotersStepDownAfterAKeyRotation(t *testing.T) {
 	Run(t, Config{Hosts: 3, Settle: 5 * time.Minute}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		voter, lost := m.Hosts[0], m.Hosts[1:]

@@ -219,9 +219,9 @@ func emptied(t *testing.T, m *Mesh, host string) {
 	m.AwaitReady(30*time.Second, "rest", 6)
 }
 
-// TestCommonCause: if a rule fires on all hosts at once, one acts. That does not help, so no
+// TestIneffectiveActionIsNotRepeatedOnOtherHosts: if a rule fires on all hosts at once, one acts. That does not help, so no
 // other follows, with or without a leader. Events record the suppression.
-func TestCommonCause(t *testing.T) {
+func TestIneffectiveActionIsNotRepeatedOnOtherHosts(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	Run(t, Config{Hosts: 5, Seed: 3}, func(t *testing.T, m *Mesh) {
 		m.Form()

@@ -36,7 +36,7 @@ func TestOneRuleHealsThreeHostsInTurn(t *testing.T) {
 	})
 }
 
-func TestRuleThatDoesNotHelpStopsAndCallsAPerson(t *testing.T) {
+func TestIneffectiveRuleStopsAndAlerts(t *testing.T) {
 	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		agingWeb(t, m, 20)
 		hook := m.Webhook()
@@ -65,7 +65,7 @@ func TestRuleThatDoesNotHelpStopsAndCallsAPerson(t *testing.T) {
 
 // The first host falls silent after its action, and so does one that waits. That one acts by itself.
 // The two that still reach each other stop.
-func TestSilentFirstHostStopsOnlyHostsThatReachAnother(t *testing.T) {
+func TestSilentCanaryHostBlocksOnlyConnectedHosts(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	Run(t, Config{Hosts: 4, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()

@@ -9,7 +9,7 @@ import (
 
 // A host that joins under the name of a removed one counts at once, so the mesh does not
 // shrink to one voter.
-func TestReinstalledHostCostsNoOtherVote(t *testing.T) {
+func TestReinstalledHostDoesNotShrinkTheVoterSet(t *testing.T) {
 	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		servers := func() (ids string) {

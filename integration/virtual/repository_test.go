@@ -83,7 +83,7 @@ func (n nas) backUp(words string) {
 	n.says("the backup", n.await(time.Minute, "the backup ends", func(d topology.CopyData) bool { return !d.Backup.Pending }).Backup.Why, words)
 }
 
-func TestTargetKeepsToItsRepository(t *testing.T) {
+func TestBackupTargetRejectsADifferentRepository(t *testing.T) {
 	restictest.Need(t)
 	t.Setenv("PATH", restictest.HurriedPath(t))
 	Run(t, Config{Hosts: 2, Seed: 1}, func(t *testing.T, m *Mesh) {
@@ -124,7 +124,7 @@ func TestTargetKeepsToItsRepository(t *testing.T) {
 	})
 }
 
-func TestTargetOfAnEarlierLevelGetsItsID(t *testing.T) {
+func TestOlderBackupTargetGetsItsRepositoryID(t *testing.T) {
 	restictest.Need(t)
 	t.Setenv("PATH", restictest.HurriedPath(t))
 	Run(t, Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *Mesh) {
@@ -160,7 +160,7 @@ func TestTargetOfAnEarlierLevelGetsItsID(t *testing.T) {
 	})
 }
 
-func TestHostsNamesAnOldRestic(t *testing.T) {
+func TestHostsCommandWarnsOfAnOldRestic(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "restic"), []byte("#!/bin/sh\necho restic 0.12.1 compiled with go\n"), 0o755); err != nil {
 		t.Fatal(err)
@@ -183,7 +183,7 @@ func TestHostsNamesAnOldRestic(t *testing.T) {
 	})
 }
 
-func TestBackupsAreProvedOnTheirSchedule(t *testing.T) {
+func TestBackupsAreVerifiedOnSchedule(t *testing.T) {
 	restictest.Need(t)
 	t.Setenv("PATH", restictest.HurriedPath(t))
 	Run(t, Config{Hosts: 2, Seed: 1}, func(t *testing.T, m *Mesh) {

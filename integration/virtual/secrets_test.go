@@ -172,7 +172,7 @@ func TestAWrongSecretIsRolledBack(t *testing.T) {
 
 // Only voters have the key, and only hosts with a copy have the value. Such a host boots alone.
 // The key survives the replacement of all voters.
-func TestWhoHasASecret(t *testing.T) {
+func TestSecretsReachOnlyVotersAndHostsThatNeedThem(t *testing.T) {
 	t.Parallel()
 	const value = "canary-in-the-mesh"
 	labels := map[string]map[string]string{hostName(2): {"db": "yes"}}

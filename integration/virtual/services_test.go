@@ -45,7 +45,7 @@ func reachesAll(ctx context.Context, m *Mesh, apps ...string) error {
 }
 
 // Each host in turn is cut off for 30 s. Copies move meanwhile, and a singleton is fenced.
-func TestServicesAfterACut(t *testing.T) {
+func TestServicesRecoverAfterAPartition(t *testing.T) {
 	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	var took figures
 	seeds(t, 1, func(t *testing.T, seed uint64) {

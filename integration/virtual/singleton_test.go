@@ -105,7 +105,7 @@ func TestSingletonFailsOver(t *testing.T) {
 
 // An agent restart, a drain, an upgrade and a change of leader interrupt a singleton only
 // where necessary, and never run it twice.
-func TestSingletonIsKeptThrough(t *testing.T) {
+func TestSingletonIsInterruptedOnlyWhenNecessary(t *testing.T) {
 	seeds(t, 3, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 5, Seed: seed}, func(t *testing.T, m *Mesh) {
 			m.Form()

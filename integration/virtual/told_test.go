@@ -76,10 +76,10 @@ func same(a, b events.Event) bool {
 	return a.Type == b.Type && a.Subject == b.Subject && a.Revision == b.Revision && (varies || string(a.Data) == string(b.Data))
 }
 
-// TestDecisionsAreToldWhoeverLeads repeatedly kills the leader right after a commit. The
+// TestDecisionEventsSurviveLeaderCrashes repeatedly kills the leader right after a commit. The
 // events alone must show every intent, every placement and every requester. No decision has
 // two ids. Once the log records the outbox as published, a new leader repeats no event.
-func TestDecisionsAreToldWhoeverLeads(t *testing.T) {
+func TestDecisionEventsSurviveLeaderCrashes(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	twice := 0
 	seeds(t, 4, func(t *testing.T, seed uint64) {

@@ -75,7 +75,7 @@ func awaitRollout(m *Mesh, want topology.Outcome) (st topology.AppStatus) {
 }
 
 // The leader dies while the version is on trial. The same version passes once it answers well.
-func TestErrorsFailAVersionOverAnElection(t *testing.T) {
+func TestErrorRateFailsARolloutAcrossAnElection(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	for strategy, most := range map[string]int{intent.StrategyRolling: 1, intent.StrategyBlueGreen: 3} {
 		t.Run(strategy, func(t *testing.T) {

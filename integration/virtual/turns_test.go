@@ -56,9 +56,9 @@ func fewest(t *testing.T, m *Mesh, app string, d time.Duration) (least, fell int
 	return least, fell
 }
 
-// TestReflexesTakeTurns: all rules fire at once, but hosts restart ready copies one after
+// TestRuleRestartsRespectTheDisruptionBudget: all rules fire at once, but hosts restart ready copies one after
 // another, within the disruption budget (S5). This holds with and without a leader.
-func TestReflexesTakeTurns(t *testing.T) {
+func TestRuleRestartsRespectTheDisruptionBudget(t *testing.T) {
 	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	for _, c := range []struct{ parallel, lost int }{{1, 0}, {2, 0}, {1, 2}, {2, 2}} {
 		t.Run(fmt.Sprintf("parallel=%d,lost=%d", c.parallel, c.lost), func(t *testing.T) {
@@ -82,9 +82,9 @@ func TestReflexesTakeTurns(t *testing.T) {
 	}
 }
 
-// TestCopiesOfOneHostTakeTurns: the disruption budget (S5) also holds for copies on one host
+// TestRestartsOnOneHostRespectTheDisruptionBudget: the disruption budget (S5) also holds for copies on one host
 // whose rules all restart or stop them at the same moment.
-func TestCopiesOfOneHostTakeTurns(t *testing.T) {
+func TestRestartsOnOneHostRespectTheDisruptionBudget(t *testing.T) {
 	for _, c := range []struct {
 		op              string
 		hosts, parallel int
@@ -172,9 +172,9 @@ func TestRestartOfAnAppLeavesTheLastReadyCopy(t *testing.T) {
 	})
 }
 
-// TestFreezeInTheMiddleOfAnAct: once the host shows a freeze (S8), an action starts none of
+// TestFreezeInterruptsARunningAction: once the host shows a freeze (S8), an action starts none of
 // its remaining restarts.
-func TestFreezeInTheMiddleOfAnAct(t *testing.T) {
+func TestFreezeInterruptsARunningAction(t *testing.T) {
 	Run(t, Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.Apply(restartsAll(3, "app.copies > 2"))

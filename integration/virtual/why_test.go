@@ -14,7 +14,7 @@ import (
 
 // The causes of a copy's state lead back, across hosts, to an intent or to an event of a host.
 // This also works without a leader.
-func TestWhyLeadsBackToWhatBeganIt(t *testing.T) {
+func TestWhyTracesBackToTheRootCause(t *testing.T) {
 	Run(t, Config{Hosts: 4}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.Apply(App("web", 1))

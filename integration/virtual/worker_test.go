@@ -40,8 +40,8 @@ func onlyWorkersAre(t *testing.T, m *Mesh) {
 	}
 }
 
-// TestWorkerDoesItsJob takes the only worker of a mesh of two through its life.
-func TestWorkerDoesItsJob(t *testing.T) {
+// TestWorkerLifecycle takes the only worker of a mesh of two through its life.
+func TestWorkerLifecycle(t *testing.T) {
 	t.Parallel()
 	rebooted := make(chan string, 10)
 	cfg := Config{Hosts: 2, Workers: 1, Seed: 1, Surge: 1, CertificateLife: 4 * time.Minute, Maintain: func(host string, _ topology.MaintenanceOrder) error {

@@ -218,8 +218,8 @@ secrets: {pw: {file: pw.txt}}`
 	}
 }
 
-// TestNotesHidePasswords puts a password into each place from which a note quotes.
-func TestNotesHidePasswords(t *testing.T) {
+// TestConversionWarningsHidePasswords puts a password into each place from which a note quotes.
+func TestConversionWarningsHidePasswords(t *testing.T) {
 	for _, keys := range []string{
 		`image: "X $S"`, `user: "a b$S"`, `working_dir: $S`, `ports: [$S]`, `stop_signal: $S`, `restart: $S`, `pid: $S`,
 		`volumes: ["./$S.conf:/x.conf"]`, "volumes: [{type: bind,\n source: ./$S.conf,\n target: /x.conf}]", "devices: [{\nsource: $S}]",

@@ -44,7 +44,7 @@ func deployedAs(r Result) Options {
 	return o
 }
 
-func TestPeersAndChecksThatSelect(t *testing.T) {
+func TestPeersAndRoleChecksAreConverted(t *testing.T) {
 	got := must(t, peers, Options{})
 	text := printed(t, got.Intents.Apps...)
 	for _, part := range []string{
@@ -82,7 +82,7 @@ func TestMistakesWithPeersAreRefused(t *testing.T) {
 	}
 }
 
-func TestChangeOfPeersNeedsConsent(t *testing.T) {
+func TestChangeOfPeersNeedsConfirmation(t *testing.T) {
 	for from, to := range map[string]string{replicas: peers, peers: replicas} {
 		o := deployedAs(must(t, from, Options{}))
 		if _, err := convert(t, to, o); !strings.Contains(fmt.Sprint(err), "only replica 0 keeps its files") {

@@ -166,7 +166,7 @@ func TestExtensionRefusals(t *testing.T) {
 	}
 }
 
-func TestBackupNamesTheDirectoriesOfTheHostThatItLacks(t *testing.T) {
+func TestBackupWarnsOfUncoveredHostDirectories(t *testing.T) {
 	r := must(t, "x-ganglion: {backup: nas}\nx-gateway: 1\nservices: {a: {image: a, volumes: ['/srv/photos:/a', '/srv/fonts:/b:ro']}}", Options{Direct: true})
 	if notes := fmt.Sprint(r.Notes); !strings.Contains(notes, `no backup has "/srv/photos"`) || strings.Contains(notes, "fonts") || protectionOf(r) != "" {
 		t.Errorf("%s; %s", notes, protectionOf(r))

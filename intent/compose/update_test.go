@@ -36,13 +36,13 @@ func TestOrderAndPullPolicy(t *testing.T) {
 	}
 }
 
-func TestAdviceForAHealthcheckNamesComposesKey(t *testing.T) {
+func TestHealthcheckHintNamesTheComposeKey(t *testing.T) {
 	if a := must(t, "services: {a: {image: x, healthcheck: {test: x}}}", Options{}).Intents.Apps[0]; !a.WithDefaults().HasHealthcheck() {
 		t.Errorf("not recognised: %+v", a)
 	}
 }
 
-func TestContainerNameAddsNoGapToADeployedService(t *testing.T) {
+func TestContainerNameDoesNotForceStopFirstOnADeployedService(t *testing.T) {
 	const file = "services: {a: {image: x, container_name: a}}"
 	for _, earlier := range []bool{true, false} {
 		first := must(t, file, Options{Set: "s", BelowLineage: earlier})

@@ -62,9 +62,9 @@ func oracle(walls []time.Time, from time.Time, job clockJob) (due []time.Time) {
 	return due
 }
 
-// TestZonesThatChangeTheirClocks compares due times with those of an oracle,
+// TestSchedulesAcrossDaylightSavingChanges compares due times with those of an oracle,
 // around each change of any zone in some years.
-func TestZonesThatChangeTheirClocks(t *testing.T) {
+func TestSchedulesAcrossDaylightSavingChanges(t *testing.T) {
 	t.Parallel()
 	seen := map[string]bool{} // many zones change alike
 	changes := 0

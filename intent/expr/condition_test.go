@@ -163,7 +163,7 @@ func TestConditionRefuses(t *testing.T) {
 // An accepted condition evaluates quickly for any values: a hostile rule is refused or cut
 // off. 5 ms is a hundred times the cost limit. The fastest of several tries counts, because
 // the machine may be busy.
-func TestHostileConditionEnds(t *testing.T) {
+func TestExpensiveConditionTerminates(t *testing.T) {
 	tiertest.Heavy(t, "has a bound in real time")
 	vars := newVars(t)
 	long := String(strings.Repeat("a", MaxText))
@@ -238,7 +238,7 @@ func randomCondition(t *rapid.T, depth int) string {
 
 // Our own evaluation and cel's agree on every condition that both can evaluate,
 // known values or not.
-func TestDirectAgreesWithCEL(t *testing.T) {
+func TestFastEvaluatorAgreesWithCEL(t *testing.T) {
 	vars := newVars(t)
 	direct := 0
 	rapid.Check(t, func(t *rapid.T) {
@@ -324,7 +324,7 @@ func TestConditionIsSharedByGoroutines(t *testing.T) {
 	}
 }
 
-func TestDirectAllocatesNothing(t *testing.T) {
+func TestFastEvaluatorAllocatesNothing(t *testing.T) {
 	tiertest.Slow(t, "measures memory, which the race detector changes")
 	c, err := newVars(t).Compile("exit.signal == 'SIGKILL' && host.memory.available_ratio < 0.05 && app.restarts in [1, 2, 3]")
 	if err != nil {

@@ -39,7 +39,7 @@ func TestPlacementMatches(t *testing.T) {
 	}
 }
 
-func TestPlacementRefusesWithThePlace(t *testing.T) {
+func TestPlacementErrorsIncludeThePosition(t *testing.T) {
 	cases := []struct {
 		src          string
 		line, column int

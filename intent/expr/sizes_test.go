@@ -39,7 +39,7 @@ func TestSizesAreNumbers(t *testing.T) {
 	}
 }
 
-func TestErrorAfterASizeKeepsItsColumn(t *testing.T) {
+func TestErrorColumnIsCorrectAfterASizeLiteral(t *testing.T) {
 	const src = "bytes > 2GiB && byts < 1"
 	_, err := sizeVars(t).Compile(src)
 	if bad, ok := errors.AsType[*Error](err); !ok || bad.Column != 17 || bad.Source != src {

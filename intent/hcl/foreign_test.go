@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestNamesOfOtherTools: the error for a name from compose files, Nomad jobs or manifests
+// TestFieldNamesOfOtherToolsGetHints: the error for a name from compose files, Nomad jobs or manifests
 // shows ganglion's equivalent, with the user's own value.
-func TestNamesOfOtherTools(t *testing.T) {
+func TestFieldNamesOfOtherToolsGetHints(t *testing.T) {
 	for line, want := range map[string]string{
 		`image = "redis:7"`:                       `image is not known: an image is named in the run block: run { image = "redis:7" }`,
 		`environment = { A = "b" }`:               `environment is not known: it stands in run: run { env = { KEY = "value" } }`,

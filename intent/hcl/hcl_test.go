@@ -291,8 +291,8 @@ func TestLongListOfProblemsIsTruncated(t *testing.T) {
 	}
 }
 
-// TestVocabulary reads one file that sets every attribute there is.
-func TestVocabulary(t *testing.T) {
+// TestEveryAttributeIsParsed reads one file that sets every attribute there is.
+func TestEveryAttributeIsParsed(t *testing.T) {
 	in, err := Parse("all.hcl", []byte(`
 app "all" {
   per_host      = true

@@ -30,7 +30,7 @@ func TestNotifyRefusals(t *testing.T) {
 	}
 }
 
-func TestTheAddressChoosesTheFormat(t *testing.T) {
+func TestWebhookURLSelectsTheFormat(t *testing.T) {
 	n := intent.Notify{URLSecret: "hook"}
 	for value, want := range map[string]intent.NotifyFormat{
 		"https://hooks.slack.com/services/T0/B0/hunter2\n": intent.NotifySlack,

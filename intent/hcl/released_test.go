@@ -24,9 +24,9 @@ var (
 	takesList     = regexp.MustCompile(`This place takes [\w, ]+`)
 )
 
-// TestReleasedForms holds printed forms, versions and messages against those of release 0.3.
+// TestPrintedFormsMatchTheEarlierRelease holds printed forms, versions and messages against those of release 0.3.
 // testdata/released.hcl sets each field of that release.
-func TestReleasedForms(t *testing.T) {
+func TestPrintedFormsMatchTheEarlierRelease(t *testing.T) {
 	src, err := os.ReadFile("testdata/released.hcl")
 	if err != nil {
 		t.Fatal(err)

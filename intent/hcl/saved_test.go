@@ -41,7 +41,7 @@ func refused(t *testing.T, src, want string) {
 	}
 }
 
-func TestUnseenCharactersAreNamed(t *testing.T) {
+func TestInvisibleCharactersAreNamed(t *testing.T) {
 	refused(t, "app \"a\" {\n\u00a0 run {}\n}", "2:1: unexpected U+00A0, a non-breaking space")
 	refused(t, "app “a” {}", "1:5: unexpected U+201C, a typographic quote")
 	refused(t, "app \"M\xfcnchen\" {}", "1:7: the byte 0xFC is not UTF-8")

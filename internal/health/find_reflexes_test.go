@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-func TestReflexIsOneTroubleForAllHosts(t *testing.T) {
+func TestRuleFailuresOnManyHostsAreReportedOnce(t *testing.T) {
 	in := healthtest.Well()
 	stopped := api.ReflexTrouble{Reflex: "leak", State: reflexes.TroubleCommonCause, Why: "the action has not helped on host h1"}
 	for i, target := range []string{"copy:web/0", "copy:web/1", "copy:web/2"} {
@@ -33,7 +33,7 @@ func TestReflexIsOneTroubleForAllHosts(t *testing.T) {
 	expect(t, outline(in)+"; "+keys(in, Critical), "warning reflex-warning; ")
 }
 
-func TestReflexThatSomeHostsCannotRunIsNoTrouble(t *testing.T) {
+func TestRuleThatSomeHostsCannotRunIsNotReported(t *testing.T) {
 	in := healthtest.Well()
 	unable := api.ReflexTrouble{Reflex: "raid", State: reflexes.TroubleUnable, Why: "allow_run is off"}
 	for i, want := range []string{"", "", "warning reflex-unable"} {

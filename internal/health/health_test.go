@@ -77,7 +77,7 @@ func withoutH1() Input {
 	return in
 }
 
-func TestLostHostIsOneTrouble(t *testing.T) {
+func TestLostHostIsReportedOnce(t *testing.T) {
 	in := withoutH1()
 	expect(t, outline(in), "critical host-lost, critical app-down, critical app-down, warning voter-missing, warning app-short, warning mirror-late, warning backup-late")
 	expect(t, keys(in, Critical), "app/api app/db") // as stored by earlier releases
@@ -92,14 +92,14 @@ func TestRebootGivesNoWarning(t *testing.T) {
 	expect(t, keys(in, Warning), "")
 }
 
-func TestAppsThatNeedEachOtherKeepATrouble(t *testing.T) {
+func TestMutuallyDependentAppsStillReportAProblem(t *testing.T) {
 	in := withoutH1()
 	in.Hosts[0].Status, in.Apps = "alive", in.Apps[:2]
 	in.Apps[1].Needs, in.Apps[1].Copies[0].State = []string{"api"}, topology.CopyBackoff
 	expect(t, outline(in), "critical app-down, critical app-down")
 }
 
-func TestTroubleIsAWarningWithinItsDelay(t *testing.T) {
+func TestProblemIsOnlyAWarningAtFirst(t *testing.T) {
 	in := healthtest.Well()
 	web := &in.Apps[0]
 	web.Failing = &topology.Failing{Version: "v1", Seconds: 59}
@@ -111,7 +111,7 @@ func TestTroubleIsAWarningWithinItsDelay(t *testing.T) {
 	expect(t, outline(in), "warning requests-fail")
 }
 
-func TestNotesOfOtherReleasesAreGeneral(t *testing.T) {
+func TestWarningsOfOtherReleasesGetAGenericKind(t *testing.T) {
 	in := healthtest.Well()
 	in.Hosts[0].Note = "of an earlier one"
 	in.Hosts[1].Notes = []api.Note{{Kind: "of-a-later-one", Text: "a"}, {Kind: AppDown, Text: "b"}}
@@ -131,7 +131,7 @@ func TestAppThatAwaitsItsJobNamesIt(t *testing.T) {
 	expect(t, Diagnose(Input{Apps: []topology.AppStatus{st}}, now).All[0].Command, "ganglion why migrate")
 }
 
-func TestDataOfAnEndedCopyIsNeverLate(t *testing.T) {
+func TestDataOfARemovedCopyIsNeverOverdue(t *testing.T) {
 	in := healthtest.Well()
 	web := &in.Apps[0]
 	web.Data[1].Mirror.Late = true
@@ -166,7 +166,7 @@ func TestPortWithoutASelectedCopy(t *testing.T) {
 	}
 }
 
-func TestFullDiskUnderAVolumeIsOneCriticalTrouble(t *testing.T) {
+func TestFullVolumeDiskIsReportedOnceAsCritical(t *testing.T) {
 	in := healthtest.Well()
 	h := &in.Hosts[0]
 	h.Disk, h.DiskFull, h.Cordon = "disk full", true, &api.Cordon{Cause: topology.CordonDiskFull}
@@ -180,13 +180,13 @@ func TestHostThatOnlyGossipMissesIsNotLost(t *testing.T) {
 	expect(t, keys(in, Warning), "warning/host-network/h3")
 }
 
-func TestFirstNoteOfAHostNamesItsTrouble(t *testing.T) {
+func TestFirstWarningOfAHostBecomesItsHeadline(t *testing.T) {
 	in := healthtest.Well()
 	in.Hosts[2].Notes = []api.Note{{Kind: HostNetwork, Text: "h3 cannot be reached"}, {Kind: HostNetwork, Text: "UDP port 7949 is closed"}}
 	expect(t, Diagnose(in, now).Alarms(Warning).List[0].Why, "h3 cannot be reached")
 }
 
-func TestLostHostAdviceStartsAnAppBeforeItReplacesMembers(t *testing.T) {
+func TestLostHostAdviceListsAppStartBeforeMemberReplacement(t *testing.T) {
 	in := withoutH1()
 	db, web := &in.Apps[1], &in.Apps[2]
 	web.Quorum = &topology.QuorumStatus{MinReady: 1, Spare: "h3"}

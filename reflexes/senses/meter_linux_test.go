@@ -58,7 +58,7 @@ func TestMeterCoversAllProcesses(t *testing.T) {
 	}
 }
 
-func TestFamilyKeepsOrphansOfItsSession(t *testing.T) {
+func TestProcessTreeIncludesOrphansOfItsSession(t *testing.T) {
 	table := processTable{byPID: map[int]procfs.Process{}, below: map[int][]int{}}
 	for pid, p := range map[int]procfs.Process{
 		10: {Parent: 2, Session: 10, Resident: 1},  // the first process

@@ -224,7 +224,7 @@ func TestCountsOfGroupsThatComeAndGo(t *testing.T) {
 	}
 }
 
-func TestVictimsOfTheLog(t *testing.T) {
+func TestOOMVictimsAreFoundInTheKernelLog(t *testing.T) {
 	news := newOOMQueue()
 	news.cgroupOf = func(pid int) string { return map[int]string{50: "/v2/web1"}[pid] }
 	r := &oomMonitorState{sense: &OOM{cfg: OOMConfig{CopiesConfig: CopiesConfig{Now: bootNow, Copies: NewMonitoredCopies()}}, copies: map[string]*copyOOMKillCount{}}, victims: map[int]string{}, reported: map[string]bool{}}

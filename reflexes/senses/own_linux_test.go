@@ -41,9 +41,9 @@ func (c *probed) Run(ctx context.Context, emit Emit) error {
 	}
 }
 
-// TestOwnSensesChangeAtRunTime: senses are added and removed at run time. A remaining sense is not disturbed,
+// TestUserSensesChangeAtRunTime: senses are added and removed at run time. A remaining sense is not disturbed,
 // the values of a removed one become unknown, and a failed one runs again.
-func TestOwnSensesChangeAtRunTime(t *testing.T) {
+func TestUserSensesChangeAtRunTime(t *testing.T) {
 	o := must[*UserSenses](t)(NewUserSenses(UserSensesConfig{Now: bootNow}))
 	a, b := &probed{name: "a", end: make(chan error)}, &probed{name: "b", end: make(chan error)}
 	o.Set([]SingleTargetSense{a})
@@ -71,9 +71,9 @@ func TestOwnSensesChangeAtRunTime(t *testing.T) {
 	}
 }
 
-// TestOwnRecovers: a long healthy run resets the retry delay of a sense that had failed
+// TestUserSenseBackoffResetsAfterRecovery: a long healthy run resets the retry delay of a sense that had failed
 // for long. Failures and recoveries are logged.
-func TestOwnRecovers(t *testing.T) {
+func TestUserSenseBackoffResetsAfterRecovery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var said strings.Builder
 		o := must[*UserSenses](t)(NewUserSenses(UserSensesConfig{Now: bubbleClock(), Logger: slog.New(slog.NewTextHandler(&said, nil))}))
@@ -130,10 +130,10 @@ func (c *counting) Run(ctx context.Context, emit Emit) error {
 	}
 }
 
-// TestOwnKeepsCounts: a failed sense keeps its count. If the count were withdrawn, rules
+// TestFailedUserSenseKeepsItsCount: a failed sense keeps its count. If the count were withdrawn, rules
 // would see new edges when it is emitted again. Only removing the sense withdraws the
 // count.
-func TestOwnKeepsCounts(t *testing.T) {
+func TestFailedUserSenseKeepsItsCount(t *testing.T) {
 	o := must[*UserSenses](t)(NewUserSenses(UserSensesConfig{Now: bootNow}))
 	c := &counting{probed: &probed{name: "a", end: make(chan error)}}
 	o.Set([]SingleTargetSense{c})

@@ -175,9 +175,9 @@ func (o own) Target() reflexes.Target {
 	return reflexes.Target{Scope: reflexes.ScopeSense, Name: o.name}
 }
 
-// TestOnlyOwnSensesThatRulesAreAbout checks that only user-defined senses in a rule's
+// TestOnlyUserSensesUsedByRulesRun checks that only user-defined senses in a rule's
 // scope run, although all emit the same variables.
-func TestOnlyOwnSensesThatRulesAreAbout(t *testing.T) {
+func TestOnlyUserSensesUsedByRulesRun(t *testing.T) {
 	c, err := reflexes.NewCompiler()
 	if err != nil {
 		t.Fatal(err)
@@ -215,7 +215,7 @@ func TestOnlyOwnSensesThatRulesAreAbout(t *testing.T) {
 	})
 }
 
-func TestASenseFailsAlone(t *testing.T) {
+func TestFailingSenseDoesNotAffectOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		good := &scripted{name: "good", vars: []reflexes.VarID{reflexes.HostLoad}, run: steady(reflexes.HostLoad, reflexes.Float(1))}
 		var starts []reflexes.Uptime
@@ -374,7 +374,7 @@ func TestStoppingWaitsForTheSense(t *testing.T) {
 	})
 }
 
-func TestEdgesAreNeverLost(t *testing.T) {
+func TestStateTransitionsAreNeverLost(t *testing.T) {
 	m := newMailbox(4, maxReadings)
 	const senders, each = 4, 2000
 	var wg sync.WaitGroup

@@ -163,7 +163,7 @@ func TestItemsHaveTheirContentAndModes(t *testing.T) {
 	want(t, filepath.Join(string(p), mountedDir), files{})
 }
 
-func TestARunningCopyKeepsWhatIsMounted(t *testing.T) {
+func TestRunningCopyKeepsItsMountedInodes(t *testing.T) {
 	p := FilesDir(t.TempDir())
 	file, dir := DeclaredFile{Key: "/file", Content: []byte("a long text")}, DeclaredFile{Key: "/dir", Source: files{"a": "1", "gone/b": "1", "over": "1"}.source(t)}
 	must(t, p.Write(t.Context(), []DeclaredFile{file, dir}, me, false))
@@ -189,7 +189,7 @@ func TestARunningCopyKeepsWhatIsMounted(t *testing.T) {
 	}
 }
 
-func TestChangesOfAWritableItemLastUntilItChanges(t *testing.T) {
+func TestWritableFileKeepsEditsUntilItsSourceChanges(t *testing.T) {
 	p, it := FilesDir(t.TempDir()), DeclaredFile{Key: "/dir", Writable: true, Owner: me, Source: files{"a": "1"}.source(t)}
 	must(t, p.Write(t.Context(), []DeclaredFile{it}, me, false))
 	files{"a": "mine", "b": "mine"}.writeTo(t, p.Path(it))
@@ -218,7 +218,7 @@ func update(t *testing.T, v Volume, source string, wantKept ...string) {
 	}
 }
 
-func TestAVolumeGetsTheDifferenceAndKeepsTheAppsChanges(t *testing.T) {
+func TestVolumeUpdateKeepsTheAppsOwnChanges(t *testing.T) {
 	first := files{"same": "1", "changed": "1", "removed/a": "1", "edited": "1", "deleted": "1", "dropped/edited": "1", "turns": "1"}
 	one := first.source(t)
 	two := files{"same": "1", "changed": "2", "edited": "2", "deleted": "2", "added/a": "2", "taken": "2", "turns/a": "2"}.source(t)
@@ -286,7 +286,7 @@ func (c ending) Err() error {
 }
 
 // Updates may stop at any file. None of their work then passes for a change of the app.
-func TestInterruptedUpdatesEndAtTheLastSource(t *testing.T) {
+func TestInterruptedUpdatesConvergeToTheLatestSource(t *testing.T) {
 	trees := []files{{"a": "1", "b/c": "1", "d": "->a"}, {"a": "2", "b": "2", "e/f": "2"}, {"a/g": "3", "b/c": "3", "d": "/"}, {}}
 	var sources []string
 	for _, f := range trees {
@@ -306,7 +306,7 @@ func TestInterruptedUpdatesEndAtTheLastSource(t *testing.T) {
 	})
 }
 
-func TestAnotherPackageIsNoSource(t *testing.T) {
+func TestUnrelatedPackageIsRejectedAsSource(t *testing.T) {
 	it := DeclaredFile{Key: "/a", Source: files{"program": "x"}.writeTo(t, t.TempDir())}
 	if err := FilesDir(t.TempDir()).Write(t.Context(), []DeclaredFile{it}, me, false); !errors.Is(err, ErrNoSource) {
 		t.Error(err)
@@ -328,7 +328,7 @@ func FuzzParseList(f *testing.F) {
 	})
 }
 
-func TestKeepSparesTheFilesOfTheFirstSource(t *testing.T) {
+func TestKeepModePreservesTheInitialFiles(t *testing.T) {
 	v, dir := newVolume(t)
 	update(t, v, files{"theme": "1", "uploads/1.jpg": "1"}.source(t))
 	v.KeepFirst = true
@@ -342,7 +342,7 @@ func TestKeepSparesTheFilesOfTheFirstSource(t *testing.T) {
 	want(t, dir, files{"theme": "2", "uploads/1.jpg": "4"})
 }
 
-func TestASourceRemovesNoFileThatItHasNotMade(t *testing.T) {
+func TestSourceUpdateRemovesOnlyItsOwnFiles(t *testing.T) {
 	v, dir := newVolume(t)
 	files{"theme": "1", "uploads/1.jpg": "1"}.writeTo(t, dir) // as --copy-data does
 	must(t, os.Chmod(filepath.Join(dir, "uploads"), 0o777), os.Chmod(filepath.Join(dir, "theme"), 0o666))

@@ -246,7 +246,7 @@ func TestCancelledUnpackOfAnImage(t *testing.T) {
 	checkContent(t, unpackImage(t, s, im), map[string]string{"a": "a"})
 }
 
-func TestDamagedLayerHeals(t *testing.T) {
+func TestDamagedLayerIsFetchedAgain(t *testing.T) {
 	layer := makeTar(t, member{name: "program", body: "linked"}, member{name: "etc/conf", body: "copied"})
 	for name, spoil := range map[string]func(dir string) error{
 		"no directory":          os.RemoveAll,
@@ -314,7 +314,7 @@ func TestCollectImages(t *testing.T) {
 	checkContent(t, s.disk.path(dirTrees), nil)
 }
 
-func TestZerosOfALayerBecomeHoles(t *testing.T) {
+func TestZeroBlocksOfALayerBecomeSparse(t *testing.T) {
 	tiertest.Slow(t, "compresses large files")
 	s := imageStore(t)
 	layerOf := func(content string) storedImage {

@@ -130,7 +130,7 @@ func TestCollect(t *testing.T) {
 	}
 }
 
-func TestWhatRunsIsNotRemoved(t *testing.T) {
+func TestPackageInUseIsNotRemoved(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("needs /proc")
 	}

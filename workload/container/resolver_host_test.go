@@ -65,7 +65,7 @@ const showHosts = `while read -r addr name rest; do case $addr in 1*) echo $addr
 
 var ownNames = ResolverSettings{App: "web", Own: true, Addr: netip.MustParseAddr("10.198.1.2"), Hostname: "web"}
 
-func TestNameFilesOfACopysOwn(t *testing.T) {
+func TestEachCopyGetsItsOwnResolverFiles(t *testing.T) {
 	image, dir := testImage(t), t.TempDir()
 	h := NewHost(dir)
 	h.etc = t.TempDir()
@@ -118,15 +118,15 @@ func TestStartDoesNotWaitForTheNamesOfAllCopies(t *testing.T) {
 	}
 }
 
-func TestNameFilesOfAReadOnlyCopyWithoutANetwork(t *testing.T) {
+func TestResolverFilesOfAReadOnlyCopyWithoutANetwork(t *testing.T) {
 	h := NewHost(t.TempDir())
 	h.SetNeighbours(neighbours("db"))
 	n := namespace(t, withNames(t, h, testImage(t), ResolverSettings{Own: true, Hostname: "job-0", ReadOnly: true}))
 	says(t, n, "for f in hosts hostname resolv.conf; do test -w /etc/$f && echo $f; done;"+showHosts, "127.0.0.1 localhost\n127.0.1.1 job-0")
 }
 
-// TestCopiesFollowTheHostsNames replaces files as resolvers do: by a rename, and behind a link.
-func TestCopiesFollowTheHostsNames(t *testing.T) {
+// TestCopiesTrackTheHostsResolverFiles replaces files as resolvers do: by a rename, and behind a link.
+func TestCopiesTrackTheHostsResolverFiles(t *testing.T) {
 	image, h, run := testImage(t), NewHost(t.TempDir()), t.TempDir()
 	h.etc = t.TempDir()
 	replace := func(path, text string) {
@@ -151,7 +151,7 @@ func TestCopiesFollowTheHostsNames(t *testing.T) {
 }
 
 // After an upgrade, systemd restarts a copy with the plan and the scratch directory of the earlier release.
-func TestNameFilesOfAnEarlierRelease(t *testing.T) {
+func TestResolverFilesOfAnEarlierRelease(t *testing.T) {
 	h := NewHost(t.TempDir())
 	h.etc = t.TempDir()
 	p := prepared(t, h, testImage(t))

@@ -188,7 +188,7 @@ func TestNothingLeavesTheRoot(t *testing.T) {
 	}
 }
 
-func TestWholeKeepsOwnersAndModes(t *testing.T) {
+func TestFullCopyKeepsOwnersAndModes(t *testing.T) {
 	tiertest.Heavy(t, "checks more as root")
 	from, to := tree{"base/rows": "1", "link": "->base"}.root(t), tree{}.root(t)
 	modes := map[string]fs.FileMode{".": fs.ModeDir | 0o710, "base": fs.ModeDir | fs.ModeSticky | 0o770, "base/rows": 0o640}

@@ -10,7 +10,7 @@ import (
 )
 
 // A directory that lies deep in another gets the parents that are missing, also without an outer one.
-func TestJoinerMakesParents(t *testing.T) {
+func TestArchiveJoinerCreatesParentDirectories(t *testing.T) {
 	for _, outer := range []tree{nil, {"a": "/", "a/kept": "1", "z": "2"}} {
 		var stream bytes.Buffer
 		all, want := NewTarJoiner(&stream), tree{"a": "/", "a/b": "/", "a/b/c": "/", "a/b/c/rows": "3"}

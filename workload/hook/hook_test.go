@@ -68,9 +68,9 @@ func left(t *testing.T) []string {
 	return all
 }
 
-// TestWhatACommandSees: a command has no privileges and only its own environment. Both of
+// TestCommandRunsUnprivilegedInACleanEnvironment: a command has no privileges and only its own environment. Both of
 // its streams are captured.
-func TestWhatACommandSees(t *testing.T) {
+func TestCommandRunsUnprivilegedInACleanEnvironment(t *testing.T) {
 	tiertest.Heavy(t, "checks more as root")
 	c, _ := shell(t, `echo "$(id -u) $(id -G) $(pwd) $(umask) $#"; env | sort; grep -E '^(NoNewPrivs|Cap...):' /proc/self/status; echo said >&2; cat`)
 	c.Env = []string{"A=1"}
@@ -183,8 +183,8 @@ func TestTimeout(t *testing.T) {
 	}
 }
 
-// TestSweep checks that RemoveStaleCgroups ends the commands that a killed process left, and no others.
-func TestSweep(t *testing.T) {
+// TestStaleCgroupsAreRemoved checks that RemoveStaleCgroups ends the commands that a killed process left, and no others.
+func TestStaleCgroupsAreRemoved(t *testing.T) {
 	tiertest.Heavy(t, "makes control groups")
 	mine, other := makeCgroup("swept"), makeCgroup("kept")
 	if mine == nil {

@@ -233,7 +233,7 @@ sh -c 'echo $$ >>$D/pids; exec sleep 1000' &
 (daemon)
 exec sleep 1000`
 
-func TestAllOfTheCopyDiesAtTheDeadline(t *testing.T) {
+func TestAllProcessesDieAtTheLeaseDeadline(t *testing.T) {
 	inTime(t, func(r *rig, in time.Duration) bool {
 		l := lease(in, 200*time.Millisecond)
 		if _, err := r.tryStart(r.shell(swarm), l); err != nil {
@@ -332,13 +332,13 @@ func TestRestartWithinTheLease(t *testing.T) {
 }
 
 // With no agent that takes it over, the keeper waits and restarts by itself.
-func TestRestartWithNobodyThere(t *testing.T) {
+func TestKeeperRestartsTheCopyWithoutAnAgent(t *testing.T) {
 	r := launch(t)
 	r.start(r.shell(`test $GANGLION_START -gt 2 && exec sleep 1000; exit 5`), lease(time.Minute, time.Second))
 	waittest.Until(r.t, "start 3", func() bool { st, err := r.client.Status(r.ctx()); return err == nil && st.Start == 3 && st.Pid != 0 })
 }
 
-func TestKilledKeeperTakesItsCopyAlong(t *testing.T) {
+func TestKillingTheLeaseKeeperKillsItsCopy(t *testing.T) {
 	r := launch(t)
 	r.start(r.shell(`trap "" TERM; exec sleep 1000`), lease(time.Minute, time.Second))
 	waittest.Until(r.t, "the copy", func() bool { return len(r.pids()) == 1 })
@@ -471,7 +471,7 @@ func needRoot(t *testing.T) {
 	tiertest.NeedRoot(t, "to change the user")
 }
 
-func TestOnlyItsOwnUserMayOrder(t *testing.T) {
+func TestKeeperAcceptsOnlyItsOwnUser(t *testing.T) {
 	needRoot(t)
 	r := launch(t)
 	r.start(r.shell("exec sleep 1000"), lease(time.Minute, time.Second))

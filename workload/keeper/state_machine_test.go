@@ -187,7 +187,7 @@ func (w *world) order() {
 // Whatever the copy and the agent do and however late the keeper is: nothing is
 // started without a lease, one copy at a time, all of it is killed at the
 // deadline, and the machine comes to an end.
-func TestMachineKeepsTheLease(t *testing.T) {
+func TestStateMachineNeverRunsWithoutALease(t *testing.T) {
 	fenced, restarted, stopped := 0, 0, 0
 	for _, seed := range tiertest.Seeds(t, 3000) {
 		w := newWorld(t, seed)
@@ -267,7 +267,7 @@ func TestKeeperPastDeadlineKillsWithoutSignal(t *testing.T) {
 	expect(t, m, time.Minute, actionKill, 0)
 }
 
-func TestExtendTakesTheFenceBack(t *testing.T) {
+func TestLeaseExtensionCancelsFencing(t *testing.T) {
 	m := leased(t, 10*time.Second)
 	expect(t, m, 9*time.Second, actionSignal, 0)
 	if err := m.extendLease(9500*time.Millisecond, 7, 20*time.Second); err != nil {

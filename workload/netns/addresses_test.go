@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestAddressesFillABlockOnce(t *testing.T) {
+func TestSubnetAddressesAreAllocatedOnce(t *testing.T) {
 	for text, want := range map[string][3]int{"10.198.1.0/24": {253, 2, 254}, "10.198.1.64/29": {5, 66, 70}, "10.198.0.0/22": {253, 2, 254}, "10.198.1.0/31": {}} {
 		var a addressPool
 		block, seen := netip.MustParsePrefix(text), map[netip.Addr]bool{}

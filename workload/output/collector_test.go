@@ -164,7 +164,7 @@ func TestKilledCollectorsLoseNothing(t *testing.T) {
 
 // The collector serves copies while no agent runs, outlasts the signal of a shutdown, and ends
 // after the last copy.
-func TestCollectorOutlivesTheStore(t *testing.T) {
+func TestCollectorKeepsRunningWithoutAnAgent(t *testing.T) {
 	s := piped(t, Config{})
 	stop := running(t, s)
 	out, errs := opened(t, s)
@@ -316,7 +316,7 @@ func TestCopyThatWritesToFiles(t *testing.T) {
 	}
 }
 
-func TestReleaseFreesTheCopy(t *testing.T) {
+func TestReleaseFreesTheResourcesOfACopy(t *testing.T) {
 	s := piped(t, Config{})
 	running(t, s)
 	out, errs := opened(t, s)

@@ -111,7 +111,7 @@ func TestOrderOutlivesTheAgent(t *testing.T) {
 }
 
 // Output from earlier releases has no marks.
-func TestOutputWithoutMarks(t *testing.T) {
+func TestOutputWithoutOrderMarkers(t *testing.T) {
 	s := store(t, 0)
 	path, errPath := s.Paths(web)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -134,7 +134,7 @@ func TestOutputWithoutMarks(t *testing.T) {
 	}
 }
 
-func TestStartsAreToldApart(t *testing.T) {
+func TestOutputIsSeparatedByProcessStart(t *testing.T) {
 	s := store(t, 0)
 	out, errs := opened(t, s)
 	write := func(start int, version string) {
@@ -246,7 +246,7 @@ func FuzzMarks(f *testing.F) {
 	})
 }
 
-func TestOldMarksBecomeCoarser(t *testing.T) {
+func TestOldOrderMarkersAreCompacted(t *testing.T) {
 	s := store(t, 0)
 	out, errs := opened(t, s)
 	l := s.indexes.get(web)

@@ -118,7 +118,7 @@ func TestTailOfLongLines(t *testing.T) {
 	}
 }
 
-func TestRotationKeepsPlacesAndBounds(t *testing.T) {
+func TestRotationKeepsOffsetsAndSizeLimits(t *testing.T) {
 	s := store(t, 1000)
 	out, _ := opened(t, s)
 	var written bytes.Buffer

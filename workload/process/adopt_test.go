@@ -90,7 +90,7 @@ func hasPidfdInfo(t *testing.T) bool {
 }
 
 // The agent is killed between an exec and its record.
-func TestKilledBeforeTheRecord(t *testing.T) {
+func TestAgentKilledBetweenExecAndRecord(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		d.Close()

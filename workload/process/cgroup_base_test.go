@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestBaseGoesWithTheEmptyGroupsOfAKilledAgent(t *testing.T) {
+func TestBaseCgroupIsRemovedAfterAKilledAgent(t *testing.T) {
 	base := filepath.Join(t.TempDir(), "base")
 	if err := os.MkdirAll(filepath.Join(base, "web.4"), 0o755); err != nil {
 		t.Fatal(err)

@@ -37,7 +37,7 @@ func lookAs(t *testing.T, d *Driver, s workload.Spec) look {
 	return l
 }
 
-func TestWhatACopySees(t *testing.T) {
+func TestCopyStartsInACleanEnvironment(t *testing.T) {
 	leak, err := unix.Dup(2) // as if inherited: not close-on-exec
 	if err != nil {
 		t.Fatal(err)
@@ -101,7 +101,7 @@ func TestNamedUser(t *testing.T) {
 	}
 }
 
-func TestOpenFilesBeyondTheAgents(t *testing.T) {
+func TestOpenFileLimitAboveTheAgentsIsExplained(t *testing.T) {
 	s := shell(1, "exit 0")
 	s.Settings.OpenFiles = math.MaxInt32
 	_, err := fresh(t, Config{}).Start(ctxOf(t), s, 1)

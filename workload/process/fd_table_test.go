@@ -130,7 +130,7 @@ func onThread(t *testing.T, f func() error) {
 
 // The runtime uses a launcher's thread like any other: it stops the world, polls when the
 // world resumes, and wakes the poller. It crashes if a descriptor is missing there.
-func TestRuntimeOnALauncher(t *testing.T) {
+func TestGoRuntimeWorksOnALauncherThread(t *testing.T) {
 	echoes, end := echo(t)
 	defer end()
 	onThread(t, func() error {

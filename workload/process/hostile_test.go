@@ -163,7 +163,7 @@ func countFds(t *testing.T) int {
 
 // The copy replaces its own files by links to foreign ones. The driver creates, chowns and
 // removes nothing outside the copy's directory.
-func TestLinksLeadNowhere(t *testing.T) {
+func TestPlantedSymlinksAreNotFollowed(t *testing.T) {
 	d := fresh(t, Config{})
 	victim := filepath.Join(dataDir(t), "victim")
 	if err := os.MkdirAll(filepath.Join(victim, "inner"), 0o755); err != nil {

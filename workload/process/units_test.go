@@ -193,7 +193,7 @@ func TestRunRecordFits(t *testing.T) {
 
 // The mark of a process that execs in a loop is always found, even if the process gets
 // little CPU.
-func TestMarkIsSeenDuringExec(t *testing.T) {
+func TestProcessMarkerIsVisibleDuringExec(t *testing.T) {
 	path := filepath.Join(dataDir(t), "again")
 	if err := os.WriteFile(path, []byte("#!/bin/sh\nexec \"$0\"\n"), 0o755); err != nil {
 		t.Fatal(err)
@@ -219,7 +219,7 @@ func TestMarkIsSeenDuringExec(t *testing.T) {
 }
 
 // program.ReadEnviron does not wait for a process whose environment is really empty.
-func TestEmptyEnvironmentIsNoExec(t *testing.T) {
+func TestEmptyEnvironmentIsNotMistakenForExec(t *testing.T) {
 	cmd := exec.Command("/bin/sleep", "1000")
 	cmd.Env = []string{}
 	if err := cmd.Start(); err != nil {

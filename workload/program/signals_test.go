@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// TestCatchIgnored: a child does not inherit an ignored SIGHUP.
-func TestCatchIgnored(t *testing.T) {
+// TestIgnoredSignalsAreNotInherited: a child does not inherit an ignored SIGHUP.
+func TestIgnoredSignalsAreNotInherited(t *testing.T) {
 	signal.Ignore(syscall.SIGHUP)
 	defer signal.Reset(syscall.SIGHUP)
 	if ignored := ignoredByChild(t); ignored&1 == 0 {

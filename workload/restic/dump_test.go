@@ -42,7 +42,7 @@ func TestOnlyAWholeDumpIsSaved(t *testing.T) {
 }
 
 // end closes this process's descriptors, as its death would.
-func TestInputDoesNotEndWithThisProcess(t *testing.T) {
+func TestDumpInputSurvivesTheAgentsDeath(t *testing.T) {
 	cmd := exec.Command("sleep", "1000")
 	silent := func(ctx context.Context, _ io.Writer) error { <-ctx.Done(); return nil }
 	end, err := feedStdin(t.Context(), cmd, silent, func(err error) { t.Errorf("an input that was cancelled counts as failed: %v", err) })

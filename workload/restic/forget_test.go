@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestKeepAgreesWithRestic(t *testing.T) {
+func TestRetentionAgreesWithRestic(t *testing.T) {
 	r, dir := quick(t), source(t, db).Dir
 	for _, at := range []string{
 		"2024-06-01 12:00:00", "2025-11-30 23:59:59", "2025-12-28 10:00:00", "2025-12-29 00:00:00", "2025-12-31 23:00:00",

@@ -63,7 +63,7 @@ func TestBackupBeginsAgainIfADirectoryIsRenamed(t *testing.T) {
 }
 
 // No version of restic reports this: the directory is gone before restic reads its parent.
-func TestBackupBeginsAgainIfADirectoryMovesBehindRestic(t *testing.T) {
+func TestBackupRestartsIfADirectoryMovesDuringTheScan(t *testing.T) {
 	r, b := quick(t), source(t, db)
 	must(t, os.MkdirAll(b.Dir+"/state/albums", 0o700))
 	must(t, os.MkdirAll(b.Dir+"/state/incoming/today/photo", 0o700))
@@ -124,7 +124,7 @@ func TestListingNamesWhatASnapshotLacks(t *testing.T) {
 }
 
 // Before each run, a script renames the directory that the listing has just seen.
-func TestLastRunNamesTheDirectoryThatItLacks(t *testing.T) {
+func TestLastAttemptNamesTheMissedDirectory(t *testing.T) {
 	r, b := Repository{Location: restictest.Quick(t), Password: restictest.Password}, source(t, db)
 	must(t, os.Mkdir(b.Dir+"/state/album", 0o700))
 	wrapRestic(t, `case $* in *backup*) mv state/album* "$(echo state/album*)+" ;; esac`)

@@ -111,7 +111,7 @@ func serveSFTP(t *testing.T, r Repository) (Repository, *atomic.Int32) {
 	return r, &logins
 }
 
-func TestSFTPChoreSharesItsLogin(t *testing.T) {
+func TestSFTPMaintenanceReusesItsConnection(t *testing.T) {
 	r, logins := serveSFTP(t, quick(t))
 	r.CacheDir = filepath.Join(r.CacheDir, strings.Repeat("too long for a socket ", 5))
 	_, err := r.Backup(t.Context(), source(t, db))

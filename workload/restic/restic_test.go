@@ -158,14 +158,14 @@ func TestConcurrentInitsLeaveOneKey(t *testing.T) {
 }
 
 // The rival key has the same password and another master key, like the key of a second init.
-func TestKeyOfARivalInitStopsTheFirstBackup(t *testing.T) {
+func TestConcurrentInitsKeyStopsTheFirstBackup(t *testing.T) {
 	r := quick(t)
 	must(t, os.CopyFS(r.Location+"/keys", os.DirFS("testdata/rival")))
 	_, err := r.Backup(t.Context(), source(t, db))
 	wantError(t, err, KindDamaged, "two hosts")
 }
 
-func TestRetentionFollowsTheSubject(t *testing.T) {
+func TestRetentionGroupsSnapshotsByCopy(t *testing.T) {
 	r := quick(t)
 	foreign := source(t, db)
 	output(t, byHand(r, "backup", "--host=shop/db/0", "--time=2000-01-01 00:00:00", foreign.Dir))

@@ -13,7 +13,7 @@ import (
 // reworded is a script for wrapRestic that changes each letter of restic's standard error.
 const reworded = `errors=$(mktemp); $restic "$@" 2>"$errors"; code=$?; tr a-y b-z <"$errors" >&2; rm "$errors"; exit $code`
 
-func TestPromisesHoldWithOtherMessages(t *testing.T) {
+func TestErrorsAreClassifiedDespiteOtherResticMessages(t *testing.T) {
 	r := Repository{Location: restictest.Quick(t), Password: restictest.Password}
 	wrapRestic(t, reworded)
 	s, err := r.Backup(t.Context(), source(t, db))

@@ -13,9 +13,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// TestServiceThatMayEnd: PID 1 restarts it after a failure and not after a success, with and
+// TestServiceIsRestartedOnlyAfterFailure: PID 1 restarts it after a failure and not after a success, with and
 // without an agent.
-func TestServiceThatMayEnd(t *testing.T) {
+func TestServiceIsRestartedOnlyAfterFailure(t *testing.T) {
 	needSystemd(t)
 	for n, watched := range []bool{true, false} {
 		dir := dataDir(t)

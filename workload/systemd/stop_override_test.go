@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestStopRuleThatCannotBeWrittenIsAnError(t *testing.T) {
+func TestUnwritableStopOverrideIsAnError(t *testing.T) {
 	// No file system takes a name with a NUL.
 	_, err := new(bus).overrideStopSignalAndTimeout(t.Context(), "web\x00.service", syscall.SIGINT, time.Minute)
 	if !errors.As(err, new(syscall.Errno)) {

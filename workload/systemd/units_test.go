@@ -241,8 +241,8 @@ func TestExitTrackerEdgeCases(t *testing.T) {
 	}
 }
 
-// TestTrackerWithoutHealing: the first end is the last.
-func TestTrackerWithoutHealing(t *testing.T) {
+// TestExitTrackerWithoutAutomaticRestart: the first end is the last.
+func TestExitTrackerWithoutAutomaticRestart(t *testing.T) {
 	now := time.Now()
 	tr := exitTracker{firstStartNumber: 1}
 	tr.observeServiceState(serviceState{mainPID: 7, lastPID: 7, startUSec: 10}, now)
@@ -314,7 +314,7 @@ func TestExplainSetupFailure(t *testing.T) {
 	}
 }
 
-func TestConfigRefuses(t *testing.T) {
+func TestInvalidConfigIsRefused(t *testing.T) {
 	for _, cfg := range []Config{{}, {Dir: "relative", Host: "h"}, {Dir: "/x"}} {
 		if _, err := New(cfg); err == nil {
 			t.Errorf("%+v was accepted", cfg)

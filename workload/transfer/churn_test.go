@@ -70,7 +70,7 @@ func churn(dir string, op, x, y int, n int64) {
 
 // Whatever is done to a tree, also while a pass reads it, and wherever connections break:
 // a pass while nobody writes is exact.
-func TestAnyHistoryEndsInTheSameTree(t *testing.T) {
+func TestRandomChangesConvergeToTheSameTree(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		r := newRig(t)
 		inner := r.cfg.Client.Transport

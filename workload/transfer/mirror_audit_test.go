@@ -35,7 +35,7 @@ func auditedPair(t *testing.T) *pair {
 	return p
 }
 
-func TestAuditPassesASoundMirrorWhileTheHomeChanges(t *testing.T) {
+func TestAuditPassesAnIntactMirrorWhileTheSourceChanges(t *testing.T) {
 	p := auditedPair(t)
 	before, _ := p.paused()
 	must(t, os.RemoveAll(p.path("a/b")))
@@ -53,7 +53,7 @@ func TestAuditPassesASoundMirrorWhileTheHomeChanges(t *testing.T) {
 	}
 }
 
-func TestAuditFindsDamageAndTheNextRoundRepairsIt(t *testing.T) {
+func TestAuditFindsDamageAndTheNextSyncRepairsIt(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	writeAt := func(name string, off int64) func(string) error {
 		return func(tree string) error {
@@ -89,7 +89,7 @@ func TestAuditFindsDamageAndTheNextRoundRepairsIt(t *testing.T) {
 	}
 }
 
-func TestRoundThatComparesRepairsWithoutAnAudit(t *testing.T) {
+func TestChecksumSyncRepairsWithoutAnAudit(t *testing.T) {
 	p := auditedPair(t)
 	must(t, os.WriteFile(p.to+"/a/b/file", []byte("junk"), 0o644), os.Remove(p.to+"/a/z"))
 	p.ask.Compare = true

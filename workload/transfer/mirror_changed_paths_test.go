@@ -184,7 +184,7 @@ func owners(t *testing.T, dir string) (list []string) {
 }
 
 // A full pass gives the home's tree, so a quick one must too.
-func TestQuickRoundsReproduceTheTree(t *testing.T) {
+func TestIncrementalSyncsReproduceTheTree(t *testing.T) {
 	for i, fs := range []string{"ext4", "xfs", "btrfs"} {
 		t.Run(fs, func(t *testing.T) {
 			p := newWatchedPair(t, fs)
@@ -215,7 +215,7 @@ func TestQuickRoundsReproduceTheTree(t *testing.T) {
 }
 
 // Writers that run during the live passes, the quick ones too, leave no trace in the mirror.
-func TestQuickRoundsBesideWriters(t *testing.T) {
+func TestIncrementalSyncsWithConcurrentWriters(t *testing.T) {
 	p := newWatchedPair(t, "xfs")
 	var h heldFiles
 	defer h.release()
@@ -235,7 +235,7 @@ func TestQuickRoundsBesideWriters(t *testing.T) {
 	}
 }
 
-func TestQuickRoundSeesWritesWithoutEvents(t *testing.T) {
+func TestIncrementalSyncSeesWritesWithoutEvents(t *testing.T) {
 	p := newWatchedPair(t, "ext4")
 	for _, name := range []string{"mapped", "async", "dir/linked", "dir/other"} {
 		p.write(t, name, noise(4096, 1))
@@ -300,7 +300,7 @@ func TestIncompleteWatchCausesAFullPass(t *testing.T) {
 }
 
 // The ledger of an earlier release has no inode numbers.
-func TestQuickRoundIndexesAnOldLedger(t *testing.T) {
+func TestIncrementalSyncUpgradesAnOldIndex(t *testing.T) {
 	p := newWatchedPair(t, "ext4")
 	p.write(t, "dir/file", nil)
 	must(t, os.Symlink("file", p.path("dir/link")))
@@ -350,7 +350,7 @@ func TestBusyFileIsReadOnce(t *testing.T) {
 	}
 }
 
-func TestHopelessPauseIsNotRepeated(t *testing.T) {
+func TestPauseThatExceededItsLimitIsNotRepeated(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", noise(2<<20, 1))
 	p.sync(t)

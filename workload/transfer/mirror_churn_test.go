@@ -57,7 +57,7 @@ func cutAfter(client *http.Client, left int64) *http.Client {
 
 // Whatever happens to the tree between and during the passes, and wherever the stream or the holder
 // breaks: the mirror equals the tree at the pause of the round that its state names.
-func TestMirrorIsAlwaysWhole(t *testing.T) {
+func TestMirrorIsAlwaysConsistent(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 10) {
 		t.Logf("seed %d", seed)
 		p, rng := memoryPair(t), rand.New(rand.NewPCG(seed, 2))

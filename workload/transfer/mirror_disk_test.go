@@ -52,7 +52,7 @@ func (p *pair) twoStates(t testing.TB) (old []string) {
 }
 
 // The holder is a process of its own, which sends itself SIGKILL before one step of its commit or apply.
-func TestHolderIsKilledAtEachStep(t *testing.T) {
+func TestMirrorSurvivesAKillAtEachStep(t *testing.T) {
 	const variable = "MIRROR_TEST_HOLDER"
 	if order := os.Getenv(variable); order != "" {
 		var n int
@@ -101,7 +101,7 @@ func TestHolderIsKilledAtEachStep(t *testing.T) {
 	}
 }
 
-func TestFullDiskKeepsAWholeState(t *testing.T) {
+func TestFullDiskKeepsTheMirrorConsistent(t *testing.T) {
 	needRoot(t)
 	disk := t.TempDir()
 	if err := unix.Mount("tmpfs", disk, "tmpfs", 0, "size=4m"); err != nil {
@@ -163,7 +163,7 @@ func loopDisk(t testing.TB, fs string) (image, dir string) {
 }
 
 // A copy of the device has only the writes that have reached it, as after a power cut.
-func TestHolderLosesPowerAtEachStep(t *testing.T) {
+func TestMirrorSurvivesAPowerCutAtEachStep(t *testing.T) {
 	image, disk := loopDisk(t, "ext4")
 	device, err := exec.Command("findmnt", "-n", "-o", "SOURCE", disk).Output()
 	must(t, err)
@@ -235,7 +235,7 @@ func TestHolderLosesPowerAtEachStep(t *testing.T) {
 	}
 }
 
-func TestPauseOnlyClonesWhereItCan(t *testing.T) {
+func TestPauseUsesReflinksWhereSupported(t *testing.T) {
 	_, home := loopDisk(t, "xfs")
 	p := newPair(t, home, t.TempDir())
 	p.write(t, "db", noise(4<<20, 1))

@@ -80,7 +80,7 @@ func TestMirrorGivesFilesToItsOwner(t *testing.T) {
 	}
 }
 
-func TestMirrorRoundWithoutChangeReadsNothing(t *testing.T) {
+func TestSyncWithoutChangesReadsNothing(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "dir/db", noise(3<<20, 1))
 	must(t, os.Link(p.path("dir/db"), p.path("z")), os.Symlink("dir", p.path("link")), os.Chtimes(p.path("z"), time.Time{}, time.Now().Add(time.Hour)))
@@ -165,7 +165,7 @@ func hiddenChanges(t *testing.T, p *pair, kinds int) {
 }
 
 // A file that a live pass cannot open does not fail the round. Here a writer holds a lease on it, as Samba does.
-func TestLivePassLeavesAnErrorToTheLastPass(t *testing.T) {
+func TestUnreadableFileIsRetriedInTheFinalPass(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", []byte("rows"))
 	f, err := os.OpenFile(p.path("db"), os.O_RDWR, 0)
@@ -192,7 +192,7 @@ func (m meanwhile) Write(b []byte) (int, error) {
 }
 
 // The last pass has read "a" when a writer that nobody has paused changes a later entry.
-func TestWriterInTheLastPassFailsTheRound(t *testing.T) {
+func TestWriterDuringTheFinalPassFailsTheSync(t *testing.T) {
 	for name, change := range map[string]func(*pair){
 		"write":  func(p *pair) { p.patch(t, "dir/b", 0, []byte("late")) },
 		"remove": func(p *pair) { os.Remove(p.path("dir/b")) },
@@ -214,7 +214,7 @@ func TestWriterInTheLastPassFailsTheRound(t *testing.T) {
 	}
 }
 
-func TestMirrorRoundsQueueWhileItRests(t *testing.T) {
+func TestSyncsQueueWhileTheMirrorIsPinned(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", noise(200_000, 1))
 	first, old := p.sync(t), describe(t, p.from)
@@ -243,7 +243,7 @@ func TestMirrorRoundsQueueWhileItRests(t *testing.T) {
 }
 
 // The tree cannot be listed while journals wait for it.
-func TestMirrorListsOnlyAfterTheRest(t *testing.T) {
+func TestMirrorIsListedOnlyAfterQueuedSyncsApply(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", []byte("one"))
 	p.sync(t)
@@ -257,7 +257,7 @@ func TestMirrorListsOnlyAfterTheRest(t *testing.T) {
 	p.sync(t)
 }
 
-func TestMirrorSendsOnlyDifferencesToAnUnknownHolder(t *testing.T) {
+func TestUnknownMirrorReceivesOnlyDifferences(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "dir/db", noise(3<<20, 1))
 	must(t, os.Link(p.path("dir/db"), p.path("a")), os.Link(p.path("a"), p.path("z")))
@@ -298,7 +298,7 @@ func TestMirrorWithoutItsTreeHasNoState(t *testing.T) {
 	p.sync(t)
 }
 
-func TestDamagedMirrorIsNoStateAndIsRepaired(t *testing.T) {
+func TestDamagedMirrorIsInvalidatedAndRepaired(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", noise(200_000, 1))
 	p.sync(t)
@@ -415,7 +415,7 @@ func answering(status int, body []byte) UpdateConfig {
 	})}}
 }
 
-func TestMirrorReportsARefusalAndASilentHome(t *testing.T) {
+func TestMirrorReportsARefusalAndAnUnresponsiveSource(t *testing.T) {
 	p := tempPair(t)
 	if _, err := p.UpdateFromSource(t.Context(), answering(http.StatusNotFound, []byte("no such copy\n"))); err == nil || !strings.HasSuffix(err.Error(), "no such copy") {
 		t.Errorf("a refusal: %v", err)
@@ -434,7 +434,7 @@ func TestMirrorReportsARefusalAndASilentHome(t *testing.T) {
 }
 
 // A holder that has vanished during a round does not block its successor.
-func TestNewRoundEndsTheOneBefore(t *testing.T) {
+func TestNewSyncCancelsThePreviousOne(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", noise(8<<20, 1)) // more than the 4 MiB that HTTP/2 lets a stream buffer
 	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { p.sender.Serve(w, r, SnapshotOptions{}) }))
@@ -458,7 +458,7 @@ func stream(t testing.TB, list ...op) []byte {
 	return b.Bytes()
 }
 
-func TestMalformedRoundKeepsTheMirror(t *testing.T) {
+func TestMalformedSyncKeepsTheMirror(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", []byte("rows"))
 	p.sync(t)

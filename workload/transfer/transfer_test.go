@@ -37,7 +37,7 @@ func must(t testing.TB, errs ...error) {
 	}
 }
 
-func TestTreeIsCopiedWithAllItHas(t *testing.T) {
+func TestTreeIsCopiedWithAllMetadata(t *testing.T) {
 	r := newRig(t)
 	r.write(t, "state/db", noise(300_000, 1))
 	r.write(t, "state/empty", nil)

@@ -55,7 +55,7 @@ func TestWatchEndsWithItsContext(t *testing.T) {
 }
 
 // A connection is busy from a request to its answer, and not while it is merely kept alive.
-func TestBusyFollowsRequests(t *testing.T) {
+func TestConnectionIsBusyOnlyDuringARequest(t *testing.T) {
 	addr := netip.MustParseAddr("127.88.0.201") // no other test has connections there
 	l, err := net.Listen("tcp", addr.String()+":0")
 	if err != nil {

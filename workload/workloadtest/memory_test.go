@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-func TestMemoryConforms(t *testing.T) {
+func TestInMemoryDriverConforms(t *testing.T) {
 	var host *Host
 	Run(t, Harness{
 		Host:     "h1",
@@ -32,7 +32,7 @@ func memorySpec(n int, command ...string) workload.Spec {
 	return workload.Spec{ID: workload.CopyID{App: "web", N: n}, Command: command}
 }
 
-func TestMemoryFaults(t *testing.T) {
+func TestInMemoryDriverInjectsFaults(t *testing.T) {
 	host := NewHost("h1")
 	d := NewMemory(host)
 	ctx := context.Background()
@@ -65,7 +65,7 @@ func TestMemoryFaults(t *testing.T) {
 	}
 }
 
-func TestMemoryHoldsStarts(t *testing.T) {
+func TestInMemoryDriverCanBlockStarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		host := NewHost("h1")
 		d := NewMemory(host)
@@ -102,7 +102,7 @@ func TestMemoryHoldsStarts(t *testing.T) {
 	})
 }
 
-func TestMemoryIsWatched(t *testing.T) {
+func TestInMemoryDriverReportsExits(t *testing.T) {
 	host := NewHost("h1")
 	d := NewMemory(host)
 	var told []string

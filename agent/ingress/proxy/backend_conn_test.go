@@ -46,7 +46,7 @@ func (r *rig) rawCopy(text string, thenClose bool) Backend {
 }
 
 // Whatever a copy answers, the next request gets its own answer.
-func TestLinkIsKeptOnlyAfterACleanAnswer(t *testing.T) {
+func TestBackendConnectionIsReusedOnlyAfterACleanResponse(t *testing.T) {
 	const ok = "HTTP/1.1 200 OK\r\n"
 	for name, c := range map[string]struct {
 		method, text string
@@ -87,7 +87,7 @@ func TestLinkIsKeptOnlyAfterACleanAnswer(t *testing.T) {
 	}
 }
 
-func TestIdleLinksExpire(t *testing.T) {
+func TestIdleBackendConnectionsExpire(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		b, c := r.copy("v1", echo), r.client(1)
 		r.SetTable(web(b))
@@ -102,7 +102,7 @@ func TestIdleLinksExpire(t *testing.T) {
 	})
 }
 
-func TestPostAvoidsALinkThatTheCopyHasClosed(t *testing.T) {
+func TestPostAvoidsAConnectionClosedByTheBackend(t *testing.T) {
 	t.Parallel()
 	r := onLoopback(t)
 	b, c := r.rawCopy(hello, true), r.client(1)
@@ -119,7 +119,7 @@ func TestPostAvoidsALinkThatTheCopyHasClosed(t *testing.T) {
 }
 
 // uWSGI closes each connection after one answer, and does not announce it.
-func TestNoRequestIsLostToAClosingLink(t *testing.T) {
+func TestNoRequestIsLostWhenTheBackendClosesConnections(t *testing.T) {
 	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
 		r.SetTable(web(r.rawCopy(hello, true)))
 		for _, method := range []string{"GET", "POST", "DELETE", "GET"} {

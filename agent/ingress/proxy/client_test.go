@@ -27,7 +27,7 @@ func trickle(w io.Writer, size, pieces int) {
 	}
 }
 
-func TestSlowHandshakeAndHeaderAreCut(t *testing.T) {
+func TestSlowHandshakeAndHeadersTimeOut(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		r.SetTable(web(r.copy("v1", echo)))
 		c, err := r.connect(t.Context(), "tcp", r.secure)
@@ -51,7 +51,7 @@ func TestSlowHandshakeAndHeaderAreCut(t *testing.T) {
 	})
 }
 
-func TestSlowBodyIsCut(t *testing.T) {
+func TestSlowRequestBodyTimesOut(t *testing.T) {
 	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
 		r.SetTable(web(r.copy("v1", func(w http.ResponseWriter, req *http.Request) {
 			if req.URL.Path == "/busy" {
@@ -112,7 +112,7 @@ func TestCopyMayAnswerDuringAnUpload(t *testing.T) {
 	})
 }
 
-func TestClientThatDoesNotReadIsCut(t *testing.T) {
+func TestClientThatDoesNotReadTimesOut(t *testing.T) {
 	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
 		cut := make(chan struct{})
 		r.SetTable(web(r.copy("v1", func(w http.ResponseWriter, _ *http.Request) {
@@ -137,7 +137,7 @@ func TestClientThatDoesNotReadIsCut(t *testing.T) {
 }
 
 // The answer fits the buffer of net/http, so no Write waits for the client.
-func TestStreamWithoutWindowIsCut(t *testing.T) {
+func TestStreamBlockedByFlowControlTimesOut(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		r.SetTable(web(r.copy("v1", says(strings.Repeat("x", 1000)))))
 		c := r.client(2)

@@ -34,7 +34,7 @@ func (r *rig) dying(died func()) Backend {
 	})
 }
 
-func TestGetLeavesASilentHost(t *testing.T) {
+func TestGetIsRetriedWhenAHostStopsResponding(t *testing.T) {
 	tiertest.NeedRoot(t, "to filter the packets of a TCP socket")
 	t.Parallel()
 	r := onLoopback(t)
@@ -59,7 +59,7 @@ func TestPostEndsWhenTheMeshDropsASilentHost(t *testing.T) {
 }
 
 // The copy has also left the table, as one does whose agent is down.
-func TestBusyCopyIsNoSilentHost(t *testing.T) {
+func TestBusyBackendIsNotTreatedAsADeadHost(t *testing.T) {
 	tiertest.Slow(t, "outwaits silenceTime")
 	t.Parallel()
 	const size = 20 << 20

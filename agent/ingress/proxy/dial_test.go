@@ -51,7 +51,7 @@ func TestStickyClientSurvivesLostSYNs(t *testing.T) {
 }
 
 // The server of Python writes its header and its body apart.
-func TestGetIsRepeatedAfterItsHeaderHasCome(t *testing.T) {
+func TestGetIsRetriedIfTheBodyNeverArrives(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		r.SetTable(web(r.copy("v1", says("whole")), r.copy("v1", func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Length", "5")
@@ -65,7 +65,7 @@ func TestGetIsRepeatedAfterItsHeaderHasCome(t *testing.T) {
 	})
 }
 
-func TestLostSYNSendsNoRequestToAnOutlier(t *testing.T) {
+func TestLostSYNDoesNotRouteToAnEjectedBackend(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		var m moody
 		sound := r.copy("v1", echo)

@@ -19,7 +19,7 @@ func echo(w http.ResponseWriter, r *http.Request) {
 	w.Write(body)
 }
 
-func TestRequestIsHeldForACopy(t *testing.T) {
+func TestRequestIsQueuedUntilABackendIsReady(t *testing.T) {
 	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
 		r.SetTable(web())
 		time.AfterFunc(3*time.Second, func() { r.SetTable(web()) })
@@ -34,7 +34,7 @@ func TestRequestIsHeldForACopy(t *testing.T) {
 	})
 }
 
-func TestRequestWaitsForTheAppThatItWakes(t *testing.T) {
+func TestRequestWaitsForScaleFromZero(t *testing.T) {
 	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
 		asleep := web()
 		asleep.Routes[0].Asleep = true
@@ -52,7 +52,7 @@ func TestRequestWaitsForTheAppThatItWakes(t *testing.T) {
 	})
 }
 
-func TestRequestCountsWhileItWaits(t *testing.T) {
+func TestQueuedRequestIsCounted(t *testing.T) {
 	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
 		r.SetTable(web())
 		open := func() (n uint64) {
@@ -115,7 +115,7 @@ func TestDeadHostDelaysFewRequests(t *testing.T) {
 	})
 }
 
-func TestCopiesTakeTurns(t *testing.T) {
+func TestBackendsAreChosenRoundRobin(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		r.SetTable(web(r.copy("a", echo), r.refusing("b"), r.copy("c", echo)))
 		c := r.client(1)
@@ -127,7 +127,7 @@ func TestCopiesTakeTurns(t *testing.T) {
 }
 
 // The copies have many kept connections, on each of which http.Transport would repeat a request.
-func TestOnlyGetAndHeadRunTwice(t *testing.T) {
+func TestOnlyGetAndHeadAreRetried(t *testing.T) {
 	for _, c := range []struct {
 		method, body string
 		header       []string
@@ -181,7 +181,7 @@ func TestGetSurvivesACopyThatDies(t *testing.T) {
 	})
 }
 
-func TestBrokenAnswerStaysBroken(t *testing.T) {
+func TestTruncatedResponseReachesTheClientAsAnError(t *testing.T) {
 	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
 		r.SetTable(web(r.copy("v1", func(w http.ResponseWriter, _ *http.Request) {
 			io.WriteString(w, "half")
@@ -196,7 +196,7 @@ func TestBrokenAnswerStaysBroken(t *testing.T) {
 	})
 }
 
-func TestClientThatLeavesIsNoErrorOfTheCopy(t *testing.T) {
+func TestClientDisconnectIsNotABackendError(t *testing.T) {
 	inBothVersions(t, func(t *testing.T, r *rig, c *http.Client) {
 		notified := make(chan time.Time, 1)
 		r.SetTable(web(r.copy("v1", func(w http.ResponseWriter, req *http.Request) {
@@ -225,7 +225,7 @@ func TestClientThatLeavesIsNoErrorOfTheCopy(t *testing.T) {
 }
 
 // Else any client could have a version rolled back.
-func TestBadRequestIsNoErrorOfTheCopy(t *testing.T) {
+func TestBadRequestIsNotABackendError(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		r.SetTable(web(r.serve("v1", &http.Server{Handler: http.HandlerFunc(echo)})))
 		const head = "POST / HTTP/1.1\r\nHost: web.test\r\n"

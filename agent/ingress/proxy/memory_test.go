@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestReleaseWhenQuiet(t *testing.T) {
+func TestMemoryIsReleasedWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var allocated atomic.Uint64
 		var releases atomic.Int32

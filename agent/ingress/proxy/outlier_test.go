@@ -46,7 +46,7 @@ func (r *rig) failures(d time.Duration, send func(*http.Client) answer) (n int) 
 	return n
 }
 
-func TestOutlierIsLeftOutAndTriedLater(t *testing.T) {
+func TestFailingBackendIsEjectedAndRetriedLater(t *testing.T) {
 	withMoody(t, "v1", func(t *testing.T, r *rig, m, _ *moody) {
 		m.fails.Store(true)
 		if n := r.failures(trialInterval, get); n != outlierStreak || m.asked.Load() != outlierStreak {
@@ -70,7 +70,7 @@ func TestOutlierIsLeftOutAndTriedLater(t *testing.T) {
 	})
 }
 
-func TestTrialIgnoresAnInterimResponse(t *testing.T) {
+func TestEjectionProbeIgnoresAnInterimResponse(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		var m moody
 		hints := func(w http.ResponseWriter, req *http.Request) {
@@ -88,7 +88,7 @@ func TestTrialIgnoresAnInterimResponse(t *testing.T) {
 	})
 }
 
-func TestCopyThatHangsIsLeftOut(t *testing.T) {
+func TestHangingBackendIsEjected(t *testing.T) {
 	withMoody(t, "v1", func(t *testing.T, r *rig, m, _ *moody) {
 		r.failures(5*time.Second, get)
 		m.hangs.Store(true)
@@ -98,7 +98,7 @@ func TestCopyThatHangsIsLeftOut(t *testing.T) {
 	})
 }
 
-func TestSlowCopyPassesItsTrial(t *testing.T) {
+func TestSlowBackendIsReadmitted(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		var m moody
 		slowly := func(h http.HandlerFunc) http.HandlerFunc {
@@ -117,7 +117,7 @@ func TestSlowCopyPassesItsTrial(t *testing.T) {
 	})
 }
 
-func TestOutlierReturnsWithoutRepeatableRequests(t *testing.T) {
+func TestEjectedBackendReturnsWithoutIdempotentRequests(t *testing.T) {
 	withMoody(t, "v1", func(t *testing.T, r *rig, m, _ *moody) {
 		m.fails.Store(true)
 		r.failures(10*time.Second, post)
@@ -128,7 +128,7 @@ func TestOutlierReturnsWithoutRepeatableRequests(t *testing.T) {
 	})
 }
 
-func TestNoOutlierWithoutASiblingThatWorks(t *testing.T) {
+func TestNoBackendIsEjectedIfAllFail(t *testing.T) {
 	for _, c := range []struct {
 		sibling string
 		fails   bool
@@ -145,7 +145,7 @@ func TestNoOutlierWithoutASiblingThatWorks(t *testing.T) {
 	}
 }
 
-func TestOutlierServesWhenItIsTheLastCopy(t *testing.T) {
+func TestEjectedBackendServesIfItIsTheLast(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		var m moody
 		first := r.copy("v1", m.serve)
@@ -161,7 +161,7 @@ func TestOutlierServesWhenItIsTheLastCopy(t *testing.T) {
 	})
 }
 
-func TestOnlyReadsOfOnePathThatNeverWorkedAreStray(t *testing.T) {
+func TestFailedGetsOfOneBrokenURLAreCountedSeparately(t *testing.T) {
 	for name, c := range map[string]struct {
 		method string
 		paths  []string
@@ -194,7 +194,7 @@ func TestOnlyReadsOfOnePathThatNeverWorkedAreStray(t *testing.T) {
 }
 
 // The first copy gets every second request.
-func TestCopyIsNoOutlierForTheRequestsThatItHappensToGet(t *testing.T) {
+func TestBackendIsNotEjectedForAnUnluckyRequestMix(t *testing.T) {
 	for _, path := range []string{"/download", "/broken"} {
 		t.Run(path, func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T, r *rig) {

@@ -180,7 +180,7 @@ func TestServersHandOverASocketWithoutLoss(t *testing.T) {
 	want(t, "runs", runs.Load(), answers.Load())
 }
 
-func TestStreamsEndWhenTheirCopyIsDeselected(t *testing.T) {
+func TestStreamsCloseWhenTheirBackendLosesItsRole(t *testing.T) {
 	t.Parallel()
 	r := onLoopback(t)
 	backend := r.copy("v1", websocket.Handler(func(c *websocket.Conn) { io.Copy(c, c) }).ServeHTTP)

@@ -21,7 +21,7 @@ func (r *rig) office() Table {
 	return t
 }
 
-func TestRouteTakesOnlyItsClients(t *testing.T) {
+func TestRouteAcceptsOnlyAllowedClientAddresses(t *testing.T) {
 	t.Parallel()
 	r := onLoopback(t)
 	table, c := r.office(), r.client(1)
@@ -39,7 +39,7 @@ func TestRouteTakesOnlyItsClients(t *testing.T) {
 	want(t, "a stranger's headers through a proxy", code("/admin", "X-Forwarded-For", "10.0.0.7, 192.0.2.1", "X-Real-Ip", "10.0.0.7"), 403)
 }
 
-func TestEarlierReleaseServesNoGuardedRoute(t *testing.T) {
+func TestOlderReleaseDoesNotServeRestrictedRoutes(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		text, _ := json.Marshal(r.office())
 		var table Table

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestDisplacedClientGoesToOneCopy(t *testing.T) {
+func TestStickyClientFailsOverToASingleBackend(t *testing.T) {
 	var all []backend
 	for _, id := range []string{"lost", "a", "b", "c"} {
 		all = append(all, backend{endpoint: &endpoint{id: id}})

@@ -92,7 +92,7 @@ func (s *shop) divert() {
 	s.SetTable(t)
 }
 
-func TestOneUsersFailuresMoveNobody(t *testing.T) {
+func TestFailuresOfOneClientDoNotMoveOtherClients(t *testing.T) {
 	withShop(t, true, func(t *testing.T, s *shop) {
 		before := s.visit()
 		for range 15 {
@@ -144,7 +144,7 @@ func TestOneClientsFailuresDivertOnlyThatClient(t *testing.T) {
 	})
 }
 
-func TestVerdictEndsWithItsEvidence(t *testing.T) {
+func TestEjectionExpiresWithItsFailureSamples(t *testing.T) {
 	for name, end := range map[string]func(*shop){
 		"no more requests come": func(*shop) { time.Sleep(evidenceLifetime) },
 		"the others fail too": func(s *shop) {
@@ -165,7 +165,7 @@ func TestVerdictEndsWithItsEvidence(t *testing.T) {
 }
 
 // One copy alone would be overloaded before its answers could show that.
-func TestSpareTakesAShareOfACopyThatFails(t *testing.T) {
+func TestStandbyBackendTakesLoadFromAFailingOne(t *testing.T) {
 	withShop(t, false, func(t *testing.T, s *shop) {
 		s.divert()
 		want(t, "requests of the spare", strings.Count(s.visit(), "0"), 0)
@@ -177,7 +177,7 @@ func TestSpareTakesAShareOfACopyThatFails(t *testing.T) {
 	})
 }
 
-func TestSpareIsIdleUntilACopyIsBusy(t *testing.T) {
+func TestStandbyBackendIsIdleUntilAnotherIsBusy(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		var delay atomic.Int64
 		table := web(r.copy("v1", func(http.ResponseWriter, *http.Request) { time.Sleep(time.Duration(delay.Load())) }))
@@ -217,7 +217,7 @@ func TestCopyOfAMostlySlowAppIsEjected(t *testing.T) {
 	})
 }
 
-func TestLongPollDoesNotDelayAVerdict(t *testing.T) {
+func TestLongPollDoesNotDelayEjection(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		var m moody
 		polls := func(h http.HandlerFunc) http.HandlerFunc {

@@ -14,7 +14,7 @@ var (
 	byRule = api.Cordon{Cause: topology.CordonRule}
 )
 
-func TestHostThatFlapsStaysOutLonger(t *testing.T) {
+func TestFlappingHostStaysCordonedLonger(t *testing.T) {
 	var s State
 	now := noon
 	episode := func() (hold time.Duration) {

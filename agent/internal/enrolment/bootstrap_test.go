@@ -8,8 +8,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-// TestCheckFounding: a key that a damaged file has changed must not be committed.
-func TestCheckFounding(t *testing.T) {
+// TestCorruptBootstrapDataIsRejected: a key that a damaged file has changed must not be committed.
+func TestCorruptBootstrapDataIsRejected(t *testing.T) {
 	id, cmds, err := NewMesh("main", "h1", trust.HostLife)
 	if err != nil {
 		t.Fatal(err)

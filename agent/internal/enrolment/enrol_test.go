@@ -14,7 +14,7 @@ import (
 )
 
 // A seed behind a firewall is no lost quorum.
-func TestJoinNamesASilentSeed(t *testing.T) {
+func TestJoinErrorNamesAnUnreachableSeed(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 0) // so nothing is sent
 	defer cancel()
 	csr, key, _ := trust.NewCSR("h2")

@@ -41,7 +41,7 @@ func TestAdvertisedAddress(t *testing.T) {
 	}
 }
 
-func TestNetworkOfTheMesh(t *testing.T) {
+func TestAdvertisedAddressPrefersTheMeshNetwork(t *testing.T) {
 	dev := func(prefix string, outward, bridge bool) Interface {
 		n := netip.MustParsePrefix(prefix)
 		return Interface{Addrs: []net.IP{n.Addr().AsSlice()}, Nets: []netip.Prefix{n}, HasDefaultRoute: outward, Bridge: bridge}

@@ -14,7 +14,7 @@ import (
 )
 
 // A second load would erase what clients have written since the first.
-func TestNextAgentDoesNotRepeatALoad(t *testing.T) {
+func TestDumpIsNotLoadedTwiceAfterAnAgentRestart(t *testing.T) {
 	dir := t.TempDir()
 	for _, want := range []string{"the load has begun", "has restarted meanwhile"} {
 		ctx, stopAgent := context.WithCancel(t.Context())

@@ -11,7 +11,7 @@ import (
 
 // The note about a wrong clock is cleared when the leader sends no time. The next leader may run
 // the first release, which sends none.
-func TestClockNoteEndsWithALeaderThatSaysNothing(t *testing.T) {
+func TestClockWarningClearsIfTheLeaderSendsNoTime(t *testing.T) {
 	notes := mesh.NewHostWarnings(slog.New(slog.DiscardHandler), make(chan struct{}, 1))
 	r := New(Config{Notes: notes, ClockTolerance: leader.ClockTolerance})
 	r.checkClock(time.Now().Add(time.Hour).UnixMilli())
@@ -28,7 +28,7 @@ func TestClockNoteEndsWithALeaderThatSaysNothing(t *testing.T) {
 	}
 }
 
-func TestClockNote(t *testing.T) {
+func TestClockSkewWarning(t *testing.T) {
 	day := 24 * time.Hour
 	for behind, want := range map[time.Duration]string{
 		0: "", time.Minute: "", -time.Minute: "",

@@ -24,7 +24,7 @@ func network(link string, hosts int) *names.Network {
 	return n
 }
 
-func TestSourcePrefixesForTheLinkPort(t *testing.T) {
+func TestSourcePrefixesForTheTunnelPort(t *testing.T) {
 	for _, c := range []struct {
 		link  string
 		hosts int

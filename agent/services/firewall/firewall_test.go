@@ -127,7 +127,7 @@ func TestLegacyDigestFollowsRulesAndNotTraffic(t *testing.T) {
 	}
 }
 
-func TestChainsOfTheUserAreNamed(t *testing.T) {
+func TestUserFirewallChainsAreReportedAndUnchanged(t *testing.T) {
 	for name, c := range map[string]struct {
 		ruleset string
 		advice  int

@@ -120,7 +120,7 @@ func TestConnectionsOutliveTheAgentAndTheRoute(t *testing.T) {
 	}
 }
 
-func TestAConnectionPassesOverDeadCopies(t *testing.T) {
+func TestForwarderSkipsDeadBackends(t *testing.T) {
 	c, route, _ := newClient(t)
 	dead := Addr(c.Dir, intent.Reference{App: "dead"})
 	apply(t, c, route, dead, backend(t, "a"), backend(t, "b"))

@@ -189,7 +189,7 @@ func ask(conn net.Conn, err error) string {
 	return cmp.Or(string(buf[:n]), fmt.Sprint(err))
 }
 
-func TestBalancesAndRefuses(t *testing.T) {
+func TestBalancesConnectionsAndRejectsWithoutBackends(t *testing.T) {
 	bothFamilies(t, func(t *testing.T, h *host) {
 		a, b := h.copyOf("a"), h.copyOf("b")
 		h.apply(h.service(1, a, b), h.service(2), h.service(3, a))
@@ -233,7 +233,7 @@ func TestAConnectionToADeadCopyIsBalancedAgain(t *testing.T) {
 	})
 }
 
-func TestEndFlows(t *testing.T) {
+func TestStaleConntrackFlowsAreClosed(t *testing.T) {
 	bothFamilies(t, func(t *testing.T, h *host) {
 		a, b := h.copyOf("a"), h.copyOf("b")
 		h.apply(h.service(1, a), h.service(2, a))
@@ -260,7 +260,7 @@ func TestEndFlows(t *testing.T) {
 	})
 }
 
-func TestChangesByOthersAreRepaired(t *testing.T) {
+func TestExternalRulesetChangesAreRepaired(t *testing.T) {
 	bothFamilies(t, func(t *testing.T, h *host) {
 		services := []names.Service{h.service(1, h.copyOf("a"), h.copyOf("a")), h.service(2)}
 		h.apply(services...)
@@ -407,7 +407,7 @@ func BenchmarkApply(b *testing.B) {
 }
 
 // With larger segments, a copy on a link with a higher MTU would send packets that never arrive.
-func TestSYNAnnouncesTheSegmentsOfItsLink(t *testing.T) {
+func TestSYNAdvertisesTheMSSOfItsInterface(t *testing.T) {
 	bothFamilies(t, func(t *testing.T, h *host) {
 		h.apply(h.service(1, netip.AddrPortFrom(h.self.Next(), 8080))) // nobody answers; the SYN is enough
 		h.sh(fmt.Sprintf(`nft 'add table inet look; add chain inet look last { type filter hook postrouting priority 1000; }
@@ -470,7 +470,7 @@ func read(conn net.Conn) error {
 	return err
 }
 
-func TestPromptResetsOnlyBrokenConnections(t *testing.T) {
+func TestOnlyBrokenConnectionsAreReset(t *testing.T) {
 	bothFamilies(t, func(t *testing.T, h *host) {
 		l, service := h.streamService()
 		h.apply(service)

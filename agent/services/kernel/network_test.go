@@ -65,7 +65,7 @@ func (h *host) listing() string {
 	return strings.Join(blocks, "\n")
 }
 
-func TestChangesOfTheNetworkEqualANewTable(t *testing.T) {
+func TestIncrementalUpdatesEqualARebuiltTable(t *testing.T) {
 	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
 	r := rand.New(rand.NewPCG(1, 2))
 	write := func(view names.View) (replaced bool) {

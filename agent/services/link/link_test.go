@@ -148,7 +148,7 @@ func (h *host) reaches(to *host) {
 
 const dump = "ip -o link | cut -d: -f2; ip -4 -o addr; ip -4 route show table all; ip rule"
 
-func TestLinkCarriesTrafficAndIsRepaired(t *testing.T) {
+func TestTunnelCarriesTrafficAndIsRepaired(t *testing.T) {
 	eachLink(t, func(t *testing.T, kind string) {
 		_, hosts := newLAN(t, kind, 3)
 		h1, h2, h3 := hosts[0], hosts[1], hosts[2]
@@ -245,7 +245,7 @@ func TestOnlyWireGuardHidesThePayload(t *testing.T) {
 	})
 }
 
-func TestOneHostHasAGatewayAndNoLink(t *testing.T) {
+func TestSingleHostHasAGatewayAndNoTunnel(t *testing.T) {
 	_, hosts := newLAN(t, topology.LinkVXLAN, 1)
 	h := hosts[0]
 	h.sh("ip route add default via 192.0.2.9")
@@ -273,7 +273,7 @@ func TestMTUFollowsUplinkAndSetting(t *testing.T) {
 	}
 }
 
-func TestApplyNamesItsObstacle(t *testing.T) {
+func TestTunnelSetupErrorNamesItsCause(t *testing.T) {
 	_, hosts := newLAN(t, topology.LinkVXLAN, 2)
 	h := hosts[0]
 	var taken *net.UDPConn
@@ -310,7 +310,7 @@ func TestCheckNoNetworkOverlap(t *testing.T) {
 	}
 }
 
-func TestProbeSeesWhatArrives(t *testing.T) {
+func TestProbeMeasuresThePathMTU(t *testing.T) {
 	eachLink(t, func(t *testing.T, kind string) {
 		lan, hosts := newLAN(t, kind, 2)
 		from, to := hosts[0], hosts[1]

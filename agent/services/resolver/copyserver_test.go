@@ -151,7 +151,7 @@ func TestForeignNamesAreForwarded(t *testing.T) {
 	}
 }
 
-func TestOneCopyCannotTakeAllQueries(t *testing.T) {
+func TestDNSQueriesAreLimitedPerCopy(t *testing.T) {
 	var q copyQuota
 	by := netip.MustParseAddr("10.198.1.2")
 	for range maxTotal / maxPerCopy {
@@ -171,7 +171,7 @@ func TestOneCopyCannotTakeAllQueries(t *testing.T) {
 	}
 }
 
-func TestFallbackLiesBehindAStub(t *testing.T) {
+func TestFallbackResolverIsFoundBehindAStubResolver(t *testing.T) {
 	dir := t.TempDir()
 	for text, want := range map[string]string{
 		"nameserver fd00::1\nnameserver 192.0.2.1 # first\nnameserver 192.0.2.2": "192.0.2.1",

@@ -128,7 +128,7 @@ func FuzzAnswer(f *testing.F) {
 	})
 }
 
-func TestTheBlockLeavesOtherLinesAlone(t *testing.T) {
+func TestHostsFileSectionLeavesOtherLinesAlone(t *testing.T) {
 	block := string(testZone(0).HostsBlock())
 	begin := block[:strings.Index(block, "\n")+1]
 	old := begin + "198.19.0.9 old.main.internal\n"

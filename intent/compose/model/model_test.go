@@ -132,7 +132,7 @@ func TestRefusalsNameTheLineAndNoSecret(t *testing.T) {
 	}
 }
 
-func TestPartsNameTheirVariables(t *testing.T) {
+func TestInterpolatedPartsRecordTheirVariables(t *testing.T) {
 	in := input(files{
 		"compose.yaml": service(`command: 'run -p"$PW" $FLAGS', env_file: [{path: raw, format: raw}], environment: [URL, 'K=a${KEY}b', 'D=${NONE:-d}'], secrets: [s]`) +
 			"secrets: {s: {environment: PW}}",
@@ -157,7 +157,7 @@ func TestPartsNameTheirVariables(t *testing.T) {
 	}
 }
 
-func TestValuesKnowTheirPlaceAndPathsStayRelative(t *testing.T) {
+func TestValuesRecordTheirPositionAndPathsStayRelative(t *testing.T) {
 	p := load(t, input(files{
 		"compose.yaml":          "services:\n  a:\n    extends: {file: lib/b.yaml, service: b}\n    volume: [x]\n    volumes: ['.:/a', '~/m:/b', '/srv/:/c']\n",
 		"compose.override.yaml": "netwroks: {}\nservices: {a: {user: $NONE, command: a && b, volumes: [v:/v], environment: {V: 1.10}}}",
@@ -218,7 +218,7 @@ func TestInputAndVariablesChooseTheProject(t *testing.T) {
 	}
 }
 
-func TestReadsFilesAsPeopleSaveThem(t *testing.T) {
+func TestReadsCommonFileEncodings(t *testing.T) {
 	for name, save := range map[string]func(string) string{
 		"BOM":  func(s string) string { return "\ufeff" + s },
 		"CRLF": func(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") },

@@ -100,7 +100,7 @@ func TestChooseAgentAndCredentials(t *testing.T) {
 	}
 }
 
-func TestTheFilesOfAnEarlierReleaseServeAnAddress(t *testing.T) {
+func TestOldCredentialFilesWorkWithAnExplicitAddress(t *testing.T) {
 	h := newHome(t)
 	l, _ := h.logIn(t, "", "main", "a:1")
 	must(t, os.Remove(filepath.Join(l.Dir, loginFile)))

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-func TestDockerSleepsBehindItsSocket(t *testing.T) {
+func TestSocketActivatedDockerIsDetectedAsAsleep(t *testing.T) {
 	tiertest.Heavy(t, "runs pgrep")
 	socket := filepath.Join(t.TempDir(), "docker.sock")
 	sleeps := func(host string) bool {

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/events"
 )
 
-func TestEveryEventHasAPhraseOfItsOwnFields(t *testing.T) {
+func TestEveryEventTextUsesOnlyItsOwnFields(t *testing.T) {
 	for _, kind := range events.Catalogue() {
 		data := map[string]string{}
 		for field := range reflect.TypeOf(kind.New()).Elem().Fields() {

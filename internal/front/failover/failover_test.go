@@ -218,7 +218,7 @@ func TestOnlyAWriteWithAKeyIsRepeatedAfterAnUnknownOutcome(t *testing.T) {
 	}
 }
 
-func TestAWriteLeavesAHostWithoutALeader(t *testing.T) {
+func TestWriteFailsOverFromAHostWithoutALeader(t *testing.T) {
 	m := newMesh(t, "h1", "h2")
 	m.answers("h1")
 	m.hosts[0].refuse.Store(noLeader)
@@ -254,7 +254,7 @@ func TestAStreamEndsWhenItsHostIsCutOff(t *testing.T) {
 	}
 }
 
-func TestRequestsAboutOneHostStayThere(t *testing.T) {
+func TestHostSpecificRequestsDoNotFailOver(t *testing.T) {
 	m := newMesh(t, "h1", "h2")
 	m.hosts[0].refuse.Store(noLeader)
 	m.answers("h2")
@@ -269,7 +269,7 @@ func TestRequestsAboutOneHostStayThere(t *testing.T) {
 	}
 }
 
-func TestRecoveryGoesToAHostThatIsLeft(t *testing.T) {
+func TestRecoveryRequestGoesToASurvivingHost(t *testing.T) {
 	m := newMesh(t, "h1", "h2")
 	m.hosts[0].server.Close()
 	m.hosts[1].refuse.Store(noLeader)
@@ -290,7 +290,7 @@ func TestErrorsNameTheHosts(t *testing.T) {
 	}
 }
 
-func TestARevokedTokenWaitsForNoSilentHost(t *testing.T) {
+func TestRevokedTokenFailsWithoutWaitingForOtherHosts(t *testing.T) {
 	m := newMesh(t, "h1", "h2", "h3")
 	m.transport.timings.grace = 10 * time.Millisecond
 	m.hosts[0].refuse.Store(noLeader)
@@ -309,7 +309,7 @@ func TestAForeignMeshIsDenied(t *testing.T) {
 	}
 }
 
-func TestWorthSelectsTheHostsToRemember(t *testing.T) {
+func TestHostsToRememberAreSelected(t *testing.T) {
 	listed := []api.Host{
 		{Name: "a-off", Status: "failed"},
 		{Name: "b", Status: "alive", Addr: "10.0.0.2", MeshAddr: "10.0.0.2:1"},

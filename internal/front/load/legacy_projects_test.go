@@ -74,7 +74,7 @@ func TestMatchProjectOfAnEarlierRelease(t *testing.T) {
 
 // A mesh with a voter of an earlier release runs only the earlier form, which must not take the
 // apps of another project.
-func TestChooseFormForAnEarlierMesh(t *testing.T) {
+func TestOlderMeshGetsTheLegacyProjectForm(t *testing.T) {
 	shop, wiki := apps("db postgres +data"), apps("db mariadb +data")
 	if p, err := planForPossibleLegacyApps("shop", "", shop, map[string][]intent.App{"": shop}, true); err != nil || !p.legacy || len(p.adopted) != 1 {
 		t.Errorf("the same project: %+v, %v", p, err)

@@ -66,7 +66,7 @@ func TestChangesOnAFullDisk(t *testing.T) {
 }
 
 // Provide restores used spare files once there is room.
-func TestProvideAgain(t *testing.T) {
+func TestUsedReserveFilesAreRecreated(t *testing.T) {
 	dir := smallDisk(t, "size=8m")
 	rooms := func() (n int, sum int64) {
 		for _, path := range preallocFilesThatFit(filepath.Join(dir, SpareDir), 0) {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestGovernor(t *testing.T) {
+func TestProcessorCountFollowsLoad(t *testing.T) {
 	type step struct {
 		took, used time.Duration
 		crowded    bool

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestCongestionRisesAtOnceAndHalves(t *testing.T) {
+func TestCongestionRisesImmediatelyAndDecays(t *testing.T) {
 	const s = time.Second
 	var c congestion
 	begun := time.Now()
@@ -32,7 +32,7 @@ func TestCongestionRisesAtOnceAndHalves(t *testing.T) {
 	}
 }
 
-func TestOnlyAShortTermIsCongestion(t *testing.T) {
+func TestOnlyAShortRaftTermCountsAsCongestion(t *testing.T) {
 	var c congestion
 	now := time.Now()
 	for i, term := range []time.Duration{0, shortTerm, time.Hour, shortTerm - 1} {

@@ -185,7 +185,7 @@ func TestStalledLayerResumes(t *testing.T) {
 	})
 }
 
-func TestLoginInClearIsNoticed(t *testing.T) {
+func TestPlaintextLoginIsReported(t *testing.T) {
 	for _, allowed := range []bool{false, true} {
 		l := registryTransport{plain: allowed, next: roundTripper(func(*http.Request) (*http.Response, error) { return nil, io.ErrClosedPipe })}
 		req := httptest.NewRequest(http.MethodGet, "http://10.0.0.1/v2/", nil)

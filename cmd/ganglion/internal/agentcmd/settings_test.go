@@ -134,7 +134,7 @@ func TestFlagBeatsEnvironmentBeatsFile(t *testing.T) {
 	}
 }
 
-func TestFormsOfTheFile(t *testing.T) {
+func TestConfigFileSyntaxVariants(t *testing.T) {
 	cfg, err := configOf(t, "labels = \"zone=a\"\nseeds = \"a,b\"\nports = { nats = \"9\" }\nnats = \"embedded\"\n", nil)
 	if err != nil || cfg.Labels["zone"] != "a" || len(cfg.Seeds) != 2 || cfg.Ports.NATS != 9 || cfg.NATS != nil {
 		t.Errorf("%+v, %v", cfg, err)
@@ -217,7 +217,7 @@ func TestJournalLines(t *testing.T) {
 	}
 }
 
-func TestSettingsAsPeopleTypeThem(t *testing.T) {
+func TestSettingsAcceptCommonSpellings(t *testing.T) {
 	labels, _ := findSetting("labels")
 	for _, text := range []string{`zone=a`, `{ zone = "a" }`, `{"zone": "a"}`, `zone="a"`, `zone = 'a'`, `"zone=a"`, "zone=a\r"} {
 		if v, err := labels.parseValue(text, "GANGLION_LABELS"); err != nil || len(v.pairs) != 1 || v.pairs["zone"] != "a" {
@@ -256,7 +256,7 @@ func FuzzSettingValue(f *testing.F) {
 	})
 }
 
-func TestFileAsEditorsSaveIt(t *testing.T) {
+func TestConfigFileAcceptsEditorEncodings(t *testing.T) {
 	const text = "name = \"h1\"\r\n"
 	for _, saved := range []string{"\ufeff" + text, "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"} {
 		if v, err := parseConfig("agent.hcl", []byte(saved)); err != nil || v["name"].text != "h1" {

@@ -81,7 +81,7 @@ func (m savedMesh) snapshots(subject string) []restic.Snapshot {
 	return slices.DeleteFunc(list, func(s restic.Snapshot) bool { return s.Name != subject })
 }
 
-func TestBackupsOfADeletedAppOutliveItsNamesake(t *testing.T) {
+func TestBackupsOfADeletedAppSurviveANewAppOfThatName(t *testing.T) {
 	withTarget(t, 1, nil, func(t *testing.T, m savedMesh) {
 		m.deploy("db", intent.Keep{Daily: 7})
 		m.write("shop-db", "orders")
@@ -109,7 +109,7 @@ func TestBackupsOfADeletedAppOutliveItsNamesake(t *testing.T) {
 	})
 }
 
-func TestProjectIsRestoredFromBackupsThatFit(t *testing.T) {
+func TestProjectIsRestoredFromConsistentBackups(t *testing.T) {
 	withTarget(t, 1, nil, func(t *testing.T, m savedMesh) {
 		m.deploy("sql", intent.Keep{})
 		m.deploy("app", intent.Keep{}, "shop-sql") // by name it would be first

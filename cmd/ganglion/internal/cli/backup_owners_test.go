@@ -26,7 +26,7 @@ func userOf(volumes map[string]intent.Volume, lenders ...intent.App) volumeUser 
 	return volumeUser{target: target{app: "api"}, spec: intent.App{Name: "api", Volumes: volumes}, lenders: lenders}
 }
 
-func TestRestoreByABorrowerReplacesOnlyWhatItMounts(t *testing.T) {
+func TestRestoreOfASharedVolumeUserReplacesOnlyItsMounts(t *testing.T) {
 	type volumes = map[string]intent.Volume
 	borrowed := intent.Volume{From: "web:uploads"}
 	web, cms := intent.App{Name: "web", Volumes: volumes{"uploads": {}}}, intent.App{Name: "cms", Volumes: volumes{"pages": {}}}
@@ -46,7 +46,7 @@ func TestRestoreByABorrowerReplacesOnlyWhatItMounts(t *testing.T) {
 	}
 }
 
-func TestFileOfABorrowedVolumeIsInTheBackupOfItsOwner(t *testing.T) {
+func TestSharedVolumeFileIsFoundInItsOwnersBackup(t *testing.T) {
 	u := userOf(map[string]intent.Volume{"own": {Path: "/srv"}, "thumbs": {Path: "/srv/thumbs", From: "web:uploads", Subdir: "small"}})
 	for file, want := range map[string]string{
 		"own/a": "api own/a", "/srv/a": "api /srv/a", "/elsewhere": "api /elsewhere",

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestCertificatesOfAMesh(t *testing.T) {
+func TestCertificateCommands(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		expect(t, m, 1, "there is none yet", "", "ca")

@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// TestWrongInput checks the exit codes for input that is rejected before any request. No agent
+// TestInvalidInputExitCodes checks the exit codes for input that is rejected before any request. No agent
 // listens.
-func TestWrongInput(t *testing.T) {
+func TestInvalidInputExitCodes(t *testing.T) {
 	long := strings.Repeat("a", 300)
 	for _, tc := range []struct {
 		args string

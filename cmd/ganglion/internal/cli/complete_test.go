@@ -20,7 +20,7 @@ func completions(t *testing.T, addr, line string) string {
 	return strings.Join(strings.Fields(offered), " ")
 }
 
-func TestNamesComplete(t *testing.T) {
+func TestShellCompletesNames(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("GET /v1/status", []topology.AppStatus{webStatus(), {App: "db"}, {App: "$(x)"}})
 	f.answer("GET /v1/hosts", twoHosts())

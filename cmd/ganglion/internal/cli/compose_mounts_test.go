@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestANewVolumeAtTheSameTargetNeedsConsent(t *testing.T) {
+func TestReplacingAVolumeAtTheSamePathNeedsConfirmation(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		db := filesApp("/srv/pg")

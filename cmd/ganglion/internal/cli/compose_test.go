@@ -61,7 +61,7 @@ func TestCompose(t *testing.T) {
 	}
 }
 
-func TestComposeAsItIs(t *testing.T) {
+func TestUnmodifiedComposeFileIsAccepted(t *testing.T) {
 	inComposeProject(t)
 	check := func(got result, name string) {
 		t.Helper()
@@ -91,7 +91,7 @@ func TestComposeAsItIs(t *testing.T) {
 	}
 }
 
-func TestComposeLooksAtItsDirectory(t *testing.T) {
+func TestComposeReadsFilesBesideTheComposeFile(t *testing.T) {
 	inComposeProject(t)
 	os.Mkdir("shop/a.org", 0o700)
 	os.WriteFile("shop/conf", nil, 0o600)

@@ -78,7 +78,7 @@ func awaitOutput(t *testing.T, m *virtual.Mesh, text, line string) {
 	})
 }
 
-func TestRollbackNamesVolumeFilesLeftBehind(t *testing.T) {
+func TestRollbackWarnsOfVolumeFilesLeftBehind(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 2, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		status := func() topology.AppStatus {
@@ -117,7 +117,7 @@ func TestRollbackNamesVolumeFilesLeftBehind(t *testing.T) {
 	})
 }
 
-func TestAutomaticRollbackNamesTheFilesThatItLeaves(t *testing.T) {
+func TestAutomaticRollbackWarnsOfFilesLeftBehind(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 2, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		m.Apply(filesApp(""))
@@ -178,7 +178,7 @@ func TestPerHostAppWaitsForItsDataInANewMesh(t *testing.T) {
 
 // A restart that fails for missing data holds the app. The status then has the old error for a
 // moment after each start.
-func TestStartOfAHeldAppWaitsForThatStart(t *testing.T) {
+func TestStartOfAHaltedAppIgnoresTheStaleError(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		m.Apply(filesApp("/srv/a"))

@@ -20,7 +20,7 @@ import (
 )
 
 // Each command whose help names an app does the same for PROJECT/SERVICE as for the app's name.
-func TestEveryCommandTakesAService(t *testing.T) {
+func TestEveryAppCommandAcceptsProjectSlashService(t *testing.T) {
 	lines := []string{
 		"backup list @", "backup now @", "backup restore @ --yes", "backup restore @ --as @/0 --yes", "cp @:data " + t.TempDir(), "delete @ --yes", "diff @",
 		"backup cp @:data " + t.TempDir(), "backup files @", "backup verify @", "dismiss @",
@@ -156,7 +156,7 @@ func TestRunDeclaresAService(t *testing.T) {
 }
 
 // An empty volume of run would keep apply --copy-data from bringing the real one.
-func TestRunMakesNoVolumeThatDockerHas(t *testing.T) {
+func TestRunDoesNotShadowADockerVolume(t *testing.T) {
 	movingShop(t, func(e standIn) {
 		pushed(e.t, e.m, savedImage(e.t, native(image.Config{}), "bin/sleep"), "db:15", "")
 		got := invocation{agent: e.m.Up()[0].Client, env: e.env}.run(e.t, "run", "-t", "--accept", "all", "-f", e.dir, "db")

@@ -72,7 +72,7 @@ func TestHelpExamplesParse(t *testing.T) {
 	}
 }
 
-func TestHelpIsInOrderOfUse(t *testing.T) {
+func TestHelpListsCommandsInWorkflowOrder(t *testing.T) {
 	got := newFakeAgent(t).run("--help")
 	if !regexp.MustCompile(`(?s)Deploy:\n  apply .*Inspect:\n  status [^\n]*\n  why .*Data:.*Hosts:.*Access:`).MatchString(got.out) {
 		t.Errorf("%+v", got)

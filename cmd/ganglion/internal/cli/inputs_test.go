@@ -51,7 +51,7 @@ func TestFilesFromWindows(t *testing.T) {
 	}
 }
 
-func TestHiddenFilesDoNotCount(t *testing.T) {
+func TestHiddenFilesAreIgnored(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{"web.hcl": webHCL, "._web.hcl": "\x00\x05", "._main.go": "\x00\x05"} {
 		writeFile(t, filepath.Join(dir, name), text)
@@ -116,7 +116,7 @@ func TestLikelyMistakesAreWarnedOf(t *testing.T) {
 	})
 }
 
-func TestSpellingsOfFilesAndNumbers(t *testing.T) {
+func TestFileAndNumberSpellingsAreAccepted(t *testing.T) {
 	dir := t.TempDir()
 	for name, app := range map[string]string{"one.hcl": "one", "TWO.HCL": "two"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(`app "`+app+`" {`+"\nrun { command = [\"x\"] }\n}"), 0o600); err != nil {

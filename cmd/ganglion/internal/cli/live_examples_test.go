@@ -77,7 +77,7 @@ func TestLiveAppFollowsItsOwnLoad(t *testing.T) {
 	})
 }
 
-func TestLiveProgramWithoutAGuardGetsAdvice(t *testing.T) {
+func TestLiveProgramWithoutAMissingValueCheckGetsAHint(t *testing.T) {
 	live := " --live " + liveProgram(t) + " --set infra"
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Live: liveApps}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
@@ -89,7 +89,7 @@ func TestLiveProgramWithoutAGuardGetsAdvice(t *testing.T) {
 	})
 }
 
-func TestLiveOfficeHoursKeepTheirData(t *testing.T) {
+func TestScheduledScaleToZeroKeepsData(t *testing.T) {
 	live := liveExample(t, "hours")
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Live: map[string]int{"wiki": 1}}, func(t *testing.T, m *virtual.Mesh) {
 		closes := time.Date(2000, 1, 3, 17, 0, 0, 0, time.UTC) // a Monday
@@ -118,8 +118,8 @@ func TestLiveOfficeHoursKeepTheirData(t *testing.T) {
 	})
 }
 
-// TestLiveSitesOutlastTheirHosts loses the leader, so the next one has no report with its labels.
-func TestLiveSitesOutlastTheirHosts(t *testing.T) {
+// TestPerSiteAppsSurviveHostLoss loses the leader, so the next one has no report with its labels.
+func TestPerSiteAppsSurviveHostLoss(t *testing.T) {
 	live := liveExample(t, "sites")
 	labels := map[string]map[string]string{"h1": {"site": "paris"}, "h2": {"site": "rome"}}
 	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 1, Labels: labels, Live: map[string]int{"till-paris": 1, "till-rome": 1}}, func(t *testing.T, m *virtual.Mesh) {

@@ -47,8 +47,8 @@ func decoded[T any](t *testing.T, m *virtual.Mesh, line string) (v T) {
 	return v
 }
 
-// TestLivePlanSaysWhatALossDoes also covers the commands that explain the decision.
-func TestLivePlanSaysWhatALossDoes(t *testing.T) {
+// TestLivePlanShowsTheEffectOfAHostLoss also covers the commands that explain the decision.
+func TestLivePlanShowsTheEffectOfAHostLoss(t *testing.T) {
 	live := " --live " + liveProgram(t) + " --set infra"
 	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 2, Live: liveApps}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
@@ -102,7 +102,7 @@ func TestLivePlanSaysWhatALossDoes(t *testing.T) {
 	})
 }
 
-func TestLiveProgramOwnsItsApps(t *testing.T) {
+func TestLiveProgramAppsRejectManualChanges(t *testing.T) {
 	live := " --live " + liveProgram(t) + " --set infra"
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 3, Surge: 1, Live: liveApps}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
@@ -167,7 +167,7 @@ func TestLiveNamesAWrongPath(t *testing.T) {
 	})
 }
 
-func TestLiveWarnsOfTheClock(t *testing.T) {
+func TestLiveProgramThatReadsTheClockGetsAWarning(t *testing.T) {
 	dir := t.TempDir()
 	code := "package main\n// time.Now()\nvar a, b = `time.Now()`, now.Time(time.Minute)\nvar c = time.Now().Hour()\n"
 	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(code), 0o600); err != nil {

@@ -48,7 +48,7 @@ func firstAdvice(t *testing.T, m *virtual.Mesh, verb string) string {
 	return match[1]
 }
 
-func TestPrintedAdviceReplacesALostMember(t *testing.T) {
+func TestSuggestedCommandReplacesALostClusterMember(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 4, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		m.Found()
 		m.Join(m.Host("h2"))
@@ -116,7 +116,7 @@ func TestClusterIsRestoredAsAWhole(t *testing.T) {
 	})
 }
 
-func TestLoadAsksAgainIfThePresentDataIsNotSaved(t *testing.T) {
+func TestDumpRestoreAsksAgainIfCurrentDataIsNotBackedUp(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		var out bytes.Buffer
@@ -127,7 +127,7 @@ func TestLoadAsksAgainIfThePresentDataIsNotSaved(t *testing.T) {
 	})
 }
 
-func TestRepeatedRestoreSkipsTheDumpOfThePresentData(t *testing.T) {
+func TestRepeatedRestoreSkipsTheSafetyDump(t *testing.T) {
 	noon := time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
 	got := repeatRestoreAdvice([]api.RecoverResponse{{Live: true, Taken: noon.Add(-time.Minute)}, {Taken: noon}})
 	if !strings.HasSuffix(got, "--at 2027-01-01T12:00:00Z") {
@@ -135,7 +135,7 @@ func TestRepeatedRestoreSkipsTheDumpOfThePresentData(t *testing.T) {
 	}
 }
 
-func TestRecoveryAdvisesNoRestoreOverACluster(t *testing.T) {
+func TestRecoveryDoesNotSuggestRestoringOverARunningCluster(t *testing.T) {
 	var out bytes.Buffer
 	printQuorumPlan(&out, api.QuorumPlan{Stranded: []api.StrandedCopy{
 		{Copy: topology.CopyKey{App: "db"}, Backup: true, Elsewhere: true}, {Copy: topology.CopyKey{App: "files"}, Backup: true},

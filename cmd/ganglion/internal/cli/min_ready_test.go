@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 )
 
-func TestCommandsSayWhyMinReadyHoldsThem(t *testing.T) {
+func TestCommandsExplainWhenMinReadyBlocksThem(t *testing.T) {
 	const first = `app "db" {
   count = 3
   run {

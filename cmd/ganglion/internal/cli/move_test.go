@@ -19,7 +19,7 @@ func redis(host string, ready bool, data topology.CopyData) topology.AppStatus {
 	return topology.AppStatus{App: "redis", Data: []topology.CopyData{data}, Copies: []topology.CopyStatus{{ID: "redis/0", Host: host, Ready: ready, State: state}}}
 }
 
-func TestMoveFollowsTheData(t *testing.T) {
+func TestMoveCommandTracksTheDataTransfer(t *testing.T) {
 	copied := redis("box2", true, topology.CopyData{Host: "box2", Moving: &topology.Moving{To: "box3", Bytes: 5e7, Total: 1e8}})
 	stopped := redis("box2", false, topology.CopyData{Host: "box2", Moving: &topology.Moving{To: "box3", Bytes: 1e8, Total: 1e8, Stopped: true}})
 	starts, runs := redis("box3", false, topology.CopyData{Host: "box3"}), redis("box3", true, topology.CopyData{Host: "box3"})
@@ -101,7 +101,7 @@ func TestOldAgentsAreNamedAsTheCause(t *testing.T) {
 	want(t, "plan", got.errs, "the agent that decides is of an earlier release, which does not know \"volumes\": upgrade the agents of all voters first (ganglion peers lists them)\n")
 }
 
-func TestApplySaysWhoHasTheData(t *testing.T) {
+func TestApplyNamesTheHostThatHasTheData(t *testing.T) {
 	cp := topology.CopyStatus{ID: "redis/0", WaitsFor: "box2", NoPlace: "host box2 is off; its data is there", DataWait: "waits for box2, which has its data (120 MB, written 3 minutes ago)"}
 	want(t, "line", statustext.WhyCopyIsUnplaced(cp, nil), "redis/0 waits for box2, which has its data (120 MB, written 3 minutes ago)")
 }

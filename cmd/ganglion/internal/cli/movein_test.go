@@ -170,7 +170,7 @@ func giveAway(t *testing.T, path string, mode os.FileMode) {
 	}
 }
 
-func TestMoveIn(t *testing.T) {
+func TestImportFromDocker(t *testing.T) {
 	host, _ := os.Hostname()
 	for way, info := range map[string]string{"through containers": `{"Name": "another machine"}`, "from directories": fmt.Sprintf(`{"Name": %q}`, host)} {
 		t.Run(way, func(t *testing.T) {
@@ -213,7 +213,7 @@ func TestMoveIn(t *testing.T) {
 }
 
 // The engine fails after a whole archive, and then a container starts during the copy.
-func TestMoveInIsWholeOrRepeated(t *testing.T) {
+func TestInterruptedDockerImportIsRepeated(t *testing.T) {
 	movingShop(t, func(e standIn) {
 		e.put("running", e.containers("web"))
 		for script, cause := range map[string]string{"echo disk broke >&2; exit 1": "docker cp: disk broke", "cd ../..; cp running containers": "docker stop web-1"} {
@@ -237,7 +237,7 @@ func TestMoveInIsWholeOrRepeated(t *testing.T) {
 }
 
 // A registry has the same image with compressed layers. Only other content is an update.
-func TestApplyAfterMoveInKeepsThePulledImage(t *testing.T) {
+func TestApplyAfterDockerImportKeepsThePulledImage(t *testing.T) {
 	for _, variable := range []string{"HOME", "DOCKER_CONFIG", "XDG_CACHE_HOME"} {
 		t.Setenv(variable, t.TempDir())
 	}
@@ -264,7 +264,7 @@ func TestApplyAfterMoveInKeepsThePulledImage(t *testing.T) {
 	}
 }
 
-func TestFirstApplyNamesTheVolumesOfAnEngine(t *testing.T) {
+func TestFirstApplyListsExistingDockerVolumes(t *testing.T) {
 	const left = "warning: shop-db: volume data starts empty, and its data stays in docker's volume shop_data"
 	movingShop(t, func(e standIn) {
 		e.write("compose.yaml", "name: shop\nservices:\n"+dbOf("ann")+dataVolume)
@@ -293,7 +293,7 @@ func TestFirstApplyNamesTheVolumesOfAnEngine(t *testing.T) {
 	})
 }
 
-func TestMoveInTreatsDirectoriesAsVolumes(t *testing.T) {
+func TestDockerImportTreatsBindMountsAsVolumes(t *testing.T) {
 	movingShop(t, func(e standIn) {
 		e.write("compose.yaml", "name: shop\nservices:\n"+service("web", `volumes: ["./uploads:/uploads"]`))
 		pushed(e.t, e.m, savedImage(e.t, native(image.Config{}), "bin/sleep"), "site", "")
@@ -317,7 +317,7 @@ func TestMoveInTreatsDirectoriesAsVolumes(t *testing.T) {
 }
 
 // The checkout on this machine has a directory of the same name as the one that the container mounts.
-func TestMoveInTakesTheDirectoryThatTheContainerMounts(t *testing.T) {
+func TestDockerImportUsesTheDirectoryThatTheContainerMounts(t *testing.T) {
 	host, _ := os.Hostname()
 	for name, c := range map[string]struct {
 		engineHost string

@@ -382,9 +382,9 @@ func TestLeaveNamesWhatIsLeft(t *testing.T) {
 	}
 }
 
-// TestRemoveSaysWhatIsProved: remove asks first, and prints which parts of the removal are
+// TestRemoveReportsWhichCleanupWasVerified: remove asks first, and prints which parts of the removal are
 // proved.
-func TestRemoveSaysWhatIsProved(t *testing.T) {
+func TestRemoveReportsWhichCleanupWasVerified(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("/v1/hosts/h3/remove", api.Removal{Host: "h3", Done: true, Proved: []string{"peer", "identity"}, Unproved: []string{"copies", "files"}})
 	if got := f.run("remove", "h3"); got.code != 2 || f.count("/v1/hosts/h3/remove") != 0 || !strings.Contains(got.errs, "--yes") {

@@ -85,7 +85,7 @@ func TestProjectKeepsItsFilesInAFailover(t *testing.T) {
 	})
 }
 
-func TestProjectAnnouncesItsRisks(t *testing.T) {
+func TestProjectApplyPrintsRiskWarnings(t *testing.T) {
 	projectMesh(t, virtual.Config{Hosts: 1, Seed: 5, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		const alarm = "x-ganglion: {notify: {phone: {url: 'https://hook.example.org/'}}}\n"
 		shop := func(password string) string {
@@ -115,7 +115,7 @@ func TestComposeDeclaresSchedulesReflexesAndTheIngress(t *testing.T) {
 	}
 }
 
-func TestPruneWaitsForASuccessorWithAnErrorRate(t *testing.T) {
+func TestPruneWaitsForTheReplacementsErrorRateCheck(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		const keys = "expose: [80], x-ganglion-route: {name: shop.test, tls: off}, x-ganglion: {update: {max_error_rate: 0.1}}"
 		expect(t, m, 0, "", "", "apply --detach "+composeDir(t, "shop", service("web", keys)))
@@ -164,7 +164,7 @@ func TestRollbackNamesAPrunedService(t *testing.T) {
 	}
 }
 
-func TestRollbackWaitsForThatOfTheMesh(t *testing.T) {
+func TestRollbackWaitsForARunningAutomaticRollback(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		db := service("db", "volumes: [data:/data]")
 		expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", db+service("web", "")+dataVolume))
@@ -197,7 +197,7 @@ func TestRollbackOfOneAppFailsWhileThatAppIsDown(t *testing.T) {
 }
 
 // The version that only lends a volume has neither the arguments nor the network of the service.
-func TestReturningServiceIsNotRolledBackToLending(t *testing.T) {
+func TestRestoredServiceIsNotRolledBackToAVolumeOnlyStub(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		web, api := service("web", "volumes: [data:/data]"), service("api", "volumes: [data:/files]")
 		expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", web+dataVolume))
@@ -237,7 +237,7 @@ func TestMirrorFollowsAVolume(t *testing.T) {
 }
 
 // Neither a rename nor an update may run two databases on the same files.
-func TestHandedOverVolumeHasOneWriter(t *testing.T) {
+func TestRenamedServiceVolumeHasOneWriter(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		shop := func(name, target string) string {
 			return composeDir(t, "shop", service(name, "volumes: [data:"+target+"]")+dataVolume)

@@ -68,7 +68,7 @@ func wantApps(t *testing.T, m *virtual.Mesh, apps string) {
 	want(t, "apps", strings.Join(got, " "), apps)
 }
 
-func TestSetsOwnTheirIntents(t *testing.T) {
+func TestApplyOwnsTheDeclarationsOfItsSet(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		app := func(name, service string) string {
@@ -96,7 +96,7 @@ func TestSetsOwnTheirIntents(t *testing.T) {
 	})
 }
 
-func TestCommandsTakeProjects(t *testing.T) {
+func TestCommandsAcceptProjectNames(t *testing.T) {
 	projectMesh(t, virtual.Config{Hosts: 2, Seed: 2, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		shop := composeDir(t, "shop", dbOf("shop")+service("web", `depends_on: [db], ports: ["8080:80"]`)+dataVolume)
 		expect(t, m, 0, ":8080 (port ", "", "apply "+shop)
@@ -250,7 +250,7 @@ func TestProjectsOfAnEarlierRelease(t *testing.T) {
 }
 
 // No copy starts before all volumes are whole, also after an interruption, and a volume is filled once.
-func TestCopyData(t *testing.T) {
+func TestCopyDataFillsVolumesOnceBeforeStart(t *testing.T) {
 	var h1 *virtual.Host
 	var runs atomic.Int32
 	rows := func(id, volume string) string {

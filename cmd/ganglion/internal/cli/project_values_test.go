@@ -19,7 +19,7 @@ func sayNo(t *testing.T, m *virtual.Mesh, args ...string) (code int, output stri
 	return code, out.String()
 }
 
-func TestApplyAsksBeforeAPasswordOfDataChanges(t *testing.T) {
+func TestApplyAsksBeforeChangingADatabasePassword(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		shop := func(password string) string {
 			return composeDir(t, "shop", service("db", `environment: {PASSWORD: "${PASSWORD}"}, volumes: [data:/data]`)+dataVolume, ".env", "PASSWORD="+password)
@@ -36,7 +36,7 @@ func TestApplyAsksBeforeAPasswordOfDataChanges(t *testing.T) {
 }
 
 // The env file of db has a variable with the name of one that web reads from .env.
-func TestUnsetVariableTakesNoSecretOfAnotherService(t *testing.T) {
+func TestUnsetVariableDoesNotUseAnotherServicesSecret(t *testing.T) {
 	db, web := service("db", "env_file: db.env"), service("web", `environment: {PASSWORD: "${PASSWORD:-}"}`)
 	for name, c := range map[string]struct{ services, env string }{
 		"it was never set":        {db + web, ""},
@@ -54,7 +54,7 @@ func TestUnsetVariableTakesNoSecretOfAnotherService(t *testing.T) {
 	}
 }
 
-func TestUnsetVariableIsRefusedWhereNoSecretCanStand(t *testing.T) {
+func TestUnsetVariableIsRefusedInNonSecretFields(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		web := service("web", `environment: {TOKEN: "${TOKEN}"}, working_dir: "/srv/${TOKEN}"`)
 		expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", web, ".env", "TOKEN=first"))

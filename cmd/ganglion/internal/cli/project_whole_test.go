@@ -91,7 +91,7 @@ func TestRefusedRollbackOfAProjectChangesNothing(t *testing.T) {
 	})
 }
 
-func TestRollbackAsksBeforeAPasswordOfDataChanges(t *testing.T) {
+func TestRollbackAsksBeforeChangingADatabasePassword(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		const warning = "the data of shop-db may depend on the present one"
 		expect(t, m, 0, "", "", "apply "+shopWithPassword(t, "PASSWORD=first", ""))
@@ -107,7 +107,7 @@ func TestRollbackAsksBeforeAPasswordOfDataChanges(t *testing.T) {
 }
 
 // An earlier release leaves this state when it refuses a rollback: the apps run with a value that is not the current one.
-func TestApplyAsksBeforeDataReturnsToAnOldPassword(t *testing.T) {
+func TestApplyAsksBeforeRevertingADatabasePassword(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		expect(t, m, 0, "", "", "apply "+shopWithPassword(t, "PASSWORD=first", ""))
 		expect(t, m, 0, "", "", "apply "+shopWithPassword(t, "PASSWORD=second", ""))
@@ -247,7 +247,7 @@ func TestMoveFromMirrorsNamesTheCopiesThatStayDown(t *testing.T) {
 	})
 }
 
-func TestProjectCommandsAtALeaderWithoutBatches(t *testing.T) {
+func TestProjectCommandsWorkWithALeaderWithoutBatchSupport(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		expect(t, m, 0, "", "", "apply "+shopWithPassword(t, "PASSWORD=first", ""))
 		expect(t, m, 0, "", "", "apply "+shopWithPassword(t, "PASSWORD=second", "volumes: [uploads:/up]"))
@@ -267,7 +267,7 @@ func TestProjectCommandsAtALeaderWithoutBatches(t *testing.T) {
 }
 
 // The fake agent knows no batches, like a leader of an earlier release.
-func TestCommandInTurnListsWhatIsLeft(t *testing.T) {
+func TestSequentialProjectCommandListsRemainingApps(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("GET /v1/sets", api.Sets{Apps: []api.SetApp{{App: "a", Set: "shop"}, {App: "b", Set: "shop"}, {App: "c", Set: "shop"}}})
 	f.answer("GET /v1/intents", intent.Intents{Apps: []intent.App{{Name: "a"}, {Name: "b"}, {Name: "c"}}})

@@ -54,7 +54,7 @@ func movedRegistry(t *testing.T) (addr string, asked *atomic.Int64) {
 }
 
 // Both tags have moved. Only the image of db has a volume, and cron runs that image without writing to it.
-func TestMovedTags(t *testing.T) {
+func TestPullHandlesUpdatedImageTags(t *testing.T) {
 	addr, asked := movedRegistry(t)
 	const question, warning = "Upgrade?", "may migrate the data of shop-db; to keep"
 	for _, c := range []struct {

@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/client"
 )
 
-func TestRebuildDoesNotDenyTheDumpOfACluster(t *testing.T) {
+func TestRebuildPlanListsTheDumpOfAClusteredApp(t *testing.T) {
 	var out strings.Builder
 	plan := &client.Rebuild{Clusters: []string{"db"}, Copies: []client.RebuildCopy{{Copy: "db/0"}, {Copy: "cache/0"}}}
 	printRebuild(&cli{out: &out}, plan, time.Now())

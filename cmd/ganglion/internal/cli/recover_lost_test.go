@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 )
 
-func TestRecoverLost(t *testing.T) {
+func TestRecoverAfterLosingVoters(t *testing.T) {
 	withShop(t, 3, func(t *testing.T, m *virtual.Mesh) {
 		h2 := survivor{t, m.Host("h2")}
 		h2.want("recover", 2, atOnce, "--lost", "--from")

@@ -71,7 +71,7 @@ func mirroredDB(t *testing.T, m *virtual.Mesh) (*virtual.Host, string) {
 	return home, holder
 }
 
-func TestPlanAdvisesNoMoveToADrainedHolder(t *testing.T) {
+func TestPlanDoesNotSuggestMovingToADrainedHost(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 12}, func(t *testing.T, m *virtual.Mesh) {
 		home, holder := mirroredDB(t, m)
 		third := m.Hosts[slices.IndexFunc(m.Hosts, func(h *virtual.Host) bool { return h != home && h.Name != holder })].Name

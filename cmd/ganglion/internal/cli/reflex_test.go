@@ -29,8 +29,8 @@ func TestReflexTestPrintsTheTimeline(t *testing.T) {
 	}
 }
 
-// TestStoryFromRecordedEvents: the recorded events of a copy can be replayed against rules.
-func TestStoryFromRecordedEvents(t *testing.T) {
+// TestRecordedEventsCanBeReplayedAgainstRules: the recorded events of a copy can be replayed against rules.
+func TestRecordedEventsCanBeReplayedAgainstRules(t *testing.T) {
 	begun := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	var list []events.Event
 	for i, e := range [][2]string{

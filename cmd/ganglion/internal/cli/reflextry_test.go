@@ -37,7 +37,7 @@ func TestReflexTryPrintsEachHost(t *testing.T) {
 	}
 }
 
-func TestInitAndJoinSayHowAHostTakesHostBlocks(t *testing.T) {
+func TestInitAndJoinExplainTheHostBlocksSetting(t *testing.T) {
 	for _, lacks := range []bool{false, true} {
 		f := newFakeAgent(t)
 		f.answer("POST /v1/init", api.InitResponse{Name: "main", NoHostBlocks: lacks})

@@ -36,7 +36,7 @@ func TestQuorumWithoutAHost(t *testing.T) {
 	}
 }
 
-func TestRemoveAndLeaveSayWhatTheMeshSurvives(t *testing.T) {
+func TestRemoveAndLeavePrintRemainingFaultTolerance(t *testing.T) {
 	for _, command := range []string{"remove h3", "remove h3 --force --yes", "leave"} {
 		f := newFakeAgent(t)
 		f.answer("/v1/version", api.Version{Host: "h3", Mesh: "lab"})

@@ -81,7 +81,7 @@ func TestReplacingAGeneratedSecretAsks(t *testing.T) {
 	}
 }
 
-func TestRemoveAdvisesNoNewValueForADatabase(t *testing.T) {
+func TestHostRemovalDoesNotSuggestRotatingADatabasePassword(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 2, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		db, web := filesApp("/srv/a"), virtual.App("web", 2)

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-func TestSecretsThatTravelWithAnApply(t *testing.T) {
+func TestApplyUploadsLocalSecrets(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Surge: 1, Live: map[string]int{"db": 1}}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		mesh := client.New(client.Config{Agent: m.Hosts[0].Client})

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestSecretAsPeopleSaveIt(t *testing.T) {
+func TestSecretInputAcceptsCommonFileEndings(t *testing.T) {
 	for in, want := range map[string]string{
 		"hunter2":                        "hunter2",
 		"hunter2\n":                      "hunter2",

@@ -78,9 +78,9 @@ func (f *fakeAgent) posted(path string) (body string) {
 	return body
 }
 
-// TestSignaturesBesideArePickedUp also checks that the command waits while the leader fetches
+// TestAdjacentSignatureFilesAreUploaded also checks that the command waits while the leader fetches
 // the package.
-func TestSignaturesBesideArePickedUp(t *testing.T) {
+func TestAdjacentSignatureFilesAreUploaded(t *testing.T) {
 	dir, digest := site(t)
 	public, sign := signer(t)
 	text := sign(digest + "\n")
@@ -95,9 +95,9 @@ func TestSignaturesBesideArePickedUp(t *testing.T) {
 	}
 }
 
-// TestBadSignatureBeside: the command warns of a bad signature, and the mesh decides whether
+// TestInvalidAdjacentSignatureCausesAWarning: the command warns of a bad signature, and the mesh decides whether
 // to accept the package.
-func TestBadSignatureBeside(t *testing.T) {
+func TestInvalidAdjacentSignatureCausesAWarning(t *testing.T) {
 	dir, digest := site(t)
 	public, sign := signer(t)
 	writeFile(t, filepath.Join(dir, "web.minisig"), sign("other"))
@@ -125,8 +125,8 @@ func TestBadSignatureBeside(t *testing.T) {
 	}
 }
 
-// TestSignaturesThatWereNamed: a signature given with --signature must be valid.
-func TestSignaturesThatWereNamed(t *testing.T) {
+// TestExplicitSignatureMustBeValid: a signature given with --signature must be valid.
+func TestExplicitSignatureMustBeValid(t *testing.T) {
 	dir, digest := site(t)
 	public, sign := signer(t)
 	good := writeFile(t, filepath.Join(dir, "a.minisig"), sign(digest))
@@ -194,8 +194,8 @@ func TestPolicyCommands(t *testing.T) {
 	}
 }
 
-// TestApplyNamesAddresses: for a package with a URL, apply looks for signatures at that URL.
-func TestApplyNamesAddresses(t *testing.T) {
+// TestApplyLooksForSignaturesAtThePackageURL: for a package with a URL, apply looks for signatures at that URL.
+func TestApplyLooksForSignaturesAtThePackageURL(t *testing.T) {
 	public, _ := signer(t)
 	f := signingAgent(t, public, false)
 	digest := "sha256:" + strings.Repeat("a", 64)

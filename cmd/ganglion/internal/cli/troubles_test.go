@@ -12,7 +12,7 @@ import (
 )
 
 // Package healthtest also feeds the tests of the page, top, notify and the metrics.
-func TestEachTroubleInEachCommand(t *testing.T) {
+func TestEachHealthProblemAppearsInEachCommand(t *testing.T) {
 	healthtest.Each(t, time.Now(), func(t *testing.T, in health.Input, want health.Trouble) {
 		f := newFakeAgent(t)
 		switch {

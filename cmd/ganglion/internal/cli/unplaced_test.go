@@ -31,9 +31,9 @@ func TestProgressReplacesItsDetails(t *testing.T) {
 	}
 }
 
-// TestDrainAsks: drain names each copy that no other host can take, with the reason, and stops
+// TestDrainAsksBeforeStoppingUnplaceableCopies: drain names each copy that no other host can take, with the reason, and stops
 // it only with the user's consent.
-func TestDrainAsks(t *testing.T) {
+func TestDrainAsksBeforeStoppingUnplaceableCopies(t *testing.T) {
 	key := topology.CopyKey{App: "web", N: 2}
 	const named = "web/2 has no other host and is down while box3 is drained: port 80 is taken\n"
 	for _, tc := range []struct {

@@ -93,7 +93,7 @@ func TestApplyWaitsForAMigrationBeyondTheDeadline(t *testing.T) {
 	})
 }
 
-func TestOnlyWritersOfDataMayStartSlowly(t *testing.T) {
+func TestOnlyAppsWithVolumesMayExceedTheStartDeadline(t *testing.T) {
 	reader := migrating(false)
 	reader.Volumes = map[string]intent.Volume{"files": {Path: "/srv/a", ReadOnly: true}}
 	first := reader
@@ -104,7 +104,7 @@ func TestOnlyWritersOfDataMayStartSlowly(t *testing.T) {
 }
 
 // The migration exits, and the earlier version refuses the data. The advice to go forward works as typed.
-func TestRollbackOnMigratedDataNamesTheWaysOut(t *testing.T) {
+func TestRollbackAfterAMigrationSuggestsRemedies(t *testing.T) {
 	withFirstVersion(t, filesApp("/srv/a"), func(t *testing.T, m *virtual.Mesh) {
 		kernel := m.Hosts[0].Kernel()
 		old := kernel.Running()[0].Spec.Version

@@ -221,9 +221,9 @@ func TestPruneGuardsVolumes(t *testing.T) {
 	})
 }
 
-// TestWhyFollowsThePresentTrouble: why drops a host loss that is over, and keeps a rollback
+// TestWhyExplainsOnlyCurrentProblems: why drops a host loss that is over, and keeps a rollback
 // when the app is scaled.
-func TestWhyFollowsThePresentTrouble(t *testing.T) {
+func TestWhyExplainsOnlyCurrentProblems(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 11, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		app := missingHosts()[0].app

@@ -16,7 +16,7 @@ import (
 )
 
 // The commands lead from a deleted app back to its data, on another host, and then clear what is left.
-func TestKeptDataComesBack(t *testing.T) {
+func TestDataOfADeletedAppCanBeRestored(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 2, Seed: 13, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		db := virtual.App("db", 1)

@@ -33,7 +33,7 @@ func TestSingletonWithDataPromisesNoFailover(t *testing.T) {
 	})
 }
 
-func TestHeldFirstVersionAdvisesNoRollback(t *testing.T) {
+func TestFailedFirstVersionSuggestsNoRollback(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		app := virtual.App("web", 1)

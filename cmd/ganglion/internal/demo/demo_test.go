@@ -23,9 +23,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-// TestKillProcessesFindsEscapees: the children of a copy belong to the mesh, even in another
+// TestKillProcessesFindsChildrenInOtherSessions: the children of a copy belong to the mesh, even in another
 // session. A process that only mentions the directory does not.
-func TestKillProcessesFindsEscapees(t *testing.T) {
+func TestKillProcessesFindsChildrenInOtherSessions(t *testing.T) {
 	dir := t.TempDir()
 	start := func(env string, args ...string) *exec.Cmd {
 		cmd := exec.Command(args[0], args[1:]...)
