@@ -68,10 +68,12 @@ func startAddressMesh(t *testing.T, addr netip.Prefix, timers topology.Timers) *
 			h.IP("addr", "add", fmt.Sprintf("fd88::%d/64", i+1), "dev", "eth0", "nodad")
 		}
 	}
+
 	r.Hosts = all[:3]
 	r.Start(mayClaim...)
 	r.Hosts = all
 	awaitVoters(t, r, 3)
+
 	m := &addressMesh{Rig: r, t: t, addr: addr, user: all[3]}
 	m.eyes = openEyes(t, all, addr.Addr())
 	m.eyes.life = (timers.Hold - 250*time.Millisecond - vip.MaxExpiryDelay).Truncate(time.Second)
@@ -81,6 +83,7 @@ func startAddressMesh(t *testing.T, addr netip.Prefix, timers topology.Timers) *
 		m.eyes.serve(h)
 	}
 	t.Cleanup(m.story)
+
 	r.Hosts[0].Must("mesh", "set", "reflex_stage=off")
 	r.Hosts[0].Must("apply", r.Hosts[0].File("vip.hcl", fmt.Sprintf(roundabout, addr)))
 	return m
@@ -264,6 +267,7 @@ func openEyes(t *testing.T, hosts []*rig.Host, addr netip.Addr) *eyes {
 		t.Cleanup(at.Close)
 		e.at = append(e.at, at)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
@@ -280,6 +284,7 @@ func openEyes(t *testing.T, hosts []*rig.Host, addr netip.Addr) *eyes {
 			t.Errorf("two hosts had the address at once: %s", e.twice)
 		}
 	})
+
 	return e
 }
 

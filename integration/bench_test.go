@@ -186,6 +186,7 @@ func BenchmarkRestartByAgent(b *testing.B) {
 func restartByAgent(b *testing.B, hogs int, services bool) {
 	const copies, rounds = 110, 2
 	stamp, floor := compileC(b, "stamp"), compileC(b, "floor")
+
 	r := rig.New(b, 2)
 	if r.Hosts[1].Binary = os.Getenv("GANGLION_TEST_BEFORE"); r.Hosts[1].Binary == "" {
 		r.Hosts[1].Binary = rig.Released(b, rig.LastRelease)
@@ -202,12 +203,14 @@ func restartByAgent(b *testing.B, hogs int, services bool) {
 		h.Must("init", "--name", "bench")
 		h.Must("apply", h.File("bench.hcl", fmt.Sprintf("app \"bench\" {\n count = %d\n run { command = [%q] }\n restart { limit = 1000 }\n}\n", copies, stamp)))
 	}
+
 	floors := [2]string{startFloor(b, floor, stamp, group), startFloor(b, compileC(b, "floor", "-DSESSION"), stamp, group)}
 	for range hogs {
 		hog := exec.Command("sh", "-c", "while :; do :; done")
 		spawn(b, hog)
 		group(hog.Process.Pid)
 	}
+
 	var agents, bares [2][]time.Duration
 	for b.Loop() {
 		for range rounds {
@@ -222,8 +225,10 @@ func restartByAgent(b *testing.B, hogs int, services bool) {
 			}
 		}
 	}
+
 	agent, before := slices.Sorted(slices.Values(agents[0])), slices.Sorted(slices.Values(agents[1]))
 	bare, session := slices.Sorted(slices.Values(bares[0])), slices.Sorted(slices.Values(bares[1]))
+
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(float64(len(agent)), "kills")
 	b.ReportMetric(micros(agent, .5), "p50-µs")

@@ -171,12 +171,14 @@ func bitsPerCPUSecond(b *testing.B, l net.Listener, from, to string) float64 {
 		b.Fatal(err)
 	}
 	defer in.Close()
+
 	cpu := func() time.Duration {
 		var now unix.Timespec
 		_ = unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &now) // every kernel has it
 		return time.Duration(now.Nano())
 	}
 	begun := cpu()
+
 	go func() {
 		defer out.Close()
 		buf := make([]byte, chunk)

@@ -175,6 +175,7 @@ func openOOMCount(b *testing.B, pid int) *oomCount {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	for line := range strings.Lines(string(text)) {
 		f := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		if len(f) != 3 || f[2] == "/" {

@@ -245,6 +245,7 @@ func startedFirst(t *testing.T, h *rig.Host, app, from string) {
 		Data          struct{ From, As string }
 	}
 	when, moves := map[string]time.Time{}, []event{}
+
 	for line := range strings.Lines(h.Must("events", "--since", "1h", "-o", "json", "app."+app+".>")) {
 		var e event
 		if err := json.Unmarshal([]byte(line), &e); err != nil {
@@ -255,6 +256,7 @@ func startedFirst(t *testing.T, h *rig.Host, app, from string) {
 			moves = append(moves, e)
 		}
 	}
+
 	for _, m := range moves {
 		ready, stopped := when["ready app/"+m.Data.As], when["stopped "+m.Subject]
 		if ready.IsZero() || stopped.IsZero() || !ready.Before(stopped) {

@@ -80,6 +80,7 @@ func loseOne(t *testing.T, r *rig.Rig, keep *rig.Host) *rig.Host {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	leader := r.Leader()
 	var lost *rig.Host
 	for _, h := range others(r, keep, leader) {
@@ -90,6 +91,7 @@ func loseOne(t *testing.T, r *rig.Rig, keep *rig.Host) *rig.Host {
 	if lost == nil {
 		t.Fatalf("the copies are on two hosts: %v", where(before))
 	}
+
 	lost.Crash()
 	rig.Await(t, func() error {
 		st, err := status(keep, "web")
@@ -103,6 +105,7 @@ func loseOne(t *testing.T, r *rig.Rig, keep *rig.Host) *rig.Host {
 		}
 		return fmt.Errorf("%s is not missed: %+v", lost.Name, st)
 	})
+
 	time.Sleep(10 * time.Second) // twice the grace after which its copies would be elsewhere
 	if during, err := status(keep, "web"); err != nil || !maps.Equal(where(before), where(during)) {
 		t.Errorf("copies moved: %v, then %v (%v)", where(before), where(during), err)
@@ -122,6 +125,7 @@ func holdRestart(t *testing.T, h *rig.Host) string {
 	for c, p := range pids(st, h.Name) {
 		id, pid = c, p
 	}
+
 	kill := func(pid int) {
 		t.Helper()
 		if pid <= 1 { // never the group of this test
@@ -131,6 +135,7 @@ func holdRestart(t *testing.T, h *rig.Host) string {
 			t.Fatalf("end %s: %v", id, err)
 		}
 	}
+
 	kill(pid)
 	now := 0
 	rig.Await(t, func() error {
@@ -140,6 +145,7 @@ func holdRestart(t *testing.T, h *rig.Host) string {
 		}
 		return err
 	})
+
 	if err := os.WriteFile(filepath.Join(h.DataDir(), "freeze"), []byte("--hard\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -149,6 +155,7 @@ func holdRestart(t *testing.T, h *rig.Host) string {
 		}
 		return nil
 	})
+
 	kill(now)
 	rig.Await(t, func() error {
 		for _, c := range local(h) {
@@ -158,6 +165,7 @@ func holdRestart(t *testing.T, h *rig.Host) string {
 		}
 		return fmt.Errorf("%s is not held", id)
 	})
+
 	h.StopAgent()
 	h.StartAgent()
 	time.Sleep(7 * time.Second) // longer than the agent waits before it starts copies without a leader

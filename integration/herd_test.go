@@ -184,6 +184,7 @@ type bolt struct {
 func (h *herd) bolts() (list []bolt, refused map[string]map[string]int) {
 	h.t.Helper()
 	refused = map[string]map[string]int{}
+
 	for _, x := range h.Hosts {
 		why := map[string]int{}
 		refused[x.Name] = why
@@ -217,6 +218,7 @@ func (h *herd) bolts() (list []bolt, refused map[string]map[string]int) {
 			}
 		}
 	}
+
 	slices.SortFunc(list, func(a, b bolt) int { return a.at.Compare(b.at) })
 	return list, refused
 }

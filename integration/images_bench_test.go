@@ -71,6 +71,7 @@ func pipeToTar(b *testing.B, archive string, hosts int) (took, flushed time.Dura
 		b.Fatal(err)
 	}
 	defer src.Close()
+
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		layer, err := src.Open(r.Context(), r.URL.Path[1:])
 		if err == nil {
@@ -82,12 +83,14 @@ func pipeToTar(b *testing.B, archive string, hosts int) (took, flushed time.Dura
 		}
 	}))
 	defer srv.Close()
+
 	flushAll := func() {
 		if out, err := exec.Command("sync", "--file-system", archive).CombinedOutput(); err != nil {
 			b.Fatalf("%v: %s", err, out)
 		}
 	}
 	flushAll()
+
 	begun := time.Now()
 	var all sync.WaitGroup
 	for range hosts {
@@ -152,15 +155,18 @@ func applyImage(b *testing.B, r *rig.Rig, archive string) (took time.Duration, c
     deadline    = "20m"
   }
 }`, archive))
+
 	for _, h := range r.Hosts {
 		came -= received(b, h)
 	}
+
 	begun := time.Now()
 	r.Hosts[0].Must("apply", file)
 	took = time.Since(begun)
 	for _, h := range r.Hosts {
 		came += received(b, h)
 	}
+
 	if st, err := status(r.Hosts[0], "large"); err != nil || st.Ready != len(r.Hosts) {
 		b.Fatalf("want a ready copy on each host: %v: %+v", err, st)
 	}

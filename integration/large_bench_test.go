@@ -116,6 +116,7 @@ func startEmbedded(b *testing.B, h *rig.Host, heap int) {
 func serveAgent() {
 	heap, _ := strconv.Atoi(os.Getenv("GANGLION_TEST_HEAP"))
 	kept := pointers(heap)
+
 	a, err := agent.New(agent.Config{
 		Name: os.Getenv("GANGLION_TEST_NAME"), Advertise: os.Getenv("GANGLION_TEST_ADDR"), DataDir: os.Getenv("GANGLION_TEST_DIR"),
 		Socket: os.Getenv("GANGLION_TEST_SOCKET"), Driver: "process", DNS: "off", Init: true, MeshName: "bench", Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
@@ -124,6 +125,7 @@ func serveAgent() {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	if heap > 0 {

@@ -71,10 +71,12 @@ func measureRounds(b *testing.B, fs string, load mirrorLoad) time.Duration {
 		b.Fatal(err)
 	}
 	defer os.RemoveAll(mount)
+
 	r := rig.New(b, 2)
 	holder, home := r.Hosts[0], r.Hosts[1]
 	mountLoop(b, home, fs, load)
 	r.Start()
+
 	apply := func(mirror string) {
 		holder.Must("apply", holder.File("db.hcl", fmt.Sprintf(`app "db" {
   count = %d
@@ -90,11 +92,13 @@ func measureRounds(b *testing.B, fs string, load mirrorLoad) time.Duration {
   }
 }`, load.writers, mount+"/db", mirror)))
 	}
+
 	apply("")
 	if err := load.fill(filepath.Join(home.DataDir(), "apps/db/0/volumes/data")); err != nil {
 		b.Fatal(err)
 	}
 	apply("mirror {\nevery = \"3s\"\nmax_pause = \"1m\"\n}")
+
 	var last topology.HolderStatus
 	next := func() time.Duration {
 		waittest.Within(b, time.Hour, "a round", func() error {
@@ -110,12 +114,14 @@ func measureRounds(b *testing.B, fs string, load mirrorLoad) time.Duration {
 	}
 	next()
 	next()
+
 	const rounds = 7
 	var pauses []time.Duration
 	cpu, read := rig.CPUTime(b, home.Pid()), bytesRead(b, home.Pid())
 	for range rounds {
 		pauses = append(pauses, next())
 	}
+
 	slices.Sort(pauses)
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(pauses[rounds/2].Seconds()*1e3, "pause-ms")

@@ -21,6 +21,7 @@ func testOutputOfRuns(t *testing.T, h *rig.Host) {
   run { command = ["/bin/sh", "-c", "read n < %s; echo night $n; test $n != 1 || { echo share is gone > /dev/stderr; exit 3; }"] }
   restart { limit = 1 }
 }`, night)))
+
 	var runs []api.Run
 	for n := 1; n <= 3; n++ {
 		h.File("night", strconv.Itoa(n)+"\n")
@@ -35,10 +36,12 @@ func testOutputOfRuns(t *testing.T, h *rig.Host) {
 			defer h.Must("undrain", runs[0].Host)
 		}
 	}
+
 	failed := runs[2]
 	if failed.Exit != "3" || failed.Starts != 2 || failed.Host == runs[0].Host || runs[0].Exit != "0" || time.Since(failed.Ended) > time.Hour {
 		t.Errorf("runs %+v", runs)
 	}
+
 	first := "night 1\nshare is gone\nnight 1\nshare is gone\n"
 	for args, want := range map[string][2]string{
 		"":                 {first + "night 2\nnight 3\n", "--- backup/0 on " + failed.Host + ": exit code 3, "},
@@ -65,10 +68,12 @@ func testOutputAfterARollback(t *testing.T, h *rig.Host) {
   restart { limit = 1 }
 }`, script))
 	}
+
 	h.Must("apply", declare("echo good; exec sleep 100000"))
 	if out, errs, code := h.CLI("apply", declare("seq 50; exit 1")); code != 1 {
 		t.Fatalf("a bad version: exit %d: %s%s", code, out, errs)
 	}
+
 	rig.Await(t, func() error {
 		if st, err := status(h, "shop"); err != nil || len(st.Copies) != 1 {
 			return fmt.Errorf("the bad copy is still placed: %+v, %w", st.Copies, err)
@@ -95,6 +100,7 @@ func testOutputWithoutAnAgent(t *testing.T, r *rig.Rig) {
   per_host = true
   run { command = ["/bin/sh", "-c", "until test -e %s; do sleep 0.1; done; seq 7000000 1<>/dev/stdout; echo >>%s; exec sleep 100000"] }
 }`, begin, end)))
+
 	for _, h := range r.Hosts {
 		h.Kill()
 	}
@@ -108,6 +114,7 @@ func testOutputWithoutAnAgent(t *testing.T, r *rig.Rig) {
 	for _, h := range r.Hosts {
 		h.StartAgent()
 	}
+
 	awaitReady(t, h, "loud", 2)
 	lines := strings.Fields(h.Must("logs", "loud", "--local"))[1:] // the oldest line may be cut
 	for i, line := range lines {

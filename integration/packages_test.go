@@ -58,10 +58,12 @@ func packageTarGz(t testing.TB, path string, seed uint64, size int64) string {
 	t.Helper()
 	var load bytes.Buffer
 	bulk(t, &load, seed, size)
+
 	f, err := os.Create(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	z := gzip.NewWriter(f)
 	w := tar.NewWriter(z)
 	for name, body := range map[string][]byte{"run": []byte(runScript), "load": load.Bytes()} {
@@ -72,6 +74,7 @@ func packageTarGz(t testing.TB, path string, seed uint64, size int64) string {
 			t.Fatal(err)
 		}
 	}
+
 	for _, c := range []io.Closer{w, z, f} {
 		if err := c.Close(); err != nil {
 			t.Fatal(err)
@@ -170,6 +173,7 @@ func everyForm(t *testing.T, r *rig.Rig) {
 func killedFetch(t *testing.T, r *rig.Rig) {
 	const size = 48 << 20
 	const inFlight = 2 * 3 * 2 * artifact.ChunkSize // kills, hosts that send, chunks at once from each
+
 	var h *rig.Host
 	var digest string
 	for seed := uint64(3); h == nil; seed++ { // the digest decides which two voters have it first
@@ -177,6 +181,7 @@ func killedFetch(t *testing.T, r *rig.Rig) {
 		digest = strings.TrimSpace(r.Hosts[0].Must("artifact", "push", dir))
 		h = lacking(r.Hosts[1:3], digest)
 	}
+
 	before := received(t, h)
 	r.Hosts[0].Must("apply", "--detach", r.Hosts[0].File("big.hcl", everywhere("big", digest)))
 	part := filepath.Join(h.DataDir(), "artifacts", "parts", digest[len("sha256:"):])
@@ -190,12 +195,14 @@ func killedFetch(t *testing.T, r *rig.Rig) {
 		h.Kill()
 		h.StartAgent("--artifact-rate", "8MiB")
 	}
+
 	awaitReadyOn(t, r.Hosts[0], "big", len(r.Hosts))
 	came := received(t, h) - before
 	t.Logf("a package of %d bytes and two kills: %d bytes came", size, came)
 	if came > size+inFlight+size/8 {
 		t.Errorf("%d bytes came for a package of %d: what was there is fetched again", came, size)
 	}
+
 	r.Hosts[0].Must("delete", "big", "--yes")
 }
 
@@ -227,10 +234,12 @@ func written(path string) int64 {
 func flippedBit(t *testing.T, r *rig.Rig) {
 	src := packageDir(t, filepath.Join(r.Hosts[0].Dir, "flip"), 4, 12<<20)
 	digest := strings.TrimSpace(r.Hosts[0].Must("artifact", "push", src))
+
 	var list []api.Artifact
 	if err := r.Hosts[0].Get("/v1/artifacts", &list); err != nil {
 		t.Fatal(err)
 	}
+
 	spoilt := ""
 	for _, h := range r.Hosts[1:] {
 		f, err := os.OpenFile(packageOn(h, digest), os.O_RDWR, 0)
@@ -248,7 +257,9 @@ func flippedBit(t *testing.T, r *rig.Rig) {
 	if spoilt == "" {
 		t.Fatal("no holder besides the one that pushed")
 	}
+
 	r.Hosts[0].Must("apply", r.Hosts[0].File("flip.hcl", everywhere("flip", digest)))
+
 	want, err := os.ReadFile(filepath.Join(src, "load"))
 	if err != nil {
 		t.Fatal(err)

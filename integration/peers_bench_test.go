@@ -57,6 +57,7 @@ func benchPeers(b *testing.B, hogs int) {
 		b.Fatal(err)
 	}
 	defer func() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0) }()
+
 	peers := []peer{{name: "floor", stamps: []string{startFloor(b, compileC(b, "floor"), stamp, func(int) {})}}, startAgentPeer(b, stamp)}
 	for _, start := range []func(*testing.B, string) (peer, error){startRunit, startS6, startS6Ready, startSupervisord, startMonit} {
 		p, err := start(b, stamp)
@@ -69,6 +70,7 @@ func benchPeers(b *testing.B, hogs int) {
 	for range hogs {
 		spawn(b, exec.Command("sh", "-c", "while :; do :; done"))
 	}
+
 	took := make([][]time.Duration, len(peers))
 	for b.Loop() {
 		var all sync.WaitGroup
@@ -77,6 +79,7 @@ func benchPeers(b *testing.B, hogs int) {
 		}
 		all.Wait()
 	}
+
 	b.ReportMetric(0, "ns/op")
 	for i, p := range peers {
 		slices.Sort(took[i])
@@ -182,15 +185,18 @@ func startMonit(b *testing.B, stamp string) (peer, error) {
 	dir := b.TempDir()
 	p.stamps = []string{filepath.Join(dir, "stamps")}
 	start, conf := filepath.Join(dir, "start"), filepath.Join(dir, "monitrc")
+
 	script := fmt.Sprintf("#!/bin/sh\n%s >>%s </dev/null &\necho $! >%s/pid\n", stamp, p.stamps[0], dir)
 	if err := os.WriteFile(start, []byte(script), 0o700); err != nil { //nolint:gosec // it is to be executed
 		return p, err
 	}
+
 	text := fmt.Sprintf("set daemon 1\nset pidfile %[1]s/monit.pid\nset idfile %[1]s/id\nset statefile %[1]s/state\n"+
 		"check process stamp with pidfile %[1]s/pid\n  start program = \"%[2]s\"\n  stop program = \"/bin/true\"\n", dir, start)
 	if err := os.WriteFile(conf, []byte(text), 0o600); err != nil {
 		return p, err
 	}
+
 	if err := superviseInto(b, nil, dir, "monit", "-I", "-c", conf); err != nil {
 		return p, err
 	}

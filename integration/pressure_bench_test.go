@@ -39,6 +39,7 @@ func benchPressure(b *testing.B, under ...string) {
 	stamp := compileC(b, "stamp")
 	w := openWaited(b)
 	bare := startBare(b, stamp)
+
 	r := rig.New(b, hosts)
 	r.Under = under
 	for _, h := range r.Hosts {
@@ -47,6 +48,7 @@ func benchPressure(b *testing.B, under ...string) {
 		h.Must("apply", h.File("bench.hcl", fmt.Sprintf("app \"hand\" {\n  count = %d\n  run { command = [%q] }\n}\n", crossings, stamp)))
 	}
 	thrash := startThrashing(b, r.Hosts[0])
+
 	var took []time.Duration
 	for b.Loop() {
 		for n := range crossings {
@@ -59,6 +61,7 @@ func benchPressure(b *testing.B, under ...string) {
 				atOnce(b, h, n)
 				_, _, sizes[i] = lastStamp(b, stamps(h, n), 0)
 			}
+
 			crossed := w.crossing(b, mark, thrash, bare)
 			if crossed == 0 && len(took) == 0 {
 				b.Skip("no pressure can be made here")
@@ -66,6 +69,7 @@ func benchPressure(b *testing.B, under ...string) {
 			if crossed == 0 {
 				break // report the samples taken so far
 			}
+
 			for i, h := range r.Hosts {
 				_, at, _ := lastStamp(b, stamps(h, n), sizes[i])
 				took = append(took, max(0, time.Duration(at-crossed)))

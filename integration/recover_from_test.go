@@ -128,6 +128,7 @@ func loseMesh(t *testing.T, repository string) (rows map[string]string, emptySta
 	r := rig.New(t, 2)
 	r.Start()
 	h := r.Hosts[0]
+
 	emptyStarts = h.File("empty-starts", "")
 	if err := errors.Join(os.Chmod(emptyStarts, 0o666), os.Mkdir(filepath.Join(h.Dir, "program"), 0o755)); err != nil {
 		t.Fatal(err)
@@ -141,16 +142,19 @@ func loseMesh(t *testing.T, repository string) (rows map[string]string, emptySta
 	if out, err := commandOn(t.Context(), h, "sh", "-c", `ganglion image push spare:1 <"$0"`, images.Archive(t, "static")).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+
 	public, secret, err := minisign.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	h.Must("mesh", "set", "service_range=10.250.0.0/24")
 	h.Must("mesh", "set", "workers=opt-in")
 	h.Must("mesh", "set", "confined_reach=own")
 	h.Must("artifact", "trust", "release", h.File("release.pub", public.String()))
 	h.Must("artifact", "policy", "required")
 	h.File("program.minisig", string(minisign.Sign(secret, []byte(h.Must("artifact", "push", filepath.Join(h.Dir, "program"))))))
+
 	h.Must("apply", h.File("apps.hcl", fmt.Sprintf(lostTarget, repository)+
 		fmt.Sprintf(lostApp, "db", "singleton = true", "on_loss = \"empty\"\n"+lostBackup)+
 		fmt.Sprintf(lostApp, "node", "per_host = true", lostBackup)+
@@ -159,6 +163,7 @@ func loseMesh(t *testing.T, repository string) (rows map[string]string, emptySta
 	for _, id := range []string{"db/0", "node/0", "node/1"} {
 		rows[id] = h.Must("exec", id, "--", "sh", "-c", "until [ -s $STATE_DIR/row ]; do sleep 0.05; done; cat $STATE_DIR/row")
 	}
+
 	h.Must("backup", "now", "db")
 	h.Must("backup", "now", "node")
 	rig.Await(t, func() error {
@@ -168,6 +173,7 @@ func loseMesh(t *testing.T, repository string) (rows map[string]string, emptySta
 		}
 		return nil
 	})
+
 	for _, h := range r.Hosts {
 		h.Crash()
 	}

@@ -241,6 +241,7 @@ func (m *mix) check() {
 	m.t.Helper()
 	m.r.AwaitHosts(3)
 	awaitVoters(m.t, m.r, 3)
+
 	for _, h := range m.r.Hosts {
 		rig.Await(m.t, func() error {
 			now, err := m.running(h)
@@ -299,6 +300,7 @@ func (m *mix) checkCommandsOn(h *rig.Host) {
 	if out := h.Must("status"); !strings.Contains(out, "packed") {
 		m.t.Errorf("%s: status prints %s", h.Name, out)
 	}
+
 	var hosts []api.Host
 	unwell := func(x api.Host) bool { // other tests may fill the machine
 		return x.Status != "alive" || x.Note != "" && !strings.HasPrefix(x.Note, "its agent lacks CPU time")
@@ -309,6 +311,7 @@ func (m *mix) checkCommandsOn(h *rig.Host) {
 	if out, errs, code := h.CLI("plan", m.file); code != 0 {
 		m.t.Errorf("%s: what runs would be changed: exit %d: %s%s", h.Name, code, out, errs)
 	}
+
 	m.tell(h)
 	out := h.Must("logs", "web")
 	for n := range 3 {
@@ -316,6 +319,7 @@ func (m *mix) checkCommandsOn(h *rig.Host) {
 			m.t.Errorf("%s: logs print nothing of web/%d: %s", h.Name, n, out)
 		}
 	}
+
 	told := recorded(m.t, h)
 	if len(told) != 3 {
 		m.t.Errorf("%s: events are of %d hosts", h.Name, len(told))

@@ -60,6 +60,7 @@ func knownAt(from, h *rig.Host) error {
 			return fmt.Errorf("sees %s %s at %s", x.Name, x.Status, x.Addr)
 		}
 	}
+
 	var at []api.Endpoint
 	if err := from.Get("/v1/endpoints/web", &at); err != nil {
 		return err
@@ -69,6 +70,7 @@ func knownAt(from, h *rig.Host) error {
 			return fmt.Errorf("endpoints has %s at %s", x.Copy, x.Addr)
 		}
 	}
+
 	var peers []api.Peer
 	if err := from.Get("/v1/peers", &peers); err != nil {
 		return err

@@ -35,6 +35,7 @@ func watchApply(t *testing.T, h *rig.Host, app, file, first string, meanwhile fu
 		defer close(done)
 		_, errs, code = h.CLI("apply", "--timeout", "90s", file)
 	}()
+
 	seen.least = 1 << 30
 	for {
 		if st, err := status(h, app); err == nil {

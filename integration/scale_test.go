@@ -104,12 +104,14 @@ func measureCrowd(b *testing.B, size int) {
 func (s *crowdRun) phase(name string, elections int, step func()) {
 	hosts := slices.DeleteFunc(slices.Clone(s.rig.Hosts[:mayVote+1]), func(h *rig.Host) bool { return !h.Running() })
 	earlier := electionsWon(s.rig.Hosts[:mayVote])
+
 	before, begun := map[*rig.Host]time.Duration{}, time.Now()
 	for _, h := range hosts {
 		before[h] = rig.CPUTime(s.b, h.Pid())
 	}
 	step()
 	took := time.Since(begun)
+
 	var cpu, rss [3]float64
 	leader := s.rig.Leader()
 	if won := electionsWon(s.rig.Hosts[:mayVote]) - earlier; won > elections {
@@ -125,6 +127,7 @@ func (s *crowdRun) phase(name string, elections int, step func()) {
 		cpu[role] = max(cpu[role], 100*float64(rig.CPUTime(s.b, h.Pid())-before[h])/float64(took))
 		rss[role] = max(rss[role], resident(s.b, h.Pid(), "VmRSS"))
 	}
+
 	fmt.Fprintf(s.table, "%s\t%.0f s", name, took.Seconds())
 	for role := range cpu {
 		fmt.Fprintf(s.table, "\t%.2f %%\t%.0f MB", cpu[role], rss[role])

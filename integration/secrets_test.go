@@ -145,6 +145,7 @@ func searchFor(t *testing.T, r *rig.Rig, canary, text string) {
 	for shift := range 3 {
 		forms = append(forms, base64.StdEncoding.EncodeToString([]byte(canary[shift:][:21])))
 	}
+
 	search := func(where string, content []byte) {
 		for _, form := range forms {
 			if i := bytes.Index(content, []byte(form)); i >= 0 {
@@ -152,6 +153,7 @@ func searchFor(t *testing.T, r *rig.Rig, canary, text string) {
 			}
 		}
 	}
+
 	search("the output of a command", []byte(text))
 	files := 0
 	for _, h := range r.Hosts {
@@ -176,6 +178,7 @@ func restoreIntoNewMesh(t *testing.T, keys, bare, password string) {
 	r := rig.New(t, 1)
 	r.Start()
 	h := r.Hosts[0]
+
 	_, errs, code := h.CLI("snapshot", "restore", bare, "--yes", "--new-mesh")
 	if code != 0 || !strings.Contains(errs, "secret pw is lost") || !strings.Contains(errs, "secret tls is lost") {
 		t.Fatalf("restore without keys: exit %d, %s", code, errs)
@@ -186,11 +189,13 @@ func restoreIntoNewMesh(t *testing.T, keys, bare, password string) {
 		}
 		return nil
 	})
+
 	if _, errs, code = h.CLI("snapshot", "restore", keys, "--yes", "--new-mesh"); code != 0 || errs != "" {
 		t.Fatalf("restore with keys: exit %d, %s", code, errs)
 	}
 	awaitRestored(t, h, map[string]int{"db": 3, "web": 1})
 	awaitReads(t, h, "db", password)
+
 	var list []api.Secret
 	if err := h.Get("/v1/secrets", &list); err != nil || len(list) != 2 || list[0].Lost || list[1].Lost {
 		t.Errorf("secrets: %+v, %v", list, err)

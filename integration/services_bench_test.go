@@ -87,6 +87,7 @@ func benchmarkScale(b *testing.B, apps int, port string) {
 	r.Start()
 	first := r.Hosts[0]
 	awaitAllVoters(b, r)
+
 	for begin := 0; begin < apps; begin += 100 {
 		var text strings.Builder
 		for i := begin; i < begin+100; i++ {
@@ -110,6 +111,7 @@ func benchmarkScale(b *testing.B, apps int, port string) {
 		}
 		b.ReportMetric(time.Since(begun).Seconds()*1000, "ms-to-all-kernels")
 	}
+
 	const idle = 30 * time.Second
 	time.Sleep(idle) // until the copies are stable
 	leader, before := r.Leader(), map[*rig.Host]time.Duration{}
@@ -117,6 +119,7 @@ func benchmarkScale(b *testing.B, apps int, port string) {
 		before[h] = rig.CPUTime(b, h.Pid())
 	}
 	time.Sleep(idle)
+
 	others := 0.0
 	for _, h := range r.Hosts {
 		if share := 100 * (rig.CPUTime(b, h.Pid()) - before[h]).Seconds() / idle.Seconds(); h == leader {

@@ -30,16 +30,19 @@ func serveEcho() {
 		fmt.Fprintln(os.Stderr, tcpErr, udpErr)
 		os.Exit(1)
 	}
+
 	answer := func(client net.Addr) []byte {
 		ip, _, _ := net.SplitHostPort(client.String())
 		return fmt.Appendln(nil, os.Getenv("GANGLION_HOST"), ip, os.Getenv("TO"))
 	}
+
 	go func() {
 		buf := make([]byte, 64)
 		for _, from, err := udp.ReadFrom(buf); err == nil; _, from, err = udp.ReadFrom(buf) {
 			udp.WriteTo(answer(from), from)
 		}
 	}()
+
 	for conn, err := tcp.Accept(); err == nil; conn, err = tcp.Accept() {
 		go func() {
 			defer conn.Close()
@@ -177,6 +180,7 @@ func startClient(t *testing.T, h *rig.Host, addr string) *client {
 	c := &client{open: map[time.Time]bool{}}
 	var requests sync.WaitGroup
 	t.Cleanup(requests.Wait)
+
 	requests.Go(func() {
 		pace := time.NewTicker(5 * time.Millisecond)
 		defer pace.Stop()
@@ -206,6 +210,7 @@ func (c *client) judge(t *testing.T, phase string, excused func(failure) bool) {
 	c.mu.Lock()
 	now, enough := time.Now(), c.done+100
 	c.mu.Unlock()
+
 	rig.Await(t, func() error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -219,6 +224,7 @@ func (c *client) judge(t *testing.T, phase string, excused func(failure) bool) {
 		}
 		return nil
 	})
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t.Logf("%s: %d of %d requests failed", phase, len(c.failures), c.done)

@@ -144,7 +144,9 @@ func (n *neighbours) names() {
 			n.Skipf("needs the %s command", tool)
 		}
 	}
+
 	awaitFile(n.T, n.a.HostsFile(), "198.19.0.1 db.test.internal\n")
+
 	n.a.Start(nil, "dnsmasq.log", "dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--pid-file=", "--no-resolv", "--no-hosts", "--stop-dns-rebind",
 		"--server=/test.internal/"+strings.Replace(resolver.Addr, ":", "#", 1), "--rebind-domain-ok=/test.internal/")
 	var records []dns.RR
@@ -154,6 +156,7 @@ func (n *neighbours) names() {
 	})
 	srv := records[0].(*dns.SRV)
 	n.reach(n.a, "tcp", fmt.Sprintf("%s:%d", n.b.Addr, srv.Port))
+
 	source, resolv := n.a.File("lookup.c", getaddrinfo), n.a.File("resolv.conf", "nameserver 127.0.0.1\n")
 	for _, cc := range []string{"cc", "musl-gcc"} {
 		bin := filepath.Join(n.a.Dir, "lookup-"+cc)
@@ -290,13 +293,16 @@ func (n *neighbours) leave() {
 			return nil
 		})
 	}
+
 	n.a.StopAgent()
 	n.a.StartAgent("--dns", "off")
 	awaitTraces(func(got string) bool { return !strings.Contains(got, ".internal") && !strings.Contains(got, "7953") })
 	n.reach(n.a, "tcp", n.db)
+
 	n.a.StopAgent()
 	n.a.StartAgent()
 	awaitFile(n.T, n.a.HostsFile(), "db.test.internal")
+
 	for _, h := range []*rig.Host{n.c, n.a} {
 		h.Must("leave", "--yes")
 	}

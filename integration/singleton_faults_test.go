@@ -69,6 +69,7 @@ func (n *nemesis) strike(pair [2]fault, holder *rig.Host) (b blow) {
 			targets[k] = lead
 		}
 	}
+
 	b.leader = targets[0] == lead || targets[1] == lead
 	first, second := n.span(pair[0], targets[0] == holder), n.span(pair[1], targets[1] == holder)
 	delay := time.Duration(n.rnd.Int64N(int64(n.unit)))
@@ -84,6 +85,7 @@ func (n *nemesis) strike(pair [2]fault, holder *rig.Host) (b blow) {
 		}
 		return b
 	}
+
 	var both sync.WaitGroup
 	both.Go(func() { n.hit(pair[0], targets[0], first) })
 	both.Go(func() {
@@ -91,6 +93,7 @@ func (n *nemesis) strike(pair [2]fault, holder *rig.Host) (b blow) {
 		n.hit(pair[1], targets[1], second)
 	})
 	both.Wait()
+
 	b.since = time.Now() // two may be the quorum
 	return b
 }

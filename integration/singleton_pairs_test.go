@@ -125,6 +125,7 @@ func (c *campaign) torment(t *testing.T, seed uint64) {
 	n, w := c.form(t, seed)
 	o := watchOwners(w, singletons)
 	defer o.stop()
+
 	for {
 		rig.Await(t, o.owned)
 		c.awaitWhole(t, n.rig)
@@ -141,6 +142,7 @@ func (c *campaign) torment(t *testing.T, seed uint64) {
 		gap, app := o.longest(begun, b.since)
 		c.judge(t, fmt.Sprintf("pair %d: %s: %s", number, b.what, app), b, gap, before.most(queued(n.rig)))
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range singletons {

@@ -29,6 +29,7 @@ func (f hostFaults) prepare(t *testing.T) {
 	if err := errors.Join(os.Mkdir(mount, 0o755), unix.Mount("tmpfs", mount, "tmpfs", 0, "size=64m"), os.Mkdir(f.disk(), 0o755)); err != nil {
 		t.Fatal(err)
 	}
+
 	var filling sync.WaitGroup
 	ended := make(chan struct{})
 	t.Cleanup(func() {
@@ -48,6 +49,7 @@ func (f hostFaults) prepare(t *testing.T) {
 			}
 		}
 	})
+
 	f.h.IP("link", "add", "wg0", "type", "veth", "peer", "name", "far0")
 	f.h.IP("link", "set", "far0", "up")
 	f.h.IP("link", "set", "wg0", "up")

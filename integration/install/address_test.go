@@ -129,12 +129,14 @@ func (s *shop) awaitSpareHosts() {
 // awaitServed waits until a host other than last has an address, and a client gets the app there.
 func (s *shop) awaitServed(addr string, last *host) (holder *host) {
 	ip, _, _ := net.SplitHostPort(addr)
+
 	client := http.Client{Timeout: 200 * time.Millisecond, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return rig.DialIn(ctx, "/run/netns/"+s.lan, network, addr)
 		},
 	}}
+
 	waittest.For(s, addr, func() error {
 		holder = nil
 		for _, h := range s.hosts {

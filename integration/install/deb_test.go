@@ -92,6 +92,7 @@ func (d *deb) install() {
 	if got := d.a.must("dpkg-query", "-W", "-f", "${Recommends}", "ganglion"); !strings.Contains(got, "restic") {
 		d.Errorf("the package recommends %q, want restic", got)
 	}
+
 	// An automated installation writes the configuration first, and nobody answers questions.
 	d.b.write(configFile, early, 0o640)
 	d.b.CopyIn(d.T, d.old, "/tmp/ganglion.deb", 0o644)
@@ -99,6 +100,7 @@ func (d *deb) install() {
 	if got := d.b.must("cat", configFile); got != strings.TrimSpace(early) {
 		d.Errorf("the installation changed the configuration to %s", got)
 	}
+
 	for _, h := range []*host{d.a, d.b} {
 		h.agent()
 		if got := h.must("systemctl", "is-enabled", "ganglion"); got != "enabled" {
@@ -113,6 +115,7 @@ func (d *deb) install() {
 		if got := h.must("ganglion", "version"); !strings.Contains(got, oldVersion) {
 			d.Errorf("version: %s", got)
 		}
+
 		h.must("test", "-s", "/usr/share/doc/ganglion/agent.md") // agent.hcl points there
 		h.must("ls", "/etc/needrestart/conf.d/50-ganglion.conf", "/usr/lib/systemd/network/00-ganglion.network", "/usr/lib/NetworkManager/conf.d/50-ganglion.conf")
 		// systemd's exposure score, out of 100; a unit without a sandbox has 96.
@@ -151,6 +154,7 @@ func (d *deb) apply() {
 	d.a.write("/root/web.hcl", web, 0o644)
 	d.a.must("ganglion", "apply", "/root/web.hcl")
 	pids := d.a.ready("web", 2)
+
 	for _, h := range []*host{d.a, d.b} {
 		units := h.units("web")
 		if len(units) != 1 {
@@ -206,6 +210,7 @@ func (d *deb) killCopy() {
 		old = pid
 		d.b.must("kill", "-KILL", fmt.Sprint(pid))
 	}
+
 	d.a.await(func() error {
 		out, err := d.a.try("ganglion", "events", "--since", "1m", "-o", "json", "app.web.>")
 		if err != nil {
@@ -232,6 +237,7 @@ func (d *deb) killCopy() {
 		}
 		return fmt.Errorf("pid %d was killed, but no event tells of a restart by PID 1:\n%s", old, out)
 	})
+
 	d.a.ready("web", 2)
 }
 
@@ -292,6 +298,7 @@ func (d *deb) upgrade() {
 			d.Errorf("version: %s", got)
 		}
 	}
+
 	d.settled("upgrade")
 	if got := d.b.must("cat", configFile); got != strings.TrimSpace(config) {
 		d.Errorf("the upgrade changed the configuration to %s", got)
@@ -302,6 +309,7 @@ func (d *deb) upgrade() {
 		}
 		return nil
 	})
+
 	// The release candidate must sort before the release.
 	d.b.must("dpkg", "--compare-versions", d.b.must("dpkg-query", "-W", "-f", "${Version}", "ganglion"), "lt", "1.0.1")
 }

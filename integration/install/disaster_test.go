@@ -72,6 +72,7 @@ func (s *shop) oneOfTwoGone(section string) {
 	voter, second := s.admin, s.newHost()
 	second.must("ganglion", "join", voter.addr, "--token", voter.must("ganglion", "token", "create"))
 	voter.ready("nginx", 2)
+
 	voter.await(func() error {
 		var list []api.Artifact
 		out, _ := voter.try("ganglion", "artifact", "list", "-o", "json")
@@ -89,9 +90,11 @@ func (s *shop) oneOfTwoGone(section string) {
 		mirrored = st.Data[0].Mirror.Taken
 		return nil
 	})
+
 	s.destroy(voter)
 	s.serveFrom(second)
 	s.forgetOrdersAfter(mirrored)
+
 	s.follow(section, "h1", voter.Name, "h2", second.Name)
 	s.findOrders()
 }

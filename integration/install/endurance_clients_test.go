@@ -28,10 +28,12 @@ import (
 func (e *endurance) startTraffic() {
 	e.roots = x509.NewCertPool()
 	e.roots.AppendCertsFromPEM([]byte(e.ganglion("ca")))
+
 	ctx, cancel := context.WithCancel(e.Context())
 	var running sync.WaitGroup
 	e.visits = &visitors{fleet: &fleet{shop: e.shop}, stop: func() { cancel(); running.Wait() }}
 	e.Cleanup(e.visits.stop)
+
 	for n, addr := range []string{shopAddress, e.hosts[0].addr, e.hosts[1].addr, e.hosts[2].addr} {
 		client := e.browser(addr, n%2 == 0)
 		running.Go(func() {
@@ -43,6 +45,7 @@ func (e *endurance) startTraffic() {
 			}
 		})
 	}
+
 	for _, h := range e.hosts {
 		running.Go(func() {
 			for sleep.For(ctx, 15*time.Second) {
@@ -129,10 +132,12 @@ func (e *endurance) consume() error {
 		return err
 	}
 	defer conn.Close()
+
 	js, err := jetstream.New(conn)
 	if err != nil {
 		return err
 	}
+
 	missing := []string{".app.tick.", ".app.tide.", "killed."}
 	return e.eventually(func() error {
 		consumer, err := js.CreateOrUpdateConsumer(e.Context(), "ganglion-main", jetstream.ConsumerConfig{Durable: "audit"})

@@ -46,6 +46,7 @@ func (e *endurance) sample() error {
 	if err := e.script("ganglion debug --cpu 0 --file debug.tar.gz"); err != nil {
 		return err
 	}
+
 	for _, h := range e.hosts {
 		u, err := e.measure(h)
 		if err != nil {
@@ -64,6 +65,7 @@ func (e *endurance) sample() error {
 		cpu, _ := h.try("awk", "/^usage_usec/ { print int($2 / 1e6) }", "/sys/fs/cgroup/cpu.stat")
 		e.Logf("round %d, %s, %s s of CPU since its boot:%v", e.round, h.Name, cpu, u)
 	}
+
 	report, err := os.ReadFile(e.admin.Path(enduranceDir + "/debug.tar.gz"))
 	if err != nil {
 		return err
@@ -108,11 +110,13 @@ func (e *endurance) measure(h *host) (usage, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	rules, err := exec.Command("ip", "netns", "exec", h.Netns, "nft", "list", "ruleset").Output()
 	if err != nil {
 		return nil, fmt.Errorf("list the nftables of %s: %w", h.Name, err)
 	}
 	u[gauge{"count", "nftables"}] = strings.Count(string(rules), "\n")
+
 	out, err := e.scriptOn(h, "cat sample")
 	if err != nil {
 		return nil, err
@@ -124,6 +128,7 @@ func (e *endurance) measure(h *host) (usage, error) {
 			u[g] += n
 		}
 	}
+
 	for _, g := range []gauge{{"memory", "agent"}, {"memory", "agent-heap"}, {"memory", "agent-used"}, {"descriptors", "ingress"}, {"count", "units"}, {"disk", "raft"}} {
 		if u[g] <= 0 {
 			return nil, fmt.Errorf("the sample of %s lacks %v:\n%s", h.Name, g, out)

@@ -202,16 +202,19 @@ func (e *endurance) settled() error {
 			return fmt.Errorf("%s: %w", h.Name, err)
 		}
 	}
+
 	var hosts []api.Host
 	var apps []topology.AppStatus
 	if err := errors.Join(e.admin.decode(&hosts, "hosts"), e.admin.decode(&apps, "status")); err != nil {
 		return err
 	}
+
 	for _, h := range hosts {
 		if h.Status != "alive" {
 			return fmt.Errorf("%s is %s", h.Name, h.Status)
 		}
 	}
+
 	for app, copies := range map[string]int{"db": 1, "web": 3, "chatty": 3, "single": 1, "site-front": 1, "site-back": 1} {
 		if !slices.ContainsFunc(apps, func(st topology.AppStatus) bool {
 			return st.App == app && st.Ready == copies && len(st.Copies) == copies

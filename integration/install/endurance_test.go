@@ -91,9 +91,11 @@ func openEndurance(t *testing.T) *endurance {
 	seed, opt := tiertest.Seeds(t, 1)[0], shopHost
 	t.Logf("SEED=%d, pid %d", seed, os.Getpid())
 	opt.Shared = map[string]string{"/mnt/backups": restictest.Quick(t)}
+
 	e := &endurance{shop: &shop{T: t, opt: opt, config: enduranceConfig}, random: rand.New(rand.NewPCG(seed, 0))}
 	e.samples, e.goroutines = map[*host][]usage{}, map[*host][]goroutineCounts{}
 	program := tiertest.Program(t, "integration/install/testdata/tide")
+
 	e.form()
 	for _, h := range e.hosts {
 		if err := os.CopyFS(h.Path(enduranceDir), os.DirFS("testdata/endurance")); err != nil {
@@ -101,9 +103,11 @@ func openEndurance(t *testing.T) *endurance {
 		}
 	}
 	e.admin.CopyIn(t, program, enduranceDir+"/tide", 0o755)
+
 	e.edit("shop.hcl", routedShop)
 	e.edit("shop.hcl", enduringShop)
 	e.hook = e.webhook()
+
 	err := e.script("echo " + restictest.Password + ` | ganglion secret set restic-password
 		ganglion secret generate db-password
 		ganglion apply hosts.hcl --set hosts --timeout 5m
@@ -113,6 +117,7 @@ func openEndurance(t *testing.T) *endurance {
 	if err := errors.Join(err, e.newImage()); err != nil {
 		t.Fatal(err)
 	}
+
 	e.startTraffic()
 	e.begun = time.Now()
 	return e

@@ -47,6 +47,7 @@ func (g gauge) bound() bound {
 	case gauge{"disk", "apps"}: // the orders, and a segment of PostgreSQL's log
 		return bound{slack: 17 * mib}
 	}
+
 	switch g.unit {
 	case "memory":
 		return bound{slack: 2 * mib}

@@ -90,9 +90,11 @@ func deployBeside(t *testing.T, release nspawn.Debian, w wall) *walled {
 		}
 		machines = append(machines, machine)
 	}
+
 	a := hosts[0]
 	a.must("sh", "-ec", w.start)
 	m := &walled{deb: &deb{T: t, a: a, b: hosts[1]}, wall: w, before: a.must("sh", "-ec", w.list)}
+
 	for _, h := range hosts {
 		h.CopyIn(t, build(t, newVersion, "deb"), "/tmp/ganglion.deb", 0o644)
 		h.must("sh", "-ec", "rm /usr/sbin/policy-rc.d; dpkg --force-confold --install /tmp/ganglion.deb </dev/null")
@@ -100,6 +102,7 @@ func deployBeside(t *testing.T, release nspawn.Debian, w wall) *walled {
 	}
 	m.mesh()
 	m.untouched(a)
+
 	a.CopyIn(t, images.Archive(t, "static"), "/root/static.tar", 0o644)
 	m.net = paths.Deploy(t, paths.Mesh{
 		H1: machines[0], H2: machines[1], LAN: machines[2], Image: "/root/static.tar", Firewalled: true,
@@ -204,6 +207,7 @@ var (
 func (m *walled) forbid() {
 	m.configure(`firewall = "off"`)
 	m.untouched(m.a)
+
 	var commands []string
 	hosts := func() (string, error) { return m.a.try("sh", "-c", "ganglion hosts 2>&1") }
 	m.a.await(func() error {
@@ -217,6 +221,7 @@ func (m *walled) forbid() {
 		return nil
 	})
 	m.Log(strings.Join(commands, "\n"))
+
 	if m.net.Open() == nil {
 		m.Error("the firewall blocks nothing")
 	}
@@ -226,6 +231,7 @@ func (m *walled) forbid() {
 		out, err := hosts()
 		return errors.Join(err, lacks(out, "own network"))
 	})
+
 	m.a.must("sh", "-ec", undo.Replace(strings.Join(commands, " && ")))
 	m.configure("")
 	m.works()

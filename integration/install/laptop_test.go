@@ -89,12 +89,14 @@ func (o *office) terminal(line string) (string, error) {
 	ctx, cancel := context.WithTimeout(o.Context(), 15*time.Minute)
 	defer cancel()
 	begun := time.Now()
+
 	cmd := o.laptop.Command(ctx, "env", "TERM=xterm", "NO_COLOR=1", "USER=ann", "sh", "-c", "trap : INT; cd; . ./.profile; "+line)
 	tty, err := pty.StartWithSize(cmd, &pty.Winsize{Rows: 50, Cols: 200})
 	if err != nil {
 		return "", err
 	}
 	defer tty.Close()
+
 	shown, answered := "", 0
 	for buf := make([]byte, 4096); ; {
 		n, err := tty.Read(buf)
@@ -109,6 +111,7 @@ func (o *office) terminal(line string) (string, error) {
 			}
 		}
 	}
+
 	var screen []string
 	for row := range strings.SplitSeq(shown, "\n") {
 		overwritten := strings.Split(row, "\r\x1b[K")

@@ -169,6 +169,7 @@ func openFleet(t *testing.T) *fleet {
 // its reboot.
 func (f *fleet) request(port int) (stop func()) {
 	var url string
+
 	get := func(h *host) error {
 		client := http.Client{Timeout: waittest.Timeout, Transport: &http.Transport{
 			DisableKeepAlives: true,
@@ -184,6 +185,7 @@ func (f *fleet) request(port int) (stop func()) {
 		}
 		return err
 	}
+
 	for _, h := range f.hosts {
 		h.await(func() error {
 			out, err := h.try("getent", "hosts", "web.main.internal")
@@ -194,6 +196,7 @@ func (f *fleet) request(port int) (stop func()) {
 			return get(h)
 		})
 	}
+
 	ctx, cancel := context.WithCancel(f.Context())
 	var running sync.WaitGroup
 	f.Cleanup(running.Wait)
@@ -238,12 +241,15 @@ func (f *fleet) brokenUpgrade() {
 	if out, err := f.admin.try("ganglion", "upgrade", "--yes", "/root/new.deb"); err == nil || !strings.Contains(err.Error(), f.hosts[2].Name+": no package is the rpm") {
 		f.Fatalf("an upgrade without the rpm: %v\n%s", err, out)
 	}
+
 	agents, copies := map[*host]int{}, f.admin.ready("web", 2)
 	for _, h := range f.hosts {
 		agents[h] = h.agent()
 	}
+
 	out, err := f.admin.Run(f.Context(), "ganglion", "upgrade", "--yes", "/root/broken.deb", "/root/new.rpm")
 	f.Logf("%s%v", out, err)
+
 	touched := slices.DeleteFunc(slices.Clone(f.hosts), func(h *host) bool { return h.agent() == agents[h] })
 	if len(touched) != 1 {
 		f.Fatalf("%d agents have restarted", len(touched))
@@ -253,6 +259,7 @@ func (f *fleet) brokenUpgrade() {
 			f.Errorf("the command does not say %q", want)
 		}
 	}
+
 	f.installed(oldVersion)
 	if changed := touched[0].must("dpkg", "--verify", "ganglion"); changed != "" {
 		f.Errorf("after the way back, dpkg finds:\n%s", changed)
@@ -329,8 +336,10 @@ func (f *fleet) plainReboot() {
 	if from == f.admin {
 		f.admin = f.hosts[1]
 	}
+
 	begun := time.Now()
 	from.must("systemd-run", "--no-block", "systemctl", "reboot")
+
 	f.admin.await(func() error {
 		to, err := f.holder()
 		if to == from {
@@ -339,6 +348,7 @@ func (f *fleet) plainReboot() {
 		return err
 	})
 	f.Logf("the singleton and the address were on another host after %v", time.Since(begun).Round(100*time.Millisecond))
+
 	f.bootNext() // if it was the leader, the move may be in its own events only
 	f.admin.await(func() error {
 		if moves := f.ganglion("events", "--since", "5m", "app.cron.*.moved"); !strings.Contains(moves, "host "+from.Name+" gave its lease back") {

@@ -32,6 +32,7 @@ func (r *replicas) noCredentials() {
 			return rig.DialIn(ctx, "/run/netns/"+r.lan, network, addr)
 		},
 	}}
+
 	for _, c := range []struct{ app, port, path, want string }{
 		{"db-etcd", "CLIENT", "/version", "remote error: tls"},
 		{"db-etcd", "PEER", "/version", "remote error: tls"},
@@ -46,6 +47,7 @@ func (r *replicas) noCredentials() {
 			r.Errorf("port %s of %s: %v, want %s", c.port, c.app, err, c.want)
 		}
 	}
+
 	r.refused("postgres", "wrong")
 }
 

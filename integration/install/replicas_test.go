@@ -93,13 +93,16 @@ func openReplicas(t *testing.T, released bool) *replicas {
 		"/root/examples": t.TempDir(), // any host can be the admin's
 		"/usr/local/bin": buildNATS(t),
 	}
+
 	r := &replicas{shop: &shop{T: t, opt: opt, config: "allow_reboot = true\n"}, writers: writers{on: map[*host]*writer{}}}
 	build(t, oldVersion, "deb")
 	r.form()
+
 	r.admin.must("sh", "-c", `echo "$0" | ganglion secret set restic-password`, restictest.Password)
 	r.admin.write(shopDir+"/target.hcl", shopTarget, 0o644)
 	r.ganglion("secret", "generate", "db-password")
 	r.ganglion("secret", "generate", "db-cluster")
+
 	r.declareBus()
 	db := r.declare()
 	if released {
@@ -109,6 +112,7 @@ func openReplicas(t *testing.T, released bool) *replicas {
 	if found := r.admin.must("sh", "-c", `grep -rhoE '([0-9]+\.){3}[0-9]+' "$0" | sort -u`, shopDir); found != "0.0.0.0" {
 		t.Errorf("the files have the addresses %q", found)
 	}
+
 	r.ganglion("apply", shopDir)
 	for _, h := range r.hosts {
 		r.writers.start(r.shop, h)

@@ -41,6 +41,7 @@ func (ws *writers) start(s *shop, h *host) {
 	w := &writer{customers: customers{shop: s, client: http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}}}
 	ws.on[h] = w
 	address := strings.Fields(s.admin.must("getent", "hosts", "db.main.internal"))[0] + ":5432"
+
 	var running sync.WaitGroup
 	s.Cleanup(running.Wait)
 	running.Go(func() {
@@ -51,6 +52,7 @@ func (ws *writers) start(s *shop, h *host) {
 			}
 		}
 	})
+
 	running.Go(func() {
 		for s.Context().Err() == nil {
 			turn, cancel := context.WithTimeout(s.Context(), probeEvery)
@@ -110,9 +112,11 @@ func (r *replicas) judgeAddress(since time.Time, former *host, failovers int) {
 			}
 		}
 	}
+
 	if len(promoted) < failovers {
 		r.Errorf("Patroni has logged %d of %d promotions", len(promoted), failovers)
 	}
+
 	for _, at := range slices.SortedFunc(maps.Keys(promoted), time.Time.Compare) {
 		var took time.Duration
 		for _, h := range r.hosts {

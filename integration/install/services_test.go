@@ -109,12 +109,15 @@ func checkResolved(a, b *host) {
 		}
 		return nil
 	}
+
 	a.await(resolves)
 	a.must("systemctl", "restart", "systemd-resolved")
 	a.await(resolves)
+
 	if out, err := a.try("sh", "-c", "resolvectl query other.test 2>&1"); err == nil || !strings.Contains(out, "No appropriate name servers") {
 		a.t.Errorf("a name of another zone went to the agent: %s, %v", out, err)
 	}
+
 	// An editor replaces the file.
 	a.must("sed", "-i", "/db.main.internal/d", "/etc/hosts")
 	a.must("ganglion", "restart", "db", "--detach")

@@ -145,10 +145,12 @@ func startVisitors(f *fleet) *visitors {
 		}
 		return nil
 	})
+
 	ctx, cancel := context.WithCancel(f.Context())
 	var running sync.WaitGroup
 	v.stop = func() { cancel(); running.Wait() }
 	f.Cleanup(v.stop)
+
 	addrs := []string{shopAddress, shopAddress, shopAddress, f.hosts[0].addr, f.hosts[1].addr, f.hosts[2].addr}
 	for n := range 2 * len(addrs) {
 		first, every := visit{visitor: n, method: http.MethodGet, addr: addrs[n/2]}, 40*time.Millisecond
@@ -234,6 +236,7 @@ func (v *visitors) judgeReboots() {
 		down[h.addr] = [2]time.Time{from.Add(-time.Second), to.Add(time.Second)}
 		v.Logf("%s was down from %s for %v", h.addr, from.Format("15:04:05.000"), to.Sub(from))
 	}
+
 	var atHosts, atDatabase int
 	var atAddress, wrong []visit
 	broken := map[int]int{}
@@ -252,6 +255,7 @@ func (v *visitors) judgeReboots() {
 			wrong = append(wrong, one)
 		}
 	}
+
 	v.Logf("%d requests; connections that broke: %d to a host that was down, %d from web to its database, %d at the address:\n%v", v.count(), atHosts, atDatabase, len(atAddress), atAddress)
 	if len(wrong) > 0 {
 		v.Errorf("%d other requests failed:\n%v", len(wrong), wrong[:min(len(wrong), 40)])

@@ -259,6 +259,7 @@ func (s *shop) powerCut() {
 func (s *shop) hostLost() {
 	h := s.databaseHost()
 	s.awaitMirror()
+
 	var (
 		plan  struct{ Losses []overview.DataLoss }
 		asked time.Time
@@ -272,6 +273,7 @@ func (s *shop) hostLost() {
 		return nil
 	})
 	loss := plan.Losses[0]
+
 	nspawn.CutPower(s, h.Host)
 	s.unplug(h)
 	s.customers.avoid(h)
@@ -281,6 +283,7 @@ func (s *shop) hostLost() {
 		}
 		return nil
 	})
+
 	s.atRisk.from, s.atRisk.to = asked.Add(-time.Duration(loss.MayLoseMS)*time.Millisecond), time.Now()
 	s.ganglion(append(strings.Fields(loss.Command)[1:], "--yes")...)
 	if holder := s.awaitMirror(); holder == loss.Holder || holder == h.Name {

@@ -103,6 +103,7 @@ reflex "remount" {
   cooldown = "1m"
   limit    = "6/1h"
 }`)
+
 	var fired []string
 	a.await("the repair", func() error {
 		if fired = a.told("reflex.remount.>", "fired"); len(fired) == 0 {
@@ -113,6 +114,7 @@ reflex "remount" {
 	if !strings.Contains(fired[0], `"result":"ok"`) {
 		t.Errorf("the repair has failed: %s", fired[0])
 	}
+
 	a.must("mountpoint", "/mnt/share")
 	a.must("cmp", "/etc/passwd", "/etc/restored")
 	a.awaitVariable("sense:share", "sense.ok", "true")

@@ -221,9 +221,11 @@ func (h *Host) start() (err error) {
 	for inside, dir := range h.shared {
 		argv = append(argv, "--bind="+dir+":"+inside)
 	}
+
 	h.nspawn = exec.Command(argv[0], argv[1:]...)
 	h.nspawn.Env = append(os.Environ(), "SYSTEMD_NSPAWN_API_VFS_WRITABLE=network", "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY="+strconv.FormatBool(len(h.v1) == 0))
 	h.nspawn.Stdout, h.nspawn.Stderr = h.console, h.console
+
 	group, err := h.makeGroup()
 	if err != nil {
 		return err
@@ -231,6 +233,7 @@ func (h *Host) start() (err error) {
 	defer group.Close()
 	// A process group of its own: ^C in a terminal is for the test, which powers off.
 	h.nspawn.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true, UseCgroupFD: true, CgroupFD: int(group.Fd())}
+
 	h.ended = make(chan error, 1)
 	started := make(chan error)
 	go func() {
@@ -428,11 +431,13 @@ func (h *Host) remove(t testing.TB) {
 	if h.console != nil {
 		h.console.Close()
 	}
+
 	if h.group != "" {
 		if err := removeGroups(append(h.groupsV1(), h.group)); err != nil {
 			t.Errorf("remove host: %v", err)
 		}
 	}
+
 	if h.ownNetns {
 		if err := command("ip", "netns", "del", h.Netns); err != nil {
 			t.Errorf("remove host: %v", err)

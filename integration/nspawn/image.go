@@ -51,6 +51,7 @@ func Image(ctx context.Context, release Debian) (string, error) {
 	if err := prerequisites(); err != nil {
 		return "", err
 	}
+
 	cache := tiertest.Cache()
 	if err := os.MkdirAll(cache, 0o755); err != nil {
 		return "", fmt.Errorf("make image: %w", err)
@@ -60,10 +61,12 @@ func Image(ctx context.Context, release Debian) (string, error) {
 		return "", fmt.Errorf("make image: %w", err)
 	}
 	defer unlock()
+
 	dir := filepath.Join(cache, imageName)
 	if _, err := os.Stat(dir); err == nil {
 		return dir, nil
 	}
+
 	half := dir + ".half" // an interrupted run may have left it
 	if err := os.RemoveAll(half); err != nil {
 		return "", fmt.Errorf("make image: %w", err)
@@ -71,6 +74,7 @@ func Image(ctx context.Context, release Debian) (string, error) {
 	if err := bootstrap(ctx, release, half); err != nil {
 		return "", err
 	}
+
 	// Each host draws its own machine id, and is named by systemd-nspawn.
 	if err := errors.Join(
 		os.WriteFile(filepath.Join(half, "etc/machine-id"), nil, 0o444),
@@ -92,9 +96,11 @@ func bootstrap(ctx context.Context, release Debian, dir string) error {
 		}
 		return nil
 	}
+
 	if err := stage("debootstrap", "--foreign", "--variant=minbase", "--include="+include+","+neighbours, string(release), dir, mirror); err != nil {
 		return err
 	}
+
 	conf := filepath.Join(dir, "etc/dpkg/dpkg.cfg.d")
 	if err := os.MkdirAll(conf, 0o755); err != nil {
 		return fmt.Errorf("make image: %w", err)
@@ -106,6 +112,7 @@ func bootstrap(ctx context.Context, release Debian, dir string) error {
 	if err := stage("unshare", "--mount", "chroot", dir, "/debootstrap/debootstrap", "--second-stage"); err != nil {
 		return err
 	}
+
 	if err := stage("chroot", dir, "sh", "-ec", "systemctl disable "+strings.ReplaceAll(neighbours, ",", " ")+"; rm -f /etc/resolv.conf; touch /etc/resolv.conf"); err != nil {
 		return err
 	}

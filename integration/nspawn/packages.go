@@ -40,6 +40,7 @@ func imageWith(ctx context.Context, release Debian, packages []string) (string, 
 		return base, err
 	}
 	dir := fmt.Sprintf("%s+%.4x", base, sha256.Sum256([]byte(installScript+strings.Join(packages, " "))))
+
 	unlock, err := lock(dir + ".lock")
 	if err != nil {
 		return "", fmt.Errorf("make image: %w", err)
@@ -48,16 +49,19 @@ func imageWith(ctx context.Context, release Debian, packages []string) (string, 
 	if _, err := os.Stat(dir); err == nil {
 		return dir, nil
 	}
+
 	half := dir + ".half" // an interrupted run may have left it
 	if err := errors.Join(os.RemoveAll(half), command("cp", "-a", "--reflink=auto", base, half)); err != nil {
 		return "", fmt.Errorf("make image: %w", err)
 	}
+
 	args := []string{"--mount", "--pid", "--uts", "--kill-child", "sh", "-ec", installScript, "sh", half}
 	install := exec.CommandContext(ctx, "unshare", append(args, packages...)...)
 	install.Env = append(os.Environ(), "DEBIAN_FRONTEND=noninteractive", "LC_ALL=C.UTF-8", "TMPDIR=/tmp")
 	if out, err := install.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("install packages into %s: %w\n%s", half, err, out)
 	}
+
 	// Each host draws its own machine id.
 	if err := errors.Join(os.Truncate(filepath.Join(half, "etc/machine-id"), 0), os.Rename(half, dir)); err != nil {
 		return "", fmt.Errorf("make image: %w", err)

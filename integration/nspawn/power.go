@@ -55,6 +55,7 @@ func CutPower(t testing.TB, hosts ...*Host) {
 		}
 		defer h.freeze("0") //nolint:errcheck // only after a failure is it still frozen
 	}
+
 	for _, h := range hosts {
 		waittest.Until(t, h.Name+" stands still", func() bool {
 			state, _ := os.ReadFile(filepath.Join(h.group, "cgroup.events"))
@@ -62,6 +63,7 @@ func CutPower(t testing.TB, hosts ...*Host) {
 		})
 		waittest.For(t, "copy the disk of "+h.Name, h.copyDevice)
 	}
+
 	for _, h := range hosts {
 		// A process that outlived the thaw could acknowledge a write that the copied disk lacks.
 		all, err := descendants(h.leader)

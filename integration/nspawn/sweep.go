@@ -26,6 +26,7 @@ func sweep(t testing.TB) {
 	if err != nil {
 		return
 	}
+
 	for _, e := range entries {
 		pid, name, _ := strings.Cut(e.Name(), "-")
 		n, err := strconv.Atoi(pid)

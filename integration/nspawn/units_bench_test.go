@@ -43,12 +43,14 @@ func actsOnUnits(b *testing.B, stamp string, units int) (took []time.Duration) {
 	b.Helper()
 	a := startMesh(b)
 	a.CopyIn(b, stamp, "/opt/stamp", 0o755)
+
 	text := fmt.Sprintf("app \"hand\" {\n  count = %d\n  run { command = [\"/opt/stamp\"] }\n}\n", units)
 	for n := range units {
 		a.must("systemd-run", "--quiet", "--unit="+unitName(n), "/bin/sleep", "100000")
 		text += fmt.Sprintf("reflex \"unit%d\" {\n  scope = \"unit:%s\"\n  when = \"unit.state == 'failed'\"\n  act = [signal(\"hand/%d\", \"SIGUSR1\")]\n  cooldown = \"10m\"\n  limit = \"1/10m\"\n}\n", n, unitName(n), n)
 	}
 	a.apply(text)
+
 	a.await("the copies", func() error { // actions on a copy wait for its deploy
 		st, err := a.status("hand")
 		if err == nil && st.Ready != units {
@@ -57,6 +59,7 @@ func actsOnUnits(b *testing.B, stamp string, units int) (took []time.Duration) {
 		return err
 	})
 	a.await("the rules", a.knowsUnits)
+
 	for n := range units {
 		hand := a.Path(fmt.Sprintf("/var/lib/ganglion/output/hand/%d/stdout.log", n))
 		var size int64

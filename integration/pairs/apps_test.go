@@ -161,6 +161,7 @@ func (s shape) apps() []intent.App {
 	if s.keepOne {
 		data.Backup.Keep.Last = 1
 	}
+
 	apps := []intent.App{{Name: string(s.kind), Singleton: s.kind == singleton}}
 	switch {
 	case s.failsOver():
@@ -175,6 +176,7 @@ func (s shape) apps() []intent.App {
 			delete(apps[1].Volumes, "own")
 		}
 	}
+
 	apps[0].Volumes = map[string]intent.Volume{"data": data}
 	if s.spool {
 		apps[0].Volumes[ledger.Spool] = intent.Volume{OnLoss: data.OnLoss}
@@ -200,6 +202,7 @@ func (h *history) declaration(s shape) client.Declaration {
 			a.Service, a.Secrets[projectToken] = a.Name, intent.Secret{}
 		}
 	}
+
 	if s.handedOn {
 		keepOnlyVolume(&in.Apps[0])
 	}

@@ -117,6 +117,7 @@ func (h *history) vanished(skip func(host, name string) bool) (list []int) {
 	h.book.mu.Lock()
 	writes := slices.Clone(h.book.writes)
 	h.book.mu.Unlock()
+
 	found := map[int]bool{}
 	for _, host := range hosts {
 		h.world.still(host, func() {
@@ -135,6 +136,7 @@ func (h *history) vanished(skip func(host, name string) bool) (list []int) {
 			}
 		})
 	}
+
 	for n, w := range writes {
 		if w.acked && !found[n] && !h.erased[n] {
 			list = append(list, n)
@@ -169,6 +171,7 @@ func (h *history) leftOver() error {
 	if err := h.status(); err != nil {
 		return err
 	}
+
 	wanted := map[[2]string]int{} // by host and name
 	for _, st := range h.seen {
 		for _, d := range st.Data {
@@ -181,6 +184,7 @@ func (h *history) leftOver() error {
 			}
 		}
 	}
+
 	for _, host := range hosts {
 		for _, name := range []string{"incoming", "mirrors", "senders"} {
 			if found := h.glob(host, ".data/*", name, "*"); len(found) > wanted[[2]string{host, name}] {

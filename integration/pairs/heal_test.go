@@ -183,6 +183,7 @@ func (h *history) awaitMirrors() {
 func (h *history) checkBackups() {
 	from := h.book.count()
 	h.awaitWrites()
+
 	for _, s := range h.shapes {
 		for _, app := range s.owners() {
 			if s.backup {
@@ -190,6 +191,7 @@ func (h *history) checkBackups() {
 			}
 		}
 	}
+
 	must(h.t, h.eachLedger(func(s shape, l ledgerID) error {
 		if !s.backup {
 			return nil

@@ -123,6 +123,7 @@ func (h *history) draw() { h.drawFrom(someOf(h.rng, operations), someOf(h.rng, f
 func (h *history) drawFrom(ops, faults []step) {
 	gaps := []time.Duration{0, 0, 20 * time.Millisecond, 300 * time.Millisecond, 2 * time.Second, 7 * time.Second, 7 * time.Second, 15 * time.Second, 40 * time.Second, 90 * time.Second}
 	h.saveSnapshot()
+
 	for range steps {
 		s := pick(h.rng, h.shapes)
 		on := subject{shape: s, copy: pick(h.rng, s.ledgers()).owner(), rng: rand.New(rand.NewPCG(h.rng.Uint64(), 0))}

@@ -107,10 +107,12 @@ func (w *realWorld) witness(conn net.Conn) {
 	defer conn.Close()
 	var host, copy, mark string
 	in := bufio.NewReader(conn)
+
 	fmt.Fscanln(in, &host, &copy, &mark)
 	if w.hosts[host] == nil { // the ledger has ended before its first line
 		return
 	}
+
 	generation, _ := strconv.ParseUint(mark[strings.LastIndex(mark, "-")+1:], 10, 64)
 	for p := w.book.witness(copy, host, w.dataDir(host), generation); ; {
 		var verb, volume string

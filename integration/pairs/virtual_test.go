@@ -75,15 +75,18 @@ func inVirtualTime(t *testing.T, rng *rand.Rand, shapes []shape, steps func(*his
 	tiertest.Slow(t, "mounts file systems")
 	tiertest.NeedRoot(t, "to mount a tmpfs for each host")
 	t.Setenv("PATH", restictest.HurriedPath(t))
+
 	w := &virtualWorld{book: newBook()}
 	cfg := virtual.Config{Hosts: len(hosts), Seed: rng.Uint64(), Uncounted: true, WatchDisk: true, Labels: map[string]map[string]string{}}
 	for _, host := range hosts {
 		cfg.Labels[host] = map[string]string{"name": host}
 	}
+
 	cfg.Maintain = func(host string, _ topology.MaintenanceOrder) error { w.reboots <- host; return nil }
 	cfg.Command = func(dir string, id workload.CopyID, c workload.Command) error {
 		return ledger.RunCommand(c.Argv[0], filepath.Join(dir, ledgerID{id.String(), "data"}.path()), c.Stdin.(*os.File), c.Stdout.(*os.File))
 	}
+
 	virtual.Run(t, cfg, func(t *testing.T, m *virtual.Mesh) {
 		w.t, w.mesh, w.image = t, m, sync.OnceValue(func() string { return imageOf(t, "sleep", []byte("none")) })
 		w.reboots = make(chan string, 100)

@@ -104,17 +104,21 @@ func New(t testing.TB, n int) *Rig {
 			t.Skipf("needs the %s command", tool)
 		}
 	}
+
 	dir, err := os.MkdirTemp("", "rig-")
 	if err != nil {
 		t.Fatal(err)
 	}
 	os.Chmod(dir, 0o755)
 	os.Setenv("GANGLION_ENGINE", "none") // no command of a test asks the Docker of this machine
+
 	r := &Rig{t: t, bin: Binary(t), dir: dir, sw: "gsw" + filepath.Base(dir)[4:]}
 	t.Cleanup(r.close)
+
 	r.ip("netns", "add", r.sw)
 	r.ip("-n", r.sw, "link", "add", "br0", "type", "bridge")
 	r.ip("-n", r.sw, "link", "set", "br0", "up")
+
 	for i := range n {
 		r.Hosts = append(r.Hosts, r.addHost(i+1))
 	}
@@ -346,6 +350,7 @@ func (h *Host) StartAgent(flags ...string) {
 		t.Fatal(err)
 	}
 	defer log.Close()
+
 	args := []string{"agent", "--name", h.Name, "--data-dir", h.DataDir(), "--socket", h.Socket(),
 		"--advertise", h.Addr, "--driver", "process"}
 	line := slices.Concat(h.rig.Under, h.Under, []string{h.Binary}, args, h.Flags, flags)
@@ -353,6 +358,7 @@ func (h *Host) StartAgent(flags ...string) {
 	h.cmd.Env = append(append(os.Environ(), "GANGLION_HOST_ROOT="+h.Dir), h.rig.Env...)
 	h.cmd.Stdout, h.cmd.Stderr = log, log
 	h.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: !h.Session, Setsid: h.Session}
+
 	if err := h.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -361,6 +367,7 @@ func (h *Host) StartAgent(flags ...string) {
 		cmd.Wait()
 		close(done)
 	}(h.cmd, h.done)
+
 	Await(t, func() error {
 		select {
 		case <-h.done:

@@ -57,6 +57,7 @@ func (h History) led(a, b string) []stretch {
 	if h.Reigns == nil {
 		return []stretch{{0, forever}}
 	}
+
 	var all []stretch
 	for _, r := range h.Reigns {
 		reign := stretch{r.From, forever}
@@ -71,6 +72,7 @@ func (h History) led(a, b string) []stretch {
 		}
 		all = append(all, reign.subtract(troubles)...)
 	}
+
 	slices.SortFunc(all, func(x, y stretch) int { return cmp.Compare(x.from, y.from) })
 	var out []stretch
 	for _, s := range all {
@@ -115,6 +117,7 @@ func (h History) excuses(a, b string, settle time.Duration) []stretch {
 			}
 		}
 	}
+
 	for _, pair := range [][2]string{{a, b}, {b, a}} {
 		for third, times := range cuts[pair[0]] {
 			for _, s := range times {
@@ -122,6 +125,7 @@ func (h History) excuses(a, b string, settle time.Duration) []stretch {
 			}
 		}
 	}
+
 	led := h.led(a, b)
 	for i := range out {
 		out[i].to = settled(out[i].to, settle, led)
@@ -138,6 +142,7 @@ func (h History) Doubled(settle time.Duration) []string {
 	for _, s := range h.Spans {
 		byCopy[s.Copy.String()] = append(byCopy[s.Copy.String()], s)
 	}
+
 	for _, spans := range byCopy {
 		for i, a := range spans {
 			for _, b := range spans[i+1:] {
@@ -156,6 +161,7 @@ func (h History) Doubled(settle time.Duration) []string {
 			}
 		}
 	}
+
 	slices.Sort(out)
 	return out
 }
@@ -171,10 +177,12 @@ func (h History) Excess(settle time.Duration) []string {
 		moments = append(moments, s.From)
 	}
 	slices.Sort(moments)
+
 	troubled := map[string]bool{}
 	for _, t := range h.Troubles {
 		troubled[t.A], troubled[t.B] = true, true
 	}
+
 	for _, at := range slices.Compact(moments) { // a number of copies rises only when one begins
 		well, all := map[string]int{}, map[string]int{}
 		for _, s := range h.Spans {
@@ -193,6 +201,7 @@ func (h History) Excess(settle time.Duration) []string {
 			}
 		}
 	}
+
 	slices.Sort(out)
 	return out
 }

@@ -67,14 +67,17 @@ func openData(t *testing.T, released string) {
 	Run(t, Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *Mesh) {
 		h := m.Hosts[0]
 		h.called, m.cfg.Program = "solo", anyProgram
+
 		newest := unpackData(t, released, h.dir)
 		Sleep(newest.Add(time.Hour).Sub(time.Now())) // advance the clock until the certificates are valid
 		for app := range want.Versions {
 			m.ledger.want(app, 1)
 		}
+
 		h.Start()
 		var got map[string]any
 		m.Await(time.Minute, "the mesh goes on", func(ctx context.Context) error { return h.Get(ctx, "/v1/mesh", nil, &got) })
+
 		for name, setting := range want.Settings {
 			if !reflect.DeepEqual(got[name], setting) {
 				t.Errorf("%s is %v, want %v", name, got[name], setting)
@@ -96,11 +99,13 @@ func openData(t *testing.T, released string) {
 				t.Errorf("%s had versions %v, want %v", app, had, versions)
 			}
 		}
+
 		had := eventIDs(t, h)
 		missing := slices.DeleteFunc(want.Events, func(id string) bool { return slices.Contains(had, id) })
 		if len(missing) > 0 {
 			t.Errorf("%d events are not among the %d that are there: %v", len(missing), len(had), missing)
 		}
+
 		if want.Exec != nil {
 			checkCopies(t, h, want.Exec.Prints)
 		}
@@ -160,13 +165,16 @@ func readSnapshot(t *testing.T, released string) {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	b, err := topology.ReadBackup(f)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if b.State.MeshID() != want.Settings["id"] || b.State.MeshName() != want.Settings["name"] {
 		t.Errorf("mesh %s (%s)", b.State.MeshName(), b.State.MeshID())
 	}
+
 	apps := map[string]string{}
 	for _, a := range b.State.Apps() {
 		apps[a.Spec.Name] = a.Version
@@ -192,10 +200,12 @@ func unpackData(t *testing.T, released, dir string) (newest time.Time) {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	z, err := gzip.NewReader(f)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for files := tar.NewReader(z); ; {
 		head, err := files.Next()
 		if errors.Is(err, io.EOF) {

@@ -89,6 +89,7 @@ func (c *conn) take(b []byte) (n int, wait time.Duration, news <-chan struct{}, 
 	cut, largest := c.link.net.blocked(c.peer.host, c.host), c.link.net.largestWrite(c.peer.host, c.host)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	now := time.Now()
 	next := c.dlRead
 	switch {
@@ -108,6 +109,7 @@ func (c *conn) take(b []byte) (n int, wait time.Duration, news <-chan struct{}, 
 	case !c.ended.IsZero():
 		next = earlier(next, c.ended)
 	}
+
 	if next.IsZero() {
 		return 0, -1, c.news, nil
 	}
@@ -147,16 +149,19 @@ func (c *conn) Write(b []byte) (int, error) {
 	case !dl.IsZero() && !time.Now().Before(dl):
 		return 0, c.fail("write", os.ErrDeadlineExceeded)
 	}
+
 	at := c.link.net.arrival(c.host, c.peer.host)
 	p := c.peer
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if cut := c.link.net.holdUp(c.host, p.host); p.closed && !cut {
 		return 0, c.fail("write", syscall.EPIPE)
 	}
 	if k := len(p.inbox); k > 0 && at.Before(p.inbox[k-1].at) {
 		at = p.inbox[k-1].at
 	}
+
 	p.inbox = append(p.inbox, parcel{at, append([]byte(nil), b...)})
 	p.tell()
 	return len(b), nil

@@ -32,6 +32,7 @@ func hourOfCrashLoop(t *testing.T, rules []intent.Reflex) {
 		m.Apply(loop, App("well", 3))
 		m.AwaitReady(time.Minute, "loop", 1)
 		m.AwaitReady(time.Minute, "well", 3)
+
 		before := m.History()
 		begun := time.Now()
 		h := m.Hosts[0]
@@ -39,6 +40,7 @@ func hourOfCrashLoop(t *testing.T, rules []intent.Reflex) {
 			h.Kernel().Exit(workload.CopyID{App: "loop"}, 1)
 			Sleep(100 * time.Millisecond)
 		}
+
 		kinds := map[string]int{}
 		err := h.Stream(t.Context(), "/v1/local/events", url.Values{"since": {"24h"}, "filter": {"app.>"}}, func(line []byte) bool {
 			var e events.Event
@@ -53,10 +55,12 @@ func hourOfCrashLoop(t *testing.T, rules []intent.Reflex) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		const most = 70
 		after := m.History()
 		began := begunFor(after, "loop", before.Now)
 		t.Logf("%d restarts; told: %v", len(began), kinds)
+
 		if len(began) > most || len(began) < most/2 || after.Now-began[len(began)-1].From > 90*time.Second {
 			t.Errorf("%d restarts, the last %s before the end", len(began), after.Now-began[len(began)-1].From)
 		}

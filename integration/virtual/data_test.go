@@ -35,6 +35,7 @@ func (c *counter) step() error {
 	if len(run) != 1 {
 		return nil
 	}
+
 	path, n := c.file(run[0].Host), 0
 	b, err := os.ReadFile(path)
 	if err == nil {
@@ -43,10 +44,12 @@ func (c *counter) step() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	still := func() bool { now := c.m.History().Running("db"); return len(now) == 1 && now[0] == run[0] }
 	if n < c.acked && still() {
 		return fmt.Errorf("on %s it finds %d, and has written %d", run[0].Host, n, c.acked)
 	}
+
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}

@@ -57,6 +57,7 @@ func (d *lifeDriver) Start(ctx context.Context, spec workload.Spec, n int) (work
 	if err := d.disk.write(ctx.Done()); err != nil {
 		return nil, err
 	}
+
 	if d.fault != nil {
 		d.fault("start", spec)
 	}
@@ -66,6 +67,7 @@ func (d *lifeDriver) Start(ctx context.Context, spec workload.Spec, n int) (work
 	if d.program != nil {
 		spec.Command = d.program(spec.Command)
 	}
+
 	dirs := []string{"state"}
 	for _, v := range spec.Volumes {
 		dirs = append(dirs, filepath.Join(workload.VolumesDir, v.Name))
@@ -77,6 +79,7 @@ func (d *lifeDriver) Start(ctx context.Context, spec workload.Spec, n int) (work
 			}
 		}
 	}
+
 	h, err := d.Driver.Start(ctx, spec, n)
 	if err != nil {
 		return nil, err

@@ -100,16 +100,19 @@ func frozenMesh(t *testing.T, m *Mesh, island, rest []*Host) {
 	if err != nil || about.Frozen == nil || about.Frozen.Epoch != 1 || about.Frozen.Hard || about.Frozen.Apps == nil {
 		t.Fatalf("mesh says %+v, %v", about.Frozen, err)
 	}
+
 	lost := island[1]
 	lost.Crash()
 	if err := m.Drain(t.Context(), rest[1].Name, false); err != nil {
 		t.Fatal(err)
 	}
+
 	old := m.Leader()
 	old.Stop()
 	m.Leader(slices.DeleteFunc(m.Up(), func(h *Host) bool { return h == old })...)
 	old.Start()
 	Sleep(90 * time.Second)
+
 	mark := m.History().Now
 	ended := m.History().On(rest[0].Name)[0]
 	if !rest[0].Kernel().Exit(workload.CopyID{App: ended.Copy.App, N: ended.Copy.N}, 1) {
@@ -120,6 +123,7 @@ func frozenMesh(t *testing.T, m *Mesh, island, rest []*Host) {
 	if len(again) != 1 || again[0].Copy != ended.Copy || again[0].Host != ended.Host || again[0].From < mark {
 		t.Errorf("frozen, and these began: %v; want %v again", again, ended.Copy)
 	}
+
 	if _, err := thaw(t.Context(), rest[2]); err != nil {
 		t.Fatal(err)
 	}
@@ -131,6 +135,7 @@ func frozenMesh(t *testing.T, m *Mesh, island, rest []*Host) {
 		}
 		return m.Ready(ctx, "web", 5)
 	})
+
 	lost.Start()
 	awaitFrozen(m, 90*time.Second, 0, lost) // the host was off during the thaw
 	m.AwaitReady(60*time.Second, "web", 5)

@@ -128,6 +128,7 @@ func makeRoom(t *testing.T, m *Mesh, hosts ...*Host) {
 			}
 		}
 	}
+
 	begun := time.Now()
 	m.Leader()
 	m.Apply(bulky(-1)...)
@@ -136,11 +137,13 @@ func makeRoom(t *testing.T, m *Mesh, hosts ...*Host) {
 		t.Error("want a change to be committed within 30 s")
 	}
 	t.Logf("a change is committed %s after there is room", took)
+
 	for _, h := range m.Hosts {
 		if !h.Up() {
 			h.Start()
 		}
 	}
+
 	m.Apply(App("late", len(m.Hosts)))
 	m.AwaitReady(time.Minute, "late", len(m.Hosts))
 }

@@ -117,15 +117,18 @@ func (h *Host) Start() {
 	if h.kernel == nil {
 		h.switchOn()
 	}
+
 	h.mesh.Net.setPower(h.Name, powerOn)
 	local, err := h.mesh.Net.listen(h.Name, "local/"+h.Name, &net.UnixAddr{Net: "unix", Name: h.Name})
 	if err != nil {
 		t.Fatalf("start %s: %v", h.Name, err)
 	}
+
 	l := &life{driver: newLifeDriver(h.kernel, h.CopyDir("")), done: make(chan struct{})}
 	l.driver.program, l.driver.fault, l.driver.memory = h.mesh.cfg.Program, h.mesh.cfg.Fault, filepath.Join(h.dir, "run")
 	l.driver.entrypoint = h.mesh.cfg.Entrypoint
 	l.driver.disk = &h.disk
+
 	cfg := h.config(l, local)
 	if _, err := os.Stat(filepath.Join(h.dataDir(), "duplicate.json")); err == nil {
 		cfg.Seams.Gossip.Shutdown() //nolint:errcheck // a machine that gave way has no gossip port
@@ -134,6 +137,7 @@ func (h *Host) Start() {
 	if err != nil {
 		t.Fatalf("start %s: %v", h.Name, err)
 	}
+
 	var ctx context.Context
 	ctx, l.cancel = context.WithCancel(context.Background())
 	h.life = l
@@ -155,6 +159,7 @@ func (h *Host) Start() {
 			t.Errorf("%s: agent of %s ended: %v", h.mesh.ledger.now(), h.Name, err)
 		}
 	}()
+
 	<-a.Ready()
 	h.Client = h.client()
 	h.mesh.ledger.over(func(t Trouble) bool {

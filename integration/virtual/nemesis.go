@@ -43,8 +43,10 @@ func (n *Nemesis) Rage(d time.Duration) {
 		n.apply()
 	}
 	n.calm()
+
 	n.Done = map[string]int{}
 	until := time.Now().Add(d)
+
 	leader := n.m.Leader()
 	n.do([]string{"kill", "stop", "crash", "isolate"}[n.rng.IntN(4)], leader)
 	for time.Now().Before(until) {
@@ -55,6 +57,7 @@ func (n *Nemesis) Rage(d time.Duration) {
 		}
 		n.do(acts[n.rng.IntN(len(acts))], n.m.Hosts[n.rng.IntN(len(n.m.Hosts))])
 	}
+
 	for n.m.Net.Stopped() == 0 { // no fault has blocked a message yet
 		n.do("isolate", leader)
 		Sleep(5 * time.Second)
@@ -262,10 +265,12 @@ func (n *Nemesis) Fix(within time.Duration) time.Duration {
 			h.Start()
 		}
 	}
+
 	begun := time.Now()
 	m.AwaitMembers(within, len(m.Hosts))
 	m.must("settle", n.settle(m.t.Context()))
 	settled := time.Since(begun)
+
 	return settled + m.Await(within-settled, "all is as it should be", func(ctx context.Context) error {
 		if err := m.members(ctx, len(m.Hosts)); err != nil {
 			return err
@@ -317,6 +322,7 @@ func (n *Nemesis) Bit() error {
 	for _, act := range []string{"kill", "stop", "crash", "isolate", "halve", "cutlink", "exit"} {
 		faults += n.Done[act]
 	}
+
 	if faults < 4 {
 		errs = append(errs, fmt.Errorf("only %d faults", faults))
 	}
@@ -332,6 +338,7 @@ func (n *Nemesis) Bit() error {
 	if n.m.Elections() < 2 {
 		errs = append(errs, errors.New("no leader was replaced"))
 	}
+
 	begun := map[string]int{}
 	for _, s := range n.m.History().Spans {
 		begun[s.Copy.String()]++
@@ -343,5 +350,6 @@ func (n *Nemesis) Bit() error {
 	if again == 0 {
 		errs = append(errs, errors.New("no copy began again"))
 	}
+
 	return errors.Join(errs...)
 }

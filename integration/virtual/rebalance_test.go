@@ -95,10 +95,12 @@ func judgeSpread(t *testing.T, m *Mesh, before []Span, joined time.Duration, mov
 			kept++
 		}
 	}
+
 	begun := begunFor(m.History(), "web", joined)
 	if len(after) != 9 || kept != 9-3 || len(begun) != 3 {
 		t.Errorf("%d copies, %d of them as before, %d begun: want 9, 6 and 3", len(after), kept, len(begun))
 	}
+
 	for i := range begun {
 		if j := i + moves; j < len(begun) && begun[j].From-begun[i].From < window-time.Second {
 			t.Errorf("%d moves within %s: %v", moves+1, begun[j].From-begun[i].From, begun)

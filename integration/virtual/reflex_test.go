@@ -51,6 +51,7 @@ type act struct {
 func acts(t *testing.T, m *Mesh) (out []act, refused map[string]int) {
 	t.Helper()
 	refused = map[string]int{}
+
 	for _, h := range m.Hosts {
 		err := h.Stream(t.Context(), "/v1/local/events", url.Values{"since": {"24h"}, "filter": {"reflex.>"}}, func(line []byte) bool {
 			var e events.Event
@@ -79,6 +80,7 @@ func acts(t *testing.T, m *Mesh) (out []act, refused map[string]int) {
 			t.Fatal(err)
 		}
 	}
+
 	slices.SortFunc(out, func(a, b act) int { return a.at.Compare(b.at) })
 	return out, refused
 }
@@ -200,12 +202,14 @@ func emptied(t *testing.T, m *Mesh, host string) {
 	m.Apply(App("rest", 6))
 	m.AwaitReady(30*time.Second, "rest", 6)
 	Sleep(topology.BudgetWindow - time.Minute)
+
 	last := intent.Reflex{
 		Name: "last", When: "leader.self", For: intent.Duration(5 * time.Second), Act: []intent.Action{{Op: "drain_self"}},
 		Limit: "1/1h", Cooldown: intent.Duration(time.Hour),
 	}
 	leader := m.Leader().Name
 	m.Post("/v1/apply", api.ApplyRequest{Intents: intent.Intents{Reflexes: []intent.Reflex{last}}}, nil)
+
 	m.Await(4*time.Minute, leader+" drained", func(ctx context.Context) error {
 		var hosts []api.Host
 		err := m.Get(ctx, "/v1/hosts", nil, &hosts)
@@ -356,6 +360,7 @@ func (b *budgetRun) rage(d time.Duration) {
 			b.fix()
 		}
 	}
+
 	b.fix()
 	b.m.AwaitMembers(2*time.Minute, len(b.m.Hosts))
 }
@@ -378,10 +383,12 @@ func (b *budgetRun) held(frozen, shut time.Duration) {
 		b.t.Fatal(err)
 	}
 	awaitFrozen(m, time.Minute, len(m.Hosts), m.Hosts...)
+
 	from := time.Now()
 	Sleep(15 * time.Second) // actions in progress end
 	b.rage(frozen)
 	awaitFrozen(m, time.Minute, len(m.Hosts), m.Hosts...)
+
 	voters := m.AwaitVoters(time.Minute, 3)
 	var rest []*Host
 	for _, h := range m.Hosts {
@@ -393,11 +400,13 @@ func (b *budgetRun) held(frozen, shut time.Duration) {
 		h.Crash()
 	}
 	Sleep(15 * time.Second) // until all have detected each lost host (L2)
+
 	_, err := thaw(b.t.Context(), rest[0])
 	m.must("thaw", err)
 	awaitFrozen(m, time.Minute, 0, rest...)
 	Sleep(shut)
 	b.never = append(b.never, [2]time.Time{from, time.Now()})
+
 	b.fix()
 	m.AwaitMembers(2*time.Minute, len(m.Hosts))
 }

@@ -109,6 +109,7 @@ func (s *scaleRun) get(ctx context.Context, path string, out any) error {
 func (s *scaleRun) joinStorm() {
 	m := s.m
 	m.Found()
+
 	var joins sync.WaitGroup
 	for _, h := range m.Hosts[1:] {
 		h.Start()
@@ -120,6 +121,7 @@ func (s *scaleRun) joinStorm() {
 		Sleep(stormTime / time.Duration(len(m.Hosts)))
 	}
 	joins.Wait()
+
 	left := m.Hosts
 	s.await(5*time.Minute, "all hosts see each other", func(ctx context.Context) error {
 		for ; len(left) > 0; left = left[1:] {
@@ -130,6 +132,7 @@ func (s *scaleRun) joinStorm() {
 		}
 		return s.allReport(ctx)
 	})
+
 	m.AwaitVoters(time.Minute, targetVoters(len(m.Hosts)))
 }
 

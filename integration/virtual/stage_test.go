@@ -28,6 +28,7 @@ func steps(t *testing.T, m *Mesh, rule string) (list []events.ReflexStaged, reve
 			var staged events.ReflexStaged
 			var back events.ReflexReverted
 			var seen events.ReflexObserved
+
 			err := json.Unmarshal(line, &e)
 			switch e.Type {
 			case "dev.ganglion.reflex.staged":
@@ -51,6 +52,7 @@ func steps(t *testing.T, m *Mesh, rule string) (list []events.ReflexStaged, reve
 			t.Fatal(err)
 		}
 	}
+
 	return list, reverted, dry
 }
 

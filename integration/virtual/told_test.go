@@ -41,6 +41,7 @@ func tellings(t *testing.T, m *Mesh) telling {
 	seqs := map[string]uint64{}
 	var missing []string
 	head := func(h http.Header) { missing = h.Values(api.HeaderMissing) }
+
 	err := m.Up()[0].StreamWithHeader(t.Context(), "/v1/events", url.Values{"since": {"24h"}}, head, func(line []byte) bool {
 		e, err := events.Parse(line)
 		if err != nil {
@@ -62,6 +63,7 @@ func tellings(t *testing.T, m *Mesh) telling {
 		out.order = append(out.order, e)
 		return true
 	})
+
 	if err != nil || len(missing) > 0 {
 		t.Fatalf("read the events: %v; missing hosts: %q", err, missing)
 	}
@@ -154,11 +156,13 @@ type answered struct {
 func (r *toldRun) change(i int) {
 	ctx, cancel := context.WithTimeout(r.t.Context(), 20*time.Second)
 	defer cancel()
+
 	key, host := rand.Text(), r.m.Hosts[r.pick.IntN(len(r.m.Hosts))].Name
 	var resp api.ApplyResponse
 	post := func(path string, body any) bool {
 		return r.m.accepted(r.m.writeAt(ctx).PostOnce(ctx, path, key, body, &resp))
 	}
+
 	switch what := r.pick.IntN(6); {
 	case what == 0 && len(r.want) > 1:
 		name := r.any()
@@ -271,8 +275,10 @@ func (r *toldRun) judge(s telling) {
 			r.t.Errorf("told without a reason: %+v %s", e, e.Data)
 		}
 	}
+
 	var list []topology.AppStatus
 	r.m.Await(time.Minute, "status", func(ctx context.Context) error { return r.m.Get(ctx, "/v1/status", nil, &list) })
+
 	is := 0
 	for _, a := range list {
 		if !apps["intent/"+a.App] {
@@ -287,6 +293,7 @@ func (r *toldRun) judge(s telling) {
 	if len(apps) != len(list) || is != len(copies) {
 		r.t.Errorf("told of apps %v and copies %v, there are %d and %d", apps, copies, len(list), is)
 	}
+
 	r.judgeWrites(s)
 }
 
