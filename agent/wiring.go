@@ -44,8 +44,17 @@ func (m *meshMember) membership() mesh.Membership {
 func (m *meshMember) buildMeshClients() {
 	m.raftPort = mesh.NewRaftPort(m.mux, m.connections)
 	m.raft = mesh.NewLocalRaftServer(mesh.RaftConfig{
-		Dir: m.store.path(dirRaft), Watermark: m.store.path(fileWatermark), Superseded: m.store.path(fileSuperseded),
-		Self: m.self, Pool: m.pool, Port: m.raftPort, Notes: m.warnings, Committed: m.metricsServer.observeCommit, Slowdown: m.load.LocalSlowdownFactor, Logger: m.log,
+		Dir:        m.store.path(dirRaft),
+		Watermark:  m.store.path(fileWatermark),
+		Superseded: m.store.path(fileSuperseded),
+
+		Self:      m.self,
+		Pool:      m.pool,
+		Port:      m.raftPort,
+		Notes:     m.warnings,
+		Committed: m.metricsServer.observeCommit,
+		Slowdown:  m.load.LocalSlowdownFactor,
+		Logger:    m.log,
 		Moved: func() {
 			m.tags.Set(mesh.TagRaftID, m.raft.ServerID())
 			wakeup.Send(m.cache.raftChanged)
@@ -69,7 +78,8 @@ func (m *meshMember) buildMeshClients() {
 // checkGeneratedDeclarations checks declarations that a user's program has generated, such as an autoscaler. It returns an
 // error if the given operator would not be allowed to apply them by hand.
 func (m *meshMember) checkGeneratedDeclarations(op api.Operator, state *topology.State, declarations intent.Intents) error {
-	return cmp.Or(server.AuthorizeDeclarations(op, state, declarations), server.CheckPortAndAddressConflicts(state, m.pool.Members, declarations))
+	return cmp.Or(server.AuthorizeDeclarations(op, state, declarations),
+		server.CheckPortAndAddressConflicts(state, m.pool.Members, declarations))
 }
 
 func (m *meshMember) newEmbeddedNATSServer() *natsserver.Manager {
@@ -107,7 +117,8 @@ func (m *meshMember) buildWorkloadComponents() error {
 	})
 
 	m.programs = programs.New(programs.Config{
-		Mesh: m.membership(), Observe: m.leader.Observations, Reports: m.leader.Reports(), Artifacts: m.cache.artifacts, Packages: m.cache.packages,
+		Mesh: m.membership(), Observe: m.leader.Observations, Reports: m.leader.Reports(),
+		Artifacts: m.cache.artifacts, Packages: m.cache.packages,
 		Permit: m.checkGeneratedDeclarations, Run: m.cfg.Seams.RunProgram, Logger: m.log,
 	})
 	m.backups = backups.New(backups.Config{
@@ -119,7 +130,8 @@ func (m *meshMember) buildWorkloadComponents() error {
 	m.maintenance = m.newMaintenanceRunner()
 
 	m.driver.removed.SetRemovalCallback(m.emitCopyDataRemoved)
-	m.diskUsageMeter = data.NewDiskUsageMeter(appDirs(m.store, m.driver), m.assignments.appHasVolumes, container.NewHost(m.cfg.DataDir).OverlayUpperDirs)
+	m.diskUsageMeter = data.NewDiskUsageMeter(appDirs(m.store, m.driver), m.assignments.appHasVolumes,
+		container.NewHost(m.cfg.DataDir).OverlayUpperDirs)
 	if err := m.openDataAndMirrors(); err != nil {
 		return err
 	}
@@ -127,18 +139,41 @@ func (m *meshMember) buildWorkloadComponents() error {
 	m.prover, m.dumpLoader = m.newProver(), m.newDumpLoader()
 	m.trials, m.failing = m.newRolloutRequestCounter(directory.Changed), m.newFailingAppWatch()
 
-	copyEvents := &copyEventRecorder{boot: m.boot, assignments: m.assignments, driver: m.driver, redact: m.secrets.cache.Redact, events: m.events, log: m.log}
+	copyEvents := &copyEventRecorder{
+		boot: m.boot, assignments: m.assignments, driver: m.driver,
+		redact: m.secrets.cache.Redact, events: m.events, log: m.log,
+	}
 	if m.copies, err = copies.New(m.copiesConfig(copyEvents, directory)); err != nil {
 		return err
 	}
 	m.diskUsageMeter.Changed = m.copies.ChangedFiles
 
 	m.reflexes, err = reflexer.New(reflexer.Config{
-		DataDir: m.cfg.DataDir, Mesh: m.membership(), Assignments: m.assignments, Copies: m.copies, Freeze: m.freeze, Leader: m.leader,
-		NATS: m.natsUpstream(), Emit: m.metricsServer.countReflexEvents(m.events.record), Guard: m.panics, Logger: m.log,
-		Labels: m.cfg.Labels, AllowRun: m.cfg.AllowRun, Units: m.cfg.ReflexUnits, Networks: m.cfg.ReflexAddresses, Source: m.cfg.hostBlocks.source, ReportNow: m.reportNow,
-		Repairs: m.cfg.LocalRepairs, Cordon: m.cordon.SetCordoningRules, SetTag: m.tags.Set, HookHelper: m.cfg.helpers.command(hook.HelperCommand),
-		Output: m.driver.outputs, Traffic: m.readIngressTraffic, Interfaces: m.cfg.Seams.Interfaces,
+		DataDir:     m.cfg.DataDir,
+		Mesh:        m.membership(),
+		Assignments: m.assignments,
+		Copies:      m.copies,
+		Freeze:      m.freeze,
+		Leader:      m.leader,
+		NATS:        m.natsUpstream(),
+		Emit:        m.metricsServer.countReflexEvents(m.events.record),
+		Guard:       m.panics,
+		Logger:      m.log,
+
+		Labels:   m.cfg.Labels,
+		AllowRun: m.cfg.AllowRun,
+		Units:    m.cfg.ReflexUnits,
+		Networks: m.cfg.ReflexAddresses,
+		Source:   m.cfg.hostBlocks.source,
+		Repairs:  m.cfg.LocalRepairs,
+
+		ReportNow:  m.reportNow,
+		Cordon:     m.cordon.SetCordoningRules,
+		SetTag:     m.tags.Set,
+		HookHelper: m.cfg.helpers.command(hook.HelperCommand),
+		Output:     m.driver.outputs,
+		Traffic:    m.readIngressTraffic,
+		Interfaces: m.cfg.Seams.Interfaces,
 		AddressesChanged: func() {
 			m.leaseHolder.wake()
 			wakeup.Send(m.reportNow)
@@ -189,15 +224,53 @@ func (m *meshMember) buildAPIServer() {
 	host.decommission, host.guard = m.decommission, m.cloneDetector
 
 	m.api = server.New(server.Config{
-		Mesh: m.membership(), Host: host, Notes: m.warnings, Assignments: m.assignments, Waits: m.assignmentWatcher, Freeze: m.freeze,
-		Leader: m.leader, Reports: m.leader.Reports(), Grants: m.leader, Reflexes: m.reflexes, Programs: m.programs, Backups: m.backups,
-		Inspector: m.leader.Inspector(), Inspect: m.inspect,
-		Names: m.leader.Names(), Services: m.services, Targets: m.prometheusTargets, Dialer: m.cfg.network(),
-		Copies: m.copies, Usage: &m.usage, Traffic: m.readIngressTraffic, Sample: m.sampleMetrics, Outputs: m.driver.outputs, Data: m.data, Mirrors: m.mirrors, Artifacts: m.cache.artifacts, Packages: m.cache.packages,
-		Vault: m.secrets.vault, Redact: m.secrets.cache.Redact, Recorder: m.events.recorder, Stream: m.stream, Emit: m.events.emit, Logger: m.log,
-		CertificateLife: m.cfg.Seams.certificateLifetime(), NeverVoter: m.cfg.Voter == "never", Serve: m.cfg.Seams.Serve,
-		Log: m.cfg.recentLog, DataDir: m.store.dir, TestNotify: m.notifier.Test,
-		Quorum: quorum.New(quorum.Config{Mesh: m.membership(), Vault: m.secrets.vault, Timers: m.cfg.Lease, Local: m.stateForQuorumRecovery, Logger: m.log}),
+		Mesh:        m.membership(),
+		Host:        host,
+		Notes:       m.warnings,
+		Assignments: m.assignments,
+		Waits:       m.assignmentWatcher,
+		Freeze:      m.freeze,
+
+		Leader:    m.leader,
+		Reports:   m.leader.Reports(),
+		Grants:    m.leader,
+		Reflexes:  m.reflexes,
+		Programs:  m.programs,
+		Backups:   m.backups,
+		Inspector: m.leader.Inspector(),
+		Inspect:   m.inspect,
+
+		Names:    m.leader.Names(),
+		Services: m.services,
+		Targets:  m.prometheusTargets,
+		Dialer:   m.cfg.network(),
+
+		Copies:    m.copies,
+		Usage:     &m.usage,
+		Traffic:   m.readIngressTraffic,
+		Sample:    m.sampleMetrics,
+		Outputs:   m.driver.outputs,
+		Data:      m.data,
+		Mirrors:   m.mirrors,
+		Artifacts: m.cache.artifacts,
+		Packages:  m.cache.packages,
+
+		Vault:    m.secrets.vault,
+		Redact:   m.secrets.cache.Redact,
+		Recorder: m.events.recorder,
+		Stream:   m.stream,
+		Emit:     m.events.emit,
+		Logger:   m.log,
+
+		CertificateLife: m.cfg.Seams.certificateLifetime(),
+		NeverVoter:      m.cfg.Voter == "never",
+		Serve:           m.cfg.Seams.Serve,
+		Log:             m.cfg.recentLog,
+		DataDir:         m.store.dir,
+		TestNotify:      m.notifier.Test,
+		Quorum: quorum.New(quorum.Config{
+			Mesh: m.membership(), Vault: m.secrets.vault, Timers: m.cfg.Lease, Local: m.stateForQuorumRecovery, Logger: m.log,
+		}),
 	})
 }
 
@@ -236,10 +309,30 @@ const starvationPressure = 0.6
 func (m *meshMember) copiesConfig(copyEvents *copyEventRecorder, directory *services.ServiceDirectory) copies.Config {
 	d := m.driver.driver
 	return copies.Config{
-		Driver: d, Host: m.self.Name, HostAddr: m.self.IP, Dir: m.store.dir, Logger: m.log, BootClock: m.self.Clock, HostBoot: m.maintenance.BootID(),
-		Emit: copyEvents.recordCopyEvent, Packages: m.cache.packages, Services: directory, Secrets: m.secrets.cache, LastOutput: copyEvents.outputLineExplainingExit, Frozen: m.automationFreezeForApp,
-		Networks: netns.New(m.cfg.copyNetworksConfig(m.log)), Clear: m.data.ClearFilesOfDeletedApp, Data: m.data.PrepareCopyData, Flush: m.data.Flush,
-		Volumes: sharedVolumes{m.driver.dirs, m.data}, HostPath: m.paths.Bind, Ingress: m.ingress.Adopt, Dial: m.cfg.Seams.DialCopy,
+		Driver:    d,
+		Host:      m.self.Name,
+		HostAddr:  m.self.IP,
+		Dir:       m.store.dir,
+		Logger:    m.log,
+		BootClock: m.self.Clock,
+		HostBoot:  m.maintenance.BootID(),
+
+		Emit:       copyEvents.recordCopyEvent,
+		Packages:   m.cache.packages,
+		Services:   directory,
+		Secrets:    m.secrets.cache,
+		LastOutput: copyEvents.outputLineExplainingExit,
+		Frozen:     m.automationFreezeForApp,
+		Networks:   netns.New(m.cfg.copyNetworksConfig(m.log)),
+
+		Clear:    m.data.ClearFilesOfDeletedApp,
+		Data:     m.data.PrepareCopyData,
+		Flush:    m.data.Flush,
+		Volumes:  sharedVolumes{m.driver.dirs, m.data},
+		HostPath: m.paths.Bind,
+
+		Ingress: m.ingress.Adopt,
+		Dial:    m.cfg.Seams.DialCopy,
 		EndOneOff: func(ctx context.Context, id uint64) error {
 			return m.connections.Client(m.self.Addr()).Post(ctx, "/v1/one-off-ends", nil, topology.EndOneOff{ID: id, Host: m.self.Name}, nil)
 		},
@@ -267,7 +360,8 @@ func (m *meshMember) dataConfig(locator *dataLocator) data.Config {
 	return data.Config{
 		Host: m.self.Name, Dir: filepath.Join(apps, data.DirName, m.self.MeshID()), Dirs: m.driver.dirs,
 		Source: locator.transferEndpoint, Where: locator.locateData, Changed: func() { wakeup.Send(m.reportNow) }, Logger: m.log,
-		Usage: m.diskUsageMeter.UsageOfCopy, Removed: m.driver.removed, Purge: m.driver.driver.Purge, Earlier: m.assignments.clearDirOfDeletedApp,
+		Usage: m.diskUsageMeter.UsageOfCopy, Removed: m.driver.removed, Purge: m.driver.driver.Purge,
+		Earlier: m.assignments.clearDirOfDeletedApp,
 		Runs: func(p topology.Placement) bool {
 			all, _ := m.copies.ReportsWithIndex()
 			return slices.ContainsFunc(all, func(c copies.CopyReport) bool {
