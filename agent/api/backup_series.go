@@ -14,7 +14,7 @@ const BackupSkew = 5 * time.Minute
 
 // BackupDoubt explains why the backup chosen for a restore may be the wrong one. A copy's backups do not always form a
 // single history. A new history, called a series, begins whenever the copy starts with empty data. A series forks when an
-// older backup is restored and the copy writes again. Backups from releases that recorded no history count as one more
+// older backup is restored and the copy writes again. Backups from releases that recorded no lineage count as one more
 // series.
 type BackupDoubt struct {
 	Others []Backup `json:"others,omitempty"` // newest backup of each alternative lineage, oldest first
@@ -30,7 +30,7 @@ type BackupDoubt struct {
 // backups of the same lineage, with the picked backup as the last element.
 //
 // The candidates are the newest backups of each lineage. For a point-in-time restore, pass a nonzero time; later
-// backups are then ignored. Otherwise, a backup that shares its history with the copy's current data is preferred. Ties go
+// backups are then ignored. Otherwise, a backup that shares its lineage with the copy's current data is preferred. Ties go
 // to the newest backup.
 func ChooseSeries(list []Backup, present topology.Lineage, at time.Time) (chosen []Backup, doubt BackupDoubt) {
 	list = slices.DeleteFunc(slices.Clone(list), func(b Backup) bool {
@@ -64,7 +64,7 @@ func ChooseSeries(list []Backup, present topology.Lineage, at time.Time) (chosen
 			continue
 		}
 		// Warn if the chosen backup is the first of a new, possibly empty volume, while backups of older data exist. Backups
-		// without a recorded history do not count: they come from an earlier release, and usually hold the same data.
+		// without a recorded lineage do not count: they come from an earlier release, and usually hold the same data.
 		if at.IsZero() && len(chosen) == 1 && best.Lineage.HasOnlyInitialBranches() && origin != 0 && !b.Foreign && b.Taken.Before(best.Taken) {
 			doubt.MayBeEmpty = true
 		}
@@ -99,7 +99,7 @@ func rankBackupForRestore(b Backup, currentHistory topology.Lineage, latestValid
 }
 
 // LastOfEachFork returns the newest backup of each branch of a copy's lineage, like the branch heads in git. Input and
-// output are sorted oldest first. If the history cannot order some backups, the latest one wins. Timestamps beyond the given
+// output are sorted oldest first. If the lineage cannot order some backups, the latest one wins. Timestamps beyond the given
 // horizon are taken for clock errors, and lose such a tie.
 func LastOfEachFork(list []Backup, horizon time.Time) (last []Backup) {
 	lineages := make([]topology.Lineage, len(list))

@@ -114,7 +114,7 @@ func snapshotsToBackups(state *topology.State, target string, list []restic.Snap
 	return backups
 }
 
-// LatestRestorableSnapshot returns the snapshot that a restore of a copy would use, given the history of the copy's current data. It skips
+// LatestRestorableSnapshot returns the snapshot that a restore of a copy would use, given the lineage of the copy's current data. It skips
 // snapshots of unrelated data. It also skips snapshots made by other meshes, unless the current data derives from them.
 func LatestRestorableSnapshot(snapshots []restic.Snapshot, subject restic.BackupSource, meshID string, currentHistory topology.Lineage) (restic.Snapshot, bool) {
 	related := slices.DeleteFunc(slices.Clone(snapshots), func(s restic.Snapshot) bool {

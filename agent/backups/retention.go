@@ -44,7 +44,7 @@ func expiredSnapshots(state *topology.State, target string, list []restic.Snapsh
 }
 
 // expiredInSeries applies a retention policy to snapshots of the same data, and returns those to delete. A restore of an old
-// backup makes the data's history branch; the newest snapshot of every branch is always kept. Snapshots dated in the future
+// backup makes the data's lineage branch; the newest snapshot of every branch is always kept. Snapshots dated in the future
 // are also kept, and do not count against the policy.
 func expiredInSeries(state *topology.State, keep restic.RetentionPolicy, series []restic.Snapshot, now time.Time) []restic.Snapshot {
 	horizon, stays := now.Add(api.BackupSkew), map[string]bool{}

@@ -91,7 +91,7 @@ func New(cfg Config) (*Manager, error) {
 	}
 	k := &Manager{
 		cfg: cfg, log: cfg.Logger, wake: make(chan struct{}, 1), inbound: map[uint64]*inboundTransfer{}, unsavedRecords: map[string]transferRecord{},
-		metadata: dirMetadataStore{cfg: &cfg, sizedAt: map[workload.CopyID]time.Time{}, lastSavedHistory: map[workload.CopyID]topology.Lineage{}},
+		metadata: dirMetadataStore{cfg: &cfg, sizedAt: map[workload.CopyID]time.Time{}, lastSavedLineage: map[workload.CopyID]topology.Lineage{}},
 	}
 	m := cfg.Mirrors
 	m.Host, m.Dir, m.Owner, m.Changed, m.Logger = cfg.Host, cfg.Dir, k, cfg.Changed, cfg.Logger

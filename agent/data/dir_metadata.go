@@ -41,7 +41,7 @@ type copyDirMetadata struct {
 type dirMetadataStore struct {
 	cfg              *Config
 	sizedAt          map[workload.CopyID]time.Time        // when each copy's disk usage was last recorded; limits the rate of updates
-	lastSavedHistory map[workload.CopyID]topology.Lineage // the lineage that this agent process last saved for each copy
+	lastSavedLineage map[workload.CopyID]topology.Lineage // the lineage that this agent process last saved for each copy
 }
 
 // assignmentWithData finds the assignment that has both the given copy and the given data. If there is none, it returns a stub
@@ -81,17 +81,17 @@ func (ms *dirMetadataStore) copyIDs() (ids []workload.CopyID) {
 // created by transfers use Raft indexes as IDs, so the top bit is set to avoid collisions.
 func newTimelineID() uint64 { return rand.Uint64() | 1<<63 }
 
-// nextDataVersion returns the data's history, extended by one version for its present state. It normally increments a counter.
-// If the saved history predates this agent process, it starts a new branch instead. The disk may have been rolled back, in
+// nextDataVersion returns the data's lineage, extended by one version for its present state. It normally increments a counter.
+// If the saved lineage predates this agent process, it starts a new branch instead. The disk may have been rolled back, in
 // which case the next counter values have already been used.
 func (ms *dirMetadataStore) nextDataVersion(id workload.CopyID, m copyDirMetadata) topology.Lineage {
-	if ms.lastSavedHistory[id] == m.Lineage {
+	if ms.lastSavedLineage[id] == m.Lineage {
 		return m.Lineage.Next()
 	}
 	return m.Lineage.Fork(newTimelineID())
 }
 
-// saveNextDataVersion adds a new version to the history of a copy's data, and saves it in the copy's metadata file. It returns
+// saveNextDataVersion adds a new version to the lineage of a copy's data, and saves it in the copy's metadata file. It returns
 // the new metadata, or the old on an error.
 func (ms *dirMetadataStore) saveNextDataVersion(id workload.CopyID, m copyDirMetadata) (copyDirMetadata, error) {
 	next := m
@@ -99,7 +99,7 @@ func (ms *dirMetadataStore) saveNextDataVersion(id workload.CopyID, m copyDirMet
 	if err := ms.cfg.saveJSON(ms.cfg.copyFilePath(id, idSuffix), next); err != nil {
 		return m, err
 	}
-	ms.lastSavedHistory[id] = next.Lineage
+	ms.lastSavedLineage[id] = next.Lineage
 	return next, nil
 }
 

@@ -21,7 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// Inventory describes the data on a host for the leader: the history of each copy's data, the old data that is being
+// Inventory describes the data on a host for the leader: the lineage of each copy's data, the old data that is being
 // kept, and the free disk space.
 type Inventory struct {
 	Lineages []topology.CopyLineage

@@ -32,7 +32,7 @@ var seededBugs = []mutanttest.Bug{
 	{Name: "needed data is deleted", File: ownerFile, Old: "case mgr.IsTrashEntryInUse(e):", New: "case false:"},
 	{Name: "data in use counts as kept", File: "agent/data/kept.go", Old: "== dataID && !inUse {", New: "== dataID && (inUse || true) {"},
 	{Name: "a complete transfer is always deleted", File: "agent/data/cleanup.go", Old: "location.Number != 0 && location.Number < record.ID:", New: "location.Number != 0:"},
-	{Name: "a new agent goes on with the old timeline", File: "agent/data/dir_metadata.go", Old: "if ms.lastSavedHistory[id] == m.Lineage {", New: "if true {"},
+	{Name: "a new agent goes on with the old timeline", File: "agent/data/dir_metadata.go", Old: "if ms.lastSavedLineage[id] == m.Lineage {", New: "if true {"},
 	{Name: "a move takes only a part of the timeline", File: "agent/data/serve.go", Old: "forked.Lineage.AtEndOfBranch()", New: "forked.Lineage"},
 }
 

@@ -29,12 +29,12 @@ import (
 // Overwrites reports whether an incoming update may replace a mirror's contents. That is safe if the update is the same
 // version of the data or a later one. Earlier releases recorded no lineage. If only one side has a lineage, the mirror
 // is protected if it predates a loss of data on the source. It implements mirrors.DataManager.
-func (mgr *Manager) Overwrites(o topology.MirrorOrder, existing transfer.MirrorState, incomingHistory topology.Lineage) bool {
+func (mgr *Manager) Overwrites(o topology.MirrorOrder, existing transfer.MirrorState, incomingLineage topology.Lineage) bool {
 	mirror := topology.ParseLineage(existing.Label)
-	if mirror == "" || incomingHistory == "" {
-		return mirror == incomingHistory || existing.Taken.UnixMilli() >= o.LossAt
+	if mirror == "" || incomingLineage == "" {
+		return mirror == incomingLineage || existing.Taken.UnixMilli() >= o.LossAt
 	}
-	r := mirror.Compare(incomingHistory)
+	r := mirror.Compare(incomingLineage)
 	return r == topology.RelationOlder || r == topology.RelationSame
 }
 
@@ -72,7 +72,7 @@ func (mgr *Manager) moveCopyDirToTrash(ctx context.Context, id workload.CopyID) 
 }
 
 // removeCopyData runs a callback that moves a copy's directory to the trash. It labels the trash entry with the data's ID
-// and history, so that the data can be recovered. It then deletes the copy's metadata file.
+// and lineage, so that the data can be recovered. It then deletes the copy's metadata file.
 func (mgr *Manager) removeCopyData(id workload.CopyID, moveToTrash func() error) error {
 	defer wakeup.Send(mgr.wake)
 	var label removed.Label
@@ -82,7 +82,7 @@ func (mgr *Manager) removeCopyData(id workload.CopyID, moveToTrash func() error)
 	if err := mgr.cfg.Removed.RemoveWithLabel(id.App, strconv.Itoa(id.N), label, moveToTrash); err != nil {
 		return err
 	}
-	delete(mgr.metadata.lastSavedHistory, id)
+	delete(mgr.metadata.lastSavedLineage, id)
 	if err := os.Remove(mgr.cfg.copyFilePath(id, idSuffix)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -95,7 +95,7 @@ func (mgr *Manager) copyDataHandler(ctx context.Context, a topology.Assignment) 
 	}
 	// After a move, this host makes no further writes to the data. So mark the version as including every write that this
 	// host has made.
-	if forked, err := mgr.branchHistoryAfterRestart(id, metadata); err == nil {
+	if forked, err := mgr.branchLineageAfterRestart(id, metadata); err == nil {
 		metadata.Lineage = forked.Lineage.AtEndOfBranch()
 	}
 	return dirTransferHandler(dir, metadata.Lineage), nil
@@ -121,11 +121,11 @@ func (mgr *Manager) mirrorDataHandler(id workload.CopyID, mirror uint64) http.Ha
 	})
 }
 
-// branchHistoryAfterRestart starts a new branch of a copy's lineage, unless this agent process has written the current
+// branchLineageAfterRestart starts a new branch of a copy's lineage, unless this agent process has written the current
 // version itself. That keeps version numbers unique even if the disk was rolled back while no agent ran. It returns the
 // updated metadata.
-func (mgr *Manager) branchHistoryAfterRestart(id workload.CopyID, m copyDirMetadata) (copyDirMetadata, error) {
-	if mgr.metadata.lastSavedHistory[id] == m.Lineage {
+func (mgr *Manager) branchLineageAfterRestart(id workload.CopyID, m copyDirMetadata) (copyDirMetadata, error) {
+	if mgr.metadata.lastSavedLineage[id] == m.Lineage {
 		return m, nil
 	}
 	wakeup.Send(mgr.wake)
@@ -148,7 +148,7 @@ func (mgr *Manager) Source(id workload.CopyID, want topology.Data, mirrorVersion
 	}
 
 	if len(a.Spec.Volumes) > 0 {
-		// A failed save can be ignored here. If the data's history has changed, it is saved again below, and that error is
+		// A failed save can be ignored here. If the data's lineage has changed, it is saved again below, and that error is
 		// returned.
 		metadata, _ = mgr.metadata.refreshFromVolumes(a, metadata, false)
 	}
@@ -159,12 +159,12 @@ func (mgr *Manager) Source(id workload.CopyID, want topology.Data, mirrorVersion
 	// If the mirror is newer than the data on this host, then this host's files were replaced by older ones.
 	if mirrorVersion.Compare(metadata.Lineage) == topology.RelationNewer {
 		metadata.Checkpoint.Loss = newDataLoss("the files of " + mgr.cfg.Host + " were older than their mirror, as after a restore from a backup")
-		delete(mgr.metadata.lastSavedHistory, id)
+		delete(mgr.metadata.lastSavedLineage, id)
 	}
 
 	// Earlier releases recorded no lineage, and it is added only for assigned copies. Start one now if it is missing.
 	metadata.Lineage = cmp.Or(metadata.Lineage, a.Lineage.RestartHistory(newTimelineID()))
-	metadata, err = mgr.branchHistoryAfterRestart(id, metadata)
+	metadata, err = mgr.branchLineageAfterRestart(id, metadata)
 	return mirrors.Source{Dir: mgr.cfg.Dirs.CopyDir(id), Lineage: metadata.Lineage, Serial: metadata.Checkpoint.Serial, Bytes: mgr.cfg.Usage(id).Bytes}, err
 }
 
@@ -173,7 +173,7 @@ func (mgr *Manager) Advance(id workload.CopyID, want topology.Data) (topology.Li
 	mgr.dirMu.Lock()
 	defer mgr.dirMu.Unlock()
 	metadata := mgr.metadata.readFromDisk(id)
-	if metadata.ID != want.ID || metadata.Lineage != mgr.metadata.lastSavedHistory[id] {
+	if metadata.ID != want.ID || metadata.Lineage != mgr.metadata.lastSavedLineage[id] {
 		return "", errors.New("the data was replaced during the round")
 	}
 	metadata, err := mgr.metadata.saveNextDataVersion(id, metadata)

@@ -12,15 +12,15 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/transfer"
 )
 
-// auditInterval returns the wait before a mirror's checksums are next verified. That is normally 30 update intervals, capped
+// auditInterval returns the wait before a mirror's checksums are next verified. That is normally 30 intervals between rounds, capped
 // at a day. A slow audit stretches the wait to 2000 times its duration, up to a week.
-func auditInterval(updateInterval, lastAuditDuration time.Duration) time.Duration {
+func auditInterval(roundInterval, lastAuditDuration time.Duration) time.Duration {
 	const day = 24 * time.Hour
-	return min(max(min(30*updateInterval, day), 2000*lastAuditDuration), 7*day)
+	return min(max(min(30*roundInterval, day), 2000*lastAuditDuration), 7*day)
 }
 
 // runChecksumAudits periodically compares the mirror's files with the checksums of the home, until ctx ends. If it finds
-// damage, it triggers an update of the mirror, which repairs it.
+// damage, it triggers a round, which repairs it.
 func (l *localMirror) runChecksumAudits(ctx context.Context) {
 	var cursor transfer.AuditCursor
 	for delay := auditInterval(l.currentAssignment().Mirror.Every.Std(), 0); sleep.For(ctx, delay); {
@@ -29,7 +29,7 @@ func (l *localMirror) runChecksumAudits(ctx context.Context) {
 		cursor, delay = next, auditInterval(every, worked)
 		if damage, ok := errors.AsType[*transfer.DamageError](err); ok {
 			l.manager.cfg.Logger.Warn("a mirror is damaged, and the next round repairs it; check the disk", "copy", l.key.copy.String(), "why", damage.Error())
-			wakeup.Send(l.wakeUpdates)
+			wakeup.Send(l.wakeRounds)
 			// The round triggered above rereads all files, so the next audit can start from the beginning.
 			cursor = transfer.AuditCursor{}
 		} else if err != nil {
@@ -55,10 +55,10 @@ func (l *localMirror) verifyChecksums(ctx context.Context, cursor transfer.Audit
 // verifyNextFiles audits the next part of the mirror's directory tree, and advances the cursor. The mirror is not updated
 // meanwhile.
 func (l *localMirror) verifyNextFiles(ctx context.Context, cursor *transfer.AuditCursor) (took time.Duration, err error) {
-	if err := l.lockUpdates(ctx); err != nil {
+	if err := l.lockRounds(ctx); err != nil {
 		return 0, err
 	}
-	defer l.unlockUpdates()
+	defer l.unlockRounds()
 
 	o := l.currentAssignment()
 	if l.manager.isMirrorUsedForRecovery(o) {

@@ -15,7 +15,7 @@ const (
 	retryLater = time.Minute
 )
 
-// backoff computes the waits between the updates of a mirror.
+// backoff computes the waits between the rounds of a mirror.
 type backoff struct {
 	// The last retry delay is kept separately for two kinds of failure. Cheap ones cost nothing, such as a refused
 	// connection. Costly ones waste work on the home. A success resets both.
@@ -25,7 +25,7 @@ type backoff struct {
 // nextWait returns how long to wait after a round, given its result and duration. Rounds normally begin once per
 // interval, but are spaced so that they run at most half of the time. Failures are retried with exponential back-off.
 //
-// The initial sync transfers all data and may take very long. Its duration does not lengthen the wait, because later updates
+// The initial sync transfers all data and may take very long. Its duration does not lengthen the wait, because later rounds
 // are incremental and the data is unprotected until one succeeds.
 func (b *backoff) nextWait(err error, initialSync bool, elapsed, interval time.Duration) time.Duration {
 	if initialSync = initialSync && b.costly == 0; initialSync {

@@ -261,13 +261,13 @@ func (l *localMirror) awaitReadyForBackup(ctx context.Context, userRequested boo
 	return false
 }
 
-// makeBackup updates the mirror and then backs it up. A failed update does not stop the backup: the home may be lost,
+// makeBackup updates the mirror and then backs it up. A failed round does not stop the backup: the home may be lost,
 // leaving the mirror as the only data. In that case save also returns an error, and it skips content that is already backed
 // up.
 func (l *localMirror) makeBackup(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, _ func()) (backupRecord, error) {
 	var staleErr error
 	if err := l.updateOnce(ctx); err != nil {
-		staleErr = fmt.Errorf("its mirror is old: %s", l.manager.describeUpdateFailure(l.currentAssignment(), err))
+		staleErr = fmt.Errorf("its mirror is old: %s", l.manager.describeRoundFailure(l.currentAssignment(), err))
 		if taken := l.report().Taken; taken == 0 || taken == last.Taken {
 			return backupRecord{}, staleErr
 		}

@@ -2,7 +2,7 @@
 
 package mirrors
 
-// This file has the home's side of a group update, which captures the data of several copies at the same instant for
+// This file has the home's side of a group round, which captures the data of several copies at the same instant for
 // their mirrors. Each mirror is fetched by its own HTTP request. The handlers of those requests synchronize at barriers, so
 // that all copies can be paused together while their files are scanned.
 
@@ -18,10 +18,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// groupSnapshotKey identifies, on the home, one update of a group of mirrors.
+// groupSnapshotKey identifies, on the home, one round of a group of mirrors.
 type groupSnapshotKey struct {
 	holder string
-	groupUpdateHeader
+	groupRoundHeader
 }
 
 // groupSnapshot coordinates the HTTP requests that snapshot several copies at the same instant, one request for each mirror.

@@ -174,7 +174,7 @@ func (l *localCopyBackups) makeBackup(ctx context.Context, o topology.BackupOrde
 	if err != nil {
 		return backupRecord{}, err
 	}
-	// Start a new version in the data's history, so that this backup counts as newer than any existing mirror or backup.
+	// Start a new version in the data's lineage, so that this backup counts as newer than any existing mirror or backup.
 	if next, err := l.manager.cfg.Owner.Advance(l.id, o.Data); err == nil {
 		src.Lineage = next
 	}

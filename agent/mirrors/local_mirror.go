@@ -20,7 +20,7 @@ const (
 	// longPauses is how many rounds in a row must pause the copy for more than half of max_pause before that is
 	// reported.
 	longPauses = 3
-	// failureGrace is how long the updates of a mirror may fail, for example because the home is unreachable, before
+	// failureGrace is how long the rounds of a mirror may fail, for example because the home is unreachable, before
 	// that is reported. It is long enough for that host's agent to restart.
 	failureGrace = 30 * time.Second
 )
@@ -33,8 +33,8 @@ type localMirror struct {
 
 	stop        context.CancelFunc
 	stopped     <-chan struct{}
-	updateLock  chan struct{} // capacity 1; a lock that is held while the mirror is updated or audited
-	wakeUpdates chan struct{} // cap 1: wakes runUpdates
+	roundLock   chan struct{} // capacity 1; a lock that is held while the mirror is updated or audited
+	wakeRounds  chan struct{} // cap 1: wakes runRounds
 	wakeBackups chan struct{} // cap 1: wakes the backupSeries
 
 	mu             sync.Mutex
@@ -43,12 +43,12 @@ type localMirror struct {
 	mirror         *transfer.Mirror // nil until it is open
 	assignment     topology.MirrorOrder
 	obs            topology.MirrorObs
-	requestedSince int64     // ID of the leader's latest request for an immediate update
-	failingSince   time.Time // when the mirror's updates began to fail; zero if the last one succeeded
-	compareAll     bool      // the next update reads all files on both hosts
+	requestedSince int64     // ID of the leader's latest request for an immediate round
+	failingSince   time.Time // when the mirror's rounds began to fail; zero if the last one succeeded
+	compareAll     bool      // the next round reads all files on both hosts
 	longPauseCount int       // pauses in a row that have needed more than half of max_pause
-	// failedGroupUpdates counts the joint rounds in a row that have failed.
-	failedGroupUpdates int
+	// failedGroupRounds counts the joint rounds in a row that have failed.
+	failedGroupRounds int
 
 	endBackup context.CancelCauseFunc // cancels the most recent restic run
 }
@@ -57,14 +57,14 @@ func startLocalMirror(ctx context.Context, k *Manager, assignment topology.Mirro
 	ctx, stop := context.WithCancel(ctx)
 	h := &localMirror{
 		manager: k, key: mirrorKeyOf(assignment), assignment: assignment, stop: stop, stopped: ctx.Done(), obs: topology.MirrorObs{Copy: assignment.Copy, ID: assignment.Holder.ID},
-		updateLock: make(chan struct{}, 1), wakeUpdates: make(chan struct{}, 1), wakeBackups: make(chan struct{}, 1), endBackup: func(error) {},
+		roundLock: make(chan struct{}, 1), wakeRounds: make(chan struct{}, 1), wakeBackups: make(chan struct{}, 1), endBackup: func(error) {},
 	}
-	// Open the mirror now, so that the first report shows its stored state. An error here will surface in the first update.
+	// Open the mirror now, so that the first report shows its stored state. An error here will surface in the first round.
 	if _, done, err := h.acquireMirror(); err == nil {
 		done()
 	}
 	last := h.backupSeries().loadLastBackupRecord()
-	h.users.Go(func() { h.runUpdates(ctx) })
+	h.users.Go(func() { h.runRounds(ctx) })
 	h.users.Go(func() { h.runChecksumAudits(ctx) })
 	h.users.Go(func() { h.backupSeries().run(ctx, last) })
 	return h
@@ -123,7 +123,7 @@ func (l *localMirror) setAssignment(o topology.MirrorOrder) {
 	l.assignment = o
 	l.mu.Unlock()
 	if o.Mirror != before.Mirror || o.Data != before.Data {
-		wakeup.Send(l.wakeUpdates)
+		wakeup.Send(l.wakeRounds)
 	}
 	wakeup.Send(l.wakeBackups)
 }
@@ -153,7 +153,7 @@ func failingSince(since int64, why string) int64 {
 	return cmp.Or(since, time.Now().UnixMilli())
 }
 
-// state describes the mirror as of its last completed update, and reports whether it has had one.
+// state describes the mirror as of its last completed round, and reports whether it has had one.
 func (l *localMirror) state() (transfer.MirrorState, bool) {
 	m, done, err := l.acquireMirror()
 	if err != nil {
@@ -179,22 +179,22 @@ func (l *localMirror) report() topology.MirrorObs {
 	return obs
 }
 
-// runUpdates updates the mirror again and again, with a wait in between, until ctx ends.
-func (l *localMirror) runUpdates(ctx context.Context) {
+// runRounds updates the mirror again and again, with a wait in between, until ctx ends.
+func (l *localMirror) runRounds(ctx context.Context) {
 	for b := (backoff{}); ctx.Err() == nil; {
 		begun, first := time.Now(), l.report().Taken == 0
 		err := l.updateOnce(ctx)
-		l.awaitNextUpdate(ctx, b.nextWait(err, first, time.Since(begun), l.currentAssignment().Mirror.Every.Std()))
+		l.awaitNextRound(ctx, b.nextWait(err, first, time.Since(begun), l.currentAssignment().Mirror.Every.Std()))
 	}
 }
 
-// awaitNextUpdate sleeps until the mirror's next update is due, or until it is woken. In a group of mirrors that are updated
-// together, the first one triggers the update for all. The other members therefore ignore the delay, unless they have a
-// failed update to retry.
-func (l *localMirror) awaitNextUpdate(ctx context.Context, delay time.Duration) {
+// awaitNextRound sleeps until the mirror's next round is due, or until it is woken. In a group of mirrors that are updated
+// together, the first one triggers the round for all. The other members therefore ignore the delay, unless they have a
+// failed round to retry.
+func (l *localMirror) awaitNextRound(ctx context.Context, delay time.Duration) {
 	for {
 		since := time.Now()
-		if waitForSignal(ctx, l.wakeUpdates, delay); time.Since(since) < delay || l.mirrorsUpdatedTogether()[0] == l || l.isFailing() {
+		if waitForSignal(ctx, l.wakeRounds, delay); time.Since(since) < delay || l.mirrorsUpdatedTogether()[0] == l || l.isFailing() {
 			return
 		}
 	}
@@ -215,23 +215,23 @@ func isPersistentFailure(err error) bool {
 
 var errRecovering = errors.New("a copy starts from it")
 
-func (l *localMirror) lockUpdates(ctx context.Context) error {
+func (l *localMirror) lockRounds(ctx context.Context) error {
 	select {
-	case l.updateLock <- struct{}{}:
+	case l.roundLock <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (l *localMirror) unlockUpdates() { <-l.updateLock }
+func (l *localMirror) unlockRounds() { <-l.roundLock }
 
 // updateOnce updates the mirror once, with data captured after this call began. Mirrors that are updated together with it (see
 // mirrorsUpdatedTogether) are captured at the same instant.
 func (l *localMirror) updateOnce(ctx context.Context) error {
 	ctx, release := l.contextUntilStopped(ctx)
 	defer release()
-	members, err := l.lockUpdateGroup(ctx)
+	members, err := l.lockRoundGroup(ctx)
 	if err != nil {
 		return err
 	}
@@ -240,28 +240,28 @@ func (l *localMirror) updateOnce(ctx context.Context) error {
 	if len(members) > 1 {
 		return updateMirrorsTogether(ctx, members)[slices.Index(members, l)]
 	}
-	hadJoined := l.canJoinGroupUpdate()
+	hadJoined := l.canJoinGroupRound()
 	if l.report().Apart != "" { // the mirror has no joint rounds any more
-		recordGroupUpdate(members, nil)
+		recordGroupRound(members, nil)
 	}
 	err = l.updateAndRecordResult(ctx, nil)
 	// This mirror can now be updated together with those of related apps. Do so at once, so that all of them hold data from
 	// the same instant.
 	if err == nil && !hadJoined && len(l.mirrorsUpdatedTogether()) > 1 {
-		wakeup.Send(l.wakeUpdates)
+		wakeup.Send(l.wakeRounds)
 	}
 	return err
 }
 
 // updateAndRecordResult updates the mirror once, and records the result for the host's report. The group is non-nil if several
 // mirrors are being updated together. A failure is then not recorded, because another mirror may have caused it. The caller
-// holds updateLock.
-func (l *localMirror) updateAndRecordResult(ctx context.Context, group *mirrorGroupUpdate) error {
+// holds roundLock.
+func (l *localMirror) updateAndRecordResult(ctx context.Context, group *mirrorGroupRound) error {
 	begun, before := time.Now(), l.report()
 	l.mu.Lock()
 	asked, compare := l.requestedSince, l.compareAll
 	l.mu.Unlock()
-	err := l.fetchUpdate(ctx, l.currentAssignment(), compare, group)
+	err := l.fetchRound(ctx, l.currentAssignment(), compare, group)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -272,14 +272,14 @@ func (l *localMirror) updateAndRecordResult(ctx context.Context, group *mirrorGr
 		return err
 	}
 
-	why := l.manager.describeUpdateFailure(l.currentAssignment(), err)
+	why := l.manager.describeRoundFailure(l.currentAssignment(), err)
 	pause := l.lastAppPauseDuration(err)
 	l.updateStatus(func(o *topology.MirrorObs) {
 		l.trackLongPauses(pause)
 		switch {
 		case err == nil:
 			l.failingSince, o.Why, o.Full, o.Served = time.Time{}, "", false, asked
-			if l.compareAll = l.compareAll && !compare; before.Taken != 0 && !compare { // the duration of an update that reads all files does not predict the next one's
+			if l.compareAll = l.compareAll && !compare; before.Taken != 0 && !compare { // the duration of a round that reads all files does not predict the next one's
 				o.TookMS = time.Since(begun).Milliseconds()
 			}
 		case errors.Is(err, transfer.ErrNoSource) && before.Taken == 0: // the copy has yet to start
@@ -301,17 +301,17 @@ func (l *localMirror) updateAndRecordResult(ctx context.Context, group *mirrorGr
 
 // lastAppPauseDuration returns how long the last round needed to suspend the app to get a consistent snapshot. It
 // returns 0 if there was no pause or its length is unknown.
-func (l *localMirror) lastAppPauseDuration(updateErr error) time.Duration {
-	if e, ok := errors.AsType[*transfer.PauseError](updateErr); ok {
+func (l *localMirror) lastAppPauseDuration(roundErr error) time.Duration {
+	if e, ok := errors.AsType[*transfer.PauseError](roundErr); ok {
 		return e.Needed
 	}
-	if st, whole := l.state(); whole && updateErr == nil {
+	if st, whole := l.state(); whole && roundErr == nil {
 		return st.Pause
 	}
 	return 0
 }
 
-// trackLongPauses flags a mirror whose updates come close to suspending the app for too long. It does so when several in a
+// trackLongPauses flags a mirror whose rounds come close to suspending the app for too long. It does so when several in a
 // row have needed more than half of max_pause. The caller holds mu.
 func (l *localMirror) trackLongPauses(pause time.Duration) {
 	switch {
@@ -335,10 +335,10 @@ func (mgr *Manager) isMirrorUsedForRecovery(assignment topology.MirrorOrder) boo
 
 var errNoAncestor = errors.New("the mirror has writes that the home lacks")
 
-// fetchUpdate updates the mirror from the home. It does not overwrite a mirror that has writes which the source lacks.
+// fetchRound updates the mirror from the home. It does not overwrite a mirror that has writes which the source lacks.
 // Instead it moves that data aside and starts a new mirror. When several mirrors are updated together, it just fails in that
 // case.
-func (l *localMirror) fetchUpdate(ctx context.Context, o topology.MirrorOrder, compareAllFiles bool, group *mirrorGroupUpdate) error {
+func (l *localMirror) fetchRound(ctx context.Context, o topology.MirrorOrder, compareAllFiles bool, group *mirrorGroupRound) error {
 	if l.manager.isMirrorUsedForRecovery(o) {
 		return errRecovering
 	}
@@ -377,8 +377,8 @@ func (l *localMirror) fetchUpdate(ctx context.Context, o topology.MirrorOrder, c
 	return err
 }
 
-// describeUpdateFailure formats the error of a round for users, with a remedy where one is known.
-func (mgr *Manager) describeUpdateFailure(assignment topology.MirrorOrder, err error) string {
+// describeRoundFailure formats the error of a round for users, with a remedy where one is known.
+func (mgr *Manager) describeRoundFailure(assignment topology.MirrorOrder, err error) string {
 	if e, ok := errors.AsType[*transfer.PauseError](err); ok {
 		return fmt.Sprintf("a round would pause the copy for longer than max_pause = %s; back up a dump instead, keep the data on XFS or Btrfs, or raise max_pause", e.Limit)
 	}

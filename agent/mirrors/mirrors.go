@@ -32,7 +32,7 @@ type DataManager interface {
 	// Source locates the data of a local copy, for a round or a backup. It fails unless the data on disk is the
 	// expected one. The last argument is the data version that the receiving mirror currently has, if any.
 	Source(id workload.CopyID, want topology.Data, mirror topology.Lineage) (Source, error)
-	// Advance starts a new version in the history of a local copy's data, and returns it. These versions show which mirror
+	// Advance starts a new version in the lineage of a local copy's data, and returns it. These versions show which mirror
 	// or backup is newer.
 	Advance(id workload.CopyID, want topology.Data) (topology.Lineage, error)
 	// Overwrites reports whether the arriving data may replace a mirror.
@@ -60,7 +60,7 @@ type Config struct {
 	// copies' directories.
 	Dir   string
 	Owner DataManager
-	// Home returns the HTTP client and URL for fetching a mirror's updates from the host that has the original data.
+	// Home returns the HTTP client and URL for fetching a mirror's rounds from the host that has the original data.
 	Home func(topology.MirrorOrder) (client *http.Client, url string, err error)
 	// Pause suspends the processes that write to the data of the given local copies, so that a mirror gets a consistent
 	// snapshot.

@@ -26,7 +26,7 @@ func (mgr *Manager) FindCompleteMirror(id workload.CopyID) (mirrorID uint64) {
 	return 0
 }
 
-// ForceFullCompare makes the next update of a mirror compare all its files with those on the home.
+// ForceFullCompare makes the next round of a mirror compare all its files with those on the home.
 func (mgr *Manager) ForceFullCompare(id workload.CopyID, mirrorID uint64) {
 	if h := mgr.allLocalMirrors()[mirrorKey{id, mirrorID}]; h != nil {
 		h.mu.Lock()
@@ -51,7 +51,7 @@ func (mgr *Manager) UpdateMirrorNow(ctx context.Context, id workload.CopyID, mir
 		return st, err
 	}
 	release()
-	// Read the state again. While a backup runs, updates are not applied to the files, so the state obtained above may be
+	// Read the state again. While a backup runs, rounds are not applied to the files, so the state obtained above may be
 	// stale.
 	if st, _ = h.state(); st.Emptied != "" {
 		return st, ErrUnfit
@@ -61,8 +61,8 @@ func (mgr *Manager) UpdateMirrorNow(ctx context.Context, id workload.CopyID, mir
 
 var errBackupCancelled = errors.New("it has given way to the start of the copy from its mirror")
 
-// LockMirrorDir locks a mirror's directory against updates until release is called, and returns its path. The directory always has
-// the mirror's newest data. If a running backup has delayed an update, the call cancels that backup and fails, and the
+// LockMirrorDir locks a mirror's directory against rounds until release is called, and returns its path. The directory always has
+// the mirror's newest data. If a running backup has delayed a round, the call cancels that backup and fails, and the
 // caller should retry.
 func (mgr *Manager) LockMirrorDir(ctx context.Context, id workload.CopyID, mirrorID uint64) (tree string, _ topology.Lineage, release func(), err error) {
 	h := mgr.allLocalMirrors()[mirrorKey{id, mirrorID}]

@@ -23,7 +23,7 @@ const stoppedPause = 10 * time.Minute
 
 func senderName(o topology.MirrorOrder) string { return mirrorKeyOf(o).String() + "." + o.Holder.Host }
 
-// MirrorUpdateHandler returns the HTTP handler from which a holder fetches one update of a local copy's data. The current
+// MirrorUpdateHandler returns the HTTP handler that serves one round of a local copy's mirror to its holder. The current
 // assignments must name that host as the holder of the mirror.
 func (mgr *Manager) MirrorUpdateHandler(holder topology.Holder, id workload.CopyID) (http.Handler, error) {
 	s, _ := mgr.currentAssignments()
@@ -74,7 +74,7 @@ func (mgr *Manager) serveRound(w http.ResponseWriter, r *http.Request, assignmen
 		next, err := mgr.cfg.Owner.Advance(id, assignment.Data)
 		return string(next), err
 	}
-	if joint, ok := parseGroupUpdateHeader(r.Header.Get(headerGroupUpdate)); ok {
+	if joint, ok := parseGroupRoundHeader(r.Header.Get(headerGroupRound)); ok {
 		part := mgr.joinGroupSnapshot(groupSnapshotKey{assignment.Holder.Host, joint}, id, snapshotOpts.MaxPause)
 		defer part.leave()
 		snapshotOpts.AwaitOthers, snapshotOpts.Pause = part.awaitOtherMembers, part.pauseCopies
@@ -96,7 +96,7 @@ type dirSender struct {
 	dir string
 }
 
-// senderFor returns the Sender that serves one remote mirror. Each mirror has a single Sender, so that a new update request
+// senderFor returns the Sender that serves one remote mirror. Each mirror has a single Sender, so that a new round request
 // cancels the previous one.
 func (mgr *Manager) senderFor(name, dir string) (*transfer.Sender, error) {
 	mgr.mu.Lock()
@@ -118,7 +118,7 @@ func (mgr *Manager) senderFor(name, dir string) (*transfer.Sender, error) {
 	return opened, err
 }
 
-// closeSender closes and forgets the Sender for one remote mirror, which ends any update in progress.
+// closeSender closes and forgets the Sender for one remote mirror, which ends any round in progress.
 func (mgr *Manager) closeSender(name string) {
 	mgr.mu.Lock()
 	s, ok := mgr.senders[name]
@@ -126,7 +126,7 @@ func (mgr *Manager) closeSender(name string) {
 	if !ok {
 		return
 	}
-	_ = s.Close() // cannot fail: Close only cancels the running update and waits for it
+	_ = s.Close() // cannot fail: Close only cancels the running round and waits for it
 	mgr.mu.Lock()
 	defer mgr.mu.Unlock()
 	if mgr.senders[name] == s {

@@ -71,15 +71,15 @@ func (mgr *Manager) AllStoppedCopiesMirrored() bool {
 	return !slices.ContainsFunc(slices.Collect(maps.Values(mgr.quietPeriods)), func(r periodWithoutWrites) bool { return !r.sent })
 }
 
-// TriggerFinalUpdates triggers a final update of the mirrors of the given copies, which have stopped writing. The leader asks for these
-// updates. Fetch does not block.
+// TriggerFinalUpdates triggers a final round of the mirrors of the given copies, which have stopped writing. The leader asks for these
+// rounds. Fetch does not block.
 func (mgr *Manager) TriggerFinalUpdates(stoppedCopies []topology.CopyRest) {
 	for _, r := range stoppedCopies {
 		for n, h := range mgr.allLocalMirrors() {
 			h.mu.Lock()
 			if n.copy == workload.CopyID(r.Copy) && h.requestedSince != r.Since {
 				h.requestedSince = r.Since
-				wakeup.Send(h.wakeUpdates)
+				wakeup.Send(h.wakeRounds)
 			}
 			h.mu.Unlock()
 		}

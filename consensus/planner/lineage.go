@@ -56,7 +56,7 @@ func compareLineages(x, y topology.Lineage) int {
 }
 
 // newestMirror returns the newest complete mirror of a copy on a live host. A mirror on the same host as the copy's data
-// counts only if that data is missing. Mirrors are compared by their data's history (lineage), and by timestamp only where
+// counts only if that data is missing. Mirrors are compared by their lineages, and by timestamp only where
 // that gives no order.
 func (v *meshView) newestMirror(a *appPlan, home topology.Home) (holder topology.Holder, report topology.MirrorObs) {
 	for _, x := range home.Holders {

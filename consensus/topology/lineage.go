@@ -15,7 +15,7 @@ import (
 // changes made on it. The type is a string so that structs which contain it stay comparable.
 type Lineage string
 
-// Relation describes how two states of a copy's data are related by their history.
+// Relation describes how two states of a copy's data are related by their lineage.
 type Relation string
 
 // The results of Lineage.Compare.
@@ -28,9 +28,9 @@ const (
 )
 
 const (
-	// maxHistoryBranches limits how many branches a lineage remembers. Forgetting a branch is safe: old data from it then
+	// maxLineageBranches limits how many branches a lineage remembers. Forgetting a branch is safe: old data from it then
 	// looks diverged rather than outdated, so it is not overwritten.
-	maxHistoryBranches = 32
+	maxLineageBranches = 32
 	// endOfBranch is the largest position on a branch of a lineage. It means "includes every change ever made on this
 	// branch".
 	endOfBranch = math.MaxUint32
@@ -44,7 +44,7 @@ type lineageBranch struct {
 // parse decodes a lineage into the id of the data set and its list of branches. The list is nil if the text is empty or
 // malformed.
 func (l Lineage) parse() (dataSetID uint64, branches []lineageBranch) {
-	parts := strings.SplitN(string(l), ":", maxHistoryBranches+1)
+	parts := strings.SplitN(string(l), ":", maxLineageBranches+1)
 	dataSetID, _ = strconv.ParseUint(parts[0], 16, 64) // parse errors are caught below, by re-encoding the result and comparing
 	for _, part := range parts[1:] {
 		name, positionText, _ := strings.Cut(part, ".")
@@ -74,7 +74,7 @@ func encodeLineage(dataSetID uint64, branches []lineageBranch) Lineage {
 // "unknown".
 func ParseLineage(text string) Lineage { return encodeLineage(Lineage(text).parse()) }
 
-// FirstBranchID returns the id of the first branch in the data's history, or 0 if the history is unknown. The id stays the same
+// FirstBranchID returns the id of the first branch in the data's lineage, or 0 if the lineage is unknown. The id stays the same
 // across moves and restores. It changes only when the copy starts over with empty volumes.
 func (l Lineage) FirstBranchID() uint64 {
 	if _, branches := l.parse(); branches != nil {
@@ -109,17 +109,17 @@ func (l Lineage) Compare(other Lineage) Relation {
 	return RelationForked
 }
 
-// descendsFromOrEquals reports whether the first history contains the state at which the second one ends.
+// descendsFromOrEquals reports whether the first lineage contains the state at which the second one ends.
 func descendsFromOrEquals(history, other []lineageBranch) bool {
 	last := other[len(other)-1]
 	return slices.ContainsFunc(history, func(t lineageBranch) bool { return t.id == last.id && t.position >= last.position })
 }
 
 // MarkLatestDataVersions finds the latest versions among several lineages, like the branch heads in git. Element i of the result is true
-// if no other history in the list continues list[i]. Duplicates get the same answer. An empty (unknown) history always gets
+// if no other lineage in the list continues list[i]. Duplicates get the same answer. An empty (unknown) lineage always gets
 // false.
 func MarkLatestDataVersions(list []Lineage) []bool {
-	// For each branch, find the lowest position that no history in the list has moved past. Histories that end before that
+	// For each branch, find the lowest position that no lineage in the list has moved past. Lineages that end before that
 	// position are outdated.
 	type key struct{ identity, timeline uint64 }
 	minHeadPosition := map[key]uint64{}
@@ -154,7 +154,7 @@ func (l Lineage) HasAllWritesOf(other Lineage) bool {
 // IsLinearHistory reports whether the compared lineages have not diverged: they are equal, or one continues the other.
 func (r Relation) IsLinearHistory() bool { return r != RelationForked && r != RelationUnrelated }
 
-// RestartHistory returns the history for a copy that starts over with empty volumes. All earlier branches are replaced by a single new
+// RestartHistory returns the lineage for a copy that starts over with empty volumes. All earlier branches are replaced by a single new
 // one, whose id must never have been used before. The id of the data set is kept. If there is none yet, the branch's id
 // serves as that too.
 func (l Lineage) RestartHistory(branchID uint64) Lineage {
@@ -165,32 +165,32 @@ func (l Lineage) RestartHistory(branchID uint64) Lineage {
 	return encodeLineage(identity, []lineageBranch{{id: branchID}})
 }
 
-// Fork returns the history with a new branch that starts from the current version of the data. An empty (unknown) history
+// Fork returns the lineage with a new branch that starts from the current version of the data. An empty (unknown) lineage
 // stays empty.
 func (l Lineage) Fork(branchID uint64) Lineage {
 	identity, branches := l.parse()
 	if branches == nil {
 		return ""
 	}
-	if len(branches) == maxHistoryBranches {
+	if len(branches) == maxLineageBranches {
 		branches = slices.Delete(branches, 1, 2) // drop the second-oldest branch; the oldest must stay, as it names the backup series
 	}
 	return encodeLineage(identity, append(branches, lineageBranch{id: branchID}))
 }
 
-// Next returns the history advanced by one change on its current branch. Only the host that created the branch may advance
+// Next returns the lineage advanced by one change on its current branch. Only the host that created the branch may advance
 // it.
 func (l Lineage) Next() Lineage {
 	return l.withPositionOnBranch(func(p uint32) uint32 { return min(p, endOfBranch-1) + 1 })
 }
 
-// AtEndOfBranch returns the history extended to the very end of its current branch. The result is at least as new as every version
+// AtEndOfBranch returns the lineage extended to the very end of its current branch. The result is at least as new as every version
 // on that branch.
 func (l Lineage) AtEndOfBranch() Lineage {
 	return l.withPositionOnBranch(func(uint32) uint32 { return endOfBranch })
 }
 
-// AtStartOfBranch returns the history rewound to the start of its current branch.
+// AtStartOfBranch returns the lineage rewound to the start of its current branch.
 func (l Lineage) AtStartOfBranch() Lineage {
 	return l.withPositionOnBranch(func(uint32) uint32 { return 0 })
 }
@@ -203,11 +203,11 @@ func (l Lineage) withPositionOnBranch(update func(uint32) uint32) Lineage {
 	return encodeLineage(identity, branches)
 }
 
-// CopyLineage is a host's report of the version history of one copy's data.
+// CopyLineage is a host's report of the lineage of one copy's data.
 type CopyLineage struct {
 	Copy    CopyKey `json:"copy"`
 	Data    uint64  `json:"data"`    // the copy's Data.ID at the time of the report
-	Lineage Lineage `json:"lineage"` // the data's history, without the changes made on its current branch
+	Lineage Lineage `json:"lineage"` // the data's lineage, without the changes made on its current branch
 }
 
 func (ed *homeEditor) recordLineages(list []CopyLineage) {

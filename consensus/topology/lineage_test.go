@@ -5,7 +5,7 @@ import "testing"
 func TestLineageCompare(t *testing.T) {
 	first := Lineage("").RestartHistory(1)
 	later, long := first.Next().Next(), first.Fork(2)
-	for id := range uint64(maxHistoryBranches) {
+	for id := range uint64(maxLineageBranches) {
 		long = long.Fork(id + 3)
 	}
 	for _, c := range []struct {

@@ -36,7 +36,7 @@ type MirrorState struct {
 	Emptied  string        // space-separated volumes that are empty at the source but keep their files here
 }
 
-// UpdateConfig configures one update of a Mirror from the home, which has the copy's data.
+// UpdateConfig configures one round of a Mirror from the home, which has the copy's data.
 type UpdateConfig struct {
 	// Client sends the requests to URL, where the home serves them with Sender.Serve.
 	Client *http.Client
@@ -48,14 +48,14 @@ type UpdateConfig struct {
 	// full comparison.
 	Owner *Owner
 	// Volumes lists the copy's volume directories, relative to the mirrored directory. As a protection against data loss, a
-	// volume that has become empty on the home keeps its files in the mirror. If all of them are empty, the update
+	// volume that has become empty on the home keeps its files in the mirror. If all of them are empty, the round
 	// fails with an EmptiedError.
 	Volumes []string
 	// Accept is an optional check before the mirror's existing snapshot is replaced. It gets that snapshot's state, and the
-	// home's label for the new data. If it returns an error, the update is aborted with nothing changed. It is not
+	// home's label for the new data. If it returns an error, the round is aborted with nothing changed. It is not
 	// called if the mirror has no snapshot yet.
 	Accept func(held MirrorState, label string) error
-	// Compare forces the update to read all files on both hosts, instead of trusting the home's index of the mirror.
+	// Compare forces the round to read all files on both hosts, instead of trusting the home's index of the mirror.
 	Compare bool
 	// BeforeCommit is called when all changes have been received, while the mirror still has its earlier state. An error
 	// discards the changes. It may be nil.
@@ -65,7 +65,7 @@ type UpdateConfig struct {
 // ErrNoState means that a mirror holds no complete snapshot of the source directory yet.
 var ErrNoState = errors.New("the mirror has no whole state yet")
 
-// Mirror is a local replica of a directory tree on another host. Each update takes it atomically from one complete snapshot
+// Mirror is a local replica of a directory tree on another host. Each round takes it atomically from one complete snapshot
 // to the next. It is safe for concurrent use.
 type Mirror struct {
 	cfg      MirrorConfig
@@ -75,8 +75,8 @@ type Mirror struct {
 	cancel   context.CancelCauseFunc
 	stepHook func(name string) error // lets tests interrupt each step of committing or applying a journal
 
-	updateLock ctxLock // held during an update or a checksum audit; guards the field below
-	damaged    bool    // a checksum mismatch was found, so the next update must compare all files
+	roundLock ctxLock // held during a round or a checksum audit; guards the field below
+	damaged   bool    // a checksum mismatch was found, so the next round must compare all files
 
 	// Held while the state file or the files of a committed snapshot are changed. It also guards the four fields below.
 	diskLock           ctxLock
@@ -109,7 +109,7 @@ func (l ctxLock) lock(ctx context.Context) error {
 func (l ctxLock) unlock() { <-l }
 
 // OpenMirror opens the mirror in cfg.Dir, and creates that directory if necessary. It reads only the saved state. If a crash
-// interrupted an update, the update's journal is replayed later, when the mirror is next updated or read.
+// interrupted a round, the round's journal is replayed later, when the mirror is next updated or read.
 func OpenMirror(cfg MirrorConfig) (*Mirror, error) {
 	if cfg.Dir == "" {
 		return nil, errors.New("configure mirror: Dir is missing")
@@ -120,7 +120,7 @@ func OpenMirror(cfg MirrorConfig) (*Mirror, error) {
 	if cfg.Stall == 0 {
 		cfg.Stall = 2 * time.Minute
 	}
-	m := &Mirror{cfg: cfg, updateLock: make(ctxLock, 1), diskLock: make(ctxLock, 1), stepHook: func(string) error { return nil }}
+	m := &Mirror{cfg: cfg, roundLock: make(ctxLock, 1), diskLock: make(ctxLock, 1), stepHook: func(string) error { return nil }}
 	if err := m.loadState(); err != nil {
 		return nil, fmt.Errorf("open mirror: %w", err)
 	}
@@ -128,10 +128,10 @@ func OpenMirror(cfg MirrorConfig) (*Mirror, error) {
 	return m, nil
 }
 
-// Close cancels any update in progress, and waits for it to stop. The mirror's files do not change afterwards.
+// Close cancels any round in progress, and waits for it to stop. The mirror's files do not change afterwards.
 func (m *Mirror) Close() error {
 	m.cancel(errClosed)
-	for _, t := range []ctxLock{m.updateLock, m.diskLock} {
+	for _, t := range []ctxLock{m.roundLock, m.diskLock} {
 		t <- struct{}{}
 		t.unlock()
 	}
@@ -158,13 +158,13 @@ func (m *Mirror) State() (MirrorState, bool) {
 	return MirrorState{}, false
 }
 
-// Progress returns how many bytes the current or last update has examined, and the total size of the tree.
+// Progress returns how many bytes the current or last round has examined, and the total size of the tree.
 func (m *Mirror) Progress() (done, total int64) {
 	return m.progress.done.Load(), m.progress.total.Load()
 }
 
 // LockForReading gives the caller a stable view of the mirror, for example for a backup. It returns the directory and the snapshot
-// that it holds, flushed to disk. The files stay unchanged until the release function is called; updates that arrive
+// that it holds, flushed to disk. The files stay unchanged until the release function is called; rounds that arrive
 // meanwhile are queued on disk. The snapshot is the latest one, unless another reader still holds an older one. It returns
 // ErrNoState if there is no snapshot yet.
 func (m *Mirror) LockForReading(ctx context.Context) (dir string, st MirrorState, release func(), err error) {
@@ -202,10 +202,10 @@ func (m *Mirror) LockForReading(ctx context.Context) (dir string, st MirrorState
 }
 
 // MoveDataOut hands the mirror's files over to the caller, and resets the mirror. If there is a complete snapshot, it applies
-// any queued updates and then invokes the callback, which must move the directory away. It returns ErrBusy while the files
+// any queued rounds and then invokes the callback, which must move the directory away. It returns ErrBusy while the files
 // are being read.
 func (m *Mirror) MoveDataOut(ctx context.Context, moveDir func(tree string, st MirrorState) error) error {
-	for _, t := range []ctxLock{m.updateLock, m.diskLock} {
+	for _, t := range []ctxLock{m.roundLock, m.diskLock} {
 		if err := t.lock(ctx); err != nil {
 			return err
 		}
@@ -235,9 +235,9 @@ func (m *Mirror) readersDone() <-chan struct{} {
 }
 
 // UpdateFromSource brings the mirror to the present state of the source directory. After an error the mirror has its earlier snapshot,
-// or the new one if only applying the changes failed; State says which. Updates run one at a time.
+// or the new one if only applying the changes failed; State says which. Rounds run one at a time.
 //
-// If the home does not know what the mirror contains, this host first sends it a file listing. All queued updates
+// If the home does not know what the mirror contains, this host first sends it a file listing. All queued rounds
 // must be applied before that, so the call may have to wait for readers, such as a running backup.
 func (m *Mirror) UpdateFromSource(ctx context.Context, cfg UpdateConfig) (MirrorState, error) {
 	if cfg.Client == nil || cfg.URL == "" {
@@ -246,25 +246,25 @@ func (m *Mirror) UpdateFromSource(ctx context.Context, cfg UpdateConfig) (Mirror
 
 	ctx, stop := m.contextUntilClosed(ctx)
 	defer stop()
-	if err := m.updateLock.lock(ctx); err != nil {
+	if err := m.roundLock.lock(ctx); err != nil {
 		return MirrorState{}, err
 	}
-	defer m.updateLock.unlock()
+	defer m.roundLock.unlock()
 
 	owner := Owner{os.Getuid(), os.Getgid()}
 	if cfg.Owner != nil && os.Geteuid() == 0 {
 		owner = *cfg.Owner
 	}
 
-	st, err := m.fetchAndCommitUpdate(ctx, cfg, owner, cfg.Compare || m.damaged)
+	st, err := m.fetchAndCommitRound(ctx, cfg, owner, cfg.Compare || m.damaged)
 	if errors.Is(err, errUnknownToken) {
-		st, err = m.fetchAndCommitUpdate(ctx, cfg, owner, true)
+		st, err = m.fetchAndCommitRound(ctx, cfg, owner, true)
 	}
 	m.damaged = m.damaged && err != nil
 	return st, err
 }
 
-func (m *Mirror) fetchAndCommitUpdate(ctx context.Context, cfg UpdateConfig, fileOwner Owner, compareAllFiles bool) (MirrorState, error) {
+func (m *Mirror) fetchAndCommitRound(ctx context.Context, cfg UpdateConfig, fileOwner Owner, compareAllFiles bool) (MirrorState, error) {
 	receiver := &roundReceiver{Mirror: m, next: savedState{Owner: fileOwner}, sendListing: compareAllFiles}
 	defer receiver.close()
 	if err := receiver.begin(ctx); err != nil {

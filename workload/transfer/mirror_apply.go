@@ -80,7 +80,7 @@ func (a *opApplier) enterDir(dir string, create bool) error {
 }
 
 // ensureDir makes sure that the named entry of the current directory is a directory that this process can write to. It may
-// loosen the permissions for that. The update restores them at its end, for all parent directories of changed files.
+// loosen the permissions for that. The round restores them at its end, for all parent directories of changed files.
 func (a *opApplier) ensureDir(name string, create bool) error {
 	info, err := a.dir.root.Lstat(name)
 	switch {
@@ -190,7 +190,7 @@ func (a *opApplier) applyLinkOrDirMeta(o op) error {
 	case opDirMeta:
 		defer a.closeDir()
 		if err := a.enterDir(name, false); isMissing(err) {
-			return nil // a later operation of the same update has removed the directory
+			return nil // a later operation of the same round has removed the directory
 		} else if err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 	"syscall"
 )
 
-// DamageError means that an audit has found a file of the mirror that differs from what the mirror's updates have written.
+// DamageError means that an audit has found a file of the mirror that differs from what the mirror's rounds have written.
 type DamageError struct{ Path, Why string }
 
 func (e *DamageError) Error() string { return fmt.Sprintf("%q %s", e.Path, e.Why) }
@@ -33,10 +33,10 @@ const maxAuditOps = 4 * auditBatchBytes / auditEntryCost
 func (m *Mirror) AuditChecksums(ctx context.Context, cfg UpdateConfig, from AuditCursor) (next AuditCursor, err error) {
 	ctx, stop := m.contextUntilClosed(ctx)
 	defer stop()
-	if err := m.updateLock.lock(ctx); err != nil {
+	if err := m.roundLock.lock(ctx); err != nil {
 		return from, err
 	}
-	defer m.updateLock.unlock()
+	defer m.roundLock.unlock()
 
 	tree, shown, release, err := m.LockForReading(ctx)
 	if err != nil {

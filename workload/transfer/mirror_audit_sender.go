@@ -67,7 +67,7 @@ func (s *checksumBatchSender) sendBatch(ctx context.Context) error {
 	if !s.mirrorIndex.hasVersion(s.hello.Token) {
 		return errUnknownToken
 	}
-	if err := s.mirrorIndex.confirmOrRollBackUpdate(ctx, s.hello.Token, func() {}); err != nil {
+	if err := s.mirrorIndex.confirmOrRollBackRound(ctx, s.hello.Token, func() {}); err != nil {
 		return err
 	}
 	if err := s.wire.send(op{Kind: opHello, Hello: &helloMessage{Key: s.mirrorIndex.get(bMeta, kKey)}}); err != nil {

@@ -18,17 +18,17 @@ import (
 // must not delete those files.
 type volumeScanState struct {
 	emptied bool // the latest pass found the volume empty, and skipped it
-	changed bool // this update has already sent changes for the volume
+	changed bool // this round has already sent changes for the volume
 }
 
 // guardAgainstEmptiedVolumes protects the mirror against accidental data loss at the source. It notes each volume that has
-// files in the mirror, so that the update can leave the volume alone if it is now empty. It returns an EmptiedError if one
-// is already empty and a partial update is not allowed.
+// files in the mirror, so that the round can leave the volume alone if it is now empty. It returns an EmptiedError if one
+// is already empty and a partial round is not allowed.
 func (u *roundSender) guardAgainstEmptiedVolumes() error {
 	u.guarded = map[string]*volumeScanState{}
 	for _, v := range u.hello.Volumes {
 		if v := string(v); u.mirrorIndex.isNonEmptyDir(v) {
-			if u.guarded[v] = new(volumeScanState); u.isEmptyDir(v) && !u.canSkipEmptyVolumes() { // the update is bound to fail, so fail before pausing the app for nothing
+			if u.guarded[v] = new(volumeScanState); u.isEmptyDir(v) && !u.canSkipEmptyVolumes() { // the round is bound to fail, so fail before pausing the app for nothing
 				return &EmptiedError{Volume: v}
 			}
 		}
@@ -36,8 +36,8 @@ func (u *roundSender) guardAgainstEmptiedVolumes() error {
 	return nil
 }
 
-// canSkipEmptyVolumes reports whether the update may proceed while leaving out volumes that have become empty at the
-// source. The holder must support partial updates. In addition, either some volume must still have files, or
+// canSkipEmptyVolumes reports whether the round may proceed while leaving out volumes that have become empty at the
+// source. The holder must support partial rounds. In addition, either some volume must still have files, or
 // SnapshotOptions.MayBeEmpty must be set.
 func (u *roundSender) canSkipEmptyVolumes() bool {
 	return u.hello.Partial && (u.capture.MayBeEmpty || slices.ContainsFunc(u.hello.Volumes, func(v []byte) bool { return !u.isEmptyDir(string(v)) }))
@@ -50,9 +50,9 @@ func (s *scanPass) visitVolume(p scanEntry, state *volumeScanState) error {
 		s.watch.revisit(p.path)
 		return nil
 	}
-	// This volume became empty in the middle of an earlier update, which made that update fail. A spool directory could do
+	// This volume became empty in the middle of an earlier round, which made that round fail. A spool directory could do
 	// so every time, so scan it only in the final pass.
-	if !s.isLast && slices.Contains(s.emptiedDuringUpdate, p.path) {
+	if !s.isLast && slices.Contains(s.emptiedDuringRound, p.path) {
 		s.deferToFinalScan(p)
 		return nil
 	}
@@ -62,7 +62,7 @@ func (s *scanPass) visitVolume(p scanEntry, state *volumeScanState) error {
 	return err
 }
 
-// joinSkippedVolumeNames returns a space-separated list of the volumes that this update skipped because they are now empty at the
+// joinSkippedVolumeNames returns a space-separated list of the volumes that this round skipped because they are now empty at the
 // source. It fails if changes to such a volume were already sent, because the mirror would then be inconsistent.
 func (u *roundSender) joinSkippedVolumeNames() (string, error) {
 	var list []string
@@ -73,13 +73,13 @@ func (u *roundSender) joinSkippedVolumeNames() (string, error) {
 		case !u.canSkipEmptyVolumes():
 			return "", &EmptiedError{Volume: v}
 		case torn:
-			u.emptiedDuringUpdate = append(u.emptiedDuringUpdate, v)
+			u.emptiedDuringRound = append(u.emptiedDuringRound, v)
 			return "", fmt.Errorf("the volume %q was emptied during the round", v)
 		default:
 			list = append(list, v)
 		}
 	}
-	u.emptiedDuringUpdate = nil
+	u.emptiedDuringRound = nil
 	return strings.Join(list, " "), nil
 }
 

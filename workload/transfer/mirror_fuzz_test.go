@@ -56,9 +56,9 @@ func sealed(t testing.TB, b []byte) []byte {
 
 // Whatever a home answers, the holder either commits the round or keeps its tree.
 func FuzzRound(f *testing.F) {
-	result := op{Kind: opResult, Result: &updateResult{Token: []byte("t"), Serial: 2}}
+	result := op{Kind: opResult, Result: &roundResult{Token: []byte("t"), Serial: 2}}
 	first := stream(f, op{Kind: opDir, Path: []byte("dir")}, op{Kind: opFile, Path: []byte("dir/db"), N: 4, Fresh: true}, op{Kind: opData, N: 4, data: []byte("rows")},
-		op{Kind: opClose, Attr: attr{Mode: 0o600}}, op{Kind: opResult, Result: &updateResult{Token: []byte("s"), Serial: 1}})
+		op{Kind: opClose, Attr: attr{Mode: 0o600}}, op{Kind: opResult, Result: &roundResult{Token: []byte("s"), Serial: 1}})
 	f.Add(first, true)
 	f.Add(stream(f, op{Kind: opProgress, Off: 1, N: 2}, op{Kind: opLink, Path: []byte("l"), Target: []byte("dir/db")}, result), true)
 	f.Add(stream(f, op{Kind: opRemove, Path: []byte("dir")}, op{Kind: opFail, Fail: &wireError{Why: "no"}}), true)

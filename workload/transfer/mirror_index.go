@@ -79,7 +79,7 @@ func inodeKey(ino uint64, entry []byte) []byte { return append(numberKey('i', in
 // each other.
 func reusedInodeKey(mirrorInode uint64) []byte { return numberKey('c', mirrorInode) }
 
-// mirrorIndex is the home's database of what a mirror contains: paths, metadata and block checksums. It lets an update
+// mirrorIndex is the home's database of what a mirror contains: paths, metadata and block checksums. It lets a round
 // find changes without asking the holder. It is never fsynced, so it is discarded after a reboot. Writes are batched
 // in a transaction that is always open. After the first error, which is stored, all reads return nothing.
 type mirrorIndex struct {
@@ -218,14 +218,14 @@ func (i *mirrorIndex) set(key, value []byte) {
 }
 
 // hasVersion reports whether the index has the contents of the given mirror version. It covers two versions: those
-// before and after the latest update.
+// before and after the latest round.
 func (i *mirrorIndex) hasVersion(versionID []byte) bool {
 	return len(versionID) > 0 && (bytes.Equal(versionID, i.get(bMeta, kPending)) || bytes.Equal(versionID, i.get(bMeta, kBase)))
 }
 
-// confirmOrRollBackUpdate settles the previous update, given the version that the holder says it has. If that host
-// committed the update, the index keeps the update's changes. Otherwise they are rolled back from the undo log.
-func (i *mirrorIndex) confirmOrRollBackUpdate(ctx context.Context, mirrorVersion []byte, onProgress func()) error {
+// confirmOrRollBackRound settles the previous round, given the version that the holder says it has. If that host
+// committed the round, the index keeps the round's changes. Otherwise they are rolled back from the undo log.
+func (i *mirrorIndex) confirmOrRollBackRound(ctx context.Context, mirrorVersion []byte, onProgress func()) error {
 	if pending := i.get(bMeta, kPending); pending != nil {
 		if bytes.Equal(mirrorVersion, pending) {
 			i.dropBucket(bUndo)

@@ -28,13 +28,13 @@ const (
 	reserveFile = "room-"    // reserves the disk space that applying the journal needs
 )
 
-// savedState is the content of a mirror's state file. Replacing that file commits an update.
+// savedState is the content of a mirror's state file. Replacing that file commits a round.
 type savedState struct {
-	Tree     dirIdentity  `cbor:"1,keyasint"`
-	Journal  uint64       `cbor:"2,keyasint"` // number of the last committed journal; later journals are not part of the state
-	Outcome  updateResult `cbor:"3,keyasint"`
-	Received int64        `cbor:"4,keyasint"`
-	Owner    Owner        `cbor:"5,keyasint"`
+	Tree     dirIdentity `cbor:"1,keyasint"`
+	Journal  uint64      `cbor:"2,keyasint"` // number of the last committed journal; later journals are not part of the state
+	Outcome  roundResult `cbor:"3,keyasint"`
+	Received int64       `cbor:"4,keyasint"`
+	Owner    Owner       `cbor:"5,keyasint"`
 }
 
 func (s *savedState) toMirrorState() MirrorState {
@@ -176,7 +176,7 @@ func (m *Mirror) removeUncommittedJournals() error {
 	})
 }
 
-// applyQueuedJournals writes the updates that are committed but not yet applied to the mirror's files. It does nothing while
+// applyQueuedJournals writes the rounds that are committed but not yet applied to the mirror's files. It does nothing while
 // those files are locked for reading, as during a backup.
 func (m *Mirror) applyQueuedJournals(ctx context.Context) error {
 	if m.readersDone() != nil {

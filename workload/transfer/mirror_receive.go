@@ -32,7 +32,7 @@ type roundReceiver struct {
 
 	dir     *os.File   // the mirror's directory, MirrorConfig.Dir, opened
 	direct  *opApplier // for the initial sync only: writes files directly, bypassing the journal
-	journal *os.File   // this update's journal file; nil until an op is written to it
+	journal *os.File   // this round's journal file; nil until an op is written to it
 	out     *opWriter
 
 	listedBytes     int64 // disk usage of the mirror's existing files, if a listing of them was sent
@@ -43,7 +43,7 @@ type roundReceiver struct {
 	untilSpaceCheck int64 // bytes that may still be written before the next check of the free space
 }
 
-// begin gets the mirror ready to receive an update. If the mirror's files must be listed, all earlier updates have to be
+// begin gets the mirror ready to receive a round. If the mirror's files must be listed, all earlier rounds have to be
 // applied first. That can mean waiting for a backup to finish reading the files.
 func (u *roundReceiver) begin(ctx context.Context) error {
 	for {
@@ -64,8 +64,8 @@ func (u *roundReceiver) begin(ctx context.Context) error {
 	}
 }
 
-// prepare opens or creates the mirror's directory, and determines the snapshot on which the update builds. It returns false
-// if the caller must wait and retry: a file listing is needed, but a reader keeps earlier updates from being applied.
+// prepare opens or creates the mirror's directory, and determines the snapshot on which the round builds. It returns false
+// if the caller must wait and retry: a file listing is needed, but a reader keeps earlier rounds from being applied.
 func (u *roundReceiver) prepare(ctx context.Context) (ready bool, err error) {
 	if err := u.applyQueuedJournals(ctx); err != nil {
 		return false, err
@@ -122,7 +122,7 @@ func (u *roundReceiver) close() {
 		u.journal.Close()
 		u.diskLock <- struct{}{}
 		defer u.diskLock.unlock()
-		_ = u.removeUncommittedJournals() // on failure, the next update removes the journal
+		_ = u.removeUncommittedJournals() // on failure, the next round removes the journal
 	}
 }
 
@@ -331,7 +331,7 @@ func (u *roundReceiver) wrapWriteError(err error) error {
 	return u.wrapDiskError("write", err)
 }
 
-// commit makes the received update durable, and then applies it from the journal to the mirror's files. If a backup is
+// commit makes the received round durable, and then applies it from the journal to the mirror's files. If a backup is
 // reading those files, applying is left for later.
 func (u *roundReceiver) commit(ctx context.Context) error {
 	if u.journal != nil {

@@ -38,7 +38,7 @@ type roundSender struct {
 	compareTimes compareTimes
 
 	waiting   atomic.Bool  // waiting for other directories that are to be snapshotted at the same instant
-	ticks     atomic.Int64 // activity counter, by which keepAlive detects that the update is making progress
+	ticks     atomic.Int64 // activity counter, by which keepAlive detects that the round is making progress
 	doneBytes atomic.Int64 // progress to report: the most bytes that any scan has covered so far
 }
 
@@ -74,7 +74,7 @@ func (u *roundSender) tryStreamToMirror(ctx context.Context) bool {
 }
 
 // keepAlive sends periodic progress messages, so that the holder does not time out. It sends them only while this
-// update is doing work, or is waiting for the updates of other directories. A hung disk on this host therefore does cause a
+// round is doing work, or is waiting for the rounds of other directories. A hung disk on this host therefore does cause a
 // timeout.
 func (u *roundSender) keepAlive(ctx context.Context) {
 	t := time.NewTicker(min(max(u.hello.Stall/4, time.Millisecond), time.Second))
@@ -97,12 +97,12 @@ func (u *roundSender) sendProgress() error {
 	return u.wire.send(op{Kind: opProgress, Off: min(u.doneBytes.Load(), total), N: total})
 }
 
-func (u *roundSender) run(ctx context.Context) (res updateResult, err error) {
+func (u *roundSender) run(ctx context.Context) (res roundResult, err error) {
 	index, token := u.mirrorIndex, u.hello.Token
 	if u.hello.Key == nil && !index.hasVersion(token) {
 		return res, errUnknownToken
 	}
-	if err := index.confirmOrRollBackUpdate(ctx, token, func() { u.ticks.Add(1) }); err != nil {
+	if err := index.confirmOrRollBackRound(ctx, token, func() { u.ticks.Add(1) }); err != nil {
 		return res, err
 	}
 	index.logUndo, index.changed = len(token) > 0, false
@@ -179,7 +179,7 @@ func shouldAttemptPause(predictedPause, maxPause, lastExceededLimit time.Duratio
 
 // runPasses scans the tree until the mirror can get a consistent snapshot: first while the writers run, and then once while
 // they are paused. It reports whether any ops were sent.
-func (u *roundSender) runPasses(ctx context.Context) (res updateResult, changed bool, err error) {
+func (u *roundSender) runPasses(ctx context.Context) (res roundResult, changed bool, err error) {
 	res.Taken = time.Now().UnixNano()
 	if u.capture.Pause == nil {
 		s := &scanPass{roundSender: u, ctx: ctx, out: u.wire, isLast: true}
@@ -207,7 +207,7 @@ func (u *roundSender) runPasses(ctx context.Context) (res updateResult, changed 
 		}
 
 		if n == 1 {
-			if anyChanged, err := u.awaitOtherUpdates(ctx, changed); err != nil || !anyChanged {
+			if anyChanged, err := u.awaitOtherRounds(ctx, changed); err != nil || !anyChanged {
 				return res, false, err
 			}
 			took = time.Since(begun) // include the time spent waiting above, during which the app kept changing files
@@ -219,7 +219,7 @@ func (u *roundSender) runPasses(ctx context.Context) (res updateResult, changed 
 		case s.only == nil && u.watch.sawAllChanges() && n <= maxLivePasses:
 		case shouldRescanBeforePause(n, took, predictedPause, limit):
 		case shouldAttemptPause(predictedPause, limit, u.exceededLimit):
-			if _, err := u.awaitOtherUpdates(ctx, true); err != nil {
+			if _, err := u.awaitOtherRounds(ctx, true); err != nil {
 				return res, false, err
 			}
 			res, err = u.runFinalScan(ctx, predictedPause)
@@ -229,16 +229,16 @@ func (u *roundSender) runPasses(ctx context.Context) (res updateResult, changed 
 		// This directory has no changes, but others that share its snapshot have. Scanning it would take longer than the app
 		// may be paused, so let the others go on without it.
 		default:
-			_, err := u.awaitOtherUpdates(ctx, false)
+			_, err := u.awaitOtherRounds(ctx, false)
 			return res, false, err
 		}
 	}
 }
 
-// awaitOtherUpdates synchronizes the rounds of several directories that must be snapshotted at the same instant. It
+// awaitOtherRounds synchronizes the rounds of several directories that must be snapshotted at the same instant. It
 // blocks until all have called it, and reports whether any of them needs the app to be paused. For a single directory it
 // returns its argument at once.
-func (u *roundSender) awaitOtherUpdates(ctx context.Context, wantsPause bool) (anyWantsPause bool, err error) {
+func (u *roundSender) awaitOtherRounds(ctx context.Context, wantsPause bool) (anyWantsPause bool, err error) {
 	if u.capture.AwaitOthers == nil {
 		return wantsPause, nil
 	}
@@ -249,7 +249,7 @@ func (u *roundSender) awaitOtherUpdates(ctx context.Context, wantsPause bool) (a
 
 // runFinalScan pauses the app and writes the remaining changes to a temporary file. It sends that file after the app has
 // resumed.
-func (u *roundSender) runFinalScan(ctx context.Context, predictedPause time.Duration) (res updateResult, err error) {
+func (u *roundSender) runFinalScan(ctx context.Context, predictedPause time.Duration) (res roundResult, err error) {
 	spool, err := createUnlinkedTempFile(u.cfg.Work)
 	if err != nil {
 		return res, err
@@ -291,7 +291,7 @@ func (u *roundSender) runFinalScan(ctx context.Context, predictedPause time.Dura
 }
 
 // pauseAppAndScan runs a scan while the writers are paused. It resumes them at the time limit even if the scan hangs in a read.
-func (u *roundSender) pauseAppAndScan(ctx context.Context, s *scanPass, predictedPause time.Duration) (res updateResult, err error) {
+func (u *roundSender) pauseAppAndScan(ctx context.Context, s *scanPass, predictedPause time.Duration) (res roundResult, err error) {
 	limit, called := u.capture.MaxPause, time.Now()
 	p, err := u.capture.Pause(ctx, limit)
 	if errors.Is(err, workload.ErrPauseLimit) {

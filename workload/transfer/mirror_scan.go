@@ -27,7 +27,7 @@ type scanPass struct {
 	ctx    context.Context //nolint:containedctx // of the one pass
 	out    *opWriter
 	only   pathSubset // the paths to visit; nil means the whole tree
-	isLast bool       // this is the update's final scan, during which the app is paused or stopped
+	isLast bool       // this is the round's final scan, during which the app is paused or stopped
 	paused bool       // the writers are paused during this pass
 	begun  int64      // start of the pass, in Unix nanoseconds
 
@@ -382,7 +382,7 @@ func (s *scanPass) visitHardLinked(p scanEntry, a attr) error {
 	return s.emit(op{Kind: opLink, Path: []byte(p.path), Target: []byte(main.path)})
 }
 
-// isHardLinkTargetUnchanged reports whether a hard link can keep the target path that it had in the previous update. That requires
+// isHardLinkTargetUnchanged reports whether a hard link can keep the target path that it had in the previous round. That requires
 // the target to be the same file as before in the mirror, and to have the given inode at the source. Keeping the target
 // avoids sending the content again.
 func (s *scanPass) isHardLinkTargetUnchanged(e mirrorFileRecord, node inode) bool {

@@ -23,7 +23,7 @@ type SenderConfig struct {
 	// Dir is the directory tree to mirror. It is only read.
 	Dir string
 	// Work is a private directory for the Sender's index of the mirror and for temporary files. It must be outside Dir, but
-	// on the same file system. It may be deleted between updates; the index is then rebuilt from a listing of the mirror's
+	// on the same file system. It may be deleted between rounds; the index is then rebuilt from a listing of the mirror's
 	// files.
 	Work string
 }
@@ -33,27 +33,27 @@ type SnapshotOptions struct {
 	// MaxPause limits how long the writers are paused. Default: 1 s.
 	MaxPause time.Duration
 	// Pause suspends all processes that write to the directory, for at most the given time. It is nil if nothing writes. The
-	// Sender calls the Resume function in the result exactly once, from any goroutine. If that returns an error, the update
+	// Sender calls the Resume function in the result exactly once, from any goroutine. If that returns an error, the round
 	// fails.
 	Pause func(ctx context.Context, limit time.Duration) (workload.Pause, error)
 	// AwaitOthers is a barrier for snapshotting several directories at the same instant; it is nil for a single one. It
-	// blocks until the updates of all directories have called it, and reports whether any wants the app paused. Each update
+	// blocks until the rounds of all directories have called it, and reports whether any wants the app paused. Each round
 	// calls it after its first scan, to say whether it found changes. If any did, each calls it again, to say whether it
 	// will take part in the pause.
 	AwaitOthers func(ctx context.Context, wantsPause bool) (anyWantsPause bool, err error)
 	// Serial is a sequence number that the caller assigns to this snapshot. The mirror stores it as MirrorState.Serial.
 	Serial uint64
-	// Label is the caller's name for the version of the data when the update begins. Relabel is optional. It is called after
+	// Label is the caller's name for the version of the data when the round begins. Relabel is optional. It is called after
 	// the app was paused to capture changes, and returns a new name for the captured version.
 	Label   string
 	Relabel func() (string, error)
-	// MayBeEmpty allows the update to succeed even if all volumes have become empty, which is otherwise treated as data
+	// MayBeEmpty allows the round to succeed even if all volumes have become empty, which is otherwise treated as data
 	// loss.
 	MayBeEmpty bool
 }
 
-// Sender runs on the home, and serves the updates of one Mirror on another host. It keeps no file open between
-// updates.
+// Sender runs on the home, and serves the rounds of one Mirror on another host. It keeps no file open between
+// rounds.
 type Sender struct {
 	cfg               SenderConfig
 	boot              string
@@ -62,14 +62,14 @@ type Sender struct {
 	maxWrites         int
 	auditBatchBytes   int64
 	minEntriesToWatch int
-	bytesRead         atomic.Int64 // bytes of file content read, over all updates
+	bytesRead         atomic.Int64 // bytes of file content read, over all rounds
 	totalBytes        atomic.Int64 // disk space of the tree's files, as last measured
 
-	serving             sync.Mutex    // held during an update; it guards the fields down to mu
-	emptiedDuringUpdate []string      // volumes that made an earlier update fail by becoming empty while it ran
-	exceededLimit       time.Duration // if the previous pause of the app timed out, its time limit; otherwise 0
-	entryCount          int           // number of entries in the tree at the last full pass
-	lastCompareTimes    compareTimes  // how long large, changing files took to read in the last update; nil if it failed
+	serving            sync.Mutex    // held during a round; it guards the fields down to mu
+	emptiedDuringRound []string      // volumes that made an earlier round fail by becoming empty while it ran
+	exceededLimit      time.Duration // if the previous pause of the app timed out, its time limit; otherwise 0
+	entryCount         int           // number of entries in the tree at the last full pass
+	lastCompareTimes   compareTimes  // how long large, changing files took to read in the last round; nil if it failed
 
 	mu     sync.Mutex
 	cancel context.CancelCauseFunc // cancels the newest request
@@ -93,7 +93,7 @@ func OpenSender(cfg SenderConfig) (*Sender, error) {
 	return &Sender{cfg: cfg, boot: boot, granularity: stampGranularity, maxNames: maxNames, maxWrites: maxWrites, auditBatchBytes: auditBatchBytes, minEntriesToWatch: minEntriesToWatch, cancel: func(error) {}}, nil
 }
 
-// Close cancels any update in progress, and waits for it to stop.
+// Close cancels any round in progress, and waits for it to stop.
 func (s *Sender) Close() error {
 	s.mu.Lock()
 	s.closed = true
@@ -104,7 +104,7 @@ func (s *Sender) Close() error {
 	return nil
 }
 
-// Serve handles one HTTP request from the holder, and reports whether it sent a complete update. The caller must
+// Serve handles one HTTP request from the holder, and reports whether it sent a complete round. The caller must
 // authorize the request. It must not apply a body size limit or a timeout. A new request cancels any that is still running,
 // because the holder has evidently given up on that one.
 func (s *Sender) Serve(w http.ResponseWriter, r *http.Request, c SnapshotOptions) (sent bool) {
@@ -213,7 +213,7 @@ func (u *roundSender) openRequest(body io.Reader) (err error) {
 }
 
 // listingLoader rebuilds the home's index of a mirror from a file listing that the holder has sent. The
-// listing has checksums, but no timestamps, owners or modes. So the update must then read every source file and resend its
+// listing has checksums, but no timestamps, owners or modes. So the round must then read every source file and resend its
 // metadata.
 type listingLoader struct {
 	*mirrorIndex

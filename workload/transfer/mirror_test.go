@@ -462,7 +462,7 @@ func TestMalformedSyncKeepsTheMirror(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", []byte("rows"))
 	p.sync(t)
-	remove, result := op{Kind: opRemove, Path: []byte("db")}, op{Kind: opResult, Result: &updateResult{Token: []byte("t")}}
+	remove, result := op{Kind: opRemove, Path: []byte("db")}, op{Kind: opResult, Result: &roundResult{Token: []byte("t")}}
 	for name, body := range map[string][]byte{
 		"no result":       stream(t, remove),
 		"wrong checksum":  bytes.Replace(stream(t, remove, result), []byte("db"), []byte("dc"), 1),

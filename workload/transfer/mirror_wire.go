@@ -93,7 +93,7 @@ type op struct {
 	Sums   []byte              `cbor:"9,keyasint,omitempty"`
 	Sum    uint32              `cbor:"10,keyasint,omitempty"`
 	Hello  *helloMessage       `cbor:"11,keyasint,omitempty"`
-	Result *updateResult       `cbor:"12,keyasint,omitempty"`
+	Result *roundResult        `cbor:"12,keyasint,omitempty"`
 	Fail   *wireError          `cbor:"13,keyasint,omitempty"`
 	Entry  *auditManifestEntry `cbor:"14,keyasint,omitempty"`
 
@@ -107,23 +107,23 @@ func (o *op) changesTree() bool { return o.Kind < opEnd }
 // is in place.
 func (o *op) isLinkOrDirMeta() bool { return o.Kind == opLink || o.Kind == opDirMeta }
 
-// helloMessage is the first message of the request with which a holder asks for an update or an audit.
+// helloMessage is the first message of the request with which a holder asks for a round or an audit.
 type helloMessage struct {
 	Token []byte `cbor:"1,keyasint,omitempty"` // identifies the mirror's latest complete snapshot
 	// Key is the hash key of the block checksums. A request has it only if a listing of the mirror's files follows.
 	Key     []byte        `cbor:"2,keyasint,omitempty"`
 	Volumes [][]byte      `cbor:"3,keyasint,omitempty"` // directories that must not become empty
 	Stall   time.Duration `cbor:"4,keyasint,omitempty"`
-	// Partial means that the holder accepts an update that leaves out some volumes. A volume is left out if all its
+	// Partial means that the holder accepts a round that leaves out some volumes. A volume is left out if all its
 	// files have vanished at the source, so that the mirror keeps them.
 	Partial bool `cbor:"5,keyasint,omitempty"`
-	// Audit, if set, requests a batch of checksums for verifying the mirror, instead of an update. It gives the position in
+	// Audit, if set, requests a batch of checksums for verifying the mirror, instead of a round. It gives the position in
 	// the tree at which the batch starts. In the response, it gives the start of the next batch.
 	Audit *AuditCursor `cbor:"6,keyasint,omitempty"`
 }
 
-// updateResult describes the snapshot that the mirror holds after a successful update.
-type updateResult struct {
+// roundResult describes the snapshot that the mirror holds after a successful round.
+type roundResult struct {
 	Token   []byte        `cbor:"1,keyasint"`
 	Taken   int64         `cbor:"2,keyasint"` // time of the snapshot, in Unix nanoseconds
 	Serial  uint64        `cbor:"3,keyasint,omitempty"`

@@ -209,7 +209,7 @@ func TestFailedGroupSyncIsRetriedThenSplit(t *testing.T) {
 
 		pauses := s.takePauses()
 		joint := slices.DeleteFunc(slices.Clone(pauses), func(ids []workload.CopyID) bool { return !slices.Equal(ids, both) })
-		if split := len(pauses) > len(joint); len(joint) != wantJoint || split != (failures == groupUpdateAttempts) {
+		if split := len(pauses) > len(joint); len(joint) != wantJoint || split != (failures == groupRoundAttempts) {
 			t.Errorf("after %d failures, the pauses are %v", failures, pauses)
 		}
 	}
@@ -298,10 +298,10 @@ func TestDivergedMirrorsOfAProjectAreSetAside(t *testing.T) {
 }
 
 func FuzzJointHeader(f *testing.F) {
-	f.Add(groupUpdateHeader{"id", 3}.String())
+	f.Add(groupRoundHeader{"id", 3}.String())
 	f.Add("id -1")
 	f.Fuzz(func(t *testing.T, text string) {
-		if j, ok := parseGroupUpdateHeader(text); ok && (j.members < 2 || j.String() != text) {
+		if j, ok := parseGroupRoundHeader(text); ok && (j.members < 2 || j.String() != text) {
 			t.Errorf("%q gives %+v", text, j)
 		}
 	})
