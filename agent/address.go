@@ -174,7 +174,8 @@ func (u *advertisedAddressUpdater) updateMissingIPWarning(w *addressWatch) {
 	case w.mayChange:
 		u.warnings.Set(health.HostNetwork, "address", "its address "+w.ip.String()+" is gone and it has no other; connect it to a network")
 	default:
-		u.warnings.Set(health.HostNetwork, "address", "advertise or bind is "+w.ip.String()+", which this host no longer has; set advertise to another address or remove it, then restart the agent")
+		u.warnings.Set(health.HostNetwork, "address", "advertise or bind is "+w.ip.String()+
+			", which this host no longer has; set advertise to another address or remove it, then restart the agent")
 	}
 }
 

@@ -22,10 +22,12 @@ func declarations(prefix string) map[string]intent.Intents {
 	asRoot := sleeper(prefix+"-root", 0)
 	asRoot.Run.User = "root"
 	return map[string]intent.Intents{
-		"app":                  {Apps: []intent.App{sleeper(prefix+"-app", 0)}},
-		"app of root":          {Apps: []intent.App{asRoot}},
-		"app of another":       {Apps: []intent.App{sleeper("other-"+prefix, 0)}},
-		"reflex":               {Reflexes: []intent.Reflex{{Name: prefix + "-rule", When: "host.load.per_core > 99.0", Act: []intent.Action{{Op: "emit", Target: "busy"}}}}},
+		"app":            {Apps: []intent.App{sleeper(prefix+"-app", 0)}},
+		"app of root":    {Apps: []intent.App{asRoot}},
+		"app of another": {Apps: []intent.App{sleeper("other-"+prefix, 0)}},
+		"reflex": {
+			Reflexes: []intent.Reflex{{Name: prefix + "-rule", When: "host.load.per_core > 99.0", Act: []intent.Action{{Op: "emit", Target: "busy"}}}},
+		},
 		"sense":                {Senses: []intent.Sense{{Name: prefix + "-sense", Command: []string{"/bin/true"}}}},
 		"notify":               {Notifies: []intent.Notify{{Name: prefix + "-notify", URLSecret: "vault"}}},
 		"ingress":              {Ingress: &intent.Ingress{}},
@@ -41,7 +43,8 @@ func TestPlanAndApplyAgree(t *testing.T) {
 	if err := h.Post(t.Context(), "/v1/secrets/vault", nil, api.SetSecretRequest{Value: []byte("http://127.0.0.1:1/")}, nil); err != nil {
 		t.Fatal(err)
 	}
-	scoped, confined := operatorToken("scoped", topology.CanWrite, "scoped-app", "scoped-root"), operatorToken("confined", topology.CanWrite, "confined-app", "confined-root")
+	scoped, confined := operatorToken("scoped", topology.CanWrite, "scoped-app", "scoped-root"),
+		operatorToken("confined", topology.CanWrite, "confined-app", "confined-root")
 	confined.Confined = true
 	ofSet := operatorToken("pipeline", topology.CanWrite)
 	ofSet.Set = "pipeline"

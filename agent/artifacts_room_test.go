@@ -91,7 +91,8 @@ func TestEarlierPackagesAreEvictedForSpace(t *testing.T) {
 	prune := func(all bool, least int64) {
 		t.Helper()
 		var out []api.ArtifactPruned
-		if err := h.Post(t.Context(), "/v1/artifacts/prune", nil, api.ArtifactPrune{All: all}, &out); err != nil || len(out) != 1 || out[0].Freed < least || out[0].Error != "" {
+		if err := h.Post(t.Context(), "/v1/artifacts/prune", nil, api.ArtifactPrune{All: all}, &out); err != nil ||
+			len(out) != 1 || out[0].Freed < least || out[0].Error != "" {
 			t.Fatalf("%+v, %v", out, err)
 		}
 	}

@@ -32,7 +32,8 @@ type storedAssignments struct {
 // restore loads the stored assignments, so that the host resumes its work without a leader.
 func (s *assignmentStore) restore() error {
 	var stored storedAssignments
-	err := durable.ReadOrQuarantine(s.store.path(fileAssignments), fileFormat, &stored, s.log, "copies run on as they are, and none is started or stopped, until a leader says what this host is to run")
+	err := durable.ReadOrQuarantine(s.store.path(fileAssignments), fileFormat, &stored, s.log,
+		"copies run on as they are, and none is started or stopped, until a leader says what this host is to run")
 	if err != nil {
 		return err
 	}

@@ -187,7 +187,8 @@ func (w *assignmentWatch) accept(assigned topology.HostAssignments) error {
 
 	cur := w.assignments.Current()
 	if areAssignmentsOlder(assigned, cur) {
-		return api.Errorf(api.CodeRejected, "accept assignments: (%d, %d, %d) is older than (%d, %d, %d)", assigned.Era, assigned.Term, assigned.Index, cur.Era, cur.Term, cur.Index)
+		return api.Errorf(api.CodeRejected, "accept assignments: (%d, %d, %d) is older than (%d, %d, %d)",
+			assigned.Era, assigned.Term, assigned.Index, cur.Era, cur.Term, cur.Index)
 	}
 	same := assigned.Era == cur.Era && assigned.Index == cur.Index
 	if same && assigned.Term == cur.Term {

@@ -180,7 +180,8 @@ func TestLostMeshReturnsFromItsBackup(t *testing.T) {
 	if n, err := c.RestorePackages(t.Context(), filepath.Join(saved, "packages")); n != 1 || err != nil {
 		t.Fatalf("%d packages, %v", n, err)
 	}
-	if _, err := c.Restore(t.Context(), api.RestoreRequest{Restore: b.State.ToRestoreCommand(), SecretKeys: b.State.Trust().SecretKeys, NewMesh: true}); err != nil {
+	if _, err := c.Restore(t.Context(),
+		api.RestoreRequest{Restore: b.State.ToRestoreCommand(), SecretKeys: b.State.Trust().SecretKeys, NewMesh: true}); err != nil {
 		t.Fatal(err)
 	}
 	h.awaitReady(t, "web", 1)

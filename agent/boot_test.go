@@ -111,7 +111,8 @@ func TestOutputAfterAPowerCut(t *testing.T) {
 		t.Errorf("%+v; before the cut %+v", r, before)
 	}
 	var chunk api.LogChunk
-	if err := h.Get(t.Context(), "/v1/local/logs/job/0", url.Values{"from": {"5,0"}}, &chunk); err != nil || chunk.Data != "ganglion: some output is lost here, as after a power cut\n" {
+	if err := h.Get(t.Context(), "/v1/local/logs/job/0", url.Values{"from": {"5,0"}}, &chunk); err != nil ||
+		chunk.Data != "ganglion: some output is lost here, as after a power cut\n" {
 		t.Errorf("%+v, %v", chunk, err)
 	}
 }

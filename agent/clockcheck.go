@@ -22,6 +22,7 @@ func checkClockAfterBuild(now, built time.Time) error {
 	if !now.Before(built) {
 		return nil
 	}
-	return api.Errorf(api.CodeRejected, "create mesh: the clock of this host shows %s, but this program was built after %s; the certificates of the mesh would expire as soon as the clock is right: set the clock (timedatectl set-ntp true), then try again",
+	return api.Errorf(api.CodeRejected, "create mesh: the clock of this host shows %s, but this program was built after %s; "+
+		"the certificates of the mesh would expire as soon as the clock is right: set the clock (timedatectl set-ntp true), then try again",
 		now.UTC().Format(time.DateTime), built.UTC().Format(time.DateTime))
 }

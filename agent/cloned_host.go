@@ -40,10 +40,14 @@ type clonedHost struct {
 // loadCloneRecord returns the clone state if this host has recorded that another machine uses id, and nil otherwise.
 func (a *Agent) loadCloneRecord(id *trust.Identity) (*clonedHost, error) {
 	var d duplicate.IdentityConflict
-	if err := durable.ReadOrQuarantine(a.store.path(fileDuplicate), fileFormat, &d, a.cfg.Logger, "the host looks again for another machine with its identity"); err != nil || d.HostID != id.Credentials().HostID {
+	if err := durable.ReadOrQuarantine(a.store.path(fileDuplicate), fileFormat, &d, a.cfg.Logger,
+		"the host looks again for another machine with its identity"); err != nil || d.HostID != id.Credentials().HostID {
 		return nil, err
 	}
-	return &clonedHost{IdentityConflict: d, agent: a, id: id, connections: mesh.NewHostConnections(id, a.cfg.network()), runID: mesh.NewID(), exitErr: make(chan error, 1)}, nil
+	return &clonedHost{
+		IdentityConflict: d, agent: a, id: id, connections: mesh.NewHostConnections(id, a.cfg.network()),
+		runID: mesh.NewID(), exitErr: make(chan error, 1),
+	}, nil
 }
 
 // handleRequest handles the API requests that need a mesh member. On a cloned host it serves only the request to leave, and
@@ -126,7 +130,8 @@ func (c *clonedHost) join(ctx context.Context, req api.JoinRequest) (any, error)
 
 func (c *clonedHost) keepIdentityIfUnused(ctx context.Context) error {
 	if at := c.findOriginalMachine(ctx); at != "" {
-		return api.Errorf(api.CodeRejected, "join as %s: the machine at %s still works with this identity; run ganglion join --name NEW-NAME on one of the two, or switch that one off", c.id.Peer().Host, at)
+		return api.Errorf(api.CodeRejected, "join as %s: the machine at %s still works with this identity; "+
+			"run ganglion join --name NEW-NAME on one of the two, or switch that one off", c.id.Peer().Host, at)
 	}
 	return c.agent.store.remove(fileDuplicate)
 }
@@ -216,7 +221,8 @@ type hostRenameRecord struct {
 // replaced it.
 func (s *store) effectiveName(name string, log *slog.Logger) (string, error) {
 	var record hostRenameRecord
-	if err := durable.ReadOrQuarantine(s.path(fileRenamed), fileFormat, &record, log, "the name in the configuration holds"); err != nil || record.From != name || !nameRE().MatchString(record.To) {
+	if err := durable.ReadOrQuarantine(s.path(fileRenamed), fileFormat, &record, log,
+		"the name in the configuration holds"); err != nil || record.From != name || !nameRE().MatchString(record.To) {
 		return name, err
 	}
 	return record.To, nil

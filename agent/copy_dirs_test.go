@@ -137,7 +137,8 @@ func (h *host) renames(t *testing.T, from, to string) {
 	}
 	req.Intents.Apps, req.Prune = []intent.App{sleeper(to, 1)}, true
 	good := func(list []topology.AppData) error {
-		if len(list) != 1 || list[0].App != from || list[0].Host != h.cfg.Name || list[0].Bytes == 0 || list[0].Kept != filepath.Join(h.cfg.DataDir, "removed", from) {
+		if len(list) != 1 || list[0].App != from || list[0].Host != h.cfg.Name ||
+			list[0].Bytes == 0 || list[0].Kept != filepath.Join(h.cfg.DataDir, "removed", from) {
 			return fmt.Errorf("data that goes: %+v", list)
 		}
 		return nil

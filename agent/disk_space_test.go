@@ -17,7 +17,8 @@ func TestFullDiskWarningNamesContainerScratchFiles(t *testing.T) {
 	if got := mesh.WarningTexts(scratchFileNotes(full, stored)); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if got := slices.Concat(scratchFileNotes("", stored), scratchFileNotes(durable.WriteFailureReason(syscall.EROFS), stored), scratchFileNotes(full, stored[:1]), scratchFileNotes(full, nil)); len(got) > 0 {
+	if got := slices.Concat(scratchFileNotes("", stored), scratchFileNotes(durable.WriteFailureReason(syscall.EROFS), stored),
+		scratchFileNotes(full, stored[:1]), scratchFileNotes(full, nil)); len(got) > 0 {
 		t.Errorf("without a full disk or without scratch files: %q", got)
 	}
 }

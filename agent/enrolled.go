@@ -20,7 +20,8 @@ func (a *Agent) loadAdmittedIdentity() (*admittedIdentity, error) {
 		return nil, cmp.Or(a.store.removeMeshFiles(), a.loadDeparture())
 	}
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, durable.ErrDamaged) {
-		return nil, fmt.Errorf("%w; restore it from a backup, or enrol this host anew: run `ganglion remove %s --force` on another host, `rm -r %s %s %s` here, start the agent, and run `ganglion join`",
+		return nil, fmt.Errorf("%w; restore it from a backup, or enrol this host anew: "+
+			"run `ganglion remove %s --force` on another host, `rm -r %s %s %s` here, start the agent, and run `ganglion join`",
 			err, a.lastKnownName(), a.store.path(dirIdentity), a.store.path(dirRaft), a.store.path(fileAssignments))
 	}
 
@@ -78,7 +79,8 @@ func (a *Agent) storedIdentity() (*trust.Identity, error) {
 // recognise the host.
 func (a *Agent) checkIdentityName(id *trust.Identity) error {
 	if host := id.Peer().Host; host != a.cfg.Name {
-		return fmt.Errorf("load identity: this host is enrolled as %s, but name is %s; set name back or remove it; to rename the host, run ganglion leave first", host, a.cfg.Name)
+		return fmt.Errorf("load identity: this host is enrolled as %s, but name is %s; set name back or remove it; to rename the host, run ganglion leave first",
+			host, a.cfg.Name)
 	}
 	return nil
 }

@@ -44,7 +44,10 @@ func TestEventsAreLoggedInPlainWords(t *testing.T) {
 		{web, events.AppExited{Signal: "SIGKILL", RanMS: 1500}, `WARN msg="web/0 on h1 was killed by SIGKILL after 1.5s"`},
 		{web, events.AppRestarted{Pid: 8}, `INFO msg="web/0 was restarted on h1, pid 8"`},
 		{web, events.AppExited{Code: new(0), RanMS: 2}, `INFO msg="web/0 on h1 exited with code 0 after 2ms"`},
-		{web, events.AppNeedsHuman{Reason: "\x1b[2J\n" + strings.Repeat("x", 999)}, `WARN msg="web/0 on h1 needs a person: \x1b[2J ` + strings.Repeat("x", 567) + `…"`},
+		{
+			web, events.AppNeedsHuman{Reason: "\x1b[2J\n" + strings.Repeat("x", 999)},
+			`WARN msg="web/0 on h1 needs a person: \x1b[2J ` + strings.Repeat("x", 567) + `…"`,
+		},
 		{web, events.AppStopped{Reason: "stopped; start it with: ganglion start web/0"}, `INFO msg="web/0 was stopped on h1"`},
 		{web, events.AppMoved{From: "h2", To: "h3", Reason: "host h2 is lost"}, `INFO msg="web/0 moved from h2 to h3: host h2 is lost"`},
 		{events.RolloutSubject("web"), events.RolloutRolledback{Version: "v2", To: "v1"}, `WARN msg="web was rolled back from version v2 to v1"`},

@@ -65,7 +65,9 @@ func (m *meshMember) freezeChanged(before, after *freeze.State) {
 	switch {
 	case after.Frozen():
 		m.log.Warn("frozen: no automatic action", "epoch", after.Epoch, "hard", after.AreAnyRestartsFrozen(), "apps", after.Apps(), "by", after.By)
-		m.events.emit(events.New(subject, events.FreezeFrozen{Epoch: after.Epoch, Hard: after.AreAnyRestartsFrozen(), Apps: after.Apps(), By: after.By, User: after.User}))
+		m.events.emit(events.New(subject, events.FreezeFrozen{
+			Epoch: after.Epoch, Hard: after.AreAnyRestartsFrozen(), Apps: after.Apps(), By: after.By, User: after.User,
+		}))
 	case before.Frozen():
 		m.log.Info("thawed", "epoch", after.Thawed, "by", after.By)
 		m.events.emit(events.New(subject, events.FreezeThawed{Epoch: after.Thawed, By: after.By, User: after.User}))

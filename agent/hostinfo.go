@@ -48,7 +48,8 @@ func (h *hostInfo) GivesWay() bool { return h.guard.GivesWay() }
 
 func (h *hostInfo) NoLeader() error {
 	if why := h.diskMonitor.WhyUnwritable(); why != "" {
-		return api.Errorf(api.CodeNoLeader, "find leader of mesh %s: none was elected within %s; on this host: %s. Nothing was changed; ganglion status, stop, start and logs work with --local",
+		return api.Errorf(api.CodeNoLeader,
+			"find leader of mesh %s: none was elected within %s; on this host: %s. Nothing was changed; ganglion status, stop, start and logs work with --local",
 			h.self.MeshName(), mesh.LeaderTimeout, describeDiskFault(why, h.store.dir))
 	}
 	if err := h.self.Identity.CheckValidity(h.self.Identity.ExpiryCheckTime()); err != nil {
@@ -57,5 +58,6 @@ func (h *hostInfo) NoLeader() error {
 	if h.router.QuorumGone() {
 		return h.router.Quorum().Refusal()
 	}
-	return api.Errorf(api.CodeNoLeader, "find leader of mesh %s: none was elected within %s: too few voters are reachable from %s; nothing was changed, try again (ganglion peers, ganglion hosts)", h.self.MeshName(), mesh.LeaderTimeout, h.self.Name)
+	return api.Errorf(api.CodeNoLeader, "find leader of mesh %s: none was elected within %s: too few voters are reachable from %s; "+
+		"nothing was changed, try again (ganglion peers, ganglion hosts)", h.self.MeshName(), mesh.LeaderTimeout, h.self.Name)
 }

@@ -31,7 +31,8 @@ func (m *meshMember) newHostPathsGuard() *hostpaths.Guard {
 
 	socket, _ := filepath.Abs(m.cfg.Socket) // the path is valid: the agent has already opened the socket
 	return hostpaths.New(hostpaths.Config{
-		Host: m.self.Name, Allowed: m.cfg.HostPaths, Settings: m.cfg.hostBlocks.settingsReport(0), Closed: forbiddenDirs, Socket: socket, Changed: func() { wakeup.Send(m.reportNow) },
+		Host: m.self.Name, Allowed: m.cfg.HostPaths, Settings: m.cfg.hostBlocks.settingsReport(0),
+		Closed: forbiddenDirs, Socket: socket, Changed: func() { wakeup.Send(m.reportNow) },
 	})
 }
 

@@ -87,7 +87,10 @@ func TestReapplyingExportedDeclarationsChangesNothing(t *testing.T) {
 		!reflect.DeepEqual(first.Changes[0].Fields, []intent.FieldChange{{Path: "count", From: 0.0, To: 1.0}}) {
 		t.Errorf("scale: %+v, %v", first.Changes, err)
 	}
-	for _, q := range []url.Values{nil, {"set": {"site"}}, {"name": {"web"}}, {"name": {"reflex/shed"}}, {"name": {"sense/conf"}}, {"name": {"web"}, "version": {first.Versions["web"]}}} {
+	for _, q := range []url.Values{
+		nil, {"set": {"site"}}, {"name": {"web"}}, {"name": {"reflex/shed"}},
+		{"name": {"sense/conf"}}, {"name": {"web"}, "version": {first.Versions["web"]}},
+	} {
 		text, err := hcl.Print(read(q))
 		if err != nil {
 			t.Fatal(err)

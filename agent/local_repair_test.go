@@ -90,7 +90,8 @@ func TestRuleWithoutPermissionIsReported(t *testing.T) {
 				if err := h.Get(t.Context(), "/v1/hosts", nil, &hosts); err != nil {
 					return err
 				}
-				if list := hosts[0].Reflexes; len(list) != 1 || list[0].State != reflexes.TroubleBlocked || list[0].Severity != intent.SeverityCritical || !strings.Contains(list[0].Why, c.advice) {
+				if list := hosts[0].Reflexes; len(list) != 1 || list[0].State != reflexes.TroubleBlocked ||
+					list[0].Severity != intent.SeverityCritical || !strings.Contains(list[0].Why, c.advice) {
 					return fmt.Errorf("the troubles are %+v", list)
 				}
 				return nil

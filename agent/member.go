@@ -217,7 +217,8 @@ func (m *meshMember) run(ctx context.Context) error {
 	}
 
 	address := &advertisedAddressUpdater{
-		self: m.self, cfg: m.cfg, warnings: m.warnings, reflexes: m.reflexes, log: m.log, moveTo: m.advertiseIP, network: m.network, requests: make(chan *addressSwitchRequest),
+		self: m.self, cfg: m.cfg, warnings: m.warnings, reflexes: m.reflexes, log: m.log,
+		moveTo: m.advertiseIP, network: m.network, requests: make(chan *addressSwitchRequest),
 	}
 	joins := m.newJoinPort(address)
 
@@ -233,7 +234,8 @@ func (m *meshMember) run(ctx context.Context) error {
 	m.keys = newKeyManager(m, watch.accept)
 
 	shutdown := &shutdownHandler{
-		cfg: m.cfg, assignments: m.assignments, copies: m.copies, addresses: m.reflexes.Addresses(), frozen: m.automationFreezeForApp, reportNow: m.reportNow, log: m.log,
+		cfg: m.cfg, assignments: m.assignments, copies: m.copies, addresses: m.reflexes.Addresses(),
+		frozen: m.automationFreezeForApp, reportNow: m.reportNow, log: m.log,
 		raft: m.raft, mirrors: m.mirrors,
 	}
 	reports := m.newReporter(shutdown, settings)

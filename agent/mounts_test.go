@@ -13,7 +13,8 @@ import (
 )
 
 func TestMissingMountIsFoundInFstab(t *testing.T) {
-	const fstab = "# <file system> <mount point>\nUUID=1 / ext4 defaults 0 1\nUUID=2 /srv/big\\040disk xfs nofail 0 2\n/dev/sdc1 /srv ext4 defaults 0 2\nnone none swap sw 0 0\n"
+	const fstab = "# <file system> <mount point>\nUUID=1 / ext4 defaults 0 1\n" +
+		"UUID=2 /srv/big\\040disk xfs nofail 0 2\n/dev/sdc1 /srv ext4 defaults 0 2\nnone none swap sw 0 0\n"
 	mount := func(point string) string {
 		return "36 25 8:1 / " + strings.ReplaceAll(point, " ", `\040`) + " rw,relatime shared:1 - ext4 /dev/sda1 rw\n"
 	}

@@ -42,7 +42,10 @@ func selfSigned(t *testing.T) (tls.Certificate, []byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tmpl := &x509.Certificate{SerialNumber: big.NewInt(1), IsCA: true, BasicConstraintsValid: true, NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{{127, 0, 0, 1}}}
+	tmpl := &x509.Certificate{
+		SerialNumber: big.NewInt(1), IsCA: true, BasicConstraintsValid: true,
+		NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{{127, 0, 0, 1}},
+	}
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, key.Public(), key)
 	if err != nil {
 		t.Fatal(err)
@@ -170,7 +173,10 @@ func TestEventsRejectedByNATSAreReported(t *testing.T) {
 	t.Parallel()
 	options := func(port int, allow string) *natsd.Options {
 		rights := &natsd.Permissions{Publish: &natsd.SubjectPermission{Allow: []string{allow}}}
-		return &natsd.Options{Host: "127.0.0.1", Port: port, NoSigs: true, NoLog: true, Users: []*natsd.User{{Username: "agent", Password: "pw", Permissions: rights}}}
+		return &natsd.Options{
+			Host: "127.0.0.1", Port: port, NoSigs: true, NoLog: true,
+			Users: []*natsd.User{{Username: "agent", Password: "pw", Permissions: rights}},
+		}
 	}
 	ns, err := natsd.NewServer(options(natsd.RANDOM_PORT, "other.>"))
 	if err != nil {

@@ -101,7 +101,9 @@ func startStar(t *testing.T, n int) []*host {
 // withReflex returns an app with one copy and one reflex.
 func withReflex(name string, act intent.Action) intent.App {
 	app := sleeper(name, 1)
-	app.Reflexes = []intent.Reflex{{Name: name + "-rule", When: "app.restarts > 1000", Limit: "1/30m", Cooldown: intent.Duration(10 * time.Minute), Act: []intent.Action{act}}}
+	app.Reflexes = []intent.Reflex{
+		{Name: name + "-rule", When: "app.restarts > 1000", Limit: "1/30m", Cooldown: intent.Duration(10 * time.Minute), Act: []intent.Action{act}},
+	}
 	return app
 }
 
@@ -158,7 +160,10 @@ func checkSeesOnlyWeb(t *testing.T, h *host, ann *api.Client) {
 			t.Errorf("%s: %v: %s", path, err, text)
 		}
 	}
-	for _, path := range []string{"/v1/status?app=hidden", "/v1/intents?name=hidden", "/v1/intents?name=reflex/hidden-rule", "/v1/why/hidden", "/v1/why/h1", "/v1/logs/hidden", "/v1/logs/web2"} {
+	for _, path := range []string{
+		"/v1/status?app=hidden", "/v1/intents?name=hidden", "/v1/intents?name=reflex/hidden-rule",
+		"/v1/why/hidden", "/v1/why/h1", "/v1/logs/hidden", "/v1/logs/web2",
+	} {
 		if text, err := readAll(t.Context(), ann, path); api.CodeOf(err) != api.CodeDenied {
 			t.Errorf("%s: %v: %s", path, err, text)
 		}
@@ -178,10 +183,12 @@ func checkDeclaresOnlyWeb(t *testing.T, ann *api.Client) {
 		return api.ApplyRequest{Intents: intent.Intents{Apps: apps}}
 	}
 	for name, req := range map[string]api.ApplyRequest{
-		"another app":           apps(sleeper("web", 1), sleeper("hidden", 1)),
-		"a longer name":         apps(sleeper("web2", 1)),
-		"prune":                 {Set: "all", Prune: true, Intents: apps(sleeper("web", 1)).Intents},
-		"a reflex of the mesh":  {Intents: intent.Intents{Reflexes: []intent.Reflex{{Name: "web", When: "host.cpu.busy_ratio > 0.99", Act: []intent.Action{{Op: "emit", Target: "hot"}}}}}},
+		"another app":   apps(sleeper("web", 1), sleeper("hidden", 1)),
+		"a longer name": apps(sleeper("web2", 1)),
+		"prune":         {Set: "all", Prune: true, Intents: apps(sleeper("web", 1)).Intents},
+		"a reflex of the mesh": {
+			Intents: intent.Intents{Reflexes: []intent.Reflex{{Name: "web", When: "host.cpu.busy_ratio > 0.99", Act: []intent.Action{{Op: "emit", Target: "hot"}}}}},
+		},
 		"an eviction":           apps(withReflex("web", intent.Action{Op: "evict"})),
 		"a command on the host": apps(withReflex("web", intent.Action{Op: "run", Target: "/bin/true"})),
 	} {

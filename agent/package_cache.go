@@ -86,7 +86,8 @@ func (pc *packageCache) packagesOfEarlierVersions(ctx context.Context) ([]packag
 func (pc *packageCache) setDiskShortageWarning(short bool) {
 	text := ""
 	if short {
-		text = "no space for a package below " + pc.store.path(dirArtifacts) + ", and removing earlier versions does not make enough: free some room or enlarge the disk"
+		text = "no space for a package below " + pc.store.path(dirArtifacts) +
+			", and removing earlier versions does not make enough: free some room or enlarge the disk"
 	}
 	pc.warnings.Set(health.HostFault, "packages", text)
 }

@@ -25,7 +25,8 @@ func TestActionWithoutABudgetTokenIsRefused(t *testing.T) {
 		})
 	}
 	req := api.ActRequest{Host: "h1", Op: "evict", App: "web", Rule: "r", Why: "test", Loan: 1, Chain: "hot,Flee"}
-	if err := h.agent.member.Load().leader.Act(t.Context(), req, "other"); api.CodeOf(err) != api.CodeInvalid || !strings.Contains(err.Error(), "is not the name of a rule") {
+	if err := h.agent.member.Load().leader.Act(t.Context(), req, "other"); api.CodeOf(err) != api.CodeInvalid ||
+		!strings.Contains(err.Error(), "is not the name of a rule") {
 		t.Errorf("a chain of what are no rules: %v", err)
 	}
 }

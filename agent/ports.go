@@ -18,7 +18,8 @@ import (
 // openPorts opens the mesh port and the gossip port, and chooses the NATS ports.
 func (m *meshMember) openPorts(opened *closers) error {
 	if m.cfg.addressMayChange {
-		if err := durable.ReadOrQuarantine(m.store.path(fileNetwork), fileFormat, &m.network, m.log, "the agent chooses among all addresses of this host; set advertise if other hosts do not reach it"); err != nil {
+		if err := durable.ReadOrQuarantine(m.store.path(fileNetwork), fileFormat, &m.network, m.log,
+			"the agent chooses among all addresses of this host; set advertise if other hosts do not reach it"); err != nil {
 			return err
 		}
 	}
@@ -29,7 +30,8 @@ func (m *meshMember) openPorts(opened *closers) error {
 
 	m.ports = m.cfg.Ports
 	saved := Ports{}
-	if err := durable.ReadOrQuarantine(m.store.path(filePorts), fileFormat, &saved, m.log, "ports that are not configured are chosen anew, and the other hosts learn them by gossip"); err != nil {
+	if err := durable.ReadOrQuarantine(m.store.path(filePorts), fileFormat, &saved, m.log,
+		"ports that are not configured are chosen anew, and the other hosts learn them by gossip"); err != nil {
 		return err
 	}
 	m.ports.fillFromSaved(saved)
@@ -55,7 +57,8 @@ func (m *meshMember) openPorts(opened *closers) error {
 	tags := map[string]string{mesh.TagHostID: m.self.ID(), mesh.TagMesh: m.self.Addr(), mesh.TagTried: "1", mesh.TagLevel: strconv.Itoa(topology.Level)}
 	tags[mesh.TagArch] = m.cfg.Seams.arch()
 	if m.cfg.Version != "" {
-		tags[mesh.TagVersion] = strings.ToValidUTF8(m.cfg.Version[:min(len(m.cfg.Version), 48)], "") // truncated, because all gossip tags together must fit in 512 bytes
+		// truncated, because all gossip tags together must fit in 512 bytes
+		tags[mesh.TagVersion] = strings.ToValidUTF8(m.cfg.Version[:min(len(m.cfg.Version), 48)], "")
 	}
 	if m.self.Worker() {
 		tags[mesh.TagWorker] = "1"
@@ -69,7 +72,8 @@ func (m *meshMember) openPorts(opened *closers) error {
 		return fmt.Errorf("open gossip port: %w", err)
 	}
 	var seeds []string
-	if err := durable.ReadOrQuarantine(m.store.path(filePeers), fileFormat, &seeds, m.log, "the mesh is found through the hosts met since, and through seeds"); err != nil {
+	if err := durable.ReadOrQuarantine(m.store.path(filePeers), fileFormat, &seeds, m.log,
+		"the mesh is found through the hosts met since, and through seeds"); err != nil {
 		return err
 	}
 	gossipKeys := m.self.Identity.GossipKeys()

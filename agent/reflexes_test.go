@@ -89,7 +89,8 @@ func sickly(t *testing.T, name string) (intent.App, func(pid int)) {
 		Name: name, Count: &one,
 		Run: intent.Run{Command: []string{"sh", "-c", "echo $$ > " + dir + "/new; mv " + dir + "/new " + dir + "/pid; exec sleep 1000"}},
 		Checks: []intent.Check{{
-			Type: intent.CheckExec, Command: []string{"sh", "-c", "test -e " + dir + "/pid && test ! -e " + dir + "/sick.$(cat " + dir + "/pid)"}, Every: intent.Duration(100 * time.Millisecond),
+			Type: intent.CheckExec, Command: []string{"sh", "-c", "test -e " + dir + "/pid && test ! -e " + dir + "/sick.$(cat " + dir + "/pid)"},
+			Every: intent.Duration(100 * time.Millisecond),
 			Grace: intent.Duration(time.Millisecond), Failures: 2, Live: &no, Timeout: 30 * intent.Second,
 		}},
 	}
@@ -125,7 +126,11 @@ func TestReflexRestartsAnUnhealthyCopy(t *testing.T) {
 	h.init(t)
 	app, sicken := sickly(t, "web")
 	app.Reflexes = []intent.Reflex{
-		{Name: "heal", When: "app.running && check.failures >= 3", Act: []intent.Action{{Op: "restart"}, {Op: "emit", Target: "gave-up", Args: map[string]string{"severity": "critical"}}}},
+		{
+			Name: "heal", When: "app.running && check.failures >= 3", Act: []intent.Action{
+				{Op: "restart"}, {Op: "emit", Target: "gave-up", Args: map[string]string{"severity": "critical"}},
+			},
+		},
 		{Name: "watch", When: "check.failures >= 3", Act: []intent.Action{{Op: "stop"}}, Mode: intent.ModeObserve},
 	}
 	h.apply(t, app)
@@ -190,7 +195,10 @@ func TestCopyExitTriggersRules(t *testing.T) {
 	app := sleeper("web", 1)
 	app.Reflexes = []intent.Reflex{
 		{Name: "again", When: `exit.signal == "SIGKILL"`, Act: []intent.Action{{Op: "restart"}}},
-		{Name: "say", When: `exit.code == -1 && exit.ran_seconds < 600.0`, Act: []intent.Action{{Op: "emit", Target: "died", Args: map[string]string{"severity": "warning"}}}},
+		{
+			Name: "say", When: `exit.code == -1 && exit.ran_seconds < 600.0`,
+			Act: []intent.Action{{Op: "emit", Target: "died", Args: map[string]string{"severity": "warning"}}},
+		},
 	}
 	h.apply(t, app)
 	pid := h.another(t, 0).Pid
@@ -303,13 +311,20 @@ func TestHostLevelRuleActsOnLocalCopies(t *testing.T) {
 	}
 	awaitRules(t, h, 0)
 	for want, r := range map[string]intent.Reflex{
-		"needs a limit and a cooldown":        {Name: "x", When: "host.cpu.count > 0", Act: []intent.Action{{Op: "evict", Target: "web"}}},
-		"a unit is on its host alone":         limit(intent.Reflex{Name: "x", When: "unit.failures > 0", Scope: "unit:x.service", Cooldown: intent.Second, Act: []intent.Action{{Op: "evict"}}}),
-		"throttle() of a unit needs its name": {Name: "x", When: "unit.failures > 0", Scope: "unit:x*", Act: []intent.Action{{Op: "throttle", Args: map[string]string{"cpu": "50%"}}}, Cooldown: intent.Minute, Limit: "1/30m"},
-		"restart() of a unit needs its name":  limit(intent.Reflex{Name: "x", When: "unit.failures > 0", Scope: "unit:*", Cooldown: intent.Second, Act: []intent.Action{{Op: "restart"}}}),
-		"did you mean host.cpu.count":         {Name: "x", When: "host.cpu.cont > 0", Act: []intent.Action{{Op: "emit", Target: "x"}}},
-		"it holds whatever happens":           limit(intent.Reflex{Name: "x", When: "host.cpu.count > 0", Act: []intent.Action{{Op: "restart", Target: "web"}}}),
-		"it can never hold":                   {Name: "x", When: "host.memory.available_ratio > 1.5", Act: []intent.Action{{Op: "emit", Target: "x"}}},
+		"needs a limit and a cooldown": {Name: "x", When: "host.cpu.count > 0", Act: []intent.Action{{Op: "evict", Target: "web"}}},
+		"a unit is on its host alone": limit(intent.Reflex{
+			Name: "x", When: "unit.failures > 0", Scope: "unit:x.service", Cooldown: intent.Second, Act: []intent.Action{{Op: "evict"}},
+		}),
+		"throttle() of a unit needs its name": {
+			Name: "x", When: "unit.failures > 0", Scope: "unit:x*",
+			Act: []intent.Action{{Op: "throttle", Args: map[string]string{"cpu": "50%"}}}, Cooldown: intent.Minute, Limit: "1/30m",
+		},
+		"restart() of a unit needs its name": limit(intent.Reflex{
+			Name: "x", When: "unit.failures > 0", Scope: "unit:*", Cooldown: intent.Second, Act: []intent.Action{{Op: "restart"}},
+		}),
+		"did you mean host.cpu.count": {Name: "x", When: "host.cpu.cont > 0", Act: []intent.Action{{Op: "emit", Target: "x"}}},
+		"it holds whatever happens":   limit(intent.Reflex{Name: "x", When: "host.cpu.count > 0", Act: []intent.Action{{Op: "restart", Target: "web"}}}),
+		"it can never hold":           {Name: "x", When: "host.memory.available_ratio > 1.5", Act: []intent.Action{{Op: "emit", Target: "x"}}},
 	} {
 		err := h.Post(t.Context(), "/v1/apply", nil, api.ApplyRequest{Intents: intent.Intents{Reflexes: []intent.Reflex{r}}}, nil)
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -406,7 +421,10 @@ func TestRuleVariablesAreListedWithLiveValues(t *testing.T) {
 				known[v.Name+" "+x.Target] = x.Value.String()
 			}
 		}
-		for _, want := range []string{"host.memory.available_ratio host", "app.running copy:web/0", "app.mem_bytes copy:web/0", "peers.alive host", "leader.self host", "exit.count_1m copy:web/0"} {
+		for _, want := range []string{
+			"host.memory.available_ratio host", "app.running copy:web/0", "app.mem_bytes copy:web/0",
+			"peers.alive host", "leader.self host", "exit.count_1m copy:web/0",
+		} {
 			if known[want] == "" || known[want] == "?" {
 				return fmt.Errorf("%s is not known among %v", want, known)
 			}

@@ -21,7 +21,10 @@ func TestOnlyWritersOfSecretsCompareValues(t *testing.T) {
 	if err := h.Post(t.Context(), "/v1/apply", nil, with("right"), nil); err != nil {
 		t.Fatal(err)
 	}
-	for _, token := range []api.TokenRequest{operatorToken("reader", topology.CanRead), operatorToken("ann", topology.CanWrite, "web"), operatorToken("admin", topology.CanWrite)} {
+	for _, token := range []api.TokenRequest{
+		operatorToken("reader", topology.CanRead),
+		operatorToken("ann", topology.CanWrite, "web"), operatorToken("admin", topology.CanWrite),
+	} {
 		c, may := h.login(t, token).at(t, h), token.Name == "admin"
 		plan := func(value string) string {
 			var p topology.Preview

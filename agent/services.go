@@ -32,7 +32,8 @@ func (c *Config) serviceAddressSettings() services.HostSettings {
 // copyNetworksConfig returns the settings for the networks of this host's copies.
 func (c *Config) copyNetworksConfig(log *slog.Logger) netns.Config {
 	return netns.Config{
-		Dir: netns.NamespaceMountDir(c.DataDir, c.Socket == defaultSocket), ForPID1: isPID1Systemd(), Simulated: c.Seams.Network != nil || c.Seams.Driver != nil, Logger: log,
+		Dir: netns.NamespaceMountDir(c.DataDir, c.Socket == defaultSocket), ForPID1: isPID1Systemd(),
+		Simulated: c.Seams.Network != nil || c.Seams.Driver != nil, Logger: log,
 	}
 }
 

@@ -35,7 +35,8 @@ func (a *Agent) localAPI() http.Handler {
 		if a.storedAdmission != nil {
 			return nil, api.Errorf(api.CodeNoLeader, "the agent of this host (%s) is ending: nothing was done; ask again when it runs", a.cfg.Name)
 		}
-		return nil, api.Errorf(api.CodeNoMesh, "this host (%s) has no mesh yet: create one with ganglion init, or join one with ganglion join SEED --token T", a.cfg.Name)
+		return nil, api.Errorf(api.CodeNoMesh,
+			"this host (%s) has no mesh yet: create one with ganglion init, or join one with ganglion join SEED --token T", a.cfg.Name)
 	}))
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -126,13 +127,15 @@ func (a *Agent) postJoin(r *http.Request, body []byte) (any, error) {
 		return a.clone.join(r.Context(), req)
 	}
 	if req.Name != "" {
-		return nil, api.Errorf(api.CodeRejected, "join as %s: only a copy of another host gets its name by join; set name in the configuration of the agent, then ganglion join SEED --token T", clip.Text(req.Name))
+		return nil, api.Errorf(api.CodeRejected, "join as %s: only a copy of another host gets its name by join; "+
+			"set name in the configuration of the agent, then ganglion join SEED --token T", clip.Text(req.Name))
 	}
 	if len(req.Seeds) == 0 {
 		return nil, api.Errorf(api.CodeInvalid, "join: no seed was named; want ganglion join HOST[:PORT] --token T")
 	}
 	if req.Token == "" {
-		return nil, api.Errorf(api.CodeInvalid, "join: host %s is in no mesh, so it needs --token or --token-file; ganglion token create on a member prints a token", a.cfg.Name)
+		return nil, api.Errorf(api.CodeInvalid,
+			"join: host %s is in no mesh, so it needs --token or --token-file; ganglion token create on a member prints a token", a.cfg.Name)
 	}
 
 	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout)

@@ -135,7 +135,10 @@ func (s *store) hasOrphanedMeshData() bool {
 func (s *store) removeMeshFiles() error {
 	var errs []error
 	for _, name := range []string{
-		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding, fileAssignments, fileNames, fileSecrets, fileMasks, fileBoot, filePeers, fileNetwork, fileAddress, fileFreeze, fileAlerts, dirEvents, dirStream, dirRestic, dirMeshBackup, dirProofImage, dirLoads, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
+		dirIdentity, fileDuplicate, dirRaft, fileWatermark, durable.SpareDir, dirSerf, fileFounding,
+		fileAssignments, fileNames, fileSecrets, fileMasks, fileBoot, filePeers, fileNetwork,
+		fileAddress, fileFreeze, fileAlerts, dirEvents, dirStream, dirRestic, dirMeshBackup,
+		dirProofImage, dirLoads, container.Dir, filepath.Join(reflexer.Dir, reflexer.AddressesFile),
 	} {
 		errs = append(errs, os.RemoveAll(s.path(name)), os.RemoveAll(s.path(name+durable.DamagedSuffix)))
 	}

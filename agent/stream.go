@@ -26,7 +26,10 @@ func (m *meshMember) eventStreamReplicaConfig() *natsserver.ReplicaConfig {
 	if !m.cfg.NATSStream || len(m.cfg.NATS) > 0 {
 		return nil
 	}
-	return &natsserver.ReplicaConfig{Dir: m.store.path(dirStream), Bounds: m.cfg.NATSStreamBounds, DiskFull: func() bool { return m.events.diskMonitor.WhyUnwritable() != "" }}
+	return &natsserver.ReplicaConfig{
+		Dir: m.store.path(dirStream), Bounds: m.cfg.NATSStreamBounds,
+		DiskFull: func() bool { return m.events.diskMonitor.WhyUnwritable() != "" },
+	}
 }
 
 // openEventStream builds the client of the event stream if nats_stream is on. It deletes a replica that is no longer used.

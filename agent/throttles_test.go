@@ -68,7 +68,8 @@ func hoarder() intent.App {
 		while :; do sleep 0.1; done`}
 	// The file outlives a restart, so the check passes only if the running process wrote it.
 	app.Checks = []intent.Check{{
-		Type: intent.CheckExec, Command: []string{"sh", "-c", `read -r pid <"$STATE_DIR/trapped" && test -d "/proc/$pid"`}, Every: intent.Duration(100 * time.Millisecond),
+		Type: intent.CheckExec, Command: []string{"sh", "-c", `read -r pid <"$STATE_DIR/trapped" && test -d "/proc/$pid"`},
+		Every: intent.Duration(100 * time.Millisecond),
 		Grace: intent.Minute, Timeout: 30 * intent.Second,
 	}}
 	return app

@@ -25,5 +25,6 @@ func ReleaseUnits(ctx context.Context, cfg Config) error {
 		return err
 	}
 	boot, _ := cfg.bootClock()()
-	return errors.Join(reflexer.UnthrottleSystemdUnits(ctx, cfg.DataDir, boot), netns.Remove(cfg.copyNetworksConfig(nil)), services.RemoveNetworkSetup(cfg.serviceAddressSettings()), st.close())
+	return errors.Join(reflexer.UnthrottleSystemdUnits(ctx, cfg.DataDir, boot),
+		netns.Remove(cfg.copyNetworksConfig(nil)), services.RemoveNetworkSetup(cfg.serviceAddressSettings()), st.close())
 }

@@ -54,7 +54,8 @@ func TestReflexCallsAWebhook(t *testing.T) {
 	}
 	fired := h.told(t, "reflex.calls.*.fired")[0]
 	var came events.Event
-	if err := json.Unmarshal(<-got, &came); err != nil || came.ID != fired.ID || came.Type != "dev.ganglion.reflex.fired" || string(came.Data) != string(fired.Data) {
+	if err := json.Unmarshal(<-got, &came); err != nil || came.ID != fired.ID ||
+		came.Type != "dev.ganglion.reflex.fired" || string(came.Data) != string(fired.Data) {
 		t.Errorf("came: %+v, %v; fired: %+v", came, err, fired)
 	}
 	if n := 1 + len(got); n != 1 {

@@ -67,7 +67,8 @@ func TestWorkerHostHasRestrictedAccess(t *testing.T) {
 				logs += string(line)
 				return true
 			}))
-			if story := eventsOf(t, h1, "app.web.*.exec"); err != nil || !strings.Contains(logs, "begun") || len(why.Missing) > 0 || !strings.Contains(story, "operator/ann") {
+			if story := eventsOf(t, h1, "app.web.*.exec"); err != nil || !strings.Contains(logs, "begun") ||
+				len(why.Missing) > 0 || !strings.Contains(story, "operator/ann") {
 				return fmt.Errorf("%v; logs %q, events %q, missing %v", err, logs, story, why.Missing)
 			}
 			return nil

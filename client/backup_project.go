@@ -63,7 +63,8 @@ func (c *Client) copiesWithBackups(ctx context.Context, verb string, selection S
 	}
 
 	if len(list) == 0 {
-		return nil, api.Invalidf("%s %s: none of its copies has a backup; add backup { to = \"TARGET\" } to a volume", verb, cmp.Or(selection.Name, "project "+selection.Set))
+		return nil, api.Invalidf("%s %s: none of its copies has a backup; add backup { to = \"TARGET\" } to a volume",
+			verb, cmp.Or(selection.Name, "project "+selection.Set))
 	}
 	slices.SortStableFunc(list, func(a, b backedUpCopy) int { return cmp.Compare(a.rank, b.rank) })
 	return list, nil
@@ -191,7 +192,8 @@ func (r *SetRestore) candidateBackups(cp backedUpCopy, all api.Backups) ([]api.B
 	series, doubt := api.ChooseSeries(list, cmp.Or(cp.Backup.Series, cp.Lineage), r.req.At)
 	switch {
 	case len(series) == 0:
-		return nil, api.Errorf(api.CodeNotFound, "restore %s: there is no such backup of %s (ganglion backup list %[2]s); restore the others one by one", cmp.Or(r.req.App, "project "+r.req.Set), cp.Copy)
+		return nil, api.Errorf(api.CodeNotFound, "restore %s: there is no such backup of %s (ganglion backup list %[2]s); restore the others one by one",
+			cmp.Or(r.req.App, "project "+r.req.Set), cp.Copy)
 	case len(doubt.Others) == 0 || r.req.Choose == nil:
 		r.Warnings = append(r.Warnings, doubt.Warnings()...)
 		return series, nil
@@ -233,7 +235,8 @@ func chooseConsistentBackups(list []rankedSeries) (chosen []api.Backup, warnings
 			warnings = append(warnings, backupMismatchWarning(last.Copy, bound.Copy))
 		default:
 			chosen[i] = s.backups[n-1]
-			warnings = append(warnings, fmt.Sprintf("%s has a backup of %s, which may name files that the backup of %s lacks; to take it anyway, run afterwards: ganglion backup restore %[1]s --id %[4]s",
+			warnings = append(warnings, fmt.Sprintf("%s has a backup of %s, which may name files that the backup of %s lacks; "+
+				"to take it anyway, run afterwards: ganglion backup restore %[1]s --id %[4]s",
 				last.Copy, last.Taken.UTC().Format(time.RFC3339), bound.Copy, last.ID))
 		}
 	}

@@ -27,7 +27,8 @@ func TestDatabaseBackupIsOrderedBeforeFiles(t *testing.T) {
 		}
 		stored := []topology.App{{Spec: apps[0], Set: "shop"}, {Spec: apps[1], Set: "shop"}, {Spec: apps[2], Set: "shop"}}
 		for dbTaken, want := range map[int64]int{1: 0, 3: 1} {
-			if got := backupMismatchWarnings(stored, []api.Backup{{Copy: "db/0", Taken: time.Unix(dbTaken, 0)}, {Copy: "web/0", Taken: time.Unix(2, 0)}}); len(got) != want {
+			if got := backupMismatchWarnings(stored,
+				[]api.Backup{{Copy: "db/0", Taken: time.Unix(dbTaken, 0)}, {Copy: "web/0", Taken: time.Unix(2, 0)}}); len(got) != want {
 				t.Errorf("%s: warnings %q, want %d", what, got, want)
 			}
 		}

@@ -17,7 +17,8 @@ func (c *Client) VerifyBackup(ctx context.Context, target string) (*Change[api.V
 	judge := func(_ context.Context, list []AppStatus) progressVerdict {
 		return judgeProofs(target, resp, list, time.Now())
 	}
-	return newChange(c, resp, explainUnknownRoute(err), waitCondition{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
+	return newChange(c, resp, explainUnknownRoute(err),
+		waitCondition{app: app, judge: judge, progressResetsTimeout: true, limit: waitLimit{timeout: 10 * time.Minute}})
 }
 
 // judgeProofs checks whether the requested proofs have ended. A running proof always counts as progress, because

@@ -52,7 +52,8 @@ func (c *Client) findBuilder(ctx context.Context) (imageBuilder, error) {
 			}
 			return b, nil
 		}
-		return imageBuilder{}, api.Invalidf("GANGLION_BUILDER is %s; write docker, podman, buildah, the path of one of them, or none", textfile.QuoteArgForMessage(chosen))
+		return imageBuilder{}, api.Invalidf("GANGLION_BUILDER is %s; write docker, podman, buildah, the path of one of them, or none",
+			textfile.QuoteArgForMessage(chosen))
 	}
 
 	var causes []string

@@ -20,7 +20,8 @@ func isUnknownRoute(err error) bool {
 // explainUnknownRoute replaces the error for an unknown API route by advice to upgrade. Other errors pass unchanged.
 func explainUnknownRoute(err error) error {
 	if isUnknownRoute(err) {
-		return api.Errorf(api.CodeNotFound, "the agent that leads the mesh is of an earlier release and cannot answer this: upgrade the agents first (ganglion peers names the leader)")
+		return api.Errorf(api.CodeNotFound,
+			"the agent that leads the mesh is of an earlier release and cannot answer this: upgrade the agents first (ganglion peers names the leader)")
 	}
 	return err
 }
@@ -37,7 +38,8 @@ func explainUnknownHTTPMethod(operation string, err error) error {
 // explainUnknownRole adds advice to upgrade when a leader of an earlier release refuses to create a token for a worker.
 func explainUnknownRole(err error) error {
 	if err != nil && strings.Contains(err.Error(), `for role "worker": `) {
-		return api.Errorf(api.CodeOf(err), "create token: the leader is of an earlier release, which has no workers: upgrade the agents of all voters first (ganglion peers lists them)")
+		return api.Errorf(api.CodeOf(err),
+			"create token: the leader is of an earlier release, which has no workers: upgrade the agents of all voters first (ganglion peers lists them)")
 	}
 	return err
 }

@@ -47,7 +47,8 @@ func (c *Client) containerEnginePaths() (map[string]string, error) {
 		}
 	}
 	if len(paths) == 0 && chosen != "" && chosen != "none" {
-		return nil, api.Invalidf("GANGLION_ENGINE is %s; write docker or podman if it is in PATH, the path of one of them, or none", textfile.QuoteArgForMessage(chosen))
+		return nil, api.Invalidf("GANGLION_ENGINE is %s; write docker or podman if it is in PATH, the path of one of them, or none",
+			textfile.QuoteArgForMessage(chosen))
 	}
 	return paths, nil
 }
@@ -169,7 +170,8 @@ func (dep *Deployment) checkDataSource(existing existingApps) error {
 	case e.firstErr != nil && (empty != "" || slices.ContainsFunc(list, func(t volumeTransfer) bool { return existing.volumeNeedsInitialData(t.app, t.volume) })):
 		return fmt.Errorf("copy data: %w; start the engine or run the command as root, or set GANGLION_ENGINE=none if it has no data", e.firstErr)
 	case empty != "" && resumed && len(list) == 0:
-		return fmt.Errorf("copy data: this machine has no files for %s; repeat the command where it was interrupted, or run the apps as they are: ganglion start %s", empty, dep.decl.Set)
+		return fmt.Errorf("copy data: this machine has no files for %s; repeat the command where it was interrupted, or run the apps as they are: ganglion start %s",
+			empty, dep.decl.Set)
 	}
 	return nil
 }
@@ -189,7 +191,8 @@ func (dep *Deployment) warnOfUncopiedData(existing existingApps) {
 	list, unmatched := dep.volumeTransfers()
 	for _, h := range unmatched {
 		if existing.isNewOrAwaitingData(h.app) {
-			warn("%s: %s is not copied, because the app has no volume of its own at %s; list that path in the volumes of the service", h.app, h.VolumeSource, textfile.QuoteArgForMessage(h.At))
+			warn("%s: %s is not copied, because the app has no volume of its own at %s; list that path in the volumes of the service",
+				h.app, h.VolumeSource, textfile.QuoteArgForMessage(h.At))
 		}
 	}
 

@@ -49,7 +49,8 @@ func (s *imageSet) importLocalContainerImage(ctx context.Context, e localEngines
 		return err
 	}
 	if !found || !slices.Contains(s.archsFor(name), ran.Architecture) {
-		s.client.notifyf(NoticeWarning, "%s: %s has no image %s for the hosts, so the app may get another version than the one that ran", app.Name, e.withProject.Name, name)
+		s.client.notifyf(NoticeWarning, "%s: %s has no image %s for the hosts, so the app may get another version than the one that ran",
+			app.Name, e.withProject.Name, name)
 		return nil
 	}
 

@@ -69,7 +69,8 @@ type controlAction struct {
 // writes to its mirror, and while a restarted job is running or waiting to retry.
 func (a controlAction) shouldPauseTimeout(st AppStatus) bool {
 	awaitsRun := a.verb == Restart && (st.Kind == intent.KindOnce || st.Kind == intent.KindSchedule)
-	return anyCopyInState(st, topology.CopyStopping) || a.finalMirrorSyncReason(st) != "" || awaitsRun && anyCopyInState(st, topology.CopyRunning, topology.CopyBackoff)
+	return anyCopyInState(st, topology.CopyStopping) || a.finalMirrorSyncReason(st) != "" ||
+		awaitsRun && anyCopyInState(st, topology.CopyRunning, topology.CopyBackoff)
 }
 
 // judgeCompletion checks whether the stop, start or restart has taken effect.

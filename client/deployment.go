@@ -192,7 +192,10 @@ func (c *Client) warnOfPartedVolumes(parted []topology.PartedVolume) {
 func (dep *Deployment) Intents() intent.Intents { return dep.decl.Intents }
 
 func (dep *Deployment) applyRequest(scenario WhatIf) api.ApplyRequest {
-	req := api.ApplyRequest{Intents: dep.decl.Intents, Set: dep.decl.Set, Prune: dep.decl.Prune, Lose: scenario.Lose, Drain: scenario.Drain, Secrets: dep.decl.Secrets}
+	req := api.ApplyRequest{
+		Intents: dep.decl.Intents, Set: dep.decl.Set, Prune: dep.decl.Prune,
+		Lose: scenario.Lose, Drain: scenario.Drain, Secrets: dep.decl.Secrets,
+	}
 	if req.Take = dep.decl.Take; req.Prune {
 		req.Keep = dep.decl.Keep
 	}

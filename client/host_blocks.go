@@ -43,7 +43,8 @@ func (dep *Deployment) ApplyHosts(ctx context.Context, patience time.Duration) e
 		return err // err is nil for a refused plan; the later Apply call reports the refusal
 	}
 
-	resp, err := postOnce[api.ApplyResponse](ctx, c, "/v1/apply", api.ApplyRequest{Intents: intent.Intents{Hosts: req.Intents.Hosts}, Set: req.Set, Take: req.Take})
+	resp, err := postOnce[api.ApplyResponse](ctx, c,
+		"/v1/apply", api.ApplyRequest{Intents: intent.Intents{Hosts: req.Intents.Hosts}, Set: req.Set, Take: req.Take})
 	if err != nil {
 		return err
 	}

@@ -99,7 +99,10 @@ func drainVerdict(h api.Host, list []AppStatus, mayStop bool) progressVerdict {
 	}
 
 	if len(stay) > 0 && !moving && !mayStop {
-		return progressVerdict{done: true, shortfall: failedVerdict(OutcomeNoPlace, AppStatus{}, "%s. Nothing else is left to move. To stop it there: ganglion drain %s --yes; to take the host back: ganglion undrain %s", strings.Join(stay, "; "), h.Name, h.Name).fail}
+		return progressVerdict{
+			done: true, shortfall: failedVerdict(OutcomeNoPlace, AppStatus{}, "%s. Nothing else is left to move. To stop it there: "+
+				"ganglion drain %s --yes; to take the host back: ganglion undrain %s", strings.Join(stay, "; "), h.Name, h.Name).fail,
+		}
 	}
 	wait := fmt.Sprintf("%d copies are still on it", h.Copies)
 	if first != "" {

@@ -143,7 +143,8 @@ func (s *imageSet) requirePushedImages(job *buildJob, cause error) error {
 	for _, app := range job.apps {
 		name := imageNameOf(app)
 		if s.pushedDigest(name, app.Name) == "" {
-			return fmt.Errorf("app.%s.run.build: %w; install docker, podman or buildah, or build %s elsewhere and push it: docker save %[3]s | ganglion image push %[3]s", app.Name, cause, name)
+			return fmt.Errorf("app.%s.run.build: %w; install docker, podman or buildah, "+
+				"or build %s elsewhere and push it: docker save %[3]s | ganglion image push %[3]s", app.Name, cause, name)
 		}
 		s.client.notifyf(NoticeNote, "app %s is not built, because %v; it runs the image that was pushed as %s", app.Name, cause, name)
 	}
@@ -161,7 +162,8 @@ func (s *imageSet) runBuild(ctx context.Context, b imageBuilder, job *buildJob) 
 	}
 	args = append(args, "--tag="+job.tag())
 	for _, app := range job.apps {
-		if tag := "--tag=" + app.Run.Image; app.Run.Image != "" && !slices.Contains(args, tag) { // also tag the image with its name, which a later build may use in FROM
+		// also tag the image with its name, which a later build may use in FROM
+		if tag := "--tag=" + app.Run.Image; app.Run.Image != "" && !slices.Contains(args, tag) {
 			args = append(args, tag)
 		}
 	}

@@ -24,7 +24,8 @@ type MovedTag struct {
 
 // String describes the upgrade in one line.
 func (m MovedTag) String() string {
-	return fmt.Sprintf("the tag %s has moved to %s, which may migrate the data of %s", textfile.QuoteArgForMessage(m.Name), artifact.Digest(m.Digest).Short(), strings.Join(m.Apps, ", "))
+	return fmt.Sprintf("the tag %s has moved to %s, which may migrate the data of %s",
+		textfile.QuoteArgForMessage(m.Name), artifact.Digest(m.Digest).Short(), strings.Join(m.Apps, ", "))
 }
 
 // applyPullPolicy sets Run.Pull of each app according to Declaration.Pull.
@@ -35,7 +36,8 @@ func applyPullPolicy(apps []intent.App, pull []string) error {
 	forAll := len(pull) == 1 && slices.Contains([]string{intent.PullAlways, intent.PullMissing, intent.PullNever}, pull[0])
 	for _, name := range pull {
 		if !forAll && !slices.ContainsFunc(apps, func(a intent.App) bool { return a.Run.Image != "" && (a.Name == name || a.Service == name) }) {
-			return api.Invalidf("--pull %s: no service or app of that name has an image; name some, or give one of always, missing and never", textfile.QuoteArgForMessage(name))
+			return api.Invalidf("--pull %s: no service or app of that name has an image; name some, or give one of always, missing and never",
+				textfile.QuoteArgForMessage(name))
 		}
 	}
 	for i, a := range apps {
@@ -66,7 +68,8 @@ func (s *imageSet) pinnedDigest(app intent.App) (string, error) {
 	}
 	digest := s.currentImage(app).Digest
 	if digest == "" && app.Run.Pull == intent.PullNever {
-		return "", api.Invalidf("the mesh has no image of that name, and the pull policy is never; push one with ganglion image push, or add --pull %s", cmp.Or(app.Service, app.Name))
+		return "", api.Invalidf("the mesh has no image of that name, and the pull policy is never; push one with ganglion image push, or add --pull %s",
+			cmp.Or(app.Service, app.Name))
 	}
 	return digest, nil
 }

@@ -99,7 +99,8 @@ func (p *imagePush) pushOnce(ctx context.Context, im *resolvedImage) error {
 	if err := cmp.Or(<-spread, err); err != nil {
 		return err
 	}
-	p.client.notifyf(NoticePushed, "%s: %s, %s, of which %s were sent", textfile.QuoteArgForMessage(im.name), im.digest, artifact.Bytes(size), artifact.Bytes(sent))
+	p.client.notifyf(NoticePushed, "%s: %s, %s, of which %s were sent",
+		textfile.QuoteArgForMessage(im.name), im.digest, artifact.Bytes(size), artifact.Bytes(sent))
 	return nil
 }
 

@@ -159,7 +159,8 @@ func (s *imageSet) applyImageDefaults(app intent.App, im *resolvedImage) (intent
 	app.Run.Digest, app.Run.Layers, app.Run.Pull = im.digest, im.image.Layers(), ""
 	for _, name := range slices.Sorted(maps.Keys(app.Ports)) {
 		if port := app.Ports[name].Static; !ownPorts && app.Run.HostNetwork() && s.mesh.Hosts > 0 && app.Copies() > s.mesh.Hosts {
-			return app, fmt.Errorf("count: the image listens on the fixed port %d, so a host runs one copy, and the mesh has %d; write network = \"own\" in run, lower count, or declare a port and pass ${port.NAME} to the program", port, s.mesh.Hosts)
+			return app, fmt.Errorf("count: the image listens on the fixed port %d, so a host runs one copy, and the mesh has %d; "+
+				"write network = \"own\" in run, lower count, or declare a port and pass ${port.NAME} to the program", port, s.mesh.Hosts)
 		}
 	}
 	return app, nil
@@ -242,7 +243,8 @@ func (s *imageSet) loadImage(ctx context.Context, app intent.App) (*resolvedImag
 	}
 
 	im, err := s.loadFromSource(ctx, run.Image, s.pushedDigest(run.Image, app.Name), s.currentImage(app))
-	if before := s.currentImage(app); errors.As(err, new(source.RefusedError)) && s.belongsToSameProject(before, app) && run.Pull == "" && run.Digest == "" && s.online && !s.requireRegistry {
+	if before := s.currentImage(app); errors.As(err, new(source.RefusedError)) &&
+		s.belongsToSameProject(before, app) && run.Pull == "" && run.Digest == "" && s.online && !s.requireRegistry {
 		return s.fallBackToCurrentImage(ctx, run.Image, before, err)
 	}
 
@@ -312,7 +314,8 @@ func (s *imageSet) fallBackToCurrentImage(ctx context.Context, name string, befo
 
 func (c *Client) warnOfMissingArchs(name string, src *source.Source) {
 	if len(src.Lacks) > 0 {
-		c.notifyf(NoticeWarning, "%s is not for %s, so the hosts of that architecture get no copies", textfile.QuoteArgForMessage(name), strings.Join(src.Lacks, " or "))
+		c.notifyf(NoticeWarning, "%s is not for %s, so the hosts of that architecture get no copies",
+			textfile.QuoteArgForMessage(name), strings.Join(src.Lacks, " or "))
 	}
 }
 

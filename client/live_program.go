@@ -402,5 +402,6 @@ func (p LivePreview) Check() error {
 			what = textfile.Escaped(c.Fields[0].Path) + " of " + what
 		}
 	}
-	return api.Invalidf("the program never rests: after %d runs it still changes %s; its output must not depend on its own changes, on the clock or on chance", p.Runs, what)
+	return api.Invalidf("the program never rests: after %d runs it still changes %s; its output must not depend on its own changes, on the clock or on chance",
+		p.Runs, what)
 }

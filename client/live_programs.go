@@ -181,7 +181,10 @@ func (ch *LiveChange) changesBlockedError(blocker topology.Hold) error {
 	if blocker.Kind == topology.HoldApproval {
 		advice = "to go on anyway, run ganglion live approve "
 	}
-	return &ChangeError{Outcome: OutcomeHeld, err: fmt.Errorf("live program %s is declared, but held: %s (%s%[1]s)", ch.Set, textfile.OneLine(blocker.Why), advice)}
+	return &ChangeError{
+		Outcome: OutcomeHeld,
+		err:     fmt.Errorf("live program %s is declared, but held: %s (%s%[1]s)", ch.Set, textfile.OneLine(blocker.Why), advice),
+	}
 }
 
 // awaitProgramRun waits until the leader has run the program and committed the changes that it may make now. Changes that

@@ -37,7 +37,9 @@ func (c *Client) CancelMaintenance(ctx context.Context) (topology.MaintenanceSta
 // FollowMaintenance waits until a rolling reboot or upgrade has ended, and returns its last status. The optional callback
 // receives every status that is polled. The duration says how long to keep trying while the agent or the leader is
 // unreachable.
-func (c *Client) FollowMaintenance(ctx context.Context, id uint64, patience time.Duration, seen func(topology.MaintenanceStatus)) (topology.MaintenanceStatus, error) {
+func (c *Client) FollowMaintenance(
+	ctx context.Context, id uint64, patience time.Duration, seen func(topology.MaintenanceStatus),
+) (topology.MaintenanceStatus, error) {
 	defer c.showProgress("")
 	var last topology.MaintenanceStatus
 	for answered := time.Now(); ; sleep.For(ctx, maintenancePoll) {

@@ -110,7 +110,8 @@ func judgeGroupMove(m api.MoveResponse, st AppStatus) progressVerdict {
 		return progressVerdict{waitReason: g.Starting + " starts on " + m.To}
 	}
 	for _, cp := range st.Copies {
-		if cp.ID == m.Copy && st.Kind != intent.KindOnce && st.Kind != intent.KindSchedule && st.State != topology.AppStopped && !cp.Ready && cp.State != topology.CopyStopped {
+		if cp.ID == m.Copy && st.Kind != intent.KindOnce && st.Kind != intent.KindSchedule &&
+			st.State != topology.AppStopped && !cp.Ready && cp.State != topology.CopyStopped {
 			return progressVerdict{waitReason: statustext.Copy(cp)}
 		}
 	}

@@ -204,7 +204,8 @@ func (c *Client) fetchMeshState(ctx context.Context) (*topology.State, error) {
 func (r *Rebuild) planRestore(current *topology.State, latestBackups map[string]savedBackup) error {
 	r.Resumes = len(topology.RestoreChanges(current, topology.Restore{})) > 0
 	if r.Resumes && current.Era() == 1 {
-		return api.Errorf(api.CodeRejected, "recover mesh %s: it runs on this host and has declarations; use a host that is in no mesh, or take this mesh back with ganglion snapshot restore", r.Mesh)
+		return api.Errorf(api.CodeRejected, "recover mesh %s: it runs on this host and has declarations; "+
+			"use a host that is in no mesh, or take this mesh back with ganglion snapshot restore", r.Mesh)
 	}
 
 	apps := current.Apps()

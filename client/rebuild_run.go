@@ -212,7 +212,8 @@ func (r *Rebuild) restorePackage(ctx context.Context, d artifact.Digest, content
 func (r *Rebuild) restoreCopy(ctx context.Context, cp RebuildCopy, timeout time.Duration, usedBackups *[]api.Backup) (topology.CopyData, error) {
 	c := r.client
 	if app, _ := splitTarget(cp.Copy); slices.Contains(r.Clusters, app) {
-		return topology.CopyData{}, api.Errorf(api.CodeNotFound, "its dump needs a running cluster; start each copy with ganglion move %s HOST --empty, and then run ganglion backup restore %s", cp.Copy, app)
+		return topology.CopyData{}, api.Errorf(api.CodeNotFound,
+			"its dump needs a running cluster; start each copy with ganglion move %s HOST --empty, and then run ganglion backup restore %s", cp.Copy, app)
 	}
 	if cp.Target == "" {
 		return topology.CopyData{}, fmt.Errorf("its app declares no backup; to begin without the data: ganglion move %s HOST --empty", cp.Copy)

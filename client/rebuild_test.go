@@ -93,7 +93,9 @@ func TestRebuildLeavesARunningMeshAlone(t *testing.T) {
 
 func TestRebuildNamesAppsThatDoNotReturn(t *testing.T) {
 	r := &Rebuild{Mesh: "prod", savedState: topology.New()}
-	err := r.planRestore(topology.New(), map[string]savedBackup{"deleted/0": {taken: time.Unix(10, 0)}, "mesh": {taken: time.Unix(20, 0)}, "new/0": {taken: time.Unix(30, 0)}})
+	err := r.planRestore(topology.New(), map[string]savedBackup{
+		"deleted/0": {taken: time.Unix(10, 0)}, "mesh": {taken: time.Unix(20, 0)}, "new/0": {taken: time.Unix(30, 0)},
+	})
 	if got := fmt.Sprint(r.Undeclared, r.Missing); err != nil || got != "[deleted/0 new/0] [new/0]" {
 		t.Errorf("%s, %v", got, err)
 	}

@@ -45,13 +45,15 @@ func (dep *Deployment) SecretsOfData(ctx context.Context) (lines []string, err e
 			case changeOf(intent.ChangeSecret, name).Op == intent.OpChange:
 				users[name] = append(users[name], app.Name)
 			case i >= 0:
-				lines = append(lines, fmt.Sprintf("secret %s gets another value (v%v → v%v), and the data of %s may depend on the present one; to keep that, first run ganglion secret rollback %[1]s --to v%[2]v",
+				lines = append(lines, fmt.Sprintf("secret %s gets another value (v%v → v%v), and the data of %s may depend on the present one; "+
+					"to keep that, first run ganglion secret rollback %[1]s --to v%[2]v",
 					name, change.Fields[i].From, change.Fields[i].To, app.Name))
 			}
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(users)) {
-		lines = append(lines, fmt.Sprintf("secret %s gets another value, and the data of %s may depend on the present one; to keep that, leave its variable unset", name, phrase.List(users[name])))
+		lines = append(lines, fmt.Sprintf("secret %s gets another value, and the data of %s may depend on the present one; to keep that, leave its variable unset",
+			name, phrase.List(users[name])))
 	}
 	return lines, err
 }
@@ -72,7 +74,8 @@ func (dep *Deployment) warningsForBlankSecrets(ctx context.Context) (lines []str
 		before := mesh.specs[app.Name]
 		for _, secret := range slices.Sorted(maps.Keys(before.Secrets)) {
 			if app.WritesData() && emptiesSecret(before, app, secret) {
-				lines = append(lines, fmt.Sprintf("secret %s is emptied, and the data of %s may depend on its present value; to keep that, leave its variable unset", secret, app.Name))
+				lines = append(lines,
+					fmt.Sprintf("secret %s is emptied, and the data of %s may depend on its present value; to keep that, leave its variable unset", secret, app.Name))
 			}
 		}
 	}

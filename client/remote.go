@@ -44,7 +44,8 @@ func (cfg Config) dial() (connection, error) {
 	if target.Addr == "" {
 		login := *target.Login
 		remote.Hosts, remote.Last, remote.Learn = hostsOf(login), login.Last, loginUpdater(login)
-		remote.List = len(login.Hosts) < credentials.MaxHosts || login.HostListIsStale() // listing the hosts of a large mesh is costly, so do it only if the saved list is old
+		// listing the hosts of a large mesh is costly, so do it only if the saved list is old
+		remote.List = len(login.Hosts) < credentials.MaxHosts || login.HostListIsStale()
 		target.Addr = "of login " + login.Name
 	} else if remote.Hosts, err = parseHosts(target.Addr); err != nil {
 		return connection{}, err

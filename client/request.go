@@ -102,7 +102,9 @@ func formatIfPositive[N int | time.Duration](n N) string {
 
 // streamLines yields the parsed lines of a streamed response, followed by any error that ended it. If some hosts could not
 // be queried, their names are passed to the optional onMissingHosts callback.
-func streamLines[T any](ctx context.Context, c *Client, path string, query url.Values, onMissingHosts func([]string), parse func([]byte) (T, error)) iter.Seq2[T, error] {
+func streamLines[T any](
+	ctx context.Context, c *Client, path string, query url.Values, onMissingHosts func([]string), parse func([]byte) (T, error),
+) iter.Seq2[T, error] {
 	head := func(h http.Header) {
 		if hosts := h.Values(api.HeaderMissing); onMissingHosts != nil && len(hosts) > 0 {
 			onMissingHosts(hosts)

@@ -73,7 +73,8 @@ func (c *Client) warnOfShadowedRoutes(apps []AppStatus) {
 	}
 	for _, st := range apps {
 		if st.Service != nil && routed[st.Service.Name] {
-			c.notifyf(NoticeWarning, "on the hosts and in copies, %s leads to the service address of %s, not to the ingress; to use the route there, give it a name that no app has",
+			c.notifyf(NoticeWarning,
+				"on the hosts and in copies, %s leads to the service address of %s, not to the ingress; to use the route there, give it a name that no app has",
 				st.Service.Name, st.App)
 		}
 	}

@@ -35,14 +35,16 @@ func (c *Client) submitSignature(ctx context.Context, digest, text, from string)
 	defer c.showProgress("")
 	key, lastProgress := rand.Text(), time.Now()
 	for {
-		out, err := postWithIdempotencyKey[api.SignatureResponse](ctx, c, "/v1/artifacts/"+digest+"/signatures", key, api.SignatureRequest{Signature: text, URL: from})
+		out, err := postWithIdempotencyKey[api.SignatureResponse](ctx, c,
+			"/v1/artifacts/"+digest+"/signatures", key, api.SignatureRequest{Signature: text, URL: from})
 		switch {
 		case err != nil || out.Waiting == "":
 			return out, err
 		case !out.Stuck:
 			lastProgress = time.Now()
 		case time.Since(lastProgress) > stuckTimeout:
-			return out, fmt.Errorf("sign package %s: the leader needs it to check the signature: %s; push it, or sign the line that names it", artifact.Digest(digest).Short(), out.Waiting)
+			return out, fmt.Errorf("sign package %s: the leader needs it to check the signature: %s; push it, or sign the line that names it",
+				artifact.Digest(digest).Short(), out.Waiting)
 		}
 		c.showProgress("the leader gets the package to check its signature: " + out.Waiting)
 		if !sleep.For(ctx, retryPause) {

@@ -144,7 +144,8 @@ func judgeAppRollout(version string, st AppStatus) progressVerdict {
 	v := progressVerdict{waitReason: statustext.NotSteady(st), progressFingerprint: rolloutProgressFingerprint(version, st)}
 	if i := slices.IndexFunc(st.Copies, func(cp CopyStatus) bool { return cp.SlowStart }); i >= 0 {
 		v.progressFingerprint += " slow" // count this as progress, so that a slow starter gets a fresh timeout
-		v.note = fmt.Sprintf("%s has not passed its checks yet; it may be migrating data, so it runs on, and the update ends by itself once they pass", st.Copies[i].ID)
+		v.note = fmt.Sprintf("%s has not passed its checks yet; it may be migrating data, so it runs on, and the update ends by itself once they pass",
+			st.Copies[i].ID)
 	}
 	return v
 }
@@ -173,7 +174,8 @@ func judgeVersionMismatch(version string, st AppStatus) progressVerdict {
 		if st.Ready < st.Want {
 			runs = fmt.Sprintf("runs, with %d of %d ready", st.Ready, st.Want)
 		}
-		v = failedVerdict(OutcomeRolledBack, st, "%s was rolled back to version %s, which %s: %s%s", st.App, st.Version, runs, textfile.OneLine(r.Reason), notRolledBackAppsSuffix(st))
+		v = failedVerdict(OutcomeRolledBack, st, "%s was rolled back to version %s, which %s: %s%s",
+			st.App, st.Version, runs, textfile.OneLine(r.Reason), notRolledBackAppsSuffix(st))
 	default:
 		v = failedVerdict(OutcomeHeld, st, "%s goes back to version %s, and that does not work either: %s", st.App, st.Version, statustext.WhyRolloutHalted(st))
 	}

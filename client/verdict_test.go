@@ -58,7 +58,8 @@ func TestRestartOfJobs(t *testing.T) {
 	} {
 		for _, copy := range []string{"", "job/0"} { // a job has one copy
 			st := topology.AppStatus{App: "job", Kind: tc.kind, Version: "v1", State: tc.state, Why: "exit 3"}
-			if v := (controlAction{verb: Restart, app: "job", copy: copy}).judgeCompletion(t.Context(), []topology.AppStatus{st}); v.done != tc.done || (v.fail != nil) != tc.fails {
+			if v := (controlAction{verb: Restart, app: "job", copy: copy}).judgeCompletion(t.Context(),
+				[]topology.AppStatus{st}); v.done != tc.done || (v.fail != nil) != tc.fails {
 				t.Errorf("%s %s: %+v", tc.kind, tc.state, v)
 			}
 		}

@@ -303,10 +303,11 @@ func (dep *Deployment) fillVolume(ctx context.Context, t volumeTransfer) error {
 func (dep *Deployment) fillVolumeOfCopy(ctx context.Context, id string, t volumeTransfer, content engine.VolumeSources) error {
 	c := dep.client
 	size := &writeMeter{show: func(int64) {}}
-	end, err := c.upload(ctx, id, api.CpStart{Into: true, Fill: t.volume}, fmt.Sprintf("copying %s:", content), func(ctx context.Context, w io.Writer) (int, error) {
-		size.w = w
-		return content.Pack(ctx, size, func() error { return cmp.Or(dep.checkNoUnitUses(t), dep.checkNoContainerUses(ctx, content, nil)) })
-	})
+	end, err := c.upload(ctx, id, api.CpStart{Into: true, Fill: t.volume},
+		fmt.Sprintf("copying %s:", content), func(ctx context.Context, w io.Writer) (int, error) {
+			size.w = w
+			return content.Pack(ctx, size, func() error { return cmp.Or(dep.checkNoUnitUses(t), dep.checkNoContainerUses(ctx, content, nil)) })
+		})
 	switch {
 	case end.Exists:
 		if err = dep.checkVolumeMatchesSource(ctx, id, t, content); err == nil {

@@ -111,7 +111,9 @@ func (t *leadershipCheckTracker) latestCheckSeq() uint64 {
 
 // countConfirmations reports whether a majority of voters has confirmed the leadership check with the given number. If not, it
 // returns the voters to which the caller must send a heartbeat.
-func (t *leadershipCheckTracker) countConfirmations(checkSeq, term uint64, self raft.ServerID, servers []raft.Server) (hasMajority bool, votersToAsk []raft.Server) {
+func (t *leadershipCheckTracker) countConfirmations(
+	checkSeq, term uint64, self raft.ServerID, servers []raft.Server,
+) (hasMajority bool, votersToAsk []raft.Server) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	margin := 0 // voters that have confirmed, minus those that have not

@@ -73,7 +73,10 @@ func TestFullFileSystem(t *testing.T) {
 		}
 	}()
 	open := func() *Node {
-		n, err := New(Config{Dir: filepath.Join(dir, "c"), Addr: "h1:1", Transport: consensustest.NewNetwork().Transport("h1:1"), LowSpace: 1 << 20, Reserve: 4 << 20})
+		n, err := New(Config{
+			Dir: filepath.Join(dir, "c"), Addr: "h1:1",
+			Transport: consensustest.NewNetwork().Transport("h1:1"), LowSpace: 1 << 20, Reserve: 4 << 20,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

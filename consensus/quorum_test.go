@@ -400,7 +400,10 @@ func TestLateJoinerCatchesUpBySnapshot(t *testing.T) {
 			mustPut(t, leader.node, fmt.Sprintf("k%d", i), "v")
 		}
 		rf := leader.node.raft.Load()
-		if err := rf.ReloadConfig(raft.ReloadableConfig{TrailingLogs: 1, SnapshotInterval: time.Hour, SnapshotThreshold: 1 << 30, HeartbeatTimeout: time.Second, ElectionTimeout: time.Second}); err != nil {
+		if err := rf.ReloadConfig(raft.ReloadableConfig{
+			TrailingLogs: 1, SnapshotInterval: time.Hour, SnapshotThreshold: 1 << 30,
+			HeartbeatTimeout: time.Second, ElectionTimeout: time.Second,
+		}); err != nil {
 			t.Fatal(err)
 		}
 		if err := rf.Snapshot().Error(); err != nil {

@@ -122,7 +122,10 @@ func (n *Node) policyInput(r *raft.Raft, candidates []Candidate) (policyInput, e
 		listed[c.ID] = true
 	}
 
-	input := policyInput{self: n.id, now: now, level: n.State().FeatureLevel(), stability: n.cfg.Stability, servers: configuredServers(r), candidates: candidates, contacts: map[string]replicationStatus{}}
+	input := policyInput{
+		self: n.id, now: now, level: n.State().FeatureLevel(), stability: n.cfg.Stability,
+		servers: configuredServers(r), candidates: candidates, contacts: map[string]replicationStatus{},
+	}
 	members := map[string]bool{}
 	last, conf := r.LastIndex(), state.latestConfIndex(n.machine)
 	for _, s := range input.servers {

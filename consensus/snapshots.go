@@ -80,7 +80,9 @@ func (s *snapshotStore) newestIndexes() (newestIntact, newestOnDisk uint64, err 
 }
 
 // Create begins a snapshot.
-func (s *snapshotStore) Create(v raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
+func (s *snapshotStore) Create(
+	v raft.SnapshotVersion, index, term uint64, conf raft.Configuration, confIndex uint64, t raft.Transport,
+) (raft.SnapshotSink, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sink, err := s.SnapshotStore.Create(v, index, term, conf, confIndex, t)

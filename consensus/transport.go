@@ -167,7 +167,9 @@ func (t *trackingTransport) delayHeartbeat(id raft.ServerID) {
 }
 
 // InstallSnapshot sends a snapshot, and notes the answer.
-func (t *trackingTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *trackingTransport) InstallSnapshot(
+	id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	defer t.sends.begin(req.Size)()
 	err := t.Transport.InstallSnapshot(id, t.route(id, to), req, resp, data)
 	if err == nil && resp.Success {

@@ -257,7 +257,10 @@ func planVoters(input policyInput) VoterPlan {
 	}
 
 	plan.Level = policy.commonMeshLevel()
-	for _, rule := range []func() MembershipStep{policy.planHandOver, policy.planRemoveSuperseded, policy.planAddressChange, policy.planRemoveLeaving, policy.planDemotion, policy.planPromotion, policy.planReplacement, policy.planRemoveNonVoter, policy.planAddition} {
+	for _, rule := range []func() MembershipStep{
+		policy.planHandOver, policy.planRemoveSuperseded, policy.planAddressChange, policy.planRemoveLeaving,
+		policy.planDemotion, policy.planPromotion, policy.planReplacement, policy.planRemoveNonVoter, policy.planAddition,
+	} {
 		if plan.Step = rule(); plan.Step.Kind != StepNone {
 			break
 		}
@@ -373,7 +376,10 @@ func (policy *voterPolicy) planDemotion() MembershipStep {
 				continue
 			}
 			if lost(m) {
-				return MembershipStep{Kind: StepDemote, Servers: []string{m.id}, Hold: policy.demoteDelay(m), Why: "it is lost, unreachable or leaves, and the others are enough"}
+				return MembershipStep{
+					Kind: StepDemote, Servers: []string{m.id}, Hold: policy.demoteDelay(m),
+					Why: "it is lost, unreachable or leaves, and the others are enough",
+				}
 			}
 			if policy.voters > policy.target {
 				return MembershipStep{Kind: StepDemote, Servers: []string{m.id}, Hold: policy.stability,
@@ -487,7 +493,8 @@ func (policy *voterPolicy) isEligible(c Candidate) bool {
 }
 
 func (policy *voterPolicy) canAdd(c Candidate) bool {
-	return c.ID != "" && policy.isEligible(c) && c.Addr != "" && !policy.addrTaken(c.Addr) && !policy.isMember(c.ID) && policy.now.Sub(c.Since) >= policy.requiredHostUptime()
+	return c.ID != "" && policy.isEligible(c) && c.Addr != "" && !policy.addrTaken(c.Addr) &&
+		!policy.isMember(c.ID) && policy.now.Sub(c.Since) >= policy.requiredHostUptime()
 }
 
 func (policy *voterPolicy) planAddition() MembershipStep {

@@ -20,16 +20,20 @@ const docsHead = `# Events
 Generated from the structs of this package; ` + "`go test ./events -run TestDocs -update`" + ` regenerates it.
 
 Each event is one CloudEvents 1.0 message in structured JSON. On NATS it is published on the subject shown, with the headers
-` + "`Content-Type: application/cloudevents+json`" + `, ` + "`Nats-Msg-Id`" + ` (its ` + "`id`" + `, by which a JetStream stream drops what it has already) and ` + "`Ganglion-Age-Ms`" + ` (since it was recorded, by its host's clock, when it was published); ` + "`ganglion events`" + ` prints the same JSON, a line an event.
+` + "`Content-Type: application/cloudevents+json`" + `, ` + "`Nats-Msg-Id`" +
+	` (its ` + "`id`" + `, by which a JetStream stream drops what it has already) and ` +
+	"`Ganglion-Age-Ms`" + ` (since it was recorded, by its host's clock, when it was published); ` + "`ganglion events`" + ` prints the same JSON, a line an event.
 
 | attribute | |
 |---|---|
 %s
-Integers of CloudEvents end at 2,147,483,647. Above that ` + "`revision`" + ` and ` + "`seq`" + ` are absent; ` + "`fullrevision`" + ` and ` + "`fullseq`" + ` always hold
+Integers of CloudEvents end at 2,147,483,647. Above that ` + "`revision`" + ` and ` +
+	"`seq`" + ` are absent; ` + "`fullrevision`" + ` and ` + "`fullseq`" + ` always hold
 the same values as strings, except in events that the first release recorded.
 
 Attributes that a later version adds are to be ignored by readers that do not know them. Data above %d KiB is replaced by
-` + "`{\"omitted_bytes\": N}`" + `. An event may arrive more than once: ` + "`id`" + ` identifies duplicates. A gap in ` + "`seq`" + ` of one ` + "`source`" + ` on NATS can be filled with
+` + "`{\"omitted_bytes\": N}`" + `. An event may arrive more than once: ` + "`id`" +
+	` identifies duplicates. A gap in ` + "`seq`" + ` of one ` + "`source`" + ` on NATS can be filled with
 ` + "`ganglion events --since`" + `; a gap there too means evicted or damaged records, or ` + "`dropped`" + ` says why.
 `
 

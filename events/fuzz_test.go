@@ -80,7 +80,10 @@ func FuzzOpen(f *testing.F) {
 
 // The listener accepts only messages that are valid events of some host.
 func FuzzHear(f *testing.F) {
-	e := Event{SpecVersion: "1.0", ID: ulid.Make().String(), Source: "/hosts/h1", Type: TypePrefix + "app.started", Subject: "app/web/2", Seq: 7, Chain: "a,web/b", Data: []byte("{}")}
+	e := Event{
+		SpecVersion: "1.0", ID: ulid.Make().String(), Source: "/hosts/h1", Type: TypePrefix + "app.started",
+		Subject: "app/web/2", Seq: 7, Chain: "a,web/b", Data: []byte("{}"),
+	}
 	f.Add("ganglion.main.app.web.2.started", string(e.appendJSON(nil)), "12")
 	f.Add("ganglion.main.app.web.2.started", `{"specversion":"1.0"}`, "-9223372036854775808")
 	f.Add("", "", "")

@@ -293,7 +293,8 @@ func connectFailureText(err error) string {
 	if errors.Is(err, nats.ErrAuthorization) || errors.Is(err, nats.ErrAuthExpired) || errors.Is(err, nats.ErrAuthRevoked) {
 		return "NATS refuses the agent's credentials, so events stay unsent: correct nats or nats_creds in the agent's configuration"
 	}
-	return "no NATS server takes a connection, so events stay unsent: check the servers that nats names in the agent's configuration; the agent's log has the cause"
+	return "no NATS server takes a connection, so events stay unsent: " +
+		"check the servers that nats names in the agent's configuration; the agent's log has the cause"
 }
 
 // flushAndWait waits until the server has processed everything sent on nc, for at most confirmTimeout.

@@ -131,7 +131,8 @@ func (s *eventSender) retryRefusedEvents(ctx context.Context) error {
 		return nil
 	}
 
-	done, batch, err := s.send(ctx, first, s.cursor.seq, min(s.pacer.size, resendBatchBytes), func(o outgoingEvent) bool { return isPending(o.subject) && o.seq >= held[o.subject] })
+	done, batch, err := s.send(ctx, first, s.cursor.seq, min(s.pacer.size, resendBatchBytes),
+		func(o outgoingEvent) bool { return isPending(o.subject) && o.seq >= held[o.subject] })
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,10 @@ type Inquiry struct {
 // NewInquiry starts a root-cause search, as used by "ganglion why". The arguments are the event subjects to explain, such as
 // "app/web/2". One that ends in a slash matches as a prefix.
 func NewInquiry(about ...string) *Inquiry {
-	return &Inquiry{subjects: about, latest: map[[2]string]Event{}, foundByID: map[string]Event{}, requestedIDs: map[string]bool{}, hostSubjects: map[string]bool{}}
+	return &Inquiry{
+		subjects: about, latest: map[[2]string]Event{}, foundByID: map[string]Event{},
+		requestedIDs: map[string]bool{}, hostSubjects: map[string]bool{},
+	}
 }
 
 // Ask adds the ids of events to look for, such as the missing causes that the Lacks method returns.

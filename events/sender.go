@@ -84,7 +84,9 @@ func (s *eventSender) sendNewEvents(ctx context.Context) error {
 // send publishes one batch from an inclusive range of sequence numbers. It reads about maxBytes of events, and skips those
 // that the callback rejects. It then waits for the server's confirmation, and pauses to limit the bandwidth used. It returns
 // the last seq that it has read, and the events that it has sent.
-func (s *eventSender) send(ctx context.Context, first, last uint64, maxBytes int, shouldSend func(outgoingEvent) bool) (lastReadSeq uint64, batch []outgoingEvent, err error) {
+func (s *eventSender) send(
+	ctx context.Context, first, last uint64, maxBytes int, shouldSend func(outgoingEvent) bool,
+) (lastReadSeq uint64, batch []outgoingEvent, err error) {
 	began, bytes := time.Now(), 0
 	var failed error
 	lastReadSeq = last // skip the whole range if all its events are damaged or evicted

@@ -124,7 +124,8 @@ func (l *natsLog) Warnf(format string, v ...any) {
 // closes during the handshake is another host's port probe, and is logged only at debug level.
 func (l *natsLog) Errorf(format string, v ...any) {
 	level, msg := slog.LevelWarn, fmt.Sprintf(format, v...)
-	if isRoutineJetStreamWarning(msg) || strings.Contains(msg, "handshake error: EOF") || strings.Contains(msg, "handshake error") && strings.Contains(msg, "connection reset by peer") {
+	if isRoutineJetStreamWarning(msg) || strings.Contains(msg, "handshake error: EOF") ||
+		strings.Contains(msg, "handshake error") && strings.Contains(msg, "connection reset by peer") {
 		level = slog.LevelDebug
 	}
 	l.log.Log(context.Background(), level, fmt.Sprintf("%.300s", msg)) // truncate, because the message may quote arbitrary bytes from a stray client

@@ -133,7 +133,8 @@ func (m streamMeta) successor(epoch string, id, last uint64) streamMeta {
 // contains reports whether the stream has all messages up to a saved position. The position may refer to an earlier
 // incarnation of the stream, provided that its messages were copied into this one.
 func (m streamMeta) contains(p streamPosition, lastSeq uint64) bool {
-	return p.Seq <= lastSeq && (p.Stream == m.ID || slices.ContainsFunc(m.From, func(from streamPosition) bool { return from.Stream == p.Stream && p.Seq <= from.Seq }))
+	return p.Seq <= lastSeq &&
+		(p.Stream == m.ID || slices.ContainsFunc(m.From, func(from streamPosition) bool { return from.Stream == p.Stream && p.Seq <= from.Seq }))
 }
 
 // errNoAnswer is the error of a request to JetStream that got no answer.

@@ -145,7 +145,8 @@ func (d replicaDir) withOldStream(ctx context.Context, cfg *ServerConfig, fn fun
 	}
 
 	ns, err := server.NewServer(&server.Options{
-		DontListen: true, NoSigs: true, JetStream: true, StoreDir: d.previousStorePath(), JetStreamMaxStore: 1 << 50, JetStreamMaxMemory: 1 << 20, DisableJetStreamBanner: true,
+		DontListen: true, NoSigs: true, JetStream: true, StoreDir: d.previousStorePath(),
+		JetStreamMaxStore: 1 << 50, JetStreamMaxMemory: 1 << 20, DisableJetStreamBanner: true,
 	})
 	if err != nil {
 		return err
@@ -194,7 +195,8 @@ func rewindConsumers(ctx context.Context, nc *nats.Conn, info *server.StreamInfo
 		if err := callJetStreamAPI(ctx, nc, "$JS.API.CONSUMER.DELETE."+c.Stream+"."+c.Name, nil, nil); err != nil {
 			return err
 		}
-		if err := callJetStreamAPI(ctx, nc, "$JS.API.CONSUMER.CREATE."+c.Stream+"."+c.Name, server.CreateConsumerRequest{Stream: c.Stream, Config: *c.Config}, nil); err != nil {
+		if err := callJetStreamAPI(ctx, nc, "$JS.API.CONSUMER.CREATE."+c.Stream+"."+c.Name,
+			server.CreateConsumerRequest{Stream: c.Stream, Config: *c.Config}, nil); err != nil {
 			return fmt.Errorf("rewind consumer %s: %w", c.Name, err)
 		}
 	}
@@ -215,7 +217,8 @@ func (mgr *replicaManager) restoreFromSnapshot(ctx context.Context, source, dest
 	}
 
 	var target server.JSApiStreamRestoreResponse
-	if err := callJetStreamAPI(ctx, destination, streamAPISubject("STREAM.RESTORE", mgr.cfg.Mesh), map[string]any{"config": spec, "state": snapshot.State}, &target); err != nil {
+	if err := callJetStreamAPI(ctx, destination, streamAPISubject("STREAM.RESTORE", mgr.cfg.Mesh),
+		map[string]any{"config": spec, "state": snapshot.State}, &target); err != nil {
 		return fmt.Errorf("begin to restore: %w", err)
 	}
 

@@ -175,7 +175,8 @@ func (mgr *replicaManager) forwardOrRefuse(inner *nats.Conn, m *nats.Msg, refusa
 	case refusal != nil:
 		answer.Error = &server.ApiError{Code: http.StatusForbidden, ErrCode: codeForbidden, Description: refusal.Error()}
 	default:
-		if m.Reply = reply; reply != "" && hasSubjectPrefix(m.Subject, "$JS.API") && !hasSubjectPrefix(m.Subject, pullSubject) && !hasSubjectPrefix(m.Subject, "$JS.API.DIRECT") {
+		if m.Reply = reply; reply != "" && hasSubjectPrefix(m.Subject, "$JS.API") &&
+			!hasSubjectPrefix(m.Subject, pullSubject) && !hasSubjectPrefix(m.Subject, "$JS.API.DIRECT") {
 			m.Reply = mgr.cfg.proxySubjectPrefix(proxyReplyToken) + reply
 		}
 		_ = inner.PublishMsg(m)

@@ -128,7 +128,8 @@ func (s *Server) StopReplica() {
 // of the stream are reported by StreamErr instead.
 func isRoutineJetStreamWarning(warning string) bool {
 	return slices.ContainsFunc([]string{
-		"Waiting for routing", "contact with a meta leader", "Metalayer blocking snapshot", "ealth check", "on catchup request", "store is closed", "system account not setup",
+		"Waiting for routing", "contact with a meta leader", "Metalayer blocking snapshot",
+		"ealth check", "on catchup request", "store is closed", "system account not setup",
 		"Unknown account", // a peer uses a JetStream account that we lack, as during a change of voters or config
 	}, func(text string) bool { return strings.Contains(warning, text) })
 }

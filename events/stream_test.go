@@ -181,7 +181,9 @@ func (h *fedHost) awaitFed(t *testing.T) {
 func durableConsumer(t *testing.T, js jetstream.JetStream) (c jetstream.Consumer) {
 	t.Helper()
 	waittest.For(t, "the consumer", func() (err error) {
-		c, err = js.CreateOrUpdateConsumer(t.Context(), "ganglion-main", jetstream.ConsumerConfig{Durable: "audit", FilterSubject: "ganglion.main.app.>", DeliverPolicy: jetstream.DeliverNewPolicy})
+		c, err = js.CreateOrUpdateConsumer(t.Context(), "ganglion-main", jetstream.ConsumerConfig{
+			Durable: "audit", FilterSubject: "ganglion.main.app.>", DeliverPolicy: jetstream.DeliverNewPolicy,
+		})
 		return err
 	})
 	return c
@@ -224,7 +226,8 @@ func TestStreamSurvivesVoterChanges(t *testing.T) {
 	m := newStreamMesh(t, "h1")
 	_, js := m.reader()
 	durableConsumer(t, js)
-	if _, err := js.CreateConsumer(t.Context(), "ganglion-main", jetstream.ConsumerConfig{Durable: "unused", DeliverPolicy: jetstream.DeliverNewPolicy}); err != nil {
+	if _, err := js.CreateConsumer(t.Context(),
+		"ganglion-main", jetstream.ConsumerConfig{Durable: "unused", DeliverPolicy: jetstream.DeliverNewPolicy}); err != nil {
 		t.Fatal(err)
 	}
 	stays := startFeeding(t, "n0", StreamConfig{Upstream: m.upstream("n0")})
@@ -281,7 +284,8 @@ func TestStreamOutlivesItsVoters(t *testing.T) {
 		}
 	}
 	consume(t, js, h.emit(t, 10))
-	if _, err := js.CreateConsumer(t.Context(), "ganglion-main", jetstream.ConsumerConfig{Durable: "unused", DeliverPolicy: jetstream.DeliverNewPolicy}); err != nil {
+	if _, err := js.CreateConsumer(t.Context(),
+		"ganglion-main", jetstream.ConsumerConfig{Durable: "unused", DeliverPolicy: jetstream.DeliverNewPolicy}); err != nil {
 		t.Fatal(err)
 	}
 
@@ -344,7 +348,8 @@ func TestStreamOnALoneVoter(t *testing.T) {
 	t.Run("other hosts read it", func(t *testing.T) {
 		var got []string
 		filter, _ := CompileFilter("app.web.1.>")
-		err := h.Read(t.Context(), filter, time.Now().Add(-time.Hour), func(string) bool { return false }, func(e Event) bool { got = append(got, e.ID); return true })
+		err := h.Read(t.Context(), filter, time.Now().Add(-time.Hour),
+			func(string) bool { return false }, func(e Event) bool { got = append(got, e.ID); return true })
 		if err != nil || len(got) != 10 || got[0] != ids[1] {
 			t.Errorf("read %v, %v", got, err)
 		}
@@ -353,7 +358,8 @@ func TestStreamOnALoneVoter(t *testing.T) {
 		if err := h.Inquire(t.Context(), q, []string{"app/web/2"}, ids[:1], func(string) bool { return false }); err != nil || len(q.Heard()) != 2 {
 			t.Errorf("heard %v, %v", q.Heard(), err)
 		}
-		if err := h.Read(t.Context(), Filter{}, time.Time{}, func(host string) bool { return host == "n1" }, func(Event) bool { t.Error("not skipped"); return false }); err != nil {
+		if err := h.Read(t.Context(), Filter{}, time.Time{}, func(host string) bool { return host == "n1" },
+			func(Event) bool { t.Error("not skipped"); return false }); err != nil {
 			t.Error(err)
 		}
 	})
@@ -391,7 +397,8 @@ func TestStreamOnALoneVoter(t *testing.T) {
 		m.elect("h1")
 		m.await()
 		_, js := m.reader()
-		if s, err := js.Stream(t.Context(), "ganglion-main"); err != nil || s.CachedInfo().Config.MaxAge != time.Hour || s.CachedInfo().Config.MaxBytes != 1<<20 || s.CachedInfo().State.Msgs != 30 {
+		if s, err := js.Stream(t.Context(), "ganglion-main"); err != nil || s.CachedInfo().Config.MaxAge != time.Hour ||
+			s.CachedInfo().Config.MaxBytes != 1<<20 || s.CachedInfo().State.Msgs != 30 {
 			t.Errorf("%+v, %v", s, err)
 		}
 	})
@@ -441,7 +448,9 @@ func FuzzGate(f *testing.F) {
 				t.Errorf("passed %s on %s", m.Data, m.Subject)
 			}
 		}
-		if m, err := g.filterReaderRequest(subject, data); err == nil && slices.ContainsFunc([]string{"CREATE", "UPDATE", "DELETE", "PURGE", "MSG.DELETE", "SNAPSHOT", "RESTORE"}, func(op string) bool { return hasSubjectPrefix(m.Subject, "$JS.API.STREAM."+op) }) {
+		if m, err := g.filterReaderRequest(subject, data); err == nil && slices.ContainsFunc([]string{
+			"CREATE", "UPDATE", "DELETE", "PURGE", "MSG.DELETE", "SNAPSHOT", "RESTORE",
+		}, func(op string) bool { return hasSubjectPrefix(m.Subject, "$JS.API.STREAM."+op) }) {
 			t.Errorf("passed %s", m.Subject)
 		}
 	})
@@ -469,7 +478,9 @@ func TestChooseTheHostThatCreatesTheStream(t *testing.T) {
 
 func TestCursorIsResetIfTheStreamLacksItsEvents(t *testing.T) {
 	m := streamMeta{ID: 1}.successor("b", 2, 100).successor("c", 3, 80)
-	for p, want := range map[streamPosition]bool{{1, 80}: true, {1, 81}: false, {2, 80}: true, {2, 90}: false, {3, 200}: true, {3, 201}: false, {4, 1}: false, {}: false} {
+	for p, want := range map[streamPosition]bool{
+		{1, 80}: true, {1, 81}: false, {2, 80}: true, {2, 90}: false, {3, 200}: true, {3, 201}: false, {4, 1}: false, {}: false,
+	} {
 		if got := m.contains(p, 200); got != want {
 			t.Errorf("%v: %v", p, got)
 		}

@@ -72,7 +72,8 @@ func (u *Upstream) connect(ctx context.Context, cancel context.CancelCauseFunc, 
 		err = dialer.lastErr // names the server and the cause
 	}
 	if notURL := (*url.Error)(nil); errors.As(err, &notURL) {
-		return nil, errors.New("connect to NATS: one of the servers is not given as a URL; a password needs its special characters escaped, such as %40 for @") // the parser's error would show the password
+		// the parser's error would show the password
+		return nil, errors.New("connect to NATS: one of the servers is not given as a URL; a password needs its special characters escaped, such as %40 for @")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("connect to NATS: %w", err)

@@ -17,7 +17,8 @@ import (
 
 // known lists the examples. One that is not here fails the test.
 var known = []string{
-	"hello", "per-host", "placement", "lifecycle", "checks", "web", "blue-green", "singleton", "schedule", "once", "services", "secrets", "files", "own-network", "reflexes",
+	"hello", "per-host", "placement", "lifecycle", "checks", "web", "blue-green", "singleton",
+	"schedule", "once", "services", "secrets", "files", "own-network", "reflexes",
 }
 
 // live lists the live programs. They have no file form, and have tests of their own.
@@ -31,7 +32,8 @@ func names(t *testing.T) []string {
 	}
 	var dirs []string
 	for _, e := range entries {
-		if e.IsDir() && !slices.Contains([]string{"cookbook", "symptoms", "shop", "redis-sentinel", "postgres"}, e.Name()) && !slices.Contains(live, e.Name()) { // they have one form, and run in the integration tests
+		// they have one form, and run in the integration tests
+		if e.IsDir() && !slices.Contains([]string{"cookbook", "symptoms", "shop", "redis-sentinel", "postgres"}, e.Name()) && !slices.Contains(live, e.Name()) {
 			dirs = append(dirs, e.Name())
 		}
 	}

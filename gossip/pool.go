@@ -245,7 +245,10 @@ func (p *Pool) createSerf(ctx context.Context, events chan<- serf.Event) (*serf.
 	sc.BroadcastTimeout = 2 * time.Second
 	sc.MinQueueDepth = 4096
 	sc.EventBuffer, sc.QueryBuffer = 16, 16 // kept small: the buffers are unused, but sent in every state exchange
-	sc.Merge = &memberAdmissionCheck{name: p.cfg.Name, mesh: p.cfg.MeshID, self: p.advertisedAddr(), former: p.formerAddrs(), formerUntil: time.Now().Add(formerAddrGrace), onConflict: p.recordNameConflict, onRefusedExchange: p.recordRefusedMembers}
+	sc.Merge = &memberAdmissionCheck{
+		name: p.cfg.Name, mesh: p.cfg.MeshID, self: p.advertisedAddr(), former: p.formerAddrs(),
+		formerUntil: time.Now().Add(formerAddrGrace), onConflict: p.recordNameConflict, onRefusedExchange: p.recordRefusedMembers,
+	}
 
 	// Serf's snapshot file stays disabled, because its 500 ms ticker would keep waking an idle host. Nothing in it is
 	// needed: peerFile saves the addresses for rejoining, and serf's Lamport clock catches up at the first state sync.

@@ -237,7 +237,8 @@ func TestAckCarriesOwnVitals(t *testing.T) {
 	b, _ := newTestDelegate()
 	b.table.self = 99
 	b.NotifyMsg(nil)
-	pingDelegate{b, &roundTripTable{}, func() {}}.NotifyPingComplete(&memberlist.Node{Name: "h9"}, 0, pingDelegate{a, &roundTripTable{}, func() {}}.AckPayload()) // nothing published yet
+	// nothing published yet
+	pingDelegate{b, &roundTripTable{}, func() {}}.NotifyPingComplete(&memberlist.Node{Name: "h9"}, 0, pingDelegate{a, &roundTripTable{}, func() {}}.AckPayload())
 	a.table.publish(Vitals{Bits: 5}, time.Now())
 	pingDelegate{b, &roundTripTable{}, func() {}}.NotifyPingComplete(&memberlist.Node{Name: "h9"}, 0, pingDelegate{a, &roundTripTable{}, func() {}}.AckPayload())
 	if v, _, ok := b.table.get(a.table.self, time.Now()); !ok || v.Bits != 5 {

@@ -80,7 +80,8 @@ func TestDumpsThatFail(t *testing.T) {
 	m.inState(h, "notes", "echo saved >rows", "")
 	h.File("command", "")
 	id := strings.Fields(m.says(h, 0, "notes/0: backed up to disk as ", "backup", "now", "notes"))[6]
-	if got := m.restic("/", "snapshots", "--no-lock", id) + m.restic("/", "dump", "--no-lock", id, "dump"); !strings.Contains(got, "lineage=") || !strings.HasSuffix(got, "saved\n") {
+	if got := m.restic("/", "snapshots", "--no-lock", id) + m.restic("/", "dump", "--no-lock", id,
+		"dump"); !strings.Contains(got, "lineage=") || !strings.HasSuffix(got, "saved\n") {
 		t.Errorf("plain restic finds\n%s", got)
 	}
 	m.says(h, 0, "other/0: has its data", "backup", "restore", "notes", "--as", "other", "--yes")
@@ -219,7 +220,8 @@ func TestDumpOfPostgreSQL(t *testing.T) {
 	rows, freeMB := *dumpMB<<10, max(*dumpMB/5, 128)
 	disk := m.Hosts[0].MountDisk((*dumpMB*5/4 + 2*freeMB + 256) << 20)
 	h := m.start()
-	h.Must("apply", h.File("db.hcl", fmt.Sprintf(dumpedApp, "db", fmt.Sprintf(postgresFields, filepath.Dir(found[0]), freeMB/4), restictest.CookbookDump(t, "pg_dump"))))
+	h.Must("apply", h.File("db.hcl", fmt.Sprintf(dumpedApp,
+		"db", fmt.Sprintf(postgresFields, filepath.Dir(found[0]), freeMB/4), restictest.CookbookDump(t, "pg_dump"))))
 	m.inState(h, "db", fmt.Sprintf(postgresTables, rows), "")
 	m.inState(h, "db", postgresRoles, "")
 	disk.LeaveRoom(freeMB << 20)

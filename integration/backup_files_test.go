@@ -134,7 +134,8 @@ func TestBackupOfFiles(t *testing.T) {
 	if st, err := status(h, "photos"); err != nil || st.Data[0].Mirror != nil || st.Data[0].Backup.Host != h.Name {
 		t.Errorf("its data is %+v, %v", st.Data, err)
 	}
-	if got := m.restic("/", "snapshots", "--no-lock", first) + m.restic("/", "dump", "--no-lock", first, "/state/row"); !strings.Contains(got, "lineage=") || !strings.HasSuffix(got, "first\n") {
+	if got := m.restic("/", "snapshots", "--no-lock", first) + m.restic("/", "dump", "--no-lock", first,
+		"/state/row"); !strings.Contains(got, "lineage=") || !strings.HasSuffix(got, "first\n") {
 		t.Errorf("plain restic finds\n%s", got)
 	}
 

@@ -100,7 +100,8 @@ run {
 	m.says(h, 0, "set verify.files_only", "why", "db")
 
 	// The command reads a dump from its standard input.
-	if out := m.says(h, 0, "", "apply", declare(rowsDump, "files_only = true\n"+`command = ["grep", "-q", "order", "/dev/stdin"]`)); strings.Contains(out, "cannot run") {
+	if out := m.says(h, 0, "", "apply", declare(rowsDump,
+		"files_only = true\n"+`command = ["grep", "-q", "order", "/dev/stdin"]`)); strings.Contains(out, "cannot run") {
 		t.Errorf("apply says\n%s", out)
 	}
 	m.says(h, 1, "verify.command has failed: exit 1", "backup", "verify", "db")
@@ -177,7 +178,8 @@ func TestBackupVerifyLeavesInodesToTheApps(t *testing.T) {
 	t.Cleanup(func() { unix.Unmount(disk, unix.MNT_DETACH) })
 
 	const fills = `verify { command = ["sh", "-ec", "cd $STATE_DIR; for n in $(seq 300); do touch $(seq -f $n-%g 10); sleep 0.02; done"] }`
-	h := m.start(fmt.Sprintf(dumpedApp, "mail", sleeps, "files = true\nverify { files_only = true }"), fmt.Sprintf(dumpedApp, "greedy", sleeps, "files = true\n"+fills))
+	h := m.start(fmt.Sprintf(dumpedApp, "mail", sleeps, "files = true\nverify { files_only = true }"),
+		fmt.Sprintf(dumpedApp, "greedy", sleeps, "files = true\n"+fills))
 	m.inState(h, "mail", "touch $(seq 1800)", "")
 	m.inState(h, "greedy", "touch first", "")
 	for _, app := range []string{"mail", "greedy"} {

@@ -23,7 +23,8 @@ type mountsProject struct {
 // sh runs a script in the project's directory, and returns its output.
 func (p mountsProject) sh(script string) string {
 	p.t.Helper()
-	out, err := commandOn(p.t.Context(), p.Host, "sh", "-ec", `umask 022; mkdir -p "$0"; cd "$0"; `+script, filepath.Join(p.Dir, "shop"), images.Archive(p.t, "nginx")).CombinedOutput()
+	out, err := commandOn(p.t.Context(), p.Host, "sh", "-ec", `umask 022; mkdir -p "$0"; cd "$0"; `+script,
+		filepath.Join(p.Dir, "shop"), images.Archive(p.t, "nginx")).CombinedOutput()
 	if err != nil {
 		p.t.Fatalf("%s: %v\n%s", script, err, out)
 	}

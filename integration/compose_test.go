@@ -37,7 +37,8 @@ func TestImagesOfAComposeFile(t *testing.T) {
 	first.File("shop/.env", "REGISTRY="+registry.Addr+"\nDB_PASSWORD="+images.Password+"\n")
 	t.Cleanup(func() {
 		if t.Failed() {
-			out, _ := commandOn(context.Background(), first, "sh", "-c", "ganglion status; for app in migrate worker proxy; do ganglion logs --tail 10 $app; done").CombinedOutput()
+			out, _ := commandOn(context.Background(), first, "sh", "-c",
+				"ganglion status; for app in migrate worker proxy; do ganglion logs --tail 10 $app; done").CombinedOutput()
 			t.Logf("%s", out)
 		}
 	})

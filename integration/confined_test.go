@@ -29,7 +29,8 @@ func TestImagesOfAConfinedPipeline(t *testing.T) {
 		}
 	}
 	project := func(more string) {
-		h.File("compose.yaml", "name: shop\nsecrets: {key: {file: key.txt}}\nservices:\n  web:\n    image: shop/web:1\n    ports: [\"8080:80\"]\n    secrets: [key]\n"+more)
+		h.File("compose.yaml", "name: shop\nsecrets: {key: {file: key.txt}}\nservices:\n"+
+			"  web:\n    image: shop/web:1\n    ports: [\"8080:80\"]\n    secrets: [key]\n"+more)
 	}
 	const apply = "ganglion apply --timeout 5m compose.yaml"
 	h.File("key.txt", "sesame")
@@ -57,7 +58,8 @@ func TestImagesOfAConfinedPipeline(t *testing.T) {
 
 	// The pipeline's name for an image does not hold for the apps of others.
 	other := h.File("other.hcl", "app \"other\" {\n  run {\n    image = \"shop/web:1\"\n    build { context = \".\" }\n  }\n}\n")
-	if out, err := commandOn(t.Context(), h, "env", "GANGLION_BUILDER=none", "ganglion", "apply", other).CombinedOutput(); err == nil || !strings.Contains(string(out), "elsewhere and push it") {
+	if out, err := commandOn(t.Context(), h, "env", "GANGLION_BUILDER=none", "ganglion", "apply", other).CombinedOutput(); err == nil ||
+		!strings.Contains(string(out), "elsewhere and push it") {
 		t.Errorf("another app with the pipeline's image: %v\n%s", err, out)
 	}
 	pipeline("ganglion delete --yes shop; ganglion image remove shop/web:1", "shop-web", true)

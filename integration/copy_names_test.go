@@ -172,7 +172,9 @@ func TestDNSNamesResolveInsideCopies(t *testing.T) {
 
 	// Without an agent, the hosts file has the set, and the host's name server gets all queries.
 	n.host.Kill()
-	withoutAgent := map[string]string{"db": shop[1], "db.test.internal": shop[1], "blog": "", "web-0": own, "appended": "192.0.2.9", "www.outside.test": byLANServer}
+	withoutAgent := map[string]string{
+		"db": shop[1], "db.test.internal": shop[1], "blog": "", "web-0": own, "appended": "192.0.2.9", "www.outside.test": byLANServer,
+	}
 	rig.Await(t, func() error { // a query would wait for its timeout until then
 		if out, err := n.host.Run("nft", "list", "set", "ip", "ganglion", "dns-alive"); err != nil || strings.Contains(out, "elements") {
 			return fmt.Errorf("the kernel still sends queries to the agent: %s, %w", out, err)

@@ -22,7 +22,8 @@ func (w witness) database() string {
 n=$(tail -n 1 %[1]s/db/log); test "$n" || n=0; echo "found $n $GANGLION_HOST" >>%[1]s/story
 test -e %[1]s/db/ballast || head -c 60000000 /dev/urandom >%[1]s/db/ballast
 while :; do n=$((n+1)); echo $n >>%[1]s/db/log; sync %[1]s/db/log; echo "safe $n $GANGLION_HOST" >>%[1]s/story; done`, w.dir)
-	return fmt.Sprintf("app \"db\" {\n  singleton = true\n  run {\n    command = [\"/bin/sh\", \"-c\", %q]\n  }\n  volume \"data\" { path = %q }\n}\n", script, w.dir+"/db")
+	return fmt.Sprintf("app \"db\" {\n  singleton = true\n  run {\n    command = [\"/bin/sh\", \"-c\", %q]\n  }\n  volume \"data\" { path = %q }\n}\n",
+		script, w.dir+"/db")
 }
 
 // checkStory checks that each start finds all safe numbers, and that numbers only rise. It

@@ -38,7 +38,8 @@ func BenchmarkReflexOnOOM(b *testing.B) {
 		intents := fmt.Sprintf("app \"hand\" {\n  count = %d\n  run { command = [%q] }\n}\n", actsOf, stamp) +
 			fmt.Sprintf("app \"hog\" {\n  count = %d\n  run { command = [\"/bin/sh\", \"-c\", %q] }\n  resources { memory = \"16MiB\" }\n}\n", actsOf, hog)
 		for n := range actsOf {
-			intents += fmt.Sprintf("reflex \"oom%d\" {\n  scope = \"copy:hog/%d\"\n  when = \"oom.count > 0\"\n  act = [signal(\"hand/%d\", \"SIGUSR1\")]\n  cooldown = \"10m\"\n  limit = \"1/10m\"\n}\n", n, n, n)
+			intents += fmt.Sprintf("reflex \"oom%d\" {\n  scope = \"copy:hog/%d\"\n  when = \"oom.count > 0\"\n"+
+				"  act = [signal(\"hand/%d\", \"SIGUSR1\")]\n  cooldown = \"10m\"\n  limit = \"1/10m\"\n}\n", n, n, n)
 		}
 		h.Must("apply", h.File("bench.hcl", intents))
 	}

@@ -51,7 +51,10 @@ func TestWrongInput(t *testing.T) {
 		{"bad syntax", "app \"web\" {", 2, []string{"bad syntax.hcl:1"}},
 		{"unknown field", "app \"web\" {\n" + run + " cuont = 3\n}", 2, []string{"unknown field.hcl:5", "cuont"}},
 		{"long name", "app \"" + strings.Repeat("x", 300) + "\" {\n" + run + "}", 2, []string{"name"}},
-		{"units by a pattern", "reflex \"r\" {\n scope = \"unit:nginx*\"\n when = \"unit.state == 'failed'\"\n act = [throttle({ cpu = \"50%\" })]\n cooldown = \"1m\"\n limit = \"3/10m\"\n}", 2, []string{"act[0]", "needs its name"}},
+		{
+			"units by a pattern", "reflex \"r\" {\n scope = \"unit:nginx*\"\n when = \"unit.state == 'failed'\"\n" +
+				" act = [throttle({ cpu = \"50%\" })]\n cooldown = \"1m\"\n limit = \"3/10m\"\n}", 2, []string{"act[0]", "needs its name"},
+		},
 		{"binary missing", "app \"nobin\" {\n run {\n command = [\"/no/such/binary\"]\n }\n}", 1, []string{"/no/such/binary"}},
 		{"artifact missing", "app \"noart\" {\n run {\n command = [\"./x\"]\n artifact = \"/no/such/dir\"\n }\n}", 2, []string{"/no/such/dir"}},
 		{"no host fits", "app \"nofit\" {\n" + run + " place {\n require = [\"zone == 'mars'\"]\n }\n}", 1, []string{`no host has the label "zone"`}},
@@ -90,14 +93,16 @@ func TestPortTaken(t *testing.T) {
 	h.Must("init")
 	// An app with a static port that the agent itself holds: the copy cannot have
 	// it, and says so.
-	_, errs, code := h.CLI("apply", "--timeout", "15s", h.File("p.hcl", "app \"p\" {\n run {\n command = [\"/bin/sleep\", \"1000\"]\n }\n port \"http\" {\n static = 7947\n }\n}"))
+	_, errs, code := h.CLI("apply", "--timeout", "15s",
+		h.File("p.hcl", "app \"p\" {\n run {\n command = [\"/bin/sleep\", \"1000\"]\n }\n port \"http\" {\n static = 7947\n }\n}"))
 	clear(t, "static port taken", errs, code, 1, "7947")
 	// A second agent on the same ports ends with a line, and touches nothing.
 	_, errs, code = h.CLI("agent", "--name", "other", "--data-dir", filepath.Join(h.Dir, "other"), "--socket", h.Socket())
 	clear(t, "socket taken", errs, code, 1, "socket")
 	_, errs, code = h.CLI("agent", "--name", "other", "--data-dir", h.DataDir(), "--socket", filepath.Join(h.Dir, "o.sock"))
 	clear(t, "data_dir taken", errs, code, 1, "data_dir", "another agent")
-	_, errs, code = h.CLI("agent", "--name", "other", "--init", "--advertise", h.Addr, "--data-dir", filepath.Join(h.Dir, "other"), "--socket", filepath.Join(h.Dir, "o.sock"))
+	_, errs, code = h.CLI("agent", "--name", "other", "--init", "--advertise", h.Addr,
+		"--data-dir", filepath.Join(h.Dir, "other"), "--socket", filepath.Join(h.Dir, "o.sock"))
 	clear(t, "mesh port taken", errs, code, 1, "7947", "in use")
 }
 

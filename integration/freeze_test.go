@@ -67,7 +67,8 @@ func TestFreezeMesh(t *testing.T) {
 	victim.Must("thaw")
 	awaitFrozen(t, false, others(r, lost)...)
 	awaitReady(t, victim, "web", 10, lost.Name) // the failure gate closes for two minutes if another host looks dead
-	if out := victim.Must("events", "--since", "10m", "freeze.>"); !strings.Contains(out, "freeze."+victim.Name+".frozen") || !strings.Contains(out, "freeze."+victim.Name+".thawed") {
+	if out := victim.Must("events", "--since", "10m", "freeze.>"); !strings.Contains(out, "freeze."+victim.Name+".frozen") ||
+		!strings.Contains(out, "freeze."+victim.Name+".thawed") {
 		t.Errorf("events of the freeze:\n%s", out)
 	}
 	t.Logf("%s was held, and began again with the thaw", held)

@@ -152,7 +152,8 @@ func (c *harmMesh) drop(hook, match string) (repair func()) {
 			c.Fatal(err, out)
 		}
 	}
-	nft(fmt.Sprintf("add table inet fault; add chain inet fault %[1]s { type filter hook %[1]s priority -150; }; add rule inet fault %[1]s %[2]s drop", hook, match))
+	nft(fmt.Sprintf("add table inet fault; add chain inet fault %[1]s { type filter hook %[1]s priority -150; }; add rule inet fault %[1]s %[2]s drop",
+		hook, match))
 	return func() { nft("add table inet fault; delete table inet fault") }
 }
 

@@ -62,7 +62,8 @@ func newHerd(t *testing.T, seed uint64) *herd {
 }
 
 func fleeing(name, act string) string {
-	return fmt.Sprintf("reflex %q {\n  scope = \"sense:metric\"\n  when = \"sense.value > 1.0\"\n  act = [%s]\n  cooldown = \"1s\"\n  limit = \"100/10m\"\n}\n", name, act)
+	return fmt.Sprintf("reflex %q {\n  scope = \"sense:metric\"\n  when = \"sense.value > 1.0\"\n  act = [%s]\n  cooldown = \"1s\"\n  limit = \"100/10m\"\n}\n",
+		name, act)
 }
 
 // watches returns an error until all rules of a host see a good metric.

@@ -47,7 +47,8 @@ host "*" {
   nats_stream   = true
   allow_upgrade = true
 }`)
-	if out, stderr, _ := h.CLI("plan", file); !regexp.MustCompile(`player/2 +h`).MatchString(out) || !strings.Contains(out+stderr, "agent.hcl sets allow_upgrade on h1, h2 and h3") {
+	if out, stderr, _ := h.CLI("plan", file); !regexp.MustCompile(`player/2 +h`).MatchString(out) ||
+		!strings.Contains(out+stderr, "agent.hcl sets allow_upgrade on h1, h2 and h3") {
 		t.Errorf("plan: %s%s", out, stderr)
 	}
 	h.Must("apply", file)

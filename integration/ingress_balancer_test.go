@@ -32,7 +32,8 @@ func TestIngressBehindABalancer(t *testing.T) {
   route "www.test.internal" { redirect = "shop.test.internal" }
   route "office.test.internal" { clients = [%q] }`, lan.Addr)))
 	out, warnings, code := h1.CLI("apply", file)
-	if code != 0 || !strings.Contains(warnings, "shop.test.internal also answers at 203.0.113.1") || strings.Contains(warnings, "office") || strings.Contains(out, "internal:8443") {
+	if code != 0 || !strings.Contains(warnings, "shop.test.internal also answers at 203.0.113.1") ||
+		strings.Contains(warnings, "office") || strings.Contains(out, "internal:8443") {
 		t.Fatalf("apply: exit %d\n%s%s", code, out, warnings)
 	}
 	if !strings.Contains(warnings, "web.test.internal leads to the service address of web") {
@@ -67,7 +68,8 @@ func TestIngressBehindABalancer(t *testing.T) {
 	logs, _ := filepath.Glob(filepath.Join(h1.DataDir(), "output/_ingress/*/stderr.log"))
 	rig.Await(t, func() error {
 		text, _ := os.ReadFile(logs[0])
-		if want := "client=" + h2.Addr + " method=GET host=office.test.internal path=/health status=403"; !strings.Contains(string(text), want) || strings.Contains(string(text), "secret") {
+		if want := "client=" + h2.Addr + " method=GET host=office.test.internal path=/health status=403"; !strings.Contains(string(text), want) ||
+			strings.Contains(string(text), "secret") {
 			return fmt.Errorf("want %q and no query in the log:\n%s", want, text)
 		}
 		return nil

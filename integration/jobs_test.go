@@ -60,7 +60,8 @@ func TestOneShotRunsToItsEndAndNeverAgain(t *testing.T) {
 	if out := h.Must("status", "migrate", "-o", "json"); !strings.Contains(out, `"steady"`) || !strings.Contains(out, `"done"`) {
 		t.Errorf("status: %s", out)
 	}
-	_, errs, code := h.CLI("apply", h.File("bad.hcl", strings.Replace(w.job("bad", "once = true", "exit 3"), "run {", "restart {\n    limit = 1\n  }\n  run {", 1)))
+	_, errs, code := h.CLI("apply", h.File("bad.hcl",
+		strings.Replace(w.job("bad", "once = true", "exit 3"), "run {", "restart {\n    limit = 1\n  }\n  run {", 1)))
 	if code != 1 || !strings.Contains(errs, "exit 3") || len(w.lines("bad")) != 2 {
 		t.Errorf("a one-shot that fails: exit %d, %s, tried on %v", code, errs, w.lines("bad"))
 	}

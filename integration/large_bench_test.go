@@ -119,7 +119,8 @@ func serveAgent() {
 
 	a, err := agent.New(agent.Config{
 		Name: os.Getenv("GANGLION_TEST_NAME"), Advertise: os.Getenv("GANGLION_TEST_ADDR"), DataDir: os.Getenv("GANGLION_TEST_DIR"),
-		Socket: os.Getenv("GANGLION_TEST_SOCKET"), Driver: "process", DNS: "off", Init: true, MeshName: "bench", Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		Socket: os.Getenv("GANGLION_TEST_SOCKET"), Driver: "process", DNS: "off",
+		Init: true, MeshName: "bench", Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

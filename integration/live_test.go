@@ -189,7 +189,8 @@ func TestTenantsComeAndGo(t *testing.T) {
 	r := rig.New(t, 1)
 	h, dir := r.Hosts[0], t.TempDir()
 	list := h.File("tenants", "")
-	if err := errors.Join(os.CopyFS(dir, os.DirFS(liveExample(t, "live-tenants"))), os.Symlink(images.Archive(t, "static"), filepath.Join(dir, "static.tar"))); err != nil {
+	if err := errors.Join(os.CopyFS(dir, os.DirFS(liveExample(t, "live-tenants"))),
+		os.Symlink(images.Archive(t, "static"), filepath.Join(dir, "static.tar"))); err != nil {
 		t.Fatal(err)
 	}
 	r.Start("--allow-run", "--labels", "list="+list)
@@ -205,7 +206,8 @@ func TestTenantsComeAndGo(t *testing.T) {
 				return fmt.Errorf("%s is not ready: %+v, %w", app, st, err)
 			}
 			pid = st.Copies[0].Pid
-			out, _ := h.Run("/usr/bin/python3", "-c", "import http.client as h, sys; c = h.HTTPConnection(sys.argv[1]); c.request('GET', '/'); print(c.getresponse().read())",
+			out, _ := h.Run("/usr/bin/python3", "-c",
+				"import http.client as h, sys; c = h.HTTPConnection(sys.argv[1]); c.request('GET', '/'); print(c.getresponse().read())",
 				fmt.Sprintf("%s:%d", h.Addr, st.Copies[0].Ports["http"]))
 			if !strings.Contains(out, want) {
 				return fmt.Errorf("%s answers %q, want %q", app, out, want)

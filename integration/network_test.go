@@ -85,7 +85,9 @@ func TestNetworksOfProjects(t *testing.T) {
 			t.Errorf("status and services lack %q:\n%s", want, shown)
 		}
 	}
-	for publish, want := range map[string]string{"10100": `app store-proxy of set "store" publishes its port rtp at 10000-10100`, "7953": "is ganglion's DNS port"} {
+	for publish, want := range map[string]string{
+		"10100": `app store-proxy of set "store" publishes its port rtp at 10000-10100`, "7953": "is ganglion's DNS port",
+	} {
 		dir := t.TempDir() // a package that the mesh lacks
 		if err := os.WriteFile(dir+"/run", []byte("#!/bin/sh\n"), 0o755); err != nil {
 			t.Fatal(err)

@@ -14,7 +14,8 @@ import (
 
 // trio declares three copies with one static port, so that each needs a host of its own.
 func trio(version string) string {
-	return fmt.Sprintf("app \"web\" {\n  count = 3\n  run {\n    command = [\"/bin/sleep\", %q]\n  }\n  port \"http\" {\n    static = 8090\n  }\n  update {\n    healthy_for = \"1s\"\n  }\n}\n", version)
+	return fmt.Sprintf("app \"web\" {\n  count = 3\n  run {\n    command = [\"/bin/sleep\", %q]\n  }\n"+
+		"  port \"http\" {\n    static = 8090\n  }\n  update {\n    healthy_for = \"1s\"\n  }\n}\n", version)
 }
 
 // otherApps declares a per_host app, an app with a volume and a job. A singleton would add

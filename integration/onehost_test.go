@@ -48,7 +48,8 @@ volumes: {db: {}, web: {}}
 	if _, notes, code := h1.CLI("apply", file); code != 0 || !strings.Contains(notes, "port 2525 of each host that runs it") {
 		t.Fatalf("apply: exit %d:\n%s", code, notes)
 	}
-	h1.Must("apply", h1.File("compose.yaml", "name: home\nservices: {radio: {image: site, devices: ['/dev/shm/radio:/dev/radio'], deploy: {update_config: {monitor: 100ms}}}}\n"))
+	h1.Must("apply", h1.File("compose.yaml",
+		"name: home\nservices: {radio: {image: site, devices: ['/dev/shm/radio:/dev/radio'], deploy: {update_config: {monitor: 100ms}}}}\n"))
 	for _, app := range []string{"album-db", "album-web", "home-radio"} {
 		awaitReady(t, h1, app, 1, h1.Name)
 	}

@@ -85,7 +85,8 @@ func packageTarGz(t testing.TB, path string, seed uint64, size int64) string {
 
 // everywhere declares an app that runs a package on every host.
 func everywhere(name, artifact string) string {
-	return fmt.Sprintf("app %q {\n per_host = true\n run {\n command = [\"./run\"]\n artifact = %q\n }\n update {\n parallel = 10\n healthy_for = \"100ms\"\n deadline = \"5m\"\n }\n}\n", name, artifact)
+	return fmt.Sprintf("app %q {\n per_host = true\n run {\n command = [\"./run\"]\n artifact = %q\n }\n"+
+		" update {\n parallel = 10\n healthy_for = \"100ms\"\n deadline = \"5m\"\n }\n}\n", name, artifact)
 }
 
 // received is how many bytes have come to a host over its network.

@@ -55,7 +55,8 @@ func benchPressure(b *testing.B, under ...string) {
 			w.calm(b, mark) // or the rules would fire as soon as they are applied
 			sizes := make([]int64, hosts)
 			for i, h := range r.Hosts {
-				rule := fmt.Sprintf("reflex \"psi%d\" {\n  when = \"host.psi.memory.some_1s >= %g\"\n  act = [signal(\"hand/%d\", \"SIGUSR1\")]\n  cooldown = \"10m\"\n  limit = \"1/10m\"\n}\n", n, mark, n)
+				rule := fmt.Sprintf("reflex \"psi%d\" {\n  when = \"host.psi.memory.some_1s >= %g\"\n"+
+					"  act = [signal(\"hand/%d\", \"SIGUSR1\")]\n  cooldown = \"10m\"\n  limit = \"1/10m\"\n}\n", n, mark, n)
 				h.Must("apply", h.File("rule.hcl", rule))
 				rig.Await(b, func() error { return rulesReady(h, n+1) })
 				atOnce(b, h, n)
@@ -92,7 +93,8 @@ func startThrashing(b *testing.B, h *rig.Host) (thrash func(on bool)) {
 	b.Helper()
 	script := "cd $STATE_DIR; for f in 1 2 3 4 5 6 7 8; do head -c 3145728 /dev/zero >$f; done; sync; kill -STOP $$; " +
 		"for f in 1 2 3 4 5 6 7 8; do while :; do cat $f >/dev/null; done & done; wait"
-	h.Must("apply", h.File("thrash.hcl", fmt.Sprintf("app \"thrash\" {\n  run { command = [\"/bin/sh\", \"-c\", %q] }\n  resources { memory = \"16MiB\" }\n}\n", script)))
+	h.Must("apply", h.File("thrash.hcl",
+		fmt.Sprintf("app \"thrash\" {\n  run { command = [\"/bin/sh\", \"-c\", %q] }\n  resources { memory = \"16MiB\" }\n}\n", script)))
 	st, err := status(h, "thrash")
 	if err != nil {
 		b.Fatal(err)

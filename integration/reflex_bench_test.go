@@ -72,7 +72,8 @@ func BenchmarkReflexOnLink(b *testing.B) {
 			h.IP("link", "add", link, "type", "veth", "peer", "name", peer)
 			h.IP("link", "set", peer, "up")
 			h.IP("link", "set", link, "up")
-			intents += fmt.Sprintf("reflex %q {\n  scope = \"link:%s\"\n  when = \"!link.up\"\n  act = [signal(\"hand/%d\", \"SIGUSR1\")]\n  cooldown = \"10m\"\n  limit = \"1/10m\"\n}\n", link, link, n)
+			intents += fmt.Sprintf("reflex %q {\n  scope = \"link:%s\"\n  when = \"!link.up\"\n"+
+				"  act = [signal(\"hand/%d\", \"SIGUSR1\")]\n  cooldown = \"10m\"\n  limit = \"1/10m\"\n}\n", link, link, n)
 		}
 		h.Must("apply", h.File("bench.hcl", intents))
 		nets[i] = openNet(b, h)

@@ -61,7 +61,8 @@ func TestRulesActWithoutALeader(t *testing.T) {
 	h.Kill()
 	h.StartAgent()
 	rig.Await(t, func() error {
-		if out := h.Must("events", "--since", "10m", "reflex.>"); !strings.Contains(out, "reflex.nic-down."+h.Name+".suppressed") || !strings.Contains(out, "needs_human=true") {
+		if out := h.Must("events", "--since", "10m", "reflex.>"); !strings.Contains(out, "reflex.nic-down."+h.Name+".suppressed") ||
+			!strings.Contains(out, "needs_human=true") {
 			return fmt.Errorf("held back after two acts in a minute, by its limit or for good, and told:\n%s", out)
 		}
 		return nil

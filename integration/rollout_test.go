@@ -17,7 +17,8 @@ import (
 
 // shipped declares an app with an update rule. The script determines its version.
 func shipped(name string, count int, script, update string) string {
-	return fmt.Sprintf("app %q {\n  count = %d\n  run {\n    command = [\"/bin/sh\", \"-c\", %q]\n  }\n  restart {\n    limit = 1\n  }\n  update {\n    %s\n  }\n}\n",
+	return fmt.Sprintf("app %q {\n  count = %d\n  run {\n    command = [\"/bin/sh\", \"-c\", %q]\n"+
+		"  }\n  restart {\n    limit = 1\n  }\n  update {\n    %s\n  }\n}\n",
 		name, count, script, update)
 }
 
@@ -106,7 +107,8 @@ func TestBadVersionOfFiftyCopies(t *testing.T) {
 	before, _ := awaitReady(t, h, "web", count)
 	nothing := func(topology.AppStatus) {}
 
-	seen, errs, code := watchApply(t, h, "web", h.File("bad.hcl", shipped("web", count, "echo no database; exit 1", "parallel = 3\n canary = 2\n healthy_for = \"1s\"")), before.Version, nothing)
+	seen, errs, code := watchApply(t, h,
+		"web", h.File("bad.hcl", shipped("web", count, "echo no database; exit 1", "parallel = 3\n canary = 2\n healthy_for = \"1s\"")), before.Version, nothing)
 	t.Logf("a version that ends at once: %+v", seen)
 	if first, _, _ := strings.Cut(errs, "\n"); code != 1 || !strings.Contains(errs, "was rolled back") || !strings.Contains(errs, "no database") {
 		t.Errorf("apply of a bad version: exit %d, %s", code, first)
@@ -124,7 +126,8 @@ func TestBadVersionOfFiftyCopies(t *testing.T) {
 	// This version fails only when one of its copies starts on the third host.
 	script := fmt.Sprintf("test $GANGLION_HOST != %s || exit 1; exec sleep 100000", r.Hosts[2].Name)
 	const parallel = 6
-	seen, errs, code = watchApply(t, h, "web", h.File("half.hcl", shipped("web", count, script, fmt.Sprintf("parallel = %d\n healthy_for = \"1s\"", parallel))), before.Version, nothing)
+	seen, errs, code = watchApply(t, h,
+		"web", h.File("half.hcl", shipped("web", count, script, fmt.Sprintf("parallel = %d\n healthy_for = \"1s\"", parallel))), before.Version, nothing)
 	t.Logf("a version that fails on one host: %+v", seen)
 	if code != 1 || !strings.Contains(errs, "was rolled back") {
 		t.Errorf("apply of a version that fails on one host: exit %d, %s", code, errs)
@@ -150,7 +153,8 @@ func TestLeaderKilledInMidRollout(t *testing.T) {
 	r.Start()
 	awaitVoters(t, r, 3)
 	version := func(v, update string) string {
-		return strings.Replace(w.app("web", 6), "  run {", "  restart {\n    limit = 1\n  }\n  update {\n    "+update+"\n  }\n  run {\n    env = { V = \""+v+"\" }", 1)
+		return strings.Replace(w.app("web", 6), "  run {",
+			"  restart {\n    limit = 1\n  }\n  update {\n    "+update+"\n  }\n  run {\n    env = { V = \""+v+"\" }", 1)
 	}
 	leader := r.Leader()
 	h := others(r, leader)[0]

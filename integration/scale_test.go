@@ -175,7 +175,8 @@ func (s *crowdRun) deploy(version string) {
 	counts, text := map[string]int{"web": all / 100, "work": all - all/100}, ""
 	for app, n := range counts {
 		port := map[string]string{"web": `port "http" {}`}[app]
-		text += fmt.Sprintf("app %q {\n count = %d\n run { command = [\"/bin/sleep\", %q] }\n %s\n update { parallel = %d }\n place { require = [\"light == 'yes'\"] }\n}\n", app, n, version, port, n/10)
+		text += fmt.Sprintf("app %q {\n count = %d\n run { command = [\"/bin/sleep\", %q] }\n %s\n"+
+			" update { parallel = %d }\n place { require = [\"light == 'yes'\"] }\n}\n", app, n, version, port, n/10)
 	}
 	h := s.rig.Hosts[realAgents-1]
 	h.Must("apply", "--detach", h.File("apps.hcl", text))

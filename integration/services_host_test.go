@@ -38,7 +38,8 @@ func TestServicesOnAHost(t *testing.T) {
 	n.c.Under = []string{"setpriv", "--bounding-set=-net_admin"}
 	startLabelled(r)
 	shop := echoApp("shop", `TO = "${app.db.http}"`, "per_host = true\nafter = [\"db\"]\nplace { require = [\"name != 'h2'\"] }")
-	if _, errs, code := n.a.CLI("plan", n.a.File("shop.hcl", shop)); code == 0 || !strings.Contains(errs, `app.shop.run.env.TO: ${app.db.http}: app "db" is not declared`) {
+	if _, errs, code := n.a.CLI("plan", n.a.File("shop.hcl", shop)); code == 0 ||
+		!strings.Contains(errs, `app.shop.run.env.TO: ${app.db.http}: app "db" is not declared`) {
 		t.Errorf("plan without db: exit %d: %s", code, errs)
 	}
 	n.a.Must("apply", n.a.File("apps.hcl", shop+echoApp("db", "", on(n.b))+echoApp("shy", `LISTEN = "127.0.0.1"`, on(n.a))))
@@ -195,7 +196,8 @@ func (n *neighbours) flushUnderAReader() {
 	defer conn.Close()
 	conn.(*net.TCPConn).SetKeepAlive(false) // a probe would find the break too
 	// The copy repeats its answer, which its host drops until the table is gone.
-	n.sh(n.b, fmt.Sprintf("nft 'add table ip hold; add chain ip hold out { type filter hook output priority 0; }; add rule ip hold out tcp dport %d tcp flags & psh == psh counter drop'", conn.LocalAddr().(*net.TCPAddr).Port))
+	n.sh(n.b, fmt.Sprintf("nft 'add table ip hold; add chain ip hold out { type filter hook output priority 0; }; "+
+		"add rule ip hold out tcp dport %d tcp flags & psh == psh counter drop'", conn.LocalAddr().(*net.TCPAddr).Port))
 	fmt.Fprintln(conn)
 	waittest.Until(n.T, "the copy has answered", func() bool { return !strings.Contains(n.sh(n.b, "nft list table ip hold"), "packets 0 ") })
 	n.a.Signal(syscall.SIGSTOP)
@@ -268,7 +270,8 @@ func (n *neighbours) redeclare() {
 	if _, errs, _ := n.a.CLI("delete", "db", "--yes"); !strings.Contains(errs, "shop refers to ${app.db.http}, which is no longer declared") {
 		n.Errorf("delete db: %s", errs)
 	}
-	n.a.Must("apply", n.a.File("db.hcl", strings.Replace(echoApp("db", "", on(n.b)), `port "http" { protocol = "tcp+udp" }`, "port \"http\" {\nprotocol = \"tcp+udp\"\nservice = 5432\n}", 1)))
+	n.a.Must("apply", n.a.File("db.hcl", strings.Replace(echoApp("db", "", on(n.b)),
+		`port "http" { protocol = "tcp+udp" }`, "port \"http\" {\nprotocol = \"tcp+udp\"\nservice = 5432\n}", 1)))
 	n.reach(n.a, "tcp", "198.19.0.1:5432")
 	n.reach(n.a, "tcp", n.referenceOn(n.a))
 	n.reach(n.c, "tcp", n.referenceOn(n.c))

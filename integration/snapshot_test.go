@@ -86,7 +86,8 @@ func TestSnapshotRestored(t *testing.T) {
 
 // quick declares an app with a short healthy_for; another n makes another version.
 func quick(name string, count int, n string) string {
-	return fmt.Sprintf("app %q {\n  count = %d\n  run {\n    command = [\"/bin/sleep\", \"%s00000\"]\n  }\n  update {\n    healthy_for = \"200ms\"\n  }\n}\n", name, count, n)
+	return fmt.Sprintf("app %q {\n  count = %d\n  run {\n    command = [\"/bin/sleep\", \"%s00000\"]\n  }\n  update {\n    healthy_for = \"200ms\"\n  }\n}\n",
+		name, count, n)
 }
 
 func placesOf(t *testing.T, h *rig.Host, app string) map[string]string {

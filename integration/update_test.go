@@ -19,7 +19,8 @@ func TestSharedVolumeIsUpdatedWithoutAGap(t *testing.T) {
 		app := echoApp("web", "VERSION = "+version, fmt.Sprintf("volume \"up\" {\npath = %q\nshared = true\n}\nrestart { limit = 1 }", up))
 		// Each start leaves a file, whose name ends in 1 for a surge copy.
 		script := fmt.Sprintf(`["/bin/sh", "-c", "touch %s/v$VERSION-$((GANGLION_COPY > 0)); %s \"$@\"", "sh", `, up, then)
-		return h.File("web.hcl", strings.NewReplacer("command = [", "command = "+script, "update { healthy_for = \"300ms\" }", "update {\nhealthy_for = \"300ms\"\norder = \"start-first\"\n}").Replace(app))
+		return h.File("web.hcl", strings.NewReplacer("command = [", "command = "+script,
+			"update { healthy_for = \"300ms\" }", "update {\nhealthy_for = \"300ms\"\norder = \"start-first\"\n}").Replace(app))
 	}
 	h.Must("apply", release("1", "exec"))
 	client := startClient(t, h, awaitBackends(t, h, "web", 1))

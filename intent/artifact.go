@@ -17,11 +17,15 @@ func (in Intents) LocalArtifacts() []Problem {
 	for i, a := range in.Apps {
 		if a.Run.LocalArtifact() {
 			out = append(out, Problem{appPath(i, a) + ".run.artifact", quote(a.Run.Artifact) +
-				" is a path, and hosts know packages by their digest alone: ganglion apply pushes it; or push it with ganglion artifact push and name the sha256:… that it prints"})
+				" is a path, and hosts know packages by their digest alone: ganglion apply pushes it; " +
+				"or push it with ganglion artifact push and name the sha256:… that it prints"})
 		}
 		a.eachSource(func(field, source string) {
 			if LocalSource(source) {
-				out = append(out, Problem{appPath(i, a) + "." + field, quote(source) + " is a path, and hosts know files by their digest alone: declare the app with ganglion apply, which pushes them"})
+				out = append(out, Problem{
+					appPath(i, a) + "." + field,
+					quote(source) + " is a path, and hosts know files by their digest alone: declare the app with ganglion apply, which pushes them",
+				})
 			}
 		})
 		if a.Run.Build != nil {

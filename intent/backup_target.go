@@ -206,7 +206,8 @@ func (f field) checkResticVariable(name string) bool {
 	}, name)
 
 	if len(name) > MaxEnvName || !envForm().MatchString(name) || !known || runsCode {
-		f.fail("a target cannot set %s; it takes the variables of restic's storage services, such as AWS_ACCESS_KEY_ID, and those for proxies and certificates", quote(name))
+		f.fail("a target cannot set %s; it takes the variables of restic's storage services, such as AWS_ACCESS_KEY_ID, and those for proxies and certificates",
+			quote(name))
 		return false
 	}
 	return true

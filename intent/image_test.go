@@ -9,7 +9,10 @@ var someDigest = "sha256:" + strings.Repeat("ab", 32)
 
 func TestImageFields(t *testing.T) {
 	for want, run := range map[string]Run{
-		"":                                 {Image: "registry.example.org:5000/shop/web:1.2@" + someDigest, Args: []string{"-v"}, User: "999:users", Capabilities: []string{"cap_net_admin"}, Devices: []string{"/dev/ttyUSB1:/dev/ttyUSB0"}, PID: PIDHost},
+		"": {
+			Image: "registry.example.org:5000/shop/web:1.2@" + someDigest, Args: []string{"-v"}, User: "999:users",
+			Capabilities: []string{"cap_net_admin"}, Devices: []string{"/dev/ttyUSB1:/dev/ttyUSB0"}, PID: PIDHost,
+		},
 		"keep one of image and artifact":   {Image: "web", Artifact: "./web"},
 		"write a name in lower case":       {Image: "Postgres:17"},
 		"64 hex digits":                    {Image: "sha256:12"},

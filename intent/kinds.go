@@ -31,7 +31,8 @@ var kinds = []declarationKind{
 	},
 	typedDeclarationKind[Sense]{
 		kind: ChangeSense, path: "senses", list: func(in *Intents) *[]Sense { return &in.Senses }, name: func(s Sense) string { return s.Name },
-		withDefaults: Sense.withDefaults, withoutDefaults: Sense.withoutDefaults, diffBaseline: func(s Sense) Sense { return Sense{Name: s.Name} }, check: Sense.problems,
+		withDefaults: Sense.withDefaults, withoutDefaults: Sense.withoutDefaults,
+		diffBaseline: func(s Sense) Sense { return Sense{Name: s.Name} }, check: Sense.problems,
 	},
 	typedDeclarationKind[BackupTarget]{
 		kind: ChangeBackupTarget, path: "backup_targets", list: func(in *Intents) *[]BackupTarget { return &in.BackupTargets },
@@ -40,15 +41,18 @@ var kinds = []declarationKind{
 	},
 	typedDeclarationKind[Notify]{
 		kind: ChangeNotify, path: "notifies", list: func(in *Intents) *[]Notify { return &in.Notifies }, name: func(n Notify) string { return n.Name },
-		withDefaults: Notify.withDefaults, withoutDefaults: Notify.withoutDefaults, diffBaseline: func(n Notify) Notify { return Notify{Name: n.Name} }, check: Notify.problems,
+		withDefaults: Notify.withDefaults, withoutDefaults: Notify.withoutDefaults,
+		diffBaseline: func(n Notify) Notify { return Notify{Name: n.Name} }, check: Notify.problems,
 	},
 	typedDeclarationKind[Host]{
 		kind: ChangeHost, path: "hosts", list: func(in *Intents) *[]Host { return &in.Hosts }, name: func(h Host) string { return h.Name },
-		withDefaults: func(h Host) Host { return h }, withoutDefaults: func(h Host) Host { return h }, diffBaseline: func(h Host) Host { return Host{Name: h.Name} }, check: Host.problems,
+		withDefaults: func(h Host) Host { return h }, withoutDefaults: func(h Host) Host { return h },
+		diffBaseline: func(h Host) Host { return Host{Name: h.Name} }, check: Host.problems,
 	},
 	typedDeclarationKind[Ingress]{
 		kind: ChangeIngress, single: func(in *Intents) **Ingress { return &in.Ingress }, name: func(Ingress) string { return IngressName },
-		withDefaults: Ingress.WithDefaults, withoutDefaults: Ingress.withoutDefaults, diffBaseline: func(Ingress) Ingress { return Ingress{} }, check: Ingress.problems,
+		withDefaults: Ingress.WithDefaults, withoutDefaults: Ingress.withoutDefaults,
+		diffBaseline: func(Ingress) Ingress { return Ingress{} }, check: Ingress.problems,
 	},
 }
 
@@ -100,7 +104,8 @@ func mapSlice[T any](list []T, f func(T) T) []T {
 }
 
 func (k typedDeclarationKind[T]) diff(old, new *Intents) []Change {
-	return diffDeclarationsByName(k.kind, mapSlice(k.all(old), k.withDefaults), mapSlice(k.all(new), k.withDefaults), k.name, func(v T) T { return k.withDefaults(k.diffBaseline(v)) })
+	return diffDeclarationsByName(k.kind, mapSlice(k.all(old), k.withDefaults),
+		mapSlice(k.all(new), k.withDefaults), k.name, func(v T) T { return k.withDefaults(k.diffBaseline(v)) })
 }
 
 // problems validates each declaration, and finds duplicate names.

@@ -29,7 +29,8 @@ func TestValidateLifecycleOfAnImageApp(t *testing.T) {
 		"ending singleton": {refusal: "restart.on", change: func(a *App) { a.Restart.On, a.Singleton = RestartOnFailure, true }},
 		"low limit":        {refusal: "memory_limit", change: func(a *App) { a.Resources = Resources{Memory: GiB, MemoryLimit: MiB} }},
 		"restrictions": {change: func(a *App) {
-			a.Run.DropCapabilities, a.Run.Groups, a.Run.Ulimits = []string{"all", "CAP_KILL"}, []string{"audio", "44"}, map[string]string{"memlock": "-1", "nproc": "5:unlimited"}
+			a.Run.DropCapabilities, a.Run.Groups, a.Run.Ulimits = []string{"all", "CAP_KILL"},
+				[]string{"audio", "44"}, map[string]string{"memlock": "-1", "nproc": "5:unlimited"}
 		}},
 		"no such capability": {refusal: `did you mean "KILL"`, change: func(a *App) { a.Run.DropCapabilities = []string{"KIL"} }},
 		"soft above hard":    {refusal: "ulimits.core", change: func(a *App) { a.Run.Ulimits = map[string]string{"core": "2:1"} }},

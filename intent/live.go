@@ -165,7 +165,8 @@ func (e *programEvaluation) addMetricToExplanation(name string, value float64) {
 func (e *programEvaluation) recordDeclaredApp(a App) {
 	e.declaredSinceReason = true
 	switch {
-	case len(e.out.Missing) > 0: // An input was unavailable, so Output.Intents omits this app. A later run may include it, so its image, package and files must still be uploaded.
+	case len(e.out.Missing) > 0:
+		// An input was unavailable, so Output.Intents omits this app. A later run may include it, so its image, package and files must still be uploaded.
 		e.markImageOrPackageForUpload(a.Run)
 		for _, source := range a.Sources() {
 			e.markLocalPathForUpload(source)

@@ -105,7 +105,8 @@ func (o Output) validateMetadata() []Problem {
 
 	for _, a := range o.Apps {
 		if a.TTLAfterFinished != 0 {
-			f.at("app").key(a.Name).at("ttl_after_finished").fail("a live program would declare the deleted job again and again; leave the job out of the output instead")
+			f.at("app").key(a.Name).at("ttl_after_finished").fail("a live program would declare the deleted job again and again; " +
+				"leave the job out of the output instead")
 		}
 	}
 

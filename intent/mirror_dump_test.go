@@ -12,7 +12,9 @@ func TestDumpIsValidated(t *testing.T) {
 	both := saved("dump")
 	both.Files = true
 	for want, a := range map[string]App{
-		"":                      {Volumes: map[string]Volume{"a": {Backup: saved("sh", "-c", Literal("cat ${DB}"))}, "b": {Path: "/b", Backup: saved("sh", "-c", Literal("cat ${DB}"))}}},
+		"": {
+			Volumes: map[string]Volume{"a": {Backup: saved("sh", "-c", Literal("cat ${DB}"))}, "b": {Path: "/b", Backup: saved("sh", "-c", Literal("cat ${DB}"))}},
+		},
 		"it differs":            {Volumes: map[string]Volume{"a": {Backup: saved("dump")}, "b": {Path: "/b", Backup: saved("other")}}},
 		"a command is required": {Volumes: map[string]Volume{"a": {Backup: saved()}}},
 		"has no placeholders":   {Volumes: map[string]Volume{"a": {Backup: saved("cat", "${state.dir}/db")}}},

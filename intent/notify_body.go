@@ -47,7 +47,8 @@ func (n Notify) checkBody(f field) {
 		f.fail("want at most %d bytes", MaxText)
 		return
 	}
-	sample, err := expand(n.Body, CheckNotifyPlaceholder, func(string) (string, error) { return "x", nil }) // with x as the value, a placeholder outside of a string makes the JSON invalid
+	// with x as the value, a placeholder outside of a string makes the JSON invalid
+	sample, err := expand(n.Body, CheckNotifyPlaceholder, func(string) (string, error) { return "x", nil })
 	if f.failIf(err); err == nil && n.JSONBody() {
 		if err := json.Unmarshal([]byte(sample), new(json.RawMessage)); err != nil {
 			f.fail("it begins like JSON, and is none: %v; a placeholder stands within a string", err)

@@ -101,7 +101,8 @@ func CheckPlaceholder(name string) error {
 	}
 
 	if strings.HasPrefix(name, AppPlaceholder) {
-		return fmt.Errorf("unknown placeholder %s: write ${app.NAME.PORT} with the names of an app and of its port, or ${app.NAME.PORT.host} or ${app.NAME.PORT.port}", quote("${"+name+"}"))
+		return fmt.Errorf("unknown placeholder %s: write ${app.NAME.PORT} with the names of an app and of its port, "+
+			"or ${app.NAME.PORT.host} or ${app.NAME.PORT.port}", quote("${"+name+"}"))
 	}
 	if name == "STATE_DIR" {
 		return fmt.Errorf("unknown placeholder %s: write ${state.dir}", quote("${"+name+"}"))

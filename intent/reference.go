@@ -59,7 +59,8 @@ func ParseReference(name string) (ref Reference, part string, ok bool) {
 	app, rest, _ := strings.Cut(rest, ".")
 	port, part, hasPart := strings.Cut(rest, ".")
 	copyPrefix := ""
-	if hasPart && isCopyNumber(port) && part != PartHost && part != PartPort { // In "app.db.0.pg", 0 is a copy number. In "app.db.0" and "app.db.0.host", it is the name of a port.
+	// In "app.db.0.pg", 0 is a copy number. In "app.db.0" and "app.db.0.host", it is the name of a port.
+	if hasPart && isCopyNumber(port) && part != PartHost && part != PartPort {
 		copyPrefix = port + "."
 		port, part, hasPart = strings.Cut(part, ".")
 	}

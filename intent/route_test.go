@@ -75,7 +75,9 @@ func TestRoutesOfAnEarlierVersion(t *testing.T) {
 	now := routed(Route{Name: "a.example.com", Port: "web"}, Route{Name: "b.example.com", Port: "admin"}, Route{Name: "c.example.com", Port: "web"})
 	now.Ports = map[string]Port{"web": {}, "admin": {}}
 	back := now.WithDefaults().WithPortsOf(old.WithDefaults())
-	if want := []Route{{Name: "a.example.com", Path: "/", Port: "http", TLS: TLSAuto}, {Name: "b.example.com", Path: "/", Port: "admin", TLS: TLSAuto}}; !slices.Equal(back.Routes, want) {
+	if want := []Route{
+		{Name: "a.example.com", Path: "/", Port: "http", TLS: TLSAuto}, {Name: "b.example.com", Path: "/", Port: "admin", TLS: TLSAuto},
+	}; !slices.Equal(back.Routes, want) {
 		t.Errorf("routes %+v; want %+v", back.Routes, want)
 	}
 }

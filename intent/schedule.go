@@ -61,7 +61,8 @@ func checkSchedule(s string) error {
 
 	fields := strings.Fields(s)
 	if len(fields) != len(cronFields) {
-		return fmt.Errorf("%s has %d fields; a cron expression has 5: minute, hour, day of the month, month, day of the week, as in \"30 3 * * *\"; there are also @daily and @every 90s", quote(s), len(fields))
+		return fmt.Errorf("%s has %d fields; a cron expression has 5: minute, hour, day of the month, month, "+
+			"day of the week, as in \"30 3 * * *\"; there are also @daily and @every 90s", quote(s), len(fields))
 	}
 	fields[4] = strings.TrimPrefix(fields[4], "&") // a leading & means that both day fields must match
 	for i, f := range fields {

@@ -89,7 +89,9 @@ func (a App) checkSecrets(f field) {
 		s, at := a.Secrets[name], secrets.key(name)
 		at.failIf(CheckName(name))
 		s.checkOnChange(at.at("on_change"), a)
-		if s.Certificate != "" { // Check only the syntax of the name. The mesh checks separately that the app has such a route. Requiring it here would make the app invalid after a rollback that drops the route.
+		// Check only the syntax of the name. The mesh checks separately that the app has such a route. Requiring it here would make
+		// the app invalid after a rollback that drops the route.
+		if s.Certificate != "" {
 			at.at("certificate").failIf(checkDNSName(strings.TrimPrefix(s.Certificate, "*.")))
 		}
 		if env := at.at("env"); s.Env != "" && env.checkEnvName(s.Env, a.Run) && setBy[s.Env] != "" {

@@ -177,7 +177,8 @@ func (d *dependencyChecker) checkGroupMember(f field, a App) {
 
 	ownVolumes := a.OwnVolumes()
 	if g.firstWithOnLossMirror != "" && !a.Singleton && !a.Once && a.Schedule == "" && a.hasWritableSharedMount() {
-		f.at("singleton").fail("app %s of its group has on_loss = %q, and a host that is only cut off would still let this app write; add singleton = true", g.firstWithOnLossMirror, OnLossMirror)
+		f.at("singleton").fail("app %s of its group has on_loss = %q, and a host that is only cut off would still let this app write; add singleton = true",
+			g.firstWithOnLossMirror, OnLossMirror)
 	}
 
 	if len(ownVolumes) == 0 || g.firstMirrored == "" {
@@ -187,11 +188,13 @@ func (d *dependencyChecker) checkGroupMember(f field, a App) {
 	first, _ := d.declared[g.firstMirrored].Mirror()
 	switch m, mirrored := a.Mirror(); {
 	case !mirrored && !a.BeginsEmpty():
-		at.fail("app %s of its group has a mirror, and the group recovers as a whole; add mirror {} to this volume, or on_loss = %q to all volumes of the app", g.firstMirrored, OnLossEmpty)
+		at.fail("app %s of its group has a mirror, and the group recovers as a whole; add mirror {} to this volume, or on_loss = %q to all volumes of the app",
+			g.firstMirrored, OnLossEmpty)
 	case mirrored && m.Hosts != first.Hosts:
 		at.fail("the mirrors of a group are on the same hosts; write mirror { hosts = %d }, as app %s has", first.Hosts, g.firstMirrored)
 	case g.firstWithOnLossMirror != "" && !a.BeginsFromMirror() && !a.BeginsEmpty():
-		at.at("on_loss").fail("app %s of its group has on_loss = %q, and the group recovers as a whole; write the same here, or %q", g.firstWithOnLossMirror, OnLossMirror, OnLossEmpty)
+		at.at("on_loss").fail("app %s of its group has on_loss = %q, and the group recovers as a whole; write the same here, or %q",
+			g.firstWithOnLossMirror, OnLossMirror, OnLossEmpty)
 	}
 }
 

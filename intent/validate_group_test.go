@@ -63,7 +63,8 @@ func TestGroupsAreValidated(t *testing.T) {
 func TestChangeOfASharedVolumeIsCheckedAgainstItsUsers(t *testing.T) {
 	files := App{Name: "files", Run: Run{User: "other"}, Volumes: map[string]Volume{"up": {Path: "/up", Shared: true}}}
 	web := App{Name: "web", Run: Run{User: "www"}, Volumes: map[string]Volume{"up": {Path: "/up", From: "files"}}}
-	if err := CheckDependencies([]App{files}, map[string]App{"files": files, "web": web}); !strings.Contains(fmt.Sprint(err), "app.web.volumes.up.from: apps that share files need a common user") {
+	if err := CheckDependencies([]App{files}, map[string]App{"files": files, "web": web}); !strings.Contains(fmt.Sprint(err),
+		"app.web.volumes.up.from: apps that share files need a common user") {
 		t.Errorf("got %v", err)
 	}
 }

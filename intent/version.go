@@ -33,7 +33,10 @@ func (a App) Version() string {
 		Mounts    map[string]Mount  `json:"mounts,omitempty"`
 		Views     map[string]Volume `json:"views,omitempty"`
 		RestartOn string            `json:"restart_on,omitempty"`
-	}{a.Run, a.Ports, a.Resources, a.Checks, volumePaths(a.Volumes), secretsForVersionHash(a.Secrets, a.Once || a.Schedule != ""), a.Files, a.Mounts, volumesForVersionHash(a.Volumes), a.Restart.On})
+	}{
+		a.Run, a.Ports, a.Resources, a.Checks, volumePaths(a.Volumes), secretsForVersionHash(a.Secrets,
+			a.Once || a.Schedule != ""), a.Files, a.Mounts, volumesForVersionHash(a.Volumes), a.Restart.On,
+	})
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:6])
 }

@@ -64,8 +64,9 @@ func (v View) Sense(name string) Metric {
 type HostView struct {
 	Name string
 
-	eval      *programEvaluation
-	readScope string // readScope is the host whose changes trigger a rerun. It is empty when the caller iterates over a list of hosts, so that a change to any host does.
+	eval *programEvaluation
+	// readScope is the host whose changes trigger a rerun. It is empty when the caller iterates over a list of hosts, so that a change to any host does.
+	readScope string
 }
 
 // Exists reports whether the mesh has the host.

@@ -144,7 +144,8 @@ func (r Read) Validate() error { return CheckReads([]Read{r}) }
 func CheckReads(reads []Read) error { return Output{Reads: reads}.validate() }
 
 func (r Read) checkTopicAndSelectors(f field) {
-	f.at("topic").checkOneOf(string(r.Topic), "time", "hosts", "state", "label", "vitals", "sense", "apps", "wanted", "ready", "rollout", "cpu", "memory", "metric", "rate", "requests", "latency")
+	f.at("topic").checkOneOf(string(r.Topic), "time", "hosts", "state", "label", "vitals", "sense",
+		"apps", "wanted", "ready", "rollout", "cpu", "memory", "metric", "rate", "requests", "latency")
 	if r.Host != "" {
 		f.at("host").failIf(CheckName(r.Host))
 	}

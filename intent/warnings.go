@@ -22,7 +22,8 @@ func warnIfGraceExceedsDeadline(f field, a App) {
 	usual := Check{}.withDefaults("").Grace
 	for i, c := range a.Checks {
 		if c.Type != CheckProcess && c.Grace > max(usual, a.Update.Deadline) {
-			f.at("checks").item(i).at("grace").fail("%v is longer than update.deadline (%v), at which a copy that is not ready has failed; raise update.deadline", c.Grace, a.Update.Deadline)
+			f.at("checks").item(i).at("grace").fail("%v is longer than update.deadline (%v), at which a copy that is not ready has failed; raise update.deadline",
+				c.Grace, a.Update.Deadline)
 		}
 	}
 }

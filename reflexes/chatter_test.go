@@ -69,7 +69,8 @@ func newChatter(t *testing.T, seed uint64) *chatter {
 	var text strings.Builder
 	for r := range c.rules {
 		when := []string{"sense.count > 0", "sense.count_1m >= 1", "sense.count_1m >= 2"}[rnd.IntN(3)]
-		fmt.Fprintf(&text, "reflex \"r%d\" {\n scope = \"sense:s%d\"\n when = %q\n act = [emit(\"x\")]\n cooldown = %q\n}\n", r, r, when, []string{"0s", "1s", "20s"}[rnd.IntN(3)])
+		fmt.Fprintf(&text, "reflex \"r%d\" {\n scope = \"sense:s%d\"\n when = %q\n act = [emit(\"x\")]\n cooldown = %q\n}\n",
+			r, r, when, []string{"0s", "1s", "20s"}[rnd.IntN(3)])
 		hears := make([]bool, kinds*c.rules)
 		for i := range hears {
 			hears[i] = rnd.IntN(2) == 0

@@ -212,7 +212,10 @@ func TestClaimNeedsAConditionThatLasts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bad := intent.Reflex{Name: "vip", Scope: "copy:web", When: "exit.count > 0", Act: []intent.Action{{Op: "claim", Target: "10.0.0.10/24"}}, Cooldown: intent.Second, Limit: "3/10m"}
+	bad := intent.Reflex{
+		Name: "vip", Scope: "copy:web", When: "exit.count > 0",
+		Act: []intent.Action{{Op: "claim", Target: "10.0.0.10/24"}}, Cooldown: intent.Second, Limit: "3/10m",
+	}
 	if _, err := c.Compile(bad, ""); err == nil || !strings.Contains(err.Error(), "is an instant") {
 		t.Errorf("an instant: %v", err)
 	}
@@ -255,7 +258,8 @@ func TestClaimThatFailsIsTriedAgain(t *testing.T) {
 	for range 60 {
 		c.step(true, leased)
 	}
-	if x := c.Explain(c.now, "vip")[0]; x.State != "exhausted" || !slices.ContainsFunc(c.told, func(o Outcome) bool { return o.NeedsHuman() && o.Reason == ReasonLimit }) {
+	if x := c.Explain(c.now, "vip")[0]; x.State != "exhausted" ||
+		!slices.ContainsFunc(c.told, func(o Outcome) bool { return o.NeedsHuman() && o.Reason == ReasonLimit }) {
 		t.Errorf("all claims fail: %+v, told %+v", x, c.told)
 	}
 }

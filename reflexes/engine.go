@@ -255,7 +255,10 @@ func (e *Engine) SetRules(now Uptime, rules []*Rule) {
 			old = slices.Delete(slices.Clone(old), i, i+1)
 			continue
 		}
-		s := &ruleState{rule: r, wantedAt: unset, announcedAt: unset, loadedAt: now, disabledReason: e.config.disabledReason(r), rollout: r.rollout, turn: crossHostActionQueue{queuedAt: unset}}
+		s := &ruleState{
+			rule: r, wantedAt: unset, announcedAt: unset, loadedAt: now, disabledReason: e.config.disabledReason(r),
+			rollout: r.rollout, turn: crossHostActionQueue{queuedAt: unset},
+		}
 		e.restoreRule(s, now)
 		e.rules.list = append(e.rules.list, s)
 	}
@@ -303,8 +306,10 @@ func (e *Engine) addInstance(now Uptime, s *ruleState, t Target) {
 		return
 	}
 	inst := &ruleInstance{
-		shared: s, rule: s.rule, target: t, input: conditionInput{rule: s.rule, target: t, guard: e.guard}, heapIndex: -1, wakeAt: never, evaluatedAt: now, stateSince: now,
-		falseSince: unset, stableAt: unset, lastEdgeAt: unset, effectChecked: true, unknownSince: unset, lastAction: unset, reportedAt: unset, alertedAt: unset, skipReportedAt: unset,
+		shared: s, rule: s.rule, target: t, input: conditionInput{rule: s.rule, target: t, guard: e.guard},
+		heapIndex: -1, wakeAt: never, evaluatedAt: now, stateSince: now,
+		falseSince: unset, stableAt: unset, lastEdgeAt: unset, effectChecked: true, unknownSince: unset,
+		lastAction: unset, reportedAt: unset, alertedAt: unset, skipReportedAt: unset,
 		blockedSince: unset,
 	}
 	e.rules.instances[k] = inst

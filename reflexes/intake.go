@@ -14,7 +14,8 @@ var windowVarsByCounter = func() (out [len(varTable)][]VarID) {
 func (e *Engine) applyReading(now Uptime, reading *Reading) {
 	v := reading.Var.Info()
 	value, fits := reading.Value.Convert(v.Type)
-	if reading.Var == 0 || int(reading.Var) >= len(varTable) || v.Window > 0 || !fits || reading.Target.Name == "" && v.Scope != ScopeHost || reading.Target.Scope != v.Scope {
+	if reading.Var == 0 || int(reading.Var) >= len(varTable) || v.Window > 0 || !fits ||
+		reading.Target.Name == "" && v.Scope != ScopeHost || reading.Target.Scope != v.Scope {
 		e.stats.Refused++
 		return
 	}

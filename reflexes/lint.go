@@ -113,12 +113,14 @@ func (l *linter) checkUnreachable() {
 		case step.Do.Op == "drain_self", step.Do.Op == "evict" && step.app == "", step.Do.Op == "stop" && step.app == "":
 			next := &r.Rungs[i+1]
 			if next.op.class != ClassTell {
-				l.add(LintUnreachable, false, r.fieldPathOfStep(next), fmt.Sprintf("after %s there is nothing left for %s to act on", step, next), "make the last resort the last step")
+				l.add(LintUnreachable, false, r.fieldPathOfStep(next),
+					fmt.Sprintf("after %s there is nothing left for %s to act on", step, next), "make the last resort the last step")
 			}
 		}
 	}
 	if n := maxIneffectiveActions * (len(r.Rungs) - 1); r.limit.N > 0 && n >= r.limit.N && len(r.Rungs) > 1 {
-		l.add(LintUnreachable, false, "limit", fmt.Sprintf("%s comes after %d actions without effect, and %s allows %d", &r.Rungs[len(r.Rungs)-1], n, r.limit, r.limit.N),
+		l.add(LintUnreachable, false, "limit", fmt.Sprintf("%s comes after %d actions without effect, and %s allows %d",
+			&r.Rungs[len(r.Rungs)-1], n, r.limit, r.limit.N),
 			fmt.Sprintf("allow at least %d, or remove a step", n+1))
 	}
 }
@@ -136,7 +138,8 @@ func (l *linter) checkClearCondition() {
 		return !both
 	})
 	if decided && both {
-		l.add(LintUnreachable, false, "clear", "it can hold while when holds: the rule is over as soon as it fires, and fires again", "keep a gap between the two, as in when = \"x > 0.9\" and clear = \"x < 0.7\"")
+		l.add(LintUnreachable, false, "clear", "it can hold while when holds: the rule is over as soon as it fires, and fires again",
+			"keep a gap between the two, as in when = \"x > 0.9\" and clear = \"x < 0.7\"")
 	}
 }
 
@@ -145,7 +148,8 @@ func (l *linter) checkLimit() {
 	r := l.rule
 	disturbs := slices.ContainsFunc(r.Rungs, func(step Rung) bool { return step.op.class != ClassTell && !step.restartsExitedCopy })
 	if disturbs && r.source.Limit != "" && r.limit.N > hostLimit.N && r.limit.Per <= hostLimit.Per {
-		l.add(LintCaps, false, "limit", fmt.Sprintf("%s is more than the %s that a host allows all rules together", r.limit, hostLimit), "say how often it may act before a person has to look")
+		l.add(LintCaps, false, "limit", fmt.Sprintf("%s is more than the %s that a host allows all rules together",
+			r.limit, hostLimit), "say how often it may act before a person has to look")
 	}
 }
 

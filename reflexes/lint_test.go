@@ -53,11 +53,19 @@ reflex "flee" {
 		{"by its own start", app(rule("!app.ready", `restart()`, "")), "warn r self-trigger when"},
 		{"not ready for long", app(rule("!app.ready", `restart()`, `for = "30s"`)), ""},
 		{"undone by the next rung", app(rule("app.mem_ratio > 0.9", `stop(), restart()`, "")), "warn r unreachable act[1], warn r fight act[1]"},
-		{"two that fight", rule("host.load.per_core > 4", `stop("web")`, "") + "\n" + strings.Replace(rule("host.load.per_core < 6", `restart("web")`, ""), `"r"`, `"s"`, 1),
+		{"two that fight", rule("host.load.per_core > 4", `stop("web")`, "") + "\n" +
+			strings.Replace(rule("host.load.per_core < 6", `restart("web")`, ""), `"r"`, `"s"`, 1),
 			"warn r fight when"},
-		{"two that take turns", rule("host.load.per_core > 4", `stop("web")`, "") + "\n" + strings.Replace(rule("host.load.per_core < 2", `restart("web")`, ""), `"r"`, `"s"`, 1), ""},
-		{"two of other apps", rule("host.load.per_core > 4", `stop("web")`, "") + "\n" + strings.Replace(rule("host.load.per_core < 6", `restart("db")`, ""), `"r"`, `"s"`, 1), ""},
-		{"of two disks", rule("disk.free_ratio < 0.1", `stop("web")`, `scope = "disk:/a"`) + "\n" + strings.Replace(rule("disk.free_ratio > 0.5", `restart("web")`, `scope = "disk:/b"`), `"r"`, `"s"`, 1),
+		{
+			"two that take turns", rule("host.load.per_core > 4", `stop("web")`, "") + "\n" +
+				strings.Replace(rule("host.load.per_core < 2", `restart("web")`, ""), `"r"`, `"s"`, 1), "",
+		},
+		{
+			"two of other apps", rule("host.load.per_core > 4", `stop("web")`, "") + "\n" +
+				strings.Replace(rule("host.load.per_core < 6", `restart("db")`, ""), `"r"`, `"s"`, 1), "",
+		},
+		{"of two disks", rule("disk.free_ratio < 0.1", `stop("web")`, `scope = "disk:/a"`) + "\n" +
+			strings.Replace(rule("disk.free_ratio > 0.5", `restart("web")`, `scope = "disk:/b"`), `"r"`, `"s"`, 1),
 			"warn r fight when"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -85,7 +93,8 @@ func rule(when, act, more string) string {
 
 // A conflict of two rules is reported with values at which both conditions hold.
 func TestLintGivesExampleValuesForAConflict(t *testing.T) {
-	found := Lint(compile(t, rule("host.load.per_core > 4", `stop("web")`, "")+"\n"+strings.Replace(rule("host.load.per_core < 6", `restart("web")`, ""), `"r"`, `"s"`, 1)))
+	found := Lint(compile(t, rule("host.load.per_core > 4", `stop("web")`, "")+"\n"+
+		strings.Replace(rule("host.load.per_core < 6", `restart("web")`, ""), `"r"`, `"s"`, 1)))
 	want := `stop("web") fights reflex s: stop("web") and restart("web") act on the same, and both can hold, as with host.load.per_core = 5`
 	if len(found) != 1 || found[0].Why != want || found[0].Other != "s" {
 		t.Errorf("found %+v, want %s", found, want)
@@ -97,7 +106,8 @@ func TestLintGivesExampleValuesForAConflict(t *testing.T) {
 
 // Lint takes bounded time on many conditions that are expensive to check.
 func TestLintIsBounded(t *testing.T) {
-	one := compile(t, rule("host.load.per_core > 1 && host.cpu.busy_ratio > 0.1 && host.swap.used_ratio > 0.1 && host.pids.used_ratio > 0.1 && host.files.used_ratio > 0.1", `stop("web")`, ""))[0]
+	one := compile(t, rule("host.load.per_core > 1 && host.cpu.busy_ratio > 0.1 && host.swap.used_ratio "+
+		"> 0.1 && host.pids.used_ratio > 0.1 && host.files.used_ratio > 0.1", `stop("web")`, ""))[0]
 	rules := make([]*Rule, 300)
 	for i := range rules {
 		r := *one

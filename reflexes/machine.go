@@ -178,7 +178,10 @@ func (m *stateMachine) noteUnknownCondition(now Uptime, inst *ruleInstance, res 
 	}
 	if !inst.undecidedReported && now-inst.unknownSince >= 3*inst.toleratedUnknownDuration() {
 		inst.undecidedReported = true
-		o := Outcome{Kind: Undecided, Reason: ReasonUnknown, Rule: inst.rule.Name, Target: inst.target, At: now, Var: inst.missingVar.id, Sense: inst.missingVar.sense}
+		o := Outcome{
+			Kind: Undecided, Reason: ReasonUnknown, Rule: inst.rule.Name,
+			Target: inst.target, At: now, Var: inst.missingVar.id, Sense: inst.missingVar.sense,
+		}
 		if res.Err != nil {
 			o.Reason, o.Detail = ReasonMeaningless, res.Err.Error()
 		}
@@ -234,7 +237,10 @@ func (m *stateMachine) reportIgnoredEvent(now Uptime, inst *ruleInstance, r Reas
 		}
 		inst.skipReportedAt = now
 	}
-	m.outbox.emit(Outcome{Kind: Suppressed, Reason: r, Rule: inst.rule.Name, Target: inst.target, At: now, Facts: inst.input.readings, Chain: appendToCauseChain(chain, inst.rule.Name)})
+	m.outbox.emit(Outcome{
+		Kind: Suppressed, Reason: r, Rule: inst.rule.Name, Target: inst.target, At: now,
+		Facts: inst.input.readings, Chain: appendToCauseChain(chain, inst.rule.Name),
+	})
 }
 
 // evaluateEdgeTriggeredRule advances an edge-triggered rule. It re-evaluates the events for which the condition was unknown, and ends
@@ -256,7 +262,8 @@ func (m *stateMachine) evaluateEdgeTriggeredRule(now Uptime, inst *ruleInstance)
 	if inst.state == StateOff {
 		quiet = offRepeatInterval
 	}
-	if inst.pendingEdges == 0 && (inst.state == StateCooling || inst.state == StateOff) && now-max(inst.lastAction, inst.lastEdgeAt) >= quiet && m.isStable(now, inst) {
+	if inst.pendingEdges == 0 && (inst.state == StateCooling || inst.state == StateOff) &&
+		now-max(inst.lastAction, inst.lastEdgeAt) >= quiet && m.isStable(now, inst) {
 		m.endIncident(now, inst)
 	}
 }
@@ -387,7 +394,10 @@ func (m *stateMachine) countIneffectiveAction(now Uptime, inst *ruleInstance) {
 func (m *stateMachine) alertOperator(now Uptime, inst *ruleInstance, k OutcomeKind, r Reason) {
 	inst.alertedAt = now
 	inst.input.captureReadings(now)
-	m.outbox.emit(Outcome{Kind: k, Reason: r, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Retry: inst.retryAt, Facts: inst.input.readings, Since: inst.refusalCount, OK: !inst.lastFailed})
+	m.outbox.emit(Outcome{
+		Kind: k, Reason: r, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now,
+		Retry: inst.retryAt, Facts: inst.input.readings, Since: inst.refusalCount, OK: !inst.lastFailed,
+	})
 	inst.refusalCount = 0
 }
 

@@ -209,12 +209,16 @@ func (e *Engine) OnLeaseLost(now Uptime, rule string, t Target) {
 func (e *Engine) startAction(now Uptime, inst *ruleInstance, ts *targetState, step *Rung) PermittedAction {
 	e.lastActionID++
 	rec := JournalRecord{
-		Kind: RecordIntent, Act: e.lastActionID, At: now, Boot: e.config.Boot, Class: step.op.class, Rule: inst.rule.Name, Hash: inst.rule.Hash, Target: inst.target, On: ts.target,
+		Kind: RecordIntent, Act: e.lastActionID, At: now, Boot: e.config.Boot, Class: step.op.class,
+		Rule: inst.rule.Name, Hash: inst.rule.Hash, Target: inst.target, On: ts.target,
 		Action: step.text, Rung: inst.step, Durable: step.op.durable, Revives: step.restartsExitedCopy, Leased: step.op.leased, Facts: inst.input.readings,
 	}
 	rec.Chain = e.journal.causeChain(inst.triggerCause(now))
 
-	before := stateBeforeAction{onTrial: inst.onTrial, pendingEdges: inst.pendingEdges, refusal: inst.refusal, refusalCount: inst.refusalCount, streak: ts.streak, nextAllowed: ts.nextAllowed, lastAction: ts.lastAction, healthySince: ts.healthySince}
+	before := stateBeforeAction{
+		onTrial: inst.onTrial, pendingEdges: inst.pendingEdges, refusal: inst.refusal, refusalCount: inst.refusalCount,
+		streak: ts.streak, nextAllowed: ts.nextAllowed, lastAction: ts.lastAction, healthySince: ts.healthySince,
+	}
 	e.safeguards.countActionAgainstLimits(now, inst.shared, ts, step)
 	if step.locksTarget() {
 		ts.activeAction, ts.actor = e.lastActionID, inst
@@ -229,7 +233,10 @@ func (e *Engine) startAction(now Uptime, inst *ruleInstance, ts *targetState, st
 	inst.refusal, inst.refusalCount, inst.retryAt = ReasonNone, 0, 0
 	inst.enterState(now, StateActing)
 
-	e.outbox.emit(Outcome{Kind: Fired, Rule: inst.rule.Name, Target: inst.target, Action: step.text, Act: e.lastActionID, At: now, Sensed: inst.input.newestReadingAt, Facts: inst.input.readings})
+	e.outbox.emit(Outcome{
+		Kind: Fired, Rule: inst.rule.Name, Target: inst.target, Action: step.text,
+		Act: e.lastActionID, At: now, Sensed: inst.input.newestReadingAt, Facts: inst.input.readings,
+	})
 	return PermittedAction{
 		ID: e.lastActionID, Rule: inst.rule.Name, Target: inst.target, On: ts.target, Tell: step.Tell, Do: step.Do,
 		Class: step.op.class, Durable: step.op.durable, Stage: inst.shared.rollout.ID, Sensed: inst.input.newestReadingAt, Facts: inst.input.readings,

@@ -44,7 +44,10 @@ func (m *stateMachine) refuseAction(now Uptime, inst *ruleInstance, reason Reaso
 	}
 
 	inst.refusal, inst.reportedAt = reason, now
-	o := Outcome{Kind: Suppressed, Reason: reason, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Retry: retryAt, Facts: inst.input.readings, Since: inst.refusalCount}
+	o := Outcome{
+		Kind: Suppressed, Reason: reason, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text,
+		At: now, Retry: retryAt, Facts: inst.input.readings, Since: inst.refusalCount,
+	}
 	if reason == ReasonBusy || reason == ReasonPriority {
 		if ts := inst.actionTarget; ts != nil && ts.actor != nil {
 			o.Detail = ts.actor.rule.Name
@@ -63,14 +66,20 @@ func (m *stateMachine) emitDryRunRefusal(now Uptime, inst *ruleInstance, r Reaso
 		return
 	}
 	inst.refusal, inst.reportedAt, inst.refusalCount = r, now, 0
-	m.outbox.emit(Outcome{Kind: Observed, Reason: r, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Facts: inst.input.readings})
+	m.outbox.emit(Outcome{
+		Kind: Observed, Reason: r, Rule: inst.rule.Name, Target: inst.target,
+		Action: inst.currentStep().text, At: now, Facts: inst.input.readings,
+	})
 }
 
 // recordDryRun reports the action that the rule would have taken, and advances the instance as if it had acted. The action
 // counts only against the rule's own rate limit.
 func (m *stateMachine) recordDryRun(now Uptime, inst *ruleInstance, r Reason) {
 	inst.withdrawProposal()
-	o := Outcome{Kind: Observed, Reason: r, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Sensed: inst.input.newestReadingAt, Facts: inst.input.readings}
+	o := Outcome{
+		Kind: Observed, Reason: r, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text,
+		At: now, Sensed: inst.input.newestReadingAt, Facts: inst.input.readings,
+	}
 	if r == ReasonStaged {
 		o.Detail = inst.refusalDetail
 	}
@@ -100,7 +109,10 @@ func (m *stateMachine) skipEmptyStep(now Uptime, inst *ruleInstance) {
 func (m *stateMachine) skipAbsentTarget(now Uptime, inst *ruleInstance) {
 	inst.withdrawProposal()
 	if inst.refusal != ReasonAbsent {
-		m.outbox.emit(Outcome{Kind: Suppressed, Reason: ReasonAbsent, Rule: inst.rule.Name, Target: inst.target, Action: inst.currentStep().text, At: now, Facts: inst.input.readings})
+		m.outbox.emit(Outcome{
+			Kind: Suppressed, Reason: ReasonAbsent, Rule: inst.rule.Name, Target: inst.target,
+			Action: inst.currentStep().text, At: now, Facts: inst.input.readings,
+		})
 	}
 	inst.refusal, inst.lastAction, inst.pendingEdges = ReasonAbsent, now, 0
 	inst.effectChecked, inst.actionPersists, inst.onTrial = len(inst.rule.edgeCounters) > 0, false, false

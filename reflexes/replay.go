@@ -70,7 +70,8 @@ func Replay(rules []*Rule, script []ReplayEntry, o ReplayOptions) (string, error
 func (sim *replaySimulator) printPending() {
 	for _, x := range sim.engine.Explain(sim.now-sim.bootedAt, "") {
 		inst := sim.engine.rules.instances[instanceKey{x.Rule, x.Target}]
-		if inst == nil || inst.state != StatePending && (inst.state != StateInactive || inst.unknownSince == unset || inst.undecidedReported || inst.incidentStart > 0) {
+		if inst == nil || inst.state != StatePending &&
+			(inst.state != StateInactive || inst.unknownSince == unset || inst.undecidedReported || inst.incidentStart > 0) {
 			continue
 		}
 		var why []string
@@ -79,7 +80,8 @@ func (sim *replaySimulator) printPending() {
 		}
 		for _, f := range x.Facts {
 			if age := f.Var.Info().MaxAge; !f.Value.Known() && age > 0 && f.Age > age && f.Age < sim.now {
-				why = append(why, fmt.Sprintf("%s is not known any more: a value is good for %s, so say it again, as in 1s..2m every %s", f.Var, age, (age/3).Truncate(100*time.Millisecond)))
+				why = append(why, fmt.Sprintf("%s is not known any more: a value is good for %s, so say it again, as in 1s..2m every %s",
+					f.Var, age, (age/3).Truncate(100*time.Millisecond)))
 			} else if !f.Value.Known() {
 				why = append(why, VariableName(f.Var, f.Target, x.Target)+" is not known")
 			}

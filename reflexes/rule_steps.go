@@ -95,7 +95,8 @@ func (b *ruleBuilder) checkMeshWideAction(step *Rung) {
 		if what == "run" {
 			what = "run as user " + step.Do.Args["user"]
 		}
-		b.fail(path, "%s is not done for what one host sees of another, because there is no second witness; only claim() is allowed, because the mesh must grant its lease", what)
+		b.fail(path, "%s is not done for what one host sees of another, because there is no second witness; "+
+			"only claim() is allowed, because the mesh must grant its lease", what)
 	}
 	if step.Do.Op == "drain_self" && r.App != "" {
 		b.fail(path, "drain_self empties the whole host, not only of app %s; declare the reflex outside of the app, or evict()", r.App)

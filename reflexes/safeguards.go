@@ -130,7 +130,8 @@ func (sg *safeguards) checkMeshWidePreconditions(now Uptime, inst *ruleInstance,
 	case inst.currentStep().op.leased:
 		return sg.checkLease(inputs)
 	case now < inst.shared.wantedSince+announcementWait:
-		return ReasonNone // The action must first wait to hear from other hosts anyway. Check the leader's approval only after that, since a leader may be reachable by then.
+		// The action must first wait to hear from other hosts anyway. Check the leader's approval only after that, since a leader may be reachable by then.
+		return ReasonNone
 	}
 	return checkLeaderApproval(inputs)
 }

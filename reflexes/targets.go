@@ -30,7 +30,10 @@ func (e *Engine) reportTooManyTargets(now Uptime, t Target) {
 	for _, s := range e.rules.list {
 		if s.rule.selects(t) {
 			e.fullReportedAt = now
-			e.outbox.emit(Outcome{Kind: Suppressed, Reason: ReasonIncapable, Rule: s.rule.Name, Target: t, At: now, Detail: fmt.Sprintf("this host tracks %d targets and has no room for more", len(e.targets.known))})
+			e.outbox.emit(Outcome{
+				Kind: Suppressed, Reason: ReasonIncapable, Rule: s.rule.Name, Target: t, At: now,
+				Detail: fmt.Sprintf("this host tracks %d targets and has no room for more", len(e.targets.known)),
+			})
 			return
 		}
 	}
@@ -97,7 +100,8 @@ func (e *Engine) forgetTargetsWithoutValues() bool {
 	e.hasUnknownTargets = false
 	before := len(e.targets.known)
 	for t := range e.targets.known {
-		if t != Host() && !e.variables.hasKnownValue(t) && !slices.ContainsFunc(e.running, func(f runningAction) bool { return f.inst != nil && f.inst.target == t }) {
+		if t != Host() && !e.variables.hasKnownValue(t) &&
+			!slices.ContainsFunc(e.running, func(f runningAction) bool { return f.inst != nil && f.inst.target == t }) {
 			e.forgetTarget(t)
 		}
 	}

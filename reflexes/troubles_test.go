@@ -36,15 +36,18 @@ func TestWhichRuleStatesAreReported(t *testing.T) {
 		after time.Duration
 		want  string
 	}{
-		"an emit":                  {short + `act = [emit("low", "critical")]`, SafeguardInputs{}, time.Second, "emitted critical"},
-		"another spelling":         {short + `act = [emit("low", "Warn")]`, SafeguardInputs{}, time.Hour, "emitted warning"},
-		"no severity":              {short + `act = [emit("low")]`, SafeguardInputs{}, time.Hour, ""},
-		"an observing rule":        {short + `act = [emit("low", "critical")]` + "\nmode = \"observe\"", SafeguardInputs{}, time.Hour, ""},
-		"an emit not yet reached":  {short + `act = [restart("cache"), emit("low", "critical")]`, SafeguardInputs{}, 100 * time.Second, ""},
-		"an emit after two tries":  {short + `act = [restart("cache"), emit("low", "critical")]`, SafeguardInputs{}, 130 * time.Second, "emitted critical"},
-		"no improvement":           {short + `act = [restart("cache")]`, SafeguardInputs{}, 130 * time.Second, "gave-up "},
-		"nothing to act on":        {short + `act = [restart("cache")]`, SafeguardInputs{Absent: true}, time.Hour, ""},
-		"an emit after a skip":     {short + `act = [restart("cache"), emit("low", "critical")]`, SafeguardInputs{Absent: true}, 130 * time.Second, "emitted critical"},
+		"an emit":                 {short + `act = [emit("low", "critical")]`, SafeguardInputs{}, time.Second, "emitted critical"},
+		"another spelling":        {short + `act = [emit("low", "Warn")]`, SafeguardInputs{}, time.Hour, "emitted warning"},
+		"no severity":             {short + `act = [emit("low")]`, SafeguardInputs{}, time.Hour, ""},
+		"an observing rule":       {short + `act = [emit("low", "critical")]` + "\nmode = \"observe\"", SafeguardInputs{}, time.Hour, ""},
+		"an emit not yet reached": {short + `act = [restart("cache"), emit("low", "critical")]`, SafeguardInputs{}, 100 * time.Second, ""},
+		"an emit after two tries": {short + `act = [restart("cache"), emit("low", "critical")]`, SafeguardInputs{}, 130 * time.Second, "emitted critical"},
+		"no improvement":          {short + `act = [restart("cache")]`, SafeguardInputs{}, 130 * time.Second, "gave-up "},
+		"nothing to act on":       {short + `act = [restart("cache")]`, SafeguardInputs{Absent: true}, time.Hour, ""},
+		"an emit after a skip": {
+			short + `act = [restart("cache"), emit("low", "critical")]`,
+			SafeguardInputs{Absent: true}, 130 * time.Second, "emitted critical",
+		},
 		"an emit with a skip":      {short + `act = [emit("low", "warning"), restart("cache")]`, SafeguardInputs{Absent: true}, time.Hour, "emitted warning"},
 		"a short block":            {short + `act = [restart("cache")]`, SafeguardInputs{Scarce: true}, 4 * time.Minute, ""},
 		"a long block":             {short + `act = [restart("cache")]`, SafeguardInputs{Scarce: true}, 6 * time.Minute, "blocked "},

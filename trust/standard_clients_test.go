@@ -13,7 +13,8 @@ func TestStockClientsAndHostsVerifyOneListener(t *testing.T) {
 	m, other := newMesh(t, "one"), newMesh(t, "two")
 	h1 := m.identity(t, "h1", RoleAgent)
 	dial := func(authority Authority, client *tls.Config) (tls.ConnectionState, error) {
-		l, err := tls.Listen("tcp", "127.0.0.1:0", h1.ServerTLSForStandardClients(func() Authority { return authority }, func() []net.IP { return []net.IP{net.ParseIP("192.0.2.7")} }))
+		l, err := tls.Listen("tcp", "127.0.0.1:0", h1.ServerTLSForStandardClients(func() Authority { return authority },
+			func() []net.IP { return []net.IP{net.ParseIP("192.0.2.7")} }))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,7 +16,8 @@ type ExpiredError struct {
 
 func (e *ExpiredError) Error() string {
 	day := func(t time.Time) string { return t.UTC().Format(time.DateOnly) }
-	return fmt.Sprintf("the certificate of %s was valid from %s to %s, and the clock of this host shows %s: if the clock is wrong, set it (timedatectl set-ntp true) and restart the agent; if it is right, %s",
+	return fmt.Sprintf("the certificate of %s was valid from %s to %s, and the clock of this host shows %s: "+
+		"if the clock is wrong, set it (timedatectl set-ntp true) and restart the agent; if it is right, %s",
 		e.Whose, day(e.Issued), day(e.Ended), day(e.Clock), e.Remedy)
 }
 
@@ -46,6 +47,7 @@ func checkNotExpired(leaf *x509.Certificate, owner Peer, now time.Time) error {
 	}
 	return &ExpiredError{
 		Whose: "host " + owner.Host, Issued: leaf.NotBefore, Ended: leaf.NotAfter, Clock: now,
-		Remedy: "host " + owner.Host + " renews it when it reaches a voter; if it runs an earlier release, upgrade it, or run ganglion leave there, then ganglion join",
+		Remedy: "host " + owner.Host + " renews it when it reaches a voter; " +
+			"if it runs an earlier release, upgrade it, or run ganglion leave there, then ganglion join",
 	}
 }

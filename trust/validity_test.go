@@ -25,7 +25,10 @@ func TestExpiredCertificateIsNamed(t *testing.T) {
 		if !errors.As(err, &expired) {
 			t.Fatalf("%s: %v", whose, err)
 		}
-		for _, want := range []string{"the certificate of " + whose, expired.Ended.Format(time.DateOnly), expired.Clock.Format(time.DateOnly), "timedatectl", "ganglion leave"} {
+		for _, want := range []string{
+			"the certificate of " + whose, expired.Ended.Format(time.DateOnly),
+			expired.Clock.Format(time.DateOnly), "timedatectl", "ganglion leave",
+		} {
 			if !strings.Contains(err.Error(), want) {
 				t.Errorf("%q does not say %q", err, want)
 			}

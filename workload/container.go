@@ -77,7 +77,8 @@ func (c *Container) equal(o *Container) bool {
 		return false
 	}
 	return slices.Equal(c.Args, o.Args) && slices.Equal(c.Capabilities, o.Capabilities) && slices.Equal(c.Devices, o.Devices) &&
-		slices.Equal(c.DropCapabilities, o.DropCapabilities) && c.NoNewPrivileges == o.NoNewPrivileges && slices.Equal(c.Groups, o.Groups) && maps.Equal(c.Ulimits, o.Ulimits) &&
+		slices.Equal(c.DropCapabilities, o.DropCapabilities) && c.NoNewPrivileges == o.NoNewPrivileges &&
+		slices.Equal(c.Groups, o.Groups) && maps.Equal(c.Ulimits, o.Ulimits) &&
 		c.Privileged == o.Privileged && c.PID == o.PID && c.NoRoot == o.NoRoot && c.Since == o.Since &&
 		c.Network == o.Network && c.Hostname == o.Hostname && c.Init == o.Init && c.Seccomp == o.Seccomp && slices.Equal(c.Tmpfs, o.Tmpfs) &&
 		c.ShmSize == o.ShmSize && maps.Equal(c.Sysctls, o.Sysctls) && c.ReadOnly == o.ReadOnly && c.Net == o.Net

@@ -153,7 +153,8 @@ func (h *healthTracker) recordProbeResult(now time.Time, result Probed) {
 		}
 		c.unhealthy = c.unhealthy || c.fails >= p.Failures
 		if c.unhealthy && !c.passed && !h.adopted && !h.wasReady {
-			c.reason += fmt.Sprintf("; it has not passed since the start: if the program starts slowly, raise %s (%v)", cmp.Or(p.GraceKey, "check.grace"), intent.Duration(p.Grace))
+			c.reason += fmt.Sprintf("; it has not passed since the start: if the program starts slowly, raise %s (%v)",
+				cmp.Or(p.GraceKey, "check.grace"), intent.Duration(p.Grace))
 		}
 	default:
 		// Explain why a new copy is not ready yet. Skip this for a copy adopted after an agent restart, because any such

@@ -76,7 +76,9 @@ func (p pkg) rest() stage {
 // list returns the packages with tests that match the patterns in the module at root.
 func list(root string, patterns []string) ([]pkg, error) {
 	var errs strings.Builder
-	cmd := exec.Command("go", append([]string{"list", "-e", "-tags=heavy", "-json=Dir,Module,TestGoFiles,XTestGoFiles,TestImports,XTestImports,Error"}, patterns...)...)
+	cmd := exec.Command("go", append([]string{
+		"list", "-e", "-tags=heavy", "-json=Dir,Module,TestGoFiles,XTestGoFiles,TestImports,XTestImports,Error",
+	}, patterns...)...)
 	cmd.Dir, cmd.Stderr = root, &errs
 	out, err := cmd.Output()
 	if err != nil {

@@ -81,7 +81,8 @@ func (n *network) findDevice(a netip.Prefix, isFloating func(netip.Addr) bool) (
 		}
 	}
 	if device == "" {
-		return "", fmt.Errorf("claim %s: no interface has an address in %s; give one such an address, or leave this host out of the hosts of the ingress", a, a.Masked())
+		return "", fmt.Errorf("claim %s: no interface has an address in %s; give one such an address, or leave this host out of the hosts of the ingress",
+			a, a.Masked())
 	}
 	return device, nil
 }

@@ -517,7 +517,8 @@ func (h *simHost) evaluating() {
 func (h *simHost) engine() {
 	for i := range h.rules {
 		r, o := &h.rules[i], owners[i]
-		if h.ingress && i == 0 || !r.matter || r.has || r.claiming || !h.declared(o) || h.now-h.began < 200*time.Millisecond || h.frozen || slices.Contains(h.absent, o.Rule) {
+		if h.ingress && i == 0 || !r.matter || r.has || r.claiming || !h.declared(o) ||
+			h.now-h.began < 200*time.Millisecond || h.frozen || slices.Contains(h.absent, o.Rule) {
 			continue
 		}
 		if leased, _, _ := h.keeper.LeaseStatus(o, shared.Addr()); !leased {

@@ -263,7 +263,8 @@ func (s *sim) aftermath() {
 	if !s.demand(how+": another has it", within, func() bool { h := s.having(); return h != nil && h != first }) {
 		return
 	}
-	if how == "its host is drained" && !s.demand("it is drained", promptly, func() bool { h, _ := s.state.Host(first.name); return h.Drain == topology.DrainDrained }) {
+	if how == "its host is drained" &&
+		!s.demand("it is drained", promptly, func() bool { h, _ := s.state.Host(first.name); return h.Drain == topology.DrainDrained }) {
 		return
 	}
 	for _, h := range s.hosts {

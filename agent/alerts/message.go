@@ -180,7 +180,10 @@ func encodeWebhookMessage(mesh string, spec intent.Notify, state, text string, d
 	case intent.NotifyJSON:
 		list := []jsonAlert{}
 		for _, a := range due {
-			t := jsonAlert{Key: a.Key, State: stateOf(a), Text: a.Text, Why: a.Why, Cause: a.Cause, Advice: a.Advice, Command: a.Command, Since: time.Unix(a.Since, 0).UTC()}
+			t := jsonAlert{
+				Key: a.Key, State: stateOf(a), Text: a.Text, Why: a.Why, Cause: a.Cause,
+				Advice: a.Advice, Command: a.Command, Since: time.Unix(a.Since, 0).UTC(),
+			}
 			if a.Until != 0 {
 				t.Until = time.Unix(a.Until, 0).UTC()
 			}

@@ -19,7 +19,8 @@ func TestMessageInEachFormat(t *testing.T) {
 		{Key: "app/db", Text: "App db is down.", Why: "Old.", Advice: "Old.", Since: 100, Until: 400, Sent: true},
 		{Key: "app/web", Text: "App web is down.", Why: "It said <!channel> & @all ```.", Advice: "Read its output:", Command: "ganglion logs web/0", Since: 200},
 	}
-	const want = "CRITICAL in shop: App web is down.\nIt said <!channel> & @all ```.\nRead its output: ganglion logs web/0\n\nRESOLVED in shop after 5m: App db is down."
+	const want = "CRITICAL in shop: App web is down.\nIt said <!channel> & @all ```.\n" +
+		"Read its output: ganglion logs web/0\n\nRESOLVED in shop after 5m: App db is down."
 	m := Message("shop", intent.Notify{Format: intent.NotifyText}, due)
 	if string(m.Body) != want || m.Header["Priority"] != "high" || m.Header["Title"] != "ganglion: shop" {
 		t.Errorf("text: %v\n%s", m.Header, m.Body)
@@ -53,7 +54,8 @@ func TestMessageIsBounded(t *testing.T) {
 		}
 		var body struct{ Content string }
 		err := json.Unmarshal(Message(strings.Repeat("m", 63), intent.Notify{Format: intent.NotifyDiscord}, due).Body, &body)
-		if n := utf8.RuneCountInString(body.Content); err != nil || n > 2000 || !strings.Contains(body.Content, "CRITICAL") || !strings.Contains(body.Content, "32 resolved") {
+		if n := utf8.RuneCountInString(body.Content); err != nil || n > 2000 ||
+			!strings.Contains(body.Content, "CRITICAL") || !strings.Contains(body.Content, "32 resolved") {
 			t.Errorf("size %d: %d characters, %v\n%s", size, n, err, body.Content)
 		}
 	}
@@ -84,7 +86,8 @@ func TestAlertTextIsEscapedInTheBody(t *testing.T) {
 	due := []topology.Alert{{Text: "App web is down.", Why: said}}
 	m := Message("shop", intent.Notify{Body: `{"title": "${notify.state}: ${notify.title}", "text": "${notify.text}"}`}, due)
 	var body map[string]string
-	if err := json.Unmarshal(m.Body, &body); err != nil || len(body) != 2 || m.Type != "application/json" || body["title"] != "critical: CRITICAL in shop: App web is down." {
+	if err := json.Unmarshal(m.Body, &body); err != nil || len(body) != 2 ||
+		m.Type != "application/json" || body["title"] != "critical: CRITICAL in shop: App web is down." {
 		t.Fatalf("%v: %s", err, m.Body)
 	}
 	if text := body["text"]; !strings.HasSuffix(strings.ReplaceAll(text, "\u2060", ""), said) || strings.Count(text, "\u2060") != 3 {

@@ -238,7 +238,10 @@ func raiseAlert(list []topology.Alert, alarm health.Alarm, since time.Time) []to
 		return list
 	}
 	text := func(s string) string { return topology.Clip(phrase.Printable(s)) }
-	a := topology.Alert{Key: alarm.Key, Text: text(alarm.Text), Why: text(alarm.Why), Advice: text(alarm.Advice), Command: text(alarm.Command), Since: since.Unix()}
+	a := topology.Alert{
+		Key: alarm.Key, Text: text(alarm.Text), Why: text(alarm.Why),
+		Advice: text(alarm.Advice), Command: text(alarm.Command), Since: since.Unix(),
+	}
 	a.Warning, a.Cause = alarm.Level == health.Warning, text(alarm.Cause)
 	if i < 0 {
 		return append(list, a)

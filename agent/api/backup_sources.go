@@ -22,7 +22,8 @@ func unreliableBackupWarnings(declarations intent.Intents, state *topology.State
 	for _, a := range declarations.Apps {
 		b, _ := a.Backup()
 		if own := a.OwnVolumes(); b.Dump != nil && len(own) > 1 {
-			out = append(out, fmt.Sprintf("app %s has the volumes %s: its backup has only what the dump writes, and a restore empties them all", a.Name, strings.Join(own, ", ")))
+			out = append(out, fmt.Sprintf("app %s has the volumes %s: its backup has only what the dump writes, and a restore empties them all",
+				a.Name, strings.Join(own, ", ")))
 		}
 		if why := scratchcopy.WhyCommandCannotRun(a, b.Verify); why != "" {
 			remedy := "set verify.files_only, with a command that tests the restored files"
@@ -35,8 +36,9 @@ func unreliableBackupWarnings(declarations intent.Intents, state *topology.State
 			continue
 		}
 		if sign := evidenceOfDatabase(a, state, obs); sign != "" {
-			out = append(out, fmt.Sprintf("app %s looks like a database (%s), and backup.files reads its files while they change: such a backup may be wrong without any error; "+
-				"declare a dump, or remove files to back up its mirror", a.Name, sign))
+			out = append(out,
+				fmt.Sprintf("app %s looks like a database (%s), and backup.files reads its files while they change: such a backup may be wrong without any error; "+
+					"declare a dump, or remove files to back up its mirror", a.Name, sign))
 		}
 	}
 	return out

@@ -32,7 +32,8 @@ func BackupWarnings(in intent.Intents, state *topology.State, obs topology.Obser
 			out = append(out, savePasswordElsewhereWarning(t), oldPasswordWarning(t))
 		}
 		if moved && t.Local() && len(state.Hosts()) > 1 {
-			out = append(out, fmt.Sprintf("backup target %s is a directory: mount the same file system at %s on every host, or else only the hosts that see the leader's directory can make backups", t.Name, t.Repository))
+			out = append(out, fmt.Sprintf("backup target %s is a directory: mount the same file system at %s on every host, "+
+				"or else only the hosts that see the leader's directory can make backups", t.Name, t.Repository))
 		}
 	}
 
@@ -48,7 +49,8 @@ func BackupWarnings(in intent.Intents, state *topology.State, obs topology.Obser
 		}
 	}
 	if len(lacking) > 0 {
-		out = append(out, "restic is not installed on "+topology.Clip(strings.Join(lacking, ", "))+": backups need it on the voters, and on the holders of mirrors or the homes of copies; install the package restic")
+		out = append(out, "restic is not installed on "+topology.Clip(strings.Join(lacking, ", "))+
+			": backups need it on the voters, and on the holders of mirrors or the homes of copies; install the package restic")
 	}
 	return out
 }
@@ -85,7 +87,8 @@ func PasswordWarnings(state *topology.State, secret string) (out []string) {
 }
 
 func savePasswordElsewhereWarning(t intent.BackupTarget) string {
-	return fmt.Sprintf("keep the value of secret %s outside the mesh too: if the mesh is lost, nobody can read the backups in %s without this password", t.Password, t.Name)
+	return fmt.Sprintf("keep the value of secret %s outside the mesh too: if the mesh is lost, nobody can read the backups in %s without this password",
+		t.Password, t.Name)
 }
 
 func oldPasswordWarning(t intent.BackupTarget) string {

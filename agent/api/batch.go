@@ -88,7 +88,8 @@ func SecretRollbackWarnings(present, earlier intent.App) (lines []string) {
 	for _, name := range slices.Sorted(maps.Keys(earlier.Secrets)) {
 		from, to := present.Secrets[name], earlier.Secrets[name]
 		if present.WritesData() && from.Version != 0 && from.Version != to.Version && to.Certificate == "" {
-			lines = append(lines, fmt.Sprintf("secret %s gets another value (v%d → v%d), and the data of %s may depend on the present one; to keep that, apply the earlier files with the present value instead",
+			lines = append(lines, fmt.Sprintf("secret %s gets another value (v%d → v%d), and the data of %s may depend on the present one; "+
+				"to keep that, apply the earlier files with the present value instead",
 				name, from.Version, to.Version, present.Name))
 		}
 	}

@@ -35,7 +35,9 @@ func (h *modelHost) report() Report {
 		o := topology.CopyObs{Age: h.now.Sub(born) + time.Millisecond, Since: born, UnreadyFor: h.now.Sub(h.lapsed[n])}
 		if o.Ready = !h.ready[n].IsZero(); o.Ready {
 			o.ReadyFor, o.BestReady, o.UnreadyFor = h.now.Sub(h.ready[n]), h.now.Sub(h.ready[n]), 0
-			r.Services.Ready = append(r.Services.Ready, names.Ready{Copy: topology.CopyKey{App: "web", N: n}, Listening: names.Listening{Ports: map[string]int{"http": 80 + n}}})
+			r.Services.Ready = append(r.Services.Ready, names.Ready{
+				Copy: topology.CopyKey{App: "web", N: n}, Listening: names.Listening{Ports: map[string]int{"http": 80 + n}},
+			})
 		}
 		r.Copies = append(r.Copies, NewCopyReport(fmt.Sprintf("web/%d", n), o))
 	}

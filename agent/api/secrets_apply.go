@@ -36,7 +36,9 @@ type EqualSecret func(name string, stored topology.SecretValue, value []byte) bo
 // PlannedSecrets works out which secret versions the request would store, in the form of PutIntents.Secrets. It encrypts
 // nothing. Pass the request's validated declarations, and a callback that compares a new value with a stored one. Without
 // the callback, existing secrets are assumed unchanged, with a warning for each.
-func (r ApplyRequest) PlannedSecrets(state *topology.State, in intent.Intents, equal EqualSecret) (planned map[string]topology.SecretValue, warnings []string, _ error) {
+func (r ApplyRequest) PlannedSecrets(
+	state *topology.State, in intent.Intents, equal EqualSecret,
+) (planned map[string]topology.SecretValue, warnings []string, _ error) {
 	used, err := UsedSecrets(in, r.Secrets)
 	if len(used) == 0 {
 		return nil, nil, err

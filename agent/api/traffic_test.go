@@ -9,7 +9,10 @@ import (
 // served returns requests that took up to 0.1 s, up to 1 s, and longer. The last ones have failed.
 func served(fast, slow, failed uint64) Traffic {
 	all := fast + slow + failed
-	return Traffic{App: "web", Codes: map[int]uint64{200: fast + slow, 504: failed}, Durations: []Bucket{{0.1, fast}, {1, fast + slow}}, Timed: all, Seconds: float64(all)}
+	return Traffic{
+		App: "web", Codes: map[int]uint64{200: fast + slow, 504: failed},
+		Durations: []Bucket{{0.1, fast}, {1, fast + slow}}, Timed: all, Seconds: float64(all),
+	}
 }
 
 func TestTrafficAddsAndSubtracts(t *testing.T) {

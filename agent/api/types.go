@@ -366,7 +366,10 @@ type RollbackResponse struct {
 
 // RollbackPartsVolumes returns the refusal of a rollback that would cut an app off from the files of these volumes.
 func RollbackPartsVolumes(parted []topology.PartedVolume) error {
-	return &Error{Code: CodeRejected, Parted: parted, Message: "roll back: " + parted[0].DescribeHiddenFiles() + "; the files stay on their hosts; to go on anyway, say --yes"}
+	return &Error{
+		Code: CodeRejected, Parted: parted,
+		Message: "roll back: " + parted[0].DescribeHiddenFiles() + "; the files stay on their hosts; to go on anyway, say --yes",
+	}
 }
 
 // ScaleRequest is the body of POST /v1/apps/{app}/scale.

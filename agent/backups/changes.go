@@ -91,7 +91,8 @@ func stateDigest(state *topology.State) string {
 		v, _ := x.Value(x.Current)
 		add(x.Name, v.ID)
 	}
-	add(topology.ImagesOf(state), state.SigningPolicy(), state.Network(), state.Services().Range(), state.RebalanceSetting(), state.RuleRolloutPolicy(), topology.TrustBoundariesOf(state))
+	add(topology.ImagesOf(state), state.SigningPolicy(), state.Network(), state.Services().Range(),
+		state.RebalanceSetting(), state.RuleRolloutPolicy(), topology.TrustBoundariesOf(state))
 	return hex.EncodeToString(sum.Sum(nil)[:16])
 }
 

@@ -12,7 +12,9 @@ import (
 
 func TestStateChangeSchedulesAMeshBackup(t *testing.T) {
 	w, done := targetWorld(t), time.Unix(1e9, 0)
-	w.Must(topology.Command{RecordChore: &topology.RecordChore{Target: "a", Repository: "/a", Kind: topology.ChoreMesh, At: done.Unix(), Saved: stateDigest(w.State)}})
+	w.Must(topology.Command{
+		RecordChore: &topology.RecordChore{Target: "a", Repository: "/a", Kind: topology.ChoreMesh, At: done.Unix(), Saved: stateDigest(w.State)},
+	})
 	var c meshChangeTracker
 	due := func(what string, now, want time.Duration) { // after the last backup; 0: never
 		t.Helper()
@@ -49,7 +51,9 @@ func TestDigestLeavesOutTheOutputOfALiveProgram(t *testing.T) {
 		in := intent.Intents{Apps: []intent.App{topologytest.NewApp("web", count)}}.Normalize()
 		return topology.Command{PutIntents: &topology.PutIntents{Set: "shop", Intents: in, Live: &topology.LiveStep{After: p.Modified}}}
 	}
-	changes("a new value of a secret", true, topology.Command{PutSecret: new(topology.NewPutSecret(w.State, "pw", topology.SecretValue{Version: 2, ID: "new", Key: "key", Sealed: []byte("y")}))})
+	changes("a new value of a secret", true, topology.Command{
+		PutSecret: new(topology.NewPutSecret(w.State, "pw", topology.SecretValue{Version: 2, ID: "new", Key: "key", Sealed: []byte("y")})),
+	})
 	changes("a setting", true, topology.Command{Boundaries: &topology.Boundaries{Workers: topology.BoundaryOptIn}})
 	changes("a new program", true, topology.Command{PutProgram: &topology.PutProgram{Spec: topology.ProgramSpec{
 		Set: "shop", Binaries: map[string]string{"amd64": "sha256:" + strings.Repeat("a", 64)}, Limits: intent.LiveLimits{}.WithDefaults(),

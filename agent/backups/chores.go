@@ -58,7 +58,10 @@ func (mgr *Manager) syncWorkers(ctx context.Context, node *consensus.Node, state
 	for _, t := range state.BackupTargets() {
 		if mgr.workers[t.Spec.Name] == nil {
 			ctx, cancel := context.WithCancel(ctx)
-			w := &targetWorker{manager: mgr, node: node, target: t.Spec.Name, repository: t.Spec.Repository, cancel: cancel, wake: make(chan struct{}, 1), locked: lockRetrySchedule{}}
+			w := &targetWorker{
+				manager: mgr, node: node, target: t.Spec.Name, repository: t.Spec.Repository,
+				cancel: cancel, wake: make(chan struct{}, 1), locked: lockRetrySchedule{},
+			}
 			mgr.workers[w.target] = w
 			running.Go(func() { w.run(ctx) })
 		}
@@ -81,7 +84,8 @@ func (mgr *Manager) MaintenanceStatus() (list []api.BackupChore) {
 	}
 	for i, c := range list {
 		w := mgr.workers[c.Target]
-		list[i].Running = w != nil && w.running == c.Kind || c.Kind == topology.ChoreCheck && mgr.requests[c.Target] != unrequested || c.Kind == topology.ChoreMesh && mgr.meshRequests[c.Target]
+		list[i].Running = w != nil && w.running == c.Kind || c.Kind == topology.ChoreCheck &&
+			mgr.requests[c.Target] != unrequested || c.Kind == topology.ChoreMesh && mgr.meshRequests[c.Target]
 	}
 	return list
 }

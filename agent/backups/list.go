@@ -116,7 +116,9 @@ func snapshotsToBackups(state *topology.State, target string, list []restic.Snap
 
 // LatestRestorableSnapshot returns the snapshot that a restore of a copy would use, given the lineage of the copy's current data. It skips
 // snapshots of unrelated data. It also skips snapshots made by other meshes, unless the current data derives from them.
-func LatestRestorableSnapshot(snapshots []restic.Snapshot, subject restic.BackupSource, meshID string, currentHistory topology.Lineage) (restic.Snapshot, bool) {
+func LatestRestorableSnapshot(
+	snapshots []restic.Snapshot, subject restic.BackupSource, meshID string, currentHistory topology.Lineage,
+) (restic.Snapshot, bool) {
 	related := slices.DeleteFunc(slices.Clone(snapshots), func(s restic.Snapshot) bool {
 		saved := topology.Lineage(s.Lineage)
 		otherData := saved != "" && currentHistory != "" && saved.FirstBranchID() != currentHistory.FirstBranchID()

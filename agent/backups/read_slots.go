@@ -58,7 +58,8 @@ func (s readSlots) streamAndRelease(ctx context.Context, client io.Writer, read 
 	}()
 
 	_, err := io.Copy(pauseWatcher{client: client, wanted: s.wanted, yield: func() {
-		w.CloseWithError(api.Errorf(api.CodeRejected, "read a backup: this command took no data for %v while another was waiting; repeat the command", maxClientPause))
+		w.CloseWithError(api.Errorf(api.CodeRejected,
+			"read a backup: this command took no data for %v while another was waiting; repeat the command", maxClientPause))
 		cancel()
 	}}, output)
 	cancel()

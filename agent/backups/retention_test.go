@@ -34,13 +34,17 @@ func targetWorld(t *testing.T, apps ...intent.App) *topologytest.World {
 
 // snapshotOf returns the nth snapshot that the mesh of a state has made under a name.
 func snapshotOf(state *topology.State, mesh, subject string, n int) restic.Snapshot {
-	return restic.Snapshot{ID: fmt.Sprint(n), BackupSource: restic.BackupSource{Mesh: mesh, Name: subject}, Taken: time.Unix(int64(n), 0), Labels: restic.Labels{MeshID: state.MeshID()}}
+	return restic.Snapshot{
+		ID: fmt.Sprint(n), BackupSource: restic.BackupSource{Mesh: mesh, Name: subject},
+		Taken: time.Unix(int64(n), 0), Labels: restic.Labels{MeshID: state.MeshID()},
+	}
 }
 
 var now = time.Unix(1e9, 0)
 
 func TestRetentionKeepsBackupsWithoutAPolicy(t *testing.T) {
-	w := targetWorld(t, savedApp("db", "a", intent.Keep{Daily: 7}), savedApp("few", "a", intent.Keep{Last: 3}), savedApp("moved", "b", intent.Keep{Last: 1}), topologytest.NewApp("plain", 1))
+	w := targetWorld(t, savedApp("db", "a", intent.Keep{Daily: 7}), savedApp("few", "a", intent.Keep{Last: 3}),
+		savedApp("moved", "b", intent.Keep{Last: 1}), topologytest.NewApp("plain", 1))
 	var list []restic.Snapshot
 	for range 3 {
 		for _, name := range []string{"db/0", "few/0", "moved/0", "plain/0", "gone/0", "mesh", "odd"} {
@@ -62,7 +66,10 @@ func TestRetentionAppliesToEachBackupSeries(t *testing.T) {
 	w := targetWorld(t, savedApp("db", "a", intent.Keep{Last: 1}))
 	var list []restic.Snapshot
 	add := func(id, name string, l topology.Lineage, extra bool) {
-		list = append(list, restic.Snapshot{ID: id, BackupSource: restic.BackupSource{Mesh: "main", Name: name}, Taken: time.Unix(int64(len(list)), 0), Lineage: string(l), Extra: extra, Labels: restic.Labels{MeshID: w.State.MeshID()}})
+		list = append(list, restic.Snapshot{
+			ID: id, BackupSource: restic.BackupSource{Mesh: "main", Name: name}, Taken: time.Unix(int64(len(list)), 0),
+			Lineage: string(l), Extra: extra, Labels: restic.Labels{MeshID: w.State.MeshID()},
+		})
 	}
 	first := topology.Lineage("").RestartHistory(1)
 	add("earlier-release", "db/0", "", false)

@@ -55,7 +55,10 @@ func newACMECA(cfg Config, state *topology.State, settings string) *acmeCA {
 		transport.TLSClientConfig.RootCAs = x509.NewCertPool()
 		transport.TLSClientConfig.RootCAs.AppendCertsFromPEM([]byte(a.spec.AuthorityRoot))
 	}
-	a.client = &acme.Client{Directory: a.spec.Authority, UserAgent: "ganglion", HTTPClient: &http.Client{Transport: limitedTransport{transport}, Timeout: requestTimeout}}
+	a.client = &acme.Client{
+		Directory: a.spec.Authority, UserAgent: "ganglion",
+		HTTPClient: &http.Client{Transport: limitedTransport{transport}, Timeout: requestTimeout},
+	}
 	return a
 }
 
@@ -75,7 +78,8 @@ func (t limitedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	resp.Body = http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
-	if note, ok := r.Context().Value(retryAfterKey{}).(*time.Time); ok && (resp.StatusCode == http.StatusTooManyRequests || resp.StatusCode == http.StatusServiceUnavailable) {
+	if note, ok := r.Context().Value(retryAfterKey{}).(*time.Time); ok &&
+		(resp.StatusCode == http.StatusTooManyRequests || resp.StatusCode == http.StatusServiceUnavailable) {
 		text := resp.Header.Get("Retry-After")
 		if seconds, err := strconv.ParseUint(text, 10, 32); err == nil {
 			*note = time.Now().Add(time.Duration(seconds) * time.Second)
@@ -157,7 +161,9 @@ func (a *acmeCA) order(ctx context.Context, state *topology.State, n neededCerti
 }
 
 // obtain places one ACME order, and solves its challenge of the given type with solver.
-func (a *acmeCA) obtain(ctx context.Context, state *topology.State, n neededCertificate, c topology.Certificate, challenge string, solver acmez.Solver) certificateJobResult {
+func (a *acmeCA) obtain(
+	ctx context.Context, state *topology.State, n neededCertificate, c topology.Certificate, challenge string, solver acmez.Solver,
+) certificateJobResult {
 	account, refusal := a.login(ctx, state)
 	if refusal.reason != "" {
 		return certificateJobResult{neededCertificate: n, failure: refusal}

@@ -57,10 +57,12 @@ func explainOrderError(err error, name string, spec intent.Ingress, retryAfter t
 	}
 	switch _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); {
 	case untrusted:
-		return say(innermostMessage(err), "the leader does not trust the TLS certificate of the CA %s; install the package ca-certificates, or set ingress.authority_root", authority)
+		return say(innermostMessage(err),
+			"the leader does not trust the TLS certificate of the CA %s; install the package ca-certificates, or set ingress.authority_root", authority)
 	case problem.Type == acme.ProblemTypeRateLimited && unpauseLink().MatchString(problem.Detail):
 		f.notBefore, f.unpauseURL = time.Now().Add(time.Hour), unpauseLink().FindString(problem.Detail)
-		f.reason = "the CA " + authority + " has paused the orders for " + name + " after many failures; fix their cause, and open the link in the leader's log: journalctl -u ganglion --grep unpause"
+		f.reason = "the CA " + authority + " has paused the orders for " + name +
+			" after many failures; fix their cause, and open the link in the leader's log: journalctl -u ganglion --grep unpause"
 		return f
 	case problem.Type == acme.ProblemTypeRateLimited && retryAfter.IsZero():
 		f.notBefore = time.Now().Add(time.Hour)

@@ -44,7 +44,8 @@ func (cfg Config) newHook(ctx context.Context, state *topology.State, spec *inte
 	case spec == nil:
 		return nil, errors.New("a wildcard needs a DNS hook; declare dns_hook in the ingress block")
 	case !cfg.AllowRun:
-		return nil, fmt.Errorf("the leader %s may not run the DNS hook; set allow_run = true on all voters, in agent.hcl or by host \"*\" { allow_run = true }", cfg.Host)
+		return nil, fmt.Errorf("the leader %s may not run the DNS hook; set allow_run = true on all voters, in agent.hcl or by host \"*\" { allow_run = true }",
+			cfg.Host)
 	}
 	h := &dnsHook{cfg: cfg, spec: *spec, values: map[string]string{}}
 	for _, variable := range slices.Sorted(maps.Keys(spec.Secrets)) {
@@ -90,7 +91,8 @@ func (h *dnsHook) run(ctx context.Context, verb string, c acme.Challenge) error 
 		return nil
 	}
 	why := fmt.Sprintf("the DNS hook has failed at %s on %s: %s; it must work on all voters", verb, h.cfg.Host, sanitizeLine(err.Error()))
-	if output := sanitizeLine(maskSecrets(string(out), h.values)); output != "" && !errors.Is(err, hook.ErrTooMuch) { // in truncated output, a partial secret would not be masked
+	// in truncated output, a partial secret would not be masked
+	if output := sanitizeLine(maskSecrets(string(out), h.values)); output != "" && !errors.Is(err, hook.ErrTooMuch) {
 		why += " (" + output + ")"
 	}
 	return hookError(why)

@@ -236,7 +236,9 @@ func (m *manager) newLostSecretChecker(ctx context.Context, state *topology.Stat
 
 // newAccountOrCAKeyCommand returns the command that creates the ACME account key or the mesh CA's key and root, if the routes need one that
 // is missing or outdated.
-func (m *manager) newAccountOrCAKeyCommand(ctx context.Context, state *topology.State, needs []neededCertificate, lost func(topology.SecretRef) bool) (put topology.PutCertificates, err error) {
+func (m *manager) newAccountOrCAKeyCommand(
+	ctx context.Context, state *topology.State, needs []neededCertificate, lost func(topology.SecretRef) bool,
+) (put topology.PutCertificates, err error) {
 	needed := func(s certSource) bool {
 		return slices.ContainsFunc(needs, func(n neededCertificate) bool { return n.source == s })
 	}

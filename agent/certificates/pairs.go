@@ -120,9 +120,16 @@ func checkIssuedCertificate(n neededCertificate, pair []byte, now time.Time) cer
 		err = fmt.Errorf("it has %d bytes, the limit is %d", len(pair), topology.MaxPairBytes)
 	}
 	if err != nil {
-		return certificateJobResult{neededCertificate: n, failure: attemptFailure{reason: "the CA's answer is unusable: " + err.Error() + "; check ingress.authority", notBefore: now.Add(time.Hour)}}
+		return certificateJobResult{
+			neededCertificate: n, failure: attemptFailure{
+				reason: "the CA's answer is unusable: " + err.Error() + "; check ingress.authority", notBefore: now.Add(time.Hour),
+			},
+		}
 	}
-	return certificateJobResult{neededCertificate: n, pair: pair, from: leaf.NotBefore, until: leaf.NotAfter, renew: defaultRenewalTime(leaf.NotBefore, leaf.NotAfter)}
+	return certificateJobResult{
+		neededCertificate: n, pair: pair, from: leaf.NotBefore,
+		until: leaf.NotAfter, renew: defaultRenewalTime(leaf.NotBefore, leaf.NotAfter),
+	}
 }
 
 // checkUserCertificate validates a certificate and key that a user has supplied in a secret. A certificate close to expiry
@@ -141,7 +148,10 @@ func checkUserCertificate(n neededCertificate, pair []byte, now time.Time) certi
 	case now.After(leaf.NotAfter):
 		return fail(now.Add(maxRetryAfter), "the certificate in secret %v has ended at %s", n.secret, timeText(leaf.NotAfter))
 	case now.Before(leaf.NotBefore):
-		result.failure = attemptFailure{reason: fmt.Sprintf("the certificate in secret %v begins only at %s", n.secret, timeText(leaf.NotBefore)), notBefore: leaf.NotBefore}
+		result.failure = attemptFailure{
+			reason:    fmt.Sprintf("the certificate in secret %v begins only at %s", n.secret, timeText(leaf.NotBefore)),
+			notBefore: leaf.NotBefore,
+		}
 		return result
 	}
 

@@ -71,7 +71,8 @@ func (w *world) elect() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	cfg := Config{
-		Host: "h1", Vault: w, Dialer: w, AllowRun: !w.noRun, HookTag: "test-" + strings.ToLower(rand.Text()), Logger: slog.New(slog.NewTextHandler(w.t.Output(), nil)),
+		Host: "h1", Vault: w, Dialer: w, AllowRun: !w.noRun, HookTag: "test-" + strings.ToLower(rand.Text()),
+		Logger:    slog.New(slog.NewTextHandler(w.t.Output(), nil)),
 		Sealer:    func(context.Context, *topology.State) (Seal, error) { return w.seal, nil },
 		Ingresses: func(*topology.State) []Ingress { return []Ingress{{IP: "127.0.0.1", Ready: w.offline}} },
 	}

@@ -104,7 +104,8 @@ func (m *Manager) desiredCopies() (list []workload.Desired) {
 	for _, assigned := range m.assignments {
 		assigned = m.effectiveAssignment(assigned)
 		list = append(list, workload.Desired{
-			ID: assigned.id, Version: assigned.target.Version, Generation: assigned.target.Generation, Stopped: assigned.target.Stopped != "", Continues: assigned.target.Continues,
+			ID: assigned.id, Version: assigned.target.Version, Generation: assigned.target.Generation,
+			Stopped: assigned.target.Stopped != "", Continues: assigned.target.Continues,
 		})
 	}
 	return list

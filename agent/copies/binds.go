@@ -12,7 +12,9 @@ import (
 // each start. Health checks and exec commands reuse the mounts of the running process instead.
 func (r *runner) collectBindMounts(ctx context.Context, fastRestart bool) ([]workload.Bind, error) {
 	var all []workload.Bind
-	for _, collect := range []func(ctx context.Context, fastRestart bool) ([]workload.Bind, error){r.volumeBinds, r.hostPathBinds, r.prepareFileBindMounts, r.proofHostMounts} {
+	for _, collect := range []func(ctx context.Context, fastRestart bool) ([]workload.Bind, error){
+		r.volumeBinds, r.hostPathBinds, r.prepareFileBindMounts, r.proofHostMounts,
+	} {
 		binds, err := collect(ctx, fastRestart)
 		if err != nil {
 			return nil, err

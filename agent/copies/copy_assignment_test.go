@@ -254,7 +254,10 @@ func TestHangingHealthCheckOnABusyHost(t *testing.T) {
 				r := newRig(t)
 				r.cfg.Starved = func() bool { return starved }
 				r.boot()
-				hang := check(intent.Check{Type: intent.CheckExec, Command: []string{"sleep"}, Every: intent.Second, Timeout: intent.Second, Grace: intent.Second, Failures: 2})
+				hang := check(intent.Check{
+					Type: intent.CheckExec, Command: []string{"sleep"}, Every: intent.Second,
+					Timeout: intent.Second, Grace: intent.Second, Failures: 2,
+				})
 				r.set(assign("web", 0, 1, hang))
 				pass(20 * time.Second)
 				rep := r.report(copyOf("web", 0))

@@ -118,7 +118,9 @@ func (r *runner) beginDumpLoad(ctx context.Context) workload.Input {
 
 	r.publish() // Attach looks for the instance in the published view
 	running.Go(func() {
-		send(dumpLoadProgress{err: loadDump(ctx, r.copyDir(), command, r.m.commandRunnerFor(r.id), func(progress string) { send(dumpLoadProgress{progress: progress}) })})
+		send(dumpLoadProgress{
+			err: loadDump(ctx, r.copyDir(), command, r.m.commandRunnerFor(r.id), func(progress string) { send(dumpLoadProgress{progress: progress}) }),
+		})
 	})
 	return nil
 }

@@ -331,7 +331,9 @@ func (m *Manager) reconcile(ctx context.Context, adopted []workload.Handle) bool
 		if r == nil {
 			r = m.newRunner(id, nil, nil)
 			r.missedExit = m.takeMissedExit(id)
-			r.published = publishedRunnerState{version: assigned.target.Version, st: workload.Status{Generation: assigned.target.Generation, State: workload.StatePending}}
+			r.published = publishedRunnerState{
+				version: assigned.target.Version, st: workload.Status{Generation: assigned.target.Generation, State: workload.StatePending},
+			}
 			m.launchRunner(ctx, r)
 		}
 		assigned := m.effectiveAssignment(assigned)

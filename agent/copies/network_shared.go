@@ -78,7 +78,8 @@ func (m *Manager) claimNet(id workload.CopyID, req netRequest, place netns.Subne
 		if !ok {
 			break
 		}
-		if m.cfg.Networks.Usable(n) && (!n.Addr.IsValid() || place.Block.Contains(n.Addr) && !errors.Is(m.cfg.Networks.SetVethDeviceGroup(n, place.Group), netns.ErrNoLink)) {
+		if m.cfg.Networks.Usable(n) &&
+			(!n.Addr.IsValid() || place.Block.Contains(n.Addr) && !errors.Is(m.cfg.Networks.SetVethDeviceGroup(n, place.Group), netns.ErrNoLink)) {
 			return n, nil
 		}
 		m.releaseNet(id, n)

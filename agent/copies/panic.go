@@ -47,7 +47,9 @@ func (r *runner) reportPanic(err error) (failed *copyAssignment, wasStartingSing
 	}
 	r.published.st.Why, r.published.st.WhyIsExit = err.Error(), false
 	if failed != nil {
-		r.published.pending, r.published.hasPreviousVersion = &pendingAssignment{assignment: *failed, since: time.Now(), state: packages.State{Failed: true, Why: err.Error()}}, r.handle != nil
+		r.published.pending, r.published.hasPreviousVersion = &pendingAssignment{
+			assignment: *failed, since: time.Now(), state: packages.State{Failed: true, Why: err.Error()},
+		}, r.handle != nil
 	}
 	r.m.notifyChanged()
 	return failed, r.lease.token != 0 && r.handle == nil

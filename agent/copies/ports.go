@@ -57,7 +57,10 @@ func (r *runner) checkPortsFree(assigned *copyAssignment) *workload.StartFailed 
 			return staticPortInUseFailure(name, port, assigned.app.Ports[name])
 		}
 		r.takenPorts[port] = now
-		return &workload.StartFailed{Kind: workload.FailedPort, Why: fmt.Sprintf("port %d (%s) is taken on this host by something else; waits for another", port, name)}
+		return &workload.StartFailed{
+			Kind: workload.FailedPort,
+			Why:  fmt.Sprintf("port %d (%s) is taken on this host by something else; waits for another", port, name),
+		}
 	}
 	return nil
 }
@@ -67,7 +70,8 @@ func staticPortInUseFailure(name string, port int, declared intent.Port) *worklo
 	if !hasListener(port) && (!declared.UDP() || isPortFree(port, intent.Port{Protocol: intent.ProtocolUDP})) {
 		return &workload.StartFailed{
 			Kind: workload.FailedTaken, Patience: connectionTimeout,
-			Why: fmt.Sprintf("waits for port %d (%s), which has no listener but connections, as in TIME_WAIT for up to a minute; a program that sets SO_REUSEADDR need not wait", port, name),
+			Why: fmt.Sprintf("waits for port %d (%s), which has no listener but connections, as in TIME_WAIT for up to a minute; "+
+				"a program that sets SO_REUSEADDR need not wait", port, name),
 		}
 	}
 	return &workload.StartFailed{

@@ -324,7 +324,8 @@ func (r *runner) awaitChecks(ctx context.Context) error {
 				break
 			}
 			if time.Now().After(end) {
-				return fmt.Errorf("the scratch copy fails its check %s: %s; if the app needs a network, set verify.files_only", r.assignment.target.Policy.Checks[i].Name, result.Why)
+				return fmt.Errorf("the scratch copy fails its check %s: %s; if the app needs a network, set verify.files_only",
+					r.assignment.target.Policy.Checks[i].Name, result.Why)
 			}
 			if !sleep.For(ctx, proofPollInterval) {
 				return ctx.Err()

@@ -125,7 +125,8 @@ func (s *publishedRunnerState) report(id workload.CopyID, now time.Time) CopyRep
 			BestReady: s.bestReady, Smoke: s.smoke.id, SmokeEnd: s.smoke.end, SmokeWhy: s.smoke.why,
 			OutOfMemory: s.st.OOM.Killed, MemoryLimit: s.st.OOM.Limit, Addr: s.net.Addr, Selected: topology.SelectionOf(s.st.Selected...),
 		},
-		ID: id, Net: s.net.Net, NetApp: s.net.owner.ID.App, Ports: s.ports, Declared: s.declared, Selects: s.selects, Unchecked: s.unchecked, PortTaken: s.takenPorts, Failures: s.st.Failures, Timeouts: s.st.Timeouts,
+		ID: id, Net: s.net.Net, NetApp: s.net.owner.ID.App, Ports: s.ports, Declared: s.declared, Selects: s.selects,
+		Unchecked: s.unchecked, PortTaken: s.takenPorts, Failures: s.st.Failures, Timeouts: s.st.Timeouts,
 	}
 	rep.LapsedAfter, rep.LapsedWhy = s.st.Lapse.After, s.st.Lapse.Why
 	rep.Crashes, rep.Doubtful, rep.Busy = s.st.Crashes.CountIfCrashLooping(now), s.st.Doubt != "", s.st.Busy
@@ -167,9 +168,11 @@ func (s *publishedRunnerState) report(id workload.CopyID, now time.Time) CopyRep
 func (s *publishedRunnerState) sameReportAs(o *publishedRunnerState) bool {
 	a, b := s.report(workload.CopyID{}, time.Time{}), o.report(workload.CopyID{}, time.Time{})
 	return a.Version == b.Version && a.Generation == b.Generation && a.State == b.State && a.Ready == b.Ready && a.Selected == b.Selected &&
-		s.st.ReadySince.Equal(o.st.ReadySince) && s.st.Born.Equal(o.st.Born) && a.Failed == b.Failed && a.SlowStart == b.SlowStart && a.Done == b.Done && a.Why == b.Why && a.Pid == b.Pid &&
+		s.st.ReadySince.Equal(o.st.ReadySince) && s.st.Born.Equal(o.st.Born) && a.Failed == b.Failed &&
+		a.SlowStart == b.SlowStart && a.Done == b.Done && a.Why == b.Why && a.Pid == b.Pid &&
 		a.Restarts == b.Restarts && maps.Equal(s.heldPorts, o.heldPorts) && maps.Equal(a.Ports, b.Ports) && slices.Equal(a.PortTaken, b.PortTaken) &&
-		s.net == o.net && s.smoke == o.smoke && s.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter && a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked && a.Loading == b.Loading &&
+		s.net == o.net && s.smoke == o.smoke && s.st.OOM == o.st.OOM && a.LapsedAfter == b.LapsedAfter &&
+		a.Failures == b.Failures && a.Timeouts == b.Timeouts && a.Unchecked == b.Unchecked && a.Loading == b.Loading &&
 		a.Doubtful == b.Doubtful && a.Busy == b.Busy && s.st.Crashes == o.st.Crashes
 }
 
@@ -194,7 +197,10 @@ func portsFromEnv(spec workload.Spec) map[string]int {
 // publish makes the current state visible to Reports.
 func (r *runner) publish() {
 	st := r.dumpLoad.notReadyUntilLoaded(r.sup.Status())
-	v := publishedRunnerState{version: r.assignment.target.Version, st: st, loading: r.dumpLoad.pending, loadFailed: r.dumpLoad.failure != nil, net: r.net.netClaim, heldPorts: r.heldPorts, ports: r.assignment.ports, takenPorts: r.takenPorts.current(time.Now())}
+	v := publishedRunnerState{
+		version: r.assignment.target.Version, st: st, loading: r.dumpLoad.pending, loadFailed: r.dumpLoad.failure != nil,
+		net: r.net.netClaim, heldPorts: r.heldPorts, ports: r.assignment.ports, takenPorts: r.takenPorts.current(time.Now()),
+	}
 	if inst := st.Instance; inst != nil {
 		copied := *inst
 		v.st.Instance = &copied
@@ -211,7 +217,8 @@ func (r *runner) publish() {
 	}
 
 	previous := r.published.st // no lock is needed: only this goroutine writes the published state
-	v.declared, v.unchecked = r.assignment.app.Ports, r.published.unchecked && !r.dumpLoad.pending && r.handle != nil && !st.Ready && st.Why == "" && st.State != workload.StateStopping
+	v.declared, v.unchecked = r.assignment.app.Ports, r.published.unchecked && !r.dumpLoad.pending &&
+		r.handle != nil && !st.Ready && st.Why == "" && st.State != workload.StateStopping
 	v.smoke, v.bestReady, v.lastOutput = r.checks.smoke, r.history.longestReadyPeriod(previous, st), r.history.lastOutput(st)
 
 	r.m.mu.Lock()

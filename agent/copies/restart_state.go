@@ -139,7 +139,8 @@ func (s *restartStateStore) writeStateFile(now time.Time, state workload.SavedSt
 	boot, up := s.clock()
 	ms := func(t time.Time) int64 { return (up + t.Sub(now)).Milliseconds() }
 	f := supervisorStateFile{
-		Boot: boot, Generation: state.Generation, Up: state.Up, Token: state.Token, Starts: state.Starts, Tries: state.Tries, GaveUp: state.GaveUp, Failed: state.Failed,
+		Boot: boot, Generation: state.Generation, Up: state.Up, Token: state.Token,
+		Starts: state.Starts, Tries: state.Tries, GaveUp: state.GaveUp, Failed: state.Failed,
 		OOM: state.OOM.Killed, OOMLimit: state.OOM.Limit,
 		Streak: state.Streak, Why: state.Why, Held: state.Held, Completed: state.Completed, ReloadedFrom: state.ReloadedFrom, Version: state.Version,
 	}

@@ -69,10 +69,13 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 	leased, _ := main.(workload.Leased)
 	r := &runner{
 		m: m, id: id, duplicates: duplicates, handle: main, hasData: m.assignments[id].data.ID != 0, sharedVolumeOwners: m.assignments[id].ownersOfWritableVolumes(),
-		sup:        workload.NewSupervisor(m.cfg.Jitter),
-		inbox:      mailbox{mu: &m.mu, wakeup: make(chan struct{}, 1)},
-		lease:      copyLease{id: id, clock: m.cfg.BootClock, log: m.log, mu: &m.mu, held: &m.leases, leased: leased},
-		checks:     healthChecker{cfg: &m.cfg, id: id, pauses: &m.pauses, results: make(chan probeResult), smokeResults: make(chan smokeRun), loadWatchAsked: make(chan struct{}, 1)},
+		sup:   workload.NewSupervisor(m.cfg.Jitter),
+		inbox: mailbox{mu: &m.mu, wakeup: make(chan struct{}, 1)},
+		lease: copyLease{id: id, clock: m.cfg.BootClock, log: m.log, mu: &m.mu, held: &m.leases, leased: leased},
+		checks: healthChecker{
+			cfg: &m.cfg, id: id, pauses: &m.pauses, results: make(chan probeResult),
+			smokeResults: make(chan smokeRun), loadWatchAsked: make(chan struct{}, 1),
+		},
 		outbox:     eventOutbox{id: id, emit: m.cfg.Emit, last: map[workload.CopyEventKind]string{}},
 		history:    instanceHistory{id: id, read: m.cfg.LastOutput},
 		store:      newRestartStateStore(&m.cfg, id),
@@ -92,7 +95,11 @@ func (m *Manager) newRunner(id workload.CopyID, main workload.Handle, duplicates
 		inst := main.Instance()
 		r.releaser.ranImage, r.checks.binds = inst.Spec.Container != nil, inst.Spec.Binds
 		r.net.setClaim(networkOwnershipOf(inst.Spec, m.nets[main]), inst.Spec.Version)
-		r.published = publishedRunnerState{version: inst.Spec.Version, net: r.net.netClaim, st: workload.Status{Generation: inst.Spec.Generation, State: workload.StateRunning, Instance: &inst}, unchecked: true}
+		r.published = publishedRunnerState{
+			version: inst.Spec.Version, net: r.net.netClaim, st: workload.Status{
+				Generation: inst.Spec.Generation, State: workload.StateRunning, Instance: &inst,
+			}, unchecked: true,
+		}
 	}
 	return r
 }
@@ -190,7 +197,8 @@ func (r *runner) handleExit(ctx context.Context, exit workload.Exit) time.Time {
 	if exit.Successor == nil {
 		r.stallDetector.markProcessExited()
 		exit.Fenced = exit.Fenced || r.lease.wasFenced()
-		job := r.assignment.spec.Once || r.handle != nil && r.handle.Instance().Spec.Once // also check the process's own spec: the assignment may not have arrived yet
+		// also check the process's own spec: the assignment may not have arrived yet
+		job := r.assignment.spec.Once || r.handle != nil && r.handle.Instance().Spec.Once
 		r.handle, r.heldPorts, r.exitRecordKept = nil, nil, true
 		r.lease.trackInstance(nil)
 		if job || r.assignment.spec.MayEnd && exit.Succeeded() {

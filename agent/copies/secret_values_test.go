@@ -20,7 +20,10 @@ func TestHTTPCheckSendsASecretAndDoesNotShowIt(t *testing.T) {
 	}))
 	defer server.Close()
 	target := senses.Target{Addrs: []string{"127.0.0.1"}, Ports: map[string]int{"http": server.Listener.Addr().(*net.TCPAddr).Port}}
-	check := intent.Check{Type: intent.CheckHTTP, Path: "/" + workload.SecretPlaceholder("pw"), Headers: map[string]string{"Key": workload.SecretPlaceholder("pw")}}
+	check := intent.Check{
+		Type: intent.CheckHTTP, Path: "/" + workload.SecretPlaceholder("pw"),
+		Headers: map[string]string{"Key": workload.SecretPlaceholder("pw")},
+	}
 	for _, value := range []string{"good", "bad", "%zz"} {
 		run, err := newProbe(workload.Spec{Secrets: []workload.Secret{{Name: "pw", Value: []byte(value)}}}, check, target)
 		if err == nil {

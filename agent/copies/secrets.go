@@ -76,7 +76,8 @@ func (f *placeholderFiller) fillSecrets() {
 		case value == nil:
 			assigned.unfilledReason = cmp.Or(assigned.unfilledReason, fmt.Sprintf("waits for secret %s v%d from a voter", topology.StoredSecret(name, use), use.Version))
 		case use.Env != "" && !isValidEnvValue(value):
-			f.err = cmp.Or(f.err, fmt.Errorf("put secret %s v%d into the variable %s: the value is not plain text of at most %d bytes; leave env out and read the file", name, use.Version, use.Env, intent.MaxWord))
+			f.err = cmp.Or(f.err, fmt.Errorf("put secret %s v%d into the variable %s: the value is not plain text of at most %d bytes; leave env out and read the file",
+				name, use.Version, use.Env, intent.MaxWord))
 		default:
 			assigned.spec.Secrets = append(assigned.spec.Secrets, workload.Secret{Name: name, Env: use.Env, Value: value})
 		}

@@ -101,7 +101,8 @@ func (m *Manager) copiesWritingToDirOf(id workload.CopyID) []workload.CopyID {
 		}
 	}
 	for other, r := range m.runners {
-		if inst := r.published.st.Instance; inst != nil && slices.ContainsFunc(inst.Spec.Binds, func(b workload.Bind) bool { return b.Source == dir && !b.ReadOnly }) {
+		if inst := r.published.st.Instance; inst != nil &&
+			slices.ContainsFunc(inst.Spec.Binds, func(b workload.Bind) bool { return b.Source == dir && !b.ReadOnly }) {
 			ids = append(ids, other)
 		}
 	}

@@ -13,11 +13,18 @@ func TestStuckRunnerStatusIsNotTrusted(t *testing.T) {
 		after  time.Duration
 		why    string
 	}{
-		"it waits for input":        {[]func(*runnerStallDetector){(*runnerStallDetector).markRunnerBusy, (*runnerStallDetector).markRunnerIdle}, time.Hour, ""},
-		"it works":                  {[]func(*runnerStallDetector){(*runnerStallDetector).markRunnerBusy}, time.Second, ""},
-		"its work does not end":     {[]func(*runnerStallDetector){(*runnerStallDetector).markRunnerBusy}, stalledAfter, reasonRunnerStalled},
-		"a restart does not end":    {[]func(*runnerStallDetector){(*runnerStallDetector).markProcessExited, (*runnerStallDetector).markRunnerBusy}, exitShownAfter, reasonRestartStalled},
-		"the restart was published": {[]func(*runnerStallDetector){(*runnerStallDetector).markProcessExited, (*runnerStallDetector).markStatusPublished, (*runnerStallDetector).markRunnerIdle}, time.Hour, ""},
+		"it waits for input":    {[]func(*runnerStallDetector){(*runnerStallDetector).markRunnerBusy, (*runnerStallDetector).markRunnerIdle}, time.Hour, ""},
+		"it works":              {[]func(*runnerStallDetector){(*runnerStallDetector).markRunnerBusy}, time.Second, ""},
+		"its work does not end": {[]func(*runnerStallDetector){(*runnerStallDetector).markRunnerBusy}, stalledAfter, reasonRunnerStalled},
+		"a restart does not end": {
+			[]func(*runnerStallDetector){(*runnerStallDetector).markProcessExited, (*runnerStallDetector).markRunnerBusy},
+			exitShownAfter, reasonRestartStalled,
+		},
+		"the restart was published": {
+			[]func(*runnerStallDetector){
+				(*runnerStallDetector).markProcessExited, (*runnerStallDetector).markStatusPublished, (*runnerStallDetector).markRunnerIdle,
+			}, time.Hour, "",
+		},
 	} {
 		var age runnerStallDetector
 		for _, event := range c.events {

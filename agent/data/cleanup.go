@@ -160,7 +160,8 @@ func (mgr *Manager) cleanUpEndedTransfer(ctx context.Context, path string, recor
 			}
 		}
 		return os.Remove(path)
-	case here && (location.Number == record.ID || location.Number == 0 && metadata.ID <= record.ID && !isAssignedHere(s, id)): // the transfer holds the copy's current data: install it, though the copy does not run
+	case here && (location.Number == record.ID || location.Number == 0 && metadata.ID <= record.ID && !isAssignedHere(s, id)):
+		// the transfer holds the copy's current data: install it, though the copy does not run
 		return mgr.prepareCopyDataLocked(ctx, id, topology.Data{ID: record.ID, Origin: topology.DataMoved})
 	case location.Number != 0 && location.Number < record.ID: // the move was abandoned and the copy still uses its original data
 		return removeIncomingTransfer(filepath.Dir(path))

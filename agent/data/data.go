@@ -86,7 +86,8 @@ type Manager struct {
 
 // New returns a Manager. It does nothing before Run.
 func New(cfg Config) (*Manager, error) {
-	if cfg.Host == "" || cfg.Dir == "" || cfg.Dirs == nil || cfg.Source == nil || cfg.Where == nil || cfg.Removed == nil || cfg.Purge == nil || cfg.Earlier == nil || cfg.Usage == nil || cfg.Runs == nil || cfg.Changed == nil || cfg.Logger == nil {
+	if cfg.Host == "" || cfg.Dir == "" || cfg.Dirs == nil || cfg.Source == nil || cfg.Where == nil || cfg.Removed == nil ||
+		cfg.Purge == nil || cfg.Earlier == nil || cfg.Usage == nil || cfg.Runs == nil || cfg.Changed == nil || cfg.Logger == nil {
 		return nil, errors.New("configure data of copies: something is missing")
 	}
 	k := &Manager{

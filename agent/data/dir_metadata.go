@@ -216,7 +216,9 @@ func readOneDirEntry(dir string) error {
 // refreshAllCopies refreshes the metadata files of all assigned copies, and returns the new data versions to report to the leader.
 // A version is returned only after it is saved locally. If the leader knew a version that the disk lacks, a restarted agent
 // would wrongly conclude that the disk had been rolled back.
-func (ms *dirMetadataStore) refreshAllCopies(s topology.HostAssignments, hasArrived func(workload.CopyID, topology.Data) bool) (checkpoints []topology.CopyCheckpoint) {
+func (ms *dirMetadataStore) refreshAllCopies(
+	s topology.HostAssignments, hasArrived func(workload.CopyID, topology.Data) bool,
+) (checkpoints []topology.CopyCheckpoint) {
 	for id, at := range ms.sizedAt {
 		if time.Since(at) >= checkpointEvery {
 			delete(ms.sizedAt, id)

@@ -39,14 +39,17 @@ func TestCheckpointMismatchDetectsDataLoss(t *testing.T) {
 		{"recreated by a driver", wasMissing, "state", "", 6, false, true},
 	} {
 		apps := t.TempDir()
-		ms := dirMetadataStore{cfg: &Config{Dir: apps, Dirs: DefaultDirLayout{Apps: apps}, Usage: func(workload.CopyID) Usage { return Usage{} }, Logger: slog.New(slog.DiscardHandler)}}
+		ms := dirMetadataStore{
+			cfg: &Config{Dir: apps, Dirs: DefaultDirLayout{Apps: apps}, Usage: func(workload.CopyID) Usage { return Usage{} }, Logger: slog.New(slog.DiscardHandler)},
+		}
 		if err := os.MkdirAll(filepath.Join(apps, "db/0", c.dirs), 0o700); err != nil {
 			t.Fatal(err)
 		}
 		a := assignmentWithData(topology.HostAssignments{}, db, topology.Data{ID: 7})
 		a.Spec.Volumes, a.Checkpoint = map[string]intent.Volume{"data": {OnLoss: c.onLoss}}, at(5, 1)
 		m, err := ms.refreshFromVolumes(a, copyDirMetadata{ID: 7, Checkpoint: c.held}, false)
-		if got := m.Checkpoint; err != nil || got.Serial != c.serial || (got.Loss.Why != "") != c.loss || (got.Missing != "") != c.missing || (m.Lineage == "") != c.missing {
+		if got := m.Checkpoint; err != nil || got.Serial != c.serial || (got.Loss.Why != "") != c.loss ||
+			(got.Missing != "") != c.missing || (m.Lineage == "") != c.missing {
 			t.Errorf("%s: %+v, %v", c.name, got, err)
 		}
 	}

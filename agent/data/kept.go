@@ -45,7 +45,10 @@ func (mgr *Manager) updateDataInventory() {
 		return n >> dropped << dropped
 	}
 	freeInodes, allInodes := durable.Inodes(mgr.cfg.Dir)
-	inv := Inventory{Free: coarse(max(durable.AvailableBytes(mgr.cfg.Dir), 1)), Inodes: topology.Inodes{Free: coarse(freeInodes), Used: coarse(allInodes - freeInodes)}}
+	inv := Inventory{
+		Free:   coarse(max(durable.AvailableBytes(mgr.cfg.Dir), 1)),
+		Inodes: topology.Inodes{Free: coarse(freeInodes), Used: coarse(allInodes - freeInodes)},
+	}
 
 	var left []unusedDataDir
 	mgr.dirMu.Lock()
@@ -56,7 +59,10 @@ func (mgr *Manager) updateDataInventory() {
 			inv.Lineages = append(inv.Lineages, topology.CopyLineage{Copy: key, Data: m.ID, Lineage: m.Lineage.AtStartOfBranch()})
 		}
 		if m.ID != 0 && !isAssignedHere(s, id) {
-			left = append(left, unusedDataDir{mgr.cfg.Dirs.CopyDir(id), topology.KeptData{ID: mgr.keptDataIDOfCopy(id, m), Copy: key, Number: m.ID, Lineage: m.Lineage.Next()}})
+			left = append(left, unusedDataDir{
+				mgr.cfg.Dirs.CopyDir(id),
+				topology.KeptData{ID: mgr.keptDataIDOfCopy(id, m), Copy: key, Number: m.ID, Lineage: m.Lineage.Next()},
+			})
 		}
 	}
 	all := append(left, mgr.trashedCopyDirs()...)
@@ -84,7 +90,10 @@ func (mgr *Manager) trashedCopyDirs() (list []unusedDataDir) {
 	for _, e := range slices.Backward(mgr.cfg.Removed.List()) {
 		n, mirror := strings.CutSuffix(e.Part, mirrorTrashSuffix)
 		if id, err := workload.ParseCopyID(e.App + "/" + n); err == nil && !id.IsOneOff() && len(list) < topology.MaxKept {
-			list = append(list, unusedDataDir{e.Path, topology.KeptData{ID: mgr.trashEntryID(e), Copy: topology.CopyKey(id), Mirror: mirror, Until: e.Until, Lineage: mgr.lineageOfTrashEntry(e)}})
+			list = append(list, unusedDataDir{
+				e.Path,
+				topology.KeptData{ID: mgr.trashEntryID(e), Copy: topology.CopyKey(id), Mirror: mirror, Until: e.Until, Lineage: mgr.lineageOfTrashEntry(e)},
+			})
 		}
 	}
 	return list
@@ -170,7 +179,8 @@ func (mgr *Manager) IsTrashEntryInUse(e removed.Entry) bool {
 	if owner, err := workload.ParseCopyID(e.App + "/" + e.Part); err == nil && dump.IsWaitingToLoad(mgr.cfg.Dirs.CopyDir(owner)) {
 		return true // keep the old data: loading the dump may fail, for example by filling the disk
 	}
-	return slices.ContainsFunc(s.Transfers, func(o topology.TransferOrder) bool { return o.Source.Kept == id }) || mgr.hasTransferRecord(func(record transferRecord) bool { return record.Kept == id })
+	return slices.ContainsFunc(s.Transfers, func(o topology.TransferOrder) bool { return o.Source.Kept == id }) ||
+		mgr.hasTransferRecord(func(record transferRecord) bool { return record.Kept == id })
 }
 
 // NoRoom implements mirrors.DataManager. It describes a lack of disk space to the user, including how much space removed/ takes.

@@ -45,7 +45,8 @@ func TestMeterMeasuresAppsAtGrowingIntervals(t *testing.T) {
 		t.Errorf("at most 3: %+v", got)
 	}
 	written := time.Unix(1_234_567_890, 0)
-	if err := errors.Join(os.Chtimes(filepath.Join(apps, "db/0/state/a/b/file"), written, written), os.Chtimes(filepath.Join(apps, "db/0/state/second"), written, written.Add(-time.Hour))); err != nil {
+	if err := errors.Join(os.Chtimes(filepath.Join(apps, "db/0/state/a/b/file"), written, written),
+		os.Chtimes(filepath.Join(apps, "db/0/state/second"), written, written.Add(-time.Hour))); err != nil {
 		t.Fatal(err)
 	}
 	now = now.Add(time.Hour)

@@ -50,7 +50,8 @@ func (mgr *Manager) SetMirrorAside(id workload.CopyID, tree string, st transfer.
 // moveTransferToTrash disposes of data that arrived completely but was never used. The files go to the trash directory
 // instead of being deleted, because they may have been the copy's latest data.
 func (mgr *Manager) moveTransferToTrash(record transferRecord) error {
-	if err := mgr.moveDirToTrash(filepath.Join(mgr.incomingTransferDir(record.ID), transfer.Data), record.App, strconv.Itoa(record.N), record.Lineage); err != nil {
+	if err := mgr.moveDirToTrash(filepath.Join(mgr.incomingTransferDir(record.ID), transfer.Data),
+		record.App, strconv.Itoa(record.N), record.Lineage); err != nil {
 		return err
 	}
 	return removeIncomingTransfer(mgr.incomingTransferDir(record.ID))
@@ -63,7 +64,9 @@ func (mgr *Manager) moveDirToTrash(dir, app, entryName string, lineage topology.
 		return err
 	}
 	defer root.Close()
-	return mgr.cfg.Removed.RemoveWithLabel(app, entryName, removed.Label{Lineage: string(lineage)}, func() error { return mgr.cfg.Removed.SoftDeleteDir(root, filepath.Base(dir), app, entryName) })
+	return mgr.cfg.Removed.RemoveWithLabel(app, entryName, removed.Label{Lineage: string(lineage)}, func() error {
+		return mgr.cfg.Removed.SoftDeleteDir(root, filepath.Base(dir), app, entryName)
+	})
 }
 
 // moveCopyDirToTrash moves a stopped copy's directory to the trash directory (removed/). The caller holds dirMu.
@@ -156,7 +159,8 @@ func (mgr *Manager) clearFilesOfDeletedAppLocked(ctx context.Context, id workloa
 	// Data that is older than the app belongs to a deleted app of the same name, so purge it. The exception is a disaster
 	// recovery in between, which can lose apps from the Raft log. A user who declares such an app again expects to get its
 	// data back.
-	if m := mgr.metadata.readFromDisk(id); m.ID != 0 && m.ID < appCreationIndex && topology.RecoveryCountInLogIndex(m.ID) == topology.RecoveryCountInLogIndex(appCreationIndex) {
+	if m := mgr.metadata.readFromDisk(id); m.ID != 0 && m.ID < appCreationIndex &&
+		topology.RecoveryCountInLogIndex(m.ID) == topology.RecoveryCountInLogIndex(appCreationIndex) {
 		if err := purge(); err != nil {
 			return err
 		}

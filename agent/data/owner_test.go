@@ -177,7 +177,10 @@ func TestRestoreChecksFreeSpaceFirst(t *testing.T) {
 
 func TestOldDataExpires(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	list := []removed.Entry{{App: "a", Until: now.Add(-time.Hour)}, {App: "b", Until: now}, {App: "c", Until: now.Add(time.Second)}, {App: "d", Until: now.Add(time.Hour)}}
+	list := []removed.Entry{
+		{App: "a", Until: now.Add(-time.Hour)}, {App: "b", Until: now},
+		{App: "c", Until: now.Add(time.Second)}, {App: "d", Until: now.Add(time.Hour)},
+	}
 	for _, c := range []struct {
 		list []removed.Entry
 		full bool

@@ -84,7 +84,10 @@ type inboundTransfer struct {
 }
 
 func newInboundTransfer(k *Manager, record transferRecord, instruction topology.TransferOrder) *inboundTransfer {
-	return &inboundTransfer{manager: k, record: record, id: record.copyID(), instruction: instruction, instructionChanged: make(chan struct{}), ended: make(chan struct{})}
+	return &inboundTransfer{
+		manager: k, record: record, id: record.copyID(), instruction: instruction,
+		instructionChanged: make(chan struct{}), ended: make(chan struct{}),
+	}
 }
 
 // updateInstruction passes on the leader's latest instruction for the transfer. The only change that matters is whether the final sync

@@ -45,7 +45,9 @@ func (mgr *Manager) OutgoingTransferHandler(ctx context.Context, destHost string
 	case j >= 0:
 		return mgr.copyDataHandler(ctx, s.Assignments[j])
 	case o.Data.ID != 0: // the data moves even if the copy does not run
-		return mgr.copyDataHandler(ctx, topology.Assignment{Placement: topology.Placement{App: o.App, N: o.N}, Spec: o.Spec, Created: o.Created, Data: o.Data, Checkpoint: o.Checkpoint})
+		return mgr.copyDataHandler(ctx, topology.Assignment{
+			Placement: topology.Placement{App: o.App, N: o.N}, Spec: o.Spec, Created: o.Created, Data: o.Data, Checkpoint: o.Checkpoint,
+		})
 	}
 	return nil, ErrNotOrdered
 }

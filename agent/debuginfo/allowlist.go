@@ -116,4 +116,7 @@ var allowedFields = map[string]string{
 var allowedPackages = []string{"agent/mesh", "consensus", "events", "gossip", "internal/lib/panics", "trust"}
 
 // allowedLogKeys are the log attributes whose values go into a bug report even from packages outside of allowedPackages.
-var allowedLogKeys = []string{"address", "app", "chore", "copy", "drain", "host", "mesh", "method", "notify", "part", "phase", "reflex", "sense", "stack", "then", "unit"}
+var allowedLogKeys = []string{
+	"address", "app", "chore", "copy", "drain", "host", "mesh", "method",
+	"notify", "part", "phase", "reflex", "sense", "stack", "then", "unit",
+}

@@ -39,7 +39,8 @@ func TestErrorRatePeriodsAreTracked(t *testing.T) {
 		"a few wait, most are well":  {[]step{{readings: 20, good: 50, hanging: 9}}, none},
 		"waiting clients are served": {[]step{{readings: 3, hanging: 9}, {readings: 1, good: 9}}, none},
 		"a check each minute": {[]step{
-			{readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1},
+			{readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1}, {readings: 5},
+			{readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1}, {readings: 5}, {readings: 1, bad: 1},
 		}, 240},
 	} {
 		var tracker ErrorRateTracker

@@ -45,7 +45,10 @@ func (m mesh) host(name string) *trust.Identity {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	id, err := trust.NewIdentity(trust.Credentials{MeshID: m.id, MeshName: "main", Host: name, HostID: "id-" + name, Role: trust.RoleAgent, CertPEM: cert, KeyPEM: key, CAPEM: m.CertPEM})
+	id, err := trust.NewIdentity(trust.Credentials{
+		MeshID: m.id, MeshName: "main", Host: name, HostID: "id-" + name,
+		Role: trust.RoleAgent, CertPEM: cert, KeyPEM: key, CAPEM: m.CertPEM,
+	})
 	if err != nil {
 		m.t.Fatal(err)
 	}

@@ -31,7 +31,8 @@ const (
 )
 
 // errNotStored means that a freeze is in force but not on disk.
-var errNotStored = errors.New("everything asked for is frozen, but it could not be stored: if this agent restarts before it is, it may have to hear of it from other hosts")
+var errNotStored = errors.New("everything asked for is frozen, but it could not be stored: " +
+	"if this agent restarts before it is, it may have to hear of it from other hosts")
 
 // Config configures a Manager. Logger may be nil.
 type Config struct {

@@ -21,7 +21,10 @@ func TestTableOfRoutes(t *testing.T) {
 	}
 	got := buildTable(&topology.IngressOrder{
 		Spec: intent.Ingress{HTTPPort: 81, HTTPSPort: 444, TrustedProxies: []string{"10.0.0.2"}}, Thumbprint: "print",
-		Routes: []topology.AppRoute{route("web", "a.example.com", intent.TLSAuto), route("web", "b.test", intent.TLSOff), route("slow", "c.test", intent.TLSMesh), route("new", "d.test", "own")},
+		Routes: []topology.AppRoute{
+			route("web", "a.example.com", intent.TLSAuto), route("web", "b.test", intent.TLSOff),
+			route("slow", "c.test", intent.TLSMesh), route("new", "d.test", "own"),
+		},
 	}, names.View{Services: []names.Service{{App: "slow", Ports: served, Unready: true}, {App: "web", Ports: served}}})
 	want := proxy.Table{
 		HTTPPort: 81, HTTPSPort: 444, Trusted: []netip.Prefix{netip.MustParsePrefix("10.0.0.2/32")}, Thumbprint: "print",
@@ -54,7 +57,9 @@ func TestPortConflictWithAnApp(t *testing.T) {
 	static := func(p intent.Port, stopped bool) []topology.Assignment {
 		return []topology.Assignment{{Placement: topology.Placement{App: "front", Stopped: stopped}, Spec: intent.App{Ports: map[string]intent.Port{"p": p}}}}
 	}
-	published := names.View{Services: []names.Service{{App: "box", Ports: []names.Port{{ServicePort: topology.ServicePort{Publish: netip.MustParseAddrPort("0.0.0.0:80")}}}}}}
+	published := names.View{
+		Services: []names.Service{{App: "box", Ports: []names.Port{{ServicePort: topology.ServicePort{Publish: netip.MustParseAddrPort("0.0.0.0:80")}}}}},
+	}
 	for name, c := range map[string]struct {
 		assigned []topology.Assignment
 		view     names.View

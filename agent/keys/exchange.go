@@ -130,7 +130,10 @@ func (i *issuer) answer(cert *x509.Certificate, renew bool) keysAnswer {
 	case !mesh.HasRecentLeaderContact(st):
 		return a
 	case !enrolled:
-		return keysAnswer{Now: a.Now, Recoveries: a.Recoveries, Voters: a.Voters, Refused: "the mesh does not list this host: run ganglion leave here, then join again"}
+		return keysAnswer{
+			Now: a.Now, Recoveries: a.Recoveries, Voters: a.Voters,
+			Refused: "the mesh does not list this host: run ganglion leave here, then join again",
+		}
 	}
 
 	ip, port := i.mesh.Pool.LocalAddr()

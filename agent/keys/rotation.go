@@ -93,7 +93,8 @@ func CheckHostsSupportRotation(st api.KeyStatus) error {
 	if len(old) == 0 {
 		return nil
 	}
-	return api.Errorf(api.CodeRejected, "rotate gossip key: an earlier release, which cannot change its key, runs on %s; upgrade or remove these hosts first", listHosts(old))
+	return api.Errorf(api.CodeRejected,
+		"rotate gossip key: an earlier release, which cannot change its key, runs on %s; upgrade or remove these hosts first", listHosts(old))
 }
 
 // AdvanceKeyRotation ends the present phase of a rotation if it is complete. The leader calls it after each

@@ -58,7 +58,11 @@ func (b *actionBudget) grantTokens(ctx context.Context, req api.LoanRequest) (re
 		return resp, nil
 	}
 
-	cmd := topology.Command{Lend: &topology.GrantActionBudget{Host: req.Host, Boot: req.Boot, Tokens: req.Tokens, Time: topology.BudgetTokenLifetime, Returned: b.expiredTokenGrants(state)}}
+	cmd := topology.Command{
+		Lend: &topology.GrantActionBudget{
+			Host: req.Host, Boot: req.Boot, Tokens: req.Tokens, Time: topology.BudgetTokenLifetime, Returned: b.expiredTokenGrants(state),
+		},
+	}
 	if req.Key != "" {
 		cmd.RequestID = "loan/" + req.Host + "/" + req.Key
 	}

@@ -20,7 +20,9 @@ type proposer struct {
 // commands were handled. A rejection usually means that the plan is stale, so propose stops and asks for a new plan at once.
 // If replanning cannot help, or has not helped at this revision, the rejected command is skipped so that it does not block
 // the rest.
-func (p *proposer) propose(cmds []topology.Command, revision uint64, apply func(topology.Command) (topology.Result, error)) (replanAfter time.Duration, proposedAll bool) {
+func (p *proposer) propose(
+	cmds []topology.Command, revision uint64, apply func(topology.Command) (topology.Result, error),
+) (replanAfter time.Duration, proposedAll bool) {
 	for _, cmd := range cmds {
 		res, err := apply(cmd)
 		if errors.Is(err, consensus.ErrNoEncoding) || errors.As(err, new(*topology.FeatureTooNewError)) {

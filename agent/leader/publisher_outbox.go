@@ -69,7 +69,10 @@ func (t *publisher) eventFor(entry topology.OutboxEvent, state *topology.State) 
 	case entry.Intent != nil && entry.Intent.Op == intent.OpRemove:
 		return events.IntentSubject(entry.Intent.Name), events.IntentRemoved{Kind: entry.Intent.Kind, By: entry.By, Reason: entry.Intent.Reason}
 	case entry.Intent != nil:
-		return events.IntentSubject(entry.Intent.Name), events.IntentApplied{Kind: entry.Intent.Kind, Op: entry.Intent.Op, Fields: entry.Intent.Fields, Copy: entry.Intent.N, By: entry.By, Reason: entry.Intent.Reason}
+		return events.IntentSubject(entry.Intent.Name), events.IntentApplied{
+			Kind: entry.Intent.Kind, Op: entry.Intent.Op, Fields: entry.Intent.Fields,
+			Copy: entry.Intent.N, By: entry.By, Reason: entry.Intent.Reason,
+		}
 	case entry.Copy != nil:
 		delete(t.unplacedReasons, entry.Copy.Key())
 		return copySubject(entry.Copy.Key()), placementChangeEvent(*entry.Copy)
@@ -152,7 +155,8 @@ func (l *Leader) publishOutbox(ctx context.Context, node *consensus.Node, state 
 
 	list := state.UnpublishedEvents(t.lastEntry.Index)
 	if len(list) > 0 && list[0].Missed > 0 && list[0].Index > t.lastEntry.Index {
-		l.log.Error("facts dropped: decisions were made faster than they could be published, or this host could not record its events", "facts", list[0].Missed, "up_to_revision", list[0].Index)
+		l.log.Error("facts dropped: decisions were made faster than they could be published, or this host could not record its events",
+			"facts", list[0].Missed, "up_to_revision", list[0].Index)
 	}
 	published := t.emitOutboxEvents(list, state)
 

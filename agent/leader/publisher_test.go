@@ -42,7 +42,8 @@ func TestSuspectHostsArePublished(t *testing.T) {
 	var e ear
 	tell := newPublisher("h1", e.emit)
 	see := func(alive bool, age time.Duration) {
-		tell.emitSilentHostEvents(topology.Observations{Hosts: map[string]topology.HostObs{"h2": {Alive: alive, Reported: true, ReportAge: age}}}, newHostReports(paceOf(5)), 1)
+		tell.emitSilentHostEvents(topology.Observations{Hosts: map[string]topology.HostObs{"h2": {Alive: alive, Reported: true, ReportAge: age}}},
+			newHostReports(paceOf(5)), 1)
 	}
 	see(true, time.Second)
 	e.take(t)
@@ -157,7 +158,8 @@ func TestRuleTriggeredEventsCarryTheirRuleChain(t *testing.T) {
 func TestInvalidOutboxEventIsSkipped(t *testing.T) {
 	e := ear{deaf: fmt.Errorf("record: %w", events.ErrInvalid)}
 	tell := newPublisher("h1", e.emit)
-	if told := tell.emitOutboxEvents([]topology.OutboxEvent{{Ref: topology.Ref{Index: 4}, Host: &topology.HostEvent{Name: "NO NAME", What: topology.HostJoined}}}, topology.New()); told != 4 {
+	if told := tell.emitOutboxEvents([]topology.OutboxEvent{{Ref: topology.Ref{Index: 4}, Host: &topology.HostEvent{Name: "NO NAME", What: topology.HostJoined}}},
+		topology.New()); told != 4 {
 		t.Errorf("told up to %d", told)
 	}
 }

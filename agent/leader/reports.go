@@ -162,7 +162,10 @@ func (hr *HostReports) store(r api.Report, now time.Time) (every time.Duration) 
 	}
 	hr.selected.recordFilledRoles(r.Copies, now)
 
-	hr.byHost[r.Host] = receivedReport{Report: r, paths: &topology.HostPathsObs{Allowed: r.HostPaths, Found: r.Paths, Settings: r.Settings}, receivedAt: now, since: since, interval: every, unready: UnreadySince(last.unready, r, now)}
+	hr.byHost[r.Host] = receivedReport{
+		Report: r, paths: &topology.HostPathsObs{Allowed: r.HostPaths, Found: r.Paths, Settings: r.Settings},
+		receivedAt: now, since: since, interval: every, unready: UnreadySince(last.unready, r, now),
+	}
 	if !ok || !sameReport(last.Report, r) {
 		hr.announceChangeLocked()
 	}
@@ -212,9 +215,11 @@ func sameReport(a, b api.Report) bool {
 	return a.Boot == b.Boot && a.SliceIndex == b.SliceIndex && maps.Equal(a.Labels, b.Labels) && slices.Equal(a.PortsTaken, b.PortsTaken) &&
 		a.Kernel == b.Kernel && a.Disk == b.Disk && slices.Equal(a.Ended, b.Ended) && slices.Equal(a.Stages, b.Stages) && slices.Equal(a.Wants, b.Wants) &&
 		slices.EqualFunc(a.Transfers, b.Transfers, sameTransfer) && slices.Equal(a.Data, b.Data) && a.Addr == b.Addr && sameServices(a.Services, b.Services) &&
-		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) && slices.EqualFunc(a.Backups, b.Backups, sameBackupStatus) && sameMaintenance(a.Maintenance, b.Maintenance) &&
+		slices.EqualFunc(a.Mirrors, b.Mirrors, sameMirror) &&
+		slices.EqualFunc(a.Backups, b.Backups, sameBackupStatus) && sameMaintenance(a.Maintenance, b.Maintenance) &&
 		(a.Settings == nil || b.Settings == nil || a.Settings.Given == b.Settings.Given) &&
-		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Lineages, b.Lineages) && slices.Equal(a.Rests, b.Rests) && len(a.Kept) == len(b.Kept) && len(a.Failing) == len(b.Failing) &&
+		slices.Equal(a.Paths, b.Paths) && slices.Equal(a.Lineages, b.Lineages) &&
+		slices.Equal(a.Rests, b.Rests) && len(a.Kept) == len(b.Kept) && len(a.Failing) == len(b.Failing) &&
 		slices.Equal(a.Reflexes, b.Reflexes) && a.Cordon == b.Cordon && a.StoredFresh == b.StoredFresh && slices.Equal(a.Outliers, b.Outliers) &&
 		slices.EqualFunc(a.Trials, b.Trials, func(x, y api.TrialReport) bool { return x.Errors == y.Errors }) &&
 		slices.EqualFunc(a.Copies, b.Copies, func(x, y api.CopyReport) bool {

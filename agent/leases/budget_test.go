@@ -169,7 +169,9 @@ func (m *budgetMesh) live(a *actor) {
 		firings = append(firings, woken...)
 	}
 	bad := m.rnd.IntN(3) > 0
-	fired, _ := a.e.Step(now, []reflexes.Reading{{Var: reflexes.DiskReadOnly, Target: reflexes.Target{Scope: reflexes.ScopeDisk, Name: "/var"}, Value: reflexes.Bool(bad), At: now}})
+	fired, _ := a.e.Step(now, []reflexes.Reading{
+		{Var: reflexes.DiskReadOnly, Target: reflexes.Target{Scope: reflexes.ScopeDisk, Name: "/var"}, Value: reflexes.Bool(bad), At: now},
+	})
 	firings = append(firings, fired...)
 	defer m.receive(a)
 	auth := reflexes.SafeguardInputs{Frozen: a.frozen, GateShut: a.gate, Permitted: m.rnd.IntN(3) == 0, SameRule: 1}

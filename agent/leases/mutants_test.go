@@ -13,7 +13,10 @@ var mutants = flag.Bool("mutants", false, "build each seeded bug of the action b
 // Each replaces Old, which occurs once in the file.
 var seededBugs = []mutanttest.Bug{
 	{Name: "budget not escrowed", File: "consensus/topology/action_budget.go", Old: "left.tokensInUse()+c.Tokens > total", New: "c.Tokens > total"},
-	{Name: "a permit counts from when it is given", File: "agent/leases/budget_tokens.go", Old: "addClockDriftMargin(topology.BudgetWindow + grant.Time*10/9)", New: "topology.BudgetWindow"},
+	{
+		Name: "a permit counts from when it is given", File: "agent/leases/budget_tokens.go",
+		Old: "addClockDriftMargin(topology.BudgetWindow + grant.Time*10/9)", New: "topology.BudgetWindow",
+	},
 	{Name: "no token is needed", File: "agent/mesh/permit.go", Old: "if grant.Tokens == 0 {", New: "if grant.Tokens < 0 {"},
 }
 

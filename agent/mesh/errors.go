@@ -22,7 +22,8 @@ func APIError(err error) error {
 	case errors.As(err, &moved):
 		return api.Errorf(api.CodeNoLeader, "%v", err)
 	case errors.Is(err, consensus.ErrUnknownOutcome):
-		return api.Errorf(api.CodeUnknown, "commit change: the leader changed or lost its quorum meanwhile: it may or may not have happened; look before you try again")
+		return api.Errorf(api.CodeUnknown,
+			"commit change: the leader changed or lost its quorum meanwhile: it may or may not have happened; look before you try again")
 	case errors.Is(err, consensus.ErrStopped):
 		return api.Errorf(api.CodeNoLeader, "this agent is stopping; ask another host")
 	case errors.Is(err, context.DeadlineExceeded):

@@ -12,7 +12,9 @@ import (
 //
 // Normally the leader runs this function, to serve POST /v1/permit. A leader of the oldest release lacks that route. The
 // requesting host then runs the function itself, with callbacks that call that leader's older routes.
-func PermitWithinBudget(req api.PermitRequest, requestTokens func(api.LoanRequest) (api.LoanResponse, error), commitAction func(a api.ActRequest, key string) error) (api.Permit, error) {
+func PermitWithinBudget(
+	req api.PermitRequest, requestTokens func(api.LoanRequest) (api.LoanResponse, error), commitAction func(a api.ActRequest, key string) error,
+) (api.Permit, error) {
 	a := req.Action
 	grant, err := requestTokens(api.LoanRequest{Host: a.Host, Boot: req.Boot, Tokens: 1, Key: req.Key, For: []topology.RuleRef{{Rule: a.Rule, Stage: a.Stage}}})
 	if err != nil {

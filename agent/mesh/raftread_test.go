@@ -10,7 +10,8 @@ func TestReadMarkOrdersByRestoreCountThenIndex(t *testing.T) {
 		a, b   AssignmentsVersion
 		before bool
 	}{
-		{AssignmentsVersion{1, 500}, AssignmentsVersion{2, 5}, true}, {AssignmentsVersion{2, 5}, AssignmentsVersion{1, 500}, false}, {AssignmentsVersion{1, 5}, AssignmentsVersion{1, 6}, true}, {AssignmentsVersion{1, 5}, AssignmentsVersion{1, 5}, false},
+		{AssignmentsVersion{1, 500}, AssignmentsVersion{2, 5}, true}, {AssignmentsVersion{2, 5}, AssignmentsVersion{1, 500}, false},
+		{AssignmentsVersion{1, 5}, AssignmentsVersion{1, 6}, true}, {AssignmentsVersion{1, 5}, AssignmentsVersion{1, 5}, false},
 	} {
 		if got := c.a.before(c.b); got != c.before {
 			t.Errorf("%+v before %+v: %t", c.a, c.b, got)

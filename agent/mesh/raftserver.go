@@ -78,7 +78,8 @@ type RaftConfig struct {
 // NewLocalRaftServer returns an empty LocalRaftServer.
 func NewLocalRaftServer(cfg RaftConfig) *LocalRaftServer {
 	s := &LocalRaftServer{
-		dir: cfg.Dir, watermarkFile: cfg.Watermark, supersededFile: cfg.Superseded, host: cfg.Self.Name, hostID: cfg.Self.ID(), addr: cfg.Self.Addr, streams: cfg.Port.NewStreamLayer, log: cfg.Logger, onChange: cfg.Moved,
+		dir: cfg.Dir, watermarkFile: cfg.Watermark, supersededFile: cfg.Superseded, host: cfg.Self.Name,
+		hostID: cfg.Self.ID(), addr: cfg.Self.Addr, streams: cfg.Port.NewStreamLayer, log: cfg.Logger, onChange: cfg.Moved,
 		committed: cfg.Committed, slowdown: cfg.Slowdown,
 		resolve:         func(id string) (string, bool) { return raftServerAddr(cfg.Pool, id) },
 		hasLowDiskSpace: func(id string) bool { return hasLowDiskSpace(cfg.Pool, id) },

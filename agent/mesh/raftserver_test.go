@@ -38,7 +38,8 @@ func (s deafStreams) Dial(string, string, time.Duration) (net.Conn, error) {
 // newSlot opens the server state in dir, for a host without peers.
 func newSlot(t *testing.T, dir string) *LocalRaftServer {
 	s := &LocalRaftServer{
-		dir: dir, supersededFile: dir + ".snap", addr: func() string { return "h1:1" }, streams: func() consensus.StreamLayer { return deafStreams{make(chan struct{})} },
+		dir: dir, supersededFile: dir + ".snap", addr: func() string { return "h1:1" },
+		streams:    func() consensus.StreamLayer { return deafStreams{make(chan struct{})} },
 		log:        slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
 		setWarning: func(string) {},
 		toRun:      make(chan *consensus.Node, 1), stopRequests: make(chan raftStopRequest), onChange: func() {},

@@ -25,7 +25,9 @@ type AssignmentWaits = AssignmentWatcher
 type AssignmentsRead = AssignmentsRequest
 
 // Deprecated: Use PermitWithinBudget.
-func Charge(req api.PermitRequest, requestTokens func(api.LoanRequest) (api.LoanResponse, error), commitAction func(a api.ActRequest, key string) error) (api.Permit, error) {
+func Charge(
+	req api.PermitRequest, requestTokens func(api.LoanRequest) (api.LoanResponse, error), commitAction func(a api.ActRequest, key string) error,
+) (api.Permit, error) {
 	return PermitWithinBudget(req, requestTokens, commitAction)
 }
 

@@ -101,12 +101,21 @@ var families = [...]struct {
 	choreTrouble: {"ganglion_backup_chore_trouble", gauge, []string{"target", "chore"}, "1 if the chore of the backup target has failed or is late."},
 	choreDone:    {"ganglion_backup_chore_success_timestamp_seconds", gauge, []string{"target", "chore"}, "When the chore of the backup target last succeeded."},
 
-	addressHeld:     {"ganglion_address_held", gauge, []string{"address"}, "1 if a host holds the claimed address, 0 if one should and none does."},
-	routeCertExpiry: {"ganglion_route_certificate_expiry_timestamp_seconds", gauge, []string{"name"}, "Unix time at which the certificate of the name ends; 0 if it has none."},
-	routeCertFails:  {"ganglion_route_certificate_failing", gauge, []string{"name"}, "1 if the last attempt to get or check a certificate for the name has failed."},
+	addressHeld: {"ganglion_address_held", gauge, []string{"address"}, "1 if a host holds the claimed address, 0 if one should and none does."},
+	routeCertExpiry: {
+		"ganglion_route_certificate_expiry_timestamp_seconds", gauge, []string{"name"},
+		"Unix time at which the certificate of the name ends; 0 if it has none.",
+	},
+	routeCertFails: {
+		"ganglion_route_certificate_failing", gauge, []string{"name"},
+		"1 if the last attempt to get or check a certificate for the name has failed.",
+	},
 
-	mirrorLate:  {"ganglion_mirror_late", gauge, []string{"app", "copy"}, "1 if a mirror of the copy is old or cannot be made."},
-	mirrorTaken: {"ganglion_mirror_timestamp_seconds", gauge, []string{"app", "copy"}, "Unix time up to which the newest mirror on another host has all writes of the copy."},
+	mirrorLate: {"ganglion_mirror_late", gauge, []string{"app", "copy"}, "1 if a mirror of the copy is old or cannot be made."},
+	mirrorTaken: {
+		"ganglion_mirror_timestamp_seconds", gauge, []string{"app", "copy"},
+		"Unix time up to which the newest mirror on another host has all writes of the copy.",
+	},
 	backupLate:  {"ganglion_backup_late", gauge, []string{"app", "copy"}, "1 if the last backup of the copy has failed, or one is overdue."},
 	backupTaken: {"ganglion_backup_timestamp_seconds", gauge, []string{"app", "copy"}, "Unix time of the content of the last backup of the copy."},
 

@@ -58,7 +58,10 @@ func backupRecordFileName(key topology.CopyKey) string {
 func startLocalCopyBackups(ctx context.Context, k *Manager, assignment topology.BackupOrder) *localCopyBackups {
 	ctx, stop := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	h := &localCopyBackups{manager: k, id: workload.CopyID(assignment.Copy), assignment: assignment, wake: make(chan struct{}, 1), stop: func() { stop(); running.Wait() }}
+	h := &localCopyBackups{
+		manager: k, id: workload.CopyID(assignment.Copy), assignment: assignment,
+		wake: make(chan struct{}, 1), stop: func() { stop(); running.Wait() },
+	}
 	b := backupSeries{manager: k, source: h, path: filepath.Join(k.cfg.Dir, backupRecordsDir, backupRecordFileName(assignment.Copy)), wake: h.wake}
 	last := b.loadLastBackupRecord()
 	running.Go(func() { b.run(ctx, last) })
@@ -154,7 +157,8 @@ func (l *localCopyBackups) findDataToBackUp(o topology.BackupOrder) (Source, err
 }
 
 func (l *localCopyBackups) awaitReadyForBackup(ctx context.Context, userRequested bool) bool {
-	if port := l.backupAssignment().Port; port != "" && !l.manager.cfg.Selected(l.id, port) { // only the copy with the required role, such as the primary, makes the dump
+	// only the copy with the required role, such as the primary, makes the dump
+	if port := l.backupAssignment().Port; port != "" && !l.manager.cfg.Selected(l.id, port) {
 		waitForSignal(ctx, l.wake, dataPoll)
 		return false
 	}
@@ -169,7 +173,9 @@ func (l *localCopyBackups) awaitReadyForBackup(ctx context.Context, userRequeste
 	return false
 }
 
-func (l *localCopyBackups) makeBackup(ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, yield func()) (backupRecord, error) {
+func (l *localCopyBackups) makeBackup(
+	ctx context.Context, o topology.BackupOrder, repo restic.Repository, last backupRecord, yield func(),
+) (backupRecord, error) {
 	src, err := l.findDataToBackUp(o)
 	if err != nil {
 		return backupRecord{}, err
@@ -216,7 +222,9 @@ func (d dumpOutput) Write(p []byte) (int, error) {
 }
 
 // backUpVolumeFiles backs up the volumes of a copy that may be running. It fills in the remaining fields of b.
-func backUpVolumeFiles(ctx context.Context, assignment topology.BackupOrder, repo restic.Repository, b restic.Backup, src Source, last backupRecord) (backupRecord, error) {
+func backUpVolumeFiles(
+	ctx context.Context, assignment topology.BackupOrder, repo restic.Repository, b restic.Backup, src Source, last backupRecord,
+) (backupRecord, error) {
 	info, err := os.Stat(src.Dir)
 	if err != nil {
 		return backupRecord{}, err

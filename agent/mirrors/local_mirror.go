@@ -56,7 +56,8 @@ type localMirror struct {
 func startLocalMirror(ctx context.Context, k *Manager, assignment topology.MirrorOrder) *localMirror {
 	ctx, stop := context.WithCancel(ctx)
 	h := &localMirror{
-		manager: k, key: mirrorKeyOf(assignment), assignment: assignment, stop: stop, stopped: ctx.Done(), obs: topology.MirrorObs{Copy: assignment.Copy, ID: assignment.Holder.ID},
+		manager: k, key: mirrorKeyOf(assignment), assignment: assignment, stop: stop,
+		stopped: ctx.Done(), obs: topology.MirrorObs{Copy: assignment.Copy, ID: assignment.Holder.ID},
 		roundLock: make(chan struct{}, 1), wakeRounds: make(chan struct{}, 1), wakeBackups: make(chan struct{}, 1), endBackup: func(error) {},
 	}
 	// Open the mirror now, so that the first report shows its stored state. An error here will surface in the first round.
@@ -380,13 +381,15 @@ func (l *localMirror) fetchRound(ctx context.Context, o topology.MirrorOrder, co
 // describeRoundFailure formats the error of a round for users, with a remedy where one is known.
 func (mgr *Manager) describeRoundFailure(assignment topology.MirrorOrder, err error) string {
 	if e, ok := errors.AsType[*transfer.PauseError](err); ok {
-		return fmt.Sprintf("a round would pause the copy for longer than max_pause = %s; back up a dump instead, keep the data on XFS or Btrfs, or raise max_pause", e.Limit)
+		return fmt.Sprintf("a round would pause the copy for longer than max_pause = %s; back up a dump instead, keep the data on XFS or Btrfs, or raise max_pause",
+			e.Limit)
 	}
 	if e, ok := errors.AsType[*transfer.FreeSpaceError](err); ok {
 		return mgr.cfg.Owner.NoRoom(e)
 	}
 	if e, ok := errors.AsType[*transfer.EmptiedError](err); ok {
-		return fmt.Sprintf("its directory %s is empty or missing on %s, so the mirror keeps its files; if that is intended, put a file there", e.Volume, assignment.Home)
+		return fmt.Sprintf("its directory %s is empty or missing on %s, so the mirror keeps its files; if that is intended, put a file there",
+			e.Volume, assignment.Home)
 	}
 	return fmt.Sprintf("fetch it from host %s: %v", assignment.Home, err)
 }

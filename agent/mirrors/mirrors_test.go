@@ -217,7 +217,9 @@ func TestEmptiedVolumeKeepsOnlyItsOwnFiles(t *testing.T) {
 func TestLongPausesAreReported(t *testing.T) {
 	p := newPair(t)
 	const short, long, tooLong = 0, 31 * time.Second, 2 * time.Minute
-	for i, c := range []struct{ pause, want time.Duration }{{long, 0}, {long, 0}, {short, 0}, {long, 0}, {tooLong, 0}, {long, long}, {tooLong, tooLong}, {short, 0}} {
+	for i, c := range []struct{ pause, want time.Duration }{
+		{long, 0}, {long, 0}, {short, 0}, {long, 0}, {tooLong, 0}, {long, long}, {tooLong, tooLong}, {short, 0},
+	} {
 		p.locked(func() { p.pause = c.pause })
 		p.write("data/row", fmt.Sprint(i))
 		if err := p.round(); (err != nil) != (c.pause == tooLong) {

@@ -40,8 +40,11 @@ func TestHostSendsOnlyToCopiesThatItReaches(t *testing.T) {
 		"a cordon":                    {app: "far", cordons: cordons{"h3": topology.CordonDisk}, want: first},
 		"only a cordoned one answers": {app: "far", paths: paths{h2: reach.PathSilent}, cordons: cordons{"h3": topology.CordonDisk}, want: second},
 		"the own disk is broken":      {app: "web", cordons: cordons{"h1": topology.CordonDisk}, want: "10.0.0.2:20001 10.0.0.3:20002"},
-		"most copies are cordoned":    {app: "web", cordons: cordons{"h2": topology.CordonDisk, "h3": topology.CordonDisk}, want: "10.0.0.1:20000 10.0.0.2:20001 10.0.0.3:20002"},
-		"others cannot reach it":      {app: "web", cordons: cordons{"h1": topology.CordonUnreachable}, want: "10.0.0.1:20000 10.0.0.2:20001 10.0.0.3:20002"},
+		"most copies are cordoned": {
+			app: "web", cordons: cordons{"h2": topology.CordonDisk, "h3": topology.CordonDisk},
+			want: "10.0.0.1:20000 10.0.0.2:20001 10.0.0.3:20002",
+		},
+		"others cannot reach it": {app: "web", cordons: cordons{"h1": topology.CordonUnreachable}, want: "10.0.0.1:20000 10.0.0.2:20001 10.0.0.3:20002"},
 	} {
 		o := observer("h1", reports["h1"])
 		o.Paths, o.Cordons = c.paths, c.cordons
@@ -100,7 +103,8 @@ func TestCordonsDivertNothingIfTheyCoverMostCopies(t *testing.T) {
 	before := table.View(o)
 
 	o.Cordons = map[string]topology.Cordon{"h3": topology.CordonDiskFull}
-	if view := table.View(o); len(view.Services[0].Ports[0].Backends) != 2 || !slices.Equal(view.NewlyDiverted(before), []string{"web"}) || view.NewlyDiverted(view) != nil {
+	if view := table.View(o); len(view.Services[0].Ports[0].Backends) != 2 ||
+		!slices.Equal(view.NewlyDiverted(before), []string{"web"}) || view.NewlyDiverted(view) != nil {
 		t.Errorf("a cordon alone: %+v", view.Services[0].Ports[0])
 	}
 	before, o.Paths = table.View(o), map[reach.Path]reach.PathState{{Host: "h2"}: reach.PathSilent}

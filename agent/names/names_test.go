@@ -135,7 +135,8 @@ func TestServiceTableKeepsBackendsAcrossAnElection(t *testing.T) {
 	m.declare("shop", func(a *intent.App) { a.After = []string{"db"} })
 	from := observer("h1", Reported{})
 	before := Build(m.state, m.reports("h2"), Table{})
-	if !before.IsAppAvailable("db", from, true) || before.IsAppAvailable("db", from, false) || before.IsAppAvailable("db", observer("h1", Reported{}, "h2"), true) {
+	if !before.IsAppAvailable("db", from, true) || before.IsAppAvailable("db", from, false) ||
+		before.IsAppAvailable("db", observer("h1", Reported{}, "h2"), true) {
 		t.Error("db is up only by a current table, and while its host is")
 	}
 	silent := Build(m.state, nil, before)

@@ -16,7 +16,9 @@ type Reach struct {
 	Own     bool   `json:"own,omitempty"`     // some version of the app that is in use has its own network namespace
 
 	// The fields below are set only for an app that has its own network namespace.
-	Refers   []string                  `json:"refers,omitempty"` // Refers lists, sorted, the apps that this app depends on, through an address reference or through "after". It includes the dependencies of apps that share its network namespace.
+	// Refers lists, sorted, the apps that this app depends on, through an address reference or through "after". It includes the
+	// dependencies of apps that share its network namespace.
+	Refers   []string                  `json:"refers,omitempty"`
 	Networks map[string]intent.Network `json:"networks,omitempty"`
 	DNS      []string                  `json:"dns,omitempty"`
 	Hosts    map[string]string         `json:"hosts,omitempty"` // the app's extra host name entries; set only if other apps share its network

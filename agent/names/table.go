@@ -103,7 +103,8 @@ func (l Listening) equal(o Listening) bool {
 }
 
 func (a App) equal(o App) bool {
-	return a.Slot == o.Slot && a.Done == o.Done && a.Routed == o.Routed && a.Asleep == o.Asleep && a.Trial == o.Trial && slices.Equal(a.Ports, o.Ports) && maps.Equal(a.Scrape, o.Scrape) &&
+	return a.Slot == o.Slot && a.Done == o.Done && a.Routed == o.Routed && a.Asleep == o.Asleep &&
+		a.Trial == o.Trial && slices.Equal(a.Ports, o.Ports) && maps.Equal(a.Scrape, o.Scrape) &&
 		a.Equal(o.Reach) && slices.EqualFunc(a.Copies, o.Copies, Copy.sameAs)
 }
 

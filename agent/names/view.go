@@ -360,7 +360,8 @@ func (s Service) Port(name string) (Port, bool) {
 
 // Equal reports whether two services have the same address, ports and backends.
 func (s Service) Equal(o Service) bool {
-	return s.App == o.App && s.Addr == o.Addr && s.Unready == o.Unready && slices.Equal(s.Others, o.Others) && slices.EqualFunc(s.Ports, o.Ports, func(a, b Port) bool {
+	return s.App == o.App && s.Addr == o.Addr && s.Unready == o.Unready &&
+		slices.Equal(s.Others, o.Others) && slices.EqualFunc(s.Ports, o.Ports, func(a, b Port) bool {
 		return a.ServicePort == b.ServicePort && slices.Equal(a.Backends, b.Backends) && slices.Equal(a.Down, b.Down)
 	})
 }

@@ -98,7 +98,8 @@ func filterAlarmsByAppSet(alarms []health.Alarm, appSet string, state *topology.
 // alerts in Raft, so that after a change of leader the pings stay off until the trouble is resolved.
 func (n *Notifier) sendHeartbeat(ctx context.Context, node *consensus.Node, decl topology.Notify, t *alerts.Tracker, next []topology.Alert) {
 	failure, now := decl.Failure, time.Now()
-	if t.RecordHeartbeatIfDue(now, decl.Spec.Heartbeat.Std(), next) && node.ReadBarrier(ctx) == nil { // send no heartbeat unless a majority still confirms this leader
+	// send no heartbeat unless a majority still confirms this leader
+	if t.RecordHeartbeatIfDue(now, decl.Spec.Heartbeat.Std(), next) && node.ReadBarrier(ctx) == nil {
 		state := node.State()
 		err := n.post(ctx, state, decl.Spec, func(spec intent.Notify) webhook.Message { return alerts.Heartbeat(state.MeshName(), spec, now) })
 		if t.ScheduleNextPost(now, 0, err == nil); err == nil {
@@ -142,7 +143,9 @@ func (n *Notifier) commitAlerts(ctx context.Context, node *consensus.Node, decl 
 	if slices.Equal(decl.Alerts, list) && decl.Failure == failure {
 		return true
 	}
-	res, err := node.Apply(ctx, topology.Command{RecordAlerts: &topology.RecordAlerts{Name: decl.Spec.Name, Expect: decl.Recorded, Alerts: list, Failure: failure}})
+	res, err := node.Apply(ctx, topology.Command{
+		RecordAlerts: &topology.RecordAlerts{Name: decl.Spec.Name, Expect: decl.Recorded, Alerts: list, Failure: failure},
+	})
 	if err != nil || res.Err != nil {
 		n.cfg.Logger.Debug("record alerts", "notify", decl.Spec.Name, "error", err, "rejection", res.Err)
 	}

@@ -28,7 +28,10 @@ func TestPackageReferenceOfAnApp(t *testing.T) {
 		{run: intent.Run{Command: []string{"/bin/true"}}},
 		{run: intent.Run{Artifact: digest, Command: []string{"bin/web", "x"}}, ref: Ref{Digest: artifact.Digest(digest), Plain: "web"}, ok: true},
 		{run: intent.Run{Artifact: digest, Command: []string{"/bin/sh"}}, ref: Ref{Digest: artifact.Digest(digest)}, ok: true},
-		{run: intent.Run{Artifact: "https://x/y/z.bin?q=1", Digest: digest}, ref: Ref{Digest: artifact.Digest(digest), URL: "https://x/y/z.bin?q=1", Plain: "z.bin"}, ok: true},
+		{
+			run: intent.Run{Artifact: "https://x/y/z.bin?q=1", Digest: digest},
+			ref: Ref{Digest: artifact.Digest(digest), URL: "https://x/y/z.bin?q=1", Plain: "z.bin"}, ok: true,
+		},
 		{run: intent.Run{Artifact: "/srv/web"}, bad: true},
 		{run: intent.Run{Artifact: "https://x/y"}, bad: true},
 	} {
@@ -226,7 +229,10 @@ func TestPackageReplicasAreSpreadOverHosts(t *testing.T) {
 }
 
 func TestCountOldestToRemove(t *testing.T) {
-	earlier := []OldVersionPackage{{Digest: "a", Applied: 1}, {Digest: "layer", Applied: 2}, {Digest: "image", Applied: 2}, {Digest: "elsewhere", Applied: 3}, {Digest: "b", Applied: 4}}
+	earlier := []OldVersionPackage{
+		{Digest: "a", Applied: 1}, {Digest: "layer", Applied: 2}, {Digest: "image", Applied: 2},
+		{Digest: "elsewhere", Applied: 3}, {Digest: "b", Applied: 4},
+	}
 	sizes := map[artifact.Digest]int64{"a": 10, "layer": 10, "image": 1, "b": 10}
 	for lacks, want := range map[int64]int{0: 0, 1: 1, 10: 1, 11: 3, 22: 5, 31: 5, 32: 0} {
 		if got := countOldestToRemove(earlier, sizes, lacks); got != want {

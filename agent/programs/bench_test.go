@@ -61,7 +61,10 @@ func evaluation(b *testing.B, exe *executable, hosts int) func() time.Duration {
 	for some := range slices.Chunk(place.Put, 100) {
 		w.Must(topology.Command{Place: &topology.UpdatePlacements{Put: some}})
 	}
-	src := live.MeshViewInputs{State: w.State, Obs: obs, Rights: topology.Rights{Can: topology.CanWrite}, Vitals: func(string) *intent.Vitals { return &intent.Vitals{CPU: 0.5} }}
+	src := live.MeshViewInputs{
+		State: w.State, Obs: obs, Rights: topology.Rights{Can: topology.CanWrite},
+		Vitals: func(string) *intent.Vitals { return &intent.Vitals{CPU: 0.5} },
+	}
 	program := topology.Program{ProgramSpec: topology.ProgramSpec{Set: "infra", Limits: intent.LiveLimits{}.WithDefaults()}}
 	return func() time.Duration {
 		begun, view := time.Now(), live.BuildMeshView(src)

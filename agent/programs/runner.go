@@ -254,7 +254,10 @@ func (r *Runner) View(state *topology.State, obs topology.Observations, rights t
 		if v.AgeMS < 0 || v.AgeMS > staleVitals.Milliseconds() {
 			return nil
 		}
-		return &intent.Vitals{CPU: roundToTwoDecimals(v.CPU), Memory: roundToTwoDecimals(v.Memory), Disk: roundToTwoDecimals(v.Disk), Pressure: roundToTwoDecimals(v.Pressure)}
+		return &intent.Vitals{
+			CPU: roundToTwoDecimals(v.CPU), Memory: roundToTwoDecimals(v.Memory),
+			Disk: roundToTwoDecimals(v.Disk), Pressure: roundToTwoDecimals(v.Pressure),
+		}
 	}})
 }
 

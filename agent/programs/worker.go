@@ -196,7 +196,9 @@ const maxRunsPerIteration = 2
 
 // rerunIfInputChanged collects the program's input, and reruns the program if that has changed. The output is stored in w.last. The
 // returned map says why each unavailable metric is missing.
-func (w *programWorker) rerunIfInputChanged(ctx context.Context, state *topology.State, p topology.Program, rights topology.Rights) (missingInputReasons map[intent.Read]string, _ error) {
+func (w *programWorker) rerunIfInputChanged(
+	ctx context.Context, state *topology.State, p topology.Program, rights topology.Rights,
+) (missingInputReasons map[intent.Read]string, _ error) {
 	if w.failure != nil && time.Now().Before(w.retryAt) {
 		return nil, w.failure
 	}

@@ -100,7 +100,10 @@ func (r *Recoverer) attemptRecovery(ctx context.Context, req api.QuorumRequest, 
 	best, node := hostWithNewestLog(answers), m.Raft.Node()
 	switch {
 	case best.LogEnd == 0:
-		return api.QuorumPlan{}, retryableRecoveryError{refusalf("no host that answers has the Raft log open (ganglion hosts says if one cannot open it); bring a voter back, or run this command on one; only if all voters are gone for good, return from a backup: ganglion leave --force, then ganglion recover --from REPOSITORY")}
+		return api.QuorumPlan{}, retryableRecoveryError{
+			refusalf("no host that answers has the Raft log open (ganglion hosts says if one cannot open it); bring a voter back, or run this command on one; " +
+				"only if all voters are gone for good, return from a backup: ganglion leave --force, then ganglion recover --from REPOSITORY"),
+		}
 	case best.Name != m.Self.Name || node == nil:
 		return api.QuorumPlan{}, &NewerLogElsewhereError{best.Name, best.addr}
 	}
@@ -131,11 +134,14 @@ func (r *Recoverer) attemptRecovery(ctx context.Context, req api.QuorumRequest, 
 // complete, so ordinary entries remove the lost hosts.
 func (r *Recoverer) removeLostHosts(ctx context.Context, node *consensus.Node, c topology.QuorumRecovery, planOnly bool) (api.QuorumPlan, error) {
 	if len(c.Lost) == 0 || node.Status().HasOtherVoters() {
-		return api.QuorumPlan{}, refusalf("most voters of mesh %s answer, so they can elect a leader; to drop a lost host, run ganglion remove HOST --force", r.cfg.Mesh.Self.MeshName())
+		return api.QuorumPlan{}, refusalf("most voters of mesh %s answer, so they can elect a leader; to drop a lost host, run ganglion remove HOST --force",
+			r.cfg.Mesh.Self.MeshName())
 	}
 	before, err := r.cfg.Mesh.Raft.LinearizableState(ctx)
 	if err != nil {
-		return api.QuorumPlan{}, retryableRecoveryError{refusalf("host %s is the only voter, but does not lead (%v); see its log, and try again", r.cfg.Mesh.Self.Name, err)}
+		return api.QuorumPlan{}, retryableRecoveryError{
+			refusalf("host %s is the only voter, but does not lead (%v); see its log, and try again", r.cfg.Mesh.Self.Name, err),
+		}
 	}
 
 	after := before
@@ -153,7 +159,9 @@ func (r *Recoverer) removeLostHosts(ctx context.Context, node *consensus.Node, c
 
 // replaceLog restarts Raft with this host as the only voter. The new state is that of the local Raft log, updated with the
 // copies and data that the surviving hosts have reported.
-func (r *Recoverer) replaceLog(ctx context.Context, logged *topology.State, c topology.QuorumRecovery, answers []survivorReport, planOnly bool) (api.QuorumPlan, error) {
+func (r *Recoverer) replaceLog(
+	ctx context.Context, logged *topology.State, c topology.QuorumRecovery, answers []survivorReport, planOnly bool,
+) (api.QuorumPlan, error) {
 	m := r.cfg.Mesh
 	var term uint64
 	for _, a := range answers {
@@ -219,7 +227,8 @@ func (r *Recoverer) awaitLeadership(ctx context.Context) error {
 			return nil
 		}
 		if !sleep.For(ctx, 100*time.Millisecond) {
-			return errors.Join(api.Errorf(api.CodeUnknown, "recover: the log of host %s is replaced, but the host does not lead yet; see its log, and run the command again", r.cfg.Mesh.Self.Name), err)
+			return errors.Join(api.Errorf(api.CodeUnknown,
+				"recover: the log of host %s is replaced, but the host does not lead yet; see its log, and run the command again", r.cfg.Mesh.Self.Name), err)
 		}
 	}
 }

@@ -89,7 +89,8 @@ func TestPlanOfARecovery(t *testing.T) {
 	if !reflect.DeepEqual(plan.Stranded, stranded) || !reflect.DeepEqual(plan.Replaced, []topology.CopyKey{{App: "web"}}) {
 		t.Errorf("%+v", plan)
 	}
-	if allRemovedByRecovery(w.State, []string{"lost"}) || !allRemovedByRecovery(after, []string{"lost"}) || allRemovedByRecovery(after, []string{"lost", "kept"}) || allRemovedByRecovery(after, nil) {
+	if allRemovedByRecovery(w.State, []string{"lost"}) || !allRemovedByRecovery(after, []string{"lost"}) ||
+		allRemovedByRecovery(after, []string{"lost", "kept"}) || allRemovedByRecovery(after, nil) {
 		t.Error("only a second request for the same hosts counts as done")
 	}
 }
@@ -98,7 +99,8 @@ func TestRecoveryRefusesToDeclareItsOwnHostLost(t *testing.T) {
 	r := New(Config{Mesh: mesh.Membership{Self: &mesh.Self{Name: "h1"}}})
 	for range 2 { // a refusal ends its turn
 		_, err := r.Recover(t.Context(), api.QuorumRequest{Lost: []string{"h2", "h1"}}, "root")
-		if api.CodeOf(err) != api.CodeRejected || !strings.Contains(err.Error(), "it is this host; nothing was changed") || errors.As(err, new(retryableRecoveryError)) {
+		if api.CodeOf(err) != api.CodeRejected || !strings.Contains(err.Error(), "it is this host; nothing was changed") ||
+			errors.As(err, new(retryableRecoveryError)) {
 			t.Error(err)
 		}
 	}

@@ -93,7 +93,8 @@ func (r *Recoverer) checkLiveHostsAnswered(ctx context.Context, lost []string, a
 			return
 		}
 		if h.Status == gossip.StatusAlive || r.checkHostUnreachable(ctx, topology.Host{ID: h.Tags[mesh.TagHostID]}, h.Tags[mesh.TagMesh]) != nil {
-			errs[i] = refusalf("host %s runs, but does not answer %s on both its gossip port and its mesh port; check the network and its log, and try again", h.Name, r.cfg.Mesh.Self.Name)
+			errs[i] = refusalf("host %s runs, but does not answer %s on both its gossip port and its mesh port; check the network and its log, and try again",
+				h.Name, r.cfg.Mesh.Self.Name)
 		}
 	})
 	return cmp.Or(errs...)

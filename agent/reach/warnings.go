@@ -100,9 +100,11 @@ func (a Assessment) BrokenPathWarnings(reports map[string][]PathReport, tunnelPo
 	for p, witnesses := range from {
 		switch names := strings.Join(witnesses, ", "); {
 		case smallOnly[p]:
-			notes[p] = fmt.Sprintf("large packets get lost between %s and %s, and small ones arrive: lower the MTU of their interfaces to that of the path, or let ICMP pass", p.Host, names)
+			notes[p] = fmt.Sprintf("large packets get lost between %s and %s, and small ones arrive: "+
+				"lower the MTU of their interfaces to that of the path, or let ICMP pass", p.Host, names)
 		case p.Port.IsValid():
-			notes[p] = fmt.Sprintf("%s cannot be reached at %s from %s: check the firewalls between them, and whether the copy there is overloaded", p.Host, p.Port, names)
+			notes[p] = fmt.Sprintf("%s cannot be reached at %s from %s: check the firewalls between them, and whether the copy there is overloaded",
+				p.Host, p.Port, names)
 		case p.Link:
 			notes[p] = fmt.Sprintf("%s cannot be reached through the link of own networks from %s: let UDP port %d pass between them", p.Host, names, tunnelPort)
 		default:

@@ -29,7 +29,9 @@ type compiledRule struct {
 // update brings the cache in line with the reflex rules in the assignments, compiling only those that have changed. The
 // callback is invoked once for each rule that cannot act on this host. The results are the rules for the engine, a status entry
 // for every rule, and whether anything differs from the last call.
-func (r *ruleCache) update(assignments topology.HostAssignments, onError func(name string, why error)) (rules []*reflexes.Rule, shown []api.LocalReflex, changed bool) {
+func (r *ruleCache) update(
+	assignments topology.HostAssignments, onError func(name string, why error),
+) (rules []*reflexes.Rule, shown []api.LocalReflex, changed bool) {
 	next := map[string]compiledRule{}
 	for _, d := range declaredReflexes(assignments) {
 		for _, v := range ruleVersionsToLoad(d, assignments.Stages) {

@@ -122,7 +122,8 @@ func (r *Runtime) Reset(ctx context.Context, selector api.ReflexAbout) error {
 	}
 
 	if targets == 0 {
-		return api.Errorf(api.CodeRejected, "reset reflex %s on host %s: the reflex has no target here, or an action is running (ganglion reflex show %s)", selector.Name, r.cfg.Mesh.Self.Name, selector.Name)
+		return api.Errorf(api.CodeRejected, "reset reflex %s on host %s: the reflex has no target here, or an action is running (ganglion reflex show %s)",
+			selector.Name, r.cfg.Mesh.Self.Name, selector.Name)
 	}
 	r.cfg.Logger.Info("reflex reset", "reflex", selector.Name, "on", selector.On)
 	return nil

@@ -36,7 +36,10 @@ func newFreeze(t *testing.T) *freeze.Manager {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id, err := trust.NewIdentity(trust.Credentials{MeshID: "mesh-a", MeshName: "main", Host: "h1", HostID: "id-h1", Role: trust.RoleAgent, CertPEM: cert, KeyPEM: key, CAPEM: ca.CertPEM})
+	id, err := trust.NewIdentity(trust.Credentials{
+		MeshID: "mesh-a", MeshName: "main", Host: "h1", HostID: "id-h1",
+		Role: trust.RoleAgent, CertPEM: cert, KeyPEM: key, CAPEM: ca.CertPEM,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +90,8 @@ func TestFreezeDuringAPermitRequestBlocksTheAction(t *testing.T) {
 	roster := 1
 	q := &leaderRequests{
 		self:   &mesh.Self{Name: "h1", Clock: func() (string, time.Duration) { return "boot", up }},
-		freeze: k, stages: &stageTracker{assignments: &assigned{}, freeze: k}, gate: &massFailureGate{pool: alone{}}, unanswered: map[requestedAction]idempotencyKey{},
+		freeze: k, stages: &stageTracker{assignments: &assigned{}, freeze: k},
+		gate: &massFailureGate{pool: alone{}}, unanswered: map[requestedAction]idempotencyKey{},
 		leader: leaderFunc(func() (api.Permit, error) {
 			asked++
 			meanwhile()

@@ -54,14 +54,18 @@ func (r *outcomeRecorder) record(outcome ruleOutcome) {
 		}
 		data = fired
 	case reflexes.Observed:
-		data = events.ReflexObserved{Rule: rule, App: app, Target: target, Facts: factValuesByVariable(outcome.Facts, outcome.Target), Action: outcome.Action, Reason: describeWhyNotActed(outcome.Outcome)}
+		data = events.ReflexObserved{
+			Rule: rule, App: app, Target: target, Facts: factValuesByVariable(outcome.Facts, outcome.Target),
+			Action: outcome.Action, Reason: describeWhyNotActed(outcome.Outcome),
+		}
 	case reflexes.Cleared:
 		r.throttles.triggerReconcile()
 		r.claims.triggerReconcile()
 		data = events.ReflexCleared{Rule: rule, App: app, Target: target, HeldMS: outcome.Held.Milliseconds()}
 	case reflexes.Suppressed, reflexes.Undecided, reflexes.Exhausted, reflexes.Off:
 		data = events.ReflexSuppressed{
-			Rule: rule, App: app, Target: target, Facts: factValuesByVariable(outcome.Facts, outcome.Target), Action: outcome.Action, Reason: describeWhyNotActed(outcome.Outcome), NeedsHuman: outcome.NeedsHuman(),
+			Rule: rule, App: app, Target: target, Facts: factValuesByVariable(outcome.Facts, outcome.Target),
+			Action: outcome.Action, Reason: describeWhyNotActed(outcome.Outcome), NeedsHuman: outcome.NeedsHuman(),
 		}
 	default:
 		return // the start of an action has no event; one is emitted when it finishes
@@ -107,7 +111,8 @@ func (r *outcomeRecorder) recordRuleOff(name string, why error) {
 func (r *outcomeRecorder) recordUndeliveredWebhook(h webhook, err error) {
 	rule, app := api.SplitRule(h.rule)
 	data := events.ReflexSuppressed{
-		Rule: rule, App: app, Target: h.target, Facts: map[string]json.RawMessage{}, Action: fmt.Sprintf("webhook(%q)", h.url), Reason: "not delivered: " + err.Error(),
+		Rule: rule, App: app, Target: h.target, Facts: map[string]json.RawMessage{}, Action: fmt.Sprintf("webhook(%q)",
+			h.url), Reason: "not delivered: " + err.Error(),
 	}
 	r.emit(events.New(events.ReflexSubject(rule, r.self.Name), data).With(h.id, r.assignments.Current().Index).Along(h.chain))
 }

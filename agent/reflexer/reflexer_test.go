@@ -187,7 +187,10 @@ func (l *life) kinds() string {
 }
 
 func heal(limit string) intent.Reflex {
-	return intent.Reflex{Name: "heal", When: "check.failures >= 3", Act: []intent.Action{{Op: "restart"}}, Limit: limit, Cooldown: intent.Duration(time.Millisecond)}
+	return intent.Reflex{
+		Name: "heal", When: "check.failures >= 3", Act: []intent.Action{{Op: "restart"}},
+		Limit: limit, Cooldown: intent.Duration(time.Millisecond),
+	}
 }
 
 // eased returns an edge-triggered rule whose limit is never reached.

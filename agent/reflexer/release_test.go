@@ -26,7 +26,9 @@ func TestUnitThrottlesAreReleased(t *testing.T) {
 		t.Fatal(err)
 	}
 	ended := map[string]int{}
-	pid1 := func(_ context.Context, unit string, to workload.Throttle, was systemd.UnitThrottleState, _ func(systemd.UnitThrottleState) error) (systemd.UnitThrottleState, error) {
+	pid1 := func(
+		_ context.Context, unit string, to workload.Throttle, was systemd.UnitThrottleState, _ func(systemd.UnitThrottleState) error,
+	) (systemd.UnitThrottleState, error) {
 		if to != (workload.Throttle{}) || len(was) != 1 {
 			t.Errorf("%s was held to %+v, from %+v", unit, to, was)
 		}

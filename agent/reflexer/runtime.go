@@ -197,7 +197,10 @@ func (r *Runtime) initSenses(cfg *Config) error {
 
 	list = append(list, r.copySense,
 		&logPatternSense{self: self, store: cfg.Output, copies: cfg.Copies, rules: r.rules, history: r.history},
-		&httpErrorSense{self: self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, local: cfg.Traffic, copies: cfg.Copies, assignments: cfg.Assignments, rules: r.rules},
+		&httpErrorSense{
+			self: self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, local: cfg.Traffic,
+			copies: cfg.Copies, assignments: cfg.Assignments, rules: r.rules,
+		},
 		&meshStatusSense{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, raft: cfg.Mesh.Raft, router: cfg.Mesh.Router, labels: cfg.Labels},
 		&peerMetricsSense{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool}, own)
 	r.rules.set, err = senses.New(senses.Config{Senses: list, Now: self.Uptime, Logger: cfg.Logger})
@@ -244,7 +247,8 @@ func (r *Runtime) initActions(cfg *Config) (err error) {
 	}
 
 	r.actions = &actionRunner{
-		self: cfg.Mesh.Self, copies: cfg.Copies, turns: r.turns, consents: cfg.consents(), requests: requests, freeze: cfg.Freeze, history: r.history, stages: r.stages, gate: gate,
+		self: cfg.Mesh.Self, copies: cfg.Copies, turns: r.turns, consents: cfg.consents(),
+		requests: requests, freeze: cfg.Freeze, history: r.history, stages: r.stages, gate: gate,
 		budget: budget, claims: r.claims, router: cfg.Mesh.Router, table: actionTable(onCopies, onUnits, hooks, r.claims, requests),
 	}
 	return nil

@@ -157,7 +157,8 @@ func (c *copyReadingCollector) addAppReadings(totalAndReadyByApp map[string][2]i
 	for app := range c.apps {
 		if _, there := totalAndReadyByApp[app]; !there {
 			t := reflexes.Target{Scope: reflexes.ScopeApp, Name: app}
-			c.readings = append(c.readings, reflexes.Reading{Var: reflexes.AppCopies, Target: t, At: c.now}, reflexes.Reading{Var: reflexes.AppReadyRatio, Target: t, At: c.now})
+			c.readings = append(c.readings, reflexes.Reading{Var: reflexes.AppCopies, Target: t, At: c.now},
+				reflexes.Reading{Var: reflexes.AppReadyRatio, Target: t, At: c.now})
 			c.sense.loop.Forget(t)
 		}
 	}

@@ -149,7 +149,9 @@ func (c *meshReadingCollector) addLeaderReadings(leader leaderView) {
 	if leader.self {
 		silent = 0
 	}
-	c.readings = append(c.readings, reflexes.Reading{Var: reflexes.LeaderSilent, Target: reflexes.Host(), Value: reflexes.Float(min(silent, c.now).Seconds()), At: c.now})
+	c.readings = append(c.readings, reflexes.Reading{
+		Var: reflexes.LeaderSilent, Target: reflexes.Host(), Value: reflexes.Float(min(silent, c.now).Seconds()), At: c.now,
+	})
 }
 
 // addIfChanged queues a reading of a variable, unless its value is the same as last time.

@@ -62,7 +62,10 @@ func TestCommandResultIsConvertedToASample(t *testing.T) {
 		now   time.Duration
 		want  api.SenseSample
 	}{
-		{map[reflexes.VarID]reflexes.Reading{reflexes.SenseError: {Value: reflexes.Text("no such user")}}, time.Second, api.SenseSample{Failed: "its command cannot be started: no such user"}},
+		{
+			map[reflexes.VarID]reflexes.Reading{reflexes.SenseError: {Value: reflexes.Text("no such user")}},
+			time.Second, api.SenseSample{Failed: "its command cannot be started: no such user"},
+		},
 		{nil, 7 * time.Second, api.SenseSample{Failed: "its command cannot be started; see the agent's log"}},
 		{ran, 0, api.SenseSample{Failed: "its command printed nothing"}},
 		{read, 25 * time.Second, api.SenseSample{Value: 3}},

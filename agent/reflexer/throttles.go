@@ -98,7 +98,8 @@ func openThrottles(cfg *Config, rules *ruleSet) (*throttles, error) {
 		pid1: systemd.ThrottleUnit, units: map[string]systemd.UnitThrottleState{}, needsApply: map[reflexes.Target]string{},
 	}
 	var held throttleState
-	if err := durable.ReadOrQuarantine(t.path, fileFormat, &held, t.log, "a copy that is still throttled is free after its next restart, a unit after systemctl revert or the next boot"); err != nil {
+	if err := durable.ReadOrQuarantine(t.path, fileFormat, &held, t.log,
+		"a copy that is still throttled is free after its next restart, a unit after systemctl revert or the next boot"); err != nil {
 		return nil, err
 	}
 

@@ -13,7 +13,9 @@ import (
 )
 
 // unitThrottler is systemd.ThrottleUnit, or a fake in tests.
-type unitThrottler func(ctx context.Context, unit string, t workload.Throttle, was systemd.UnitThrottleState, note func(systemd.UnitThrottleState) error) (systemd.UnitThrottleState, error)
+type unitThrottler func(
+	ctx context.Context, unit string, t workload.Throttle, was systemd.UnitThrottleState, note func(systemd.UnitThrottleState) error,
+) (systemd.UnitThrottleState, error)
 
 func unitTarget(unit string) reflexes.Target {
 	return reflexes.Target{Scope: reflexes.ScopeUnit, Name: unit}

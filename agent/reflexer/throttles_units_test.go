@@ -57,7 +57,9 @@ func (w *unitWorld) begin() {
 }
 
 // throttleUnit fakes PID 1 and systemd.ThrottleUnit.
-func (w *unitWorld) throttleUnit(_ context.Context, unit string, most workload.Throttle, was systemd.UnitThrottleState, note func(systemd.UnitThrottleState) error) (systemd.UnitThrottleState, error) {
+func (w *unitWorld) throttleUnit(
+	_ context.Context, unit string, most workload.Throttle, was systemd.UnitThrottleState, note func(systemd.UnitThrottleState) error,
+) (systemd.UnitThrottleState, error) {
 	if w.fails != nil {
 		return was, w.fails
 	}

@@ -53,7 +53,8 @@ func TestWebhookRetriesOnlyTransientFailures(t *testing.T) {
 			t.Errorf("%s: %d tries, %v", path, n, err)
 		}
 		for _, req := range got.got[path] {
-			if req.Header.Get("Idempotency-Key") != "7" || !strings.HasPrefix(req.Header.Get("Content-Type"), "application/cloudevents+json") || req.Method != http.MethodPost {
+			if req.Header.Get("Idempotency-Key") != "7" ||
+				!strings.HasPrefix(req.Header.Get("Content-Type"), "application/cloudevents+json") || req.Method != http.MethodPost {
 				t.Errorf("%s: %s %v", path, req.Method, req.Header)
 			}
 		}

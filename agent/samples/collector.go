@@ -47,7 +47,9 @@ func NewCollector(ask func(ctx context.Context, host string, req api.SampleReque
 //
 // The second result explains each metric that is unavailable. A rate needs two measurements, so until the second one
 // arrives, it appears in both maps. Sample.Rate is set only for metrics whose rate is queried.
-func (c *Collector) Collect(ctx context.Context, queries []intent.Read, state *topology.State, obs topology.Observations) (values map[intent.Read][]intent.Sample, whyMissing map[intent.Read]string) {
+func (c *Collector) Collect(
+	ctx context.Context, queries []intent.Read, state *topology.State, obs topology.Observations,
+) (values map[intent.Read][]intent.Sample, whyMissing map[intent.Read]string) {
 	sources, whyMissing := findMetricSources(queries, state, obs)
 	needed := map[metricSource]bool{} // the sources to read; true if a source's rates are needed too
 	for read, list := range sources {
@@ -135,7 +137,9 @@ func sampleRequest(list []*sourceHistory, keep time.Duration) api.SampleRequest 
 
 // findMetricSources determines which hosts or copies must be polled for each metric query, in a fixed order. If a query has no
 // source, the second map says why.
-func findMetricSources(queries []intent.Read, state *topology.State, obs topology.Observations) (sources map[intent.Read][]metricSource, whyMissing map[intent.Read]string) {
+func findMetricSources(
+	queries []intent.Read, state *topology.State, obs topology.Observations,
+) (sources map[intent.Read][]metricSource, whyMissing map[intent.Read]string) {
 	sources, whyMissing = map[intent.Read][]metricSource{}, map[intent.Read]string{}
 	ready := sync.OnceValue(func() map[string][]metricSource { return readyCopies(state, obs) })
 	for _, read := range queries {

@@ -143,7 +143,8 @@ func TestOnlyNeededHostsAreAskedAndOnlyWhenDue(t *testing.T) {
 		r.collect(0, jobs, rate)
 		r.wantAsked("h1", "h2", "h3")
 		r.collect(0, jobs, rate, memory, intent.Read{Topic: intent.TopicSense, Name: "heat", Host: "h2"})
-		if h1, h2 := r.asked["h1"].Reads, r.asked["h2"].Reads; !slices.Equal(h1, []intent.Read{memory, jobs}) || !slices.Equal(h2, []intent.Read{memory, jobs, heat}) {
+		if h1, h2 := r.asked["h1"].Reads, r.asked["h2"].Reads; !slices.Equal(h1, []intent.Read{memory, jobs}) ||
+			!slices.Equal(h2, []intent.Read{memory, jobs, heat}) {
 			r.Errorf("asked h1 for %v and h2 for %v", h1, h2)
 		}
 		r.collect(time.Minute, intent.Read{Topic: intent.TopicHosts})

@@ -105,7 +105,9 @@ func (s Sampler) Sample(ctx context.Context, req api.SampleRequest) api.Samples 
 }
 
 // scrape returns the named metrics of a copy, and the reason for each one that it lacks.
-func (s Sampler) scrape(ctx context.Context, r copies.CopyReport, addrs []string, declared map[string]intent.Port, names []string) (map[string][]intent.Sample, map[string]string) {
+func (s Sampler) scrape(
+	ctx context.Context, r copies.CopyReport, addrs []string, declared map[string]intent.Port, names []string,
+) (map[string][]intent.Sample, map[string]string) {
 	result, ended := s.Scrapes.await(ctx, newScrapeKey(r.ID.String(), r.Pid, names), func(ctx context.Context) (result scrapeResult) {
 		result.found, result.failed = scrapeCopy(ctx, addrs, r.Ports, declared, names)
 		return result

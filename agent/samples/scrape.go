@@ -35,7 +35,9 @@ const (
 
 // scrapeCopy scrapes the named Prometheus metrics from each of a copy's metrics endpoints. It returns the samples, and an
 // error message for each metric that could not be read completely. Both maps are keyed by metric name.
-func scrapeCopy(ctx context.Context, addrs []string, ports map[string]int, declared map[string]intent.Port, names []string) (found map[string][]intent.Sample, failed map[string]string) {
+func scrapeCopy(
+	ctx context.Context, addrs []string, ports map[string]int, declared map[string]intent.Port, names []string,
+) (found map[string][]intent.Sample, failed map[string]string) {
 	wanted := wantedMetrics{}
 	for _, name := range names {
 		wanted[name] = &metricLines{}

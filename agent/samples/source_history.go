@@ -139,7 +139,8 @@ func addPoint(points []counterPoint, p counterPoint, windowStart time.Time) (_ [
 		points = points[1:]
 	}
 	points = append(points, p)
-	if growth := roundSignificant((p.value - points[0].value) / p.at.Sub(points[0].at).Seconds()); isFinite(growth) { // with a single point the quotient is NaN, so there is no rate yet
+	// with a single point the quotient is NaN, so there is no rate yet
+	if growth := roundSignificant((p.value - points[0].value) / p.at.Sub(points[0].at).Seconds()); isFinite(growth) {
 		rate = &growth
 	}
 	return points, rate

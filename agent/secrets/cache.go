@@ -74,7 +74,8 @@ func OpenCache(cfg CacheConfig) (*Cache, error) {
 	}
 
 	var file cacheFile
-	if err := durable.ReadOrQuarantine(cfg.Path, fileFormat, &file, cfg.Logger, "copies with secrets start only after a voter has sent the values again"); err != nil {
+	if err := durable.ReadOrQuarantine(cfg.Path, fileFormat, &file, cfg.Logger,
+		"copies with secrets start only after a voter has sent the values again"); err != nil {
 		return nil, err
 	}
 	for _, v := range file.Values {

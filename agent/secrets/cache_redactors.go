@@ -83,7 +83,8 @@ func (c *Cache) updateRedactors() {
 // that occurs in them must not be redacted. For example, if the password equals the user name, seeing that name redacted in
 // the logs would give the password away.
 func publicDeclarationText(app intent.App) string {
-	texts := slices.Concat([]string{app.Name, app.Run.Image, app.Run.User, app.Run.Dir}, app.Run.Command, app.Run.Args, app.Run.Before, slices.Collect(maps.Values(app.Run.Env)))
+	texts := slices.Concat([]string{app.Name, app.Run.Image, app.Run.User, app.Run.Dir},
+		app.Run.Command, app.Run.Args, app.Run.Before, slices.Collect(maps.Values(app.Run.Env)))
 	for _, c := range app.Checks {
 		texts = append(texts, c.Command...)
 	}

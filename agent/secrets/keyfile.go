@@ -36,7 +36,8 @@ type storedKeys struct {
 func (f *keyFile) load(log *slog.Logger) error {
 	var read [len(keyFileNames)]storedKeys
 	for i, name := range keyFileNames {
-		err := durable.ReadOrQuarantine(filepath.Join(f.dir, name), fileFormat, &read[i], log, "the keys of secrets are taken from the other copy, or from another voter")
+		err := durable.ReadOrQuarantine(filepath.Join(f.dir, name), fileFormat, &read[i],
+			log, "the keys of secrets are taken from the other copy, or from another voter")
 		if err != nil {
 			return err
 		}

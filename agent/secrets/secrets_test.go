@@ -82,7 +82,10 @@ func TestCache(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "secrets.json")
 	hasOutput := true
 	open := func(hostKey, id string, v voters) *Cache {
-		c, err := OpenCache(CacheConfig{Path: path, MasksPath: path + ".masks", HasOutput: func(string) bool { return hasOutput }, HostKey: []byte(hostKey), Fetch: v.fetch, Logger: quiet})
+		c, err := OpenCache(CacheConfig{
+			Path: path, MasksPath: path + ".masks", HasOutput: func(string) bool { return hasOutput },
+			HostKey: []byte(hostKey), Fetch: v.fetch, Logger: quiet,
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -135,7 +138,10 @@ func TestCache(t *testing.T) {
 
 func TestSecretMaskExpiresWithTheAppsLogs(t *testing.T) {
 	path, hasOutput := filepath.Join(t.TempDir(), "secrets.json"), true
-	c, err := OpenCache(CacheConfig{Path: path, MasksPath: path + ".masks", HasOutput: func(string) bool { return hasOutput }, Fetch: voters{"a": "first value"}.fetch, Logger: quiet})
+	c, err := OpenCache(CacheConfig{
+		Path: path, MasksPath: path + ".masks", HasOutput: func(string) bool { return hasOutput },
+		Fetch: voters{"a": "first value"}.fetch, Logger: quiet,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -179,7 +179,8 @@ func (v *Vault) replicateKey(ctx context.Context, id string) error {
 		return nil
 	}
 	cause := errs[slices.IndexFunc(errs, func(err error) bool { return err != nil })]
-	return api.Errorf(api.CodeNoLeader, "store the key of secrets on a majority of the voters: %v; nothing was changed; check that all voters run this release (ganglion peers), and try again", cause)
+	return api.Errorf(api.CodeNoLeader, "store the key of secrets on a majority of the voters: %v; "+
+		"nothing was changed; check that all voters run this release (ganglion peers), and try again", cause)
 }
 
 // deleteKeysOnceReplicated deletes the keys that encrypt secrets from a host that is no longer a Raft server. It does so

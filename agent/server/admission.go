@@ -35,7 +35,8 @@ func (aa *appsAPI) admit(r *http.Request, state *topology.State, req api.ApplyRe
 	if a.intents, err = api.CheckIntents(req.Intents); err != nil {
 		return a, err
 	}
-	if err := cmp.Or(checkDeclarationAccess(r, state, req, a.intents), checkProjectTakeover(state, req), CheckPortAndAddressConflicts(state, aa.view.pool.Members, a.intents)); err != nil {
+	if err := cmp.Or(checkDeclarationAccess(r, state, req, a.intents), checkProjectTakeover(state, req),
+		CheckPortAndAddressConflicts(state, aa.view.pool.Members, a.intents)); err != nil {
 		return a, err
 	}
 

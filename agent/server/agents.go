@@ -158,7 +158,8 @@ func (aa *agentsAPI) getAssignments(r *http.Request, _ []byte) (any, error) {
 
 	// If the host already has these assignments and has sent the current Raft term, answer with JSON null, which it reads as
 	// "nothing has changed".
-	if err == nil && assigned.Index > 0 && after == (mesh.AssignmentsVersion{Era: assigned.Era, Index: assigned.Index}) && r.URL.Query().Get("term") == strconv.FormatUint(assigned.Term, 10) {
+	if err == nil && assigned.Index > 0 && after == (mesh.AssignmentsVersion{Era: assigned.Era, Index: assigned.Index}) &&
+		r.URL.Query().Get("term") == strconv.FormatUint(assigned.Term, 10) {
 		return (*topology.HostAssignments)(nil), nil
 	}
 	return assigned, err

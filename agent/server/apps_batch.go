@@ -93,7 +93,8 @@ func (aa *appsAPI) postBatch(r *http.Request, body []byte) (any, error) {
 
 	answers, err := aa.draftAll(r, d, req)
 	if err != nil && begun {
-		return nil, api.Errorf(api.CodeUnknown, "commit change: it was accepted at least in part, but the answer was lost (%v); see ganglion status before you try again", err)
+		return nil, api.Errorf(api.CodeUnknown,
+			"commit change: it was accepted at least in part, but the answer was lost (%v); see ganglion status before you try again", err)
 	} else if err != nil {
 		return nil, err
 	}

@@ -60,12 +60,16 @@ func (aa *appsAPI) postMove(r *http.Request, body []byte) (any, error) {
 		h, ok = state.DataLocationsOf(g)[0].Home, true
 	}
 	if ok && state.DataHostIsGone(h) && !req.Empty && !req.Restore {
-		return nil, api.Errorf(api.CodeRejected, "move %s: its data is on host %s, which is not in the mesh%s", key, h.Host, planner.RemediesFor(state, obs, key, req.Host))
+		return nil, api.Errorf(api.CodeRejected, "move %s: its data is on host %s, which is not in the mesh%s",
+			key, h.Host, planner.RemediesFor(state, obs, key, req.Host))
 	}
 
 	left := slices.DeleteFunc(aa.view.dataOutsideVolumes(state, app), func(d topology.AppData) bool { return d.Host != from.Host || d.Host == req.Host })
 	res, err := commit(r, aa.raft, topology.Command{MoveCopy: &topology.MoveCopy{App: app, N: key.N, Host: req.Host, Empty: req.Empty, Restore: req.Restore}})
-	return api.MoveResponse{Revision: res.Revision, Copy: key.String(), From: from.Host, To: req.Host, Left: left, Group: appGroupMembers(state, app), Warning: planner.QuorumRiskWarningForMove(state, obs, key, req.Host)}, err
+	return api.MoveResponse{
+		Revision: res.Revision, Copy: key.String(), From: from.Host, To: req.Host, Left: left,
+		Group: appGroupMembers(state, app), Warning: planner.QuorumRiskWarningForMove(state, obs, key, req.Host),
+	}, err
 }
 
 // appGroupMembers returns the apps in the group of an app, or nil.
@@ -138,5 +142,6 @@ func copyToMove(state *topology.State, app string, n *int) (topology.CopyKey, er
 		var key topology.CopyKey
 		return key, key.UnmarshalText([]byte(names[0]))
 	}
-	return topology.CopyKey{}, api.Errorf(api.CodeInvalid, "move app %s: it has %d copies; name one of %s", app, len(names), strings.Join(names[:min(len(names), 10)], ", "))
+	return topology.CopyKey{}, api.Errorf(api.CodeInvalid, "move app %s: it has %d copies; name one of %s",
+		app, len(names), strings.Join(names[:min(len(names), 10)], ", "))
 }

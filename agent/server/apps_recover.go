@@ -120,7 +120,8 @@ func (aa *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 		return nil, err
 	}
 	if (req.Kept != "" || move.Source.Dump != "") && obs.Hosts[move.Host].LevelsBehind > topology.Level-topology.LineageLevel {
-		return nil, api.Errorf(api.CodeRejected, "recover %s: the agent of host %s is of an earlier release; upgrade it, or name another host with --host", key, move.Host)
+		return nil, api.Errorf(api.CodeRejected,
+			"recover %s: the agent of host %s is of an earlier release; upgrade it, or name another host with --host", key, move.Host)
 	}
 
 	// Describe the recovery, with its warnings.
@@ -140,7 +141,8 @@ func (aa *appsAPI) postRecover(r *http.Request, body []byte) (any, error) {
 		resp.Warnings = append(resp.Warnings, fmt.Sprintf("the kept data %s is unrelated to the present data of %s, and may be that of a deleted app", k.ID, key))
 	}
 	if resp.Backup != nil {
-		resp.Warnings = slices.Concat(resp.Warnings, failedProofWarning(state, *resp.Backup), passwordWarning(state, *resp.Backup, app.Spec), backupContentWarnings(*resp.Backup, app.Spec))
+		resp.Warnings = slices.Concat(resp.Warnings, failedProofWarning(state, *resp.Backup),
+			passwordWarning(state, *resp.Backup, app.Spec), backupContentWarnings(*resp.Backup, app.Spec))
 	}
 
 	if req.DryRun {
@@ -212,7 +214,9 @@ func passwordWarning(state *topology.State, b api.Backup, destApp intent.App) []
 	if len(destApp.Secrets)+len(destApp.Run.Env) == 0 || maps.Equal(from.Spec.Secrets, destApp.Secrets) && maps.Equal(from.Spec.Run.Env, destApp.Run.Env) {
 		return nil
 	}
-	return []string{fmt.Sprintf("the data keeps the users and passwords of %s; if %s has others, change them in the data after the restore", clip.Text(name), destApp.Name)}
+	return []string{
+		fmt.Sprintf("the data keeps the users and passwords of %s; if %s has others, change them in the data after the restore", clip.Text(name), destApp.Name),
+	}
 }
 
 // backupContentWarnings warns if a backup comes from another mesh, is a dump, or has directories for which the app has no
@@ -227,7 +231,8 @@ func backupContentWarnings(b api.Backup, destApp intent.App) (warnings []string)
 	saved := strings.Fields(string(b.Volumes))
 	for _, dir := range saved {
 		if len(saved) > 1 && !slices.Contains(destApp.VolumeDirs(), dir) {
-			warnings = append(warnings, fmt.Sprintf("backup %s has the directory %s, and %s has no such volume, so it will not see those files", b.ID, clip.Text(dir), destApp.Name))
+			warnings = append(warnings, fmt.Sprintf("backup %s has the directory %s, and %s has no such volume, so it will not see those files",
+				b.ID, clip.Text(dir), destApp.Name))
 		}
 	}
 	return warnings
@@ -235,7 +240,9 @@ func backupContentWarnings(b api.Backup, destApp intent.App) (warnings []string)
 
 // findRestoreSource looks up the backup or the kept data directory that a recovery request names, and adds it to the
 // response. If the request names neither, it returns the zero Source, and the copy is recovered from a mirror.
-func (aa *appsAPI) findRestoreSource(r *http.Request, state *topology.State, key topology.CopyKey, req api.RecoverRequest, resp *api.RecoverResponse) (topology.Source, error) {
+func (aa *appsAPI) findRestoreSource(
+	r *http.Request, state *topology.State, key topology.CopyKey, req api.RecoverRequest, resp *api.RecoverResponse,
+) (topology.Source, error) {
 	switch {
 	case req.Backup != nil && req.Kept != "":
 		return topology.Source{}, api.Errorf(api.CodeInvalid, "recover %s: name a backup or kept data, not both", key)
@@ -275,7 +282,8 @@ func appThatLoadsDump(state *topology.State, key topology.CopyKey, b api.Backup)
 			return name, nil
 		}
 	}
-	return "", api.Errorf(api.CodeRejected, "restore %s: backup %s is a dump, and the app has no command that reads it; declare backup.dump, or take another backup with --id", key, b.ID)
+	return "", api.Errorf(api.CodeRejected,
+		"restore %s: backup %s is a dump, and the app has no command that reads it; declare backup.dump, or take another backup with --id", key, b.ID)
 }
 
 // dataHostFailureTimeout is how long gossip may take to notice the death of a copy's home, the host that has its data.
@@ -306,7 +314,8 @@ func checkRestoreHost(r *http.Request, state *topology.State, move topology.Move
 	case rightsOf(r).Scoped():
 		return outOfScopeError(r, "restore a backup on the worker "+to.Name)
 	case requestedHost == "":
-		return api.Errorf(api.CodeRejected, "restore %s: host %s is a worker, and would get the credentials of backup target %s, which open all its backups; name another host with --host, or this one if you trust it",
+		return api.Errorf(api.CodeRejected, "restore %s: host %s is a worker, and would get the credentials of backup target %s, "+
+			"which open all its backups; name another host with --host, or this one if you trust it",
 			topology.CopyKey{App: move.App, N: move.N}, to.Name, move.Source.Target)
 	}
 	return nil
@@ -321,18 +330,22 @@ func copyToRecover(state *topology.State, app string, n *int) (topology.CopyKey,
 	case n != nil:
 		return topology.CopyKey{App: app, N: *n}, nil
 	case !a.KeepsData() && len(a.Spec.Volumes) > 0:
-		return topology.CopyKey{}, api.Errorf(api.CodeRejected, "recover app %s: its volumes have the files of another app; name that app (ganglion status %[1]s)", app)
+		return topology.CopyKey{}, api.Errorf(api.CodeRejected,
+			"recover app %s: its volumes have the files of another app; name that app (ganglion status %[1]s)", app)
 	case len(a.Homes) == 0:
 		return topology.CopyKey{}, api.Errorf(api.CodeRejected, "recover app %s: it has no volume, or was never placed (ganglion status %[1]s)", app)
 	case len(a.Homes) > 1 && slices.ContainsFunc(a.Spec.OwnVolumes(), func(name string) bool { return !a.Spec.Volumes[name].Shared }):
-		return topology.CopyKey{}, api.Errorf(api.CodeInvalid, "recover app %s: %d copies have data; name one, as in %[1]s/%[3]d (ganglion volume list %[1]s)", app, len(a.Homes), a.Homes[0].N)
+		return topology.CopyKey{}, api.Errorf(api.CodeInvalid, "recover app %s: %d copies have data; name one, as in %[1]s/%[3]d (ganglion volume list %[1]s)",
+			app, len(a.Homes), a.Homes[0].N)
 	}
 	return topology.CopyKey{App: app, N: a.Homes[0].N}, nil
 }
 
 // findBackups searches the backup repositories for the backup that the user has asked for. That backup is last in the
 // returned list, after its predecessors. The second result warns if the choice was not clear-cut.
-func (aa *appsAPI) findBackups(r *http.Request, state *topology.State, key topology.CopyKey, choice api.BackupChoice) (_ []api.Backup, ambiguity api.BackupDoubt, _ error) {
+func (aa *appsAPI) findBackups(
+	r *http.Request, state *topology.State, key topology.CopyKey, choice api.BackupChoice,
+) (_ []api.Backup, ambiguity api.BackupDoubt, _ error) {
 	choice.Of = cmp.Or(choice.Of, key.String())
 	name, _, _ := strings.Cut(choice.Of, "/")
 	if err := checkCoveredByRights(r, "restore a backup of", name); err != nil {
@@ -366,7 +379,9 @@ func (aa *appsAPI) findBackups(r *http.Request, state *topology.State, key topol
 
 // chooseBackups picks the backup to restore, by the ID or time that the user has given. That backup is last in the returned
 // list, after the earlier backups of the same data.
-func chooseBackups(state *topology.State, list []api.Backup, key topology.CopyKey, choice api.BackupChoice) (_ []api.Backup, ambiguity api.BackupDoubt, _ error) {
+func chooseBackups(
+	state *topology.State, list []api.Backup, key topology.CopyKey, choice api.BackupChoice,
+) (_ []api.Backup, ambiguity api.BackupDoubt, _ error) {
 	subject := clip.Text(choice.Of)
 	if choice.ID != "" {
 		list = slices.DeleteFunc(list, func(b api.Backup) bool { return b.ID != choice.ID })
@@ -385,5 +400,6 @@ func chooseBackups(state *topology.State, list []api.Backup, key topology.CopyKe
 	if series, doubt := api.ChooseSeries(list, cmp.Or(state.HistoryIDForDumps(app), home.Lineage), choice.At); len(series) > 0 {
 		return series, doubt, nil
 	}
-	return nil, ambiguity, api.Errorf(api.CodeNotFound, "restore %s: the oldest backup of %s is of %s (ganglion backup list %[2]s)", key, subject, list[0].Taken.UTC().Format(time.RFC3339))
+	return nil, ambiguity, api.Errorf(api.CodeNotFound, "restore %s: the oldest backup of %s is of %s (ganglion backup list %[2]s)",
+		key, subject, list[0].Taken.UTC().Format(time.RFC3339))
 }

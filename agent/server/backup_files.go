@@ -55,12 +55,15 @@ func (a *backupFilesAPI) postLocalFiles(w http.ResponseWriter, r *http.Request) 
 	b := series[len(series)-1]
 	if !start.List {
 		_, n, _ := strings.Cut(b.Copy, "/")
-		a.emit(events.New(events.AppSubject(key.App, n), events.AppFilesCopied{Path: commandText([]string{"backup " + b.ID + ":" + start.Path}), Direction: "out of", By: requesterOf(r)}))
+		a.emit(events.New(events.AppSubject(key.App, n), events.AppFilesCopied{
+			Path: commandText([]string{"backup " + b.ID + ":" + start.Path}), Direction: "out of", By: requesterOf(r),
+		}))
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.WriteHeader(http.StatusOK)
 	writeHead := func(queued bool) {
-		_ = api.WriteJSONFrame(flushingWriter{w}, api.FrameStart, api.BackupFilesHead{Backup: b, Doubt: doubt, Queued: queued}) // an error here shows again at the next write
+		// an error here shows again at the next write
+		_ = api.WriteJSONFrame(flushingWriter{w}, api.FrameStart, api.BackupFilesHead{Backup: b, Doubt: doubt, Queued: queued})
 	}
 
 	var end api.CpEnd

@@ -131,5 +131,8 @@ func (a *backupTargetsAPI) deleteTarget(r *http.Request, _ []byte) (any, error) 
 		return nil, err
 	}
 	gone := intent.Change{Op: intent.OpRemove, Kind: intent.ChangeBackupTarget, Name: name}
-	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}, Unguarded: topology.WarnIfAlertsOrBackupsEnd(before, []intent.Change{gone})}, nil
+	return api.ApplyResponse{
+		Revision: res.Revision, Changes: []intent.Change{gone},
+		Unguarded: topology.WarnIfAlertsOrBackupsEnd(before, []intent.Change{gone}),
+	}, nil
 }

@@ -35,7 +35,9 @@ func (a *outputAPI) postExec(w http.ResponseWriter, r *http.Request) {
 
 // relay proxies a streaming request to the host that runs one of an app's copies. The callback chooses the copy, and that
 // copy's ID is appended to pathPrefix. The name of the operation is used in error messages.
-func (a *outputAPI) relay(w http.ResponseWriter, r *http.Request, operation, pathPrefix string, chooseCopy func([]topology.CopyStatus) (c topology.CopyStatus, why string)) {
+func (a *outputAPI) relay(
+	w http.ResponseWriter, r *http.Request, operation, pathPrefix string, chooseCopy func([]topology.CopyStatus) (c topology.CopyStatus, why string),
+) {
 	enableDuplex(w, r)
 	defer abortBodyReads(w)
 	copies, _, err := a.locateCopies(r, "")
@@ -186,9 +188,10 @@ func (a *outputAPI) postLocalExec(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusOK)
 	out := &syncFrameWriter{w: flushingWriter{w}}
 	_ = http.NewResponseController(w).Flush() // a flush error shows again at the next write
-	out.writeJSON(api.FrameEnd, runAttached(r.Context(), start.ExecStart, r.Body, func() { abortBodyReads(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
-		return a.copies.Attach(ctx, id, c, copies.ExecOverrides{Env: start.Env, User: start.User})
-	}))
+	out.writeJSON(api.FrameEnd, runAttached(r.Context(), start.ExecStart, r.Body,
+		func() { abortBodyReads(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
+			return a.copies.Attach(ctx, id, c, copies.ExecOverrides{Env: start.Env, User: start.User})
+		}))
 }
 
 // commandText formats a command for an event.

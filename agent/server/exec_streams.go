@@ -89,7 +89,10 @@ func (s *commandStreams) closeAgentFiles() {
 
 // runAttached runs a command with its standard streams connected to a request's frames. When the command has ended, it calls
 // endInput, which must make reads of the input fail, and waits for its reading goroutines.
-func runAttached(ctx context.Context, start api.ExecStart, in io.Reader, endInput func(), out *syncFrameWriter, run func(context.Context, workload.Command) (workload.Exit, error)) api.ExecEnd {
+func runAttached(
+	ctx context.Context, start api.ExecStart, in io.Reader, endInput func(),
+	out *syncFrameWriter, run func(context.Context, workload.Command) (workload.Exit, error),
+) api.ExecEnd {
 	std, err := openStreams(start)
 	if err != nil {
 		return api.ExecEnd{Error: "open streams: " + err.Error()}

@@ -51,7 +51,8 @@ func (a *hostsAPI) postRemove(r *http.Request, body []byte) (any, error) {
 		rm.Drained = true
 		out.Waiting, err = a.advanceDrainAndCleanup(r, state, h, req.Force, &out)
 	} else if out.Unproved = []string{mesh.ProvedCopies, mesh.ProvedFiles}; !req.Force {
-		return nil, api.Errorf(api.CodeRejected, "remove host %s: it does not answer, so nobody can see whether its copies have ended and its files are gone; start it and try again, or remove it without that proof (--force)", name)
+		return nil, api.Errorf(api.CodeRejected, "remove host %s: it does not answer, so nobody can see whether its copies have ended and its files are gone; "+
+			"start it and try again, or remove it without that proof (--force)", name)
 	}
 
 	if err == nil && out.Waiting == "" {
@@ -126,7 +127,8 @@ func (a *hostsAPI) evacuateData(r *http.Request, h topology.Host, force bool) (s
 		if h.Drain != topology.DrainNone {
 			again = "run ganglion undrain " + h.Name + " and " + again
 		}
-		return "", api.Errorf(api.CodeRejected, "remove host %s: the mesh would lose data of %s. Fix that, then %s; or give the data up with --force", h.Name, joinUnplacedReasons(plan.Stay), again)
+		return "", api.Errorf(api.CodeRejected, "remove host %s: the mesh would lose data of %s. Fix that, then %s; or give the data up with --force",
+			h.Name, joinUnplacedReasons(plan.Stay), again)
 	}
 	if err = a.beginCopyMoves(r, plan.Moves); err == nil && plan.Waits != "" && h.Drain == topology.DrainNone {
 		_, err = a.drain(r, topology.SetDrain{Host: h.Name, Drain: topology.DrainDraining})

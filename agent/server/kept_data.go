@@ -43,7 +43,8 @@ func (v *leaderView) findKeptData(ctx context.Context, verb, id string) (topolog
 	case len(list) == 0:
 		return topology.KeptData{}, api.Errorf(api.CodeNotFound, "%s kept data %q: no host reports it (ganglion volume list)", verb, clip.Text(id))
 	case slices.ContainsFunc(list, func(k topology.KeptData) bool { return k.Host != list[0].Host }):
-		return list[0], api.Errorf(api.CodeRejected, "%s kept data %s: several hosts report it; remove the one that does not have it (ganglion volume list)", verb, id)
+		return list[0], api.Errorf(api.CodeRejected,
+			"%s kept data %s: several hosts report it; remove the one that does not have it (ganglion volume list)", verb, id)
 	case !obs.Hosts[list[0].Host].Alive:
 		return list[0], api.Errorf(api.CodeRejected, "%s kept data %s: host %s has it and is off; start that host", verb, id, list[0].Host)
 	}

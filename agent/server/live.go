@@ -88,7 +88,9 @@ func (l *liveProgramsAPI) programStatus(state *topology.State, p topology.Progra
 		}
 	}
 	for _, d := range p.Decisions {
-		st.Decisions = append(st.Decisions, api.LiveDecision{Index: d.Index, Time: time.UnixMilli(d.At).UTC(), Changes: d.Changes, More: d.More, ApprovedBy: d.ApprovedBy})
+		st.Decisions = append(st.Decisions, api.LiveDecision{
+			Index: d.Index, Time: time.UnixMilli(d.At).UTC(), Changes: d.Changes, More: d.More, ApprovedBy: d.ApprovedBy,
+		})
 	}
 	return st
 }
@@ -206,12 +208,14 @@ func (l *liveProgramsAPI) recordedRunFromURL(r *http.Request) (p topology.Progra
 		return p, *last, nil
 	}
 	if which == "last" {
-		return p, record, api.Errorf(api.CodeNotFound, "find the last run of live program %s: it has had no good run at this leader (ganglion live show %[1]s)", p.Set)
+		return p, record, api.Errorf(api.CodeNotFound,
+			"find the last run of live program %s: it has had no good run at this leader (ganglion live show %[1]s)", p.Set)
 	}
 
 	i := slices.IndexFunc(p.Decisions, func(d topology.LiveDecision) bool { return strconv.FormatUint(d.Index, 10) == which })
 	if i < 0 {
-		return p, record, api.Errorf(api.CodeNotFound, "find run %q of live program %s: it is not kept; ganglion live show %[2]s lists the decisions that are", clip.Text(which), p.Set)
+		return p, record, api.Errorf(api.CodeNotFound, "find run %q of live program %s: it is not kept; ganglion live show %[2]s lists the decisions that are",
+			clip.Text(which), p.Set)
 	}
 	if record, err = live.DecodeProgramRun(p.Decisions[i].Record); err != nil {
 		err = api.Errorf(api.CodeNotFound, "find decision %s of live program %s: %v", which, p.Set, err)
@@ -297,7 +301,9 @@ func (l *liveProgramsAPI) postPlan(r *http.Request, body []byte) (any, error) {
 
 // previewProgramOutput computes the declarations that a live program's output would eventually lead to, ignoring waits such as a
 // scale-down delay. It also returns the reasons why any part of the output would be blocked.
-func (l *liveProgramsAPI) previewProgramOutput(r *http.Request, state *topology.State, obs topology.Observations, req api.LivePlanRequest) (*topology.PutIntents, []topology.Hold, error) {
+func (l *liveProgramsAPI) previewProgramOutput(
+	r *http.Request, state *topology.State, obs topology.Observations, req api.LivePlanRequest,
+) (*topology.PutIntents, []topology.Hold, error) {
 	if err := cmp.Or(intent.CheckName(req.Set), req.Limits.Validate()); err != nil {
 		return nil, nil, api.Errorf(api.CodeInvalid, "plan live program: %v", err)
 	}

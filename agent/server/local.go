@@ -42,10 +42,12 @@ func (l *localAPI) getVersion(*http.Request, []byte) (any, error) {
 // refuseInitOrJoin refuses init and join, because this host already has a mesh.
 func (l *localAPI) refuseInitOrJoin(*http.Request, []byte) (any, error) {
 	if l.self.FormerIP() != "" && l.router.QuorumGone() {
-		return nil, api.Errorf(api.CodeRejected, "host %s is in mesh %s already, and needs no token; to find that mesh at a new address, run: ganglion join ADDRESS", l.self.Name, l.self.MeshName())
+		return nil, api.Errorf(api.CodeRejected, "host %s is in mesh %s already, and needs no token; to find that mesh at a new address, run: ganglion join ADDRESS",
+			l.self.Name, l.self.MeshName())
 	}
 	if note := l.lostQuorumSuffix(); note != "" {
-		return nil, api.Errorf(api.CodeRejected, "host %s is in mesh %s already; to give that mesh up, run ganglion leave --force here first%s", l.self.Name, l.self.MeshName(), note)
+		return nil, api.Errorf(api.CodeRejected, "host %s is in mesh %s already; to give that mesh up, run ganglion leave --force here first%s",
+			l.self.Name, l.self.MeshName(), note)
 	}
 	return nil, api.Errorf(api.CodeRejected, "host %s is in mesh %s already; run ganglion leave here first", l.self.Name, l.self.MeshName())
 }

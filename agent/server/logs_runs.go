@@ -101,7 +101,8 @@ func (a *outputAPI) getRuns(w http.ResponseWriter, r *http.Request) {
 	asking.Go(func() {
 		ctx, cancel := context.WithTimeout(r.Context(), askHostsTimeout)
 		defer cancel()
-		_ = a.connections.Client(a.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {q.app}, "stale": {api.StaleAllowed}}, &st) // on an error, only the runs that the hosts report are listed
+		// on an error, only the runs that the hosts report are listed
+		_ = a.connections.Client(a.self.Addr()).Get(ctx, "/v1/status", url.Values{"app": {q.app}, "stale": {api.StaleAllowed}}, &st)
 	})
 	list, missing := a.runsOf(r.Context(), q)
 	asking.Wait()
@@ -190,7 +191,9 @@ const askHostsTimeout = 3 * time.Second
 
 // askHosts sends a GET to every host that gossip sees alive. It returns the answers by host, and the names of the
 // members that gave none.
-func askHosts[T any](ctx context.Context, pool *gossip.Pool, connections *mesh.HostConnections, path string, query url.Values) (answers map[string]T, missing []string) {
+func askHosts[T any](
+	ctx context.Context, pool *gossip.Pool, connections *mesh.HostConnections, path string, query url.Values,
+) (answers map[string]T, missing []string) {
 	ctx, cancel := context.WithTimeout(ctx, askHostsTimeout)
 	defer cancel()
 	var mu sync.Mutex

@@ -192,7 +192,8 @@ func meshSettingsCommands(req api.MeshSettings) (cmds []topology.Command, set ap
 		set.CopyRange, set.Link, set.LinkPort, set.LinkMTU = n.Range, n.Link, n.Port, n.MTU
 	}
 	if len(cmds) == 0 {
-		return nil, set, api.Errorf(api.CodeInvalid, "set mesh: no setting is named; there are rebalance, reflex_stage, service_range, image_root, self_cordon, workers, confined_reach, copy_range, link, link_port and link_mtu")
+		return nil, set, api.Errorf(api.CodeInvalid, "set mesh: no setting is named; there are rebalance, reflex_stage, "+
+			"service_range, image_root, self_cordon, workers, confined_reach, copy_range, link, link_port and link_mtu")
 	}
 	return cmds, set, nil
 }

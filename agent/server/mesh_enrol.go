@@ -75,7 +75,8 @@ func (ma *meshAPI) checkNameFree(state *topology.State, req trust.JoinRequest) e
 	if !ok || h.ID == req.HostID {
 		return nil
 	}
-	return api.Errorf(api.CodeRejected, "mesh %s has a host named %s already, with another key; if this is that host, installed anew, run ganglion remove %s --force on a member and join again; else set another name", state.MeshName(), req.Host, req.Host)
+	return api.Errorf(api.CodeRejected, "mesh %s has a host named %s already, with another key; if this is that host, installed anew, "+
+		"run ganglion remove %s --force on a member and join again; else set another name", state.MeshName(), req.Host, req.Host)
 }
 
 // gossipSeeds lists the gossip addresses of live members, for a joining host.

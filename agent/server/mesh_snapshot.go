@@ -73,12 +73,14 @@ func (ma *meshAPI) getKeys(r *http.Request, _ []byte) (any, error) {
 func (ma *meshAPI) readKeys(ctx context.Context) (topology.Trust, error) {
 	node := ma.raft.Node()
 	if node == nil || !mesh.InQuorum(node.Status()) {
-		return topology.Trust{}, api.Errorf(api.CodeRejected, "read the keys of mesh %s: host %s is no voter and has none; ask on a voter (ganglion peers)", ma.self.MeshName(), ma.self.Name)
+		return topology.Trust{}, api.Errorf(api.CodeRejected, "read the keys of mesh %s: host %s is no voter and has none; ask on a voter (ganglion peers)",
+			ma.self.MeshName(), ma.self.Name)
 	}
 	state := ma.router.KnownState()
 	keys := state.Trust()
 	if len(keys.CAKey) == 0 {
-		return topology.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: host %s has not caught up with the leader yet", ma.self.MeshName(), ma.self.Name)
+		return topology.Trust{}, api.Errorf(api.CodeNoLeader, "read the keys of mesh %s: host %s has not caught up with the leader yet",
+			ma.self.MeshName(), ma.self.Name)
 	}
 
 	needed := topology.SecretsOf(state).Keys()

@@ -37,7 +37,10 @@ func (a *notifyAPI) deleteNotify(r *http.Request, _ []byte) (any, error) {
 		return nil, err
 	}
 	gone := intent.Change{Op: intent.OpRemove, Kind: intent.ChangeNotify, Name: name}
-	return api.ApplyResponse{Revision: res.Revision, Changes: []intent.Change{gone}, Unguarded: topology.WarnIfAlertsOrBackupsEnd(before, []intent.Change{gone})}, nil
+	return api.ApplyResponse{
+		Revision: res.Revision, Changes: []intent.Change{gone},
+		Unguarded: topology.WarnIfAlertsOrBackupsEnd(before, []intent.Change{gone}),
+	}, nil
 }
 
 func notifyStatuses(state *topology.State) (list []api.NotifyStatus) {

@@ -89,7 +89,8 @@ func (a *outputAPI) postLocalRunOneOff(w http.ResponseWriter, r *http.Request) {
 	}
 	o.Waits = func(why string) { _ = out.write(api.FrameStderr, []byte("ganglion: "+why+"\r\n")) } // a write error only means that the client has disconnected
 
-	out.writeJSON(api.FrameEnd, runAttached(r.Context(), start.ExecStart, r.Body, func() { abortBodyReads(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
-		return a.copies.RunOneOff(ctx, o, c)
-	}))
+	out.writeJSON(api.FrameEnd, runAttached(r.Context(), start.ExecStart, r.Body,
+		func() { abortBodyReads(w) }, out, func(ctx context.Context, c workload.Command) (workload.Exit, error) {
+			return a.copies.RunOneOff(ctx, o, c)
+		}))
 }

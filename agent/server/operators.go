@@ -47,9 +47,11 @@ func operatorOfToken(state *topology.State, id string, now time.Time) (api.Opera
 	t, ok := state.Token(id)
 	switch {
 	case !ok || !t.IsOperatorToken():
-		return api.Operator{}, api.Errorf(api.CodeDenied, "authorize operator: token %s was revoked or has expired; get a new token and run ganglion login", clip.Text(id))
+		return api.Operator{}, api.Errorf(api.CodeDenied,
+			"authorize operator: token %s was revoked or has expired; get a new token and run ganglion login", clip.Text(id))
 	case t.Expired(now):
-		return api.Operator{}, api.Errorf(api.CodeDenied, "authorize operator %s: token %s expired at %s; get a new token and run ganglion login", t.Terms.Operator, id, timeFromUnixMilli(t.Terms.Expires).Format(time.RFC3339))
+		return api.Operator{}, api.Errorf(api.CodeDenied, "authorize operator %s: token %s expired at %s; get a new token and run ganglion login",
+			t.Terms.Operator, id, timeFromUnixMilli(t.Terms.Expires).Format(time.RFC3339))
 	}
 	op := api.OperatorOf(state, t)
 	op.Expires = timeFromUnixMilli(t.Terms.Expires)
@@ -122,7 +124,8 @@ func (o *operatorAuth) lookUpOperator(ctx context.Context, id string, required r
 	case stale && api.CodeOf(err) == api.CodeNoLeader:
 		return operatorOfToken(node.State(), id, time.Now())
 	}
-	return op, api.Errorf(api.CodeNoLeader, "authorize operator: host %s cannot confirm token %s, and only voters answer reads without a leader: %v", o.self.Name, clip.Text(id), err)
+	return op, api.Errorf(api.CodeNoLeader, "authorize operator: host %s cannot confirm token %s, and only voters answer reads without a leader: %v",
+		o.self.Name, clip.Text(id), err)
 }
 
 func isLeader(node *consensus.Node) bool { return node != nil && node.Status().Leader }
@@ -173,7 +176,8 @@ func (o *operatorAuth) watchToken(ctx context.Context, id string, required route
 		case api.CodeOf(err) == api.CodeDenied:
 			return err
 		case !time.Now().Before(deadline):
-			return api.Errorf(api.CodeDenied, "authorize operator: host %s has reached no leader to confirm token %s for %s; ask a voter, or try again later", o.self.Name, id, operatorGrace)
+			return api.Errorf(api.CodeDenied, "authorize operator: host %s has reached no leader to confirm token %s for %s; ask a voter, or try again later",
+				o.self.Name, id, operatorGrace)
 		}
 	}
 	return nil

@@ -89,6 +89,7 @@ func (pa *packagesAPI) checkRollbackPackages(ctx context.Context, app topology.A
 	if run.Image != "" && !slices.Contains(app.Versions[version].Sources(), missing[0]) {
 		what = "all of its image " + run.Image
 	}
-	return api.Errorf(api.CodeRejected, "roll back app %s to version %s: no host that answers has %s; earlier versions are removed when a disk is short, and by artifact prune; "+
-		"apply the files of that version again; nothing was changed", app.Spec.Name, version, what)
+	return api.Errorf(api.CodeRejected,
+		"roll back app %s to version %s: no host that answers has %s; earlier versions are removed when a disk is short, and by artifact prune; "+
+			"apply the files of that version again; nothing was changed", app.Spec.Name, version, what)
 }

@@ -91,7 +91,9 @@ func (pa *packagesAPI) replicationTargets(ctx context.Context, d artifact.Digest
 
 // replicatePackage copies a package to the targets, in order, until the required number of them have it. A target that fails
 // is replaced by the next one. It returns the hosts that have the package.
-func (pa *packagesAPI) replicatePackage(ctx context.Context, d artifact.Digest, sourceHost string, targets []replicationTarget, required int) ([]string, error) {
+func (pa *packagesAPI) replicatePackage(
+	ctx context.Context, d artifact.Digest, sourceHost string, targets []replicationTarget, required int,
+) ([]string, error) {
 	var (
 		mu      sync.Mutex
 		next    int
@@ -134,7 +136,8 @@ func (pa *packagesAPI) replicatePackage(ctx context.Context, d artifact.Digest, 
 		if sourceHost == "" && len(hosts) == 0 {
 			code = api.CodeNotFound
 		}
-		return nil, api.Errorf(code, "spread package %s to %d hosts: only %d have it: %v; nothing was changed", d.Short(), required, len(hosts), errors.Join(failed...))
+		return nil, api.Errorf(code, "spread package %s to %d hosts: only %d have it: %v; nothing was changed",
+			d.Short(), required, len(hosts), errors.Join(failed...))
 	}
 	slices.Sort(hosts)
 	return hosts, nil
@@ -271,7 +274,8 @@ func (pa *packagesAPI) deleteArtifact(r *http.Request, _ []byte) (any, error) {
 	for _, app := range state.Apps() {
 		for _, p := range app.Packages() {
 			if ref, ok, _ := packages.RefOf(p.Run()); ok && ref.Digest == d {
-				return nil, api.Errorf(api.CodeRejected, "remove package %s: app %s names it, now or in a version that is kept; delete the app first, or remove the packages of earlier versions with ganglion artifact prune", d.Short(), app.Spec.Name)
+				return nil, api.Errorf(api.CodeRejected, "remove package %s: app %s names it, now or in a version that is kept; "+
+					"delete the app first, or remove the packages of earlier versions with ganglion artifact prune", d.Short(), app.Spec.Name)
 			}
 		}
 	}

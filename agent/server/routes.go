@@ -47,7 +47,10 @@ func (s *Server) addAppRoutes(cfg *Config, dispatch *dispatcher, view *leaderVie
 	s.mux.HandleFunc("DELETE /v1/kept/{id}", writeMesh, dispatch.atLeader(kept.deleteKeptData))
 	s.mux.HandleFunc("DELETE /v1/local/kept/{id}", asAgent, dispatch.onThisHost(kept.deleteLocalKeptData))
 
-	status := &statusAPI{self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft, leader: cfg.Leader, reports: cfg.Reports, view: view, live: live, vault: cfg.Vault}
+	status := &statusAPI{
+		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft,
+		leader: cfg.Leader, reports: cfg.Reports, view: view, live: live, vault: cfg.Vault,
+	}
 	s.status = status
 	s.mux.HandleFunc("GET /v1/status", readAny, s.stale.atLeaderOrStale(status.getStatus, s.stale.getStatus))
 	s.mux.HandleFunc("GET /v1/endpoints/{app}", readApp, dispatch.atLeader(status.getEndpoints))
@@ -170,7 +173,8 @@ func (s *Server) addHostRoutes(cfg *Config, dispatch *dispatcher) {
 
 	agents := &agentsAPI{
 		self: cfg.Mesh.Self, pool: cfg.Mesh.Pool, connections: cfg.Mesh.Links, raft: cfg.Mesh.Raft, host: cfg.Host, leader: cfg.Leader,
-		reports: cfg.Reports, grants: cfg.Grants, assignmentWatcher: cfg.Waits, data: cfg.Data, mirrors: cfg.Mirrors, access: s.access, log: cfg.Logger, neverVoter: cfg.NeverVoter, serve: cfg.Serve,
+		reports: cfg.Reports, grants: cfg.Grants, assignmentWatcher: cfg.Waits, data: cfg.Data,
+		mirrors: cfg.Mirrors, access: s.access, log: cfg.Logger, neverVoter: cfg.NeverVoter, serve: cfg.Serve,
 	}
 	s.mux.HandleFunc("POST /v1/local/data/{id}/{what}", asAgent, agents.serveCopyData)
 	s.mux.HandleFunc("POST /v1/local/mirrors/{app}/{id}", asAgent, agents.serveMirror)

@@ -60,7 +60,8 @@ func checkDeclarationAccess(r *http.Request, state *topology.State, req api.Appl
 	case len(req.Lose)+len(req.Drain) > 0:
 		return deniedError(op, "plan the loss or drain of hosts")
 	}
-	return cmp.Or(authorizeApplyRequest(op, state, req, intents), authorizeProjectMembership(op, state, req.Set, intents.Apps), authorizePrune(op, state, req, intents))
+	return cmp.Or(authorizeApplyRequest(op, state, req, intents),
+		authorizeProjectMembership(op, state, req.Set, intents.Apps), authorizePrune(op, state, req, intents))
 }
 
 // AuthorizeDeclarations refuses intents that affect more than the apps which an operator's token covers. The intents must have been validated.
@@ -99,7 +100,8 @@ func authorizeApplyRequest(op api.Operator, state *topology.State, req api.Apply
 		switch {
 		case op.Covers(app.Name):
 		case op.Set != "" && !exists:
-			return api.Errorf(api.CodeDenied, "declare app %s: the name of a new app of operator %s must be %s or begin with %[3]s-; rename the app", clip.Text(app.Name), op.Name, op.Set)
+			return api.Errorf(api.CodeDenied, "declare app %s: the name of a new app of operator %s must be %s or begin with %[3]s-; rename the app",
+				clip.Text(app.Name), op.Name, op.Set)
 		default:
 			return deniedError(op, "declare app "+clip.Text(app.Name))
 		}

@@ -26,13 +26,17 @@ func authorizeUnprivilegedApp(op api.Operator, state *topology.State, project st
 		p, had := app.Ports[name], stored.Spec.Ports[name]
 		same := p.Publish == had.Publish && p.Count == had.Count && p.Protocol == had.Protocol
 		if p.Publish != "" && p.Published().Port() < topology.FirstUnprivilegedPort && !same {
-			return hostPrivilegeDeniedError(op, app, topology.PrivilegedSetting{Field: "ports." + name + ".publish", Does: "takes a port below 1024 of the hosts", Way: "use a higher port, or a route"})
+			return hostPrivilegeDeniedError(op, app, topology.PrivilegedSetting{
+				Field: "ports." + name + ".publish", Does: "takes a port below 1024 of the hosts", Way: "use a higher port, or a route",
+			})
 		}
 	}
 
 	external := slices.ContainsFunc(slices.Collect(maps.Values(app.Networks)), func(n intent.Network) bool { return n.External })
 	if field := fieldThatAddsDNSName(stored.Spec, app); field != "" && (external || !ownsProject(op, state, cmp.Or(project, stored.Set, op.Set))) {
-		return hostPrivilegeDeniedError(op, app, topology.PrivilegedSetting{Field: field, Does: "changes a name in a network with apps of others", Way: "apply the app in a set of its own"})
+		return hostPrivilegeDeniedError(op, app, topology.PrivilegedSetting{
+			Field: field, Does: "changes a name in a network with apps of others", Way: "apply the app in a set of its own",
+		})
 	}
 	return nil
 }
@@ -47,7 +51,9 @@ func authorizeUnprivilegedSpec(op api.Operator, state *topology.State, app inten
 		return hostPrivilegeDeniedError(op, app, right)
 	}
 	if stored, exists := state.App(app.Name); exists && topology.MixesContainerAndNative(stored.Spec, app) {
-		return hostPrivilegeDeniedError(op, app, topology.PrivilegedSetting{Field: "run.image", Does: "passes the app's files between an image and a program of the hosts", Way: "delete the app first"})
+		return hostPrivilegeDeniedError(op, app, topology.PrivilegedSetting{
+			Field: "run.image", Does: "passes the app's files between an image and a program of the hosts", Way: "delete the app first",
+		})
 	}
 	return authorizeAppDependencies(op, state, app)
 }

@@ -84,5 +84,6 @@ func checkRollbackTargetAccess(r *http.Request, state *topology.State, stored to
 		return nil
 	}
 	target.Name, target.Place, target.After = stored.Spec.Name, stored.Spec.Place, stored.Spec.After
-	return cmp.Or(checkGroupAccess(op, state, target), authorizeUnprivilegedSpec(op, state, target, nil), authorizeBackupChange(op, stored.Spec, stored.Spec.WithVolumesOf(target)))
+	return cmp.Or(checkGroupAccess(op, state, target), authorizeUnprivilegedSpec(op, state, target, nil),
+		authorizeBackupChange(op, stored.Spec, stored.Spec.WithVolumesOf(target)))
 }

@@ -51,7 +51,8 @@ func checkImageNameAccess(r *http.Request, state *topology.State, verb, name str
 	}
 	if owner, taken := imageOwners(state)[name]; taken && !rights.Includes(owner) {
 		op, _ := operatorOf(r)
-		return rights, api.Errorf(api.CodeDenied, "%s image %s: it was pushed with other rights than those of operator %s; choose another name or tag", verb, clip.Text(name), op.Name)
+		return rights, api.Errorf(api.CodeDenied, "%s image %s: it was pushed with other rights than those of operator %s; choose another name or tag",
+			verb, clip.Text(name), op.Name)
 	}
 	return rights, nil
 }

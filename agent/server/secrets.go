@@ -36,7 +36,10 @@ func (s *secretsAPI) getSecrets(r *http.Request, _ []byte) (any, error) {
 	rights, uses, out := rightsOf(r), topology.SecretUses(state), []api.Secret{}
 	for _, x := range topology.SecretsOf(state).UserDefined() {
 		v, _ := x.Value(x.Current)
-		line := api.Secret{Name: x.Name, Version: x.Current, Set: time.Unix(v.At, 0).UTC(), Generated: v.Generated, Lost: !s.vault.Readable(v), UsedBy: []api.SecretUse{}}
+		line := api.Secret{
+			Name: x.Name, Version: x.Current, Set: time.Unix(v.At, 0).UTC(),
+			Generated: v.Generated, Lost: !s.vault.Readable(v), UsedBy: []api.SecretUse{},
+		}
 		if line.OfSet = x.Owner(); x.Until != 0 {
 			line.Until = time.Unix(x.Until, 0).UTC()
 		}
@@ -139,7 +142,8 @@ func (s *secretsAPI) nextSecretValue(r *http.Request, state *topology.State, nam
 	case req.Rollback && !kept && req.To != 0:
 		return topology.SecretValue{}, api.Errorf(api.CodeRejected, "roll back secret %s: v%d is not kept (ganglion secret list)", name, req.To)
 	case req.Rollback && !kept:
-		return topology.SecretValue{}, api.Errorf(api.CodeRejected, "roll back secret %s: no value before v%d is kept; set the value that you want", name, old.Current)
+		return topology.SecretValue{}, api.Errorf(api.CodeRejected,
+			"roll back secret %s: no value before v%d is kept; set the value that you want", name, old.Current)
 	case req.Rollback:
 		return topology.SecretValue{Version: target.Version}, nil
 	case req.Generate:

@@ -14,7 +14,9 @@ import (
 
 // planSecretChanges returns the changes of secrets that a plan shows, and warnings about values that were not compared. Only a
 // caller who may set the secrets learns whether a value differs, because others could test guesses.
-func (s *secretsAPI) planSecretChanges(r *http.Request, state *topology.State, req api.ApplyRequest, intents intent.Intents) (map[string]topology.SecretValue, []string, error) {
+func (s *secretsAPI) planSecretChanges(
+	r *http.Request, state *topology.State, req api.ApplyRequest, intents intent.Intents,
+) (map[string]topology.SecretValue, []string, error) {
 	if _, foreign := forbiddenSecretValue(r, state, req.Secrets); foreign || len(req.Secrets) == 0 {
 		return req.PlannedSecrets(state, intents, nil)
 	}
@@ -23,7 +25,9 @@ func (s *secretsAPI) planSecretChanges(r *http.Request, state *topology.State, r
 }
 
 // encryptChangedSecrets encrypts the secret values that an apply changes.
-func (s *secretsAPI) encryptChangedSecrets(r *http.Request, state *topology.State, req api.ApplyRequest, intents intent.Intents) (map[string]topology.SecretValue, error) {
+func (s *secretsAPI) encryptChangedSecrets(
+	r *http.Request, state *topology.State, req api.ApplyRequest, intents intent.Intents,
+) (map[string]topology.SecretValue, error) {
 	if name, foreign := forbiddenSecretValue(r, state, req.Secrets); foreign {
 		return nil, outOfScopeError(r, "apply the value of secret "+clip.Text(name))
 	}

@@ -165,7 +165,8 @@ func connectivityWarnings(state *topology.State, st topology.AppStatus, reports 
 			continue
 		}
 		if why := clip.Text(r.Services.Why); refers && r.Services.Mode == api.ServicesForward {
-			note("why "+why, fmt.Sprintf("%s on %s reaches other apps through a forwarder on loopback, because %s: names do not resolve there, and traffic is slower", st.App, c.Host, why))
+			note("why "+why, fmt.Sprintf("%s on %s reaches other apps through a forwarder on loopback, because %s: names do not resolve there, and traffic is slower",
+				st.App, c.Host, why))
 		}
 		for _, ready := range r.Services.Ready {
 			if singleHostMesh && !ready.Own.IsValid() || len(ready.Loopback) == 0 || ready.Copy.String() != c.ID {

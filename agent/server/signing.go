@@ -148,10 +148,13 @@ func (s *signingAPI) postSignature(r *http.Request, body []byte) (any, error) {
 
 // findSigner returns the trusted key that signed the package. If the check needs the package and this host is still
 // fetching it, findSigner returns the state of the fetch instead.
-func (s *signingAPI) findSigner(r *http.Request, p topology.SigningPolicy, sig signature.Signature, d artifact.Digest, url string) (string, packages.State, error) {
+func (s *signingAPI) findSigner(
+	r *http.Request, p topology.SigningPolicy, sig signature.Signature, d artifact.Digest, url string,
+) (string, packages.State, error) {
 	keys := keysMatching(p, sig)
 	if len(keys) == 0 {
-		return "", packages.State{}, api.Errorf(api.CodeRejected, "sign package %s: key %s has made this signature, and this mesh does not trust it (ganglion artifact policy)", d.Short(), sig.KeyID())
+		return "", packages.State{}, api.Errorf(api.CodeRejected,
+			"sign package %s: key %s has made this signature, and this mesh does not trust it (ganglion artifact policy)", d.Short(), sig.KeyID())
 	}
 
 	for _, k := range keys {
@@ -182,7 +185,8 @@ func (s *signingAPI) findSigner(r *http.Request, p topology.SigningPolicy, sig s
 	}
 
 	if errors.Is(err, signature.ErrBad) {
-		return "", packages.State{}, api.Errorf(api.CodeInvalid, "sign package %s: the signature by key %s is of something else; sign the archive itself, or the line that ganglion artifact push prints", d.Short(), sig.KeyID())
+		return "", packages.State{}, api.Errorf(api.CodeInvalid, "sign package %s: the signature by key %s is of something else; "+
+			"sign the archive itself, or the line that ganglion artifact push prints", d.Short(), sig.KeyID())
 	}
 	return "", packages.State{}, api.Errorf(api.CodeRejected, "sign package %s: %v", d.Short(), err)
 }

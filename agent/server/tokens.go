@@ -61,7 +61,8 @@ func (ta *tokensAPI) postToken(r *http.Request, body []byte) (any, error) {
 func NewToken(state *topology.State, req api.TokenRequest, now time.Time) (api.Token, topology.PutToken, error) {
 	req.Role = cmp.Or(req.Role, trust.RoleAgent)
 	if req.Role != trust.RoleAgent && req.Role != trust.RoleWorker && req.Role != trust.RoleOperator {
-		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeInvalid, "create token for role %q: want %s, %s or %s", clip.Text(req.Role), trust.RoleAgent, trust.RoleWorker, trust.RoleOperator)
+		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeInvalid, "create token for role %q: want %s, %s or %s",
+			clip.Text(req.Role), trust.RoleAgent, trust.RoleWorker, trust.RoleOperator)
 	}
 	if len(state.Trust().CACert) == 0 { // the first leader has not committed the mesh's CA yet
 		return api.Token{}, topology.PutToken{}, api.Errorf(api.CodeNoLeader, "create token: the mesh is being founded; try again in a moment")
@@ -191,9 +192,11 @@ func verifyPresentedToken(state *topology.State, req trust.JoinRequest, now time
 	t, ok := state.Token(req.TokenID)
 	switch {
 	case !ok || !req.Token().Verify(t.Hash):
-		return t, api.Errorf(api.CodeDenied, "the token is not known in mesh %s, or was revoked or has expired; make one with ganglion token create", state.MeshName())
+		return t, api.Errorf(api.CodeDenied,
+			"the token is not known in mesh %s, or was revoked or has expired; make one with ganglion token create", state.MeshName())
 	case t.Expired(now):
-		return t, api.Errorf(api.CodeDenied, "token %s expired at %s; make another with ganglion token create", t.ID, timeFromUnixMilli(t.Terms.Expires).Format(time.RFC3339))
+		return t, api.Errorf(api.CodeDenied, "token %s expired at %s; make another with ganglion token create",
+			t.ID, timeFromUnixMilli(t.Terms.Expires).Format(time.RFC3339))
 	}
 	return t, nil
 }

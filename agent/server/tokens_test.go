@@ -26,7 +26,9 @@ func TestTokenCreationOnAnOlderMesh(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	state, res := topology.New().Apply(1, topology.Command{Found: &topology.InitializeMesh{MeshID: "id", Name: "test", CACert: authority.CertPEM, CAKey: authority.KeyPEM, GossipKey: []byte("key")}})
+	state, res := topology.New().Apply(1, topology.Command{
+		Found: &topology.InitializeMesh{MeshID: "id", Name: "test", CACert: authority.CertPEM, CAKey: authority.KeyPEM, GossipKey: []byte("key")},
+	})
 	if res.Err != nil {
 		t.Fatal(res.Err)
 	}
@@ -68,7 +70,10 @@ func FuzzTermsOf(f *testing.F) {
 // requestOf returns a request that a peer sends to the mesh port.
 func requestOf(role, via, user string) *http.Request {
 	cert := &x509.Certificate{URIs: []*url.URL{trust.Peer{MeshID: "m", Role: role, Host: "x"}.URI()}}
-	r := &http.Request{Header: http.Header{api.HeaderCaller: {via}, api.HeaderUser: {user}}, TLS: &tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}}}
+	r := &http.Request{
+		Header: http.Header{api.HeaderCaller: {via}, api.HeaderUser: {user}},
+		TLS:    &tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}},
+	}
 	return r.WithContext(context.Background())
 }
 

@@ -61,7 +61,9 @@ func (ua *usageAPI) getUsage(w http.ResponseWriter, r *http.Request) {
 }
 
 // gatherUsage returns the answers of the hosts, and the names of those that gave none in time.
-func gatherUsage(ctx context.Context, hosts []gossip.Member, ask func(context.Context, gossip.Member) (api.HostUsage, error)) (all []api.HostUsage, missing []string) {
+func gatherUsage(
+	ctx context.Context, hosts []gossip.Member, ask func(context.Context, gossip.Member) (api.HostUsage, error),
+) (all []api.HostUsage, missing []string) {
 	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
 	defer cancel()
 

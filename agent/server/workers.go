@@ -76,7 +76,10 @@ func (a *workerAuthorizer) checkWorker(pattern, name string, r *http.Request) er
 // checkSocketRequest rejects a command entered on a worker if serving it would involve other hosts. They would deny the
 // worker's request anyway, but with a less helpful error.
 func (a *workerAuthorizer) checkSocketRequest(pattern string) error {
-	local := []string{"GET /v1/version", "GET /v1/hosts", "GET /v1/prometheus", "GET /v1/debug", "GET /v1/debug/{host}", "POST /v1/init", "POST /v1/join", "POST /v1/leave"}
+	local := []string{
+		"GET /v1/version", "GET /v1/hosts", "GET /v1/prometheus", "GET /v1/debug",
+		"GET /v1/debug/{host}", "POST /v1/init", "POST /v1/join", "POST /v1/leave",
+	}
 	if !a.self.Worker() || strings.Contains(pattern, " /v1/local/") || slices.Contains(local, pattern) {
 		return nil
 	}

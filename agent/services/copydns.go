@@ -85,7 +85,8 @@ func (c *dnsServerForCopies) applySnapshot(ctx context.Context, s *servicesSnaps
 	if c.server == nil {
 		c.self, c.lastHeartbeat = s.view.Self, time.Time{}
 		c.server, err = resolver.ListenForCopies(ctx, resolver.WorkloadDNSConfig{
-			Addr: netip.AddrPortFrom(c.self.Gateway(), netns.DNSPort), Block: c.self.Block, AppAt: c.sources.appAt, DialFrom: c.sources.dialFrom, Upstream: c.manager.dataPlane.upstream,
+			Addr: netip.AddrPortFrom(c.self.Gateway(), netns.DNSPort), Block: c.self.Block,
+			AppAt: c.sources.appAt, DialFrom: c.sources.dialFrom, Upstream: c.manager.dataPlane.upstream,
 		}, zone, s.nameIndex)
 		if err != nil {
 			return err

@@ -248,7 +248,9 @@ func removeTable(dir string, b *kernel.Balancer) error {
 
 // writeToForwarder makes the userspace forwarder proxy each service port that local copies use through ${app.NAME.PORT}. It
 // returns the address at which the forwarder listens for each.
-func (p *serviceDataPlane) writeToForwarder(view names.View, assigned topology.HostAssignments, running []copies.CopyReport) (map[intent.Reference]netip.AddrPort, error) {
+func (p *serviceDataPlane) writeToForwarder(
+	view names.View, assigned topology.HostAssignments, running []copies.CopyReport,
+) (map[intent.Reference]netip.AddrPort, error) {
 	p.collectUsedServices(assigned, running)
 	var routes []forward.Route
 	addrs := map[intent.Reference]netip.AddrPort{}

@@ -36,7 +36,10 @@ type firewallSyncer struct {
 }
 
 func newFirewallSyncer(host firewall.Host, warnings *mesh.HostWarnings, log *slog.Logger) *firewallSyncer {
-	return &firewallSyncer{open: host.AllowTraffic, remove: host.RemoveAgentRules, legacyDigest: firewall.HashLegacyIPTablesRules, warnings: warnings, log: log, rulesChanged: make(chan struct{}, 1)}
+	return &firewallSyncer{
+		open: host.AllowTraffic, remove: host.RemoveAgentRules, legacyDigest: firewall.HashLegacyIPTablesRules,
+		warnings: warnings, log: log, rulesChanged: make(chan struct{}, 1),
+	}
 }
 
 // run syncs the firewalls whenever the network or the host's rules change, until ctx ends. The rules stay afterwards. A sync

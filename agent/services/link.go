@@ -148,7 +148,8 @@ func checkCanJoinNetwork(c link.Config) error {
 		if len(n.Hosts) < n.Settings().SubnetCount() {
 			return errors.New("the mesh has given it no block of addresses")
 		}
-		return fmt.Errorf("copy_range %s has blocks for %d hosts, and all are taken; set a larger one with ganglion mesh set copy_range=NET", n.Range, n.Settings().SubnetCount())
+		return fmt.Errorf("copy_range %s has blocks for %d hosts, and all are taken; set a larger one with ganglion mesh set copy_range=NET",
+			n.Range, n.Settings().SubnetCount())
 	}
 	return nil
 }

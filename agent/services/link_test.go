@@ -19,7 +19,10 @@ import (
 func startLink(dir string, n names.Network) api.LinkReport {
 	log := slog.New(slog.DiscardHandler)
 	l := newOverlayLink(Config{Host: HostSettings{Dir: dir, Mode: ModeSimulated}, Notes: mesh.NewHostWarnings(log, nil), Logger: log})
-	l.ensureNetwork(&servicesSnapshot{table: names.Table{Network: &n}, observer: names.LocalHostState{Name: "h1", Reported: names.Reported{Addr: netip.MustParseAddr("192.0.2.1")}}}, true)
+	l.ensureNetwork(&servicesSnapshot{
+		table:    names.Table{Network: &n},
+		observer: names.LocalHostState{Name: "h1", Reported: names.Reported{Addr: netip.MustParseAddr("192.0.2.1")}},
+	}, true)
 	return l.report(api.ServicesKernel)
 }
 

@@ -162,22 +162,27 @@ func (o probeOutcome) describeFault(firewallAdvice func() string) string {
 	closed := !o.arrived.Port && (o.arrived.Largest == 0 || o.link == topology.LinkWireGuard)
 	switch {
 	case closed && o.behindNAT && o.sent.Caller != o.advertised:
-		return fmt.Sprintf("this host is behind NAT: host %s sees it as %s and cannot reach it at %s, so %s; put all hosts in a VPN, and set advertise to their addresses in it",
+		return fmt.Sprintf("this host is behind NAT: host %s sees it as %s and cannot reach it at %s, so %s; "+
+			"put all hosts in a VPN, and set advertise to their addresses in it",
 			o.peer, o.sent.Caller, o.advertised, effect)
 	case closed && o.behindNAT:
-		return fmt.Sprintf("this host is behind NAT at %s, and UDP port %d does not reach it from host %s, so %s; forward and open that port, or put all hosts in a VPN",
+		return fmt.Sprintf("this host is behind NAT at %s, and UDP port %d does not reach it from host %s, so %s; "+
+			"forward and open that port, or put all hosts in a VPN",
 			o.advertised, o.port, o.peer, effect)
 	case closed:
-		return fmt.Sprintf("UDP port %d of the link is closed to host %s, so %s; open it in each firewall between them, or run ganglion mesh set link_port=PORT; for its own firewall, %s",
+		return fmt.Sprintf("UDP port %d of the link is closed to host %s, so %s; "+
+			"open it in each firewall between them, or run ganglion mesh set link_port=PORT; for its own firewall, %s",
 			o.port, o.peer, effect, firewallAdvice())
 	case o.arrived.Largest == 0:
-		return fmt.Sprintf("the link carries nothing from host %s, although UDP port %d is open; check that both hosts report to the leader, and that no firewall filters %s", o.peer, o.port, o.link)
+		return fmt.Sprintf("the link carries nothing from host %s, although UDP port %d is open; "+
+			"check that both hosts report to the leader, and that no firewall filters %s", o.peer, o.port, o.link)
 	case o.arrived.Largest >= o.sent.MTU:
 		return ""
 	}
 
 	works := max(o.arrived.Largest, topology.MinLinkMTU)
-	return fmt.Sprintf("the link's MTU is too high: packets of %d bytes from host %s get lost and smaller ones arrive, so connections of copies hang; run: ganglion mesh set link_mtu=%d",
+	return fmt.Sprintf("the link's MTU is too high: packets of %d bytes from host %s get lost and smaller ones arrive, "+
+		"so connections of copies hang; run: ganglion mesh set link_mtu=%d",
 		o.sent.MTU, o.peer, works)
 }
 

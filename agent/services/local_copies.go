@@ -84,7 +84,11 @@ func (i *localCopyInspector) readyCopies(running []copies.CopyReport, index uint
 		case c.Loading:
 		case c.Unchecked && assumeFromTable(key, c.Doubtful):
 		case c.Ready && !c.Unchecked:
-			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: offeredPorts(c), Own: c.Addr, Loopback: i.inspectIfDue(c, before[key], sockets), Doubtful: c.Doubtful, Busy: c.Busy}})
+			out = append(out, names.Ready{
+				Copy: key, Listening: names.Listening{
+					Ports: offeredPorts(c), Own: c.Addr, Loopback: i.inspectIfDue(c, before[key], sockets), Doubtful: c.Doubtful, Busy: c.Busy,
+				},
+			})
 		case addrInUse[c.Addr] && c.State != topology.CopyStopping && table.Apps[key.App].Service != "", c.Pid > 0 && table.HasPerCopyAddress(key):
 			out = append(out, names.Ready{Copy: key, Listening: names.Listening{Ports: offeredPorts(c), Own: c.Addr, Unready: true}})
 		}

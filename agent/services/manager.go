@@ -185,7 +185,10 @@ func (m *Manager) reconcileServices() *servicesSnapshot {
 	// Correct the leader's table by what this host observes itself.
 	running, index := m.cfg.Copies.ReportsWithIndex()
 	self := ownAddr(m.cfg.Mesh.Self)
-	s.observer = names.LocalHostState{Name: m.cfg.Mesh.Self.Name, Reported: names.IndexReadyCopies(m.dataPlane.localAddr(self), m.localCopies.readyCopies(running, index))}
+	s.observer = names.LocalHostState{
+		Name:     m.cfg.Mesh.Self.Name,
+		Reported: names.IndexReadyCopies(m.dataPlane.localAddr(self), m.localCopies.readyCopies(running, index)),
+	}
 	s.observer.Version = copyVersionLookup(running)
 	s.hosts, s.observer.Down = observeHosts(m.cfg.Mesh.Pool)
 	s.observer.Paths = m.paths.states()
@@ -221,7 +224,8 @@ func (s *servicesSnapshot) hostWarning() string {
 	case s.overlap != nil:
 		return overlapWarningPrefix + s.overlap.Error()
 	case s.view.Foreign != "":
-		return "service addresses here leave out the copies on host " + s.view.Foreign + ", which advertises an address of the other IP family; set advertise so that all hosts use one"
+		return "service addresses here leave out the copies on host " + s.view.Foreign +
+			", which advertises an address of the other IP family; set advertise so that all hosts use one"
 	}
 	return ""
 }
@@ -262,7 +266,10 @@ func (m *Manager) Report(running []copies.CopyReport, index uint64) *api.Service
 // Describe returns this host's current view of the service addresses, for the API.
 func (m *Manager) Describe() api.Services {
 	s, _ := m.cfg.Directory.watch()
-	out := api.Services{Host: m.cfg.Mesh.Self.Name, Mode: s.mode, Why: s.modeReason, Zone: m.namePublisher.zone, Names: m.namePublisher.publishedLocations(), Current: s.current, View: s.view}
+	out := api.Services{
+		Host: m.cfg.Mesh.Self.Name, Mode: s.mode, Why: s.modeReason, Zone: m.namePublisher.zone,
+		Names: m.namePublisher.publishedLocations(), Current: s.current, View: s.view,
+	}
 	if out.Services == nil {
 		out.Services = []names.Service{}
 	}

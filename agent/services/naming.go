@@ -30,7 +30,10 @@ type namePublisher struct {
 }
 
 func newNamePublisher(host HostSettings, zone string, warnings *mesh.HostWarnings) *namePublisher {
-	return &namePublisher{host: host, zone: zone, warnings: warnings, mayHaveNames: hasNetworkSetupMarker(host.Dir), hosts: resolver.HostsFile{Path: host.HostsFile}}
+	return &namePublisher{
+		host: host, zone: zone, warnings: warnings, mayHaveNames: hasNetworkSetupMarker(host.Dir),
+		hosts: resolver.HostsFile{Path: host.HostsFile},
+	}
 }
 
 // run republishes the names whenever the services or the hosts file change, until ctx ends. It leaves the entries in

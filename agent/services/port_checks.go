@@ -169,7 +169,8 @@ func (c *portChecker) firewallRemedy(blockedHost string) string {
 	networks, _ := net.InterfaceAddrs()
 	for _, n := range networks {
 		prefix, _ := netip.ParsePrefix(n.String())
-		if prefix.Addr() == self && self.IsPrivate() && !slices.ContainsFunc(slices.Collect(maps.Values(s.hosts)), func(a netip.Addr) bool { return !prefix.Contains(a) }) {
+		if prefix.Addr() == self && self.IsPrivate() &&
+			!slices.ContainsFunc(slices.Collect(maps.Values(s.hosts)), func(a netip.Addr) bool { return !prefix.Contains(a) }) {
 			return "on " + c.mesh.Self.Name + " run: " + kernel.AllowCommand(prefix.Masked())
 		}
 	}

@@ -165,7 +165,9 @@ func (m *machine) begin(content []byte) error {
 		m.t.Fatal(err)
 	}
 	defer f.Close()
-	return m.BeginUpgrade(m.t.Context(), Request{ID: 7, Format: m.format, Package: f, Digest: fmt.Sprintf("sha256:%x", sha256.Sum256(content)), Self: m.hostPath(programPath)})
+	return m.BeginUpgrade(m.t.Context(), Request{
+		ID: 7, Format: m.format, Package: f, Digest: fmt.Sprintf("sha256:%x", sha256.Sum256(content)), Self: m.hostPath(programPath),
+	})
 }
 
 // guard runs the guard as systemd would, and reports whether it ended by itself.

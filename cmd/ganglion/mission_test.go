@@ -107,7 +107,8 @@ func TestMission(t *testing.T) {
 		t.Fatalf("the NATS client gets no event: %v", err)
 	}
 	var event struct{ Data events.ReflexFired }
-	if err := json.Unmarshal(message.Data, &event); err != nil || !strings.HasPrefix(event.Data.Action, "restart") || !strings.HasPrefix(event.Data.Target, "copy:web/") {
+	if err := json.Unmarshal(message.Data, &event); err != nil ||
+		!strings.HasPrefix(event.Data.Action, "restart") || !strings.HasPrefix(event.Data.Target, "copy:web/") {
 		t.Errorf("want the restart of a copy of web, got %s (%v)", message.Data, err)
 	}
 }

@@ -28,7 +28,8 @@ func signing(t *testing.T, ok func(code int, contains string, args ...string) st
 	if err := os.WriteFile(filepath.Join(tree, "run"), []byte("#!/bin/sh\nexec sleep 1000\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	script := writeFile(t, filepath.Join(dir, "app.hcl"), "app \"signed\" {\n run {\n command = [\"./run\"]\n artifact = \"./site\"\n }\n update {\n healthy_for = \"200ms\"\n }\n}\n")
+	script := writeFile(t, filepath.Join(dir, "app.hcl"),
+		"app \"signed\" {\n run {\n command = [\"./run\"]\n artifact = \"./site\"\n }\n update {\n healthy_for = \"200ms\"\n }\n}\n")
 	ok(0, "no key is trusted", "artifact", "policy")
 	ok(1, "trusts no key yet", "artifact", "policy", "required")
 	ok(0, "is trusted", "artifact", "trust", "release", writeFile(t, filepath.Join(dir, "release.pub"), public.String()))

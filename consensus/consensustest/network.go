@@ -182,7 +182,9 @@ func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req 
 }
 
 // InstallSnapshot sends a snapshot.
-func (t *Transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (t *Transport) InstallSnapshot(
+	id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
 	sent := *req
 	return call(t, id, to, &sent, resp, data)
 }

@@ -106,7 +106,10 @@ func reasonToBlockAllChanges(input ChangeRequest) (topology.Hold, bool) {
 		return topology.Hold{Kind: topology.HoldFrozen, Why: "the mesh is frozen"}, true
 	}
 	if declaration, found := topology.FindNewRepairConsent(input.State, input.Intents); found {
-		return topology.Hold{Kind: topology.HoldFailed, Why: declaration + " needs the consent of local_repair, which no live program can give; apply it from a file"}, true
+		return topology.Hold{
+			Kind: topology.HoldFailed,
+			Why:  declaration + " needs the consent of local_repair, which no live program can give; apply it from a file",
+		}, true
 	}
 	for _, key := range topology.KeysOf(input.Intents) {
 		switch set, exists := input.State.SetOf(key); {
@@ -114,7 +117,10 @@ func reasonToBlockAllChanges(input ChangeRequest) (topology.Hold, bool) {
 		case set == "":
 			return topology.Hold{Kind: topology.HoldFailed, Why: key + " was declared outside of the program; apply the program again to hand it over"}, true
 		default:
-			return topology.Hold{Kind: topology.HoldFailed, Why: fmt.Sprintf("%s belongs to the set %s; choose another name, or move it to this set with ganglion apply --set %s --take", key, set, input.Program.Set)}, true
+			return topology.Hold{
+				Kind: topology.HoldFailed, Why: fmt.Sprintf("%s belongs to the set %s; choose another name, or move it to this set with ganglion apply --set %s --take",
+					key, set, input.Program.Set),
+			}, true
 		}
 	}
 	return topology.Hold{}, false
@@ -168,10 +174,14 @@ func (l *ChangeLimiter) reasonToThrottle(input ChangeRequest, change *topology.L
 	scalesFromZero := onlyRaises && slices.ContainsFunc(change.Decision.Changes, func(c topology.LiveChange) bool { return c.From == 0 })
 	switch first := change.Decision.Changes[0]; {
 	case repeats >= 2 && !onlyRaises:
-		return topology.Hold{Kind: topology.HoldFlips, Why: fmt.Sprintf("its output flips: it returns to the same declaration of %s %s for the third time in ten minutes", first.Kind, first.Name)}, true
+		return topology.Hold{
+			Kind: topology.HoldFlips, Why: fmt.Sprintf("its output flips: it returns to the same declaration of %s %s for the third time in ten minutes",
+				first.Kind, first.Name),
+		}, true
 	case len(spent) >= input.Program.Limits.Changes:
-		return topology.Hold{Kind: topology.HoldLimit, Why: fmt.Sprintf("it has reached its limit of %d changes in ten minutes; the next follows in %s, and m.Limits allows more with Changes",
-			input.Program.Limits.Changes, formatWait(Window-input.Obs.Spent[spent[0].Index]))}, true
+		return topology.Hold{Kind: topology.HoldLimit,
+			Why: fmt.Sprintf("it has reached its limit of %d changes in ten minutes; the next follows in %s, and m.Limits allows more with Changes",
+				input.Program.Limits.Changes, formatWait(Window-input.Obs.Spent[spent[0].Index]))}, true
 	case !l.lastChange.IsZero() && now.Sub(l.lastChange) < minChangeInterval && !scalesFromZero:
 		return topology.Hold{Kind: topology.HoldPace, Why: "its last change was a moment ago"}, true
 	}

@@ -148,14 +148,16 @@ func (c *changePlanner) nextAllowedSpec(a topology.App, requested *intent.App) *
 
 	version := c.State.VersionOf(next)
 	if why, ok := wasRolledBack(a, version, c.Program.Applied); ok && !c.Rehearsal {
-		c.recordBlockedChange(topology.HoldRolledBack, name, "version %s of %s was rolled back (%s), and is not tried again until the program is applied again", version, name, why)
+		c.recordBlockedChange(topology.HoldRolledBack, name,
+			"version %s of %s was rolled back (%s), and is not tried again until the program is applied again", version, name, why)
 		count := next.Count
 		if next, version = a.Spec, a.Version; next.Kind() == requested.Kind() {
 			next.Count = count
 		}
 	}
 	if version == a.Version && a.TriesAgain() {
-		c.recordBlockedChange(topology.HoldRolledBack, name, "version %s of %s has failed, and a change would try it again; declare another version, or roll it back", version, name)
+		c.recordBlockedChange(topology.HoldRolledBack, name,
+			"version %s of %s has failed, and a change would try it again; declare another version, or roll it back", version, name)
 		return keep
 	}
 
@@ -245,7 +247,8 @@ func (c *changePlanner) limitScaleDown(a topology.App, requestedCount int) (allo
 		}
 		c.recordBlockedChange(topology.HoldApproval, name, "it would %s, which has data; the data would stay, and m.Limits allows that with %s", action, limits)
 	case requestedCount <= 0 && c.exceedsRemovalLimit:
-		c.recordBlockedChange(topology.HoldApproval, name, "it would %s, and end more than %d %% of its copies at once; m.Limits allows that with MaxRemoved: 100", action, c.Program.Limits.MaxRemoved)
+		c.recordBlockedChange(topology.HoldApproval, name, "it would %s, and end more than %d %% of its copies at once; m.Limits allows that with MaxRemoved: 100",
+			action, c.Program.Limits.MaxRemoved)
 	case c.Rehearsal:
 		c.recordBlockedChange(topology.HoldLowering, name, "it will %s once the reason has held for %s", action, formatWait(delay))
 		return requestedCount
@@ -257,7 +260,8 @@ func (c *changePlanner) limitScaleDown(a topology.App, requestedCount int) (allo
 	default:
 		step := min(currentCount-to, max(c.removalAllowance, 0))
 		if c.removalAllowance, c.lowersCount = c.removalAllowance-step, c.lowersCount || step > 0; currentCount-step > requestedCount {
-			c.recordBlockedChange(topology.HoldLowering, name, "it will lower the count of %s from %d to %d if the reason holds for another %s", name, currentCount-step, requestedCount, formatWait(delay/2))
+			c.recordBlockedChange(topology.HoldLowering, name, "it will lower the count of %s from %d to %d if the reason holds for another %s",
+				name, currentCount-step, requestedCount, formatWait(delay/2))
 		}
 		return currentCount - step
 	}

@@ -37,7 +37,8 @@ func ResolvePinnedDigests(decls intent.Intents, pins []topology.Pin, loadImage f
 
 	for i, app := range decls.Apps {
 		if app.Run.Build != nil {
-			return decls, fmt.Errorf("app %s has run.build, and a live program cannot build; push the image with ganglion image push, and name it in run.image", topology.Clip(app.Name))
+			return decls, fmt.Errorf("app %s has run.build, and a live program cannot build; push the image with ganglion image push, and name it in run.image",
+				topology.Clip(app.Name))
 		}
 		app, err := app.WithSources(source)
 		if err != nil {
@@ -50,7 +51,8 @@ func ResolvePinnedDigests(decls intent.Intents, pins []topology.Pin, loadImage f
 		}
 		at := slices.IndexFunc(pins, func(p topology.Pin) bool { return p.Source == app.Run.Source() })
 		if at < 0 {
-			return decls, fmt.Errorf("app %s names the %s, which the program did not name when it was applied; name it with m.Pin, and apply the program again", app.Name, topology.Clip(app.Run.Source()))
+			return decls, fmt.Errorf("app %s names the %s, which the program did not name when it was applied; name it with m.Pin, and apply the program again",
+				app.Name, topology.Clip(app.Run.Source()))
 		}
 		if app.Run.Image == "" {
 			decls.Apps[i].Run.Artifact = pins[at].Digest

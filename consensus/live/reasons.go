@@ -26,7 +26,8 @@ func newChangeExplainer(input ChangeRequest) changeExplainer {
 		r.first = false
 	}
 	oldView, newView := r.before.View, r.now.View
-	r.inputChanges = slices.Concat(describeDifferences("host", oldView.Hosts, newView.Hosts, describeHostChange), describeDifferences("app", oldView.Apps, newView.Apps, describeAppChange))
+	r.inputChanges = slices.Concat(describeDifferences("host", oldView.Hosts, newView.Hosts, describeHostChange),
+		describeDifferences("app", oldView.Apps, newView.Apps, describeAppChange))
 	r.inputChanges = r.inputChanges[:min(len(r.inputChanges), intent.MaxReasons)]
 	return r
 }

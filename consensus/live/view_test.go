@@ -33,7 +33,8 @@ func TestViewIncludesStatesAndRespectsRights(t *testing.T) {
 		{Topic: intent.TopicRequests, App: "other"}:       {{Value: 8}},
 	}.AddTo(&view)
 	got := fmt.Sprint(view.Hosts, view.Apps, len(view.Senses["s"]))
-	if want := "map[h1:{up map[] <nil>} h2:{draining map[] <nil>} h3:{lost map[gpu:a] <nil>}] map[mine:{2 0 pending [] [] map[] [{map[] 7 <nil> }] []}] 1"; got != want {
+	if want := "map[h1:{up map[] <nil>} h2:{draining map[] <nil>} h3:{lost map[gpu:a] " +
+		"<nil>}] map[mine:{2 0 pending [] [] map[] [{map[] 7 <nil> }] []}] 1"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }
@@ -51,7 +52,8 @@ func randomView(rng *rand.Rand) intent.ViewData {
 			Labels: map[string]string{"k": fmt.Sprint(rng.IntN(2)), "l": fmt.Sprint(rng.IntN(2))}, Vitals: &intent.Vitals{CPU: float64(rng.IntN(2))},
 		}
 		view.Apps[name] = intent.AppData{
-			Wanted: rng.IntN(2), Ready: rng.IntN(2), Rollout: fmt.Sprint(rng.IntN(2)), CPU: sample(name), Memory: sample(name), Metrics: map[string][]intent.Sample{"m": sample(name)},
+			Wanted: rng.IntN(2), Ready: rng.IntN(2), Rollout: fmt.Sprint(rng.IntN(2)), CPU: sample(name),
+			Memory: sample(name), Metrics: map[string][]intent.Sample{"m": sample(name)},
 			Requests: []intent.Sample{{Value: 3}}, Latency: []intent.Sample{{Labels: map[string]string{"percentile": "95"}, Value: 0.1}},
 		}
 		view.Senses["s"] = append(view.Senses["s"], sample(name)...)
@@ -129,9 +131,11 @@ func TestRestrictedViewIgnoresTheRest(t *testing.T) {
 	}
 	view := func(n int) intent.ViewData {
 		return intent.ViewData{
-			Time:  time.Unix(int64(n), 0),
-			Hosts: map[string]intent.HostData{"h": {State: []intent.HostState{"up", "drained"}[n], Labels: map[string]string{"gpu": "a", "zone": fmt.Sprint(n)}, Vitals: &intent.Vitals{CPU: float64(n)}}},
-			Apps:  map[string]intent.AppData{"a": {Ready: n, Metrics: map[string][]intent.Sample{"m": {{Value: float64(n), Rate: new(1.0)}}}}, fmt.Sprint("b", n): {}},
+			Time: time.Unix(int64(n), 0),
+			Hosts: map[string]intent.HostData{
+				"h": {State: []intent.HostState{"up", "drained"}[n], Labels: map[string]string{"gpu": "a", "zone": fmt.Sprint(n)}, Vitals: &intent.Vitals{CPU: float64(n)}},
+			},
+			Apps: map[string]intent.AppData{"a": {Ready: n, Metrics: map[string][]intent.Sample{"m": {{Value: float64(n), Rate: new(1.0)}}}}, fmt.Sprint("b", n): {}},
 		}
 	}
 	if a, b := Restrict(view(0), reads), Restrict(view(1), reads); Hash(a) != Hash(b) {
@@ -163,7 +167,9 @@ func TestReasonsNameWhatHasChanged(t *testing.T) {
 		{record("jobs was 1", 1, intent.HostLost), 9, "host h2 is lost"},
 		{record("a\x1b[2J\nb", 0, ""), 9, "a [2J b"},
 	} {
-		if got := newChangeExplainer(ChangeRequest{Program: p, Run: c.now}).explain(topology.LiveChange{Kind: intent.ChangeApp, Name: "w", From: 5, To: c.to}); got != c.want {
+		if got := newChangeExplainer(ChangeRequest{Program: p, Run: c.now}).explain(topology.LiveChange{
+			Kind: intent.ChangeApp, Name: "w", From: 5, To: c.to,
+		}); got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
 	}
@@ -180,7 +186,8 @@ func TestPinnedReplacesSourcesWithDigests(t *testing.T) {
 	if err != nil || len(out.LocalArtifacts()) > 0 || out.Apps[0].Run.User != "70" || in.Apps[0].Run.Artifact != "./w" {
 		t.Errorf("got %+v, %v", out, err)
 	}
-	if _, err := ResolvePinnedDigests(intentsOf(intent.App{Name: "db", Run: intent.Run{Image: "db:2"}}), pins, read); err == nil || !strings.Contains(err.Error(), "m.Pin") {
+	if _, err := ResolvePinnedDigests(intentsOf(intent.App{Name: "db", Run: intent.Run{Image: "db:2"}}),
+		pins, read); err == nil || !strings.Contains(err.Error(), "m.Pin") {
 		t.Errorf("an image without a pin: %v", err)
 	}
 	if _, err := ResolvePinnedDigests(intent.Intents{BackupTargets: []intent.BackupTarget{{Name: "x"}}}, pins, read); err == nil {

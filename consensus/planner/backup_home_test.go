@@ -33,7 +33,8 @@ func TestUnmirroredBackupRunsOnTheDataHost(t *testing.T) {
 			if h.Name == w.hostOf("db") {
 				want = 1
 			}
-			if len(s.Backups) != want || len(s.Targets) != want || len(s.Secrets) != want || len(s.Mirrors) > holders || len(s.Mirrors) > 0 && s.Mirrors[0].Backup.To != "" {
+			if len(s.Backups) != want || len(s.Targets) != want || len(s.Secrets) != want ||
+				len(s.Mirrors) > holders || len(s.Mirrors) > 0 && s.Mirrors[0].Backup.To != "" {
 				t.Errorf("%s has the backups %v, the targets %v and the mirrors %v", h.Name, s.Backups, s.Targets, s.Mirrors)
 			}
 		}
@@ -57,7 +58,8 @@ func TestUnmirroredBackupAvoidsOlderAgents(t *testing.T) {
 	w.observe("box3", earlier)
 	w.Must(Command{Backup: &RequestBackup{App: "db"}})
 	w.settle()
-	if _, st := w.why("db"); w.hostOf("db") != "box3" || st.Data[0].Backup.Pending || !st.Data[0].Backup.Late || !strings.Contains(st.Data[0].Backup.Why, "upgrade it") {
+	if _, st := w.why("db"); w.hostOf("db") != "box3" || st.Data[0].Backup.Pending ||
+		!st.Data[0].Backup.Late || !strings.Contains(st.Data[0].Backup.Why, "upgrade it") {
 		t.Errorf("on %q, the backup is %+v", w.hostOf("db"), st.Data[0].Backup)
 	}
 }

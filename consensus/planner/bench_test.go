@@ -78,7 +78,11 @@ func BenchmarkRollSettingsSteady(b *testing.B) {
 	w := NewWorld(b)
 	obs := Observations{Settled: true, Hosts: map[string]HostObs{}}
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: LineageLevel}})
-	w.Must(Command{PutIntents: &PutIntents{Intents: intent.Intents{Hosts: []intent.Host{{Name: intent.AllHosts, Labels: map[string]string{"site": "lyon"}, HostPaths: []string{"/srv"}}}}}})
+	w.Must(Command{
+		PutIntents: &PutIntents{
+			Intents: intent.Intents{Hosts: []intent.Host{{Name: intent.AllHosts, Labels: map[string]string{"site": "lyon"}, HostPaths: []string{"/srv"}}}},
+		},
+	})
 	for i := range 1000 {
 		name := fmt.Sprintf("h%04d", i)
 		w.Enrol(name)

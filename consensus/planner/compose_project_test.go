@@ -56,7 +56,8 @@ func TestDataOfAProjectPrefersOneHost(t *testing.T) {
 func TestDataIsPlacedWithAGroupThatHasNotStarted(t *testing.T) {
 	w, data := newHomeWorld(t), withData(intent.OnLossWait)
 	setup := NewApp("setup", 1, func(a *intent.App) { a.Once = true })
-	w.putProject("erp", setup, NewApp("assets", 1, with("backend")), NewApp("backend", 1, data, func(a *intent.App) { a.After = []string{"setup"} }), NewApp("db", 1, data))
+	w.putProject("erp", setup, NewApp("assets", 1, with("backend")),
+		NewApp("backend", 1, data, func(a *intent.App) { a.After = []string{"setup"} }), NewApp("db", 1, data))
 	w.wantHosts("assets", "box1")
 	w.wantHosts("db", "box1")
 }

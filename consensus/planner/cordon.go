@@ -210,7 +210,8 @@ type cordonPlanner struct {
 
 func (p *cordonPlanner) plan(a *appPlan) {
 	for _, c := range slices.Clone(a.copies) {
-		if !c.mayLeaveCordonedHost() || c.mustStopToLeaveCordonedHost() || c.changed || p.draft.reachedChangeLimit() || !c.host.obs.Alive && !c.host.obs.HasRecentReport() {
+		if !c.mayLeaveCordonedHost() || c.mustStopToLeaveCordonedHost() || c.changed ||
+			p.draft.reachedChangeLimit() || !c.host.obs.Alive && !c.host.obs.HasRecentReport() {
 			continue
 		}
 		if slices.ContainsFunc(a.replacements, func(r *copyPlan) bool { return r.Relief.N == c.N }) {

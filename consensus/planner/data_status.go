@@ -123,7 +123,8 @@ func (sb *statusBuilder) awaitsDataHost(a *appPlan, home topology.Home, cs topol
 	if dataHost := sb.view.hostStoringData(&home); dataHost != nil && dataHost.obs.Alive || a.Stopped || a.MayStartWithoutData(home) {
 		return false
 	}
-	if _, moves := sb.view.state.Transfer(a.copyKey(home)); moves && a.lease.live { // the copy is already being moved, and waits for its lease rather than for the host
+	// the copy is already being moved, and waits for its lease rather than for the host
+	if _, moves := sb.view.state.Transfer(a.copyKey(home)); moves && a.lease.live {
 		return false
 	}
 	return cs.Host == "" && sb.view.obs.Settled || cs.State == topology.CopyLost && !a.Spec.PerHost

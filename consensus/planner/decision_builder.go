@@ -131,7 +131,10 @@ func (d *decisionBuilder) leaseGrantFor(a *appPlan, next topology.Placement) *to
 	l := &a.lease
 	g := &topology.LeaseGrant{App: next.App, Host: next.Host, Boot: h.obs.Boot, Prev: l.Token, Renewed: l.Renewed, Timers: d.view.obs.Timers.OrDefault()}
 	// The rest of this decision sees the new lease.
-	*l = lease{Lease: topology.Lease{App: next.App, Host: h.Name, HostID: h.ID, Boot: h.obs.Boot, Timers: g.Timers}, exists: true, live: true, left: g.Timers.Grace}
+	*l = lease{
+		Lease:  topology.Lease{App: next.App, Host: h.Name, HostID: h.ID, Boot: h.obs.Boot, Timers: g.Timers},
+		exists: true, live: true, left: g.Timers.Grace,
+	}
 	d.granted[next.App] = true
 	return g
 }

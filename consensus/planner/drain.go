@@ -33,9 +33,11 @@ func usesCopyNumber(spec intent.App) bool {
 			return true
 		}
 	}
-	return hasPlaceholder(spec.Run.Hostname) || slices.ContainsFunc(slices.Concat(spec.Run.Command, spec.Run.Args, spec.Run.Before), hasPlaceholder) || slices.ContainsFunc(spec.Checks, func(c intent.Check) bool {
-		return hasPlaceholder(c.Path) || slices.ContainsFunc(slices.Collect(maps.Values(c.Headers)), hasPlaceholder) || slices.ContainsFunc(c.Command, hasPlaceholder)
-	})
+	return hasPlaceholder(spec.Run.Hostname) || slices.ContainsFunc(slices.Concat(spec.Run.Command, spec.Run.Args, spec.Run.Before), hasPlaceholder) ||
+		slices.ContainsFunc(spec.Checks, func(c intent.Check) bool {
+			return hasPlaceholder(c.Path) || slices.ContainsFunc(slices.Collect(maps.Values(c.Headers)), hasPlaceholder) ||
+				slices.ContainsFunc(c.Command, hasPlaceholder)
+		})
 }
 
 // startForDrain starts a replacement for a ready copy that is drained, evicted or moved by a
@@ -46,7 +48,8 @@ func (p *replacementPlanner) startForDrain(a *appPlan, c *copyPlan, reason strin
 	}
 
 	// The copy waits if its replacement has begun, or if update.parallel is used up.
-	if slices.ContainsFunc(a.replacements, func(r *copyPlan) bool { return r.Relief.N == c.N }) || a.countActiveReplacements()+t.leaving+p.view.countOrphans(a) >= a.parallel {
+	if slices.ContainsFunc(a.replacements, func(r *copyPlan) bool { return r.Relief.N == c.N }) ||
+		a.countActiveReplacements()+t.leaving+p.view.countOrphans(a) >= a.parallel {
 		return true
 	}
 

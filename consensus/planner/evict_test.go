@@ -205,7 +205,10 @@ func TestEvictionCarriesItsChainOfRules(t *testing.T) {
 	long := strings.Repeat("a", MaxReason+1)
 	w.Apply(Command{EnrolHost: &EnrolHost{Name: "h1", ID: "1"}})
 	w.Put(NewApp("web", 1))
-	for _, c := range []Command{{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining, Chain: long}}, {Evict: &Evict{App: "web", Host: "h1", Why: "x", Chain: long}}} {
+	for _, c := range []Command{
+		{SetDrain: &SetDrain{Host: "h1", Drain: DrainDraining, Chain: long}},
+		{Evict: &Evict{App: "web", Host: "h1", Why: "x", Chain: long}},
+	} {
 		if r := w.Apply(c); r.Err == nil || !strings.Contains(r.Err.Error(), "chain of rules") {
 			t.Errorf("%+v: %v", c, r.Err)
 		}

@@ -115,7 +115,8 @@ func (d *decisionBuilder) recordBlockedByMassFailure(lostHost *hostPlan, copies 
 		}
 	}
 	if d.gate.shut && d.gate.enoughHealthy {
-		d.out.Held = fmt.Sprintf("too many of %d hosts looked unhealthy a moment ago: the copies of %s stay until it has been calm for %s", len(d.view.hosts), lostHost.Name, gateOpenDelay)
+		d.out.Held = fmt.Sprintf("too many of %d hosts looked unhealthy a moment ago: the copies of %s stay until it has been calm for %s",
+			len(d.view.hosts), lostHost.Name, gateOpenDelay)
 		return
 	}
 

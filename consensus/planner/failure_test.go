@@ -31,7 +31,9 @@ func TestRolloutFailsImmediatelyOnAFatalError(t *testing.T) {
 		for _, p := range w.State.PlacementsOf("web") {
 			if p.Version == bad {
 				seen = true
-				obs.Hosts["h1"].Copies[p.Key()] = CopyObs{Version: p.Version, Generation: p.Generation, State: CopyFailed, Failed: true, Why: "no such file", Age: time.Second}
+				obs.Hosts["h1"].Copies[p.Key()] = CopyObs{
+					Version: p.Version, Generation: p.Generation, State: CopyFailed, Failed: true, Why: "no such file", Age: time.Second,
+				}
 			}
 		}
 	}
@@ -51,7 +53,9 @@ func TestUnmovableFailingCopyShowsItsFailureCause(t *testing.T) {
 	w.Put(NewApp("web", 1))
 	converge(w, obs)
 	p := w.State.PlacementsOf("web")[0]
-	obs.Hosts["h1"].Copies[p.Key()] = CopyObs{Version: p.Version, Generation: p.Generation, State: CopyFailed, Failed: true, Why: "already running", Age: time.Minute}
+	obs.Hosts["h1"].Copies[p.Key()] = CopyObs{
+		Version: p.Version, Generation: p.Generation, State: CopyFailed, Failed: true, Why: "already running", Age: time.Minute,
+	}
 	if why := Status(w.State, obs)[0].Copies[0].Why; !strings.HasPrefix(why, "already running; stays on h1") {
 		t.Errorf("the status says %q", why)
 	}

@@ -96,7 +96,8 @@ func (g *appGroup) findCurrentHost(v *meshView) *hostPlan {
 	}
 
 	return slices.MinFunc(hosts, func(x, y *hostPlan) int {
-		return cmp.Or(cmp.Compare(countIf(g.whyDoesNotFitOnCached(x) != ""), countIf(g.whyDoesNotFitOnCached(y) != "")), cmp.Compare(copies[y], copies[x]), cmp.Compare(x.Name, y.Name))
+		return cmp.Or(cmp.Compare(countIf(g.whyDoesNotFitOnCached(x) != ""), countIf(g.whyDoesNotFitOnCached(y) != "")),
+			cmp.Compare(copies[y], copies[x]), cmp.Compare(x.Name, y.Name))
 	})
 }
 
@@ -284,7 +285,8 @@ func (sc *scheduler) groupWaitReason(n *placementRequest) string {
 	case g.waitReason != "":
 		return "its " + g.String() + " " + g.waitReason
 	}
-	return "needs " + g.currentHost.Name + ", where its " + g.String() + " runs; that host is ruled out: " + cmp.Or(g.currentHost.refusal(n), "the copy is to leave it")
+	return "needs " + g.currentHost.Name + ", where its " + g.String() +
+		" runs; that host is ruled out: " + cmp.Or(g.currentHost.refusal(n), "the copy is to leave it")
 }
 
 // isPinned reports whether a group is bound to a host: it runs there, or waits for its data there. g may be nil.

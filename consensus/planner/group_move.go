@@ -209,7 +209,8 @@ func (p *groupPlanner) hasOrphans(g *appGroup) bool {
 	for key, hosts := range p.view.orphans { // order does not matter
 		member := g.member(key.App) != nil
 		_, declared := p.view.state.AppEntry(key.App)
-		if (member || !declared && len(g.moves) > 0) && slices.ContainsFunc(hosts, func(h *hostPlan) bool { return (member || h == g.currentHost) && !p.isHostLost(g, h) }) {
+		if (member || !declared && len(g.moves) > 0) &&
+			slices.ContainsFunc(hosts, func(h *hostPlan) bool { return (member || h == g.currentHost) && !p.isHostLost(g, h) }) {
 			return true
 		}
 	}
@@ -268,7 +269,8 @@ func (p *groupPlanner) moveWithData(g *appGroup) (abortReason string) {
 		return ""
 	}
 	for _, transfer := range g.moves {
-		if got := target.obs.Transfers[transfer.ID]; !transfer.Empty && (transfer.RestoresSavedData() && !got.Done || !transfer.RestoresSavedData() && !got.Synced && !got.Done) {
+		if got := target.obs.Transfers[transfer.ID]; !transfer.Empty &&
+			(transfer.RestoresSavedData() && !got.Done || !transfer.RestoresSavedData() && !got.Synced && !got.Done) {
 			g.waitReason = cmp.Or(got.Why, g.waitReason)
 			return ""
 		}
@@ -329,11 +331,13 @@ func (p *groupPlanner) abortReason(g *appGroup) string {
 			return "host " + transfer.From + " has returned"
 		case holder != nil && !progress.Done && p.isHostLost(g, holder):
 			return "host " + holder.Name + ", which has the mirror of " + transfer.Key().String() + ", is lost"
-		case !transfer.RestoresSavedData() && gone && !(transfer.Final && progress.Done) && (from == nil || g.stopping || g.representativeTransfer().RestoresSavedData() || g.mayStartElsewhere()):
+		case !transfer.RestoresSavedData() && gone && !(transfer.Final && progress.Done) &&
+			(from == nil || g.stopping || g.representativeTransfer().RestoresSavedData() || g.mayStartElsewhere()):
 			return "host " + transfer.From + " is lost"
 		case !transfer.RestoresSavedData() && !progress.Done && g.member(transfer.App).lacksData(transfer.N):
 			return "the data of " + transfer.Key().String() + " is missing on " + transfer.From
-		case progress.Why != "" && !progress.Done && to.reporting && (transfer.RestoresSavedData() && !transfer.Source.Auto || transfer.Final && from != nil && from.reporting):
+		case progress.Why != "" && !progress.Done && to.reporting &&
+			(transfer.RestoresSavedData() && !transfer.Source.Auto || transfer.Final && from != nil && from.reporting):
 			return transfer.Key().String() + ": " + progress.Why
 		}
 	}

@@ -135,7 +135,8 @@ func TestGroupStaysAndMovesWithItsData(t *testing.T) {
 	w.expectGroup("web", "box2")
 	home, _ := w.App("files").DataLocation(0)
 	for _, a := range w.State.AssignmentsOf("box2").Assignments {
-		if a.Placement.App == "web" && (home.Data.Origin != DataMoved || len(a.Borrowed) != 1 || a.Borrowed[0].Data != home.Data || a.Borrowed[0].Dir != "volumes/up") {
+		if a.Placement.App == "web" &&
+			(home.Data.Origin != DataMoved || len(a.Borrowed) != 1 || a.Borrowed[0].Data != home.Data || a.Borrowed[0].Dir != "volumes/up") {
 			t.Errorf("%s borrows %+v; the lender has %+v", a.Placement.Key(), a.Borrowed, home)
 		}
 	}
@@ -327,7 +328,10 @@ func TestVolumeOwnerOutlivesAppsThatMountIt(t *testing.T) {
 	if r := w.App("files").Rollout; r.Outcome != OutcomeHeld || !strings.Contains(r.Reason, "cannot roll back app files: app web needs volume") {
 		t.Errorf("its rollout is %+v", r)
 	}
-	for _, c := range []Command{{DeleteApp: &DeleteApp{Name: "files"}}, {Rollback: &Rollback{App: "files"}}, inSet("shop", true, web), inSet("shop", false, NewApp("files", 1, unshared))} {
+	for _, c := range []Command{
+		{DeleteApp: &DeleteApp{Name: "files"}}, {Rollback: &Rollback{App: "files"}},
+		inSet("shop", true, web), inSet("shop", false, NewApp("files", 1, unshared)),
+	} {
 		expectText(t, w.Refuse(RejectConflict, c), `app web needs volume "up" of app files`)
 	}
 	if w.Must(inSet("shop", true)); len(w.State.Apps()) > 0 || w.State.ColocationGroup("web") != nil {

@@ -369,7 +369,8 @@ func TestVolumesRequireUpgradedVoters(t *testing.T) {
 	if err := put(NewApp("web", 1)); err != nil {
 		t.Errorf("without volumes: %v", err)
 	}
-	if err := put(NewApp("web", 1, withData(intent.OnLossWait))); err == nil || !strings.HasPrefix(err.Error(), "a volume of an app needs a later release than some voters of this mesh run") {
+	if err := put(NewApp("web", 1, withData(intent.OnLossWait))); err == nil ||
+		!strings.HasPrefix(err.Error(), "a volume of an app needs a later release than some voters of this mesh run") {
 		t.Errorf("with a volume: %v", err)
 	}
 }

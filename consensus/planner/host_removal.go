@@ -45,7 +45,9 @@ func PlanDataEvacuation(s *topology.State, obs topology.Observations, host strin
 // dataMoveForHostRemoval returns the move that takes one copy's data off a host that is being removed, or why the data
 // cannot leave. It returns neither if no move needs to begin now. The last two arguments are the result of
 // scheduler.evacuate for that host.
-func (sc *scheduler) dataMoveForHostRemoval(a *appPlan, home topology.Home, plannedMoves []topology.MoveCopy, unmovable []topology.Unplaced) (_ []topology.MoveCopy, why string) {
+func (sc *scheduler) dataMoveForHostRemoval(
+	a *appPlan, home topology.Home, plannedMoves []topology.MoveCopy, unmovable []topology.Unplaced,
+) (_ []topology.MoveCopy, why string) {
 	key := a.copyKey(home)
 	if x, ok := sc.view.state.Transfer(key); ok {
 		return nil, sc.view.obs.Hosts[x.To].Transfers[x.ID].Why

@@ -31,7 +31,8 @@ type jobPlanner struct {
 // hosts.
 func (p *jobPlanner) watchRun(a *appPlan) {
 	for _, c := range a.allCopies() {
-		if c.N != 0 || c.Surge || c.Stopped && (a.Stopped || c.Leaving == "") && c.host.Drain != topology.DrainNone && !c.host.drainsForReboot && (c.isConfirmedStopped() || !c.host.obs.Alive) {
+		if c.N != 0 || c.Surge || c.Stopped && (a.Stopped || c.Leaving == "") && c.host.Drain != topology.DrainNone &&
+			!c.host.drainsForReboot && (c.isConfirmedStopped() || !c.host.obs.Alive) {
 			p.draft.removePlacement(a, c) // left over from before the app became a job, or no longer needed
 		}
 	}
@@ -237,7 +238,8 @@ func (p *jobPlanner) beginScheduledRun(a *appPlan, r topology.RunRecord) bool {
 	// If several scheduled runs were missed, start only the most recent one.
 	due := sched.Last(latest(from, now.Add(-maxRunLateness)), now)
 	if due.IsZero() { // a run was due, but too long ago
-		r.From, r.Passed = now.Add(-maxRunLateness).Unix(), fmt.Sprintf("the run due at %s was missed by more than %s: no leader was there", formatTime(next), intent.Duration(maxRunLateness))
+		r.From, r.Passed = now.Add(-maxRunLateness).Unix(), fmt.Sprintf("the run due at %s was missed by more than %s: no leader was there",
+			formatTime(next), intent.Duration(maxRunLateness))
 		p.draft.runs = append(p.draft.runs, r)
 		return true
 	}

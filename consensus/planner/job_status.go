@@ -164,7 +164,8 @@ func (a *appPlan) hasPendingRun() bool {
 // are skipped.
 func (a *appPlan) jobState(st topology.AppStatus, noHostReason string, now time.Time) (topology.AppState, string) {
 	run, active := a.Job.Run, a.Job.Active()
-	failed := !active && run.Outcome == topology.RunFailed && run.Version == a.Version || active && a.Job.Last.Outcome == topology.RunFailed && a.Job.Last.Version == a.Version
+	failed := !active && run.Outcome == topology.RunFailed && run.Version == a.Version ||
+		active && a.Job.Last.Outcome == topology.RunFailed && a.Job.Last.Version == a.Version
 	switch {
 	case a.Stopped:
 		return topology.AppStopped, ""

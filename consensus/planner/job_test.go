@@ -217,7 +217,8 @@ func TestScheduledRunsStartOnTimeWithoutOverlap(t *testing.T) {
 	if w.run("job").Index != first.Index {
 		t.Fatal("what was skipped was made up for")
 	}
-	if st := w.status("job"); st.State != AppSteady || st.Ready != 0 || st.Last.Outcome != RunDone || !strings.Contains(st.Why, "next due at 2026-03-01 15:00:00 UTC; the last run: done") {
+	if st := w.status("job"); st.State != AppSteady || st.Ready != 0 || st.Last.Outcome != RunDone ||
+		!strings.Contains(st.Why, "next due at 2026-03-01 15:00:00 UTC; the last run: done") {
 		t.Fatalf("%+v", st)
 	}
 	w.at("2026-03-01 15:00:00")
@@ -238,7 +239,8 @@ func TestScheduledRunsStartOnTimeWithoutOverlap(t *testing.T) {
 	}
 	w.is("job", CopyBackoff, func(o *CopyObs) { o.Why = "exited with code 1: " + strings.Repeat("ж", 1000) })
 	w.at("2026-03-01 16:00:00")
-	if a := w.App("job"); a.Job.Run.Due != noon.Add(4*time.Hour).Unix() || a.Job.Last.Outcome != RunFailed || !strings.Contains(a.Job.Last.Why, "exited with code 1") {
+	if a := w.App("job"); a.Job.Run.Due != noon.Add(4*time.Hour).Unix() ||
+		a.Job.Last.Outcome != RunFailed || !strings.Contains(a.Job.Last.Why, "exited with code 1") {
 		t.Fatalf("a run between two tries keeps the next from beginning: %+v", a.Job)
 	}
 }
@@ -424,7 +426,8 @@ func TestDrainLetsAJobFinish(t *testing.T) {
 	p, _ := w.State.Placement(CopyKey{App: "job"})
 	w.Must(Command{SetDrain: &SetDrain{Host: p.Host, Drain: DrainDraining, MayStop: true}})
 	w.settle()
-	if now, _ := w.State.Placement(p.Key()); now.Generation != p.Generation || now.Stopped || !strings.Contains(w.status("job").Copies[0].Why, "ganglion restart job") {
+	if now, _ := w.State.Placement(p.Key()); now.Generation != p.Generation || now.Stopped ||
+		!strings.Contains(w.status("job").Copies[0].Why, "ganglion restart job") {
 		t.Fatalf("%+v: %s", now, w.status("job").Copies[0].Why)
 	}
 	w.done("job")

@@ -29,7 +29,10 @@ func TestFailingSingletonIsTriedElsewhere(t *testing.T) {
 			on = append(on, p.Host)
 		}
 		if !p.Stopped {
-			l.obs.Hosts[p.Host].Copies[p.Key()] = CopyObs{Version: p.Version, Generation: p.Generation, State: CopyBackoff, Failed: true, Restarts: 5, Why: "no such library", Age: time.Minute}
+			l.obs.Hosts[p.Host].Copies[p.Key()] = CopyObs{
+				Version: p.Version, Generation: p.Generation, State: CopyBackoff,
+				Failed: true, Restarts: 5, Why: "no such library", Age: time.Minute,
+			}
 		}
 		for _, c := range Decide(l.State, l.obs).Commands {
 			l.Must(c)

@@ -126,14 +126,17 @@ func TestPlaceRefusesASingletonWithoutItsLease(t *testing.T) {
 		kind RejectKind
 		p    UpdatePlacements
 	}{
-		"elsewhere":         {RejectConflict, UpdatePlacements{Put: []Placement{there}}},
-		"a second copy":     {RejectConflict, UpdatePlacements{Put: []Placement{{App: "db", N: 1, Host: lease.Host, Version: version}}}},
-		"unknown token":     {RejectConflict, UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{bad(func(g *LeaseGrant) { g.Prev = 0 })}}},
-		"renewed since":     {RejectConflict, UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{bad(func(g *LeaseGrant) { g.Renewed-- })}}},
-		"no copy with it":   {RejectInvalid, UpdatePlacements{Grant: []LeaseGrant{grant}}},
-		"unknown host":      {RejectUnknown, UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{bad(func(g *LeaseGrant) { g.Host = "z" })}}},
-		"no boot":           {RejectInvalid, UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{bad(func(g *LeaseGrant) { g.Boot = "" })}}},
-		"too short a grace": {RejectInvalid, UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{bad(func(g *LeaseGrant) { g.Timers.Grace = g.Timers.Hold })}}},
+		"elsewhere":       {RejectConflict, UpdatePlacements{Put: []Placement{there}}},
+		"a second copy":   {RejectConflict, UpdatePlacements{Put: []Placement{{App: "db", N: 1, Host: lease.Host, Version: version}}}},
+		"unknown token":   {RejectConflict, UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{bad(func(g *LeaseGrant) { g.Prev = 0 })}}},
+		"renewed since":   {RejectConflict, UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{bad(func(g *LeaseGrant) { g.Renewed-- })}}},
+		"no copy with it": {RejectInvalid, UpdatePlacements{Grant: []LeaseGrant{grant}}},
+		"unknown host":    {RejectUnknown, UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{bad(func(g *LeaseGrant) { g.Host = "z" })}}},
+		"no boot":         {RejectInvalid, UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{bad(func(g *LeaseGrant) { g.Boot = "" })}}},
+		"too short a grace": {
+			RejectInvalid,
+			UpdatePlacements{Put: []Placement{there}, Grant: []LeaseGrant{bad(func(g *LeaseGrant) { g.Timers.Grace = g.Timers.Hold })}},
+		},
 	} {
 		if r := l.Apply(Command{Place: &c.p}); r.Err == nil || r.Err.Kind != c.kind {
 			t.Errorf("%s: %v, want a rejection of kind %s", what, r.Err, c.kind)
@@ -411,7 +414,10 @@ func TestPlanReportsFailoverTimesOfSingletons(t *testing.T) {
 	if pre.Err != nil || len(pre.Moves) != 1 || len(pre.Unplaced) > 0 {
 		t.Errorf("losing the host: %+v", pre)
 	}
-	want := []Failover{{App: "db", WindowMS: 22000, LeaderMS: 5000, HoldMS: 10000, FenceMS: 3000}, {App: "one", WindowMS: 42000, LeaderMS: 5000, HoldMS: 20000, FenceMS: 1000}}
+	want := []Failover{
+		{App: "db", WindowMS: 22000, LeaderMS: 5000, HoldMS: 10000, FenceMS: 3000},
+		{App: "one", WindowMS: 42000, LeaderMS: 5000, HoldMS: 20000, FenceMS: 1000},
+	}
 	if len(pre.Singletons) != 2 || pre.Singletons[0] != want[0] || pre.Singletons[1] != want[1] {
 		t.Errorf("windows %+v, want %+v", pre.Singletons, want)
 	}

@@ -51,7 +51,8 @@ func TestLevel4FieldsAvoidOlderAgents(t *testing.T) {
 		"literal":  {NewApp("web", 1, func(a *intent.App) { a.Run.Command = []string{"/bin/sh", "-c", intent.Literal("echo ${HOME}")} }), true},
 	} {
 		put := Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{c.spec}}, Literal: c.spec.HasLiteral()}}
-		if before, now := ThisRelease().CheckCommand(put, 3), ThisRelease().CheckCommand(put, 4); errors.As(before, new(*FeatureTooNewError)) != c.needs || now != nil {
+		if before, now := ThisRelease().CheckCommand(put, 3),
+			ThisRelease().CheckCommand(put, 4); errors.As(before, new(*FeatureTooNewError)) != c.needs || now != nil {
 			t.Errorf("%s: at level 3: %v; at level 4: %v", name, before, now)
 		}
 		w := newJobWorld(t, "h1")

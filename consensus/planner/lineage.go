@@ -64,7 +64,8 @@ func (v *meshView) newestMirror(a *appPlan, home topology.Home) (holder topology
 		if o.Taken == 0 || x.Host == home.Host && home.Checkpoint.Missing == "" || !v.byName[x.Host].obs.Alive {
 			continue
 		}
-		if report.Taken == 0 || cmp.Or(countIf(v.isMirrorOfCurrentData(a, home, o))-countIf(v.isMirrorOfCurrentData(a, home, report)), compareLineages(o.Lineage, report.Lineage), cmp.Compare(o.Taken, report.Taken)) > 0 {
+		if report.Taken == 0 || cmp.Or(countIf(v.isMirrorOfCurrentData(a, home, o))-countIf(v.isMirrorOfCurrentData(a, home, report)),
+			compareLineages(o.Lineage, report.Lineage), cmp.Compare(o.Taken, report.Taken)) > 0 {
 			holder, report = x, o
 		}
 	}

@@ -142,7 +142,10 @@ func TestRemediesAreOrderedByDataLoss(t *testing.T) {
 	w.reportLineage("1:1.0")
 	older, newer, foreign := RetainedDataID("older"), RetainedDataID("newer"), RetainedDataID("foreign")
 	w.observe("box3", func(o *HostObs) {
-		o.Kept = []KeptData{{ID: foreign, Copy: db0, Lineage: "2:2.9", Written: w.obs.Now}, {ID: newer, Copy: db0, Lineage: "1:1.5"}, {ID: older, Copy: db0, Lineage: "1:1.4", Written: w.obs.Now}}
+		o.Kept = []KeptData{
+			{ID: foreign, Copy: db0, Lineage: "2:2.9", Written: w.obs.Now},
+			{ID: newer, Copy: db0, Lineage: "1:1.5"}, {ID: older, Copy: db0, Lineage: "1:1.4", Written: w.obs.Now},
+		}
 	})
 	w.lose(w.hostOf("db"))
 	want := "; to start from its mirror, without the writes since 2027-01-15 08:00:00 UTC: ganglion move db/0 box2 --from-mirror" +
@@ -152,7 +155,8 @@ func TestRemediesAreOrderedByDataLoss(t *testing.T) {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	c, _ := ResolveRecoveryRequest(w.State, w.obs, MoveCopy{App: "db"})
-	if got := strings.Join(RecoveryWarnings(w.State, w.obs, c), "\n"); !strings.Contains(got, "two writers; switch box1 off first") || !strings.Contains(got, "box3 keeps newer data") {
+	if got := strings.Join(RecoveryWarnings(w.State, w.obs, c), "\n"); !strings.Contains(got, "two writers; switch box1 off first") ||
+		!strings.Contains(got, "box3 keeps newer data") {
 		t.Errorf("the warnings are %q", got)
 	}
 }

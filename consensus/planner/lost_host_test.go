@@ -61,7 +61,10 @@ func why(st AppStatus, host string) string {
 func TestFollowersAgreeOnMassFailure(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := New()
-		obs := Observations{Hosts: map[string]HostObs{}, GateShut: rapid.Bool().Draw(t, "shut"), CalmFor: time.Duration(rapid.IntRange(0, 300).Draw(t, "calm")) * time.Second}
+		obs := Observations{
+			Hosts: map[string]HostObs{}, GateShut: rapid.Bool().Draw(t, "shut"),
+			CalmFor: time.Duration(rapid.IntRange(0, 300).Draw(t, "calm")) * time.Second,
+		}
 		for i := range rapid.IntRange(0, 20).Draw(t, "hosts") {
 			name := "h" + string(rune('a'+i))
 			s, _ = s.Apply(uint64(i+1), Command{EnrolHost: &EnrolHost{Name: name, ID: name}})

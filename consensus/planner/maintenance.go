@@ -355,7 +355,10 @@ func (p *maintenancePlanner) decideToWait(why string) MaintenanceDecision {
 
 func (p *maintenancePlanner) decideToAdvance(nextPhase topology.HostPhase) MaintenanceDecision {
 	p.maintenance.Phase = nextPhase
-	return MaintenanceDecision{Host: p.maintenance.Host, Set: &topology.SetMaintenance{ID: p.maintenance.ID, Expect: p.view.state.Revision(), Progress: p.maintenance.HostProgress}}
+	return MaintenanceDecision{
+		Host: p.maintenance.Host,
+		Set:  &topology.SetMaintenance{ID: p.maintenance.ID, Expect: p.view.state.Revision(), Progress: p.maintenance.HostProgress},
+	}
 }
 
 func (p *maintenancePlanner) decideToFail(why string) MaintenanceDecision {

@@ -53,7 +53,8 @@ func (a *appPlan) markCopiesToMoveBack(h *hostPlan, countBeforeReboot int) {
 	}
 
 	free := a.allowsReplacements() || a.hasPeers && a.isStableStatelessUngrouped()
-	if underWay || countBeforeReboot <= 0 || len(away) == 0 || a.frozen || !free || a.want < 2 && !a.usesStartFirstMoves() || slices.Contains(a.excludedHosts(), h.Name) {
+	if underWay || countBeforeReboot <= 0 || len(away) == 0 || a.frozen || !free ||
+		a.want < 2 && !a.usesStartFirstMoves() || slices.Contains(a.excludedHosts(), h.Name) {
 		return
 	}
 

@@ -77,8 +77,9 @@ func (sc *scheduler) previewReboot(h *hostPlan) (moves, stops []topology.CopyKey
 func DescribeMaintenance(s *topology.State, obs topology.Observations) topology.MaintenanceStatus {
 	m := s.Maintenance()
 	st := topology.MaintenanceStatus{
-		ID: m.ID, Step: m.Step, Version: m.Version, By: m.By, Done: append([]string{}, m.Done...), Pending: append([]string{}, MaintenanceSequence(m.Pending(), obs.Leader)...),
-		Host: m.Host, Phase: m.Phase, Outcome: m.Outcome, Why: m.Why,
+		ID: m.ID, Step: m.Step, Version: m.Version, By: m.By, Done: append([]string{}, m.Done...),
+		Pending: append([]string{}, MaintenanceSequence(m.Pending(), obs.Leader)...),
+		Host:    m.Host, Phase: m.Phase, Outcome: m.Outcome, Why: m.Why,
 	}
 	if m.Active() {
 		d := Maintain(s, obs)

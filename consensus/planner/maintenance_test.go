@@ -253,7 +253,8 @@ func (s *rebootSim) disturb() {
 	switch event := s.rnd.IntN(60); {
 	case event == 0:
 		s.elect()
-	case event == 1 && m.Phase != HostOrdered && h.name != m.Host && len(s.hosts) > 2 && !slices.ContainsFunc(s.hosts, func(h *rebootHost) bool { return !s.up(h) }):
+	case event == 1 && m.Phase != HostOrdered && h.name != m.Host && len(s.hosts) > 2 &&
+		!slices.ContainsFunc(s.hosts, func(h *rebootHost) bool { return !s.up(h) }):
 		s.log = append(s.log, fmt.Sprintf("%4d %s is cut off", s.now, h.name))
 		h.downAt, h.upAt = s.now, s.now+1+s.rnd.IntN(4) // less than the grace, so no copy is replaced
 	}

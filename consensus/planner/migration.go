@@ -46,7 +46,8 @@ func (a *appPlan) addMigrationHint(st *topology.AppStatus) {
 	}
 
 	st.Migrated = true
-	st.Why += "; version " + failed + " may have migrated the data; to go forward, fix it and apply it again, or run " + phrase.FormatCommand("rollback", st.App, "--to", failed)
+	st.Why += "; version " + failed + " may have migrated the data; to go forward, fix it and apply it again, or run " +
+		phrase.FormatCommand("rollback", st.App, "--to", failed)
 	if _, saved := a.Spec.Backup(); !saved {
 		st.Why += "; the app declares no backup"
 		return

@@ -58,7 +58,9 @@ func (sb *statusBuilder) mirrorStatus(a *appPlan, home topology.Home, m intent.M
 	others := 0
 	for i, x := range home.Holders {
 		host, o := sb.view.byName[x.Host], sb.view.mirrorReportFrom(x.Host, a, home)
-		holderStatus := topology.HolderStatus{Host: x.Host, Taken: timeFromMillis(o.Taken), Bytes: o.Bytes, PauseMS: o.PauseMS, Done: o.Done, Total: o.Total, Why: o.Why}
+		holderStatus := topology.HolderStatus{
+			Host: x.Host, Taken: timeFromMillis(o.Taken), Bytes: o.Bytes, PauseMS: o.PauseMS, Done: o.Done, Total: o.Total, Why: o.Why,
+		}
 		if holderStatus.Lacks = a.describeLack(x.Host); !host.obs.Alive {
 			holderStatus.Why = "host " + x.Host + ", which holds it, does not answer"
 		}

@@ -25,7 +25,8 @@ func (v *meshView) listAppsNotRolledBack(a *appPlan, st *topology.AppStatus) {
 		return
 	}
 	for _, other := range v.apps {
-		if h := other.lastApply(); other.Set == a.Set && h.Index == left.Index && h.Version == other.Version && !other.Spec.Once && other.DefaultRollbackVersion() != "" {
+		if h := other.lastApply(); other.Set == a.Set && h.Index == left.Index &&
+			h.Version == other.Version && !other.Spec.Once && other.DefaultRollbackVersion() != "" {
 			st.Ahead = append(st.Ahead, other.Spec.Name)
 		}
 	}

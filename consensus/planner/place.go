@@ -98,7 +98,8 @@ func (p *placementPlanner) removeSurplusPerHostCopies(a *appPlan) {
 	seen := map[*hostPlan]bool{}
 	for _, c := range slices.Clone(a.copies) {
 		h := c.host
-		unwanted := h.reporting && (a.fit(h).refused != "" || c.mustLeaveForAntiAffinity()) || h.Drain != topology.DrainNone && !h.drainsForReboot && h.movableCopies == 0
+		unwanted := h.reporting && (a.fit(h).refused != "" || c.mustLeaveForAntiAffinity()) ||
+			h.Drain != topology.DrainNone && !h.drainsForReboot && h.movableCopies == 0
 		switch {
 		case seen[h], unwanted && !a.frozen && !p.draft.blockedByMinReady(c, "waits to stop"):
 			p.draft.removePlacement(a, c)
@@ -323,7 +324,8 @@ func (a *appPlan) hasDataForCopy(n int) bool {
 // repairPorts restarts a copy with another port if its host found one of its dynamic ports taken by another program.
 func (p *placementPlanner) repairPorts(a *appPlan) {
 	for _, c := range a.copies {
-		if c.ready || c.changed || !c.host.reporting || c.Stopped || !c.reportCurrent || len(c.host.obs.Ports) == 0 || c.lacksLease() || p.draft.reachedChangeLimit() {
+		if c.ready || c.changed || !c.host.reporting || c.Stopped || !c.reportCurrent ||
+			len(c.host.obs.Ports) == 0 || c.lacksLease() || p.draft.reachedChangeLimit() {
 			continue
 		}
 		spec := a.Versions[c.Version]

@@ -106,7 +106,8 @@ func previewWithoutLeader(p topology.Preview, s *topology.State, obs topology.Ob
 // summarizeFinalState compares the final state of the simulation with the initial one.
 func (sim *simulation) summarizeFinalState(initial *topology.State) topology.Rest {
 	out := topology.Rest{
-		Moves: []topology.Move{}, Unplaced: append([]topology.Unplaced{}, sim.last.Unplaced...), Placed: []topology.Placed{}, Ended: []topology.Placed{}, Down: []topology.Down{},
+		Moves: []topology.Move{}, Unplaced: append([]topology.Unplaced{}, sim.last.Unplaced...),
+		Placed: []topology.Placed{}, Ended: []topology.Placed{}, Down: []topology.Down{},
 		Converged: sim.converged, Steps: sim.steps, Paced: sim.paced,
 	}
 
@@ -177,7 +178,10 @@ func (sim *simulation) stuckOnDrainingHosts(missed map[topology.CopyKey]bool) (l
 		}
 		for p := range sim.state.EachPlacementOn(h.Name) {
 			if !missed[p.Key()] {
-				list = append(list, topology.Unplaced{Copy: p.Key(), Reason: fmt.Sprintf("stays on %s although host %s is being emptied: too few other copies of %s would be well for it to stop", h.Name, h.Name, p.App)})
+				list = append(list, topology.Unplaced{
+					Copy: p.Key(), Reason: fmt.Sprintf("stays on %s although host %s is being emptied: too few other copies of %s would be well for it to stop",
+						h.Name, h.Name, p.App),
+				})
 			}
 		}
 	}

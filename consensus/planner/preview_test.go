@@ -215,7 +215,8 @@ func TestPlanWithoutVoters(t *testing.T) {
 		}
 	}
 	p := Plan(l.State, l.obs, WhatIf{Lose: lost, Voters: voters, Put: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("more", 1)}}}})
-	if p.Err != nil || len(p.Moves)+len(p.Placed) != 0 || !strings.Contains(p.Held, "2 of 3 voters are lost ("+strings.Join(lost, ", ")+")") || p.IfRemoved != nil || len(p.Changes) != 1 || !p.Converged {
+	if p.Err != nil || len(p.Moves)+len(p.Placed) != 0 || !strings.Contains(p.Held, "2 of 3 voters are lost ("+strings.Join(lost, ", ")+")") ||
+		p.IfRemoved != nil || len(p.Changes) != 1 || !p.Converged {
 		t.Errorf("%+v", p)
 	}
 	var down []string
@@ -278,7 +279,10 @@ func TestPlanCountsCapacity(t *testing.T) {
 	for _, c := range p.Capacity {
 		at[c.Host] = c
 	}
-	want := Capacity{Host: "h5", State: CapacityUp, Before: 1, Copies: 2, CPU: 4, CPUFree: 2.5, Memory: 8 << 30, MemoryFree: 7 << 30, Ports: 10_000, PortsFree: 9_998}
+	want := Capacity{
+		Host: "h5", State: CapacityUp, Before: 1, Copies: 2, CPU: 4, CPUFree: 2.5,
+		Memory: 8 << 30, MemoryFree: 7 << 30, Ports: 10_000, PortsFree: 9_998,
+	}
 	if at["h5"] != want {
 		t.Errorf("%+v", at["h5"])
 	}

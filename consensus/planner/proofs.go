@@ -47,7 +47,8 @@ func (p *proofPlanner) plan() {
 }
 
 func (p *proofPlanner) startTestIfDue(a *appPlan, home topology.Home, b intent.Backup) {
-	if !a.CopyHasOwnBackups(home) || len(p.draft.mirrors) >= maxOps || slices.ContainsFunc(p.running, func(o topology.OneOff) bool { return o.App == a.Spec.Name && o.N == home.N }) {
+	if !a.CopyHasOwnBackups(home) || len(p.draft.mirrors) >= maxOps ||
+		slices.ContainsFunc(p.running, func(o topology.OneOff) bool { return o.App == a.Spec.Name && o.N == home.N }) {
 		return
 	}
 	if wait := nextProofTime(a.App, home.N, *b.Verify).Sub(p.view.obs.Now); wait > 0 {

@@ -115,9 +115,11 @@ func MemberWarnings(s *topology.State, decls intent.Intents) (warnings []string)
 		switch {
 		case !app.Spec.HasPeers() || !spec.HasPeers() || oldCount == 0 || newCount == 0:
 		case newCount > oldCount:
-			warnings = append(warnings, fmt.Sprintf("%s grows from %d to %d copies, and the mesh does not add them to its cluster; its start script or you must (GANGLION_EMPTY=added)", spec.Name, oldCount, newCount))
+			warnings = append(warnings, fmt.Sprintf("%s grows from %d to %d copies, and the mesh does not add them to its cluster; "+
+				"its start script or you must (GANGLION_EMPTY=added)", spec.Name, oldCount, newCount))
 		case newCount < oldCount:
-			warnings = append(warnings, fmt.Sprintf("%s shrinks from %d to %d copies, and its cluster goes on counting %[2]d; remove the highest numbers with its own commands, or it may lose its quorum", spec.Name, oldCount, newCount))
+			warnings = append(warnings, fmt.Sprintf("%s shrinks from %d to %d copies, and its cluster goes on counting %[2]d; "+
+				"remove the highest numbers with its own commands, or it may lose its quorum", spec.Name, oldCount, newCount))
 		}
 	}
 	return warnings

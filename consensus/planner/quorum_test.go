@@ -56,7 +56,8 @@ func TestLostMemberRejoinsEmptyOnASpareHost(t *testing.T) {
 			t.Errorf("the home of copy %d is %+v, want the cause %q", n, h, want)
 		}
 	}
-	if got := MemberWarnings(s.State, intent.Intents{Apps: []intent.App{replicas(3, 2, "1", ownData)}}); len(got) != 1 || !strings.Contains(got[0], "shrinks from 4 to 3") {
+	if got := MemberWarnings(s.State, intent.Intents{Apps: []intent.App{replicas(3, 2, "1", ownData)}}); len(got) != 1 ||
+		!strings.Contains(got[0], "shrinks from 4 to 3") {
 		t.Errorf("a lower count gives the warnings %q", got)
 	}
 }

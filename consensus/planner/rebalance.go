@@ -79,7 +79,8 @@ func (p *balancePlanner) plan() {
 
 	why := move.reason()
 	p.draft.out.Balance = fmt.Sprintf("%s moves off %s: %s", move.copy.Key(), move.copy.Host, why)
-	p.replacements.startReplacement(move.app, move.need, move.to, topology.Relief{N: move.copy.N, From: move.copy.Host, Why: "moved to balance: " + why, Balance: true}, move.copy.failedHosts())
+	p.replacements.startReplacement(move.app, move.need, move.to,
+		topology.Relief{N: move.copy.N, From: move.copy.Host, Why: "moved to balance: " + why, Balance: true}, move.copy.failedHosts())
 }
 
 // currentMoveText describes the rebalancing move that is under way, or returns "".
@@ -292,7 +293,8 @@ func (m *balanceMove) reason() string {
 	switch m.criterion {
 	case bySpread:
 		x, y := from.obs.Labels[label], to.obs.Labels[label]
-		return fmt.Sprintf("%s %q has %d copies of %s, %q of host %s has %d", label, x, m.app.copiesBySpreadDomain()[x], app, y, to.Name, m.app.copiesBySpreadDomain()[y])
+		return fmt.Sprintf("%s %q has %d copies of %s, %q of host %s has %d",
+			label, x, m.app.copiesBySpreadDomain()[x], app, y, to.Name, m.app.copiesBySpreadDomain()[y])
 	case byHost:
 		if m.app.fit(to).prefer != m.app.fit(from).prefer {
 			return fmt.Sprintf("%s prefers host %s", app, to.Name)

@@ -137,7 +137,8 @@ func (f *field) check(c *UpdatePlacements) {
 		if a := f.App(p.App); a.Spec.Kind() != intent.KindReplicated || a.Spec.Disconnect.Policy == intent.DisconnectKeep {
 			f.fail("%s is not to be moved", p.Key())
 		}
-	case had && old.Relief != nil && p.Relief == nil && !p.Surge && old.SameHostVersionAndPorts(p) && slices.Equal(c.Remove, []CopyKey{{App: p.App, N: old.Relief.N}}):
+	case had && old.Relief != nil && p.Relief == nil && !p.Surge && old.SameHostVersionAndPorts(p) &&
+		slices.Equal(c.Remove, []CopyKey{{App: p.App, N: old.Relief.N}}):
 		if o := f.obs.Hosts[p.Host].Copies[p.Key()]; !o.Ready || o.ReadyFor < 2*time.Second {
 			f.fail("%s takes over before it is well", p.Key())
 		}
@@ -270,7 +271,8 @@ func (f *field) holdMoves(before []Placement) {
 func (f *field) holdEven(before []Placement) {
 	f.T.Helper()
 	for _, a := range f.State.Apps() {
-		if a.Spec.PerHost || a.Spec.Disconnect.Policy == intent.DisconnectKeep || a.Spec.Place.Spread != "" || a.Spec.Place.Prefer != nil || a.Spec.Place.Require != nil {
+		if a.Spec.PerHost || a.Spec.Disconnect.Policy == intent.DisconnectKeep ||
+			a.Spec.Place.Spread != "" || a.Spec.Place.Prefer != nil || a.Spec.Place.Require != nil {
 			continue
 		}
 		was, is := map[string]int{}, f.counts(a.Spec.Name)

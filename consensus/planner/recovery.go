@@ -63,7 +63,8 @@ func (v *meshView) dataBeforeFailedDumpLoad(a *appPlan, home topology.Home) topo
 	if c := a.copyByNumber(home.N); home.Replaced == "" || home.Stayed != "" || c == nil || !c.reportCurrent || !c.obs.LoadFailed {
 		return topology.KeptData{}
 	}
-	return pickDataToRestore(slices.DeleteFunc(v.restorableLeftoverData(a.Spec, home.N), func(k topology.KeptData) bool { return k.Mirror || !k.Lineage.HasAllWritesOf(home.Replaced) }))
+	return pickDataToRestore(slices.DeleteFunc(v.restorableLeftoverData(a.Spec, home.N),
+		func(k topology.KeptData) bool { return k.Mirror || !k.Lineage.HasAllWritesOf(home.Replaced) }))
 }
 
 // revertFailedDumpLoad restores a copy's previous data after the load of a database dump has failed. If this restore fails too, it
@@ -89,7 +90,8 @@ func (p *recoveryPlanner) failOverToMirror(a *appPlan, home topology.Home) {
 	}
 
 	holder, newest := p.view.newestMirror(a, home)
-	if newest.Taken == 0 || p.view.holderYetToReport(home) != "" || p.view.failoverRefusal(a, home) != "" || a.group != nil && !p.view.groupMayFailOver(a.group, a) {
+	if newest.Taken == 0 || p.view.holderYetToReport(home) != "" ||
+		p.view.failoverRefusal(a, home) != "" || a.group != nil && !p.view.groupMayFailOver(a.group, a) {
 		return
 	}
 
@@ -126,7 +128,8 @@ func (v *meshView) failoverRefusal(a *appPlan, h topology.Home) string {
 		case !v.isMirrorOfCurrentData(a, h.Home, o):
 			return fmt.Sprintf("the mirror on %s has data that %s has since replaced", holder.Host, h.Key())
 		case age > most:
-			return fmt.Sprintf("the mirror of %s on %s was %s old when %s was lost, and mirror.max_age allows %s", h.Key(), holder.Host, age.Round(time.Second), h.Host, most.Round(time.Second))
+			return fmt.Sprintf("the mirror of %s on %s was %s old when %s was lost, and mirror.max_age allows %s",
+				h.Key(), holder.Host, age.Round(time.Second), h.Host, most.Round(time.Second))
 		}
 	}
 	return ""

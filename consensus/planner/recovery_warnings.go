@@ -33,7 +33,8 @@ func RecoveryWarnings(s *topology.State, obs topology.Observations, request topo
 		fromMirror := startFromNewerDataRemedy(fmt.Sprintf("ganglion move %s %s --from-mirror", key, request.Host), timeFromMillis(newest.Taken))
 		out = append(out, fmt.Sprintf("%s is newer; %s", view.restoreSourceFromMirror(holder, newest), fromMirror))
 	}
-	if k := pickDataToRestore(view.restorableLeftoverData(a.Spec, h.N)); !view.isDataAvailable(h) && k.ID != request.Source.Kept && k.Relation != topology.RelationUnrelated &&
+	if k := pickDataToRestore(view.restorableLeftoverData(a.Spec, h.N)); !view.isDataAvailable(h) &&
+		k.ID != request.Source.Kept && k.Relation != topology.RelationUnrelated &&
 		cmp.Or(compareLineages(k.Lineage, request.Source.Lineage), k.Written.Compare(timeFromMillis(request.Source.Taken))) > 0 {
 		out = append(out, fmt.Sprintf("%s keeps newer data; %s", k.Host, startFromNewerDataRemedy(k.RestoreCommand(), k.Written)))
 	}
@@ -51,7 +52,8 @@ func startFromNewerDataRemedy(command string, taken time.Time) topology.Remedy {
 func (v *meshView) mayStillWriteOnOldHost(a *appPlan, home topology.Home) bool {
 	gone, _ := v.state.Revoked(home.HostID)
 	dataHost := v.hostStoringData(&home)
-	return (dataHost != nil && !dataHost.reporting || len(gone.Unproved) > 0) && slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool { return !a.Spec.Singleton })
+	return (dataHost != nil && !dataHost.reporting || len(gone.Unproved) > 0) &&
+		slices.ContainsFunc(a.groupMembers(), func(a *appPlan) bool { return !a.Spec.Singleton })
 }
 
 func (v *meshView) mirrorWarnings(a *appPlan, home topology.Home, mirror topology.MirrorObs) (out []string) {
@@ -96,7 +98,8 @@ func WarningsForComposeSiblings(s *topology.State, obs topology.Observations, re
 		for _, h := range other.Homes {
 			if _, newest := view.newestMirror(other, h); h.Host == home.Host && newest.Taken != 0 && !view.isDataAvailable(h) {
 				apart := timeFromMillis(newest.Taken).Sub(timeFromMillis(recovery.Source.Taken)).Abs().Round(time.Second)
-				out = append(out, fmt.Sprintf("%s of the same project waits for %s too, and its mirror is %s apart; to start both: ganglion move %s/ %s --from-mirror", other.copyKey(h), h.Host, apart, a.Set, recovery.Host))
+				out = append(out, fmt.Sprintf("%s of the same project waits for %s too, and its mirror is %s apart; to start both: ganglion move %s/ %s --from-mirror",
+					other.copyKey(h), h.Host, apart, a.Set, recovery.Host))
 			}
 		}
 	}

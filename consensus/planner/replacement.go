@@ -164,7 +164,8 @@ func (p *replacementPlanner) startReplacement(a *appPlan, n *placementRequest, t
 // numbers from rising with every move.
 func (p *replacementPlanner) findUnusedCopyNumber(a *appPlan) (int, bool) {
 	for n := range intent.MaxCopies {
-		if _, stopped := slices.BinarySearch(a.StoppedCopies, n); !stopped && !a.hasCopyNumber(n) && len(p.view.orphans[topology.CopyKey{App: a.Spec.Name, N: n}]) == 0 {
+		if _, stopped := slices.BinarySearch(a.StoppedCopies, n); !stopped &&
+			!a.hasCopyNumber(n) && len(p.view.orphans[topology.CopyKey{App: a.Spec.Name, N: n}]) == 0 {
 			return n, true
 		}
 	}

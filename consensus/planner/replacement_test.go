@@ -56,7 +56,8 @@ func TestReplacementTakesOver(t *testing.T) {
 	if d := Decide(w.State, obs); len(d.Commands) != 0 || d.Wake != 4*time.Second || !strings.Contains(d.Balance, "take over") {
 		t.Fatalf("before it is proved: %+v", d)
 	}
-	if st := Status(w.State, obs)[0]; st.State != AppSteady || st.Ready != 3 || st.Copies[2].Role != RoleSurge || !strings.Contains(st.Copies[2].Why, "moved to balance") {
+	if st := Status(w.State, obs)[0]; st.State != AppSteady || st.Ready != 3 ||
+		st.Copies[2].Role != RoleSurge || !strings.Contains(st.Copies[2].Why, "moved to balance") {
 		t.Errorf("status: %+v", st)
 	}
 	well(w.State, obs)

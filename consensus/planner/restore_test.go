@@ -150,7 +150,8 @@ func TestRestoreDuringFaultsConverges(t *testing.T) {
 		}
 		s.heal()
 		for _, a := range saved.Apps() {
-			if got := s.App(a.Spec.Name); len(intent.Diff(intent.Intents{Apps: []intent.App{got.Spec}}, intent.Intents{Apps: []intent.App{a.Spec}})) > 0 && got.Rollout.Failed != a.Version {
+			if got := s.App(a.Spec.Name); len(intent.Diff(intent.Intents{Apps: []intent.App{got.Spec}}, intent.Intents{Apps: []intent.App{a.Spec}})) > 0 &&
+				got.Rollout.Failed != a.Version {
 				s.mistake("%s: %+v, the backup has %+v", a.Spec.Name, got.Spec, a.Spec)
 			}
 		}
@@ -173,7 +174,8 @@ func TestBackupKeepsEverything(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !bytes.Equal(SnapshotOf(t, back.State), SnapshotOf(t, s.State)) || !back.Saved.Equal(b.Saved) || back.By != "v1" || !reflect.DeepEqual(back.Voters, b.Voters) {
+	if !bytes.Equal(SnapshotOf(t, back.State), SnapshotOf(t, s.State)) ||
+		!back.Saved.Equal(b.Saved) || back.By != "v1" || !reflect.DeepEqual(back.Voters, b.Voters) {
 		t.Errorf("%+v", back)
 	}
 	if want, got := Plan(s.State, s.observe(), w), Plan(back.State, back.Seen, w); !reflect.DeepEqual(want, got) {

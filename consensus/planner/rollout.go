@@ -288,7 +288,8 @@ func (a *appPlan) canariesHealthy() bool {
 			proved++
 		}
 	}
-	if proved == 0 && (a.Spec.PerHost || !a.AllowsSurgeCopies() || a.wantedSurgeCopies() <= 0) && !slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.isStoppedByUser() }) {
+	if proved == 0 && (a.Spec.PerHost || !a.AllowsSurgeCopies() || a.wantedSurgeCopies() <= 0) &&
+		!slices.ContainsFunc(a.copies, func(c *copyPlan) bool { return !c.isStoppedByUser() }) {
 		return true // nothing can act as a canary: users have stopped all copies, and surge is impossible
 	}
 	return proved >= a.canaryCount() || proved > 0 && a.countDisruptions().outdated == 0

@@ -97,7 +97,8 @@ func (p *rolloutPlanner) changeCopy(a *appPlan, c *copyPlan, t *disruptionTally)
 	// Reverting a broken copy to the stable version ignores the limit on concurrent updates. Other copies may be unhealthy
 	// only because this one is broken, so waiting for them could deadlock.
 	repairs := c.changePriority() == priorityBroken && a.Version == a.Stable
-	if !repairs && (t.changedUnhealthy >= a.parallel || versionChanges && t.tryingNewVersion >= a.rolloutBatchSize()) || p.draft.reachedChangeLimit() || c.ready && !a.mayStopReadyCopy(t) {
+	if !repairs && (t.changedUnhealthy >= a.parallel || versionChanges && t.tryingNewVersion >= a.rolloutBatchSize()) ||
+		p.draft.reachedChangeLimit() || c.ready && !a.mayStopReadyCopy(t) {
 		return
 	}
 
@@ -110,7 +111,8 @@ func (p *rolloutPlanner) changeCopy(a *appPlan, c *copyPlan, t *disruptionTally)
 		return
 	} else if a.Spec.PerHost || !p.moves.stopForMove(a, c, cannotTakeVersionReason(a, c), a.Version) {
 		n := a.placementRequestFor(c.Key(), a.Version, c.Ports)
-		p.draft.recordNoCapacity(a, n, "cannot be changed to version "+a.Version+" on "+c.Host+": "+currentHostRefusal(a, c, n)+"; no other host will do: "+p.scheduler.whyOtherHostsRefuse(n, c.host))
+		p.draft.recordNoCapacity(a, n, "cannot be changed to version "+a.Version+" on "+c.Host+": "+
+			currentHostRefusal(a, c, n)+"; no other host will do: "+p.scheduler.whyOtherHostsRefuse(n, c.host))
 		return
 	} else {
 		t.leaving++

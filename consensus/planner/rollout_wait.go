@@ -62,7 +62,8 @@ func (v *meshView) couldEverFitOn(h *hostPlan, n *placementRequest) bool {
 		return false
 	}
 	res := n.spec.Resources
-	if imageRefusal(n.spec.Run, h.obs) != "" || !h.canProvideNetwork(n) || n.spec.Run.User != "" && !h.obs.CanUser || res.CPU > h.obs.CPU+cpuTolerance || int64(res.Memory) > h.obs.Memory {
+	if imageRefusal(n.spec.Run, h.obs) != "" || !h.canProvideNetwork(n) || n.spec.Run.User != "" && !h.obs.CanUser ||
+		res.CPU > h.obs.CPU+cpuTolerance || int64(res.Memory) > h.obs.Memory {
 		return false
 	}
 	for _, name := range n.ports {

@@ -138,7 +138,8 @@ func (p *stagePlanner) startOnCanaryHost(st *topology.Stage) (*topology.AdvanceR
 	if len(list) == 0 {
 		return nil, "waits for a healthy host"
 	}
-	if age := p.view.obs.Staged[st.Step]; age < stageReportWait && slices.ContainsFunc(list, func(h *hostPlan) bool { _, reported := h.stageReport(st); return !reported }) {
+	if age := p.view.obs.Staged[st.Step]; age < stageReportWait &&
+		slices.ContainsFunc(list, func(h *hostPlan) bool { _, reported := h.stageReport(st); return !reported }) {
 		p.draft.wakeAfter(stageReportWait - age)
 		return nil, "waits until the hosts have received the reflex"
 	}

@@ -441,7 +441,8 @@ func (h *stageHistory) act(name string) {
 func (h *stageHistory) step() {
 	before := h.stage()
 	troubled := before.Begun != 0 && slices.ContainsFunc(h.names(), func(name string) bool {
-		return h.hosts[name].trouble == before.Begun && (h.all || slices.Contains(h.may, name)) && len(h.hosts[name].slice.Stages) > 0 && h.hosts[name].slice.Stages[0].Begun == before.Begun
+		return h.hosts[name].trouble == before.Begun && (h.all || slices.Contains(h.may, name)) &&
+			len(h.hosts[name].slice.Stages) > 0 && h.hosts[name].slice.Stages[0].Begun == before.Begun
 	})
 	for _, c := range h.decide() {
 		h.moves++

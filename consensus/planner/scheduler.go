@@ -22,7 +22,8 @@ type score struct {
 
 func (s score) compare(y score) int {
 	return cmp.Or(
-		cmp.Compare(s.quorumRisk, y.quorumRisk), cmp.Compare(s.leaseExpired, y.leaseExpired), cmp.Compare(s.spread, y.spread), cmp.Compare(s.emptyMounts, y.emptyMounts), cmp.Compare(s.copiesHere, y.copiesHere),
+		cmp.Compare(s.quorumRisk, y.quorumRisk), cmp.Compare(s.leaseExpired, y.leaseExpired),
+		cmp.Compare(s.spread, y.spread), cmp.Compare(s.emptyMounts, y.emptyMounts), cmp.Compare(s.copiesHere, y.copiesHere),
 		cmp.Compare(s.newHere, y.newHere), cmp.Compare(s.separatedNeighbours, y.separatedNeighbours), cmp.Compare(s.load, y.load), cmp.Compare(s.name, y.name),
 	)
 }

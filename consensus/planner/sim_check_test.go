@@ -71,7 +71,8 @@ func (s *sim) checkFlip(a App, obs Observations) {
 		all++
 		h := obs.Hosts[p.Host]
 		c := h.Copies[p.Key()]
-		if p.Version == a.Version && h.Alive && h.ReportAge < MissedReport && c.Generation == p.Generation && c.Ready && c.ReadyFor >= a.Spec.Update.HealthyFor.Std() {
+		if p.Version == a.Version && h.Alive && h.ReportAge < MissedReport &&
+			c.Generation == p.Generation && c.Ready && c.ReadyFor >= a.Spec.Update.HealthyFor.Std() {
 			well++
 		}
 	}
@@ -324,7 +325,8 @@ func (s *sim) checkMove(m Move, obs Observations) {
 	if g := s.State.ColocationGroup(m.Copy.App); g != nil {
 		refused = refused || strings.Contains(m.Reason, "group") || strings.Contains(m.Reason, "does not satisfy")
 	}
-	if host.Drain == DrainNone && !refused && !strings.Contains(m.Reason, "cannot take version") && !strings.Contains(m.Reason, "keeps failing") && !strings.HasPrefix(m.Reason, "evicted by") {
+	if host.Drain == DrainNone && !refused && !strings.Contains(m.Reason, "cannot take version") &&
+		!strings.Contains(m.Reason, "keeps failing") && !strings.HasPrefix(m.Reason, "evicted by") {
 		s.mistake("%s moved off %s for nothing: %s", m.Copy, m.From, m.Reason)
 	}
 	if x := s.hosts[m.From].procs[m.Copy]; x != nil && !x.gone {

@@ -89,7 +89,8 @@ func (tr *trial) bringOut() {
 		a.Run.Env["MIGRATES"] = "yes"
 	}
 	a = a.WithDefaults()
-	tr.say("apply %s %s smoke %v %s parallel %d canary %d %s count %d per_host %v", a.Version()[:4], goes, smoke, u.Strategy, u.Parallel, u.Canary, u.OnFailure, a.Copies(), a.PerHost)
+	tr.say("apply %s %s smoke %v %s parallel %d canary %d %s count %d per_host %v",
+		a.Version()[:4], goes, smoke, u.Strategy, u.Parallel, u.Canary, u.OnFailure, a.Copies(), a.PerHost)
 	tr.Put(a)
 	tr.reached, tr.failed, tr.proved, tr.least = map[CopyKey]bool{}, false, false, 1<<30
 	for i := range 400 {
@@ -201,13 +202,15 @@ func (tr *trial) checkAfterFailure(a intent.App, before *State, obs Observations
 // recovers.
 func (tr *trial) checkLapses(a intent.App, before *State) {
 	app, _ := before.App("web")
-	if !app.NewVersionNotYetStable() || app.Version != a.Version() || app.Rollout.Outcome != "" || a.Update.OnFailure == intent.OnFailureForward || tr.now-tr.office < 3 {
+	if !app.NewVersionNotYetStable() || app.Version != a.Version() || app.Rollout.Outcome != "" ||
+		a.Update.OnFailure == intent.OnFailureForward || tr.now-tr.office < 3 {
 		return
 	}
 	for _, p := range before.PlacementsOf("web") {
 		o := tr.decided.Hosts[p.Host]
 		c := o.Copies[p.Key()]
-		if p.Version != app.Version || p.Stopped || !o.Alive || o.ReportAge >= MissedReport || c.Generation != p.Generation || c.LapsedAfter < app.Spec.Update.HealthyFor.Std() || c.LapsedAfter == 0 {
+		if p.Version != app.Version || p.Stopped || !o.Alive || o.ReportAge >= MissedReport ||
+			c.Generation != p.Generation || c.LapsedAfter < app.Spec.Update.HealthyFor.Std() || c.LapsedAfter == 0 {
 			continue
 		}
 		if p.Generation < app.Modified {
@@ -283,7 +286,8 @@ func (tr *trial) judge(a intent.App, goes, smoke string, first bool) {
 	case fit && outcome != string(OutcomeDone):
 		tr.mistake("a fit version ends %q: %+v", outcome, now.Rollout)
 	case goes == "dies" && outcome == "" && now.Stable == now.Version: // it was done, and a later change of count is not, while copies die
-	case !fit && outcome != want && !((goes == "late" || goes == "dies") && (outcome == string(OutcomeDone) || outcome == string(OutcomeHeld))): // it died after it was done, or in a later change of count
+	case !fit && outcome != want && !((goes == "late" || goes == "dies") && (outcome == string(OutcomeDone) || outcome == string(OutcomeHeld))):
+		// it died after it was done, or in a later change of count
 		tr.mistake("a %s version (smoke %s) ends %q, not %q: %+v", goes, smoke, outcome, want, now.Rollout)
 	case !fit && outcome == string(OutcomeRolledBack) && now.Version == a.Version():
 		tr.mistake("it was rolled back and is still version %s", now.Version)
@@ -363,7 +367,10 @@ func TestRollouts(t *testing.T) {
 	if lapses < rollouts/50 {
 		tiertest.TooFew(t, "too few: the faults did not bite")
 	}
-	for _, must := range []string{"well done", "slow done", "bad rolledback", "bad held", "bad waits", "flap rolledback", "late rolledback", "late done", "dies rolledback", "dies held", "dies waits"} {
+	for _, must := range []string{
+		"well done", "slow done", "bad rolledback", "bad held", "bad waits", "flap rolledback",
+		"late rolledback", "late done", "dies rolledback", "dies held", "dies waits",
+	} {
 		if ends[must] == 0 {
 			tiertest.TooFew(t, "no rollout ended as %q: the faults did not bite", must)
 		}

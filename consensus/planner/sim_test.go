@@ -239,7 +239,8 @@ func (s *sim) observe() Observations {
 		cut := h.dead || h.deaf
 		o := HostObs{
 			Alive: !cut || s.now-h.since < 3, Reported: h.last >= s.office, ReportAge: seconds(s.now - max(h.last, s.office)),
-			CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20020, Ports: h.taken, CanUser: h.user, Labels: h.labels, Slice: h.seen.Index, Copies: map[CopyKey]CopyObs{},
+			CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20020, Ports: h.taken,
+			CanUser: h.user, Labels: h.labels, Slice: h.seen.Index, Copies: map[CopyKey]CopyObs{},
 		}
 		if h.cpu > 0 {
 			o.CPU = h.cpu

@@ -24,7 +24,8 @@ func (p *rolloutPlanner) runSmokeChecks(a *appPlan) {
 		switch {
 		case c.obs.SmokeEnd == topology.SmokeFailed:
 			p.fail(a, "the smoke check failed, run beside "+c.Key().String()+" on "+c.Host+": "+c.smokeFailure())
-		case c.obs.SmokeEnd == topology.SmokePassed && (a.isAwaitingBlueGreenCutover() && a.greenSetHealthy() || !a.isAwaitingBlueGreenCutover() && a.allCopiesUpdatedAndHealthy()):
+		case c.obs.SmokeEnd == topology.SmokePassed &&
+			(a.isAwaitingBlueGreenCutover() && a.greenSetHealthy() || !a.isAwaitingBlueGreenCutover() && a.allCopiesUpdatedAndHealthy()):
 			p.continueAfterAllHealthy(a)
 		}
 		return

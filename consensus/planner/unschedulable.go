@@ -27,7 +27,8 @@ func (sc *scheduler) markCopiesWithNoHost() {
 		sc.countUnplaceable(a)
 		a.hostsLostDuringRollout = nil
 		for _, c := range a.copies {
-			if c.noPlaceReason != "" && a.NewVersionNotYetStable() && c.Version == a.Version && !c.stayedReadyLongEnough() && !slices.Contains(a.hostsLostDuringRollout, c.Host) {
+			if c.noPlaceReason != "" && a.NewVersionNotYetStable() && c.Version == a.Version &&
+				!c.stayedReadyLongEnough() && !slices.Contains(a.hostsLostDuringRollout, c.Host) {
 				a.hostsLostDuringRollout = append(a.hostsLostDuringRollout, c.Host)
 			}
 		}

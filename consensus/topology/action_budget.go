@@ -153,7 +153,8 @@ func (ed *actionBudgetEditor) grantBudgetTokens(c GrantActionBudget) *Rejected {
 
 	left := ed.state.budgetGrants.withoutGrants(c.Returned)
 	if total := MaxActionsPerWindow(ed.state.hosts.Len()); left.tokensInUse()+c.Tokens > total {
-		return reject(RejectLimit, "lend %d tokens to host %s: %d of %d are lent, or spent within the last %s", c.Tokens, c.Host, left.tokensInUse(), total, BudgetWindow)
+		return reject(RejectLimit, "lend %d tokens to host %s: %d of %d are lent, or spent within the last %s",
+			c.Tokens, c.Host, left.tokensInUse(), total, BudgetWindow)
 	}
 	ed.state.budgetGrants = append(left, ActionBudgetGrant{ID: ed.tx.index, Host: c.Host, Boot: c.Boot, Tokens: c.Tokens, Time: c.Time})
 	return nil

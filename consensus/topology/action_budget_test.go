@@ -18,7 +18,10 @@ func TestBudgetTokensAreGrantedAndSettled(t *testing.T) {
 		t.Fatalf("a first token: %+v", r)
 	}
 	id := w.State.ActionBudgetGrants()[0].ID
-	for _, c := range []GrantActionBudget{{Host: "h2", Boot: "b", Tokens: 1, Time: BudgetTokenLifetime}, {Host: "h2", Boot: "b", Tokens: 1, Time: BudgetTokenLifetime, Returned: []uint64{id + 1}}} {
+	for _, c := range []GrantActionBudget{
+		{Host: "h2", Boot: "b", Tokens: 1, Time: BudgetTokenLifetime},
+		{Host: "h2", Boot: "b", Tokens: 1, Time: BudgetTokenLifetime, Returned: []uint64{id + 1}},
+	} {
 		if r := w.Apply(Command{Lend: &c}); r.Err == nil || r.Err.Kind != RejectLimit {
 			t.Errorf("a second of one token was lent: %+v", r)
 		}
@@ -50,7 +53,8 @@ func TestBudgetTokensAreGrantedAndSettled(t *testing.T) {
 		t.Errorf("nothing was spent, and %+v is held", l)
 	}
 	for _, c := range []GrantActionBudget{
-		{Host: "h9", Boot: "b", Tokens: 1, Time: BudgetTokenLifetime}, {Host: "h1", Tokens: 1, Time: BudgetTokenLifetime}, {Host: "h1", Boot: "b", Time: BudgetTokenLifetime},
+		{Host: "h9", Boot: "b", Tokens: 1, Time: BudgetTokenLifetime},
+		{Host: "h1", Tokens: 1, Time: BudgetTokenLifetime}, {Host: "h1", Boot: "b", Time: BudgetTokenLifetime},
 		{Host: "h1", Boot: "b", Tokens: 1}, {Host: "h1", Boot: "b", Tokens: 1, Time: MaxLoanTime + 1},
 	} {
 		if r := w.Apply(Command{Lend: &c}); r.Err == nil {

@@ -31,13 +31,15 @@ func (s *State) CheckNoOwnershipConflict(project string, intents intent.Intents)
 // OwnershipConflict builds the error for a project that tries to apply a declaration owned by another project.
 func OwnershipConflict(applyingProject, owningProject, key string) *Rejected {
 	if name, ok := strings.CutPrefix(key, intent.ChangeHost+"/"); ok {
-		return reject(RejectConflict, "apply set %s: the set %s declares host %q differently; change the block there, or say --take to replace it and move it to %[1]s", Clip(applyingProject), owningProject, name)
+		return reject(RejectConflict, "apply set %s: the set %s declares host %q differently; "+
+			"change the block there, or say --take to replace it and move it to %[1]s", Clip(applyingProject), owningProject, name)
 	}
 	subject := "app " + key
 	if kind, name, ok := strings.Cut(key, "/"); ok {
 		subject = kind + " " + name
 	}
-	return reject(RejectConflict, "apply set %s: %s belongs to the set %s; give it another name, or say --take to replace it and move it to %[1]s", Clip(applyingProject), subject, owningProject)
+	return reject(RejectConflict, "apply set %s: %s belongs to the set %s; give it another name, or say --take to replace it and move it to %[1]s",
+		Clip(applyingProject), subject, owningProject)
 }
 
 // checkServiceNamesUnique refuses an apply after which two apps of a set would have the same service name.
@@ -58,7 +60,8 @@ func checkServiceNamesUnique(s *State, put PutIntents) *Rejected {
 		set, _ := s.SetOf(spec.Name)
 		key := name{cmp.Or(put.Set, set), cmp.Or(spec.Service, spec.Name)}
 		if other, taken := apps[key]; taken {
-			return reject(RejectInvalid, "apply app %s: app %s of the same set has the service name %q too; change one of the names, or apply the app with another --set", spec.Name, other, key.service)
+			return reject(RejectInvalid, "apply app %s: app %s of the same set has the service name %q too; "+
+				"change one of the names, or apply the app with another --set", spec.Name, other, key.service)
 		}
 		apps[key] = spec.Name
 	}

@@ -215,7 +215,10 @@ func newCommandDispatcher(t *txn) *commandDispatcher {
 	ed.placements = &placementEditor{t.state, t, ed.leases, ed.homes, ed.actions}
 	ed.secrets = &secretEditor{t.state, t, ed.apps, ed.targets}
 	ed.programs = &liveProgramEditor{t.state, t, ed.apps}
-	ed.restorer = &restorer{t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes, ed.apps, ed.placements, ed.secrets, ed.programs, ed.targets, ed.ingress, ed.certificates}
+	ed.restorer = &restorer{
+		t.state, t, ed.homes, ed.senses, ed.stages, ed.reflexes, ed.apps,
+		ed.placements, ed.secrets, ed.programs, ed.targets, ed.ingress, ed.certificates,
+	}
 	return ed
 }
 

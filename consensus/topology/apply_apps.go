@@ -78,7 +78,8 @@ func (ed *appEditor) checkUnchanged(expect map[string]uint64) *Rejected {
 			if strings.Contains(name, "/") {
 				kind = ""
 			}
-			return reject(RejectConflict, "apply %s%s: it was changed at index %d, you looked at index %d (0: absent); look at the plan again", kind, name, modified, want)
+			return reject(RejectConflict, "apply %s%s: it was changed at index %d, you looked at index %d (0: absent); look at the plan again",
+				kind, name, modified, want)
 		}
 	}
 	return nil
@@ -299,7 +300,8 @@ func (ed *appEditor) restart(c RestartApp) *Rejected {
 
 	if c.N == nil || e.IsJob() && *c.N == 0 {
 		if e.Rollout.Outcome == OutcomeHeld && e.NewVersionNotYetStable() {
-			return reject(RejectConflict, "restart app %s: its change to version %s is held (%s); apply again, roll back, or restart single copies", c.App, e.Version, e.Rollout.Reason)
+			return reject(RejectConflict, "restart app %s: its change to version %s is held (%s); apply again, roll back, or restart single copies",
+				c.App, e.Version, e.Rollout.Reason)
 		}
 		next := e.App
 		next.RestartAt = ed.tx.index

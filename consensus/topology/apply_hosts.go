@@ -84,7 +84,10 @@ func (ed *hostEditor) remove(c RemoveHost) *Rejected {
 	ed.homes.forgetHost(e.Host)
 	ed.state.hosts = remove(ed.state.hosts, c.Name)
 
-	revoked := Revocation{ID: e.ID, Name: e.Name, Index: ed.tx.index, Left: c.Left, Worker: e.Worker, Unproved: c.Unproved, Secrets: ed.state.secrets.namesReadableBy(e.Host)}
+	revoked := Revocation{
+		ID: e.ID, Name: e.Name, Index: ed.tx.index, Left: c.Left, Worker: e.Worker,
+		Unproved: c.Unproved, Secrets: ed.state.secrets.namesReadableBy(e.Host),
+	}
 	ed.revokeIdentity(revoked)
 	ed.tx.queueEvent(OutboxEvent{Removed: &revoked})
 	ed.tx.changed = true

@@ -123,7 +123,8 @@ func (ed *rolloutEditor) rollback(c Rollback) *Rejected {
 	}
 
 	// Aborting an unfinished rollout needs no signature, because the stable version is still running.
-	if r := checkRunPolicies(ed.state, "roll back app "+c.App+" to version "+target, next.Versions[target]); r != nil && !(e.NewVersionNotYetStable() && target == e.Stable) {
+	if r := checkRunPolicies(ed.state, "roll back app "+c.App+" to version "+target, next.Versions[target]); r != nil &&
+		!(e.NewVersionNotYetStable() && target == e.Stable) {
 		return r
 	}
 	next.Signed = ed.state.keyring.updatedSignersByVersion(next, target)

@@ -155,7 +155,8 @@ func (p *SigningPolicy) removeTrustedKey(name string) *Rejected {
 	case i < 0:
 		return reject(RejectUnknown, "distrust key %q: this mesh trusts no key of that name (ganglion artifact policy)", name)
 	case p.Required && len(p.Keys) == 1:
-		return reject(RejectConflict, "distrust key %s: it is the last one, and signatures are required, so that nothing could be applied any more; first trust another, or ganglion artifact policy optional", name)
+		return reject(RejectConflict, "distrust key %s: it is the last one, and signatures are required, "+
+			"so that nothing could be applied any more; first trust another, or ganglion artifact policy optional", name)
 	}
 	p.Keys = slices.Delete(slices.Clone(p.Keys), i, i+1)
 	if len(p.Keys) == 0 {

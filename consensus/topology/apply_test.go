@@ -200,8 +200,16 @@ func TestAssignmentsIndexRisesOnlyOnChange(t *testing.T) {
 		moves string
 	}{
 		{"count", Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("web", 5)}}}}, ""},
-		{"stop rule", Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("web", 5, func(a *intent.App) { a.Stop.Grace = intent.Minute })}}}}, "h1 h2"},
-		{"new version, not placed yet", Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("db", 1, func(a *intent.App) { a.Run.Dir = "/x" })}}}}, ""},
+		{
+			"stop rule", Command{
+				PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("web", 5, func(a *intent.App) { a.Stop.Grace = intent.Minute })}}},
+			}, "h1 h2",
+		},
+		{
+			"new version, not placed yet", Command{
+				PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("db", 1, func(a *intent.App) { a.Run.Dir = "/x" })}}},
+			}, "",
+		},
 		{"stop one copy", Command{SetRunning: &SetRunning{App: "web", N: &zero, Stopped: true}}, "h1"},
 		{"stop the app", Command{SetRunning: &SetRunning{App: "web", Stopped: true}}, "h2"},
 		{"start the app", Command{SetRunning: &SetRunning{App: "web"}}, "h1 h2"},

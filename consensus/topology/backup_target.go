@@ -201,7 +201,8 @@ func (ed *backupTargetEditor) checkCount() *Rejected {
 func checkPasswordNotGenerated(s *State, spec intent.BackupTarget) *Rejected {
 	x, _ := s.secrets.Get(spec.Password)
 	if v, _ := x.Value(x.Current); v.Generated {
-		return reject(RejectConflict, "backup target %s cannot have a generated value as its password: nobody can read it, so the backups would be lost with the mesh; run ganglion secret set %s with a password that you also keep elsewhere", spec.Name, spec.Password)
+		return reject(RejectConflict, "backup target %s cannot have a generated value as its password: nobody can read it, "+
+			"so the backups would be lost with the mesh; run ganglion secret set %s with a password that you also keep elsewhere", spec.Name, spec.Password)
 	}
 	return nil
 }
@@ -265,7 +266,8 @@ func (ed *backupTargetEditor) delete(c DeleteTarget) *Rejected {
 		}
 	}
 	if len(apps) > 0 {
-		return reject(RejectConflict, "delete backup target %s: it is used by %s; change or remove the backup of each app first", c.Name, Clip(strings.Join(apps, ", ")))
+		return reject(RejectConflict, "delete backup target %s: it is used by %s; change or remove the backup of each app first",
+			c.Name, Clip(strings.Join(apps, ", ")))
 	}
 	ed.drop(c.Name)
 	return nil

@@ -12,7 +12,10 @@ import (
 )
 
 func putTarget(set, repository string, apps ...intent.App) Command {
-	t := intent.BackupTarget{Name: "offsite", Repository: repository, Password: "pw", Secrets: map[string]string{"B2_ACCOUNT_KEY": "key"}, Mesh: &intent.MeshBackup{}}
+	t := intent.BackupTarget{
+		Name: "offsite", Repository: repository, Password: "pw",
+		Secrets: map[string]string{"B2_ACCOUNT_KEY": "key"}, Mesh: &intent.MeshBackup{},
+	}
 	return Command{PutIntents: &PutIntents{Intents: intent.Intents{BackupTargets: []intent.BackupTarget{t}, Apps: apps}.Normalize(), Set: set}}
 }
 
@@ -145,7 +148,8 @@ func TestBackupTargetsSurviveSnapshotAndRestore(t *testing.T) {
 	if got := w.State.DeclarationsInSet("ops").BackupTargets; len(got) != 1 || !reflect.DeepEqual(got, want) {
 		t.Errorf("after the restore: %+v", got)
 	}
-	if err := ThisRelease().CheckCommand(putTarget("", "/a"), RetentionLevel-1); err == nil || !strings.Contains(err.Error(), "a backup target needs a later release") {
+	if err := ThisRelease().CheckCommand(putTarget("", "/a"), RetentionLevel-1); err == nil ||
+		!strings.Contains(err.Error(), "a backup target needs a later release") {
 		t.Errorf("with an earlier voter: %v", err)
 	}
 }
@@ -160,7 +164,8 @@ func TestTargetKeepsTheIDOfItsRepository(t *testing.T) {
 		t.Helper()
 		before := w.State.AssignmentsOf("h1").Index
 		w.Must(c)
-		if o, _ := BackupTargetSettings(w.State, "offsite"); o.RepositoryID != id || o.Opened != (id != "") || o.Opening != (id == "") || w.State.AssignmentsOf("h1").Index == before {
+		if o, _ := BackupTargetSettings(w.State, "offsite"); o.RepositoryID != id ||
+			o.Opened != (id != "") || o.Opening != (id == "") || w.State.AssignmentsOf("h1").Index == before {
 			t.Errorf("after %s: %+v, want the id %q on all hosts", what, o, id)
 		}
 	}

@@ -75,7 +75,8 @@ func TestBatchFillsInEachCommandAfterTheEarlierOnes(t *testing.T) {
 	release(1)
 	release(2)
 
-	batch := w.State.FillInComputedFields(batchOf(Command{PutSecret: &PutSecret{Name: "password", Value: SecretValue{Version: 1}}}, Command{Rollback: &Rollback{App: "db"}}))
+	batch := w.State.FillInComputedFields(batchOf(Command{PutSecret: &PutSecret{Name: "password", Value: SecretValue{Version: 1}}},
+		Command{Rollback: &Rollback{App: "db"}}))
 	w.Must(batch)
 	if db := w.App("db"); db.Spec.Secrets["password"].Version != 1 || db.Spec.Secrets["key"].Version != 2 || db.Version != db.Spec.Version() {
 		t.Errorf("version %s has %+v", db.Version, db.Spec.Secrets)

@@ -70,7 +70,8 @@ func CheckCanRestrictWorkers(s *State) *Rejected {
 	next := *s
 	next.boundaries.Workers = BoundaryOptIn
 	if apps := appsOnForbiddenWorkers(&next); len(apps) > 0 && s.boundaries != next.boundaries {
-		return reject(RejectConflict, "set workers=opt-in: these apps have copies on workers and do not allow that: %s; give them place.workers = true, or drain the workers first", strings.Join(apps, ", "))
+		return reject(RejectConflict, "set workers=opt-in: these apps have copies on workers and do not allow that: %s; "+
+			"give them place.workers = true, or drain the workers first", strings.Join(apps, ", "))
 	}
 	return nil
 }

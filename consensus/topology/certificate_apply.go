@@ -101,7 +101,8 @@ func (ed *certificateEditor) put(c PutCertificates) *Rejected {
 				return r
 			}
 		}
-		if next.Pair != (SecretRef{}) && (!ed.state.secrets.hasValue(next.Pair) || IsInternalSecret(next.Pair.Name) && next.Pair.Name != CertificateSecretName(next.Name)) {
+		if next.Pair != (SecretRef{}) && (!ed.state.secrets.hasValue(next.Pair) ||
+			IsInternalSecret(next.Pair.Name) && next.Pair.Name != CertificateSecretName(next.Name)) {
 			return reject(RejectConflict, "record the certificate of %s: its secret was changed meanwhile; try again", Clip(next.Name))
 		}
 

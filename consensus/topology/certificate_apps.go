@@ -60,9 +60,11 @@ func checkCertificatesHaveRoutes(verb string, spec intent.App) *Rejected {
 	for _, name := range declaredCertificates(spec) {
 		switch i := slices.IndexFunc(spec.Routes, func(r intent.Route) bool { return r.Name == name }); {
 		case i < 0 || spec.Routes[i].TLS == intent.TLSOff:
-			return reject(RejectInvalid, "%s app %s: a secret has certificate = %q, and the app has no route of that name with TLS; add the route, or remove the secret", verb, spec.Name, Clip(name))
+			return reject(RejectInvalid, "%s app %s: a secret has certificate = %q, and the app has no route of that name with TLS; "+
+				"add the route, or remove the secret", verb, spec.Name, Clip(name))
 		case spec.Routes[i].Secret() != "":
-			return reject(RejectInvalid, "%s app %s: the certificate of %s comes from a secret of yours; write secret %q {} without certificate", verb, spec.Name, name, spec.Routes[i].Secret())
+			return reject(RejectInvalid, "%s app %s: the certificate of %s comes from a secret of yours; write secret %q {} without certificate",
+				verb, spec.Name, name, spec.Routes[i].Secret())
 		}
 	}
 	return nil
@@ -101,12 +103,13 @@ func (a App) canRollOutRenewedCert(version string, now int64) bool {
 
 // isCertificateRenewalOf reports whether the app's current version differs from the given one only in renewed certificates.
 func (a App) isCertificateRenewalOf(version string) bool {
-	return len(declaredCertificates(a.Spec)) > 0 && sameEncoding(a.specAtVersion(a.Version), withSecretVersions(a.specAtVersion(version), func(name string, oldVersion int) int {
-		if currentVersion, _ := PinnedSecretVersion(a.Spec, name); IsInternalSecret(name) {
-			return currentVersion
-		}
-		return oldVersion
-	}))
+	return len(declaredCertificates(a.Spec)) > 0 &&
+		sameEncoding(a.specAtVersion(a.Version), withSecretVersions(a.specAtVersion(version), func(name string, oldVersion int) int {
+			if currentVersion, _ := PinnedSecretVersion(a.Spec, name); IsInternalSecret(name) {
+				return currentVersion
+			}
+			return oldVersion
+		}))
 }
 
 // OldestCertificateInUse finds out whether an app still runs with an outdated certificate of a route. It returns the oldest version that

@@ -129,12 +129,13 @@ func TestRestoreAddsOnlyMissingCertificates(t *testing.T) {
 			w = certifiedWorld(t)
 			w.Must(putPair(w.State, "second"))
 		}
-		restore, lost := saved.ToRestoreCommand().AdaptedToMesh(w.State).WithSecrets(w.State, func(SecretValue) bool { return true }, func(_ string, v SecretValue) SecretValue {
-			if !c.withKeys {
-				v.Key, v.Sealed = "", nil
-			}
-			return v
-		})
+		restore, lost := saved.ToRestoreCommand().AdaptedToMesh(w.State).WithSecrets(w.State,
+			func(SecretValue) bool { return true }, func(_ string, v SecretValue) SecretValue {
+				if !c.withKeys {
+					v.Key, v.Sealed = "", nil
+				}
+				return v
+			})
 		w.Must(Command{Restore: &restore})
 		record, _ := CertificateOf(w.State, certified)
 		if _, authority := CertificateKeys(w.State); record.Pair.ID != c.pair || authority.Public != c.root || len(lost) > 0 {

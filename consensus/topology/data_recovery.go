@@ -57,7 +57,8 @@ func (ed *transferEditor) beginRecovery(e *AppEntry, to Host, c MoveCopy) *Rejec
 	switch {
 	case !ok:
 		return reject(RejectUnknown, "recover copy %s: it has no volume, or was never placed (ganglion status %s)", key, c.App)
-	case c.Empty || c.Restore || (source.Holder.ID == 0 && !IsValidRetainedDataID(source.Kept)) == (source.Snapshot == "") || len(source.Snapshot) > MaxID || len(source.Dump) > MaxID || len(source.Undoes) > MaxReason || source.Target != "" && intent.CheckName(source.Target) != nil:
+	case c.Empty || c.Restore || (source.Holder.ID == 0 && !IsValidRetainedDataID(source.Kept)) == (source.Snapshot == "") || len(source.Snapshot) > MaxID ||
+		len(source.Dump) > MaxID || len(source.Undoes) > MaxReason || source.Target != "" && intent.CheckName(source.Target) != nil:
 		return reject(RejectInvalid, "recover copy %s: the data must come from one mirror or one backup", key)
 	case !ed.state.hasRecoverySource(h, source):
 		return reject(RejectConflict, "recover copy %s: host %q no longer holds its mirror; try again", key, Clip(source.Holder.Host))

@@ -24,7 +24,9 @@ type declarationKind struct {
 	inRestore   func(Restore) []declaredResource
 }
 
-func newDeclarationKind[T any](name string, live bool, all func(*State) []T, find func(*State, string) (T, bool), saved func(Restore) []T, describe func(*T) declaredResource) declarationKind {
+func newDeclarationKind[T any](
+	name string, live bool, all func(*State) []T, find func(*State, string) (T, bool), saved func(Restore) []T, describe func(*T) declaredResource,
+) declarationKind {
 	each := func(list []T) []declaredResource {
 		out := make([]declaredResource, len(list))
 		for i := range list {
@@ -49,24 +51,31 @@ var declarationKinds = []declarationKind{
 	newDeclarationKind(intent.ChangeApp, true, (*State).Apps, (*State).App, func(c Restore) []App { return c.Apps }, func(a *App) declaredResource {
 		return declaredResource{name: a.Spec.Name, set: a.Set, modified: a.Modified, addTo: func(in *intent.Intents) { in.Apps = append(in.Apps, a.Spec) }}
 	}),
-	newDeclarationKind(intent.ChangeReflex, true, (*State).Reflexes, (*State).Reflex, func(c Restore) []Reflex { return c.Reflexes }, func(r *Reflex) declaredResource {
-		return declaredResource{name: r.Spec.Name, set: r.Set, modified: r.Modified, addTo: func(in *intent.Intents) { in.Reflexes = append(in.Reflexes, r.Spec) }}
-	}),
+	newDeclarationKind(intent.ChangeReflex, true, (*State).Reflexes, (*State).Reflex,
+		func(c Restore) []Reflex { return c.Reflexes }, func(r *Reflex) declaredResource {
+			return declaredResource{name: r.Spec.Name, set: r.Set, modified: r.Modified, addTo: func(in *intent.Intents) { in.Reflexes = append(in.Reflexes, r.Spec) }}
+		}),
 	newDeclarationKind(intent.ChangeSense, true, (*State).Senses, (*State).Sense, func(c Restore) []Sense { return c.Senses }, func(x *Sense) declaredResource {
 		return declaredResource{name: x.Spec.Name, set: x.Set, modified: x.Modified, addTo: func(in *intent.Intents) { in.Senses = append(in.Senses, x.Spec) }}
 	}),
-	newDeclarationKind(intent.ChangeBackupTarget, false, (*State).BackupTargets, (*State).BackupTarget, func(c Restore) []BackupTarget { return c.BackupTargets }, func(t *BackupTarget) declaredResource {
-		return declaredResource{name: t.Spec.Name, set: t.Set, modified: t.Modified, addTo: func(in *intent.Intents) { in.BackupTargets = append(in.BackupTargets, t.Spec) }}
-	}),
+	newDeclarationKind(intent.ChangeBackupTarget, false, (*State).BackupTargets, (*State).BackupTarget,
+		func(c Restore) []BackupTarget { return c.BackupTargets }, func(t *BackupTarget) declaredResource {
+			return declaredResource{
+				name: t.Spec.Name, set: t.Set, modified: t.Modified,
+				addTo: func(in *intent.Intents) { in.BackupTargets = append(in.BackupTargets, t.Spec) },
+			}
+		}),
 	newDeclarationKind(intent.ChangeNotify, false, NotifiesOf, NotifyOf, func(c Restore) []Notify { return c.Notifies }, func(n *Notify) declaredResource {
 		return declaredResource{name: n.Spec.Name, set: n.Set, modified: n.Modified, addTo: func(in *intent.Intents) { in.Notifies = append(in.Notifies, n.Spec) }}
 	}),
-	newDeclarationKind(intent.ChangeHost, false, HostBlocksOf, hostBlockOf, func(c Restore) []HostBlock { return c.HostBlocks }, func(b *HostBlock) declaredResource {
-		return declaredResource{name: b.Spec.Name, set: b.Set, modified: b.Modified, addTo: func(in *intent.Intents) { in.Hosts = append(in.Hosts, b.Spec) }}
-	}),
-	newDeclarationKind(intent.ChangeIngress, false, func(s *State) []Ingress { return s.ingress.asList() }, findIngress, func(c Restore) []Ingress { return c.Ingress.asList() }, func(x *Ingress) declaredResource {
-		return declaredResource{name: intent.IngressName, set: x.Set, modified: x.Modified, addTo: func(in *intent.Intents) { in.Ingress = x.spec() }}
-	}),
+	newDeclarationKind(intent.ChangeHost, false, HostBlocksOf, hostBlockOf,
+		func(c Restore) []HostBlock { return c.HostBlocks }, func(b *HostBlock) declaredResource {
+			return declaredResource{name: b.Spec.Name, set: b.Set, modified: b.Modified, addTo: func(in *intent.Intents) { in.Hosts = append(in.Hosts, b.Spec) }}
+		}),
+	newDeclarationKind(intent.ChangeIngress, false, func(s *State) []Ingress { return s.ingress.asList() },
+		findIngress, func(c Restore) []Ingress { return c.Ingress.asList() }, func(x *Ingress) declaredResource {
+			return declaredResource{name: intent.IngressName, set: x.Set, modified: x.Modified, addTo: func(in *intent.Intents) { in.Ingress = x.spec() }}
+		}),
 }
 
 func (ingress *Ingress) asList() []Ingress {

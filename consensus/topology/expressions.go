@@ -26,7 +26,8 @@ type placementRule struct {
 // newAppEntry returns the entry for an app. It reuses the compiled rules of old, which may be nil, if the expressions
 // and the schedule are unchanged.
 func newAppEntry(a App, old *AppEntry) *AppEntry {
-	if old != nil && slices.Equal(old.Spec.Place.Require, a.Spec.Place.Require) && slices.Equal(old.Spec.Place.Prefer, a.Spec.Place.Prefer) && old.Spec.Schedule == a.Spec.Schedule {
+	if old != nil && slices.Equal(old.Spec.Place.Require, a.Spec.Place.Require) &&
+		slices.Equal(old.Spec.Place.Prefer, a.Spec.Place.Prefer) && old.Spec.Schedule == a.Spec.Schedule {
 		return &AppEntry{App: a, rules: old.rules}
 	}
 	return &AppEntry{App: a, rules: &compiledRules{}}

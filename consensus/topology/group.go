@@ -309,7 +309,8 @@ func (s *State) explainInvalidSharing(e *AppEntry, before *State) string {
 
 	for _, app := range e.Spec.Partners() {
 		if other, ok := s.App(app); ok && other.Set != e.Set {
-			return fmt.Sprintf("app %s is in %s and app %s in %s, but a group belongs to one set; apply both with the same --set", name, describeAppSet(e.Set), app, describeAppSet(other.Set))
+			return fmt.Sprintf("app %s is in %s and app %s in %s, but a group belongs to one set; apply both with the same --set",
+				name, describeAppSet(e.Set), app, describeAppSet(other.Set))
 		}
 	}
 	return ""

@@ -40,7 +40,8 @@ func (ed *transferEditor) moveGroup(g *ColocationGroup, e *AppEntry, to Host, c 
 	case to.Drain != DrainNone && c.Failed == "":
 		return reject(RejectConflict, "move copy %s: host %s is being emptied (drain)", key, to.Name)
 	case !c.Empty && ed.state.DataHostIsGone(away[0].Home):
-		return reject(RejectConflict, "move copy %s: the data of %s is on host %s, which is not in the mesh; ganglion why %s lists the ways to start it", key, g, away[0].Host, key.App)
+		return reject(RejectConflict, "move copy %s: the data of %s is on host %s, which is not in the mesh; ganglion why %s lists the ways to start it",
+			key, g, away[0].Host, key.App)
 	case len(moves) > 0 && !slices.ContainsFunc(moves, func(transfer AppTransfer) bool {
 		return transfer.To != to.Name || transfer.Empty != c.Empty || transfer.RestoresSavedData()
 	}):

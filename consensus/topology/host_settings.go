@@ -54,7 +54,8 @@ func DeclaredSettings(s *State, host string) intent.Host {
 	named, _ := hostBlockOf(s, host)
 	h, specific := common.Spec, named.Spec
 	h.Name, h.HTTP = "", cmp.Or(specific.HTTP, h.HTTP)
-	h.AllowRun, h.AllowReboot, h.AllowUpgrade = cmp.Or(specific.AllowRun, h.AllowRun), cmp.Or(specific.AllowReboot, h.AllowReboot), cmp.Or(specific.AllowUpgrade, h.AllowUpgrade)
+	h.AllowRun, h.AllowReboot, h.AllowUpgrade = cmp.Or(specific.AllowRun, h.AllowRun),
+		cmp.Or(specific.AllowReboot, h.AllowReboot), cmp.Or(specific.AllowUpgrade, h.AllowUpgrade)
 	h.Labels, h.ReflexAddresses = Overlaid(h.Labels, specific.Labels), Overlaid(h.ReflexAddresses, specific.ReflexAddresses)
 	h.HostPaths, h.ReflexUnits = sortedUnion(h.HostPaths, specific.HostPaths), sortedUnion(h.ReflexUnits, specific.ReflexUnits)
 	h.LocalRepairs = sortedUnion(h.LocalRepairs, specific.LocalRepairs)

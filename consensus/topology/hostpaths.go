@@ -135,7 +135,10 @@ func (o *HostPathsObs) Refuses(host string, mounts map[string]intent.Mount) (why
 		case p.Agents:
 			return MountRefusal{Text: fmt.Sprintf("not allowed to mount %s (it has files of the agent of %s; mount another path)", m.Host, host), Forbidden: true}
 		case p.AboveAgents && !m.ReadOnly:
-			return MountRefusal{Text: fmt.Sprintf("not allowed to mount %s for writing (the agent of %s has files below it; add read_only = true, or mount a directory in it)", m.Host, host), Forbidden: true}
+			return MountRefusal{
+				Text: fmt.Sprintf("not allowed to mount %s for writing (the agent of %s has files below it; add read_only = true, or mount a directory in it)",
+					m.Host, host), Forbidden: true,
+			}
 		case !allowed.Allows(m.Host, true):
 			deny(m.Host, m.Host, m.ReadOnly)
 		case !allowed.Allows(m.Host, m.ReadOnly):
@@ -155,7 +158,10 @@ func (o *HostPathsObs) Refuses(host string, mounts map[string]intent.Mount) (why
 
 	switch {
 	case len(neededEntries) > 0:
-		return MountRefusal{Forbidden: true, Text: fmt.Sprintf("not allowed to mount %s (%s)", denied, SourceOf(o.Settings).ExplainHowToSet(host, "host_paths", slices.Concat(o.Allowed, neededEntries).formatHCL()))}
+		return MountRefusal{
+			Forbidden: true, Text: fmt.Sprintf("not allowed to mount %s (%s)",
+				denied, SourceOf(o.Settings).ExplainHowToSet(host, "host_paths", slices.Concat(o.Allowed, neededEntries).formatHCL())),
+		}
 	case why.Text != "", len(missing) == 0:
 		return why
 	case len(missing) == 1:

@@ -58,7 +58,9 @@ func TestNamedImages(t *testing.T) {
 	}
 	w.Put(NewApp("shop", 1, imaged("1", "app")))
 	w.Must(naming("shop:1", "4"))
-	if want := []NamedImage{*naming("db:1", "2").NameImage, *naming("shop:1", "4").NameImage, *naming("web:1", "3").NameImage}; !reflect.DeepEqual(ImagesOf(w.State).Named, want) {
+	if want := []NamedImage{
+		*naming("db:1", "2").NameImage, *naming("shop:1", "4").NameImage, *naming("web:1", "3").NameImage,
+	}; !reflect.DeepEqual(ImagesOf(w.State).Named, want) {
 		t.Errorf("%+v", ImagesOf(w.State))
 	}
 	remove := Command{NameImage: &NamedImage{Name: "shop:1"}}
@@ -151,7 +153,8 @@ func TestRootInContainersCanBeForbidden(t *testing.T) {
 		for _, change := range changes {
 			put := putting(NewApp("shop", 1, imaged("1", "app"), change))
 			mustSay(t, w.Refuse(RejectConflict, put), "apply app shop", field, "image_root=off")
-			if p := planner.Plan(w.State, Observations{}, WhatIf{Put: put.PutIntents}); p.Err != nil || len(p.Changes) != 1 || !strings.Contains(fmt.Sprint(p.Refused), field) {
+			if p := planner.Plan(w.State, Observations{}, WhatIf{Put: put.PutIntents}); p.Err != nil ||
+				len(p.Changes) != 1 || !strings.Contains(fmt.Sprint(p.Refused), field) {
 				t.Errorf("plan: %+v", p)
 			}
 		}
@@ -275,7 +278,8 @@ func TestPackagesOfImages(t *testing.T) {
 		{Artifact: digestOf("1"), Kind: PackageImage, Key: "key r"}, {Artifact: digestOf("2"), Kind: PackageImage, Key: "key r", Next: true},
 		{Artifact: digestOf("a1"), Kind: PackageLayer}, {Artifact: digestOf("a2"), Kind: PackageLayer}, {Artifact: digestOf("ba5e"), Kind: PackageLayer},
 	}
-	if list := slices.SortedFunc(slices.Values(got.Packages), func(a, b Package) int { return strings.Compare(a.Artifact, b.Artifact) }); !slices.Equal(list, want) {
+	if list := slices.SortedFunc(slices.Values(got.Packages),
+		func(a, b Package) int { return strings.Compare(a.Artifact, b.Artifact) }); !slices.Equal(list, want) {
 		t.Errorf("%+v", list)
 	}
 	if sig, err := got.SignatureToVerify(digestOf("2")); err != nil || sig == nil || sig.Digest != digestOf("2") {

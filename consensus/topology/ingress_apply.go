@@ -106,9 +106,11 @@ func checkIngress(s *State) *Rejected {
 			continue
 		}
 		if o := s.routes[i-1]; o.Path == r.Path {
-			return reject(RejectConflict, "apps %s and %s both have the route %v; give one of them another name or path, or move the route in one apply; nothing was changed", o.App, r.App, r.Route)
+			return reject(RejectConflict,
+				"apps %s and %s both have the route %v; give one of them another name or path, or move the route in one apply; nothing was changed", o.App, r.App, r.Route)
 		} else if o.TLS != r.TLS {
-			return reject(RejectConflict, "route %v of app %s has tls = %q, and route %v of app %s has tls = %q; a name has one certificate, so write the same in both", o.Route, o.App, o.TLS, r.Route, r.App, r.TLS)
+			return reject(RejectConflict, "route %v of app %s has tls = %q, and route %v of app %s has tls = %q; a name has one certificate, so write the same in both",
+				o.Route, o.App, o.TLS, r.Route, r.App, r.TLS)
 		}
 	}
 	return nil
@@ -124,7 +126,8 @@ func checkCertificateObtainable(s *State, spec intent.Ingress, r AppRoute) *Reje
 	case r.Secret() != "" && !stored:
 		return refuse(RejectUnknown, "tls is not auto, mesh or off, and there is no secret %q; run cat CHAIN KEY | ganglion secret set %[3]s", r.Secret())
 	case r.TLS == intent.TLSMesh && !r.Within(spec.Zones):
-		return refuse(RejectConflict, "the mesh's CA certifies only names in %s; add a zone of the name to ingress { zones = [...] }, or write tls = \"off\"", Clip(strings.Join(spec.Zones, ", ")))
+		return refuse(RejectConflict, "the mesh's CA certifies only names in %s; add a zone of the name to ingress { zones = [...] }, or write tls = \"off\"",
+			Clip(strings.Join(spec.Zones, ", ")))
 	case r.TLS == intent.TLSAuto && r.Private() && spec.Authority == intent.DefaultAuthority:
 		return refuse(RejectConflict, "no public CA certifies a private name; write tls = \"mesh\"")
 	case r.TLS == intent.TLSAuto && r.Wildcard() && spec.DNSHook == nil:
@@ -147,7 +150,8 @@ func checkIngressPorts(s, before *State) *Rejected {
 			has := func(port int) bool { return port >= c.first && port < c.first+c.port.Numbers() }
 			// If ingress.hosts limits the ingress to some hosts, an app may listen on the same ports on the remaining hosts.
 			if c.port.TCP() && (has(spec.HTTPPort) || has(spec.HTTPSPort)) && (c.published || len(spec.Hosts) == 0) {
-				return reject(RejectConflict, "%v, and the ingress needs the ports %d and %d for route %v; give that app a route instead, or set ingress { http_port, https_port }; nothing was changed", c, spec.HTTPPort, spec.HTTPSPort, s.routes[0].Route)
+				return reject(RejectConflict, "%v, and the ingress needs the ports %d and %d for route %v; give that app a route instead, "+
+					"or set ingress { http_port, https_port }; nothing was changed", c, spec.HTTPPort, spec.HTTPSPort, s.routes[0].Route)
 			}
 		}
 	}

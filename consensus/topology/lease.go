@@ -66,17 +66,20 @@ const (
 // 10 % of the true rate.
 func (t Timers) Check() error {
 	if t.Hold < minHold || t.Kill <= 0 || t.Grace > maxGrace {
-		return fmt.Errorf("lease timers: hold %s, kill %s, grace %s: want hold of at least %s, kill above 0 and grace of at most %s", t.Hold, t.Kill, t.Grace, minHold, maxGrace)
+		return fmt.Errorf("lease timers: hold %s, kill %s, grace %s: want hold of at least %s, kill above 0 and grace of at most %s",
+			t.Hold, t.Kill, t.Grace, minHold, maxGrace)
 	}
 	var errs []error
 	if fence := t.MaxShutdownTime(); fence+2*t.Hold/3 >= t.Hold {
-		errs = append(errs, fmt.Errorf("lease timers: fence %s + 2/3 of hold %s is not below hold: one lost renewal would end the lease; make hold longer", fence, t.Hold))
+		errs = append(errs,
+			fmt.Errorf("lease timers: fence %s + 2/3 of hold %s is not below hold: one lost renewal would end the lease; make hold longer", fence, t.Hold))
 	}
 	// Require Grace >= (1+r)/(1-r)*Hold + (1+r)*Kill, where r = 0.1 is the clock drift. Both sides are multiplied by 90 to
 	// avoid fractions.
 	if 90*t.Grace < 110*t.Hold+99*t.Kill {
 		least := (110*t.Hold + 99*t.Kill + 89) / 90
-		errs = append(errs, fmt.Errorf("lease timers: grace %s is too short for hold %s and kill %s: two copies could run at once; want at least %s", t.Grace, t.Hold, t.Kill, least.Round(time.Millisecond)))
+		errs = append(errs, fmt.Errorf("lease timers: grace %s is too short for hold %s and kill %s: two copies could run at once; want at least %s",
+			t.Grace, t.Hold, t.Kill, least.Round(time.Millisecond)))
 	}
 	return errors.Join(errs...)
 }
@@ -192,7 +195,8 @@ func (ed *leaseEditor) checkGrant(g LeaseGrant) *Rejected {
 		current = *old
 	}
 	if current.Token != g.Prev || current.Renewed != g.Renewed {
-		return reject(RejectConflict, "grant lease of %s: its token is %d, renewed at %d, not %d and %d; decide again", g.App, current.Token, current.Renewed, g.Prev, g.Renewed)
+		return reject(RejectConflict, "grant lease of %s: its token is %d, renewed at %d, not %d and %d; decide again",
+			g.App, current.Token, current.Renewed, g.Prev, g.Renewed)
 	}
 	return nil
 }

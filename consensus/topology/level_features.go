@@ -135,7 +135,8 @@ var features = []Feature{
 		usedBy: func(a intent.App) bool { _, ok := a.Mirror(); return ok }, nameInHostError: "mirrors",
 	},
 	{Level: RetentionLevel, Name: "a backup target", Fields: []string{
-		"intent.Intents.BackupTargets", "topology.Restore.BackupTargets", "topology.Command.DeleteTarget", "topology.Command.RecordChore", "topology.stateSnapshot.BackupTargets",
+		"intent.Intents.BackupTargets", "topology.Restore.BackupTargets", "topology.Command.DeleteTarget",
+		"topology.Command.RecordChore", "topology.stateSnapshot.BackupTargets",
 	}},
 	{Level: RetentionLevel, Name: "a start from a mirror or backup", Fields: []string{"topology.MoveCopy.Source"}},
 	{Level: RetentionLevel, Fields: []string{
@@ -220,13 +221,21 @@ var features = []Feature{
 		usedBy: func(a intent.App) bool { return a.Restart.On != "" },
 	},
 	{Level: RetentionLevel, Fields: []string{"intent.Run.Build"}},
-	{Level: RetentionLevel, Name: "a one-off command", Fields: []string{"topology.Command.BeginOneOff", "topology.Command.EndOneOff", "topology.stateSnapshot.OneOffs"}},
+	{
+		Level: RetentionLevel, Name: "a one-off command", Fields: []string{
+			"topology.Command.BeginOneOff", "topology.Command.EndOneOff", "topology.stateSnapshot.OneOffs",
+		},
+	},
 	{Level: RetentionLevel, Name: "a setting of the network of copies", Fields: []string{"topology.Command.SetNetwork"}},
-	{Level: RetentionLevel, Fields: []string{"topology.Host.Block", "topology.Host.LinkKey", "topology.stateSnapshot.Network", "topology.stateSnapshot.LastBlock"}},
+	{
+		Level:  RetentionLevel,
+		Fields: []string{"topology.Host.Block", "topology.Host.LinkKey", "topology.stateSnapshot.Network", "topology.stateSnapshot.LastBlock"},
+	},
 	{Level: RetentionLevel, Name: "a route", Fields: []string{"intent.App.Routes"}},
 	{Level: RetentionLevel, Name: "update.max_error_rate", Fields: []string{"intent.Update.MaxErrorRate"}},
 	{Level: RetentionLevel, Name: "a certificate of a route", Fields: []string{
-		"topology.Command.PutCertificates", "topology.Restore.Certificates", "topology.stateSnapshot.Certificates", "topology.OutboxEvent.Certificate", "topology.Host.HadPairs",
+		"topology.Command.PutCertificates", "topology.Restore.Certificates",
+		"topology.stateSnapshot.Certificates", "topology.OutboxEvent.Certificate", "topology.Host.HadPairs",
 	}},
 	{Level: RetentionLevel, Name: "notify", Fields: []string{
 		"intent.Intents.Notifies", "topology.Restore.Notifies", "topology.Command.DeleteNotify", "topology.Command.RecordAlerts", "topology.stateSnapshot.Notifies",
@@ -239,7 +248,12 @@ var features = []Feature{
 	{Level: RetentionLevel, Name: "a token for a set, or a confined one", Fields: []string{"topology.Rights.Set", "topology.Rights.Confined"}},
 	{Level: RetentionLevel, Name: "an image that an operator of some apps pushes", Fields: []string{"topology.NamedImage.Owner"}},
 	{Level: RetentionLevel, Name: "a live program", Fields: []string{"topology.Command.PutProgram", "topology.Restore.Programs"}},
-	{Level: RetentionLevel, Fields: []string{"topology.Command.SetProgram", "topology.PutIntents.Live", "topology.DeclarationEvent.Reason", "topology.stateSnapshot.Programs"}},
+	{
+		Level: RetentionLevel, Fields: []string{
+			"topology.Command.SetProgram", "topology.PutIntents.Live",
+			"topology.DeclarationEvent.Reason", "topology.stateSnapshot.Programs",
+		},
+	},
 
 	{Level: LineageLevel, Name: "mirror.max_age", Fields: []string{"intent.Mirror.MaxAge"}},
 	{
@@ -272,7 +286,10 @@ var features = []Feature{
 		Level: LineageLevel, Name: "a check that selects", Fields: []string{"intent.Check.Selects", "intent.Port.Of", "topology.ServicePort.Selected"},
 		usedBy: anyCheckPredicate(func(c intent.Check) bool { return c.Selects != "" }), nameInHostError: "checks that select",
 	},
-	{Level: LineageLevel, Name: "clients, redirect or sticky of a route", Fields: []string{"intent.Route.Clients", "intent.Route.Redirect", "intent.Route.Sticky"}},
+	{
+		Level: LineageLevel, Name: "clients, redirect or sticky of a route",
+		Fields: []string{"intent.Route.Clients", "intent.Route.Redirect", "intent.Route.Sticky"},
+	},
 	{Level: LineageLevel, Name: "public_port, health_path, default_certificate, proxy_protocol or access_log", Fields: []string{
 		"intent.Ingress.PublicPort", "intent.Ingress.HealthPath", "intent.Ingress.DefaultCertificate", "intent.Ingress.ProxyProtocol", "intent.Ingress.AccessLog",
 	}},
@@ -287,7 +304,11 @@ var features = []Feature{
 	}},
 	{Level: LineageLevel, Fields: []string{"topology.Chore.Saved", "topology.RecordChore.Saved"}},
 	{Level: LineageLevel, Name: "append_only of a backup target", Fields: []string{"intent.BackupTarget.AppendOnly"}},
-	{Level: LineageLevel, Name: "the id of a repository", Fields: []string{"topology.Command.RecordRepository", "topology.BackupTarget.RepositoryID", "topology.BackupTarget.Existed"}},
+	{
+		Level: LineageLevel, Name: "the id of a repository", Fields: []string{
+			"topology.Command.RecordRepository", "topology.BackupTarget.RepositoryID", "topology.BackupTarget.Existed",
+		},
+	},
 	{Level: LineageLevel, Name: "the limit LowerWithVolumes", Fields: []string{"intent.LiveLimits.LowerWithVolumes"}},
 	{Level: LineageLevel, Fields: []string{"topology.Command.RecordLabels", "topology.Host.Labels"}},
 	{Level: LineageLevel, Name: "a host block", Fields: []string{
@@ -311,12 +332,21 @@ var features = []Feature{
 	{Level: RepairLevel, Name: "the setting self_cordon", Fields: []string{"topology.Command.SelfCordon", "topology.stateSnapshot.SelfCordonOff"}},
 	{Level: RepairLevel, Name: "ganglion dismiss", Fields: []string{"topology.Command.Dismiss", "topology.Rollout.Dismissed", "topology.Home.DismissedLoss"}},
 	{Level: RepairLevel, Fields: []string{"topology.Job.Failures"}},
-	{Level: RepairLevel, Fields: []string{"topology.Restore.FormerMeshes", "topology.stateSnapshot.FormerMeshes", "topology.Source.Undoes", "topology.Source.Interrupts", "topology.Home.Replaced"}},
+	{
+		Level: RepairLevel, Fields: []string{
+			"topology.Restore.FormerMeshes", "topology.stateSnapshot.FormerMeshes",
+			"topology.Source.Undoes", "topology.Source.Interrupts", "topology.Home.Replaced",
+		},
+	},
 	{Level: RepairLevel, Fields: []string{"topology.Home.RestoreFailed", "topology.Applied.Pruned"}},
 	{Level: RepairLevel, Name: "headers_secret or only_set of a notify", Fields: []string{"intent.Notify.HeadersSecret", "intent.Notify.OnlySet"}},
 	{Level: RepairLevel, Fields: []string{"topology.Home.Began"}},
 	{Level: RepairLevel, Name: "the restore of a dump into an app with peers", Fields: []string{"topology.OneOff.Load", "topology.App.Loaded"}},
-	{Level: RepairLevel, Name: "backup verify", Fields: []string{"intent.Backup.Verify", "topology.OneOff.Proof", "topology.EndOneOff.Result", "topology.App.Proofs"}},
+	{
+		Level: RepairLevel, Name: "backup verify", Fields: []string{
+			"intent.Backup.Verify", "topology.OneOff.Proof", "topology.EndOneOff.Result", "topology.App.Proofs",
+		},
+	},
 
 	{Level: BatchLevel, Name: "local_repair of a reflex", Fields: []string{"intent.Reflex.LocalRepair"}},
 	{Level: BatchLevel, Name: "a nested list of actions", Fields: []string{"intent.Action.WithPrevious"}},

@@ -110,8 +110,10 @@ func (p ProgramSpec) check() *Rejected {
 	}
 	badPin := func(pin Pin) bool { return len(pin.Source) > 2*intent.MaxText || !intent.ValidLayers(pin.Layers) }
 	badDigest := func(p Package) bool { return !isDigest(packageDigest(p.Run())) }
-	if n := len(p.Binaries); n == 0 || n > intent.MaxPlatforms || len(p.Pins) > intent.MaxPins || slices.ContainsFunc(p.Pins, badPin) || slices.ContainsFunc(p.Packages(), badDigest) {
-		return reject(RejectInvalid, "apply live program %s: it needs 1 to %d executables and at most %d pins, each with a digest", p.Set, intent.MaxPlatforms, intent.MaxPins)
+	if n := len(p.Binaries); n == 0 || n > intent.MaxPlatforms || len(p.Pins) > intent.MaxPins ||
+		slices.ContainsFunc(p.Pins, badPin) || slices.ContainsFunc(p.Packages(), badDigest) {
+		return reject(RejectInvalid, "apply live program %s: it needs 1 to %d executables and at most %d pins, each with a digest",
+			p.Set, intent.MaxPlatforms, intent.MaxPins)
 	}
 	return nil
 }

@@ -231,7 +231,8 @@ func (m BeginMaintenance) Check() *Rejected {
 	case upgrade != (m.Version != "") || upgrade != (len(m.Packages) > 0):
 		return reject(RejectInvalid, "%s: an upgrade needs a version and packages, and a reboot takes neither", m.Step)
 	case len(m.Version) > MaxID || len(m.Packages) > maxAgentPackages || slices.ContainsFunc(m.Packages, tooLong):
-		return reject(RejectInvalid, "%s: want at most %d packages, and at most %d bytes in a version, format, architecture or digest", m.Step, maxAgentPackages, MaxID)
+		return reject(RejectInvalid, "%s: want at most %d packages, and at most %d bytes in a version, format, architecture or digest",
+			m.Step, maxAgentPackages, MaxID)
 	}
 	return nil
 }

@@ -50,7 +50,8 @@ func TestMaintenanceRunsOnOneHostAtATime(t *testing.T) {
 	w.Must(w.reaches("h1", HostOrdered, "a"))
 	w.Refuse(RejectConflict, w.reaches("h2", HostOrdered, "a"))
 	w.Refuse(RejectInvalid, w.reaches("h1", HostOrdered, "b"))
-	if got := w.State.AssignmentsOf("h1"); !got.Maintenance.MustRebootOrUpgradeNow("a", "") || got.Maintenance.MustRebootOrUpgradeNow("b", "") || got.Drain != DrainDraining || got.Index != w.State.Revision() {
+	if got := w.State.AssignmentsOf("h1"); !got.Maintenance.MustRebootOrUpgradeNow("a", "") ||
+		got.Maintenance.MustRebootOrUpgradeNow("b", "") || got.Drain != DrainDraining || got.Index != w.State.Revision() {
 		t.Errorf("h1 gets %+v", got)
 	}
 	if got := w.State.AssignmentsOf("h2"); got.Maintenance != nil || got.Drain != DrainNone {

@@ -44,9 +44,11 @@ type FeatureTooNewError struct {
 
 func (e *FeatureTooNewError) Error() string {
 	if e.Feature != "" {
-		return fmt.Sprintf("%s needs a later release than some voters of this mesh run (level %d, there is %d): upgrade the agents of all voters first (ganglion peers lists them)", e.Feature, e.Needs, e.Have)
+		return fmt.Sprintf("%s needs a later release than some voters of this mesh run (level %d, there is %d): "+
+			"upgrade the agents of all voters first (ganglion peers lists them)", e.Feature, e.Needs, e.Have)
 	}
-	return fmt.Sprintf("%s needs level %d of the mesh, and there is %d: upgrade the agents of all voters first (ganglion peers lists them)", e.What, e.Needs, e.Have)
+	return fmt.Sprintf("%s needs level %d of the mesh, and there is %d: upgrade the agents of all voters first (ganglion peers lists them)",
+		e.What, e.Needs, e.Have)
 }
 
 // CheckCommand checks that a command uses only features that exist at the given mesh level. Otherwise it returns an

@@ -181,7 +181,8 @@ func (ed *networkEditor) checkRangeChange(old, next NetworkSettings) *Rejected {
 		}
 	}
 	if len(users) > 0 {
-		return reject(RejectConflict, "set copy_range: the copies of %s have addresses of %s; stop these apps, set the range, and start them again", Clip(strings.Join(slices.Compact(users), ", ")), from)
+		return reject(RejectConflict, "set copy_range: the copies of %s have addresses of %s; stop these apps, set the range, and start them again",
+			Clip(strings.Join(slices.Compact(users), ", ")), from)
 	}
 	return nil
 }
@@ -193,11 +194,13 @@ func (ed *networkEditor) assignAddressBlocks(before *State) *Rejected {
 	if s.lastAssignedSubnet == 0 && !ed.changedAppNeedsNetwork() {
 		return nil
 	}
-	if s.lastAssignedSubnet != 0 && s.hosts.Len() == before.hosts.Len() && s.network == before.network && s.serviceRange == before.serviceRange && s.era == before.era {
+	if s.lastAssignedSubnet != 0 && s.hosts.Len() == before.hosts.Len() &&
+		s.network == before.network && s.serviceRange == before.serviceRange && s.era == before.era {
 		return nil
 	}
 	if copies, services := s.Network().Prefix(), s.Services().Range(); copies.Overlaps(services) {
-		return reject(RejectConflict, "service_range %s overlaps copy_range %s, which apps with network = \"own\" need; change one of them with ganglion mesh set", services, copies)
+		return reject(RejectConflict,
+			"service_range %s overlaps copy_range %s, which apps with network = \"own\" need; change one of them with ganglion mesh set", services, copies)
 	}
 
 	blocks, taken := s.Network().SubnetCount(), map[int]bool{}

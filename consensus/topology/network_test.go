@@ -84,7 +84,10 @@ func TestInvalidCopyRangeIsRefused(t *testing.T) {
 			t.Errorf("got %q, want %q", why, want)
 		}
 	}
-	for _, bad := range []NetworkSettings{{Range: "10.0.0.0/8"}, {Range: "10.0.0.1/16"}, {Range: " 10.0.0.0/16"}, {Range: "fd00::/16"}, {Link: "gre"}, {Port: 70000}, {MTU: 1500}} {
+	for _, bad := range []NetworkSettings{
+		{Range: "10.0.0.0/8"}, {Range: "10.0.0.1/16"}, {Range: " 10.0.0.0/16"},
+		{Range: "fd00::/16"}, {Link: "gre"}, {Port: 70000}, {MTU: 1500},
+	} {
 		refused(RejectInvalid, setNetwork(bad), "set ")
 	}
 	refused(RejectConflict, setNetwork(NetworkSettings{Range: "198.18.0.0/15"}), "overlaps service_range")

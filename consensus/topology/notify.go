@@ -138,7 +138,8 @@ func WarnIfAlertsOrBackupsEnd(s *State, changes []intent.Change) (warnings []str
 		warnings = append(warnings, "that is the last notify for the whole mesh, so nobody hears of its troubles; declare one in a file of its own")
 	}
 	if backups.goes && !backups.stays && !hasChange(intent.OpAdd, intent.ChangeBackupTarget, "") {
-		warnings = append(warnings, "that is the last backup of the mesh, so its declarations and secrets are no longer saved; declare a target with mesh {} in a file of its own")
+		warnings = append(warnings,
+			"that is the last backup of the mesh, so its declarations and secrets are no longer saved; declare a target with mesh {} in a file of its own")
 	}
 	return warnings
 }

@@ -79,7 +79,10 @@ type SettingChange struct {
 
 // countSetFields returns how many of the pointer fields are set. A valid event has exactly one.
 func (e OutboxEvent) countSetFields() (n int) {
-	for _, set := range []bool{e.Removed != nil, e.Setting != nil, e.Staged != nil, e.Intent != nil, e.Host != nil, e.Copy != nil, e.Rollout != nil, e.Run != nil, e.Maintenance != nil, e.Certificate != nil} {
+	for _, set := range []bool{
+		e.Removed != nil, e.Setting != nil, e.Staged != nil, e.Intent != nil, e.Host != nil,
+		e.Copy != nil, e.Rollout != nil, e.Run != nil, e.Maintenance != nil, e.Certificate != nil,
+	} {
 		if set {
 			n++
 		}

@@ -150,7 +150,8 @@ func (eb *eventBuilder) recordEvents(c Command) {
 		eb.recordDeclarationChanges(c.PutSecret.changedFields(), nil)
 	case c.PutCertificates != nil && c.PutCertificates.Rollout != nil:
 		eb.recordDeclarationChanges(c.PutCertificates.Rollout.changedFields(), nil)
-	case c.DeleteApp != nil || c.DeleteReflex != nil || c.DeleteSense != nil || c.DeleteTarget != nil || c.DeleteIngress != nil || c.DeleteNotify != nil || c.DeleteHostBlock != nil:
+	case c.DeleteApp != nil || c.DeleteReflex != nil || c.DeleteSense != nil || c.DeleteTarget != nil ||
+		c.DeleteIngress != nil || c.DeleteNotify != nil || c.DeleteHostBlock != nil:
 		eb.recordDeclarationChanges(nil, nil)
 	case c.SetRunning != nil && c.SetRunning.Stopped:
 		eb.recordAppOperation(OpStop, c.SetRunning.App, c.SetRunning.N)
@@ -214,7 +215,12 @@ func (eb *eventBuilder) recordDeclarationChanges(changedFields Differs, reasons 
 			continue // unchanged, or changed by an earlier command of the same batch
 		}
 		fields := changedFields[decl.kind+"/"+decl.name]
-		eb.tx.queueEvent(OutboxEvent{Intent: &DeclarationEvent{Op: op, Kind: decl.kind, Name: decl.name, Fields: fields[:min(len(fields), maxChangedFields)], Reason: reasons[KeyOf(decl.kind, decl.name)]}})
+		eb.tx.queueEvent(OutboxEvent{
+			Intent: &DeclarationEvent{
+				Op: op, Kind: decl.kind, Name: decl.name, Fields: fields[:min(len(fields), maxChangedFields)],
+				Reason: reasons[KeyOf(decl.kind, decl.name)],
+			},
+		})
 	}
 
 	// The entries that remain in the map are the declarations that the command removed.
@@ -241,7 +247,10 @@ func (eb *eventBuilder) recordDrain(c SetDrain) {
 		eb.tx.queueEvent(OutboxEvent{Host: &HostEvent{Name: name, What: HostDrained}, Chain: newHost.DrainChain, Cause: Cause{Fact: oldHost.Told}})
 		return
 	}
-	eb.tx.queueEvent(OutboxEvent{Host: &HostEvent{Name: name, What: HostDraining, Copies: len(eb.before.PlacementsOn(name))}, Chain: newHost.DrainChain, Cause: Cause{Event: c.Cause}})
+	eb.tx.queueEvent(OutboxEvent{
+		Host:  &HostEvent{Name: name, What: HostDraining, Copies: len(eb.before.PlacementsOn(name))},
+		Chain: newHost.DrainChain, Cause: Cause{Event: c.Cause},
+	})
 }
 
 // recordPlacementChanges records the copies that changed host, and the progress of rollouts.
@@ -258,7 +267,8 @@ func (eb *eventBuilder) recordPlacementChanges(c Command) {
 		}
 		old, wasPlaced := eb.before.Placement(key)
 		current, isPlaced := eb.state.Placement(key)
-		if app, ok := eb.state.App(key.App); ok && isPlaced && c.Place != nil && app.Stable != "" && current.Version == app.Version && (!wasPlaced || old.Version != current.Version) {
+		if app, ok := eb.state.App(key.App); ok && isPlaced && c.Place != nil && app.Stable != "" &&
+			current.Version == app.Version && (!wasPlaced || old.Version != current.Version) {
 			rolled[key.App] = true
 		}
 	}

@@ -67,7 +67,8 @@ func (a Assignment) WhyVolumesAreEmpty() EmptyCause {
 // connects to. A restore of that dump would overwrite the other app's data.
 func (a App) BacksUpAnotherAppsData(location Home) bool {
 	b, _ := a.Spec.Backup()
-	return b.Dump != nil && location.Checkpoint.Filled == "" && slices.ContainsFunc(a.Spec.References(), func(ref intent.Reference) bool { return ref.App != a.Spec.Name })
+	return b.Dump != nil && location.Checkpoint.Filled == "" &&
+		slices.ContainsFunc(a.Spec.References(), func(ref intent.Reference) bool { return ref.App != a.Spec.Name })
 }
 
 // HistoryIDForDumps returns the id under which the dumps of a clustered database (peers = true) are filed in the backup repository.

@@ -75,7 +75,8 @@ func privilegesOfContainer(app intent.App) (settings []PrivilegedSetting) {
 	add(intent.RaisesPriority(run.Ulimits), "run.ulimits", "raises the priority of its processes", "remove nice and rtprio")
 	for _, mountPoint := range sortedKeys(app.Mounts) {
 		m := app.Mounts[mountPoint]
-		add(!slices.Contains(HostPaths{}.WithDefaults(), JoinHostPath(m.Host, m.ReadOnly)), "mounts."+mountPoint, "opens "+m.Host+" of the hosts", "use a volume or a file")
+		add(!slices.Contains(HostPaths{}.WithDefaults(), JoinHostPath(m.Host, m.ReadOnly)),
+			"mounts."+mountPoint, "opens "+m.Host+" of the hosts", "use a volume or a file")
 	}
 	return settings
 }
@@ -102,7 +103,8 @@ func privilegesOfNativeApp(app intent.App) (settings []PrivilegedSetting) {
 	}
 	for _, name := range sortedKeys(app.Ports) {
 		static := app.Ports[name].Static
-		add(static > 0 && static < FirstUnprivilegedPort, "ports."+name+".static", "adds the capability to bind the ports below 1024", "use a higher port, or a route")
+		add(static > 0 && static < FirstUnprivilegedPort,
+			"ports."+name+".static", "adds the capability to bind the ports below 1024", "use a higher port, or a route")
 	}
 	return settings
 }

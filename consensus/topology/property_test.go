@@ -103,7 +103,10 @@ func drawCommand(t *rapid.T) Command {
 			{Trust: &SigningKey{"a", "key b"}}, {Distrust: "a"}, {Distrust: "b"}, {Distrust: "a", Require: new(false)},
 		}).Draw(t, "signing")
 	case 16:
-		c.PutSignature = &PutSignature{Digest: packageNames.Draw(t, "digest"), Key: rapid.SampledFrom([]string{"key a", "key b", ""}).Draw(t, "key"), Text: texts.Draw(t, "text")}
+		c.PutSignature = &PutSignature{
+			Digest: packageNames.Draw(t, "digest"),
+			Key:    rapid.SampledFrom([]string{"key a", "key b", ""}).Draw(t, "key"), Text: texts.Draw(t, "text"),
+		}
 	case 17:
 		c.Rebalance = &SetRebalance{Rebalance: rapid.SampledFrom([]Rebalance{{}, DefaultRebalance(), {Moves: -1}}).Draw(t, "rebalance")}
 	case 18:
@@ -112,11 +115,14 @@ func drawCommand(t *rapid.T) Command {
 		c.Thaw = &Thaw{Epoch: rapid.Uint64Range(0, 9).Draw(t, "epoch"), By: names.Draw(t, "by")}
 	case 20:
 		c.Lend = &GrantActionBudget{
-			Host: names.Draw(t, "host"), Boot: texts.Draw(t, "boot"), Tokens: rapid.IntRange(-1, 2).Draw(t, "tokens"), Time: time.Duration(rapid.Int64Range(-1, 2).Draw(t, "time")) * time.Minute,
+			Host: names.Draw(t, "host"), Boot: texts.Draw(t, "boot"), Tokens: rapid.IntRange(-1, 2).Draw(t, "tokens"),
+			Time:     time.Duration(rapid.Int64Range(-1, 2).Draw(t, "time")) * time.Minute,
 			Returned: rapid.SliceOfN(rapid.Uint64Range(0, 30), 0, 2).Draw(t, "returned"),
 		}
 	case 23:
-		c.Sweep = &ForgetStoppedOrphans{Orphans: []Orphan{{App: names.Draw(t, "app"), N: numbers.Draw(t, "n"), Host: names.Draw(t, "host"), Index: rapid.Uint64Range(0, 30).Draw(t, "index")}}}
+		c.Sweep = &ForgetStoppedOrphans{
+			Orphans: []Orphan{{App: names.Draw(t, "app"), N: numbers.Draw(t, "n"), Host: names.Draw(t, "host"), Index: rapid.Uint64Range(0, 30).Draw(t, "index")}},
+		}
 	case 21:
 		c.SettleLoan = &CloseActionBudgetGrant{ID: rapid.Uint64Range(0, 30).Draw(t, "id"), Host: names.Draw(t, "host"), Spent: rapid.IntRange(-1, 2).Draw(t, "spent")}
 	case 22:
@@ -128,11 +134,15 @@ func drawCommand(t *rapid.T) Command {
 		c.PutIntents = &PutIntents{Intents: intent.Intents{Reflexes: list}, Far: []string{"a", "b"}}
 	case 25:
 		c.SetStage = &AdvanceRuleRollout{
-			Rule: names.Draw(t, "rule"), Expect: rapid.Uint64Range(0, 30).Draw(t, "step"), Why: texts.Draw(t, "why"), Hosts: rapid.SliceOfN(names, 0, 2).Draw(t, "hosts"),
+			Rule: names.Draw(t, "rule"), Expect: rapid.Uint64Range(0, 30).Draw(t, "step"),
+			Why: texts.Draw(t, "why"), Hosts: rapid.SliceOfN(names, 0, 2).Draw(t, "hosts"),
 			Reach: rapid.SampledFrom([]Reach{ReachNone, ReachHost, ReachPart, ReachAll, ReachTaken, ReachDone, "odd"}).Draw(t, "reach"),
 		}
 	case 26:
-		c.NoteAct = &RecordReflexAction{Host: names.Draw(t, "host"), Loan: loans.Draw(t, "loan"), For: RuleRef{names.Draw(t, "rule"), rapid.Uint64Range(0, 30).Draw(t, "begun")}}
+		c.NoteAct = &RecordReflexAction{
+			Host: names.Draw(t, "host"), Loan: loans.Draw(t, "loan"),
+			For: RuleRef{names.Draw(t, "rule"), rapid.Uint64Range(0, 30).Draw(t, "begun")},
+		}
 	case 27:
 		c.NameImage = &NamedImage{Name: names.Draw(t, "name"), Digest: packageNames.Draw(t, "digest"), Layers: layersOf("1")}
 	case 28:
@@ -140,14 +150,19 @@ func drawCommand(t *rapid.T) Command {
 	case 29:
 		c.Rollback = &Rollback{App: names.Draw(t, "app")}
 	case 13:
-		c.SetRollout = &SetRollout{App: names.Draw(t, "app"), Rollout: Rollout{Version: texts.Draw(t, "version"), Outcome: rapid.SampledFrom([]Outcome{"", OutcomeDone, OutcomeHeld}).Draw(t, "outcome")}}
+		c.SetRollout = &SetRollout{
+			App: names.Draw(t, "app"), Rollout: Rollout{
+				Version: texts.Draw(t, "version"), Outcome: rapid.SampledFrom([]Outcome{"", OutcomeDone, OutcomeHeld}).Draw(t, "outcome"),
+			},
+		}
 	}
 	return c
 }
 
 func drawObservations(t *rapid.T) Observations {
 	obs := Observations{
-		Hosts: map[string]HostObs{}, Settled: rapid.IntRange(0, 5).Draw(t, "settled") > 0, GateShut: rapid.Bool().Draw(t, "gate"), Freeze: Freeze{Apps: rapid.SliceOfN(names, 0, 1).Draw(t, "frozen")},
+		Hosts: map[string]HostObs{}, Settled: rapid.IntRange(0, 5).Draw(t, "settled") > 0,
+		GateShut: rapid.Bool().Draw(t, "gate"), Freeze: Freeze{Apps: rapid.SliceOfN(names, 0, 1).Draw(t, "frozen")},
 		Now: noon.Add(time.Duration(rapid.Int64Range(-1e9, 1e9).Draw(t, "now")) * time.Second),
 	}
 	for _, name := range []string{"a", "b", "c"} {

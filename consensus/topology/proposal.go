@@ -132,7 +132,8 @@ func (a App) CheckRollback(version string) error {
 	accepted := slices.Concat(validationProblemsOf(a.Spec), validationProblemsOf(a.Versions[version]))
 	for _, p := range validationProblemsOf(a.specAtVersion(version)) {
 		if !slices.Contains(accepted, p) {
-			return fmt.Errorf("roll back app %s: version %s does not fit the settings applied since (%s); apply the earlier declaration instead", a.Spec.Name, version, p)
+			return fmt.Errorf("roll back app %s: version %s does not fit the settings applied since (%s); apply the earlier declaration instead",
+				a.Spec.Name, version, p)
 		}
 	}
 	return nil

@@ -118,7 +118,8 @@ func (s *State) RebuildAfterQuorumLoss(c QuorumRecovery) (*State, []Adoption, er
 func (r QuorumRecovery) survivorsNewerThan(s *State) (list []Survivor) {
 	for _, h := range r.Survivors {
 		a := h.Assignments
-		if a.MeshID == s.meshID && a.Index > 0 && RecoveryCountInLogIndex(a.Index) >= RecoveryCountInLogIndex(s.revision) && (a.Index > s.revision || a.Term > r.Term) {
+		if a.MeshID == s.meshID && a.Index > 0 && RecoveryCountInLogIndex(a.Index) >= RecoveryCountInLogIndex(s.revision) &&
+			(a.Index > s.revision || a.Term > r.Term) {
 			list = append(list, h)
 		}
 	}
@@ -196,6 +197,8 @@ func (ed *leaseEditor) presumeLeasesGranted(c QuorumRecovery) {
 
 	for name := range leased { // order does not matter
 		old, _ := ed.state.Lease(name)
-		ed.state.leases = insert(ed.state.leases, name, &Lease{App: name, Host: unknownHolder, Token: ed.tx.index, Renewed: ed.tx.index, RenewedAt: old.RenewedAt, Timers: timers})
+		ed.state.leases = insert(ed.state.leases, name, &Lease{
+			App: name, Host: unknownHolder, Token: ed.tx.index, Renewed: ed.tx.index, RenewedAt: old.RenewedAt, Timers: timers,
+		})
 	}
 }

@@ -386,7 +386,8 @@ func (m *quorumRecoveryMerger) declarePlaceholderApp(spec intent.App, created ui
 // received all of it, the move is recorded as complete.
 func (m *quorumRecoveryMerger) finishFullyCopiedMoves(survivingHost Survivor, lostHosts []Host) {
 	for _, o := range survivingHost.Assignments.Transfers {
-		if o.To != survivingHost.Name || o.RestoresSavedData() || !slices.Contains(survivingHost.Arrived, o.ID) || !slices.ContainsFunc(lostHosts, func(x Host) bool { return x.Name == o.From }) {
+		if o.To != survivingHost.Name || o.RestoresSavedData() || !slices.Contains(survivingHost.Arrived, o.ID) ||
+			!slices.ContainsFunc(lostHosts, func(x Host) bool { return x.Name == o.From }) {
 			continue
 		}
 		if _, known := m.state.App(o.App); !known {
@@ -395,7 +396,10 @@ func (m *quorumRecoveryMerger) finishFullyCopiedMoves(survivingHost Survivor, lo
 		app, _ := m.state.App(o.App)
 		old, _ := app.DataLocation(o.N)
 		if key := (CopyKey{o.App, o.N}); old.Data.ID < o.ID {
-			app.Homes = app.withHome(Home{N: o.N, Host: survivingHost.Name, HostID: survivingHost.ID, Data: Data{ID: o.ID, Origin: DataMoved}, Checkpoint: Checkpoint{Filled: old.Checkpoint.Filled}})
+			app.Homes = app.withHome(Home{
+				N: o.N, Host: survivingHost.Name, HostID: survivingHost.ID,
+				Data: Data{ID: o.ID, Origin: DataMoved}, Checkpoint: Checkpoint{Filled: old.Checkpoint.Filled},
+			})
 			m.tx.setApp(app)
 			m.tx.unplace(key)
 			m.recordAdoption(AdoptedData, key.String(), survivingHost.Name)

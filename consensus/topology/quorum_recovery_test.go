@@ -21,7 +21,10 @@ func obedient(s *State) Observations {
 	obs := Observations{Hosts: map[string]HostObs{}, Settled: true, Now: noon}
 	for _, h := range s.Hosts() {
 		assigned := s.AssignmentsOf(h.Name)
-		o := HostObs{Alive: true, Reported: true, Boot: "boot", CPU: 64, Memory: 1 << 40, PortMin: 20000, PortMax: 20100, Slice: assigned.Index, Copies: map[CopyKey]CopyObs{}}
+		o := HostObs{
+			Alive: true, Reported: true, Boot: "boot", CPU: 64, Memory: 1 << 40,
+			PortMin: 20000, PortMax: 20100, Slice: assigned.Index, Copies: map[CopyKey]CopyObs{},
+		}
 		for _, a := range assigned.Assignments {
 			c := CopyObs{Generation: a.Placement.Generation, Version: a.Placement.Version, State: CopyStopped}
 			if !a.Placement.Stopped {
@@ -208,7 +211,8 @@ func TestQuorumRecoveryKeepsSecretsAndRunningLeases(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if now := next.AssignmentsOf("h1"); len(now.Secrets) != 1 || len(now.Leases) != 1 || !slices.Equal(now.Secrets, h.Assignments.Secrets) || !slices.Equal(now.Leases, h.Assignments.Leases) {
+	if now := next.AssignmentsOf("h1"); len(now.Secrets) != 1 || len(now.Leases) != 1 ||
+		!slices.Equal(now.Secrets, h.Assignments.Secrets) || !slices.Equal(now.Leases, h.Assignments.Leases) {
 		t.Errorf("h1 has %+v\nand had %+v", now, h.Assignments)
 	}
 }

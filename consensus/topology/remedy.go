@@ -131,7 +131,8 @@ func (r Remedies) Ordered() (list []Remedy) {
 		kept = unknown
 	}
 	offer(r.Mirror && r.Project == "", "start from its mirror", move+" --from-mirror", HarmWrites, r.MirrorTaken)
-	offer(r.Mirror && r.Project != "", "and its project start from their mirrors", "ganglion move "+r.Project+"/ "+r.Host+" --from-mirror", HarmWrites, r.MirrorTaken)
+	offer(r.Mirror && r.Project != "", "and its project start from their mirrors",
+		"ganglion move "+r.Project+"/ "+r.Host+" --from-mirror", HarmWrites, r.MirrorTaken)
 	offer(r.Backup, "start from its backup", "ganglion backup restore "+id, HarmWrites, r.BackupTaken)
 	offer(r.hasKeptData(), fromKept, r.Kept.RestoreCommand(), HarmWrites, kept)
 	offer(r.Volume != "", "put files back", "ganglion cp BACKUP/. "+id+":"+r.Volume+", then ganglion restart "+id, HarmData, unknown)

@@ -11,7 +11,10 @@ func TestRemediesAreOrderedByDataLoss(t *testing.T) {
 	kept := func(r Relation, age time.Duration) KeptData {
 		return KeptData{ID: "0123456789", Host: "h3", Relation: r, Written: noon.Add(-age)}
 	}
-	all := Remedies{Copy: CopyKey{App: "db"}, Host: "h2", Mirror: true, MirrorTaken: noon.Add(-time.Hour), Backup: true, BackupTaken: noon.Add(-time.Minute), Empty: true}
+	all := Remedies{
+		Copy: CopyKey{App: "db"}, Host: "h2", Mirror: true, MirrorTaken: noon.Add(-time.Hour),
+		Backup: true, BackupTaken: noon.Add(-time.Minute), Empty: true,
+	}
 	for name, c := range map[string]struct {
 		change func(*Remedies)
 		want   string

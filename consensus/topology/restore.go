@@ -44,7 +44,12 @@ type Restore struct {
 
 // ToRestoreCommand returns the command that takes a mesh back to s.
 func (s *State) ToRestoreCommand() Restore {
-	return Restore{MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(), Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.RuleRollouts(), Secrets: s.secrets.All(), Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress, Certificates: s.certificates.snapshotForm(), Notifies: s.notifies, HostBlocks: HostBlocksOf(s), FormerMeshes: s.MeshesRestoredFrom()}
+	return Restore{
+		MeshID: s.meshID, Era: s.era, Revision: s.revision, Apps: s.Apps(), Placements: s.Placements(),
+		Reflexes: s.Reflexes(), Senses: s.Senses(), Stages: s.RuleRollouts(), Secrets: s.secrets.All(),
+		Programs: s.savedPrograms(), BackupTargets: s.BackupTargets(), Ingress: s.ingress, Certificates: s.certificates.snapshotForm(),
+		Notifies: s.notifies, HostBlocks: HostBlocksOf(s), FormerMeshes: s.MeshesRestoredFrom(),
+	}
 }
 
 // WithoutObsoletePlacements removes from a restore command the placements that must not be restored. Apps that still exist keep their current
@@ -134,7 +139,8 @@ func (ed *restorer) restore(c Restore) *Rejected {
 	case ed.state.meshID == "":
 		return reject(RejectConflict, "restore: there is no mesh yet to restore to")
 	case c.MeshID != ed.state.meshID:
-		return reject(RejectConflict, "restore: the snapshot is of another mesh (id %s), this is mesh %s (id %s); nothing was changed; --new-mesh declares its apps and secrets here", c.MeshID, ed.state.meshName, ed.state.meshID)
+		return reject(RejectConflict, "restore: the snapshot is of another mesh (id %s), this is mesh %s (id %s); "+
+			"nothing was changed; --new-mesh declares its apps and secrets here", c.MeshID, ed.state.meshName, ed.state.meshID)
 	}
 
 	// Secrets come first, because the apps are checked against their values.
@@ -307,7 +313,8 @@ func (ed *restorer) declareSavedApp(saved App) *Rejected {
 func (ed *restorer) restorePlacements(saved []Placement, recreated map[string]bool) {
 	groups := ed.state.findGroups() // grouped apps are skipped, because the rest of their group may have moved
 	for _, p := range saved {
-		if !recreated[p.App] || groups[p.App] != nil || ed.state.orphans.hasOrphanElsewhere(p) || p.Leaving != "" || p.Surge || ed.tx.isPlaced(p.Key()) || ed.placements.checkPlacement(p) != nil || ed.homes.checkPlacement(p, nil) != nil {
+		if !recreated[p.App] || groups[p.App] != nil || ed.state.orphans.hasOrphanElsewhere(p) || p.Leaving != "" || p.Surge ||
+			ed.tx.isPlaced(p.Key()) || ed.placements.checkPlacement(p) != nil || ed.homes.checkPlacement(p, nil) != nil {
 			continue
 		}
 		app, _ := ed.state.apps.Get([]byte(p.App))

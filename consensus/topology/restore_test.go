@@ -129,7 +129,8 @@ func checkRestored(t *rapid.T, before, after *State, c Restore, r Result) {
 	if after.Era() <= before.Era() || after.Era() <= c.Era {
 		t.Fatalf("era %d after %d, the backup's %d", after.Era(), before.Era(), c.Era)
 	}
-	if !reflect.DeepEqual(before.Tokens(), after.Tokens()) || !reflect.DeepEqual(before.Trust(), after.Trust()) || !reflect.DeepEqual(before.Hosts(), after.Hosts()) ||
+	if !reflect.DeepEqual(before.Tokens(), after.Tokens()) ||
+		!reflect.DeepEqual(before.Trust(), after.Trust()) || !reflect.DeepEqual(before.Hosts(), after.Hosts()) ||
 		!reflect.DeepEqual(before.Leases(), after.Leases()) {
 		t.Fatal("the roster, tokens, keys or leases changed")
 	}

@@ -194,7 +194,8 @@ func WithCurrentSecrets(s *State, names []string) (intents intent.Intents, _ *Re
 		current[name] = x.Current
 	}
 	for e := range radix.Values(s.apps) {
-		if spec := withSecretVersions(e.Spec, func(name string, version int) int { return cmp.Or(current[name], version) }); !maps.Equal(spec.Secrets, e.Spec.Secrets) {
+		if spec := withSecretVersions(e.Spec,
+			func(name string, version int) int { return cmp.Or(current[name], version) }); !maps.Equal(spec.Secrets, e.Spec.Secrets) {
 			intents.Apps = append(intents.Apps, spec)
 		}
 	}
@@ -220,7 +221,8 @@ func (secrets Secrets) checkVersionsExist(spec intent.App) *Rejected {
 		}
 		secret, ok := secrets.Get(name)
 		if !ok || IsInternalSecret(name) {
-			return reject(RejectUnknown, "declare app %s: there is no secret %q; run ganglion secret set %s, or ganglion secret generate %s", spec.Name, name, name, name)
+			return reject(RejectUnknown, "declare app %s: there is no secret %q; run ganglion secret set %s, or ganglion secret generate %s",
+				spec.Name, name, name, name)
 		}
 		if version := spec.Secrets[name].Version; version != secret.Current && !secrets.isCurrentOrInUse(name, version) {
 			return reject(RejectConflict, "declare app %s: secret %s has changed meanwhile; apply again", spec.Name, name)

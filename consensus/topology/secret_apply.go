@@ -150,7 +150,8 @@ func (ed *secretEditor) checkLimits() *Rejected {
 		return nil
 	}
 	if n, size := len(ed.state.secrets.UserDefined()), ed.state.secrets.ciphertextBytes(); n > MaxSecrets || size > maxTotalCiphertextBytes {
-		return reject(RejectLimit, "set secret: the mesh would have %d secrets of %d bytes, the limits are %d and %d; delete some", n, size, MaxSecrets, maxTotalCiphertextBytes)
+		return reject(RejectLimit, "set secret: the mesh would have %d secrets of %d bytes, the limits are %d and %d; delete some",
+			n, size, MaxSecrets, maxTotalCiphertextBytes)
 	}
 	return nil
 }
@@ -166,7 +167,8 @@ func (ed *secretEditor) delete(c DeleteSecret) *Rejected {
 		apps = append(apps, use.App)
 	}
 	if len(apps) > 0 {
-		return reject(RejectConflict, "delete secret %s: it is used by %s; remove it from each app, and wait for the rollout", c.Name, Clip(strings.Join(slices.Compact(apps), ", ")))
+		return reject(RejectConflict, "delete secret %s: it is used by %s; remove it from each app, and wait for the rollout",
+			c.Name, Clip(strings.Join(slices.Compact(apps), ", ")))
 	}
 	if targets := TargetsUsing(ed.state, c.Name); len(targets) > 0 {
 		return reject(RejectConflict, "delete secret %s: it is used by backup target %s; change or delete the target first", c.Name, strings.Join(targets, ", "))
@@ -299,7 +301,8 @@ func (secrets Secrets) resolveRollbackVersion(a App, requestedVersion, substitut
 	case substituteVersion == "" || len(substituteVersion) > MaxID:
 		return a, requestedVersion, reject(RejectConflict, "roll back app %s: its secrets have changed meanwhile; try again", a.Spec.Name)
 	case substituteVersion == a.Version:
-		return a, requestedVersion, reject(RejectConflict, "roll back app %s: version %s differs only in an old value of a secret; run ganglion secret rollback %s, set that value again, or name another version (ganglion history %[1]s)",
+		return a, requestedVersion, reject(RejectConflict, "roll back app %s: version %s differs only in an old value of a secret; "+
+			"run ganglion secret rollback %s, set that value again, or name another version (ganglion history %[1]s)",
 			a.Spec.Name, requestedVersion, secrets.firstRetiredSecretName(a.Versions[requestedVersion]))
 	}
 

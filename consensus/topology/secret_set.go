@@ -61,7 +61,8 @@ func (ed *secretEditor) storeAppliedSecrets(c PutIntents) *Rejected {
 		case same && (x.Set == "" || x.Owner() != ""):
 			continue
 		case exists && !same && x.Owner() == "":
-			return reject(RejectConflict, "apply secret %s: a user has set another value by hand; apply that value, or first run ganglion secret set %s with the new one", name, name)
+			return reject(RejectConflict,
+				"apply secret %s: a user has set another value by hand; apply that value, or first run ganglion secret set %s with the new one", name, name)
 		}
 
 		if r := ed.put(PutSecret{Name: name, Value: value}); r != nil {

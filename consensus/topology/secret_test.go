@@ -113,7 +113,9 @@ func TestPutSecretRejectsAStaleView(t *testing.T) {
 	w.Refuse(RejectConflict, stale)
 	w.Refuse(RejectInvalid, Command{PutSecret: &PutSecret{Name: "pw", Value: SecretValue{Version: 7}}})
 	w.Refuse(RejectInvalid, Command{PutSecret: &PutSecret{Name: "../pw", Value: SecretValue{Version: 1, ID: "x"}}})
-	if why := w.Refuse(RejectUnknown, Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("web", 1, uses("none", ""))}}}}); !strings.Contains(why, "ganglion secret set none") {
+	if why := w.Refuse(RejectUnknown, Command{
+		PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("web", 1, uses("none", ""))}}},
+	}); !strings.Contains(why, "ganglion secret set none") {
 		t.Error(why)
 	}
 }
@@ -158,7 +160,8 @@ func TestRollbackKeepsTheValueThatTheAppHas(t *testing.T) {
 	w.prove("db", "h1")
 	w.Must(w.nextValue("pw"))
 	w.prove("db", "h1")
-	if why := w.Refuse(RejectConflict, w.State.FillInComputedFields(Command{Rollback: &Rollback{App: "db"}})); !strings.Contains(why, "differs only in an old value") {
+	if why := w.Refuse(RejectConflict,
+		w.State.FillInComputedFields(Command{Rollback: &Rollback{App: "db"}})); !strings.Contains(why, "differs only in an old value") {
 		t.Error(why)
 	}
 	w.Must(Command{PutSecret: &PutSecret{Name: "pw", Value: w.nextValue("pw").PutSecret.Value}}) // without a rollout

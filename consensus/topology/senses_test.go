@@ -44,7 +44,8 @@ func TestSensesReachEveryHost(t *testing.T) {
 	w.Refuse(RejectConflict, Command{PutIntents: &PutIntents{
 		Intents: intent.Intents{Senses: []intent.Sense{warmth("warm", "/c")}}, Expect: map[string]uint64{SenseKey("warm"): x.Created},
 	}})
-	if got := Changes(w.State, *putSenses("", warmth("warm", "/c")).PutIntents); len(got) != 1 || got[0].Op != intent.OpChange || got[0].Kind != intent.ChangeSense {
+	if got := Changes(w.State, *putSenses("", warmth("warm", "/c")).PutIntents); len(got) != 1 ||
+		got[0].Op != intent.OpChange || got[0].Kind != intent.ChangeSense {
 		t.Errorf("changes: %+v", got)
 	}
 	w.Refuse(RejectInvalid, putSenses("", warmth("warm", "/c"), warmth("warm", "/d")))

@@ -187,14 +187,16 @@ func (ed *serviceEditor) setRange(c SetServiceRange) *Rejected {
 		return nil
 	}
 	if users := runningAppsUsingServiceIPs(ed.state); len(users) > 0 {
-		return reject(RejectConflict, "set service_range: the copies of %s hold addresses of %s; stop these apps, set the range, and start them again", Clip(strings.Join(users, ", ")), old)
+		return reject(RejectConflict, "set service_range: the copies of %s hold addresses of %s; stop these apps, set the range, and start them again",
+			Clip(strings.Join(users, ", ")), old)
 	}
 
 	if ed.state.services.Len() > serviceAddressCount(prefix) {
 		needed := ed.neededServices()
 		kept := slices.DeleteFunc(listValues(ed.state.services), func(x Service) bool { return !needed[x.App] })
 		if len(kept) > serviceAddressCount(prefix) {
-			return reject(RejectLimit, "set service_range: %s has %d addresses, and the apps need %d; choose a larger range", prefix, serviceAddressCount(prefix), len(kept))
+			return reject(RejectLimit, "set service_range: %s has %d addresses, and the apps need %d; choose a larger range",
+				prefix, serviceAddressCount(prefix), len(kept))
 		}
 		ed.state.services = New().services
 		for i, x := range kept {

@@ -41,7 +41,8 @@ func TestServicePortNumbers(t *testing.T) {
 	})))
 	own := func(name string) int { return FirstServicePort + PortHash(CopyKey{App: "web"}, name, ServicePortCount) }
 	want := map[string]int{"admin": 9000, "api": 443, "http": 80, "https": own("https"), "other": own("other"), "dns": 9000}
-	if got := w.service("web"); !maps.Equal(got.Ports, want) || got.Addr != "198.19.0.1" || got.Name != "web.main.internal" || !strings.HasPrefix(got.Addr6, "fd") {
+	if got := w.service("web"); !maps.Equal(got.Ports, want) || got.Addr != "198.19.0.1" ||
+		got.Name != "web.main.internal" || !strings.HasPrefix(got.Addr6, "fd") {
 		t.Errorf("got %+v, want ports %v", got, want)
 	}
 }
@@ -55,7 +56,9 @@ func TestServiceAddressesAreAssignedAfterAnUpgrade(t *testing.T) {
 	if err := FitsLevel(w.State.Image().Apps, ServiceLevel-1); err != nil || bytes.Contains(SnapshotOf(t, w.State), []byte("service")) {
 		t.Fatalf("the snapshot is above its level: %v", err)
 	}
-	refers := w.State.FillInComputedFields(Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("shop", 1, Referring("${app.web.http}"))}}}})
+	refers := w.State.FillInComputedFields(Command{
+		PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{NewApp("shop", 1, Referring("${app.web.http}"))}}},
+	})
 	if err := ThisRelease().CheckCommand(refers, ServiceLevel-1); !errors.As(err, new(*FeatureTooNewError)) {
 		t.Errorf("a reference at the level before: %v", err)
 	}

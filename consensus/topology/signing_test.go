@@ -288,7 +288,9 @@ func TestClearedSigningPolicyLeavesNoTraceInSnapshot(t *testing.T) {
 func TestSigningPolicyDecidesWhichPackagesRun(t *testing.T) {
 	pkg := func(digest, key string) Package { return Package{Artifact: digest, Program: "./run", Key: key} }
 	far := Package{Artifact: "https://example.org/x", Digest: digestOf("3"), Program: "./run", Key: "key a"}
-	sl := Slice{Host: "h1", Packages: []Package{pkg(digestOf("1"), ""), pkg(digestOf("2"), "key a"), far, pkg(digestOf("4"), "key a"), pkg(digestOf("1"), "")}, Signatures: []Signature{
+	sl := Slice{Host: "h1", Packages: []Package{
+		pkg(digestOf("1"), ""), pkg(digestOf("2"), "key a"), far, pkg(digestOf("4"), "key a"), pkg(digestOf("1"), ""),
+	}, Signatures: []Signature{
 		{Digest: digestOf("2"), Key: "key a", Text: "two"}, {Digest: digestOf("3"), Key: "key a", Text: "three"}, {Digest: digestOf("4"), Key: "key b", Text: "four"},
 	}}
 	for _, required := range []bool{true, false} {
@@ -333,7 +335,8 @@ func TestPlanSaysWhatIsRefused(t *testing.T) {
 		obs.Hosts[h] = HostObs{Alive: true, Reported: true, Slice: UpToDate, CPU: 4, Memory: 8 << 30, PortMin: 20000, PortMax: 20020}
 	}
 	p := planner.Plan(w.State, obs, WhatIf{Put: ask})
-	if len(p.Refused) != 2 || p.Refused[0].App != "web" || p.Refused[1].App != "far" || p.Refused[0].Package != digestOf("2") || len(p.Changes) != 4 || len(p.Placed) < 4 {
+	if len(p.Refused) != 2 || p.Refused[0].App != "web" || p.Refused[1].App != "far" ||
+		p.Refused[0].Package != digestOf("2") || len(p.Changes) != 4 || len(p.Placed) < 4 {
 		t.Fatalf("%+v", p)
 	}
 	_, r := w.State.Apply(w.Index+1, Command{PutIntents: ask})

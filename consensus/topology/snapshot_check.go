@@ -13,7 +13,8 @@ import (
 // checkInvariants verifies the invariants of a state that has just been built from this snapshot.
 func (ss stateSnapshot) checkInvariants(s *State) error {
 	if s.hosts.Len() != len(ss.Hosts) || s.apps.Len() != len(ss.Apps) || s.copies.Len() != len(ss.Placements) ||
-		s.tokens.Len() != len(ss.Tokens) || s.revoked.Len() != len(ss.Revoked) || s.reflexes.Len() != len(ss.Reflexes) || s.senses.Len() != len(ss.Senses) || s.stagedRules.Len() != len(ss.Stages) || s.keyring.signatures.Len() != len(ss.Signatures) || s.requestIDsByIndex.Len() != len(ss.Requests) {
+		s.tokens.Len() != len(ss.Tokens) || s.revoked.Len() != len(ss.Revoked) || s.reflexes.Len() != len(ss.Reflexes) || s.senses.Len() != len(ss.Senses) ||
+		s.stagedRules.Len() != len(ss.Stages) || s.keyring.signatures.Len() != len(ss.Signatures) || s.requestIDsByIndex.Len() != len(ss.Requests) {
 		return errors.New("two entries have the same name")
 	}
 
@@ -71,7 +72,8 @@ func (ss stateSnapshot) checkInvariants(s *State) error {
 		}
 	}
 
-	return errors.Join(ss.checkLeases(s), ss.checkOrphans(s), ss.checkTransfers(s), checkStages(s), ss.checkServices(s), ss.checkNetwork(s), ss.checkSecrets(s), ss.checkBackupTargets(s), ss.checkCertificates(s), ss.Images.validateNamedImages(), ss.Maintenance.check())
+	return errors.Join(ss.checkLeases(s), ss.checkOrphans(s), ss.checkTransfers(s), checkStages(s), ss.checkServices(s), ss.checkNetwork(s),
+		ss.checkSecrets(s), ss.checkBackupTargets(s), ss.checkCertificates(s), ss.Images.validateNamedImages(), ss.Maintenance.check())
 }
 
 func checkStoredPlacement(s *State, p Placement) error {

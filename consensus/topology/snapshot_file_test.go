@@ -20,8 +20,14 @@ func TestBackupHasTheFieldsOfTheFirstRelease(t *testing.T) {
 		{savedHostObservation{}, "copies host seen"},
 		{savedCopyObservation{}, "copy seen"},
 		{Observations{}, "CalmFor Freeze GateShut Hosts Leader Leases Moved Now Repaid Settled Staged Timers Waited"},
-		{HostObs{}, "Alive Asking Boot CPU CanUser Copies DownFor Hung Labels Left Memory PortMax PortMin Ports ReportAge Reported Slice Stages Suspect Wants WellFor"},
-		{CopyObs{}, "Age BestReady Done Failed Generation LapsedAfter LapsedWhy Pid Ready ReadyFor Restarts Since Smoke SmokeEnd SmokeWhy State UnreadyFor Version Why"},
+		{
+			HostObs{},
+			"Alive Asking Boot CPU CanUser Copies DownFor Hung Labels Left Memory PortMax PortMin Ports ReportAge Reported Slice Stages Suspect Wants WellFor",
+		},
+		{
+			CopyObs{},
+			"Age BestReady Done Failed Generation LapsedAfter LapsedWhy Pid Ready ReadyFor Restarts Since Smoke SmokeEnd SmokeWhy State UnreadyFor Version Why",
+		},
 	} {
 		data, err := backupCodec.enc.Marshal(c.of)
 		got := map[string]any{}

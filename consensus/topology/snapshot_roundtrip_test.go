@@ -46,7 +46,14 @@ func emptiedLists() map[string][]Command {
 			{PutToken: &PutToken{ID: "t", Role: "host", Hash: []byte{1}, Terms: &TokenTerms{Uses: 1, Rights: Rights{Apps: []string{}}}}},
 		},
 		"topology.ProgramSpec.Rights": {
-			{PutProgram: &PutProgram{Spec: ProgramSpec{Set: "infra", Binaries: map[string]string{"amd64": digest}, Limits: intent.LiveLimits{}.WithDefaults(), Rights: Rights{Apps: []string{}}}}},
+			{
+				PutProgram: &PutProgram{
+					Spec: ProgramSpec{
+						Set: "infra", Binaries: map[string]string{"amd64": digest},
+						Limits: intent.LiveLimits{}.WithDefaults(), Rights: Rights{Apps: []string{}},
+					},
+				},
+			},
 		},
 		"topology.stateSnapshot.Maintenance": {
 			{EnrolHost: &EnrolHost{Name: "last", ID: "id-last"}},

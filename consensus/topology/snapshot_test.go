@@ -18,7 +18,11 @@ func seeded(t testing.TB) (*State, []Command) {
 	w.Put(NewApp("web", 2, func(a *intent.App) { a.Ports = map[string]intent.Port{"http": {}} }))
 	one := 1
 	commands := []Command{
-		{Place: &UpdatePlacements{Put: []Placement{{App: "web", N: 1, Host: "h1", Version: w.App("web").Version, Ports: map[string]int{"http": 20000}}}}, RequestID: "r"},
+		{
+			Place: &UpdatePlacements{
+				Put: []Placement{{App: "web", N: 1, Host: "h1", Version: w.App("web").Version, Ports: map[string]int{"http": 20000}}},
+			}, RequestID: "r",
+		},
 		{SetRunning: &SetRunning{App: "web", N: &one, Stopped: true}},
 		{PutToken: &PutToken{ID: "t", Role: "host", Hash: []byte{1, 2}}},
 		{SetDrain: &SetDrain{Host: "h2", Drain: DrainDraining}},

@@ -125,7 +125,10 @@ func TestTokenCommandsStayCompatibleWithOlderVoters(t *testing.T) {
 			t.Errorf("level %d: %d facts, history by %q", level, facts, by)
 		}
 	}
-	for _, c := range []Command{putToken("t", TokenTerms{}), joinOf("h1", "t"), {UseToken: &UseToken{}}, {Thaw: &Thaw{User: "ann"}}, {PutToken: &PutToken{Ended: []string{"t"}}}} {
+	for _, c := range []Command{
+		putToken("t", TokenTerms{}), joinOf("h1", "t"), {UseToken: &UseToken{}},
+		{Thaw: &Thaw{User: "ann"}}, {PutToken: &PutToken{Ended: []string{"t"}}},
+	} {
 		if err := ThisRelease().CheckCommand(c, AccessLevel-1); !errors.As(err, new(*FeatureTooNewError)) {
 			t.Errorf("%+v fits the level before: %v", c, err)
 		}

@@ -192,7 +192,8 @@ func (ed *transferEditor) movePerHostCopy(e *AppEntry, host Host, c MoveCopy) *R
 		return nil
 	case !hadData || !ed.state.DataHostIsGone(old):
 	case c.Restore && indexOnTarget >= 0:
-		return reject(RejectConflict, "move copy %s: host %s has %s, and takes only one copy of the app; choose another host", key, host.Name, CopyKey{c.App, e.Homes[indexOnTarget].N})
+		return reject(RejectConflict, "move copy %s: host %s has %s, and takes only one copy of the app; choose another host",
+			key, host.Name, CopyKey{c.App, e.Homes[indexOnTarget].N})
 	case c.Restore:
 		return ed.reassignForManualRestore(e, host, key)
 	case c.Empty && indexOnTarget >= 0:
@@ -258,7 +259,8 @@ func (ed *transferEditor) moveUnplaced(e *AppEntry, host Host, c MoveCopy) *Reje
 		ed.put(AppTransfer{c.App, Transfer{ID: ed.tx.index, N: c.N, From: old.Host, To: host.Name, Unplaced: true}})
 		return nil
 	case !c.Empty:
-		return reject(RejectConflict, "move copy %s: it runs nowhere, and its data is on host %s; bring that host back first; ganglion why %s lists the other ways", key, old.Host, key.App)
+		return reject(RejectConflict, "move copy %s: it runs nowhere, and its data is on host %s; bring that host back first; ganglion why %s lists the other ways",
+			key, old.Host, key.App)
 	}
 	ed.homes.setHomes(e, e.withHome(Home{
 		N: c.N, Host: host.Name, HostID: host.ID, Lineage: old.Lineage, Began: ed.homes.whyCopyStartsEmpty(e.App, old),

@@ -28,7 +28,10 @@ type txn struct {
 
 func newTxn(s *State, index uint64, c Command) *txn {
 	draft := *s
-	return &txn{state: &draft, index: index, requester: c.By, proposedAtMS: c.At, changedHosts: map[string]bool{}, changedApps: map[string]bool{}, changedCopies: map[CopyKey]bool{}, changedHomes: map[string]bool{}}
+	return &txn{
+		state: &draft, index: index, requester: c.By, proposedAtMS: c.At, changedHosts: map[string]bool{},
+		changedApps: map[string]bool{}, changedCopies: map[CopyKey]bool{}, changedHomes: map[string]bool{},
+	}
 }
 
 // commit finishes the new state and returns it. It drops unused app versions.

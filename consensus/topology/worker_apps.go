@@ -40,8 +40,9 @@ func WorkerWarnings(s *State, obs Observations, intents intent.Intents, changes 
 		e := newAppEntry(App{Spec: spec}, nil)
 		for h := range radix.Values(s.hosts) {
 			if h.Worker && !e.optsInOrOutOfWorkerHosts() && e.FirstUnmetConstraint(obs.Hosts[h.Name].Labels) == "" {
-				out = append(out, fmt.Sprintf(`app %s may be placed on worker %s, whose root can then read its secrets; in its place block, allow that with workers = true, `+
-					`or forbid it with require = ["worker != 'true'"]; for all apps: ganglion mesh set workers=opt-in`, spec.Name, h.Name))
+				out = append(out,
+					fmt.Sprintf(`app %s may be placed on worker %s, whose root can then read its secrets; in its place block, allow that with workers = true, `+
+						`or forbid it with require = ["worker != 'true'"]; for all apps: ganglion mesh set workers=opt-in`, spec.Name, h.Name))
 				break
 			}
 		}

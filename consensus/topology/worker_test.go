@@ -87,7 +87,8 @@ func TestWorkerReportsAreRestrictedToTheirOwnHost(t *testing.T) {
 	obs := Observations{Hosts: map[string]HostObs{"h1": said, "w1": said}}
 	SanitizeWorkerReports(w.State, obs)
 	o := obs.Hosts["w1"]
-	if _, other := o.Copies[CopyKey{App: "other"}]; other || len(o.Copies) != 2 || o.Labels[LabelWorker] != "true" || o.Ingress || o.OwnsAddress || len(o.Trials)+len(o.Wants) > 0 {
+	if _, other := o.Copies[CopyKey{App: "other"}]; other || len(o.Copies) != 2 ||
+		o.Labels[LabelWorker] != "true" || o.Ingress || o.OwnsAddress || len(o.Trials)+len(o.Wants) > 0 {
 		t.Errorf("the worker: %+v", o)
 	}
 	if o := obs.Hosts["h1"]; len(o.Copies) != 3 || o.Labels[LabelWorker] != "false" || len(o.Wants) != 1 {

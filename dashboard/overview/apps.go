@@ -125,7 +125,8 @@ func sortApps(apps []App) {
 		}
 	}
 	slices.SortStableFunc(apps, func(a, b App) int {
-		return cmp.Or(worst[a.Project].Compare(worst[b.Project]), strings.Compare(a.Project, b.Project), a.Level.Compare(b.Level), phrase.CompareNames(a.Name, b.Name))
+		return cmp.Or(worst[a.Project].Compare(worst[b.Project]), strings.Compare(a.Project, b.Project),
+			a.Level.Compare(b.Level), phrase.CompareNames(a.Name, b.Name))
 	})
 }
 

@@ -34,8 +34,14 @@ func TestDataLosses(t *testing.T) {
 		change func(*topology.CopyData, *topology.Preview)
 		want   string
 	}{
-		"the home":                {"h1", nil, "db/0 would lose up to 40 s of writes. It would wait for h1. To start it from its mirror: ganglion move db/0 h2 --from-mirror"},
-		"the newest mirror too":   {"h1 h2", nil, "db/0 would lose up to 6 min of writes. It would wait for h1. To start it from its mirror: ganglion move db/0 h3 --from-mirror"},
+		"the home": {
+			"h1", nil,
+			"db/0 would lose up to 40 s of writes. It would wait for h1. To start it from its mirror: ganglion move db/0 h2 --from-mirror",
+		},
+		"the newest mirror too": {
+			"h1 h2", nil,
+			"db/0 would lose up to 6 min of writes. It would wait for h1. To start it from its mirror: ganglion move db/0 h3 --from-mirror",
+		},
 		"the home and all others": {"h1 h2 h3", nil, "db/0 would lose its data on h1 and its mirrors on h3 and h2." + restore},
 		"one of two mirrors":      {"h2", nil, ""},
 		"an unfinished mirror":    {"h4", nil, ""},

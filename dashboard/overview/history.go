@@ -43,7 +43,8 @@ type vitalsSample struct {
 // NewHistory returns an empty History.
 func NewHistory() *History {
 	return &History{
-		seen: map[string]bool{}, vitals: map[string]*[historyMinutes]vitalsSample{}, restarts: map[string][]health.Restart{}, exits: map[string]string{}, boots: map[string]health.HostBootRecord{},
+		seen: map[string]bool{}, vitals: map[string]*[historyMinutes]vitalsSample{},
+		restarts: map[string][]health.Restart{}, exits: map[string]string{}, boots: map[string]health.HostBootRecord{},
 	}
 }
 

@@ -59,7 +59,8 @@ func TestRestartsAndVitals(t *testing.T) {
 		in.History.Add(event(ago, "h1", "host.vitals", "host/h1", fmt.Sprintf(`{"cpu":%g}`, ago.Minutes()/100)))
 	}
 	o := Build(in, now)
-	if got := words(o); !strings.Contains(got, "notice: a0/0 exited and was restarted, 2 times in the last 5 minutes. a0/0 on h1 was killed by SIGKILL after 5ms.") {
+	if got := words(o); !strings.Contains(got,
+		"notice: a0/0 exited and was restarted, 2 times in the last 5 minutes. a0/0 on h1 was killed by SIGKILL after 5ms.") {
 		t.Error(got)
 	}
 	want := make([]int, 60)
@@ -81,7 +82,8 @@ func TestAFloodOfEventsIsBounded(t *testing.T) {
 	for i := 10 * MaxStory; i > 0; i-- {
 		h.Add(event(time.Duration(i), "h1", "app.restarted", "app/web/0", `{}`))
 	}
-	if story := h.sortedEventLines(); len(story) != MaxStory || len(h.seen) != MaxStory || len(h.restarts["web/0"]) != maxRestarts || story[MaxStory-1].Time != now.Add(-1) {
+	if story := h.sortedEventLines(); len(story) != MaxStory || len(h.seen) != MaxStory ||
+		len(h.restarts["web/0"]) != maxRestarts || story[MaxStory-1].Time != now.Add(-1) {
 		t.Errorf("%d lines, %d ids, %d restarts", len(story), len(h.seen), len(h.restarts["web/0"]))
 	}
 }

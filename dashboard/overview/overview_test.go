@@ -72,9 +72,12 @@ func TestOverviewListsHealthProblems(t *testing.T) {
 		change func(in *Input)
 		want   string
 	}{
-		"well":    {func(*Input) {}, "All 3 apps are well. Any one host may be lost."},
-		"no app":  {func(in *Input) { in.Apps = nil }, "No app is declared."},
-		"updates": {func(in *Input) { in.Apps[0].State, in.Apps[1].State = topology.AppRolling, topology.AppStopped }, "1 of 3 apps is well; 1 is being changed; 1 is stopped."},
+		"well":   {func(*Input) {}, "All 3 apps are well. Any one host may be lost."},
+		"no app": {func(in *Input) { in.Apps = nil }, "No app is declared."},
+		"updates": {
+			func(in *Input) { in.Apps[0].State, in.Apps[1].State = topology.AppRolling, topology.AppStopped },
+			"1 of 3 apps is well; 1 is being changed; 1 is stopped.",
+		},
 		"one voter": {func(in *Input) { in.Mesh.Voters = in.Mesh.Voters[:1] },
 			"All 3 apps are well. Losing h1 would leave the mesh without a leader."},
 		"a host reboots": {func(in *Input) {
@@ -110,7 +113,10 @@ critical: App a0 is down: no copy is ready. Version v1 of a0 failed and is held;
 		}, `All 3 apps are well. Any one host may be lost.
 notice: Version v2 of a0 failed and was rolled back to v1. a0/2 on h1: no database (exit 1). Fix it and apply it again. Its output: ganglion logs a0 --version v2`},
 		"failed job": {func(in *Input) {
-			in.Apps[0] = topology.AppStatus{App: "a0", Kind: "schedule", State: topology.AppDegraded, Why: "the last run: failed", Copies: []topology.CopyStatus{{ID: "a0/0", Host: "h1", State: topology.CopyFailed}}}
+			in.Apps[0] = topology.AppStatus{
+				App: "a0", Kind: "schedule", State: topology.AppDegraded, Why: "the last run: failed",
+				Copies: []topology.CopyStatus{{ID: "a0/0", Host: "h1", State: topology.CopyFailed}},
+			}
 		}, `1 of 3 apps is not well.
 warning: Job a0 failed or cannot run. The last run: failed. Read its output: ganglion logs a0/0`},
 		"hung job": {func(in *Input) {
@@ -182,7 +188,9 @@ warning: Host x';$(reboot) is lost. No copy waits for it. Bring it back. If it i
 // that is not well has a trouble.
 func TestEveryUnhealthyAppIsListed(t *testing.T) {
 	appStates := []topology.AppState{topology.AppSteady, topology.AppPending, topology.AppRolling, topology.AppDegraded, topology.AppHeld, topology.AppStopped}
-	copyStates := []topology.CopyState{topology.CopyPending, topology.CopyRunning, topology.CopyBackoff, topology.CopyFailed, topology.CopyLost, topology.CopyStopped}
+	copyStates := []topology.CopyState{
+		topology.CopyPending, topology.CopyRunning, topology.CopyBackoff, topology.CopyFailed, topology.CopyLost, topology.CopyStopped,
+	}
 	rapid.Check(t, func(t *rapid.T) {
 		in := wellMesh(rapid.IntRange(1, 6).Draw(t, "hosts"), rapid.IntRange(1, 3).Draw(t, "apps"))
 		for i := range in.Apps {

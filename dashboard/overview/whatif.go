@@ -86,7 +86,8 @@ func dependentsSentence(apps []topology.AppStatus, down []string) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return phrase.Plural(len(names), " App ", " Apps ") + phrase.List(names) + phrase.Plural(len(names), " needs ", " need ") + phrase.Plural(len(down), "it.", "them.")
+	return phrase.Plural(len(names), " App ", " Apps ") + phrase.List(names) +
+		phrase.Plural(len(names), " needs ", " need ") + phrase.Plural(len(down), "it.", "them.")
 }
 
 // minReadyCopies returns how many ready copies an app needs to work.

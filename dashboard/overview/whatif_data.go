@@ -99,7 +99,9 @@ func describeRedundantCopyLoss(st topology.AppStatus, d topology.CopyData, p top
 
 // describeDataHostLoss describes a copy that would lose the host with its data. newHost is where the copy would be restarted
 // automatically, or empty if it would not be.
-func describeDataHostLoss(d topology.CopyData, survivingMirror topology.HolderStatus, lostHolders []string, newHost string, p topology.Preview, now time.Time) DataLoss {
+func describeDataHostLoss(
+	d topology.CopyData, survivingMirror topology.HolderStatus, lostHolders []string, newHost string, p topology.Preview, now time.Time,
+) DataLoss {
 	l := DataLoss{Copy: d.Copy, Home: d.Host, HomeLost: true, Holder: survivingMirror.Host, Backup: lastBackup(d)}
 	known := topology.Remedies{
 		Mirror: survivingMirror.Host != "", MirrorTaken: survivingMirror.Taken,
@@ -125,7 +127,8 @@ func describeDataHostLoss(d topology.CopyData, survivingMirror topology.HolderSt
 	case d.Mirror == nil:
 		l.Text = d.Copy + " has no mirror: its data is only on " + d.Host + "."
 	case len(lostHolders) > 0:
-		l.Text = d.Copy + " would lose its data on " + d.Host + " and its " + phrase.Plural(len(lostHolders), "mirror", "mirrors") + " on " + phrase.List(lostHolders) + "."
+		l.Text = d.Copy + " would lose its data on " + d.Host + " and its " +
+			phrase.Plural(len(lostHolders), "mirror", "mirrors") + " on " + phrase.List(lostHolders) + "."
 	default:
 		l.Text = d.Copy + " has no mirror on another host that answers."
 	}

@@ -60,7 +60,10 @@ func rowsOf(o *overview.Overview, openApp string) (rows []row) {
 		}
 		rows = append(rows, row{
 			section: sectionApps, key: "app " + a.Name, level: a.Level, target: a.Name, heading: heading,
-			cells: []string{a.Name, fmt.Sprintf("%d/%d", a.Ready, a.Want), strings.TrimSpace(copyStatusSymbols(a.Copies) + " " + a.Roles), a.State, a.Version, formatCPU(a.CPU), formatBytes(a.Memory), strings.TrimSpace(a.Address.Text + "  " + a.Traffic), a.Why},
+			cells: []string{
+				a.Name, fmt.Sprintf("%d/%d", a.Ready, a.Want), strings.TrimSpace(copyStatusSymbols(a.Copies) + " " + a.Roles), a.State,
+				a.Version, formatCPU(a.CPU), formatBytes(a.Memory), strings.TrimSpace(a.Address.Text + "  " + a.Traffic), a.Why,
+			},
 		})
 		if a.Name == openApp {
 			for _, c := range a.Copies {
@@ -103,13 +106,19 @@ func troubleRow(t overview.Trouble) row {
 func copyRow(c overview.Copy) row {
 	r := row{
 		section: sectionApps, key: "copy " + c.ID, level: overview.Well, target: c.ID, title: "Copy " + c.ID,
-		cells: []string{"  " + c.ID, "", strings.TrimSpace(marks[c.Mark] + " " + c.Host), c.State, c.Version, formatCPU(c.CPU), formatBytes(c.Memory), c.Address.Text, c.Why},
+		cells: []string{
+			"  " + c.ID, "", strings.TrimSpace(marks[c.Mark] + " " + c.Host), c.State,
+			c.Version, formatCPU(c.CPU), formatBytes(c.Memory), c.Address.Text, c.Why,
+		},
 	}
 	restarts := 0
 	for _, n := range c.Restarts {
 		restarts += n
 	}
-	r.details = []string{"State:    " + c.State, "Host:     " + c.Host, "Version:  " + c.Version, "Address:  " + c.Address.Text, fmt.Sprintf("Restarts: %d in the last hour", restarts)}
+	r.details = []string{
+		"State:    " + c.State, "Host:     " + c.Host, "Version:  " + c.Version,
+		"Address:  " + c.Address.Text, fmt.Sprintf("Restarts: %d in the last hour", restarts),
+	}
 	if c.Mirror != "" {
 		r.details = append(r.details, "Mirror:   "+c.Mirror)
 	}
@@ -127,7 +136,10 @@ func hostRow(h overview.Host) row {
 	}
 	return row{
 		section: sectionHosts, key: "host " + h.Name, level: h.Level, host: h.Name, title: "Host " + h.Name,
-		cells:   []string{h.Name, h.State, h.Role, fmt.Sprint(len(h.Copies)), formatGauge(h.CPU), formatGauge(h.Memory), formatGauge(h.Disk), sparkline(h.CPU.Hour), h.Addr, labels},
+		cells: []string{
+			h.Name, h.State, h.Role, fmt.Sprint(len(h.Copies)), formatGauge(h.CPU),
+			formatGauge(h.Memory), formatGauge(h.Disk), sparkline(h.CPU.Hour), h.Addr, labels,
+		},
 		details: []string{"State:   " + h.State, "Address: " + h.Addr, "Labels:  " + labels, "Copies:  " + strings.Join(ids, " "), "", h.Note},
 	}
 }

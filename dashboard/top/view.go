@@ -87,7 +87,10 @@ func (m *model) overviewLines() []line {
 		lines = append(lines, line{text: text, style: bold})
 	}
 
-	blocks := [sectionCount]block{m.renderTroublesSection(), m.renderTableSection(sectionApps, appColumns), m.renderTableSection(sectionHosts, hostColumns), {head: []line{{text: "  EVENTS", style: bold}}}}
+	blocks := [sectionCount]block{
+		m.renderTroublesSection(), m.renderTableSection(sectionApps, appColumns),
+		m.renderTableSection(sectionHosts, hostColumns), {head: []line{{text: "  EVENTS", style: bold}}},
+	}
 	for _, text := range formatEventLines(o.Story.Last(m.height, "", "")) {
 		blocks[sectionEvents].lines = append(blocks[sectionEvents].lines, line{text: "  " + text})
 	}

@@ -50,7 +50,8 @@ func (w *watcher) followUsage(ctx context.Context) {
 		readTime := time.Now()
 		current, _ := w.client.Usage(reading) // ignore errors: older agents lack this API, and then no usage is shown
 		cancel()
-		rates, traffic := overview.ResourceUsageByCopy(before, current, readTime.Sub(previousTime)), overview.TrafficRates(before, current, readTime.Sub(previousTime))
+		rates, traffic := overview.ResourceUsageByCopy(before, current, readTime.Sub(previousTime)),
+			overview.TrafficRates(before, current, readTime.Sub(previousTime))
 		w.update(func(in *overview.Input) { in.Usage, in.Traffic = rates, traffic })
 		if before, previousTime = current, readTime; !sleep.For(ctx, wait) {
 			return

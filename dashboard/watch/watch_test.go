@@ -43,7 +43,10 @@ func watching(t *testing.T, hosts int, f func(a *agent)) {
 		for i := range hosts {
 			host, app := fmt.Sprint("h", i), fmt.Sprint("a", i)
 			a.hosts = append(a.hosts, api.Host{Name: host, Status: "alive"})
-			a.apps = append(a.apps, topology.AppStatus{App: app, State: topology.AppSteady, Want: 1, Ready: 1, Copies: []topology.CopyStatus{{ID: app + "/0", Host: host, Ready: true}}})
+			a.apps = append(a.apps, topology.AppStatus{
+				App: app, State: topology.AppSteady, Want: 1, Ready: 1,
+				Copies: []topology.CopyStatus{{ID: app + "/0", Host: host, Ready: true}},
+			})
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -63,7 +66,10 @@ func (a *agent) change(f func()) {
 
 func (a *agent) emit(kind, subject string) {
 	seq := uint64(len(a.events) + 1)
-	a.events = append(a.events, events.Event{SpecVersion: events.SpecVersion, ID: fmt.Sprint(seq), Seq: seq, Time: time.Now(), Type: events.TypePrefix + kind, Subject: subject, Data: []byte("{}")})
+	a.events = append(a.events, events.Event{
+		SpecVersion: events.SpecVersion, ID: fmt.Sprint(seq), Seq: seq, Time: time.Now(),
+		Type: events.TypePrefix + kind, Subject: subject, Data: []byte("{}"),
+	})
 }
 
 // after returns the headline and the troubles after some time, and the requests made meanwhile.
@@ -110,7 +116,10 @@ func (a *agent) RoundTrip(r *http.Request) (*http.Response, error) {
 	body, _ := json.Marshal(map[string]any{
 		"/v1/status": a.apps, "/v1/hosts": a.hosts, "/v1/local/hosts": a.hosts, "/v1/mesh": api.Mesh{Voters: []string{"h0", "h1", "h2"}},
 	}[path])
-	resp := &http.Response{StatusCode: http.StatusOK, Header: http.Header{api.HeaderCursor: {fmt.Sprint(a.cursor)}}, Body: io.NopCloser(strings.NewReader(string(body)))}
+	resp := &http.Response{
+		StatusCode: http.StatusOK, Header: http.Header{api.HeaderCursor: {fmt.Sprint(a.cursor)}},
+		Body: io.NopCloser(strings.NewReader(string(body))),
+	}
 	if path == "/v1/events" {
 		var w *io.PipeWriter
 		resp.Body, w = io.Pipe()

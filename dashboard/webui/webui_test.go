@@ -106,7 +106,8 @@ func TestGuardRefusesForeignRequests(t *testing.T) {
 		{"POST /v1/apps/web/scale", "{}", nil, 405},
 		{"POST /v1/apps/../exec/restart", "{}", nil, 405},
 	} {
-		if resp := s.do(tc.route, tc.body, tc.header); resp.StatusCode != tc.want || resp.Header.Get("Content-Security-Policy") != contentSecurityPolicy || s.agent.asked.Load() > 0 {
+		if resp := s.do(tc.route, tc.body, tc.header); resp.StatusCode != tc.want ||
+			resp.Header.Get("Content-Security-Policy") != contentSecurityPolicy || s.agent.asked.Load() > 0 {
 			t.Errorf("%s with %v: %s; the agent got %d requests", tc.route, tc.header, resp.Status, s.agent.asked.Load())
 		}
 	}

@@ -52,7 +52,8 @@ func awaitVoters(t testing.TB, r *rig.Rig) {
 
 // app declares copies that run a script, with more lines for the app's block.
 func app(name string, count int, script, more string) string {
-	return fmt.Sprintf("app %q {\ncount = %d\nrun { command = [\"/bin/sh\", \"-c\", %q] }\nupdate {\nhealthy_for = \"1s\"\non_failure = \"hold\"\n}\n%s\n}\n", name, count, script, more)
+	return fmt.Sprintf("app %q {\ncount = %d\nrun { command = [\"/bin/sh\", \"-c\", %q] }\nupdate {\nhealthy_for = \"1s\"\non_failure = \"hold\"\n}\n%s\n}\n",
+		name, count, script, more)
 }
 
 const (

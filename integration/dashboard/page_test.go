@@ -164,7 +164,8 @@ func TestDashboardRefusesUnauthorizedChanges(t *testing.T) {
 	defer other.Close()
 	b.open(other.URL)
 	for _, options := range []string{"mode: 'no-cors'", fmt.Sprintf("headers: { 'Ganglion-Session': %q }", key)} {
-		eval[string](b, fmt.Sprintf("fetch(%q, { method: 'POST', body: '{}', credentials: 'include', %s }).then(String, String)", origin+"/v1/apps/app-0/restart", options))
+		eval[string](b, fmt.Sprintf("fetch(%q, { method: 'POST', body: '{}', credentials: 'include', %s }).then(String, String)",
+			origin+"/v1/apps/app-0/restart", options))
 	}
 	req, _ := http.NewRequest(http.MethodPost, origin+"/v1/apps/app-0/restart", strings.NewReader("{}"))
 	req.Header = http.Header{"Cookie": {<-cookies}, "Origin": {origin}}

@@ -20,7 +20,8 @@ func TestDashboardShowsProjectsAndRoles(t *testing.T) {
 	b := newBrowser(t)
 	b.open(startUI(t, at(s.socket)).url)
 	b.await("#apps", "Project shop", "primary: app-1/1, replica: 2 copies")
-	got := eval[[]string](b, `[...document.querySelectorAll('#apps tbody')].map((group) => [...group.querySelectorAll('th')].map((th) => th.innerText.trim()).join(' '))`)
+	got := eval[[]string](b,
+		`[...document.querySelectorAll('#apps tbody')].map((group) => [...group.querySelectorAll('th')].map((th) => th.innerText.trim()).join(' '))`)
 	if want := "[No project app-2 Project <b>x app-5 Project shop app-1 app-4 Project wiki app-0 app-3]"; fmt.Sprint(got) != want {
 		t.Errorf("the groups are %q, want %s", got, want)
 	}

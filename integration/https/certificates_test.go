@@ -198,7 +198,8 @@ func TestClientsAcceptCertificates(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, root := range []string{narrow, c.pebble.IssuingRoot()} {
-		if out, err := c.outside.Run("certutil", "-d", "sql:"+db, "-A", "-t", "C,,", "-n", fmt.Sprint("root", i), "-i", c.outside.File("root.crt", root)); err != nil {
+		if out, err := c.outside.Run("certutil", "-d", "sql:"+db,
+			"-A", "-t", "C,,", "-n", fmt.Sprint("root", i), "-i", c.outside.File("root.crt", root)); err != nil {
 			t.Fatalf("certutil: %v: %s", err, out)
 		}
 	}
@@ -209,7 +210,8 @@ func TestClientsAcceptCertificates(t *testing.T) {
 		if out, _ := c.outside.Run("curl", "-sS", "--cacert", bundle, "--resolve", name+":443:"+h.Addr, "https://"+name); !strings.Contains(out, want[0]) {
 			t.Errorf("curl on %s: %s", name, out)
 		}
-		out, _ := c.outside.Run("env", "HOME="+home, "timeout", "2m", "chromium", "--headless", "--no-sandbox", "--disable-gpu", "--disable-background-networking", "--disable-component-update",
+		out, _ := c.outside.Run("env", "HOME="+home, "timeout", "2m", "chromium", "--headless",
+			"--no-sandbox", "--disable-gpu", "--disable-background-networking", "--disable-component-update",
 			"--host-resolver-rules=MAP "+name+" "+h.Addr+", MAP * ~NOTFOUND", "--dump-dom", "https://"+name)
 		if !strings.Contains(out, want[1]) {
 			t.Errorf("Chromium on %s: %.2000s", name, out)

@@ -188,7 +188,8 @@ func ingressIs(at *rig.Host, name string, ready bool, why string) error {
 		return err
 	}
 	h := hosts[slices.IndexFunc(hosts, func(h api.Host) bool { return h.Name == name })]
-	if h.Ingress == nil || h.Ingress.Ready != ready || !strings.Contains(h.Ingress.Why, why) || !strings.Contains(h.Note, why) || why == "" && h.Ingress.Why != "" {
+	if h.Ingress == nil || h.Ingress.Ready != ready || !strings.Contains(h.Ingress.Why, why) ||
+		!strings.Contains(h.Note, why) || why == "" && h.Ingress.Why != "" {
 		text, _ := json.Marshal(h)
 		return errors.New(string(text))
 	}

@@ -208,7 +208,8 @@ func (u upgrading) deployProject() string {
 	}
 	u.pipe(images.Archive(u.t, "static"), "image", "push", "site")
 	u.pebble.Record(shopName + ". A " + h.Addr)
-	h.Must("apply", h.File("ingress.hcl", fmt.Sprintf("ingress {\nhosts = [\"h1\", \"h2\"]\nauthority = %q\nauthority_root = %q\n}\n", u.pebble.URL, u.pebble.Root)))
+	h.Must("apply", h.File("ingress.hcl", fmt.Sprintf("ingress {\nhosts = [\"h1\", \"h2\"]\nauthority = %q\nauthority_root = %q\n}\n",
+		u.pebble.URL, u.pebble.Root)))
 	h.Must("apply", dir)
 	return dir
 }

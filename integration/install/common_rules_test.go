@@ -55,7 +55,8 @@ func commonRules() []symptom {
 		},
 		{
 			rule: "soft-limit", port: 9101,
-			text:    "reflex \"soft-limit\" {\n scope = \"copy:soft-limit\"\n when = \"app.mem_bytes > 64MiB\"\n act = [signal(\"soft-limit\", \"SIGUSR2\"), restart()]\n}\n",
+			text: "reflex \"soft-limit\" {\n scope = \"copy:soft-limit\"\n" +
+				" when = \"app.mem_bytes > 64MiB\"\n act = [signal(\"soft-limit\", \"SIGUSR2\"), restart()]\n}\n",
 			provoke: "ill 9101 leak", healed: "well 9101",
 		},
 		{
@@ -72,7 +73,8 @@ func commonRules() []symptom {
 		{
 			rule: "tunnel", setup: "serve tunnel@ %i || systemctl start tunnel@8105",
 			text: shellSense("tunnel", "curl -fsS -m 1.5 http://127.0.0.1:8105/", "") +
-				"reflex \"tunnel\" {\n scope = \"sense:tunnel\"\n when = \"!sense.ok\"\n act = [restart(\"unit:tunnel@8105.service\"), emit(\"ill\", \"critical\")]\n local_repair = true\n}\n",
+				"reflex \"tunnel\" {\n scope = \"sense:tunnel\"\n when = \"!sense.ok\"\n" +
+				" act = [restart(\"unit:tunnel@8105.service\"), emit(\"ill\", \"critical\")]\n local_repair = true\n}\n",
 			provoke: "ill 8105 hang", healed: "well 8105",
 		},
 		{
@@ -94,7 +96,8 @@ func commonRules() []symptom {
 		},
 		{
 			rule: "nightly", port: 9109, everyHost: true,
-			text:    "sense \"nightly\" { events = [\"user.nightly.>\"] }\nreflex \"nightly\" {\n when = \"sense.nightly.count > 0\"\n act = [restart(\"nightly\")]\n}\n",
+			text: "sense \"nightly\" { events = [\"user.nightly.>\"] }\nreflex \"nightly\" {\n" +
+				" when = \"sense.nightly.count > 0\"\n act = [restart(\"nightly\")]\n}\n",
 			provoke: `ill 9109 stale; [[ $(hostname) != *3 ]] || ganglion emit nightly`, healed: "well 9109",
 		},
 		{
@@ -123,7 +126,8 @@ func commonRules() []symptom {
   local_repair = true
 }
 `,
-			provoke: `systemd-run --unit mailer sh -c 'echo last words; sleep 1; exit 1'`, healed: "grep -q 'last words' /srv/messages", cure: "systemctl reset-failed mailer",
+			provoke: `systemd-run --unit mailer sh -c 'echo last words; sleep 1; exit 1'`,
+			healed:  "grep -q 'last words' /srv/messages", cure: "systemctl reset-failed mailer",
 		},
 		{
 			rule: "status-first", setup: "serve status-first 8114",
@@ -135,7 +139,8 @@ func commonRules() []symptom {
 		{
 			rule: "conntrack", setup: "echo 10 >/srv/conntrack",
 			text: "sense \"conntrack\" {\n command = [\"/usr/bin/awk\", \"{ print $1 / 100 }\", \"/srv/conntrack\"]\n every = \"2s\"\n}\n" +
-				"reflex \"conntrack\" {\n when = \"sense.conntrack.ok && sense.conntrack.value > 0.8\"\n clear = \"sense.conntrack.value < 0.7\"\n act = [emit(\"full\", \"warning\")]\n local_repair = true\n}\n",
+				"reflex \"conntrack\" {\n when = \"sense.conntrack.ok && sense.conntrack.value > 0.8\"\n" +
+				" clear = \"sense.conntrack.value < 0.7\"\n act = [emit(\"full\", \"warning\")]\n local_repair = true\n}\n",
 			provoke: "echo 90 >/srv/conntrack", healed: "true", cure: "echo 60 >/srv/conntrack",
 		},
 		{
@@ -151,7 +156,8 @@ func commonRules() []symptom {
 		},
 		{
 			rule: "disable", setup: "serve disable 8120",
-			text:    unitRule("disable", "sense.orders.subject == 'user.disable.' + host.name + '.emitted'", "[stop()]", `sense "orders" { events = ["user.disable.>"] }`),
+			text: unitRule("disable", "sense.orders.subject == 'user.disable.' + host.name + '.emitted'",
+				"[stop()]", `sense "orders" { events = ["user.disable.>"] }`),
 			provoke: "ganglion emit disable", healed: "! systemctl is-active disable",
 		},
 	}

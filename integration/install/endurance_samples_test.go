@@ -129,7 +129,10 @@ func (e *endurance) measure(h *host) (usage, error) {
 		}
 	}
 
-	for _, g := range []gauge{{"memory", "agent"}, {"memory", "agent-heap"}, {"memory", "agent-used"}, {"descriptors", "ingress"}, {"count", "units"}, {"disk", "raft"}} {
+	for _, g := range []gauge{
+		{"memory", "agent"}, {"memory", "agent-heap"}, {"memory", "agent-used"},
+		{"descriptors", "ingress"}, {"count", "units"}, {"disk", "raft"},
+	} {
 		if u[g] <= 0 {
 			return nil, fmt.Errorf("the sample of %s lacks %v:\n%s", h.Name, g, out)
 		}

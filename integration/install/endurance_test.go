@@ -143,7 +143,8 @@ func (e *endurance) playRound(ctx context.Context) {
 			status, _ := e.scriptOn(e.admin, "ganglion status; ganglion hosts")
 			e.Errorf("FAILED: round %d, %s: %v\n%s", e.round, step.name, err, status)
 		}
-		e.Logf("%s round %d: %-16s %v, %d requests failed", begun.Format(time.TimeOnly), e.round, step.name, time.Since(begun).Round(time.Second), e.visits.failed.Load()-failed)
+		e.Logf("%s round %d: %-16s %v, %d requests failed",
+			begun.Format(time.TimeOnly), e.round, step.name, time.Since(begun).Round(time.Second), e.visits.failed.Load()-failed)
 	}
 }
 

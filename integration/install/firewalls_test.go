@@ -38,7 +38,8 @@ var walls = []wall{
 	},
 	{"ufw", prepareUFW, "ufw --force enable", "ufw reload", "ufw disable", "iptables -S; ufw status"},
 	{
-		"ufw-legacy", "for p in iptables ip6tables; do update-alternatives --set $p /usr/sbin/$p-legacy; done; ufw default reject; ufw default reject routed; " + prepareUFW,
+		"ufw-legacy", "for p in iptables ip6tables; do update-alternatives --set $p /usr/sbin/$p-legacy; " +
+			"done; ufw default reject; ufw default reject routed; " + prepareUFW,
 		"ufw --force enable", "ufw reload", "ufw disable", "iptables -S; ufw status",
 	},
 	{

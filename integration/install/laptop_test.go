@@ -18,7 +18,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/nspawn"
 )
 
-var sshHost = nspawn.Options{Debian: nspawn.Debian13, Packages: []string{"openssh-server", "sudo", "restic", "curl", "ca-certificates", "tcsh"}, Disk: "/var/lib/ganglion"}
+var sshHost = nspawn.Options{
+	Debian:   nspawn.Debian13,
+	Packages: []string{"openssh-server", "sudo", "restic", "curl", "ca-certificates", "tcsh"}, Disk: "/var/lib/ganglion",
+}
 
 func TestBuildSSHHosts(t *testing.T) { nspawn.Prepare(t, sshHost) }
 

@@ -238,7 +238,8 @@ func (f *fleet) installed(version string) {
 }
 
 func (f *fleet) brokenUpgrade() {
-	if out, err := f.admin.try("ganglion", "upgrade", "--yes", "/root/new.deb"); err == nil || !strings.Contains(err.Error(), f.hosts[2].Name+": no package is the rpm") {
+	if out, err := f.admin.try("ganglion", "upgrade", "--yes", "/root/new.deb"); err == nil ||
+		!strings.Contains(err.Error(), f.hosts[2].Name+": no package is the rpm") {
 		f.Fatalf("an upgrade without the rpm: %v\n%s", err, out)
 	}
 

@@ -101,7 +101,8 @@ func deployStreet(t *testing.T) *street {
 
 // staticApp declares an app of the image static on one host.
 func staticApp(on *host, name, run, rest string) string {
-	return fmt.Sprintf("app %q {\nrun {\nimage = \"/root/static.tar\"\nexpose = false\n%s\n}\nplace { host = %q }\nupdate { healthy_for = \"100ms\" }\n%s\n}\n", name, run, on.Name, rest)
+	return fmt.Sprintf("app %q {\nrun {\nimage = \"/root/static.tar\"\nexpose = false\n%s\n}\nplace { host = %q }\nupdate { healthy_for = \"100ms\" }\n%s\n}\n",
+		name, run, on.Name, rest)
 }
 
 // applyOn returns all that apply prints.

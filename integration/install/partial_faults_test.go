@@ -164,7 +164,10 @@ func (w *ward) flap(a, b *host) harm {
 }
 
 func diskHarm(on *host, named string, repair func()) harm {
-	return harm{healsWithin: healsDisk, cordons: true, costsVoter: true, sickHost: on, named: named, repair: repair, blocks: func(_ *stream, to *host) bool { return to == on }}
+	return harm{
+		healsWithin: healsDisk, cordons: true, costsVoter: true, sickHost: on, named: named,
+		repair: repair, blocks: func(_ *stream, to *host) bool { return to == on },
+	}
 }
 
 // signalCopies breaks the copies of web and bare on a host. Of these, only web has a check that restarts it.

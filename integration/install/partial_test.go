@@ -187,7 +187,8 @@ func (w *ward) assignRoles() {
 	}
 	for _, h := range w.hosts {
 		h.await(func() error {
-			if running := h.running("fragil[e] "); !strings.Contains(running, " web ") || !strings.Contains(running, " bare ") || strings.Contains(running, " lone ") != (h == w.victim) {
+			if running := h.running("fragil[e] "); !strings.Contains(running, " web ") ||
+				!strings.Contains(running, " bare ") || strings.Contains(running, " lone ") != (h == w.victim) {
 				return errors.New("it runs " + running)
 			}
 			return nil
@@ -258,7 +259,8 @@ func (w *ward) judgeRequests(begun time.Time, harms []harm) {
 	}
 	w.control.mu.Lock()
 	defer w.control.mu.Unlock()
-	w.Logf("the machine has stalled %d times; %d of %d streams could be served; the last request failed after %v", len(w.control.stalls), judged, len(w.streams), slowest.Round(100*time.Millisecond))
+	w.Logf("the machine has stalled %d times; %d of %d streams could be served; the last request failed after %v",
+		len(w.control.stalls), judged, len(w.streams), slowest.Round(100*time.Millisecond))
 }
 
 // canServe reports whether a stream has a way to a copy that works. After a single fault of its host,

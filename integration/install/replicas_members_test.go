@@ -91,7 +91,10 @@ func (w *memberWriter) finish(since time.Time) (gap time.Duration) {
 func (r *replicas) writeToEtcd(h *host) *memberWriter {
 	port := strings.TrimSpace(r.ganglion("exec", "db-etcd/"+r.copyOn("db-etcd", h), "--", "printenv", "PORT_CLIENT"))
 	etcdctl := func(args ...string) []string {
-		return append([]string{"etcdctl", "--insecure-skip-tls-verify", "--cert=/run/db-etcd/cert", "--key=/run/db-etcd/key", "--command-timeout=1s", "--endpoints=https://127.0.0.1:" + port}, args...)
+		return append([]string{
+			"etcdctl", "--insecure-skip-tls-verify", "--cert=/run/db-etcd/cert",
+			"--key=/run/db-etcd/key", "--command-timeout=1s", "--endpoints=https://127.0.0.1:" + port,
+		}, args...)
 	}
 	write := func(ctx context.Context, item string) error {
 		_, err := h.Run(ctx, etcdctl("put", "test/"+item, item)...)

@@ -63,7 +63,8 @@ func TestConfinedTokenAndWorker(t *testing.T) {
 		}
 		return string(out)
 	}
-	deploy("ganglion login " + voter.addr + " --token " + voter.must("ganglion", "token", "create", "--role", "operator", "--can", "write", "--set", "shop", "--confined"))
+	deploy("ganglion login " + voter.addr + " --token " +
+		voter.must("ganglion", "token", "create", "--role", "operator", "--can", "write", "--set", "shop", "--confined"))
 	deploy("ganglion image push shop/web:1 <web.tar; ganglion apply --timeout 5m compose.yaml; ganglion apply --set shop cron.hcl")
 	serves := func() {
 		t.Helper()

@@ -123,7 +123,8 @@ type visit struct {
 }
 
 func (v visit) String() string {
-	return fmt.Sprintf("%s %s at %s, %s for %v: %v\n", v.method, v.item, v.addr, v.begun.Format("15:04:05.000"), v.ended.Sub(v.begun).Round(time.Millisecond), v.err)
+	return fmt.Sprintf("%s %s at %s, %s for %v: %v\n",
+		v.method, v.item, v.addr, v.begun.Format("15:04:05.000"), v.ended.Sub(v.begun).Round(time.Millisecond), v.err)
 }
 
 type visitors struct {
@@ -256,7 +257,8 @@ func (v *visitors) judgeReboots() {
 		}
 	}
 
-	v.Logf("%d requests; connections that broke: %d to a host that was down, %d from web to its database, %d at the address:\n%v", v.count(), atHosts, atDatabase, len(atAddress), atAddress)
+	v.Logf("%d requests; connections that broke: %d to a host that was down, %d from web to its database, %d at the address:\n%v",
+		v.count(), atHosts, atDatabase, len(atAddress), atAddress)
 	if len(wrong) > 0 {
 		v.Errorf("%d other requests failed:\n%v", len(wrong), wrong[:min(len(wrong), 40)])
 	}

@@ -18,7 +18,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-var shopHost = nspawn.Options{Debian: nspawn.Debian13, Packages: []string{"nginx-light", "postgresql", "python3-psycopg2", "restic"}, Disk: "/var/lib", FileSystem: "ext4"}
+var shopHost = nspawn.Options{
+	Debian: nspawn.Debian13, Packages: []string{"nginx-light", "postgresql", "python3-psycopg2", "restic"},
+	Disk: "/var/lib", FileSystem: "ext4",
+}
 
 func TestBuildShopHosts(t *testing.T) { nspawn.Prepare(t, shopHost) }
 

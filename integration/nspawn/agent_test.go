@@ -56,7 +56,8 @@ func newAgent(t testing.TB, h *Host, flags []string) agent {
 // begin starts the agent, and returns once its mesh answers.
 func (a agent) begin() {
 	a.t.Helper()
-	a.must(append([]string{"systemd-run", "--quiet", "--collect", "--unit=ganglion.service", "-p", "Type=notify", "-p", "NotifyAccess=main", "-p", "KillMode=process",
+	a.must(append([]string{"systemd-run", "--quiet", "--collect", "--unit=ganglion.service",
+		"-p", "Type=notify", "-p", "NotifyAccess=main", "-p", "KillMode=process",
 		"/usr/bin/ganglion", "agent", "--init", "--advertise", "127.0.0.1"}, a.flags...)...)
 	a.awaitMesh()
 }

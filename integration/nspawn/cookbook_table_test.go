@@ -35,7 +35,10 @@ const (
 var recipes = []recipe{
 	{app: "nginx", packages: "nginx", answer: hello, reload: hangUp, reloaded: `grep -q 'exited with code 0' $LOG`},
 	{app: "apache2", packages: "apache2-bin", answer: hello, reload: `kill -USR1 $PID`, reloaded: `test $(grep -c 'resuming normal' $LOG) = 2`, seamless: true},
-	{app: "caddy", packages: "caddy", answer: hello, reload: `ganglion exec $COPY -- sh -c 'caddy reload --force --address unix/$RUNTIME_DIRECTORY/admin.sock'`, reloaded: `grep -q 'load complete' $LOG`, seamless: true},
+	{
+		app: "caddy", packages: "caddy", answer: hello, reload: `ganglion exec $COPY -- sh -c 'caddy reload --force --address unix/$RUNTIME_DIRECTORY/admin.sock'`,
+		reloaded: `grep -q 'load complete' $LOG`, seamless: true,
+	},
 	{
 		app: "haproxy", packages: "haproxy nodejs", setup: `systemd-run -q -E PORT_HTTP=8080 node /opt/cookbook/node/server.js`, answer: hello,
 		reload: `kill -USR2 $PID`, reloaded: `test $(grep -c 'Loading success' $LOG) = 2`, seamless: true,
@@ -51,7 +54,10 @@ var recipes = []recipe{
 		write: mariadb + `'create database d; create table d.kept select 42; create role reports; grant select on d.* to reports; create user anna; grant reports to anna; set default role reports for anna'`,
 		read:  `ganglion exec mariadb -- mariadb -N -u anna -e 'select * from d.kept' | grep -qx 42`,
 	},
-	{app: "redis", packages: "redis-server", answer: redis + `ping | grep -q PONG`, write: redis + `set kept 42 | grep -q OK`, read: redis + `get kept | grep -qx 42`},
+	{
+		app: "redis", packages: "redis-server", answer: redis + `ping | grep -q PONG`,
+		write: redis + `set kept 42 | grep -q OK`, read: redis + `get kept | grep -qx 42`,
+	},
 	{app: "memcached", packages: "memcached", answer: `printf 'version\r\nquit\r\n' | curl -sS -m 30 telnet://$HOST:11211 | grep -q VERSION`},
 	{
 		app: "rabbitmq", packages: "rabbitmq-server amqp-tools", slow: true, answer: `amqp-declare-queue -s localhost -d -q kept`,
@@ -85,8 +91,14 @@ var recipes = []recipe{
 		app: "unbound", packages: "unbound knot-dnsutils", answer: `for how in +notcp +tcp; do kdig $how +short @127.0.0.1 hello.example TXT | grep -q hello; done`,
 		reload: hangUp, reloaded: `test $(grep -c 'start of service' $LOG) = 2`,
 	},
-	{app: "samba", packages: "samba smbclient", slow: true, answer: smb + `ls`, write: `echo 42 | ` + smb + `'put - kept'`, read: smb + `'get kept -' | grep -qx 42`},
-	{app: "postfix", packages: "postfix", slow: true, answer: `curl -sS -m 30 smtp://localhost/me -X NOOP | grep -q ^250`, reload: hangUp, reloaded: `journalctl -t postfix/master | grep -q reload`},
+	{
+		app: "samba", packages: "samba smbclient", slow: true, answer: smb + `ls`,
+		write: `echo 42 | ` + smb + `'put - kept'`, read: smb + `'get kept -' | grep -qx 42`,
+	},
+	{
+		app: "postfix", packages: "postfix", slow: true, answer: `curl -sS -m 30 smtp://localhost/me -X NOOP | grep -q ^250`,
+		reload: hangUp, reloaded: `journalctl -t postfix/master | grep -q reload`,
+	},
 	{
 		app: "syncthing", packages: "syncthing", slow: true,
 		answer: `curl -fsS http://127.0.0.1:8384/ | grep -q Syncthing
@@ -99,8 +111,10 @@ var recipes = []recipe{
 		write: `curl -fsS http://$HOST:19999/api/v1/info | grep '"uid"' >/tmp/uid`, read: `curl -fsS http://$HOST:19999/api/v1/info | grep '"uid"' | cmp - /tmp/uid`,
 	},
 	{
-		app: "minidlna", packages: "minidlna", slow: true, setup: `mkdir -p /srv/media`, answer: `curl -fsS -H 'Host: 127.0.0.1:8200' http://$HOST:8200/rootDesc.xml | grep -q MediaServer`,
-		write: `ganglion exec minidlna -- stat -c %i /var/cache/minidlna/files.db >/tmp/index`, read: `ganglion exec minidlna -- stat -c %i /var/cache/minidlna/files.db | cmp - /tmp/index`,
+		app: "minidlna", packages: "minidlna", slow: true, setup: `mkdir -p /srv/media`,
+		answer: `curl -fsS -H 'Host: 127.0.0.1:8200' http://$HOST:8200/rootDesc.xml | grep -q MediaServer`,
+		write:  `ganglion exec minidlna -- stat -c %i /var/cache/minidlna/files.db >/tmp/index`,
+		read:   `ganglion exec minidlna -- stat -c %i /var/cache/minidlna/files.db | cmp - /tmp/index`,
 	},
 	{
 		app: "minio", conda: "minio-server", slow: true, answer: s3 + `http://$HOST:9000/ | grep -q Buckets`,

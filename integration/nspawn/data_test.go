@@ -66,7 +66,8 @@ func TestRestoredAppWaitsForItsData(t *testing.T) {
 	old.must("ganglion", "snapshot", "save", "/tmp/mesh.snap")
 	fresh.CopyIn(t, old.Path("/tmp/mesh.snap"), "/tmp/mesh.snap", 0o600)
 
-	if out := fresh.must("sh", "-c", "ganglion snapshot restore --new-mesh --yes /tmp/mesh.snap 2>&1"); !strings.Contains(out, "the data of db/0 was on "+old.Name) {
+	if out := fresh.must("sh", "-c", "ganglion snapshot restore --new-mesh --yes /tmp/mesh.snap 2>&1"); !strings.Contains(out,
+		"the data of db/0 was on "+old.Name) {
 		t.Fatalf("restore prints %s", out)
 	}
 	fresh.says("waits for "+old.Name+", which has its data", "why", "db")

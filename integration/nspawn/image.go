@@ -113,7 +113,8 @@ func bootstrap(ctx context.Context, release Debian, dir string) error {
 		return err
 	}
 
-	if err := stage("chroot", dir, "sh", "-ec", "systemctl disable "+strings.ReplaceAll(neighbours, ",", " ")+"; rm -f /etc/resolv.conf; touch /etc/resolv.conf"); err != nil {
+	if err := stage("chroot", dir, "sh", "-ec", "systemctl disable "+strings.ReplaceAll(neighbours, ",", " ")+
+		"; rm -f /etc/resolv.conf; touch /etc/resolv.conf"); err != nil {
 		return err
 	}
 	// No test needs the packages again.

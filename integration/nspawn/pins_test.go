@@ -25,7 +25,8 @@ func TestNetworkNamespacesSurviveThePackagedUnit(t *testing.T) {
 	a.awaitMesh()
 	a.CopyIn(t, image, "/root/static.tar", 0o644)
 	app := func(name, network, rest string) string {
-		return fmt.Sprintf("app %q {\nrun {\nimage = \"/root/static.tar\"\nnetwork = %q\nexpose = false\n}\nupdate {\nhealthy_for = \"100ms\"\n}\n%s\n}\n", name, network, rest)
+		return fmt.Sprintf("app %q {\nrun {\nimage = \"/root/static.tar\"\nnetwork = %q\nexpose = false\n}\nupdate {\nhealthy_for = \"100ms\"\n}\n%s\n}\n",
+			name, network, rest)
 	}
 	shows := func(script, want string) {
 		t.Helper()
@@ -46,7 +47,8 @@ func TestNetworkNamespacesSurviveThePackagedUnit(t *testing.T) {
 	a.must("systemctl", "stop", "ganglion.service")
 	unit := a.units("web")[0]
 	a.must("kill", "-KILL", pid)
-	shows(fmt.Sprintf(`p=$(systemctl show -P MainPID %s); test $p != %s && test /proc/$p/ns/net -ef /run/ganglion/netns/web.* && cat /proc/$p/comm`, unit, pid), "server")
+	shows(fmt.Sprintf(`p=$(systemctl show -P MainPID %s); test $p != %s && test /proc/$p/ns/net -ef /run/ganglion/netns/web.* && cat /proc/$p/comm`,
+		unit, pid), "server")
 
 	a.must("systemctl", "start", "ganglion.service")
 	a.awaitMesh()

@@ -98,7 +98,8 @@ func (h *Host) copyDevice() error {
 	before, _ := os.ReadFile(stat)
 	h.canaryText = rand.Text() // new in each attempt, because a busy device may have taken the canary of an earlier one
 	file := filepath.Join(h.mountPoint(), canary)
-	if err := errors.Join(os.RemoveAll(file), os.WriteFile(file, []byte(h.canaryText), 0o600), command("cp", "--sparse=always", h.device(), h.device()+".cut")); err != nil {
+	if err := errors.Join(os.RemoveAll(file), os.WriteFile(file, []byte(h.canaryText), 0o600),
+		command("cp", "--sparse=always", h.device(), h.device()+".cut")); err != nil {
 		return err
 	}
 	after, err := os.ReadFile(stat)

@@ -47,7 +47,8 @@ func actsOnUnits(b *testing.B, stamp string, units int) (took []time.Duration) {
 	text := fmt.Sprintf("app \"hand\" {\n  count = %d\n  run { command = [\"/opt/stamp\"] }\n}\n", units)
 	for n := range units {
 		a.must("systemd-run", "--quiet", "--unit="+unitName(n), "/bin/sleep", "100000")
-		text += fmt.Sprintf("reflex \"unit%d\" {\n  scope = \"unit:%s\"\n  when = \"unit.state == 'failed'\"\n  act = [signal(\"hand/%d\", \"SIGUSR1\")]\n  cooldown = \"10m\"\n  limit = \"1/10m\"\n}\n", n, unitName(n), n)
+		text += fmt.Sprintf("reflex \"unit%d\" {\n  scope = \"unit:%s\"\n  when = \"unit.state == 'failed'\"\n"+
+			"  act = [signal(\"hand/%d\", \"SIGUSR1\")]\n  cooldown = \"10m\"\n  limit = \"1/10m\"\n}\n", n, unitName(n), n)
 	}
 	a.apply(text)
 

@@ -41,7 +41,8 @@ func TestReflexHealsAUnit(t *testing.T) {
 	}
 	a.must("touch", "/srv/ok")
 	rule := func(name, unit string) string {
-		return fmt.Sprintf("reflex %q {\n  scope = \"unit:%s\"\n  when = \"unit.state == 'failed'\"\n  act = [restart()]\n  cooldown = \"1s\"\n  limit = \"5/1m\"\n}\n", name, unit)
+		return fmt.Sprintf("reflex %q {\n  scope = \"unit:%s\"\n  when = \"unit.state == 'failed'\"\n"+
+			"  act = [restart()]\n  cooldown = \"1s\"\n  limit = \"5/1m\"\n}\n", name, unit)
 	}
 	library, err := os.ReadFile("../../examples/reflexes/stuck-unit.hcl")
 	if err != nil {
@@ -134,7 +135,8 @@ func TestReflexStopsAndSignalsUnits(t *testing.T) {
 			a.CopyIn(t, unit, "/etc/systemd/system/mine.service", 0o644)
 			a.must("systemctl", "daemon-reload")
 			a.must("systemctl", "start", "mine.service")
-			a.apply(fmt.Sprintf("reflex \"quiet\" {\n  scope = \"unit:mine.service\"\n  when = \"unit.state == 'active'\"\n  for = \"2s\"\n  act = [%s]\n  cooldown = \"1s\"\n  limit = \"5/1m\"\n}\n", c.act))
+			a.apply(fmt.Sprintf("reflex \"quiet\" {\n  scope = \"unit:mine.service\"\n  when = \"unit.state == 'active'\"\n"+
+				"  for = \"2s\"\n  act = [%s]\n  cooldown = \"1s\"\n  limit = \"5/1m\"\n}\n", c.act))
 			a.await("the unit's part of it", func() error {
 				if err := c.done(a); err != nil {
 					return fmt.Errorf("%w; suppressed: %v", err, a.told("reflex.quiet.>", "suppressed"))
@@ -183,7 +185,8 @@ func TestReflexThrottlesAUnit(t *testing.T) {
 	}
 	quota("its own", "50000")
 	rule := func(name, unit string) string {
-		return fmt.Sprintf("reflex %q {\n  scope = \"unit:%s\"\n  when = \"unit.state == 'active'\"\n  clear = \"unit.state == 'failed'\"\n  act = [throttle({ cpu = \"20%%\" })]\n  cooldown = \"1h\"\n  limit = \"5/1h\"\n}\n", name, unit)
+		return fmt.Sprintf("reflex %q {\n  scope = \"unit:%s\"\n  when = \"unit.state == 'active'\"\n  clear = \"unit.state == 'failed'\"\n"+
+			"  act = [throttle({ cpu = \"20%%\" })]\n  cooldown = \"1h\"\n  limit = \"5/1h\"\n}\n", name, unit)
 	}
 	a.apply(rule("slow", "mine.service") + rule("none", "dbus.socket"))
 	quota("held back", "20000")

@@ -218,12 +218,18 @@ func TestRestoreWithoutABackupNamesTheLastRemedy(t *testing.T) {
 }
 
 // readingCommands change nothing, so a trouble that names one needs no test of its remedy.
-var readingCommands = []string{"why", "show", "logs", "hosts", "peers", "status", "live show", "backup list", "token list", "reflex history", "reflex show", "volume list"}
+var readingCommands = []string{
+	"why", "show", "logs", "hosts", "peers", "status", "live show",
+	"backup list", "token list", "reflex history", "reflex show", "volume list",
+}
 
 // excusedAdvice lists the kinds whose command no case follows, by the reason.
 var excusedAdvice = map[string][]health.Kind{
-	"make replicas and the tests of cli follow it":   {health.QuorumOnOneHost},
-	"it repeats what the mesh does by itself":        {health.TargetCheck, health.BackupLate, health.ProofFailed, health.ProofSkipped, health.NotifyFails, health.NoCertificate, health.CertificateEnds, health.CertificateRenewal},
+	"make replicas and the tests of cli follow it": {health.QuorumOnOneHost},
+	"it repeats what the mesh does by itself": {
+		health.TargetCheck, health.BackupLate, health.ProofFailed, health.ProofSkipped,
+		health.NotifyFails, health.NoCertificate, health.CertificateEnds, health.CertificateRenewal,
+	},
 	"it undoes a command of the user":                {health.LivePaused, health.NeedsStopped, health.MaintenanceStopped},
 	"it only follows the maintenance that runs":      {health.Maintenance},
 	"it touches no data, and has tests of its own":   {health.HostDiskLow, health.DataDisk, health.OneHost},

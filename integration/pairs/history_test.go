@@ -84,7 +84,10 @@ type history struct {
 
 // begin applies the apps, and waits until they write and have their mirrors.
 func begin(t *testing.T, w world, b *book, rng *rand.Rand, shapes []shape) *history {
-	h := &history{t: t, world: w, book: b, rng: rng, begun: time.Now(), shapes: shapes, versions: map[kind]int{}, earlier: map[string]diskCopy{}, erased: map[int]bool{}}
+	h := &history{
+		t: t, world: w, book: b, rng: rng, begun: time.Now(), shapes: shapes,
+		versions: map[kind]int{}, earlier: map[string]diskCopy{}, erased: map[int]bool{},
+	}
 	h.saved, h.redated = map[string][]int{}, map[string]time.Time{}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -121,7 +124,10 @@ const steps = 16
 func (h *history) draw() { h.drawFrom(someOf(h.rng, operations), someOf(h.rng, faultKinds)) }
 
 func (h *history) drawFrom(ops, faults []step) {
-	gaps := []time.Duration{0, 0, 20 * time.Millisecond, 300 * time.Millisecond, 2 * time.Second, 7 * time.Second, 7 * time.Second, 15 * time.Second, 40 * time.Second, 90 * time.Second}
+	gaps := []time.Duration{
+		0, 0, 20 * time.Millisecond, 300 * time.Millisecond, 2 * time.Second,
+		7 * time.Second, 7 * time.Second, 15 * time.Second, 40 * time.Second, 90 * time.Second,
+	}
 	h.saveSnapshot()
 
 	for range steps {

@@ -89,7 +89,8 @@ func (g gap) placed() time.Time {
 }
 
 func (g gap) String() string {
-	return fmt.Sprintf("%s was written on %s until %s, and then on %s from %s, %s", g.before.ledgerID, g.before.host, g.clock(g.ended()), g.after.host, g.clock(g.began()), g.foundText(g.found))
+	return fmt.Sprintf("%s was written on %s until %s, and then on %s from %s, %s",
+		g.before.ledgerID, g.before.host, g.clock(g.ended()), g.after.host, g.clock(g.began()), g.foundText(g.found))
 }
 
 func (h *history) foundText(found int) string {
@@ -164,7 +165,8 @@ func (g gap) keeps(p permit) error {
 // lacksWriteBefore reports whether the run that wrote the found data went on before a time.
 func (g gap) lacksWriteBefore(at time.Time) bool {
 	if slices.ContainsFunc(g.book.runs, func(r *run) bool {
-		return r.ledgerID == g.after.ledgerID && r.generation < g.after.generation && g.found != 0 && g.book.writes[r.first()].parent == g.found && g.time(r.first()).After(at)
+		return r.ledgerID == g.after.ledgerID && r.generation < g.after.generation &&
+			g.found != 0 && g.book.writes[r.first()].parent == g.found && g.time(r.first()).After(at)
 	}) {
 		return false // the copy had gone back to that state, and not yet written
 	}
@@ -200,7 +202,8 @@ func (g gap) declared() error {
 // docs/data.md names that limit.
 func (g gap) lostUnseen() bool {
 	return g.hadFault(diskLoss) && (g.lostSpan() <= 2*time.Second+slack || slices.ContainsFunc(g.faults, func(f *fault) bool {
-		return (f.kind == agentKill || f.kind == fullDisk) && f.host == g.before.host && f.from.Before(g.ended().Add(2*time.Second+slack-g.lostSpan())) && (f.to.IsZero() || !f.to.Before(g.ended()))
+		return (f.kind == agentKill || f.kind == fullDisk) && f.host == g.before.host &&
+			f.from.Before(g.ended().Add(2*time.Second+slack-g.lostSpan())) && (f.to.IsZero() || !f.to.Before(g.ended()))
 	}))
 }
 

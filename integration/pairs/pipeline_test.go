@@ -31,7 +31,9 @@ func (h *history) logInPipeline() {
 	dial := func(ctx context.Context, addr string) (net.Conn, error) { return h.world.dial(ctx, host, addr) }
 	signed, err := trust.JoinVia(h.t.Context(), dial, h.meshPortOf(host), token, trust.JoinRequest{Host: token.ID, HostID: token.ID, CSR: csr})
 	must(h.t, err)
-	identity, err := trust.NewIdentity(trust.Credentials{MeshID: signed.MeshID, Role: signed.Role, Host: token.ID, CertPEM: signed.Cert, KeyPEM: key, CAPEM: signed.CA})
+	identity, err := trust.NewIdentity(trust.Credentials{
+		MeshID: signed.MeshID, Role: signed.Role, Host: token.ID, CertPEM: signed.Cert, KeyPEM: key, CAPEM: signed.CA,
+	})
 	must(h.t, err)
 	h.pipelineTLS = identity.ClientTLS(trust.ALPNH2)
 }

@@ -12,7 +12,8 @@ import (
 // excused lists the routes that no operation draws, by the reason.
 var excused = map[string][]string{
 	"they change nothing": {
-		"POST /v1/plan", "POST /v1/live-plan", "POST /v1/measure", "POST /v1/live/{set}/runs/{run}/replay", "POST /v1/notifies/{name}/test", "POST /v1/images/{digest}/check",
+		"POST /v1/plan", "POST /v1/live-plan", "POST /v1/measure", "POST /v1/live/{set}/runs/{run}/replay",
+		"POST /v1/notifies/{name}/test", "POST /v1/images/{digest}/check",
 		"POST /v1/backup-files/{app}/{host}", "POST /v1/local/backup-files/{app}", "POST /v1/reflexes/try",
 	},
 	"it runs the handlers of routes that are drawn": {"POST /v1/batch"},
@@ -20,12 +21,16 @@ var excused = map[string][]string{
 		"POST /v1/live/{set}", "DELETE /v1/live/{set}", "POST /v1/live/{set}/pause", "POST /v1/live/{set}/resume", "POST /v1/live/{set}/approve",
 	},
 	"virtual hosts run no command of a user": {
-		"POST /v1/exec/{app}", "POST /v1/local/exec/{app}/{n}", "POST /v1/one-offs/{app}", "POST /v1/one-offs/{app}/{host}/{id}", "POST /v1/local/one-offs/{app}/{id}",
+		"POST /v1/exec/{app}", "POST /v1/local/exec/{app}/{n}", "POST /v1/one-offs/{app}",
+		"POST /v1/one-offs/{app}/{host}/{id}", "POST /v1/local/one-offs/{app}/{id}",
 	},
-	"a drawn operation, or the start of a history, calls them":                                     {"POST /v1/init", "POST /v1/local/cp/{app}/{n}", "POST /v1/artifacts/{digest}/spread"},
+	"a drawn operation, or the start of a history, calls them": {
+		"POST /v1/init", "POST /v1/local/cp/{app}/{n}", "POST /v1/artifacts/{digest}/spread",
+	},
 	"it only restarts agents, as a fault does, and no app of a history asks for a label or a path": {"DELETE /v1/host-blocks/{name}"},
 	"they concern packages, and no volume": {
-		"POST /v1/artifacts/prune", "POST /v1/local/artifacts/prune", "DELETE /v1/artifacts/{digest}", "DELETE /v1/local/artifacts/{digest}", "POST /v1/images", "DELETE /v1/images/{name}",
+		"POST /v1/artifacts/prune", "POST /v1/local/artifacts/prune", "DELETE /v1/artifacts/{digest}",
+		"DELETE /v1/local/artifacts/{digest}", "POST /v1/images", "DELETE /v1/images/{name}",
 		"POST /v1/artifacts/{digest}/signatures", "POST /v1/signing", "POST /v1/signing/keys", "DELETE /v1/signing/keys/{name}",
 	},
 	"it only records an event, for which no rule of a history listens": {"POST /v1/local/events"},

@@ -39,7 +39,8 @@ func (s swarm) leads(h *host) bool { return strings.Contains(s.nodes(), h.Name+"
 
 func (s swarm) startRelays() {
 	s.via.sh("docker network create --driver overlay apps")
-	s.via.sh(createService+" --detach --name relay --mode global --env ALL_COPIES=tasks.web. --publish mode=host,published=%d,target=8080 %s", relayPort, s.image(relay))
+	s.via.sh(createService+" --detach --name relay --mode global --env ALL_COPIES=tasks.web. --publish mode=host,published=%d,target=8080 %s",
+		relayPort, s.image(relay))
 }
 
 func (s swarm) deploy(version tag, _ order) []string {

@@ -99,7 +99,8 @@ func (p *dockerProject) importImages(releases ...string) {
 func (p *dockerProject) up(files edits.Checkout, release string, prune bool) {
 	p.t.Logf("up: %v, release %s, prune: %t", files, release, prune)
 	p.run("docker", "tag", editedImage+":"+release, editedImage)
-	p.run(*compose, "--project-directory", files.Write(p.t, editedImage), "up", "--detach", "--pull", "never", "--timeout", "0", fmt.Sprint("--remove-orphans=", prune))
+	p.run(*compose, "--project-directory", files.Write(p.t, editedImage),
+		"up", "--detach", "--pull", "never", "--timeout", "0", fmt.Sprint("--remove-orphans=", prune))
 
 	if release == edits.Crash {
 		files.Crashing = files.Names()

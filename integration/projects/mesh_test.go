@@ -89,7 +89,10 @@ func systemdMesh(t *testing.T) *mesh {
 // command prepares a ganglion command.
 func (m *mesh) command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, "nsenter", append([]string{"--net=" + m.netns, "--", rig.Binary(m.t)}, args...)...)
-	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + m.t.TempDir(), "GANGLION_ADDR=unix:" + m.socket, "GANGLION_BUILDER=buildah", "GANGLION_ENGINE=none"}, m.env...)
+	cmd.Env = append([]string{
+		"PATH=" + os.Getenv("PATH"), "HOME=" + m.t.TempDir(),
+		"GANGLION_ADDR=unix:" + m.socket, "GANGLION_BUILDER=buildah", "GANGLION_ENGINE=none",
+	}, m.env...)
 	return cmd
 }
 
@@ -145,10 +148,11 @@ func (m *mesh) push(name, archive string) {
 
 // fetch gets a URL from the first host, whatever its name. With a form it posts.
 func (m *mesh) fetch(address string, form url.Values) (body string, err error) {
-	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-		_, port, _ := net.SplitHostPort(addr)
-		return rig.DialIn(ctx, m.netns, network, net.JoinHostPort(m.addr, port))
-	}}}
+	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			_, port, _ := net.SplitHostPort(addr)
+			return rig.DialIn(ctx, m.netns, network, net.JoinHostPort(m.addr, port))
+		}}}
 	var resp *http.Response
 	if form == nil {
 		resp, err = client.Get(address)

@@ -166,7 +166,8 @@ func (w *wordpress) moveIn() {
 	a.sh("cd /srv/blog; docker tag wordpress:6 mariadb:10.11") // the tag has moved to something that is no database
 	a.sh("cd /srv/blog; ! ganglion apply --copy-data compose.yaml", "docker stop blog-db-1 blog-wordpress-1")
 	a.sh("! ganglion status blog-db")
-	const engine = "docker ps --all --format '{{.ID}} {{.State}}'; docker images --all --format '{{.ID}} {{.Repository}}' | sort; docker volume ls; cd /srv/docker/volumes/blog_data; " + listing + "; cd ../blog_html; " + listing
+	const engine = "docker ps --all --format '{{.ID}} {{.State}}'; docker images --all --format '{{.ID}} {{.Repository}}' | sort; " +
+		"docker volume ls; cd /srv/docker/volumes/blog_data; " + listing + "; cd ../blog_html; " + listing
 	plan, apply, _ := strings.Cut(pageScript(w.T, "Move in"), "ganglion apply")
 	a.sh("cd /srv/blog; "+plan, "volume data gets the files of docker's volume blog_data")
 	before := a.sh(engine)
@@ -195,7 +196,8 @@ func (w *wordpress) protect() {
 	w.checkOut(a, "/srv/blog", blogKeys)
 	a.sh("cd /srv/blog; echo "+password+"backups | ganglion secret set restic-password; ganglion apply compose.yaml", "https://blog.main.internal")
 	w.overHTTPS(a)
-	a.sh("ganglion backup now blog; cd /srv; RESTIC_PASSWORD="+password+"backups restic --repo /mnt/backups --no-lock find docker.txt wp_posts.ibd", "uploads/docker.txt", "wp_posts.ibd")
+	a.sh("ganglion backup now blog; cd /srv; RESTIC_PASSWORD="+password+"backups restic --repo /mnt/backups --no-lock find docker.txt wp_posts.ibd",
+		"uploads/docker.txt", "wp_posts.ibd")
 }
 
 func (w *wordpress) overHTTPS(h engineHost) {
@@ -304,7 +306,10 @@ func TestVolumesAreImportedFromEachContainerEngine(t *testing.T) {
 	for _, c := range []struct {
 		project, engine, user string
 		removed               bool
-	}{{"root", "docker", "root", false}, {"group", "docker", "ann", false}, {"down", "docker", "root", true}, {"podman", "podman", "root", false}, {"rootless", "podman", "ann", false}} {
+	}{
+		{"root", "docker", "root", false}, {"group", "docker", "ann", false}, {"down", "docker", "root", true},
+		{"podman", "podman", "root", false}, {"rootless", "podman", "ann", false},
+	} {
 		t.Run(c.project, func(t *testing.T) {
 			h := engineHost{h.Host, &mesh{t: t}}
 			as := "cd /srv; systemd-run --quiet --scope runuser -u " + c.user + " -- env GANGLION_ENGINE=" + c.engine + " "
@@ -313,8 +318,9 @@ func TestVolumesAreImportedFromEachContainerEngine(t *testing.T) {
 				volumes += " --volume " + c.project + "_rows:/var/lib/mysql"
 			}
 			write(t, h.Path("/srv"), "fill.sh", fill+"\n"+list)
-			write(t, h.Path("/srv"), "compose.yaml", fmt.Sprintf("name: %s\nservices:\n  db: {image: localhost/mariadb, command: [sleep, '9999'], init: true, volumes: [lib:/var/lib, outside:/extra%s]}\n"+
-				"volumes: {lib: {}, rows: {}, outside: {external: true, name: %[1]s-outside}}\n", c.project, map[bool]string{true: ", rows:/var/lib/mysql"}[c.removed]))
+			write(t, h.Path("/srv"), "compose.yaml",
+				fmt.Sprintf("name: %s\nservices:\n  db: {image: localhost/mariadb, command: [sleep, '9999'], init: true, volumes: [lib:/var/lib, outside:/extra%s]}\n"+
+					"volumes: {lib: {}, rows: {}, outside: {external: true, name: %[1]s-outside}}\n", c.project, map[bool]string{true: ", rows:/var/lib/mysql"}[c.removed]))
 			h.sh(as + c.engine + " load -i image.tar")
 			was := h.sh(fmt.Sprintf(`%s%s run --rm=%v --network none --label com.docker.compose.project=%s --label com.docker.compose.service=db %s localhost/mariadb sh -ec "$(cat fill.sh)" 2>errors || { cat errors; false; }`,
 				as, c.engine, c.removed, c.project, volumes), "./mysql/rows f 999:998 644")

@@ -110,7 +110,8 @@ func (c *cache) settle() (master topology.CopyStatus) {
 			}
 		}
 		name := topology.PeerName(slices.IndexFunc(st.Copies, func(cp topology.CopyStatus) bool { return cp.ID == master.ID }), "redis")
-		err := errors.Join(c.ask(st.Service.Addr+":6379", "INFO replication", "state=online", 2), c.ask(st.Service.Addr+":6379", "CONFIG GET replica-announce-ip", name, 1))
+		err := errors.Join(c.ask(st.Service.Addr+":6379", "INFO replication", "state=online", 2),
+			c.ask(st.Service.Addr+":6379", "CONFIG GET replica-announce-ip", name, 1))
 		for _, peer := range c.status("cache-sentinel").Service.Peers {
 			err = errors.Join(err, c.ask(peer.Addr+":26379", "INFO sentinel", "status=ok,address="+name+":6379,slaves=2,sentinels=3", 1),
 				c.ask(peer.Addr+":26379", "SENTINEL replicas main", "master-link-status $2 ok", 2))

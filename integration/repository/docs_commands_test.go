@@ -13,7 +13,9 @@ import (
 // agentKeys are the keys of the agent's configuration that users were promised.
 var agentKeys = []string{
 	"name", "data_dir", "socket", "bind", "advertise", "init", "seeds", "token_file", "labels", "voter", "ports",
-	"port_range", "nats", "nats_ca", "nats_creds", "nats_stream", "nats_stream_age", "nats_stream_size", "http", "driver", "services", "dns", "firewall", "allow_host_blocks", "allow_run", "allow_reboot", "allow_upgrade", "reflex_addresses", "reflex_units", "local_repairs", "host_paths", "artifact_cache", "artifact_rate",
+	"port_range", "nats", "nats_ca", "nats_creds", "nats_stream", "nats_stream_age", "nats_stream_size", "http", "driver", "services", "dns", "firewall",
+	"allow_host_blocks", "allow_run", "allow_reboot", "allow_upgrade", "reflex_addresses",
+	"reflex_units", "local_repairs", "host_paths", "artifact_cache", "artifact_rate",
 }
 
 // entries returns the names in the first column of all tables, on any page, whose header begins
@@ -83,7 +85,9 @@ var (
 )
 
 // groups maps commands to their sub-commands. "" means that the command also runs without one.
-var groups = map[string][]string{"mesh": {"", "set"}, "token": {"create", "list", "revoke"}, "artifact": {"push", "list", "remove", "prune", "sign", "trust", "distrust", "policy"}, "image": {"push", "list", "remove"}, "snapshot": {"save", "restore", "inspect"}, "keys": {"", "status", "rotate"},
+var groups = map[string][]string{"mesh": {"", "set"}, "token": {"create", "list", "revoke"}, "artifact": {
+	"push", "list", "remove", "prune", "sign", "trust", "distrust", "policy",
+}, "image": {"push", "list", "remove"}, "snapshot": {"save", "restore", "inspect"}, "keys": {"", "status", "rotate"},
 	"live":   {"list", "show", "replay", "view", "approve", "pause", "resume", "delete"},
 	"secret": {"set", "generate", "list", "rollout", "rollback", "delete"},
 	"volume": {"list", "restore", "clear"}, "logins": {"", "use"}, "certificate": {"renew"}, "notify": {"test"},

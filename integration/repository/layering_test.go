@@ -41,10 +41,16 @@ var rules = []rule{
 	{from: []string{"events", "gossip/", "trust"}, not: components, but: []string{"gossip/gossiptest"}, why: "package agent wires the components"},
 	{from: []string{"reflexes/"}, not: []string{"consensus/", "events", "gossip/", "trust", "workload/"}, why: "package agent wires the components"},
 	{from: []string{"workload/"}, not: components[:len(components)-1], why: "package agent wires the components"},
-	{from: []string{"consensus/topology"}, not: []string{"consensus", "consensus/planner", "consensus/live"}, why: "the planner only proposes, so it may change in any release"},
+	{
+		from: []string{"consensus/topology"}, not: []string{"consensus", "consensus/planner", "consensus/live"},
+		why: "the planner only proposes, so it may change in any release",
+	},
 	{from: []string{"workload/", "agent/copies"}, not: []string{"workload/process", "workload/systemd"}, why: "drivers are known only by their contract"},
 	{from: []string{"agent/"}, not: roles, but: []string{"agent"}, why: "only package agent knows the roles"},
-	{from: []string{"agent/"}, not: []string{"client", "workload/image/source", "internal/front/credentials", "internal/front/failover"}, why: "an agent is no client, and asks no registry"},
+	{
+		from: []string{"agent/"}, not: []string{"client", "workload/image/source", "internal/front/credentials", "internal/front/failover"},
+		why: "an agent is no client, and asks no registry",
+	},
 	{
 		from: []string{"client", "dashboard/", "cmd/ganglion/internal/cli"}, not: []string{"agent/", "consensus", "gossip/"}, but: layers[3],
 		why: "clients know an agent only by its API",
@@ -63,7 +69,8 @@ var rules = []rule{
 var pure = []string{
 	"agent/alerts", "agent/leases", "agent/names", "agent/reach", "consensus/live", "consensus/planner", "consensus/topology", "dashboard/overview",
 	"intent/compose", "intent/compose/model", "intent/cron", "intent/expr", "internal/lib/clip", "internal/lib/fields", "internal/front/eventtext",
-	"internal/front/statustext", "internal/health", "internal/lib/lazyregexp", "internal/lib/linediff", "internal/lib/pathtree", "internal/lib/phrase", "internal/lib/radix", "internal/lib/textfile", "reflexes",
+	"internal/front/statustext", "internal/health", "internal/lib/lazyregexp", "internal/lib/linediff",
+	"internal/lib/pathtree", "internal/lib/phrase", "internal/lib/radix", "internal/lib/textfile", "reflexes",
 	"internal/lending", "internal/scratchcopy", "workload", "workload/image", "workload/signature", "cmd/ganglion/internal/hostadd/plan",
 }
 

@@ -82,7 +82,8 @@ func printTable(outcomes map[string]string) {
 		fmt.Printf("%-40s %-8s %.170s\n", name, kind, detail)
 		count[kind]++
 	}
-	fmt.Printf("%d passed, %d after a step of the user, %d refused, %d failed, %d skipped\n", count["passed"], count["prepared"], count["refused"], count["failed"], count["skipped"])
+	fmt.Printf("%d passed, %d after a step of the user, %d refused, %d failed, %d skipped\n",
+		count["passed"], count["prepared"], count["refused"], count["failed"], count["skipped"])
 }
 
 // deployment is one project on its mesh.

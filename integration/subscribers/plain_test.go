@@ -182,7 +182,8 @@ func TestPrintedCommandSubscribes(t *testing.T) {
 		return nil
 	})
 	cert, key, ca = web.Files()
-	if out, err := web.Run(fmt.Sprintf("nats -s tls://%s:4222 --tlscert %q --tlskey %q --tlsca %q --timeout 1s consumer next ganglion-test audit", h1.Addr, cert, key, ca)); err == nil || !strings.Contains(out, "Permissions Violation") {
+	if out, err := web.Run(fmt.Sprintf("nats -s tls://%s:4222 --tlscert %q --tlskey %q --tlsca %q --timeout 1s consumer next ganglion-test audit",
+		h1.Addr, cert, key, ca)); err == nil || !strings.Contains(out, "Permissions Violation") {
 		t.Errorf("the operator of web reads the stream: %v: %s", err, out)
 	}
 
@@ -193,7 +194,8 @@ func TestPrintedCommandSubscribes(t *testing.T) {
 	if err := staying.Flush(); err != nil {
 		t.Errorf("another operator has lost the connection: %v", err)
 	}
-	if _, err := nats.Connect("tls://"+h1.Addr+":4222", nats.ClientCert(cert, key), nats.RootCAs(ca), nats.SetCustomDialer(dialer{outside})); !errors.Is(err, nats.ErrAuthorization) {
+	if _, err := nats.Connect("tls://"+h1.Addr+":4222", nats.ClientCert(cert, key), nats.RootCAs(ca),
+		nats.SetCustomDialer(dialer{outside})); !errors.Is(err, nats.ErrAuthorization) {
 		t.Errorf("a revoked operator connects: %v", err)
 	}
 

@@ -286,7 +286,8 @@ func TestIngressAddressNeedsItsNetworkAndNoOtherUse(t *testing.T) {
 		m.Form()
 		refused := func(in intent.Intents, want string) {
 			t.Helper()
-			if err := m.Hosts[0].Post(t.Context(), "/v1/apply", nil, api.ApplyRequest{Intents: in}, nil); api.CodeOf(err) != api.CodeInvalid || !strings.Contains(err.Error(), want) {
+			if err := m.Hosts[0].Post(t.Context(), "/v1/apply", nil, api.ApplyRequest{Intents: in},
+				nil); api.CodeOf(err) != api.CodeInvalid || !strings.Contains(err.Error(), want) {
 				t.Errorf("%v, want %q", err, want)
 			}
 		}
@@ -326,7 +327,8 @@ func TestIngressAddressNeedsItsNetworkAndNoOtherUse(t *testing.T) {
 		m.Hosts[1].SetAddresses(netip.MustParsePrefix("10.0.0.2/16"))
 		awaitShown(m, awaitHolder(m, 3*time.Second, nil))
 		var hosts []api.Host
-		if err := m.Get(t.Context(), "/v1/hosts", nil, &hosts); err != nil || !strings.Contains(hosts[0].Note, "cannot hold the address of the ingress") || hosts[1].Note != "" {
+		if err := m.Get(t.Context(), "/v1/hosts", nil, &hosts); err != nil ||
+			!strings.Contains(hosts[0].Note, "cannot hold the address of the ingress") || hosts[1].Note != "" {
 			t.Errorf("notes: %+v, %v", hosts, err)
 		}
 	})

@@ -33,7 +33,10 @@ type lifeDriver struct {
 }
 
 func newLifeDriver(h *workloadtest.Host, apps string) *lifeDriver {
-	return &lifeDriver{Driver: workloadtest.NewMemory(h), DefaultDirLayout: data.DefaultDirLayout{Apps: apps, Removed: removed.Open(apps)}, kernel: h, gone: make(chan struct{})}
+	return &lifeDriver{
+		Driver:           workloadtest.NewMemory(h),
+		DefaultDirLayout: data.DefaultDirLayout{Apps: apps, Removed: removed.Open(apps)}, kernel: h, gone: make(chan struct{}),
+	}
 }
 
 func (d *lifeDriver) sever() { d.once.Do(func() { close(d.gone) }) }

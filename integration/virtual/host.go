@@ -219,7 +219,10 @@ func (h *Host) Clone() *Host {
 	}
 	h.rest()
 	i := len(h.mesh.Hosts) + 1
-	c := &Host{Name: hostName(i), Addr: addrOf(i), mesh: h.mesh, called: cmp.Or(h.called, h.Name), labels: h.labels, dir: filepath.Join(filepath.Dir(h.dir), hostName(i))}
+	c := &Host{
+		Name: hostName(i), Addr: addrOf(i), mesh: h.mesh, called: cmp.Or(h.called, h.Name),
+		labels: h.labels, dir: filepath.Join(filepath.Dir(h.dir), hostName(i)),
+	}
 	if err := os.CopyFS(c.dir, os.DirFS(h.dir)); err != nil {
 		t.Fatalf("clone %s: %v", h.Name, err)
 	}

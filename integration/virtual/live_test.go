@@ -52,7 +52,8 @@ func applyLive(t *testing.T, m *Mesh, limits intent.LiveLimits) {
 	defer pkg.Close()
 	h, digest := m.Leader(), string(pkg.Digest)
 	content, err := pkg.Reader()
-	err = errors.Join(err, h.PutArtifact(t.Context(), digest, pkg.Name, content, pkg.Size), h.Post(t.Context(), "/v1/artifacts/"+digest+"/spread", nil, struct{}{}, nil),
+	err = errors.Join(err, h.PutArtifact(t.Context(), digest, pkg.Name, content, pkg.Size),
+		h.Post(t.Context(), "/v1/artifacts/"+digest+"/spread", nil, struct{}{}, nil),
 		h.Post(t.Context(), "/v1/live/infra", nil, api.LiveRequest{Binaries: map[string]string{runtime.GOARCH: digest}, Limits: limits}, nil))
 	if err != nil {
 		t.Fatal(err)
@@ -194,7 +195,10 @@ func TestIrrelevantChangesDoNotRerunALiveProgram(t *testing.T) {
 			}
 		}
 	})
-	Run(t, Config{Hosts: 3, Seed: 1, Surge: 2, Live: map[string]int{"model-a": 1}, Labels: map[string]map[string]string{"h2": {"gpu": "a"}}, RunProgram: program, Sample: q.sample}, func(t *testing.T, m *Mesh) {
+	Run(t, Config{
+		Hosts: 3, Seed: 1, Surge: 2, Live: map[string]int{"model-a": 1},
+		Labels: map[string]map[string]string{"h2": {"gpu": "a"}}, RunProgram: program, Sample: q.sample,
+	}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		applyLive(t, m, intent.LiveLimits{})
 		m.AwaitReady(time.Minute, "model-a", 1)

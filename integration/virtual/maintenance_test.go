@@ -201,7 +201,8 @@ func TestRebootStopsAtAHostThatDoesNotReturn(t *testing.T) {
 		m.obey = func(h *Host, _ topology.MaintenanceStatus) { h.ShutDown() }
 		m.begin(api.MaintenanceRequest{Step: topology.StepReboot, All: true, Timeout: intent.Minute})
 		st := m.finish()
-		if Sleep(time.Minute); st.Outcome != topology.MaintenanceFailed || !slices.Equal(m.order, []string{st.Host}) || len(m.orders) > 0 || st.Why != "after 1m, it has not returned" {
+		if Sleep(time.Minute); st.Outcome != topology.MaintenanceFailed ||
+			!slices.Equal(m.order, []string{st.Host}) || len(m.orders) > 0 || st.Why != "after 1m, it has not returned" {
 			t.Fatalf("%s; orders went to %v", st, m.order)
 		}
 		var why api.Why
@@ -270,7 +271,10 @@ func TestUpgradeStepTouchesNoCopy(t *testing.T) {
 			h.Version = "2"
 			h.Start()
 		}
-		req := api.MaintenanceRequest{Step: topology.StepUpgrade, All: true, Version: "2", Packages: []topology.AgentPackage{{Format: "deb", Arch: "amd64", Digest: "sha256:0"}}}
+		req := api.MaintenanceRequest{
+			Step: topology.StepUpgrade, All: true, Version: "2",
+			Packages: []topology.AgentPackage{{Format: "deb", Arch: "amd64", Digest: "sha256:0"}},
+		}
 		m.begin(req)
 		if st := m.finish(); st.Outcome != topology.MaintenanceDone || len(m.order) != 3 || len(m.History().Spans) != 3 {
 			t.Fatalf("%s; orders went to %v; copies: %v", st, m.order, m.History().Spans)

@@ -181,7 +181,8 @@ func TestRecoveryOfTheQuorum(t *testing.T) {
 			}
 			last := m.freshness.tokens(h.Running("one")[0].Host, "one")
 			for _, host := range m.Hosts {
-				if seen := m.freshness.tokens(host.Name, "one"); !slices.IsSorted(seen) || slices.Contains(left, host) && len(seen) > 0 && slices.Max(seen) > slices.Max(last) {
+				if seen := m.freshness.tokens(host.Name, "one"); !slices.IsSorted(seen) ||
+					slices.Contains(left, host) && len(seen) > 0 && slices.Max(seen) > slices.Max(last) {
 					t.Errorf("%s has got the tokens %v, and the singleton runs with the last of %v", host.Name, seen, last)
 				}
 			}
@@ -351,7 +352,8 @@ func TestRecoveryKeepsTheMirrorOfAnUnknownApp(t *testing.T) {
 		leader.Crash()
 		m.Heal()
 		plan := m.recoverAt(holder, home, leader)
-		if !slices.Contains(plan.Adopted, topology.Adoption{Kind: topology.AdoptedRemains, Name: "db"}) || len(plan.Stranded) != 1 || plan.Stranded[0].Mirror != holder.Name {
+		if !slices.Contains(plan.Adopted, topology.Adoption{Kind: topology.AdoptedRemains, Name: "db"}) ||
+			len(plan.Stranded) != 1 || plan.Stranded[0].Mirror != holder.Name {
 			t.Errorf("the plan is %+v", plan)
 		}
 		Sleep(5 * time.Minute)

@@ -26,7 +26,10 @@ type nas struct {
 }
 
 func declareNAS(t *testing.T, m *Mesh, repository string) nas {
-	n := nas{mirrored{t, m}, client.New(client.Config{Agent: m.Hosts[0].Client}), intent.BackupTarget{Name: "nas", Repository: repository, Password: "pw", Check: "@yearly"}}
+	n := nas{
+		mirrored{t, m}, client.New(client.Config{Agent: m.Hosts[0].Client}),
+		intent.BackupTarget{Name: "nas", Repository: repository, Password: "pw", Check: "@yearly"},
+	}
 	m.setSecret(restictest.Password)
 	n.declare()
 	return n

@@ -172,7 +172,8 @@ func TestOlderDataDirIsReported(t *testing.T) {
 		c.write(t, 40)
 		home.Crash()
 		home.rest()
-		if err := errors.Join(os.RemoveAll(home.dataDir()), os.Chmod(filepath.Join(backup, "identity/identity.json"), 0o600), os.Rename(backup, home.dataDir())); err != nil {
+		if err := errors.Join(os.RemoveAll(home.dataDir()),
+			os.Chmod(filepath.Join(backup, "identity/identity.json"), 0o600), os.Rename(backup, home.dataDir())); err != nil {
 			t.Fatal(err)
 		}
 		home.Start()

@@ -184,7 +184,8 @@ func (p *project) reportProjectFindings() {
 		for _, s := range n {
 			names = append(names, s.Key)
 		}
-		p.addFinding(finding{Note: Note{Pos: n[0].Pos}}, "these services are left out, because no --profile turns them on: %s", clip.Quoted(strings.Join(names, ", ")))
+		p.addFinding(finding{Note: Note{Pos: n[0].Pos}}, "these services are left out, because no --profile turns them on: %s",
+			clip.Quoted(strings.Join(names, ", ")))
 	}
 }
 

@@ -283,7 +283,10 @@ func TestLimits(t *testing.T) {
 func FuzzApps(f *testing.F) {
 	f.Add(string(read(f, "shop.yaml")), false, false)
 	f.Add(string(read(f, "photos.yaml")), true, true)
-	f.Add(shopWith(places{"project": "{backup: a, backup_target: {a: {repository: /a, password: a}}, notify: {a: {url_secret: a, body: a}}}", "db": "{mirror: true, update: {canary: 1}, place: {avoid: web}}"}), false, false)
+	f.Add(shopWith(places{
+		"project": "{backup: a, backup_target: {a: {repository: /a, password: a}}, notify: {a: {url_secret: a, body: a}}}",
+		"db":      "{mirror: true, update: {canary: 1}, place: {avoid: web}}",
+	}), false, false)
 	for i, tc := range cases {
 		f.Add(caseFile(tc.keys), i%2 == 0, i%5 == 0)
 	}

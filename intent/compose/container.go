@@ -47,7 +47,8 @@ func readSecurityOptions(s *service, list *model.Node) {
 		case name == "label", name == "apparmor" && (value == "unconfined" || value == "docker-default"):
 			s.noteIgnored(list.Key + "." + name)
 		default:
-			s.reportDifference(n.Pos, list.Key, "security_opt %s cannot be honoured: a copy has Docker's default seccomp profile or none, and no AppArmor profile", quote(n.Text))
+			s.reportDifference(n.Pos, list.Key,
+				"security_opt %s cannot be honoured: a copy has Docker's default seccomp profile or none, and no AppArmor profile", quote(n.Text))
 		}
 	}
 }

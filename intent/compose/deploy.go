@@ -37,7 +37,8 @@ func readMode(s *service, n *model.Node) {
 	case "replicated-job":
 		s.mustComplete = true
 	default:
-		s.reportDifference(n.Pos, "deploy.mode", "mode %s cannot be honoured: write global for a copy on each host, or replicated-job for one run in the mesh", quote(n.Text))
+		s.reportDifference(n.Pos, "deploy.mode",
+			"mode %s cannot be honoured: write global for a copy on each host, or replicated-job for one run in the mesh", quote(n.Text))
 	}
 }
 
@@ -143,7 +144,8 @@ func readUpdateOrder(s *service) {
 	if order == "" && s.app.Update.Order == "" && !s.app.KeepsData() && s.writesVolumeOfPreviousApp() {
 		order = intent.OrderStopFirst
 		if s.deployed.Update.Order != order {
-			s.note(s.source.Pos, "each update stops the service first, because it has taken over a volume; if two copies may use that at once, set update.order to start-first")
+			s.note(s.source.Pos, "each update stops the service first, because it has taken over a volume; "+
+				"if two copies may use that at once, set update.order to start-first")
 		}
 	}
 

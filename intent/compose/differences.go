@@ -14,7 +14,8 @@ import (
 // readTerminal notes that tty and stdin_open are left out. Under Docker they keep a shell alive.
 func readTerminal(s *service, n *model.Node) {
 	if n.True() && (n.Key == "tty" || !s.source.Get("tty").True()) {
-		s.note(n.Pos, "%s is left out: a copy has no terminal and no input, so a shell as its command ends at once. To keep it, write command: sleep infinity, and enter it with ganglion exec -it", n.Key)
+		s.note(n.Pos, "%s is left out: a copy has no terminal and no input, so a shell as its command ends at once. "+
+			"To keep it, write command: sleep infinity, and enter it with ganglion exec -it", n.Key)
 	}
 }
 
@@ -76,11 +77,13 @@ func (p *project) noteDifferencesFromDocker() {
 
 	var repeated []string
 	for _, s := range added {
-		if policy := restartPolicyNode(s).String(); !s.app.Restart.Never && !s.hasNoCopies() && s.source.Get("profiles").Empty() && (policy == "" || slices.Contains(neverPolicies, policy)) {
+		if policy := restartPolicyNode(s).String(); !s.app.Restart.Never && !s.hasNoCopies() &&
+			s.source.Get("profiles").Empty() && (policy == "" || slices.Contains(neverPolicies, policy)) {
 			repeated = append(repeated, s.source.Key)
 		}
 	}
 	if len(repeated) > 0 {
-		p.addFinding(finding{}, "unlike under Docker, these services start again if they fail: %s. To run a script only once, give it a profile, and use ganglion run", clip.Quoted(strings.Join(repeated, ", ")))
+		p.addFinding(finding{}, "unlike under Docker, these services start again if they fail: %s. "+
+			"To run a script only once, give it a profile, and use ganglion run", clip.Quoted(strings.Join(repeated, ", ")))
 	}
 }

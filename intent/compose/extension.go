@@ -113,7 +113,8 @@ func (s *service) mergedExtensionBlock(key string) *model.Node {
 	case projectBlock == nil:
 		return serviceBlock
 	}
-	return &model.Node{Pos: serviceBlock.Pos, Key: key, Entries: slices.Concat(serviceBlock.Entries, projectBlock.Entries)} // Get returns the first match, so the service's entries win
+	// Get returns the first match, so the service's entries win
+	return &model.Node{Pos: serviceBlock.Pos, Key: key, Entries: slices.Concat(serviceBlock.Entries, projectBlock.Entries)}
 }
 
 // readUpdate applies x-ganglion.update on top of the update settings from the standard Compose keys.

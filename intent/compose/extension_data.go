@@ -19,7 +19,9 @@ type mirrorOrBackupConverter[T any] struct {
 // declareMirrorsAndBackups gives the apps their mirrors and backups.
 func (p *project) declareMirrorsAndBackups() {
 	mirrorOrBackupConverter[intent.Mirror]{key: "mirror", field: func(v *intent.Volume) **intent.Mirror { return &v.Mirror }}.applyToAllServices(p)
-	mirrorOrBackupConverter[intent.Backup]{key: "backup", field: func(v *intent.Volume) **intent.Backup { return &v.Backup }, finish: resolveBackupTarget}.applyToAllServices(p)
+	mirrorOrBackupConverter[intent.Backup]{
+		key: "backup", field: func(v *intent.Volume) **intent.Backup { return &v.Backup }, finish: resolveBackupTarget,
+	}.applyToAllServices(p)
 	p.runSteps(noteHostDirsWithoutBackup)
 }
 

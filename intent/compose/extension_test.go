@@ -19,7 +19,8 @@ func shopWith(at map[string]string) string {
 	}
 	return "name: shop\n" + key("project", "") + "services:\n" +
 		"  db:\n    image: db\n    volumes: ['data:/data', 'logs:/logs']\n" + key("db", "    ") +
-		"  web:\n    image: web\n    volumes:\n      - type: volume\n        source: files\n        target: /files\n" + key("mount", "        ") + key("web", "    ") +
+		"  web:\n    image: web\n    volumes:\n      - type: volume\n        source: files\n        target: /files\n" +
+		key("mount", "        ") + key("web", "    ") +
 		"  worker:\n    image: web\n    volumes: ['files:/files']\n" + key("worker", "    ") +
 		"volumes:\n  data:\n" + key("data", "    ") + "  logs:\n" + key("logs", "    ") + "  files:\n" + key("files", "    ")
 }
@@ -174,7 +175,9 @@ func TestBackupWarnsOfUncoveredHostDirectories(t *testing.T) {
 }
 
 func TestExtensionDeclaresHostBlocks(t *testing.T) {
-	got := must(t, shopWith(places{"project": `{host: {"*": {allow_reboot: yes, host_paths: "/srv:ro"}, h2: {allow_reboot: false, labels: [site=lyon]}}}`}), Options{})
+	got := must(t, shopWith(places{
+		"project": `{host: {"*": {allow_reboot: yes, host_paths: "/srv:ro"}, h2: {allow_reboot: false, labels: [site=lyon]}}}`,
+	}), Options{})
 	want := []intent.Host{
 		{Name: "*", AllowReboot: new(true), HostPaths: []string{"/srv:ro"}},
 		{Name: "h2", AllowReboot: new(false), Labels: map[string]string{"site": "lyon"}},

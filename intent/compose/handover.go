@@ -117,7 +117,8 @@ func (p *project) serviceHoldingVolume(ref deployedVolumeRef, neededBy *mount) *
 	case p.Prune && !p.isInactive(app):
 		neededBy.service.note(neededBy.pos, "app %s stays without copies, because it has the files of %s", app.Name, quote(neededBy.source))
 	case neededBy.deployedVolume().From == "":
-		neededBy.service.reportFatal(neededBy.pos, "%s has its files in app %s, whose service the project no longer has; apply --prune stops that service, and hands the files over", quote(neededBy.source), app.Name)
+		neededBy.service.reportFatal(neededBy.pos, "%s has its files in app %s, whose service the project no longer has; "+
+			"apply --prune stops that service, and hands the files over", quote(neededBy.source), app.Name)
 		return nil
 	default:
 		return nil
@@ -125,7 +126,10 @@ func (p *project) serviceHoldingVolume(ref deployedVolumeRef, neededBy *mount) *
 
 	// The app stays with zero copies, only to retain the volume. Refer to its image by digest. When a tag cannot be pulled,
 	// apply falls back to a deployed image with that tag, and it must not pick this outdated one.
-	run := intent.Run{Image: cmp.Or(app.Run.Digest, app.Run.Image), Digest: app.Run.Digest, Layers: app.Run.Layers, Command: app.Run.Command[:min(len(app.Run.Command), 1)], User: app.Run.User, Network: intent.NetworkNone}
+	run := intent.Run{
+		Image: cmp.Or(app.Run.Digest, app.Run.Image), Digest: app.Run.Digest, Layers: app.Run.Layers,
+		Command: app.Run.Command[:min(len(app.Run.Command), 1)], User: app.Run.User, Network: intent.NetworkNone,
+	}
 	s := &service{
 		project: p, source: &model.Node{Pos: neededBy.pos, Key: app.Service}, deployed: app, onlyHoldsVolume: true,
 		app: intent.App{Name: app.Name, Service: app.Service, Count: new(0), Run: run},

@@ -79,7 +79,8 @@ func TestOpenPortsNeedConfirmation(t *testing.T) {
 		{"services: {a: {image: a, network_mode: host}, b: {image: b, network_mode: none}}", plain, false},
 	} {
 		result, err := convert(t, tc.src, tc.o)
-		if text := fmt.Sprint(err, result.Notes); (err != nil) != tc.refused || strings.Contains(text, "add --accept host-network") != tc.refused || !strings.Contains(text, "are open there too") {
+		if text := fmt.Sprint(err, result.Notes); (err != nil) != tc.refused ||
+			strings.Contains(text, "add --accept host-network") != tc.refused || !strings.Contains(text, "are open there too") {
 			t.Errorf("case %d: %s", i, text)
 		}
 	}

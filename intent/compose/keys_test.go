@@ -30,7 +30,10 @@ var cases = []keyCase{
 	{`entrypoint: [a, "&&", b]`, `["a", "&&", "b"]`, "no shell"},
 	{`entrypoint: [sh, -c, "echo $${A}$${host.name} $$C"]`, `"echo $${A}$${host.name} $C"`, ""},
 	{`command: "serve ${NEVER}"`, `args = ["serve"]`, "NEVER"},
-	{`environment: {A: "db:5432", DB_HOST: db, my-key: 1, "A:B": 2, 2FA: 3, PORT_HTTP: 4, NEVER: }`, `A = "db:5432" "A:B" = "2" DB_HOST = "db" PORT_HTTP = "4" my-key = "1" }`, ""},
+	{
+		`environment: {A: "db:5432", DB_HOST: db, my-key: 1, "A:B": 2, 2FA: 3, PORT_HTTP: 4, NEVER: }`,
+		`A = "db:5432" "A:B" = "2" DB_HOST = "db" PORT_HTTP = "4" my-key = "1" }`, "",
+	},
 	{`environment: {GANGLION_APP: x}`, "", "!set by the agent"},
 
 	{`ports: ["8080:80", "127.0.0.1:8081:80"]`, `port "port-80" { static = 80 publish = "8080" } port "port-80-2" { static = 80 publish = "127.0.0.1:8081" }`, ""},
@@ -43,7 +46,10 @@ var cases = []keyCase{
 	{`network_mode: none`, `network = "none"`, ""},
 	{`network_mode: "service:db"`, `network = "app:myshop-db"`, ""},
 	{`network_mode: "container:other"`, "", "!network_mode"},
-	{`networks: {back: {aliases: [www]}, proxy: }, container_name: front`, `network "back" { aliases = ["front", "www"] internal = true } network "edge" { aliases = ["front"] external = true }`, ""},
+	{
+		`networks: {back: {aliases: [www]}, proxy: }, container_name: front`,
+		`network "back" { aliases = ["front", "www"] internal = true } network "edge" { aliases = ["front"] external = true }`, "",
+	},
 	{`hostname: box`, `hostname = "box" } network "default" { aliases = ["box"] }`, ""},
 	{`networks: [lan]`, "", "!macvlan"},
 	{`networks: {back: {ipv4_address: 10.1.1.1}}`, "", "the mesh assigns addresses"},
@@ -51,10 +57,16 @@ var cases = []keyCase{
 	{`extra_hosts: ["engine:host-gateway"], dns: 192.0.2.53`, `extra_hosts = { engine = "host-gateway" } dns = ["192.0.2.53"]`, ""},
 
 	{`volumes: ["data:/TV Shows/", /srv/cache]`, `volume "cache" { path = "/srv/cache" } volume "data" { path = "/TV Shows" }`, ""},
-	{`volumes: ["./absent:/x", "~/.n8n:/n8n", "./void:/y:ro"]`, `volume "absent" { path = "/x" } volume "n8n" { path = "/n8n" } volume "void" { path = "/y" read_only = true }`, ""},
+	{
+		`volumes: ["./absent:/x", "~/.n8n:/n8n", "./void:/y:ro"]`,
+		`volume "absent" { path = "/x" } volume "n8n" { path = "/n8n" } volume "void" { path = "/y" read_only = true }`, "",
+	},
 	{`volumes: ["./html:/html"]`, `volume "html" { path = "/html" source = "./html" keep_first = true }`, ""},
 	{`volumes: ["/srv/My Shop/html:/html:ro"]`, `file "/html" { source = "./html" }`, ""},
-	{`volumes: ["./a.conf:/etc/a.conf", "./sql:/docker-entrypoint-initdb.d"]`, `{ source = "./sql" } file "/etc/a.conf" { source = "./a.conf" writable = true }`, ""},
+	{
+		`volumes: ["./a.conf:/etc/a.conf", "./sql:/docker-entrypoint-initdb.d"]`,
+		`{ source = "./sql" } file "/etc/a.conf" { source = "./a.conf" writable = true }`, "",
+	},
 	{`volumes: ["./absent.conf:/etc/a.conf"]`, "", "!does not exist"},
 	{`volumes: ["./app.db:/app.db"]`, "", "!mount its directory"},
 	{`volumes: ["./pg:/x"]`, `volume "pg" { path = "/x" mode = "0755" }`, "!--copy-data"},
@@ -65,20 +77,35 @@ var cases = []keyCase{
 	{`volumes: ["nas:/x"]`, `mount "/x" { host = "/mnt/nas" }`, ""},
 	{`volumes: ["cloud:/x"]`, "", "!volume driver"},
 	{`volumes: ["/run/docker.sock:/x.sock:ro"]`, "", "!needs Docker"},
-	{`volumes: [{type: tmpfs, target: /x, tmpfs: {size: 1m}}], tmpfs: ["/y:mode=1750,exec"]`, `tmpfs "/x" { size = "1MiB" } tmpfs "/y" { mode = "1750" exec = true }`, ""},
-	{`configs: [{source: site, target: /etc/site, mode: 0440, uid: "33"}, motd]`, `{ source = "./a.conf" mode = "0440" owner = "33" } file "/motd" { content = "yes $${A}"`, ""},
+	{
+		`volumes: [{type: tmpfs, target: /x, tmpfs: {size: 1m}}], tmpfs: ["/y:mode=1750,exec"]`,
+		`tmpfs "/x" { size = "1MiB" } tmpfs "/y" { mode = "1750" exec = true }`, "",
+	},
+	{
+		`configs: [{source: site, target: /etc/site, mode: 0440, uid: "33"}, motd]`,
+		`{ source = "./a.conf" mode = "0440" owner = "33" } file "/motd" { content = "yes $${A}"`, "",
+	},
 	{`secrets: [tls]`, `content = "${secret.tls.value}"`, ""},
 
 	{`user: "1000:users", working_dir: /app`, `user = "1000:users" dir = "/app"`, ""},
 	{`cap_add: [net_admin, CAP_NET_ADMIN, NET_ADMN]`, `capabilities = ["NET_ADMIN"]`, "!did you mean"},
-	{`cap_drop: [ALL], security_opt: ["no-new-privileges:true", seccomp=unconfined], group_add: [video]`, `drop_capabilities = ["ALL"] no_new_privileges = true groups = ["video"]`, ""},
+	{
+		`cap_drop: [ALL], security_opt: ["no-new-privileges:true", seccomp=unconfined], group_add: [video]`,
+		`drop_capabilities = ["ALL"] no_new_privileges = true groups = ["video"]`, "",
+	},
 	{`security_opt: ["seccomp:own.json"]`, "", "!security_opt"},
 	{`devices: ["/dev/a:/dev/a", "/dev/b:/dev/c:rwm", {source: /dev/d, target: /dev/e}]`, `["/dev/a", "/dev/b:/dev/c", "/dev/d:/dev/e"]`, ""},
 	{`devices: ["/dev/a:/dev/a:r"]`, `["/dev/a"]`, "!may read and write"},
 	{`privileged: true, pid: host`, `privileged = true pid = "host"`, ""},
 	{`pid: "service:db"`, "", "!pid"},
-	{`init: true, shm_size: 1gb, read_only: true, sysctls: [net.core.somaxconn=9]`, `init = true shm_size = "1GiB" sysctls = { "net.core.somaxconn" = "9" } read_only = true`, ""},
-	{`ulimits: {nofile: {soft: 1024, hard: -1}, memlock: -1, nproc: {soft: 5, hard: 9}}`, `open_files = 1048576 network = "own" ulimits = { memlock = "unlimited" nproc = "5:9" }`, ""},
+	{
+		`init: true, shm_size: 1gb, read_only: true, sysctls: [net.core.somaxconn=9]`,
+		`init = true shm_size = "1GiB" sysctls = { "net.core.somaxconn" = "9" } read_only = true`, "",
+	},
+	{
+		`ulimits: {nofile: {soft: 1024, hard: -1}, memlock: -1, nproc: {soft: 5, hard: 9}}`,
+		`open_files = 1048576 network = "own" ulimits = { memlock = "unlimited" nproc = "5:9" }`, "",
+	},
 	{`runtime: nvidia`, "", "!no other runtime"},
 	{`platform: wasi/wasm`, "", "!platform"},
 	{`platform: linux/amd64, runtime: runc`, "", "no effect: platform"},

@@ -100,7 +100,8 @@ func rewriteServiceAddresses(s *service, pos model.Pos, fieldName, previousArg, 
 			out.WriteString(text[done:a.from] + link)
 			done = a.to
 		case other == s && (a.inURL || a.afterHostOption || a.port > 0 || hostVariable().MatchString(fieldName)):
-			s.note(pos, "%s has the service's own name %s, which does not resolve. Write 0.0.0.0 to listen, or %s to connect", clip.Quoted(fieldName), quote(a.host), meshDNSName(s))
+			s.note(pos, "%s has the service's own name %s, which does not resolve. Write 0.0.0.0 to listen, or %s to connect",
+				clip.Quoted(fieldName), quote(a.host), meshDNSName(s))
 		case other != s && (a.inURL || a.port > 0 || !otherVariable().MatchString(fieldName) && !passwords.SuggestedBy(fieldName)):
 			s.note(pos, "%s has the name %s, which does not resolve. If it is a host, write %s", clip.Quoted(fieldName), quote(a.host), meshDNSName(other))
 		}
@@ -118,7 +119,8 @@ func referenceForAddress(s *service, pos model.Pos, field string, a serviceAddre
 	case number == 0 && (a.inURL || a.afterHostOption):
 		return ensureHostReference(s, other, pos, field)
 	case number == 0:
-	case a.inURL || a.afterHostOption || servicePort(other, number) != "" || number == imagePort(other) || addressVariable().MatchString(field): // NAME:NUMBER alone is not enough, because "redis:7" may be an image
+	case a.inURL || a.afterHostOption || servicePort(other, number) != "" || number == imagePort(other) || addressVariable().MatchString(field):
+		// NAME:NUMBER alone is not enough, because "redis:7" may be an image
 		if port := ensureServicePort(s, other, pos, number); port != "" {
 			return intent.AppRef(other.app.Name).Addr(port)
 		}
@@ -135,7 +137,8 @@ func ensureHostReference(s, other *service, pos model.Pos, field string) string 
 		ensureServicePort(s, other, pos, number)
 	}
 	if len(other.app.Ports) == 0 {
-		s.note(pos, "%s gets the name %s, which resolves if the mesh is named main and the image exposes a port. To be sure, list the port of %s in expose", clip.Quoted(field), meshDNSName(other), other.app.Name)
+		s.note(pos, "%s gets the name %s, which resolves if the mesh is named main and the image exposes a port. To be sure, list the port of %s in expose",
+			clip.Quoted(field), meshDNSName(other), other.app.Name)
 		return meshDNSName(other)
 	}
 	ref, port := intent.AppRef(other.app.Name), slices.Min(slices.Collect(maps.Keys(other.app.Ports)))

@@ -133,7 +133,8 @@ func (p *project) describeMounts() (notes []Note) {
 				unreached[m.displayName()] = true
 			}
 			if other, ok := p.losesCrossProjectSharing(m); ok {
-				addNote(Note{Pos: m.pos, App: s.app.Name}, "%s is not shared with %s; to share files, mount one path of the host in both, with x-ganglion: {as: bind}", m.displayName(), other)
+				addNote(Note{Pos: m.pos, App: s.app.Name}, "%s is not shared with %s; to share files, mount one path of the host in both, with x-ganglion: {as: bind}",
+					m.displayName(), other)
 			}
 		}
 		if len(forms) > 0 {

@@ -67,16 +67,17 @@ func TestFormsOfMounts(t *testing.T) {
 		`a: ["up:/u:nocopy"]}, b: ["up:/u"]}`:      `nocopy has no effect`,
 		`a: ["./site:/s", "./site/index.php:/i"]}`: `volume "index-php" { path = "/i" source = "./site/index.php" file = "i"`,
 
-		`a: [` + chosen("./site", "/s", "bind") + `]}, b: ["./site/img:/i:ro"]}`: `mount "/i" { host = "/srv/p/site/img" read_only = true } volume "state" {} place { with = ["p-a"] }`,
-		`a: [` + chosen("./app.conf", "/c, read_only: true", "bind") + `]}`:      `mount "/c" { host = "/srv/p/app.conf" read_only = true } volume "state" {}`,
-		`a: [` + chosen("./data", "/etc/app", "source") + `]}`:                   `volume "data" { path = "/etc/app" source = "./data" owner`,
-		`a: [` + chosen("./site", "/s", "data") + `]}`:                           `bring them along with apply --copy-data`,
-		`a: [` + chosen("./site", "/s", "file") + `]}`:                           `file "/s" { source = "./site" writable = true }`,
-		`a: [` + chosen("./app.conf", "/etc/app", "data") + `]}`:                 `file = "app"`,
-		`a: [` + chosen("./app.conf", "/c", "data") + `], scale: 2}`:             `several copies cannot share the file`,
-		`a: [` + chosen("./absent", "/s", "source") + `]}`:                       `cannot be a source, because it is missing`,
-		`a: [` + chosen("./site", "/s", "volume") + `]}`:                         `"volume" is not data, source, file or bind`,
-		`a: [{type: volume, source: up, target: /u, x-ganglion: {as: bind}}]}`:   `only a mount of type bind`,
+		`a: [` + chosen("./site", "/s", "bind") +
+			`]}, b: ["./site/img:/i:ro"]}`: `mount "/i" { host = "/srv/p/site/img" read_only = true } volume "state" {} place { with = ["p-a"] }`,
+		`a: [` + chosen("./app.conf", "/c, read_only: true", "bind") + `]}`:    `mount "/c" { host = "/srv/p/app.conf" read_only = true } volume "state" {}`,
+		`a: [` + chosen("./data", "/etc/app", "source") + `]}`:                 `volume "data" { path = "/etc/app" source = "./data" owner`,
+		`a: [` + chosen("./site", "/s", "data") + `]}`:                         `bring them along with apply --copy-data`,
+		`a: [` + chosen("./site", "/s", "file") + `]}`:                         `file "/s" { source = "./site" writable = true }`,
+		`a: [` + chosen("./app.conf", "/etc/app", "data") + `]}`:               `file = "app"`,
+		`a: [` + chosen("./app.conf", "/c", "data") + `], scale: 2}`:           `several copies cannot share the file`,
+		`a: [` + chosen("./absent", "/s", "source") + `]}`:                     `cannot be a source, because it is missing`,
+		`a: [` + chosen("./site", "/s", "volume") + `]}`:                       `"volume" is not data, source, file or bind`,
+		`a: [{type: volume, source: up, target: /u, x-ganglion: {as: bind}}]}`: `only a mount of type bind`,
 
 		`a: [` + chosen("./site", "/s", "bind") + `, ` + chosen("./site", "/t", "file") + `]}`: `has another form`,
 	} {
@@ -108,7 +109,8 @@ func TestMountsAreDescribedOnce(t *testing.T) {
 		t.Errorf("a plan: %s", got)
 	}
 	other := usedCheckout.must(t, `a: ["media:/m"]}`, Options{Set: "other"})
-	if got := fmt.Sprint(usedCheckout.must(t, `a: ["media:/m"]}`, Options{Apps: deployed("other", other)}).Mounts); !strings.Contains(got, "not shared with app other-a") {
+	if got := fmt.Sprint(usedCheckout.must(t, `a: ["media:/m"]}`,
+		Options{Apps: deployed("other", other)}).Mounts); !strings.Contains(got, "not shared with app other-a") {
 		t.Errorf("a volume that two projects name: %s", got)
 	}
 }

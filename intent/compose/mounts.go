@@ -115,7 +115,8 @@ func readVolumeDriver(m *mount) []string {
 	case options.Get("type").String() == kindTmpfs:
 		m.kind = kindTmpfs
 	case !options.Empty():
-		s.reportDifference(options.Pos, "volumes.driver_opts", "the options of volume %s cannot be honoured: mount the file system on the hosts, and name its path in volumes", quote(m.source))
+		s.reportDifference(options.Pos, "volumes.driver_opts",
+			"the options of volume %s cannot be honoured: mount the file system on the hosts, and name its path in volumes", quote(m.source))
 	case declared.Get("external").True() && len(s.deployed.Volumes) == 0 && !s.project.CopyData:
 		s.note(declared.Pos, "the external volume %s belongs to this project, and starts empty; apply --copy-data brings its files along", quote(m.source))
 	}
@@ -133,7 +134,8 @@ func inheritMounts(s, from *service, readOnly bool, seen map[*service]bool) {
 		case s.project.Earlier:
 			s.note(n.Pos, "volumes_from is left out: %s", convertFirstHint)
 		case other == nil || len(other.mounts)+len(other.source.Get("volumes_from").All()) == 0:
-			s.reportDifference(n.Pos, "volumes_from", "volumes_from %s cannot be honoured: name a service of the project, and list the volumes of its image in it", quote(n.Text))
+			s.reportDifference(n.Pos, "volumes_from",
+				"volumes_from %s cannot be honoured: name a service of the project, and list the volumes of its image in it", quote(n.Text))
 		case !seen[other]:
 			seen[other] = true
 			for _, m := range other.mounts {
@@ -220,7 +222,8 @@ func declareLocalBindMount(m *mount, all []*mount) (volume bool) {
 
 	switch key := m.source; {
 	case (m.chosenForm == asSource || m.chosenForm == asFile) && (missing || m.local.Large):
-		s.reportFatal(m.pos, "%s cannot be a %s, because it is missing or too large to travel with the app; choose as: data or as: bind", quote(m.source), m.chosenForm)
+		s.reportFatal(m.pos, "%s cannot be a %s, because it is missing or too large to travel with the app; choose as: data or as: bind",
+			quote(m.source), m.chosenForm)
 	case written && m.deployedVolumeName() != "":
 		m.isSingleFile = m.deployedVolume().File != "" && !m.local.Dir
 		return true

@@ -139,7 +139,8 @@ func readFixedAddress(s *service, n *model.Node) {
 		return other != n && strings.Contains(other.Text, n.Text) || slices.ContainsFunc(other.All(), uses)
 	}
 	if uses(s.project.model.Root.Get("services")) {
-		s.reportDifference(n.Pos, "networks."+n.Key, "the address %s cannot be honoured, and the project uses it: the mesh assigns addresses, so write the name %s there", quote(n.Text), quote(s.source.Key))
+		s.reportDifference(n.Pos, "networks."+n.Key,
+			"the address %s cannot be honoured, and the project uses it: the mesh assigns addresses, so write the name %s there", quote(n.Text), quote(s.source.Key))
 	} else {
 		s.note(n.Pos, "the address %s is left out: the mesh assigns addresses. Other services reach this one as %s", quote(n.Text), quote(s.source.Key))
 	}

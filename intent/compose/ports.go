@@ -117,7 +117,8 @@ func declarePublishedPort(s *service, m portMapping) {
 	}
 	port.Publish = intent.HostPortOf(netip.AddrPortFrom(addr, uint16(number)))
 	if port.Local = m.local && !s.project.BelowLineage; m.local && !port.Local {
-		s.note(m.pos, "mode: host is left out until all voters are upgraded: every host publishes port %d, and those without a copy hide the client's address", number)
+		s.note(m.pos,
+			"mode: host is left out until all voters are upgraded: every host publishes port %d, and those without a copy hide the client's address", number)
 	}
 
 	// Entries that differ only in their protocol become one port.

@@ -71,7 +71,8 @@ func readRoute(s *service, n *model.Node) {
 		case e.Key == "port" && s.source.Get(model.Extension, "port", e.Text) != nil:
 			r.Port = e.Text
 		default:
-			s.reportFatal(e.Pos, "%s: %s: %s is not understood; a route has a name, a path, tls, clients, redirect, sticky (true or false), and as port the number in the container", routeKey, quote(e.Key), quote(e.Text))
+			s.reportFatal(e.Pos, "%s: %s: %s is not understood; a route has a name, a path, tls, clients, redirect, "+
+				"sticky (true or false), and as port the number in the container", routeKey, quote(e.Key), quote(e.Text))
 			return
 		}
 	}

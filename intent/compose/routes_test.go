@@ -48,7 +48,8 @@ func TestRoutes(t *testing.T) {
 		"network_mode: none\nx-ganglion-route: a.example.com":   "cannot reach",
 		"x-ganglion-route: {name: a.example.com, tls: 'true'}":  "or the name of a secret",
 	} {
-		if _, _, err := routesOf(t, keys, Options{Accept: []string{AcceptAll}}); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "compose.yaml:") {
+		if _, _, err := routesOf(t, keys, Options{Accept: []string{AcceptAll}}); err == nil ||
+			!strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "compose.yaml:") {
 			t.Errorf("%s: %v; want a line with %q", keys, err, want)
 		}
 	}

@@ -31,7 +31,8 @@ func (p *project) secretName(label string, hasOtherValue func(name string) bool)
 func (p *project) findPasswords(n *model.Node, previousArg string) {
 	for _, part := range n.Parts {
 		if part.Variable != "" && part.Text != "" && !p.passwords[part] &&
-			(part.Text == ReuseSecretMarker || passwords.InVariable(part.Variable, part.Text) || passwords.InVariable(n.Key, part.Text) || beforePassword().MatchString(previousArg[max(0, len(previousArg)-200):])) {
+			(part.Text == ReuseSecretMarker || passwords.InVariable(part.Variable, part.Text) ||
+				passwords.InVariable(n.Key, part.Text) || beforePassword().MatchString(previousArg[max(0, len(previousArg)-200):])) {
 			put(&p.passwords, part, true)
 		}
 		previousArg += part.Text

@@ -87,7 +87,8 @@ func readService(s *service) {
 		"working_dir": handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.Dir = n.Text }),
 		"privileged":  handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.Privileged = n.True() }),
 
-		"secrets": skipInLegacyConversion(readSecrets), "configs": skipInLegacyConversion(readConfigs), "tmpfs": skipInLegacyConversion(readTmpfs), "shm_size": skipInLegacyConversion(readShmSize),
+		"secrets": skipInLegacyConversion(readSecrets), "configs": skipInLegacyConversion(readConfigs),
+		"tmpfs": skipInLegacyConversion(readTmpfs), "shm_size": skipInLegacyConversion(readShmSize),
 		"hostname": skipInLegacyConversion(readHostname), "extra_hosts": skipInLegacyConversion(readExtraHosts), "sysctls": skipInLegacyConversion(readSysctls),
 		"cap_drop": skipInLegacyConversion(readDroppedCapabilities), "security_opt": skipInLegacyConversion(readSecurityOptions),
 		"init":      skipInLegacyConversion(handlerThatSetsAppField(func(a *intent.App, n *model.Node) { a.Run.Init = n.True() })),

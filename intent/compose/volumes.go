@@ -161,7 +161,10 @@ func nameVolumes(mounts []*mount) map[*mount]string {
 func chooseOwningMount(root string, mounts []*mount) *mount {
 	rank := func(m *mount) (n int) {
 		shared := m.service.deployed.Volumes[m.deployedVolumeName()].Shared
-		for _, better := range []bool{m.store == root, shared, m.ownsExistingVolume(), !m.service.app.Once, !m.readOnly, !m.service.hasNoCopies(), m.service.app.Restart.On == ""} {
+		for _, better := range []bool{
+			m.store == root, shared, m.ownsExistingVolume(), !m.service.app.Once,
+			!m.readOnly, !m.service.hasNoCopies(), m.service.app.Restart.On == "",
+		} {
 			if n *= 2; better {
 				n++
 			}
@@ -233,9 +236,11 @@ func (p *project) setInitialFiles(v *intent.Volume, m *mount, name string, sentW
 		p.data = append(p.data, LocalDataImport{m.service.app.Name, name, source})
 	case m.ownsExistingVolume():
 	case !sentWithApp:
-		m.service.reportDifference(m.pos, m.source, "%s becomes a volume, which would start without its files; stop the program that writes them, and bring them along with apply --copy-data", quote(m.source))
+		m.service.reportDifference(m.pos, m.source, "%s becomes a volume, which would start without its files; "+
+			"stop the program that writes them, and bring them along with apply --copy-data", quote(m.source))
 	case m.local.Mixed:
-		m.service.note(m.pos, "the files in %s get the owner of that directory, and only the owner may write them; a first apply with --copy-data keeps all owners and modes", quote(m.source))
+		m.service.note(m.pos, "the files in %s get the owner of that directory, and only the owner may write them; "+
+			"a first apply with --copy-data keeps all owners and modes", quote(m.source))
 	}
 }
 
@@ -247,7 +252,8 @@ func (p *project) setOwnerAndMode(v *intent.Volume, m *mount, mounts []*mount) {
 	case m.ownsExistingVolume():
 		v.Owner, v.Mode = m.deployedVolume().Owner, m.deployedVolume().Mode
 	case slices.ContainsFunc(mounts, noCopy) && (p.BelowLineage || slices.ContainsFunc(mounts, func(o *mount) bool { return !o.noCopy })):
-		m.service.note(m.pos, "nocopy has no effect on %s, because another mount lacks it or a voter is of an earlier release: the volume begins with the files of an image", quote(m.target))
+		m.service.note(m.pos, "nocopy has no effect on %s, because another mount lacks it or a voter is of an earlier release: "+
+			"the volume begins with the files of an image", quote(m.target))
 	case p.BelowLineage:
 	case m.noCopy:
 		v.Mode = "0755"

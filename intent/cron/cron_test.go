@@ -86,7 +86,10 @@ func TestWithDebianDayMatching(t *testing.T) {
 }
 
 func TestInvalidSchedulesAreRefused(t *testing.T) {
-	for _, s := range []string{"", "CRON_TZ=Europe/Berlin", "CRON_TZ=Nowhere/Atall 0 0 * * *", "0 0 31 2 *", "@every 0s", "@every 1500ms", "@every -2s", "61 * * * *", "@fortnightly"} {
+	for _, s := range []string{
+		"", "CRON_TZ=Europe/Berlin", "CRON_TZ=Nowhere/Atall 0 0 * * *", "0 0 31 2 *",
+		"@every 0s", "@every 1500ms", "@every -2s", "61 * * * *", "@fortnightly",
+	} {
 		if _, err := cron.Parse(s); err == nil {
 			t.Errorf("%q was accepted", s)
 		}
@@ -96,7 +99,10 @@ func TestInvalidSchedulesAreRefused(t *testing.T) {
 // FuzzParse: a schedule that validation accepts is parsed or refused with a message, and due
 // times rise.
 func FuzzParse(f *testing.F) {
-	for _, s := range []string{"@hourly", "*/15 0-6/2 1,15 JAN-mar MON-7", "CRON_TZ=Europe/Berlin 0 0 31 12 7", "TZ=UTC @every 90s", "TZ=", "0 0 30 2 *", "0 */24 ? * &SAT-SUN", "0 0 */2 * 5-0/2"} {
+	for _, s := range []string{
+		"@hourly", "*/15 0-6/2 1,15 JAN-mar MON-7", "CRON_TZ=Europe/Berlin 0 0 31 12 7",
+		"TZ=UTC @every 90s", "TZ=", "0 0 30 2 *", "0 */24 ? * &SAT-SUN", "0 0 */2 * 5-0/2",
+	} {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {

@@ -38,7 +38,8 @@ func UsesExtendedSyntax(schedule string) bool {
 	}
 	_, rest := splitZone(schedule)
 	week := fields[len(fields)-1]
-	tabbed := strings.Contains(fields[0], "TZ=") && !strings.Contains(schedule, fields[0]+" ") || strings.HasPrefix(rest, "@every ") && !strings.Contains(schedule, "@every ")
+	tabbed := strings.Contains(fields[0], "TZ=") && !strings.Contains(schedule, fields[0]+" ") ||
+		strings.HasPrefix(rest, "@every ") && !strings.Contains(schedule, "@every ")
 	return tabbed || strings.HasPrefix(week, bothDaysMark) || slices.ContainsFunc(strings.Split(week, ","), wrapsToSunday)
 }
 

@@ -109,7 +109,10 @@ func (v *Vars) Compile(src string) (*Condition, error) {
 		return nil, &Error{Source: src, Why: err.Error()}
 	}
 	if estimate.Max > maxConditionCost {
-		return nil, &Error{Source: src, Why: fmt.Sprintf("may cost %d steps to evaluate; at most %d are allowed: use == or startsWith instead of matches and contains, or make two reflexes", estimate.Max, maxConditionCost)}
+		return nil, &Error{
+			Source: src, Why: fmt.Sprintf("may cost %d steps to evaluate; at most %d are allowed: "+
+				"use == or startsWith instead of matches and contains, or make two reflexes", estimate.Max, maxConditionCost),
+		}
 	}
 
 	program, err := v.env.Program(checked, cel.EvalOptions(cel.OptOptimize), cel.CostLimit(maxConditionCost))
@@ -169,7 +172,8 @@ func (v *Vars) checkNames(src string, parsed *cel.Ast) error {
 			}
 		case ast.CallKind:
 			if f := e.AsCall().FunctionName(); !slices.Contains(allowedFunctions, f) && !indexesHostLabels(e) {
-				refuse(e, "there is no function %s in conditions; there are %s", clip.To(strings.Trim(f, "_@"), 60), strings.Join(allowedFunctions[len(allowedFunctions)-8:], ", "))
+				refuse(e, "there is no function %s in conditions; there are %s",
+					clip.To(strings.Trim(f, "_@"), 60), strings.Join(allowedFunctions[len(allowedFunctions)-8:], ", "))
 			}
 		case ast.StructKind, ast.MapKind:
 			refuse(e, "conditions have no maps or messages")

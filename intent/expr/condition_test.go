@@ -281,7 +281,10 @@ func TestFastEvaluatorAgreesWithCEL(t *testing.T) {
 }
 
 func FuzzCondition(f *testing.F) {
-	for _, s := range []string{"link.up", "exit.code in [1,2.0]", "a.b.c", "exit.signal.matches('((a*)*)*')", "!(app.restarts/0 == 1)", "{'a': b}", "\"\\x00\" == exit.signal", "`a`", "int(exit.signal) == 1 || link.up"} {
+	for _, s := range []string{
+		"link.up", "exit.code in [1,2.0]", "a.b.c", "exit.signal.matches('((a*)*)*')", "!(app.restarts/0 == 1)",
+		"{'a': b}", "\"\\x00\" == exit.signal", "`a`", "int(exit.signal) == 1 || link.up",
+	} {
 		f.Add(s, "x", int64(3), 0.5)
 	}
 	vars := newVars(f)
@@ -341,7 +344,10 @@ func BenchmarkCondition(b *testing.B) {
 	var in VariableValues = &given{Float(0.01), Int(4), String("SIGKILL"), Bool(true), Float(0.3), Int(1), String("failed")}
 	for _, c := range []struct{ name, src string }{
 		{"small", "host.memory.available_ratio < 0.05 && app.restarts > 3"},
-		{"big", "host.memory.available_ratio < 0.05 && app.restarts > 3 && exit.signal.startsWith('SIG') && unit.state in ['failed', 'x'] && host.psi.memory.full_10s > 0.2"},
+		{
+			"big", "host.memory.available_ratio < 0.05 && app.restarts > 3 && exit.signal.startsWith('SIG') && unit.state in ['failed', " +
+				"'x'] && host.psi.memory.full_10s > 0.2",
+		},
 		{"arithmetic", "host.memory.available_ratio * 2.0 < 0.05 && app.restarts > 3"},
 	} {
 		cond, err := vars.Compile(c.src)
@@ -388,7 +394,10 @@ func TestHostLabels(t *testing.T) {
 			t.Errorf("%s: %+v", src, got)
 		}
 	}
-	for src, want := range map[string]string{"host.labels.zone == 'a'": "write host.labels['zone']", "labels.zone == 'a'": "write host.labels['zone']", "host.labels[1] == 'a'": "int", "'a'['b'] == ''": "no function"} {
+	for src, want := range map[string]string{
+		"host.labels.zone == 'a'": "write host.labels['zone']", "labels.zone == 'a'": "write host.labels['zone']",
+		"host.labels[1] == 'a'": "int", "'a'['b'] == ''": "no function",
+	} {
 		if _, err := vars.Compile(src); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", src, err, want)
 		}

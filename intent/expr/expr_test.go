@@ -86,7 +86,8 @@ func TestCostIsBounded(t *testing.T) {
 		_, err = p.Matches(map[string]string{"zone": strings.Repeat("a", maxLabel)})
 		t.Errorf("accepted; evaluation: %v", err)
 	}
-	if _, err := CompilePlacement("zone.matches('(" + strings.Repeat("a?", 60) + "){1000}b')"); err == nil || !strings.Contains(err.Error(), "regular expression") {
+	if _, err := CompilePlacement("zone.matches('(" + strings.Repeat("a?", 60) + "){1000}b')"); err == nil ||
+		!strings.Contains(err.Error(), "regular expression") {
 		t.Errorf("a pattern that is short and compiles to a program of 120,000 steps: %v", err)
 	}
 	p, err := CompilePlacement("zone == 'a'")

@@ -26,13 +26,16 @@ var foreignAdvice = map[string]func(written string) string{
 	"working_dir": suggestMovingToRunBlock("dir = \"/PATH\""),
 
 	"umask": suggestMovingToRunBlock("umask = \"0027\""), "UMask": fixedAdvice("write run { umask = \"0027\" }"),
-	"open_files": suggestMovingToRunBlock("open_files = 65536"), "limits": fixedAdvice(openFilesAdvice), "ulimit": fixedAdvice(openFilesAdvice), "ulimits": fixedAdvice(openFilesAdvice),
+	"open_files": suggestMovingToRunBlock("open_files = 65536"), "limits": fixedAdvice(openFilesAdvice),
+	"ulimit": fixedAdvice(openFilesAdvice), "ulimits": fixedAdvice(openFilesAdvice),
 	"nofile": fixedAdvice(openFilesAdvice), "LimitNOFILE": fixedAdvice(openFilesAdvice),
-	"runtime_dir": suggestMovingToRunBlock("runtime_dir = \"NAME\""), "runtime_directory": fixedAdvice(runtimeDirAdvice), "RuntimeDirectory": fixedAdvice(runtimeDirAdvice),
+	"runtime_dir":       suggestMovingToRunBlock("runtime_dir = \"NAME\""),
+	"runtime_directory": fixedAdvice(runtimeDirAdvice), "RuntimeDirectory": fixedAdvice(runtimeDirAdvice),
 	"cap_add": fixedAdvice(capabilitiesAdvice), "AmbientCapabilities": fixedAdvice(capabilitiesAdvice),
 
-	"ExecStart": fixedAdvice(unitAdvice("command = [\"/usr/bin/PROGRAM\", \"ARGUMENT\"]")), "ExecStartPre": fixedAdvice(unitAdvice("before = [\"/usr/bin/PROGRAM\"]")),
-	"Environment": fixedAdvice(unitAdvice("env = { KEY = \"value\" }")), "EnvironmentFile": fixedAdvice(unitAdvice("env = { KEY = \"value\" }")),
+	"ExecStart":    fixedAdvice(unitAdvice("command = [\"/usr/bin/PROGRAM\", \"ARGUMENT\"]")),
+	"ExecStartPre": fixedAdvice(unitAdvice("before = [\"/usr/bin/PROGRAM\"]")),
+	"Environment":  fixedAdvice(unitAdvice("env = { KEY = \"value\" }")), "EnvironmentFile": fixedAdvice(unitAdvice("env = { KEY = \"value\" }")),
 	"WorkingDirectory": fixedAdvice(unitAdvice("dir = \"/PATH\"")), "User": fixedAdvice(unitAdvice("user = \"NAME\"")),
 	"MemoryMax": fixedAdvice("write resources { memory_limit = \"256MiB\" }"), "Group": fixedAdvice(userGroupAdvice),
 
@@ -56,13 +59,15 @@ var foreignAdvice = map[string]func(written string) string{
 	"network_mode": fixedAdvice(networkAdvice),
 	"publish":      fixedAdvice("it stands in a port: port \"http\" { publish = \"8080\" }"),
 
-	"hostname": suggestMovingToRunBlock("hostname = \"NAME\""), "init": suggestMovingToRunBlock("init = true"), "read_only": suggestMovingToRunBlock("read_only = true"),
+	"hostname": suggestMovingToRunBlock("hostname = \"NAME\""),
+	"init":     suggestMovingToRunBlock("init = true"), "read_only": suggestMovingToRunBlock("read_only = true"),
 	"shm_size": suggestMovingToRunBlock("shm_size = \"256MiB\""), "sysctls": suggestMovingToRunBlock("sysctls = { \"net.core.somaxconn\" = 1024 }"),
 	"seccomp": suggestMovingToRunBlock("seccomp = \"unconfined\""), "security_opt": fixedAdvice("write run { seccomp = \"unconfined\" } to turn the filter off"),
 	"tmpfs": fixedAdvice("write a block for each directory in run: tmpfs \"/run\" { size = \"64MiB\" }"),
 
 	"service": fixedAdvice(servicesAdvice), "services": fixedAdvice(servicesAdvice),
-	"group": fixedAdvice(oneProgramAdvice + ". For a group of the host: " + userGroupAdvice), "task": fixedAdvice(oneProgramAdvice), "container": fixedAdvice(oneProgramAdvice), "containers": fixedAdvice(oneProgramAdvice),
+	"group": fixedAdvice(oneProgramAdvice + ". For a group of the host: " + userGroupAdvice),
+	"task":  fixedAdvice(oneProgramAdvice), "container": fixedAdvice(oneProgramAdvice), "containers": fixedAdvice(oneProgramAdvice),
 
 	"cpu":        fixedAdvice("write resources { cpu = 0.5 }"),
 	"memory":     fixedAdvice("write resources { memory = \"256MiB\" }"),
@@ -113,7 +118,8 @@ func restartAdvice(v string) string {
 	if v == `"no"` || v == "false" {
 		return "a copy that ends is restarted, unless the app has once = true: then it runs to its end"
 	}
-	return "a copy that ends is always restarted, which needs no word; restart { limit = 5 } sets how often within restart.window before an event says that it needs a human"
+	return "a copy that ends is always restarted, which needs no word; " +
+		"restart { limit = 5 } sets how often within restart.window before an event says that it needs a human"
 }
 
 var mountedAt = lazyregexp.New(`:(/[^:"]+)`)
@@ -137,7 +143,8 @@ func portsAdvice(v string) string {
 	if m := portNumber().FindStringSubmatch(v + "]"); m != nil {
 		number = m[1]
 	}
-	return fmt.Sprintf("write port \"http\" { static = %s }: the program itself listens there, and nothing is translated; port \"http\" {} is any free port. An image with network = \"own\" can publish a port at another number", number)
+	return fmt.Sprintf("write port \"http\" { static = %s }: the program itself listens there, and nothing is translated; "+
+		"port \"http\" {} is any free port. An image with network = \"own\" can publish a port at another number", number)
 }
 
 func orElse(v, otherwise string) string {

@@ -31,7 +31,8 @@ func TestFieldNamesOfOtherToolsGetHints(t *testing.T) {
 		`constraint { attribute = "x" }`:          `write place { require = ["zone == 'a'"] }`,
 	} {
 		_, err := Parse("x.hcl", []byte("app \"web\" {\n  run { command = [\"a\"] }\n  "+line+"\n}\n"))
-		if err == nil || !strings.HasPrefix(err.Error(), "x.hcl:3:3: ") || !strings.Contains(strings.SplitN(err.Error(), "\n", 2)[0], want) || strings.Contains(err.Error(), "not expected here") {
+		if err == nil || !strings.HasPrefix(err.Error(), "x.hcl:3:3: ") ||
+			!strings.Contains(strings.SplitN(err.Error(), "\n", 2)[0], want) || strings.Contains(err.Error(), "not expected here") {
 			t.Errorf("%s: %v; want %s", line, err, want)
 		}
 	}

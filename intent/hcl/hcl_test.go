@@ -408,7 +408,8 @@ app "all" {
 		// in TestPrintIsComplete:
 		"app.Service": true, "app.Files": true, "app.Mounts": true, "app.Networks": true, "app.Place.With": true, "app.Restart.On": true,
 		"app.Run.ExtraHosts": true, "app.Run.DNS": true, "app.Run.DropCapabilities": true, "app.Run.NoNewPrivileges": true,
-		"app.Run.Groups": true, "app.Run.Ulimits": true, "app.Run.Build": true, "app.Routes": true, "app.Update.MaxErrorRate": true, "app.Update.Order": true, "app.Run.Pull": true,
+		"app.Run.Groups": true, "app.Run.Ulimits": true, "app.Run.Build": true, "app.Routes": true,
+		"app.Update.MaxErrorRate": true, "app.Update.Order": true, "app.Run.Pull": true,
 		"app.Update.MinReady": true, "app.Checks[].Selects": true, "app.Ports[].Peers": true, "app.Ports[].Of": true,
 		"app.Update.Parallel": true, "app.Update.Canary": true, "app.Update.OnFailure": true, "app.Checks[].Path": true,
 		"app.Checks[].Command": true, "app.Reflexes[].For": true, "app.Reflexes[].Cooldown": true, "app.Reflexes[].Limit": true,

@@ -63,7 +63,8 @@ var hooks = hookTable(
 		b.decodeStrings("hosts", &p.Hosts)
 		b.refuseEmpty("hosts", len(p.Hosts) == 0, "name a host, or leave it out to allow every host")
 	}, nil),
-	newAttributeHook("status", func(b *block, c *intent.Check) { b.decodeStatusCodes("status", &c.Status) }, func(s blockWriter, c intent.Check) { s.writeStatusCodes("status", c.Status) }),
+	newAttributeHook("status", func(b *block, c *intent.Check) { b.decodeStatusCodes("status", &c.Status) },
+		func(s blockWriter, c intent.Check) { s.writeStatusCodes("status", c.Status) }),
 	newAttributeHook("limit", func(b *block, r *intent.Restart) {
 		b.decodeInt("limit", &r.Limit, false)
 		r.Never = r.Limit == 0

@@ -532,7 +532,8 @@ func TestPrintExamples(t *testing.T) {
 // texts in their composed form alone.
 func TestPrintAnyText(t *testing.T) {
 	piece := rapid.OneOf(rapid.String(), rapid.SampledFrom([]string{
-		"$", "%", "{", "}", "${", "%{", "$$", "\\", "\"", "\n", "${copy.n}", "${port.http}", "${port.8080}", "${port.1e5}", "${port.a--b}", "${host.name}", "${port.9x}",
+		"$", "%", "{", "}", "${", "%{", "$$", "\\", "\"", "\n", "${copy.n}", "${port.http}",
+		"${port.8080}", "${port.1e5}", "${port.a--b}", "${host.name}", "${port.9x}",
 		intent.LiteralOpen, "copy.n}", "${state.dir}",
 	}))
 	rapid.Check(t, func(t *rapid.T) {

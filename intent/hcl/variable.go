@@ -351,7 +351,9 @@ func (v variableValue) expression(at hcl.Range) hclsyntax.Expression {
 	case kindMap:
 		object := &hclsyntax.ObjectConsExpr{SrcRange: at, OpenRange: at}
 		for i, key := range v.keys {
-			object.Items = append(object.Items, hclsyntax.ObjectConsItem{KeyExpr: &hclsyntax.ObjectConsKeyExpr{Wrapped: newVariableTextExpr(key, at)}, ValueExpr: newVariableTextExpr(v.items[i], at)})
+			object.Items = append(object.Items, hclsyntax.ObjectConsItem{
+				KeyExpr: &hclsyntax.ObjectConsKeyExpr{Wrapped: newVariableTextExpr(key, at)}, ValueExpr: newVariableTextExpr(v.items[i], at),
+			})
 		}
 		return object
 	}

@@ -120,7 +120,8 @@ func FuzzVariableStaysText(f *testing.F) {
 }
 
 func FuzzVariables(f *testing.F) {
-	f.Add([]byte(declaredVariables+strings.NewReplacer(`after = ["db"]`, "", "${app.db.pg}", "").Replace(stagedApps)), []byte("env = \"a\"\nflags = [1]\nmore = {A = -1}"))
+	f.Add([]byte(declaredVariables+strings.NewReplacer(`after = ["db"]`, "", "${app.db.pg}", "").Replace(stagedApps)),
+		[]byte("env = \"a\"\nflags = [1]\nmore = {A = -1}"))
 	f.Fuzz(func(t *testing.T, src, values []byte) {
 		vars, _ := ParseVars("f.vars", values)
 		if in, err := (Options{Vars: vars}).Parse("f.hcl", src); err == nil && len(in.Apps) == 1 && in.Apps[0].Validate() != nil {

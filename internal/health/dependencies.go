@@ -10,7 +10,8 @@ import (
 func downApps(apps []topology.AppStatus) map[string]*topology.AppStatus {
 	down := map[string]*topology.AppStatus{}
 	for i, st := range apps {
-		if st.Ready == 0 && !presumablyServes(st) && !IsJob(st) && !st.AllDone() && (troubleLevelFromCopies(st) != Well || st.State == topology.AppStopped || st.Want == 0) {
+		if st.Ready == 0 && !presumablyServes(st) && !IsJob(st) && !st.AllDone() &&
+			(troubleLevelFromCopies(st) != Well || st.State == topology.AppStopped || st.Want == 0) {
 			down[st.App] = &apps[i]
 		}
 	}

@@ -98,7 +98,10 @@ func (f troubleFinder) findRolloutAndCopyFailures(st topology.AppStatus) (out []
 // describeFailedVersion returns the finding for a failed version whose rollout is halted, is being rolled back, or was
 // rolled back.
 func (f troubleFinder) describeFailedVersion(st topology.AppStatus, failure Failure) finding {
-	t := finding{kind: RollingBack, app: st.App, copy: failure.Copy, version: failure.Version, why: phrase.FormatAsSentence(failure.Reason), output: f.input.Outputs[failure]}
+	t := finding{
+		kind: RollingBack, app: st.App, copy: failure.Copy, version: failure.Version,
+		why: phrase.FormatAsSentence(failure.Reason), output: f.input.Outputs[failure],
+	}
 	switch {
 	case st.State == topology.AppHeld:
 		t.kind, t.detail = VersionHeld, readyCountText(st)
@@ -251,7 +254,10 @@ func (f troubleFinder) findFailingJob(st topology.AppStatus) []finding {
 	if st.Kind != intent.KindSchedule || st.FailedRuns < keepsFailingFrom || st.Last == nil {
 		return nil
 	}
-	t := finding{kind: JobKeepsFailing, app: st.App, detail: fmt.Sprint(st.FailedRuns), why: phrase.FormatAsSentence(st.Last.Why), suspects: hostRefs(st.Last.Host)}
+	t := finding{
+		kind: JobKeepsFailing, app: st.App, detail: fmt.Sprint(st.FailedRuns),
+		why: phrase.FormatAsSentence(st.Last.Why), suspects: hostRefs(st.Last.Host),
+	}
 	return []finding{f.withDependencyCause(st, t)}
 }
 
@@ -259,7 +265,8 @@ func (f troubleFinder) findFailingJob(st topology.AppStatus) []finding {
 // It also checks whether all copies run on the same host.
 func (f troubleFinder) findLowSeverityIssues(st topology.AppStatus) (out []finding) {
 	if troubleLevelFromCopies(st) == Well {
-		if text, last := f.followDependencies(st); text != "" && troubleLevelFromCopies(last) == Well { // report only a stopped dependency; a failed one is reported separately
+		// report only a stopped dependency; a failed one is reported separately
+		if text, last := f.followDependencies(st); text != "" && troubleLevelFromCopies(last) == Well {
 			out = append(out, f.withDependencyCause(st, finding{kind: NeedsStopped, app: st.App}))
 		}
 		out = append(out, f.findRestarts(st)...)
@@ -270,7 +277,10 @@ func (f troubleFinder) findLowSeverityIssues(st topology.AppStatus) (out []findi
 		}
 	}
 	if st.OneHost != "" {
-		out = append(out, finding{kind: OneHost, app: st.App, names: []string{st.OneHost}, why: "The app is down for a while if that host fails, and other hosts have room."})
+		out = append(out, finding{
+			kind: OneHost, app: st.App, names: []string{st.OneHost},
+			why: "The app is down for a while if that host fails, and other hosts have room.",
+		})
 	}
 	return out
 }

@@ -49,7 +49,8 @@ func (f troubleFinder) addCopiesPinnedByData(cordonFinding *finding, h api.Host)
 
 	cordonFinding.why = phrase.JoinSentences(cordonFinding.why, phrase.List(copies)+phrase.Plural(len(copies), " stays with its data.", " stay with their data."))
 	if cause := h.Cordon.Cause; cause == topology.CordonRule || cause == topology.CordonDiskFull {
-		cordonFinding.remedy = newRemedy("It returns by itself once the cause has ended. To move the data away, with a short stop of each copy:", "drain", h.Name, "--move-data")
+		cordonFinding.remedy = newRemedy("It returns by itself once the cause has ended. To move the data away, with a short stop of each copy:",
+			"drain", h.Name, "--move-data")
 		cordonFinding.remedy.harm = topology.HarmOutage
 	}
 }

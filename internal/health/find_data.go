@@ -89,7 +89,10 @@ func (f troubleFinder) describeLateMirror(d topology.CopyData) finding {
 
 func describeLongMirrorPause(d topology.CopyData) finding {
 	need, limit := time.Duration(d.Mirror.LongPauseMS)*time.Millisecond, time.Duration(d.Mirror.MaxPauseMS)*time.Millisecond
-	return finding{kind: MirrorPause, why: fmt.Sprintf("A round of %s needs a pause of %s. Above max_pause = %s, the mirror and its backups stop.", d.Copy, need, limit)}
+	return finding{
+		kind: MirrorPause,
+		why:  fmt.Sprintf("A round of %s needs a pause of %s. Above max_pause = %s, the mirror and its backups stop.", d.Copy, need, limit),
+	}
 }
 
 func (f troubleFinder) describeLateBackup(d topology.CopyData) finding {

@@ -46,7 +46,8 @@ func withLiveProgramStatus(t Trouble, program *topology.AppLive) Trouble {
 	}
 	if found := describePausedOrBlockedProgram(program.Set, program.Paused, program.Holds); len(found) > 0 && t.Command == "" {
 		programTrouble := found[0].renderForUser(time.Time{})
-		t.Why, t.Advice, t.Command = phrase.JoinSentences(t.Why, phrase.JoinSentences(programTrouble.Text, programTrouble.Why)), programTrouble.Advice, programTrouble.Command
+		t.Why, t.Advice, t.Command = phrase.JoinSentences(t.Why,
+			phrase.JoinSentences(programTrouble.Text, programTrouble.Why)), programTrouble.Advice, programTrouble.Command
 	} else if len(program.Holds) > 0 && t.Kind != LiveHeld {
 		t.Why = phrase.JoinSentences(t.Why, phrase.FormatAsSentence(program.Holds[0].Why))
 	}

@@ -87,7 +87,10 @@ func (f troubleFinder) findFailingWebhooks() (out []finding) {
 // findExpiringTokens finds the operators' API tokens that expire soon.
 func (f troubleFinder) findExpiringTokens() (out []finding) {
 	for _, t := range f.input.Mesh.ExpiringTokens {
-		out = append(out, finding{kind: TokenExpires, names: []string{t.Operator}, detail: "on " + t.Expires.Format(time.DateOnly), why: "It is in use, and its commands will fail."})
+		out = append(out, finding{
+			kind: TokenExpires, names: []string{t.Operator},
+			detail: "on " + t.Expires.Format(time.DateOnly), why: "It is in use, and its commands will fail.",
+		})
 	}
 	return out
 }

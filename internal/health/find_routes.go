@@ -28,7 +28,12 @@ func (f troubleFinder) findNoIngress() []finding {
 	}
 	why := hosts[0].Ingress.Why
 	alike := f.hostsWith(func(h api.Host) bool { return h.Ingress != nil && h.Ingress.Why == why })
-	return []finding{{kind: NoIngress, detail: "no host's ingress is ready", why: phrase.FormatAsSentence(phrase.FormatHostList(alike) + ": " + why), suspects: hostRefs(alike...)}}
+	return []finding{
+		{
+			kind: NoIngress, detail: "no host's ingress is ready",
+			why: phrase.FormatAsSentence(phrase.FormatHostList(alike) + ": " + why), suspects: hostRefs(alike...),
+		},
+	}
 }
 
 // findUnassignedFloatingIPs finds floating IP addresses that no host currently holds. Such addresses are declared by the

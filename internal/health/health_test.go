@@ -47,7 +47,8 @@ func TestTableRowsAreComplete(t *testing.T) {
 	expect(t, outline(healthtest.Well()), "")
 	seen := map[Kind]bool{}
 	healthtest.Each(t, now, func(t *testing.T, _ Input, got Trouble) {
-		if seen[got.Kind] || got.Key == "" || !strings.HasSuffix(got.Text, ".") || strings.ContainsAny(got.Text+got.Command, "{}'") && got.Kind != NoIngress || strings.Contains(got.Text, "  ") {
+		if seen[got.Kind] || got.Key == "" || !strings.HasSuffix(got.Text, ".") ||
+			strings.ContainsAny(got.Text+got.Command, "{}'") && got.Kind != NoIngress || strings.Contains(got.Text, "  ") {
 			t.Errorf("%+v", got)
 		}
 		seen[got.Kind] = true
@@ -79,7 +80,8 @@ func withoutH1() Input {
 
 func TestLostHostIsReportedOnce(t *testing.T) {
 	in := withoutH1()
-	expect(t, outline(in), "critical host-lost, critical app-down, critical app-down, warning voter-missing, warning app-short, warning mirror-late, warning backup-late")
+	expect(t, outline(in),
+		"critical host-lost, critical app-down, critical app-down, warning voter-missing, warning app-short, warning mirror-late, warning backup-late")
 	expect(t, keys(in, Critical), "app/api app/db") // as stored by earlier releases
 	expect(t, keys(in, Warning), "warning/host-lost/h1 app/api app/db")
 }
@@ -127,7 +129,10 @@ func TestPortIsCriticalOnlyIfNoHostHasIt(t *testing.T) {
 }
 
 func TestAppThatAwaitsItsJobNamesIt(t *testing.T) {
-	st := topology.AppStatus{App: "web", State: topology.AppPending, Want: 1, AwaitedJob: "migrate", Copies: []topology.CopyStatus{{ID: "web/0", NoPlace: "waits"}}}
+	st := topology.AppStatus{
+		App: "web", State: topology.AppPending, Want: 1, AwaitedJob: "migrate",
+		Copies: []topology.CopyStatus{{ID: "web/0", NoPlace: "waits"}},
+	}
 	expect(t, Diagnose(Input{Apps: []topology.AppStatus{st}}, now).All[0].Command, "ganglion why migrate")
 }
 

@@ -143,7 +143,10 @@ var (
 // Table has a row for each kind of trouble. Troubles of the same level are listed in the order of these rows.
 var Table = []TroubleDefinition{
 	{Kind: AgentSilent, Level: Critical, Text: "The agent does not answer.", Advice: "Apps run on without it. This view goes on when the agent is back."},
-	{Kind: NoLeader, Level: Critical, Key: "leader", Text: "No leader{ answers}.", Advice: "Bring the voters back. This host's own copies:", Command: "status --local"},
+	{
+		Kind: NoLeader, Level: Critical, Key: "leader", Text: "No leader{ answers}.",
+		Advice: "Bring the voters back. This host's own copies:", Command: "status --local",
+	},
 	{
 		Kind: NoIngress, Level: Critical, Key: "ingress", Causes: []Kind{HostIngress, HostLost, Maintenance},
 		Text: "No route answers: {REASON}.", Advice: "The hosts:", Command: "hosts",
@@ -168,11 +171,15 @@ var Table = []TroubleDefinition{
 		Advice: "Bring it back. If it is gone for good:", Command: "remove {name} --force",
 	},
 	{
-		Kind: VoterMissing, Level: Warning, Causes: []Kind{HostLost, Maintenance, HostSilent, HostCordoned, HostNetwork}, Text: "{Voter|Voters} {names} {is|are} missing.",
+		Kind: VoterMissing, Level: Warning, Causes: []Kind{HostLost, Maintenance, HostSilent, HostCordoned, HostNetwork},
+		Text:   "{Voter|Voters} {names} {is|are} missing.",
 		Advice: "Bring the host back, or join another. The voters:", Command: "peers",
 	},
 
-	{Kind: HostSilent, Level: Warning, Note: true, Causes: []Kind{Maintenance, HostNetwork, HostDisk, HostCordoned}, Text: hostsSubject + "{does|do} not report.", Advice: seeWhyAdvice, Command: "why {name}"},
+	{
+		Kind: HostSilent, Level: Warning, Note: true, Causes: []Kind{Maintenance, HostNetwork, HostDisk, HostCordoned},
+		Text: hostsSubject + "{does|do} not report.", Advice: seeWhyAdvice, Command: "why {name}",
+	},
 	{Kind: HostDisk, Level: Warning, Note: true, Text: hostsSubject + "cannot write to {its disk|their disks}."},
 	{Kind: HostIdentity, Level: Warning, Note: true, Text: hostsSubject + "{shares its|share their} identity with another machine."},
 	{Kind: HostCertificate, Level: Warning, Note: true, Text: hostsSubject + "{has|have} a problem with a certificate or a key."},
@@ -184,15 +191,24 @@ var Table = []TroubleDefinition{
 	{Kind: HostOverloaded, Level: Warning, Note: true, Text: hostsSubject + "{is|are} overloaded."},
 	{Kind: HostLeaving, Level: Notice, Note: true, Text: hostsSubject + "{is|are} being removed."},
 	{Kind: HostFault, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: hostsSubject + "{does|do} not work as {it|they} should."},
-	{Kind: HostDiskLow, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: hostsSubject + "{has|have} almost no disk space left.", Advice: "Free some space. To remove the packages of earlier versions:", Command: "artifact prune"},
+	{
+		Kind: HostDiskLow, Level: Warning, Note: true, Causes: []Kind{HostDisk}, Text: hostsSubject + "{has|have} almost no disk space left.",
+		Advice: "Free some space. To remove the packages of earlier versions:", Command: "artifact prune",
+	},
 	{
 		Kind: HostCordoned, Level: Warning, Causes: []Kind{HostDisk, HostNetwork}, Text: "Host {name} is cordoned: {CAUSE}.",
 		Advice: "It returns by itself once the cause has ended.",
 	},
 	{Kind: PowerCut, Level: Notice, Text: hostsSubject + "booted in the last 5 minutes.", Advice: "See the events:", Command: "why {name}"},
 
-	{Kind: LiveHeld, Level: Warning, Text: "Live program {name} is held.", Advice: "The mesh keeps its last good output. See its decisions:", Command: "live show {name}"},
-	{Kind: LivePaused, Level: Notice, Text: "Live program {name} is paused.", Advice: "Its apps no longer follow the mesh. Give them back to it:", Command: "live resume {name}"},
+	{
+		Kind: LiveHeld, Level: Warning, Text: "Live program {name} is held.",
+		Advice: "The mesh keeps its last good output. See its decisions:", Command: "live show {name}",
+	},
+	{
+		Kind: LivePaused, Level: Notice, Text: "Live program {name} is paused.",
+		Advice: "Its apps no longer follow the mesh. Give them back to it:", Command: "live resume {name}",
+	},
 	{
 		Kind: TargetCheck, Level: Critical, Delay: dataTroubleDelay, Text: "The check of backup target {name} {has failed}.",
 		Advice: "No old backup is removed until a check succeeds. Run one now:", Command: "backup check {name}",
@@ -210,7 +226,10 @@ var Table = []TroubleDefinition{
 		Advice: "Create another token of that name, and give it to its user. The rights of this one:", Command: "token list",
 	},
 
-	{Kind: AppDown, Level: Critical, Key: appKey, Causes: appFailureCauses, Text: "App {app} is down: no copy is ready.", Advice: seeWhyAdvice, Command: "why {app}"},
+	{
+		Kind: AppDown, Level: Critical, Key: appKey, Causes: appFailureCauses,
+		Text: "App {app} is down: no copy is ready.", Advice: seeWhyAdvice, Command: "why {app}",
+	},
 	{
 		Kind: AppUnreachable, Level: Critical, Causes: []Kind{HostCordoned, HostNetwork}, Text: "No copy of {app} can be reached from {names}.",
 		Advice: "Repair the network between the hosts, unless the copies are overloaded. The broken paths:", Command: "hosts",
@@ -219,25 +238,44 @@ var Table = []TroubleDefinition{
 		Kind: NoneSelected, Level: Critical, Delay: switchoverDelay, Causes: appFailureCauses, Text: "No copy of {app} is selected for {port|ports} {names}.",
 		Advice: "See why no copy takes the role:", Command: "logs {app}",
 	},
-	{Kind: VersionHeld, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is held; {N of M copies are ready}.", Advice: fixVersionAdvice, Command: "logs {app} --version {version}"},
+	{
+		Kind: VersionHeld, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is held; {N of M copies are ready}.",
+		Advice: fixVersionAdvice, Command: "logs {app} --version {version}",
+	},
 	{
 		Kind: SlowStart, Level: Warning, Key: appKey, Text: "Version {version} of {app} has not passed its checks yet, and may be migrating data.",
 		Advice: "The update ends by itself once they pass. If they cannot, fix the app and apply it again, or roll it back. Its output:", Command: "logs {copy}",
 	},
-	{Kind: RollingBack, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is being rolled back.", Advice: fixVersionAdvice, Command: "logs {app} --version {version}"},
-	{Kind: RolledBack, Level: Notice, Text: "Version {version} of {app} failed and was rolled back to {OLD}.", Advice: fixVersionAdvice, Command: "logs {app} --version {version}"},
 	{
-		Kind: VersionWaits, Level: Warning, Key: appKey, Causes: []Kind{JobFails}, Text: "Version {version} of {app} is held by job {name}; {N of M copies are ready}.",
+		Kind: RollingBack, Level: Warning, Key: appKey, Text: "Version {version} of {app} failed and is being rolled back.",
+		Advice: fixVersionAdvice, Command: "logs {app} --version {version}",
+	},
+	{
+		Kind: RolledBack, Level: Notice, Text: "Version {version} of {app} failed and was rolled back to {OLD}.",
+		Advice: fixVersionAdvice, Command: "logs {app} --version {version}",
+	},
+	{
+		Kind: VersionWaits, Level: Warning, Key: appKey, Causes: []Kind{JobFails},
+		Text:   "Version {version} of {app} is held by job {name}; {N of M copies are ready}.",
 		Advice: "Fix the job and apply it again. Its output:", Command: "logs {name}",
 	},
 	{
 		Kind: AppUnknown, Level: Warning, Key: appKey, Causes: appFailureCauses, Text: "App {app} presumably runs, but its hosts do not report.",
 		Advice: seeWhyAdvice, Command: "why {app}",
 	},
-	{Kind: AppShort, Level: Warning, Key: appKey, Causes: appFailureCauses, Text: "App {app} is below its count: {N of M copies are ready}.", Advice: seeWhyAdvice, Command: "why {app}"},
+	{
+		Kind: AppShort, Level: Warning, Key: appKey, Causes: appFailureCauses,
+		Text: "App {app} is below its count: {N of M copies are ready}.", Advice: seeWhyAdvice, Command: "why {app}",
+	},
 	{Kind: AppAstray, Level: Warning, Key: appKey, Causes: appFailureCauses, Text: "App {app} is not as declared.", Advice: seeWhyAdvice, Command: "why {app}"},
-	{Kind: JobKeepsFailing, Level: Critical, Causes: append([]Kind{AppDown}, hostFailureCauses...), Text: "Job {app} has failed {N} times in a row.", Advice: "Read its output:", Command: "logs {app}"},
-	{Kind: JobFails, Level: Warning, Key: appKey, Causes: append([]Kind{JobKeepsFailing}, appFailureCauses...), Text: "Job {app} failed or cannot run.", Advice: seeWhyAdvice, Command: "why {app}"},
+	{
+		Kind: JobKeepsFailing, Level: Critical, Causes: append([]Kind{AppDown}, hostFailureCauses...),
+		Text: "Job {app} has failed {N} times in a row.", Advice: "Read its output:", Command: "logs {app}",
+	},
+	{
+		Kind: JobFails, Level: Warning, Key: appKey, Causes: append([]Kind{JobKeepsFailing}, appFailureCauses...),
+		Text: "Job {app} failed or cannot run.", Advice: seeWhyAdvice, Command: "why {app}",
+	},
 	{
 		Kind: JobHangs, Level: Warning, Key: appKey, Text: "Job {app} hangs, or runs longer than its schedule allows.",
 		Advice: "End this run and begin another:", Command: "restart {app} --detach", Harm: topology.HarmOutage,
@@ -291,7 +329,8 @@ var Table = []TroubleDefinition{
 		Advice: "Back up a dump instead, keep the data on XFS or Btrfs, or raise max_pause. Its state:", Command: "volume list {app}",
 	},
 	{
-		Kind: MirrorApart, Level: Warning, Causes: []Kind{MirrorLate}, Text: "The {mirror|mirrors} of {names} {shows|show} another instant than the rest of the project.",
+		Kind: MirrorApart, Level: Warning, Causes: []Kind{MirrorLate},
+		Text:   "The {mirror|mirrors} of {names} {shows|show} another instant than the rest of the project.",
 		Advice: "Fix the cause; if the pause is too long, raise max_pause for all mirrors of the project. Their state:", Command: "volume list",
 	},
 	{
@@ -315,7 +354,10 @@ var Table = []TroubleDefinition{
 		Advice: "Fix the cause or choose another backup, and restore again. If you no longer need the restore:", Command: "dismiss {app}",
 	},
 
-	{Kind: ReflexCritical, Level: Critical, Key: reflexKey, Text: "Reflex {RULE} reports a critical incident on {names}.", Advice: seeHistoryAdvice, Command: "reflex history {RULE}"},
+	{
+		Kind: ReflexCritical, Level: Critical, Key: reflexKey, Text: "Reflex {RULE} reports a critical incident on {names}.",
+		Advice: seeHistoryAdvice, Command: "reflex history {RULE}",
+	},
 	{
 		Kind: ReflexGaveUp, Level: Critical, Key: reflexKey, Text: "Reflex {RULE} has given up on {names}.",
 		Advice: "Fix the cause. The rule is on again once all has been well for a minute. See what it has tried:", Command: "reflex history {RULE}",
@@ -324,8 +366,14 @@ var Table = []TroubleDefinition{
 		Kind: ReflexCommonCause, Level: Critical, Key: reflexKey, Text: "Reflex {RULE} holds on {names}, and has stopped: they have a common cause.",
 		Advice: "Look for a fault in something that these hosts share. See what it has tried:", Command: "reflex history {RULE}",
 	},
-	{Kind: ReflexWarning, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} reports a warning on {names}.", Advice: seeHistoryAdvice, Command: "reflex history {RULE}"},
-	{Kind: ReflexFailed, Level: Warning, Key: reflexKey, Text: "An action of reflex {RULE} has failed on {names}.", Advice: "Fix the cause. See what it has tried:", Command: "reflex history {RULE}"},
+	{
+		Kind: ReflexWarning, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} reports a warning on {names}.",
+		Advice: seeHistoryAdvice, Command: "reflex history {RULE}",
+	},
+	{
+		Kind: ReflexFailed, Level: Warning, Key: reflexKey, Text: "An action of reflex {RULE} has failed on {names}.",
+		Advice: "Fix the cause. See what it has tried:", Command: "reflex history {RULE}",
+	},
 	{Kind: ReflexBlocked, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} may not act on {names}.", Advice: "See why:", Command: "reflex history {RULE}"},
 	{
 		Kind: ReflexTakenBack, Level: Warning, Key: reflexKey, Text: "The new version of reflex {RULE} was taken back.",
@@ -335,11 +383,20 @@ var Table = []TroubleDefinition{
 		Kind: ReflexBlind, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} cannot read its sense on {names}.",
 		Advice: "Fix the sense, or keep the rule off these hosts by a label. On one of them, see its values:", Command: "reflex show {RULE}",
 	},
-	{Kind: ReflexUnable, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} cannot work on {names}.", Advice: "On one of them, see its state:", Command: "reflex show {RULE}"},
-	{Kind: ReflexNotice, Level: Notice, Key: reflexKey, Text: "Reflex {RULE} reports a notice on {names}.", Advice: seeHistoryAdvice, Command: "reflex history {RULE}"},
+	{
+		Kind: ReflexUnable, Level: Warning, Key: reflexKey, Text: "Reflex {RULE} cannot work on {names}.",
+		Advice: "On one of them, see its state:", Command: "reflex show {RULE}",
+	},
+	{
+		Kind: ReflexNotice, Level: Notice, Key: reflexKey, Text: "Reflex {RULE} reports a notice on {names}.",
+		Advice: seeHistoryAdvice, Command: "reflex history {RULE}",
+	},
 
 	{Kind: NeedsStopped, Level: Notice, Text: "App {app} may not work.", Advice: "Start it:", Command: "start {name}"},
-	{Kind: Restarted, Level: Notice, Text: "{names} exited and {was|were} restarted{, N times} in the last 5 minutes.", Advice: "Read its output:", Command: "logs {copy}"},
+	{
+		Kind: Restarted, Level: Notice, Text: "{names} exited and {was|were} restarted{, N times} in the last 5 minutes.",
+		Advice: "Read its output:", Command: "logs {copy}",
+	},
 	{Kind: WritesLost, Level: Notice, Text: "{copy} may have lost writes.", Advice: "Check its data. Then dismiss this notice:", Command: "dismiss {app}"},
 	{Kind: OneHost, Level: Notice, Text: "All copies of {app} run on {name}.", Advice: "Let the mesh spread them:", Command: "mesh set rebalance=on"},
 	{Kind: Connections, Level: Notice, Text: "Some connections to or from {names} may fail."},

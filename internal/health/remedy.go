@@ -15,7 +15,8 @@ const endFreezeAdvice = "End the freeze:"
 func (f troubleFinder) copyRemedy(st topology.AppStatus, c topology.CopyStatus) *remedy {
 	awaited, fromData := cmp.Or(c.WaitsFor, c.Host), f.recoveryRemedy(st, c)
 	switch {
-	case c.WaitsFor != "" && slices.ContainsFunc(f.input.Hosts, func(h api.Host) bool { return h.Name == awaited && h.Status == hostAlive && isDrainingOrDrained(h) }):
+	case c.WaitsFor != "" && slices.ContainsFunc(f.input.Hosts,
+		func(h api.Host) bool { return h.Name == awaited && h.Status == hostAlive && isDrainingOrDrained(h) }):
 		return newRemedy("Let host "+awaited+" take copies again:", "undrain", awaited)
 	case st.Frozen && (c.State == topology.CopyLost && len(st.Data) == 0 || f.input.Mesh.Frozen != nil && f.input.Mesh.Frozen.Hard && c.NoPlace == ""):
 		return newRemedy(endFreezeAdvice, "thaw")
@@ -131,7 +132,10 @@ func (f troubleFinder) remedyForData(st topology.AppStatus, d topology.CopyData)
 		return nil
 	}
 	best := list[0]
-	return &remedy{advice: "If " + best.If + ", let " + d.Copy + " " + best.DescribeWithDataAge(f.now) + ":", command: best.Command, harm: best.Harm, since: best.Since}
+	return &remedy{
+		advice:  "If " + best.If + ", let " + d.Copy + " " + best.DescribeWithDataAge(f.now) + ":",
+		command: best.Command, harm: best.Harm, since: best.Since,
+	}
 }
 
 // RemediesOf collects the recovery options for a copy whose data is unavailable, such as a mirror, a backup, or resyncing

@@ -75,14 +75,18 @@ func (f troubleFinder) findAll() []finding {
 	if fault := f.input.Fault; fault != nil && !fault.NoLeader {
 		return []finding{{kind: AgentSilent, why: phrase.FormatAsSentence(fault.Error)}}
 	}
-	all := slices.Concat(f.findMaintenance(), f.findLostHosts(), f.findVoterTroubles(), f.findHostWarnings(), f.findCordons(), f.findLowDisks(), f.findPowerCuts(), f.findReflexTroubles())
+	all := slices.Concat(f.findMaintenance(), f.findLostHosts(), f.findVoterTroubles(),
+		f.findHostWarnings(), f.findCordons(), f.findLowDisks(), f.findPowerCuts(), f.findReflexTroubles())
 	if f.input.Fault != nil {
 		return all
 	}
-	all = slices.Concat(all, f.findNoIngress(), f.findUnassignedFloatingIPs(), f.findSuspendedAutomation(), f.findPausedOrBlockedPrograms(), f.findLateBackupMaintenance(), f.findFailingWebhooks(), f.findExpiringTokens(), f.findConnectionLimits())
+	all = slices.Concat(all, f.findNoIngress(), f.findUnassignedFloatingIPs(), f.findSuspendedAutomation(), f.findPausedOrBlockedPrograms(),
+		f.findLateBackupMaintenance(), f.findFailingWebhooks(), f.findExpiringTokens(), f.findConnectionLimits())
 	for _, st := range f.input.Apps {
-		all = append(all, slices.Concat(f.findCopyTroubles(st), f.findPortsWithoutBackend(st), f.findFailingRequests(st), f.findCertificateTroubles(st), f.findDataTroubles(st), f.findLowSeverityIssues(st))...)
-		all = append(all, slices.Concat(f.findUnreachable(st), f.findEjectedCopies(st), f.findCrashLoops(st), f.findQuorumOnOneHost(st), f.findFailingJob(st), f.findStaleAppCertificates(st), f.findUnwritableData(st))...)
+		all = append(all, slices.Concat(f.findCopyTroubles(st), f.findPortsWithoutBackend(st), f.findFailingRequests(st),
+			f.findCertificateTroubles(st), f.findDataTroubles(st), f.findLowSeverityIssues(st))...)
+		all = append(all, slices.Concat(f.findUnreachable(st), f.findEjectedCopies(st), f.findCrashLoops(st),
+			f.findQuorumOnOneHost(st), f.findFailingJob(st), f.findStaleAppCertificates(st), f.findUnwritableData(st))...)
 	}
 	return all
 }

@@ -163,7 +163,8 @@ func thrash(b *testing.B) (stop func(bool)) {
 	if err == nil {
 		_, err = f.Write(make([]byte, 16<<20))
 	}
-	if err = errors.Join(err, f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close()); err != nil { // otherwise the pages stay cached, charged to our cgroup
+	// otherwise the pages stay cached, charged to our cgroup
+	if err = errors.Join(err, f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close()); err != nil {
 		b.Fatal(err)
 	}
 	cmd := start(b, "/bin/sh", "-c", "while :; do cat "+file+" >/dev/null; done")
@@ -200,7 +201,8 @@ func BenchmarkIdle(b *testing.B) {
 	}{
 		{"all", reflexes.Vars(), nil},
 		{"all-at-leisure", nil, reflexes.Vars()},
-		{"guards", nil, []reflexes.VarID{reflexes.ClockGaps, reflexes.HostPSICPUSome10s, reflexes.HostPSIMemoryFull10s, reflexes.HostPSIIOFull10s}}, // the engine reads these for any rule
+		// the engine reads these for any rule
+		{"guards", nil, []reflexes.VarID{reflexes.ClockGaps, reflexes.HostPSICPUSome10s, reflexes.HostPSIMemoryFull10s, reflexes.HostPSIIOFull10s}},
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			set := must[*Set](b)(New(Config{Senses: senses, Now: bootNow}))

@@ -29,7 +29,10 @@ func newHTTPProbe(c intent.Check, t Target) (Probe, error) {
 		return nil, fmt.Errorf("probe path %q: %w", c.Path, err)
 	}
 
-	base := url.URL{Scheme: cmp.Or(c.Scheme, intent.SchemeHTTP), Host: net.JoinHostPort(t.Addrs[0], port), Path: ref.Path, RawPath: ref.RawPath, RawQuery: ref.RawQuery}
+	base := url.URL{
+		Scheme: cmp.Or(c.Scheme, intent.SchemeHTTP), Host: net.JoinHostPort(t.Addrs[0], port),
+		Path: ref.Path, RawPath: ref.RawPath, RawQuery: ref.RawQuery,
+	}
 	header := http.Header{"User-Agent": {"ganglion-check"}}
 	for name, value := range c.Headers {
 		header.Set(name, value)

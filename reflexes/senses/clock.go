@@ -90,13 +90,15 @@ func (c *clockJumpDetector) appendReadings(uptime reflexes.Uptime, wall time.Tim
 	passed := uptime - c.lastUptime
 	if passed >= c.interval+minPause {
 		c.gaps++
-		dst = append(dst, newHostReading(reflexes.ClockGapSeconds, reflexes.Float(passed.Seconds()), uptime), newHostReading(reflexes.ClockGaps, reflexes.Int(c.gaps), uptime))
+		dst = append(dst, newHostReading(reflexes.ClockGapSeconds, reflexes.Float(passed.Seconds()), uptime),
+			newHostReading(reflexes.ClockGaps, reflexes.Int(c.gaps), uptime))
 	}
 
 	step := wall.Sub(c.lastWall) - passed
 	if step.Abs() >= minClockStep+passed/slewDivisor {
 		c.steps++
-		dst = append(dst, newHostReading(reflexes.ClockStepSeconds, reflexes.Float(step.Seconds()), uptime), newHostReading(reflexes.ClockSteps, reflexes.Int(c.steps), uptime))
+		dst = append(dst, newHostReading(reflexes.ClockStepSeconds, reflexes.Float(step.Seconds()), uptime),
+			newHostReading(reflexes.ClockSteps, reflexes.Int(c.steps), uptime))
 	}
 	c.lastUptime, c.lastWall = uptime, wall
 	return dst

@@ -124,7 +124,8 @@ func TestCommandOutputs(t *testing.T) {
 			t.Errorf("%q: value %v", out, v)
 		}
 	}
-	if text, _ := last(c.readingsFromResult(CommandResult{Started: true, Exited: true, Stdout: []byte(long)}), reflexes.SenseText, "x"); len(text.AsString()) > 256 || !strings.HasPrefix(long, strings.TrimSuffix(text.AsString(), "…")) {
+	if text, _ := last(c.readingsFromResult(CommandResult{Started: true, Exited: true, Stdout: []byte(long)}),
+		reflexes.SenseText, "x"); len(text.AsString()) > 256 || !strings.HasPrefix(long, strings.TrimSuffix(text.AsString(), "…")) {
 		t.Errorf("%d bytes: %v", len(text.AsString()), text)
 	}
 }

@@ -121,9 +121,10 @@ func (l *LinkErrors) Run(ctx context.Context, emit Emit) error {
 
 		rates.beginPoll(l.cfg.Now())
 		for _, link := range links {
-			rates.add(reflexes.Target{Scope: reflexes.ScopeLink, Name: link.Attrs().Name}, linkErrorCount(link.Attrs().Statistics), func(grown int64, over time.Duration) float64 {
-				return float64(grown) / over.Seconds()
-			})
+			rates.add(reflexes.Target{Scope: reflexes.ScopeLink, Name: link.Attrs().Name},
+				linkErrorCount(link.Attrs().Statistics), func(grown int64, over time.Duration) float64 {
+					return float64(grown) / over.Seconds()
+				})
 		}
 		emit(rates.endPoll())
 		return nil

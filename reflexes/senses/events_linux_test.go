@@ -45,7 +45,8 @@ func TestEventsAreCounted(t *testing.T) {
 		if last.Var != reflexes.SenseCount || last.Value != reflexes.Int(count) {
 			t.Fatalf("after %+v: %v", m, last)
 		}
-		if isNew && (last.Cause.Chain != m.Chain || (last.Cause.Kind == reflexes.CauseChain) != (m.Chain != "") || facts[len(facts)-2].Value != reflexes.Text(m.Subject)) {
+		if isNew && (last.Cause.Chain != m.Chain || (last.Cause.Kind == reflexes.CauseChain) != (m.Chain != "") ||
+			facts[len(facts)-2].Value != reflexes.Text(m.Subject)) {
 			t.Errorf("after %+v: %v", m, facts[len(facts)-2:])
 		}
 	}

@@ -178,7 +178,11 @@ func TestOOMSenseAtTheMemoryLimit(t *testing.T) {
 	sense := must[*OOM](t)(NewOOM(OOMConfig{CopiesConfig: CopiesConfig{Now: func() reflexes.Uptime { return now }, Copies: copiesOf(Copy{ID: "web/1"})}}))
 	c := must[*oomCounter](t)(w.open(Copy{}, cgroupDirs{v2: dir}))
 	defer c.close()
-	r := &oomMonitorState{sense: sense, reported: map[string]bool{}, tracker: &copyTracker[*oomCounter]{copies: map[string]*trackedCopy[*oomCounter]{"web/1": {copy: Copy{ID: "web/1"}, files: c}}}}
+	r := &oomMonitorState{
+		sense: sense, reported: map[string]bool{}, tracker: &copyTracker[*oomCounter]{
+			copies: map[string]*trackedCopy[*oomCounter]{"web/1": {copy: Copy{ID: "web/1"}, files: c}},
+		},
+	}
 	if _, err := c.readKillCount(now); err != nil { // the initial reading
 		t.Fatal(err)
 	}
@@ -227,7 +231,10 @@ func TestCountsOfGroupsThatComeAndGo(t *testing.T) {
 func TestOOMVictimsAreFoundInTheKernelLog(t *testing.T) {
 	news := newOOMQueue()
 	news.cgroupOf = func(pid int) string { return map[int]string{50: "/v2/web1"}[pid] }
-	r := &oomMonitorState{sense: &OOM{cfg: OOMConfig{CopiesConfig: CopiesConfig{Now: bootNow, Copies: NewMonitoredCopies()}}, copies: map[string]*copyOOMKillCount{}}, victims: map[int]string{}, reported: map[string]bool{}}
+	r := &oomMonitorState{
+		sense:   &OOM{cfg: OOMConfig{CopiesConfig: CopiesConfig{Now: bootNow, Copies: NewMonitoredCopies()}}, copies: map[string]*copyOOMKillCount{}},
+		victims: map[int]string{}, reported: map[string]bool{},
+	}
 	counter := &oomCounter{signalledAt: -killPollTime}
 	r.tracker = &copyTracker[*oomCounter]{copies: map[string]*trackedCopy[*oomCounter]{
 		"web/1": {copy: Copy{ID: "web/1", PID: 40}, dirs: cgroupDirs{v2: "/v2/web1"}},
@@ -308,7 +315,10 @@ func TestKernelMessages(t *testing.T) {
 	var told []string
 	k := &kmsgReader{nextSeq: 10}
 	tell := func(text []byte) { told = append(told, string(text)) }
-	for _, m := range []string{"6,9,1,-;old", "6,10,1,-;new\n K=V", "14,11,1,-;by a program", "garbage", "", "6,12,1,-;newer", strings.Repeat("6", procfs.MaxRecord+1)} {
+	for _, m := range []string{
+		"6,9,1,-;old", "6,10,1,-;new\n K=V", "14,11,1,-;by a program",
+		"garbage", "", "6,12,1,-;newer", strings.Repeat("6", procfs.MaxRecord+1),
+	} {
 		k.handleRecord([]byte(m), tell)
 	}
 	if strings.Join(told, "|") != "new|newer" || k.nextSeq != 13 {

@@ -121,7 +121,10 @@ func (c *counting) Vars() []reflexes.VarID {
 func (c *counting) Run(ctx context.Context, emit Emit) error {
 	c.count += 3
 	at := bootNow()
-	emit([]reflexes.Reading{newReading(reflexes.SenseOK, c.Target(), reflexes.Bool(true), at), newReading(reflexes.SenseCount, c.Target(), reflexes.Int(c.count), at)})
+	emit([]reflexes.Reading{
+		newReading(reflexes.SenseOK, c.Target(), reflexes.Bool(true), at),
+		newReading(reflexes.SenseCount, c.Target(), reflexes.Int(c.count), at),
+	})
 	select {
 	case <-ctx.Done():
 		return nil

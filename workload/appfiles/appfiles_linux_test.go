@@ -165,7 +165,9 @@ func TestItemsHaveTheirContentAndModes(t *testing.T) {
 
 func TestRunningCopyKeepsItsMountedInodes(t *testing.T) {
 	p := FilesDir(t.TempDir())
-	file, dir := DeclaredFile{Key: "/file", Content: []byte("a long text")}, DeclaredFile{Key: "/dir", Source: files{"a": "1", "gone/b": "1", "over": "1"}.source(t)}
+	file, dir := DeclaredFile{Key: "/file", Content: []byte("a long text")}, DeclaredFile{
+		Key: "/dir", Source: files{"a": "1", "gone/b": "1", "over": "1"}.source(t),
+	}
 	must(t, p.Write(t.Context(), []DeclaredFile{file, dir}, me, false))
 	files{"deep/point": "/"}.writeTo(t, p.Path(dir)) // as a driver does
 	inodes := func() []fs.FileInfo {

@@ -163,7 +163,9 @@ func (v Volume) applyDifference(ctx context.Context, copyDir *os.Root, t *tree, 
 // excludeFilesToPreserve drops the planned changes that would delete a protected file, such as one that the app has written.
 // It also notes in the record how each file came into the volume. A file that is spared stays in the list of tracked files,
 // so that a later version of the source can still replace it.
-func (v Volume) excludeFilesToPreserve(t *tree, rec *volumeRecord, changes, newFiles List, expectedOnDisk map[string]List) (safeChanges, trackedFiles List, preservedPaths []string, _ error) {
+func (v Volume) excludeFilesToPreserve(
+	t *tree, rec *volumeRecord, changes, newFiles List, expectedOnDisk map[string]List,
+) (safeChanges, trackedFiles List, preservedPaths []string, _ error) {
 	if rec.Origins == nil {
 		rec.Origins = map[string]fileOrigin{}
 	}

@@ -53,7 +53,8 @@ func TestGzipWriter(t *testing.T) {
 	}{
 		"nothing": {nil, 30}, "a byte": {[]byte("x"), 300}, "noise": {noise, len(noise) + len(noise)/100},
 		"text": {text, len(text) / 50}, "zeros": {make([]byte, 3*gzipBlock), 10_000}, "skewed": {skewed, len(skewed) / 2},
-		"one block": {noise[:gzipBlock], gzipBlock + gzipBlock/100}, "far matches": {append(noise[:gzipWindow:gzipWindow], noise[:gzipWindow]...), gzipWindow + gzipWindow/10},
+		"one block":   {noise[:gzipBlock], gzipBlock + gzipBlock/100},
+		"far matches": {append(noise[:gzipWindow:gzipWindow], noise[:gzipWindow]...), gzipWindow + gzipWindow/10},
 	} {
 		for _, piece := range []int{1 << 20, 1000} {
 			if size := checkGzip(t, c.in, piece); size > c.most {

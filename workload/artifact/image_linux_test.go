@@ -68,7 +68,9 @@ func TestImageOfEveryFormat(t *testing.T) {
 		gzipped(t, makeTar(t, member{name: ".wh.old"}, hardlink("b", "bin/a"), member{name: "etc/group", body: "g"})), empty,
 		zstded(t, makeTar(t, member{name: "bin/a", body: "3"}, member{name: "empty"}, symlink("l", "/bin"))))
 	root := unpackImage(t, s, im)
-	checkContent(t, root, map[string]string{"etc/": "", "etc/passwd": "r\xf6\xf6t", "etc/group": "g", "bin/": "", "bin/a": "3", "b": "2", "empty": "", "l": "-> /bin"})
+	checkContent(t, root, map[string]string{
+		"etc/": "", "etc/passwd": "r\xf6\xf6t", "etc/group": "g", "bin/": "", "bin/a": "3", "b": "2", "empty": "", "l": "-> /bin",
+	})
 	var about image.Unpacked
 	b, _ := os.ReadFile(filepath.Join(root, "..", image.AboutFile))
 	if err := json.Unmarshal(b, &about); err != nil || about.Accounts.Group != "g" || about.Config.User != "web" {
@@ -167,7 +169,8 @@ func TestHostileLayers(t *testing.T) {
 func TestImagesShareALayer(t *testing.T) {
 	const size = 1 << 20
 	s := imageStore(t)
-	base := gzipped(t, makeTar(t, member{name: "lib", body: strings.Repeat("x", size)}, member{name: "etc/crontab", body: "c"}, member{name: "seed.sql.gz", body: "s"}))
+	base := gzipped(t, makeTar(t, member{name: "lib", body: strings.Repeat("x", size)},
+		member{name: "etc/crontab", body: "c"}, member{name: "seed.sql.gz", body: "s"}))
 	images := []storedImage{putImage(t, s, base, makeTar(t, member{name: "a", body: "a"})), putImage(t, s, base, makeTar(t, member{name: "b", body: "b"}))}
 	var wg sync.WaitGroup
 	for i := range 8 {
@@ -326,7 +329,8 @@ func TestZeroBlocksOfALayerBecomeSparse(t *testing.T) {
 	if used := lstat(t, root, "lastlog").Blocks * 512; used > 2<<20 {
 		t.Errorf("the file takes %s", Bytes(used))
 	}
-	if _, err := s.Images.FileTree(t.Context(), layerOf(strings.Repeat("x", len(sparse))).platform); !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "much more than its size") {
+	if _, err := s.Images.FileTree(t.Context(), layerOf(strings.Repeat("x", len(sparse))).platform); !errors.Is(err, ErrRefused) ||
+		!strings.Contains(err.Error(), "much more than its size") {
 		t.Errorf("other bytes than zeros: %v", err)
 	}
 }

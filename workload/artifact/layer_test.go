@@ -95,7 +95,8 @@ func TestDamagedLayers(t *testing.T) {
 		"no tar": gzipped(t, []byte("text")), "too large": gzipped(t, makeTar(t, member{name: "a", body: strings.Repeat("x", 10_001)})),
 	} {
 		im := putImage(t, s, layer)
-		if _, err := s.Images.FileTree(t.Context(), im.platform); !errors.Is(err, ErrRefused) || !strings.HasPrefix(err.Error(), "layer 1 of 1") || s.Images.HasLayerFileList(im.layer(0)) {
+		if _, err := s.Images.FileTree(t.Context(), im.platform); !errors.Is(err, ErrRefused) ||
+			!strings.HasPrefix(err.Error(), "layer 1 of 1") || s.Images.HasLayerFileList(im.layer(0)) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -80,7 +80,8 @@ func (m *detachedMounts) cloneAppBinds(p *Plan, earlierMounts *detachedMounts) e
 	}
 
 	*earlierMounts = slices.DeleteFunc(*earlierMounts, func(d detachedMount) bool {
-		inner := !strings.HasPrefix(d.path, namesInside) && slices.ContainsFunc(p.AppBinds, func(b workload.Bind) bool { return b.Covers(d.path) && b.Path != d.path })
+		inner := !strings.HasPrefix(d.path, namesInside) &&
+			slices.ContainsFunc(p.AppBinds, func(b workload.Bind) bool { return b.Covers(d.path) && b.Path != d.path })
 		if inner {
 			*m = append(*m, d)
 		}

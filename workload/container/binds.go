@@ -89,7 +89,10 @@ func (m *detachedMounts) cloneReadOnly(path string, openTreeFlags uint) error {
 		return err
 	}
 	last := (*m)[len(*m)-1]
-	attr := &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV | unix.MOUNT_ATTR_NOEXEC, Propagation: unix.MS_PRIVATE}
+	attr := &unix.MountAttr{
+		Attr_set:    unix.MOUNT_ATTR_RDONLY | unix.MOUNT_ATTR_NOSUID | unix.MOUNT_ATTR_NODEV | unix.MOUNT_ATTR_NOEXEC,
+		Propagation: unix.MS_PRIVATE,
+	}
 	if unix.MountSetattr(last.fd, "", unix.AT_EMPTY_PATH|openTreeFlags, attr) == nil {
 		return nil
 	}

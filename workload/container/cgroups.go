@@ -82,7 +82,8 @@ func addCgroupV1JoinSyscalls(s *spawn.Script, procsFiles []string) (files []*os.
 		resetPriority(s) // a cgroup of the cpu controller refuses a real-time process
 	}
 	for _, path := range procsFiles {
-		if f, err := os.OpenFile(filepath.Join(filepath.Dir(path), "tasks"), os.O_WRONLY, 0); err == nil { // use "tasks", not cgroup.procs: moving a single thread takes no global lock
+		// use "tasks", not cgroup.procs: moving a single thread takes no global lock
+		if f, err := os.OpenFile(filepath.Join(filepath.Dir(path), "tasks"), os.O_WRONLY, 0); err == nil {
 			files = append(files, f)
 			s.Add("join a control group", unix.SYS_WRITE, f.Fd(), "0", 1).Tolerate(unix.EINVAL, unix.ENODEV, unix.EACCES)
 		}

@@ -58,7 +58,8 @@ func isolationOf(spec workload.Spec, user image.User, program string) (Isolation
 
 	for name, value := range c.Sysctls {
 		has := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
-		if namespaced := has("kernel.shm") || has("kernel.msg") || has("kernel.sem") || has("fs.mqueue.") || name == "kernel.domainname" && i.OwnUTS || has("net.") && docker; !namespaced || strings.Contains(name, "/") {
+		if namespaced := has("kernel.shm") || has("kernel.msg") || has("kernel.sem") || has("fs.mqueue.") ||
+			name == "kernel.domainname" && i.OwnUTS || has("net.") && docker; !namespaced || strings.Contains(name, "/") {
 			return i, fmt.Errorf("the sysctl %q would change the host; remove it from run.sysctls", name)
 		}
 		i.Sysctls[name] = value

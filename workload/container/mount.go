@@ -80,7 +80,8 @@ func (n *Namespace) build(procs []string) (err error) {
 	defer systemMounts.close()
 	defer resolverMounts.close()
 	defer cgroupMounts.close()
-	if err := errors.Join(systemMounts.cloneSysAndDevices(p), systemMounts.cloneBinds(p), resolverMounts.cloneResolverFiles(p), cgroupMounts.cloneCgroupsV1(p, procs), appBinds.cloneAppBinds(p, &systemMounts)); err != nil {
+	if err := errors.Join(systemMounts.cloneSysAndDevices(p), systemMounts.cloneBinds(p), resolverMounts.cloneResolverFiles(p),
+		cgroupMounts.cloneCgroupsV1(p, procs), appBinds.cloneAppBinds(p, &systemMounts)); err != nil {
 		return err
 	}
 

@@ -184,7 +184,8 @@ func (p *Plan) addDirectoryMounts(spec workload.Spec, copyDirs CopyDirs) error {
 	}
 	for _, v := range spec.Volumes {
 		top, _, _ := strings.Cut(strings.TrimPrefix(v.Path, "/"), "/")
-		if !filepath.IsAbs(v.Path) || filepath.Clean(v.Path) != v.Path || slices.Contains([]string{"", "dev", "proc", "sys"}, top) || intent.CheckName(v.Name) != nil {
+		if !filepath.IsAbs(v.Path) || filepath.Clean(v.Path) != v.Path ||
+			slices.Contains([]string{"", "dev", "proc", "sys"}, top) || intent.CheckName(v.Name) != nil {
 			return fmt.Errorf("volume %s at %s: the path must be absolute and clean, and outside of /dev, /proc and /sys", v.Name, v.Path)
 		}
 		dirs = append(dirs, Bind{filepath.Join(workload.VolumesDir, v.Name), v.Path, bindVolume})

@@ -228,7 +228,8 @@ func (h *Host) updateAllHostsFiles() (first error) {
 	h.mu.Unlock()
 	found, _ := fs.Glob(os.DirFS(h.dir), "*/*/"+dirNames+"/"+fileAbout)
 	for _, path := range found {
-		if err := h.updateHostsFromSavedConfig(filepath.Join(h.dir, filepath.Dir(path))); !errors.Is(err, fs.ErrNotExist) { // ignore a copy that has been removed meanwhile
+		// ignore a copy that has been removed meanwhile
+		if err := h.updateHostsFromSavedConfig(filepath.Join(h.dir, filepath.Dir(path))); !errors.Is(err, fs.ErrNotExist) {
 			first = cmp.Or(first, err)
 		}
 	}

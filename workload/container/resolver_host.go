@@ -134,7 +134,8 @@ func (h *Host) watchResolverFiles(w *inotify.Watcher) (names []string) {
 		path := filepath.Join(h.etc, name)
 		for range maxLinks {
 			names = append(names, filepath.Base(path))
-			_, _ = w.Add(filepath.Dir(path), unix.IN_CLOSE_WRITE|unix.IN_MOVED_TO|unix.IN_CREATE) // if the watch fails, changes are still picked up when the next container starts
+			// if the watch fails, changes are still picked up when the next container starts
+			_, _ = w.Add(filepath.Dir(path), unix.IN_CLOSE_WRITE|unix.IN_MOVED_TO|unix.IN_CREATE)
 			target, err := os.Readlink(path)
 			if err != nil {
 				break

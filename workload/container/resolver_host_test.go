@@ -221,7 +221,8 @@ func TestHostsFileReusesItsLines(t *testing.T) {
 		must(t, updateManagedHostsLines(path, []string{"198.19.0.1 db", fmt.Sprint("198.19.0.2 app", i)}))
 	}
 	text, err := os.ReadFile(path)
-	if want := "192.0.2.1 unended\n" + formatManagedHostsLine("198.19.0.1 db", lineUnit) + formatManagedHostsLine("198.19.0.2 app49", lineUnit); string(text) != want {
+	if want := "192.0.2.1 unended\n" + formatManagedHostsLine("198.19.0.1 db", lineUnit) +
+		formatManagedHostsLine("198.19.0.2 app49", lineUnit); string(text) != want {
 		t.Errorf("%v:\n%s", err, text)
 	}
 }

@@ -39,7 +39,8 @@ type Rights struct {
 func rightsOf(spec workload.Spec, user image.User) (r Rights, err error) {
 	c := spec.Container
 	if c.NoRoot && (user.UID == 0 || c.Privileged || len(c.Capabilities)+len(c.Devices) > 0 || intent.RaisesPriority(c.Ulimits)) {
-		return r, errors.New("the copy would have rights of root, and this mesh has image_root=off; set run.user, and remove privileged, capabilities, devices, and the ulimits rtprio and nice")
+		return r, errors.New("the copy would have rights of root, and this mesh has image_root=off; " +
+			"set run.user, and remove privileged, capabilities, devices, and the ulimits rtprio and nice")
 	}
 	r = Rights{Privileged: c.Privileged, NoNewPrivs: c.NoRoot || c.NoNewPrivileges}
 	if r.Declared, err = capabilitySet(c.Capabilities); err != nil {
@@ -105,7 +106,8 @@ func (p *Plan) dropPrivilegesScript() (*spawn.Script, error) {
 	s := &spawn.Script{}
 	for n := range unix.CAP_LAST_CAP + 8 { // newer kernels may have capabilities beyond CAP_LAST_CAP
 		if p.Rights.Declared&^parentCaps&(1<<n) != 0 {
-			return nil, fmt.Errorf("give the capability %s: the agent does not have it; use the systemd driver, or remove it from run.capabilities", intent.CapabilityName(n))
+			return nil, fmt.Errorf("give the capability %s: the agent does not have it; use the systemd driver, or remove it from run.capabilities",
+				intent.CapabilityName(n))
 		}
 		if bounding&(1<<n) == 0 {
 			s.Add("drop a capability", unix.SYS_PRCTL, unix.PR_CAPBSET_DROP, n).Tolerate(unix.EINVAL)

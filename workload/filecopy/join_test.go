@@ -40,7 +40,8 @@ func TestHardLinksStayInside(t *testing.T) {
 	for _, target := range []string{"../secret", "up/secret", filepath.Join(around.Name(), "secret")} {
 		var stream bytes.Buffer
 		w := tar.NewWriter(&stream)
-		must(t, w.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: "./", Mode: 0o755}), w.WriteHeader(&tar.Header{Typeflag: tar.TypeLink, Name: "link", Linkname: target}), w.Close())
+		must(t, w.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: "./", Mode: 0o755}),
+			w.WriteHeader(&tar.Header{Typeflag: tar.TypeLink, Name: "link", Linkname: target}), w.Close())
 		err := Unpack(&stream, dest, ".", Options{Whole: true})
 		if _, missing := dest.Lstat("link"); err == nil || !os.IsNotExist(missing) {
 			t.Errorf("a link to %s: %v, %v", target, err, missing)

@@ -50,7 +50,8 @@ func Defaults(app intent.App, c Config) (_ intent.App, notes []string, err error
 		case app.Update.Strategy == intent.StrategyBlueGreen:
 			notes = append(notes, fmt.Sprintf("the image's volume %.80q is not kept, because a blue-green app has no volumes", dir))
 		case len(app.Volumes) >= intent.MaxVolumes:
-			return app, nil, fmt.Errorf("volumes: with those of the image, the app has more than %d; declare one at a directory above several of them", intent.MaxVolumes)
+			return app, nil, fmt.Errorf("volumes: with those of the image, the app has more than %d; declare one at a directory above several of them",
+				intent.MaxVolumes)
 		default:
 			app.Volumes = withVolume(app.Volumes, dir)
 		}
@@ -61,7 +62,8 @@ func Defaults(app intent.App, c Config) (_ intent.App, notes []string, err error
 func stopSignal(s string) (string, error) {
 	name, _ := intent.StopSignal(cmp.Or(s, "SIGTERM"))
 	if name == "" {
-		return "", fmt.Errorf("stop.signal: the image stops by %.40q, which ganglion does not send; set stop.signal to one of %s", s, strings.Join(intent.Signals(), ", "))
+		return "", fmt.Errorf("stop.signal: the image stops by %.40q, which ganglion does not send; set stop.signal to one of %s",
+			s, strings.Join(intent.Signals(), ", "))
 	}
 	return name, nil
 }
@@ -98,9 +100,11 @@ func checkDynamicPorts(app intent.App, c Config) error {
 		if len(listens) > 0 && app.Ports[name].Static == 0 && !strings.Contains(argsAndEnv, "${port."+name+"}") && !strings.Contains(argsAndEnv, variable) {
 			fixed := strings.TrimPrefix(listens[0], "port-")
 			if !app.Run.HostNetwork() {
-				return fmt.Errorf("ports.%s: the image listens on %s, and the program is not told another port; write static = %s, which takes no port of the host", name, fixed, fixed)
+				return fmt.Errorf("ports.%s: the image listens on %s, and the program is not told another port; write static = %s, which takes no port of the host",
+					name, fixed, fixed)
 			}
-			return fmt.Errorf("ports.%s: the image listens on %s, and copies use the host's network; write static = %s, with network = \"own\" if copies are to share a host, or pass ${port.%s} in run.args or run.env", name, fixed, fixed, name)
+			return fmt.Errorf("ports.%s: the image listens on %s, and copies use the host's network; write static = %s, "+
+				"with network = \"own\" if copies are to share a host, or pass ${port.%s} in run.args or run.env", name, fixed, fixed, name)
 		}
 	}
 	return nil

@@ -36,7 +36,10 @@ const (
 var defaults = []struct{ name, app, config, added, refusal string }{
 	{name: "nothing"},
 	{name: "a job", app: `"once":true`, config: allFields, added: `"run":{"user":"web"},"stop":{"signal":"SIGQUIT"}`},
-	{name: "the app wins", config: allFields, app: `"run":{"user":"u"},"stop":{"signal":"SIGHUP"},"ports":{"p":{"static":1}},"checks":[{"type":"process"}],"volumes":{"v":{"path":"/data/"}}`},
+	{
+		name: "the app wins", config: allFields,
+		app: `"run":{"user":"u"},"stop":{"signal":"SIGHUP"},"ports":{"p":{"static":1}},"checks":[{"type":"process"}],"volumes":{"v":{"path":"/data/"}}`,
+	},
 	{name: "a tmpfs in place of a volume", app: `"run":{"tmpfs":[{"path":"/data"}]}`, config: `"Volumes":{"/data/":{}}`},
 	{name: "a signal by number", config: `"StopSignal":"2"`, added: `"stop":{"signal":"SIGINT"}`},
 	{name: "a short signal", config: `"StopSignal":"winch"`, added: `"stop":{"signal":"SIGWINCH"}`},

@@ -89,7 +89,8 @@ func Decode(b []byte) (im Image, err error) {
 	}
 	layers := im.Layers()
 	if len(layers) == 0 || len(layers) != len(im.Platforms) || !intent.ValidLayers(layers) {
-		return Image{}, fmt.Errorf("an image has 1 to %d architectures, each once and with at most %d layers, named by SHA-256", intent.MaxPlatforms, intent.MaxLayers)
+		return Image{}, fmt.Errorf("an image has 1 to %d architectures, each once and with at most %d layers, named by SHA-256",
+			intent.MaxPlatforms, intent.MaxLayers)
 	}
 	return im, nil
 }

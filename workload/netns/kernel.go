@@ -100,7 +100,8 @@ func addVeth(n workload.Net, ns *os.File, subnet Subnet) error {
 	if err := errors.Join(netlink.LinkSetAlias(link, n.Namespace), SetLinkSysctls(attrs.Name)); err != nil {
 		return fmt.Errorf("set up link %s: %w", attrs.Name, err)
 	}
-	if err := errors.Join(netlink.LinkSetUp(link), netlink.AddrAdd(link, &netlink.Addr{IPNet: hostPrefix(subnet.gateway()), Peer: hostPrefix(n.Addr)})); err != nil {
+	if err := errors.Join(netlink.LinkSetUp(link),
+		netlink.AddrAdd(link, &netlink.Addr{IPNet: hostPrefix(subnet.gateway()), Peer: hostPrefix(n.Addr)})); err != nil {
 		return fmt.Errorf("set up link %s: %w", attrs.Name, err)
 	}
 	return nil

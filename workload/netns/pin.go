@@ -84,7 +84,8 @@ func pinNamespace(ns *os.File, n workload.Net, shareWithSystemd bool) error {
 		return nil
 	}
 	if shareWithSystemd {
-		if err := inPID1MountNamespace(bind); err != nil && !errors.Is(err, fs.ErrNotExist) { // Ignore ErrNotExist: if the caller has a private /run, PID 1 cannot see the mount point.
+		// Ignore ErrNotExist: if the caller has a private /run, PID 1 cannot see the mount point.
+		if err := inPID1MountNamespace(bind); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}

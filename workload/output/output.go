@@ -227,7 +227,8 @@ func openStdoutAndStderr(open func(name string) (*os.File, error)) (both [len(st
 func (s *Store) RecordExit(id workload.CopyID, exit string) {
 	if l := s.indexes.get(id); l != nil {
 		l.recordCopyExit(exit)
-	} else if _, err := s.root.Lstat(dirOf(id)); err == nil { // The copy has output on disk but is not tracked yet. That happens if it exited while the agent was down.
+	} else if _, err := s.root.Lstat(dirOf(id)); err == nil {
+		// The copy has output on disk but is not tracked yet. That happens if it exited while the agent was down.
 		s.WatchAdoptedCopy(id)
 		s.getOrCreateIndex(id).recordCopyExit(exit)
 	}

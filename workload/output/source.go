@@ -88,7 +88,8 @@ func (s *source) splice(file *os.File, at int64, buf []byte) (int, error) {
 // the file each time, so that the file or its directory may be deleted meanwhile.
 func (s *source) appendToLog(cfg Config, write func(file *os.File, at int64) (int, error)) (int, error) {
 	file, err := s.open(liveFileName(s.name), os.O_RDWR|os.O_CREATE)
-	if errors.Is(err, os.ErrNotExist) && s.hasWriter() && s.root.MkdirAll(s.dir, 0o700) == nil { // do not recreate the directory of a purged copy, which has no writer
+	// do not recreate the directory of a purged copy, which has no writer
+	if errors.Is(err, os.ErrNotExist) && s.hasWriter() && s.root.MkdirAll(s.dir, 0o700) == nil {
 		file, err = s.open(liveFileName(s.name), os.O_RDWR|os.O_CREATE)
 	}
 	if err != nil {

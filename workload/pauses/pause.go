@@ -23,7 +23,9 @@ type PausableCopy struct {
 
 // Pause implements workload.Pauser for both drivers. It starts one helper process that pauses all the given copies, and that
 // resumes them within the time limit even if the agent dies.
-func Pause(ctx context.Context, ids []workload.CopyID, limit time.Duration, start StartHelperFunc, find func(workload.CopyID) (PausableCopy, error)) (workload.Pause, error) {
+func Pause(
+	ctx context.Context, ids []workload.CopyID, limit time.Duration, start StartHelperFunc, find func(workload.CopyID) (PausableCopy, error),
+) (workload.Pause, error) {
 	copies, names := make([]PausableCopy, len(ids)), make([]string, len(ids))
 	for i, id := range ids {
 		var err error

@@ -29,7 +29,10 @@ import (
 func (d *Driver) Adopt(ctx context.Context) ([]workload.Handle, error) {
 	d.cg.killLeftoverChecks()
 
-	a := &copyAdopter{d: d, leaseKeeperWatches: map[workload.CopyID]*keeper.Watch{}, byID: map[workload.CopyID]*handle{}, runs: map[workload.CopyID]runRecord{}, execDeadline: time.Now().Add(execWaitTimeout)}
+	a := &copyAdopter{
+		d: d, leaseKeeperWatches: map[workload.CopyID]*keeper.Watch{}, byID: map[workload.CopyID]*handle{},
+		runs: map[workload.CopyID]runRecord{}, execDeadline: time.Now().Add(execWaitTimeout),
+	}
 	defer a.close()
 	var err error
 	if a.found, err = findProcessesByEnvNonce(d.tag + "-"); err != nil {

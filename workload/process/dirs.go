@@ -85,7 +85,8 @@ func (d dirs) makeCopyDir(spec workload.Spec, a *account) error {
 
 	copyPath := filepath.Join(id.App, strconv.Itoa(id.N))
 	if target, err := filepath.EvalSymlinks(d.copyDir(id)); err == nil && isLink(root, copyPath) {
-		return fmt.Errorf("%s is a link, as the systemd driver makes one; set driver back to systemd, or make sure that the copy does not run, and run: rm %[1]s && mv %s %[1]s", d.copyDir(id), target)
+		return fmt.Errorf("%s is a link, as the systemd driver makes one; set driver back to systemd, "+
+			"or make sure that the copy does not run, and run: rm %[1]s && mv %s %[1]s", d.copyDir(id), target)
 	}
 	if former, ok := program.OwnerIn(root, copyPath); ok && a != nil && former != a.uid {
 		if err := program.ChownTree(root, copyPath, a.uid, a.gid, formerOwnerUIDs(root, copyPath, former, spec)...); err != nil {
@@ -242,7 +243,8 @@ func (d *Driver) Purge(ctx context.Context, id workload.CopyID) error {
 			_ = unix.Rmdir(filepath.Join(d.cg.v2, copyName(id)))
 		}
 		d.cg.removeV1Groups(copyName(id))
-		return errors.Join(d.dirs.removeRuntimeDir(id, d.bootID), d.dirs.removeCopyDir(id), d.dirs.containers.Remove(id), d.out.Purge(id), os.RemoveAll(d.dirs.recordDir(id)))
+		return errors.Join(d.dirs.removeRuntimeDir(id, d.bootID), d.dirs.removeCopyDir(id),
+			d.dirs.containers.Remove(id), d.out.Purge(id), os.RemoveAll(d.dirs.recordDir(id)))
 	})
 }
 

@@ -32,7 +32,8 @@ func TestDirectoryOfTheSystemdDriverIsNamed(t *testing.T) {
 	s := shell(0, `cat "$STATE_DIR/rows" 2>&1; exec sleep 1000`)
 	own, private := d.CopyDir(s.ID), filepath.Join(dataDir(t), "private")
 	state := filepath.Join(private, stateDir)
-	if err := errors.Join(os.MkdirAll(state, 0o700), os.WriteFile(filepath.Join(state, "rows"), []byte("42\n"), 0o600), os.MkdirAll(filepath.Dir(own), 0o711), os.Symlink(private, own)); err != nil {
+	if err := errors.Join(os.MkdirAll(state, 0o700), os.WriteFile(filepath.Join(state, "rows"), []byte("42\n"), 0o600),
+		os.MkdirAll(filepath.Dir(own), 0o711), os.Symlink(private, own)); err != nil {
 		t.Fatal(err)
 	}
 	_, err := d.Start(ctxOf(t), s, 1)

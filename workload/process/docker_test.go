@@ -62,7 +62,8 @@ func dockerd(t *testing.T) func(args ...string) (string, error) {
 		t.Fatal(err)
 	}
 	socket, group := "unix://"+dir+"/socket", "ganglion-test-"+filepath.Base(dir)
-	engine := exec.Command("unshare", "--net", "--mount", "sh", "-c", `mount -t tmpfs tmpfs /run && mount -o bind,ro /proc/sys/kernel /proc/sys/kernel && exec dockerd "$@"`, "-",
+	engine := exec.Command("unshare", "--net", "--mount", "sh", "-c",
+		`mount -t tmpfs tmpfs /run && mount -o bind,ro /proc/sys/kernel /proc/sys/kernel && exec dockerd "$@"`, "-",
 		"--host", socket, "--data-root", dir+"/data", "--exec-root", dir+"/exec", "--pidfile", dir+"/pid", "--config-file", dir+"/config",
 		"--bridge=none", "--iptables=false", "--ip-forward=false", "--exec-opt", "native.cgroupdriver=cgroupfs", "--cgroup-parent", "/"+group)
 	log, err := os.Create(dir + "/log")
@@ -159,7 +160,8 @@ func TestBesideDocker(t *testing.T) {
 			ID: workload.CopyID{App: c.name, N: 1}, Version: "v", Generation: 1, Package: unpacked, Container: &settings,
 			Command: command(c.mode), User: c.user, Memory: 96 << 20,
 		}
-		flags := "run --detach --network none --hostname web-1 --cgroupns private --memory 96m --tmpfs /cache:size=2m --name " + c.name + " --user " + c.user + " " + c.flags
+		flags := "run --detach --network none --hostname web-1 --cgroupns private --memory 96m --tmpfs /cache:size=2m --name " +
+			c.name + " --user " + c.user + " " + c.flags
 		must(docker(slices.Concat(strings.Fields(flags), []string{"probe"}, spec.Command)...))
 		t.Cleanup(func() { must(docker("rm", "--force", c.name)) })
 		if h := start(t, d, spec, 1); c.mode == "crash" {
@@ -174,7 +176,11 @@ func TestBesideDocker(t *testing.T) {
 			theirs, ours func() (string, error)
 		}{
 			{"program", func() (string, error) { return docker("logs", c.name) }, func() (string, error) { b, err := os.ReadFile(stdout); return string(b), err }},
-			{"exec", func() (string, error) { return docker(append([]string{"exec", c.name}, command("exec")...)...) }, func() (string, error) { return attached(t, d, spec, command("exec")) }},
+			{
+				"exec", func() (string, error) {
+					return docker(append([]string{"exec", c.name}, command("exec")...)...)
+				}, func() (string, error) { return attached(t, d, spec, command("exec")) },
+			},
 		} {
 			theirs, ours := probed(t, who.theirs), probed(t, who.ours)
 			all := maps.Clone(theirs)

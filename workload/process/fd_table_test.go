@@ -246,7 +246,8 @@ func TestLaunchersWorkWithSharedFDTable(t *testing.T) {
 		if err := refuse(unix.SYS_PIDFD_GETFD); err != nil {
 			return err
 		}
-		cmd := exec.Command("/proc/self/exe", "-test.v", "-test.run=^(TestNamedUser|TestQuickRestarts|TestStartErrors|TestChecksAreKilledWhole|TestAgentKilled|TestLeasedCopyIsConfined)$")
+		cmd := exec.Command("/proc/self/exe", "-test.v",
+			"-test.run=^(TestNamedUser|TestQuickRestarts|TestStartErrors|TestChecksAreKilledWhole|TestAgentKilled|TestLeasedCopyIsConfined)$")
 		cmd.Env = []string{"PATH=" + workload.PlainPath}
 		out, err := cmd.CombinedOutput()
 		if err != nil {

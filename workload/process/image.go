@@ -41,7 +41,8 @@ func prepareImage(d *Driver, p *preparedStart) error {
 	if err != nil {
 		return err
 	}
-	p.image, p.argv, p.user = &preparedContainer{host: d.dirs.containers, plan: plan, secrets: at.Secrets}, p.spec.ExpandSecretsInArgs(plan.Argv), &account{uid: plan.User.UID, gid: plan.User.GID}
+	p.image, p.argv, p.user = &preparedContainer{host: d.dirs.containers, plan: plan, secrets: at.Secrets},
+		p.spec.ExpandSecretsInArgs(plan.Argv), &account{uid: plan.User.UID, gid: plan.User.GID}
 	p.env = environForAllStarts(p.spec, plan.WithEnv(p.spec).Environ(d.cfg.Host, 0, at.State))
 	return nil
 }

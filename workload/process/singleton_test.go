@@ -250,7 +250,8 @@ func TestKeeperWithoutCopyBlocksNoStart(t *testing.T) {
 func TestLeasedCopyIsConfined(t *testing.T) {
 	needRoot(t)
 	d := fresh(t, Config{})
-	const look = "grep -E '^(Uid|Gid|Groups|Cap...|NoNewPrivs|SigIgn|SigBlk|Umask):' /proc/self/status; ls -l /proc/self/fd | wc -l; cat /proc/self/oom_score_adj; exec sleep 1000"
+	const look = "grep -E '^(Uid|Gid|Groups|Cap...|NoNewPrivs|SigIgn|SigBlk|Umask):' /proc/self/status; " +
+		"ls -l /proc/self/fd | wc -l; cat /proc/self/oom_score_adj; exec sleep 1000"
 	a, b := shell(1, look), leasedShell(2, look, time.Hour)
 	start(t, d, a, 1)
 	h := startLeased(t, d, b)

@@ -135,7 +135,8 @@ func (l *OOMLog) parseRecord(record string) {
 		return
 	}
 	var priority, sequence, usec int64
-	if _, err := fmt.Sscanf(head, "%d,%d,%d", &priority, &sequence, &usec); err != nil || priority > 7 { // only kernel messages count; those of programs have a priority above 7
+	// only kernel messages count; those of programs have a priority above 7
+	if _, err := fmt.Sscanf(head, "%d,%d,%d", &priority, &sequence, &usec); err != nil || priority > 7 {
 		return
 	}
 

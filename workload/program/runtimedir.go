@@ -38,7 +38,8 @@ func CheckRuntimeDir(spec workload.Spec) error {
 		return refuse(err)
 	}
 	if len(entries) > 0 {
-		return refuse(fmt.Errorf("the directory holds %s of another service or copy; stop that one and remove its files, or choose another run.runtime_dir", entries[0].Name()))
+		return refuse(fmt.Errorf("the directory holds %s of another service or copy; stop that one and remove its files, or choose another run.runtime_dir",
+			entries[0].Name()))
 	}
 	return nil
 }

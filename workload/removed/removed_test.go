@@ -59,7 +59,8 @@ func TestRemoveKeepsDirectoriesWithFiles(t *testing.T) {
 	if len(told) != 2 || len(list) != 2 || list[0].Path == list[1].Path {
 		t.Fatalf("told %+v, listed %+v", told, list)
 	}
-	if first := told[0]; first.App != "db" || first.Part != "0" || !exists(filepath.Join(first.Path, "state/a/b/file")) || time.Until(first.Until) < Keep-time.Minute {
+	if first := told[0]; first.App != "db" || first.Part != "0" ||
+		!exists(filepath.Join(first.Path, "state/a/b/file")) || time.Until(first.Until) < Keep-time.Minute {
 		t.Errorf("moved: %+v", first)
 	}
 	if !exists(filepath.Join(dir, "elsewhere/file")) {

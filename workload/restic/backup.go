@@ -65,7 +65,10 @@ func (r Repository) backupOnce(ctx context.Context, b Backup) (Snapshot, *Error)
 		return Snapshot{}, err
 	}
 
-	s := Snapshot{BackupSource: b.BackupSource, Taken: cmp.Or(b.Taken.UTC(), time.Now().UTC()), UID: b.UID, GID: b.GID, Lineage: b.Lineage, OnDisk: b.OnDisk, Labels: b.Labels}
+	s := Snapshot{
+		BackupSource: b.BackupSource, Taken: cmp.Or(b.Taken.UTC(), time.Now().UTC()),
+		UID: b.UID, GID: b.GID, Lineage: b.Lineage, OnDisk: b.OnDisk, Labels: b.Labels,
+	}
 	args := append(b.snapshotTagFlags(), "--json", fmt.Sprintf("--tag=owner=%d:%d", b.UID, b.GID), "--time="+s.Taken.Format(time.DateTime+".000000000"))
 	args = append(args, b.Labels.flags()...)
 	if b.Lineage != "" {
@@ -152,7 +155,8 @@ func (r Repository) forgetIncomplete(ctx context.Context, list []Snapshot) *Erro
 
 // warnOfIncompleteSnapshot adds to the remedy of a failed backup that its snapshot could not be forgotten.
 func (r Repository) warnOfIncompleteSnapshot(failure *Error, s Snapshot, forgetErr *Error) {
-	warning := fmt.Sprintf("an incomplete snapshot of %s UTC may remain (%s): remove it with `restic forget`", s.Taken.Format(time.DateTime), r.redact(forgetErr.Cause))
+	warning := fmt.Sprintf("an incomplete snapshot of %s UTC may remain (%s): remove it with `restic forget`",
+		s.Taken.Format(time.DateTime), r.redact(forgetErr.Cause))
 	failure.Remedy = strings.TrimSuffix(warning+", then "+failure.Remedy, ", then ")
 }
 

@@ -69,7 +69,10 @@ func TestAliasHidesTheLocation(t *testing.T) {
 	for _, c := range []struct{ location, cause, want string }{
 		{"/mnt/my backups/", "stat /mnt/my backups//config: no such file", "stat ***: no such file"},
 		{"/var/backups", "restic cannot read a file: /var/lib/a", "restic cannot read a file: /var/lib/a"},
-		{"rest:https://ann:hunter2@nas.test:8000/shop/", `Head "https://nas.test:8000/shop/config": dial tcp 192.0.2.1:8000: connection refused`, `Head "***": dial tcp ***: connection refused`},
+		{
+			"rest:https://ann:hunter2@nas.test:8000/shop/",
+			`Head "https://nas.test:8000/shop/config": dial tcp 192.0.2.1:8000: connection refused`, `Head "***": dial tcp ***: connection refused`,
+		},
 		{"s3:s3.test/backups/shop", "no backups on arn:aws:s3:::backups; lookup backups.s3.test on [2001:db8::1]:53", "no backups on ***; lookup *** on ***"},
 		{"sftp:ann@nas:/srv/restic", "ann@nas: Permission denied; restic: open /srv/restic/keys", "***: Permission denied; restic: open ***"},
 		{"sftp://ann@[2001:db8::2]:2222/store", "connect to host 2001:db8::2; open store/keys", "connect to host ***; open ***"},

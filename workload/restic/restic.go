@@ -144,7 +144,10 @@ func (r Repository) listSnapshots(ctx context.Context) ([]Snapshot, *Error) {
 			key, value, _ := strings.Cut(tag, "=")
 			tags[key], _ = url.PathUnescape(value)
 		}
-		snap := Snapshot{BackupSource: BackupSource{tags["mesh"], tags["subject"]}, Taken: s.Time.UTC(), Bytes: s.Summary.Bytes, Lineage: tags["lineage"], Extra: slices.Contains(s.Tags, "extra")}
+		snap := Snapshot{
+			BackupSource: BackupSource{tags["mesh"], tags["subject"]}, Taken: s.Time.UTC(),
+			Bytes: s.Summary.Bytes, Lineage: tags["lineage"], Extra: slices.Contains(s.Tags, "extra"),
+		}
 		_, snap.Dump = tags[dumpTag]
 		snap.Labels = Labels{MeshID: tags["mesh_id"], FormerMeshes: tags["former_meshes"], Volumes: tags["volumes"]}
 		snap.OnDisk, _ = strconv.ParseInt(tags["bytes"], 10, 64) // earlier releases set no such tag

@@ -68,7 +68,10 @@ func (r Repository) watchForStall(ctx context.Context, c command) *Error {
 			if c.input != nil {
 				remedy = "check the storage and the network, and that the dump's command writes its output in that time"
 			}
-			return &Error{Kind: KindUnreachable, Cause: fmt.Sprintf("restic has made no progress for %.0f minutes", (stallChecks * stallCheckEvery).Minutes()), Remedy: remedy}
+			return &Error{
+				Kind:  KindUnreachable,
+				Cause: fmt.Sprintf("restic has made no progress for %.0f minutes", (stallChecks * stallCheckEvery).Minutes()), Remedy: remedy,
+			}
 		}
 		if err := r.probe(ctx, maxRetryWait); err != nil && err.Kind == KindUnreachable && !m.read().hasAdvancedSince(last) {
 			return err

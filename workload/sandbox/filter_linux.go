@@ -53,9 +53,12 @@ func seccompFilter(execKey uint64) (code []unix.SockFilter) {
 	const thread = unix.CLONE_THREAD | unix.CLONE_FILES
 	rule(verdictAllow, slices.Concat(harmlessCalls, archHarmless))
 	rule(verdictAllow, []uint32{unix.SYS_CLONE}, seccompCondition{args, thread, thread})
-	rule(verdictAllow, []uint32{unix.SYS_MMAP}, seccompCondition{args + 3*8, unix.MAP_SHARED | unix.MAP_GROWSDOWN | unix.MAP_HUGETLB, 0}) // no shared, stack or huge-page mappings, which RLIMIT_DATA does not count
-	rule(verdictAllow, []uint32{unix.SYS_FCNTL}, seccompCondition{args + 1*8, all &^ 3, 0})                                               // only the fcntl commands 0 to 3: F_DUPFD, F_GETFD, F_SETFD and F_GETFL
-	rule(verdictAllow, []uint32{unix.SYS_EXECVEAT}, seccompCondition{args + 5*8, all, uint32(execKey)}, seccompCondition{args + 5*8 + 4, all, uint32(execKey >> 32)})
+	// no shared, stack or huge-page mappings, which RLIMIT_DATA does not count
+	rule(verdictAllow, []uint32{unix.SYS_MMAP}, seccompCondition{args + 3*8, unix.MAP_SHARED | unix.MAP_GROWSDOWN | unix.MAP_HUGETLB, 0})
+	// only the fcntl commands 0 to 3: F_DUPFD, F_GETFD, F_SETFD and F_GETFL
+	rule(verdictAllow, []uint32{unix.SYS_FCNTL}, seccompCondition{args + 1*8, all &^ 3, 0})
+	rule(verdictAllow, []uint32{unix.SYS_EXECVEAT}, seccompCondition{args + 5*8, all, uint32(execKey)},
+		seccompCondition{args + 5*8 + 4, all, uint32(execKey >> 32)})
 	rule(verdictKill, append([]uint32{unix.SYS_CLONE, unix.SYS_EXECVE, unix.SYS_EXECVEAT}, archForks...))
 	rule(verdictRefuse, []uint32{unix.SYS_OPENAT, unix.SYS_SOCKET, unix.SYS_MMAP})
 	return append(code, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: verdictUnknown})

@@ -184,7 +184,8 @@ func (e *executable) start(streams [3]*os.File, limits Limits) (*os.Process, err
 	}
 
 	i.addSeccompFilter(&s, key)
-	s.Add("execute", unix.SYS_EXECVEAT, fd, "", s.ToCStrings("execute", []string{processName}), s.ToCStrings("execute", limits.environment()), unix.AT_EMPTY_PATH, key)
+	s.Add("execute", unix.SYS_EXECVEAT, fd, "", s.ToCStrings("execute", []string{processName}),
+		s.ToCStrings("execute", limits.environment()), unix.AT_EMPTY_PATH, key)
 	process, err := i.spawn(&s)
 	if err == nil {
 		program.ResetOOMScore(process.Pid)

@@ -275,7 +275,10 @@ func TestParseKey(t *testing.T) {
 // FuzzParse: no text crashes, and nothing that is not exactly as it was signed
 // passes as signed.
 func FuzzParse(f *testing.F) {
-	for _, name := range []string{"hashed.minisig", "legacy.minisig", "digest.minisig", "ssh.sig", "ssh256.sig", "digest.sig", "rsa.sig", "ecdsa.sig", "namespace.sig", "other.sig"} {
+	for _, name := range []string{
+		"hashed.minisig", "legacy.minisig", "digest.minisig", "ssh.sig",
+		"ssh256.sig", "digest.sig", "rsa.sig", "ecdsa.sig", "namespace.sig", "other.sig",
+	} {
 		f.Add(data(f, name))
 	}
 	keys := []Key{key(f, "minisign.pub"), key(f, "ssh.pub")}

@@ -43,7 +43,10 @@ type bus struct {
 }
 
 func newBus(socket string, log *slog.Logger) *bus {
-	return &bus{socket: socket, log: log, reloads: reloadState{turn: make(chan struct{}, 1)}, closed: make(chan struct{}), watchers: map[dbus.ObjectPath]unitWatcher{}}
+	return &bus{
+		socket: socket, log: log, reloads: reloadState{turn: make(chan struct{}, 1)},
+		closed: make(chan struct{}), watchers: map[dbus.ObjectPath]unitWatcher{},
+	}
 }
 
 // connection returns the connection, connecting if there is none.

@@ -72,7 +72,9 @@ func (d *Driver) runCheck(ctx context.Context, s *copyState, p *preparedStart, w
 }
 
 // runCommandInSeparateUnit runs a command next to a copy, in a separate unit, until the command exits or ctx ends.
-func (d *Driver) runCommandInSeparateUnit(ctx context.Context, s *copyState, p *preparedStart, extraProps ...property) (result string, svc serviceState, err error) {
+func (d *Driver) runCommandInSeparateUnit(
+	ctx context.Context, s *copyState, p *preparedStart, extraProps ...property,
+) (result string, svc serviceState, err error) {
 	launched, leave, err := s.pauseLock.WaitToRunCommand(ctx)
 	if err != nil {
 		return "", svc, checkAbortedError(ctx, err)

@@ -323,7 +323,10 @@ func (d dirs) removeUnitFiles(unit string) {
 	for _, path := range []string{d.recordFile(unit), d.envFile(unit)} {
 		_ = durable.RemoveAndReserveSpace(path)
 	}
-	for _, path := range []string{d.recordFile(unit) + ".new", d.envFile(unit) + ".new", d.leaseKeeperSocketPath(unit), secretEnvFile(unit), launcherTaskFilePath(unit), launcherTaskFilePath(unit) + container.FaultSuffix} {
+	for _, path := range []string{
+		d.recordFile(unit) + ".new", d.envFile(unit) + ".new", d.leaseKeeperSocketPath(unit),
+		secretEnvFile(unit), launcherTaskFilePath(unit), launcherTaskFilePath(unit) + container.FaultSuffix,
+	} {
 		_ = os.Remove(path)
 	}
 	_ = os.RemoveAll(filepath.Join(transientUnits, unit+".d")) // drop-ins of a throttle

@@ -207,7 +207,8 @@ func TestStopWithOtherSignalOrLongGrace(t *testing.T) {
 	}{
 		{syscall.SIGINT, patience, "INT"}, {syscall.SIGUSR1, 2 * unitStopTime, "USR1"}, {syscall.SIGTERM, 2 * unitStopTime, "TERM"},
 	} {
-		s := specOf("web", 1, counting(`for s in INT TERM USR1; do trap "echo $s >>$STATE_DIR/got; exit 0" $s; done; echo >$STATE_DIR/ready; while :; do sleep 0.01; done`))
+		s := specOf("web", 1,
+			counting(`for s in INT TERM USR1; do trap "echo $s >>$STATE_DIR/got; exit 0" $s; done; echo >$STATE_DIR/ready; while :; do sleep 0.01; done`))
 		s.SelfHeal = true
 		h := start(t, d, s, 1)
 		state := filepath.Join(d.dirs.copyDir(s.ID), stateDir)

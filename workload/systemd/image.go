@@ -90,7 +90,10 @@ func (p *preparedStart) writeUnitFiles(d *Driver, unit string, startNumber int, 
 		err = errors.Join(program.CreateMountPointDir(filepath.Dir(secretEnvDir)), os.MkdirAll(secretEnvDir, 0o700))
 	}
 	if err == nil {
-		l := container.Launch{Plan: c.plan, Argv: p.spec.ExpandSecretsInArgs(c.argv), Env: c.environ(d, p.spec), Terminal: c.terminal, Pid: containerToEnter.Pid, StartTime: containerToEnter.StartTime}
+		l := container.Launch{
+			Plan: c.plan, Argv: p.spec.ExpandSecretsInArgs(c.argv), Env: c.environ(d, p.spec),
+			Terminal: c.terminal, Pid: containerToEnter.Pid, StartTime: containerToEnter.StartTime,
+		}
 		err = l.Write(launcherTaskFilePath(unit))
 	}
 	argv := append(slices.Clone(c.launcher), launcherTaskFilePath(unit))

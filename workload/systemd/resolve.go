@@ -40,7 +40,8 @@ func explainSetupFailure(p *preparedStart, status int32) error {
 		why = fmt.Errorf("the working directory %s does not exist or may not be entered", p.dir)
 	case statusExec:
 		if why = program.Executable(p.path); why == nil {
-			why = fmt.Errorf("%s cannot be executed: it is not a program for this machine, its interpreter or loader is missing, or the copy's user may not read it", p.path)
+			why = fmt.Errorf("%s cannot be executed: it is not a program for this machine, its interpreter or loader is missing, or the copy's user may not read it",
+				p.path)
 		}
 	case statusUser:
 		why = fmt.Errorf("systemd cannot switch to the user %q", p.spec.User)

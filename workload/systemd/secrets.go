@@ -90,7 +90,10 @@ func (r uidReservations) Release(ctx context.Context, id workload.CopyID) error 
 func hostUser(spec workload.Spec) (uid, gid int, err error) {
 	u, err := program.LookupUser(spec.User)
 	if err != nil {
-		return 0, 0, &workload.StartError{ID: spec.ID, Err: fmt.Errorf("give the secrets to user %q: no such user; create it on this host or leave run.user out", spec.User)}
+		return 0, 0, &workload.StartError{
+			ID:  spec.ID,
+			Err: fmt.Errorf("give the secrets to user %q: no such user; create it on this host or leave run.user out", spec.User),
+		}
 	}
 	uid, err1 := strconv.Atoi(u.Uid)
 	gid, err2 := strconv.Atoi(u.Gid)

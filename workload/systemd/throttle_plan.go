@@ -97,7 +97,9 @@ func (p limitProperty) isSetByThrottle(saved ThrottledSetting, dropInContent *st
 // planThrottle works out how to lower one setting of a unit to the given limit. It returns the state to save, whether
 // throttling is needed at all, and whether systemd must be given the new value. No throttling is needed if the unit's own
 // limit is already as tight. If someone else has changed the setting meanwhile, their value is the one to restore later.
-func (p limitProperty) planThrottle(saved ThrottledSetting, isThrottled bool, current settingState, limit uint64) (next ThrottledSetting, needsThrottle, needsUpdate bool) {
+func (p limitProperty) planThrottle(
+	saved ThrottledSetting, isThrottled bool, current settingState, limit uint64,
+) (next ThrottledSetting, needsThrottle, needsUpdate bool) {
 	if limit == unbounded {
 		return ThrottledSetting{}, false, false
 	}

@@ -29,8 +29,13 @@ import (
 // unless the host has rebooted. Before any limit is lowered, the saveState callback must store the state durably; if it
 // fails, no limit is lowered. ThrottleUnit also fails without effect if the unit is not running or its cgroup lacks the
 // controller.
-func ThrottleUnit(ctx context.Context, unit string, t workload.Throttle, previous UnitThrottleState, saveState func(UnitThrottleState) error) (UnitThrottleState, error) {
-	throttler := unitThrottler{unit: unit, dir: controlUnits, transient: transientUnits, state: maps.Clone(previous), saveState: saveState, canThrottle: CanThrottle, kernelEnforces: kernelEnforces}
+func ThrottleUnit(
+	ctx context.Context, unit string, t workload.Throttle, previous UnitThrottleState, saveState func(UnitThrottleState) error,
+) (UnitThrottleState, error) {
+	throttler := unitThrottler{
+		unit: unit, dir: controlUnits, transient: transientUnits, state: maps.Clone(previous),
+		saveState: saveState, canThrottle: CanThrottle, kernelEnforces: kernelEnforces,
+	}
 	if throttler.state == nil {
 		throttler.state = UnitThrottleState{}
 	}
@@ -85,7 +90,10 @@ func (c unitConn) readLimits(ctx context.Context, name string) (u unitLimits, er
 	if err := o.CallWithContext(ctx, pid1.Properties+"GetAll", 0, pid1.Service).Store(&service); err != nil {
 		return u, err
 	}
-	u = unitLimits{id: stringProp(unit, "Id"), missing: stringProp(unit, "LoadState") == "not-found", transient: boolProp(unit, "Transient"), group: stringProp(service, "ControlGroup")}
+	u = unitLimits{
+		id: stringProp(unit, "Id"), missing: stringProp(unit, "LoadState") == "not-found",
+		transient: boolProp(unit, "Transient"), group: stringProp(service, "ControlGroup"),
+	}
 	for i, b := range limitProperties {
 		u.effective[i] = numberProp[uint64](service, b.property)
 	}

@@ -131,7 +131,8 @@ func (f *fakePID1) set(name string, v uint64) {
 		if i == 0 {
 			word = fmt.Sprintf("%d%%", v/percent)
 		}
-		if err := errors.Join(os.MkdirAll(filepath.Dir(f.file(b)), 0o755), os.WriteFile(f.file(b), []byte("[Service]\n"+b.setting+"="+word+"\n"), 0o644)); err != nil {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(f.file(b)), 0o755),
+			os.WriteFile(f.file(b), []byte("[Service]\n"+b.setting+"="+word+"\n"), 0o644)); err != nil {
 			f.t.Fatal(err)
 		}
 	}
@@ -346,7 +347,10 @@ func (u *throttledUnit) write(path, text string) {
 // throttle is like ThrottleUnit, but also works if the kernel enforces no quota.
 func (u *throttledUnit) throttle(most workload.Throttle) {
 	u.t.Helper()
-	h := unitThrottler{unit: throttledName, dir: controlUnits, transient: transientUnits, state: u.disk, saveState: func(UnitThrottleState) error { return nil }, canThrottle: func(workload.Throttle) error { return nil }}
+	h := unitThrottler{
+		unit: throttledName, dir: controlUnits, transient: transientUnits, state: u.disk,
+		saveState: func(UnitThrottleState) error { return nil }, canThrottle: func(workload.Throttle) error { return nil },
+	}
 	if h.state == nil {
 		h.state = UnitThrottleState{}
 	}

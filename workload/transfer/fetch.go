@@ -227,7 +227,8 @@ func (p *receivePass) receiveRange(resp *response, req rangeRequest, file *incom
 // writePiece writes data or a hole to the local file. It fails if the piece lies outside the requested range.
 func (p *receivePass) writePiece(req rangeRequest, file *incomingFile, msg filePiece) error {
 	n := max(msg.N, int64(len(msg.Data)))
-	if file.sourceAttr == nil || msg.Off < req.Off || n <= 0 || msg.Off > file.sourceAttr.Size || !req.Rest && (msg.Off > req.rangeEnd() || n > req.rangeEnd()-msg.Off) {
+	if file.sourceAttr == nil || msg.Off < req.Off || n <= 0 || msg.Off > file.sourceAttr.Size ||
+		!req.Rest && (msg.Off > req.rangeEnd() || n > req.rangeEnd()-msg.Off) {
 		return errors.New("an answer that was not asked for")
 	}
 	if msg.Kind == pieceHole {

@@ -54,9 +54,12 @@ func FuzzRequest(f *testing.F) {
 // Whatever another host answers, nothing outside of the tree is written, and the pass ends.
 func FuzzAnswer(f *testing.F) {
 	file := listedEntry{Name: []byte("f"), Attr: attr{Kind: kindFile, Size: 4, Ino: 7, Mode: 0o644}}
-	f.Add(frames(f, file, listedEntry{}), frames(f, filePiece{Kind: pieceHead, Attr: &file.Attr}, filePiece{Kind: pieceData, Data: []byte("data")}, filePiece{Kind: pieceTail}))
-	f.Add(frames(f, listedEntry{Name: []byte("d"), Attr: attr{Kind: kindDir}}, listedEntry{Name: []byte("l"), Attr: attr{Kind: kindLink}, Target: []byte("../..")}, listedEntry{}), frames(f, listedEntry{}))
-	f.Add(frames(f, file, listedEntry{}), frames(f, filePiece{Kind: pieceHead, Attr: &attr{Size: 1 << 62}}, filePiece{Kind: pieceHole, Off: 1 << 61, N: 1 << 62}, filePiece{Kind: pieceTail}))
+	f.Add(frames(f, file, listedEntry{}), frames(f, filePiece{Kind: pieceHead, Attr: &file.Attr},
+		filePiece{Kind: pieceData, Data: []byte("data")}, filePiece{Kind: pieceTail}))
+	f.Add(frames(f, listedEntry{Name: []byte("d"), Attr: attr{Kind: kindDir}},
+		listedEntry{Name: []byte("l"), Attr: attr{Kind: kindLink}, Target: []byte("../..")}, listedEntry{}), frames(f, listedEntry{}))
+	f.Add(frames(f, file, listedEntry{}), frames(f, filePiece{Kind: pieceHead, Attr: &attr{Size: 1 << 62}},
+		filePiece{Kind: pieceHole, Off: 1 << 61, N: 1 << 62}, filePiece{Kind: pieceTail}))
 	f.Fuzz(func(t *testing.T, first, then []byte) {
 		top := t.TempDir()
 		dir := filepath.Join(top, "transfer")

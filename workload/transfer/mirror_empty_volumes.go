@@ -28,7 +28,8 @@ func (u *roundSender) guardAgainstEmptiedVolumes() error {
 	u.guarded = map[string]*volumeScanState{}
 	for _, v := range u.hello.Volumes {
 		if v := string(v); u.mirrorIndex.isNonEmptyDir(v) {
-			if u.guarded[v] = new(volumeScanState); u.isEmptyDir(v) && !u.canSkipEmptyVolumes() { // the round is bound to fail, so fail before pausing the app for nothing
+			// the round is bound to fail, so fail before pausing the app for nothing
+			if u.guarded[v] = new(volumeScanState); u.isEmptyDir(v) && !u.canSkipEmptyVolumes() {
 				return &EmptiedError{Volume: v}
 			}
 		}

@@ -15,10 +15,14 @@ import (
 // so a first round applies the ops before it.
 func FuzzJournal(f *testing.F) {
 	file := func(name string) []op {
-		return []op{{Kind: opFile, Path: []byte(name), N: 9, Fresh: true}, {Kind: opData, N: 4, data: []byte("data")}, {Kind: opHole, Off: 4, N: 5}, {Kind: opClose, Attr: attr{Mode: 0o600}}}
+		return []op{
+			{Kind: opFile, Path: []byte(name), N: 9, Fresh: true}, {Kind: opData, N: 4, data: []byte("data")},
+			{Kind: opHole, Off: 4, N: 5}, {Kind: opClose, Attr: attr{Mode: 0o600}},
+		}
 	}
 	out := op{Kind: opSymlink, Path: []byte("out"), Target: []byte("../..")}
-	f.Add(stream(f, append(file("d/f"), op{Kind: opLink, Path: []byte("l"), Target: []byte("d/f")}, op{Kind: opDirMeta, Path: []byte("d")}, op{Kind: opRemove, Path: []byte("d")})...))
+	f.Add(stream(f, append(file("d/f"), op{Kind: opLink, Path: []byte("l"), Target: []byte("d/f")},
+		op{Kind: opDirMeta, Path: []byte("d")}, op{Kind: opRemove, Path: []byte("d")})...))
 	f.Add(stream(f, append([]op{out}, file("out/secret")...)...))
 	f.Add(stream(f, out, op{Kind: opLink, Path: []byte("l"), Target: []byte("out/secret")}, op{Kind: opDirMeta, Path: []byte("out")}))
 	f.Add(stream(f, file("../../secret")...))
@@ -57,7 +61,8 @@ func sealed(t testing.TB, b []byte) []byte {
 // Whatever a home answers, the holder either commits the round or keeps its tree.
 func FuzzRound(f *testing.F) {
 	result := op{Kind: opResult, Result: &roundResult{Token: []byte("t"), Serial: 2}}
-	first := stream(f, op{Kind: opDir, Path: []byte("dir")}, op{Kind: opFile, Path: []byte("dir/db"), N: 4, Fresh: true}, op{Kind: opData, N: 4, data: []byte("rows")},
+	first := stream(f, op{Kind: opDir, Path: []byte("dir")},
+		op{Kind: opFile, Path: []byte("dir/db"), N: 4, Fresh: true}, op{Kind: opData, N: 4, data: []byte("rows")},
 		op{Kind: opClose, Attr: attr{Mode: 0o600}}, op{Kind: opResult, Result: &roundResult{Token: []byte("s"), Serial: 1}})
 	f.Add(first, true)
 	f.Add(stream(f, op{Kind: opProgress, Off: 1, N: 2}, op{Kind: opLink, Path: []byte("l"), Target: []byte("dir/db")}, result), true)

@@ -39,7 +39,10 @@ type savedState struct {
 
 func (s *savedState) toMirrorState() MirrorState {
 	o := s.Outcome
-	return MirrorState{Taken: time.Unix(0, o.Taken), Serial: o.Serial, Bytes: o.Bytes, Pause: o.Pause, Received: s.Received, Owner: s.Owner, Label: o.Label, Emptied: o.Emptied}
+	return MirrorState{
+		Taken: time.Unix(0, o.Taken), Serial: o.Serial, Bytes: o.Bytes, Pause: o.Pause,
+		Received: s.Received, Owner: s.Owner, Label: o.Label, Emptied: o.Emptied,
+	}
 }
 
 // dirIdentity distinguishes a directory from one that has replaced it, which often gets the same inode number.

@@ -90,7 +90,10 @@ func OpenSender(cfg SenderConfig) (*Sender, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open mirror: %w", err)
 	}
-	return &Sender{cfg: cfg, boot: boot, granularity: stampGranularity, maxNames: maxNames, maxWrites: maxWrites, auditBatchBytes: auditBatchBytes, minEntriesToWatch: minEntriesToWatch, cancel: func(error) {}}, nil
+	return &Sender{
+		cfg: cfg, boot: boot, granularity: stampGranularity, maxNames: maxNames, maxWrites: maxWrites,
+		auditBatchBytes: auditBatchBytes, minEntriesToWatch: minEntriesToWatch, cancel: func(error) {},
+	}, nil
 }
 
 // Close cancels any round in progress, and waits for it to stop.

@@ -417,7 +417,8 @@ func answering(status int, body []byte) UpdateConfig {
 
 func TestMirrorReportsARefusalAndAnUnresponsiveSource(t *testing.T) {
 	p := tempPair(t)
-	if _, err := p.UpdateFromSource(t.Context(), answering(http.StatusNotFound, []byte("no such copy\n"))); err == nil || !strings.HasSuffix(err.Error(), "no such copy") {
+	if _, err := p.UpdateFromSource(t.Context(), answering(http.StatusNotFound, []byte("no such copy\n"))); err == nil ||
+		!strings.HasSuffix(err.Error(), "no such copy") {
 		t.Errorf("a refusal: %v", err)
 	}
 	p.holder.Stall = 20 * time.Millisecond
@@ -442,7 +443,8 @@ func TestNewSyncCancelsThePreviousOne(t *testing.T) {
 	srv.StartTLS()
 	defer srv.Close()
 	p.ask = UpdateConfig{Client: srv.Client(), URL: srv.URL}
-	unread, err := postToHome(t.Context(), p.ask, nil, http.Header{}, bytes.NewReader(stream(t, op{Kind: opHello, Hello: &helloMessage{Key: make([]byte, keySize)}})))
+	unread, err := postToHome(t.Context(), p.ask, nil, http.Header{},
+		bytes.NewReader(stream(t, op{Kind: opHello, Hello: &helloMessage{Key: make([]byte, keySize)}})))
 	must(t, err)
 	defer unread.Close()
 	p.sync(t)

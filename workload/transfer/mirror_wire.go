@@ -44,7 +44,8 @@ var ErrOnSourceHost = errors.New("at the home")
 // IsDiskFull reports whether an error of a mirror's home comes from a full disk. It also searches the error's text,
 // because bbolt does not wrap the kernel's errors.
 func IsDiskFull(err error) bool {
-	return errors.Is(err, ErrSourceDiskFull) || err != nil && (strings.Contains(err.Error(), unix.ENOSPC.Error()) || strings.Contains(err.Error(), unix.EDQUOT.Error()))
+	return errors.Is(err, ErrSourceDiskFull) || err != nil &&
+		(strings.Contains(err.Error(), unix.ENOSPC.Error()) || strings.Contains(err.Error(), unix.EDQUOT.Error()))
 }
 
 // HeaderLabel is the HTTP header that names a state of the data (see SnapshotOptions.Label). A request has the label of the mirror's

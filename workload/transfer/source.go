@@ -36,7 +36,9 @@ func (s Source) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.granularity == 0 {
 		s.granularity = stampGranularity
 	}
-	answer := map[string]func(*sourceTree, *decoder, encoder) error{listEndpoint: (*sourceTree).serveList, readEndpoint: (*sourceTree).serveRead}[path.Base(r.URL.Path)]
+	answer := map[string]func(*sourceTree, *decoder, encoder) error{
+		listEndpoint: (*sourceTree).serveList, readEndpoint: (*sourceTree).serveRead,
+	}[path.Base(r.URL.Path)]
 	if answer == nil || r.Method != http.MethodPost {
 		http.NotFound(w, r)
 		return

@@ -279,7 +279,8 @@ func TestACLsAndCapabilitiesAreCopied(t *testing.T) {
 	tiertest.Heavy(t, "checks more as root")
 	// The owner and user 7 may write; the capability is NET_BIND_SERVICE.
 	const none = "\xff\xff\xff\xff"
-	const acl = "\x02\x00\x00\x00" + "\x01\x00\x07\x00" + none + "\x02\x00\x07\x00\x07\x00\x00\x00" + "\x04\x00\x00\x00" + none + "\x10\x00\x07\x00" + none + "\x20\x00\x00\x00" + none
+	const acl = "\x02\x00\x00\x00" + "\x01\x00\x07\x00" + none + "\x02\x00\x07\x00\x07\x00\x00\x00" +
+		"\x04\x00\x00\x00" + none + "\x10\x00\x07\x00" + none + "\x20\x00\x00\x00" + none
 	want := map[string]xattr{"dir": {"system.posix_acl_default", []byte(acl)}, "dir/shared": {"system.posix_acl_access", []byte(acl)}}
 	if os.Geteuid() == 0 {
 		want["dir/program"] = xattr{"security.capability", append([]byte{1, 0, 0, 2, 0, 4}, make([]byte, 14)...)}

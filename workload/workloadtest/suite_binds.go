@@ -72,7 +72,8 @@ func testBindsNest(t *testing.T, b *bench) {
 			workload.Bind{Source: from + "/run", Path: at + "/bin/run", ReadOnly: true},
 		)
 	}
-	script := `cd ` + at + `/site; cat index data/etc/conf TV*/pilot TV*/100*; rm -f TV*/second; ` + writable("index", "new", "data/etc/conf", "data/kept", "TV Shows/second")
+	script := `cd ` + at + `/site; cat index data/etc/conf TV*/pilot TV*/100*; rm -f TV*/second; ` +
+		writable("index", "new", "data/etc/conf", "data/kept", "TV Shows/second")
 	const want = "site/index\nconf\nTV Shows/pilot\nconf\nwrote kept\nwrote second"
 	allSay(b, edit, script, want)
 	if _, err := os.Stat(from + "/TV Shows/second"); err != nil {
@@ -117,7 +118,8 @@ func testBindsNest(t *testing.T, b *bench) {
 // directories from the copy alone.
 func testBindsOfHost(t *testing.T, b *bench) {
 	at, from := b.VolumePath(t), sources(b, "media/", "media/disk/", "media/keys/", "media/keys/key")
-	if err := errors.Join(exec.Command("mount", "-t", "tmpfs", "-o", "mode=777", "tmpfs", from+"/media/disk").Run(), os.WriteFile(from+"/media/disk/song", nil, 0o644)); err != nil {
+	if err := errors.Join(exec.Command("mount", "-t", "tmpfs", "-o", "mode=777", "tmpfs", from+"/media/disk").Run(),
+		os.WriteFile(from+"/media/disk/song", nil, 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = exec.Command("umount", "-l", from+"/media/disk").Run() })
@@ -157,7 +159,10 @@ func testBindLinks(t *testing.T, b *bench) {
 	if err != nil || strings.Contains(string(seen), "closed") {
 		t.Errorf("the copy has seen %q (%v)", seen, err)
 	}
-	for _, bad := range []workload.Bind{{Source: from, Path: "relative"}, {Source: from, Path: "/"}, {Source: from, Path: "/proc/x"}, {Source: from, Below: "..", Path: at}, {Source: from + "/absent", Path: at}} {
+	for _, bad := range []workload.Bind{
+		{Source: from, Path: "relative"}, {Source: from, Path: "/"}, {Source: from, Path: "/proc/x"},
+		{Source: from, Below: "..", Path: at}, {Source: from + "/absent", Path: at},
+	} {
 		s.Binds = []workload.Bind{bad}
 		if _, err := b.d.Start(b.ctx(), s, 1); !errors.As(err, new(*workload.StartError)) {
 			t.Errorf("%+v: %v, want a StartError", bad, err)

@@ -53,13 +53,15 @@ func moreFilters(b *bench) string {
 	}
 	h := b.start(b.spec("parent", 1, b.p.Sleep), 1)
 	defer b.stop(h, 0)
-	return `set -- $(grep Seccomp_filters /proc/self/status); echo filters $(($2 - ` + field(field(strconv.Itoa(h.Instance().Pid), "PPid"), "Seccomp_filters") + `)); `
+	return `set -- $(grep Seccomp_filters /proc/self/status); echo filters $(($2 - ` +
+		field(field(strconv.Itoa(h.Instance().Pid), "PPid"), "Seccomp_filters") + `)); `
 }
 
 // testImageDefaults: a network of its own brings Docker's defaults, and the host's network does not.
 func testImageDefaults(t *testing.T, b *bench) {
 	filters := moreFilters(b)
-	allSay(b, as("", noNetwork(t)), ownNamespaces()+filters+`cat /proc/sys/kernel/hostname; echo $HOSTNAME; ls /sys/class/net | grep -x -e lo -e 'eth.*' -e 'host.*'
+	allSay(b, as("", noNetwork(t)),
+		ownNamespaces()+filters+`cat /proc/sys/kernel/hostname; echo $HOSTNAME; ls /sys/class/net | grep -x -e lo -e 'eth.*' -e 'host.*'
 		stat -f -c %T /dev/mqueue; echo $(($(stat -f -c '%b * %S' /dev/shm) >> 20)); unshare --user true 2>/dev/null || echo refused; setuid-id -u
 		cat /proc/interrupts; grep -c init /proc/1/comm; ls /.dockerenv /etc/mtab >>/dev/stdout`,
 		"pid ipc uts cgroup own\nfilters 1\nweb-1\nweb-1\nlo\nmqueue\n64\nrefused\n0\n0\n/.dockerenv\n/etc/mtab")
@@ -119,7 +121,9 @@ func testImageGroup(t *testing.T, b *bench) {
 // memoryLimit returns the limit of a process as the host shows it, or "" without a memory controller.
 func memoryLimit(pid int) string {
 	groups, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cgroup")
-	for pattern, file := range map[string]string{`(?m):memory:(.*)$`: "/sys/fs/cgroup/memory%s/memory.limit_in_bytes", `(?m)^0::(.*)$`: "/sys/fs/cgroup%s/memory.max"} {
+	for pattern, file := range map[string]string{
+		`(?m):memory:(.*)$`: "/sys/fs/cgroup/memory%s/memory.limit_in_bytes", `(?m)^0::(.*)$`: "/sys/fs/cgroup%s/memory.max",
+	} {
 		if m := regexp.MustCompile(pattern).FindSubmatch(groups); m != nil {
 			if limit, err := os.ReadFile(fmt.Sprintf(file, m[1])); err == nil {
 				return strings.TrimSpace(string(limit))

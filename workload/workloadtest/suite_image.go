@@ -60,9 +60,18 @@ func testImageRights(_ *testing.T, b *bench) {
 		{"", workload.Container{}, "grep CapEff /proc/self/status; setuid-id -u", "CapEff:" + none + "\n0"},
 		{"", workload.Container{NoRoot: true}, "setuid-id -u", "4242"},
 		{"root", workload.Container{}, "for f in /proc/sys/kernel/domainname /sys/kernel/mm /etc/resolv.conf; do test -w $f && echo $f; done; cat /proc/keys", ""},
-		{"root", workload.Container{}, "ls /sys/firmware /sys/kernel/tracing /sys/kernel/debug 2>/dev/null | grep -v -e : -e '^$'; ls -d /sys/devices/system/cpu", "/sys/devices/system/cpu"},
-		{"root", workload.Container{}, `for d in "" /dev /dev/shm "$STATE_DIR"; do mknod $d/node c 1 5 && head -c1 $d/node 2>/dev/null; done; chmod 666 /dev/null 2>/dev/null || echo kept`, "kept"},
-		{"root", workload.Container{Privileged: true}, "mknod /node c 1 5 && head -c3 /node | tr '\\0' x; set -- $(grep CapEff /proc/self/status); test $((0x$2 >> 21 & 1)) = 1 && echo admin", "xxxadmin"},
+		{
+			"root", workload.Container{},
+			"ls /sys/firmware /sys/kernel/tracing /sys/kernel/debug 2>/dev/null | grep -v -e : -e '^$'; ls -d /sys/devices/system/cpu", "/sys/devices/system/cpu",
+		},
+		{
+			"root", workload.Container{},
+			`for d in "" /dev /dev/shm "$STATE_DIR"; do mknod $d/node c 1 5 && head -c1 $d/node 2>/dev/null; done; chmod 666 /dev/null 2>/dev/null || echo kept`, "kept",
+		},
+		{
+			"root", workload.Container{Privileged: true}, "mknod /node c 1 5 && head -c3 /node | tr '\\0' x; " +
+				"set -- $(grep CapEff /proc/self/status); test $((0x$2 >> 21 & 1)) = 1 && echo admin", "xxxadmin",
+		},
 	} {
 		s := b.spec("web", 10+i, b.p.Sleep)
 		as(c.user, c.container)(&s)
@@ -76,7 +85,8 @@ func testImageDevices(_ *testing.T, b *bench) {
 	s := b.spec("web", 1, b.p.Sleep)
 	s.Container.Devices = []string{"/dev/zero:/dev/net/mine"}
 	h := b.start(s, 1)
-	says(b, s, `head -c2 /dev/net/mine | tr '\0' x; echo >/dev/net/mine; ls /dev | tr '\n' ' '`, "xxconsole fd full mqueue net null ptmx pts random shm stderr stdin stdout tty urandom zero")
+	says(b, s, `head -c2 /dev/net/mine | tr '\0' x; echo >/dev/net/mine; ls /dev | tr '\n' ' '`,
+		"xxconsole fd full mqueue net null ptmx pts random shm stderr stdin stdout tty urandom zero")
 	b.stop(h, 0)
 }
 
@@ -91,7 +101,8 @@ func testImageProcess1(t *testing.T, b *bench) {
 		if len(found) != 1 || found[0].Instance().Pid != first.Pid {
 			t.Fatalf("%s: adopted %v, want process %d", s.ID, found, first.Pid)
 		}
-		says(b, s, `cat /proc/1/comm; test /proc/self/ns/pid -ef /proc/1/ns/pid && echo joined; grep -l `+filepath.Base(os.Args[0])+`$ /proc/[0-9]*/comm`, "sh\njoined")
+		says(b, s, `cat /proc/1/comm; test /proc/self/ns/pid -ef /proc/1/ns/pid && echo joined; grep -l `+
+			filepath.Base(os.Args[0])+`$ /proc/[0-9]*/comm`, "sh\njoined")
 		b.stop(found[0], waitTimeout)
 		if e := b.exit(found[0]); e.Known && e.Code != 7 {
 			t.Errorf("%s: exit %+v, want the status of its handler", s.ID, e)
@@ -146,7 +157,8 @@ func testImageVolume(_ *testing.T, b *bench) {
 	s := b.spec("db", 1, b.p.Sleep)
 	s.Volumes = []workload.Volume{{Name: "inner", Path: "/seed/inner"}, {Name: "seed", Path: "/seed"}}
 	h := b.start(s, 1)
-	says(b, s, `stat -c '%u:%g %a' /srv/seed /seed/inner; cat /seed/first; mv /seed/first /seed/inner/second; echo new >/seed/third`, "4242:50 750\n4242:4242 755\nfrom the image")
+	says(b, s, `stat -c '%u:%g %a' /srv/seed /seed/inner; cat /seed/first; mv /seed/first /seed/inner/second; echo new >/seed/third`,
+		"4242:50 750\n4242:4242 755\nfrom the image")
 	b.stop(h, 0)
 	s.Generation++
 	h = b.start(s, 1)

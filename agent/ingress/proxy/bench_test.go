@@ -179,7 +179,9 @@ func (c *contender) connect(b bench, protocol string) (request func() error, _ i
 	conn, err := net.Dial("tcp", address)
 	must(b, err)
 	if protocol != "http" {
-		conn = tls.Client(conn, &tls.Config{ServerName: "web.test", InsecureSkipVerify: true, NextProtos: []string{strings.Replace(protocol, "https", "http/1.1", 1)}})
+		conn = tls.Client(conn, &tls.Config{
+			ServerName: "web.test", InsecureSkipVerify: true, NextProtos: []string{strings.Replace(protocol, "https", "http/1.1", 1)},
+		})
 	}
 	check := func(resp *http.Response, err error) error {
 		if err != nil {

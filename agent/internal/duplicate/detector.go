@@ -164,7 +164,8 @@ func FindIdentityOwner(ctx context.Context, links *mesh.HostConnections, agentRu
 	for _, addr := range conflict.Peers {
 		actx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		var a api.Duplicate
-		err := links.Client(addr).Post(actx, "/v1/duplicate", nil, api.Duplicate{Host: name, ID: conflict.HostID, Life: agentRunID, Addr: conflict.Addr, Over: resolved}, &a)
+		err := links.Client(addr).Post(actx, "/v1/duplicate", nil,
+			api.Duplicate{Host: name, ID: conflict.HostID, Life: agentRunID, Addr: conflict.Addr, Over: resolved}, &a)
 		cancel()
 		if err == nil && a.ID == conflict.HostID && a.Life != agentRunID {
 			return a.Addr
@@ -199,7 +200,8 @@ func (d *CloneDetector) NoteDuplicate(cloneAddr string, resolved bool) {
 		d.cfg.Notes.Set(health.HostIdentity, "identity", "")
 		return
 	}
-	text := fmt.Sprintf("two machines have the identity of host %s: this one at %s and a copy of it at %s, which runs nothing; give the copy an identity of its own there: ganglion join --name NEW-NAME",
+	text := fmt.Sprintf("two machines have the identity of host %s: this one at %s and a copy of it at %s, "+
+		"which runs nothing; give the copy an identity of its own there: ganglion join --name NEW-NAME",
 		d.cfg.Self.Name, d.cfg.Self.Addr(), cloneAddr)
 	if d.clone.record(text) {
 		d.cfg.Emit(events.New(events.HostSubject(d.cfg.Self.Name), events.HostSuspect{Reason: text}))
@@ -260,6 +262,7 @@ func (d *CloneDetector) giveUpIdentity(ctx context.Context, conflict IdentityCon
 // Explain says which machines share the identity, and what to do.
 func (c IdentityConflict) Explain(id *trust.Identity) string {
 	name := id.Peer().Host
-	return fmt.Sprintf("two machines have the identity of host %s of mesh %s: the one at %s works with it, and this one at %s is a copy and runs nothing; give this one an identity of its own: ganglion join --name NEW-NAME (or, once the other one is off, take the identity back: ganglion join --name %s)",
+	return fmt.Sprintf("two machines have the identity of host %s of mesh %s: the one at %s works with it, and this one at %s is a copy and runs nothing; "+
+		"give this one an identity of its own: ganglion join --name NEW-NAME (or, once the other one is off, take the identity back: ganglion join --name %s)",
 		name, id.Credentials().MeshName, c.Other, c.Addr, name)
 }

@@ -47,7 +47,9 @@ func (joinAddresses) sharedAddressError(host, other string, advertised, better n
 	if usable {
 		remedy = fmt.Sprintf("on %s, set advertise = \"%s\" in agent.hcl and restart the agent", host, better)
 	}
-	return &trust.JoinRefused{Why: fmt.Sprintf("host %s advertises %s, but host %s has that address too and cannot reach it there; %s, then join again", host, advertised, other, remedy)}
+	return &trust.JoinRefused{
+		Why: fmt.Sprintf("host %s advertises %s, but host %s has that address too and cannot reach it there; %s, then join again", host, advertised, other, remedy),
+	}
 }
 
 // admit checks a join request for an IP address clash between the two hosts, and then forwards it to the leader. This host

@@ -24,7 +24,8 @@ func TestSeedChecksSharedAddresses(t *testing.T) {
 		{"the joiner is set to the shared address", seed, seed, nat, true, `on h2, set advertise = "192.168.56.12"`},
 	} {
 		m := joinAddresses{seed: "h1", advertised: c.advertised, shared: []netip.Addr{nat}, seedIP: c.via, joinerIP: joiner}
-		if got := fmt.Sprint(m.checkAddressClash(trust.JoinRequest{Host: "h2", Addrs: []netip.Addr{nat, joiner}, Advertise: c.wants}, c.free)); !strings.Contains(got, c.want) {
+		if got := fmt.Sprint(m.checkAddressClash(trust.JoinRequest{Host: "h2", Addrs: []netip.Addr{nat, joiner}, Advertise: c.wants},
+			c.free)); !strings.Contains(got, c.want) {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}

@@ -168,7 +168,8 @@ func emptyDir(dir string) error {
 // have stopped.
 func (m *Manager) forgetMesh(ctx context.Context) {
 	m.cfg.Logger.Warn("this host has left the mesh and removes its identity", "why", describeRevocation(*m.cfg.Assignments.Current().Gone))
-	if err := m.cfg.Mesh.Raft.WipeIfSuperseded(ctx, topology.RecoveryCountInLogIndex(m.cfg.Assignments.Current().Index)); err != nil { // if the mesh was recovered without this voter, stop Raft and save its log
+	// if the mesh was recovered without this voter, stop Raft and save its log
+	if err := m.cfg.Mesh.Raft.WipeIfSuperseded(ctx, topology.RecoveryCountInLogIndex(m.cfg.Assignments.Current().Index)); err != nil {
 		m.cfg.Logger.Warn("end superseded raft server", "error", err)
 	}
 	if err := m.cfg.Mesh.Pool.Leave(ctx); err != nil {

@@ -37,7 +37,8 @@ func (m *Manager) Leave(ctx context.Context) error {
 	}
 
 	if n := len(m.cfg.Copies.Reports()); last && n > 0 {
-		return api.Errorf(api.CodeRejected, "leave: this is the last host of mesh %s and %d copies run on it; delete the apps first (ganglion status)", m.cfg.Mesh.Self.MeshName(), n)
+		return api.Errorf(api.CodeRejected, "leave: this is the last host of mesh %s and %d copies run on it; delete the apps first (ganglion status)",
+			m.cfg.Mesh.Self.MeshName(), n)
 	}
 	m.leaveGossipAndEnd(ctx)
 	return nil
@@ -115,7 +116,8 @@ func (m *Manager) drainAndRetire(ctx context.Context) error {
 
 	for m.isDrainPending() {
 		if !sleep.For(ctx, 100*time.Millisecond) {
-			return fmt.Errorf("leave: host %s is not empty after %s: some copies have no other host (ganglion status); it is still draining", m.cfg.Mesh.Self.Name, leaveTimeout)
+			return fmt.Errorf("leave: host %s is not empty after %s: some copies have no other host (ganglion status); it is still draining",
+				m.cfg.Mesh.Self.Name, leaveTimeout)
 		}
 	}
 

@@ -99,7 +99,10 @@ func (r *Runner) carryOut(ctx context.Context, order topology.MaintenanceOrder) 
 // Report returns the state of maintenance for this host's report to the leader.
 func (r *Runner) Report() *topology.MaintenanceReport {
 	assigned := r.cfg.Assignments.Current()
-	rep := &topology.MaintenanceReport{Boot: r.cfg.BootID, Version: r.cfg.Upgrader.reportedVersion(assigned.Maintenance), NoReboot: r.cfg.Reboot.Refusal, NoUpgrade: r.cfg.Upgrade.Refusal}
+	rep := &topology.MaintenanceReport{
+		Boot: r.cfg.BootID, Version: r.cfg.Upgrader.reportedVersion(assigned.Maintenance),
+		NoReboot: r.cfg.Reboot.Refusal, NoUpgrade: r.cfg.Upgrade.Refusal,
+	}
 	if rep.Format = r.cfg.Upgrader.cfg.Format; rep.Format != "" {
 		rep.Arch = runtime.GOARCH
 	}

@@ -34,7 +34,8 @@ func (d scratchDisk) checkRoom(bytes, inodes int64) error {
 	}
 	free, total := durable.Inodes(d.dir)
 	if need := inodes + min(inodeReserve, total/10); total > 0 && free < need {
-		return fmt.Errorf("host %s has too few free inodes for a scratch copy: %d of the needed %d; remove files, or give it a disk with more inodes", d.host, free, need)
+		return fmt.Errorf("host %s has too few free inodes for a scratch copy: %d of the needed %d; remove files, or give it a disk with more inodes",
+			d.host, free, need)
 	}
 	return nil
 }

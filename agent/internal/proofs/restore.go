@@ -68,7 +68,9 @@ func (t *Prover) runProof(ctx context.Context, assigned topology.HostAssignments
 }
 
 // proveBackup restores a backup into dir, and runs a scratch copy on it if it may.
-func (t *Prover) proveBackup(ctx context.Context, assigned topology.HostAssignments, order topology.ProofOrder, repo restic.Repository, backup restic.Snapshot, dir string) (result topology.ProofResult, err error) {
+func (t *Prover) proveBackup(
+	ctx context.Context, assigned topology.HostAssignments, order topology.ProofOrder, repo restic.Repository, backup restic.Snapshot, dir string,
+) (result topology.ProofResult, err error) {
 	result.Snapshot = backup.ID
 	begun := time.Now()
 	restored := func() { result.RestoreMS = time.Since(begun).Milliseconds() }
@@ -139,7 +141,8 @@ func (t *Prover) findBackup(ctx context.Context, assigned topology.HostAssignmen
 
 	backup, found := backups.LatestRestorableSnapshot(list, backups.SnapshotSubjectForCopy(t.cfg.Mesh, key), t.cfg.MeshID, order.Lineage)
 	listed := slices.ContainsFunc(list, func(s restic.Snapshot) bool { return s.ID == reported.Snapshot })
-	superseded := backup.Taken.After(reported.Taken.Add(time.Millisecond)) && backup.Taken.Before(time.Now().Add(api.BackupSkew)) // hosts report whole milliseconds
+	// hosts report whole milliseconds
+	superseded := backup.Taken.After(reported.Taken.Add(time.Millisecond)) && backup.Taken.Before(time.Now().Add(api.BackupSkew))
 	switch {
 	case !found:
 		err = fmt.Errorf("%s has no backup of the present data; run ganglion backup now %s", order.Backup.To, key)

@@ -176,7 +176,8 @@ func (f filter) changes(need *RequiredTraffic) (lines []string) {
 		}
 
 		at := f.insertIndex(others)
-		if len(all) == len(others)+len(want) && slices.EqualFunc(all[at:at+len(want)], want, func(r rule, a acceptRule) bool { return r.comment == commentPrefix+a.label }) {
+		if len(all) == len(others)+len(want) &&
+			slices.EqualFunc(all[at:at+len(want)], want, func(r rule, a acceptRule) bool { return r.comment == commentPrefix+a.label }) {
 			continue
 		}
 
@@ -205,7 +206,8 @@ func (f filter) hasAgentRules() bool {
 // interfaces.
 func (f filter) hasUserRuleForLinks(chain string) bool {
 	return slices.ContainsFunc(f.rules[chain], func(r rule) bool {
-		return !r.isOurs() && (strings.Contains(r.text, "-i "+netns.LinkPrefix) || strings.Contains(r.text, "-o "+netns.LinkPrefix) || f.hasUserRuleForLinks(r.target))
+		return !r.isOurs() && (strings.Contains(r.text, "-i "+netns.LinkPrefix) ||
+			strings.Contains(r.text, "-o "+netns.LinkPrefix) || f.hasUserRuleForLinks(r.target))
 	})
 }
 

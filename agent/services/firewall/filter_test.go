@@ -72,21 +72,24 @@ func TestPositionOfTheAgentsRulesInAChain(t *testing.T) {
 		filter
 		want string // the beginning of each change
 	}{
-		"open":                  {forwardChain("ACCEPT", deny), ""},
-		"policy":                {forwardChain("DROP", "-j DOCKER-USER", "-A DOCKER-USER -j RETURN"), "-A -A"},
-		"done":                  {forwardChain("DROP", deny, "ours"), ""},
-		"disabled again":        {forwardChain("ACCEPT", "ours"), ""},
-		"later denial":          {forwardChain("DROP", "ours", deny), "-D -D -A -A"},
-		"twice":                 {forwardChain("DROP", "ours", "ours"), "-D -D -D -D -A -A"},
-		"last rule":             {forwardChain("ACCEPT", deny, "-j REJECT --reject-with icmp-host-prohibited"), "2 3"},
-		"behind the last rule":  {forwardChain("ACCEPT", "-j DROP", "ours"), "-D -D 1 2"},
-		"logged":                {forwardChain("DROP", "-j LOG", deny, `-m limit --limit 5/min -j LOG --log-prefix "-j DROP "`), "3 4"},
-		"by protocol":           {forwardChain("ACCEPT", "-m conntrack --ctstate INVALID -j DROP", "-p udp -j REJECT", "-p tcp -j REJECT"), "2 3"},
-		"negated":               {forwardChain("ACCEPT", "-m conntrack ! --ctstate NEW -j DROP", "! -p tcp -j DROP", "-f -j DROP"), ""},
-		"in a chain":            {forwardChain("ACCEPT", deny, "-j wall", "-A wall -i eth1 -j ACCEPT", "-A wall -j DROP"), "2 3"},
-		"chain that returns":    {forwardChain("ACCEPT", "-j wall", "-A wall -i eth1 -j RETURN", "-A wall -j DROP"), ""},
-		"ufw":                   {forwardChain("DROP", "-j ufw-before-forward", "-j ufw-after-forward", "-j ufw-reject-forward"), "2 3"},
-		"comments of the user":  {forwardChain("DROP", `-i gln+ -m comment --comment ganglion -j ACCEPT`, `-m comment --comment "x\" --comment \"ganglion-agent: " -j ACCEPT`, "ours"), ""},
+		"open":                 {forwardChain("ACCEPT", deny), ""},
+		"policy":               {forwardChain("DROP", "-j DOCKER-USER", "-A DOCKER-USER -j RETURN"), "-A -A"},
+		"done":                 {forwardChain("DROP", deny, "ours"), ""},
+		"disabled again":       {forwardChain("ACCEPT", "ours"), ""},
+		"later denial":         {forwardChain("DROP", "ours", deny), "-D -D -A -A"},
+		"twice":                {forwardChain("DROP", "ours", "ours"), "-D -D -D -D -A -A"},
+		"last rule":            {forwardChain("ACCEPT", deny, "-j REJECT --reject-with icmp-host-prohibited"), "2 3"},
+		"behind the last rule": {forwardChain("ACCEPT", "-j DROP", "ours"), "-D -D 1 2"},
+		"logged":               {forwardChain("DROP", "-j LOG", deny, `-m limit --limit 5/min -j LOG --log-prefix "-j DROP "`), "3 4"},
+		"by protocol":          {forwardChain("ACCEPT", "-m conntrack --ctstate INVALID -j DROP", "-p udp -j REJECT", "-p tcp -j REJECT"), "2 3"},
+		"negated":              {forwardChain("ACCEPT", "-m conntrack ! --ctstate NEW -j DROP", "! -p tcp -j DROP", "-f -j DROP"), ""},
+		"in a chain":           {forwardChain("ACCEPT", deny, "-j wall", "-A wall -i eth1 -j ACCEPT", "-A wall -j DROP"), "2 3"},
+		"chain that returns":   {forwardChain("ACCEPT", "-j wall", "-A wall -i eth1 -j RETURN", "-A wall -j DROP"), ""},
+		"ufw":                  {forwardChain("DROP", "-j ufw-before-forward", "-j ufw-after-forward", "-j ufw-reject-forward"), "2 3"},
+		"comments of the user": {
+			forwardChain("DROP", `-i gln+ -m comment --comment ganglion -j ACCEPT`, `-m comment --comment "x\" --comment \"ganglion-agent: " -j ACCEPT`, "ours"),
+			"",
+		},
 		"ufw before our return": {forwardChain("DROP", "ours", "-j ufw-before-forward", "-j ufw-after-forward"), "-D -D 2 3"},
 	} {
 		var got []string
@@ -116,10 +119,13 @@ func TestEntriesOfFirewalld(t *testing.T) {
 		added []zoneEntry
 		want  string // the zone of each entry
 	}{
-		"default zone":      {zoneAssignments{"public", nil}, nil, "trusted trusted public"},
-		"all is trusted":    {zoneAssignments{trustedZone, nil}, nil, ""},
-		"zone of uplink":    {zoneAssignments{"public", map[string]zone{"work": {"interfaces": {"eth0"}}}}, nil, "trusted trusted work"},
-		"zone of source":    {zoneAssignments{"public", map[string]zone{"work": {"interfaces": {"eth0"}}, "home": {"sources": {"10.77.0.0/24"}}}}, nil, "trusted trusted home"},
+		"default zone":   {zoneAssignments{"public", nil}, nil, "trusted trusted public"},
+		"all is trusted": {zoneAssignments{trustedZone, nil}, nil, ""},
+		"zone of uplink": {zoneAssignments{"public", map[string]zone{"work": {"interfaces": {"eth0"}}}}, nil, "trusted trusted work"},
+		"zone of source": {
+			zoneAssignments{"public", map[string]zone{"work": {"interfaces": {"eth0"}}, "home": {"sources": {"10.77.0.0/24"}}}},
+			nil, "trusted trusted home",
+		},
 		"trusted peer":      {zoneAssignments{"public", map[string]zone{trustedZone: {"sources": {"10.77.0.2"}}}}, nil, "trusted trusted"},
 		"links of the user": {zoneAssignments{"public", map[string]zone{trustedZone: {"interfaces": {linkPattern}}}}, nil, "public"},
 		"our links":         {zoneAssignments{"public", map[string]zone{trustedZone: {"interfaces": {linkPattern}}}}, []zoneEntry{join}, "trusted trusted public"},

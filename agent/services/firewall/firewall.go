@@ -139,7 +139,8 @@ func (p *syncPass) run(ctx context.Context) error {
 // the table.
 func (p *syncPass) syncIPTables(ctx context.Context, variant string) (bool, error) {
 	t, err := readIPTables(ctx, variant)
-	if errors.Is(err, exec.ErrNotFound) || err != nil && errorTextContains(err, "incompatible") { // "incompatible" means that nft wrote the table and iptables cannot read it
+	// "incompatible" means that nft wrote the table and iptables cannot read it
+	if errors.Is(err, exec.ErrNotFound) || err != nil && errorTextContains(err, "incompatible") {
 		return false, nil
 	}
 	if err != nil || len(t.policies) == 0 {

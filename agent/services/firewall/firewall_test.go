@@ -137,7 +137,10 @@ func TestUserFirewallChainsAreReportedAndUnchanged(t *testing.T) {
 		"table of iptables": {`table ip filter { chain forward { type filter hook forward priority 0; policy drop; }; }`, 1},
 		"open":              {`table inet wall { chain through { type filter hook forward priority 0; ct state invalid drop; }; }`, 0},
 		"IPv6":              {`table ip6 wall { chain through { type filter hook forward priority 0; policy drop; }; }`, 0},
-		"opened":            {`table inet wall { chain more { iifname { "gln*", "br0" } accept; }; chain through { type filter hook forward priority 0; policy drop; jump more; }; }`, 0},
+		"opened": {
+			`table inet wall { chain more { iifname { "gln*", "br0" } accept; }; chain through { type filter hook forward priority 0; policy drop; jump more; }; }`,
+			0,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newHost(t)

@@ -32,7 +32,9 @@ func builtinChainForHook(c *nftables.Chain) string {
 		strings.HasPrefix(c.Table.Name, "ganglion") || strings.HasPrefix(c.Table.Name, "firewalld") {
 		return ""
 	}
-	return map[nftables.ChainHook]string{*nftables.ChainHookInput: chainInput, *nftables.ChainHookForward: chainForward, *nftables.ChainHookOutput: chainOutput}[*c.Hooknum]
+	return map[nftables.ChainHook]string{
+		*nftables.ChainHookInput: chainInput, *nftables.ChainHookForward: chainForward, *nftables.ChainHookOutput: chainOutput,
+	}[*c.Hooknum]
 }
 
 // blocksCopies reports whether a base chain drops packets by default and has no rule for the copies' interfaces.
@@ -112,5 +114,8 @@ func (t RequiredTraffic) nftAdvice(c *nftables.Chain) Advice {
 	} else {
 		where += "TABLE CHAIN"
 	}
-	return Advice{Firewall: "nftables", Commands: []string{fmt.Sprintf("nft 'insert rule %s %s accept'", where, strings.Join(lines, " accept; insert rule "+where+" "))}}
+	return Advice{
+		Firewall: "nftables",
+		Commands: []string{fmt.Sprintf("nft 'insert rule %s %s accept'", where, strings.Join(lines, " accept; insert rule "+where+" "))},
+	}
 }

@@ -76,8 +76,11 @@ func (z zoneAssignments) zoneFor(from netip.Addr, link string) string {
 // into a zone, they stay there.
 func (z zoneAssignments) entries(need RequiredTraffic, added []zoneEntry, uplink func(netip.Addr) string) (out []zoneEntry) {
 	join := zoneEntry{Zone: trustedZone, Kind: kindInterface, Value: linkPattern}
-	if currentZone := z.zoneOfInterface(linkPattern); z.defaultZone != trustedZone && (currentZone == "" || currentZone == trustedZone && slices.Contains(added, join)) {
-		out = append(out, zoneEntry{Zone: trustedZone, Kind: kindRule, Value: fmt.Sprintf("rule priority=32767 family=ipv4 source address=%s reject", need.Range)}, join)
+	if currentZone := z.zoneOfInterface(linkPattern); z.defaultZone != trustedZone &&
+		(currentZone == "" || currentZone == trustedZone && slices.Contains(added, join)) {
+		out = append(out, zoneEntry{
+			Zone: trustedZone, Kind: kindRule, Value: fmt.Sprintf("rule priority=32767 family=ipv4 source address=%s reject", need.Range),
+		}, join)
 	}
 	for _, peer := range need.Peers {
 		if e := need.tunnelPortRule(z.zoneFor(peer, uplink(peer)), need.sourcePrefixFor(peer)); e.Zone != trustedZone && !slices.Contains(out, e) {

@@ -85,7 +85,8 @@ func (r *ruleset) addDNS(self names.Peer, fallback netip.Addr) {
 			field(sourcePort, netns.DNSPort), field(destinationPort, netns.DNSPort), field(udpLength, udpHeader+len(payload)), element,
 			exprList(&expr.Dynset{SrcRegKey: reg, SetName: alive.Name, SetID: alive.ID, Operation: operation}), drop())
 	}
-	r.addBaseChain("dns-output", nftables.ChainTypeNAT, nftables.ChainHookOutput, priorityDNS, signal(DNSAlive, unix.NFT_DYNSET_OP_UPDATE), signal(DNSGone, dynsetDelete))
+	r.addBaseChain("dns-output", nftables.ChainTypeNAT, nftables.ChainHookOutput,
+		priorityDNS, signal(DNSAlive, unix.NFT_DYNSET_OP_UPDATE), signal(DNSGone, dynsetDelete))
 }
 
 func bigEndianUint16(n int) []byte { return binary.BigEndian.AppendUint16(nil, uint16(n)) }

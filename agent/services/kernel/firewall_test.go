@@ -9,7 +9,10 @@ import (
 
 func TestAllowCommandNamesNoChainOfTheAgent(t *testing.T) {
 	input := func(table string) *nftables.Chain {
-		return &nftables.Chain{Table: &nftables.Table{Name: table, Family: nftables.TableFamilyIPv4}, Name: "in", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput}
+		return &nftables.Chain{
+			Table: &nftables.Table{Name: table, Family: nftables.TableFamilyIPv4},
+			Name:  "in", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput,
+		}
 	}
 	for want, chains := range map[string][]*nftables.Chain{
 		"iptables -I INPUT -s 10.0.0.0/24 -j ACCEPT":             {input(tableName)},

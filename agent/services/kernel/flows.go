@@ -20,7 +20,10 @@ import (
 //
 // Other established connections to former backends stay open. EndFlows returns the addresses of those backends' hosts.
 func EndFlows(view names.View, deadHosts []netip.Addr) (connectedHosts []netip.Addr, err error) {
-	s := &staleFlowFilter{view: view, published: map[netip.AddrPort][]names.Backend{}, services: make(map[netip.Addr]names.Service, len(view.Services)), deadHosts: deadHosts, ranges: rangesOf(view)}
+	s := &staleFlowFilter{
+		view: view, published: map[netip.AddrPort][]names.Backend{},
+		services: make(map[netip.Addr]names.Service, len(view.Services)), deadHosts: deadHosts, ranges: rangesOf(view),
+	}
 	for _, service := range view.Services {
 		s.services[service.Addr] = service
 		for _, p := range service.Ports {

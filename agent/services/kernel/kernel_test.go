@@ -68,7 +68,8 @@ func newHost(t testing.TB, self, prefix string) *host {
 		t.Skip("needs root, network namespaces and the nft command")
 	}
 	h := &host{TB: t, self: netip.MustParseAddr(self), prefix: netip.MustParsePrefix(prefix), changed: make(chan struct{}, 1)}
-	h.sh("ip link set lo up; ip link add eth0 type veth peer name eth1; ip link set eth0 up; ip link set eth1 up; ip addr add 10.77.0.1/24 dev eth0; ip addr add fd77::1/64 dev eth0 nodad")
+	h.sh("ip link set lo up; ip link add eth0 type veth peer name eth1; ip link set eth0 up; " +
+		"ip link set eth1 up; ip addr add 10.77.0.1/24 dev eth0; ip addr add fd77::1/64 dev eth0 nodad")
 	// The kernel adds the local route of an IPv6 address in the background.
 	waittest.For(t, "the local route", waittest.True(func() bool { return strings.Contains(h.sh("ip -6 route show table local"), "fd77::1") }))
 
@@ -95,7 +96,8 @@ func newHost(t testing.TB, self, prefix string) *host {
 			t.Error(err)
 		}
 		h.Close()
-		if left := h.sh("nft list tables; ip route show table all; ip rule; ip -6 rule"); strings.Contains(left, tableName) || strings.Contains(left, fmt.Sprint("proto ", routeProtocol)) {
+		if left := h.sh("nft list tables; ip route show table all; ip rule; ip -6 rule"); strings.Contains(left, tableName) ||
+			strings.Contains(left, fmt.Sprint("proto ", routeProtocol)) {
 			t.Errorf("left after Remove:\n%s", left)
 		}
 		if left := h.sh("ip rule; ip -6 rule"); strings.Contains(left, " to ") || strings.Contains(left, "fwmark") {
@@ -342,7 +344,8 @@ func TestOneAgentOwnsTheTable(t *testing.T) {
 func TestCheckNoNetworkOverlap(t *testing.T) {
 	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
 	h.apply(h.service(1))
-	h.sh("ip route add default via 10.77.0.9; ip route add 10.0.0.0/8 via 10.77.0.9; ip route add 10.5.5.0/24 via 10.77.0.9; ip addr add 10.6.0.254/32 dev eth1; ip addr add 172.16.0.1/12 dev eth1")
+	h.sh("ip route add default via 10.77.0.9; ip route add 10.0.0.0/8 via 10.77.0.9; " +
+		"ip route add 10.5.5.0/24 via 10.77.0.9; ip addr add 10.6.0.254/32 dev eth1; ip addr add 172.16.0.1/12 dev eth1")
 	for prefix, free := range map[string]bool{"198.19.0.0/17": true, "10.6.0.0/24": true, "10.77.0.0/16": false, "10.5.0.0/16": false, "172.20.0.0/16": false} {
 		p := netip.MustParsePrefix(prefix)
 		if err := CheckNoNetworkOverlap(p, topology.ReservedLastAddr(p)); (err == nil) != free {
@@ -366,7 +369,8 @@ func TestListeners(t *testing.T) {
 func TestAllowCommand(t *testing.T) {
 	bothFamilies(t, func(t *testing.T, h *host) {
 		h.apply(h.service(1, h.copyOf("a")))
-		h.sh("nft add table inet wall; nft 'add chain inet wall gate { type filter hook input priority 0; policy drop; }; add rule inet wall gate ct state established,related accept; add rule inet wall gate meta l4proto tcp reject'")
+		h.sh("nft add table inet wall; nft 'add chain inet wall gate { type filter hook input priority 0; policy drop; }; " +
+			"add rule inet wall gate ct state established,related accept; add rule inet wall gate meta l4proto tcp reject'")
 		if _, err := net.Dial("tcp", netip.AddrPortFrom(h.self, h.written.Services[0].Ports[0].Backends[0].Addr.Port()).String()); err == nil {
 			t.Fatal("the firewall is open")
 		}

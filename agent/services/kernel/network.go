@@ -47,11 +47,15 @@ func layoutOf(view names.View, uplinks []string) networkLayout {
 	if view.Network == nil {
 		return networkLayout{usesNoRetryMark: slices.ContainsFunc(view.Services, names.Service.IsPerCopyAddress)}
 	}
-	return networkLayout{view.Network.Range, view.Self.Block, view.Network.Port, view.Network.Link == topology.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks, true, nil}
+	return networkLayout{
+		view.Network.Range, view.Self.Block, view.Network.Port,
+		view.Network.Link == topology.LinkVXLAN && len(view.Network.Hosts) > 1, uplinks, true, nil,
+	}
 }
 
 func (l networkLayout) equal(o networkLayout) bool {
-	return l.copyRange == o.copyRange && l.block == o.block && l.port == o.port && l.unauthenticated == o.unauthenticated && l.usesNoRetryMark == o.usesNoRetryMark && slices.Equal(l.uplinks, o.uplinks) && slices.Equal(l.sources, o.sources)
+	return l.copyRange == o.copyRange && l.block == o.block && l.port == o.port && l.unauthenticated == o.unauthenticated &&
+		l.usesNoRetryMark == o.usesNoRetryMark && slices.Equal(l.uplinks, o.uplinks) && slices.Equal(l.sources, o.sources)
 }
 
 func (l networkLayout) gateway() netip.Addr { return names.Peer{Block: l.block}.Gateway() }
@@ -126,7 +130,8 @@ func (r *ruleset) addIsolation() {
 	r.addRegularChain("isolate",
 		slices.Concat(r.loadDaddr(), equals(r.network.gateway().AsSlice()), matchInternalOnlySender(), goTo(chainRefuse)),
 		slices.Concat(addrIn(daddrOffset, expr.CmpOpEq, netip.PrefixFrom(r.network.block.Addr(), 31)), accept()), // resolver and gateway
-		slices.Concat([]expr.Any{&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}, loadAddr(firstWord+1, daddrOffset)}, matchSetMember(setRefers), accept()),
+		slices.Concat([]expr.Any{&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}, loadAddr(firstWord+1, daddrOffset)},
+			matchSetMember(setRefers), accept()),
 		slices.Concat(exprList(&expr.Meta{Key: expr.MetaKeyIIFGROUP, Register: firstWord}), applyVerdictMap(setSenders)),
 		goTo(chainRefuse))
 	r.addBaseChain("isolate-prerouting", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, priorityIsolate,
@@ -172,10 +177,12 @@ func (r *ruleset) addForwardChain() {
 
 	r.addRegularChain("leaving", leaving...)
 	r.addRegularChain("clamp",
-		slices.Concat(matchOurLink(expr.MetaKeyIIFNAME, expr.CmpOpNeq), matchOurLink(expr.MetaKeyOIFNAME, expr.CmpOpNeq), exprList(&expr.Verdict{Kind: expr.VerdictReturn})),
+		slices.Concat(matchOurLink(expr.MetaKeyIIFNAME, expr.CmpOpNeq),
+			matchOurLink(expr.MetaKeyOIFNAME, expr.CmpOpNeq), exprList(&expr.Verdict{Kind: expr.VerdictReturn})),
 		clampMSS())
 	r.addBaseChain("filter-forward", nftables.ChainTypeFilter, nftables.ChainHookForward, priorityForward,
-		slices.Concat(matchProtocol(unix.IPPROTO_TCP), exprList(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: tcpFlagsOffset, Len: 1}),
+		slices.Concat(matchProtocol(unix.IPPROTO_TCP),
+			exprList(&expr.Payload{DestRegister: reg, Base: expr.PayloadBaseTransportHeader, Offset: tcpFlagsOffset, Len: 1}),
 			maskedEquals([]byte{tcpSYN}, []byte{tcpSYN}), jump("clamp")),
 		slices.Concat(matchCtState(expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), accept()),
 		slices.Concat(matchOurLink(expr.MetaKeyIIFNAME, expr.CmpOpEq), accept()), // the sender's host has already applied the isolation rules
@@ -284,7 +291,10 @@ func compareCtBits(key expr.CtKey, bits uint32, op expr.CmpOp) []expr.Any {
 }
 
 func markPacket() []expr.Any {
-	return []expr.Any{&expr.Meta{Key: expr.MetaKeyMARK, Register: reg}, setAllowedBitInMark(), &expr.Meta{Key: expr.MetaKeyMARK, Register: reg, SourceRegister: true}}
+	return []expr.Any{
+		&expr.Meta{Key: expr.MetaKeyMARK, Register: reg}, setAllowedBitInMark(),
+		&expr.Meta{Key: expr.MetaKeyMARK, Register: reg, SourceRegister: true},
+	}
 }
 
 func setAllowedBitInMark() expr.Any {

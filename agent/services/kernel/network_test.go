@@ -40,10 +40,15 @@ func (h *host) randomView(r *rand.Rand) names.View {
 			a.Networks[[]string{intent.DefaultNetwork, "Back.end"}[r.IntN(2)]] = intent.Network{Internal: r.IntN(2) == 0, External: r.IntN(2) == 0}
 		}
 		publish := []string{"", fmt.Sprint(8080 + slot), fmt.Sprint("127.0.0.1:", 8080+slot)}[r.IntN(3)]
-		a.Ports = []topology.ServicePort{{Name: "http", Number: 80, Protocol: intent.ProtocolBoth, Publish: intent.Port{Publish: intent.HostPort(publish)}.Published()}}
+		a.Ports = []topology.ServicePort{
+			{Name: "http", Number: 80, Protocol: intent.ProtocolBoth, Publish: intent.Port{Publish: intent.HostPort(publish)}.Published()},
+		}
 		if r.IntN(2) == 0 {
 			at := []string{"", "127.0.0.1:"}[r.IntN(2)] + fmt.Sprint(10000+10*slot)
-			a.Ports = append(a.Ports, topology.ServicePort{Name: "rtp", Number: 10000, Protocol: intent.ProtocolBoth, Publish: intent.Port{Publish: intent.HostPort(at)}.Published(), Count: 2 + r.IntN(2)})
+			a.Ports = append(a.Ports, topology.ServicePort{
+				Name: "rtp", Number: 10000, Protocol: intent.ProtocolBoth,
+				Publish: intent.Port{Publish: intent.HostPort(at)}.Published(), Count: 2 + r.IntN(2),
+			})
 		}
 		for n := range r.IntN(3) {
 			at := byte(1 + r.IntN(2))

@@ -56,7 +56,8 @@ func (p portRange) backendFor(dest netip.AddrPort, proto byte) (backend netip.Ad
 	if offset < 0 || offset >= p.count || !slices.Contains([]byte(p.protocols), proto) || slices.Contains(p.busy, int(dest.Port())) {
 		return backend, false
 	}
-	return netip.AddrPortFrom(p.backend.Addr(), p.backend.Port()+dest.Port()-p.published.Port()), p.published.Addr().IsUnspecified() || p.published.Addr() == dest.Addr()
+	return netip.AddrPortFrom(p.backend.Addr(), p.backend.Port()+dest.Port()-p.published.Port()), p.published.Addr().IsUnspecified() ||
+		p.published.Addr() == dest.Addr()
 }
 
 // portTranslationMapName returns the name of the nftables map from the host's ports to the copy's ports, or "" if they are the same. A
@@ -122,7 +123,9 @@ func (r *ruleset) rangeRules(p portRange, proto byte) (rules [][]expr.Any) {
 		rules = append(rules, slices.Concat(match, equals(bigEndianUint16(port)), exprList(&expr.Verdict{Kind: expr.VerdictReturn})))
 	}
 	first := int(p.published.Port())
-	match = slices.Concat(match, exprList(&expr.Range{Op: expr.CmpOpEq, Register: reg, FromData: bigEndianUint16(first), ToData: bigEndianUint16(first + p.count - 1)}), markPacket())
+	match = slices.Concat(match, exprList(&expr.Range{
+		Op: expr.CmpOpEq, Register: reg, FromData: bigEndianUint16(first), ToData: bigEndianUint16(first + p.count - 1),
+	}), markPacket())
 	if !p.backend.IsValid() {
 		return append(rules, slices.Concat(match, goTo(chainRefuse)))
 	}

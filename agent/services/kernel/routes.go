@@ -48,7 +48,8 @@ func isRouted(prefix netip.Prefix, self netip.Addr) bool {
 
 // removeRoutes removes the routes that this package has added, except those to the given prefix.
 func removeRoutes(keep netip.Prefix) error {
-	routes, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: routeProtocol, LinkIndex: loopbackIndex}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_OIF)
+	routes, err := netlink.RouteListFiltered(netlink.FAMILY_ALL,
+		&netlink.Route{Protocol: routeProtocol, LinkIndex: loopbackIndex}, netlink.RT_FILTER_PROTOCOL|netlink.RT_FILTER_OIF)
 	errs := []error{rtnl.IgnoreDumpInterrupted(err)}
 	for _, r := range routes {
 		if rtnl.Prefix(r.Dst) != keep {

@@ -31,7 +31,8 @@ func ruleTo(prefix netip.Prefix, priority int) netlink.Rule {
 // isOurRule reports whether this package has added a routing rule.
 func isOurRule(r netlink.Rule) bool {
 	return (r.Protocol == ruleProtocol || r.Protocol == routeProtocol) &&
-		(r.Dst != nil && r.Priority >= firstGuardPriority && r.Priority <= rulePriority || r.Goto == firstGuardPriority || r.Mask != nil && *r.Mask == allowedPacketMark|sourceMarks)
+		(r.Dst != nil && r.Priority >= firstGuardPriority && r.Priority <= rulePriority ||
+			r.Goto == firstGuardPriority || r.Mask != nil && *r.Mask == allowedPacketMark|sourceMarks)
 }
 
 // listRules returns the routing rules of the host. A kernel without policy routing has none.

@@ -283,7 +283,10 @@ func (r *ruleset) translateByIndex(targets []names.Backend) []expr.Any {
 		elements[i] = nftables.SetElement{Key: nativeUint32(uint32(i)), Val: append(b.Addr.Addr().AsSlice(), portField(b.Addr.Port())...)[:kind.Bytes]}
 	}
 	r.err = cmp.Or(r.err, r.conn.AddSet(backends, elements))
-	return []expr.Any{&expr.Lookup{SourceRegister: reg, DestRegister: reg, IsDestRegSet: true, SetName: backends.Name, SetID: backends.ID}, r.translation(hasPorts)}
+	return []expr.Any{
+		&expr.Lookup{SourceRegister: reg, DestRegister: reg, IsDestRegSet: true, SetName: backends.Name, SetID: backends.ID},
+		r.translation(hasPorts),
+	}
 }
 
 // translation changes the destination to the address in reg, and with withPort also to the port behind that address.
@@ -336,7 +339,9 @@ func notLoopback(iface expr.MetaKey) []expr.Any {
 }
 
 func maskedEquals(mask, value []byte) []expr.Any {
-	return append(exprList(&expr.Bitwise{SourceRegister: reg, DestRegister: reg, Len: uint32(len(mask)), Mask: mask, Xor: make([]byte, len(mask))}), equals(value)...)
+	return append(exprList(&expr.Bitwise{
+		SourceRegister: reg, DestRegister: reg, Len: uint32(len(mask)), Mask: mask, Xor: make([]byte, len(mask)),
+	}), equals(value)...)
 }
 
 func equals(value []byte) []expr.Any {

@@ -63,7 +63,10 @@ func Apply(c Config) error {
 	}
 	if dev != nil {
 		for _, p := range c.peers() {
-			r := netlink.Route{Dst: rtnl.IPNet(p.Block), Type: unix.RTN_UNICAST, LinkIndex: dev.Attrs().Index, Src: c.self().Gateway().AsSlice(), Scope: netlink.SCOPE_LINK}
+			r := netlink.Route{
+				Dst: rtnl.IPNet(p.Block), Type: unix.RTN_UNICAST, LinkIndex: dev.Attrs().Index,
+				Src: c.self().Gateway().AsSlice(), Scope: netlink.SCOPE_LINK,
+			}
 			if c.Network.Link == topology.LinkVXLAN {
 				r.Gw, r.Flags, r.Scope = p.Gateway().AsSlice(), unix.RTNH_F_ONLINK, netlink.SCOPE_UNIVERSE
 			}
@@ -194,7 +197,8 @@ func CheckNoNetworkOverlap(n *names.Network) error {
 		to := rtnl.Prefix(r.Dst)
 		inside := to.Bits() >= n.Range.Bits() && n.Range.Contains(to.Addr())
 		onLink := r.Scope == netlink.SCOPE_LINK && r.Protocol == unix.RTPROT_KERNEL && to.Overlaps(n.Range)
-		if !inside && !onLink || r.Protocol == routeProtocol || slices.ContainsFunc(gateways, func(a netlink.Addr) bool { return rtnl.Prefix(a.IPNet) == to || a.IP.Equal(r.Src) }) {
+		if !inside && !onLink || r.Protocol == routeProtocol ||
+			slices.ContainsFunc(gateways, func(a netlink.Addr) bool { return rtnl.Prefix(a.IPNet) == to || a.IP.Equal(r.Src) }) {
 			continue
 		}
 		dev, err := netlink.LinkByIndex(r.LinkIndex)

@@ -66,7 +66,9 @@ func wireGuardChange(dev *wgtypes.Device, c Config) (change wgtypes.Config) {
 		old := others[key]
 		delete(others, key)
 		if old.Endpoint.String() != endpoint.String() || len(old.AllowedIPs) != 1 || rtnl.Prefix(&old.AllowedIPs[0]) != p.Block {
-			change.Peers = append(change.Peers, wgtypes.PeerConfig{PublicKey: key, Endpoint: endpoint, ReplaceAllowedIPs: true, AllowedIPs: []net.IPNet{*rtnl.IPNet(p.Block)}})
+			change.Peers = append(change.Peers, wgtypes.PeerConfig{
+				PublicKey: key, Endpoint: endpoint, ReplaceAllowedIPs: true, AllowedIPs: []net.IPNet{*rtnl.IPNet(p.Block)},
+			})
 		}
 	}
 

@@ -43,7 +43,10 @@ func shortDNSNamesOf(app string, networkConfig names.Reach, network string) []sh
 // NewAppNameIndex builds the index of DNS names for all app networks. The table supplies each app's networks and aliases, and the
 // view supplies the IP addresses.
 func NewAppNameIndex(zone string, t names.Table, v names.View) AppNameIndex {
-	s := AppNameIndex{zone: zone, gateway: v.Self.Gateway(), apps: make(map[string]appEntry, len(t.Apps)), owners: map[names.NetworkID]map[string][]shortNameEntry{}}
+	s := AppNameIndex{
+		zone: zone, gateway: v.Self.Gateway(), apps: make(map[string]appEntry, len(t.Apps)),
+		owners: map[names.NetworkID]map[string][]shortNameEntry{},
+	}
 	for app, a := range t.Apps {
 		service, served := v.Service(app)
 		if s.apps[app] = (appEntry{a.Reach, service.Addr, maps.Collect(v.Peers(app))}); !served || service.IsPerCopyAddress() {

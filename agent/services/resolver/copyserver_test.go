@@ -78,7 +78,8 @@ func TestNamesOfPeers(t *testing.T) {
 		"blog PTR 2.0.19.198.in-addr.arpa.":      "NOERROR 0.copies.shop-db.main.internal.",
 	} {
 		q := strings.Fields(question)
-		m := (&copyNames{zone, NewAppNameIndex(zone.Name, table, zone.View)}).answerQueryFromCopy(q[0], false, netip.Addr{}, new(dns.Msg).SetQuestion(q[2], dns.StringToType[q[1]]))
+		m := (&copyNames{zone, NewAppNameIndex(zone.Name, table, zone.View)}).answerQueryFromCopy(q[0],
+			false, netip.Addr{}, new(dns.Msg).SetQuestion(q[2], dns.StringToType[q[1]]))
 		if got := summary(m); got != want {
 			t.Errorf("%s: got %s, want %s", question, got, want)
 		}

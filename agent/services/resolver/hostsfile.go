@@ -166,7 +166,8 @@ func replaceByRename(path string, info fs.FileInfo, old, content []byte) error {
 	}
 	owner := info.Sys().(*syscall.Stat_t)
 	_, err = f.Write(content)
-	if err := errors.Join(err, f.Chown(int(owner.Uid), int(owner.Gid)), f.Chmod(info.Mode().Perm()), f.Sync(), f.Close(), checkNoOtherWriter(path, old)); err != nil {
+	if err := errors.Join(err, f.Chown(int(owner.Uid), int(owner.Gid)),
+		f.Chmod(info.Mode().Perm()), f.Sync(), f.Close(), checkNoOtherWriter(path, old)); err != nil {
 		return err
 	}
 

@@ -30,7 +30,11 @@ func testZone(n int) Zone {
 		http.Backends = append(http.Backends, names.Backend{Host: host, Addr: netip.AddrPortFrom(addr, uint16(20000+i))})
 	}
 	z.View = names.View{Range: netip.MustParsePrefix("198.19.0.0/17"), Services: []names.Service{
-		{App: "dns", Addr: netip.MustParseAddr("198.19.0.2"), Ports: []names.Port{{ServicePort: topology.ServicePort{Name: "dns", Number: 53, Protocol: intent.ProtocolUDP}}}},
+		{
+			App: "dns", Addr: netip.MustParseAddr("198.19.0.2"), Ports: []names.Port{
+				{ServicePort: topology.ServicePort{Name: "dns", Number: 53, Protocol: intent.ProtocolUDP}},
+			},
+		},
 		{App: "web", Addr: netip.MustParseAddr("198.19.0.1"), Ports: []names.Port{http}},
 	}}
 	return z
@@ -80,9 +84,15 @@ func TestZoneAnswersQueries(t *testing.T) {
 }
 
 func TestAnswersOfIPv6(t *testing.T) {
-	z := Zone{Name: "main.internal", View: names.View{Range: netip.MustParsePrefix("fd12:3456::/64"), Services: []names.Service{{App: "web", Addr: netip.MustParseAddr("fd12:3456::1")}}}}
+	z := Zone{
+		Name: "main.internal", View: names.View{
+			Range:    netip.MustParsePrefix("fd12:3456::/64"),
+			Services: []names.Service{{App: "web", Addr: netip.MustParseAddr("fd12:3456::1")}},
+		},
+	}
 	reverse, _ := dns.ReverseAddr("fd12:3456::1")
-	got := summary(z.Answer(new(dns.Msg).SetQuestion("web.main.internal.", dns.TypeAAAA))) + ", " + summary(z.Answer(new(dns.Msg).SetQuestion(reverse, dns.TypePTR)))
+	got := summary(z.Answer(new(dns.Msg).SetQuestion("web.main.internal.", dns.TypeAAAA))) +
+		", " + summary(z.Answer(new(dns.Msg).SetQuestion(reverse, dns.TypePTR)))
 	if got != "NOERROR fd12:3456::1, NOERROR web.main.internal." || z.ReverseZones()[0] != "0.0.0.0.0.0.0.0.6.5.4.3.2.1.d.f.ip6.arpa" {
 		t.Errorf("got %s in %s", got, z.ReverseZones())
 	}
@@ -158,7 +168,8 @@ func FuzzHostsFile(f *testing.F) {
 		if twice := replaceHostsBlock(once, block); !bytes.Equal(once, twice) {
 			t.Errorf("%q, then %q", once, twice)
 		}
-		if a, b := replaceHostsBlock(once, nil), replaceHostsBlock(file, nil); !bytes.Equal(bytes.TrimSuffix(a, []byte("\n")), bytes.TrimSuffix(b, []byte("\n"))) && !bytes.Equal(a, append(b, '\n')) {
+		if a, b := replaceHostsBlock(once, nil), replaceHostsBlock(file,
+			nil); !bytes.Equal(bytes.TrimSuffix(a, []byte("\n")), bytes.TrimSuffix(b, []byte("\n"))) && !bytes.Equal(a, append(b, '\n')) {
 			t.Errorf("removed: %q, want %q", a, b)
 		}
 	})

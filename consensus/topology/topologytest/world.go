@@ -18,7 +18,9 @@ type World struct {
 // NewWorld returns a founded mesh without hosts.
 func NewWorld(t testing.TB) *World {
 	w := &World{T: t, State: topology.New()}
-	w.Must(topology.Command{Found: &topology.InitializeMesh{MeshID: "mesh-id", Name: "main", CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: []byte("gossip")}})
+	w.Must(topology.Command{
+		Found: &topology.InitializeMesh{MeshID: "mesh-id", Name: "main", CACert: []byte("cert"), CAKey: []byte("key"), GossipKey: []byte("gossip")},
+	})
 	return w
 }
 
@@ -95,7 +97,9 @@ func (w *World) App(name string) topology.App {
 
 // Borrow grants a host tokens of the action budget.
 func (w *World) Borrow(host string, tokens int, returned ...uint64) topology.Result {
-	return w.Apply(topology.Command{Lend: &topology.GrantActionBudget{Host: host, Boot: "b", Tokens: tokens, Time: topology.BudgetTokenLifetime, Returned: returned}})
+	return w.Apply(topology.Command{
+		Lend: &topology.GrantActionBudget{Host: host, Boot: "b", Tokens: tokens, Time: topology.BudgetTokenLifetime, Returned: returned},
+	})
 }
 
 // Evict grants a host a budget token, and spends it on evicting an app from that host.

@@ -43,7 +43,8 @@ func newExtensionSchemas() extensionSchemas {
 	project["notify"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Notify]()))
 	project["host"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Host]()))
 	project["ingress"] = schemaOfHCLBlock(reflect.TypeFor[intent.Ingress]())
-	project["reflex"], service["reflex"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Reflex]())), namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Reflex]()))
+	project["reflex"], service["reflex"] = namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Reflex]())),
+		namedMappingOf(schemaOfHCLBlock(reflect.TypeFor[intent.Reflex]()))
 
 	service["schedule"] = &valueSchema{}
 	service["route"] = &valueSchema{kind: anything}
@@ -54,7 +55,10 @@ func newExtensionSchemas() extensionSchemas {
 
 	mount := data()
 	mount["as"] = &valueSchema{}
-	return extensionSchemas{project: schemaAllowingEmptyBlocks(project), service: schemaAllowingEmptyBlocks(service), volume: schemaAllowingEmptyBlocks(data()), mount: schemaAllowingEmptyBlocks(mount)}
+	return extensionSchemas{
+		project: schemaAllowingEmptyBlocks(project), service: schemaAllowingEmptyBlocks(service),
+		volume: schemaAllowingEmptyBlocks(data()), mount: schemaAllowingEmptyBlocks(mount),
+	}
 }
 
 // schemaOfHCLBlock derives a YAML schema from the struct type of an HCL block.

@@ -150,7 +150,10 @@ func (l *loader) mergeEnvAndLabelFiles(s *Node, vars lookup) {
 		if format.String() != "" && format.Text != "raw" {
 			l.fail(format.Pos, "env_file has the format %s; write raw, or remove the key", format.quoted())
 		}
-		env = append(env, envFile{pos: f.Pos, path: path.Clean(f.Get("path").String()), optional: f.Get("required").String() == "false", raw: format.String() == "raw"})
+		env = append(env, envFile{
+			pos: f.Pos, path: path.Clean(f.Get("path").String()),
+			optional: f.Get("required").String() == "false", raw: format.String() == "raw",
+		})
 	}
 	for _, f := range s.remove("label_file").All() {
 		labels = append(labels, envFile{pos: f.Pos, path: path.Clean(f.Text)})

@@ -30,7 +30,10 @@ type loader struct {
 
 // Load reads a project. Its error is a *Problem.
 func Load(input Input) (*Project, error) {
-	l := &loader{projectReader: projectReader{warned: map[string]bool{}, unset: map[string]bool{}}, input: input, texts: map[string]string{}, envFiles: map[envFile][]assignment{}}
+	l := &loader{
+		projectReader: projectReader{warned: map[string]bool{}, unset: map[string]bool{}},
+		input:         input, texts: map[string]string{}, envFiles: map[envFile][]assignment{},
+	}
 	vars := l.projectVariables(".", l.lookupEnv)
 	p, dir := &Project{Files: slices.Clone(input.Files)}, "."
 	if len(p.Files) == 0 {
@@ -181,7 +184,8 @@ func normalizeProjectName(name string) string {
 func (l *loader) projectName(docs []*Node, dir string, vars lookup) string {
 	if given := cmp.Or(l.input.Name, vars.text(projectVariable)); given != "" {
 		if normalizeProjectName(given) != given {
-			l.fail(Pos{}, "the project name of the flag or of %s is invalid; use lower-case letters, digits, - and _, and begin with a letter or a digit", projectVariable)
+			l.fail(Pos{}, "the project name of the flag or of %s is invalid; use lower-case letters, digits, - and _, and begin with a letter or a digit",
+				projectVariable)
 		}
 		return given
 	}

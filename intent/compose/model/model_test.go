@@ -59,8 +59,10 @@ func TestReadsSmallProjectsAsComposeGoDoes(t *testing.T) {
 			"compose.yaml": "services: {b: {extends: {file: p/a.yaml, service: a}}}",
 			"p/a.yaml":     service("extends: {file: q/a.yaml, service: a}"), "p/q/a.yaml": service("volumes: [../x:/x]"),
 		},
-		"optional dependency": {"compose.yaml": service("depends_on: {b: {condition: service_started, required: false}}") + "  b: {image: y, profiles: [p], env_file: none}\n"},
-		"shared namespace":    {"compose.yaml": service("network_mode: 'service:b'") + "  b: {image: y}\n"},
+		"optional dependency": {
+			"compose.yaml": service("depends_on: {b: {condition: service_started, required: false}}") + "  b: {image: y, profiles: [p], env_file: none}\n",
+		},
+		"shared namespace": {"compose.yaml": service("network_mode: 'service:b'") + "  b: {image: y}\n"},
 		"resources": {"compose.yaml": service("networks: [n], volumes: ['vol:/v', 'C:\\d:/d:ro']") +
 			"networks: {n: {external: {name: other}}, m: {external: true}}\nvolumes: {vol: {driver: local, driver_opts: {o: bind, type: none, device: ./v}}}"},
 		"label file":    {"compose.yaml": service("label_file: l, labels: [a=own]"), "l": "a=1\nb=${a}2"},

@@ -99,7 +99,8 @@ func plain(n *model.Node, dir, parent string) any {
 		return nil
 	case n.Scalar && isPath && parent != "environment" && n.Text != "" && strings.ContainsAny(n.Text[:1], ".~"):
 		return absolute(dir, n.Text)
-	case notNumber == nil && slices.Contains(strings.Fields("ulimits/ ports healthcheck tmpfs update_config rollback_config restart_policy placement networks/"), parent) && n.Key != "published":
+	case notNumber == nil && slices.Contains(strings.Fields("ulimits/ ports healthcheck tmpfs update_config rollback_config restart_policy placement networks/"),
+		parent) && n.Key != "published":
 		return int(number)
 	case n.Scalar && n.Key == "external":
 		return n.True()

@@ -88,5 +88,7 @@ func (d *document) checkPortAndAddDefaults(n *Node) {
 }
 
 func portIdentity(n *Node) string {
-	return strings.Join([]string{cmp.Or(n.Get("host_ip").String(), "0.0.0.0"), n.Get("published").String(), n.Get("target").String(), n.Get("protocol").String()}, " ")
+	return strings.Join([]string{
+		cmp.Or(n.Get("host_ip").String(), "0.0.0.0"), n.Get("published").String(), n.Get("target").String(), n.Get("protocol").String(),
+	}, " ")
 }

@@ -15,9 +15,15 @@ import (
 var spellings = [][]string{
 	{"command", `serve --name "a b" $WORD`, `[run, "${EMPTY:-x y}", '$$HOME']`, `""`, `[]`, `null`, `sh -c 'a && b' ${WORDS} \" ''`, `a $$(b c) 2>d`},
 	{"entrypoint", `/init`, `["/bin/sh", "-c"]`, `""`},
-	{"environment", `[A=1, WORD, UNSET, "B=${WORD}=x", "${WORD}_X=", A=2]`, `{A: 1.10, B: yes, C: true, D: 0x10, WORD: null, E: "${UNSET-${WORD:+y}}"}`, `{F: "$WORDS $", LINE: null}`},
+	{
+		"environment", `[A=1, WORD, UNSET, "B=${WORD}=x", "${WORD}_X=", A=2]`,
+		`{A: 1.10, B: yes, C: true, D: 0x10, WORD: null, E: "${UNSET-${WORD:+y}}"}`, `{F: "$WORDS $", LINE: null}`,
+	},
 	{"env_file", `one.env`, `[two.env, one.env]`, `[{path: none.env, required: false}, ./two.env]`},
-	{"ports", `[80, "8080:80", "127.0.0.1::81/udp"]`, `["[::1]:98-101:8-11", "${PORT}:80", "70-72:7"]`, `[{target: 80, published: "8080", name: web}, {target: 9, mode: host}]`},
+	{
+		"ports", `[80, "8080:80", "127.0.0.1::81/udp"]`, `["[::1]:98-101:8-11", "${PORT}:80", "70-72:7"]`,
+		`[{target: 80, published: "8080", name: web}, {target: 9, mode: host}]`,
+	},
 	{"expose", `["80", "90-92/udp"]`, `["80", "81"]`},
 	{"volumes", `[data:/data, ./conf/../etc:/etc/app/:ro]`, `[/anonymous, "~/music:/music:z,rslave", "..:/up", "data:/data:nocopy"]`,
 		`[{type: bind, source: html, target: /data, read_only: "${YES}"}, {type: tmpfs, target: /t, tmpfs: {size: 1m, mode: 0700}}]`,
@@ -80,7 +86,8 @@ func (g generator) project() map[string]string {
 	const rest = "volumes: {data: null}\nnetworks: {back: {internal: true}}\n" +
 		"secrets: {pw: {file: pw.txt}, token: {environment: WORD}}\nconfigs: {site: {content: 'port $PORT'}}\n"
 	files := map[string]string{
-		".env":          "WORD=word\nWORDS=\"x 'y z'\"\nEMPTY=\nYES=yes\nPORT=88\n" + g.one("", "COMPOSE_PROFILES=full\n", "COMPOSE_PROFILES=*\n", "COMPOSE_PROJECT_NAME=other\n"),
+		".env": "WORD=word\nWORDS=\"x 'y z'\"\nEMPTY=\nYES=yes\nPORT=88\n" +
+			g.one("", "COMPOSE_PROFILES=full\n", "COMPOSE_PROFILES=*\n", "COMPOSE_PROJECT_NAME=other\n"),
 		"lib/base.yaml": "services:\n" + g.service("root", "", false) + g.service("base", g.one("", "    extends: root\n"), true),
 		"sub/part.yaml": "services:\n" + g.service("part", "", false),
 		"sub/.env":      "REGISTRY=sub/\nWORD=ignored\n",

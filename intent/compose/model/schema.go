@@ -90,19 +90,20 @@ func wrapScalarUnderKey(key string) func(*document, *Node) {
 // schema returns the schema of a whole Compose file. It is built on first use.
 var schema = sync.OnceValue(func() *valueSchema {
 	var (
-		own      = newExtensionSchemas()
-		text     = &valueSchema{}
-		free     = &valueSchema{kind: anything}
-		boolean  = text.withPostProcessing((*document).normalizeBool)
-		integer  = text.withPostProcessing((*document).normalizeInt)
-		local    = text.withPostProcessing((*document).resolveLocalPath)
-		texts    = listOf(text)
-		set      = texts.identifiedBy((*Node).String)
-		pairs    = namedMappingOf(text.withPostProcessing((*document).normalizeScalar).replacedOnMerge()).withShortSyntax((*document).expandPairs)
-		words    = texts.withShortSyntax((*document).splitCommand).replacedOnMerge()
-		hosts    = namedMappingOf(texts).withShortSyntax((*document).expandHosts)
-		ulimits  = namedMappingOf(mappingWithFixedKeys("", fields{"soft": integer, "hard": integer}).withShortSyntax(expandUlimit))
-		fileRef  = mappingWithFixedKeys("source target uid gid", fields{"mode": text.withPostProcessing((*document).normalizeFileMode)}).withShortSyntax(wrapScalarUnderKey("source"))
+		own     = newExtensionSchemas()
+		text    = &valueSchema{}
+		free    = &valueSchema{kind: anything}
+		boolean = text.withPostProcessing((*document).normalizeBool)
+		integer = text.withPostProcessing((*document).normalizeInt)
+		local   = text.withPostProcessing((*document).resolveLocalPath)
+		texts   = listOf(text)
+		set     = texts.identifiedBy((*Node).String)
+		pairs   = namedMappingOf(text.withPostProcessing((*document).normalizeScalar).replacedOnMerge()).withShortSyntax((*document).expandPairs)
+		words   = texts.withShortSyntax((*document).splitCommand).replacedOnMerge()
+		hosts   = namedMappingOf(texts).withShortSyntax((*document).expandHosts)
+		ulimits = namedMappingOf(mappingWithFixedKeys("", fields{"soft": integer, "hard": integer}).withShortSyntax(expandUlimit))
+		fileRef = mappingWithFixedKeys("source target uid gid",
+			fields{"mode": text.withPostProcessing((*document).normalizeFileMode)}).withShortSyntax(wrapScalarUnderKey("source"))
 		hook     = mappingWithFixedKeys("user working_dir", fields{"command": words, "privileged": boolean, "environment": pairs})
 		rollout  = mappingWithFixedKeys("delay failure_action monitor max_failure_ratio order", fields{"parallelism": integer})
 		resource = func(keys string, f fields) *valueSchema {
@@ -112,8 +113,9 @@ var schema = sync.OnceValue(func() *valueSchema {
 	)
 
 	build := mappingWithFixedKeys("dockerfile dockerfile_inline network provenance sbom target shm_size isolation", fields{
-		"context": text.withPostProcessing((*document).resolveBuildContext), "additional_contexts": namedMappingOf(text.withPostProcessing((*document).resolveBuildContext)).withShortSyntax((*document).expandPairs),
-		"extra_hosts": hosts, "secrets": listOf(fileRef), "ulimits": ulimits, "tags": set,
+		"context":             text.withPostProcessing((*document).resolveBuildContext),
+		"additional_contexts": namedMappingOf(text.withPostProcessing((*document).resolveBuildContext)).withShortSyntax((*document).expandPairs),
+		"extra_hosts":         hosts, "secrets": listOf(fileRef), "ulimits": ulimits, "tags": set,
 	}.addAll(pairs, "args ssh labels").addAll(boolean, "no_cache pull privileged").
 		addAll(texts, "entitlements cache_from cache_to no_cache_filter platforms")).withShortSyntax(wrapScalarUnderKey("context"))
 
@@ -124,7 +126,9 @@ var schema = sync.OnceValue(func() *valueSchema {
 			"reservations": mappingWithFixedKeys("cpus memory", fields{"generic_resources": listOf(free), "devices": listOf(free)}),
 		}),
 		"restart_policy": mappingWithFixedKeys("condition delay window", fields{"max_attempts": integer}),
-		"placement":      mappingWithFixedKeys("", fields{"constraints": texts, "preferences": listOf(mappingWithFixedKeys("spread", nil)), "max_replicas_per_node": integer}),
+		"placement": mappingWithFixedKeys("", fields{
+			"constraints": texts, "preferences": listOf(mappingWithFixedKeys("spread", nil)), "max_replicas_per_node": integer,
+		}),
 	})
 
 	volume := mappingWithFixedKeys("type source target consistency", fields{
@@ -134,7 +138,8 @@ var schema = sync.OnceValue(func() *valueSchema {
 		"tmpfs":  mappingWithFixedKeys("size mode", nil),
 		"image":  mappingWithFixedKeys("subpath", nil),
 	}).withShortSyntax((*document).expandShortVolume).withPostProcessing((*document).checkVolumeAndAddDefaults)
-	port := mappingWithFixedKeys("name mode host_ip published protocol app_protocol", fields{"target": integer}).withPostProcessing((*document).checkPortAndAddDefaults)
+	port := mappingWithFixedKeys("name mode host_ip published protocol app_protocol",
+		fields{"target": integer}).withPostProcessing((*document).checkPortAndAddDefaults)
 	attachment := mappingWithFixedKeys("interface_name ipv4_address ipv6_address mac_address priority gw_priority",
 		fields{"aliases": set, "link_local_ips": set, "driver_opts": pairs, "use_service_name_alias": boolean})
 
@@ -143,12 +148,15 @@ var schema = sync.OnceValue(func() *valueSchema {
 		restart runtime shm_size stop_grace_period stop_signal umask user userns_mode uts working_dir`, fields{
 		"build": build, "deploy": deploy, "command": words, "entrypoint": words, "extra_hosts": hosts, "ulimits": ulimits,
 		Extension: own.service, Extension + "-route": free,
-		"configs":    listOf(fileRef).identifiedBy(func(n *Node) string { return fileTarget(n, "configs") }),
-		"secrets":    listOf(fileRef).identifiedBy(func(n *Node) string { return fileTarget(n, "secrets") }),
-		"depends_on": namedMappingOf(mappingWithFixedKeys("condition", fields{"restart": boolean, "required": boolean})).withShortSyntax((*document).expandDependencies),
-		"devices":    listOf(mappingWithFixedKeys("source target permissions", nil).withShortSyntax((*document).expandDevice)).identifiedBy(identityByField("target")),
-		"dns":        set.withPostProcessing(removeEmptyItems),
-		"env_file":   listOf(mappingWithFixedKeys("format", fields{"path": local, "required": boolean}).withShortSyntax(wrapScalarUnderKey("path"))).identifiedBy(identityByField("path")),
+		"configs": listOf(fileRef).identifiedBy(func(n *Node) string { return fileTarget(n, "configs") }),
+		"secrets": listOf(fileRef).identifiedBy(func(n *Node) string { return fileTarget(n, "secrets") }),
+		"depends_on": namedMappingOf(mappingWithFixedKeys("condition",
+			fields{"restart": boolean, "required": boolean})).withShortSyntax((*document).expandDependencies),
+		"devices": listOf(mappingWithFixedKeys("source target permissions",
+			nil).withShortSyntax((*document).expandDevice)).identifiedBy(identityByField("target")),
+		"dns": set.withPostProcessing(removeEmptyItems),
+		"env_file": listOf(mappingWithFixedKeys("format",
+			fields{"path": local, "required": boolean}).withShortSyntax(wrapScalarUnderKey("path"))).identifiedBy(identityByField("path")),
 		"label_file": listOf(local),
 		"extends":    mappingWithFixedKeys("service", fields{"file": local}).withShortSyntax(wrapScalarUnderKey("service")),
 		"healthcheck": mappingWithFixedKeys("interval timeout start_period start_interval",
@@ -167,7 +175,9 @@ var schema = sync.OnceValue(func() *valueSchema {
 
 	subnet := mappingWithFixedKeys("subnet ip_range gateway", fields{"aux_addresses": pairs})
 	return mappingWithFixedKeys("version name", fields{
-		"include":  listOf(mappingWithFixedKeys("", fields{"path": listOf(local), "env_file": listOf(local), "project_directory": local}).withShortSyntax(wrapScalarUnderKey("path"))),
+		"include": listOf(mappingWithFixedKeys("", fields{
+			"path": listOf(local), "env_file": listOf(local), "project_directory": local,
+		}).withShortSyntax(wrapScalarUnderKey("path"))),
 		"services": namedMappingOf(service),
 		"networks": resource("driver", fields{
 			"driver_opts": pairs,
@@ -244,7 +254,8 @@ func merge(base, override *Node, s *valueSchema) *Node {
 	}
 
 	// The options of one logging driver mean nothing to another.
-	if baseDriver, overrideDriver := base.Get("driver"), override.Get("driver"); s.kind == record && base.Key == "logging" && baseDriver != nil && overrideDriver != nil && baseDriver.Text != overrideDriver.Text {
+	if baseDriver, overrideDriver := base.Get("driver"), override.Get("driver"); s.kind == record &&
+		base.Key == "logging" && baseDriver != nil && overrideDriver != nil && baseDriver.Text != overrideDriver.Text {
 		return override
 	}
 

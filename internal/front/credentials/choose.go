@@ -61,7 +61,8 @@ func Choose(getenv func(string) string, addr, name string, hasLocalAgent bool) (
 	t, hasVars := AgentEndpoint{Addr: addr}, vars != [3]string{}
 	switch {
 	case name == Local && isRemote(addr), name != Local && name != "" && addr != "" && !isRemote(addr):
-		return t, fmt.Errorf("choose agent: login %s does not go with the address %s; unset %s or %s", textfile.QuoteArgForMessage(name), textfile.QuoteArgForMessage(addr), LoginVar, AddrVar)
+		return t, fmt.Errorf("choose agent: login %s does not go with the address %s; unset %s or %s",
+			textfile.QuoteArgForMessage(name), textfile.QuoteArgForMessage(addr), LoginVar, AddrVar)
 	case name == Local, addr != "" && !isRemote(addr):
 		return t, nil
 	case name != "" && hasVars:

@@ -159,7 +159,8 @@ func (s Store) Find(name string) (Login, error) {
 	if len(names) == 0 {
 		return Login{}, fmt.Errorf("find login %s: there are no logins; run ganglion login", textfile.QuoteArgForMessage(name))
 	}
-	return Login{}, fmt.Errorf("find login %s: no such login; there are %s (ganglion logins)", textfile.QuoteArgForMessage(name), textfile.Escaped(strings.Join(names, ", ")))
+	return Login{}, fmt.Errorf("find login %s: no such login; there are %s (ganglion logins)",
+		textfile.QuoteArgForMessage(name), textfile.Escaped(strings.Join(names, ", ")))
 }
 
 // Default returns the name that the user has chosen with SetDefault, or "".

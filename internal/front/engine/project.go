@@ -172,7 +172,8 @@ func (e *Engine) CheckIdle(ctx context.Context, sources VolumeSources, p Project
 		}
 		ours := c.composeLabel("project") == p.Name
 		writes := func(m mount) bool {
-			return m.RW && (ours && slices.Contains(services, c.composeLabel("service")) || slices.ContainsFunc(sources, func(part VolumeSource) bool { return part.isExposedByMount(e, m, ours) }))
+			return m.RW && (ours && slices.Contains(services, c.composeLabel("service")) ||
+				slices.ContainsFunc(sources, func(part VolumeSource) bool { return part.isExposedByMount(e, m, ours) }))
 		}
 		if (c.State.Running || c.State.Paused || !slices.ContainsFunc(e.containers, same)) && slices.ContainsFunc(c.Mounts, writes) {
 			users = append(users, textfile.QuoteArgForMessage(strings.TrimPrefix(c.Name, "/")))

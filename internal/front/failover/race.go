@@ -111,7 +111,8 @@ func bestCandidate(all []*candidate, minimum hostReachability) (best *candidate)
 		if api.CodeOf(c.err) == api.CodeDenied {
 			return nil
 		}
-		if c.reachability >= minimum && !isDenial(c.err) && !isCertificateFailure(c.err) && c.conn.Err() == nil && (best == nil || c.reachability > best.reachability) {
+		if c.reachability >= minimum && !isDenial(c.err) && !isCertificateFailure(c.err) &&
+			c.conn.Err() == nil && (best == nil || c.reachability > best.reachability) {
 			best = c
 		}
 	}

@@ -93,7 +93,10 @@ type hostConn struct {
 
 // New returns a Transport. It connects at the first request.
 func New(cfg Config) *Transport {
-	return newWithTimings(cfg, timings{stagger: 250 * time.Millisecond, dial: 5 * time.Second, grace: 1500 * time.Millisecond, check: 2 * time.Second, ping: 5 * time.Second})
+	return newWithTimings(cfg, timings{
+		stagger: 250 * time.Millisecond, dial: 5 * time.Second,
+		grace: 1500 * time.Millisecond, check: 2 * time.Second, ping: 5 * time.Second,
+	})
 }
 
 func newWithTimings(cfg Config, base timings) *Transport {
@@ -137,10 +140,12 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		canRetry := try < maxTries && !streamsBody(req)
 		resp, sent, err := t.sendOnce(hc, req)
 		switch {
-		case err == nil && resp.StatusCode == http.StatusServiceUnavailable && t.tryFailover(ctx, hc) && canRetry: // a 503 means that the request had no effect, so a retry is safe
+		case err == nil && resp.StatusCode == http.StatusServiceUnavailable && t.tryFailover(ctx, hc) && canRetry:
+			// a 503 means that the request had no effect, so a retry is safe
 			resp.Body.Close()
 			continue
-		case err == nil && resp.StatusCode == http.StatusGatewayTimeout && canRetry && isRepeatable(req) && !IsAlwaysSafeToResend(req): // a 504 leaves the outcome unknown, for example when the leader shuts down
+		case err == nil && resp.StatusCode == http.StatusGatewayTimeout && canRetry && isRepeatable(req) && !IsAlwaysSafeToResend(req):
+			// a 504 leaves the outcome unknown, for example when the leader shuts down
 			earlierErr = readAPIError(resp)
 			continue
 		case err == nil && resp.StatusCode >= 300 && earlierErr != nil: // the earlier attempt may have caused this refusal
@@ -171,7 +176,8 @@ func withUnknownOutcome(req *http.Request, earlierErr, err error) error {
 	if earlierErr == nil {
 		return err
 	}
-	return api.Errorf(api.CodeUnknown, "%s %s: one try got no clear answer (%v), and the next failed (%v): it may or may not have happened; look before you try again", req.Method, req.URL.Path, earlierErr, err)
+	return api.Errorf(api.CodeUnknown, "%s %s: one try got no clear answer (%v), and the next failed (%v): "+
+		"it may or may not have happened; look before you try again", req.Method, req.URL.Path, earlierErr, err)
 }
 
 // sendToFirstHost sends a host-specific request to the first host, and tells the user once which host that is.
@@ -179,7 +185,8 @@ func (t *Transport) sendToFirstHost(req *http.Request) (*http.Response, error) {
 	resp, err := t.firstHost.RoundTrip(req)
 	if err == nil {
 		t.firstHostNotice.Do(func() {
-			t.cfg.Notify(fmt.Sprintf("this is about host %s; GANGLION_ADDR=https://HOST:PORT chooses another", Host{resp.Header.Get(api.HeaderHost), t.cfg.Hosts[0].Addr}))
+			t.cfg.Notify(fmt.Sprintf("this is about host %s; GANGLION_ADDR=https://HOST:PORT chooses another",
+				Host{resp.Header.Get(api.HeaderHost), t.cfg.Hosts[0].Addr}))
 		})
 	}
 	return resp, err

@@ -196,7 +196,8 @@ func detectSourceKind(path string) (string, error) {
 // runGoProgram runs the Go program in dir, which prints its intents as JSON.
 func runGoProgram(ctx context.Context, dir string, vars map[string]string) (intent.Intents, error) {
 	if _, err := exec.LookPath("go"); err != nil {
-		return intent.Intents{}, fmt.Errorf("read intents %s: it is a Go program and there is no go command here; install Go, or write HCL, or run the program elsewhere and pipe its output to ganglion apply -", dir)
+		return intent.Intents{}, fmt.Errorf("read intents %s: it is a Go program and there is no go command here; "+
+			"install Go, or write HCL, or run the program elsewhere and pipe its output to ganglion apply -", dir)
 	}
 
 	var out, errs bytes.Buffer

@@ -26,8 +26,9 @@ func (p *Program) ClockWarnings() (lines []string) {
 		s.Init(bytes.NewReader(code)).Error = func(*scanner.Scanner, string) {}
 		for pkg, dot := "", ""; s.Scan() != scanner.EOF; pkg, dot = dot, s.TokenText() {
 			if pkg == "time" && dot == "." && slices.Contains([]string{"Now", "Since", "Until"}, s.TokenText()) {
-				lines = append(lines, fmt.Sprintf("%s:%d: time.%s does not make a live program run again as time passes; take the time from its view, as in now.Time(time.Minute)",
-					textfile.QuoteArgForMessage(path), s.Line, s.TokenText()))
+				lines = append(lines,
+					fmt.Sprintf("%s:%d: time.%s does not make a live program run again as time passes; take the time from its view, as in now.Time(time.Minute)",
+						textfile.QuoteArgForMessage(path), s.Line, s.TokenText()))
 			}
 		}
 	}

@@ -138,7 +138,8 @@ func (l Loader) convertForMesh(ctx context.Context, src *composeSource) (intent.
 	}
 
 	if o.Earlier = p.legacy; o.Earlier && o.CopyData {
-		return intent.Intents{}, nil, api.Invalidf("project %s: --copy-data does not work in the form of an earlier release; add --convert, or use ganglion cp", src.set)
+		return intent.Intents{}, nil, api.Invalidf("project %s: --copy-data does not work in the form of an earlier release; add --convert, or use ganglion cp",
+			src.set)
 	}
 	if p.note != "" {
 		l.Note(p.note)
@@ -206,7 +207,8 @@ func (l Loader) compareWithMesh(src *composeSource, o compose.Options, result co
 	for _, d := range o.Apps {
 		switch declared := hasApp(result.Intents.Apps, d.Spec.Name); {
 		case declared && d.Set != src.set && !l.Take:
-			return nil, api.Errorf(api.CodeRejected, "project %s: app %s belongs to %s; rename its service, or say --take to replace the app and move it to %[1]s", src.set, d.Spec.Name, describeAppSet(d.Set))
+			return nil, api.Errorf(api.CodeRejected, "project %s: app %s belongs to %s; rename its service, or say --take to replace the app and move it to %[1]s",
+				src.set, d.Spec.Name, describeAppSet(d.Set))
 		case declared:
 			p.Stays++
 		case d.Set != src.set:
@@ -262,7 +264,9 @@ func (l Loader) planConversion(src *composeSource, mesh *DeployedState) (convers
 // planForPossibleLegacyApps decides whether an older release has deployed this project, and so how to convert it. It
 // compares legacyApps, the project as such a release would convert it, with the deployed apps of unknown origin. Those are
 // grouped by their --set name. The user's choice, if any, settles doubtful cases.
-func planForPossibleLegacyApps(set string, userChoice Form, legacyApps []intent.App, deployedBySet map[string][]intent.App, hasOldVoter bool) (conversionPlan, error) {
+func planForPossibleLegacyApps(
+	set string, userChoice Form, legacyApps []intent.App, deployedBySet map[string][]intent.App, hasOldVoter bool,
+) (conversionPlan, error) {
 	overlap := func(set string) (names []string) {
 		for _, a := range legacyApps {
 			if hasApp(deployedBySet[set], a.Name) {
@@ -293,26 +297,33 @@ func planForPossibleLegacyApps(set string, userChoice Form, legacyApps []intent.
 
 	switch match := matchProject(legacyApps, deployedBySet[""]); {
 	case match == sameProject:
-		p := conversionPlan{legacy: userChoice != FormConvert, adopted: unownedApps, note: "these apps agree with the file, and now belong to project " + set + ": " + limitedNameList(unownedApps)}
+		p := conversionPlan{
+			legacy: userChoice != FormConvert, adopted: unownedApps,
+			note: "these apps agree with the file, and now belong to project " + set + ": " + limitedNameList(unownedApps),
+		}
 		if p.legacy && !hasOldVoter {
 			p.note += ". It " + kept
 		}
 		return p, nil
 	case len(unownedApps) > 0 && hasOldVoter:
-		return conversionPlan{}, fmt.Errorf("the mesh has apps with the names of its services, which may be another project's: %s. If they are this project's, add --earlier. "+
-			"To run it beside them, first upgrade the agents of all voters (ganglion peers lists them)", limitedNameList(unownedApps))
+		return conversionPlan{},
+			fmt.Errorf("the mesh has apps with the names of its services, which may be another project's: %s. If they are this project's, add --earlier. "+
+				"To run it beside them, first upgrade the agents of all voters (ganglion peers lists them)", limitedNameList(unownedApps))
 	case len(unownedApps) > 0 && userChoice == FormConvert:
-		return conversionPlan{}, fmt.Errorf("the apps with the names of its services differ from the file: %s. If they are this project's, apply once with --earlier, and then with --convert", limitedNameList(unownedApps))
+		return conversionPlan{}, fmt.Errorf("the apps with the names of its services differ from the file: %s. "+
+			"If they are this project's, apply once with --earlier, and then with --convert", limitedNameList(unownedApps))
 	case match == undecided:
 		return conversionPlan{}, fmt.Errorf("the mesh has similar apps with the names of its services, and no record of their project: %s. "+
-			"If they are this project's, add --earlier: it replaces them and runs on their data. If not, add --new: it makes a project beside them", limitedNameList(unownedApps))
+			"If they are this project's, add --earlier: it replaces them and runs on their data. If not, add --new: it makes a project beside them",
+			limitedNameList(unownedApps))
 	case hasOldVoter:
 		return conversionPlan{legacy: true, note: earlierMeshNote}, nil
 	}
 
 	for _, other := range slices.Sorted(maps.Keys(deployedBySet)) { // check whether the project was deployed earlier under a different --set name
 		if other != "" && matchProject(legacyApps, deployedBySet[other]) == sameProject {
-			return conversionPlan{}, fmt.Errorf("the set %s has apps that agree with the file: %s. To update them, add --set %[1]s. To make a project beside them, add --new", textfile.QuoteArgForMessage(other), limitedNameList(overlap(other)))
+			return conversionPlan{}, fmt.Errorf("the set %s has apps that agree with the file: %s. To update them, add --set %[1]s. "+
+				"To make a project beside them, add --new", textfile.QuoteArgForMessage(other), limitedNameList(overlap(other)))
 		}
 	}
 	if userChoice == FormConvert {
@@ -324,7 +335,8 @@ func planForPossibleLegacyApps(set string, userChoice Form, legacyApps []intent.
 	return conversionPlan{}, nil
 }
 
-const earlierMeshNote = "a voter is of an earlier release, so the apps have the names of their services, and no files or secrets; after the upgrade, apply --convert changes that"
+const earlierMeshNote = "a voter is of an earlier release, so the apps have the names of their services, " +
+	"and no files or secrets; after the upgrade, apply --convert changes that"
 
 // limitedNameList joins at most ten names with commas, and counts the rest.
 func limitedNameList(names []string) string {

@@ -75,7 +75,8 @@ func (d *dialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 		d.failures[dest]++
 		faults = append(faults, dest+": "+err.Error())
 	}
-	return nil, api.Errorf(api.CodeInternal, "connect agent at %s", cmp.Or(strings.Join(faults, "; "), "a host: no destination of ssh is known; name one with --ssh"))
+	return nil, api.Errorf(api.CodeInternal, "connect agent at %s",
+		cmp.Or(strings.Join(faults, "; "), "a host: no destination of ssh is known; name one with --ssh"))
 }
 
 // rootFirstSortKey returns a sort key: 0 for a destination that logs in as root, and 1 for any other, where sudo may ask for a

@@ -23,7 +23,9 @@ func TestCalendarToCron(t *testing.T) {
 			t.Errorf("%s: %q in %q, %v; want %q", event, got, zone, err, want)
 		}
 	}
-	for event, want := range map[string]string{"2030-01-01": "no year", "*:*:0/10": "no seconds", "*-02~01": "no form", "nightly": "no calendar", "1": "no calendar"} {
+	for event, want := range map[string]string{
+		"2030-01-01": "no year", "*:*:0/10": "no seconds", "*-02~01": "no form", "nightly": "no calendar", "1": "no calendar",
+	} {
 		if _, _, err := calendarToCron(event); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", event, err, want)
 		}

@@ -81,8 +81,12 @@ func TestCommandsBeforeTheStart(t *testing.T) {
 }
 
 func TestEnvironmentFiles(t *testing.T) {
-	const file = "# comment\n; comment\n A = bare  value # kept \nB='a \\n\nb' \nC=\"a \\\"b\\\" \\x $D\"\nD=a\\\nb\\ \nexport E=1\nno value\nF=\nG=\"a\"'b'c\"d\"\n"
-	want := map[string]string{"A": "bare  value # kept", "B": "a \\n\nb", "C": `a "b" \x $D`, "D": "ab ", "F": "", "G": `abc"d"`, "H": "unit", "LANG": "de_DE.UTF-8"}
+	const file = "# comment\n; comment\n A = bare  value # kept \nB='a \\n\nb' \n" +
+		"C=\"a \\\"b\\\" \\x $D\"\nD=a\\\nb\\ \nexport E=1\nno value\nF=\nG=\"a\"'b'c\"d\"\n"
+	want := map[string]string{
+		"A": "bare  value # kept", "B": "a \\n\nb", "C": `a "b" \x $D`,
+		"D": "ab ", "F": "", "G": `abc"d"`, "H": "unit", "LANG": "de_DE.UTF-8",
+	}
 	for _, text := range []string{file, "\ufeff" + strings.ReplaceAll(file, "\n", "\r\n")} {
 		app, _ := convertService(t, "EnvironmentFile=/etc/default/%p\nEnvironmentFile=-/none\nEnvironment=A=unit H=unit I=1\nUnsetEnvironment=I\nExecStart=/bin/x",
 			"/etc/default/web", text, "/etc/default/locale", "LANG=de_DE.UTF-8")
@@ -194,7 +198,8 @@ func TestFilesBesideAUnitAreRead(t *testing.T) {
 		"/lib/systemd/system/web@.service.d/1.conf", "[Service]\nUMask=2", "/etc/systemd/system/web@.service.d/1.conf", "[Service]\nUser=b",
 		"/lib/systemd/system/web@a.timer", "")
 	app := convert(t, "/lib/systemd/system/web@a.timer", "[Timer]\nOnCalendar=daily", m).Apps[0]
-	if got := fmt.Sprint(app.Name, app.Run.Command, app.Run.Umask, " ", app.Run.User, " ", app.Place.Host, " ", app.Schedule); got != "web-a[/bin/x a]0001 b box1 CRON_TZ=Europe/Berlin 0 0 * * *" {
+	if got := fmt.Sprint(app.Name, app.Run.Command, app.Run.Umask, " ", app.Run.User, " ", app.Place.Host,
+		" ", app.Schedule); got != "web-a[/bin/x a]0001 b box1 CRON_TZ=Europe/Berlin 0 0 * * *" {
 		t.Error(got)
 	}
 }
@@ -249,7 +254,8 @@ func TestUnitThatCannotBecomeAnAppGetsOneReason(t *testing.T) {
 		{"", start, "the output of systemctl cat"},
 		{"", "# /etc/systemd/system/a.socket\n[Socket]", "neither a service nor a timer"},
 	} {
-		if _, err := Convert([]File{{c.name, []byte(c.text)}}, box(), false); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
+		if _, err := Convert([]File{{c.name, []byte(c.text)}}, box(), false); err == nil ||
+			!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s %.60q: %v, want %q", c.name, c.text, err, c.want)
 		}
 	}
@@ -289,7 +295,8 @@ func TestFindWriter(t *testing.T) {
 // FuzzConvert checks that each result is valid HCL, and that no message has a control character.
 func FuzzConvert(f *testing.F) {
 	f.Add(shop, "API_TOKEN=a\nB='x\ny'")
-	f.Add("# /a.service\n[Service]\nExecStart=x \\\n \"${A}\" $A %i\nEnvironmentFile=/etc/shop.env\n\n# /a.timer\n[Timer]\nOnCalendar=Sat,Sun *-1/2-01..07 8:0/15", "A=\"\\")
+	f.Add("# /a.service\n[Service]\nExecStart=x \\\n \"${A}\" $A %i\nEnvironmentFile=/etc/shop.env\n"+
+		"\n# /a.timer\n[Timer]\nOnCalendar=Sat,Sun *-1/2-01..07 8:0/15", "A=\"\\")
 	f.Fuzz(func(t *testing.T, text, env string) {
 		r, err := Convert([]File{{Text: []byte(text)}}, box("/etc/shop.env", env), false)
 		if message := fmt.Sprint(err, r.Notes); strings.ContainsAny(message, "\x1b\r\x00") {

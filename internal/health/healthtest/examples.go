@@ -27,7 +27,8 @@ func Well() health.Input {
 		host := in.Hosts[i].Name
 		web.Copies = append(web.Copies, topology.CopyStatus{ID: id, Host: host, Version: "v1", State: topology.CopyRunning, Ready: true})
 		web.Data = append(web.Data, topology.CopyData{
-			Copy: id, Host: host, Mirror: &topology.MirrorStatus{Holders: []topology.HolderStatus{{Host: "h3"}}}, Backup: &topology.BackupStatus{Target: "far", Host: "h3"},
+			Copy: id, Host: host, Mirror: &topology.MirrorStatus{Holders: []topology.HolderStatus{{Host: "h3"}}},
+			Backup: &topology.BackupStatus{Target: "far", Host: "h3"},
 		})
 	}
 	in.Apps = []topology.AppStatus{web}

@@ -16,7 +16,8 @@ import (
 // This test covers sockets without systemd. The tests of the callers cover the real
 // systemd.
 func TestDialFailsForASocketThatIsNotPID1(t *testing.T) {
-	if _, err := Dial(t.Context(), filepath.Join(t.TempDir(), "none")); err == nil || !strings.Contains(err.Error(), "connect to PID 1") || !errors.Is(err, unix.ENOENT) {
+	if _, err := Dial(t.Context(), filepath.Join(t.TempDir(), "none")); err == nil ||
+		!strings.Contains(err.Error(), "connect to PID 1") || !errors.Is(err, unix.ENOENT) {
 		t.Errorf("nobody listens: %v", err)
 	}
 	socket := filepath.Join(t.TempDir(), "s")

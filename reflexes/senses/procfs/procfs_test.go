@@ -29,7 +29,8 @@ func TestPressure(t *testing.T) {
 }
 
 func TestMeminfo(t *testing.T) {
-	m, err := ParseMeminfo([]byte("MemTotal:       24684092 kB\nMemFree:        1 kB\nMemAvailable:   23523892 kB\nSwapCached: 9 kB\nSwapTotal:      1000 kB\nSwapFree:       400 kB\n"))
+	m, err := ParseMeminfo([]byte("MemTotal:       24684092 kB\nMemFree:        1 kB\n" +
+		"MemAvailable:   23523892 kB\nSwapCached: 9 kB\nSwapTotal:      1000 kB\nSwapFree:       400 kB\n"))
 	want := Meminfo{Total: 24684092 << 10, Available: 23523892 << 10, SwapTotal: 1000 << 10, SwapFree: 400 << 10}
 	if err != nil || m != want {
 		t.Errorf("%+v, %v", m, err)
@@ -128,18 +129,31 @@ func TestRecordAndKill(t *testing.T) {
 		t.Errorf("what a program wrote: %+v, %v", r, err)
 	}
 	for text, want := range map[string]Kill{
-		"Out of memory: Killed process 4711 (my) app) total-vm:1kB, anon-rss:2kB":                                                               {PID: 4711, Name: []byte("my) app"), Done: true},
-		"Memory cgroup out of memory: Killed process 12 (tail) total-vm:17kB, UID:0":                                                            {PID: 12, Name: []byte("tail"), Memcg: true, Done: true},
-		"Killed process 12, UID 0, (old) total-vm:17kB":                                                                                         {PID: 12, Done: true},
-		"oom-kill:constraint=CONSTRAINT_MEMCG,nodemask=(null),cpuset=/,mems_allowed=0,oom_memcg=/a,task_memcg=/a/b,c,task=x,pid=1,pid=99,uid=0": {PID: 99, Name: []byte("x,pid=1"), Group: []byte("/a/b,c"), Memcg: true},
-		"oom-kill:constraint=CONSTRAINT_NONE,nodemask=(null),global_oom,task_memcg=/,task=y,pid=5,uid=0":                                        {PID: 5, Name: []byte("y"), Group: []byte("/")},
+		"Out of memory: Killed process 4711 (my) app) total-vm:1kB, anon-rss:2kB": {
+			PID: 4711, Name: []byte("my) app"), Done: true,
+		},
+		"Memory cgroup out of memory: Killed process 12 (tail) total-vm:17kB, UID:0": {
+			PID: 12, Name: []byte("tail"), Memcg: true, Done: true,
+		},
+		"Killed process 12, UID 0, (old) total-vm:17kB": {
+			PID: 12, Done: true,
+		},
+		"oom-kill:constraint=CONSTRAINT_MEMCG,nodemask=(null),cpuset=/,mems_allowed=0,oom_memcg=/a,task_memcg=/a/b,c,task=x,pid=1,pid=99,uid=0": {
+			PID: 99, Name: []byte("x,pid=1"), Group: []byte("/a/b,c"), Memcg: true,
+		},
+		"oom-kill:constraint=CONSTRAINT_NONE,nodemask=(null),global_oom,task_memcg=/,task=y,pid=5,uid=0": {
+			PID: 5, Name: []byte("y"), Group: []byte("/"),
+		},
 	} {
 		k, ok := ParseKill([]byte(text))
 		if !ok || k.PID != want.PID || string(k.Name) != string(want.Name) || string(k.Group) != string(want.Group) || k.Memcg != want.Memcg || k.Done != want.Done {
 			t.Errorf("%s:\n%+v %t", text, k, ok)
 		}
 	}
-	for _, other := range []string{"", "eth0: link up", "Killed process", "Killed process x (y)", "oom-kill:pid=1", "oom-kill:constraint=,pid=", "Killed process 99999999999 (y)"} {
+	for _, other := range []string{
+		"", "eth0: link up", "Killed process", "Killed process x (y)",
+		"oom-kill:pid=1", "oom-kill:constraint=,pid=", "Killed process 99999999999 (y)",
+	} {
 		if k, ok := ParseKill([]byte(other)); ok {
 			t.Errorf("%q: %+v", other, k)
 		}
@@ -213,7 +227,10 @@ func TestThisKernel(t *testing.T) {
 }
 
 func FuzzParsers(f *testing.F) {
-	for _, path := range []string{"/proc/meminfo", "/proc/stat", "/proc/loadavg", "/proc/self/stat", "/proc/self/mountinfo", "/proc/self/cgroup", "/proc/pressure/io", "/proc/vmstat"} {
+	for _, path := range []string{
+		"/proc/meminfo", "/proc/stat", "/proc/loadavg", "/proc/self/stat",
+		"/proc/self/mountinfo", "/proc/self/cgroup", "/proc/pressure/io", "/proc/vmstat",
+	} {
 		if b, err := os.ReadFile(path); err == nil {
 			f.Add(b)
 		}

@@ -129,7 +129,9 @@ func TestFilterFollowsTheProfile(t *testing.T) {
 	for n := range uint32(48) {
 		args = append(args, n)
 	}
-	for _, caps := range [][]string{nil, {"CAP_SYS_CHROOT"}, {"CAP_SYS_ADMIN"}, {"CAP_SYS_PTRACE", "CAP_SYS_TIME", "CAP_SYS_NICE", "CAP_BPF", "CAP_DAC_READ_SEARCH"}} {
+	for _, caps := range [][]string{
+		nil, {"CAP_SYS_CHROOT"}, {"CAP_SYS_ADMIN"}, {"CAP_SYS_PTRACE", "CAP_SYS_TIME", "CAP_SYS_NICE", "CAP_BPF", "CAP_DAC_READ_SEARCH"},
+	} {
 		for _, arch := range []string{"amd64", "arm64"} {
 			var rules []specs.LinuxSyscall
 			for _, r := range profiles.DefaultProfile().Syscalls {

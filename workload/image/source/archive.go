@@ -110,7 +110,8 @@ func (a *archive) collect(ctx context.Context, c *platformCollector, name string
 }
 
 func namesOf(d descriptor) []string {
-	return slices.DeleteFunc([]string{d.Annotations["io.containerd.image.name"], d.Annotations["org.opencontainers.image.ref.name"]}, func(s string) bool { return s == "" })
+	return slices.DeleteFunc([]string{d.Annotations["io.containerd.image.name"], d.Annotations["org.opencontainers.image.ref.name"]},
+		func(s string) bool { return s == "" })
 }
 
 // selectImage returns the entries of an archive's index that belong to the image with the given name, one for each platform.

@@ -31,13 +31,16 @@ func archives() []archiveCase {
 	oci := layout(func(f files) []object { return []object{named("shop", f.image("a", amd))} })
 	ociTwo := layout(func(f files) []object { return []object{named("x", f.image("a", amd)), named("y", f.multi())} })
 	multi := layout(func(f files) []object {
-		return []object{{"digest": f.multi()["digest"], "annotations": object{"io.containerd.image.name": "docker.io/library/shop:1", "org.opencontainers.image.ref.name": "1"}}}
+		return []object{
+			{"digest": f.multi()["digest"], "annotations": object{"io.containerd.image.name": "docker.io/library/shop:1", "org.opencontainers.image.ref.name": "1"}},
+		}
 	})
 	manifestOf := func(label, platform string) string {
 		return "blobs/sha256/" + files{}.image(label, platform)["digest"].(string)[len("sha256:"):]
 	}
 	armManifest := manifestOf("arm", arm)
-	containerd := multi.savedAs(savedImage{blobName(configOf("amd", amd)), []string{"shop:1"}, []string{blobName(gzipped(layerOf("amd")))}}, configOf("amd", amd), gzipped(layerOf("amd")))
+	containerd := multi.savedAs(savedImage{blobName(configOf("amd", amd)), []string{"shop:1"}, []string{blobName(gzipped(layerOf("amd")))}},
+		configOf("amd", amd), gzipped(layerOf("amd")))
 	raw := func(manifest object) files {
 		return layout(func(f files) []object { f.blob(config); f.blob("{}"); return []object{f.blob(encode(manifest))} })
 	}
@@ -78,7 +81,10 @@ func archives() []archiveCase {
 		{"too few layers", legacy.with("manifest.json", encode([]savedImage{{Config: hexOf(config) + ".json"}})), "", "!names 0 layers"},
 		{"a name outside", legacy.with("manifest.json", `[{"Config":"../c"}]`), "", "!outside of it"},
 		{"a digest outside", raw(object{"config": object{"digest": "sha256:../../../c"}}), "", "!outside of it"},
-		{"a layer that is no digest", raw(object{"config": object{"digest": digest(config)}, "layers": []object{{"digest": "sha256:../x"}}}), "", "!named by SHA-256"},
+		{
+			"a layer that is no digest",
+			raw(object{"config": object{"digest": digest(config)}, "layers": []object{{"digest": "sha256:../x"}}}), "", "!named by SHA-256",
+		},
 		{"many manifests", layout(func(f files) []object { return slices.Repeat([]object{f.blob("{}")}, maxReads+1) }), "", "!more than 64 manifests"},
 		{"a chart", raw(object{"config": object{"digest": digest("{}")}}), "", "!holds no container image"},
 		{"docker export", files{"etc/passwd": "root"}, "", "!not with export"},

@@ -145,13 +145,16 @@ func (r registry) explainError(err error) error {
 	case errors.Is(err, context.Canceled):
 		return err
 	case untrusted:
-		return fmt.Errorf("the certificate of registry %s is not trusted: %.300q; put a private CA into /etc/docker/certs.d/%[1]s/ca.crt, or name it in SSL_CERT_FILE", host, certificate.Err.Error())
+		return fmt.Errorf("the certificate of registry %s is not trusted: %.300q; "+
+			"put a private CA into /etc/docker/certs.d/%[1]s/ca.crt, or name it in SSL_CERT_FILE", host, certificate.Err.Error())
 	case errors.Is(err, errPrivateAddress):
 		return fmt.Errorf("registry %s: %w; if you trust the registry, set %s=%[1]s", host, errPrivateAddress, privateRegistriesEnv)
 	case status == http.StatusTooManyRequests:
 		return fmt.Errorf("registry %s limits requests (status 429); try later, run docker login %[1]s, or pin the image with run.digest", host)
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
-		return RefusedError{fmt.Errorf("registry %s refuses access, or has no such repository; check the name, and run docker login %[1]s as the user who runs ganglion", host)}
+		return RefusedError{
+			fmt.Errorf("registry %s refuses access, or has no such repository; check the name, and run docker login %[1]s as the user who runs ganglion", host),
+		}
 	case status == http.StatusNotFound:
 		return RefusedError{fmt.Errorf("registry %s has no such image; check the name and the tag", host)}
 	case status >= http.StatusInternalServerError, status == 0 && isConnectionFailure(err):

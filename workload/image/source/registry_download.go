@@ -32,7 +32,8 @@ type blobDownload struct {
 
 func (r registry) blob(ctx context.Context, digest string) (io.ReadCloser, error) {
 	// The transport changes https to http if it has found that the registry speaks only plain HTTP.
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("https://%s/v2/%s/blobs/%s", r.repo.RegistryStr(), r.repo.RepositoryStr(), url.PathEscape(digest)), nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet,
+		fmt.Sprintf("https://%s/v2/%s/blobs/%s", r.repo.RegistryStr(), r.repo.RepositoryStr(), url.PathEscape(digest)), nil)
 	if err != nil {
 		return nil, err
 	}

@@ -45,7 +45,9 @@ type registryTransport struct {
 
 func newRegistryTransport(host string) (*registryTransport, error) {
 	l := &registryTransport{host: host}
-	for entry := range strings.FieldsFuncSeq(strings.ToLower(os.Getenv(privateRegistriesEnv)), func(r rune) bool { return strings.ContainsRune(", \t\r\n\"'", r) }) {
+	for entry := range strings.FieldsFuncSeq(strings.ToLower(os.Getenv(privateRegistriesEnv)), func(r rune) bool {
+		return strings.ContainsRune(", \t\r\n\"'", r)
+	}) {
 		entry, plain := strings.CutPrefix(strings.TrimPrefix(entry, "https://"), "http://")
 		if strings.EqualFold(strings.TrimSuffix(entry, "/"), host) {
 			l.private, l.plain = true, l.plain || plain
@@ -121,7 +123,10 @@ func (t *registryTransport) RoundTrip(req *http.Request) (*http.Response, error)
 
 // sendWithRetry sends a request. It repeats a GET after a broken connection, or while the server is busy.
 func (t *registryTransport) sendWithRetry(req *http.Request) (*http.Response, error) {
-	busy := []int{http.StatusRequestTimeout, http.StatusTooManyRequests, http.StatusInternalServerError, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout}
+	busy := []int{
+		http.StatusRequestTimeout, http.StatusTooManyRequests, http.StatusInternalServerError,
+		http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout,
+	}
 	for try := 1; ; try++ {
 		resp, err := t.next.RoundTrip(req)
 		wait := time.Duration(try) * time.Second

@@ -51,7 +51,10 @@ func layerOf(label string) string { return "layer of " + label }
 
 func configOf(label, platform string) string {
 	system, arch, _ := strings.Cut(platform, "/")
-	return encode(object{"os": system, "architecture": arch, "config": object{"Cmd": []string{label}}, "rootfs": object{"diff_ids": []string{digest(layerOf(label))}}})
+	return encode(object{
+		"os": system, "architecture": arch, "config": object{"Cmd": []string{label}},
+		"rootfs": object{"diff_ids": []string{digest(layerOf(label))}},
+	})
 }
 
 // saved adds an image to manifest.json, with the names of docker save before version 25.

@@ -112,7 +112,8 @@ func newCollector(archs []string) *platformCollector {
 
 // needsPlatform reports whether a platform is wanted and was not found yet. It also notes the platform as offered.
 func (c *platformCollector) needsPlatform(platform string) bool {
-	if !slices.Contains(c.offered, platform) && platform != "unknown/unknown" && platform != "/" { // these mark an attestation or another artifact that is not an image
+	// these mark an attestation or another artifact that is not an image
+	if !slices.Contains(c.offered, platform) && platform != "unknown/unknown" && platform != "/" {
 		c.offered = append(c.offered, platform)
 	}
 	arch, linux := strings.CutPrefix(platform, "linux/")
@@ -201,7 +202,8 @@ func (c *platformCollector) finish() (*Source, error) {
 		return nil, fmt.Errorf("it lacks the files for %s; pull the image with --platform %[1]s, and save it again", c.unsaved)
 	}
 	if len(c.src.Image.Platforms) == 0 {
-		return nil, fmt.Errorf("it is for %.200q, and the hosts need linux/%s; build or pull it for that platform", strings.Join(c.offered, ", "), strings.Join(c.wanted, " or linux/"))
+		return nil, fmt.Errorf("it is for %.200q, and the hosts need linux/%s; build or pull it for that platform",
+			strings.Join(c.offered, ", "), strings.Join(c.wanted, " or linux/"))
 	}
 
 	for _, arch := range c.wanted {

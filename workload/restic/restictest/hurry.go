@@ -31,6 +31,7 @@ func leaveDumpAlone(path string) string {
 
 // Prompt returns a script that runs the restic at path in a new session, at normal priority.
 func Prompt(path string) string {
-	return "#!/bin/sh\n" + leaveDumpAlone(path) + `exec setsid --wait sh -c '{ renice 0 -p $$; ionice -c 0 -p $$; } >/dev/null 2>&1; exec "$0" "$@"' ` + path + ` "$@"
+	return "#!/bin/sh\n" + leaveDumpAlone(path) +
+		`exec setsid --wait sh -c '{ renice 0 -p $$; ionice -c 0 -p $$; } >/dev/null 2>&1; exec "$0" "$@"' ` + path + ` "$@"
 `
 }

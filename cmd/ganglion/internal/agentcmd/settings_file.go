@@ -130,7 +130,8 @@ func (s setting) parseHCL(text, origin string) (settingValue, error) {
 		}
 	}
 	// Keep the value out of the error message. It may contain a password, for example in a NATS URL.
-	return settingValue{}, fmt.Errorf("%s: want %s or the form of the file with its strings in quotes", origin, map[settingKind]string{kindList: "a,b,…", kindMap: "key=value,…"}[s.kind])
+	return settingValue{}, fmt.Errorf("%s: want %s or the form of the file with its strings in quotes",
+		origin, map[settingKind]string{kindList: "a,b,…", kindMap: "key=value,…"}[s.kind])
 }
 
 // fromCty converts an HCL value to the setting's type. A list or a map may also be a string in the syntax of flags.
@@ -146,7 +147,8 @@ func (s setting) fromCty(raw cty.Value) (settingValue, error) {
 
 	got, err := convert.Convert(raw, want)
 	if err != nil || !got.IsWhollyKnown() {
-		return settingValue{}, fmt.Errorf("want %s", map[settingKind]string{kindText: "a string", kindBool: "true or false", kindList: "a list of strings", kindMap: "a map such as { zone = \"a\" }"}[s.kind])
+		return settingValue{}, fmt.Errorf("want %s",
+			map[settingKind]string{kindText: "a string", kindBool: "true or false", kindList: "a list of strings", kindMap: "a map such as { zone = \"a\" }"}[s.kind])
 	}
 
 	var v settingValue

@@ -88,7 +88,8 @@ func TestEveryKeyParses(t *testing.T) {
 		Name: "file", DataDir: "/d", Socket: "/s", Bind: "127.0.0.1", Advertise: "10.0.0.1", Init: true,
 		Seeds: []string{"a", "b:1"}, TokenFile: "/t", Labels: map[string]string{"zone": "a", "rack": "7,8"}, Voter: "never",
 		Ports: agent.Ports{Gossip: 1, Mesh: 0, NATS: 4222, NATSCluster: 6222}, PortRange: [2]int{100, 200},
-		NATS: []string{"nats://x:4222"}, NATSCA: "/ca", NATSCreds: "/creds", Driver: "process", Services: "forward", DNS: "off", Firewall: "off", AllowRun: true, AllowReboot: true, AllowUpgrade: true, ReflexUnits: []string{"nginx.service", "a@b.timer"}, Version: "v1", Built: builtAt(debug.ReadBuildInfo()),
+		NATS: []string{"nats://x:4222"}, NATSCA: "/ca", NATSCreds: "/creds", Driver: "process", Services: "forward", DNS: "off", Firewall: "off", AllowRun: true,
+		AllowReboot: true, AllowUpgrade: true, ReflexUnits: []string{"nginx.service", "a@b.timer"}, Version: "v1", Built: builtAt(debug.ReadBuildInfo()),
 		ReflexAddresses: map[string]string{"10.0.0.0/24": "eth0", "fd00::/64": "br0"},
 		HostPaths:       []string{"/srv/music", "/mnt:ro"},
 		LocalRepairs:    []string{"/bin/ip link set eth0 up"},
@@ -233,7 +234,9 @@ func TestSettingsAcceptCommonSpellings(t *testing.T) {
 			t.Errorf("%q: %q, %v", text, v.list, err)
 		}
 	}
-	for text, refused := range map[string]bool{"artifact_rate = 20": true, "artifact_cache = 10": true, "artifact_rate = 500000": false, `artifact_rate = "20K"`: false} {
+	for text, refused := range map[string]bool{
+		"artifact_rate = 20": true, "artifact_cache = 10": true, "artifact_rate = 500000": false, `artifact_rate = "20K"`: false,
+	} {
 		v, err := parseConfig("agent.hcl", []byte(text))
 		if err == nil {
 			_, err = v.toAgentConfig()

@@ -86,5 +86,6 @@ func reachableMeshAddr(ctx context.Context, admin *client.Client, hosts []creden
 			return addr, conn.Close()
 		}
 	}
-	return "", fmt.Errorf("it reaches none of %s; open that TCP port to it and run the command again, or give each command --ssh %s", strings.Join(addrs, ", "), hosts[0].Destination)
+	return "", fmt.Errorf("it reaches none of %s; open that TCP port to it and run the command again, or give each command --ssh %s",
+		strings.Join(addrs, ", "), hosts[0].Destination)
 }

@@ -36,7 +36,9 @@ func TestApplyReportsTheRolloutOutcome(t *testing.T) {
 	starting := web(topology.AppRolling, "v2", topology.CopyStatus{ID: "web/1", Host: "h2", Version: "v2", State: topology.CopyStarting, Why: "http: refused"})
 	held := web(topology.AppHeld, "v2")
 	held.Why = "web/1 failed on h2: exit 3"
-	failed := web(topology.AppPending, "v2", topology.CopyStatus{ID: "web/0", Host: "h1", Version: "v2", State: topology.CopyFailed, Why: "exec /nosuch: no such file"})
+	failed := web(topology.AppPending, "v2", topology.CopyStatus{
+		ID: "web/0", Host: "h1", Version: "v2", State: topology.CopyFailed, Why: "exec /nosuch: no such file",
+	})
 	oldFailed := web(topology.AppRolling, "v2", topology.CopyStatus{ID: "web/0", Host: "h1", Version: "v1", State: topology.CopyFailed, Why: "old"})
 	steady := web(topology.AppSteady, "v2")
 	for _, tc := range []struct {

@@ -23,7 +23,8 @@ func artifactCommand(c *cli) *cobra.Command {
 		},
 		Args: cobra.ArbitraryArgs,
 	}
-	cmd.AddCommand(artifactPushCommand(c), artifactListCommand(c), artifactRemoveCommand(c), artifactPruneCommand(c), artifactSignCommand(c), artifactTrustCommand(c), artifactDistrustCommand(c), artifactPolicyCommand(c))
+	cmd.AddCommand(artifactPushCommand(c), artifactListCommand(c), artifactRemoveCommand(c), artifactPruneCommand(c),
+		artifactSignCommand(c), artifactTrustCommand(c), artifactDistrustCommand(c), artifactPolicyCommand(c))
 	return cmd
 }
 

@@ -23,8 +23,9 @@ func site(t *testing.T) (dir, digest string) {
 	t.Helper()
 	dir = t.TempDir()
 	for name, text := range map[string]string{
-		"web":     "#!/bin/sh\n",
-		"web.hcl": "app \"web\" {\n run {\n command = [\"./web\"]\n artifact = \"./web\"\n }\n}\napp \"two\" {\n run {\n command = [\"./web\"]\n artifact = \"web\"\n }\n}\n",
+		"web": "#!/bin/sh\n",
+		"web.hcl": "app \"web\" {\n run {\n command = [\"./web\"]\n artifact = \"./web\"\n" +
+			" }\n}\napp \"two\" {\n run {\n command = [\"./web\"]\n artifact = \"web\"\n }\n}\n",
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o755); err != nil {
 			t.Fatal(err)
@@ -82,7 +83,8 @@ func TestApplyRefusesAPackageThatNoHostHas(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	os.Remove(filepath.Join(dir, "web"))
-	if r := f.run("apply", dir); r.code != 2 || !strings.Contains(r.firstLine(), "app.web.run.artifact") || !strings.Contains(r.firstLine(), filepath.Join(dir, "web")) {
+	if r := f.run("apply", dir); r.code != 2 || !strings.Contains(r.firstLine(), "app.web.run.artifact") ||
+		!strings.Contains(r.firstLine(), filepath.Join(dir, "web")) {
 		t.Errorf("absent: %+v", r)
 	}
 	if f.count("/v1/artifacts/"+digest+"/spread") != 1 {
@@ -141,7 +143,8 @@ func TestArtifactCommands(t *testing.T) {
 	if r := f.run("artifact", "push", filepath.Join(dir, "web")); r.code != 0 || r.out != digest+"\n" {
 		t.Errorf("%+v", r)
 	}
-	want(t, "list", f.run("artifact", "list").out, "DIGEST               NAME  SIZE     HOSTS  SIGNED BY  APPS\n"+digest[:19]+"  web   2.0 KiB  2      -          web\n")
+	want(t, "list", f.run("artifact", "list").out,
+		"DIGEST               NAME  SIZE     HOSTS  SIGNED BY  APPS\n"+digest[:19]+"  web   2.0 KiB  2      -          web\n")
 	if r := f.run("artifact", "list", "-o", "json"); !strings.Contains(r.out, `"apps": [`) || !strings.Contains(r.out, digest) {
 		t.Errorf("%+v", r)
 	}

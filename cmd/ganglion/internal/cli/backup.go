@@ -125,7 +125,8 @@ func printBackups(c *cli, list api.Backups, now time.Time) {
 	printBackupNotes(c, list.Backups, now)
 	for _, target := range list.Targets {
 		if len(target.OtherMeshes) > 0 {
-			fmt.Fprintf(c.errs, "%s also has backups of other meshes: %s; --mesh NAME lists them\n", target.Name, textfile.Escaped(strings.Join(target.OtherMeshes, ", ")))
+			fmt.Fprintf(c.errs, "%s also has backups of other meshes: %s; --mesh NAME lists them\n",
+				target.Name, textfile.Escaped(strings.Join(target.OtherMeshes, ", ")))
 		}
 	}
 }

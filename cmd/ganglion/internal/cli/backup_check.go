@@ -114,7 +114,8 @@ func listExpiredBackups(ctx context.Context, c *cli, names []string, f *outputFo
 
 func printRemovedBackups(c *cli, verb string, list []api.Backup) {
 	for _, b := range list {
-		fmt.Fprintf(c.out, "%s: %s backup %s of %s, taken %s\n", b.Target, verb, b.ID, textfile.Escaped(cmp.Or(b.Copy, "the mesh")), b.Taken.UTC().Format(time.RFC3339))
+		fmt.Fprintf(c.out, "%s: %s backup %s of %s, taken %s\n",
+			b.Target, verb, b.ID, textfile.Escaped(cmp.Or(b.Copy, "the mesh")), b.Taken.UTC().Format(time.RFC3339))
 	}
 }
 

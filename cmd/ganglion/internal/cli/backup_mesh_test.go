@@ -96,7 +96,10 @@ func TestBackupsOfADeletedAppSurviveANewAppOfThatName(t *testing.T) {
 		expect(t, m.Mesh, exitUsage, "--id "+left[0].ID+" (before)", "", "backup restore shop-db --yes")
 
 		var out bytes.Buffer
-		c := &cli{in: strings.NewReader("2\ny\n"), out: &out, errs: &out, interactive: true, env: func(string) (string, bool) { return "", false }, agent: m.Hosts[0].Client}
+		c := &cli{
+			in: strings.NewReader("2\ny\n"), out: &out, errs: &out, interactive: true,
+			env: func(string) (string, bool) { return "", false }, agent: m.Hosts[0].Client,
+		}
 		if code := c.run(t.Context(), []string{"backup", "restore", "shop-db"}); code != 0 || !strings.Contains(out.String(), "2  "+left[0].ID) {
 			t.Errorf("exit %d: %s", code, &out)
 		}

@@ -88,12 +88,15 @@ func (u volumeUser) restoreTarget(c *cli) (target, error) {
 	others := slices.DeleteFunc(u.lenders[0].OwnVolumes(), func(name string) bool { return slices.Contains(mounted, name) })
 	switch {
 	case u.spec.KeepsData():
-		printNotes(c, []string{fmt.Sprintf("%s also mounts volumes of %s, which this restore leaves alone (ganglion backup restore %s)", u.app, phrase.List(names), names[0])})
+		printNotes(c, []string{
+			fmt.Sprintf("%s also mounts volumes of %s, which this restore leaves alone (ganglion backup restore %s)", u.app, phrase.List(names), names[0]),
+		})
 		return u.target, nil
 	case len(names) > 1:
 		return target{}, fmt.Errorf("backup restore: the volumes of %s are in the backups of %s; name one of those apps, or the project", u.app, phrase.List(names))
 	case len(others) > 0:
-		return target{}, fmt.Errorf("backup restore: the volumes of %s are in the backups of %s, together with %s; to restore them all: ganglion backup restore %[2]s", u.app, names[0], phrase.List(others))
+		return target{}, fmt.Errorf("backup restore: the volumes of %s are in the backups of %s, together with %s; "+
+			"to restore them all: ganglion backup restore %[2]s", u.app, names[0], phrase.List(others))
 	}
 	return target{app: names[0]}, nil
 }

@@ -162,7 +162,8 @@ func restoreProject(ctx context.Context, c *cli, req client.SetRestoreRequest, y
 		for _, r := range plan.Copies[:len(plan.Copies)-len(done)] { // the restore begins with the last copy
 			left = append(left, r.Copy)
 		}
-		return fmt.Errorf("%w; %d of %d copies are restored; left to restore: %s; fix the cause, and %s", err, len(done), len(plan.Copies), strings.Join(left, ", "), repeatRestoreAdvice(plan.Copies))
+		return fmt.Errorf("%w; %d of %d copies are restored; left to restore: %s; fix the cause, and %s",
+			err, len(done), len(plan.Copies), strings.Join(left, ", "), repeatRestoreAdvice(plan.Copies))
 	case err == nil && w.format.isJSON():
 		return c.printJSON(done)
 	}
@@ -187,7 +188,8 @@ func chooseBackupToRestore(c *cli, defaultBackup api.Backup, alternatives api.Ba
 	name := textfile.Escaped(defaultBackup.Copy)
 	if !c.interactive || yes {
 		if alternatives.MayBeEmpty {
-			return defaultBackup, usagef("restore %s: its only backup since it began anew may be empty; say which data you want with --at, or restore the copy with --id %s (before) or --id %s (since)",
+			return defaultBackup, usagef("restore %s: its only backup since it began anew may be empty; "+
+				"say which data you want with --at, or restore the copy with --id %s (before) or --id %s (since)",
 				name, alternatives.Others[len(alternatives.Others)-1].ID, defaultBackup.ID)
 		}
 		printWarnings(c, alternatives.Warnings()...)

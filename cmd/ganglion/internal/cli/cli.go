@@ -147,7 +147,8 @@ func (c *cli) run(ctx context.Context, args []string) int {
 func userErrorText(err error) string {
 	text := err.Error()
 	if field, ok := fieldUnknownToAgent(err); ok {
-		return fmt.Sprintf("the agent that decides is of an earlier release, which does not know %q: upgrade the agents of all voters first (ganglion peers lists them)", field)
+		return fmt.Sprintf("the agent that decides is of an earlier release, which does not know %q: "+
+			"upgrade the agents of all voters first (ganglion peers lists them)", field)
 	}
 	if api.NeedsRoot(err) {
 		return text + ", or from here with --ssh USER@HOST"

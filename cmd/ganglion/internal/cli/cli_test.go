@@ -190,7 +190,10 @@ h3    up     1 → 2   1.5 of 4  4.0GiB of 8.0GiB  8 of 10
 		{"nothing", `{"changes":[]}`, []string{"plan", "testdata/web.hcl"}, 0, "nothing to change\n"},
 		{"changes", change, []string{"plan", "testdata/web.hcl"}, 2, "+ app web\n"},
 		{"moves", move, []string{"plan", "--lose", "h1"}, 2, "MOVES  FROM  TO  WHY\nweb/0  h1    h2  lost\n"},
-		{"moves by another name", relieved, []string{"plan", "--drain", "h1"}, 2, "MOVES  FROM  TO  AS     WHY\nweb/0  h1    h2  web/3  drained\nweb/1  h1    h2  web/1  drained\n"},
+		{
+			"moves by another name", relieved, []string{"plan", "--drain", "h1"}, 2,
+			"MOVES  FROM  TO  AS     WHY\nweb/0  h1    h2  web/3  drained\nweb/1  h1    h2  web/1  drained\n",
+		},
 		{"stuck anyway", stuck, []string{"plan", "testdata/web.hcl"}, 0, "NO PLACE FOR  WHY\nweb/0         no room\n"},
 		{"held", held, []string{"plan", "--lose", "h1", "--lose", "h2"}, 2, heldText},
 		{"stuck by it", stuck, []string{"plan", "--drain", "h1"}, 2, "NO PLACE FOR  WHY\nweb/0         no room\n"},

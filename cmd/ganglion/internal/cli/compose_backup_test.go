@@ -20,7 +20,8 @@ func TestComposeFileDeclaresItsBackup(t *testing.T) {
 	t.Setenv("PATH", restictest.HurriedPath(t))
 	projectMesh(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		file := func(backup string) string {
-			return composeDir(t, "shop", dbOf("a")+dataVolume+"x-ganglion:\n  backup_target:\n    nas: {repository: '"+repo.Location+"', password: pw, check: '@yearly'}\n"+backup)
+			return composeDir(t, "shop", dbOf("a")+dataVolume+"x-ganglion:\n  backup_target:\n    nas: {repository: '"+
+				repo.Location+"', password: pw, check: '@yearly'}\n"+backup)
 		}
 		saved := file("  backup: {to: nas, schedule: '@yearly', files: true}\n")
 		expect(t, m, exitFailed, "ganglion secret set pw", "", "apply "+saved)

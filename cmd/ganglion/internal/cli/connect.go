@@ -13,7 +13,10 @@ import (
 // mesh returns the client through which this command talks to the mesh. The client connects at its first request.
 func (c *cli) mesh() *client.Client {
 	if c.client == nil {
-		c.client = client.New(client.Config{Agent: c.agent, Root: c.sshTransportAsRoot(), Login: c.login, LookupEnv: c.env, Stdin: c.in, Vars: c.vars, Notify: c.printNotice, NotifyHost: c.printHostNotice})
+		c.client = client.New(client.Config{
+			Agent: c.agent, Root: c.sshTransportAsRoot(), Login: c.login, LookupEnv: c.env,
+			Stdin: c.in, Vars: c.vars, Notify: c.printNotice, NotifyHost: c.printHostNotice,
+		})
 	}
 	return c.client
 }

@@ -58,7 +58,8 @@ type stopStartRestartCmd struct {
 func stopStartRestartCommand(c *cli, verb string) *cobra.Command {
 	a := &stopStartRestartCmd{cli: c, verb: verb}
 	short := map[string]string{
-		"stop": "Stop an app, a copy or a project; it stays declared", "start": "Start a stopped app, copy or project", "restart": "Restart an app by its update rule, a copy or a project",
+		"stop": "Stop an app, a copy or a project; it stays declared", "start": "Start a stopped app, copy or project",
+		"restart": "Restart an app by its update rule, a copy or a project",
 	}[verb]
 	cmd := &cobra.Command{Use: verb + " APP[/COPY] | PROJECT", Short: short, Args: checkArgs(cobra.ExactArgs(1))}
 	cmd.Long = short + `.
@@ -72,7 +73,8 @@ mesh decides something new about the copy.`
 
 	cmd.Flags().BoolVar(&a.local, "local", false, "only the copies on this host, through its own agent, with no leader")
 	cmd.Flags().BoolVar(&a.detach, "detach", false, "return when the change is committed")
-	durationFlag(cmd, &a.timeout, "timeout", 2*time.Minute, "how long to wait; by default, the time that a copy takes to stop or a restarted job runs does not count")
+	durationFlag(cmd, &a.timeout, "timeout", 2*time.Minute,
+		"how long to wait; by default, the time that a copy takes to stop or a restarted job runs does not count")
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s, err := c.selectAppsMaybeLocal(cmd.Context(), verb, args[0], a.local)
@@ -151,7 +153,10 @@ func (c *stopStartRestartCmd) pastTense() string {
 func deleteCommand(c *cli) *cobra.Command {
 	var yes, detach, onlyApp bool
 	var timeout time.Duration
-	cmd := &cobra.Command{Use: "delete APP | PROJECT | reflex/NAME | sense/NAME | backup_target/NAME | notify/NAME | host/NAME | ingress/default", Short: "Remove an app, a project or another declaration", Args: checkArgs(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{
+		Use:   "delete APP | PROJECT | reflex/NAME | sense/NAME | backup_target/NAME | notify/NAME | host/NAME | ingress/default",
+		Short: "Remove an app, a project or another declaration", Args: checkArgs(cobra.ExactArgs(1)),
+	}
 
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&onlyApp, "app", false, "the name is that of an app, and of no project or service")
@@ -221,7 +226,9 @@ func deleteApp(ctx context.Context, c *cli, app string, detach bool, timeout tim
 }
 
 // awaitDeleted waits until the copies of a deleted app or project are gone, and prints the removed declarations.
-func awaitDeleted(ctx context.Context, c *cli, label string, change *client.Change[api.ApplyResponse], removed []string, detach bool, timeout time.Duration) error {
+func awaitDeleted(
+	ctx context.Context, c *cli, label string, change *client.Change[api.ApplyResponse], removed []string, detach bool, timeout time.Duration,
+) error {
 	if !detach {
 		result, err := change.Wait(ctx, timeout)
 		if err != nil {

@@ -14,7 +14,8 @@ func TestConvert(t *testing.T) {
 	}
 
 	got := invocation{}.run(t, "convert", "shop-web.service")
-	if got.code != 0 || !strings.Contains(got.out, "# Nice=5: ") || !strings.Contains(got.errs, "shop-web.service: Nice=5: ") || readSource(t, "-", got.out).out != "1 app" {
+	if got.code != 0 || !strings.Contains(got.out, "# Nice=5: ") ||
+		!strings.Contains(got.errs, "shop-web.service: Nice=5: ") || readSource(t, "-", got.out).out != "1 app" {
 		t.Errorf("%+v", got)
 	}
 	if piped := (invocation{stdin: "# /etc/systemd/system/shop-web.service\n" + unit}).run(t, "convert", "-"); piped != got {

@@ -40,7 +40,8 @@ func TestDebugWithoutALeader(t *testing.T) {
 		m.Host(voters[0]).Crash()
 		m.Host(voters[1]).Crash()
 		got, took := onMesh(t, m, "", strings.Fields(debug)...)
-		if got.code != 0 || !strings.Contains(got.out, "3 of 5 hosts") || !strings.Contains(got.errs, "warning: "+voters[1]+" is missing: ") || took > 16*time.Second {
+		if got.code != 0 || !strings.Contains(got.out, "3 of 5 hosts") ||
+			!strings.Contains(got.errs, "warning: "+voters[1]+" is missing: ") || took > 16*time.Second {
 			t.Errorf("after %v: %+v", took, got)
 		}
 		if got, took := onMesh(t, m, "", strings.Fields(debug+" --timeout 1s")...); got.code != 0 || took > 2*time.Second {

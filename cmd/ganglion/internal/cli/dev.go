@@ -75,6 +75,7 @@ func runDev(ctx context.Context, c *cli, n int, stream bool) (err error) {
 		return fmt.Errorf("dev: %w", err)
 	}
 	fmt.Fprintf(c.out, "\nIn a browser:\n\n  %s\n", page.URL())
-	fmt.Fprintf(c.out, "\nIn another terminal:\n\n  export GANGLION_ADDR=unix://%s\n  ganglion hosts\n\nFiles and logs are in %s. Everything ends, and is removed, with ^C.\n", hosts[0].Socket, m.Dir())
+	fmt.Fprintf(c.out, "\nIn another terminal:\n\n  export GANGLION_ADDR=unix://%s\n  ganglion hosts\n"+
+		"\nFiles and logs are in %s. Everything ends, and is removed, with ^C.\n", hosts[0].Socket, m.Dir())
 	return page.Run(ctx)
 }

@@ -53,8 +53,9 @@ sh -c 'LINE' is a shell. Without COPY it is the first copy that runs.
 The command ends when ganglion exec or the copy ends. The exit code is the command's,
 128 plus the signal number after a signal, or 125 if it did not run. Only local root
 and operators may use exec. The event app.exec records the user and the command.`,
-		Example: "  ganglion exec web/0 -- ls -l\n  ganglion exec -it db -- sh\n  ganglion exec -T db -- restore <dump\n  ganglion exec -u www-data shop/web -- php occ status",
-		Args:    checkArgs(cobra.MinimumNArgs(2)),
+		Example: "  ganglion exec web/0 -- ls -l\n  ganglion exec -it db -- sh\n" +
+			"  ganglion exec -T db -- restore <dump\n  ganglion exec -u www-data shop/web -- php occ status",
+		Args: checkArgs(cobra.MinimumNArgs(2)),
 	}
 
 	e.addFlags(cmd)

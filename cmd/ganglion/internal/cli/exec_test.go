@@ -73,7 +73,12 @@ func TestExec(t *testing.T) {
 		{"exec -T -i=false web cat", api.ExecEnd{}, result{0, " " + command("cat"), ""}},
 		{"exec web x", api.ExecEnd{Code: 137, Signal: "SIGKILL"}, result{137, " " + command("x"), "exec web: the command was ended by SIGKILL\n"}},
 		{"exec web x", api.ExecEnd{Error: "no such program"}, result{exitNotRun, " " + command("x"), "exec web: no such program\n"}},
-		{"exec api x", api.ExecEnd{}, result{exitNotRun, "", "exec api: the agent that leads the mesh is of an earlier release and cannot answer this: upgrade the agents first (ganglion peers names the leader)\n"}},
+		{
+			"exec api x", api.ExecEnd{}, result{
+				exitNotRun, "",
+				"exec api: the agent that leads the mesh is of an earlier release and cannot answer this: upgrade the agents first (ganglion peers names the leader)\n",
+			},
+		},
 	} {
 		env := map[string]string{"GANGLION_ADDR": execAgent(t, tc.end)}
 		if got := (invocation{env: env, stdin: "input"}).run(t, strings.Fields(tc.args)...); got != tc.want {
@@ -123,7 +128,8 @@ func TestExecSaysThatItIgnoresInput(t *testing.T) {
 		var out, errs strings.Builder
 		c := &cli{in: tc.in, out: &out, errs: &errs}
 		c.env = func(k string) (string, bool) { v, ok := map[string]string{"GANGLION_ADDR": addr}[k]; return v, ok }
-		if code := c.run(t.Context(), strings.Fields("exec "+tc.flags+" web cat")); code != 0 || strings.HasPrefix(errs.String(), "warning: the command did not get") != tc.warns {
+		if code := c.run(t.Context(), strings.Fields("exec "+tc.flags+" web cat")); code != 0 ||
+			strings.HasPrefix(errs.String(), "warning: the command did not get") != tc.warns {
 			t.Errorf("case %d: exit %d: %.200s", i, code, errs.String())
 		}
 		tc.in.Close()

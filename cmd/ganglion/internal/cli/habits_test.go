@@ -26,8 +26,10 @@ func TestEveryAppCommandAcceptsProjectSlashService(t *testing.T) {
 		"backup cp @:data " + t.TempDir(), "backup files @", "backup verify @", "dismiss @",
 		"endpoints @", "events @", "exec -t @/0 true", "freeze --app @", "history @", "logs @/0", "logs --local @", "move @ h2 --yes",
 		"reflex history @/slow", "reflex mute @/slow --for 1m", "reflex mute --on app:@ --for 1m", "reflex reset @/slow --on copy:@/0", "reflex show @/slow",
-		"reflex test @/slow --recorded 1h", "reflex unmute @/slow", "restart @", "rollback @", "run -t @", "scale @ 2", "services @", "show @", "start @", "status @", "status --local @",
-		"stop @", "restart --local @/0", "token create --role operator --can read --app @", "volume clear @ --yes", "volume list @", "volume restore @ 0123456789 --yes", "why @",
+		"reflex test @/slow --recorded 1h", "reflex unmute @/slow", "restart @", "rollback @",
+		"run -t @", "scale @ 2", "services @", "show @", "start @", "status @", "status --local @",
+		"stop @", "restart --local @/0", "token create --role operator --can read --app @",
+		"volume clear @ --yes", "volume list @", "volume restore @ 0123456789 --yes", "why @",
 	}
 	takesApp := regexp.MustCompile(`\bAPP\b`)
 	var walk func(*cobra.Command)
@@ -53,7 +55,8 @@ func TestEveryAppCommandAcceptsProjectSlashService(t *testing.T) {
 				got[i], _ = onMesh(t, m, "", strings.Fields(strings.ReplaceAll(line, "@", name))...)
 				expect(t, m, 0, "", "", "thaw")
 			}
-			if got[0].code != got[1].code || got[0].code != 0 && got[0].firstLine() != got[1].firstLine() || strings.Contains(got[1].out+got[1].errs, "shop/db") || (got[0].out == "") != (got[1].out == "") {
+			if got[0].code != got[1].code || got[0].code != 0 && got[0].firstLine() != got[1].firstLine() ||
+				strings.Contains(got[1].out+got[1].errs, "shop/db") || (got[0].out == "") != (got[1].out == "") {
 				t.Errorf("%s:\nwith the app: %+v\nwith the service: %+v", line, got[0], got[1])
 			}
 		}

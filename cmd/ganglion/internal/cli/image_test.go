@@ -139,7 +139,8 @@ func checkLayerLines(t *testing.T, m *virtual.Mesh) {
 		t.Errorf("image push: %+v", r)
 	}
 	path := writeFile(t, filepath.Join(t.TempDir(), "a.tar"), with("a"))
-	if r, _ := onMesh(t, m, imageApp("layers", path, ""), "apply", "-", "--detach"); r.code != 0 || r.errs != lines(path, "a") || strings.Contains(r.out, "layer 1") {
+	if r, _ := onMesh(t, m, imageApp("layers", path, ""), "apply", "-", "--detach"); r.code != 0 ||
+		r.errs != lines(path, "a") || strings.Contains(r.out, "layer 1") {
 		t.Errorf("apply: %+v", r)
 	}
 	for _, args := range [][]string{{with("p"), "image", "push", "p:1"}, {with("j"), "image", "push", "j:1", "--json"}} {
@@ -176,7 +177,8 @@ func TestImagePushFromATerminal(t *testing.T) {
 	defer tty.Close()
 	var errs strings.Builder
 	code := (&cli{in: tty, errs: &errs}).run(t.Context(), []string{"image", "push", "shop:1"})
-	want(t, "error", fmt.Sprint(code, " ", errs.String()), "2 image push: the image comes through standard input: docker save shop:1 | ganglion image push shop:1\n")
+	want(t, "error", fmt.Sprint(code, " ", errs.String()),
+		"2 image push: the image comes through standard input: docker save shop:1 | ganglion image push shop:1\n")
 }
 
 func TestValidateReadsOnlyLocalImages(t *testing.T) {
@@ -224,7 +226,10 @@ func TestAppsKeepTheirImagesWithoutTheRegistry(t *testing.T) {
 	registry := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNotImplemented) }))
 	defer registry.Close()
 	name := registry.Listener.Addr().String() + "/shop:1"
-	f := imageAgent(t, api.Images{Architectures: []string{"amd64"}, Images: []api.Image{{Name: name, Digest: sumOf("a"), App: "a"}, {Name: name, Digest: sumOf("b"), App: "b"}}})
+	f := imageAgent(t, api.Images{
+		Architectures: []string{"amd64"},
+		Images:        []api.Image{{Name: name, Digest: sumOf("a"), App: "a"}, {Name: name, Digest: sumOf("b"), App: "b"}},
+	})
 	content, _ := image.Image{Platforms: []image.Platform{{Arch: "amd64", Layers: []image.Layer{{Digest: sumOf("")}}}}}.Encode()
 	f.answer("GET /v1/images/{digest}", api.ImageContent{Image: content})
 	got := map[string]string{}

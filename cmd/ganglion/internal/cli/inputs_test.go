@@ -96,7 +96,8 @@ func TestLabelsCannotForgeOutput(t *testing.T) {
 
 func TestLikelyMistakesAreWarnedOf(t *testing.T) {
 	const reflex = "reflex \"r\" {\n scope = \"unit:nginx\"\n when = \"unit.state == 'failed'\"\n act = [emit(\"x\")]\n}\n"
-	const app = "app \"web\" {\n schedule = \"0 0 */2 * MON\"\n run { command = [\"/web\"] }\n place {\n require = [\"zone != c\", \"Zone != 'c'\"]\n spread = \"zone\"\n hosts = [\"h1\", \"far-away\"]\n avoid = [\"db\"]\n }\n}\n"
+	const app = "app \"web\" {\n schedule = \"0 0 */2 * MON\"\n run { command = [\"/web\"] }\n place {\n" +
+		" require = [\"zone != c\", \"Zone != 'c'\"]\n spread = \"zone\"\n hosts = [\"h1\", \"far-away\"]\n avoid = [\"db\"]\n }\n}\n"
 	const ofReflex = `warning: reflex r: scope: no unit is called "nginx"; write its whole name, as in "unit:nginx.service"` + "\n"
 	const ofLabels = `warning: app.web.place.require[0]: no host has the label "c", so it counts as empty; set it in labels of a host block or of agent.hcl, or write a value in quotes` + "\n" +
 		`warning: app.web.place.require[1]: no host has the label "Zone", so it counts as empty; did you mean "zone"?` + "\n" +

@@ -176,7 +176,8 @@ func rotationSummary(st api.KeyStatus) string {
 		}
 	}
 
-	text := fmt.Sprintf("gossip key %d is in use on %d of %d hosts, and key %d is refused\n", st.Generation, len(st.Hosts)-len(away)-len(old), len(st.Hosts), st.Generation-1)
+	text := fmt.Sprintf("gossip key %d is in use on %d of %d hosts, and key %d is refused\n",
+		st.Generation, len(st.Hosts)-len(away)-len(old), len(st.Hosts), st.Generation-1)
 	if len(away) > 0 {
 		text += "these hosts fetch it when they are back: " + strings.Join(away, ", ") + "\n"
 	}

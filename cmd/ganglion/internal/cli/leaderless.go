@@ -58,7 +58,8 @@ func leaveWithoutLeader(ctx context.Context, c *cli, v api.Version, l *api.Leade
 		"Leaving stops all copies on %s, and no other host takes them.\n"+
 		"It deletes this host's identity, Raft log, secrets, packages, images and events, which may be the last ones of the mesh.\n"+
 		"To keep the mesh, recover it instead. To keep its declarations and secrets: ganglion snapshot save FILE\n", textfile.OneLine(l.Trouble()), v.Host)
-	if err := c.confirm(yes, "leave", fmt.Sprintf("Stop the copies on host %s, leave mesh %s without a leader and forget its identity?", v.Host, v.Mesh)); err != nil {
+	if err := c.confirm(yes, "leave", fmt.Sprintf("Stop the copies on host %s, leave mesh %s without a leader and forget its identity?",
+		v.Host, v.Mesh)); err != nil {
 		return err
 	}
 

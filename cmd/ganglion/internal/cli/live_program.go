@@ -24,7 +24,8 @@ func liveProgramsCommand(c *cli) *cobra.Command {
 	}
 	cmd.AddCommand(
 		listLiveProgramsCommand(c), showLiveProgramCommand(c), replayProgramRunCommand(c), printProgramInputCommand(c), approveProgramChangesCommand(c),
-		liveProgramActionCommand(c, "pause", "Stop a live program, and let users change its apps", client.Live.Pause, "is paused; its apps stay as they are, and are yours to change until ganglion live resume"),
+		liveProgramActionCommand(c, "pause", "Stop a live program, and let users change its apps", client.Live.Pause,
+			"is paused; its apps stay as they are, and are yours to change until ganglion live resume"),
 		liveProgramActionCommand(c, "resume", "Give a set back to its live program", client.Live.Resume, "runs again, and undoes the changes that were made by hand"),
 		liveProgramActionCommand(c, "delete", "Remove a live program, and keep its apps", client.Live.Delete, "is deleted; its apps stay as they are"))
 	return cmd
@@ -128,7 +129,8 @@ const maxReadsShown = 8
 
 func printProgramStatus(c *cli, st api.LiveStatus, wide bool) {
 	state, _ := summarizeProgramStatus(st)
-	fmt.Fprintf(c.out, "%s  %s  applied by %s  for %s\n", c.colour(c.outIsTerminal, bold, st.Set), c.stateColourer(c.outIsTerminal)(state), orDash(textfile.OneLine(st.By)), textfile.OneLine(strings.Join(st.Architectures, ", ")))
+	fmt.Fprintf(c.out, "%s  %s  applied by %s  for %s\n", c.colour(c.outIsTerminal, bold, st.Set),
+		c.stateColourer(c.outIsTerminal)(state), orDash(textfile.OneLine(st.By)), textfile.OneLine(strings.Join(st.Architectures, ", ")))
 
 	var reads []string
 	for i, r := range st.Reads {
@@ -139,7 +141,8 @@ func printProgramStatus(c *cli, st api.LiveStatus, wide bool) {
 		reads = append(reads, r.String())
 	}
 	fmt.Fprintf(c.out, "reads: %s\n", orDash(strings.Join(reads, ", ")))
-	fmt.Fprintf(c.out, "limits: %d changes in ten minutes; a count goes down after %s; one change removes at most %d %% of the copies\n", st.Limits.Changes, st.Limits.LowerAfter, st.Limits.MaxRemoved)
+	fmt.Fprintf(c.out, "limits: %d changes in ten minutes; a count goes down after %s; one change removes at most %d %% of the copies\n",
+		st.Limits.Changes, st.Limits.LowerAfter, st.Limits.MaxRemoved)
 	if st.Limits.LowerWithVolumes {
 		fmt.Fprintln(c.out, "the count of an app with volumes goes down without an approval")
 	}
@@ -180,10 +183,12 @@ func printBlockedChanges(c *cli, blockers []topology.Hold) {
 // access token that will expire.
 func printProgramWarnings(c *cli, st api.LiveStatus) {
 	if len(st.Unenforced) > 0 {
-		printWarnings(c, "the isolation of "+st.Set+" on the leader lacks: "+textfile.OneLine(strings.Join(st.Unenforced, "; "))+". An agent that runs as root on amd64 or arm64 gives it all")
+		printWarnings(c, "the isolation of "+st.Set+" on the leader lacks: "+
+			textfile.OneLine(strings.Join(st.Unenforced, "; "))+". An agent that runs as root on amd64 or arm64 gives it all")
 	}
 	if st.Expires != nil {
-		printWarnings(c, fmt.Sprintf("%s acts with the rights of a token that expires at %s; apply it again before then", st.Set, st.Expires.Local().Format(time.DateTime)))
+		printWarnings(c, fmt.Sprintf("%s acts with the rights of a token that expires at %s; apply it again before then",
+			st.Set, st.Expires.Local().Format(time.DateTime)))
 	}
 }
 

@@ -55,7 +55,10 @@ type loginResult struct {
 
 func loginCommand(c *cli) *cobra.Command {
 	var token, tokenFile, dir, name string
-	cmd := &cobra.Command{Use: "login HOST[:PORT] --token T", Short: "Get an operator's certificate for this machine", Long: loginLong, Args: checkArgs(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{
+		Use: "login HOST[:PORT] --token T", Short: "Get an operator's certificate for this machine",
+		Long: loginLong, Args: checkArgs(cobra.ExactArgs(1)),
+	}
 
 	cmd.Flags().StringVar(&token, "token", "", "token that ganglion token create --role operator printed")
 	cmd.Flags().StringVar(&tokenFile, "token-file", "", "file to read the token from")
@@ -273,7 +276,10 @@ func (l *loginCmd) saveLogin(res *loginResult) error {
 		return nil
 	}
 	res.Login = cmp.Or(l.entry.Name, l.store.UnusedLoginName(res.Mesh))
-	return credentials.Login{Name: res.Login, Mesh: res.Mesh, Operator: res.Name, Addr: l.addr, Last: l.addr, Hosts: res.Hosts, SSH: l.entry.SSH, Listed: time.Now().UTC().Truncate(time.Second), Dir: res.Dir}.Save()
+	return credentials.Login{
+		Name: res.Login, Mesh: res.Mesh, Operator: res.Name, Addr: l.addr, Last: l.addr,
+		Hosts: res.Hosts, SSH: l.entry.SSH, Listed: time.Now().UTC().Truncate(time.Second), Dir: res.Dir,
+	}.Save()
 }
 
 // shellQuote quotes s for a shell, unless that is not needed.

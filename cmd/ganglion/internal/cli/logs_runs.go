@@ -65,7 +65,8 @@ func (l *logsCmd) printRun(ctx context.Context, query client.LogOptions) error {
 
 	r := list[l.runNumber-1]
 	if r.Starts == 0 {
-		return api.Errorf(api.CodeNotFound, "find the output of run %d of %s: host %s does not answer or has no record of the run, as after a power cut; ganglion logs %[2]s prints all output that is left", l.runNumber, l.target, r.Host)
+		return api.Errorf(api.CodeNotFound, "find the output of run %d of %s: host %s does not answer or has no record of the run, "+
+			"as after a power cut; ganglion logs %[2]s prints all output that is left", l.runNumber, l.target, r.Host)
 	}
 
 	query.Run = &r
@@ -81,7 +82,8 @@ func (l *logsCmd) printRun(ctx context.Context, query client.LogOptions) error {
 	if err == nil && l.firstCopy == "" && r.Bytes > 0 && l.readErr == nil && l.since == 0 && l.version == "" && !l.format.isJSON() {
 		l.printSeparator(r.Copy, r.Host, "newer output has replaced that of this run", time.Time{})
 	}
-	l.lastChunks = map[string]api.LogChunk{r.Copy: {Copy: r.Copy, Host: r.Host, Exit: r.Exit, Ended: r.Ended}} // take the exit status from the run, whose last process may have written no output
+	// take the exit status from the run, whose last process may have written no output
+	l.lastChunks = map[string]api.LogChunk{r.Copy: {Copy: r.Copy, Host: r.Host, Exit: r.Exit, Ended: r.Ended}}
 	return err
 }
 

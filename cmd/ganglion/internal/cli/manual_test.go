@@ -152,7 +152,8 @@ func (r *reader) follow(block string) string {
 // save writes a file of the page. Virtual hosts run no web server, and reach only what the test provides. A private name gets
 // its certificate from the mesh.
 func (r *reader) save(name, text string) {
-	text = strings.NewReplacer(`check "http" {}`, "", manualWebhook, r.webhook.URL, manualBucket, r.repository, "example.com", "example.virtual.internal").Replace(text)
+	text = strings.NewReplacer(`check "http" {}`, "", manualWebhook, r.webhook.URL,
+		manualBucket, r.repository, "example.com", "example.virtual.internal").Replace(text)
 	if err := os.WriteFile(name, []byte(text), 0o644); err != nil {
 		r.t.Fatal(err)
 	}

@@ -120,7 +120,10 @@ func TestDumpRestoreAsksAgainIfCurrentDataIsNotBackedUp(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		var out bytes.Buffer
-		c := &cli{in: strings.NewReader("n\n"), out: &out, errs: &out, interactive: true, env: func(string) (string, bool) { return "", false }, agent: m.Hosts[0].Client}
+		c := &cli{
+			in: strings.NewReader("n\n"), out: &out, errs: &out, interactive: true,
+			env: func(string) (string, bool) { return "", false }, agent: m.Hosts[0].Client,
+		}
 		if err := backUpBeforeDumpLoad(t.Context(), c, "kv", "0123abcd", false, time.Minute); err == nil || !strings.Contains(out.String(), "Nothing keeps it") {
 			t.Errorf("%v after %q", err, &out)
 		}
@@ -140,7 +143,8 @@ func TestRecoveryDoesNotSuggestRestoringOverARunningCluster(t *testing.T) {
 	printQuorumPlan(&out, api.QuorumPlan{Stranded: []api.StrandedCopy{
 		{Copy: topology.CopyKey{App: "db"}, Backup: true, Elsewhere: true}, {Copy: topology.CopyKey{App: "files"}, Backup: true},
 	}})
-	if got := out.String(); strings.Contains(got, "restore db") || !strings.Contains(got, "without the later writes, run afterwards: ganglion backup restore files/0") {
+	if got := out.String(); strings.Contains(got, "restore db") ||
+		!strings.Contains(got, "without the later writes, run afterwards: ganglion backup restore files/0") {
 		t.Error(got)
 	}
 }

@@ -48,7 +48,8 @@ func initCommand(c *cli) *cobra.Command {
 // printJoinCommand prints the command with which hosts join a new mesh.
 func printJoinCommand(c *cli, resp api.InitResponse) {
 	seeds := strings.Join(append([]string{resp.Seed}, resp.OtherSeeds...), ",")
-	fmt.Fprintf(c.out, "Mesh %s is there, and this host is its first voter. On every other host, run:\n\n  ganglion join %s --token %s\n", resp.Name, seeds, resp.Token)
+	fmt.Fprintf(c.out, "Mesh %s is there, and this host is its first voter. On every other host, run:\n\n  ganglion join %s --token %s\n",
+		resp.Name, seeds, resp.Token)
 	if resp.Expires != nil {
 		fmt.Fprintf(c.errs, "\nThe token expires at %s. ganglion token create prints another.\n", localTimeText(*resp.Expires))
 	}
@@ -56,7 +57,10 @@ func printJoinCommand(c *cli, resp api.InitResponse) {
 
 func joinCommand(c *cli) *cobra.Command {
 	var token, tokenFile, name string
-	cmd := &cobra.Command{Use: "join SEED[,SEED…] --token T", Short: "Enrol this host through any member of a mesh", Long: joinLong, Args: checkArgs(cobra.MaximumNArgs(1))}
+	cmd := &cobra.Command{
+		Use: "join SEED[,SEED…] --token T", Short: "Enrol this host through any member of a mesh",
+		Long: joinLong, Args: checkArgs(cobra.MaximumNArgs(1)),
+	}
 
 	cmd.Flags().StringVar(&name, "name", "", "give a copy of another machine an identity of its own, under this name")
 	cmd.Flags().StringVar(&token, "token", "", "token that ganglion init or token create printed")

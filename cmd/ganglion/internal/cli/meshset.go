@@ -132,7 +132,8 @@ func parseMeshSetting(arg string) (req api.MeshSettings, err error) {
 	case "link_mtu":
 		req.LinkMTU, _ = strconv.Atoi(value)
 	default:
-		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, reflex_stage, service_range, image_root, self_cordon, workers, confined_reach, copy_range, link, link_port and link_mtu", arg, key)
+		return req, usagef("mesh set %s: there is no setting %q; there is rebalance, reflex_stage, service_range, "+
+			"image_root, self_cordon, workers, confined_reach, copy_range, link, link_port and link_mtu", arg, key)
 	}
 
 	if err = cmp.Or(err, req.Network().Check(), topology.ValidateTrustBoundaries(req.Boundaries)); err == nil && req == (api.MeshSettings{}) {

@@ -36,7 +36,10 @@ type moveCmd struct {
 
 func moveCommand(c *cli) *cobra.Command {
 	m := &moveCmd{cli: c}
-	cmd := &cobra.Command{Use: "move APP[/COPY]|PROJECT HOST", Short: "Move a copy to another host, with its data", Long: moveLong, Args: checkArgs(cobra.ExactArgs(2))}
+	cmd := &cobra.Command{
+		Use: "move APP[/COPY]|PROJECT HOST", Short: "Move a copy to another host, with its data",
+		Long: moveLong, Args: checkArgs(cobra.ExactArgs(2)),
+	}
 
 	cmd.Flags().BoolVar(&m.empty, "empty", false, "start it there without its data, which stays where it is")
 	cmd.Flags().BoolVar(&m.restore, "restore", false, "its host was removed: wait there until ganglion cp has put its files back")

@@ -16,7 +16,10 @@ func redis(host string, ready bool, data topology.CopyData) topology.AppStatus {
 		state = topology.CopyRunning
 	}
 	data.Copy = "redis/0"
-	return topology.AppStatus{App: "redis", Data: []topology.CopyData{data}, Copies: []topology.CopyStatus{{ID: "redis/0", Host: host, Ready: ready, State: state}}}
+	return topology.AppStatus{
+		App: "redis", Data: []topology.CopyData{data},
+		Copies: []topology.CopyStatus{{ID: "redis/0", Host: host, Ready: ready, State: state}},
+	}
 }
 
 func TestMoveCommandTracksTheDataTransfer(t *testing.T) {
@@ -83,7 +86,8 @@ func TestPlanSaysWhatDataWouldBeLost(t *testing.T) {
 		Taken: taken, Host: "box3", MayLoseMS: 39_500, Holders: []topology.HolderStatus{{Host: "box3", Taken: taken}},
 	}})})
 	for args, text := range map[string]string{
-		"--lose box2":              "\nredis/0 would lose up to 40 s of writes. It would wait for box2. To start it from its mirror: ganglion move redis/0 box3 --from-mirror\nWithout box2, ",
+		"--lose box2": "\nredis/0 would lose up to 40 s of writes. It would wait for box2. " +
+			"To start it from its mirror: ganglion move redis/0 box3 --from-mirror\nWithout box2, ",
 		"--lose box2 -o json":      `"may_lose_ms": 39500`,
 		"--lose box3 --drain box1": "\nHost box3 holds the only mirror of redis/0.\n",
 	} {
@@ -98,20 +102,27 @@ func TestOldAgentsAreNamedAsTheCause(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("POST /v1/plan", api.Errorf(api.CodeInvalid, `read request: json: unknown field "volumes"`))
 	got := f.run("plan", "--lose", "box2")
-	want(t, "plan", got.errs, "the agent that decides is of an earlier release, which does not know \"volumes\": upgrade the agents of all voters first (ganglion peers lists them)\n")
+	want(t, "plan", got.errs,
+		"the agent that decides is of an earlier release, which does not know \"volumes\": upgrade the agents of all voters first (ganglion peers lists them)\n")
 }
 
 func TestApplyNamesTheHostThatHasTheData(t *testing.T) {
-	cp := topology.CopyStatus{ID: "redis/0", WaitsFor: "box2", NoPlace: "host box2 is off; its data is there", DataWait: "waits for box2, which has its data (120 MB, written 3 minutes ago)"}
+	cp := topology.CopyStatus{
+		ID: "redis/0", WaitsFor: "box2", NoPlace: "host box2 is off; its data is there",
+		DataWait: "waits for box2, which has its data (120 MB, written 3 minutes ago)",
+	}
 	want(t, "line", statustext.WhyCopyIsUnplaced(cp, nil), "redis/0 waits for box2, which has its data (120 MB, written 3 minutes ago)")
 }
 
 func TestStatusShowsWhereDataIs(t *testing.T) {
 	now := time.Now()
 	f := newFakeAgent(t)
-	st := redis("box2", true, topology.CopyData{Host: "box2", Bytes: 12e7, Written: now.Add(-3*time.Minute - time.Second), OlderHost: "box1", Emptied: now.Add(-time.Hour)})
+	st := redis("box2", true, topology.CopyData{
+		Host: "box2", Bytes: 12e7, Written: now.Add(-3*time.Minute - time.Second), OlderHost: "box1", Emptied: now.Add(-time.Hour),
+	})
 	f.answer("GET /v1/status", st)
-	if got := f.run("status", "redis"); !strings.Contains(got.out, "redis/0: its data is on box2 (120 MB, written 3 minutes ago); it began empty at ") || !strings.Contains(got.out, "its older data is on box1") {
+	if got := f.run("status", "redis"); !strings.Contains(got.out, "redis/0: its data is on box2 (120 MB, written 3 minutes ago); it began empty at ") ||
+		!strings.Contains(got.out, "its older data is on box1") {
 		t.Errorf("%+v", got)
 	}
 	f = newFakeAgent(t)

@@ -66,7 +66,8 @@ volumes: {data: {}, media: {external: true, name: photos}}
 		for name, text := range map[string]string{
 			"info": `{"Name": "another machine"}`, "pulled": "", "mount-dbdb": "shop_data", "mount-dbdbrows": anonymous, "mount-webmedia": "photos",
 			"mount-webuploads": "uploads", "volumes/uploads/1.jpg": "upload",
-			"volumes/shop_data/conf": "conf", "volumes/shop_data/rows/hidden": "by the mount", "volumes/" + anonymous + "/table": "1,000 rows", "volumes/photos/cat": "cat",
+			"volumes/shop_data/conf": "conf", "volumes/shop_data/rows/hidden": "by the mount",
+			"volumes/" + anonymous + "/table": "1,000 rows", "volumes/photos/cat": "cat",
 			"image-ran":   savedImage(t, native(image.Config{Volumes: map[string]struct{}{"/db/rows": {}}}), "bin/sleep", "version-1"),
 			"image-db:15": savedImage(t, native(image.Config{}), "version-2"), // it has no sleep
 			"image-built": savedImage(t, native(image.Config{}), "bin/sleep", "web"),
@@ -117,7 +118,10 @@ func (e standIn) containers(running string) string {
 func (e standIn) atTerminal(code int, line string, texts ...string) {
 	e.t.Helper()
 	var out bytes.Buffer
-	c := &cli{in: strings.NewReader("n\n"), out: &out, errs: &out, interactive: true, errIsTerminal: true, agent: e.m.Up()[0].Client, env: func(key string) (string, bool) { return e.env[key], key == "PATH" }}
+	c := &cli{
+		in: strings.NewReader("n\n"), out: &out, errs: &out, interactive: true, errIsTerminal: true,
+		agent: e.m.Up()[0].Client, env: func(key string) (string, bool) { return e.env[key], key == "PATH" },
+	}
 	got := c.run(e.t.Context(), append(strings.Fields(line), e.dir))
 	for _, text := range texts {
 		if got != code || !strings.Contains(out.String(), text) {
@@ -191,7 +195,8 @@ func TestImportFromDocker(t *testing.T) {
 
 				e.put("containers", e.containers(""))
 				e.put("volumes/photos/film", strings.Repeat("x", 5<<20))
-				e.atTerminal(0, "apply --copy-data", "copying docker's volume photos: 4", "copied docker's volume photos into volume media", "devices were left out: 1", "all 2 apps run and are ready")
+				e.atTerminal(0, "apply --copy-data", "copying docker's volume photos: 4",
+					"copied docker's volume photos into volume media", "devices were left out: 1", "all 2 apps run and are ready")
 				e.wantMovedIn()
 				want(t, "a hard link", e.holds("shop-db", "data/rows/twin"), "1,000 rows")
 				for _, name := range []string{"", "/table"} {
@@ -254,7 +259,8 @@ func TestApplyAfterDockerImportKeepsThePulledImage(t *testing.T) {
 	}
 	for tag, code := range map[string]int{"same": 0, "moved": exitChanges} {
 		movingShop(t, func(e standIn) {
-			e.write("compose.yaml", "name: shop\nservices:\n  db: {image: '"+repository+tag+"', entrypoint: [sleep], restart: always, volumes: ['data:/db']}\n"+dataVolume)
+			e.write("compose.yaml", "name: shop\nservices:\n  db: {image: '"+repository+tag+
+				"', entrypoint: [sleep], restart: always, volumes: ['data:/db']}\n"+dataVolume)
 			e.put("containers", strings.Replace(e.containers(""), "db:15", repository+tag, 1))
 			e.put("image-ran", ran)
 			e.put("pulled", `"db@sha256:0"`)
@@ -332,7 +338,10 @@ func TestDockerImportUsesTheDirectoryThatTheContainerMounts(t *testing.T) {
 		"that has moved here": {host, func(e standIn) {
 			e.put("containers", strings.ReplaceAll(e.containers(""), e.dir, e.store+"/gone"))
 		}, "into volume uploads", "upload"},
-		"without a container": {"server", func(e standIn) { e.put("containers", "[]") }, "warning: shop-web: volume uploads gets the files of this machine's", "upload"},
+		"without a container": {
+			"server", func(e standIn) { e.put("containers", "[]") },
+			"warning: shop-web: volume uploads gets the files of this machine's", "upload",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			movingShop(t, func(e standIn) {

@@ -90,13 +90,16 @@ func natsSubscribeCommand(ctx context.Context, c *cli, n api.NATS) (line string,
 	urls := n.URLs
 	switch {
 	case len(urls) == 0:
-		return "", nil, errors.New("list NATS servers: none is known to this agent at the moment; events stay on the hosts (ganglion events) and are published when one is")
+		return "", nil, errors.New("list NATS servers: none is known to this agent at the moment; " +
+			"events stay on the hosts (ganglion events) and are published when one is")
 	case len(n.Patterns) == 0 && n.Subjects != "":
 		return "", nil, errors.New("make a command for the nats tool: the agent is of an earlier release; upgrade it")
 	case len(n.Patterns) == 0:
 		return "", nil, errors.New("make a command for the nats tool: the token covers no app yet; apply one first")
 	case !n.Embedded:
-		urls, advice = withoutUserInfo(urls), []string{"the servers are your own: if they ask for a password or a token, set NATS_USER and NATS_PASSWORD, or NATS_TOKEN"}
+		urls, advice = withoutUserInfo(urls), []string{
+			"the servers are your own: if they ask for a password or a token, set NATS_USER and NATS_PASSWORD, or NATS_TOKEN",
+		}
 		file("--tlsca", n.CAFile)
 		file("--creds", n.CredsFile)
 	case n.Access == api.NATSOpen:

@@ -136,7 +136,10 @@ func suggestListCommand(words []string) string {
 }
 
 // kubernetesKinds are the resource kinds that users of kubectl type before a name, as in "pod web" or "pod/web".
-var kubernetesKinds = []string{"app", "apps", "pod", "pods", "po", "deployment", "deployments", "deploy", "service", "services", "svc", "job", "jobs", "node", "all"}
+var kubernetesKinds = []string{
+	"app", "apps", "pod", "pods", "po", "deployment", "deployments",
+	"deploy", "service", "services", "svc", "job", "jobs", "node", "all",
+}
 
 // suggestCommand builds a ganglion command line for a hint, reusing the arguments that the user typed. If there are none, it
 // uses the given placeholder, such as "APP".

@@ -61,7 +61,8 @@ func TestCommandsOfOtherToolsGetHints(t *testing.T) {
 			t.Errorf("%.60s: exit %d, %q; want in it %q", typed, got.code, got.errs, want)
 		}
 	}
-	if got := (invocation{}).run(t, "rm", "a\nb"); got.firstLine() != `ganglion has no command "rm": use ganglion delete "a\nb", or for a host ganglion remove "a\nb"` {
+	if got := (invocation{}).run(t,
+		"rm", "a\nb"); got.firstLine() != `ganglion has no command "rm": use ganglion delete "a\nb", or for a host ganglion remove "a\nb"` {
 		t.Errorf("text that is no word: %q", got.errs)
 	}
 }

@@ -15,16 +15,23 @@ import (
 // twoHosts is an agent's host list for a small mesh.
 func twoHosts() []api.Host {
 	return []api.Host{
-		{Name: "h1", Addr: "10.0.0.1", Status: "alive", Drain: topology.DrainNone, Role: "leader", Version: "v0.3.0", Labels: map[string]string{"zone": "a", "disk": "ssd"},
+		{Name: "h1", Addr: "10.0.0.1", Status: "alive", Drain: topology.DrainNone,
+			Role: "leader", Version: "v0.3.0", Labels: map[string]string{"zone": "a", "disk": "ssd"},
 			Vitals: api.Vitals{CPU: 0.5, Memory: 0.25, Disk: 0.1, Pressure: 0.02, AgeMS: 1234}, Copies: 2,
 			Addresses: []api.HostAddress{{Address: "10.0.0.100", Token: 17}}},
-		{Name: "host-two", Addr: "10.0.0.2", Status: "failed", Drain: topology.DrainDraining, Role: "agent", Vitals: api.Vitals{AgeMS: -1}, Note: "gossips, but does not report"},
+		{
+			Name: "host-two", Addr: "10.0.0.2", Status: "failed", Drain: topology.DrainDraining,
+			Role: "agent", Vitals: api.Vitals{AgeMS: -1}, Note: "gossips, but does not report",
+		},
 	}
 }
 
 func webStatus() topology.AppStatus {
 	st := web(topology.AppRolling, "0123456789ab",
-		topology.CopyStatus{ID: "web/0", Host: "h1", Addr: "10.0.0.1", Version: "0123456789ab", State: topology.CopyRunning, Ready: true, Pid: 77, Restarts: 2, Ports: map[string]int{"http": 20001, "admin": 20002}},
+		topology.CopyStatus{
+			ID: "web/0", Host: "h1", Addr: "10.0.0.1", Version: "0123456789ab", State: topology.CopyRunning,
+			Ready: true, Pid: 77, Restarts: 2, Ports: map[string]int{"http": 20001, "admin": 20002},
+		},
 		topology.CopyStatus{ID: "web/1", State: topology.CopyPending, Version: "0123456789ab", Why: "no host\nhas room"})
 	st.Why = "1 of 2 copies are ready"
 	return st
@@ -73,14 +80,20 @@ web/1  -     pending  no     -      -    0         -                       no ho
 APP  KIND        VERSION       STATE    READY  WHY
 web  replicated  0123456789ab  rolling  1/2    web/1: no host has room
 `},
-		{"endpoints web", "/v1/endpoints/web", []api.Endpoint{{Copy: "web/0", Host: "h1", Addr: "10.0.0.1", Ports: map[string]int{"http": 20001, "admin": 20002}}, {Copy: "web/1", Host: "h2", Addr: "fd00::1"}}, `
+		{"endpoints web", "/v1/endpoints/web", []api.Endpoint{
+			{Copy: "web/0", Host: "h1", Addr: "10.0.0.1", Ports: map[string]int{"http": 20001, "admin": 20002}},
+			{Copy: "web/1", Host: "h2", Addr: "fd00::1"},
+		}, `
 COPY   HOST  PORT   ENDPOINT
 web/0  h1    admin  10.0.0.1:20002
 web/0  h1    http   10.0.0.1:20001
 web/1  h2    -      fd00::1
 `},
 		{"token create", "/v1/tokens", api.Token{Token: "mesh1.x.agent.y.z", Role: "agent"}, "\nmesh1.x.agent.y.z\n"},
-		{"nats", "/v1/nats", api.NATS{URLs: []string{"nats://a:1", "nats://a:1", "nats://u:s3cret@b:2"}, Subjects: "ganglion.main.>"}, "\nnats://a:1\nnats://u@b:2\n"},
+		{
+			"nats", "/v1/nats", api.NATS{URLs: []string{"nats://a:1", "nats://a:1", "nats://u:s3cret@b:2"}, Subjects: "ganglion.main.>"},
+			"\nnats://a:1\nnats://u@b:2\n",
+		},
 		{"init --name lab", "/v1/init", api.InitResponse{Name: "lab", Seed: "10.0.0.1:7947", Token: "mesh1.t"}, `
 Mesh lab is there, and this host is its first voter. On every other host, run:
 
@@ -107,11 +120,17 @@ func TestJSONOutputHasItsDocumentedFields(t *testing.T) {
 		answer     any
 		out        string
 	}{
-		{"mesh", "/v1/mesh", api.Mesh{Voters: []string{}}, `{"id":"","name":"","revision":0,"leader":"","voters":[],"frozen":null,"rebalance":"","reflex_stage":"","service_range":""}`},
+		{
+			"mesh", "/v1/mesh", api.Mesh{Voters: []string{}},
+			`{"id":"","name":"","revision":0,"leader":"","voters":[],"frozen":null,"rebalance":"","reflex_stage":"","service_range":""}`,
+		},
 		{"hosts", "/v1/hosts", []api.Host{}, `[]`},
 		{"peers", "/v1/peers", []api.Peer{{Name: "h1"}}, `[{"name":"h1","addr":"","voter":false,"leader":false,"healthy":false}]`},
 		{"status", "/v1/status", []topology.AppStatus{}, `[]`},
-		{"status a", "/v1/status", topology.AppStatus{App: "a", State: topology.AppSteady}, `{"app":"a","kind":"","version":"","state":"steady","want":0,"ready":0,"copies":[],"level":"well"}`},
+		{
+			"status a", "/v1/status", topology.AppStatus{App: "a", State: topology.AppSteady},
+			`{"app":"a","kind":"","version":"","state":"steady","want":0,"ready":0,"copies":[],"level":"well"}`,
+		},
 		{"status b", "/v1/status", topology.AppStatus{App: "b", State: topology.AppSteady, Copies: []topology.CopyStatus{{ID: "b/0"}}},
 			`{"app":"b","kind":"","version":"","state":"steady","want":0,"ready":0,"copies":[{"id":"b/0","host":"","addr":"","version":"","state":"","ready":false,"pid":0,"restarts":0,"token":0,"ports":{},"why":""}],"level":"well"}`},
 		{"endpoints a", "/v1/endpoints/a", []api.Endpoint{}, `[]`},
@@ -238,14 +257,16 @@ func TestLogs(t *testing.T) {
 // error.
 func TestLogsShowTimesAndRestarts(t *testing.T) {
 	chunk := func(start int, version, data string) string {
-		return fmt.Sprintf(`{"copy":"web/0","host":"h1","stream":"stdout","data":%q,"time":"2026-12-22T18:00:0%dZ","start":%d,"version":%q}`, data, start, start, version)
+		return fmt.Sprintf(`{"copy":"web/0","host":"h1","stream":"stdout","data":%q,"time":"2026-12-22T18:00:0%dZ","start":%d,"version":%q}`,
+			data, start, start, version)
 	}
 	f := newFakeAgent(t)
 	f.answer("/v1/status", webStatus())
 	f.answer("/v1/logs/web", lines{text: []string{chunk(1, "a", "one\ntwo\n"), chunk(2, "a", "three\n"), chunk(3, "b", "four\n")}})
 	got := f.run("logs", "web/0", "--since", "10m", "--version", "a")
 	want(t, "as it was written", got.out, "one\ntwo\nthree\nfour\n")
-	if !strings.HasPrefix(got.errs, "--- web/0 on h1: start 2 begins, ") || !strings.Contains(got.errs, "\n--- web/0 on h1: version b begins, ") || strings.Count(got.errs, "\n") != 2 {
+	if !strings.HasPrefix(got.errs, "--- web/0 on h1: start 2 begins, ") ||
+		!strings.Contains(got.errs, "\n--- web/0 on h1: version b begins, ") || strings.Count(got.errs, "\n") != 2 {
 		t.Errorf("starts: %q", got.errs)
 	}
 	r, _ := f.request("/v1/logs/web")
@@ -397,7 +418,8 @@ func TestRemoveReportsWhichCleanupWasVerified(t *testing.T) {
 	}
 	f = newFakeAgent(t)
 	f.answer("/v1/hosts/h3/remove", api.Removal{Host: "h3", Waiting: "2 copies still run there"})
-	if got := f.run("remove", "h3", "--yes", "--timeout", "300ms"); got.code != 1 || !strings.Contains(got.errs, "2 copies still run there") || !strings.Contains(got.errs, "undrain h3") {
+	if got := f.run("remove", "h3", "--yes", "--timeout", "300ms"); got.code != 1 ||
+		!strings.Contains(got.errs, "2 copies still run there") || !strings.Contains(got.errs, "undrain h3") {
 		t.Errorf("not done in time: %+v", got)
 	}
 }

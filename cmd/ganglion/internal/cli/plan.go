@@ -133,7 +133,9 @@ func wouldChange(p topology.Preview, req api.ApplyRequest) bool {
 }
 
 // makePlan asks the leader for a preview, or with --from computes one locally from a snapshot.
-func makePlan(ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOptions, args []string, snapshotFile string, f *outputFormat) (topology.Preview, error) {
+func makePlan(
+	ctx context.Context, c *cli, req api.ApplyRequest, o client.LoadOptions, args []string, snapshotFile string, f *outputFormat,
+) (topology.Preview, error) {
 	preview := topology.Preview{}
 	if len(args) == 0 && len(req.Lose)+len(req.Drain) == 0 {
 		return preview, usagef("plan: name what to plan: PATH, --lose HOST or --drain HOST")

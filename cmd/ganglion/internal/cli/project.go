@@ -123,7 +123,8 @@ func deleteProject(ctx context.Context, c *cli, project string, yes, detach bool
 		fmt.Fprintf(c.errs, "project %s has %s\n", project, strings.Join(keys, ", "))
 		printKeptData(c.errs, findAppData(ctx, c, func(d topology.AppData) bool { return slices.Contains(keys, d.App) }))
 	}
-	if err := c.confirm(yes, "delete "+project, fmt.Sprintf("Stop all copies of project %s and remove its %s with their state?", project, declarationCounts(in))); err != nil {
+	if err := c.confirm(yes, "delete "+project, fmt.Sprintf("Stop all copies of project %s and remove its %s with their state?",
+		project, declarationCounts(in))); err != nil {
 		return err
 	}
 

@@ -108,7 +108,10 @@ func TestComposeDeclaresSchedulesReflexesAndTheIngress(t *testing.T) {
 		"  report: {image: site, x-ganglion: {schedule: '@daily'}}\n"+
 		"x-ganglion: {ingress: {trusted_proxies: [10.0.0.0/8]}, reflex: {shed: "+rule+"}}\n")
 	got := invocation{}.run(t, "compose", dir)
-	for _, text := range []string{`"@daily"`, `reflex "loop"`, `reflex "shop-shed"`, `[[run("/bin/dump"), restart("shop-web")], emit`, `local_repair = true`, `["10.0.0.0/8"]`} {
+	for _, text := range []string{
+		`"@daily"`, `reflex "loop"`, `reflex "shop-shed"`,
+		`[[run("/bin/dump"), restart("shop-web")], emit`, `local_repair = true`, `["10.0.0.0/8"]`,
+	} {
 		if !strings.Contains(got.out, text) {
 			t.Errorf("the HCL lacks %s: %+v", text, got)
 		}

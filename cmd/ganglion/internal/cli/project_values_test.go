@@ -14,7 +14,10 @@ func onOneHost(t *testing.T, test func(*testing.T, *virtual.Mesh)) {
 // sayNo runs a command at a terminal, and answers its question with no.
 func sayNo(t *testing.T, m *virtual.Mesh, args ...string) (code int, output string) {
 	var out strings.Builder
-	c := &cli{in: strings.NewReader("n\n"), out: &out, errs: &out, interactive: true, agent: m.Up()[0].Client, env: func(string) (string, bool) { return "", false }}
+	c := &cli{
+		in: strings.NewReader("n\n"), out: &out, errs: &out, interactive: true,
+		agent: m.Up()[0].Client, env: func(string) (string, bool) { return "", false },
+	}
 	code = c.run(t.Context(), args)
 	return code, out.String()
 }

@@ -235,7 +235,8 @@ func TestMoveFromMirrorsNamesTheCopiesThatStayDown(t *testing.T) {
 		to := m.Up()[0].Name
 		got, _ := onMesh(t, m.Mesh, "", "move", "shop/", to, "--from-mirror", "--yes")
 		_, advice, _ := strings.Cut(got.errs, ": ganglion ")
-		if got.code != 1 || strings.Contains(got.out, "shop: has its data") || !strings.Contains(got.errs, "shop-db/0 stays down") || strings.Contains(got.errs, "--empty") {
+		if got.code != 1 || strings.Contains(got.out, "shop: has its data") ||
+			!strings.Contains(got.errs, "shop-db/0 stays down") || strings.Contains(got.errs, "--empty") {
 			t.Fatalf("%+v", got)
 		}
 		expect(t, m.Mesh, 0, "", "", advice+" --yes")

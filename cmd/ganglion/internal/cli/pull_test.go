@@ -88,14 +88,17 @@ func TestPullHandlesUpdatedImageTags(t *testing.T) {
 			file += fmt.Sprintf("%s: {image: %q, %s}, ", service, ref, keys)
 		}
 		f := imageAgent(t, mesh)
-		content, _ := image.Image{Platforms: []image.Platform{{Arch: "amd64", Layers: []image.Layer{{Digest: sumOf("")}}, Config: image.Config{Cmd: []string{"x"}}}}}.Encode()
+		content, _ := image.Image{
+			Platforms: []image.Platform{{Arch: "amd64", Layers: []image.Layer{{Digest: sumOf("")}}, Config: image.Config{Cmd: []string{"x"}}}},
+		}.Encode()
 		f.answer("GET /v1/images/{digest}", api.ImageContent{Image: content})
 		f.answer("GET /v1/sets", api.Sets{Level: topology.Level, OwnNetworks: true})
 		f.answer("GET /v1/intents", intent.Intents{})
 		f.answer("GET /v1/secrets", []api.Secret{})
 		asked.Store(0)
 		path := writeFile(t, filepath.Join(t.TempDir(), "compose.yaml"), file+"}\nvolumes: {d: }\n")
-		got := invocation{env: map[string]string{"GANGLION_ADDR": f.addr}, stdin: c.answer, asks: c.answer != ""}.run(t, append([]string{"apply", "--detach", path}, strings.Fields(c.flags)...)...)
+		got := invocation{env: map[string]string{"GANGLION_ADDR": f.addr}, stdin: c.answer, asks: c.answer != ""}.run(t,
+			append([]string{"apply", "--detach", path}, strings.Fields(c.flags)...)...)
 		if !strings.Contains(got.errs, c.says) || c.says == "" && strings.Contains(got.errs, "migrate") {
 			t.Errorf("%+v: %+v", c, got)
 		}
@@ -115,7 +118,8 @@ func TestPullHandlesUpdatedImageTags(t *testing.T) {
 				upgraded = append(upgraded, a.Service)
 			}
 		}
-		if strings.Join(upgraded, " ") != c.upgraded || c.upgraded == "" && asked.Load() > 0 || strings.Contains(got.out, "db:1 is now") != (c.upgraded != "" && c.upgraded != "web") {
+		if strings.Join(upgraded, " ") != c.upgraded || c.upgraded == "" && asked.Load() > 0 ||
+			strings.Contains(got.out, "db:1 is now") != (c.upgraded != "" && c.upgraded != "web") {
 			t.Errorf("%+v: upgraded %v after %d requests to the registry: %+v", c, upgraded, asked.Load(), got)
 		}
 	}

@@ -18,7 +18,10 @@ The reboot goes on if this command ends. Without arguments, the command follows 
 last reboot again.`
 
 func rebootCommand(c *cli) *cobra.Command {
-	cmd := &cobra.Command{Use: "reboot [HOST… | --all]", Short: "Reboot hosts one at a time, and keep the apps running", Long: rebootLong, Args: cobra.ArbitraryArgs}
+	cmd := &cobra.Command{
+		Use: "reboot [HOST… | --all]", Short: "Reboot hosts one at a time, and keep the apps running",
+		Long: rebootLong, Args: cobra.ArbitraryArgs,
+	}
 	m := newMaintenanceCmd(c, cmd, topology.StepReboot)
 	cmd.Flags().BoolVar(&m.req.All, "all", false, "reboot every host")
 	cmd.RunE = func(cmd *cobra.Command, hosts []string) error {

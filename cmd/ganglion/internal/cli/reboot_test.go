@@ -16,7 +16,8 @@ func TestRebootCommand(t *testing.T) {
 		m.Form()
 		m.Apply(virtual.App("web", 2))
 		m.AwaitReady(time.Minute, "web", 2)
-		const failed = "reboot of h2 (1 of 2) failed: systemd said no; see ganglion why h2; to go on with the other hosts: ganglion reboot h1; to dismiss this: ganglion reboot --cancel"
+		const failed = "reboot of h2 (1 of 2) failed: systemd said no; see ganglion why h2; " +
+			"to go on with the other hosts: ganglion reboot h1; to dismiss this: ganglion reboot --cancel"
 		for _, step := range []struct {
 			line string
 			code int

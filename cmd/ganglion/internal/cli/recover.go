@@ -165,7 +165,10 @@ func restoreBackupCommand(c *cli) *cobra.Command {
 		yes      bool
 		w        waitFlags
 	)
-	cmd := &cobra.Command{Use: "restore APP[/COPY]|PROJECT", Short: "Replace the data of a copy with a backup", Long: restoreLong, Args: checkArgs(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{
+		Use: "restore APP[/COPY]|PROJECT", Short: "Replace the data of a copy with a backup",
+		Long: restoreLong, Args: checkArgs(cobra.ExactArgs(1)),
+	}
 
 	want.addTo(cmd)
 	cmd.Flags().StringVar(&as, "as", "", "give the data to this APP[/COPY] instead")

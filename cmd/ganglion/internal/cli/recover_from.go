@@ -66,11 +66,13 @@ func (r *rebuildMeshCmd) run(ctx context.Context, c *cli, yes bool) error {
 	case err != nil:
 		return fmt.Errorf("recover mesh %s: %w; run the command again to go on", plan.Mesh, err)
 	case len(done.Waiting) > 0:
-		return fmt.Errorf("recover mesh %s: the data of %d of %d copies is not back, and they wait; fix the cause or join more hosts, and run the command again", plan.Mesh, len(done.Waiting), len(plan.Copies))
+		return fmt.Errorf("recover mesh %s: the data of %d of %d copies is not back, and they wait; fix the cause or join more hosts, and run the command again",
+			plan.Mesh, len(done.Waiting), len(plan.Copies))
 	case len(plan.Missing) > 0:
 		return missingAppsError(plan)
 	case len(plan.Undeclared) > 0:
-		printWarnings(c, textfile.Escaped(strings.Join(plan.Undeclared, ", "))+" did not return, because the mesh was backed up without the apps; if they were deleted by mistake, apply them and run ganglion backup restore")
+		printWarnings(c, textfile.Escaped(strings.Join(plan.Undeclared, ", "))+
+			" did not return, because the mesh was backed up without the apps; if they were deleted by mistake, apply them and run ganglion backup restore")
 	}
 	fmt.Fprintf(c.out, "Mesh %s is recovered. ganglion status shows its apps as they start.\n", plan.Mesh)
 	return nil
@@ -82,7 +84,8 @@ func missingAppsError(plan *client.Rebuild) error {
 	if len(plan.Missing) == 0 {
 		return nil
 	}
-	return fmt.Errorf("recover mesh %s: it runs, but %s did not return, because the backup of the mesh is older than the apps; set their secrets, apply them, and run ganglion backup restore before they take requests",
+	return fmt.Errorf("recover mesh %s: it runs, but %s did not return, because the backup of the mesh is older than the apps; "+
+		"set their secrets, apply them, and run ganglion backup restore before they take requests",
 		plan.Mesh, textfile.Escaped(strings.Join(plan.Missing, ", ")))
 }
 
@@ -155,7 +158,8 @@ func printRebuild(c *cli, plan *client.Rebuild, now time.Time) {
 	if plan.Resumes {
 		fmt.Fprintf(c.out, "Mesh %s has its declarations, and they stay. Copies that wait for their data: %d\n", plan.Mesh, len(plan.Copies))
 	} else {
-		fmt.Fprintf(c.out, "Mesh %s returns from backup %s, %s, with its settings, packages and secrets (%d):\n", plan.Mesh, plan.Backup, when(plan.Taken), plan.Secrets)
+		fmt.Fprintf(c.out, "Mesh %s returns from backup %s, %s, with its settings, packages and secrets (%d):\n",
+			plan.Mesh, plan.Backup, when(plan.Taken), plan.Secrets)
 		for _, ch := range plan.Changes {
 			fmt.Fprintf(c.out, "+ %s %s\n", ch.Kind, textfile.Escaped(ch.Name))
 		}

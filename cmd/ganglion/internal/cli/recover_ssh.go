@@ -43,7 +43,8 @@ func (r *rebuildMeshCmd) runOverSSH(ctx context.Context, c *cli, dest string, ye
 		}
 	}
 
-	s.Args = append(s.Args, "--", "ganglion", "recover", "--login=local", "--from="+r.Repository, "--mesh="+r.Mesh, "--timeout="+r.timeout.String(), fmt.Sprint("--yes=", yes))
+	s.Args = append(s.Args, "--", "ganglion", "recover", "--login=local", "--from="+r.Repository,
+		"--mesh="+r.Mesh, "--timeout="+r.timeout.String(), fmt.Sprint("--yes=", yes))
 	if !r.At.IsZero() {
 		s.Args = append(s.Args, "--at="+r.At.Format(time.RFC3339))
 	}

@@ -55,7 +55,8 @@ the reflexes on this host and their state, and needs no leader.`,
 		t := newTable("NAME", "APP", "MODE", "SCOPE", "WHEN", "ACT", "LIMIT", "STAGE")
 		t.noTruncate = f.isWide()
 		for _, r := range list {
-			t.addRow(r.Name, orDash(r.App), r.Mode, r.Scope, truncateUnlessWide(r.When, 60, f.isWide()), truncateUnlessWide(textfile.OneLine(strings.Join(r.Act, ", ")), 40, f.isWide()), orDash(r.Limit), truncateUnlessWide(orDash(textfile.OneLine(r.Stage)), 50, f.isWide()))
+			t.addRow(r.Name, orDash(r.App), r.Mode, r.Scope, truncateUnlessWide(r.When, 60, f.isWide()), truncateUnlessWide(textfile.OneLine(strings.Join(r.Act, ", ")),
+				40, f.isWide()), orDash(r.Limit), truncateUnlessWide(orDash(textfile.OneLine(r.Stage)), 50, f.isWide()))
 		}
 		c.printTable(t)
 		return nil
@@ -141,7 +142,8 @@ func showReflex(c *cli, r api.LocalReflex) {
 	fmt.Fprintln(c.out, c.colour(c.outIsTerminal, bold, api.RuleName(r.Name, r.App)))
 	for _, line := range [][2]string{
 		{"when", d.When}, {"for", durationOrEmpty(d.For)}, {"clear", d.Clear}, {"clear_for", durationOrEmpty(d.ClearFor)}, {"max_age", durationOrEmpty(d.MaxAge)},
-		{"act", textfile.OneLine(strings.Join(r.Act, ", "))}, {"cooldown", durationOrEmpty(d.Cooldown)}, {"limit", r.Limit}, {"scope", r.Scope}, {"mode", r.Mode}, {"consent", consent},
+		{"act", textfile.OneLine(strings.Join(r.Act, ", "))}, {"cooldown", durationOrEmpty(d.Cooldown)},
+		{"limit", r.Limit}, {"scope", r.Scope}, {"mode", r.Mode}, {"consent", consent},
 		{"stage", phrase.Printable(r.Stage)}, {"error", phrase.Printable(r.Error)},
 	} {
 		if line[1] != "" {

@@ -37,7 +37,10 @@ func TestRecordedEventsCanBeReplayedAgainstRules(t *testing.T) {
 		{"started", `{"pid":1}`}, {"ready", `{}`}, {"exited", `{"pid":1,"code":null,"signal":"SIGKILL","ran_ms":9000}`},
 		{"restarted", `{"pid":2}`}, {"unhealthy", `{"failures":3}`}, {"stopped", `{"reason":"asked to restart"}`}, {"exited", `{"code":3}`},
 	} {
-		list = append(list, events.Event{Type: "dev.ganglion.app." + e[0], Subject: "app/web/0", Time: begun.Add(time.Duration(i) * 10 * time.Second), Data: []byte(e[1])})
+		list = append(list, events.Event{
+			Type: "dev.ganglion.app." + e[0], Subject: "app/web/0",
+			Time: begun.Add(time.Duration(i) * 10 * time.Second), Data: []byte(e[1]),
+		})
 	}
 	story, err := timelineFromEvents(list)
 	if err != nil {

@@ -36,7 +36,10 @@ The tokens that were made on the host stay valid. They are named at the end.`
 func removeCommand(c *cli) *cobra.Command {
 	var yes, force, replace bool
 	var timeout time.Duration
-	cmd := &cobra.Command{Use: "remove HOST", Short: "Decommission a host, with proof that nothing of it is left", Long: removeLong, Args: checkArgs(cobra.ExactArgs(1))}
+	cmd := &cobra.Command{
+		Use: "remove HOST", Short: "Decommission a host, with proof that nothing of it is left",
+		Long: removeLong, Args: checkArgs(cobra.ExactArgs(1)),
+	}
 
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&force, "force", false, "remove a host that does not answer, without proof that it is empty, or one whose data cannot move")

@@ -95,7 +95,9 @@ func (c *rollbackCmd) rollBackApp(ctx context.Context, project string, secrets m
 
 // commit rolls back secrets and apps in one request, and prints the changes. secrets has the version that each secret
 // returns to. If the leader refuses a part, or the user does not agree, nothing changes.
-func (c *rollbackCmd) commit(ctx context.Context, project string, secrets map[string]int, apps []string) (changes []*client.Change[api.RollbackResponse], _ error) {
+func (c *rollbackCmd) commit(
+	ctx context.Context, project string, secrets map[string]int, apps []string,
+) (changes []*client.Change[api.RollbackResponse], _ error) {
 	// The secrets go first, because an app goes back only to a value that is current or in use.
 	batch := c.cli.mesh().NewBatch(project)
 	for _, name := range sortedKeys(secrets) {
@@ -136,7 +138,8 @@ func (c *rollbackCmd) printRollback(ctx context.Context, app string, resp api.Ro
 	printWarnings(c.cli, resp.BackupWarnings...)
 	switch {
 	case resp.GivenUp != "":
-		fmt.Fprintf(c.cli.out, "nothing to roll back: version %s of %s was given up already, for version %s: %s\n", resp.GivenUp, app, version, textfile.OneLine(resp.Why))
+		fmt.Fprintf(c.cli.out, "nothing to roll back: version %s of %s was given up already, for version %s: %s\n",
+			resp.GivenUp, app, version, textfile.OneLine(resp.Why))
 		if resp.Earlier != "" {
 			fmt.Fprintf(c.cli.out, "an earlier version: ganglion rollback %s --to %s\n", app, resp.Earlier)
 		}
@@ -296,9 +299,11 @@ type lastApply struct {
 func (a lastApply) checkReversible(project string) error {
 	switch {
 	case len(a.retired) > 0:
-		return fmt.Errorf("rollback %s: all apps stay as they are, because the last apply removed the service of %s; apply the earlier files", project, strings.Join(a.retired, ", "))
+		return fmt.Errorf("rollback %s: all apps stay as they are, because the last apply removed the service of %s; apply the earlier files",
+			project, strings.Join(a.retired, ", "))
 	case len(a.added) > 0 && len(a.updated)+len(a.alreadyRolledBack) == 0 && !a.isFirst:
-		return fmt.Errorf("rollback %s: all apps stay as they are, because the last apply added %s and updated no other service; apply the earlier files with --prune", project, strings.Join(a.added, ", "))
+		return fmt.Errorf("rollback %s: all apps stay as they are, because the last apply added %s and updated no other service; "+
+			"apply the earlier files with --prune", project, strings.Join(a.added, ", "))
 	}
 	return nil
 }

@@ -49,7 +49,8 @@ Packages install the manual below /usr/share/doc/ganglion; guide.md is the first
 		withVarFlags(c, validateCommand(c)), fmtCommand(c), convertCommand(c), composeCommand(c), imageCommand(c), artifactCommand(c))
 	add("Inspect", statusCommand(c), whyCommand(c), logsCommand(c), uiCommand(c), topCommand(c), eventsCommand(c),
 		routesCommand(c), servicesCommand(c), endpointsCommand(c), showCommand(c), historyCommand(c), diffCommand(c), dismissCommand(c))
-	add("Apps", stopStartRestartCommand(c, "restart"), stopStartRestartCommand(c, "stop"), stopStartRestartCommand(c, "start"), scaleCommand(c), execCommand(c), runCommand(c))
+	add("Apps", stopStartRestartCommand(c, "restart"), stopStartRestartCommand(c, "stop"),
+		stopStartRestartCommand(c, "start"), scaleCommand(c), execCommand(c), runCommand(c))
 	add("Data", backupCommand(c), volumeCommand(c), cpCommand(c), moveCommand(c), snapshotCommand(c), recoverCommand(c))
 	add("Hosts", addCommand(c), hostsCommand(c), rebootCommand(c), upgradeCommand(c), drainCommand(c), undrainCommand(c), removeCommand(c))
 	add("This host", preferLocalAgent(c, initCommand(c)), preferLocalAgent(c, joinCommand(c)), preferLocalAgent(c, leaveCommand(c)), agentCommand(c))

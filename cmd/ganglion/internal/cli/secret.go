@@ -31,7 +31,8 @@ declare it. No command prints a value.`,
 		}
 		return usagef("%s", unknownCommandText(cmd, args[0]))
 	}
-	cmd.AddCommand(setSecretCommand(c), generateSecretCommand(c), listSecretsCommand(c), rolloutSecretsCommand(c), rollbackSecretCommand(c), deleteSecretCommand(c))
+	cmd.AddCommand(setSecretCommand(c), generateSecretCommand(c), listSecretsCommand(c),
+		rolloutSecretsCommand(c), rollbackSecretCommand(c), deleteSecretCommand(c))
 	return cmd
 }
 
@@ -55,7 +56,8 @@ func (s *secretCmd) addSharedFlagsAndRun(cmd *cobra.Command, prepare func(ctx co
 	cmd.Args = func(cmd *cobra.Command, words []string) error {
 		// The error must not quote the arguments, which may contain a secret value.
 		if len(words) > 1 || len(words) == 1 && strings.Contains(words[0], "=") {
-			return usagef("%s: want only the name; a value in the command line would stay in the shell's history, so ganglion secret set reads it from standard input", cmd.CommandPath())
+			return usagef("%s: want only the name; a value in the command line would stay in the shell's history, so ganglion secret set reads it from standard input",
+				cmd.CommandPath())
 		}
 		return checkArgs(cobra.ExactArgs(1))(cmd, words)
 	}
@@ -121,7 +123,8 @@ func (s *secretCmd) confirmReplacement(ctx context.Context, name string) error {
 	if i < 0 {
 		return err
 	}
-	return s.cli.confirm(false, "replace secret "+name, fmt.Sprintf("%s was generated and is used by %s. A database keeps its old password, and encrypted data needs its old key. Replace it?", name, secretUsersText(list[i])))
+	return s.cli.confirm(false, "replace secret "+name, fmt.Sprintf("%s was generated and is used by %s. "+
+		"A database keeps its old password, and encrypted data needs its old key. Replace it?", name, secretUsersText(list[i])))
 }
 
 func rolloutSecretsCommand(c *cli) *cobra.Command {
@@ -182,7 +185,8 @@ func (s *secretCmd) run(ctx context.Context, name string) error {
 	failed := err != nil && outcomeOf(err) != client.OutcomeTimedOut && outcomeOf(err) != client.OutcomeUnknown
 	switch {
 	case failed && !s.req.Rollback:
-		return fmt.Errorf("roll out secret %s v%d: %w; the next apply tries v%d again: set another value, or run ganglion secret rollback %s", name, resp.Version, err, resp.Version, name)
+		return fmt.Errorf("roll out secret %s v%d: %w; the next apply tries v%d again: set another value, or run ganglion secret rollback %s",
+			name, resp.Version, err, resp.Version, name)
 	case err != nil:
 		return fmt.Errorf("roll out secret %s v%d: %w", name, resp.Version, err)
 	case !s.format.isJSON():

@@ -94,7 +94,8 @@ func TestHostRemovalDoesNotSuggestRotatingADatabasePassword(t *testing.T) {
 		m.Host("h2").Crash()
 		virtual.Sleep(time.Minute)
 		got, _ := onMesh(t, m, "", "remove", "h2", "--yes", "--force")
-		if !strings.Contains(got.out, "ganglion secret generate session\n") || strings.Contains(got.out, "generate pw") || !strings.Contains(got.out, "only if you have changed pw in the data of db") {
+		if !strings.Contains(got.out, "ganglion secret generate session\n") || strings.Contains(got.out, "generate pw") ||
+			!strings.Contains(got.out, "only if you have changed pw in the data of db") {
 			t.Errorf("%+v", got)
 		}
 	})

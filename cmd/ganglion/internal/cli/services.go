@@ -98,7 +98,8 @@ func servicesTable(services api.Services, wide bool) *table {
 			if p.Publish.IsValid() {
 				at = portRangeText(p.Publish, p.Count)
 			}
-			t.addRow(cells(s.App, p.Name, cmp.Or(p.Protocol, intent.ProtocolTCP), hostPort(s.Addr.String(), p.Number), at, serviceNetworksText(s), backendText(p.Backends, wide)+unready)...)
+			t.addRow(cells(s.App, p.Name, cmp.Or(p.Protocol, intent.ProtocolTCP), hostPort(s.Addr.String(), p.Number),
+				at, serviceNetworksText(s), backendText(p.Backends, wide)+unready)...)
 		}
 		if len(s.Others) > 0 && (wide || !declared) || len(s.Ports) == 0 {
 			t.addRow(cells(s.App, "any", intent.ProtocolBoth, s.Addr.String(), "-", serviceNetworksText(s), backendText(s.Others, wide)+unready)...)
@@ -165,7 +166,8 @@ func servicesNotes(services api.Services) (notes []string) {
 	case len(services.Services) == 0:
 		return append(notes, "No app has a service address. Each app with a port gets one.")
 	case services.Mode == api.ServicesForward:
-		return append(notes, "These addresses and their names do not work on "+services.Host+", because "+services.Why+". References lead to a forwarder on loopback.")
+		return append(notes, "These addresses and their names do not work on "+services.Host+
+			", because "+services.Why+". References lead to a forwarder on loopback.")
 	case slices.Contains(services.Names, api.NamesResolved):
 		return append(notes, "Names such as APP."+services.Zone+" are in /etc/hosts, and systemd-resolved answers for the whole zone.")
 	case slices.Contains(services.Names, api.NamesHosts):
@@ -246,7 +248,8 @@ func publishedPortNotes(changes []intent.Change) (notes []string) {
 			case at.Addr().IsLoopback():
 				notes = append(notes, fmt.Sprintf("%s answers at %s on %s, for programs of that host and over IPv4 only.", ch.Name, at, hosts))
 			case at.Addr().IsUnspecified():
-				notes = append(notes, fmt.Sprintf("%s answers at port %d of %s, %s; publish = \"127.0.0.1:%d\" keeps it to the hosts.", ch.Name, at.Port(), hosts, open, at.Port()))
+				notes = append(notes, fmt.Sprintf("%s answers at port %d of %s, %s; publish = \"127.0.0.1:%d\" keeps it to the hosts.",
+					ch.Name, at.Port(), hosts, open, at.Port()))
 			default:
 				notes = append(notes, fmt.Sprintf("%s answers at %s on %s with that address, %s.", ch.Name, at, hosts, open))
 			}

@@ -26,7 +26,8 @@ type showCmd struct {
 func showCommand(c *cli) *cobra.Command {
 	s := &showCmd{cli: c}
 	cmd := &cobra.Command{
-		Use: "show [APP | PROJECT | reflex/NAME | sense/NAME | backup_target/NAME | notify/NAME | host/NAME]", Short: "Print declarations as a file that apply accepts",
+		Use:   "show [APP | PROJECT | reflex/NAME | sense/NAME | backup_target/NAME | notify/NAME | host/NAME]",
+		Short: "Print declarations as a file that apply accepts",
 		Long: `Prints the present declaration of an app, a project, a sense, a backup target,
 or a reflex outside of apps. Without a name it prints all declarations. The output is
 HCL, or JSON with -o json, and apply accepts it unchanged. Fields with default values

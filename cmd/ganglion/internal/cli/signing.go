@@ -143,7 +143,8 @@ func artifactDistrustCommand(c *cli) *cobra.Command {
 		}
 		fmt.Fprintf(c.out, "%s: not trusted any more\n", args[0])
 		if len(out.Apps) > 0 {
-			fmt.Fprintf(c.out, "It let in packages of %s: they run on, also when they are moved; to stop an untrusted package, delete the app or apply another package\n", strings.Join(out.Apps, ", "))
+			fmt.Fprintf(c.out, "It let in packages of %s: they run on, also when they are moved; "+
+				"to stop an untrusted package, delete the app or apply another package\n", strings.Join(out.Apps, ", "))
 		}
 		return nil
 	}

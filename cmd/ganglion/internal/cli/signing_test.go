@@ -87,7 +87,8 @@ func TestAdjacentSignatureFilesAreUploaded(t *testing.T) {
 	writeFile(t, filepath.Join(dir, "web.minisig"), text)
 	for _, args := range [][]string{{"apply", "--detach", dir}, {"artifact", "push", filepath.Join(dir, "web")}} {
 		f := signingAgent(t, public, false)
-		f.answers("POST /v1/artifacts/{digest}/signatures", api.SignatureResponse{Waiting: "fetching"}, api.SignatureResponse{Digest: digest, SignedBy: []string{"release"}})
+		f.answers("POST /v1/artifacts/{digest}/signatures", api.SignatureResponse{Waiting: "fetching"},
+			api.SignatureResponse{Digest: digest, SignedBy: []string{"release"}})
 		r := f.run(args...)
 		if req, n := f.brought(digest); r.code != 0 || n != 2 || req.Signature != text || r.errs != "" {
 			t.Errorf("%v: %+v, %d times %+v", args, r, n, req)
@@ -105,7 +106,8 @@ func TestInvalidAdjacentSignatureCausesAWarning(t *testing.T) {
 	f := signingAgent(t, public, true)
 	f.answer("POST /v1/artifacts/{digest}/signatures", api.Errorf(api.CodeInvalid, "it is of something else"))
 	r := f.run("apply", "--detach", dir)
-	if _, n := f.brought(digest); r.code != 0 || n != 1 || !strings.Contains(r.errs, "web.minisig is not taken: it is of something else") || !strings.Contains(r.errs, "web.sig is not taken") {
+	if _, n := f.brought(digest); r.code != 0 || n != 1 ||
+		!strings.Contains(r.errs, "web.minisig is not taken: it is of something else") || !strings.Contains(r.errs, "web.sig is not taken") {
 		t.Errorf("%d, %+v", n, r)
 	}
 	for _, code := range []api.Code{api.CodeNoLeader, api.CodeUnknown} {
@@ -142,7 +144,10 @@ func TestExplicitSignatureMustBeValid(t *testing.T) {
 	if r := f.run("artifact", "list"); !strings.Contains(r.out, "release") {
 		t.Errorf("%+v", r)
 	}
-	for name, file := range map[string]string{"absent": filepath.Join(dir, "none"), "garbled": writeFile(t, filepath.Join(dir, "bad"), "x"), "huge": writeFile(t, filepath.Join(dir, "huge"), strings.Repeat("x", 1<<20))} {
+	for name, file := range map[string]string{
+		"absent": filepath.Join(dir, "none"), "garbled": writeFile(t, filepath.Join(dir, "bad"), "x"),
+		"huge": writeFile(t, filepath.Join(dir, "huge"), strings.Repeat("x", 1<<20)),
+	} {
 		for _, args := range [][]string{{"artifact", "push", filepath.Join(dir, "web")}, {"artifact", "sign", digest}} {
 			if r := f.run(append(args, "--signature", file)...); r.code != 2 || !strings.Contains(r.firstLine(), "signature") {
 				t.Errorf("%s: %+v", name, r)
@@ -186,7 +191,10 @@ func TestPolicyCommands(t *testing.T) {
 	}
 	for _, bad := range [][]string{
 		{"policy", "maybe"}, {"trust", "release"}, {"trust", "A/b", public}, {"trust", "release", "x"}, {"trust", "release", filepath.Join(t.TempDir(), "none.pub")},
-		{"distrust", "../x"}, {"distrust"}, {"nosuch"}, {"trust", "release", writeFile(t, filepath.Join(t.TempDir(), "k"), "untrusted comment: minisign encrypted secret key\nRWRTY0Iy\n")},
+		{"distrust", "../x"}, {"distrust"}, {"nosuch"}, {
+			"trust", "release",
+			writeFile(t, filepath.Join(t.TempDir(), "k"), "untrusted comment: minisign encrypted secret key\nRWRTY0Iy\n"),
+		},
 	} {
 		if r := f.run(append([]string{"artifact"}, bad...)...); r.code != 2 {
 			t.Errorf("%v: %+v", bad, r)
@@ -199,7 +207,8 @@ func TestApplyLooksForSignaturesAtThePackageURL(t *testing.T) {
 	public, _ := signer(t)
 	f := signingAgent(t, public, false)
 	digest := "sha256:" + strings.Repeat("a", 64)
-	path := writeFile(t, filepath.Join(t.TempDir(), "app.hcl"), "app \"far\" {\n run {\n command = [\"./x\"]\n artifact = \"https://example.org/x\"\n digest = \""+digest+"\"\n }\n}\n")
+	path := writeFile(t, filepath.Join(t.TempDir(), "app.hcl"),
+		"app \"far\" {\n run {\n command = [\"./x\"]\n artifact = \"https://example.org/x\"\n digest = \""+digest+"\"\n }\n}\n")
 	if r := f.run("apply", "--detach", path); r.code != 0 || f.count("/v1/signing") != 1 {
 		t.Errorf("%+v", r)
 	}
@@ -233,7 +242,8 @@ func TestPlanLooksAtSignatures(t *testing.T) {
 		f := signingAgent(t, public, true)
 		f.answer("POST /v1/plan", refused)
 		r := f.run("plan", dir)
-		if r.code != c.code || !strings.Contains(r.errs, c.says) || !strings.Contains(r.out, "+ app web") || strings.Contains(r.out, "REFUSED") != (c.code == 1) || strings.Count(r.errs, "\n") > 1 {
+		if r.code != c.code || !strings.Contains(r.errs, c.says) || !strings.Contains(r.out, "+ app web") ||
+			strings.Contains(r.out, "REFUSED") != (c.code == 1) || strings.Count(r.errs, "\n") > 1 {
 			t.Errorf("%s: %+v", c.name, r)
 		}
 		if n := f.count("/v1/artifacts/" + digest + "/signatures"); n > 0 {

@@ -314,7 +314,8 @@ func printNotInSnapshot(c *cli, apps []topology.App, hasPackages bool) {
 				fmt.Fprintf(c.errs, "the data of %s was on %s and is not in the snapshot; %s\n", id, h.Host, next)
 			}
 		}
-		if run := a.Spec.Run; !hasPackages && (run.Image != "" || len(a.Spec.Sources()) > 0 || strings.HasPrefix(run.Artifact, "sha256:")) { // a package at a URL needs no warning, because hosts download it themselves
+		// a package at a URL needs no warning, because hosts download it themselves
+		if run := a.Spec.Run; !hasPackages && (run.Image != "" || len(a.Spec.Sources()) > 0 || strings.HasPrefix(run.Artifact, "sha256:")) {
 			fmt.Fprintf(c.errs, "the package or image of %s is not in the snapshot; apply the app's file again\n", a.Spec.Name)
 		}
 	}
@@ -336,7 +337,8 @@ func snapshotInspectCommand(c *cli) *cobra.Command {
 		}
 		fmt.Fprintf(c.out, "%s: %s\n", args[0], line)
 		for _, a := range b.State.Apps() {
-			fmt.Fprintf(c.out, "  %s  %s  version %s  %s\n", a.Spec.Name, a.Spec.Kind(), a.Version, phrase.Count(len(b.State.PlacementsOf(a.Spec.Name)), "copy", "copies"))
+			fmt.Fprintf(c.out, "  %s  %s  version %s  %s\n",
+				a.Spec.Name, a.Spec.Kind(), a.Version, phrase.Count(len(b.State.PlacementsOf(a.Spec.Name)), "copy", "copies"))
 		}
 		return nil
 	}

@@ -36,7 +36,9 @@ func testBackup(t *testing.T) topology.Backup {
 		p, _ := s.Placement(topology.CopyKey{App: "web", N: i})
 		seen.Hosts[host] = topology.HostObs{
 			Alive: true, Reported: true, CPU: 2, Memory: 2 << 30, PortMin: 20000, PortMax: 20009,
-			Copies: map[topology.CopyKey]topology.CopyObs{p.Key(): {Version: p.Version, Generation: p.Generation, State: topology.CopyRunning, Ready: true, ReadyFor: time.Hour, Age: time.Hour}},
+			Copies: map[topology.CopyKey]topology.CopyObs{
+				p.Key(): {Version: p.Version, Generation: p.Generation, State: topology.CopyRunning, Ready: true, ReadyFor: time.Hour, Age: time.Hour},
+			},
 		}
 	}
 	return topology.Backup{State: s, Seen: seen, Saved: time.Unix(1_800_000_000, 0), By: "v0"}
@@ -74,7 +76,8 @@ func TestSnapshotSave(t *testing.T) {
 	f.answers("GET /v1/snapshot/keys", api.Keys{Keys: b.State.Trust()}, api.Errorf(api.CodeRejected, "h4 is no voter"))
 
 	got := f.run("snapshot", "save", path)
-	if got.code != 0 || !strings.Contains(got.errs, "keep it like a root password") || !strings.Contains(got.out, "1 app, 2 copies, 2 hosts, with the mesh's keys") {
+	if got.code != 0 || !strings.Contains(got.errs, "keep it like a root password") ||
+		!strings.Contains(got.out, "1 app, 2 copies, 2 hosts, with the mesh's keys") {
 		t.Errorf("%+v", got)
 	}
 	info, err := os.Stat(path)
@@ -89,7 +92,8 @@ func TestSnapshotSave(t *testing.T) {
 		t.Errorf("left behind: %v", entries)
 	}
 	got = f.run("snapshot", "save", path) // on a host that is no voter
-	if got.code != 0 || !strings.Contains(got.errs, "saved without the keys of the mesh (h4 is no voter)") || !strings.Contains(got.out, "without the mesh's keys") {
+	if got.code != 0 || !strings.Contains(got.errs, "saved without the keys of the mesh (h4 is no voter)") ||
+		!strings.Contains(got.out, "without the mesh's keys") {
 		t.Errorf("%+v", got)
 	}
 	asked := f.count("/v1/snapshot/keys")
@@ -99,7 +103,8 @@ func TestSnapshotSave(t *testing.T) {
 	if got = f.run("snapshot", "save", dir); got.code != 2 || !strings.Contains(got.errs, "not a regular file") {
 		t.Errorf("over a directory: %+v", got)
 	}
-	if got = f.run("snapshot", "save", filepath.Join(dir, "no", "where")); got.code != 1 || !strings.Contains(got.errs, "/no: no such file or directory; create that directory") {
+	if got = f.run("snapshot", "save", filepath.Join(dir, "no", "where")); got.code != 1 ||
+		!strings.Contains(got.errs, "/no: no such file or directory; create that directory") {
 		t.Errorf("into nowhere: %+v", got)
 	}
 	damaged := newFakeAgent(t)
@@ -149,7 +154,8 @@ func TestSnapshotRestore(t *testing.T) {
 		t.Errorf("refused: %+v", got)
 	}
 	got = invocation{env: env, stdin: "y\n", asks: true}.run(t, "snapshot", "restore", path)
-	if req := sent(); got.code != 0 || req.Check || req.Restore.MeshID != "m1" || len(req.Restore.Apps) != 1 || len(req.Restore.Placements) != 2 || !strings.Contains(got.out, "restored, at revision 9") {
+	if req := sent(); got.code != 0 || req.Check || req.Restore.MeshID != "m1" || len(req.Restore.Apps) != 1 ||
+		len(req.Restore.Placements) != 2 || !strings.Contains(got.out, "restored, at revision 9") {
 		t.Errorf("%+v, %+v", got, req)
 	}
 	if r, body := f.request("/v1/restore"); r.Header.Get(api.HeaderRequest) == "" || bytes.Contains(body, []byte("gk")) {
@@ -166,7 +172,8 @@ func TestSnapshotRestore(t *testing.T) {
 	}
 	other := newFakeAgent(t)
 	other.answer("POST /v1/restore", api.Errorf(api.CodeRejected, "restore: the snapshot is of another mesh"))
-	if got := other.run("snapshot", "restore", backupFile(t), "--yes"); got.code != 1 || !strings.Contains(got.firstLine(), "another mesh") || other.count("/v1/restore") != 1 {
+	if got := other.run("snapshot", "restore", backupFile(t), "--yes"); got.code != 1 ||
+		!strings.Contains(got.firstLine(), "another mesh") || other.count("/v1/restore") != 1 {
 		t.Errorf("%+v", got)
 	}
 }
@@ -179,7 +186,8 @@ func TestPlanFromFile(t *testing.T) {
 	if got.code != 2 || !strings.Contains(got.out, "web/1  h2    h1  host h2 is lost") || !strings.Contains(got.errs, "as of mesh main") {
 		t.Errorf("%+v", got)
 	}
-	if got := (invocation{env: env}).run(t, "plan", "--from", path, "testdata/web.hcl", "-o", "json"); got.code != 2 || !strings.Contains(got.out, `"op": "change"`) {
+	if got := (invocation{env: env}).run(t, "plan", "--from", path, "testdata/web.hcl", "-o", "json"); got.code != 2 ||
+		!strings.Contains(got.out, `"op": "change"`) {
 		t.Errorf("%+v", got)
 	}
 	reflex := filepath.Join(t.TempDir(), "reflex.hcl")
@@ -194,13 +202,15 @@ func TestPlanFromFile(t *testing.T) {
 	if got := (invocation{env: env}).run(t, "plan", "--from", path, reflex); got.code != 2 || !strings.Contains(got.out, "full") {
 		t.Errorf("a reflex alone: %+v", got)
 	}
-	if got := (invocation{env: env}).run(t, "plan", "--from", path, "--drain", "h9"); got.code != 1 || !strings.Contains(got.firstLine(), "there is no such host (ganglion hosts)") {
+	if got := (invocation{env: env}).run(t, "plan", "--from", path, "--drain", "h9"); got.code != 1 ||
+		!strings.Contains(got.firstLine(), "there is no such host (ganglion hosts)") {
 		t.Errorf("%+v", got)
 	}
 	if got := (invocation{env: env}).run(t, "plan", "--from", "nosuch", "--drain", "h1"); got.code != 1 {
 		t.Errorf("%+v", got)
 	}
-	if got := (invocation{env: env}).run(t, "snapshot", "inspect", path); got.code != 0 || !strings.Contains(got.out, "mesh main (m1), era 1, revision 6") || !strings.Contains(got.out, "web  replicated") {
+	if got := (invocation{env: env}).run(t, "snapshot", "inspect", path); got.code != 0 ||
+		!strings.Contains(got.out, "mesh main (m1), era 1, revision 6") || !strings.Contains(got.out, "web  replicated") {
 		t.Errorf("%+v", got)
 	}
 	if got := (invocation{env: env}).run(t, "snapshot"); got.code != 2 {

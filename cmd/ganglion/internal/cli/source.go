@@ -114,7 +114,8 @@ func checkPrune(operation string, d client.Declaration) error {
 // different project with the same name.
 func noteDroppedApps(c *cli, d client.Declaration) {
 	if d.Project != nil && d.Project.Stranger {
-		printWarnings(c, fmt.Sprintf("the mesh has a project %s with other services (%s); if these files are another project, stop here and give it its own name with --project-name, or it takes that project's apps and data",
+		printWarnings(c, fmt.Sprintf("the mesh has a project %s with other services (%s); if these files are another project, "+
+			"stop here and give it its own name with --project-name, or it takes that project's apps and data",
 			d.Set, strings.Join(d.Project.Dropped, ", ")))
 	} else if d.Project != nil && len(d.Project.Dropped) > 0 && !d.Prune {
 		fmt.Fprintf(c.errs, "project %s has apps that its files no longer have; apply --prune removes them: %s\n", d.Set, strings.Join(d.Project.Dropped, ", "))

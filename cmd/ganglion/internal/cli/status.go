@@ -33,7 +33,10 @@ type statusCmd struct {
 
 func statusCommand(c *cli) *cobra.Command {
 	v := &statusCmd{cli: c}
-	cmd := &cobra.Command{Use: "status [APP | PROJECT] [-f]", Aliases: []string{"ps", "ls", "list"}, Short: "Show apps, their copies and their troubles", Args: checkArgs(cobra.MaximumNArgs(1))}
+	cmd := &cobra.Command{
+		Use: "status [APP | PROJECT] [-f]", Aliases: []string{"ps", "ls", "list"},
+		Short: "Show apps, their copies and their troubles", Args: checkArgs(cobra.MaximumNArgs(1)),
+	}
 
 	cmd.Flags().BoolVarP(&v.follow, "follow", "f", false, "keep printing each change")
 	cmd.Flags().BoolVar(&v.local, "local", false, "only the copies on this host, with no leader")
@@ -281,7 +284,8 @@ func frozenAppsNote(list []topology.AppStatus) string {
 
 func (c *statusCmd) printApp(st topology.AppStatus, verdict health.Verdict) {
 	paint := c.cli.stateColourer(c.cli.outIsTerminal)
-	line := fmt.Sprintf("%s  %s  version %s  %s  %d/%d ready", c.cli.colour(c.cli.outIsTerminal, bold, st.App), st.Kind, orDash(st.Version), paint(string(st.State)), st.Ready, st.Want)
+	line := fmt.Sprintf("%s  %s  version %s  %s  %d/%d ready",
+		c.cli.colour(c.cli.outIsTerminal, bold, st.App), st.Kind, orDash(st.Version), paint(string(st.State)), st.Ready, st.Want)
 	if st.Frozen {
 		line += "  frozen"
 	}
@@ -437,7 +441,8 @@ func (c *statusCmd) printUpdate(ctx context.Context, list []topology.AppStatus, 
 	default:
 		verdicts := health.Diagnose(health.Input{Apps: list}, time.Now())
 		for _, st := range updated {
-			fmt.Fprintln(c.cli.out, strings.TrimSpace(fmt.Sprintf("%s  %s  %d/%d ready  %s", st.App, st.State, st.Ready, st.Want, textfile.OneLine(verdicts.Reason(st)))))
+			fmt.Fprintln(c.cli.out, strings.TrimSpace(fmt.Sprintf("%s  %s  %d/%d ready  %s",
+				st.App, st.State, st.Ready, st.Want, textfile.OneLine(verdicts.Reason(st)))))
 		}
 		for _, st := range ended {
 			fmt.Fprintln(c.cli.out, st.App+"  deleted")

@@ -66,7 +66,10 @@ func TestEachHealthProblemAppearsInEachCommand(t *testing.T) {
 		if want.App != "" || want.Kind == health.NoIngress || want.Kind == health.AddressUnheld {
 			shows("status", "web", "--check=warning")
 			var out bytes.Buffer
-			apply := applyCmd{cli: &cli{out: &out, errs: &out, agent: f.inProcess(), env: func(string) (string, bool) { return "", false }}, format: new(outputFormat("json"))}
+			apply := applyCmd{
+				cli:    &cli{out: &out, errs: &out, agent: f.inProcess(), env: func(string) (string, bool) { return "", false }},
+				format: new(outputFormat("json")),
+			}
 			if apply.printAddressesAndTroubles(t.Context(), in.Apps); !strings.Contains(out.String(), want.Text) {
 				t.Errorf("apply ends with %q", &out)
 			}

@@ -90,7 +90,8 @@ func (t sshTunnel) awaitTunnelAndRun(ctx context.Context, local string, callback
 	if err := checkAgentInMesh(ctx, mesh); isCode(err, api.CodeNoMesh) {
 		return err
 	} else if err != nil {
-		return fmt.Errorf("ui: ssh reaches %s, but not its agent at %s: the agent must run, your user there must be root or in the group ganglion, and sshd must allow forwarding", t.host, t.socket)
+		return fmt.Errorf("ui: ssh reaches %s, but not its agent at %s: the agent must run, "+
+			"your user there must be root or in the group ganglion, and sshd must allow forwarding", t.host, t.socket)
 	}
 	return callback(ctx, mesh)
 }

@@ -13,7 +13,8 @@ import (
 func TestProgressKeepsTheReason(t *testing.T) {
 	var errs bytes.Buffer
 	c := &cli{errs: &errs, errIsTerminal: true, env: func(string) (string, bool) { return "1", true }}
-	c.showProgress("3 copies are still on it: web/2 on box3 is running: stays on box3 although host box3 is being emptied; no host will do: of 3, 2 with port 8090 taken\nmore")
+	c.showProgress("3 copies are still on it: web/2 on box3 is running: stays on box3 although host box3 is being emptied; " +
+		"no host will do: of 3, 2 with port 8090 taken\nmore")
 	got := strings.TrimPrefix(errs.String(), "\r\x1b[K")
 	if !strings.HasPrefix(got, "3 copies are still on it: web/2") || !strings.HasSuffix(got, "2 with port 8090 taken") || len([]rune(got)) > 110 {
 		t.Errorf("shown: %q", got)
@@ -26,7 +27,8 @@ func TestProgressReplacesItsDetails(t *testing.T) {
 	for _, text := range []string{"a\nb\n  c\n  d", "e", "", ""} {
 		c.showProgress(text)
 	}
-	if got := strings.NewReplacer("\r\x1b[K", "<clear>", "\x1b[A", "<up>").Replace(errs.String()); got != "<clear>a\n  c\n  d<clear><up><clear><up><clear>e<clear>" {
+	if got := strings.NewReplacer("\r\x1b[K", "<clear>", "\x1b[A",
+		"<up>").Replace(errs.String()); got != "<clear>a\n  c\n  d<clear><up><clear><up><clear>e<clear>" {
 		t.Errorf("shown: %q", got)
 	}
 }

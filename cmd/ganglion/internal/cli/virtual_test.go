@@ -187,7 +187,8 @@ func TestApplyReportsARollbackAtOnce(t *testing.T) {
 		virtual.Sleep(time.Minute)
 		app.Resources.Memory = 1 << 60
 		got, took := onMesh(t, m, declared(t, app, "2"), "apply", "-")
-		if got.code != 1 || took > 30*time.Second || !strings.Contains(got.errs, "was rolled back to version") || !strings.Contains(got.errs, "without enough memory") {
+		if got.code != 1 || took > 30*time.Second || !strings.Contains(got.errs, "was rolled back to version") ||
+			!strings.Contains(got.errs, "without enough memory") {
 			t.Errorf("exit %d after %s: %s", got.code, took, got.errs)
 		}
 		if ready := len(m.History().Running("web")); ready != 2 {

@@ -50,7 +50,10 @@ func restoreKeptDataCommand(c *cli) *cobra.Command {
 		yes  bool
 		w    waitFlags
 	)
-	cmd := &cobra.Command{Use: "restore APP[/COPY] KEPT", Short: "Replace the data of a copy with kept data", Long: restoreKeptDataLong, Args: checkArgs(cobra.ExactArgs(2))}
+	cmd := &cobra.Command{
+		Use: "restore APP[/COPY] KEPT", Short: "Replace the data of a copy with kept data",
+		Long: restoreKeptDataLong, Args: checkArgs(cobra.ExactArgs(2)),
+	}
 
 	cmd.Flags().StringVar(&host, "host", "", "start the copy on this host (default: the one that keeps the data, if it takes the copy)")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
@@ -71,7 +74,10 @@ func restoreKeptDataCommand(c *cli) *cobra.Command {
 
 func clearKeptDataCommand(c *cli) *cobra.Command {
 	var yes bool
-	cmd := &cobra.Command{Use: "clear APP[/COPY] [KEPT]", Short: "Delete the kept data of an app for good, or one entry of it", Args: checkArgs(cobra.RangeArgs(1, 2))}
+	cmd := &cobra.Command{
+		Use: "clear APP[/COPY] [KEPT]", Short: "Delete the kept data of an app for good, or one entry of it",
+		Args: checkArgs(cobra.RangeArgs(1, 2)),
+	}
 
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -83,12 +83,15 @@ func (d *demo) badVersionStep(ctx context.Context) error {
 	if err := errors.Join(kept.checkStillRunning(ctx), kept.checkListedAsReady(after)); err != nil {
 		return err
 	}
-	d.narrator.printObservation(0, "%d of %d copies answered each of the %d times they were asked meanwhile; none was touched", seen.minAnswering, before.Want, seen.probes)
+	d.narrator.printObservation(0, "%d of %d copies answered each of the %d times they were asked meanwhile; none was touched",
+		seen.minAnswering, before.Want, seen.probes)
 	return nil
 }
 
 // probeUntilRolledBack probes every copy repeatedly until the applied version has been rolled back.
-func (d *demo) probeUntilRolledBack(ctx context.Context, h *localHost, before topology.AppStatus, resp api.ApplyResponse) (st topology.AppStatus, seen availability, err error) {
+func (d *demo) probeUntilRolledBack(
+	ctx context.Context, h *localHost, before topology.AppStatus, resp api.ApplyResponse,
+) (st topology.AppStatus, seen availability, err error) {
 	bad := resp.Versions["web"]
 	seen.minAnswering = len(before.Copies)
 	err = h.await(ctx, "roll back the bad version", func() (err error) {

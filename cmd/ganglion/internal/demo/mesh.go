@@ -259,7 +259,8 @@ func (h *localHost) startAgent() error {
 func EnvWithoutAgentSettings() []string {
 	var out []string
 	for _, kv := range os.Environ() {
-		if !strings.HasPrefix(kv, "GANGLION_") && !strings.HasPrefix(kv, "NOTIFY_SOCKET=") && !strings.HasPrefix(kv, "WATCHDOG_") && !strings.HasPrefix(kv, "JOURNAL_STREAM=") {
+		if !strings.HasPrefix(kv, "GANGLION_") && !strings.HasPrefix(kv, "NOTIFY_SOCKET=") &&
+			!strings.HasPrefix(kv, "WATCHDOG_") && !strings.HasPrefix(kv, "JOURNAL_STREAM=") {
 			out = append(out, kv)
 		}
 	}

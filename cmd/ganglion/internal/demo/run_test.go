@@ -57,7 +57,8 @@ func TestStalledStepIsNamedWithItsLogFile(t *testing.T) {
 		if took != StallTimeout {
 			t.Errorf("the step ended after %s", took)
 		}
-		if want := "\n1  An election\n   ✗ h1: elect: no progress for 5m0s: there is no leader\n\n2  Everything is removed\n   ✓ "; !strings.Contains(out.String(), want) {
+		if want := "\n1  An election\n   ✗ h1: elect: no progress for 5m0s: there is no leader\n" +
+			"\n2  Everything is removed\n   ✓ "; !strings.Contains(out.String(), want) {
 			t.Errorf("printed %q, which lacks %q", out, want)
 		}
 

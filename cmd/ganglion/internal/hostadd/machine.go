@@ -59,7 +59,8 @@ func (a *adder) installRestic(ctx context.Context, s plan.Step) {
 	case err == nil:
 		a.Done(s.Name + ": installed restic")
 	case ctx.Err() == nil:
-		a.Warn(fmt.Sprintf("%s has no restic 0.14 or later, which backups need, and the install failed: %v; install it there, or fix that and run add again", s.Name, err))
+		a.Warn(fmt.Sprintf("%s has no restic 0.14 or later, which backups need, and the install failed: %v; install it there, or fix that and run add again",
+			s.Name, err))
 	}
 }
 
