@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"flag"
+	"fmt"
 	"image"
 	"image/color"
 	"image/draw"
@@ -18,6 +19,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/ganglion-mesh/ganglion/integration/rig"
+	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
 var (
@@ -31,6 +33,7 @@ func TestScreenshots(t *testing.T) {
 	if *screenshots == "" {
 		t.Skip("make screenshots asks for it")
 	}
+	repository := restictest.Quick(t)
 	r := rig.New(t, 3)
 	for i, h := range r.Hosts {
 		h.Flags = []string{"--labels", "zone=" + []string{"cellar", "office", "attic"}[i]}
@@ -39,10 +42,18 @@ func TestScreenshots(t *testing.T) {
 	awaitVoters(t, r)
 	h1, serve := r.Hosts[0], "exec "+need(t, "/usr/bin/python3")+" -m http.server $PORT_HTTP"
 	const http = "port \"http\" {}\ncheck \"http\" {}"
-	apply(h1, app("shop", 3, serve, http)+app("search", 4, serve, http)+app("db", 1, goodScript, "port \"pg\" { service = 5432 }\nvolume \"data\" {}")+
+	const routed = http + "\nroute \"shop.home.arpa\" {}"
+	const backedUp = "port \"pg\" { service = 5432 }\nvolume \"data\" {\nbackup { to = \"offsite\" }\n}"
+	const setPassword = `echo "$2" | GANGLION_ADDR=unix:$1 "$0" secret set restic-password`
+	if out, err := h1.Run("sh", "-c", setPassword, h1.Binary, h1.Socket(), restictest.Password); err != nil {
+		t.Fatal(err, out)
+	}
+	apply(h1, fmt.Sprintf("backup_target \"offsite\" {\nrepository = %q\npassword = \"restic-password\"\n}\n", repository)+
+		app("shop", 3, serve, routed)+app("search", 4, serve, http)+app("db", 1, "seq 500000 >$STATE_DIR/rows; "+goodScript, backedUp)+
 		app("mailer", 2, "while :; do head -c 1000000 /dev/urandom | sha256sum; sleep 1; done", ""))
 	time.Sleep(*history)
-	apply(h1, app("shop", 3, "echo shop 2.4.0 is starting; echo reading shop.toml; echo 'Error: DATABASE_URL is not set' >&2; exit 1", http), "--detach")
+	h1.Must("backup", "now", "db")
+	apply(h1, app("shop", 3, "echo shop 2.4.0 is starting; echo reading shop.toml; echo 'Error: DATABASE_URL is not set' >&2; exit 1", routed), "--detach")
 
 	b := newBrowser(t)
 	run(b, chromedp.EmulateViewport(1180, 930))
@@ -64,7 +75,8 @@ func TestScreenshots(t *testing.T) {
 	b.click("#troubles", "Roll back")
 	b.click("#troubles", "Yes")
 	b.await("#troubles", "All 4 apps are well. Losing")
-	apply(h1, app("shop", 4, serve, http))
+	apply(h1, app("shop", 4, serve, routed))
+	h1.Must("backup", "now", "db")
 	b.click("#hosts", status(t, h1, "db").Copies[0].Host+": What if")
 	b.await(".whatif", "would move")
 	shoot("dark")
