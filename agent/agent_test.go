@@ -164,9 +164,9 @@ func (h *host) awaitReady(t *testing.T, app string, ready int) topology.AppStatu
 	return st
 }
 
-// TestApplyThatOnlyChangesTheSetIsCommitted: an apply that only names the set must be committed. Otherwise a
+// TestApplyThatOnlyChangesTheOwnerOfAppsIsCommitted: an apply that only names the set must be committed. Otherwise a
 // later prune would keep apps that the set has dropped.
-func TestApplyThatOnlyChangesTheSetIsCommitted(t *testing.T) {
+func TestApplyThatOnlyChangesTheOwnerOfAppsIsCommitted(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	apply := func(req api.ApplyRequest, names ...string) (r api.ApplyResponse) {

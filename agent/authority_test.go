@@ -315,7 +315,7 @@ func TestEveryEndpointWithEveryCredential(t *testing.T) {
 		}
 		for _, c := range creds {
 			if e.route == "POST /v1/leave" && c.name == "local" {
-				continue // the host would leave; TestLeave covers that
+				continue // the host would leave; TestLeaveRequestOfAHostReachesTheLeader covers that
 			}
 			status, code := c.call(t, method, path, e.body)
 			want := api.CodeDenied

@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-func TestCheckClock(t *testing.T) {
+func TestCheckClockComparesTheTimeWithTheBuildDate(t *testing.T) {
 	built := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
 		now, built time.Time

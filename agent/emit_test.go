@@ -55,7 +55,7 @@ func TestEmittedEventTriggersRules(t *testing.T) {
 	}
 }
 
-func TestEmitWithoutALeader(t *testing.T) {
+func TestEmittingAnEventNeedsNoLeader(t *testing.T) {
 	t.Parallel()
 	hosts := startMesh(t, 3)
 	h := hosts[2]

@@ -183,8 +183,8 @@ func TestEventStreamReportsItsStartPosition(t *testing.T) {
 	}
 }
 
-// TestLeave: a host's request to leave reaches the leader, and the answer comes back.
-func TestLeave(t *testing.T) {
+// TestLeaveRequestOfAHostReachesTheLeader: a host's request to leave reaches the leader, and the answer comes back.
+func TestLeaveRequestOfAHostReachesTheLeader(t *testing.T) {
 	hosts := startMesh(t, 3)
 	web := sleeper("web", 3)
 	web.Update.HealthyFor = intent.Duration(100 * time.Millisecond)

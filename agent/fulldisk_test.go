@@ -15,9 +15,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-// TestFullDisk: the only voter of a mesh takes small decisions while its disk is full. An
+// TestOnlyVoterKeepsWorkingOnAFullDisk: the only voter of a mesh takes small decisions while its disk is full. An
 // agent that ends then comes up again, finds its copy, and restarts it.
-func TestFullDisk(t *testing.T) {
+func TestOnlyVoterKeepsWorkingOnAFullDisk(t *testing.T) {
 	h := startHost(t, "h1", onSmallDisk(t))
 	h.init(t)
 	h.apply(t, sleeper("web", 1))

@@ -13,9 +13,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-// TestRollbackAfterRollback: the mesh rolls back a failing version. A user's rollback after that
+// TestUserRollbackAfterAutomaticRollbackKeepsTheGoodVersion: the mesh rolls back a failing version. A user's rollback after that
 // reports this and keeps the good version. An earlier version must be named explicitly.
-func TestRollbackAfterRollback(t *testing.T) {
+func TestUserRollbackAfterAutomaticRollbackKeepsTheGoodVersion(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	web := sleeper("web", 1)

@@ -80,7 +80,7 @@ func TestFailingLiveProgramChangesNothing(t *testing.T) {
 	}
 }
 
-func TestProgramHasTheRightsOfItsOperator(t *testing.T) {
+func TestLiveProgramHasTheRightsOfItsOperator(t *testing.T) {
 	t.Parallel()
 	h := startHost(t, "h1", nil)
 	h.init(t)

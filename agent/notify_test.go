@@ -17,7 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-func TestNotifySendsAFailingApp(t *testing.T) {
+func TestFailingAppIsReportedToAWebhook(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	var got []string

@@ -107,9 +107,9 @@ func withReflex(name string, act intent.Action) intent.App {
 	return app
 }
 
-// TestOperatorOfOneApp sends every request to a host that is no voter, so that each is forwarded
+// TestAppScopedTokenIsLimitedOnForwardedRequests sends every request to a host that is no voter, so that each is forwarded
 // to the leader or fanned out.
-func TestOperatorOfOneApp(t *testing.T) {
+func TestAppScopedTokenIsLimitedOnForwardedRequests(t *testing.T) {
 	t.Parallel()
 	hosts := startStar(t, 2)
 	h1, h2 := hosts[0], hosts[1]
@@ -326,8 +326,8 @@ func checkEndedTokensGo(t *testing.T, h *host, expired, usedUp string) {
 	}
 }
 
-// TestOperatorWithoutALeader: one of three voters is left.
-func TestOperatorWithoutALeader(t *testing.T) {
+// TestOperatorTokenRequestsAfterQuorumLoss: one of three voters is left.
+func TestOperatorTokenRequestsAfterQuorumLoss(t *testing.T) {
 	t.Parallel()
 	hosts := startMesh(t, 3)
 	h := hosts[2]

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-func TestSamplesOfAHost(t *testing.T) {
+func TestHostServesMetricSamplesOfItsCopies(t *testing.T) {
 	h := startHost(t, "h1", func(c *Config) { c.AllowRun = true })
 	h.init(t)
 	m := h.agent.member.Load()

@@ -135,8 +135,8 @@ func TestCommandSensesAreDisabledByDefault(t *testing.T) {
 	}
 }
 
-// TestFailuresOfACommandSense: long output is no failure, and each real failure has its cause in sense.error.
-func TestFailuresOfACommandSense(t *testing.T) {
+// TestCommandSenseReportsTheCauseOfEachFailure: long output is no failure, and each real failure has its cause in sense.error.
+func TestCommandSenseReportsTheCauseOfEachFailure(t *testing.T) {
 	h := startHost(t, "h1", func(c *Config) { c.AllowRun = true })
 	h.init(t)
 	h.sense(t, "sense.status == 99",

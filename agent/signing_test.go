@@ -103,8 +103,8 @@ func sleeping(t *testing.T, name string) ([]byte, string) {
 	return makePackage(t, map[string]string{"run": "#!/bin/sh\n# " + name + "\nexec sleep 100000\n"})
 }
 
-// TestSignedPackages makes a running mesh require signatures.
-func TestSignedPackages(t *testing.T) {
+// TestRunningMeshCanRequirePackageSignatures makes a running mesh require signatures.
+func TestRunningMeshCanRequirePackageSignatures(t *testing.T) {
 	hosts := startMesh(t, 3)
 	awaitVoters(t, hosts[0], 3)
 	h := hosts[1]

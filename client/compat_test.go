@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func TestStatusOfAnEarlierLeader(t *testing.T) {
+func TestStatusFromALeaderOfAnEarlierReleaseIsUnderstood(t *testing.T) {
 	const reason, wait = "db/1 on h1: exit 1 (try 2)", "waits for h2, which has its data (1 MB)"
 	f := newFakeAgent()
 	f.answer("GET /v1/status", AppStatus{App: "db", Why: reason, Rollout: topology.Rollout{Reason: reason}, Copies: []CopyStatus{
@@ -21,7 +21,7 @@ func TestStatusOfAnEarlierLeader(t *testing.T) {
 	}
 }
 
-func TestErrorOfAnEarlierLeader(t *testing.T) {
+func TestNotFoundErrorOfAnEarlierReleaseIsUnderstood(t *testing.T) {
 	for text, missing := range map[string]string{
 		"drain host h9: there is no such host":                   "host",
 		`delete app "a": there is no such app`:                   "app",

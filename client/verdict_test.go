@@ -9,7 +9,7 @@ import (
 )
 
 // Apply waits for the end of a one-shot, and for a schedule to be taken up.
-func TestApplyOfJobs(t *testing.T) {
+func TestApplyWaitsForOneShotAndScheduledJobs(t *testing.T) {
 	for _, tc := range []struct {
 		kind  string
 		state topology.AppState
@@ -42,7 +42,7 @@ func TestFailedJobMessageIsConsistent(t *testing.T) {
 	}
 }
 
-func TestRestartOfJobs(t *testing.T) {
+func TestRestartOfAJobWaitsForItsOutcome(t *testing.T) {
 	for _, tc := range []struct {
 		kind  string
 		state topology.AppState

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/consensustest"
 )
 
-func TestReadsWriteNothing(t *testing.T) {
+func TestReadsAddNoRaftLogEntries(t *testing.T) {
 	for _, c := range []struct{ voters, cut int }{{1, 0}, {3, 0}, {3, 1}} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t)

@@ -170,7 +170,7 @@ func flippedByteIsFound(t *testing.T) {
 }
 
 // An entry that only a snapshot has is lost with it.
-func TestDamagedSnapshots(t *testing.T) {
+func TestDamagedSnapshotLosesEntriesThatOnlyItHolds(t *testing.T) {
 	synctest.Test(t, damagedSnapshots)
 }
 

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestDiskGuard(t *testing.T) {
+func TestDiskMonitorDetectsLowSpaceAndKeepsAReserve(t *testing.T) {
 	dir := t.TempDir()
 	free := int64(1 << 30)
 	g := newDiskSpaceMonitor(dir, 100<<20, 1<<20)
@@ -61,7 +61,7 @@ func TestDiskGuard(t *testing.T) {
 }
 
 // On a full file system the server stops, frees its reserve, and restarts in the freed space.
-func TestFullFileSystem(t *testing.T) {
+func TestServerFreesItsReserveAndRestartsOnAFullDisk(t *testing.T) {
 	tiertest.NeedRoot(t, "to mount a small tmpfs")
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=24m"); err != nil {

@@ -133,7 +133,7 @@ func TestFailedSaveOfATermDoesNotPanic(t *testing.T) {
 	})
 }
 
-func TestUnknownEntryHalts(t *testing.T) {
+func TestUnknownLogEntryHaltsTheServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		h := r.found("h1")

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestFurthestFollower(t *testing.T) {
+func TestMostUpToDateFollowerIsChosen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const term = 2
 		servers := []raft.Server{{ID: "self"}, {ID: "a"}, {ID: "b"}, {ID: "new", Suffrage: raft.Nonvoter}}

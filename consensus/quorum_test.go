@@ -101,7 +101,7 @@ func TestFollowerNamesTheLeader(t *testing.T) {
 	})
 }
 
-func TestLeadershipIsHandedOverAtTheEnd(t *testing.T) {
+func TestLeadershipIsHandedOverAtShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		leader := r.mesh(3)
@@ -122,7 +122,7 @@ func slicesOf(r *rig) (out []*rigHost) {
 	return out
 }
 
-func TestLeadershipSignal(t *testing.T) {
+func TestLeadershipChannelFiresOnlyOnChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		leader := r.mesh(3)
@@ -173,7 +173,7 @@ func TestChangedIsLevelTriggered(t *testing.T) {
 	})
 }
 
-func TestReadersShareABarrier(t *testing.T) {
+func TestConcurrentReadsShareARaftBarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		n := r.found("h1").node

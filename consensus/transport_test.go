@@ -166,7 +166,7 @@ func TestSilentConnectionIsHarmless(t *testing.T) {
 	}
 }
 
-func TestSilentPeersDoNotHoldUpTheEnd(t *testing.T) {
+func TestSilentRaftPeersDoNotDelayShutdown(t *testing.T) {
 	tiertest.Timed(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -486,7 +486,7 @@ func shrunk() policyInput {
 	return e
 }
 
-func TestVoterPolicySteps(t *testing.T) {
+func TestVoterPolicyChoosesTheNextMembershipChange(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		e    policyInput
@@ -536,8 +536,8 @@ func TestVoterPolicySteps(t *testing.T) {
 	}
 }
 
-// TestUnreachableHostIsPassedOver: another host starts a server in its place.
-func TestUnreachableHostIsPassedOver(t *testing.T) {
+// TestUnreachableVoterCandidateIsPassedOver: another host starts a server in its place.
+func TestUnreachableVoterCandidateIsPassedOver(t *testing.T) {
 	p := planVoters(hostsOf(4, 1, 1).bare(2).bare(3).bare(4).shut(2, 0))
 	if !slices.Equal(p.Start, []string{"h3", "h4"}) {
 		t.Errorf("asked to start a server: %v", p.Start)

@@ -106,7 +106,7 @@ func TestRaftLogFromABackupIsUsedAsLastResort(t *testing.T) {
 }
 
 // A follower that was sent a snapshot has applied entries that its log never held.
-func TestSnapshotReachesTheWatermark(t *testing.T) {
+func TestInstalledSnapshotCountsTowardsTheLogWatermark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		writtenServer(t, dir)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestCursorFormats(t *testing.T) {
+func TestPublishCursorFileFormats(t *testing.T) {
 	dir := t.TempDir()
 	c := openPublishCursor(dir)
 	if err := c.set(7); err != nil {

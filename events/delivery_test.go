@@ -326,7 +326,7 @@ func TestRefusedEventsStayUnsent(t *testing.T) {
 }
 
 // A server of an earlier release allows no subject of receipts. It gets the events all the same.
-func TestServerWithoutReceipts(t *testing.T) {
+func TestServerWithoutDeliveryReceiptsStillGetsEvents(t *testing.T) {
 	earlier, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true, NoLog: true, NoAuthUser: "host",
 		Users: []*server.User{{Username: "host", Permissions: eventPermissions(publishRights("main", "h1", false))}}})
 	if err != nil {
@@ -378,7 +378,7 @@ func TestListenerSkipsEventsResentFromBeforeItsStart(t *testing.T) {
 }
 
 // An operator subscribes within the scope alone, and publishes nothing.
-func TestOperatorsKeepToTheirScope(t *testing.T) {
+func TestOperatorSubscribesOnlyInScopeAndCannotPublish(t *testing.T) {
 	ca := newTestCA(t)
 	cfg := serverConfig(t, ca, "h1")
 	cfg.Authorize = func(tls.ConnectionState) (string, bool) { return "", false }

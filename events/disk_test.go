@@ -63,7 +63,7 @@ func openFaulty(t *testing.T, dir string) (*Recorder, *faults) {
 
 // Failing writes lose only their own events, which are counted. Seqs, order and later events
 // are unaffected.
-func TestFailingWrites(t *testing.T) {
+func TestFailedWritesLoseOnlyTheirOwnEvents(t *testing.T) {
 	for _, partial := range []bool{false, true} {
 		for _, truncErr := range []error{nil, errors.New("truncate: EIO")} {
 			dir := t.TempDir()
@@ -97,7 +97,7 @@ func TestFailingWrites(t *testing.T) {
 
 // After a failed fsync the file is left alone, the caller gets the error once, and recording
 // continues in a new file.
-func TestFailingSync(t *testing.T) {
+func TestRecordingContinuesInANewFileAfterAFailedFsync(t *testing.T) {
 	dir := t.TempDir()
 	r, f := openFaulty(t, dir)
 	mustAppend(t, r, started(1))

@@ -69,7 +69,7 @@ func TestEveryEventKindRoundTripsThroughTheRecorder(t *testing.T) {
 }
 
 // The bytes on disk, which are the bytes on NATS, have the published fields.
-func TestWireForm(t *testing.T) {
+func TestEncodedEventHasThePublishedFields(t *testing.T) {
 	r := open(t, t.TempDir())
 	root := mustAppend(t, r, New(AppSubject("web", "2"), AppExited{Pid: 7, Signal: "SIGKILL", RanMS: 12}))
 	mustAppend(t, r, New(AppSubject("web", "2"), AppRestarted{Pid: 8, AfterUS: 900, By: "agent", Start: 2}).With(root.ID, 41))
@@ -172,7 +172,7 @@ func TestLargeDataIsReplacedNotRefused(t *testing.T) {
 	}
 }
 
-func TestFilter(t *testing.T) {
+func TestFilterMatchesEventTypesAndSubjects(t *testing.T) {
 	app := Event{Type: TypePrefix + "app.started", Subject: "app/web/2"}
 	host := Event{Type: TypePrefix + "host.failed", Subject: "host/n3"}
 	for _, c := range []struct {

@@ -12,7 +12,7 @@ import (
 )
 
 // On a real full disk the ring frees space by evicting from its oldest half.
-func TestFullDisk(t *testing.T) {
+func TestRingEvictsOldEventsOnAFullDisk(t *testing.T) {
 	tiertest.NeedRoot(t, "to mount a small tmpfs")
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=2m"); err != nil {

@@ -9,7 +9,7 @@ import (
 
 // CloudEvents integers end at 2^31-1. Both encoders write larger values as strings, which
 // decode without loss.
-func TestLargeIntegers(t *testing.T) {
+func TestLargeIntegersAreEncodedAsStrings(t *testing.T) {
 	for _, n := range []uint64{0, 1, math.MaxInt32, math.MaxInt32 + 1, math.MaxUint64} {
 		e := Event{SpecVersion: SpecVersion, ID: "01A", Time: time.Unix(1, 0).UTC(), DataContentType: "application/json",
 			Revision: n, Seq: n, Dropped: min(n, math.MaxInt32), Data: json.RawMessage("{}")}

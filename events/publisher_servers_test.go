@@ -65,7 +65,7 @@ func TestVoterRestartsUnderRemoteSubscribers(t *testing.T) {
 }
 
 // An external NATS takes the place of the embedded one by URLs alone.
-func TestExternalNATS(t *testing.T) {
+func TestExternalNATSCanReplaceTheEmbeddedServer(t *testing.T) {
 	external, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, NoSigs: true,
 		Username: "ganglion", Password: "secret", MaxPayload: 4096, NoHeaderSupport: true})
 	if err != nil {
@@ -100,7 +100,7 @@ func TestExternalNATS(t *testing.T) {
 }
 
 // The one line that a failing publisher logs names the cause.
-func TestErrorsNameTheCause(t *testing.T) {
+func TestPublisherErrorsNameTheCause(t *testing.T) {
 	ca := newTestCA(t)
 	s, _ := startServer(t, serverConfig(t, ca, "h1"))
 	r := open(t, t.TempDir())

@@ -156,7 +156,7 @@ func TestEventsRecordedWhileNATSIsStopped(t *testing.T) {
 
 // A publisher that is stopped and started, with its agent, misses nothing and
 // does not start all over.
-func TestPublisherRestarts(t *testing.T) {
+func TestRestartedPublisherResumesWithoutLoss(t *testing.T) {
 	s, _ := startServer(t, ServerConfig{Name: "h1", Mesh: "main", InProcessOnly: true})
 	heard := collect(t, "", nats.InProcessServer(s))
 	dir := t.TempDir()

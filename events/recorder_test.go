@@ -93,7 +93,7 @@ func TestIDsRiseWhateverTheClockDoes(t *testing.T) {
 }
 
 // A write cut anywhere leaves everything before it, and the counter goes on.
-func TestTornTail(t *testing.T) {
+func TestTornWriteKeepsEarlierEvents(t *testing.T) {
 	tiertest.Slow(t, "damages a file in many places")
 	src := t.TempDir()
 	r := open(t, src)
@@ -282,7 +282,7 @@ func TestRingEvictsOldestSegments(t *testing.T) {
 	}
 }
 
-func TestReadFromAnywhere(t *testing.T) {
+func TestReadStartsAtAnySequenceNumber(t *testing.T) {
 	dir := t.TempDir()
 	r := open(t, dir)
 	draft := New(AppSubject("web", "2"), AppNeedsHuman{Reason: strings.Repeat("x", 500)})

@@ -81,7 +81,7 @@ func TestTakenPortsAreErrors(t *testing.T) {
 
 // Plain `nats sub -s nats://127.0.0.1:4222 'ganglion.>'` works and publishing
 // does not; from any other address there is no anonymous client at all.
-func TestAnonymousClients(t *testing.T) {
+func TestAnonymousClientsMayOnlySubscribeFromLoopback(t *testing.T) {
 	cfg := serverConfig(t, newTestCA(t), "h1")
 	cfg.Host = "0.0.0.0"
 	s, _ := startServer(t, cfg)
@@ -348,7 +348,7 @@ func TestFormerVoterLosesItsPermissions(t *testing.T) {
 }
 
 // Only voters of this mesh can open a route.
-func TestRoutesAreForVoters(t *testing.T) {
+func TestOnlyVotersMayOpenNATSClusterRoutes(t *testing.T) {
 	ca := newTestCA(t)
 	var out logs
 	cfg := serverConfig(t, ca, "h1")

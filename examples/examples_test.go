@@ -43,7 +43,7 @@ func names(t *testing.T) []string {
 	return dirs
 }
 
-func TestFileForm(t *testing.T) {
+func TestHCLExamplesAreValid(t *testing.T) {
 	for _, name := range names(t) {
 		in, err := hcl.ParsePath(name)
 		if err != nil {
@@ -56,9 +56,9 @@ func TestFileForm(t *testing.T) {
 	}
 }
 
-// TestGoFormSaysTheSame runs each Go form as a user would, and compares its output with the
+// TestGoExamplesMatchTheirHCLFiles runs each Go form as a user would, and compares its output with the
 // file form beside it.
-func TestGoFormSaysTheSame(t *testing.T) {
+func TestGoExamplesMatchTheirHCLFiles(t *testing.T) {
 	tiertest.Slow(t, "compiles programs")
 	bin := t.TempDir()
 	if out, err := exec.Command("go", "build", "-o", bin+string(filepath.Separator), "./...").CombinedOutput(); err != nil {
@@ -88,8 +88,8 @@ func TestGoFormSaysTheSame(t *testing.T) {
 	}
 }
 
-// TestReadmeNamesAll keeps the table complete.
-func TestReadmeNamesAll(t *testing.T) {
+// TestReadmeNamesEveryExample keeps the table complete.
+func TestReadmeNamesEveryExample(t *testing.T) {
 	readme, err := os.ReadFile("README.md")
 	if err != nil {
 		t.Fatal(err)
@@ -101,8 +101,8 @@ func TestReadmeNamesAll(t *testing.T) {
 	}
 }
 
-// TestWebIsTheReference checks that the web example matches the one in the reference.
-func TestWebIsTheReference(t *testing.T) {
+// TestWebExampleMatchesTheOneInTheReference checks that the web example matches the one in the reference.
+func TestWebExampleMatchesTheOneInTheReference(t *testing.T) {
 	reference, err := os.ReadFile("../intent/hcl/testdata/interface.hcl")
 	if err != nil {
 		t.Fatal(err)

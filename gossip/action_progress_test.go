@@ -8,7 +8,7 @@ import (
 )
 
 // In whichever order announcements arrive, each host has its latest phase, and no other.
-func TestLatestPhaseOfAHostCounts(t *testing.T) {
+func TestLatestAnnouncedActionPhaseWinsInAnyOrder(t *testing.T) {
 	now := time.Now()
 	said := []struct {
 		host  uint64

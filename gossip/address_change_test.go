@@ -32,7 +32,7 @@ func (h *host) sees(name string) (out Member) {
 
 // All hosts learn the new address of a host within seconds. The host keeps its full member
 // list meanwhile.
-func TestSetAdvertiseIP(t *testing.T) {
+func TestAllHostsLearnANewAdvertisedAddress(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		pass(20 * time.Second)

@@ -120,7 +120,7 @@ func TestNameOfADeadHostCanBeReused(t *testing.T) {
 }
 
 // The label rejects foreign packets; the delegates keep foreign hosts out of the member list.
-func TestAdmission(t *testing.T) {
+func TestForeignPacketsAndHostsAreKeptOut(t *testing.T) {
 	var conflict string
 	a := &memberAdmissionCheck{name: "h1", mesh: "mesh-a", self: addrPort(net.IPv4(10, 0, 0, 1), 7946), onConflict: func(s string) { conflict = s }}
 	member := func(name, mesh, ip string, status serf.MemberStatus) *serf.Member {

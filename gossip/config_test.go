@@ -69,7 +69,7 @@ func TestLargestTagsFit(t *testing.T) {
 	})
 }
 
-func TestSplitSeed(t *testing.T) {
+func TestSeedAddressIsSplitIntoHostAndPort(t *testing.T) {
 	for in, want := range map[string]string{
 		"10.0.0.1": "10.0.0.1 7946", "10.0.0.1:1": "10.0.0.1 1", "h1": "h1 7946", "h1.example:80": "h1.example 80",
 		"fd00::1": "fd00::1 7946", "[fd00::1]:9": "fd00::1 9",
@@ -82,7 +82,7 @@ func TestSplitSeed(t *testing.T) {
 	}
 }
 
-func TestLogLevels(t *testing.T) {
+func TestMemberlistMessagesAreMappedToLogLevels(t *testing.T) {
 	var out bytes.Buffer
 	l := newLogBridge(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelInfo})))
 	l.Printf("[ERR] memberlist: broken")

@@ -107,7 +107,7 @@ func TestRealSocketsRefuseAnotherMeshAndANameTaken(t *testing.T) {
 	}
 }
 
-func TestPortTaken(t *testing.T) {
+func TestStartFailsIfThePortIsTaken(t *testing.T) {
 	for _, network := range []string{"tcp", "udp"} {
 		var port int
 		if network == "tcp" {
@@ -187,7 +187,7 @@ func TestSilentStreamsAreBounded(t *testing.T) {
 }
 
 // Noise on the ports changes nothing.
-func TestNoiseOnThePorts(t *testing.T) {
+func TestGarbageOnTheGossipPortsChangesNothing(t *testing.T) {
 	t.Parallel()
 	hosts := realMesh(t, 2)
 	target := hosts[0].advertisedAddr().String()
@@ -217,7 +217,7 @@ func TestNoiseOnThePorts(t *testing.T) {
 	waittest.Until(t, "gossip goes on", func() bool { v, _, _ := hosts[0].Vitals("h2"); return v.Bits == 77 })
 }
 
-func TestAdvertise(t *testing.T) {
+func TestAdvertisedAddressIsDerivedFromTheConfig(t *testing.T) {
 	for _, c := range []struct {
 		bind, advertise, want string
 		fails                 bool

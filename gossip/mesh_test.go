@@ -133,7 +133,7 @@ func allSee(hosts []*host, s Status, names ...string) bool {
 	return !slices.ContainsFunc(hosts, func(h *host) bool { return !slices.Equal(h.names(s), names) })
 }
 
-func TestFiveJoinAndSeeAll(t *testing.T) {
+func TestFiveHostsJoinAndSeeEachOther(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		for _, h := range hosts {
@@ -320,7 +320,7 @@ func TestRemoveTurnsFailedIntoLeft(t *testing.T) {
 	})
 }
 
-func TestTagsSpread(t *testing.T) {
+func TestHostTagsReachAllMembers(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		if err := hosts[1].SetTags(map[string]string{"role": "voter", "raft": "10.0.0.2:7947"}); err != nil {

@@ -49,7 +49,7 @@ func TestMergeIsASemilattice(t *testing.T) {
 }
 
 // Two tables given the same messages in any order, with any repeats, agree.
-func TestTablesConverge(t *testing.T) {
+func TestVitalsTablesConvergeInAnyMessageOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var msgs []entry
 		for range rapid.IntRange(1, 12).Draw(t, "n") {

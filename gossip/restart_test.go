@@ -100,7 +100,7 @@ func TestQuickRestartIsNoFailure(t *testing.T) {
 }
 
 // All stop at once, nobody is up when each returns, and no seed is left.
-func TestWholeMeshRestarts(t *testing.T) {
+func TestWholeMeshRejoinsAfterARestartWithoutSeeds(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.fiveOnDisk(t)[1:]
 		pass(10 * time.Second)
@@ -201,7 +201,7 @@ func TestFullJitter(t *testing.T) {
 	}
 }
 
-func TestPeerFile(t *testing.T) {
+func TestKnownPeersAreSavedToAFileAndLoaded(t *testing.T) {
 	dir := t.TempDir()
 	f := &peerFile{path: filepath.Join(dir, "peers")}
 	if got, err := f.load(); got != nil || err != nil {

@@ -37,7 +37,7 @@ func TestSamplerCPUIsTheShareSinceTheLastSample(t *testing.T) {
 	}
 }
 
-func TestSamplerPressure(t *testing.T) {
+func TestSamplerReadsPressureStallFiles(t *testing.T) {
 	dir := t.TempDir()
 	s := &Sampler{pressureDir: dir}
 	if got := s.pressure(); got != Unmeasured {

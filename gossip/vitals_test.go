@@ -14,7 +14,7 @@ func knowAll(hosts, of []*host) bool {
 	})
 }
 
-func TestVitalsReachAll(t *testing.T) {
+func TestHostVitalsReachAllMembers(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		for i, h := range hosts {
@@ -162,7 +162,7 @@ func TestMetricsOfARestartedHostAreAccepted(t *testing.T) {
 }
 
 // Gossip may lose anything; probes and whole-state exchanges fill the gaps.
-func TestVitalsSurviveLoss(t *testing.T) {
+func TestHostVitalsSpreadDespitePacketLoss(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		m.net.Loss(0.5)
@@ -174,7 +174,7 @@ func TestVitalsSurviveLoss(t *testing.T) {
 	})
 }
 
-func TestRefreshInterval(t *testing.T) {
+func TestRefreshIntervalGrowsWithMeshSize(t *testing.T) {
 	last := time.Duration(0)
 	for n := range 6000 {
 		d := RefreshInterval(n)
@@ -190,7 +190,7 @@ func TestRefreshInterval(t *testing.T) {
 	}
 }
 
-func TestQuantise(t *testing.T) {
+func TestMetricsAreQuantisedAndClamped(t *testing.T) {
 	for v, want := range map[float64]float64{0: 0, 1: 1, 7: 1, 0.5: 0.5, -1: Unmeasured, math.Inf(1): 1, math.Inf(-1): Unmeasured} {
 		if got := unquantise(quantise(v)); got != want {
 			t.Errorf("%v becomes %v", v, got)
@@ -214,7 +214,7 @@ func ExampleRefreshInterval() {
 
 // The round trip to each host is known once it was probed, is that of the last
 // probe, and is forgotten with the host.
-func TestRoundTrips(t *testing.T) {
+func TestRoundTripTimesAreTrackedPerHost(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		m.within(10*time.Second, "the way to all is known", func() bool {

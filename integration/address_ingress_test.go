@@ -43,7 +43,7 @@ http.server.ThreadingHTTPServer(("", int(sys.argv[1])), Echo).serve_forever()
 
 // A client reaches the app at the address of the ingress, which needs no configuration of the
 // agents. The address follows a drain, and status says so when no host is left to hold it.
-func TestAddressOfTheIngressMoves(t *testing.T) {
+func TestIngressAddressFollowsADrain(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 4)
 	all, addr := r.Hosts, netip.MustParsePrefix("10.88.0.201/24")

@@ -72,7 +72,7 @@ func TestHungLeaderDisturbsNoCopy(t *testing.T) {
 
 // A whole site loses power while it is cut off. Its hosts start their copies again without a
 // leader, and receive the changes that they missed when the link is back.
-func TestSiteReboot(t *testing.T) {
+func TestCutOffSiteRestartsItsCopiesAfterAPowerLoss(t *testing.T) {
 	t.Parallel()
 	r := startMesh(t, 5, 3)
 	first := r.Hosts[0]
@@ -207,7 +207,7 @@ func TestHostLostInElection(t *testing.T) {
 }
 
 // A host is decommissioned: nothing of it is left, there or in the mesh.
-func TestRemoveHost(t *testing.T) {
+func TestRemovedHostLeavesNothingBehind(t *testing.T) {
 	t.Parallel()
 	r := startMesh(t, 4, 3)
 	leader := r.Leader()

@@ -55,7 +55,7 @@ func (m savingMesh) awaitHang(h *rig.Host) {
 }
 
 // Dumps and loads fail, and are cut short by the death of the agent.
-func TestDumpsThatFail(t *testing.T) {
+func TestDatabaseDumpsAndLoadsThatFailOrAreInterrupted(t *testing.T) {
 	t.Parallel()
 	m := newSavingMesh(t, 1)
 	h := m.start()

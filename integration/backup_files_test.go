@@ -120,7 +120,7 @@ app "other" {
 `
 
 // A single host backs up a volume that is larger than its free space.
-func TestBackupOfFiles(t *testing.T) {
+func TestVolumeLargerThanTheFreeSpaceIsBackedUp(t *testing.T) {
 	t.Parallel()
 	m := newSavingMesh(t, 2)
 	disk := m.Hosts[0].MountDisk(512 << 20)

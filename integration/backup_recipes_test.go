@@ -83,7 +83,7 @@ func (r dumpRecipe) loseAndRestore(m savingMesh, h *rig.Host) {
 	m.inState(h, "db", r.query, "")
 }
 
-func TestRecipeOfSQLite(t *testing.T) {
+func TestDocumentedSQLiteDumpRecipeWorks(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("sqlite3"); err != nil {
 		t.Skip("needs sqlite3: make deps installs it")
@@ -125,7 +125,7 @@ func TestRecipeOfMariaDB(t *testing.T) {
 }
 
 // One server stands in for the cluster. The dump is loaded into a new server, and then over the live data.
-func TestRecipeOfReplicatedPostgreSQL(t *testing.T) {
+func TestDocumentedReplicatedPostgreSQLDumpRecipeWorks(t *testing.T) {
 	t.Parallel()
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	if len(found) == 0 {

@@ -33,7 +33,7 @@ func clear(t *testing.T, what, errs string, code, wantCode int, want ...string) 
 	}
 }
 
-func TestWrongInput(t *testing.T) {
+func TestCommandsExplainWrongInput(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 1)
 	h := r.Hosts[0]
@@ -85,7 +85,7 @@ func TestWrongInput(t *testing.T) {
 	clear(t, "drain unknown host", errs, code, 1, "h9")
 }
 
-func TestPortTaken(t *testing.T) {
+func TestPortConflictsOfAppsAndAgentsAreReported(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 1)
 	h := r.Hosts[0]
@@ -149,7 +149,7 @@ func TestSeedThatNeverAnswers(t *testing.T) {
 	r.AwaitHosts(2)
 }
 
-func TestNoLeader(t *testing.T) {
+func TestLocalCopiesRunAndCanBeControlledWithoutALeader(t *testing.T) {
 	t.Parallel()
 	r := startMesh(t, 3, 3)
 	h := r.Hosts[2]
@@ -202,7 +202,7 @@ func TestNoLeader(t *testing.T) {
 	})
 }
 
-func TestDrainAndLeave(t *testing.T) {
+func TestHostIsDrainedLeavesAndJoinsAgain(t *testing.T) {
 	t.Parallel()
 	r := startMesh(t, 4, 3)
 	h := r.Hosts[0]

@@ -38,7 +38,7 @@ func awaitFrozen(t *testing.T, want bool, hosts ...*rig.Host) {
 // freeze spreads to the mesh, and survives a change of leader and restarts of agents. A copy
 // that exits is restarted in place unless the freeze is hard. The copies of a dead host do not
 // move. A thaw resumes restarts and moves.
-func TestFreezeMesh(t *testing.T) {
+func TestFreezeOfACutOffHostSpreadsAndSurvivesRestarts(t *testing.T) {
 	t.Parallel()
 	r := startMesh(t, 5, 3)
 	first := r.Hosts[0]

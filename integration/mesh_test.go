@@ -55,7 +55,7 @@ func TestFiveHostsFindEachOther(t *testing.T) {
 	}
 }
 
-func TestLeaderKilled(t *testing.T) {
+func TestKilledLeaderIsReplacedAndItsCopiesKeepRunning(t *testing.T) {
 	tiertest.Timed(t)
 	r := rig.New(t, 5)
 	w := newWitness(t)
@@ -187,7 +187,7 @@ func TestCopiesOfALostHostAreRescheduled(t *testing.T) {
 	w.check(t)
 }
 
-func TestLeaderAndLostHostAtOnce(t *testing.T) {
+func TestMeshRecoversFromLosingLeaderAndAnotherHostAtOnce(t *testing.T) {
 	t.Parallel()
 	r := startMesh(t, 5, 3)
 	r.Hosts[0].Must("apply", r.Hosts[0].File("web.hcl", sleepers("web", 10)))
@@ -200,7 +200,7 @@ func TestLeaderAndLostHostAtOnce(t *testing.T) {
 }
 
 // A leader that was paused neither acts on its stale state nor serves it.
-func TestLeaderPaused(t *testing.T) {
+func TestPausedLeaderNeitherUsesNorServesStaleState(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 3)
 	w := newWitness(t)

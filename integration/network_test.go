@@ -31,7 +31,7 @@ func besideALAN(t *testing.T) (h1, h2, lan *rig.Host) {
 	return all[0], all[1], all[2]
 }
 
-func TestOwnNetworks(t *testing.T) {
+func TestCopiesInNetworkNamespacesAreReachable(t *testing.T) {
 	t.Parallel()
 	image := images.Archive(t, "static")
 	h1, h2, lan := besideALAN(t)

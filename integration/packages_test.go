@@ -118,7 +118,7 @@ func awaitReadyOn(t *testing.T, h *rig.Host, app string, n int) {
 
 // A package that is pushed to one host reaches all hosts, intact and only once, despite killed
 // agents, flipped bits and full disks.
-func TestPackages(t *testing.T) {
+func TestPushedPackageReachesAllHostsDespiteFaults(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 4)
 	full := r.Hosts[3]

@@ -15,7 +15,7 @@ import (
 
 // A privileged agent takes the highest priority and a long time slice, and passes neither on: copies and commands
 // of users run at the default priority.
-func TestPriorities(t *testing.T) {
+func TestCopiesDoNotInheritTheAgentsCPUPriority(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 1)
 	h := r.Hosts[0]

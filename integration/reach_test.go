@@ -74,11 +74,11 @@ func firewall(t *testing.T, h *rig.Host, list ...closing) {
 	}
 }
 
-// TestClosedPorts closes each port of the mesh, in each direction and for UDP alone, on
+// TestHostsCommandNamesEachClosedMeshPort closes each port of the mesh, in each direction and for UDP alone, on
 // the leader, on another voter and on a host that is neither, three hosts of a mesh at a
 // time and several meshes at once. ganglion hosts names host, port and direction, there
 // are three voters, and the copies run on, unmoved.
-func TestClosedPorts(t *testing.T) {
+func TestHostsCommandNamesEachClosedMeshPort(t *testing.T) {
 	t.Parallel()
 	const meshes = 5
 	var rigs []*rig.Rig

@@ -57,9 +57,9 @@ done
 exec %s "$@"
 `
 
-// TestRecoverFromBackups loses a mesh of two hosts, and brings it back on new hosts of the same
+// TestLostMeshIsRebuiltFromBackupsOnNewHosts loses a mesh of two hosts, and brings it back on new hosts of the same
 // names. The command is killed twice on its way.
-func TestRecoverFromBackups(t *testing.T) {
+func TestLostMeshIsRebuiltFromBackupsOnNewHosts(t *testing.T) {
 	t.Parallel()
 	repository := restictest.Quick(t)
 	rows, emptyStarts := loseMesh(t, repository)

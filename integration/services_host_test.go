@@ -30,7 +30,7 @@ type neighbours struct {
 	clean   string // traces of a before it had an agent
 }
 
-func TestServicesOnAHost(t *testing.T) {
+func TestAppsReachEachOtherByServiceAddress(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 3)
 	n := &neighbours{T: t, r: r, a: r.Hosts[0], b: r.Hosts[1], c: r.Hosts[2]}

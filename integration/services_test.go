@@ -214,7 +214,7 @@ func TestServicesRecoverAfterAPartition(t *testing.T) {
 }
 
 // A mesh whose hosts have only IPv6 addresses.
-func TestServicesOfIPv6(t *testing.T) {
+func TestServicesWorkOnIPv6OnlyHosts(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 2)
 	for i, h := range r.Hosts {

@@ -15,9 +15,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-// TestSnapshotRestored saves a mesh, changes it in every way, and restores it. The
+// TestSnapshotRestoreRestartsNoUnchangedCopy saves a mesh, changes it in every way, and restores it. The
 // declarations are restored, the roster is kept, and no unchanged copy is restarted.
-func TestSnapshotRestored(t *testing.T) {
+func TestSnapshotRestoreRestartsNoUnchangedCopy(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 5)
 	first, late := r.Hosts[:4], r.Hosts[4]

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAddress(t *testing.T) {
+func TestParseAddressAcceptsOnlyHostAddressesWithAPrefix(t *testing.T) {
 	for _, good := range []string{"10.0.0.10/24", "10.0.0.10/32", "10.0.0.0/31", "10.0.0.1/31", "2001:db8::10/64", "2001:db8::/64", "fd00::1/128"} {
 		p, err := ParseAddress(good)
 		if err != nil || p.String() != good {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestValidateBuild(t *testing.T) {
+func TestImageBuildSettingsAreValidated(t *testing.T) {
 	for want, run := range map[string]Run{
 		"":                               {Network: NetworkOwn, Build: &Build{Inline: "FROM a\nRUN echo ${A} " + Literal("${copy.n}")}},
 		"keep one of build and artifact": {Artifact: "./a", Build: &Build{}},

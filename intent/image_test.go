@@ -7,7 +7,7 @@ import (
 
 var someDigest = "sha256:" + strings.Repeat("ab", 32)
 
-func TestImageFields(t *testing.T) {
+func TestImageFieldsAreValidated(t *testing.T) {
 	for want, run := range map[string]Run{
 		"": {
 			Image: "registry.example.org:5000/shop/web:1.2@" + someDigest, Args: []string{"-v"}, User: "999:users",
@@ -49,7 +49,7 @@ func TestStopSignalDefaultsToThatOfTheImage(t *testing.T) {
 	}
 }
 
-func TestRootField(t *testing.T) {
+func TestWhichContainerUsersCountAsRoot(t *testing.T) {
 	for user, root := range map[string]bool{"": true, "root": true, "0": true, "00:5": true, "root:www": true, "10": false, "www:root": false} {
 		if got := (Run{Image: "web", User: user}).RootField() != ""; got != root {
 			t.Errorf("user %q: root is %v", user, got)

@@ -34,7 +34,7 @@ func TestDefaultsAreThoseOfTheReference(t *testing.T) {
 	}
 }
 
-func TestKindsAndCopies(t *testing.T) {
+func TestAppKindAndCopyCountFollowFromItsFields(t *testing.T) {
 	zero, two := 0, 2
 	cases := []struct {
 		app    App
@@ -95,7 +95,7 @@ func TestVersionChangesOnlyWithSettingsOfARunningCopy(t *testing.T) {
 	}
 }
 
-func TestPlaceholders(t *testing.T) {
+func TestPlaceholdersAreListedAndExpanded(t *testing.T) {
 	names, err := Placeholders("a ${port.http}${copy.n} $HOME $${host.name} ${host.addr}")
 	if want := []string{"port.http", "copy.n", "host.name", "host.addr"}; err != nil || !reflect.DeepEqual(names, want) {
 		t.Errorf("got %q, %v", names, err)
@@ -119,7 +119,7 @@ func TestPlaceholders(t *testing.T) {
 	}
 }
 
-func TestDiff(t *testing.T) {
+func TestDiffListsChangedAppsAndFields(t *testing.T) {
 	old := Intents{Apps: []App{web(), {Name: "gone", Run: Run{Command: []string{"x"}}}}}
 	changed := web()
 	changed.Run.Env = map[string]string{"MODE": "dev"}
@@ -190,7 +190,7 @@ func TestJSONTakesNumbersInListsAndMapsOfTexts(t *testing.T) {
 	}
 }
 
-func TestParseJSONRefuses(t *testing.T) {
+func TestParseJSONRefusesMalformedInput(t *testing.T) {
 	for src, want := range map[string]string{
 		``:                                    "nothing was written",
 		`{"apps":[{"name":"a","cuont":2}]}`:   `unknown field "cuont"`,

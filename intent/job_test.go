@@ -2,7 +2,7 @@ package intent
 
 import "testing"
 
-func TestTimeoutOfAJob(t *testing.T) {
+func TestTimeoutIsValidOnlyForJobsAndKeepsTheVersion(t *testing.T) {
 	job := App{Name: "job", Once: true, Run: Run{Command: []string{"job"}}}
 	version := job.Version()
 	job.Run.Timeout = Hour
@@ -18,7 +18,7 @@ func TestTimeoutOfAJob(t *testing.T) {
 	}
 }
 
-func TestTTLOfAJob(t *testing.T) {
+func TestJobTTLIsValidatedAndKeepsTheVersion(t *testing.T) {
 	job := App{Name: "job", Once: true, Run: Run{Command: []string{"job"}}}
 	version := job.Version()
 	job.TTLAfterFinished = Hour

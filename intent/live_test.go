@@ -130,7 +130,7 @@ func TestLiveNamesTheLineOfAProblem(t *testing.T) {
 	}
 }
 
-func TestParseOutputRefuses(t *testing.T) {
+func TestMalformedLiveProgramOutputIsRefused(t *testing.T) {
 	for text, want := range map[string]string{
 		"garbage":                            "invalid character",
 		`{"reads":[{"topic":"weather"}]}`:    "reads[0].topic",

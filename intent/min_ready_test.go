@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestMinReady(t *testing.T) {
+func TestMinReadyIsValidated(t *testing.T) {
 	for i, c := range []struct {
 		change func(*App)
 		want   string
@@ -27,7 +27,7 @@ func TestMinReady(t *testing.T) {
 	}
 }
 
-func TestRollbackToPeersIsValid(t *testing.T) {
+func TestRollbackToAClusteredVersionIsValid(t *testing.T) {
 	for _, u := range []Update{{Strategy: StrategyBlueGreen}, {Order: OrderStartFirst}} {
 		now := App{Name: "db", Run: Run{Command: []string{"/bin/db"}}, Update: u}
 		if err := now.WithPortsOf(App{Ports: map[string]Port{"pg": {Peers: true}}}).Validate(); err != nil {

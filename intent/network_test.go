@@ -14,7 +14,7 @@ func published(at HostPort) App {
 	return container(Run{Network: NetworkOwn}, map[string]Port{"http": {Static: 80, Publish: at}})
 }
 
-func TestContainerFields(t *testing.T) {
+func TestContainerFieldsAreValidated(t *testing.T) {
 	own := Run{Network: NetworkOwn}
 	sysctl := func(network, name, value string) App {
 		return container(Run{Network: network, Sysctls: map[string]string{name: value}}, nil)
@@ -98,7 +98,7 @@ func TestContainerFields(t *testing.T) {
 	}
 }
 
-func TestFormsOfAContainer(t *testing.T) {
+func TestWhichContainerSettingsChangeTheVersion(t *testing.T) {
 	// The releases without networks give this app the same version.
 	plain := container(Run{}, map[string]Port{"http": {Static: 80}})
 	if got := plain.Version(); got != "e03ec0e10db5" {
@@ -122,7 +122,7 @@ func TestFormsOfAContainer(t *testing.T) {
 	}
 }
 
-func TestPublishInJSON(t *testing.T) {
+func TestPublishedPortIsParsedFromJSON(t *testing.T) {
 	for value, want := range map[string]HostPort{`8080`: "8080", `8080.0`: "8080", `"127.0.0.1:80"`: "127.0.0.1:80", `true`: "", `80.5`: ""} {
 		in, err := ParseJSON([]byte(`{"apps":[{"name":"web","run":{"sysctls":{"net.a":"0"}},"ports":{"http":{"publish":` + value + `}}}]}`))
 		if (err != nil) != (want == "") || err == nil && in.Apps[0].Ports["http"].Publish != want {
@@ -132,7 +132,7 @@ func TestPublishInJSON(t *testing.T) {
 }
 
 // A rollback gives a valid app, whichever network the two versions have.
-func TestPublishInARollback(t *testing.T) {
+func TestRollbackAcrossNetworkModesGivesAValidApp(t *testing.T) {
 	onHost := container(Run{}, map[string]Port{"http": {Static: 80}})
 	two := container(Run{Network: NetworkOwn}, map[string]Port{"admin": {Publish: "81"}, "http": {Publish: "80"}})
 	ranged := published("81")
@@ -155,7 +155,7 @@ func TestPublishInARollback(t *testing.T) {
 	}
 }
 
-func TestWarningsOfNetworks(t *testing.T) {
+func TestDoubtfulNetworkSettingsCauseWarnings(t *testing.T) {
 	announces := published("80")
 	announces.Run.Args = []string{"${host.addr}:80"}
 	internal := published("80")

@@ -12,7 +12,7 @@ func ExampleCopyRef() {
 	// Output: ${app.db.0.pg} ${app.db.self.pg.host} ${app.db.self.pg.port}
 }
 
-func TestProblemsOfPeersAndRoles(t *testing.T) {
+func TestInvalidClusterPortsAndRolesAreReported(t *testing.T) {
 	env := func(value string) func(*App) { return func(a *App) { a.Run.Env = map[string]string{"X": value} } }
 	port := func(name string, p Port) func(*App) { return func(a *App) { a.Ports[name] = p } }
 	for want, change := range map[string]func(*App){

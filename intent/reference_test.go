@@ -33,7 +33,7 @@ func TestReferencesAreFoundEverywhere(t *testing.T) {
 	}
 }
 
-func TestDependencyProblems(t *testing.T) {
+func TestInvalidDependenciesAreReported(t *testing.T) {
 	db := plainApp("db", func(a *App) { a.Ports = map[string]Port{"pg": {}} })
 	night := plainApp("night", func(a *App) { a.Schedule = "@daily" })
 	loop := plainApp("loop", func(a *App) { a.After = []string{"shop"} })

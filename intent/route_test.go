@@ -29,7 +29,7 @@ func TestRouteDefaults(t *testing.T) {
 	}
 }
 
-func TestRouteProblems(t *testing.T) {
+func TestInvalidRoutesAreReported(t *testing.T) {
 	const name = "a.example.com"
 	changed := func(change func(*App)) App {
 		a := routed(Route{Name: name})
@@ -68,8 +68,8 @@ func TestRouteProblems(t *testing.T) {
 	}
 }
 
-// TestRoutesOfAnEarlierVersion: a rollback keeps the declared routes, at ports that its version has.
-func TestRoutesOfAnEarlierVersion(t *testing.T) {
+// TestRollbackKeepsTheDeclaredRoutes: a rollback keeps the declared routes, at ports that its version has.
+func TestRollbackKeepsTheDeclaredRoutes(t *testing.T) {
 	old := routed(Route{Name: "a.example.com", Port: "http"})
 	old.Ports["admin"] = Port{}
 	now := routed(Route{Name: "a.example.com", Port: "web"}, Route{Name: "b.example.com", Port: "admin"}, Route{Name: "c.example.com", Port: "web"})
@@ -82,7 +82,7 @@ func TestRoutesOfAnEarlierVersion(t *testing.T) {
 	}
 }
 
-func TestIngressProblems(t *testing.T) {
+func TestInvalidIngressSettingsAreReported(t *testing.T) {
 	if err := (Ingress{Address: "10.0.0.10/24", TrustedProxies: []string{"::1", "10.0.0.1/8"}, Zones: []string{"Home.Arpa."}}).Validate(); err != nil {
 		t.Error(err)
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestSenses(t *testing.T) {
+func TestSenseDeclarationsAreValidatedAndNormalized(t *testing.T) {
 	good := Intents{Senses: []Sense{
 		{Name: "warm", Command: []string{"/bin/warm", "-c"}, Every: 2 * Second, Timeout: Second, User: "ops"},
 		{Name: "conf", Files: []string{"/etc/x", "/etc/y.d"}},

@@ -43,9 +43,9 @@ func TestValidAppPasses(t *testing.T) {
 	}
 }
 
-// TestValidateRefuses breaks one field of a valid app at a time. Exactly that field is
+// TestEachInvalidAppFieldIsReportedAtItsPath breaks one field of a valid app at a time. Exactly that field is
 // reported, at its path.
-func TestValidateRefuses(t *testing.T) {
+func TestEachInvalidAppFieldIsReportedAtItsPath(t *testing.T) {
 	long := strings.Repeat("x", 300)
 	number := func(n int) *int { return &n }
 	digest := "sha256:" + strings.Repeat("0", 64)
@@ -161,7 +161,7 @@ func problemsOf(t *testing.T, err error) []Problem {
 	return v.Problems
 }
 
-func TestStaticPortTwice(t *testing.T) {
+func TestDuplicateStaticPortIsRefused(t *testing.T) {
 	a := App{Name: "a", Run: Run{Command: []string{"a"}}, Ports: map[string]Port{"x": {Static: 80}, "y": {Static: 80}}}
 	got := problemsOf(t, a.Validate())
 	want := []Problem{{"ports.y.static", `80 is the port "x" already`}}
@@ -170,7 +170,7 @@ func TestStaticPortTwice(t *testing.T) {
 	}
 }
 
-func TestNames(t *testing.T) {
+func TestNamesAreValidated(t *testing.T) {
 	for _, ok := range []string{"a", "0", "web-2", strings.Repeat("a", 63)} {
 		if err := CheckName(ok); err != nil {
 			t.Errorf("%q: %v", ok, err)
@@ -208,7 +208,7 @@ func TestIntentsValidateAsAWhole(t *testing.T) {
 	}
 }
 
-func TestSizeLimits(t *testing.T) {
+func TestOversizedDeclarationsAreRefused(t *testing.T) {
 	big := func(name string, words int) App {
 		a := App{Name: name, Run: Run{Command: []string{"a"}}}
 		for range words {
@@ -228,7 +228,7 @@ func TestSizeLimits(t *testing.T) {
 	}
 }
 
-func TestReflexRefuses(t *testing.T) {
+func TestEachInvalidReflexFieldIsReportedAtItsPath(t *testing.T) {
 	cases := []struct {
 		change func(r *Reflex)
 		path   string
@@ -256,7 +256,7 @@ func TestReflexRefuses(t *testing.T) {
 	}
 }
 
-func TestSchedules(t *testing.T) {
+func TestSchedulesAreValidated(t *testing.T) {
 	for _, s := range []string{
 		"@hourly", "0 3 * * *", "*/15 0-6/2 1,15 JAN-mar MON-FRI", "0 0 31 12 7",
 		"@every 90s", "CRON_TZ=Europe/Berlin 0 3 * * *", "TZ=UTC @daily",
@@ -275,7 +275,7 @@ func TestSchedules(t *testing.T) {
 	}
 }
 
-func TestExpressionsListsAll(t *testing.T) {
+func TestEveryExpressionOfADeclarationIsListed(t *testing.T) {
 	in := Intents{
 		Apps: []App{{Name: "a", Place: Place{Require: []string{"r0", "r1"}, Prefer: []string{"p0"}},
 			Reflexes: []Reflex{{Name: "x", When: "w", Clear: "c"}}}, {Name: "BAD", Place: Place{Require: []string{"z"}}}},

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestVar(t *testing.T) {
+func TestVarReadsCommandLineVariables(t *testing.T) {
 	for vars, want := range map[string]string{"": `"web-test"`, `{"env":"prod"}`: `"web-prod"`, `{"evn":""}`: `--var "evn": the program does not ask`} {
 		t.Setenv(VarsEnv, vars)
 		var out strings.Builder

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestParseJSONRefusesSilentChanges(t *testing.T) {
+func TestParseJSONRefusesValuesThatWouldSilentlyChange(t *testing.T) {
 	for fields, want := range map[string]string{
 		`"update":{"parallel":0}`:                  "apps[0].update.parallel: zero means the default, 1",
 		`"Restart":{"Window":"0s"}`:                "apps[0].Restart.Window: zero means the default",

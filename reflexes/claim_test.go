@@ -87,7 +87,7 @@ func TestAddressClaimNeedsALeaseButNoBudgetToken(t *testing.T) {
 // One host's view of a peer is enough to claim an address, because the leader grants the
 // lease only while it is free. It is not enough for any other mesh-wide action, on any
 // host or in any test of a rule.
-func TestRulesAboutPeers(t *testing.T) {
+func TestRuleAboutAnotherHostMayClaimButNotActMeshWide(t *testing.T) {
 	rule := func(act string) string {
 		return `reflex "vip" {
   scope    = "peer:gw1"
@@ -207,7 +207,7 @@ func TestJournaledAddressClaimSurvivesACrash(t *testing.T) {
 	}
 }
 
-func TestClaimNeedsAConditionThatLasts(t *testing.T) {
+func TestAddressClaimNeedsAConditionThatLasts(t *testing.T) {
 	c, err := NewCompiler()
 	if err != nil {
 		t.Fatal(err)
@@ -224,7 +224,7 @@ func TestClaimNeedsAConditionThatLasts(t *testing.T) {
 // A claim can fail on a full disk, or because its lease ended first. That disrupts
 // nothing, so the rule retries within its limit. A successful claim resets the count of
 // failures.
-func TestClaimThatFailsIsTriedAgain(t *testing.T) {
+func TestFailedAddressClaimIsRetried(t *testing.T) {
 	leased := SafeguardInputs{Leased: true}
 	c := newClaimant(t, claimRule)
 	c.fails = 2

@@ -70,7 +70,7 @@ func (h *hostUnderTest) swing(n int) {
 
 // After a reboot, earlier actions count as taken just now: the limit is neither forgotten
 // nor measured by the reset clock. Nothing is pending.
-func TestLimitsSurviveAReboot(t *testing.T) {
+func TestActionRateLimitsSurviveAReboot(t *testing.T) {
 	rules := compile(t, shedRule)
 	old := newHost(t, "1", rules)
 	old.swing(2)
@@ -103,7 +103,7 @@ func TestLimitsSurviveAReboot(t *testing.T) {
 
 // After an unreadable snapshot the engine keeps working, with its limits used up and in
 // self-doubt.
-func TestUnreadableSnapshot(t *testing.T) {
+func TestUnreadableSnapshotLeavesTheEngineWithLimitsUsedUp(t *testing.T) {
 	rules := compile(t, shedRule+"\n"+reviveRule)
 	good, err := newHost(t, "1", rules).e.Snapshot()
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 )
 
 // Each case lists the findings of Lint for a text: severity, rule, kind, place.
-func TestLint(t *testing.T) {
+func TestLintFindsProblemsInRules(t *testing.T) {
 	app := func(reflex string) string {
 		return "app \"web\" {\n  run { command = [\"web\"] }\n" + reflex + "\n}"
 	}

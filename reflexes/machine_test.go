@@ -102,7 +102,7 @@ func TestCurrentStepSurvivesAgentRestart(t *testing.T) {
 }
 
 // A rule backs off after any restart of a crashing copy as long as after its own action.
-func TestRestartsByOthersCount(t *testing.T) {
+func TestRuleBacksOffAfterRestartsThatItDidNotCause(t *testing.T) {
 	for by, want := range map[CauseKind]int{CauseNone: 0, CauseAct: 1} {
 		h := newHost(t, "1", compile(t, reviveRule))
 		web := CopyTarget("web/0")

@@ -104,12 +104,13 @@ func TestSeededBugsAreCaught(t *testing.T) {
 		t.Skip("builds the package once for each: asked for by -mutants")
 	}
 	mutanttest.Caught(t, "..", seededBugs,
-		"TestReplayTranscripts", "TestStarterLibrary", "TestSafeguardsBlockLocalAndMeshWideActions",
-		"TestMutes", "TestHostLimitsActionsOfAllRules", "TestAppAndCopyActionsExcludeEachOther",
-		"TestDisabledRuleResumesAfterAQuietPeriod", "TestSuspendedTimeDoesNotCount", "TestRestartsByOthersCount", "TestRemovedTargetsAreForgotten",
+		"TestRuleReplaysMatchTheirTranscripts", "TestEachStarterRuleHandlesItsReplayedFault", "TestSafeguardsBlockLocalAndMeshWideActions",
+		"TestMuteCoversItsTargetAndExpires", "TestHostLimitsActionsOfAllRules", "TestAppAndCopyActionsExcludeEachOther",
+		"TestDisabledRuleResumesAfterAQuietPeriod", "TestSuspendedTimeDoesNotCount", "TestRuleBacksOffAfterRestartsThatItDidNotCause",
+		"TestRemovedTargetsAreForgotten",
 		"TestRuleChainsAreLimitedAcrossHosts", "TestLimitAndFreezeHoldOverRestarts",
 		"TestLocalRepairNeedsNoLeaderButRespectsAFreeze", "TestWhichRuleStatesAreReported",
-		"TestTwoHostsActWithoutCoordination", "TestBatchesGrow", "TestHostsResumeAfterAnIneffectiveActionIsResolved",
+		"TestTwoHostsActWithoutCoordination", "TestRepairSpreadsOverHostsInGrowingBatches", "TestHostsResumeAfterAnIneffectiveActionIsResolved",
 		"TestHostThatIsCutOffWhileItWaitsActsByItself", "TestRestartedAgentWithoutATargetBlocksNoHost",
 		"TestHostsCoordinateAfterActingSimultaneously", "TestHarmfulRuleStopsAfterTheFirstHost", "TestHelpfulRuleActsEverywhere",
 	)

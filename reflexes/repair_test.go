@@ -194,7 +194,7 @@ func TestHostReportsWaitingTooLongToAct(t *testing.T) {
 	}
 }
 
-func TestNestedListIsOneStep(t *testing.T) {
+func TestNestedActionListIsOneEscalationStep(t *testing.T) {
 	h := newRepairHost(t, compile(t, `reflex "r" {
   scope        = "unit:redis.service"
   when         = "unit.state == 'failed'"

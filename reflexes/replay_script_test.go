@@ -43,7 +43,7 @@ func compile(t testing.TB, text string) []*Rule {
 
 // One value is enough to replay a rule that waits for a minute. If the value is not held,
 // the output says what the rule waits for.
-func TestReplayHoldRepeatsSampledValues(t *testing.T) {
+func TestReplayCanRepeatASampledValueOverTime(t *testing.T) {
 	rules := compile(t, `reflex "full" {
   scope = "disk:/"
   when  = "disk.free_ratio < 0.1"
@@ -71,9 +71,9 @@ func TestReplayHoldRepeatsSampledValues(t *testing.T) {
 	}
 }
 
-// TestReplayTranscripts replays the transcripts in testdata. A file holds the rules, the input and
+// TestRuleReplaysMatchTheirTranscripts replays the transcripts in testdata. A file holds the rules, the input and
 // the engine's output, separated by lines of dashes.
-func TestReplayTranscripts(t *testing.T) {
+func TestRuleReplaysMatchTheirTranscripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no stories: %v", err)
@@ -110,13 +110,13 @@ func TestReplayTranscripts(t *testing.T) {
 	}
 }
 
-func TestReplayScriptRefusesAnUnknownGateState(t *testing.T) {
+func TestReplayScriptRefusesAnUnknownMassFailureGateState(t *testing.T) {
 	if _, err := ParseReplayScript("1s gate closed"); err == nil || !strings.Contains(err.Error(), "want gate shut or gate open") {
 		t.Errorf("gate closed: %v", err)
 	}
 }
 
-func TestFactTakesTheSizesThatARuleTakes(t *testing.T) {
+func TestReplayInputAcceptsTheSameSizeUnitsAsRules(t *testing.T) {
 	for value, want := range map[string]int64{"3GiB": 3 << 30, "1.5MB": 1_500_000, "2048": 2048} {
 		reading, err := parseReading([]string{"copy:web/0", "app.mem_bytes", "=", value})
 		if wanted, _ := Int(want).Convert(reading.Var.Info().Type); err != nil || reading.Value != wanted {

@@ -15,7 +15,7 @@ const stagedRule = `reflex "flee" {
 // A rule that is not in force on this host takes its local actions, only reports the
 // others, and requests no token. When it comes into force it is reset. The caller's
 // Authority can still block it at the moment of the action.
-func TestStagedRule(t *testing.T) {
+func TestRuleNotYetRolledOutTakesOnlyLocalActions(t *testing.T) {
 	rule := compile(t, stagedRule)[0]
 	e := NewEngine(Config{Boot: "b"})
 	dry := RuleRolloutState{ID: 7, Why: "stage 1 of 3"}

@@ -96,7 +96,7 @@ func TestActionsAreSuspendedForAMinuteAfterAHostPause(t *testing.T) {
 }
 
 // A mute covers its target and the target's parts, and expires.
-func TestMutes(t *testing.T) {
+func TestMuteCoversItsTargetAndExpires(t *testing.T) {
 	web := Target{ScopeApp, "web"}
 	for _, c := range []struct {
 		what, rule string

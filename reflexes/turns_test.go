@@ -239,7 +239,7 @@ func TestHelpfulRuleActsEverywhere(t *testing.T) {
 	})
 }
 
-func TestBatchesGrow(t *testing.T) {
+func TestRepairSpreadsOverHostsInGrowingBatches(t *testing.T) {
 	m := newSimMesh(t, compile(t, repairRule), 1, 31, helps)
 	m.pass(10 * time.Minute)
 	times := m.firstActions()

@@ -52,7 +52,7 @@ func TestSignUsesOnlyTheKeyOfTheRequest(t *testing.T) {
 	}
 }
 
-func TestSignRefuses(t *testing.T) {
+func TestSignRefusesInvalidCertificateRequests(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	csr, _, err := NewCSR("h1")
 	if err != nil {

@@ -24,7 +24,7 @@ func pemBlock(t *testing.T, b []byte) []byte {
 	return block.Bytes
 }
 
-func TestIdentityOnDisk(t *testing.T) {
+func TestIdentityIsSavedAndLoaded(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	dir := filepath.Join(t.TempDir(), "trust")
 	if _, err := LoadIdentity(dir); !errors.Is(err, fs.ErrNotExist) {
@@ -56,7 +56,7 @@ func TestIdentityOnDisk(t *testing.T) {
 }
 
 // One of the two files may be damaged or gone.
-func TestRestoreIdentity(t *testing.T) {
+func TestDamagedIdentityFileIsRestoredFromItsTwin(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	want := m.identity(t, "h1", RoleAgent)
 	for name, spoil := range map[string]func(path string) error{
@@ -92,7 +92,7 @@ func TestRestoreIdentity(t *testing.T) {
 	}
 }
 
-func TestLoadIdentityRefuses(t *testing.T) {
+func TestLoadIdentityRefusesUnsafeOrDamagedFiles(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	for name, spoil := range map[string]func(t *testing.T, path string){
 		"readable by others": func(t *testing.T, path string) { must(t, os.Chmod(path, 0o640)) },

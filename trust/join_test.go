@@ -85,7 +85,7 @@ func TestJoinMakesAMember(t *testing.T) {
 	}
 }
 
-func TestJoinRefusals(t *testing.T) {
+func TestInvalidJoinsAreRefusedWithoutRevealingDetails(t *testing.T) {
 	r := newJoinRig(t, RoleAgent, nil)
 	other := newJoinRig(t, RoleAgent, nil)
 	csr, _, err := NewCSR("h2")
@@ -195,9 +195,9 @@ func TestJoinChecksTheAnswer(t *testing.T) {
 	}
 }
 
-// TestServeJoinBounds: oversized, truncated or unreadable requests never reach the handler,
+// TestMalformedJoinRequestsNeverReachTheHandler: oversized, truncated or unreadable requests never reach the handler,
 // and a silent caller is disconnected.
-func TestServeJoinBounds(t *testing.T) {
+func TestMalformedJoinRequestsNeverReachTheHandler(t *testing.T) {
 	r := newJoinRig(t, RoleAgent, nil)
 	frame := func(b []byte) []byte {
 		var w bytes.Buffer

@@ -148,8 +148,8 @@ func TestIPOfCountsIPv6BySubnet(t *testing.T) {
 	}
 }
 
-// TestAdmitRefuses: the agent can turn away a verified host, before payload.
-func TestAdmitRefuses(t *testing.T) {
+// TestVerifiedHostCanBeTurnedAwayBeforePayload: the agent can turn away a verified host, before payload.
+func TestVerifiedHostCanBeTurnedAwayBeforePayload(t *testing.T) {
 	a := newMesh(t, "mesh-a")
 	m := startMux(t, a.identity(t, "h1", RoleAgent), MuxConfig{Admit: func(proto string, p Peer) error {
 		if proto == ALPNRaft && p.Host == "removed" {
@@ -218,7 +218,7 @@ func TestRunReportsALostListener(t *testing.T) {
 	}
 }
 
-func TestNewMuxRefuses(t *testing.T) {
+func TestNewMuxRefusesInvalidConfig(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer ln.Close()

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestSignedMessages(t *testing.T) {
+func TestSignedMessagesAreVerified(t *testing.T) {
 	m, other := newMesh(t, "mesh-a"), newMesh(t, "mesh-b")
 	h1, h2 := m.identity(t, "h1", RoleAgent), m.identity(t, "h2", RoleAgent)
 	text := []byte("stop")
@@ -42,7 +42,7 @@ func TestSignedMessages(t *testing.T) {
 	}
 }
 
-func TestSealedMessages(t *testing.T) {
+func TestSealedMessagesAreVerified(t *testing.T) {
 	m, other := newMesh(t, "mesh-a"), newMesh(t, "mesh-b")
 	h1 := m.identity(t, "h1", RoleAgent)
 	text := []byte("go on")

@@ -49,9 +49,9 @@ func echoes(t *testing.T, addr string, cfg *tls.Config) bool {
 	return err == nil
 }
 
-// TestCredentialMatrix tries every credential on every protocol. Exactly the documented
+// TestEachProtocolAcceptsOnlyItsDocumentedCredentials tries every credential on every protocol. Exactly the documented
 // combinations get payload through.
-func TestCredentialMatrix(t *testing.T) {
+func TestEachProtocolAcceptsOnlyItsDocumentedCredentials(t *testing.T) {
 	a, b := newMesh(t, "mesh-a"), newMesh(t, "mesh-b")
 	twin := newMesh(t, "mesh-a") // same id and names, another authority
 	m := startMux(t, a.identity(t, "h1", RoleAgent), MuxConfig{})

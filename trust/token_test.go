@@ -27,7 +27,7 @@ func TestTokenRoundTrip(t *testing.T) {
 	}
 }
 
-func TestTokenVerify(t *testing.T) {
+func TestTokenMatchesOnlyItsOwnHash(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	tok, err := NewToken(m.auth.CertPEM, RoleAgent)
 	if err != nil {
@@ -61,7 +61,7 @@ func TestTokenVerify(t *testing.T) {
 	}
 }
 
-func TestParseTokenRefuses(t *testing.T) {
+func TestParseTokenRefusesMalformedTokens(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	tok, err := NewToken(m.auth.CertPEM, RoleAgent)
 	if err != nil {

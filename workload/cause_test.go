@@ -28,7 +28,7 @@ func TestExitCauseIsExtractedFromOutput(t *testing.T) {
 	}
 }
 
-func TestReason(t *testing.T) {
+func TestFailureReasonCombinesOutputAndExit(t *testing.T) {
 	for _, c := range []struct{ said, why, want string }{
 		{"", "exit 1 after 2ms", "exit 1 after 2ms"},
 		{"no db", "exit 1, 5 restarts", "no db (exit 1, 5 restarts)"},

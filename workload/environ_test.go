@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestEnviron(t *testing.T) {
+func TestEnvironmentOfACopyIsBuiltFromItsSpec(t *testing.T) {
 	s := Spec{
 		ID: CopyID{App: "web", N: 2}, Version: "0123456789ab",
 		Env: map[string]string{"PORT_HTTP": "20001", "GANGLION_APP": "other", "GANGLION_TOKEN": "9", "STATE_DIR": "/etc"},

@@ -114,7 +114,7 @@ func TestCopyGetsNoTrafficWhileItsCheckIsInconclusive(t *testing.T) {
 	}
 }
 
-func TestCrashesThatRepeat(t *testing.T) {
+func TestFrequentCrashesCountAsRepeated(t *testing.T) {
 	for runs, repeated := range map[time.Duration]bool{3 * time.Minute: true, 15 * time.Minute: false} {
 		w := newWorld(t, half)
 		w.program = exitsAfter(runs, 1)

@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestPlan(t *testing.T) {
+func TestPlanComparesDesiredAndRunningCopies(t *testing.T) {
 	web := func(n int) CopyID { return CopyID{App: "web", N: n} }
 	desired := []Desired{
 		{ID: web(3), Version: "v2", Generation: 5},

@@ -69,7 +69,7 @@ func TestDescribeExit(t *testing.T) {
 	}
 }
 
-func TestCopyID(t *testing.T) {
+func TestCopyIDParsing(t *testing.T) {
 	for _, bad := range []string{"", "web", "web/", "/1", "web/-1", "web/x", "web/1/2"} {
 		if id, err := ParseCopyID(bad); err == nil {
 			t.Errorf("%q read as %v", bad, id)

@@ -312,7 +312,7 @@ func TestFailedStopIsTriedAgain(t *testing.T) {
 
 // No sequence of inputs causes a second instance (world checks each start) or a busy loop.
 // Once the faults stop, the copy reaches the wanted state.
-func TestAnyOrderConverges(t *testing.T) {
+func TestSupervisionConvergesForAnyOrderOfInputs(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t, half)
 		kind := false

@@ -60,7 +60,7 @@ func TestCopyReportCarriesEveryField(t *testing.T) {
 	}
 }
 
-func TestCopyReportAges(t *testing.T) {
+func TestDurationsInACopyReportGrowWithItsAge(t *testing.T) {
 	rep := CopyReport{Ready: true, ReadyMS: 1000, BestMS: 2000, AgeMS: 3000}
 	if o := rep.Obs(5 * time.Second); o.ReadyFor != 6*time.Second || o.BestReady != 6*time.Second || o.Age != 8*time.Second {
 		t.Errorf("ready: %+v", o)

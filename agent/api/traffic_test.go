@@ -35,7 +35,7 @@ func TestTrafficAddsAndSubtracts(t *testing.T) {
 	}
 }
 
-func TestQuantile(t *testing.T) {
+func TestLatencyQuantileIsInterpolatedFromBuckets(t *testing.T) {
 	for q, want := range map[float64]float64{0.25: 0.05, 0.5: 0.1, 0.7: 0.55, 0.99: 1} {
 		if got, ok := served(50, 40, 10).Quantile(q); !ok || math.Abs(got-want) > 1e-9 {
 			t.Errorf("quantile %v is %v, want %v", q, got, want)

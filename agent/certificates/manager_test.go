@@ -51,7 +51,7 @@ func (w *world) mustServe(name, root string) *x509.Certificate {
 	return leaf
 }
 
-func TestIdleWithoutTLS(t *testing.T) {
+func TestLeaderWritesAndDialsNothingWithoutTLSRoutes(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, w *world) {
 		w.declare("web", intent.TLSOff, web)
 		before := w.State()

@@ -201,7 +201,7 @@ func TestManyNamesAreOrderedAFewAtATime(t *testing.T) {
 	}
 }
 
-func TestDNSHook(t *testing.T) {
+func TestACMEOrderUsesTheDNSChallengeHook(t *testing.T) {
 	t.Parallel()
 	const wildcard, closed = "*.apps.example.com", "closed.example.com"
 	w, a := withPebble(t, 0)

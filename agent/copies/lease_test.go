@@ -89,7 +89,7 @@ func TestSingletonRunsOnlyWithALease(t *testing.T) {
 	})
 }
 
-func TestTimeLeftOfALease(t *testing.T) {
+func TestManagerReportsTheRemainingLeaseTime(t *testing.T) {
 	leased(t, func(t *testing.T, r *rig) {
 		r.give(7, 7)
 		if left := r.m.LeaseTimeRemaining(); len(left) > 0 {

@@ -288,7 +288,7 @@ func TestChangedIsLevelTriggered(t *testing.T) {
 
 // Any sequence of assignments, exits and agent restarts converges on the last assignments, and
 // never starts a second instance.
-func TestAnySequenceConverges(t *testing.T) {
+func TestRandomAssignmentsExitsAndRestartsConverge(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		type move struct {
 			Kind string

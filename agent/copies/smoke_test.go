@@ -61,7 +61,7 @@ func TestFailureReportIncludesTheLastOutput(t *testing.T) {
 
 // Reading output is expensive, and a failing copy publishes often. The output of a silent copy
 // is read once for each start.
-func TestTheLastOutputIsReadOnce(t *testing.T) {
+func TestOutputOfAFailingCopyIsReadOncePerStart(t *testing.T) {
 	reads, said := 0, ""
 	r := &instanceHistory{id: copyOf("web", 0), read: func(workload.CopyID) string { reads++; return said }}
 	look := func(st workload.Status, text string, n int) {

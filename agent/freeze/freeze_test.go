@@ -105,7 +105,7 @@ func (m mesh) thaw(t testing.TB, epoch uint64) []byte {
 	return b
 }
 
-func TestFreezeAndThaw(t *testing.T) {
+func TestFreezeAndThawRecordsAreOrderedByEpoch(t *testing.T) {
 	m := newMesh(t, "mesh-a")
 	var d disk
 	id := m.host("h1")

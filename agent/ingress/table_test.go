@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestTableOfRoutes(t *testing.T) {
+func TestProxyTableIsBuiltFromRoutesAndBackends(t *testing.T) {
 	addr := netip.MustParseAddrPort("10.0.0.1:20000")
 	served := []names.Port{{ServicePort: topology.ServicePort{Name: "http"}, Backends: []names.Backend{{Addr: addr, Version: "v1"}}}}
 	route := func(app, name, tls string) topology.AppRoute {

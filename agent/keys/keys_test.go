@@ -91,7 +91,7 @@ func TestNewKeysWaitUntilHostRemovalsAreKnown(t *testing.T) {
 	}
 }
 
-func TestOverloadedHostQueriesFewerHosts(t *testing.T) {
+func TestOverloadedHostAsksFewerHostsForKeys(t *testing.T) {
 	for slowdown, want := range map[int]int{1: 12, 4: 3, 16: 1} {
 		q := &addrQueue{addrs: strings.Split("abcdefghijklmnop", ""), seen: map[string]bool{}, slowdown: func() int { return slowdown }}
 		asked := 0

@@ -177,7 +177,7 @@ func TestBlockedMovesArePublished(t *testing.T) {
 	e.take(t, "app.unplaced", "app.unplaced")
 }
 
-func TestEventsMarkTheEndOfARun(t *testing.T) {
+func TestEndOfAJobRunYieldsAnEvent(t *testing.T) {
 	for _, run := range []topology.JobRunEvent{{Outcome: topology.RunDone}, {Outcome: topology.RunFailed}, {Outcome: topology.RunFailed, Again: true}} {
 		event := new(publisher).jobRunEvent(run)
 		stopped, _ := event.(events.AppStopped)

@@ -43,7 +43,7 @@ func TestFirstTunnelTypeIsChosen(t *testing.T) {
 	}
 }
 
-func TestNoHostGetsTheKeyOfAnother(t *testing.T) {
+func TestNoHostGetsTheTunnelKeyOfAnother(t *testing.T) {
 	w := ownNetworkWorld(t)
 	key := base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{7}, 32))
 	w.Must(topology.Command{SetNetwork: networkChange(w.State, map[string]api.LinkReport{"h2": {Key: key}}, true)})

@@ -9,7 +9,7 @@ func paceOf(hosts, slowdown int) AdaptiveTiming {
 	return AdaptiveTiming{Hosts: func() int { return hosts }, Slowdown: func() int { return slowdown }}
 }
 
-func TestHeartbeat(t *testing.T) {
+func TestHeartbeatIntervalGrowsWithMeshSizeAndOverload(t *testing.T) {
 	for _, c := range []struct{ hosts, slowdown, seconds int }{
 		{0, 1, 2}, {200, 1, 2}, {1000, 1, 10}, {5000, 1, 30}, {5, 4, 8}, {1000, 4, 40}, {5000, 16, 60},
 	} {
@@ -21,7 +21,7 @@ func TestHeartbeat(t *testing.T) {
 
 // Hosts without a leader never ask more often than a thousand times a second together, and soon
 // much less. A small mesh keeps asking at once.
-func TestRetriesSpreadOut(t *testing.T) {
+func TestLeaderLookupRetriesSlowDownInALargeMesh(t *testing.T) {
 	for _, hosts := range []int{5, 200, 1000, 5000} {
 		p := paceOf(hosts, 1)
 		first, last := float64(hosts)/p.RetryDelay(1).Seconds(), float64(hosts)/p.RetryDelay(1000).Seconds()

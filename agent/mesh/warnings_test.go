@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestJoinWarnings(t *testing.T) {
+func TestWarningsAreConcatenatedWithoutDuplicatesAndBounded(t *testing.T) {
 	if got := JoinWarnings([]string{"a", "", "b", "a"}); got != "a; b" {
 		t.Errorf("joined: %q", got)
 	}

@@ -145,7 +145,7 @@ func TestSeriesEndWithTheirSubject(t *testing.T) {
 	}
 }
 
-func TestRoutes(t *testing.T) {
+func TestStatusCodesOfEndpointsWithAndWithoutAMesh(t *testing.T) {
 	host := &fakeHost{}
 	h := newExporter(host).Server().Handler
 	check := func(want map[string]int) {
@@ -183,7 +183,7 @@ func TestScrapesAreBounded(t *testing.T) {
 	}
 }
 
-func TestCheckAddr(t *testing.T) {
+func TestCheckAddrValidatesTheListenAddress(t *testing.T) {
 	for addr, good := range map[string]bool{
 		"127.0.0.1:7980": true, ":7980": true, "[::]:7980": true, "[fd00::1]:0": true,
 		"7980": false, "10.0.0.1": false, "localhost:7980": false, "::1:7980": false, ":70000": false, "http://10.0.0.1:7980": false, "[fe80::1%eth0]:1": false,

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/names"
 )
 
-func TestTargets(t *testing.T) {
+func TestScrapeTargetsAreListedForPrometheus(t *testing.T) {
 	agent := func(name, addr, http string) Agent {
 		return Agent{name, netip.MustParseAddr(addr), netip.MustParseAddrPort(http)}
 	}

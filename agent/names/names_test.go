@@ -234,7 +234,7 @@ func TestServiceTableUpdatesConverge(t *testing.T) {
 	})
 }
 
-func TestAJournalForgetsRemovedApps(t *testing.T) {
+func TestServiceTableJournalForgetsRemovedApps(t *testing.T) {
 	journal := NewJournal("j", Table{})
 	first := journal.Cursor()
 	for i := range 2 * maxRemoved {

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestPeersKeepTheirAddresses(t *testing.T) {
+func TestMembersOfAClusteredAppKeepTheirAddresses(t *testing.T) {
 	m := newMesh(t)
 	peers := func(a *intent.App) { a.Ports["http"] = intent.Port{Peers: true} }
 	m.declare("db", peers, "h1", "h2", "h3")

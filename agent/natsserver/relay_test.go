@@ -8,7 +8,7 @@ import (
 )
 
 // The relay forwards connections up to its limit, and closes them when it ends.
-func TestRelay(t *testing.T) {
+func TestRelayForwardsConnectionsUpToItsLimit(t *testing.T) {
 	listen := func() net.Listener {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {

@@ -25,7 +25,7 @@ func logOf(name string, term, end uint64, leads bool) survivorReport {
 	return survivorReport{Survey: api.Survey{Survivor: topology.Survivor{Name: name}, Server: name, LogTerm: term, LogEnd: end, Leads: leads}}
 }
 
-func TestRecoveryChoosesTheNewestRaftLog(t *testing.T) {
+func TestQuorumRecoveryChoosesTheNewestRaftLog(t *testing.T) {
 	for why, answers := range map[string][]survivorReport{
 		"it is longer":         {logOf("a", 2, 10, false), logOf("best", 2, 11, false)},
 		"its term is later":    {logOf("a", 2, 99, false), logOf("best", 3, 11, false)},
@@ -58,7 +58,7 @@ func TestHasQuorum(t *testing.T) {
 }
 
 // The plan names the copies that start elsewhere, and the data that is left of those that wait.
-func TestPlanOfARecovery(t *testing.T) {
+func TestQuorumRecoveryPlanNamesMovedAndStrandedCopies(t *testing.T) {
 	w := topologytest.NewWorld(t)
 	w.Enrol("kept", "lost")
 	obs := topology.Observations{Settled: true, Hosts: map[string]topology.HostObs{}}
@@ -95,7 +95,7 @@ func TestPlanOfARecovery(t *testing.T) {
 	}
 }
 
-func TestRecoveryRefusesToDeclareItsOwnHostLost(t *testing.T) {
+func TestQuorumRecoveryRefusesToDeclareItsOwnHostLost(t *testing.T) {
 	r := New(Config{Mesh: mesh.Membership{Self: &mesh.Self{Name: "h1"}}})
 	for range 2 { // a refusal ends its turn
 		_, err := r.Recover(t.Context(), api.QuorumRequest{Lost: []string{"h2", "h1"}}, "root")

@@ -94,7 +94,7 @@ func TestNoMeshWideActionRunsWithoutALeader(t *testing.T) {
 	})
 }
 
-func TestDenialBackoffDoubles(t *testing.T) {
+func TestBackoffOfADeniedActionDoubles(t *testing.T) {
 	var d deniedActionBackoff
 	for i, c := range []struct {
 		at, until time.Duration

@@ -9,9 +9,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// TestVersionsOfAStagedRule checks which versions of a staged reflex a host runs. The previous version keeps
+// TestWhichRuleVersionsAHostRunsDuringARuleRollout checks which versions of a staged reflex a host runs. The previous version keeps
 // its name, and the new one takes no action beside it.
-func TestVersionsOfAStagedRule(t *testing.T) {
+func TestWhichRuleVersionsAHostRunsDuringARuleRollout(t *testing.T) {
 	before := intent.Reflex{Name: "flee", When: "before"}
 	d := declaredReflex{app: "web", reflex: intent.Reflex{Name: "flee", When: "now"}}
 	stage := func(change func(*topology.RuleStage)) []topology.RuleStage {

@@ -191,8 +191,8 @@ func TestUnitThrottlesSurviveAgentRestarts(t *testing.T) {
 	}
 }
 
-// TestRefusedThrottleOfAUnit: a refused throttle leaves the state unchanged.
-func TestRefusedThrottleOfAUnit(t *testing.T) {
+// TestRefusedUnitThrottleLeavesTheStateUnchanged: a refused throttle leaves the state unchanged.
+func TestRefusedUnitThrottleLeavesTheStateUnchanged(t *testing.T) {
 	const u = "mine.service"
 	w := newUnitWorld(t)
 	w.fails = errors.New("it does not run")

@@ -214,7 +214,7 @@ func TestSeriesAreSortedAndKeepTheirOwnRates(t *testing.T) {
 	})
 }
 
-func TestRatesOfCounters(t *testing.T) {
+func TestCounterRatesAreComputedFromTwoReadings(t *testing.T) {
 	withRig(t, func(r *rig) {
 		clear(r.obs.Hosts["h2"].Copies)
 		const anew = " the rate jobs of app queue needs a second reading"
@@ -241,7 +241,7 @@ func TestRatesOfCounters(t *testing.T) {
 	})
 }
 
-func TestCPUAndMemory(t *testing.T) {
+func TestCPUAndMemoryUsageOfCopiesIsCollected(t *testing.T) {
 	withRig(t, func(r *rig) {
 		use := func(host string, n int, seconds float64, bytes int64) {
 			r.copy(host, n, api.CopySamples{Usage: &api.CopyUsage{CPUSeconds: seconds, Memory: bytes}})

@@ -119,7 +119,7 @@ func TestScrapeParsesMetricsPages(t *testing.T) {
 	}
 }
 
-func TestFailedScrapes(t *testing.T) {
+func TestFailedScrapeNamesItsCause(t *testing.T) {
 	good := serve(t, "127.0.0.1", page("x 1\n"))
 	for want, h := range map[string]http.HandlerFunc{
 		"status 500": func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "x 1", 500) },

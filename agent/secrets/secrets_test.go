@@ -78,7 +78,7 @@ func (v voters) fetch(_ context.Context, wanted []topology.SecretRef) (out []api
 	return out, nil
 }
 
-func TestCache(t *testing.T) {
+func TestSecretCacheSurvivesReopeningAndRefetchesLostValues(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "secrets.json")
 	hasOutput := true
 	open := func(hostKey, id string, v voters) *Cache {
@@ -168,7 +168,7 @@ func webWith(id string) topology.HostAssignments {
 	return topology.HostAssignments{Assignments: []topology.Assignment{web}, Secrets: []topology.SecretRef{{Name: "db", Version: 1, ID: id}}}
 }
 
-func TestRedact(t *testing.T) {
+func TestRedactorMasksSecretValues(t *testing.T) {
 	m := newRedactor([]byte("salt"), nil)
 	for name, value := range map[string]string{"short": "12345", "pw": "hunter2", "longer": "hunter2-and-more", "pem": "first line\r\nsecond line\n\n"} {
 		m = m.withCurrentSecrets(fingerprints(m.salt, name, []byte(value)))

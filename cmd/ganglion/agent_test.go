@@ -91,9 +91,9 @@ func (m manager) hears(t *testing.T, want string, unwanted ...string) {
 	}
 }
 
-// TestAgentUnderSystemd: the agent must report readiness, feed the watchdog, and exit with 0
+// TestAgentNotifiesSystemdAndExitsCleanlyOnSIGTERM: the agent must report readiness, feed the watchdog, and exit with 0
 // on SIGTERM.
-func TestAgentUnderSystemd(t *testing.T) {
+func TestAgentNotifiesSystemdAndExitsCleanlyOnSIGTERM(t *testing.T) {
 	dir := t.TempDir()
 	m, env := newManager(t, dir)
 	cmd, log := startAgentCommand(t, dir, env)
@@ -125,8 +125,8 @@ func TestAgentThatLeavesUnderSystemd(t *testing.T) {
 	m.hears(t, "STOPPING=1")
 }
 
-// TestAgentThatLeaves: the agent keeps running without a mesh, and can start another.
-func TestAgentThatLeaves(t *testing.T) {
+// TestAgentKeepsRunningAfterLeavingItsMesh: the agent keeps running without a mesh, and can start another.
+func TestAgentKeepsRunningAfterLeavingItsMesh(t *testing.T) {
 	dir := t.TempDir()
 	startAgentCommand(t, dir, nil, "--init")
 	env := []string{"GANGLION_ADDR=unix:" + dir + "/s"}

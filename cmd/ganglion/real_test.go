@@ -58,8 +58,8 @@ func commandWithInput(t *testing.T, env []string, input string, args ...string) 
 	return result{cmd.ProcessState.ExitCode(), out.String(), errs.String()}
 }
 
-// TestDemo runs the demo as the current user, and as an ordinary user.
-func TestDemo(t *testing.T) {
+// TestDemoRunsAsCurrentAndOrdinaryUser runs the demo as the current user, and as an ordinary user.
+func TestDemoRunsAsCurrentAndOrdinaryUser(t *testing.T) {
 	users := []*syscall.Credential{nil}
 	if os.Getuid() == 0 {
 		users = append(users, &syscall.Credential{Uid: 65534, Gid: 65534, Groups: []uint32{}})
@@ -104,8 +104,8 @@ func TestDemo(t *testing.T) {
 	}
 }
 
-// TestDemoInterrupted: ^C while copies run also leaves nothing behind.
-func TestDemoInterrupted(t *testing.T) {
+// TestInterruptedDemoLeavesNothingBehind: ^C while copies run also leaves nothing behind.
+func TestInterruptedDemoLeavesNothingBehind(t *testing.T) {
 	cmd := exec.Command(rig.Binary(t), "demo")
 	cmd.Env = demo.EnvWithoutAgentSettings()
 	out, err := cmd.StdoutPipe()
@@ -188,8 +188,8 @@ func startDev(t *testing.T, hosts int) (m devMesh) {
 	return devMesh{[]string{addr}, filepath.Dir(filepath.Dir(strings.TrimPrefix(addr, "GANGLION_ADDR=unix://"))), strings.Fields(rest)[0]}
 }
 
-// TestDev runs a mesh as dev does, and uses it by the real commands.
-func TestDev(t *testing.T) {
+// TestDevMeshWorksWithTheRealCommands runs a mesh as dev does, and uses it by the real commands.
+func TestDevMeshWorksWithTheRealCommands(t *testing.T) {
 	m := startDev(t, 2)
 	if resp, err := http.Get(m.page); err != nil || resp.StatusCode != http.StatusOK {
 		t.Errorf("the dashboard: %v, %v", resp, err)

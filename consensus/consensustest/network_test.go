@@ -27,7 +27,7 @@ func ask(from *consensustest.Transport, id raft.ServerID, to raft.ServerAddress)
 	return resp.Term, err
 }
 
-func TestNetwork(t *testing.T) {
+func TestFakeNetworkCutsCallsAndAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := consensustest.NewNetwork()
 		a, b := n.Transport("a"), n.Transport("b")
@@ -69,7 +69,7 @@ func TestNetwork(t *testing.T) {
 	})
 }
 
-func TestStoreFaults(t *testing.T) {
+func TestFakeStoreFailsAndHangsOnDemand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := consensustest.NewStore()
 		entry := &raft.Log{Index: 1, Term: 1, Data: []byte("x")}

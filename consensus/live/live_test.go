@@ -215,7 +215,7 @@ func TestPartialOutputRemovesNothing(t *testing.T) {
 	}
 }
 
-func TestLimitOnChanges(t *testing.T) {
+func TestProgramIsBlockedAfterTooManyChanges(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	for n := range 11 {
 		d.wants(moment, app("worker", n+1))

@@ -124,7 +124,7 @@ func TestRestrictedViewGivesTheSameOutput(t *testing.T) {
 	}
 }
 
-func TestRestrictedViewIgnoresTheRest(t *testing.T) {
+func TestRestrictedViewIgnoresWhatTheProgramDoesNotRead(t *testing.T) {
 	reads := []intent.Read{
 		{Topic: intent.TopicHosts}, {Topic: intent.TopicLabel, Name: "gpu"}, {Topic: intent.TopicTime, Every: intent.Hour},
 		{Topic: intent.TopicWanted, App: "a"}, {Topic: intent.TopicRate, App: "a", Name: "m"},
@@ -143,14 +143,14 @@ func TestRestrictedViewIgnoresTheRest(t *testing.T) {
 	}
 }
 
-func TestSpreadCPUKeepsTheSum(t *testing.T) {
+func TestAveragingCPUSamplesKeepsTheirSum(t *testing.T) {
 	view := intent.ViewData{Apps: map[string]intent.AppData{"a": {Ready: 4, CPU: []intent.Sample{{Value: 1}, {Value: 2}}}}}
 	if AverageCPUOverReadyCopies(view); len(view.Apps["a"].CPU) != 4 || view.Apps["a"].CPU[3].Value != 0.75 {
 		t.Errorf("got %+v", view.Apps["a"].CPU)
 	}
 }
 
-func TestReasonsNameWhatHasChanged(t *testing.T) {
+func TestReasonOfAProgramRunNamesTheChangedInputs(t *testing.T) {
 	record := func(because string, minute int64, h2 intent.HostState) ProgramRun {
 		view := intent.ViewData{Time: time.Unix(60*minute, 0).UTC(), Hosts: map[string]intent.HostData{"h2": {State: h2}}}
 		return ProgramRun{View: view, Output: intent.Output{Because: map[string]string{"w": because}}}

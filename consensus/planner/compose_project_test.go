@@ -72,7 +72,7 @@ func TestEvacuationKeepsAProjectTogether(t *testing.T) {
 	}
 }
 
-func TestPlaceByDevices(t *testing.T) {
+func TestCopyIsPlacedOnAHostThatHasItsDevice(t *testing.T) {
 	const device = "/dev/ttyUSB1"
 	w, data := newHomeWorld(t), withData(intent.OnLossWait)
 	w.reportPaths("box1", HostPath{Path: device, Missing: true})

@@ -154,7 +154,7 @@ func TestNewLeaderWaitsBeforeScheduling(t *testing.T) {
 }
 
 // No copy moves needlessly when a host is added, removed or relabelled.
-func TestMinimalMoves(t *testing.T) {
+func TestHostChangesMoveNoCopyNeedlessly(t *testing.T) {
 	w, obs := ten(t)
 	w.Enrol("h90", "h91")
 	for _, name := range []string{"h90", "h91"} {

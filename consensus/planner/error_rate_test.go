@@ -99,7 +99,7 @@ func (r *errorRig) serving() (list string) {
 	return list
 }
 
-func TestErrorRateVerdicts(t *testing.T) {
+func TestErrorRateDecidesWhetherAnUpdateContinues(t *testing.T) {
 	for name, c := range map[string]struct {
 		requests, errors uint64 // on each of two hosts
 		end              string // empty: the update waits
@@ -232,8 +232,8 @@ func (in *simIngress) observe(s *sim, h *simHost, o *HostObs) {
 	}
 }
 
-// TestRolloutsUnderTraffic is TestRollouts with versions whose checks pass and whose requests fail.
-func TestRolloutsUnderTraffic(t *testing.T) {
+// TestRandomRolloutsWithFailingRequests is TestRolloutsKeepTheirInvariantsUnderRandomFaults with versions whose checks pass and whose requests fail.
+func TestRandomRolloutsWithFailingRequests(t *testing.T) {
 	ends := map[string]int{}
 	for _, seed := range seeds(t, 40) {
 		tr := newTrial(t, seed, ends)

@@ -106,8 +106,8 @@ func TestEvictedCopyStaysAwayForTenMinutes(t *testing.T) {
 	}
 }
 
-// TestEvictRefused: an invalid eviction spends no token.
-func TestEvictRefused(t *testing.T) {
+// TestInvalidEvictionSpendsNoBudgetToken: an invalid eviction spends no token.
+func TestInvalidEvictionSpendsNoBudgetToken(t *testing.T) {
 	w := NewWorld(t)
 	obs := Observations{Settled: true, Hosts: map[string]HostObs{}}
 	for _, name := range []string{"h1", "h2"} {

@@ -90,7 +90,7 @@ func TestFrozenMeshStartsNoAction(t *testing.T) {
 }
 
 // A run that falls due while its app is frozen begins when it is thawed, once.
-func TestFrozenScheduleWaits(t *testing.T) {
+func TestScheduledJobOfAFrozenAppStartsOnceAfterTheThaw(t *testing.T) {
 	w := newJobWorld(t, "h1")
 	w.Put(scheduled("job", "@hourly"))
 	w.settle()

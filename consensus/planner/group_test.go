@@ -279,7 +279,7 @@ func TestCopyWithMissingDataDoesNotPickTheGroupsMirrorHosts(t *testing.T) {
 	}
 }
 
-func TestJoiningAGroup(t *testing.T) {
+func TestAppJoinsAndLeavesAColocatedGroup(t *testing.T) {
 	own := ownVolume(intent.Volume{})
 	w := newHomeWorld(t, NewApp("files", 1, lends, onHost("box1")), NewApp("web", 3), NewApp("db", 1, own, onHost("box2")))
 	w.Put(NewApp("files", 1, lends), NewApp("db", 1, own), NewApp("web", 3, borrows("files")))

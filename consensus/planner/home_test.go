@@ -242,7 +242,7 @@ func TestMoveTakesTheDataAlong(t *testing.T) {
 }
 
 // A transfer that cannot continue leaves the copy in place, and reports why.
-func TestMoveThatFails(t *testing.T) {
+func TestFailedDataTransferLeavesTheCopyInPlace(t *testing.T) {
 	w := newHomeWorld(t, NewApp("redis", 1, withData(intent.OnLossWait)))
 	from := w.hostOf("redis")
 	to := w.other(from)
@@ -262,7 +262,7 @@ func TestMoveThatFails(t *testing.T) {
 
 // After a user removes a copy's home, the copy waits, unless the user allows it to start
 // empty.
-func TestDataOfARemovedHost(t *testing.T) {
+func TestCopyWaitsAfterItsDataHostIsRemoved(t *testing.T) {
 	w := newHomeWorld(t, NewApp("redis", 1, withData(intent.OnLossWait)))
 	old := w.hostOf("redis")
 	w.lose(old)
@@ -283,7 +283,7 @@ func TestDataOfARemovedHost(t *testing.T) {
 	}
 }
 
-func TestMoveWithoutVolumes(t *testing.T) {
+func TestCopyWithoutVolumesMovesOnRequest(t *testing.T) {
 	for _, singleton := range []bool{false, true} {
 		w := newHomeWorld(t, NewApp("web", 1, func(a *intent.App) {
 			if singleton {

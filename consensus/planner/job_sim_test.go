@@ -363,8 +363,8 @@ func (s *jobSim) heal() {
 	}
 }
 
-// TestRandomJobs runs whole meshes of jobs through random faults.
-func TestRandomJobs(t *testing.T) {
+// TestJobsUnderRandomFaults runs whole meshes of jobs through random faults.
+func TestJobsUnderRandomFaults(t *testing.T) {
 	for _, seed := range seeds(t, histories/3) { // they are long
 		s := &jobSim{
 			World: NewWorld(t), rnd: rand.New(rand.NewPCG(uint64(seed), 2)),

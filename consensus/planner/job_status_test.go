@@ -7,7 +7,7 @@ import (
 	. "github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func TestRunThatBlocksItsScheduleIsDegraded(t *testing.T) {
+func TestJobRunThatBlocksItsScheduleIsDegraded(t *testing.T) {
 	w := newJobWorld(t, "h1")
 	w.Put(scheduled("job", "@hourly"))
 	w.settle()

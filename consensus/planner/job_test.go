@@ -245,7 +245,7 @@ func TestScheduledRunsStartOnTimeWithoutOverlap(t *testing.T) {
 	}
 }
 
-func TestMissedRuns(t *testing.T) {
+func TestMissedScheduledRunsAreMadeUpAtMostOnce(t *testing.T) {
 	cases := []struct {
 		schedule, back string
 		due            string // of the one run that is begun at the return; empty: none
@@ -474,7 +474,7 @@ func TestJobDoneWhileLeaving(t *testing.T) {
 	}
 }
 
-func TestJobOfALostHost(t *testing.T) {
+func TestJobOfALostHostFollowsItsDisconnectPolicy(t *testing.T) {
 	for _, policy := range []string{intent.DisconnectReplace, intent.DisconnectKeep} {
 		w := newJobWorld(t, "h1", "h2", "h3", "h4")
 		w.Put(once("job", func(a *intent.App) { a.Disconnect.Policy = policy }), once("old"))
@@ -566,7 +566,7 @@ func TestInvalidJobRunRecordsAreRefused(t *testing.T) {
 	}
 }
 
-func TestFailedRunsAreCountedInARow(t *testing.T) {
+func TestConsecutiveFailedJobRunsAreCounted(t *testing.T) {
 	w := newJobWorld(t, "h1")
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: Level}})
 	w.Put(scheduled("job", "@hourly"))

@@ -35,7 +35,7 @@ func TestContainerSettingsAvoidEarlierReleases(t *testing.T) {
 	}
 }
 
-func TestLevel4FieldsAvoidOlderAgents(t *testing.T) {
+func TestAppsWithNewerFieldsAvoidAgentsBelowMeshLevel4(t *testing.T) {
 	for name, c := range map[string]struct {
 		spec  intent.App
 		needs bool

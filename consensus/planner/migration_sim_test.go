@@ -59,7 +59,7 @@ func TestMigratingUpdatesUnderRandomFaults(t *testing.T) {
 	}
 }
 
-// TestRolloutsOnSharedData is TestRollouts for an app with a shared volume. Each slow version migrates
+// TestRolloutsOnSharedData is TestRolloutsKeepTheirInvariantsUnderRandomFaults for an app with a shared volume. Each slow version migrates
 // beyond the deadline, and has to succeed. Without faults, an app that starts first never lacks a copy.
 func TestRolloutsOnSharedData(t *testing.T) {
 	ends := map[string]int{}

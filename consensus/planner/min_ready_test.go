@@ -242,7 +242,7 @@ func TestMinReadyBlocksAGroupMove(t *testing.T) {
 	}
 }
 
-func TestPeersGetTheLowestNumbers(t *testing.T) {
+func TestCopiesAreRenumberedFromZeroWhenAnAppBecomesACluster(t *testing.T) {
 	plain := func(a *intent.App) { a.Ports["pg"] = intent.Port{} }
 	for _, data := range []bool{false, true} {
 		s := newQuorumSim(t, 1, 4, replicas(3, 2, "first", plain))

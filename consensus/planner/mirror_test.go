@@ -64,7 +64,7 @@ func TestReplacedMirrorOfAnEmptyCopyIsDropped(t *testing.T) {
 }
 
 // The home's clock may have been set back, so the lineages decide which mirror is newer.
-func TestRecoveryTakesTheLatestState(t *testing.T) {
+func TestFailoverPicksTheNewestMirrorDespiteWrongClocks(t *testing.T) {
 	w := newHomeWorld(t, NewApp("db", 1, withMirror("", 2)))
 	holders := w.holders()
 	w.lose(w.hostOf("db"))

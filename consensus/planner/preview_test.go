@@ -203,7 +203,7 @@ func TestPlanDuringAMassFailure(t *testing.T) {
 
 // Without a majority of the voters nobody decides anything, and singletons end
 // with their leases.
-func TestPlanWithoutVoters(t *testing.T) {
+func TestPlanPredictsTheEffectOfQuorumLoss(t *testing.T) {
 	l := newLeased(t, "h1", "h2", "h3", "h4", "h5")
 	l.Put(NewApp("web", 5))
 	l.settle()

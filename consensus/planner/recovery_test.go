@@ -13,7 +13,7 @@ import (
 
 // The copies of a lost host start elsewhere a few at a time, once the previous ones are ready
 // or have timed out. A small number of copies starts at once.
-func TestRecoveryIsPaced(t *testing.T) {
+func TestCopiesOfALostHostRestartAFewAtATime(t *testing.T) {
 	for _, c := range []struct {
 		goes         string
 		copies, most int // copies in all, seconds until the last is placed again

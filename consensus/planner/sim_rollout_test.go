@@ -348,16 +348,16 @@ func rollOut(t *testing.T, seed int, ends map[string]int) *trial {
 	return tr
 }
 
-// These histories lie beyond the seeds that TestRollouts runs by default.
+// These histories lie beyond the seeds that TestRolloutsKeepTheirInvariantsUnderRandomFaults runs by default.
 func TestRolloutRegressionSeeds(t *testing.T) {
 	rollOut(t, 245, map[string]int{}) // missing copies use up the disruption budget
 	rollOut(t, 502, map[string]int{}) // the count rises after fewer canaries than declared
 }
 
-// TestRollouts rolls out good, bad, slow, flapping and late-dying versions by every strategy,
+// TestRolloutsKeepTheirInvariantsUnderRandomFaults rolls out good, bad, slow, flapping and late-dying versions by every strategy,
 // while agents and leaders die, hosts are drained and counts change. It checks the disruption
 // budget (S5) and the contained rollout (S6).
-func TestRollouts(t *testing.T) {
+func TestRolloutsKeepTheirInvariantsUnderRandomFaults(t *testing.T) {
 	ends, done, lapses := map[string]int{}, 0, 0
 	for _, seed := range seeds(t, rollouts/rolloutsPerSeed) {
 		lapses += rollOut(t, seed, ends).lapses

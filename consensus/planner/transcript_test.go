@@ -19,9 +19,9 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the expected text of transcripts")
 
-// TestTranscripts runs the transcripts in testdata. A transcript is a list of blocks:
+// TestSchedulingScenariosMatchTheirTranscripts runs the transcripts in testdata. A transcript is a list of blocks:
 // commands, a line of dashes, and their output. See (*story).do for the commands.
-func TestTranscripts(t *testing.T) {
+func TestSchedulingScenariosMatchTheirTranscripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no transcripts: %v", err)

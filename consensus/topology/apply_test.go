@@ -77,7 +77,7 @@ func TestCompareAndSetNamesAppAndIndexes(t *testing.T) {
 	w.Refuse(RejectConflict, Command{PutIntents: put})
 }
 
-func TestPruneRemovesOnlyAppsOfItsSet(t *testing.T) {
+func TestPruneRemovesOnlyAppsOfItsApplySet(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	for _, set := range []string{"a", "b", ""} {
@@ -292,7 +292,7 @@ func TestVersionsAreKeptWhileReferenced(t *testing.T) {
 	}
 }
 
-func TestStoppedCopies(t *testing.T) {
+func TestStoppedCopyStaysStoppedUntilStartedOrRemoved(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1", "h2")
 	w.Put(NewApp("web", 2))
@@ -330,7 +330,7 @@ func TestStoppedCopies(t *testing.T) {
 	}
 }
 
-func TestRemoveHostUnplaces(t *testing.T) {
+func TestRemovingAHostUnassignsItsCopies(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	w.Put(NewApp("web", 1))

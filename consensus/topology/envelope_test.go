@@ -6,7 +6,7 @@ import (
 )
 
 // An entry that a release does not know halts it, unless it may be skipped.
-func TestUnknownCommands(t *testing.T) {
+func TestUnknownCommandHaltsUnlessItMayBeSkipped(t *testing.T) {
 	encode := func(e envelope) []byte {
 		data, err := commandCodec.enc.Marshal(e)
 		if err != nil {

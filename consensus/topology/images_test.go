@@ -47,7 +47,7 @@ func mustSay(t *testing.T, text string, parts ...string) {
 	}
 }
 
-func TestNamedImages(t *testing.T) {
+func TestImageNamesAreStoredAndReplaced(t *testing.T) {
 	w := newWorld(t)
 	for _, c := range []Command{naming("shop:1", "1"), naming("db:1", "2"), naming("web:1", "3")} {
 		w.Must(c)
@@ -79,7 +79,7 @@ func TestNamedImages(t *testing.T) {
 	w.Must(naming("db:1", "5")) // a replacement needs no room
 }
 
-func TestInvalidNamedImages(t *testing.T) {
+func TestInvalidNamedImagesAreRefused(t *testing.T) {
 	w, good := newWorld(t), *naming("shop:1", "1").NameImage
 	for _, bad := range [][]NamedImage{
 		{{Name: "", Digest: good.Digest, Layers: good.Layers}},
@@ -265,7 +265,7 @@ func TestUpdateToAnImageMovesOffUnsupportedHosts(t *testing.T) {
 
 // A host keeps the layers of all kept versions, and prefetches only the declared image. The
 // signature of an image admits it without signatures of its layers.
-func TestPackagesOfImages(t *testing.T) {
+func TestWhichImageLayersAreKeptPrefetchedAndAdmitted(t *testing.T) {
 	w := signingWorld(t)
 	for _, id := range []string{"1", "2"} {
 		mustSay(t, w.Refuse(RejectConflict, putting(NewApp("shop", 1, imaged(id, "")))), "artifact sign "+digestOf(id))

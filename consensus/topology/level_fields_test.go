@@ -104,7 +104,7 @@ func TestEveryStoredFieldHasAMeshLevel(t *testing.T) {
 }
 
 // The table lists only stored fields, each once, and none above the level of this release.
-func TestFeaturesNameStoredFields(t *testing.T) {
+func TestFeatureTableListsOnlyStoredFields(t *testing.T) {
 	fields := StoredFields(t)
 	for _, f := range features {
 		if f.Level == 0 || f.Level > Level || f.usedBy != nil && f.Name == "" {

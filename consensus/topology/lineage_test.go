@@ -2,7 +2,7 @@ package topology
 
 import "testing"
 
-func TestLineageCompare(t *testing.T) {
+func TestDataLineagesAreComparedAcrossForks(t *testing.T) {
 	first := Lineage("").RestartHistory(1)
 	later, long := first.Next().Next(), first.Fork(2)
 	for id := range uint64(maxLineageBranches) {

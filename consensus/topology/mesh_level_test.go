@@ -110,7 +110,7 @@ func TestAppWithARuntimeDirGetsNoSurgeCopy(t *testing.T) {
 }
 
 // A host knows a feature from the feature's own level on.
-func TestUnknownFeature(t *testing.T) {
+func TestHostKnowsAFeatureOnlyFromItsMeshLevelOn(t *testing.T) {
 	for _, c := range []struct {
 		spec  intent.App
 		level uint

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestRollbackOnlyPackages(t *testing.T) {
+func TestPackagesKeptOnlyForRollbackAreListed(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	versions := map[string]string{}

@@ -340,7 +340,7 @@ func checkInvariants(t *rapid.T, s *State) {
 	}
 }
 
-func TestCopyKeyText(t *testing.T) {
+func TestCopyKeyIsEncodedAndParsedAsText(t *testing.T) {
 	data, err := json.Marshal(Move{Copy: CopyKey{"web", 2}, From: "h1", To: "h2", Reason: "r"})
 	if want := `{"copy":"web/2","from":"h1","to":"h2","reason":"r"}`; err != nil || string(data) != want {
 		t.Errorf("%s, %v; want %s", data, err, want)

@@ -23,7 +23,7 @@ func putApps(apps ...intent.App) Command {
 	return Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: apps}}}
 }
 
-func TestServicesFollowPublish(t *testing.T) {
+func TestServicePortsFollowThePublishSetting(t *testing.T) {
 	w := serviceWorld(t)
 	want := func(text string) {
 		t.Helper()
@@ -80,7 +80,7 @@ func TestAPublishedPortHasOneApp(t *testing.T) {
 	refused(Command{Rollback: &Rollback{App: "db", To: old.Version}}, "app other publishes", "app db has the static port 5432")
 }
 
-func TestPublishedRanges(t *testing.T) {
+func TestPortRangesCanBePublished(t *testing.T) {
 	w := serviceWorld(t)
 	rtp := putApps(publishing("rtp", intent.Port{Static: 10000, Publish: "10000", Count: 101}), onHostPort("db", 5432))
 	rtp.PutIntents.Set = "phone"

@@ -218,7 +218,7 @@ func TestQuorumRecoveryKeepsSecretsAndRunningLeases(t *testing.T) {
 }
 
 // The log lacks an app with peers, and only the host of its last copy survives.
-func TestQuorumRecoveryKeepsPeerNumbers(t *testing.T) {
+func TestQuorumRecoveryKeepsCopyNumbersOfAClusteredApp(t *testing.T) {
 	w := NewWorld(t)
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: Level}})
 	w.Enrol("h1", "h2", "h3")

@@ -117,7 +117,7 @@ func TestRollbackKeepsTheServicePort(t *testing.T) {
 	}
 }
 
-func TestServiceRange(t *testing.T) {
+func TestServiceAddressesComeFromTheConfiguredRange(t *testing.T) {
 	w, http := serviceWorld(t), Declaring(map[string]intent.Port{"http": {}})
 	set := func(to string) Command { return Command{ServiceRange: &SetServiceRange{Range: to}} }
 	for i := range 255 {

@@ -56,7 +56,7 @@ func signingWorld(t *testing.T) *world {
 	return w
 }
 
-func TestRequiredSignatures(t *testing.T) {
+func TestUnsignedPackagesAreRefusedIfSignaturesAreRequired(t *testing.T) {
 	w := signingWorld(t)
 	for _, change := range []func(*intent.App){packaged(digestOf("1")), fetched(digestOf("1"))} {
 		why := w.Refuse(RejectConflict, putting(NewApp("plain", 1), NewApp("web", 1, change)))
@@ -119,9 +119,9 @@ func TestAdmittedPackageSurvivesPolicyChange(t *testing.T) {
 	}
 }
 
-// TestRollbackAndSignatures: a rollback counts as a declaration; cancelling a rollout does
+// TestRollbackNeedsASignatureButCancellingDoesNot: a rollback counts as a declaration; cancelling a rollout does
 // not.
-func TestRollbackAndSignatures(t *testing.T) {
+func TestRollbackNeedsASignatureButCancellingDoesNot(t *testing.T) {
 	w := signingWorld(t)
 	w.trust("second", "key s")
 	version := map[string]string{}
@@ -168,7 +168,7 @@ func TestAutomaticRollbackNeedsNoSignature(t *testing.T) {
 	}
 }
 
-func TestHaltedChangeTriesAgainIfSigned(t *testing.T) {
+func TestHaltedRolloutIsRetriedOnlyIfSigned(t *testing.T) {
 	w := signingWorld(t)
 	w.trust("second", "key s")
 	w.sign(digestOf("1"), "key r")
@@ -180,7 +180,7 @@ func TestHaltedChangeTriesAgainIfSigned(t *testing.T) {
 	w.Put(NewApp("web", 1, packaged(digestOf("1"))))
 }
 
-func TestPolicyRefusals(t *testing.T) {
+func TestInvalidSigningPolicyChangesAreRefused(t *testing.T) {
 	w := newWorld(t)
 	for _, c := range []struct {
 		kind RejectKind

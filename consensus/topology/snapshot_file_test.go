@@ -46,7 +46,7 @@ func TestBackupHasTheFieldsOfTheFirstRelease(t *testing.T) {
 }
 
 // This release reads files to which a later release has added observations.
-func TestBackupOfALaterRelease(t *testing.T) {
+func TestBackupOfALaterReleaseIsReadable(t *testing.T) {
 	var state, file bytes.Buffer
 	if err := New().Write(&state); err != nil {
 		t.Fatal(err)

@@ -29,7 +29,7 @@ func joinOf(name, token string) Command {
 	return Command{EnrolHost: &EnrolHost{Name: name, ID: "id-" + name, Token: token}}
 }
 
-func TestAJoinSpendsOneUse(t *testing.T) {
+func TestJoinSpendsOneUseOfItsToken(t *testing.T) {
 	w := accessWorld(t)
 	w.Enrol("old")
 	w.Must(putToken("two", TokenTerms{Uses: 2}))
@@ -50,7 +50,7 @@ func TestAJoinSpendsOneUse(t *testing.T) {
 	w.Refuse(RejectConflict, joinOf("db", "named"))
 }
 
-func TestALoginSpendsOneUse(t *testing.T) {
+func TestLoginSpendsOneUseOfItsToken(t *testing.T) {
 	w := accessWorld(t)
 	w.Must(putToken("ann", TokenTerms{Uses: 1, Operator: "ann", Rights: Rights{Can: CanRead, Apps: []string{"web"}}}))
 	w.Must(putToken("hosts", TokenTerms{}))

@@ -27,7 +27,7 @@ func dataMesh() (Input, *topology.CopyData) {
 	return in, &in.Apps[0].Data[0]
 }
 
-func TestDataLosses(t *testing.T) {
+func TestDataOnALostHostIsListedWithItsRemedy(t *testing.T) {
 	const restore = " Its last backup in nas was taken 2 hours ago. To restore it, without the later writes: ganglion backup restore db/0"
 	for name, tc := range map[string]struct {
 		lost   string

@@ -49,7 +49,7 @@ func TestEventHistoryLines(t *testing.T) {
 	}
 }
 
-func TestRestartsAndVitals(t *testing.T) {
+func TestRestartCountsAndHostLoadAreTracked(t *testing.T) {
 	in := wellMesh(3, 1)
 	for _, ago := range []time.Duration{2 * time.Hour, 30 * time.Minute, 20 * time.Second, 10 * time.Second} {
 		in.History.Add(event(ago, "h1", "app.exited", "app/a0/0", `{"signal":"SIGKILL","ran_ms":5}`))

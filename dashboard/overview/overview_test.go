@@ -217,7 +217,7 @@ func TestEveryUnhealthyAppIsListed(t *testing.T) {
 	})
 }
 
-func TestReasonOfAList(t *testing.T) {
+func TestReasonsShownInTheAppList(t *testing.T) {
 	in := wellMesh(3, 3)
 	in.Apps[0].Needs, in.Apps[2].Why = []string{"a1"}, "next due at noon"
 	fail(&in.Apps[0], 0, topology.CopyRunning, "its check fails")
@@ -230,7 +230,7 @@ func TestReasonOfAList(t *testing.T) {
 	}
 }
 
-func TestUsageAndAddresses(t *testing.T) {
+func TestCopiesShowResourceUsageAndAddresses(t *testing.T) {
 	reading := func(first, second float64) []api.HostUsage {
 		return []api.HostUsage{
 			{Host: "h1", Copies: []api.CopyUsage{{ID: "a0/0", CPUSeconds: first, Memory: 10}}},
@@ -248,7 +248,7 @@ func TestUsageAndAddresses(t *testing.T) {
 }
 
 // A browser reaches a copy with its own network only through a published port.
-func TestAddressesOfOwnNetworks(t *testing.T) {
+func TestCopyWithItsOwnNetworkLinksOnlyToPublishedPorts(t *testing.T) {
 	for publish, want := range map[intent.HostPort]Address{
 		"":               {Text: "10.198.1.2:80"},
 		"8080":           {Text: "192.0.2.1:8080", URL: "http://192.0.2.1:8080/"},
@@ -269,7 +269,7 @@ func TestAddressesOfOwnNetworks(t *testing.T) {
 	}
 }
 
-func TestLoseDescribesLostHosts(t *testing.T) {
+func TestEffectOfLosingHostsIsDescribed(t *testing.T) {
 	in := wellMesh(3, 3) // a0 on h1 and h2, a1 on h2 and h3, a2 on h3 and h1
 	key := func(app string, n int) topology.CopyKey { return topology.CopyKey{App: app, N: n} }
 	w := DescribeHostLoss(in.Apps, []string{"h1", "h2"}, topology.Preview{Rest: topology.Rest{

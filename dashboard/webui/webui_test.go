@@ -117,7 +117,7 @@ func TestGuardRefusesForeignRequests(t *testing.T) {
 	}
 }
 
-func TestReadOnly(t *testing.T) {
+func TestReadOnlyDashboardRefusesChanges(t *testing.T) {
 	s := newSession(t, false)
 	for _, path := range []string{"thaw", "apps/web/restart", "apps/web/stop", "apps/web/start", "apps/web/rollback"} {
 		if resp := s.do("POST /v1/"+path, "{}", nil); resp.StatusCode != 403 || s.agent.asked.Load() > 0 {
@@ -168,7 +168,7 @@ func TestTheAgentIsAskedOnlyWhileAPageIsOpen(t *testing.T) {
 }
 
 // A page that applies every delta has the last list.
-func TestDeltasRebuildTheList(t *testing.T) {
+func TestPageThatAppliesEveryDeltaHasTheLatestList(t *testing.T) {
 	keyOf := func(item string) string { return item[:1] }
 	lists := rapid.SliceOfDistinct(rapid.StringMatching("[a-e][0-1]"), keyOf)
 	rapid.Check(t, func(t *rapid.T) {

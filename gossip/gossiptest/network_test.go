@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestPackets(t *testing.T) {
+func TestFakeNetworkDeliversDropsAndCutsPackets(t *testing.T) {
 	n := NewNetwork(1)
 	a, b := n.Transport("a", "10.0.0.1:1"), n.Transport("b", "10.0.0.2:1")
 	send := func() int {
@@ -58,7 +58,7 @@ func TestPackets(t *testing.T) {
 	}
 }
 
-func TestStreams(t *testing.T) {
+func TestFakeNetworkStreamsGoSilentWhenCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		a, b := n.Transport("a", "10.0.0.1:1"), n.Transport("b", "10.0.0.2:1")

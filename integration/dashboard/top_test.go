@@ -53,7 +53,7 @@ func (t *terminal) await(texts ...string) {
 	rig.Await(t, func() error { return shows("the terminal", t.tmux("capture-pane", "-p"), texts) })
 }
 
-func TestTop(t *testing.T) {
+func TestTopCommandWorksInTerminalsOfTwoSizes(t *testing.T) {
 	t.Parallel()
 	for _, size := range []struct {
 		width, height int

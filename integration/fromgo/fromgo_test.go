@@ -46,8 +46,8 @@ func TestGoGuideExampleWorks(t *testing.T) {
 	}
 }
 
-// TestOwnModule runs the test in testdata/user.
-func TestOwnModule(t *testing.T) {
+// TestClientWorksFromAUsersOwnGoModule runs the test in testdata/user.
+func TestClientWorksFromAUsersOwnGoModule(t *testing.T) {
 	t.Parallel()
 	h := startHost(t)
 	out := runOn(t, h, h.Dir, filepath.Join(ownModule(t), "user.test"), "-test.v", "-test.timeout=5m", "-image", images.Archive(t, "static"))

@@ -78,7 +78,7 @@ func (c *certified) awaitOutput(h *rig.Host, want string, args ...string) {
 	})
 }
 
-func TestThreeHostsShareOneOrder(t *testing.T) {
+func TestThreeHostsShareOneACMEOrder(t *testing.T) {
 	t.Parallel()
 	const name, late = "app.example.com", "late.example.com"
 	c := newCertified(t, 3, 0)

@@ -52,7 +52,7 @@ func verify(t *testing.T, top []byte, fetch func(digest string) []byte) (config 
 	return config
 }
 
-func TestRegistry(t *testing.T) {
+func TestFixtureRegistryServesImagesBehindAPassword(t *testing.T) {
 	r := StartRegistry(t, RegistryOptions{})
 	pull := func(path string) []byte {
 		status, body := get(t, r, r.Password, path)
@@ -85,7 +85,7 @@ func TestRegistry(t *testing.T) {
 	}
 }
 
-func TestLayout(t *testing.T) {
+func TestFixtureImageIsWrittenAsAnOCILayout(t *testing.T) {
 	dir := Layout(t, "static")
 	read := func(name string) []byte {
 		content, err := os.ReadFile(filepath.Join(dir, name))

@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/syspackage/syspackagetest"
 )
 
-// TestAdd takes two cloned machines past each obstacle into a mesh, and governs it from the laptop.
-func TestAdd(t *testing.T) {
+// TestHostAddJoinsTwoClonedMachinesToAMesh takes two cloned machines past each obstacle into a mesh, and governs it from the laptop.
+func TestHostAddJoinsTwoClonedMachinesToAMesh(t *testing.T) {
 	o := openOffice(t)
 	one, two := o.box("debian"), o.box("debian")
 	const add, own = "ganglion add one=admin@box1 two=admin@box2", `labels = { zone = "a" } # no end of line`

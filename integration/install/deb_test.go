@@ -28,7 +28,7 @@ const web = `app "web" {
 }
 `
 
-// deb is the state of TestDeb: a mesh of two hosts, and the packages.
+// deb is the state of TestDebPackageLifecycleOnTwoHosts: a mesh of two hosts, and the packages.
 type deb struct {
 	*testing.T
 	a, b     *host // a leads
@@ -36,8 +36,8 @@ type deb struct {
 	before   map[string]bool // files of b before anything was installed
 }
 
-// TestDeb tests the life cycle of the deb on two hosts.
-func TestDeb(t *testing.T) {
+// TestDebPackageLifecycleOnTwoHosts tests the life cycle of the deb on two hosts.
+func TestDebPackageLifecycleOnTwoHosts(t *testing.T) {
 	t.Parallel() // it waits for the watchdog most of the time
 	d := &deb{T: t, a: boot(t, "a", "10.88.9.1"), b: boot(t, "b", "10.88.9.2")}
 	wire(t, d.a, d.b)
@@ -362,9 +362,9 @@ func (d *deb) remove() {
 	d.settled("installation of the removed package")
 }
 
-// TestLintian checks that lintian has no findings except those in
+// TestDebPackagePassesLintian checks that lintian has no findings except those in
 // packaging/deb/lintian-overrides.
-func TestLintian(t *testing.T) {
+func TestDebPackagePassesLintian(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("lintian"); err != nil {
 		t.Skip("needs lintian")

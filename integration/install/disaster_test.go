@@ -25,9 +25,9 @@ const shopTarget = `backup_target "offsite" {
 }
 `
 
-// TestShopAfterDisasters destroys the hosts of the shop under steady writes, and types the commands
+// TestDisasterGuideRestoresTheExampleShop destroys the hosts of the shop under steady writes, and types the commands
 // of docs/disaster.md.
-func TestShopAfterDisasters(t *testing.T) {
+func TestDisasterGuideRestoresTheExampleShop(t *testing.T) {
 	opt := shopHost
 	opt.Disk, opt.FileSystem, opt.Shared = "", "", map[string]string{"/mnt/backups": restictest.Quick(t)}
 	s := shopMesh(t, opt)

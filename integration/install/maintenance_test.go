@@ -78,8 +78,8 @@ type fleet struct {
 	served, failed atomic.Int64
 }
 
-// TestUpgradeAndReboot upgrades and reboots a mesh. No request may fail.
-func TestUpgradeAndReboot(t *testing.T) {
+// TestNoRequestFailsDuringUpgradeAndReboot upgrades and reboots a mesh. No request may fail.
+func TestNoRequestFailsDuringUpgradeAndReboot(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	f := openFleet(t)
 	stop := f.request(80)

@@ -11,10 +11,10 @@ import (
 // rpmDB keeps Debian's rpm from making a database in root's home.
 const rpmDB = "--dbpath=/var/lib/rpm"
 
-// TestRPM tests the life cycle of the rpm on Debian with the rpm command. The rpm differs from
+// TestRPMPackageLifecycle tests the life cycle of the rpm on Debian with the rpm command. The rpm differs from
 // the deb in how its scripts are called. The copies use the process driver, so they run in the
 // cgroup and sandbox of the agent's unit.
-func TestRPM(t *testing.T) {
+func TestRPMPackageLifecycle(t *testing.T) {
 	t.Parallel()
 	h := boot(t, "r", "10.88.9.3")
 	lonely(t, h)

@@ -49,8 +49,8 @@ const basePolicy = `
 (sid kernel) (sidorder (kernel)) (sidcontext kernel (system_u object_r init_t ((s0) (s0))))
 `
 
-// TestSELinuxModule compiles the module, and checks which paths it labels.
-func TestSELinuxModule(t *testing.T) {
+// TestSELinuxModuleCompilesAndLabelsItsPaths compiles the module, and checks which paths it labels.
+func TestSELinuxModuleCompilesAndLabelsItsPaths(t *testing.T) {
 	tiertest.Heavy(t, "runs secilc")
 	if _, err := exec.LookPath("secilc"); err != nil {
 		t.Skip("needs secilc")

@@ -41,9 +41,9 @@ type shop struct {
 
 const shopDir = "/root/examples/shop"
 
-// TestShop takes the shop through its life under steady writes. After each step it must take
+// TestExampleShopKeepsConfirmedOrdersThroughItsLifecycle takes the shop through its life under steady writes. After each step it must take
 // orders, and have each one that it has confirmed. Only the loss of a host may cost the last ones.
-func TestShop(t *testing.T) {
+func TestExampleShopKeepsConfirmedOrdersThroughItsLifecycle(t *testing.T) {
 	s := openShop(t)
 	for _, step := range []struct {
 		name string

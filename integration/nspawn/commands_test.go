@@ -74,8 +74,8 @@ func commandSense(name, fields string, argv ...string) string {
 		fmt.Sprintf("reflex %q {\n  scope = \"sense:%[1]s\"\n  when = \"sense.status == 99\"\n  act = [emit(\"never\")]\n}\n", name)
 }
 
-// TestCommandsSeeTheHost: the commands of rules and senses run outside the agent's sandbox, and keep their own limits.
-func TestCommandsSeeTheHost(t *testing.T) {
+// TestRuleCommandsRunOutsideTheAgentsSandbox: the commands of rules and senses run outside the agent's sandbox, and keep their own limits.
+func TestRuleCommandsRunOutsideTheAgentsSandbox(t *testing.T) {
 	for name, release := range map[string]Debian{"Debian12": Debian12, "Debian13": Debian13} {
 		t.Run(name, func(t *testing.T) {
 			a := startSandboxedMesh(t, release)

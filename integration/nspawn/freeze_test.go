@@ -61,10 +61,10 @@ func (a agent) back(app string, was int) {
 	})
 }
 
-// TestHardFreeze: during a freeze, PID 1 and keepers still restart copies. A hard freeze stops
+// TestHardFreezeStopsRestartsBySystemdAndKeepers: during a freeze, PID 1 and keepers still restart copies. A hard freeze stops
 // these restarts, even across an agent restart and a daemon-reload, and can be limited to one
 // app. A thaw restarts the copies that ended.
-func TestHardFreeze(t *testing.T) {
+func TestHardFreezeStopsRestartsBySystemdAndKeepers(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	a := startMesh(t)
 	const run = "  run {\n    command = [\"/bin/sleep\", \"86421\"]\n  }\n}\n"

@@ -14,8 +14,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-// TestHost boots a host, inspects it and checks that nothing is left behind.
-func TestHost(t *testing.T) {
+// TestContainerHostBootsAndLeavesNothingBehind boots a host, inspects it and checks that nothing is left behind.
+func TestContainerHostBootsAndLeavesNothingBehind(t *testing.T) {
 	var h *Host
 	machine, _ := os.ReadFile("/etc/machine-id")
 	hostID := strings.TrimSpace(string(machine))
@@ -66,8 +66,8 @@ func TestHost(t *testing.T) {
 	}
 }
 
-// TestCrash ends a host without a shutdown.
-func TestCrash(t *testing.T) {
+// TestContainerHostCanBeKilledWithoutAShutdown ends a host without a shutdown.
+func TestContainerHostCanBeKilledWithoutAShutdown(t *testing.T) {
 	h := Boot(t, Options{})
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
@@ -79,9 +79,9 @@ func TestCrash(t *testing.T) {
 	}
 }
 
-// TestTwoHosts boots two hosts at once: neither may see the other's units or
+// TestTwoContainerHostsAreIsolatedFromEachOther boots two hosts at once: neither may see the other's units or
 // processes.
-func TestTwoHosts(t *testing.T) {
+func TestTwoContainerHostsAreIsolatedFromEachOther(t *testing.T) {
 	a, b := Boot(t, Options{}), Boot(t, Options{})
 	for _, h := range []*Host{a, b} {
 		h.MustRun(t, "systemd-run", "--quiet", "--unit=same", "sleep", "1000")

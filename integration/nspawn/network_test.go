@@ -13,9 +13,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-// TestOwnNetworks checks the paths between copies with the systemd driver. Both agents have the
+// TestCopiesInNetworkNamespacesAreReachableUnderSystemd checks the paths between copies with the systemd driver. Both agents have the
 // sandbox of the packaged unit.
-func TestOwnNetworks(t *testing.T) {
+func TestCopiesInNetworkNamespacesAreReachableUnderSystemd(t *testing.T) {
 	t.Parallel()
 	image := images.Archive(t, "static")
 	t.Cleanup(rig.RemoveBinary)

@@ -20,22 +20,22 @@ import (
 
 var driverRun = flag.String("driver.run", "", "run only these tests of the systemd driver")
 
-// TestSystemdDriver runs the tests of workload/systemd, which skip where systemd
+// TestSystemdDriverSuitePassesOnABootedHost runs the tests of workload/systemd, which skip where systemd
 // is not PID 1, on a host where it is.
-func TestSystemdDriver(t *testing.T) {
+func TestSystemdDriverSuitePassesOnABootedHost(t *testing.T) {
 	h := Boot(t, Options{})
 	runTests(t, h, "workload/systemd", "TestConformance/StartStop", "-test.v", fmt.Sprint("-test.shuffle=", tiertest.Seeds(t, 1)[0]), "-test.run="+*driverRun)
 }
 
-// TestThrottles runs the throttle tests on a host whose kernel enforces quotas.
-func TestThrottles(t *testing.T) {
+// TestCPUThrottleSuitePassesOnABootedHost runs the throttle tests on a host whose kernel enforces quotas.
+func TestCPUThrottleSuitePassesOnABootedHost(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	h := Boot(t, Options{Quotas: true})
 	runTests(t, h, "workload/systemd", "TestThrottleUnit", "-test.v", "-test.run=^TestThrottle")
 }
 
-// TestUnitsSense runs the tests of the units sense on a host with systemd.
-func TestUnitsSense(t *testing.T) {
+// TestUnitSenseSuitePassesOnABootedHost runs the tests of the units sense on a host with systemd.
+func TestUnitSenseSuitePassesOnABootedHost(t *testing.T) {
 	h := Boot(t, Options{})
 	h.CopyIn(t, "../../examples/reflexes/stuck-unit.hcl", "/opt/stuck-unit.hcl", 0o644) // beside the tests, which look for it there
 	runTests(t, h, "reflexes/senses", "TestUnits", "-test.v", "-test.run=^TestUnits")

@@ -38,7 +38,7 @@ func (h *history) webhook() *virtual.Webhook {
 	return hook
 }
 
-func TestHealthyMeshSendsNothing(t *testing.T) {
+func TestHealthyMeshSendsNoAlert(t *testing.T) {
 	scripted(t, shape{kind: plain, mirrors: 1, backup: true}, func(h *history, copy string) {
 		hook := h.webhook()
 		h.versions[plain]++
@@ -67,7 +67,7 @@ func TestHealthyMeshSendsNothing(t *testing.T) {
 	})
 }
 
-func TestFailingBackupsAreSent(t *testing.T) {
+func TestFailingBackupsRaiseAWebhookAlert(t *testing.T) {
 	scripted(t, shape{kind: plain, mirrors: 1, backup: true}, func(h *history, copy string) {
 		hook := h.webhook()
 		sent := func(within time.Duration, parts ...string) {

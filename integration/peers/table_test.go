@@ -128,7 +128,7 @@ func TestBenchmarkLossesAreComputed(t *testing.T) {
 	}
 }
 
-func TestTableWithAFailedSide(t *testing.T) {
+func TestBenchmarkTableShowsAFailedCompetitor(t *testing.T) {
 	const want = `|  | process | swarm | process ÷ swarm |
 |---|---|---|---|
 | start: s until all have joined | 1.0 | 4.0 | 0.25 |

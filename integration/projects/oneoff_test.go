@@ -53,7 +53,7 @@ app "plain" {
 }
 `
 
-func TestOneOffs(t *testing.T) {
+func TestOneOffTasksRunWithBothDrivers(t *testing.T) {
 	archive := images.Archive(t, "redis")
 	for driver, start := range map[string]func(*testing.T) *mesh{"systemd": systemdMesh, "process": func(t *testing.T) *mesh { return processMesh(t, 1) }} {
 		t.Run(driver, func(t *testing.T) {

@@ -30,8 +30,8 @@ type cache struct {
 	writes int       // that have reached all running replicas
 }
 
-// TestRedisWithSentinel takes the example through each way in which its master can end.
-func TestRedisWithSentinel(t *testing.T) {
+// TestRedisSentinelExampleSurvivesEachLossOfItsMaster takes the example through each way in which its master can end.
+func TestRedisSentinelExampleSurvivesEachLossOfItsMaster(t *testing.T) {
 	archive, dir, r := images.Archive(t, "redis"), t.TempDir(), rig.New(t, 3)
 	if err := os.CopyFS(dir, os.DirFS("../../examples/redis-sentinel")); err != nil {
 		t.Fatal(err)

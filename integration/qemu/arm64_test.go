@@ -23,8 +23,8 @@ type mixedMesh struct {
 	busybox string // a static program for arm64
 }
 
-// TestARM64 lets an arm64 host work in a mesh of amd64 hosts.
-func TestARM64(t *testing.T) {
+// TestARM64HostWorksInAnAMD64Mesh lets an arm64 host work in a mesh of amd64 hosts.
+func TestARM64HostWorksInAnAMD64Mesh(t *testing.T) {
 	if !*emulate {
 		t.Skip("takes minutes of emulation: make qemu runs it")
 	}

@@ -19,9 +19,9 @@ import (
 
 var emulate = flag.Bool("qemu", false, "boot guests")
 
-// TestLimits installs the deb on a kernel with cgroup version 2 alone, and checks the limits of
+// TestResourceLimitsHoldOnACgroupV2Kernel installs the deb on a kernel with cgroup version 2 alone, and checks the limits of
 // copies under both drivers.
-func TestLimits(t *testing.T) {
+func TestResourceLimitsHoldOnACgroupV2Kernel(t *testing.T) {
 	if !*emulate {
 		t.Skip("takes minutes of emulation: make qemu runs it")
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-// TestWireGuardLink runs the tests of the link on a kernel with WireGuard. One of them captures the
+// TestTunnelSuitePassesOnAWireGuardKernel runs the tests of the link on a kernel with WireGuard. One of them captures the
 // LAN, and finds a text there with VXLAN and not with WireGuard.
-func TestWireGuardLink(t *testing.T) {
+func TestTunnelSuitePassesOnAWireGuardKernel(t *testing.T) {
 	if !*emulate {
 		t.Skip("takes minutes of emulation: make qemu runs it")
 	}
@@ -31,9 +31,9 @@ func TestWireGuardLink(t *testing.T) {
 const startH2 = `systemd-run --unit h2 --collect -p Type=notify -p TimeoutStartSec=10m -p NetworkNamespacePath=/run/netns/h2 -E GANGLION_HOST_ROOT=/root/h2 \
 	ganglion agent --name h2 --data-dir /root/h2/data --socket /root/h2/agent.sock --advertise 10.88.0.2 --driver process`
 
-// TestWireGuardMesh joins a second agent, in a network namespace, to the agent of the deb. That one
+// TestTwoAgentsFormAMeshOverWireGuard joins a second agent, in a network namespace, to the agent of the deb. That one
 // may load no module itself.
-func TestWireGuardMesh(t *testing.T) {
+func TestTwoAgentsFormAMeshOverWireGuard(t *testing.T) {
 	if !*emulate {
 		t.Skip("takes minutes of emulation: make qemu runs it")
 	}

@@ -133,9 +133,9 @@ func commandOf(words []string) string {
 	return words[0]
 }
 
-// TestDocsCommands compares the pages with the binary. Tables that begin with the columns
+// TestDocsMatchTheCommandsAndConfigKeys compares the pages with the binary. Tables that begin with the columns
 // "key" and "default" must list every key of the agent's configuration.
-func TestDocsCommands(t *testing.T) {
+func TestDocsMatchTheCommandsAndConfigKeys(t *testing.T) {
 	bin := build(t)
 	t.Run("keys", func(t *testing.T) { bin.checkKeys(t) })
 	t.Run("shown", func(t *testing.T) { bin.checkShown(t, bin.commands(t)) })
@@ -211,8 +211,8 @@ var (
 	request = regexp.MustCompile(`(?:\b(GET|HEAD|POST|PUT|DELETE) )?(/v1/[a-z0-9{}/_-]+)`)
 )
 
-// TestDocsRoutes checks that the pages document every route of the API, and no other.
-func TestDocsRoutes(t *testing.T) {
+// TestDocsListExactlyTheAPIRoutes checks that the pages document every route of the API, and no other.
+func TestDocsListExactlyTheAPIRoutes(t *testing.T) {
 	var served, found []string
 	for _, m := range route.FindAllStringSubmatch(text(t, "agent/server/routes.go"), -1) {
 		served = append(served, m[1])

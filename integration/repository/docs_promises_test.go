@@ -15,9 +15,9 @@ var (
 	code     = regexp.MustCompile(`\b(?:S[0-9]{1,2}|L[0-9]{1,2}|A[1-4])\b`)
 )
 
-// TestDocsPromises checks that each test that docs/promises.md names exists, and that the page
+// TestDocumentedPromisesNameExistingTests checks that each test that docs/promises.md names exists, and that the page
 // defines each code that comments cite.
-func TestDocsPromises(t *testing.T) {
+func TestDocumentedPromisesNameExistingTests(t *testing.T) {
 	page := text(t, "docs/promises.md")
 	tests, cited := map[string]bool{}, map[string]string{}
 	err := filepath.WalkDir(".", func(path string, e fs.DirEntry, err error) error {

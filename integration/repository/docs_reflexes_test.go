@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestDocsRehearsals runs the rehearsals of the page on reflexes against its rules.hcl, and compares their output exactly.
-func TestDocsRehearsals(t *testing.T) {
+// TestDocumentedRuleReplaysGiveTheirOutput runs the rehearsals of the page on reflexes against its rules.hcl, and compares their output exactly.
+func TestDocumentedRuleReplaysGiveTheirOutput(t *testing.T) {
 	const page = "docs/reflexes.md"
 	dir := t.TempDir()
 	_, rules, _ := strings.Cut(text(t, page), "# rules.hcl\n")
@@ -36,8 +36,8 @@ func TestDocsRehearsals(t *testing.T) {
 	}
 }
 
-// TestDocsReasons checks that the page on limits quotes reasons as events give them.
-func TestDocsReasons(t *testing.T) {
+// TestDocsQuoteEventReasonsExactly checks that the page on limits quotes reasons as events give them.
+func TestDocsQuoteEventReasonsExactly(t *testing.T) {
 	source := text(t, "reflexes/reason.go")
 	page := text(t, "docs/reflexes/limits.md")
 	_, table, _ := strings.Cut(page, "| reason in the event |")

@@ -65,9 +65,9 @@ func fenced(t *testing.T, path, lang string) (out []fence) {
 	return out
 }
 
-// TestDocsHCL checks that the HCL in the docs is valid: "hcl" is a whole declaration, "hcl
+// TestHCLInTheDocsIsValid checks that the HCL in the docs is valid: "hcl" is a whole declaration, "hcl
 // agent" is a configuration, and "hcl fragment" is neither.
-func TestDocsHCL(t *testing.T) {
+func TestHCLInTheDocsIsValid(t *testing.T) {
 	found := map[string]int{}
 	for _, page := range pages(t) {
 		for _, f := range fenced(t, page, "hcl") {
@@ -110,8 +110,8 @@ func checkAgentConfig(t *testing.T, page, body string) {
 
 var exampleView = regexp.MustCompile(`(?s)\{"time":.*?\n\n`)
 
-// TestDocsGo runs the Go examples as apply does, and checks that their output can be applied.
-func TestDocsGo(t *testing.T) {
+// TestGoExamplesInTheDocsRun runs the Go examples as apply does, and checks that their output can be applied.
+func TestGoExamplesInTheDocsRun(t *testing.T) {
 	tiertest.Slow(t, "compiles programs")
 	found := 0
 	for _, page := range pages(t) {
@@ -157,8 +157,8 @@ var (
 	notWords = regexp.MustCompile(`[^a-z0-9 -]`)
 )
 
-// TestDocsLinks checks that the target of every relative link exists.
-func TestDocsLinks(t *testing.T) {
+// TestRelativeLinksInTheDocsResolve checks that the target of every relative link exists.
+func TestRelativeLinksInTheDocsResolve(t *testing.T) {
 	all := pages(t)
 	for _, pattern := range []string{"*/DESIGN.md", "*/*/DESIGN.md", "docs/decisions/*.md", "events/*.md"} {
 		more, err := filepath.Glob(pattern)
@@ -186,8 +186,8 @@ func TestDocsLinks(t *testing.T) {
 	}
 }
 
-// TestDocsInPackage checks that packaged documents link only to packaged files or to URLs.
-func TestDocsInPackage(t *testing.T) {
+// TestPackagedDocsLinkOnlyToPackagedFilesOrURLs checks that packaged documents link only to packaged files or to URLs.
+func TestPackagedDocsLinkOnlyToPackagedFilesOrURLs(t *testing.T) {
 	dir := t.TempDir()
 	if out, err := exec.Command("packaging/docs.sh", dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
@@ -223,8 +223,8 @@ func anchors(page string) (out []string) {
 	return out
 }
 
-// TestDocsMake checks that the make targets in the docs exist.
-func TestDocsMake(t *testing.T) {
+// TestMakeTargetsInTheDocsExist checks that the make targets in the docs exist.
+func TestMakeTargetsInTheDocsExist(t *testing.T) {
 	makefile := text(t, "Makefile")
 	for _, page := range pages(t) {
 		for _, m := range regexp.MustCompile("(?m)(?:`|^    )make ([a-z][a-z ]*)").FindAllStringSubmatch(text(t, page), -1) {
@@ -242,9 +242,9 @@ var (
 	namers = []string{"cmd/*/*.go", "agent/*.go", "agent/*/*.go", "intent/*.go", "reflexes/*.go", "reflexes/*/*.go", "packaging/*", "packaging/*/*"}
 )
 
-// TestDocsNamed checks that every page named in a message, a comment or a packaging file
+// TestDocsPagesNamedInTheSourceExist checks that every page named in a message, a comment or a packaging file
 // exists.
-func TestDocsNamed(t *testing.T) {
+func TestDocsPagesNamedInTheSourceExist(t *testing.T) {
 	found := 0
 	for _, pattern := range namers {
 		files, err := filepath.Glob(pattern)

@@ -80,7 +80,7 @@ var impure = []string{"net", "os", "io/ioutil", "log", "math/rand", "math/rand/v
 // clock are the functions of package time that read or wait for the clock.
 var clock = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"}
 
-func TestLayering(t *testing.T) {
+func TestImportsFollowThePackageLayers(t *testing.T) {
 	all := sources(t)
 	for _, dir := range pure {
 		if all[dir] == nil {

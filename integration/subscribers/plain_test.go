@@ -122,7 +122,7 @@ func TestSubscribersGetEventsMissedInAPartition(t *testing.T) {
 
 // The command that ganglion nats prints runs as printed: on a host, and from outside through a NAT
 // with a token for the mesh and with one for an app. It ends when the token does.
-func TestPrintedCommandSubscribes(t *testing.T) {
+func TestPrintedNATSCommandSubscribesToEvents(t *testing.T) {
 	t.Parallel()
 	Tool(t)
 	r, outside := New(t, 2)

@@ -118,7 +118,7 @@ func TestCheckerDetectsOutdatedAssignments(t *testing.T) {
 	}
 }
 
-func TestSubtract(t *testing.T) {
+func TestSubtractingTimeIntervals(t *testing.T) {
 	var got []string
 	for _, s := range (stretch{10, 50}).subtract([]stretch{{0, 12}, {20, 25}, {24, 30}, {45, 99}, {60, 70}}) {
 		got = append(got, s.from.String()+"-"+s.to.String())

@@ -113,9 +113,9 @@ func TestOriginalComesBackAfterItsClone(t *testing.T) {
 	})
 }
 
-// TestOriginalEntersThroughAHostThatMissedItsClone: gossip refuses neither machine, because each
+// TestCloneContinuesIfTheOriginalHostJoinsElsewhereLater: gossip refuses neither machine, because each
 // meets only hosts that know the name at its own address. The clone was first, and continues.
-func TestOriginalEntersThroughAHostThatMissedItsClone(t *testing.T) {
+func TestCloneContinuesIfTheOriginalHostJoinsElsewhereLater(t *testing.T) {
 	Run(t, Config{Hosts: 4}, func(t *testing.T, m *Mesh) {
 		m.Hosts[3].voter = "never" // or each side of the cut would have a quorum, and either machine could win
 		m.Form()

@@ -15,10 +15,10 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-// TestColdStart proves cold start (L7). All hosts lose power at once, and boot in a random order
+// TestMeshRecoversAfterAllHostsLosePower proves cold start (L7). All hosts lose power at once, and boot in a random order
 // within a minute. Within 120 s of the last boot all know each other, a leader takes changes, and
 // every app runs as declared. In every second history the voters boot last.
-func TestColdStart(t *testing.T) {
+func TestMeshRecoversAfterAllHostsLosePower(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, size := range []struct{ hosts, seeds int }{{1, 1}, {2, 2}, {3, 4}, {9, 1}, {50, 1}} {
 		t.Run(fmt.Sprintf("hosts=%d", size.hosts), func(t *testing.T) {
@@ -32,9 +32,9 @@ func TestColdStart(t *testing.T) {
 	}
 }
 
-// TestFirstStartTogether: new hosts with a seed and a token boot in a random order, most of them
+// TestNewHostsFormAMeshInAnyBootOrder: new hosts with a seed and a token boot in a random order, most of them
 // before the seed. They are a mesh within 120 s of the last boot (L7).
-func TestFirstStartTogether(t *testing.T) {
+func TestNewHostsFormAMeshInAnyBootOrder(t *testing.T) {
 	const hosts = 9
 	seeds(t, 2, func(t *testing.T, seed uint64) {
 		token := filepath.Join(t.TempDir(), "token")

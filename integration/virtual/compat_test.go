@@ -59,8 +59,8 @@ func readExpectation(t *testing.T, released string) (e expectation) {
 	return e
 }
 
-// TestOpenReleasedData starts an agent on the data directory of the release.
-func TestOpenReleasedData(t *testing.T) { eachRelease(t, openData) }
+// TestAgentStartsOnTheDataDirOfAnEarlierRelease starts an agent on the data directory of the release.
+func TestAgentStartsOnTheDataDirOfAnEarlierRelease(t *testing.T) { eachRelease(t, openData) }
 
 func openData(t *testing.T, released string) {
 	want := readExpectation(t, released)
@@ -155,8 +155,8 @@ func eventIDs(t *testing.T, h *Host) (ids []string) {
 	return ids
 }
 
-// TestReadReleasedSnapshot reads a snapshot that the release saved.
-func TestReadReleasedSnapshot(t *testing.T) { eachRelease(t, readSnapshot) }
+// TestSnapshotOfAnEarlierReleaseIsReadable reads a snapshot that the release saved.
+func TestSnapshotOfAnEarlierReleaseIsReadable(t *testing.T) { eachRelease(t, readSnapshot) }
 
 func readSnapshot(t *testing.T, released string) {
 	want := readExpectation(t, released)

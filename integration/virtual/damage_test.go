@@ -21,9 +21,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// TestDamagedFiles damages each file of a voter that runs copies, in each way, while its agent
+// TestAgentStartsAfterAnyOfItsFilesIsDamaged damages each file of a voter that runs copies, in each way, while its agent
 // is down. The agent must start again, no copy may restart, and the mesh must keep its state.
-func TestDamagedFiles(t *testing.T) {
+func TestAgentStartsAfterAnyOfItsFilesIsDamaged(t *testing.T) {
 	tiertest.Slow(t, "restarts an agent for each damage of each file")
 	labels := map[string]map[string]string{hostName(3): {"damaged": "yes"}}
 	Run(t, Config{Hosts: 3, Seed: 1, Labels: labels}, func(t *testing.T, m *Mesh) {

@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/virtual"
 )
 
-// TestExample is a template for tests of further promises.
-func TestExample(t *testing.T) {
+// TestTemplateForVirtualMeshTests is a template for tests of further promises.
+func TestTemplateForVirtualMeshTests(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 3}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		m.Apply(virtual.App("web", 3))

@@ -51,7 +51,7 @@ func thaw(ctx context.Context, h *Host) (st api.FreezeState, err error) {
 // restart, cannot thaw alone, and spread the freeze when the partition ends. Until a quorum
 // thaws the mesh, no copy moves, despite a new leader and a lost host. A copy that exits is
 // still restarted in place.
-func TestFreezeOverPartition(t *testing.T) {
+func TestFreezeOfCutOffHostsSpreadsWhenThePartitionEnds(t *testing.T) {
 	seeds(t, 2, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 5, Seed: seed, Surge: 1}, func(t *testing.T, m *Mesh) {
 			m.Form()

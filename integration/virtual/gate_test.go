@@ -42,7 +42,7 @@ func TestNoCopyMovesWhileTooManyHostsLookDead(t *testing.T) {
 
 // A leader that is cut off alone does not shut the gate. Its copies run on and are replaced, and
 // they end when it returns.
-func TestLeaderCutOff(t *testing.T) {
+func TestCopiesOfACutOffLeaderAreReplaced(t *testing.T) {
 	Run(t, Config{Hosts: 5}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.Apply(App("web", 10))

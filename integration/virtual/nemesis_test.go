@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-func TestNemesis(t *testing.T) {
+func TestInvariantsHoldUnderRandomFaults(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	var fixed figures
 	total := map[string]int{}

@@ -68,7 +68,7 @@ func TestConnectionsDeliverInOrder(t *testing.T) {
 	})
 }
 
-func TestDeadlinesHold(t *testing.T) {
+func TestVirtualConnectionsHonourDeadlines(t *testing.T) {
 	inNet(t, func(t *testing.T, _ *Network, c, far net.Conn) {
 		_ = far.SetReadDeadline(time.Now().Add(time.Second))
 		begun := time.Now()

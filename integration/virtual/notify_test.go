@@ -50,7 +50,7 @@ func crash(h *Host, app string, d time.Duration) {
 	}
 }
 
-func TestProjectWebhooks(t *testing.T) {
+func TestWebhookDeclaredAgainByAProjectGetsOneAlert(t *testing.T) {
 	withHook(t, 1, func(t *testing.T, m *Mesh, k *hook) {
 		same := intent.Notify{Name: "second", URLSecret: "pw", After: 30 * intent.Second}
 		limited := intent.Notify{Name: "of-blog", URLSecret: "pw", After: 30 * intent.Second, OnlySet: true}
@@ -64,7 +64,7 @@ func TestProjectWebhooks(t *testing.T) {
 	})
 }
 
-func TestNotifyOnceAcrossElections(t *testing.T) {
+func TestAlertIsSentOnceAcrossElections(t *testing.T) {
 	tiertest.Slow(t, "takes seconds of CPU time")
 	withHook(t, 3, func(t *testing.T, m *Mesh, k *hook) {
 		home := m.but(m.Leader())[0]
@@ -110,7 +110,7 @@ func TestNotifyOnceAcrossElections(t *testing.T) {
 	})
 }
 
-func TestNotifyOfALostQuorum(t *testing.T) {
+func TestSurvivingVoterAlertsOnQuorumLoss(t *testing.T) {
 	for _, c := range []struct {
 		hosts, lost int
 		recover     bool
@@ -161,7 +161,7 @@ func TestNotifyOfALostQuorum(t *testing.T) {
 	}
 }
 
-func TestNotifyOfAVoterThatIsCutOff(t *testing.T) {
+func TestCutOffVoterAlertsOnlyIfNoHostShowsItALeader(t *testing.T) {
 	tiertest.Slow(t, "takes seconds of CPU time")
 	withHook(t, 3, func(t *testing.T, m *Mesh, k *hook) {
 		leader := m.Leader()

@@ -92,7 +92,7 @@ func (f *freshness) tokens(host, app string) (list []uint64) {
 
 // Two of three voters are lost, and the third may lag. The recovery may be killed, and the lost
 // voters return at some time, from a power cut or from a partition in which they have run on.
-func TestRecoveryOfTheQuorum(t *testing.T) {
+func TestQuorumIsRecoveredAfterLosingTwoOfThreeVoters(t *testing.T) {
 	var adopted atomic.Int64
 	t.Cleanup(func() {
 		if adopted.Load() == 0 {
@@ -194,7 +194,7 @@ func TestRecoveryOfTheQuorum(t *testing.T) {
 }
 
 // A mesh of two goes on after the loss of either host, with its secrets, and grows again.
-func TestRecoveryOfAMeshOfTwo(t *testing.T) {
+func TestQuorumRecoveryInAMeshOfTwoHosts(t *testing.T) {
 	for gone := range 2 {
 		t.Run(hostName(gone+1), func(t *testing.T) {
 			Run(t, Config{Hosts: 4}, func(t *testing.T, m *Mesh) {
@@ -222,7 +222,7 @@ func TestRecoveryOfAMeshOfTwo(t *testing.T) {
 }
 
 // The first request succeeds even if it arrives before the leader has noticed that its voters are gone.
-func TestRecoveryRightAfterTheLoss(t *testing.T) {
+func TestQuorumRecoveryWorksRightAfterVotersAreLost(t *testing.T) {
 	for _, at := range []string{"leader", "follower", "plain host"} {
 		t.Run(at, func(t *testing.T) {
 			Run(t, Config{Hosts: 4}, func(t *testing.T, m *Mesh) {
@@ -250,7 +250,7 @@ func TestRecoveryRightAfterTheLoss(t *testing.T) {
 }
 
 // The request reaches an agent that has just started. Its Raft server may not run yet, and does not lead.
-func TestRecoveryRightAfterARestart(t *testing.T) {
+func TestQuorumRecoveryWorksRightAfterAnAgentRestart(t *testing.T) {
 	for gone := range 2 {
 		t.Run(hostName(gone+1), func(t *testing.T) {
 			Run(t, Config{Hosts: 2}, func(t *testing.T, m *Mesh) {
@@ -274,7 +274,7 @@ func TestRecoveryRightAfterARestart(t *testing.T) {
 
 // The survivors were cut off from each other. No advice gives up a host that runs, and the first
 // request succeeds although gossip has not found the other survivor again.
-func TestRecoveryFindsTheSurvivors(t *testing.T) {
+func TestQuorumRecoveryFindsSurvivorsThatGossipMisses(t *testing.T) {
 	seeds(t, 4, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 4, Seed: seed}, func(t *testing.T, m *Mesh) {
 			m.Hosts[3].voter = "never"
@@ -302,7 +302,7 @@ func TestRecoveryFindsTheSurvivors(t *testing.T) {
 	})
 }
 
-func TestRecoveryRefuses(t *testing.T) {
+func TestQuorumRecoveryIsRefusedIfUnneededOrUnsafe(t *testing.T) {
 	Run(t, Config{Hosts: 4}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		followers, others := m.byRole()
@@ -331,7 +331,7 @@ func TestRecoveryRefuses(t *testing.T) {
 
 // The data of an app that the survivor's log lacks is left only in a mirror. The app starts from it
 // once it is applied again.
-func TestRecoveryKeepsTheMirrorOfAnUnknownApp(t *testing.T) {
+func TestQuorumRecoveryKeepsTheMirrorOfAnUnknownApp(t *testing.T) {
 	Run(t, Config{Hosts: 4, Settle: 2 * time.Minute}, func(t *testing.T, m *Mesh) {
 		m.Hosts[3].voter = "never"
 		m.Form()
@@ -367,7 +367,7 @@ func TestRecoveryKeepsTheMirrorOfAnUnknownApp(t *testing.T) {
 }
 
 // The lost voters return while the command runs. It refuses and the mesh goes on whole, or they give way.
-func TestLostVotersReturnDuringARecovery(t *testing.T) {
+func TestLostVotersReturnDuringAQuorumRecovery(t *testing.T) {
 	seeds(t, 10, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 3, Seed: seed, Settle: 2 * time.Minute}, func(t *testing.T, m *Mesh) {
 			m.Form()
@@ -438,7 +438,7 @@ func TestOldVotersStepDownAfterAKeyRotation(t *testing.T) {
 }
 
 // No host is gone, but two voters have lost their logs.
-func TestRecoveryFromLostLogs(t *testing.T) {
+func TestQuorumRecoveryAfterTwoVotersLoseTheirLogs(t *testing.T) {
 	Run(t, Config{Hosts: 3}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.Apply(App("web", 3))

@@ -25,7 +25,7 @@ func begunFor(h History, app string, after time.Duration) (out []Span) {
 // Three hosts run nine copies when two more hosts join. With rebalancing on, copies move to
 // the new hosts within the budget, each replacement starts before the old copy ends, and the
 // other copies keep running. With rebalancing off, no copy moves.
-func TestRebalanceOnJoin(t *testing.T) {
+func TestCopiesAreRebalancedOntoNewHosts(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	const moves, window = 2, time.Minute
 	for _, set := range []string{"off", fmt.Sprintf("%d/%s", moves, window)} {

@@ -132,9 +132,9 @@ func withinBudget(t *testing.T, list []act, hosts int) {
 	}
 }
 
-// TestEvict: an eviction is one ordinary move and spends a token. A rule can also drain its
+// TestEvictionByARuleIsOneMoveAndSpendsABudgetToken: an eviction is one ordinary move and spends a token. A rule can also drain its
 // host.
-func TestEvict(t *testing.T) {
+func TestEvictionByARuleIsOneMoveAndSpendsABudgetToken(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	Run(t, Config{Hosts: 4, Seed: 1, Surge: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
@@ -167,10 +167,10 @@ func TestEvict(t *testing.T) {
 	})
 }
 
-// TestRefusedEvict: an eviction that the leader refuses does not count as an action. It is
+// TestRefusedEvictionDoesNotCountAsAnAction: an eviction that the leader refuses does not count as an action. It is
 // recorded as suppressed with the leader's reason, spends no token, and does not revert a
 // staged rule.
-func TestRefusedEvict(t *testing.T) {
+func TestRefusedEvictionDoesNotCountAsAnAction(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	home := map[string]map[string]string{"h1": {"disk": "fast"}}
 	Run(t, Config{Hosts: 3, Seed: 3, Surge: 1, Labels: home}, func(t *testing.T, m *Mesh) {

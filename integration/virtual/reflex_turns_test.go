@@ -93,7 +93,7 @@ func TestSilentCanaryHostBlocksOnlyConnectedHosts(t *testing.T) {
 	})
 }
 
-func TestHostsWithNothingToActOnBlockNobody(t *testing.T) {
+func TestHostsWithoutARulesTargetDoNotBlockItsAction(t *testing.T) {
 	Run(t, Config{Hosts: 4, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.Apply(App("cache", 1))

@@ -77,11 +77,11 @@ func stageOf(ctx context.Context, m *Mesh, name string) (string, error) {
 	return "", fmt.Errorf("there is no reflex %s", name)
 }
 
-// TestStagedReflex: a rule that fires wherever an app runs acts only on the first host, and
+// TestNewRuleActsOnOneHostBeforeItRollsOut: a rule that fires wherever an app runs acts only on the first host, and
 // only observes on the app's next host. It comes into force everywhere on time although the
 // leader dies. A new version that fires on many hosts at once and does not help is reverted after
 // its action on the first host, and the former version stays.
-func TestStagedReflex(t *testing.T) {
+func TestNewRuleActsOnOneHostBeforeItRollsOut(t *testing.T) {
 	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	zones := map[string]map[string]string{"h1": {"zone": "a"}, "h2": {"zone": "a"}, "h3": {"zone": "b"}, "h4": {"zone": "b"}, "h5": {"zone": "b"}}
 	Run(t, Config{Hosts: 5, Seed: 18, Surge: 1, Labels: zones}, func(t *testing.T, m *Mesh) {

@@ -105,7 +105,7 @@ func awaitWhy(m *Mesh, text string) {
 }
 
 // A copy whose data is gone stays down until the data is back, or a user gives it up.
-func TestMissingVolume(t *testing.T) {
+func TestCopyWithAMissingVolumeStaysDown(t *testing.T) {
 	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		c, home := startDatabase(t, m)
 		lose := func(dir, advice string) (putBack func() error) {

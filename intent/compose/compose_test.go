@@ -115,7 +115,7 @@ func read(t testing.TB, name string) []byte {
 	return src
 }
 
-func TestExamples(t *testing.T) {
+func TestExampleProjectsConvertToTheirGoldenHCL(t *testing.T) {
 	for _, name := range []string{"shop", "photos"} {
 		got := must(t, string(read(t, name+".yaml")), Options{}).HCL
 		if *update {
@@ -127,8 +127,8 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// TestLegacyConversion holds Options.Earlier to the output of the release that had no projects.
-func TestLegacyConversion(t *testing.T) {
+// TestLegacyConversionMatchesTheEarlierRelease holds Options.Earlier to the output of the release that had no projects.
+func TestLegacyConversionMatchesTheEarlierRelease(t *testing.T) {
 	for _, name := range []string{"shop", "photos"} {
 		want, err := hcl.Parse(name, read(t, name+".earlier.hcl"))
 		if err != nil {
@@ -257,7 +257,7 @@ to run the project with these differences, add --accept docker.sock,environmentt
 	must(t, src, Options{Direct: true, Earlier: true})
 }
 
-func TestLimits(t *testing.T) {
+func TestOversizedComposeFilesAreRefused(t *testing.T) {
 	repeat := func(n int, format string) (text string) {
 		for i := range n {
 			text += fmt.Sprintf(format, i)

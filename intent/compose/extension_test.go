@@ -130,7 +130,7 @@ func TestFileWithoutMirrorOrBackupKeepsTheDeployedOnes(t *testing.T) {
 	}
 }
 
-func TestExtensionRefusals(t *testing.T) {
+func TestInvalidGanglionExtensionsAreRefused(t *testing.T) {
 	db := func(value string) string { return shopWith(places{"db": value}) }
 	target := func(value string) string { return shopWith(places{"project": "{backup_target: {nas: " + value + "}}"}) }
 	renamed := func(key string) string { return strings.Replace(db("nas"), "x-ganglion", key, 1) }

@@ -86,7 +86,7 @@ func TestOpenPortsNeedConfirmation(t *testing.T) {
 	}
 }
 
-func TestPortModeHost(t *testing.T) {
+func TestPortInHostModeIsPublishedLocally(t *testing.T) {
 	const src = "services: {mail: {image: mail, ports: [{target: 25, published: 2525, mode: host}, '80:80']}}"
 	before := must(t, src, Options{Set: "p", BelowLineage: true})
 	now := must(t, src, Options{Set: "p", Apps: deployed("p", before)})

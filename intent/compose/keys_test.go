@@ -176,7 +176,9 @@ secrets: {tls: {external: true}}
 
 func TestConversionOfEachKey(t *testing.T) { testKeys(t, cases, Options{}) }
 
-func TestKeysOfEarlierReleases(t *testing.T) { testKeys(t, hostNetworkCases, Options{Earlier: true}) }
+func TestLegacyConversionOfEachComposeKey(t *testing.T) {
+	testKeys(t, hostNetworkCases, Options{Earlier: true})
+}
 
 func testKeys(t *testing.T, cases []keyCase, o Options) {
 	for _, tc := range cases {
@@ -202,7 +204,7 @@ func testKeys(t *testing.T, cases []keyCase, o Options) {
 	}
 }
 
-func TestJobsOfEarlierReleases(t *testing.T) {
+func TestWhichServicesBecomeJobsInLegacyConversion(t *testing.T) {
 	const steady = `, z: {image: z, restart: always}`
 	for services, job := range map[string]bool{
 		`a: {image: x, restart: "no"}` + steady:                                                      true,

@@ -51,7 +51,7 @@ func chosen(source, target, as string) string {
 	return fmt.Sprintf("{type: bind, source: %s, target: %s, x-ganglion: {as: %s}}", source, target, as)
 }
 
-func TestFormsOfMounts(t *testing.T) {
+func TestEachMountSyntaxIsConverted(t *testing.T) {
 	for services, want := range map[string]string{
 		`a: ["./site:/s"]}`:           `volume "site" { path = "/s" source = "./site" keep_first = true owner = "1000:1000" }`,
 		`a: ["./movies:/m"]}`:         `volume "movies" { path = "/m" owner = "1000:1000" mode = "0777" }`,

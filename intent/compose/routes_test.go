@@ -20,7 +20,7 @@ func routesOf(t *testing.T, keys string, o Options) (routes, notes string, err e
 	return strings.Join(list, ", "), fmt.Sprint(result.Notes), err
 }
 
-func TestRoutes(t *testing.T) {
+func TestRouteExtensionIsConvertedToIngressRoutes(t *testing.T) {
 	for keys, want := range map[string]string{
 		"x-ganglion-route: App.Example.com":                                                                    "app.example.com:0 auto", // the image's port
 		"expose: [3000]\nx-ganglion-route: a.example.com/api/":                                                 "a.example.com/api:3000 auto",

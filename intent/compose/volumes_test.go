@@ -34,7 +34,7 @@ func volumeProject(services string) string {
 	return "{name: p, volumes: {up: , v2: }, services: {" + strings.ReplaceAll(services, ": [", ": {image: x, volumes: [") + "}}"
 }
 
-func TestSharedVolumes(t *testing.T) {
+func TestVolumesSharedByServicesAreConverted(t *testing.T) {
 	for services, want := range map[string]string{
 		`a: ["up:/a:ro"]}, b: ["up:/b"]}`:                                                   "a:up@/a from b, b:up@/b shared",
 		`a: ["up:/a"], scale: 2}`:                                                           "a:up@/a shared",

@@ -18,7 +18,7 @@ func at(s string) time.Time {
 	return t
 }
 
-func TestNext(t *testing.T) {
+func TestNextDueTimeOfASchedule(t *testing.T) {
 	cases := []struct {
 		schedule, from string
 		want           []string

@@ -38,7 +38,7 @@ func newVars(t testing.TB) *Vars {
 	return v
 }
 
-func TestCondition(t *testing.T) {
+func TestConditionsEvaluateToTheExpectedResults(t *testing.T) {
 	values := given{Float(0.04), Int(4), String("SIGKILL"), Bool(false), Value{}, Int(-1), String("failed")}
 	cases := []struct {
 		src    string
@@ -95,7 +95,7 @@ func TestCondition(t *testing.T) {
 	}
 }
 
-func TestConditionReads(t *testing.T) {
+func TestConditionListsTheVariablesThatItReads(t *testing.T) {
 	c, err := newVars(t).Compile("exit.code != 0 && (link.up || exit.code > 3) && exit.signal.contains(unit.state)")
 	if err != nil {
 		t.Fatal(err)
@@ -115,7 +115,7 @@ func TestConditionReads(t *testing.T) {
 	}
 }
 
-func TestConditionRefuses(t *testing.T) {
+func TestInvalidConditionIsRefusedWithItsPosition(t *testing.T) {
 	cases := []struct {
 		src, why string
 		column   int
@@ -378,7 +378,7 @@ func BenchmarkCompileCondition(b *testing.B) {
 	}
 }
 
-func TestHostLabels(t *testing.T) {
+func TestConditionsCanReadHostLabels(t *testing.T) {
 	vars, err := NewVars([]Var{{HostLabels, StringType}})
 	if err != nil {
 		t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestPlacementMatches(t *testing.T) {
+func TestPlacementExpressionsMatchHostLabels(t *testing.T) {
 	labels := map[string]string{"zone": "a", "disk": "ssd", "rack": "12", "type": "edge", "host": "n1"}
 	cases := map[string]bool{
 		"zone != 'c'":                            true,
@@ -145,7 +145,7 @@ func TestCheckSyntax(t *testing.T) {
 	}
 }
 
-func TestCheck(t *testing.T) {
+func TestCheckDistinguishesPlacementsFromConditions(t *testing.T) {
 	if err := Check("zone", true); err == nil {
 		t.Error("a string was accepted for a placement")
 	}

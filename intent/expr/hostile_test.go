@@ -48,7 +48,7 @@ func hostile() []string {
 
 // A hostile condition is refused, or its evaluation ends within 5 ms for any values, with or
 // without a result. The fastest of several tries counts, because the machine may be busy.
-func TestHostileConditions(t *testing.T) {
+func TestHostileConditionIsRefusedOrEndsQuickly(t *testing.T) {
 	tiertest.Timed(t)
 	const limit, toRead = 5 * time.Millisecond, 250 * time.Millisecond
 	vars := newVars(t)

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-func TestLabelsOfAnyName(t *testing.T) {
+func TestPlacementCanReadLabelsOfAnyName(t *testing.T) {
 	host := map[string]string{"disk-type": "ssd", "namespace": "a", "k8s.io/zone": "b", "labels": "c", "int": "4"}
 	for src, want := range map[string]bool{
 		`labels['disk-type'] == 'ssd'`:                     true,

@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestBackupTargetBlocks(t *testing.T) {
+func TestBackupTargetBlocksAreParsed(t *testing.T) {
 	in, err := Parse("x.hcl", []byte(`
 backup_target "offsite" {
   repository = "s3:https://s3.example.com/bucket"
@@ -57,7 +57,7 @@ backup_target "nas" {
 }
 
 // No message repeats a credential. Only the excerpt of the user's own file below it does.
-func TestBackupTargetRefusals(t *testing.T) {
+func TestInvalidBackupTargetIsRefusedWithoutLeakingCredentials(t *testing.T) {
 	const ssh = "ssh_key = \"k\"\nknown_hosts = \"x\""
 	for _, c := range []struct{ repository, more, want string }{
 		{"", "", "a repository is required"},

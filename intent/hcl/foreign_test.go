@@ -45,7 +45,7 @@ func TestFieldNamesOfOtherToolsGetHints(t *testing.T) {
 }
 
 // Each answer to a mistake in a file says what to write.
-func TestMistakesInFiles(t *testing.T) {
+func TestErrorsForCommonMistakesSayWhatToWrite(t *testing.T) {
 	inApp := func(text string) string { return "app \"web\" {\nrun { command = [\"a\"] }\n" + text + "\n}" }
 	inReflex := func(when, act string) string { return "reflex \"r\" {\nwhen = \"" + when + "\"\nact = " + act + "\n}" }
 	for text, want := range map[string]string{

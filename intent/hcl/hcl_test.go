@@ -24,7 +24,7 @@ func example(t testing.TB) string {
 	return string(src)
 }
 
-func TestExampleOfTheReference(t *testing.T) {
+func TestReferenceExampleParsesAsExpected(t *testing.T) {
 	got, err := Parse("web.hcl", []byte(example(t)))
 	if err != nil {
 		t.Fatal(err)
@@ -443,7 +443,7 @@ func assertAllSet(t *testing.T, v reflect.Value, path string, excused map[string
 	}
 }
 
-func TestHostileFiles(t *testing.T) {
+func TestHostileFilesGetABoundedError(t *testing.T) {
 	for name, src := range map[string]string{
 		"brackets":     "a = " + strings.Repeat("[", 100_000),
 		"parentheses":  "a = " + strings.Repeat("(", 100_000),
@@ -476,9 +476,9 @@ func TestHostileFiles(t *testing.T) {
 	}
 }
 
-// TestExpressionsOfAllSizes: two packages bound expressions independently, and their limits
+// TestExpressionSizeLimitsAgreeAcrossPackages: two packages bound expressions independently, and their limits
 // agree.
-func TestExpressionsOfAllSizes(t *testing.T) {
+func TestExpressionSizeLimitsAgreeAcrossPackages(t *testing.T) {
 	for size, ok := range map[int]bool{intent.MaxExpression: true, intent.MaxExpression + 1: false} {
 		src := "zone == '" + strings.Repeat("z", size-len("zone == ''")) + "'"
 		a := intent.App{Name: "a", Run: intent.Run{Command: []string{"a"}}, Place: intent.Place{Require: []string{src}}}
@@ -548,7 +548,7 @@ func FuzzParse(f *testing.F) {
 }
 
 // A port may be called by a number, which HCL reads as one: the name stays as written.
-func TestPortsCalledByNumbers(t *testing.T) {
+func TestNumericPortNamesStayAsWritten(t *testing.T) {
 	for _, name := range []string{"8080", "080", "0"} {
 		in, err := Parse("app.hcl", []byte(`app "web" {
   run { command = ["web", "-p=${port.`+name+`}"] }

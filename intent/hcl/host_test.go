@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestHostRefusals(t *testing.T) {
+func TestInvalidHostBlocksAreRefused(t *testing.T) {
 	for text, want := range map[string]string{
 		`host "*" { bind = "10.0.0.1" }`:                                   `"bind"`,
 		`host "web-*" {}`:                                                  "name",

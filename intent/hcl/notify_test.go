@@ -8,7 +8,7 @@ import (
 )
 
 // No message repeats a credential. Only the excerpt of the user's own file below it does.
-func TestNotifyRefusals(t *testing.T) {
+func TestInvalidNotifyBlockIsRefusedWithoutLeakingCredentials(t *testing.T) {
 	const good = "url = \"https://example.org/x\"\n"
 	for body, want := range map[string]string{
 		"":                                     "an address is required",

@@ -502,8 +502,8 @@ func note(set map[string]bool, v reflect.Value) {
 	}
 }
 
-// TestPrintExamples: the examples survive the round trip to the mesh.
-func TestPrintExamples(t *testing.T) {
+// TestPrintedExamplesRoundTrip: the examples survive the round trip to the mesh.
+func TestPrintedExamplesRoundTrip(t *testing.T) {
 	files, err := filepath.Glob("../../examples/*/*.hcl")
 	if err != nil || len(files) < 5 {
 		t.Fatalf("%d files, %v", len(files), err)
@@ -528,9 +528,9 @@ func TestPrintExamples(t *testing.T) {
 	}
 }
 
-// TestPrintAnyText: every text that a file can hold comes back as it was. HCL holds
+// TestAnyStringSurvivesPrintingAndParsing: every text that a file can hold comes back as it was. HCL holds
 // texts in their composed form alone.
-func TestPrintAnyText(t *testing.T) {
+func TestAnyStringSurvivesPrintingAndParsing(t *testing.T) {
 	piece := rapid.OneOf(rapid.String(), rapid.SampledFrom([]string{
 		"$", "%", "{", "}", "${", "%{", "$$", "\\", "\"", "\n", "${copy.n}", "${port.http}",
 		"${port.8080}", "${port.1e5}", "${port.a--b}", "${host.name}", "${port.9x}",

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestSecretBlocks(t *testing.T) {
+func TestSecretBlocksAreParsed(t *testing.T) {
 	const file = `app "db" {
   run {
     command = ["postgres", "$${secret.tls}"]

@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestSenseBlocks(t *testing.T) {
+func TestSenseBlocksAreParsed(t *testing.T) {
 	in, err := Parse("x.hcl", []byte(`
 sense "warm" {
   command = ["/bin/warm", "-c"]

@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestSettingsOfRun(t *testing.T) {
+func TestRunBlockSettingsAreParsedAndPrinted(t *testing.T) {
 	read := func(run, app string) (intent.Intents, error) {
 		return Parse("a.hcl", []byte("app \"web\" {\nrun {\n"+run+"\ncommand = [\"a\"]\n}\n"+app+"\n}\n"))
 	}
@@ -45,7 +45,7 @@ func TestSettingsOfRun(t *testing.T) {
 	}
 }
 
-func TestJobWithoutRetries(t *testing.T) {
+func TestRestartLimitOfZeroIsParsedForJobs(t *testing.T) {
 	const app = "app \"a\" {\nrun { command = [\"a\"] }\nrestart { limit = 0 }\n"
 	in, err := Parse("a.hcl", []byte(app+"schedule = \"@every 1d\"\n}"))
 	if err != nil || !in.Apps[0].Restart.Never || in.Apps[0].Schedule != "@every 24h" {
@@ -59,7 +59,7 @@ func TestJobWithoutRetries(t *testing.T) {
 	}
 }
 
-func TestBodyOfAWebhook(t *testing.T) {
+func TestWebhookBodyIsParsedAndPrinted(t *testing.T) {
 	read := func(text string) (intent.Intents, error) {
 		return Parse("a.hcl", []byte("reflex \"r\" {\nwhen = \"true\"\nlimit = \"3/1d\"\nact = [webhook(\"https://example.org\", { text = \""+text+"\" })]\n}"))
 	}

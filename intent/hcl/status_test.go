@@ -12,7 +12,7 @@ func parseCheck(kind, fields string) (intent.Intents, error) {
 	return Parse("a.hcl", []byte("app \"web\" {\nrun { command = [\"web\"] }\nport \"http\" {}\ncheck \""+kind+"\" {\n"+fields+"\n}\n}\n"))
 }
 
-func TestRequestOfAnHTTPCheck(t *testing.T) {
+func TestHTTPCheckRequestFieldsAreParsed(t *testing.T) {
 	version := func(fields string) string {
 		t.Helper()
 		in, err := parseCheck("http", fields)

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestLiteralBraces(t *testing.T) {
+func TestEscapedPlaceholdersReachTheProgramLiterally(t *testing.T) {
 	for written, received := range map[string]string{
 		`"'$${port.http}' $${HOME:-/tmp} ${port.http}"`: "'${port.http}' ${HOME:-/tmp} <port.http>",
 		`"$${LEVEL}-$${MSG} $${"`:                       "${LEVEL}-${MSG} ${",
@@ -42,7 +42,7 @@ func TestBracesInExpressionsAreText(t *testing.T) {
 	}
 }
 
-func TestMessagesShowTheEscape(t *testing.T) {
+func TestTemplateErrorsShowHowToEscapeBraces(t *testing.T) {
 	for word, escape := range map[string]string{
 		"curl -w %{http_code}": "%%{", "${HOME:-/tmp}": "$${", "${HOME}": "$${", "${1}": "$${", "${#A}": "$${", "${A[@]}": "$${", "${A%.*}": "$${",
 	} {

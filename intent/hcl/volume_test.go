@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestVolumeBlocks(t *testing.T) {
+func TestVolumeBlocksAreParsedAndValidated(t *testing.T) {
 	read := func(blocks string) (intent.Intents, error) {
 		return Parse("a.hcl", []byte("app \"redis\" {\n  run { command = [\"redis-server\"] }\n"+blocks+"\n}\n"))
 	}

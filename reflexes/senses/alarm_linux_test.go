@@ -9,7 +9,7 @@ import (
 
 // An alarm fires once per setting, never early, and never for a replaced time. Closing it
 // ends a wait with an error.
-func TestAlarm(t *testing.T) {
+func TestAlarmFiresOnceAndNeverEarly(t *testing.T) {
 	a := must[*alarm](t)(newAlarm())
 	for _, d := range []time.Duration{time.Microsecond, 250 * time.Microsecond, 20 * time.Millisecond} {
 		set := bootNow()

@@ -97,7 +97,7 @@ func TestHTTPEndlessBodyAndHugeHeader(t *testing.T) {
 	}
 }
 
-func TestTCP(t *testing.T) {
+func TestTCPProbeTriesEachAddress(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -121,7 +121,7 @@ func TestTCP(t *testing.T) {
 	}
 }
 
-func TestExec(t *testing.T) {
+func TestExecProbeReportsTheCommandsResult(t *testing.T) {
 	target := Target{Exec: func(_ context.Context, argv []string) ([]byte, error) {
 		if argv[0] == "good" {
 			return []byte("noise"), nil
@@ -137,7 +137,7 @@ func TestExec(t *testing.T) {
 	}
 }
 
-func TestNewProbeRefuses(t *testing.T) {
+func TestNewProbeRefusesInvalidChecks(t *testing.T) {
 	two := Target{Addrs: []string{"127.0.0.1"}, Ports: map[string]int{"a": 1, "b": 2}}
 	for name, c := range map[string]intent.Check{
 		"no port named of two": {Type: intent.CheckTCP},

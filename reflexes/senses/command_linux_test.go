@@ -102,7 +102,7 @@ func TestCommandStatusAndError(t *testing.T) {
 	}
 }
 
-func TestCommandOutputs(t *testing.T) {
+func TestCommandOutputIsConvertedToReadings(t *testing.T) {
 	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Run: says("")}))
 	long := strings.Repeat("ä", 500)
 	for out, want := range map[string]struct {
@@ -135,7 +135,7 @@ func says(text string) func(context.Context) ([]byte, error) {
 	return func(context.Context) ([]byte, error) { return []byte(text), nil }
 }
 
-func TestNewCommandRefuses(t *testing.T) {
+func TestNewCommandRefusesInvalidConfig(t *testing.T) {
 	good := CommandConfig{Target: "x", Now: bootNow, Run: says("")}
 	if _, err := NewCommand(good); err != nil {
 		t.Fatal(err)

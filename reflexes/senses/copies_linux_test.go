@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// TestUsageOfAProcess: a copy that shares the test's cgroups is measured by its first
+// TestCopyWithoutACgroupIsMeasuredByItsFirstProcess: a copy that shares the test's cgroups is measured by its first
 // process.
-func TestUsageOfAProcess(t *testing.T) {
+func TestCopyWithoutACgroupIsMeasuredByItsFirstProcess(t *testing.T) {
 	cmd := start(t, "/bin/sh", "-c", "while :; do :; done")
 	copies := copiesOf(Copy{ID: "web/1", PID: cmd.Process.Pid, Memory: 1 << 30, CPU: 0.5})
 	u := must[*Usage](t)(NewUsage(CopiesConfig{Now: bootNow, Copies: copies, Interval: 100 * time.Millisecond}))
@@ -42,8 +42,8 @@ func TestUsageOfAProcess(t *testing.T) {
 	}
 }
 
-// TestUsageOfAGroup: the usage of a copy includes its whole cgroup.
-func TestUsageOfAGroup(t *testing.T) {
+// TestUsageOfACopyIncludesItsWholeCgroup: the usage of a copy includes its whole cgroup.
+func TestUsageOfACopyIncludesItsWholeCgroup(t *testing.T) {
 	want := cgroupDirs{v2: groupV2(t, "memory", "pids")}
 	usage := filepath.Join(want.v2, "memory.current")
 	if want.v2 == "" {

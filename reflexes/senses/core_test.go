@@ -10,8 +10,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-// TestWindow compares the window with a model that keeps all readings.
-func TestWindow(t *testing.T) {
+// TestCounterWindowAgreesWithAModel compares the window with a model that keeps all readings.
+func TestCounterWindowAgreesWithAModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const span, step = time.Second, 50 * time.Millisecond
 		w := newCounterWindow(span, step)
@@ -46,7 +46,7 @@ func TestWindow(t *testing.T) {
 	})
 }
 
-func TestWindowRatio(t *testing.T) {
+func TestCounterWindowComputesTheShareOfTime(t *testing.T) {
 	w := newCounterWindow(time.Second, 50*time.Millisecond)
 	var total time.Duration
 	for at := time.Duration(0); at < time.Second; at += 50 * time.Millisecond {
@@ -116,7 +116,7 @@ func TestWindowRatioAfterSlowPolling(t *testing.T) {
 	}
 }
 
-func TestDiskFullIn(t *testing.T) {
+func TestTimeUntilADiskIsFullIsPredicted(t *testing.T) {
 	const mb = 1 << 20
 	d := newDiskFillPredictor("/data", "8:1")
 	at, free := time.Duration(0), int64(1000*mb)
@@ -144,7 +144,7 @@ func TestDiskFullIn(t *testing.T) {
 	}
 }
 
-func TestClockWatch(t *testing.T) {
+func TestClockJumpsAndSuspendsAreDetected(t *testing.T) {
 	c := clockJumpDetector{interval: time.Second}
 	boot, wall := time.Hour, time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	look := func(passed, drift time.Duration) (gap, step float64) {
@@ -197,7 +197,7 @@ func last(facts []reflexes.Reading, id reflexes.VarID, name string) (v reflexes.
 	return v, ok
 }
 
-func TestLinkTable(t *testing.T) {
+func TestLinkTableEmitsOnlyChangesOfInterfaces(t *testing.T) {
 	table := newLinkTable()
 	facts := table.updateLink(2, "eth0", true, 1, nil)
 	if len(facts) != 4 {

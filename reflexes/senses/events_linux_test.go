@@ -74,8 +74,8 @@ func TestEventsAreCounted(t *testing.T) {
 	hears(Message{ID: "4", Subject: "x"}, true)
 }
 
-// TestEventsWithoutNATS: a sense that cannot listen says why.
-func TestEventsWithoutNATS(t *testing.T) {
+// TestEventSenseExplainsWhyItCannotListen: a sense that cannot listen says why.
+func TestEventSenseExplainsWhyItCannotListen(t *testing.T) {
 	want := errors.New("no server")
 	s := must[*Events](t)(NewEvents(EventsConfig{Target: "x", Now: bootNow, Listen: func(context.Context, func(), func(Message)) error { return want }}))
 	if err := s.Run(t.Context(), func(f []reflexes.Reading) { t.Errorf("told %v", f) }); !errors.Is(err, want) {

@@ -58,9 +58,9 @@ func do(t testing.TB, errs ...error) {
 	}
 }
 
-// TestFileChanges changes a file in all usual ways. The size differs each time, because
+// TestEachKindOfFileChangeIsSensed changes a file in all usual ways. The size differs each time, because
 // two changes within 10 ms may get the same timestamp.
-func TestFileChanges(t *testing.T) {
+func TestEachKindOfFileChangeIsSensed(t *testing.T) {
 	dir := t.TempDir()
 	file, tmp := filepath.Join(dir, "app.conf"), filepath.Join(dir, ".app.conf.tmp")
 	write := func(path string, size int) error { return os.WriteFile(path, make([]byte, size), 0o644) }
@@ -97,9 +97,9 @@ func TestFileChanges(t *testing.T) {
 	}
 }
 
-// TestFileBehindALink: a link in the same directory is exchanged, as Kubernetes
+// TestSwappedSymlinkCountsAsAFileChange: a link in the same directory is exchanged, as Kubernetes
 // exchanges what it mounts.
-func TestFileBehindALink(t *testing.T) {
+func TestSwappedSymlinkCountsAsAFileChange(t *testing.T) {
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
 	do(t, os.Mkdir(in("v1"), 0o755), os.Mkdir(in("v2"), 0o755), os.WriteFile(in("v1/a"), []byte("1"), 0o644), os.WriteFile(in("v2/a"), []byte("22"), 0o644),
@@ -129,8 +129,8 @@ func TestFileChangesWhileIdleAreNotCounted(t *testing.T) {
 	}
 }
 
-// TestDirectoryChanges: each change in a watched directory is emitted separately.
-func TestDirectoryChanges(t *testing.T) {
+// TestEachChangeInADirectoryIsEmitted: each change in a watched directory is emitted separately.
+func TestEachChangeInADirectoryIsEmitted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "conf.d")
 	w := watch(t, newFiles(t, dir))
 	do(t, os.Mkdir(dir, 0o755))
@@ -156,9 +156,9 @@ func TestDirectoryChanges(t *testing.T) {
 	}
 }
 
-// TestLostFileChanges: an overflow of the kernel's event queue counts as a change of the
+// TestInotifyOverflowCountsAsAChange: an overflow of the kernel's event queue counts as a change of the
 // directory.
-func TestLostFileChanges(t *testing.T) {
+func TestInotifyOverflowCountsAsAChange(t *testing.T) {
 	dir := t.TempDir()
 	var facts []reflexes.Reading
 	f := newFiles(t, dir)
@@ -173,7 +173,7 @@ func TestLostFileChanges(t *testing.T) {
 	}
 }
 
-func TestNewFilesRefuses(t *testing.T) {
+func TestNewFilesRefusesInvalidConfig(t *testing.T) {
 	for name, cfg := range map[string]FilesConfig{
 		"no clock":   {Target: "x", Paths: []string{"/a"}},
 		"no name":    {Now: bootNow, Paths: []string{"/a"}},

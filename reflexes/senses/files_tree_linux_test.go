@@ -19,8 +19,8 @@ func newTree(t *testing.T, root string, relook time.Duration) *Files {
 	return must[*Files](t)(NewFiles(FilesConfig{Target: "x", Paths: []string{"/app"}, Tree: true, Root: root, Now: bootNow, Relook: relook}))
 }
 
-// TestTreeChanges never polls, so inotify must report each change.
-func TestTreeChanges(t *testing.T) {
+// TestChangesInADirectoryTreeAreSensedWithoutPolling never polls, so inotify must report each change.
+func TestChangesInADirectoryTreeAreSensedWithoutPolling(t *testing.T) {
 	root := t.TempDir()
 	write := func(path string) error { return os.WriteFile(root+path, []byte("x"), 0o644) }
 	do(t, os.MkdirAll(root+"/app/a/b", 0o755), os.MkdirAll(root+"/other/deep", 0o755))

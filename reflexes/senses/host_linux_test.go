@@ -31,7 +31,7 @@ func ratio(v reflexes.Value) bool {
 	return v.Known() && v.AsFloat() >= 0 && v.AsFloat() <= 1
 }
 
-func TestHostSenses(t *testing.T) {
+func TestHostSensesReadThisMachine(t *testing.T) {
 	cfg := HostConfig{Now: bootNow, Interval: 20 * time.Millisecond}
 	memory := listen(t, must[Sense](t)(NewMemory(cfg)))
 	memory.waitFor(reflexes.HostMemAvail, "", ratio)
@@ -50,7 +50,7 @@ func TestHostSenses(t *testing.T) {
 	limits.waitFor(reflexes.HostFiles, "", ratio)
 }
 
-func TestBusyRatio(t *testing.T) {
+func TestCPUBusyRatioIsComputedFromCounters(t *testing.T) {
 	var b busyRatio
 	look := func(stat string) (v reflexes.Value, ok bool) {
 		facts, err := b.appendReadings(0, [][]byte{[]byte(stat)}, nil)
@@ -180,8 +180,8 @@ func pressureFiles(t testing.TB, dir string, us int) {
 	}
 }
 
-// TestGauge samples every half second of a fake clock.
-func TestGauge(t *testing.T) {
+// TestPressureGaugeSamplesOverTime samples every half second of a fake clock.
+func TestPressureGaugeSamplesOverTime(t *testing.T) {
 	dir := t.TempDir()
 	pressureFiles(t, dir, 0)
 	now := time.Hour
@@ -244,7 +244,7 @@ func TestPressureWithoutKernelSupport(t *testing.T) {
 	}
 }
 
-func TestDisks(t *testing.T) {
+func TestDiskSenseMeasuresARealFileSystem(t *testing.T) {
 	needRoot(t)
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m,nr_inodes=100"); err != nil {
@@ -278,8 +278,8 @@ func TestDisks(t *testing.T) {
 	e.waitFor(reflexes.DiskFree, dir, unknown)
 }
 
-// TestDiskInSandbox has a disk that is read-only in the agent's own mounts alone.
-func TestDiskInSandbox(t *testing.T) {
+// TestDiskThatIsReadOnlyOnlyInTheAgentsSandbox has a disk that is read-only in the agent's own mounts alone.
+func TestDiskThatIsReadOnlyOnlyInTheAgentsSandbox(t *testing.T) {
 	needRoot(t)
 	dir, proc := t.TempDir(), t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {

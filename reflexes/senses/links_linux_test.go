@@ -119,8 +119,8 @@ func (n *netns) down(t testing.TB, link netlink.Link) {
 	}
 }
 
-// TestLinks covers each kind of link change, in its own network namespace.
-func TestLinks(t *testing.T) {
+// TestEachKindOfNetworkLinkChangeIsSensed covers each kind of link change, in its own network namespace.
+func TestEachKindOfNetworkLinkChangeIsSensed(t *testing.T) {
 	ns := newNetns(t)
 	first, end := ns.cable(t, "d0", "far0")
 	sense := newLinks(t)
@@ -163,9 +163,9 @@ func TestLinks(t *testing.T) {
 	e.wait("its end", from, func(f reflexes.Reading) bool { return f.Var == reflexes.LinkUp && !f.Value.Known() })
 }
 
-// TestLinksAfterAnInterruption: the sense finds changes from the time when it did not run
+// TestLinkChangesAreFoundAfterTheSenseRestarts: the sense finds changes from the time when it did not run
 // by comparison.
-func TestLinksAfterAnInterruption(t *testing.T) {
+func TestLinkChangesAreFoundAfterTheSenseRestarts(t *testing.T) {
 	ns := newNetns(t)
 	a, _ := ns.cable(t, "a0", "far0")
 	b, _ := ns.cable(t, "b0", "far1")
@@ -231,9 +231,9 @@ func TestLostLinkChangesAreFound(t *testing.T) {
 	}
 }
 
-// TestLinkFlood changes links faster than the sense may be able to read. The sense keeps
+// TestFloodOfLinkChangesEndsInTheFinalState changes links faster than the sense may be able to read. The sense keeps
 // running and emits their final state.
-func TestLinkFlood(t *testing.T) {
+func TestFloodOfLinkChangesEndsInTheFinalState(t *testing.T) {
 	ns := newNetns(t)
 	links := make([]netlink.Link, 4)
 	for i := range links {

@@ -23,9 +23,9 @@ func TestLinkDownWhileIdleIsNotCounted(t *testing.T) {
 	}
 }
 
-// TestMissedLinks: a link that a rule names is down while it is absent, across runs of the
+// TestAbsentLinkThatARuleNamesCountsAsDown: a link that a rule names is down while it is absent, across runs of the
 // sense and renames, and keeps its counter. Other absent links are unknown.
-func TestMissedLinks(t *testing.T) {
+func TestAbsentLinkThatARuleNamesCountsAsDown(t *testing.T) {
 	table := newLinkTable()
 	up := func(facts []reflexes.Reading, name string) reflexes.Value {
 		v, _ := last(facts, reflexes.LinkUp, name)

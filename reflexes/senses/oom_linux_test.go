@@ -61,9 +61,9 @@ func newOOM(t testing.TB, copies *MonitoredCopies) *OOM {
 	return must[*OOM](t)(NewOOM(OOMConfig{CopiesConfig: CopiesConfig{Now: bootNow, Copies: copies}}))
 }
 
-// TestOOMOfAGroup has the kernel kill processes of a copy that has a memory
+// TestOOMKillInACopysOwnCgroupIsSensed has the kernel kill processes of a copy that has a memory
 // group of its own.
-func TestOOMOfAGroup(t *testing.T) {
+func TestOOMKillInACopysOwnCgroupIsSensed(t *testing.T) {
 	dir, counter := memoryGroup(t)
 	cmd, eat := hog(t, true, dir)
 	copies := copiesOf(Copy{ID: "web/1", PID: cmd.Process.Pid})
@@ -134,7 +134,7 @@ func writeEvents(t *testing.T, dir string, atLimit, lacked, kills int) {
 	}
 }
 
-func TestOOMOfVersion2(t *testing.T) {
+func TestOOMKillsAreReadFromCgroupV2Events(t *testing.T) {
 	dir := t.TempDir()
 	write := func(kills int) { writeEvents(t, dir, 9, 1, kills) }
 	write(0)
@@ -311,7 +311,7 @@ func TestKernelLog(t *testing.T) {
 	again.handleRecord([]byte("6,0,0,-;old"), func([]byte) { t.Error("an old message is told again") })
 }
 
-func TestKernelMessages(t *testing.T) {
+func TestKernelLogRecordsAreRead(t *testing.T) {
 	var told []string
 	k := &kmsgReader{nextSeq: 10}
 	tell := func(text []byte) { told = append(told, string(text)) }

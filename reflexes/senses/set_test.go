@@ -329,7 +329,7 @@ func TestFailureIsLoggedOnce(t *testing.T) {
 	})
 }
 
-func TestRetriesBeginAnewAfterALongRun(t *testing.T) {
+func TestSenseBackoffResetsAfterALongTimeWithoutFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var pauses []time.Duration
 		ended := time.Now()
@@ -462,7 +462,7 @@ func TestMailboxAllocatesNothing(t *testing.T) {
 	}
 }
 
-func TestNewRefuses(t *testing.T) {
+func TestNewRefusesInvalidConfig(t *testing.T) {
 	x := &scripted{name: "x"}
 	for name, cfg := range map[string]Config{
 		"no clock":    {Senses: []Sense{x}},

@@ -114,9 +114,9 @@ func (r *reactor) fires() reflexes.Firing {
 	}
 }
 
-// TestNICDown takes the peer of a link down, or deletes the link, as happens to a tunnel
+// TestRuleReactsToANetworkLinkGoingDown takes the peer of a link down, or deletes the link, as happens to a tunnel
 // when its program exits.
-func TestNICDown(t *testing.T) {
+func TestRuleReactsToANetworkLinkGoingDown(t *testing.T) {
 	for name, fault := range map[string]func(*netns, netlink.Link) error{
 		"far end down": func(ns *netns, end netlink.Link) error { return ns.LinkSetDown(end) },
 		"gone":         func(ns *netns, end netlink.Link) error { return ns.LinkDel(end) },
@@ -138,8 +138,8 @@ func TestNICDown(t *testing.T) {
 	}
 }
 
-// TestDiskFilling fills the file system of the rule's target directory.
-func TestDiskFilling(t *testing.T) {
+// TestRuleReactsToAFillingDisk fills the file system of the rule's target directory.
+func TestRuleReactsToAFillingDisk(t *testing.T) {
 	needRoot(t)
 	mount := t.TempDir()
 	if err := unix.Mount("tmpfs", mount, "tmpfs", 0, "size=1m"); err != nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/reflexes"
 )
 
-func TestUnitTable(t *testing.T) {
+func TestUnitTableTracksStatesAndFailures(t *testing.T) {
 	table := newUnitTable()
 	facts := table.updateUnit("web.service", "failed", "failed", 1, nil)
 	if v, _ := last(facts, reflexes.UnitFailures, "web.service"); v != reflexes.Int(0) || len(facts) != 3 {
@@ -79,7 +79,7 @@ func TestUnitFailuresWhileIdleAreNotCounted(t *testing.T) {
 	}
 }
 
-func TestUnitName(t *testing.T) {
+func TestUnitNameIsDecodedFromItsDBusPath(t *testing.T) {
 	for path, want := range map[string]string{
 		unitPath + "web_2eservice":                          "web.service",
 		unitPath + "_2d_2emount":                            "-.mount",

@@ -358,7 +358,7 @@ func TestSourceUpdateRemovesOnlyItsOwnFiles(t *testing.T) {
 	}
 }
 
-func TestAVolumeOfOneFile(t *testing.T) {
+func TestVolumeCanBeASingleFile(t *testing.T) {
 	v, dir := newVolume(t)
 	v.File, v.Mode = "s.json", new(fs.FileMode(0o666))
 	source := func(text string) string {

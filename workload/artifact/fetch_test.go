@@ -111,7 +111,7 @@ func checkFetched(t *testing.T, s *Store, d Digest, data []byte) {
 	}
 }
 
-func TestFetchFromAll(t *testing.T) {
+func TestFetchUsesAllSourceHosts(t *testing.T) {
 	data := noise(1, 20*ChunkSize+5)
 	d, ps := peers(3, data)
 	for _, p := range ps {
@@ -411,8 +411,8 @@ func (p *walledPeer) Describe(ctx context.Context, _ Digest) (PackageDescription
 	return PackageDescription{}, ctx.Err()
 }
 
-// TestOneSilentSource: a fetch does not wait for a silent host if others have the package.
-func TestOneSilentSource(t *testing.T) {
+// TestFetchDoesNotWaitForASilentSource: a fetch does not wait for a silent host if others have the package.
+func TestFetchDoesNotWaitForASilentSource(t *testing.T) {
 	tiertest.Timed(t)
 	data := noise(9, ChunkSize)
 	d, ps := peers(1, data)

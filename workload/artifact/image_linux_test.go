@@ -60,7 +60,7 @@ func checkContent(t *testing.T, dir string, want map[string]string) {
 func symlink(name, to string) member  { return member{name: name, kind: tar.TypeSymlink, link: to} }
 func hardlink(name, to string) member { return member{name: name, kind: tar.TypeLink, link: to} }
 
-func TestImageOfEveryFormat(t *testing.T) {
+func TestImageLayersOfEveryFormatAreUnpacked(t *testing.T) {
 	s := imageStore(t)
 	empty := makeTar(t)
 	im := putImage(t, s,
@@ -83,7 +83,7 @@ func TestImageOfEveryFormat(t *testing.T) {
 	}
 }
 
-func TestAttributesOfAnImage(t *testing.T) {
+func TestUnpackedImageKeepsFileAttributes(t *testing.T) {
 	const attribute = "security.capability"
 	netRaw := "\x01\x00\x00\x02\x00\x20" + strings.Repeat("\x00", 14)
 	caps := map[string]string{"SCHILY.xattr." + attribute: netRaw}
@@ -119,8 +119,8 @@ func TestAttributesOfAnImage(t *testing.T) {
 	}
 }
 
-// TestHostileLayers aims layers at a directory outside of the store.
-func TestHostileLayers(t *testing.T) {
+// TestHostileLayersCannotWriteOutsideTheStore aims layers at a directory outside of the store.
+func TestHostileLayersCannotWriteOutsideTheStore(t *testing.T) {
 	s, canary := imageStore(t), t.TempDir()
 	write(t, canary, map[string]string{"file": "alive"})
 	before := [2]unix.Stat_t{lstat(t, canary), lstat(t, canary, "file")}
@@ -276,7 +276,7 @@ func TestDamagedLayerIsFetchedAgain(t *testing.T) {
 	}
 }
 
-func TestCollectImages(t *testing.T) {
+func TestGarbageCollectionKeepsImagesInUse(t *testing.T) {
 	s := imageStore(t)
 	base := makeTar(t, member{name: "base", body: "1"})
 	pinned, unused := putImage(t, s, base), putImage(t, s, base, makeTar(t, member{name: "unused", body: "2"}))

@@ -81,9 +81,9 @@ func TestListReadsALayerOnce(t *testing.T) {
 	}
 }
 
-// TestDamagedLayers: a layer that was pushed damaged is refused. One that changed on this disk is
+// TestDamagedLayersAreRefusedOrForgotten: a layer that was pushed damaged is refused. One that changed on this disk is
 // forgotten, so that it is fetched again.
-func TestDamagedLayers(t *testing.T) {
+func TestDamagedLayersAreRefusedOrForgotten(t *testing.T) {
 	plain := makeTar(t, member{name: "a", body: string(noise(1, 8000))})
 	flip := func(b []byte, i int) []byte { b = bytes.Clone(b); b[i] ^= 1; return b }
 	gz, zst := gzipped(t, plain), zstded(t, plain)
@@ -123,7 +123,7 @@ func (r *repeated) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func TestLayerOfEndlessFiles(t *testing.T) {
+func TestLayerOfEndlessFilesTakesBoundedMemory(t *testing.T) {
 	tiertest.Slow(t, "measures memory, which the race detector changes")
 	r := &repeated{header: makeTar(t, member{name: "some/empty/file"})[:512]}
 	var before, after runtime.MemStats

@@ -50,7 +50,7 @@ const firstDigest = "sha256:76ffe0d99abdc7b8fa58372c2dce7df813e5fead12bd1495342d
 // An app that was declared with the first release keeps its package. If an update of the
 // compressor fails this test, the old form cannot be reproduced: delete RepackInLegacyFormat, and say
 // in the changelog that such apps get a new version at the next apply.
-func TestEarlierFormOfPackages(t *testing.T) {
+func TestLegacyPackageFormatIsReproduced(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir, webDir)
 	if err := os.Chmod(filepath.Join(dir, "bin/web"), 0o755); err != nil {
@@ -108,7 +108,7 @@ func TestEqualDirectoriesHaveEqualDigests(t *testing.T) {
 	}
 }
 
-func TestPrepareFiles(t *testing.T) {
+func TestLocalFilesArePreparedAsPackages(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir()) // other processes also pack into the shared one
 	dir := t.TempDir()
 	archive := string(gzipped(t, makeTar(t, good...)))

@@ -10,7 +10,7 @@ import (
 )
 
 // Damaged metadata is rebuilt from the package, because no other host may have it.
-func TestDamagedMeta(t *testing.T) {
+func TestDamagedMetadataIsRebuiltFromThePackage(t *testing.T) {
 	data := noise(1, 2*ChunkSize+17)
 	for name, spoil := range map[string]func(path string) error{
 		"missing": os.Remove,

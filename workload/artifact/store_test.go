@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-func TestPutAndOpen(t *testing.T) {
+func TestStoredPackageCanBeReadBack(t *testing.T) {
 	s := newStore(t)
 	data := noise(1, 3*ChunkSize+17)
 	d, err := s.Put(t.Context(), bytes.NewReader(data), PutOptions{Name: "../x/web 1.tar.gz"})
@@ -47,7 +47,7 @@ func TestPutAndOpen(t *testing.T) {
 	}
 }
 
-func TestPutRefuses(t *testing.T) {
+func TestPutRefusesOversizedAndMismatchedPackages(t *testing.T) {
 	s := newStore(t, func(c *Config) { c.Limits.Package = 1000 })
 	absent := Digest("sha256:" + string(bytes.Repeat([]byte("0"), 64)))
 	cut, cancel := context.WithCancel(t.Context())
@@ -93,9 +93,9 @@ type broken struct{}
 
 func (broken) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
 
-// TestCollect: pinned packages stay, whatever their size. Of the others, the least
+// TestGarbageCollectionRemovesLeastRecentlyUsedPackages: pinned packages stay, whatever their size. Of the others, the least
 // recently used are removed until the bound is met.
-func TestCollect(t *testing.T) {
+func TestGarbageCollectionRemovesLeastRecentlyUsedPackages(t *testing.T) {
 	s := newStore(t)
 	var d []Digest
 	for i := range 6 {
@@ -229,7 +229,7 @@ func checkWhole(t *testing.T, s *Store, info Info, want map[Digest][]byte) {
 	}
 }
 
-func TestModesOfTheStore(t *testing.T) {
+func TestPermissionsOfTheStoresDirectories(t *testing.T) {
 	s := newStore(t)
 	put(t, s, []byte("x"))
 	got := map[string]fs.FileMode{}

@@ -98,7 +98,7 @@ func TestOnlyFlushedTreesAreTrustedAfterAReboot(t *testing.T) {
 	}
 }
 
-func TestPlainPackages(t *testing.T) {
+func TestSingleFilePackageIsUnpackedUnderItsName(t *testing.T) {
 	s := newStore(t)
 	d := put(t, s, []byte("#!/bin/sh\n"))
 	if _, err := s.Unpack(t.Context(), d, ""); !errors.Is(err, ErrRefused) {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestID(t *testing.T) {
+func TestIDIsTheKernelsBootID(t *testing.T) {
 	want, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		t.Fatal(err)
@@ -19,8 +19,8 @@ func TestID(t *testing.T) {
 	}
 }
 
-// TestNow compares the clock with /proc/uptime, which has a resolution of 10 ms.
-func TestNow(t *testing.T) {
+// TestNowAgreesWithProcUptime compares the clock with /proc/uptime, which has a resolution of 10 ms.
+func TestNowAgreesWithProcUptime(t *testing.T) {
 	before := Now()
 	raw, err := os.ReadFile("/proc/uptime")
 	if err != nil {

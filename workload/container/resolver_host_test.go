@@ -178,7 +178,7 @@ func TestHostsFileThatCannotBeUpdated(t *testing.T) {
 	}
 }
 
-func TestEditsOfAHostsFile(t *testing.T) {
+func TestRandomHostsFileUpdatesConverge(t *testing.T) {
 	entry := rapid.Custom(func(t *rapid.T) string {
 		name := rapid.SampledFrom([]string{"a", "b", "c", "a b", strings.Repeat("long", 9)})
 		return fmt.Sprint("192.0.2.", rapid.IntRange(1, 3).Draw(t, "addr"), " ", name.Draw(t, "name"))

@@ -71,7 +71,7 @@ func packed(t *testing.T, root *os.Root, source string) *bytes.Buffer {
 	return &stream
 }
 
-func TestRulesOfCp(t *testing.T) {
+func TestDestinationsFollowTheRulesOfCp(t *testing.T) {
 	from := tree{"f": "new", "d/a": "1", "d/e/\xff\n": "2", "d/l": "->/etc", "alias": "->f"}.root(t)
 	before := tree{"old": "old", "dir": "/", "dir/a": "old", "dir/kept": "k"}
 	d := func(at string) tree {

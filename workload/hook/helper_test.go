@@ -37,8 +37,8 @@ func delegate(ctx context.Context, t *testing.T, c Command) Result {
 	})
 }
 
-// TestResults: a command has the same result in this process and in a helper.
-func TestResults(t *testing.T) {
+// TestCommandHasTheSameResultInProcessAndInAHelper: a command has the same result in this process and in a helper.
+func TestCommandHasTheSameResultInProcessAndInAHelper(t *testing.T) {
 	for name, tt := range map[string]struct {
 		script string
 		change func(*Command)

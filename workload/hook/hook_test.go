@@ -217,9 +217,9 @@ func TestSlowCommandFailsWithErrTooSlow(t *testing.T) {
 	}
 }
 
-// TestOutputLimit: on excess output a strict command is killed. Otherwise the end of the output
+// TestExcessOutputKillsTheCommandOrIsTruncated: on excess output a strict command is killed. Otherwise the end of the output
 // is kept.
-func TestOutputLimit(t *testing.T) {
+func TestExcessOutputKillsTheCommandOrIsTruncated(t *testing.T) {
 	c, _ := shell(t, "exec yes")
 	c.Output, c.Strict = 100, true
 	if out, err := Run(t.Context(), c); !errors.Is(err, ErrTooMuch) || len(out) != 100 {

@@ -68,7 +68,7 @@ var defaults = []struct{ name, app, config, added, refusal string }{
 	{name: "no check", config: `"Healthcheck":{"Test":["NONE"]}`},
 }
 
-func TestDefaults(t *testing.T) {
+func TestImageConfigFillsInAppDefaults(t *testing.T) {
 	for _, c := range defaults {
 		app := parse[intent.App](t, c.app)
 		got, notes, err := Defaults(app, parse[Config](t, c.config))

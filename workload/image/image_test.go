@@ -43,7 +43,7 @@ func failsWith(err error, want string) bool {
 	return err == nil && want == "" || err != nil && want != "" && strings.Contains(err.Error(), want)
 }
 
-func TestDecodeRefuses(t *testing.T) {
+func TestDecodeRefusesInvalidImages(t *testing.T) {
 	edit := func(from, to string) string { return strings.Replace(golden, from, to, 1) }
 	layer := `{"digest":"` + someDigest + `"},`
 	for _, c := range []struct{ text, want string }{
@@ -81,7 +81,7 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-func TestCommandLine(t *testing.T) {
+func TestCommandLineCombinesEntrypointAndCmd(t *testing.T) {
 	type l = []string
 	both := Config{Entrypoint: l{"e"}, Cmd: l{"c"}}
 	for i, c := range []struct{ got, want l }{
@@ -108,7 +108,7 @@ var accounts = Accounts{
 	Group:  "root:x:0:\nwheel:x:10:root\nweb:x:34:web\nlog:x:4:webmaster,web\nother:x:5:webmaster\nshort:x:6",
 }
 
-func TestLookup(t *testing.T) {
+func TestUserIsLookedUpInTheImagesAccounts(t *testing.T) {
 	crlf := Accounts{strings.ReplaceAll(accounts.Passwd, "\n", "\r\n"), strings.ReplaceAll(accounts.Group, "\n", "\r\n")}
 	for spec, want := range map[string]string{
 		"": "{0 0 [0 10] root /root}", "root": "{0 0 [0 10] root /root}", "00": "{0 0 [0 10] root /root}", ":log": "{0 4 [4] root /root}",

@@ -143,7 +143,7 @@ var trees = []struct{ name, layers, want string }{
 	{"a long path behind a link", "l->" + strings.Repeat("x/", maxPath/2) + " l/a", "refused: too long"},
 }
 
-func TestTree(t *testing.T) {
+func TestLayersAreMergedIntoOneTree(t *testing.T) {
 	for _, c := range trees {
 		tree, bodies, err := treeOf(c.layers)
 		if why, refused := strings.CutPrefix(c.want, "refused: "); refused || err != nil {
@@ -165,7 +165,7 @@ func TestTree(t *testing.T) {
 	}
 }
 
-func TestStatAndAccounts(t *testing.T) {
+func TestFilesAndAccountsAreFoundThroughSymlinks(t *testing.T) {
 	tree := mustTree(t, "usr/bin/dash* usr/bin/sh->dash bin->/usr/bin loop->loop nix/x-passwd=users etc/passwd->../nix/x-passwd etc/group=old; etc/group=groups")
 	for name, want := range map[string]string{"/bin/sh": "usr/bin/dash", "../bin/../bin/sh": "usr/bin/dash", "/bin/none": "", "/loop": "", "/bin/sh/x": ""} {
 		if f := tree.Stat(name); (f == nil) != (want == "") || f != nil && f.Name != want {
@@ -192,7 +192,7 @@ func TestScanKeepsAttributes(t *testing.T) {
 	}
 }
 
-func TestScanRefuses(t *testing.T) {
+func TestScanRefusesInvalidLayers(t *testing.T) {
 	for want, layer := range map[string][]byte{
 		"which Linux does not have": tarOf(t, &tar.Header{Name: "a", Uid: -1}),
 		"unknown type":              tarOf(t, &tar.Header{Name: "a", Typeflag: 'V'}),
@@ -228,7 +228,7 @@ func numbered(format string, n int) []Entry {
 	return out
 }
 
-func TestLimitsOfATree(t *testing.T) {
+func TestOversizedFileTreesAreRefused(t *testing.T) {
 	link := func(to string) []Entry { return []Entry{{Name: "l", Type: tar.TypeSymlink, Link: to}} }
 	for name, c := range map[string]struct {
 		tree   Tree // has used up a part of the limits

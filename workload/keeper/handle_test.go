@@ -97,7 +97,7 @@ func TestLateHandleReportsTheExit(t *testing.T) {
 }
 
 // A keeper that ends without a final status counts as killed, and so does its copy.
-func TestHandleOfAKilledKeeper(t *testing.T) {
+func TestKilledKeeperIsReportedAsAKilledCopy(t *testing.T) {
 	r := launch(t)
 	l := lease(time.Minute, time.Second)
 	h, err := r.handle(r.shell("exec sleep 1000"), l)

@@ -401,7 +401,7 @@ func TestStopGoesThroughTheKeeper(t *testing.T) {
 
 // The keeper ignores signals from the agent's terminal. SIGTERM from PID 1 stops the copy
 // with the full grace period.
-func TestSignalsToTheKeeper(t *testing.T) {
+func TestKeeperIgnoresTerminalSignalsAndStopsOnSIGTERM(t *testing.T) {
 	r := launch(t)
 	p := r.shell(`trap "exit 6" TERM; : >$D/ready; while :; do sleep 0.01; done`)
 	p.Grace = patience
@@ -417,7 +417,7 @@ func TestSignalsToTheKeeper(t *testing.T) {
 	}
 }
 
-func TestStartThatFails(t *testing.T) {
+func TestFailedExecIsReportedAndEndsTheKeeper(t *testing.T) {
 	r := launch(t)
 	p := r.shell("")
 	p.Path = "/no/such/program"

@@ -238,7 +238,7 @@ func expect(t *testing.T, m *stateMachine, now time.Duration, do processAction, 
 	}
 }
 
-func TestFenceThenKill(t *testing.T) {
+func TestExpiringLeaseSignalsThenKills(t *testing.T) {
 	m := leased(t, 10*time.Second)
 	expect(t, m, 0, actionNone, 9*time.Second)
 	expect(t, m, 9*time.Second, actionSignal, 0)
@@ -288,7 +288,7 @@ func TestLeaseExtensionCancelsFencing(t *testing.T) {
 	}
 }
 
-func TestBackOff(t *testing.T) {
+func TestRestartDelayDoublesAndResets(t *testing.T) {
 	m := leased(t, time.Hour)
 	now := time.Second
 	for _, want := range []time.Duration{0, 1, 2, 4, 8, 16, 32, 60, 60} {
@@ -351,7 +351,7 @@ func TestStopGivesTheGroupItsGrace(t *testing.T) {
 	}
 }
 
-func TestMachineRefusesInvalidStartsAndExtensions(t *testing.T) {
+func TestStateMachineRefusesInvalidStartsAndExtensions(t *testing.T) {
 	m := &stateMachine{phase: phaseIdle}
 	if err := m.scheduleFirstStart(10*time.Second, workload.Lease{Deadline: 11 * time.Second, Fence: time.Second}, 1); err == nil {
 		t.Error("started with no time to run")
@@ -376,7 +376,7 @@ func TestMachineRefusesInvalidStartsAndExtensions(t *testing.T) {
 
 // A frozen keeper restarts nothing, and its agent may take over at once. After a thaw the
 // keeper continues. Without either, it ends with the lease.
-func TestFrozenMachineRestartsNothing(t *testing.T) {
+func TestFrozenKeeperRestartsNothing(t *testing.T) {
 	ended := func(held bool) *stateMachine {
 		m := leased(t, 10*time.Second)
 		m.suspendRestarts(held)

@@ -26,7 +26,7 @@ func TestSubnetAddressesAreAllocatedOnce(t *testing.T) {
 	}
 }
 
-func TestAnAddressIsReusedLate(t *testing.T) {
+func TestReleasedAddressIsReusedLast(t *testing.T) {
 	var a addressPool
 	block, now := netip.MustParsePrefix("10.198.1.0/29"), time.Now()
 	cycle := func() netip.Addr {

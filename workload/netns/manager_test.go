@@ -95,7 +95,7 @@ func wantParts(t *testing.T, got string, parts ...string) {
 	}
 }
 
-func TestOwnNetwork(t *testing.T) {
+func TestCopyGetsANamespaceWithALinkAndAnAddress(t *testing.T) {
 	h := newTestHost(t)
 	n := mustMake(t, h, web, testPlace)
 	link, addr := LinkName(n.Addr), n.Addr.String()

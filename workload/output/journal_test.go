@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestJournalLines(t *testing.T) {
+func TestOutputIsSplitIntoJournalMessages(t *testing.T) {
 	var j journalLines
 	now := time.Unix(1000, 0)
 	expect := func(got []string, want ...string) {

@@ -63,7 +63,7 @@ func TestOutputIsReadAsItWasWritten(t *testing.T) {
 }
 
 // Lines that a copy writes between the read of the events and that of the sizes keep their order.
-func TestWritesDuringAnUpdate(t *testing.T) {
+func TestLinesWrittenDuringAnIndexUpdateKeepTheirOrder(t *testing.T) {
 	s := store(t, 0)
 	out, errs := opened(t, s)
 	l, _ := s.indexes.lookup(web)
@@ -271,7 +271,7 @@ func TestOldOrderMarkersAreCompacted(t *testing.T) {
 }
 
 // Starts are grouped to runs with their ends, also by the store of the next agent process.
-func TestRunsAndTheirEnds(t *testing.T) {
+func TestProcessStartsAreGroupedWithTheirExits(t *testing.T) {
 	s := store(t, 0)
 	out, _ := opened(t, s)
 	for _, st := range []struct {

@@ -71,7 +71,7 @@ func all(t testing.TB, s *Store, opt ReadOptions) (out, errs string, at Cursor) 
 	return out, errs, at
 }
 
-func TestReadAndResume(t *testing.T) {
+func TestReadingResumesAtTheLastPosition(t *testing.T) {
 	s := store(t, 0)
 	if err := s.Read(context.Background(), web, ReadOptions{}, nil); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("no output: %v", err)
@@ -165,7 +165,7 @@ func TestRotationKeepsOffsetsAndSizeLimits(t *testing.T) {
 }
 
 // The store of the next agent process continues at the same position.
-func TestReopen(t *testing.T) {
+func TestReopenedStoreContinuesAtTheSamePosition(t *testing.T) {
 	s := store(t, 10)
 	out, _ := opened(t, s)
 	fmt.Fprint(out, "0123456789abcdefghij\nabc\n")
@@ -328,7 +328,7 @@ func TestNoLinkIsFollowed(t *testing.T) {
 	}
 }
 
-func TestPurge(t *testing.T) {
+func TestPurgeRemovesTheOutputOfACopy(t *testing.T) {
 	s := store(t, 0)
 	opened(t, s)
 	if err := s.Purge(web); err != nil {

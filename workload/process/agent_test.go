@@ -224,8 +224,8 @@ func self(t testing.TB) string {
 	return path
 }
 
-// TestAsOrdinaryUser runs all of these tests again as nobody.
-func TestAsOrdinaryUser(t *testing.T) {
+// TestSuitePassesAsAnOrdinaryUser runs all of these tests again as nobody.
+func TestSuitePassesAsAnOrdinaryUser(t *testing.T) {
 	tiertest.Slow(t, "repeats all tests of the package")
 	needRoot(t)
 	tmp := dataDir(t)

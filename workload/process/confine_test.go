@@ -111,7 +111,7 @@ func TestOpenFileLimitAboveTheAgentsIsExplained(t *testing.T) {
 }
 
 // Go raises its own limit of open files. Copies get the limit that the agent was started with.
-func TestCopiesGetTheOriginalLimit(t *testing.T) {
+func TestCopiesGetTheOriginalOpenFileLimit(t *testing.T) {
 	const limit, inner = "777", "GANGLION_TEST_LIMITED"
 	if os.Getenv(inner) == "" {
 		cmd := exec.Command("sh", "-c", `ulimit -Sn `+limit+` && exec "$@"`, "sh", ownKeeper(t)[0], "-test.run=^"+t.Name()+"$")
@@ -128,7 +128,7 @@ func TestCopiesGetTheOriginalLimit(t *testing.T) {
 	}
 }
 
-func TestPrivateUsers(t *testing.T) {
+func TestEachAppRunsAsItsOwnUser(t *testing.T) {
 	needRoot(t)
 	d := fresh(t, Config{UIDs: UIDRange{First: 900000, Last: 900002}})
 	seen := map[uint32]string{}
@@ -261,7 +261,7 @@ func TestCopyRunsFromItsPackage(t *testing.T) {
 	}
 }
 
-func TestOOMScore(t *testing.T) {
+func TestCopiesDoNotInheritTheAgentsOOMScore(t *testing.T) {
 	const own = "/proc/self/oom_score_adj"
 	before, err := os.ReadFile(own)
 	if err != nil || os.WriteFile(own, []byte("77"), 0) != nil {
@@ -278,7 +278,7 @@ func TestOOMScore(t *testing.T) {
 }
 
 // Copies get the default timer slack, whatever the slack of the agent's threads.
-func TestTimerSlack(t *testing.T) {
+func TestCopiesGetTheDefaultTimerSlack(t *testing.T) {
 	tiertest.Heavy(t, "needs the right to set the slack of threads")
 	tasks, err := os.ReadDir("/proc/self/task")
 	if err != nil {

@@ -102,7 +102,7 @@ func TestLauncherThreadsHoldFewDescriptors(t *testing.T) {
 }
 
 // Copies inherit no descriptor that the running agent opens without close-on-exec.
-func TestCopiesInheritNothing(t *testing.T) {
+func TestCopiesInheritNoFileDescriptors(t *testing.T) {
 	d := fresh(t, Config{})
 	s := shell(1, "")
 	s.Command = []string{self(t)}

@@ -79,7 +79,7 @@ func TestDaemonWithWipedEnvironmentIsFound(t *testing.T) {
 	})
 }
 
-func TestForkBomb(t *testing.T) {
+func TestForkBombIsStoppedCompletely(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		h := start(t, d, shell(1, `trap "" TERM; while :; do setsid sleep 100 & sleep 0.005; done`), 1)
@@ -265,7 +265,7 @@ func TestChecksAreKilledWhole(t *testing.T) {
 	}
 }
 
-func TestClosedDriver(t *testing.T) {
+func TestClosingTheDriverLeavesCopiesRunning(t *testing.T) {
 	d := fresh(t, Config{})
 	s := shell(1, "exec sleep 1000")
 	h := start(t, d, s, 1)

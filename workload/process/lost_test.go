@@ -102,7 +102,7 @@ func TestOrphansOfUnassignedCopyAreKilled(t *testing.T) {
 
 // After data_dir is moved, copies are adopted and count as displaced. If it was copied and
 // the original agent still runs, they are left alone.
-func TestMovedDataDir(t *testing.T) {
+func TestCopiesAreAdoptedAfterTheDataDirMoves(t *testing.T) {
 	d := fresh(t, Config{Dir: filepath.Join(dataDir(t), "data")})
 	s := sleeper("web", 5)
 	h := start(t, d, s, 1)

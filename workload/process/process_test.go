@@ -176,7 +176,7 @@ func needRoot(t testing.TB) {
 
 func TestConforms(t *testing.T) { conform(t, "") }
 
-func TestImagesConform(t *testing.T) {
+func TestDriverConformsWithContainerImages(t *testing.T) {
 	tiertest.Slow(t, "runs real containers")
 	if err := container.Available(); err != nil || !mayMount() {
 		t.Skipf("needs root that may mount: %v", err)

@@ -99,9 +99,9 @@ func awaitThrottled(t *testing.T, dir string) {
 	})
 }
 
-// TestThrottleBelowTheLimit: the limit of the spec also applies during a throttle, and is
+// TestCPULimitAppliesDuringAndAfterAThrottle: the limit of the spec also applies during a throttle, and is
 // restored afterwards.
-func TestThrottleBelowTheLimit(t *testing.T) {
+func TestCPULimitAppliesDuringAndAfterAThrottle(t *testing.T) {
 	d := fresh(t, Config{})
 	needThrottle(t, d)
 	s := shell(1, "exec sleep 1000")
@@ -124,8 +124,8 @@ func TestThrottleBelowTheLimit(t *testing.T) {
 	stop(t, h, 0)
 }
 
-// TestThrottleV2, on directories that look like groups of version 2.
-func TestThrottleV2(t *testing.T) {
+// TestThrottleWritesCgroupV2Files, on directories that look like groups of version 2.
+func TestThrottleWritesCgroupV2Files(t *testing.T) {
 	group := t.TempDir()
 	for _, file := range []string{"memory.high", "cpu.max"} {
 		if err := os.WriteFile(filepath.Join(group, file), nil, 0o600); err != nil {
@@ -154,8 +154,8 @@ func TestThrottleV2(t *testing.T) {
 	}
 }
 
-// TestCannotThrottle: the error names the feature that the host lacks.
-func TestCannotThrottle(t *testing.T) {
+// TestThrottleErrorNamesTheMissingFeature: the error names the feature that the host lacks.
+func TestThrottleErrorNamesTheMissingFeature(t *testing.T) {
 	d := fresh(t, Config{NoCgroups: true})
 	for th, want := range map[workload.Throttle]string{
 		{CPU: 1}:    "no cpu controller",

@@ -20,7 +20,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/program"
 )
 
-func TestFindMounts(t *testing.T) {
+func TestCgroupMountsAreFound(t *testing.T) {
 	const hybrid = `25 30 0:23 / /sys/fs/cgroup ro,nosuid - tmpfs tmpfs ro,mode=755
 31 25 0:26 / /sys/fs/cgroup/unified rw,nosuid shared:9 - cgroup2 cgroup2 rw,nsdelegate
 32 25 0:27 / /sys/fs/cgroup/cpu,cpuacct rw shared:11 - cgroup cgroup rw,cpu,cpuacct
@@ -46,7 +46,7 @@ broken
 }
 
 // The controllers of version 2, on a directory that looks like a group of it.
-func TestLimitsV2(t *testing.T) {
+func TestResourceLimitsAreWrittenToCgroupV2Files(t *testing.T) {
 	base := filepath.Join(t.TempDir(), "own", "ganglion")
 	if err := os.MkdirAll(base, 0o755); err != nil {
 		t.Fatal(err)
@@ -149,7 +149,7 @@ func TestInvalidConfigIsRefused(t *testing.T) {
 	}
 }
 
-func TestModesOfDirectories(t *testing.T) {
+func TestPermissionsOfTheDriversDirectories(t *testing.T) {
 	d := fresh(t, Config{})
 	for path, want := range map[string]os.FileMode{".": 0o711, appsDir: 0o711, privateDir: 0o700, "process/copies": 0o700, "output": 0o700} {
 		info, err := os.Stat(filepath.Join(d.cfg.Dir, path))
@@ -159,7 +159,7 @@ func TestModesOfDirectories(t *testing.T) {
 	}
 }
 
-func TestCopyNames(t *testing.T) {
+func TestCopyNamesRoundTrip(t *testing.T) {
 	for _, id := range []workload.CopyID{{App: "web", N: 0}, {App: "a-1", N: 12}} {
 		if got, ok := parseCopyName(copyName(id)); !ok || got != id {
 			t.Errorf("%v became %v", id, got)
@@ -172,7 +172,7 @@ func TestCopyNames(t *testing.T) {
 	}
 }
 
-func TestRunRecordFits(t *testing.T) {
+func TestProcessRecordMustFitOnePage(t *testing.T) {
 	f, err := os.Create(filepath.Join(t.TempDir(), runFile))
 	if err != nil {
 		t.Fatal(err)

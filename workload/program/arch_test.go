@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestArch(t *testing.T) {
+func TestArchitectureIsReadFromAnExecutable(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-func TestWorkDir(t *testing.T) {
+func TestWorkingDirectoryIsResolved(t *testing.T) {
 	for _, c := range []struct{ pkg, dir, want string }{
 		{"", "", "/own"}, {"", "x", "/own/x"}, {"", "/a/../b", "/b"},
 		{"/pkg", "", "/pkg"}, {"/pkg", "x", "/pkg/x"}, {"/pkg", "/b", "/b"},

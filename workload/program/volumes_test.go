@@ -26,7 +26,7 @@ func TestCreateMountPointDir(t *testing.T) {
 	}
 }
 
-func TestCheckVolumes(t *testing.T) {
+func TestVolumeMountPathsAreValidated(t *testing.T) {
 	top := t.TempDir()
 	data := filepath.Join(top, "data")
 	for path, ok := range map[string]bool{

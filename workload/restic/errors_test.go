@@ -85,7 +85,7 @@ func TestAliasHidesTheLocation(t *testing.T) {
 	}
 }
 
-func TestSSHTarget(t *testing.T) {
+func TestSSHArgumentsAreDerivedFromAnSFTPLocation(t *testing.T) {
 	for location, want := range map[string]string{
 		"sftp:host:/a":               "-s -- host sftp",
 		"sftp:ann@corp@host:a@b":     "-l ann@corp -s -- host sftp",

@@ -150,7 +150,7 @@ func TestSnapshotThatCannotBeComparedIsForgotten(t *testing.T) {
 }
 
 // A file that is there, and that restic cannot read, fails the backup.
-func TestOnlyARemovedFileHasVanished(t *testing.T) {
+func TestUnreadableFileFailsTheBackup(t *testing.T) {
 	dir := source(t, db).Dir
 	for item, want := range map[string]bool{"state/file": false, "/state/file": false, "state/gone": true, dir + "/state/file/below": true} {
 		line := `{"message_type":"error","error":{},"during":"archival","item":"` + item + `"}`

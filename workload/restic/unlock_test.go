@@ -84,7 +84,7 @@ func killDump(t *testing.T, r Repository) runRecord {
 	return killed[0]
 }
 
-func TestLockOfAKilledRunIsRemoved(t *testing.T) {
+func TestLockOfAKilledResticIsRemoved(t *testing.T) {
 	r := quick(t)
 	killDump(t, r)
 	must(t, r.Prune(t.Context()))
@@ -127,7 +127,7 @@ func TestLockOfADeadHostExpires(t *testing.T) {
 	must(t, r.Prune(t.Context()))
 }
 
-func TestOnlyARequestWaitsForALock(t *testing.T) {
+func TestOnlyAUserRequestWaitsForARepositoryLock(t *testing.T) {
 	for _, c := range []struct {
 		requested  bool
 		kind       Kind

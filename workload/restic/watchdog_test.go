@@ -19,7 +19,7 @@ import (
 )
 
 // The server leaves the upload of data unanswered, and answers all probes.
-func TestStalledRunEnds(t *testing.T) {
+func TestStalledResticIsStopped(t *testing.T) {
 	stalled := make(chan struct{})
 	stall := sync.OnceFunc(func() { close(stalled) })
 	r := serveREST(t, quick(t), func(_ http.ResponseWriter, req *http.Request) bool {
@@ -43,7 +43,7 @@ func TestStalledRunEnds(t *testing.T) {
 }
 
 // A shell stands for a restic that moves a little data now and then, as on a busy host.
-func TestSlowRunGoesOn(t *testing.T) {
+func TestSlowResticIsNotStopped(t *testing.T) {
 	cmd := exec.Command("sh", "-c", "while read n; do head -c $n /dev/zero >/dev/null; echo; done")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	in, err := cmd.StdinPipe()

@@ -42,7 +42,7 @@ func headers() map[string][]byte {
 	}
 }
 
-func TestArch(t *testing.T) {
+func TestArchitectureIsReadFromTheELFHeader(t *testing.T) {
 	for want, file := range headers() {
 		if got, err := Arch(bytes.NewReader(file)); got != want && (err == nil || !strings.HasPrefix(err.Error(), want)) {
 			t.Errorf("got %q, %v; want %s", got, err, want)

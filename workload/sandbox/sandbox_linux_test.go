@@ -147,7 +147,7 @@ func TestDefaultTimeLimit(t *testing.T) {
 	expect(t, load(t, guestPath(t)), Limits{}, "hang", "it ran for more than 1s")
 }
 
-func TestProgramsInC(t *testing.T) {
+func TestCProgramsRunInTheSandbox(t *testing.T) {
 	for _, compiler := range []string{"cc", "musl-gcc"} {
 		p := load(t, cPath(t, compiler))
 		expect(t, p, patient, "hello", "hello")
@@ -159,7 +159,7 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-func TestLoadRefuses(t *testing.T) {
+func TestLoadRefusesUnsuitableExecutables(t *testing.T) {
 	foreign := headers()[map[string]string{"amd64": "arm64", "arm64": "amd64"}[runtime.GOARCH]]
 	for want, r := range map[string]io.Reader{
 		"it is larger than 64 MiB": zeros{},

@@ -213,8 +213,8 @@ func TestSignatureOfAnotherAlgorithm(t *testing.T) {
 	}
 }
 
-// TestReadErrors checks that a read error is returned as such, not as a bad signature.
-func TestReadErrors(t *testing.T) {
+// TestReadErrorIsNotReportedAsABadSignature checks that a read error is returned as such, not as a bad signature.
+func TestReadErrorIsNotReportedAsABadSignature(t *testing.T) {
 	broken := errors.New("the disk is broken")
 	open := func() (io.ReadCloser, error) { return io.NopCloser(iotest.ErrReader(broken)), nil }
 	for sig, k := range map[string]string{"hashed.minisig": "minisign.pub", "legacy.minisig": "minisign.pub", "ssh.sig": "ssh.pub"} {

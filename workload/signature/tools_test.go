@@ -78,13 +78,13 @@ func sshTool(dir string) tool {
 	}
 }
 
-// TestMinisign and TestSSHKeygen check the package against the installed signing tools.
+// TestMinisign and TestSignaturesOfSSHKeygenAreVerified check the package against the installed signing tools.
 // Testdata holds signatures that these tools made elsewhere.
 func TestMinisign(t *testing.T) {
 	againstTool(t, "minisign", minisignTool(t.TempDir()), []string{"-t", "a comment"}, []string{"-l"})
 }
 
-func TestSSHKeygen(t *testing.T) {
+func TestSignaturesOfSSHKeygenAreVerified(t *testing.T) {
 	againstTool(t, "ssh-keygen", sshTool(t.TempDir()), []string{"-O", "hashalg=sha256"})
 }
 

@@ -10,7 +10,7 @@ import (
 func read(file []byte) (Info, error) { return Read(bytes.NewReader(file), int64(len(file))) }
 
 // The tests of integration/install read real packages.
-func TestRead(t *testing.T) {
+func TestPackageMetadataIsRead(t *testing.T) {
 	for want, file := range map[Info][]byte{
 		{Deb, "arm64", "1.2.0~rc1"}: syspackagetest.File(Deb, Name, "1.2.0~rc1", "arm64"),
 		{RPM, "amd64", "1.2.0-1"}:   syspackagetest.File(RPM, Name, "1.2.0", "x86_64"),
@@ -41,7 +41,7 @@ func TestOtherFilesAreRefused(t *testing.T) {
 	}
 }
 
-func TestRelease(t *testing.T) {
+func TestPackageVersionIsMappedToARelease(t *testing.T) {
 	for version, want := range map[string]string{
 		"1.2.0": "v1.2.0", "1.2.0-1": "v1.2.0", "1.2.0~rc.1": "v1.2.0-rc.1", "1.2.0~rc1+3.gabcdef.dirty-1": "v1.2.0-rc1-3-gabcdef-dirty",
 		"0.5.0+2900.gabcdef12": "v0.5.0-2900-gabcdef12", "0.0.0~20260102030405.abcdef.dirty": "abcdef-dirty",

@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-// TestChecksBesideReloads: a check has its exit status also if PID 1 reloads or executes itself
+// TestCheckKeepsItsExitStatusAcrossASystemdReload: a check has its exit status also if PID 1 reloads or executes itself
 // anew as the check ends, and its unit is gone afterwards.
-func TestChecksBesideReloads(t *testing.T) {
+func TestCheckKeepsItsExitStatusAcrossASystemdReload(t *testing.T) {
 	needSystemd(t)
 	dir := dataDir(t)
 	d := fresh(t, dir)

@@ -151,8 +151,8 @@ func TestWhoCopiesRunAs(t *testing.T) {
 	}
 }
 
-// TestStartFaults: a permanent failure is returned as a StartError with a readable cause.
-func TestStartFaults(t *testing.T) {
+// TestPermanentStartFailureHasAReadableCause: a permanent failure is returned as a StartError with a readable cause.
+func TestPermanentStartFailureHasAReadableCause(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
 	pkg := dataDir(t)
@@ -194,9 +194,9 @@ func TestStartFaults(t *testing.T) {
 	}
 }
 
-// TestOutputAndLimits: output is appended over restarts in files that only the
+// TestOutputIsAppendedAndLimitsAreSetOnTheUnit: output is appended over restarts in files that only the
 // agent finds, and that the copy may open again; limits are set on the unit.
-func TestOutputAndLimits(t *testing.T) {
+func TestOutputIsAppendedAndLimitsAreSetOnTheUnit(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
 	s := specOf("web", 1, sh(`echo out; echo err >&2; sleep 0.3; echo again >>/dev/stdout; exec sleep 1000`))
@@ -231,9 +231,9 @@ func TestOutputAndLimits(t *testing.T) {
 	}
 }
 
-// TestSmallQuotas: a CPU limit that is no whole percent is the same after PID 1 has read
+// TestFractionalCPUQuotaSurvivesAReload: a CPU limit that is no whole percent is the same after PID 1 has read
 // its files anew, and goes with its copy.
-func TestSmallQuotas(t *testing.T) {
+func TestFractionalCPUQuotaSurvivesAReload(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
 	quotas := map[float64]string{0.005: "5ms", 0.125: "125ms", 1.5: "1.500000s"}

@@ -33,9 +33,9 @@ func starts(t testing.TB, d *Driver, id workload.CopyID) []string {
 	return strings.Fields(string(b))
 }
 
-// TestPID1Restarts: PID 1 restarts a killed copy. The driver then reports each exit with
+// TestRestartsByPID1AreReported: PID 1 restarts a killed copy. The driver then reports each exit with
 // its signal and successor.
-func TestPID1Restarts(t *testing.T) {
+func TestRestartsByPID1AreReported(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
 	s := specOf("web", 1, counting("exec sleep 1000"))
@@ -79,9 +79,9 @@ func TestPID1Restarts(t *testing.T) {
 	}
 }
 
-// TestHealedWithoutAgent: with no agent PID 1 restarts the copy; the next agent
+// TestCopyRestartedWithoutAnAgentIsAdopted: with no agent PID 1 restarts the copy; the next agent
 // adopts the successor and restarts nothing.
-func TestHealedWithoutAgent(t *testing.T) {
+func TestCopyRestartedWithoutAnAgentIsAdopted(t *testing.T) {
 	needSystemd(t)
 	dir := dataDir(t)
 	d := fresh(t, dir)
@@ -117,8 +117,8 @@ func TestHealedWithoutAgent(t *testing.T) {
 	}
 }
 
-// TestStartLimit: PID 1 gives up after its burst, and the agent does further restarts.
-func TestStartLimit(t *testing.T) {
+// TestAgentTakesOverRestartsAfterTheStartLimit: PID 1 gives up after its burst, and the agent does further restarts.
+func TestAgentTakesOverRestartsAfterTheStartLimit(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
 	s := specOf("web", 1, counting("exit 3"))

@@ -10,7 +10,7 @@ import (
 )
 
 // A start that lacks the command line of its helper process fails for good, and says why.
-func TestStartWithoutHelpers(t *testing.T) {
+func TestStartWithoutAHelperCommandFailsPermanently(t *testing.T) {
 	d := &Driver{}
 	_, image := prepareImage(d, workload.Spec{}, nil)
 	_, singleton := d.startSingletonCopy(t.Context(), nil, workload.Spec{}, 1)

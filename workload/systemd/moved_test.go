@@ -29,7 +29,7 @@ func adoptOne(t *testing.T, d *Driver) workload.Handle {
 // Data_dir is moved. A running copy is adopted, is not started twice, and counts as
 // displaced. It keeps its data when it restarts in the new place. An agent on a duplicate
 // of data_dir leaves the running agent's copies alone.
-func TestMovedDataDir(t *testing.T) {
+func TestCopiesAreAdoptedAfterTheDataDirMoves(t *testing.T) {
 	needSystemd(t)
 	dir, elsewhere := dataDir(t), filepath.Join(t.TempDir(), "data")
 	d := fresh(t, dir)

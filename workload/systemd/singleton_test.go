@@ -99,7 +99,7 @@ func daemonOf(t *testing.T, d *Driver, s workload.Spec) (pid int) {
 
 // Killing a keeper kills its whole copy, even without an agent. The kernel kills the first
 // process, and PID 1 kills the rest of the unit at once.
-func TestKilledKeeperOfAUnit(t *testing.T) {
+func TestKillingTheLeaseKeeperKillsItsUnit(t *testing.T) {
 	needSystemd(t)
 	dir := dataDir(t)
 	d := fresh(t, dir)
@@ -122,7 +122,7 @@ func TestKilledKeeperOfAUnit(t *testing.T) {
 
 // A stopped keeper is killed by the kernel after the deadline, and PID 1 ends the
 // rest; a reload of PID 1 in between changes nothing.
-func TestStoppedKeeperOfAUnit(t *testing.T) {
+func TestSuspendedLeaseKeeperIsKilledAfterTheDeadline(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
 	s := leasedSpec(sh(daemons), 3*time.Second)

@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-func TestUnitNames(t *testing.T) {
+func TestUnitNamesRoundTrip(t *testing.T) {
 	d := &Driver{tag: hashDataDirPath("/var/lib/ganglion")}
 	for _, app := range []string{"web", "a", "my-app-7", "x-1-2-3", "check", "0", strings.Repeat("a", 63)} {
 		s := specOf(app, 12, nil)
@@ -56,7 +56,7 @@ func TestVersionsThatAreNoHex(t *testing.T) {
 	}
 }
 
-func TestDescriptionsRoundTrip(t *testing.T) {
+func TestUnitDescriptionsRoundTrip(t *testing.T) {
 	want := specOf("my-app", 3, nil)
 	want.Generation = 42
 	got, n, ok := parseUnitDescription(unitDescription(want, 7))
@@ -68,8 +68,8 @@ func TestDescriptionsRoundTrip(t *testing.T) {
 	}
 }
 
-// TestEnvFiles decodes what encodeEnv wrote by systemd's own rules.
-func TestEnvFiles(t *testing.T) {
+// TestEnvironmentFilesDecodeBySystemdsRules decodes what encodeEnv wrote by systemd's own rules.
+func TestEnvironmentFilesDecodeBySystemdsRules(t *testing.T) {
 	env := []string{"A=", "B=plain", `C="quoted" 'single' \ back`, "D=$HOME ${X} `id`", "E=two\nlines\tand a tab", "F=# no comment", "G=ä=ö", "_h1=  spaces  "}
 	b, err := encodeEnv(env)
 	if err != nil {
@@ -107,7 +107,7 @@ func decodeEnv(t *testing.T, s string) (env []string) {
 	return env
 }
 
-func TestUnwantedVariables(t *testing.T) {
+func TestInheritedEnvironmentVariablesAreUnset(t *testing.T) {
 	got := variablesToUnset([]string{"HOME=/mine", "PATH=/bin"}, []string{"LEAK=1", "PATH=/x", "LANG=C"})
 	has := strings.Join(got, " ") + " "
 	for name, want := range map[string]bool{"HOME": false, "PATH": false, "LEAK": true, "LANG": true, "INVOCATION_ID": true} {
@@ -269,8 +269,8 @@ func TestTrackerWaitsForTheRuntimeDirectory(t *testing.T) {
 	}
 }
 
-// TestWrappedCommands runs wrapped commands by this machine's shell.
-func TestWrappedCommands(t *testing.T) {
+// TestShellWrapperPreservesArguments runs wrapped commands by this machine's shell.
+func TestShellWrapperPreservesArguments(t *testing.T) {
 	args := []string{"$HOME", "a;b", `it's "q" \ back\n`, "two\nlines\n", "", "%s", "ä\x01", "`id`", "-n", "end\n", "$1 ;07"}
 	s := specOf("web", 1, nil)
 	s.SelfHeal = true

@@ -263,10 +263,10 @@ func held(h *holding, b limitProperty, v uint64) bool {
 	return false
 }
 
-// TestUnitHoldRefuses checks that a throttle fails promptly and leaves nothing if the unit
+// TestUnitThrottleFailsWithoutARunningUnitOrController checks that a throttle fails promptly and leaves nothing if the unit
 // does not run or its cgroup lacks the controller. A unit that is already throttled may
 // stop and start.
-func TestUnitHoldRefuses(t *testing.T) {
+func TestUnitThrottleFailsWithoutARunningUnitOrController(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakePID1{t: t, dir: t.TempDir(), shown: [...]uint64{500_000, unbounded}, early: [...]uint64{500_000, 0}, crash: func() bool { return false }}
 		h := &holding{fakePID1: f}

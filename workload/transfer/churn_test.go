@@ -111,7 +111,7 @@ func TestRandomChangesConvergeToTheSameTree(t *testing.T) {
 }
 
 // A program that writes all the time keeps no pass from ending.
-func TestWriterGoesOnDuringPasses(t *testing.T) {
+func TestCopyPassesEndDespiteAConstantWriter(t *testing.T) {
 	r := newRig(t)
 	ctx, stop := context.WithCancel(context.Background())
 	var writing sync.WaitGroup

@@ -23,7 +23,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-func TestMirrorHasAllOfTheTree(t *testing.T) {
+func TestMirrorReproducesTheWholeDirectoryTree(t *testing.T) {
 	p := tempPair(t)
 	if _, _, _, err := p.LockForReading(t.Context()); !errors.Is(err, ErrNoState) {
 		t.Errorf("Rest of a new mirror: %v", err)

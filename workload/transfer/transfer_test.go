@@ -121,7 +121,7 @@ func checkMappedWritesAreSeen(t *testing.T, r *rig) {
 	}
 }
 
-func TestHolesStayHoles(t *testing.T) {
+func TestSparseFilesStaySparse(t *testing.T) {
 	r := newRig(t)
 	const size = 10 << 30
 	f, err := os.Create(r.path("sparse"))

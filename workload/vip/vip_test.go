@@ -24,7 +24,7 @@ func sum16(parts ...[]byte) uint16 {
 	return uint16(sum)
 }
 
-func TestAdvertisement(t *testing.T) {
+func TestIPv6NeighbourAdvertisementIsWellFormed(t *testing.T) {
 	addr := netip.MustParseAddr("fd00::1:7")
 	frames := announcementFrames(addr, mac)
 	if len(frames) != 1 {

@@ -75,7 +75,7 @@ func TestBusyBackendIsNotTreatedAsADeadHost(t *testing.T) {
 }
 
 // A dial gets no answer from a dead host, nor from a copy whose backlog is full.
-func TestUnansweredDial(t *testing.T) {
+func TestUnansweredDialIsRetriedOrFailsWhenTheRoutesChange(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		silent, c := Backend{Addr: deadHost, Version: "v1"}, r.client(1)
 		down := web(silent)

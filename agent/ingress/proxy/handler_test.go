@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-func TestRoutes(t *testing.T) {
+func TestRequestsAreRoutedByHostAndPath(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		table := Table{HTTPSPort: 8443, Thumbprint: "THUMB", Backends: map[string][]Backend{}, Routes: []Route{
 			{Name: "web.test", Path: "/", App: "web", Plain: true},
@@ -116,7 +116,7 @@ func TestForwardedHeaders(t *testing.T) {
 	want(t, "a trusted proxy that got HTTP", get(c).code, 308)
 }
 
-func TestCertificates(t *testing.T) {
+func TestCertificateIsChosenByServerName(t *testing.T) {
 	t.Parallel()
 	r := onLoopback(t)
 	shown := func(name string, expected []byte) error {

@@ -24,7 +24,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-func TestCurl(t *testing.T) {
+func TestCurlWorksThroughTheProxy(t *testing.T) {
 	tiertest.Heavy(t, "runs curl")
 	t.Parallel()
 	if _, err := exec.LookPath("curl"); err != nil {
@@ -47,7 +47,7 @@ func TestCurl(t *testing.T) {
 	}
 }
 
-func TestWebSocket(t *testing.T) {
+func TestWebSocketWorksThroughTheProxy(t *testing.T) {
 	t.Parallel()
 	r := onLoopback(t)
 	closed := make(chan struct{})
@@ -74,7 +74,7 @@ func TestWebSocket(t *testing.T) {
 }
 
 // Both ends are Python's grpcio, which shares no code with net/http.
-func TestGRPC(t *testing.T) {
+func TestGRPCWorksThroughTheProxy(t *testing.T) {
 	tiertest.Slow(t, "starts Python")
 	t.Parallel()
 	const python, peer = "/usr/bin/python3", "testdata/grpc_peer.py"

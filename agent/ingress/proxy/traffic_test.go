@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestRequestsThatHang(t *testing.T) {
+func TestHangingAndAbandonedRequestsAreCounted(t *testing.T) {
 	s := New(slog.New(slog.DiscardHandler))
 	c := s.counters.counterFor("web", "v1")
 	expect := func(abandoned, hanging uint64) {

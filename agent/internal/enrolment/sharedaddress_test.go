@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-func TestSeedChecksSharedAddresses(t *testing.T) {
+func TestSeedChecksForAnAddressSharedWithTheJoiningHost(t *testing.T) {
 	nat, seed, joiner := netip.MustParseAddr("10.0.2.15"), netip.MustParseAddr("192.168.56.11"), netip.MustParseAddr("192.168.56.12")
 	for _, c := range []struct {
 		name                   string

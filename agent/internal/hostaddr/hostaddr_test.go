@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestAdvertisedAddress(t *testing.T) {
+func TestAdvertisedAddressIsChosenAmongInterfaces(t *testing.T) {
 	dev := func(kind string, addrs ...string) Interface {
 		i := Interface{HasDefaultRoute: kind == "outward", Bridge: kind == "bridge"}
 		for _, a := range addrs {

@@ -111,7 +111,7 @@ func TestPositionOfTheAgentsRulesInAChain(t *testing.T) {
 	}
 }
 
-func TestEntriesOfFirewalld(t *testing.T) {
+func TestWhichFirewalldZoneEntriesAreAdded(t *testing.T) {
 	type zone = map[string][]string
 	join := zoneEntry{Zone: trustedZone, Kind: kindInterface, Value: linkPattern}
 	for name, c := range map[string]struct {

@@ -62,7 +62,7 @@ func (h *host) follow(want int) {
 	}
 }
 
-func TestIPTables(t *testing.T) {
+func TestIPTablesRulesAreAddedAndRemoved(t *testing.T) {
 	const opened = `-P INPUT ACCEPT
 -P FORWARD DROP
 -P OUTPUT ACCEPT

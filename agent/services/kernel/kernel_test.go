@@ -354,7 +354,7 @@ func TestCheckNoNetworkOverlap(t *testing.T) {
 	}
 }
 
-func TestListeners(t *testing.T) {
+func TestListeningSocketsAreListed(t *testing.T) {
 	bothFamilies(t, func(t *testing.T, h *host) {
 		a := h.copyOf("a")
 		for _, tcp := range []bool{true, false} {
@@ -366,7 +366,7 @@ func TestListeners(t *testing.T) {
 }
 
 // The printed command must open the firewall that it was printed for.
-func TestAllowCommand(t *testing.T) {
+func TestPrintedAllowCommandOpensTheFirewall(t *testing.T) {
 	bothFamilies(t, func(t *testing.T, h *host) {
 		h.apply(h.service(1, h.copyOf("a")))
 		h.sh("nft add table inet wall; nft 'add chain inet wall gate { type filter hook input priority 0; policy drop; }; " +

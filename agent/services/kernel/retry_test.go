@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-func TestSecondBackendIsOnAnotherHost(t *testing.T) {
+func TestFallbackBackendIsOnAnotherHost(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var backends []names.Backend
 		byHost := map[int]int{}

@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-func TestWireGuardChange(t *testing.T) {
+func TestWireGuardUpdateForChangedKeysAndPeers(t *testing.T) {
 	public := func(k Key) wgtypes.Key { return wgtypes.Key(k).PublicKey() }
 	old, next, peer, removed := Key{1: 1}, Key{1: 2}, Key{1: 3}, Key{1: 4}
 	h2 := names.Peer{Block: netip.MustParsePrefix("10.198.1.0/24"), Addr: netip.MustParseAddr("192.0.2.2"), Key: peer.Public()}

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestNamesInNetworks(t *testing.T) {
+func TestNamesAndAliasesResolveWithinTheirNetworks(t *testing.T) {
 	type networks = map[string]intent.Network
 	table := names.Table{Range: netip.MustParsePrefix("198.19.0.0/17"), Apps: map[string]names.App{}}
 	for i, r := range []names.Reach{

@@ -28,7 +28,7 @@ func testSets() (Zone, AppNameIndex) {
 	}}, z.View)
 }
 
-func TestAnswersForCopies(t *testing.T) {
+func TestDNSAnswersDependOnTheAskingCopy(t *testing.T) {
 	zone, sets := testSets()
 	for question, want := range map[string]string{
 		"job A wEb.":                            "NOERROR 198.19.0.1",
@@ -63,7 +63,7 @@ func TestAnswersForCopies(t *testing.T) {
 	}
 }
 
-func TestNamesOfPeers(t *testing.T) {
+func TestMembersOfAClusteredAppHaveDNSNames(t *testing.T) {
 	table := names.Table{Range: netip.MustParsePrefix("198.19.0.0/17"), Apps: map[string]names.App{
 		"shop-db": {Slot: 1, Reach: names.Reach{Set: "shop", Service: "db"}}, "shop-db.0": {Slot: 2}, "shop-db.1": {Slot: 3}, "blog": {Slot: 4},
 	}}

@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-func TestWatchFile(t *testing.T) {
+func TestWatchFileReportsChanges(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "hosts")
 	var changed atomic.Bool
 	go WatchFile(t.Context(), path, func() { changed.Store(true) })

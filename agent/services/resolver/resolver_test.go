@@ -83,7 +83,7 @@ func TestZoneAnswersQueries(t *testing.T) {
 	}
 }
 
-func TestAnswersOfIPv6(t *testing.T) {
+func TestZoneAnswersQueriesForIPv6Services(t *testing.T) {
 	z := Zone{
 		Name: "main.internal", View: names.View{
 			Range:    netip.MustParsePrefix("fd12:3456::/64"),
@@ -175,7 +175,7 @@ func FuzzHostsFile(f *testing.F) {
 	})
 }
 
-func TestHostsFile(t *testing.T) {
+func TestHostsFileIsUpdatedWithItsModeAndThroughLinks(t *testing.T) {
 	const own = "127.0.0.1 localhost\n"
 	block := testZone(0).HostsBlock()
 	for _, name := range []string{"hosts", "link"} { // a link is changed in place

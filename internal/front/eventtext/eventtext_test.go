@@ -25,7 +25,7 @@ func TestEveryEventTextUsesOnlyItsOwnFields(t *testing.T) {
 }
 
 // The leader emits the end of a job's run, so its host is not where the job ran.
-func TestEndOfARunNamesNoHost(t *testing.T) {
+func TestEndOfAJobRunNamesNoHost(t *testing.T) {
 	e := events.Event{Source: "/hosts/leader", Type: events.TypePrefix + "app.stopped", Subject: "app/backup/0"}
 	e.Data, _ = json.Marshal(events.AppStopped{Reason: "its run is done: exit 0 after 4ms"})
 	if text := Of(e); text.Sentence != "backup/0: its run is done: exit 0 after 4ms" || len(text.Hosts) > 0 {

@@ -269,7 +269,7 @@ func TestHostSpecificRequestsDoNotFailOver(t *testing.T) {
 	}
 }
 
-func TestRecoveryRequestGoesToASurvivingHost(t *testing.T) {
+func TestQuorumRecoveryRequestGoesToASurvivingHost(t *testing.T) {
 	m := newMesh(t, "h1", "h2")
 	m.hosts[0].server.Close()
 	m.hosts[1].refuse.Store(noLeader)

@@ -10,7 +10,7 @@ import (
 	"testing/iotest"
 )
 
-// TestAdd of integration/install has the real ssh and sudo.
+// TestHostAddJoinsTwoClonedMachinesToAMesh of integration/install has the real ssh and sudo.
 func TestScriptArgumentsAreNotEvaluated(t *testing.T) {
 	args := []string{"", "it's", `"$(echo no)" $HOME *`, "`echo no`", `\c\n\\ \0101 %s\`, "two\nlines\n", "-n", "é\t"}
 	cmd := exec.Command("sh", "-c", remoteCommand[strings.LastIndex(remoteCommand, "sh -c"):])
@@ -35,7 +35,7 @@ func TestStderrMarksMayArriveInPieces(t *testing.T) {
 	}
 }
 
-func TestCheckDestination(t *testing.T) {
+func TestSSHDestinationIsValidated(t *testing.T) {
 	for dest, valid := range map[string]bool{
 		"h1": true, "a.b@fd00::1": true, "ssh://root@[fd00::1]:2222": true,
 		"": false, "-v": false, "a@-v": false, "a b": false, "a;b": false, "$a": false, "a\n": false,

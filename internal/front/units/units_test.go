@@ -45,7 +45,7 @@ func convertService(t *testing.T, lines string, files ...string) (intent.App, st
 	return r.Apps[0], fmt.Sprint(r.Notes)
 }
 
-func TestCommandLines(t *testing.T) {
+func TestExecStartLinesAreSplitAndExpanded(t *testing.T) {
 	const env = "Environment=ONE='one' \"TWO='two two' too\" THREE= \"FOUR=a b\"\n"
 	for line, want := range map[string][]string{
 		`/bin/x a  "b c" 'd "e"' f\tg \s\x41\101`:      {"/bin/x", "a", "b c", `d "e"`, "f\tg", " AA"},
@@ -65,7 +65,7 @@ func TestCommandLines(t *testing.T) {
 	}
 }
 
-func TestCommandsBeforeTheStart(t *testing.T) {
+func TestExecStartPreIsConverted(t *testing.T) {
 	for lines, want := range map[string][]string{
 		"ExecStartPre=/bin/a 'b c'":                          {"/bin/a", "b c"},
 		"ExecStartPre=-/bin/a \"it's\"\nExecStartPre=/bin/b": {"/bin/sh", "-ec", `/bin/a 'it'\''s' || true; /bin/b`},
@@ -80,7 +80,7 @@ func TestCommandsBeforeTheStart(t *testing.T) {
 	}
 }
 
-func TestEnvironmentFiles(t *testing.T) {
+func TestEnvironmentFilesAreParsed(t *testing.T) {
 	const file = "# comment\n; comment\n A = bare  value # kept \nB='a \\n\nb' \n" +
 		"C=\"a \\\"b\\\" \\x $D\"\nD=a\\\nb\\ \nexport E=1\nno value\nF=\nG=\"a\"'b'c\"d\"\n"
 	want := map[string]string{
@@ -134,7 +134,7 @@ CPUQuota=50%
 KillSignal=INT
 `
 
-func TestOutputOfSystemctlCat(t *testing.T) {
+func TestOutputOfSystemctlCatIsConverted(t *testing.T) {
 	m := box("/etc/shop.env", "API_TOKEN=hunter2\nMODE=live\n")
 	r := convert(t, "", shop, m)
 	web, report, worker := r.Apps[0], r.Apps[1], r.Apps[2]
@@ -261,7 +261,7 @@ func TestUnitThatCannotBecomeAnAppGetsOneReason(t *testing.T) {
 	}
 }
 
-func TestFindWriter(t *testing.T) {
+func TestProcessThatWritesToADirectoryIsFound(t *testing.T) {
 	if _, err := os.Stat("/proc/self/fd"); err != nil {
 		t.Skip("needs /proc")
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestReplace(t *testing.T) {
+func TestReplaceWritesTheNewFileContent(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	for _, content := range []string{"one", strings.Repeat("two", 10_000), ""} {
 		if err := Replace(path, []byte(content), 0o600); err != nil {
@@ -24,7 +24,7 @@ func TestReplace(t *testing.T) {
 }
 
 // A failed Replace keeps the target and leaves no temporary file.
-func TestReplaceFails(t *testing.T) {
+func TestFailedReplaceKeepsTheTargetAndLeavesNoTempFile(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "taken")
 	if err := os.MkdirAll(filepath.Join(path, "by a directory"), 0o700); err != nil {

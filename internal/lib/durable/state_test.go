@@ -21,7 +21,7 @@ type ports struct {
 	Name   string `json:"name,omitempty"`
 }
 
-func TestMarshal(t *testing.T) {
+func TestMarshalRoundTripsInEachFormat(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		format := rapid.IntRange(1, 3).Draw(t, "format")
 		want := ports{rapid.Int().Draw(t, "gossip"), rapid.Int().Draw(t, "mesh"), rapid.StringMatching(`[ -~]*`).Draw(t, "name")}
@@ -121,7 +121,7 @@ func TestReadOrQuarantine(t *testing.T) {
 }
 
 // A file written by a later release stays in place.
-func TestReadLaterFormat(t *testing.T) {
+func TestFileOfALaterFormatStaysInPlace(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "slice.json")
 	data, err := Marshal(2, ports{Gossip: 1})

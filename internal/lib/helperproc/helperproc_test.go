@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestPathsOfAnyLength(t *testing.T) {
+func TestSocketPathsOfAnyLengthWork(t *testing.T) {
 	for _, n := range []int{1, 200} {
 		dir := filepath.Join(t.TempDir(), strings.Repeat("d", n))
 		if err := os.Mkdir(dir, 0o700); err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-func TestProcessorsFollowTheWork(t *testing.T) {
+func TestGOMAXPROCSFallsWhenIdleAndRisesWhenBusy(t *testing.T) {
 	tiertest.Timed(t) // the process must get a tenth of a core
 	runtime.SetDefaultGOMAXPROCS()
 	all := runtime.GOMAXPROCS(0)

@@ -38,7 +38,7 @@ func TestDialFailsForASocketThatIsNotPID1(t *testing.T) {
 
 // If the server authenticates the client and then stays silent, PingUntilAnswered returns when ctx
 // ends.
-func TestSilentPID1(t *testing.T) {
+func TestPingOfASilentPID1EndsWithItsContext(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", socket)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestFor(t *testing.T) {
+func TestSleepEndsAfterItsDurationOrWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		if !For(t.Context(), time.Minute) || time.Since(began) != time.Minute {
@@ -22,7 +22,7 @@ func TestFor(t *testing.T) {
 	})
 }
 
-func TestTicksCoincide(t *testing.T) {
+func TestTicksOfDifferentIntervalsCoincide(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		For(t.Context(), UntilNextTick(10*time.Second))
 		if two, five := UntilNextTick(2*time.Second), UntilNextTick(5*time.Second); two != 2*time.Second || five != 5*time.Second {

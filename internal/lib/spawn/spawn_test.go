@@ -53,8 +53,8 @@ func TestCallsRunInTheChildOnly(t *testing.T) {
 	}
 }
 
-// TestSixArguments uses a call whose last two arguments show in its result.
-func TestSixArguments(t *testing.T) {
+// TestSyscallGetsAllSixArguments uses a call whose last two arguments show in its result.
+func TestSyscallGetsAllSixArguments(t *testing.T) {
 	path := t.TempDir() + "/file"
 	if err := os.WriteFile(path, []byte("abcdef"), 0o600); err != nil {
 		t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-func TestDecode(t *testing.T) {
+func TestDecodeNormalizesEncodingsAndLineEnds(t *testing.T) {
 	for in, want := range map[string]string{
 		"a\r\nb\n":              "a\nb\n",
 		"a\rb\r":                "a\nb\n",

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestHeadersOfASecret(t *testing.T) {
+func TestHeadersAreParsedFromASecretValue(t *testing.T) {
 	m := Message{Header: map[string]string{"Title": "down"}}
 	err := m.AddHeaders("\ufeffauthorization:  Bearer a:b \r\n\r\ncontent-type: text/csv\n")
 	if err != nil || m.Type != "text/csv" || !maps.Equal(m.Header, map[string]string{"Title": "down", "Authorization": "Bearer a:b"}) {

@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-func TestPressure(t *testing.T) {
+func TestParsePressure(t *testing.T) {
 	p, err := ParsePressure([]byte("some avg10=80.85 avg60=55.59 avg300=29.46 total=12174912872\nfull avg10=0.00 avg60=0.00 avg300=0.00 total=7\n"))
 	if err != nil || p.Some != 12174912872*time.Microsecond || p.Full != 7*time.Microsecond || !p.HasFull {
 		t.Errorf("%+v, %v", p, err)
@@ -28,7 +28,7 @@ func TestPressure(t *testing.T) {
 	}
 }
 
-func TestMeminfo(t *testing.T) {
+func TestParseMeminfo(t *testing.T) {
 	m, err := ParseMeminfo([]byte("MemTotal:       24684092 kB\nMemFree:        1 kB\n" +
 		"MemAvailable:   23523892 kB\nSwapCached: 9 kB\nSwapTotal:      1000 kB\nSwapFree:       400 kB\n"))
 	want := Meminfo{Total: 24684092 << 10, Available: 23523892 << 10, SwapTotal: 1000 << 10, SwapFree: 400 << 10}
@@ -42,7 +42,7 @@ func TestMeminfo(t *testing.T) {
 	}
 }
 
-func TestCPU(t *testing.T) {
+func TestParseCPUTimes(t *testing.T) {
 	c, err := ParseCPU([]byte("cpu  100 20 30 1000 50 6 7 8 90 0\ncpu0 1 2"))
 	if err != nil || c.Busy != 171 || c.Total != 1221 || c.IOWait != 50 || c.Steal != 8 {
 		t.Errorf("%+v, %v", c, err)
@@ -57,7 +57,7 @@ func TestCPU(t *testing.T) {
 	}
 }
 
-func TestLoad(t *testing.T) {
+func TestParseLoadAverage(t *testing.T) {
 	l, err := ParseLoad([]byte("6.03 2.81 1.98 30/262 23343\n"))
 	if err != nil || math.Abs(l.One-6.03) > 1e-9 || math.Abs(l.Five-2.81) > 1e-9 || math.Abs(l.Fifteen-1.98) > 1e-9 || l.Running != 30 || l.Tasks != 262 {
 		t.Errorf("%+v, %v", l, err)
@@ -69,7 +69,7 @@ func TestLoad(t *testing.T) {
 	}
 }
 
-func TestFileNr(t *testing.T) {
+func TestParseOpenFileCounts(t *testing.T) {
 	used, most, err := ParseFileNr([]byte("1184\t0\t9223372036854775807\n"))
 	if err != nil || used != 1184 || most != math.MaxInt64 {
 		t.Error(used, most, err)
@@ -96,7 +96,7 @@ func TestProcessWithAHostileName(t *testing.T) {
 	}
 }
 
-func TestNumberAndField(t *testing.T) {
+func TestParseNumbersAndNamedFields(t *testing.T) {
 	for text, want := range map[string]uint64{"0\n": 0, "123": 123, "max\n": math.MaxUint64, "18446744073709551615": math.MaxUint64} {
 		if n, err := Number([]byte(text)); err != nil || n != want {
 			t.Errorf("%q: %d, %v", text, n, err)
@@ -120,7 +120,7 @@ func TestNumberAndField(t *testing.T) {
 	}
 }
 
-func TestRecordAndKill(t *testing.T) {
+func TestParseKernelLogRecordsAndOOMKills(t *testing.T) {
 	r, err := ParseRecord([]byte("6,10309,23115598331,-;br0: port 3; entered\n SUBSYSTEM=net\n"))
 	if err != nil || r.Priority != 6 || r.Seq != 10309 || string(r.Text) != "br0: port 3; entered" || !r.FromKernel() {
 		t.Errorf("%+v, %v", r, err)
@@ -168,7 +168,7 @@ const hybrid = `25 1 254:0 / / rw,relatime shared:1 - ext4 /dev/vda rw
 broken line
 `
 
-func TestMountsAndGroups(t *testing.T) {
+func TestParseMountsAndCgroups(t *testing.T) {
 	ms := ParseMounts(hybrid)
 	if len(ms) != 5 || ms[4].Point != `/mnt/a b\c` || ms[0].Device != "254:0" || ms[0].ReadOnly || !ms[3].ReadOnly {
 		t.Errorf("%+v", ms)

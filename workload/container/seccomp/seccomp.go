@@ -18,7 +18,7 @@ import (
 )
 
 // syscallTable has a line for each system call: its name, then its number in each system call ABI, or "-" if the ABI lacks
-// it. TestNumbersAreCurrent generates the file.
+// it. TestSyscallNumbersAreCurrent generates the file.
 //
 //go:embed numbers.txt
 var syscallTable string

@@ -24,8 +24,8 @@ import (
 
 var update = flag.Bool("update", false, "write numbers.txt")
 
-// TestNumbersAreCurrent compares numbers.txt with the tables of package unix, for the calls that the profile names.
-func TestNumbersAreCurrent(t *testing.T) {
+// TestSyscallNumbersAreCurrent compares numbers.txt with the tables of package unix, for the calls that the profile names.
+func TestSyscallNumbersAreCurrent(t *testing.T) {
 	dir, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "golang.org/x/sys").Output()
 	if err != nil {
 		t.Fatal(err)
@@ -181,8 +181,8 @@ func TestFilterFollowsTheProfile(t *testing.T) {
 	}
 }
 
-// TestKnownCalls has numbers from the kernel's tables, not from numbers.txt.
-func TestKnownCalls(t *testing.T) {
+// TestKnownSyscallsHaveTheKernelsNumbers has numbers from the kernel's tables, not from numbers.txt.
+func TestKnownSyscallsHaveTheKernelsNumbers(t *testing.T) {
 	amd64, arm64 := machine(t, "amd64", nil), machine(t, "arm64", nil)
 	for name, c := range map[string]struct{ got, want uint32 }{
 		"amd64 read": {amd64(unix.AUDIT_ARCH_X86_64, 0, 0), allowed}, "amd64 unshare": {amd64(unix.AUDIT_ARCH_X86_64, 272, 0), eperm},

@@ -92,7 +92,7 @@ func archives() []archiveCase {
 	}
 }
 
-func TestArchives(t *testing.T) {
+func TestImagesAreReadFromEachArchiveLayout(t *testing.T) {
 	for _, c := range archives() {
 		for form, path := range map[string]string{"directory": c.files.dir(t), "tar": filepath.Join(files{"a:b.tar": c.files.tar()}.dir(t), "a:b.tar")} {
 			src, err := FromFile(t.Context(), strings.TrimSuffix(path+":"+c.pick, ":"), both)
@@ -103,7 +103,7 @@ func TestArchives(t *testing.T) {
 	}
 }
 
-func TestFormsOfAnArchive(t *testing.T) {
+func TestPlainAndCompressedArchivesAreRead(t *testing.T) {
 	plain := files{}.saved("a", amd, "shop:1").tar()
 	gz, zst := gzipped(plain), zstded(plain)
 	dir, temp := t.TempDir(), t.TempDir()
@@ -138,8 +138,8 @@ func TestFormsOfAnArchive(t *testing.T) {
 	}
 }
 
-// TestLinksOutOfAnArchive: an image from a stranger must not make apply send other files to the mesh.
-func TestLinksOutOfAnArchive(t *testing.T) {
+// TestLinksOutOfAnArchiveAreNotFollowed: an image from a stranger must not make apply send other files to the mesh.
+func TestLinksOutOfAnArchiveAreNotFollowed(t *testing.T) {
 	outside := files{"layer.tar": gzipped("private")}.dir(t)
 	f := files{}.saved("a", amd).without("a/layer.tar")
 	for _, link := range [][2]string{{"a/layer.tar", outside + "/layer.tar"}, {"a", outside}, {"a", "../" + filepath.Base(outside)}} {
@@ -156,7 +156,7 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 
-func TestCancelledStream(t *testing.T) {
+func TestReadingAStreamEndsWhenCancelled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := FromReader(ctx, zeros{}, "", both); !errors.Is(err, context.Canceled) {

@@ -111,7 +111,7 @@ func TestPrivateRegistriesNeedTheSetting(t *testing.T) {
 	}
 }
 
-func TestRateLimit(t *testing.T) {
+func TestRegistryRateLimitIsHandled(t *testing.T) {
 	setHome(t, nil)
 	var refusals atomic.Int32
 	host := listen(t, "127.0.0.1", func(w http.ResponseWriter, r *http.Request) {
@@ -129,7 +129,7 @@ func TestRateLimit(t *testing.T) {
 	pull(t, host, "") // the image is unchanged
 }
 
-func TestLayerResumes(t *testing.T) {
+func TestBrokenLayerDownloadResumes(t *testing.T) {
 	for name, c := range map[string]struct {
 		breaks  int32
 		ranges  bool
@@ -163,7 +163,7 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-func TestStalledLayerResumes(t *testing.T) {
+func TestStalledLayerDownloadResumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := registry{repo: name.MustParseReference("registry.example.org/shop").Context()}
 		r.blobs = &http.Client{Transport: roundTripper(func(req *http.Request) (*http.Response, error) {

@@ -47,7 +47,7 @@ func serve(t *testing.T, f files, tags map[string]object) (host string) {
 	return server.Listener.Addr().String()
 }
 
-func TestFromRegistry(t *testing.T) {
+func TestImagesArePulledFromARegistry(t *testing.T) {
 	f := files{}
 	tags := map[string]object{"multi": f.multi(), "latest": f.image("a", amd), "s390x": f.image("b", "linux/s390x"), "changed": f.image("c", amd)}
 	f[blobName(configOf("c", amd))] += " "

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestBuiltAt(t *testing.T) {
+func TestTimeOfTheBuildIsReadFromBuildInfo(t *testing.T) {
 	at := time.Date(2027, 3, 1, 12, 0, 0, 0, time.UTC)
 	with := func(when string) *debug.BuildInfo {
 		return &debug.BuildInfo{Settings: []debug.BuildSetting{{Key: "vcs", Value: "git"}, {Key: "vcs.time", Value: when}}}

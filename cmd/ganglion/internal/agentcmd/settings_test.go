@@ -78,7 +78,7 @@ artifact_cache = "2GiB"
 artifact_rate  = "20MiB"
 `
 
-func TestEveryKeyParses(t *testing.T) {
+func TestEveryConfigKeyParses(t *testing.T) {
 	cfg, err := configOf(t, fullConfig, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestConfigFileSyntaxVariants(t *testing.T) {
 	}
 }
 
-func TestWrongConfiguration(t *testing.T) {
+func TestInvalidConfigurationIsExplained(t *testing.T) {
 	for _, tc := range []struct {
 		name, file string
 		env        map[string]string
@@ -200,7 +200,7 @@ func TestNamedConfigurationMustExist(t *testing.T) {
 	}
 }
 
-func TestJournalLines(t *testing.T) {
+func TestLogLinesAreFormattedForTheJournal(t *testing.T) {
 	var out bytes.Buffer
 	p := Process{Log: &out, Getenv: func(string) string { return "8:1" }}
 	log := slog.New(logHandler(p)).With("mesh", "lab")

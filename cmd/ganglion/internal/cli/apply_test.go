@@ -75,7 +75,7 @@ func TestApplyReportsTheRolloutOutcome(t *testing.T) {
 	}
 }
 
-func TestApplyRequest(t *testing.T) {
+func TestApplySendsDeclarationsWithAFreshIdempotencyKey(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("POST /v1/apply", committed())
 	f.answer("GET /v1/status", web(topology.AppSteady, "v2"))
@@ -133,7 +133,7 @@ func TestApplyDetachedDoesNotFollow(t *testing.T) {
 	}
 }
 
-func TestApplyUnknownOutcome(t *testing.T) {
+func TestApplyReportsAnUnknownOutcomeAfterAHangUp(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("POST /v1/apply", hangUp{})
 	if got := f.run("apply", "testdata/web.hcl"); got.code != 3 || !strings.Contains(got.firstLine(), "look before you try again") {
@@ -144,7 +144,7 @@ func TestApplyUnknownOutcome(t *testing.T) {
 	}
 }
 
-func TestApplySources(t *testing.T) {
+func TestApplyReadsFilesDirectoriesAndStandardInput(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("POST /v1/apply", api.ApplyResponse{})
 	names := func() string {

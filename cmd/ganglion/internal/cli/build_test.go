@@ -79,7 +79,7 @@ func builtApp(name, fields string) string {
 	return fmt.Sprintf("app %q {\n count = 0\n run {\n build {\n%s\n}\n}\n}\n", name, fields)
 }
 
-func TestApplyBuilds(t *testing.T) {
+func TestApplyBuildsContainerImages(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 21}, func(t *testing.T, m *virtual.Mesh) {
 		r := newBuildRig(t, m)
 		const build = "context = \"-src\"\ndockerfile = \"-f\"\ntarget = \"--rm\"\nargs = { A = \"--b $${C}\" }\noptions = [\"--pull\"]"

@@ -34,7 +34,7 @@ func readSource(t *testing.T, path, stdin string) result {
 	return result{out: declarationCounts(d.Intents), errs: errs.String()}
 }
 
-func TestCompose(t *testing.T) {
+func TestComposeCommandConvertsAProjectToHCL(t *testing.T) {
 	inComposeProject(t)
 	shell := invocation{env: map[string]string{"MODE": "prod"}}
 	got := shell.run(t, "compose", "shop/docker-compose.yml")
@@ -109,7 +109,7 @@ func TestHCLMayHoldAComposeFile(t *testing.T) {
 	}
 }
 
-func TestComposeHints(t *testing.T) {
+func TestDockerComposeSubcommandsGetHints(t *testing.T) {
 	inComposeProject(t)
 	for typed, hint := range map[string]string{
 		"up -f compose.yaml": "use ganglion apply compose.yaml",

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestConvert(t *testing.T) {
+func TestConvertCommandTranslatesUnitsAndComposeProjects(t *testing.T) {
 	inComposeProject(t)
 	const unit = "[Service]\nExecStart=/opt/web\nNice=5\n"
 	if err := os.WriteFile("shop-web.service", []byte(unit), 0o600); err != nil {

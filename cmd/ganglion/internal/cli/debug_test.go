@@ -15,9 +15,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-// TestDebugWithoutALeader: two of three voters are off. The archive has the other hosts, and names
+// TestDebugArchiveIsWrittenWithoutALeader: two of three voters are off. The archive has the other hosts, and names
 // the two. No CPU profile is taken, because it would stop virtual time.
-func TestDebugWithoutALeader(t *testing.T) {
+func TestDebugArchiveIsWrittenWithoutALeader(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	dir := t.TempDir()
 	file := filepath.Join(dir, "report.tar.gz")

@@ -53,7 +53,7 @@ func execAgent(t *testing.T, end api.ExecEnd) (addr string) {
 	return "unix:" + path
 }
 
-func TestExec(t *testing.T) {
+func TestExecCommandRunsAProgramInACopy(t *testing.T) {
 	command := func(words ...string) string {
 		b, err := json.Marshal(api.ExecStart{Command: words})
 		if err != nil {

@@ -66,7 +66,7 @@ func TestEveryAppCommandAcceptsProjectSlashService(t *testing.T) {
 	})
 }
 
-func TestDownAndUp(t *testing.T) {
+func TestStoppedProjectIsStartedByApplyOnlyOnRequest(t *testing.T) {
 	var latest atomic.Value
 	started := func(part string, input any) {
 		if spec, ok := input.(workload.Spec); ok && part == "start" && spec.ID.App == "shop-db" {

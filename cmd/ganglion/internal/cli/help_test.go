@@ -88,7 +88,7 @@ func TestHelpUsesTheGlossary(t *testing.T) {
 	}
 }
 
-func TestHelpSynonyms(t *testing.T) {
+func TestSynonymsRunTheSameCommand(t *testing.T) {
 	for typed, want := range map[string]string{
 		"secret remove": "secret delete", "live remove": "live delete", "image delete": "image remove",
 		"package delete": "artifact remove", "delete": "delete", "remove": "remove",

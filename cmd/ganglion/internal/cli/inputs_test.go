@@ -22,7 +22,7 @@ func fromWindows(text string) []string {
 	return []string{"\ufeff" + text, "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"}
 }
 
-func TestFilesFromWindows(t *testing.T) {
+func TestInputFilesInWindowsEncodingsAreAccepted(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "file")
 	for _, text := range append(fromWindows(webHCL), fromWindows(webJSON)...) {

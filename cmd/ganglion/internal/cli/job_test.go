@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestSummariesOfJobs(t *testing.T) {
+func TestApplySummaryDescribesJobs(t *testing.T) {
 	in := intent.Intents{Apps: []intent.App{{Name: "job", Once: true}}}
 	if got := applySummary(map[string]string{"job": "v1"}, in); got != "job v1 is done" {
 		t.Errorf("%q", got)

@@ -64,7 +64,7 @@ func withShop(t *testing.T, hosts int, f func(t *testing.T, m *virtual.Mesh)) {
 	})
 }
 
-func TestReadingWithoutAQuorum(t *testing.T) {
+func TestReadCommandsAnswerWithoutAQuorum(t *testing.T) {
 	withShop(t, 3, func(t *testing.T, m *virtual.Mesh) {
 		m.AwaitVoters(time.Minute, 3)
 		m.Host("h2").Crash()

@@ -148,7 +148,7 @@ func TestLiveProgramAppsRejectManualChanges(t *testing.T) {
 	})
 }
 
-func TestLiveNamesAWrongPath(t *testing.T) {
+func TestLiveCommandExplainsAPathThatIsNoProgram(t *testing.T) {
 	dir := t.TempDir()
 	script, hcl := filepath.Join(dir, "infra"), filepath.Join(dir, "hcl")
 	err := errors.Join(os.WriteFile(script, []byte("#!/bin/sh\n"), 0o700), os.Mkdir(hcl, 0o700), os.WriteFile(filepath.Join(hcl, "a.hcl"), nil, 0o600))

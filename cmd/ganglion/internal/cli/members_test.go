@@ -138,7 +138,7 @@ func TestRepeatedRestoreSkipsTheSafetyDump(t *testing.T) {
 	}
 }
 
-func TestRecoveryDoesNotSuggestRestoringOverARunningCluster(t *testing.T) {
+func TestQuorumRecoverySuggestsNoRestoreOverARunningCluster(t *testing.T) {
 	var out bytes.Buffer
 	printQuorumPlan(&out, api.QuorumPlan{Stranded: []api.StrandedCopy{
 		{Copy: topology.CopyKey{App: "db"}, Backup: true, Elsewhere: true}, {Copy: topology.CopyKey{App: "files"}, Backup: true},

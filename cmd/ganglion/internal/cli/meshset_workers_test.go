@@ -47,7 +47,7 @@ func TestSecretsOnWorkersAreWarnedOf(t *testing.T) {
 	})
 }
 
-func TestWorkersOptIn(t *testing.T) {
+func TestAppsRunOnWorkerHostsOnlyIfTheyOptIn(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 2, Workers: 1, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		onWorker := func(app string, want int) {

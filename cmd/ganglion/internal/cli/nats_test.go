@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-func TestNATSCommandLine(t *testing.T) {
+func TestNATSCommandPrintsHowToSubscribe(t *testing.T) {
 	all := []string{"ganglion.main.>"}
 	for _, tc := range []struct {
 		answer    api.NATS

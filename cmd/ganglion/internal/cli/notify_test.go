@@ -8,7 +8,7 @@ import (
 )
 
 // The address is in the virtual network, where nothing listens at it.
-func TestNotifyInCommands(t *testing.T) {
+func TestCommandsShowAndTestAlertWebhooks(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		const ops = `{"notifies": [{"name": "ops", "url": "http://127.0.0.1:8099/topic", "after": "5s"}]}`

@@ -216,7 +216,7 @@ func TestFmtRewritesHCL(t *testing.T) {
 	}
 }
 
-func TestValidate(t *testing.T) {
+func TestValidateCommandReportsValidAndInvalidFiles(t *testing.T) {
 	for args, tc := range map[string]struct {
 		code int
 		text string

@@ -174,7 +174,7 @@ func TestColourOnlyWhereItIsWanted(t *testing.T) {
 	}
 }
 
-func TestStatusFollows(t *testing.T) {
+func TestStatusFollowPrintsOneLinePerChange(t *testing.T) {
 	f := newFakeAgent(t)
 	first, second := webStatus(), webStatus()
 	second.State = topology.AppSteady
@@ -206,7 +206,7 @@ func TestFollowEndsQuietlyWhenInterrupted(t *testing.T) {
 	}
 }
 
-func TestEvents(t *testing.T) {
+func TestEventsCommandPrintsAndFollowsEvents(t *testing.T) {
 	line := `{"specversion":"1.0","id":"01A","source":"/hosts/h1","type":"dev.ganglion.app.exited","subject":"app/web/2","time":"2026-01-02T03:04:05.678Z","datacontenttype":"application/json","causeid":"","revision":3,"seq":9,"data":{"pid":7,"code":null,"signal":"SIGKILL","why":"a b\u001b[2J","ran_ms":12}}`
 	f := newFakeAgent(t)
 	f.answer("/v1/events", lines{text: []string{line}, header: map[string]string{api.HeaderMissing: "h3"}})
@@ -227,7 +227,7 @@ func TestEvents(t *testing.T) {
 	}
 }
 
-func TestLogs(t *testing.T) {
+func TestLogsCommandPrintsOutputAndReportsLostHosts(t *testing.T) {
 	chunk := func(id, data string) string {
 		return fmt.Sprintf(`{"copy":%q,"host":"h1","stream":"stdout","data":%q}`, id, data)
 	}
@@ -278,7 +278,7 @@ func TestLogsShowTimesAndRestarts(t *testing.T) {
 }
 
 // On a terminal a reason is cut to its width, and has a line of its own where little is left.
-func TestReasonsFitTheTerminal(t *testing.T) {
+func TestStatusReasonsAreCutToTheTerminalWidth(t *testing.T) {
 	tab := newTable("COPY", "HOST", "WHY")
 	tab.addRow("web/0", "box1", "No module named http.sever (exit 1, 5 restarts)")
 	for columns, want := range map[int]string{

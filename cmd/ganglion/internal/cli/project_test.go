@@ -68,7 +68,7 @@ func wantApps(t *testing.T, m *virtual.Mesh, apps string) {
 	want(t, "apps", strings.Join(got, " "), apps)
 }
 
-func TestApplyOwnsTheDeclarationsOfItsSet(t *testing.T) {
+func TestApplyOwnsTheDeclarationsOfItsProject(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		app := func(name, service string) string {
@@ -184,7 +184,7 @@ func TestDeleteProjectAsOperatorOfApps(t *testing.T) {
 	want(t, "delete", f.run("delete", "shop", "--yes", "--detach").out, "b: deleted\na: deleted\n")
 }
 
-func TestComposeOptions(t *testing.T) {
+func TestApplyAcceptsComposeOptions(t *testing.T) {
 	projectMesh(t, virtual.Config{Hosts: 1, Seed: 3, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		dir := composeDir(t, "shop", service("web", `environment: {MODE: "${MODE:-none}"}`)+service("tool", "profiles: [admin]"),
 			"more.yaml", "services:\n"+service("cache", "environmentt: {}"), "prod.env", "MODE=prod", "web.hcl", "")

@@ -28,8 +28,8 @@ func TestParseTimeOrAge(t *testing.T) {
 	}
 }
 
-// TestMoveFromMirror: the commands lead from a lost host to a running copy, and name the age of its data.
-func TestMoveFromMirror(t *testing.T) {
+// TestCommandsRestartACopyFromItsMirrorAfterHostLoss: the commands lead from a lost host to a running copy, and name the age of its data.
+func TestCommandsRestartACopyFromItsMirrorAfterHostLoss(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 12}, func(t *testing.T, m *virtual.Mesh) {
 		home, holder := mirroredDB(t, m)
 		move := "move db " + holder

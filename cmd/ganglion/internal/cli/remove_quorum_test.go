@@ -18,7 +18,7 @@ func hostsLike(letters string) (hosts []api.Host) {
 	return hosts
 }
 
-func TestQuorumWithoutAHost(t *testing.T) {
+func TestWarningAboutQuorumIfAHostIsTakenAway(t *testing.T) {
 	for hosts, want := range map[string]string{
 		"a":        "",
 		"aa":       "one voter",

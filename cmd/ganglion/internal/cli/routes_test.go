@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestRoutesInCommands(t *testing.T) {
+func TestCommandsShowIngressRoutes(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 2, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		expect(t, m, 0, "No app has a route", "", "routes")

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestValuesOfSecrets(t *testing.T) {
+func TestAppRestartsOnlyForANewSecretValue(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		loaded := func(name string) string {

@@ -35,7 +35,7 @@ type endless struct{}
 
 func (endless) Read(p []byte) (int, error) { return len(p), nil }
 
-func TestSecretRefusals(t *testing.T) {
+func TestSecretCommandsRefuseInvalidInput(t *testing.T) {
 	for _, c := range []struct {
 		in        io.Reader
 		line, why string

@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-func TestServicesOfAFreshMesh(t *testing.T) {
+func TestServicesCommandAdvisesNoUpgradeOnAFreshMesh(t *testing.T) {
 	if got := servicesNotes(api.Services{Current: true}); len(got) != 1 || strings.Contains(got[0], "upgrade") {
 		t.Error(got)
 	}

@@ -14,8 +14,8 @@ func declares(words ...string) intent.Intents {
 	return intent.Intents{Apps: []intent.App{{Name: "web", Run: intent.Run{Command: words, Env: map[string]string{"KEY": "s3cret"}}}}}.Normalize()
 }
 
-// TestShow: show prints intents in a form that apply accepts.
-func TestShow(t *testing.T) {
+// TestShowPrintsDeclarationsThatApplyAccepts: show prints intents in a form that apply accepts.
+func TestShowPrintsDeclarationsThatApplyAccepts(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("GET /v1/intents", declares("/bin/web"))
 	got := f.run("show", "web")
@@ -64,7 +64,7 @@ func TestUnknownRouteAdvisesAnUpgrade(t *testing.T) {
 	}
 }
 
-func TestDiff(t *testing.T) {
+func TestDiffCommandComparesVersionsAndFiles(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("GET /v1/apps/web/history", []api.AppVersion{{Version: "c", Outcome: "rolledback"}, {Version: "b", Current: true}, {Version: "b"}, {Version: "a"}})
 	f.mux.HandleFunc("GET /v1/intents", func(w http.ResponseWriter, r *http.Request) {

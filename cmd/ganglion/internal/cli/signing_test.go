@@ -164,7 +164,7 @@ func TestExplicitSignatureMustBeValid(t *testing.T) {
 	}
 }
 
-func TestPolicyCommands(t *testing.T) {
+func TestSigningPolicyCommands(t *testing.T) {
 	public, _ := signer(t)
 	f := signingAgent(t, public, true)
 	f.answer("POST /v1/signing", nil)

@@ -43,7 +43,7 @@ func TestProgressOfAnUpdateNamesTheFailingCheck(t *testing.T) {
 	}
 }
 
-func TestCommandsWaitForSlowStopsAndLongRuns(t *testing.T) {
+func TestCommandsWaitForSlowStopsAndLongJobs(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 7, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		run := func(code int, want, stdin string, args ...string) {

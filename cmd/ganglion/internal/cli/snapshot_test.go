@@ -179,7 +179,7 @@ func TestSnapshotRestore(t *testing.T) {
 }
 
 // A plan from a file needs no agent.
-func TestPlanFromFile(t *testing.T) {
+func TestPlanFromASnapshotFileNeedsNoAgent(t *testing.T) {
 	path := backupFile(t)
 	env := map[string]string{"GANGLION_ADDR": "unix:/nonexistent"}
 	got := invocation{env: env}.run(t, "plan", "--from", path, "--lose", "h2")

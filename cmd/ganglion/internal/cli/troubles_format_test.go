@@ -7,7 +7,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
-func TestTroublesFitTheTerminalAndNameEachCommandOnce(t *testing.T) {
+func TestHealthProblemsFitTheTerminalAndNameEachCommandOnce(t *testing.T) {
 	const command = "ganglion move db/0 h2 --from-mirror"
 	effect := health.Trouble{Level: health.Critical, Text: "App db is down.", Why: strings.Repeat("It waits. ", 20), Advice: "Run:", Command: command}
 	lost := effect

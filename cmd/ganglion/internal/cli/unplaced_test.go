@@ -10,7 +10,7 @@ import (
 )
 
 // A long line on a terminal is cut in the middle, which keeps its subject and its reason.
-func TestProgressKeepsTheReason(t *testing.T) {
+func TestLongProgressLineIsCutInTheMiddle(t *testing.T) {
 	var errs bytes.Buffer
 	c := &cli{errs: &errs, errIsTerminal: true, env: func(string) (string, bool) { return "1", true }}
 	c.showProgress("3 copies are still on it: web/2 on box3 is running: stays on box3 although host box3 is being emptied; " +
@@ -21,7 +21,7 @@ func TestProgressKeepsTheReason(t *testing.T) {
 	}
 }
 
-func TestProgressReplacesItsDetails(t *testing.T) {
+func TestProgressLineIsRewrittenInPlaceOnATerminal(t *testing.T) {
 	var errs bytes.Buffer
 	c := &cli{errs: &errs, errIsTerminal: true, env: func(string) (string, bool) { return "1", true }}
 	for _, text := range []string{"a\nb\n  c\n  d", "e", "", ""} {

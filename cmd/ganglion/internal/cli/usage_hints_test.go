@@ -7,8 +7,8 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-// TestMistakesNameTheRemedy types what new users type.
-func TestMistakesNameTheRemedy(t *testing.T) {
+// TestCommandLineMistakesNameTheRemedy types what new users type.
+func TestCommandLineMistakesNameTheRemedy(t *testing.T) {
 	for typed, remedy := range map[string]string{
 		"apply --filename a.hcl": "use ganglion apply a.hcl",
 		"apply a.hcl b.hcl":      "or a directory",
