@@ -225,10 +225,7 @@ func (d dumpOutput) Write(p []byte) (int, error) {
 func backUpVolumeFiles(
 	ctx context.Context, assignment topology.BackupOrder, repo restic.Repository, b restic.Backup, src Source, last backupRecord,
 ) (backupRecord, error) {
-	info, err := os.Stat(src.Dir)
-	if err != nil {
-		return backupRecord{}, err
-	}
+	var err error
 	if b.Paths, err = volumePaths(src.Dir, assignment.Volumes); err != nil {
 		return backupRecord{}, err
 	}
@@ -237,8 +234,7 @@ func backUpVolumeFiles(
 		return backupRecord{}, errors.New("its volumes are empty, and the last backup has files; if that is intended, put a file there")
 	}
 
-	owner := info.Sys().(*syscall.Stat_t)
-	b.Dir, b.InUse, b.UID, b.GID, b.OnDisk = src.Dir, true, int(owner.Uid), int(owner.Gid), src.Bytes
+	b.Dir, b.InUse, b.OnDisk = src.Dir, true, src.Bytes
 	snapshot, err := repo.Backup(ctx, b)
 	made := backupRecordFromSnapshot(snapshot)
 	if made.Database = database; filled {

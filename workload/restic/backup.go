@@ -27,7 +27,7 @@ type Backup struct {
 	Dir      string
 	Paths    []string  // relative to Dir, and stored as relative paths
 	Taken    time.Time // time to record for the snapshot; zero means now
-	UID, GID int       // owner of the data, stored in a snapshot tag
+	UID, GID int       // owner of the data, stored in a snapshot tag; with InUse, that of Dir is stored
 	Lineage  string    // identity and history of the data; stored in a snapshot tag unless empty
 	// Size of the data in bytes, not counting holes in sparse files. It is part of the lineage tags, which are omitted
 	// if Lineage is empty.

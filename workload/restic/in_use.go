@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -39,7 +40,8 @@ func (v VanishedFiles) String() string {
 }
 
 // backUpFilesInUse makes a snapshot of files that a program writes to, and compares it with a listing from before. If the
-// snapshot lacks a directory, it is forgotten and the backup begins again, because the directory may have been renamed.
+// snapshot lacks a directory, it is forgotten and the backup begins again, because the directory may have been renamed. It
+// also begins again if the files have got another owner, because a restore hands over only the files of the recorded one.
 func (r Repository) backUpFilesInUse(ctx context.Context, b Backup) (Snapshot, *Error) {
 	root, openErr := os.OpenRoot(b.Dir)
 	if openErr != nil {
@@ -50,6 +52,7 @@ func (r Repository) backUpFilesInUse(ctx context.Context, b Backup) (Snapshot, *
 	var incomplete []Snapshot // the snapshots of this call that are still to be forgotten
 	for run := 1; ; run++ {
 		expected := listFiles(ctx, root, b.Paths)
+		b.UID, b.GID = ownerOf(root)
 		s, err := r.backupOnce(ctx, b)
 		if err == nil {
 			err = r.listEntries(ctx, s.ID, "", true, false, func(f File) { expected.markSaved(f.Path) })
@@ -58,7 +61,8 @@ func (r Repository) backUpFilesInUse(ctx context.Context, b Backup) (Snapshot, *
 			s.Vanished = expected.missing()
 		}
 
-		accepted := err == nil && (!s.Vanished.Directory || run == maxRuns)
+		uid, _ := ownerOf(root)
+		accepted := err == nil && (!s.Vanished.Directory && uid == b.UID || run == maxRuns)
 		if !accepted && s.ID != "" {
 			incomplete = append(incomplete, s)
 		}
@@ -77,6 +81,16 @@ func (r Repository) backUpFilesInUse(ctx context.Context, b Backup) (Snapshot, *
 			return Snapshot{}, err
 		}
 	}
+}
+
+// ownerOf returns the owner of an open directory.
+func ownerOf(root *os.Root) (uid, gid int) {
+	info, err := root.Stat(".")
+	if err != nil { // the directory is gone, which fails the backup
+		return 0, 0
+	}
+	owner := info.Sys().(*syscall.Stat_t)
+	return int(owner.Uid), int(owner.Gid)
 }
 
 // isAboutVanishedEntry reports whether a line is restic's error about an entry that was removed after the given start time.

@@ -62,6 +62,18 @@ func TestBackupBeginsAgainIfADirectoryIsRenamed(t *testing.T) {
 	}
 }
 
+// A copy's first start after a restore gives its files to another user. A restore hands over only the files of the recorded owner.
+func TestBackupBeginsAgainIfTheFilesGetAnotherOwner(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	r, b := quick(t), source(t, db)
+	made, _ := backUpWhile(t, r, b, func() { must(t, exec.Command("chown", "-R", "4711:4712", b.Dir).Run()) })
+	if list, err := r.Snapshots(t.Context()); len(list) != 1 || list[0].UID != 4711 || list[0].GID != 4712 || list[0].ID != made.ID {
+		t.Errorf("the repository has %+v, %v", list, err)
+	}
+}
+
 // No version of restic reports this: the directory is gone before restic reads its parent.
 func TestBackupRestartsIfADirectoryMovesDuringTheScan(t *testing.T) {
 	r, b := quick(t), source(t, db)
