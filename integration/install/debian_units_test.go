@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/ganglion-mesh/ganglion/intent/hcl"
@@ -115,16 +116,24 @@ func TestConvertedUnitsBehaveLikeTheOriginals(t *testing.T) {
 				})
 				delete(asUnit, "Groups:")
 			}
-			if asUnit["SigIgn: 0000000000001000"] { // SIGPIPE
-				delete(asUnit, "SigIgn: 0000000000001000")
-				asUnit["SigIgn: 0000000000000000"] = true
-			}
+			clearIgnoredSIGPIPE(asUnit)
 			if !maps.Equal(asUnit, asApp) {
 				t.Errorf("only the unit has %q\nonly the app has %q", onlyIn(asUnit, asApp), onlyIn(asApp, asUnit))
 			}
 		})
 	}
 	t.Run("private user", func(t *testing.T) { checkPrivateUserMovesIn(&host{Host: h.Host, t: t}) })
+}
+
+// clearIgnoredSIGPIPE takes SIGPIPE out of the signals that a process ignores. It may have inherited others from the test.
+func clearIgnoredSIGPIPE(seen map[string]bool) {
+	for _, line := range slices.Collect(maps.Keys(seen)) {
+		var mask uint64
+		if _, err := fmt.Sscanf(line, "SigIgn: %x", &mask); err == nil {
+			delete(seen, line)
+			seen[fmt.Sprintf("SigIgn: %016x", mask&^(1<<(syscall.SIGPIPE-1)))] = true
+		}
+	}
 }
 
 // checkPrivateUserMovesIn moves in a unit whose StateDirectory is a link, and restores a protection as convert advises.

@@ -118,7 +118,7 @@ func testOwnPath(t *testing.T, b *bench) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer os.RemoveAll(dir)
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	if err := errors.Join(os.Chmod(dir, 0o755), os.Symlink("/bin/echo", dir+"/false")); err != nil {
 		t.Fatal(err)
 	}
