@@ -183,6 +183,7 @@ func (h *history) typeAndJudge(by user, args []string, findLeft func() appsLeft)
 		return exitFailed, ""
 	}
 
+	seenBefore := h.seen
 	ctx, cancel := context.WithTimeout(h.t.Context(), time.Minute)
 	defer cancel()
 	h.say("%s", line)
@@ -194,6 +195,9 @@ func (h *history) typeAndJudge(by user, args []string, findLeft func() appsLeft)
 	}
 
 	changes := slices.DeleteFunc(after, func(order string) bool { return slices.Contains(before, order) })
+	for _, app := range rolledBackByTheMesh(seenBefore, h.seen) {
+		changes = slices.DeleteFunc(changes, func(order string) bool { return strings.HasPrefix(order, `{"name":"`+app+`"`) })
+	}
 	left := findLeft()
 	switch {
 	case code == 0 && len(left.surely) > 0:
@@ -202,6 +206,17 @@ func (h *history) typeAndJudge(by user, args []string, findLeft func() appsLeft)
 		h.t.Errorf("%s was refused, and has changed %q", line, changes)
 	}
 	return code, output
+}
+
+// rolledBackByTheMesh returns the apps whose rollout a copy has failed between two statuses. No command has changed their version.
+func rolledBackByTheMesh(before, after []topology.AppStatus) (apps []string) {
+	for _, st := range after {
+		isNew := !slices.ContainsFunc(before, func(b topology.AppStatus) bool { return b.App == st.App && b.Rollout.Started == st.Rollout.Started })
+		if isNew && st.Rollout.Back && st.FailedCopy != "" {
+			apps = append(apps, st.App)
+		}
+	}
+	return apps
 }
 
 // orders returns one line for each thing that users have asked for: declarations, values of secrets, stops and moves. It
