@@ -69,17 +69,24 @@ func (h *history) dismissFailedRestores() {
 	}
 }
 
-// proveNewBackups follows the advice of each trouble that a proof has failed. checkBackups has made the new backups.
+// proveNewBackups follows the advice of each trouble that a proof has failed. checkBackups has made the new backups. An app's
+// trouble names one copy at a time, and no advice is followed twice.
 func (h *history) proveNewBackups() {
-	var troubles []client.Trouble
-	must(h.t, h.at(h.entry(), time.Minute, func(ctx context.Context, c *client.Client) (err error) {
-		troubles, err = c.Troubles(ctx)
-		return err
-	}))
-	for _, trouble := range troubles {
-		if words := strings.Fields(trouble.Command); trouble.Kind == health.ProofFailed {
-			h.prove(words[len(words)-1]) // if this fails, the trouble stays
+	proved := map[string]bool{}
+	for {
+		var troubles []client.Trouble
+		must(h.t, h.at(h.entry(), time.Minute, func(ctx context.Context, c *client.Client) (err error) {
+			troubles, err = c.Troubles(ctx)
+			return err
+		}))
+		i := slices.IndexFunc(troubles, func(t client.Trouble) bool { return t.Kind == health.ProofFailed && !proved[t.Command] })
+		if i < 0 {
+			return
 		}
+
+		words := strings.Fields(troubles[i].Command)
+		proved[troubles[i].Command] = true
+		h.prove(words[len(words)-1]) // if this fails, the trouble stays
 	}
 }
 
