@@ -42,7 +42,7 @@ func TestScreenshots(t *testing.T) {
 	awaitVoters(t, r)
 	h1, serve := r.Hosts[0], "exec "+need(t, "/usr/bin/python3")+" -m http.server $PORT_HTTP"
 	const http = "port \"http\" {}\ncheck \"http\" {}"
-	const routed = http + "\nroute \"shop.home.arpa\" {}"
+	const routed = http + "\nroute \"shop.test.internal\" {}"
 	const backedUp = "port \"pg\" { service = 5432 }\nvolume \"data\" {\nbackup { to = \"offsite\" }\n}"
 	const setPassword = `echo "$2" | GANGLION_ADDR=unix:$1 "$0" secret set restic-password`
 	if out, err := h1.Run("sh", "-c", setPassword, h1.Binary, h1.Socket(), restictest.Password); err != nil {
