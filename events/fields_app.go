@@ -57,10 +57,11 @@ type AppRestarted struct {
 
 // AppStopped: the copy was stopped on purpose.
 type AppStopped struct {
-	Reason   string `json:"reason"`              // why it was stopped
-	Killed   bool   `json:"killed"`              // true if the grace period ran out and the process group was killed
-	TookMS   int64  `json:"took_ms,omitempty"`   // time from the stop signal until the copy ended
-	RunEnded bool   `json:"run_ended,omitempty"` // true if the leader, and not the host of the copy, reports the end of a job's run
+	Reason    string `json:"reason"`               // why it was stopped
+	Killed    bool   `json:"killed"`               // true if the grace period ran out and the process group was killed
+	TookMS    int64  `json:"took_ms,omitempty"`    // time from the stop signal until the copy ended
+	RunEnded  bool   `json:"run_ended,omitempty"`  // true if the leader, and not the host of the copy, reports the end of a job's run
+	OnRequest bool   `json:"on_request,omitempty"` // true if a user or a rule has stopped the copy through the leader, and it stays stopped
 }
 
 // AppMoved: the copy was moved from one host to another.

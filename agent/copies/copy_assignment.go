@@ -31,6 +31,8 @@ type copyAssignment struct {
 	unfilledReason  string // why a placeholder for an address or secret cannot be filled yet; empty if all are
 	secretLost      bool   // the mesh cannot provide a secret
 
+	stoppedOnRequest bool // the leader has recorded a request to stop the copy
+
 	contents map[string]workload.Secret // contents of the app's files, by file key; they may hold secrets
 	seeds    []volumeSeed
 
@@ -62,7 +64,7 @@ func newCopyAssignment(cfg *Config, a topology.Assignment) copyAssignment {
 	}
 	policy.Stable, policy.Patient = cfg.Stable, a.MayMigrate
 	assigned.target = workload.DesiredState{Version: p.Version, Generation: p.Generation, Policy: policy, Continues: workload.ReloadPolicy(p.Reload)}
-	if p.Stopped {
+	if assigned.stoppedOnRequest = p.Stopped; p.Stopped {
 		assigned.target.Stopped = "stopped; start it with: ganglion start " + assigned.id.String()
 	}
 

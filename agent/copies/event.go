@@ -22,11 +22,11 @@ type Event struct {
 
 // eventPayload converts a state change that the supervisor has reported, such as a start or an exit, to the payload of a
 // public event.
-func eventPayload(n workload.CopyEvent, ports map[string]int, stopDuration time.Duration) events.Payload {
+func (r *runner) eventPayload(n workload.CopyEvent) events.Payload {
 	inst := n.Instance
 	switch n.Kind {
 	case workload.NoteStarted:
-		return events.AppStarted{Pid: inst.Pid, Version: inst.Spec.Version, Start: inst.Start, Ports: ports}
+		return events.AppStarted{Pid: inst.Pid, Version: inst.Spec.Version, Start: inst.Start, Ports: r.heldPorts}
 	case workload.NoteReady:
 		return events.AppReady{Version: inst.Spec.Version, AfterMS: n.After.Milliseconds()}
 	case workload.NoteUnhealthy:
@@ -52,7 +52,9 @@ func eventPayload(n workload.CopyEvent, ports map[string]int, stopDuration time.
 		}
 		return d
 	case workload.NoteStopped:
-		return events.AppStopped{Reason: n.Why, Killed: n.Exit.Signal == syscall.SIGKILL, TookMS: stopDuration.Milliseconds()}
+		return events.AppStopped{
+			Reason: n.Why, Killed: n.Exit.Signal == syscall.SIGKILL, TookMS: r.stopDuration.Milliseconds(), OnRequest: r.assignment.stoppedOnRequest,
+		}
 	}
 	return events.AppNeedsHuman{Reason: n.Why, Restarts: n.Count}
 }
@@ -86,7 +88,7 @@ func (r *runner) emitSupervisorEvent(n workload.CopyEvent) {
 	if n.Kind == workload.NoteNeedsHuman { // no immediate restart follows, so reading the copy's output delays nothing
 		n.Why = workload.WithOutputLine(n.Why, r.history.lastOutput(r.sup.Status()), n.WhyIsExit)
 	}
-	r.outbox.recordEvent(n, eventPayload(n, r.heldPorts, r.stopDuration))
+	r.outbox.recordEvent(n, r.eventPayload(n))
 }
 
 // eventOutbox records the events of one copy at once, but delays waking their subscribers until flush.

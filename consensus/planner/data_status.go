@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
@@ -54,20 +53,18 @@ func (sb *statusBuilder) addDataStatus(a *appPlan, st *topology.AppStatus) {
 			if cs.ID != data.Copy {
 				continue
 			}
-			st.Copies[i].Why = addDataDetails(data, cs.Why, sb.view.obs.Now)
 			if sb.awaitsDataHost(a, home, cs) {
 				hint := ""
 				if data.Moving == nil {
 					hint, st.Copies[i].Remedies = sb.lostDataHostHint(a, home)
 				}
 				st.Copies[i].Why += hint
-				st.Copies[i].DataWait = addDataDetails(data, sb.scheduler.dataWaitReason(a.placementRequestFor(key, a.Version, nil)), sb.view.obs.Now) + hint
+				st.Copies[i].DataWait = sb.scheduler.dataWaitReason(a.placementRequestFor(key, a.Version, nil)) + hint
 			}
-			// The host's error message ends with suggested fixes. Replace them, because only the leader knows which other
-			// hosts have data to restore from.
-			if cause, _, _ := strings.Cut(cs.Why, "; "); data.Missing && cs.State == topology.CopyFailed {
+			// The host's own message lacks remedies, because only the leader knows which other hosts have data to restore from.
+			if data.Missing && cs.State == topology.CopyFailed {
 				st.Copies[i].Remedies = sb.view.dataLossRemedies(a, home, home.Host).String()
-				st.Copies[i].Why = cause + st.Copies[i].Remedies
+				st.Copies[i].Why = missingDataReason(home) + st.Copies[i].Remedies
 			}
 			if c := a.copyByNumber(home.N); c != nil && c.obs.LoadFailed && !data.Returns {
 				st.Copies[i].Why += "; to try again: ganglion restart " + data.Copy
@@ -108,14 +105,20 @@ func (sb *statusBuilder) addRemediesOfBorrowedVolume(a *appPlan, st *topology.Ap
 
 		owner := a.group.member(app)
 		home, _ := owner.DataLocation(0)
+		cause := fmt.Sprintf("volume %s has its files in the data of %s: %s", name, owner.copyKey(home), missingDataReason(home))
 		for i, c := range st.Copies {
-			if cause, _, _ := strings.Cut(c.Why, "; "); c.State == topology.CopyFailed {
+			if c.State == topology.CopyFailed {
 				st.Copies[i].Remedies = sb.view.dataLossRemedies(owner, home, home.Host).String()
 				st.Copies[i].Why = cause + st.Copies[i].Remedies
 			}
 		}
 		return
 	}
+}
+
+// missingDataReason names the first volume directory that a copy's host has lost. Only the host's event has the whole path.
+func missingDataReason(home topology.Home) string {
+	return "its data is missing: its directory " + home.Checkpoint.Missing.First() + " is gone"
 }
 
 // awaitsDataHost reports whether a copy cannot run because the host with its data is off, or was removed.
@@ -156,7 +159,7 @@ func (sb *statusBuilder) dataTransferProgress(a *appPlan, home topology.Home) *t
 	case !sb.view.obs.Hosts[transfer.To].Alive:
 		o.Why = "waits for " + transfer.To + ", which is off"
 	case !sb.view.obs.Hosts[transfer.From].Alive && !transfer.Empty && !transfer.RestoresSavedData() && !o.Done:
-		o.Why = fmt.Sprintf("waits for %s, %s and is off; start that host%s", transfer.From, hasDataText, sb.view.dataLossRemedies(a, home, transfer.To))
+		o.Why = fmt.Sprintf("waits for %s, which has its data and is off; start that host%s", transfer.From, sb.view.dataLossRemedies(a, home, transfer.To))
 	}
 	m := &topology.Moving{To: transfer.To, Bytes: o.Bytes, Total: o.Total, Stopped: transfer.Final, Why: o.Why}
 	if transfer.RestoresSavedData() {
@@ -257,18 +260,6 @@ func (sc *scheduler) evacuate(source *hostPlan, allowQuorumRisk bool) (moves []t
 		}
 	}
 	return moves, stay
-}
-
-// addDataDetails adds the size and age of a copy's data to a reason.
-func addDataDetails(d topology.CopyData, why string, now time.Time) string {
-	if d.Bytes == 0 && d.Written.IsZero() {
-		return why
-	}
-	text := topology.DataSize(d.Bytes)
-	if !d.Written.IsZero() && !now.IsZero() {
-		text += ", written " + topology.Ago(now.Sub(d.Written))
-	}
-	return strings.Replace(why, hasDataText, hasDataText+" ("+text+")", 1)
 }
 
 // dataUsage returns the size of a copy's data and the time of its last write. If the host has not reported them to this

@@ -6,9 +6,32 @@ import (
 	"github.com/ganglion-mesh/ganglion/consensus/topology"
 )
 
-// hasDataText is the phrase in status messages such as "waits for h1, which has its data". addDataDetails searches for it to
-// insert the size of the data.
-const hasDataText = "which has its data"
+// describeDataHost names the host of a copy's data in a message, as "h1, which has its data". A status adds the size and
+// the age of the data.
+func (v *meshView) describeDataHost(a *appPlan, home topology.Home) string {
+	text := home.Host + ", which has its data"
+	if !v.showDataDetails {
+		return text
+	}
+
+	switch bytes, written := dataUsage(v.hostStoringData(&home), a.copyKey(home), home.Checkpoint); {
+	case bytes == 0 && written.IsZero():
+		return text
+	case written.IsZero() || v.obs.Now.IsZero():
+		return fmt.Sprintf("%s (%s)", text, topology.DataSize(bytes))
+	default:
+		return fmt.Sprintf("%s (%s, written %s)", text, topology.DataSize(bytes), topology.Ago(v.obs.Now.Sub(written)))
+	}
+}
+
+// describeDataHostOf is describeDataHost for a placed copy, whose data the leader may not have recorded yet.
+func (v *meshView) describeDataHostOf(c *copyPlan) string {
+	home, ok := c.app.DataLocation(c.N)
+	if !ok || home.Host != c.Host {
+		return c.Host + ", which has its data"
+	}
+	return v.describeDataHost(c.app, home)
+}
 
 // hostStoringData returns the host that stores a copy's data, or nil if it was removed from the mesh.
 func (v *meshView) hostStoringData(location *topology.Home) *hostPlan {
@@ -45,19 +68,18 @@ func (sc *scheduler) unpinIfDataHostLost(n *placementRequest) {
 	}
 }
 
-// dataWaitReason returns why a copy waits for the host that has its data. The leader emits an event whenever this message
-// changes, so it must not contain values such as an elapsed time.
+// dataWaitReason returns why a copy waits for the host that has its data.
 func (sc *scheduler) dataWaitReason(n *placementRequest) string {
-	h := sc.view.hostStoringData(n.home)
+	h, host := sc.view.hostStoringData(n.home), sc.view.describeDataHost(n.app, *n.home)
 	switch {
 	case h == nil && n.home.DataIsInOtherMesh():
-		return fmt.Sprintf("waits for %s, %s and is of the former mesh%s", n.home.Host, hasDataText, sc.dataLossRemedies(n.app, *n.home))
+		return fmt.Sprintf("waits for %s and is of the former mesh%s", host, sc.dataLossRemedies(n.app, *n.home))
 	case h == nil:
-		return fmt.Sprintf("waits for %s, %s and was removed from the mesh%s", n.home.Host, hasDataText, sc.dataLossRemedies(n.app, *n.home))
+		return fmt.Sprintf("waits for %s and was removed from the mesh%s", host, sc.dataLossRemedies(n.app, *n.home))
 	case !h.obs.Alive:
-		return fmt.Sprintf("waits for %s, %s", h.Name, hasDataText)
+		return "waits for " + host
 	}
-	return fmt.Sprintf("needs %s, %s; that host is ruled out: %s", h.Name, hasDataText, h.refusal(n))
+	return fmt.Sprintf("needs %s; that host is ruled out: %s", host, h.refusal(n))
 }
 
 // dataLeftBehind reports whether a placement change puts a copy on a host that lacks its data. If so, it returns the host

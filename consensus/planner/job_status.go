@@ -45,7 +45,7 @@ func (sb *statusBuilder) jobStatus(a *appPlan, reasons []topology.Unplaced, fail
 		}
 	default:
 		st.Want = 1
-		cs := a.copyStatus(current, why)
+		cs := sb.view.copyStatus(current, why)
 		if cs.Why == "" && failoverBlockedReason != "" && !current.host.obs.Alive {
 			cs.Why = failoverBlockedReason
 		}
@@ -55,7 +55,7 @@ func (sb *statusBuilder) jobStatus(a *appPlan, reasons []topology.Unplaced, fail
 	// Without a current run, the copy of the last run is listed.
 	for _, c := range a.copies {
 		if c.N == 0 && len(st.Copies) == 0 {
-			st.Copies = append(st.Copies, a.finishedRunStatus(c))
+			st.Copies = append(st.Copies, sb.view.finishedRunStatus(c))
 		}
 	}
 
@@ -130,8 +130,8 @@ func skippedRunsText(st topology.AppStatus, now time.Time) string {
 }
 
 // finishedRunStatus returns the status of a job's copy whose run has ended or was stopped by a user.
-func (a *appPlan) finishedRunStatus(c *copyPlan) topology.CopyStatus {
-	cs := a.copyStatus(c, "")
+func (v *meshView) finishedRunStatus(c *copyPlan) topology.CopyStatus {
+	a, cs := c.app, v.copyStatus(c, "")
 	if !a.Job.LatestRunIncludes(c.Placement) || a.Job.Run.Outcome == "" || c.reported && !c.isConfirmedStopped() && c.host.reporting {
 		return cs
 	}

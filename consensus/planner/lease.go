@@ -114,7 +114,7 @@ func (p *leasePlanner) waitReason(a *appPlan, c *copyPlan) string {
 			return noLeaseAction
 		}
 		if !c.host.obs.Alive && a.KeepsData() && !a.Spec.BeginsEmpty() && !p.view.isTransferring(c) {
-			return "waits for " + c.Host + ", " + hasDataText // the copy cannot move even after the lease ends, so name the data as the reason
+			return "waits for " + p.view.describeDataHostOf(c) // the copy cannot move even after the lease ends, so name the data as the reason
 		}
 		why := leaseWaitReason(a)
 		if !c.host.obs.Alive {

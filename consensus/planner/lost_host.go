@@ -34,7 +34,8 @@ func (a *appPlan) timeUntilLost(h *hostPlan) time.Duration {
 }
 
 // unreachableHostReason returns the status reason for a copy whose host does not answer.
-func (a *appPlan) unreachableHostReason(h *hostPlan) string {
+func (v *meshView) unreachableHostReason(c *copyPlan) string {
+	a, h := c.app, c.host
 	why := "host " + h.Name + " does not answer"
 	switch {
 	case h.maintenanceGrace > 0 && !a.isHostLost(h):
@@ -44,7 +45,7 @@ func (a *appPlan) unreachableHostReason(h *hostPlan) string {
 	case a.Spec.PerHost || a.Stopped:
 		return why
 	case a.KeepsData() && !a.Spec.BeginsEmpty():
-		return why + "; the copy waits for " + h.Name + ", " + hasDataText
+		return why + "; the copy waits for " + v.describeDataHostOf(c)
 	case a.group != nil && !a.group.mayRestartWithoutData():
 		return why + "; the copy waits for " + h.Name + ", which has the data of its " + a.group.String()
 	case !a.replacesLost:

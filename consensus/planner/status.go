@@ -12,6 +12,7 @@ import (
 // Status returns the status of every app, by name, with a reason for each unhealthy copy.
 func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 	decided := newPlanner(s, obs)
+	decided.view.showDataDetails = true
 	for _, a := range decided.view.apps {
 		a.lease.showTimeLeft = a.lease.live
 	}
@@ -23,6 +24,7 @@ func Status(s *topology.State, obs topology.Observations) []topology.AppStatus {
 
 	// Deciding has modified the planner's view of the mesh, so build the statuses from a fresh view.
 	view := newMeshView(s, obs)
+	view.showDataDetails = true
 	sc := &scheduler{view, newMassFailureGate(view)}
 	sb := statusBuilder{view, sc}
 	sc.markCopiesWithNoHost()
@@ -82,7 +84,7 @@ func (sb *statusBuilder) status(a *appPlan, reasons []topology.Unplaced, failove
 		why[u.Copy.N] = u.Reason
 	}
 	for _, c := range a.allCopies() {
-		cs := a.copyStatus(c, why[c.N])
+		cs := sb.view.copyStatus(c, why[c.N])
 		if cs.Why == "" && failoverBlockedReason != "" && !c.host.obs.Alive {
 			cs.Why = failoverBlockedReason
 		}
@@ -157,7 +159,8 @@ func unplacedKeys(a *appPlan, reasons []topology.Unplaced) (keys []topology.Copy
 	return keys
 }
 
-func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
+func (v *meshView) copyStatus(c *copyPlan, why string) topology.CopyStatus {
+	a := c.app
 	cs := topology.CopyStatus{
 		ID: c.Key().String(), Host: c.Host, Version: c.Version, State: topology.CopyPending,
 		Ports: c.Ports, Why: why, NoPlace: c.noPlaceReason, Stays: c.stayReason,
@@ -206,7 +209,7 @@ func (a *appPlan) copyStatus(c *copyPlan, why string) topology.CopyStatus {
 	switch {
 	case !c.host.obs.Alive:
 		cs.State = topology.CopyLost
-		cs.Why = cmp.Or(cs.Why, a.unreachableHostReason(c.host))
+		cs.Why = cmp.Or(cs.Why, v.unreachableHostReason(c))
 	case !c.host.reporting:
 		cs.Why = cmp.Or(cs.Why, "host "+c.Host+" has not reported lately")
 	case c.Leaving != "":

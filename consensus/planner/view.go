@@ -32,6 +32,9 @@ type meshView struct {
 	goneOrphans []topology.Orphan                // removed copies whose processes have exited, according to their hosts
 
 	hasCordons bool // some host is cordoned, and the mesh acts on cordons
+	// showDataDetails adds the size and the age of data to messages. It is set only for a status, because the leader emits an
+	// event whenever one of its own messages changes.
+	showDataDetails bool
 }
 
 // hostPlan is a host with its observation and the resources in use.

@@ -2,9 +2,13 @@ package eventtext
 
 import "strings"
 
-// backfillRunEnded adds the field run_ended to the data of an event from release 0.4 or earlier, which has only the reason.
-func backfillRunEnded(data map[string]any) {
-	if reason, _ := data["reason"].(string); strings.HasPrefix(reason, "its run ") {
+// backfillStopFields adds fields to the data of an event from an earlier release, which has only the reason. Release 0.5 added
+// run_ended, and 0.6 on_request.
+func backfillStopFields(data map[string]any) {
+	switch reason, _ := data["reason"].(string); {
+	case strings.HasPrefix(reason, "its run "):
 		data["run_ended"] = true
+	case strings.HasPrefix(reason, "stopped; "):
+		data["on_request"] = true
 	}
 }

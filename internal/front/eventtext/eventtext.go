@@ -107,9 +107,8 @@ func Of(e events.Event) Text {
 	}
 
 	text := fillPlaceholders(phrase, f)
-	// Append the event's reason or error. Skip a reason that begins with "stopped; ", because the sentence already says
-	// that.
-	if why := cmp.Or(f["reason"], f["error"]); why != "" && !strings.HasPrefix(why, "stopped; ") {
+	// Append the event's reason or error. The reason of a requested stop only repeats the sentence.
+	if why := cmp.Or(f["reason"], f["error"]); why != "" && f["on_request"] != "true" {
 		text += ": " + why
 	}
 	if text = strings.Join(strings.Fields(text), " "); len(text) > Max {
@@ -147,7 +146,7 @@ func placeholderValues(e events.Event) map[string]string {
 	decoder := json.NewDecoder(bytes.NewReader(e.Data))
 	decoder.UseNumber()
 	_ = decoder.Decode(&data) // invalid data has no fields
-	backfillRunEnded(data)
+	backfillStopFields(data)
 
 	f := make(map[string]string, len(data)+4)
 	for key, value := range data {
