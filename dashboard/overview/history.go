@@ -30,7 +30,7 @@ type History struct {
 	seen     map[string]bool // ids of the recorded events, to skip those that a new leader repeats
 	vitals   map[string]*[historyMinutes]vitalsSample
 	restarts map[string][]health.Restart      // by copy
-	exits    map[string]string                // the last exit of each copy, until its restart
+	exits    map[string]string                // the last exit or stop of each copy, until its restart
 	boots    map[string]health.HostBootRecord // the last boot of each host
 }
 
@@ -65,13 +65,14 @@ func (h *History) Add(e events.Event) {
 	}
 
 	switch id := strings.TrimPrefix(e.Subject, "app/"); e.Kind() {
-	case "app.exited":
+	case "app.exited", "app.stopped": // a stop that precedes a restart names the rule or the check that caused it
 		h.exits[id] = line.Text
 	case "app.restarted":
 		all := append(h.restarts[id], health.Restart{At: e.Time, Exit: h.exits[id]})
 		h.restarts[id] = all[max(0, len(all)-maxRestarts):]
 		delete(h.exits, id)
 	case "app.started":
+		delete(h.exits, id)
 		for i, r := range h.restarts[id] {
 			h.restarts[id][i].Former = r.Former || r.At.Before(e.Time)
 		}

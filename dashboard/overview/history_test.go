@@ -49,6 +49,15 @@ func TestEventHistoryLines(t *testing.T) {
 	}
 }
 
+func TestNoticeOfARestartNamesTheRuleThatCausedIt(t *testing.T) {
+	in := wellMesh(3, 1)
+	in.History.Add(event(11*time.Second, "h1", "app.stopped", "app/a0/0", `{"reason":"restarted by reflex a0/stuck (act 1)"}`))
+	in.History.Add(event(10*time.Second, "h1", "app.restarted", "app/a0/0", `{}`))
+	if got := words(Build(in, now)); !strings.Contains(got, "a0/0 was stopped on h1: restarted by reflex a0/stuck (act 1).") {
+		t.Error(got)
+	}
+}
+
 func TestRestartCountsAndHostLoadAreTracked(t *testing.T) {
 	in := wellMesh(3, 1)
 	for _, ago := range []time.Duration{2 * time.Hour, 30 * time.Minute, 20 * time.Second, 10 * time.Second} {
