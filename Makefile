@@ -112,8 +112,8 @@ screenshots: deps
 soak pairs: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 soak: deps
 	$(GOTEST) prebuild pure realtime mission
-	GANGLION_SEEDS=10 $(HEAVY) -count=1 -v -run '^TestActionBudgetAndFreezeHoldUnderFaults$$' ./agent/leases
-	GANGLION_SEEDS=100 $(HEAVY) -count=1 -run '^TestBudgetUnderFaults$$' -timeout 2h ./integration/virtual
+	GANGLION_TEST_SEED_FACTOR=10 $(HEAVY) -count=1 -v -run '^TestActionBudgetAndFreezeHoldUnderFaults$$' ./agent/leases
+	GANGLION_TEST_SEED_FACTOR=100 $(HEAVY) -count=1 -run '^TestBudgetUnderFaults$$' -timeout 2h ./integration/virtual
 	GANGLION_TEST_SOAK=$(SOAK) $(HEAVY) -count=1 -v -run '^(TestSingletonsUnderFaults|TestFreezeAndMassFailureBlockAllRules)$$' -timeout 0 ./integration -safeguards
 	GANGLION_TEST_SOAK=$(SOAK) $(HEAVY) -count=1 -v -run '^TestLifeOnAFullDisk$$' -timeout 0 ./agent
 	GANGLION_TEST_NETWORKS=1000 $(HEAVY) -count=1 -v -run '^TestNetworksLeaveNothingBehind$$' -timeout 0 ./integration
@@ -152,13 +152,13 @@ partial: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 partial: deps
 	GANGLION_TEST_SEED=$(SEED) $(HEAVY) -count=1 -v -run '^TestPartialFaults$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -partial $(PARTIAL)
 	$(HEAVY) -count=1 -v -run '^TestHealingDoesNoHarm$$' -timeout 0 ./integration -harm
-	GANGLION_SEEDS=100 $(HEAVY) -count=1 -run '^TestPartialFaultHistories$$' -timeout 0 ./integration/virtual
-	GANGLION_TEST_SEED=$(SEED) GANGLION_SEEDS=100 $(HEAVY) -count=1 -run '^TestHealingIsNeverWorse$$' -timeout 0 ./integration/virtual
+	GANGLION_TEST_SEED_FACTOR=100 $(HEAVY) -count=1 -run '^TestPartialFaultHistories$$' -timeout 0 ./integration/virtual
+	GANGLION_TEST_SEED=$(SEED) GANGLION_TEST_SEED_FACTOR=100 $(HEAVY) -count=1 -run '^TestHealingIsNeverWorse$$' -timeout 0 ./integration/virtual
 
 # Random lives of machines in virtual time, from a new seed. Then some on hosts with the deb, with the promised bound for subscribers.
 lives: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 lives: deps
-	GANGLION_TEST_SEED=$(SEED) GANGLION_SEEDS=50 $(HEAVY) -count=1 -run '^TestMeshSurvivesRandomMachineEvents$$' -timeout 0 ./integration/virtual
+	GANGLION_TEST_SEED=$(SEED) GANGLION_TEST_SEED_FACTOR=50 $(HEAVY) -count=1 -run '^TestMeshSurvivesRandomMachineEvents$$' -timeout 0 ./integration/virtual
 	$(HEAVY) -count=1 -v -run '^TestHostsSurviveRebootsRenamesAndNewSubnets$$' -timeout 0 ./integration/install -deaf 15s
 
 # The recipe of docs/sites.md over WireGuard, with delay and an MTU of 1280.
@@ -179,7 +179,7 @@ safeguards: deps
 
 # Service addresses through a hundred cuts in virtual time; make test-all has 25.
 cuts:
-	GANGLION_SEEDS=4 $(HEAVY) -count=1 -v -run '^TestServicesRecoverAfterAPartition$$' ./integration/virtual
+	GANGLION_TEST_SEED_FACTOR=4 $(HEAVY) -count=1 -v -run '^TestServicesRecoverAfterAPartition$$' ./integration/virtual
 
 # The shop behind the ingress, under 20,000 requests: a rolling update, an upgrade, and a reboot of each host.
 ingress: deps
@@ -209,7 +209,7 @@ stream: deps
 
 # Operations on data together with faults, from a new seed: 200 histories in virtual time, and PAIRS on real agents.
 pairs: deps
-	GANGLION_SEEDS=$(or $(GANGLION_SEEDS),20) $(HEAVY) -count=1 -run '^Test(Histories|HistoriesWithDamage|HistoriesOfProjects|FirstAdvice.*)$$' -timeout 0 ./integration/pairs
+	GANGLION_TEST_SEED_FACTOR=$(or $(GANGLION_TEST_SEED_FACTOR),20) $(HEAVY) -count=1 -run '^Test(Histories|HistoriesWithDamage|HistoriesOfProjects|FirstAdvice.*)$$' -timeout 0 ./integration/pairs
 	$(HEAVY) -count=1 -v -run '^TestHistoriesOnRealAgents$$' -parallel 10 -timeout 0 ./integration/pairs -real $(PAIRS)
 
 # Fifty mirrors each of PostgreSQL and SQLite under writes; make test-all opens three.

@@ -63,14 +63,14 @@ func Reduced(t testing.TB) bool {
 }
 
 // Seeds returns the seeds for n runs of a simulation: 1 to n, and a tenth of them in the quick tier. GANGLION_TEST_SEED
-// replaces the first seed, and GANGLION_SEEDS multiplies n.
+// replaces the first seed, and GANGLION_TEST_SEED_FACTOR multiplies n.
 func Seeds(t testing.TB, n int) []uint64 {
 	t.Helper()
 	if Reduced(t) {
 		n = (n + 9) / 10
 	}
 	first := positiveEnv(t, "GANGLION_TEST_SEED")
-	seeds := make([]uint64, uint64(n)*positiveEnv(t, "GANGLION_SEEDS"))
+	seeds := make([]uint64, uint64(n)*positiveEnv(t, "GANGLION_TEST_SEED_FACTOR"))
 	for i := range seeds {
 		seeds[i] = first + uint64(i)
 	}

@@ -21,7 +21,7 @@ func TestSeeds(t *testing.T) {
 		want         []uint64
 	}{{"", "", []uint64{1, 2, 3}}, {"70", "2", []uint64{70, 71, 72, 73, 74, 75}}} {
 		t.Setenv("GANGLION_TEST_SEED", c.first)
-		t.Setenv("GANGLION_SEEDS", c.times)
+		t.Setenv("GANGLION_TEST_SEED_FACTOR", c.times)
 		if got := Seeds(t, n); !slices.Equal(got, c.want) {
 			t.Errorf("first %q, times %q: %v, want %v", c.first, c.times, got, c.want)
 		}
