@@ -210,7 +210,7 @@ stream: deps
 # Operations on data together with faults, from a new seed: 200 histories in virtual time, and PAIRS on real agents.
 pairs: deps
 	GANGLION_TEST_SEED_FACTOR=$(or $(GANGLION_TEST_SEED_FACTOR),20) $(HEAVY) -count=1 -run '^Test(Histories|HistoriesWithDamage|HistoriesOfProjects|FirstAdvice.*)$$' -timeout 0 ./integration/pairs
-	$(HEAVY) -count=1 -v -run '^TestHistoriesOnRealAgents$$' -parallel 10 -timeout 0 ./integration/pairs -real $(PAIRS)
+	GANGLION_TEST_SEED_FACTOR=1 $(HEAVY) -count=1 -v -run '^TestHistoriesOnRealAgents$$' -parallel 10 -timeout 0 ./integration/pairs -real $(PAIRS)
 
 # Fifty mirrors each of PostgreSQL and SQLite under writes; make test-all opens three.
 mirrors: deps
