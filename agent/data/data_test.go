@@ -321,6 +321,30 @@ func TestTransferSurvivesRestartsOfBothAgents(t *testing.T) {
 	b.has(t, "one")
 }
 
+// A copy that a lower count has removed has no assignment. A backup right after its restore must find the files all the same.
+func TestDataOfARemovedCopyIsInstalledForItsMirrorOrBackup(t *testing.T) {
+	key, moved := topology.CopyKey(db), topology.Data{ID: 10, Origin: topology.DataMoved}
+	for name, after := range map[string]topology.HostAssignments{
+		"mirror": {Mirrors: []topology.MirrorOrder{{Copy: key, Home: "b", Data: moved}}},
+		"backup": {Backups: []topology.BackupOrder{{Copy: key, Data: moved}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNet(t, "a", "b")
+			a, b := n.hosts["a"], n.hosts["b"]
+			a.put(t, "one")
+			o := order(moved.ID, "a", "b", true)
+			a.SetAssignments(slice(topology.Data{ID: 5}, o))
+			b.SetAssignments(slice(topology.Data{}, o))
+			b.until(t, moved.ID, done)
+
+			b.stop() // the periodic cleanup would install the data too, but later
+			b.SetAssignments(after)
+			b.installArrivedTransfers(t.Context(), after)
+			b.has(t, "one")
+		})
+	}
+}
+
 // A transfer that ends before the copy has moved leaves nothing.
 func TestCancelledTransferLeavesNoFiles(t *testing.T) {
 	n := newNet(t, "a", "b")

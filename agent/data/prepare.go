@@ -176,14 +176,29 @@ func (mgr *Manager) installArrivedTransfers(ctx context.Context, s topology.Host
 	if time.Now().Before(mgr.nextInstall) {
 		return
 	}
-	for _, a := range s.Assignments {
-		id := workload.CopyID{App: a.Placement.App, N: a.Placement.N}
-		if !mgr.hasDataArrived(id, a.Data) {
-			continue
+	install := func(id workload.CopyID, want topology.Data) {
+		if !mgr.hasDataArrived(id, want) {
+			return
 		}
-		if err := mgr.PrepareCopyData(ctx, id, a.Data); err != nil { // the copy's start tries again, and reports any error
+		if err := mgr.PrepareCopyData(ctx, id, want); err != nil { // the copy's start tries again, and reports any error
 			mgr.log.Warn("put data of a copy in its place", "copy", id.String(), "error", err)
 			mgr.nextInstall = time.Now().Add(inspectEvery) // the attempt has woken Run, which would repeat it without a pause
+		}
+	}
+
+	for _, a := range s.Assignments {
+		install(assignedCopyID(a), a.Data)
+	}
+
+	// A copy that a lower count has removed has no assignment, but its mirrors and backups read its directory.
+	for _, o := range s.Mirrors {
+		if id := workload.CopyID(o.Copy); o.Home == mgr.cfg.Host && !isAssignedHere(s, id) {
+			install(id, o.Data)
+		}
+	}
+	for _, o := range s.Backups {
+		if id := workload.CopyID(o.Copy); !isAssignedHere(s, id) {
+			install(id, o.Data)
 		}
 	}
 }
