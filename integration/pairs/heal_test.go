@@ -194,7 +194,7 @@ func (h *history) checkBackups() {
 	for _, s := range h.shapes {
 		for _, app := range s.owners() {
 			if s.backup {
-				must(h.t, h.backUp(app, patience))
+				must(h.t, h.backUpAfterRemedy(app))
 			}
 		}
 	}
@@ -214,4 +214,24 @@ func (h *history) checkBackups() {
 		}
 		return err
 	}))
+}
+
+// backUpAfterRemedy backs up an app, which includes the copies that a lower count has removed. If a fault has taken the data of
+// such a copy, only this command's error says so. The operator then types the first command that the error advises.
+func (h *history) backUpAfterRemedy(app string) error {
+	err := h.backUp(app, patience)
+	if err == nil || !missing.MatchString(err.Error()) || !h.mayLackData() {
+		return err
+	}
+	m := remedy.FindStringSubmatch(err.Error())
+	if m == nil {
+		return err
+	}
+
+	h.say("remedy: %s", m[0])
+	if err := h.follow(m[1], m[2], m[3], m[4]); err != nil {
+		return err
+	}
+	h.awaitRest()
+	return h.backUp(app, patience)
 }

@@ -52,6 +52,17 @@ func (d *lifeDriver) alive(ctx context.Context) error {
 	}
 }
 
+// failIfKilled is alive for the calls that must not block. Virtual time stands still while a goroutine waits for a mutex or for a
+// real process, so their ctx would never end.
+func (d *lifeDriver) failIfKilled() error {
+	select {
+	case <-d.gone:
+		return errors.New("the agent was killed")
+	default:
+		return nil
+	}
+}
+
 // Start implements workload.Driver.
 func (d *lifeDriver) Start(ctx context.Context, spec workload.Spec, n int) (workload.Handle, error) {
 	if err := d.alive(ctx); err != nil {
@@ -124,8 +135,8 @@ func (d *lifeDriver) withCommands(command func(string, workload.CopyID, workload
 }
 
 // Attach implements workload.Attacher.
-func (d commandDriver) Attach(ctx context.Context, spec workload.Spec, c workload.Command) (workload.Exit, error) {
-	if err := d.alive(ctx); err != nil {
+func (d commandDriver) Attach(_ context.Context, spec workload.Spec, c workload.Command) (workload.Exit, error) {
+	if err := d.failIfKilled(); err != nil { // restic may be reading the command's output
 		return workload.Exit{}, err
 	}
 	return workload.Exit{Known: true}, d.command(d.CopyDir(spec.ID), spec.ID, c)
@@ -141,10 +152,8 @@ func (d *lifeDriver) Purge(ctx context.Context, id workload.CopyID) error {
 
 // ReplaceDir implements workload.Dirs.
 func (d *lifeDriver) ReplaceDir(ctx context.Context, id workload.CopyID, with string) error {
-	select {
-	case <-d.gone: // the caller holds a lock, so a wait would stop virtual time
-		return errors.New("the agent was killed")
-	default:
+	if err := d.failIfKilled(); err != nil { // the caller holds a lock
+		return err
 	}
 	if slices.ContainsFunc(d.kernel.Running(), func(i workload.Instance) bool { return i.Spec.ID == id }) {
 		return fmt.Errorf("replace the directory of %s: the copy is running", id)
