@@ -102,7 +102,7 @@ docs:
 
 # The pictures of the page in the docs, from a mesh that has run for HISTORY.
 screenshots: deps
-	$(HEAVY) -count=1 -run '^TestScreenshots$$' -timeout 0 ./integration/dashboard -screenshots $(CURDIR)/docs/images -history $(HISTORY)
+	$(HEAVY) -count=1 -run '^TestScreenshotsOfTheDashboardAreGenerated$$' -timeout 0 ./integration/dashboard -screenshots $(CURDIR)/docs/images -history $(HISTORY)
 
 # All draw from a new seed, which SEED=N repeats. First the tests of make test-all with that seed.
 # Then singletons under faults for SOAK, with the lease timers that meshes have; and
@@ -113,18 +113,18 @@ soak pairs: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 soak: deps
 	$(GOTEST) prebuild pure realtime mission
 	GANGLION_TEST_SEED_FACTOR=10 $(HEAVY) -count=1 -v -run '^TestActionBudgetAndFreezeHoldUnderFaults$$' ./agent/leases
-	GANGLION_TEST_SEED_FACTOR=100 $(HEAVY) -count=1 -run '^TestBudgetUnderFaults$$' -timeout 2h ./integration/virtual
+	GANGLION_TEST_SEED_FACTOR=100 $(HEAVY) -count=1 -run '^TestRuleActionsStayWithinTheActionBudgetUnderFaults$$' -timeout 2h ./integration/virtual
 	GANGLION_TEST_SOAK=$(SOAK) $(HEAVY) -count=1 -v -run '^(TestSingletonsUnderFaults|TestFreezeAndMassFailureBlockAllRules)$$' -timeout 0 ./integration -safeguards
-	GANGLION_TEST_SOAK=$(SOAK) $(HEAVY) -count=1 -v -run '^TestLifeOnAFullDisk$$' -timeout 0 ./agent
+	GANGLION_TEST_SOAK=$(SOAK) $(HEAVY) -count=1 -v -run '^TestHostKeepsManagingCopiesOnAFullDiskAndRecovers$$' -timeout 0 ./agent
 	GANGLION_TEST_NETWORKS=1000 $(HEAVY) -count=1 -v -run '^TestNetworksLeaveNothingBehind$$' -timeout 0 ./integration
 	GANGLION_TEST_CUTS=100 $(HEAVY) -count=1 -v -run '^TestServicesRecoverAfterAPartition$$' -timeout 0 ./integration
 
 # The figures of docs/benchmarks.md: whole agents in virtual time, real agents among thousands of
 # light hosts, and 200 real agents with half the CPU time that they want.
 scale: deps
-	GOGC=200 $(HEAVY) -count=1 -v -run '^TestScale$$' -timeout 0 ./integration/virtual -scale $(HOSTS)
+	GOGC=200 $(HEAVY) -count=1 -v -run '^TestLargeMeshSurvivesJoinStormRolloutAndRackLoss$$' -timeout 0 ./integration/virtual -scale $(HOSTS)
 	$(HEAVY) -run '^$$' -bench '^Benchmark(Crowd|IdleCrowdBesideRelease)$$' -benchtime 1x -timeout 0 ./integration
-	$(HEAVY) -count=1 -v -run '^TestOverload$$' -timeout 0 ./integration -overload 200 -overload-for 1m
+	$(HEAVY) -count=1 -v -run '^TestMeshKeepsCopiesRunningUnderCPUStarvationAndRecovers$$' -timeout 0 ./integration -overload 200 -overload-for 1m
 
 # All daemons of the cookbook, with both drivers; make test-all leaves the slow ones out. The first run installs them into an image.
 daemons: deps
@@ -132,15 +132,15 @@ daemons: deps
 
 # How fast the address of the ingress, and one of a rule, move at a shutdown and return after a power cut.
 address: deps
-	$(HEAVY) -count=1 -v -run '^TestAddressOverShutdownsAndBoots$$' -timeout 0 $(TESTFLAGS) ./integration/install -address
+	$(HEAVY) -count=1 -v -run '^TestFloatingAddressMovesPromptlyOverShutdownsAndBoots$$' -timeout 0 $(TESTFLAGS) ./integration/install -address
 
 # Own networks beside dockerd, ufw and firewalld of Debian 12 and 13. The first run installs Docker into two images.
 firewalls: deps
-	$(HEAVY) -count=1 -v -run '^TestOwnNetworksBesideFirewalls$$' -timeout 0 $(TESTFLAGS) ./integration/install -firewalls
+	$(HEAVY) -count=1 -v -run '^TestContainerNetworksWorkAlongsideHostFirewalls$$' -timeout 0 $(TESTFLAGS) ./integration/install -firewalls
 
 # docs/guide.md, typed on a laptop against fresh hosts with sshd; and ganglion add with the rpm and closed ports.
 guide: deps
-	$(HEAVY) -count=1 -v -run '^(TestGuide|TestAddWithRPMAndFirewall)$$' -timeout 0 $(TESTFLAGS) ./integration/install -guide
+	$(HEAVY) -count=1 -v -run '^(TestCommandsOfTheGuideWorkFromALaptop|TestAddWithRPMAndFirewall)$$' -timeout 0 $(TESTFLAGS) ./integration/install -guide
 
 # Each rule of examples/symptoms against its condition: on one host, on three, again, and cut off. Then common rules of other tools.
 symptoms: deps
@@ -152,8 +152,8 @@ partial: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
 partial: deps
 	GANGLION_TEST_SEED=$(SEED) $(HEAVY) -count=1 -v -run '^TestPartialFaults$$' -parallel 4 -timeout 0 $(TESTFLAGS) ./integration/install -partial $(PARTIAL)
 	$(HEAVY) -count=1 -v -run '^TestHealingDoesNoHarm$$' -timeout 0 ./integration -harm
-	GANGLION_TEST_SEED_FACTOR=100 $(HEAVY) -count=1 -run '^TestPartialFaultHistories$$' -timeout 0 ./integration/virtual
-	GANGLION_TEST_SEED=$(SEED) GANGLION_TEST_SEED_FACTOR=100 $(HEAVY) -count=1 -run '^TestHealingIsNeverWorse$$' -timeout 0 ./integration/virtual
+	GANGLION_TEST_SEED_FACTOR=100 $(HEAVY) -count=1 -run '^TestMeshStaysSafeAndSettlesUnderRandomNetworkAndDiskFaults$$' -timeout 0 ./integration/virtual
+	GANGLION_TEST_SEED=$(SEED) GANGLION_TEST_SEED_FACTOR=100 $(HEAVY) -count=1 -run '^TestSelfHealingLosesNoMoreThanDoingNothingUnderRandomFaults$$' -timeout 0 ./integration/virtual
 
 # Random lives of machines in virtual time, from a new seed. Then some on hosts with the deb, with the promised bound for subscribers.
 lives: SEED := $(shell od -An -N4 -tu4 /dev/urandom | tr -d " ")
@@ -197,11 +197,11 @@ memory: deps
 
 # The same requests through nginx and through the ingress, to Debian's application servers.
 servers: deps-servers
-	$(HEAVY) -count=1 -v -run '^TestServersBesideNginx$$' -parallel 9 -timeout 0 $(TESTFLAGS) ./integration/https -servers
+	$(HEAVY) -count=1 -v -run '^TestIngressFailsNoMoreRequestsThanNginxForRealAppServers$$' -parallel 9 -timeout 0 $(TESTFLAGS) ./integration/https -servers
 
 # The shop on examples/postgres, through faults and changes. STEPS is an expression that chooses steps.
 replicas: deps
-	$(HEAVY) -count=1 -v -run '^TestShopOnReplicas$$' -timeout 0 ./integration/install -replicas='$(or $(STEPS),.)'
+	$(HEAVY) -count=1 -v -run '^TestShopOnAReplicatedDatabaseKeepsConfirmedOrdersUnderFaults$$' -timeout 0 ./integration/install -replicas='$(or $(STEPS),.)'
 
 # Durable consumers in a mesh of five, with a cut of two minutes and an absence of ten; make test-all has a short one.
 stream: deps
@@ -209,18 +209,18 @@ stream: deps
 
 # Operations on data together with faults, from a new seed: 200 histories in virtual time, and PAIRS on real agents.
 pairs: deps
-	GANGLION_TEST_SEED_FACTOR=$(or $(GANGLION_TEST_SEED_FACTOR),20) $(HEAVY) -count=1 -run '^Test(Histories|HistoriesWithDamage|HistoriesOfProjects|FirstAdvice.*)$$' -timeout 0 ./integration/pairs
-	GANGLION_TEST_SEED_FACTOR=1 $(HEAVY) -count=1 -v -run '^TestHistoriesOnRealAgents$$' -parallel 10 -timeout 0 ./integration/pairs -real $(PAIRS)
+	GANGLION_TEST_SEED_FACTOR=$(or $(GANGLION_TEST_SEED_FACTOR),20) $(HEAVY) -count=1 -run '^Test(Histories|HistoriesWithDamage|HistoriesOfProjects|FirstSuggestedCommand.*)$$' -timeout 0 ./integration/pairs
+	GANGLION_TEST_SEED_FACTOR=1 $(HEAVY) -count=1 -v -run '^TestRealAgentsKeepDataInvariantsUnderRandomOperations$$' -parallel 10 -timeout 0 ./integration/pairs -real $(PAIRS)
 
 # Fifty mirrors each of PostgreSQL and SQLite under writes; make test-all opens three.
 mirrors: deps
-	GANGLION_TEST_MIRRORS=50 $(HEAVY) -count=1 -v -run '^TestMirrorsOfDatabasesOpen$$' -timeout 0 ./integration/install
+	GANGLION_TEST_MIRRORS=50 $(HEAVY) -count=1 -v -run '^TestBackupsOfMirroredDatabasesAreConsistentUnderWrites$$' -timeout 0 ./integration/install
 
 # PostgreSQL of 10 GB with 2 GB free is dumped and restored; make test-all takes 10 MB. It needs 40 GB.
 # Before that, the cookbook's dump of MariaDB is proved and restored.
 dumps: deps deps-dumps
 	$(HEAVY) -count=1 -v -run '^TestRecipeOfMariaDB$$' -timeout 0 ./integration -mariadb
-	$(HEAVY) -count=1 -v -run '^TestDumpOfPostgreSQL$$' -timeout 0 ./integration -dump-mb 10240
+	$(HEAVY) -count=1 -v -run '^TestPostgreSQLIsDumpedUnderWritesAndRestoredOnAnotherHost$$' -timeout 0 ./integration -dump-mb 10240
 
 # All nine container images, with both drivers; make test-all runs five of them.
 images: deps
@@ -242,12 +242,12 @@ compose: deps
 
 # A probe in one image, under Debian's dockerd and under the process driver. The engine has namespaces of its own.
 docker: deps-docker
-	$(HEAVY) -count=1 -v -run '^TestBesideDocker$$' ./workload/process -docker
+	$(HEAVY) -count=1 -v -run '^TestImageSeesTheSameEnvironmentAsUnderDocker$$' ./workload/process -docker
 
 # Random edits and the life of one project, under docker compose and under ganglion. The engine has namespaces of its own.
 life: deps deps-compose
-	$(HEAVY) -count=1 -run '^(TestEditsOfAProject|TestProjectKeepsItsFilesInAFailover)$$' -timeout 0 ./cmd/ganglion/internal/cli -edits 100 -edits.seed $$(date +%s) -failovers 20
-	$(HEAVY) -count=1 -v -run '^Test(Life|Edits)BesideCompose$$' -timeout 0 ./integration/projects -edits.seed $$(date +%s) -compose $(abspath bin/docker-compose/bin/docker-compose)
+	$(HEAVY) -count=1 -run '^(TestRandomProjectEditsMatchAModelOfCompose|TestProjectKeepsItsFilesInAFailover)$$' -timeout 0 ./cmd/ganglion/internal/cli -edits 100 -edits.seed $$(date +%s) -failovers 20
+	$(HEAVY) -count=1 -v -run '^Test(ProjectLifecycle|ModelOfProjectEdits)MatchesRealDockerCompose$$' -timeout 0 ./integration/projects -edits.seed $$(date +%s) -compose $(abspath bin/docker-compose/bin/docker-compose)
 
 # The table of docs/benchmarks.md beside Docker Swarm and Nomad. SIDES is an expression that chooses columns.
 peers: deps-peers
@@ -259,9 +259,11 @@ releases: deps
 	$(HEAVY) -count=1 -p=1 -v -run '^TestBuildReleases$$' -timeout 0 ./integration
 	$(HEAVY) -count=1 -p=1 -v -timeout 0 $(TESTFLAGS) -run '^Test($(subst $() ,|,$(RELEASE_TESTS)))$$' \
 	  ./integration ./integration/https ./integration/pairs ./integration/subscribers
-RELEASE_TESTS := BuildReleases HostsOfTwoReleasesMix PermitsOfTwoReleases HostBlocksOfTwoReleases ApplyRestartsNothingOfTheLastRelease \
-  RepositoriesOfEarlierReleases MountsOfLevel7 ImagesOfAProjectOfTheEarlierForm UpgradeKeepsWhatTheLastReleaseWrote \
-  UpgradeKeepsTheRightCopy StreamIsTurnedOnDuringAnUpgrade
+RELEASE_TESTS := BuildReleases HostsOfTwoReleasesMix ReflexDrainsItsHostWhenTheLeaderRunsAnotherRelease \
+  HostSettingsReachAllHostsOfAMixedReleaseMesh ReapplyingAProjectOfAnEarlierReleaseRestartsNoCopy \
+  BackupsWrittenByEarlierReleasesCanBeRestored ComposeMountsOfRelease03SurviveAnUpgradeWithoutARestart \
+  ImagesOfAProjectOfAnEarlierReleaseKeepTheirDataOverAnUpgrade UpgradeKeepsWhatTheLastReleaseWrote \
+  MirroredDataSurvivesAPowerLossDuringARollingUpgrade StreamIsTurnedOnDuringAnUpgrade
 
 # Limits under cgroup version 2, WireGuard and an arm64 host, on Debian kernels in an emulator.
 qemu: deps-qemu

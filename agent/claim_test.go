@@ -108,9 +108,9 @@ func TestInterruptedLeaveOrInitLeavesNoState(t *testing.T) {
 	}
 }
 
-// TestJoinIsRepeatedWithTheSameKey: the mesh may have enrolled a host that crashed
+// TestJoinInterruptedByACrashCanBeRepeatedWithTheSameKey: the mesh may have enrolled a host that crashed
 // before it had its certificate.
-func TestJoinIsRepeatedWithTheSameKey(t *testing.T) {
+func TestJoinInterruptedByACrashCanBeRepeatedWithTheSameKey(t *testing.T) {
 	seed := startHost(t, "h1", nil)
 	token := seed.init(t)
 	h := startHost(t, "h2", nil)

@@ -108,7 +108,7 @@ func TestEventFollowerGetsOnlyNewEvents(t *testing.T) {
 
 // An agent that has just started has yet to find the other hosts. It still answers requests for
 // events, and sends a follower no past events.
-func TestEventsRightAfterARestart(t *testing.T) {
+func TestJustRestartedAgentServesEventsAndReplaysNoneToFollowers(t *testing.T) {
 	hosts := startMesh(t, 2)
 	hosts[0].mark(1)
 	hosts[1].mark(2)

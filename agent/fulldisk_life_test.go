@@ -20,11 +20,11 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// TestLifeOnAFullDisk: while a copy fills the disk of its host, the host does everything except
+// TestHostKeepsManagingCopiesOnAFullDiskAndRecovers: while a copy fills the disk of its host, the host does everything except
 // store decisions. Other copies restart as fast as before, copies can be stopped and started
 // through the mesh and locally, and every status shows the problem. The host recovers by itself
 // once there is room. GANGLION_TEST_SOAK sets how long the disk stays full.
-func TestLifeOnAFullDisk(t *testing.T) {
+func TestHostKeepsManagingCopiesOnAFullDiskAndRecovers(t *testing.T) {
 	d := &fullDisk{host: startHost(t, "h2", func(c *Config) {
 		onSmallDisk(t)(c)
 		slicePorts(1)(c)

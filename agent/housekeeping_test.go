@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-func TestCertificateExpiryWarning(t *testing.T) {
+func TestWarningAppearsBeforeTheMeshCACertificateExpires(t *testing.T) {
 	id, _, err := enrolment.NewMesh("test", "h1", trust.HostLife)
 	if err != nil {
 		t.Fatal(err)

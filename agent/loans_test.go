@@ -13,7 +13,7 @@ import (
 
 // The budget lends one token and no second. An unspent token is free as soon as its holder
 // settles it; a spent one is not.
-func TestBudgetTokenIsLentOnlyOnce(t *testing.T) {
+func TestActionBudgetTokenIsNotGrantedTwice(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	m := h.agent.member.Load()

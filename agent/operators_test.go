@@ -326,8 +326,8 @@ func checkEndedTokensGo(t *testing.T, h *host, expired, usedUp string) {
 	}
 }
 
-// TestOperatorTokenRequestsAfterQuorumLoss: one of three voters is left.
-func TestOperatorTokenRequestsAfterQuorumLoss(t *testing.T) {
+// TestOperatorCanListHostsAfterQuorumLoss: one of three voters is left.
+func TestOperatorCanListHostsAfterQuorumLoss(t *testing.T) {
 	t.Parallel()
 	hosts := startMesh(t, 3)
 	h := hosts[2]

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestOnlyWritersOfSecretsCompareValues(t *testing.T) {
+func TestPlanComparesSecretValuesOnlyForTokensThatMayWriteThem(t *testing.T) {
 	t.Parallel()
 	h := startStar(t, 1)[0]
 	web := sleeper("web", 0)

@@ -175,8 +175,8 @@ func TestThrottleEnds(t *testing.T) {
 	awaitFree(t, pid)
 }
 
-// TestThrottleIsRefused: apply refuses a throttle with invalid arguments.
-func TestThrottleIsRefused(t *testing.T) {
+// TestApplyRefusesAThrottleActionWithInvalidArguments: apply refuses a throttle with invalid arguments.
+func TestApplyRefusesAThrottleActionWithInvalidArguments(t *testing.T) {
 	h := startHost(t, "h1", nil)
 	h.init(t)
 	for want, args := range map[string]map[string]string{

@@ -19,7 +19,7 @@ func TestControlRefusesBadVerbsAndTargets(t *testing.T) {
 	}
 }
 
-func TestKnownOutcomeIsNotTransient(t *testing.T) {
+func TestErrorOfARolledBackChangeIsNotTransient(t *testing.T) {
 	back := &ChangeError{Outcome: OutcomeRolledBack}
 	for err, want := range map[error]bool{nil: false, back: false, io.EOF: true, &ChangeError{Outcome: OutcomeUnknown, err: io.EOF}: true} {
 		if Transient(err) != want {

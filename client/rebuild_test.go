@@ -56,7 +56,7 @@ func TestRebuildDistrustsBackupsDatedInTheFuture(t *testing.T) {
 	}
 }
 
-func TestRebuildAssumesDataThatTheSnapshotMissed(t *testing.T) {
+func TestMeshRebuildAssumesDataForCopiesMissingFromTheSnapshot(t *testing.T) {
 	last := map[string]savedBackup{
 		"mesh": {taken: time.Unix(20, 0)},
 		"db/3": {taken: time.Unix(10, 0)}, // of a copy that was gone by then

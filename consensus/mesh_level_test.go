@@ -124,7 +124,7 @@ func TestMeshLevelIsUnknownBeforeHostsAreKnown(t *testing.T) {
 }
 
 // A request can arrive before the leader has heard of the last voter's upgrade.
-func TestCheckLevelWaitsForGossipOfAnUpgrade(t *testing.T) {
+func TestFeatureLevelCheckWaitsToHearOfAVotersUpgrade(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.alter = func(_ string, n *Node) { n.machine.release = releases()[1] }
@@ -163,7 +163,7 @@ func TestCheckLevelWaitsForGossipOfAnUpgrade(t *testing.T) {
 }
 
 // A command with features of two levels needs the higher one.
-func TestCheckLevelChecksEveryFeature(t *testing.T) {
+func TestCommandNeedsTheHighestMeshLevelOfItsFeatures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.alter = func(_ string, n *Node) {

@@ -110,7 +110,7 @@ func TestStateSurvivesARestart(t *testing.T) {
 	}
 }
 
-func TestSecondProcessIsKeptOut(t *testing.T) {
+func TestSecondNodeCannotOpenARaftLogThatIsInUse(t *testing.T) {
 	dir := t.TempDir()
 	n := fileNode(t, dir)
 	defer n.Close()
@@ -120,7 +120,7 @@ func TestSecondProcessIsKeptOut(t *testing.T) {
 	}
 }
 
-func TestBootstrapIsGuarded(t *testing.T) {
+func TestSecondBootstrapIsRefusedEvenAfterTheRaftLogIsLost(t *testing.T) {
 	dir := t.TempDir()
 	n := fileNode(t, dir)
 	if err := n.Bootstrap(); err != nil {

@@ -27,7 +27,7 @@ func unfinished(t *testing.T, dir string) []string {
 }
 
 // A snapshot that finds no room leaves nothing behind, wherever it fails.
-func TestSnapshotOnAFullDisk(t *testing.T) {
+func TestSnapshotThatFailsOnAFullDiskLeavesNoFiles(t *testing.T) {
 	tiertest.NeedRoot(t, "to mount a small tmpfs")
 	small := t.TempDir()
 	if err := unix.Mount("tmpfs", small, "tmpfs", 0, "size=1m"); err != nil {

@@ -14,7 +14,7 @@ import (
 
 // A leader whose host is drained while another voter hangs goes on to take writes, and
 // hands over to the voter that answers.
-func TestDrainBesideAHungVoter(t *testing.T) {
+func TestDrainedLeaderHandsOverToAResponsiveVoterWhileAnotherHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, ports := wired(t, func(*wirePort) {})
 		leader := r.mesh(3)
@@ -56,7 +56,7 @@ func (n *Node) leads() bool { return n.Status().Leader }
 
 // A successor that hangs after acknowledging all entries blocks writes for no longer than an
 // election.
-func TestHandOverIsBounded(t *testing.T) {
+func TestLeadershipTransferToAHungServerBlocksWritesOnlyBriefly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, ports := wired(t, func(*wirePort) {})
 		leader := r.mesh(3)

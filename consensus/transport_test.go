@@ -138,14 +138,14 @@ func TestCallForAnotherServerIsRefused(t *testing.T) {
 	}
 }
 
-func TestDialNeedsATarget(t *testing.T) {
+func TestRaftDialWithoutAServerIDFails(t *testing.T) {
 	if _, err := (&idCheckingStreams{self: "x"}).Dial("127.0.0.1:1", time.Second); err == nil {
 		t.Error("dialled nobody in particular")
 	}
 }
 
 // A silent connection blocks neither other connections nor the end of Run.
-func TestSilentConnectionIsHarmless(t *testing.T) {
+func TestSilentConnectionsBlockNeitherRaftNorShutdown(t *testing.T) {
 	n, c, stop := overTCP(t, "h1")
 	waittest.Until(t, "running", func() bool { return n.raft.Load() != nil })
 	for range 20 {

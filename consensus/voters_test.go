@@ -287,7 +287,7 @@ func (h *modelHost) open() bool { return h.shut.IsZero() }
 
 func (h *modelHost) turn(alive bool, now time.Time) { h.alive, h.turned = alive, now }
 
-func TestVoterPolicyKeepsItsRules(t *testing.T) {
+func TestVoterSelectionKeepsItsInvariantsUnderRandomHostChanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld()
 		for range rapid.IntRange(0, 8).Draw(t, "hosts") {

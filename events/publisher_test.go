@@ -249,7 +249,7 @@ func TestPublisherPrefersItsOwnServer(t *testing.T) {
 
 // The publisher makes only its jittered connection attempts, waits for Settle, and loses no
 // event during a minute without NATS. The test uses virtual time and an in-process server.
-func TestPublisherInVirtualTime(t *testing.T) {
+func TestPublisherLosesNoEventDuringAMinuteWithoutNATS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "ring")
 		r, err := OpenRecorder(RecorderConfig{Dir: dir, Host: "h1"})

@@ -62,7 +62,7 @@ func TestRecorderContinuesAfterReopening(t *testing.T) {
 	}
 }
 
-func TestOneProcessAtATime(t *testing.T) {
+func TestSecondRecorderCannotOpenTheSameDirectory(t *testing.T) {
 	dir := t.TempDir()
 	r := open(t, dir)
 	if _, err := OpenRecorder(RecorderConfig{Dir: dir, Host: "h1"}); err == nil || !strings.Contains(err.Error(), "another agent") {
@@ -163,7 +163,7 @@ func TestDamagedRecordsAreSkipped(t *testing.T) {
 }
 
 // A published seq is never reused, even if the ring has lost its event.
-func TestSeqsThatWerePublishedAreNotReused(t *testing.T) {
+func TestPublishedSequenceNumbersAreNotReusedAfterEventsAreLost(t *testing.T) {
 	dir := t.TempDir()
 	if err := openPublishCursor(dir).set(99); err != nil {
 		t.Fatal(err)
@@ -190,7 +190,7 @@ func (c *impatient) Done() <-chan struct{} {
 }
 
 // A follower that starts within the lost tail of the ring waits for the next event.
-func TestFollowAfterTheRingHasLostItsEnd(t *testing.T) {
+func TestFollowerWaitsForTheNextEventIfTheLogsTailWasLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		if err := openPublishCursor(dir).set(99); err != nil {
@@ -329,7 +329,7 @@ func TestSinceFindsTheFirstEventAfterATime(t *testing.T) {
 
 // Readers that follow see every event once and in order, while writers write
 // and segments are evicted; one that never returns holds up nobody.
-func TestFollowersAndASlowReader(t *testing.T) {
+func TestFollowersGetEachEventInOrderDespiteAStuckReader(t *testing.T) {
 	r := open(t, t.TempDir())
 	running(t, r.Run)
 	mustAppend(t, r, started(0))
@@ -376,7 +376,7 @@ func TestFollowersAndASlowReader(t *testing.T) {
 }
 
 // A reader whose segments are evicted continues with the remaining ones.
-func TestReaderOvertakenByEviction(t *testing.T) {
+func TestEventReaderContinuesAfterItsSegmentsAreEvicted(t *testing.T) {
 	r := open(t, t.TempDir())
 	draft := New(AppSubject("web", "2"), AppNeedsHuman{Reason: strings.Repeat("x", 4000)})
 	for range 60 {
@@ -400,7 +400,7 @@ func TestReaderOvertakenByEviction(t *testing.T) {
 	wantSeqs(t, all(t, r, 0), r.First(), 360)
 }
 
-func TestChangedIsLevelTriggered(t *testing.T) {
+func TestChangedChannelClosesOnlyForLaterAppends(t *testing.T) {
 	r := open(t, t.TempDir())
 	c := r.Changed()
 	select {

@@ -273,7 +273,7 @@ func TestServersFormAClusterByRoutes(t *testing.T) {
 }
 
 // Routes that the server did not take are set again by the next call.
-func TestFailedRoutesAreTriedAgain(t *testing.T) {
+func TestNATSClusterRoutesAreSetAgainAfterAFailedReload(t *testing.T) {
 	ca := newTestCA(t)
 	s, _ := startServer(t, serverConfig(t, ca, "h1"))
 	other, _ := startServer(t, serverConfig(t, ca, "h2"))

@@ -271,7 +271,7 @@ func TestStreamSurvivesVoterChanges(t *testing.T) {
 
 // The stream works without one voter, takes back one that has lost its replica, and outlives
 // reloads of the servers. A lone survivor that lagged is filled up from the recorders.
-func TestStreamOutlivesItsVoters(t *testing.T) {
+func TestEventStreamSurvivesLostVotersAndServerReloads(t *testing.T) {
 	tiertest.Slow(t, "clusters of JetStream elect leaders in real time")
 	t.Parallel()
 	m := newStreamMesh(t, "h1", "h2", "h3")
@@ -319,7 +319,7 @@ func TestStreamOutlivesItsVoters(t *testing.T) {
 	}
 }
 
-func TestStreamOnALoneVoter(t *testing.T) {
+func TestJetStreamOnASingleVoterStoresAndServesEvents(t *testing.T) {
 	t.Parallel()
 	m := newStreamMesh(t, "h1")
 	nc, js := m.reader()
@@ -520,7 +520,7 @@ func awaitStored(t *testing.T, js jetstream.JetStream, n uint64) (info *jetstrea
 	return info
 }
 
-func TestStreamOnTheUsersServer(t *testing.T) {
+func TestEventStreamIsCreatedOrReusedOnAnExternalNATSServer(t *testing.T) {
 	t.Parallel()
 	t.Run("is created, and filled again", func(t *testing.T) {
 		up, js := ownServer(t)

@@ -12,7 +12,7 @@ import (
 
 // A replica that was cut off describes the stream as it last saw it. A host that believed it would
 // send all its events again, and push those of other hosts out of a full stream.
-func TestLaggingReplicaDoesNotRewindAHost(t *testing.T) {
+func TestStaleStreamReplicaDoesNotRewindTheUploadCursor(t *testing.T) {
 	tiertest.Slow(t, "waits for JetStream to notice that its leader is gone")
 	t.Parallel()
 	m := newStreamMesh(t, "h1", "h2", "h3")
@@ -43,7 +43,7 @@ func TestLaggingReplicaDoesNotRewindAHost(t *testing.T) {
 	}
 }
 
-func TestOnlyTheLeaderKnowsTheEndOfTheStream(t *testing.T) {
+func TestStreamInfoIsTrustedOnlyFromTheStreamLeader(t *testing.T) {
 	others := []*server.PeerInfo{{Name: "h2"}, {Name: "h3"}}
 	for name, c := range map[string]struct {
 		answer *server.ClusterInfo

@@ -116,8 +116,8 @@ func TestWebExampleMatchesTheOneInTheReference(t *testing.T) {
 	}
 }
 
-// TestFrontPageQuotesLiveQueue checks that the Go code on the front page is part of that example.
-func TestFrontPageQuotesLiveQueue(t *testing.T) {
+// TestReadmeGoExcerptMatchesTheLiveQueueExample checks that the Go code on the front page is part of that example.
+func TestReadmeGoExcerptMatchesTheLiveQueueExample(t *testing.T) {
 	page, err := os.ReadFile("../README.md")
 	if err != nil {
 		t.Fatal(err)

@@ -131,7 +131,7 @@ func TestAddressChangeOfAnIsolatedHost(t *testing.T) {
 // The resolver is silent at first, and all hosts get other addresses at once. They
 // find each other by the name of the first, which has no seed itself. They must not need the
 // regular exchange, which meets the right host only by chance.
-func TestWholeMeshMovesAndFindsItselfByName(t *testing.T) {
+func TestHostsReconnectByDNSNameAfterAllAddressesChange(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		var first atomic.Pointer[netip.Addr] // of the name; nil: no answer
 		var hosts []*host

@@ -36,7 +36,7 @@ func TestAnotherMeshIsRefused(t *testing.T) {
 	})
 }
 
-func TestAnotherKeyIsRefused(t *testing.T) {
+func TestHostWithTheWrongGossipKeyCannotJoin(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		ours := m.five()
 		cfg := m.config(9, 1)

@@ -69,7 +69,7 @@ func realMesh(t testing.TB, n int) []*host {
 	return hosts
 }
 
-func TestRealSocketsJoinVitalsAndDeath(t *testing.T) {
+func TestGossipOverRealSocketsSpreadsJoinsHealthAndFailures(t *testing.T) {
 	t.Parallel()
 	hosts := realMesh(t, 5)
 	for i, h := range hosts {
@@ -162,7 +162,7 @@ func TestNewStartsNothingAndCloseFreesThePort(t *testing.T) {
 }
 
 // Silent connections cannot exhaust a host, and do not delay its shutdown.
-func TestSilentStreamsAreBounded(t *testing.T) {
+func TestIdleGossipConnectionsAreLimitedAndDoNotDelayShutdown(t *testing.T) {
 	tiertest.Timed(t)
 	hosts := realMesh(t, 1)
 	var conns []net.Conn

@@ -355,7 +355,7 @@ func TestStalledConsumerStallsNothing(t *testing.T) {
 	})
 }
 
-func TestChangedIsLevelTriggered(t *testing.T) {
+func TestChangedChannelIsClosedWhenAMemberStops(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		ch := hosts[0].Changed()

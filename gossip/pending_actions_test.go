@@ -112,10 +112,10 @@ func TestPendingActionsAreBounded(t *testing.T) {
 	}
 }
 
-// TestAllHostsRememberTheSamePendingHosts: with too many announcing hosts, every host keeps those
+// TestFullTableOfHostsWaitingToActIsIndependentOfArrivalOrder: with too many announcing hosts, every host keeps those
 // with the lowest hashes, whatever the order of arrival. All hosts thus agree which one acts
 // next. Expired announcements displace no host.
-func TestAllHostsRememberTheSamePendingHosts(t *testing.T) {
+func TestFullTableOfHostsWaitingToActIsIndependentOfArrivalOrder(t *testing.T) {
 	now := time.Now()
 	var want []uint64
 	for i := range 3 * MaxPendingHosts {
@@ -161,9 +161,9 @@ func TestDecodePendingRejectsBadInput(t *testing.T) {
 	})
 }
 
-// TestPendingActionsReachAll: each host learns of enough others within the two seconds that it
+// TestAnnouncedReflexActionsReachAllHostsByGossip: each host learns of enough others within the two seconds that it
 // waits before a mesh-wide action. An idle mesh announces nothing.
-func TestPendingActionsReachAll(t *testing.T) {
+func TestAnnouncedReflexActionsReachAllHostsByGossip(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		for _, h := range hosts {

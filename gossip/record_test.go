@@ -111,7 +111,7 @@ func TestRelayingDoesNotAgeARecord(t *testing.T) {
 }
 
 // A later version may send longer records; their known fields are read.
-func TestLongerRecordsAreRead(t *testing.T) {
+func TestGossipRecordsWithUnknownTrailingFieldsAreDecoded(t *testing.T) {
 	e := entry{vitalsRecord: vitalsRecord{host: 7, seq: 3}, created: epoch0}
 	one := append(appendRecord(nil, e, epoch0), "more"...)
 	b := append([]byte{batchVersion + 1, recordSize + 4}, one...)

@@ -149,7 +149,7 @@ func TestJoinIsRetriedForEver(t *testing.T) {
 }
 
 // Seeds that drop all traffic must not keep a host from a seed that answers.
-func TestSilentSeedsDelayLittle(t *testing.T) {
+func TestUnresponsiveSeedsBarelyDelayAJoin(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		for i := 11; i <= 14; i++ {
 			m.net.Transport("silent", addr(i))
@@ -184,7 +184,7 @@ func TestHostThatIsItsOwnSeed(t *testing.T) {
 	})
 }
 
-func TestFullJitter(t *testing.T) {
+func TestRetryDelaysAreSpreadEvenlyUpToTheirLimit(t *testing.T) {
 	var sum time.Duration
 	for i := range 2000 {
 		d := fullJitter(i, 10*time.Second)
@@ -259,7 +259,7 @@ func TestKnownPeersAreSavedToAFileAndLoaded(t *testing.T) {
 }
 
 // A host whose file is damaged must still come up, and join by its seeds.
-func TestDamagedFileDoesNotKeepAHostDown(t *testing.T) {
+func TestHostWithACorruptPeersFileJoinsThroughItsSeeds(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		m.start(m.config(1))
 		cfg := m.config(2, 1)

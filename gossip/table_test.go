@@ -52,7 +52,7 @@ func TestStateChangesAreBroadcastFirst(t *testing.T) {
 	}
 }
 
-func TestNewerReplacesOlderInTheQueue(t *testing.T) {
+func TestNewerEntryReplacesTheOlderOneInTheBroadcastQueue(t *testing.T) {
 	tab, _ := newTestTable()
 	now := time.Now()
 	tab.receive([]entry{heard(1, 1, 0, now)}, now, true)
@@ -109,7 +109,7 @@ func TestForgedOwnVitalsAreRefuted(t *testing.T) {
 	}
 }
 
-func TestTableForgetsAndIsBounded(t *testing.T) {
+func TestVitalsTableDropsExpiredRecordsAndLimitsItsSize(t *testing.T) {
 	tab, _ := newTestTable()
 	now := time.Now()
 	tab.publish(Vitals{}, now)
@@ -157,7 +157,7 @@ func newTestDelegate() (*delegate, *fakeSerf) {
 	return &delegate{serf: f, table: tab, log: slog.New(slog.DiscardHandler)}, f
 }
 
-func TestDelegateExchangesBothStates(t *testing.T) {
+func TestPushPullExchangesSerfStateAndHostHealth(t *testing.T) {
 	a, _ := newTestDelegate()
 	b, serfB := newTestDelegate()
 	now := time.Now()

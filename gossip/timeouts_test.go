@@ -150,7 +150,7 @@ func TestLargeMeshWaitsForALateHost(t *testing.T) {
 	})
 }
 
-func TestOverloadedHostAcceptsALastingFailure(t *testing.T) {
+func TestOverloadedHostMarksADeadPeerFailedAfterALongerGrace(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		p := m.paced(5)
 		p.slowdown.Store(4)

@@ -84,7 +84,7 @@ func TestSmallMeshCarriesMetricsInProbeAcks(t *testing.T) {
 	})
 }
 
-func TestVitalsGoStaleThenUnknown(t *testing.T) {
+func TestGossipedHostHealthBecomesStaleAndThenUnknown(t *testing.T) {
 	inMesh(t, func(m *mesh) {
 		hosts := m.five()
 		hosts[1].PublishVitals(Vitals{})

@@ -176,7 +176,7 @@ func runsAlone(h *rig.Host, want int) error {
 
 // A host dies during an election. The new leader moves its copies as quickly as an established
 // leader would.
-func TestHostLostInElection(t *testing.T) {
+func TestCopiesOfAHostLostDuringAnElectionMoveWithin15Seconds(t *testing.T) {
 	tiertest.Timed(t)
 	r := startMesh(t, 7, 5)
 	r.Hosts[0].Must("apply", r.Hosts[0].File("web.hcl", sleepers("web", 14)))

@@ -16,7 +16,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
-var dumpMB = flag.Int64("dump-mb", 10, "the size of the database of TestDumpOfPostgreSQL")
+var dumpMB = flag.Int64("dump-mb", 10, "the size of the database of TestPostgreSQLIsDumpedUnderWritesAndRestoredOnAnotherHost")
 
 // notesApps has a dump whose commands end with the scripts of the same names in a directory. A load
 // appends, so it shows what an earlier one has left.
@@ -120,7 +120,7 @@ func TestDatabaseDumpsAndLoadsThatFailOrAreInterrupted(t *testing.T) {
 }
 
 // A dump that hangs holds up no other one, and a command that reads a part of a dump has not loaded it.
-func TestHungDumpAndPartialLoad(t *testing.T) {
+func TestHungDumpBlocksNoOtherAndAPartlyReadDumpFailsTheRestore(t *testing.T) {
 	t.Parallel()
 	m := newSavingMesh(t, 1)
 	const fields = `run { command = ["sh", "-c", "seq 200000 >$STATE_DIR/rows; exec sleep 100000"] }`
@@ -210,7 +210,7 @@ const (
 )
 
 // PostgreSQL is dumped under writes, on a host with a fifth of its size free, and restored on another.
-func TestDumpOfPostgreSQL(t *testing.T) {
+func TestPostgreSQLIsDumpedUnderWritesAndRestoredOnAnotherHost(t *testing.T) {
 	t.Parallel()
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 	if len(found) == 0 {
@@ -281,7 +281,7 @@ func TestRecoverFromDumpAndFiles(t *testing.T) {
 }
 
 // A project with a dump and a backup of files is backed up in order, and restored by one command.
-func TestProjectOfDumpAndFiles(t *testing.T) {
+func TestProjectBacksUpItsDumpBeforeItsFilesAndRestoresBoth(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("sqlite3"); err != nil {
 		t.Skip("needs sqlite3: make deps installs it")

@@ -15,7 +15,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-func TestUnusualFilesOfABackup(t *testing.T) {
+func TestBackupCopySkipsPipesAndKeepsNonUTF8FileNames(t *testing.T) {
 	t.Parallel()
 	m := newSavingMesh(t, 1)
 	h := m.start(photosApps)

@@ -15,7 +15,7 @@ import (
 
 // An earlier release writes a repository, and is upgraded. Then its host is lost, and a new mesh returns from the
 // repository as that release has left it.
-func TestRepositoriesOfEarlierReleases(t *testing.T) {
+func TestBackupsWrittenByEarlierReleasesCanBeRestored(t *testing.T) {
 	t.Parallel()
 	const dump = `dump {
   command = ["sh", "-c", "cat $STATE_DIR/rows || echo none"]

@@ -93,7 +93,7 @@ services:
 }
 
 // A project of release 0.3 restarts nothing, before and after the upgrade, and then keeps its uploads.
-func TestMountsOfLevel7(t *testing.T) {
+func TestComposeMountsOfRelease03SurviveAnUpgradeWithoutARestart(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 1)
 	p := mountsProject{t, r.Hosts[0]}

@@ -19,9 +19,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-// TestImagesOfAComposeFile applies a Compose file of eight services to three hosts. The services
+// TestImagesOfAComposeFileWithEightServicesRunOnThreeHosts applies a Compose file of eight services to three hosts. The services
 // have the form of earlier releases, and reach each other by the addresses that replace their names.
-func TestImagesOfAComposeFile(t *testing.T) {
+func TestImagesOfAComposeFileWithEightServicesRunOnThreeHosts(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 3)
 	first := r.Hosts[0]

@@ -51,7 +51,7 @@ volumes: {db: {}, uploads: {}}
 
 // A project that an earlier release has deployed keeps its processes when this release applies it:
 // before the upgrade of the hosts, during it, and after it.
-func TestApplyRestartsNothingOfTheLastRelease(t *testing.T) {
+func TestReapplyingAProjectOfAnEarlierReleaseRestartsNoCopy(t *testing.T) {
 	t.Parallel()
 	rig.EachRecentRelease(t, applyRestartsNothing)
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-// TestImagesOfAConfinedPipeline deploys a Compose project with a confined token, as a pipeline does,
+// TestImagesDeployedWithAConfinedTokenGetNoHostPrivileges deploys a Compose project with a confined token, as a pipeline does,
 // and then asks for rights on the host.
-func TestImagesOfAConfinedPipeline(t *testing.T) {
+func TestImagesDeployedWithAConfinedTokenGetNoHostPrivileges(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 1)
 	r.Start()

@@ -23,7 +23,7 @@ import (
 
 const lookupInGo = "integration/testdata/lookup"
 
-func TestBuildLookup(t *testing.T) { tiertest.Program(t, lookupInGo) }
+func TestBuildTheNameLookupProgram(t *testing.T) { tiertest.Program(t, lookupInGo) }
 
 // proxyByName makes nginx pass /via/NAME and /brief/NAME on to the app NAME. For the second kind it
 // forgets a name after a second.

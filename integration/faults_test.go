@@ -106,7 +106,7 @@ func TestPortConflictsOfAppsAndAgentsAreReported(t *testing.T) {
 	clear(t, "mesh port taken", errs, code, 1, "7947", "in use")
 }
 
-func TestTwoHostsOfOneName(t *testing.T) {
+func TestJoinUnderATakenHostNameIsRefused(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 2)
 	first, second := r.Hosts[0], r.Hosts[1]
@@ -123,7 +123,7 @@ func TestTwoHostsOfOneName(t *testing.T) {
 	}
 }
 
-func TestSeedThatNeverAnswers(t *testing.T) {
+func TestJoinGivesUpOnASilentSeedButTheAgentTriesOtherSeeds(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 2)
 	first, second := r.Hosts[0], r.Hosts[1]
@@ -274,7 +274,7 @@ func startedFirst(t *testing.T, h *rig.Host, app, from string) {
 }
 
 // A copy that daemonises out of its session is still stopped whole.
-func TestDaemonIsStoppedWhole(t *testing.T) {
+func TestDeletingAnAppAlsoStopsItsDaemonizedProcesses(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 1)
 	h := r.Hosts[0]

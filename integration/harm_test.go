@@ -28,7 +28,7 @@ const (
 	lateAfter        = 1500 * time.Millisecond
 )
 
-// The sample on real hosts of virtual.TestHealingIsNeverWorse.
+// The sample on real hosts of virtual.TestSelfHealingLosesNoMoreThanDoingNothingUnderRandomFaults.
 func TestHealingDoesNoHarm(t *testing.T) {
 	if !*harmTrial {
 		t.Skip("takes minutes: make partial runs it")

@@ -106,7 +106,7 @@ host "*" {
 
 // Host blocks reach the hosts of both releases, whichever of them leads, and outlast an upgrade and
 // the way back.
-func TestHostBlocksOfTwoReleases(t *testing.T) {
+func TestHostSettingsReachAllHostsOfAMixedReleaseMesh(t *testing.T) {
 	t.Parallel()
 	for _, release := range []rig.Release{rig.Level8Release, rig.LastRelease} {
 		t.Run(string(release), func(t *testing.T) { mixHostBlocks(t, rig.Released(t, release), rig.Binary(t)) })
@@ -142,7 +142,7 @@ func mixHostBlocks(t *testing.T, last, this string) {
 	declare(leader, 7981)
 }
 
-func TestHostBlocksNeedAnAdministratorAndCutNoHostOff(t *testing.T) {
+func TestHostSettingsRefuseOperatorTokensAndCannotTakeTheAgentsPort(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 1)
 	r.Start("--allow-host-blocks")

@@ -16,7 +16,7 @@ import (
 )
 
 // The ingress has kept connections to two copies on the leader when that host loses its power.
-func TestIngressLeavesADeadHost(t *testing.T) {
+func TestIngressFailsOverFromTheBackendsOfADeadHost(t *testing.T) {
 	tiertest.Timed(t)
 	image, r := images.Archive(t, "static"), rig.New(t, 3)
 	r.Start()

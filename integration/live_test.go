@@ -182,8 +182,8 @@ func TestWorkersFollowARedisQueue(t *testing.T) {
 	q.drain()
 }
 
-// TestTenantsComeAndGo runs the example live-tenants, and an image that is declared only later.
-func TestTenantsComeAndGo(t *testing.T) {
+// TestLiveTenantsExampleAddsAndRemovesTenantApps runs the example live-tenants, and an image that is declared only later.
+func TestLiveTenantsExampleAddsAndRemovesTenantApps(t *testing.T) {
 	t.Parallel()
 	needPrograms(t, "/usr/bin/python3")
 	r := rig.New(t, 1)

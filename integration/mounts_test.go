@@ -13,7 +13,7 @@ import (
 
 // Apps share a volume and mount paths of the host. Their checks and commands see the same files,
 // also under the next agent, and none sees the agent's own.
-func TestSharedVolumeAndMounts(t *testing.T) {
+func TestCopiesChecksAndCommandsSeeTheSameSharedVolumesAndMounts(t *testing.T) {
 	w := newWitness(t)
 	music := filepath.Join(w.dir, "TV Shows")
 	if err := errors.Join(os.Mkdir(music, 0o755), os.WriteFile(music+"/pilot", []byte("pilot\n"), 0o644)); err != nil {

@@ -73,7 +73,7 @@ func TestCopiesInNetworkNamespacesAreReachable(t *testing.T) {
 	})
 }
 
-func TestNetworksOfProjects(t *testing.T) {
+func TestProjectNetworksAreListedAndPublishedPortConflictsRefused(t *testing.T) {
 	t.Parallel()
 	image := images.Archive(t, "static")
 	h1, h2, lan := besideALAN(t)

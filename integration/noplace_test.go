@@ -41,7 +41,7 @@ app "job" {
 
 // With one of three hosts off, drained or removed, each command does the possible part of its
 // work within seconds, and prints the part that remains.
-func TestHostIsOff(t *testing.T) {
+func TestCommandsDoWhatTheyCanAndReportTheRestWhileAHostIsOff(t *testing.T) {
 	t.Parallel()
 	r := startMesh(t, 3, 3) // the leader refuses volumes until it knows the level of every voter
 	h, off := r.Hosts[0], r.Hosts[2]

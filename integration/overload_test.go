@@ -17,14 +17,14 @@ import (
 )
 
 var (
-	overloadHosts = flag.Int("overload", 12, "the hosts of TestOverload")
-	overloadFor   = flag.Duration("overload-for", 30*time.Second, "how long TestOverload starves them")
+	overloadHosts = flag.Int("overload", 12, "the hosts of TestMeshKeepsCopiesRunningUnderCPUStarvationAndRecovers")
+	overloadFor   = flag.Duration("overload-for", 30*time.Second, "how long TestMeshKeepsCopiesRunningUnderCPUStarvationAndRecovers starves them")
 )
 
 // A mesh gets half the CPU time that it uses when idle, and is then asked for ten copies a host.
 // Its copies keep running, a killed one is restarted, and the agents slow down. Once the load is
 // gone, the new copies start, and the mesh is whole within a minute after that.
-func TestOverload(t *testing.T) {
+func TestMeshKeepsCopiesRunningUnderCPUStarvationAndRecovers(t *testing.T) {
 	tiertest.Timed(t)
 	hosts := *overloadHosts
 	r, w := rig.New(t, hosts), newWitness(t)

@@ -54,7 +54,7 @@ func askProject(t *testing.T, h *rig.Host, name string, port int) (hits int) {
 
 // A project of the earlier form, which has no set, keeps its name, its data and its port before and
 // after the upgrade of the agent. A second project with the same service takes none of them.
-func TestImagesOfAProjectOfTheEarlierForm(t *testing.T) {
+func TestImagesOfAProjectOfAnEarlierReleaseKeepTheirDataOverAnUpgrade(t *testing.T) {
 	t.Parallel()
 	earlier := rig.Released(t, rig.Level6Release)
 	r := rig.New(t, 1)
@@ -109,7 +109,7 @@ func TestImagesOfAProjectOfTheEarlierForm(t *testing.T) {
 }
 
 // The data directory of Docker arrives with its owners and modes, before the first start.
-func TestImagesBeginWithCopiedData(t *testing.T) {
+func TestImagesStartWithDataImportedFromDockerWithItsOwnersAndModes(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 1)
 	h := r.Hosts[0]

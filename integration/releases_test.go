@@ -415,7 +415,7 @@ func (m *mix) checkLog(h *rig.Host) {
 
 // A reflex drains its host with the permit of a leader of the other release. Only the first
 // release uses /v1/loan and /v1/act in place of /v1/permit.
-func TestPermitsOfTwoReleases(t *testing.T) {
+func TestReflexDrainsItsHostWhenTheLeaderRunsAnotherRelease(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name    string

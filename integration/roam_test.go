@@ -14,7 +14,7 @@ import (
 // The leader gets another address, then a host that does not lead, as from DHCP after a
 // router was replaced. All parts of the mesh use it, without a restart of any agent or
 // copy.
-func TestHostsGetOtherAddresses(t *testing.T) {
+func TestMeshFollowsChangedHostIPsWithoutRestarts(t *testing.T) {
 	t.Parallel()
 	r := rig.New(t, 3)
 	r.Start("--advertise", "") // the agents find it
@@ -106,7 +106,7 @@ func foundOn(h *rig.Host) []string {
 	return strings.Fields(command)
 }
 
-func TestDesktopMachinesFormAMesh(t *testing.T) {
+func TestHostsThatShareANATAddressFormAMeshOnTheirOwnAddresses(t *testing.T) {
 	t.Parallel()
 	r := desktopMachines(t, 3)
 	for _, h := range r.Hosts {

@@ -97,7 +97,7 @@ func allPids(st topology.AppStatus) map[string]int {
 
 // Fifty real copies get a version that always fails, then one that fails on one host. Each is
 // a contained rollout (S6) that is rolled back, and keeps the disruption budget (S5).
-func TestBadVersionOfFiftyCopies(t *testing.T) {
+func TestBadRolloutToFiftyCopiesRollsBackWithinTheDisruptionBudget(t *testing.T) {
 	t.Parallel()
 	const count = 50
 	r := rig.New(t, 3)

@@ -75,7 +75,7 @@ func TestWithSourcesPacksLocalSourcesOnly(t *testing.T) {
 }
 
 // The source is part of the version also where the volume is STATE_DIR.
-func TestAVersionKeepsTheSourceOfItsStateDir(t *testing.T) {
+func TestWithVolumesOfTakesTheStateDirSourceFromTheOtherVersion(t *testing.T) {
 	with := func(source string) App { return App{Volumes: map[string]Volume{"state": {Source: source}}} }
 	if got := with("new").WithVolumesOf(with("old")).Volumes["state"].Source; got != "old" {
 		t.Errorf("source %q", got)

@@ -147,7 +147,7 @@ func TestDiffListsChangedAppsAndFields(t *testing.T) {
 	}
 }
 
-func TestMainPrintsWhatParseJSONReads(t *testing.T) {
+func TestGoDeclarationsArePrintedAsJSONThatParsesBack(t *testing.T) {
 	var out, errs bytes.Buffer
 	declare := func(m *Mesh) {
 		m.App(web())

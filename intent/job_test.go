@@ -2,7 +2,7 @@ package intent
 
 import "testing"
 
-func TestTimeoutIsValidOnlyForJobsAndKeepsTheVersion(t *testing.T) {
+func TestRunTimeoutIsOnlyForJobsAndDoesNotChangeTheAppVersion(t *testing.T) {
 	job := App{Name: "job", Once: true, Run: Run{Command: []string{"job"}}}
 	version := job.Version()
 	job.Run.Timeout = Hour

@@ -80,7 +80,7 @@ func TestViewReturnsValuesAndRecordsReads(t *testing.T) {
 	}
 }
 
-func TestNothingAfterAMissingValueIsDeclared(t *testing.T) {
+func TestLiveProgramDeclaresNothingAfterReadingAMissingMetric(t *testing.T) {
 	out, err := Eval(func(m *Mesh, now View) {
 		m.App(sleeping("before", 1))
 		n := int(now.App("none").Metric("jobs").Sum())
@@ -95,7 +95,7 @@ func TestNothingAfterAMissingValueIsDeclared(t *testing.T) {
 	}
 }
 
-func TestPanicWithoutAMissingValueIsNotHidden(t *testing.T) {
+func TestEvalPropagatesAPanicCausedByABugInTheProgram(t *testing.T) {
 	defer func() {
 		if recover() == nil {
 			t.Error("no panic")
@@ -104,7 +104,7 @@ func TestPanicWithoutAMissingValueIsNotHidden(t *testing.T) {
 	_, _ = Eval(func(*Mesh, View) { panic("bug") }, ViewData{})
 }
 
-func TestLivePrintsWhatParseOutputReads(t *testing.T) {
+func TestOutputOfALiveProgramCanBeParsedBack(t *testing.T) {
 	view, _ := json.Marshal(someView())
 	var printed bytes.Buffer
 	err := runLiveProgram(func(m *Mesh, now View) {
@@ -120,7 +120,7 @@ func TestLivePrintsWhatParseOutputReads(t *testing.T) {
 	}
 }
 
-func TestLiveNamesTheLineOfAProblem(t *testing.T) {
+func TestLiveProgramErrorNamesItsSourceLine(t *testing.T) {
 	err := runLiveProgram(func(m *Mesh, _ View) { m.App(sleeping("web", -1)) }, strings.NewReader("{}"), new(bytes.Buffer))
 	if err == nil || !strings.HasPrefix(err.Error(), "live_test.go:") {
 		t.Errorf("got %v", err)

@@ -89,7 +89,7 @@ func TestServiceSettingsDoNotChangeTheVersion(t *testing.T) {
 	}
 }
 
-func TestScrapeDoesNotChangeTheVersion(t *testing.T) {
+func TestMetricsScrapePathDoesNotChangeTheAppVersion(t *testing.T) {
 	with := func(p Port) App { return plainApp("db", func(a *App) { a.Ports = map[string]Port{"m": p} }) }
 	plain, scraped := with(Port{}), with(Port{Scrape: "/metrics"})
 	if plain.Version() != scraped.Version() {

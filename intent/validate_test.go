@@ -188,7 +188,7 @@ func TestNamesAreValidated(t *testing.T) {
 	}
 }
 
-func TestIntentsValidateAsAWhole(t *testing.T) {
+func TestValidateRejectsDuplicateIncompleteOrTooManyDeclarations(t *testing.T) {
 	ok := App{Name: "a", Run: Run{Command: []string{"a"}}}
 	rule := Reflex{Name: "r", When: "x", Act: []Action{{Op: "drain_self"}}}
 	cases := []struct {

@@ -78,7 +78,7 @@ func TestVersionDependsOnVolumePaths(t *testing.T) {
 	}
 }
 
-func TestVolumesOfAVersion(t *testing.T) {
+func TestWithVolumesOfTakesOnlyVolumesWithAPathFromTheOtherVersion(t *testing.T) {
 	now := withVolumes(map[string]Volume{"state": {OnLoss: OnLossEmpty}, "new": {Path: "/new"}})
 	made := withVolumes(map[string]Volume{"old": {Path: "/old"}, "other": {}})
 	want := map[string]Volume{"state": {OnLoss: OnLossEmpty}, "old": {Path: "/old"}}

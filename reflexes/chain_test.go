@@ -74,7 +74,7 @@ func TestRuleChainsAreLimitedAcrossHosts(t *testing.T) {
 }
 
 // Two rules that receive each other's refusals do not emit refusals without limit.
-func TestChainLimitRefusalsDoNotLoop(t *testing.T) {
+func TestRulesThatTriggerEachOtherReportSuppressionOnceAMinute(t *testing.T) {
 	h := newHost(t, "boot", compile(t, heardRules))
 	passed := 0
 	for n := range int64(60) {
@@ -106,7 +106,7 @@ func TestReplayScriptParsesRuleChains(t *testing.T) {
 
 // An event count inherits the chain of the last event, and an action on the count extends
 // that chain.
-func TestEventCountInheritsTheRuleChain(t *testing.T) {
+func TestRuleThatCountsEventsInheritsTheCausalChainOfTheLastEvent(t *testing.T) {
 	h := newHost(t, "boot", compile(t, heardRules))
 	h.hears(1, "other")
 	h.hears(2, "other")

@@ -207,7 +207,7 @@ func TestJournaledAddressClaimSurvivesACrash(t *testing.T) {
 	}
 }
 
-func TestAddressClaimNeedsAConditionThatLasts(t *testing.T) {
+func TestAddressClaimRuleIsRefusedIfItsConditionIsMomentary(t *testing.T) {
 	c, err := NewCompiler()
 	if err != nil {
 		t.Fatal(err)
@@ -266,7 +266,7 @@ func TestFailedAddressClaimIsRetried(t *testing.T) {
 
 // In a round of reboots, all hosts that could take an address have just booted. A busy
 // boot may also pause the agent.
-func TestAddressClaimAfterBootNeedsOnlyALease(t *testing.T) {
+func TestJustBootedHostMayClaimAFloatingIPIfItHasTheLease(t *testing.T) {
 	snap, err := newClaimant(t, claimRule).Snapshot()
 	if err != nil {
 		t.Fatal(err)

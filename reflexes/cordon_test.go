@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestCordonHoldsWhileItsRuleDoes(t *testing.T) {
+func TestCordonByARuleLastsUntilTheIncidentEnds(t *testing.T) {
 	const short = "host.memory.available_ratio < 0.05"
 	for name, c := range map[string]struct {
 		rule  string
@@ -34,7 +34,7 @@ func TestCordonHoldsWhileItsRuleDoes(t *testing.T) {
 	}
 }
 
-func TestCordonIsRefusedInAnApp(t *testing.T) {
+func TestReflexDeclaredInAnAppMayNotCordonAHost(t *testing.T) {
 	c, err := NewCompiler()
 	if err != nil {
 		t.Fatal(err)

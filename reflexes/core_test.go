@@ -103,7 +103,7 @@ func TestActionRateLimitsSurviveAReboot(t *testing.T) {
 
 // After an unreadable snapshot the engine keeps working, with its limits used up and in
 // self-doubt.
-func TestUnreadableSnapshotLeavesTheEngineWithLimitsUsedUp(t *testing.T) {
+func TestRuleEngineTreatsRateLimitsAsExhaustedAfterACorruptSnapshot(t *testing.T) {
 	rules := compile(t, shedRule+"\n"+reviveRule)
 	good, err := newHost(t, "1", rules).e.Snapshot()
 	if err != nil {
@@ -139,7 +139,7 @@ func TestUnreadableSnapshotLeavesTheEngineWithLimitsUsedUp(t *testing.T) {
 }
 
 // The default cooldown also applies to a rule with a limit.
-func TestCooldownIsAMinute(t *testing.T) {
+func TestDefaultRuleCooldownIsOneMinute(t *testing.T) {
 	for _, more := range []string{"", `limit = "5/10m"`, `mode = "observe"`} {
 		r := compile(t, `reflex "r" {
   when = "host.memory.available_ratio < 0.05"
@@ -183,7 +183,7 @@ func TestSetRulesKeepsState(t *testing.T) {
 
 // Two rules act on one copy in sequence: the app's own rule goes first, one action runs at
 // a time, and the target's back-off is shared.
-func TestTwoRulesOnOneTarget(t *testing.T) {
+func TestTwoRulesActOnOneCopyInTurnAndShareItsBackoff(t *testing.T) {
 	h := newHost(t, "1", compile(t, `app "web" {
   run { command = ["web"] }
   reflex "fat" {
@@ -238,7 +238,7 @@ func at(facts []Reading, now Uptime) []Reading {
 }
 
 // From an exit to its permit nothing is allocated.
-func TestExitAllocatesNothing(t *testing.T) {
+func TestRuleEngineHandlesACopyExitWithoutAllocating(t *testing.T) {
 	tiertest.Slow(t, "measures memory, which the race detector changes")
 	e := NewEngine(Config{Boot: "1", Seed: 1})
 	e.SetRules(0, compile(t, reviveRule))

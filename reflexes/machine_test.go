@@ -36,7 +36,7 @@ func TestDisabledRuleResumesAfterAQuietPeriod(t *testing.T) {
 }
 
 // Time in which the host was suspended does not count toward the duration of a condition.
-func TestSuspendedTimeDoesNotCount(t *testing.T) {
+func TestHostSuspendDoesNotCountTowardAConditionsDuration(t *testing.T) {
 	h := newHost(t, "1", compile(t, `app "web" {
   run { command = ["web"] }
   reflex "late" {

@@ -106,12 +106,12 @@ func TestSeededBugsAreCaught(t *testing.T) {
 	mutanttest.Caught(t, "..", seededBugs,
 		"TestRuleReplaysMatchTheirTranscripts", "TestEachStarterRuleHandlesItsReplayedFault", "TestSafeguardsBlockLocalAndMeshWideActions",
 		"TestMuteCoversItsTargetAndExpires", "TestHostLimitsActionsOfAllRules", "TestAppAndCopyActionsExcludeEachOther",
-		"TestDisabledRuleResumesAfterAQuietPeriod", "TestSuspendedTimeDoesNotCount", "TestRuleBacksOffAfterRestartsThatItDidNotCause",
+		"TestDisabledRuleResumesAfterAQuietPeriod", "TestHostSuspendDoesNotCountTowardAConditionsDuration", "TestRuleBacksOffAfterRestartsThatItDidNotCause",
 		"TestRemovedTargetsAreForgotten",
 		"TestRuleChainsAreLimitedAcrossHosts", "TestLimitAndFreezeHoldOverRestarts",
 		"TestLocalRepairNeedsNoLeaderButRespectsAFreeze", "TestWhichRuleStatesAreReported",
-		"TestTwoHostsActWithoutCoordination", "TestRepairSpreadsOverHostsInGrowingBatches", "TestHostsResumeAfterAnIneffectiveActionIsResolved",
-		"TestHostThatIsCutOffWhileItWaitsActsByItself", "TestRestartedAgentWithoutATargetBlocksNoHost",
-		"TestHostsCoordinateAfterActingSimultaneously", "TestHarmfulRuleStopsAfterTheFirstHost", "TestHelpfulRuleActsEverywhere",
+		"TestRepairRuleThatHoldsOnOnlyTwoHostsActsOnBothWithoutWaiting", "TestRepairSpreadsOverHostsInGrowingBatches", "TestHostsResumeAfterAnIneffectiveActionIsResolved",
+		"TestHostCutOffWhileAwaitingItsTurnRunsTheRepairAnyway", "TestRestartedAgentWithNothingToRepairDoesNotBlockOtherHosts",
+		"TestHostsCoordinateAfterActingSimultaneously", "TestHarmfulRuleStopsAfterTheFirstHost", "TestRuleWhoseActionHelpsEventuallyActsOnEveryAffectedHost",
 	)
 }

@@ -124,7 +124,7 @@ func TestLocalRepairWaitsUntilItKnowsWhetherAnInactiveUnitIsInUse(t *testing.T) 
 	}
 }
 
-func TestHostPermittedRuleStartsADisabledUnit(t *testing.T) {
+func TestRuleThatIsNoLocalRepairAlsoActsOnADisabledUnit(t *testing.T) {
 	rule := strings.Replace(redisRule, "local_repair = true", "limit = \"6/1h\"\ncooldown = \"1m\"", 1)
 	h := newRepairHost(t, compile(t, rule), unitReadings(redisUnit, "inactive", false)...)
 	if h.run(5 * time.Second); len(h.acts) != 1 {
@@ -165,7 +165,7 @@ func TestRuleThatCannotActStillAlerts(t *testing.T) {
 	}
 }
 
-func TestRevertedRuleKeepsItsLocalSteps(t *testing.T) {
+func TestRolledBackRuleLosesOnlyItsMeshWideActions(t *testing.T) {
 	rule := compile(t, `reflex "r" {
   scope    = "copy:web"
   when     = "!app.ready"
@@ -262,7 +262,7 @@ func TestRuleWaitsForASenseToSettle(t *testing.T) {
 	}
 }
 
-func TestZeroCountNeedsAFullWindow(t *testing.T) {
+func TestRuleOnZeroLogLinesPerMinuteWaitsAFullMinute(t *testing.T) {
 	h := newRepairHost(t, compile(t, `reflex "silent" {
   when = "sense.log.count_1m == 0"
   act  = [emit("silent", "critical")]
@@ -275,7 +275,7 @@ func TestZeroCountNeedsAFullWindow(t *testing.T) {
 	}
 }
 
-func TestAgentRestartDoesNotClearACountIncident(t *testing.T) {
+func TestFailureCountAlertSurvivesAnAgentRestart(t *testing.T) {
 	rules := compile(t, `reflex "loop" {
   scope = "unit:redis.service"
   when  = "unit.failures_10m >= 3"

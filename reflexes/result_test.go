@@ -153,7 +153,7 @@ func TestEachActionIsReportedOnce(t *testing.T) {
 }
 
 // A denied permit costs nothing: no limit, cooldown or back-off, also after a crash.
-func TestDeniedPermitCostsNothing(t *testing.T) {
+func TestDeniedActionUsesUpNoRateLimitOrCooldown(t *testing.T) {
 	rules := compile(t, `reflex "flee" {
   when     = "disk.read_only"
   scope    = "disk:/var"

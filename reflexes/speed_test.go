@@ -66,7 +66,7 @@ func (c *crash) answer() time.Duration {
 }
 
 // Among a thousand rules nothing is allocated either, from an exit to its permit.
-func TestExitAmongAThousandRulesAllocatesNothing(t *testing.T) {
+func TestHandlingACrashWithAThousandRulesAllocatesNothing(t *testing.T) {
 	tiertest.Slow(t, "measures memory, which the race detector changes")
 	c := crash{e: crowded(t, 1000), now: time.Second}
 	for range 300 { // the history is full by then

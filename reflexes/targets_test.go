@@ -46,7 +46,7 @@ func TestRemovedTargetsAreForgotten(t *testing.T) {
 }
 
 // A removed target that a rule names or still handles is kept only while there is room.
-func TestFullTargetTableDropsUnknownTargets(t *testing.T) {
+func TestRuleEngineForgetsRemovedUnitsWhenItsTableIsFull(t *testing.T) {
 	h := newHost(t, "1", compile(t, unitRules+reviveRule))
 	h.e.Step(h.now, unitFacts("nginx.service", "active", h.now))
 	h.e.Step(h.now, unitFacts("nginx.service", "", h.now))
@@ -81,7 +81,7 @@ func TestFullTargetTableIsReported(t *testing.T) {
 }
 
 // Late facts about a forgotten copy do not bring its rules back.
-func TestForgottenCopyStaysGone(t *testing.T) {
+func TestLateReadingsDoNotReviveTheRulesOfARemovedCopy(t *testing.T) {
 	h := newHost(t, "1", compile(t, reviveRule))
 	web := CopyTarget("web/1")
 	h.e.Step(1, []Reading{{Var: AppReady, Target: web, Value: Bool(true), At: 1}})

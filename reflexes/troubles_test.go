@@ -117,7 +117,7 @@ func TestLocalRepairNeedsNoLeaderButRespectsAFreeze(t *testing.T) {
 	}
 }
 
-func TestRulesCountTheirOwnPatterns(t *testing.T) {
+func TestEachRuleCountsOnlyOutputThatMatchesItsOwnPattern(t *testing.T) {
 	rules := compile(t, `reflex "panics" {
   scope  = "copy:web"
   output = "panic:"

@@ -201,7 +201,7 @@ func eachSeed(t *testing.T, n int, test func(t *testing.T, seed uint64)) {
 }
 
 // Whatever happens to some hosts on the way, each that can act does so, and the mesh comes to rest.
-func TestHelpfulRuleActsEverywhere(t *testing.T) {
+func TestRuleWhoseActionHelpsEventuallyActsOnEveryAffectedHost(t *testing.T) {
 	rules := compile(t, repairRule)
 	eachSeed(t, 100, func(t *testing.T, seed uint64) {
 		m := newSimMesh(t, rules, seed, 3+int(seed%10), helps)
@@ -316,7 +316,7 @@ func TestHostsResumeAfterAnIneffectiveActionIsResolved(t *testing.T) {
 }
 
 // A host that loses its link while it waits finds the first host unreachable. Nobody can reset it there.
-func TestHostThatIsCutOffWhileItWaitsActsByItself(t *testing.T) {
+func TestHostCutOffWhileAwaitingItsTurnRunsTheRepairAnyway(t *testing.T) {
 	m := newSimMesh(t, compile(t, repairRule), 1, 3, helps)
 	m.pass(20 * time.Second)
 	last := m.hosts[2]
@@ -330,7 +330,7 @@ func TestHostThatIsCutOffWhileItWaitsActsByItself(t *testing.T) {
 	}
 }
 
-func TestRestartedAgentWithoutATargetBlocksNoHost(t *testing.T) {
+func TestRestartedAgentWithNothingToRepairDoesNotBlockOtherHosts(t *testing.T) {
 	m := newSimMesh(t, compile(t, repairRule), 1, 4, helps)
 	idle := m.hosts[0]
 	idle.absent = true
@@ -345,7 +345,7 @@ func TestRestartedAgentWithoutATargetBlocksNoHost(t *testing.T) {
 	}
 }
 
-func TestTwoHostsActWithoutCoordination(t *testing.T) {
+func TestRepairRuleThatHoldsOnOnlyTwoHostsActsOnBothWithoutWaiting(t *testing.T) {
 	m := newSimMesh(t, compile(t, repairRule), 1, 2, doesNothing)
 	m.pass(15 * time.Second)
 	if times := m.firstActions(); len(times) != 2 {

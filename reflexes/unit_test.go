@@ -11,7 +11,7 @@ import (
 
 // A hook with a named user can do anything to the host, such as reboot it. It needs a
 // limit, a cooldown and a token.
-func TestHookWithAUserIsMeshWide(t *testing.T) {
+func TestRunActionWithAUserNeedsALimitACooldownAndABudgetToken(t *testing.T) {
 	c, err := NewCompiler()
 	if err != nil {
 		t.Fatal(err)

@@ -100,7 +100,7 @@ func TestReadingsRoundTripAsText(t *testing.T) {
 }
 
 // A full inbox loses no edge, because the counters include them all.
-func TestFullBufferLosesNoTransition(t *testing.T) {
+func TestFullReadingBufferStillCountsEveryExit(t *testing.T) {
 	b := NewReadingBuffer()
 	var buf [8]Reading
 	for i := range int64(1000) {

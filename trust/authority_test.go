@@ -105,7 +105,7 @@ func csrDER(t *testing.T, csrPEM []byte) []byte {
 	return block
 }
 
-func TestNewAuthorityRefusesNames(t *testing.T) {
+func TestNewAuthorityRefusesInvalidMeshIDsAndNames(t *testing.T) {
 	for _, bad := range [][2]string{{"", "main"}, {"mesh-a", ""}, {"Mesh", "main"}, {"a/b", "main"}, {"mesh-a", "two words"}} {
 		if _, err := NewAuthority(bad[0], bad[1]); err == nil {
 			t.Errorf("NewAuthority(%q, %q): made", bad[0], bad[1])
@@ -113,7 +113,7 @@ func TestNewAuthorityRefusesNames(t *testing.T) {
 	}
 }
 
-func TestPeerOfCertIsStrict(t *testing.T) {
+func TestCertificateWithAMalformedSPIFFEIDIsRejected(t *testing.T) {
 	parse := func(s string) *url.URL {
 		u, err := url.Parse(s)
 		if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-func TestMeshPortEchoesAndFreesItsSlot(t *testing.T) {
+func TestMeshPortAnswersAnEchoAndReleasesTheConnection(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	m, err := NewMux(MuxConfig{Listener: ln, TLS: newMesh(t, "mesh-a").identity(t, "h1", RoleAgent).ServerTLS(ALPNRaft)})
@@ -26,7 +26,7 @@ func TestMeshPortEchoesAndFreesItsSlot(t *testing.T) {
 	must(t, <-done)
 }
 
-func TestEchoDistinguishesAnOlderReleaseFromATimeout(t *testing.T) {
+func TestEchoProbeDistinguishesAClosedConnectionFromATimeout(t *testing.T) {
 	near, far := net.Pipe()
 	far.Close()
 	if err := Echo(t.Context(), near, true); !errors.Is(err, ErrNoEcho) {

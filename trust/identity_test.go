@@ -126,7 +126,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestNewIdentityRefusesWhatDoesNotBelongTogether(t *testing.T) {
+func TestNewIdentityRefusesMismatchedCredentials(t *testing.T) {
 	a, b := newMesh(t, "mesh-a"), newMesh(t, "mesh-b")
 	good := a.credentials(t, "h1", RoleAgent, time.Now())
 	other := a.credentials(t, "h2", RoleAgent, time.Now())

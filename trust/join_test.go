@@ -165,9 +165,9 @@ func TestJoinPinsTheCA(t *testing.T) {
 	}
 }
 
-// TestJoinChecksTheAnswer: a member that is wrong or hostile cannot hand out
+// TestJoinRejectsAResponseWithTheWrongIdentity: a member that is wrong or hostile cannot hand out
 // another identity than the one asked for.
-func TestJoinChecksTheAnswer(t *testing.T) {
+func TestJoinRejectsAResponseWithTheWrongIdentity(t *testing.T) {
 	b := newMesh(t, "mesh-b")
 	var rig *joinRig
 	otherCSR, _, err := NewCSR("h2")

@@ -57,9 +57,9 @@ func TestSlowlorisIsCutOff(t *testing.T) {
 	waittest.Until(t, "all slots free", func() bool { conns, pending, addrs := m.counts(); return conns+pending+addrs == 0 })
 }
 
-// TestPendingCapPerAddress: an address at its limit of pending handshakes is refused at once.
+// TestPendingHandshakesAreLimitedPerIPAddress: an address at its limit of pending handshakes is refused at once.
 // Authenticated connections do not count.
-func TestPendingCapPerAddress(t *testing.T) {
+func TestPendingHandshakesAreLimitedPerIPAddress(t *testing.T) {
 	a := newMesh(t, "mesh-a")
 	m := startMux(t, a.identity(t, "h1", RoleAgent), MuxConfig{HandshakeTimeout: time.Minute, MaxPendingPerIP: 3})
 	serveEach(t, m.Listener(ALPNRaft), func(c net.Conn) { _, _ = io.Copy(c, c) })
@@ -135,7 +135,7 @@ func TestConnLimiterEnforcesTotalLimits(t *testing.T) {
 	}
 }
 
-func TestIPOfCountsIPv6BySubnet(t *testing.T) {
+func TestConnectionLimitCountsIPv6ClientsBySubnet(t *testing.T) {
 	addr := func(s string) net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(s)) }
 	if connLimitAddrOf(addr("[2001:db8::1]:1")) != connLimitAddrOf(addr("[2001:db8::ffff:2]:2")) {
 		t.Error("two addresses of one /64 are counted apart")

@@ -95,7 +95,7 @@ func TestRenewalsAreSpreadAndLeaveThirtyDays(t *testing.T) {
 	}
 }
 
-func TestChangedIdentityIsStoredTwice(t *testing.T) {
+func TestChangedIdentityCanBeRestoredFromItsBackupFile(t *testing.T) {
 	dir, id := t.TempDir(), newMesh(t, "mesh-a").identity(t, "h1", RoleAgent)
 	must(t, SaveIdentity(dir, id))
 	must(t, id.SetGossipKeys(GossipKeys{Step: 2, Primary: []byte("new"), Other: []byte("old")}))
@@ -108,7 +108,7 @@ func TestChangedIdentityIsStoredTwice(t *testing.T) {
 	}
 }
 
-func TestSealIsBoundToOneConnectionAndPurpose(t *testing.T) {
+func TestMessageSignatureIsValidForOneConnectionAndPurposeOnly(t *testing.T) {
 	a := newMesh(t, "mesh-a")
 	h1, h2 := a.identity(t, "h1", RoleAgent), a.identity(t, "h2", RoleAgent)
 	receive := func(send func(c *tls.Conn) error) (sealed bool, err error) {

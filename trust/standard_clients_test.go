@@ -9,7 +9,7 @@ import (
 
 // A stock client verifies the listener by each name and address that leads to it. A host sees
 // the same key and identity as at the mesh port.
-func TestStockClientsAndHostsVerifyOneListener(t *testing.T) {
+func TestStandardTLSClientsAndMeshHostsBothVerifyTheSameListener(t *testing.T) {
 	m, other := newMesh(t, "one"), newMesh(t, "two")
 	h1 := m.identity(t, "h1", RoleAgent)
 	dial := func(authority Authority, client *tls.Config) (tls.ConnectionState, error) {

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// TestExpiredCertificateIsNamed: the error names whose certificate it is, its dates,
+// TestExpiredCertificateErrorNamesOwnerDatesAndRemedy: the error names whose certificate it is, its dates,
 // the clock and the remedy.
-func TestExpiredCertificateIsNamed(t *testing.T) {
+func TestExpiredCertificateErrorNamesOwnerDatesAndRemedy(t *testing.T) {
 	a := newMesh(t, "mesh-a")
 	id := a.identityAt(t, "h1", RoleAgent, time.Now())
 	if err := id.CheckValidity(time.Now()); err != nil {

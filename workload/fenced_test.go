@@ -29,7 +29,7 @@ func TestFencedExitsAreNotFailures(t *testing.T) {
 
 // A singleton that exited while its agent was down counts as fenced. Each time, the next
 // agent process starts it as soon as it has a lease.
-func TestFencedWhileNoAgentRan(t *testing.T) {
+func TestSingletonThatExitedDuringAgentDowntimeCountsAsFenced(t *testing.T) {
 	w := newWorld(t, half)
 	w.want("v1", 7)
 	for i := range 20 {

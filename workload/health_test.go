@@ -114,7 +114,7 @@ func TestCopyGetsNoTrafficWhileItsCheckIsInconclusive(t *testing.T) {
 	}
 }
 
-func TestFrequentCrashesCountAsRepeated(t *testing.T) {
+func TestOnlyFrequentCrashesCountAsACrashLoop(t *testing.T) {
 	for runs, repeated := range map[time.Duration]bool{3 * time.Minute: true, 15 * time.Minute: false} {
 		w := newWorld(t, half)
 		w.program = exitsAfter(runs, 1)
@@ -168,7 +168,7 @@ func TestCopyIsBusyWhenItsCheckSlowsDown(t *testing.T) {
 	}
 }
 
-func TestExtraProbeOnlyDetectsQueueing(t *testing.T) {
+func TestSlowExtraProbeMarksACopyBusyWithoutFailingItsCheck(t *testing.T) {
 	h := newHealthTracker(epoch, oneCheck(1, 0), false)
 	h.recordProbeResult(epoch, Probed{Outcome: Passed, Took: 100 * time.Millisecond})
 	for _, wait := range []struct {

@@ -152,7 +152,7 @@ func TestBackoffSurvivesAgentRestarts(t *testing.T) {
 	})
 }
 
-func TestSavedStateOfACopyThatExitedWithoutAnAgent(t *testing.T) {
+func TestJobThatExitedDuringAgentDowntimeWithUnknownCodeIsRetried(t *testing.T) {
 	w := newWorld(t, half)
 	w.wantOnce(7)
 	w.run(time.Minute)
@@ -166,7 +166,7 @@ func TestSavedStateOfACopyThatExitedWithoutAnAgent(t *testing.T) {
 	}
 }
 
-func TestSavedStateOfACompletedJob(t *testing.T) {
+func TestCompletedJobDoesNotRunAgainAfterAnAgentRestart(t *testing.T) {
 	w := newWorld(t, half)
 	w.program = exitsAfter(time.Second, 0)
 	w.wantOnce(7)

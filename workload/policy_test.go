@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestPolicyOfReadsEveryRule(t *testing.T) {
+func TestSupervisorPolicyTakesRestartStopAndCheckSettingsFromTheApp(t *testing.T) {
 	no := false
 	got, err := PolicyOf(intent.App{
 		Name:    "web",
@@ -53,7 +53,7 @@ func TestPolicyOfRefusesUnknownSignals(t *testing.T) {
 	}
 }
 
-func TestDescribeExit(t *testing.T) {
+func TestExitDescriptionNamesCodeOrSignalAndRunTime(t *testing.T) {
 	for _, c := range []struct {
 		exit Exit
 		want string

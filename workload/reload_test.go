@@ -55,7 +55,7 @@ func TestChecksWaitForAReloadToTakeEffect(t *testing.T) {
 	}
 }
 
-func TestRestartReplacesAnImpossibleReload(t *testing.T) {
+func TestCopyIsRestartedIfItCannotBeReloaded(t *testing.T) {
 	for name, c := range map[string]struct {
 		since uint64
 		err   error
@@ -74,7 +74,7 @@ func TestRestartReplacesAnImpossibleReload(t *testing.T) {
 }
 
 // Drivers know a reloaded copy by the generation of its start, and so does PID 1.
-func TestReloadOutlivesTheAgentAndTheProcess(t *testing.T) {
+func TestReloadedVersionIsKeptAcrossAgentAndProcessRestarts(t *testing.T) {
 	w := running(t)
 	w.wantReload("v2", 8, ReloadPolicy{Since: 5, Signal: 8})
 	for _, remembered := range []bool{true, false} {

@@ -29,7 +29,7 @@ func TestRoleCheckDoesNotAffectHealth(t *testing.T) {
 	}
 }
 
-func TestBusyCopyKeepsItsRole(t *testing.T) {
+func TestCopyKeepsItsRoleUntilItsRoleCheckTimesOutThreeTimes(t *testing.T) {
 	h := newHealthTracker(epoch, Policy{Checks: []CheckPolicy{selecting}}, true)
 	timeout := Probed{Outcome: Failed, Timeout: true}
 	if h.recordProbeResult(epoch, timeout); h.isReady(epoch) {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestAgeOfAGenerationExcludesTheStopOfThePrevious(t *testing.T) {
+func TestAgeOfAnUpdatedCopyExcludesTheTimeToStopTheOldOne(t *testing.T) {
 	w := newWorld(t, half)
 	w.want("v1", 1)
 	w.run(time.Minute)
@@ -19,7 +19,7 @@ func TestAgeOfAGenerationExcludesTheStopOfThePrevious(t *testing.T) {
 	}
 }
 
-func TestReasonOfASlowStartNamesTheGrace(t *testing.T) {
+func TestCheckThatNeverPassedSuggestsRaisingItsGracePeriod(t *testing.T) {
 	for name, c := range map[string]struct{ adopted, passed, wasReady, hint bool }{
 		"restarted":    {wasReady: true},
 		"never passed": {hint: true},
@@ -37,7 +37,7 @@ func TestReasonOfASlowStartNamesTheGrace(t *testing.T) {
 	}
 }
 
-func TestTimeoutOnABusyHostIsAReasonToWait(t *testing.T) {
+func TestCheckTimeoutOnABusyHostIsGivenAsTheNotReadyReason(t *testing.T) {
 	for adopted, want := range map[bool]string{false: "c: no answer; the host is busy", true: ""} {
 		h := newHealthTracker(epoch, oneCheck(1, 0), adopted)
 		if h.recordProbeResult(epoch, Probed{Outcome: Unknown, Why: "no answer"}); h.notReadyReason() != want {

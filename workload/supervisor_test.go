@@ -36,7 +36,7 @@ func TestFirstRestartIsImmediate(t *testing.T) {
 	}
 }
 
-func TestRestartIsTimedToItsExec(t *testing.T) {
+func TestReportedRestartTimeRunsFromTheExitToTheNextExec(t *testing.T) {
 	const exec, returned = 300 * time.Microsecond, time.Millisecond
 	for since, want := range map[time.Duration]time.Duration{exec: exec, -time.Hour: returned, time.Hour: returned} {
 		w := newWorld(t, half)

@@ -330,7 +330,7 @@ func TestRestartedAgentKeepsItsClaims(t *testing.T) {
 }
 
 // A host's own addresses are left alone, and a host returns a lease that it cannot use.
-func TestOwnAddressesAreLeftAlone(t *testing.T) {
+func TestHostKeepsItsStaticIPsAndReturnsUnusableAddressLeases(t *testing.T) {
 	for what, c := range map[string]struct {
 		has, want, why string
 	}{
@@ -474,7 +474,7 @@ func TestShutdownReleasesTheAddressLease(t *testing.T) {
 	}
 }
 
-func TestRemovedAddressReturnsBeforeTheNextRenewal(t *testing.T) {
+func TestFloatingIPRemovedFromItsInterfaceIsReaddedWhileLeased(t *testing.T) {
 	h := newHost(t)
 	h.claim(7)
 	end, own := h.now+10*s, vip.InterfaceAddress{Device: "eth0", Address: netip.MustParsePrefix("10.0.0.1/24")}

@@ -15,7 +15,7 @@ import (
 
 // A network manager may remove the host's address and add it again. The floating address becomes the primary one meanwhile,
 // by promotion or by a renewal. The host must return to sending from its own address, and must never lose that.
-func TestHostAddressBecomesPrimaryAgain(t *testing.T) {
+func TestHostsOwnIPBecomesPrimaryAgainAheadOfTheFloatingIP(t *testing.T) {
 	const setting = "/proc/sys/net/ipv4/conf/eth0/promote_secondaries"
 	for _, next := range []struct {
 		name  string

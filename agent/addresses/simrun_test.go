@@ -335,7 +335,7 @@ func (f *figures) add(g figures) {
 }
 
 // Every part of the mechanism is needed: without it the same checks fail.
-func TestMutantsAreCaught(t *testing.T) {
+func TestAddressSimulationDetectsEachSeededBug(t *testing.T) {
 	tiertest.Slow(t, "searches all seeds for each seeded bug")
 	t.Parallel()
 	for _, bug := range []mutant{noWait, fromAnswer, frozenEarly, deaf} {

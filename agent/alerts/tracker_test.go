@@ -305,7 +305,7 @@ func TestHostLossResolvesCrashAlertsButNotDiskAlerts(t *testing.T) {
 	}
 }
 
-func TestLingeringEjectionRaisesNoNewAlert(t *testing.T) {
+func TestCopyStillEjectedAfterAnOutageAlertsOnlyIfItKeepsFailing(t *testing.T) {
 	effect, alone := health.Alarms{Pending: map[string]bool{"key": true}}, down("key")
 	alone.List[0].Kind = health.CopyFails
 

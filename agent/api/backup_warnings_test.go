@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestBackupWarnings(t *testing.T) {
+func TestBackupTargetChangesAndMissingResticCauseWarnings(t *testing.T) {
 	w := topologytest.NewWorld(t)
 	w.Enrol("h1", "h2", "h3")
 	w.Must(topology.Command{PutSecret: &topology.PutSecret{Name: "pw", Value: topology.SecretValue{Version: 1, ID: "id"}}})

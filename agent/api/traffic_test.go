@@ -15,7 +15,7 @@ func served(fast, slow, failed uint64) Traffic {
 	}
 }
 
-func TestTrafficAddsAndSubtracts(t *testing.T) {
+func TestTrafficCountersAreSummedAndDiffedAcrossResets(t *testing.T) {
 	a, b := served(5, 2, 1), served(10, 0, 3)
 	sum := Traffic{App: "web"}.Plus(a).Plus(b)
 	if !reflect.DeepEqual(sum, served(15, 2, 4)) || sum.Requests() != 21 || sum.Errors() != 4 || !reflect.DeepEqual(a, served(5, 2, 1)) {

@@ -37,7 +37,7 @@ func TestStateChangeSchedulesAMeshBackup(t *testing.T) {
 	due("after a slow backup", 3*h, backupGapFactor*h)
 }
 
-func TestDigestLeavesOutTheOutputOfALiveProgram(t *testing.T) {
+func TestStateDigestForBackupsIgnoresTheOutputOfLivePrograms(t *testing.T) {
 	w := targetWorld(t)
 	changes := func(what string, want bool, c topology.Command) {
 		t.Helper()

@@ -37,7 +37,7 @@ func TestRepositoryMaintenanceIsDueOrOverdue(t *testing.T) {
 	}
 }
 
-func TestNewTargetIsOpenedBeforeTheMeshIsBackedUp(t *testing.T) {
+func TestNewBackupTargetIsCheckedBeforeTheFirstMeshBackup(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	target := topology.BackupTarget{Spec: intent.BackupTarget{Check: "@daily", Mesh: &intent.MeshBackup{Schedule: "@daily"}}}
 	first := earliestMaintenanceChore(target, nil, now).Kind

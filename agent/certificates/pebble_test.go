@@ -176,7 +176,7 @@ func TestChangingTheCAReissuesCertificates(t *testing.T) {
 	w.awaitPair(app, b.IssuingRoot(), nil)
 }
 
-func TestManyNamesAreOrderedAFewAtATime(t *testing.T) {
+func TestConcurrentACMEOrdersAreLimited(t *testing.T) {
 	t.Parallel()
 	w, a := withPebble(t, 0)
 	var names []string

@@ -11,7 +11,7 @@ import (
 
 // Assignments that were restored from a backup lack later placements. Running copies are left
 // alone until newer assignments arrive.
-func TestAssignmentsOlderThanRunningCopies(t *testing.T) {
+func TestOutdatedAssignmentsDoNotStopRunningCopies(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web, db := assign("web", 0, 5), assign("db", 0, 90)
 		r.set(web, db)

@@ -25,7 +25,7 @@ func TestChecksReachIPv6Loopback(t *testing.T) {
 	}
 }
 
-func TestTimeoutOfAProbeNamesItsField(t *testing.T) {
+func TestProbeTimeoutErrorNamesTheCheckTimeoutSetting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := healthChecker{cfg: &Config{Starved: func() bool { return false }, Secrets: noSecrets{}}}
 		hangs := func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }

@@ -247,7 +247,7 @@ func TestHealthChecksKeepTriggeringRestarts(t *testing.T) {
 	})
 }
 
-func TestHangingHealthCheckOnABusyHost(t *testing.T) {
+func TestHangingHealthCheckRestartsACopyLaterOnAStarvedHost(t *testing.T) {
 	for _, starved := range []bool{false, true} {
 		t.Run(strconv.FormatBool(starved), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -88,7 +88,7 @@ func TestCopyWaitsForTheAddressOfItsDependency(t *testing.T) {
 }
 
 // An agent that has lost its names table must not judge a copy by checks with missing addresses.
-func TestAnAdoptedCopyRunsOnWithoutItsAddresses(t *testing.T) {
+func TestCopyRunsUncheckedWhileRestartedAgentLacksServiceAddresses(t *testing.T) {
 	withOtherApps(t, func(r *rig, others *otherApps) {
 		shop := copyOf("shop", 0)
 		a := assign("shop", 0, 5, command("sleep", "${app.db.pg}"), check(intent.Check{Type: intent.CheckExec, Command: []string{"exit", "0", "${app.db.pg}"}}))
@@ -180,7 +180,7 @@ func TestReadyCopyIsDeregisteredBeforeItsStopSignal(t *testing.T) {
 	})
 }
 
-func TestAPortIsProbedByItsProtocol(t *testing.T) {
+func TestPortWithABoundUDPSocketIsNotFreeForUDP(t *testing.T) {
 	udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)

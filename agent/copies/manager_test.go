@@ -265,7 +265,7 @@ func TestNothingStartsUntilAdoptionSucceeds(t *testing.T) {
 	}
 }
 
-func TestChangedIsLevelTriggered(t *testing.T) {
+func TestChangedChannelFiresOnAStartButNotOnEqualAssignments(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		ch := r.m.Changed()
 		r.set(assign("web", 0, 1))

@@ -76,8 +76,8 @@ func TestOldVersionRunsUntilTheNewPackageArrives(t *testing.T) {
 	})
 }
 
-// TestStopsNeedNoPackage: a copy that is stopped or moved away does not wait for its package.
-func TestStopsNeedNoPackage(t *testing.T) {
+// TestStoppingACopyDoesNotWaitForItsPackageDownload: a copy that is stopped or moved away does not wait for its package.
+func TestStoppingACopyDoesNotWaitForItsPackageDownload(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		web := copyOf("web", 0)
 		r.set(assign("web", 0, 1))

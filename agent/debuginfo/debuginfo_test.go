@@ -90,8 +90,8 @@ func TestLogIsRedactedAndBounded(t *testing.T) {
 	}
 }
 
-// TestLastCrash lets a process crash, and reads the crash as the next agent does.
-func TestLastCrash(t *testing.T) {
+// TestCrashRecordKeepsTheStackButNotThePanicMessage lets a process crash, and reads the crash as the next agent does.
+func TestCrashRecordKeepsTheStackButNotThePanicMessage(t *testing.T) {
 	if dir := os.Getenv("GANGLION_TEST_CRASH"); dir != "" {
 		if err := RecordCrashes(dir); err != nil {
 			t.Fatal(err)
@@ -102,7 +102,7 @@ func TestLastCrash(t *testing.T) {
 	if text, err := LastCrash(dir); text != nil || err != nil {
 		t.Errorf("before a crash: %s, %v", text, err)
 	}
-	crash := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestLastCrash$")
+	crash := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestCrashRecordKeepsTheStackButNotThePanicMessage$")
 	crash.Env = append(os.Environ(), "GANGLION_TEST_CRASH="+dir)
 	if out, _ := crash.CombinedOutput(); !strings.Contains(string(out), "panic: canary") {
 		t.Fatalf("%s", out)
@@ -113,7 +113,7 @@ func TestLastCrash(t *testing.T) {
 		}
 	}
 	text, err := LastCrash(dir)
-	if s := string(text); err != nil || strings.Contains(s, "canary") || strings.Contains(s, "(0x") || !strings.Contains(s, "debuginfo.TestLastCrash\n\t") {
+	if s := string(text); err != nil || strings.Contains(s, "canary") || strings.Contains(s, "(0x") || !strings.Contains(s, "debuginfo.TestCrashRecordKeepsTheStackButNotThePanicMessage\n\t") {
 		t.Errorf("%s, %v", text, err)
 	}
 }

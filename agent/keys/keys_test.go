@@ -40,7 +40,7 @@ func installing(t *testing.T) *topology.State {
 	return state
 }
 
-func TestWhyARotationPhaseWaits(t *testing.T) {
+func TestKeyRotationStatusSaysWhichHostsItWaitsFor(t *testing.T) {
 	has, lacks := &api.KeysReport{GossipStep: 1}, &api.KeysReport{}
 	c := func(status gossip.Status, level string) []gossip.Member {
 		return []gossip.Member{{Name: "c", Status: status, Tags: map[string]string{mesh.TagLevel: level}}}

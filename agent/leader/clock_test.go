@@ -42,7 +42,7 @@ func TestClockSkewIsJudgedAgainstTheMajority(t *testing.T) {
 
 // A leader answers each report with the time. It must not compare the clocks of all hosts
 // for each of them.
-func TestClockIsNotReadForEachReport(t *testing.T) {
+func TestLeaderAnswersReportsFromACachedClockWithoutAllocating(t *testing.T) {
 	tiertest.Slow(t, "measures memory, which the race detector changes")
 	o, now := newHostReports(paceOf(5)), time.Now()
 	for i := range 1000 {

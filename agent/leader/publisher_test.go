@@ -60,7 +60,7 @@ func TestSuspectHostsArePublished(t *testing.T) {
 }
 
 // A new leader publishes the changes of hosts during the election, and no earlier ones.
-func TestHostsThatFailedInAnElectionArePublished(t *testing.T) {
+func TestNewLeaderEmitsEventsForHostsThatFailedDuringTheElection(t *testing.T) {
 	state := topology.New()
 	for i, c := range []topology.Command{
 		{Found: &topology.InitializeMesh{MeshID: "id", Name: "main"}},

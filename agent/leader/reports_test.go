@@ -160,7 +160,7 @@ func paceOf(hosts int) mesh.AdaptiveTiming {
 	return mesh.AdaptiveTiming{Hosts: func() int { return hosts }, Slowdown: func() int { return 1 }}
 }
 
-func TestReportAgeWithASlowHeartbeat(t *testing.T) {
+func TestLateReportThresholdsGrowWithTheHeartbeatInterval(t *testing.T) {
 	const late = 3500 * time.Millisecond // from this age, moves wait for the failure gate
 	for _, c := range []struct {
 		age, every, down time.Duration // seconds

@@ -20,7 +20,7 @@ func ownNetworkWorld(t *testing.T) *topologytest.World {
 	return w
 }
 
-func TestFirstTunnelTypeIsChosen(t *testing.T) {
+func TestInitialTunnelIsWireGuardUnlessAHostSupportsOnlyVXLAN(t *testing.T) {
 	w := ownNetworkWorld(t)
 	with, without := api.LinkReport{Kernel: true, WireGuard: true}, api.LinkReport{Kernel: true}
 	for _, c := range []struct {

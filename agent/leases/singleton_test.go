@@ -72,7 +72,7 @@ func TestSingletonNeverRunsTwice(t *testing.T) {
 }
 
 // Every part of the mechanism is needed: without it the same checks fail.
-func TestMutantsAreCaught(t *testing.T) {
+func TestEachSeededLeaseBugLetsASingletonRunTwice(t *testing.T) {
 	tiertest.Slow(t, "searches all seeds for each seeded bug")
 	t.Parallel()
 	for _, bug := range []mutant{noKeeper, noWait, fromReceipt} {
@@ -93,7 +93,7 @@ func TestMutantsAreCaught(t *testing.T) {
 
 // A singleton whose host is lost runs elsewhere within the window that plan
 // prints; if the leader is lost with it, within that and what an election takes.
-func TestFailoverIsWithinItsWindow(t *testing.T) {
+func TestSingletonFailsOverWithinTheTimeThatPlanPrints(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		name   string

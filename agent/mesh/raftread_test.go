@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestReadMarkOrdersByRestoreCountThenIndex(t *testing.T) {
+func TestAssignmentsVersionsOrderByRestoreCountThenIndex(t *testing.T) {
 	for _, c := range []struct {
 		a, b   AssignmentsVersion
 		before bool

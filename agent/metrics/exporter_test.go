@@ -109,7 +109,7 @@ func Families() map[string]string {
 // FullScrape returns a scrape with every metric.
 func FullScrape() string { return scrape(newExporter(&fakeHost{snapshot: leading()})) }
 
-func TestASnapshotBecomesSeries(t *testing.T) {
+func TestAgentStateIsExportedAsPrometheusSeries(t *testing.T) {
 	e := newExporter(&fakeHost{snapshot: leading()})
 	e.ObserveRaftCommit(time.Millisecond)
 	for _, data := range []events.Payload{
@@ -130,7 +130,7 @@ func TestASnapshotBecomesSeries(t *testing.T) {
 	}
 }
 
-func TestSeriesEndWithTheirSubject(t *testing.T) {
+func TestMetricSeriesDisappearWhenTheirAppOrLeadershipIsGone(t *testing.T) {
 	host := &fakeHost{snapshot: leading()}
 	e := newExporter(host)
 	e.ReflexEvent(events.New("", events.ReflexFired{App: "web", Rule: "leak", Result: "ok"}))
@@ -168,7 +168,7 @@ func TestStatusCodesOfEndpointsWithAndWithoutAMesh(t *testing.T) {
 	})
 }
 
-func TestScrapesAreBounded(t *testing.T) {
+func TestTooManyConcurrentScrapesGet503WhileHealthzAnswers(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
 	h := newExporter(&fakeHost{snapshot: leading(), scraped: func() { entered <- struct{}{}; <-release }}).Server().Handler
 	var scrapes sync.WaitGroup

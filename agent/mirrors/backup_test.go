@@ -35,7 +35,7 @@ func TestBackupIsDue(t *testing.T) {
 	}
 }
 
-func TestLockIsReportedWhenItLastsOrAUserWaits(t *testing.T) {
+func TestLockedRepositoryIsReportedOnlyIfItStaysLockedOrAUserWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f backupFailure
 		locked := &restic.Error{Kind: restic.KindLocked}
@@ -49,7 +49,7 @@ func TestLockIsReportedWhenItLastsOrAUserWaits(t *testing.T) {
 	})
 }
 
-func TestAlignVolumeDirs(t *testing.T) {
+func TestRestoredVolumeDirIsRenamedOnlyIfTheMatchIsUnambiguous(t *testing.T) {
 	for _, c := range []struct {
 		have, wanted []string
 		fits         bool

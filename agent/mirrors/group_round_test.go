@@ -143,7 +143,7 @@ func (s *shop) mirrorHas(id workload.CopyID, want string) {
 	s.has(filepath.Join(s.holder.mirrorDir(mirrorKey{id, 7}), transfer.Data), "data/order", want)
 }
 
-func TestMirrorsOfAProjectShareOnePause(t *testing.T) {
+func TestCopiesOfAProjectArePausedTogetherToSyncTheirMirrors(t *testing.T) {
 	s := newShop(t)
 	s.must(s.roundOf(web))
 	if pauses := s.takePauses(); len(pauses) > 0 {

@@ -197,7 +197,7 @@ func TestRestoreStopsSyncingAndTakesOverTheMirror(t *testing.T) {
 	}
 }
 
-func TestEmptiedVolumeKeepsOnlyItsOwnFiles(t *testing.T) {
+func TestMirrorKeepsAnEmptiedVolumesFilesAndSyncsTheOtherVolumes(t *testing.T) {
 	p := newPair(t)
 	p.must(os.Remove(filepath.Join(p.dir, "spool/job")))
 	p.write("data/row", "the second")
@@ -214,7 +214,7 @@ func TestEmptiedVolumeKeepsOnlyItsOwnFiles(t *testing.T) {
 	p.has(p.tree(), "data/row", "the second")
 }
 
-func TestLongPausesAreReported(t *testing.T) {
+func TestRepeatedLongAppPausesDuringMirrorSyncsAreReported(t *testing.T) {
 	p := newPair(t)
 	const short, long, tooLong = 0, 31 * time.Second, 2 * time.Minute
 	for i, c := range []struct{ pause, want time.Duration }{

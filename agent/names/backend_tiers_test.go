@@ -96,7 +96,7 @@ func TestCordonedBackendTakesOverflowTraffic(t *testing.T) {
 	}
 }
 
-func TestCordonsDivertNothingIfTheyCoverMostCopies(t *testing.T) {
+func TestCordonedHostsKeepTheirTrafficIfTheyRunMostCopies(t *testing.T) {
 	m := newMesh(t)
 	m.declare("web", nil, "h1", "h2", "h3")
 	table, o := Build(m.state, m.reports("h1", "h2", "h3"), Table{}), observer("h9", Reported{})

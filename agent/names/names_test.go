@@ -175,7 +175,7 @@ func TestADeletedAppKeepsItsAddressWhileAnotherRefersToIt(t *testing.T) {
 	}
 }
 
-func TestHostsSpreadOverALargeApp(t *testing.T) {
+func TestBackendSubsetsOfAllHostsCoverEveryCopyOfALargeApp(t *testing.T) {
 	app := App{Slot: 1, Ports: []topology.ServicePort{{Name: "http", Number: 80}}}
 	for n := range 2 * MaxBackends {
 		app.Copies = append(app.Copies, Copy{N: n, Host: "h9", Ready: true, Addr: addrOf("h9"), Listening: Listening{Ports: map[string]int{"http": 1000 + n}}})

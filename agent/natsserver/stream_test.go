@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/gossip"
 )
 
-func TestEventStreamWarning(t *testing.T) {
+func TestMisconfiguredOrUnreachableEventStreamCausesAWarning(t *testing.T) {
 	host := func(name string, tags ...string) gossip.Member {
 		m := gossip.Member{Name: name, Status: gossip.StatusAlive, Tags: map[string]string{}}
 		for _, tag := range tags {

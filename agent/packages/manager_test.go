@@ -17,7 +17,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/artifact"
 )
 
-func TestPackageReferenceOfAnApp(t *testing.T) {
+func TestPackageDigestAndURLAreDerivedFromTheRunBlock(t *testing.T) {
 	digest := "sha256:" + strings.Repeat("ab", 32)
 	for _, c := range []struct {
 		run intent.Run
@@ -158,7 +158,7 @@ func TestNeededPackagesAreKeptAndOthersCollected(t *testing.T) {
 	waittest.Until(t, "all is gone", func() bool { return len(r.store.List()) == 0 })
 }
 
-func TestUnusedPackagesAgeOverRestarts(t *testing.T) {
+func TestUnusedTimeOfAPackageAddsUpAcrossAgentRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := open(t, artifact.Config{})
 		unused, pushedAgain := put(t, store, "unused"), put(t, store, "pushed again")
@@ -228,7 +228,7 @@ func TestPackageReplicasAreSpreadOverHosts(t *testing.T) {
 	}
 }
 
-func TestCountOldestToRemove(t *testing.T) {
+func TestOnlyAsManyOldPackagesAreRemovedAsFreeTheNeededSpace(t *testing.T) {
 	earlier := []OldVersionPackage{
 		{Digest: "a", Applied: 1}, {Digest: "layer", Applied: 2}, {Digest: "image", Applied: 2},
 		{Digest: "elsewhere", Applied: 3}, {Digest: "b", Applied: 4},

@@ -45,7 +45,7 @@ func TestReachableHostIsProbedOnce(t *testing.T) {
 	}
 }
 
-func TestUnreachableHoldTimeGrowsWithEachOutage(t *testing.T) {
+func TestRecoveredPathIsTrustedLaterAfterEachRepeatedOutage(t *testing.T) {
 	p := newProber()
 	for i, hold := range []time.Duration{10, 20, 40, 80, 80} {
 		p.ScheduleProbe(p.path)

@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-// TestExitsWithUnknownStatus: a condition about how a copy exited does not hold if the exit
+// TestExitStatusConditionsDoNotHoldIfTheStatusIsUnknown: a condition about how a copy exited does not hold if the exit
 // status is unknown.
-func TestExitsWithUnknownStatus(t *testing.T) {
+func TestExitStatusConditionsDoNotHoldIfTheStatusIsUnknown(t *testing.T) {
 	compiler, err := reflexes.NewCompiler()
 	if err != nil {
 		t.Fatal(err)

@@ -53,9 +53,9 @@ func newFreeze(t *testing.T) *freeze.Manager {
 	return k
 }
 
-// TestFreezeStopsPermitRequests: a reflex stops repeating its request once the host has shown a
+// TestReflexStopsAskingTheLeaderOnceTheMeshIsFrozen: a reflex stops repeating its request once the host has shown a
 // freeze.
-func TestFreezeStopsPermitRequests(t *testing.T) {
+func TestReflexStopsAskingTheLeaderOnceTheMeshIsFrozen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked, unheard, frozen := 0, errors.New("nobody answers"), errors.New("frozen")
 		may := func() error {
@@ -119,7 +119,7 @@ func TestFreezeDuringAPermitRequestBlocksTheAction(t *testing.T) {
 	}
 }
 
-func TestPermitErrorForEachAnswer(t *testing.T) {
+func TestLeadersReplyToAnActionRequestMapsToAnActionResult(t *testing.T) {
 	lost, refused := api.Errorf(api.CodeUnknown, "no answer"), api.Errorf(api.CodeRejected, "no other host")
 	for _, c := range []struct {
 		op, denied  string

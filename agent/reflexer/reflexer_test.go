@@ -378,8 +378,8 @@ func TestRateLimitsSurviveAgentRestarts(t *testing.T) {
 	})
 }
 
-// TestDamagedStateUsesUpAllLimits: an agent that cannot read its state treats all limits as spent.
-func TestDamagedStateUsesUpAllLimits(t *testing.T) {
+// TestCorruptReflexStateCountsAllRateLimitsAsExhausted: an agent that cannot read its state treats all limits as spent.
+func TestCorruptReflexStateCountsAllRateLimitsAsExhausted(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, stateFile), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
@@ -470,7 +470,7 @@ func TestHookWaitsForTheJournalFlush(t *testing.T) {
 }
 
 // A restart does not wait for the flush of its record, which still begins at once.
-func TestRecordIsFlushedAtOnce(t *testing.T) {
+func TestActionJournalStartsAFlushRightAfterAnAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j, err := openActionJournal(t.TempDir(), slog.New(slog.DiscardHandler))
 		if err != nil {

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-func TestWhyADiskIsUnwritable(t *testing.T) {
+func TestDiskIsUnwritableIfFullOutOfInodesOrReadOnly(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		f    diskStats

@@ -127,7 +127,7 @@ func TestUnassignedCopyIsNotSampled(t *testing.T) {
 	})
 }
 
-func TestOnlyNeededHostsAreAskedAndOnlyWhenDue(t *testing.T) {
+func TestMetricsCollectorPollsOnlyNeededHostsAndOnlyWhenDue(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.want("", 0, intent.Read{Topic: intent.TopicReady, App: "queue"})
 		r.wantAsked()
@@ -154,7 +154,7 @@ func TestOnlyNeededHostsAreAskedAndOnlyWhenDue(t *testing.T) {
 	})
 }
 
-func TestPartialMetricCountsAsMissing(t *testing.T) {
+func TestMetricCountsAsMissingIfACopyCannotBeSampled(t *testing.T) {
 	withRig(t, func(r *rig) {
 		const both = "[copy:0 host:h1]=900 [copy:1 host:h2]=12"
 		r.copy("h1", 0, jobsAt(900))
@@ -262,7 +262,7 @@ func TestCPUAndMemoryUsageOfCopiesIsCollected(t *testing.T) {
 	})
 }
 
-func TestCollectorReadsSenses(t *testing.T) {
+func TestSampleCollectorReturnsSenseValuesByHostOrWhyItHasNone(t *testing.T) {
 	withRig(t, func(r *rig) {
 		sense := func(host string, s api.SenseSample) {
 			r.answers[host] = api.Samples{Senses: map[string]api.SenseSample{"heat": s}}

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestSlowScrapeServesALaterRequest(t *testing.T) {
+func TestResultOfASlowScrapeIsReturnedToTheNextRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Scrapes
 		scrapes := 0

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/trust"
 )
 
-func TestAddressIsShownOnlyAtAHostThatHasIt(t *testing.T) {
+func TestFloatingIPIsListedOnlyForTheHostThatHoldsIt(t *testing.T) {
 	const addr = "10.77.0.100"
 	held := []topology.HeldAddress{{Address: addr, Host: "h1", Token: 7}}
 	for _, c := range []struct {

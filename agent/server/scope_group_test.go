@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestScopedOperatorKeepsOutOfOtherGroups(t *testing.T) {
+func TestAppScopedTokenCannotShareVolumesOrPlacementWithForeignApps(t *testing.T) {
 	volume := func(v intent.Volume) func(*intent.App) {
 		return func(a *intent.App) { v.Path, a.Volumes = "/up", map[string]intent.Volume{}; a.Volumes["up"] = v }
 	}

@@ -21,7 +21,7 @@ func TestTokenRequestBeforeBootstrapAsksForRetry(t *testing.T) {
 	}
 }
 
-func TestTokenCreationOnAnOlderMesh(t *testing.T) {
+func TestOlderMeshAcceptsOnlyJoinTokensWithoutLimits(t *testing.T) {
 	authority, err := trust.NewAuthority("id", "test")
 	if err != nil {
 		t.Fatal(err)

@@ -18,7 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/wakeup"
 )
 
-func TestFirewallsAreReadOnlyAfterAChange(t *testing.T) {
+func TestFirewallRulesAreSyncedOnlyAfterAChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var (
 			mu      sync.Mutex

@@ -51,7 +51,7 @@ func TestTunnelKeyIsStableWithinAGeneration(t *testing.T) {
 	expect("after leave", true)
 }
 
-func TestFullRangeIsExplained(t *testing.T) {
+func TestHostWithoutASubnetReportsThatTheAddressRangeIsExhausted(t *testing.T) {
 	n := names.Network{Range: netip.MustParsePrefix("10.9.0.0/23"), Hosts: map[string]names.Peer{"h2": {}, "h3": {}}}
 	if got := startLink(t.TempDir(), n); !strings.Contains(got.Why, "10.9.0.0/23 has blocks for 2 hosts") {
 		t.Errorf("got %+v", got)

@@ -22,7 +22,7 @@ func viewOf(protocol string, backends []string, down ...string) *servicesSnapsho
 	return s
 }
 
-func TestMayLeaveStaleFlows(t *testing.T) {
+func TestServiceChangesThatMayLeaveStaleConntrackFlowsAreDetected(t *testing.T) {
 	const tcp, udp = "", intent.ProtocolUDP
 	one, both := []string{"a"}, []string{"a", "b"}
 	restored := viewOf(tcp, both)

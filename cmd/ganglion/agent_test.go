@@ -110,9 +110,9 @@ func TestAgentNotifiesSystemdAndExitsCleanlyOnSIGTERM(t *testing.T) {
 	}
 }
 
-// TestAgentThatLeavesUnderSystemd: an agent that leaves its mesh must not send STOPPING, or
+// TestLeavingTheMeshDoesNotSendStoppingToSystemd: an agent that leaves its mesh must not send STOPPING, or
 // systemd kills it. It waits for another mesh and keeps feeding the watchdog.
-func TestAgentThatLeavesUnderSystemd(t *testing.T) {
+func TestLeavingTheMeshDoesNotSendStoppingToSystemd(t *testing.T) {
 	dir := t.TempDir()
 	m, env := newManager(t, dir)
 	cmd, _ := startAgentCommand(t, dir, env, "--init")

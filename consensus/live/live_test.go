@@ -176,7 +176,7 @@ func TestApprovalCoversOnlyTheReviewedChange(t *testing.T) {
 	d.has("a=1 b=1 web=5 | approval approval")
 }
 
-func TestApprovalCoversOnlyTheReviewedCount(t *testing.T) {
+func TestScaleDownApprovalCoversOnlyTheReviewedCopyCount(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.wants(moment, app("web", 20))
 	d.wants(moment, app("web", 18))
@@ -200,7 +200,7 @@ func TestSmallRemovalIsDelayedWithoutApproval(t *testing.T) {
 	d.has("a=0")
 }
 
-func TestPartialOutputRemovesNothing(t *testing.T) {
+func TestPartialOutputOfALiveProgramDeletesNoDeclaration(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.output = intent.Intents{Apps: []intent.App{app("a", 1), app("b", 4)}, Senses: []intent.Sense{{Name: "s", Files: []string{"/f"}}}}
 	d.step()
@@ -215,7 +215,7 @@ func TestPartialOutputRemovesNothing(t *testing.T) {
 	}
 }
 
-func TestProgramIsBlockedAfterTooManyChanges(t *testing.T) {
+func TestLiveProgramIsBlockedAfterTooManyChanges(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	for n := range 11 {
 		d.wants(moment, app("worker", n+1))
@@ -332,7 +332,7 @@ func TestNewSecretValueWaitsForItsRollout(t *testing.T) {
 	}
 }
 
-func TestDecisionsAreBounded(t *testing.T) {
+func TestDecisionHistoryOfALiveProgramIsBounded(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{Changes: 150})
 	for n := range 30 {
 		d.wants(moment, app("worker", n+1))
@@ -351,7 +351,7 @@ func TestDecisionsAreBounded(t *testing.T) {
 	}
 }
 
-func TestRestoreBringsProgramsBack(t *testing.T) {
+func TestSnapshotRestoreReplacesTheLivePrograms(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{Changes: 3})
 	d.wants(moment, app("worker", 1))
 	saved := d.State.ToRestoreCommand()

@@ -13,7 +13,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/image"
 )
 
-func TestViewIncludesStatesAndRespectsRights(t *testing.T) {
+func TestLiveProgramSeesHostStatesAndOnlyPermittedApps(t *testing.T) {
 	d := newDesk(t, intent.LiveLimits{})
 	d.Enrol("h4")
 	d.Put(app("mine", 2), app("other", 1))
@@ -98,9 +98,9 @@ var calls = []func(intent.View) any{
 	},
 }
 
-// TestRestrictedViewGivesTheSameOutput: a program whose restricted view stays the same need not run,
+// TestLiveProgramGivesTheSameOutputFromOnlyTheValuesItRead: a program whose restricted view stays the same need not run,
 // and a record is enough for a replay.
-func TestRestrictedViewGivesTheSameOutput(t *testing.T) {
+func TestLiveProgramGivesTheSameOutputFromOnlyTheValuesItRead(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 5000) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		chosen := rng.Perm(len(calls))[:1+rng.IntN(3)]
@@ -175,7 +175,7 @@ func TestReasonOfAProgramRunNamesTheChangedInputs(t *testing.T) {
 	}
 }
 
-func TestPinnedReplacesSourcesWithDigests(t *testing.T) {
+func TestPackageAndImageNamesResolveToTheirPinnedDigests(t *testing.T) {
 	layers := map[string][]string{"amd64": {someDigest}}
 	pins := []topology.Pin{{Source: "package ./w", Digest: someDigest}, {Source: "image db:1", Digest: someDigest, Layers: layers}}
 	read := func(string) (image.Image, error) {

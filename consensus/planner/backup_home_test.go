@@ -64,7 +64,7 @@ func TestUnmirroredBackupAvoidsOlderAgents(t *testing.T) {
 	}
 }
 
-func TestUnmirroredBackupAvoidsWorkers(t *testing.T) {
+func TestAppWithADirectFileBackupIsNotPlacedOrBackedUpOnAWorker(t *testing.T) {
 	w := newSavedWorld(t, intent.Volume{Backup: &intent.Backup{To: "vault", Files: true}})
 	w.Must(Command{PutToken: &PutToken{ID: "workers", Role: "agent", Hash: []byte("hash"), Terms: &TokenTerms{Worker: true}}})
 	w.Must(Command{EnrolHost: &EnrolHost{Name: "w1", ID: "id-w1", Token: "workers", Worker: true}})

@@ -53,7 +53,7 @@ func TestDataOfAProjectPrefersOneHost(t *testing.T) {
 }
 
 // The service with data waits for a job, while another member has given their group its host.
-func TestDataIsPlacedWithAGroupThatHasNotStarted(t *testing.T) {
+func TestProjectsDatabaseJoinsTheHostOfAStatefulAppThatAwaitsAJob(t *testing.T) {
 	w, data := newHomeWorld(t), withData(intent.OnLossWait)
 	setup := NewApp("setup", 1, func(a *intent.App) { a.Once = true })
 	w.putProject("erp", setup, NewApp("assets", 1, with("backend")),
@@ -107,7 +107,7 @@ func TestAllMissingPathsAreNamed(t *testing.T) {
 	w.wantWhy("web", "without /srv/a, /srv/b (they do not exist on box1; create them)")
 }
 
-func TestServicePrefersAPathWithFiles(t *testing.T) {
+func TestComposeServicePrefersAHostWhoseBindMountHasFiles(t *testing.T) {
 	const photos = "/srv/photos"
 	mounts := func(a *intent.App) { a.Mounts = map[string]intent.Mount{"/photos": {Host: photos, ReadOnly: true}} }
 	w := newHomeWorld(t)

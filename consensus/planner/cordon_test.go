@@ -91,7 +91,7 @@ func TestCopiesThatStayOnACordonedHost(t *testing.T) {
 	}
 }
 
-func TestWhenACopyLeavesACordon(t *testing.T) {
+func TestCopyLeavesACordonedHostDependingOnCauseAndDuration(t *testing.T) {
 	const grace = 5 * time.Second
 	for name, c := range map[string]struct {
 		cause              Cordon
@@ -129,7 +129,7 @@ func TestWhenACopyLeavesACordon(t *testing.T) {
 	}
 }
 
-func TestCopyOfARunningHostIsPresumedToServe(t *testing.T) {
+func TestCopyIsPresumedReadyWhileItsHostIsAliveButSendsNoReports(t *testing.T) {
 	for _, alive := range []bool{true, false} {
 		w, obs := ward(t)
 		observe(obs, "h1", func(o *HostObs) { o.Alive, o.ReportAge = alive, 2*MissedReport })
@@ -149,7 +149,7 @@ func TestCordonedHostGetsNoNewCopies(t *testing.T) {
 }
 
 // The clients on h1 reach no other host, so they need the old copy.
-func TestLastReachableCopyKeepsRunningAfterReplacement(t *testing.T) {
+func TestReplacedCopyKeepsRunningWhileItsHostReachesNoOtherHost(t *testing.T) {
 	w, obs := ward(t)
 	cordon(obs, "h1", CordonUnreachable)
 	observe(obs, "h1", func(o *HostObs) { o.Misses = []MissedHost{{Host: "h2"}, {Host: "h3"}} })
@@ -224,7 +224,7 @@ func TestPendingReplacementDoesNotBlockADrain(t *testing.T) {
 	}
 }
 
-func TestCopiesOfOneAppLeaveACordonWithinItsSurge(t *testing.T) {
+func TestAllCopiesOfAnAppMoveOffACordonedHost(t *testing.T) {
 	w, obs := ward(t, func(a *intent.App) { a.Count = new(4) })
 	cordon(obs, "h1", CordonRule)
 	if converge(w, obs); !slices.Equal(placedOn(w, "web"), []string{"h2", "h2", "h3", "h3"}) {

@@ -324,7 +324,7 @@ func TestPlanPredictsTheOutcome(t *testing.T) {
 
 // Hosts that fail together are detected one by one. Recovery of the first waits for hosts
 // whose reports are late, but those do not close the failure gate.
-func TestFirstLostHostWaitsForLateHosts(t *testing.T) {
+func TestCopiesOfLostHostsStayWhileAnotherHostsReportIsLate(t *testing.T) {
 	w, obs := ten(t)
 	lose(obs, 5*time.Second, "h0", "h1", "h2")
 	late := obs.Hosts["h3"]

@@ -153,9 +153,9 @@ func TestInvalidEvictionSpendsNoBudgetToken(t *testing.T) {
 	}
 }
 
-// TestEvictionCarriesItsChainOfRules: every step that the leader takes for an action of a reflex carries
+// TestEvictionStepsNameTheRulesThatCausedThem: every step that the leader takes for an action of a reflex carries
 // the chain of rules. Later steps do not.
-func TestEvictionCarriesItsChainOfRules(t *testing.T) {
+func TestEvictionStepsNameTheRulesThatCausedThem(t *testing.T) {
 	for _, numbered := range []bool{false, true} {
 		s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(1, 21)), hosts: map[string]*simHost{}, excused: map[string]bool{}}
 		for i := range 3 {

@@ -204,7 +204,7 @@ func TestGroupStartsEmptyOnlyIfAllMembersAllowIt(t *testing.T) {
 	w.expectGroup("a", "box3")
 }
 
-func TestGroupOfARemovedHostWaitsForAUser(t *testing.T) {
+func TestColocatedAppsWithDataOnARemovedHostWaitForAManualMove(t *testing.T) {
 	for _, move := range []MoveCopy{{Empty: true}, {Restore: true}} {
 		w := newHomeWorld(t, NewApp("files", 1, lends), NewApp("web", 1, borrows("files")), NewApp("db", 1, with("web"), ownVolume(intent.Volume{})))
 		w.Must(Command{RemoveHost: &RemoveHost{Name: "box1", ID: "id-box1"}})
@@ -353,7 +353,7 @@ func TestOwnerOfANamespaceIsUpdatedInPlace(t *testing.T) {
 	}
 }
 
-func TestSharingAVolumeDetachesItsFormerFiles(t *testing.T) {
+func TestSwitchToASharedVolumeIsReportedAsHidingACopysOwnFiles(t *testing.T) {
 	a := App{Spec: NewApp("web", 2, func(a *intent.App) { a.Volumes = map[string]intent.Volume{"up": {Path: "/up"}} })}
 	a.Homes = []Home{{N: 0, Checkpoint: Checkpoint{Filled: "volumes/up"}}, {N: 1, Checkpoint: Checkpoint{Filled: "volumes/up"}}}
 	for want, next := range map[string]shape{

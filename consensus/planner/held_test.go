@@ -63,7 +63,7 @@ func TestRecoveredAppMustPassItsSmokeCheck(t *testing.T) {
 	w.wantState("api", AppHeld)
 }
 
-func TestUnverifiedVersionStaysHalted(t *testing.T) {
+func TestFailedRolloutStaysHeldWhenItsOnlyCopyBecomesReady(t *testing.T) {
 	hold := func(a *intent.App) { a.Count, a.PerHost, a.Update.OnFailure = nil, true, intent.OnFailureHold }
 	w := newJobWorld(t, "h1")
 	w.Put(NewApp("api", 1, hold))

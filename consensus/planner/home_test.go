@@ -323,7 +323,7 @@ func TestApplyRefusesToSeparateACopyFromItsData(t *testing.T) {
 }
 
 // A backup that brings a deleted app back knows where its data was.
-func TestRestoreRemembersWhereDataIs(t *testing.T) {
+func TestRestoredAppIsPlacedOnTheHostThatHadItsData(t *testing.T) {
 	w := newHomeWorld(t, NewApp("redis", 1, withData(intent.OnLossWait)))
 	saved, home := w.State.ToRestoreCommand(), w.hostOf("redis")
 	w.Must(Command{DeleteApp: &DeleteApp{Name: "redis"}})

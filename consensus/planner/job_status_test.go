@@ -38,7 +38,7 @@ func TestJobRunThatBlocksItsScheduleIsDegraded(t *testing.T) {
 	w.wantState("job", AppSteady)
 }
 
-func TestOneShotSaysHowLongItRuns(t *testing.T) {
+func TestStatusOfAOneShotJobShowsHowLongItHasRun(t *testing.T) {
 	w := newJobWorld(t, "h1")
 	w.Put(once("job"))
 	w.settle()

@@ -353,7 +353,7 @@ func at(t *testing.T, s string) time.Time {
 	return at
 }
 
-func TestScheduleChangesAtOnceAndStops(t *testing.T) {
+func TestNewScheduleAppliesAtOnceAndAStoppedJobSkipsItsRuns(t *testing.T) {
 	w := newJobWorld(t, "h1")
 	w.Put(scheduled("job", "@daily"))
 	w.settle()
@@ -457,7 +457,7 @@ func TestJobWithoutRetriesIsNotMoved(t *testing.T) {
 }
 
 // A run that finishes just as it is ordered off its host counts as finished.
-func TestJobDoneWhileLeaving(t *testing.T) {
+func TestJobThatFinishesDuringADrainCountsAsDone(t *testing.T) {
 	w := newJobWorld(t, "h1", "h2")
 	w.Put(once("job"))
 	w.settle()

@@ -47,7 +47,7 @@ func TestFailingSingletonIsTriedElsewhere(t *testing.T) {
 }
 
 // A singleton that has left its host, and finds no other, begins there again.
-func TestSingletonWithoutAnotherHostComesBack(t *testing.T) {
+func TestDrainedSingletonRestartsOnItsHostIfNoOtherIsLeft(t *testing.T) {
 	l := newLeased(t, "a", "b")
 	first := l.lease()
 	l.Must(Command{SetDrain: &SetDrain{Host: first.Host, Drain: DrainDraining}})

@@ -110,7 +110,7 @@ func TestSingletonIsPlacedWithItsLease(t *testing.T) {
 }
 
 // Apply is the last guard of one copy of a singleton (S4), whichever leader decided.
-func TestPlaceRefusesASingletonWithoutItsLease(t *testing.T) {
+func TestPlacementOfASingletonWithoutItsLeaseIsRejected(t *testing.T) {
 	l := newLeased(t, "a", "b")
 	lease := l.lease()
 	other := map[string]string{"a": "b", "b": "a"}[lease.Host]
@@ -347,7 +347,7 @@ func TestRebootedHolderGetsANewLease(t *testing.T) {
 // Copies from before the app became a singleton have no lease. Every host must first report
 // their end, in a report made after it received the change. Other changes to the app do not
 // lift this requirement.
-func TestReplicatedAppBecomesASingleton(t *testing.T) {
+func TestAppTurnedIntoASingletonWaitsUntilItsOldCopiesHaveEnded(t *testing.T) {
 	for name, asked := range map[string]struct {
 		command string
 		restart bool

@@ -15,7 +15,7 @@ func httpChecked(c intent.Check) intent.App {
 	return NewApp("web", 1, func(a *intent.App) { a.Ports, a.Checks = map[string]intent.Port{"http": {}}, []intent.Check{c} })
 }
 
-func TestContainerSettingsAvoidEarlierReleases(t *testing.T) {
+func TestHostOfAnOlderReleaseLacksNewerContainerSettings(t *testing.T) {
 	for want, run := range map[string]intent.Run{
 		"":              {Network: intent.NetworkHost, Seccomp: intent.SeccompUnconfined},
 		"run.network":   {Network: intent.NetworkNone},

@@ -110,7 +110,7 @@ func TestHungAgentKeepsItsCopies(t *testing.T) {
 	}
 }
 
-func TestHostThatReportsIsNotSaidToBeReplaced(t *testing.T) {
+func TestHostDeadInGossipIsNotLostWhileItStillReports(t *testing.T) {
 	w, obs := ten(t)
 	observe(obs, "h3", func(o *HostObs) { o.Alive, o.DownFor = false, time.Hour })
 	if got := why(Status(w.State, obs)[0], "h3"); !strings.Contains(got, "is not lost") || len(Decide(w.State, obs).Moves) > 0 {

@@ -293,7 +293,7 @@ func TestRollingRebootsUnderRandomFaults(t *testing.T) {
 	}
 }
 
-func TestRebootEndsEarly(t *testing.T) {
+func TestRollingRebootReportsWhyItStoppedEarly(t *testing.T) {
 	for name, c := range map[string]struct {
 		before  func(*rebootSim)
 		reboots int

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestMigratedDataNamesTheBackupBeforeTheUpdate(t *testing.T) {
+func TestFailedRollbackSuggestsRestoringTheBackupBeforeTheUpdate(t *testing.T) {
 	version := func(v string) intent.App {
 		return NewApp("db", 1, func(a *intent.App) {
 			a.Run.Env, a.Volumes = map[string]string{"V": v}, map[string]intent.Volume{"data": {Backup: &intent.Backup{To: "far", Files: true}}}

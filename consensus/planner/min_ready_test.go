@@ -193,7 +193,7 @@ func TestUpdateCausesOnlyOneRoleFailover(t *testing.T) {
 	}
 }
 
-func TestBlockedChangeIsExplainedAndResumes(t *testing.T) {
+func TestChangeBlockedByMinReadyIsExplainedAndResumes(t *testing.T) {
 	for name, c := range map[string]Command{
 		"update":  {PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{replicas(3, 2, "second", ownData)}}}},
 		"restart": {RestartApp: &RestartApp{App: "db"}},
@@ -281,8 +281,8 @@ func TestPlanReportsHowManyCopiesStayReady(t *testing.T) {
 	}
 }
 
-// TestRebootsKeepQuorumAndRole restarts the app in the middle of a reboot. An election takes longer than a boot.
-func TestRebootsKeepQuorumAndRole(t *testing.T) {
+// TestRollingRebootKeepsAnAppsQuorumAndWaitsForItsPrimary restarts the app in the middle of a reboot. An election takes longer than a boot.
+func TestRollingRebootKeepsAnAppsQuorumAndWaitsForItsPrimary(t *testing.T) {
 	for _, seed := range seeds(t, 12) {
 		s := newRebootSim(t, uint64(seed), 3)
 		app := replicas(3, 2, "first")

@@ -86,7 +86,7 @@ func TestCopiesWithOwnNetworksShareAFixedPort(t *testing.T) {
 	}
 }
 
-func TestAHostWithoutNetworksSaysWhy(t *testing.T) {
+func TestStatusExplainsThatNoHostCanGiveACopyItsOwnNetwork(t *testing.T) {
 	w := newJobWorld(t, "h1")
 	o := w.obs["h1"]
 	o.NoNetwork = NoNetworkIPv6

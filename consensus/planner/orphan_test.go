@@ -59,7 +59,7 @@ func begins(t *testing.T, w *World, obs Observations, what string) {
 
 // An assigned copy may be running until its host reports otherwise. Earlier reports do not
 // count.
-func TestOrphanIsAwaitedUntilItsHostReports(t *testing.T) {
+func TestUnassignedCopyCountsAsRunningUntilItsHostReportsItGone(t *testing.T) {
 	w, obs := takenAway(t)
 	waits(t, w, obs, "nothing is reported yet")
 	running := map[CopyKey]CopyObs{{App: "web", N: 0}: {Version: "v", Generation: 4, State: CopyStopping}}
@@ -72,7 +72,7 @@ func TestOrphanIsAwaitedUntilItsHostReports(t *testing.T) {
 	}
 }
 
-func TestOrphanOnALostHost(t *testing.T) {
+func TestLeftoverProcessOnALostHostBlocksAStartOnlyWithPolicyKeep(t *testing.T) {
 	lose := func(obs Observations) {
 		o := obs.Hosts["h1"]
 		o.Alive, o.DownFor, o.ReportAge = false, time.Minute, time.Minute
@@ -94,7 +94,7 @@ func TestOrphanOnALostHost(t *testing.T) {
 
 // An app that becomes a singleton waits for orphans without a lease. A copy that ran under a
 // lease is tracked by that lease.
-func TestSingletonWaitsForOrphansWithoutALease(t *testing.T) {
+func TestNewSingletonWaitsUntilOldUnleasedProcessesAreGone(t *testing.T) {
 	w, obs := takenAway(t, func(a *intent.App) { a.Count, a.Singleton = nil, true })
 	waits(t, w, obs, "nothing is reported yet")
 	says(w, obs, "h1", nil)
@@ -106,7 +106,7 @@ func TestSingletonWaitsForOrphansWithoutALease(t *testing.T) {
 }
 
 // A host that gets the copy again has one process of it.
-func TestCopyReturnsToTheHostOfItsOrphan(t *testing.T) {
+func TestCopyMayBePlacedOnTheHostThatStillRunsItsOldProcess(t *testing.T) {
 	w, obs := takenAway(t)
 	w.Put(NewApp("web", 1))
 	begun := Decide(w.State, obs)

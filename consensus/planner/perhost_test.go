@@ -9,7 +9,7 @@ import (
 )
 
 // A per-host app that is applied before any host has reported is not proved by its zero copies.
-func TestPerHostWaitsForTheFirstReport(t *testing.T) {
+func TestPerHostAppIsPendingBeforeAnyHostHasReported(t *testing.T) {
 	w := newJobWorld(t, "h1")
 	reported := w.obs["h1"]
 	w.obs["h1"] = HostObs{Alive: true}

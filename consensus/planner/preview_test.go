@@ -172,7 +172,7 @@ func compare(p Rest, began, ended *State) string {
 
 // With enough lost hosts to close the failure gate, nothing moves automatically. The plan also
 // shows the effect of removing those hosts.
-func TestPlanDuringAMassFailure(t *testing.T) {
+func TestPlanShowsNoAutomaticMovesWhenTooManyHostsAreLost(t *testing.T) {
 	w, obs := ten(t)
 	lost := []string{"h0", "h1", "h2", "h3"}
 	p := Plan(w.State, obs, WhatIf{Lose: lost})

@@ -9,7 +9,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestDrainPutsNoQuorumOnOneHost(t *testing.T) {
+func TestDrainDoesNotMakeAnAppsQuorumDependOnOneHost(t *testing.T) {
 	s := newQuorumSim(t, 1, 3, replicas(3, 2, "1", ownData))
 	moves, stay := Evacuation(s.State, s.observe(), "h3")
 	if len(moves) > 0 || len(stay) != 1 || !strings.Contains(stay[0].Reason, "more copies of db than it can lose") {
@@ -62,7 +62,7 @@ func TestLostMemberRejoinsEmptyOnASpareHost(t *testing.T) {
 	}
 }
 
-func TestDrainCountsAMemberThatIsBeingMoved(t *testing.T) {
+func TestSecondDrainMovesNoReplicaWhileAnotherIsBeingMoved(t *testing.T) {
 	s := newQuorumSim(t, 1, 3, replicas(3, 2, "1", ownData))
 	s.addHost("h4", "a")
 	s.wait(5)
@@ -90,7 +90,7 @@ func TestReplacedMemberDoesNotBootstrapOnAnOlderMesh(t *testing.T) {
 	}
 }
 
-func TestFirstMembersOfAnOlderAppBootstrapTheCluster(t *testing.T) {
+func TestExistingAppWithoutDataBootstrapsItsClusterLikeANewOne(t *testing.T) {
 	for name, before := range map[string]intent.App{"no copies": replicas(0, 0, "1", ownData), "no volume": replicas(3, 2, "1")} {
 		s := newQuorumSim(t, 1, 3, before)
 		s.Must(Command{SetLevel: &RaiseFeatureLevel{Level: RepairLevel}})

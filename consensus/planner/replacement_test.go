@@ -43,7 +43,7 @@ func begin(t *testing.T, w *World, obs Observations) Placement {
 	return p
 }
 
-func TestReplacementTakesOver(t *testing.T) {
+func TestRebalancingReplacesACopyOnceItsSurgeCopyIsHealthy(t *testing.T) {
 	w, obs := lopsidedMesh(t, tenIn10m)
 	p := begin(t, w, obs)
 	if p.Host != "h2" || p.Relief.N != 0 && p.Relief.N != 1 || p.Relief.From != "h1" || p.Relief.Why != "moved to balance: host h1 has 2 copies of web, h2 has 0" {
@@ -79,7 +79,7 @@ func TestReplacementTakesOver(t *testing.T) {
 
 // A replacement is cancelled when it becomes unnecessary or another change begins. The
 // original copy is unaffected.
-func TestReplacementIsCancelled(t *testing.T) {
+func TestReplacementCopyIsCancelledIfUnneededOrAnotherChangeBegins(t *testing.T) {
 	stop := 0
 	for name, f := range map[string]func(w *World, obs Observations, p Placement){
 		"the setting is off": func(w *World, _ Observations, _ Placement) { w.Must(Command{Rebalance: &SetRebalance{}}) },

@@ -161,7 +161,7 @@ func TestRestoreDuringFaultsConverges(t *testing.T) {
 	}
 }
 
-func TestBackupKeepsEverything(t *testing.T) {
+func TestStateBackupRoundTripPreservesStateAndPlan(t *testing.T) {
 	s, w := foretold(t, 3)
 	s.Must(Command{PutToken: &PutToken{ID: "t", Hash: []byte{1}}})
 	s.hosts["h1"].taken = []int{20001}

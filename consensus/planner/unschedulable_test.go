@@ -156,9 +156,9 @@ func (s *shorthanded) back(t *testing.T, proved string) {
 	})
 }
 
-// TestVersionThatTakesHostsDown: losing one host with a version on trial counts as chance.
+// TestRolloutFailsAfterTwoHostsDieWithTheNewVersion: losing one host with a version on trial counts as chance.
 // After two, the rollout stops and fails.
-func TestVersionThatTakesHostsDown(t *testing.T) {
+func TestRolloutFailsAfterTwoHostsDieWithTheNewVersion(t *testing.T) {
 	s := &sim{World: NewWorld(t), rnd: rand.New(rand.NewPCG(1, 22)), hosts: map[string]*simHost{}, excused: map[string]bool{}}
 	for i := range 9 {
 		s.addHost(fmt.Sprintf("h%d", i+1), "a")

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestVolumesDetachedByApply(t *testing.T) {
+func TestVolumeChangesThatWouldHideExistingDataAreDetected(t *testing.T) {
 	db := func(volumes string) intent.App {
 		a := NewApp("db", 1)
 		a.Volumes = map[string]intent.Volume{}
@@ -44,7 +44,7 @@ func TestVolumesDetachedByApply(t *testing.T) {
 	}
 }
 
-func TestJobMoveDetachesAnotherCopysFiles(t *testing.T) {
+func TestTurningAnAppIntoAJobDetachesVolumesExceptOfCopyZero(t *testing.T) {
 	for n, want := range []string{"[]", "the files that db/1 has"} {
 		w := NewWorld(t)
 		w.Enrol("h1")

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestWhichCopiesAreWithdrawn(t *testing.T) {
+func TestCopyStopsGettingNewConnectionsShortlyBeforeItsUpdate(t *testing.T) {
 	const almost = 4500 * time.Millisecond
 	for name, c := range map[string]struct {
 		count    int

@@ -57,7 +57,7 @@ func TestRevisionMovesOnlyWithChanges(t *testing.T) {
 	}
 }
 
-func TestCompareAndSetNamesAppAndIndexes(t *testing.T) {
+func TestCompareAndSetConflictErrorNamesTheAppAndBothIndexes(t *testing.T) {
 	w := newWorld(t)
 	w.Put(NewApp("web", 1))
 	seen := w.App("web").Modified

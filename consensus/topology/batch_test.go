@@ -58,7 +58,7 @@ func TestBatchIsOneEntryWithTheEventsOfAllItsCommands(t *testing.T) {
 }
 
 // The name of the version that a rollback runs depends on the secrets that the batch has taken back before.
-func TestBatchFillsInEachCommandAfterTheEarlierOnes(t *testing.T) {
+func TestBatchedCommandIsComputedFromTheStateAfterEarlierCommands(t *testing.T) {
 	w := newWorld(t)
 	w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: BatchLevel}})
 	release := func(version int) {

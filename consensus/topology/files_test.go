@@ -13,7 +13,7 @@ func withFile(f intent.File) func(*intent.App) {
 	return func(a *intent.App) { a.Files = map[string]intent.File{"/etc/a": f} }
 }
 
-func TestWhichFilesReload(t *testing.T) {
+func TestChangedFileReloadsOrRestartsTheCopyAsItsSettingsSay(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	roll := func(f intent.File) Placement {
@@ -34,7 +34,7 @@ func TestWhichFilesReload(t *testing.T) {
 	}
 }
 
-func TestSourcesAreSignedAndKeptAsPackages(t *testing.T) {
+func TestFileSourcesMustBeSignedWithTheSameKeyAsTheAppsPackage(t *testing.T) {
 	w := signingWorld(t)
 	w.trust("other", "key o")
 	put := putting(NewApp("web", 1, packaged(digestOf("1")), withFile(intent.File{Source: digestOf("2")})))

@@ -102,7 +102,7 @@ func TestInvalidNamedImagesAreRefused(t *testing.T) {
 }
 
 // A voter's snapshot holds the names and the policy. A restore leaves both as they are.
-func TestImagesOutliveSnapshots(t *testing.T) {
+func TestImageNamesAndPolicySurviveSnapshotAndRestore(t *testing.T) {
 	w := newWorld(t)
 	if bytes.Contains(SnapshotOf(t, w.State), []byte("images")) {
 		t.Error("an earlier release cannot read the snapshot of a mesh without images")
@@ -166,7 +166,7 @@ func TestRootInContainersCanBeForbidden(t *testing.T) {
 
 // image_root=off waits until no version with root runs or can return by itself, and then no user
 // can bring one back.
-func TestForbiddingRootWaitsForEarlierVersions(t *testing.T) {
+func TestImageRootOffIsRefusedWhileAVersionWithRootCanStillRun(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1")
 	w.Put(NewApp("shop", 1, imaged("1", "root")))

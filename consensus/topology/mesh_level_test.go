@@ -77,7 +77,7 @@ func TestFieldsAboveTheMeshLevelAreDetected(t *testing.T) {
 	}
 }
 
-func TestScrapeNeedsLevel3(t *testing.T) {
+func TestPortScrapeSettingNeedsMeshFeatureLevel3(t *testing.T) {
 	web := NewApp("web", 1, Declaring(map[string]intent.Port{"metrics": {Scrape: "/metrics"}}))
 	put := Command{PutIntents: &PutIntents{Intents: intent.Intents{Apps: []intent.App{web}}}}
 	if before, now := ThisRelease().CheckCommand(put, 2), ThisRelease().CheckCommand(put, 3); !errors.As(before, new(*FeatureTooNewError)) || now != nil {
@@ -110,7 +110,7 @@ func TestAppWithARuntimeDirGetsNoSurgeCopy(t *testing.T) {
 }
 
 // A host knows a feature from the feature's own level on.
-func TestHostKnowsAFeatureOnlyFromItsMeshLevelOn(t *testing.T) {
+func TestHostBelowAFeaturesLevelLacksThatFeature(t *testing.T) {
 	for _, c := range []struct {
 		spec  intent.App
 		level uint

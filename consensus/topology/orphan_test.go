@@ -6,7 +6,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestOrphansAreBounded(t *testing.T) {
+func TestOldestOrphanRecordsAreDroppedAtTheLimit(t *testing.T) {
 	s := New()
 	for i := range MaxOrphans + 7 {
 		m := Orphan{App: "a", N: i % intent.MaxCopies, Host: "h" + string(rune('1'+i/intent.MaxCopies)), Index: uint64(i + 1)}

@@ -86,7 +86,7 @@ func drawChange(t *rapid.T, s *State) Command {
 
 // However far the log lags, the survivors keep their copies, data and mirrors, every index rises,
 // and the leader can go on from the result.
-func TestRecoveredStateKeepsWhatHostsRun(t *testing.T) {
+func TestQuorumRecoveryKeepsCopiesAndDataOfSurvivingHosts(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := NewWorld(t)
 		w.Must(Command{SetLevel: &RaiseFeatureLevel{Level: Level}})

@@ -155,7 +155,7 @@ func checkRestored(t *rapid.T, before, after *State, c Restore, r Result) {
 }
 
 // The data of another mesh has a number from another log, which may be above all indexes of this one.
-func TestCopyOfAnotherMeshStartsFromItsBackup(t *testing.T) {
+func TestAppRestoredFromAnotherMeshRecoversItsDataFromABackup(t *testing.T) {
 	w := NewWorld(t)
 	w.Enrol("h1")
 	spec := NewApp("db", 1, func(a *intent.App) { a.Volumes = map[string]intent.Volume{"data": {}} })
@@ -173,7 +173,7 @@ func TestCopyOfAnotherMeshStartsFromItsBackup(t *testing.T) {
 	}
 }
 
-func TestBackupRefusesDamage(t *testing.T) {
+func TestCorruptOrTruncatedSnapshotFileIsRefused(t *testing.T) {
 	s, _ := seeded(t)
 	var file bytes.Buffer
 	if err := (Backup{State: s}).Write(&file); err != nil {

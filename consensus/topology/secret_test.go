@@ -153,7 +153,7 @@ func TestDeleteSecretNamesItsApps(t *testing.T) {
 	}
 }
 
-func TestRollbackKeepsTheValueThatTheAppHas(t *testing.T) {
+func TestRollbackKeepsTheAppsCurrentSecretValue(t *testing.T) {
 	w := withSecret(t, "")
 	first := w.App("db").Version
 	w.putBound(NewApp("db", 1, uses("pw", ""), runs("/bin/next")))
@@ -171,7 +171,7 @@ func TestRollbackKeepsTheValueThatTheAppHas(t *testing.T) {
 	}
 }
 
-func TestWhichChangesReload(t *testing.T) {
+func TestOnlySecretChangesThatNeedNoRestartReloadACopy(t *testing.T) {
 	w := newWorld(t)
 	w.Enrol("h1", "h2")
 	all := []func(*intent.App){uses("restart", ""), uses("signal", intent.OnChangeSignal), uses("none", intent.OnChangeNone)}
@@ -228,7 +228,7 @@ func TestRemovalListsTheSecretsThatAHostCouldRead(t *testing.T) {
 	}
 }
 
-func TestRestoreOfSecrets(t *testing.T) {
+func TestSnapshotRestoreKeepsCurrentSecretsAndListsUndecryptableOnes(t *testing.T) {
 	w := withSecret(t, "")
 	saved := w.State.ToRestoreCommand()
 	restore := func(w *world, opens bool) []string {

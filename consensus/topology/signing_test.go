@@ -322,9 +322,9 @@ func TestPlanAsksForNoSignature(t *testing.T) {
 	}
 }
 
-// TestPlanSaysWhatIsRefused: a plan reports the changes that apply would refuse, and their
+// TestPlanListsTheAppsThatTheSigningPolicyWouldRefuse: a plan reports the changes that apply would refuse, and their
 // effect if they were signed.
-func TestPlanSaysWhatIsRefused(t *testing.T) {
+func TestPlanListsTheAppsThatTheSigningPolicyWouldRefuse(t *testing.T) {
 	w := signingWorld(t)
 	w.sign(digestOf("1"), "key r")
 	w.Put(NewApp("old", 1, packaged(digestOf("1"))))

@@ -21,7 +21,7 @@ func TestAnyFailureTextCanBeEncoded(t *testing.T) {
 	}
 }
 
-func TestDataSizeAndAge(t *testing.T) {
+func TestSizesAndAgesAreFormattedForHumans(t *testing.T) {
 	for n, want := range map[int64]string{
 		0: "0 bytes", 999: "999 bytes", 1500: "1.5 kB", 2_000_000: "2 MB", 120_400_000: "120 MB", 3_200_000_000: "3.2 GB", 5e12: "5 TB",
 	} {

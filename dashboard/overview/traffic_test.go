@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/agent/api"
 )
 
-func TestTrafficRates(t *testing.T) {
+func TestTrafficRatesAreComputedPerAppAcrossCounterResets(t *testing.T) {
 	host := func(name string, good, bad uint64) api.HostUsage {
 		web := api.Traffic{App: "web", Codes: map[int]uint64{200: good, 500: bad}, Durations: []api.Bucket{{LE: 0.1, Count: good + bad}}, Timed: good + bad}
 		return api.HostUsage{Host: name, Traffic: []api.Traffic{web, {App: "idle"}}}

@@ -161,7 +161,7 @@ func TestChangesShowWithinTwoSeconds(t *testing.T) {
 	}
 }
 
-func TestRequestsAreBounded(t *testing.T) {
+func TestDashboardLimitsItsAPIRequestsWhenIdleAndInAnEventStorm(t *testing.T) {
 	watching(t, 50, func(a *agent) {
 		text, asked := a.after(time.Minute)
 		wantText(t, text, "All 50 apps are well. Losing one of h0, h1, h2 and 47 more would stop an app")

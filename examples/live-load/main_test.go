@@ -16,7 +16,7 @@ func TestCountFollowsTheRequests(t *testing.T) {
 	}
 }
 
-func TestOnlyANewAppGetsTheDefault(t *testing.T) {
+func TestWithoutLoadDataOnlyANewAppGetsTheDefaultCopyCount(t *testing.T) {
 	if out, err := intent.Eval(declare, intent.ViewData{}); err != nil || out.Apps[0].Copies() != 1 {
 		t.Errorf("%+v, %v; want one copy", out.Apps, err)
 	}

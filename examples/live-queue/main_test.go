@@ -36,7 +36,7 @@ func TestWorkersFollowTheQueue(t *testing.T) {
 	}
 }
 
-func TestOnlyTheQueueIsDeclaredWithoutItsMetric(t *testing.T) {
+func TestNoWorkersAreDeclaredWhileTheQueueMetricIsMissing(t *testing.T) {
 	out, err := intent.Eval(declare, intent.ViewData{})
 	if !errors.Is(err, intent.ErrMissing) || len(out.Apps) != 2 || workers(out) != -1 {
 		t.Errorf("apps %+v, %v; want redis and queue, and a missing value", out.Apps, err)

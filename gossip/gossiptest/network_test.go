@@ -122,7 +122,7 @@ func TestFakeNetworkStreamsGoSilentWhenCut(t *testing.T) {
 	})
 }
 
-func TestWriteToAHostThatNeverReadsEnds(t *testing.T) {
+func TestWriteToAHostThatNeverReadsTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := NewNetwork(1)
 		n.Transport("b", "10.0.0.2:1")

@@ -29,7 +29,7 @@ var (
 
 const maxPicture = 150_000
 
-func TestScreenshots(t *testing.T) {
+func TestScreenshotsOfTheDashboardAreGenerated(t *testing.T) {
 	if *screenshots == "" {
 		t.Skip("make screenshots asks for it")
 	}

@@ -1,6 +1,6 @@
 // Package edits draws random edits of a Compose project, and models which image, values and files each service then has.
 //
-// TestEditsOfAProject compares a mesh with the model, and TestEditsBesideCompose compares real docker compose with it.
+// TestRandomProjectEditsMatchAModelOfCompose compares a mesh with the model, and TestModelOfProjectEditsMatchesRealDockerCompose compares real docker compose with it.
 package edits
 
 import (

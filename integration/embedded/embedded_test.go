@@ -64,7 +64,7 @@ func serve(dir string) error {
 	return a.Run(ctx)
 }
 
-func TestProgramRunsItsHelpers(t *testing.T) {
+func TestProgramWithAnEmbeddedAgentStartsTheHelperProcesses(t *testing.T) {
 	p := start(t, withCall)
 	for _, app := range []string{"db", "shop", "single"} {
 		p.await(app, ready)
@@ -78,7 +78,7 @@ func TestProgramRunsItsHelpers(t *testing.T) {
 	p.checkMainRanOnce()
 }
 
-func TestEmbeddingProgramWithoutTheHelperCall(t *testing.T) {
+func TestStatusSaysThatAnEmbeddingProgramMustCallRunHelper(t *testing.T) {
 	p := start(t, withoutCall)
 	p.await("db", ready)
 	for _, app := range []string{"shop", "single"} {

@@ -21,10 +21,10 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-func TestBuildBinary(t *testing.T)    { rig.Binary(t) }
-func TestBuildImage(t *testing.T)     { images.Archive(t, "static") }
-func TestBuildPage(t *testing.T)      { readPage(t).built(t) }
-func TestBuildOwnModule(t *testing.T) { ownModule(t) }
+func TestBuildBinary(t *testing.T)                                { rig.Binary(t) }
+func TestBuildImage(t *testing.T)                                 { images.Archive(t, "static") }
+func TestBuildPage(t *testing.T)                                  { readPage(t).built(t) }
+func TestBuildAnExternalGoModuleThatImportsGanglion(t *testing.T) { ownModule(t) }
 
 // TestGoGuideExampleWorks follows docs/go.md, and requests the URL that its program prints.
 func TestGoGuideExampleWorks(t *testing.T) {

@@ -137,7 +137,7 @@ func TestThreeHostsShareOneACMEOrder(t *testing.T) {
 	}
 }
 
-func TestCertificateErrorsAndRenewal(t *testing.T) {
+func TestStatusExplainsACMEFailuresAndCertificatesAreRenewed(t *testing.T) {
 	t.Parallel()
 	const name = "app.example.com"
 	c := newCertified(t, 1, 2*time.Minute)

@@ -225,7 +225,7 @@ func clearTmpfs(t *testing.T, h *rig.Host) {
 	}
 }
 
-func TestIngressPortsAndHosts(t *testing.T) {
+func TestIngressWaitsForTakenPortsAndRunsOnlyOnItsHosts(t *testing.T) {
 	t.Parallel()
 	h1, h2 := leaderAndAgent(t, "--services=forward")
 	await := func(name string, ready bool, why string) {
@@ -264,7 +264,7 @@ func TestIngressPortsAndHosts(t *testing.T) {
 	awaitNoIngress(t, h2)
 }
 
-func TestIngressReachesOwnNetworks(t *testing.T) {
+func TestIngressReachesACopyInItsOwnNetworkNamespace(t *testing.T) {
 	t.Parallel()
 	image := images.Archive(t, "static")
 	h1, h2 := leaderAndAgent(t)

@@ -53,7 +53,7 @@ http {
 }`
 
 // Each server is an app of a real agent, and gets the same requests through nginx and through the ingress.
-func TestServersBesideNginx(t *testing.T) {
+func TestIngressFailsNoMoreRequestsThanNginxForRealAppServers(t *testing.T) {
 	if !*withServers {
 		t.Skip("takes minutes: make servers runs it")
 	}

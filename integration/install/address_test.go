@@ -47,9 +47,9 @@ reflex "front-address" {
 
 var frontAddresses = []string{"10.88.7.10:80", "10.88.7.11:8080"}
 
-// TestAddressOverShutdownsAndBoots logs how long a client is without each address. The bounds only
+// TestFloatingAddressMovesPromptlyOverShutdownsAndBoots logs how long a client is without each address. The bounds only
 // prove that nothing waits for a lease to expire, or for a minute of doubt.
-func TestAddressOverShutdownsAndBoots(t *testing.T) {
+func TestFloatingAddressMovesPromptlyOverShutdownsAndBoots(t *testing.T) {
 	if !*timeAddresses {
 		t.Skip("takes minutes: make address runs it")
 	}

@@ -49,10 +49,10 @@ var databases = []database{{
 // bank is testdata/bank on one host.
 type bank struct{ *host }
 
-// TestMirrorsOfDatabasesOpen backs up the mirrors of PostgreSQL and SQLite while both transfer money
+// TestBackupsOfMirroredDatabasesAreConsistentUnderWrites backs up the mirrors of PostgreSQL and SQLite while both transfer money
 // and write checkpoints. Plain restic restores each backup, which must open with the right sum.
 // GANGLION_TEST_MIRRORS sets how many.
-func TestMirrorsOfDatabasesOpen(t *testing.T) {
+func TestBackupsOfMirroredDatabasesAreConsistentUnderWrites(t *testing.T) {
 	rounds, err := strconv.Atoi(cmp.Or(os.Getenv("GANGLION_TEST_MIRRORS"), "3"))
 	if err != nil {
 		t.Fatal(err)

@@ -50,7 +50,7 @@ var walls = []wall{
 }
 
 // Two hosts with the package. The firewall of a starts before the agent, and that of b after the apps.
-func TestOwnNetworksBesideFirewalls(t *testing.T) {
+func TestContainerNetworksWorkAlongsideHostFirewalls(t *testing.T) {
 	if !*firewalls {
 		t.Skip("takes minutes: make firewalls runs it")
 	}

@@ -27,8 +27,8 @@ func needGuide(t *testing.T) {
 	}
 }
 
-// TestGuide types the guide on a laptop. It enters a host only to prepare the bare machine, and to judge.
-func TestGuide(t *testing.T) {
+// TestCommandsOfTheGuideWorkFromALaptop types the guide on a laptop. It enters a host only to prepare the bare machine, and to judge.
+func TestCommandsOfTheGuideWorkFromALaptop(t *testing.T) {
 	needGuide(t)
 	w := openWorld(openOffice(t))
 	for _, name := range []string{"box1", "box2", "box3"} {

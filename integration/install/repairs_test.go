@@ -31,7 +31,7 @@ const installUnit = `unit() {
 `
 
 // One file repairs units on hosts that differ: a unit is on one host, or on two and disabled on the third.
-func TestLocalRepairsOnHostsThatDiffer(t *testing.T) {
+func TestRepairRulesRestartAUnitOnlyOnHostsThatUseIt(t *testing.T) {
 	t.Parallel()
 	c := openClinic(t, "d")
 	first, second, third := c.hosts[0], c.hosts[1], c.hosts[2]

@@ -24,7 +24,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload/restic/restictest"
 )
 
-var replicaSteps = flag.String("replicas", "", "run the steps of TestShopOnReplicas that match this expression")
+var replicaSteps = flag.String("replicas", "", "run the steps of TestShopOnAReplicatedDatabaseKeepsConfirmedOrdersUnderFaults that match this expression")
 
 // replicas is the shop on examples/postgres.
 type replicas struct {
@@ -36,9 +36,9 @@ type replicas struct {
 // anyNumber stands for the failovers of a step in which Patroni or the order of hosts decides.
 const anyNumber = -1
 
-// TestShopOnReplicas takes the shop through faults and changes under steady writes. Writes must
+// TestShopOnAReplicatedDatabaseKeepsConfirmedOrdersUnderFaults takes the shop through faults and changes under steady writes. Writes must
 // return with no command, and each copy of the database must have each confirmed order.
-func TestShopOnReplicas(t *testing.T) {
+func TestShopOnAReplicatedDatabaseKeepsConfirmedOrdersUnderFaults(t *testing.T) {
 	if *replicaSteps == "" {
 		t.Skip("takes minutes: make replicas runs it")
 	}

@@ -32,9 +32,9 @@ services:
 `
 )
 
-// TestConfinedTokenAndWorker has a pipeline with a confined token deploy to a voter and a worker, both
+// TestConfinedTokenDeploysUnprivilegedAppsToAVoterAndAWorker has a pipeline with a confined token deploy to a voter and a worker, both
 // with the package. Then it upgrades both.
-func TestConfinedTokenAndWorker(t *testing.T) {
+func TestConfinedTokenDeploysUnprivilegedAppsToAVoterAndAWorker(t *testing.T) {
 	t.Parallel()
 	opt := nspawn.Options{Disk: "/var/lib/ganglion"}
 	voter, worker := bootWith(t, opt, "voter", "10.88.5.1"), bootWith(t, opt, "worker", "10.88.5.2")

@@ -27,7 +27,7 @@ app "client" {
 `
 
 // Two hosts with the packaged unit, systemd-resolved, and the firewalls that Debian ships.
-func TestServicesBesideResolvedAndFirewalls(t *testing.T) {
+func TestServiceAddressesWorkWithSystemdResolvedAndFirewalls(t *testing.T) {
 	t.Parallel()
 	d := &deb{T: t, a: boot(t, "sa", "10.88.8.1"), b: boot(t, "sb", "10.88.8.2")}
 	a, b := d.a, d.b

@@ -59,7 +59,7 @@ app "db" {
 
 var clinicHost = nspawn.Options{Packages: []string{"curl"}}
 
-func TestBuildClinicHosts(t *testing.T) { nspawn.Prepare(t, clinicHost) }
+func TestBuildHostImageForFaultRepairTests(t *testing.T) { nspawn.Prepare(t, clinicHost) }
 
 // A leak in three copies is fixed copy by copy, with no failed request. A host brings its own link up.
 func TestReflexesHealThreeHosts(t *testing.T) {

@@ -25,7 +25,7 @@ app "%s" {
 
 const dataVolume = `volume "files" { path = "/srv/data" }`
 
-func TestChangesKeepAnAppWithItsFiles(t *testing.T) {
+func TestVolumeFilesSurviveAUserChangeAndDetachingNeedsConfirmation(t *testing.T) {
 	t.Parallel()
 	for _, driver := range []string{"systemd", "process"} {
 		t.Run(driver, func(t *testing.T) {

@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// TestDataDirIsReplacedAndMoved restores an old backup of data_dir and later moves data_dir,
+// TestRestoringOrMovingTheDataDirKeepsDataAndRunsNoCopyTwice restores an old backup of data_dir and later moves data_dir,
 // both while copies run. Copies that the backup lacks are stopped, no copy runs twice, and a
 // copy keeps its data.
-func TestDataDirIsReplacedAndMoved(t *testing.T) {
+func TestRestoringOrMovingTheDataDirKeepsDataAndRunsNoCopyTwice(t *testing.T) {
 	t.Parallel() // it waits most of the time
 	a := startMesh(t)
 	a.apply(`app "web" {

@@ -12,9 +12,9 @@ import (
 	"github.com/ganglion-mesh/ganglion/integration/rig"
 )
 
-// TestNetworkNamespacesSurviveThePackagedUnit: the packaged unit gives the agent a mount namespace of its own. The networks
+// TestNetworkNamespacesOfCopiesOutliveTheAgentsSystemdUnit: the packaged unit gives the agent a mount namespace of its own. The networks
 // of copies outlast it, come anew after a reboot, and go with their app or with the package.
-func TestNetworkNamespacesSurviveThePackagedUnit(t *testing.T) {
+func TestNetworkNamespacesOfCopiesOutliveTheAgentsSystemdUnit(t *testing.T) {
 	t.Parallel()
 	image := images.Archive(t, "static")
 	t.Cleanup(rig.RemoveBinary)

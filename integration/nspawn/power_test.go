@@ -25,9 +25,9 @@ app "job" {
   volume "data" {}
 }`
 
-// TestFinishedWorkIsOnDisk cuts the power right after each command has reported success: durable
+// TestDataOfCompletedCommandsSurvivesAPowerCut cuts the power right after each command has reported success: durable
 // writes (S1).
-func TestFinishedWorkIsOnDisk(t *testing.T) {
+func TestDataOfCompletedCommandsSurvivesAPowerCut(t *testing.T) {
 	t.Parallel()
 	for _, fs := range []string{"ext4", "xfs", "btrfs"} {
 		t.Run(fs, func(t *testing.T) {
@@ -66,7 +66,7 @@ func TestFinishedWorkIsOnDisk(t *testing.T) {
 }
 
 // CutPower copies a busy device again. The writes that made it busy can include the canary of the earlier attempt.
-func TestPowerCutIgnoresAnEarlierAttemptsMarker(t *testing.T) {
+func TestSimulatedPowerCutWorksAfterAnEarlierAttemptToCopyTheDisk(t *testing.T) {
 	t.Parallel()
 	h := Boot(t, Options{Debian: Debian13, Disk: "/var/lib", FileSystem: "ext4"})
 	waittest.For(t, "copy the disk", h.copyDevice)

@@ -30,7 +30,7 @@ TimeoutStartSec=5min
 StandardOutput=file:/opt/output
 Environment=SANDBOX_TEST_GUEST=/opt/guest SANDBOX_TEST_UNENFORCED=
 ExecStart=
-ExecStart=-/opt/test -test.v -test.run=TestRun|TestProcess|TestInSurroundings
+ExecStart=-/opt/test -test.v -test.run=TestRun|TestProcess|TestSandboxTestsPassUnderOtherPrivilegesAndNamespaces
 `
 	h.MustRun(t, "mkdir", "/etc/systemd/system/ganglion.service.d")
 	if err := os.WriteFile(h.Path("/etc/systemd/system/ganglion.service.d/test.conf"), []byte(override), 0o644); err != nil {

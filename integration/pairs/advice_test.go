@@ -151,7 +151,7 @@ var adviceCases = map[string]struct {
 	}},
 }
 
-func TestFirstAdviceRestoresService(t *testing.T) {
+func TestFirstSuggestedCommandRestoresTheApp(t *testing.T) {
 	for name, c := range adviceCases {
 		t.Run(name, func(t *testing.T) {
 			scripted(t, c.shape, func(h *history, copy string) {
@@ -165,7 +165,7 @@ func TestFirstAdviceRestoresService(t *testing.T) {
 	}
 }
 
-func TestFirstAdviceMovesDataOffACordonedHost(t *testing.T) {
+func TestFirstSuggestedCommandMovesDataOffACordonedHost(t *testing.T) {
 	scripted(t, shape{kind: plain}, func(h *history, copy string) {
 		cordon := func(host string) {
 			rule := intent.Reflex{Name: "unfit", When: fmt.Sprintf("host.name == %q", host), Act: []intent.Action{{Op: "cordon"}}}
@@ -203,7 +203,7 @@ func TestEmptyStartIsNotSuggestedWhileAMirrorHostIsOff(t *testing.T) {
 	})
 }
 
-func TestRestoreWithoutABackupNamesTheLastRemedy(t *testing.T) {
+func TestRestoreWithoutABackupSuggestsStartingEmpty(t *testing.T) {
 	scripted(t, shape{kind: plain, backup: true, files: true}, func(h *history, copy string) {
 		must(h.t, h.backUp(appOf(copy), patience))
 		h.giveUp(h.dataOf(copy).Host)
@@ -238,7 +238,7 @@ var excusedAdvice = map[string][]health.Kind{
 
 func TestEverySuggestedCommandIsTestedOrExempt(t *testing.T) {
 	covered := slices.Concat(slices.Collect(maps.Values(excusedAdvice))...)
-	covered = append(covered, health.HostCordoned) // TestFirstAdviceMovesDataOffACordonedHost
+	covered = append(covered, health.HostCordoned) // TestFirstSuggestedCommandMovesDataOffACordonedHost
 	for _, c := range adviceCases {
 		covered = append(covered, c.kind)
 	}

@@ -104,7 +104,7 @@ func TestStopTriggersAFinalMirrorSync(t *testing.T) {
 	})
 }
 
-func TestRemoveMovesTheData(t *testing.T) {
+func TestRemovingAHostMovesItsVolumesToAnotherHost(t *testing.T) {
 	for _, drained := range []bool{false, true} {
 		scripted(t, shape{kind: plain}, func(h *history, copy string) {
 			home, _, _ := h.roles(copy)
@@ -241,7 +241,7 @@ func TestRestoreOfARenamedVolume(t *testing.T) {
 }
 
 // The home is cut off, so the newest backup is the other mesh's. Its data is older than its date.
-func TestRenamedVolumeInABackupOfAnotherMesh(t *testing.T) {
+func TestRestoreOfARenamedVolumeFromAnotherMeshsBackupBegins(t *testing.T) {
 	s := shape{kind: plain, mirrors: 1, backup: true, files: true, keepOne: true}
 	scripted(t, s, func(h *history, copy string) {
 		on := subject{shape: s, copy: copy}
@@ -257,7 +257,7 @@ func TestRenamedVolumeInABackupOfAnotherMesh(t *testing.T) {
 }
 
 // A copy that has just moved makes a backup by itself. The check then passes, and prunes the data of the lost snapshots.
-func TestNewBackupFollowsLostSnapshots(t *testing.T) {
+func TestRepositoryCheckPassesAgainAfterANewBackupReplacesLostOnes(t *testing.T) {
 	scripted(t, shape{kind: plain, mirrors: 1, backup: true, files: true}, func(h *history, _ string) {
 		must(h.t, h.backUp("plain", time.Minute))
 		aside := h.takeSnapshotsAway()

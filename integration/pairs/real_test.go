@@ -28,7 +28,7 @@ import (
 
 var onReal = flag.Int("real", 0, "run so many histories on real agents")
 
-func TestHistoriesOnRealAgents(t *testing.T) {
+func TestRealAgentsKeepDataInvariantsUnderRandomOperations(t *testing.T) {
 	if *onReal == 0 {
 		t.Skip("takes minutes: asked for by -real")
 	}

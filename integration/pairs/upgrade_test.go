@@ -13,7 +13,7 @@ func TestBuildReleases(t *testing.T) { rig.EachRecentRelease(t, func(*testing.T,
 
 // A mesh of an earlier release is upgraded host by host under writes. Its home loses power while one
 // holder is of each release.
-func TestUpgradeKeepsTheRightCopy(t *testing.T) {
+func TestMirroredDataSurvivesAPowerLossDuringARollingUpgrade(t *testing.T) {
 	rig.EachRecentRelease(t, upgradeKeepsTheRightCopy)
 }
 

@@ -18,16 +18,16 @@ import (
 )
 
 var (
-	editHistories = flag.Int("edits", 3, "the number of histories in TestEditsBesideCompose")
+	editHistories = flag.Int("edits", 3, "the number of histories in TestModelOfProjectEditsMatchesRealDockerCompose")
 	editSeed      = flag.Uint64("edits.seed", 1, "the seed of the first of them")
 )
 
 // editedImage is in no registry: the test moves the tag in the engine, as docker compose pull would.
 const editedImage = "localhost/shop"
 
-// TestEditsBesideCompose runs the histories of TestEditsOfAProject under real docker compose, to show that their model
+// TestModelOfProjectEditsMatchesRealDockerCompose runs the histories of TestRandomProjectEditsMatchAModelOfCompose under real docker compose, to show that their model
 // is that of Compose.
-func TestEditsBesideCompose(t *testing.T) {
+func TestModelOfProjectEditsMatchesRealDockerCompose(t *testing.T) {
 	if *compose == "" {
 		t.Skip("needs dockerd and docker compose: make life runs it")
 	}

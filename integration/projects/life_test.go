@@ -52,9 +52,9 @@ type life struct {
 	failed   bool
 }
 
-// TestLifeBesideCompose takes one project through the same steps under real docker compose and under
+// TestProjectLifecycleMatchesRealDockerCompose takes one project through the same steps under real docker compose and under
 // ganglion, and compares files, owners, rows and answers after each.
-func TestLifeBesideCompose(t *testing.T) {
+func TestProjectLifecycleMatchesRealDockerCompose(t *testing.T) {
 	if *compose == "" {
 		t.Skip("needs dockerd and docker compose: make life runs it")
 	}

@@ -11,7 +11,7 @@ import (
 // The compiler instantiates the methods of a generic type again in each package that can reach the
 // type through its imports. A field of such a type in a widely used struct can so double the time of
 // a build. That shows as archives far larger than their sources.
-func TestArchivesAreInProportionToTheirSources(t *testing.T) {
+func TestCompiledGoPackagesAreNotFarLargerThanTheirSources(t *testing.T) {
 	const allowance, bytesPerSourceByte = 4 << 20, 40
 	build(t) // so that the list below compiles nothing
 

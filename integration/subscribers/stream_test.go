@@ -240,7 +240,7 @@ func awaitExits(t *testing.T, h *rig.Host, heard *Heard, before map[string]strin
 
 // The disk of the voter in a mesh of two fills up. The mesh says so and serves plain subscribers
 // meanwhile. With room, the stream catches up.
-func TestStreamOnAFullDisk(t *testing.T) {
+func TestEventStreamReportsAFullDiskAndCatchesUpAfterwards(t *testing.T) {
 	t.Parallel()
 	r, outside := New(t, 2)
 	h1, h2 := r.Hosts[0], r.Hosts[1]

@@ -142,7 +142,7 @@ func TestAddressMovesWhenItsAgentIsStopped(t *testing.T) {
 }
 
 // A host that has just shut down still looks alive, and must not get the address.
-func TestAddressAvoidsAHostThatHasShutDown(t *testing.T) {
+func TestFloatingAddressIsNotMovedToAHostThatHasJustShutDown(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	eachClaimant(t, 5, 1, func(t *testing.T, m *Mesh, holder *Host, _ uint64) {
 		// Any host may have asked first. The next choice must not be the leader, whose successor would wait for it.
@@ -219,7 +219,7 @@ func awaitShown(m *Mesh, holder *Host) {
 	})
 }
 
-func TestAddressWithoutAHolderIsCritical(t *testing.T) {
+func TestFloatingIPThatNoHostHoldsIsACriticalTrouble(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	eachClaimant(t, 3, 1, func(t *testing.T, m *Mesh, lost *Host, _ uint64) {
 		awaitShown(m, lost)
@@ -281,7 +281,7 @@ func TestIngressAddressOutlastsRebootsAndDrains(t *testing.T) {
 	})
 }
 
-func TestIngressAddressNeedsItsNetworkAndNoOtherUse(t *testing.T) {
+func TestIngressAddressMustBeUnusedAndInASubnetOfTheHosts(t *testing.T) {
 	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		refused := func(in intent.Intents, want string) {

@@ -30,7 +30,7 @@ func backUpRaft(t *testing.T, h *Host) (putBack func()) {
 
 // An app survives although the first two voters to return from a power cut lack it: one was
 // off, and the other has its log from a backup.
-func TestVoterWithALogFromABackup(t *testing.T) {
+func TestAppSurvivesAVoterWhoseRaftLogIsRestoredFromABackup(t *testing.T) {
 	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		current, lagging, restored := m.Hosts[0], m.Hosts[1], m.Hosts[2]

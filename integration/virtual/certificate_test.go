@@ -10,7 +10,7 @@ import (
 )
 
 // A request to renew succeeds although other writes change the certificates meanwhile.
-func TestConcurrentCertificateRenewals(t *testing.T) {
+func TestConcurrentCertificateRenewalRequestsSucceed(t *testing.T) {
 	Run(t, Config{Hosts: 3}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		web := App("web", 1)

@@ -60,9 +60,9 @@ func TestAgentStartsAfterAnyOfItsFilesIsDamaged(t *testing.T) {
 	})
 }
 
-// TestDamagedDataMarkerFile damages the file that says which data a copy has, in each way, while the
+// TestCopyStartsOnItsDataDespiteADamagedMarkerFile damages the file that says which data a copy has, in each way, while the
 // host is off. The copy then starts on its data, whether that was moved here or began empty.
-func TestDamagedDataMarkerFile(t *testing.T) {
+func TestCopyStartsOnItsDataDespiteADamagedMarkerFile(t *testing.T) {
 	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		c, h := startDatabase(t, m)
 		marker := func() durabletest.File {
@@ -170,9 +170,9 @@ func intact(t *testing.T, m *Mesh, when string) {
 	m.AwaitVoters(time.Minute, 3)
 }
 
-// TestDamagedAssignmentsWithoutALeader: a host with empty or outdated assignments leaves its copies
+// TestHostWithDamagedAssignmentsKeepsItsCopiesWithoutALeader: a host with empty or outdated assignments leaves its copies
 // alone until a leader answers.
-func TestDamagedAssignmentsWithoutALeader(t *testing.T) {
+func TestHostWithDamagedAssignmentsKeepsItsCopiesWithoutALeader(t *testing.T) {
 	for _, how := range []string{"empty", "old"} {
 		t.Run(how, func(t *testing.T) {
 			Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {

@@ -14,7 +14,7 @@ import (
 )
 
 // Commands decide by these fields. The test avoids package client, which derives missing ones.
-func TestAnswersCarryTypedCauses(t *testing.T) {
+func TestAPIErrorsAndStatusGiveTheirCausesInStructuredFields(t *testing.T) {
 	t.Parallel()
 	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// faultKind is a kind of fault in a history of TestHealingIsNeverWorse.
+// faultKind is a kind of fault in a history of TestSelfHealingLosesNoMoreThanDoingNothingUnderRandomFaults.
 type faultKind string
 
 const (

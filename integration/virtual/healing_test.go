@@ -113,7 +113,7 @@ func compareHealing(t *testing.T, h healingHistory, seed uint64, mayOverload boo
 }
 
 // Each history runs twice. make partial runs 1,000.
-func TestHealingIsNeverWorse(t *testing.T) {
+func TestSelfHealingLosesNoMoreThanDoingNothingUnderRandomFaults(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	var with, without int
 	seeds(t, 10, func(t *testing.T, seed uint64) {
@@ -124,7 +124,7 @@ func TestHealingIsNeverWorse(t *testing.T) {
 }
 
 // In each of these histories, some remedy could cost more than the fault.
-func TestHealingIsNotWorseInKnownCases(t *testing.T) {
+func TestSelfHealingDoesNoMoreHarmThanTheFaultInKnownRiskyCases(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	one := func(kind faultKind, length time.Duration) []fault {
 		return []fault{{kind: kind, from: 30 * time.Second, to: 30*time.Second + length}}
@@ -153,7 +153,7 @@ func TestHealingIsNotWorseInKnownCases(t *testing.T) {
 	}
 }
 
-func TestWhyShowsEachRemedyAfterwards(t *testing.T) {
+func TestWhyCommandListsPastTrafficDiversionsAndCordons(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	for _, c := range []struct {
 		fault  faultKind

@@ -84,7 +84,7 @@ func TestHostBlocksRollOutWhileCopiesRunOn(t *testing.T) {
 	}
 }
 
-func TestHostBlocksStopAtAHostThatDoesNotReturn(t *testing.T) {
+func TestHostSettingsRolloutWaitsForAnAgentThatDoesNotRestart(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	Run(t, Config{Hosts: 7, HostBlocks: 7, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
@@ -119,7 +119,7 @@ func TestWorkerDoesNotBlockHostSettingsOfOthers(t *testing.T) {
 	})
 }
 
-func TestHostBlocksKeepTheQuorum(t *testing.T) {
+func TestHostSettingsChangeRestartsNoVoterThatTheQuorumNeeds(t *testing.T) {
 	Run(t, Config{Hosts: 3, HostBlocks: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.Host("h3").Crash()

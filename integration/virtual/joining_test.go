@@ -23,7 +23,7 @@ func enrolOnly(t *testing.T, m *Mesh, name string) {
 
 // A host is joining until gossip knows it, also if gossip remembers a removed host of its name. It
 // fails if it never appears.
-func TestNewHostIsJoining(t *testing.T) {
+func TestNewHostHasStatusJoiningUntilGossipKnowsIt(t *testing.T) {
 	Run(t, Config{Hosts: 4}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		leader := m.Leader()

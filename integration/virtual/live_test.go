@@ -99,9 +99,9 @@ func followQueue(_ string, m *intent.Mesh, now intent.View) {
 	m.App(App("worker", int(now.App("queue").Metric("jobs").Sum())))
 }
 
-// TestLiveLimitsHoldOverElections: the load changes at random, and leaders crash or are cut off. A
+// TestLiveProgramRateLimitsHoldAcrossLeaderChanges: the load changes at random, and leaders crash or are cut off. A
 // leader that is cut off declares an app that must never exist.
-func TestLiveLimitsHoldOverElections(t *testing.T) {
+func TestLiveProgramRateLimitsHoldAcrossLeaderChanges(t *testing.T) {
 	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	const changes, lowerAfter = 6, time.Minute
 	var deposedRuns atomic.Int64

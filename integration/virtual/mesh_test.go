@@ -161,7 +161,7 @@ func TestMinorityKeepsItsCopies(t *testing.T) {
 	healed.hold(t, "desired = actual after the partition", 60*time.Second)
 }
 
-func TestThreeOfFiveLookDead(t *testing.T) {
+func TestNoCopyMovesWhenThreeOfFiveAgentsDie(t *testing.T) {
 	seeds(t, 2, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 5, Seed: seed}, func(t *testing.T, m *Mesh) {
 			m.Form()
@@ -266,7 +266,7 @@ func TestAssignmentsArriveViaAnotherVoter(t *testing.T) {
 	})
 }
 
-func TestIsolatedAgentsStopInTime(t *testing.T) {
+func TestPartitionedLeaderShutsDownWithinFiveSeconds(t *testing.T) {
 	seeds(t, 2, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 3, Seed: seed}, func(t *testing.T, m *Mesh) {
 			m.Form()

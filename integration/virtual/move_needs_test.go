@@ -246,7 +246,7 @@ func TestFailedMoveDoesNotHappenLater(t *testing.T) {
 }
 
 // The old host is lost between the stop of the copy and the last pass of its data.
-func TestCopyThatBeganEmptyDoesNotReturnOverItsData(t *testing.T) {
+func TestCopyMovedWithEmptyVolumesStaysWhenItsOldHostReturns(t *testing.T) {
 	Run(t, Config{Hosts: 3}, func(t *testing.T, m *Mesh) {
 		home, others := startWorker(m, movingApps()["with data"])
 		m.AwaitVoters(time.Minute, 3)

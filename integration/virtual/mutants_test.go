@@ -59,5 +59,5 @@ func TestSeededBugsAreCaught(t *testing.T) {
 	)
 	mutanttest.Caught(t, "../..", dataBugs, "TestDataMovesWithItsCopy", "TestDataMoveSurvivesHostFaults")
 	mutanttest.Caught(t, "../..", leaderBugs, "TestNoCopyMovesWhileTooManyHostsLookDead",
-		"TestCopiesOfACutOffLeaderAreReplaced", "TestScheduleOverALeaderChange", "TestBudgetUnderFaults")
+		"TestCopiesOfACutOffLeaderAreReplaced", "TestScheduledJobRunsAtMostOncePerDueTimeAcrossALeaderChange", "TestRuleActionsStayWithinTheActionBudgetUnderFaults")
 }

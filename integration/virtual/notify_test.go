@@ -50,7 +50,7 @@ func crash(h *Host, app string, d time.Duration) {
 	}
 }
 
-func TestWebhookDeclaredAgainByAProjectGetsOneAlert(t *testing.T) {
+func TestWebhookInSeveralNotifyBlocksGetsEachAlertOnce(t *testing.T) {
 	withHook(t, 1, func(t *testing.T, m *Mesh, k *hook) {
 		same := intent.Notify{Name: "second", URLSecret: "pw", After: 30 * intent.Second}
 		limited := intent.Notify{Name: "of-blog", URLSecret: "pw", After: 30 * intent.Second, OnlySet: true}
@@ -161,7 +161,7 @@ func TestSurvivingVoterAlertsOnQuorumLoss(t *testing.T) {
 	}
 }
 
-func TestCutOffVoterAlertsOnlyIfNoHostShowsItALeader(t *testing.T) {
+func TestCutOffVoterAlertsOnlyIfNoReachableHostKnowsALeader(t *testing.T) {
 	tiertest.Slow(t, "takes seconds of CPU time")
 	withHook(t, 3, func(t *testing.T, m *Mesh, k *hook) {
 		leader := m.Leader()

@@ -211,7 +211,7 @@ func awaitRest(m *Mesh) (took time.Duration) {
 
 // Faults of the network and of disks come alone and in pairs. The mesh never withdraws the last copy
 // that a host can reach, starts no second singleton, and comes to rest. make partial runs 1,000 histories.
-func TestPartialFaultHistories(t *testing.T) {
+func TestMeshStaysSafeAndSettlesUnderRandomNetworkAndDiskFaults(t *testing.T) {
 	var returned figures
 	seen := map[string]int{}
 	seeds(t, 10, func(t *testing.T, seed uint64) {
@@ -332,7 +332,7 @@ func TestCordonsAreBounded(t *testing.T) {
 	}
 }
 
-func TestRuleCordonsItsHostWhileItHolds(t *testing.T) {
+func TestRuleCordonsItsHostWhileItsConditionIsTrue(t *testing.T) {
 	withWard(t, 3, 1, func(t *testing.T, m *Mesh) {
 		unfit := m.Host(hostsOf(m, "db")[0])
 		declare := func(host string) {

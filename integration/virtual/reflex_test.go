@@ -265,10 +265,10 @@ func TestIneffectiveActionIsNotRepeatedOnOtherHosts(t *testing.T) {
 	})
 }
 
-// TestBudgetUnderFaults: five rules fire all the time during partitions, changes of leader and
+// TestRuleActionsStayWithinTheActionBudgetUnderFaults: five rules fire all the time during partitions, changes of leader and
 // agent deaths. Their actions stay within the action budget (S7). None starts during a freeze
 // (S8) or while the failure gate (S9) is closed. Afterwards actions resume.
-func TestBudgetUnderFaults(t *testing.T) {
+func TestRuleActionsStayWithinTheActionBudgetUnderFaults(t *testing.T) {
 	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	seeds(t, 1, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 5, Seed: seed, Surge: 1}, func(t *testing.T, m *Mesh) {

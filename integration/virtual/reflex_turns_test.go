@@ -65,7 +65,7 @@ func TestIneffectiveRuleStopsAndAlerts(t *testing.T) {
 
 // The first host falls silent after its action, and so does one that waits. That one acts by itself.
 // The two that still reach each other stop.
-func TestSilentCanaryHostBlocksOnlyConnectedHosts(t *testing.T) {
+func TestOnlyAnIsolatedHostActsAfterTheFirstHostToActGoesSilent(t *testing.T) {
 	tiertest.Heavy(t, "takes seconds of CPU time")
 	Run(t, Config{Hosts: 4, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
@@ -93,7 +93,7 @@ func TestSilentCanaryHostBlocksOnlyConnectedHosts(t *testing.T) {
 	})
 }
 
-func TestHostsWithoutARulesTargetDoNotBlockItsAction(t *testing.T) {
+func TestRuleRestartsAnAppAlthoughOtherHostsHaveNoCopyOfIt(t *testing.T) {
 	Run(t, Config{Hosts: 4, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.Apply(App("cache", 1))

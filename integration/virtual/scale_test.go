@@ -18,7 +18,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-var scaleHosts = flag.Int("scale", 0, "run TestScale with so many hosts and with a tenth of them, and print the growth")
+var scaleHosts = flag.Int("scale", 0, "run TestLargeMeshSurvivesJoinStormRolloutAndRackLoss with so many hosts and with a tenth of them, and print the growth")
 
 const (
 	copiesPerHost = 10
@@ -34,7 +34,7 @@ type phase struct {
 
 // A mesh of whole agents goes through a join storm, a rolling update, and the loss of a rack and
 // of its leader. make scale runs it with 100 and 1,000 hosts.
-func TestScale(t *testing.T) {
+func TestLargeMeshSurvivesJoinStormRolloutAndRackLoss(t *testing.T) {
 	tiertest.Slow(t, "takes seconds of CPU time for one history")
 	if *scaleHosts == 0 {
 		runScale(t, 20)

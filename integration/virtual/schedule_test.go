@@ -13,7 +13,7 @@ import (
 
 // Each due time has at most one run, and none is missed while there is a leader. A run that has
 // not ended makes the next ones skip.
-func TestScheduleOverALeaderChange(t *testing.T) {
+func TestScheduledJobRunsAtMostOncePerDueTimeAcrossALeaderChange(t *testing.T) {
 	const every = 2 * time.Second
 	seeds(t, 2, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 3, Seed: seed}, func(t *testing.T, m *Mesh) {

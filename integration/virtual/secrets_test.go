@@ -223,7 +223,7 @@ func TestSecretsReachOnlyVotersAndHostsThatNeedThem(t *testing.T) {
 }
 
 // A voter that was replaced while it was off deletes the key when it returns.
-func TestAFormerVoterDeletesTheKey(t *testing.T) {
+func TestReplacedVoterDeletesTheSecretsWrappingKeyOnItsReturn(t *testing.T) {
 	t.Parallel()
 	Run(t, Config{Hosts: 4, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()

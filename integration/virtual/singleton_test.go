@@ -268,7 +268,7 @@ func TestShutdownGivesTheLeaseBack(t *testing.T) {
 }
 
 // A frozen singleton waits for its host, also if that shuts down in order.
-func TestShutdownInAFreezeMovesNoSingleton(t *testing.T) {
+func TestFrozenMeshDoesNotMoveASingletonWhoseHostShutsDown(t *testing.T) {
 	Run(t, Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *Mesh) {
 		m.Form()
 		m.Apply(singleton("db"))

@@ -183,7 +183,7 @@ func TestOlderDataDirIsReported(t *testing.T) {
 
 // One database under writes is drained, loses its host while that host leads, comes back, and
 // is moved while the leader is killed. It finds every write, and status reports no loss.
-func TestDatabaseThroughDrainLossAndMove(t *testing.T) {
+func TestDatabaseLosesNoWriteInADrainAHostCrashOrAMove(t *testing.T) {
 	seeds(t, 2, func(t *testing.T, seed uint64) {
 		Run(t, Config{Hosts: 3, Seed: seed}, func(t *testing.T, m *Mesh) {
 			c, first := startDatabase(t, m)

@@ -12,7 +12,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-func TestWriteInsideAWaitFailsTheTest(t *testing.T) {
+func TestHarnessFailsATestThatWritesToTheAPIWhilePolling(t *testing.T) {
 	Run(t, Config{Hosts: 1}, func(t *testing.T, m *Mesh) {
 		failures := 0
 		off := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("off") }}

@@ -159,7 +159,7 @@ services:
 	}
 }
 
-func TestProjectsShareNoName(t *testing.T) {
+func TestComposeProjectsWithSimilarNamesGetDistinctAppsAndSecrets(t *testing.T) {
 	const service = `{image: x, environment: {PW: $DB_PASSWORD}}`
 	mesh := Options{Direct: true, SecretSets: map[string]string{"a-b-db-password": ""}}
 	mesh.Apps = []DeployedApp{{"", intent.App{Name: "a-b-db"}}}

@@ -66,7 +66,7 @@ func TestPeersAndRoleChecksAreConverted(t *testing.T) {
 	}
 }
 
-func TestMistakesWithPeersAreRefused(t *testing.T) {
+func TestInvalidPeerPortsAndChecksInComposeAreRefused(t *testing.T) {
 	for _, c := range []struct{ old, with, want string }{
 		{"peers: yes", "peer: yes", "did you mean peers"},
 		{"selects: replica", "failures: 1", "no check chooses the copies"},
@@ -82,7 +82,7 @@ func TestMistakesWithPeersAreRefused(t *testing.T) {
 	}
 }
 
-func TestChangeOfPeersNeedsConfirmation(t *testing.T) {
+func TestSwitchingBetweenReplicasAndPeersNeedsConfirmation(t *testing.T) {
 	for from, to := range map[string]string{replicas: peers, peers: replicas} {
 		o := deployedAs(must(t, from, Options{}))
 		if _, err := convert(t, to, o); !strings.Contains(fmt.Sprint(err), "only replica 0 keeps its files") {

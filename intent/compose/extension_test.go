@@ -174,7 +174,7 @@ func TestBackupWarnsOfUncoveredHostDirectories(t *testing.T) {
 	}
 }
 
-func TestExtensionDeclaresHostBlocks(t *testing.T) {
+func TestComposeExtensionDeclaresHostSettings(t *testing.T) {
 	got := must(t, shopWith(places{
 		"project": `{host: {"*": {allow_reboot: yes, host_paths: "/srv:ro"}, h2: {allow_reboot: false, labels: [site=lyon]}}}`,
 	}), Options{})

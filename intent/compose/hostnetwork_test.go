@@ -63,7 +63,7 @@ func TestServicesOnTheHostNetworkShareAHost(t *testing.T) {
 	}
 }
 
-func TestOpenPortsNeedConfirmation(t *testing.T) {
+func TestFallbackToTheHostNetworkNeedsConfirmation(t *testing.T) {
 	const db = "services:\n  db: {image: postgres}\n"
 	plain := Options{Set: "p", Direct: true, HostNetwork: true}
 	accepted, dev, again := plain, plain, plain

@@ -90,7 +90,7 @@ func TestEachMountSyntaxIsConverted(t *testing.T) {
 
 const allForms = `a: ["./site:/s", "./movies:/m", "./settings.json:/j", "./app.conf:/etc/app", "up:/u:nocopy"]}, b: ["./site/img:/i"]}`
 
-func TestMountsAreDescribedOnce(t *testing.T) {
+func TestMountConversionsAreExplainedOnlyOnFirstApplyAndInPlans(t *testing.T) {
 	first := usedCheckout.must(t, allForms, Options{})
 	const want = `[p-a: ./site is a volume that gets your edits; ./movies is a volume that gets no edits; ` +
 		`./settings.json is a volume of one file (add :ro if the app only reads it); ./app.conf is a copy, whose changes a move discards; up is a volume ` +
@@ -115,7 +115,7 @@ func TestMountsAreDescribedOnce(t *testing.T) {
 	}
 }
 
-func TestAnotherCheckoutChangesNoMount(t *testing.T) {
+func TestComposeMountsStayTheSameWhenAppliedFromAnotherCheckout(t *testing.T) {
 	first := usedCheckout.must(t, allForms, Options{})
 	for _, lacks := range [][]string{nil, {"site/img/1.jpg"}, {"site/img/1.jpg", "site/index.php", "movies", "settings.json"}} {
 		fresh := checkout{owner: "1001:1001", MapFS: maps.Clone(usedCheckout.MapFS)}
@@ -126,7 +126,7 @@ func TestAnotherCheckoutChangesNoMount(t *testing.T) {
 	}
 }
 
-func TestCopyDataBringsTheFilesOfASource(t *testing.T) {
+func TestCopyDataOptionImportsABindMountedDirectory(t *testing.T) {
 	r := usedCheckout.must(t, `a: ["./site:/s", "./settings.json:/j", `+chosen("./data", "/d", "source")+`]}`, Options{CopyData: true})
 	if want := []LocalDataImport{{"p-a", "site", "./site"}}; fmt.Sprint(r.Data) != fmt.Sprint(want) {
 		t.Errorf("%v", r.Data)

@@ -9,7 +9,7 @@ import (
 )
 
 // No key of an update changes the version, so a deployed project restarts nothing.
-func TestOrderAndPullPolicy(t *testing.T) {
+func TestComposeUpdateOrderAndPullPolicyConvertWithoutANewVersion(t *testing.T) {
 	const startFirst = "deploy: {update_config: {order: start-first}}"
 	for keys, want := range map[string]string{
 		"container_name: cron":                         "stop-first/",

@@ -55,8 +55,8 @@ func TestVolumesSharedByServicesAreConverted(t *testing.T) {
 	}
 }
 
-// TestDataStaysThroughEdits applies a project, and then an edited one.
-func TestDataStaysThroughEdits(t *testing.T) {
+// TestVolumesKeepTheirDataWhenTheComposeFileIsEdited applies a project, and then an edited one.
+func TestVolumesKeepTheirDataWhenTheComposeFileIsEdited(t *testing.T) {
 	for _, tc := range []struct{ name, before, after, want string }{
 		{"another order of services", `a: ["up:/a"]}, b: ["up:/b"]}`, `b: ["up:/b"]}, a: ["up:/a"]}`, "b:up@/b from a, a:up@/a shared"},
 		{"another order of mounts", `a: ["./x/d:/x", "./y/d:/y"]}`, `a: ["./y/d:/y", "./x/d:/x"]}`, "a:d@/x, a:d-2@/y"},
@@ -74,7 +74,7 @@ func TestDataStaysThroughEdits(t *testing.T) {
 	}
 }
 
-func TestLocalDataIsAskedForOnce(t *testing.T) {
+func TestBindMountDataNeedsAChoiceOnlyAtTheFirstApply(t *testing.T) {
 	src := volumeProject(`a: ["./pg:/a:ro"]}, b: ["./pg:/b"]}`)
 	if _, err := convert(t, src, Options{Direct: true}); !strings.Contains(fmt.Sprint(err), "--accept ./pg") {
 		t.Errorf("without a choice: %v", err)

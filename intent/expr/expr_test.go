@@ -112,7 +112,7 @@ func TestLabelThatFailsEvaluationDoesNotMatch(t *testing.T) {
 	}
 }
 
-func TestPlacementIsSharedByGoroutines(t *testing.T) {
+func TestPlacementExpressionIsSafeForConcurrentUse(t *testing.T) {
 	p, err := CompilePlacement("zone == 'a'")
 	if err != nil {
 		t.Fatal(err)
@@ -145,7 +145,7 @@ func TestCheckSyntax(t *testing.T) {
 	}
 }
 
-func TestCheckDistinguishesPlacementsFromConditions(t *testing.T) {
+func TestPlacementsAreTypeCheckedButConditionsOnlyParsed(t *testing.T) {
 	if err := Check("zone", true); err == nil {
 		t.Error("a string was accepted for a placement")
 	}

@@ -17,7 +17,7 @@ func sizeVars(t testing.TB) *Vars {
 	return vars
 }
 
-func TestSizesAreNumbers(t *testing.T) {
+func TestSizeLiteralsInExpressionsEvaluateToBytes(t *testing.T) {
 	vars := sizeVars(t)
 	for src, value := range map[string]Value{
 		"bytes == 2GiB":                   Int(2 << 30),

@@ -56,9 +56,9 @@ func TestReferenceExampleParsesAsExpected(t *testing.T) {
 	}
 }
 
-// TestExampleWithEachLineBroken breaks every line of the example in one or more ways. The
+// TestErrorNamesThePositionAndProblemOfEachBrokenHCLLine breaks every line of the example in one or more ways. The
 // first line of the error names the position and the problem.
-func TestExampleWithEachLineBroken(t *testing.T) {
+func TestErrorNamesThePositionAndProblemOfEachBrokenHCLLine(t *testing.T) {
 	lines := strings.Split(strings.TrimSuffix(example(t), "\n"), "\n")
 	cases := []struct {
 		line   int
@@ -405,7 +405,7 @@ app "all" {
 		"app.Count":                         true, "app.Singleton": true, "app.Schedule": true, "app.Once": true, // exclude per_host
 		"app.Resources": true, "app.Place.Require": true, "app.Place.Spread": true, // in the example of the reference
 		"app.Place.Host": true, // excludes hosts
-		// in TestPrintIsComplete:
+		// in TestPrintedHCLReproducesEveryFieldOfADeclaration:
 		"app.Service": true, "app.Files": true, "app.Mounts": true, "app.Networks": true, "app.Place.With": true, "app.Restart.On": true,
 		"app.Run.ExtraHosts": true, "app.Run.DNS": true, "app.Run.DropCapabilities": true, "app.Run.NoNewPrivileges": true,
 		"app.Run.Groups": true, "app.Run.Ulimits": true, "app.Run.Build": true, "app.Routes": true,
@@ -414,7 +414,7 @@ app "all" {
 		"app.Update.Parallel": true, "app.Update.Canary": true, "app.Update.OnFailure": true, "app.Checks[].Path": true,
 		"app.Checks[].Command": true, "app.Reflexes[].For": true, "app.Reflexes[].Cooldown": true, "app.Reflexes[].Limit": true,
 		"app.Reflexes[].Act[].Target": true, "app.Reflexes[].Act[].Args": true,
-		"app.Checks[].Scheme": true, "app.Checks[].Headers": true, "app.Checks[].Status": true, // of http checks: in TestPrintIsComplete
+		"app.Checks[].Scheme": true, "app.Checks[].Headers": true, "app.Checks[].Status": true, // of http checks: in TestPrintedHCLReproducesEveryFieldOfADeclaration
 		"app.Run.Timeout": true, "app.TTLAfterFinished": true, "app.Restart.Never": true, // of jobs: likewise
 		"app.Run.Image": true, "app.Run.Args": true, "app.Run.Capabilities": true, "app.Run.Devices": true, // of images: likewise
 		"app.Run.Privileged": true, "app.Run.PID": true, "app.Run.NoExpose": true, "app.Run.Layers": true,

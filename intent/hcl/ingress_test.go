@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestRoutesAndErrorRates(t *testing.T) {
+func TestRoutesIngressAndMaxErrorRateAreParsedAndValidated(t *testing.T) {
 	const file = `
 variable "domain" { default = "example.com" }
 app "web" {

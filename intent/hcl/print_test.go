@@ -461,9 +461,9 @@ host "*" {
 
 const rootPEM = `-----BEGIN CERTIFICATE-----\nMIIBLDCB36ADAgECAhRp9Xvca9hZlrjHMOUAZaO7i4kARzAFBgMrZXAwDDEKMAgG\nA1UEAwwBcjAeFw0yNjEyMjkxMzUyMTZaFw0yNjEyMzAxMzUyMTZaMAwxCjAIBgNV\nBAMMAXIwKjAFBgMrZXADIQDsgY++3cKvCI//6vO40tW+eEPqo59udNsymN4VkcBo\nP6NTMFEwHQYDVR0OBBYEFO1OslmwCBpEdyKyxi84Dnxqd9oYMB8GA1UdIwQYMBaA\nFO1OslmwCBpEdyKyxi84Dnxqd9oYMA8GA1UdEwEB/wQFMAMBAf8wBQYDK2VwA0EA\nMKoRAvCWy7zOBbuGh6T7eKSe8/bXaK+eUa+JXw8PJHtCqshMqX0WpgmPv7yf7uip\n+IInKzqxcg4gtpsBP3sKBA==\n-----END CERTIFICATE-----\n`
 
-// TestPrintIsComplete: the output equals the input exactly, and contains every field of a
+// TestPrintedHCLReproducesEveryFieldOfADeclaration: the output equals the input exactly, and contains every field of a
 // declaration, including fields that are added later.
-func TestPrintIsComplete(t *testing.T) {
+func TestPrintedHCLReproducesEveryFieldOfADeclaration(t *testing.T) {
 	in, err := Parse("all.hcl", []byte(all))
 	if err != nil {
 		t.Fatal(err)

@@ -62,7 +62,7 @@ func TestHiddenFilesAreSkipped(t *testing.T) {
 	}
 }
 
-func TestOneFileHoldsAWholeApply(t *testing.T) {
+func TestFileWithTheMaximumNumberOfAppsIsParsed(t *testing.T) {
 	var src strings.Builder
 	for i := range intent.MaxApps {
 		fmt.Fprintf(&src, "app \"a%d\" {\n run { command = [\"/a\", %q] }\n}\n", i, strings.Repeat("x", 300))

@@ -33,7 +33,7 @@ func TestHTTPCheckRequestFieldsAreParsed(t *testing.T) {
 	}
 }
 
-func TestMistakesInTheRequestOfACheck(t *testing.T) {
+func TestInvalidSchemeStatusOrHeadersOfAHealthCheckAreRefused(t *testing.T) {
 	for _, c := range []struct{ kind, fields, why string }{
 		{"http", `scheme = "htps"`, `did you mean`},
 		{"http", `status = "2xx"`, "list each, as in status = [200, 401]"},

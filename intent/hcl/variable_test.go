@@ -70,7 +70,7 @@ func TestVariablesAcrossFiles(t *testing.T) {
 	}
 }
 
-func TestMistakesWithVariables(t *testing.T) {
+func TestEachMisuseOfAVariableGivesOneSpecificError(t *testing.T) {
 	uses := func(word string) string { return "\napp \"a\" {\n run { command = [\"a\", " + word + "] }\n}" }
 	for _, c := range []struct{ text, name, value, want string }{
 		{`variable "env" {}` + uses("var.env"), "", "", "f.hcl:1:10: variable env has no value; pass --var env=VALUE"},

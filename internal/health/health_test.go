@@ -43,7 +43,7 @@ func expect(t *testing.T, got, want string) {
 	}
 }
 
-func TestTableRowsAreComplete(t *testing.T) {
+func TestEachKindOfHealthProblemHasAWellFormedTextAndARemedy(t *testing.T) {
 	expect(t, outline(healthtest.Well()), "")
 	seen := map[Kind]bool{}
 	healthtest.Each(t, now, func(t *testing.T, _ Input, got Trouble) {
@@ -86,7 +86,7 @@ func TestLostHostIsReportedOnce(t *testing.T) {
 	expect(t, keys(in, Warning), "warning/host-lost/h1 app/api app/db")
 }
 
-func TestRebootGivesNoWarning(t *testing.T) {
+func TestHostDownForAPlannedRebootRaisesOnlyNotices(t *testing.T) {
 	in := withoutH1()
 	in.Apps = in.Apps[2:]
 	in.Hosts[0].Maintenance = &topology.MaintenanceStatus{ID: 1, Step: topology.StepReboot, Host: "h1", Phase: topology.HostOrdered}
@@ -120,7 +120,7 @@ func TestWarningsOfOtherReleasesGetAGenericKind(t *testing.T) {
 	expect(t, outline(in), "warning host-fault\nwarning host-fault\nwarning host-fault")
 }
 
-func TestPortIsCriticalOnlyIfNoHostHasIt(t *testing.T) {
+func TestUnboundPortIsCriticalOnlyIfItFailsOnEveryHost(t *testing.T) {
 	in := healthtest.Well()
 	for i, want := range []string{"warning host-port", "warning host-port", "critical port-unbound"} {
 		in.Hosts[i].Notes = []api.Note{{Kind: HostPort, App: "web", Text: "it is taken"}}
@@ -145,7 +145,7 @@ func TestDataOfARemovedCopyIsNeverOverdue(t *testing.T) {
 	expect(t, outline(in), "")
 }
 
-func TestPortWithoutASelectedCopy(t *testing.T) {
+func TestPortWithoutAPrimaryCopyIsAWarningAndThenCritical(t *testing.T) {
 	for _, c := range []struct {
 		change func(*Input, *topology.AppStatus)
 		want   string
@@ -179,7 +179,7 @@ func TestFullVolumeDiskIsReportedOnceAsCritical(t *testing.T) {
 	expect(t, outline(in), "critical host-disk, critical data-disk, warning host-cordoned")
 }
 
-func TestHostThatOnlyGossipMissesIsNotLost(t *testing.T) {
+func TestHostUnreachableOnlyByGossipIsANetworkWarningNotALostHost(t *testing.T) {
 	in := healthtest.Well()
 	in.Hosts[2].Status, in.Hosts[2].Notes = "failed", []api.Note{{Kind: HostNetwork, Text: "gossip does not reach it"}}
 	expect(t, keys(in, Warning), "warning/host-network/h3")

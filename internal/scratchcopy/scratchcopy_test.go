@@ -8,7 +8,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestAppsThatCannotBeIsolated(t *testing.T) {
+func TestScratchCopyIsNotStartedForAnAppThatCannotBeIsolated(t *testing.T) {
 	for what, c := range map[string]struct {
 		app  intent.App
 		want string // empty: it can be isolated
@@ -28,7 +28,7 @@ func TestAppsThatCannotBeIsolated(t *testing.T) {
 	}
 }
 
-func TestCommandThatCannotRun(t *testing.T) {
+func TestVerifyCommandIsSkippedIfItNeedsOtherAppsOrMissingFiles(t *testing.T) {
 	app := intent.App{After: []string{"cache"}, Run: intent.Run{Command: []string{"/srv/db"}}}
 	for _, c := range []struct {
 		verify *intent.Verify

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestPausedSingletonKeepsTheGroupOfItsUnit(t *testing.T) {
+func TestPausedSingletonIsMeasuredByTheCgroupOfItsUnit(t *testing.T) {
 	proc := t.TempDir()
 	for name, text := range map[string]string{
 		"self/mountinfo": "30 23 0:26 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n",

@@ -38,7 +38,7 @@ func probe(t *testing.T, c intent.Check, target Target, timeout time.Duration) e
 	return p(ctx)
 }
 
-func TestHTTPJudgesTheStatus(t *testing.T) {
+func TestHTTPCheckPassesOn2xxAnd3xxAndFailsOn503(t *testing.T) {
 	target := server(t, func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path + "?" + r.URL.RawQuery {
 		case "/ok?deep=1":

@@ -63,7 +63,7 @@ func TestCommandEndsWithItsSense(t *testing.T) {
 	}
 }
 
-func TestCommandThatIsNotThere(t *testing.T) {
+func TestSenseWithAMissingProgramReportsAnErrorAndNoValues(t *testing.T) {
 	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Run: func(ctx context.Context) ([]byte, error) {
 		return exec.CommandContext(ctx, "/nowhere/to be found").Output()
 	}}))
@@ -76,7 +76,7 @@ func TestCommandThatIsNotThere(t *testing.T) {
 	}
 }
 
-func TestCommandStatusAndError(t *testing.T) {
+func TestCommandSenseReportsExitStatusAndLastStderrLine(t *testing.T) {
 	c := must[*Command](t)(NewCommand(CommandConfig{Target: "x", Now: bootNow, Run: says("")}))
 	five := []byte("5\n")
 	for _, tt := range []struct {

@@ -97,7 +97,7 @@ func TestUsageOfACopyIncludesItsWholeCgroup(t *testing.T) {
 }
 
 // In a group without the memory controller, the memory of a child counts too.
-func TestUsageAddsUpAGroupWithoutController(t *testing.T) {
+func TestMemoryIsSummedOverProcessesIfTheCgroupHasNoController(t *testing.T) {
 	c, dir := Copy{ID: "web/1", PID: start(t, "/bin/sleep", "1000").Process.Pid}, t.TempDir()
 	procs := strconv.Itoa(c.PID) + "\n" + strconv.Itoa(os.Getpid()) + "\n" // the test plays the child
 	if err := os.WriteFile(filepath.Join(dir, "cgroup.procs"), []byte(procs), 0o600); err != nil {
@@ -127,8 +127,8 @@ func readNumberFile(t testing.TB, path string) int64 {
 	return n
 }
 
-// TestUsageAllocatesNothing in the steady state of one copy.
-func TestUsageAllocatesNothing(t *testing.T) {
+// TestSamplingTheResourceUsageOfACopyAllocatesNothing in the steady state of one copy.
+func TestSamplingTheResourceUsageOfACopyAllocatesNothing(t *testing.T) {
 	tiertest.Slow(t, "measures memory, which the race detector changes")
 	u, err := openUsage("/proc", Copy{ID: "web/1", PID: os.Getpid()}, cgroupDirs{})
 	if err != nil {

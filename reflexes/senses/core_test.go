@@ -69,8 +69,8 @@ func TestCounterWindowComputesTheShareOfTime(t *testing.T) {
 	}
 }
 
-// TestDiskFullInAfterACleanUp: space is freed while the writer keeps filling the disk.
-func TestDiskFullInAfterACleanUp(t *testing.T) {
+// TestDiskFullPredictionRecoversAfterSpaceIsFreed: space is freed while the writer keeps filling the disk.
+func TestDiskFullPredictionRecoversAfterSpaceIsFreed(t *testing.T) {
 	const mb = 1 << 20
 	d := newDiskFillPredictor("/data", "8:1")
 	at, free := time.Duration(0), int64(1000*mb)
@@ -98,9 +98,9 @@ func TestDiskFullInAfterACleanUp(t *testing.T) {
 	}
 }
 
-// TestWindowRatioAfterSlowPolling: tasks begin to wait after a period of rare samples. The wait of the
+// TestRecentStallTimeIsNotAveragedOverALongSamplingGap: tasks begin to wait after a period of rare samples. The wait of the
 // last second is not spread over the whole time since the previous sample.
-func TestWindowRatioAfterSlowPolling(t *testing.T) {
+func TestRecentStallTimeIsNotAveragedOverALongSamplingGap(t *testing.T) {
 	w := newCounterWindow(time.Second, 25*time.Millisecond)
 	at, total := time.Duration(0), time.Duration(0)
 	for ; at <= 5*time.Second; at += 500 * time.Millisecond {

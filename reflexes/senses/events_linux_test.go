@@ -26,8 +26,8 @@ func newEvents(t testing.TB, told <-chan Message) *Events {
 	}}))
 }
 
-// TestEventsAreCounted: each fresh event is counted once, with its chain.
-func TestEventsAreCounted(t *testing.T) {
+// TestEventSenseCountsEachFreshEventOnce: each fresh event is counted once, with its chain.
+func TestEventSenseCountsEachFreshEventOnce(t *testing.T) {
 	told := make(chan Message)
 	s := newEvents(t, told)
 	e := listen(t, s)

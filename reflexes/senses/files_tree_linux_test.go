@@ -63,7 +63,7 @@ func TestTreeWithTooManyDirectories(t *testing.T) {
 	}
 }
 
-func TestAppendsToAnOpenLogCount(t *testing.T) {
+func TestAppendToAnOpenFileIsSensedAsAChange(t *testing.T) {
 	for _, watched := range []string{"log", "."} {
 		dir := t.TempDir()
 		log := must[*os.File](t)(os.Create(filepath.Join(dir, "log")))
@@ -78,7 +78,7 @@ func TestAppendsToAnOpenLogCount(t *testing.T) {
 }
 
 // A busy log causes one event between two polls, and a closed file is not counted again at the poll.
-func TestOpenWritesAreCoalesced(t *testing.T) {
+func TestWritesToAnOpenFileCauseOneEventBetweenPolls(t *testing.T) {
 	dir := t.TempDir()
 	log := must[*os.File](t)(os.Create(filepath.Join(dir, "log")))
 	ino := must[*inotify.Watcher](t)(inotify.New())
@@ -102,7 +102,7 @@ func TestOpenWritesAreCoalesced(t *testing.T) {
 	}
 }
 
-func TestAgeOfFiles(t *testing.T) {
+func TestFileAgeIsThatOfTheMostRecentlyModifiedFile(t *testing.T) {
 	root, now := t.TempDir(), time.Now().Truncate(time.Second)
 	do(t, os.MkdirAll(root+"/app/sub", 0o755))
 	ages := map[string]time.Duration{"/app/old": 300 * time.Second, "/app/log": 200 * time.Second, "/app/sub/new": 100 * time.Second, "/app/future": -time.Hour}
@@ -133,7 +133,7 @@ func TestAgeOfFiles(t *testing.T) {
 }
 
 // The age is measured only while a rule about this sense reads it. It notices an append to a file that stays open.
-func TestAgeFollowsItsReaders(t *testing.T) {
+func TestFileAgeIsMeasuredOnlyWhileARuleReadsIt(t *testing.T) {
 	dir := t.TempDir()
 	log := must[*os.File](t)(os.Create(filepath.Join(dir, "log")))
 	defer log.Close()

@@ -77,7 +77,7 @@ func TestCPUBusyRatioIsComputedFromCounters(t *testing.T) {
 	}
 }
 
-func TestHostSenseWithoutItsFile(t *testing.T) {
+func TestMemorySenseFailsIfMeminfoIsMissing(t *testing.T) {
 	s := must[Sense](t)(NewMemory(HostConfig{Now: bootNow, Proc: t.TempDir()}))
 	err := s.Run(t.Context(), func([]reflexes.Reading) { t.Error("told something") })
 	if err == nil || !strings.Contains(err.Error(), "meminfo") {
@@ -278,8 +278,8 @@ func TestDiskSenseMeasuresARealFileSystem(t *testing.T) {
 	e.waitFor(reflexes.DiskFree, dir, unknown)
 }
 
-// TestDiskThatIsReadOnlyOnlyInTheAgentsSandbox has a disk that is read-only in the agent's own mounts alone.
-func TestDiskThatIsReadOnlyOnlyInTheAgentsSandbox(t *testing.T) {
+// TestDiskSenseIgnoresAReadOnlyMountOfTheAgentsSandbox has a disk that is read-only in the agent's own mounts alone.
+func TestDiskSenseIgnoresAReadOnlyMountOfTheAgentsSandbox(t *testing.T) {
 	needRoot(t)
 	dir, proc := t.TempDir(), t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {

@@ -184,9 +184,9 @@ func TestLinkChangesAreFoundAfterTheSenseRestarts(t *testing.T) {
 	e.waitFor(reflexes.LinkUp, "b0", unknown)
 }
 
-// TestLostLinkChangesAreFound: after the kernel has dropped messages, the sense lists all
+// TestNetworkLinksAreRelistedAfterLostNetlinkMessages: after the kernel has dropped messages, the sense lists all
 // links.
-func TestLostLinkChangesAreFound(t *testing.T) {
+func TestNetworkLinksAreRelistedAfterLostNetlinkMessages(t *testing.T) {
 	ns := newNetns(t)
 	a, _ := ns.cable(t, "a0", "far0")
 	heard := make(chan []reflexes.Reading, 1000)
@@ -265,9 +265,9 @@ func TestFloodOfLinkChangesEndsInTheFinalState(t *testing.T) {
 	}
 }
 
-// TestLinkFloodIsReadBeforeAllIsListed: messages that were queued when the kernel began to
+// TestLinkStateIsCurrentAfterTheNetlinkQueueOverflows: messages that were queued when the kernel began to
 // drop are older than the new listing. The kernel keeps dropping until they are read.
-func TestLinkFloodIsReadBeforeAllIsListed(t *testing.T) {
+func TestLinkStateIsCurrentAfterTheNetlinkQueueOverflows(t *testing.T) {
 	ns := newNetns(t)
 	a, _ := ns.cable(t, "a0", "far0")
 	b, _ := ns.cable(t, "b0", "far1")

@@ -23,7 +23,7 @@ func awaitReading(t *testing.T, pid int, good func([]Reading) bool) {
 }
 
 // The first process of the copy only waits. Its child holds 20 MB and uses the CPU.
-func TestMeterCoversAllProcesses(t *testing.T) {
+func TestCPUAndMemoryOfACopyIncludeItsChildProcesses(t *testing.T) {
 	const script = `read go; (x=$(head -c 20000000 /dev/zero | tr '\0' x); while :; do :; done) & wait`
 	for name, groups := range map[string]func(*testing.T) []string{
 		"no group":  func(*testing.T) []string { return nil },

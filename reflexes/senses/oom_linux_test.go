@@ -104,8 +104,8 @@ func TestOOMKillInACopysOwnCgroupIsSensed(t *testing.T) {
 	}
 }
 
-// TestOOMByTheLog has the kernel kill a copy that shares its group with another.
-func TestOOMByTheLog(t *testing.T) {
+// TestOOMKillInASharedCgroupIsAttributedByTheKernelLog has the kernel kill a copy that shares its group with another.
+func TestOOMKillInASharedCgroupIsAttributedByTheKernelLog(t *testing.T) {
 	dir, _ := memoryGroup(t)
 	if f, err := os.OpenFile("/dev/kmsg", os.O_RDONLY|unix.O_NONBLOCK, 0); err != nil {
 		skip(t, "to read the kernel's log: "+err.Error())
@@ -201,7 +201,7 @@ func TestOOMSenseAtTheMemoryLimit(t *testing.T) {
 	}
 }
 
-func TestCountsOfGroupsThatComeAndGo(t *testing.T) {
+func TestOOMKillCountOfACopyAccumulatesAcrossItsCgroups(t *testing.T) {
 	var k copyOOMKillCount
 	for _, c := range []struct {
 		group uint64

@@ -77,7 +77,7 @@ func TestOOMIsSensedWithoutInotify(t *testing.T) {
 	e.waitFor(reflexes.OOMCount, "web/1", is(reflexes.Int(1)))
 }
 
-func TestDiskOfAPathWithoutOpenat2(t *testing.T) {
+func TestDiskSenseFollowsNoSymlinksIfOpenat2IsUnavailable(t *testing.T) {
 	top := t.TempDir()
 	if err := os.MkdirAll(top+"/var/lib", 0o700); err != nil {
 		t.Fatal(err)

@@ -66,7 +66,7 @@ func steady(id reflexes.VarID, v reflexes.Value) func(context.Context, Emit) err
 	}
 }
 
-func TestOnlySensesWithReadersRun(t *testing.T) {
+func TestSenseRunsOnlyWhileItsVariablesAreNeeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &scripted{name: "a", vars: []reflexes.VarID{reflexes.HostLoad}, run: steady(reflexes.HostLoad, reflexes.Float(1))}
 		b := &scripted{name: "b", vars: []reflexes.VarID{reflexes.HostOOMCount}, run: steady(reflexes.HostOOMCount, reflexes.Int(0))}

@@ -161,8 +161,8 @@ func TestRuleReactsToAFillingDisk(t *testing.T) {
 	}
 }
 
-// TestUnitsStuck has a unit of the real systemd fail.
-func TestUnitsStuck(t *testing.T) {
+// TestUnitsThatFailTriggerTheRuleForStuckUnits has a unit of the real systemd fail.
+func TestUnitsThatFailTriggerTheRuleForStuckUnits(t *testing.T) {
 	needSystemd(t)
 	const name = "senses-stuck.service"
 	r := react(t, starterRule(t, "stuck-unit", "unit:"+name, 200*time.Millisecond), newUnits(t))

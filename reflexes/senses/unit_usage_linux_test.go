@@ -23,8 +23,8 @@ func (e *ear) waitForNext(id reflexes.VarID, name string, want func(reflexes.Val
 	e.wait("another "+id.String()+" of "+name, e.heard(), func(f reflexes.Reading) bool { return f.Var == id && f.Target.Name == name && want(f.Value) })
 }
 
-// TestUnitsUsage follows a unit of the real systemd, by its name and by an alias.
-func TestUnitsUsage(t *testing.T) {
+// TestUnitsHaveTheirCPUAndMemoryMeasuredByNameAndAlias follows a unit of the real systemd, by its name and by an alias.
+func TestUnitsHaveTheirCPUAndMemoryMeasuredByNameAndAlias(t *testing.T) {
 	needSystemd(t)
 	const name, alias, dir = "senses-busy.service", "senses-alias.service", "/run/systemd/system/"
 	put(t, dir, name, "[Service]\nExecStart=/bin/sh -c 'while :; do :; done'\n")
@@ -60,7 +60,7 @@ func TestUnitsUsage(t *testing.T) {
 	e.wait("the end of the unit", before, func(f reflexes.Reading) bool { return f.Var == reflexes.UnitMemBytes && !f.Value.Known() })
 }
 
-func TestUnitMeterReadsAGroup(t *testing.T) {
+func TestUnitMemoryAndCPUUsageAreReadFromItsCgroup(t *testing.T) {
 	dir := t.TempDir()
 	m := &unitMeter{dirs: cgroupDirs{v2: dir}, group: unitGroup{memoryMax: 4000, cpuQuota: 500_000}}
 	defer m.closeFiles()

@@ -86,8 +86,8 @@ func TestUnits(t *testing.T) {
 	e.waitFor(reflexes.UnitFailures, second, is(reflexes.Int(1)))
 }
 
-// TestUnitsStorm has many units fail at once: each failure is emitted.
-func TestUnitsStorm(t *testing.T) {
+// TestUnitsThatFailSimultaneouslyAreAllReported has many units fail at once: each failure is emitted.
+func TestUnitsThatFailSimultaneouslyAreAllReported(t *testing.T) {
 	needSystemd(t)
 	e := listen(t, newUnits(t))
 	e.waitFor(reflexes.UnitState, "-.mount", known)
@@ -101,9 +101,9 @@ func TestUnitsStorm(t *testing.T) {
 	}
 }
 
-// TestUnitsAfterSystemdItself re-executes systemd, which drops all connections. The sense
+// TestUnitsAreStillMonitoredAfterASystemdReexec re-executes systemd, which drops all connections. The sense
 // fails, runs again and finds the missed changes.
-func TestUnitsAfterSystemdItself(t *testing.T) {
+func TestUnitsAreStillMonitoredAfterASystemdReexec(t *testing.T) {
 	needSystemd(t)
 	const name = "senses-reexec.service"
 	s := must[*Set](t)(New(Config{Senses: []Sense{newUnits(t)}, Now: bootNow}))
@@ -132,7 +132,7 @@ func TestUnitsAfterSystemdItself(t *testing.T) {
 	waittest.Until(t, "its state is known", knows(reflexes.UnitState, reflexes.Text("failed")))
 }
 
-func TestUnitsWithoutSystemd(t *testing.T) {
+func TestUnitsCannotBeMonitoredIfPID1IsNotSystemd(t *testing.T) {
 	u := must[*Units](t)(NewUnits(UnitsConfig{Now: bootNow, Socket: t.TempDir() + "/private"}))
 	err := u.Run(t.Context(), func([]reflexes.Reading) { t.Error("told something") })
 	if err == nil || !strings.Contains(err.Error(), "PID 1 is not systemd") {
@@ -165,9 +165,9 @@ func TestUnitsFailureIsCountedOnce(t *testing.T) {
 	}
 }
 
-// TestUnitsNotLoaded: PID 1 unloads inactive units. A rule that names one sees it as
+// TestUnitsThatAreNotLoadedAreInactiveAndMissingOnesHaveNoState: PID 1 unloads inactive units. A rule that names one sees it as
 // inactive. A unit that the host does not have yields no fact.
-func TestUnitsNotLoaded(t *testing.T) {
+func TestUnitsThatAreNotLoadedAreInactiveAndMissingOnesHaveNoState(t *testing.T) {
 	p := newFakePID1(t)
 	sense := must[*Units](t)(NewUnits(UnitsConfig{Now: bootNow, Socket: p.socket}))
 	sense.setDependentRules(rulesAbout(t, "unit.state == 'inactive'", "unit:ghost.service", "unit:web.service", "unit:db*"), false)
@@ -203,8 +203,8 @@ func TestDisabledUnitIsInUseOnceItHasRun(t *testing.T) {
 	e.waitFor(reflexes.UnitInUse, "web.service", is(reflexes.Bool(true)))
 }
 
-// TestUnitsAlias: PID 1 lists a unit by one name, and a rule names it by another.
-func TestUnitsAlias(t *testing.T) {
+// TestUnitsCanBeNamedByTheirAliasInARule: PID 1 lists a unit by one name, and a rule names it by another.
+func TestUnitsCanBeNamedByTheirAliasInARule(t *testing.T) {
 	p := newFakePID1(t)
 	sense := must[*Units](t)(NewUnits(UnitsConfig{Now: bootNow, Socket: p.socket}))
 	sense.setDependentRules(rulesAbout(t, "unit.state == 'inactive'", "unit:mysql.service"), false)
@@ -219,8 +219,8 @@ func TestUnitsAlias(t *testing.T) {
 	e.waitFor(reflexes.UnitFailures, "mysql.service", is(reflexes.Int(1)))
 }
 
-// TestUnitsAliasByPID1 is TestUnitsAlias with the real systemd.
-func TestUnitsAliasByPID1(t *testing.T) {
+// TestUnitsAreFoundByTheirAliasUnderRealSystemd is TestUnitsCanBeNamedByTheirAliasInARule with the real systemd.
+func TestUnitsAreFoundByTheirAliasUnderRealSystemd(t *testing.T) {
 	needSystemd(t)
 	const dir, name, alias = "/run/systemd/system/", "senses-main.service", "senses-alias.service"
 	err := os.WriteFile(dir+name, []byte("[Service]\nExecStart=/bin/sleep 1000\n"), 0o644)
@@ -245,8 +245,8 @@ func TestUnitsAliasByPID1(t *testing.T) {
 	e.waitFor(reflexes.UnitState, alias, is(reflexes.Text("failed")))
 }
 
-// TestUnitsNotLoadedByPID1 is TestUnitsNotLoaded with the real systemd.
-func TestUnitsNotLoadedByPID1(t *testing.T) {
+// TestUnitsUnloadedByRealSystemdAreReportedAsInactive is TestUnitsThatAreNotLoadedAreInactiveAndMissingOnesHaveNoState with the real systemd.
+func TestUnitsUnloadedByRealSystemdAreReportedAsInactive(t *testing.T) {
 	needSystemd(t)
 	const name = "senses-idle.service"
 	file := filepath.Join("/run/systemd/system", name)

@@ -134,7 +134,7 @@ func TestAnotherCheckoutPacksToTheSameBytes(t *testing.T) {
 	}
 }
 
-func TestItemsHaveTheirContentAndModes(t *testing.T) {
+func TestDeclaredFilesAreWrittenWithTheirContentAndModes(t *testing.T) {
 	site := files{"run.sh": "x", "key": "k", "empty": "", "a/b": "/", "current": "->/srv/v1"}
 	dir := site.writeTo(t, t.TempDir())
 	must(t, os.Chmod(filepath.Join(dir, "run.sh"), 0o750), os.Chmod(filepath.Join(dir, "key"), 0o600))
@@ -243,7 +243,7 @@ func TestVolumeUpdateKeepsTheAppsOwnChanges(t *testing.T) {
 	want(t, dir, with(files{"changed": "1", "removed/a": "1", "turns": "1"}))
 }
 
-func TestAnUpdateFollowsNoLink(t *testing.T) {
+func TestUpdateOfVolumeFilesFollowsNoSymlink(t *testing.T) {
 	v, dir := newVolume(t)
 	update(t, v, files{"out/a": "1", "out/b": "1", "in/a": "1", "file": "1"}.source(t))
 	outside := files{"a": "1", "b": "1"}.writeTo(t, t.TempDir())
@@ -375,7 +375,7 @@ func TestVolumeCanBeASingleFile(t *testing.T) {
 	want(t, dir, files{"s.json": "mine"})
 }
 
-func TestOnlyANewVolumeGetsItsMode(t *testing.T) {
+func TestDeclaredFileModeAppliesOnlyToANewVolume(t *testing.T) {
 	v, dir := newVolume(t)
 	for _, mode := range []fs.FileMode{0o777, 0o700} {
 		v.Mode = &mode

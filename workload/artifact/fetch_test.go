@@ -385,9 +385,9 @@ func TestFetchFromURL(t *testing.T) {
 	}
 }
 
-// TestURLWithAnotherContent: content with another digest is never visible, and the next
+// TestDownloadWithTheWrongDigestIsDiscarded: content with another digest is never visible, and the next
 // attempt does not resume from it.
-func TestURLWithAnotherContent(t *testing.T) {
+func TestDownloadWithTheWrongDigestIsDiscarded(t *testing.T) {
 	data := noise(11, 1<<20)
 	d, _ := peers(0, data)
 	srv := newSite(t, noise(12, 1<<20))

@@ -54,7 +54,7 @@ func TestDamagedMetadataIsRebuiltFromThePackage(t *testing.T) {
 func replaceByDir(path string) error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700)) }
 
 // A tree that a process uses stays, even if its metadata is damaged.
-func TestDamagedMetaOfTreeInUse(t *testing.T) {
+func TestUnpackedPackageInUseIsKeptDespiteDamagedMetadata(t *testing.T) {
 	for name, spoil := range map[string]func(path string) error{
 		"empty":        func(path string) error { return os.Truncate(path, 0) },
 		"not writable": replaceByDir,

@@ -251,7 +251,7 @@ func TestPermissionsOfTheStoresDirectories(t *testing.T) {
 	}
 }
 
-func TestUseOfPinnedPackagesKeepsTheSavedOrder(t *testing.T) {
+func TestUsingPinnedPackagesDoesNotChangeTheLRUOrderFile(t *testing.T) {
 	s := newStore(t)
 	a, b := put(t, s, noise(1, 10)), put(t, s, noise(2, 10))
 	var saved [2][2]Digest

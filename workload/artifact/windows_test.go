@@ -50,7 +50,7 @@ func TestZipFromWindows(t *testing.T) {
 	}
 }
 
-func TestJarStaysAFile(t *testing.T) {
+func TestPackageMadeFromAJarContainsTheJarFile(t *testing.T) {
 	jar := makeZip(t, member{name: "Shop.class", mode: 0o644, body: "\xca\xfe\xba\xbe"})
 	path := filepath.Join(t.TempDir(), "shop.jar")
 	if err := os.WriteFile(path, jar, 0o644); err != nil {
@@ -73,7 +73,7 @@ func TestJarStaysAFile(t *testing.T) {
 	}
 }
 
-func TestCompressedProgramIsNamed(t *testing.T) {
+func TestGzippedProgramIsRefusedAsNotATarArchive(t *testing.T) {
 	var buf bytes.Buffer
 	z := gzip.NewWriter(&buf)
 	io.WriteString(z, "#!/bin/sh\n")

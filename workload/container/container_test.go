@@ -81,9 +81,9 @@ func says(t *testing.T, n *Namespace, script, want string) {
 	}
 }
 
-// TestRootWhereOverlaysAreRefused has the kernel refuse: an overlay cannot hold the upper layer of
+// TestRootFSFallsBackToMemoryOrACopyIfAnOverlayIsRefused has the kernel refuse: an overlay cannot hold the upper layer of
 // another, and only two can be stacked.
-func TestRootWhereOverlaysAreRefused(t *testing.T) {
+func TestRootFSFallsBackToMemoryOrACopyIfAnOverlayIsRefused(t *testing.T) {
 	image := testImage(t)
 	stacked := filepath.Join(overlayOn(t, overlayOn(t, filepath.Dir(image))), filepath.Base(image))
 	for _, c := range []struct {

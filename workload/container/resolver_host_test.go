@@ -90,7 +90,7 @@ func TestEachCopyGetsItsOwnResolverFiles(t *testing.T) {
 	says(t, namespace(t, p), showHosts, later) // as a launcher mounts it, without an agent
 }
 
-func TestStartDoesNotWaitForTheNamesOfAllCopies(t *testing.T) {
+func TestContainerStartDoesNotWaitForAllHostsFilesToBeUpdated(t *testing.T) {
 	const copies = 100
 	h := NewHost(t.TempDir())
 	start := func(n int, names ResolverSettings) error {
@@ -151,7 +151,7 @@ func TestCopiesTrackTheHostsResolverFiles(t *testing.T) {
 }
 
 // After an upgrade, systemd restarts a copy with the plan and the scratch directory of the earlier release.
-func TestResolverFilesOfAnEarlierRelease(t *testing.T) {
+func TestContainerPreparedByAnEarlierReleaseGetsAHostsFile(t *testing.T) {
 	h := NewHost(t.TempDir())
 	h.etc = t.TempDir()
 	p := prepared(t, h, testImage(t))
@@ -160,7 +160,7 @@ func TestResolverFilesOfAnEarlierRelease(t *testing.T) {
 	says(t, namespace(t, p), "cat /etc/hosts", strings.TrimSpace(plainHosts))
 }
 
-func TestHostsFileThatCannotBeUpdated(t *testing.T) {
+func TestHostsFileUpdateRefusesSymlinksFIFOsAndHugeOrLeasedFiles(t *testing.T) {
 	dir, entries := t.TempDir(), []string{"198.19.0.1 db"}
 	must(t, os.WriteFile(dir+"/other", nil, 0o600), os.Symlink("other", dir+"/link"), unix.Mkfifo(dir+"/fifo", 0o600))
 	must(t, os.WriteFile(dir+"/huge", nil, 0o600), os.Truncate(dir+"/huge", 2*maxForeignBytes), os.WriteFile(dir+"/leased", nil, 0o600))
@@ -214,7 +214,7 @@ func TestRandomHostsFileUpdatesConverge(t *testing.T) {
 	})
 }
 
-func TestHostsFileReusesItsLines(t *testing.T) {
+func TestUpdatesOfTheHostsFileOverwriteOldLinesInsteadOfAppending(t *testing.T) {
 	path := t.TempDir() + "/hosts"
 	must(t, os.WriteFile(path, []byte("192.0.2.1 unended"), 0o600))
 	for i := range 50 {

@@ -109,7 +109,7 @@ func TestDestinationsFollowTheRulesOfCp(t *testing.T) {
 	}
 }
 
-func TestModesTimesAndOwners(t *testing.T) {
+func TestUnpackKeepsModesAndTimesDropsSetuidAndInheritsTheOwner(t *testing.T) {
 	tiertest.Heavy(t, "checks more as root")
 	from, to := tree{"d/e/f": "1", "d/l": "->e"}.root(t), tree{}.root(t)
 	then := time.Unix(1e9, 0)
@@ -148,7 +148,7 @@ func TestBrokenStreamLeavesNothingPartial(t *testing.T) {
 	}
 }
 
-func TestNothingLeavesTheRoot(t *testing.T) {
+func TestPackAndUnpackCannotEscapeTheRootDirectory(t *testing.T) {
 	outside := tree{"secret": "s"}.root(t)
 	root := tree{"out": "->" + outside.Name(), "d/out": "->" + outside.Name()}.root(t)
 	for _, name := range []string{"out", "out/secret", "../" + filepath.Base(outside.Name())} {

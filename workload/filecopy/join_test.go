@@ -32,7 +32,7 @@ func TestArchiveJoinerCreatesParentDirectories(t *testing.T) {
 	}
 }
 
-func TestHardLinksStayInside(t *testing.T) {
+func TestUnpackRefusesHardLinksToFilesOutsideTheDestination(t *testing.T) {
 	around := tree{"secret": "x", "volume": "/", "volume/up": "->.."}.root(t)
 	dest, err := around.OpenRoot("volume")
 	must(t, err)

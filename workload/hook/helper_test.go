@@ -88,7 +88,7 @@ func TestCancelKillsADelegatedCommand(t *testing.T) {
 	}
 }
 
-func TestCommandWithoutAHelperHasNotStarted(t *testing.T) {
+func TestCommandIsReportedAsNotStartedIfItsHelperProcessNeverRuns(t *testing.T) {
 	c, _ := shell(t, "true")
 	for want, startErr := range map[string]error{"refused": errors.New("refused"), "did not start": nil} {
 		r := Delegate(t.Context(), c, func(*os.File) error { return startErr })

@@ -108,7 +108,7 @@ func TestCommandRunsUnprivilegedInACleanEnvironment(t *testing.T) {
 	}
 }
 
-func TestNamedUser(t *testing.T) {
+func TestHookRunsAsTheNamedUserAndRejectsAnUnknownOne(t *testing.T) {
 	tiertest.NeedRoot(t, "to change the user")
 	for user, want := range map[string]string{"nobody": "65534\n", "0": "0\n", "root": "0\n"} {
 		c, _ := shell(t, "id -u")

@@ -64,7 +64,7 @@ func (r *rig) exit(h *Handle) workload.Exit {
 
 // The handle reports the exit however late the agent follows the keeper, even after the
 // keeper has ended.
-func TestLateHandleReportsTheExit(t *testing.T) {
+func TestExitIsReportedEvenAfterTheLeaseKeeperHasEnded(t *testing.T) {
 	t.Run("stopped", func(t *testing.T) {
 		r := launch(t)
 		h, err := r.handle(r.shell("exec sleep 1000"), lease(time.Minute, time.Second))

@@ -313,7 +313,7 @@ func TestNoStartWithoutALease(t *testing.T) {
 	}
 }
 
-func TestRestartWithinTheLease(t *testing.T) {
+func TestCrashedSingletonIsRestartedWhileItsLeaseIsValid(t *testing.T) {
 	r := launch(t)
 	p := r.shell(`echo $GANGLION_START >>$D/starts; exit 5`)
 	r.take = func(st Status) bool { return st.Delayed }
@@ -349,7 +349,7 @@ func TestKillingTheLeaseKeeperKillsItsCopy(t *testing.T) {
 }
 
 // A keeper that is stopped cannot kill. The kernel does it in its place.
-func TestStoppedKeeperEndsAtTheDeadline(t *testing.T) {
+func TestSingletonIsKilledAtLeaseExpiryEvenIfItsKeeperIsSuspended(t *testing.T) {
 	inTime(t, func(r *rig, in time.Duration) bool {
 		l := lease(in, 100*time.Millisecond)
 		if _, err := r.tryStart(r.shell(`trap "" TERM; exec sleep 1000`), l); err != nil {
@@ -496,7 +496,7 @@ func TestKeeperAcceptsOnlyItsOwnUser(t *testing.T) {
 
 // If PID 1 starts the keeper as the copy's user, the keeper changes to another user. Like
 // any copy, this copy has only its user's privileges.
-func TestKeeperIsOutOfItsCopysReach(t *testing.T) {
+func TestCopyCannotSignalItsLeaseKeeper(t *testing.T) {
 	needRoot(t)
 	r := launch(t, func(cmd *exec.Cmd) {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: 65533, Gid: 65533}

@@ -314,7 +314,7 @@ func TestRestartDelayDoublesAndResets(t *testing.T) {
 
 // A start that the agent asked for with a number above 1 is one of its own
 // restarts: the next end is not answered at once.
-func TestAgentsRestartIsCounted(t *testing.T) {
+func TestKeeperDelaysItsNextRestartAfterARestartByTheAgent(t *testing.T) {
 	m := &stateMachine{phase: phaseIdle}
 	if err := m.scheduleFirstStart(0, workload.Lease{Deadline: time.Hour}, 5); err != nil {
 		t.Fatal(err)
@@ -336,7 +336,7 @@ func TestAgentsRestartIsCounted(t *testing.T) {
 	}
 }
 
-func TestStopGivesTheGroupItsGrace(t *testing.T) {
+func TestRemainingProcessesGetTheGracePeriodAfterTheMainOneExits(t *testing.T) {
 	m := leased(t, time.Hour)
 	m.requestStop(0, syscall.SIGTERM, 10*time.Second)
 	expect(t, m, 0, actionSignal, 0)
@@ -376,7 +376,7 @@ func TestStateMachineRefusesInvalidStartsAndExtensions(t *testing.T) {
 
 // A frozen keeper restarts nothing, and its agent may take over at once. After a thaw the
 // keeper continues. Without either, it ends with the lease.
-func TestFrozenKeeperRestartsNothing(t *testing.T) {
+func TestLeaseKeeperRestartsNothingDuringAFreeze(t *testing.T) {
 	ended := func(held bool) *stateMachine {
 		m := leased(t, 10*time.Second)
 		m.suspendRestarts(held)

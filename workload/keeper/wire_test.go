@@ -12,7 +12,7 @@ import (
 
 // Agents and keepers of other releases: a request without a format is answered as before
 // there was one, and one of a later format is refused.
-func TestRequestOfAnOlderFormatIsAnsweredAndALaterRefused(t *testing.T) {
+func TestKeeperAnswersOlderRequestFormatsAndRefusesNewerOnes(t *testing.T) {
 	r := launch(t)
 	r.start(r.shell("exec sleep 1000"), lease(time.Minute, time.Second))
 	for request, want := range map[string]string{

@@ -224,7 +224,7 @@ func TestCollectorOfAnotherBinaryIsReplaced(t *testing.T) {
 	}
 }
 
-func TestStoreCollectsIfNoCollectorStarts(t *testing.T) {
+func TestOutputIsStillStoredIfTheCollectorProcessCannotStart(t *testing.T) {
 	s := piped(t, Config{StartCollector: NewCollectorStarter([]string{"/no/such/program"})})
 	running(t, s)
 	out, errs := opened(t, s)
@@ -289,7 +289,7 @@ func TestReadEndsWhileTheCopyWrites(t *testing.T) {
 
 // A running copy of an earlier release keeps its files, and they stay bounded. Its next version
 // gets pipes, and the output goes on at the same position.
-func TestCopyThatWritesToFiles(t *testing.T) {
+func TestCopyOfAnEarlierReleaseKeepsItsLogFilesUntilItsNextVersion(t *testing.T) {
 	old := store(t, 0)
 	out, _ := opened(t, old)
 	s := piped(t, Config{Dir: old.cfg.Dir, MaxBytes: 100, Keep: 3})
@@ -343,7 +343,7 @@ func TestReleaseFreesTheResourcesOfACopy(t *testing.T) {
 }
 
 // Output has the time of its write, also on a file system that keeps no times for pipes.
-func TestTimeOfOutputWithAStalePipe(t *testing.T) {
+func TestOutputHasItsWriteTimeEvenIfThePipesMtimeIsStale(t *testing.T) {
 	s := piped(t, Config{})
 	out, _ := opened(t, s)
 	fmt.Fprint(out, "now\n")
@@ -390,7 +390,7 @@ func TestOutputGoesOnAfterItsDirectoryIsRemoved(t *testing.T) {
 	}
 }
 
-func TestPingLeavesTheDiskAlone(t *testing.T) {
+func TestCollectorPingDoesNotModifyThePipesInode(t *testing.T) {
 	l := &collectorLink{cfg: Config{Dir: t.TempDir()}}
 	path, long := filepath.Join(l.cfg.Dir, controlPipe), time.Unix(1e9, 0)
 	if err := errors.Join(l.connect(false), os.Chtimes(path, long, long)); err != nil {

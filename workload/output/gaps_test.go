@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestZeroRunsAreMarkedAsLostOutput(t *testing.T) {
+func TestRunsOfNULBytesAreMarkedAsLostOutput(t *testing.T) {
 	// 0 is a zero byte, | parts two chunks, and # is the line for a gap.
 	for in, want := range map[string]string{
 		"one\ntwo\n":         "one\ntwo\n",

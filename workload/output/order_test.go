@@ -80,7 +80,7 @@ func TestLinesWrittenDuringAnIndexUpdateKeepTheirOrder(t *testing.T) {
 
 // The next agent process also knows the order. For output written while no agent ran, it
 // knows which stream was written last.
-func TestOrderOutlivesTheAgent(t *testing.T) {
+func TestOrderOfStdoutAndStderrLinesSurvivesAnAgentRestart(t *testing.T) {
 	s := store(t, 0)
 	out, errs := opened(t, s)
 	fmt.Fprint(errs, "1\n")
@@ -111,7 +111,7 @@ func TestOrderOutlivesTheAgent(t *testing.T) {
 }
 
 // Output from earlier releases has no marks.
-func TestOutputWithoutOrderMarkers(t *testing.T) {
+func TestLogsWithoutOrderMarkersAreMergedByFileTime(t *testing.T) {
 	s := store(t, 0)
 	path, errPath := s.Paths(web)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -302,7 +302,7 @@ func TestProcessStartsAreGroupedWithTheirExits(t *testing.T) {
 }
 
 // A copy that restarts without end and writes nothing leaves a bounded file of starts.
-func TestStartsAreBounded(t *testing.T) {
+func TestFileOfRecordedStartsStaysBoundedUnderEndlessRestarts(t *testing.T) {
 	s := store(t, 0)
 	opened(t, s)
 	for n := 1; n <= 10_000; n++ {

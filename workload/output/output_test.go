@@ -100,7 +100,7 @@ func TestReadingResumesAtTheLastPosition(t *testing.T) {
 }
 
 // The last lines are the same however long lines are, within the last MiB.
-func TestTailOfLongLines(t *testing.T) {
+func TestTailReturnsTheLastLinesWhateverTheirLength(t *testing.T) {
 	for _, long := range []int{1, 100, firstTailBytes - 1, firstTailBytes, firstTailBytes + 1, 70_000, 400_000} {
 		s := store(t, 64<<20)
 		out, _ := opened(t, s)
@@ -245,7 +245,7 @@ func TestFollowAcrossRotations(t *testing.T) {
 }
 
 // Run bounds the files of copies that go on writing, and loses next to nothing.
-func TestRunLimitsFileSizes(t *testing.T) {
+func TestLogFilesAreRotatedWhileACopyKeepsWriting(t *testing.T) {
 	s := store(t, 1000)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -274,7 +274,7 @@ func TestRunLimitsFileSizes(t *testing.T) {
 }
 
 // The copy has its own file open for writing and may do with it what it likes.
-func TestCopyThatTampersWithItsLogFile(t *testing.T) {
+func TestLogReadsStayBoundedIfACopyResizesItsLogFile(t *testing.T) {
 	s := store(t, 1000)
 	out, _ := opened(t, s)
 	fmt.Fprint(out, strings.Repeat("x", 500)+"\n")
@@ -298,7 +298,7 @@ func TestCopyThatTampersWithItsLogFile(t *testing.T) {
 	}
 }
 
-func TestNoLinkIsFollowed(t *testing.T) {
+func TestOutputStoreFollowsNoSymlinks(t *testing.T) {
 	s := store(t, 0)
 	victim := filepath.Join(t.TempDir(), "victim")
 	if err := os.WriteFile(victim, []byte("precious"), 0o600); err != nil {
@@ -346,7 +346,7 @@ func TestPurgeRemovesTheOutputOfACopy(t *testing.T) {
 }
 
 // A copy's file must not grow when rotation cannot write.
-func TestRotateWithoutRoom(t *testing.T) {
+func TestFailedRotationTruncatesTheLogAndReturnsAnError(t *testing.T) {
 	tiertest.Heavy(t, "cannot run as root")
 	if os.Geteuid() == 0 {
 		t.Skip("needs an ordinary user: root writes where it may not")

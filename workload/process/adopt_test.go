@@ -90,7 +90,7 @@ func hasPidfdInfo(t *testing.T) bool {
 }
 
 // The agent is killed between an exec and its record.
-func TestAgentKilledBetweenExecAndRecord(t *testing.T) {
+func TestAgentKilledBeforeRecordingAStartStillAdoptsTheCopy(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		d.Close()
@@ -177,7 +177,7 @@ func TestReusedPidIsNotAdopted(t *testing.T) {
 }
 
 // Records that are torn or lost do not lose the copy: it carries its mark.
-func TestAdoptionWithLostRecord(t *testing.T) {
+func TestRunningCopyIsAdoptedEvenIfItsRecordIsDamagedOrLost(t *testing.T) {
 	for name, harm := range map[string]func(dir string) error{
 		"torn":  func(dir string) error { return os.Truncate(filepath.Join(dir, runFile), 40) },
 		"empty": func(dir string) error { return os.Truncate(filepath.Join(dir, runFile), 0) },
@@ -269,7 +269,7 @@ func TestOrphansAreKilledBeforeNextStart(t *testing.T) {
 }
 
 // Exit statuses are read without PIDFD_GET_INFO.
-func TestExitOnOldKernels(t *testing.T) {
+func TestExitStatusIsReadOnKernelsWithoutPidfdInfo(t *testing.T) {
 	old := exitReader{}
 	// Make a zombie with another parent: sleep does not wait for the child that it inherits.
 	parent := exec.Command("/bin/sh", "-c", `sh -c 'echo $$; exec sleep 0.05' & exec sleep 1000`)

@@ -242,7 +242,7 @@ func TestSuitePassesAsAnOrdinaryUser(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for _, ran := range []string{"TestConforms/search/Adopt", "TestDaemonIsStoppedWhole/search", "TestAgentKilled/search"} {
+	for _, ran := range []string{"TestProcessDriverPassesTheConformanceSuite/search/Adopt", "TestStopKillsDoubleForkedChildren/search", "TestAgentKilled/search"} {
 		if !strings.Contains(string(out), "--- PASS: "+ran+" ") {
 			t.Errorf("%s did not run", ran)
 		}

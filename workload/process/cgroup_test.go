@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// TestNextAgentKeepsItsCgroups: a group that hands a controller down takes no process, and the base
+// TestRestartedAgentReusesItsBaseCgroup: a group that hands a controller down takes no process, and the base
 // is such a group once a driver has enabled its limits.
-func TestNextAgentKeepsItsCgroups(t *testing.T) {
+func TestRestartedAgentReusesItsBaseCgroup(t *testing.T) {
 	first := fresh(t, Config{})
 	if first.cg.v2 == "" {
 		t.Skip("needs a cgroup v2 in which groups can be made")
@@ -36,9 +36,9 @@ func TestNextAgentKeepsItsCgroups(t *testing.T) {
 	}
 }
 
-// TestNoControllerIsEnabledBesideProcesses: cpu would make such a group threaded, and no copy could
+// TestCPUControllerIsNotEnabledInACgroupThatHasProcesses: cpu would make such a group threaded, and no copy could
 // start below it.
-func TestNoControllerIsEnabledBesideProcesses(t *testing.T) {
+func TestCPUControllerIsNotEnabledInACgroupThatHasProcesses(t *testing.T) {
 	for procs, want := range map[string]bool{"": true, "7\n": false} {
 		unit := t.TempDir()
 		c := cgroups{v2: filepath.Join(unit, "base")}

@@ -87,7 +87,7 @@ func TestCopyStartsInACleanEnvironment(t *testing.T) {
 	}
 }
 
-func TestNamedUser(t *testing.T) {
+func TestCopyRunsAsItsDeclaredUserWithCapabilitiesOnlyForRoot(t *testing.T) {
 	needRoot(t)
 	d := fresh(t, Config{})
 	s := shell(1, "")

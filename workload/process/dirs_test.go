@@ -12,7 +12,7 @@ import (
 )
 
 // The copy's directory is as an image with the user 999 leaves it.
-func TestProgramGetsTheFilesOfItsFormerImage(t *testing.T) {
+func TestPlainProcessCanReadDataLeftByAContainersUser(t *testing.T) {
 	needRoot(t)
 	d := fresh(t, Config{})
 	s := shell(0, `cat "$STATE_DIR/rows" 2>&1; exec sleep 1000`)
@@ -27,7 +27,7 @@ func TestProgramGetsTheFilesOfItsFormerImage(t *testing.T) {
 	}
 }
 
-func TestDirectoryOfTheSystemdDriverIsNamed(t *testing.T) {
+func TestStartErrorSaysHowToConvertASystemdDriverDirectory(t *testing.T) {
 	d := fresh(t, Config{})
 	s := shell(0, `cat "$STATE_DIR/rows" 2>&1; exec sleep 1000`)
 	own, private := d.CopyDir(s.ID), filepath.Join(dataDir(t), "private")

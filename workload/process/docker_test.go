@@ -117,8 +117,8 @@ func probed(t *testing.T, output func() (string, error)) map[string]string {
 	return values
 }
 
-// TestBesideDocker runs a probe in the same image under dockerd and under the driver, as the program and beside it.
-func TestBesideDocker(t *testing.T) {
+// TestImageSeesTheSameEnvironmentAsUnderDocker runs a probe in the same image under dockerd and under the driver, as the program and beside it.
+func TestImageSeesTheSameEnvironmentAsUnderDocker(t *testing.T) {
 	if !*withDocker {
 		t.Skip("needs dockerd: make docker runs it")
 	}

@@ -247,13 +247,13 @@ func TestLaunchersWorkWithSharedFDTable(t *testing.T) {
 			return err
 		}
 		cmd := exec.Command("/proc/self/exe", "-test.v",
-			"-test.run=^(TestNamedUser|TestQuickRestarts|TestStartErrors|TestChecksAreKilledWhole|TestAgentKilled|TestLeasedCopyIsConfined)$")
+			"-test.run=^(TestCopyRunsAsItsDeclaredUserWithCapabilitiesOnlyForRoot|TestQuickRestartsLeakNoFileDescriptors|TestStartErrors|TestHealthCheckCommandLeavesNoProcessesBehind|TestAgentKilled|TestSingletonCopyHasTheSamePrivilegesAsOtherCopies)$")
 		cmd.Env = []string{"PATH=" + workload.PlainPath}
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			t.Errorf("%v\n%s", err, out)
 		}
-		for _, want := range []string{"--- PASS: TestQuickRestarts ", errShared.Error()} {
+		for _, want := range []string{"--- PASS: TestQuickRestartsLeakNoFileDescriptors ", errShared.Error()} {
 			if !strings.Contains(string(out), want) {
 				t.Errorf("the agent that shares did not print %q", want)
 			}

@@ -34,7 +34,7 @@ func marks(t testing.TB, d *Driver) (pids []int) {
 // twiceForked is a daemon: two forks and a session of its own.
 const twiceForked = `setsid sh -c "setsid sleep 1000 & exec sleep 1001" & `
 
-func TestDaemonIsStoppedWhole(t *testing.T) {
+func TestStopKillsDoubleForkedChildren(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		for _, grace := range []time.Duration{0, 200 * time.Millisecond} {
@@ -49,7 +49,7 @@ func TestDaemonIsStoppedWhole(t *testing.T) {
 }
 
 // The orphans of a copy that exits do not keep running beside the next start.
-func TestDaemonOfDeadCopyEnds(t *testing.T) {
+func TestDaemonizedChildrenAreKilledAfterTheirCopyExits(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		h := start(t, d, shell(1, twiceForked+"sleep 0.1; exit 7"), 1)
@@ -132,7 +132,7 @@ func TestSuspendedCopyHeedsTheSignal(t *testing.T) {
 	}
 }
 
-func TestQuickRestarts(t *testing.T) {
+func TestQuickRestartsLeakNoFileDescriptors(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		s := shell(1, "exit 1")
@@ -195,7 +195,7 @@ func TestPlantedSymlinksAreNotFollowed(t *testing.T) {
 }
 
 // Simulates an intruder with write access to the output directory.
-func TestLinkInOutputDirectory(t *testing.T) {
+func TestStartFailsIfTheLogPathIsASymlinkFIFOOrDirectory(t *testing.T) {
 	d := fresh(t, Config{})
 	victim := filepath.Join(t.TempDir(), "victim")
 	if err := os.WriteFile(victim, []byte("precious"), 0o600); err != nil {
@@ -225,7 +225,7 @@ func TestLinkInOutputDirectory(t *testing.T) {
 }
 
 // Purge also removes a directory whose owner has cleared its permissions.
-func TestPurgeOfClosedDirectory(t *testing.T) {
+func TestPurgeRemovesDirectoriesWithoutPermissions(t *testing.T) {
 	d := fresh(t, Config{})
 	s := shell(1, `mkdir -p a/b; : >a/b/c; chmod 0 a/b a; echo ok; exec sleep 1000`)
 	h := start(t, d, s, 1)
@@ -246,7 +246,7 @@ func TestPurgeOfClosedDirectory(t *testing.T) {
 	}
 }
 
-func TestChecksAreKilledWhole(t *testing.T) {
+func TestHealthCheckCommandLeavesNoProcessesBehind(t *testing.T) {
 	d := fresh(t, Config{})
 	s := shell(1, "exec sleep 1000")
 	h := start(t, d, s, 1)

@@ -163,7 +163,7 @@ func TestCheckIsNeverAdoptedAsCopy(t *testing.T) {
 
 // User ids are found again in the directories of copies when their file is lost or damaged,
 // and are as before when an older release has written it in between.
-func TestUserIDsLost(t *testing.T) {
+func TestUserIDsAreRecoveredFromDirectoriesIfTheirFileIsDamaged(t *testing.T) {
 	needRoot(t)
 	d := fresh(t, Config{})
 	for _, app := range []string{"0a", "web"} {
@@ -204,7 +204,7 @@ func TestDefaultUIDRange(t *testing.T) {
 }
 
 // Of two starts in one clock tick, the later generation is the newer one.
-func TestLaterGenerationWinsWithinOneClockTick(t *testing.T) {
+func TestProcessesStartedInOneClockTickAreOrderedByGeneration(t *testing.T) {
 	d := fresh(t, Config{})
 	s := sleeper("web", 5)
 	start(t, d, s, 1)

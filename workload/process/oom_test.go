@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-func TestLimitsV1KillIsRecognised(t *testing.T) {
+func TestCgroupV1MemoryLimitKillIsRecognisedAsOOM(t *testing.T) {
 	needRoot(t)
 	d := fresh(t, Config{})
 	log, err := os.Open("/dev/kmsg")

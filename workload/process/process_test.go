@@ -174,7 +174,7 @@ func needRoot(t testing.TB) {
 	tiertest.NeedRoot(t, "to change the user")
 }
 
-func TestConforms(t *testing.T) { conform(t, "") }
+func TestProcessDriverPassesTheConformanceSuite(t *testing.T) { conform(t, "") }
 
 func TestDriverConformsWithContainerImages(t *testing.T) {
 	tiertest.Slow(t, "runs real containers")

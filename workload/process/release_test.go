@@ -26,7 +26,7 @@ func openFilesOf(d *Driver, id workload.CopyID) (list []string) {
 	return list
 }
 
-func TestReleasedCopyHoldsNoFiles(t *testing.T) {
+func TestReleaseClosesTheFileDescriptorsOfAFinishedCopy(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		job := shell(0, "echo run $GANGLION_START")

@@ -91,7 +91,7 @@ func startLeased(t *testing.T, d *Driver, s workload.Spec) *singletonHandle {
 
 // A daemon that the driver cannot find is still a descendant of the keeper. It ends with
 // the lease, and with a stop.
-func TestLeaseEndsDaemons(t *testing.T) {
+func TestDaemonizedChildrenAreKilledOnLeaseExpiryAndOnStop(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		inTime(t, func(in time.Duration) bool {
@@ -144,7 +144,7 @@ func TestCopyDiesWithKilledKeeper(t *testing.T) {
 
 // An exiting process shows no mark, but still holds its files, locks and ports. The driver
 // waits for it before it reports the copy's exit.
-func TestKilledKeeperOfALargeDaemon(t *testing.T) {
+func TestExitAfterAKilledKeeperIsReportedOnlyWhenAllProcessesAreGone(t *testing.T) {
 	modes(t, func(t *testing.T, cfg Config) {
 		d := fresh(t, cfg)
 		s := leasedShell(1, fmt.Sprintf(`(%s=stuffed setsid %s &); exec sleep 1000`, roleVar, self(t)), time.Hour)
@@ -221,7 +221,7 @@ func TestLeaseExpiresWithoutAgent(t *testing.T) {
 
 // An agent that dies between the keeper's start and its record leaves a keeper without a
 // copy. That keeper starts nothing and blocks no start.
-func TestKeeperWithoutCopyBlocksNoStart(t *testing.T) {
+func TestOrphanedLeaseKeeperExitsAndDoesNotBlockTheNextStart(t *testing.T) {
 	d := fresh(t, Config{})
 	s := leasedShell(1, "exec sleep 1000", time.Hour)
 	p, err := d.prepare(s, d.out.Open)
@@ -247,7 +247,7 @@ func TestKeeperWithoutCopyBlocksNoStart(t *testing.T) {
 }
 
 // The copy of a singleton is confined as any other.
-func TestLeasedCopyIsConfined(t *testing.T) {
+func TestSingletonCopyHasTheSamePrivilegesAsOtherCopies(t *testing.T) {
 	needRoot(t)
 	d := fresh(t, Config{})
 	const look = "grep -E '^(Uid|Gid|Groups|Cap...|NoNewPrivs|SigIgn|SigBlk|Umask):' /proc/self/status; " +

@@ -83,7 +83,7 @@ func TestResourceLimitsAreWrittenToCgroupV2Files(t *testing.T) {
 	}
 }
 
-func TestLimitsV1(t *testing.T) {
+func TestCgroupV1LimitsMemoryAndCPU(t *testing.T) {
 	needRoot(t)
 	d := fresh(t, Config{})
 	if d.cg.v1memory == "" || d.cg.v1cpu == "" {
@@ -116,7 +116,7 @@ func TestLimitsV1(t *testing.T) {
 }
 
 // A child that is forked before the driver has moved its parent is under the limit too.
-func TestLimitsV1HoldForEarlyChildren(t *testing.T) {
+func TestCgroupV1LimitsCoverChildrenForkedRightAfterTheStart(t *testing.T) {
 	needRoot(t)
 	d := fresh(t, Config{})
 	if d.cg.v1memory == "" {

@@ -11,7 +11,7 @@ import (
 )
 
 // A copy starts and restarts even if all writes of its record fail.
-func TestStartsThatCannotBeRecorded(t *testing.T) {
+func TestCopyStartsEvenIfItsRunRecordCannotBeWritten(t *testing.T) {
 	dir := dataDir(t)
 	d := open(t, Config{Dir: dir})
 	spec := workload.Spec{ID: workload.CopyID{App: "web"}, Version: "v1", Command: []string{"sleep", "1000"}}

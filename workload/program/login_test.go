@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestPrivateUserNames(t *testing.T) {
+func TestPerAppUserNamesAreValidAndDistinct(t *testing.T) {
 	long := strings.Repeat("a", 63)
 	for _, app := range []string{"web", long, "0day"} {
 		name := PrivateUser(app)

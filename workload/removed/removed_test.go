@@ -76,8 +76,8 @@ func TestRemoveKeepsDirectoriesWithFiles(t *testing.T) {
 	}
 }
 
-// TestClearKeepsDataOfUnknownCopies: data that belongs to no known copy is also kept.
-func TestClearKeepsDataOfUnknownCopies(t *testing.T) {
+// TestSoftDeleteOfAllAppsAlsoKeepsDataOfUnknownCopies: data that belongs to no known copy is also kept.
+func TestSoftDeleteOfAllAppsAlsoKeepsDataOfUnknownCopies(t *testing.T) {
 	dir := t.TempDir()
 	apps := filepath.Join(dir, "apps")
 	write(t, filepath.Join(apps, "db/backup/file"))

@@ -65,7 +65,7 @@ func TestErrorsHaveNoSecret(t *testing.T) {
 	}
 }
 
-func TestAliasHidesTheLocation(t *testing.T) {
+func TestErrorsShowTheRepositoryAliasAndRedactItsLocation(t *testing.T) {
 	for _, c := range []struct{ location, cause, want string }{
 		{"/mnt/my backups/", "stat /mnt/my backups//config: no such file", "stat ***: no such file"},
 		{"/var/backups", "restic cannot read a file: /var/lib/a", "restic cannot read a file: /var/lib/a"},
@@ -127,7 +127,7 @@ func TestSSHThatExitsSilentlyIsReported(t *testing.T) {
 }
 
 // recover has no backup target to hold the key, so the advice must name both places.
-func TestUnknownHostKeySaysWhereToPutIt(t *testing.T) {
+func TestUnknownSSHHostKeyErrorNamesBothKnownHostsLocations(t *testing.T) {
 	err := classifyStderr([]string{
 		"subprocess ssh: Host key verification failed.",
 		"Fatal: unable to start the sftp session, error: server unexpectedly closed connection: unexpected EOF",

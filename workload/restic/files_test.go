@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestFilesHaveTheirExactNames(t *testing.T) {
+func TestSnapshotListingKeepsFileNamesThatAreNotUTF8(t *testing.T) {
 	r, b := quick(t), source(t, db)
 	for _, dir := range []string{"caf\xe8", "caf\xe9/\xff", "caf\xe9/plain", "caf\xe9s"} {
 		must(t, os.MkdirAll(b.Dir+"/state/"+dir, 0o700))

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestKnownRepositoryMustBeThere(t *testing.T) {
+func TestOperationsFailIfTheRepositoryIsMissingOrHasAnotherID(t *testing.T) {
 	r := quick(t)
 	id, err := r.Identify(t.Context())
 	if must(t, err); !strings.Contains(output(t, byHand(r, "cat", "config")), `"`+id+`"`) {
@@ -35,7 +35,7 @@ func TestKnownRepositoryMustBeThere(t *testing.T) {
 	}
 }
 
-func TestOldResticIsNamed(t *testing.T) {
+func TestErrorNamesAnOutdatedResticVersion(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
 	r := Repository{Location: dir, Password: "p"}

@@ -40,7 +40,7 @@ func backUpWhile(t *testing.T, r Repository, b Backup, change func()) (made Snap
 	return made, output(t, byHand(r, "ls", made.ID))
 }
 
-func TestFileInUseMayVanish(t *testing.T) {
+func TestBackupOfLiveDataSucceedsAndReportsAFileDeletedMeanwhile(t *testing.T) {
 	r, b := quick(t), source(t, db)
 	must(t, os.WriteFile(b.Dir+"/state/later", nil, 0o600))
 	made, files := backUpWhile(t, r, b, func() { must(t, os.Remove(b.Dir+"/state/later")) })
@@ -89,7 +89,7 @@ func TestBackupRestartsIfADirectoryMovesDuringTheScan(t *testing.T) {
 	}
 }
 
-func TestUnusualEntriesAreNotMissed(t *testing.T) {
+func TestBackupDoesNotReportSpecialFilesOrOddNamesAsVanished(t *testing.T) {
 	r, b := quick(t), source(t, db)
 	for _, dir := range []string{"caf\xe8", "caf\xe9", "line\nbreak ", strings.Repeat(strings.Repeat("<", 250)+"/", 14)} {
 		must(t, os.MkdirAll(b.Dir+"/state/"+dir+"/\xff", 0o700))
@@ -136,7 +136,7 @@ func TestListingNamesWhatASnapshotLacks(t *testing.T) {
 }
 
 // Before each run, a script renames the directory that the listing has just seen.
-func TestLastAttemptNamesTheMissedDirectory(t *testing.T) {
+func TestBackupReportsADirectoryThatIsRenamedDuringEveryAttempt(t *testing.T) {
 	r, b := Repository{Location: restictest.Quick(t), Password: restictest.Password}, source(t, db)
 	must(t, os.Mkdir(b.Dir+"/state/album", 0o700))
 	wrapRestic(t, `case $* in *backup*) mv state/album* "$(echo state/album*)+" ;; esac`)
@@ -173,7 +173,7 @@ func TestUnreadableFileFailsTheBackup(t *testing.T) {
 }
 
 // The path stands for a directory that has become a link after restic has entered it.
-func TestNoLinkIsFollowedInFilesInUse(t *testing.T) {
+func TestBackupOfLiveFilesFollowsNoSymlinks(t *testing.T) {
 	tiertest.NeedRoot(t, "to read the files of other users")
 	r, b, other := quick(t), source(t, db), source(t, db)
 	must(t, os.Symlink(other.Dir+"/state", b.Dir+"/state/link"))

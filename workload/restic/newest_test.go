@@ -13,7 +13,7 @@ import (
 
 // The other tests of this package run with the restic in PATH, which on Debian 12 is the oldest supported one. This test
 // runs them again with the newest.
-func TestAllWithTheNewestRestic(t *testing.T) {
+func TestSuitePassesWithTheNewestRestic(t *testing.T) {
 	tiertest.Slow(t, "runs restic")
 	newest, err := exec.LookPath(filepath.Join(tiertest.Root(t), "bin", "restic", "bin", "restic"))
 	if err != nil {

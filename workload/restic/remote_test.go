@@ -46,7 +46,7 @@ func serveREST(t *testing.T, r Repository, intercept func(http.ResponseWriter, *
 	return r
 }
 
-func TestAppendOnlyServer(t *testing.T) {
+func TestAppendOnlyRepositoryTakesBackupsAndReportsRefusedDeletes(t *testing.T) {
 	var refused atomic.Int32
 	r := serveREST(t, quick(t), func(w http.ResponseWriter, req *http.Request) bool {
 		if req.Method != http.MethodDelete || strings.HasPrefix(req.URL.Path, "/locks/") {

@@ -109,7 +109,7 @@ func roundTrip(t *testing.T, r Repository) {
 	}
 }
 
-func TestRoundTripInADirectory(t *testing.T) {
+func TestBackupAndRestoreWorkWithALocalRepository(t *testing.T) {
 	restictest.Need(t)
 	t.Parallel()
 	roundTrip(t, Repository{Location: t.TempDir(), Password: "correct horse"})
@@ -158,7 +158,7 @@ func TestConcurrentInitsLeaveOneKey(t *testing.T) {
 }
 
 // The rival key has the same password and another master key, like the key of a second init.
-func TestConcurrentInitsKeyStopsTheFirstBackup(t *testing.T) {
+func TestFirstBackupFailsIfTwoHostsInitializedTheRepository(t *testing.T) {
 	r := quick(t)
 	must(t, os.CopyFS(r.Location+"/keys", os.DirFS("testdata/rival")))
 	_, err := r.Backup(t.Context(), source(t, db))

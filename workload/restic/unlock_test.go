@@ -101,7 +101,7 @@ func TestLockOfAKilledResticIsRemoved(t *testing.T) {
 }
 
 // Each change of the record makes the lock one that a clone of this machine may hold.
-func TestLockStaysUnlessTheRecordProvesItsOwner(t *testing.T) {
+func TestResticLockIsKeptUnlessAKilledLocalRunProvablyOwnsIt(t *testing.T) {
 	r := quick(t)
 	killed := killDump(t, r)
 	for name, change := range map[string]func(*runRecord){

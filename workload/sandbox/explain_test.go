@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestExplainExit(t *testing.T) {
+func TestSandboxExitIsExplainedFromStatusAndStderr(t *testing.T) {
 	const trace = `panic: runtime error: invalid memory address or nil pointer dereference
 [signal SIGSEGV: segmentation violation code=0x1 addr=0x0 pc=0x47]
 

@@ -254,7 +254,7 @@ func TestProcess(t *testing.T) {
 	}
 }
 
-func TestRunsLeaveNothing(t *testing.T) {
+func TestRunsInTheSandboxLeakNoDescriptorsOrProcesses(t *testing.T) {
 	p := load(t, guestPath(t))
 	expect(t, p, patient, "echo", "")
 	before, _ := os.ReadDir("/proc/self/fd")
@@ -300,8 +300,8 @@ func withoutCall(number uint32) error {
 	return new(spawn.Script).Add("filter", unix.SYS_PRCTL, unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, &unix.SockFprog{Len: 4, Filter: &code[0]}).Run()
 }
 
-// TestInSurroundings repeats the tests in a process that has other rights or settings.
-func TestInSurroundings(t *testing.T) {
+// TestSandboxTestsPassUnderOtherPrivilegesAndNamespaces repeats the tests in a process that has other rights or settings.
+func TestSandboxTestsPassUnderOtherPrivilegesAndNamespaces(t *testing.T) {
 	tiertest.Heavy(t, "repeats the tests of the package with other rights")
 	if want, ok := os.LookupEnv("SANDBOX_TEST_UNENFORCED"); ok {
 		if got := strings.Join(MissingProtections(), ","); got != want {
@@ -333,7 +333,7 @@ func TestInSurroundings(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cmd := again(t, "TestRun|TestProcess|TestInSurroundings")
+			cmd := again(t, "TestRun|TestProcess|TestSandboxTestsPassUnderOtherPrivilegesAndNamespaces")
 			cmd.SysProcAttr, cmd.Env = &c.attr, append(cmd.Env, "SANDBOX_TEST_UNENFORCED="+strings.Join(c.unenforced, ","))
 			done := make(chan struct{})
 			go program.RunOnDedicatedThread(func() {

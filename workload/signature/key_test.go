@@ -11,7 +11,7 @@ func TestMinisignIDHasNoLeadingZero(t *testing.T) {
 	}
 }
 
-func TestCommentInLatin1IsNamed(t *testing.T) {
+func TestSignatureWithALatin1CommentIsRefusedWithAdvice(t *testing.T) {
 	_, err := Parse([]byte("untrusted comment: x\nRUQ\ntrusted comment: file:m\xfcnchen.zip\nAAAA\n"))
 	if err == nil || !strings.Contains(err.Error(), "minisign -S -t") {
 		t.Errorf("got %v", err)

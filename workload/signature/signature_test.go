@@ -189,9 +189,9 @@ func TestParseRefusesInvalidSignatures(t *testing.T) {
 	}
 }
 
-// TestSignatureOfAnotherAlgorithm: the blob names an ed25519 key, the signature
+// TestSignatureWhoseAlgorithmDiffersFromItsKeyIsRefused: the blob names an ed25519 key, the signature
 // in it another algorithm.
-func TestSignatureOfAnotherAlgorithm(t *testing.T) {
+func TestSignatureWhoseAlgorithmDiffersFromItsKeyIsRefused(t *testing.T) {
 	_, secret, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)

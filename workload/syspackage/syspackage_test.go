@@ -29,7 +29,7 @@ func TestPackageMetadataIsRead(t *testing.T) {
 	}
 }
 
-func TestOtherFilesAreRefused(t *testing.T) {
+func TestFileThatIsNoValidGanglionDebOrRPMIsRefused(t *testing.T) {
 	for want, file := range map[string][]byte{
 		"it is neither a deb nor an rpm":                []byte("#!/bin/sh\nexit 0\n"),
 		"it is the package nginx, not ganglion":         syspackagetest.File(RPM, "nginx", "1", "x86_64"),

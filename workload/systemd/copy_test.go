@@ -56,9 +56,9 @@ func TestArgumentsAreLiteral(t *testing.T) {
 	}
 }
 
-// TestEnvironmentIsExact: a copy gets only the documented variables, also when PID 1
+// TestCopyGetsOnlyTheDocumentedEnvironmentVariables: a copy gets only the documented variables, also when PID 1
 // restarts it. Only root can read them.
-func TestEnvironmentIsExact(t *testing.T) {
+func TestCopyGetsOnlyTheDocumentedEnvironmentVariables(t *testing.T) {
 	needSystemd(t)
 	if out, err := exec.Command("systemctl", "set-environment", "LEAKED=from-the-manager").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -106,9 +106,9 @@ func TestEnvironmentIsExact(t *testing.T) {
 
 func isStartError(err error) bool { _, ok := errors.AsType[*workload.StartError](err); return ok }
 
-// TestWhoCopiesRunAs: by default, all copies and checks of an app share an unprivileged
+// TestCopiesRunAsAPrivateUserUnlessAUserIsNamed: by default, all copies and checks of an app share an unprivileged
 // private user. They run as a named user or as root only on request.
-func TestWhoCopiesRunAs(t *testing.T) {
+func TestCopiesRunAsAPrivateUserUnlessAUserIsNamed(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
 	const who = `id -u; grep -E '^(CapBnd|CapEff|NoNewPrivs)' /proc/self/status | tr '\n' ' '; echo; umask; touch /usr/x "$STATE_DIR/mine" 2>&1 | wc -l; exec sleep 1000`

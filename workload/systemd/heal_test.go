@@ -269,9 +269,9 @@ func TestDescendantsStopWithTheCopy(t *testing.T) {
 	}
 }
 
-// TestPID1ExecutesItselfAnew: PID 1 drops all connections then (an upgrade of
+// TestDriverMissesNoExitDuringASystemdReexec: PID 1 drops all connections then (an upgrade of
 // systemd does this). The driver comes back and misses nothing.
-func TestPID1ExecutesItselfAnew(t *testing.T) {
+func TestDriverMissesNoExitDuringASystemdReexec(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
 	s := specOf("web", 1, counting("exec sleep 1000"))

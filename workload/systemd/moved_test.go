@@ -87,7 +87,7 @@ func TestCopiesAreAdoptedAfterTheDataDirMoves(t *testing.T) {
 
 // All records are lost. A copy still has its environment when PID 1 restarts it, and the
 // keeper of a singleton is recognized.
-func TestAllRecordsLost(t *testing.T) {
+func TestUnitsAreAdoptedAfterAllDriverRecordsAreCorrupted(t *testing.T) {
 	needSystemd(t)
 	dir := dataDir(t)
 	d := fresh(t, dir)
@@ -128,7 +128,7 @@ func TestAllRecordsLost(t *testing.T) {
 }
 
 // A directory below the agent's working directory, such as /proc/1, belongs to no copy.
-func TestRemoveStateLooksInDataDirAlone(t *testing.T) {
+func TestRemovingACopyDirectoryIgnoresTheWorkingDirectory(t *testing.T) {
 	tiertest.Heavy(t, "reads the directories of systemd")
 	t.Chdir("/")
 	d := dirs{apps: "ganglion-test-none/apps", removed: removed.Open(t.TempDir())}

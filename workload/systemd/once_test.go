@@ -232,8 +232,8 @@ func TestAdoptPicksLastOfSeveralEndedUnits(t *testing.T) {
 	gone(t, d, dir)
 }
 
-// TestOrderOfUnitsOfOneCopy is about the rule alone: PID 1 is not needed.
-func TestOrderOfUnitsOfOneCopy(t *testing.T) {
+// TestEndedUnitsOfACopyAreOrderedByGenerationThenStart is about the rule alone: PID 1 is not needed.
+func TestEndedUnitsOfACopyAreOrderedByGenerationThenStart(t *testing.T) {
 	of := func(generation uint64, n int, over bool) *handle {
 		h := (&Driver{}).newHandle("u", workload.Spec{Generation: generation}, n)
 		h.finished = over
@@ -254,9 +254,9 @@ func TestOrderOfUnitsOfOneCopy(t *testing.T) {
 	}
 }
 
-// TestKilledForMemoryIsNoSuccess: PID 1 ends a unit after an OOM kill of one of its
+// TestOOMKillInAUnitOverridesACleanExitOfItsMainProcess: PID 1 ends a unit after an OOM kill of one of its
 // processes. A clean exit of the first process then does not count as success.
-func TestKilledForMemoryIsNoSuccess(t *testing.T) {
+func TestOOMKillInAUnitOverridesACleanExitOfItsMainProcess(t *testing.T) {
 	for _, oom := range []bool{false, true} {
 		tr := exitTracker{firstStartNumber: 1}
 		now := time.Now()

@@ -17,7 +17,7 @@ func journalOf(args ...string) string {
 
 // While no agent runs, PID 1 restarts the copy and the collector, also after it has executed itself
 // anew. The output of all starts is in the files, and in the journal by unit and by app.
-func TestOutputWithoutAnAgent(t *testing.T) {
+func TestOutputIsStillCollectedWhileNoAgentRuns(t *testing.T) {
 	needSystemd(t)
 	d := fresh(t, dataDir(t))
 	s := specOf("journaled", 1, sh(`echo out >/dev/stdout; printf 'no newline' >/dev/stderr; exec sleep 1000`))

@@ -12,7 +12,7 @@ import (
 )
 
 // A guard that is killed together with its agent leaves a frozen group.
-func TestAdoptionEndsAPause(t *testing.T) {
+func TestAdoptingACopyThawsItsFrozenCgroup(t *testing.T) {
 	needSystemd(t)
 	dir := dataDir(t)
 	d := fresh(t, dir)

@@ -15,7 +15,7 @@ import (
 
 // Each stop by another signal than SIGTERM needs a reload. On a slow host, one reload for each of
 // many stops would keep PID 1 from answering any call in time.
-func TestStopsShareASlowReload(t *testing.T) {
+func TestConcurrentStopsShareSystemdDaemonReloads(t *testing.T) {
 	needSystemd(t)
 	const copies, generator, reloads = 14, "/run/systemd/system-generators/ganglion-test", "/run/ganglion-test-reloads"
 	d := fresh(t, dataDir(t))

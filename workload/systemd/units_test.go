@@ -48,7 +48,7 @@ func TestUnitNamesRoundTrip(t *testing.T) {
 	}
 }
 
-func TestVersionsThatAreNoHex(t *testing.T) {
+func TestVersionIsShortenedAndSanitizedForUnitNames(t *testing.T) {
 	for v, want := range map[string]string{"": "0", "0123456789": "01234567", "a/b": "0", "A": "0", "-x": "0", "v1": "v1"} {
 		if got := versionForUnitName(v); got != want {
 			t.Errorf("%q in a unit's name: %q, want %q", v, got, want)
@@ -150,9 +150,9 @@ func lives(r *rand.Rand) (moments []life, pids []uint32, codes []int) {
 	return moments, pids, codes
 }
 
-// TestExitTrackerWithOmittedAndLateStates: whichever states PID 1 omits, repeats or sends late, the reports
+// TestExitsAreReportedInOrderDespiteMissingOrLateUnitStates: whichever states PID 1 omits, repeats or sends late, the reports
 // are correct and ordered, and the last one has no successor.
-func TestExitTrackerWithOmittedAndLateStates(t *testing.T) {
+func TestExitsAreReportedInOrderDespiteMissingOrLateUnitStates(t *testing.T) {
 	for _, seed := range tiertest.Seeds(t, 2000) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		moments, pids, codes := lives(r)
@@ -241,8 +241,8 @@ func TestExitTrackerEdgeCases(t *testing.T) {
 	}
 }
 
-// TestExitTrackerWithoutAutomaticRestart: the first end is the last.
-func TestExitTrackerWithoutAutomaticRestart(t *testing.T) {
+// TestFirstExitIsFinalForAUnitWithoutAutomaticRestart: the first end is the last.
+func TestFirstExitIsFinalForAUnitWithoutAutomaticRestart(t *testing.T) {
 	now := time.Now()
 	tr := exitTracker{firstStartNumber: 1}
 	tr.observeServiceState(serviceState{mainPID: 7, lastPID: 7, startUSec: 10}, now)
@@ -255,7 +255,7 @@ func TestExitTrackerWithoutAutomaticRestart(t *testing.T) {
 }
 
 // PID 1 announces the end of a unit before it removes the runtime directory.
-func TestTrackerWaitsForTheRuntimeDirectory(t *testing.T) {
+func TestExitOfAUnitWithARuntimeDirWaitsForSystemdToConfirm(t *testing.T) {
 	now := time.Now()
 	tr := new(Driver).newHandle("unit", workload.Spec{Settings: workload.Settings{RuntimeDir: "web"}}, 1).track
 	tr.observeServiceState(serviceState{mainPID: 7, lastPID: 7, startUSec: 10}, now)
@@ -329,7 +329,7 @@ func TestInvalidConfigIsRefused(t *testing.T) {
 
 // A start that PID 1 reports as failed still counts if its program ran, even if PID 1 has
 // already begun the next start.
-func TestFailedStartThatRan(t *testing.T) {
+func TestFailedUnitStartCountsIfItsProgramRan(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		svc  serviceState

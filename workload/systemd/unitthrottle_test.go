@@ -21,7 +21,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/workload"
 )
 
-func TestLimitsInDropIns(t *testing.T) {
+func TestCPUAndMemoryLimitsAreParsedFromDropIns(t *testing.T) {
 	cpu, memory := limitProperties[0], limitProperties[1]
 	for _, c := range []struct {
 		b    limitProperty
@@ -437,9 +437,9 @@ func TestThrottleUnit(t *testing.T) {
 	}
 }
 
-// TestThrottleUnitTransient: a unit of systemd-run has no file of its own, and PID 1
+// TestThrottleOfATransientUnitCanBeSetAndLifted: a unit of systemd-run has no file of its own, and PID 1
 // stores its runtime properties in another place.
-func TestThrottleUnitTransient(t *testing.T) {
+func TestThrottleOfATransientUnitCanBeSetAndLifted(t *testing.T) {
 	needSystemd(t)
 	u := &throttledUnit{t: t, file: "/etc/systemd/system/" + throttledName, able: CanThrottle(workload.Throttle{CPU: 1}) == nil}
 	u.cleanUp()
@@ -456,9 +456,9 @@ func TestThrottleUnitTransient(t *testing.T) {
 	}
 }
 
-// TestThrottleUnitRefused: a throttle fails for a missing unit, and for a unit whose
+// TestThrottleFailsForAMissingUnitOrCgroupController: a throttle fails for a missing unit, and for a unit whose
 // systemd slice lacks the controller. That unit stays unchanged.
-func TestThrottleUnitRefused(t *testing.T) {
+func TestThrottleFailsForAMissingUnitOrCgroupController(t *testing.T) {
 	u := newThrottledUnit(t)
 	note := func(UnitThrottleState) error { return nil }
 	if _, err := ThrottleUnit(ctxFor(t), "nosuch.service", workload.Throttle{CPU: 1}, nil, note); err == nil || !strings.Contains(err.Error(), "no such unit") {

@@ -111,7 +111,7 @@ func TestRandomChangesConvergeToTheSameTree(t *testing.T) {
 }
 
 // A program that writes all the time keeps no pass from ending.
-func TestCopyPassesEndDespiteAConstantWriter(t *testing.T) {
+func TestSyncPassFinishesWhileTheSourceIsConstantlyWritten(t *testing.T) {
 	r := newRig(t)
 	ctx, stop := context.WithCancel(context.Background())
 	var writing sync.WaitGroup
@@ -137,7 +137,7 @@ func TestCopyPassesEndDespiteAConstantWriter(t *testing.T) {
 }
 
 // A listing succeeds while a link and a file keep changing places.
-func TestLinkReplacedWhileListed(t *testing.T) {
+func TestSyncSucceedsWhileASymlinkAndAFileSwapNames(t *testing.T) {
 	r := newRig(t)
 	link, file := filepath.Join(r.from, "a"), filepath.Join(r.from, "b")
 	must(t, os.Symlink("c", link), os.WriteFile(file, nil, 0o600))

@@ -262,7 +262,7 @@ func TestIncrementalSyncSeesWritesWithoutEvents(t *testing.T) {
 	}
 }
 
-func TestIncompleteWatchCausesAFullPass(t *testing.T) {
+func TestMirrorScansAllFilesIfFanotifyMayHaveMissedChanges(t *testing.T) {
 	p := newWatchedPair(t, "xfs")
 	p.write(t, "dir/file", nil)
 	queue, err := os.ReadFile("/proc/sys/fs/fanotify/max_queued_events")

@@ -109,7 +109,7 @@ func (p *pair) idle() {
 }
 
 // Writers that run during the live passes and right after the pause leave no trace in the mirror.
-func TestMirrorEqualsTheTreeAtThePause(t *testing.T) {
+func TestMirrorHoldsTheFilesAsTheyWereWhileWritersWerePaused(t *testing.T) {
 	p := memoryPair(t)
 	ctx, stop := context.WithCancel(context.Background())
 	var writing sync.WaitGroup

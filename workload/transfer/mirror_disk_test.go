@@ -235,7 +235,7 @@ func TestMirrorSurvivesAPowerCutAtEachStep(t *testing.T) {
 	}
 }
 
-func TestPauseUsesReflinksWhereSupported(t *testing.T) {
+func TestMirrorSyncWithReflinksReadsNoDataWhileTheAppIsPaused(t *testing.T) {
 	_, home := loopDisk(t, "xfs")
 	p := newPair(t, home, t.TempDir())
 	p.write(t, "db", noise(4<<20, 1))

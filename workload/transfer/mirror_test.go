@@ -60,7 +60,7 @@ func only(t testing.TB, dir string) {
 	}
 }
 
-func TestMirrorGivesFilesToItsOwner(t *testing.T) {
+func TestMirrorMapsTheVolumeOwnersFilesToTheRequestedOwner(t *testing.T) {
 	needRoot(t)
 	p := memoryPair(t)
 	p.write(t, "own", noise(200_000, 1))
@@ -115,7 +115,7 @@ func onTmpfs(t testing.TB, dir string) bool {
 }
 
 // Each change is made between rounds and just before the pause.
-func TestMirrorSeesHiddenChanges(t *testing.T) { hiddenChanges(t, memoryPair(t), 4) }
+func TestMirrorDetectsChangesThatKeepSizeAndMtime(t *testing.T) { hiddenChanges(t, memoryPair(t), 4) }
 
 // hiddenChanges tries the first so many kinds of change.
 func hiddenChanges(t *testing.T, p *pair, kinds int) {
@@ -257,7 +257,7 @@ func TestMirrorIsListedOnlyAfterQueuedSyncsApply(t *testing.T) {
 	p.sync(t)
 }
 
-func TestUnknownMirrorReceivesOnlyDifferences(t *testing.T) {
+func TestMirrorInAnUnknownStateReceivesOnlyTheBlocksThatDiffer(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "dir/db", noise(3<<20, 1))
 	must(t, os.Link(p.path("dir/db"), p.path("a")), os.Link(p.path("a"), p.path("z")))
@@ -281,7 +281,7 @@ func TestUnknownMirrorReceivesOnlyDifferences(t *testing.T) {
 	}
 }
 
-func TestMirrorWithoutItsTreeHasNoState(t *testing.T) {
+func TestMirrorDiscardsItsSyncStateIfItsDirectoryWasRemoved(t *testing.T) {
 	p := tempPair(t)
 	p.write(t, "db", []byte("one"))
 	for _, replaced := range []bool{false, true} {
@@ -360,7 +360,7 @@ func TestEmptiedVolumeKeepsTheMirror(t *testing.T) {
 	}
 }
 
-func TestFailedPauseKeepsTheMirror(t *testing.T) {
+func TestMirrorIsUnchangedIfPausingTheAppFails(t *testing.T) {
 	p := memoryPair(t)
 	p.write(t, "db", noise(200_000, 1))
 	p.sync(t)

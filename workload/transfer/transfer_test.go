@@ -215,7 +215,7 @@ func TestMissingDirectoryIsReported(t *testing.T) {
 	}
 }
 
-func TestFilesMissingHereAreFetchedAgain(t *testing.T) {
+func TestFilesDeletedAtTheDestinationAreTransferredAgain(t *testing.T) {
 	r := newRig(t)
 	r.write(t, "dir/a", []byte("a"))
 	r.write(t, "dir/b", []byte("b"))

@@ -14,7 +14,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/waittest"
 )
 
-func TestInterruptedListIsRepeated(t *testing.T) {
+func TestInterruptedNetlinkDumpIsRetried(t *testing.T) {
 	for _, c := range []struct {
 		interrupted, asked int
 		err                error

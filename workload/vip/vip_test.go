@@ -65,7 +65,7 @@ func TestGratuitousARP(t *testing.T) {
 	}
 }
 
-func TestSafeAddressLifetime(t *testing.T) {
+func TestAddressLifetimeLeavesAMarginForLateKernelExpiry(t *testing.T) {
 	for left, want := range map[time.Duration]time.Duration{
 		-time.Second: 0, 0: 0, MaxExpiryDelay: 0, MaxExpiryDelay + 999*time.Millisecond: 0,
 		MaxExpiryDelay + time.Second: time.Second, 6*time.Second - 1: 4 * time.Second,

@@ -129,7 +129,7 @@ func TestNoRequestIsLostWhenTheBackendClosesConnections(t *testing.T) {
 }
 
 // A worker of Apache's prefork serves one connection until that is closed.
-func TestIdleConnectionIsClosedForAPost(t *testing.T) {
+func TestIdleBackendConnectionIsClosedSoThatAPostIsNotBlocked(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		l, s, c := r.listen(), &http.Server{Handler: http.HandlerFunc(echo)}, r.client(1)
 		go s.Serve(netutil.LimitListener(l, 1))

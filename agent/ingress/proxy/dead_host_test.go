@@ -47,7 +47,7 @@ func TestGetIsRetriedWhenAHostStopsResponding(t *testing.T) {
 	}
 }
 
-func TestPostEndsWhenTheMeshDropsASilentHost(t *testing.T) {
+func TestPendingPOSTGets502WhenItsSilentBackendIsRemoved(t *testing.T) {
 	tiertest.NeedRoot(t, "to filter the packets of a TCP socket")
 	t.Parallel()
 	r := onLoopback(t)

@@ -82,7 +82,7 @@ func TestLostSYNDoesNotRouteToAnEjectedBackend(t *testing.T) {
 }
 
 // A page sends its requests side by side. If they reached different copies, the client would lose its new session too.
-func TestStickyClientMovesToOneCopy(t *testing.T) {
+func TestStickySessionOfAGoneBackendMovesToASingleNewBackend(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		table := web(r.copy("v1", says("a")), r.copy("v1", says("b")))
 		table.Routes[0].Sticky = true

@@ -81,7 +81,7 @@ func TestUploadsShareTheirMemory(t *testing.T) {
 	})
 }
 
-func TestWaitForACopyBeginsAfterTheUpload(t *testing.T) {
+func TestTimeoutForAReadyBackendStartsAfterTheRequestBodyIsRead(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, r *rig) {
 		r.SetTable(web(r.copy("v1", says("gone"))))
 		time.AfterFunc(time.Second, func() { r.SetTable(web()) })

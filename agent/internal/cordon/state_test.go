@@ -57,7 +57,7 @@ func TestCordonLastsWhileAnySourceFindsAFault(t *testing.T) {
 	}
 }
 
-func TestFreezeAndSettingRestrictACordon(t *testing.T) {
+func TestFreezeBlocksANewCordonAndTurningCordonsOffLiftsIt(t *testing.T) {
 	var s State
 	s.SetFault(Disk, broken)
 	for i, step := range []struct {

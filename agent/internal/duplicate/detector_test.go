@@ -16,7 +16,7 @@ import (
 
 // The original may run the first release, which lacks the route. Its key is enough to identify
 // it.
-func TestCloneDetectsAnOriginalOfTheFirstRelease(t *testing.T) {
+func TestClonedHostDetectsItsOriginalThatRunsTheFirstRelease(t *testing.T) {
 	id, _, err := enrolment.NewMesh("m", "h1", trust.HostLife)
 	if err != nil {
 		t.Fatal(err)

@@ -28,7 +28,7 @@ func TestJoinErrorNamesAnUnreachableSeed(t *testing.T) {
 	}
 }
 
-func TestTokenFileFromWindows(t *testing.T) {
+func TestTokenFileMayHaveAByteOrderMarkAndCRLF(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(path, []byte("\ufeffsecret\r\n"), 0o600); err != nil {
 		t.Fatal(err)

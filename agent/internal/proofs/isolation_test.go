@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestMountWithANamedPipeIsNotOnlyRegularFiles(t *testing.T) {
+func TestPlainFilesCheckRejectsAMountWithANamedPipe(t *testing.T) {
 	mount := t.TempDir()
 	if err := os.Mkdir(filepath.Join(mount, "spool"), 0o700); err != nil || !hasOnlyPlainFiles(mount) {
 		t.Fatalf("a mount with a directory is not plain: %v", err)

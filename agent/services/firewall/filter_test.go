@@ -24,7 +24,7 @@ func network(link string, hosts int) *names.Network {
 	return n
 }
 
-func TestSourcePrefixesForTheTunnelPort(t *testing.T) {
+func TestTunnelPortAdmitsMeshHostsForVXLANAndAnyoneForWireGuard(t *testing.T) {
 	for _, c := range []struct {
 		link  string
 		hosts int
@@ -66,7 +66,7 @@ func forwardChain(policy string, rules ...string) filter {
 	return parseFilter(saved + "COMMIT\n")
 }
 
-func TestPositionOfTheAgentsRulesInAChain(t *testing.T) {
+func TestAgentRulesGoAfterUserRulesAndBeforeACatchAllDrop(t *testing.T) {
 	const deny = "-s 10.0.0.9/32 -j DROP"
 	for name, c := range map[string]struct {
 		filter

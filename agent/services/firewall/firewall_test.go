@@ -108,7 +108,7 @@ func TestIPTablesRulesAreAddedAndRemoved(t *testing.T) {
 	}
 }
 
-func TestLegacyDigestFollowsRulesAndNotTraffic(t *testing.T) {
+func TestLegacyIPTablesHashChangesWithRulesButNotWithCounters(t *testing.T) {
 	h := newHost(t)
 	seen := map[uint64]bool{HashLegacyIPTablesRules(): true}
 	for _, change := range []string{"-A OUTPUT -p udp -m limit --limit 1/s -j ACCEPT", "-P FORWARD DROP", "-R OUTPUT 1 -p udp -m limit --limit 2/s -j ACCEPT"} {

@@ -7,7 +7,7 @@ import (
 	"github.com/google/nftables"
 )
 
-func TestAllowCommandNamesNoChainOfTheAgent(t *testing.T) {
+func TestSuggestedFirewallCommandAvoidsTheAgentsOwnChains(t *testing.T) {
 	input := func(table string) *nftables.Chain {
 		return &nftables.Chain{
 			Table: &nftables.Table{Name: table, Family: nftables.TableFamilyIPv4},

@@ -287,7 +287,7 @@ func TestExternalRulesetChangesAreRepaired(t *testing.T) {
 	})
 }
 
-func TestRoutesSurviveTheLossOfTheAddress(t *testing.T) {
+func TestServicesStayReachableWhenTheHostLosesItsIPAddress(t *testing.T) {
 	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
 	h.self = netip.MustParseAddr("127.0.0.1")
 	a := h.copyOf("a")
@@ -334,14 +334,14 @@ func TestALargeTableIsWrittenWhole(t *testing.T) {
 	})
 }
 
-func TestOneAgentOwnsTheTable(t *testing.T) {
+func TestSecondAgentCannotOpenTheNftablesTable(t *testing.T) {
 	newHost(t, "10.77.0.1", "198.19.0.0/17")
 	if _, err := Open(); err == nil || !strings.Contains(err.Error(), "another agent") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestCheckNoNetworkOverlap(t *testing.T) {
+func TestAddressRangeThatOverlapsAHostNetworkIsRefused(t *testing.T) {
 	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
 	h.apply(h.service(1))
 	h.sh("ip route add default via 10.77.0.9; ip route add 10.0.0.0/8 via 10.77.0.9; " +

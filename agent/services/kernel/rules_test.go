@@ -9,7 +9,7 @@ import (
 )
 
 // The host has two rules of an earlier release, and some of its own.
-func TestRoutingRulesBesideThoseOfTheHostAndAnEarlierRelease(t *testing.T) {
+func TestIPRulesReplaceThoseOfAnOldReleaseAndKeepTheHostsOwn(t *testing.T) {
 	h := newHost(t, "10.77.0.1", "198.19.0.0/17")
 	h.sh(`ip rule add pref 4999 to 10.198.0.0/16 prohibit proto 71; ip rule add pref 5000 to 198.19.0.0/17 proto 71
 		ip rule add pref 100 from 10.77.0.0/24 table 1000; ip rule add pref 6000 from 10.77.0.1 table 7; ip rule add pref 6001 from 10.77.0.2 iif eth1 table 8`)

@@ -10,7 +10,7 @@ import (
 )
 
 // A host that has learnt the MTU of a path splits the datagrams of a probe. None gets lost.
-func TestProbeCountsSplitDatagrams(t *testing.T) {
+func TestMTUProbeCountsFragmentedDatagramsAtFullSize(t *testing.T) {
 	_, hosts := newLAN(t, topology.LinkVXLAN, 2)
 	from, to := hosts[0], hosts[1]
 	apply(hosts...)

@@ -136,7 +136,7 @@ func TestMeshesOfOneNameAreKeptApart(t *testing.T) {
 	}
 }
 
-func TestRememberUpdatesTheLogin(t *testing.T) {
+func TestSaveKnownHostsUpdatesALoginButDoesNotRecreateADeletedOne(t *testing.T) {
 	h := newHome(t)
 	l, _ := h.logIn(t, "", "main", "a:1")
 	path := filepath.Join(l.Dir, loginFile)

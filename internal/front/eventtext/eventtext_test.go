@@ -33,7 +33,7 @@ func TestEndOfAJobRunNamesNoHost(t *testing.T) {
 	}
 }
 
-func TestNoSentenceRepeatsItsCause(t *testing.T) {
+func TestEventTextStatesItsReasonOrErrorExactlyOnce(t *testing.T) {
 	for _, kind := range events.Catalogue() {
 		for _, field := range []string{"reason", "error"} {
 			e := events.Event{Source: "/hosts/h1", Type: events.TypePrefix + kind.Type, Subject: "area/name"}

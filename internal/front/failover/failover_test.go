@@ -192,7 +192,7 @@ func TestWritesAreNotCarriedOutTwice(t *testing.T) {
 	}
 }
 
-func TestAFailedRepeatLeavesTheOutcomeUnknown(t *testing.T) {
+func TestRejectedRetryOnAnotherHostReportsAnUnknownOutcome(t *testing.T) {
 	m := newMesh(t, "h1", "h2")
 	m.hosts[0].dies()
 	m.hosts[1].does(func(w http.ResponseWriter, _ *http.Request) {
@@ -309,7 +309,7 @@ func TestAForeignMeshIsDenied(t *testing.T) {
 	}
 }
 
-func TestHostsToRememberAreSelected(t *testing.T) {
+func TestFailoverListPutsVotersFirstAndOmitsWorkersAndRemovedHosts(t *testing.T) {
 	listed := []api.Host{
 		{Name: "a-off", Status: "failed"},
 		{Name: "b", Status: "alive", Addr: "10.0.0.2", MeshAddr: "10.0.0.2:1"},

@@ -27,7 +27,7 @@ func apps(text string) (list []intent.App) {
 	return list
 }
 
-func TestMatchProjectOfAnEarlierRelease(t *testing.T) {
+func TestAppsOfAnEarlierReleaseAreMatchedToTheirComposeProject(t *testing.T) {
 	const db = "db postgres:17 WHO=shop +data"
 	const shop = db + "; web reg:5000/shop:1 MODE=a >db"
 	for _, c := range []struct {

@@ -21,7 +21,7 @@ func TestScriptArgumentsAreNotEvaluated(t *testing.T) {
 	}
 }
 
-func TestStderrMarksMayArriveInPieces(t *testing.T) {
+func TestMarkersOnSSHStderrAreFoundWhenSplitAcrossReads(t *testing.T) {
 	pieces := func(s string) io.Reader { return iotest.OneByteReader(strings.NewReader(s)) }
 	_, foundMark := skipPast(pieces("welcome"+readyMark), readyMark)
 	if tail, found := skipPast(pieces("welcome"), readyMark); !foundMark || found || tail != "welcome" {

@@ -178,7 +178,7 @@ func TestUnitsThatUseOneDirectoryShareItsVolume(t *testing.T) {
 	}
 }
 
-func TestPathOfAUnitInACommentBeginsNoUnit(t *testing.T) {
+func TestCommentWithAUnitPathDoesNotSplitAUnitFile(t *testing.T) {
 	if r := convert(t, "", "# /a.service\n# /a.service\n[Service]\n# /b.service\nExecStart=/bin/x\n", box()); len(r.Apps) != 1 {
 		t.Errorf("%+v", r.Apps)
 	}
@@ -204,7 +204,7 @@ func TestFilesBesideAUnitAreRead(t *testing.T) {
 	}
 }
 
-func TestEachLineWithoutAnEquivalentIsNamed(t *testing.T) {
+func TestUnitConversionReportsEachSettingItCannotConvert(t *testing.T) {
 	for line, want := range map[string]string{
 		"ProtectHome=yes":                     "ProtectHome=yes: this protection is lost",
 		"NoNewPrivileges=yes":                 "protection is lost",

@@ -16,7 +16,7 @@ import (
 
 // On a disk without free blocks or inodes, small files can change any number of times,
 // even while another writer takes all freed space.
-func TestChangesOnAFullDisk(t *testing.T) {
+func TestSmallFilesCanBeRewrittenOnAFullDisk(t *testing.T) {
 	for _, c := range []struct {
 		name, options string
 		fill          func(t *testing.T, dir string)
@@ -118,7 +118,7 @@ func TestUsedReserveFilesAreRecreated(t *testing.T) {
 
 // An unrelated directory above data_dir may also be called spare. Its files stay
 // untouched.
-func TestUnrelatedSpareDirectoryIsLeftAlone(t *testing.T) {
+func TestFullDiskHandlingIgnoresAForeignDirectoryNamedSpare(t *testing.T) {
 	disk := smallDisk(t, "size=8m")
 	kept := filepath.Join(disk, SpareDir, "backup-2026")
 	dir := filepath.Join(disk, "data")

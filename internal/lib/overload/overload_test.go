@@ -18,7 +18,7 @@ func history(g *overloadEstimator, now *time.Time, late ...time.Duration) (slowd
 	return slowdowns
 }
 
-func TestSlowdownFollowsTheMedian(t *testing.T) {
+func TestSlowdownFactorFollowsTheMedianTimerDelay(t *testing.T) {
 	const ms = time.Millisecond
 	for name, c := range map[string]struct {
 		late []time.Duration
@@ -49,7 +49,7 @@ func TestSlowdownEndsInSteps(t *testing.T) {
 	}
 }
 
-func TestPunctualTimersChangeNothing(t *testing.T) {
+func TestNoSlowdownWhileTimersFireOnTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()

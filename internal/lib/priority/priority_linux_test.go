@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/tiertest"
 )
 
-func TestTimersAreRelaxed(t *testing.T) {
+func TestRelaxTimersSetsTheTimerSlackOfEveryThread(t *testing.T) {
 	tiertest.Heavy(t, "needs the right to see the slack of threads")
 	tasks, err := os.ReadDir("/proc/self/task")
 	if err != nil {

@@ -50,7 +50,7 @@ const (
 	b32  = "................................"
 )
 
-func TestUnmapProgram(t *testing.T) {
+func TestUnmapProgramReleasesPagesThatStayReadable(t *testing.T) {
 	dots := strings.Count(ballast, ".")
 	before := mappedKB(t)
 	UnmapProgram()

@@ -38,7 +38,7 @@ func output(attr Attr, s *Script, command string) (string, error) {
 	return strings.TrimSpace(string(out)), errors.Join(err, unix.Waitid(unix.P_PIDFD, pidfd, nil, unix.WEXITED, nil))
 }
 
-func TestCallsRunInTheChildOnly(t *testing.T) {
+func TestScriptedSyscallsAffectOnlyTheChildProcess(t *testing.T) {
 	before, _ := os.Getwd()
 	s := &Script{}
 	s.Add("fail", unix.SYS_CHDIR, "/no/such/directory").Tolerate(unix.EACCES, unix.ENOENT)
@@ -75,7 +75,7 @@ func TestSyscallGetsAllSixArguments(t *testing.T) {
 	}
 }
 
-func TestFailureNamesItsStep(t *testing.T) {
+func TestSpawnErrorNamesTheStepThatFailed(t *testing.T) {
 	intolerant := new(Script).Add("enter", unix.SYS_CHDIR, "/dev/null")
 	intolerant.Tolerate(unix.ENOENT)
 	for want, s := range map[string]*Script{
@@ -107,9 +107,9 @@ func TestChildIsProcess1OfItsNamespace(t *testing.T) {
 	}
 }
 
-// TestStartsDuringGarbageCollections: children read the parent's memory while its collector runs and its
+// TestChildrenStartCorrectlyDuringGarbageCollection: children read the parent's memory while its collector runs and its
 // threads get signals.
-func TestStartsDuringGarbageCollections(t *testing.T) {
+func TestChildrenStartCorrectlyDuringGarbageCollection(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range 4 {
 		wg.Go(func() {

@@ -28,7 +28,7 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-func TestOneBuildForEachDigest(t *testing.T) {
+func TestConcurrentCallersBuildAProgramOncePerDigest(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "program")
 	var builds atomic.Int32
 	write := func(path string) error { builds.Add(1); return os.WriteFile(path, nil, 0o644) }
@@ -51,7 +51,7 @@ func TestOneBuildForEachDigest(t *testing.T) {
 	}
 }
 
-func TestDigestFollowsSourcesOnly(t *testing.T) {
+func TestSourceDigestIgnoresBuildOutputAndGitFiles(t *testing.T) {
 	for path, changes := range map[string]bool{"a.go": true, "page/bin/x.js": true, ".ci/x.go": true, "bin/x": false, "dist/x": false, ".git/x": false} {
 		files := fstest.MapFS{"a.go": {}}
 		before, _ := digestOf(files)

@@ -26,7 +26,7 @@ func TestWaitEndsSoonAfterTheConditionHolds(t *testing.T) {
 	})
 }
 
-func TestCostlyConditionTakesLittleOfALongWait(t *testing.T) {
+func TestUntilPollsAnExpensiveConditionForASmallShareOfTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const cost = 30 * time.Millisecond // of a command
 		var spent time.Duration
@@ -42,7 +42,7 @@ func TestCostlyConditionTakesLittleOfALongWait(t *testing.T) {
 	})
 }
 
-func TestFailureHasTheLastError(t *testing.T) {
+func TestTimedOutWaitReportsTheLastError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var got failure
 		tries := 0

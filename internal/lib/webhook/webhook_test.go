@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestPingOfAnUnknownCheckFails(t *testing.T) {
+func TestWebhookPingFailsIfTheResponseBodySaysNotFound(t *testing.T) {
 	for body, fails := range map[string]bool{"OK": false, "fourteen bytes": false, "OK (not found)": true} {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, body) }))
 		err := NewSender(new(net.Dialer).DialContext).Post(t.Context(), s.URL, Message{Get: true})

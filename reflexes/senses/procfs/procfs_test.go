@@ -79,8 +79,8 @@ func TestParseOpenFileCounts(t *testing.T) {
 	}
 }
 
-// TestProcessWithAHostileName: a name may hold blanks, parentheses and newlines.
-func TestProcessWithAHostileName(t *testing.T) {
+// TestProcStatIsParsedDespiteParenthesesAndNewlinesInTheName: a name may hold blanks, parentheses and newlines.
+func TestProcStatIsParsedDespiteParenthesesAndNewlinesInTheName(t *testing.T) {
 	const tail = " S 23329 23329 21109 0 -1 4194304 100 0 0 0 150 50 70 30 20 0 3 0 2557224 3133440 380 18446744073709551615 1 2\n"
 	for _, name := range []string{"cat", "a b", ") R 1 1 (", "x\n7 (y) Z 3"} {
 		p, err := ParseProcess([]byte("23345 (" + name + ")" + tail))
@@ -192,8 +192,8 @@ func TestParseMountsAndCgroups(t *testing.T) {
 	}
 }
 
-// TestThisKernel parses the files of the running kernel.
-func TestThisKernel(t *testing.T) {
+// TestProcFilesOfTheRunningKernelAreParsed parses the files of the running kernel.
+func TestProcFilesOfTheRunningKernelAreParsed(t *testing.T) {
 	read := func(path string) []byte {
 		f, err := Open(path, 64) // too small at first for most
 		if err != nil {

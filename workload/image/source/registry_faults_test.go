@@ -80,7 +80,7 @@ func TestRegistryWithPrivateCA(t *testing.T) {
 	pull(t, host, "")
 }
 
-func TestPrivateRegistriesNeedTheSetting(t *testing.T) {
+func TestPullFromAPrivateRegistryRequiresListingItInTheEnvironment(t *testing.T) {
 	tokens := listen(t, "127.0.0.1", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"token":"t"}`) })
 	store := listen(t, "127.0.0.3", shop)
 	for name, setting := range map[string]string{

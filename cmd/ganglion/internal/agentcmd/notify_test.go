@@ -16,7 +16,7 @@ import (
 )
 
 // The probe fails if a check of progress fails, unless only a hung disk holds up the copy manager.
-func TestWatchdogNeedsProgress(t *testing.T) {
+func TestWatchdogProbeFailsIfTheAgentHangsExceptOnDiskIO(t *testing.T) {
 	for _, c := range []struct {
 		hangs, thread string
 		fed           bool

@@ -39,9 +39,9 @@ func site(t *testing.T) (dir, digest string) {
 	return dir, string(l.Digest)
 }
 
-// TestApplyPushesFirst: the intent names the package by digest, and is applied only after
+// TestApplyUploadsThePackageBeforeDeclaringTheApp: the intent names the package by digest, and is applied only after
 // enough hosts have the package.
-func TestApplyPushesFirst(t *testing.T) {
+func TestApplyUploadsThePackageBeforeDeclaringTheApp(t *testing.T) {
 	dir, digest := site(t)
 	for _, path := range []string{dir, filepath.Join(dir, "web.hcl")} {
 		f := newFakeAgent(t)
@@ -94,7 +94,7 @@ func TestApplyRefusesAPackageThatNoHostHas(t *testing.T) {
 
 // An app that the first release declared with a local package keeps that package, and
 // with it its version, until the content changes.
-func TestUnchangedPackageOfFirstReleaseIsKept(t *testing.T) {
+func TestUnchangedPackageKeepsItsLegacyFormatDigest(t *testing.T) {
 	dir, digest := site(t)
 	l, err := artifact.PackPath(t.Context(), filepath.Join(dir, "web"))
 	if err != nil {
@@ -164,7 +164,7 @@ func TestArtifactCommands(t *testing.T) {
 	}
 }
 
-func TestPlanAndPruneOfAChangingPackage(t *testing.T) {
+func TestPlanListsChangedPackageFilesAndPruneRemovesOldPackages(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 4, Seed: 21}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		dir := t.TempDir()

@@ -169,7 +169,7 @@ func TestProjectIsRestoredAfterTheLossOfItsHost(t *testing.T) {
 	})
 }
 
-func TestMeshIsSavedAfterAChange(t *testing.T) {
+func TestMeshStateIsBackedUpAfterAChange(t *testing.T) {
 	withTarget(t, 1, &intent.MeshBackup{Schedule: "@yearly", Keep: intent.Keep{Last: 1}}, func(t *testing.T, m savedMesh) {
 		after := func(what string, wait time.Duration, want int) {
 			t.Helper()

@@ -26,7 +26,7 @@ func userOf(volumes map[string]intent.Volume, lenders ...intent.App) volumeUser 
 	return volumeUser{target: target{app: "api"}, spec: intent.App{Name: "api", Volumes: volumes}, lenders: lenders}
 }
 
-func TestRestoreOfASharedVolumeUserReplacesOnlyItsMounts(t *testing.T) {
+func TestRestoreOfAnAppNeverReplacesVolumesThatItDoesNotMount(t *testing.T) {
 	type volumes = map[string]intent.Volume
 	borrowed := intent.Volume{From: "web:uploads"}
 	web, cms := intent.App{Name: "web", Volumes: volumes{"uploads": {}}}, intent.App{Name: "cms", Volumes: volumes{"pages": {}}}

@@ -69,7 +69,7 @@ func TestCpReachesEveryKindOfCopy(t *testing.T) {
 	})
 }
 
-func TestCpForACopyWhoseDataIsMissing(t *testing.T) {
+func TestCpCanRefillACopyWhoseDataIsMissing(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		m.Apply(filesApp("/srv/a"))

@@ -29,13 +29,13 @@ import (
 )
 
 var (
-	editHistories = flag.Int("edits", 3, "the number of histories in TestEditsOfAProject")
+	editHistories = flag.Int("edits", 3, "the number of histories in TestRandomProjectEditsMatchAModelOfCompose")
 	editSeed      = flag.Uint64("edits.seed", 1, "the seed of the first of them")
 )
 
-// TestEditsOfAProject takes a project through random histories, and compares its copies with a model of Compose
+// TestRandomProjectEditsMatchAModelOfCompose takes a project through random histories, and compares its copies with a model of Compose
 // after each command.
-func TestEditsOfAProject(t *testing.T) {
+func TestRandomProjectEditsMatchAModelOfCompose(t *testing.T) {
 	for _, variable := range []string{"HOME", "DOCKER_CONFIG", "XDG_CACHE_HOME"} {
 		t.Setenv(variable, t.TempDir())
 	}

@@ -99,7 +99,7 @@ func TestExecCommandRunsAProgramInACopy(t *testing.T) {
 }
 
 // A host of an earlier release must not run the command as the wrong user.
-func TestExecAsAnotherUserOnAnEarlierRelease(t *testing.T) {
+func TestExecWithUserOrEnvIsRefusedByAnOlderAgent(t *testing.T) {
 	for _, flag := range []string{"-uroot", "-eA=b"} {
 		got := (invocation{env: map[string]string{"GANGLION_ADDR": execAgent(t, api.ExecEnd{})}}).run(t, "exec", flag, "web", "id")
 		if got.code != exitNotRun || !strings.Contains(got.errs, "knows neither --user nor --env") {

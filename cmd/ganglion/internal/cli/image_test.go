@@ -150,7 +150,7 @@ func checkLayerLines(t *testing.T, m *virtual.Mesh) {
 	}
 }
 
-func TestMeshSetImageRoot(t *testing.T) {
+func TestImageRootOffRefusesImagesThatRunAsRoot(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 1, Seed: 21}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		pushed(t, m, savedImage(t, native(image.Config{})), "root", "2")

@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/lib/textfile"
 )
 
-func TestKeysRotateBeginsItsOwnRotation(t *testing.T) {
+func TestKeysRotateWaitsForARunningRotationThenStartsANewOne(t *testing.T) {
 	at := func(generation uint64, phase topology.GossipPhase, waiting string) api.KeyStatus {
 		return api.KeyStatus{Generation: generation, Phase: phase, Waiting: waiting, Hosts: []api.HostKeys{
 			{Host: "h1", Current: true, CertificateEnds: time.Date(2027, 3, 1, 0, 0, 0, 0, time.UTC)},

@@ -104,7 +104,7 @@ func TestReadCommandsAnswerWithoutAQuorum(t *testing.T) {
 }
 
 // A restarted agent has forgotten the failed hosts, and Raft applies no entry without a leader.
-func TestReadingWithoutAQuorumAfterARestart(t *testing.T) {
+func TestRestartedAgentShowsStatusAndHostsWithoutAQuorum(t *testing.T) {
 	withShop(t, 3, func(t *testing.T, m *virtual.Mesh) {
 		m.AwaitVoters(time.Minute, 3)
 		for _, h := range m.Up() {

@@ -42,7 +42,7 @@ func expectNoHolds(t *testing.T, m *virtual.Mesh) {
 	}
 }
 
-func TestLiveAppFollowsItsOwnLoad(t *testing.T) {
+func TestAutoscalingExampleScalesAnAppByItsTraffic(t *testing.T) {
 	live := liveExample(t, "load")
 	var mu sync.Mutex
 	var rate, answered float64

@@ -98,7 +98,7 @@ func TestPlanSaysWhatDataWouldBeLost(t *testing.T) {
 }
 
 // An agent of an earlier release refuses a newer intent only as an unknown field.
-func TestOldAgentsAreNamedAsTheCause(t *testing.T) {
+func TestUnknownFieldErrorIsExplainedAsAnOutdatedAgent(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("POST /v1/plan", api.Errorf(api.CodeInvalid, `read request: json: unknown field "volumes"`))
 	got := f.run("plan", "--lose", "box2")

@@ -22,7 +22,7 @@ func networked(name, network, blocks string) string {
 func publishedAt(at string) string { return "port \"http\" {\nstatic = 80\npublish = " + at + "\n}" }
 
 // Three copies with one fixed port run on two hosts, and every command shows where they answer.
-func TestAppsWithTheirOwnNetwork(t *testing.T) {
+func TestCopiesWithOwnNetworksShareAPortAndTheCLIShowsTheirAddresses(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 2, Seed: 35}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		pushed(t, m, savedImage(t, native(image.Config{ExposedPorts: map[string]struct{}{"80/tcp": {}}}), "bin/sleep"), "shop", "4")

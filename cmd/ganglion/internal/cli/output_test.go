@@ -390,7 +390,7 @@ func TestDrainBlocksUntilDrained(t *testing.T) {
 	}
 }
 
-func TestLeaveNamesWhatIsLeft(t *testing.T) {
+func TestLeaveCommandNeedsConfirmationAndNamesTheHostAndMesh(t *testing.T) {
 	f := newFakeAgent(t)
 	member := api.Version{Host: "h1", Mesh: "lab"}
 	f.answers("/v1/version", member, member, api.Version{Host: "h1"})

@@ -129,7 +129,7 @@ func TestPruneWaitsForTheReplacementsErrorRateCheck(t *testing.T) {
 	})
 }
 
-func TestPruneInTwoSteps(t *testing.T) {
+func TestApplyWithPruneReplacesAServiceAndRollbackCannotRestoreIt(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		shop := func(release, other string) string {
 			db := service("db", `environment: {RELEASE: `+release+`}, volumes: [data:/data], ports: ["8080:80"]`)
@@ -200,7 +200,7 @@ func TestRollbackOfOneAppFailsWhileThatAppIsDown(t *testing.T) {
 }
 
 // The version that only lends a volume has neither the arguments nor the network of the service.
-func TestRestoredServiceIsNotRolledBackToAVolumeOnlyStub(t *testing.T) {
+func TestReaddedServiceIsNotRolledBackToAVersionThatOnlyHeldVolumes(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		web, api := service("web", "volumes: [data:/data]"), service("api", "volumes: [data:/files]")
 		expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", web+dataVolume))
@@ -213,7 +213,7 @@ func TestRestoredServiceIsNotRolledBackToAVolumeOnlyStub(t *testing.T) {
 	})
 }
 
-func TestMirrorFollowsAVolume(t *testing.T) {
+func TestVolumeStaysMirroredWhenAnotherServiceTakesItOver(t *testing.T) {
 	projectMesh(t, virtual.Config{Hosts: 3, Seed: 7, Uncounted: true}, func(t *testing.T, m *virtual.Mesh) {
 		const volumes = "volumes: {uploads: {x-ganglion: {mirror: {every: 5s}}}}\n"
 		expect(t, m, 0, "", "", "apply "+composeDir(t, "shop", service("web", "volumes: [uploads:/up]")+volumes))
@@ -240,7 +240,7 @@ func TestMirrorFollowsAVolume(t *testing.T) {
 }
 
 // Neither a rename nor an update may run two databases on the same files.
-func TestRenamedServiceVolumeHasOneWriter(t *testing.T) {
+func TestRenamingAServiceNeverGivesItsVolumeTwoWriters(t *testing.T) {
 	onOneHost(t, func(t *testing.T, m *virtual.Mesh) {
 		shop := func(name, target string) string {
 			return composeDir(t, "shop", service(name, "volumes: [data:"+target+"]")+dataVolume)

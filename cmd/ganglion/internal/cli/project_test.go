@@ -175,7 +175,7 @@ func TestLogsOfAProject(t *testing.T) {
 }
 
 // An operator of named apps may not prune, so delete removes the visible apps one by one.
-func TestDeleteProjectAsOperatorOfApps(t *testing.T) {
+func TestOperatorWhoMayNotPruneDeletesAProjectAppByApp(t *testing.T) {
 	f := newFakeAgent(t)
 	f.answer("GET /v1/sets", api.Sets{Apps: []api.SetApp{{App: "a", Set: "shop"}, {App: "b", Set: "shop"}}})
 	f.answer("GET /v1/intents", intent.Intents{Apps: []intent.App{{Name: "a"}, {Name: "b", Volumes: map[string]intent.Volume{"v": {From: "a"}}}}})
@@ -221,7 +221,7 @@ func applyAsEarlier(t *testing.T, m *virtual.Mesh, dir, set string) {
 	expect(t, m, 0, "", mustJSON(t, d.Intents), "apply - --set="+set)
 }
 
-func TestProjectsOfAnEarlierRelease(t *testing.T) {
+func TestApplyAdoptsOrConvertsComposeAppsOfAnEarlierRelease(t *testing.T) {
 	projectMesh(t, virtual.Config{Hosts: 1, Seed: 4, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		shop, wiki := composeDir(t, "shop", dbOf("shop")+dataVolume), composeDir(t, "wiki", dbOf("wiki")+dataVolume)
 		applyAsEarlier(t, m, shop, "")

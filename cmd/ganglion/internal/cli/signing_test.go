@@ -214,9 +214,9 @@ func TestApplyLooksForSignaturesAtThePackageURL(t *testing.T) {
 	}
 }
 
-// TestPlanLooksAtSignatures: plan counts the signatures that apply would upload, and names the
+// TestPlanCountsLocalSignaturesAndNamesMissingOnes: plan counts the signatures that apply would upload, and names the
 // missing ones.
-func TestPlanLooksAtSignatures(t *testing.T) {
+func TestPlanCountsLocalSignaturesAndNamesMissingOnes(t *testing.T) {
 	dir, digest := site(t)
 	public, sign := signer(t)
 	_, stranger := signer(t)

@@ -48,7 +48,7 @@ func TestCommandFailsIfItsOutputIsLost(t *testing.T) {
 	}
 }
 
-func TestFollowerEndsWhenItsReaderHasGone(t *testing.T) {
+func TestEventsFollowExitsWhenItsOutputPipeIsClosed(t *testing.T) {
 	reader, out, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -70,7 +70,7 @@ type closedPipe struct{}
 
 func (closedPipe) Write([]byte) (int, error) { return 0, syscall.EPIPE }
 
-func TestFollowerSucceedsIfAWriteFindsTheReaderGone(t *testing.T) {
+func TestEventsFollowExitsWithZeroAfterWritingToAClosedPipe(t *testing.T) {
 	f := newFakeAgent(t)
 	f.mux.HandleFunc("GET /v1/events", func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintln(w, `{"specversion":"1.0","id":"01A","source":"/hosts/h1","type":"dev.ganglion.app.exited","subject":"app/web/2",`+

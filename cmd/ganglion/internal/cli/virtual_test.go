@@ -142,9 +142,9 @@ func atOneVersion(ctx context.Context, m *virtual.Mesh) error {
 	return nil
 }
 
-// TestDrainWithoutConsentEndsAtAnUnplaceableCopy: in a script without --yes a drain ends at once where a copy has
+// TestDrainWithoutYesFlagFailsIfACopyFitsOnNoOtherHost: in a script without --yes a drain ends at once where a copy has
 // no other host, and names it; remove --yes stops it.
-func TestDrainWithoutConsentEndsAtAnUnplaceableCopy(t *testing.T) {
+func TestDrainWithoutYesFlagFailsIfACopyFitsOnNoOtherHost(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 8, Surge: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		app := missingHosts()[0].app

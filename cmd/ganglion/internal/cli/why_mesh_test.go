@@ -11,7 +11,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/intent"
 )
 
-func TestSingletonWithDataPromisesNoFailover(t *testing.T) {
+func TestCLISaysThatASingletonWithDataWaitsForItsLostHost(t *testing.T) {
 	virtual.Run(t, virtual.Config{Hosts: 3, Seed: 1}, func(t *testing.T, m *virtual.Mesh) {
 		m.Form()
 		db := virtual.App("db", 1)

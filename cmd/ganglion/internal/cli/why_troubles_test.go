@@ -226,9 +226,9 @@ var troublesElsewhere = []trouble{
 	}},
 }
 
-// TestWhyBeginsWithTheAnswer causes one trouble in each mesh. The first three lines of why must
+// TestWhyCommandBeginsWithTheCauseAndAWorkingRemedy causes one trouble in each mesh. The first three lines of why must
 // name the cause, their command must work as it is printed, and the apps must then be well.
-func TestWhyBeginsWithTheAnswer(t *testing.T) {
+func TestWhyCommandBeginsWithTheCauseAndAWorkingRemedy(t *testing.T) {
 	tiertest.Slow(t, "forms a mesh for each of many troubles")
 	disks := map[string]map[string]string{"h1": {"disk": "slow"}, "h2": {"disk": "slow"}, "h3": {"disk": "fast"}}
 	for _, tc := range slices.Concat(ownTroubles, troublesElsewhere) {

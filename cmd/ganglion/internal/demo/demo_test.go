@@ -69,7 +69,7 @@ func TestKillProcessesFindsChildrenInOtherSessions(t *testing.T) {
 	}
 }
 
-func TestChoosePortsAreDistinctAndFree(t *testing.T) {
+func TestPortsChosenForDemoHostsAreDistinctAndFree(t *testing.T) {
 	ports, err := choosePorts(20)
 	if err != nil {
 		t.Fatal(err)
@@ -88,7 +88,7 @@ func TestChoosePortsAreDistinctAndFree(t *testing.T) {
 	}
 }
 
-func TestMeshDirAllowsRunningPrograms(t *testing.T) {
+func TestDemoDirectoryFitsSocketPathsAndCanRunTheBinary(t *testing.T) {
 	tiertest.Slow(t, "copies and runs its own binary")
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), strings.Repeat("long", 30)))
 	if err := os.MkdirAll(os.TempDir(), 0o755); err != nil {
@@ -191,7 +191,7 @@ func TestDemoFailsLoudly(t *testing.T) {
 }
 
 // nginx overwrites its environment, and so do its workers.
-func TestCloseEndsCopiesWithoutAnEnvironment(t *testing.T) {
+func TestClosingTheDemoMeshKillsCopiesThatClearedTheirEnvironment(t *testing.T) {
 	tiertest.Slow(t, "copies and runs its own binary")
 	m, err := NewMesh("test", 1)
 	if err != nil {

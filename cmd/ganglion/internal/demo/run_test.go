@@ -72,7 +72,7 @@ func TestStalledStepIsNamedWithItsLogFile(t *testing.T) {
 	})
 }
 
-func TestFinalErrorEndsAWaitAtOnce(t *testing.T) {
+func TestPermanentErrorStopsPollingWithoutARetry(t *testing.T) {
 	refused, calls := errors.New("refused"), 0
 	err := (&localHost{name: "h1"}).await(t.Context(), "apply", func() error { calls++; return finalError{refused} })
 	if !errors.Is(err, refused) || calls != 1 {

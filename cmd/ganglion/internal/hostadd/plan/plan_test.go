@@ -10,7 +10,7 @@ import (
 	"github.com/ganglion-mesh/ganglion/internal/health"
 )
 
-func TestDecideStepsForMachines(t *testing.T) {
+func TestHostAddPlansOrRefusesEachMachineByItsState(t *testing.T) {
 	mesh := Mesh{ID: "m", Hosts: []api.Host{{Name: "old", Role: "leader", Version: "v1"}, {Name: "half", Status: "joining"}}}
 	packages := []Package{
 		{Path: "2.deb", Format: "deb", Arch: "amd64", Release: "v2", Built: time.Unix(2, 0)},
